@@ -111,8 +111,8 @@ func (s *Service) serveBinary(w http.ResponseWriter, r *request, b *wire.Batch) 
 	return nil
 }
 
-// runBatch runs a batch with the caller's permissions. It ends the caller's turn, so that a response that is
-// read slowly doesn't hold up their other requests.
+// runBatch runs a batch with the caller's permissions. It ends the caller's turn, so that reading one response
+// slowly doesn't hold up the caller's other requests.
 func (s *Service) runBatch(r *request, b *wire.Batch, o limiter.Options) ([]byte, error) {
 	defer r.endTurn()
 	if b.Has(wire.Reset) {

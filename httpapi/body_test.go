@@ -19,7 +19,7 @@ func TestBodyWithoutLengthIsLimited(t *testing.T) {
 // Some clients, such as Python's http.client, send the whole body before they read the response.
 func TestErrorsReachClientsThatSendTheWholeBodyFirst(t *testing.T) {
 	node := newTestNode(t)
-	const size = 13 << 20 // more than fits into network buffers
+	const size = 13 << 20 // more than fits in the network buffers
 	body := strings.Repeat("x", size)
 	for name, tc := range map[string]struct{ head, body, status string }{
 		"a length": {"POST /v1/take HTTP/1.1\r\nContent-Type: application/json\r\nContent-Length: 13631488", body, "413"},

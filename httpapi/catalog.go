@@ -105,8 +105,8 @@ func (s *Service) changeCatalog(r *request, cmd catalogfsm.Command) (catalogfsm.
 	return s.Node.ChangeCatalog(r.Context(), cmd, r.noForward)
 }
 
-// policyName returns the policy name in the URL, or "" if the route has none. It fails if the caller
-// must not use the policy.
+// policyName returns the policy name in the URL, or "" if the route has none. It fails if the caller isn't allowed
+// to use the policy.
 func policyName(r *request) (string, error) {
 	name, ok := mux.Vars(r.Request)["name"]
 	if !ok {

@@ -151,7 +151,7 @@ func deleteOverrideCommand(r *request, name string, note catalogfsm.Note) (cmd c
 	return cmd, cmp.Or(q.err, api.CheckKey(key))
 }
 
-// readNote reads who makes a change, and why.
+// readNote reads the author and the reason for a change.
 func (s *Service) readNote(r *request) (n catalogfsm.Note, err error) {
 	n.Author, n.At = r.Header.Get(api.HeaderAuthor), s.Now().UTC().Format(time.RFC3339)
 	if t := r.Token; t != nil {

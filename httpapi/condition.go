@@ -80,7 +80,8 @@ func readConditions(r *request) ([]condition, error) {
 	}
 	var conds []condition
 	for _, t := range tags {
-		if v, err := strconv.ParseUint(strings.Trim(t, `"`), 10, 64); err == nil && etag(v) == t { // weak tags never match in If-Match
+		// Weak tags never match in If-Match.
+		if v, err := strconv.ParseUint(strings.Trim(t, `"`), 10, 64); err == nil && etag(v) == t {
 			conds = append(conds, condition{revision: &v})
 		}
 	}

@@ -46,7 +46,7 @@ type Members interface {
 	ReplaceMember(ctx context.Context, id string) error
 	// FinalizeUpgrade switches the cluster to the newest format that all members support.
 	FinalizeUpgrade(ctx context.Context) error
-	// Drain makes this node give up all leaderships until it restarts.
+	// Drain makes this node hand over the shards that it leads, and lead none until it restarts.
 	Drain(ctx context.Context) error
 }
 

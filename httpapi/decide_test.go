@@ -92,7 +92,7 @@ func TestShardErrorsReachTheCaller(t *testing.T) {
 	}
 }
 
-// Package limiter tests who decides. This checks that the response says so.
+// Package limiter tests where a take is decided. This checks that the response reports it.
 func TestDecisionsNameTheirSourceAndMode(t *testing.T) {
 	node := newTestNode(t)
 	for name, setting := range map[string]string{

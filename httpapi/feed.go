@@ -66,7 +66,7 @@ type backlog struct {
 	closed bool            // no more events will follow
 }
 
-// since returns the events from number at onward whose policy is visible.
+// since returns the events from number at onward, except those whose policy isn't visible.
 func (f *Feed) since(at uint64, visible func(policy string) bool) backlog {
 	f.mu.Lock()
 	defer f.mu.Unlock()

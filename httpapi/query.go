@@ -81,7 +81,7 @@ func (q *queryParser) flag(name string, fallback bool) bool {
 	return text == "true"
 }
 
-// policy returns the policy parameter, and fails if r's caller must not use that policy.
+// policy returns the policy parameter, and fails if r's caller isn't allowed to use that policy.
 func (q *queryParser) policy(r *request) string {
 	name := q.text("policy")
 	if name != "" && q.err == nil {

@@ -14,7 +14,8 @@ import (
 // respondError answers with err as a problem document.
 func (s *Service) respondError(w *statusRecorder, r *request, err error) {
 	if w.status != 0 {
-		panic(http.ErrAbortHandler) // the response has begun, so closing the connection is the only way to report the error
+		// The response has begun, so closing the connection is the only way to report the error.
+		panic(http.ErrAbortHandler)
 	}
 	p := *api.AsProblem(err)
 	if p.Code == api.TooManyRequests {

@@ -23,7 +23,7 @@ func (res *result) decodeNext(reply *wire.Reply) error {
 	if ok, err := reply.Next(&res.Result); !ok {
 		return cmp.Or(err, fmt.Errorf("the reply has only %d results", reply.N))
 	}
-	if res.Code == api.InvalidPolicy && res.op.policy.Inline != nil { // the reply has only the first mistake
+	if res.Code == api.InvalidPolicy && res.op.policy.Inline != nil { // the reply has only the first error
 		if _, err := policy.ParseInline(res.op.policy.Inline); err != nil {
 			return err
 		}

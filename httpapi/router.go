@@ -9,7 +9,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// noRoute stands for requests that match no route.
+// noRoute is a placeholder for requests that match no route.
 var noRoute = &Route{Name: "none", Role: api.RoleNone}
 
 // exactRoute is a route without variables in its path.

@@ -14,14 +14,14 @@ import (
 const (
 	// readTimeout is enough for the largest body, 4 MiB, at 2 Mbit/s.
 	readTimeout = 20 * time.Second
-	// writeTimeout starts after a request's headers, so it includes reading the body and the work.
+	// writeTimeout starts after a request's headers, so it includes reading the body and handling the request.
 	writeTimeout = 40 * time.Second
 	// idleTimeout is longer than the 90 s of Go's HTTP client. If the server closed an idle connection first, a
 	// request could get lost.
 	idleTimeout = 2 * time.Minute
 )
 
-// Server is an HTTP server that also has streams (see stream.go). [http.Server] alone would forget a connection
+// Server is an HTTP server that also manages streams (see stream.go). [http.Server] stops tracking a connection
 // once it is upgraded.
 type Server struct {
 	http        *http.Server

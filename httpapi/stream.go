@@ -23,22 +23,23 @@ func streamServer(r *http.Request) *Server {
 	return s
 }
 
-// offerStream tells the sender of a binary batch that it may open a stream. Proxies remove this header, so
-// their clients keep sending requests that they can inspect.
+// offerStream tells the sender of a binary batch that it may open a stream. Proxies remove this header, so clients
+// behind a proxy keep sending ordinary requests, which the proxy can inspect.
 func offerStream(w http.ResponseWriter, r *http.Request) {
 	if streamServer(r) != nil {
 		w.Header().Set("Upgrade", wire.StreamProtocol)
 	}
 }
 
-// wantsStream reports whether r takes up the offer: it is a request for the batch route, without a batch.
+// wantsStream reports whether r accepts the offer: it asks for the upgrade on the batch route and has no body.
 func wantsStream(r *http.Request) bool {
 	return r.ContentLength == 0 && r.URL.Path == "/v1/take/batch" && r.Header.Get("Upgrade") == wire.StreamProtocol &&
 		streamServer(r) != nil
 }
 
 // serveStream upgrades a connection, and answers its batches until it closes. It calls h for each one, as if r had
-// come again with the batch as its body. So tokens, quotas and metrics work just as they do without a stream.
+// been sent again with the batch as its body. That way, tokens, quotas and metrics work just as they do without a
+// stream.
 func (s *Server) serveStream(w http.ResponseWriter, r *http.Request, h http.Handler) {
 	s.openStreams.Add(1)
 	defer s.openStreams.Add(-1)
@@ -75,7 +76,7 @@ func (s *Server) serveStream(w http.ResponseWriter, r *http.Request, h http.Hand
 }
 
 // frameWriter is an [http.ResponseWriter] that sends each response as a frame. It needs the whole body in one
-// write, as from [respondBytes].
+// write, which is how [respondBytes] sends it.
 type frameWriter struct {
 	conn   net.Conn
 	batch  io.LimitedReader // the body of the current request
@@ -91,7 +92,7 @@ func (w *frameWriter) Header() http.Header { return w.header }
 func (w *frameWriter) WriteHeader(status int) { w.status = status }
 
 // Write implements [http.ResponseWriter]. It doesn't buffer, so that a reply counts against its caller's memory
-// quota until they have read it.
+// quota until the caller has read it.
 func (w *frameWriter) Write(body []byte) (int, error) {
 	if w.batch.N > 0 { // the batch was cut off; without an answer, the client will retry it
 		w.err = io.ErrUnexpectedEOF

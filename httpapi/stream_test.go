@@ -24,7 +24,7 @@ type testStream struct {
 	in   *bufio.Reader
 }
 
-// openStream upgrades a connection. header is one more line of the request.
+// openStream upgrades a connection. header is an extra header line for the request.
 func (node *testNode) openStream(t *testing.T, header string) testStream {
 	t.Helper()
 	conn := dial(t, node.addr)
@@ -112,7 +112,7 @@ func TestABatchThatIsCutOffIsNeitherAppliedNorAnswered(t *testing.T) {
 }
 
 func TestAnUnreadReplyCountsAgainstTheMemoryQuota(t *testing.T) {
-	huge := make([]byte, 64<<20) // more than fits into network buffers
+	huge := make([]byte, 64<<20) // more than fits in the network buffers
 	node := newTestNode(t, func(c *Config) { c.Limiter = garbageLimiter{reply: huge} })
 	s := node.openStream(t, "Accept: */*")
 	s.send(takeBatch)

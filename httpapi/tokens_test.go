@@ -18,7 +18,7 @@ func TestOnlyAnAdminEnablesAuthAndItOutlastsAllTokens(t *testing.T) {
 	for _, name := range []string{"taker", "boss"} {
 		node.do("DELETE", "/v1/tokens/"+name, "", admin)
 	}
-	wantProblem(t, node.get("/v1/policies"), api.Unauthorized, "") // even without any token left
+	wantProblem(t, node.get("/v1/policies"), api.Unauthorized, "") // even when no tokens are left
 }
 
 func TestRejectionsAreCountedWhileAuthIsOff(t *testing.T) {

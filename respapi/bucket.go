@@ -20,7 +20,7 @@ type bucket struct {
 func newBucket(key string, burst int64, rate, period float64) bucket {
 	const year = 366 * 24 * 3600
 	if rate != math.Trunc(rate) || rate > 1e15 || period < 0.001 || period > year {
-		// The store needs whole tokens and nanoseconds. Over a second or more, rounding is harmless.
+		// The store needs whole tokens and nanoseconds. Rounding is harmless over a period of a second or more.
 		interval := min(max(period/rate, 1e-15), year+1) // the store rejects more than a year
 		rate = math.Ceil(1 / interval)
 		period = rate * interval

@@ -50,7 +50,7 @@ func Run(ctx context.Context, settings *Settings, store adapter.Store) error {
 		logThrottle: rate.Sometimes{Interval: 10 * time.Second},
 	}
 	s.setHealth(nil)
-	// An alert would miss the first error of a counter that doesn't exist yet.
+	// Create these counters now, or an alert would miss their first increase.
 	s.stats.Add(serviceStats, "config_load_error", 0)
 	s.stats.Add(callStats, "service_error", 0)
 	s.stats.Add(callStats, "redis_error", 0)

@@ -16,7 +16,7 @@ import (
 	"github.com/rlstore/rlstore/internal/testutil"
 )
 
-// These tests need a node to do something that a real one doesn't do on demand.
+// These tests need behavior that a real node can't produce on demand.
 
 // startEventServer streams text, and then keeps the stream open.
 func startEventServer(t *testing.T, text string) string {
@@ -48,7 +48,7 @@ func TestWatchEndsCleanlyWithCtrlC(t *testing.T) {
 	if !in.Scan() || !strings.HasPrefix(in.Text(), "watching http://") {
 		t.Fatalf("got the first line %q, want the address being watched", in.Text())
 	}
-	if err := syscall.Kill(syscall.Getpid(), syscall.SIGINT); err != nil { // the command has installed its handler by now
+	if err := syscall.Kill(syscall.Getpid(), syscall.SIGINT); err != nil { // the command's handler is installed by now
 		t.Fatal(err)
 	}
 	for in.Scan() {
@@ -95,8 +95,8 @@ func TestAuthEnableShowsAdminTokensThatWereCreatedMeanwhile(t *testing.T) {
 	}
 }
 
-// If the endpoint is down, commands use the cached address of another node. Without certificates,
-// another program may have that address by now.
+// If the endpoint is down, commands use the cached address of another node. Without certificates, that address may
+// now belong to another program.
 func TestCachedAddressesDoNotGetAPlainToken(t *testing.T) {
 	var received atomic.Int32
 	other := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {

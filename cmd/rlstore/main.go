@@ -1,7 +1,7 @@
 // Command rlstore runs the nodes of a rate-limit store, and has commands to use and manage it.
 //
-// This package only arranges the commands. They are in the packages internal/*cmd, and what they share is in
-// internal/cli. The transcripts in testdata/script test all of them.
+// This package only arranges the commands. They are defined in the internal/*cmd packages, and their shared code is
+// in internal/cli. The transcripts in testdata/script test all of them.
 package main
 
 import (

@@ -1,5 +1,5 @@
-// Package quota keeps a greedy caller from using up what the others need. It limits three things:
-// connections ([LimitConns]), memory for requests ([Pool]) and processor time ([Turns]).
+// Package quota keeps a greedy caller from starving the others. It limits three things: connections ([LimitConns]),
+// memory for requests ([Pool]) and processor time ([Turns]).
 package quota
 
 import (

@@ -49,7 +49,7 @@ func (t *Turns) Begin(ctx context.Context, caller uint64, bytes int) (end func()
 	t.mu.Lock()
 	now := time.Now()
 	if caller != t.lastCaller {
-		if t.lastCaller != 0 { // the first caller is alone
+		if t.lastCaller != 0 { // the first caller doesn't count as a change
 			t.changedAt = now
 		}
 		t.lastCaller = caller

@@ -1,8 +1,8 @@
-// Package auth finds out who has sent a request, and whether to admit it. The HTTP API, the dashboard and the
-// Redis port share one [Guard]. Package access has the rules for roles and namespaces.
+// Package auth identifies the sender of a request and decides whether to admit it. The HTTP API, the dashboard and
+// the Redis port share one [Guard]. Package access has the rules for roles and namespaces.
 //
-// While auth is off, every sender may do everything. Tokens are still checked, so that [Guard.Status] can show
-// who would be locked out.
+// While auth is off, any sender can do anything. Tokens are still checked, so that [Guard.Status] can show who
+// would be locked out.
 package auth
 
 import (
@@ -18,8 +18,8 @@ import (
 type Node interface {
 	// Catalog returns the copy, which may be out of date.
 	Catalog() *catalogfsm.View
-	// FreshCatalog returns the copy if it is up to date, and otherwise a problem. Its code is [api.Draining] if
-	// the node was removed from the cluster, so that the copy will never catch up.
+	// FreshCatalog returns the copy if it is up to date, and otherwise a problem. The problem's code is
+	// [api.Draining] if the node was removed from the cluster, in which case the copy will never catch up.
 	FreshCatalog() (*catalogfsm.View, error)
 	// CatalogTime returns the catalog's cluster time. It can lag slightly, but is never ahead.
 	CatalogTime() uint64
@@ -34,7 +34,7 @@ type Guard struct {
 	rejections *rejections
 }
 
-// NewGuard returns a guard for a node. rootHash is the SHA-256 of a token that may do everything, or nil.
+// NewGuard returns a guard for a node. rootHash is the SHA-256 of a token with all permissions, or nil.
 func NewGuard(node Node, rootHash *[sha256.Size]byte) *Guard {
 	return &Guard{node: node, rootHash: rootHash, rejections: newRejections()}
 }

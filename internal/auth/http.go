@@ -10,7 +10,7 @@ import (
 	"github.com/rlstore/rlstore/internal/access"
 )
 
-// Admit returns the sender of a request, and a problem if they must not make it. It counts the request for
+// Admit returns the sender of a request, and a problem if the request isn't allowed. It counts the request for
 // [Guard.Status] if auth rejects it, or would if it were on.
 func (g *Guard) Admit(r *http.Request, role api.Role, scope access.Scope) (Sender, error) {
 	s, err := g.Check(r, role, scope)

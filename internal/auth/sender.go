@@ -9,7 +9,7 @@ import (
 	"github.com/rlstore/rlstore/internal/clientip"
 )
 
-// Sender is who has sent a request. Ask what they may do only if the guard has admitted them.
+// Sender describes who sent a request. Check its permissions only after the guard has admitted it.
 type Sender struct {
 	Address    string                // IP address
 	Token      *api.Token            // nil if there is no valid token
@@ -18,7 +18,7 @@ type Sender struct {
 	network     string     // see [clientip.Key]
 	permissions *api.Token // Token, or rootToken while auth is off
 
-	role         api.Role // that the request needs
+	role         api.Role // the role that the request needs
 	scope        access.Scope
 	rejectReason string // why auth rejects the request, or would if it were on
 	rejections   *rejections
@@ -59,7 +59,8 @@ func (s *Sender) SeesAll() bool { return len(s.permissions.Namespaces) == 0 }
 // Sees reports whether the sender may see a policy.
 func (s *Sender) Sees(policy string) bool { return access.Sees(s.permissions, policy) }
 
-// CheckPolicy returns a problem if the sender must not use a policy. Like [Guard.Admit], it counts the request.
+// CheckPolicy returns a problem if the sender isn't allowed to use a policy. Like [Guard.Admit], it counts the
+// request.
 func (s *Sender) CheckPolicy(name string) error {
 	if s.Token != nil && s.rejectReason == "" && !access.Sees(s.Token, name) {
 		s.rejectReason = "outside its namespaces"

@@ -65,7 +65,7 @@ func (x *XDS) follow(ctx context.Context, load Loader) error {
 	if err != nil {
 		return err
 	}
-	// The first request has no version. A restarted control plane may reuse ours for other content.
+	// The first request has no version. A restarted control plane may reuse our last version for different content.
 	req := &discovery.DiscoveryRequest{Node: x.Node, TypeUrl: TypeURL}
 	var previous [][]byte
 	for {

@@ -1,5 +1,5 @@
-// Package cli has what all commands share: the global flags, the connection to a cluster, output, confirmations,
-// error messages and exit codes.
+// Package cli contains the code that all commands share: the global flags, the connection to a cluster, output,
+// confirmations, error messages and exit codes.
 //
 // A command is a function that takes the [App] and returns a cobra command. It checks its arguments in PreRunE,
 // gets a client from [App.WithClient], and prints its result with [App.Print]. It returns errors instead of

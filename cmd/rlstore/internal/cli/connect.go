@@ -39,7 +39,8 @@ func (a *App) Connect(ctx context.Context) (*client.Client, error) {
 	}
 	c.Close()
 	finder := discover.Finder{Endpoints: a.Endpoints, NewClient: a.NewClient}
-	if a.CacheDir != "" && !a.plainToken { // a cached address may now belong to another program, which must not see the token
+	// A cached address may now belong to another program, which must not see the token.
+	if a.CacheDir != "" && !a.plainToken {
 		finder.Cache = discover.Cache(filepath.Join(a.CacheDir, "rlstore"))
 	}
 	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
@@ -56,7 +57,7 @@ func (a *App) Connect(ctx context.Context) (*client.Client, error) {
 	return a.client, err
 }
 
-// withAdvice adds what to do if no endpoint has responded.
+// withAdvice adds advice to the error if no endpoint has responded.
 func (a *App) withAdvice(err error) error {
 	if _, responded := errors.AsType[*api.Problem](err); responded || !errors.Is(err, context.DeadlineExceeded) {
 		return err

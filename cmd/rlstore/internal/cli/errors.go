@@ -34,7 +34,7 @@ func (a *App) printError(cmd *cobra.Command, err error) {
 	}
 }
 
-// explain is like ErrorText, but adds what follows from the command, its flags and the state of the cluster.
+// explain is like ErrorText, but adds advice based on the command, its flags and the state of the cluster.
 func (a *App) explain(cmd *cobra.Command, err error) string {
 	if e, ok := errors.AsType[*subjectError](err); ok {
 		return e.subject + ": " + a.explain(cmd, e.err)
@@ -44,12 +44,13 @@ func (a *App) explain(cmd *cobra.Command, err error) string {
 	case code == ExitUsage && !strings.HasSuffix(text, "?"): // a suggestion is enough help
 		return fmt.Sprintf("%s; see '%s --help'", text, cmd.CommandPath())
 	case outcomes[code] != nil:
-		if why := a.lostMajority(); why != "" { // it says more than the errors of individual nodes
+		if why := a.lostMajority(); why != "" { // more useful than the errors of individual nodes
 			return outcomes[code].Error() + "\n" + why
 		}
 	case errors.Is(err, &api.Problem{Code: api.Unauthorized}):
 		if !a.HasToken() {
-			// The server's explanation is for HTTP clients, and names only the role for finding the nodes.
+			// The server's explanation is meant for HTTP clients. It also names the role needed to find the nodes,
+			// not the role that this command needs.
 			text = "this needs an access token"
 			if role := cmd.Annotations[keyRole]; role != "" {
 				text = fmt.Sprintf("this needs a token with the %s role", role)
@@ -60,7 +61,7 @@ func (a *App) explain(cmd *cobra.Command, err error) string {
 	return text
 }
 
-// outcomes has the errors behind the exit codes of requests that the cluster didn't decide.
+// outcomes maps exit codes to errors, for requests that the cluster didn't decide.
 var outcomes = map[int]error{ExitUnavailable: client.ErrUnavailable, ExitUnknown: client.ErrOutcomeUnknown}
 
 // ErrorText returns the message to show for an error. If the server rejected the request, that is the

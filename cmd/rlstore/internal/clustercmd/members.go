@@ -112,7 +112,7 @@ func runRemove(ctx context.Context, a *cli.App, c *client.Client, o *removeOptio
 	}
 	discover.MarkStopped(&before)
 	if describe.LostMajority(&before) {
-		return client.ErrUnavailable // diagnose says which nodes are missing
+		return client.ErrUnavailable // package cli adds which nodes are missing
 	}
 	// Removing a node that is already gone changes nothing.
 	if hasNode(before.Nodes, id) {

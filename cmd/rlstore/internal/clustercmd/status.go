@@ -56,7 +56,7 @@ func runStatus(ctx context.Context, a *cli.App, c *client.Client, verbose bool) 
 			return errors.New("this needs a token with the read role and no namespaces; yours can only see the nodes' addresses")
 		}
 		discover.MarkStopped(&cluster)
-		// Give a leadership transfer or a new node a moment.
+		// Wait briefly if a shard is changing leaders or a node has just joined.
 		justJoined := func(n api.ClusterNode) bool { return !n.Reachable && describe.AwaitsVote(&cluster, n.ID) }
 		settled := len(describe.Leaderless(&cluster)) == 0 && !slices.ContainsFunc(cluster.Nodes, justJoined)
 		if settled || time.Since(began) > 2*time.Second {

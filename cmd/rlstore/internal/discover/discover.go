@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	// patience is how long the endpoints have to respond before we also ask other nodes. It is also how long a
-	// node may refuse connections in each round: it may be starting.
+	// patience is how long the endpoints have to respond before we also ask other nodes. In each round, we also
+	// keep trying a node that refuses connections for this long, because it may be starting.
 	patience = 500 * time.Millisecond
 	// stragglerWait is how long we wait for more nodes once one has responded.
 	stragglerWait = 100 * time.Millisecond
@@ -37,7 +37,7 @@ type Finder struct {
 type Found struct {
 	URLs    []string    // of the members that have responded
 	Cluster api.Cluster // as the first of them sees it
-	Detour  string      // why URLs has other nodes than the endpoints, or ""
+	Detour  string      // why URLs lists nodes other than the endpoints, or ""
 }
 
 // Find asks the endpoints. If none responds quickly, it asks them again until ctx ends, together with the other
@@ -89,7 +89,7 @@ func (f *Finder) ask(ctx context.Context, others members) (*Found, error) {
 		case a.err != nil && endpoint >= 0:
 			errs[endpoint] = a.err
 		case a.err != nil:
-		case endpoint < 0 && a.cluster.ClusterID != others.ClusterID: // the address belongs to another cluster by now
+		case endpoint < 0 && a.cluster.ClusterID != others.ClusterID: // the address now belongs to another cluster
 		case found == nil:
 			found = &Found{URLs: []string{a.url}, Cluster: a.cluster}
 			time.AfterFunc(stragglerWait, cancel)
@@ -108,7 +108,8 @@ func (f *Finder) ask(ctx context.Context, others members) (*Found, error) {
 	return nil, errors.Join(errs...)
 }
 
-// probe asks one node about its cluster. A slow node has until ctx ends, but one that refuses connections doesn't.
+// probe asks one node about its cluster. It waits for a slow node until ctx ends, but gives up early on one that
+// refuses connections.
 func (f *Finder) probe(ctx context.Context, url string) (api.Cluster, error) {
 	c, err := f.NewClient([]string{url})
 	if err != nil {

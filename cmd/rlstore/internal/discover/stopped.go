@@ -12,8 +12,8 @@ import (
 	"github.com/rlstore/rlstore/internal/describe"
 )
 
-// IsRedacted reports whether the response was reduced to addresses because the token may not see more. A full
-// response includes at least the version of the node that sent it.
+// IsRedacted reports whether the response was reduced to addresses because the token isn't allowed to see more. A
+// full response includes at least the version of the node that sent it.
 func IsRedacted(c *api.Cluster) bool {
 	return !slices.ContainsFunc(c.Nodes, func(n api.ClusterNode) bool { return n.Version != "" })
 }

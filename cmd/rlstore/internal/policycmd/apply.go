@@ -144,14 +144,14 @@ revision and doesn't change overrides.`,
 // readBeforeEdit returns a policy that a command is about to change.
 func readBeforeEdit(ctx context.Context, c *client.Client, name string) (api.Policy, error) {
 	p, err := c.Policy(ctx, name)
-	if errors.Is(err, &api.Problem{Code: api.Forbidden}) { // the server only names the role for reading
+	if errors.Is(err, &api.Problem{Code: api.Forbidden}) { // the server's error only names the read role
 		err = fmt.Errorf("%s; to change the policy, you need the write role", cli.ErrorText(err))
 	}
 	return p, err
 }
 
-// warnAboutRenamedLimits warns if an edit drops one name and adds another. That happens by accident when an
-// unnamed limit gets a neighbor, and it refills every bucket.
+// warnAboutRenamedLimits warns if an edit drops one name and adds another. Such a rename refills every bucket. It
+// can happen by accident when a second limit is added next to an unnamed one.
 func warnAboutRenamedLimits(w io.Writer, subject string, old, new []api.Limit) {
 	if dropped, added := missingLimits(old, new), missingLimits(new, old); len(dropped) > 0 && len(added) > 0 {
 		fmt.Fprintf(w, "warning: %s: limit %q starts full, because counts are tied to a limit's name; to keep the counts, name it %q\n",

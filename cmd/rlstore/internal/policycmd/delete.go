@@ -47,8 +47,8 @@ func runDelete(ctx context.Context, a *cli.App, c *client.Client, o *cli.Confirm
 	})
 }
 
-// recentUseText says which keys used a policy in the last minutes. Only the busiest keys are
-// known, so it never claims that nobody uses the policy.
+// recentUseText says which keys used a policy in the last few minutes. Only the busiest keys are known, so it never
+// claims that nobody uses the policy.
 func recentUseText(ctx context.Context, c *client.Client, name string) string {
 	top, err := c.Top(ctx, api.TopTaken, api.MaxTop)
 	if err != nil {

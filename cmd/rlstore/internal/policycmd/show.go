@@ -81,8 +81,8 @@ func newGet(a *cli.App) *cobra.Command {
 	}
 }
 
-// policyYAML writes a policy the way people do, with a line for each field and each limit. The
-// fields have the same order as in JSON.
+// policyYAML formats a policy as a person would, with a line for each field and each limit. The fields have the
+// same order as in JSON.
 func policyYAML(p api.Policy) ([]byte, error) {
 	p.ZoneRules = nil // the server adds them
 	text, err := json.Marshal(p)

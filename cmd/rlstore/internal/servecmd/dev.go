@@ -181,7 +181,7 @@ func printWelcome(a *cli.App, o *devOptions, nodes []*server.Server) error {
 	}{urls, o.dataDir, curl, take}
 	fmt.Fprintf(a.Stderr, "The cluster is ready at %s. Its data is in %s. Press Ctrl-C to stop it.\n"+
 		"The dashboard is at %s/ui/.\n\n"+
-		"Take a token in another terminal, then see what else there is:\n\n", strings.Join(urls, ", "), o.dataDir, urls[0])
+		"Take a token in another terminal, then explore the other commands:\n\n", strings.Join(urls, ", "), o.dataDir, urls[0])
 	return a.Print(answer, func(w io.Writer) {
 		fmt.Fprintf(w, "%s\n%s\n%s status%s\n%[3]s --help\n", curl, take, commandName(), endpoints)
 	})
