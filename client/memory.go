@@ -36,7 +36,7 @@ func (c *Client) awaitLease(ctx context.Context, it *item, local membucket.Decis
 		s := c.senderOf(&it.Item)
 		s.Breaker.RecordFailure(it.waitingSince, err)
 		return local, c.outageError(ErrUnavailable, s.LastError(), err)
-	case isUnavailable(err): // even if the lease was granted, the take was not applied
+	case isUndecided(err): // even if the lease was granted, the take was not applied
 		return local, newError(ErrUnavailable, underlyingError(err), nil)
 	}
 	return local, err

@@ -6,7 +6,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client/internal/sender"
-	"github.com/rlstore/rlstore/client/internal/transport"
+	"github.com/rlstore/rlstore/internal/breaker"
 	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -32,11 +32,10 @@ const (
 // Local is the same as Closed here, because the client does not know the limits.
 func WithUnavailable(r Rule) Option { return func(c *config) { c.defaultRule = r } }
 
-// isUnavailable reports whether err means that the store did not answer or could not decide. It is false if
-// the caller has canceled the call, or if the store has rejected the token. Failure rules must not hide that.
-func isUnavailable(err error) bool {
+// isUndecided reports whether a call has ended without a decision, although its caller still wants one.
+func isUndecided(err error) bool {
 	return (errors.Is(err, ErrUnavailable) || errors.Is(err, ErrOutcomeUnknown)) &&
-		!errors.Is(err, context.Canceled) && !errors.Is(err, ErrClosed) && !transport.IsAuthError(err)
+		!errors.Is(err, context.Canceled) && !errors.Is(err, ErrClosed)
 }
 
 // hasFailureRule reports whether a failure rule may decide a take.
@@ -50,16 +49,9 @@ func (c *Client) hasFailureRule(it *sender.Item) bool {
 	return c.defaultRule == Open
 }
 
-// isOverQuota reports whether the store has turned this caller away for using too much. Failure rules don't apply
-// then, as in a node. Otherwise, a flood of takes would lift the limit that it runs into.
-func isOverQuota(err error) bool {
-	p, ok := errors.AsType[*api.Problem](err)
-	return ok && p.Code == api.TooManyRequests
-}
-
 // decideWithoutStore decides a take or peek that failed with err. If it can't, it returns err.
 func (c *Client) decideWithoutStore(ctx context.Context, it *sender.Item, err error) (d Decision, _ error) {
-	if !isUnavailable(err) || isOverQuota(err) || it.Inline || it.Kind != wire.Take && it.Kind != wire.Peek {
+	if !isUndecided(err) || !breaker.IsOutage(err) || it.Inline || it.Kind != wire.Take && it.Kind != wire.Peek {
 		return d, err
 	}
 	// After other errors, the nodes were asked already. External limits are not in the catalog.

@@ -47,11 +47,10 @@ func deniedError(d *client.Decision) error {
 
 // statusOf returns the error of a call whose take failed, or nil if the call may pass.
 func (i *Interceptor) statusOf(err error) error {
-	unavailable := middleware.IsOutage(err)
 	switch {
-	case i.failOpen && (unavailable || errors.Is(err, client.ErrUnknownPolicy)):
+	case i.failOpen && middleware.MayFailOpen(err):
 		return nil
-	case unavailable:
+	case middleware.IsUndecided(err):
 		return status.Error(codes.Unavailable, "rate limiting is unavailable; retry later")
 	case errors.Is(err, client.ErrInvalidRequest):
 		return status.Error(codes.InvalidArgument, "the call has an invalid rate limit key or cost")

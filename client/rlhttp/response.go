@@ -50,11 +50,10 @@ func respondDenied(w http.ResponseWriter, r *http.Request, d client.Decision) {
 // allowAfterError reports whether a request may pass although its take failed. If not, it has
 // answered the request.
 func (c *config) allowAfterError(w http.ResponseWriter, r *http.Request, err error) bool {
-	unavailable := middleware.IsOutage(err)
 	switch {
-	case c.failOpen && r.Context().Err() == nil && (unavailable || errors.Is(err, client.ErrUnknownPolicy)):
+	case c.failOpen && r.Context().Err() == nil && middleware.MayFailOpen(err):
 		return true
-	case unavailable:
+	case middleware.IsUndecided(err):
 		respondUnavailable(w, r)
 	case errors.Is(err, client.ErrInvalidRequest):
 		respondProblem(w, r, http.StatusBadRequest, "", "The request has an invalid rate limit key or cost", nil)

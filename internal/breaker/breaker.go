@@ -1,5 +1,5 @@
-// Package breaker has the circuit breaker that the Go client and the nodes use for each shard. During an
-// outage, only the first calls wait for their timeout. Later ones fail at once.
+// Package breaker defines what an outage is, and has the circuit breaker that the Go client and the nodes use for
+// each shard. During an outage, only the first calls wait for their timeout. Later ones fail at once.
 //
 // A failed call doesn't prove much, because its deadline may have been very short. So a failure starts probes
 // in the background, and the breaker opens only if nothing succeeds for a while. Any success closes the breaker
@@ -8,10 +8,31 @@ package breaker
 
 import (
 	"context"
+	"errors"
+	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/rlstore/rlstore/api"
 )
+
+// IsOutage reports whether a take failed with err because it didn't reach a working shard. Only then may a failure
+// rule decide it. Nodes, the Go client and its middleware all ask this function, so that they agree.
+//
+// It is no outage if the store turns a caller away, not even for being over its quota. Otherwise, a flood of takes
+// would lift the limit that it runs into.
+func IsOutage(err error) bool {
+	p, responded := errors.AsType[*api.Problem](err)
+	if !responded {
+		return err != nil
+	}
+	switch p.Code {
+	case api.NotLeader, api.CrossShard, api.SessionStale: // a client retries these, unless it runs out of time
+		return true
+	}
+	return p.Code.Info().Status >= http.StatusInternalServerError
+}
 
 // Config configures a breaker. All fields are required.
 type Config struct {

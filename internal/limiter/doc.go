@@ -12,7 +12,7 @@
 //
 //   - lease_requests.go gets the tokens for memory.go. hot.go finds the keys that need them
 //     in auto mode.
-//   - unavailable.go applies failure rules while a shard has no leader, which link.go tracks.
+//   - unavailable.go applies failure rules while a shard has no leader, and probes the shard until it is back.
 //   - store.go implements [adapter.Store], for Envoy and Redis clients.
 //   - stale.go reads this node's own replica.
 //   - metrics.go, soft_metrics.go and activity.go record the results (results.go).

@@ -118,7 +118,7 @@ func (q *leaseQueue) sendUntilKnown(b *wire.Batch) ([]byte, error) {
 			return reply, nil
 		}
 		p := api.AsProblem(err)
-		if isUnavailable(p) {
+		if breaker.IsOutage(p) {
 			q.breaker.RecordFailure(began, p)
 		}
 		maybeApplied = maybeApplied || p.Outcome != api.NotApplied

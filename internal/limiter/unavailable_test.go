@@ -188,3 +188,9 @@ func TestABreakerStaysOpenForItsOwnShardEvenIfThePolicyIsDeleted(t *testing.T) {
 		}
 	})
 }
+
+func TestARedirectIsNoOutage(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *fakeCluster) {
+		c.n1.askWith(t.Context(), batchOf(take("open", k2)), Options{NoForward: true}).want("failed: not-leader")
+	})
+}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/internal/breaker"
 )
 
 // ClientTimeout returns a context that ends with ctx, but hides its deadline. The client's timeout then
@@ -50,9 +51,14 @@ func Hash(key string) string {
 // Seconds returns d in whole seconds, rounded up.
 func Seconds(d time.Duration) string { return strconv.FormatInt((api.Millis(d)+999)/1000, 10) }
 
-// IsOutage reports whether a take failed because the store did not decide in time.
-func IsOutage(err error) bool {
+// IsUndecided reports whether a take failed because the store did not decide in time.
+func IsUndecided(err error) bool {
 	return errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrOutcomeUnknown)
+}
+
+// MayFailOpen reports whether the option FailOpen lets a request pass after its take has failed with err.
+func MayFailOpen(err error) bool {
+	return IsUndecided(err) && breaker.IsOutage(err) || errors.Is(err, client.ErrUnknownPolicy)
 }
 
 // Limits returns the state of each limit, even if there is only one. The tightest limit has its current

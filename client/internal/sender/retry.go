@@ -212,4 +212,7 @@ func (s *Sender) release(b *batch, f Failure) {
 		p.Return <- p
 	}
 	b.parts = nil
+	if f.Rejection != nil { // it concerns only this batch, so it must not explain a later outage
+		s.lastErr = nil
+	}
 }
