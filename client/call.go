@@ -14,17 +14,17 @@ import (
 
 // An operation takes this path to its shard:
 //
-//	call.submit     finds its shard, and fails it if that is down    internal/directory
-//	Sender.Submit   adds it to a batch                               internal/sender
-//	Node.Send       makes one attempt to send the batch              internal/transport
-//	call.Receive    turns the result into a Decision                 result.go
-//	call.takeBack   fails it or submits it again, if there is none
+//	storeCall.submit     finds its shard, and fails it if that is down    internal/directory
+//	Sender.Submit        adds it to a batch                               internal/sender
+//	Node.Send            makes one attempt to send the batch              internal/transport
+//	storeCall.Receive    turns the result into a Decision                 decision.go
+//	storeCall.takeBack   fails it or submits it again, if there is none
 
-// call gets results from the store for one caller. It lends its items to the senders of their shards, and
+// storeCall gets results from the store for one caller. It lends its items to the senders of their shards, and
 // submits them again if they come back unapplied. Package sender explains when that happens.
 //
 // Only the caller's goroutine uses a call, except that senders call Receive.
-type call struct {
+type storeCall struct {
 	c       *Client
 	start   time.Time
 	timeout time.Duration // counted from start; see timeoutApplies
@@ -39,7 +39,7 @@ type call struct {
 }
 
 // sendOne sends one item to the store and waits for the answer.
-func (c *Client) sendOne(ctx context.Context, it item, opts []TakeOption) (Decision, extraResults, error) {
+func (c *Client) sendOne(ctx context.Context, it draftItem, opts []TakeOption) (Decision, extraResults, error) {
 	if len(opts) > 0 {
 		it = applyOptions(it, opts)
 	}
@@ -59,7 +59,7 @@ func (c *Client) sendOne(ctx context.Context, it item, opts []TakeOption) (Decis
 
 // run gets a result or an error for each item. It returns false if it could not start, for example because no
 // node has ever responded. operation is for the tracer.
-func (cl *call) run(ctx context.Context, operation string) (started bool) {
+func (cl *storeCall) run(ctx context.Context, operation string) (started bool) {
 	if tracer := cl.c.tracer; tracer != nil {
 		var end func(error)
 		cl.trace, end = tracer(ctx, operation, cl.items[0].Policy)
@@ -80,7 +80,7 @@ var (
 )
 
 // connect waits until the client knows the cluster.
-func (cl *call) connect(ctx context.Context) error {
+func (cl *storeCall) connect(ctx context.Context) error {
 	c := cl.c
 	if err := c.checkOpen(ctx); err != nil || c.dir.Connected() {
 		return err
@@ -99,7 +99,7 @@ func (cl *call) connect(ctx context.Context) error {
 
 // submit lends items to the senders of their shards. With failFast, it fails those whose breaker is open. An
 // atomic batch goes to the shard of its first item, which checks that it owns the others.
-func (cl *call) submit(items []*sender.Item, failFast bool) {
+func (cl *storeCall) submit(items []*sender.Item, failFast bool) {
 	if cl.lent == 0 {
 		cl.parts = cl.parts[:0]
 	}
@@ -118,7 +118,7 @@ func (cl *call) submit(items []*sender.Item, failFast bool) {
 		p.Items = append(p.Items, it)
 	}
 	for n, p := range cl.parts[first:] {
-		s := cl.c.senders.Shard(shards[n])
+		s := cl.c.senders.ForShard(shards[n])
 		if failFast && s.Breaker.IsOpen() {
 			cl.fail(p.Items, cl.c.outageError(ErrUnavailable, s.LastError(), errBreakerOpen))
 			continue
@@ -129,7 +129,7 @@ func (cl *call) submit(items []*sender.Item, failFast bool) {
 }
 
 func (c *Client) senderOf(it *sender.Item) *sender.Sender {
-	return c.senders.Shard(c.dir.Shard(it.Policy, &it.Op))
+	return c.senders.ForShard(c.dir.Shard(it.Policy, &it.Op))
 }
 
 // recheckInterval is how often a call that has outlasted the client's timeout checks whether it applies now.
@@ -138,7 +138,7 @@ const recheckInterval = 100 * time.Millisecond
 // wait waits until all parts are back. It withdraws them when ctx ends, or when the client's timeout has passed
 // and applies. If ctx has a later deadline, the timeout applies only to takes with a failure rule. The client may
 // learn of such a rule from any response, so it keeps checking.
-func (cl *call) wait(ctx context.Context) {
+func (cl *storeCall) wait(ctx context.Context) {
 	deadline, hasDeadline := ctx.Deadline()
 	if !hasDeadline || deadline.Sub(cl.start) > cl.timeout {
 		cl.setTimer(cl.timeout - time.Since(cl.start))
@@ -165,7 +165,7 @@ func (cl *call) wait(ctx context.Context) {
 }
 
 // setTimer makes cl.returned yield nil after d. That is cheaper than waiting for another channel.
-func (cl *call) setTimer(d time.Duration) {
+func (cl *storeCall) setTimer(d time.Duration) {
 	if cl.timer == nil {
 		cl.timer = time.AfterFunc(d, func() { cl.returned <- nil })
 	} else {
@@ -174,18 +174,18 @@ func (cl *call) setTimer(d time.Duration) {
 }
 
 // stopTimer undoes setTimer, once all parts are back.
-func (cl *call) stopTimer() {
+func (cl *storeCall) stopTimer() {
 	if !cl.timer.Stop() {
 		<-cl.returned
 	}
 }
 
-func (cl *call) hasFailureRule() bool {
+func (cl *storeCall) hasFailureRule() bool {
 	return !cl.atomic && slices.ContainsFunc(cl.items, cl.c.hasFailureRule)
 }
 
 // withdraw makes the senders return all parts at once.
-func (cl *call) withdraw(cause error) {
+func (cl *storeCall) withdraw(cause error) {
 	for _, p := range cl.parts {
 		p.Withdraw(cl.start, cause)
 	}
@@ -193,7 +193,7 @@ func (cl *call) withdraw(cause error) {
 
 // takeBack handles a part that a sender has returned. Items without an answer fail, or are submitted again.
 // stop is nil unless the call is over.
-func (cl *call) takeBack(p *sender.Part, stop error) {
+func (cl *storeCall) takeBack(p *sender.Part, stop error) {
 	cl.lent--
 	var open []*sender.Item
 	for _, it := range p.Items {
@@ -219,14 +219,14 @@ func (cl *call) takeBack(p *sender.Part, stop error) {
 	}
 }
 
-func (cl *call) fail(items []*sender.Item, err error) {
+func (cl *storeCall) fail(items []*sender.Item, err error) {
 	for _, it := range items {
 		cl.results[it.Index].Err = err
 	}
 }
 
 // firstError returns the first error among the results, or nil.
-func (cl *call) firstError() error {
+func (cl *storeCall) firstError() error {
 	for i := range cl.results {
 		if err := cl.results[i].Err; err != nil {
 			return err

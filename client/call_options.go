@@ -8,12 +8,12 @@ import (
 )
 
 // TakeOption is an option for a single call.
-type TakeOption func(*item)
+type TakeOption func(*draftItem)
 
 // RequestID makes a call safe to repeat from another process: the store applies it once, and
 // returns the first response again for the same id. It remembers an id for five minutes. The client's
 // own retries don't need it.
-func RequestID(id string) TakeOption { return func(it *item) { it.RequestID = id } }
+func RequestID(id string) TakeOption { return func(it *draftItem) { it.RequestID = id } }
 
 // MaxWait allows a take to reserve tokens that the bucket will have within d. They are charged
 // now, and [Decision.Wait] says how long to wait before using them. This way, callers are served in turn, and
@@ -22,17 +22,17 @@ func RequestID(id string) TakeOption { return func(it *item) { it.RequestID = id
 // If the tokens are not there yet, the store decides, even if the policy is soft. The store may not yet know
 // what clients have spent since their last sync, so the limit can be exceeded by that amount.
 func MaxWait(d time.Duration) TakeOption {
-	return func(it *item) { it.MaxWaitMS = wholeMillis(d) }
+	return func(it *draftItem) { it.MaxWaitMS = wholeMillis(d) }
 }
 
 // Overdraw charges a take even if it is denied, for example because the work has already been done. The
 // bucket may go below zero, by at most its burst. The store decides such takes, whatever the policy's mode.
-func Overdraw() TakeOption { return func(it *item) { it.Overdraw = true } }
+func Overdraw() TakeOption { return func(it *draftItem) { it.Overdraw = true } }
 
 // Costs gives limits their own costs, by name. The cost of the call applies to the other limits. The store
 // decides such calls, whatever the policy's mode.
 func Costs(costs map[string]int64) TakeOption {
-	return func(it *item) { it.Costs = wire.NewCosts(costs) }
+	return func(it *draftItem) { it.Costs = wire.NewCosts(costs) }
 }
 
 // wholeMillis returns d in milliseconds, rounded down.
@@ -41,13 +41,13 @@ func wholeMillis(d time.Duration) int64 { return max(0, int64(d/time.Millisecond
 // Inline sends limits with the call instead of naming a policy. The policy argument must be empty, and the
 // server must allow inline limits.
 func Inline(limits ...api.Limit) TakeOption {
-	return func(it *item) { it.setInline(limits) }
+	return func(it *draftItem) { it.setInline(limits) }
 }
 
 // Anonymous marks the caller as unidentified; the key may be an IP address, for example. If the policy has an
 // anonymous part, that part's limits apply. Either way, [State.Policy] is "api:anonymous" instead of "api".
 func Anonymous() TakeOption {
-	return func(it *item) {
+	return func(it *draftItem) {
 		it.hasPolicyAndLimits = it.hasPolicyAndLimits || it.Inline
 		it.Policy = api.Anonymous(it.Policy)
 	}
@@ -56,7 +56,7 @@ func Anonymous() TakeOption {
 // TTL sets how long a reservation or a permit is valid: 1ms to 24h, rounded up to
 // milliseconds. The default is 30 seconds.
 func TTL(d time.Duration) TakeOption {
-	return func(it *item) {
+	return func(it *draftItem) {
 		it.hasStrayTTL = it.Hold == nil
 		if !it.hasStrayTTL {
 			it.Hold.TTLMS = api.Millis(d)
@@ -67,7 +67,7 @@ func TTL(d time.Duration) TakeOption {
 // CancelOnExpiry returns the tokens of a reservation that expires before it is settled. By
 // default, they stay charged.
 func CancelOnExpiry() TakeOption {
-	return func(it *item) {
+	return func(it *draftItem) {
 		it.hasStrayTTL = it.Hold == nil
 		if !it.hasStrayTTL {
 			it.Hold.CancelOnExpiry = true
@@ -86,7 +86,7 @@ func Atomic() BatchOption { return func(c *batchConfig) { c.atomic = true } }
 
 // applyOptions returns a copy of the item with options applied. A separate function keeps the item of a
 // take without options off the heap.
-func applyOptions(it item, opts []TakeOption) item {
+func applyOptions(it draftItem, opts []TakeOption) draftItem {
 	for _, o := range opts {
 		o(&it)
 	}

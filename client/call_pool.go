@@ -19,10 +19,10 @@ type callMemory struct {
 }
 
 // newCall returns a call that starts now, with room for n items.
-func (c *Client) newCall(n int, results []BatchResult) *call {
-	cl, _ := c.calls.Get().(*call)
+func (c *Client) newCall(n int, results []BatchResult) *storeCall {
+	cl, _ := c.calls.Get().(*storeCall)
 	if cl == nil {
-		cl = &call{c: c}
+		cl = &storeCall{c: c}
 	}
 	cl.start, cl.timeout, cl.results = time.Now(), c.timeout, results
 	if cap(cl.array) < n {
@@ -35,7 +35,7 @@ func (c *Client) newCall(n int, results []BatchResult) *call {
 const maxReusedItems = 64
 
 // free allows a finished call to be reused.
-func (cl *call) free() {
+func (cl *storeCall) free() {
 	if cap(cl.array) <= maxReusedItems {
 		cl.atomic, cl.trace, cl.lease, cl.results, cl.extra = false, "", nil, nil, extraResults{}
 		cl.items, cl.array = cl.items[:0], cl.array[:0]
@@ -44,7 +44,7 @@ func (cl *call) free() {
 }
 
 // add adds a copy of an item, whose result belongs in results[index].
-func (cl *call) add(it *sender.Item, index int) {
+func (cl *storeCall) add(it *sender.Item, index int) {
 	cl.array = append(cl.array, *it)
 	added := &cl.array[len(cl.array)-1]
 	added.Index = index
@@ -52,7 +52,7 @@ func (cl *call) add(it *sender.Item, index int) {
 }
 
 // addPart adds a part without items to cl.parts.
-func (cl *call) addPart() {
+func (cl *storeCall) addPart() {
 	n := len(cl.parts)
 	if cl.parts = slices.Grow(cl.parts, 1)[:n+1]; cl.parts[n] == nil {
 		cl.parts[n] = &sender.Part{Receiver: cl}

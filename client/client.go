@@ -21,9 +21,9 @@ type Client struct {
 	tasks   *background.Group // its context ends with Close
 	conns   *transport.Transport
 	dir     *directory.Directory
-	senders *sender.Set
+	senders *sender.Senders
 	memory  *membucket.Table // leases, soft buckets and local buckets
-	calls   sync.Pool        // of *call
+	calls   sync.Pool        // of *storeCall
 	closed  atomic.Bool      // Close has begun, so no more calls may start
 }
 
@@ -62,7 +62,7 @@ func (c *Client) init(endpoints []string) (err error) {
 	if c.dir, err = directory.New(cfg, endpoints); err != nil {
 		return err
 	}
-	c.senders = &sender.Set{Directory: c.dir, Tasks: c.tasks, Logger: c.logger, MaxInFlight: c.maxInFlight}
+	c.senders = &sender.Senders{Directory: c.dir, Tasks: c.tasks, Logger: c.logger, MaxInFlight: c.maxInFlight}
 	c.memory = membucket.NewTable(membucket.Config{Clock: c.clock, Send: c.sendLeaseRequest, Derive: limitsOf})
 	return nil
 }

@@ -10,15 +10,17 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// item is an operation while the caller's options are applied and checked.
-type item struct {
+// draftItem is an item while the caller's options are applied and checked.
+type draftItem struct {
 	sender.Item
 	hasPolicyAndLimits bool      // the caller gave limits and a policy, which is an error
 	hasStrayTTL        bool      // the caller gave TTL or CancelOnExpiry for another kind of call, which is an error
 	waitingSince       time.Time // not zero if the take has waited for a lease
 }
 
-func newItem(policy string, op wire.Op) item { return item{Item: sender.Item{Op: op, Policy: policy}} }
+func newItem(policy string, op wire.Op) draftItem {
+	return draftItem{Item: sender.Item{Op: op, Policy: policy}}
+}
 
 // maxPolicyName is the longest valid policy name: 64 bytes each for namespace and name, a slash, and the
 // suffix that [api.Anonymous] adds.
@@ -26,7 +28,7 @@ const maxPolicyName = 139
 
 // check returns an error if the store would reject the item as invalid. Without this check, one
 // caller's mistake could make the store refuse a batch shared by many callers.
-func (it *item) check() error {
+func (it *draftItem) check() error {
 	if it.MaxWaitMS != 0 && it.Kind != wire.Take {
 		return invalidRequest("MaxWait is only for takes")
 	}
@@ -60,12 +62,12 @@ func checkOp(op *wire.Op) error {
 }
 
 // isPlainTake reports whether it is a take with no options except [MaxWait] and [Anonymous].
-func (it *item) isPlainTake() bool {
+func (it *draftItem) isPlainTake() bool {
 	return it.Kind == wire.Take && it.Cost > 0 && membucket.CanDecide(&it.Op) && !it.Inline && !it.hasStrayTTL
 }
 
 // setInline sets inline limits instead of a policy.
-func (it *item) setInline(limits []api.Limit) {
+func (it *draftItem) setInline(limits []api.Limit) {
 	if limits == nil {
 		limits = []api.Limit{}
 	}

@@ -15,7 +15,7 @@ import (
 // Package membucket decides the takes of leased and soft policies. This file connects it to the client.
 
 // takeFromMemory sets d from a lease or a soft bucket. It may wait for a lease. If ok is false, the store must decide.
-func (c *Client) takeFromMemory(ctx context.Context, it *item, d *Decision) (ok bool, err error) {
+func (c *Client) takeFromMemory(ctx context.Context, it *draftItem, d *Decision) (ok bool, err error) {
 	local := c.memory.TakeIfKnown(it.Policy, it.Key, it.Cost)
 	if local.Verdict == membucket.Wait {
 		if local, err = c.awaitLease(ctx, it, local); err != nil {
@@ -26,7 +26,7 @@ func (c *Client) takeFromMemory(ctx context.Context, it *item, d *Decision) (ok 
 }
 
 // awaitLease finishes a take whose verdict was Wait.
-func (c *Client) awaitLease(ctx context.Context, it *item, local membucket.Decision) (membucket.Decision, error) {
+func (c *Client) awaitLease(ctx context.Context, it *draftItem, local membucket.Decision) (membucket.Decision, error) {
 	it.waitingSince = time.Now()
 	ctx, cancel := c.withTimeoutSince(ctx, it.waitingSince, c.hasFailureRule(&it.Item))
 	defer cancel()

@@ -13,8 +13,8 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Permit is a slot of a concurrency limit. It expires unless
-// it is renewed. It is safe for concurrent use.
+// Permit allows one piece of work under a concurrency limit. It expires unless it is renewed. It is
+// safe for concurrent use.
 type Permit struct {
 	Decision        // if Allowed is false, all permits are in use
 	ID       string // "pmt_01f3…"; "" if denied

@@ -28,7 +28,7 @@ func TestRepeatedAcquireRenewsThePermit(t *testing.T) {
 		store.Advance(9 * time.Second)
 	}
 	if p, err := acquire(); err != nil || p.Allowed {
-		t.Errorf("somebody else got the slot: %+v, %v", p, err)
+		t.Errorf("somebody else got the permit: %+v, %v", p, err)
 	}
 	store.Advance(time.Second)
 	if p, err := acquire(client.RequestID("a")); !errors.Is(err, client.ErrAlreadySettled) {

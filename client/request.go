@@ -24,7 +24,7 @@ type Request struct {
 }
 
 // item returns the operation for a request.
-func (r *Request) item() item {
+func (r *Request) item() draftItem {
 	it := newItem(r.Policy, wire.Op{
 		Kind: r.kind, Key: r.Key, Cost: cmp.Or(r.Cost, 1), Costs: wire.NewCosts(r.Costs),
 		RequestID: r.RequestID, MaxWaitMS: wholeMillis(r.MaxWait), Overdraw: r.Overdraw,

@@ -29,7 +29,7 @@ type Settlement struct {
 
 // Reserve charges cost tokens to key as an estimate. Settle it with [Reservation.Commit] or
 // [Reservation.Cancel]. If there are too few tokens, the reservation has Allowed false; that is not an
-// error. Until it is settled, it also holds a slot of each concurrency limit. The options are [Costs],
+// error. Until it is settled, it also holds a permit of each concurrency limit. The options are [Costs],
 // [TTL], [CancelOnExpiry], [RequestID], [Anonymous] and [Inline].
 func (c *Client) Reserve(ctx context.Context, policy, key string, cost int64, opts ...TakeOption) (*Reservation, error) {
 	d, extra, err := c.sendOne(ctx, newItem(policy, wire.Op{Kind: wire.Reserve, Key: key, Cost: cost, Hold: newHold(key)}), opts)

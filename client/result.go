@@ -13,7 +13,7 @@ type extraResults struct {
 }
 
 // Receive implements [sender.Receiver]. The senders of a batch call it concurrently, but for different items.
-func (cl *call) Receive(it *sender.Item, set *wire.SetInfo, r *wire.Result) {
+func (cl *storeCall) Receive(it *sender.Item, set *wire.SetInfo, r *wire.Result) {
 	if r.Status == wire.StatusError {
 		cl.results[it.Index].Err = problemError(r.Problem())
 	}
@@ -25,7 +25,7 @@ func (cl *call) Receive(it *sender.Item, set *wire.SetInfo, r *wire.Result) {
 }
 
 // setDecision records a result that is not an error.
-func (cl *call) setDecision(it *sender.Item, set *wire.SetInfo, r *wire.Result) {
+func (cl *storeCall) setDecision(it *sender.Item, set *wire.SetInfo, r *wire.Result) {
 	d := &cl.results[it.Index].Decision
 	d.Key, d.Commit, d.Cost, d.Duplicate = it.Key, r.Commit, it.Cost, r.Duplicate
 	d.costs = it.Costs

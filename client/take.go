@@ -18,7 +18,8 @@ import (
 // takes are decided from memory. If the store does not respond, the policy's on_unavailable decides; see
 // [WithUnavailable]. [State.Source] says who decided.
 func (c *Client) Take(ctx context.Context, policy, key string, cost int64, opts ...TakeOption) (d Decision, err error) {
-	it := item{Item: sender.Item{Policy: policy, Op: wire.Op{Kind: wire.Take, Key: key, Cost: cost}}} // newItem would copy it
+	// Not newItem, which would copy it.
+	it := draftItem{Item: sender.Item{Policy: policy, Op: wire.Op{Kind: wire.Take, Key: key, Cost: cost}}}
 	if len(opts) > 0 {
 		it = applyOptions(it, opts)
 	}

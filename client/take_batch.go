@@ -98,7 +98,7 @@ func (c *Client) takeEach(ctx context.Context, requests []Request) ([]BatchResul
 
 // callForStore answers the requests that are invalid or can be decided from memory. It returns a call with
 // the others, or nil if there are none.
-func (c *Client) callForStore(requests []Request, results []BatchResult) (cl *call) {
+func (c *Client) callForStore(requests []Request, results []BatchResult) (cl *storeCall) {
 	for i := range requests {
 		it := requests[i].item()
 		if it.isPlainTake() && it.MaxWaitMS == 0 {

@@ -11,9 +11,9 @@ import (
 
 // bucket holds the limits of a policy for one key in this process, for soft mode and for the "local" failure rule.
 //
-// Takes spend from the pot in its fast path. When the pot is empty or old, the next take
-// refills the levels, charges them what was spent from the pot, and puts all their tokens
-// into a new pot. Refilling comes first, so a pot never admits more than the levels would.
+// Takes spend from the allowance in its fast path. When the allowance is empty or old, the next take
+// refills the levels, charges them what was spent from the allowance, and puts all their tokens
+// into a new allowance. Refilling comes first, so an allowance never admits more than the levels would.
 type bucket struct {
 	source wire.Source // wire.FromSoft or wire.FromLocal
 	fast   *fastPath
@@ -21,14 +21,14 @@ type bucket struct {
 	mu         sync.Mutex
 	state      *StoreState
 	refilledAt int64   // when levels were last refilled
-	levels     []level // one per limit in state.Set; they include the tokens in the pot
+	levels     []level // one per limit in state.Set; they include the tokens in the allowance
 	spent      int64   // tokens that no sync has reported yet
 	used       bool    // there was a take since the last sync
 	ended      bool    // no more takes
 }
 
-// potLifetime bounds the time between two refills, which limits the error caused by refilling before charging.
-const potLifetime = int64(10 * time.Millisecond)
+// allowanceLifetime bounds the time between two refills. That limits the error from refilling before charging.
+const allowanceLifetime = int64(10 * time.Millisecond)
 
 // newBucket returns a full bucket.
 func newBucket(source wire.Source, fast *fastPath, state *StoreState, now int64) *bucket {
@@ -54,7 +54,7 @@ func (b *bucket) take(now, cost int64) Decision {
 	if d := b.deny(now, cost); d != nil {
 		return d.decision(now, cost)
 	}
-	return b.fillPot(now, cost)
+	return b.newAllowance(now, cost)
 }
 
 // peek is like take, but spends nothing.
@@ -70,15 +70,15 @@ func (b *bucket) peek(now, cost int64) Decision {
 	if d := b.deny(now, cost); d != nil {
 		return d.decision(now, cost)
 	}
-	return b.fillPot(now, 0)
+	return b.newAllowance(now, 0)
 }
 
-// advance closes the pot, refills the levels, and charges them what was spent. b.mu is held.
+// advance closes the allowance, refills the levels, and charges them what was spent. b.mu is held.
 func (b *bucket) advance(now int64) {
 	now = max(now, b.refilledAt)
 	var spent int64
-	if p := b.fast.pot.Swap(nil); p != nil {
-		spent = p.close()
+	if a := b.fast.allowance.Swap(nil); a != nil {
+		spent = a.close()
 	}
 	b.fast.denial.Store(nil)
 	for i := range b.levels {
@@ -92,7 +92,7 @@ func (b *bucket) advance(now int64) {
 }
 
 // deny remembers and returns the denial of a take. It returns nil if there are enough tokens.
-// Call advance first: there must be no pot, so that the next allowed take ends the denial.
+// Call advance first: there must be no allowance, so that the next allowed take ends the denial.
 func (b *bucket) deny(now, cost int64) *denial {
 	wait, binding := int64(0), 0
 	for i := range b.levels {
@@ -107,41 +107,41 @@ func (b *bucket) deny(now, cost int64) *denial {
 	d := &denial{
 		source: b.source, minCost: cost, maxCost: cost, binding: binding, state: b.state, left: max(0, v.tokens),
 		retryAt: now + wait, resetAt: now + v.timeUntil(l, now, l.Burst),
-		until: now + min(wait, potLifetime), // not longer, so that the next sync notices the demand
+		until: now + min(wait, allowanceLifetime), // not longer, so that the next sync notices the demand
 	}
 	b.fast.denial.Store(d)
 	return d
 }
 
-// fillPot puts the tokens of the levels into a new pot, and spends cost tokens from it. Call advance
+// newAllowance puts the tokens of the levels into a new allowance, and spends cost tokens from it. Call advance
 // first. There must be enough tokens.
-func (b *bucket) fillPot(now, cost int64) Decision {
-	p := &pot{source: b.source, state: b.state, granted: api.MaxCost, until: now + potLifetime}
+func (b *bucket) newAllowance(now, cost int64) Decision {
+	a := &allowance{source: b.source, state: b.state, granted: api.MaxCost, until: now + allowanceLifetime}
 	for i := range b.levels {
 		v := &b.levels[i]
-		p.granted = min(p.granted, v.tokens)
+		a.granted = min(a.granted, v.tokens)
 		if v.end != 0 {
-			p.until = min(p.until, v.end)
+			a.until = min(a.until, v.end)
 		}
-		if b.tighter(i, p.binding) {
-			p.binding = i
+		if b.tighter(i, a.binding) {
+			a.binding = i
 		}
 	}
-	l, v := &b.state.Set.Limits[p.binding], &b.levels[p.binding]
-	p.extra = v.tokens - p.granted
-	p.perToken = perToken(l)
+	l, v := &b.state.Set.Limits[a.binding], &b.levels[a.binding]
+	a.extra = v.tokens - a.granted
+	a.perToken = perToken(l)
 	switch {
 	case !isWindow(l):
-		p.resetAt = now + v.timeUntil(l, now, l.Burst)
+		a.resetAt = now + v.timeUntil(l, now, l.Burst)
 	case v.end != 0:
-		p.resetAt = v.end
+		a.resetAt = v.end
 	default:
-		p.resetAt = now + period(l)
+		a.resetAt = now + period(l)
 	}
-	left := p.granted - cost
-	p.tokens.Store(left)
-	b.fast.pot.Store(p)
-	return p.allowed(now, left)
+	left := a.granted - cost
+	a.tokens.Store(left)
+	b.fast.allowance.Store(a)
+	return a.allowed(now, left)
 }
 
 // tighter reports whether limit i has fewer tokens than limit j, each relative to its burst.

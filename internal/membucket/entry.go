@@ -10,9 +10,8 @@ import (
 
 // entry is one key of one policy. It is safe for concurrent use.
 //
-// Most takes spend from a pot of tokens, without a lock. In leased mode, the pot holds the tokens of a lease
-// (leased.go). In soft mode, it is filled from a bucket in this process, which is synced with the store
-// (soft.go).
+// Most takes spend from an allowance, without a lock. In leased mode, it holds the tokens of a lease (leased.go).
+// In soft mode, it is filled from a bucket in this process, which is synced with the store (soft.go).
 //
 // Lock order: entry.mu, then Table.mu.
 type entry struct {
@@ -39,12 +38,12 @@ type entry struct {
 // take decides a take from the lease or the soft bucket, if it can.
 func (e *entry) take(now, cost int64) Decision {
 	// This is fastPath.take, but it also renews a lease that runs low.
-	if p := e.pot.Load(); p != nil && now < p.until {
-		if left, ok := p.spend(cost); ok {
-			if left < p.renewBelow && !p.renewed.Load() {
-				e.renew(now, p)
+	if a := e.allowance.Load(); a != nil && now < a.until {
+		if left, ok := a.spend(cost); ok {
+			if left < a.renewBelow && !a.renewed.Load() {
+				e.renew(now, a)
 			}
-			return p.allowed(now, left)
+			return a.allowed(now, left)
 		}
 	}
 	if d := e.denied(now, cost); d != nil {
@@ -78,8 +77,8 @@ func (e *entry) refund(now, tokens int64) bool {
 	case wire.ModeSoft:
 		return e.soft.refund(now, tokens)
 	case wire.ModeLeased:
-		p := e.pot.Load()
-		return p != nil && now < p.until && p.refund(tokens)
+		a := e.allowance.Load()
+		return a != nil && now < a.until && a.refund(tokens)
 	}
 	return false
 }

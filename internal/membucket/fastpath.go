@@ -7,17 +7,17 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// fastPath decides most takes without a lock: from the pot or from a cached denial. Either field may be nil.
+// fastPath decides most takes without a lock: from the allowance or from a cached denial. Either may be nil.
 type fastPath struct {
-	pot    atomic.Pointer[pot]
-	denial atomic.Pointer[denial]
+	allowance atomic.Pointer[allowance]
+	denial    atomic.Pointer[denial]
 }
 
 // take decides a take. If ok is false, the caller must use the slow path, which locks.
 func (f *fastPath) take(now, cost int64) (_ Decision, ok bool) {
-	if p := f.pot.Load(); p != nil && now < p.until {
-		if left, ok := p.spend(cost); ok {
-			return p.allowed(now, left), true
+	if a := f.allowance.Load(); a != nil && now < a.until {
+		if left, ok := a.spend(cost); ok {
+			return a.allowed(now, left), true
 		}
 	}
 	if d := f.denied(now, cost); d != nil {
@@ -34,23 +34,23 @@ func (f *fastPath) denied(now, cost int64) *denial {
 	return nil
 }
 
-// pot holds tokens that may be spent from memory until a certain time. They are already
+// allowance holds tokens that may be spent from memory until a certain time. They are already
 // charged, in the store or in a local bucket. Concurrent takes share only an atomic counter,
 // not a lock.
-type pot struct {
-	tokens  atomic.Int64 // tokens left, or potClosed
+type allowance struct {
+	tokens  atomic.Int64 // tokens left, or allowanceClosed
 	renewed atomic.Bool  // the next lease was requested, because this one runs low
 
 	// These never change.
 	source     wire.Source
-	until      int64 // when the pot expires
+	until      int64 // when the allowance expires
 	granted    int64 // tokens at the start
 	renewBelow int64 // with fewer tokens left, the next lease is requested
-	extra      int64 // tokens of the bucket that are not in the pot
+	extra      int64 // tokens of the bucket that are not in the allowance
 	binding    int   // index in state.Set.Limits of the tightest limit
 	state      *StoreState
 
-	// If nobody spends from the pot, the bucket is full at resetAt. Each token spent adds
+	// If nobody spends from the allowance, the bucket is full at resetAt. Each token spent adds
 	// perToken nanoseconds. For a lease, perToken is 0: the store has already charged all its
 	// tokens, so resetAt counts them as spent.
 	resetAt, perToken int64
@@ -62,47 +62,47 @@ type pot struct {
 	counted int64 // spent tokens already added to the demand; guarded by entry.mu
 }
 
-// potClosed is the value of pot.tokens once nothing more may be spent.
-const potClosed = -1
+// allowanceClosed is the value of allowance.tokens once nothing more may be spent.
+const allowanceClosed = -1
 
 // spend takes cost tokens, or none.
-func (p *pot) spend(cost int64) (left int64, ok bool) {
+func (a *allowance) spend(cost int64) (left int64, ok bool) {
 	for {
-		have := p.tokens.Load()
+		have := a.tokens.Load()
 		if have < cost {
 			return 0, false
 		}
-		if p.tokens.CompareAndSwap(have, have-cost) {
+		if a.tokens.CompareAndSwap(have, have-cost) {
 			return have - cost, true
 		}
 	}
 }
 
-// refund returns spent tokens to the pot. It returns false if the pot is closed or the tokens
+// refund returns spent tokens to the allowance. It returns false if the allowance is closed or the tokens
 // cannot have come from it.
-func (p *pot) refund(tokens int64) bool {
+func (a *allowance) refund(tokens int64) bool {
 	for {
-		have := p.tokens.Load()
-		if have < 0 || have+tokens > p.granted {
+		have := a.tokens.Load()
+		if have < 0 || have+tokens > a.granted {
 			return false
 		}
-		if p.tokens.CompareAndSwap(have, have+tokens) {
+		if a.tokens.CompareAndSwap(have, have+tokens) {
 			return true
 		}
 	}
 }
 
-// spent returns the tokens spent so far. The pot must not be closed.
-func (p *pot) spent() int64 { return p.granted - p.tokens.Load() }
+// spent returns the tokens spent so far. The allowance must not be closed.
+func (a *allowance) spent() int64 { return a.granted - a.tokens.Load() }
 
-// close closes the pot and returns the tokens that were spent from it. Call it only once.
-func (p *pot) close() (spent int64) { return p.granted - p.tokens.Swap(potClosed) }
+// close closes the allowance and returns the tokens that were spent from it. Call it only once.
+func (a *allowance) close() (spent int64) { return a.granted - a.tokens.Swap(allowanceClosed) }
 
-// allowed returns the decision of an allowed take. left is what remains in the pot.
-func (p *pot) allowed(now, left int64) Decision {
+// allowed returns the decision of an allowed take. left is what remains in the allowance.
+func (a *allowance) allowed(now, left int64) Decision {
 	return Decision{
-		Verdict: Allowed, Source: p.source, Binding: p.binding, State: p.state, Remaining: left + p.extra,
-		ResetAfter: time.Duration(max(0, p.resetAt-now) + (p.granted-left)*p.perToken),
+		Verdict: Allowed, Source: a.source, Binding: a.binding, State: a.state, Remaining: left + a.extra,
+		ResetAfter: time.Duration(max(0, a.resetAt-now) + (a.granted-left)*a.perToken),
 	}
 }
 

@@ -8,10 +8,10 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// In leased mode, the pot of the entry's fast path holds the tokens of a lease.
+// In leased mode, the allowance of the entry's fast path holds the tokens of a lease.
 //
-// When the pot runs low, the entry requests the next lease. It replaces the old one, whose
-// unspent tokens are returned. If a take needs more than the pot has, it waits for a new
+// When the allowance runs low, the entry requests the next lease. It replaces the old one, whose
+// unspent tokens are returned. If a take needs more than the allowance has, it waits for a new
 // lease. In that case the old lease is returned first, in the same batch, so that its tokens
 // can be part of the new one.
 //
@@ -22,7 +22,7 @@ import (
 // leasedState is the part of an [entry] that only leased mode uses. entry.mu guards it.
 type leasedState struct {
 	demand     demand
-	lastLeft   int64        // tokens left in the pot at the last check
+	lastLeft   int64        // tokens left in the allowance at the last check
 	unreported []endedLease // the store does not know yet what was spent from them
 	reporting  int          // requests under way that only report leases that have ended
 }
@@ -57,7 +57,7 @@ func (e *entry) takeLeased(now, cost int64) Decision {
 	e.usedAt = now
 	e.countDemand(now, cost)
 	if e.pending == nil {
-		if e.pot.Load() == nil && e.demand.forecast(now, e.quarterTTL()) < 2*cost {
+		if e.allowance.Load() == nil && e.demand.forecast(now, e.quarterTTL()) < 2*cost {
 			return Decision{Verdict: Undecided} // a lease is unlikely to serve a second take
 		}
 		e.closeLease(now)
@@ -66,14 +66,14 @@ func (e *entry) takeLeased(now, cost int64) Decision {
 	return Decision{Verdict: Wait, request: e.pending}
 }
 
-// renew requests the next lease because p runs low. It does so only once per pot.
-func (e *entry) renew(now int64, p *pot) {
-	if !p.renewed.CompareAndSwap(false, true) {
+// renew requests the next lease because a runs low. It does so only once per allowance.
+func (e *entry) renew(now int64, a *allowance) {
+	if !a.renewed.CompareAndSwap(false, true) {
 		return
 	}
 	e.mu.Lock()
 	defer e.unlockAndSend()
-	if e.ending || e.pending != nil || e.pot.Load() != p {
+	if e.ending || e.pending != nil || e.allowance.Load() != a {
 		return
 	}
 	if d := e.denial.Load(); d != nil && now < d.until {
@@ -86,10 +86,10 @@ func (e *entry) renew(now int64, p *pot) {
 
 // countDemand adds wanted tokens to the demand, plus those spent since the last call. e.mu is held.
 func (e *entry) countDemand(now, wanted int64) {
-	if p := e.pot.Load(); p != nil {
-		spent := p.spent()
-		wanted += spent - p.counted
-		p.counted = spent
+	if a := e.allowance.Load(); a != nil {
+		spent := a.spent()
+		wanted += spent - a.counted
+		a.counted = spent
 	}
 	e.demand.add(now, e.quarterTTL(), wanted)
 }
@@ -126,15 +126,15 @@ func (e *entry) reportEnded(now int64) {
 
 // closeLease ends the current lease, if there is one. e.mu is held.
 func (e *entry) closeLease(now int64) {
-	p := e.pot.Load()
-	if p == nil || e.mode != wire.ModeLeased {
+	a := e.allowance.Load()
+	if a == nil || e.mode != wire.ModeLeased {
 		return
 	}
 	e.countDemand(now, 0)
-	e.pot.Store(nil)
-	spent := p.close()
-	e.demand.add(now, e.quarterTTL(), spent-p.counted)
-	e.unreported = append(e.unreported, endedLease{p.id, spent, p.requestedAt + 2*e.ttl()})
+	e.allowance.Store(nil)
+	spent := a.close()
+	e.demand.add(now, e.quarterTTL(), spent-a.counted)
+	e.unreported = append(e.unreported, endedLease{a.id, spent, a.requestedAt + 2*e.ttl()})
 	e.table.stats.spent.add(spent)
 }
 
@@ -170,15 +170,15 @@ func (e *entry) handleLeaseResult(now int64, r *Request) {
 func (e *entry) startLease(now int64, r *Request, until int64) {
 	e.closeLease(now)
 	v := r.state.Values[r.state.Binding]
-	p := &pot{
+	a := &allowance{
 		source: wire.FromLease, id: r.Ops[r.leaseOrSync].Hold.ID, requestedAt: r.createdAt, until: until,
 		granted: r.granted, renewBelow: r.granted / 4, extra: v.Remaining,
 		state: r.state, binding: r.state.Binding, resetAt: now + fromMicros(v.ResetAfterUS),
 	}
-	p.tokens.Store(r.granted)
+	a.tokens.Store(r.granted)
 	e.lastLeft = r.granted
 	e.denial.Store(nil)
-	e.pot.Store(p)
+	e.allowance.Store(a)
 }
 
 // cacheDenial caches the denial of a lease. It also applies to takes of at least the same size. e.mu is held.
@@ -198,8 +198,8 @@ func (e *entry) cacheDenial(now int64, r *Request) {
 // means never. e.mu is held.
 func (e *entry) checkLeased(now int64) int64 {
 	next := now + e.quarterTTL()
-	p := e.pot.Load()
-	if p == nil {
+	a := e.allowance.Load()
+	if a == nil {
 		allSettled := e.pending == nil && e.reporting == 0 && len(e.unreported) == 0
 		if allSettled && now-e.usedAt >= e.ttl()/2 && e.localFullAt(now) <= now {
 			e.end(now)
@@ -209,12 +209,12 @@ func (e *entry) checkLeased(now int64) int64 {
 		return next
 	}
 	e.countDemand(now, 0)
-	if left := p.tokens.Load(); left != e.lastLeft {
+	if left := a.tokens.Load(); left != e.lastLeft {
 		e.lastLeft, e.usedAt = left, now
 	}
-	half := p.requestedAt + e.ttl()/2
+	half := a.requestedAt + e.ttl()/2
 	switch {
-	case now >= p.until || now-e.usedAt >= e.ttl()/2:
+	case now >= a.until || now-e.usedAt >= e.ttl()/2:
 		e.closeLease(now)
 	case now < half:
 		next = min(next, half)

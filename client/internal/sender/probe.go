@@ -53,7 +53,7 @@ func (s *Sender) probe() error {
 		s.peek = Item{}
 		s.mu.Unlock()
 	}
-	return s.set.Tasks.Context().Err()
+	return s.all.Tasks.Context().Err()
 }
 
 // probeResult implements [Receiver].

@@ -62,7 +62,7 @@ func (s *Sender) send(ctx context.Context, b *batch) {
 		}
 		redirects = 0
 		if backoff.Sleep(ctx, wait.Next(minWait)) == nil {
-			s.set.Logger.Debug("rlstore: retrying a batch", "shard", s.shard, "node", to.Node.String(), "error", s.LastError())
+			s.all.Logger.Debug("rlstore: retrying a batch", "shard", s.shard, "node", to.Node.String(), "error", s.LastError())
 		}
 	}
 	s.release(b, Failure{Reason: errRetriedTooLong})

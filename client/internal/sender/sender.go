@@ -28,8 +28,8 @@ const (
 	abandonDelay = 100 * time.Millisecond
 )
 
-// Set holds the senders of a client. All exported fields are required.
-type Set struct {
+// Senders holds a client's sender for each shard. All exported fields are required.
+type Senders struct {
 	Directory   *directory.Directory // must be connected before a part is submitted
 	Tasks       *background.Group    // when it is closed, the senders return all parts
 	Logger      *slog.Logger
@@ -38,22 +38,22 @@ type Set struct {
 	byShard atomic.Pointer[map[uint32]*Sender] // replaced, never changed
 }
 
-// Shard returns the sender of a shard.
-func (set *Set) Shard(shard uint32) *Sender {
-	old, byShard := set.byShard.Load(), map[uint32]*Sender(nil)
+// ForShard returns the sender of a shard.
+func (all *Senders) ForShard(shard uint32) *Sender {
+	old, byShard := all.byShard.Load(), map[uint32]*Sender(nil)
 	if old != nil {
 		byShard = *old
 	}
 	if s := byShard[shard]; s != nil {
 		return s
 	}
-	s := &Sender{set: set, dir: set.Directory, shard: shard}
-	s.Breaker = s.dir.NewBreaker("a shard", set.Logger.With("shard", shard), s.probe)
+	s := &Sender{all: all, dir: all.Directory, shard: shard}
+	s.Breaker = s.dir.NewBreaker("a shard", all.Logger.With("shard", shard), s.probe)
 	s.newSession()
 	bigger := map[uint32]*Sender{shard: s}
 	maps.Copy(bigger, byShard)
-	set.byShard.CompareAndSwap(old, &bigger) // if another goroutine was faster, start over
-	return set.Shard(shard)
+	all.byShard.CompareAndSwap(old, &bigger) // if another goroutine was faster, start over
+	return all.ForShard(shard)
 }
 
 // Sender sends the operations of one shard. It is safe for concurrent use.
@@ -65,14 +65,14 @@ type Sender struct {
 	// if it is open.
 	Breaker *breaker.Breaker
 
-	set   *Set
+	all   *Senders
 	dir   *directory.Directory
 	shard uint32
 
 	mu       sync.Mutex
 	queue    []*batch // oldest first; callers may still add to the last one
 	inFlight []*batch // workers are sending these
-	workers  int      // at most Set.MaxInFlight
+	workers  int      // at most Senders.MaxInFlight
 	starting int      // workers that have not taken their first batch yet
 	session  [16]byte
 	seq      uint64          // last sequence number used in the session
@@ -111,7 +111,7 @@ func (s *Sender) LastError() error {
 // benchmarks with a busy store show this. So there is a second batch in flight only if it is large,
 // or if all others have stalled.
 func (s *Sender) startWorker() {
-	if len(s.queue) <= s.starting || s.workers >= s.set.MaxInFlight {
+	if len(s.queue) <= s.starting || s.workers >= s.all.MaxInFlight {
 		return
 	}
 	queued := 0
@@ -123,7 +123,7 @@ func (s *Sender) startWorker() {
 	}
 	s.workers++
 	s.starting++
-	s.set.Tasks.Go(s.work)
+	s.all.Tasks.Go(s.work)
 }
 
 // work sends batches until the queue is empty.
@@ -134,7 +134,7 @@ func (s *Sender) work() {
 	for len(s.queue) > 0 {
 		b := s.queue[0]
 		s.queue = slices.Delete(s.queue, 0, 1)
-		ctx, cancel := context.WithTimeout(s.set.Tasks.Context(), MaxRetryTime)
+		ctx, cancel := context.WithTimeout(s.all.Tasks.Context(), MaxRetryTime)
 		b.progress, b.cancel = unsent, cancel
 		s.inFlight = append(s.inFlight, b)
 		s.startWorker() // for the rest of the queue
