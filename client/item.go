@@ -35,8 +35,8 @@ func (it *draftItem) check() error {
 	if it.hasStrayTTL {
 		return invalidRequest("TTL and CancelOnExpiry are only for reservations and permits")
 	}
-	if err := checkOp(&it.Op); err != nil {
-		return err
+	if err := it.Op.Check(); err != nil {
+		return validationError(err)
 	}
 	if it.Kind.ActsOnHold() {
 		return nil
@@ -48,17 +48,6 @@ func (it *draftItem) check() error {
 		return problemError(api.NewProblem(api.UnknownPolicy, "there is no policy %.140q", it.Policy))
 	}
 	return nil
-}
-
-// checkOp is like [wire.Op.Check], with plainer messages for the two most common mistakes.
-func checkOp(op *wire.Op) error {
-	switch {
-	case op.Key == "" && !op.Kind.ActsOnHold():
-		return invalidRequest("the key must not be empty")
-	case op.Cost < 1 && (op.Kind == wire.Take || op.Kind == wire.Refund || op.Kind == wire.Reserve):
-		return invalidRequest("the cost must be at least 1, not %d", op.Cost)
-	}
-	return validationError(op.Check())
 }
 
 // isPlainTake reports whether it is a take with no options except [MaxWait] and [Anonymous].

@@ -52,7 +52,7 @@ func (c *Client) Explain(ctx context.Context, policy, key string, cost int64, op
 	req := newJSONRequest(http.MethodPost, "/v1/explain")
 	name, anonymous := api.CutAnonymous(applyOptions(newItem(policy, wire.Op{}), opts).Policy)
 	req.JSON, req.ReadOnly = api.ExplainRequest{Policy: name, Key: key, Cost: &cost, Anonymous: anonymous}, true
-	req.err = checkOp(&wire.Op{Kind: wire.Take, Key: key, Cost: cost})
+	req.err = validationError(cmp.Or(api.CheckKey(key), api.CheckCost(cost)))
 	return fetchJSON[api.Explanation](ctx, c, req)
 }
 
