@@ -80,7 +80,7 @@ func Open(policies string, opts ...Option) (*Store, error) {
 	for _, o := range opts {
 		o(s.clock)
 	}
-	n, err := memnode.New(memnode.Config{Shards: 3, Now: s.Now})
+	n, err := memnode.New(memnode.Config{ClusterID: "rltest", Shards: 3, Now: s.Now})
 	if err != nil {
 		return nil, err
 	}
@@ -152,7 +152,7 @@ func (s *Store) Token(role api.Role, namespaces ...string) string {
 // includes [client.WithTLS], because the store replaces the HTTP transport.
 func (s *Store) Client(opts ...client.Option) *client.Client {
 	opts = append(opts, client.WithHTTPClient(&http.Client{Transport: s}), client.WithClock(s.clock), client.WithPlainToken())
-	c, err := client.New([]string{memnode.URL}, opts...)
+	c, err := client.New([]string{s.node.URL()}, opts...)
 	if err != nil {
 		panic(err)
 	}

@@ -17,15 +17,12 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-const (
-	// ID is the node's id.
-	ID = "n1"
-	// URL is the address that the node advertises. Nothing listens there.
-	URL = "http://rltest"
-)
+// ID is the node's id.
+const ID = "n1"
 
 // Config configures a [Node].
 type Config struct {
+	ClusterID    string // default: "memory"
 	Shards       uint32
 	BucketMemory int64            // in bytes; 0 means no limit
 	Now          func() time.Time // must never go back
@@ -47,7 +44,8 @@ type Node struct {
 func New(cfg Config) (*Node, error) {
 	n := &Node{now: cfg.Now, start: cfg.Now(), catalog: catalogfsm.New()}
 	slots := api.EvenSlotMap(cfg.Shards)
-	if _, err := n.Change(catalogfsm.Command{Init: &catalogfsm.Init{ClusterID: "rltest", SlotMap: slots}}); err != nil {
+	first := catalogfsm.Command{Init: &catalogfsm.Init{ClusterID: cmp.Or(cfg.ClusterID, "memory"), SlotMap: slots}}
+	if _, err := n.Change(first); err != nil {
 		return nil, err
 	}
 	for i := range cfg.Shards {
@@ -101,6 +99,9 @@ func (n *Node) Change(cmd catalogfsm.Command) (catalogfsm.Result, error) {
 	return *res, nil
 }
 
+// URL returns the address that the node advertises. Nothing listens there.
+func (n *Node) URL() string { return "http://" + n.Catalog().ClusterID }
+
 // Cluster returns the response to GET /v1/cluster.
 func (n *Node) Cluster() api.Cluster {
 	n.mu.Lock()
@@ -108,7 +109,7 @@ func (n *Node) Cluster() api.Cluster {
 	v := n.Catalog()
 	c := api.Cluster{
 		ClusterID: v.ClusterID, NodeID: ID, SlotMap: v.SlotMap, Enforcement: v.Enforcement.Enforcement,
-		Nodes: []api.ClusterNode{{ID: ID, HTTP: URL, Reachable: true}},
+		Nodes: []api.ClusterNode{{ID: ID, HTTP: n.URL(), Reachable: true}},
 	}
 	for group := range uint32(len(n.shards) + 1) {
 		c.Shards = append(c.Shards, api.ShardStatus{
@@ -136,7 +137,7 @@ func (n *Node) Submit(shard uint32, p *limiter.Proposal) {
 }
 
 func (n *Node) Leader(uint32) limiter.Leader {
-	return limiter.Leader{ID: ID, HTTP: URL, Local: true, Known: true}
+	return limiter.Leader{ID: ID, Local: true, Known: true}
 }
 
 func (n *Node) Forward(context.Context, string, uint32, []byte) ([]byte, error) {
