@@ -44,8 +44,8 @@ func Inline(limits ...api.Limit) TakeOption {
 	return func(it *draftItem) { it.setInline(limits) }
 }
 
-// Anonymous marks the caller as unidentified; the key may be an IP address, for example. If the policy has an
-// anonymous part, that part's limits apply. Either way, [State.Policy] is "api:anonymous" instead of "api".
+// Anonymous marks the caller as unidentified; the key may be an IP address, for example. If the policy has limits
+// for anonymous takes, those apply. Either way, [State.Policy] is "api:anonymous" instead of "api".
 func Anonymous() TakeOption {
 	return func(it *draftItem) {
 		it.hasPolicyAndLimits = it.hasPolicyAndLimits || it.Inline

@@ -7,8 +7,10 @@ import (
 	"github.com/rlstore/rlstore/client/internal/sender"
 )
 
-// callMemory is the part of a call that later calls reuse. That saves a third of the instructions of a take. It
-// needs no care: a call ends only after the senders have returned all its parts.
+// callMemory holds the buffers that later calls reuse. That saves a third of the instructions of a take.
+//
+// Reuse is safe because nothing refers to a call that has ended: [storeCall.wait] returns only after the senders
+// have returned all parts, and the timer has stopped or its nil has been received.
 type callMemory struct {
 	items     []*sender.Item // they point into array
 	array     []sender.Item

@@ -153,14 +153,14 @@ type Forbidden struct {
 	Resets   bool
 }
 
-// origin says where a batch comes from. That limits what this node may decide without a shard.
+// origin says where a batch comes from. See [Limiter.planAndSpend] for what that means.
 type origin uint8
 
 const (
-	fromAPI     origin = iota // memory and failure rules decide, if the batch has nothing but takes
-	fromAdapter               // the same, but failure rules also decide the takes and peeks of a mixed batch
-	fromPeer                  // forwarded: the first node has already tried its memory, and applies failure rules
-	fromSelf                  // lease requests and probes, which need the shard's own answer
+	fromAPI     origin = iota // an HTTP request
+	fromAdapter               // Envoy or a Redis client
+	fromPeer                  // forwarded by another node
+	fromSelf                  // lease requests and probes
 )
 
 // Do decides b and returns the encoded reply (see [wire.DecodeReply]), with one

@@ -62,6 +62,16 @@ func (it *item) forShard() bool { return it.problem == nil && !it.off && !it.fro
 
 // planAndSpend checks b, decides what it can from memory, and splits the rest by shard. If it returns an error,
 // nothing was charged.
+//
+// The kind of batch determines who may decide instead of a shard. The first row that matches applies.
+//
+//	batch                    memory  failure rules  because
+//	fromPeer                 no      no             the first node does both
+//	fromSelf                 no      no             it needs the shard's own answer
+//	atomic, or in a session  no      no             it must be in one log entry; the Go client does both itself
+//	only takes               yes     yes
+//	mixed, fromAdapter       no      yes            Envoy peeks before it takes, and Redis pipelines mix both
+//	mixed, fromAPI           no      no             a peek or a refund must see the takes before it
 func (l *Limiter) planAndSpend(ctx context.Context, b *wire.Batch, o Options) (*plan, error) {
 	pl := newPlan(b)
 	pl.forbidden, pl.chunked = o.Forbidden, o.Chunked && !pl.mustStayWhole()
@@ -72,12 +82,13 @@ func (l *Limiter) planAndSpend(ctx context.Context, b *wire.Batch, o Options) (*
 	pl.allowUnenforced()
 	if slices.ContainsFunc(pl.sets, mayDecideLocally) {
 		l.leaseHotKeys(pl)
-		local := (o.origin == fromAPI || o.origin == fromAdapter) && !pl.mustStayWhole()
-		if local && (pl.onlyTakes || o.origin == fromAdapter) {
+		switch {
+		case o.origin == fromPeer, o.origin == fromSelf, pl.mustStayWhole():
+		case pl.onlyTakes:
 			pl.markFailureRules()
-		}
-		if local && pl.onlyTakes { // a peek or a refund must see the takes before it
 			l.decideFromMemory(ctx, pl)
+		case o.origin == fromAdapter:
+			pl.markFailureRules()
 		}
 	}
 	return pl, pl.split(l.catalog.SlotMapVersion())

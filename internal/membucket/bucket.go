@@ -11,9 +11,9 @@ import (
 
 // bucket holds the limits of a policy for one key in this process, for soft mode and for the "local" failure rule.
 //
-// Takes spend from the allowance in its fast path. When the allowance is empty or old, the next take
-// refills the levels, charges them what was spent from the allowance, and puts all their tokens
-// into a new allowance. Refilling comes first, so an allowance never admits more than the levels would.
+// Takes spend from the allowance in its fast path. When that is empty or old, the next take refills the levels,
+// charges them what was spent, and puts all their tokens into a new allowance. Refilling comes first, so an
+// allowance never admits more than the levels would.
 type bucket struct {
 	source wire.Source // wire.FromSoft or wire.FromLocal
 	fast   *fastPath

@@ -66,7 +66,7 @@ func (e *entry) takeLeased(now, cost int64) Decision {
 	return Decision{Verdict: Wait, request: e.pending}
 }
 
-// renew requests the next lease because a runs low. It does so only once per allowance.
+// renew requests the next lease because an allowance runs low. It does so only once for each.
 func (e *entry) renew(now int64, a *allowance) {
 	if !a.renewed.CompareAndSwap(false, true) {
 		return

@@ -13,8 +13,7 @@ import (
 type Set struct {
 	wire.SetInfo
 
-	// Encoded is SetInfo as it appears in log entries and replies. Equal sets have equal
-	// encodings.
+	// Encoded is SetInfo as it appears in log entries. Equal sets have equal encodings.
 	Encoded []byte
 	// MinBurst is the smallest burst of all limits. A higher cost can never be allowed.
 	MinBurst int64
@@ -27,15 +26,15 @@ type Set struct {
 	HotKeys map[string]bool
 }
 
-// Anonymous returns the anonymous part of a policy as a policy of its own, or nil if there is none.
+// Anonymous returns the policy for p's anonymous takes, or nil if they have no limits of their own.
 func Anonymous(p *api.Policy) *api.Policy {
 	if p.Anonymous == nil {
 		return nil
 	}
-	part := *p
-	part.Name, part.Anonymous = api.Anonymous(p.Name), nil
-	part.Limits, part.Pool, part.MaxKeys = p.Anonymous.Limits, p.Anonymous.Pool, p.Anonymous.MaxKeys
-	return &part
+	anon := *p
+	anon.Name, anon.Anonymous = api.Anonymous(p.Name), nil
+	anon.Limits, anon.Pool, anon.MaxKeys = p.Anonymous.Limits, p.Anonymous.Pool, p.Anonymous.MaxKeys
+	return &anon
 }
 
 // NewSet returns the set for info.
