@@ -5,10 +5,9 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
-	"strings"
-	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/limitheader"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -22,23 +21,14 @@ func (s *Service) setRateLimitHeaders(h http.Header, res *result) {
 	}
 }
 
-// setRateLimit sets the headers of draft-ietf-httpapi-ratelimit-headers. For each limit they list the quota
-// q, the window w (for a bucket, the time it takes to fill), the remaining tokens r, and the wait t. Times
-// are in seconds.
+// setRateLimit sets the standard headers, which list every limit.
 func (res *result) setRateLimit(h http.Header) {
-	var policies, states []string
+	var fields limitheader.Fields
 	for i, l := range res.Limits {
 		info := &res.set.Limits[i]
-		name := `"` + info.Name + `"` // names need no escaping
-		quota := name + ";q=" + decimal(min(info.Burst, maxField))
-		if w := info.Window(); w > 0 {
-			quota += ";w=" + decimal(ceilDiv(uint64(w), uint64(time.Second)))
-		}
-		policies = append(policies, quota)
-		states = append(states, name+";r="+decimal(min(l.Remaining, maxField))+";t="+decimal(min(res.waitSeconds(i), maxField)))
+		fields.Add(info.Name, info.Burst, l.Remaining, info.Window(), res.waitSeconds(i))
 	}
-	// Header.Set would canonicalize the name to "Ratelimit".
-	h["RateLimit-Policy"], h["RateLimit"] = []string{strings.Join(policies, ", ")}, []string{strings.Join(states, ", ")}
+	fields.Set(h)
 }
 
 // waitSeconds returns the time until a limit is full, or after a denial, until the same take would
@@ -59,9 +49,6 @@ func (res *result) setXRateLimit(h http.Header) {
 	h["X-RateLimit-Remaining"] = []string{decimal(l.Remaining)}
 	h["X-RateLimit-Reset"] = []string{decimal(res.waitSeconds(res.Binding))}
 }
-
-// maxField is the largest integer of a structured field (RFC 9651, 3.3.1).
-const maxField = 999_999_999_999_999
 
 func decimal(n int64) string { return strconv.FormatInt(n, 10) }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/dunglas/httpsfv"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/limitheader"
 	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -35,13 +36,13 @@ func TestRateLimitHeadersAreStructuredFields(t *testing.T) {
 			res.set.Limits, res.Limits = append(res.set.Limits, info), append(res.Limits, v)
 
 			p := httpsfv.NewItem(info.Name)
-			p.Params.Add("q", min(info.Burst, maxField))
+			p.Params.Add("q", min(info.Burst, limitheader.MaxInteger))
 			if info.Algorithm != wire.Concurrency {
 				p.Params.Add("w", ceilDiv(uint64(info.Window()), 1e9))
 			}
 			s := httpsfv.NewItem(info.Name)
-			s.Params.Add("r", min(v.Remaining, maxField))
-			s.Params.Add("t", min(ceilDiv(v.ResetAfterUS, 1e6), maxField))
+			s.Params.Add("r", min(v.Remaining, limitheader.MaxInteger))
+			s.Params.Add("t", min(ceilDiv(v.ResetAfterUS, 1e6), limitheader.MaxInteger))
 			policies, states = append(policies, p), append(states, s)
 		}
 		h := http.Header{}

@@ -6,6 +6,7 @@ import (
 	"net/http"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/limitheader"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -107,9 +108,6 @@ type denial struct {
 	Violated []string `json:"violated-policies"` // names of the limits that denied the take
 }
 
-// quotaExceeded and violated-policies are defined by draft-ietf-httpapi-ratelimit-headers.
-const quotaExceeded = "https://iana.org/assignments/http-problem-types#quota-exceeded"
-
 // respondDenied reports a denial with the status that the caller asked for, "403" or "429".
 func (res *result) respondDenied(w http.ResponseWriter, r *request, status string) {
 	d := res.decision()
@@ -124,7 +122,7 @@ func (res *result) respondDenied(w http.ResponseWriter, r *request, status strin
 		format = "limit %q of policy %q has %d of %d permits left; retry when one is released or expires, in %d ms or less"
 	}
 	p := api.NewProblem(api.QuotaExceeded, format, binding.Name, d.Policy, d.Remaining, d.Limit, d.RetryAfterMS)
-	p.Type = quotaExceeded
+	p.Type = limitheader.QuotaExceeded
 	r.stamp(p)
 	var violated []string
 	for i, limit := range res.Limits {

@@ -3,17 +3,13 @@ package rlhttp
 import (
 	"encoding/json"
 	"errors"
-	"fmt"
 	"net/http"
 	"strconv"
-	"strings"
 
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/internal/middleware"
+	"github.com/rlstore/rlstore/internal/limitheader"
 )
-
-// quotaExceeded is the problem type of a denial in draft-ietf-httpapi-ratelimit-headers.
-const quotaExceeded = "https://iana.org/assignments/http-problem-types#quota-exceeded"
 
 // problem is a problem document (RFC 9457).
 type problem struct {
@@ -44,7 +40,7 @@ func respondDenied(w http.ResponseWriter, r *http.Request, d client.Decision) {
 			violated = append(violated, l.Name)
 		}
 	}
-	respondProblem(w, r, http.StatusTooManyRequests, quotaExceeded, "Quota exceeded", violated)
+	respondProblem(w, r, http.StatusTooManyRequests, limitheader.QuotaExceeded, "Quota exceeded", violated)
 }
 
 // allowAfterError reports whether a request may pass although its take failed. If not, it has
@@ -68,29 +64,18 @@ func respondUnavailable(w http.ResponseWriter, r *http.Request) {
 	respondProblem(w, r, http.StatusServiceUnavailable, "", "Rate limiting is unavailable; retry later", nil)
 }
 
-// setHeaders sets the headers of draft-ietf-httpapi-ratelimit-headers, as the nodes do. For each
-// limit they give the quota q, the window w, the remaining tokens r, and the time t until the
-// bucket is full, or after a denial until the same request passes. Times are in seconds.
+// setHeaders sets the same rate-limit headers as a node.
 func setHeaders(h http.Header, d *client.Decision) {
 	if d.Limit == 0 { // a failure rule decided, without a bucket
 		return
 	}
-	var policies, states []string
+	var fields limitheader.Fields
 	for _, l := range middleware.Limits(&d.State) {
-		quota := fmt.Sprintf(`"%s";q=%d`, l.Name, min(l.Limit, maxField)) // names need no escaping
-		if l.Window > 0 {
-			quota += ";w=" + middleware.Seconds(l.Window)
-		}
 		wait := l.ResetAfter
 		if !d.Allowed && l.RetryAfter > 0 {
 			wait = l.RetryAfter
 		}
-		policies = append(policies, quota)
-		states = append(states, fmt.Sprintf(`"%s";r=%d;t=%s`, l.Name, min(l.Remaining, maxField), middleware.Seconds(wait)))
+		fields.Add(l.Name, l.Limit, l.Remaining, l.Window, limitheader.Seconds(wait))
 	}
-	// Set would write "Ratelimit".
-	h["RateLimit-Policy"], h["RateLimit"] = []string{strings.Join(policies, ", ")}, []string{strings.Join(states, ", ")}
+	fields.Set(h)
 }
-
-// maxField is the largest integer of a structured field (RFC 9651, 3.3.1).
-const maxField = 999_999_999_999_999

@@ -12,9 +12,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/internal/breaker"
+	"github.com/rlstore/rlstore/internal/limitheader"
 )
 
 // ClientTimeout returns a context that ends with ctx, but hides its deadline. The client's timeout then
@@ -48,8 +48,8 @@ func Hash(key string) string {
 	return hex.EncodeToString(sum[:16])
 }
 
-// Seconds returns d in whole seconds, rounded up.
-func Seconds(d time.Duration) string { return strconv.FormatInt((api.Millis(d)+999)/1000, 10) }
+// Seconds formats d for a header: in whole seconds, rounded up.
+func Seconds(d time.Duration) string { return strconv.FormatInt(limitheader.Seconds(d), 10) }
 
 // IsUndecided reports whether a take failed because the store did not decide in time.
 func IsUndecided(err error) bool {
