@@ -1,14 +1,49 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client/internal/sender"
+	"github.com/rlstore/rlstore/internal/adapter"
+	"github.com/rlstore/rlstore/internal/wire"
 )
+
+// Request is one take of a batch.
+type Request struct {
+	Policy    string           // empty with Limits
+	Key       string           // who is charged, such as "user:42"
+	Cost      int64            // 0 means 1
+	RequestID string           // see [RequestID]; usually empty
+	MaxWait   time.Duration    // see [MaxWait]
+	Limits    []api.Limit      // inline limits instead of Policy; see [Inline]
+	Anonymous bool             // see [Anonymous]
+	Overdraw  bool             // see [Overdraw]
+	Costs     map[string]int64 // see [Costs]
+
+	kind wire.Kind // a take, unless it comes from Decide
+}
+
+// item returns the operation for a request.
+func (r *Request) item() draftItem {
+	it := newItem(r.Policy, wire.Op{
+		Kind: r.kind, Key: r.Key, Cost: cmp.Or(r.Cost, 1), Costs: wire.NewCosts(r.Costs),
+		RequestID: r.RequestID, MaxWaitMS: wholeMillis(r.MaxWait), Overdraw: r.Overdraw,
+	})
+	if r.Anonymous {
+		it.Policy = api.Anonymous(r.Policy)
+	}
+	if r.Limits != nil {
+		it.setInline(r.Limits)
+	}
+	return it
+}
 
 const (
 	// maxAtomicBytes limits the size of an atomic batch. Even with its policies, it stays below api.MaxBody.
@@ -141,4 +176,27 @@ func (c *Client) takeAtomically(ctx context.Context, requests []Request) ([]Batc
 		return nil, err
 	}
 	return cl.results, nil
+}
+
+// Decide implements [adapter.Store], for adapters such as rlstore ratelimit. Applications use [Client.TakeBatch].
+func (c *Client) Decide(ctx context.Context, calls []adapter.Call) []adapter.Answer {
+	requests := make([]Request, len(calls))
+	for i, call := range calls {
+		requests[i] = Request{
+			kind: call.Kind, Policy: call.Policy, Key: call.Key, Cost: call.Cost, RequestID: call.RequestID,
+			MaxWait: time.Duration(call.MaxWaitMS) * time.Millisecond, Overdraw: call.Overdraw,
+		}
+		if call.Costs != "" {
+			requests[i].Costs = maps.Collect(call.Costs.All())
+		}
+	}
+	results, err := c.TakeBatch(ctx, requests)
+	answers := slices.Repeat([]adapter.Answer{{Err: err}}, len(calls))
+	for i, r := range results {
+		answers[i] = adapter.Answer{
+			Allowed: r.Allowed, Shadowed: r.Shadowed, Limit: r.Limit, Remaining: r.Remaining,
+			RetryAfter: r.RetryAfter, ResetAfter: r.ResetAfter, Window: r.Window, Wait: r.Wait, Err: r.Err,
+		}
+	}
+	return answers
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rltest"
+	"github.com/rlstore/rlstore/internal/adapter"
 	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -91,4 +92,13 @@ func TestCrossShardAtomicBatchBacksOffWithoutALeader(t *testing.T) {
 		testutil.Must(t, err)
 		expectError(t, "first result", rs[0].Err, client.ErrUnavailable, context.DeadlineExceeded)
 	})
+}
+
+func TestDecideChargesPerLimitCosts(t *testing.T) {
+	c := rltest.New(t, "{name: llm, limits: [{name: tokens, rate: 100, per: 1h}]}").Client()
+	take := wire.Op{Kind: wire.Take, Key: "k", Cost: 1, Costs: wire.NewCosts(map[string]int64{"tokens": 30})}
+	got := c.Decide(t.Context(), []adapter.Call{{Policy: "llm", Op: take}})[0]
+	if got.Err != nil || got.Remaining != 70 {
+		t.Errorf("got %+v, want 70 tokens left", got)
+	}
 }

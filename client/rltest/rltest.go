@@ -18,9 +18,12 @@ package rltest
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
+	"net/http/httptest"
 	"sync"
 	"testing"
 	"time"
@@ -213,4 +216,62 @@ func (s *Store) RoundTrip(r *http.Request) (*http.Response, error) {
 func (s *Store) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.node.Tick()
 	s.handler.ServeHTTP(w, r)
+}
+
+// exchange passes a request to the handler and returns the response. With refuse, the response says
+// that there is no leader.
+func (s *Store) exchange(r *http.Request, refuse bool) (*http.Response, error) {
+	if r.Body != nil {
+		defer r.Body.Close()
+	}
+	if err := r.Context().Err(); err != nil {
+		return nil, err
+	}
+	w := httptest.NewRecorder()
+	if refuse {
+		body, err := json.Marshal(api.NewProblem(api.NoLeader, "rltest is simulating an outage"))
+		if err != nil {
+			return nil, err
+		}
+		w.Header().Set("Content-Type", api.MediaProblem)
+		w.WriteHeader(http.StatusServiceUnavailable)
+		w.Write(body)
+	} else {
+		in := r.Clone(r.Context()) // a transport must not change its request
+		if in.Body == nil {
+			in.Body = http.NoBody
+		}
+		s.ServeHTTP(w, in)
+	}
+	resp := w.Result()
+	resp.Request, resp.ContentLength = r, int64(w.Body.Len())
+	header := http.Header{} // in canonical form, as from the network
+	for name, values := range resp.Header {
+		for _, v := range values {
+			header.Add(name, v)
+		}
+	}
+	resp.Header = header
+	return resp, nil
+}
+
+// unsupported stubs out membership changes and snapshots, which this store does not support.
+type unsupported struct{}
+
+var (
+	errSingleNode  = api.NewProblem(api.Conflict, "rltest has only one node")
+	errNoSnapshots = api.NewProblem(api.Conflict, "rltest has no snapshots")
+)
+
+func (unsupported) Transfer(context.Context, uint32, string, bool) (string, error) {
+	return memnode.ID, nil
+}
+func (unsupported) AddMember(context.Context, string, string, string) error { return errSingleNode }
+func (unsupported) RemoveMember(context.Context, string) error              { return errSingleNode }
+func (unsupported) FinalizeUpgrade(context.Context) error                   { return errSingleNode }
+func (unsupported) ReplaceMember(context.Context, string) error             { return errSingleNode }
+func (unsupported) Drain(context.Context) error                             { return errSingleNode }
+func (unsupported) Save(context.Context, io.Writer) error                   { return errNoSnapshots }
+func (unsupported) Restore(context.Context, io.Reader, *catalogfsm.Credential, catalogfsm.FinishRestore) (api.Snapshot, error) {
+	return api.Snapshot{}, errNoSnapshots
 }

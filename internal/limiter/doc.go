@@ -4,8 +4,8 @@
 //
 //  1. It looks up the policies (resolve.go), checks each operation, and finds its shard
 //     (plan.go). Some takes need no shard: this node decides them from memory (memory.go).
-//  2. It splits the batch (split.go) and sends each shard its part (dispatch.go, send.go). If this
-//     node leads the shard, the part goes to its own log (proposal.go), otherwise to the leader.
+//  2. It splits the batch (split.go) and sends each shard its part (send.go). If this node leads
+//     the shard, the part goes to its own log, otherwise to the leader (shards.go).
 //  3. It merges the replies (reply.go).
 //
 // The other files:
@@ -13,9 +13,7 @@
 //   - lease_requests.go gets the tokens for memory.go. hot.go finds the keys that need them
 //     in auto mode.
 //   - unavailable.go applies failure rules while a shard has no leader, and probes the shard until it is back.
-//   - store.go implements [adapter.Store], for Envoy and Redis clients.
-//   - stale.go reads this node's own replica.
-//   - metrics.go, soft_metrics.go and activity.go record the results (results.go).
+//   - metrics.go, soft_metrics.go and activity.go record the results.
 //
 // Callers can rely on this:
 //

@@ -12,6 +12,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/activity"
+	"github.com/rlstore/rlstore/internal/adapter"
 	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -31,36 +32,6 @@ type Catalog interface {
 	Route(slot uint16) (shard uint32)
 	// SlotMapVersion returns the version of the map that Route reads.
 	SlotMapVersion() uint64
-}
-
-// Leader is what this node knows about a shard's leader.
-type Leader struct {
-	ID    string // node id
-	HTTP  string // base URL of its API; may be empty
-	Local bool   // this node leads the shard and accepts operations
-	Known bool   // if false, the fields above are empty
-
-	// LeaderlessFor is how long the shard has had no leader, as far as this node knows.
-	LeaderlessFor time.Duration
-}
-
-// Shards sends operations to the shards. It is safe for concurrent use. Its errors are problems.
-// Their outcome is unknown unless it is certain that nothing was applied.
-type Shards interface {
-	// Leader returns what this node knows about a shard's leader. It doesn't block.
-	Leader(shard uint32) Leader
-	// Submit queues p for the next log entry of shard and returns at once. [Proposal.Done]
-	// delivers the reply, or [api.NotLeader] if this node doesn't lead the shard.
-	Submit(shard uint32, p *Proposal)
-	// Forward sends an encoded batch to another node, which calls [Limiter.DoForwarded], and
-	// returns the answer. If ctx ends, the outcome is unknown.
-	Forward(ctx context.Context, nodeID string, shard uint32, batch []byte) (reply []byte, err error)
-	// Waiting returns how many batches are waiting for a shard's next log entry. In auto mode, keys become hot
-	// while that queue is long.
-	Waiting(shard uint32) int
-	// StalePeek answers one peek from this node's own replica. age is the time since this node last heard from
-	// the shard's leader. The answer may lack takes that are newer than that.
-	StalePeek(shard uint32, op wire.Op, set *policy.Set) (reply []byte, age time.Duration, err error)
 }
 
 // Config configures a [Limiter]. Catalog and Shards are required.
@@ -232,4 +203,66 @@ func (l *Limiter) do(ctx context.Context, b *wire.Batch, o Options) ([]byte, err
 		return nil, l.notLeader(o.shard)
 	}
 	return l.runPlan(ctx, pl, o)
+}
+
+// Decide implements [adapter.Store], for 1 to [api.MaxBatch] calls.
+func (l *Limiter) Decide(ctx context.Context, calls []adapter.Call) []adapter.Answer {
+	return l.DecideFor(ctx, api.Caller{}, calls)
+}
+
+// DecideFor is like Decide, but counts against a caller's quotas.
+func (l *Limiter) DecideFor(ctx context.Context, caller api.Caller, calls []adapter.Call) []adapter.Answer {
+	b := wire.Batch{CallerID: wire.CallerID(caller)}
+	for _, c := range calls {
+		c.Op.Policy = b.Ref(c.Policy)
+		b.Add(c.Op)
+	}
+	encoded, err := l.Do(ctx, &b, Options{ErrorsAsResults: true, Chunked: true, Caller: caller, origin: fromAdapter})
+	var reply *wire.Reply
+	if err == nil {
+		reply, err = wire.DecodeReply(encoded)
+	}
+	if err != nil {
+		return slices.Repeat([]adapter.Answer{{Err: err}}, len(calls))
+	}
+	answers := make([]adapter.Answer, len(calls))
+	var res wire.Result
+	for i := range answers {
+		switch _, err := reply.Next(&res); {
+		case err != nil:
+			answers[i].Err = malformed(err)
+		case res.Status == wire.StatusError:
+			answers[i].Err = res.Problem()
+		case res.Status.HasLimits():
+			answers[i] = answerOf(&res, &reply.Sets[res.Set])
+		}
+	}
+	return answers
+}
+
+func answerOf(res *wire.Result, set *wire.SetInfo) adapter.Answer {
+	limit, v := &set.Limits[res.Binding], res.Limits[res.Binding]
+	return adapter.Answer{
+		Allowed: res.Allowed(set), Shadowed: res.Shadowed, Limit: limit.Burst, Remaining: v.Remaining,
+		RetryAfter: wire.FromMicros(v.RetryAfterUS), ResetAfter: wire.FromMicros(v.ResetAfterUS),
+		Window: limit.Window(), Wait: wire.FromMicros(res.WaitUS),
+	}
+}
+
+// StalePeek answers a batch of one peek from this node's own replica. It needs no leader.
+func (l *Limiter) StalePeek(b *wire.Batch, forbidden Forbidden) (reply []byte, age time.Duration, err error) {
+	op, _, err := wire.DecodeOp(b.Ops)
+	if err != nil || b.N != 1 || op.Kind != wire.Peek {
+		return nil, 0, api.NewProblem(api.InvalidRequest, "only a single peek can be stale")
+	}
+	if err := l.awaitCatalog(context.Background(), b, Options{NoForward: true, Forbidden: forbidden}); err != nil { // without waiting
+		return nil, 0, err
+	}
+	pl := &plan{batch: b, forbidden: forbidden, items: make([]item, 1)}
+	l.resolver.resolveItems(pl)
+	it := &pl.items[0]
+	if it.problem != nil {
+		return nil, 0, it.problem
+	}
+	return l.shards.StalePeek(it.shard, op, it.set)
 }

@@ -150,3 +150,6 @@ func encodeState(s *membucket.StoreState) any {
 	}
 	return encodeSet(s.Set, source)
 }
+
+// malformed returns the problem for a reply that can't be decoded. The shard may have applied its batch.
+func malformed(err error) *api.Problem { return api.NewProblem(api.OutcomeUnknown, "%v", err) }

@@ -1,11 +1,10 @@
 // Package wire defines the binary form in which operations travel: from the Go client to a node, between nodes,
 // and into the log. Their results come back in it, too. See docs/decisions/0001.
 //
-//   - batch.go, op.go, costs.go, hold.go: a batch and its operations.
+//   - batch.go, op.go, hold.go: a batch and its operations.
 //   - reply.go: their results.
-//   - setinfo.go, setinfo_encoding.go, zone.go: the limits that an operation was decided with.
+//   - setinfo.go, setinfo_encoding.go: the limits that an operation was decided with.
 //   - frame.go: how the Go client's streams carry batches and replies.
-//   - external.go: policy names that contain their own limit.
 //   - field.go: the fields of all these, and of log entries and snapshots.
 //
 // A change to a released layout needs a new version number. The client imports this package, so it must

@@ -1,0 +1,80 @@
+package limiter
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// Leader is what this node knows about a shard's leader.
+type Leader struct {
+	ID    string // node id
+	HTTP  string // base URL of its API; may be empty
+	Local bool   // this node leads the shard and accepts operations
+	Known bool   // if false, the fields above are empty
+
+	// LeaderlessFor is how long the shard has had no leader, as far as this node knows.
+	LeaderlessFor time.Duration
+}
+
+// Shards sends operations to the shards. It is safe for concurrent use. Its errors are problems.
+// Their outcome is unknown unless it is certain that nothing was applied.
+type Shards interface {
+	// Leader returns what this node knows about a shard's leader. It doesn't block.
+	Leader(shard uint32) Leader
+	// Submit queues p for the next log entry of shard and returns at once. [Proposal.Done]
+	// delivers the reply, or [api.NotLeader] if this node doesn't lead the shard.
+	Submit(shard uint32, p *Proposal)
+	// Forward sends an encoded batch to another node, which calls [Limiter.DoForwarded], and
+	// returns the answer. If ctx ends, the outcome is unknown.
+	Forward(ctx context.Context, nodeID string, shard uint32, batch []byte) (reply []byte, err error)
+	// Waiting returns how many batches are waiting for a shard's next log entry. In auto mode, keys become hot
+	// while that queue is long.
+	Waiting(shard uint32) int
+	// StalePeek answers one peek from this node's own replica. age is the time since this node last heard from
+	// the shard's leader. The answer may lack takes that are newer than that.
+	StalePeek(shard uint32, op wire.Op, set *policy.Set) (reply []byte, age time.Duration, err error)
+}
+
+// Proposal is a batch that waits for a log entry of one shard.
+//
+// The log calls Claim right before it puts the batch into an entry or refuses it. If Claim returns true, the
+// log must call Done once.
+type Proposal struct {
+	batch *wire.Batch
+	sets  []*policy.Set
+	taken atomic.Bool // by Claim or withdraw, whichever came first
+
+	// Done sets these before it signals.
+	reply []byte
+	err   error
+
+	signal chan struct{} // capacity 1, so Done never blocks
+}
+
+func newProposal(b *wire.Batch, sets []*policy.Set) *Proposal {
+	return &Proposal{batch: b, sets: sets, signal: make(chan struct{}, 1)}
+}
+
+// Batch returns the operations; their Policy fields are indexes into Sets.
+func (p *Proposal) Batch() *wire.Batch { return p.batch }
+
+// Sets returns the limits, one set for each of Batch().Policies.
+func (p *Proposal) Sets() []*policy.Set { return p.sets }
+
+// Claim reports whether the log may put the batch into an entry. If it returns false, the
+// caller has given up.
+func (p *Proposal) Claim() bool { return !p.taken.Swap(true) }
+
+// Done delivers the answer.
+func (p *Proposal) Done(reply []byte, err error) {
+	p.reply, p.err = reply, err
+	p.signal <- struct{}{}
+}
+
+// withdraw takes the proposal back. If it returns false, the log has claimed it, and the
+// operations may be applied.
+func (p *Proposal) withdraw() bool { return !p.taken.Swap(true) }
