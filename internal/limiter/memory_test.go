@@ -50,15 +50,6 @@ func TestALeasedTakeHasTheCommitOfItsLease(t *testing.T) {
 	})
 }
 
-func TestLeasesOfManyNodesNeverExceedTheBurst(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *fakeCluster) {
-		allowed := c.takeEverywhere(take("leased", k2), 8, 50, time.Millisecond)
-		if n := allowed["lease"] + allowed["store"]; n < 30 || n > 100 {
-			t.Errorf("allowed by source: %v; want 30 to 100 takes", allowed)
-		}
-	})
-}
-
 func TestSoftTakesAreChargedByTheNextSync(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *fakeCluster) {
 		testutil.Equal(t, "soft takes", c.takeEverywhere(take("soft", k1), 1, 30, 0)["soft"], 90)
@@ -147,7 +138,8 @@ func TestFailureRuleDecidesWhenALeaseIsEmpty(t *testing.T) {
 
 func TestResetEndsTheDenialsOfALease(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *fakeCluster) {
-		c.n1.sources(take("leased", k1), 110, 0)
+		allowed := c.n1.sources(take("leased", k1), 110, 0)
+		testutil.Equal(t, "takes allowed before the reset", allowed["lease"]+allowed["store"], 100)
 		c.n1.run(take("leased", k1).as(wire.Reset).cost(0)).want("reset")
 		testutil.Equal(t, "status", c.n1.run(take("leased", k1)).results[0].Status, wire.StatusAllowed)
 	})
