@@ -83,9 +83,9 @@ func (n *Node) addToAllGroups(ctx context.Context, m member.Member) error {
 }
 
 // awaitJoinRequest waits until exactly one node with this name asks to join, and returns it.
-func awaitJoinRequest(ctx context.Context, book *peers.Book, name string) (m member.Member, problem error) {
+func awaitJoinRequest(ctx context.Context, tracker *peers.Tracker, name string) (m member.Member, problem error) {
 	poll.Within(ctx, joinerTimeout, 50*time.Millisecond, func() bool {
-		waiting := book.NewNodes()
+		waiting := tracker.NewNodes()
 		found := slices.DeleteFunc(slices.Clone(waiting), func(m member.Member) bool { return m.ID.Name() != name })
 		switch {
 		case len(waiting) == 0:
@@ -110,11 +110,11 @@ func awaitJoinRequest(ctx context.Context, book *peers.Book, name string) (m mem
 
 // awaitJoiner waits until the node answers at its address with the expected name, and has found
 // this cluster. It returns the node with its id.
-func awaitJoiner(ctx context.Context, book *peers.Book, clusterID, name string, m member.Member) (joiner member.Member, problem error) {
+func awaitJoiner(ctx context.Context, tracker *peers.Tracker, clusterID, name string, m member.Member) (joiner member.Member, problem error) {
 	ctx, cancel := context.WithTimeout(ctx, joinerTimeout)
 	defer cancel()
 	_ = poll.Until(ctx, 50*time.Millisecond, func() bool {
-		s, err := book.Ask(ctx, member.Member{Raft: m.Raft})
+		s, err := tracker.Ask(ctx, member.Member{Raft: m.Raft})
 		var refused *mesh.RefusedError
 		switch {
 		case ctx.Err() != nil && problem != nil: // keep the error from the last complete attempt

@@ -3,12 +3,13 @@
 //
 // The subpackages do most of the work. From the top down:
 //
-//   - backup saves and restores the whole cluster.
+//   - backup saves and restores the whole cluster, and rescue creates a new one from a stopped node's files.
 //   - group runs the catalog and the shards: their leaders, members and repairs. It also routes takes.
 //   - replica runs one Raft group with the Raft library.
 //   - bootstrap finds or starts the cluster of a new node.
 //   - peers knows the other nodes, and mesh connects to them.
 //   - disk holds the node's files, and clustertime its clock.
+//   - member defines the ids and addresses of nodes.
 //
 // This package connects them (node.go), and handles what concerns the node as a whole:
 //

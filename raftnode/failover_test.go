@@ -45,8 +45,8 @@ func TestAPeerCountsAsDeadOnlyIfItsPortIsClosed(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", reserveAddr(t))
 	testutil.Must(t, err)
-	book := peers.New(peers.Config{Port: mesh.New(mesh.Config{}), Members: []member.Member{{ID: "b", Raft: l.Addr().String()}}})
-	n := &Node{cfg: Config{Dial: mesh.DialTCP}, peers: book, groups: group.NewSet(group.Config{Peers: book})}
+	tracker := peers.New(peers.Config{Port: mesh.New(mesh.Config{}), Members: []member.Member{{ID: "b", Raft: l.Addr().String()}}})
+	n := &Node{cfg: Config{Dial: mesh.DialTCP}, peers: tracker, groups: group.New(group.Config{Peers: tracker})}
 	n.onDisconnect(t.Context(), "b")
 	if n.peers.IsSilent("b") {
 		t.Error("a peer with an open port counts as silent")

@@ -17,7 +17,7 @@ import (
 //  2. With Config.AutoApprove, the catalog's leader adds it as a nonvoter. Otherwise, the node gets no
 //     data until an operator approves it (approve.go).
 //  3. Once it is in the catalog's group, the leaders of the shards add it as a nonvoter, too.
-//  4. When it has caught up with all groups, each leader promotes it to a voter ([group.Set.Promote]).
+//  4. When it has caught up with all groups, each leader promotes it to a voter ([group.Groups.Promote]).
 
 // handleJoin describes the cluster to a node that wants to join it.
 func (n *Node) handleJoin(_ context.Context, m member.Member) (any, error) {
@@ -39,7 +39,7 @@ func (n *Node) handleJoin(_ context.Context, m member.Member) (any, error) {
 // nothing to ask for: the node is a voter in all groups, or was removed.
 func (n *Node) joinGroups(ctx context.Context) bool {
 	lacksVote := func(g *group.Group) bool { return !g.IsVoter(n.self.ID) }
-	if n.Removed() || !slices.ContainsFunc(n.groups.All(), lacksVote) {
+	if n.RemovalRecorded() || !slices.ContainsFunc(n.groups.All(), lacksVote) {
 		return true
 	}
 	for _, m := range n.peers.Others() {

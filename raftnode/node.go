@@ -39,8 +39,8 @@ type Node struct {
 	steady    *clustertime.Steady
 	catalog   *catalogfsm.Machine // this node's copy
 	port      *mesh.Port
-	peers     *peers.Book
-	groups    *group.Set
+	peers     *peers.Tracker
+	groups    *group.Groups
 	bootstrap *bootstrap.Bootstrap
 
 	unapproved atomic.Bool               // set once the members say that an operator has to approve this node
@@ -119,7 +119,7 @@ func newNode(cfg Config, boot bootstrap.Config, data disk.Disk, id *disk.Identit
 		},
 		OnFatal: n.fail, Logger: n.logger,
 	})
-	n.groups = group.NewSet(group.Config{
+	n.groups = group.New(group.Config{
 		Replica: replica.Config{
 			NodeID: n.self.ID, Disk: data, Port: n.port, Addresses: n.peers, ElectionTimeout: cfg.ElectionTimeout,
 			DiskFull: func() bool { return n.space.Load().isFull() },

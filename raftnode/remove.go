@@ -101,20 +101,20 @@ const removedMessage = "this node was removed from the cluster; " + member.Reuse
 // The node keeps running, so that it can say so and redirect clients.
 func (n *Node) recordOwnRemoval(context.Context) {
 	saysRemoved := func(m member.Member) bool { s, _ := n.peers.Status(m.ID); return s.YouAreRemoved }
-	if !n.Removed() && (n.leaving() || slices.ContainsFunc(n.peers.Members(), saysRemoved)) {
+	if !n.RemovalRecorded() && (n.removalBegun() || slices.ContainsFunc(n.peers.Members(), saysRemoved)) {
 		n.logger.Error(removedMessage)
 		n.remember("that this node was removed", func(id *disk.Identity) { id.Removed = true })
 	}
-	if n.Removed() {
+	if n.RemovalRecorded() {
 		for _, g := range n.groups.All() {
 			g.StopElections()
 		}
 	}
 }
 
-// leaving reports whether the removal of this node has begun. From then on, catalog changes may not reach it.
-func (n *Node) leaving() bool { return n.Removed() || n.peers.IsRemoved(n.self.ID) }
+// removalBegun reports whether the removal of this node has begun. From then on, catalog changes may not reach it.
+func (n *Node) removalBegun() bool { return n.RemovalRecorded() || n.peers.IsRemoved(n.self.ID) }
 
-// Removed reports whether this node has recorded its removal in node.json, which it does within a second
+// RemovalRecorded reports whether this node has recorded its removal in node.json, which it does within a second
 // after the removal has begun. Until then it still decides takes, so that few fail while it hands over.
-func (n *Node) Removed() bool { return n.identity.Get().Removed }
+func (n *Node) RemovalRecorded() bool { return n.identity.Get().Removed }

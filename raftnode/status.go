@@ -54,7 +54,7 @@ func (n *Node) Cluster() api.Cluster {
 	cluster := api.Cluster{
 		ClusterID: n.identity.Get().ClusterID, NodeID: n.self.ID.Name(),
 		Nodes: []api.ClusterNode{}, Shards: []api.ShardStatus{}, SlotMap: view.SlotMap,
-		Enforcement: view.Enforcement.Enforcement, Removed: n.leaving(),
+		Enforcement: view.Enforcement.Enforcement, Removed: n.removalBegun(),
 	}
 	if cluster.SlotMap.Ranges == nil {
 		cluster.SlotMap.Ranges = []api.SlotRange{}
@@ -102,7 +102,7 @@ func (n *Node) describeMember(m member.Member) api.ClusterNode {
 // Ready returns the readiness checks. The node can serve if all of them are OK.
 func (n *Node) Ready() []describe.ReadinessCheck {
 	notMember := ""
-	if n.Removed() {
+	if n.RemovalRecorded() {
 		notMember = removedMessage
 	} else if n.awaitsApproval() {
 		notMember = n.approvalMessage()
@@ -139,7 +139,7 @@ func (n *Node) warnIfLeaderless(context.Context) {
 			lost = append(lost, group.Label(g.ID))
 		}
 	}
-	if lost != nil && !n.leaving() {
+	if lost != nil && !n.removalBegun() {
 		n.logger.Warn("shards have no leader, so their requests are failing; 'rlstore status' says why", "shards", lost)
 	}
 }

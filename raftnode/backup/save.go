@@ -16,7 +16,7 @@ import (
 
 // Service saves and restores the data of a cluster through one of its nodes.
 type Service struct {
-	Groups  *group.Set
+	Groups  *group.Groups
 	Catalog *catalogfsm.Machine // this node's copy
 	// ChangeCatalog and DiskLow are the node's methods of the same names.
 	ChangeCatalog func(ctx context.Context, cmd catalogfsm.Command, noForward bool) (catalogfsm.Result, error)

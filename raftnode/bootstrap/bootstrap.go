@@ -42,16 +42,16 @@ type Config struct {
 type Bootstrap struct {
 	cfg      Config
 	identity *disk.IdentityFile
-	peers    *peers.Book
+	peers    *peers.Tracker
 	logger   *slog.Logger
 	reason   atomic.Pointer[string] // see Reason
 }
 
 // New returns the bootstrap of a node. Start the node's port after that, because New sets handlers.
-func New(cfg Config, id *disk.IdentityFile, book *peers.Book, logger *slog.Logger) *Bootstrap {
-	b := &Bootstrap{cfg: cfg, identity: id, peers: book, logger: logger}
-	peers.Handle(book, peers.MethodPrepare, func(_ context.Context, p member.Plan) (any, error) { return nil, b.prepare(&p) })
-	peers.Handle(book, peers.MethodStart, func(_ context.Context, p member.Plan) (any, error) { return nil, b.start(&p) })
+func New(cfg Config, id *disk.IdentityFile, tracker *peers.Tracker, logger *slog.Logger) *Bootstrap {
+	b := &Bootstrap{cfg: cfg, identity: id, peers: tracker, logger: logger}
+	peers.Handle(tracker, peers.MethodPrepare, func(_ context.Context, p member.Plan) (any, error) { return nil, b.prepare(&p) })
+	peers.Handle(tracker, peers.MethodStart, func(_ context.Context, p member.Plan) (any, error) { return nil, b.start(&p) })
 	return b
 }
 

@@ -50,8 +50,8 @@ func TestANodeStartsOnlyTheFirstPlanThatItAccepts(t *testing.T) {
 	} {
 		identity, err = Load(data, cfg)
 		testutil.Must(t, err)
-		book := peers.New(peers.Config{Self: cfg.Self, Port: mesh.New(mesh.Config{})})
-		err = step.call(New(cfg, identity, book, nil), step.plan)
+		tracker := peers.New(peers.Config{Self: cfg.Self, Port: mesh.New(mesh.Config{})})
+		err = step.call(New(cfg, identity, tracker, nil), step.plan)
 		if !strings.Contains(fmt.Sprint(err), cmp.Or(step.wantErr, "<nil>")) {
 			t.Fatalf("%s: got the error %v, want %q", step.name, err, step.wantErr)
 		}

@@ -10,7 +10,7 @@
 //	damaged/                   files that failed a check
 //
 // Every write is on disk when the call returns, except a leader's commands; see [LogStore]. Everything
-// has a checksum. Opening a damaged group returns [ErrDamaged]. Package raftnode then moves the group's
+// has a checksum. Opening a damaged group returns [ErrDamaged]. Package group then moves the group's
 // files aside and gets the data from the peers.
 //
 // Raft gets the log through a [LogStore], which ends the process if a write fails or hangs.

@@ -27,8 +27,8 @@ type Identity struct {
 	// Complete says that the first configuration of every group is on disk. From then
 	// on, a group without a log has lost it.
 	Complete bool `json:"complete,omitempty"`
-	// Lost lists the groups whose files were damaged here, until they are repaired.
-	Lost []Loss `json:"lost,omitempty"`
+	// Repairs lists the groups whose files were damaged here, until they are repaired.
+	Repairs []RepairState `json:"lost,omitempty"`
 	// Removed says that the cluster has removed this node, which must not start again.
 	Removed bool `json:"removed,omitempty"`
 	// Auth says that the cluster requires tokens. After a start, the node relies on it until it has
@@ -40,16 +40,16 @@ type Identity struct {
 	Sum string `json:"crc32c,omitempty"`
 }
 
-// Loss is a group whose files were damaged on this node.
-type Loss struct {
+// RepairState is the progress of a repair. A group needs one if its files on this node were damaged.
+type RepairState struct {
 	Group uint32 `json:"group"`
 	// Term and Index say when the leader took this node's vote away. Both are 0 until it has.
 	Term  uint64 `json:"term,omitempty"`
 	Index uint64 `json:"index,omitempty"`
 }
 
-// AwaitsDemotion reports whether the leader has yet to take the replica's vote away. l may be nil.
-func (l *Loss) AwaitsDemotion() bool { return l != nil && l.Index == 0 }
+// AwaitsDemotion reports whether the leader has yet to take the replica's vote away. r may be nil.
+func (r *RepairState) AwaitsDemotion() bool { return r != nil && r.Index == 0 }
 
 func (id Identity) sum() string {
 	id.Sum = ""
@@ -110,22 +110,22 @@ func (f *IdentityFile) Update(change func(*Identity) error) error {
 	return nil
 }
 
-// Loss returns the progress of a group's repair, or nil if it has all its data.
-func (f *IdentityFile) Loss(group uint32) *Loss {
-	for _, l := range f.current.Load().Lost {
-		if l.Group == group {
-			return &l
+// RepairState returns the progress of a group's repair, or nil if it has all its data.
+func (f *IdentityFile) RepairState(group uint32) *RepairState {
+	for _, r := range f.current.Load().Repairs {
+		if r.Group == group {
+			return &r
 		}
 	}
 	return nil
 }
 
-// SetLoss records the progress of a group's repair; nil means that it is repaired.
-func (f *IdentityFile) SetLoss(group uint32, loss *Loss) error {
+// SetRepairState records the progress of a group's repair; nil means that it is repaired.
+func (f *IdentityFile) SetRepairState(group uint32, state *RepairState) error {
 	return f.Update(func(id *Identity) error {
-		id.Lost = slices.DeleteFunc(slices.Clone(id.Lost), func(l Loss) bool { return l.Group == group })
-		if loss != nil {
-			id.Lost = append(id.Lost, *loss)
+		id.Repairs = slices.DeleteFunc(slices.Clone(id.Repairs), func(r RepairState) bool { return r.Group == group })
+		if state != nil {
+			id.Repairs = append(id.Repairs, *state)
 		}
 		return nil
 	})
@@ -171,9 +171,9 @@ func decodeIdentity(b []byte) (id Identity, err error) {
 			return id, err
 		}
 	}
-	for _, l := range id.Lost {
-		if int64(l.Group) > int64(id.Shards) {
-			return id, fmt.Errorf("shard %d is marked as lost, but the shard count is %d", l.Group, id.Shards)
+	for _, r := range id.Repairs {
+		if int64(r.Group) > int64(id.Shards) {
+			return id, fmt.Errorf("shard %d is marked as lost, but the shard count is %d", r.Group, id.Shards)
 		}
 	}
 	if id.Bootstrap != nil {

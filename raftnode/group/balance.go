@@ -12,8 +12,8 @@ import (
 )
 
 // Balance spreads the leaders evenly over the nodes. Each call hands over at most one group.
-func (s *Set) Balance(ctx context.Context) {
-	for _, g := range s.All() {
+func (gs *Groups) Balance(ctx context.Context) {
+	for _, g := range gs.All() {
 		target := g.preferred()
 		if !g.serving.Load() || g.isPinned() || target == "" || target == g.NodeID || !g.peers.IsCaughtUp(target, g.ID) {
 			continue
@@ -65,8 +65,8 @@ func (g *Group) Successors() (ids []member.ID) {
 }
 
 // ledBy returns how many groups a node leads.
-func (s *Set) ledBy(id member.ID) (n int) {
-	for _, g := range s.All() {
+func (gs *Groups) ledBy(id member.ID) (n int) {
+	for _, g := range gs.All() {
 		if g.Leader() == id {
 			n++
 		}
@@ -76,8 +76,8 @@ func (s *Set) ledBy(id member.ID) (n int) {
 
 // GiveUpLeaderships tries once to hand over each group that this node leads, unless it is the only voter. led
 // counts these groups, and stuck counts the ones that no peer can take over soon.
-func (s *Set) GiveUpLeaderships(ctx context.Context) (led, stuck int) {
-	for _, g := range s.All() {
+func (gs *Groups) GiveUpLeaderships(ctx context.Context) (led, stuck int) {
+	for _, g := range gs.All() {
 		if g.Raft.State() != raft.Leader || len(g.Voters()) == 1 {
 			continue
 		}

@@ -1,7 +1,7 @@
 // Package group runs the Raft groups of one node: the [Catalog], which is group 0, and each [Shard].
 //
 // A [Group] adds to its replica what depends on the other nodes: it finds and moves its leader, changes its
-// members, and repairs itself. It has no access to the other groups. The [Set] holds them all, and does the
+// members, and repairs itself. It has no access to the other groups. [Groups] holds them all, and does the
 // work that compares them, such as spreading the leaders over the nodes.
 //
 // A change works on any node. Its exported method, such as [Group.AddMember], finds the leader and calls the

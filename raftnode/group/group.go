@@ -24,7 +24,7 @@ const CatalogID = 0
 type Group struct {
 	*replica.Replica
 	identity *disk.IdentityFile
-	peers    *peers.Book
+	peers    *peers.Tracker
 	view     func() *catalogfsm.View // returns this node's copy of the catalog
 	format   func() uint8            // see Config.ActiveFormat
 	ledBy    func(member.ID) int     // returns how many groups a node leads

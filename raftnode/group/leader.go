@@ -28,7 +28,9 @@ func (g *Group) findLeader() member.ID {
 }
 
 // getsHeartbeats is false for a replica that was removed or has lost its data.
-func (g *Group) getsHeartbeats() bool { return !g.identity.Get().Removed && !g.Loss().AwaitsDemotion() }
+func (g *Group) getsHeartbeats() bool {
+	return !g.identity.Get().Removed && !g.RepairState().AwaitsDemotion()
+}
 
 // groupCall is a request about one group.
 type groupCall[T any] struct {
@@ -37,31 +39,31 @@ type groupCall[T any] struct {
 }
 
 // registerHandlers answers the calls of onLeader on other nodes.
-func (s *Set) registerHandlers() {
-	book := s.cfg.Peers
-	handle(book, peers.MethodTransfer, s.Find, (*Group).transfer)
-	handle(book, peers.MethodPin, s.Find, (*Group).pinLeader)
-	handle(book, peers.MethodAddMember, s.Find, (*Group).addMember)
-	handle(book, peers.MethodCheckRemoval, s.Find, (*Group).checkRemoval)
-	handle(book, peers.MethodRemove, s.Find, (*Group).removeMember)
-	handle(book, peers.MethodDemote, s.Find, (*Group).demote)
-	handle(book, peers.MethodLastCommand, s.Find, (*Group).lastCommand)
-	handle(book, peers.MethodCatalog, func(uint32) (*Catalog, error) { return s.Catalog() }, (*Catalog).change)
-	handle(book, peers.MethodLoad, func(id uint32) (*Shard, error) {
-		if shard := s.Shard(id); shard != nil {
+func (gs *Groups) registerHandlers() {
+	tracker := gs.cfg.Peers
+	handle(tracker, peers.MethodTransfer, gs.Find, (*Group).transfer)
+	handle(tracker, peers.MethodPin, gs.Find, (*Group).pinLeader)
+	handle(tracker, peers.MethodAddMember, gs.Find, (*Group).addMember)
+	handle(tracker, peers.MethodCheckRemoval, gs.Find, (*Group).checkRemoval)
+	handle(tracker, peers.MethodRemove, gs.Find, (*Group).removeMember)
+	handle(tracker, peers.MethodDemote, gs.Find, (*Group).demote)
+	handle(tracker, peers.MethodLastCommand, gs.Find, (*Group).lastCommand)
+	handle(tracker, peers.MethodCatalog, func(uint32) (*Catalog, error) { return gs.Catalog() }, (*Catalog).change)
+	handle(tracker, peers.MethodLoad, func(id uint32) (*Shard, error) {
+		if shard := gs.Shard(id); shard != nil {
 			return shard, nil
 		}
 		return nil, replica.NotLeader(id)
 	}, (*Shard).loadChunk)
-	peers.Handle(book, peers.MethodApplied, func(ctx context.Context, index uint64) (any, error) {
-		return nil, awaitIndex(ctx, s.cfg.Catalog.Last, index)
+	peers.Handle(tracker, peers.MethodApplied, func(ctx context.Context, index uint64) (any, error) {
+		return nil, awaitIndex(ctx, gs.cfg.Catalog.Last, index)
 	})
 }
 
 // handle answers a method by running f on the group that the call is about.
-func handle[G, Req, Resp any](book *peers.Book, method uint8, find func(uint32) (G, error),
+func handle[G, Req, Resp any](tracker *peers.Tracker, method uint8, find func(uint32) (G, error),
 	f func(G, context.Context, Req) (Resp, error)) {
-	peers.Handle(book, method, func(ctx context.Context, c groupCall[Req]) (any, error) {
+	peers.Handle(tracker, method, func(ctx context.Context, c groupCall[Req]) (any, error) {
 		g, err := find(c.Group)
 		if err != nil {
 			return nil, err

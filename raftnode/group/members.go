@@ -78,14 +78,14 @@ func (g *Group) addMember(ctx context.Context, m member.Member) (none struct{}, 
 
 // Promote gives a vote to the nodes that have caught up with every group, in the groups that this
 // node leads.
-func (s *Set) Promote(ctx context.Context) {
-	for _, g := range s.All() {
+func (gs *Groups) Promote(ctx context.Context) {
+	for _, g := range gs.All() {
 		if !g.serving.Load() || !g.membersLock.TryAcquire(1) {
 			continue
 		}
 		for _, server := range g.Servers() {
 			id := member.ID(server.ID)
-			if server.Suffrage != raft.Nonvoter || !s.isCaughtUp(id) || g.peers.IsRemoved(id) {
+			if server.Suffrage != raft.Nonvoter || !gs.isCaughtUp(id) || g.peers.IsRemoved(id) {
 				continue
 			}
 			// Ask again, because a voter that is down makes every majority harder to reach.
@@ -93,7 +93,7 @@ func (s *Set) Promote(ctx context.Context) {
 			if !ok {
 				continue
 			}
-			if _, err := g.peers.Ask(ctx, m); err != nil || !s.isCaughtUp(id) {
+			if _, err := g.peers.Ask(ctx, m); err != nil || !gs.isCaughtUp(id) {
 				continue
 			}
 			g.Logger.Info("a new node has caught up and is becoming a voter", "peer", id)
@@ -106,8 +106,8 @@ func (s *Set) Promote(ctx context.Context) {
 }
 
 // isCaughtUp reports whether a peer is close behind this node in every group.
-func (s *Set) isCaughtUp(id member.ID) bool {
-	return !slices.ContainsFunc(s.All(), func(g *Group) bool { return !g.peers.IsCaughtUp(id, g.ID) })
+func (gs *Groups) isCaughtUp(id member.ID) bool {
+	return !slices.ContainsFunc(gs.All(), func(g *Group) bool { return !g.peers.IsCaughtUp(id, g.ID) })
 }
 
 // CheckRemoval fails unless a majority of the voters would respond without the named node. It returns the

@@ -19,12 +19,12 @@ var (
 
 // Collectors returns the metrics of the groups. In the "shard" label, 0 is the catalog. The Raft library's own
 // metrics don't say which group they are about.
-func (s *Set) Collectors() []prometheus.Collector {
-	return append(s.cfg.Replica.Metrics.Collectors(), s.repairs, collector{s})
+func (gs *Groups) Collectors() []prometheus.Collector {
+	return append(gs.cfg.Replica.Metrics.Collectors(), gs.repairs, collector{gs})
 }
 
 // collector reads the state of the groups at each scrape.
-type collector struct{ groups *Set }
+type collector struct{ groups *Groups }
 
 // Describe sends nothing, which allows Collect to send any metric.
 func (collector) Describe(chan<- *prometheus.Desc) {}

@@ -19,8 +19,8 @@ import (
 )
 
 // Open opens and starts the catalog and every shard of the cluster that node.json names.
-func (s *Set) Open() error {
-	id := s.cfg.Identity.Get()
+func (gs *Groups) Open() error {
+	id := gs.cfg.Identity.Get()
 	var founders *raft.Configuration
 	if !id.Complete && id.Bootstrap != nil && id.Bootstrap.ClusterID == id.ClusterID {
 		founders = &raft.Configuration{}
@@ -37,10 +37,10 @@ func (s *Set) Open() error {
 	opening.SetLimit(runtime.GOMAXPROCS(0))
 	for i := range uint32(len(all)) {
 		opening.Go(func() (err error) {
-			all[i], buckets[i], err = s.openGroup(i, founders, id.Complete)
+			all[i], buckets[i], err = gs.openGroup(i, founders, id.Complete)
 			if errors.Is(err, disk.ErrDamaged) {
-				if err = s.setAside(i, err); err == nil {
-					all[i], buckets[i], err = s.openGroup(i, nil, true)
+				if err = gs.setAside(i, err); err == nil {
+					all[i], buckets[i], err = gs.openGroup(i, nil, true)
 				}
 			}
 			return err
@@ -48,31 +48,31 @@ func (s *Set) Open() error {
 	}
 	err := opening.Wait()
 	if err == nil && !id.Complete {
-		err = s.cfg.Identity.Update(func(id *disk.Identity) error { id.Complete = true; return nil })
+		err = gs.cfg.Identity.Update(func(id *disk.Identity) error { id.Complete = true; return nil })
 	}
 	if err != nil {
 		_ = closeAll(all)
 		return err
 	}
-	open := &openGroups{all: all, catalog: startCatalog(all[CatalogID], s.cfg)}
+	open := &openGroups{all: all, catalog: startCatalog(all[CatalogID], gs.cfg)}
 	for _, g := range all[1:] {
-		open.shards = append(open.shards, startShard(g, buckets[g.ID], open.catalog, s.cfg))
+		open.shards = append(open.shards, startShard(g, buckets[g.ID], open.catalog, gs.cfg))
 	}
-	s.open.Store(open)
-	s.cfg.Replica.Logger.Info("found the cluster", "cluster", id.ClusterID, "shards", id.Shards)
+	gs.open.Store(open)
+	gs.cfg.Replica.Logger.Info("found the cluster", "cluster", id.ClusterID, "shards", id.Shards)
 	return nil
 }
 
 // openGroup opens a group without starting it. buckets is nil for the catalog. See [replica.Open] for the
 // parameters.
-func (s *Set) openGroup(id uint32, founders *raft.Configuration, complete bool) (_ *Group, buckets *fsm.Machine, err error) {
-	cfg := s.cfg.Replica
-	cfg.ID, cfg.Time, cfg.Logger = id, clustertime.NewTimekeeper(s.cfg.Steady), cfg.Logger.With("shard", Label(id))
-	cfg.Loss = func() *disk.Loss { return s.cfg.Identity.Loss(id) }
+func (gs *Groups) openGroup(id uint32, founders *raft.Configuration, complete bool) (_ *Group, buckets *fsm.Machine, err error) {
+	cfg := gs.cfg.Replica
+	cfg.ID, cfg.Time, cfg.Logger = id, clustertime.NewTimekeeper(gs.cfg.Steady), cfg.Logger.With("shard", Label(id))
+	cfg.RepairState = func() *disk.RepairState { return gs.cfg.Identity.RepairState(id) }
 	if id == CatalogID {
-		cfg.Machine = fsm.Adapt(s.cfg.Catalog)
+		cfg.Machine = fsm.Adapt(gs.cfg.Catalog)
 	} else {
-		buckets = fsm.NewWithOptions(id, fsm.Options{QuotaBytes: s.cfg.QuotaBytes})
+		buckets = fsm.NewWithOptions(id, fsm.Options{QuotaBytes: gs.cfg.QuotaBytes})
 		cfg.Machine = fsm.Adapt(buckets)
 	}
 	r, err := replica.Open(cfg, founders, complete)
@@ -80,29 +80,29 @@ func (s *Set) openGroup(id uint32, founders *raft.Configuration, complete bool) 
 		return nil, nil, err
 	}
 	g := &Group{
-		Replica: r, identity: s.cfg.Identity, peers: s.cfg.Peers, view: s.cfg.Catalog.View, format: s.cfg.ActiveFormat,
-		ledBy: s.ledBy, membersLock: semaphore.NewWeighted(1),
+		Replica: r, identity: gs.cfg.Identity, peers: gs.cfg.Peers, view: gs.cfg.Catalog.View, format: gs.cfg.ActiveFormat,
+		ledBy: gs.ledBy, membersLock: semaphore.NewWeighted(1),
 	}
-	g.repairing.Store(cfg.Loss() != nil)
+	g.repairing.Store(cfg.RepairState() != nil)
 	return g, buckets, nil
 }
 
 // setAside records that a group is lost, and moves its damaged files aside. It refuses if no
 // other node has the data.
-func (s *Set) setAside(group uint32, cause error) error {
-	if !slices.ContainsFunc(s.cfg.Identity.Get().Members, func(m member.Member) bool { return m.ID != s.cfg.Replica.NodeID }) {
+func (gs *Groups) setAside(group uint32, cause error) error {
+	if !slices.ContainsFunc(gs.cfg.Identity.Get().Members, func(m member.Member) bool { return m.ID != gs.cfg.Replica.NodeID }) {
 		return fmt.Errorf("%w. This is the only node in its cluster, so no other node has the data: "+
 			"restore a backup of data directory %s, or salvage what can be read with 'rlstore recover --data-dir %[2]s'",
-			cause, s.cfg.DataDir)
+			cause, gs.cfg.DataDir)
 	}
-	if err := s.cfg.Identity.SetLoss(group, &disk.Loss{Group: group}); err != nil {
+	if err := gs.cfg.Identity.SetRepairState(group, &disk.RepairState{Group: group}); err != nil {
 		return err
 	}
-	if err := s.cfg.Replica.Disk.SetAside(group); err != nil {
+	if err := gs.cfg.Replica.Disk.SetAside(group); err != nil {
 		return fmt.Errorf("%w, and %w", cause, err)
 	}
-	s.repairs.WithLabelValues(strconv.Itoa(int(group))).Inc()
-	s.cfg.Replica.Logger.Error("damaged files were moved to damaged/ in the data directory; "+
+	gs.repairs.WithLabelValues(strconv.Itoa(int(group))).Inc()
+	gs.cfg.Replica.Logger.Error("damaged files were moved to damaged/ in the data directory; "+
 		"this node can't vote until the leader has sent the data again", "shard", Label(group), "error", cause)
 	return nil
 }

@@ -29,17 +29,17 @@ import (
 //     still doesn't vote: a candidate with an outdated list of members might win with its vote.
 //  5. When the replica has applied all entries up to that index, it has everything that it ever
 //     confirmed. Now it is like the replica of a new node: it gets its vote when it has caught
-//     up ([Set.Promote]).
+//     up ([Groups.Promote]).
 //
 // After a crash, the node resumes from the step recorded in node.json. If too few healthy replicas remain
 // to form a majority, there is no leader, and the replica waits.
 
 // repairProgress describes the state of the repair. It returns "" if the replica has all its data.
 func (g *Group) repairProgress() string {
-	switch l := g.Loss(); {
-	case l == nil:
+	switch state := g.RepairState(); {
+	case state == nil:
 		return ""
-	case l.Index > 0:
+	case state.Index > 0:
 		return "its files on this node were damaged; the leader is sending the data again"
 	case g.findLeader() == "":
 		return "its files on this node were damaged, and there is no leader to send the data again"
@@ -55,13 +55,13 @@ func (g *Group) Repair(ctx context.Context) {
 	}
 	start, tries := time.Now(), 0
 	_ = poll.Until(ctx, time.Second, func() bool {
-		switch loss := g.Loss(); {
-		case loss == nil && g.IsVoter(g.NodeID):
+		switch state := g.RepairState(); {
+		case state == nil && g.IsVoter(g.NodeID):
 			g.repairing.Store(false)
 			g.Logger.Info("the shard is repaired and this node can vote again", "took", time.Since(start).Round(time.Millisecond))
 			return true
-		case loss == nil: // wait for the leader to promote this node
-		case loss.AwaitsDemotion():
+		case state == nil: // wait for the leader to promote this node
+		case state.AwaitsDemotion():
 			err := g.requestDemotion(ctx)
 			switch {
 			case err == nil:
@@ -73,8 +73,8 @@ func (g *Group) Repair(ctx context.Context) {
 			default:
 				g.Logger.Debug("the leader has not accepted this node yet", "error", err)
 			}
-		case g.Raft.AppliedIndex() >= loss.Index:
-			if err := g.identity.SetLoss(g.ID, nil); err != nil {
+		case g.Raft.AppliedIndex() >= state.Index:
+			if err := g.identity.SetRepairState(g.ID, nil); err != nil {
 				g.Logger.Warn("could not record that the shard is repaired; trying again", "error", err)
 			} else {
 				g.AllowElections()
@@ -89,42 +89,42 @@ func (g *Group) Repair(ctx context.Context) {
 func (g *Group) requestDemotion(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, peers.CallTimeout)
 	defer cancel()
-	l, err := onLeader(ctx, g, peers.MethodDemote, g.NodeID, g.demote)
+	state, err := onLeader(ctx, g, peers.MethodDemote, g.NodeID, g.demote)
 	if err != nil {
 		return err
 	}
-	return g.identity.SetLoss(g.ID, &l)
+	return g.identity.SetRepairState(g.ID, &state)
 }
 
 // demote runs on the leader. It takes the vote away from a node that has lost its replica
 // of g. It returns the current term, and an index that covers everything that the node ever confirmed.
-func (g *Group) demote(ctx context.Context, id member.ID) (l disk.Loss, err error) {
+func (g *Group) demote(ctx context.Context, id member.ID) (state disk.RepairState, err error) {
 	unlock, err := g.lockMembers(ctx)
 	if err != nil {
-		return l, err
+		return state, err
 	}
 	defer unlock()
 	switch {
 	case g.peers.IsRemoved(id):
-		return l, RemovedProblem(id)
+		return state, RemovedProblem(id)
 	case id == g.NodeID:
-		return l, api.NewProblem(api.InvalidRequest, "node %s is the leader of %s, so it has not lost its data", id, g)
+		return state, api.NewProblem(api.InvalidRequest, "node %s is the leader of %s, so it has not lost its data", id, g)
 	}
 	term := g.Raft.CurrentTerm()
 	if g.IsVoter(id) {
 		g.Logger.Warn("a node has lost its replica; it must not vote until it is repaired", "peer", id)
 		if err := g.awaitCommit(ctx, g.Raft.DemoteVoter(raft.ServerID(id), 0, replica.EnqueueTimeout)); err != nil {
-			return l, err
+			return state, err
 		}
 	}
 	// After the barrier, a majority has the new configuration on disk.
 	if err := g.awaitCommit(ctx, g.Raft.Barrier(replica.EnqueueTimeout)); err != nil {
-		return l, err
+		return state, err
 	}
 	index := g.Committed()
 	// If the term has changed, another leader may have changed the members meanwhile.
 	if g.IsVoter(id) || g.Raft.CurrentTerm() != term || !g.serving.Load() {
-		return l, replica.NotLeader(g.ID)
+		return state, replica.NotLeader(g.ID)
 	}
-	return disk.Loss{Group: g.ID, Term: term, Index: index}, nil
+	return disk.RepairState{Group: g.ID, Term: term, Index: index}, nil
 }

@@ -16,13 +16,13 @@ import (
 
 // Router routes takes to the leader of their shard, on this node or another.
 type Router struct {
-	groups *Set
+	groups *Groups
 	self   member.Member
 }
 
 // NewRouter returns the router of a node. decide answers the batches that other nodes forward to it. Start the
 // node's port after that, because NewRouter sets a handler.
-func NewRouter(groups *Set, self member.Member, decide func(ctx context.Context, shard uint32, batch []byte) ([]byte, error)) *Router {
+func NewRouter(groups *Groups, self member.Member, decide func(ctx context.Context, shard uint32, batch []byte) ([]byte, error)) *Router {
 	groups.cfg.Replica.Port.Handle(peers.MethodForward, func(ctx context.Context, _ mesh.Node, req []byte) ([]byte, error) {
 		if len(req) < 4 {
 			return nil, api.NewProblem(api.InvalidRequest, "a forwarded batch is too short")

@@ -20,7 +20,7 @@ func (g *Group) Status() peers.Replica {
 		Group: g.ID, Term: g.Raft.CurrentTerm(), Leader: g.Leader(),
 		Commit: commit, Applied: min(g.Raft.AppliedIndex(), commit),
 		Command: command, Serving: serving,
-		Lost: g.Loss().AwaitsDemotion(), Repairing: g.repairing.Load(),
+		Lost: g.RepairState().AwaitsDemotion(), Repairing: g.repairing.Load(),
 	}
 }
 
@@ -72,9 +72,9 @@ func (g *Group) WhyNotReady() string {
 }
 
 // Warnings describes the memory limits that shards led by this node have reached.
-func (s *Set) Warnings() (list []string) {
+func (gs *Groups) Warnings() (list []string) {
 	const largeRecord = 1 << 10
-	for _, shard := range s.Shards() {
+	for _, shard := range gs.Shards() {
 		if !shard.serving.Load() {
 			continue
 		}

@@ -16,10 +16,10 @@ const askEvery = time.Second
 
 // Run asks every other member for its status once a second, until ctx ends. While hurry returns
 // true, it asks five times a second.
-func (b *Book) Run(ctx context.Context, hurry func() bool) {
+func (t *Tracker) Run(ctx context.Context, hurry func() bool) {
 	for {
 		start := time.Now()
-		b.AskAll(ctx)
+		t.AskAll(ctx)
 		interval := askEvery
 		if hurry() {
 			interval /= 5
@@ -33,48 +33,48 @@ func (b *Book) Run(ctx context.Context, hurry func() bool) {
 }
 
 // AskAll asks every other member for its status once.
-func (b *Book) AskAll(ctx context.Context) {
-	b.syncMembers()
-	b.save()
+func (t *Tracker) AskAll(ctx context.Context) {
+	t.syncMembers()
+	t.save()
 	var wg sync.WaitGroup
-	for _, m := range b.Others() {
-		wg.Go(func() { _, _ = b.Ask(ctx, m) })
+	for _, m := range t.Others() {
+		wg.Go(func() { _, _ = t.Ask(ctx, m) })
 	}
 	wg.Wait()
 }
 
 // Ask sends this node's status to another node, and returns the other's. If to has no ID, any node
 // at the address may answer.
-func (b *Book) Ask(ctx context.Context, to member.Member) (s Status, err error) {
+func (t *Tracker) Ask(ctx context.Context, to member.Member) (s Status, err error) {
 	callCtx, cancel := context.WithTimeout(ctx, askEvery)
 	defer cancel()
-	own := b.status()
-	asked, before := time.Now(), b.cfg.Clock.Now()
-	err = b.Call(callCtx, to, methodStatus, own, &s)
-	b.recordCertificateProblem(to.ID, err)
+	own := t.status()
+	asked, before := time.Now(), t.cfg.Clock.Now()
+	err = t.Call(callCtx, to, methodStatus, own, &s)
+	t.recordCertificateProblem(to.ID, err)
 	if err != nil {
 		return s, err
 	}
-	s.Asked, s.ClockAhead = asked, s.Clock-(before+b.cfg.Clock.Now())/2
+	s.Asked, s.ClockAhead = asked, s.Clock-(before+t.cfg.Clock.Now())/2
 	for _, r := range own.Replicas {
 		if theirs, ok := s.Replica(r.Group); ok && !theirs.Lost && theirs.Applied+MaxLag >= r.Commit {
 			s.caughtUp = append(s.caughtUp, r.Group)
 		}
 	}
 	if s.OtherAt != "" && s.ClusterID == own.ClusterID {
-		b.cfg.OnFatal(duplicateNodeError(own.ID, s.OtherAt, "this one"))
+		t.cfg.OnFatal(duplicateNodeError(own.ID, s.OtherAt, "this one"))
 	}
-	if other := b.record(ctx, s, own.ClusterID); other != "" {
-		return s, duplicateNodeError(s.ID, other, "the one at "+s.Raft)
+	if firstAt := t.record(ctx, s, own.ClusterID); firstAt != "" {
+		return s, duplicateNodeError(s.ID, firstAt, "the one at "+s.Raft)
 	}
 	return s, nil
 }
 
 // recordCertificateProblem remembers whether a request to a member failed because of a certificate.
-func (b *Book) recordCertificateProblem(id member.ID, err error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if p := b.members[id]; p != nil {
+func (t *Tracker) recordCertificateProblem(id member.ID, err error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if p := t.members[id]; p != nil {
 		p.certificateProblem = ""
 		if cause := mesh.CertificateError(err); cause != nil {
 			p.certificateProblem = cause.Error() + ". Replace the files in its --certs-dir"
@@ -83,85 +83,79 @@ func (b *Book) recordCertificateProblem(id member.ID, err error) {
 }
 
 // status returns the status of this node.
-func (b *Book) status() Status {
-	s := b.cfg.Status()
-	s.Member, s.Process = b.cfg.Self, b.process
+func (t *Tracker) status() Status {
+	s := t.cfg.Status()
+	s.Member, s.Process = t.cfg.Self, t.process
 	if s.ClusterID == "" {
-		s.NewNodes = b.NewNodes()
+		s.NewNodes = t.NewNodes()
 	}
 	return s
 }
 
 // handleStatus answers methodStatus.
-func (b *Book) handleStatus(ctx context.Context, from mesh.Node, req []byte) ([]byte, error) {
-	own := b.status()
+func (t *Tracker) handleStatus(ctx context.Context, from mesh.Node, req []byte) ([]byte, error) {
+	own := t.status()
 	var s Status
-	if json.Unmarshal(req, &s) == nil { // hasMoved sends no status
-		own.OtherAt = b.record(ctx, s, own.ClusterID)
+	if json.Unmarshal(req, &s) == nil { // isDuplicate sends no status
+		own.OtherAt = t.record(ctx, s, own.ClusterID)
 	}
-	own.YouAreRemoved = b.cfg.IsRemoved(member.ID(from.NodeID))
+	own.YouAreRemoved = t.cfg.IsRemoved(member.ID(from.NodeID))
 	return json.Marshal(own)
 }
 
-// record stores another node's status if that node is in the given cluster. If two processes run as the same
-// node, record ignores the newer one and returns the address of the older one.
-func (b *Book) record(ctx context.Context, s Status, cluster string) (other string) {
-	if s.ID == b.cfg.Self.ID || s.ClusterID != cluster {
+// record stores the status of another node in the given cluster. If that node is a second process with the
+// id of a member, record ignores it, and returns the address of the first process. Otherwise it returns "".
+func (t *Tracker) record(ctx context.Context, s Status, cluster string) (firstAt string) {
+	if s.ID == t.cfg.Self.ID || s.ClusterID != cluster {
 		return ""
 	}
-	known, ok := b.Member(s.ID)
-	if cluster == "" || !ok {
-		if r := s.Member.Request(); s.Raft != "" && r.Check() == nil && !b.cfg.IsRemoved(s.ID) {
-			b.addNew(s.Member)
-		}
-		return ""
+	switch known, isMember := t.Member(s.ID); {
+	case cluster == "" || !isMember:
+		t.addNew(s.Member)
+	case s.Raft == known.Raft:
+		t.update(known, s)
+	case t.isDuplicate(ctx, known, s):
+		t.duplicateWarning.Do(func() {
+			t.cfg.Logger.Error("two processes are running with the same node identity; ignoring the newer one. "+
+				"Stop it, or start it with an empty data directory",
+				"peer", s.ID, "raft", known.Raft, "ignored", s.Raft)
+		})
+		return known.Raft
+	case ctx.Err() == nil: // isDuplicate had time to check, so the member has moved
+		t.update(known, s)
 	}
-	if known.Raft != s.Raft {
-		moved, err := b.hasMoved(ctx, known, s)
-		switch {
-		case err != nil:
-			return ""
-		case !moved:
-			b.duplicateWarning.Do(func() {
-				b.cfg.Logger.Error("two processes are running with the same node identity; ignoring the newer one. "+
-					"Stop it, or start it with an empty data directory",
-					"peer", s.ID, "raft", known.Raft, "ignored", s.Raft)
-			})
-			return known.Raft
-		}
-	}
-	defer b.save()
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	p := b.members[s.ID]
-	if p == nil || p.Member != known {
-		return "" // it has changed meanwhile; the next status comes in a second
-	}
+	return ""
+}
+
+// isDuplicate reports whether another process than the sender of s answers at a member's known address.
+func (t *Tracker) isDuplicate(ctx context.Context, known member.Member, s Status) bool {
+	ctx, cancel := context.WithTimeout(ctx, askEvery*3/4) // ctx may end after askEvery, see Ask
+	defer cancel()
+	var old Status
+	err := t.Call(ctx, known, methodStatus, nil, &old)
+	return err == nil && old.ClusterID == s.ClusterID && old.Process != s.Process
+}
+
+// update stores the status of a member, unless its addresses are no longer the known ones.
+func (t *Tracker) update(known member.Member, s Status) {
+	defer t.save()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	p := t.members[s.ID]
 	switch {
+	case p == nil || p.Member != known:
+		return // the next status comes in a second
 	case s.Asked.IsZero(): // the peer's own request, which may be arbitrarily old
 		p.Member, p.Draining = s.Member, s.Draining
 	case s.Asked.Before(p.ignoreBefore):
-		return ""
+		return
 	default:
 		p.Status, p.ignoreBefore = s, s.Asked
 	}
 	p.lastHeard = time.Now()
 	if s.Raft != known.Raft {
-		b.cfg.Logger.Info("a peer has new addresses", "peer", s.ID, "raft", s.Raft, "http", s.HTTP)
+		t.cfg.Logger.Info("a peer has new addresses", "peer", s.ID, "raft", s.Raft, "http", s.HTTP)
 	}
-	return ""
-}
-
-// hasMoved reports whether a member has left its old address, meaning that no other process answers there
-// under its id. It fails only if ctx ends.
-func (b *Book) hasMoved(ctx context.Context, known member.Member, s Status) (bool, error) {
-	callCtx, cancel := context.WithTimeout(ctx, askEvery*3/4) // ctx may end after askEvery, see Ask
-	defer cancel()
-	var old Status
-	if err := b.Call(callCtx, known, methodStatus, nil, &old); err != nil {
-		return true, ctx.Err()
-	}
-	return old.ClusterID != s.ClusterID || old.Process == s.Process, nil
 }
 
 // duplicateNodeError is the error if another process, at addr, runs as the same node. Neither can

@@ -28,7 +28,7 @@ const (
 	MethodAddMember    uint8 = 12 // member.Member -> nothing
 	MethodCheckRemoval uint8 = 13 // name of a node -> its id, or "" if it is not a member
 	MethodRemove       uint8 = 14 // node id -> nothing
-	MethodDemote       uint8 = 15 // node id -> disk.Loss
+	MethodDemote       uint8 = 15 // node id -> disk.RepairState
 	MethodLastCommand  uint8 = 16 // nothing -> index of the last applied command
 	MethodLoad         uint8 = 17 // a chunk of a backup -> nothing
 )
@@ -38,7 +38,7 @@ const CallTimeout = 5 * time.Second
 
 // Call sends req to a node as JSON, and decodes the answer into resp; either may be nil. If to has
 // no ID, any node at the address may answer. The errors are those of [mesh.Port.Call].
-func (b *Book) Call(ctx context.Context, to member.Member, method uint8, req, resp any) error {
+func (t *Tracker) Call(ctx context.Context, to member.Member, method uint8, req, resp any) error {
 	var body []byte
 	if req != nil {
 		var err error
@@ -50,9 +50,9 @@ func (b *Book) Call(ctx context.Context, to member.Member, method uint8, req, re
 	if to.ID != "" {
 		addr = mesh.AddrOf(string(to.ID), to.Raft)
 	}
-	send := b.cfg.Port.Call
+	send := t.cfg.Port.Call
 	if method == methodStatus {
-		send = b.cfg.Port.CallUrgent // a busy node must not look unreachable
+		send = t.cfg.Port.CallUrgent // a busy node must not look unreachable
 	}
 	answer, err := send(ctx, addr, method, body)
 	if err != nil || resp == nil {
@@ -62,8 +62,8 @@ func (b *Book) Call(ctx context.Context, to member.Member, method uint8, req, re
 }
 
 // Handle makes f answer the calls of a method. Call it before the port starts.
-func Handle[Req any](b *Book, method uint8, f func(context.Context, Req) (any, error)) {
-	b.cfg.Port.Handle(method, func(ctx context.Context, _ mesh.Node, body []byte) ([]byte, error) {
+func Handle[Req any](t *Tracker, method uint8, f func(context.Context, Req) (any, error)) {
+	t.cfg.Port.Handle(method, func(ctx context.Context, _ mesh.Node, body []byte) ([]byte, error) {
 		var req Req
 		if err := json.Unmarshal(body, &req); err != nil {
 			return nil, api.NewProblem(api.InvalidRequest, "invalid call between nodes: %v", err)

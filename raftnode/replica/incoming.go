@@ -143,7 +143,7 @@ var (
 // refuse returns why the replica must not answer a call from another node, or nil.
 func (r *Replica) refuse(command any) error {
 	switch {
-	case mustIgnore(r.Loss(), command): // workarounds "votes without a log" and "old members"
+	case mustIgnore(r.RepairState(), command): // workarounds "votes without a log" and "old members"
 		return errLost
 	case r.DiskFull() && needsSpace(command):
 		return errDiskFull
@@ -160,16 +160,16 @@ func needsSpace(command any) bool {
 	return ok
 }
 
-// mustIgnore reports whether a replica under repair must ignore a request. l is nil if the replica is intact.
-func mustIgnore(l *disk.Loss, command any) bool {
-	if l == nil {
+// mustIgnore reports whether a replica under repair must ignore a request. repair is nil if the replica is intact.
+func mustIgnore(repair *disk.RepairState, command any) bool {
+	if repair == nil {
 		return false
 	}
 	switch c := command.(type) {
 	case *raft.AppendEntriesRequest:
-		return l.AwaitsDemotion() || c.Term < l.Term
+		return repair.AwaitsDemotion() || c.Term < repair.Term
 	case *raft.InstallSnapshotRequest:
-		return l.AwaitsDemotion() || c.Term < l.Term
+		return repair.AwaitsDemotion() || c.Term < repair.Term
 	}
 	return true // requests for votes, or to stand for election
 }

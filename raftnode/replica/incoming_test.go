@@ -209,20 +209,20 @@ func TestAVoteIsForANodeAndNotForItsAddress(t *testing.T) {
 }
 
 func TestAReplicaUnderRepairRejectsOldLeadersAndCandidates(t *testing.T) {
-	lost, demoted := &disk.Loss{Group: 1}, &disk.Loss{Group: 1, Term: 7, Index: 90}
+	lost, demoted := &disk.RepairState{Group: 1}, &disk.RepairState{Group: 1, Term: 7, Index: 90}
 	for _, test := range []struct {
 		command any
-		refused []*disk.Loss
+		refused []*disk.RepairState
 	}{
-		{&raft.AppendEntriesRequest{Term: 6}, []*disk.Loss{lost, demoted}},
-		{&raft.AppendEntriesRequest{Term: 7}, []*disk.Loss{lost}},
-		{&raft.InstallSnapshotRequest{Term: 6}, []*disk.Loss{lost, demoted}},
-		{&raft.InstallSnapshotRequest{Term: 8}, []*disk.Loss{lost}},
-		{&raft.RequestVoteRequest{Term: 8}, []*disk.Loss{lost, demoted}},
-		{&raft.RequestPreVoteRequest{Term: 8}, []*disk.Loss{lost, demoted}},
-		{&raft.TimeoutNowRequest{}, []*disk.Loss{lost, demoted}},
+		{&raft.AppendEntriesRequest{Term: 6}, []*disk.RepairState{lost, demoted}},
+		{&raft.AppendEntriesRequest{Term: 7}, []*disk.RepairState{lost}},
+		{&raft.InstallSnapshotRequest{Term: 6}, []*disk.RepairState{lost, demoted}},
+		{&raft.InstallSnapshotRequest{Term: 8}, []*disk.RepairState{lost}},
+		{&raft.RequestVoteRequest{Term: 8}, []*disk.RepairState{lost, demoted}},
+		{&raft.RequestPreVoteRequest{Term: 8}, []*disk.RepairState{lost, demoted}},
+		{&raft.TimeoutNowRequest{}, []*disk.RepairState{lost, demoted}},
 	} {
-		for _, l := range []*disk.Loss{nil, lost, demoted} {
+		for _, l := range []*disk.RepairState{nil, lost, demoted} {
 			if got, want := mustIgnore(l, test.command), slices.Contains(test.refused, l); got != want {
 				t.Errorf("%T %+v of %+v: refused %v, want %v", test.command, test.command, l, got, want)
 			}

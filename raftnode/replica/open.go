@@ -27,7 +27,7 @@ func Open(cfg Config, founders *raft.Configuration, complete bool) (_ *Replica, 
 		failedTransfers: map[member.ID]time.Time{},
 	}
 	hlog := libraryLogger(r.Logger)
-	if err := r.openFiles(!complete || r.Loss().AwaitsDemotion(), hlog); err != nil {
+	if err := r.openFiles(!complete || r.RepairState().AwaitsDemotion(), hlog); err != nil {
 		return nil, err
 	}
 	r.transport = r.openTransport(hlog)
@@ -174,7 +174,7 @@ func (r *Replica) raftConfig(hlog hclog.Logger) *raft.Config {
 	c.TrailingLogs = trailingMax
 	c.ShutdownOnRemove = false
 	c.NoLegacyTelemetry = true
-	if r.Loss() != nil {
+	if r.RepairState() != nil {
 		c.HeartbeatTimeout, c.ElectionTimeout = Never, Never // it must not stand for election
 	}
 	return c

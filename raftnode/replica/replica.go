@@ -28,8 +28,8 @@ type Config struct {
 	Disk      disk.Disk
 	Port      *mesh.Port
 	Addresses raft.ServerAddressProvider // current addresses of the members
-	// Loss returns the progress of the replica's repair, or nil if it has all its data.
-	Loss func() *disk.Loss
+	// RepairState returns the progress of the replica's repair, or nil if it has all its data.
+	RepairState func() *disk.RepairState
 	// DiskFull reports whether the replica must not write more entries.
 	DiskFull func() bool
 	// OnApply gets every command after the replica has applied it.

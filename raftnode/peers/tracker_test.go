@@ -27,8 +27,8 @@ func listen(t *testing.T) net.Listener {
 	return l
 }
 
-// startBook starts a node of a cluster.
-func startBook(t *testing.T, id, cluster string, l net.Listener, cfg Config) *Book {
+// startTracker starts a node of a cluster.
+func startTracker(t *testing.T, id, cluster string, l net.Listener, cfg Config) *Tracker {
 	t.Helper()
 	cfg.Logger = slog.New(slog.DiscardHandler)
 	port := mesh.New(mesh.Config{
@@ -55,19 +55,19 @@ func TestANodeCanMoveWhateverUsesItsOldAddress(t *testing.T) {
 		"nobody":                    func(l net.Listener) { l.Close() },
 		"a machine that hangs":      func(net.Listener) {}, // the kernel accepts
 		"another server":            func(l net.Listener) { go http.Serve(l, nil) },
-		"another member":            func(l net.Listener) { startBook(t, "c", "c1", l, Config{}) },
-		"a node of another cluster": func(l net.Listener) { startBook(t, "b", "c2", l, Config{}) },
+		"another member":            func(l net.Listener) { startTracker(t, "c", "c1", l, Config{}) },
+		"a node of another cluster": func(l net.Listener) { startTracker(t, "b", "c2", l, Config{}) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			old := listen(t)
 			saved := make(chan []member.Member, 9)
-			a := startBook(t, "a", "c1", listen(t), Config{
+			a := startTracker(t, "a", "c1", listen(t), Config{
 				Members: []member.Member{{ID: "b", Raft: old.Addr().String()}},
 				Save:    func(m []member.Member) error { saved <- m; return nil },
 			})
 			take(old)
-			b := startBook(t, "b", "c1", listen(t), Config{})
+			b := startTracker(t, "b", "c1", listen(t), Config{})
 			for len(saved) == 0 {
 				_, _ = b.Ask(t.Context(), a.cfg.Self) // may end before a has checked the old address
 			}
@@ -79,9 +79,9 @@ func TestANodeCanMoveWhateverUsesItsOldAddress(t *testing.T) {
 }
 
 func TestANodeCanChangeTheNameOfItsAddress(t *testing.T) {
-	b := startBook(t, "b", "c1", listen(t), Config{})
+	b := startTracker(t, "b", "c1", listen(t), Config{})
 	name := strings.Replace(b.cfg.Self.Raft, "127.0.0.1", "localhost", 1)
-	a := startBook(t, "a", "c1", listen(t), Config{Members: []member.Member{{ID: "b", Raft: name}}})
+	a := startTracker(t, "a", "c1", listen(t), Config{Members: []member.Member{{ID: "b", Raft: name}}})
 	if _, err := b.Ask(t.Context(), a.cfg.Self); err != nil {
 		t.Fatal(err)
 	}
@@ -92,7 +92,7 @@ func TestANodeCanChangeTheNameOfItsAddress(t *testing.T) {
 
 func TestACanceledCheckKeepsTheOldAddress(t *testing.T) {
 	known := member.Member{ID: "b", Raft: "127.0.0.1:1"}
-	a := startBook(t, "a", "c1", listen(t), Config{Members: []member.Member{known}})
+	a := startTracker(t, "a", "c1", listen(t), Config{Members: []member.Member{known}})
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if other := a.record(ctx, Status{Member: member.Member{ID: "b", Raft: "127.0.0.1:2"}, ClusterID: "c1"}, "c1"); other != "" {
@@ -105,11 +105,11 @@ func TestACanceledCheckKeepsTheOldAddress(t *testing.T) {
 
 func TestAStatusIsDatedByItsRequest(t *testing.T) {
 	var answered time.Time
-	b := startBook(t, "b", "c1", listen(t), Config{Status: func() Status {
+	b := startTracker(t, "b", "c1", listen(t), Config{Status: func() Status {
 		answered = time.Now()
 		return Status{ClusterID: "c1", Replicas: []Replica{{Group: 0, Applied: 9}, {Group: 1, Applied: 990}, {Group: 2, Applied: 900}}}
 	}})
-	a := startBook(t, "a", "c1", listen(t), Config{Members: []member.Member{b.cfg.Self}, Status: func() Status {
+	a := startTracker(t, "a", "c1", listen(t), Config{Members: []member.Member{b.cfg.Self}, Status: func() Status {
 		return Status{
 			ClusterID: "c1",
 			Replicas:  []Replica{{Group: 0, Commit: 5}, {Group: 1, Commit: 1000}, {Group: 2, Commit: 1000}, {Group: 3}},
@@ -138,9 +138,9 @@ func TestAStatusIsDatedByItsRequest(t *testing.T) {
 }
 
 func TestMembersComeAndGoWithTheirGroups(t *testing.T) {
-	b := startBook(t, "b", "c1", listen(t), Config{})
+	b := startTracker(t, "b", "c1", listen(t), Config{})
 	var joined []member.Member
-	a := startBook(t, "a", "c1", listen(t), Config{Joined: func() []member.Member { return joined }})
+	a := startTracker(t, "a", "c1", listen(t), Config{Joined: func() []member.Member { return joined }})
 	joined = []member.Member{a.cfg.Self, b.cfg.Self}
 	a.AskAll(t.Context())
 	if _, ok := a.Status("b"); !ok {
@@ -160,7 +160,7 @@ func TestMembersComeAndGoWithTheirGroups(t *testing.T) {
 
 func TestSavingTheMembersIsRetriedUntilItSucceeds(t *testing.T) {
 	saves := 0
-	a := startBook(t, "a", "c1", listen(t), Config{
+	a := startTracker(t, "a", "c1", listen(t), Config{
 		Joined: func() []member.Member { return nil },
 		Save: func([]member.Member) error {
 			saves++

@@ -19,11 +19,11 @@ import (
 
 // Config is what the groups need from their node.
 type Config struct {
-	// Replica is what all replicas share. The set fills in ID, Machine, Time, Loss and Metrics.
+	// Replica is what all replicas share. Open fills in ID, Machine, Time, RepairState and Metrics.
 	Replica  replica.Config
 	DataDir  string // for errors
 	Identity *disk.IdentityFile
-	Peers    *peers.Book
+	Peers    *peers.Tracker
 	Catalog  *catalogfsm.Machine
 
 	Steady    *clustertime.Steady
@@ -35,8 +35,8 @@ type Config struct {
 	QuotaBytes   int // see [fsm.Options]
 }
 
-// Set holds the groups of a node. It is empty until the node is in a cluster and has called [Set.Open].
-type Set struct {
+// Groups holds the groups of a node. It is empty until the node is in a cluster and has called [Groups.Open].
+type Groups struct {
 	cfg     Config
 	repairs *prometheus.CounterVec
 	open    atomic.Pointer[openGroups] // never nil; replaced once, by Open
@@ -48,35 +48,35 @@ type openGroups struct {
 	all     []*Group // indexed by id
 }
 
-// NewSet returns an empty set. Start the node's port after that, because NewSet sets handlers.
-func NewSet(cfg Config) *Set {
+// New returns the groups of a node, which are not open yet. Start the node's port after that, because New sets handlers.
+func New(cfg Config) *Groups {
 	cfg.Replica.Metrics = replica.NewMetrics()
-	s := &Set{cfg: cfg, repairs: prometheus.NewCounterVec(repairsOpts, []string{"shard"})}
-	s.open.Store(&openGroups{})
-	s.registerHandlers()
-	return s
+	gs := &Groups{cfg: cfg, repairs: prometheus.NewCounterVec(repairsOpts, []string{"shard"})}
+	gs.open.Store(&openGroups{})
+	gs.registerHandlers()
+	return gs
 }
 
-// ErrNoCluster is the error of a set that is not open yet.
+// ErrNoCluster is the error until the groups are open.
 var ErrNoCluster = api.NewProblem(api.NoLeader, "this node is not in a cluster yet; 'rlstore status' says why")
 
 // All returns all groups, indexed by id.
-func (s *Set) All() []*Group { return s.open.Load().all }
+func (gs *Groups) All() []*Group { return gs.open.Load().all }
 
 // Shards returns the shards. Shard 1 is at index 0.
-func (s *Set) Shards() []*Shard { return s.open.Load().shards }
+func (gs *Groups) Shards() []*Shard { return gs.open.Load().shards }
 
 // Catalog returns the catalog's group, or [ErrNoCluster].
-func (s *Set) Catalog() (*Catalog, error) {
-	if c := s.open.Load().catalog; c != nil {
+func (gs *Groups) Catalog() (*Catalog, error) {
+	if c := gs.open.Load().catalog; c != nil {
 		return c, nil
 	}
 	return nil, ErrNoCluster
 }
 
 // Shard returns a shard, or nil if this node has no such shard.
-func (s *Set) Shard(id uint32) *Shard {
-	shards := s.Shards()
+func (gs *Groups) Shard(id uint32) *Shard {
+	shards := gs.Shards()
 	if id == CatalogID || int64(id) > int64(len(shards)) {
 		return nil
 	}
@@ -84,8 +84,8 @@ func (s *Set) Shard(id uint32) *Shard {
 }
 
 // Find returns a group, or an error for the caller if it doesn't exist.
-func (s *Set) Find(id uint32) (*Group, error) {
-	switch all := s.All(); {
+func (gs *Groups) Find(id uint32) (*Group, error) {
+	switch all := gs.All(); {
 	case len(all) == 0:
 		return nil, ErrNoCluster
 	case int64(id) >= int64(len(all)):
@@ -96,7 +96,7 @@ func (s *Set) Find(id uint32) (*Group, error) {
 }
 
 // Close closes all groups.
-func (s *Set) Close() error { return closeAll(s.All()) }
+func (gs *Groups) Close() error { return closeAll(gs.All()) }
 
 // closeAll closes groups concurrently, because each may wait for its disk and peers. It skips nil ones.
 func closeAll(groups []*Group) error {

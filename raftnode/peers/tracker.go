@@ -3,9 +3,9 @@
 //
 // To use it:
 //
-//  1. Create a [Book] with [New]. Start its port after that, because New sets a handler.
-//  2. Once the node is in a cluster, call [Book.Run]. Before that, find a cluster with [Book.Ask].
-//  3. Call other nodes with [Book.Call], and answer them with [Handle].
+//  1. Create a [Tracker] with [New]. Start its port after that, because New sets a handler.
+//  2. Once the node is in a cluster, call [Tracker.Run]. Before that, find a cluster with [Tracker.Ask].
+//  3. Call other nodes with [Tracker.Call], and answer them with [Handle].
 //
 // The package promises:
 //
@@ -44,13 +44,13 @@ const (
 	MaxLag = 16
 )
 
-// Config configures a [Book].
+// Config configures a [Tracker].
 type Config struct {
 	Self    member.Member   // this node
 	Members []member.Member // the members saved by the previous run
 	Port    *mesh.Port
 	Clock   *clustertime.Steady
-	// Status returns the status of this node. The book adds Member, Process and NewNodes.
+	// Status returns the status of this node. The tracker adds Member, Process and NewNodes.
 	Status func() Status
 	// Joined returns the members of the cluster with the addresses at which they joined. It
 	// returns nil while this node does not know all of them.
@@ -64,8 +64,8 @@ type Config struct {
 	Logger  *slog.Logger
 }
 
-// Book is what a node knows about the others. See the package comment.
-type Book struct {
+// Tracker holds what a node knows about the others. See the package comment.
+type Tracker struct {
 	cfg              Config
 	process          string // random at each start
 	duplicateWarning rate.Sometimes
@@ -91,77 +91,77 @@ type peer struct {
 
 func isRecent(t time.Time) bool { return time.Since(t) < reachableFor }
 
-// New returns the book of a node.
-func New(cfg Config) *Book {
-	b := &Book{
+// New returns the tracker of a node.
+func New(cfg Config) *Tracker {
+	t := &Tracker{
 		cfg: cfg, process: fmt.Sprintf("%016x", rand.Uint64()), duplicateWarning: rate.Sometimes{Interval: time.Minute},
 		members: map[member.ID]*peer{}, newNodes: map[member.Member]time.Time{},
 	}
-	b.Learn([]member.Member{cfg.Self}) // first, because its addresses on disk may be old
-	b.Learn(cfg.Members)
-	cfg.Port.Handle(methodStatus, b.handleStatus)
-	return b
+	t.Learn([]member.Member{cfg.Self}) // first, because its addresses on disk may be old
+	t.Learn(cfg.Members)
+	cfg.Port.Handle(methodStatus, t.handleStatus)
+	return t
 }
 
 // Learn adds members. It keeps the addresses of known ones.
-func (b *Book) Learn(members []member.Member) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
+func (t *Tracker) Learn(members []member.Member) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	for _, m := range members {
-		if b.members[m.ID] == nil {
-			b.members[m.ID] = &peer{Status: Status{Member: m}, lastHeard: time.Now()}
+		if t.members[m.ID] == nil {
+			t.members[m.ID] = &peer{Status: Status{Member: m}, lastHeard: time.Now()}
 		}
 	}
 }
 
 // syncMembers adds the nodes that have joined the cluster, and forgets those that have left it.
-func (b *Book) syncMembers() {
-	joined := b.cfg.Joined()
+func (t *Tracker) syncMembers() {
+	joined := t.cfg.Joined()
 	if joined == nil {
 		return
 	}
-	b.Learn(joined)
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for id := range b.members {
-		if id != b.cfg.Self.ID && !slices.ContainsFunc(joined, func(m member.Member) bool { return m.ID == id }) {
-			delete(b.members, id)
-			b.cfg.Logger.Info("a node is no longer a member", "peer", id)
+	t.Learn(joined)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for id := range t.members {
+		if id != t.cfg.Self.ID && !slices.ContainsFunc(joined, func(m member.Member) bool { return m.ID == id }) {
+			delete(t.members, id)
+			t.cfg.Logger.Info("a node is no longer a member", "peer", id)
 		}
 	}
 }
 
 // save stores the members if they have changed. Call it promptly: a node that restarts at a new address can
 // find its peers only through the saved addresses.
-func (b *Book) save() {
-	b.saving.Lock()
-	defer b.saving.Unlock()
-	members := b.Members()
-	if slices.Equal(members, b.saved) {
+func (t *Tracker) save() {
+	t.saving.Lock()
+	defer t.saving.Unlock()
+	members := t.Members()
+	if slices.Equal(members, t.saved) {
 		return
 	}
-	err := b.cfg.Save(members)
+	err := t.cfg.Save(members)
 	if err == nil {
-		b.saved = members
-	} else if !b.saveFailed {
-		b.cfg.Logger.Warn("could not save the addresses of the peers; trying again until it works", "error", err)
+		t.saved = members
+	} else if !t.saveFailed {
+		t.cfg.Logger.Warn("could not save the addresses of the peers; trying again until it works", "error", err)
 	}
-	b.saveFailed = err != nil
+	t.saveFailed = err != nil
 }
 
 // Member returns the addresses of a member.
-func (b *Book) Member(id member.ID) (m member.Member, ok bool) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if p := b.members[id]; p != nil {
+func (t *Tracker) Member(id member.ID) (m member.Member, ok bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if p := t.members[id]; p != nil {
 		return p.Member, true
 	}
 	return m, false
 }
 
 // ServerAddr implements [raft.ServerAddressProvider].
-func (b *Book) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
-	m, ok := b.Member(member.ID(id))
+func (t *Tracker) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
+	m, ok := t.Member(member.ID(id))
 	if !ok {
 		return "", fmt.Errorf("the address of node %s is unknown", id)
 	}
@@ -169,54 +169,57 @@ func (b *Book) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 }
 
 // Members returns all members, this node included, sorted by id.
-func (b *Book) Members() (list []member.Member) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for _, id := range slices.Sorted(maps.Keys(b.members)) {
-		list = append(list, b.members[id].Member)
+func (t *Tracker) Members() (list []member.Member) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, id := range slices.Sorted(maps.Keys(t.members)) {
+		list = append(list, t.members[id].Member)
 	}
 	return list
 }
 
 // Others returns all members except this node, sorted by id.
-func (b *Book) Others() []member.Member {
-	return slices.DeleteFunc(b.Members(), func(m member.Member) bool { return m.ID == b.cfg.Self.ID })
+func (t *Tracker) Others() []member.Member {
+	return slices.DeleteFunc(t.Members(), func(m member.Member) bool { return m.ID == t.cfg.Self.ID })
 }
 
 // NewNodes returns the nodes that have asked this node recently and are not members, sorted by id.
 // Until this node is in a cluster, these are other nodes without one. After that, they are nodes that want
 // to join.
-func (b *Book) NewNodes() []member.Member {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	maps.DeleteFunc(b.newNodes, func(m member.Member, asked time.Time) bool { return !isRecent(asked) || b.members[m.ID] != nil })
-	return slices.SortedFunc(maps.Keys(b.newNodes), func(x, y member.Member) int {
+func (t *Tracker) NewNodes() []member.Member {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	maps.DeleteFunc(t.newNodes, func(m member.Member, asked time.Time) bool { return !isRecent(asked) || t.members[m.ID] != nil })
+	return slices.SortedFunc(maps.Keys(t.newNodes), func(x, y member.Member) int {
 		return cmp.Or(cmp.Compare(x.ID, y.ID), strings.Compare(x.Raft, y.Raft))
 	})
 }
 
-// addNew remembers a new node. If the list is full, it evicts a random other entry. Each node asks again
-// every second, so an attacker can't keep it off the list forever.
-func (b *Book) addNew(m member.Member) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.newNodes[m] = time.Now()
-	for other := range b.newNodes {
-		if len(b.newNodes) <= MaxNewNodes {
+// addNew remembers a new node, unless it could never join. If the list is full, addNew evicts a random other
+// entry. Each node asks again every second, so an attacker can't keep it off the list forever.
+func (t *Tracker) addNew(m member.Member) {
+	if r := m.Request(); m.Raft == "" || r.Check() != nil || t.cfg.IsRemoved(m.ID) {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.newNodes[m] = time.Now()
+	for other := range t.newNodes {
+		if len(t.newNodes) <= MaxNewNodes {
 			break
 		}
 		if other != m {
-			delete(b.newNodes, other)
+			delete(t.newNodes, other)
 		}
 	}
 }
 
 // Status returns the last answer of another member. If the member is unreachable, ok is false and only
 // Problem may be set.
-func (b *Book) Status(id member.ID) (s Status, ok bool) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	switch p := b.members[id]; {
+func (t *Tracker) Status(id member.ID) (s Status, ok bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	switch p := t.members[id]; {
 	case p == nil:
 		return s, false
 	case !isRecent(p.Asked):
@@ -227,26 +230,26 @@ func (b *Book) Status(id member.ID) (s Status, ok bool) {
 }
 
 // IsRemoved reports whether the cluster has removed a node, or has begun to.
-func (b *Book) IsRemoved(id member.ID) bool { return b.cfg.IsRemoved(id) }
+func (t *Tracker) IsRemoved(id member.ID) bool { return t.cfg.IsRemoved(id) }
 
 // CanLead reports whether another member is reachable, and neither draining nor removed.
-func (b *Book) CanLead(id member.ID) bool {
-	s, ok := b.Status(id)
-	return ok && !s.Draining && !b.cfg.IsRemoved(id)
+func (t *Tracker) CanLead(id member.ID) bool {
+	s, ok := t.Status(id)
+	return ok && !s.Draining && !t.cfg.IsRemoved(id)
 }
 
 // IsCaughtUp reports whether another member was recently close behind this node in a group.
-func (b *Book) IsCaughtUp(id member.ID, group uint32) bool {
-	s, _ := b.Status(id)
+func (t *Tracker) IsCaughtUp(id member.ID, group uint32) bool {
+	s, _ := t.Status(id)
 	return slices.Contains(s.caughtUp, group)
 }
 
 // LeaderOf returns the leader of a group according to the other members: the one with the highest
 // term.
-func (b *Book) LeaderOf(group uint32) (id member.ID) {
+func (t *Tracker) LeaderOf(group uint32) (id member.ID) {
 	var term uint64
-	for _, m := range b.Members() {
-		s, _ := b.Status(m.ID)
+	for _, m := range t.Members() {
+		s, _ := t.Status(m.ID)
 		if r, ok := s.Replica(group); ok && r.Leader != "" && r.Term >= term {
 			id, term = r.Leader, r.Term
 		}
@@ -255,18 +258,18 @@ func (b *Book) LeaderOf(group uint32) (id member.ID) {
 }
 
 // IsSilent reports whether a member has had time to send a message, but has not done so recently.
-func (b *Book) IsSilent(id member.ID) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	p := b.members[id]
+func (t *Tracker) IsSilent(id member.ID) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	p := t.members[id]
 	return p != nil && !isRecent(p.lastHeard)
 }
 
 // MarkDown records that a member's process has ended. The member is unreachable until it answers again.
-func (b *Book) MarkDown(id member.ID) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if p := b.members[id]; p != nil {
+func (t *Tracker) MarkDown(id member.ID) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if p := t.members[id]; p != nil {
 		p.lastHeard, p.Asked, p.ignoreBefore = time.Time{}, time.Time{}, time.Now()
 	}
 }
