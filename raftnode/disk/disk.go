@@ -56,8 +56,9 @@ type Snapshots interface {
 
 // Dir is the [Disk] in a directory of the file system.
 type Dir struct {
-	path string
-	lock *os.File
+	path        string
+	lock        *os.File
+	segmentSize int // smaller in tests
 }
 
 // Open locks the data directory at path, and creates it if necessary.
@@ -72,7 +73,7 @@ func Open(path string) (*Dir, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Dir{path: path, lock: lock}, nil
+	return &Dir{path: path, lock: lock, segmentSize: segmentSize}, nil
 }
 
 // ErrInUse is returned by [Lock] if another process holds the lock.
@@ -149,7 +150,7 @@ func (d *Dir) OpenLog(group uint32, create bool) (Log, error) {
 			return nil, fmt.Errorf("create %s: %w", votesFile, err)
 		}
 	}
-	e, err := openEntries(entriesDir)
+	e, err := openEntries(entriesDir, d.segmentSize)
 	if err != nil {
 		return nil, fmt.Errorf("open the log %s: %w", entriesDir, err)
 	}

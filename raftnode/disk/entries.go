@@ -14,8 +14,8 @@ import (
 )
 
 // segmentSize is the preallocated size of a log file. raft-wal also starts a new file at each conflict with a
-// new leader, so its default of 64 MiB could fill a disk. Only tests change it.
-var segmentSize = 4 << 20
+// new leader, so its default of 64 MiB could fill a disk.
+const segmentSize = 4 << 20
 
 // entries is the log of one group in raft-wal. It adds a checksum to each entry, because raft-wal doesn't
 // verify its own checksums on reads.
@@ -32,7 +32,7 @@ func createEntries(dir string) error {
 }
 
 // openEntries opens the log in the directory dir.
-func openEntries(dir string) (_ *entries, err error) {
+func openEntries(dir string, segmentSize int) (_ *entries, err error) {
 	defer panicAsDamage(&err)
 	w, err := wal.Open(dir, wal.WithMetaStore(segmentList{dir}), wal.WithSegmentSize(segmentSize),
 		wal.WithLogger(hclog.NewNullLogger()))

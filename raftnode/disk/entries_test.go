@@ -28,7 +28,6 @@ func TestMain(m *testing.M) {
 
 // After random appends and deletions, both a reopened log and the offline reader return every entry.
 func TestALogKeepsItsEntries(t *testing.T) {
-	smallSegments(t)
 	rng, dir, want := newRand(t), t.TempDir(), map[uint64]raft.Log{}
 	first, next := uint64(1), uint64(1)
 	for round := range 20 {
@@ -90,8 +89,7 @@ func TestALogKeepsItsEntries(t *testing.T) {
 // appendUntilKilled is the child process of the test below. It prints each index that is
 // on disk.
 func appendUntilKilled(dir string) error {
-	segmentSize = 8 << 10
-	e, err := openEntries(dir)
+	e, err := openEntries(dir, smallSegment)
 	if err != nil {
 		return err
 	}
@@ -143,7 +141,7 @@ func TestKillsLoseNoEntry(t *testing.T) {
 		}
 		confirmed = next + uint64(len(lines)) - 2 // the last line is empty, or was cut off
 	}
-	e, err := openEntries(dir)
+	e, err := openEntries(dir, smallSegment)
 	testutil.Must(t, err)
 	defer e.Close()
 	all, err := readAll(e)
@@ -170,7 +168,6 @@ func openAndRead(t *testing.T, dir string) (entries map[uint64]raft.Log, term ui
 }
 
 func TestAFlippedBitIsFoundWhenALogIsOpened(t *testing.T) {
-	smallSegments(t)
 	rng, dir := newRand(t), t.TempDir()
 	d, l := mustOpenLog(t, dir)
 	for term := range uint64(9) {
@@ -221,7 +218,6 @@ func TestAFlippedBitIsFoundWhenALogIsOpened(t *testing.T) {
 // A power cut in the middle of a write leaves some sectors as they were: zero. That write
 // was never confirmed, so the log ends before it and goes on from there.
 func TestATornWriteIsNotDamage(t *testing.T) {
-	smallSegments(t)
 	rng := newRand(t)
 	for range 200 {
 		dir, next := t.TempDir(), uint64(1)

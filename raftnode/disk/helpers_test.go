@@ -13,12 +13,8 @@ import (
 	"github.com/rlstore/rlstore/internal/testutil"
 )
 
-// smallSegments makes the log start a new file every few batches.
-func smallSegments(t *testing.T) {
-	old := segmentSize
-	segmentSize = 8 << 10
-	t.Cleanup(func() { segmentSize = old })
-}
+// smallSegment makes a log start a new file every few batches.
+const smallSegment = 8 << 10
 
 func newRand(t *testing.T) *rand.Rand {
 	seed := testutil.Seed(t)
@@ -43,6 +39,7 @@ func openLog(t *testing.T, dir string) (*Dir, Log, error) {
 	t.Helper()
 	d, err := Open(dir)
 	testutil.Must(t, err)
+	d.segmentSize = smallSegment
 	l, err := d.OpenLog(1, true)
 	if err != nil {
 		d.Close()
