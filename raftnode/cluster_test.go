@@ -4,7 +4,6 @@ import (
 	"flag"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"net"
 	"path/filepath"
 	"slices"
@@ -14,6 +13,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/rlstore/rlstore/cluster-test/process"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/internal/testutil"
@@ -63,7 +63,7 @@ func slowElections(c *Config) { c.ElectionTimeout = slowTimeout }
 func newCluster(t *testing.T, options ...option) *testCluster {
 	c := &testCluster{t: t, dir: t.TempDir(), options: options}
 	for range 5 {
-		c.addrs = append(c.addrs, reserveAddr(t))
+		c.addrs = append(c.addrs, process.FreeAddr())
 	}
 	t.Cleanup(c.closeAll)
 	return c
@@ -78,26 +78,6 @@ func startCluster(t *testing.T, n int, options ...option) *testCluster {
 	}
 	c.awaitReady()
 	return c
-}
-
-// reserveAddr returns a loopback address that stays free while its node is down. The port is below the
-// range that the kernel assigns, and holding the same UDP port makes other tests skip it.
-func reserveAddr(t *testing.T) string {
-	t.Helper()
-	for range 1000 {
-		addr := fmt.Sprintf("127.0.0.1:%d", 12_000+rand.IntN(20_000))
-		reservation, err := net.ListenPacket("udp", addr)
-		if err != nil {
-			continue
-		}
-		t.Cleanup(func() { reservation.Close() })
-		if l, err := net.Listen("tcp", addr); err == nil {
-			l.Close()
-			return addr
-		}
-	}
-	t.Fatal("there is no free port")
-	return ""
 }
 
 func (c *testCluster) dataDir(i int) string { return filepath.Join(c.dir, fmt.Sprint(i)) }

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rlstore/rlstore/cluster-test/process"
 	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/raftnode/group"
 	"github.com/rlstore/rlstore/raftnode/member"
@@ -43,7 +44,7 @@ func TestFollowersElectSoonerIfTheLeadersProcessHasEnded(t *testing.T) {
 
 func TestAPeerCountsAsDeadOnlyIfItsPortIsClosed(t *testing.T) {
 	t.Parallel()
-	l, err := net.Listen("tcp", reserveAddr(t))
+	l, err := net.Listen("tcp", process.FreeAddr())
 	testutil.Must(t, err)
 	tracker := peers.New(peers.Config{Port: mesh.New(mesh.Config{}), Members: []member.Member{{ID: "b", Raft: l.Addr().String()}}})
 	n := &Node{cfg: Config{Dial: mesh.DialTCP}, peers: tracker, groups: group.New(group.Config{Peers: tracker})}
