@@ -20,7 +20,7 @@ import (
 // taken: only the operator knows whether the old node has lost its disk or is just down.
 func (n *Node) needsApproval(catalog *group.Catalog, m member.Member) bool {
 	_, taken := catalog.MemberNamed(m.ID.Name())
-	return !catalog.IsMember(m.ID) && (!n.cfg.AutoApprove || taken)
+	return !catalog.Replica.IsMember(m.ID) && (!n.cfg.AutoApprove || taken)
 }
 
 // approvalMessage tells the operator how to approve this node.
@@ -35,7 +35,7 @@ func (n *Node) approvalMessage() string {
 // awaitsApproval reports whether this node can't join its cluster until an operator approves it.
 func (n *Node) awaitsApproval() bool {
 	catalog, err := n.groups.Catalog()
-	return err == nil && n.unapproved.Load() && !catalog.IsMember(n.self.ID)
+	return err == nil && n.unapproved.Load() && !catalog.Replica.IsMember(n.self.ID)
 }
 
 // joinerTimeout is how long to wait for a node that may have just started.
@@ -77,7 +77,7 @@ func (n *Node) addToAllGroups(ctx context.Context, m member.Member) error {
 			return unfinishedProblem(m.ID, "added", err)
 		}
 	}
-	awaitApplied(ctx, func() bool { return n.groups.All()[group.CatalogID].IsMember(m.ID) })
+	awaitApplied(ctx, func() bool { return n.groups.All()[group.CatalogID].Replica.IsMember(m.ID) })
 	n.peers.Learn([]member.Member{m})
 	return nil
 }

@@ -34,10 +34,10 @@ func (n *Node) FreshCatalog() (*catalogfsm.View, error) {
 
 // CatalogTime returns an estimate of the catalog's cluster time. It is never ahead.
 func (n *Node) CatalogTime() uint64 {
-	stamp, _ := n.catalog.Last()
 	if catalog, err := n.groups.Catalog(); err == nil {
-		return catalog.Time.Estimate(stamp)
+		return catalog.Time()
 	}
+	stamp, _ := n.catalog.Last()
 	return stamp
 }
 

@@ -18,7 +18,7 @@ func TestACallerWithLittleTimeStillLearnsThatNothingWasApplied(t *testing.T) {
 	c.mustTransfer(0, "n1")
 	closedLeader, follower := c.nodes[0], c.nodes[1]
 	c.close(0)
-	testutil.Eventually(t, "the other node knows no leader", func() bool { return follower.groups.All()[0].Leader() == "" })
+	testutil.Eventually(t, "the other node knows no leader", func() bool { return follower.groups.All()[0].Replica.Leader() == "" })
 	for _, n := range []*Node{follower, closedLeader} {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		defer cancel()

@@ -28,7 +28,7 @@ func TestMain(m *testing.M) {
 	if err := flag.Set("test.parallel", "6"); err != nil {
 		panic(err)
 	}
-	// Raft may never answer a call that it gets while it shuts down; see replica.Await.
+	// Raft may never answer a call that it gets while it shuts down; see replica.errorChan.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/rlstore/rlstore/raftnode/replica.errorChan.func1"))
 }
 
@@ -156,7 +156,7 @@ func (c *testCluster) awaitGroups(i int, what string, ok func(*group.Group) bool
 // awaitVoters waits until node i sees exactly these voters, such as "n1, n2", in every group.
 func (c *testCluster) awaitVoters(i int, want string) {
 	c.t.Helper()
-	c.awaitGroups(i, "the voters are "+want, func(g *group.Group) bool { return member.Names(g.Voters()) == want })
+	c.awaitGroups(i, "the voters are "+want, func(g *group.Group) bool { return member.Names(g.Replica.Voters()) == want })
 }
 
 // leader returns the running node that leads and serves a shard.
@@ -176,7 +176,7 @@ func (c *testCluster) awaitPreferredLeader(shard uint32) *Node {
 	leader := c.nodes[shard]
 	testutil.Eventually(c.t, "the preferred node leads", func() bool {
 		return leader.groups.Shard(shard).Serving() && !slices.ContainsFunc(c.nodes, func(n *Node) bool {
-			return n != leader && (!leader.peers.CanLead(n.self.ID) || n.groups.Shard(shard).Leader() != leader.self.ID)
+			return n != leader && (!leader.peers.CanLead(n.self.ID) || n.groups.Shard(shard).Replica.Leader() != leader.self.ID)
 		})
 	})
 	return leader

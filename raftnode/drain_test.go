@@ -7,12 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/raftnode/group"
-	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
 func TestTheLastNodeThatCanLeadDoesNotDrain(t *testing.T) {
@@ -21,7 +18,7 @@ func TestTheLastNodeThatCanLeadDoesNotDrain(t *testing.T) {
 	last := c.nodes[2]
 	for _, n := range c.nodes[:2] {
 		testutil.Eventually(t, "a node is drained", func() bool { return n.Drain(t.Context()) == nil })
-		if slices.ContainsFunc(n.groups.All(), func(g *group.Group) bool { return g.Leader() == n.self.ID }) {
+		if slices.ContainsFunc(n.groups.All(), func(g *group.Group) bool { return g.Replica.Leader() == n.self.ID }) {
 			t.Errorf("%s still leads a group", n.Name())
 		}
 		testutil.Eventually(t, "the last node knows", func() bool { return !last.peers.CanLead(n.self.ID) })
@@ -52,13 +49,12 @@ func TestADrainedNodeThatIsElectedHandsOverAgain(t *testing.T) {
 	testutil.Eventually(t, "it is elected", func() bool {
 		_, leader := c.leader(1)
 		g := leader.groups.All()[1]
-		term = g.Raft.CurrentTerm()
-		id, addr := raft.ServerID(drained.self.ID), raft.ServerAddress(drained.cfg.RaftAdvertise)
-		return leader != drained && replica.Await(t.Context(), g.Raft.LeadershipTransferToServer(id, addr)) == nil
+		term = g.Replica.Term()
+		return leader != drained && g.Replica.TransferTo(t.Context(), drained.self.ID) == nil
 	})
 	testutil.Eventually(t, "another one leads again", func() bool {
 		_, leader := c.leader(1)
-		return leader != drained && leader.groups.All()[1].Raft.CurrentTerm() > term+1
+		return leader != drained && leader.groups.All()[1].Replica.Term() > term+1
 	})
 	c.mustTake(1)
 }

@@ -29,6 +29,6 @@ func (n *Node) onDisconnect(ctx context.Context, id member.ID) {
 	}
 	n.peers.MarkDown(id)
 	for _, g := range n.groups.All() {
-		n.tasks.Go(func() { g.ElectSooner(ctx, id) })
+		n.tasks.Go(func() { g.Replica.ElectSooner(ctx, id) })
 	}
 }

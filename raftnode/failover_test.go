@@ -35,7 +35,7 @@ func TestFollowersElectSoonerIfTheLeadersProcessHasEnded(t *testing.T) {
 	c.mustTake(1)
 	for _, i := range followers {
 		c.awaitGroups(i, "the normal timeouts are back", func(g *group.Group) bool {
-			return g.Leader() != "" && g.Leader() != gone && hasTimeouts(g, slowTimeout)
+			return g.Replica.Leader() != "" && g.Replica.Leader() != gone && hasTimeouts(g, slowTimeout)
 		})
 		line := fmt.Sprintf(`process has exited" node=n%d shard=1`, i+1)
 		testutil.Equal(t, "how often the log says "+line, strings.Count(testutil.ReadFile(t, log.Name()), line), 1)
@@ -68,9 +68,9 @@ func TestFollowersSendNoTakesToASilentLeader(t *testing.T) {
 		leader, _, _ := n.Takes.Leader(1)
 		return leader.ID == silent.self.ID
 	})
-	testutil.Must(t, silent.groups.All()[1].Raft.Shutdown().Error()) // its port stays open
+	testutil.Must(t, silent.groups.All()[1].Replica.Close()) // its port stays open
 	testutil.Eventually(t, "the follower misses its leader", func() bool {
-		return time.Since(g.Raft.LastContact()) > slowTimeout || g.Leader() != silent.self.ID
+		return time.Since(g.Replica.LastContact()) > slowTimeout || g.Replica.Leader() != silent.self.ID
 	})
 	if leader, _, _ := n.Takes.Leader(1); leader.ID == silent.self.ID {
 		t.Errorf("takes still go to %s", silent.Name())

@@ -8,7 +8,6 @@ import (
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/raftnode/disk"
-	"github.com/rlstore/rlstore/raftnode/member"
 )
 
 // FinalizeUpgrade switches the cluster to the newest format that all members know. A single catalog entry
@@ -37,30 +36,11 @@ func (n *Node) FinalizeUpgrade(ctx context.Context) error {
 	return err
 }
 
-// activeFormat returns the format that the cluster has agreed on. At startup, node.json is ahead of the
-// catalog.
-func (n *Node) activeFormat() uint8 {
-	return max(n.catalog.View().Format, n.identity.Get().ClusterFormat)
-}
-
-// newestFormat returns the newest format that all members are known to support.
-func (n *Node) newestFormat(members []member.Member) uint8 {
-	newest := header.Newest
-	for _, m := range members {
-		if status, ok := n.peers.Status(m.ID); ok {
-			newest = min(newest, status.NewestFormat)
-		} else if m.ID != n.self.ID {
-			newest = 0
-		}
-	}
-	return max(newest, n.activeFormat())
-}
-
 // saveFormat writes the cluster's format to node.json, where older versions find it before they open
 // anything else.
 func (n *Node) saveFormat() {
-	if n.activeFormat() > max(1, n.identity.Get().ClusterFormat) {
-		n.remember("the cluster's format", func(id *disk.Identity) { id.ClusterFormat = n.activeFormat() })
+	if n.groups.ActiveFormat() > max(1, n.identity.Get().ClusterFormat) {
+		n.remember("the cluster's format", func(id *disk.Identity) { id.ClusterFormat = n.groups.ActiveFormat() })
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
 	"github.com/rlstore/rlstore/api"
@@ -88,8 +89,8 @@ func checkRefused(t *testing.T, code api.Code, says string, f func() error) {
 
 // hasTimeouts reports whether both election timeouts are d.
 func hasTimeouts(g *group.Group, d time.Duration) bool {
-	rc := g.Raft.ReloadableConfig()
-	return rc.HeartbeatTimeout == d && rc.ElectionTimeout == d
+	heartbeat, election := g.Replica.Timeouts()
+	return heartbeat == d && election == d
 }
 
 // writeIdentity prepares the data directory of a node that has not run yet.
@@ -104,8 +105,9 @@ func writeIdentity(t *testing.T, dir string, id disk.Identity) {
 type hookedDisk struct {
 	disk.Disk
 	beforeOpen  func(group uint32) error
-	beforeStore func() error  // before shard 1 writes entries
-	free        func() uint64 // of 10 GiB
+	beforeStore func() error    // before shard 1 writes entries
+	free        func() uint64   // of 10 GiB
+	snapshots   *disk.Snapshots // receives those of shard 1
 }
 
 // use is an option that gives a node this disk.
@@ -134,6 +136,14 @@ func (d hookedDisk) OpenLog(group uint32, create bool) (disk.Log, error) {
 		log = hookedLog{log, d.beforeStore}
 	}
 	return log, err
+}
+
+func (d hookedDisk) OpenSnapshots(group uint32, log hclog.Logger) (disk.Snapshots, error) {
+	s, err := d.Disk.OpenSnapshots(group, log)
+	if group == 1 && d.snapshots != nil {
+		*d.snapshots = s
+	}
+	return s, err
 }
 
 type hookedLog struct {

@@ -38,7 +38,7 @@ func (n *Node) handleJoin(_ context.Context, m member.Member) (any, error) {
 // joinGroups asks the other members to add this node to their groups. It returns true if there is
 // nothing to ask for: the node is a voter in all groups, or was removed.
 func (n *Node) joinGroups(ctx context.Context) bool {
-	lacksVote := func(g *group.Group) bool { return !g.IsVoter(n.self.ID) }
+	lacksVote := func(g *group.Group) bool { return !g.Replica.IsVoter(n.self.ID) }
 	if n.RemovalRecorded() || !slices.ContainsFunc(n.groups.All(), lacksVote) {
 		return true
 	}
@@ -70,7 +70,7 @@ func (n *Node) handleAdmit(ctx context.Context, m member.Member) (any, error) {
 		return catalog.Members(), nil
 	}
 	for _, g := range n.groups.All() {
-		if !g.Serving() || g.IsMember(m.ID) {
+		if !g.Serving() || g.Replica.IsMember(m.ID) {
 			continue
 		}
 		n.peers.Learn([]member.Member{m})
@@ -85,12 +85,12 @@ func (n *Node) handleAdmit(ctx context.Context, m member.Member) (any, error) {
 // while the members of any group are unknown.
 func (n *Node) joinedMembers() (list []member.Member) {
 	for _, g := range n.groups.All() {
-		servers := g.Servers()
+		servers := g.Replica.Servers()
 		if len(servers) == 0 {
 			return nil
 		}
 		for _, s := range servers {
-			list = append(list, member.Member{ID: member.ID(s.ID), Raft: string(s.Address)})
+			list = append(list, s.Member)
 		}
 	}
 	return list

@@ -21,7 +21,7 @@ func TestBalanceMovesOnlyLeadershipsThatNoOperatorHasChosen(t *testing.T) {
 	c := startCluster(t, 3, slowElections) // so that only balancing moves leaderships
 	chosen := c.nodes[0]
 	c.mustTransfer(2, "n1")
-	testutil.Must(t, c.awaitPreferredLeader(1).groups.Shard(1).TransferTo(t.Context(), chosen.self.ID))
+	testutil.Must(t, c.awaitPreferredLeader(1).groups.Shard(1).Replica.TransferTo(t.Context(), chosen.self.ID))
 	c.awaitPreferredLeader(1)       // it is back
 	for range chosen.groups.All() { // each call moves at most one
 		chosen.groups.Balance(t.Context())
@@ -43,7 +43,7 @@ func TestTransferExplainsWhyItIsImpossible(t *testing.T) {
 	if _, err := follower.Transfer(t.Context(), 1, "n1", true); api.AsProblem(err).Code != api.NotLeader {
 		t.Errorf("through a follower that must not forward: got %v, want not-leader", err)
 	}
-	if err := leader.groups.Shard(1).TransferTo(t.Context(), "n9"); !errors.Is(err, replica.ErrCantLead) {
+	if err := leader.groups.Shard(1).Replica.TransferTo(t.Context(), "n9"); !errors.Is(err, replica.ErrCantLead) {
 		t.Errorf("to a node that was removed meanwhile: got %v, want ErrCantLead", err)
 	}
 
@@ -107,24 +107,25 @@ func TestAnEntryIsDoneOnceItsLeaderHasItOnDisk(t *testing.T) {
 		}
 	})
 	n := c.awaitPreferredLeader(1)
-	leader := n.groups.Shard(1)
+	leader := n.groups.Shard(1).Replica
 	c.mustTake(1)
 
 	held.Lock()
-	first := leader.Raft.LastIndex() + 1
+	first := leader.LastIndex() + 1
 	result := submit(n, wire.Op{Kind: wire.Take, Cost: 1, Key: keyOf(n, 1)})
-	testutil.Eventually(t, "the library counts it as committed", func() bool { return leader.Raft.CommitIndex() >= first })
+	testutil.Eventually(t, "the library counts it as committed", func() bool { return leader.Applied() >= first })
 	// The next entry would carry the new commit index to the followers.
-	second := leader.Raft.LastIndex() + 1
-	leader.Raft.Apply(fsm.EncodeTick(leader.Time.Now()), time.Minute)
+	second := leader.LastIndex() + 1
+	stamp, _ := leader.LastCommand()
+	leader.Propose(fsm.EncodeTick(stamp))
 	for _, n := range c.nodes {
-		g := n.groups.Shard(1)
-		testutil.Eventually(t, "every node has the next entry", func() bool { return g.Raft.LastIndex() >= second })
-		if _, applied := g.Machine.Last(); applied >= first {
+		r := n.groups.Shard(1).Replica
+		testutil.Eventually(t, "every node has the next entry", func() bool { return r.LastIndex() >= second })
+		if _, applied := r.LastCommand(); applied >= first {
 			t.Errorf("a node has applied entry %d, although the leader might lose %d", applied, first)
 		}
-		if g != leader && g.Raft.CommitIndex() >= first {
-			t.Errorf("a follower knows entry %d as committed, although the leader might lose %d", g.Raft.CommitIndex(), first)
+		if r != leader && r.Committed() >= first {
+			t.Errorf("a follower knows entry %d as committed, although the leader might lose %d", r.Committed(), first)
 		}
 	}
 	if len(result) > 0 {
@@ -135,7 +136,7 @@ func TestAnEntryIsDoneOnceItsLeaderHasItOnDisk(t *testing.T) {
 	testutil.Must(t, <-result)
 	for _, n := range c.nodes {
 		testutil.Eventually(t, "every node has applied it", func() bool {
-			_, applied := n.groups.Shard(1).Machine.Last()
+			_, applied := n.groups.Shard(1).Replica.LastCommand()
 			return applied >= second
 		})
 	}

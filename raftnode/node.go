@@ -23,7 +23,6 @@ import (
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/mesh"
 	"github.com/rlstore/rlstore/raftnode/peers"
-	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
 // Node is the running node of this process: its Raft groups, raft port and background tasks.
@@ -120,19 +119,16 @@ func newNode(cfg Config, boot bootstrap.Config, data disk.Disk, id *disk.Identit
 		OnFatal: n.fail, Logger: n.logger,
 	})
 	n.groups = group.New(group.Config{
-		Replica: replica.Config{
-			NodeID: n.self.ID, Disk: data, Port: n.port, Addresses: n.peers, ElectionTimeout: cfg.ElectionTimeout,
-			DiskFull: func() bool { return n.space.Load().isFull() },
-			OnApply:  n.onApply, OnEvents: cfg.OnEvents, Logger: n.logger,
-			OnFatal: func(err error) { n.fail(fmt.Errorf("%s: %w", cfg.DataDir, err)) },
-		},
-		DataDir: cfg.DataDir, Identity: id, Peers: n.peers, Catalog: n.catalog, Steady: n.steady, WallClock: cfg.WallClock,
-		ActiveFormat: n.activeFormat, NewestFormat: n.newestFormat, QuotaBytes: cfg.QuotaBytes,
+		Self: n.self, DataDir: cfg.DataDir, Disk: data, Identity: id, Port: n.port, Peers: n.peers, Catalog: n.catalog,
+		Steady: n.steady, WallClock: cfg.WallClock, Logger: n.logger, QuotaBytes: cfg.QuotaBytes, ElectionTimeout: cfg.ElectionTimeout,
+		DiskFull: func() bool { return n.space.Load().isFull() },
+		OnApply:  n.onApply, OnEvents: cfg.OnEvents,
+		OnFatal: func(err error) { n.fail(fmt.Errorf("%s: %w", cfg.DataDir, err)) },
 	})
 	n.Takes = group.NewRouter(n.groups, n.self, cfg.OnForward)
 	n.Backups = &backup.Service{
 		Groups: n.groups, Catalog: n.catalog, ChangeCatalog: n.ChangeCatalog, DiskLow: n.DiskLow,
-		ActiveFormat: n.activeFormat, WallClock: cfg.WallClock, TempDir: cfg.DataDir, Logger: n.logger,
+		WallClock: cfg.WallClock, TempDir: cfg.DataDir, Logger: n.logger,
 	}
 	n.bootstrap = bootstrap.New(boot, id, n.peers, n.logger)
 	n.port.Handle(peers.MethodQuery, n.handleQuery)
@@ -144,7 +140,7 @@ func newNode(cfg Config, boot bootstrap.Config, data disk.Disk, id *disk.Identit
 // hello describes this node in handshakes.
 func (n *Node) hello() mesh.Node {
 	id := n.identity.Get()
-	return mesh.Node{NodeID: string(id.NodeID), ClusterID: id.ClusterID, Format: n.activeFormat(), NewestFormat: header.Newest}
+	return mesh.Node{NodeID: string(id.NodeID), ClusterID: id.ClusterID, Format: n.groups.ActiveFormat(), NewestFormat: header.Newest}
 }
 
 // start finds or starts a cluster if the node is not in one, and then starts the background tasks.
@@ -203,9 +199,7 @@ func (n *Node) startTasks(ctx context.Context) {
 // takeDueSnapshots handles one group at a time, to limit the load on memory and disk.
 func (n *Node) takeDueSnapshots(ctx context.Context) {
 	for _, g := range n.groups.All() {
-		if !g.DiskFull() {
-			g.SnapshotIfDue(ctx, n.cfg.SnapshotBytes, n.cfg.TrailingBytes)
-		}
+		g.Replica.SnapshotIfDue(ctx, n.cfg.SnapshotBytes, n.cfg.TrailingBytes)
 	}
 }
 

@@ -61,7 +61,7 @@ func (n *Node) remove(ctx context.Context, name string, expected member.ID) erro
 		}
 	}
 	n.logger.Info("the cluster has removed a node", "removed", id)
-	awaitApplied(ctx, func() bool { return !catalog.IsMember(id) })
+	awaitApplied(ctx, func() bool { return !catalog.Replica.IsMember(id) })
 	return nil
 }
 
@@ -107,7 +107,7 @@ func (n *Node) recordOwnRemoval(context.Context) {
 	}
 	if n.RemovalRecorded() {
 		for _, g := range n.groups.All() {
-			g.StopElections()
+			g.Replica.StopElections()
 		}
 	}
 }

@@ -48,7 +48,7 @@ func TestALeaderThatRemovesItselfStandsAside(t *testing.T) {
 	ended, end := context.WithCancel(t.Context())
 	end()
 	g := n.groups.All()[1]
-	if g.ElectSooner(ended, g.Leader()); !hasTimeouts(g, replica.Never) {
+	if g.Replica.ElectSooner(ended, g.Replica.Leader()); !hasTimeouts(g, replica.Never) {
 		t.Error("after a failover, the removed node has election timeouts again")
 	}
 }
@@ -120,7 +120,7 @@ func TestANodeThatLostItsDiskIsReplacedForGood(t *testing.T) {
 	c.close(2)
 	old := c.open(2)
 	c.awaitCheck(2, "member", "was removed")
-	if c.nodes[0].groups.Shard(1).IsMember(old.self.ID) {
+	if c.nodes[0].groups.Shard(1).Replica.IsMember(old.self.ID) {
 		t.Error("the old disk is a member")
 	}
 }
@@ -132,7 +132,7 @@ func TestAMembershipChangeThatFailsMidwayHasAnUnknownOutcome(t *testing.T) {
 	n := startCluster(t, 1, func(cfg *Config) {
 		cfg.OnApply = func(id uint32, _ *raft.Log) {
 			if s := shard.Load(); s != nil && id == group.CatalogID {
-				_ = s.Raft.Shutdown().Error()
+				_ = s.Replica.Close()
 			}
 		}
 	}).nodes[0]

@@ -87,7 +87,7 @@ func TestALostReplicaAnswersNothingUntilItsVoteIsTakenAway(t *testing.T) {
 		c.awaitCheck(2, "shard-1", "there is no leader")
 	}
 	c.open(2)
-	c.awaitGroups(0, "the other node has lost its majority", func(g *group.Group) bool { return g.Raft.State() != raft.Leader })
+	c.awaitGroups(0, "the other node has lost its majority", func(g *group.Group) bool { return !g.Replica.IsLeader() })
 	checkRefusesAll()
 	c.close(2)
 	c.open(2) // it must not forget that its data is lost
@@ -100,13 +100,14 @@ func TestALostReplicaAnswersNothingUntilItsVoteIsTakenAway(t *testing.T) {
 
 func TestARunningNodeReplacesADamagedSnapshot(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 1)
+	var snapshots disk.Snapshots
+	c := startCluster(t, 1, hookedDisk{snapshots: &snapshots}.use)
 	c.mustTake(1)
-	g := c.nodes[0].groups.Shard(1)
-	testutil.Must(t, g.Snapshot(t.Context(), 0))
+	r := c.nodes[0].groups.Shard(1).Replica
+	testutil.Must(t, r.Snapshot(t.Context(), 0))
 	c.damage(0, "groups/001/snapshots/*/meta.json", flipBit)
-	if list, err := g.Snapshots.List(); err != nil || g.Snapshots.DamagedCount() != 1 {
+	if list, err := snapshots.List(); err != nil || r.DamagedSnapshots() != 1 {
 		t.Fatalf("got snapshots %v and error %v, want the damage to be found", list, err)
 	}
-	testutil.Eventually(t, "there is another snapshot", func() bool { list, _ := g.Snapshots.List(); return len(list) > 0 })
+	testutil.Eventually(t, "there is another snapshot", func() bool { list, _ := snapshots.List(); return len(list) > 0 })
 }

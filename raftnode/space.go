@@ -48,7 +48,7 @@ func (n *Node) checkSpace(ctx context.Context) {
 		n.startHandover(ctx)
 	}
 	for _, s := range n.groups.Shards() {
-		s.SetDiskFull(space.isLow())
+		s.SetDiskLow(space.isLow())
 	}
 }
 

@@ -36,15 +36,15 @@ func TestANodeWithAFullDiskLetsOthersLead(t *testing.T) {
 	at, n := c.leader(1)
 	free[n.Name()].Store(full)
 	c.awaitCheck(at, "disk", "its disk has only 100 MiB left")
-	c.awaitGroups(at, "the node leads nothing", func(g *group.Group) bool { return g.Leader() != n.self.ID && g.Leader() != "" })
+	c.awaitGroups(at, "the node leads nothing", func(g *group.Group) bool { return g.Replica.Leader() != n.self.ID && g.Replica.Leader() != "" })
 	for _, check := range n.Ready() {
 		if check.OK == (check.Name == "disk") {
 			t.Errorf("check %s has OK = %v (%s), want only the disk check to fail", check.Name, check.OK, check.Detail)
 		}
 	}
-	stuck := n.groups.All()[1].Log.AppendedBytes()
+	stuck := n.groups.All()[1].Replica.AppendedBytes()
 	c.mustTake(1)
-	if now := n.groups.All()[1].Log.AppendedBytes(); now != stuck {
+	if now := n.groups.All()[1].Replica.AppendedBytes(); now != stuck {
 		t.Errorf("the full disk got %d bytes of log", now-stuck)
 	}
 

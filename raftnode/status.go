@@ -76,7 +76,7 @@ func (n *Node) Cluster() api.Cluster {
 			}
 		}
 	}
-	cluster.Format = api.Format{Active: n.activeFormat(), Newest: n.newestFormat(members)}
+	cluster.Format = api.Format{Active: n.groups.ActiveFormat(), Newest: n.groups.NewestFormat(members)}
 	for _, m := range members {
 		cluster.Nodes = append(cluster.Nodes, n.describeMember(m))
 	}
@@ -135,7 +135,7 @@ const leaderlessAfter = 5 * time.Second
 func (n *Node) warnIfLeaderless(context.Context) {
 	var lost []string
 	for _, g := range n.groups.All() {
-		if g.IsMember(n.self.ID) && g.Leaderless() > leaderlessAfter {
+		if g.Replica.IsMember(n.self.ID) && g.Replica.Leaderless() > leaderlessAfter {
 			lost = append(lost, group.Label(g.ID))
 		}
 	}

@@ -53,9 +53,9 @@ func (s *Service) Restore(ctx context.Context, r io.Reader, by *catalogfsm.Crede
 	if err != nil {
 		return none, api.NewProblem(api.InvalidRequest, "this snapshot can't be restored, so nothing was changed: %v", err)
 	}
-	if format := saved.catalog.View().Format; format > s.ActiveFormat() {
+	if format, active := saved.catalog.View().Format, s.Groups.ActiveFormat(); format > active {
 		return none, api.NewProblem(api.Conflict, "the snapshot has format %d, but this cluster still uses %d, so nothing was changed; "+
-			"upgrade all nodes and run 'rlstore cluster finalize-upgrade' first", format, s.ActiveFormat())
+			"upgrade all nodes and run 'rlstore cluster finalize-upgrade' first", format, active)
 	}
 	if !finish.Replace {
 		if err := s.checkEmpty(ctx); err != nil {

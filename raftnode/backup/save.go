@@ -21,7 +21,6 @@ type Service struct {
 	// ChangeCatalog and DiskLow are the node's methods of the same names.
 	ChangeCatalog func(ctx context.Context, cmd catalogfsm.Command, noForward bool) (catalogfsm.Result, error)
 	DiskLow       func() bool
-	ActiveFormat  func() uint8
 	WallClock     clustertime.Clock
 	TempDir       string // holds a backup while it is restored
 	Logger        *slog.Logger

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/replica"
 )
@@ -15,17 +13,17 @@ import (
 func (gs *Groups) Balance(ctx context.Context) {
 	for _, g := range gs.All() {
 		target := g.preferred()
-		if !g.serving.Load() || g.isPinned() || target == "" || target == g.NodeID || !g.peers.IsCaughtUp(target, g.ID) {
+		if !g.serving.Load() || g.isPinned() || target == "" || target == g.self || !g.peers.IsCaughtUp(target, g.ID) {
 			continue
 		}
-		err := g.TransferTo(ctx, target)
+		err := g.Replica.TransferTo(ctx, target)
 		if errors.Is(err, replica.ErrCantLead) {
 			continue // nothing was attempted; other groups may still move
 		}
 		if err != nil {
-			g.Logger.Warn("could not transfer leadership", "to", target, "error", err)
+			g.logger.Warn("could not transfer leadership", "to", target, "error", err)
 		} else {
-			g.Logger.Info("transferred leadership to spread the load", "to", target)
+			g.logger.Info("transferred leadership to spread the load", "to", target)
 		}
 		return
 	}
@@ -34,7 +32,7 @@ func (gs *Groups) Balance(ctx context.Context) {
 // preferred returns the node that should lead g: the first voter that is able to. Each group tries the voters
 // in a different order, so the groups of a failed node spread over the other nodes.
 func (g *Group) preferred() member.ID {
-	voters := g.Voters()
+	voters := g.Replica.Voters()
 	k := len(voters)
 	if k == 0 {
 		return ""
@@ -46,7 +44,7 @@ func (g *Group) preferred() member.ID {
 	}
 	for i := range k {
 		id := voters[(start+i*step)%k]
-		if id == g.NodeID && !g.identity.Get().Removed || g.peers.CanLead(id) {
+		if id == g.self && !g.cfg.Identity.Get().Removed || g.peers.CanLead(id) {
 			return id
 		}
 	}
@@ -55,7 +53,7 @@ func (g *Group) preferred() member.ID {
 
 // Successors returns the peers that can take over the leadership of g, least loaded first.
 func (g *Group) Successors() (ids []member.ID) {
-	for _, id := range g.Voters() {
+	for _, id := range g.Replica.Voters() {
 		if g.peers.CanLead(id) {
 			ids = append(ids, id)
 		}
@@ -67,7 +65,7 @@ func (g *Group) Successors() (ids []member.ID) {
 // ledBy returns how many groups a node leads.
 func (gs *Groups) ledBy(id member.ID) (n int) {
 	for _, g := range gs.All() {
-		if g.Leader() == id {
+		if g.Replica.Leader() == id {
 			n++
 		}
 	}
@@ -78,7 +76,7 @@ func (gs *Groups) ledBy(id member.ID) (n int) {
 // counts these groups, and stuck counts the ones that no peer can take over soon.
 func (gs *Groups) GiveUpLeaderships(ctx context.Context) (led, stuck int) {
 	for _, g := range gs.All() {
-		if g.Raft.State() != raft.Leader || len(g.Voters()) == 1 {
+		if !g.Replica.IsLeader() || len(g.Replica.Voters()) == 1 {
 			continue
 		}
 		led++
@@ -88,12 +86,12 @@ func (gs *Groups) GiveUpLeaderships(ctx context.Context) (led, stuck int) {
 				canLeadSoon = true
 				continue
 			}
-			err := g.TransferTo(ctx, id)
+			err := g.Replica.TransferTo(ctx, id)
 			canLeadSoon = canLeadSoon || !errors.Is(err, replica.ErrCantLead)
 			if err == nil {
 				break
 			}
-			g.Logger.Debug("could not hand over leadership", "to", id, "error", err)
+			g.logger.Debug("could not hand over leadership", "to", id, "error", err)
 		}
 		if !canLeadSoon {
 			stuck++

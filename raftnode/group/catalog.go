@@ -37,15 +37,13 @@ const (
 // Catalog is group 0, which replicates the catalog.
 type Catalog struct {
 	*Group
-	machine      *catalogfsm.Machine
-	newestFormat func([]member.Member) uint8 // see Config.NewestFormat
-	changes      *semaphore.Weighted         // each change in progress holds one unit; Pause takes them all
-	currentAt    atomic.Pointer[time.Time]   // when this node's copy was last known to be up to date
+	changes   *semaphore.Weighted       // each change in progress holds one unit; Pause takes them all
+	currentAt atomic.Pointer[time.Time] // when this node's copy was last known to be up to date
 }
 
-func startCatalog(g *Group, cfg Config) *Catalog {
-	c := &Catalog{Group: g, machine: cfg.Catalog, newestFormat: cfg.NewestFormat, changes: semaphore.NewWeighted(maxChanges)}
-	g.Start(c)
+func startCatalog(g *Group) *Catalog {
+	c := &Catalog{Group: g, changes: semaphore.NewWeighted(maxChanges)}
+	g.Replica.Start(c)
 	return c
 }
 
@@ -54,9 +52,9 @@ func (c *Catalog) FirstEntry(stamp uint64) ([]byte, error) {
 	if c.view().SlotMapVersion() > 0 {
 		return nil, nil
 	}
-	id := c.identity.Get()
+	id := c.cfg.Identity.Get()
 	init := &catalogfsm.Init{
-		ClusterID: id.ClusterID, SlotMap: api.EvenSlotMap(uint32(id.Shards)), Format: c.newestFormat(c.Members()),
+		ClusterID: id.ClusterID, SlotMap: api.EvenSlotMap(uint32(id.Shards)), Format: c.cfg.newestFormat(c.Members()),
 	}
 	if id.Bootstrap != nil {
 		init.BucketMemory = id.Bootstrap.BucketMemory
@@ -81,20 +79,26 @@ func (c *Catalog) Pause(ctx context.Context) (resume func(), err error) {
 // Finish implements [replica.Service]. It has nothing to do, because each change waits for its own entry.
 func (c *Catalog) Finish() {}
 
+// Time returns an estimate of the catalog's cluster time. It is never ahead.
+func (c *Catalog) Time() uint64 {
+	stamp, _ := c.cfg.Catalog.Last()
+	return c.time.Estimate(stamp)
+}
+
 // expire removes expired overrides, tokens and restores. It runs on the catalog's leader.
 func (c *Catalog) expire(ctx context.Context) {
 	next := c.view().NextExpiry()
 	if next == math.MaxUint64 {
 		return
 	}
-	now := c.Time.Now()
-	if stamp, _ := c.machine.Last(); now < next && now < stamp+catalogTick {
+	now := c.time.Now()
+	if stamp, _ := c.cfg.Catalog.Last(); now < next && now < stamp+catalogTick {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, peers.CallTimeout)
 	defer cancel()
 	if _, err := c.change(ctx, catalogfsm.Command{Expire: &catalogfsm.Expire{}}); err != nil {
-		c.Logger.Debug("could not remove expired overrides and tokens; trying again", "error", err)
+		c.logger.Debug("could not remove expired overrides and tokens; trying again", "error", err)
 	}
 }
 
@@ -127,21 +131,19 @@ func (c *Catalog) change(ctx context.Context, cmd catalogfsm.Command) (catalogAn
 	if !c.serving.Load() {
 		return catalogAnswer{}, replica.NotLeader(CatalogID)
 	}
-	entry, err := catalogfsm.Encode(c.Time.Now(), cmd)
+	entry, err := catalogfsm.Encode(c.time.Now(), cmd)
 	if err != nil {
 		if p := (*api.Problem)(nil); errors.As(err, &p) {
 			return catalogAnswer{}, p
 		}
 		return catalogAnswer{}, api.NewProblem(api.InvalidRequest, "%v", err)
 	}
-	f := c.Propose(entry)
-	if err := c.awaitCommit(ctx, f); err != nil {
+	index, result, err := c.Replica.Apply(ctx, entry)
+	if err != nil {
 		return catalogAnswer{}, err
 	}
-	// Followers learn of a commit with the next entry, or after up to 400 ms. Append an empty entry now,
-	// so that awaitApplied doesn't have to wait that long.
-	c.Raft.Barrier(replica.EnqueueTimeout)
-	return catalogAnswer{f.Index(), *f.Response().(*catalogfsm.Result)}, nil
+	c.Replica.AnnounceCommit() // so that awaitApplied returns sooner
+	return catalogAnswer{index, *result.(*catalogfsm.Result)}, nil
 }
 
 // awaitApplied waits until the reachable members have applied the catalog up to index.
@@ -150,16 +152,16 @@ func (c *Catalog) awaitApplied(ctx context.Context, members []member.Member, ind
 	defer cancel()
 	var wg sync.WaitGroup
 	for _, m := range members {
-		if m.ID != c.NodeID && c.peers.IsSilent(m.ID) {
+		if m.ID != c.self && c.peers.IsSilent(m.ID) {
 			continue
 		}
 		wg.Go(func() {
-			if m.ID == c.NodeID {
-				_ = awaitIndex(ctx, c.machine.Last, index)
+			if m.ID == c.self {
+				_ = awaitIndex(ctx, c.cfg.Catalog.Last, index)
 				return
 			}
 			if err := c.awaitPeer(ctx, m, index); err != nil {
-				c.Logger.Warn("a peer has not applied a catalog change yet", "peer", m.ID, "error", err)
+				c.logger.Warn("a peer has not applied a catalog change yet", "peer", m.ID, "error", err)
 			}
 		})
 	}
@@ -186,15 +188,15 @@ func (c *Catalog) Current() bool { return c.Age() < peerApplyTimeout }
 
 // Age returns how long ago this node's copy of the catalog was last known to be up to date.
 func (c *Catalog) Age() time.Duration {
-	if c.identity.Get().Removed || c.view().SlotMapVersion() == 0 {
+	if c.cfg.Identity.Get().Removed || c.view().SlotMapVersion() == 0 {
 		return replica.Never
 	}
 	if c.serving.Load() {
 		c.currentAt.Store(new(time.Now()))
 		return 0
 	}
-	s, _ := c.peers.Status(c.Leader())
-	if _, applied := c.machine.Last(); provesCurrent(&s, applied) {
+	s, _ := c.peers.Status(c.Replica.Leader())
+	if _, applied := c.cfg.Catalog.Last(); provesCurrent(&s, applied) {
 		c.currentAt.Store(&s.Asked)
 	}
 	if at := c.currentAt.Load(); at != nil {

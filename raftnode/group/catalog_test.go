@@ -17,7 +17,6 @@ import (
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/mesh"
 	"github.com/rlstore/rlstore/raftnode/peers"
-	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
 // testCatalog returns a catalog of node n1 that has applied nothing. Calls to other nodes fail with dialErr.
@@ -30,10 +29,10 @@ func testCatalog(t *testing.T, dialErr error) *Catalog {
 	})
 	t.Cleanup(func() { port.Close() })
 	g := &Group{
-		Replica: &replica.Replica{Config: replica.Config{NodeID: "n1", Logger: slog.New(slog.DiscardHandler)}},
-		peers:   peers.New(peers.Config{Self: member.Member{ID: "n1"}, Members: []member.Member{{ID: "n2"}}, Port: port}),
+		cfg: &Config{Catalog: catalogfsm.New()}, self: "n1", logger: slog.New(slog.DiscardHandler),
+		peers: peers.New(peers.Config{Self: member.Member{ID: "n1"}, Members: []member.Member{{ID: "n2"}}, Port: port}),
 	}
-	return &Catalog{Group: g, machine: catalogfsm.New(), changes: semaphore.NewWeighted(maxChanges)}
+	return &Catalog{Group: g, changes: semaphore.NewWeighted(maxChanges)}
 }
 
 func TestAChangeWaitsForEveryNodeThatMayTrustItsCopy(t *testing.T) {

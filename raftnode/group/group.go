@@ -1,17 +1,15 @@
 package group
 
 import (
-	"context"
+	"log/slog"
 	"strconv"
 	"sync/atomic"
 	"time"
 
-	"github.com/hashicorp/raft"
 	"golang.org/x/sync/semaphore"
 
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
-	"github.com/rlstore/rlstore/fsm/header"
-	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/clustertime"
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/peers"
 	"github.com/rlstore/rlstore/raftnode/replica"
@@ -22,12 +20,15 @@ const CatalogID = 0
 
 // Group is what the catalog and the shards have in common.
 type Group struct {
-	*replica.Replica
-	identity *disk.IdentityFile
-	peers    *peers.Tracker
-	view     func() *catalogfsm.View // returns this node's copy of the catalog
-	format   func() uint8            // see Config.ActiveFormat
-	ledBy    func(member.ID) int     // returns how many groups a node leads
+	ID      uint32
+	Replica *replica.Replica
+
+	cfg    *Config
+	self   member.ID
+	peers  *peers.Tracker
+	logger *slog.Logger
+	time   *clustertime.Timekeeper
+	ledBy  func(member.ID) int // returns how many groups a node leads
 
 	serving     atomic.Bool               // see Serving
 	repairing   atomic.Bool               // the group's files were damaged, and this node has yet to get its vote back
@@ -35,6 +36,12 @@ type Group struct {
 	// membersLock is a cancelable mutex. The leader holds it while it checks and changes the members.
 	membersLock *semaphore.Weighted
 }
+
+// String returns the group's name for logs and errors.
+func (g *Group) String() string { return replica.Name(g.ID) }
+
+// view returns this node's copy of the catalog.
+func (g *Group) view() *catalogfsm.View { return g.cfg.Catalog.View() }
 
 // Serving reports whether this node is the leader, and has applied all entries of earlier leaders.
 func (g *Group) Serving() bool { return g.serving.Load() }
@@ -52,18 +59,4 @@ func Label(id uint32) string {
 		return "catalog"
 	}
 	return strconv.Itoa(int(id))
-}
-
-// Propose marks an entry with the cluster's format and hands it to Raft.
-func (g *Group) Propose(entry []byte) raft.ApplyFuture {
-	header.SetFormat(entry, g.format())
-	return g.Raft.Apply(entry, replica.EnqueueTimeout)
-}
-
-// awaitCommit waits for a proposed entry. Its error says whether the entry may have been applied.
-func (g *Group) awaitCommit(ctx context.Context, f raft.Future) error {
-	if err := replica.Await(ctx, f); err != nil {
-		return replica.ProblemFor(g.ID, err)
-	}
-	return nil
 }

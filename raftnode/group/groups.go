@@ -3,41 +3,69 @@ package group
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 	"sync/atomic"
+	"time"
 
+	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/member"
+	"github.com/rlstore/rlstore/raftnode/mesh"
 	"github.com/rlstore/rlstore/raftnode/peers"
 	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
 // Config is what the groups need from their node.
 type Config struct {
-	// Replica is what all replicas share. Open fills in ID, Machine, Time, RepairState and Metrics.
-	Replica  replica.Config
-	DataDir  string // for errors
-	Identity *disk.IdentityFile
-	Peers    *peers.Tracker
-	Catalog  *catalogfsm.Machine
+	Self       member.Member
+	DataDir    string // for errors
+	Disk       disk.Disk
+	Identity   *disk.IdentityFile
+	Port       *mesh.Port
+	Peers      *peers.Tracker
+	Catalog    *catalogfsm.Machine
+	Steady     *clustertime.Steady
+	WallClock  clustertime.Clock
+	Logger     *slog.Logger
+	QuotaBytes int // see [fsm.Options]
 
-	Steady    *clustertime.Steady
-	WallClock clustertime.Clock
-	// ActiveFormat returns the format that the cluster has agreed on.
-	ActiveFormat func() uint8
-	// NewestFormat returns the newest format that all these nodes are known to support.
-	NewestFormat func([]member.Member) uint8
-	QuotaBytes   int // see [fsm.Options]
+	// See [replica.Config] for the rest.
+	ElectionTimeout time.Duration
+	DiskFull        func() bool
+	OnApply         func(group uint32, l *raft.Log)
+	OnEvents        func([]api.Event)
+	OnFatal         func(error)
+}
+
+// activeFormat returns the format that the cluster has agreed on. At startup, node.json is ahead of the catalog.
+func (c *Config) activeFormat() uint8 {
+	return max(c.Catalog.View().Format, c.Identity.Get().ClusterFormat)
+}
+
+// newestFormat returns the newest format that all these members are known to support.
+func (c *Config) newestFormat(members []member.Member) uint8 {
+	newest := header.Newest
+	for _, m := range members {
+		if status, ok := c.Peers.Status(m.ID); ok {
+			newest = min(newest, status.NewestFormat)
+		} else if m.ID != c.Self.ID {
+			newest = 0
+		}
+	}
+	return max(newest, c.activeFormat())
 }
 
 // Groups holds the groups of a node. It is empty until the node is in a cluster and has called [Groups.Open].
 type Groups struct {
-	cfg     Config
+	cfg     *Config
+	metrics *replica.Metrics
 	repairs *prometheus.CounterVec
 	open    atomic.Pointer[openGroups] // never nil; replaced once, by Open
 }
@@ -50,8 +78,7 @@ type openGroups struct {
 
 // New returns the groups of a node, which are not open yet. Start the node's port after that, because New sets handlers.
 func New(cfg Config) *Groups {
-	cfg.Replica.Metrics = replica.NewMetrics()
-	gs := &Groups{cfg: cfg, repairs: prometheus.NewCounterVec(repairsOpts, []string{"shard"})}
+	gs := &Groups{cfg: &cfg, metrics: replica.NewMetrics(), repairs: prometheus.NewCounterVec(repairsOpts, []string{"shard"})}
 	gs.open.Store(&openGroups{})
 	gs.registerHandlers()
 	return gs
@@ -95,6 +122,12 @@ func (gs *Groups) Find(id uint32) (*Group, error) {
 	}
 }
 
+// ActiveFormat returns the format that the cluster has agreed on.
+func (gs *Groups) ActiveFormat() uint8 { return gs.cfg.activeFormat() }
+
+// NewestFormat returns the newest format that all these members are known to support.
+func (gs *Groups) NewestFormat(members []member.Member) uint8 { return gs.cfg.newestFormat(members) }
+
 // Close closes all groups.
 func (gs *Groups) Close() error { return closeAll(gs.All()) }
 
@@ -107,7 +140,7 @@ func closeAll(groups []*Group) error {
 			continue
 		}
 		wg.Go(func() {
-			if err := g.Close(); err != nil {
+			if err := g.Replica.Close(); err != nil {
 				errs[i] = fmt.Errorf("close %s: %w", g, err)
 			}
 		})

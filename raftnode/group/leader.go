@@ -20,8 +20,8 @@ const findLeaderTimeout = 3 * time.Second
 
 // findLeader returns the id of the group's leader as far as this node or its peers know, or "".
 func (g *Group) findLeader() member.ID {
-	id := g.Leader()
-	if id != g.NodeID && !g.getsHeartbeats() {
+	id := g.Replica.Leader()
+	if id != g.self && !g.getsHeartbeats() {
 		return cmp.Or(g.peers.LeaderOf(g.ID), id)
 	}
 	return id
@@ -29,7 +29,7 @@ func (g *Group) findLeader() member.ID {
 
 // getsHeartbeats is false for a replica that was removed or has lost its data.
 func (g *Group) getsHeartbeats() bool {
-	return !g.identity.Get().Removed && !g.RepairState().AwaitsDemotion()
+	return !g.cfg.Identity.Get().Removed && !g.repairState().AwaitsDemotion()
 }
 
 // groupCall is a request about one group.
@@ -93,7 +93,7 @@ func onLeaderOrRedirect[Req, Resp any](ctx context.Context, g *Group, noForward 
 		}
 		leader := g.findLeader()
 		switch m, known := g.peers.Member(leader); {
-		case leader == g.NodeID:
+		case leader == g.self:
 			resp, err = f(ctx, req)
 		case known:
 			err = callProblem(g.ID, leader, g.peers.Call(ctx, m, method, groupCall[Req]{g.ID, req}, &resp))
@@ -152,7 +152,7 @@ func (g *Group) CatchUp(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
-	if awaitIndex(ctx, g.Machine.Last, index) != nil {
+	if awaitIndex(ctx, g.Replica.LastCommand, index) != nil {
 		return api.NewProblem(api.NoLeader, "this node has not caught up with %s yet; use another node", g)
 	}
 	return nil
@@ -163,8 +163,8 @@ func (g *Group) lastCommand(ctx context.Context, _ struct{}) (index uint64, err 
 	if !g.serving.Load() {
 		return 0, replica.NotLeader(g.ID)
 	}
-	_, index = g.Machine.Last()
-	if replica.Await(ctx, g.Raft.VerifyLeader()) != nil { // another leader may have confirmed more
+	_, index = g.Replica.LastCommand()
+	if !g.Replica.ConfirmLeadership(ctx) { // another leader may have confirmed more
 		return 0, replica.NotLeader(g.ID)
 	}
 	return index, nil

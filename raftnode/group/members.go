@@ -5,8 +5,6 @@ import (
 	"context"
 	"slices"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/peers"
@@ -17,10 +15,10 @@ import (
 // falls back to the address at which the member joined.
 func (g *Group) Members() []member.Member {
 	var list []member.Member
-	for _, s := range g.Servers() {
-		m, ok := g.peers.Member(member.ID(s.ID))
+	for _, s := range g.Replica.Servers() {
+		m, ok := g.peers.Member(s.ID)
 		if !ok {
-			m = member.Member{ID: member.ID(s.ID), Raft: string(s.Address)}
+			m = s.Member
 		}
 		list = append(list, m)
 	}
@@ -62,7 +60,7 @@ func (g *Group) addMember(ctx context.Context, m member.Member) (none struct{}, 
 		return none, err
 	}
 	defer unlock()
-	if g.IsMember(m.ID) {
+	if g.Replica.IsMember(m.ID) {
 		return none, nil
 	}
 	if g.peers.IsRemoved(m.ID) {
@@ -72,8 +70,8 @@ func (g *Group) addMember(ctx context.Context, m member.Member) (none struct{}, 
 		return none, api.NewProblem(api.Conflict,
 			"there is already a node %s in this cluster; if it has lost its disk, run 'rlstore cluster replace %[1]s'", m.ID)
 	}
-	g.Logger.Info("a new node is joining", "peer", m.ID, "raft", m.Raft)
-	return none, g.awaitCommit(ctx, g.Raft.AddNonvoter(raft.ServerID(m.ID), raft.ServerAddress(m.Raft), 0, replica.EnqueueTimeout))
+	g.logger.Info("a new node is joining", "peer", m.ID, "raft", m.Raft)
+	return none, g.Replica.AddNonvoter(ctx, m)
 }
 
 // Promote gives a vote to the nodes that have caught up with every group, in the groups that this
@@ -83,9 +81,9 @@ func (gs *Groups) Promote(ctx context.Context) {
 		if !g.serving.Load() || !g.membersLock.TryAcquire(1) {
 			continue
 		}
-		for _, server := range g.Servers() {
-			id := member.ID(server.ID)
-			if server.Suffrage != raft.Nonvoter || !gs.isCaughtUp(id) || g.peers.IsRemoved(id) {
+		for _, server := range g.Replica.Servers() {
+			id := server.ID
+			if server.Voter || !gs.isCaughtUp(id) || g.peers.IsRemoved(id) {
 				continue
 			}
 			// Ask again, because a voter that is down makes every majority harder to reach.
@@ -96,9 +94,9 @@ func (gs *Groups) Promote(ctx context.Context) {
 			if _, err := g.peers.Ask(ctx, m); err != nil || !gs.isCaughtUp(id) {
 				continue
 			}
-			g.Logger.Info("a new node has caught up and is becoming a voter", "peer", id)
-			if err := replica.Await(ctx, g.Raft.AddVoter(server.ID, server.Address, 0, replica.EnqueueTimeout)); err != nil {
-				g.Logger.Warn("could not make a node a voter; trying again", "peer", id, "error", err)
+			g.logger.Info("a new node has caught up and is becoming a voter", "peer", id)
+			if err := g.Replica.Promote(ctx, server.Member); err != nil {
+				g.logger.Warn("could not make a node a voter; trying again", "peer", id, "error", err)
 			}
 		}
 		g.membersLock.Release(1)
@@ -122,13 +120,13 @@ func (g *Group) checkRemoval(ctx context.Context, name string) (id member.ID, er
 	}
 	m, _ := g.MemberNamed(name)
 	id = m.ID
-	voters := g.Voters()
+	voters := g.Replica.Voters()
 	if !slices.Contains(voters, id) {
 		return id, nil
 	}
 	remaining := slices.DeleteFunc(voters, func(v member.ID) bool { return v == id })
 	responds := func(voter member.ID) bool {
-		if voter == g.NodeID {
+		if voter == g.self {
 			return true
 		}
 		m, known := g.peers.Member(voter)
@@ -166,16 +164,16 @@ func (g *Group) removeMember(ctx context.Context, id member.ID) (none struct{}, 
 	if found, err := g.checkRemoval(ctx, id.Name()); err != nil || found != id {
 		return none, err
 	}
-	if id == g.NodeID {
+	if id == g.self {
 		if _, err := g.transfer(ctx, ""); err != nil {
 			return none, err
 		}
 		return none, replica.NotLeader(g.ID) // so that the caller asks the next leader
 	}
-	if err := g.awaitCommit(ctx, g.Raft.RemoveServer(raft.ServerID(id), 0, replica.EnqueueTimeout)); err != nil {
+	if err := g.Replica.Remove(ctx, id); err != nil {
 		return none, err
 	}
-	g.Logger.Info("removed a node", "removed", id)
+	g.logger.Info("removed a node", "removed", id)
 	return none, nil
 }
 

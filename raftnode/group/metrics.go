@@ -20,7 +20,7 @@ var (
 // Collectors returns the metrics of the groups. In the "shard" label, 0 is the catalog. The Raft library's own
 // metrics don't say which group they are about.
 func (gs *Groups) Collectors() []prometheus.Collector {
-	return append(gs.cfg.Replica.Metrics.Collectors(), gs.repairs, collector{gs})
+	return append(gs.metrics.Collectors(), gs.repairs, collector{gs})
 }
 
 // collector reads the state of the groups at each scrape.
@@ -59,16 +59,16 @@ func (g *Group) collect(report func(name string, value float64, help string)) {
 	report("applied_index", float64(r.Applied), "Index of the last applied entry.")
 	report("applied_lag_entries", float64(r.Commit-r.Applied),
 		"Committed entries not applied yet. Investigate if it stays above 16 for minutes.")
-	report("log_appended_bytes_total", float64(g.Log.AppendedBytes()), "Bytes appended to the log since startup.")
+	report("log_appended_bytes_total", float64(g.Replica.AppendedBytes()), "Bytes appended to the log since startup.")
 	report("repairing", oneIf(g.repairing.Load()),
 		"1 while this node is repairing its replica's damaged files. Investigate if it lasts for many minutes.")
-	report("damaged_snapshots_total", float64(g.Snapshots.DamagedCount()),
+	report("damaged_snapshots_total", float64(g.Replica.DamagedSnapshots()),
 		"Damaged snapshots that this node was able to do without, counted since startup. If there are any, check the disk.")
 }
 
 func (s *Shard) collect(ch chan<- prometheus.Metric) {
 	report, shard := reporter(ch, s.ID), strconv.Itoa(int(s.ID))
-	proposals, bytes := s.Depth()
+	proposals, bytes := s.coalescer.Depth()
 	report("queue_proposals", float64(proposals), "Callers' batches waiting to be written to the log.")
 	report("queue_bytes", float64(bytes),
 		"Bytes of operations waiting to be written to the log. Above 8 MiB, the shard is overloaded.")

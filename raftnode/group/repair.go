@@ -4,8 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/poll"
 	"github.com/rlstore/rlstore/raftnode/disk"
@@ -34,9 +32,12 @@ import (
 // After a crash, the node resumes from the step recorded in node.json. If too few healthy replicas remain
 // to form a majority, there is no leader, and the replica waits.
 
-// repairProgress describes the state of the repair. It returns "" if the replica has all its data.
+// repairState returns the progress of the repair, or nil if the replica has all its data.
+func (g *Group) repairState() *disk.RepairState { return g.cfg.Identity.RepairState(g.ID) }
+
+// repairProgress puts repairState into words. It returns "" if the replica has all its data.
 func (g *Group) repairProgress() string {
-	switch state := g.RepairState(); {
+	switch state := g.repairState(); {
 	case state == nil:
 		return ""
 	case state.Index > 0:
@@ -55,29 +56,29 @@ func (g *Group) Repair(ctx context.Context) {
 	}
 	start, tries := time.Now(), 0
 	_ = poll.Until(ctx, time.Second, func() bool {
-		switch state := g.RepairState(); {
-		case state == nil && g.IsVoter(g.NodeID):
+		switch state := g.repairState(); {
+		case state == nil && g.Replica.IsVoter(g.self):
 			g.repairing.Store(false)
-			g.Logger.Info("the shard is repaired and this node can vote again", "took", time.Since(start).Round(time.Millisecond))
+			g.logger.Info("the shard is repaired and this node can vote again", "took", time.Since(start).Round(time.Millisecond))
 			return true
 		case state == nil: // wait for the leader to promote this node
 		case state.AwaitsDemotion():
 			err := g.requestDemotion(ctx)
 			switch {
 			case err == nil:
-				g.Logger.Info("the leader has accepted this node as a non-voter and is sending the data again")
+				g.logger.Info("the leader has accepted this node as a non-voter and is sending the data again")
 			case tries == 3 && ctx.Err() == nil: // after about 12 s; an election takes up to 3 s
-				g.Logger.Warn("no leader is responding, so this node can't repair the shard. "+
+				g.logger.Warn("no leader is responding, so this node can't repair the shard. "+
 					"If this continues, too many replicas are damaged or down: start the undamaged ones, or see 'rlstore recover --help'",
 					"error", err)
 			default:
-				g.Logger.Debug("the leader has not accepted this node yet", "error", err)
+				g.logger.Debug("the leader has not accepted this node yet", "error", err)
 			}
-		case g.Raft.AppliedIndex() >= state.Index:
-			if err := g.identity.SetRepairState(g.ID, nil); err != nil {
-				g.Logger.Warn("could not record that the shard is repaired; trying again", "error", err)
+		case g.Replica.Applied() >= state.Index:
+			if err := g.cfg.Identity.SetRepairState(g.ID, nil); err != nil {
+				g.logger.Warn("could not record that the shard is repaired; trying again", "error", err)
 			} else {
-				g.AllowElections()
+				g.Replica.AllowElections()
 			}
 		}
 		tries++
@@ -89,11 +90,11 @@ func (g *Group) Repair(ctx context.Context) {
 func (g *Group) requestDemotion(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, peers.CallTimeout)
 	defer cancel()
-	state, err := onLeader(ctx, g, peers.MethodDemote, g.NodeID, g.demote)
+	state, err := onLeader(ctx, g, peers.MethodDemote, g.self, g.demote)
 	if err != nil {
 		return err
 	}
-	return g.identity.SetRepairState(g.ID, &state)
+	return g.cfg.Identity.SetRepairState(g.ID, &state)
 }
 
 // demote runs on the leader. It takes the vote away from a node that has lost its replica
@@ -107,23 +108,23 @@ func (g *Group) demote(ctx context.Context, id member.ID) (state disk.RepairStat
 	switch {
 	case g.peers.IsRemoved(id):
 		return state, RemovedProblem(id)
-	case id == g.NodeID:
+	case id == g.self:
 		return state, api.NewProblem(api.InvalidRequest, "node %s is the leader of %s, so it has not lost its data", id, g)
 	}
-	term := g.Raft.CurrentTerm()
-	if g.IsVoter(id) {
-		g.Logger.Warn("a node has lost its replica; it must not vote until it is repaired", "peer", id)
-		if err := g.awaitCommit(ctx, g.Raft.DemoteVoter(raft.ServerID(id), 0, replica.EnqueueTimeout)); err != nil {
+	term := g.Replica.Term()
+	if g.Replica.IsVoter(id) {
+		g.logger.Warn("a node has lost its replica; it must not vote until it is repaired", "peer", id)
+		if err := g.Replica.Demote(ctx, id); err != nil {
 			return state, err
 		}
 	}
 	// After the barrier, a majority has the new configuration on disk.
-	if err := g.awaitCommit(ctx, g.Raft.Barrier(replica.EnqueueTimeout)); err != nil {
+	if err := g.Replica.Barrier(ctx); err != nil {
 		return state, err
 	}
-	index := g.Committed()
+	index := g.Replica.Committed()
 	// If the term has changed, another leader may have changed the members meanwhile.
-	if g.IsVoter(id) || g.Raft.CurrentTerm() != term || !g.serving.Load() {
+	if g.Replica.IsVoter(id) || g.Replica.Term() != term || !g.serving.Load() {
 		return state, replica.NotLeader(g.ID)
 	}
 	return disk.RepairState{Group: g.ID, Term: term, Index: index}, nil

@@ -23,7 +23,7 @@ type Router struct {
 // NewRouter returns the router of a node. decide answers the batches that other nodes forward to it. Start the
 // node's port after that, because NewRouter sets a handler.
 func NewRouter(groups *Groups, self member.Member, decide func(ctx context.Context, shard uint32, batch []byte) ([]byte, error)) *Router {
-	groups.cfg.Replica.Port.Handle(peers.MethodForward, func(ctx context.Context, _ mesh.Node, req []byte) ([]byte, error) {
+	groups.cfg.Port.Handle(peers.MethodForward, func(ctx context.Context, _ mesh.Node, req []byte) ([]byte, error) {
 		if len(req) < 4 {
 			return nil, api.NewProblem(api.InvalidRequest, "a forwarded batch is too short")
 		}
@@ -36,7 +36,7 @@ func NewRouter(groups *Groups, self member.Member, decide func(ctx context.Conte
 // as not applied.
 func (r *Router) Submit(shard uint32, p replica.Proposal) {
 	if g := r.groups.Shard(shard); g != nil {
-		g.Submit(p)
+		g.coalescer.Submit(p)
 	} else if p.Claim() {
 		p.Done(nil, replica.NotLeader(shard))
 	}
@@ -48,7 +48,7 @@ func (r *Router) Waiting(shard uint32) int {
 	if g == nil {
 		return 0
 	}
-	proposals, _ := g.Depth()
+	proposals, _ := g.coalescer.Depth()
 	return proposals
 }
 
@@ -66,7 +66,7 @@ func (r *Router) Leader(shard uint32) (m member.Member, local, known bool) {
 	case id == r.self.ID:
 		serving := g.serving.Load()
 		return r.self, serving, serving
-	case time.Since(g.Raft.LastContact()) > g.ElectionTimeout && g.getsHeartbeats():
+	case time.Since(g.Replica.LastContact()) > g.cfg.ElectionTimeout && g.getsHeartbeats():
 		// Raft can take three times as long to give up on a silent leader. Takes sent there would time out.
 		return member.Member{}, false, false
 	}
@@ -78,7 +78,7 @@ func (r *Router) Leader(shard uint32) (m member.Member, local, known bool) {
 // is one.
 func (r *Router) Leaderless(shard uint32) time.Duration {
 	if g := r.groups.Shard(shard); g != nil {
-		return g.Leaderless()
+		return g.Replica.Leaderless()
 	}
 	return 0
 }
@@ -92,7 +92,7 @@ func (r *Router) Forward(ctx context.Context, nodeID member.ID, shard uint32, ba
 	}
 	req := make([]byte, 4, 4+len(batch))
 	binary.LittleEndian.PutUint32(req, shard)
-	reply, err := r.groups.cfg.Replica.Port.Call(ctx, mesh.AddrOf(string(m.ID), m.Raft), peers.MethodForward, append(req, batch...))
+	reply, err := r.groups.cfg.Port.Call(ctx, mesh.AddrOf(string(m.ID), m.Raft), peers.MethodForward, append(req, batch...))
 	return reply, callProblem(shard, nodeID, err)
 }
 
@@ -104,7 +104,7 @@ func (r *Router) StalePeek(shard uint32, op wire.Op, set *policy.Set) (reply []b
 		return nil, 0, api.NewProblem(api.NoLeader, "this node has no shard %d yet", shard)
 	}
 	if !g.serving.Load() {
-		heard := g.Raft.LastContact()
+		heard := g.Replica.LastContact()
 		if heard.IsZero() {
 			return nil, 0, api.NewProblem(api.NoLeader, "this node does not know of a leader for shard %d yet", shard)
 		}

@@ -17,20 +17,18 @@ import (
 // Shard is one of the groups 1 to N, which replicate buckets.
 type Shard struct {
 	*Group
-	*replica.Coalescer
 	Buckets *fsm.Machine
 
+	coalescer      *replica.Coalescer
 	catalogCurrent func() bool // see [Catalog.Current]
-	steady         *clustertime.Steady
-	wallClock      clustertime.Clock
 }
 
-func startShard(g *Group, buckets *fsm.Machine, catalog *Catalog, cfg Config) *Shard {
+func startShard(g *Group, buckets *fsm.Machine, catalog *Catalog, m *replica.Metrics) *Shard {
 	s := &Shard{
-		Group: g, Coalescer: replica.NewCoalescer(g.ID, g, g.Time, buckets.Stats, g.Metrics), Buckets: buckets,
-		catalogCurrent: catalog.Current, steady: cfg.Steady, wallClock: cfg.WallClock,
+		Group: g, Buckets: buckets, catalogCurrent: catalog.Current,
+		coalescer: replica.NewCoalescer(g.ID, g.Replica, g.time, buckets.Stats, m),
 	}
-	g.Start(s)
+	g.Replica.Start(s)
 	return s
 }
 
@@ -66,8 +64,8 @@ func (s *Shard) Serve(ctx context.Context) {
 	s.correctTimeOfDay() // before the first take
 	s.syncMemoryLimit()
 	s.finishRestore()
-	s.SetLeading(true)
-	defer s.SetLeading(false)
+	s.coalescer.SetLeading(true)
+	defer s.coalescer.SetLeading(false)
 	timeOfDay, settings := time.Tick(timeOfDayEvery), time.Tick(settingsEvery)
 	for {
 		select {
@@ -83,18 +81,27 @@ func (s *Shard) Serve(ctx context.Context) {
 	}
 }
 
+// Pause implements [replica.Service].
+func (s *Shard) Pause(ctx context.Context) (resume func(), err error) { return s.coalescer.Pause(ctx) }
+
+// Finish implements [replica.Service].
+func (s *Shard) Finish() { s.coalescer.Finish() }
+
+// SetDiskLow starts or stops rejecting takes because they could fill the disk.
+func (s *Shard) SetDiskLow(low bool) { s.coalescer.SetDiskLow(low) }
+
 // syncMemoryLimit proposes the cluster's bucket memory limit if the shard's limit differs.
 func (s *Shard) syncMemoryLimit() {
 	current, limit := s.catalogCurrent(), int64(s.view().Settings.BucketMemory)
 	if current && limit != s.Buckets.Stats().MaxMemory {
-		s.Propose(fsm.EncodeMemory(s.Time.Now(), limit))
+		s.Replica.Propose(fsm.EncodeMemory(s.time.Now(), limit))
 	}
 }
 
 // raiseFormat switches an idle shard to the cluster's format. Every entry carries the format, so a tick is enough.
 func (s *Shard) raiseFormat() {
-	if s.Buckets.Stats().Format < s.format() {
-		s.Propose(fsm.EncodeTick(s.Time.Now()))
+	if s.Buckets.Stats().Format < s.cfg.activeFormat() {
+		s.Replica.Propose(fsm.EncodeTick(s.time.Now()))
 	}
 }
 
@@ -102,26 +109,26 @@ func (s *Shard) raiseFormat() {
 // clocks agree with it. There is no need to wait for the entry, because later takes come after
 // it in the log.
 func (s *Shard) correctTimeOfDay() {
-	now := s.steady.Now()
+	now := s.cfg.Steady.Now()
 	var clocks []int64
-	voters := s.Voters()
+	voters := s.Replica.Voters()
 	members := len(voters)
 	for _, id := range voters {
-		if id == s.NodeID {
-			clocks = append(clocks, s.wallClock())
+		if id == s.self {
+			clocks = append(clocks, s.cfg.WallClock())
 		} else if peer, ok := s.peers.Status(id); ok {
 			clocks = append(clocks, now+peer.ClockAhead)
 		}
 	}
-	offset, stamp := s.Buckets.Stats().WallOffset, s.Time.Now()
+	offset, stamp := s.Buckets.Stats().WallOffset, s.time.Now()
 	if offset == 0 { // never set, so any clock is better than none
 		members = len(clocks)
 	}
 	current := int64(stamp) + offset
 	agreed := clustertime.Agree(current, clocks, members)
 	if time.Duration(agreed-current).Abs() > clockTolerance {
-		s.Logger.Info("setting the shard's time of day", "to", time.Unix(0, agreed).UTC())
-		s.Propose(fsm.EncodeClock(stamp, agreed))
+		s.logger.Info("setting the shard's time of day", "to", time.Unix(0, agreed).UTC())
+		s.Replica.Propose(fsm.EncodeClock(stamp, agreed))
 	}
 }
 
@@ -133,7 +140,7 @@ func (s *Shard) finishRestore() {
 	if id == 0 || catalogIsBehind || id == view.Restoring() {
 		return
 	}
-	s.Propose(fsm.EncodeRestore(s.Time.Now(), id, id == view.Restored))
+	s.Replica.Propose(fsm.EncodeRestore(s.time.Now(), id, id == view.Restored))
 }
 
 // restoreChunk is one log entry's worth of restored buckets. See [fsm.EncodeChunk].
@@ -159,11 +166,11 @@ func (s *Shard) loadChunk(ctx context.Context, p restoreChunk) (none struct{}, e
 	if catalogIsBehind || finishingLastRestore {
 		return none, api.NewProblem(api.NoLeader, "%s is not ready for a restore yet", s)
 	}
-	if s.DiskFull() {
-		return none, api.NewProblem(api.DiskFull, "node %s does not have enough disk space for the snapshot", s.NodeID)
+	if s.cfg.DiskFull() {
+		return none, api.NewProblem(api.DiskFull, "node %s does not have enough disk space for the snapshot", s.self)
 	}
-	entry := fsm.EncodeChunk(s.Time.Now(), p.ID, p.Number, p.Data)
-	if err := s.awaitCommit(ctx, s.Propose(entry)); err != nil {
+	entry := fsm.EncodeChunk(s.time.Now(), p.ID, p.Number, p.Data)
+	if _, _, err := s.Replica.Apply(ctx, entry); err != nil {
 		return none, err
 	}
 	if stats := s.Buckets.Stats(); stats.Restoring != p.ID || stats.RestoreChunks < p.Number {

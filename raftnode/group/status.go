@@ -4,42 +4,39 @@ import (
 	"cmp"
 	"fmt"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/peers"
 )
 
 // Status returns the state of this node's replica.
 func (g *Group) Status() peers.Replica {
 	serving := g.serving.Load() // first, so that command includes the entries of earlier leaders
-	_, command := g.Machine.Last()
-	commit := g.Committed()
+	_, command := g.Replica.LastCommand()
+	commit := g.Replica.Committed()
 	return peers.Replica{
-		Group: g.ID, Term: g.Raft.CurrentTerm(), Leader: g.Leader(),
-		Commit: commit, Applied: min(g.Raft.AppliedIndex(), commit),
+		Group: g.ID, Term: g.Replica.Term(), Leader: g.Replica.Leader(),
+		Commit: commit, Applied: min(g.Replica.Applied(), commit),
 		Command: command, Serving: serving,
-		Lost: g.RepairState().AwaitsDemotion(), Repairing: g.repairing.Load(),
+		Lost: g.repairState().AwaitsDemotion(), Repairing: g.repairing.Load(),
 	}
 }
 
 // Describe returns the last known state of the group and of all its replicas.
 func (g *Group) Describe() api.ShardStatus {
-	s := api.ShardStatus{ID: g.ID, Term: g.Raft.CurrentTerm(), Members: []api.MemberStatus{}}
+	s := api.ShardStatus{ID: g.ID, Term: g.Replica.Term(), Members: []api.MemberStatus{}}
 	if leader := g.findLeader(); leader != "" {
 		s.Leader = new(leader.Name())
 	}
 	own := g.Status()
 	var commit uint64
-	for _, server := range g.Servers() {
-		id := member.ID(server.ID)
+	for _, server := range g.Replica.Servers() {
+		id := server.ID
 		replica, ok := own, true
-		if id != g.NodeID {
+		if id != g.self {
 			peer, _ := g.peers.Status(id)
 			replica, ok = peer.Replica(g.ID)
 		}
-		m := api.MemberStatus{ID: id.Name(), Voter: server.Suffrage == raft.Voter}
+		m := api.MemberStatus{ID: id.Name(), Voter: server.Voter}
 		if ok {
 			m.CommitIndex, m.AppliedIndex, m.Repairing = replica.Commit, replica.Applied, replica.Repairing
 			commit = max(commit, replica.Commit)
@@ -57,15 +54,15 @@ func (g *Group) WhyNotReady() string {
 	if detail := g.repairProgress(); detail != "" {
 		return detail
 	}
-	applied, committed := g.Raft.AppliedIndex(), g.Committed()
-	switch leader := g.Leader(); {
+	applied, committed := g.Replica.Applied(), g.Replica.Committed()
+	switch leader := g.Replica.Leader(); {
 	case leader == "":
 		return "no leader is known"
-	case leader == g.NodeID && !g.serving.Load():
+	case leader == g.self && !g.serving.Load():
 		return "this node is the new leader and is not serving yet"
 	case applied+peers.MaxLag < committed:
 		return fmt.Sprintf("this node is %d entries behind", committed-applied)
-	case !g.IsVoter(g.NodeID): // a rolling restart must wait for the vote
+	case !g.Replica.IsVoter(g.self): // a rolling restart must wait for the vote
 		return "this node has no vote yet"
 	}
 	return ""

@@ -42,9 +42,9 @@ func (g *Group) transfer(ctx context.Context, to string) (leader member.ID, err 
 	if to != "" {
 		m, ok := g.MemberNamed(to)
 		if !ok {
-			return "", api.NewProblem(api.InvalidRequest, "node %.64s is not in %s; its voters are %s", to, g, member.Names(g.Voters()))
+			return "", api.NewProblem(api.InvalidRequest, "node %.64s is not in %s; its voters are %s", to, g, member.Names(g.Replica.Voters()))
 		}
-		if m.ID == g.NodeID {
+		if m.ID == g.self {
 			return m.ID, nil
 		}
 		candidates = []member.ID{m.ID}
@@ -56,10 +56,10 @@ func (g *Group) transfer(ctx context.Context, to string) (leader member.ID, err 
 		if err = g.checkSuccessor(ctx, id); err != nil {
 			continue
 		}
-		err = g.TransferTo(ctx, id)
+		err = g.Replica.TransferTo(ctx, id)
 		switch {
 		case err == nil:
-			g.Logger.Info("handed over leadership as requested", "to", id)
+			g.logger.Info("handed over leadership as requested", "to", id)
 			return id, nil
 		case errors.Is(err, replica.ErrCantLead):
 			err = api.NewProblem(api.Conflict, "could not hand over %s: %v", g, err)
@@ -79,7 +79,7 @@ func (g *Group) transfer(ctx context.Context, to string) (leader member.ID, err 
 func (g *Group) checkSuccessor(ctx context.Context, id member.ID) error {
 	s, ok := g.peers.Status(id)
 	switch {
-	case !g.IsVoter(id):
+	case !g.Replica.IsVoter(id):
 		return api.NewProblem(api.Conflict,
 			"node %s has no vote in %s yet; it will get one after it has caught up with every shard", id, g)
 	case g.peers.IsRemoved(id):
@@ -100,7 +100,7 @@ func (g *Group) checkSuccessor(ctx context.Context, id member.ID) error {
 
 // pinLeader keeps the leadership of g on this node for pinTime, if this node is the new leader and is serving.
 func (g *Group) pinLeader(_ context.Context, leader member.ID) (struct{}, error) {
-	if leader != g.NodeID || !g.serving.Load() {
+	if leader != g.self || !g.serving.Load() {
 		return struct{}{}, replica.NotLeader(g.ID)
 	}
 	g.pin(pinTime)

@@ -59,7 +59,7 @@ type Coalescer struct {
 	mu        sync.Mutex // guards the fields in this block
 	leading   bool       // this node is the leader and is serving
 	accepting bool       // leading, and not paused
-	diskFull  bool       // reject all proposals
+	diskLow   bool       // reject all proposals
 	queue     queue
 	sets      map[*policy.Set]bool // the sets in the entry that dequeue is filling
 	inFlight  int                  // entries in progress
@@ -104,7 +104,7 @@ func (c *Coalescer) Submit(p Proposal) {
 	switch {
 	case !c.accepting:
 		refused = NotLeader(c.group)
-	case c.diskFull:
+	case c.diskLow:
 		refused = api.NewProblem(api.DiskFull,
 			"the disks of all nodes that could lead shard %d are almost full; free some space", c.group)
 	case !c.queue.push(p):
@@ -138,11 +138,11 @@ func (c *Coalescer) SetLeading(leading bool) {
 	}
 }
 
-// SetDiskFull starts or stops rejecting proposals because they could fill the disk.
-func (c *Coalescer) SetDiskFull(full bool) {
+// SetDiskLow starts or stops rejecting proposals because they could fill the disk.
+func (c *Coalescer) SetDiskLow(low bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.diskFull = full
+	c.diskLow = low
 }
 
 // stopAccepting stops accepting proposals, and rejects those already queued.

@@ -20,29 +20,35 @@ const electSoonerFor = 10
 // ElectSooner halves the election timeouts until the group has a leader in another term. It does nothing
 // unless dead, a node whose process has exited, is the leader.
 func (r *Replica) ElectSooner(ctx context.Context, dead member.ID) {
-	term := r.Raft.CurrentTerm() // before the leader, so that it can't be the term of a later one
+	term := r.Term() // before the leader, so that it can't be the term of a later one
 	if r.Leader() != dead || r.deadLeaderTerm.Swap(term) == term {
 		return
 	}
-	r.Logger.Info("the leader's process has exited", "leader", dead)
-	timeout := r.ElectionTimeout
+	r.cfg.Logger.Info("the leader's process has exited", "leader", dead)
+	timeout := r.cfg.ElectionTimeout
 	r.swapTimeouts(timeout, timeout/2)
 	defer r.swapTimeouts(timeout/2, timeout)
-	poll.Within(ctx, electSoonerFor*timeout, timeout/10, func() bool { return r.Leader() != "" && r.Raft.CurrentTerm() != term })
+	poll.Within(ctx, electSoonerFor*timeout, timeout/10, func() bool { return r.Leader() != "" && r.Term() != term })
 }
 
 // AllowElections lets a repaired replica stand for election.
-func (r *Replica) AllowElections() { r.swapTimeouts(Never, r.ElectionTimeout) }
+func (r *Replica) AllowElections() { r.swapTimeouts(Never, r.cfg.ElectionTimeout) }
 
 // StopElections keeps the replica from asking for votes.
 func (r *Replica) StopElections() {
-	if r.Raft.State() == raft.Leader {
+	if r.IsLeader() {
 		return // it needs the timeout for its heartbeats, and hands over soon
 	}
 	err := r.reload(func(rc *raft.ReloadableConfig) { rc.HeartbeatTimeout, rc.ElectionTimeout = Never, Never })
 	if err != nil {
-		r.Logger.Warn("this removed node is still requesting votes", "error", err)
+		r.cfg.Logger.Warn("this removed node is still requesting votes", "error", err)
 	}
+}
+
+// Timeouts returns how long the replica now waits for its leader, and for the result of an election.
+func (r *Replica) Timeouts() (heartbeat, election time.Duration) {
+	rc := r.raft.ReloadableConfig()
+	return rc.HeartbeatTimeout, rc.ElectionTimeout
 }
 
 // swapTimeouts is a compare-and-swap of the election timeouts.
@@ -53,7 +59,7 @@ func (r *Replica) swapTimeouts(from, to time.Duration) {
 		}
 	})
 	if err != nil {
-		r.Logger.Warn("could not change the election timeouts", "timeout", to, "error", err)
+		r.cfg.Logger.Warn("could not change the election timeouts", "timeout", to, "error", err)
 	}
 }
 
@@ -61,11 +67,11 @@ func (r *Replica) swapTimeouts(from, to time.Duration) {
 func (r *Replica) reload(change func(*raft.ReloadableConfig)) error {
 	r.reloading.Lock()
 	defer r.reloading.Unlock()
-	was := r.Raft.ReloadableConfig()
+	was := r.raft.ReloadableConfig()
 	rc := was
 	change(&rc)
 	if rc == was {
 		return nil
 	}
-	return r.Raft.ReloadConfig(rc)
+	return r.raft.ReloadConfig(rc)
 }

@@ -143,9 +143,9 @@ var (
 // refuse returns why the replica must not answer a call from another node, or nil.
 func (r *Replica) refuse(command any) error {
 	switch {
-	case mustIgnore(r.RepairState(), command): // workarounds "votes without a log" and "old members"
+	case mustIgnore(r.cfg.RepairState(), command): // workarounds "votes without a log" and "old members"
 		return errLost
-	case r.DiskFull() && needsSpace(command):
+	case r.cfg.DiskFull() && needsSpace(command):
 		return errDiskFull
 	}
 	return nil

@@ -8,7 +8,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/poll"
+	"github.com/rlstore/rlstore/raftnode/member"
 )
 
 // Service is the application on top of a replica: the catalog or a shard.
@@ -25,9 +27,6 @@ type Service interface {
 }
 
 const (
-	// EnqueueTimeout is how long Raft's main loop may take to accept an entry. It may be busy
-	// with a write to the log.
-	EnqueueTimeout = 5 * time.Second
 	// stuckTransferTimeouts is the number of election timeouts after which a transfer counts as stuck. A
 	// normal transfer ends within two.
 	stuckTransferTimeouts = 5
@@ -50,7 +49,7 @@ func (r *Replica) watchLeadership(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case lead := <-r.Raft.LeaderCh():
+		case lead := <-r.raft.LeaderCh():
 			stop()
 			stop = func() {}
 			r.metrics.leaderships.Inc()
@@ -82,35 +81,75 @@ func (r *Replica) lead(ctx context.Context) {
 	err := poll.Until(ctx, 50*time.Millisecond, func() bool {
 		err := r.prepare(ctx)
 		if err != nil {
-			r.Logger.Debug("this node is the new leader, but can't serve yet", "error", err)
+			r.cfg.Logger.Debug("this node is the new leader, but can't serve yet", "error", err)
 		}
-		stuck = errors.Is(err, raft.ErrLeadershipTransferInProgress) && time.Since(start) > stuckTransferTimeouts*r.ElectionTimeout
+		stuck = errors.Is(err, raft.ErrLeadershipTransferInProgress) && time.Since(start) > stuckTransferTimeouts*r.cfg.ElectionTimeout
 		return err == nil || stuck
 	})
 	if err != nil || ctx.Err() != nil {
 		return
 	}
 	if stuck {
-		r.OnFatal(fmt.Errorf("this node is the leader of %s, "+
+		r.cfg.OnFatal(fmt.Errorf("this node is the leader of %s, "+
 			"but the Raft library rejects every entry because an earlier transfer is stuck (github.com/hashicorp/raft/issues/696); "+
 			"restart the process", r))
 		return
 	}
-	r.Logger.Info("this node is the leader", "term", r.Raft.CurrentTerm())
+	r.cfg.Logger.Info("this node is the leader", "term", r.Term())
 	r.service.Serve(ctx)
 }
 
 // prepare applies all entries of earlier leaders, continues cluster time, and writes the first
 // entry of a new group.
 func (r *Replica) prepare(ctx context.Context) error {
-	if err := Await(ctx, r.Raft.Barrier(EnqueueTimeout)); err != nil {
+	if err := await(ctx, r.raft.Barrier(enqueueTimeout)); err != nil {
 		return err
 	}
-	stamp, _ := r.Machine.Last()
-	r.Time.Lead(stamp)
-	first, err := r.service.FirstEntry(r.Time.Now())
+	stamp, _ := r.cfg.Machine.Last()
+	r.cfg.Time.Lead(stamp)
+	first, err := r.service.FirstEntry(r.cfg.Time.Now())
 	if err != nil || first == nil {
 		return err
 	}
-	return Await(ctx, r.Raft.Apply(first, EnqueueTimeout))
+	return await(ctx, r.raft.Apply(first, enqueueTimeout))
+}
+
+// retryTransferAfter is how long to wait after a failed transfer before another one to the same node.
+//
+// Workaround "stuck transfer": if the library gets a second request within about 14 s and then
+// loses the leadership, this node never accepts an entry again, even if it is elected later.
+const retryTransferAfter = 30 * time.Second
+
+// ErrCantLead means that TransferTo did not attempt the transfer. Another node may be able to lead.
+var ErrCantLead = errors.New("can't become leader now")
+
+// ErrBusy means that TransferTo gave up before it started the transfer.
+var ErrBusy = errors.New("entries or another transfer are still in progress")
+
+// TransferTo makes target the leader. It first waits for the entries in progress, so that their
+// callers get an outcome.
+func (r *Replica) TransferTo(ctx context.Context, target member.ID) error {
+	if err := r.transferring.Acquire(ctx, 1); err != nil {
+		return fmt.Errorf("%w: %w", ErrBusy, err)
+	}
+	defer r.transferring.Release(1)
+	if failed, ok := r.failedTransfers[target]; ok && time.Since(failed) < retryTransferAfter {
+		return fmt.Errorf("node %s %w: the last attempt failed less than %v ago", target, ErrCantLead, retryTransferAfter)
+	}
+	addr, err := r.cfg.Addresses.ServerAddr(raft.ServerID(target))
+	if err != nil {
+		return fmt.Errorf("node %s %w: it is no longer a member", target, ErrCantLead)
+	}
+	pauseCtx, cancel := context.WithTimeout(ctx, pauseTimeout)
+	defer cancel()
+	resume, err := r.service.Pause(pauseCtx)
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrBusy, err)
+	}
+	defer resume()
+	err = await(ctx, r.raft.LeadershipTransferToServer(raft.ServerID(target), addr))
+	if err != nil && ProblemFor(r.cfg.ID, err).Outcome == api.Unknown {
+		r.failedTransfers[target] = time.Now()
+	}
+	return err
 }

@@ -24,7 +24,7 @@ type machine struct {
 }
 
 func newMachine(r *Replica) *machine {
-	return &machine{AnyMachine: r.Machine, replica: r, waitStored: r.Log.WaitFor}
+	return &machine{AnyMachine: r.cfg.Machine, replica: r, waitStored: r.log.WaitFor}
 }
 
 // Apply implements raft.FSM. It returns an error if the entry was not applied.
@@ -41,12 +41,12 @@ func (m *machine) Apply(l *raft.Log) any {
 	if err != nil {
 		m.broken = fmt.Errorf("can't apply entry %d of %s: %w; "+
 			"this node is stopping, because skipping an entry would make it diverge from the others", l.Index, m.replica, err)
-		m.replica.OnFatal(m.broken)
+		m.replica.cfg.OnFatal(m.broken)
 		return m.broken
 	}
-	m.replica.OnApply(m.replica.ID, l)
-	if a, ok := res.(*fsm.Applied); ok && len(a.Events) > 0 && m.replica.OnEvents != nil {
-		m.replica.OnEvents(a.Events)
+	m.replica.cfg.OnApply(m.replica.cfg.ID, l)
+	if a, ok := res.(*fsm.Applied); ok && len(a.Events) > 0 && m.replica.cfg.OnEvents != nil {
+		m.replica.cfg.OnEvents(a.Events)
 	}
 	return res
 }
@@ -62,7 +62,7 @@ func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
 // Restore implements raft.FSM.
 func (m *machine) Restore(r io.ReadCloser) error {
 	defer r.Close()
-	m.replica.Time.Arrived()
+	m.replica.cfg.Time.Arrived()
 	if err := m.AnyMachine.LoadSnapshot(r); err != nil {
 		return fmt.Errorf("restore a snapshot of %s: %w", m.replica, err)
 	}

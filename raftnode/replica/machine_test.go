@@ -25,12 +25,12 @@ func TestNothingIsAppliedAfterAWriteThatFailed(t *testing.T) {
 			Apply:   func(index uint64, _ []byte) (any, error) { applied = append(applied, index); return nil, nil },
 			Capture: func() snapshot.State { t.Error("the state was captured for a snapshot"); return nil },
 		},
-		replica: &Replica{Config: Config{ID: 1, OnApply: func(uint32, *raft.Log) {}}, metrics: NewMetrics().forGroup(1)},
+		replica: &Replica{cfg: Config{ID: 1, OnApply: func(uint32, *raft.Log) {}}, metrics: NewMetrics().forGroup(1)},
 	}
 	for i, want := range []error{nil, full, full} {
 		committed := &fakeFuture{err: make(chan error), response: m.Apply(&raft.Log{Index: uint64(i + 1)})}
 		close(committed.err)
-		if err := Await(t.Context(), committed); err != want {
+		if err := await(t.Context(), committed); err != want {
 			t.Fatalf("entry %d: got %v, want %v", i+1, err, want)
 		}
 	}

@@ -21,13 +21,13 @@ import (
 //
 // founders lists the members of a new group; it is nil if the node joins an existing one. complete means
 // that the node has opened all groups before, so a missing log is damage.
-func Open(cfg Config, founders *raft.Configuration, complete bool) (_ *Replica, err error) {
+func Open(cfg Config, founders []member.Member, complete bool) (_ *Replica, err error) {
 	r := &Replica{
-		Config: cfg, metrics: cfg.Metrics.forGroup(cfg.ID), transferring: semaphore.NewWeighted(1),
+		cfg: cfg, metrics: cfg.Metrics.forGroup(cfg.ID), transferring: semaphore.NewWeighted(1),
 		failedTransfers: map[member.ID]time.Time{},
 	}
-	hlog := libraryLogger(r.Logger)
-	if err := r.openFiles(!complete || r.RepairState().AwaitsDemotion(), hlog); err != nil {
+	hlog := libraryLogger(r.cfg.Logger)
+	if err := r.openFiles(!complete || r.cfg.RepairState().AwaitsDemotion(), hlog); err != nil {
 		return nil, err
 	}
 	r.transport = r.openTransport(hlog)
@@ -38,30 +38,30 @@ func Open(cfg Config, founders *raft.Configuration, complete bool) (_ *Replica, 
 	start.Go(func() { err = r.startRaft(founders, hlog) })
 	start.Wait()
 	if err != nil {
-		err = fmt.Errorf("start %s: %w", r, cmp.Or(r.Log.Err(), err))
+		err = fmt.Errorf("start %s: %w", r, cmp.Or(r.log.Err(), err))
 		r.transport.Close()
-		r.Log.Close()
+		r.log.Close()
 		return nil, err
 	}
-	r.transport.serve(r.Servers)
+	r.transport.serve(r.servers)
 	return r, nil
 }
 
 // openFiles opens the group's log and snapshots. Unless create is set, a missing log is damage.
 func (r *Replica) openFiles(create bool, hlog hclog.Logger) error {
-	log, err := r.Disk.OpenLog(r.ID, create)
+	log, err := r.cfg.Disk.OpenLog(r.cfg.ID, create)
 	if err != nil {
 		return fmt.Errorf("open the log of %s: %w", r, err)
 	}
-	r.Log, err = disk.NewLogStore("of "+r.String(), log, disk.LogStoreOptions{
+	r.log, err = disk.NewLogStore("of "+r.String(), log, disk.LogStoreOptions{
 		Leads: func() bool {
 			started := r.started.Load()
 			return started != nil && started.State() == raft.Leader
 		},
-		OnFatal: r.OnFatal,
+		OnFatal: r.cfg.OnFatal,
 		OnStore: func(logs []*raft.Log, took time.Duration) {
 			if slices.ContainsFunc(logs, func(l *raft.Log) bool { return l.Type == raft.LogCommand }) {
-				r.Time.Arrived()
+				r.cfg.Time.Arrived()
 			}
 			r.metrics.logWrite.Observe(took.Seconds())
 		},
@@ -69,21 +69,21 @@ func (r *Replica) openFiles(create bool, hlog hclog.Logger) error {
 	if err != nil {
 		return err
 	}
-	r.Snapshots, err = r.Disk.OpenSnapshots(r.ID, hlog.Named("snapshot"))
+	r.snapshots, err = r.cfg.Disk.OpenSnapshots(r.cfg.ID, hlog.Named("snapshot"))
 	if err != nil {
-		return errors.Join(fmt.Errorf("open the snapshots of %s: %w", r, err), r.Log.Close())
+		return errors.Join(fmt.Errorf("open the snapshots of %s: %w", r, err), r.log.Close())
 	}
 	return nil
 }
 
-// openTransport connects the group to the node's port. Raft may use the transport before r.Raft is set.
+// openTransport connects the group to the node's port. Raft may use the transport before r.raft is set.
 func (r *Replica) openTransport(hlog hclog.Logger) *transport {
 	cfg := transportConfig{
-		store:      r.Log,
+		store:      r.log,
 		refuse:     r.refuse,
 		isNonvoter: func(id raft.ServerID) bool { return r.started.Load() != nil && !r.IsVoter(member.ID(id)) },
 	}
-	if r.ID != 0 { // the catalog has no spare followers, because its changes wait for all nodes
+	if r.cfg.ID != 0 { // the catalog has no spare followers, because its changes wait for all nodes
 		cfg.committed = func() uint64 {
 			if started := r.started.Load(); started != nil {
 				return started.CommitIndex()
@@ -92,9 +92,9 @@ func (r *Replica) openTransport(hlog hclog.Logger) *transport {
 		}
 	}
 	return newTransport(cfg, raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		ServerAddressProvider: r.Addresses,
+		ServerAddressProvider: r.cfg.Addresses,
 		Logger:                hlog.Named("transport"),
-		Stream:                r.Port.Group(r.ID),
+		Stream:                r.cfg.Port.Group(r.cfg.ID),
 		MaxPool:               pooledConns,
 		MaxRPCsInFlight:       1, // no pipelining, because it can get stuck while heartbeats work
 		Timeout:               transportTimeout,
@@ -102,25 +102,29 @@ func (r *Replica) openTransport(hlog hclog.Logger) *transport {
 }
 
 // startRaft writes the initial members of a new group, and starts the group's Raft.
-func (r *Replica) startRaft(founders *raft.Configuration, hlog hclog.Logger) error {
-	if err := reconcile(r.Log, r.Snapshots); err != nil {
+func (r *Replica) startRaft(founders []member.Member, hlog hclog.Logger) error {
+	if err := reconcile(r.log, r.snapshots); err != nil {
 		return fmt.Errorf("read the snapshots: %w", err)
 	}
 	if founders != nil {
-		if err := undoPartialBootstrap(r.Log, r.Snapshots); err != nil {
+		if err := undoPartialBootstrap(r.log, r.snapshots); err != nil {
 			return fmt.Errorf("read the log: %w", err)
 		}
-		err := raft.BootstrapCluster(r.raftConfig(hlog), r.Log, r.Log, r.Snapshots, r.transport, *founders)
+		var first raft.Configuration
+		for _, m := range founders {
+			first.Servers = append(first.Servers, raft.Server{Suffrage: raft.Voter, ID: raft.ServerID(m.ID), Address: raft.ServerAddress(m.Raft)})
+		}
+		err := raft.BootstrapCluster(r.raftConfig(hlog), r.log, r.log, r.snapshots, r.transport, first)
 		if err != nil && !errors.Is(err, raft.ErrCantBootstrap) { // ErrCantBootstrap: an earlier run wrote them
 			return fmt.Errorf("write the initial members: %w", err)
 		}
 	}
 	var err error
-	r.Raft, err = raft.NewRaft(r.raftConfig(hlog), newMachine(r), r.Log, r.Log, r.Snapshots, r.transport)
+	r.raft, err = raft.NewRaft(r.raftConfig(hlog), newMachine(r), r.log, r.log, r.snapshots, r.transport)
 	if err != nil {
 		return err
 	}
-	r.started.Store(r.Raft)
+	r.started.Store(r.raft)
 	r.watchLeader()
 	return nil
 }
@@ -163,9 +167,9 @@ func reconcile(store *disk.LogStore, snaps disk.Snapshots) error {
 
 // raftConfig returns the library's settings. docs/raft.md explains them.
 func (r *Replica) raftConfig(hlog hclog.Logger) *raft.Config {
-	timeout := r.ElectionTimeout
+	timeout := r.cfg.ElectionTimeout
 	c := raft.DefaultConfig()
-	c.LocalID = raft.ServerID(r.NodeID)
+	c.LocalID = raft.ServerID(r.cfg.NodeID)
 	c.Logger = hlog
 	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = timeout, timeout, timeout/2
 	c.CommitTimeout = 200 * time.Millisecond
@@ -174,7 +178,7 @@ func (r *Replica) raftConfig(hlog hclog.Logger) *raft.Config {
 	c.TrailingLogs = trailingMax
 	c.ShutdownOnRemove = false
 	c.NoLegacyTelemetry = true
-	if r.RepairState() != nil {
+	if r.cfg.RepairState() != nil {
 		c.HeartbeatTimeout, c.ElectionTimeout = Never, Never // it must not stand for election
 	}
 	return c

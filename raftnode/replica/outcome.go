@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"context"
 	"errors"
 	"fmt"
 
@@ -39,4 +40,39 @@ func Name(group uint32) string {
 		return "the catalog"
 	}
 	return fmt.Sprintf("shard %d", group)
+}
+
+// errorChan returns a channel that receives f's error. If the state machine failed to apply the entry,
+// that counts as an error, too.
+//
+// Workaround "lost answers": after a shutdown, the library may never answer f. So the reader of
+// the channel must be able to give up, and the goroutine that waits for f may never exit.
+func errorChan(f raft.Future) <-chan error {
+	ch := make(chan error, 1)
+	go func() {
+		err := f.Error()
+		if a, ok := f.(raft.ApplyFuture); ok && err == nil {
+			err, _ = a.Response().(error)
+		}
+		ch <- err
+	}()
+	return ch
+}
+
+// await returns f's error, or ctx's error if ctx ends first.
+func await(ctx context.Context, f raft.Future) error {
+	select {
+	case err := <-errorChan(f):
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// awaitCommit waits for a proposed entry. Its error is a problem that says whether the entry may have been applied.
+func (r *Replica) awaitCommit(ctx context.Context, f raft.Future) error {
+	if err := await(ctx, f); err != nil {
+		return ProblemFor(r.cfg.ID, err)
+	}
+	return nil
 }

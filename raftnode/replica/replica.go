@@ -3,7 +3,6 @@ package replica
 import (
 	"errors"
 	"log/slog"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -28,6 +27,8 @@ type Config struct {
 	Disk      disk.Disk
 	Port      *mesh.Port
 	Addresses raft.ServerAddressProvider // current addresses of the members
+	// Format returns the format that the cluster has agreed on.
+	Format func() uint8
 	// RepairState returns the progress of the replica's repair, or nil if it has all its data.
 	RepairState func() *disk.RepairState
 	// DiskFull reports whether the replica must not write more entries.
@@ -46,19 +47,20 @@ type Config struct {
 
 // Replica is this node's replica of one Raft group.
 type Replica struct {
-	Config
-	Raft      *raft.Raft
-	Log       *disk.LogStore
-	Snapshots disk.Snapshots
+	cfg       Config
+	raft      *raft.Raft
+	log       *disk.LogStore
+	snapshots disk.Snapshots
 
 	service         Service // set by Start
 	metrics         *groupMetrics
 	transport       *transport
-	started         atomic.Pointer[raft.Raft] // Raft, for goroutines that start before it is set
+	started         atomic.Pointer[raft.Raft] // raft, for goroutines that start before it is set
 	stop            func()                    // ends watchLeadership
 	leaderlessSince atomic.Pointer[time.Time] // when the leader was lost; nil while there is one
 	deadLeaderTerm  atomic.Uint64             // the last term in which the leader's process exited
 	reloading       sync.Mutex                // see reload
+	closed          atomic.Bool
 	atLastSnapshot  snapshotCounters
 
 	transferring    *semaphore.Weighted     // a cancelable mutex, held during a leadership transfer
@@ -66,19 +68,28 @@ type Replica struct {
 }
 
 // String returns the group's name for logs and errors.
-func (r *Replica) String() string { return Name(r.ID) }
+func (r *Replica) String() string { return Name(r.cfg.ID) }
 
 // Leader returns the id of the group's leader as far as this node knows, or "".
 func (r *Replica) Leader() member.ID {
-	_, id := r.Raft.LeaderWithID()
+	_, id := r.raft.LeaderWithID()
 	return member.ID(id)
 }
+
+// IsLeader reports whether this node is the leader. It may not be serving yet.
+func (r *Replica) IsLeader() bool { return r.raft.State() == raft.Leader }
+
+// Term returns the current term.
+func (r *Replica) Term() uint64 { return r.raft.CurrentTerm() }
+
+// LastContact returns when a leader last sent this replica a message, or zero.
+func (r *Replica) LastContact() time.Time { return r.raft.LastContact() }
 
 // watchLeader keeps leaderlessSince up to date.
 func (r *Replica) watchLeader() {
 	lost := func() { r.leaderlessSince.Store(new(time.Now())) }
 	lost()
-	r.Raft.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
+	r.raft.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
 		if l, ok := o.Data.(raft.LeaderObservation); ok && l.LeaderID == "" {
 			lost()
 		} else if ok {
@@ -97,49 +108,19 @@ func (r *Replica) Leaderless() time.Duration {
 	return 0
 }
 
-// Committed returns the index up to which the group's log is committed, as far as this replica
-// knows.
-func (r *Replica) Committed() uint64 { return r.Log.Durable(r.Raft.CommitIndex()) }
-
-// Voters lists the group's voters, sorted.
-func (r *Replica) Voters() []member.ID {
-	var ids []member.ID
-	for _, s := range r.Servers() {
-		if s.Suffrage == raft.Voter {
-			ids = append(ids, member.ID(s.ID))
-		}
-	}
-	slices.Sort(ids)
-	return ids
-}
-
-// Servers returns the group's members and whether they vote, as far as this node knows.
-func (r *Replica) Servers() []raft.Server {
-	f := r.Raft.GetConfiguration()
-	if f.Error() != nil {
+// Close stops the replica, which need not have been started. Later calls do nothing.
+func (r *Replica) Close() error {
+	if r.closed.Swap(true) {
 		return nil
 	}
-	return f.Configuration().Servers
-}
-
-// IsMember reports whether a node is a member of the group.
-func (r *Replica) IsMember(id member.ID) bool {
-	return slices.ContainsFunc(r.Servers(), func(s raft.Server) bool { return member.ID(s.ID) == id })
-}
-
-// IsVoter reports whether a node is a voting member of the group.
-func (r *Replica) IsVoter(id member.ID) bool { return slices.Contains(r.Voters(), id) }
-
-// Close stops the replica, which need not have been started.
-func (r *Replica) Close() error {
 	if r.service != nil {
 		r.stop()
 	}
-	stopped := r.Raft.Shutdown()
+	stopped := r.raft.Shutdown()
 	err := r.transport.Close() // aborts any calls to peers that Raft is waiting on
 	err = errors.Join(err, stopped.Error())
 	if r.service != nil {
 		r.service.Finish()
 	}
-	return errors.Join(err, r.Log.Close())
+	return errors.Join(err, r.log.Close())
 }

@@ -29,30 +29,33 @@ func (r *Replica) SnapshotIfDue(ctx context.Context, every, trailing uint64) {
 	if r.transport.copying() {
 		every *= 8 // postpone the snapshot, but keep the log bounded
 	}
-	appended := r.Log.AppendedBytes()
-	damaged := r.Snapshots.DamagedCount()
+	appended := r.log.AppendedBytes()
+	damaged := r.DamagedSnapshots()
 	due := appended-r.atLastSnapshot.appended >= every || damaged != r.atLastSnapshot.damaged
-	if !due || ctx.Err() != nil {
+	if !due || r.cfg.DiskFull() || ctx.Err() != nil {
 		return
 	}
 	start := time.Now()
 	if err := r.Snapshot(ctx, trailing); err != nil {
-		r.Logger.Warn("could not take a snapshot; the log keeps growing until one succeeds", "error", err)
+		r.cfg.Logger.Warn("could not take a snapshot; the log keeps growing until one succeeds", "error", err)
 		return
 	}
 	r.atLastSnapshot = snapshotCounters{appended, damaged}
-	r.Logger.Info("snapshot taken", "log_bytes", appended, "took", time.Since(start).Round(time.Millisecond))
+	r.cfg.Logger.Info("snapshot taken", "log_bytes", appended, "took", time.Since(start).Round(time.Millisecond))
 }
+
+// DamagedSnapshots returns how many damaged but dispensable snapshots were found since the replica was opened.
+func (r *Replica) DamagedSnapshots() uint64 { return r.snapshots.DamagedCount() }
 
 // Snapshot writes the group's state to disk, and truncates its log to the given number of bytes.
 func (r *Replica) Snapshot(ctx context.Context, trailing uint64) error {
 	err := r.reload(func(rc *raft.ReloadableConfig) {
-		rc.TrailingLogs = r.Log.TrailingFor(trailing, trailingMin, trailingMax)
+		rc.TrailingLogs = r.log.TrailingFor(trailing, trailingMin, trailingMax)
 	})
 	if err != nil {
 		return err
 	}
-	if err := Await(ctx, r.Raft.Snapshot()); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
+	if err := await(ctx, r.raft.Snapshot()); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
 		return err
 	}
 	return nil

@@ -1,0 +1,123 @@
+package replica
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/rlstore/rlstore/fsm/header"
+	"github.com/rlstore/rlstore/raftnode/member"
+)
+
+// Only the leader can add to the log. Methods that wait for their entry return an *api.Problem, which says
+// whether the entry may have been applied.
+
+// enqueueTimeout is how long Raft's main loop may take to accept an entry. It may be busy with a write to the log.
+const enqueueTimeout = 5 * time.Second
+
+// Propose marks an entry with the cluster's format and hands it to Raft. It doesn't wait for the outcome.
+func (r *Replica) Propose(entry []byte) raft.ApplyFuture {
+	header.SetFormat(entry, r.cfg.Format())
+	return r.raft.Apply(entry, enqueueTimeout)
+}
+
+// Apply proposes an entry, and returns its index and the state machine's result.
+func (r *Replica) Apply(ctx context.Context, entry []byte) (index uint64, result any, err error) {
+	f := r.Propose(entry)
+	if err := r.awaitCommit(ctx, f); err != nil {
+		return 0, nil, err
+	}
+	return f.Index(), f.Response(), nil
+}
+
+// Barrier waits until all earlier entries are committed and applied.
+func (r *Replica) Barrier(ctx context.Context) error {
+	return r.awaitCommit(ctx, r.raft.Barrier(enqueueTimeout))
+}
+
+// AnnounceCommit appends an empty entry, which tells the followers what is committed. Otherwise, they learn
+// that with the next entry, or after up to 400 ms.
+func (r *Replica) AnnounceCommit() { r.raft.Barrier(enqueueTimeout) }
+
+// ConfirmLeadership reports whether a majority still follows this node.
+func (r *Replica) ConfirmLeadership(ctx context.Context) bool {
+	return await(ctx, r.raft.VerifyLeader()) == nil
+}
+
+// LastIndex returns the index of the log's last entry.
+func (r *Replica) LastIndex() uint64 { return r.raft.LastIndex() }
+
+// Committed returns the index up to which the log is committed, as far as this replica knows.
+func (r *Replica) Committed() uint64 { return r.log.Durable(r.raft.CommitIndex()) }
+
+// Applied returns the index of the last entry that the state machine was given. It may still be applying it.
+func (r *Replica) Applied() uint64 { return r.raft.AppliedIndex() }
+
+// LastCommand returns the stamp and index of the last command that the state machine has applied.
+func (r *Replica) LastCommand() (stamp, index uint64) { return r.cfg.Machine.Last() }
+
+// AppendedBytes returns how much was appended to the log since it was opened.
+func (r *Replica) AppendedBytes() uint64 { return r.log.AppendedBytes() }
+
+// Server is a member of a group, with the raft address at which it joined.
+type Server struct {
+	member.Member
+	Voter bool
+}
+
+// Servers returns the group's members, as far as this node knows.
+func (r *Replica) Servers() (list []Server) {
+	for _, s := range r.servers() {
+		list = append(list, Server{member.Member{ID: member.ID(s.ID), Raft: string(s.Address)}, s.Suffrage == raft.Voter})
+	}
+	return list
+}
+
+func (r *Replica) servers() []raft.Server {
+	f := r.raft.GetConfiguration()
+	if f.Error() != nil {
+		return nil
+	}
+	return f.Configuration().Servers
+}
+
+// Voters lists the group's voters, sorted.
+func (r *Replica) Voters() (ids []member.ID) {
+	for _, s := range r.Servers() {
+		if s.Voter {
+			ids = append(ids, s.ID)
+		}
+	}
+	slices.Sort(ids)
+	return ids
+}
+
+// IsMember reports whether a node is a member of the group.
+func (r *Replica) IsMember(id member.ID) bool {
+	return slices.ContainsFunc(r.Servers(), func(s Server) bool { return s.ID == id })
+}
+
+// IsVoter reports whether a node is a voting member of the group.
+func (r *Replica) IsVoter(id member.ID) bool { return slices.Contains(r.Voters(), id) }
+
+// AddNonvoter adds a member that gets the log, but doesn't vote.
+func (r *Replica) AddNonvoter(ctx context.Context, m member.Member) error {
+	return r.awaitCommit(ctx, r.raft.AddNonvoter(raft.ServerID(m.ID), raft.ServerAddress(m.Raft), 0, enqueueTimeout))
+}
+
+// Promote gives a member a vote.
+func (r *Replica) Promote(ctx context.Context, m member.Member) error {
+	return r.awaitCommit(ctx, r.raft.AddVoter(raft.ServerID(m.ID), raft.ServerAddress(m.Raft), 0, enqueueTimeout))
+}
+
+// Demote takes a member's vote away.
+func (r *Replica) Demote(ctx context.Context, id member.ID) error {
+	return r.awaitCommit(ctx, r.raft.DemoteVoter(raft.ServerID(id), 0, enqueueTimeout))
+}
+
+// Remove removes a member.
+func (r *Replica) Remove(ctx context.Context, id member.ID) error {
+	return r.awaitCommit(ctx, r.raft.RemoveServer(raft.ServerID(id), 0, enqueueTimeout))
+}
