@@ -99,7 +99,9 @@ func (c *testCluster) tryOpen(i int, options ...option) (err error) {
 	if i == len(c.nodes) {
 		c.nodes = append(c.nodes, nil)
 	}
-	c.nodes[i], err = Open(cfg)
+	if c.nodes[i], err = Open(cfg); err == nil {
+		c.nodes[i].Start(Handlers{})
+	}
 	return err
 }
 

@@ -49,10 +49,6 @@ type Config struct {
 	// Memory is how much memory the node may use, in bytes. A new cluster chooses its bucket memory
 	// accordingly. The default is the machine's or container's limit.
 	Memory int64
-	// OnForward answers a binary batch that a peer has forwarded to this node.
-	OnForward func(ctx context.Context, shard uint32, batch []byte) ([]byte, error)
-	// OnQuery answers another node's [Node.AskPeers] call. The answer is sent as JSON.
-	OnQuery func(ctx context.Context, query json.RawMessage) (any, error)
 	// Health, if set, returns what the rest of the process adds to this node's status.
 	Health func() Health
 	// OnFatal, if set, is called once, with an error after which the process must end.
@@ -71,6 +67,14 @@ type Config struct {
 	// QuotaBytes is a shard's memory for sessions, holds and request ids. It must be the same on all nodes, so
 	// only simulations set it.
 	QuotaBytes int
+}
+
+// Handlers answer the calls from other nodes that are meant for the rest of the process.
+type Handlers struct {
+	// Forward decides a binary batch that a peer has forwarded to this node.
+	Forward func(ctx context.Context, shard uint32, batch []byte) ([]byte, error)
+	// Query answers another node's [Node.AskPeers] call. The answer is sent as JSON.
+	Query func(ctx context.Context, query json.RawMessage) (any, error)
 }
 
 // Health is what operators should know about a node, apart from its groups and its disk.

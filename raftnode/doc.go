@@ -1,5 +1,5 @@
-// Package raftnode runs one node of a cluster. Call [Open], poll [Node.Ready], and stop with
-// [Node.HandOver] and [Node.Close].
+// Package raftnode runs one node of a cluster. Call [Open] and [Node.Start], and poll [Node.Ready]. Stop it
+// with [Node.HandOver] and [Node.Close].
 //
 // The subpackages do most of the work. From the top down:
 //

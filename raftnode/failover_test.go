@@ -46,8 +46,8 @@ func TestAPeerCountsAsDeadOnlyIfItsPortIsClosed(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", process.FreeAddr())
 	testutil.Must(t, err)
-	tracker := peers.New(peers.Config{Port: mesh.New(mesh.Config{}), Members: []member.Member{{ID: "b", Raft: l.Addr().String()}}})
-	n := &Node{cfg: Config{Dial: mesh.DialTCP}, peers: tracker, groups: group.New(group.Config{Peers: tracker})}
+	tracker := peers.New(peers.Config{Members: []member.Member{{ID: "b", Raft: l.Addr().String()}}})
+	n := &Node{cfg: Config{Dial: mesh.DialTCP}, peers: tracker, groups: group.New(group.Config{})}
 	n.onDisconnect(t.Context(), "b")
 	if n.peers.IsSilent("b") {
 		t.Error("a peer with an open port counts as silent")

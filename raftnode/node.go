@@ -47,13 +47,14 @@ type Node struct {
 	space      atomic.Pointer[diskSpace] // never nil
 
 	failOnce sync.Once
+	ctx      context.Context // ends with Close
 	stop     context.CancelFunc
-	starting sync.WaitGroup // runs start
+	starting sync.WaitGroup // runs enterCluster
 	tasks    sync.WaitGroup // all other goroutines that Close waits for
 }
 
-// Open locks the data directory and starts the node. It returns before the node is in a
-// cluster: poll [Node.Ready]. If it returns an error, it has closed cfg.Listener.
+// Open locks the data directory, and opens the node's groups if it is in a cluster. Call [Node.Start] next. The
+// callbacks in cfg may run before Open returns. If Open fails, it closes cfg.Listener.
 func Open(cfg Config) (_ *Node, err error) {
 	cfg.setDefaults()
 	defer func() {
@@ -83,28 +84,25 @@ func Open(cfg Config) (_ *Node, err error) {
 	}
 	boot.Self.ID = id.Get().NodeID
 	n := newNode(cfg, boot, data, id)
-
-	ctx, stop := context.WithCancel(context.Background())
-	n.stop = stop
-	n.tasks.Go(func() { n.steady.Run(ctx) })
-	if id.Get().ClusterID != "" { // now rather than in start, so that Open returns the error
+	n.tasks.Go(func() { n.steady.Run(n.ctx) })
+	if id.Get().ClusterID != "" {
 		if err := n.groups.Open(); err != nil {
-			stop()
+			n.stop()
 			n.port.Close()
 			return nil, err
 		}
 	}
-	n.port.Start()
-	n.starting.Go(func() { n.start(ctx) })
 	return n, nil
 }
 
-// newNode wires up the parts of a node without starting them.
+// newNode wires up the parts of a node. The constructors start nothing and run no callback, so a part can get
+// callbacks that need a later one.
 func newNode(cfg Config, boot bootstrap.Config, data disk.Disk, id *disk.IdentityFile) *Node {
 	n := &Node{
 		cfg: cfg, self: boot.Self, logger: cfg.Logger.With("node", boot.Self.ID), disk: data, identity: id,
 		steady: clustertime.NewSteady(cfg.Clock), catalog: catalogfsm.New(),
 	}
+	n.ctx, n.stop = context.WithCancel(context.Background())
 	n.space.Store(&diskSpace{})
 	n.port = mesh.New(mesh.Config{
 		Listener: cfg.Listener, Advertise: cfg.RaftAdvertise, Self: n.hello,
@@ -125,15 +123,12 @@ func newNode(cfg Config, boot bootstrap.Config, data disk.Disk, id *disk.Identit
 		OnApply:  n.onApply, OnEvents: cfg.OnEvents,
 		OnFatal: func(err error) { n.fail(fmt.Errorf("%s: %w", cfg.DataDir, err)) },
 	})
-	n.Takes = group.NewRouter(n.groups, n.self, cfg.OnForward)
+	n.Takes = n.groups.Router()
 	n.Backups = &backup.Service{
 		Groups: n.groups, Catalog: n.catalog, ChangeCatalog: n.ChangeCatalog, DiskLow: n.DiskLow,
 		WallClock: cfg.WallClock, TempDir: cfg.DataDir, Logger: n.logger,
 	}
 	n.bootstrap = bootstrap.New(boot, id, n.peers, n.logger)
-	n.port.Handle(peers.MethodQuery, n.handleQuery)
-	peers.Handle(n.peers, peers.MethodJoin, n.handleJoin)
-	peers.Handle(n.peers, peers.MethodAdmit, n.handleAdmit)
 	return n
 }
 
@@ -143,8 +138,20 @@ func (n *Node) hello() mesh.Node {
 	return mesh.Node{NodeID: string(id.NodeID), ClusterID: id.ClusterID, Format: n.groups.ActiveFormat(), NewestFormat: header.Newest}
 }
 
-// start finds or starts a cluster if the node is not in one, and then starts the background tasks.
-func (n *Node) start(ctx context.Context) {
+// Start makes the node answer other nodes, and starts its background tasks. It returns before the node is in a
+// cluster: poll [Node.Ready].
+func (n *Node) Start(h Handlers) {
+	n.port.Start(n.peers.Handlers(), n.bootstrap.Handlers(), n.groups.Handlers(), mesh.Handlers{
+		peers.MethodJoin:    peers.JSON(n.handleJoin),
+		peers.MethodAdmit:   peers.JSON(n.handleAdmit),
+		peers.MethodForward: group.ForwardHandler(h.Forward),
+		peers.MethodQuery:   n.queryHandler(h.Query),
+	})
+	n.starting.Go(func() { n.enterCluster(n.ctx) })
+}
+
+// enterCluster finds or starts a cluster if the node is not in one, and then starts the background tasks.
+func (n *Node) enterCluster(ctx context.Context) {
 	if len(n.groups.All()) == 0 {
 		err := n.bootstrap.Run(ctx)
 		if err == nil {
@@ -233,7 +240,7 @@ func (n *Node) fail(err error) {
 	})
 }
 
-// Close stops the node at once. Call HandOver first.
+// Close stops the node at once. If it was started, call HandOver first.
 //
 // Workaround "stuck shutdown": Raft's Shutdown waits for a stuck disk, and so does Close. The caller
 // must be able to give up and end the process.

@@ -12,7 +12,7 @@ import (
 	"github.com/rlstore/rlstore/raftnode/peers"
 )
 
-// AskPeers sends a query to Config.OnQuery on every other member. It returns the answers by node name, and
+// AskPeers sends a query to Handlers.Query on every other member. It returns the answers by node name, and
 // the sorted names of the nodes that did not answer before ctx ended.
 func (n *Node) AskPeers(ctx context.Context, query any) (answers map[string]json.RawMessage, missing []string) {
 	answers = map[string]json.RawMessage{}
@@ -36,14 +36,13 @@ func (n *Node) AskPeers(ctx context.Context, query any) (answers map[string]json
 	return answers, missing
 }
 
-// handleQuery is the receiving side of [Node.AskPeers].
-func (n *Node) handleQuery(ctx context.Context, from mesh.Node, req []byte) ([]byte, error) {
-	if _, ok := n.peers.Member(member.ID(from.NodeID)); !ok {
-		return nil, api.NewProblem(api.Conflict, "node %s is not a member of this cluster", from.NodeID)
+// queryHandler returns the receiving side of [Node.AskPeers].
+func (n *Node) queryHandler(answer func(context.Context, json.RawMessage) (any, error)) mesh.Handler {
+	handle := peers.JSON(answer)
+	return func(ctx context.Context, from mesh.Node, req []byte) ([]byte, error) {
+		if _, ok := n.peers.Member(member.ID(from.NodeID)); !ok {
+			return nil, api.NewProblem(api.Conflict, "node %s is not a member of this cluster", from.NodeID)
+		}
+		return handle(ctx, from, req)
 	}
-	answer, err := n.cfg.OnQuery(ctx, req)
-	if err != nil {
-		return nil, err
-	}
-	return json.Marshal(answer)
 }

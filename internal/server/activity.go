@@ -43,12 +43,7 @@ func (s *Server) answerPeer(ctx context.Context, request json.RawMessage) (any, 
 	if err := json.Unmarshal(request, &q); err != nil {
 		return nil, err
 	}
-	select {
-	case <-s.limiterReady:
-		return s.answer(ctx, q)
-	default:
-		return nil, errStarting
-	}
+	return s.answer(ctx, q)
 }
 
 // askAll asks every node, including this one. It returns the answers by node id, and the nodes that didn't

@@ -23,11 +23,6 @@ func withTraceParents(ctx context.Context, batch []byte) []byte {
 
 // decideForwarded decides a batch from [withTraceParents].
 func (s *Server) decideForwarded(ctx context.Context, shard uint32, batch []byte) ([]byte, error) {
-	select {
-	case <-s.limiterReady:
-	case <-ctx.Done():
-		return nil, errStarting
-	}
 	batch, traced := bytes.CutPrefix(batch, []byte{tracedMark})
 	if !traced {
 		return s.limiter.DoForwarded(ctx, shard, batch)

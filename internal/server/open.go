@@ -64,7 +64,7 @@ func New(cfg Config, opts ...Option) (*Server, error) {
 	}
 	s := &Server{
 		cfg: cfg, log: cfg.Logger, feed: httpapi.NewFeed(),
-		ready: make(chan struct{}), limiterReady: make(chan struct{}), fatal: make(chan error, 1),
+		ready: make(chan struct{}), fatal: make(chan error, 1),
 	}
 	b := &builder{Server: s, registry: prometheus.NewRegistry()}
 	for _, opt := range opts {
@@ -78,6 +78,7 @@ func New(cfg Config, opts ...Option) (*Server, error) {
 	}
 	b.addLimiter()
 	b.addAPI()
+	s.node.Start(raftnode.Handlers{Forward: s.decideForwarded, Query: s.answerPeer})
 	return s, nil
 }
 
@@ -136,12 +137,10 @@ func (b *builder) openNode() (err error) {
 		BootstrapExpect: cfg.BootstrapExpect, Join: cfg.Join, Shards: cfg.Shards,
 		Version: Version().Version, Listener: b.raftListener, Dial: mesh.DialTCP, Logger: b.log,
 
-		OnForward: b.decideForwarded,
-		OnQuery:   b.answerPeer,
-		OnApply:   b.onApply,
-		OnEvents:  b.reportIfReady,
-		OnFatal:   b.Abort,
-		Health:    b.health,
+		OnApply:  b.onApply,
+		OnEvents: b.reportIfReady,
+		OnFatal:  b.Abort,
+		Health:   b.health,
 	}
 	if conf := b.certs.Node(); conf != nil {
 		nc.Listener = certs.Listen(b.raftListener, conf, cfg.TLSMigrate)
@@ -196,7 +195,6 @@ func (b *builder) addLimiter() {
 		Catalog: catalog{b.node}, Shards: nodeShards{b.node.Takes},
 		AllowInline: b.cfg.AllowInlineLimits, Logger: b.log, Registerer: b.registry, Denials: b.denials,
 	})
-	close(b.limiterReady)
 }
 
 // addAPI sets up the ports for HTTP and Redis clients.

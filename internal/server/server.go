@@ -44,9 +44,6 @@ const (
 	readyPollInterval = 20 * time.Millisecond
 )
 
-// errStarting answers the nodes that call before the limiter exists.
-var errStarting = api.NewProblem(api.NoLeader, "the node is still starting")
-
 // Server is one node.
 type Server struct {
 	cfg      Config
@@ -66,8 +63,6 @@ type Server struct {
 
 	reportedMu sync.Mutex
 	reported   *catalogfsm.View // the catalog as of the last event; nil until the node is ready
-
-	limiterReady chan struct{} // closed once limiter is set; other nodes can call before that
 
 	tracer     trace.TracerProvider // nil if no spans are exported
 	stopTracer func()

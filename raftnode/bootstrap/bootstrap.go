@@ -47,12 +47,17 @@ type Bootstrap struct {
 	reason   atomic.Pointer[string] // see Reason
 }
 
-// New returns the bootstrap of a node. Start the node's port after that, because New sets handlers.
+// New returns the bootstrap of a node.
 func New(cfg Config, id *disk.IdentityFile, tracker *peers.Tracker, logger *slog.Logger) *Bootstrap {
-	b := &Bootstrap{cfg: cfg, identity: id, peers: tracker, logger: logger}
-	peers.Handle(tracker, peers.MethodPrepare, func(_ context.Context, p member.Plan) (any, error) { return nil, b.prepare(&p) })
-	peers.Handle(tracker, peers.MethodStart, func(_ context.Context, p member.Plan) (any, error) { return nil, b.start(&p) })
-	return b
+	return &Bootstrap{cfg: cfg, identity: id, peers: tracker, logger: logger}
+}
+
+// Handlers returns the handlers for the calls of the node that coordinates the start of a cluster.
+func (b *Bootstrap) Handlers() mesh.Handlers {
+	return mesh.Handlers{
+		peers.MethodPrepare: peers.JSON(func(_ context.Context, p member.Plan) (any, error) { return nil, b.prepare(&p) }),
+		peers.MethodStart:   peers.JSON(func(_ context.Context, p member.Plan) (any, error) { return nil, b.start(&p) }),
+	}
 }
 
 // Reason returns why the node is not in a cluster yet, or "" if it has just started.

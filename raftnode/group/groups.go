@@ -76,11 +76,10 @@ type openGroups struct {
 	all     []*Group // indexed by id
 }
 
-// New returns the groups of a node, which are not open yet. Start the node's port after that, because New sets handlers.
+// New returns the groups of a node, which are not open yet.
 func New(cfg Config) *Groups {
 	gs := &Groups{cfg: &cfg, metrics: replica.NewMetrics(), repairs: prometheus.NewCounterVec(repairsOpts, []string{"shard"})}
 	gs.open.Store(&openGroups{})
-	gs.registerHandlers()
 	return gs
 }
 

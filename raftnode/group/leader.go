@@ -38,32 +38,34 @@ type groupCall[T any] struct {
 	Request T      `json:"request"`
 }
 
-// registerHandlers answers the calls of onLeader on other nodes.
-func (gs *Groups) registerHandlers() {
-	tracker := gs.cfg.Peers
-	handle(tracker, peers.MethodTransfer, gs.Find, (*Group).transfer)
-	handle(tracker, peers.MethodPin, gs.Find, (*Group).pinLeader)
-	handle(tracker, peers.MethodAddMember, gs.Find, (*Group).addMember)
-	handle(tracker, peers.MethodCheckRemoval, gs.Find, (*Group).checkRemoval)
-	handle(tracker, peers.MethodRemove, gs.Find, (*Group).removeMember)
-	handle(tracker, peers.MethodDemote, gs.Find, (*Group).demote)
-	handle(tracker, peers.MethodLastCommand, gs.Find, (*Group).lastCommand)
-	handle(tracker, peers.MethodCatalog, func(uint32) (*Catalog, error) { return gs.Catalog() }, (*Catalog).change)
-	handle(tracker, peers.MethodLoad, func(id uint32) (*Shard, error) {
+// Handlers returns the handlers for the calls that other nodes make to the groups.
+func (gs *Groups) Handlers() mesh.Handlers {
+	findCatalog := func(uint32) (*Catalog, error) { return gs.Catalog() }
+	findShard := func(id uint32) (*Shard, error) {
 		if shard := gs.Shard(id); shard != nil {
 			return shard, nil
 		}
 		return nil, replica.NotLeader(id)
-	}, (*Shard).loadChunk)
-	peers.Handle(tracker, peers.MethodApplied, func(ctx context.Context, index uint64) (any, error) {
-		return nil, awaitIndex(ctx, gs.cfg.Catalog.Last, index)
-	})
+	}
+	return mesh.Handlers{
+		peers.MethodTransfer:     handler(gs.Find, (*Group).transfer),
+		peers.MethodPin:          handler(gs.Find, (*Group).pinLeader),
+		peers.MethodAddMember:    handler(gs.Find, (*Group).addMember),
+		peers.MethodCheckRemoval: handler(gs.Find, (*Group).checkRemoval),
+		peers.MethodRemove:       handler(gs.Find, (*Group).removeMember),
+		peers.MethodDemote:       handler(gs.Find, (*Group).demote),
+		peers.MethodLastCommand:  handler(gs.Find, (*Group).lastCommand),
+		peers.MethodCatalog:      handler(findCatalog, (*Catalog).change),
+		peers.MethodLoad:         handler(findShard, (*Shard).loadChunk),
+		peers.MethodApplied: peers.JSON(func(ctx context.Context, index uint64) (any, error) {
+			return nil, awaitIndex(ctx, gs.cfg.Catalog.Last, index)
+		}),
+	}
 }
 
-// handle answers a method by running f on the group that the call is about.
-func handle[G, Req, Resp any](tracker *peers.Tracker, method uint8, find func(uint32) (G, error),
-	f func(G, context.Context, Req) (Resp, error)) {
-	peers.Handle(tracker, method, func(ctx context.Context, c groupCall[Req]) (any, error) {
+// handler answers a call from onLeader by running f on the group that the call is about.
+func handler[G, Req, Resp any](find func(uint32) (G, error), f func(G, context.Context, Req) (Resp, error)) mesh.Handler {
+	return peers.JSON(func(ctx context.Context, c groupCall[Req]) (any, error) {
 		g, err := find(c.Group)
 		if err != nil {
 			return nil, err

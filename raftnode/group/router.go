@@ -17,20 +17,11 @@ import (
 // Router routes takes to the leader of their shard, on this node or another.
 type Router struct {
 	groups *Groups
-	self   member.Member
+	cfg    *Config
 }
 
-// NewRouter returns the router of a node. decide answers the batches that other nodes forward to it. Start the
-// node's port after that, because NewRouter sets a handler.
-func NewRouter(groups *Groups, self member.Member, decide func(ctx context.Context, shard uint32, batch []byte) ([]byte, error)) *Router {
-	groups.cfg.Port.Handle(peers.MethodForward, func(ctx context.Context, _ mesh.Node, req []byte) ([]byte, error) {
-		if len(req) < 4 {
-			return nil, api.NewProblem(api.InvalidRequest, "a forwarded batch is too short")
-		}
-		return decide(ctx, binary.LittleEndian.Uint32(req), req[4:])
-	})
-	return &Router{groups, self}
-}
+// Router returns the router for these groups.
+func (gs *Groups) Router() *Router { return &Router{gs, gs.cfg} }
 
 // Submit proposes p to a shard. If this node is not the shard's leader, p is completed at once
 // as not applied.
@@ -63,10 +54,10 @@ func (r *Router) Leader(shard uint32) (m member.Member, local, known bool) {
 	switch {
 	case id == "":
 		return member.Member{}, false, false
-	case id == r.self.ID:
+	case id == r.cfg.Self.ID:
 		serving := g.serving.Load()
-		return r.self, serving, serving
-	case time.Since(g.Replica.LastContact()) > g.cfg.ElectionTimeout && g.getsHeartbeats():
+		return r.cfg.Self, serving, serving
+	case time.Since(g.Replica.LastContact()) > r.cfg.ElectionTimeout && g.getsHeartbeats():
 		// Raft can take three times as long to give up on a silent leader. Takes sent there would time out.
 		return member.Member{}, false, false
 	}
@@ -86,14 +77,24 @@ func (r *Router) Leaderless(shard uint32) time.Duration {
 // Forward sends a binary batch to the leader of a shard. Its errors are *api.Problem: NoLeader
 // if the batch did not arrive, OutcomeUnknown if it may have arrived.
 func (r *Router) Forward(ctx context.Context, nodeID member.ID, shard uint32, batch []byte) ([]byte, error) {
-	m, ok := r.groups.cfg.Peers.Member(nodeID)
+	m, ok := r.cfg.Peers.Member(nodeID)
 	if !ok {
 		return nil, api.NewProblem(api.NoLeader, "the address of node %s is unknown", nodeID)
 	}
 	req := make([]byte, 4, 4+len(batch))
 	binary.LittleEndian.PutUint32(req, shard)
-	reply, err := r.groups.cfg.Port.Call(ctx, mesh.AddrOf(string(m.ID), m.Raft), peers.MethodForward, append(req, batch...))
+	reply, err := r.cfg.Port.Call(ctx, mesh.AddrOf(string(m.ID), m.Raft), peers.MethodForward, append(req, batch...))
 	return reply, callProblem(shard, nodeID, err)
+}
+
+// ForwardHandler returns the receiving side of [Router.Forward].
+func ForwardHandler(decide func(ctx context.Context, shard uint32, batch []byte) ([]byte, error)) mesh.Handler {
+	return func(ctx context.Context, _ mesh.Node, req []byte) ([]byte, error) {
+		if len(req) < 4 {
+			return nil, api.NewProblem(api.InvalidRequest, "a forwarded batch is too short")
+		}
+		return decide(ctx, binary.LittleEndian.Uint32(req), req[4:])
+	}
 }
 
 // StalePeek reads a bucket from this node's replica. age is how long ago the replica last heard

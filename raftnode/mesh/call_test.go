@@ -20,7 +20,7 @@ import (
 func echo(_ context.Context, _ Node, payload []byte) ([]byte, error) { return payload, nil }
 
 func TestConcurrentCallsGetTheirOwnReplies(t *testing.T) {
-	b := newTestPort(t, 1, func(p *Port) { p.Handle(1, echo); p.Handle(2, echo) })
+	b := newTestPort(t, 1, func(p *Port) { p.handle(1, echo); p.handle(2, echo) })
 	a := newTestPort(t, 1, nil)
 	var wg sync.WaitGroup
 	for caller := range 32 {
@@ -47,8 +47,8 @@ func TestConcurrentCallsGetTheirOwnReplies(t *testing.T) {
 
 func TestPayloadsMayHaveTheSizeOfALargeFrame(t *testing.T) {
 	b := newTestPort(t, 1, func(p *Port) {
-		p.Handle(1, echo)
-		p.Handle(2, func(context.Context, Node, []byte) ([]byte, error) { return make([]byte, maxPayload+1), nil })
+		p.handle(1, echo)
+		p.handle(2, func(context.Context, Node, []byte) ([]byte, error) { return make([]byte, maxPayload+1), nil })
 	})
 	for _, n := range []int{0, 1, 1<<20 - 1, 1 << 20, 3<<20 + 5, maxPayload} {
 		payload := bytes.Repeat([]byte("0123456789abcdef"), n/16+1)[:n]
@@ -71,8 +71,8 @@ func TestTheCallerGetsTheHandlersProblem(t *testing.T) {
 	shard := uint32(0) // the catalog, which is not the same as none
 	sent.Shard, sent.RetryAfter = &shard, 250*time.Millisecond
 	b := newTestPort(t, 1, func(p *Port) {
-		p.Handle(1, func(context.Context, Node, []byte) ([]byte, error) { return nil, sent })
-		p.Handle(2, func(context.Context, Node, []byte) ([]byte, error) { return nil, errors.New("no problem") })
+		p.handle(1, func(context.Context, Node, []byte) ([]byte, error) { return nil, sent })
+		p.handle(2, func(context.Context, Node, []byte) ([]byte, error) { return nil, errors.New("no problem") })
 	})
 	_, err := b.Call(t.Context(), b.addr, 1, nil)
 	var p *api.Problem
@@ -90,7 +90,7 @@ func TestTheCallerGetsTheHandlersProblem(t *testing.T) {
 func TestHandlersGetTheCallersIdentity(t *testing.T) {
 	callers := make(chan Node, 1)
 	b := newTestPort(t, 1, func(p *Port) {
-		p.Handle(1, func(_ context.Context, from Node, _ []byte) ([]byte, error) {
+		p.handle(1, func(_ context.Context, from Node, _ []byte) ([]byte, error) {
 			callers <- from
 			return nil, nil
 		})
@@ -109,7 +109,7 @@ func TestHandlersGetTheCallersIdentity(t *testing.T) {
 }
 
 func TestAConnectionEndsWhenTheNodeJoinsAnotherCluster(t *testing.T) {
-	b := newTestPort(t, 0, func(p *Port) { p.Handle(1, echo) })
+	b := newTestPort(t, 0, func(p *Port) { p.handle(1, echo) })
 	a := newTestPort(t, 1, nil)
 	if _, err := a.Call(t.Context(), b.addr, 1, nil); err != nil {
 		t.Fatal(err)
@@ -132,13 +132,13 @@ func TestClosingAConnectionEndsItsCalls(t *testing.T) {
 		const calls = 5
 		entered, ended := make(chan struct{}, calls), make(chan struct{}, calls)
 		b := newTestPort(t, 1, func(p *Port) {
-			p.Handle(1, func(ctx context.Context, _ Node, _ []byte) ([]byte, error) {
+			p.handle(1, func(ctx context.Context, _ Node, _ []byte) ([]byte, error) {
 				entered <- struct{}{}
 				<-ctx.Done()
 				ended <- struct{}{}
 				return nil, ctx.Err()
 			})
-			p.Handle(2, echo)
+			p.handle(2, echo)
 		})
 		a := newTestPort(t, 1, nil)
 		results := make(chan error, calls)
@@ -172,13 +172,13 @@ func TestClosingAConnectionEndsItsCalls(t *testing.T) {
 func TestACanceledCallEndsItsHandlerAndSaysWhetherItWasSent(t *testing.T) {
 	entered, ended := make(chan struct{}), make(chan struct{})
 	b := newTestPort(t, 1, func(p *Port) {
-		p.Handle(1, func(ctx context.Context, _ Node, _ []byte) ([]byte, error) {
+		p.handle(1, func(ctx context.Context, _ Node, _ []byte) ([]byte, error) {
 			entered <- struct{}{}
 			<-ctx.Done()
 			close(ended)
 			return nil, nil
 		})
-		p.Handle(2, echo)
+		p.handle(2, echo)
 	})
 	a := newTestPort(t, 1, nil)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -221,7 +221,7 @@ func TestACallWaitsForASlowHandler(t *testing.T) {
 	const timeout = 100 * time.Millisecond
 	release := make(chan struct{})
 	b := newTestPort(t, 1, func(p *Port) {
-		p.Handle(1, func(context.Context, Node, []byte) ([]byte, error) { <-release; return []byte("done"), nil })
+		p.handle(1, func(context.Context, Node, []byte) ([]byte, error) { <-release; return []byte("done"), nil })
 	})
 	a := newTestPort(t, 1, func(p *Port) { p.pingTimeout = timeout })
 	time.AfterFunc(5*timeout, func() { close(release) })
@@ -233,7 +233,7 @@ func TestACallWaitsForASlowHandler(t *testing.T) {
 func TestTooManyCallsAreRejectedAsOverloaded(t *testing.T) {
 	release := make(chan struct{})
 	b := newTestPort(t, 1, func(p *Port) {
-		p.Handle(1, func(context.Context, Node, []byte) ([]byte, error) {
+		p.handle(1, func(context.Context, Node, []byte) ([]byte, error) {
 			<-release
 			return nil, nil
 		})
@@ -268,7 +268,7 @@ func TestAnInvalidFrameClosesTheConnection(t *testing.T) {
 		"a huge frame":      {0xff, 0xff, 0xff, 0xff, 0, 0, 0, 0, 0, 0, 0, 1, 1, 0},
 		"a tiny frame":      {0, 0, 0, 3, 0, 0, 0, 0, 0, 0, 0, 1, 1, 0},
 	} {
-		p := newTestPort(t, 1, func(p *Port) { p.Handle(1, echo) })
+		p := newTestPort(t, 1, func(p *Port) { p.handle(1, echo) })
 		conn, err := p.dial(t.Context(), p.addr, hello{protocol: protocolCalls}, nil)
 		testutil.Must(t, err)
 		conn.Write(bytes)
@@ -281,7 +281,7 @@ func TestAnInvalidFrameClosesTheConnection(t *testing.T) {
 }
 
 func BenchmarkCall(b *testing.B) {
-	p := newTestPort(b, 1, func(p *Port) { p.Handle(1, echo) })
+	p := newTestPort(b, 1, func(p *Port) { p.handle(1, echo) })
 	payload := make([]byte, 64)
 	b.Run("one", func(b *testing.B) {
 		for b.Loop() {

@@ -3,8 +3,7 @@
 //
 // To use it:
 //
-//  1. Create a [Port] with [New], set the call handlers with [Port.Handle], then
-//     call [Port.Start].
+//  1. Create a [Port] with [New], and call [Port.Start] with the handlers for calls.
 //  2. Call [Port.Group] for each Raft group. It returns the stream layer that the Raft
 //     library's network transport needs. You can add and close groups at any time.
 //  3. Send requests to other nodes with [Port.Call].

@@ -40,7 +40,7 @@ func TestANodeRefusesConnectionsThatAreNotForIt(t *testing.T) {
 		{from: 0, to: 0, group: 1, stream: stream, says: "is not in a cluster yet", retryable: true},
 		{from: 0, to: 1, group: 1, stream: stream, says: "is in a cluster, but the connecting node is not"},
 	} {
-		a, b := newTestPort(t, c.from, nil), newTestPort(t, c.to, func(p *Port) { p.Handle(1, echo) })
+		a, b := newTestPort(t, c.from, nil), newTestPort(t, c.to, func(p *Port) { p.handle(1, echo) })
 		b.Group(1)
 		addr := b.addr
 		if c.node != "" {

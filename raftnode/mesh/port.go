@@ -59,7 +59,7 @@ type Port struct {
 	clients    map[clientKey]*client
 }
 
-// New returns a port that does nothing until Start. Set its handlers before that.
+// New returns a port that can call other nodes. It accepts no connections until Start.
 func New(cfg Config) *Port {
 	ctx, cancel := context.WithCancel(context.Background())
 	return &Port{
@@ -73,8 +73,15 @@ func New(cfg Config) *Port {
 	}
 }
 
-// Start begins to accept connections.
-func (p *Port) Start() { p.spawn(p.accept) }
+// Start begins to accept connections, and to answer calls with the given handlers.
+func (p *Port) Start(all ...Handlers) {
+	for _, handlers := range all {
+		for method, h := range handlers {
+			p.handle(method, h)
+		}
+	}
+	p.spawn(p.accept)
+}
 
 // Close closes the listener and every connection. It cancels the handlers' contexts and waits for the
 // handlers to return.

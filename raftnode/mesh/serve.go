@@ -30,8 +30,10 @@ const (
 // A returned error reaches the caller as an [api.Problem] with the same code and outcome.
 type Handler func(ctx context.Context, from Node, payload []byte) ([]byte, error)
 
-// Handle sets the handler of a method, 0 to 125. Call it before Start.
-func (p *Port) Handle(method uint8, h Handler) {
+// Handlers maps methods, 0 to 125, to their handlers.
+type Handlers map[uint8]Handler
+
+func (p *Port) handle(method uint8, h Handler) {
 	if p.handlers[method] != nil {
 		panic(fmt.Sprintf("mesh: method %d already has a handler", method))
 	}

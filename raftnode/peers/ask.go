@@ -92,7 +92,9 @@ func (t *Tracker) status() Status {
 	return s
 }
 
-// handleStatus answers methodStatus.
+// Handlers returns the handler for other nodes' calls of [Tracker.Ask].
+func (t *Tracker) Handlers() mesh.Handlers { return mesh.Handlers{methodStatus: t.handleStatus} }
+
 func (t *Tracker) handleStatus(ctx context.Context, from mesh.Node, req []byte) ([]byte, error) {
 	own := t.status()
 	var s Status

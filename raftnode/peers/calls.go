@@ -19,7 +19,7 @@ const (
 	MethodJoin    uint8 = 5 // member.Member -> bootstrap.JoinReply; changes nothing
 	MethodApplied uint8 = 7 // index of the catalog's log -> nothing, once it is applied
 	MethodAdmit   uint8 = 8 // member.Member -> all members if it needs approval, else nothing
-	MethodQuery   uint8 = 9 // see raftnode.Config.OnQuery
+	MethodQuery   uint8 = 9 // see raftnode.Node.AskPeers
 
 	// Calls to the leader of a group. The request comes with the group's id.
 	MethodCatalog      uint8 = 6  // catalogfsm.Command -> its index and result
@@ -61,9 +61,9 @@ func (t *Tracker) Call(ctx context.Context, to member.Member, method uint8, req,
 	return json.Unmarshal(answer, resp)
 }
 
-// Handle makes f answer the calls of a method. Call it before the port starts.
-func Handle[Req any](t *Tracker, method uint8, f func(context.Context, Req) (any, error)) {
-	t.cfg.Port.Handle(method, func(ctx context.Context, _ mesh.Node, body []byte) ([]byte, error) {
+// JSON returns a handler that answers [Tracker.Call] with f.
+func JSON[Req any](f func(context.Context, Req) (any, error)) mesh.Handler {
+	return func(ctx context.Context, _ mesh.Node, body []byte) ([]byte, error) {
 		var req Req
 		if err := json.Unmarshal(body, &req); err != nil {
 			return nil, api.NewProblem(api.InvalidRequest, "invalid call between nodes: %v", err)
@@ -73,5 +73,5 @@ func Handle[Req any](t *Tracker, method uint8, f func(context.Context, Req) (any
 			return nil, err
 		}
 		return json.Marshal(resp)
-	})
+	}
 }

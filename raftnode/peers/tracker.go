@@ -3,9 +3,9 @@
 //
 // To use it:
 //
-//  1. Create a [Tracker] with [New]. Start its port after that, because New sets a handler.
+//  1. Create a [Tracker] with [New], and start its port with [Tracker.Handlers].
 //  2. Once the node is in a cluster, call [Tracker.Run]. Before that, find a cluster with [Tracker.Ask].
-//  3. Call other nodes with [Tracker.Call], and answer them with [Handle].
+//  3. Call other nodes with [Tracker.Call], and answer them with [JSON].
 //
 // The package promises:
 //
@@ -99,7 +99,6 @@ func New(cfg Config) *Tracker {
 	}
 	t.Learn([]member.Member{cfg.Self}) // first, because its addresses on disk may be old
 	t.Learn(cfg.Members)
-	cfg.Port.Handle(methodStatus, t.handleStatus)
 	return t
 }
 

@@ -45,7 +45,7 @@ func startTracker(t *testing.T, id, cluster string, l net.Listener, cfg Config) 
 		cfg.Status = func() Status { return Status{ClusterID: cluster} }
 	}
 	b := New(cfg)
-	port.Start()
+	port.Start(b.Handlers())
 	t.Cleanup(func() { port.Close() })
 	return b
 }
@@ -180,7 +180,7 @@ func TestSavingTheMembersIsRetriedUntilItSucceeds(t *testing.T) {
 
 func TestAPeerThatNeverAnswersIsSilentAfterAWhile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := New(Config{Port: mesh.New(mesh.Config{}), Members: []member.Member{{ID: "b"}}})
+		a := New(Config{Members: []member.Member{{ID: "b"}}})
 		if a.IsSilent("b") {
 			t.Error("a peer counts as silent before it had time to answer")
 		}
@@ -192,7 +192,7 @@ func TestAPeerThatNeverAnswersIsSilentAfterAWhile(t *testing.T) {
 }
 
 func TestStrangersCannotHideANewNode(t *testing.T) {
-	a := New(Config{Port: mesh.New(mesh.Config{}), IsRemoved: func(member.ID) bool { return false }})
+	a := New(Config{IsRemoved: func(member.ID) bool { return false }})
 	ask := func(id string) {
 		a.record(t.Context(), Status{ClusterID: "c1", Member: member.Member{ID: member.ID(id), Raft: "h:1", HTTP: "http://h:2"}}, "c1")
 	}
@@ -213,7 +213,7 @@ func TestStrangersCannotHideANewNode(t *testing.T) {
 }
 
 func TestNodesWithTheSameIDAreBothListed(t *testing.T) {
-	a := New(Config{Port: mesh.New(mesh.Config{}), IsRemoved: func(id member.ID) bool { return id == "removed" }})
+	a := New(Config{IsRemoved: func(id member.ID) bool { return id == "removed" }})
 	for _, m := range []member.Member{
 		{ID: "n4", Raft: "mine:1", HTTP: "http://mine:2"}, {ID: "n4", Raft: "other:1", HTTP: "http://other:2"},
 		{ID: "removed", Raft: "h:1", HTTP: "http://h:2"}, {ID: "n5", Raft: "\x1b[2J:1", HTTP: "http://h:2"}, {ID: "n6"},
