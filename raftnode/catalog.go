@@ -5,6 +5,8 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/peers"
 )
 
 // Catalog returns an immutable view of this node's copy of the catalog.
@@ -58,4 +60,47 @@ func (n *Node) ChangeCatalog(ctx context.Context, c catalogfsm.Command, noForwar
 		}
 	}
 	return catalog.Change(ctx, c, noForward)
+}
+
+// AuthEnabled reports whether requests need a token.
+func (n *Node) AuthEnabled() bool {
+	return n.cfg.RootTokenFingerprint != "" || n.catalog.View().Auth || needsTokens(n.identity.Get().Auth, n.CatalogCurrent, n.Catalog)
+}
+
+// needsTokens honors the setting saved in node.json while the catalog may be stale, for example right after a
+// start. It reads the catalog last, because the copy may catch up at any moment.
+func needsTokens(saved bool, isCurrent func() bool, catalog func() *catalogfsm.View) bool {
+	return saved && !isCurrent() || catalog().Auth
+}
+
+// requireAuth enables auth if this node has a root token. Otherwise, anyone could create an admin token at
+// a node without a root token, and use it here.
+func (n *Node) requireAuth(ctx context.Context) {
+	if n.cfg.RootTokenFingerprint == "" || n.catalog.View().Auth {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, peers.CallTimeout)
+	defer cancel()
+	if _, err := n.ChangeCatalog(ctx, catalogfsm.Command{SetAuth: &catalogfsm.SetAuth{Enabled: true}}, false); err != nil {
+		n.logger.Debug("could not enable auth; trying again", "error", err)
+	}
+}
+
+// checkNoRootToken returns an error if a reachable node has a root token, and would enable auth again.
+func (n *Node) checkNoRootToken() error {
+	for _, m := range n.peers.Members() {
+		if s, _ := n.statusOf(m.ID); s.RootTokenFingerprint != "" {
+			return api.NewProblem(api.Conflict,
+				"auth can't be disabled, because node %s has a root token; restart all nodes without --root-token-file first", m.ID)
+		}
+	}
+	return nil
+}
+
+// saveAuth keeps node.json up to date for [Node.AuthEnabled].
+func (n *Node) saveAuth(context.Context) {
+	current, auth := n.CatalogCurrent(), n.catalog.View().Auth
+	if current && n.identity.Get().Auth != auth {
+		n.remember("whether requests need a token", func(id *disk.Identity) { id.Auth = auth })
+	}
 }

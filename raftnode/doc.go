@@ -15,7 +15,7 @@
 //
 //   - join.go, approve.go, remove.go: how a node joins and leaves all groups.
 //   - drain.go, failover.go, space.go: giving up the leadership, and replacing a dead leader.
-//   - catalog.go, auth.go, format.go: its copy of the catalog, tokens, and upgrades.
+//   - catalog.go, format.go: its copy of the catalog, tokens, and upgrades.
 //   - status.go, metrics.go, query.go: what operators see.
 //
 // The package promises:

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/sha256"
@@ -12,6 +13,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -19,6 +21,7 @@ import (
 
 	"github.com/rlstore/rlstore/httpapi"
 	"github.com/rlstore/rlstore/httpapi/quota"
+	"github.com/rlstore/rlstore/internal/access"
 	"github.com/rlstore/rlstore/internal/activity"
 	"github.com/rlstore/rlstore/internal/auth"
 	"github.com/rlstore/rlstore/internal/certs"
@@ -270,4 +273,25 @@ func openAuditLog(path string) (io.Writer, error) {
 		return nil, fmt.Errorf("cannot open the audit log: %w", err)
 	}
 	return f, nil
+}
+
+// minRootToken is the minimum length of a root token. Anyone who guesses it can do everything.
+const minRootToken = 20
+
+// readRootToken returns the SHA-256 of the token in a file, or nil if path is "".
+func readRootToken(path string) (*[sha256.Size]byte, error) {
+	if path == "" {
+		return nil, nil
+	}
+	b, err := os.ReadFile(path)
+	if err != nil {
+		return nil, fmt.Errorf("cannot read the root token: %w", err)
+	}
+	token := string(bytes.TrimSpace(b))
+	if len(token) < minRootToken || strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }) {
+		return nil, fmt.Errorf("--root-token-file: %s must contain one line with a random token of at least %d "+
+			"characters, without spaces", path, minRootToken)
+	}
+	hash := access.Hash(token)
+	return &hash, nil
 }
