@@ -15,7 +15,6 @@ import (
 
 	"github.com/rlstore/rlstore/cluster-test/process"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
-	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/raftnode/group"
@@ -130,28 +129,51 @@ func (c *testCluster) closeAll() {
 // awaitReady waits until every running node passes its checks.
 func (c *testCluster) awaitReady() {
 	c.t.Helper()
-	fails := func(check describe.ReadinessCheck) bool { return !check.OK }
-	testutil.Eventually(c.t, "every node is ready", func() bool {
-		return !slices.ContainsFunc(c.nodes, func(n *Node) bool { return n != nil && slices.ContainsFunc(n.Ready(), fails) })
+	testutil.EventuallyOK(c.t, "every node is ready", func() error {
+		for _, n := range c.nodes {
+			if n != nil && len(failedChecks(n)) > 0 {
+				return fmt.Errorf("%s fails %q", n.Name(), failedChecks(n))
+			}
+		}
+		return nil
 	})
 }
 
 // awaitCheck waits until a readiness check of node i fails, and says this.
 func (c *testCluster) awaitCheck(i int, name, says string) {
 	c.t.Helper()
-	testutil.Eventually(c.t, "the check "+name+" says "+says, func() bool {
-		return slices.ContainsFunc(c.nodes[i].Ready(), func(check describe.ReadinessCheck) bool {
-			return check.Name == name && !check.OK && strings.Contains(check.Detail, says)
-		})
+	testutil.EventuallyOK(c.t, "the check "+name+" says "+says, func() error {
+		if failed := failedChecks(c.nodes[i]); !strings.Contains(failed[name], says) {
+			return fmt.Errorf("it fails %q", failed)
+		}
+		return nil
 	})
+}
+
+// failedChecks returns the details of the readiness checks that n fails, by name.
+func failedChecks(n *Node) map[string]string {
+	failed := map[string]string{}
+	for _, check := range n.Ready() {
+		if !check.OK {
+			failed[check.Name] = check.Detail
+		}
+	}
+	return failed
 }
 
 // awaitGroups waits until node i has opened its groups, and ok holds for each of them.
 func (c *testCluster) awaitGroups(i int, what string, ok func(*group.Group) bool) {
 	c.t.Helper()
-	testutil.Eventually(c.t, what, func() bool {
-		all := c.nodes[i].groups.All()
-		return len(all) > 0 && !slices.ContainsFunc(all, func(g *group.Group) bool { return !ok(g) })
+	testutil.EventuallyOK(c.t, what, func() error {
+		if _, err := c.nodes[i].groups.Catalog(); err != nil {
+			return err
+		}
+		for _, g := range c.nodes[i].groups.All() {
+			if !ok(g) {
+				return fmt.Errorf("%s has the voters %s and the status %+v", g, g.Replica.Voters(), g.Status())
+			}
+		}
+		return nil
 	})
 }
 

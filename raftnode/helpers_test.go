@@ -67,9 +67,11 @@ func submit(n *Node, ops ...wire.Op) <-chan error {
 // temporary, because transfers can fail on a busy machine.
 func finalError(t *testing.T, f func() error) (err error) {
 	t.Helper()
-	testutil.Eventually(t, "a final answer", func() bool {
-		err = f()
-		return err == nil || !api.AsProblem(err).Retryable && !strings.Contains(err.Error(), replica.ErrCantLead.Error())
+	testutil.EventuallyOK(t, "a final answer", func() error {
+		if err = f(); err != nil && (api.AsProblem(err).Retryable || strings.Contains(err.Error(), replica.ErrCantLead.Error())) {
+			return err
+		}
+		return nil
 	})
 	return err
 }

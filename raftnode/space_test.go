@@ -37,10 +37,8 @@ func TestANodeWithAFullDiskLetsOthersLead(t *testing.T) {
 	free[n.Name()].Store(full)
 	c.awaitCheck(at, "disk", "its disk has only 100 MiB left")
 	c.awaitGroups(at, "the node leads nothing", func(g *group.Group) bool { return g.Replica.Leader() != n.self.ID && g.Replica.Leader() != "" })
-	for _, check := range n.Ready() {
-		if check.OK == (check.Name == "disk") {
-			t.Errorf("check %s has OK = %v (%s), want only the disk check to fail", check.Name, check.OK, check.Detail)
-		}
+	if failed := failedChecks(n); len(failed) != 1 || failed["disk"] == "" {
+		t.Errorf("the node fails %q, want only the disk check", failed)
 	}
 	stuck := n.groups.All()[1].Replica.AppendedBytes()
 	c.mustTake(1)

@@ -2,6 +2,7 @@
 package testutil
 
 import (
+	"errors"
 	"math/rand/v2"
 	"os"
 	"os/exec"
@@ -24,13 +25,29 @@ func Seed(t testing.TB) uint64 {
 	return seed
 }
 
-// Eventually polls until done returns true. It waits for a minute, so that slow machines pass, too.
+// Eventually polls until done returns true.
 func Eventually(t testing.TB, what string, done func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !done(); time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out waiting for this: %s", what)
+	EventuallyOK(t, what, func() error {
+		if !done() {
+			return errNotYet
 		}
+		return nil
+	})
+}
+
+var errNotYet = errors.New("not yet")
+
+// EventuallyOK polls until check returns nil. It waits for a minute, so that slow machines pass, too. Then it
+// ends the test with the last error.
+func EventuallyOK(t testing.TB, what string, check func() error) {
+	t.Helper()
+	deadline := time.Now().Add(time.Minute)
+	for err := check(); err != nil; err = check() {
+		if time.Now().After(deadline) {
+			t.Fatalf("timed out waiting for this: %s: %v", what, err)
+		}
+		time.Sleep(time.Millisecond)
 	}
 }
 
