@@ -110,7 +110,8 @@ func awaitJoinRequest(ctx context.Context, tracker *peers.Tracker, name string) 
 
 // awaitJoiner waits until the node answers at its address with the expected name, and has found
 // this cluster. It returns the node with its id.
-func awaitJoiner(ctx context.Context, tracker *peers.Tracker, clusterID, name string, m member.Member) (joiner member.Member, problem error) {
+func awaitJoiner(ctx context.Context, tracker *peers.Tracker, clusterID, name string,
+	m member.Member) (joiner member.Member, problem error) {
 	ctx, cancel := context.WithTimeout(ctx, joinerTimeout)
 	defer cancel()
 	_ = poll.Until(ctx, 50*time.Millisecond, func() bool {

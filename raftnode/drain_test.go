@@ -42,7 +42,7 @@ func TestANodeDoesNotDrainForeverAfterFailedTransfers(t *testing.T) {
 
 func TestADrainedNodeThatIsElectedHandsOverAgain(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 3)
+	c := startCluster(t, 3, slowElections) // so that no transfer times out
 	_, drained := c.leader(1)
 	testutil.Eventually(t, "a node stands down", func() bool { return drained.Drain(t.Context()) == nil })
 	term := uint64(0)

@@ -36,7 +36,9 @@ func TestANodeWithAFullDiskLetsOthersLead(t *testing.T) {
 	at, n := c.leader(1)
 	free[n.Name()].Store(full)
 	c.awaitCheck(at, "disk", "its disk has only 100 MiB left")
-	c.awaitGroups(at, "the node leads nothing", func(g *group.Group) bool { return g.Replica.Leader() != n.self.ID && g.Replica.Leader() != "" })
+	c.awaitGroups(at, "the node leads nothing", func(g *group.Group) bool {
+		return g.Replica.Leader() != n.self.ID && g.Replica.Leader() != ""
+	})
 	if failed := failedChecks(n); len(failed) != 1 || failed["disk"] == "" {
 		t.Errorf("the node fails %q, want only the disk check", failed)
 	}

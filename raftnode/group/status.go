@@ -30,13 +30,12 @@ func (g *Group) Describe() api.ShardStatus {
 	own := g.Status()
 	var commit uint64
 	for _, server := range g.Replica.Servers() {
-		id := server.ID
 		replica, ok := own, true
-		if id != g.self {
-			peer, _ := g.peers.Status(id)
+		if server.ID != g.self {
+			peer, _ := g.peers.Status(server.ID)
 			replica, ok = peer.Replica(g.ID)
 		}
-		m := api.MemberStatus{ID: id.Name(), Voter: server.Voter}
+		m := api.MemberStatus{ID: server.ID.Name(), Voter: server.Voter}
 		if ok {
 			m.CommitIndex, m.AppliedIndex, m.Repairing = replica.Commit, replica.Applied, replica.Repairing
 			commit = max(commit, replica.Commit)

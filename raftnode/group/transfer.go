@@ -42,7 +42,8 @@ func (g *Group) transfer(ctx context.Context, to string) (leader member.ID, err 
 	if to != "" {
 		m, ok := g.MemberNamed(to)
 		if !ok {
-			return "", api.NewProblem(api.InvalidRequest, "node %.64s is not in %s; its voters are %s", to, g, member.Names(g.Replica.Voters()))
+			return "", api.NewProblem(api.InvalidRequest, "node %.64s is not in %s; its voters are %s",
+				to, g, member.Names(g.Replica.Voters()))
 		}
 		if m.ID == g.self {
 			return m.ID, nil

@@ -1,6 +1,6 @@
-// Package replica runs one Raft group on this node. It hides the Raft library from the packages above it.
-// It knows nothing about other groups or the health of other nodes: package group decides who is a member and
-// who leads.
+// Package replica runs one Raft group on this node. The packages above it never call the Raft library
+// themselves. A replica knows nothing about other groups or the health of other nodes: package group decides
+// who is a member and who leads.
 //
 // Call [Open], then [Replica.Start] with the group's [Service], and [Replica.Close] at the end.
 //

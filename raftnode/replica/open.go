@@ -112,7 +112,9 @@ func (r *Replica) startRaft(founders []member.Member, hlog hclog.Logger) error {
 		}
 		var first raft.Configuration
 		for _, m := range founders {
-			first.Servers = append(first.Servers, raft.Server{Suffrage: raft.Voter, ID: raft.ServerID(m.ID), Address: raft.ServerAddress(m.Raft)})
+			first.Servers = append(first.Servers, raft.Server{
+				Suffrage: raft.Voter, ID: raft.ServerID(m.ID), Address: raft.ServerAddress(m.Raft),
+			})
 		}
 		err := raft.BootstrapCluster(r.raftConfig(hlog), r.log, r.log, r.snapshots, r.transport, first)
 		if err != nil && !errors.Is(err, raft.ErrCantBootstrap) { // ErrCantBootstrap: an earlier run wrote them
