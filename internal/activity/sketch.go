@@ -105,11 +105,13 @@ func (s *sketch[K]) decay() {
 // bucketID identifies a bucket.
 type bucketID struct{ policy, key string }
 
-// countBucket adds n to a bucket's count. It doesn't retain id.
-func countBucket(s *sketch[bucketID], id bucketID, n uint64) {
-	if !s.increase(id, n) {
-		s.insert(bucketID{strings.Clone(id.policy), strings.Clone(id.key)}, n)
+// countBucket adds n to a bucket's count, and reports whether the bucket is new to the sketch. It doesn't retain id.
+func countBucket(s *sketch[bucketID], id bucketID, n uint64) (isNew bool) {
+	if s.increase(id, n) {
+		return false
 	}
+	s.insert(bucketID{strings.Clone(id.policy), strings.Clone(id.key)}, n)
+	return true
 }
 
 // counterHeap is a min-heap by count. It implements [heap.Interface].

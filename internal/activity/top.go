@@ -51,12 +51,17 @@ func (t *Top) AddKeys(now time.Duration, ops int, decisions iter.Seq[api.TopKey]
 	t.decay(now)
 	for d := range decisions {
 		id := bucketID{d.Policy, d.Key}
+		// A key that is new to one sketch brings along its count from the other, which may evict it later.
 		if d.Denied > 0 {
-			countBucket(t.denied, id, uint64(weight))
+			if countBucket(t.denied, id, uint64(weight)) {
+				t.denied.addDetails(id, Tally{Taken: t.taken.atLeast(id)})
+			}
 			t.taken.addDetails(id, Tally{Denied: uint64(weight)})
 		} else {
 			n := min(d.Taken, maxCount/uint64(weight)) * uint64(weight)
-			countBucket(t.taken, id, n)
+			if countBucket(t.taken, id, n) {
+				t.taken.addDetails(id, Tally{Denied: t.denied.atLeast(id)})
+			}
 			t.denied.addDetails(id, Tally{Taken: n})
 		}
 	}
@@ -124,11 +129,10 @@ func (t *Top) Read(now time.Duration, by string) TopPart {
 	p := TopPart{OneIn: t.oneIn.Load(), Floor: ranked.floor, Keys: make([]api.TopKey, 0, len(ranked.heap))}
 	for _, c := range ranked.heap {
 		k := api.TopKey{Policy: c.key.policy, Key: c.key.key, ErrorBound: c.maxError}
-		// The other sketch may have tracked the key for longer.
 		if by == api.TopDenied {
-			k.Denied, k.Taken = c.count, max(c.details.Taken, t.taken.atLeast(c.key))
+			k.Denied, k.Taken = c.count, c.details.Taken
 		} else {
-			k.Taken, k.Denied = c.count, max(c.details.Denied, t.denied.atLeast(c.key))
+			k.Taken, k.Denied = c.count, c.details.Denied
 		}
 		p.Keys = append(p.Keys, k)
 	}

@@ -30,6 +30,19 @@ func TestTopCountsDecay(t *testing.T) {
 	}
 }
 
+func TestADeniedKeyKeepsItsTakenCountWhenOtherKeysAreBusier(t *testing.T) {
+	decisions := []api.TopKey{{Policy: "api", Key: "ann", Taken: 5}, {Policy: "api", Key: "ann", Denied: 1}}
+	for i := range sketchKeys {
+		decisions = append(decisions, api.TopKey{Policy: "api", Key: fmt.Sprint(i), Taken: 100})
+	}
+	top := NewTop()
+	top.AddKeys(0, len(decisions), slices.Values(decisions))
+	want := []api.TopKey{{Policy: "api", Key: "ann", Taken: 5, Denied: 1}}
+	if got := top.Read(0, api.TopDenied).Keys; !slices.Equal(got, want) {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
 func TestMergeTopAddsErrorBounds(t *testing.T) {
 	parts := map[string]TopPart{
 		"n1": {OneIn: 1, Floor: 5, Keys: []api.TopKey{
