@@ -180,11 +180,12 @@ func TestTLSErrorsSayWhatToDo(t *testing.T) {
 	}{
 		{secure.URL, nil, client.ErrUnavailable, "from a CA that is not trusted here"},
 		{swap(secure.URL, "127.0.0.1", "localhost"), trust, client.ErrUnavailable, "has a certificate for example.com"},
-		{secure.URL, late, client.ErrUnavailable, "Renew the certificate"},
+		{swap(secure.URL, "https://", ""), late, client.ErrUnavailable, "Renew the certificate"},
 		{swap(plain.URL, "http:", "https:"), trust, client.ErrUnavailable, "speaks http, not https"},
 		{swap(secure.URL, "https:", "http:"), trust, client.ErrInvalidRequest, "this node uses TLS"},
 	} {
-		c := newClient(t, []string{tc.endpoint}, client.WithTLS(tc.tls), client.WithTimeout(time.Minute))
+		c := newClient(t, []string{tc.endpoint}, client.WithTLS(tc.tls), client.WithTimeout(time.Minute),
+			client.WithUnavailable(client.Open)) // must not hide the mistake
 		_, take := c.Take(t.Context(), "api", "k", 1)
 		_, cluster := c.Cluster(t.Context())
 		for _, err := range []error{take, cluster} {

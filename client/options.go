@@ -41,7 +41,7 @@ func WithTimeout(d time.Duration) Option { return func(c *config) { c.timeout = 
 // batch is then an HTTP request, which is a little slower. It can't be combined with [WithTLS].
 func WithHTTPClient(h *http.Client) Option { return func(c *config) { c.transport.HTTP = h } }
 
-// WithTLS sets the TLS configuration for https endpoints.
+// WithTLS sets the TLS configuration for https endpoints. It also makes https the default scheme.
 func WithTLS(t *tls.Config) Option { return func(c *config) { c.transport.TLS = t } }
 
 // WithToken sends a token with every request, to the endpoints of [New] and to the other nodes

@@ -6,6 +6,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client/internal/sender"
+	"github.com/rlstore/rlstore/client/internal/transport"
 	"github.com/rlstore/rlstore/internal/breaker"
 	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -29,6 +30,7 @@ const (
 // WithUnavailable sets the failure rule for policies that the client does not know yet. The
 // default is Closed. Known policies use their own on_unavailable. During an outage, the client asks
 // all nodes for a policy that it does not know, so this option only matters if it gets no response.
+// It doesn't apply if the client can't verify the nodes' certificates.
 // Local is the same as Closed here, because the client does not know the limits.
 func WithUnavailable(r Rule) Option { return func(c *config) { c.defaultRule = r } }
 
@@ -62,7 +64,7 @@ func (c *Client) decideWithoutStore(ctx context.Context, it *sender.Item, err er
 	}
 	open := Decision{Allowed: true, Cost: it.Cost, State: State{Policy: it.Policy, Key: it.Key, Source: api.SourceOpen}}
 	set := c.dir.Policies.Get(it.Policy)
-	if set == nil && c.defaultRule == Open {
+	if set == nil && c.defaultRule == Open && !transport.IsPermanent(err) { // a wrong CA would go unnoticed
 		return open, nil
 	} else if set == nil {
 		return d, err

@@ -111,7 +111,9 @@ func Example_credentials() {
 		log.Fatal(err)
 	}
 	trusted := x509.NewCertPool()
-	trusted.AppendCertsFromPEM(ca)
+	if !trusted.AppendCertsFromPEM(ca) {
+		log.Fatal("ca.crt has no certificate")
+	}
 	c, err := client.New([]string{"https://rlstore-1:8101"},
 		client.WithTLS(&tls.Config{RootCAs: trusted}), client.WithTokenFile("checkout.token"))
 	fmt.Println(c, err)

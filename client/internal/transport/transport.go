@@ -141,9 +141,13 @@ type Node struct {
 	failedAt atomic.Pointer[time.Time] // when it last failed to respond, or nil
 }
 
-// NewNode returns the node with a base URL. Without a scheme, it is http.
+// NewNode returns the node with a base URL. Without a scheme, it is https if TLS is configured, or else http.
 func (t *Transport) NewNode(address string) (*Node, error) {
-	if !strings.Contains(address, "://") {
+	switch {
+	case strings.Contains(address, "://"):
+	case t.cfg.TLS != nil:
+		address = "https://" + address
+	default:
 		address = "http://" + address
 	}
 	u, err := url.Parse(strings.TrimSuffix(address, "/"))
