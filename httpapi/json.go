@@ -77,6 +77,9 @@ func describeJSONError(err error) string {
 	case e.Err != nil && e.GoType.PkgPath() != "": // a type that parses itself, such as a duration
 		return fmt.Sprintf("%s: %v", field, e.Err)
 	}
+	if e.JSONKind == '"' && e.GoType.Kind() == reflect.Int64 {
+		return field + " must be a whole number, without quotes"
+	}
 	return fmt.Sprintf("%s must be %s", field, kindNames[e.GoType.Kind()])
 }
 

@@ -153,8 +153,8 @@ func (r *Report) read(sources []*source, use func(*state) error) error {
 		}
 	}
 	if !found {
-		return fmt.Errorf("nothing in %s can be read, so there is nothing to recover: "+
-			"restore a backup, or start all nodes with empty directories and apply the policies again", r.DataDir)
+		return fmt.Errorf("nothing in %s can be read, so there is nothing to recover; try another node's directory. "+
+			"If no node has data, restore a backup, or start with empty directories and apply the policies again", r.DataDir)
 	}
 	return nil
 }
