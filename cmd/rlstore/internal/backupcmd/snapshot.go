@@ -199,5 +199,8 @@ func runRestore(cmd *cobra.Command, a *cli.App, o *restoreOptions, file string) 
 	if s, err = c.RestoreSnapshot(cmd.Context(), f, size, o.force); err != nil {
 		return err
 	}
+	if a.HasToken() && !o.force {
+		fmt.Fprintln(a.Stderr, "A snapshot has no access tokens. Create new ones with 'rlstore token create'.")
+	}
 	return a.Print(s, func(w io.Writer) { fmt.Fprintf(w, "restored %s\n", snapshotSummary(&s)) })
 }

@@ -25,9 +25,8 @@ func NewTake(a *cli.App) *cobra.Command {
 		Long: `Take COST tokens (default 1) from the bucket for KEY in POLICY. If the policy has several
 limits, the take is charged to all of them or to none.
 
-If the cluster can't decide within --timeout, the policy's on_unavailable decides. If that is
-"closed", the command fails: exit code 11 means that nothing was taken, and 12 that tokens may
-have been taken.`,
+If the cluster can't decide within --timeout, the command fails, unless the policy's on_unavailable
+is "open". Exit code 11 means that nothing was taken, and 12 that tokens may have been taken.`,
 		Example: `  rlstore take demo user:42
   rlstore take demo user:42 5
   rlstore take demo user:42 && ./send-mail.sh
@@ -65,6 +64,10 @@ func runTake(ctx context.Context, a *cli.App, c *client.Client, o *bucketOptions
 	d, err := c.Take(ctx, o.policy, o.key, o.cost, o.options()...)
 	if err != nil {
 		return err
+	}
+	if d.Source == api.SourceLocal { // each run would start with a full bucket, and so be allowed
+		return fmt.Errorf("%w: it is not responding, and a command can't keep the bucket that on_unavailable: local needs",
+			client.ErrOutcomeUnknown)
 	}
 	if o.sleep {
 		time.Sleep(d.Wait)
@@ -116,6 +119,5 @@ var sourceNotes = map[string]string{
 	api.SourceLease: "from a lease",
 	api.SourceSoft:  "counted locally",
 	api.SourceOpen:  "the cluster is not responding; on_unavailable is open",
-	api.SourceLocal: "the cluster is not responding; on_unavailable is local",
 	api.SourceOff:   "enforcement is off",
 }

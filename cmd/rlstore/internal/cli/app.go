@@ -40,7 +40,10 @@ func (a *App) Install(root *cobra.Command) {
 	root.SetOut(a.Stdout)
 	root.SetErr(a.Stderr)
 	a.globals.register(root.PersistentFlags())
-	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error { return a.globals.complete(cmd, a.LookupEnv) }
+	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
+		a.warnAboutTypos(root)
+		return a.globals.complete(cmd, a.LookupEnv)
+	}
 	root.SilenceErrors, root.SilenceUsage = true, true // Run prints errors
 	root.Args = noSuchCommand
 	root.SetFlagErrorFunc(flagError)

@@ -23,6 +23,12 @@ var Offline = map[string]string{keyOffline: "true"}
 // Needs marks a command that needs a token with this role.
 func Needs(role api.Role) map[string]string { return map[string]string{keyRole: string(role)} }
 
+// onlyReads reports whether a token that can't change anything is enough for a command.
+func onlyReads(cmd *cobra.Command) bool {
+	role := api.Role(cmd.Annotations[keyRole])
+	return role == api.RoleRead || role == api.RoleTakeOrRead
+}
+
 // isOffline reports whether a command or its group is marked as offline.
 func isOffline(cmd *cobra.Command) bool {
 	return cmd.Annotations[keyOffline] != "" || cmd.HasParent() && isOffline(cmd.Parent())

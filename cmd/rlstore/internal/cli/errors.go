@@ -30,6 +30,9 @@ func (e *subjectError) Unwrap() error { return e.err }
 // printError tells the user why a command has failed.
 func (a *App) printError(cmd *cobra.Command, err error) {
 	for line := range strings.SplitSeq(a.explain(cmd, err), "\n") {
+		if onlyReads(cmd) {
+			line = strings.Replace(line, ", so nothing was applied", "", 1)
+		}
 		fmt.Fprintln(a.Stderr, errorPrefix+strings.TrimPrefix(line, errorPrefix))
 	}
 }
@@ -42,19 +45,20 @@ func (a *App) explain(cmd *cobra.Command, err error) string {
 	text := ErrorText(err)
 	switch code := exitCode(err); {
 	case code == ExitUsage && !strings.HasSuffix(text, "?"): // a suggestion is enough help
-		return fmt.Sprintf("%s; see '%s --help'", text, cmd.CommandPath())
+		return fmt.Sprintf("%s; see '%s --help'", text, strings.TrimSuffix(cmd.CommandPath(), " help"))
 	case outcomes[code] != nil:
 		if why := a.lostMajority(); why != "" { // more useful than the errors of individual nodes
 			return outcomes[code].Error() + "\n" + why
 		}
 	case errors.Is(err, &api.Problem{Code: api.Unauthorized}):
-		if !a.HasToken() {
-			// The server's explanation is meant for HTTP clients. It also names the role needed to find the nodes,
-			// not the role that this command needs.
-			text = "this needs an access token"
-			if role := cmd.Annotations[keyRole]; role != "" {
-				text = fmt.Sprintf("this needs a token with the %s role", role)
-			}
+		if a.HasToken() {
+			return text + "; check " + cmp.Or(a.tokenFile, "RLSTORE_TOKEN")
+		}
+		// The server's explanation is meant for HTTP clients. It also names the role needed to find the nodes,
+		// not the role that this command needs.
+		text = "this needs an access token"
+		if role := cmd.Annotations[keyRole]; role != "" {
+			text = fmt.Sprintf("this needs a token with the %s role", role)
 		}
 		return text + "; set RLSTORE_TOKEN or use --token-file"
 	}

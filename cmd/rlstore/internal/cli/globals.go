@@ -56,10 +56,14 @@ func (g *globals) complete(cmd *cobra.Command, lookup func(string) (string, bool
 		}
 	})
 	g.token, _ = lookup("RLSTORE_TOKEN")
+	scheme := "http://"
+	if g.tlsCA != "" || g.tlsCert != "" {
+		scheme = "https://"
+	}
 	for i, e := range g.Endpoints {
 		g.Endpoints[i] = strings.TrimSpace(e)
 		if !strings.Contains(e, "://") {
-			g.Endpoints[i] = "http://" + g.Endpoints[i]
+			g.Endpoints[i] = scheme + g.Endpoints[i]
 		}
 	}
 	validOutput := g.output == "table" || g.WantsJSON() || g.output == "yaml" && cmd.CommandPath() == "rlstore policy get"

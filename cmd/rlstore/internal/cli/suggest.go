@@ -1,15 +1,19 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/internal/nearest"
+	"github.com/rlstore/rlstore/internal/server"
 )
 
 // noSuchCommand reports the first argument as an unknown command, and suggests others.
@@ -70,18 +74,45 @@ func flagError(cmd *cobra.Command, err error) error {
 	return InvalidUsage(err)
 }
 
-// unknownFlag reports an unknown flag, and suggests one with a similar name.
+// flagSynonyms maps the flags of other programs, such as etcdctl and curl, to ours.
+var flagSynonyms = map[string]string{
+	"cacert": "tls-ca", "cert": "tls-cert", "token": "token-file", "force": "yes",
+	"host": "endpoints", "server": "endpoints", "url": "endpoints", "format": "output", "json": "output",
+}
+
+// unknownFlag reports an unknown flag, and suggests what the user may have meant.
 func unknownFlag(cmd *cobra.Command, err *pflag.NotExistError) error {
-	typed := err.GetSpecifiedName()
-	if err.GetSpecifiedShortnames() != "" {
-		return Usagef("unknown flag -%s", typed)
+	dashes, name := "--", err.GetSpecifiedName()
+	if letters := err.GetSpecifiedShortnames(); letters != "" {
+		dashes, name = "-", letters
 	}
 	var known []string
 	cmd.Flags().VisitAll(func(f *pflag.Flag) { known = append(known, f.Name) })
-	if meant := nearest.Word(typed, known); meant != "" {
-		return Usagef("unknown flag --%s; did you mean --%s?", typed, meant)
+	if meant := nearest.Word(cmp.Or(flagSynonyms[name], name), known); meant != "" {
+		return Usagef("unknown flag %s%s; did you mean --%s?", dashes, name, meant)
 	}
-	return Usagef("unknown flag --%s", typed)
+	if strings.Contains(cmd.Use, "["+strings.ToUpper(name)+"]") { // an optional argument, such as COST
+		return Usagef("unknown flag %s%s; write '%s'", dashes, name, strings.TrimSuffix(cmd.UseLine(), " [flags]"))
+	}
+	return Usagef("unknown flag %s%s", dashes, name)
+}
+
+// warnAboutTypos warns about environment variables that look like misspellings of ours. It ignores other unknown
+// RLSTORE_ variables, because Kubernetes sets some for a service named rlstore.
+func (a *App) warnAboutTypos(root *cobra.Command) {
+	known := []string{"token", "config", "standalone"}
+	root.PersistentFlags().VisitAll(func(f *pflag.Flag) { known = append(known, f.Name) })
+	for _, s := range server.Settings {
+		known = append(known, s.Name)
+	}
+	for _, v := range os.Environ() {
+		name, _, _ := strings.Cut(v, "=")
+		rest, ours := strings.CutPrefix(name, "RLSTORE_")
+		meant := server.Setting{Name: nearest.Word(strings.ReplaceAll(rest, "_", "-"), known)}
+		if ours && meant.Name != "" && meant.Env() != name {
+			fmt.Fprintf(a.Stderr, "warning: ignoring %s; did you mean %s?\n", name, meant.Env())
+		}
+	}
 }
 
 // invalidValue returns the error for a value that f doesn't accept. source names the flag or environment

@@ -47,7 +47,7 @@ func (f *Finder) Find(ctx context.Context) (*Found, error) {
 	defer cancel()
 	found, err := f.ask(quick, members{})
 	if errors.Is(err, client.ErrUnavailable) && ctx.Err() == nil {
-		others, why := f.Cache.load(f.Endpoints), strings.Join(f.Endpoints, ", ")+" is not responding"
+		others, why := f.Cache.load(f.Endpoints), "no response from "+strings.Join(f.Endpoints, ", ")
 		if outsider, ok := errors.AsType[*notMemberError](err); ok {
 			others, why = f.membersOf(&outsider.cluster), outsider.Error()
 		}

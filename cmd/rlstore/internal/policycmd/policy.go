@@ -9,7 +9,9 @@ import (
 
 // New returns the policy commands.
 func New(a *cli.App) *cobra.Command {
-	return cli.NewGroup("policy", "Show and change policies",
+	cmd := cli.NewGroup("policy", "Show and change policies",
 		newList(a), newGet(a), newApply(a), newDiff(a), newDelete(a), newLint(a), newHistory(a), newRevert(a),
 		cli.NewGroup("override", "Give keys their own limits", newOverrideSet(a), newOverrideList(a), newOverrideRemove(a)))
+	cmd.SuggestFor = []string{"policies"}
+	return cmd
 }

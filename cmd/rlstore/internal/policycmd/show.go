@@ -150,7 +150,7 @@ func policyText(p *api.Policy) string {
 		text += fmt.Sprint("; max_keys ", p.MaxKeys)
 	}
 	if a := p.Anonymous; a != nil {
-		text += "; anonymous: " + describe.Limits(slices.Concat(a.Limits, a.Pool))
+		text += "; anonymous (" + describe.Limits(slices.Concat(a.Limits, a.Pool)) + ")"
 	}
 	return text
 }
