@@ -1,5 +1,14 @@
 package fsm
 
+import (
+	"encoding/binary"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/algorithm"
+	"github.com/rlstore/rlstore/fsm/internal/table"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
 // viewBucket unpacks a bucket into b, advanced to now and with the limits that apply; see [bucket]. hash is
 // s.hashOf(key). If the bucket is missing or corrupt, b starts fresh. viewBucket changes nothing in m.
 func (m *Machine) viewBucket(b *bucket, s *limitSet, key string, hash uint64) (reason Corruption) {
@@ -65,5 +74,141 @@ func (m *Machine) storeKey(b *bucket) {
 	}
 	for i := range b.set.warnings {
 		m.warn(&b.set.warnings[i], b)
+	}
+}
+
+// poolKey is the key of a pool's bucket. No caller can use it, because it is a control character.
+//
+// A pool is a list of limits that all keys of a policy share. They come last in its set, so
+// an operation works on one bucket with all limits, and charges all or none.
+//
+//   - All keys live in the shard that the policy's name hashes to.
+//   - The pool's levels are stored separately. The key's record and the pool's record both
+//     have a level for every limit, but each leaves the other's levels fresh. viewBucket joins the levels, and
+//     store separates them.
+//   - The newest limits of the pool stay with its bucket. If an operation uses older ones, they apply only
+//     to that operation. This happens when a reservation from before an edit is settled.
+//   - A reset doesn't change the pool.
+//   - Adding or removing the pool gives all keys new buckets. Otherwise, the keys that happen to stay in
+//     the same shard would keep their state, while all others lose it. See [poolMark].
+const poolKey = "\x01"
+
+// poolMark is added to the name of a policy with a pool to make its keyspace. No name contains it.
+const poolMark = " with a pool"
+
+var poolKeyHash = api.Hash(poolKey)
+
+func (s *limitSet) poolHash() uint64 { return s.bucketHash(poolKeyHash) }
+
+// joinPool copies the pool's levels into b from another bucket of the same policy and moment.
+func (b *bucket) joinPool(from *bucket) {
+	if b.set == from.set {
+		copy(b.levels[b.set.keyLimits:], from.levels[b.set.keyLimits:len(b.set.limits)])
+		return
+	}
+	for i := b.set.keyLimits; i < len(b.set.limits); i++ {
+		b.levels[i] = from.convertedLevel(b.set, i)
+	}
+}
+
+// storePool stores b's pool levels.
+func (m *Machine) storePool(b *bucket) {
+	var pool bucket
+	m.loadBucket(&pool, b.set, poolKey, b.set.poolHash())
+	pool.joinPool(b)
+	m.putRecord(&pool)
+}
+
+// In a [table.Record], each limit has two little-endian words: i64 tokens and u64 extra. A sliding window
+// has a third, u64 next. See [algorithm.Level].
+const wordSize = table.WordSize
+
+// The largest bucket must fit into a record. If it doesn't, this won't compile.
+const _ = uint(table.MaxPayload - (api.MaxKey + maxLimits*3*wordSize))
+
+// unpack reads b's set, stamp and levels from a record. If the record is corrupt, it returns why, and b is invalid.
+func (b *bucket) unpack(rec table.Record, sets *setStore, now uint64) Corruption {
+	s, words := sets.get(rec.SetID()), rec.Words()
+	if s == nil || s.err.failed() || len(words) != s.words*wordSize {
+		return badSet
+	}
+	b.set, b.leases, b.leasedTokens, b.at.Now = s, nil, 0, rec.Stamp()
+	if b.at.Now > now {
+		return futureStamp
+	}
+	for i := range s.limits {
+		l, v := &s.limits[i], &b.levels[i]
+		pair := (*[2 * wordSize]byte)(words) // saves bounds checks
+		*v = algorithm.Level{Tokens: int64(binary.LittleEndian.Uint64(pair[:])), Extra: binary.LittleEndian.Uint64(pair[wordSize:])}
+		words = words[2*wordSize:]
+		if l.Algorithm == wire.SlidingWindow {
+			v.Next = binary.LittleEndian.Uint64(words)
+			words = words[wordSize:]
+		}
+		if err := l.Check(*v); err == algorithm.ErrTokens {
+			return badTokens
+		} else if err != nil {
+			return badFraction
+		}
+	}
+	return Intact
+}
+
+// pack is the inverse of unpack.
+func (b *bucket) pack(rec table.Record) {
+	rec.PutHeader(b.set.id, b.at.Now)
+	words := rec.Words()
+	for i := range b.set.limits {
+		v := &b.levels[i]
+		pair := (*[2 * wordSize]byte)(words)
+		binary.LittleEndian.PutUint64(pair[:], uint64(v.Tokens))
+		binary.LittleEndian.PutUint64(pair[wordSize:], v.Extra)
+		words = words[2*wordSize:]
+		if b.set.limits[i].Algorithm == wire.SlidingWindow {
+			binary.LittleEndian.PutUint64(words, v.Next)
+			words = words[wordSize:]
+		}
+	}
+}
+
+// findRecord looks up the bucket of a key under the policy of s. A record with an unknown set matches on its
+// key alone, so that unpack can report the corruption.
+func (st *state) findRecord(s *limitSet, key string, hash uint64) table.Place {
+	return st.table.Find(hash, key, func(setID uint32) bool {
+		stored := st.sets.get(setID)
+		return stored == s || stored == nil || stored.keyspace == s.keyspace
+	})
+}
+
+// putRecord replaces or adds b's record.
+func (st *state) putRecord(b *bucket) {
+	b.set.refs++
+	if b.place.Found {
+		rec := st.table.Edit(b.place)
+		if old := st.sets.get(rec.SetID()); old.words == b.set.words {
+			st.sets.unref(old)
+			b.pack(rec)
+			return
+		}
+		st.deleteRecord(b)
+	}
+	b.pack(st.table.Insert(b.place.Hash, b.key, b.set.words))
+	st.countBucket(b.set, b.key, 1)
+}
+
+// deleteRecord deletes b's record, if it has one.
+func (st *state) deleteRecord(b *bucket) {
+	if b.place.Found {
+		st.releaseRecord(st.table.Get(b.place))
+		st.table.Delete(b.place)
+		b.place.Found = false
+	}
+}
+
+// releaseRecord updates the counters for a record that is about to be deleted. It may be corrupt.
+func (st *state) releaseRecord(rec table.Record) {
+	if s := st.sets.get(rec.SetID()); s != nil {
+		st.countBucket(s, rec.Key(), -1)
+		st.sets.unref(s)
 	}
 }

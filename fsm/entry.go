@@ -149,6 +149,8 @@ func EncodeTick(stamp uint64) []byte {
 	return header.Seal(header.Begin(nil, kindTick), stamp)
 }
 
+const maxOffset = 1<<62 - 1 // so that its sum with a stamp fits in 64 bits
+
 // EncodeClock returns an entry that sets the time of day to wall, in nanoseconds since
 // 1970.
 func EncodeClock(stamp uint64, wall int64) []byte {

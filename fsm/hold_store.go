@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"container/heap"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -277,4 +278,74 @@ func (h *expiryHeap) Pop() any {
 	(*h)[last] = nil
 	*h = (*h)[:last]
 	return n
+}
+
+// settledHold records how a hold ended, so that a retry gets the same result.
+type settledHold struct {
+	id          wire.HoldID
+	by          wire.Kind // a commit, cancel or release, even if it expired
+	permit      bool
+	expired     bool
+	fingerprint uint64 // fingerprint of the operation that made it
+	cost        int64  // price.id of the final cost: a negative hash for per-limit costs
+	at          uint64 // stamp
+	caller      uint64 // who made it
+
+	committed, refunded, charged int64 // see wire.HoldOutcome
+}
+
+// settledHolds remembers recently settled holds.
+type settledHolds struct {
+	queue[settledHold]
+	byID  map[wire.HoldID]uint64 // numbers in the queue
+	quota *fair.Share
+}
+
+// find returns how a hold ended, or nil if that is not remembered.
+func (q *settledHolds) find(id wire.HoldID, now uint64) *settledHold {
+	if n, ok := q.byID[id]; ok && !expired(q.get(n).at, now, settledWindow) {
+		return q.get(n)
+	}
+	return nil
+}
+
+// add returns the stored copy of h.
+func (q *settledHolds) add(h settledHold) *settledHold {
+	q.quota.Add(h.caller, settledBytes)
+	n := q.push(h)
+	q.byID[h.id] = n
+	return q.get(n)
+}
+
+// expire forgets at most budget settled holds that are older than [settledWindow].
+func (q *settledHolds) expire(now uint64, budget int) {
+	for ; budget > 0 && q.len() > 0 && expired(q.oldest().at, now, settledWindow); budget-- {
+		h := q.oldest()
+		if q.byID[h.id] == q.head { // otherwise, the id was used again
+			delete(q.byID, h.id)
+		}
+		q.quota.Add(h.caller, -settledBytes)
+		q.pop()
+	}
+}
+
+// String says how the hold ended.
+func (h *settledHold) String() string {
+	switch {
+	case h.permit && h.expired:
+		return "the permit has expired"
+	case h.permit:
+		return "the permit was released"
+	case h.by == wire.CancelReservation && h.expired:
+		return "the reservation has expired and was cancelled"
+	case h.by == wire.CancelReservation:
+		return "the reservation was cancelled"
+	case h.cost < 0 && h.expired:
+		return "the reservation has expired and was committed with its costs"
+	case h.cost < 0:
+		return "the reservation was committed with other costs"
+	case h.expired:
+		return fmt.Sprintf("the reservation has expired and was committed with its cost of %d", h.cost)
+	}
+	return fmt.Sprintf("the reservation was committed with a cost of %d", h.cost)
 }

@@ -1,10 +1,9 @@
 package fsm
 
 import (
-	"cmp"
-	"container/list"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -12,8 +11,8 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/fsm/internal/table"
-	"github.com/rlstore/rlstore/internal/fair"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/snapshot"
 )
 
 // Machine is the state machine of one shard. The package comment describes its contract.
@@ -46,46 +45,6 @@ type buffers struct {
 	ops    [table.MaxPrefetch]operation // applyEach
 	result result                       // applyEach
 	atomic atomicBatch                  // applyAtomic
-}
-
-// state is everything that a snapshot contains. It is identical on all replicas that have applied the same
-// entries, except for the layout of its tables in memory.
-type state struct {
-	metadata
-	sets     setStore
-	table    *table.Table
-	dedup    dedup
-	sessions sessionStore
-	holds    holdStore
-	quota    *fair.Share // memory used by dedup, sessions and holds; see [quotaBytes]
-
-	bucketMemory    int // of all buckets; see bucketBytes
-	overflowBuckets int
-}
-
-// metadata is the part of the state that can be copied by assignment.
-type metadata struct {
-	format      uint8  // the newest format of any applied entry
-	index       uint64 // of the last entry applied
-	stamp       uint64 // cluster time, nanoseconds
-	sweepCursor uint64 // the next bucket hash that the sweep looks at
-	owned       ownership
-	wallOffset  int64 // time of day minus cluster time; see algorithm.Moment
-	maxMemory   int64 // for the buckets of all shards, in bytes; 0 means no limit
-	backup      backupRestore
-}
-
-func (m *Machine) newState() state {
-	quota := &fair.Share{Total: cmp.Or(m.options.QuotaBytes, quotaBytes)}
-	return state{
-		metadata: metadata{format: 1},
-		sets:     setStore{byBytes: map[string]*limitSet{}, usage: map[string]*usage{}},
-		table:    new(table.Table),
-		dedup:    dedup{quota: quota},
-		sessions: sessionStore{byID: map[[16]byte]*list.Element{}, byUse: list.New(), quota: quota},
-		holds:    newHolds(quota),
-		quota:    quota,
-	}
 }
 
 // Applied is the result of an entry.
@@ -191,15 +150,6 @@ func (m *Machine) applyTick(body []byte) error {
 	return nil
 }
 
-// expire settles at most budget expired holds, and removes expired records.
-func (m *Machine) expire(budget int) {
-	m.expireHolds(budget)
-	budget += forgetAlways
-	m.dedup.expire(m.stamp, budget, &m.sets)
-	m.sessions.expire(m.stamp, budget)
-	m.holds.settled.expire(m.stamp, budget)
-}
-
 // applyBatches returns the reply of every batch. They share one buffer, but a caller may append
 // to each.
 func (m *Machine) applyBatches(batches []batch) ([][]byte, error) {
@@ -257,4 +207,27 @@ func (m *Machine) Revision() (newest uint64) {
 		newest = max(newest, s.revision)
 	}
 	return newest
+}
+
+// AnyMachine is what [Machine] and the catalog have in common.
+type AnyMachine struct {
+	Apply        func(index uint64, entry []byte) (result any, err error)
+	Last         func() (stamp, index uint64) // of the last applied entry
+	Capture      func() snapshot.State
+	LoadSnapshot func(io.Reader) error
+}
+
+// Adapt returns m as an [AnyMachine]. An interface won't do, because the machines return different types.
+func Adapt[R any, S snapshot.State](m interface {
+	Apply(index uint64, entry []byte) (R, error)
+	Last() (stamp, index uint64)
+	Capture() S
+	LoadSnapshot(io.Reader) error
+}) AnyMachine {
+	return AnyMachine{
+		Apply:        func(i uint64, e []byte) (any, error) { return m.Apply(i, e) },
+		Last:         m.Last,
+		Capture:      func() snapshot.State { return m.Capture() },
+		LoadSnapshot: m.LoadSnapshot,
+	}
 }

@@ -3,6 +3,8 @@ package fsm
 import (
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
@@ -70,5 +72,34 @@ func TestATakeAllocatesNothing(t *testing.T) {
 	// Many batches don't allocate more, because their replies share one buffer.
 	if batches := allocs(10_000); batches > few+1 {
 		t.Fatalf("an entry of 100 batches allocates %v times, want at most %v", batches, few+1)
+	}
+}
+
+// Each entry charges 2 tokens, so an odd number is never left. The race detector
+// checks the rest.
+func TestAStalePeekNeverSeesHalfAnEntry(t *testing.T) {
+	r := newRig(t)
+	set := testSet("p", 1, 1, maxPer, 1_000_000)
+	pair := batchOf(take("k", 1), take("k", 1))
+	var done atomic.Bool
+	var readers sync.WaitGroup
+	for range 2 {
+		readers.Go(func() {
+			for !done.Load() {
+				if stalePeek(r.m, set, "k").Limits[0].Remaining%2 != 0 {
+					t.Error("a peek saw half an entry")
+					return
+				}
+				r.m.Stats()
+			}
+		})
+	}
+	for range 2000 {
+		r.applyBatch(0, pair, set)
+	}
+	done.Store(true)
+	readers.Wait()
+	if res := r.applyOp(0, set, peek("k")); res.Limits[0].Remaining != 1_000_000-4000 {
+		t.Fatalf("got %d tokens left, want 996000", res.Limits[0].Remaining)
 	}
 }

@@ -2,13 +2,28 @@ package fsm
 
 import "github.com/rlstore/rlstore/fsm/internal/table"
 
-// The pace of [Machine.sweep].
+// The pace of [Machine.expire] and [Machine.sweep].
 const (
 	sweepAlways = 4    // buckets checked for an entry of operations
 	sweepPerNew = 4    // and for each new bucket
 	opsPerSweep = 8    // operations per additional bucket checked
 	sweepTick   = 4096 // buckets checked for a tick
+
+	// forgetAlways is how many expired records an entry removes, on top of the number it may add.
+	forgetAlways = 1024
 )
+
+// expire settles at most budget expired holds, and removes expired records.
+func (m *Machine) expire(budget int) {
+	m.expireHolds(budget)
+	budget += forgetAlways
+	m.dedup.expire(m.stamp, budget, &m.sets)
+	m.sessions.expire(m.stamp, budget)
+	m.holds.settled.expire(m.stamp, budget)
+}
+
+// expired reports whether a record made at stamp has outlived its window.
+func expired(stamp, now, window uint64) bool { return now-stamp >= window }
 
 // sweep checks about budget buckets. It deletes those that are full again and have no holds, because they are
 // equivalent to new ones. It goes in the order of their hashes, and its position is part of the state. How far it

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// This file models pools. The rules are in fsm/pool.go. "An operation works on one bucket with all limits":
+// This file models pools. The rules are at poolKey in package fsm. "An operation works on one bucket with all limits":
 // model.join adds the levels of the pool to the bucket of a key, and model.set separates them.
 
 const poolKey = "\x00pool"
