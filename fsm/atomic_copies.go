@@ -45,7 +45,7 @@ func (cs *bucketCopies) load(m *Machine, op *operation) *bucketCopy {
 	cs.list = append(cs.list, bucketCopy{})
 	c := &cs.list[i]
 	m.loadBucket(&c.bucket, op.set, op.Key, op.bucketHash)
-	if !m.fits(&c.bucket) {
+	if m.overflows(&c.bucket) {
 		m.loadOverflow(&c.bucket, op)
 		if shared := cs.find(op.set, c.key); shared != nil {
 			cs.list = slices.Delete(cs.list, i, i+1)
@@ -90,7 +90,7 @@ func (cs *bucketCopies) store(m *Machine) {
 	for i := range cs.list {
 		if c := &cs.list[i]; c.spent > 0 {
 			c.place = m.findRecord(c.set, c.key, c.place.Hash) // storing the others may have moved it
-			m.storeKey(&c.bucket)
+			m.storeWithoutPool(&c.bucket)
 		}
 	}
 	for _, pool := range cs.pools { // order-free: they have different buckets
@@ -133,7 +133,7 @@ func (c *bucketCopy) addSpent(cost int64) {
 // other values are from before the batch.
 func (c *bucketCopy) describeUncharged(res *result, op *operation) {
 	res.Status, res.set, res.overflow = wire.StatusDenied, c.set, isOverflowKey(c.key)
-	c.describeWaits(res, flat(op.Cost), op.MaxWaitMS)
+	c.describeDenialOfAnyCost(res, flat(op.Cost), op.MaxWaitMS)
 	b := &c.before
 	for i := range b.set.limits {
 		res.Limits[i].Remaining = max(0, b.set.limits[i].Left(b.levels[i], b.at.Now))

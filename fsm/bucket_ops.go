@@ -27,7 +27,7 @@ func (b *bucket) take(op *wire.Op, res *result, tooHigh opError) (changed bool, 
 		return false, tooHigh
 	case tooHigh.failed():
 		res.Shadowed = true
-		b.describeWaits(res, cost, op.MaxWaitMS)
+		b.describeDenialOfAnyCost(res, cost, op.MaxWaitMS)
 		return false, opError{}
 	}
 	wait, ok := uint64(0), b.passes(cost) && b.charge(cost, 0)
@@ -132,9 +132,9 @@ func (b *bucket) describe(res *result, nextCost int64) {
 	}
 }
 
-// describeWaits is like describeDenial, but cost may exceed a burst, as it may if the limits are not enforced.
-// No wait would help then, so it reports none.
-func (b *bucket) describeWaits(res *result, cost price, maxWaitMS int64) {
+// describeDenialOfAnyCost is like describeDenial, but cost may exceed a burst, as it may if the limits are
+// not enforced. No wait would help then, so it reports none.
+func (b *bucket) describeDenialOfAnyCost(res *result, cost price, maxWaitMS int64) {
 	if cost.checkBurst(b.set).failed() {
 		b.describe(res, 0)
 	} else {

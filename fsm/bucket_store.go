@@ -48,14 +48,14 @@ func (m *Machine) loadBucket(b *bucket, s *limitSet, key string, hash uint64) {
 
 // store writes a changed bucket to where loadBucket found it.
 func (m *Machine) store(b *bucket) {
-	m.storeKey(b)
+	m.storeWithoutPool(b)
 	if b.set.pooled {
 		m.storePool(b)
 	}
 }
 
-// storeKey stores the key's own levels, but not the pool's, and emits any warnings that are due.
-func (m *Machine) storeKey(b *bucket) {
+// storeWithoutPool stores the key's own levels, and emits any warnings that are due.
+func (m *Machine) storeWithoutPool(b *bucket) {
 	if !b.place.Found {
 		m.effects.newBuckets++
 	}
@@ -127,8 +127,8 @@ const wordSize = table.WordSize
 const _ = uint(table.MaxPayload - (api.MaxKey + maxLimits*3*wordSize))
 
 // unpack reads b's set, stamp and levels from a record. If the record is corrupt, it returns why, and b is invalid.
-func (b *bucket) unpack(rec table.Record, sets *setStore, now uint64) Corruption {
-	s, words := sets.get(rec.SetID()), rec.Words()
+func (b *bucket) unpack(rec table.Record, sets *internedSets, now uint64) Corruption {
+	s, words := sets.get(rec.LimitsID()), rec.Words()
 	if s == nil || s.err.failed() || len(words) != s.words*wordSize {
 		return badSet
 	}
@@ -174,8 +174,8 @@ func (b *bucket) pack(rec table.Record) {
 // findRecord looks up the bucket of a key under the policy of s. A record with an unknown set matches on its
 // key alone, so that unpack can report the corruption.
 func (st *state) findRecord(s *limitSet, key string, hash uint64) table.Place {
-	return st.table.Find(hash, key, func(setID uint32) bool {
-		stored := st.sets.get(setID)
+	return st.table.Find(hash, key, func(limitsID uint32) bool {
+		stored := st.sets.get(limitsID)
 		return stored == s || stored == nil || stored.keyspace == s.keyspace
 	})
 }
@@ -185,7 +185,7 @@ func (st *state) putRecord(b *bucket) {
 	b.set.refs++
 	if b.place.Found {
 		rec := st.table.Edit(b.place)
-		if old := st.sets.get(rec.SetID()); old.words == b.set.words {
+		if old := st.sets.get(rec.LimitsID()); old.words == b.set.words {
 			st.sets.unref(old)
 			b.pack(rec)
 			return
@@ -207,7 +207,7 @@ func (st *state) deleteRecord(b *bucket) {
 
 // releaseRecord updates the counters for a record that is about to be deleted. It may be corrupt.
 func (st *state) releaseRecord(rec table.Record) {
-	if s := st.sets.get(rec.SetID()); s != nil {
+	if s := st.sets.get(rec.LimitsID()); s != nil {
 		st.countBucket(s, rec.Key(), -1)
 		st.sets.unref(s)
 	}

@@ -150,7 +150,7 @@ func (d *dedup) appendRecord(rec []byte, hash, stamp uint64) {
 }
 
 // expire forgets at most budget records that have expired.
-func (d *dedup) expire(now uint64, budget int, sets *setStore) {
+func (d *dedup) expire(now uint64, budget int, sets *internedSets) {
 	for ; budget > 0 && d.len() > 0 && expired(d.oldest().stamp, now, DedupWindow); budget-- {
 		e := d.oldest()
 		d.count(e.record, -1)

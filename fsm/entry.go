@@ -89,15 +89,15 @@ func (w *EntryWriter) Add(b *wire.Batch, sets []*policy.Set) {
 	w.batches = b.AppendHeader(w.batches)
 	w.batches = binary.AppendUvarint(w.batches, uint64(len(sets)))
 	for _, s := range sets {
-		w.batches = binary.AppendUvarint(w.batches, uint64(w.setIndex(s)))
+		w.batches = binary.AppendUvarint(w.batches, uint64(w.indexOfSet(s)))
 	}
 	w.batches = binary.AppendUvarint(w.batches, uint64(b.N))
 	w.batches = wire.AppendBytes(w.batches, b.Ops)
 	w.ops += b.N
 }
 
-// setIndex returns the index of s in the table, adding s if necessary.
-func (w *EntryWriter) setIndex(s *policy.Set) int {
+// indexOfSet returns the index of s in the table, adding s if necessary.
+func (w *EntryWriter) indexOfSet(s *policy.Set) int {
 	if i, ok := w.bySet[s]; ok {
 		return i
 	}

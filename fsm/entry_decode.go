@@ -26,7 +26,7 @@ type opsEntry struct {
 
 // decode reads the body of an entry, except the operations of the batches. It interns the sets.
 // It allocates no more than a constant times len(body).
-func (e *opsEntry) decode(body []byte, sets *setStore) error {
+func (e *opsEntry) decode(body []byte, sets *internedSets) error {
 	r := wire.NewReader(body)
 	e.sets, e.batchSets, e.batches, e.ops = e.sets[:0], e.batchSets[:0], e.batches[:0], 0
 	for n := r.Uvarint(); uint64(len(e.sets)) < n; {

@@ -49,7 +49,7 @@ func (m *Machine) makeHold(op *operation, b *bucket, res *result) opError {
 	res.Status = wire.StatusHeld
 	res.outcome.ID = op.Hold.ID
 	if res.Shadowed {
-		b.describeWaits(res, cost, 0)
+		b.describeDenialOfAnyCost(res, cost, 0)
 	} else {
 		b.describe(res, 0)
 	}

@@ -55,7 +55,7 @@ func (hs *holdStore) list() []*hold {
 	return l
 }
 
-func (c *Capture) writeHolds(setNumbers []uint32, out *itemWriter) {
+func (c *Capture) writeHolds(numberOfSet []uint32, out *itemWriter) {
 	slices.SortFunc(c.holds, func(a, b *hold) int { return bytes.Compare(a.id[:], b.id[:]) })
 	for _, h := range c.holds {
 		flags := flagIf(h.kind == wire.Acquire, holdPermit) | flagIf(h.kind == wire.Lease, holdLease) |
@@ -65,7 +65,7 @@ func (c *Capture) writeHolds(setNumbers []uint32, out *itemWriter) {
 		if h.costs != "" {
 			out.buf = wire.AppendString(out.buf, string(h.costs))
 		}
-		out.buf = binary.AppendUvarint(out.buf, uint64(setNumbers[h.set.id]))
+		out.buf = binary.AppendUvarint(out.buf, uint64(numberOfSet[h.set.id]))
 		out.buf = wire.AppendString(out.buf, h.key)
 		if isOverflowKey(h.key) {
 			out.buf = binary.LittleEndian.AppendUint64(out.buf, h.keyHash)

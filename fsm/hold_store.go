@@ -200,7 +200,7 @@ func (hs *holdStore) add(h *hold) {
 }
 
 // remove undoes add.
-func (hs *holdStore) remove(n *holdNode, sets *setStore) {
+func (hs *holdStore) remove(n *holdNode, sets *internedSets) {
 	delete(hs.byID, n.id)
 	hs.countEstimates(n.hold, -1)
 	hs.quota.Add(n.caller, -holdBytes-len(n.key)-len(n.costs))
@@ -241,7 +241,7 @@ func (hs *holdStore) renew(n *holdNode, expires uint64) {
 }
 
 // drop removes all holds of a bucket.
-func (hs *holdStore) drop(keyspace, key string, sets *setStore) {
+func (hs *holdStore) drop(keyspace, key string, sets *internedSets) {
 	b := hs.byBucket[bucketName{keyspace, key}]
 	if b == nil {
 		return

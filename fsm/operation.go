@@ -84,7 +84,7 @@ func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
 		res.Status = wire.StatusReset
 		return opError{}
 	}
-	if !m.fits(b) {
+	if m.overflows(b) {
 		m.loadOverflow(b, op)
 		res.overflow = true
 	}
@@ -102,7 +102,10 @@ func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
 }
 
 // admit decides whether a valid operation goes on to its bucket. A retry doesn't: admit puts its original result
-// into res, marked as a duplicate. idBytes sums up the request ids that were admitted but are not remembered yet.
+// into res, marked as a duplicate.
+//
+// A new request id must fit into the caller's quota. An atomic batch remembers its ids only at its end, so admit
+// adds up their memory in *idBytes, which the batch passes for each of its operations. Other callers start from 0.
 func (m *Machine) admit(op *operation, res *result, idBytes *int) opError {
 	if op.RequestID != "" {
 		if rec := m.dedup.find(op, m.stamp); rec != nil {
@@ -208,7 +211,7 @@ func (m *Machine) peek(op *operation, ps *policy.Set, res *result) opError {
 	}
 	var b bucket
 	m.viewBucket(&b, s, op.Key, op.bucketHash)
-	if !m.fits(&b) {
+	if m.overflows(&b) {
 		key := s.overflowKey(op.keyHash)
 		m.viewBucket(&b, s, key, s.hashOf(key))
 		res.overflow = true

@@ -65,8 +65,8 @@ func (o *ownership) share(limit int64) int {
 	return int((uint64(limit)*uint64(o.n) + api.Slots - 1) / api.Slots)
 }
 
-// fits reports whether a loaded bucket may be stored.
-func (m *Machine) fits(b *bucket) bool { return b.place.Found || m.hasRoom(b.set, b.key) }
+// overflows reports whether a loaded bucket is new, and there is no room to store it.
+func (m *Machine) overflows(b *bucket) bool { return !b.place.Found && !m.hasRoom(b.set, b.key) }
 
 // hasRoom reports whether a key may get a new bucket.
 func (m *Machine) hasRoom(s *limitSet, key string) bool {
@@ -95,15 +95,15 @@ func (s *limitSet) account() string {
 	return s.keyspace
 }
 
-// setBytes is roughly how much memory a set uses.
-const setBytes = 1 << 10
+// bytesPerSet is roughly how much memory a set uses.
+const bytesPerSet = 1 << 10
 
 var errInlineFull = opError{api.TooManyRequests,
 	"inline limits have used up their share of the bucket memory; use fewer different limits, or a policy"}
 
 // inlineIsFull reports whether s is an inline set, and inline sets have used up their memory.
 func (m *Machine) inlineIsFull(s *limitSet) bool {
-	return m.maxMemory != 0 && s.account() == wire.InlinePrefix && s.usage.bytes+s.usage.sets*setBytes > 3*m.freeMemory()
+	return m.maxMemory != 0 && s.account() == wire.InlinePrefix && s.usage.bytes+s.usage.sets*bytesPerSet > 3*m.freeMemory()
 }
 
 // overflowMark is the first byte of the keys of overflow buckets. No other key starts with it, because

@@ -81,7 +81,7 @@ func (w *replyWriter) finish() []byte {
 
 func (w *replyWriter) add(res *result) {
 	if res.set != nil {
-		res.Set = w.setIndex(res.set, res.overflow)
+		res.Set = w.indexOfSet(res.set, res.overflow)
 	}
 	res.Hold = &res.outcome
 	w.buf = wire.AppendResult(w.buf, &res.Result)
@@ -95,8 +95,8 @@ func (w *replyWriter) addErrors(e opError, n int) {
 	}
 }
 
-// setIndex returns the number of s, or of its overflow variant, in the reply. It adds the set on first use.
-func (w *replyWriter) setIndex(s *limitSet, overflow bool) int {
+// indexOfSet returns the number of s, or of its overflow variant, in the reply. It adds the set on first use.
+func (w *replyWriter) indexOfSet(s *limitSet, overflow bool) int {
 	if overflow {
 		if s.overflow == nil {
 			s.overflow = s.overflowVariant()

@@ -171,8 +171,8 @@ func (s *limitSet) hashAndSlot(key string) (hash uint64, slot uint16) {
 	return hash, uint16(hash % api.Slots)
 }
 
-// setStore interns sets by their encoding. Between entries, it contains exactly the sets with refs > 0.
-type setStore struct {
+// internedSets has one limitSet for each encoding. Between entries, it contains exactly the sets with refs > 0.
+type internedSets struct {
 	byID    []*limitSet // nil if the id is free
 	byBytes map[string]*limitSet
 	free    []uint32
@@ -182,7 +182,7 @@ type setStore struct {
 
 // intern returns the set with this encoding. A new set survives the next collect only if something refers
 // to it.
-func (ss *setStore) intern(encoded string) (*limitSet, error) {
+func (ss *internedSets) intern(encoded string) (*limitSet, error) {
 	if s := ss.byBytes[encoded]; s != nil {
 		return s, nil
 	}
@@ -209,14 +209,14 @@ func (ss *setStore) intern(encoded string) (*limitSet, error) {
 }
 
 // get returns the set with an id, or nil if there is none.
-func (ss *setStore) get(id uint32) *limitSet {
+func (ss *internedSets) get(id uint32) *limitSet {
 	if uint64(id) >= uint64(len(ss.byID)) {
 		return nil
 	}
 	return ss.byID[id]
 }
 
-func (ss *setStore) unref(s *limitSet) {
+func (ss *internedSets) unref(s *limitSet) {
 	s.refs--
 	if s.refs == 0 {
 		ss.idle = append(ss.idle, s)
@@ -224,7 +224,7 @@ func (ss *setStore) unref(s *limitSet) {
 }
 
 // collect removes the sets without references.
-func (ss *setStore) collect() {
+func (ss *internedSets) collect() {
 	for _, s := range ss.idle {
 		if s.refs == 0 && ss.byID[s.id] == s {
 			delete(ss.byBytes, string(s.encoded))

@@ -113,23 +113,23 @@ func (c *Capture) write(w *snapshot.Writer) error {
 	}
 	sorted := slices.DeleteFunc(slices.Clone(c.sets), func(s *limitSet) bool { return s == nil })
 	slices.SortFunc(sorted, func(a, b *limitSet) int { return bytes.Compare(a.encoded, b.encoded) })
-	setNumbers := make([]uint32, len(c.sets)) // by id
+	numberOfSet := make([]uint32, len(c.sets)) // by id
 	for i, s := range sorted {
-		setNumbers[s.id] = uint32(i)
+		numberOfSet[s.id] = uint32(i)
 	}
 
 	c.writeMeta(w)
 	for _, s := range sorted {
 		w.Record(recSet, s.encoded)
 	}
-	if err := c.writeBuckets(setNumbers, &itemWriter{typ: recBuckets, w: w}); err != nil {
+	if err := c.writeBuckets(numberOfSet, &itemWriter{typ: recBuckets, w: w}); err != nil {
 		return err
 	}
-	if err := c.writeRequestIDs(setNumbers, &itemWriter{typ: recDedup, w: w}); err != nil {
+	if err := c.writeRequestIDs(numberOfSet, &itemWriter{typ: recDedup, w: w}); err != nil {
 		return err
 	}
 	c.writeSessions(w)
-	c.writeHolds(setNumbers, &itemWriter{typ: recHolds, w: w})
+	c.writeHolds(numberOfSet, &itemWriter{typ: recHolds, w: w})
 	c.writeSettledHolds(&itemWriter{typ: recSettled, w: w})
 	c.writeBackupRestore(w)
 	return w.Close()
@@ -171,14 +171,14 @@ func (out *itemWriter) flush() {
 	}
 }
 
-func (c *Capture) writeBuckets(setNumbers []uint32, out *itemWriter) error {
+func (c *Capture) writeBuckets(numberOfSet []uint32, out *itemWriter) error {
 	type item struct {
 		hash uint64
 		set  *limitSet
 		rec  table.Record
 	}
 	var items []item
-	view := setStore{byID: c.sets}
+	view := internedSets{byID: c.sets}
 	var b bucket
 	intact := 0
 	for _, stripe := range c.buckets.Stripes {
@@ -197,7 +197,7 @@ func (c *Capture) writeBuckets(setNumbers []uint32, out *itemWriter) error {
 		intact += len(items)
 		for _, it := range items {
 			b.unpack(it.rec, &view, c.stamp)
-			out.buf = binary.AppendUvarint(out.buf, uint64(setNumbers[it.set.id]))
+			out.buf = binary.AppendUvarint(out.buf, uint64(numberOfSet[it.set.id]))
 			out.buf = binary.AppendUvarint(out.buf, c.stamp-b.at.Now)
 			out.buf = wire.AppendString(out.buf, it.rec.Key())
 			for i := range it.set.limits {
@@ -217,13 +217,13 @@ func (c *Capture) writeBuckets(setNumbers []uint32, out *itemWriter) error {
 	return nil
 }
 
-func (c *Capture) writeRequestIDs(setNumbers []uint32, out *itemWriter) error {
+func (c *Capture) writeRequestIDs(numberOfSet []uint32, out *itemWriter) error {
 	var res result
 	for e := range c.requestIDs.all {
 		if decodeDedupRecord(e.record, &res) != len(e.record) {
 			return errors.New("fsm: a stored request id is damaged")
 		}
-		out.buf = binary.LittleEndian.AppendUint32(out.buf, setNumbers[binary.LittleEndian.Uint32(e.record)])
+		out.buf = binary.LittleEndian.AppendUint32(out.buf, numberOfSet[binary.LittleEndian.Uint32(e.record)])
 		out.buf = append(out.buf, e.record[4:]...)
 		out.endItem()
 	}

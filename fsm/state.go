@@ -16,7 +16,7 @@ import (
 // entries, except for the layout of its tables in memory.
 type state struct {
 	metadata
-	sets     setStore
+	sets     internedSets
 	table    *table.Table
 	dedup    dedup
 	sessions sessionStore
@@ -43,7 +43,7 @@ func (m *Machine) newState() state {
 	quota := &fair.Share{Total: cmp.Or(m.options.QuotaBytes, quotaBytes)}
 	return state{
 		metadata: metadata{format: 1},
-		sets:     setStore{byBytes: map[string]*limitSet{}, usage: map[string]*usage{}},
+		sets:     internedSets{byBytes: map[string]*limitSet{}, usage: map[string]*usage{}},
 		table:    new(table.Table),
 		dedup:    dedup{quota: quota},
 		sessions: sessionStore{byID: map[[16]byte]*list.Element{}, byUse: list.New(), quota: quota},

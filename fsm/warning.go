@@ -51,11 +51,11 @@ func (m *Machine) warn(w *warning, b *bucket) {
 	s, _ := m.sets.intern(w.set) // made from a valid set
 	var once bucket
 	m.loadBucket(&once, s, key, s.hashOf(key))
-	if !once.passes(flat(1)) || !m.fits(&once) {
+	if !once.passes(flat(1)) || m.overflows(&once) {
 		return
 	}
 	once.charge(flat(1), 0)
-	m.storeKey(&once)
+	m.storeWithoutPool(&once)
 	m.effects.events = append(m.effects.events, api.Event{
 		Type: api.EventWarning, Policy: b.set.name, Key: strings.Clone(shown),
 		LimitName: b.set.names[w.limit], Used: used, Limit: l.Burst, Unit: w.unit,
