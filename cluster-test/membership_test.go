@@ -10,6 +10,8 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/member"
 )
 
 func TestAFourthNodeJoinsAndVotesInEveryShard(t *testing.T) {
@@ -63,6 +65,9 @@ func TestANodeIsReplacedUnderLoad(t *testing.T) {
 			t.Fatalf("remove %s through %s: %v", id, through.ID, err)
 		}
 		return s
+	}
+	for _, n := range rest {
+		waitUntil(t, n.ID+" stores the address of "+gone.ID, func() bool { return n.remembers(t, gone.ID) })
 	}
 	from := gone.Log.Size()
 	if s := remove(rest[0], gone.ID); len(s.Nodes) != 2 {
@@ -136,10 +141,10 @@ func checkRemovedNode(t *testing.T, gone *node, p api.Policy, key string) {
 	})
 }
 
-// remembers reports whether the node has stored the address of another one.
-func (n *node) remembers(t testing.TB, id string) bool {
+// remembers reports whether the node has stored the address of the node with this name.
+func (n *node) remembers(t testing.TB, name string) bool {
 	t.Helper()
-	var file struct{ Members []struct{ ID string } }
-	testutil.Must(t, json.Unmarshal([]byte(testutil.ReadFile(t, filepath.Join(n.Dir, "node.json"))), &file))
-	return slices.ContainsFunc(file.Members, func(m struct{ ID string }) bool { return m.ID == id })
+	var id disk.Identity
+	testutil.Must(t, json.Unmarshal([]byte(testutil.ReadFile(t, filepath.Join(n.Dir, "node.json"))), &id))
+	return slices.ContainsFunc(id.Members, func(m member.Member) bool { return m.ID.Name() == name })
 }
