@@ -63,6 +63,15 @@ func New(shard uint32) *Machine { return NewWithOptions(shard, Options{}) }
 type Options struct {
 	// QuotaBytes, if not 0, replaces [quotaBytes]. It must be the same on all replicas.
 	QuotaBytes int
+	Observer   Observer // may be nil
+}
+
+// Observer learns what depends on a shard's memory, and so doesn't show in its replies. Apply calls it.
+type Observer interface {
+	// Swept reports that the sweep has deleted a bucket. set is encoded. Both arguments are valid only during the call.
+	Swept(set []byte, key string)
+	// Overflowed reports that the operation with this number in the entry found no room for a new bucket.
+	Overflowed(offset uint32)
 }
 
 // NewWithOptions is like [New].

@@ -31,6 +31,9 @@ func (m *Machine) loadOverflow(b *bucket, op *operation) {
 	m.counters.Overflowed++
 	m.counters.OverflowPolicy = op.set.name
 	m.effects.newBuckets++ // so that the sweep makes room
+	if o := m.options.Observer; o != nil {
+		o.Overflowed(op.offset)
+	}
 }
 
 // usage counts the buckets of a policy. It is part of the state, but follows from the buckets, so snapshots omit it.

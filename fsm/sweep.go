@@ -41,6 +41,9 @@ func (m *Machine) sweep(budget int) {
 			m.counters.Corrupt[reason]++
 		case b.isFresh(m.moment()) && !m.holds.has(b.set.keyspace, r.Key()):
 			m.counters.Dropped++
+			if o := m.options.Observer; o != nil {
+				o.Swept(b.set.encoded, r.Key())
+			}
 		default:
 			return false
 		}

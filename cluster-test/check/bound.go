@@ -62,7 +62,7 @@ func (c *checker) checkBounds(places []*place) {
 		parts := map[oracle.BucketName][]oracle.Limit{p.Bucket: set.Limits[:keyLimits]}
 		if set.Revision == newest[p.Bucket.Policy] {
 			parts[p.Bucket.Pool()] = set.Limits[keyLimits:]
-		} else { // "The newest limits of the pool stay with its bucket", so older ones promise nothing
+		} else { // the pool keeps its newest limits, so older ones promise nothing
 			delete(stretches, p.Bucket.Pool())
 		}
 		for name, limits := range parts {
@@ -147,7 +147,7 @@ func (n *count) admit(p *place) (excess int64) {
 	if p.Op.Kind == wire.Lease {
 		tokens = a.Granted
 	}
-	if tokens == 0 { // "A limit whose cost is 0 is skipped."
+	if tokens == 0 { // the limit is skipped
 		return 0
 	}
 	if n.Algorithm != wire.TokenBucket {
@@ -176,8 +176,8 @@ func (n *count) bracket(tokens, ns int64) *big.Int {
 	return b.Sub(b, new(big.Int).Mul(big.NewInt(n.Rate), big.NewInt(ns)))
 }
 
-// checkPermits counts the current permits at each new one: "There are never more than max permits alive by cluster
-// time; after an edit that lowers max there are no new ones until enough have ended."
+// checkPermits counts the current permits at each new one. After an edit has lowered max, more may be alive, but
+// there must be no new one until enough have ended.
 func (c *checker) checkPermits(places []*place) {
 	alive := map[oracle.BucketName]map[[16]byte]uint64{} // expiry by id
 	for _, p := range places {

@@ -135,7 +135,7 @@ func (op *Op) offLog() bool {
 
 func renews(kind wire.Kind) bool { return kind == wire.RenewPermit || kind == wire.RenewReservation }
 
-// ttl is the lifetime of the hold in milliseconds: "30s if it is not given".
+// ttl is the lifetime of the hold in milliseconds, with the default applied.
 func (op *Op) ttl() int64 { return cmp.Or(op.TTLMS, 30_000) }
 
 func (op *Op) cost() int64 {

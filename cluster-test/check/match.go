@@ -23,7 +23,7 @@ func (q *request) sign() (signature string) {
 
 func signPlaces(places []*place) (signature string) {
 	for _, p := range places {
-		signature += sign(p.Op, p.Op.Set.Policy, p.Op.Price(), p.group != nil)
+		signature += sign(p.Op, p.Op.Set.Policy, p.Op.Price(), p.batch != nil)
 	}
 	return signature
 }

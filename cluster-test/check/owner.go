@@ -59,9 +59,9 @@ func (c *checker) checkOwners(shards [][]*place) {
 	}
 }
 
-// unowned returns the places at p that a request must explain: p itself, or the atomic group that starts there.
+// unowned returns the places at p that a request must explain: p itself, or the atomic batch that starts there.
 func (p *place) unowned() []*place {
-	ps := p.group
+	ps := p.batch
 	if ps == nil {
 		ps = []*place{p}
 	}
@@ -142,7 +142,7 @@ func (c *checker) requests() (all []*request) {
 			q.ops = append(q.ops, op)
 			continue
 		}
-		// "It may have been applied, once, at any time after Call."
+		// Without a certain answer, it may have been applied once, at any time after the call.
 		q := &request{ops: []*Op{op}, call: op.Call, ret: Forever, done: op.Outcome == Done && !op.mayHaveBeenSent()}
 		if q.done {
 			q.ret = op.Return
@@ -165,9 +165,9 @@ func (c *checker) checkAtomics(requests []*request) {
 		for i, op := range q.ops {
 			p := c.placeOf[op]
 			if p == nil || op.Answer.Duplicate {
-				continue // reported by another check, or decided in another group
+				continue // reported by another check, or decided in another batch
 			}
-			if len(first.group) != len(q.ops) || first.group[i] != p {
+			if len(first.batch) != len(q.ops) || first.batch[i] != p {
 				c.add(WrongPlace, "%s is number %d in an atomic batch of %d, but it is at %s, and the first one at %s",
 					op, i, len(q.ops), op.position(), q.ops[0].position())
 			}

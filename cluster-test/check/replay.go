@@ -14,7 +14,7 @@ import (
 type place struct {
 	*oracle.Place
 	owner       *Op      // whose answer names this place, or nil
-	group       []*place // its atomic batch, or nil
+	batch       []*place // its atomic batch, or nil
 	early, late int64    // it was appended between these times, by the recorder's clock
 }
 
@@ -43,8 +43,9 @@ func (c *checker) replayAll() (shards [][]*place, ok bool) {
 // replay applies a log to a new state machine, so that there are replies for all operations, even if they never
 // reached a caller. The oracle checks these replies, and the callers' answers must be equal to them.
 func (c *checker) replay(shard uint32, log []Entry) (places []*place, err error) {
-	machine, model := fsm.NewWithOptions(shard, fsm.Options{QuotaBytes: c.QuotaBytes}), oracle.NewShard(shard)
+	model := oracle.NewShard(shard)
 	model.TrustQuota = true
+	machine := fsm.NewWithOptions(shard, fsm.Options{QuotaBytes: c.QuotaBytes, Observer: model})
 	for _, e := range log {
 		var decided []*oracle.Place
 		applied, err := machine.Apply(e.Index, e.Data)
@@ -74,9 +75,9 @@ func newPlaces(decided []*oracle.Place) []*place {
 	places := make([]*place, len(decided))
 	for i, p := range decided {
 		places[i] = &place{Place: p, late: Forever}
-		if p.Group != nil {
-			first := p.Group[0].Commit.Offset
-			places[i].group = places[first:][:len(p.Group)]
+		if p.Batch != nil {
+			first := p.Batch[0].Commit.Offset
+			places[i].batch = places[first:][:len(p.Batch)]
 		}
 	}
 	return places
@@ -113,7 +114,7 @@ func (op *Op) is(l *oracle.Op) bool {
 	}
 	if op.Kind.MakesHold() && (op.RequestID == "" || !op.Answer.Duplicate) { // a duplicate can have other values
 		switch {
-		case op.Need != l.Need, op.Hold != nil && !slices.Equal(op.Hold[2:], l.Hold[2:]), // "nodes change the slot"
+		case op.Need != l.Need, op.Hold != nil && !slices.Equal(op.Hold[2:], l.Hold[2:]), // nodes replace the slot in the id
 			op.Kind != wire.Lease && (op.ttl() != l.TTL || op.CancelOnExpiry != l.CancelOnExpiry):
 			return false
 		}

@@ -112,7 +112,7 @@ func (a *Answer) Diff(want *Answer, time uint64, list bool) string {
 	if !bytes.Equal(a.Hold, want.Hold) {
 		return fmt.Sprintf("the id of the hold is %x, want %x", a.Hold, want.Hold)
 	}
-	// "limits lists every limit when the policy has more than one"
+	// An answer may leave out the list if it has only one limit.
 	if len(a.Limits) == 0 && len(want.Limits) == 1 && !list {
 		return ""
 	}

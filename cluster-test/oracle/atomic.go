@@ -2,273 +2,156 @@ package oracle
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// applyAtomic returns the possible results of an atomic group: it "charges all or none". The rules are in
-// fsm/atomic.go.
-func (m *model) applyAtomic(ops []Op) []candidate {
-	// Errors that don't depend on the buckets.
-	wrong := make([]api.Code, len(ops))
-	first := make([]*Place, len(ops))
-	known := 0
-	ids := map[string]bool{}
+// This file models atomic batches. The rules are at atomicBatch in package fsm.
+
+// applyAtomic applies all takes of a batch, or none.
+func (m *model) applyAtomic(ops []Op) []outcome {
+	t := &trial{
+		m: m, buckets: map[BucketName]*bucket{}, before: map[BucketName]*bucket{}, pools: map[string]*bucket{},
+		spent: map[BucketName]int64{}, ids: map[string]bool{},
+	}
+	outcomes := make([]outcome, len(ops))
+	var firstError api.Code
+	retries := 0
 	for i := range ops {
-		op := &ops[i]
-		switch code := m.validate(op); {
-		case op.Kind != wire.Take: // "Only takes may be in it."
-			wrong[i] = api.InvalidRequest
-		case code != "":
-			wrong[i] = code
-		case op.RequestID != "" && ids[op.RequestID]: // "or has an id twice, is refused"
-			wrong[i] = api.RequestIDReused
-		default:
-			ids[op.RequestID] = true
-			first[i], wrong[i] = m.ids.recall(op, m.now)
-			if first[i] != nil {
-				known++
-			} else if wrong[i] == "" {
-				wrong[i] = op.Set.refusal
-			}
+		outcomes[i] = t.try(&ops[i])
+		if outcomes[i].code == api.NotLeader {
+			return failAll(len(ops), api.NotLeader)
+		}
+		firstError = cmp.Or(firstError, outcomes[i].code)
+		if outcomes[i].verdict == Repeated {
+			retries++
 		}
 	}
-	if slices.Contains(wrong, api.NotLeader) { // this error takes precedence, and every operation gets it
-		return []candidate{failAll(len(ops), api.NotLeader)}
+	switch {
+	case firstError != "":
+		for i := range outcomes {
+			outcomes[i] = fail(cmp.Or(outcomes[i].code, firstError))
+		}
+	case 0 < retries && retries < len(ops):
+		return failAll(len(ops), api.RequestIDReused)
+	case t.denied:
+		for i, d := range t.denials {
+			d.answer.Limits[d.binding].RetryAfterMS = millis(t.longestWait)
+			d.answer.bind(d.binding)
+			outcomes[i] = d.outcome
+		}
+	default:
+		t.store()
 	}
-
-	var candidates []candidate
-	for _, start := range m.starts(m.instant(), ops, wrong, first) {
-		candidates = append(candidates, m.tryAtomic(ops, start, wrong, first, known))
-	}
-	return candidates[:min(len(candidates), maxPossible)]
+	return outcomes
 }
 
-// start is a possible state before an atomic group.
-type start struct {
-	buckets map[BucketName]*bucket
-	in      map[BucketName]BucketName // the bucket of each key, which may be an overflow bucket
-	pools   map[string]*bucket        // for each pool, a bucket that holds its levels
-}
+// failAll returns the outcomes of n operations that fail with the same code.
+func failAll(n int, code api.Code) []outcome { return slices.Repeat([]outcome{fail(code)}, n) }
 
-// trial holds the buckets of a group while its takes are charged. "The same is true for takes that use the same pool."
+// trial charges the takes of a batch to copies of their buckets, to find out whether all of them pass.
 type trial struct {
-	buckets map[BucketName]*bucket
-	spent   map[BucketName]int64
-	pools   map[string]*bucket // the bucket that was charged last, by policy
+	m       *model
+	buckets map[BucketName]*bucket // with the charges so far
+	before  map[BucketName]*bucket // without them
+	pools   map[string]*bucket     // the bucket that was charged last, for each policy with a pool
+	spent   map[BucketName]int64   // of buckets and pools
+	ids     map[string]bool
+
+	denied      bool
+	longestWait uint64   // among the denied takes
+	denials     []denial // the outcome of each take if the batch is denied
 }
 
-func newTrial(start start) *trial {
-	return &trial{clones(start.buckets), map[BucketName]int64{}, map[string]*bucket{}}
+// denial lacks the RetryAfterMS of its binding limit, which is the longest wait of the batch.
+type denial struct {
+	outcome
+	binding int
 }
 
-// at returns the current bucket for an operation.
-func (t *trial) at(name BucketName, op *Op) *bucket {
+// try returns the outcome of an operation if all others pass.
+func (t *trial) try(op *Op) outcome {
+	switch code := t.m.validate(op); {
+	case op.Kind != wire.Take:
+		return fail(api.InvalidRequest)
+	case code != "":
+		return fail(code)
+	case op.RequestID != "" && t.ids[op.RequestID]:
+		return fail(api.RequestIDReused)
+	}
+	t.ids[op.RequestID] = true
+	if out, ok := t.m.recall(op); ok {
+		return out
+	}
+	b := t.load(op)
+	t.denials = append(t.denials, t.deny(op, b))
+	return t.take(op, b).from(b)
+}
+
+// load returns the copy of an operation's bucket.
+func (t *trial) load(op *Op) *bucket {
+	name := t.m.bucketFor(op, t.buckets)
+	if t.buckets[name] == nil {
+		t.buckets[name], t.before[name] = t.m.load(name, op.Set), t.m.load(name, op.Set)
+	}
 	b := t.buckets[name]
 	b.adopt(op.Set)
+	t.before[name].adopt(op.Set)
 	if last := t.pools[name.Policy]; last != nil {
-		b = b.withPoolLevels(last)
-		t.buckets[name] = b
+		b.copyPoolLevels(last)
 	}
 	return b
 }
 
-// exceedsBurst reports whether a take of cost can never pass together with the earlier ones.
-func (t *trial) exceedsBurst(name BucketName, b *bucket, cost int64) bool {
-	for i := range b.set.Limits {
-		spent := t.spent[name]
-		if i >= b.set.keyLimits() {
-			spent = t.spent[name.Pool()]
+// take is like [bucket.take], but it also charges a denied take, so that later ones wait for it.
+func (t *trial) take(op *Op, b *bucket) outcome {
+	cost := op.Price()
+	switch tooHigh := t.exceedsBurst(b, op.Cost); {
+	case b.set.Off:
+		return b.allow()
+	case b.set.permits:
+		return fail(api.PermitRequired)
+	case tooHigh && !b.set.shadow:
+		return fail(api.CostExceedsBurst)
+	case tooHigh && !cost.exceedsBurst(b.set):
+		return b.refuse(cost, op.maxWait)
+	}
+	out, charged := b.take(op)
+	if out.verdict == Denied {
+		wait, _ := b.longestWait(cost)
+		t.denied, t.longestWait = true, max(t.longestWait, b.untilRetry(wait, cost, op.maxWait))
+		b.charge(cost, wait)
+		charged = true
+	}
+	if charged {
+		t.spent[b.name] += op.Cost
+		t.spent[b.name.Pool()] += op.Cost
+		if b.set.Pool > 0 {
+			t.pools[b.name.Policy] = b
 		}
-		if l := &b.set.Limits[i]; l.Algorithm != wire.Concurrency && spent+cost > l.Burst {
+	}
+	return out
+}
+
+// exceedsBurst reports whether a take of cost can never pass together with the earlier ones.
+func (t *trial) exceedsBurst(b *bucket, cost int64) bool {
+	for i, l := range b.set.Limits {
+		spent := t.spent[b.name]
+		if i >= b.set.keyLimits() {
+			spent = t.spent[b.name.Pool()]
+		}
+		if l.Algorithm != wire.Concurrency && spent+cost > l.Burst {
 			return true
 		}
 	}
 	return false
 }
 
-// charged records that a take was charged to b.
-func (t *trial) charged(name BucketName, b *bucket, cost int64) {
-	t.spent[name] += cost
-	if b.pool != nil {
-		t.spent[name.Pool()] += cost
-		t.pools[name.Policy] = b
-	}
-}
-
-// starts returns the possible states of the group's buckets.
-func (m *model) starts(at instant, ops []Op, wrong []api.Code, first []*Place) []start {
-	starts := []start{{}}
-	for i := range ops {
-		own := ops[i].name()
-		if _, met := starts[0].in[own]; met || wrong[i] != "" || first[i] != nil {
-			continue
-		}
-		var more []start
-		for _, s := range starts {
-			for _, name := range m.names(&ops[i], len(ops)) {
-				states := []*bucket{s.buckets[name]}
-				if states[0] == nil {
-					states = nil
-					for _, stored := range m.stored(name) {
-						for _, b := range possible(stored, ops[i].Set, at) {
-							b.adopt(ops[i].Set)
-							if other := s.pools[name.Policy]; other != nil {
-								states = append(states, b.withPool(other.pool))
-							} else {
-								states = append(states, m.join(b)...)
-							}
-						}
-					}
-				}
-				for _, b := range states {
-					next := start{map[BucketName]*bucket{name: b}, map[BucketName]BucketName{own: name}, map[string]*bucket{}}
-					if b.pool != nil {
-						next.pools[name.Policy] = b
-					}
-					maps.Copy(next.buckets, s.buckets)
-					maps.Copy(next.in, s.in)
-					maps.Copy(next.pools, s.pools)
-					more = append(more, next)
-				}
-			}
-		}
-		starts = more[:min(len(more), maxPossible)]
-	}
-	return starts
-}
-
-// tryAtomic returns the result for one state of the buckets. It doesn't change start.
-func (m *model) tryAtomic(ops []Op, start start, wrong []api.Code, first []*Place, known int) candidate {
-	outcomes := make([]outcome, len(ops))
-
-	// Charge copies to find out whether all are allowed: "each sees the
-	// charges before it".
-	t := newTrial(start)
-	var wait uint64 // the longest wait of a denied take
-	passes := true
-	var cause api.Code // the first error; operations without an error of their own get it too
-	for i := range ops {
-		op, code := &ops[i], wrong[i]
-		if code == "" && first[i] == nil {
-			name := start.in[op.name()]
-			b := t.at(name, op)
-			// The combined cost must not exceed the burst.
-			if b.set.permits && !b.set.Off {
-				code = api.PermitRequired
-			} else if t.exceedsBurst(name, b, op.Cost) && !b.set.Off && !b.set.shadow {
-				code = api.CostExceedsBurst
-			} else if w, ok, charged := chargeMember(b, op, t.exceedsBurst(name, b, op.Cost)); charged {
-				t.charged(name, b, op.Cost)
-				if !ok {
-					wait, passes = max(wait, w), false
-				}
-			}
-		}
-		if code != "" {
-			outcomes[i] = fail(code)
-			cause = cmp.Or(cause, code)
-		}
-	}
-	switch {
-	case cause != "":
-		for i := range outcomes {
-			if outcomes[i].code == "" {
-				outcomes[i] = fail(cause)
-			}
-		}
-		return candidate{outcomes: outcomes}
-	case known == len(ops): // "A group whose every operation is a known repetition gets the first results again"
-		for i := range outcomes {
-			outcomes[i] = outcome{verdict: Repeated, first: first[i]}
-		}
-		return candidate{outcomes: outcomes}
-	case known > 0: // "one that mixes known and unknown [...] is refused"
-		return failAll(len(ops), api.RequestIDReused)
-	}
-	return decideAtomic(ops, start, passes, wait)
-}
-
-// failAll returns the result of n operations that fail with the same code.
-func failAll(n int, code api.Code) candidate {
-	return candidate{outcomes: slices.Repeat([]outcome{fail(code)}, n)}
-}
-
-// decideAtomic returns the result of a valid group. If it doesn't pass, wait is the longest wait of its takes.
-func decideAtomic(ops []Op, start start, passes bool, wait uint64) candidate {
-	outcomes := make([]outcome, len(ops))
-	t := newTrial(start)
-	before := clones(start.buckets)
-	for i := range ops {
-		op := &ops[i]
-		name := start.in[op.name()]
-		b := t.at(name, op)
-		before[name].adopt(op.Set)
-		if !passes {
-			outcomes[i] = outcome{verdict: Denied, answer: denyGroup(b, before[name], op, wait)}
-			outcomes[i].use(name)
-		}
-		w, ok, charged := chargeMember(b, op, t.exceedsBurst(name, b, op.Cost))
-		if charged {
-			t.charged(name, b, op.Cost)
-		}
-		if !passes {
-			continue
-		}
-		a := b.describe(b.scarcest(), 0)
-		if !ok { // denied, but in shadow mode
-			if op.Cost <= b.set.minBurst {
-				a = b.deny(op.Price(), op.maxWait)
-			}
-			a.Shadowed, w = true, 0
-		}
-		a.Allowed, a.WaitMS = true, millis(w)
-		outcomes[i] = outcome{verdict: Allowed, answer: a}
-		outcomes[i].use(name)
-	}
-	if !passes {
-		return candidate{outcomes: outcomes} // "charges nothing"
-	}
-	for name, b := range t.buckets {
-		if t.spent[name] == 0 { // all takes were in shadow, or the policy is off
-			delete(t.buckets, name)
-		} else if b.pool != nil {
-			t.buckets[name] = b.keyPart()
-		}
-	}
-	for policy, b := range t.pools {
-		t.buckets[BucketName{policy, poolKey}] = b.poolPart()
-	}
-	return candidate{outcomes: outcomes, buckets: t.buckets}
-}
-
-// chargeMember charges a take of a group, into debt if necessary. It doesn't if the policy is off, or if it is in shadow
-// and the take would be denied.
-func chargeMember(b *bucket, op *Op, never bool) (wait uint64, ok, charged bool) {
-	if b.set.Off {
-		return 0, true, false
-	}
-	if b.set.shadow && never {
-		return 0, false, false
-	}
-	if wait, ok = b.borrow(op.Price(), op.maxWait); ok {
-		return wait, true, true
-	}
-	again := b.untilRetry(wait, op.Price(), op.maxWait)
-	if b.set.shadow {
-		return again, false, false
-	}
-	b.charge(op.Price(), wait)
-	return again, false, true
-}
-
-// denyGroup returns the answer to a take of a denied group: "every result is a denial with the limits' values from
-// before the group, and the retry-after of the binding limit is the longest wait of the group". b includes the charges of
-// earlier takes in the group, and before doesn't.
-func denyGroup(b, before *bucket, op *Op, longest uint64) *Answer {
+// deny returns the outcome of a take in a denied batch. Its waits include the earlier takes, but the other values
+// are from before the batch.
+func (t *trial) deny(op *Op, b *bucket) denial {
 	binding := b.scarcest()
 	a := b.describe(binding, 0)
 	if op.Cost <= b.set.minBurst { // otherwise, waiting doesn't help
@@ -277,19 +160,22 @@ func denyGroup(b, before *bucket, op *Op, longest uint64) *Answer {
 		}
 		a = b.deny(op.Price(), op.maxWait)
 	}
+	before := t.before[b.name]
 	for i := range before.levels {
 		a.Limits[i].Remaining = max(0, before.left(i))
 		a.Limits[i].ResetAfterMS = millis(before.untilFresh(i))
 	}
-	a.Limits[binding].RetryAfterMS = millis(longest)
-	a.bind(binding)
-	return a
+	return denial{outcome{verdict: Denied, answer: a}.from(b), binding}
 }
 
-func clones(m map[BucketName]*bucket) map[BucketName]*bucket {
-	c := make(map[BucketName]*bucket, len(m))
-	for name, b := range m {
-		c[name] = b.clone()
+// store stores the buckets and pools that were charged.
+func (t *trial) store() {
+	for name, b := range t.buckets {
+		if t.spent[name] > 0 {
+			t.m.storeWithoutPool(b)
+		}
 	}
-	return c
+	for _, b := range t.pools {
+		t.m.storePool(b)
+	}
 }

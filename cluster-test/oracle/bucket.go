@@ -9,17 +9,17 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// BucketName identifies a bucket.
-type BucketName struct{ Policy, Key string }
+// This file models a bucket. The rules are in docs/policies.md, and at bucket in package fsm.
 
-// bucket is the state of a bucket at a time. It is immutable after it is added to a shard; change a [bucket.clone] instead.
-// A bucket without a set has only holds that were not charged.
+// bucket is the state of a bucket at a time.
 type bucket struct {
 	set    *Set
 	at     instant
 	levels []*level // one for each limit
-	holds  []hold   // including expired ones that are not settled yet
-	pool   *bucket  // the stored pool, if levels includes the pool's levels; see pool.go
+
+	// [model.current] sets these. A stored bucket doesn't have them.
+	name  BucketName
+	holds []*hold // including expired ones that are not settled yet
 }
 
 // fresh returns a full bucket.
@@ -32,20 +32,11 @@ func fresh(s *Set, at instant) *bucket {
 }
 
 func (b *bucket) clone() *bucket {
-	c := &bucket{set: b.set, at: b.at, levels: make([]*level, len(b.levels)), holds: slices.Clone(b.holds), pool: b.pool}
+	c := &bucket{set: b.set, at: b.at, levels: make([]*level, len(b.levels)), name: b.name, holds: b.holds}
 	for i, v := range b.levels {
 		c.levels[i] = v.clone()
 	}
 	return c
-}
-
-func (b *bucket) equal(o *bucket) bool {
-	if b == nil || o == nil {
-		return b == o
-	}
-	samePool := (b.pool == nil) == (o.pool == nil) && (b.pool == nil || b.pool.set == o.pool.set)
-	return b.set == o.set && samePool && b.at.now == o.at.now &&
-		slices.EqualFunc(b.levels, o.levels, (*level).equal) && equalHolds(b.holds, o.holds)
 }
 
 // advance sets the time, and handles each lease that expires meanwhile.
@@ -66,28 +57,14 @@ func (b *bucket) advanceTo(at instant) {
 	b.at = at
 }
 
-func (b *bucket) full() bool { return b.fullIn(0, b.set.keyLimits()) }
-
-// fullIn reports whether the limits from..to are full.
-func (b *bucket) fullIn(from, to int) bool {
-	for i := from; i < to; i++ {
-		if !b.set.Limits[i].isFresh(b.levels[i]) {
-			return false
-		}
-	}
-	return true
-}
-
-// adopt changes the bucket to the limits of an operation. "If the bucket's own set has the higher revision, it decides [...].
-// Else the operation's set decides. Limits are matched by name. [...] A limit
-// that is new starts full; one that is gone is forgotten."
+// adopt changes the bucket to the limits of an operation, unless its own are newer.
 func (b *bucket) adopt(s *Set) {
 	if b.set.Revision <= s.Revision {
 		b.convert(s)
 	}
 }
 
-// convert changes the bucket to the limits s, even if they are older.
+// convert changes the bucket to the limits s, even if they are older. It matches limits by name.
 func (b *bucket) convert(s *Set) {
 	if b.set == s {
 		return
@@ -106,32 +83,23 @@ func (b *bucket) convert(s *Set) {
 	b.clamp()
 }
 
-// possible returns the possible states of a stored bucket, which can be nil, for an operation with the limits s. The store
-// drops full buckets at some time. That matters only if the operation has an older revision than the bucket. "A bucket with
-// holds is not swept, so that the newest numbers that it was decided by stay with it."
-func possible(stored *bucket, s *Set, at instant) []*bucket {
-	if stored == nil || stored.set == nil {
-		b := fresh(s, at)
-		if stored != nil {
-			b.holds = slices.Clone(stored.holds)
-		}
-		return []*bucket{b}
-	}
-	b := stored.clone()
-	b.advance(at)
-	if b.set.Revision > s.Revision && b.full() && len(b.holds) == 0 {
-		return []*bucket{b, fresh(s, at)}
-	}
-	return []*bucket{b}
-}
-
-// left returns the remaining tokens or slots of a limit. It can be negative.
+// left returns the remaining tokens or permits of a limit. It can be negative.
 func (b *bucket) left(i int) int64 {
 	l := &b.set.Limits[i]
 	if l.Algorithm == wire.Concurrency {
 		return l.Burst - int64(len(b.permits()))
 	}
 	return l.left(b.levels[i], b.at)
+}
+
+// admits reports whether each limit has enough permits or tokens.
+func (b *bucket) admits(cost Price) bool {
+	for i := range b.set.Limits {
+		if want := cost.Of(&b.set.Limits[i]); want > 0 && b.left(i) < want {
+			return false
+		}
+	}
+	return true
 }
 
 // charge charges every limit for a take that waits. It returns false if one of them would owe too much.
@@ -161,7 +129,7 @@ func (b *bucket) longestWait(cost Price) (wait uint64, limit int) {
 	return wait, limit
 }
 
-// scarcest returns the limit with the "fewest tokens left, relative to its burst".
+// scarcest returns the limit with the fewest tokens left, relative to its burst.
 func (b *bucket) scarcest() (limit int) {
 	for i := range b.levels {
 		if big.NewRat(b.left(i), b.set.Limits[i].Burst).Cmp(big.NewRat(b.left(limit), b.set.Limits[limit].Burst)) < 0 {
@@ -188,8 +156,8 @@ func (b *bucket) describe(binding int, next int64) *Answer {
 	return a
 }
 
-// deny returns the answer to a denied take that may wait for up to most milliseconds. "The limit with the longest wait
-// binds"; the retry-after is "the smallest wait after which the same take passes".
+// deny returns the answer to a denied take that may wait for up to most milliseconds. The limit with the
+// longest wait is binding.
 func (b *bucket) deny(cost Price, most int64) *Answer {
 	longest, binding := b.longestWait(cost)
 	a := b.describe(binding, 0)
@@ -244,8 +212,8 @@ func (l *Limit) windowNumber(now uint64) uint64 {
 	return uint64(l.number(now))
 }
 
-// borrow charges a take that may wait for up to most milliseconds, or returns false and changes nothing. "The take may borrow
-// from the future up to that wait".
+// borrow charges a take that may wait for up to most milliseconds, into debt if necessary. If that is not
+// possible, it returns false and changes nothing.
 func (b *bucket) borrow(cost Price, most int64) (wait uint64, ok bool) {
 	wait, _ = b.longestWait(cost)
 	if wait > uint64(most)*1e6 || wait > 0 && !b.lends(cost) {

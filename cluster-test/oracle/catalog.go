@@ -11,14 +11,16 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// setKey is a policy at a revision.
-type setKey struct {
+// This file models the catalog. The rules are at the commands in package catalogfsm.
+
+// policyRevision is a policy at a revision.
+type policyRevision struct {
 	policy   string
 	revision uint64
 }
 
-// Catalog is a model of group 0 that remembers every revision: "Every effective change raises the catalog's one
-// revision by 1, and a policy's revision is the catalog's as of its last change."
+// Catalog is a model of group 0 that remembers every revision. Each change raises the catalog's revision by 1,
+// and a policy has the revision of its last change.
 //
 // It models only what the workload does. An entry with another command is an error.
 type Catalog struct {
@@ -29,7 +31,7 @@ type Catalog struct {
 	overrides map[string]map[string]*override // by policy and key
 	removed   map[string]bool                 // members, by id
 
-	revisions map[setKey]*resolved
+	revisions map[policyRevision]*resolved
 	deletions map[string]int // by policy
 }
 
@@ -37,13 +39,13 @@ type Catalog struct {
 func NewCatalog() *Catalog {
 	return &Catalog{
 		current: map[string]*api.Policy{}, overrides: map[string]map[string]*override{}, removed: map[string]bool{},
-		revisions: map[setKey]*resolved{}, deletions: map[string]int{},
+		revisions: map[policyRevision]*resolved{}, deletions: map[string]int{},
 	}
 }
 
 // Policy returns a policy at a revision, or nil if it never had that revision.
 func (c *Catalog) Policy(name string, revision uint64) *api.Policy {
-	if r := c.revisions[setKey{name, revision}]; r != nil {
+	if r := c.revisions[policyRevision{name, revision}]; r != nil {
 		return r.doc
 	}
 	return nil
@@ -51,7 +53,7 @@ func (c *Catalog) Policy(name string, revision uint64) *api.Policy {
 
 // Set returns the limits of a key at a revision of its policy, or nil if the policy never had that revision.
 func (c *Catalog) Set(policy, key string, revision uint64) *Set {
-	if r := c.revisions[setKey{policy, revision}]; r != nil {
+	if r := c.revisions[policyRevision{policy, revision}]; r != nil {
 		return r.of(key)
 	}
 	return nil
@@ -73,8 +75,7 @@ type resolved struct {
 	overrides map[string]*Set // by key or pattern
 }
 
-// of returns the limits for a key: "key or a pattern with a trailing *; the longest
-// match wins", and an exact key wins over any pattern.
+// of returns the limits for a key. An exact key wins over any pattern, and otherwise the longest pattern wins.
 func (r *resolved) of(key string) *Set {
 	if s := r.overrides[key]; s != nil && !strings.HasSuffix(key, "*") {
 		return s
@@ -153,7 +154,7 @@ func (c *Catalog) Apply(entry []byte) error {
 		return nil
 	}
 	switch command {
-	case "init": // "It has an effect only while the catalog has no slot map"
+	case "init":
 		if !c.mapped {
 			c.mapped = true
 			c.revision++
@@ -213,18 +214,18 @@ const anonymousSuffix = ":anonymous"
 
 // AddRevision records a revision of a policy. [Catalog.Apply] does that itself.
 func (c *Catalog) AddRevision(doc *api.Policy) {
-	if a := doc.Anonymous; a != nil { // "This part of the policy is called web:anonymous"
+	if a := doc.Anonymous; a != nil {
 		part := *doc
 		part.Name, part.Limits, part.Pool, part.MaxKeys, part.Anonymous = doc.Name+anonymousSuffix, a.Limits, a.Pool, a.MaxKeys, nil
 		c.AddRevision(&part)
 	}
 	r := &resolved{doc: doc, policy: resolve(doc), overrides: map[string]*Set{}}
-	for pattern, o := range c.overrides[strings.TrimSuffix(doc.Name, anonymousSuffix)] { // "Overrides apply to both kinds"
+	for pattern, o := range c.overrides[strings.TrimSuffix(doc.Name, anonymousSuffix)] { // they apply to anonymous takes, too
 		under := *doc
 		under.Limits = o.Limits
 		r.overrides[pattern] = resolve(&under)
 	}
-	c.revisions[setKey{doc.Name, doc.Revision}] = r
+	c.revisions[policyRevision{doc.Name, doc.Revision}] = r
 }
 
 func (c *Catalog) putOverride(doc *api.Policy, to api.Override) {
@@ -244,8 +245,7 @@ func (c *Catalog) putOverride(doc *api.Policy, to api.Override) {
 	c.store(*doc)
 }
 
-// expire removes expired overrides. "It is one change of the catalog, however many they
-// are."
+// expire removes expired overrides, all in one revision.
 func (c *Catalog) expire() {
 	touched := map[string]bool{}
 	for name, all := range c.overrides {

@@ -5,76 +5,69 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// decide applies an operation to a bucket, and reports whether the levels changed. e is the ending of the operation's
-// hold, or nil.
-func decide(op *Op, b *bucket, e *ending) (out outcome, changed bool) {
-	switch op.Kind {
-	case wire.Take:
-		if b.set.Off { // "a take passes, and nothing is charged"
-			a := b.describe(b.scarcest(), 0)
-			a.Allowed = true
-			return outcome{verdict: Allowed, answer: a}, false
-		}
-		if b.set.permits { // since an edit: "used through permits only"
-			return fail(api.PermitRequired), false
-		}
-		if op.overdraw && b.overdraw(op.Price()) {
-			// The reported wait caps cost at the smallest burst, even if that limit has its own cost.
-			return b.refuse(Price{min(op.Cost, b.set.minBurst), op.costs}, 0), true
-		}
-		// "cost-exceeds-burst: could never pass"
-		if op.Price().exceedsBurst(b.set) && b.set.shadow {
-			a := b.describe(b.scarcest(), 0)
-			a.Allowed, a.Shadowed = true, true
-			return outcome{verdict: Allowed, answer: a}, false
-		}
-		if op.Price().exceedsBurst(b.set) {
-			return fail(api.CostExceedsBurst), false
-		}
-		// "A take is charged to all of them or to none. A denial spends nothing
-		// and changes nothing."
-		wait, ok := b.borrow(op.Price(), op.maxWait)
-		if !ok {
-			return b.refuse(op.Price(), op.maxWait), false
-		}
-		a := b.describe(b.scarcest(), 0)
-		a.Allowed, a.WaitMS = true, millis(wait)
-		return outcome{verdict: Allowed, answer: a}, true
-	case wire.Reserve, wire.Acquire:
-		return decideHold(op, b, e)
-	case wire.Lease:
-		return decideLease(op, b, e)
-	case wire.Sync:
-		return decideSync(op, b)
-	case wire.Peek: // "the bucket's state"; when a take of 1 would pass
-		return outcome{verdict: Peeked, answer: b.describe(b.scarcest(), 1)}, false
-	case wire.Refund: // "give tokens back (never above the burst)"
-		var given []int64
-		for i, v := range b.levels {
-			l := &b.set.Limits[i]
-			given = append(given, l.giveBack(v, b.at, op.Price().Of(l))-l.clamp(v, b.leased()))
-			changed = changed || given[i] > 0
-		}
-		binding := b.scarcest()
-		a := b.describe(binding, 1)
-		a.Refunded = given[binding] // "tokens given back to the limit that binds"
-		return outcome{verdict: Refunded, answer: a}, changed
-	default: // "forget the bucket"
-		return outcome{verdict: WasReset}, true
+// This file models the operations that need only a bucket. The rules are in docs/http-api.md.
+
+// take applies a take, and reports whether the levels changed.
+func (b *bucket) take(op *Op) (out outcome, changed bool) {
+	switch tooHigh := op.Price().exceedsBurst(b.set); {
+	case b.set.Off:
+		return b.allow(), false
+	case b.set.permits:
+		return fail(api.PermitRequired), false
+	case op.overdraw && b.overdraw(op.Price()):
+		// The reported wait caps cost at the smallest burst, even if that limit has its own cost.
+		return b.refuse(Price{min(op.Cost, b.set.minBurst), op.costs}, 0), true
+	case tooHigh && b.set.shadow:
+		out = b.allow()
+		out.answer.Shadowed = true
+		return out, false
+	case tooHigh:
+		return fail(api.CostExceedsBurst), false
 	}
+	wait, ok := b.borrow(op.Price(), op.maxWait)
+	if !ok {
+		return b.refuse(op.Price(), op.maxWait), false
+	}
+	out = b.allow()
+	out.answer.WaitMS = millis(wait)
+	return out, true
+}
+
+// peek describes the bucket, with the wait for one token.
+func (b *bucket) peek() outcome { return outcome{verdict: Peeked, answer: b.describe(b.scarcest(), 1)} }
+
+// refund applies a refund. The answer says what the binding limit got.
+func (b *bucket) refund(op *Op) (out outcome, changed bool) {
+	var given []int64
+	for i, v := range b.levels {
+		l := &b.set.Limits[i]
+		given = append(given, l.giveBack(v, b.at, op.Price().Of(l))-l.clamp(v, b.leased()))
+		changed = changed || given[i] > 0
+	}
+	binding := b.scarcest()
+	a := b.describe(binding, 1)
+	a.Refunded = given[binding]
+	return outcome{verdict: Refunded, answer: a}, changed
+}
+
+// allow answers an operation that has passed.
+func (b *bucket) allow() outcome {
+	a := b.describe(b.scarcest(), 0)
+	a.Allowed = true
+	return outcome{verdict: Allowed, answer: a}
 }
 
 // refuse answers a take that exceeds a limit.
 func (b *bucket) refuse(cost Price, maxWait int64) outcome {
 	out := outcome{verdict: Denied, answer: b.deny(cost, maxWait)}
-	if b.set.shadow { // "a denial becomes allowed, shadowed"
+	if b.set.shadow {
 		out.verdict, out.answer.Allowed, out.answer.Shadowed = Allowed, true, true
 	}
 	return out
 }
 
-// overdraw charges a take only if it exceeds a limit, and reports whether it does. "The bucket may go below
-// zero, by at most its burst", but "a fixed window stops at zero".
+// overdraw charges a take only if it exceeds a limit, and reports whether it does. A limit may go below
+// zero by at most its burst, but a fixed window stops at zero.
 func (b *bucket) overdraw(cost Price) (over bool) {
 	over = !b.admits(cost)
 	for i := 0; over && i < len(b.levels); i++ {
@@ -96,7 +89,10 @@ type Buckets map[BucketName]*bucket
 // Take returns the answer to a take at this cluster time, or nil if it fails.
 func (bs Buckets) Take(set *Set, key string, cost int64, now uint64) *Answer {
 	name := set.bucket(key)
-	bs[name] = possible(bs[name], set, instant{now: now})[0]
-	out, _ := decide(&Op{Kind: wire.Take, Set: set, Key: key, Cost: cost}, bs[name], nil)
+	if bs[name] == nil {
+		bs[name] = fresh(set, instant{now: now})
+	}
+	bs[name].advance(instant{now: now})
+	out, _ := bs[name].take(&Op{Cost: cost})
 	return out.answer
 }

@@ -16,7 +16,7 @@ import (
 
 // The kinds of entries.
 const (
-	entryTakes  = 1
+	entryOps    = 1
 	entryOwn    = 2
 	entryTick   = 3
 	entryClock  = 4
@@ -26,23 +26,23 @@ const (
 )
 
 const (
-	maxBatch  = 10_000 // operations of a group
+	maxBatch  = 10_000 // operations of a batch
 	slotCount = 4096
 )
 
 // logEntry is a decoded entry. Its kind decides which of the last fields are set.
 type logEntry struct {
-	kind   byte
-	stamp  uint64
-	groups []logGroup
-	own    []slotRange
-	offset int64 // of the leader's wall clock
-	memory int64 // the limit for buckets
-	body   []byte
+	kind    byte
+	stamp   uint64
+	batches []logBatch
+	own     []slotRange
+	offset  int64 // of the leader's wall clock
+	memory  int64 // the limit for buckets
+	body    []byte
 }
 
-// logGroup is a batch that one caller sent to one shard.
-type logGroup struct {
+// logBatch is what one caller sent to one shard.
+type logBatch struct {
 	atomic bool
 	// session is set if seq is above 0.
 	session    [16]byte
@@ -63,16 +63,20 @@ type Op struct {
 	Need           int64    // of a lease
 	CancelOnExpiry bool     // of a reservation
 
-	costs    string // per limit; see [Price]
-	maxWait  int64  // milliseconds that a take may wait
-	slots    bool   // the reservation may hold concurrency slots
-	overdraw bool
-	caller   uint64 // request ids are scoped by caller
-	source   string // of the reply; "" if it has none
+	costs       string // per limit; see [Price]
+	maxWait     int64  // milliseconds that a take may wait
+	mayBePermit bool   // the reservation may count against a concurrency limit
+	overdraw    bool
+	caller      uint64 // request ids are scoped by caller
+	overflowed  bool   // the machine found no room for a new bucket; see [Shard.Overflowed]
 }
 
 // renews reports whether the operation gives an existing hold a new TTL.
 func (op *Op) renews() bool { return op.Kind == wire.RenewPermit || op.Kind == wire.RenewReservation }
+
+func (op *Op) actsOnPermit() bool {
+	return op.Kind == wire.RenewPermit || op.Kind == wire.ReleasePermit
+}
 
 type slotRange struct {
 	from, to uint16
@@ -127,10 +131,10 @@ func (c *cursor) positive() int64 {
 }
 
 var (
-	errTruncated  = errors.New("it ends too early, or a number is out of range")
-	castagnoli    = crc32.MakeTable(crc32.Castagnoli)
-	errTrailing   = errors.New("bytes follow its end")
-	errHasNoGroup = errors.New("it has no groups")
+	errTruncated = errors.New("it ends too early, or a number is out of range")
+	castagnoli   = crc32.MakeTable(crc32.Castagnoli)
+	errTrailing  = errors.New("bytes follow its end")
+	errNoBatches = errors.New("it has no batches")
 )
 
 // decode reads an entry. sets caches the limits of earlier entries, by their encoding.
@@ -154,8 +158,8 @@ func decode(data []byte, sets map[string]*Set) (*logEntry, error) {
 	e := &logEntry{kind: kind, stamp: stamp}
 	var err error
 	switch kind {
-	case entryTakes:
-		e.groups, err = decodeTakes(&c, sets)
+	case entryOps:
+		e.batches, err = decodeOps(&c, sets)
 	case entryOwn:
 		e.own, err = decodeOwn(&c)
 	case entryTick:
@@ -182,7 +186,7 @@ func decode(data []byte, sets map[string]*Set) (*logEntry, error) {
 	return e, nil
 }
 
-func decodeTakes(c *cursor, sets map[string]*Set) ([]logGroup, error) {
+func decodeOps(c *cursor, sets map[string]*Set) ([]logBatch, error) {
 	count := c.uvarint()
 	if count > uint64(len(c.b)) {
 		return nil, errTruncated
@@ -200,65 +204,65 @@ func decodeTakes(c *cursor, sets map[string]*Set) ([]logGroup, error) {
 		}
 		table = append(table, set)
 	}
-	var groups []logGroup
+	var batches []logBatch
 	for len(c.b) > 0 {
-		g, err := decodeGroup(c, table)
+		in, err := decodeBatch(c, table)
 		if err != nil {
-			return nil, fmt.Errorf("group %d: %w", len(groups), err)
+			return nil, fmt.Errorf("batch %d: %w", len(batches), err)
 		}
-		groups = append(groups, g)
+		batches = append(batches, in)
 	}
-	if len(groups) == 0 && !c.bad {
-		return nil, errHasNoGroup
+	if len(batches) == 0 && !c.bad {
+		return nil, errNoBatches
 	}
-	return groups, nil
+	return batches, nil
 }
 
-func decodeGroup(c *cursor, table []*Set) (g logGroup, err error) {
+func decodeBatch(c *cursor, table []*Set) (in logBatch, err error) {
 	flags := c.fixed(1)
-	g.atomic = flags&1 != 0
+	in.atomic = flags&1 != 0
 	if flags > 7 {
-		return g, fmt.Errorf("its flags are %#x", flags)
+		return in, fmt.Errorf("its flags are %#x", flags)
 	}
 	if flags&2 != 0 {
-		copy(g.session[:], c.bytes(16))
-		g.seq, g.acked = c.uvarint(), c.uvarint()
-		if g.acked >= g.seq {
-			return g, fmt.Errorf("its number in the session is %d, with %d acknowledged", g.seq, g.acked)
+		copy(in.session[:], c.bytes(16))
+		in.seq, in.acked = c.uvarint(), c.uvarint()
+		if in.acked >= in.seq {
+			return in, fmt.Errorf("its number in the session is %d, with %d acknowledged", in.seq, in.acked)
 		}
 	}
 	if flags&4 != 0 {
-		g.caller = c.fixed(8)
+		in.caller = c.fixed(8)
 	}
 	n := c.uvarint()
 	if n > uint64(len(c.b)) {
-		return g, errTruncated
+		return in, errTruncated
 	}
 	sets := make([]*Set, n)
 	for i := range sets {
 		at := c.uvarint()
 		if at >= uint64(len(table)) {
-			return g, fmt.Errorf("it names set %d of %d", at, len(table))
+			return in, fmt.Errorf("it names set %d of %d", at, len(table))
 		}
 		sets[i] = table[at]
 	}
 	count := c.uvarint()
 	if count < 1 || count > maxBatch {
-		return g, fmt.Errorf("it has %d operations", count)
+		return in, fmt.Errorf("it has %d operations", count)
 	}
 	body := cursor{b: c.bytes(c.uvarint())}
-	for len(body.b) > 0 && uint64(len(g.ops)) < count {
+	for len(body.b) > 0 && uint64(len(in.ops)) < count {
 		op, err := decodeOp(&body, sets)
 		if err != nil {
-			return g, fmt.Errorf("operation %d: %w", len(g.ops), err)
+			return in, fmt.Errorf("operation %d: %w", len(in.ops), err)
 		}
-		op.caller = g.caller
-		g.ops = append(g.ops, op)
+		op.caller = in.caller
+		in.ops = append(in.ops, op)
 	}
-	if c.bad || uint64(len(g.ops)) != count || len(body.b) != 0 {
-		return g, errTruncated
+	if c.bad || uint64(len(in.ops)) != count || len(body.b) != 0 {
+		return in, errTruncated
 	}
-	return g, nil
+	return in, nil
 }
 
 func decodeOp(c *cursor, sets []*Set) (op Op, err error) {
@@ -304,7 +308,7 @@ func decodeOp(c *cursor, sets []*Set) (op Op, err error) {
 	switch op.Kind {
 	case wire.Reserve:
 		flags := c.fixed(1)
-		op.CancelOnExpiry, op.slots = flags&1 != 0, flags&2 != 0
+		op.CancelOnExpiry, op.mayBePermit = flags&1 != 0, flags&2 != 0
 		c.bad = c.bad || flags > 3
 	case wire.Lease:
 		op.Need = c.positive()

@@ -1,11 +1,13 @@
-// Package oracle is a second implementation of rlstore's state machines, for tests. It is simple and slow, has
+// Package oracle is a second implementation of rlstore's state machines, for tests. It is naive and slow, has
 // its own decoder of log entries, and shares no code with package fsm, so that it doesn't repeat its mistakes.
 //
 // [Shard] says whether the replies of a shard's state machine are right. [Catalog] knows the limits of each
 // policy at each revision.
 //
-// The documentation allows the store to drop a full bucket at any time. So the model keeps a list of possible
-// states for each bucket, and continues with those that explain the replies.
+// The oracle has exactly one state, and expects exactly one reply to each operation. It doesn't model a shard's
+// memory, so the machine tells it which buckets the sweep has deleted, and which operations found no room for a
+// new bucket. The oracle checks that both were allowed.
 //
-// Quoted comments restate the documented rule that the code models.
+// Each part of the model begins by saying where its rules are written. If the oracle and the machine disagree, that
+// text says which of them is right.
 package oracle

@@ -9,35 +9,73 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// This file models reservations and permits. The rules are in docs/http-api.md and fsm/hold_store.go.
+// This file models reservations and permits. The rules are in docs/http-api.md and at hold in package fsm.
 
 // hold is a reservation, a permit or a lease (see lease.go). A reservation's tokens are charged but can still
-// be returned. A permit takes one slot in each concurrency limit, and so does a reservation.
+// be returned. A permit counts once against each concurrency limit, and so does a reservation.
 type hold struct {
 	id        [16]byte
-	kind      wire.Kind // of the operation that made it
-	cost      int64     // what was charged to each limit that has tokens; for a lease, the tokens granted
-	costs     string    // per limit; see [Price]
-	expires   uint64    // "A hold lives while the stamp is below its expiry."
-	uncharged bool      // "it charges nothing and takes no slot, and its settlement comes to nothing"
-	cancels   bool      // the reservation is canceled on expiry
-	set       *Set
-	made      uint64
-	key       string // the key of the operation
+	kind      wire.Kind
+	cost      int64  // what was charged to each limit that has tokens; for a lease, the tokens granted
+	expires   uint64 // the first stamp at which it is expired
+	uncharged bool   // the limits were not enforced, so it costs nothing and is not a permit
+	made      uint64 // stamp
+	bucket    BucketName
+	set       *Set // that it was charged to
+	op        *Op  // that made it
+}
+
+// newHold returns the hold that an operation asks for.
+func newHold(op *Op, b *bucket) *hold {
+	return &hold{
+		id: op.Hold, kind: op.Kind, cost: op.Cost, expires: b.at.now + uint64(op.TTL)*1e6,
+		made: b.at.now, bucket: b.name, set: b.set, op: op,
+	}
 }
 
 // aliveAt reports whether the hold has not expired.
 func (h *hold) aliveAt(now uint64) bool { return h.expires > now }
 
-// madeBy reports whether the operation may have made the hold.
+// madeBy reports whether op repeats the operation that made the hold.
 func (h *hold) madeBy(op *Op) bool {
-	return h.kind == op.Kind && (h.price() == op.Price() || h.kind == wire.Lease) && h.key == op.Key && h.set.Policy == op.Set.Policy
+	samePrice := h.op.Price() == op.Price() || h.kind == wire.Lease
+	return h.kind == op.Kind && samePrice && h.op.Key == op.Key && h.op.Set.Policy == op.Set.Policy
+}
+
+// holdIndex has the holds that are not settled.
+type holdIndex struct {
+	byID     map[[16]byte]*hold
+	byBucket map[BucketName][]*hold // the slices never change, because buckets share them
+	byExpiry []*hold                // and then by id
+}
+
+func (x *holdIndex) position(h *hold) int {
+	i, _ := slices.BinarySearchFunc(x.byExpiry, h, func(a, b *hold) int {
+		return cmp.Or(cmp.Compare(a.expires, b.expires), bytes.Compare(a.id[:], b.id[:]))
+	})
+	return i
+}
+
+// add adds a hold, and returns all holds of its bucket.
+func (x *holdIndex) add(h *hold) []*hold {
+	x.byID[h.id] = h
+	x.byExpiry = slices.Insert(x.byExpiry, x.position(h), h)
+	x.byBucket[h.bucket] = append(slices.Clip(x.byBucket[h.bucket]), h)
+	return x.byBucket[h.bucket]
+}
+
+// remove removes a hold, and returns the other holds of its bucket.
+func (x *holdIndex) remove(h *hold) []*hold {
+	delete(x.byID, h.id)
+	i := x.position(h)
+	x.byExpiry = slices.Delete(x.byExpiry, i, i+1)
+	x.byBucket[h.bucket] = slices.DeleteFunc(slices.Clone(x.byBucket[h.bucket]), func(o *hold) bool { return o == h })
+	return x.byBucket[h.bucket]
 }
 
 // ending records how a reservation or a permit ended. Leases leave no record.
 type ending struct {
-	of   hold
-	name BucketName
+	of   *hold
 	by   wire.Kind // commit, cancel or release
 	cost Price     // what a commit asked for
 	at   uint64
@@ -48,93 +86,24 @@ type ending struct {
 const (
 	endWindow = 5 * 60 * 1_000_000_000 // cluster time, nanoseconds
 
-	// "Reservations that are overdue are settled as entries come, oldest first, at
-	// most 4 for an entry and 2 for each operation in it, or 4096 for a tick".
+	// How many expired holds are settled for an entry of operations, for each operation in it, and for a tick.
 	settledEntry = 4
 	settledOp    = 2
 	settledTick  = 4096
 )
 
-// endings remembers the possible endings of each hold, usually one. A nil ending means that it has not ended, or
-// that the shard has forgotten it.
-type endings map[[16]byte][]*ending
-
-// recall returns the possible endings of a hold.
-func (m endings) recall(id [16]byte, now uint64) []*ending {
-	may, ok := m[id]
-	if !ok {
-		return []*ending{nil}
-	}
-	may = slices.Clone(may)
-	for i, e := range may { // "for 5 minutes of cluster time"
-		if e != nil && now-e.at >= endWindow {
-			may[i] = nil
-		}
-	}
-	return may
-}
-
-func (m endings) add(id [16]byte, may []*ending) {
-	var distinct []*ending
-	for _, e := range may {
-		if !slices.ContainsFunc(distinct, func(d *ending) bool { return d == e || d != nil && e != nil && *d == *e }) {
-			distinct = append(distinct, e)
-		}
-	}
-	m[id] = distinct
-}
-
-// find returns the hold with this id, or nil.
-func (b *bucket) find(id [16]byte) *hold {
-	if b == nil {
-		return nil
-	}
-	for i := range b.holds {
-		if b.holds[i].id == id {
-			return &b.holds[i]
-		}
+// endingOf returns how a hold ended, or nil if it hasn't or if the shard has forgotten it.
+func (m *model) endingOf(id [16]byte) *ending {
+	if e := m.endings[id]; e != nil && m.now-e.at < endWindow {
+		return e
 	}
 	return nil
 }
 
-// drop removes a hold from a bucket and returns it.
-func (b *bucket) drop(id [16]byte) hold {
-	h := *b.find(id)
-	b.holds = slices.DeleteFunc(slices.Clone(b.holds), func(h hold) bool { return h.id == id })
-	return h
-}
-
-// withHolds returns a copy of the bucket with other holds, or nil if it is empty. The store updates the levels only if a
-// lease has ended.
-func (b *bucket) withHolds(holds []hold, at instant) *bucket {
-	switch {
-	case b != nil && b.set != nil:
-		b = b.clone()
-		if chargedLeases(b.holds) != chargedLeases(holds) {
-			b.advance(at)
-		}
-		b.holds = holds
-		return b
-	case len(holds) == 0:
-		return nil
-	}
-	return &bucket{at: at, holds: holds}
-}
-
-func chargedLeases(holds []hold) (n int) {
-	for i := range holds {
-		if holds[i].kind == wire.Lease && !holds[i].uncharged {
-			n++
-		}
-	}
-	return n
-}
-
-// permits returns when the current permits expire, sorted. "Expiry is exact for permits: what is overdue does not
-// count."
+// permits returns when the current permits expire, sorted. An expired one doesn't count, even if it is not settled yet.
 func (b *bucket) permits() (expiries []uint64) {
-	for i := range b.holds {
-		if h := &b.holds[i]; (h.kind == wire.Acquire || h.kind == wire.Reserve && h.set.permits) && !h.uncharged && h.aliveAt(b.at.now) {
+	for _, h := range b.holds {
+		if (h.kind == wire.Acquire || h.kind == wire.Reserve && h.set.permits) && !h.uncharged && h.aliveAt(b.at.now) {
 			expiries = append(expiries, h.expires)
 		}
 	}
@@ -142,9 +111,8 @@ func (b *bucket) permits() (expiries []uint64) {
 	return expiries
 }
 
-// untilSlot is "the time until enough permits have expired if none is renewed or
-// released".
-func (b *bucket) untilSlot(l *Limit) uint64 {
+// untilPermit returns the time until enough permits have expired to allow a new one.
+func (b *bucket) untilPermit(l *Limit) uint64 {
 	p := b.permits()
 	if int64(len(p)) < l.Burst {
 		return 0
@@ -152,113 +120,178 @@ func (b *bucket) untilSlot(l *Limit) uint64 {
 	return p[int64(len(p))-l.Burst] - b.at.now
 }
 
-// untilSlots returns the time until all permits have expired.
-func (b *bucket) untilSlots() uint64 {
+// untilNoPermits returns the time until all permits have expired.
+func (b *bucket) untilNoPermits() uint64 {
 	if p := b.permits(); len(p) > 0 {
 		return p[len(p)-1] - b.at.now
 	}
 	return 0
 }
 
-// admits reports whether each limit has enough slots or tokens.
-func (b *bucket) admits(cost Price) bool {
-	for i := range b.set.Limits {
-		if want := cost.Of(&b.set.Limits[i]); want > 0 && b.left(i) < want {
-			return false
-		}
+// knownHold returns the hold with this id, even if it has ended, or nil.
+func (m *model) knownHold(id [16]byte) *hold {
+	if e := m.endingOf(id); e != nil && m.holds.byID[id] == nil {
+		return e.of
 	}
-	return true
+	return m.holds.byID[id]
 }
 
-// isRetry reports whether an operation is a repetition, or uses the id of another hold. "The operation that made
-// it, sent again under the same id, makes no second one", even if the hold has ended.
-func isRetry(op *Op, b *bucket, e *ending) (known bool, code api.Code) {
-	var made bool
-	switch h := b.find(op.Hold); {
-	case h != nil:
-		made = h.madeBy(op)
-	case e != nil:
-		made = e.of.madeBy(op)
-	default:
-		return false, ""
-	}
-	if !made {
-		return false, api.RequestIDReused
-	}
-	return true, ""
-}
-
-// decideHold applies a reserve or an acquire to a bucket.
-func decideHold(op *Op, b *bucket, e *ending) (out outcome, changed bool) {
-	held := func(v Verdict) outcome {
-		a := b.describe(b.scarcest(), 0)
-		a.Allowed, a.Hold = true, op.Hold[:]
-		return outcome{verdict: v, answer: a}
-	}
-	enforced := !b.set.Off && !b.set.shadow
-	known, code := isRetry(op, b, e)
-	switch {
-	case code != "":
-		return fail(code), false
-	case known: // "answered as a duplicate, with the bucket as it is now"
-		return held(HoldRetried), false
-	case op.Kind == wire.Reserve && !op.slots && b.set.permits && !b.set.Off:
+// makeHold applies a reserve or an acquire, and reports whether the levels changed.
+func (m *model) makeHold(op *Op, b *bucket) (out outcome, changed bool) {
+	cost, enforced := op.Price(), !b.set.Off && !b.set.shadow
+	switch known := m.knownHold(op.Hold); {
+	case known != nil && !known.madeBy(op):
+		return fail(api.RequestIDReused), false
+	case known != nil:
+		out = b.allow()
+		out.verdict = HoldRetried
+	case op.Kind == wire.Reserve && !op.mayBePermit && b.set.permits && !b.set.Off:
 		return fail(api.PermitRequired), false
-	case op.Kind == wire.Acquire && !b.set.permits: // "Under a policy without a concurrency limit"
+	case op.Kind == wire.Acquire && !b.set.permits:
 		return fail(api.InvalidRequest), false
-	case enforced && op.Price().exceedsBurst(b.set):
+	case enforced && cost.exceedsBurst(b.set):
 		return fail(api.CostExceedsBurst), false
-	case enforced && !b.admits(op.Price()):
-		return outcome{verdict: Denied, answer: b.deny(op.Price(), 0)}, false
-	}
-	h := hold{
-		id: op.Hold, kind: op.Kind, cost: op.Cost, costs: op.costs, expires: b.at.now + uint64(op.TTL)*1e6,
-		uncharged: b.set.Off || !b.admits(op.Price()), cancels: op.CancelOnExpiry, set: b.set, made: b.at.now, key: op.Key,
-	}
-	if h.uncharged {
-		out = held(Allowed)
-		if b.set.shadow {
-			if !op.Price().exceedsBurst(b.set) {
-				out.answer = b.deny(op.Price(), 0)
-			}
-			out.answer.Allowed, out.answer.Shadowed, out.answer.Hold = true, true, op.Hold[:]
+	case enforced && !b.admits(cost):
+		return b.refuse(cost, 0), false
+	case b.set.Off || !b.admits(cost):
+		h := newHold(op, b)
+		h.uncharged = true
+		m.holds.add(h)
+		out = b.allow()
+		if b.set.shadow && !cost.exceedsBurst(b.set) {
+			out = b.refuse(cost, 0)
 		}
-		b.holds = append(slices.Clone(b.holds), h)
-	} else {
-		b.charge(op.Price(), 0) // "It is charged now, to all limits or none."
-		b.holds = append(slices.Clone(b.holds), h)
-		out = held(Allowed)
+		out.answer.Shadowed = b.set.shadow
+	default:
+		b.charge(cost, 0)
+		b.holds = m.holds.add(newHold(op, b))
+		out, changed = b.allow(), true
 	}
-	out.due = h.expires
-	return out, !h.uncharged
+	out.answer.Hold = op.Hold[:]
+	return out, changed
 }
 
-// settle ends a reservation or a permit. It returns the ending, and whether the store writes the bucket. With
-// warn_at, it does so even if no level changed, which matters after an edit or a clock correction.
-func (b *bucket) settle(name BucketName, id [16]byte, by wire.Kind, cost Price) (e *ending, changed bool) {
-	h := b.drop(id)
-	e = &ending{of: h, name: name, by: by, cost: cost, at: b.at.now}
+// actOnHold applies an operation that renews or ends a hold.
+func (m *model) actOnHold(op *Op) (out outcome) {
+	switch slot := slotInID(op.Hold); {
+	case slot >= slotCount, op.Cost > api.MaxCost, op.Cost != 0 && op.costs != "",
+		op.renews() && (op.TTL < 1 || op.TTL > api.MaxTTL):
+		return fail(api.InvalidRequest)
+	case !m.owned[slot]:
+		return fail(api.NotLeader)
+	}
+	h := m.holds.byID[op.Hold]
 	switch {
-	case h.kind == wire.Acquire, h.uncharged:
-		return e, false
-	case h.costs != "" || cost.Costs != "":
-		return e, b.settlePerLimit(e) || h.set.warns
-	case cost.Cost < h.cost:
-		e.given = b.undo(&h, h.cost-cost.Cost)
-	case cost.Cost > h.cost:
-		e.charged = min(cost.Cost-h.cost, b.credit())
-		if e.charged > 0 {
-			b.charge(flat(e.charged), 0)
-		}
+	case h == nil:
+		return repeat(op, m.endingOf(op.Hold))
+	case !h.aliveAt(m.now):
+		back := m.expireHold(h)
+		out = repeat(op, m.endingOf(op.Hold))
+		out.back = back
+	case (h.kind == wire.Acquire) != op.actsOnPermit(),
+		h.kind == wire.Lease && (op.Kind == wire.RenewReservation || op.costs != ""):
+		out = fail(api.NotFound)
+	case op.renews():
+		m.holds.remove(h)
+		h.expires = m.now + uint64(op.TTL)*1e6
+		m.holds.add(h)
+		out = outcome{verdict: Renewed, answer: &Answer{}}
+	case h.kind == wire.Lease:
+		out = m.settleLease(h, op.Cost)
+	case h.op.costs != "" && op.Cost != 0, op.Price().misnames(h.set, h.price()):
+		out = fail(api.InvalidRequest)
+	default:
+		e := m.settle(h, op.Kind, op.Price())
+		out = outcome{verdict: Settled, answer: e.answer(), back: e.given}
 	}
-	// "what was reserved, less refunded, plus charged"
-	e.committed = h.cost - e.given + e.charged
-	return e, e.given > 0 || e.charged > 0 || h.set.warns
+	out.bucket = h.bucket
+	return out
 }
 
-// settlePerLimit settles a reservation with per-limit costs, and completes e. "Limits that you leave out keep
-// their estimates. The response describes the limit with the highest estimate." In a tie, it is the one
-// that changed most.
+// repeat returns the outcome of an operation on a hold that has ended. Repeating the operation that ended it
+// gets the same answer; any other fails with already-settled. Expiry counts as a commit, cancel or release.
+func repeat(op *Op, e *ending) outcome {
+	switch {
+	case e == nil || (e.of.kind == wire.Acquire) != op.actsOnPermit():
+		return fail(api.NotFound)
+	case e.by != op.Kind || e.cost != op.Price():
+		return fail(api.AlreadySettled)
+	}
+	return outcome{verdict: HoldRetried, answer: e.answer()}
+}
+
+// answer returns the answer to the operation that ended the hold.
+func (e *ending) answer() *Answer {
+	return &Answer{Committed: e.committed, Given: e.given, Charged: e.charged}
+}
+
+// expire settles at most limit expired holds, the oldest first.
+func (m *model) expire(limit int) {
+	for ; limit > 0 && len(m.holds.byExpiry) > 0 && !m.holds.byExpiry[0].aliveAt(m.now); limit-- {
+		h := m.holds.byExpiry[0]
+		if back := m.expireHold(h); back > 0 {
+			m.returned = append(m.returned, Returned{h.bucket, back})
+		}
+	}
+}
+
+// Returned records the tokens that a hold returned to its bucket.
+type Returned struct {
+	Bucket BucketName
+	Tokens int64
+}
+
+// expireHold ends an expired hold, and returns how many tokens that gave back.
+func (m *model) expireHold(h *hold) (back int64) {
+	switch {
+	case h.kind == wire.Lease:
+		m.expireLease(h)
+	case h.kind == wire.Acquire:
+		m.settle(h, wire.ReleasePermit, Price{})
+	case h.op.CancelOnExpiry:
+		return m.settle(h, wire.CancelReservation, Price{}).given
+	default:
+		m.settle(h, wire.CommitReservation, h.price())
+	}
+	return 0
+}
+
+// settle ends a reservation or a permit.
+func (m *model) settle(h *hold, by wire.Kind, cost Price) *ending {
+	e := &ending{of: h, by: by, cost: cost, at: m.now}
+	m.endings[h.id] = e
+	m.holds.remove(h)
+	if h.kind == wire.Acquire || h.uncharged {
+		return e
+	}
+	b, changed := m.load(h.bucket, h.set), false
+	if h.op.costs != "" || cost.Costs != "" {
+		changed = b.settlePerLimit(e)
+	} else {
+		changed = b.settleFlat(e)
+	}
+	// With warn_at, the bucket is stored even if no level changed. That matters after an edit or a clock correction.
+	if changed || h.set.warns {
+		m.store(b)
+	}
+	return e
+}
+
+// settleFlat settles a reservation that has the same cost for all limits, and completes e.
+func (b *bucket) settleFlat(e *ending) (changed bool) {
+	if unused := e.of.cost - e.cost.Cost; unused > 0 {
+		for i := range b.levels {
+			e.given = max(e.given, b.undoLimit(e.of, i, unused))
+		}
+	} else if e.charged = min(-unused, b.credit()); e.charged > 0 {
+		b.charge(flat(e.charged), 0)
+	}
+	e.committed = e.of.cost - e.given + e.charged
+	return e.given > 0 || e.charged > 0
+}
+
+// settlePerLimit settles a reservation with per-limit costs, and completes e. Limits that the commit leaves
+// out keep their estimates. e describes the limit with the highest estimate, or in a tie the one that changed most.
 func (b *bucket) settlePerLimit(e *ending) (changed bool) {
 	highest := int64(-1)
 	for i, v := range b.levels {
@@ -273,7 +306,7 @@ func (b *bucket) settlePerLimit(e *ending) (changed bool) {
 		case l.Algorithm == wire.Concurrency: // has no tokens, yet the response can describe it
 			charged = max(0, final-estimate)
 		case final < estimate:
-			given = b.undoLimit(&e.of, i, estimate-final)
+			given = b.undoLimit(e.of, i, estimate-final)
 		case final > estimate:
 			charged = min(final-estimate, b.creditOf(i))
 			l.spend(v, b.at, charged, 0)
@@ -303,17 +336,9 @@ func (b *bucket) creditOf(i int) int64 {
 	return max(0, b.left(i)-max(-l.Burst, l.Burst-maxNumber))
 }
 
-// undo returns tokens of a hold to the bucket, and reports the most that any limit accepted. A token bucket
-// accepts them up to its burst, and a window only while the window that was charged still counts. A limit
-// whose algorithm has changed accepts none.
-func (b *bucket) undo(h *hold, tokens int64) (most int64) {
-	for i := range b.levels {
-		most = max(most, b.undoLimit(h, i, tokens))
-	}
-	return most
-}
-
-// undoLimit returns tokens of a hold to limit i, and reports how many it accepted.
+// undoLimit returns tokens of a hold to limit i, and reports how many it accepted. A token bucket accepts them up
+// to its burst, and a window only while the window that was charged still counts. A limit whose algorithm has
+// changed accepts none.
 func (b *bucket) undoLimit(h *hold, i int, tokens int64) (given int64) {
 	l, v := &b.set.Limits[i], b.levels[i]
 	j := slices.IndexFunc(h.set.Limits, func(had Limit) bool { return had.Name == l.Name })
@@ -334,137 +359,4 @@ func (b *bucket) undoLimit(h *hold, i int, tokens int64) (given int64) {
 		}
 	}
 	return given - l.clamp(v, b.leased())
-}
-
-// act tries an operation on a hold with each possible state of its bucket.
-func (m *model) act(op *Op) []candidate {
-	switch slot := slotInID(op.Hold); {
-	case slot >= slotCount, op.Cost > api.MaxCost, op.Cost != 0 && op.costs != "",
-		op.renews() && (op.TTL < 1 || op.TTL > api.MaxTTL):
-		return []candidate{{outcomes: []outcome{fail(api.InvalidRequest)}}}
-	case !m.owned[slot]:
-		return []candidate{{outcomes: []outcome{fail(api.NotLeader)}}}
-	}
-	homes := m.bucketsWithHold(op.Hold)
-	if len(homes) == 0 {
-		return m.actOn(op, BucketName{}, nil, m.instant())
-	}
-	var candidates []candidate
-	for _, name := range homes {
-		for _, stored := range m.stored(name) {
-			candidates = append(candidates, m.actOn(op, name, stored, m.instant())...)
-		}
-	}
-	return candidates[:min(len(candidates), maxPossible)]
-}
-
-// bucketsWithHold returns the buckets that may have a hold. There can be several if a request without an answer may have used an
-// overflow bucket.
-func (m *model) bucketsWithHold(id [16]byte) (names []BucketName) {
-	for _, name := range m.where[id] {
-		if slices.ContainsFunc(m.stored(name), func(b *bucket) bool { return b.find(id) != nil }) {
-			names = append(names, name)
-		}
-	}
-	return names
-}
-
-// actOn returns the possible outcomes of an operation on a hold for one state of its bucket.
-func (m *model) actOn(op *Op, name BucketName, stored *bucket, at instant) (candidates []candidate) {
-	h := stored.find(op.Hold)
-	if h == nil { // possibly a retry of the operation that ended it
-		for _, e := range m.ends.recall(op.Hold, m.now) {
-			candidates = append(candidates, candidate{outcomes: []outcome{repeat(op, e)}})
-		}
-		return candidates
-	}
-	b := possible(stored, h.set, at)[0] // "A bucket with holds is not swept"
-	b.adopt(h.set)
-	for _, b := range m.join(b) {
-		candidates = append(candidates, m.actOnHold(op, name, stored, b))
-	}
-	return candidates
-}
-
-// actOnHold returns the outcome of an operation on a hold of b, which is a working copy of stored.
-func (m *model) actOnHold(op *Op, name BucketName, stored, b *bucket) candidate {
-	h, at := b.find(op.Hold), b.at
-	var out outcome
-	changed := false
-	switch ofPermit := op.Kind == wire.RenewPermit || op.Kind == wire.ReleasePermit; {
-	case !h.aliveAt(at.now): // "one that is operated on is settled before"
-		var e *ending
-		e, changed = b.lapse(name, op.Hold)
-		out = repeat(op, e)
-		out.ended = e
-		if e != nil {
-			out.back = e.given
-		}
-	case (h.kind == wire.Acquire) != ofPermit, h.kind == wire.Lease && (op.Kind == wire.RenewReservation || op.costs != ""):
-		out = fail(api.NotFound)
-	case op.renews():
-		b.holds = slices.Clone(b.holds)
-		out = outcome{verdict: Renewed, answer: &Answer{}, due: at.now + uint64(op.TTL)*1e6}
-		b.find(op.Hold).expires = out.due
-	case h.kind == wire.Lease:
-		out, changed = settleLease(op, b)
-	case h.costs != "" && op.Cost != 0, // "If the reservation has costs, commit it with costs."
-		op.Price().misnames(h.set, h.price()):
-		out = fail(api.InvalidRequest)
-	default:
-		var e *ending
-		e, changed = b.settle(name, op.Hold, op.Kind, op.Price())
-		out = outcome{verdict: Settled, answer: e.answer(), ended: e, back: e.given}
-	}
-	after := b
-	if !changed {
-		after = stored.withHolds(b.holds, at)
-	}
-	return candidate{outcomes: []outcome{out}, buckets: map[BucketName]*bucket{name: after}}
-}
-
-// answer returns the answer to the operation that ended the hold.
-func (e *ending) answer() *Answer {
-	return &Answer{Committed: e.committed, Given: e.given, Charged: e.charged}
-}
-
-// repeat returns the outcome of an operation on a hold that has ended. Repeating the operation that ended it
-// gets the same answer; any other fails with already-settled. Expiry counts as a commit, cancel or release.
-func repeat(op *Op, e *ending) outcome {
-	switch {
-	case e == nil || (e.of.kind == wire.Acquire) != (op.Kind == wire.RenewPermit || op.Kind == wire.ReleasePermit):
-		return fail(api.NotFound)
-	case e.by != op.Kind || e.cost != op.Price():
-		return fail(api.AlreadySettled)
-	}
-	return outcome{verdict: HoldRetried, answer: e.answer()}
-}
-
-// idUsedElsewhere reports whether another operation has made a hold with this id, but not in the bucket in, and whether that
-// is certain.
-func (m *model) idUsedElsewhere(op *Op, in BucketName) (may, sure bool) {
-	if made, _ := m.holdInOtherBucket(op, in); made != nil {
-		return false, false
-	}
-	for _, name := range m.bucketsWithHold(op.Hold) {
-		if name == in {
-			continue
-		}
-		all := true
-		for _, b := range m.stored(name) {
-			h := b.find(op.Hold)
-			has := h != nil && (h.kind != wire.Lease || op.Kind != wire.Lease || h.aliveAt(m.now))
-			may, all = may || has, all && has
-		}
-		sure = sure || all
-	}
-	return may, sure
-}
-
-// equalHolds compares holds in any order.
-func equalHolds(a, b []hold) bool {
-	order := func(x, y hold) int {
-		return cmp.Or(cmp.Compare(x.expires, y.expires), bytes.Compare(x.id[:], y.id[:]))
-	}
-	return slices.Equal(slices.SortedFunc(slices.Values(a), order), slices.SortedFunc(slices.Values(b), order))
 }

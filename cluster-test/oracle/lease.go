@@ -9,12 +9,12 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// This file models leases. The rules are in fsm/lease_ops.go and fsm/lease_math.go.
+// This file models leases. The rules are at Machine.makeLease and bucket.clamp in package fsm.
 
 // leased returns how many tokens are in leases.
 func (b *bucket) leased() (sum int64) {
-	for i := range b.holds {
-		if h := &b.holds[i]; h.counts(b.at.now) {
+	for _, h := range b.holds {
+		if h.counts(b.at.now) {
 			sum += h.cost
 		}
 	}
@@ -24,12 +24,11 @@ func (b *bucket) leased() (sum int64) {
 // counts reports whether a hold is a charged lease that has not expired.
 func (h *hold) counts(now uint64) bool { return h.kind == wire.Lease && !h.uncharged && h.aliveAt(now) }
 
-// nextExpiry returns when the next lease expires. "When it expires nothing
-// comes back."
+// nextExpiry returns when the next lease expires.
 func (b *bucket) nextExpiry() uint64 {
 	next := uint64(math.MaxUint64)
-	for i := range b.holds {
-		if h := &b.holds[i]; h.counts(b.at.now) {
+	for _, h := range b.holds {
+		if h.counts(b.at.now) {
 			next = min(next, h.expires)
 		}
 	}
@@ -73,8 +72,7 @@ func (b *bucket) clamp() {
 	}
 }
 
-// turnLeased begins n fixed windows: "A fixed window that begins has burst-leased
-// tokens, and that much pays for debt."
+// turnLeased begins n fixed windows. Each brings burst-leased tokens, which first pay any debt.
 func (l *Limit) turnLeased(v *level, n, leased int64) {
 	brings := l.Rate - leased
 	if brings <= 0 {
@@ -123,7 +121,7 @@ func (b *bucket) until(i int, cost int64) uint64 {
 	case cost == 0:
 		return 0
 	case l.Algorithm == wire.Concurrency:
-		return b.untilSlot(l)
+		return b.untilPermit(l)
 	case b.leased() == 0:
 		return l.until(b.levels[i], b.at, cost)
 	}
@@ -145,7 +143,7 @@ func (b *bucket) until(i int, cost int64) uint64 {
 // untilFresh returns the time until the limit is full.
 func (b *bucket) untilFresh(i int) uint64 {
 	if b.set.Limits[i].Algorithm == wire.Concurrency {
-		return b.untilSlots()
+		return b.untilNoPermits()
 	}
 	c := b.clone()
 	for c.leased() > 0 {
@@ -167,24 +165,16 @@ func (b *bucket) lends(cost Price) bool {
 	})
 }
 
-// decideLease applies a lease to a bucket.
-func decideLease(op *Op, b *bucket, e *ending) (out outcome, changed bool) {
-	granted := func(v Verdict, n int64) outcome {
-		a := b.describe(b.scarcest(), 0)
-		a.Allowed, a.Granted = true, n
-		return outcome{verdict: v, answer: a}
-	}
-	if h := b.find(op.Hold); h != nil && h.kind == wire.Lease && !h.aliveAt(b.at.now) {
-		b.drop(op.Hold)
-	}
-	switch known, code := isRetry(op, b, e); {
-	case code != "":
-		return fail(code), false
-	case known: // a retry for a live lease gets the original grant
-		if h := b.find(op.Hold); h != nil {
-			return granted(HoldRetried, h.cost), false
-		}
-		return granted(HoldRetried, e.of.cost), false
+// makeLease applies a lease operation, and reports whether the levels changed.
+func (m *model) makeLease(op *Op, b *bucket) (out outcome, changed bool) {
+	known := m.knownHold(op.Hold)
+	switch {
+	case known != nil && !known.madeBy(op):
+		return fail(api.RequestIDReused), false
+	case known != nil:
+		out = b.allow()
+		out.verdict, out.answer.Granted = HoldRetried, known.cost
+		return out, false
 	case b.set.permits && !b.set.Off:
 		return fail(api.PermitRequired), false
 	case b.set.Pool > 0 && !b.set.Off:
@@ -192,59 +182,60 @@ func decideLease(op *Op, b *bucket, e *ending) (out outcome, changed bool) {
 	case op.Need > b.set.minBurst && !b.set.Off:
 		return fail(api.CostExceedsBurst), false
 	}
-	available, others := int64(maxNumber), int64(0)
-	for i := range b.levels {
-		if b.set.Limits[i].Algorithm != wire.Concurrency {
-			available = min(available, b.left(i))
-		}
-	}
-	for i := range b.holds {
-		if b.holds[i].counts(b.at.now) {
-			others++
-		}
-	}
-	ttl := op.TTL
+	h := newHold(op, b)
 	if b.set.LeaseTTL > 0 {
-		ttl = min(ttl, b.set.LeaseTTL)
+		h.expires = min(h.expires, m.now+uint64(b.set.LeaseTTL)*1e6)
 	}
-	h := hold{
-		id: op.Hold, kind: wire.Lease, cost: op.Cost, expires: b.at.now + uint64(ttl)*1e6, set: op.Set, made: b.at.now, key: op.Key,
-	}
+	h.uncharged = b.set.Off || !b.admits(flat(op.Need))
 	switch {
 	case b.set.Off:
-		h.uncharged = true
-		out = granted(Allowed, op.Cost)
-	case op.Need > available && !b.set.shadow:
-		_, binding := b.longestWait(flat(op.Need))
-		return outcome{verdict: Denied, answer: b.describe(binding, op.Need)}, false
-	case op.Need > available:
-		h.uncharged = true
-		_, binding := b.longestWait(flat(op.Need))
-		out = outcome{verdict: Allowed, answer: b.describe(binding, op.Need)}
-		out.answer.Allowed, out.answer.Shadowed, out.answer.Granted = true, true, op.Cost
-	default: // grant a fair share of the available tokens, but at least op.need
-		h.cost = max(op.Need, min(op.Cost, available/(others+2)))
+		m.holds.add(h)
+		out = b.allow()
+	case h.uncharged:
+		if out = b.refuse(flat(op.Need), 0); !b.set.shadow {
+			return out, false
+		}
+		m.holds.add(h)
+	default:
+		h.cost = max(op.Need, min(op.Cost, b.fairShare()))
 		b.charge(flat(h.cost), 0)
-		b.holds = append(slices.Clone(b.holds), h)
-		out = granted(Allowed, h.cost)
-		out.due = h.expires
-		return out, true
+		b.holds = m.holds.add(h)
+		out = b.allow()
 	}
-	b.holds = append(slices.Clone(b.holds), h)
-	out.due = h.expires
-	return out, false
+	out.answer.Granted = h.cost
+	return out, !h.uncharged
 }
 
-// settleLease ends a lease. "It is settled by a commit of what was spent; the rest is given back."
-func settleLease(op *Op, b *bucket) (out outcome, changed bool) {
-	h := b.drop(op.Hold)
-	a := &Answer{}
-	out = outcome{verdict: Settled, answer: a, lease: h.set}
-	if h.uncharged {
-		return out, false
+// fairShare returns the most tokens that a new lease gets, unless it needs more.
+func (b *bucket) fairShare() int64 {
+	available, leases := int64(maxNumber), int64(0)
+	for i := range b.levels {
+		available = min(available, b.left(i))
 	}
-	back, more := max(0, h.cost-op.Cost), max(0, op.Cost-h.cost)
-	more = min(more, b.credit())
+	for _, h := range b.holds {
+		if h.counts(b.at.now) {
+			leases++
+		}
+	}
+	return available / (leases + 2)
+}
+
+// expireLease removes an expired lease. Nothing comes back, but the lease has held back the refill until it expired.
+func (m *model) expireLease(h *hold) {
+	if !h.uncharged {
+		m.store(m.current(h.bucket, h.set))
+	}
+	m.holds.remove(h)
+}
+
+// settleLease ends a lease, and gives back the tokens that were not spent.
+func (m *model) settleLease(h *hold, spent int64) outcome {
+	b := m.load(h.bucket, h.set)
+	b.holds = m.holds.remove(h)
+	if h.uncharged {
+		return outcome{verdict: Settled, answer: &Answer{}, lease: h.op.Set}
+	}
+	back, more := max(0, h.cost-spent), min(max(0, spent-h.cost), b.credit())
 	if more > 0 {
 		b.charge(flat(more), 0)
 	}
@@ -257,13 +248,13 @@ func settleLease(op *Op, b *bucket) (out outcome, changed bool) {
 		}
 	}
 	b.clamp()
-	a.Committed, a.Given, a.Charged = h.cost-back+more, back, more
-	out.back = back
-	return out, true
+	m.store(b)
+	a := &Answer{Committed: h.cost - back + more, Given: back, Charged: more}
+	return outcome{verdict: Settled, answer: a, lease: h.op.Set, back: back}
 }
 
-// decideSync charges tokens that were already spent from memory, into debt if necessary.
-func decideSync(op *Op, b *bucket) (out outcome, changed bool) {
+// sync charges tokens that were already spent from memory, into debt if necessary.
+func (b *bucket) sync(op *Op) (out outcome, changed bool) {
 	switch {
 	case b.set.permits && !b.set.Off:
 		return fail(api.PermitRequired), false

@@ -7,6 +7,8 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
+// This file models a single limit. The rules are in the package comment of fsm/algorithm.
+
 // instant is a cluster time and the shard's time of day, both in nanoseconds.
 type instant struct {
 	now  uint64
@@ -80,7 +82,7 @@ func (l *Limit) left(v *level, at instant) int64 {
 		return l.tokens(v.units)
 	case wire.SlidingWindow:
 		left := l.Burst - l.slidingUsed(v, at.now)
-		if v.spent[2] > 0 { // "while it does, its running window is closed"
+		if v.spent[2] > 0 { // no take may overtake one that waits for the next window
 			left = min(left, 0)
 		}
 		return left
@@ -101,7 +103,7 @@ func (l *Limit) until(v *level, at instant, cost int64) uint64 {
 	return 0
 }
 
-// untilFresh returns "the time until nothing counts any more".
+// untilFresh returns the nanoseconds until the level is like a new one.
 func (l *Limit) untilFresh(v *level, at instant) uint64 {
 	switch {
 	case l.Algorithm == wire.TokenBucket:
@@ -117,8 +119,7 @@ func (l *Limit) untilFresh(v *level, at instant) uint64 {
 	return 0
 }
 
-// spend charges a take that waits. It returns false if the debt would be too high: "9007199254740991 tokens below
-// its burst".
+// spend charges a take that waits. It returns false if the debt would be too high.
 func (l *Limit) spend(v *level, at instant, cost int64, wait uint64) bool {
 	switch l.Algorithm {
 	case wire.TokenBucket:

@@ -10,6 +10,8 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
+// This file models sets of limits, and token buckets. The rules are in the package comment of fsm/algorithm.
+//
 // The model of the token bucket counts in units of 1/per tokens, so that all values are integers: in dt
 // nanoseconds, a bucket gets rate*dt units, and a token has per units.
 
@@ -30,12 +32,15 @@ type Set struct {
 	Mode     wire.Mode // auto is leased here
 }
 
+// keyLimits returns how many limits are for single keys.
+func (s *Set) keyLimits() int { return len(s.Limits) - s.Pool }
+
 // Limit is one limit of a set.
 type Limit struct {
 	Name      string
 	Algorithm wire.Algorithm
 	Rate, Per int64           // rate tokens every per nanoseconds; per is 0 for a monthly window
-	Burst     int64           // capacity; a window's rate, or a concurrency limit's slots
+	Burst     int64           // capacity; a window's rate, or a concurrency limit's permits
 	zone      []api.ZoneShift // of a fixed window
 	unit      string
 	warnAt    uint8 // percent, or 0
@@ -61,7 +66,7 @@ func (s *Set) complete() {
 		l.bigRate, l.bigPer = big.NewInt(l.Rate), big.NewInt(l.Per)
 		l.full = new(big.Int).Mul(big.NewInt(l.Burst), l.bigPer)
 		if l.Algorithm == wire.Concurrency {
-			s.permits = true // a permit takes one slot, whatever its cost
+			s.permits = true // a permit counts once, whatever its cost
 		} else {
 			s.minBurst = min(s.minBurst, l.Burst)
 		}
@@ -71,7 +76,7 @@ func (s *Set) complete() {
 		names[l.Name] = true
 	}
 	switch {
-	case len(s.Limits) == 0: // "A set with no limits is that of an unknown policy."
+	case len(s.Limits) == 0:
 		s.refusal = api.UnknownPolicy
 	case len(s.Limits) > maxLimits:
 		s.refusal = api.InvalidRequest
@@ -195,9 +200,8 @@ func (l *Limit) time(units *big.Int) uint64 {
 	return units.Uint64()
 }
 
-// edit converts a level to new numbers: "what is consumed, the old burst
-// less the tokens, stays consumed. [...] The fraction of a token is rescaled to
-// the new period, rounded down."
+// edit converts a level to new numbers. Used tokens stay used. The fraction of a token is converted to the new
+// period, and rounded down.
 func (l *Limit) edit(v *big.Int, to *Limit) *big.Int {
 	n := new(big.Int).Mul(v, to.bigPer)
 	n.Div(n, l.bigPer)

@@ -9,8 +9,8 @@ import (
 
 // This file models per-limit costs. The rules are in docs/policies.md.
 
-// Price is what an operation costs. "Each named limit gets its own cost, and the others get cost. A limit
-// whose cost is 0 is skipped."
+// Price is what an operation costs. The limits named in Costs have their own cost, and the others have Cost. A
+// limit whose cost is 0 is skipped.
 type Price struct {
 	Cost  int64
 	Costs string // encoded as in the log, which keeps prices comparable; see [wire.Costs]
@@ -22,7 +22,7 @@ func flat(cost int64) Price { return Price{Cost: cost} }
 // Price returns what the operation costs.
 func (op *Op) Price() Price { return Price{op.Cost, op.costs} }
 
-func (h *hold) price() Price { return Price{h.cost, h.costs} }
+func (h *hold) price() Price { return Price{h.cost, h.op.costs} }
 
 // named iterates over the limit names and their costs.
 func (p Price) named() iter.Seq2[string, int64] {
@@ -45,10 +45,10 @@ func (p Price) lookup(limit string) (cost int64, named bool) {
 	return p.Cost, false
 }
 
-// Of returns how many tokens or slots l must have available.
+// Of returns how many tokens or permits l must have available.
 func (p Price) Of(l *Limit) int64 {
 	if l.Algorithm == wire.Concurrency {
-		return 1 // "one slot [...], whatever its cost"
+		return 1 // whatever the cost
 	}
 	cost, _ := p.lookup(l.Name)
 	return cost
@@ -59,8 +59,8 @@ func (p Price) exceedsBurst(s *Set) bool {
 	return slices.ContainsFunc(s.Limits, func(l Limit) bool { return p.Of(&l) > l.Burst })
 }
 
-// misnames reports whether p is invalid for s. "An unknown name is an error unless each of the key's limits
-// has its own cost." A commit may also repeat the names in its estimate.
+// misnames reports whether p is invalid for s. An unknown name is an error unless each of the key's limits
+// has its own cost. A commit may also repeat the names in its estimate.
 func (p Price) misnames(s *Set, estimate Price) bool {
 	unknown := false
 	for name := range p.named() {

@@ -6,8 +6,9 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// These limits are documented in fsm/dedup.go and fsm/session.go. Times are in nanoseconds. The oracle has
-// no limit for the memory; see [Shard.TrustQuota].
+// This file models request ids and sessions. The rules are at dedup and session in package fsm.
+
+// Times are in nanoseconds. The oracle has no limit for the memory; see [Shard.TrustQuota].
 const (
 	idWindow      = 5 * 60 * 1_000_000_000
 	sessionWindow = 10 * 60 * 1_000_000_000
@@ -28,7 +29,7 @@ func (m idMemory) recall(op *Op, now uint64) (*Place, api.Code) {
 	if op.RequestID == "" || p == nil || now-p.Commit.TimeNS >= idWindow {
 		return nil, ""
 	}
-	// "A new revision of the policy is the same policy."
+	// The revision of the policy may differ.
 	if f := p.Op; f.Kind != op.Kind || f.Set.Policy != op.Set.Policy || f.Key != op.Key || f.Price() != op.Price() {
 		return nil, api.RequestIDReused
 	}
@@ -43,23 +44,23 @@ type sessionMemory map[[16]byte]*sessionState
 type sessionState struct {
 	last  uint64 // cluster time of the last use
 	acked uint64
-	first map[uint64]*Place // by number: the first operation of the answered group
+	first map[uint64]*Place // by number: the first operation of the answered batch
 }
 
-// begin returns the place of the first answer, or an error code. If it returns neither, the group is new, and must
+// begin returns the place of the first answer, or an error code. If it returns neither, the batch is new, and must
 // be remembered in s.
-func (m sessionMemory) begin(g *logGroup, now uint64) (s *sessionState, first *Place, code api.Code) {
-	s = m[g.session]
-	if s == nil || now-s.last >= sessionWindow { // "kept after its last use: 10 minutes of cluster time"
+func (m sessionMemory) begin(in *logBatch, now uint64) (s *sessionState, first *Place, code api.Code) {
+	s = m[in.session]
+	if s == nil || now-s.last >= sessionWindow {
 		s = &sessionState{first: map[uint64]*Place{}}
-		m[g.session] = s
+		m[in.session] = s
 	}
 	s.last = now
-	// "the state machine forgets those, and refuses to apply them ever again"
-	s.acked = max(s.acked, g.acked)
+	// Acknowledged batches are forgotten, and never applied again.
+	s.acked = max(s.acked, in.acked)
 	maps.DeleteFunc(s.first, func(seq uint64, _ *Place) bool { return seq <= s.acked })
-	switch first, known := s.first[g.seq]; {
-	case g.seq <= s.acked:
+	switch first, known := s.first[in.seq]; {
+	case in.seq <= s.acked:
 		return nil, nil, api.SessionStale
 	case known:
 		return nil, first, ""

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -20,10 +21,10 @@ type Place struct {
 	Code    api.Code // if it failed
 	Answer  *Answer  // nil unless an answer can name this place
 	First   *Place   // the original, if it was repeated or replayed
-	Group   []*Place // its atomic batch, or nil
+	Batch   []*Place // its atomic batch, or nil
 
 	Bucket  BucketName // that it used: its key's, an overflow bucket, or its hold's
-	Lease   *Set       // the limits of the lease that it ends, or nil
+	Lease   *Set       // the limits in the request for the lease that it ends, or nil
 	Back    int64      // the most tokens that its hold returned to any limit
 	Expired []Returned // what reservations returned between the previous place and this one
 
@@ -42,7 +43,7 @@ func (p *Place) String() string {
 		p.Op.Kind, p.Op.Cost, p.Op.Key, p.Op.Set, id, p.Commit.Shard, p.Commit.Index, p.Commit.Offset)
 }
 
-// Shard checks the replies of a shard's state machine, including errors.
+// Shard checks the replies of a shard's state machine, including errors. It must be the machine's fsm.Observer.
 type Shard struct {
 	// TrustQuota accepts too-many-requests for any operation. The model doesn't know how much memory the
 	// records of a caller need.
@@ -50,39 +51,74 @@ type Shard struct {
 
 	m       *model
 	sets    map[string]*Set   // by their encoding
-	replies map[*Place][]byte // to groups of sessions, by their first operation
+	replies map[*Place][]byte // to batches of sessions, by their first operation
+
+	// What the machine has reported since the last call of Apply.
+	swept      []sweptBucket
+	overflowed []uint32
 }
+
+type sweptBucket struct{ set, key string }
 
 // NewShard returns the oracle for a new shard.
 func NewShard(number uint32) *Shard {
 	return &Shard{m: newModel(number), sets: map[string]*Set{}, replies: map[*Place][]byte{}}
 }
 
+// Swept implements fsm.Observer.
+func (s *Shard) Swept(encodedSet []byte, key string) {
+	s.swept = append(s.swept, sweptBucket{string(encodedSet), strings.Clone(key)})
+}
+
+// Overflowed implements fsm.Observer.
+func (s *Shard) Overflowed(offset uint32) { s.overflowed = append(s.overflowed, offset) }
+
 // Apply applies an entry and returns its operations. It returns an error if the entry doesn't follow its
-// documentation, or if the replies to its groups are wrong. After that, the shard's state is unknown.
+// documentation, or if the replies to its batches are wrong. After that, the shard's state is unknown.
 func (s *Shard) Apply(index uint64, entry []byte, replies [][]byte) (all []*Place, err error) {
 	e, err := decode(entry, s.sets)
 	if err != nil {
 		return nil, err
 	}
-	if len(replies) != len(e.groups) {
-		return nil, fmt.Errorf("%d replies to %d groups", len(replies), len(e.groups))
+	if len(replies) != len(e.batches) {
+		return nil, fmt.Errorf("%d replies to %d batches", len(replies), len(e.batches))
 	}
 	s.m.begin(e)
-	for i := range e.groups {
-		g := &e.groups[i]
-		places := make([]*Place, len(g.ops))
-		for k := range g.ops {
+	for i := range e.batches {
+		in := &e.batches[i]
+		places := make([]*Place, len(in.ops))
+		for k := range in.ops {
 			commit := api.Commit{Shard: s.m.shard, Index: index, Offset: uint32(len(all) + k), TimeNS: s.m.now}
-			places[k] = &Place{Commit: commit, Op: &g.ops[k], Bucket: g.ops[k].name(), at: s.m.instant()}
+			in.ops[k].overflowed = slices.Contains(s.overflowed, commit.Offset)
+			places[k] = &Place{Commit: commit, Op: &in.ops[k], Bucket: in.ops[k].name(), at: s.m.instant()}
 		}
-		places[0].Expired, s.m.back = s.m.back, nil
-		if err := s.group(g, places, replies[i]); err != nil {
-			return nil, fmt.Errorf("group %d: %w", i, err)
+		places[0].Expired, s.m.returned = s.m.returned, nil
+		if err := s.applyBatch(in, places, replies[i]); err != nil {
+			return nil, fmt.Errorf("batch %d: %w", i, err)
 		}
 		all = append(all, places...)
 	}
-	return all, nil
+	err = s.sweep()
+	s.swept, s.overflowed = nil, nil
+	return all, err
+}
+
+// sweep deletes the buckets that the machine has deleted at the end of an entry.
+func (s *Shard) sweep() error {
+	for _, b := range s.swept {
+		set := s.sets[b.set]
+		if set == nil { // of a hidden bucket for warnings, which the model doesn't have
+			continue
+		}
+		name := set.bucket(b.key)
+		if name.isOverflow() { // its number follows the prefix
+			name = set.overflowBucket(uint64(b.key[1])<<8 | uint64(b.key[2]))
+		}
+		if err := s.m.sweep(name); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // result is what the state machine replied to an operation.
@@ -112,55 +148,50 @@ func readReply(encoded []byte) ([]result, error) {
 	return results, nil
 }
 
-func (s *Shard) group(g *logGroup, places []*Place, reply []byte) error {
+func (s *Shard) applyBatch(in *logBatch, places []*Place, reply []byte) error {
 	results, err := readReply(reply)
 	if err != nil {
 		return err
 	}
 	inQuota := func(r result) bool { return !s.TrustQuota || r.code != api.TooManyRequests }
 	var refused api.Code // by the session
-	if g.seq != 0 {
-		session, first, code := s.m.sessions.begin(g, s.m.now)
+	if in.seq != 0 {
+		session, first, code := s.m.sessions.begin(in, s.m.now)
 		if first != nil {
 			return s.replay(places, first, reply)
 		}
 		if refused = code; code == "" && slices.ContainsFunc(results, inQuota) {
-			session.first[g.seq], s.replies[places[0]] = places[0], bytes.Clone(reply)
+			session.first[in.seq], s.replies[places[0]] = places[0], bytes.Clone(reply)
 		}
 	}
 	if len(results) != len(places) {
 		return fmt.Errorf("%d results for %d operations", len(results), len(places))
 	}
-	for i, r := range results {
-		if r.answer != nil {
-			places[i].Op.source = cmp.Or(r.answer.Source, api.SourceStore)
-		}
-	}
-	if g.atomic && !inQuota(results[0]) {
+	if in.atomic && !inQuota(results[0]) {
 		refused = api.TooManyRequests
 	}
 	if refused != "" {
-		return s.agree(places, results, failAll(len(places), refused))
+		return s.agreeAll(places, results, failAll(len(places), refused))
 	}
-	if g.atomic {
+	if in.atomic {
 		for _, p := range places {
-			p.Group = places
+			p.Batch = places
 		}
-		return s.agree(places, results, s.m.applyAtomic(g.ops)...)
+		return s.agreeAll(places, results, s.m.applyAtomic(in.ops))
 	}
 	for i, p := range places {
-		candidates := []candidate{failAll(1, api.TooManyRequests)}
+		out := fail(api.TooManyRequests)
 		if inQuota(results[i]) {
-			candidates = s.m.apply(p.Op)
+			out = s.m.apply(p.Op)
 		}
-		if err := s.agree(places[i:i+1], results[i:i+1], candidates...); err != nil {
+		if err := s.agree(p, results[i], out); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// replay checks the reply to a group that its session has sent before, at first.
+// replay checks the reply to a batch that its session has sent before, at first.
 func (s *Shard) replay(places []*Place, first *Place, reply []byte) error {
 	want := bytes.Clone(s.replies[first])
 	if wire.MarkReplayed(want); !bytes.Equal(reply, want) {
@@ -172,42 +203,27 @@ func (s *Shard) replay(places []*Place, first *Place, reply []byte) error {
 	return nil
 }
 
-// agree continues with the candidates that explain the results, and completes the places.
-func (s *Shard) agree(places []*Place, results []result, candidates ...candidate) error {
-	var first error // why the first candidate does not explain them
-	candidates = slices.DeleteFunc(candidates, func(c candidate) bool {
-		for i, p := range places {
-			if diff := results[i].diff(&c.outcomes[i], p.Commit.TimeNS); diff != "" {
-				if first == nil {
-					first = fmt.Errorf("the %s with the costs %v should be %s: %s",
-						p, maps.Collect(p.Op.Price().named()), c.outcomes[i].verdict, diff)
-				}
-				return true
-			}
-		}
-		return false
-	})
-	if len(candidates) == 0 {
-		return first
-	}
-	s.m.settle(places, candidates)
+func (s *Shard) agreeAll(places []*Place, results []result, outcomes []outcome) error {
 	for i, p := range places {
-		out := &candidates[0].outcomes[i]
-		p.Verdict, p.Code, p.First, p.Lease, p.Bucket = out.verdict, out.code, out.first, out.lease, cmp.Or(out.in, p.Bucket)
-		if out.answer != nil {
-			p.Answer = results[i].answer
+		if err := s.agree(p, results[i], outcomes[i]); err != nil {
+			return err
 		}
-		if p.Op.Kind.ActsOnHold() {
-			for name := range candidates[0].buckets {
-				p.Bucket = name
-			}
-		}
-		for _, c := range candidates {
-			p.Back = max(p.Back, c.outcomes[i].back)
-		}
-		if (p.Verdict.Decided() || p.Verdict == HoldRetried) && p.Op.RequestID != "" {
-			s.m.ids.add(p)
-		}
+	}
+	return nil
+}
+
+// agree returns an error unless an operation's result is the expected one. It completes the place.
+func (s *Shard) agree(p *Place, r result, out outcome) error {
+	if diff := r.diff(&out, p.Commit.TimeNS); diff != "" {
+		return fmt.Errorf("the %s with the costs %v should be %s: %s", p, maps.Collect(p.Op.Price().named()), out.verdict, diff)
+	}
+	p.Verdict, p.Code, p.First = out.verdict, out.code, out.first
+	p.Bucket, p.Lease, p.Back = cmp.Or(out.bucket, p.Bucket), out.lease, out.back
+	if out.answer != nil {
+		p.Answer = r.answer
+	}
+	if (p.Verdict.Decided() || p.Verdict == HoldRetried) && p.Op.RequestID != "" {
+		s.m.ids.add(p)
 	}
 	return nil
 }
@@ -239,23 +255,12 @@ func (r result) diff(out *outcome, now uint64) string {
 	return r.answer.Diff(out.answer, now, true)
 }
 
-// DiffPeek returns how the answer to a stale peek differs from all possible states of its bucket, or "".
-func (s *Shard) DiffPeek(set *Set, key string, a *Answer) (diff string) {
+// DiffPeek returns how the answer to a stale peek differs from the state of its bucket, or "".
+func (s *Shard) DiffPeek(set *Set, key string, a *Answer) string {
 	name := set.bucket(key)
 	if a.Overflowed() {
-		name = overflowName(set, key)
+		name = set.overflowBucket(overflowNumber(key))
 	}
-	for _, stored := range s.m.stored(name) {
-		for _, b := range possible(stored, set, s.m.instant()) {
-			b.adopt(set)
-			for _, b := range s.m.join(b) {
-				out, _ := decide(&Op{Kind: wire.Peek, Set: set, Key: key}, b, nil)
-				out.use(name)
-				if diff = a.Diff(out.answer, s.m.now, true); diff == "" {
-					return ""
-				}
-			}
-		}
-	}
-	return diff
+	b := s.m.load(name, set)
+	return a.Diff(b.peek().from(b).answer, s.m.now, true)
 }

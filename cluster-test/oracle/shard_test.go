@@ -24,7 +24,8 @@ type rig struct {
 }
 
 func newRig(t *testing.T) *rig {
-	r := &rig{t: t, machine: fsm.New(1), model: oracle.NewShard(1)}
+	model := oracle.NewShard(1)
+	r := &rig{t: t, machine: fsm.NewWithOptions(1, fsm.Options{Observer: model}), model: model}
 	slots := api.EvenSlotMap(1)
 	entry := fsm.EncodeOwn(0, slots.Version, slots.Ranges)
 	_, err := r.apply(entry, entry)
@@ -40,7 +41,12 @@ func (r *rig) apply(logged, applied []byte) ([]*oracle.Place, error) {
 	return r.model.Apply(r.index, logged, a.Replies)
 }
 
-// takes is an entry with two takes from a bucket of 10 tokens that gets one per second.
+// tenTokens is a bucket of 10 tokens that gets one per second.
+var tenTokens = policy.NewSet(wire.SetInfo{
+	Policy: "p", Revision: 1, Limits: []wire.LimitInfo{{Name: "l", Rate: 1, PerNS: 1e9, Burst: 10}},
+})
+
+// takes is an entry with two takes from tenTokens.
 type takes struct {
 	stamp uint64
 	batch wire.Batch
@@ -51,10 +57,8 @@ func (e takes) encode() []byte {
 	e.batch.Add(e.op)
 	e.op.RequestID = ""
 	e.batch.Add(e.op)
-	limit := wire.LimitInfo{Name: "l", Rate: 1, PerNS: 1e9, Burst: 10}
-	set := policy.NewSet(wire.SetInfo{Policy: "p", Revision: 1, Limits: []wire.LimitInfo{limit}})
 	var w fsm.EntryWriter
-	w.Add(&e.batch, []*policy.Set{set})
+	w.Add(&e.batch, []*policy.Set{tenTokens})
 	return w.Seal(e.stamp)
 }
 
@@ -85,6 +89,38 @@ func TestWrongRepliesAreRejected(t *testing.T) {
 				t.Error("the oracle accepts the replies")
 			}
 		})
+	}
+}
+
+func TestAWrongSweepIsRejected(t *testing.T) {
+	entry := takes{op: wire.Op{Kind: wire.Take, Key: "k", Cost: 1}}.encode()
+	for _, test := range []struct {
+		bucket string
+		key    string
+		stamp  uint64
+		ok     bool
+	}{
+		{"is full again", "k", 2e9, true},
+		{"is not full yet", "k", 2e9 - 1, false},
+		{"does not exist", "other", 2e9, false},
+	} {
+		r := newRig(t)
+		_, err := r.apply(entry, entry)
+		testutil.Must(t, err)
+		r.model.Swept(tenTokens.Encoded, test.key)
+		_, err = r.model.Apply(r.index+1, fsm.EncodeTick(test.stamp), nil)
+		testutil.Equal(t, "the oracle lets the sweep delete a bucket that "+test.bucket, err == nil, test.ok)
+	}
+}
+
+// The log allows plenty of memory, but the machine has none.
+func TestANeedlessOverflowIsRejected(t *testing.T) {
+	r := newRig(t)
+	_, err := r.apply(fsm.EncodeMemory(0, 1<<20), fsm.EncodeMemory(0, 1))
+	testutil.Must(t, err)
+	entry := takes{op: wire.Op{Kind: wire.Take, Key: "k", Cost: 1}}.encode()
+	if _, err := r.apply(entry, entry); err == nil {
+		t.Error("the oracle accepts the replies")
 	}
 }
 

@@ -8,7 +8,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// This file models windows. The rules are in docs/policies.md.
+// This file models windows. The rules are in the package comment of fsm/algorithm.
 
 // maxWall is the latest time of day, in the year 2116. Later windows never start.
 const maxWall = 1 << 62
@@ -107,8 +107,8 @@ func (l *Limit) windowsUntil(a, b int64) (n int64) {
 	return n
 }
 
-// last returns the last window that doesn't add tokens any more. "If it is the next window, it doesn't add its tokens
-// again when it begins. If it is a later one, the next window adds tokens as usual."
+// last returns the last window that doesn't add tokens any more. After the clock was set back, that may be the
+// next window, but not a later one.
 func (l *Limit) last(v *level, wall int64) int64 {
 	if next, _ := l.windowAfter(wall, 1); v.start <= next {
 		return v.start
@@ -160,9 +160,9 @@ func (l *Limit) spendWindow(v *level, wall, cost int64, wait uint64) bool {
 	return true
 }
 
-// A sliding window: "a take passes if and only if
+// A sliding window allows a take if and only if, e nanoseconds after it began,
 //
-//	previous*(per-e) + (current+cost)*per <= rate*per".
+//	previous*(per-e) + (current+cost)*per <= rate*per
 
 func (l *Limit) number(now uint64) int64 { return int64(now / uint64(l.Per)) }
 
@@ -172,7 +172,7 @@ func (l *Limit) slide(v *level, now uint64, leased int64) {
 			v.start = n
 			return
 		}
-		// "move on to the next one when that begins"
+		// Leased tokens move on to the new window.
 		v.spent = [3]int64{max(0, v.spent[1]-leased), v.spent[2] + leased, 0}
 	}
 }

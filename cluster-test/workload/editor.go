@@ -82,7 +82,7 @@ func (c *Caller) change(p api.Policy) api.Policy {
 	p.MaxKeys = max(0, c.rng.Int64N(20)-15)
 	p.Limits = slices.Clone(p.Limits)
 	switch n := len(p.Limits); {
-	case p.Name == "jobs" && c.rng.IntN(4) > 0: // usually keep its slots
+	case p.Name == "jobs" && c.rng.IntN(4) > 0: // usually keep its concurrency limit
 		p.Limits = []api.Limit{{Name: "only", Algorithm: "concurrency", Max: 1 + c.rng.Int64N(4)}}
 		if c.rng.IntN(2) == 0 {
 			p.Limits = append(p.Limits, drawLimit(c.rng, "a"))

@@ -1,0 +1,189 @@
+package oracle
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// This file models which buckets a shard has. The rules are at poolKey, Machine.loadOverflow and Machine.sweep in
+// package fsm.
+
+// BucketName identifies a bucket.
+type BucketName struct{ Policy, Key string }
+
+// These keys are reserved for buckets that many keys share.
+const (
+	overflowPrefix = "\x00"
+	poolKey        = "\x01"
+)
+
+// Pool returns the name of the bucket that all keys of the same policy share.
+func (n BucketName) Pool() BucketName { return BucketName{n.Policy, poolKey} }
+
+func (n BucketName) isOverflow() bool { return strings.HasPrefix(n.Key, overflowPrefix) }
+
+func (n BucketName) isShared() bool { return n.isOverflow() || n.Key == poolKey }
+
+// name returns the bucket that the operation asks for.
+func (op *Op) name() BucketName { return op.Set.bucket(op.Key) }
+
+// bucket returns the name of a key's bucket. With and without a pool, a policy has different buckets.
+func (s *Set) bucket(key string) BucketName {
+	if s.Pool > 0 {
+		return BucketName{s.Policy + " with a pool", key}
+	}
+	return BucketName{s.Policy, key}
+}
+
+// overflowBucket returns one of the 1,024 overflow buckets that a policy has for each list of limits.
+func (s *Set) overflowBucket(number uint64) BucketName {
+	key := fmt.Sprint(overflowPrefix, number)
+	for _, l := range s.Limits {
+		key += fmt.Sprintf(" %s=%d:%d/%d/%d %q %d", l.Name, l.Algorithm, l.Rate, l.Per, l.Burst, l.unit, l.warnAt)
+	}
+	return s.bucket(key)
+}
+
+func overflowNumber(key string) uint64 { return xxhash.Sum64String(key) % slotCount / 4 }
+
+// slot returns the slot of a key. With a pool, all keys have the slot of the policy's name.
+func (s *Set) slot(key string) int {
+	if s.Pool > 0 {
+		return slotOf(strings.TrimSuffix(s.Policy, anonymousSuffix))
+	}
+	return slotOf(key)
+}
+
+// bucketFor returns the bucket that an operation must use: its key's, or an overflow bucket. inBatch has the
+// buckets that its atomic batch has used so far. They count even if they are not stored yet.
+func (m *model) bucketFor(op *Op, inBatch map[BucketName]*bucket) BucketName {
+	own := op.name()
+	if op.Set.Off || m.buckets[own] != nil || inBatch[own] != nil {
+		return own
+	}
+	keys, maxKeys := m.keys[own.Policy], m.share(op.Set.maxKeys)
+	if op.Set.Pool > 0 { // all keys are in this shard
+		maxKeys = int(op.Set.maxKeys)
+	}
+	for name := range inBatch {
+		if name.Policy == own.Policy && !name.isShared() && m.buckets[name] == nil {
+			keys++
+		}
+	}
+	// The model doesn't know how large buckets are. If memory may be short, it believes the machine.
+	const largestBucket = 1024
+	mayBeShort := m.memory != 0 && 2*(len(m.buckets)+len(inBatch)+1)*largestBucket > m.share(m.memory)
+	if op.Set.maxKeys != 0 && keys >= maxKeys || mayBeShort && op.overflowed {
+		return op.Set.overflowBucket(overflowNumber(op.Key))
+	}
+	return own
+}
+
+// share returns the shard's share of a limit, which is the same as its share of the slots.
+func (m *model) share(limit int64) int {
+	if limit == 0 {
+		return 0
+	}
+	owned := int64(0)
+	for _, own := range m.owned {
+		if own {
+			owned++
+		}
+	}
+	return int((limit*owned + slotCount - 1) / slotCount)
+}
+
+// from returns the outcome with a record of the bucket that decided it.
+func (out outcome) from(b *bucket) outcome {
+	out.bucket = b.name
+	if out.answer != nil && b.name.isOverflow() {
+		out.answer.Source = api.SourceOverflow
+	}
+	return out
+}
+
+// current returns a copy of a stored bucket as it is now. If there is none, it returns a full one with the limits s.
+func (m *model) current(name BucketName, s *Set) *bucket {
+	b := fresh(s, m.instant())
+	if stored := m.buckets[name]; stored != nil {
+		b = stored.clone()
+	}
+	b.name, b.holds = name, m.holds.byBucket[name]
+	b.advance(m.instant())
+	return b
+}
+
+// load returns the bucket that an operation with the limits s works on. It includes the levels of the pool.
+func (m *model) load(name BucketName, s *Set) *bucket {
+	b := m.current(name, s)
+	b.adopt(s)
+	if b.set.Pool > 0 {
+		b.copyPoolLevels(m.current(name.Pool(), b.set))
+	}
+	return b
+}
+
+// copyPoolLevels sets b's levels of the pool to those in from.
+func (b *bucket) copyPoolLevels(from *bucket) {
+	from = from.clone()
+	from.convert(b.set)
+	copy(b.levels[b.set.keyLimits():], from.levels[b.set.keyLimits():])
+}
+
+// store is the inverse of load.
+func (m *model) store(b *bucket) {
+	m.storeWithoutPool(b)
+	if b.set.Pool > 0 {
+		m.storePool(b)
+	}
+}
+
+func (m *model) storeWithoutPool(b *bucket) {
+	if m.buckets[b.name] == nil && !b.name.isShared() {
+		m.keys[b.name.Policy]++
+	}
+	m.buckets[b.name] = b.only(0, b.set.keyLimits())
+}
+
+// storePool stores b's levels of the pool. The pool keeps its newest limits.
+func (m *model) storePool(b *bucket) {
+	pool := b.only(b.set.keyLimits(), len(b.levels))
+	if old := m.buckets[b.name.Pool()]; old != nil && old.set.Revision > b.set.Revision {
+		pool.convert(old.set)
+	}
+	m.buckets[b.name.Pool()] = pool
+}
+
+// only returns a copy of the levels from..to of b, in a bucket that is otherwise new.
+func (b *bucket) only(from, to int) *bucket {
+	c := fresh(b.set, b.at)
+	copy(c.levels[from:to], b.clone().levels[from:to])
+	return c
+}
+
+func (m *model) delete(name BucketName) {
+	if m.buckets[name] != nil && !name.isShared() {
+		m.keys[name.Policy]--
+	}
+	delete(m.buckets, name)
+}
+
+// sweep deletes a bucket that the machine has deleted. It returns an error unless the bucket was like a new one.
+func (m *model) sweep(name BucketName) error {
+	stored := m.buckets[name]
+	if stored == nil {
+		return fmt.Errorf("the sweep has deleted the bucket %q, which should not exist", name)
+	}
+	b := m.current(name, stored.set)
+	if len(b.holds) > 0 || !slices.EqualFunc(b.levels, fresh(b.set, b.at).levels, (*level).equal) {
+		return fmt.Errorf("the sweep has deleted the bucket %q, which has %d holds and the limits %v",
+			name, len(b.holds), b.peek().answer.Limits)
+	}
+	m.delete(name)
+	return nil
+}
