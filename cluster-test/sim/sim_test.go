@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"runtime"
 	"strconv"
 	"sync"
@@ -23,17 +24,24 @@ import (
 // seedEnv is the environment variable with the seed of TestSeed. The overlay reads it, too.
 const seedEnv = "RLSTORE_SIM_SEED"
 
-// TestSeed runs one simulation in this process, and prints its summary as a line of JSON. RLSTORE_SIM_LOG is a
-// file for the logs of all nodes.
+// TestSeed runs one simulation in this process, and prints its summary as a line of JSON. It saves the logs of
+// all nodes in the file RLSTORE_SIM_LOG, or after a failure in a temporary one.
 func TestSeed(t *testing.T) {
 	seed, err := strconv.ParseUint(cmp.Or(os.Getenv(seedEnv), "1"), 10, 64)
 	testutil.Must(t, err)
 	summary, log := Run(t, seed)
 	testutil.Must(t, json.NewEncoder(os.Stdout).Encode(summary))
-	if file := os.Getenv("RLSTORE_SIM_LOG"); file != "" {
+	file := os.Getenv("RLSTORE_SIM_LOG")
+	if file == "" && t.Failed() { // the next run may not fail
+		file = filepath.Join(os.TempDir(), fmt.Sprintf("rlstore-sim-%d-%s.log", seed, summary.Digest))
+	}
+	if file != "" {
 		testutil.Must(t, os.WriteFile(file, log, 0o600))
+		fmt.Println("the logs of all nodes are in", file)
 	}
 }
+
+const advice = `A seed doesn't always give the same run. See "Reproduce a failure" in cluster-test/sim/README.md.`
 
 // TestSeeds simulates the seeds in RLSTORE_SIM_SEEDS, such as "1-1000", each in its own process.
 func TestSeeds(t *testing.T) {
@@ -53,7 +61,7 @@ func TestSeeds(t *testing.T) {
 		runs.Go(func() error {
 			s, err := runInChild(t.Context(), seed)
 			if err != nil {
-				t.Errorf("seed %d: %v\nto run this seed repeatably: make sim SIM_SEEDS=%[1]d-%[1]d", seed, err)
+				t.Errorf("seed %d: %v\n%s", seed, err, advice)
 			}
 			mu.Lock()
 			defer mu.Unlock()

@@ -1,10 +1,10 @@
 // Command overlay makes simulations repeatable. It writes an overlay for the go command that changes a few
 // lines of Go's runtime: all random choices follow from RLSTORE_SIM_SEED, such as the case of a select or the
 // order of a map, and goroutines are never preempted. With one processor and no garbage collection, a seed then
-// always gives the same run.
+// gives the same run about four times out of five.
 //
-//	go run ./cluster-test/sim/overlay -o bin/overlay
-//	go test -overlay bin/overlay/overlay.json ./cluster-test/sim
+//	go run ./cluster-test/sim/overlay -o bin/_overlay
+//	go test -overlay bin/_overlay/overlay.json ./cluster-test/sim
 //
 // If the installed version of Go has different lines, it fails.
 package main
@@ -88,17 +88,14 @@ func simulatedSeed() {
 func main() {
 	out := flag.String("o", "", "`directory` for the overlay")
 	flag.Parse()
-	goroot, err := exec.Command("go", "env", "GOROOT").Output()
-	if err == nil {
-		err = write(*out, strings.TrimSpace(string(goroot)))
-	}
-	if err != nil {
+	if err := write(*out); err != nil {
 		fmt.Fprintln(os.Stderr, "overlay:", err)
 		os.Exit(1)
 	}
 }
 
-func write(out, goroot string) error {
+// write writes the changed files and overlay.json to the directory out.
+func write(out string) error {
 	if out == "" {
 		return fmt.Errorf("-o is missing")
 	}
@@ -106,9 +103,13 @@ func write(out, goroot string) error {
 	if err != nil {
 		return err
 	}
+	goroot, err := exec.Command("go", "env", "GOROOT").Output()
+	if err != nil {
+		return err
+	}
 	files := map[string]string{} // by path, changed
 	for _, c := range changes {
-		path := filepath.Join(goroot, "src", "runtime", c.file)
+		path := filepath.Join(strings.TrimSpace(string(goroot)), "src", "runtime", c.file)
 		text, ok := files[path]
 		if !ok {
 			b, err := os.ReadFile(path)
