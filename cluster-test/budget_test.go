@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // Each request is estimated at 100 tokens, and costs 103. The budget admits 40 of 100 parallel requests.
@@ -48,7 +49,7 @@ func TestAnLLMBudgetHoldsWhileTheLeaderIsKilled(t *testing.T) {
 		return resp.Body.Close()
 	}
 	waitForDecisions := func(n int64) {
-		waitUntil(t, "the requests are decided", func() bool { return inFlight.Load()+denied.Load() >= n })
+		testutil.Eventually(t, "the requests are decided", func() bool { return inFlight.Load()+denied.Load() >= n })
 	}
 	leader := c.leaderOf(t, "acme")
 	waitForEarly := startCallers(t, 35, ask)
@@ -68,7 +69,7 @@ func TestAnLLMBudgetHoldsWhileTheLeaderIsKilled(t *testing.T) {
 		t.Errorf("%d requests were in flight, and the limits are %+v; want 40 requests charged 103 tokens each, and all permits free",
 			inFlight.Load(), l)
 	}
-	eventually(t, "there is exactly one warning", func() error {
+	testutil.EventuallyOK(t, "there is exactly one warning", func() error {
 		resp, err := http.Get(other.URL() + "/v1/events?follow=false")
 		if err != nil {
 			return err
@@ -90,6 +91,6 @@ func startGateway(t *testing.T, config string) *node {
 		t.Fatalf("%v: %s", err, out)
 	}
 	n.start(t)
-	eventually(t, "the gateway listens", func() error { _, err := http.Head(n.URL()); return err })
+	testutil.EventuallyOK(t, "the gateway listens", func() error { _, err := http.Head(n.URL()); return err })
 	return n
 }

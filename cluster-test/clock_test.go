@@ -1,6 +1,7 @@
 package clustertest
 
 import (
+	"errors"
 	"testing"
 	"time"
 
@@ -48,10 +49,10 @@ func TestJumpingClocksChangeNoDecision(t *testing.T) {
 		jump(followers[1], time.Hour)
 		jump(leader, -2*hours)
 		for _, n := range c.nodes {
-			eventually(t, n.ID+" notices that its clock jumped", func() error {
+			testutil.EventuallyOK(t, n.ID+" notices that its clock jumped", func() error {
 				jumps, err := n.metric("rlstore_clock_jumps_total")
 				if err == nil && jumps == 0 {
-					err = errNotYet
+					err = errors.New("it has counted no jumps")
 				}
 				return err
 			})
@@ -80,7 +81,7 @@ func TestJumpingClocksChangeNoDecision(t *testing.T) {
 	}
 	hourlyLoad.finish(t)
 	fastLoad.finish(t)
-	h.verify(t)
+	h.checkAnswers(t)
 
 	elapsed := h.now()
 	if got, most := h.allowed(hourly.Name, "k"), 100+int64(elapsed*100/time.Hour)+1; got < 100 || got > most {

@@ -117,7 +117,7 @@ func TestATakeRepeatedAfterALeaderChangeIsChargedOnce(t *testing.T) {
 	first := others[0].mustTake(t, request)
 	leader.kill()
 	var again api.Decision
-	eventually(t, "the new leader answers", func() (err error) {
+	testutil.EventuallyOK(t, "the new leader answers", func() (err error) {
 		again, err = others[1].take(request)
 		return err
 	})

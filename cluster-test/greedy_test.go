@@ -93,11 +93,11 @@ func TestInventedKeysDoNotExhaustMemory(t *testing.T) {
 		testutil.Must(t, err)
 		return v
 	}
-	eventually(t, "all shards have the new limit", func() error {
+	testutil.EventuallyOK(t, "all shards have the new limit", func() error {
 		for shard := 1; shard <= shards; shard++ {
 			// At first, a new shard has no limit, which the metric shows as 0.
 			if limit := metric(n, "bucket_memory_limit_bytes", shard); limit == 0 || limit > 1<<20/shards+api.Slots {
-				return errNotYet
+				return fmt.Errorf("shard %d has a limit of %v bytes", shard, limit)
 			}
 		}
 		return nil

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
@@ -17,6 +18,10 @@ import (
 
 // shards is the default number of shards, without the catalog.
 const shards = 3
+
+// waitTimeout is how long tests wait for anything. It is long, so that no test fails because the
+// machine is slow.
+const waitTimeout = 2 * time.Minute
 
 type cluster struct {
 	root  string
@@ -194,7 +199,7 @@ func (c *cluster) leader(t testing.TB, shard uint32, among ...*node) *node {
 		among = c.nodes
 	}
 	var found *node
-	eventually(t, fmt.Sprintf("the nodes agree on the leader of shard %d", shard), func() error {
+	testutil.EventuallyOK(t, fmt.Sprintf("the nodes agree on the leader of shard %d", shard), func() error {
 		var id string
 		for _, n := range among {
 			s, err := n.status()
@@ -229,7 +234,7 @@ func (c *cluster) leaderOf(t testing.TB, key string) *node {
 // waitBalanced waits until each node leads its share of the shards.
 func (c *cluster) waitBalanced(t testing.TB) {
 	t.Helper()
-	eventually(t, "leaders are spread evenly", func() error {
+	testutil.EventuallyOK(t, "leaders are spread evenly", func() error {
 		for _, n := range c.nodes {
 			s, err := n.status()
 			if err != nil {

@@ -89,8 +89,8 @@ func (h *history) allowed(policy, key string) (tokens int64) {
 	return tokens
 }
 
-// verify fails the test if [check.Takes] finds a violation.
-func (h *history) verify(t testing.TB) {
+// checkAnswers fails the test if [check.Takes] finds a violation.
+func (h *history) checkAnswers(t testing.TB) {
 	t.Helper()
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -103,7 +103,7 @@ func (h *history) verify(t testing.TB) {
 // says that the bucket has that many fewer.
 func (c *cluster) checkSpent(t testing.TB, h *history, p api.Policy, key string, want int64) {
 	t.Helper()
-	h.verify(t)
+	h.checkAnswers(t)
 	if got := h.allowed(p.Name, key); got != want {
 		t.Errorf("%d tokens of %s %s were taken, want exactly %d", got, p.Name, key, want)
 	}

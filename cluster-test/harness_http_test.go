@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -16,6 +17,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cluster-test/process"
 	"github.com/rlstore/rlstore/cluster-test/send"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func (n *node) api() send.HTTP {
@@ -136,7 +138,7 @@ func (n *node) status() (s api.Cluster, err error) {
 // waitForStatus waits until n's view of its cluster meets a condition.
 func (n *node) waitForStatus(t testing.TB, what string, done func(api.Cluster) bool) {
 	t.Helper()
-	eventually(t, what, func() error {
+	testutil.EventuallyOK(t, what, func() error {
 		s, err := n.status()
 		if err == nil && !done(s) {
 			text, _ := json.Marshal(s)
@@ -166,7 +168,7 @@ func (n *node) isListedIn(s api.Cluster) bool {
 // waitForOwnCopy waits until n's own copy of a bucket has this many tokens.
 func (n *node) waitForOwnCopy(t testing.TB, policy, key string, want int64) {
 	t.Helper()
-	eventually(t, "the copy of "+n.ID+" is up to date", func() error {
+	testutil.EventuallyOK(t, "the copy of "+n.ID+" is up to date", func() error {
 		s, err := n.peek(policy, key, "?consistency=stale")
 		if err == nil && s.Remaining != want {
 			return fmt.Errorf("%s has %d tokens left, want %d", key, s.Remaining, want)
@@ -178,7 +180,21 @@ func (n *node) waitForOwnCopy(t testing.TB, policy, key string, want int64) {
 // approve lets a waiting node join through n.
 func (n *node) approve(t testing.TB, id string) {
 	t.Helper()
-	eventually(t, "a waiting node is approved", func() error {
+	testutil.EventuallyOK(t, "a waiting node is approved", func() error {
 		return n.call("POST", "/v1/cluster/members", api.MemberRequest{ID: id}, nil)
 	})
+}
+
+// retry repeats f while it fails with a retryable problem. On a slow machine, a shard can lose its
+// leader at any time.
+func retry(f func() error) error {
+	deadline := time.Now().Add(waitTimeout)
+	for {
+		err := f()
+		var p *api.Problem
+		if !errors.As(err, &p) || !p.Retryable || time.Now().After(deadline) {
+			return err
+		}
+		time.Sleep(10 * time.Millisecond)
+	}
 }

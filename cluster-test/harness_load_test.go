@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // startCallers starts n concurrent calls of f. wait blocks until all have returned, and stops the test if any
@@ -65,7 +66,7 @@ func startLoad(t testing.TB, cl *client.Client, h *history, policy string, keys 
 func (l *load) waitForAnswers(t testing.TB, n int64) {
 	t.Helper()
 	from := l.answers.Load()
-	waitUntil(t, "the callers get answers", func() bool { return l.answers.Load() >= from+n })
+	testutil.Eventually(t, "the callers get answers", func() bool { return l.answers.Load() >= from+n })
 }
 
 // finish ends the load, and stops the test if a take failed.
@@ -83,7 +84,7 @@ func (c *cluster) whileTheLeaderIsKilled(t *testing.T, key string, n, killAfter 
 	leader := c.leaderOf(t, key)
 	var done atomic.Int64
 	wait := startCallers(t, n, func(i int) error { return f(i, func() { done.Add(1) }) })
-	waitUntil(t, "the callers make progress", func() bool { return done.Load() >= int64(killAfter) })
+	testutil.Eventually(t, "the callers make progress", func() bool { return done.Load() >= int64(killAfter) })
 	leader.kill()
 	leader.start(t)
 	wait()

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/rlstore/rlstore/cluster-test/process"
 	"github.com/rlstore/rlstore/cluster-test/testnode"
@@ -85,7 +86,7 @@ const tailLines = 120
 // waitForLog waits until the node's log contains text after this offset.
 func (n *node) waitForLog(t testing.TB, offset int, text string) {
 	t.Helper()
-	eventually(t, fmt.Sprintf("%s logs %q", n.ID, text), func() error {
+	testutil.EventuallyOK(t, fmt.Sprintf("%s logs %q", n.ID, text), func() error {
 		if !strings.Contains(n.Log.Since(offset), text) {
 			return fmt.Errorf("its log ends with:\n%s", n.Log.Tail(offset, tailLines))
 		}
@@ -127,3 +128,6 @@ func port(addr string) string { _, p, _ := net.SplitHostPort(addr); return p }
 func snapshotOften(n *node) {
 	testnode.Use(&n.Node, testnode.Options{SnapshotBytes: 64 << 10, TrailingBytes: 16 << 10})
 }
+
+// outage sleeps to let a fault last for d. To wait for a condition, use [testutil.Eventually].
+func outage(d time.Duration) { time.Sleep(d) }

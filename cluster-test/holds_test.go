@@ -70,11 +70,11 @@ func TestReservationsAreExactWhileTheLeaderIsKilled(t *testing.T) {
 }
 
 // A permit counts as held from the moment Acquire returns until Release is called.
-func TestPermitsNeverExceedSlotsWhileTheLeaderIsKilled(t *testing.T) {
+func TestPermitsNeverExceedTheLimitWhileTheLeaderIsKilled(t *testing.T) {
 	c := sharedCluster(t)
-	const slots = 5
+	const maxPermits = 5
 	name := unique("permits")
-	limits := []api.Limit{{Name: "jobs", Algorithm: "concurrency", Max: slots}}
+	limits := []api.Limit{{Name: "jobs", Algorithm: "concurrency", Max: maxPermits}}
 	c.nodes[0].putPolicy(t, api.Policy{Name: name, Limits: limits})
 	cl := c.client(t)
 	var held, given, denied atomic.Int64
@@ -91,8 +91,8 @@ func TestPermitsNeverExceedSlotsWhileTheLeaderIsKilled(t *testing.T) {
 			}
 			acquired++
 			given.Add(1)
-			if n := held.Add(1); n > slots {
-				return fmt.Errorf("%d permits are held, but there are %d slots", n, slots)
+			if n := held.Add(1); n > maxPermits {
+				return fmt.Errorf("%d permits are held, but the limit is %d", n, maxPermits)
 			}
 			progress()
 			if err := p.Renew(ctx, time.Hour); err != nil {
@@ -111,7 +111,7 @@ func TestPermitsNeverExceedSlotsWhileTheLeaderIsKilled(t *testing.T) {
 	if given.Load() != 200 || denied.Load() == 0 {
 		t.Errorf("%d permits were given, want 200; %d were denied, want some", given.Load(), denied.Load())
 	}
-	c.nodes[0].checkLeft(t, name, "k", slots) // all were released
+	c.nodes[0].checkLeft(t, name, "k", maxPermits) // all were released
 }
 
 // KeepAlive renews a permit. When the holder is gone, the permit expires.
@@ -149,7 +149,7 @@ func TestAPermitLivesAsLongAsItsHolder(t *testing.T) {
 		}
 		first, ok = keptAlive(ttl.String(), ttl)
 	}
-	waitUntil(t, "the permit expires", func() bool {
+	testutil.Eventually(t, "the permit expires", func() bool {
 		p, err := cl.Acquire(ctx, name, ttl.String())
 		return err == nil && p.Allowed
 	})

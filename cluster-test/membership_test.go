@@ -28,7 +28,7 @@ func TestAFourthNodeJoinsAndVotesInEveryShard(t *testing.T) {
 	fourth.start(t)
 	old[1].approve(t, "n4")
 	fourth.waitReady(t)
-	eventually(t, "the fourth node is a voter in every group", c.allVote)
+	testutil.EventuallyOK(t, "the fourth node is a voter in every group", c.allVote)
 	l.waitForAnswers(t, 100)
 	l.finish(t)
 	c.checkSpent(t, h, p, "k", 100)
@@ -67,13 +67,13 @@ func TestANodeIsReplacedUnderLoad(t *testing.T) {
 		return s
 	}
 	for _, n := range rest {
-		waitUntil(t, n.ID+" stores the address of "+gone.ID, func() bool { return n.remembers(t, gone.ID) })
+		testutil.Eventually(t, n.ID+" stores the address of "+gone.ID, func() bool { return n.remembers(t, gone.ID) })
 	}
 	from := gone.Log.Size()
 	if s := remove(rest[0], gone.ID); len(s.Nodes) != 2 {
 		t.Errorf("after the removal, the nodes are %+v, want two", s.Nodes)
 	}
-	eventually(t, "the removed node says that it was removed", func() error {
+	testutil.EventuallyOK(t, "the removed node says that it was removed", func() error {
 		if err := gone.Ready(t.Context()); err == nil || !strings.Contains(err.Error(), "[-]member failed: this node was removed") {
 			return fmt.Errorf("ready: %v", err)
 		}
@@ -104,7 +104,7 @@ func TestANodeIsReplacedUnderLoad(t *testing.T) {
 		t.Errorf("add %s: %+v, %v", fresh.ID, s.Nodes, err)
 	}
 	fresh.waitReady(t)
-	eventually(t, "the new node is a voter in every group", c.allVote)
+	testutil.EventuallyOK(t, "the new node is a voter in every group", c.allVote)
 	l.waitForAnswers(t, 100)
 	l.finish(t)
 	c.checkCharges(t, h, p, keys...)

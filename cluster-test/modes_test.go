@@ -1,6 +1,7 @@
 package clustertest
 
 import (
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // tally counts allowed takes by source, and denied takes.
@@ -80,7 +82,7 @@ func TestLeasesOfThreeNodesAdmitExactlyTheBurst(t *testing.T) {
 	if sum.bySource["lease"] == 0 {
 		t.Errorf("allowed by source: %v; want some from leases", sum.bySource)
 	}
-	eventually(t, "the last token is spent", func() error {
+	testutil.EventuallyOK(t, "the last token is spent", func() error {
 		for _, n := range c.nodes {
 			d, err := n.take(api.TakeRequest{Policy: name, Key: "k"})
 			if err != nil {
@@ -107,7 +109,7 @@ func TestLeasesOfADeadNodeExpire(t *testing.T) {
 	})
 	leader := c.leaderOf(t, "k")
 	holder, other := c.others(leader)[0], c.others(leader)[1]
-	eventually(t, "a node holds a lease", func() error {
+	testutil.EventuallyOK(t, "a node holds a lease", func() error {
 		for range 50 {
 			d, err := holder.take(api.TakeRequest{Policy: name, Key: "k"})
 			if err != nil {
@@ -117,19 +119,19 @@ func TestLeasesOfADeadNodeExpire(t *testing.T) {
 				return nil
 			}
 		}
-		return errNotYet
+		return errors.New("no take was allowed from a lease")
 	})
 	holder.kill()
 	first := other.mustPeek(t, name, "k")
 	refilledAt := first.Commit.TimeNS + uint64((ttl + time.Second).Nanoseconds())
-	eventually(t, "the dead node's leases expire", func() error {
+	testutil.EventuallyOK(t, "the dead node's leases expire", func() error {
 		s := other.mustPeek(t, name, "k")
 		switch {
 		case s.Commit.TimeNS > refilledAt && s.Remaining < burst:
 			t.Fatalf("%v after the node died, %d tokens are left, want %d",
 				time.Duration(s.Commit.TimeNS-first.Commit.TimeNS), s.Remaining, burst)
 		case s.Commit.TimeNS <= refilledAt:
-			return errNotYet
+			return errors.New("their time is not up yet")
 		}
 		return nil
 	})
@@ -147,7 +149,7 @@ func TestAStoppingNodeReturnsItsLeases(t *testing.T) {
 	holder := c.nodes[2]
 	var sum tally
 	unknown := int64(0)
-	eventually(t, "a node holds a lease", func() error {
+	testutil.EventuallyOK(t, "a node holds a lease", func() error {
 		for range 50 {
 			d, err := holder.take(api.TakeRequest{Policy: name, Key: "k"})
 			if err != nil {
@@ -157,7 +159,7 @@ func TestAStoppingNodeReturnsItsLeases(t *testing.T) {
 			sum.add(&d)
 		}
 		if sum.bySource["lease"] == 0 {
-			return errNotYet
+			return errors.New("no take was allowed from a lease")
 		}
 		return nil
 	})
@@ -214,7 +216,7 @@ func TestSoftBucketsOfThreeNodesStayWithinTheirBound(t *testing.T) {
 	if bound := int64(3*burst + 2); allowed > bound || sum.bySource["soft"] != allowed {
 		t.Fatalf("allowed by source: %v; want at most %d, all soft", sum.bySource, bound)
 	}
-	eventually(t, "the metrics are right", func() error {
+	testutil.EventuallyOK(t, "the metrics are right", func() error {
 		var all []map[string]float64
 		for _, n := range c.nodes { // one of them leads the shard
 			m := map[string]float64{}

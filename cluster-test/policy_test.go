@@ -65,7 +65,9 @@ func TestAPolicyChangeAppliesEverywhereWhenItReturns(t *testing.T) {
 		last = editAndCheck(up, 100+i)
 	}
 	down.startAndWait(t)
-	eventually(t, "the node that was down sees the last edit", func() error { return usesPolicy(down, last, "back") })
+	testutil.EventuallyOK(t, "the node that was down sees the last edit", func() error {
+		return usesPolicy(down, last, "back")
+	})
 
 	var lists [3]api.PolicyList
 	for i, n := range c.nodes {
@@ -92,7 +94,7 @@ func TestAStartingNodeKnowsAllPolicies(t *testing.T) {
 		}
 		n.start(t)
 		answered := 0
-		eventually(t, "the node is ready", func() error {
+		testutil.EventuallyOK(t, "the node is ready", func() error {
 			_, err := n.take(api.TakeRequest{Policy: name, Key: "k"})
 			var p *api.Problem
 			switch {

@@ -78,7 +78,7 @@ func TestAClusterIsRecoveredFromOneNode(t *testing.T) {
 
 	old, from := c.nodes[1], survivor.Log.Size()
 	old.start(t)
-	waitUntil(t, "a log says that the node with old data is refused", func() bool {
+	testutil.Eventually(t, "a log says that the node with old data is refused", func() bool {
 		return strings.Contains(survivor.Log.Since(from)+old.Log.Since(0), "belongs to another cluster")
 	})
 	old.kill()
@@ -89,7 +89,7 @@ func TestAClusterIsRecoveredFromOneNode(t *testing.T) {
 		survivor.approve(t, n.ID)
 	}
 	c.startAll(t)
-	eventually(t, "all three vote", c.allVote)
+	testutil.EventuallyOK(t, "all three vote", c.allVote)
 	survivor.kill() // the others are a majority
 	for key, want := range left {
 		c.nodes[2].checkLeft(t, p.Name, key, want)

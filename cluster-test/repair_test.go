@@ -77,7 +77,7 @@ func TestFlippedBitsOnOneNodeAreRepaired(t *testing.T) {
 			from := damaged.Log.Size()
 			damaged.startAndWait(t)
 			damaged.waitForLog(t, from, "can vote again")
-			eventually(t, "the node votes again", c.allVote)
+			testutil.EventuallyOK(t, "the node votes again", c.allVote)
 			if !damaged.hasSetAside(name) {
 				t.Errorf("the damaged %s was not moved to damaged/", name)
 			}
@@ -108,7 +108,7 @@ func TestFlippedBitsOnEveryNodeStopTheShardButDeleteNothing(t *testing.T) {
 		damaged = n.flipBit(t, "groups/001/wal/*.wal", 50)
 		n.start(t)
 	}
-	eventually(t, "every node says why it can't serve", func() error {
+	testutil.EventuallyOK(t, "every node says why it can't serve", func() error {
 		for _, n := range c.nodes {
 			err := n.Ready(t.Context())
 			if err == nil {

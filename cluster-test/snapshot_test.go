@@ -9,6 +9,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // A node is down until the other nodes have deleted the log entries that it needs.
@@ -73,7 +74,7 @@ func waitForTwoSnapshots(t *testing.T, cl *client.Client, p api.Policy, keys []s
 	for _, n := range nodes {
 		from[n] = n.Log.Size()
 	}
-	eventually(t, "the logs are truncated twice", func() error {
+	testutil.EventuallyOK(t, "the logs are truncated twice", func() error {
 		for range 50 {
 			if _, err := cl.TakeBatch(t.Context(), filler); err != nil {
 				return err

@@ -52,7 +52,7 @@ func TestSilentConnectionsDoNotKeepANodeFromBecomingReady(t *testing.T) {
 				return nil
 			})
 			victim.start(t)
-			waitUntil(t, "all strangers have connected", func() bool { return connected.Load() >= 3000 })
+			testutil.Eventually(t, "all strangers have connected", func() bool { return connected.Load() >= 3000 })
 			victim.waitReady(t)
 			stop()
 			wait()
@@ -77,7 +77,7 @@ func TestStrangersGetNoDataAndNoVote(t *testing.T) {
 		n.waitForStatus(t, "every member lists the strangers", func(s api.Cluster) bool { return len(s.Waiting) == len(strangers) })
 	}
 	for _, s := range strangers {
-		eventually(t, "a stranger says what to do", func() error {
+		testutil.EventuallyOK(t, "a stranger says what to do", func() error {
 			command := "run 'rlstore cluster approve " + s.ID + "'"
 			if err := s.Ready(t.Context()); err == nil || !strings.Contains(err.Error(), command) ||
 				!strings.Contains(s.Log.Since(0), command) {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // Each shard has one denied take. If a node doesn't respond, the answer names it.
@@ -23,7 +24,7 @@ func TestTopCoversAllNodesAndNamesMissingOnes(t *testing.T) {
 	}
 	top := func(keys []string, missing ...string) {
 		t.Helper()
-		eventually(t, "the answer is complete", func() error {
+		testutil.EventuallyOK(t, "the answer is complete", func() error {
 			var a api.Top
 			if err := asked.call("GET", "/v1/top?by=denied&n=1000", nil, &a); err != nil {
 				return err

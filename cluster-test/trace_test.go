@@ -65,7 +65,8 @@ func (c *collector) has(parent string, names ...string) bool {
 
 func (c *collector) waitFor(t *testing.T, parent string, names ...string) {
 	t.Helper()
-	waitUntil(t, fmt.Sprintf("span %s has the descendants %q", parent, names), func() bool { return c.has(parent, names...) })
+	what := fmt.Sprintf("span %s has the descendants %q", parent, names)
+	testutil.Eventually(t, what, func() bool { return c.has(parent, names...) })
 }
 
 const (

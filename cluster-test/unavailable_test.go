@@ -71,7 +71,7 @@ func TestFailureRulesDecideWhileTwoOfThreeNodesAreDown(t *testing.T) {
 	if r, err := fresh.TakeBatch(t.Context(), []client.Request{{Policy: "local", Key: "k"}}); err != nil || r[0].Source != "local" {
 		t.Errorf("local: a new client got %+v, %v", r, err)
 	}
-	eventually(t, "takes of the policy closed fail at once", func() error {
+	testutil.EventuallyOK(t, "takes of the policy closed fail at once", func() error {
 		began := time.Now()
 		_, err := survivor.take(api.TakeRequest{Policy: "closed", Key: "k"})
 		if p := api.AsProblem(err); err == nil || p.Code != api.NoLeader || p.Outcome != api.NotApplied {
@@ -83,7 +83,7 @@ func TestFailureRulesDecideWhileTwoOfThreeNodesAreDown(t *testing.T) {
 		return nil
 	})
 	c.nodes[1].start(t)
-	eventually(t, "the store decides again", func() error {
+	testutil.EventuallyOK(t, "the store decides again", func() error {
 		for _, rule := range []string{"open", "local"} {
 			if d := take(rule); d.Source != "store" {
 				return fmt.Errorf("policy %s is decided by %s", rule, d.Source)

@@ -13,6 +13,7 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cluster-test/testnode"
 	"github.com/rlstore/rlstore/fsm/header"
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/snapshot"
 )
 
@@ -81,7 +82,7 @@ func TestAnUpgradeCanBeRolledBackUntilItIsFinalized(t *testing.T) {
 // waitForFormat waits until n reports a format, and has written a snapshot of shard 1 in it.
 func (n *node) waitForFormat(t *testing.T, want api.Format) {
 	t.Helper()
-	eventually(t, fmt.Sprintf("%s has the format %+v", n.ID, want), func() error {
+	testutil.EventuallyOK(t, fmt.Sprintf("%s has the format %+v", n.ID, want), func() error {
 		if s, err := n.status(); err != nil || s.Format != want {
 			return fmt.Errorf("it has %+v (%v)", s.Format, err)
 		}

@@ -145,7 +145,7 @@ func TestEveryKindOfViolationIsFound(t *testing.T) {
 			t.Run(string(kind)+"/"+name, func(t *testing.T) {
 				r := record(t)
 				change(r)
-				mustFind(t, kind, check.Check(r.Input))
+				checkFound(t, kind, check.Check(r.Input))
 			})
 		}
 	}
@@ -157,12 +157,12 @@ func TestTakesAreCheckedWithoutLogs(t *testing.T) {
 	testutil.Must(t, check.Takes(r.History, 0).Err())
 
 	r.ops["denied"].Answer.Commit.TimeNS += 1e9
-	mustFind(t, check.TimeRanAhead, check.Takes(r.History, 0))
+	checkFound(t, check.TimeRanAhead, check.Takes(r.History, 0))
 	r.forget("allowed") // now nothing explains the denial
-	mustFind(t, check.WrongAnswer, check.Takes(r.History, 0))
+	checkFound(t, check.WrongAnswer, check.Takes(r.History, 0))
 }
 
-func mustFind(t *testing.T, want check.Kind, found check.Violations) {
+func checkFound(t *testing.T, want check.Kind, found check.Violations) {
 	t.Helper()
 	if !slices.ContainsFunc(found, func(v check.Violation) bool { return v.Kind == want }) {
 		t.Errorf("got %v, want %s", found.Err(), want)

@@ -38,16 +38,17 @@ func Eventually(t testing.TB, what string, done func() bool) {
 
 var errNotYet = errors.New("not yet")
 
-// EventuallyOK polls until check returns nil. It waits for a minute, so that slow machines pass, too. Then it
-// ends the test with the last error.
+// EventuallyOK polls until check returns nil. It waits for two minutes, so that slow machines pass, too. Then
+// it ends the test with the last error.
 func EventuallyOK(t testing.TB, what string, check func() error) {
 	t.Helper()
-	deadline := time.Now().Add(time.Minute)
+	start := time.Now()
 	for err := check(); err != nil; err = check() {
-		if time.Now().After(deadline) {
+		if time.Since(start) > 2*time.Minute {
 			t.Fatalf("timed out waiting for this: %s: %v", what, err)
 		}
-		time.Sleep(time.Millisecond)
+		// Slow down during a long wait, because check may send requests.
+		time.Sleep(min(max(time.Millisecond, time.Since(start)/50), 20*time.Millisecond))
 	}
 }
 
