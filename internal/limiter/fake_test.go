@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -91,7 +92,7 @@ func newFakeCluster(t testing.TB) *fakeCluster {
 	}
 	for shard := uint32(1); shard <= 3; shard++ {
 		n := &fakeNode{fakeCluster: c, id: fmt.Sprint("n", shard), wrongLeader: map[uint32]string{}}
-		n.Limiter = New(Config{Catalog: n, Shards: n, AllowInline: true})
+		n.Limiter = New(Config{Catalog: n, Shards: n, AllowInline: true, Logger: slog.New(slog.DiscardHandler)})
 		t.Cleanup(n.Close)
 		c.nodes[n.id], c.leader[shard], c.machines[shard] = n, n.id, newMachine(shard)
 	}
