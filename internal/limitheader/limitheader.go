@@ -5,7 +5,6 @@ package limitheader
 import (
 	"net/http"
 	"strconv"
-	"strings"
 	"time"
 )
 
@@ -16,24 +15,25 @@ const QuotaExceeded = "https://iana.org/assignments/http-problem-types#quota-exc
 const MaxInteger = 999_999_999_999_999
 
 // Fields collects the limits of one response.
-type Fields struct{ policies, states []string }
+type Fields struct{ policies, states string }
 
 // Add adds a limit. A window of 0 is left out. waitSeconds is the time until the limit is full, or after a denial,
 // until the same take would be allowed.
 func (f *Fields) Add(name string, quota, remaining int64, window time.Duration, waitSeconds int64) {
-	name = `"` + name + `"` // names need no escaping
-	policy := name + ";q=" + integer(quota)
-	if window > 0 {
-		policy += ";w=" + integer(Seconds(window))
+	if f.policies != "" {
+		f.policies, f.states = f.policies+", ", f.states+", "
 	}
-	f.policies = append(f.policies, policy)
-	f.states = append(f.states, name+";r="+integer(remaining)+";t="+integer(waitSeconds))
+	f.policies += `"` + name + `";q=` + integer(quota) // names need no escaping
+	if window > 0 {
+		f.policies += ";w=" + integer(Seconds(window))
+	}
+	f.states += `"` + name + `";r=` + integer(remaining) + ";t=" + integer(waitSeconds)
 }
 
 // Set sets the headers RateLimit-Policy and RateLimit.
 func (f *Fields) Set(h http.Header) {
 	// Header.Set would canonicalize the name to "Ratelimit".
-	h["RateLimit-Policy"], h["RateLimit"] = []string{strings.Join(f.policies, ", ")}, []string{strings.Join(f.states, ", ")}
+	h["RateLimit-Policy"], h["RateLimit"] = []string{f.policies}, []string{f.states}
 }
 
 // Seconds returns d in whole seconds, rounded up.
