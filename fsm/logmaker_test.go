@@ -21,6 +21,8 @@ type logMaker struct {
 	large    bool // numbers near their bounds
 	seqs     [4]uint64
 	w        EntryWriter
+
+	uniqueRevisions bool // as in a real catalog, a revision has only one list of limits
 }
 
 // pooledSet is the policy that has a pool.
@@ -82,7 +84,12 @@ func (l *logMaker) editPolicy() {
 	if l.IntN(10) == 0 {
 		numbers[2] = maxBurst + 1 // out of bounds
 	}
-	info := testSet(l.sets[i].Policy, l.revision-uint64(l.IntN(3)), numbers...).SetInfo
+	age := uint64(l.IntN(3))
+	revision := l.revision - age
+	if l.uniqueRevisions {
+		revision = 3*revision + age
+	}
+	info := testSet(l.sets[i].Policy, revision, numbers...).SetInfo
 	info.Enforcement = wire.Enforcement(max(0, l.IntN(8)-5))
 	if l.IntN(4) == 0 {
 		info.MaxKeys = 1 + l.Int64N(3)
