@@ -8,8 +8,8 @@ const (
 	TopTaken  = "taken"  // by tokens taken
 )
 
-// TopWindow is the longest period that the counts cover. They are halved every TopWindow/2, so at a steady
-// rate they reflect the last one to two minutes.
+// TopWindow is the longest period that the counts cover. Every TopWindow/2, a node drops the older half, so they
+// cover the last one to two minutes.
 const TopWindow = 2 * time.Minute
 
 // MaxTop is the maximum number of keys, and of callers, in a response.

@@ -18,7 +18,7 @@ const (
 // n/sketchKeys is in the sketch.
 //
 // Invariant: a key's true count is between count-maxError and count, or at most floor
-// if the key has no counter. Rounding in decay can be off by one.
+// if the key has no counter.
 type sketch[K comparable] struct {
 	keys  map[K]*counter[K]
 	heap  counterHeap[K]
@@ -79,27 +79,6 @@ func (s *sketch[K]) atLeast(key K) uint64 {
 		return c.count - c.maxError
 	}
 	return 0
-}
-
-func (s *sketch[K]) empty() bool { return len(s.keys) == 0 && s.floor == 0 }
-
-// decay halves all counts, and drops the keys that reach 0.
-func (s *sketch[K]) decay() {
-	s.floor /= 2
-	kept := s.heap[:0]
-	for _, c := range s.heap {
-		c.count, c.maxError = c.count/2, c.maxError/2
-		c.details = Tally{c.details.Taken / 2, c.details.Denied / 2, c.details.Rejected / 2}
-		if c.count == 0 {
-			delete(s.keys, c.key)
-			continue
-		}
-		c.index = len(kept)
-		kept = append(kept, c)
-	}
-	clear(s.heap[len(kept):])
-	s.heap = kept
-	heap.Init(&s.heap)
 }
 
 // bucketID identifies a bucket.

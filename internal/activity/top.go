@@ -13,8 +13,8 @@ import (
 const (
 	// topBudget is about how many operations a node counts each second, which takes a few
 	// milliseconds. If there are more, it counts only one in 2, 4, 8… batches.
-	topBudget   = 8192
-	topHalfLife = api.TopWindow / 2 // counts are halved this often
+	topBudget = 8192
+	topPeriod = api.TopWindow / 2 // the counts cover the current period and the one before
 )
 
 // Top finds the keys with the most tokens taken and the most denials, in the shards that this node leads.
@@ -24,16 +24,25 @@ type Top struct {
 	seen       atomic.Uint64 // operations since adjustedAt
 	adjustedAt atomic.Int64  // when oneIn was last set
 
-	mu       sync.Mutex          // guards the fields below
-	denied   *sketch[bucketID]   // ranked by denied takes
-	taken    *sketch[bucketID]   // ranked by tokens taken
-	callers  *sketch[api.Caller] // ranked by takes plus rejected requests
-	halvedAt time.Duration
+	mu                sync.Mutex // guards the fields below
+	current, previous periodCounts
+	periodStart       time.Duration // of current
+}
+
+// periodCounts are the counts of one topPeriod.
+type periodCounts struct {
+	denied  *sketch[bucketID]   // ranked by denied takes
+	taken   *sketch[bucketID]   // ranked by tokens taken
+	callers *sketch[api.Caller] // ranked by takes plus rejected requests
+}
+
+func newPeriodCounts() periodCounts {
+	return periodCounts{newSketch[bucketID](), newSketch[bucketID](), newSketch[api.Caller]()}
 }
 
 // NewTop returns empty counts. Its methods take the time of a monotonic clock.
 func NewTop() *Top {
-	t := &Top{denied: newSketch[bucketID](), taken: newSketch[bucketID](), callers: newSketch[api.Caller]()}
+	t := &Top{current: newPeriodCounts(), previous: newPeriodCounts()}
 	t.oneIn.Store(1)
 	return t
 }
@@ -48,21 +57,21 @@ func (t *Top) AddKeys(now time.Duration, ops int, decisions iter.Seq[api.TopKey]
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.decay(now)
+	c := t.period(now)
 	for d := range decisions {
 		id := bucketID{d.Policy, d.Key}
 		// A key that is new to one sketch brings along its count from the other, which may evict it later.
 		if d.Denied > 0 {
-			if countBucket(t.denied, id, uint64(weight)) {
-				t.denied.addDetails(id, Tally{Taken: t.taken.atLeast(id)})
+			if countBucket(c.denied, id, uint64(weight)) {
+				c.denied.addDetails(id, Tally{Taken: c.taken.atLeast(id)})
 			}
-			t.taken.addDetails(id, Tally{Denied: uint64(weight)})
+			c.taken.addDetails(id, Tally{Denied: uint64(weight)})
 		} else {
 			n := min(d.Taken, maxCount/uint64(weight)) * uint64(weight)
-			if countBucket(t.taken, id, n) {
-				t.taken.addDetails(id, Tally{Denied: t.denied.atLeast(id)})
+			if countBucket(c.taken, id, n) {
+				c.taken.addDetails(id, Tally{Denied: c.denied.atLeast(id)})
 			}
-			t.denied.addDetails(id, Tally{Taken: n})
+			c.denied.addDetails(id, Tally{Taken: n})
 		}
 	}
 }
@@ -75,11 +84,11 @@ func (t *Top) AddCaller(now time.Duration, c api.Caller, n Tally) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.decay(now)
-	if !t.callers.increase(c, total) {
-		t.callers.insert(c, total)
+	callers := t.period(now).callers
+	if !callers.increase(c, total) {
+		callers.insert(c, total)
 	}
-	t.callers.addDetails(c, n)
+	callers.addDetails(c, n)
 }
 
 // adjustSampling counts n operations. Once a second, it adapts oneIn to the load.
@@ -96,17 +105,14 @@ func (t *Top) adjustSampling(now time.Duration, n uint64) {
 	}
 }
 
-// decay halves the counts for every topHalfLife that has passed.
-func (t *Top) decay(now time.Duration) {
-	for ; now-t.halvedAt >= topHalfLife; t.halvedAt += topHalfLife {
-		if t.denied.empty() && t.taken.empty() && t.callers.empty() {
-			t.halvedAt = now
-			return
-		}
-		t.denied.decay()
-		t.taken.decay()
-		t.callers.decay()
+// period returns the counts of the period that contains now. It drops those that have become too old.
+func (t *Top) period(now time.Duration) periodCounts {
+	passed := (now - t.periodStart) / topPeriod
+	for range min(passed, 2) {
+		t.current, t.previous = newPeriodCounts(), t.current
 	}
+	t.periodStart += passed * topPeriod
+	return t.current
 }
 
 // TopPart is one node's counts.
@@ -121,12 +127,26 @@ type TopPart struct {
 func (t *Top) Read(now time.Duration, by string) TopPart {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.decay(now)
-	ranked := t.taken
-	if by == api.TopDenied {
-		ranked = t.denied
+	current := t.period(now)
+	covered := topPeriod + now - t.periodStart
+	p := addParts(t.previous.read(by, covered), current.read(by, covered))
+	for i := range p.Keys { // a key may have only takes in one period, and only denials in the other
+		k := &p.Keys[i]
+		id := bucketID{k.Policy, k.Key}
+		k.Taken = max(k.Taken, min(t.previous.taken.atLeast(id)+current.taken.atLeast(id), maxCount))
+		k.Denied = max(k.Denied, min(t.previous.denied.atLeast(id)+current.denied.atLeast(id), maxCount))
 	}
-	p := TopPart{OneIn: t.oneIn.Load(), Floor: ranked.floor, Keys: make([]api.TopKey, 0, len(ranked.heap))}
+	p.OneIn = t.oneIn.Load()
+	return p
+}
+
+// read returns the counts of one period. The callers' takes are spread over the time that both periods cover.
+func (pc periodCounts) read(by string, covered time.Duration) TopPart {
+	ranked := pc.taken
+	if by == api.TopDenied {
+		ranked = pc.denied
+	}
+	p := TopPart{Floor: ranked.floor}
 	for _, c := range ranked.heap {
 		k := api.TopKey{Policy: c.key.policy, Key: c.key.key, ErrorBound: c.maxError}
 		if by == api.TopDenied {
@@ -136,12 +156,10 @@ func (t *Top) Read(now time.Duration, by string) TopPart {
 		}
 		p.Keys = append(p.Keys, k)
 	}
-	// At a steady rate, a count that was just halved equals the takes of one half-life.
-	seconds := (topHalfLife + now - t.halvedAt).Seconds()
-	for _, c := range t.callers.heap {
+	for _, c := range pc.callers.heap {
 		p.Callers = append(p.Callers, api.TopCaller{
 			Caller: c.key, Denied: c.details.Denied, Rejected: c.details.Rejected,
-			TakesPerSecond: float64(c.count-c.maxError-c.details.Rejected) / seconds,
+			TakesPerSecond: float64(c.count-c.maxError-c.details.Rejected) / covered.Seconds(),
 		})
 	}
 	return p

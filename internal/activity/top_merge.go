@@ -12,58 +12,15 @@ import (
 // MergeTop adds up the counts of several nodes and returns the n highest. parts is keyed by node id. A key
 // can appear in several parts if its shard's leader has changed.
 func MergeTop(by string, n int, parts map[string]TopPart) api.Top {
-	out := api.Top{By: by, WindowMS: api.Millis(api.TopWindow), OneIn: 1, Keys: []api.TopKey{}, Nodes: []string{}, Missing: []string{}}
-	out.Callers = mergeCallers(by, n, parts)
-	floors := uint64(0)
-	for node, p := range parts {
-		out.Nodes = append(out.Nodes, node)
-		out.OneIn = max(out.OneIn, int(p.OneIn))
-		floors += p.Floor
-	}
-	slices.Sort(out.Nodes)
-	sum := map[bucketID]*api.TopKey{}
-	for _, node := range out.Nodes {
-		p := parts[node]
-		for _, k := range p.Keys {
-			id := bucketID{k.Policy, k.Key}
-			merged := sum[id]
-			if merged == nil {
-				// Any node that doesn't list the key may have up to its floor.
-				merged = &api.TopKey{Policy: k.Policy, Key: k.Key, Unit: k.Unit, ErrorBound: floors}
-				sum[id] = merged
-			}
-			merged.Taken += k.Taken
-			merged.Denied += k.Denied
-			merged.ErrorBound = merged.ErrorBound - p.Floor + k.ErrorBound
-		}
-	}
-	for _, k := range sum {
-		out.Keys = append(out.Keys, *k)
-	}
-	rank := func(k *api.TopKey) uint64 {
+	sum := addParts(slices.Collect(maps.Values(parts))...)
+	slices.SortFunc(sum.Keys, func(a, b api.TopKey) int {
+		byCount := cmp.Compare(b.Taken, a.Taken)
 		if by == api.TopDenied {
-			return k.Denied
+			byCount = cmp.Compare(b.Denied, a.Denied)
 		}
-		return k.Taken
-	}
-	slices.SortFunc(out.Keys, func(a, b api.TopKey) int {
-		return cmp.Or(cmp.Compare(rank(&b), rank(&a)), cmp.Compare(a.Policy, b.Policy), cmp.Compare(a.Key, b.Key))
+		return cmp.Or(byCount, cmp.Compare(a.Policy, b.Policy), cmp.Compare(a.Key, b.Key))
 	})
-	out.Keys = out.Keys[:min(n, len(out.Keys))]
-	return out
-}
-
-func mergeCallers(by string, n int, parts map[string]TopPart) []api.TopCaller {
-	sum := map[api.Caller]api.TopCaller{}
-	for _, p := range parts {
-		for _, c := range p.Callers {
-			c.TakesPerSecond += sum[c.Caller].TakesPerSecond
-			c.Denied += sum[c.Caller].Denied
-			c.Rejected += sum[c.Caller].Rejected
-			sum[c.Caller] = c
-		}
-	}
-	callers := slices.SortedFunc(maps.Values(sum), func(a, b api.TopCaller) int {
+	slices.SortFunc(sum.Callers, func(a, b api.TopCaller) int {
 		byDenials := 0
 		if by == api.TopDenied {
 			byDenials = cmp.Compare(b.Denied+b.Rejected, a.Denied+a.Rejected)
@@ -71,9 +28,46 @@ func mergeCallers(by string, n int, parts map[string]TopPart) []api.TopCaller {
 		return cmp.Or(byDenials, cmp.Compare(b.TakesPerSecond, a.TakesPerSecond),
 			cmp.Compare(a.Token, b.Token), cmp.Compare(a.Address, b.Address))
 	})
-	callers = append([]api.TopCaller{}, callers[:min(n, len(callers))]...)
-	for i := range callers {
-		callers[i].TakesPerSecond = math.Round(callers[i].TakesPerSecond*100) / 100
+	top := api.Top{
+		By: by, WindowMS: api.Millis(api.TopWindow), OneIn: int(sum.OneIn),
+		Keys: sum.Keys[:min(n, len(sum.Keys))], Callers: sum.Callers[:min(n, len(sum.Callers))],
+		Nodes: slices.AppendSeq([]string{}, maps.Keys(parts)), Missing: []string{},
 	}
-	return callers
+	slices.Sort(top.Nodes)
+	for i := range top.Callers {
+		top.Callers[i].TakesPerSecond = math.Round(top.Callers[i].TakesPerSecond*100) / 100
+	}
+	return top
+}
+
+// addParts adds up the counts of several nodes or periods. The lists in the result are never nil.
+func addParts(parts ...TopPart) TopPart {
+	sum := TopPart{OneIn: 1}
+	for _, p := range parts {
+		sum.OneIn = max(sum.OneIn, p.OneIn)
+		sum.Floor += p.Floor
+	}
+	keys, callers := map[bucketID]api.TopKey{}, map[api.Caller]api.TopCaller{}
+	for _, p := range parts {
+		for _, k := range p.Keys {
+			id := bucketID{k.Policy, k.Key}
+			before, seen := keys[id]
+			if !seen {
+				before.ErrorBound = sum.Floor // any part that doesn't list the key may have up to its floor
+			}
+			k.Taken, k.Denied = min(before.Taken+k.Taken, maxCount), min(before.Denied+k.Denied, maxCount)
+			k.ErrorBound += before.ErrorBound - p.Floor
+			keys[id] = k
+		}
+		for _, c := range p.Callers {
+			before := callers[c.Caller]
+			c.TakesPerSecond += before.TakesPerSecond
+			c.Denied += before.Denied
+			c.Rejected += before.Rejected
+			callers[c.Caller] = c
+		}
+	}
+	sum.Keys = slices.AppendSeq([]api.TopKey{}, maps.Values(keys))
+	sum.Callers = slices.AppendSeq([]api.TopCaller{}, maps.Values(callers))
+	return sum
 }

@@ -10,24 +10,23 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-func TestTopCountsDecay(t *testing.T) {
+func TestTopCountsStayForOneToTwoPeriods(t *testing.T) {
 	top := NewTop()
-	top.AddKeys(0, 1, slices.Values([]api.TopKey{{Policy: "api", Key: "k", Taken: 50}}))
-	for _, step := range []struct {
-		at   time.Duration
-		want uint64
-	}{
-		{topHalfLife - 1, 50}, {topHalfLife, 25}, {3*topHalfLife - 1, 12},
-		{4 * topHalfLife, 3}, {6 * topHalfLife, 0}, {1000 * topHalfLife, 0},
-	} {
-		got := uint64(0)
-		if keys := top.Read(step.at, api.TopTaken).Keys; len(keys) == 1 {
-			got = keys[0].Taken
-		}
-		if got != step.want {
-			t.Errorf("after %v the count is %d, want %d", step.at, got, step.want)
+	check := func(at time.Duration, by string, want ...api.TopKey) {
+		t.Helper()
+		if got := top.Read(at, by).Keys; !slices.Equal(got, want) {
+			t.Errorf("after %v, the keys by %s are %+v, want %+v", at, by, got, want)
 		}
 	}
+	top.AddKeys(0, 1, slices.Values([]api.TopKey{{Key: "k", Taken: 50}}))
+	top.AddKeys(topPeriod, 1, slices.Values([]api.TopKey{{Key: "k", Denied: 1}}))
+	check(2*topPeriod-1, api.TopTaken, api.TopKey{Key: "k", Taken: 50, Denied: 1})
+	check(2*topPeriod-1, api.TopDenied, api.TopKey{Key: "k", Taken: 50, Denied: 1})
+	check(2*topPeriod, api.TopDenied, api.TopKey{Key: "k", Denied: 1})
+	check(3*topPeriod, api.TopDenied)
+
+	top.AddKeys(3*topPeriod, 1, slices.Values([]api.TopKey{{Key: "k", Taken: 50}}))
+	check(1000*topPeriod, api.TopTaken)
 }
 
 func TestADeniedKeyKeepsItsTakenCountWhenOtherKeysAreBusier(t *testing.T) {
@@ -84,7 +83,7 @@ func TestTopSamplesUnderLoad(t *testing.T) {
 	for range 5 {
 		runOneSecond()
 	}
-	got := float64(top.taken.keys[bucketID{"api", "a"}].count)
+	got := float64(top.current.taken.keys[bucketID{"api", "a"}].count)
 	want := 3 * float64(decided)
 	if off := math.Abs(got-want) / want; off > 0.1 { // about 15 sigma
 		t.Errorf("the estimate is %g, want %g ± 10%%", got, want)
