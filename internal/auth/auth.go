@@ -72,7 +72,7 @@ func (g *Guard) checkToken(s *Sender, secret string) (denied error) {
 	s.permissions = s.Token
 	if secret == "" {
 		return api.NewProblem(api.Unauthorized,
-			"this needs a token with the %s role; send it as \"Authorization: Bearer rls_…\"", s.role)
+			"this needs a token with the %s role; send it as \"Authorization: Bearer rls_…\" (in Go: client.WithTokenFile)", s.role)
 	}
 	return denied
 }

@@ -46,7 +46,7 @@ func CreateCA(dir string) error {
 func CreateNode(dir, name, cluster string, hosts []string) error {
 	caPath := filepath.Join(dir, "ca", "ca")
 	if _, err := os.Stat(caPath + ".crt"); errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("there is no CA in %s; create one with 'rlstore cert ca': %w", filepath.Dir(caPath), err)
+		return fmt.Errorf("there is no CA in %s; create one with 'rlstore cert ca'", filepath.Dir(caPath))
 	}
 	ca, err := tls.LoadX509KeyPair(caPath+".crt", caPath+".key")
 	if err != nil {

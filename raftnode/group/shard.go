@@ -127,7 +127,7 @@ func (s *Shard) correctTimeOfDay() {
 	current := int64(stamp) + offset
 	agreed := clustertime.Agree(current, clocks, members)
 	if time.Duration(agreed-current).Abs() > clockTolerance {
-		s.logger.Info("setting the shard's time of day", "to", time.Unix(0, agreed).UTC())
+		s.logger.Info("setting the date and time for calendar windows", "to", time.Unix(0, agreed).UTC())
 		s.Replica.Propose(fsm.EncodeClock(stamp, agreed))
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -85,6 +86,9 @@ func unknownFlag(cmd *cobra.Command, err *pflag.NotExistError) error {
 	dashes, name := "--", err.GetSpecifiedName()
 	if letters := err.GetSpecifiedShortnames(); letters != "" {
 		dashes, name = "-", letters
+	}
+	if _, err := strconv.ParseFloat(name, 64); err == nil && strings.Contains(cmd.Use, "COST") {
+		return Usagef("COST must be at least 1, not -%s", name)
 	}
 	var known []string
 	cmd.Flags().VisitAll(func(f *pflag.Flag) { known = append(known, f.Name) })

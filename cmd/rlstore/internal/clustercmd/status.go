@@ -26,7 +26,7 @@ func NewStatus(a *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:        "status",
 		Short:      "Show the cluster's health and nodes",
-		SuggestFor: []string{"health", "info", "list", "ls", "members", "rlstore node list", "nodes", "peers"},
+		SuggestFor: []string{"health", "info", "list", "ls", "member", "members", "rlstore node list", "nodes", "peers"},
 		Long: `Show whether the cluster is healthy, what to do if it isn't, and a row for each node.
 
 A cluster is degraded if it works but needs attention, for example because a node is down. It

@@ -23,7 +23,8 @@ func NewDenials(a *cli.App) *cobra.Command {
 		Use:   "denials",
 		Short: "Show which keys were denied, when and why",
 		Long: `Search the denial records on all nodes. Repeated denials of a key become one row, and the columns
-from LEFT onward describe the first of them. Times are in this machine's time zone.`,
+from LEFT onward describe the first of them. SHARD and ENTRY identify the log entry with that
+decision. Times are in this machine's time zone.`,
 		SuggestFor: []string{"blocked", "denied"},
 		Example: `  rlstore denials --key user:42 --since 24h
   rlstore denials --policy login --since '2026-12-24 14:00' --until '2026-12-24 14:05'`,

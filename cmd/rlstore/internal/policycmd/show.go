@@ -31,9 +31,10 @@ func newList(a *cli.App) *cobra.Command {
 				return err
 			}
 			return a.Print(list, func(w io.Writer) {
-				writePolicies(w, list.Policies)
 				if len(list.Policies) == 0 {
 					fmt.Fprintln(a.Stderr, "There are no policies yet. To create one, see 'rlstore policy apply --help'.")
+				} else {
+					writePolicies(w, list.Policies)
 				}
 				warnAboutEnforcement(ctx, a, c)
 			})
