@@ -125,7 +125,7 @@ func (a *atomicBatch) try(m *Machine, t *atomicTake) opError {
 		return e
 	}
 	c := a.copies.load(m, op)
-	if !c.place.Found && m.inlineIsFull(op.set) {
+	if m.inlineIsFull(&c.bucket) {
 		return errInlineFull
 	}
 	a.copies.joinPool(c)

@@ -88,7 +88,7 @@ func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
 		m.loadOverflow(b, op)
 		res.overflow = true
 	}
-	if !b.place.Found && op.Kind.Charges() && m.inlineIsFull(op.set) {
+	if op.Kind.Charges() && m.inlineIsFull(b) {
 		return errInlineFull
 	}
 	if e := m.applyOnBucket(op, b, res); e.failed() {
@@ -190,7 +190,7 @@ func (m *Machine) StalePeek(op wire.Op, ps *policy.Set) []byte {
 	default:
 		sets = [][]byte{res.set.inReply}
 	}
-	reply := wire.BeginReply(nil, 1, m.commit(0)) // a replyWriter would write to the set
+	reply := wire.BeginReply(nil, 1, m.commit(0)) // not a replyWriter: that marks its sets, and we only have the read lock
 	reply = wire.AppendResult(reply, &res.Result)
 	return wire.FinishReply(reply, 0, sets)
 }

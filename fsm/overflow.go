@@ -24,6 +24,7 @@ import (
 //     MaxKeys, and are created even when there is no room.
 //   - All inline limits count as one policy. Callers can invent any number of them, each with its own
 //     overflow buckets. So once they use three times the free memory, they don't even get overflow buckets.
+//     And once the limits alone use as much memory as remains free, existing buckets can't switch to others.
 //   - Existing buckets stay, even if a limit is lowered.
 func (m *Machine) loadOverflow(b *bucket, op *operation) {
 	key := op.set.overflowKey(op.keyHash)
@@ -104,9 +105,17 @@ const bytesPerSet = 1 << 10
 var errInlineFull = opError{api.TooManyRequests,
 	"inline limits have used up their share of the bucket memory; use fewer different limits, or a policy"}
 
-// inlineIsFull reports whether s is an inline set, and inline sets have used up their memory.
-func (m *Machine) inlineIsFull(s *limitSet) bool {
-	return m.maxMemory != 0 && s.account() == wire.InlinePrefix && s.usage.bytes+s.usage.sets*bytesPerSet > 3*m.freeMemory()
+// inlineIsFull reports whether the loaded bucket b has inline limits that there is no memory for.
+func (m *Machine) inlineIsFull(b *bucket) bool {
+	s := b.set
+	if m.maxMemory == 0 || s.account() != wire.InlinePrefix {
+		return false
+	}
+	setBytes := s.usage.sets * bytesPerSet
+	if !b.place.Found {
+		return s.usage.bytes+setBytes > 3*m.freeMemory()
+	}
+	return setBytes > m.freeMemory() && m.table.Get(b.place).LimitsID() != s.id
 }
 
 // overflowMark is the first byte of the keys of overflow buckets. No other key starts with it, because

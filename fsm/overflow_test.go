@@ -85,3 +85,25 @@ func TestInventedInlineLimitsLeaveRoomForPolicies(t *testing.T) {
 		t.Errorf("a policy found room: %t; buckets use %d of %d bytes", own, r.m.Stats().Memory, limit)
 	}
 }
+
+// A Redis or Envoy key keeps its bucket when its limit changes, but each new limit needs memory too.
+func TestInventedLimitsForExistingKeysStayWithinTheMemory(t *testing.T) {
+	const limit, keys = 1 << 20, 4000
+	r := newRig(t)
+	r.apply(EncodeMemory(0, limit))
+	withBurst := func(burst int) *policy.Set { return testSet(wire.RedisPolicy, 0, 1, day, int64(burst)) }
+	r.applyBatch(1, takesOf(keys, 1, strconv.Itoa), withBurst(5))
+	for i := range keys {
+		b := batchOf(take(strconv.Itoa(i), 1))
+		b.Atomic = i%2 == 0
+		r.applyBatch(1, b, withBurst(6+i))
+	}
+	if used := r.m.Stats().Memory + r.m.sets.usage[wire.InlinePrefix].sets*bytesPerSet; used > limit+bytesPerSet {
+		t.Errorf("buckets and their limits use %d of %d bytes", used, limit)
+	}
+	for _, key := range []string{strconv.Itoa(keys - 1), "new"} {
+		if results, _ := r.applyBatch(1, batchOf(take(key, 1)), withBurst(5)); results[0].Status != wire.StatusAllowed {
+			t.Errorf("key %s with the usual limit got %+v, want it allowed", key, results[0])
+		}
+	}
+}
