@@ -27,7 +27,7 @@ func TestAThousandTakesOnThreeNodesAdmitExactlyAHundred(t *testing.T) {
 	})
 }
 
-// Callers of the Go client see no error.
+// The leader dies after 40 to 89 takes, while others are in flight. Callers of the Go client see no error.
 func TestAThousandTakesAdmitExactlyAHundredWhileTheLeaderIsKilled(t *testing.T) {
 	c := sharedCluster(t)
 	p := c.putTokens(t, 100)

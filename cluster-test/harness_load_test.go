@@ -78,14 +78,20 @@ func (l *load) finish(t testing.TB) {
 }
 
 // whileTheLeaderIsKilled runs f in n goroutines. After killAfter calls of progress, it kills and restarts the
-// leader of the key's shard.
+// leader of the key's shard. Later calls of progress wait for the kill, so the callers can't outrun it.
 func (c *cluster) whileTheLeaderIsKilled(t *testing.T, key string, n, killAfter int, f func(i int, progress func()) error) {
 	t.Helper()
 	leader := c.leaderOf(t, key)
 	var done atomic.Int64
-	wait := startCallers(t, n, func(i int) error { return f(i, func() { done.Add(1) }) })
+	kill := sync.OnceFunc(leader.kill)
+	progress := func() {
+		if done.Add(1) >= int64(killAfter) {
+			kill()
+		}
+	}
+	wait := startCallers(t, n, func(i int) error { return f(i, progress) })
 	testutil.Eventually(t, "the callers make progress", func() bool { return done.Load() >= int64(killAfter) })
-	leader.kill()
+	kill()
 	leader.start(t)
 	wait()
 	leader.waitReady(t)
