@@ -242,7 +242,7 @@ func (cl *storeCall) firstError() error {
 type callMemory struct {
 	items     []*sender.Item // they point into array
 	array     []sender.Item
-	parts     []*sender.Part    // those of this call; beyond its length are those of earlier ones
+	parts     []*sender.Part    // its spare capacity keeps the parts of earlier calls, for reuse
 	returned  chan *sender.Part // has room for a part per item, and for the timer's nil
 	timer     *time.Timer       // nil until it is needed
 	oneResult [1]BatchResult

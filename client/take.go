@@ -18,7 +18,7 @@ import (
 // takes are decided from memory. If the store does not respond, the policy's on_unavailable decides; see
 // [WithUnavailable]. [State.Source] says who decided.
 func (c *Client) Take(ctx context.Context, policy, key string, cost int64, opts ...TakeOption) (d Decision, err error) {
-	// Not newItem, which would copy it.
+	// This is newItem, written out: returning the item would copy it, which slows down takes from memory.
 	it := draftItem{Item: sender.Item{Policy: policy, Op: wire.Op{Kind: wire.Take, Key: key, Cost: cost}}}
 	if len(opts) > 0 {
 		it = applyOptions(it, opts)
@@ -30,7 +30,8 @@ func (c *Client) Take(ctx context.Context, policy, key string, cost int64, opts 
 	if it.isPlainTake() {
 		decided, err = c.takeFromMemory(ctx, &it, &d)
 	}
-	if !decided || err == nil && !d.Allowed && it.MaxWaitMS > 0 { // only the store can reserve tokens
+	wantsToWait := err == nil && !d.Allowed && it.MaxWaitMS > 0 // only the store can reserve future tokens
+	if !decided || wantsToWait {
 		d, _, err = c.sendOne(ctx, it, nil)
 	}
 	if err != nil {
@@ -59,9 +60,9 @@ func (c *Client) Explain(ctx context.Context, policy, key string, cost int64, op
 // Refund returns the tokens of an allowed take. For any other decision it does nothing. A
 // bucket never holds more than its burst.
 //
-// If the store decided the take, a second refund has no effect, even from another client, for as long as
-// the store remembers the first (see [RequestID]). If the take was decided from memory, the caller must
-// make sure to refund it only once.
+// If the store decided the take, a second refund has no effect for as long as the store remembers the first (see
+// [RequestID]). That includes refunds from other clients with the same access token or, without one, the same
+// address. If the take was decided from memory, the caller must make sure to refund it only once.
 func (c *Client) Refund(ctx context.Context, d Decision) error {
 	if !d.Allowed || d.Shadowed || d.Source == api.SourceOff || c.memory.Refund(d.Policy, d.Key, d.Source, d.Cost) {
 		return nil

@@ -3,7 +3,6 @@ package fsm
 import (
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -12,7 +11,6 @@ import (
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/fsm/internal/table"
 	"github.com/rlstore/rlstore/internal/wire"
-	"github.com/rlstore/rlstore/snapshot"
 )
 
 // Machine is the state machine of one shard. The package comment describes its contract.
@@ -216,27 +214,4 @@ func (m *Machine) Revision() (newest uint64) {
 		newest = max(newest, s.revision)
 	}
 	return newest
-}
-
-// AnyMachine is what [Machine] and the catalog have in common.
-type AnyMachine struct {
-	Apply        func(index uint64, entry []byte) (result any, err error)
-	Last         func() (stamp, index uint64) // of the last applied entry
-	Capture      func() snapshot.State
-	LoadSnapshot func(io.Reader) error
-}
-
-// Adapt returns m as an [AnyMachine]. An interface won't do, because the machines return different types.
-func Adapt[R any, S snapshot.State](m interface {
-	Apply(index uint64, entry []byte) (R, error)
-	Last() (stamp, index uint64)
-	Capture() S
-	LoadSnapshot(io.Reader) error
-}) AnyMachine {
-	return AnyMachine{
-		Apply:        func(i uint64, e []byte) (any, error) { return m.Apply(i, e) },
-		Last:         m.Last,
-		Capture:      func() snapshot.State { return m.Capture() },
-		LoadSnapshot: m.LoadSnapshot,
-	}
 }

@@ -32,7 +32,7 @@ func (s *Service) takeBatch(w http.ResponseWriter, r *request) error {
 	}
 	for _, res := range results {
 		if res.Error != nil {
-			r.stamp(res.Error)
+			r.addIDs(res.Error)
 		}
 	}
 	return respondOK(w, api.BatchResponse{Results: results})

@@ -80,8 +80,8 @@ func (r *request) forbiddenIn(b *wire.Batch) limiter.Forbidden {
 	return f
 }
 
-// stamp adds the request's path and ids to a problem.
-func (r *request) stamp(p *api.Problem) {
+// addIDs adds the request's path and ids to a problem.
+func (r *request) addIDs(p *api.Problem) {
 	p.Instance, p.RequestID, p.TraceID = r.URL.EscapedPath(), r.id, tracing.From(r.Context()).TraceID()
 }
 

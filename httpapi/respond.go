@@ -29,7 +29,7 @@ func (s *Service) respondError(w *statusRecorder, r *request, err error) {
 			p.Detail = c.NodeID + " is not in a cluster yet; 'rlstore status' says why"
 		}
 	}
-	r.stamp(&p)
+	r.addIDs(&p)
 	if (p.Status == http.StatusServiceUnavailable || p.Code == api.TooManyRequests) && p.RetryAfter == 0 {
 		p.RetryAfter = time.Second
 	}

@@ -123,7 +123,7 @@ func (res *result) respondDenied(w http.ResponseWriter, r *request, status strin
 	}
 	p := api.NewProblem(api.QuotaExceeded, format, binding.Name, d.Policy, d.Remaining, d.Limit, d.RetryAfterMS)
 	p.Type = limitheader.QuotaExceeded
-	r.stamp(p)
+	r.addIDs(p)
 	var violated []string
 	for i, limit := range res.Limits {
 		if limit.RetryAfterUS > 0 {

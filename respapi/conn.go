@@ -45,7 +45,7 @@ func (c *conn) serve() {
 			return
 		}
 		if len(words) > 0 {
-			reply := c.run(words) // may empty c.replies
+			reply := c.run(words) // a separate statement, because run may flush c.replies
 			c.replies = append(c.replies, reply)
 		}
 	}

@@ -38,7 +38,7 @@ type Catalog interface {
 type Config struct {
 	Catalog     Catalog
 	Shards      Shards
-	AllowInline bool                  // accept limits inside requests; must be the same on all nodes
+	AllowInline bool                  // accept inline limits (external ones always are); same on all nodes
 	Logger      *slog.Logger          // default: slog.Default()
 	Registerer  prometheus.Registerer // for metrics; can be nil
 	Clock       membucket.Clock       // default: membucket.MachineClock()
@@ -114,7 +114,7 @@ type Options struct {
 	Forbidden Forbidden
 
 	origin origin
-	shard  uint32 // that a forwarded batch was sent to
+	shard  uint32 // for a forwarded batch: the shard that its sender expects this node to lead
 }
 
 // Forbidden describes the operations that fail for lack of permission. The rest of their batch proceeds. The zero
