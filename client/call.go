@@ -29,9 +29,9 @@ type storeCall struct {
 	start   time.Time
 	timeout time.Duration // counted from start; see timeoutApplies
 	atomic  bool
-	trace   string             // a traceparent, or ""
-	lease   *membucket.Request // if not nil, it gets the results, and results only has the errors
-	results []BatchResult      // by Item.Index
+	trace   string                  // a traceparent, or ""
+	lease   *membucket.StoreRequest // if not nil, it gets the results, and results only has the errors
+	results []BatchResult           // by Item.Index
 	extra   extraResults
 	lent    int // number of parts that senders hold
 

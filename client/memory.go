@@ -77,7 +77,7 @@ func limitsOf(state *membucket.StoreState) any {
 }
 
 // sendLeaseRequest implements [membucket.Config.Send].
-func (c *Client) sendLeaseRequest(req *membucket.Request) {
+func (c *Client) sendLeaseRequest(req *membucket.StoreRequest) {
 	cl := c.newCall(len(req.Ops), make([]BatchResult, len(req.Ops)))
 	cl.lease = req
 	for i, op := range req.Ops {

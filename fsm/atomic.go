@@ -27,7 +27,7 @@ type atomicBatch struct {
 	copies bucketCopies
 
 	requestIDs map[string]bool
-	idBytes    int // see Machine.admit
+	idBytes    int // see Machine.replayOrAdmit
 
 	denied       bool
 	retryAfterUS uint64 // the longest among the denied takes
@@ -121,7 +121,7 @@ func (a *atomicBatch) try(m *Machine, t *atomicTake) opError {
 		}
 		a.requestIDs[op.RequestID] = true
 	}
-	if e := m.admit(op, &t.own, &a.idBytes); e.failed() || t.own.Duplicate {
+	if e := m.replayOrAdmit(op, &t.own, &a.idBytes); e.failed() || t.own.Duplicate {
 		return e
 	}
 	c := a.copies.load(m, op)

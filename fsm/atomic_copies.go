@@ -90,7 +90,7 @@ func (cs *bucketCopies) store(m *Machine) {
 	for i := range cs.list {
 		if c := &cs.list[i]; c.spent > 0 {
 			c.place = m.findRecord(c.set, c.key, c.place.Hash) // storing the others may have moved it
-			m.storeWithoutPool(&c.bucket)
+			m.storeKeyAndWarn(&c.bucket)
 		}
 	}
 	for _, pool := range cs.pools { // order-free: they have different buckets

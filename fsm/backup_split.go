@@ -12,7 +12,7 @@ import (
 // ForBackup removes what a backup must not contain: request ids, sessions, settled holds and
 // unfinished restores. Call it before [Capture.WriteTo]. It returns c.
 func (c *Capture) ForBackup() *Capture {
-	c.requestIDs, c.settled = queue[dedupEntry]{}, queue[settledHold]{}
+	c.requestIDs, c.settled = expiryQueue[dedupEntry]{}, expiryQueue[settledHold]{}
 	c.sessions, c.backup = nil, backupRestore{}
 	return c
 }

@@ -30,7 +30,7 @@ func (b *bucket) take(op *wire.Op, res *result, tooHigh opError) (changed bool, 
 		b.describeDenialOfAnyCost(res, cost, op.MaxWaitMS)
 		return false, opError{}
 	}
-	wait, ok := uint64(0), b.passes(cost) && b.charge(cost, 0)
+	wait, ok := uint64(0), b.passes(cost) && b.charge(cost, 0) // a take that passes borrows nothing, so charge succeeds
 	if !ok && op.MaxWaitMS != 0 {
 		wait, ok = b.borrow(cost, op.MaxWaitMS)
 	}

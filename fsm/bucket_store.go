@@ -48,14 +48,14 @@ func (m *Machine) loadBucket(b *bucket, s *limitSet, key string, hash uint64) {
 
 // store writes a changed bucket to where loadBucket found it.
 func (m *Machine) store(b *bucket) {
-	m.storeWithoutPool(b)
+	m.storeKeyAndWarn(b)
 	if b.set.pooled {
 		m.storePool(b)
 	}
 }
 
-// storeWithoutPool stores the key's own levels, and emits any warnings that are due.
-func (m *Machine) storeWithoutPool(b *bucket) {
+// storeKeyAndWarn stores the key's own levels, and emits any warnings that are due.
+func (m *Machine) storeKeyAndWarn(b *bucket) {
 	if !b.place.Found {
 		m.effects.newBuckets++
 	}

@@ -30,7 +30,7 @@ const DedupWindow = 5 * 60 * 1_000_000_000
 //	         for each limit: uvarint remaining, retry-after, reset-after
 //	16 bytes id of the hold, if the operation made one
 type dedup struct {
-	queue[dedupEntry]
+	expiryQueue[dedupEntry]
 	index   hashindex.Index // see indexTag and indexValue
 	chunk   []byte          // the latest records; the garbage collector frees older chunks
 	scratch []byte

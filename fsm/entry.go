@@ -71,7 +71,7 @@ type EntryWriter struct {
 	batches []byte
 	ops     int
 
-	bySet   map[*policy.Set]int
+	bySet   map[*policy.LimitSet]int
 	byBytes map[string]int // keys are the sets' Encoded
 }
 
@@ -85,7 +85,7 @@ func (w *EntryWriter) Reset() {
 // Add adds b as a batch. sets has one set for each of b's policies. Add copies b and doesn't
 // check it: b must come from wire.DecodeBatch or have the same form. A malformed entry stops all
 // replicas of the shard.
-func (w *EntryWriter) Add(b *wire.Batch, sets []*policy.Set) {
+func (w *EntryWriter) Add(b *wire.Batch, sets []*policy.LimitSet) {
 	w.batches = b.AppendHeader(w.batches)
 	w.batches = binary.AppendUvarint(w.batches, uint64(len(sets)))
 	for _, s := range sets {
@@ -97,12 +97,12 @@ func (w *EntryWriter) Add(b *wire.Batch, sets []*policy.Set) {
 }
 
 // indexOfSet returns the index of s in the table, adding s if necessary.
-func (w *EntryWriter) indexOfSet(s *policy.Set) int {
+func (w *EntryWriter) indexOfSet(s *policy.LimitSet) int {
 	if i, ok := w.bySet[s]; ok {
 		return i
 	}
 	if w.bySet == nil {
-		w.bySet, w.byBytes = map[*policy.Set]int{}, map[string]int{}
+		w.bySet, w.byBytes = map[*policy.LimitSet]int{}, map[string]int{}
 	}
 	i, ok := w.byBytes[string(s.Encoded)]
 	if !ok {

@@ -296,7 +296,7 @@ type settledHold struct {
 
 // settledHolds remembers recently settled holds.
 type settledHolds struct {
-	queue[settledHold]
+	expiryQueue[settledHold]
 	byID  map[wire.HoldID]uint64 // numbers in the queue
 	quota *fair.Share
 }

@@ -16,7 +16,7 @@ type logMaker struct {
 	*rand.Rand
 	now      uint64
 	revision uint64
-	sets     []*policy.Set
+	sets     []*policy.LimitSet
 	keys     int
 	large    bool // numbers near their bounds
 	seqs     [4]uint64
@@ -108,7 +108,7 @@ func (l *logMaker) editPolicy() {
 			n.PerNS, info.Zone = 0, []api.ZoneShift{{0, 3600}, {1_000_000, 7200}}
 		}
 	}
-	l.sets[i] = policy.NewSet(info)
+	l.sets[i] = policy.NewLimitSet(info)
 	if (l.IntN(4) == 0) != (i == permitSet) {
 		l.sets[i] = withConcurrency(l.sets[i], 1+l.Int64N(5))
 	}
@@ -147,22 +147,22 @@ func (l *logMaker) cost() int64 {
 
 // withConcurrency adds a concurrency limit to a set. At another revision, the same name may belong to a different
 // kind of limit.
-func withConcurrency(s *policy.Set, permits int64) *policy.Set {
+func withConcurrency(s *policy.LimitSet, permits int64) *policy.LimitSet {
 	info := s.SetInfo
 	name := []string{"", "b", "permits"}[min(len(info.Limits), 2)]
 	info.Limits = append(slices.Clip(info.Limits), wire.LimitInfo{Name: name, Algorithm: wire.Concurrency, Burst: permits})
-	return policy.NewSet(info)
+	return policy.NewLimitSet(info)
 }
 
 // withPool adds a pool with the rate, per and burst in numbers.
-func withPool(s *policy.Set, numbers ...int64) *policy.Set {
+func withPool(s *policy.LimitSet, numbers ...int64) *policy.LimitSet {
 	info := s.SetInfo
 	info.Pool = 1
 	info.Limits = append(slices.Clip(info.Limits), wire.LimitInfo{Name: "pool", Rate: numbers[0], PerNS: numbers[1], Burst: numbers[2]})
-	return policy.NewSet(info)
+	return policy.NewLimitSet(info)
 }
 
-func (l *logMaker) batch() (*wire.Batch, []*policy.Set) {
+func (l *logMaker) batch() (*wire.Batch, []*policy.LimitSet) {
 	b := &wire.Batch{Atomic: l.IntN(5) == 0, CallerID: l.Uint64N(4)}
 	if l.IntN(4) == 0 {
 		i := l.IntN(len(l.seqs))

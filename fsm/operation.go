@@ -69,7 +69,7 @@ func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
 		return e
 	}
 	var idBytes int
-	if e := m.admit(op, res, &idBytes); e.failed() || res.Duplicate {
+	if e := m.replayOrAdmit(op, res, &idBytes); e.failed() || res.Duplicate {
 		return e
 	}
 	if op.Costs != "" && !op.set.off {
@@ -101,12 +101,12 @@ func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
 	return opError{}
 }
 
-// admit decides whether a valid operation goes on to its bucket. A retry doesn't: admit puts its original result
-// into res, marked as a duplicate.
+// replayOrAdmit decides whether a valid operation goes on to its bucket. A retry doesn't: its original
+// result goes into res, marked as a duplicate.
 //
-// A new request id must fit into the caller's quota. An atomic batch remembers its ids only at its end, so admit
-// adds up their memory in *idBytes, which the batch passes for each of its operations. Other callers start from 0.
-func (m *Machine) admit(op *operation, res *result, idBytes *int) opError {
+// A new request id must fit into the caller's quota. An atomic batch remembers its ids only at its end, so their
+// memory adds up in *idBytes, which the batch passes for each of its operations. Other callers start from 0.
+func (m *Machine) replayOrAdmit(op *operation, res *result, idBytes *int) opError {
 	if op.RequestID != "" {
 		if rec := m.dedup.find(op, m.stamp); rec != nil {
 			return m.replay(rec, op, res)
@@ -177,7 +177,7 @@ func errExceedsBurst(cost, burst int64, s *limitSet) opError {
 // StalePeek answers a peek without the log. The answer is as of the last entry that this
 // replica has applied. ps is the caller's version of the limits. StalePeek may be called from any
 // goroutine, and returns a reply with one result. It ignores op.Cost and reports the wait for one token.
-func (m *Machine) StalePeek(op wire.Op, ps *policy.Set) []byte {
+func (m *Machine) StalePeek(op wire.Op, ps *policy.LimitSet) []byte {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	var res result
@@ -196,7 +196,7 @@ func (m *Machine) StalePeek(op wire.Op, ps *policy.Set) []byte {
 }
 
 // peek must not write to m, not even to its buffers, because it runs under the read lock.
-func (m *Machine) peek(op *operation, ps *policy.Set, res *result) opError {
+func (m *Machine) peek(op *operation, ps *policy.LimitSet, res *result) opError {
 	s, err := newSet(string(ps.Encoded))
 	switch {
 	case err != nil:

@@ -2,24 +2,26 @@ package fsm
 
 import "slices"
 
-// queue holds records that expire in the order in which they were added, and numbers them. It never moves or
+// expiryQueue holds records that expire in the order in which they were added, and numbers them. It never moves or
 // overwrites an item, so a capture can share its memory, and no push takes long.
-type queue[T any] struct {
+type expiryQueue[T any] struct {
 	chunks     []*[queueChunk]T // the first one contains head
 	head, tail uint64           // numbers of the oldest item and of the next new one
 }
 
 const queueChunk = 256
 
-func (q *queue[T]) len() int { return int(q.tail - q.head) }
+func (q *expiryQueue[T]) len() int { return int(q.tail - q.head) }
 
 // get returns the item with a number from head to tail-1.
-func (q *queue[T]) get(n uint64) *T { return &q.chunks[n/queueChunk-q.head/queueChunk][n%queueChunk] }
+func (q *expiryQueue[T]) get(n uint64) *T {
+	return &q.chunks[n/queueChunk-q.head/queueChunk][n%queueChunk]
+}
 
-func (q *queue[T]) oldest() *T { return q.get(q.head) }
+func (q *expiryQueue[T]) oldest() *T { return q.get(q.head) }
 
 // push adds an item and returns its number.
-func (q *queue[T]) push(item T) uint64 {
+func (q *expiryQueue[T]) push(item T) uint64 {
 	if q.tail%queueChunk == 0 {
 		q.chunks = append(q.chunks, new([queueChunk]T))
 	}
@@ -29,7 +31,7 @@ func (q *queue[T]) push(item T) uint64 {
 }
 
 // pop removes the oldest item.
-func (q *queue[T]) pop() {
+func (q *expiryQueue[T]) pop() {
 	q.head++
 	if q.head%queueChunk == 0 {
 		q.chunks[0] = nil
@@ -38,10 +40,12 @@ func (q *queue[T]) pop() {
 }
 
 // capture returns a read-only copy that later pushes and pops don't affect.
-func (q *queue[T]) capture() queue[T] { return queue[T]{slices.Clone(q.chunks), q.head, q.tail} }
+func (q *expiryQueue[T]) capture() expiryQueue[T] {
+	return expiryQueue[T]{slices.Clone(q.chunks), q.head, q.tail}
+}
 
 // all iterates over the items, oldest first.
-func (q *queue[T]) all(yield func(*T) bool) {
+func (q *expiryQueue[T]) all(yield func(*T) bool) {
 	for n := q.head; n < q.tail; n++ {
 		if !yield(q.get(n)) {
 			return

@@ -64,10 +64,10 @@ type Capture struct {
 
 	sets       []*limitSet
 	buckets    *table.Capture
-	requestIDs queue[dedupEntry]
+	requestIDs expiryQueue[dedupEntry]
 	sessions   []*session
 	holds      []*hold
-	settled    queue[settledHold]
+	settled    expiryQueue[settledHold]
 }
 
 // Capture returns the current state, for [Capture.WriteTo]. It may be called from any goroutine.

@@ -25,7 +25,7 @@ func (s *Service) wrap(route *Route, h handler) http.Handler {
 		start := time.Now()
 		raw, spans := s.startSpans(raw, route)
 		sender, err := s.Guard.Admit(raw, route.Role, route.Scope)
-		r := &request{Request: raw, Sender: sender, service: s, route: route, id: requestID(raw), endTurn: func() {}}
+		r := &request{Request: raw, Identity: sender, service: s, route: route, id: requestID(raw), endTurn: func() {}}
 		w.Header()[api.HeaderRequestID] = []string{r.id}
 		defer func() {
 			if spans != nil {

@@ -15,7 +15,7 @@ import (
 // request is an HTTP request with its sender and the resources that it holds.
 type request struct {
 	*http.Request
-	auth.Sender
+	auth.Identity
 
 	service   *Service
 	route     *Route

@@ -22,11 +22,11 @@ func (n *Node) Transfer(ctx context.Context, shard uint32, to string, noForward 
 // lead again, and forwards new takes to the new leaders. HandOver returns when this node has handed over
 // all that it can, or when ctx ends. If it is a group's only voter, it serves that group until Close.
 func (n *Node) HandOver(ctx context.Context) error {
-	n.draining.Add(1)
+	n.leadBans.Add(1)
 	n.peers.AskAll(ctx) // so that no peer transfers leadership to this node
 	var led, stuck int
 	err := poll.Until(ctx, 20*time.Millisecond, func() bool {
-		led, stuck = n.groups.GiveUpLeaderships(ctx)
+		led, stuck = n.groups.TryHandOver(ctx)
 		return led == stuck
 	})
 	switch {
@@ -52,7 +52,7 @@ func (n *Node) Drain(ctx context.Context) error {
 		}
 	}
 	if err := n.HandOver(ctx); err != nil {
-		n.draining.Add(-1) // balance brings back what was handed over
+		n.leadBans.Add(-1) // balance brings back what was handed over
 		return api.NewProblem(api.Conflict, "node %s is not drained: %v", n.self.ID, err)
 	}
 	n.logger.Info("this node is drained and will not lead until it is restarted")
@@ -60,4 +60,4 @@ func (n *Node) Drain(ctx context.Context) error {
 }
 
 // mustNotLead reports whether this node should lead nothing.
-func (n *Node) mustNotLead() bool { return n.draining.Load() > 0 || n.DiskLow() }
+func (n *Node) mustNotLead() bool { return n.leadBans.Load() > 0 || n.DiskLow() }

@@ -43,7 +43,7 @@ type Node struct {
 	bootstrap *bootstrap.Bootstrap
 
 	unapproved atomic.Bool               // set once the members say that an operator has to approve this node
-	draining   atomic.Int32              // how many calls of HandOver and Drain keep the node from leading
+	leadBans   atomic.Int32              // how many calls of HandOver, Drain and Close keep the node from leading
 	space      atomic.Pointer[diskSpace] // never nil
 
 	failOnce sync.Once
@@ -133,9 +133,9 @@ func newNode(cfg Config, boot bootstrap.Config, data disk.Disk, id *disk.Identit
 }
 
 // hello describes this node in handshakes.
-func (n *Node) hello() mesh.Node {
+func (n *Node) hello() mesh.Identity {
 	id := n.identity.Get()
-	return mesh.Node{NodeID: string(id.NodeID), ClusterID: id.ClusterID, Format: n.groups.ActiveFormat(), NewestFormat: header.Newest}
+	return mesh.Identity{NodeID: string(id.NodeID), ClusterID: id.ClusterID, Format: n.groups.ActiveFormat(), NewestFormat: header.Newest}
 }
 
 // Start makes the node answer other nodes, and starts its background tasks. It returns before the node is in a
@@ -189,7 +189,7 @@ func (n *Node) startTasks(ctx context.Context) {
 	every(time.Second, n.saveAuth)
 	every(balanceEvery, func(ctx context.Context) {
 		if n.mustNotLead() {
-			n.groups.GiveUpLeaderships(ctx)
+			n.groups.TryHandOver(ctx)
 		} else {
 			n.groups.Balance(ctx)
 		}
@@ -245,7 +245,7 @@ func (n *Node) fail(err error) {
 // Workaround "stuck shutdown": Raft's Shutdown waits for a stuck disk, and so does Close. The caller
 // must be able to give up and end the process.
 func (n *Node) Close() error {
-	n.draining.Add(1)
+	n.leadBans.Add(1)
 	n.stop()
 	n.starting.Wait() // it may be opening the groups
 	errs := []error{n.groups.Close()}

@@ -45,21 +45,21 @@ func (n *Node) checkSpace(ctx context.Context) {
 	case !wasLow && space.isLow():
 		n.logger.Error("the disk is almost full; until there is space, this node will hand over its shards or reject takes",
 			"free_mib", free>>20, "needed_mib", space.reserve()>>20)
-		n.startHandover(ctx)
+		n.handOverInBackground(ctx)
 	}
 	for _, s := range n.groups.Shards() {
 		s.SetDiskLow(space.isLow())
 	}
 }
 
-// startHandover hands over this node's groups in the background. It waits for at most a second, because
+// handOverInBackground hands over this node's groups in the background. It waits for at most a second, because
 // takes keep filling the disk meanwhile. The balancing task retries handovers that fail.
-func (n *Node) startHandover(ctx context.Context) {
+func (n *Node) handOverInBackground(ctx context.Context) {
 	wait, done := context.WithTimeout(ctx, time.Second)
 	n.tasks.Go(func() {
 		defer done()
 		n.peers.AskAll(ctx) // so that no peer transfers leadership to this node
-		n.groups.GiveUpLeaderships(ctx)
+		n.groups.TryHandOver(ctx)
 	})
 	<-wait.Done()
 }

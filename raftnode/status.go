@@ -111,7 +111,7 @@ func (n *Node) Ready() []describe.ReadinessCheck {
 	checks := []describe.ReadinessCheck{
 		{Name: "cluster", OK: len(groups) > 0, Detail: group.ErrNoCluster.Detail},
 		{Name: "member", OK: notMember == "", Detail: notMember},
-		{Name: "draining", OK: n.draining.Load() == 0, Detail: "this node is drained or shutting down"},
+		{Name: "draining", OK: n.leadBans.Load() == 0, Detail: "this node is drained or shutting down"},
 		{Name: "disk", OK: lowSpace == "", Detail: lowSpace},
 	}
 	for _, g := range groups {

@@ -9,15 +9,15 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// bucket is a token bucket whose limit comes from the command instead of a policy.
-type bucket struct {
+// redisBucket is a token bucket whose limit comes from the command instead of a policy.
+type redisBucket struct {
 	policy, key string
 	burst       int64   // may be 0, which denies everything
 	interval    float64 // seconds per token
 }
 
-// newBucket returns a bucket that gets rate tokens in period seconds.
-func newBucket(key string, burst int64, rate, period float64) bucket {
+// newRedisBucket returns a bucket that gets rate tokens in period seconds.
+func newRedisBucket(key string, burst int64, rate, period float64) redisBucket {
 	const year = 366 * 24 * 3600
 	if rate != math.Trunc(rate) || rate > 1e15 || period < 0.001 || period > year {
 		// The store needs whole tokens and nanoseconds. Rounding is harmless over a period of a second or more.
@@ -27,7 +27,7 @@ func newBucket(key string, burst int64, rate, period float64) bucket {
 	}
 	burst = min(burst, api.MaxCost)
 	limit := wire.LimitInfo{Rate: int64(rate), PerNS: int64(math.Round(period * 1e9)), Burst: max(1, burst)}
-	return bucket{
+	return redisBucket{
 		policy:   wire.External(wire.RedisPolicy, limit),
 		key:      adapter.FitKey(key),
 		burst:    burst,
@@ -36,7 +36,7 @@ func newBucket(key string, burst int64, rate, period float64) bucket {
 }
 
 // call returns a take, or a peek if the cost is 0 or can never be allowed.
-func (b bucket) call(cost int64) adapter.Call {
+func (b redisBucket) call(cost int64) adapter.Call {
 	if cost == 0 || cost > b.burst {
 		return adapter.Call{Policy: b.policy, Op: wire.Op{Kind: wire.Peek, Key: b.key}}
 	}
@@ -45,7 +45,7 @@ func (b bucket) call(cost int64) adapter.Call {
 
 // result interprets the answer to b.call(cost). wait is the number of seconds until the cost would fit,
 // even if it exceeds the burst.
-func (b bucket) result(cost int64, a adapter.Answer) (allowed bool, left int64, wait float64) {
+func (b redisBucket) result(cost int64, a adapter.Answer) (allowed bool, left int64, wait float64) {
 	if cost > b.burst {
 		return false, min(a.Remaining, b.burst), a.ResetAfter.Seconds() + float64(cost-b.burst)*b.interval
 	}

@@ -61,7 +61,7 @@ func (c *conn) run(words []string) any {
 		if err := c.authorize(); err != nil {
 			return err
 		}
-		if cmd.needs == unscopedToken && !c.sender.SeesAll() {
+		if cmd.needs == unscopedToken && !c.identity.SeesAll() {
 			return api.NewProblem(api.Forbidden, "a token with namespaces can only use RL.TAKE")
 		}
 	}
@@ -70,12 +70,12 @@ func (c *conn) run(words []string) any {
 
 // authorize checks the token once per batch, because it may expire or be revoked.
 func (c *conn) authorize() error {
-	if c.sender != nil {
+	if c.identity != nil {
 		return nil
 	}
 	sender, err := c.Guard.AdmitToken(c.secret, c.addr, api.RoleTake)
 	if err == nil {
-		c.sender = &sender
+		c.identity = &sender
 	}
 	return err
 }

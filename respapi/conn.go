@@ -24,7 +24,7 @@ type conn struct {
 	out     []byte // encoded replies that have not been sent yet
 
 	// The current batch.
-	sender   *auth.Sender // nil until authorize has checked the secret
+	identity *auth.Identity // nil until authorize has checked the secret
 	deadline time.Time
 	calls    []adapter.Call
 	replies  []any // in command order, with one pendingReply per call
@@ -58,7 +58,7 @@ func (c *conn) Read(p []byte) (int, error) {
 		return 0, err
 	}
 	n, err := c.socket.Read(p)
-	c.sender, c.deadline = nil, time.Now().Add(decideTimeout)
+	c.identity, c.deadline = nil, time.Now().Add(decideTimeout)
 	return n, err
 }
 
@@ -107,5 +107,5 @@ func (c *conn) finishBatch() {
 func (c *conn) decide(calls ...adapter.Call) []adapter.Answer {
 	ctx, cancel := context.WithDeadline(context.Background(), c.deadline)
 	defer cancel()
-	return c.Decide(ctx, c.sender.Caller(), calls)
+	return c.Decide(ctx, c.identity.Caller(), calls)
 }

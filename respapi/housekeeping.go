@@ -21,7 +21,7 @@ func (c *conn) auth(args []string) any {
 		return err
 	}
 	c.finishBatch() // queued calls belong to the previous caller
-	c.secret, c.sender = secret, nil
+	c.secret, c.identity = secret, nil
 	return replyOK
 }
 

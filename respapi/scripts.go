@@ -80,16 +80,16 @@ func (*conn) script(args []string) any {
 func formatFloat(n float64) string { return strconv.FormatFloat(n, 'f', -1, 64) }
 
 // parseRedisRate parses the arguments that both redis_rate scripts take: burst, rate, period and cost.
-func parseRedisRate(key string, args []string) (b bucket, cost int64, err error) {
+func parseRedisRate(key string, args []string) (b redisBucket, cost int64, err error) {
 	var p argParser
-	b = newBucket(key, p.whole("burst", args[0]), p.positive("rate", args[1]), p.positive("period", args[2]))
+	b = newRedisBucket(key, p.whole("burst", args[0]), p.positive("rate", args[1]), p.positive("period", args[2]))
 	cost = p.whole("cost", args[3])
 	return b, cost, p.err
 }
 
 // redisRateReply returns the tokens granted, the tokens left, and the seconds until a retry and until a
 // reset.
-func redisRateReply(b bucket, cost int64, a adapter.Answer) any {
+func redisRateReply(b redisBucket, cost int64, a adapter.Answer) any {
 	allowed, left, wait := b.result(cost, a)
 	if !allowed {
 		return array{0, 0, formatFloat(wait), formatFloat(a.ResetAfter.Seconds())}
@@ -133,7 +133,7 @@ func (c *conn) allowAtMost(key string, args []string) any {
 // caller's clock (ignored) and the cost.
 func (c *conn) spring(key string, args []string) any {
 	var p argParser
-	b := newBucket(key, p.whole("capacity", args[1]), p.positive("rate", args[0]), 1)
+	b := newRedisBucket(key, p.whole("capacity", args[1]), p.positive("rate", args[0]), 1)
 	cost := p.whole("cost", args[3])
 	if p.err != nil {
 		return p.err
@@ -150,7 +150,7 @@ func (c *conn) spring(key string, args []string) any {
 func (c *conn) traefik(key string, args []string) any {
 	var p argParser
 	rate, maxWait := p.positive("rate", args[0]), p.whole("the longest wait", args[4])
-	b := newBucket(key, p.whole("burst", args[1]), rate, 1e-6)
+	b := newRedisBucket(key, p.whole("burst", args[1]), rate, 1e-6)
 	if p.err != nil {
 		return p.err
 	}

@@ -10,7 +10,7 @@ import (
 
 // take handles RL.TAKE policy key [cost [request_id]].
 func (c *conn) take(args []string) any {
-	if err := c.sender.CheckPolicy(args[0]); err != nil {
+	if err := c.identity.CheckPolicy(args[0]); err != nil {
 		return err
 	}
 	var p argParser
@@ -36,7 +36,7 @@ func (c *conn) take(args []string) any {
 func (c *conn) throttle(args []string) any {
 	var p argParser
 	burst := min(p.whole("max_burst", args[1]), api.MaxCost) + 1 // max_burst doesn't count the first token
-	b := newBucket(args[0], burst, p.positive("count", args[2]), p.positive("period", args[3]))
+	b := newRedisBucket(args[0], burst, p.positive("count", args[2]), p.positive("period", args[3]))
 	cost := int64(1)
 	if len(args) > 4 {
 		cost = p.whole("quantity", args[4])
@@ -60,7 +60,7 @@ func (c *conn) del(keys []string) any {
 	}
 	var calls []adapter.Call
 	for _, key := range keys {
-		peek := newBucket(key, 1, 1, 1).call(0) // any limit finds the key's bucket
+		peek := newRedisBucket(key, 1, 1, 1).call(0) // any limit finds the key's bucket
 		reset := peek
 		reset.Kind = wire.Reset
 		calls = append(calls, peek, reset)

@@ -36,7 +36,7 @@ type override struct {
 
 type cachedSet struct {
 	generation uint64 // Policy.generation of its policy
-	set        *policy.Set
+	set        *policy.LimitSet
 }
 
 // overrideTable holds the overrides of one policy. It is immutable: an edit returns a new table that shares

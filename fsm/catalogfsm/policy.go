@@ -11,8 +11,8 @@ import (
 
 // Policy is a policy with its overrides and history. It is immutable.
 type Policy struct {
-	Doc api.Policy  // normalized, with its revision
-	Set *policy.Set // resolved; with the cluster's enforcement if that is milder
+	Doc api.Policy       // normalized, with its revision
+	Set *policy.LimitSet // resolved; with the cluster's enforcement if that is milder
 
 	overrides   *overrideTable // never nil
 	history     history
@@ -27,7 +27,7 @@ type Policy struct {
 var noPolicy = &Policy{overrides: noOverrides}
 
 // Override implements [policy.Overrides].
-func (p *Policy) Override(key string) *policy.Set {
+func (p *Policy) Override(key string) *policy.LimitSet {
 	o := p.overrides.match(key)
 	if o == nil {
 		return nil
@@ -40,7 +40,7 @@ func (p *Policy) Override(key string) *policy.Set {
 	doc.Enforcement, doc.Limits = p.enforcement, o.doc.Limits
 	set := policy.Resolve(&doc)
 	shared, _ := p.sets.LoadOrStore(string(set.Encoded), set)
-	set = shared.(*policy.Set)
+	set = shared.(*policy.LimitSet)
 	cache.Store(&cachedSet{p.generation, set})
 	return set
 }

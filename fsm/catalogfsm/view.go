@@ -38,7 +38,7 @@ func emptyView() *View {
 }
 
 // Policy returns the resolved limits of a policy, or of its anonymous part; see [api.Anonymous].
-func (v *View) Policy(name string) (*policy.Set, bool) {
+func (v *View) Policy(name string) (*policy.LimitSet, bool) {
 	if p, ok := v.Policies[name]; ok {
 		return p.Set, true
 	}

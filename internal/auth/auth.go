@@ -48,20 +48,20 @@ func (g *Guard) Status() api.Auth {
 }
 
 // AdmitToken is like [Guard.Admit], for protocols other than HTTP. secret is "" if there is no token.
-func (g *Guard) AdmitToken(secret, remoteAddr string, role api.Role) (Sender, error) {
+func (g *Guard) AdmitToken(secret, remoteAddr string, role api.Role) (Identity, error) {
 	if role != api.RoleTake { // a stale catalog may still contain a revoked token
 		if _, err := g.node.FreshCatalog(); err != nil {
-			return Sender{}, err
+			return Identity{}, err
 		}
 	}
-	s := g.newSender(remoteAddr, role, access.Namespaced)
+	s := g.newIdentity(remoteAddr, role, access.Namespaced)
 	err := g.checkToken(&s, secret)
 	g.rejections.add(&s)
 	return s, err
 }
 
 // checkToken fills in s from its secret. While auth is off, it never fails.
-func (g *Guard) checkToken(s *Sender, secret string) (denied error) {
+func (g *Guard) checkToken(s *Identity, secret string) (denied error) {
 	s.rejectReason = "no token"
 	if secret != "" {
 		s.rejectReason, denied = g.identify(s, secret)
@@ -85,7 +85,7 @@ var errInvalidToken = api.NewProblem(api.Unauthorized,
 
 // identify sets s.Token and s.Credential. If the token is invalid or insufficient, it returns a short reason for
 // [Guard.Status], and the error to send if auth is on.
-func (g *Guard) identify(s *Sender, secret string) (rejectReason string, denied error) {
+func (g *Guard) identify(s *Identity, secret string) (rejectReason string, denied error) {
 	hash := access.Hash(secret)
 	if g.rootHash != nil && subtle.ConstantTimeCompare(hash[:], g.rootHash[:]) == 1 {
 		s.Token, s.Credential.Root = rootToken, true

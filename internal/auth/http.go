@@ -12,7 +12,7 @@ import (
 
 // Admit returns the sender of a request, and a problem if the request isn't allowed. It counts the request for
 // [Guard.Status] if auth rejects it, or would if it were on.
-func (g *Guard) Admit(r *http.Request, role api.Role, scope access.Scope) (Sender, error) {
+func (g *Guard) Admit(r *http.Request, role api.Role, scope access.Scope) (Identity, error) {
 	s, err := g.Check(r, role, scope)
 	g.rejections.add(&s)
 	return s, err
@@ -22,8 +22,8 @@ func (g *Guard) Admit(r *http.Request, role api.Role, scope access.Scope) (Sende
 var crossOrigin http.CrossOriginProtection
 
 // Check is like [Guard.Admit], but counts nothing. Use it to check a request again.
-func (g *Guard) Check(r *http.Request, role api.Role, scope access.Scope) (Sender, error) {
-	s := g.newSender(r.RemoteAddr, role, scope)
+func (g *Guard) Check(r *http.Request, role api.Role, scope access.Scope) (Identity, error) {
+	s := g.newIdentity(r.RemoteAddr, role, scope)
 	if crossOrigin.Check(r) != nil {
 		return s, api.NewProblem(api.Forbidden,
 			"a web page on another site sent this request; only pages on the same site can change anything")

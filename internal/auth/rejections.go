@@ -32,7 +32,7 @@ func newRejections() *rejections {
 }
 
 // add counts a request, if it has a reason for rejection.
-func (r *rejections) add(s *Sender) {
+func (r *rejections) add(s *Identity) {
 	if s.rejectReason == "" {
 		return
 	}

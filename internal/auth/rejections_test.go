@@ -13,7 +13,7 @@ func TestRejectedCallersAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRejections()
 		for i := range 2 * maxRejections {
-			r.add(&Sender{Address: fmt.Sprint(i), rejectReason: "no token"})
+			r.add(&Identity{Address: fmt.Sprint(i), rejectReason: "no token"})
 		}
 		if list := r.recent(); len(list) != maxRejections || list[0].Address != fmt.Sprint(2*maxRejections-1) {
 			t.Errorf("got %d callers, starting with %+v; want the newest %d", len(list), list[0], maxRejections)

@@ -15,8 +15,8 @@ import (
 // maxPolicies limits how many policies a page searches for a key. Each costs a peek.
 const maxPolicies = 200
 
-// bucket is the state of a key in one policy.
-type bucket struct {
+// keyState is the state of a key in one policy.
+type keyState struct {
 	api.Explanation
 	Name      string // of the policy
 	Anonymous bool
@@ -27,7 +27,7 @@ type bucket struct {
 
 // explain asks the API for the key's state. An error goes into b.Problem, so the other buckets are still
 // shown.
-func (b *bucket) explain(v *visit, key string) {
+func (b *keyState) explain(v *visit, key string) {
 	req := api.ExplainRequest{Policy: b.Name, Key: key, Anonymous: b.Anonymous}
 	if err := v.call(http.MethodPost, "/v1/explain", req, &b.Explanation); err != nil {
 		b.Problem = api.AsProblem(err)
@@ -42,7 +42,7 @@ func (b *bucket) explain(v *visit, key string) {
 
 // LastDay returns the date to prefill in the override form: the current override's last day, "" if it never
 // expires, or a week from today if there is no override.
-func (b *bucket) LastDay() string {
+func (b *keyState) LastDay() string {
 	left := 7 * 24 * time.Hour
 	if b.Override != nil {
 		left = time.Duration(b.Override.ExpiresInMS) * time.Millisecond
@@ -55,7 +55,7 @@ func (b *bucket) LastDay() string {
 }
 
 // isUnused reports whether the bucket is full and has nothing else to show, such as an override.
-func (b *bucket) isUnused() bool {
+func (b *keyState) isUnused() bool {
 	ownLimits := b.Limits[:min(len(b.Limits), len(b.Rules))] // the rest belong to the pool
 	spent := slices.ContainsFunc(ownLimits, func(l api.LimitState) bool { return l.Remaining < l.Limit })
 	overridden := b.Override != nil && !b.Anonymous
@@ -65,9 +65,9 @@ func (b *bucket) isUnused() bool {
 // keyData is what the key page shows.
 type keyData struct {
 	Key       string
-	Buckets   []*bucket // the buckets that the key has used, and the one the visitor asked for
-	Full      []string  // policies in which the key has all its tokens
-	Unchecked []string  // policies beyond maxPolicies
+	Buckets   []*keyState // the buckets that the key has used, and the one the visitor asked for
+	Full      []string    // policies in which the key has all its tokens
+	Unchecked []string    // policies beyond maxPolicies
 	Denials   api.DenialList
 }
 
@@ -82,7 +82,7 @@ func keyPage(v *visit) (any, error) {
 		return nil, err
 	}
 	chosen := v.FormValue("policy")
-	var buckets []*bucket
+	var buckets []*keyState
 	buckets, data.Unchecked = bucketsToCheck(list.Policies, chosen)
 
 	var calls errgroup.Group
@@ -110,15 +110,15 @@ func keyPage(v *visit) (any, error) {
 }
 
 // bucketsToCheck returns buckets for the first maxPolicies policies and the chosen one, and the names of the rest.
-func bucketsToCheck(policies []api.Policy, chosen string) (buckets []*bucket, unchecked []string) {
+func bucketsToCheck(policies []api.Policy, chosen string) (buckets []*keyState, unchecked []string) {
 	for i, p := range policies {
 		if i >= maxPolicies && p.Name != chosen {
 			unchecked = append(unchecked, p.Name)
 			continue
 		}
-		buckets = append(buckets, &bucket{Name: p.Name, Rules: p.Limits})
+		buckets = append(buckets, &keyState{Name: p.Name, Rules: p.Limits})
 		if p.Anonymous != nil {
-			buckets = append(buckets, &bucket{Name: p.Name, Anonymous: true, Rules: p.Anonymous.Limits})
+			buckets = append(buckets, &keyState{Name: p.Name, Anonymous: true, Rules: p.Anonymous.Limits})
 		}
 	}
 	return buckets, unchecked

@@ -24,8 +24,8 @@ type fakeCluster struct {
 	t          testing.TB
 	n1, n2, n3 *fakeNode // at first, each leads the shard with its number
 	nodes      map[string]*fakeNode
-	sets       map[string]*policy.Set // the catalog
-	waiting    int                    // the length of every shard's queue
+	sets       map[string]*policy.LimitSet // the catalog
+	waiting    int                         // the length of every shard's queue
 
 	mu       sync.Mutex
 	leader   map[uint32]string
@@ -84,7 +84,7 @@ var shardOf, _ = api.EvenSlotMap(3).Table()
 
 func newFakeCluster(t testing.TB) *fakeCluster {
 	c := &fakeCluster{
-		t: t, nodes: map[string]*fakeNode{}, sets: map[string]*policy.Set{}, leader: map[uint32]string{},
+		t: t, nodes: map[string]*fakeNode{}, sets: map[string]*policy.LimitSet{}, leader: map[uint32]string{},
 		changed: map[uint32]time.Time{}, machines: map[uint32]*machine{}, faults: map[uint32][]fault{},
 	}
 	for name, doc := range testPolicies {
@@ -122,7 +122,7 @@ func (c *fakeCluster) putPolicy(name, doc string) {
 	c.sets[name] = policy.Resolve(&p)
 }
 
-func (c *fakeCluster) Policy(name string) (*policy.Set, bool) {
+func (c *fakeCluster) Policy(name string) (*policy.LimitSet, bool) {
 	s, ok := c.sets[name]
 	return s, ok
 }
@@ -285,7 +285,7 @@ func repeat(f fault, n int) []fault { return slices.Repeat([]fault{f}, n) }
 
 func (n *fakeNode) Waiting(uint32) int { return n.waiting }
 
-func (n *fakeNode) StalePeek(shard uint32, op wire.Op, set *policy.Set) ([]byte, time.Duration, error) {
+func (n *fakeNode) StalePeek(shard uint32, op wire.Op, set *policy.LimitSet) ([]byte, time.Duration, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.machines[shard].StalePeek(op, set), 0, nil

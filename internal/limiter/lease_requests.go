@@ -20,7 +20,7 @@ type leaseQueue struct {
 	session wire.Session
 
 	mu      sync.Mutex
-	queue   []*membucket.Request
+	queue   []*membucket.StoreRequest
 	running bool
 }
 
@@ -38,7 +38,7 @@ const (
 )
 
 // queueLeaseRequest implements [membucket.Config.Send].
-func (l *Limiter) queueLeaseRequest(r *membucket.Request) {
+func (l *Limiter) queueLeaseRequest(r *membucket.StoreRequest) {
 	if err := l.background.Err(); err != nil {
 		r.End(err)
 		return
@@ -52,7 +52,7 @@ func newLeaseQueue(l *Limiter, b *breaker.Breaker) *leaseQueue {
 	return q
 }
 
-func (q *leaseQueue) push(r *membucket.Request) {
+func (q *leaseQueue) push(r *membucket.StoreRequest) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.queue = append(q.queue, r)
@@ -72,7 +72,7 @@ func (q *leaseQueue) run() {
 }
 
 // next takes the requests for one batch from the queue. If there are none, run ends.
-func (q *leaseQueue) next() []*membucket.Request {
+func (q *leaseQueue) next() []*membucket.StoreRequest {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	n, ops := 0, 0
@@ -87,7 +87,7 @@ func (q *leaseQueue) next() []*membucket.Request {
 }
 
 // sendBatch sends one batch and delivers the results. The error applies to requests without a result.
-func (q *leaseQueue) sendBatch(requests []*membucket.Request) error {
+func (q *leaseQueue) sendBatch(requests []*membucket.StoreRequest) error {
 	q.session.Acked = q.session.Seq
 	q.session.Seq++
 	b := &wire.Batch{Session: q.session}
@@ -107,8 +107,8 @@ func (q *leaseQueue) sendBatch(requests []*membucket.Request) error {
 	return deliver(requests, reply)
 }
 
-// sendUntilKnown sends a batch. If it may have been applied, it keeps trying for much longer than [Limiter.send]
-// would, because the next batch would report the same tokens again.
+// sendUntilKnown sends a batch. If it may have been applied, it keeps trying for much longer than
+// [Limiter.sendWithRetries] would, because the next batch would report the same tokens again.
 func (q *leaseQueue) sendUntilKnown(b *wire.Batch) ([]byte, error) {
 	maybeApplied := false
 	for began := time.Now(); ; {
@@ -130,7 +130,7 @@ func (q *leaseQueue) sendUntilKnown(b *wire.Batch) ([]byte, error) {
 }
 
 // deliver gives each request its results. It returns the last retryable error.
-func deliver(requests []*membucket.Request, encoded []byte) (last error) {
+func deliver(requests []*membucket.StoreRequest, encoded []byte) (last error) {
 	reply, err := wire.DecodeReply(encoded)
 	if err != nil {
 		return malformed(err)

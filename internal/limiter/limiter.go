@@ -27,7 +27,7 @@ type Catalog interface {
 	// date, and the node must not decide anything.
 	Removed() bool
 	// Policy returns the limits of a policy.
-	Policy(name string) (*policy.Set, bool)
+	Policy(name string) (*policy.LimitSet, bool)
 	// Route returns the shard that owns a slot.
 	Route(slot uint16) (shard uint32)
 	// SlotMapVersion returns the version of the map that Route reads.
@@ -149,7 +149,7 @@ const (
 //
 // Without a deadline in ctx, Do gives up after [defaultTimeout].
 func (l *Limiter) Do(ctx context.Context, b *wire.Batch, o Options) ([]byte, error) {
-	reply, err := l.do(ctx, b, o)
+	reply, err := l.decideBatch(ctx, b, o)
 	if err != nil {
 		code := api.AsProblem(err).Code
 		l.metrics.failed.WithLabelValues(string(code)).Add(float64(b.N))
@@ -171,18 +171,18 @@ func (l *Limiter) DoForwarded(ctx context.Context, shard uint32, batch []byte) (
 	if err != nil {
 		return nil, err
 	}
-	return l.do(ctx, b, Options{NoForward: true, origin: fromPeer, shard: shard})
+	return l.decideBatch(ctx, b, Options{NoForward: true, origin: fromPeer, shard: shard})
 }
 
 // doInBackground decides one of this node's own batches. No caller waits for it.
 func (l *Limiter) doInBackground(b *wire.Batch, timeout time.Duration) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(l.background, timeout)
 	defer cancel()
-	return l.do(ctx, b, Options{origin: fromSelf})
+	return l.decideBatch(ctx, b, Options{origin: fromSelf})
 }
 
-// do decides a batch of any origin.
-func (l *Limiter) do(ctx context.Context, b *wire.Batch, o Options) ([]byte, error) {
+// decideBatch decides a batch of any origin.
+func (l *Limiter) decideBatch(ctx context.Context, b *wire.Batch, o Options) ([]byte, error) {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, defaultTimeout)
@@ -258,7 +258,7 @@ func (l *Limiter) StalePeek(b *wire.Batch, forbidden Forbidden) (reply []byte, a
 	if err := l.awaitCatalog(context.Background(), b, Options{NoForward: true, Forbidden: forbidden}); err != nil { // without waiting
 		return nil, 0, err
 	}
-	pl := &plan{batch: b, forbidden: forbidden, items: make([]item, 1)}
+	pl := &plan{batch: b, forbidden: forbidden, items: make([]plannedOp, 1)}
 	l.resolver.resolveItems(pl)
 	it := &pl.items[0]
 	if it.problem != nil {

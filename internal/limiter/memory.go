@@ -34,7 +34,7 @@ func (l *Limiter) decideFromMemory(ctx context.Context, pl *plan) {
 
 // waiter is a take that waits for a lease.
 type waiter struct {
-	item     *item
+	item     *plannedOp
 	cost     int64
 	decision membucket.Decision
 }
@@ -59,7 +59,7 @@ func (l *Limiter) awaitLeases(ctx context.Context, pl *plan, waiting []waiter) {
 }
 
 // setDecision stores a decision made from memory.
-func (pl *plan) setDecision(it *item, d membucket.Decision) {
+func (pl *plan) setDecision(it *plannedOp, d membucket.Decision) {
 	it.fromMemory, it.decision = true, uint16(len(pl.memoryDecisions))
 	pl.memoryDecisions = append(pl.memoryDecisions, d)
 }

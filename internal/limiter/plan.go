@@ -17,8 +17,8 @@ import (
 type plan struct {
 	batch     *wire.Batch
 	forbidden Forbidden
-	sets      []*policy.Set // the limits of batch.Policies; nil if the name or the limits are invalid
-	items     []item        // one for each operation
+	sets      []*policy.LimitSet // the limits of batch.Policies; nil if the name or the limits are invalid
+	items     []plannedOp        // one for each operation
 
 	parts           []*batchPart // for the shards
 	whole           bool         // parts[0] is the entire batch, in order
@@ -45,10 +45,10 @@ func (pl *plan) free() {
 	plans.Put(pl)
 }
 
-// item is one operation of a plan. If none of problem, off and fromMemory is set, a shard decides.
-type item struct {
-	set            *policy.Set  // its limits; nil if it acts on a hold
-	problem        *api.Problem // if it is invalid
+// plannedOp is one operation of a plan. If none of problem, off and fromMemory is set, a shard decides.
+type plannedOp struct {
+	set            *policy.LimitSet // its limits; nil if it acts on a hold
+	problem        *api.Problem     // if it is invalid
 	shard          uint32
 	part           uint16 // index in plan.parts, if a shard decides
 	decision       uint16 // index in plan.memoryDecisions, if fromMemory
@@ -58,7 +58,7 @@ type item struct {
 	hasFailureRule bool // the policy's failure rule decides if the shard can't
 }
 
-func (it *item) forShard() bool { return it.problem == nil && !it.off && !it.fromMemory }
+func (it *plannedOp) forShard() bool { return it.problem == nil && !it.off && !it.fromMemory }
 
 // planAndSpend checks b, decides what it can from memory, and splits the rest by shard. If it returns an error,
 // nothing was charged.
@@ -112,11 +112,13 @@ func (pl *plan) checkAtomic() error {
 // allowUnenforced lets takes pass if their policy is off. If the batch must stay whole, either all
 // of it passes or all of it goes to its shard.
 func (pl *plan) allowUnenforced() {
-	off := func(it item) bool { return it.kind == wire.Take && it.problem == nil && it.set.Enforcement == wire.Off }
+	off := func(it plannedOp) bool {
+		return it.kind == wire.Take && it.problem == nil && it.set.Enforcement == wire.Off
+	}
 	if !slices.ContainsFunc(pl.sets, isOff) {
 		return
 	}
-	if pl.mustStayWhole() && slices.ContainsFunc(pl.items, func(it item) bool { return !off(it) }) {
+	if pl.mustStayWhole() && slices.ContainsFunc(pl.items, func(it plannedOp) bool { return !off(it) }) {
 		return
 	}
 	for i := range pl.items {
@@ -147,12 +149,12 @@ func (l *Limiter) leaseHotKeys(pl *plan) {
 }
 
 // mayDecideLocally reports whether a lease, a soft bucket or a failure rule may decide a policy's takes.
-func mayDecideLocally(s *policy.Set) bool {
+func mayDecideLocally(s *policy.LimitSet) bool {
 	return s != nil && (s.Mode != wire.ModeStrict || s.Unavailable != wire.FailClosed || isAuto(s))
 }
 
-func isOff(s *policy.Set) bool  { return s != nil && s.Enforcement == wire.Off }
-func isSoft(s *policy.Set) bool { return s.Mode == wire.ModeSoft }
+func isOff(s *policy.LimitSet) bool  { return s != nil && s.Enforcement == wire.Off }
+func isSoft(s *policy.LimitSet) bool { return s.Mode == wire.ModeSoft }
 
 // isAuto reports whether the policy's keys can become hot.
-func isAuto(s *policy.Set) bool { return s != nil && s.Hot != nil }
+func isAuto(s *policy.LimitSet) bool { return s != nil && s.Hot != nil }

@@ -75,7 +75,7 @@ func (rb *replyBuilder) setIndex(enc []byte) int {
 
 // uncharged returns the result of a take that passes without being charged: because
 // its policy is off, or the store is unavailable and the failure rule says open.
-func (rb *replyBuilder) uncharged(s *policy.Set, source wire.Source) *wire.Result {
+func (rb *replyBuilder) uncharged(s *policy.LimitSet, source wire.Source) *wire.Result {
 	rb.res = wire.Result{
 		Status: wire.StatusAllowed, Set: rb.setIndex(encodeSet(&s.SetInfo, source)), OwnCommit: true, Limits: rb.res.Limits[:0],
 	}
@@ -87,7 +87,7 @@ func (rb *replyBuilder) uncharged(s *policy.Set, source wire.Source) *wire.Resul
 
 // fromMemory returns the result of a decision made from memory. Only the binding limit is up to date; the
 // others show the last values from the shard.
-func (rb *replyBuilder) fromMemory(set *policy.Set, d *membucket.Decision) *wire.Result {
+func (rb *replyBuilder) fromMemory(set *policy.LimitSet, d *membucket.Decision) *wire.Result {
 	if d.Source == wire.FromOpen {
 		return rb.uncharged(set, d.Source)
 	}

@@ -21,13 +21,13 @@ const (
 type resolver struct {
 	catalog     Catalog
 	allowInline bool
-	inline      *lru.Cache[string, *policy.Set] // parsed limits by their JSON
-	external    *lru.Cache[string, *policy.Set] // parsed limits by their [wire.External] name
+	inline      *lru.Cache[string, *policy.LimitSet] // parsed limits by their JSON
+	external    *lru.Cache[string, *policy.LimitSet] // parsed limits by their [wire.External] name
 }
 
 func newResolver(catalog Catalog, allowInline bool) resolver {
-	inline, _ := lru.New[string, *policy.Set](cacheEntries) // fails only for a size of 0
-	external, _ := lru.New[string, *policy.Set](cacheEntries)
+	inline, _ := lru.New[string, *policy.LimitSet](cacheEntries) // fails only for a size of 0
+	external, _ := lru.New[string, *policy.LimitSet](cacheEntries)
 	return resolver{catalog, allowInline, inline, external}
 }
 
@@ -39,7 +39,7 @@ func (r *resolver) resolveItems(pl *plan) {
 	for i, op := range b.All() {
 		it := &pl.items[i]
 		it.kind = op.Kind
-		var set *policy.Set
+		var set *policy.LimitSet
 		var policyErr *api.Problem
 		if !op.Kind.ActsOnHold() {
 			set = pl.sets[op.Policy]
@@ -60,7 +60,7 @@ func (r *resolver) resolveItems(pl *plan) {
 }
 
 // slotOf returns the slot of an operation. s is nil if the operation acts on a hold.
-func slotOf(op *wire.Op, s *policy.Set) uint16 {
+func slotOf(op *wire.Op, s *policy.LimitSet) uint16 {
 	if op.Kind.ActsOnHold() {
 		return op.Hold.ID.Slot()
 	}
@@ -68,7 +68,7 @@ func slotOf(op *wire.Op, s *policy.Set) uint16 {
 }
 
 // limitsOf returns the key's override if it has one, and otherwise s, which may be nil.
-func limitsOf(s *policy.Set, key string) *policy.Set {
+func limitsOf(s *policy.LimitSet, key string) *policy.LimitSet {
 	if s != nil && s.Overrides != nil {
 		if o := s.Overrides.Override(key); o != nil {
 			return o
@@ -79,8 +79,8 @@ func limitsOf(s *policy.Set, key string) *policy.Set {
 
 // resolve returns each policy's limits and problem. problems is nil if there are none. An unknown policy gets
 // both a problem and an empty set; [plan.problemOf] explains why.
-func (r *resolver) resolve(refs []wire.PolicyRef, forbidden Forbidden) (sets []*policy.Set, problems []*api.Problem) {
-	sets = make([]*policy.Set, len(refs))
+func (r *resolver) resolve(refs []wire.PolicyRef, forbidden Forbidden) (sets []*policy.LimitSet, problems []*api.Problem) {
+	sets = make([]*policy.LimitSet, len(refs))
 	for i := range refs {
 		p := forbidden.Policies[refs[i].Name]
 		if p == nil {
@@ -96,7 +96,7 @@ func (r *resolver) resolve(refs []wire.PolicyRef, forbidden Forbidden) (sets []*
 	return sets, problems
 }
 
-func (r *resolver) resolveOne(ref *wire.PolicyRef) (*policy.Set, *api.Problem) {
+func (r *resolver) resolveOne(ref *wire.PolicyRef) (*policy.LimitSet, *api.Problem) {
 	if wire.IsExternal(ref.Name) {
 		return parseCached(r.external, ref.Name, policy.ParseExternal)
 	}
@@ -118,8 +118,8 @@ func (r *resolver) resolveOne(ref *wire.PolicyRef) (*policy.Set, *api.Problem) {
 	return parseCached(r.inline, ref.Inline, policy.ParseInline)
 }
 
-func parseCached[T string | []byte](cache *lru.Cache[string, *policy.Set], text T,
-	parse func(T) (*policy.Set, error)) (*policy.Set, *api.Problem) {
+func parseCached[T string | []byte](cache *lru.Cache[string, *policy.LimitSet], text T,
+	parse func(T) (*policy.LimitSet, error)) (*policy.LimitSet, *api.Problem) {
 	if s, ok := cache.Get(string(text)); ok {
 		return s, nil
 	}
@@ -139,7 +139,7 @@ func parseCached[T string | []byte](cache *lru.Cache[string, *policy.Set], text 
 // An operation with a request id or a session may be a retry. It must get its original result, even if the
 // policy has since been changed or deleted. Only the shard knows that result, so the shard checks the policy
 // of such operations.
-func (pl *plan) problemOf(op *wire.Op, set *policy.Set, override bool, policyErr *api.Problem) *api.Problem {
+func (pl *plan) problemOf(op *wire.Op, set *policy.LimitSet, override bool, policyErr *api.Problem) *api.Problem {
 	b := pl.batch
 	maybeRetry := op.RequestID != "" || b.Session.Seq != 0
 	err := op.Check()
@@ -172,7 +172,7 @@ func (pl *plan) problemOf(op *wire.Op, set *policy.Set, override bool, policyErr
 }
 
 // exceedsBurst reports whether a take or a peek costs more than its bucket can ever hold.
-func exceedsBurst(op *wire.Op, set *policy.Set) bool {
+func exceedsBurst(op *wire.Op, set *policy.LimitSet) bool {
 	return (op.Kind == wire.Take || op.Kind == wire.Peek) && op.Cost > set.MinBurst &&
 		set.Enforcement == wire.Enforce && !op.Overdraw && op.Costs == ""
 }

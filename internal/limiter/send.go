@@ -76,7 +76,7 @@ func (l *Limiter) dispatchAll(ctx context.Context, parts []*batchPart, o Options
 
 // dispatch sends a part to its shard and stores the outcome in it.
 func (l *Limiter) dispatch(ctx context.Context, part *batchPart, o Options) {
-	send := l.send
+	send := l.sendWithRetries
 	if part.hasFailureRule {
 		send = l.sendWithRule
 	}
@@ -107,12 +107,12 @@ func atomicError(reply []byte) error {
 	return nil
 }
 
-// send sends a part to its shard's leader. If that fails, it tries again until the deadline, as
+// sendWithRetries sends a part to its shard's leader. If that fails, it tries again until the deadline, as
 // long as a retry is safe.
-func (l *Limiter) send(ctx context.Context, part *batchPart, o Options) ([]byte, error) {
+func (l *Limiter) sendWithRetries(ctx context.Context, part *batchPart, o Options) ([]byte, error) {
 	var unknown *api.Problem // the last attempt that may have been applied
 	for wait := minRetryWait; ; wait = min(2*wait, maxRetryWait) {
-		reply, p := l.attempt(ctx, part, o)
+		reply, p := l.sendOnce(ctx, part, o)
 		if p != nil && p.Code == api.OutcomeUnknown {
 			unknown = p
 		}
@@ -165,8 +165,8 @@ func (l *Limiter) shouldRetry(part *batchPart, p *api.Problem, o Options) bool {
 	return false
 }
 
-// attempt sends a part once, to the node that seems to lead its shard.
-func (l *Limiter) attempt(ctx context.Context, part *batchPart, o Options) (reply []byte, p *api.Problem) {
+// sendOnce sends a part once, to the node that seems to lead its shard.
+func (l *Limiter) sendOnce(ctx context.Context, part *batchPart, o Options) (reply []byte, p *api.Problem) {
 	leader := l.shards.Leader(part.shard)
 	switch {
 	case leader.LeaderlessFor >= defaultTimeout:
@@ -178,7 +178,7 @@ func (l *Limiter) attempt(ctx context.Context, part *batchPart, o Options) (repl
 			"shard %d has no leader at the moment; if this continues, run 'rlstore status'", part.shard)
 	case leader.Local:
 		spans := tracing.From(ctx).Start("commit")
-		reply, p = l.submit(ctx, part)
+		reply, p = l.sendToOwnLog(ctx, part)
 		if spans != nil {
 			endCommitSpans(spans, part, p)
 		}
@@ -203,8 +203,8 @@ func endCommitSpans(spans tracing.Spans, part *batchPart, p *api.Problem) {
 	spans.End(err, attribute.Int("rlstore.shard", int(part.shard)), attribute.Int("rlstore.operations", part.batch.N))
 }
 
-// submit sends a part to this node's own log.
-func (l *Limiter) submit(ctx context.Context, part *batchPart) ([]byte, *api.Problem) {
+// sendToOwnLog sends a part to this node's own log.
+func (l *Limiter) sendToOwnLog(ctx context.Context, part *batchPart) ([]byte, *api.Problem) {
 	proposal := newProposal(part.batch, part.sets)
 	l.shards.Submit(part.shard, proposal)
 	if slices.ContainsFunc(part.sets, isAuto) && l.shards.Waiting(part.shard) >= busyQueue {

@@ -12,7 +12,7 @@ import (
 type batchPart struct {
 	shard          uint32
 	batch          *wire.Batch
-	sets           []*policy.Set
+	sets           []*policy.LimitSet
 	hasFailureRule bool // its policies have failure rules
 
 	setsSize int  // bytes of its sets in a log entry
@@ -29,7 +29,7 @@ const maxPartBytes = wire.MaxEntry - 8<<10
 
 // setSize returns how many bytes a set needs in a log entry: its encoding, length and
 // index.
-func setSize(s *policy.Set) int { return len(s.Encoded) + 6 }
+func setSize(s *policy.LimitSet) int { return len(s.Encoded) + 6 }
 
 // split creates the parts for the shards. Each contains only the limits that its operations
 // need, and fits in one log entry. Most batches need a single part and stay as they are.
@@ -64,7 +64,7 @@ func (pl *plan) split(slotMapVersion uint64) error {
 }
 
 // partFor returns the index of a part with room for an operation. It adds a part if there is none.
-func (pl *plan) partFor(it *item) int {
+func (pl *plan) partFor(it *plannedOp) int {
 	for n, part := range pl.parts {
 		if part.shard == it.shard && part.hasFailureRule == it.hasFailureRule && !part.full {
 			return n
@@ -78,7 +78,7 @@ func (pl *plan) partFor(it *item) int {
 }
 
 // add appends op with its limits. It changes op.Policy from an index in refs to an index in part.sets.
-func (part *batchPart) add(op *wire.Op, set *policy.Set, refs []wire.PolicyRef) {
+func (part *batchPart) add(op *wire.Op, set *policy.LimitSet, refs []wire.PolicyRef) {
 	if !op.Kind.ActsOnHold() {
 		ref := refs[op.Policy]
 		op.Policy = slices.Index(part.sets, set)

@@ -21,7 +21,7 @@ func largeBatch(c *fakeCluster) *wire.Batch {
 		if i%100 != 0 {
 			info := c.sets["small"].SetInfo
 			info.Policy = fmt.Sprint("policy", i)
-			c.sets[info.Policy] = policy.NewSet(info)
+			c.sets[info.Policy] = policy.NewLimitSet(info)
 			op.Policy = len(b.Policies)
 			b.Policies = append(b.Policies, wire.PolicyRef{Name: info.Policy})
 		}

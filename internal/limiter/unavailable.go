@@ -23,7 +23,7 @@ const ruleTimeout = 2 * time.Second
 func (l *Limiter) sendWithRule(ctx context.Context, part *batchPart, o Options) ([]byte, error) {
 	link, timeout := l.link(part.shard), ruleTimeoutWithin(ctx)
 	if timeout <= 0 { // the caller is too late for any answer
-		return l.send(ctx, part, o)
+		return l.sendWithRetries(ctx, part, o)
 	}
 	if link.breaker.IsOpen() {
 		outage := link.breaker.Outage()
@@ -33,11 +33,11 @@ func (l *Limiter) sendWithRule(ctx context.Context, part *batchPart, o Options) 
 	start := time.Now()
 	sendCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	reply, err := l.send(sendCtx, part, o)
+	reply, err := l.sendWithRetries(sendCtx, part, o)
 	switch {
 	case err == nil:
 		link.breaker.RecordSuccess()
-		if slices.ContainsFunc(part.sets, func(s *policy.Set) bool { return s.Unavailable == wire.FailLocal }) {
+		if slices.ContainsFunc(part.sets, func(s *policy.LimitSet) bool { return s.Unavailable == wire.FailLocal }) {
 			l.learn(part.batch, reply) // local buckets start from the last known state
 		}
 	case api.AsProblem(err).Code == api.NotLeader: // with NoForward, the caller asks the leader itself

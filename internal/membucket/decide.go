@@ -32,7 +32,7 @@ type Decision struct {
 	ResetAfter time.Duration
 	State      *StoreState
 
-	request *Request // for Wait
+	request *StoreRequest // for Wait
 }
 
 // Final reports whether the take was allowed or denied.
@@ -164,7 +164,7 @@ func (t *Table) Refund(policy, key, source string, tokens int64) bool {
 	return source == api.SourceOpen
 }
 
-// Learn records the store's answer to an operation that was not part of a [Request]. That is how the table
+// Learn records the store's answer to an operation that was not part of a [StoreRequest]. That is how the table
 // finds new keys and edited policies. It keeps neither set nor res, and sends nothing.
 func (t *Table) Learn(policy string, op *wire.Op, set *wire.SetInfo, res *wire.Result) {
 	if res.Duplicate || op.Kind.ActsOnHold() {

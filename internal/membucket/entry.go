@@ -26,10 +26,10 @@ type entry struct {
 	ending  bool // the next check ends the entry; until then, only soft and local buckets still spend
 	ended   bool // removed from the table
 	state   *StoreState
-	usedAt  int64      // when a take was last noticed
-	pending *Request   // the current request for a lease or a sync
-	outbox  []*Request // sent by unlockAndSend
-	local   *bucket    // for the "local" failure rule; nil until it is needed
+	usedAt  int64           // when a take was last noticed
+	pending *StoreRequest   // the current request for a lease or a sync
+	outbox  []*StoreRequest // sent by unlockAndSend
+	local   *bucket         // for the "local" failure rule; nil until it is needed
 
 	leasedState
 	softState

@@ -141,7 +141,7 @@ func (e *entry) closeLease(now int64) {
 }
 
 // handleLeaseResult starts the granted lease, or returns it if it can't be used. e.mu is held.
-func (e *entry) handleLeaseResult(now int64, r *Request) {
+func (e *entry) handleLeaseResult(now int64, r *StoreRequest) {
 	e.table.stats.granted.add(r.granted)
 	hold := r.Ops[r.leaseOrSync].Hold
 	ttl := fromMillis(hold.TTLMS)
@@ -169,7 +169,7 @@ func (e *entry) handleLeaseResult(now int64, r *Request) {
 }
 
 // startLease replaces the current lease with a new one. e.mu is held.
-func (e *entry) startLease(now int64, r *Request, until int64) {
+func (e *entry) startLease(now int64, r *StoreRequest, until int64) {
 	e.closeLease(now)
 	v := r.state.Values[r.state.Binding]
 	a := &allowance{
@@ -184,7 +184,7 @@ func (e *entry) startLease(now int64, r *Request, until int64) {
 }
 
 // cacheDenial caches the denial of a lease. It also applies to takes of at least the same size. e.mu is held.
-func (e *entry) cacheDenial(now int64, r *Request) {
+func (e *entry) cacheDenial(now int64, r *StoreRequest) {
 	v := r.state.Values[r.state.Binding]
 	retry := max(1, fromMicros(v.RetryAfterUS))
 	e.denial.Store(&denial{

@@ -88,7 +88,7 @@ func startWorkload(w *world, p *peer, rng *rand.Rand) {
 }
 
 // grant answers a request with a lease of up to limit tokens.
-func grant(t *testing.T, set *wire.SetInfo, r *Request, limit int64) (granted int64) {
+func grant(t *testing.T, set *wire.SetInfo, r *StoreRequest, limit int64) (granted int64) {
 	t.Helper()
 	for i := range r.Ops {
 		op := &r.Ops[i]

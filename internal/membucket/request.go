@@ -6,12 +6,12 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Request asks the store to apply operations on one key: in this order, in one batch.
+// StoreRequest asks the store to apply operations on one key: in this order, in one batch.
 // Retry it only within a session, which makes sure that it is applied once.
 //
 // The caller passes each answer to Result, and then calls End once, even if some operations
 // got no answer.
-type Request struct {
+type StoreRequest struct {
 	Policy, Key string
 	Ops         []wire.Op
 
@@ -32,9 +32,9 @@ type Request struct {
 }
 
 // newRequest returns a request that reports leases that have ended. e.mu is held.
-func (e *entry) newRequest(now int64, ended []endedLease) *Request {
+func (e *entry) newRequest(now int64, ended []endedLease) *StoreRequest {
 	e.table.countRequests(1)
-	r := &Request{Policy: e.policy, Key: e.key, entry: e, createdAt: now, leaseOrSync: -1, ended: ended, done: make(chan struct{})}
+	r := &StoreRequest{Policy: e.policy, Key: e.key, entry: e, createdAt: now, leaseOrSync: -1, ended: ended, done: make(chan struct{})}
 	for _, l := range ended {
 		r.Ops = append(r.Ops, wire.Op{Kind: wire.CommitReservation, Cost: l.spent, Hold: &wire.Hold{ID: l.id}})
 	}
@@ -43,7 +43,7 @@ func (e *entry) newRequest(now int64, ended []endedLease) *Request {
 
 // queuePending queues a request whose last operation is a lease or a sync. e.mu is held, and
 // e.pending is nil.
-func (e *entry) queuePending(r *Request) {
+func (e *entry) queuePending(r *StoreRequest) {
 	r.leaseOrSync = len(r.Ops) - 1
 	e.pending = r
 	e.outbox = append(e.outbox, r)
@@ -52,7 +52,7 @@ func (e *entry) queuePending(r *Request) {
 // Result records the final result of operation i: the store applied it, or rejected it in a
 // way that a retry would not change. set describes the policy and may be nil. Result keeps
 // neither set nor res. Calls must not overlap.
-func (r *Request) Result(i int, set *wire.SetInfo, res *wire.Result) {
+func (r *StoreRequest) Result(i int, set *wire.SetInfo, res *wire.Result) {
 	r.answered[i] = true
 	switch {
 	case r.Ops[i].Kind == wire.CommitReservation:
@@ -71,7 +71,7 @@ func (r *Request) Result(i int, set *wire.SetInfo, res *wire.Result) {
 
 // End ends the request. Operations without a result may or may not have been applied; err then
 // says what went wrong, and must not be nil.
-func (r *Request) End(err error) {
+func (r *StoreRequest) End(err error) {
 	e := r.entry
 	now := e.table.now()
 	if r.leaseOrSync >= 0 && !r.answered[r.leaseOrSync] {

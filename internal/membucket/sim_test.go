@@ -74,7 +74,7 @@ type peer struct {
 type waiter struct {
 	cost    int64
 	round   int
-	request *Request
+	request *StoreRequest
 }
 
 func (w *world) newPeer() *peer {
@@ -118,7 +118,7 @@ func (p *peer) latency() int64 { return 1 + p.w.rng.Int64N(p.delay) }
 func (p *peer) lost() bool { return p.partitioned || p.lossy && p.w.rng.IntN(10) == 0 }
 
 // send delivers a request and its answer. Either may get lost; then the request times out.
-func (p *peer) send(req *Request) {
+func (p *peer) send(req *StoreRequest) {
 	ended := false
 	end := func(results []*wire.Result) {
 		if p.dead || ended {

@@ -106,7 +106,7 @@ func (e *entry) sync(now, spent int64) {
 }
 
 // handleSyncResult adopts the store's level, and keeps uncharged tokens for the next sync. e.mu is held.
-func (e *entry) handleSyncResult(now int64, r *Request) {
+func (e *entry) handleSyncResult(now int64, r *StoreRequest) {
 	var failed int64
 	for i := range r.Ops {
 		if !r.answered[i] {

@@ -19,7 +19,7 @@ type Config struct {
 	Clock Clock
 	// Send sends a request to the store. It must not block. The table calls it without holding
 	// a lock, so it may call back into the table.
-	Send func(*Request)
+	Send func(*StoreRequest)
 	// Derive computes [StoreState.Derived]: something that all decisions based on the same
 	// state share.
 	Derive func(*StoreState) any

@@ -16,12 +16,12 @@ import (
 type testTable struct {
 	*Table
 	time int64
-	sent []*Request
+	sent []*StoreRequest
 }
 
 func newTestTable() *testTable {
 	t := &testTable{time: 1}
-	t.Table = NewTable(Config{Clock: t, Send: func(r *Request) { t.sent = append(t.sent, r) }})
+	t.Table = NewTable(Config{Clock: t, Send: func(r *StoreRequest) { t.sent = append(t.sent, r) }})
 	return t
 }
 
@@ -77,7 +77,7 @@ func TestCloseWaitsForTheFinalSyncUntilItsDeadline(t *testing.T) {
 	const timeout = time.Minute
 	for _, latency := range []time.Duration{time.Second, time.Hour} {
 		synctest.Test(t, func(t *testing.T) {
-			table := NewTable(Config{Clock: newTestTable(), Send: func(r *Request) {
+			table := NewTable(Config{Clock: newTestTable(), Send: func(r *StoreRequest) {
 				time.AfterFunc(latency, func() { r.End(io.ErrUnexpectedEOF) })
 			}})
 			table.Decide("p", takeOp(1), new(softSet(10, 10)))

@@ -16,7 +16,7 @@ import (
 //
 // The set has revision 0. Its policy is "inline:" and the normalized limits, so two requests
 // share a bucket only if their limits are equivalent. No policy can have such a name.
-func ParseInline(jsonLimits []byte) (*Set, error) {
+func ParseInline(jsonLimits []byte) (*LimitSet, error) {
 	c := checker{inline: true}
 	var limits []api.Limit
 	switch {
@@ -56,7 +56,7 @@ func inlineName(limits []api.Limit) string {
 }
 
 // ParseExternal returns the limits for a name that [wire.External] made.
-func ParseExternal(name string) (*Set, error) {
+func ParseExternal(name string) (*LimitSet, error) {
 	info := wire.SetInfo{Limits: []wire.LimitInfo{{Name: "limit"}}}
 	l := &info.Limits[0]
 	_, err := fmt.Sscan(name, &info.Policy, &l.Algorithm, &l.Rate, &l.PerNS, &l.Burst)
@@ -70,5 +70,5 @@ func ParseExternal(name string) (*Set, error) {
 		// Envoy counts windows from 1970-01-01, four days before the Monday where our calendar starts.
 		info.Zone = []api.ZoneShift{{0, 4 * 24 * 3600}}
 	}
-	return NewSet(info), nil
+	return NewLimitSet(info), nil
 }

@@ -8,9 +8,9 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Set holds the limits of one policy at one revision, as plain numbers. That is all a state
-// machine needs to decide a take. Many takes share a Set, so nobody may change it.
-type Set struct {
+// LimitSet holds the limits of one policy at one revision, as plain numbers. That is all a state
+// machine needs to decide a take. Many takes share a LimitSet, so nobody may change it.
+type LimitSet struct {
 	wire.SetInfo
 
 	// Encoded is SetInfo as it appears in log entries. Equal sets have equal encodings.
@@ -22,7 +22,7 @@ type Set struct {
 
 	// With mode auto, hot keys use the set Hot, whose mode is leased. HotKeys are the ones
 	// listed in the policy. Otherwise, both are nil.
-	Hot     *Set
+	Hot     *LimitSet
 	HotKeys map[string]bool
 }
 
@@ -37,9 +37,9 @@ func Anonymous(p *api.Policy) *api.Policy {
 	return &anon
 }
 
-// NewSet returns the set for info.
-func NewSet(info wire.SetInfo) *Set {
-	s := &Set{SetInfo: info, Encoded: wire.AppendSetInfo(nil, &info)}
+// NewLimitSet returns the set for info.
+func NewLimitSet(info wire.SetInfo) *LimitSet {
+	s := &LimitSet{SetInfo: info, Encoded: wire.AppendSetInfo(nil, &info)}
 	if len(info.Limits) > 0 {
 		s.MinBurst = api.MaxCost
 	}
@@ -52,10 +52,10 @@ func NewSet(info wire.SetInfo) *Set {
 // Unknown returns the set for a policy that does not exist. It has no limits, and operations
 // with it fail with [api.UnknownPolicy]. They still go through the log: a retry must get its
 // first answer if the policy existed back then.
-func Unknown(name string) *Set { return NewSet(wire.SetInfo{Policy: name}) }
+func Unknown(name string) *LimitSet { return NewLimitSet(wire.SetInfo{Policy: name}) }
 
 // Resolve returns the set of a normalized policy.
-func Resolve(p *api.Policy) *Set {
+func Resolve(p *api.Policy) *LimitSet {
 	info := wire.SetInfo{
 		Policy: p.Name, Revision: p.Revision, MaxKeys: p.MaxKeys, Pool: len(p.Pool),
 		Enforcement: wire.Enforcement(max(0, slices.Index(enforcements, p.Enforcement))),
@@ -79,7 +79,7 @@ func Resolve(p *api.Policy) *Set {
 		info.Limits = append(info.Limits, n)
 	}
 	resolveModes(p, &info)
-	s := NewSet(info)
+	s := NewLimitSet(info)
 	if p.Mode == auto {
 		q := *p
 		q.Mode = leased

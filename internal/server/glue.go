@@ -53,10 +53,10 @@ func (s nodeShards) Submit(shard uint32, p *limiter.Proposal) { s.Router.Submit(
 // catalog implements limiter.Catalog.
 type catalog struct{ *raftnode.Node }
 
-func (c catalog) Policy(name string) (*policy.Set, bool) { return c.Catalog().Policy(name) }
-func (c catalog) Route(slot uint16) uint32               { return c.Catalog().Route(slot) }
-func (c catalog) Removed() bool                          { return c.RemovalRecorded() }
-func (c catalog) SlotMapVersion() uint64                 { return c.Catalog().SlotMapVersion() }
+func (c catalog) Policy(name string) (*policy.LimitSet, bool) { return c.Catalog().Policy(name) }
+func (c catalog) Route(slot uint16) uint32                    { return c.Catalog().Route(slot) }
+func (c catalog) Removed() bool                               { return c.RemovalRecorded() }
+func (c catalog) SlotMapVersion() uint64                      { return c.Catalog().SlotMapVersion() }
 
 // tracedMark is the first byte of a forwarded batch that carries trace context. The trace parents follow,
 // then the batch. A plain batch never starts with this byte.

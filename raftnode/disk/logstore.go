@@ -26,11 +26,11 @@ import (
 //
 // A LogStore is safe for concurrent use.
 type LogStore struct {
-	queue             // entries on their way to the log
-	Log               // a [cachedLog]
-	watchdog watchdog // runs all writes to the log
-	opts     LogStoreOptions
-	appended atomic.Uint64 // see AppendedBytes
+	writeQueue          // entries on their way to the log
+	Log                 // a [cachedLog]
+	watchdog   watchdog // runs all writes to the log
+	opts       LogStoreOptions
+	appended   atomic.Uint64 // see AppendedBytes
 }
 
 // LogStoreOptions are the callbacks of a [LogStore]. Only OnFatal is required. None of
@@ -53,7 +53,7 @@ var (
 // is found now. The name appears in errors.
 func NewLogStore(name string, l Log, o LogStoreOptions) (*LogStore, error) {
 	s := &LogStore{Log: &cachedLog{Log: l}, watchdog: watchdog{name: name, onFatal: o.OnFatal}, opts: o}
-	s.queue = queue{write: s.append, failed: s.Err, written: make(chan struct{})}
+	s.writeQueue = writeQueue{write: s.append, failed: s.Err, written: make(chan struct{})}
 	first, err1 := l.FirstIndex()
 	last, err2 := l.LastIndex()
 	err := errors.Join(err1, err2)

@@ -12,8 +12,8 @@ import (
 // maxWrite is how many entries are written at once: as many as Raft sends to a follower.
 const maxWrite = 16
 
-// queue holds entries on their way to the disk.
-type queue struct {
+// writeQueue holds entries on their way to the disk.
+type writeQueue struct {
 	write  func([]*raft.Log) error // must not keep the slice
 	failed func() error            // why the disk can't be used any more, or nil
 
@@ -24,7 +24,7 @@ type queue struct {
 }
 
 // add adds entries. The caller must call run afterwards.
-func (q *queue) add(logs []*raft.Log) {
+func (q *writeQueue) add(logs []*raft.Log) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.pending = append(q.pending, logs...)
@@ -32,7 +32,7 @@ func (q *queue) add(logs []*raft.Log) {
 
 // run writes until nothing is pending, or until the disk fails. If another goroutine is already writing,
 // run returns at once.
-func (q *queue) run() {
+func (q *writeQueue) run() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.running {
@@ -54,14 +54,14 @@ func (q *queue) run() {
 }
 
 // get returns a pending entry, or nil.
-func (q *queue) get(index uint64) *raft.Log {
+func (q *writeQueue) get(index uint64) *raft.Log {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return entryAt(q.pending, index)
 }
 
 // last returns the last index that is pending, or 0.
-func (q *queue) last() uint64 {
+func (q *writeQueue) last() uint64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if n := len(q.pending); n > 0 {
@@ -71,7 +71,7 @@ func (q *queue) last() uint64 {
 }
 
 // Durable caps a commit index at the last entry on disk. Followers must not be told a higher one.
-func (q *queue) Durable(index uint64) uint64 {
+func (q *writeQueue) Durable(index uint64) uint64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if len(q.pending) > 0 {
@@ -81,12 +81,12 @@ func (q *queue) Durable(index uint64) uint64 {
 }
 
 // WaitFor returns when the entry at index is on disk, or with an error if the disk failed.
-func (q *queue) WaitFor(index uint64) error { return q.wait(context.Background(), index) }
+func (q *writeQueue) WaitFor(index uint64) error { return q.wait(context.Background(), index) }
 
 // Flush returns when everything accepted so far is on disk.
-func (q *queue) Flush(ctx context.Context) error { return q.wait(ctx, q.last()) }
+func (q *writeQueue) Flush(ctx context.Context) error { return q.wait(ctx, q.last()) }
 
-func (q *queue) wait(ctx context.Context, index uint64) error {
+func (q *writeQueue) wait(ctx context.Context, index uint64) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for len(q.pending) > 0 && q.pending[0].Index <= index {

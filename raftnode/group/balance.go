@@ -72,9 +72,9 @@ func (gs *Groups) ledBy(id member.ID) (n int) {
 	return n
 }
 
-// GiveUpLeaderships tries once to hand over each group that this node leads, unless it is the only voter. led
+// TryHandOver tries once to hand over each group that this node leads, unless it is the only voter. led
 // counts these groups, and stuck counts the ones that no peer can take over soon.
-func (gs *Groups) GiveUpLeaderships(ctx context.Context) (led, stuck int) {
+func (gs *Groups) TryHandOver(ctx context.Context) (led, stuck int) {
 	for _, g := range gs.All() {
 		if !g.Replica.IsLeader() || len(g.Replica.Voters()) == 1 {
 			continue

@@ -24,7 +24,7 @@ func testCatalog(t *testing.T, dialErr error) *Catalog {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	testutil.Must(t, err)
 	port := mesh.New(mesh.Config{
-		Listener: l, Self: func() mesh.Node { return mesh.Node{} },
+		Listener: l, Self: func() mesh.Identity { return mesh.Identity{} },
 		Dial: func(context.Context, string) (net.Conn, error) { return nil, dialErr },
 	})
 	t.Cleanup(func() { port.Close() })

@@ -89,7 +89,7 @@ func (r *Router) Forward(ctx context.Context, nodeID member.ID, shard uint32, ba
 
 // ForwardHandler returns the receiving side of [Router.Forward].
 func ForwardHandler(decide func(ctx context.Context, shard uint32, batch []byte) ([]byte, error)) mesh.Handler {
-	return func(ctx context.Context, _ mesh.Node, req []byte) ([]byte, error) {
+	return func(ctx context.Context, _ mesh.Identity, req []byte) ([]byte, error) {
 		if len(req) < 4 {
 			return nil, api.NewProblem(api.InvalidRequest, "a forwarded batch is too short")
 		}
@@ -99,7 +99,7 @@ func ForwardHandler(decide func(ctx context.Context, shard uint32, batch []byte)
 
 // StalePeek reads a bucket from this node's replica. age is how long ago the replica last heard
 // from its leader; it is 0 on the leader.
-func (r *Router) StalePeek(shard uint32, op wire.Op, set *policy.Set) (reply []byte, age time.Duration, err error) {
+func (r *Router) StalePeek(shard uint32, op wire.Op, set *policy.LimitSet) (reply []byte, age time.Duration, err error) {
 	g := r.groups.Shard(shard)
 	if g == nil {
 		return nil, 0, api.NewProblem(api.NoLeader, "this node has no shard %d yet", shard)

@@ -85,7 +85,7 @@ type clientKey struct {
 	// self is this node's identity in the handshake. After the node has joined a cluster,
 	// its calls need a new connection: on the old one, the peer believes that the node is
 	// not in a cluster.
-	self Node
+	self Identity
 }
 
 // client is the calling side of a connection.

@@ -17,7 +17,7 @@ import (
 	"github.com/rlstore/rlstore/internal/testutil"
 )
 
-func echo(_ context.Context, _ Node, payload []byte) ([]byte, error) { return payload, nil }
+func echo(_ context.Context, _ Identity, payload []byte) ([]byte, error) { return payload, nil }
 
 func TestConcurrentCallsGetTheirOwnReplies(t *testing.T) {
 	b := newTestPort(t, 1, func(p *Port) { p.handle(1, echo); p.handle(2, echo) })
@@ -48,7 +48,7 @@ func TestConcurrentCallsGetTheirOwnReplies(t *testing.T) {
 func TestPayloadsMayHaveTheSizeOfALargeFrame(t *testing.T) {
 	b := newTestPort(t, 1, func(p *Port) {
 		p.handle(1, echo)
-		p.handle(2, func(context.Context, Node, []byte) ([]byte, error) { return make([]byte, maxPayload+1), nil })
+		p.handle(2, func(context.Context, Identity, []byte) ([]byte, error) { return make([]byte, maxPayload+1), nil })
 	})
 	for _, n := range []int{0, 1, 1<<20 - 1, 1 << 20, 3<<20 + 5, maxPayload} {
 		payload := bytes.Repeat([]byte("0123456789abcdef"), n/16+1)[:n]
@@ -71,8 +71,8 @@ func TestTheCallerGetsTheHandlersProblem(t *testing.T) {
 	shard := uint32(0) // the catalog, which is not the same as none
 	sent.Shard, sent.RetryAfter = &shard, 250*time.Millisecond
 	b := newTestPort(t, 1, func(p *Port) {
-		p.handle(1, func(context.Context, Node, []byte) ([]byte, error) { return nil, sent })
-		p.handle(2, func(context.Context, Node, []byte) ([]byte, error) { return nil, errors.New("no problem") })
+		p.handle(1, func(context.Context, Identity, []byte) ([]byte, error) { return nil, sent })
+		p.handle(2, func(context.Context, Identity, []byte) ([]byte, error) { return nil, errors.New("no problem") })
 	})
 	_, err := b.Call(t.Context(), b.addr, 1, nil)
 	var p *api.Problem
@@ -88,15 +88,15 @@ func TestTheCallerGetsTheHandlersProblem(t *testing.T) {
 }
 
 func TestHandlersGetTheCallersIdentity(t *testing.T) {
-	callers := make(chan Node, 1)
+	callers := make(chan Identity, 1)
 	b := newTestPort(t, 1, func(p *Port) {
-		p.handle(1, func(_ context.Context, from Node, _ []byte) ([]byte, error) {
+		p.handle(1, func(_ context.Context, from Identity, _ []byte) ([]byte, error) {
 			callers <- from
 			return nil, nil
 		})
 	})
 	a := newTestPort(t, 0, nil)
-	for _, id := range []Node{{NodeID: "n9"}, {NodeID: "n9", ClusterID: "c1"}} {
+	for _, id := range []Identity{{NodeID: "n9"}, {NodeID: "n9", ClusterID: "c1"}} {
 		// The second time, the node has joined its cluster.
 		a.id.Store(&id)
 		if _, err := a.Call(t.Context(), b.addr, 1, nil); err != nil {
@@ -114,7 +114,7 @@ func TestAConnectionEndsWhenTheNodeJoinsAnotherCluster(t *testing.T) {
 	if _, err := a.Call(t.Context(), b.addr, 1, nil); err != nil {
 		t.Fatal(err)
 	}
-	b.id.Store(&Node{ClusterID: "c2", NodeID: "b"})
+	b.id.Store(&Identity{ClusterID: "c2", NodeID: "b"})
 	if _, err := a.Call(t.Context(), b.addr, 1, nil); !errors.Is(err, ErrNoReply) {
 		t.Errorf("on the old connection: got %v, want ErrNoReply", err)
 	}
@@ -132,7 +132,7 @@ func TestClosingAConnectionEndsItsCalls(t *testing.T) {
 		const calls = 5
 		entered, ended := make(chan struct{}, calls), make(chan struct{}, calls)
 		b := newTestPort(t, 1, func(p *Port) {
-			p.handle(1, func(ctx context.Context, _ Node, _ []byte) ([]byte, error) {
+			p.handle(1, func(ctx context.Context, _ Identity, _ []byte) ([]byte, error) {
 				entered <- struct{}{}
 				<-ctx.Done()
 				ended <- struct{}{}
@@ -172,7 +172,7 @@ func TestClosingAConnectionEndsItsCalls(t *testing.T) {
 func TestACanceledCallEndsItsHandlerAndSaysWhetherItWasSent(t *testing.T) {
 	entered, ended := make(chan struct{}), make(chan struct{})
 	b := newTestPort(t, 1, func(p *Port) {
-		p.handle(1, func(ctx context.Context, _ Node, _ []byte) ([]byte, error) {
+		p.handle(1, func(ctx context.Context, _ Identity, _ []byte) ([]byte, error) {
 			entered <- struct{}{}
 			<-ctx.Done()
 			close(ended)
@@ -221,7 +221,7 @@ func TestACallWaitsForASlowHandler(t *testing.T) {
 	const timeout = 100 * time.Millisecond
 	release := make(chan struct{})
 	b := newTestPort(t, 1, func(p *Port) {
-		p.handle(1, func(context.Context, Node, []byte) ([]byte, error) { <-release; return []byte("done"), nil })
+		p.handle(1, func(context.Context, Identity, []byte) ([]byte, error) { <-release; return []byte("done"), nil })
 	})
 	a := newTestPort(t, 1, func(p *Port) { p.pingTimeout = timeout })
 	time.AfterFunc(5*timeout, func() { close(release) })
@@ -233,7 +233,7 @@ func TestACallWaitsForASlowHandler(t *testing.T) {
 func TestTooManyCallsAreRejectedAsOverloaded(t *testing.T) {
 	release := make(chan struct{})
 	b := newTestPort(t, 1, func(p *Port) {
-		p.handle(1, func(context.Context, Node, []byte) ([]byte, error) {
+		p.handle(1, func(context.Context, Identity, []byte) ([]byte, error) {
 			<-release
 			return nil, nil
 		})

@@ -15,8 +15,8 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// Node is how a node introduces itself in the handshake.
-type Node struct {
+// Identity is how a node introduces itself in the handshake.
+type Identity struct {
 	ClusterID string `json:"cluster,omitempty"` // "" until the node is in a cluster
 	NodeID    string `json:"node"`              // at most api.MaxMemberID bytes
 
@@ -25,7 +25,7 @@ type Node struct {
 }
 
 // inDifferentClusters reports whether two nodes belong to different clusters.
-func inDifferentClusters(a, b Node) bool {
+func inDifferentClusters(a, b Identity) bool {
 	return a.ClusterID != b.ClusterID && a.ClusterID != "" && b.ClusterID != ""
 }
 
@@ -43,9 +43,9 @@ const (
 // hello is what the dialing node sends.
 type hello struct {
 	protocol byte
-	From     Node   `json:"from"`
-	To       string `json:"to,omitempty"` // id of the node to reach; "" accepts any node
-	Group    uint32 `json:"group,omitempty"`
+	From     Identity `json:"from"`
+	To       string   `json:"to,omitempty"` // id of the node to reach; "" accepts any node
+	Group    uint32   `json:"group,omitempty"`
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)

@@ -29,7 +29,7 @@ type Config struct {
 	Advertise string       // the address at which other nodes reach Listener
 	// Self describes this node. It runs at each handshake and each call, so it
 	// must be cheap. The cluster id may change from "" to an id while the port is open.
-	Self func() Node
+	Self func() Identity
 	// Dial connects to another node's address, as DialTCP does.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 	// OnDisconnect runs after a connection for calls from another node has ended. Its ctx

@@ -21,13 +21,13 @@ import (
 type testPort struct {
 	*Port
 	addr string
-	id   atomic.Pointer[Node]
+	id   atomic.Pointer[Identity]
 
 	mu  sync.Mutex
 	log bytes.Buffer
 }
 
-func (p *testPort) self() Node { return *p.id.Load() }
+func (p *testPort) self() Identity { return *p.id.Load() }
 
 // Write adds to the log.
 func (p *testPort) Write(b []byte) (int, error) {
@@ -57,7 +57,7 @@ func newTestPort(t testing.TB, cluster int, before func(*Port)) *testPort {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	testutil.Must(t, err)
 	p := &testPort{addr: ln.Addr().String()}
-	p.id.Store(&Node{NodeID: "node-" + p.addr})
+	p.id.Store(&Identity{NodeID: "node-" + p.addr})
 	if cluster > 0 {
 		p.id.Load().ClusterID = fmt.Sprintf("c%d", cluster)
 	}

@@ -28,7 +28,7 @@ const (
 // caller gives up, the connection breaks or the port closes. The handler may keep payload.
 //
 // A returned error reaches the caller as an [api.Problem] with the same code and outcome.
-type Handler func(ctx context.Context, from Node, payload []byte) ([]byte, error)
+type Handler func(ctx context.Context, from Identity, payload []byte) ([]byte, error)
 
 // Handlers maps methods, 0 to 125, to their handlers.
 type Handlers map[uint8]Handler
@@ -41,7 +41,7 @@ func (p *Port) handle(method uint8, h Handler) {
 }
 
 // serveCalls answers calls on one connection until it closes, then waits for their handlers to return.
-func (p *Port) serveCalls(c *conn, from Node) {
+func (p *Port) serveCalls(c *conn, from Identity) {
 	ctx, cancel := context.WithCancel(p.ctx)
 	out := newFrameWriter(c)
 	var tasks sync.WaitGroup
@@ -56,7 +56,7 @@ func (p *Port) serveCalls(c *conn, from Node) {
 }
 
 // readCalls starts a handler for each incoming call. It returns when the connection must be closed.
-func (p *Port) readCalls(ctx context.Context, c *conn, from Node, out *frameWriter, tasks *sync.WaitGroup) {
+func (p *Port) readCalls(ctx context.Context, c *conn, from Identity, out *frameWriter, tasks *sync.WaitGroup) {
 	serving := semaphore.NewWeighted(maxInFlightBytes)
 	var cancels sync.Map // of the calls in progress, by id
 	r := bufio.NewReaderSize(c, 64<<10)

@@ -95,7 +95,7 @@ func (t *Tracker) status() Status {
 // Handlers returns the handler for other nodes' calls of [Tracker.Ask].
 func (t *Tracker) Handlers() mesh.Handlers { return mesh.Handlers{methodStatus: t.handleStatus} }
 
-func (t *Tracker) handleStatus(ctx context.Context, from mesh.Node, req []byte) ([]byte, error) {
+func (t *Tracker) handleStatus(ctx context.Context, from mesh.Identity, req []byte) ([]byte, error) {
 	own := t.status()
 	var s Status
 	if json.Unmarshal(req, &s) == nil { // isDuplicate sends no status

@@ -63,7 +63,7 @@ func (t *Tracker) Call(ctx context.Context, to member.Member, method uint8, req,
 
 // JSON returns a handler that answers [Tracker.Call] with f.
 func JSON[Req any](f func(context.Context, Req) (any, error)) mesh.Handler {
-	return func(ctx context.Context, _ mesh.Node, body []byte) ([]byte, error) {
+	return func(ctx context.Context, _ mesh.Identity, body []byte) ([]byte, error) {
 		var req Req
 		if err := json.Unmarshal(body, &req); err != nil {
 			return nil, api.NewProblem(api.InvalidRequest, "invalid call between nodes: %v", err)

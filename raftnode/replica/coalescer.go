@@ -19,7 +19,7 @@ type Proposal interface {
 	// Batch returns the operations.
 	Batch() *wire.Batch
 	// Sets returns the limits of each of Batch().Policies.
-	Sets() []*policy.Set
+	Sets() []*policy.LimitSet
 	// Claim is called once, right before the proposal goes into an entry. It returns false if
 	// the caller has given up. Then the proposal is dropped, and Done is not called.
 	Claim() bool
@@ -60,10 +60,10 @@ type Coalescer struct {
 	leading   bool       // this node is the leader and is serving
 	accepting bool       // leading, and not paused
 	diskLow   bool       // reject all proposals
-	queue     queue
-	sets      map[*policy.Set]bool // the sets in the entry that dequeue is filling
-	inFlight  int                  // entries in progress
-	idle      chan struct{}        // if not nil, closed when inFlight becomes 0
+	queue     fairQueue
+	sets      map[*policy.LimitSet]bool // the sets in the entry that dequeue is filling
+	inFlight  int                       // entries in progress
+	idle      chan struct{}             // if not nil, closed when inFlight becomes 0
 
 	wake     chan struct{}      // capacity 1: the queue is not empty, or an entry is done
 	proposed chan proposedEntry // capacity maxInFlight
@@ -87,7 +87,7 @@ type proposedEntry struct {
 func NewCoalescer(group uint32, log proposer, t *clustertime.Timekeeper, stats func() fsm.Stats, m *Metrics) *Coalescer {
 	c := &Coalescer{
 		group: group, log: log, clusterTime: t, stats: stats, metrics: m.forGroup(group),
-		sets: map[*policy.Set]bool{}, queue: newQueue(),
+		sets: map[*policy.LimitSet]bool{}, queue: newQueue(),
 		wake:     make(chan struct{}, 1),
 		proposed: make(chan proposedEntry, maxInFlight),
 		stop:     make(chan struct{}),

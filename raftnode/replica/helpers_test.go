@@ -76,7 +76,7 @@ func openTransport(t *testing.T, id string, log storedLog) *testTransport {
 	tr := &testTransport{addr: raft.ServerAddress(l.Addr().String())}
 	port := mesh.New(mesh.Config{
 		Listener: l, Dial: mesh.DialTCP, Logger: slog.New(slog.DiscardHandler), Advertise: string(tr.addr),
-		Self: func() mesh.Node { return mesh.Node{ClusterID: "c1", NodeID: id} },
+		Self: func() mesh.Identity { return mesh.Identity{ClusterID: "c1", NodeID: id} },
 	})
 	cfg := transportConfig{store: log, refuse: func(any) error { return nil }, isNonvoter: func(raft.ServerID) bool { return false }}
 	tr.transport = newTransport(cfg, raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{

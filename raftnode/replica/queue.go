@@ -14,9 +14,9 @@ const (
 	proposalBytes = 256
 )
 
-// queue is a fair queue of one shard's proposals. Callers take turns, so that each can write the same number
+// fairQueue holds one shard's proposals. Callers take turns, so that each can write the same number
 // of bytes to the log. Each caller's proposals stay in order.
-type queue struct {
+type fairQueue struct {
 	waiting  []queued       // sorted by turn
 	turn     int            // the turn of the last proposal popped
 	lastTurn map[uint64]int // by caller: the turn of its newest proposal
@@ -31,12 +31,12 @@ type queued struct {
 	turn int
 }
 
-func newQueue() queue {
-	return queue{lastTurn: map[uint64]int{}, room: fair.Share{Total: maxQueueBytes}}
+func newQueue() fairQueue {
+	return fairQueue{lastTurn: map[uint64]int{}, room: fair.Share{Total: maxQueueBytes}}
 }
 
 // push adds p. It returns false if the caller already uses as much of the queue as is still free.
-func (q *queue) push(p Proposal) bool {
+func (q *fairQueue) push(p Proposal) bool {
 	b := p.Batch()
 	size := proposalBytes + len(b.Ops)
 	if !q.room.Take(b.CallerID, size) {
@@ -51,7 +51,7 @@ func (q *queue) push(p Proposal) bool {
 }
 
 // pop removes the next proposal, which must exist.
-func (q *queue) pop() {
+func (q *fairQueue) pop() {
 	first := q.waiting[0]
 	q.waiting[0] = queued{}
 	q.waiting = q.waiting[1:]

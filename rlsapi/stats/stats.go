@@ -51,9 +51,9 @@ func New(sink Sink) *Stats {
 	return &Stats{sink: sink, groups: map[string]*group{}, dynamic: map[string]time.Time{}}
 }
 
-// Admit registers a dynamic group and returns its name. It returns fallback instead if the name is too long
+// AddGroup registers a dynamic group and returns its name. It returns fallback instead if the name is too long
 // or there are too many dynamic groups.
-func (s *Stats) Admit(name, fallback string) string {
+func (s *Stats) AddGroup(name, fallback string) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if _, known := s.dynamic[name]; !known && (len(s.dynamic) >= maxDynamicGroups || len(name) > maxNameBytes) {

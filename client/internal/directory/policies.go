@@ -149,7 +149,7 @@ func (d *Directory) askForPolicy(policy, key string) {
 	defer cancel()
 	var peek wire.Batch
 	peek.Add(wire.Op{Kind: wire.Peek, Policy: peek.Ref(policy), Key: key})
-	request := transport.Batch{Body: wire.AppendBatch(nil, &peek), Begin: func() bool { return true }}
+	request := transport.BatchRequest{Body: wire.AppendBatch(nil, &peek), Begin: func() bool { return true }}
 	var asking sync.WaitGroup
 	for _, n := range d.Nodes() {
 		asking.Go(func() {

@@ -106,11 +106,11 @@ func (s *Sender) attempt(ctx context.Context, b *batch, to directory.Target) (ne
 var errAttemptTimeout = fmt.Errorf("no response within %v", transport.AttemptTimeout)
 
 // prepare returns the request for the next attempt, or false if all parts were withdrawn.
-func (s *Sender) prepare(b *batch) (_ transport.Batch, ok bool) {
+func (s *Sender) prepare(b *batch) (_ transport.BatchRequest, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(b.parts) == 0 {
-		return transport.Batch{}, false
+		return transport.BatchRequest{}, false
 	}
 	if b.needsEncoding() {
 		b.encode(s.nextInSession())
@@ -121,7 +121,7 @@ func (s *Sender) prepare(b *batch) (_ transport.Batch, ok bool) {
 		defer s.mu.Unlock()
 		return b.begin(attempt)
 	}
-	return transport.Batch{Body: b.body, Traces: b.traces(), Begin: begin}, true
+	return transport.BatchRequest{Body: b.body, Traces: b.traces(), Begin: begin}, true
 }
 
 // endAttempt records the end of an attempt. ifSent is the batch's new progress if only this attempt may have

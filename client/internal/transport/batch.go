@@ -13,8 +13,8 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Batch is a request with a binary batch.
-type Batch struct {
+// BatchRequest is a request with a binary batch.
+type BatchRequest struct {
 	Body    []byte
 	Forward bool     // the node may pass it on to the leader
 	Traces  []string // traceparents
@@ -24,7 +24,7 @@ type Batch struct {
 	Begin func() bool
 }
 
-// ErrStopped means that [Batch.Begin] has returned false.
+// ErrStopped means that [BatchRequest.Begin] has returned false.
 var ErrStopped = errors.New("the callers are no longer waiting")
 
 // Response is the response to a batch. One of its fields is set.
@@ -67,7 +67,7 @@ func (r *Response) tokenRejected() bool {
 
 // Send sends a batch over a stream if it can, and otherwise as an HTTP request. It waits for at most
 // [AttemptTimeout].
-func (n *Node) Send(ctx context.Context, b Batch) *Response {
+func (n *Node) Send(ctx context.Context, b BatchRequest) *Response {
 	ctx, cancel := context.WithTimeout(ctx, AttemptTimeout)
 	defer cancel()
 	canStream := n.t.ownsHTTP() && !b.Forward && len(b.Traces) == 0 // a frame has no headers
@@ -93,7 +93,7 @@ func (n *Node) Send(ctx context.Context, b Batch) *Response {
 }
 
 // post sends a batch as an HTTP request.
-func (n *Node) post(ctx context.Context, b Batch) (_ *Response, streamOffered bool) {
+func (n *Node) post(ctx context.Context, b BatchRequest) (_ *Response, streamOffered bool) {
 	req, err := n.newBatchRequest(ctx, b.Forward)
 	if err != nil {
 		return &Response{Err: err}, false
@@ -134,7 +134,7 @@ func (n *Node) newBatchRequest(ctx context.Context, forward bool) (*http.Request
 	return req, nil
 }
 
-// batchBody is the body of a request. It calls [Batch.Begin] on the first read.
+// batchBody is the body of a request. It calls [BatchRequest.Begin] on the first read.
 type batchBody struct {
 	begin func() bool
 	begun bool

@@ -80,10 +80,10 @@ func takeBatch() []byte {
 	return wire.AppendBatch(nil, &b)
 }
 
-// take sends a batch with one take. begin is the result of [transport.Batch.Begin].
+// take sends a batch with one take. begin is the result of [transport.BatchRequest.Begin].
 func take(t *testing.T, n *transport.Node, begin bool) (_ *transport.Response, begun bool) {
 	var asked atomic.Bool
-	r := n.Send(t.Context(), transport.Batch{Body: takeBatch(), Begin: func() bool { asked.Store(true); return begin }})
+	r := n.Send(t.Context(), transport.BatchRequest{Body: takeBatch(), Begin: func() bool { asked.Store(true); return begin }})
 	return r, asked.Load()
 }
 
@@ -131,7 +131,9 @@ func TestALateReplyDoesNotReachTheNextBatch(t *testing.T) {
 	s.writing.Lock()
 	ctx, cancel := context.WithCancel(t.Context())
 	late := make(chan *transport.Response)
-	go func() { late <- n.Send(ctx, transport.Batch{Body: takeBatch(), Begin: func() bool { return true }}) }()
+	go func() {
+		late <- n.Send(ctx, transport.BatchRequest{Body: takeBatch(), Begin: func() bool { return true }})
+	}()
 	c := s.Client()
 	testutil.Eventually(t, "the second take is charged", func() bool {
 		state, _ := c.Peek(t.Context(), "api", "k")

@@ -9,8 +9,8 @@ import (
 	"github.com/rlstore/rlstore/internal/clientip"
 )
 
-// Sender describes who sent a request. Check its permissions only after the guard has admitted it.
-type Sender struct {
+// Identity describes who sent a request. Check its permissions only after the guard has admitted it.
+type Identity struct {
 	Address    string                // IP address
 	Token      *api.Token            // nil if there is no valid token
 	Credential catalogfsm.Credential // the token for the catalog's log, valid or not
@@ -24,9 +24,9 @@ type Sender struct {
 	rejections   *rejections
 }
 
-func (g *Guard) newSender(remoteAddr string, role api.Role, scope access.Scope) Sender {
+func (g *Guard) newIdentity(remoteAddr string, role api.Role, scope access.Scope) Identity {
 	address := stripPort(remoteAddr)
-	return Sender{
+	return Identity{
 		Address: address, network: clientip.Key(clientip.Parse(address)), permissions: rootToken,
 		role: role, scope: scope, rejections: g.rejections,
 	}
@@ -40,7 +40,7 @@ func stripPort(address string) string {
 }
 
 // Caller identifies the sender for quotas and /v1/top.
-func (s *Sender) Caller() api.Caller {
+func (s *Identity) Caller() api.Caller {
 	if s.Token != nil {
 		return api.Caller{Token: s.Token.Name}
 	}
@@ -48,20 +48,20 @@ func (s *Sender) Caller() api.Caller {
 }
 
 // Has reports whether the sender has a role, or one that includes it.
-func (s *Sender) Has(role api.Role) bool { return access.Has(s.permissions, role) }
+func (s *Identity) Has(role api.Role) bool { return access.Has(s.permissions, role) }
 
 // Namespaces returns the namespaces that the sender is limited to, if any.
-func (s *Sender) Namespaces() []string { return s.permissions.Namespaces }
+func (s *Identity) Namespaces() []string { return s.permissions.Namespaces }
 
 // SeesAll reports whether the sender may see all policies, and the state of the cluster.
-func (s *Sender) SeesAll() bool { return len(s.permissions.Namespaces) == 0 }
+func (s *Identity) SeesAll() bool { return len(s.permissions.Namespaces) == 0 }
 
 // Sees reports whether the sender may see a policy.
-func (s *Sender) Sees(policy string) bool { return access.Sees(s.permissions, policy) }
+func (s *Identity) Sees(policy string) bool { return access.Sees(s.permissions, policy) }
 
 // CheckPolicy returns a problem if the sender isn't allowed to use a policy. Like [Guard.Admit], it counts the
 // request.
-func (s *Sender) CheckPolicy(name string) error {
+func (s *Identity) CheckPolicy(name string) error {
 	if s.Token != nil && s.rejectReason == "" && !access.Sees(s.Token, name) {
 		s.rejectReason = "outside its namespaces"
 		s.rejections.add(s)
