@@ -1,0 +1,23 @@
+package fsm
+
+import (
+	"testing"
+
+	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// A transcript can't put two revisions of a policy into one batch. The other tests are in testdata/scenarios/atomic.txt.
+func TestADeniedAtomicBatchDescribesEachTakeWithItsOwnLimits(t *testing.T) {
+	underNewLimit := take("k", 10)
+	underNewLimit.Policy = 1
+	b := batchOf(take("k", 1), underNewLimit, take("other", 5), take("other", 1))
+	b.Atomic = true
+	r := newRig(t)
+	older, newer := testSet("p", 1, 1, day, 6), testSet("p", 2, 1, day, 20)
+	r.applyOp(1, older, take("other", 1))
+	results, _ := r.applyBatch(1, b, older, newer)
+	testutil.Equal(t, "status", results[0].Status, wire.StatusDenied)
+	testutil.Equal(t, "tokens left under the old limit", results[0].Limits[0].Remaining, 6)
+	testutil.Equal(t, "tokens left under the new limit", results[1].Limits[0].Remaining, 20)
+}
