@@ -10,7 +10,7 @@ const (
 	// maxQueueBytes limits the size of one shard's queue. A full queue holds about a quarter of a second of
 	// work at the highest measured load.
 	maxQueueBytes = 16 << 20
-	// proposalBytes is the memory for a proposal, without its operations.
+	// proposalBytes is the memory for a proposal, without its operations and limits.
 	proposalBytes = 256
 )
 
@@ -28,6 +28,7 @@ type fairQueue struct {
 // caller's previous proposal or, if there is none, the queue's current turn.
 type queued struct {
 	Proposal
+	size int // counts against its caller
 	turn int
 }
 
@@ -39,6 +40,9 @@ func newQueue() fairQueue {
 func (q *fairQueue) push(p Proposal) bool {
 	b := p.Batch()
 	size := proposalBytes + len(b.Ops)
+	for _, s := range p.Sets() { // they go into the log even if no operation uses them
+		size += len(s.Encoded)
+	}
 	if !q.room.Take(b.CallerID, size) {
 		return false
 	}
@@ -46,7 +50,7 @@ func (q *fairQueue) push(p Proposal) bool {
 	turn := max(q.turn, q.lastTurn[b.CallerID]) + size
 	q.lastTurn[b.CallerID] = turn
 	i, _ := slices.BinarySearchFunc(q.waiting, turn+1, func(w queued, turn int) int { return w.turn - turn })
-	q.waiting = slices.Insert(q.waiting, i, queued{p, turn})
+	q.waiting = slices.Insert(q.waiting, i, queued{p, size, turn})
 	return true
 }
 
@@ -58,7 +62,7 @@ func (q *fairQueue) pop() {
 	b := first.Batch()
 	q.turn = first.turn
 	q.bytes -= len(b.Ops)
-	q.room.Add(b.CallerID, -proposalBytes-len(b.Ops))
+	q.room.Add(b.CallerID, -first.size)
 	if q.lastTurn[b.CallerID] == first.turn {
 		delete(q.lastTurn, b.CallerID)
 	}

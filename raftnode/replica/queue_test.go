@@ -2,8 +2,10 @@ package replica
 
 import (
 	"math/rand/v2"
+	"slices"
 	"testing"
 
+	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/testutil"
 )
 
@@ -49,5 +51,16 @@ func TestCallersTakeTurns(t *testing.T) {
 	}
 	if q.bytes != 0 || q.room.Used() != 0 || len(q.lastTurn) != 0 {
 		t.Errorf("an empty queue has %d bytes, uses %d, and knows %d callers", q.bytes, q.room.Used(), len(q.lastTurn))
+	}
+}
+
+func TestLimitsCountTowardsACallersTurn(t *testing.T) {
+	q := newQueue()
+	manyLimits, moreOps := proposalOfSize(1, 10), proposalOfSize(2, 1000)
+	manyLimits.sets = slices.Repeat([]*policy.LimitSet{policy.Unknown("p")}, 1000)
+	q.push(manyLimits)
+	q.push(moreOps)
+	if q.waiting[0].Proposal != moreOps {
+		t.Error("the proposal with 1,000 sets of limits is first, although it writes more to the log")
 	}
 }
