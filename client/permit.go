@@ -114,7 +114,8 @@ func deniedPermitError() error {
 
 // KeepAlive renews the permit whenever a third of its [TTL] has passed, until ctx ends, stop is
 // called, or the client is closed. Use the returned context for the work that needs the permit: it
-// ends with the cause [ErrPermitLost] before the permit can expire. stop does not release the permit.
+// ends with the cause [ErrPermitLost] before the permit can expire, unless the machine is suspended in the
+// meantime. stop does not release the permit.
 func (p *Permit) KeepAlive(ctx context.Context) (held context.Context, stop context.CancelFunc) {
 	held, cancel := context.WithCancelCause(ctx)
 	lose := func(why error) { cancel(fmt.Errorf("%w: %w", ErrPermitLost, why)) }

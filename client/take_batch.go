@@ -53,7 +53,7 @@ const (
 )
 
 // TakeBatch decides many takes and returns their results in order. Requests for the same shard
-// are decided in order; different shards work in parallel.
+// are decided in order, except that takes from memory come first. Different shards work in parallel.
 //
 // Each result has its own error. If TakeBatch itself returns an error, no request was applied.
 //

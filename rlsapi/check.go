@@ -44,7 +44,7 @@ func (c *check) record(kind wire.Kind, a adapter.Answer) error {
 			c.Remaining -= c.descriptor.hits
 		}
 		c.Allowed = c.Remaining >= 0
-		if c.ResetAfter == 0 { // the store has no bucket yet, so work out when the window ends
+		if c.ResetAfter == 0 && a.Window > 0 { // the store has no bucket yet, so work out when the window ends
 			c.ResetAfter = a.Window - time.Duration(time.Now().UnixNano())%a.Window
 		}
 	} else if !c.Allowed {
