@@ -67,7 +67,7 @@ func (d *Decision) setFromMemory(it *sender.Item, local *membucket.Decision) boo
 	return true
 }
 
-// limitsOf implements [membucket.Config.Derive].
+// limitsOf is the client's [membucket.Config.Derive]. It converts the limits once, instead of for each take.
 func limitsOf(state *membucket.StoreState) any {
 	limits := make([]LimitState, len(state.Set.Limits))
 	for i, l := range state.Set.Limits {
@@ -76,7 +76,7 @@ func limitsOf(state *membucket.StoreState) any {
 	return limits
 }
 
-// sendLeaseRequest implements [membucket.Config.Send].
+// sendLeaseRequest is the client's [membucket.Config.Send].
 func (c *Client) sendLeaseRequest(req *membucket.StoreRequest) {
 	cl := c.newCall(len(req.Ops), make([]BatchResult, len(req.Ops)))
 	cl.lease = req

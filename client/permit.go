@@ -99,7 +99,7 @@ func (p *Permit) setValidUntil(t time.Time) {
 }
 
 // Release returns the permit, so that others can acquire it. It is safe to repeat, even after the permit
-// has expired.
+// has expired. Once the store has forgotten the permit, Release fails with [ErrNotFound].
 func (p *Permit) Release(ctx context.Context) error {
 	if !p.Allowed {
 		return deniedPermitError()

@@ -56,7 +56,8 @@ func (c *Client) decideWithoutStore(ctx context.Context, it *sender.Item, err er
 	if !isUndecided(err) || !breaker.IsOutage(err) || it.Inline || it.Kind != wire.Take && it.Kind != wire.Peek {
 		return d, err
 	}
-	// After other errors, the nodes were asked already. External limits are not in the catalog.
+	// An open breaker fails a take without asking any node, so ask now for the rule of an unknown policy.
+	// External limits have no policy to ask for.
 	if errors.Is(err, errBreakerOpen) && c.dir.Policies.Get(it.Policy) == nil && !wire.IsExternal(it.Policy) && ctx.Err() == nil {
 		ctx, cancel := c.withTimeout(ctx)
 		defer cancel()

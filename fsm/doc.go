@@ -42,7 +42,8 @@
 //     Together, a bucket's takes and the tokens spent from its leases stay within the limits.
 //  8. All memory is bounded by constants, except for the buckets. A full bucket without holds
 //     is deleted, because it is equivalent to a new one. The work for an entry depends on its
-//     size, not on the size of the state. Only the entry that ends a restore rebuilds the whole shard.
+//     size, not on the size of the state. There are two exceptions: a reset removes all holds of its
+//     bucket, and the entry that ends a restore rebuilds the whole shard.
 //  9. If the machine finds a corrupt bucket, it replaces it with a new one, and [Stats]
 //     counts the replacements by kind of [Corruption].
 //

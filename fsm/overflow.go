@@ -112,7 +112,7 @@ func (m *Machine) inlineIsFull(b *bucket) bool {
 		return false
 	}
 	setBytes := s.usage.sets * bytesPerSet
-	if !b.place.Found {
+	if !b.place.Found { // new keys overflow at 1 × the free memory, so 3 × leaves room for their overflow buckets
 		return s.usage.bytes+setBytes > 3*m.freeMemory()
 	}
 	return setBytes > m.freeMemory() && m.table.Get(b.place).LimitsID() != s.id

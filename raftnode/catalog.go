@@ -67,8 +67,11 @@ func (n *Node) AuthEnabled() bool {
 	return n.cfg.RootTokenFingerprint != "" || n.catalog.View().Auth || needsTokens(n.identity.Get().Auth, n.CatalogCurrent, n.Catalog)
 }
 
-// needsTokens honors the setting saved in node.json while the catalog may be stale, for example right after a
-// start. It reads the catalog last, because the copy may catch up at any moment.
+// needsTokens reports whether auth is on. While this node's copy of the catalog may be stale, for example right
+// after a start, the setting saved in node.json counts too.
+//
+// The order matters. If it read the catalog first, it could see a stale "off", then learn that the copy has just
+// caught up, and so ignore the saved "on".
 func needsTokens(saved bool, isCurrent func() bool, catalog func() *catalogfsm.View) bool {
 	return saved && !isCurrent() || catalog().Auth
 }

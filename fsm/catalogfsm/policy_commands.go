@@ -106,9 +106,9 @@ func (cmd *DeletePolicy) apply(v *View, _ uint64) (*Result, error) {
 func checkPreconditions(name string, old *Policy, match *uint64, anyMatch, noneMatch bool) *api.Problem {
 	switch {
 	case old == nil && match != nil:
-		return api.NewProblem(api.RevisionConflict, "there is no policy %s, hence not at revision %d", name, *match)
+		return api.NewProblem(api.RevisionConflict, "there is no policy %s, but the request expects revision %d", name, *match)
 	case old == nil && anyMatch:
-		return api.NewProblem(api.RevisionConflict, "there is no policy %s, and the request is for one that exists", name)
+		return api.NewProblem(api.RevisionConflict, "there is no policy %s, but the request expects it to exist", name)
 	case old != nil && match != nil && old.Doc.Revision != *match:
 		return api.NewProblem(api.RevisionConflict, "the policy %s is at revision %d, not %d", name, old.Doc.Revision, *match)
 	case old != nil && noneMatch:

@@ -8,6 +8,9 @@
 //     the shard, the part goes to its own log, otherwise to the leader (shards.go).
 //  3. It merges the replies (reply.go).
 //
+// In step 2, each part passes through dispatch, sendWithRule (if it has a failure rule), sendWithRetries and
+// sendOnce, in that order.
+//
 // The other files:
 //
 //   - lease_requests.go gets the tokens for memory.go. hot.go finds the keys that need them

@@ -87,7 +87,8 @@ func (r *Router) Forward(ctx context.Context, nodeID member.ID, shard uint32, ba
 	return reply, callProblem(shard, nodeID, err)
 }
 
-// ForwardHandler returns the receiving side of [Router.Forward].
+// ForwardHandler returns the receiving side of [Router.Forward]. It answers any node: nodes trust each other,
+// and the first node has checked the caller's token.
 func ForwardHandler(decide func(ctx context.Context, shard uint32, batch []byte) ([]byte, error)) mesh.Handler {
 	return func(ctx context.Context, _ mesh.Identity, req []byte) ([]byte, error) {
 		if len(req) < 4 {

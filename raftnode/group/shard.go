@@ -60,7 +60,8 @@ func (s *Shard) FirstEntry(stamp uint64) ([]byte, error) {
 // Serve implements [replica.Service]. It accepts takes, and keeps the shard's settings in step with the
 // catalog.
 func (s *Shard) Serve(ctx context.Context) {
-	defer s.beginServing()()
+	endServing := s.beginServing()
+	defer endServing()
 	s.correctTimeOfDay() // before the first take
 	s.syncMemoryLimit()
 	s.finishRestore()

@@ -3,6 +3,9 @@ package sender
 import (
 	"strings"
 	"testing"
+
+	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 func TestABatchPrefersSampledTraces(t *testing.T) {
@@ -18,5 +21,33 @@ func TestABatchPrefersSampledTraces(t *testing.T) {
 		if got := strings.Join(b.traces(), " "); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
+	}
+}
+
+// A caller that withdraws is told whether its part may have been applied. Both answers must stay true.
+func TestAWithdrawnPartIsSentOnlyIfItsCallerWasToldSo(t *testing.T) {
+	for name, c := range map[string]struct {
+		progress    progress
+		mayBeSent   bool // the current attempt may send the body that has the part
+		wantEncoded bool // the next attempt gets a new body
+	}{
+		"before the first byte": {unsent, false, true},
+		"while it is sent":      {sent, true, false},
+		"after a lost reply":    {unknown, true, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			stays, leaves := &Part{Items: []*Item{{Policy: "p"}}}, &Part{Items: []*Item{{Policy: "p"}}}
+			b := batch{progress: c.progress}
+			b.add(stays)
+			b.add(leaves)
+			b.encode(wire.Session{})
+			attempt := b.attempt
+
+			b.detach(leaves, Failure{})
+			b.remove(leaves)
+			testutil.Equal(t, "MaybeApplied", leaves.Failure.MaybeApplied, c.mayBeSent)
+			testutil.Equal(t, "the attempt may begin", b.begin(attempt), c.mayBeSent)
+			testutil.Equal(t, "the batch needs encoding", b.needsEncoding(), c.wantEncoded)
+		})
 	}
 }

@@ -53,8 +53,10 @@ type unanswered struct {
 	deadEnd      *api.Problem // if not nil, sending the same batch again won't help
 }
 
-// add records an item's problem, unless it is final. It reports whether it has done so. inDoubt means that an
-// earlier attempt may have been applied, and that the problem comes from a node, which can't know.
+// add records an item's problem and returns true. If the problem is the item's final result, it returns false.
+//
+// inDoubt means that an earlier attempt may have been applied, and that this problem comes from a node instead of
+// the shard. The node doesn't know about that attempt, so its "not applied" isn't final.
 func (u *unanswered) add(p *api.Problem, inDoubt bool) bool {
 	switch {
 	case p.Outcome != api.NotApplied:
@@ -87,9 +89,9 @@ func (s *Sender) deliver(b *batch, r *wire.Reply) (finished []*Part, rest unansw
 			b.parts = append(b.parts, p)
 		}
 	}
-	// Only a replayed reply says what became of an earlier attempt.
+	// An earlier attempt with an unknown outcome stays unknown, unless the shard has replayed its reply.
 	rest.maybeApplied = rest.maybeApplied || b.progress == unknown && !r.Replayed
-	b.progress, s.lastErr = refused, nil // this concerns the parts that are left, if any
+	b.progress, s.lastErr = refused, nil // any parts that are left were refused
 	if rest.maybeApplied {
 		b.progress = unknown
 	}
