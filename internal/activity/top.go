@@ -40,7 +40,7 @@ func newPeriodCounts() periodCounts {
 	return periodCounts{newSketch[bucketID](), newSketch[bucketID](), newSketch[api.Caller]()}
 }
 
-// NewTop returns empty counts. Its methods take the time of a monotonic clock.
+// NewTop returns empty counts. Its methods take the time since the node started.
 func NewTop() *Top {
 	t := &Top{current: newPeriodCounts(), previous: newPeriodCounts()}
 	t.oneIn.Store(1)
@@ -128,7 +128,7 @@ func (t *Top) Read(now time.Duration, by string) TopPart {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	current := t.period(now)
-	covered := topPeriod + now - t.periodStart
+	covered := min(topPeriod+now-t.periodStart, max(now, time.Second)) // less if the node has just started
 	p := addParts(t.previous.read(by, covered), current.read(by, covered))
 	for i := range p.Keys { // a key may have only takes in one period, and only denials in the other
 		k := &p.Keys[i]

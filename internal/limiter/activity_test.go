@@ -46,7 +46,7 @@ func TestTopCountsCallersOnTheReceivingNode(t *testing.T) {
 		c.n1.CountRejected(b)
 		c.n2.CountRejected(b)
 		c.n2.CountRejected(b)
-		ofA, ofB := api.TopCaller{Caller: a, TakesPerSecond: 0.1, Denied: 2}, api.TopCaller{Caller: b, TakesPerSecond: 0.03, Rejected: 3}
+		ofA, ofB := api.TopCaller{Caller: a, TakesPerSecond: 6, Denied: 2}, api.TopCaller{Caller: b, TakesPerSecond: 2, Rejected: 3}
 		wantList(t, "callers by takes", c.top(api.TopTaken, 20).Callers, ofA, ofB)
 		wantList(t, "callers by denials", c.top(api.TopDenied, 20).Callers, ofB, ofA)
 	})

@@ -30,6 +30,7 @@ func NewPeek(a *cli.App) *cobra.Command {
 			if s.Source == api.SourceLocal { // this process's own bucket, which is always full
 				return client.ErrUnavailable
 			}
+			o.mentionAnonymousBucket(ctx, a, c)
 			answer := api.PeekResponse{State: apiState(s)}
 			return a.Print(answer, func(w io.Writer) { writeState(w, o.key, answer.State, o.verbose) })
 		}),
@@ -90,6 +91,7 @@ func NewReset(a *cli.App) *cobra.Command {
 				result = "but it shares an overflow bucket, which can't be reset. " +
 					"To give the key its own bucket, raise max_keys or bucket-memory"
 			}
+			o.mentionAnonymousBucket(ctx, a, c)
 			return a.Print(api.ResetResponse{Reset: true}, func(w io.Writer) {
 				fmt.Fprintf(w, "reset %s in policy %s; %s\n", o.key, o.policy, result)
 			})
@@ -97,4 +99,17 @@ func NewReset(a *cli.App) *cobra.Command {
 	}
 	o.registerAnonymous(cmd)
 	return cmd
+}
+
+// mentionAnonymousBucket tells the user if the key has a second, anonymous bucket that is in use. That may be the
+// one that limits its owner.
+func (o *bucketOptions) mentionAnonymousBucket(ctx context.Context, a *cli.App, c *client.Client) {
+	if o.anonymous {
+		return
+	}
+	s, err := c.Explain(ctx, o.policy, o.key, 1, client.Anonymous())
+	if err == nil && s.Policy == api.Anonymous(o.policy) && s.Remaining < s.Limit {
+		fmt.Fprintf(a.Stderr, "note: the anonymous bucket of this key has %d of %d left; to use that one, add --anonymous\n",
+			s.Remaining, s.Limit)
+	}
 }

@@ -29,6 +29,7 @@ func NewExplain(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			o.mentionAnonymousBucket(ctx, a, c)
 			return a.Print(x, func(w io.Writer) { writeExplanation(w, &x) })
 		}),
 	}
