@@ -29,6 +29,16 @@ func TestTopCountsStayForOneToTwoPeriods(t *testing.T) {
 	check(1000*topPeriod, api.TopTaken)
 }
 
+func TestACallersRateIsAnAverageOverTheTimeCovered(t *testing.T) {
+	top := NewTop()
+	for now := time.Duration(0); now < 3*api.TopWindow; now += time.Second {
+		top.AddCaller(now, api.Caller{Token: "steady"}, Tally{Taken: 10})
+		if got := top.Read(now+time.Second, api.TopTaken).Callers[0].TakesPerSecond; math.Abs(got-10) > 1e-9 {
+			t.Fatalf("after %v, the rate is %g, want 10", now+time.Second, got)
+		}
+	}
+}
+
 func TestADeniedKeyKeepsItsTakenCountWhenOtherKeysAreBusier(t *testing.T) {
 	decisions := []api.TopKey{{Policy: "api", Key: "ann", Taken: 5}, {Policy: "api", Key: "ann", Denied: 1}}
 	for i := range sketchKeys {
