@@ -135,9 +135,9 @@ func (c *Client) senderOf(it *sender.Item) *sender.Sender {
 // recheckInterval is how often a call that has outlasted the client's timeout checks whether it applies now.
 const recheckInterval = 100 * time.Millisecond
 
-// wait waits until all parts are back. It withdraws them when ctx ends, or when the client's timeout has passed
-// and applies. If ctx has a later deadline, the timeout applies only to takes with a failure rule. The client may
-// learn of such a rule from any response, so it keeps checking.
+// wait waits until all parts are back. It withdraws them when ctx ends or the client's timeout passes. If ctx has
+// a later deadline, the timeout applies only to takes with a failure rule. Any response may bring such a rule, so
+// wait keeps checking.
 func (cl *storeCall) wait(ctx context.Context) {
 	deadline, hasDeadline := ctx.Deadline()
 	if !hasDeadline || deadline.Sub(cl.start) > cl.timeout {

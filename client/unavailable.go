@@ -65,7 +65,7 @@ func (c *Client) decideWithoutStore(ctx context.Context, it *sender.Item, err er
 	}
 	open := Decision{Allowed: true, Cost: it.Cost, State: State{Policy: it.Policy, Key: it.Key, Source: api.SourceOpen}}
 	set := c.dir.Policies.Get(it.Policy)
-	if set == nil && c.defaultRule == Open && !transport.IsPermanent(err) { // a wrong CA would go unnoticed
+	if set == nil && c.defaultRule == Open && !transport.IsPermanent(err) { // failing open would hide a wrong CA
 		return open, nil
 	} else if set == nil {
 		return d, err

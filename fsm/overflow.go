@@ -24,7 +24,7 @@ import (
 //     MaxKeys, and are created even when there is no room.
 //   - All inline limits count as one policy. Callers can invent any number of them, each with its own
 //     overflow buckets. So once they use three times the free memory, they don't even get overflow buckets.
-//     And once the limits alone use as much memory as remains free, existing buckets can't switch to others.
+//     An existing bucket can't switch to other limits once the sets alone use more memory than remains free.
 //   - Existing buckets stay, even if a limit is lowered.
 func (m *Machine) loadOverflow(b *bucket, op *operation) {
 	key := op.set.overflowKey(op.keyHash)
@@ -105,14 +105,14 @@ const bytesPerSet = 1 << 10
 var errInlineFull = opError{api.TooManyRequests,
 	"inline limits have used up their share of the bucket memory; use fewer different limits, or a policy"}
 
-// inlineIsFull reports whether the loaded bucket b has inline limits that there is no memory for.
+// inlineIsFull reports whether b has inline limits, and there is no memory left for them.
 func (m *Machine) inlineIsFull(b *bucket) bool {
 	s := b.set
 	if m.maxMemory == 0 || s.account() != wire.InlinePrefix {
 		return false
 	}
 	setBytes := s.usage.sets * bytesPerSet
-	if !b.place.Found { // new keys overflow at 1 × the free memory, so 3 × leaves room for their overflow buckets
+	if !b.place.Found { // the factor 3 leaves room for overflow buckets
 		return s.usage.bytes+setBytes > 3*m.freeMemory()
 	}
 	return setBytes > m.freeMemory() && m.table.Get(b.place).LimitsID() != s.id

@@ -119,7 +119,7 @@ func (i *Interceptor) take(ctx context.Context, method string, setHeader func(me
 		key, opts = i.anonymous(ctx, method), []client.TakeOption{client.Anonymous()}
 	}
 	if key == "" {
-		return status.Error(codes.InvalidArgument, "cannot tell who made the call; it has no API key or other identity")
+		return status.Error(codes.InvalidArgument, "the call does not identify its sender")
 	}
 	d, err := i.taker.Take(middleware.ClientTimeout(ctx), i.policy, key, cost, opts...)
 	if err != nil && ctx.Err() != context.Canceled {

@@ -126,7 +126,7 @@ func (c *config) allow(t Taker, w http.ResponseWriter, r *http.Request) bool {
 		key, opts = c.anonymous(r), []client.TakeOption{client.Anonymous()}
 	}
 	if key == "" {
-		respondProblem(w, r, http.StatusBadRequest, "", "Cannot tell who sent the request; it has no API key or other identity", nil)
+		respondProblem(w, r, http.StatusBadRequest, "", "The request does not identify its sender", nil)
 		return false
 	}
 	d, err := t.Take(middleware.ClientTimeout(r.Context()), c.policy(r), key, cost, opts...)

@@ -19,8 +19,8 @@ const (
 	// take needs a lookup for each length.
 	maxPrefixes = 64
 
-	// overridePartitions is how many partitions a policy's overrides of keys are hashed into, and likewise its
-	// patterns. An edit copies only one.
+	// overridePartitions is the number of partitions for a policy's key overrides. Its patterns have as many
+	// again. An edit copies only one partition.
 	overridePartitions = 256
 )
 

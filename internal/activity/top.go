@@ -60,7 +60,7 @@ func (t *Top) AddKeys(now time.Duration, ops int, decisions iter.Seq[api.TopKey]
 	c := t.period(now)
 	for d := range decisions {
 		id := bucketID{d.Policy, d.Key}
-		// A key that is new to one sketch brings along its count from the other, which may evict it later.
+		// When a key enters one sketch, copy its count from the other, which may evict the key later.
 		if d.Denied > 0 {
 			if countBucket(c.denied, id, uint64(weight)) {
 				c.denied.addDetails(id, Tally{Taken: c.taken.atLeast(id)})
@@ -140,7 +140,7 @@ func (t *Top) Read(now time.Duration, by string) TopPart {
 	return p
 }
 
-// read returns the counts of one period. The callers' takes are spread over the time that both periods cover.
+// read returns the counts of one period. covered is the length of both periods together, for the callers' rates.
 func (pc periodCounts) read(by string, covered time.Duration) TopPart {
 	ranked := pc.taken
 	if by == api.TopDenied {

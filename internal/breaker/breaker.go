@@ -20,8 +20,8 @@ import (
 // IsOutage reports whether a take failed with err because it didn't reach a working shard. Only then may a failure
 // rule decide it. Nodes, the Go client and its middleware all ask this function, so that they agree.
 //
-// It is no outage if the store turns a caller away, not even for being over its quota. Otherwise, a flood of takes
-// would lift the limit that it runs into.
+// A rejection is not an outage, even if the caller is only over its quota. Otherwise, a caller could bypass an
+// "open" policy by flooding the store.
 func IsOutage(err error) bool {
 	p, responded := errors.AsType[*api.Problem](err)
 	if !responded {

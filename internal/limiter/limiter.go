@@ -38,7 +38,7 @@ type Catalog interface {
 type Config struct {
 	Catalog     Catalog
 	Shards      Shards
-	AllowInline bool                  // accept inline limits (external ones always are); same on all nodes
+	AllowInline bool                  // must be the same on all nodes; doesn't affect external limits
 	Logger      *slog.Logger          // default: slog.Default()
 	Registerer  prometheus.Registerer // for metrics; can be nil
 	Clock       membucket.Clock       // default: membucket.MachineClock()

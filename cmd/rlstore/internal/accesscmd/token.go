@@ -130,8 +130,9 @@ func runTokenRevoke(ctx context.Context, a *cli.App, c *client.Client, o *cli.Co
 	}
 	i := slices.IndexFunc(tokens, func(t api.Token) bool { return t.Name == name })
 	if i < 0 && name == "root" {
-		return errors.New("the root token can't be revoked; replace the file in each node's --root-token-file")
-	} else if i < 0 {
+		return errors.New("the root token can't be revoked; to replace it, change --root-token-file on each node")
+	}
+	if i < 0 {
 		return fmt.Errorf("there is no token %q", name)
 	}
 	if isFullAdmin(tokens[i]) && !slices.ContainsFunc(slices.Concat(tokens[:i], tokens[i+1:]), isFullAdmin) {

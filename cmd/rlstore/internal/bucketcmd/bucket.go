@@ -101,15 +101,15 @@ func NewReset(a *cli.App) *cobra.Command {
 	return cmd
 }
 
-// mentionAnonymousBucket tells the user if the key has a second, anonymous bucket that is in use. That may be the
-// one that limits its owner.
+// mentionAnonymousBucket prints a note if the key's anonymous bucket is in use. That bucket may be the reason
+// why requests are denied.
 func (o *bucketOptions) mentionAnonymousBucket(ctx context.Context, a *cli.App, c *client.Client) {
 	if o.anonymous {
 		return
 	}
 	s, err := c.Explain(ctx, o.policy, o.key, 1, client.Anonymous())
 	if err == nil && s.Policy == api.Anonymous(o.policy) && s.Remaining < s.Limit {
-		fmt.Fprintf(a.Stderr, "note: the anonymous bucket of this key has %d of %d left; to use that one, add --anonymous\n",
+		fmt.Fprintf(a.Stderr, "note: this key also has an anonymous bucket, with %d of %d left; add --anonymous to select it\n",
 			s.Remaining, s.Limit)
 	}
 }

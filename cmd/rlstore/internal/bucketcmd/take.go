@@ -65,8 +65,8 @@ func runTake(ctx context.Context, a *cli.App, c *client.Client, o *bucketOptions
 	if err != nil {
 		return err
 	}
-	if d.Source == api.SourceLocal { // each run would start with a full bucket, and so be allowed
-		return fmt.Errorf("%w: it is not responding, and a command can't keep the bucket that on_unavailable: local needs",
+	if d.Source == api.SourceLocal { // every run would start with a full bucket, so no take would be denied
+		return fmt.Errorf("%w: it is not responding, and this command treats on_unavailable: local like closed",
 			client.ErrOutcomeUnknown)
 	}
 	if o.sleep {

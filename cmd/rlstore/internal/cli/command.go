@@ -23,7 +23,7 @@ var Offline = map[string]string{keyOffline: "true"}
 // Needs marks a command that needs a token with this role.
 func Needs(role api.Role) map[string]string { return map[string]string{keyRole: string(role)} }
 
-// onlyReads reports whether a token that can't change anything is enough for a command.
+// onlyReads reports whether a command changes nothing, judging by the role that it needs.
 func onlyReads(cmd *cobra.Command) bool {
 	role := api.Role(cmd.Annotations[keyRole])
 	return role == api.RoleRead || role == api.RoleTakeOrRead
