@@ -1848,6 +1848,7 @@ components:
         version: {type: string}
         go_version: {type: string}
         revision: {type: string}
+        cluster_id: {type: string, description: "Missing until the node belongs to a cluster"}
     FieldError:
       description: "One error in a document"
       type: object

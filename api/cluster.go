@@ -106,6 +106,10 @@ type Version struct {
 	Version   string `json:"version"`
 	GoVersion string `json:"go_version"`
 	Revision  string `json:"revision,omitempty"` // Git commit
+
+	// ClusterID lets a caller check which cluster answers at an address before it sends an access token.
+	// It is empty until the node belongs to a cluster.
+	ClusterID string `json:"cluster_id,omitempty"`
 }
 
 // Check returns an [InvalidRequest] problem if the id or an address is malformed. It accepts a request

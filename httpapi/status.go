@@ -67,7 +67,9 @@ func (r *request) visibleMetrics(all prometheus.Gatherer) ([]*dto.MetricFamily, 
 }
 
 func (s *Service) version(w http.ResponseWriter, _ *request) error {
-	return respondOK(w, s.Version)
+	v := s.Version
+	v.ClusterID = s.Cluster().ClusterID
+	return respondOK(w, v)
 }
 
 func (s *Service) cluster(w http.ResponseWriter, r *request) error {

@@ -95,14 +95,15 @@ func TestAuthEnableShowsAdminTokensThatWereCreatedMeanwhile(t *testing.T) {
 	}
 }
 
-// If the endpoint is down, commands use the cached address of another node. Without certificates, that address may
-// now belong to another program.
+// If the endpoint is down, commands use the cached address of another node. Without certificates, another machine
+// could pose as that node.
 func TestCachedAddressesDoNotGetAPlainToken(t *testing.T) {
 	var received atomic.Int32
-	other := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	other := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Authorization") != "" {
 			received.Add(1)
 		}
+		json.NewEncoder(w).Encode(api.Version{ClusterID: "c"})
 	}))
 	t.Cleanup(other.Close)
 	var cluster api.Cluster

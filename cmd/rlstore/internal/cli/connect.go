@@ -39,7 +39,7 @@ func (a *App) Connect(ctx context.Context) (*client.Client, error) {
 	}
 	c.Close()
 	finder := discover.Finder{Endpoints: a.Endpoints, NewClient: a.NewClient}
-	// A cached address may now belong to another program, which must not see the token.
+	// Without TLS, any machine that has taken over a cached address could pose as a node and get the token.
 	if a.CacheDir != "" && !a.plainToken {
 		finder.Cache = discover.Cache(filepath.Join(a.CacheDir, "rlstore"))
 	}
@@ -49,8 +49,8 @@ func (a *App) Connect(ctx context.Context) (*client.Client, error) {
 	if err != nil {
 		return nil, a.withAdvice(err)
 	}
-	if found.Detour != "" {
-		fmt.Fprintf(a.Stderr, "%s; using %s in the same cluster\n", found.Detour, found.URLs[0])
+	if found.WhyOthers != "" {
+		fmt.Fprintf(a.Stderr, "%s; using %s in the same cluster\n", found.WhyOthers, found.URLs[0])
 	}
 	a.nodes = found.URLs
 	a.client, err = a.NewClient(a.nodes)

@@ -88,9 +88,9 @@ func (g *globals) HasToken() bool { return g.token != "" || g.tokenFile != "" }
 // WantsJSON reports whether results are printed as JSON.
 func (g *globals) WantsJSON() bool { return g.output == "json" }
 
-// NewClient returns a client for these nodes, with the options that the global flags select.
-func (g *globals) NewClient(nodes []string, opts ...client.Option) (*client.Client, error) {
-	opts = append(opts, client.WithTimeout(g.Timeout))
+// NewClient returns a client for these nodes. The extra options override those of the global flags.
+func (g *globals) NewClient(nodes []string, extra ...client.Option) (*client.Client, error) {
+	opts := []client.Option{client.WithTimeout(g.Timeout)}
 	if g.tokenFile != "" {
 		opts = append(opts, client.WithTokenFile(g.tokenFile))
 	} else {
@@ -106,7 +106,7 @@ func (g *globals) NewClient(nodes []string, opts ...client.Option) (*client.Clie
 		}
 		opts = append(opts, client.WithTLS(conf))
 	}
-	c, err := client.New(nodes, opts...)
+	c, err := client.New(nodes, append(opts, extra...)...)
 	if err != nil {
 		return nil, InvalidUsage(err)
 	}

@@ -19,9 +19,9 @@ import (
 )
 
 const (
-	// patience is how long the endpoints have to respond before we also ask other nodes. In each round, we also
-	// keep trying a node that refuses connections for this long, because it may be starting.
-	patience = 500 * time.Millisecond
+	// firstWait is how long the endpoints have to respond before we also ask other nodes. We also keep trying a
+	// node that refuses connections for this long, because it may be starting.
+	firstWait = 500 * time.Millisecond
 	// stragglerWait is how long we wait for more nodes once one has responded.
 	stragglerWait = 100 * time.Millisecond
 )
@@ -35,15 +35,15 @@ type Finder struct {
 
 // Found is the result of [Finder.Find].
 type Found struct {
-	URLs    []string    // of the members that have responded
-	Cluster api.Cluster // as the first of them sees it
-	Detour  string      // why URLs lists nodes other than the endpoints, or ""
+	URLs      []string    // of the members that have responded
+	Cluster   api.Cluster // as the first of them sees it
+	WhyOthers string      // why URLs lists nodes other than the endpoints, or ""
 }
 
 // Find asks the endpoints. If none responds quickly, it asks them again until ctx ends, together with the other
 // known nodes of their cluster. If that fails too, the error says what is wrong with each endpoint.
 func (f *Finder) Find(ctx context.Context) (*Found, error) {
-	quick, cancel := context.WithTimeout(ctx, patience)
+	quick, cancel := context.WithTimeout(ctx, firstWait)
 	defer cancel()
 	found, err := f.ask(quick, members{})
 	if errors.Is(err, client.ErrUnavailable) && ctx.Err() == nil {
@@ -52,7 +52,7 @@ func (f *Finder) Find(ctx context.Context) (*Found, error) {
 			others, why = f.membersOf(&outsider.cluster), outsider.Error()
 		}
 		if found, err = f.ask(ctx, others); err == nil && !slices.Contains(f.Endpoints, found.URLs[0]) {
-			found.Detour = why
+			found.WhyOthers = why
 			return found, nil
 		}
 	}
@@ -75,8 +75,11 @@ func (f *Finder) ask(ctx context.Context, others members) (*Found, error) {
 	answers := make(chan answer, len(urls))
 	for _, url := range urls {
 		go func() {
-			cluster, err := f.probe(ctx, url)
-			answers <- answer{url, cluster, err}
+			a := answer{url: url, err: errOtherCluster}
+			if slices.Contains(f.Endpoints, url) || f.belongsTo(ctx, url, others.ClusterID) {
+				a.cluster, a.err = f.probe(ctx, url)
+			}
+			answers <- a
 		}()
 	}
 
@@ -89,7 +92,6 @@ func (f *Finder) ask(ctx context.Context, others members) (*Found, error) {
 		case a.err != nil && endpoint >= 0:
 			errs[endpoint] = a.err
 		case a.err != nil:
-		case endpoint < 0 && a.cluster.ClusterID != others.ClusterID: // the address now belongs to another cluster
 		case found == nil:
 			found = &Found{URLs: []string{a.url}, Cluster: a.cluster}
 			time.AfterFunc(stragglerWait, cancel)
@@ -108,24 +110,43 @@ func (f *Finder) ask(ctx context.Context, others members) (*Found, error) {
 	return nil, errors.Join(errs...)
 }
 
-// probe asks one node about its cluster. It waits for a slow node until ctx ends, but gives up early on one that
-// refuses connections.
+var errOtherCluster = errors.New("no node of the cluster responds at this address")
+
+// belongsTo reports whether a node of this cluster responds at url. It sends no access token, because a
+// remembered address may belong to another cluster or program by now.
+func (f *Finder) belongsTo(ctx context.Context, url, clusterID string) bool {
+	c, err := f.NewClient([]string{url}, client.WithToken(""), client.WithTokenFile(""))
+	if err != nil {
+		return false
+	}
+	defer c.Close()
+	v, err := unlessRefused(ctx, c.Version)
+	return err == nil && v.ClusterID == clusterID
+}
+
+// probe asks one node about its cluster.
 func (f *Finder) probe(ctx context.Context, url string) (api.Cluster, error) {
 	c, err := f.NewClient([]string{url})
 	if err != nil {
 		return api.Cluster{}, err
 	}
 	defer c.Close()
-	quick, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	cluster, err := c.Cluster(quick)
-	if errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, syscall.ECONNREFUSED) && ctx.Err() == nil {
-		cluster, err = c.Cluster(ctx)
-	}
+	cluster, err := unlessRefused(ctx, c.Cluster)
 	if cluster.Removed || describe.IsWaiting(&cluster, cluster.NodeID) {
 		return cluster, &notMemberError{cluster}
 	}
 	return cluster, err
+}
+
+// unlessRefused waits for a slow node until ctx ends, but gives up early on one that refuses connections.
+func unlessRefused[T any](ctx context.Context, ask func(context.Context) (T, error)) (T, error) {
+	quick, cancel := context.WithTimeout(ctx, firstWait)
+	defer cancel()
+	answer, err := ask(quick)
+	if errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, syscall.ECONNREFUSED) && ctx.Err() == nil {
+		return ask(ctx)
+	}
+	return answer, err
 }
 
 func (f *Finder) membersOf(c *api.Cluster) members {

@@ -35,8 +35,9 @@ func startNode(t *testing.T, delay time.Duration, clusterID string, others ...st
 	return s.URL
 }
 
-func newClient(endpoints []string, _ ...client.Option) (*client.Client, error) {
-	return client.New(endpoints, client.WithTimeout(time.Minute))
+func newClient(endpoints []string, extra ...client.Option) (*client.Client, error) {
+	opts := []client.Option{client.WithTimeout(time.Minute), client.WithToken("rls_secret")}
+	return client.New(endpoints, append(opts, extra...)...)
 }
 
 func checkFinds(t *testing.T, cache Cache, endpoint, want string) {
@@ -44,8 +45,8 @@ func checkFinds(t *testing.T, cache Cache, endpoint, want string) {
 	f := Finder{Endpoints: []string{endpoint}, NewClient: newClient, Cache: cache}
 	found, err := f.Find(t.Context())
 	testutil.Must(t, err)
-	if !slices.Equal(found.URLs, []string{want}) || (found.Detour == "") != (endpoint == want) {
-		t.Errorf("with endpoint %s, found %q with detour %q, want %s", endpoint, found.URLs, found.Detour, want)
+	if !slices.Equal(found.URLs, []string{want}) || (found.WhyOthers == "") != (endpoint == want) {
+		t.Errorf("with endpoint %s, found %q because %q, want %s", endpoint, found.URLs, found.WhyOthers, want)
 	}
 }
 
@@ -59,13 +60,20 @@ func TestCachedAddressesHelpWithAnyEndpointOfTheCluster(t *testing.T) {
 }
 
 func TestASlowEndpointGetsMoreTime(t *testing.T) {
-	slow := startNode(t, patience+patience/5, "c")
+	slow := startNode(t, firstWait+firstWait/5, "c")
 	checkFinds(t, "", slow, slow)
 }
 
-func TestACachedAddressOfAnotherClusterIsNotUsed(t *testing.T) {
+func TestACachedAddressOfAnotherClusterIsNotUsedAndGetsNoToken(t *testing.T) {
+	other := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Authorization") != "" {
+			t.Errorf("another cluster got the token with a request for %s", r.URL)
+		}
+		json.NewEncoder(w).Encode(api.Cluster{ClusterID: "other"})
+	}))
+	defer other.Close()
 	f := Finder{Endpoints: []string{down, alsoDown}, NewClient: newClient, Cache: Cache(t.TempDir())}
-	f.Cache.save(f.Endpoints, members{ClusterID: "c", URLs: []string{startNode(t, 0, "other")}})
+	f.Cache.save(f.Endpoints, members{ClusterID: "c", URLs: []string{other.URL}})
 	found, err := f.Find(t.Context())
 	if !errors.Is(err, client.ErrUnavailable) || !strings.Contains(err.Error(), down) || !strings.Contains(err.Error(), alsoDown) {
 		t.Errorf("got %+v (%v), want ErrUnavailable for both endpoints", found, err)
