@@ -17,10 +17,10 @@ import (
 // cluster-wide enforcement.
 type Node interface {
 	auth.Node
-	// ChangeCatalog applies a command, and returns when all reachable nodes have it. With
-	// noForward, it fails with [api.NotLeader] unless this node leads the catalog. Errors are
-	// problems.
-	ChangeCatalog(ctx context.Context, cmd catalogfsm.Command, noForward bool) (catalogfsm.Result, error)
+	// ChangeCatalog applies a command, and returns when all reachable nodes have it. Errors are problems.
+	ChangeCatalog(ctx context.Context, cmd catalogfsm.Command) (catalogfsm.Result, error)
+	// CheckLeader returns [api.NotLeader] unless this node leads the shard. Shard 0 is the catalog.
+	CheckLeader(shard uint32) error
 }
 
 // policy looks up a policy. A stale catalog is good enough to find one, but not to say that it doesn't exist.
@@ -102,7 +102,18 @@ func (s *Service) listOverrides(w http.ResponseWriter, r *request) error {
 // changeCatalog applies a command. The catalog rechecks the caller's token as it applies the command.
 func (s *Service) changeCatalog(r *request, cmd catalogfsm.Command) (catalogfsm.Result, error) {
 	r.change, cmd.By = changeOf(&cmd), &r.Credential
-	return s.Node.ChangeCatalog(r.Context(), cmd, r.noForward)
+	if err := s.checkForwarding(r, 0); err != nil {
+		return catalogfsm.Result{}, err
+	}
+	return s.Node.ChangeCatalog(r.Context(), cmd)
+}
+
+// checkForwarding returns an error if another node leads the shard, and the caller forbids forwarding.
+func (s *Service) checkForwarding(r *request, shard uint32) error {
+	if !r.noForward {
+		return nil
+	}
+	return s.Node.CheckLeader(shard)
 }
 
 // policyName returns the policy name in the URL, or "" if the route has none. It fails if the caller isn't allowed

@@ -34,9 +34,8 @@ type Limiter interface {
 // Members changes the nodes and leaders of the cluster. Errors are problems.
 type Members interface {
 	// Transfer transfers the leadership of a shard to a node, or to the least loaded node if to
-	// is "". It returns once the new leader is serving. With noForward, it fails with [api.NotLeader]
-	// unless this node leads the shard.
-	Transfer(ctx context.Context, shard uint32, to string, noForward bool) (leader string, err error)
+	// is "". It returns once the new leader is serving.
+	Transfer(ctx context.Context, shard uint32, to string) (leader string, err error)
 	// AddMember adds a running node to the cluster. It is idempotent. The addresses are empty if the
 	// node is in api.Cluster.Waiting.
 	AddMember(ctx context.Context, id, raft, http string) error

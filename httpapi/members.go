@@ -31,7 +31,10 @@ func (s *Service) transferLeader(w http.ResponseWriter, r *request) error {
 	if err := r.beginChange(change{Member: to, Shard: new(shard)}); err != nil {
 		return err
 	}
-	leader, err := s.Members.Transfer(r.Context(), uint32(shard), to, r.noForward)
+	if err := s.checkForwarding(r, uint32(shard)); err != nil {
+		return err
+	}
+	leader, err := s.Members.Transfer(r.Context(), uint32(shard), to)
 	if err != nil {
 		return err
 	}

@@ -11,10 +11,7 @@ import (
 // fakeMembers is a cluster with nodes n1 and n2 and two shards.
 type fakeMembers struct{ *testNode }
 
-func (m fakeMembers) Transfer(_ context.Context, shard uint32, to string, noForward bool) (string, error) {
-	if err := m.checkLeader(noForward); err != nil {
-		return "", err
-	}
+func (m fakeMembers) Transfer(_ context.Context, shard uint32, to string) (string, error) {
 	switch {
 	case shard > 2:
 		return "", api.NewProblem(api.NotFound, "there is no shard %d", shard)

@@ -167,10 +167,7 @@ func (node *testNode) loseLeadership() {
 }
 
 // ChangeCatalog implements [Node].
-func (node *testNode) ChangeCatalog(_ context.Context, c catalogfsm.Command, noForward bool) (catalogfsm.Result, error) {
-	if err := node.checkLeader(noForward); err != nil {
-		return catalogfsm.Result{}, err
-	}
+func (node *testNode) ChangeCatalog(_ context.Context, c catalogfsm.Command) (catalogfsm.Result, error) {
 	node.mu.Lock()
 	defer node.mu.Unlock()
 	if node.changeErr != nil {
@@ -185,11 +182,10 @@ func (node *testNode) mustChange(c catalogfsm.Command) {
 	testutil.Must(node.t, err)
 }
 
-// checkLeader returns a problem if another node leads the catalog and the caller forbids forwarding.
-func (node *testNode) checkLeader(noForward bool) error {
+func (node *testNode) CheckLeader(uint32) error {
 	node.mu.Lock()
 	defer node.mu.Unlock()
-	if node.leader.Local || !noForward {
+	if node.leader.Local {
 		return nil
 	}
 	p := api.NewProblem(api.NotLeader, "shard 0 is led by another node")

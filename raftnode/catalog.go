@@ -44,9 +44,8 @@ func (n *Node) CatalogTime() uint64 {
 }
 
 // ChangeCatalog sends a command to the catalog's leader, and returns when every reachable node has applied
-// it. With noForward, a follower returns an error that names the leader instead. A removed node can't change
-// the catalog, because it would not see the result. Errors are *api.Problem.
-func (n *Node) ChangeCatalog(ctx context.Context, c catalogfsm.Command, noForward bool) (catalogfsm.Result, error) {
+// it. A removed node can't change the catalog, because it would not see the result. Errors are *api.Problem.
+func (n *Node) ChangeCatalog(ctx context.Context, c catalogfsm.Command) (catalogfsm.Result, error) {
 	catalog, err := n.groups.Catalog()
 	if err != nil {
 		return catalogfsm.Result{}, err
@@ -59,7 +58,7 @@ func (n *Node) ChangeCatalog(ctx context.Context, c catalogfsm.Command, noForwar
 			return catalogfsm.Result{}, err
 		}
 	}
-	return catalog.Change(ctx, c, noForward)
+	return catalog.Change(ctx, c)
 }
 
 // AuthEnabled reports whether requests need a token.
@@ -84,7 +83,7 @@ func (n *Node) requireAuth(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, peers.CallTimeout)
 	defer cancel()
-	if _, err := n.ChangeCatalog(ctx, catalogfsm.Command{SetAuth: &catalogfsm.SetAuth{Enabled: true}}, false); err != nil {
+	if _, err := n.ChangeCatalog(ctx, catalogfsm.Command{SetAuth: &catalogfsm.SetAuth{Enabled: true}}); err != nil {
 		n.logger.Debug("could not enable auth; trying again", "error", err)
 	}
 }

@@ -24,7 +24,7 @@ func TestACallerWithLittleTimeStillLearnsThatNothingWasApplied(t *testing.T) {
 	for _, n := range []*Node{follower, closedLeader} {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		defer cancel()
-		_, err := n.ChangeCatalog(ctx, catalogfsm.Command{SetAuth: &catalogfsm.SetAuth{Enabled: true}}, false)
+		_, err := n.ChangeCatalog(ctx, catalogfsm.Command{SetAuth: &catalogfsm.SetAuth{Enabled: true}})
 		if p := api.AsProblem(err); p.Code != api.NoLeader || p.Outcome != api.NotApplied || ctx.Err() != nil {
 			t.Errorf("%s: got %v with context error %v, want no-leader before the deadline", n.Name(), err, ctx.Err())
 		}
@@ -35,7 +35,7 @@ func TestAnInvalidCatalogWriteReturnsItsProblem(t *testing.T) {
 	t.Parallel()
 	n := startCluster(t, 1).nodes[0]
 	checkRefused(t, api.InvalidRequest, "enforcement: ", func() error {
-		_, err := n.ChangeCatalog(t.Context(), catalogfsm.Command{SetEnforcement: &catalogfsm.SetEnforcement{Enforcement: "on"}}, false)
+		_, err := n.ChangeCatalog(t.Context(), catalogfsm.Command{SetEnforcement: &catalogfsm.SetEnforcement{Enforcement: "on"}})
 		return err
 	})
 }
@@ -129,7 +129,7 @@ func TestANodeWithARootTokenEnablesAuthEverywhere(t *testing.T) {
 	off := catalogfsm.Command{SetAuth: &catalogfsm.SetAuth{}}
 	for _, n := range c.nodes {
 		testutil.Eventually(t, "disabling auth is refused", func() bool {
-			_, err := n.ChangeCatalog(t.Context(), off, false)
+			_, err := n.ChangeCatalog(t.Context(), off)
 			return api.AsProblem(err).Code == api.Conflict
 		})
 	}

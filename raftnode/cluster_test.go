@@ -219,13 +219,13 @@ func (c *testCluster) mustTake(shard uint32) {
 // mustChange changes the catalog through the first node.
 func (c *testCluster) mustChange(cmd catalogfsm.Command) {
 	c.t.Helper()
-	mustSucceed(c.t, func() error { _, err := c.nodes[0].ChangeCatalog(c.t.Context(), cmd, false); return err })
+	mustSucceed(c.t, func() error { _, err := c.nodes[0].ChangeCatalog(c.t.Context(), cmd); return err })
 }
 
 // mustTransfer makes a node the leader of a shard.
 func (c *testCluster) mustTransfer(shard uint32, to string) {
 	c.t.Helper()
-	mustSucceed(c.t, func() error { _, err := c.nodes[0].Transfer(c.t.Context(), shard, to, false); return err })
+	mustSucceed(c.t, func() error { _, err := c.nodes[0].Transfer(c.t.Context(), shard, to); return err })
 }
 
 // mustRemove removes a node through node i.

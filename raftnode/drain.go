@@ -9,13 +9,22 @@ import (
 	"github.com/rlstore/rlstore/internal/poll"
 )
 
+// CheckLeader returns a problem that names the leader of a shard, unless it is this node. Shard 0 is the catalog.
+func (n *Node) CheckLeader(shard uint32) error {
+	g, err := n.groups.Find(shard)
+	if err != nil {
+		return err
+	}
+	return g.CheckLeader()
+}
+
 // Transfer moves the leadership of a shard; shard 0 is the catalog. See [group.Group.Transfer].
-func (n *Node) Transfer(ctx context.Context, shard uint32, to string, noForward bool) (leader string, err error) {
+func (n *Node) Transfer(ctx context.Context, shard uint32, to string) (leader string, err error) {
 	g, err := n.groups.Find(shard)
 	if err != nil {
 		return "", err
 	}
-	return g.Transfer(ctx, to, noForward)
+	return g.Transfer(ctx, to)
 }
 
 // HandOver transfers leadership of all groups away from a node that is about to stop. The node will not

@@ -32,7 +32,7 @@ func (n *Node) FinalizeUpgrade(ctx context.Context) error {
 		}
 		newest = min(newest, s.NewestFormat)
 	}
-	_, err = n.ChangeCatalog(ctx, catalogfsm.Command{SetFormat: &catalogfsm.SetFormat{Format: newest}}, false)
+	_, err = n.ChangeCatalog(ctx, catalogfsm.Command{SetFormat: &catalogfsm.SetFormat{Format: newest}})
 	return err
 }
 

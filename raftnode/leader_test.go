@@ -36,12 +36,13 @@ func TestTransferExplainsWhyItIsImpossible(t *testing.T) {
 	c := startCluster(t, 3)
 	leader, follower, gone := c.awaitPreferredLeader(1), c.nodes[0], c.nodes[2].self.ID
 	transfer := func(shard uint32, to string) func() error {
-		return func() error { _, err := follower.Transfer(t.Context(), shard, to, false); return err }
+		return func() error { _, err := follower.Transfer(t.Context(), shard, to); return err }
 	}
 	checkRefused(t, api.NotFound, "there is no shard 3", transfer(3, ""))
 	checkRefused(t, api.InvalidRequest, "n9 is not in shard 1", transfer(1, "n9"))
-	if _, err := follower.Transfer(t.Context(), 1, "n1", true); api.AsProblem(err).Code != api.NotLeader {
-		t.Errorf("through a follower that must not forward: got %v, want not-leader", err)
+	testutil.Must(t, leader.CheckLeader(1))
+	if err := follower.CheckLeader(1); api.AsProblem(err).Code != api.NotLeader {
+		t.Errorf("CheckLeader on a follower: got %v, want not-leader", err)
 	}
 	if err := leader.groups.Shard(1).Replica.TransferTo(t.Context(), "n9"); !errors.Is(err, replica.ErrCantLead) {
 		t.Errorf("to a node that was removed meanwhile: got %v, want ErrCantLead", err)
@@ -69,7 +70,7 @@ func TestTheOutcomeOfAnInterruptedTransferIsUnknown(t *testing.T) {
 	}
 	leader := c.awaitPreferredLeader(1)
 	armed.Store(true)
-	if _, err := leader.Transfer(ctx, 1, "n1", false); err == nil || api.AsProblem(err).Outcome != api.Unknown {
+	if _, err := leader.Transfer(ctx, 1, "n1"); err == nil || api.AsProblem(err).Outcome != api.Unknown {
 		t.Errorf("got %v, want an unknown outcome", err)
 	}
 }

@@ -51,7 +51,7 @@ func (n *Node) remove(ctx context.Context, name string, expected member.ID) erro
 		return nil
 	}
 	if !n.peers.IsRemoved(id) {
-		if _, err := n.ChangeCatalog(ctx, catalogfsm.Command{RemoveMember: &catalogfsm.RemoveMember{ID: string(id)}}, false); err != nil {
+		if _, err := n.ChangeCatalog(ctx, catalogfsm.Command{RemoveMember: &catalogfsm.RemoveMember{ID: string(id)}}); err != nil {
 			return err
 		}
 	}

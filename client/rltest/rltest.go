@@ -263,7 +263,7 @@ var (
 	errNoSnapshots = api.NewProblem(api.Conflict, "rltest has no snapshots")
 )
 
-func (unsupported) Transfer(context.Context, uint32, string, bool) (string, error) {
+func (unsupported) Transfer(context.Context, uint32, string) (string, error) {
 	return memnode.ID, nil
 }
 func (unsupported) AddMember(context.Context, string, string, string) error { return errSingleNode }

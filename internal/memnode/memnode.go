@@ -150,7 +150,7 @@ func (n *Node) StalePeek(shard uint32, op wire.Op, set *policy.LimitSet) ([]byte
 	return n.shards[shard-1].StalePeek(op, set), 0, nil
 }
 
-func (n *Node) ChangeCatalog(_ context.Context, cmd catalogfsm.Command, _ bool) (catalogfsm.Result, error) {
+func (n *Node) ChangeCatalog(_ context.Context, cmd catalogfsm.Command) (catalogfsm.Result, error) {
 	return n.Change(cmd)
 }
 
@@ -159,6 +159,7 @@ func (n *Node) CatalogTime() uint64 { return uint64(time.Hour + n.now().Sub(n.st
 
 func (n *Node) Catalog() *catalogfsm.View                   { return n.catalog.View() }
 func (n *Node) CatalogCurrent() bool                        { return true }
+func (n *Node) CheckLeader(uint32) error                    { return nil }
 func (n *Node) AuthEnabled() bool                           { return n.Catalog().Auth }
 func (n *Node) Removed() bool                               { return false }
 func (n *Node) FreshCatalog() (*catalogfsm.View, error)     { return n.Catalog(), nil }

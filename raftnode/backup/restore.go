@@ -62,7 +62,7 @@ func (s *Service) Restore(ctx context.Context, r io.Reader, by *catalogfsm.Crede
 			return none, err
 		}
 	}
-	begun, err := s.ChangeCatalog(ctx, catalogfsm.Command{By: by, BeginRestore: &catalogfsm.BeginRestore{}}, false)
+	begun, err := s.ChangeCatalog(ctx, catalogfsm.Command{By: by, BeginRestore: &catalogfsm.BeginRestore{}})
 	if err != nil {
 		return none, err
 	}
@@ -162,7 +162,7 @@ func (s *Service) load(ctx context.Context, id uint64, file *os.File, catalog *c
 // retryChange changes the catalog, with the retries of retryStep.
 func (s *Service) retryChange(ctx context.Context, cmd catalogfsm.Command) error {
 	return retryStep(ctx, func() error {
-		_, err := s.ChangeCatalog(ctx, cmd, false)
+		_, err := s.ChangeCatalog(ctx, cmd)
 		return err
 	})
 }

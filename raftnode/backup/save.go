@@ -19,7 +19,7 @@ type Service struct {
 	Groups  *group.Groups
 	Catalog *catalogfsm.Machine // this node's copy
 	// ChangeCatalog and DiskLow are the node's methods of the same names.
-	ChangeCatalog func(ctx context.Context, cmd catalogfsm.Command, noForward bool) (catalogfsm.Result, error)
+	ChangeCatalog func(ctx context.Context, cmd catalogfsm.Command) (catalogfsm.Result, error)
 	DiskLow       func() bool
 	WallClock     clustertime.Clock
 	TempDir       string // holds a backup while it is restored

@@ -102,10 +102,9 @@ func (c *Catalog) expire(ctx context.Context) {
 	}
 }
 
-// Change applies a command, and returns when every reachable node has applied it. With noForward, a follower
-// returns an error that names the leader instead.
-func (c *Catalog) Change(ctx context.Context, cmd catalogfsm.Command, noForward bool) (catalogfsm.Result, error) {
-	answer, err := onLeaderOrRedirect(ctx, c.Group, noForward, peers.MethodCatalog, cmd, c.change)
+// Change applies a command, and returns when every reachable node has applied it.
+func (c *Catalog) Change(ctx context.Context, cmd catalogfsm.Command) (catalogfsm.Result, error) {
+	answer, err := onLeader(ctx, c.Group, peers.MethodCatalog, cmd, c.change)
 	switch {
 	case err != nil:
 		return catalogfsm.Result{}, err

@@ -77,22 +77,12 @@ func handler[G, Req, Resp any](find func(uint32) (G, error), f func(G, context.C
 // onLeader runs f on the leader of g: directly if this node is the leader, and otherwise by calling method.
 // It retries only if nothing was applied and a retry may help. Errors are *api.Problem.
 func onLeader[Req, Resp any](ctx context.Context, g *Group, method uint8, req Req,
-	f func(context.Context, Req) (Resp, error)) (Resp, error) {
-	return onLeaderOrRedirect(ctx, g, false, method, req, f)
-}
-
-// onLeaderOrRedirect is like onLeader, but with noForward, a follower returns an error that names the leader.
-func onLeaderOrRedirect[Req, Resp any](ctx context.Context, g *Group, noForward bool, method uint8,
-	req Req, f func(context.Context, Req) (Resp, error)) (resp Resp, err error) {
+	f func(context.Context, Req) (Resp, error)) (resp Resp, err error) {
 	timeout := findLeaderTimeout
 	if d, ok := ctx.Deadline(); ok { // leave time to tell the caller that nothing was applied
 		timeout = min(timeout, time.Until(d)*3/4)
 	}
 	final := poll.Within(ctx, timeout, 20*time.Millisecond, func() bool {
-		if noForward && !g.serving.Load() {
-			err = g.redirectToLeader()
-			return true
-		}
 		leader := g.findLeader()
 		switch m, known := g.peers.Member(leader); {
 		case leader == g.self:
@@ -117,8 +107,11 @@ func onLeaderOrRedirect[Req, Resp any](ctx context.Context, g *Group, noForward 
 	return resp, p
 }
 
-// redirectToLeader returns an error that names the leader of g.
-func (g *Group) redirectToLeader() error {
+// CheckLeader returns an error that names the leader of g, unless this node is the leader and is serving.
+func (g *Group) CheckLeader() error {
+	if g.Serving() {
+		return nil
+	}
 	p := replica.NotLeader(g.ID)
 	p.SlotMapVersion = g.view().SlotMapVersion()
 	if m, ok := g.peers.Member(g.findLeader()); ok {

@@ -20,10 +20,9 @@ const (
 )
 
 // Transfer makes the named node the leader. If to is "", it picks the least loaded voter that can lead. It
-// returns once the new leader is serving. That node keeps the leadership for pinTime, unless it fails. With
-// noForward, a follower returns an error that names the leader instead.
-func (g *Group) Transfer(ctx context.Context, to string, noForward bool) (leader string, err error) {
-	id, err := onLeaderOrRedirect(ctx, g, noForward, peers.MethodTransfer, to, g.transfer)
+// returns once the new leader is serving. That node keeps the leadership for pinTime, unless it fails.
+func (g *Group) Transfer(ctx context.Context, to string) (leader string, err error) {
+	id, err := onLeader(ctx, g, peers.MethodTransfer, to, g.transfer)
 	if err != nil {
 		return "", err
 	}
