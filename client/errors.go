@@ -18,7 +18,7 @@ var (
 	// ErrUnavailable means that the store did not decide in time. Nothing was applied.
 	ErrUnavailable = errors.New("the cluster is unavailable, so nothing was applied")
 	// ErrOutcomeUnknown means that the store may have applied the call, or may still do so.
-	ErrOutcomeUnknown = errors.New("the cluster may or may not have applied this")
+	ErrOutcomeUnknown = errors.New("the outcome is unknown, so the request may have been applied")
 	// ErrUnknownPolicy means that there is no policy with this name.
 	ErrUnknownPolicy = errors.New("unknown policy")
 	// ErrCostExceedsBurst means that the take can never succeed.

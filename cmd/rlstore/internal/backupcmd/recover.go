@@ -99,7 +99,7 @@ func writeRecovered(w io.Writer, g *rescue.Group) {
 	}
 	lastChange, lost := "-", "-"
 	if !g.Time.IsZero() {
-		lastChange = g.Time.Format(time.DateTime) + " UTC"
+		lastChange = g.Time.Format(time.RFC3339)
 	}
 	if g.CutOff {
 		lost = fmt.Sprintf("entries after %d", g.Index)

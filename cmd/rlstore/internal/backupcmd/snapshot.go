@@ -133,8 +133,8 @@ func runInspect(a *cli.App, file string) error {
 		return err
 	}
 	return a.Print(s, func(w io.Writer) {
-		fmt.Fprintf(w, "saved %s UTC from cluster %s with %s\n",
-			s.SavedAt.UTC().Format(time.DateTime), s.ClusterID, describe.Count(s.Shards, "shard", "shards"))
+		fmt.Fprintf(w, "saved %s from cluster %s with %s\n",
+			s.SavedAt.UTC().Format(time.RFC3339), s.ClusterID, describe.Count(s.Shards, "shard", "shards"))
 		cli.WriteRow(w, "POLICY", "BUCKETS")
 		for _, p := range s.Policies {
 			cli.WriteRow(w, p.Name, p.Buckets)
@@ -190,8 +190,8 @@ func runRestore(cmd *cobra.Command, a *cli.App, o *restoreOptions, file string) 
 		return err
 	}
 	if o.force {
-		what := fmt.Sprintf("This replaces all policies and buckets in the cluster with %s, saved %s UTC.",
-			snapshotSummary(&s), s.SavedAt.UTC().Format(time.DateTime))
+		what := fmt.Sprintf("This replaces all policies and buckets in the cluster with %s, saved %s.",
+			snapshotSummary(&s), s.SavedAt.UTC().Format(time.RFC3339))
 		if err := a.Confirm(&o.Confirmation, what); err != nil {
 			return err
 		}

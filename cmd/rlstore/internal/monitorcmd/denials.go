@@ -83,7 +83,8 @@ func runDenials(ctx context.Context, a *cli.App, c *client.Client, q api.DenialQ
 			if d.Shadowed {
 				d.Policy += " (shadow)"
 			}
-			cli.WriteRow(w, d.First.Local().Format(time.DateTime), d.Last.Local().Format(time.DateTime), d.Count, d.Policy, d.Key,
+			first, last := d.First.Local().Format(time.RFC3339), d.Last.Local().Format(time.RFC3339)
+			cli.WriteRow(w, first, last, d.Count, d.Policy, d.Key,
 				d.LimitName, fmt.Sprintf("%d of %d", d.Remaining, d.Limit), d.Cost, d.Commit.Shard, d.Commit.Index)
 		}
 		if len(list.Denials) == 0 && q.Key+q.Policy != "" {

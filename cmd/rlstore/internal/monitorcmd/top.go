@@ -144,6 +144,9 @@ func drawTop(w io.Writer, o *topOptions, top *api.Top, fetchErr error) error {
 }
 
 func writeTop(w io.Writer, top *api.Top) {
+	if len(top.Missing) > 0 {
+		fmt.Fprintf(w, "Incomplete: %s did not respond.\n\n", describe.And(top.Missing))
+	}
 	switch {
 	case len(top.Keys) > 0:
 		cli.WriteRow(w, "POLICY", "KEY", "DENIED", "TAKEN")
@@ -169,8 +172,5 @@ func writeTop(w io.Writer, top *api.Top) {
 	}
 	if errorBound > 0 {
 		fmt.Fprintf(w, "\nWith this many keys, the counts can be off by up to %d.\n", errorBound)
-	}
-	if len(top.Missing) > 0 {
-		fmt.Fprintf(w, "\nIncomplete: %s did not respond.\n", describe.And(top.Missing))
 	}
 }
