@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"strings"
 
+	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rlhttp"
 	"github.com/rlstore/rlstore/client/rltest"
 )
@@ -126,32 +127,52 @@ anonymous:
 	defer store.Close()
 	c := store.Client() // in production: client.New(endpoints)
 	mux := http.NewServeMux()
-	login := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { http.Error(w, "wrong password", http.StatusForbidden) })
 	cookies := map[string]string{"secret": "ann@example.com"} // from earlier logins
+	passwordIsCorrect := func(r *http.Request) bool { return r.PostFormValue("password") == "right" }
 
+	address := rlhttp.ByIP() // behind a load balancer, pass its network
 	account := func(r *http.Request) string { return strings.ToLower(r.PostFormValue("email")) }
 	knownBrowser := func(r *http.Request) string {
 		cookie, err := r.Cookie("known")
 		if err != nil || cookies[cookie.Value] != account(r) {
-			return ""
+			return "" // the attempt is anonymous
 		}
 		return account(r)
 	}
-	perAddress := rlhttp.New(c, "login/address")
+	perAddress := rlhttp.New(c, "login/address", rlhttp.WithKey(address))
 	perAccount := rlhttp.New(c, "login/account", rlhttp.WithKey(knownBrowser), rlhttp.WithAnonymous(account))
+
+	login := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !passwordIsCorrect(r) {
+			http.Error(w, "wrong password", http.StatusForbidden)
+			return
+		}
+		var opts []client.TakeOption
+		if knownBrowser(r) == "" {
+			opts = append(opts, client.Anonymous())
+		}
+		// If a refund fails, the attempt just counts.
+		c.RefundN(r.Context(), "login/account", account(r), 1, opts...)
+		c.RefundN(r.Context(), "login/address", address(r), 1)
+	})
 	mux.Handle("POST /login", perAddress(perAccount(login)))
 
-	try := func(cookie string) int {
-		r := httptest.NewRequest("POST", "/login", strings.NewReader("email=Ann@example.com&password=guess"))
-		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-		r.AddCookie(&http.Cookie{Name: "known", Value: cookie})
-		w := httptest.NewRecorder()
-		mux.ServeHTTP(w, r)
-		return w.Code
+	try := func(times int, cookie, password string) (statuses []int) {
+		for range times {
+			r := httptest.NewRequest("POST", "/login", strings.NewReader("email=Ann@example.com&password="+password))
+			r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+			r.AddCookie(&http.Cookie{Name: "known", Value: cookie})
+			w := httptest.NewRecorder()
+			mux.ServeHTTP(w, r)
+			statuses = append(statuses, w.Code)
+		}
+		return statuses
 	}
-	for range 6 {
-		fmt.Print(try("guess"), " ")
-	}
-	fmt.Println(try("secret"))
-	// Output: 403 403 403 403 403 429 403
+	fmt.Println("Ann, on a new laptop:", try(6, "", "right"))
+	fmt.Println("an attacker:", try(6, "", "guess"))
+	fmt.Println("Ann, with her cookie:", try(6, "secret", "right"))
+	// Output:
+	// Ann, on a new laptop: [200 200 200 200 200 200]
+	// an attacker: [403 403 403 403 403 429]
+	// Ann, with her cookie: [200 200 200 200 200 200]
 }
