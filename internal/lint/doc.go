@@ -1,5 +1,5 @@
 // Package lint checks rules that only this module has: imports point down, state machines are
-// deterministic, every package has a comment, and the tests and paths in the documentation exist.
+// deterministic, and the tests and paths in the documentation exist.
 //
 // To run the checks, run the package's tests.
 package lint

@@ -1,6 +1,7 @@
 package lint
 
 import (
+	"io/fs"
 	"os"
 	"path"
 	"path/filepath"
@@ -12,14 +13,23 @@ import (
 	"github.com/rlstore/rlstore/internal/testutil"
 )
 
-// readFiles returns the text of the repository's files that end with suffix, by path.
+const root = "../.."
+
+// readFiles returns the text of the repository's files that end with suffix, by path. It skips the directories
+// that the go command ignores.
 func readFiles(t *testing.T, suffix string) map[string]string {
-	files, err := listFiles(os.DirFS(root), suffix)
-	testutil.Must(t, err)
 	texts := map[string]string{}
-	for _, file := range files {
-		texts[file] = testutil.ReadFile(t, path.Join(root, file))
-	}
+	testutil.Must(t, fs.WalkDir(os.DirFS(root), ".", func(file string, d fs.DirEntry, err error) error {
+		switch {
+		case err != nil || file == ".":
+			return err
+		case d.IsDir() && (d.Name() == "testdata" || d.Name()[0] == '.' || d.Name()[0] == '_'):
+			return fs.SkipDir
+		case strings.HasSuffix(file, suffix):
+			texts[file] = testutil.ReadFile(t, path.Join(root, file))
+		}
+		return nil
+	}))
 	return texts
 }
 

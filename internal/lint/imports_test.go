@@ -1,0 +1,95 @@
+package lint
+
+import (
+	"os/exec"
+	"path"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/rlstore/rlstore/internal/testutil"
+)
+
+const module = "github.com/rlstore/rlstore"
+
+// layers lists the directories from top to bottom. A package may import only from its own directory and from
+// lower lines. A directory includes its subdirectories, unless they are listed too.
+var layers = []string{
+	"bench cluster-test deploy examples",
+	"cmd client/rltest cluster-test/process",
+	"internal/server",
+	"httpapi raftnode rlsapi respapi internal/dashboard internal/memnode internal/load client/rlgrpc client/rlotel",
+	"raftnode/backup raftnode/rescue raftnode/bootstrap",
+	"raftnode/group",
+	"raftnode/replica raftnode/peers internal/auth",
+	"raftnode/disk raftnode/mesh raftnode/clustertime fsm internal/limiter client",
+	"raftnode/member internal/access internal/activity internal/adapter internal/describe internal/membucket " +
+		"internal/policy internal/tracing",
+	"cluster-test/oracle", // so low that it can't share code with fsm
+	"internal/breaker internal/wire",
+	"api snapshot",
+	"internal",
+	".",
+}
+
+// layerOf returns the listed directory that contains a package of this module, and its line in layers.
+func layerOf(pkg string) (dir string, line int) {
+	dir = path.Clean("." + strings.TrimPrefix(pkg, module))
+	for ; ; dir = path.Dir(dir) {
+		line = slices.IndexFunc(layers, func(l string) bool { return slices.Contains(strings.Fields(l), dir) })
+		if line >= 0 {
+			return dir, line
+		}
+	}
+}
+
+// goList returns the lines that go list prints for these arguments.
+func goList(t *testing.T, args ...string) []string {
+	readFiles(t, ".go") // so that go test doesn't use a cached result after a change
+	cmd := exec.Command("go", append([]string{"list"}, args...)...)
+	cmd.Dir = root
+	out, err := cmd.Output()
+	testutil.Must(t, err)
+	return strings.Split(strings.TrimSpace(string(out)), "\n")
+}
+
+func TestImportsPointDown(t *testing.T) {
+	for _, line := range goList(t, "-f", `{{.ImportPath}} {{join .Imports " "}}`, "./...") {
+		pkg, imports, _ := strings.Cut(line, " ")
+		from, fromLine := layerOf(pkg)
+		for imported := range strings.FieldsSeq(imports) {
+			if !strings.HasPrefix(imported, module) {
+				continue
+			}
+			if to, toLine := layerOf(imported); to != from && toLine <= fromLine {
+				t.Errorf("%s imports %s, which is not in a lower layer. "+
+					"Declare a small interface, and connect the two in a higher package", pkg, imported)
+			}
+		}
+	}
+}
+
+// dependencies returns what these packages import, directly or indirectly, apart from the standard library.
+func dependencies(t *testing.T, pkgs ...string) []string {
+	return goList(t, append([]string{"-deps", "-f", "{{if not .Standard}}{{.ImportPath}}{{end}}"}, pkgs...)...)
+}
+
+func TestTheClientNeedsNoOtherModule(t *testing.T) {
+	for _, dep := range dependencies(t, "./client", "./client/rlhttp", "./client/rlrate", "./client/rlcost") {
+		if !strings.HasPrefix(dep, module) {
+			t.Errorf("every program that uses the client would depend on %s", dep)
+		}
+	}
+}
+
+// Only internal/server connects the two sides.
+func TestRequestsAndReplicationStayApart(t *testing.T) {
+	for _, dep := range dependencies(t, "./httpapi/...", "./rlsapi/...", "./respapi", "./client/...", "./internal/limiter") {
+		if strings.HasPrefix(dep, module+"/raftnode") {
+			t.Errorf("code that handles requests depends on %s", dep)
+		}
+	}
+	if slices.Contains(dependencies(t, "./raftnode/..."), module+"/internal/limiter") {
+		t.Error("raftnode depends on internal/limiter")
+	}
+}
