@@ -106,7 +106,6 @@ func (s *Service) serveBinary(w http.ResponseWriter, r *request, b *wire.Batch) 
 	if err != nil {
 		return s.Limiter.AttachPolicies(b, r.forbiddenIn(b), err)
 	}
-	offerStream(w, r.Request)
 	respondBytes(w, http.StatusOK, api.MediaBatch, reply)
 	return nil
 }

@@ -65,7 +65,7 @@ func FuzzTargets(f *testing.F) {
 	node := newTestNode(f)
 	methods := []string{"GET", "HEAD", "POST", "PUT", "DELETE", "BREW"}
 	for i, r := range Routes {
-		f.Add(uint8(i), strings.ReplaceAll(r.Path, PolicyName, "api"), `"1"`)
+		f.Add(uint8(i), strings.ReplaceAll(r.Path, "{name}", "api"), `"1"`)
 	}
 	f.Add(uint8(0), "/v1/policies/ns/a.b", "*")
 	f.Add(uint8(3), "/v1/policies/a%2fb%00?x=%zz&deny_status=429", "")

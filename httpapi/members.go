@@ -54,15 +54,21 @@ func (s *Service) addMember(w http.ResponseWriter, r *request) error {
 	})
 }
 
-// changeMember returns a handler that changes the node in the URL.
-func changeMember(apply func(m Members, ctx context.Context, id string) error) handler {
-	return func(s *Service, w http.ResponseWriter, r *request) error {
-		id := mux.Vars(r.Request)["id"]
-		if err := api.CheckNodeID(id); err != nil {
-			return err
-		}
-		return s.changeCluster(w, r, change{Member: id}, func(ctx context.Context) error { return apply(s.Members, ctx, id) })
+func (s *Service) removeMember(w http.ResponseWriter, r *request) error {
+	return s.changeMember(w, r, s.Members.RemoveMember)
+}
+
+func (s *Service) replaceMember(w http.ResponseWriter, r *request) error {
+	return s.changeMember(w, r, s.Members.ReplaceMember)
+}
+
+// changeMember changes the node in the URL.
+func (s *Service) changeMember(w http.ResponseWriter, r *request, apply func(context.Context, string) error) error {
+	id := mux.Vars(r.Request)["id"]
+	if err := api.CheckNodeID(id); err != nil {
+		return err
 	}
+	return s.changeCluster(w, r, change{Member: id}, func(ctx context.Context) error { return apply(ctx, id) })
 }
 
 func (s *Service) finalizeUpgrade(w http.ResponseWriter, r *request) error {

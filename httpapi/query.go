@@ -21,7 +21,7 @@ func checkQuery(r *request) error {
 	if err != nil {
 		return api.NewProblem(api.InvalidRequest, "invalid query: %v", err)
 	}
-	known := Queries[r.route.Name]
+	known := r.route.Query
 	for _, name := range slices.Sorted(maps.Keys(given)) {
 		switch {
 		case slices.Contains(known, name):

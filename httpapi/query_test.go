@@ -22,10 +22,10 @@ func TestParameterWithoutValueIsTrue(t *testing.T) {
 func TestUnknownQueryParametersAreRejected(t *testing.T) {
 	node := newTestNode(t)
 	for _, r := range Routes {
-		path := strings.NewReplacer(PolicyName, "api", "{id}", "1").Replace(r.Path)
+		path := strings.NewReplacer("{name}", "api", "{id}", "1").Replace(r.Path)
 		detail := "this route has none"
-		if known := Queries[r.Name]; known != nil {
-			detail = "use " + describe.Or(known)
+		if len(r.Query) > 0 {
+			detail = "use " + describe.Or(r.Query)
 		}
 		wantProblem(t, node.do(r.Method, path+"?deny_staus=429", ""), api.InvalidRequest, `"deny_staus"; `+detail)
 	}

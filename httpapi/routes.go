@@ -3,6 +3,7 @@ package httpapi
 import (
 	"net/http"
 	"slices"
+	"strings"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/access"
@@ -13,8 +14,9 @@ import (
 type Route struct {
 	Name    string
 	Method  string
-	Path    string   // gorilla/mux template
-	Role    api.Role // the role that a token needs
+	Path    string   // may contain {id} or {name}
+	Query   []string // the names of its query parameters
+	Role    api.Role // the role that an access token needs
 	Scope   access.Scope
 	handler handler
 }
@@ -22,98 +24,82 @@ type Route struct {
 // handler is like [http.HandlerFunc], but returns an error instead of writing it.
 type handler func(s *Service, w http.ResponseWriter, r *request) error
 
-// PolicyName matches a policy name in a path, with or without a namespace.
-const PolicyName = `{name:[^/]+(?:/[^/]+)?}`
+// route returns a route for a pattern such as "GET /v1/top?by&n".
+func route(name, pattern string, role api.Role, scope access.Scope, h handler) Route {
+	words := strings.FieldsFunc(pattern, func(c rune) bool { return c == ' ' || c == '?' || c == '&' })
+	return Route{Name: name, Method: words[0], Path: words[1], Query: words[2:], Role: role, Scope: scope, handler: h}
+}
 
+// Short names for the tables below.
 const (
-	policyPath  = "/v1/policies/" + PolicyName
-	namespaced  = access.Namespaced
-	clusterWide = access.ClusterWide
+	public, take, takeOrRead = api.RoleNone, api.RoleTake, api.RoleTakeOrRead
+	read, write, admin       = api.RoleRead, api.RoleWrite, api.RoleAdmin
+	namespaced, clusterWide  = access.Namespaced, access.ClusterWide
 )
 
 // Routes lists all routes.
 var Routes = slices.Concat(boundedRoutes, unboundedRoutes)
 
 // boundedRoutes are the routes whose requests have a deadline and count against the caller's memory quota.
+// The router tries them in order, so the busiest come first.
 var boundedRoutes = []Route{
-	{"take", "POST", "/v1/take", api.RoleTake, namespaced, operate(wire.Take)},
-	{"take-batch", "POST", "/v1/take/batch", api.RoleTake, namespaced, (*Service).takeBatch},
-	{"peek", "POST", "/v1/peek", api.RoleTakeOrRead, namespaced, operate(wire.Peek)},
-	{"refund", "POST", "/v1/refund", api.RoleTake, namespaced, operate(wire.Refund)},
-	{"reset", "POST", "/v1/reset", api.RoleWrite, namespaced, operate(wire.Reset)},
-	{"explain", "POST", "/v1/explain", api.RoleTakeOrRead, namespaced, (*Service).explain},
-	{"reserve", "POST", "/v1/reservations", api.RoleTake, namespaced, operate(wire.Reserve)},
-	{"reservation-commit", "POST", "/v1/reservations/{id}/commit", api.RoleTake, namespaced, operate(wire.CommitReservation)},
-	{"reservation-cancel", "POST", "/v1/reservations/{id}/cancel", api.RoleTake, namespaced, operate(wire.CancelReservation)},
-	{"reservation-renew", "POST", "/v1/reservations/{id}/renew", api.RoleTake, namespaced, operate(wire.RenewReservation)},
-	{"acquire", "POST", "/v1/permits", api.RoleTake, namespaced, operate(wire.Acquire)},
-	{"permit-renew", "POST", "/v1/permits/{id}/renew", api.RoleTake, namespaced, operate(wire.RenewPermit)},
-	{"permit-release", "POST", "/v1/permits/{id}/release", api.RoleTake, namespaced, operate(wire.ReleasePermit)},
+	route("take", "POST /v1/take?deny_status", take, namespaced, operate(wire.Take)),
+	route("take-batch", "POST /v1/take/batch", take, namespaced, (*Service).takeBatch),
+	route("peek", "POST /v1/peek?consistency", takeOrRead, namespaced, operate(wire.Peek)),
+	route("refund", "POST /v1/refund", take, namespaced, operate(wire.Refund)),
+	route("reset", "POST /v1/reset", write, namespaced, operate(wire.Reset)),
+	route("explain", "POST /v1/explain", takeOrRead, namespaced, (*Service).explain),
+	route("reserve", "POST /v1/reservations?deny_status", take, namespaced, operate(wire.Reserve)),
+	route("reservation-commit", "POST /v1/reservations/{id}/commit", take, namespaced, operate(wire.CommitReservation)),
+	route("reservation-cancel", "POST /v1/reservations/{id}/cancel", take, namespaced, operate(wire.CancelReservation)),
+	route("reservation-renew", "POST /v1/reservations/{id}/renew", take, namespaced, operate(wire.RenewReservation)),
+	route("acquire", "POST /v1/permits?deny_status", take, namespaced, operate(wire.Acquire)),
+	route("permit-renew", "POST /v1/permits/{id}/renew", take, namespaced, operate(wire.RenewPermit)),
+	route("permit-release", "POST /v1/permits/{id}/release", take, namespaced, operate(wire.ReleasePermit)),
 
-	{"policy-list", "GET", "/v1/policies", api.RoleRead, namespaced, (*Service).listPolicies},
-	{"policy-post", "POST", "/v1/policies", api.RoleWrite, namespaced, edit(putPolicyCommand)},
+	route("policy-list", "GET /v1/policies", read, namespaced, (*Service).listPolicies),
+	route("policy-post", "POST /v1/policies?reason", write, namespaced, edit(putPolicyCommand)),
 	// These come before the policy routes below, whose pattern would also match these paths.
-	{"override-list", "GET", policyPath + "/overrides", api.RoleRead, namespaced, (*Service).listOverrides},
-	{"override-put", "PUT", policyPath + "/overrides", api.RoleWrite, namespaced, edit(putOverrideCommand)},
-	{"override-delete", "DELETE", policyPath + "/overrides", api.RoleWrite, namespaced, edit(deleteOverrideCommand)},
-	{"policy-revisions", "GET", policyPath + "/revisions", api.RoleRead, namespaced, (*Service).getRevisions},
-	{"policy-revert", "POST", policyPath + "/revert", api.RoleWrite, namespaced, edit(revertCommand)},
-	{"policy-get", "GET", policyPath, api.RoleRead, namespaced, (*Service).getPolicy},
-	{"policy-put", "PUT", policyPath, api.RoleWrite, namespaced, edit(putPolicyCommand)},
-	{"policy-delete", "DELETE", policyPath, api.RoleWrite, namespaced, edit(deletePolicyCommand)},
+	route("override-list", "GET /v1/policies/{name}/overrides?after&limit", read, namespaced, (*Service).listOverrides),
+	route("override-put", "PUT /v1/policies/{name}/overrides", write, namespaced, edit(putOverrideCommand)),
+	route("override-delete", "DELETE /v1/policies/{name}/overrides?key&reason", write, namespaced, edit(deleteOverrideCommand)),
+	route("policy-revisions", "GET /v1/policies/{name}/revisions", read, namespaced, (*Service).getRevisions),
+	route("policy-revert", "POST /v1/policies/{name}/revert?reason", write, namespaced, edit(revertCommand)),
+	route("policy-get", "GET /v1/policies/{name}", read, namespaced, (*Service).getPolicy),
+	route("policy-put", "PUT /v1/policies/{name}?reason", write, namespaced, edit(putPolicyCommand)),
+	route("policy-delete", "DELETE /v1/policies/{name}", write, namespaced, edit(deletePolicyCommand)),
 
-	{"cluster", "GET", "/v1/cluster", api.RoleTakeOrRead, namespaced, (*Service).cluster},
-	{"enforcement-get", "GET", "/v1/cluster/enforcement", api.RoleRead, clusterWide, (*Service).getEnforcement},
-	{"enforcement-put", "PUT", "/v1/cluster/enforcement", api.RoleAdmin, clusterWide, edit(setEnforcementCommand)},
-	{"settings-get", "GET", "/v1/cluster/settings", api.RoleRead, clusterWide, (*Service).getSettings},
-	{"settings-put", "PUT", "/v1/cluster/settings", api.RoleAdmin, clusterWide, (*Service).putSettings},
-	{"member-add", "POST", "/v1/cluster/members", api.RoleAdmin, clusterWide, (*Service).addMember},
-	{"member-remove", "DELETE", "/v1/cluster/members/{id}", api.RoleAdmin, clusterWide, changeMember(Members.RemoveMember)},
-	{"member-replace", "POST", "/v1/cluster/members/{id}/replace", api.RoleAdmin, clusterWide, changeMember(Members.ReplaceMember)},
-	{"finalize-upgrade", "POST", "/v1/cluster/finalize-upgrade", api.RoleAdmin, clusterWide, (*Service).finalizeUpgrade},
-	{"leader-transfer", "POST", "/v1/cluster/shards/{id}/transfer", api.RoleAdmin, clusterWide, (*Service).transferLeader},
-	{"node-drain", "POST", "/v1/node/drain", api.RoleAdmin, clusterWide, (*Service).drainNode},
+	route("cluster", "GET /v1/cluster", takeOrRead, namespaced, (*Service).cluster),
+	route("enforcement-get", "GET /v1/cluster/enforcement", read, clusterWide, (*Service).getEnforcement),
+	route("enforcement-put", "PUT /v1/cluster/enforcement?reason", admin, clusterWide, edit(setEnforcementCommand)),
+	route("settings-get", "GET /v1/cluster/settings", read, clusterWide, (*Service).getSettings),
+	route("settings-put", "PUT /v1/cluster/settings", admin, clusterWide, (*Service).putSettings),
+	route("member-add", "POST /v1/cluster/members", admin, clusterWide, (*Service).addMember),
+	route("member-remove", "DELETE /v1/cluster/members/{id}", admin, clusterWide, (*Service).removeMember),
+	route("member-replace", "POST /v1/cluster/members/{id}/replace", admin, clusterWide, (*Service).replaceMember),
+	route("finalize-upgrade", "POST /v1/cluster/finalize-upgrade", admin, clusterWide, (*Service).finalizeUpgrade),
+	route("leader-transfer", "POST /v1/cluster/shards/{id}/transfer", admin, clusterWide, (*Service).transferLeader),
+	route("node-drain", "POST /v1/node/drain", admin, clusterWide, (*Service).drainNode),
 
-	{"token-list", "GET", "/v1/tokens", api.RoleAdmin, clusterWide, (*Service).listTokens},
-	{"token-create", "POST", "/v1/tokens", api.RoleAdmin, clusterWide, (*Service).createToken},
-	{"token-revoke", "DELETE", "/v1/tokens/{name}", api.RoleAdmin, clusterWide, (*Service).revokeToken},
-	{"auth-get", "GET", "/v1/auth", api.RoleRead, clusterWide, (*Service).getAuth},
-	{"auth-put", "PUT", "/v1/auth", api.RoleAdmin, clusterWide, (*Service).putAuth},
+	route("token-list", "GET /v1/tokens", admin, clusterWide, (*Service).listTokens),
+	route("token-create", "POST /v1/tokens", admin, clusterWide, (*Service).createToken),
+	route("token-revoke", "DELETE /v1/tokens/{name}", admin, clusterWide, (*Service).revokeToken),
+	route("auth-get", "GET /v1/auth", read, clusterWide, (*Service).getAuth),
+	route("auth-put", "PUT /v1/auth", admin, clusterWide, (*Service).putAuth),
 
-	{"top", "GET", "/v1/top", api.RoleRead, namespaced, (*Service).top},
-	{"traffic", "GET", "/v1/traffic", api.RoleRead, namespaced, (*Service).traffic},
-	{"denials", "GET", "/v1/denials", api.RoleRead, namespaced, (*Service).denials},
+	route("top", "GET /v1/top?by&n&node", read, namespaced, (*Service).top),
+	route("traffic", "GET /v1/traffic?policy", read, namespaced, (*Service).traffic),
+	route("denials", "GET /v1/denials?key&policy&since&until&limit", read, namespaced, (*Service).denials),
 }
 
 // unboundedRoutes are the others. Probes must work under overload, and streams have no deadline.
 var unboundedRoutes = []Route{
-	{"snapshot-save", "GET", "/v1/snapshot", api.RoleAdmin, clusterWide, (*Service).saveSnapshot},
-	{"snapshot-restore", "PUT", "/v1/snapshot", api.RoleAdmin, clusterWide, (*Service).restoreSnapshot},
-	{"events", "GET", "/v1/events", api.RoleRead, namespaced, (*Service).events},
-	{"livez", "GET", "/livez", api.RoleNone, clusterWide, (*Service).livez},
-	{"readyz", "GET", "/readyz", api.RoleNone, clusterWide, (*Service).readyz},
-	{"metrics", "GET", "/metrics", api.RoleMetrics, namespaced, (*Service).serveMetrics},
-	{"version", "GET", "/v1/version", api.RoleNone, clusterWide, (*Service).version},
-	{"openapi", "GET", "/openapi.yaml", api.RoleTakeOrRead, namespaced, (*Service).openAPI},
-}
-
-// Queries lists the query parameters of each route, by the route's name. Unlisted routes have none.
-var Queries = map[string][]string{
-	"take":             {"deny_status"},
-	"peek":             {"consistency"},
-	"reserve":          {"deny_status"},
-	"acquire":          {"deny_status"},
-	"policy-post":      {"reason"},
-	"policy-put":       {"reason"},
-	"policy-revert":    {"reason"},
-	"override-list":    {"after", "limit"},
-	"override-delete":  {"key", "reason"},
-	"enforcement-put":  {"reason"},
-	"snapshot-restore": {"force"},
-	"top":              {"by", "n", "node"},
-	"traffic":          {"policy"},
-	"denials":          {"key", "policy", "since", "until", "limit"},
-	"events":           {"follow", "past"},
-	"livez":            {"verbose"},
-	"readyz":           {"verbose"},
+	route("snapshot-save", "GET /v1/snapshot", admin, clusterWide, (*Service).saveSnapshot),
+	route("snapshot-restore", "PUT /v1/snapshot?force", admin, clusterWide, (*Service).restoreSnapshot),
+	route("events", "GET /v1/events?follow&past", read, namespaced, (*Service).events),
+	route("livez", "GET /livez?verbose", public, clusterWide, (*Service).livez),
+	route("readyz", "GET /readyz?verbose", public, clusterWide, (*Service).readyz),
+	route("metrics", "GET /metrics", api.RoleMetrics, namespaced, (*Service).serveMetrics),
+	route("version", "GET /v1/version", public, clusterWide, (*Service).version),
+	route("openapi", "GET /openapi.yaml", takeOrRead, namespaced, (*Service).openAPI),
 }

@@ -23,7 +23,7 @@ var withoutPolicy = []string{
 // callRoute sends a valid request about a policy.
 func (node *testNode) callRoute(r Route, policy string, headers ...string) response {
 	node.t.Helper()
-	path := strings.NewReplacer(PolicyName, policy, "{name}", "nobody", "{id}", "1").Replace(r.Path)
+	path := strings.NewReplacer("policies/{name}", "policies/"+policy, "{name}", "nobody", "{id}", "1").Replace(r.Path)
 	body := fmt.Sprintf(`{"policy":%q,"key":"k"}`, policy)
 	switch r.Name {
 	case "events":

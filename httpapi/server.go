@@ -25,6 +25,7 @@ const (
 // once it is upgraded.
 type Server struct {
 	http        *http.Server
+	handler     http.Handler
 	openStreams atomic.Int64
 
 	stopping       context.Context // ends with Shutdown or Close
@@ -32,18 +33,14 @@ type Server struct {
 	cancelRequests context.CancelFunc // ends the contexts of all requests, which closes the streams
 }
 
-// serverKey is the key of the *Server in a request's context.
-type serverKey struct{}
-
 // NewServer returns a server for handler, with timeouts that close slow and half-open connections within two
 // minutes.
 func NewServer(handler http.Handler, logger *slog.Logger) *Server {
-	s := new(Server)
-	base := context.WithValue(context.Background(), serverKey{}, s)
-	base, s.cancelRequests = context.WithCancel(base)
+	base, cancel := context.WithCancel(context.Background())
+	s := &Server{handler: handler, cancelRequests: cancel}
 	s.stopping, s.beginStop = context.WithCancel(base)
 	s.http = &http.Server{
-		Handler:           handler,
+		Handler:           http.HandlerFunc(s.serveHTTP),
 		BaseContext:       func(net.Listener) context.Context { return base },
 		ReadHeaderTimeout: 5 * time.Second, // headers fit into one or two packets
 		ReadTimeout:       readTimeout,

@@ -13,38 +13,26 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// streamServer returns the server that r came through, or nil if r's connection can't become a stream. A stream
-// carries frames instead of HTTP requests; see [wire.StreamProtocol].
-func streamServer(r *http.Request) *Server {
-	if r.ProtoMajor != 1 {
-		return nil
-	}
-	s, _ := r.Context().Value(serverKey{}).(*Server)
-	return s
-}
-
-// offerStream tells the sender of a binary batch that it may open a stream. Proxies remove this header, so clients
-// behind a proxy keep sending ordinary requests, which the proxy can inspect.
-func offerStream(w http.ResponseWriter, r *http.Request) {
-	if streamServer(r) != nil {
+// serveHTTP passes a request to the handler, unless it opens a stream. A stream carries frames instead of HTTP
+// requests; see [wire.StreamProtocol].
+func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
+	if r.ProtoMajor == 1 && r.URL.Path == "/v1/take/batch" && r.Header.Get("Content-Type") == api.MediaBatch {
+		// Offer a stream. Proxies remove this header, so they keep getting requests that they can inspect.
 		w.Header().Set("Upgrade", wire.StreamProtocol)
+		if r.ContentLength == 0 && r.Header.Get("Upgrade") == wire.StreamProtocol {
+			s.serveStream(w, r)
+			return
+		}
 	}
+	s.handler.ServeHTTP(w, r)
 }
 
-// wantsStream reports whether r accepts the offer: it asks for the upgrade on the batch route and has no body.
-func wantsStream(r *http.Request) bool {
-	return r.ContentLength == 0 && r.URL.Path == "/v1/take/batch" && r.Header.Get("Upgrade") == wire.StreamProtocol &&
-		streamServer(r) != nil
-}
-
-// serveStream upgrades a connection, and answers its batches until it closes. It calls h for each one, as if r had
-// been sent again with the batch as its body. That way, tokens, quotas and metrics work just as they do without a
-// stream.
-func (s *Server) serveStream(w http.ResponseWriter, r *http.Request, h http.Handler) {
+// serveStream upgrades a connection, and answers its batches until it closes. The handler gets each batch as the
+// body of a copy of r, so access tokens, quotas and metrics work just as they do without a stream.
+func (s *Server) serveStream(w http.ResponseWriter, r *http.Request) {
 	s.openStreams.Add(1)
 	defer s.openStreams.Add(-1)
 	w.Header().Set("Connection", "Upgrade")
-	w.Header().Set("Upgrade", wire.StreamProtocol)
 	w.Header().Set(api.HeaderRequestID, requestID(r))
 	w.WriteHeader(http.StatusSwitchingProtocols)
 	conn, in, err := http.NewResponseController(w).Hijack()
@@ -70,7 +58,7 @@ func (s *Server) serveStream(w http.ResponseWriter, r *http.Request, h http.Hand
 		}
 		conn.SetReadDeadline(time.Now().Add(readTimeout))
 		out.batch.N, r.ContentLength = int64(frame.Length), int64(frame.Length)
-		h.ServeHTTP(out, r)
+		s.handler.ServeHTTP(out, r)
 		clear(out.header)
 	}
 }
@@ -85,14 +73,10 @@ type frameWriter struct {
 	err    error // ends the stream
 }
 
-// Header implements [http.ResponseWriter].
-func (w *frameWriter) Header() http.Header { return w.header }
-
-// WriteHeader implements [http.ResponseWriter].
+func (w *frameWriter) Header() http.Header    { return w.header }
 func (w *frameWriter) WriteHeader(status int) { w.status = status }
 
-// Write implements [http.ResponseWriter]. It doesn't buffer, so that a reply counts against its caller's memory
-// quota until the caller has read it.
+// Write doesn't buffer, so that a reply counts against its caller's memory quota until the caller has read it.
 func (w *frameWriter) Write(body []byte) (int, error) {
 	if w.batch.N > 0 { // the batch was cut off; without an answer, the client will retry it
 		w.err = io.ErrUnexpectedEOF

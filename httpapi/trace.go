@@ -19,18 +19,14 @@ func (s *Service) startSpans(r *http.Request, route *Route) (*http.Request, trac
 	if more := r.Header.Get(api.HeaderTraces); more != "" {
 		parents += "," + more
 	}
-	ctx, spans := tracing.Serve(r.Context(), s.Tracer, route.Method+" "+pathTemplate(route), parents)
+	ctx, spans := tracing.Serve(r.Context(), s.Tracer, route.Method+" "+route.Path, parents)
 	return r.WithContext(ctx), spans
-}
-
-func pathTemplate(route *Route) string {
-	return strings.Replace(route.Path, PolicyName, "{name}", 1)
 }
 
 func endSpans(spans tracing.Spans, route *Route, status int, err error) {
 	if status < http.StatusInternalServerError {
 		err = nil // by convention, a caller's mistake is not the server's error
 	}
-	spans.End(err, attribute.String("http.request.method", route.Method), attribute.String("http.route", pathTemplate(route)),
+	spans.End(err, attribute.String("http.request.method", route.Method), attribute.String("http.route", route.Path),
 		attribute.Int("http.response.status_code", status))
 }

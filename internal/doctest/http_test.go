@@ -28,8 +28,7 @@ const httpPage = "../../docs/http-api.md"
 func TestReferenceHasEveryRoute(t *testing.T) {
 	var have, documented []string
 	for _, r := range httpapi.Routes {
-		path := strings.ReplaceAll(r.Path, httpapi.PolicyName, "{name}")
-		have = append(have, r.Method+" "+path+" "+r.Name+" "+string(r.Role))
+		have = append(have, r.Method+" "+r.Path+" "+r.Name+" "+string(r.Role))
 	}
 	for _, row := range TableRows(t, httpPage, "route") {
 		documented = append(documented, strings.Join(append(row.Code(0), row.Code(1)[0], row[2]), " "))

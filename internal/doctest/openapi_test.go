@@ -13,25 +13,22 @@ import (
 	"github.com/rlstore/rlstore/httpapi"
 )
 
-var pathParameter = regexp.MustCompile(`\{([a-z]+)(:[^{}]*(\{[^{}]*\}[^{}]*)*)?\}`)
-
-// openAPIPath returns a route's path without patterns.
-func openAPIPath(path string) string {
-	return pathParameter.ReplaceAllString(strings.ReplaceAll(path, httpapi.PolicyName, "{name}"), "{$1}")
-}
+var pathParameter = regexp.MustCompile(`\{[a-z]+\}`)
 
 func TestOpenAPIHasEveryRouteAndNoOther(t *testing.T) {
 	o := readOpenAPI(t)
 	var have, documented []string
+	queries := map[string][]string{} // by route
 	for _, r := range httpapi.Routes {
-		have = append(have, r.Method+" "+openAPIPath(r.Path)+" "+r.Name)
+		have = append(have, r.Method+" "+r.Path+" "+r.Name)
+		queries[r.Name] = r.Query
 	}
 	for path, item := range o.at("paths") {
 		for method, op := range item.(map[string]any) {
 			op := op.(map[string]any)
 			documented = append(documented, fmt.Sprint(strings.ToUpper(method), " ", path, " ", op["operationId"]))
 			query := o.checkOperation(path, op)
-			known := slices.Sorted(slices.Values(httpapi.Queries[op["operationId"].(string)]))
+			known := slices.Sorted(slices.Values(queries[op["operationId"].(string)]))
 			slices.Sort(query)
 			if !slices.Equal(query, known) {
 				t.Errorf("%s %s accepts the parameters %v, but openapi.yaml lists %v", method, path, known, query)

@@ -48,7 +48,7 @@ func TestATokenIsShownOnlyOnce(t *testing.T) {
 	}
 	for _, token := range []string{created.Secret, root, created.Secret + "x"} {
 		for _, r := range httpapi.Routes {
-			path := strings.NewReplacer(httpapi.PolicyName, "p", "{name}", "ci2", "{id}", "1").Replace(r.Path)
+			path := strings.NewReplacer("policies/{name}", "policies/p", "{name}", "ci2", "{id}", "1").Replace(r.Path)
 			if r.Name == "events" {
 				path += "?follow=false"
 			}

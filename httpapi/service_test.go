@@ -1,11 +1,7 @@
 package httpapi
 
 import (
-	"net/http/httptest"
-	"strings"
 	"testing"
-
-	"github.com/gorilla/mux"
 
 	"github.com/rlstore/rlstore/api"
 )
@@ -29,21 +25,5 @@ func TestUnknownRoutesAndMethodsGetProblems(t *testing.T) {
 		r := node.do(tc.method, tc.path, "")
 		wantProblem(t, r, api.MethodNotAllowed, tc.allow)
 		wantHeader(t, r, "Allow", tc.allow)
-	}
-}
-
-// The router must find the same routes as the shortcut for exact paths.
-func TestExactRoutesMatchTheRouter(t *testing.T) {
-	s := newTestNode(t).service
-	for _, r := range Routes {
-		var match mux.RouteMatch
-		req := httptest.NewRequest(r.Method, r.Path, nil)
-		_, exact := s.exact[exactRoute{r.Method, r.Path}]
-		if exact == strings.Contains(r.Path, "{") {
-			t.Errorf("%s %s: exact is %v, want true only for paths without variables", r.Method, r.Path, exact)
-		}
-		if exact && (!s.router.Match(req, &match) || match.Route.GetName() != r.Name) {
-			t.Errorf("%s %s: the router does not send it to %s", r.Method, r.Path, r.Name)
-		}
 	}
 }
