@@ -11,7 +11,7 @@ import (
 const defaultDenials = 100
 
 func (s *Service) traffic(w http.ResponseWriter, r *request) error {
-	q := parseQuery(r)
+	q := &r.query
 	policy := q.policy(r)
 	if q.err != nil {
 		return q.err
@@ -20,9 +20,9 @@ func (s *Service) traffic(w http.ResponseWriter, r *request) error {
 }
 
 func (s *Service) denials(w http.ResponseWriter, r *request) error {
-	q := parseQuery(r)
+	q := &r.query
 	filter := api.DenialQuery{
-		Key: q.text("key"), Policy: q.policy(r), Since: q.time("since", s.Now()), Until: q.time("until", s.Now()),
+		Key: q.Get("key"), Policy: q.policy(r), Since: q.time("since", s.Now()), Until: q.time("until", s.Now()),
 		Limit: q.count("limit", defaultDenials, api.MaxDenials),
 	}
 	if q.err != nil {
@@ -34,7 +34,7 @@ func (s *Service) denials(w http.ResponseWriter, r *request) error {
 const defaultTop = 20 // keys, and as many callers
 
 func (s *Service) top(w http.ResponseWriter, r *request) error {
-	q := parseQuery(r)
+	q := &r.query
 	by := cmp.Or(q.choice("by", api.TopDenied, api.TopTaken), api.TopDenied)
 	n, node := q.count("n", defaultTop, api.MaxTop), q.choice("node", "local")
 	if q.err != nil {

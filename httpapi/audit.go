@@ -10,7 +10,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/tracing"
 )
 
@@ -28,33 +27,6 @@ type change struct {
 	BucketMemory string `json:"bucket_memory,omitempty"`
 	Snapshot     string `json:"snapshot,omitempty"` // restored
 	Upgrade      string `json:"upgrade,omitempty"`  // finalized
-}
-
-// changeOf returns what a command changes.
-func changeOf(cmd *catalogfsm.Command) change {
-	switch {
-	case cmd.PutPolicy != nil:
-		return change{Policy: cmd.PutPolicy.Policy.Name, Reason: cmd.PutPolicy.Reason}
-	case cmd.DeletePolicy != nil:
-		return change{Policy: cmd.DeletePolicy.Name}
-	case cmd.PutOverride != nil:
-		return change{Policy: cmd.PutOverride.Policy, Override: cmd.PutOverride.Override.Key, Reason: cmd.PutOverride.Override.Reason}
-	case cmd.DeleteOverride != nil:
-		return change{Policy: cmd.DeleteOverride.Policy, Override: cmd.DeleteOverride.Key, Reason: cmd.DeleteOverride.Reason}
-	case cmd.SetEnforcement != nil:
-		return change{Enforcement: cmd.SetEnforcement.Enforcement, Reason: cmd.SetEnforcement.Reason}
-	case cmd.SetSettings != nil:
-		return change{BucketMemory: cmd.SetSettings.BucketMemory.String()}
-	case cmd.PutToken != nil:
-		return change{Token: cmd.PutToken.Token.Name}
-	case cmd.RevokeToken != nil:
-		return change{Token: cmd.RevokeToken.Name}
-	case cmd.SetAuth != nil && cmd.SetAuth.Enabled:
-		return change{Auth: "enabled"}
-	case cmd.SetAuth != nil:
-		return change{Auth: "disabled"}
-	}
-	return change{}
 }
 
 // AuditLog writes one JSON line per administrative change.

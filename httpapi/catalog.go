@@ -84,10 +84,9 @@ func (s *Service) listOverrides(w http.ResponseWriter, r *request) error {
 	if err != nil {
 		return err
 	}
-	q := parseQuery(r)
-	after, limit := q.text("after"), q.count("limit", maxPage, maxPage)
-	if q.err != nil {
-		return q.err
+	after, limit := r.query.Get("after"), r.query.count("limit", maxPage, maxPage)
+	if r.query.err != nil {
+		return r.query.err
 	}
 	list := api.OverrideList{Policy: p.Doc.Name, Revision: p.Doc.Revision}
 	list.Overrides, list.Total = p.Overrides(after, limit+1, s.Node.CatalogTime())
@@ -95,13 +94,14 @@ func (s *Service) listOverrides(w http.ResponseWriter, r *request) error {
 		list.Overrides = list.Overrides[:limit]
 		list.After = list.Overrides[limit-1].Key
 	}
-	w.Header()["ETag"] = []string{etag(p.Doc.Revision)}
+	setETag(w, p.Doc.Revision)
 	return respondOK(w, list)
 }
 
-// changeCatalog applies a command. The catalog rechecks the caller's token as it applies the command.
-func (s *Service) changeCatalog(r *request, cmd catalogfsm.Command) (catalogfsm.Result, error) {
-	r.change, cmd.By = changeOf(&cmd), &r.Credential
+// changeCatalog applies a command, and marks the request for the audit log. The catalog rechecks the caller's
+// access token as it applies the command.
+func (s *Service) changeCatalog(r *request, what change, cmd catalogfsm.Command) (catalogfsm.Result, error) {
+	r.change, cmd.By = what, &r.Credential
 	if err := s.checkForwarding(r, 0); err != nil {
 		return catalogfsm.Result{}, err
 	}

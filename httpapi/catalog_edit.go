@@ -10,154 +10,159 @@ import (
 	"github.com/rlstore/rlstore/internal/policy"
 )
 
-// commandReader reads a change from a request. name is the policy in the URL, if any.
-type commandReader func(r *request, name string, note catalogfsm.Note) (catalogfsm.Command, error)
-
-// edit serves a change to the catalog.
-func edit(readCommand commandReader) handler {
-	return func(s *Service, w http.ResponseWriter, r *request) error {
-		name, err := policyName(r)
-		if err != nil {
-			return err
-		}
-		conditions, err := readConditions(r)
-		if err != nil {
-			return err
-		}
-		note, err := s.readNote(r)
-		if err != nil {
-			return err
-		}
-		cmd, err := readCommand(r, name, note)
-		if err != nil {
-			return err
-		}
-		if p := cmd.PutPolicy; p != nil {
-			if p.Policy.ZoneRules, err = policy.ZoneRules(p.Policy.TimeZone, s.Now()); err != nil {
-				return err
-			}
-		}
-		res, err := s.changeIfMatch(r, cmd, conditions)
-		if err != nil {
-			return err
-		}
-		s.respondEdit(w, &cmd, &res, name)
-		return nil
-	}
+// edit is what all changes to a policy and its overrides have in common.
+type edit struct {
+	policy string // from the URL; "" if it has none
+	note   catalogfsm.Note
+	condition
 }
 
-// changeIfMatch tries a command with each condition in turn, until one of them holds.
-func (s *Service) changeIfMatch(r *request, cmd catalogfsm.Command, conditions []condition) (res catalogfsm.Result, err error) {
-	for _, cond := range conditions {
-		if err := cond.addTo(&cmd); err != nil {
-			return res, err
-		}
-		res, err = s.changeCatalog(r, cmd)
-		if err == nil || api.AsProblem(err).Code != api.RevisionConflict {
-			break
-		}
+func (s *Service) readEdit(r *request) (e edit, err error) {
+	if e.policy, err = policyName(r); err != nil {
+		return e, err
 	}
-	return res, err
-}
-
-// respondEdit answers with the new state, or with 204 after a deletion.
-func (s *Service) respondEdit(w http.ResponseWriter, cmd *catalogfsm.Command, res *catalogfsm.Result, name string) {
-	var stored any
-	revision := res.PolicyRevision
-	switch {
-	case cmd.PutPolicy != nil:
-		stored, revision = res.Policy, res.Policy.Revision
-	case cmd.PutOverride != nil:
-		stored = res.Override
-	case cmd.SetEnforcement != nil:
-		stored = s.Node.Catalog().Enforcement
+	if e.condition, err = readCondition(r); err != nil {
+		return e, err
 	}
-	if revision > 0 {
-		w.Header()["ETag"] = []string{etag(revision)}
-	}
-	status := http.StatusOK
-	if res.Created {
-		status = http.StatusCreated
-		if name == "" {
-			w.Header().Set("Location", "/v1/policies/"+res.Policy.Name) // names need no escaping
-		}
-	}
-	if stored == nil {
-		w.WriteHeader(http.StatusNoContent)
-		return
-	}
-	respond(w, status, api.MediaJSON, stored)
-}
-
-func putPolicyCommand(r *request, name string, note catalogfsm.Note) (cmd catalogfsm.Command, err error) {
-	body, err := readDocument(r)
-	if err != nil {
-		return cmd, err
-	}
-	doc, errs := policy.Parse(body, name)
-	if len(errs) > 0 {
-		return cmd, policy.Problem(errs)
-	}
-	cmd.PutPolicy = &catalogfsm.PutPolicy{Policy: doc, Note: note}
-	return cmd, r.CheckPolicy(doc.Name) // the URL may have no name
-}
-
-// revertCommand restores the document of an earlier revision. Reading it from this node's copy is fine,
-// because the document of a revision never changes.
-func revertCommand(r *request, name string, note catalogfsm.Note) (cmd catalogfsm.Command, err error) {
-	var req api.RevertRequest
-	if err := readJSON(r, &req); err != nil {
-		return cmd, err
-	}
-	if req.Revision == 0 {
-		return cmd, api.NewProblem(api.InvalidRequest, "revision is required, and must be 1 or more")
-	}
-	p, err := r.service.policy(name)
-	if err != nil {
-		return cmd, err
-	}
-	doc := p.At(req.Revision)
-	if doc == nil {
-		return cmd, api.NewProblem(api.NotFound, "policy %s has no revision %d in its history", name, req.Revision)
-	}
-	cmd.PutPolicy = &catalogfsm.PutPolicy{Policy: *doc, Note: note, RevertedTo: doc.Revision}
-	return cmd, nil
-}
-
-func deletePolicyCommand(_ *request, name string, _ catalogfsm.Note) (catalogfsm.Command, error) {
-	return catalogfsm.Command{DeletePolicy: &catalogfsm.DeletePolicy{Name: name}}, nil
-}
-
-func putOverrideCommand(r *request, name string, note catalogfsm.Note) (cmd catalogfsm.Command, err error) {
-	body, err := readDocument(r)
-	if err != nil {
-		return cmd, err
-	}
-	o, errs := policy.ParseOverride(body)
-	if len(errs) > 0 {
-		return cmd, policy.Problem(errs)
-	}
-	cmd.PutOverride = &catalogfsm.PutOverride{Policy: name, Override: o, Note: note}
-	return cmd, nil
-}
-
-func deleteOverrideCommand(r *request, name string, note catalogfsm.Note) (cmd catalogfsm.Command, err error) {
-	q := parseQuery(r)
-	key := q.text("key")
-	if key == "" {
-		q.failf("key is required: the override to delete, as in ?key=vip:*")
-	}
-	cmd.DeleteOverride = &catalogfsm.DeleteOverride{Policy: name, Key: key, Note: note}
-	return cmd, cmp.Or(q.err, api.CheckKey(key))
+	e.note, err = s.readNote(r)
+	return e, err
 }
 
 // readNote reads the author and the reason for a change.
 func (s *Service) readNote(r *request) (n catalogfsm.Note, err error) {
 	n.Author, n.At = r.Header.Get(api.HeaderAuthor), s.Now().UTC().Format(time.RFC3339)
-	if t := r.Token; t != nil {
-		n.Author = t.Name
+	if r.Token != nil {
+		n.Author = r.Token.Name
 	}
-	q := parseQuery(r)
-	n.Reason = q.text("reason")
-	return n, cmp.Or(api.CheckNote(api.HeaderAuthor, n.Author), q.err, api.CheckNote("reason", n.Reason))
+	n.Reason = r.query.Get("reason")
+	return n, cmp.Or(api.CheckNote(api.HeaderAuthor, n.Author), api.CheckNote("reason", n.Reason))
+}
+
+// editing returns a handler for a change that can't create a policy.
+func editing(h func(*Service, http.ResponseWriter, *request, edit) error) handler {
+	return func(s *Service, w http.ResponseWriter, r *request) error {
+		e, err := s.readEdit(r)
+		if err != nil {
+			return err
+		}
+		if e.isNew {
+			return api.NewProblem(api.InvalidRequest, "If-None-Match does not work for this change; use If-Match")
+		}
+		return h(s, w, r, e)
+	}
+}
+
+// applyEdit applies a command. It responds with what was stored, or with 204 after a deletion.
+func (s *Service) applyEdit(w http.ResponseWriter, r *request, what change, cmd catalogfsm.Command) error {
+	res, err := s.changeCatalog(r, what, cmd)
+	if err != nil {
+		return err
+	}
+	status := http.StatusOK
+	if res.Created {
+		status = http.StatusCreated
+		if r.URL.Path == "/v1/policies" {
+			w.Header().Set("Location", "/v1/policies/"+what.Policy) // names need no escaping
+		}
+	}
+	if res.PolicyRevision > 0 {
+		setETag(w, res.PolicyRevision)
+	}
+	switch {
+	case res.Policy != nil:
+		setETag(w, res.Policy.Revision)
+		respond(w, status, api.MediaJSON, res.Policy)
+	case res.Override != nil:
+		respond(w, status, api.MediaJSON, res.Override)
+	default:
+		w.WriteHeader(http.StatusNoContent)
+	}
+	return nil
+}
+
+func (s *Service) putPolicy(w http.ResponseWriter, r *request) error {
+	e, err := s.readEdit(r)
+	if err != nil {
+		return err
+	}
+	body, err := readDocument(r)
+	if err != nil {
+		return err
+	}
+	doc, errs := policy.Parse(body, e.policy)
+	if len(errs) > 0 {
+		return policy.Problem(errs)
+	}
+	if err := r.CheckPolicy(doc.Name); err != nil { // the URL may have no name
+		return err
+	}
+	return s.storePolicy(w, r, e, catalogfsm.PutPolicy{Policy: doc})
+}
+
+// revertPolicy restores the document of an earlier revision. Reading it from this node's copy is fine,
+// because the document of a revision never changes.
+func (s *Service) revertPolicy(w http.ResponseWriter, r *request, e edit) error {
+	var req api.RevertRequest
+	if err := readJSON(r, &req); err != nil {
+		return err
+	}
+	if req.Revision == 0 {
+		return api.NewProblem(api.InvalidRequest, "revision is required, and must be 1 or more")
+	}
+	p, err := s.policy(e.policy)
+	if err != nil {
+		return err
+	}
+	doc := p.At(req.Revision)
+	if doc == nil {
+		return api.NewProblem(api.NotFound, "policy %q has no revision %d in its history", e.policy, req.Revision)
+	}
+	e.exists = true // a revert must not recreate a deleted policy
+	return s.storePolicy(w, r, e, catalogfsm.PutPolicy{Policy: *doc, RevertedTo: doc.Revision})
+}
+
+// storePolicy completes a command that has a policy, and applies it.
+func (s *Service) storePolicy(w http.ResponseWriter, r *request, e edit, put catalogfsm.PutPolicy) (err error) {
+	doc := &put.Policy
+	if doc.ZoneRules, err = policy.ZoneRules(doc.TimeZone, s.Now()); err != nil {
+		return err
+	}
+	put.IfMatch, put.AnyMatch, put.NoneMatch, put.Note = s.ifMatch(doc.Name, e.revisions), e.exists, e.isNew, e.note
+	return s.applyEdit(w, r, change{Policy: doc.Name, Reason: e.note.Reason}, catalogfsm.Command{PutPolicy: &put})
+}
+
+func (s *Service) deletePolicy(w http.ResponseWriter, r *request, e edit) error {
+	del := catalogfsm.DeletePolicy{Name: e.policy, IfMatch: s.ifMatch(e.policy, e.revisions), AnyMatch: e.exists}
+	return s.applyEdit(w, r, change{Policy: e.policy}, catalogfsm.Command{DeletePolicy: &del})
+}
+
+func (s *Service) putOverride(w http.ResponseWriter, r *request, e edit) error {
+	body, err := readDocument(r)
+	if err != nil {
+		return err
+	}
+	o, errs := policy.ParseOverride(body)
+	if len(errs) > 0 {
+		return policy.Problem(errs)
+	}
+	put := catalogfsm.PutOverride{
+		Policy: e.policy, Override: o, IfMatch: s.ifMatch(e.policy, e.revisions), AnyMatch: e.exists, Note: e.note,
+	}
+	what := change{Policy: e.policy, Override: o.Key, Reason: o.Reason}
+	return s.applyEdit(w, r, what, catalogfsm.Command{PutOverride: &put})
+}
+
+func (s *Service) deleteOverride(w http.ResponseWriter, r *request, e edit) error {
+	key := r.query.Get("key")
+	if key == "" {
+		return api.NewProblem(api.InvalidRequest, "key is required: the override to delete, as in ?key=vip:*")
+	}
+	if err := api.CheckKey(key); err != nil {
+		return err
+	}
+	del := catalogfsm.DeleteOverride{
+		Policy: e.policy, Key: key, IfMatch: s.ifMatch(e.policy, e.revisions), AnyMatch: e.exists, Note: e.note,
+	}
+	what := change{Policy: e.policy, Override: key, Reason: e.note.Reason}
+	return s.applyEdit(w, r, what, catalogfsm.Command{DeleteOverride: &del})
 }

@@ -8,19 +8,18 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/fsm/catalogfsm"
 )
-
-// maxTags is the maximum number of revisions in an If-Match. Each one needs its own attempt.
-const maxTags = 8
 
 // etag returns the ETag of a revision.
 func etag(revision uint64) string { return `"` + strconv.FormatUint(revision, 10) + `"` }
 
+// setETag sets the ETag header. Header.Set would canonicalize its name to "Etag".
+func setETag(w http.ResponseWriter, revision uint64) { w.Header()["ETag"] = []string{etag(revision)} }
+
 // respondIfChanged answers with v, or with 304 if the caller's If-None-Match lists this revision.
 func respondIfChanged(w http.ResponseWriter, r *request, revision uint64, v any) error {
+	setETag(w, revision)
 	tag := etag(revision)
-	w.Header()["ETag"] = []string{tag}
 	star, tags, _ := parseEntityTags(r.Header.Values("If-None-Match"))
 	if star || slices.Contains(tags, tag) || slices.Contains(tags, "W/"+tag) { // weak comparison: RFC 9110, 8.8.3.2
 		w.WriteHeader(http.StatusNotModified)
@@ -31,67 +30,46 @@ func respondIfChanged(w http.ResponseWriter, r *request, revision uint64, v any)
 
 // condition must be true for an edit to take effect. The zero value is always true.
 type condition struct {
-	revision *uint64 // If-Match: "7"; the policy has this revision
-	exists   bool    // If-Match: *
-	isNew    bool    // If-None-Match: *
+	revisions []uint64 // If-Match: "7", "8"; the policy has one of these revisions
+	exists    bool     // If-Match: *
+	isNew     bool     // If-None-Match: *
 }
 
-// addTo adds the condition to a command.
-func (c condition) addTo(cmd *catalogfsm.Command) error {
-	switch {
-	case cmd.SetEnforcement != nil && c != (condition{}):
-		return api.NewProblem(api.InvalidRequest, "If-Match and If-None-Match only work for policies; remove the header")
-	case c.isNew && (cmd.PutPolicy == nil || cmd.PutPolicy.RevertedTo > 0):
-		return api.NewProblem(api.InvalidRequest, "If-None-Match does not work for this change; use If-Match")
-	case cmd.PutPolicy != nil:
-		p := cmd.PutPolicy
-		p.IfMatch, p.NoneMatch = c.revision, c.isNew
-		p.AnyMatch = c.exists || p.RevertedTo > 0 // a revert must not recreate a deleted policy
-	case cmd.DeletePolicy != nil:
-		cmd.DeletePolicy.IfMatch, cmd.DeletePolicy.AnyMatch = c.revision, c.exists
-	case cmd.PutOverride != nil:
-		cmd.PutOverride.IfMatch, cmd.PutOverride.AnyMatch = c.revision, c.exists
-	case cmd.DeleteOverride != nil:
-		cmd.DeleteOverride.IfMatch, cmd.DeleteOverride.AnyMatch = c.revision, c.exists
-	}
-	return nil
-}
-
-// readConditions reads an edit's If-Match and If-None-Match headers. One of the conditions must be true.
-func readConditions(r *request) ([]condition, error) {
+// readCondition reads an edit's If-Match and If-None-Match headers.
+func readCondition(r *request) (c condition, err error) {
 	match, noneMatch := r.Header.Values("If-Match"), r.Header.Values("If-None-Match")
-	switch {
-	case len(match) > 0 && len(noneMatch) > 0:
-		return nil, api.NewProblem(api.InvalidRequest, "use either If-Match or If-None-Match, not both")
-	case len(noneMatch) > 0:
-		if star, _, _ := parseEntityTags(noneMatch); !star {
-			return nil, api.NewProblem(api.InvalidRequest, "If-None-Match must be * here, so that an existing policy is not replaced")
-		}
-		return []condition{{isNew: true}}, nil
-	case len(match) == 0:
-		return []condition{{}}, nil
-	}
+	c.isNew, _, _ = parseEntityTags(noneMatch)
 	star, tags, ok := parseEntityTags(match)
-	switch {
-	case !ok:
-		return nil, api.NewProblem(api.InvalidRequest, `invalid If-Match; use a revision in quotes, such as "7", or *`)
-	case star:
-		return []condition{{exists: true}}, nil
-	}
-	var conds []condition
+	c.exists = star
 	for _, t := range tags {
 		// Weak tags never match in If-Match.
 		if v, err := strconv.ParseUint(strings.Trim(t, `"`), 10, 64); err == nil && etag(v) == t {
-			conds = append(conds, condition{revision: &v})
+			c.revisions = append(c.revisions, v)
 		}
 	}
-	switch n := len(conds); {
-	case n == 0:
-		return nil, api.NewProblem(api.RevisionConflict, "no policy has revision %.80s", strings.Join(match, ", "))
-	case n > maxTags:
-		return nil, api.NewProblem(api.InvalidRequest, "If-Match can have up to %d revisions, not %d", maxTags, n)
+	switch {
+	case match != nil && noneMatch != nil:
+		return c, api.NewProblem(api.InvalidRequest, "use either If-Match or If-None-Match, not both")
+	case noneMatch != nil && !c.isNew:
+		return c, api.NewProblem(api.InvalidRequest, "for a change, If-None-Match must be *")
+	case match != nil && !ok:
+		return c, api.NewProblem(api.InvalidRequest, `invalid If-Match; use a revision in quotes, such as "7", or *`)
+	case tags != nil && c.revisions == nil:
+		return c, api.NewProblem(api.RevisionConflict, "no policy has revision %.80s", strings.Join(match, ", "))
 	}
-	return conds, nil
+	return c, nil
+}
+
+// ifMatch picks the revision that a command requires, because a command can name only one. It prefers the
+// policy's revision in this node's copy of the catalog. If the copy is behind, the newest is the best guess.
+func (s *Service) ifMatch(policy string, revisions []uint64) *uint64 {
+	if len(revisions) == 0 {
+		return nil
+	}
+	if p, ok := s.Node.Catalog().Policies[policy]; ok && slices.Contains(revisions, p.Doc.Revision) {
+		return new(p.Doc.Revision)
+	}
+	return new(slices.Max(revisions))
 }
 
 var (

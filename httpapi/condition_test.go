@@ -39,9 +39,7 @@ func TestInvalidConditionsAreRejected(t *testing.T) {
 	for _, noRevision := range []string{`W/"7"`, `"7", "8"`, `"a,b"`, `"x"`, `"07"`, `"-1"`, `""`, `"99999999999999999999"`} {
 		wantProblem(t, node.put("/v1/policies/new", newPolicy, "If-Match: "+noRevision), api.RevisionConflict, "")
 	}
-	for _, header := range []string{
-		`If-Match: "1", "2", "3", "4", "5", "6", "7", "8", "9"`, `If-None-Match: "7"`, `If-None-Match: *, "7"`,
-	} {
+	for _, header := range []string{`If-None-Match: "7"`, `If-None-Match: *, "7"`} {
 		wantProblem(t, node.put("/v1/policies/new", newPolicy, header), api.InvalidRequest, "")
 	}
 	wantProblem(t, node.do("DELETE", "/v1/policies/new", "", "If-None-Match: *"), api.InvalidRequest, "If-Match")

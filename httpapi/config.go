@@ -49,15 +49,15 @@ type Members interface {
 	Drain(ctx context.Context) error
 }
 
-// Config configures the API. Limiter, Node, Guard, Members, Snapshots, Cluster, Ready and Top are required.
+// Config configures the API. Limiter, Node, Guard, Members, Backups, Cluster, Ready and Top are required.
 type Config struct {
-	Limiter   Limiter
-	Node      Node
-	Guard     *auth.Guard
-	Members   Members
-	Snapshots Snapshots
-	Cluster   func() api.Cluster
-	Ready     func() []describe.ReadinessCheck
+	Limiter Limiter
+	Node    Node
+	Guard   *auth.Guard
+	Members Members
+	Backups Backups
+	Cluster func() api.Cluster
+	Ready   func() []describe.ReadinessCheck
 	// Top returns the n busiest keys and callers, of this node or of the whole cluster.
 	Top func(ctx context.Context, by string, n int, local bool) api.Top
 	// Traffic and Denials query all nodes. Non-empty namespaces restrict the result. If the functions are

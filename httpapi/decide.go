@@ -15,7 +15,7 @@ import (
 // operate returns the handler for a single operation, such as a take or a refund.
 func operate(kind wire.Kind) handler {
 	return func(s *Service, w http.ResponseWriter, r *request) error {
-		q := parseQuery(r) // checkQuery has made sure that the route has these parameters
+		q := &r.query // it has only the parameters of this route
 		denyStatus := q.choice("deny_status", "429", "403")
 		stale := q.choice("consistency", "linearizable", "stale") == "stale"
 		hold, err := holdInPath(r, kind)

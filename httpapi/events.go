@@ -16,7 +16,7 @@ const (
 
 // events streams server-sent events until the caller disconnects or is too slow, or the node stops.
 func (s *Service) events(w http.ResponseWriter, r *request) error {
-	q := parseQuery(r)
+	q := &r.query
 	follow := q.flag("follow", true)
 	past := q.flag("past", !follow)
 	if q.err != nil {

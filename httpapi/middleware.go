@@ -48,7 +48,7 @@ func (s *Service) wrap(route *Route, h handler) http.Handler {
 	})
 }
 
-// serve checks the query and runs h. It turns panics into errors, except [http.ErrAbortHandler].
+// serve parses the query and runs h. It turns panics into errors, except [http.ErrAbortHandler].
 func (s *Service) serve(w *statusRecorder, r *request, h handler) (err error) {
 	defer func() {
 		p := recover()
@@ -61,8 +61,10 @@ func (s *Service) serve(w *statusRecorder, r *request, h handler) (err error) {
 			err = api.NewProblem(api.Internal, "the server hit a bug; its log has details for this request_id")
 		}
 	}()
-	if err := checkQuery(r); err != nil {
-		return err
+	if r.URL.RawQuery != "" && r.route != noRoute {
+		if err := r.query.parse(r.URL.RawQuery, r.route.Query); err != nil {
+			return err
+		}
 	}
 	return h(s, w, r)
 }

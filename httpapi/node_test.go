@@ -67,7 +67,7 @@ func newTestNode(t testing.TB, change ...func(*Config)) *testNode {
 	t.Cleanup(l.Close)
 	c := Config{
 		Limiter: l, Node: node, Guard: auth.NewGuard(node, new(access.Hash("rls_root"))),
-		Members: fakeMembers{node}, Snapshots: fakeSnapshots{},
+		Members: fakeMembers{node}, Backups: fakeBackups{},
 		Now:     func() time.Time { return time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC) },
 		Cluster: func() api.Cluster { return api.Cluster{ClusterID: "c", NodeID: "n1", SlotMap: api.EvenSlotMap(2)} },
 		Ready:   func() []describe.ReadinessCheck { node.mu.Lock(); defer node.mu.Unlock(); return node.checks },

@@ -12,53 +12,41 @@ import (
 	"github.com/rlstore/rlstore/internal/describe"
 )
 
-// checkQuery rejects unknown query parameters. Otherwise, nobody would notice a typo.
-func checkQuery(r *request) error {
-	if r.URL.RawQuery == "" || r.route == noRoute {
-		return nil
+// query holds the query parameters of a request. Its methods keep the first error, so check err after reading all
+// parameters.
+type query struct {
+	url.Values
+	err error
+}
+
+// parse rejects repeated and unknown parameters. Otherwise, nobody would notice a typo.
+func (q *query) parse(raw string, known []string) error {
+	var err error
+	if q.Values, err = url.ParseQuery(raw); err != nil {
+		q.failf("invalid query: %v", err)
 	}
-	given, err := url.ParseQuery(r.URL.RawQuery)
-	if err != nil {
-		return api.NewProblem(api.InvalidRequest, "invalid query: %v", err)
-	}
-	known := r.route.Query
-	for _, name := range slices.Sorted(maps.Keys(given)) {
-		switch {
-		case slices.Contains(known, name):
+	for _, name := range slices.Sorted(maps.Keys(q.Values)) {
+		switch n := len(q.Values[name]); {
 		case len(known) == 0:
-			return api.NewProblem(api.InvalidRequest, "unknown query parameter %.40q; this route has none", name)
-		default:
-			return api.NewProblem(api.InvalidRequest, "unknown query parameter %.40q; use %s", name, describe.Or(known))
+			q.failf("unknown query parameter %.40q; this route has none", name)
+		case !slices.Contains(known, name):
+			q.failf("unknown query parameter %.40q; use %s", name, describe.Or(known))
+		case n > 1:
+			q.failf("query parameter %s is set %d times; set it once", name, n)
 		}
 	}
-	return nil
+	return q.err
 }
 
-// queryParser reads query parameters. Check err after reading all of them.
-type queryParser struct {
-	values url.Values
-	err    error // the first error
-}
-
-func parseQuery(r *request) *queryParser { return &queryParser{values: r.URL.Query()} }
-
-func (q *queryParser) failf(format string, args ...any) {
+func (q *query) failf(format string, args ...any) {
 	if q.err == nil {
 		q.err = api.NewProblem(api.InvalidRequest, format, args...)
 	}
 }
 
-// text returns a parameter, or "" if it is not set.
-func (q *queryParser) text(name string) string {
-	if n := len(q.values[name]); n > 1 {
-		q.failf("query parameter %s is set %d times; set it once", name, n)
-	}
-	return q.values.Get(name)
-}
-
 // count returns a parameter between 1 and limit, or fallback if it is not set.
-func (q *queryParser) count(name string, fallback, limit int) int {
-	text := q.text(name)
+func (q *query) count(name string, fallback, limit int) int {
+	text := q.Get(name)
 	if text == "" {
 		return fallback
 	}
@@ -70,11 +58,11 @@ func (q *queryParser) count(name string, fallback, limit int) int {
 }
 
 // flag returns a Boolean parameter. Without a value, as in ?past, it is true.
-func (q *queryParser) flag(name string, fallback bool) bool {
-	if !q.values.Has(name) {
+func (q *query) flag(name string, fallback bool) bool {
+	if !q.Has(name) {
 		return fallback
 	}
-	text := cmp.Or(q.text(name), "true")
+	text := cmp.Or(q.Get(name), "true")
 	if text != "true" && text != "false" {
 		q.failf("query parameter %s must be true or false, not %.40q", name, text)
 	}
@@ -82,8 +70,8 @@ func (q *queryParser) flag(name string, fallback bool) bool {
 }
 
 // policy returns the policy parameter, and fails if r's caller isn't allowed to use that policy.
-func (q *queryParser) policy(r *request) string {
-	name := q.text("policy")
+func (q *query) policy(r *request) string {
+	name := q.Get("policy")
 	if name != "" && q.err == nil {
 		q.err = r.CheckPolicy(name)
 	}
@@ -91,8 +79,8 @@ func (q *queryParser) policy(r *request) string {
 }
 
 // time returns a parameter that is either a time or a duration before now. It is zero if not set.
-func (q *queryParser) time(name string, now time.Time) time.Time {
-	text := q.text(name)
+func (q *query) time(name string, now time.Time) time.Time {
+	text := q.Get(name)
 	if ago, err := time.ParseDuration(text); err == nil && ago >= 0 {
 		return now.Add(-ago)
 	}
@@ -104,9 +92,9 @@ func (q *queryParser) time(name string, now time.Time) time.Time {
 }
 
 // choice returns a parameter that must be one of the given values, or "" if it is not set.
-func (q *queryParser) choice(name string, values ...string) string {
-	text := q.text(name)
-	if q.values.Has(name) && !slices.Contains(values, text) {
+func (q *query) choice(name string, values ...string) string {
+	text := q.Get(name)
+	if q.Has(name) && !slices.Contains(values, text) {
 		q.failf("%s must be %s, not %.40q", name, describe.Or(values), text)
 	}
 	return text

@@ -2,19 +2,20 @@ package httpapi
 
 import (
 	"net/http"
-	"net/http/httptest"
 	"strings"
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func TestParameterWithoutValueIsTrue(t *testing.T) {
-	for query, want := range map[string]bool{"": false, "?past": true, "?past=": true, "?past=true": true, "?past=false": false} {
-		q := parseQuery(&request{Request: httptest.NewRequest("GET", "/v1/events"+query, nil)})
+	for raw, want := range map[string]bool{"": false, "past": true, "past=": true, "past=true": true, "past=false": false} {
+		var q query
+		testutil.Must(t, q.parse(raw, []string{"past"}))
 		if got := q.flag("past", false); q.err != nil || got != want {
-			t.Errorf("%q: %v, %v, want %v", query, got, q.err, want)
+			t.Errorf("%q: %v, %v, want %v", raw, got, q.err, want)
 		}
 	}
 }

@@ -19,6 +19,7 @@ type request struct {
 
 	service   *Service
 	route     *Route
+	query     query
 	id        string // X-Request-Id
 	noForward bool   // fail instead of forwarding to a leader
 	change    change // for the audit log; empty if the request changes nothing
@@ -28,7 +29,7 @@ type request struct {
 }
 
 // reauthorize checks the sender again, because the token may have been revoked while the body was being
-// read. Call it before a snapshot, and before any change outside the catalog. The catalog checks its own
+// read. Call it before a backup, and before any change outside the catalog. The catalog checks its own
 // changes.
 func (r *request) reauthorize() error {
 	if _, err := r.service.Node.FreshCatalog(); err != nil {

@@ -58,20 +58,20 @@ var boundedRoutes = []Route{
 	route("permit-release", "POST /v1/permits/{id}/release", take, namespaced, operate(wire.ReleasePermit)),
 
 	route("policy-list", "GET /v1/policies", read, namespaced, (*Service).listPolicies),
-	route("policy-post", "POST /v1/policies?reason", write, namespaced, edit(putPolicyCommand)),
+	route("policy-post", "POST /v1/policies?reason", write, namespaced, (*Service).putPolicy),
 	// These come before the policy routes below, whose pattern would also match these paths.
 	route("override-list", "GET /v1/policies/{name}/overrides?after&limit", read, namespaced, (*Service).listOverrides),
-	route("override-put", "PUT /v1/policies/{name}/overrides", write, namespaced, edit(putOverrideCommand)),
-	route("override-delete", "DELETE /v1/policies/{name}/overrides?key&reason", write, namespaced, edit(deleteOverrideCommand)),
+	route("override-put", "PUT /v1/policies/{name}/overrides", write, namespaced, editing((*Service).putOverride)),
+	route("override-delete", "DELETE /v1/policies/{name}/overrides?key&reason", write, namespaced, editing((*Service).deleteOverride)),
 	route("policy-revisions", "GET /v1/policies/{name}/revisions", read, namespaced, (*Service).getRevisions),
-	route("policy-revert", "POST /v1/policies/{name}/revert?reason", write, namespaced, edit(revertCommand)),
+	route("policy-revert", "POST /v1/policies/{name}/revert?reason", write, namespaced, editing((*Service).revertPolicy)),
 	route("policy-get", "GET /v1/policies/{name}", read, namespaced, (*Service).getPolicy),
-	route("policy-put", "PUT /v1/policies/{name}?reason", write, namespaced, edit(putPolicyCommand)),
-	route("policy-delete", "DELETE /v1/policies/{name}", write, namespaced, edit(deletePolicyCommand)),
+	route("policy-put", "PUT /v1/policies/{name}?reason", write, namespaced, (*Service).putPolicy),
+	route("policy-delete", "DELETE /v1/policies/{name}", write, namespaced, editing((*Service).deletePolicy)),
 
 	route("cluster", "GET /v1/cluster", takeOrRead, namespaced, (*Service).cluster),
 	route("enforcement-get", "GET /v1/cluster/enforcement", read, clusterWide, (*Service).getEnforcement),
-	route("enforcement-put", "PUT /v1/cluster/enforcement?reason", admin, clusterWide, edit(setEnforcementCommand)),
+	route("enforcement-put", "PUT /v1/cluster/enforcement?reason", admin, clusterWide, (*Service).putEnforcement),
 	route("settings-get", "GET /v1/cluster/settings", read, clusterWide, (*Service).getSettings),
 	route("settings-put", "PUT /v1/cluster/settings", admin, clusterWide, (*Service).putSettings),
 	route("member-add", "POST /v1/cluster/members", admin, clusterWide, (*Service).addMember),
@@ -94,8 +94,8 @@ var boundedRoutes = []Route{
 
 // unboundedRoutes are the others. Probes must work under overload, and streams have no deadline.
 var unboundedRoutes = []Route{
-	route("snapshot-save", "GET /v1/snapshot", admin, clusterWide, (*Service).saveSnapshot),
-	route("snapshot-restore", "PUT /v1/snapshot?force", admin, clusterWide, (*Service).restoreSnapshot),
+	route("snapshot-save", "GET /v1/snapshot", admin, clusterWide, (*Service).saveBackup),
+	route("snapshot-restore", "PUT /v1/snapshot?force", admin, clusterWide, (*Service).restoreBackup),
 	route("events", "GET /v1/events?follow&past", read, namespaced, (*Service).events),
 	route("livez", "GET /livez?verbose", public, clusterWide, (*Service).livez),
 	route("readyz", "GET /readyz?verbose", public, clusterWide, (*Service).readyz),

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"net/http"
 
 	"github.com/rlstore/rlstore/api"
@@ -26,7 +27,8 @@ func (s *Service) putSettings(w http.ResponseWriter, r *request) error {
 		return api.NewProblem(api.InvalidRequest, "bucket_memory is required; use a size such as 1GiB")
 	}
 	settings := api.Settings{BucketMemory: *req.BucketMemory}
-	if _, err := s.changeCatalog(r, catalogfsm.Command{SetSettings: &catalogfsm.SetSettings{Settings: settings}}); err != nil {
+	cmd := catalogfsm.Command{SetSettings: &catalogfsm.SetSettings{Settings: settings}}
+	if _, err := s.changeCatalog(r, change{BucketMemory: settings.BucketMemory.String()}, cmd); err != nil {
 		return err
 	}
 	return respondOK(w, settings)
@@ -40,16 +42,23 @@ func (s *Service) getEnforcement(w http.ResponseWriter, _ *request) error {
 	return respondOK(w, view.Enforcement)
 }
 
-func setEnforcementCommand(r *request, _ string, note catalogfsm.Note) (cmd catalogfsm.Command, err error) {
+func (s *Service) putEnforcement(w http.ResponseWriter, r *request) error {
+	if r.Header["If-Match"] != nil || r.Header["If-None-Match"] != nil {
+		return api.NewProblem(api.InvalidRequest, "If-Match and If-None-Match only work for policies; remove the header")
+	}
 	var req struct {
 		Enforcement *string `json:"enforcement"`
 	}
-	if err := readJSON(r, &req); err != nil {
-		return cmd, err
+	note, err := s.readNote(r)
+	if err := cmp.Or(err, readJSON(r, &req)); err != nil {
+		return err
 	}
 	if req.Enforcement == nil {
-		return cmd, api.NewProblem(api.InvalidRequest, "enforcement is required; use enforce, shadow or off")
+		return api.NewProblem(api.InvalidRequest, "enforcement is required; use enforce, shadow or off")
 	}
-	cmd.SetEnforcement = &catalogfsm.SetEnforcement{Enforcement: *req.Enforcement, Note: note}
-	return cmd, nil
+	cmd := catalogfsm.Command{SetEnforcement: &catalogfsm.SetEnforcement{Enforcement: *req.Enforcement, Note: note}}
+	if _, err := s.changeCatalog(r, change{Enforcement: *req.Enforcement, Reason: note.Reason}, cmd); err != nil {
+		return err
+	}
+	return respondOK(w, s.Node.Catalog().Enforcement)
 }

@@ -38,7 +38,7 @@ func (s *Service) readyz(w http.ResponseWriter, r *request) error {
 	b.WriteString(verdict + "\n")
 	if status != http.StatusOK {
 		w.Header().Set("Retry-After", "1")
-	} else if !r.URL.Query().Has("verbose") {
+	} else if !r.query.Has("verbose") {
 		b.Reset()
 		b.WriteString("ok\n")
 	}

@@ -47,7 +47,7 @@ func (s *Service) createToken(w http.ResponseWriter, r *request) error {
 		Name: *req.Name, Role: *req.Role, Namespaces: req.Namespaces, CreatedAt: s.Now().UTC().Format(time.RFC3339),
 	}}}
 	cmd.TTL = valueOr(req.TTL, 0)
-	res, err := s.changeCatalog(r, catalogfsm.Command{PutToken: &cmd})
+	res, err := s.changeCatalog(r, change{Token: *req.Name}, catalogfsm.Command{PutToken: &cmd})
 	if err != nil {
 		return err
 	}
@@ -60,7 +60,8 @@ func (s *Service) revokeToken(w http.ResponseWriter, r *request) error {
 	if err := api.CheckTokenName(name); err != nil {
 		return err
 	}
-	if _, err := s.changeCatalog(r, catalogfsm.Command{RevokeToken: &catalogfsm.RevokeToken{Name: name}}); err != nil {
+	cmd := catalogfsm.Command{RevokeToken: &catalogfsm.RevokeToken{Name: name}}
+	if _, err := s.changeCatalog(r, change{Token: name}, cmd); err != nil {
 		return err
 	}
 	w.WriteHeader(http.StatusNoContent)
@@ -89,7 +90,12 @@ func (s *Service) putAuth(w http.ResponseWriter, r *request) error {
 	if req.Enabled == nil {
 		return api.NewProblem(api.InvalidRequest, "enabled is required; use true or false")
 	}
-	if _, err := s.changeCatalog(r, catalogfsm.Command{SetAuth: &catalogfsm.SetAuth{Enabled: *req.Enabled}}); err != nil {
+	what := change{Auth: "disabled"}
+	if *req.Enabled {
+		what.Auth = "enabled"
+	}
+	cmd := catalogfsm.Command{SetAuth: &catalogfsm.SetAuth{Enabled: *req.Enabled}}
+	if _, err := s.changeCatalog(r, what, cmd); err != nil {
 		return err
 	}
 	return s.getAuth(w, r)

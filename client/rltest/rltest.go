@@ -90,7 +90,7 @@ func Open(policies string, opts ...Option) (*Store, error) {
 	s.node = n
 	s.limiter = limiter.New(limiter.Config{Catalog: n, Shards: n, AllowInline: true, Clock: s.clock})
 	s.handler = httpapi.New(httpapi.Config{
-		Limiter: s.limiter, Node: n, Now: s.Now, Members: unsupported{}, Snapshots: unsupported{}, Cluster: n.Cluster,
+		Limiter: s.limiter, Node: n, Now: s.Now, Members: unsupported{}, Backups: unsupported{}, Cluster: n.Cluster,
 		Guard: auth.NewGuard(n, nil),
 		Ready: func() []describe.ReadinessCheck { return nil },
 		Top: func(_ context.Context, by string, count int, _ bool) api.Top {

@@ -206,7 +206,7 @@ func (b *builder) addAPI() {
 	b.registry.MustRegister(buildInfo(), collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	guard := auth.NewGuard(b.node, b.rootToken)
 	handler := httpapi.New(httpapi.Config{
-		Limiter: b.limiter, Node: b.node, Members: members{b.node, b.limiter}, Snapshots: b.node.Backups,
+		Limiter: b.limiter, Node: b.node, Members: members{b.node, b.limiter}, Backups: b.node.Backups,
 		Cluster: b.node.Cluster, Ready: b.node.Ready, Events: b.feed, Version: Version(),
 		Top: b.top, Traffic: b.clusterTraffic, Denials: b.clusterDenials,
 		Guard: guard, Audit: b.audit,

@@ -12,32 +12,32 @@ import (
 	"github.com/rlstore/rlstore/internal/testutil"
 )
 
-// fakeSnapshots writes the text, then fails if err is set.
-type fakeSnapshots struct {
+// fakeBackups writes the text, then fails if err is set.
+type fakeBackups struct {
 	text string
 	err  error
 }
 
-func (s fakeSnapshots) Save(_ context.Context, w io.Writer) error {
+func (s fakeBackups) Save(_ context.Context, w io.Writer) error {
 	if _, err := io.Copy(w, strings.NewReader(s.text)); err != nil { // doesn't write an empty text
 		return err
 	}
 	return s.err
 }
 
-func (fakeSnapshots) Restore(
+func (fakeBackups) Restore(
 	_ context.Context, r io.Reader, _ *catalogfsm.Credential, _ catalogfsm.FinishRestore,
 ) (api.Snapshot, error) {
 	_, err := io.Copy(io.Discard, r)
 	return api.Snapshot{}, err
 }
 
-func TestTruncatedSnapshotIsAnError(t *testing.T) {
+func TestTruncatedBackupIsAnError(t *testing.T) {
 	lost := api.NewProblem(api.NoLeader, "shard 2 has no leader")
-	early := newTestNode(t, func(c *Config) { c.Snapshots = fakeSnapshots{err: lost} })
+	early := newTestNode(t, func(c *Config) { c.Backups = fakeBackups{err: lost} })
 	wantProblem(t, early.get("/v1/snapshot"), api.NoLeader, "shard 2")
 
-	late := newTestNode(t, func(c *Config) { c.Snapshots = fakeSnapshots{strings.Repeat("x", 1<<20), lost} })
+	late := newTestNode(t, func(c *Config) { c.Backups = fakeBackups{strings.Repeat("x", 1<<20), lost} })
 	resp, err := http.Get("http://" + late.addr + "/v1/snapshot")
 	testutil.Must(t, err)
 	defer resp.Body.Close()

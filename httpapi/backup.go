@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"net/http"
@@ -10,21 +11,22 @@ import (
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 )
 
-// Snapshots saves and restores the data of the cluster.
-type Snapshots interface {
+// Backups saves and restores the data of the cluster. Users know a backup as a snapshot.
+type Backups interface {
 	// Save writes the policies and buckets of the whole cluster to w. It returns a problem
 	// or an error from w.
 	Save(ctx context.Context, w io.Writer) error
-	// Restore replaces all policies and buckets with the snapshot in r, or changes nothing.
+	// Restore replaces all policies and buckets with the backup in r, or changes nothing.
 	// finish holds the author, and whether existing data may be replaced. Errors are problems.
-	Restore(ctx context.Context, r io.Reader, by *catalogfsm.Credential, finish catalogfsm.FinishRestore) (api.Snapshot, error)
+	Restore(
+		ctx context.Context, r io.Reader, by *catalogfsm.Credential, finish catalogfsm.FinishRestore,
+	) (api.Snapshot, error)
 }
 
-// stallTimeout is how long a read or a write of a snapshot may take. The snapshot as a whole may take as
-// long as it needs.
+// stallTimeout is how long a read or a write may take. The backup as a whole may take as long as it needs.
 const stallTimeout = time.Minute
 
-func (s *Service) saveSnapshot(w http.ResponseWriter, r *request) error {
+func (s *Service) saveBackup(w http.ResponseWriter, r *request) error {
 	if err := r.reauthorize(); err != nil {
 		return err
 	}
@@ -35,7 +37,7 @@ func (s *Service) saveSnapshot(w http.ResponseWriter, r *request) error {
 	}
 	rc := http.NewResponseController(w)
 	rc.SetReadDeadline(time.Time{}) // the server's deadline would end the response
-	return s.Snapshots.Save(r.Context(), stallWriter{w, rc})
+	return s.Backups.Save(r.Context(), stallWriter{w, rc})
 }
 
 // stallWriter gives each write its own deadline.
@@ -49,14 +51,10 @@ func (s stallWriter) Write(p []byte) (int, error) {
 	return s.w.Write(p)
 }
 
-func (s *Service) restoreSnapshot(w http.ResponseWriter, r *request) error {
-	q := parseQuery(r)
-	force := q.flag("force", false)
-	if q.err != nil {
-		return q.err
-	}
+func (s *Service) restoreBackup(w http.ResponseWriter, r *request) error {
+	force := r.query.flag("force", false)
 	note, err := s.readNote(r)
-	if err != nil {
+	if err := cmp.Or(r.query.err, err); err != nil {
 		return err
 	}
 	if _, err := mediaType(r, api.MediaSnapshot); err != nil {
@@ -68,7 +66,7 @@ func (s *Service) restoreSnapshot(w http.ResponseWriter, r *request) error {
 	rc := http.NewResponseController(w)
 	rc.SetWriteDeadline(time.Time{})
 	by, finish := &r.Credential, catalogfsm.FinishRestore{Replace: force, Note: note}
-	restored, err := s.Snapshots.Restore(r.Context(), stallReader{r.Body, rc}, by, finish)
+	restored, err := s.Backups.Restore(r.Context(), stallReader{r.Body, rc}, by, finish)
 	if err != nil {
 		return err
 	}
