@@ -13,23 +13,7 @@ import (
 	"github.com/rlstore/rlstore/internal/auth"
 	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/internal/limiter"
-	"github.com/rlstore/rlstore/internal/wire"
 )
-
-// Limiter is what the API needs from a [limiter.Limiter].
-type Limiter interface {
-	// Do runs a batch.
-	Do(ctx context.Context, b *wire.Batch, o limiter.Options) (reply []byte, err error)
-	// AttachPolicies adds a batch's policies to its error, if the client needs them for routing or failure rules.
-	AttachPolicies(b *wire.Batch, forbidden limiter.Forbidden, err error) error
-	// StalePeek answers a batch with one peek from this node's own replica. age is how long ago the
-	// replica last heard from its leader.
-	StalePeek(b *wire.Batch, forbidden limiter.Forbidden) (reply []byte, age time.Duration, err error)
-	// NotLeaderForKey returns a problem that names the leader of a key's shard.
-	NotLeaderForKey(policy, key string) *api.Problem
-	// CountRejected counts a request that never reached Do, because its caller is over quota.
-	CountRejected(c api.Caller)
-}
 
 // Members changes the nodes and leaders of the cluster. Errors are problems.
 type Members interface {
@@ -51,7 +35,7 @@ type Members interface {
 
 // Config configures the API. Limiter, Node, Guard, Members, Backups, Cluster, Ready and Top are required.
 type Config struct {
-	Limiter Limiter
+	Limiter *limiter.Limiter
 	Node    Node
 	Guard   *auth.Guard
 	Members Members

@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"context"
 	"net/http/httptest"
 	"strings"
 	"testing"
@@ -13,40 +12,29 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// panickingLimiter simulates a bug.
-type panickingLimiter struct{ Limiter }
-
-func (panickingLimiter) Do(context.Context, *wire.Batch, limiter.Options) ([]byte, error) {
-	panic("a bug")
-}
-
-// garbageLimiter returns a fixed, invalid reply.
-type garbageLimiter struct {
-	Limiter
-	reply []byte
-}
-
-func (g garbageLimiter) Do(context.Context, *wire.Batch, limiter.Options) ([]byte, error) {
-	return g.reply, nil
-}
-
 func TestBugsAre500sAndDoNotBlockOtherRequests(t *testing.T) {
-	empty := wire.FinishReply(wire.BeginReply(nil, 0, api.Commit{}), 0, nil)
 	reset := wire.FinishReply(wire.AppendResult(wire.BeginReply(nil, 1, api.Commit{}), &wire.Result{Status: wire.StatusReset}), 0, nil)
-	for name, l := range map[string]Limiter{
-		"panic":                  panickingLimiter{},
-		"no reply":               garbageLimiter{},
-		"no result":              garbageLimiter{reply: empty},
-		"another kind of result": garbageLimiter{reply: reset},
+	for name, shard := range map[string]func(uint32, *limiter.Proposal){
+		"panic":                  func(uint32, *limiter.Proposal) { panic("a bug") },
+		"another kind of result": replyWith(reset),
 	} {
 		t.Log(name)
-		node := newTestNode(t, func(c *Config) { c.Limiter = l })
+		node := newTestNode(t)
+		node.onSubmit(shard)
 		node.service.inFlight = quota.NewPool(2 * quota.RequestBytes)
 		for range 2 {
 			wantProblem(t, node.post("/v1/take", `{"policy":"api","key":"k"}`), api.Internal, "")
 			wantProblem(t, node.post("/v1/take/batch", `{"requests":[{"policy":"api","key":"k"}]}`), api.Internal, "")
 		}
 		wantResponse(t, node.get("/livez"), 200)
+	}
+}
+
+func TestAMalformedReplyHasAnUnknownOutcome(t *testing.T) {
+	node := newTestNode(t)
+	for _, reply := range [][]byte{nil, wire.FinishReply(wire.BeginReply(nil, 0, api.Commit{}), 0, nil)} {
+		node.onSubmit(replyWith(reply))
+		wantProblem(t, node.post("/v1/take", `{"policy":"api","key":"k"}`), api.OutcomeUnknown, "")
 	}
 }
 
@@ -63,7 +51,7 @@ func TestRequestsAreCountedByRouteAndStatus(t *testing.T) {
 
 func TestCallersCanShortenTheTimeout(t *testing.T) {
 	node := newTestNode(t, func(c *Config) { c.RequestTimeout = time.Hour })
-	node.set(func() { node.stuck = true })
+	node.onSubmit(func(uint32, *limiter.Proposal) {})
 	const body = `{"policy":"api","key":"k"}`
 	wantProblem(t, node.post("/v1/take", body, "X-Rlstore-Timeout: 50ms"), api.Overloaded, "deadline")
 	for _, wrong := range []string{"", "50", "-1s", "0s", "soon"} {

@@ -35,9 +35,9 @@ type testNode struct {
 	elapsed atomic.Int64 // nanoseconds; see advance
 
 	mu        sync.Mutex
-	leader    limiter.Leader // of shard 1 and the catalog; shard 2 is always local
-	fail      error          // if not nil, all batches fail with it
-	stuck     bool           // batches get no reply
+	leader    limiter.Leader                          // of shard 1 and the catalog; shard 2 is always local
+	fail      error                                   // if not nil, all batches fail with it
+	intercept func(shard uint32, p *limiter.Proposal) // if not nil, it gets all batches
 	checks    []describe.ReadinessCheck
 	staleView *catalogfsm.View // if not nil, this node's copy of the catalog, which is out of date
 	changeErr error            // if not nil, changes of the catalog fail with it
@@ -132,13 +132,29 @@ func (node *testNode) Leader(shard uint32) limiter.Leader {
 
 func (node *testNode) Submit(shard uint32, p *limiter.Proposal) {
 	node.mu.Lock()
-	defer node.mu.Unlock()
+	intercept, fail := node.intercept, node.fail
+	node.mu.Unlock()
 	switch {
-	case node.stuck:
-	case node.fail == nil:
+	case intercept != nil:
+		intercept(shard, p)
+	case fail == nil:
 		node.Node.Submit(shard, p)
 	case p.Claim():
-		p.Done(nil, node.fail)
+		p.Done(nil, fail)
+	}
+}
+
+// onSubmit makes f replace the shards.
+func (node *testNode) onSubmit(f func(shard uint32, p *limiter.Proposal)) {
+	node.set(func() { node.intercept = f })
+}
+
+// replyWith returns a shard that always sends the same reply.
+func replyWith(reply []byte) func(uint32, *limiter.Proposal) {
+	return func(_ uint32, p *limiter.Proposal) {
+		if p.Claim() {
+			p.Done(reply, nil)
+		}
 	}
 }
 

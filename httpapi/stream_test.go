@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"bufio"
-	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -112,8 +111,10 @@ func TestABatchThatIsCutOffIsNeitherAppliedNorAnswered(t *testing.T) {
 }
 
 func TestAnUnreadReplyCountsAgainstTheMemoryQuota(t *testing.T) {
-	huge := make([]byte, 64<<20) // more than fits in the network buffers
-	node := newTestNode(t, func(c *Config) { c.Limiter = garbageLimiter{reply: huge} })
+	padding := make([]byte, 64<<20) // more than fits in the network buffers
+	huge := wire.FinishReply(append(wire.BeginReply(nil, 1, api.Commit{}), padding...), 0, nil)
+	node := newTestNode(t)
+	node.onSubmit(replyWith(huge))
 	s := node.openStream(t, "Accept: */*")
 	s.send(takeBatch)
 	_, err := wire.ReadFrame(s.in)
@@ -121,21 +122,20 @@ func TestAnUnreadReplyCountsAgainstTheMemoryQuota(t *testing.T) {
 	testutil.Equal(t, "the bytes in flight", node.service.inFlight.Used(), quota.RequestBytes)
 }
 
-// gatedLimiter announces each batch on its channel, and then waits for a signal on it.
-type gatedLimiter struct {
-	Limiter
-	gate chan struct{}
-}
-
-func (l gatedLimiter) Do(ctx context.Context, b *wire.Batch, o limiter.Options) ([]byte, error) {
-	l.gate <- struct{}{}
-	<-l.gate
-	return l.Limiter.Do(ctx, b, o)
+// gate makes the node announce each batch on the returned channel, and then wait for a signal on it.
+func (node *testNode) gate() chan struct{} {
+	gate := make(chan struct{})
+	node.onSubmit(func(shard uint32, p *limiter.Proposal) {
+		gate <- struct{}{}
+		<-gate
+		node.Node.Submit(shard, p)
+	})
+	return gate
 }
 
 func TestShutdownWaitsForTheBatchesOfStreams(t *testing.T) {
-	gate := make(chan struct{})
-	node := newTestNode(t, func(c *Config) { c.Limiter = gatedLimiter{c.Limiter, gate} })
+	node := newTestNode(t)
+	gate := node.gate()
 	idle, busy := node.openStream(t, "Accept: */*"), node.openStream(t, "Accept: */*")
 	busy.send(takeBatch)
 	<-gate
@@ -152,8 +152,8 @@ func TestShutdownWaitsForTheBatchesOfStreams(t *testing.T) {
 }
 
 func TestCloseEndsABusyStream(t *testing.T) {
-	gate := make(chan struct{})
-	node := newTestNode(t, func(c *Config) { c.Limiter = gatedLimiter{c.Limiter, gate} })
+	node := newTestNode(t)
+	gate := node.gate()
 	busy := node.openStream(t, "Accept: */*")
 	busy.send(takeBatch)
 	<-gate
