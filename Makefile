@@ -82,7 +82,7 @@ bench: ## run benchmarks; BENCH=REGEXP selects some
 	$(GO) test -run '^$$' -bench '$(BENCH)' -benchmem ./...
 
 .PHONY: compare
-compare: ## compare rlstore with Redis and etcd; COMPARE sets flags, such as "-rounds 3"
+compare: ## compare rlstore with Redis; COMPARE sets flags, such as "-rounds 3"
 	bench/compare/compare.sh $(COMPARE)
 
 .PHONY: scale

@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# Installs Redis, etcd and wrk if they are missing (Debian only), builds rlstore, and compares them. The
+# Installs Redis and wrk if they are missing (Debian only), builds rlstore, and compares them. The
 # arguments are flags of main.go, such as -rounds 3.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
 missing=()
-for pair in redis-server:redis-server etcd:etcd-server wrk:wrk; do
-	command -v "${pair%:*}" >/dev/null || missing+=("${pair#*:}")
+for program in redis-server wrk; do
+	command -v "$program" >/dev/null || missing+=("$program")
 done
 if ((${#missing[@]})); then
 	echo "installing ${missing[*]}" >&2

@@ -32,7 +32,7 @@ func (r *run) conditions(ctx context.Context) string {
 			r.figures.median("1 syncs p50"), amount(r.figures.median("9 syncs"))),
 		fmt.Sprintf("%d keys, %s per measurement", r.keys, r.duration),
 		runtime.Version(), version(r.rlstore, "version"),
-		version("redis-server", "--version"), version("etcd", "--version"), version("wrk", "-v"),
+		version("redis-server", "--version"), version("wrk", "-v"),
 	}, "\n")
 }
 

@@ -1,7 +1,6 @@
-// Command compare compares rlstore with Redis (a token bucket in Lua), etcd
-// (compare-and-swap), the Raft library alone, and an HTTP handler that only parses the
-// request. All run on this machine, one after the other, with the same keys, callers and
-// load generator. Run it with
+// Command compare compares rlstore with Redis (a token bucket in Lua), the Raft library alone, and an HTTP
+// handler that only parses the request. All run on this machine, one after the other, with the same keys, callers
+// and load generator. Run it with
 //
 //	make compare
 //
@@ -118,7 +117,6 @@ func (r *run) all(dir string, rounds int) (err error) {
 			{"redis with fsync always", func(ctx context.Context) error {
 				return r.redis(ctx, "redis-fsync", "--appendonly", "yes", "--appendfsync", "always")
 			}},
-			{"etcd", r.etcd},
 			{"the bare engine", func(ctx context.Context) error { return r.engine(ctx, engine) }},
 			{"the bare handler", r.bare},
 			{"the disk", r.disk},

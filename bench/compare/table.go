@@ -61,8 +61,6 @@ var peers = []struct{ what, name, caveat string }{
 	{"Redis with fsync, 1 connection", "redis-fsync 1", "one disk, no replica"},
 	{"Redis with fsync, 64 connections", "redis-fsync 64", "the same"},
 	{"Redis with fsync, pipelines of 1,000", "redis-fsync pipelined", "the same"},
-	{"etcd, 1 caller", "etcd 1", "three members; nobody else writes, so compare-and-swap never has to retry"},
-	{"etcd, 64 callers", "etcd 64", "the same"},
 }
 
 // print writes both tables in Markdown.
