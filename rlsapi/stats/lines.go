@@ -91,7 +91,7 @@ func JSON(w io.Writer, tags map[string]string) Sink {
 			}
 			line, _ := json.Marshal(map[string]any{
 				"level": "debug", "ts": time.Now().Unix(), "logger": "gostats.loggingsink",
-				"msg": "flushing " + what + " " + name + suffix, "json": map[string]string{"type": what, "value": value},
+				"msg": "flushing " + what, "json": map[string]string{"name": name + suffix, "type": what, "value": value},
 			})
 			return string(line) + "\n"
 		},
