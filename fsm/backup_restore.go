@@ -102,7 +102,7 @@ func (sr *snapshotReader) readChunk(chunk []byte, wall int64) error {
 	// A reservation must not give back tokens to a window that began after the backup was saved.
 	saved := momentAt(h.TimeNS, sr.state.wallOffset)
 	sr.backupAge, sr.sets = uint64(max(0, wall-saved.Wall)), nil
-	return sr.readAll(in)
+	return in.Each(sr.readRecord)
 }
 
 // mergeOverflow prepares b to replace the same overflow bucket from an earlier chunk, if there is one. b keeps

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"io"
 
 	"github.com/rlstore/rlstore/fsm/algorithm"
@@ -28,7 +27,7 @@ func (m *Machine) LoadSnapshot(r io.Reader) error {
 	}
 	sr := snapshotReader{state: m.newState()}
 	sr.state.format, sr.state.index, sr.state.stamp = uint8(h.Version), h.Index, h.TimeNS
-	if err := sr.readAll(in); err != nil {
+	if err := in.Each(sr.readRecord); err != nil {
 		return err
 	}
 	sr.state.sets.collect()
@@ -38,21 +37,6 @@ func (m *Machine) LoadSnapshot(r io.Reader) error {
 	m.broken = nil
 	m.publish()
 	return nil
-}
-
-func (sr *snapshotReader) readAll(in *snapshot.Reader) error {
-	for {
-		typ, payload, err := in.Next()
-		if err == io.EOF {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		if err := sr.readRecord(typ, payload); err != nil {
-			return fmt.Errorf("fsm: the snapshot of shard %d has a bad record of type %d: %w", in.Header().Shard, typ, err)
-		}
-	}
 }
 
 // snapshotReader builds a state from the records of a snapshot.

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"hash"
 	"io"
-	"slices"
 )
 
 var (
@@ -28,9 +27,9 @@ type Reader struct {
 	r      *bufio.Reader
 	digest hash.Hash // of all bytes before off
 	header Header
-	off    int64  // of the next unread byte
-	count  uint64 // records returned
-	buf    []byte // the current record with its head
+	off    int64        // of the next unread byte
+	count  uint64       // records returned
+	buf    bytes.Buffer // the current record with its head
 	err    error
 }
 
@@ -87,44 +86,54 @@ func (r *Reader) Next() (typ uint8, payload []byte, err error) {
 	return typ, payload, r.err
 }
 
+// Each calls fn with all remaining records, and stops at the first error. It returns nil only if the file is
+// complete and undamaged.
+func (r *Reader) Each(fn func(typ uint8, payload []byte) error) error {
+	for {
+		typ, payload, err := r.Next()
+		if err == io.EOF {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		if err := fn(typ, payload); err != nil {
+			return fmt.Errorf("snapshot of shard %d: record %d of type %d: %w", r.header.Shard, r.count, typ, err)
+		}
+	}
+}
+
 func (r *Reader) next() (uint8, []byte, error) {
-	if err := r.fill(0, recordHeadSize); err != nil {
+	r.buf.Reset()
+	if err := r.fill(recordHeadSize); err != nil {
 		return 0, nil, err
 	}
-	word := binary.LittleEndian.Uint32(r.buf)
+	word := binary.LittleEndian.Uint32(r.buf.Bytes())
 	typ, size := uint8(word), int(word>>8)
 	if typ == footerType && size != footerSize {
 		return 0, nil, corrupt(r.off, "the footer has %d bytes, not %d", size, footerSize)
 	}
-	if err := r.fill(recordHeadSize, size); err != nil {
+	if err := r.fill(size); err != nil {
 		return 0, nil, err
 	}
-	payload := r.buf[recordHeadSize:]
-	if got, want := binary.LittleEndian.Uint32(r.buf[4:]), recordCRC(r.buf[:4], payload); got != want {
+	record := r.buf.Bytes()
+	payload := record[recordHeadSize:]
+	if got, want := binary.LittleEndian.Uint32(record[4:]), recordCRC(record[:4], payload); got != want {
 		return 0, nil, corrupt(r.off, "the record's checksum is %08x, its bytes give %08x", got, want)
 	}
 	if typ == footerType {
 		return 0, nil, r.checkFooter(payload)
 	}
-	r.digest.Write(r.buf)
-	r.off += int64(len(r.buf))
+	r.digest.Write(record)
+	r.off += int64(len(record))
 	r.count++
 	return typ, payload, nil
 }
 
-// fill keeps the first have bytes of buf and reads n more. It grows buf in steps, so that a wrong
-// length doesn't cost much memory.
-func (r *Reader) fill(have, n int) error {
-	const step = 64 << 10
-	r.buf = r.buf[:have]
-	for end := have + n; len(r.buf) < end; {
-		k := min(end-len(r.buf), max(step, len(r.buf)))
-		r.buf = slices.Grow(r.buf, k)
-		got, err := io.ReadFull(r.r, r.buf[len(r.buf):len(r.buf)+k])
-		r.buf = r.buf[:len(r.buf)+got]
-		if err != nil {
-			return r.readError(err, r.off+int64(len(r.buf)))
-		}
+// fill appends the next n bytes to buf. buf grows only as they arrive, so a wrong length costs little memory.
+func (r *Reader) fill(n int) error {
+	if _, err := io.CopyN(&r.buf, r.r, int64(n)); err != nil {
+		return r.readError(err, r.off+int64(r.buf.Len()))
 	}
 	return nil
 }

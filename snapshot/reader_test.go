@@ -94,7 +94,7 @@ func TestWrongLengthDoesNotAllocate(t *testing.T) {
 	if _, _, err := r.Next(); !errors.Is(err, ErrCorrupt) {
 		t.Fatalf("error %v, want ErrCorrupt", err)
 	}
-	if cap(r.buf) > 1<<20 {
-		t.Errorf("allocated %d bytes for a file of %d, want at most 1 MiB", cap(r.buf), len(file))
+	if r.buf.Cap() > 1<<20 {
+		t.Errorf("allocated %d bytes for a file of %d, want at most 1 MiB", r.buf.Cap(), len(file))
 	}
 }
