@@ -1,6 +1,7 @@
 package catalogfsm
 
 import (
+	"cmp"
 	"errors"
 	"maps"
 	"slices"
@@ -21,29 +22,21 @@ type Init struct {
 }
 
 func (cmd *Init) check() error {
-	_, err := cmd.routes()
-	return err
-}
-
-// routes validates the command and returns the shard of each slot.
-func (cmd *Init) routes() (*[api.Slots]uint32, error) {
 	if cmd.ClusterID == "" || cmd.SlotMap.Version == 0 {
-		return nil, errors.New("fsm: a new catalog needs a cluster id and a slot map with version 1 or higher")
+		return errors.New("a new catalog needs a cluster id and a slot map with version 1 or higher")
 	}
-	return cmd.SlotMap.Table()
+	_, err := cmd.SlotMap.Table()
+	return cmp.Or(err, header.CheckFormat(max(1, cmd.Format)))
 }
 
-func (cmd *Init) apply(v *View, _ uint64) (*Result, error) {
+func (cmd *Init) apply(v *View, _ uint64) *Result {
 	if v.SlotMap.Version != 0 {
-		return &Result{Unchanged: true}, nil
+		return &Result{Unchanged: true}
 	}
-	routes, err := cmd.routes()
-	if err != nil {
-		return nil, err
-	}
-	v.ClusterID, v.SlotMap, v.routes = cmd.ClusterID, cmd.SlotMap, routes
+	v.ClusterID, v.SlotMap = cmd.ClusterID, cmd.SlotMap
+	v.routes, _ = cmd.SlotMap.Table() // check has seen the error
 	v.Settings.BucketMemory, v.Format = cmd.BucketMemory, max(1, cmd.Format)
-	return &Result{}, header.CheckFormat(v.Format)
+	return &Result{}
 }
 
 // SetFormat raises the format of the cluster. A replica that doesn't know the format stops.
@@ -53,12 +46,12 @@ type SetFormat struct {
 
 func (cmd *SetFormat) check() error { return header.CheckFormat(cmd.Format) }
 
-func (cmd *SetFormat) apply(v *View, _ uint64) (*Result, error) {
+func (cmd *SetFormat) apply(v *View, _ uint64) *Result {
 	if cmd.Format <= v.Format {
-		return &Result{Unchanged: true}, nil
+		return &Result{Unchanged: true}
 	}
 	v.Format = cmd.Format
-	return &Result{}, cmd.check()
+	return &Result{}
 }
 
 // RemoveMember records that a node was removed from the cluster. Its data directory can never belong to
@@ -74,16 +67,13 @@ func (cmd *RemoveMember) check() error {
 	return nil
 }
 
-func (cmd *RemoveMember) apply(v *View, _ uint64) (*Result, error) {
-	if err := cmd.check(); err != nil {
-		return nil, err
-	}
+func (cmd *RemoveMember) apply(v *View, _ uint64) *Result {
 	if v.IsRemoved(cmd.ID) {
-		return &Result{Unchanged: true}, nil
+		return &Result{Unchanged: true}
 	}
 	v.Removed = append(slices.Clone(v.Removed), cmd.ID)
 	v.Removed = v.Removed[max(0, len(v.Removed)-maxRemoved):]
-	return &Result{}, nil
+	return &Result{}
 }
 
 // SetEnforcement sets the enforcement of the whole cluster.
@@ -95,22 +85,18 @@ type SetEnforcement struct {
 // enforcements lists the valid values for [SetEnforcement].
 var enforcements = []string{api.EnforcementEnforce, api.EnforcementShadow, api.EnforcementOff}
 
-func (cmd *SetEnforcement) check() error { return errors.Join(cmd.checkValue(), cmd.Note.check()) }
+func (cmd *SetEnforcement) check() error { return checkEnforcement(cmd.Enforcement) }
 
-func (cmd *SetEnforcement) checkValue() error {
-	if !slices.Contains(enforcements, cmd.Enforcement) {
-		return api.NewProblem(api.InvalidRequest, "enforcement: %.40q is not one of %s",
-			cmd.Enforcement, strings.Join(enforcements, ", "))
+func checkEnforcement(e string) error {
+	if !slices.Contains(enforcements, e) {
+		return api.NewProblem(api.InvalidRequest, "enforcement: %.40q is not one of %s", e, strings.Join(enforcements, ", "))
 	}
 	return nil
 }
 
-func (cmd *SetEnforcement) apply(v *View, _ uint64) (*Result, error) {
-	if err := cmd.checkValue(); err != nil {
-		return nil, err
-	}
+func (cmd *SetEnforcement) apply(v *View, _ uint64) *Result {
 	if cmd.Enforcement == v.Enforcement.Enforcement {
-		return &Result{Unchanged: true}, nil
+		return &Result{Unchanged: true}
 	}
 	v.Enforcement = api.Enforcement{
 		Enforcement: cmd.Enforcement, Author: cmd.Author, Reason: cmd.Reason, At: cmd.At, Revision: v.Revision,
@@ -119,7 +105,7 @@ func (cmd *SetEnforcement) apply(v *View, _ uint64) (*Result, error) {
 	for name, p := range v.Policies { // order-free: entries are independent
 		v.Policies[name] = v.resolve(p.Doc, p.overrides, p.history)
 	}
-	return &Result{}, nil
+	return &Result{}
 }
 
 // SetSettings changes the settings of the cluster.
@@ -127,13 +113,10 @@ type SetSettings struct{ api.Settings }
 
 func (cmd *SetSettings) check() error { return cmd.Settings.Check() }
 
-func (cmd *SetSettings) apply(v *View, _ uint64) (*Result, error) {
-	if err := cmd.check(); err != nil {
-		return nil, err
-	}
+func (cmd *SetSettings) apply(v *View, _ uint64) *Result {
 	if v.Settings == cmd.Settings {
-		return &Result{Unchanged: true}, nil
+		return &Result{Unchanged: true}
 	}
 	v.Settings = cmd.Settings
-	return &Result{}, nil
+	return &Result{}
 }

@@ -43,11 +43,19 @@ type Command struct {
 const entryKind = 64
 
 type command interface {
-	// check returns an error if the command would stop the machine.
-	check() error
 	// apply changes v, a shallow copy of the view with a new revision and index. now is cluster
 	// time. If the command fails or changes nothing, v is not used.
-	apply(v *View, now uint64) (*Result, error)
+	apply(v *View, now uint64) *Result
+}
+
+// check returns an error if the catalog can't apply cmd. [Encode] rejects such a command, and [Machine.Apply]
+// stops at it. Old logs must pass, so a command's check must never become stricter. Rules that may change,
+// such as the bounds of a policy, are for whoever makes the command.
+func check(cmd command) error {
+	if c, ok := cmd.(interface{ check() error }); ok {
+		return c.check()
+	}
+	return nil
 }
 
 // unwrap returns the one command that is set in c.
@@ -71,7 +79,7 @@ func Encode(stamp uint64, c Command) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := cmd.check(); err != nil {
+	if err := check(cmd); err != nil {
 		return nil, err
 	}
 	b, err := json.Marshal(c)

@@ -56,11 +56,9 @@ func (v *View) NextExpiry() uint64 {
 // revision.
 type Expire struct{}
 
-func (*Expire) check() error { return nil }
-
-func (*Expire) apply(v *View, now uint64) (*Result, error) {
+func (*Expire) apply(v *View, now uint64) *Result {
 	if v.NextExpiry() > now {
-		return &Result{Unchanged: true}, nil
+		return &Result{Unchanged: true}
 	}
 	if hasExpired(v.restoring.expires, now) {
 		v.restoring = pendingRestore{}
@@ -75,5 +73,5 @@ func (*Expire) apply(v *View, now uint64) (*Result, error) {
 			}))
 		}
 	}
-	return &Result{}, nil
+	return &Result{}
 }

@@ -22,10 +22,6 @@ type Note struct {
 	At     string `json:"at,omitempty"` // wall clock of the node that proposed the command, RFC 3339
 }
 
-func (n *Note) check() error {
-	return cmp.Or(api.CheckNote("author", n.Author), api.CheckNote("reason", n.Reason), api.CheckNote("time", n.At))
-}
-
 // history holds the latest revisions of a policy. It is immutable.
 type history struct {
 	documents []*api.PolicyRevision // oldest first; the last is the current one

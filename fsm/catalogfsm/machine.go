@@ -111,9 +111,10 @@ func (m *Machine) apply(index uint64, entry []byte) (*Result, error) {
 	next.Index = index
 	res := &Result{Err: next.authorize(&c, now)}
 	if res.Err == nil {
-		if res, err = cmd.apply(&next, now); err != nil {
-			return nil, err
+		if err := check(cmd); err != nil {
+			return nil, fmt.Errorf("the command is invalid, or a newer rlstore wrote it: %w", err)
 		}
+		res = cmd.apply(&next, now)
 	}
 	if res.Err == nil && !res.Unchanged {
 		m.view.Store(&next)

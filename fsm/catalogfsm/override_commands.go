@@ -1,9 +1,6 @@
 package catalogfsm
 
 import (
-	"encoding/json"
-	"errors"
-	"reflect"
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
@@ -19,48 +16,27 @@ type PutOverride struct {
 	Note                  // its Reason is ignored in favor of Override.Reason
 }
 
-func (cmd *PutOverride) check() error {
-	return errors.Join(policy.CheckName(cmd.Policy), checkOverride(&cmd.Override), cmd.Note.check())
-}
+func (cmd *PutOverride) check() error { return policy.SupportedOverride(&cmd.Override) }
 
-// checkOverride returns an error unless [policy.ParseOverride] could have returned o.
-func checkOverride(o *api.Override) error {
-	b, err := json.Marshal(o)
-	if err != nil {
-		return err
-	}
-	parsed, errs := policy.ParseOverride(b)
-	if len(errs) > 0 {
-		return policy.Problem(errs)
-	}
-	if !reflect.DeepEqual(parsed, *o) {
-		return api.NewProblem(api.InvalidPolicy, "the override of %.140q has not been normalized", o.Key)
-	}
-	return nil
-}
-
-func (cmd *PutOverride) apply(v *View, now uint64) (*Result, error) {
+func (cmd *PutOverride) apply(v *View, now uint64) *Result {
 	o := &override{doc: cmd.Override}
-	if err := policy.SupportedOverride(&o.doc); err != nil {
-		return nil, err
-	}
 	old, problem := v.existingPolicy(cmd.Policy, cmd.IfMatch, cmd.AnyMatch)
 	if problem != nil {
-		return &Result{Err: problem}, nil
+		return &Result{Err: problem}
 	}
 	existing := old.overrides.get(o.doc.Key)
 	switch {
 	case existing != nil && o.doc.TTL == 0 && existing.expires == 0 &&
 		o.doc.Reason == existing.doc.Reason && slices.Equal(o.doc.Limits, existing.doc.Limits):
 		stored := existing.toAPI(now)
-		return &Result{Override: &stored, PolicyRevision: old.Doc.Revision, Unchanged: true}, nil
+		return &Result{Override: &stored, PolicyRevision: old.Doc.Revision, Unchanged: true}
 	case existing == nil && v.overrideCount >= maxOverrides:
 		return rejected(api.InvalidRequest,
-			"the catalog already has the maximum of %d overrides; remove one first", maxOverrides), nil
+			"the catalog already has the maximum of %d overrides; remove one first", maxOverrides)
 	case !old.overrides.hasRoom(o.doc.Key):
 		return rejected(api.InvalidRequest,
 			"policy %s already has the maximum of %d different prefix lengths; use a pattern of the same length as an existing one",
-			cmd.Policy, maxPrefixes), nil
+			cmd.Policy, maxPrefixes)
 	}
 	o.doc.Author, o.doc.At, o.doc.Revision = cmd.Author, cmd.At, v.Revision
 	o.expires = expiresAt(now, o.doc.TTL)
@@ -69,7 +45,7 @@ func (cmd *PutOverride) apply(v *View, now uint64) (*Result, error) {
 		Override: o.doc.Key,
 	}))
 	stored := o.toAPI(now)
-	return &Result{Override: &stored, Created: existing == nil, PolicyRevision: v.Revision}, nil
+	return &Result{Override: &stored, Created: existing == nil, PolicyRevision: v.Revision}
 }
 
 // DeleteOverride removes an override from a policy.
@@ -81,22 +57,18 @@ type DeleteOverride struct {
 	Note
 }
 
-func (cmd *DeleteOverride) check() error {
-	return errors.Join(policy.CheckName(cmd.Policy), api.CheckKey(cmd.Key), cmd.Note.check())
-}
-
-func (cmd *DeleteOverride) apply(v *View, now uint64) (*Result, error) {
+func (cmd *DeleteOverride) apply(v *View, now uint64) *Result {
 	old, problem := v.existingPolicy(cmd.Policy, cmd.IfMatch, cmd.AnyMatch)
 	if problem != nil {
-		return &Result{Err: problem}, nil
+		return &Result{Err: problem}
 	}
 	o := old.overrides.get(cmd.Key)
 	if o == nil {
-		return rejected(api.NotFound, "the policy %s has no override of %.140q", cmd.Policy, cmd.Key), nil
+		return rejected(api.NotFound, "the policy %s has no override of %.140q", cmd.Policy, cmd.Key)
 	}
 	v.storePolicy(old.Doc, old.overrides.without(o), old.history.with(&api.PolicyRevision{
 		Revision: v.Revision, Change: api.OverrideRemoved, TimeNS: now, At: cmd.At, Author: cmd.Author, Reason: cmd.Reason,
 		Override: cmd.Key,
 	}))
-	return &Result{PolicyRevision: v.Revision}, nil
+	return &Result{PolicyRevision: v.Revision}
 }

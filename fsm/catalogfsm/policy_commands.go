@@ -2,15 +2,11 @@ package catalogfsm
 
 import (
 	"cmp"
-	"encoding/json"
-	"errors"
-	"fmt"
 	"maps"
 	"reflect"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
-	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // PutPolicy creates or replaces a policy.
@@ -24,50 +20,24 @@ type PutPolicy struct {
 	RevertedTo uint64 `json:"reverted_to,omitempty"` // if not 0, the policy is a copy of this revision
 }
 
-func (cmd *PutPolicy) check() error {
-	return errors.Join(checkNormalized(&cmd.Policy), cmd.Note.check())
-}
+func (cmd *PutPolicy) check() error { return policy.Supported(&cmd.Policy) }
 
-// checkNormalized returns an error unless [policy.Parse] could have returned p.
-func checkNormalized(p *api.Policy) error {
-	if err := wire.CheckZone(p.ZoneRules); err != nil {
-		return api.NewProblem(api.InvalidPolicy, "%v", err)
-	}
-	plain := *p
-	plain.ZoneRules, plain.Revision = nil, 0
-	b, err := json.Marshal(plain)
-	if err != nil {
-		return err
-	}
-	parsed, errs := policy.Parse(b, p.Name)
-	if len(errs) > 0 {
-		return policy.Problem(errs)
-	}
-	if !reflect.DeepEqual(parsed, plain) {
-		return api.NewProblem(api.InvalidPolicy, "the policy %s has not been normalized", p.Name)
-	}
-	return nil
-}
-
-func (cmd *PutPolicy) apply(v *View, now uint64) (*Result, error) {
+func (cmd *PutPolicy) apply(v *View, now uint64) *Result {
 	doc := cmd.Policy
-	if err := policy.Supported(&doc); err != nil {
-		return nil, fmt.Errorf("fsm: %w: it was written by a newer rlstore", err)
-	}
 	old := v.Policies[doc.Name]
 	if p := checkPreconditions(doc.Name, old, cmd.IfMatch, cmd.AnyMatch, cmd.NoneMatch); p != nil {
-		return &Result{Err: p}, nil
+		return &Result{Err: p}
 	}
 	change := api.PolicyCreated
 	if old != nil {
 		doc.Revision = old.Doc.Revision
 		if reflect.DeepEqual(&doc, &old.Doc) {
-			return &Result{Policy: &old.Doc, Unchanged: true}, nil
+			return &Result{Policy: &old.Doc, Unchanged: true}
 		}
 		change = api.PolicyEdited
 	} else if len(v.Policies) >= maxPolicies {
 		return rejected(api.InvalidRequest,
-			"the catalog already has the maximum of %d policies; delete one first", maxPolicies), nil
+			"the catalog already has the maximum of %d policies; delete one first", maxPolicies)
 	}
 	if cmd.RevertedTo != 0 {
 		change = api.PolicyReverted
@@ -78,7 +48,7 @@ func (cmd *PutPolicy) apply(v *View, now uint64) (*Result, error) {
 		Revision: v.Revision, Change: change, TimeNS: now, At: cmd.At, Author: cmd.Author, Reason: cmd.Reason,
 		Document: &doc, RevertedTo: cmd.RevertedTo,
 	}))
-	return &Result{Policy: &doc, Created: old == nil}, nil
+	return &Result{Policy: &doc, Created: old == nil}
 }
 
 // DeletePolicy deletes a policy.
@@ -88,17 +58,15 @@ type DeletePolicy struct {
 	AnyMatch bool    `json:"any_match,omitempty"` // only if the policy exists
 }
 
-func (cmd *DeletePolicy) check() error { return policy.CheckName(cmd.Name) }
-
-func (cmd *DeletePolicy) apply(v *View, _ uint64) (*Result, error) {
+func (cmd *DeletePolicy) apply(v *View, _ uint64) *Result {
 	old, problem := v.existingPolicy(cmd.Name, cmd.IfMatch, cmd.AnyMatch)
 	if problem != nil {
-		return &Result{Err: problem}, nil
+		return &Result{Err: problem}
 	}
 	v.Policies = maps.Clone(v.Policies)
 	v.overrideCount -= old.overrides.n
 	delete(v.Policies, cmd.Name)
-	return &Result{}, nil
+	return &Result{}
 }
 
 // checkPreconditions returns a problem if old doesn't meet a command's conditions. old is nil if the policy

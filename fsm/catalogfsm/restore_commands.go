@@ -33,11 +33,9 @@ var ErrInUse = api.NewProblem(api.Conflict,
 // replaces its buckets when its leader sees the new [View.Restored]. A restore that doesn't finish has no effect.
 type BeginRestore struct{}
 
-func (*BeginRestore) check() error { return nil }
-
-func (*BeginRestore) apply(v *View, now uint64) (*Result, error) {
+func (*BeginRestore) apply(v *View, now uint64) *Result {
 	v.restoring = pendingRestore{id: v.Revision, expires: now + restoreTimeout}
-	return &Result{}, nil
+	return &Result{}
 }
 
 // LoadRestore stages one chunk of the backup's catalog snapshot. Sending a chunk twice is harmless.
@@ -47,17 +45,15 @@ type LoadRestore struct {
 	Data   []byte `json:"data"`
 }
 
-func (*LoadRestore) check() error { return nil }
-
-func (cmd *LoadRestore) apply(v *View, _ uint64) (*Result, error) {
+func (cmd *LoadRestore) apply(v *View, _ uint64) *Result {
 	switch n := len(v.restoring.chunks); {
 	case cmd.ID != v.restoring.id || cmd.Number > n:
-		return &Result{Err: ErrRestoreEnded}, nil
+		return &Result{Err: ErrRestoreEnded}
 	case cmd.Number < n:
-		return &Result{Unchanged: true}, nil
+		return &Result{Unchanged: true}
 	}
 	v.restoring.chunks = append(slices.Clip(v.restoring.chunks), cmd.Data)
-	return &Result{}, nil
+	return &Result{}
 }
 
 // FinishRestore replaces all policies, with their overrides and history. Each policy gets a revision higher
@@ -69,16 +65,14 @@ type FinishRestore struct {
 	Note
 }
 
-func (cmd *FinishRestore) check() error { return cmd.Note.check() }
-
-func (cmd *FinishRestore) apply(v *View, now uint64) (*Result, error) {
+func (cmd *FinishRestore) apply(v *View, now uint64) *Result {
 	switch {
 	case cmd.ID == v.Restored:
-		return &Result{Unchanged: true}, nil
+		return &Result{Unchanged: true}
 	case cmd.ID != v.restoring.id:
-		return &Result{Err: ErrRestoreEnded}, nil
+		return &Result{Err: ErrRestoreEnded}
 	case len(v.Policies) > 0 && !cmd.Replace:
-		return &Result{Err: ErrInUse}, nil
+		return &Result{Err: ErrInUse}
 	}
 	var chunks []io.Reader
 	for _, p := range v.restoring.chunks {
@@ -86,7 +80,7 @@ func (cmd *FinishRestore) apply(v *View, now uint64) (*Result, error) {
 	}
 	h, saved, err := readSnapshot(io.MultiReader(chunks...))
 	if err != nil {
-		return rejected(api.InvalidRequest, "the catalog of the snapshot is damaged; nothing was changed: %v", err), nil
+		return rejected(api.InvalidRequest, "the catalog of the snapshot is damaged; nothing was changed: %v", err)
 	}
 	v.Revision = max(v.Revision, saved.Revision+1)
 	v.Restored, v.restoring = cmd.ID, pendingRestore{}
@@ -99,7 +93,7 @@ func (cmd *FinishRestore) apply(v *View, now uint64) (*Result, error) {
 			Document: &doc,
 		}))
 	}
-	return &Result{}, nil
+	return &Result{}
 }
 
 // restoredOverrides returns the overrides of a policy from a backup that was saved at cluster time savedAt.

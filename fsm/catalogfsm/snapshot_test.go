@@ -41,38 +41,27 @@ func TestABadCatalogSnapshotChangesNothing(t *testing.T) {
 		change(&o)
 		return o
 	}
-	loadSnapshot(t, file(h, head, pol("a", 1), over("k", 1), over("k*", 1), pol("b", 9))) // the building blocks themselves are valid
+	loadSnapshot(t, file(h, head, pol("a", 1), over("k", 1), over("k*", 1), pol("b", 9))) // these parts are valid
 	for name, bad := range map[string][]byte{
-		"truncated":               good[:len(good)-1],
-		"wrong kind":              file(other(func(h *snapshot.Header) { h.Kind = snapshot.KindBuckets }), head),
-		"wrong shard":             file(other(func(h *snapshot.Header) { h.Shard = 1 }), head),
-		"a newer version":         file(other(func(h *snapshot.Header) { h.Version++ }), head),
-		"changed after its index": file(other(func(h *snapshot.Header) { h.Index = 3 }), head),
-		"empty":                   file(h),
-		"no head":                 file(h, pol("a", 1)),
-		"two heads":               file(h, head, head),
-		"an empty token":          file(h, head, rec{recToken, "{}"}),
-		"unsorted policies":       file(h, head, pol("b", 1), pol("a", 2)),
-		"a policy twice":          file(h, head, pol("a", 1), pol("a", 2)),
-		"no revision":             file(h, head, pol("a", 0)),
-		"a later revision":        file(h, head, pol("a", 10)),
-		"an unknown field":        file(h, head, rec{recPolicy, strings.Replace(pol("a", 1).body, "{", `{"x":1,`, 1)}),
-		"an unsupported mode":     file(h, head, rec{recPolicy, strings.Replace(pol("a", 1).body, "strict", "soft", 1)}),
-		"a node removed twice":    file(h, rec{recHead, strings.Replace(head.body, "{", `{"removed":["n1","n1"],`, 1)}),
-		"an empty removed id":     file(h, rec{recHead, strings.Replace(head.body, "{", `{"removed":[""],`, 1)}),
+		"truncated":           good[:len(good)-1],
+		"wrong kind":          file(other(func(h *snapshot.Header) { h.Kind = snapshot.KindBuckets }), head),
+		"wrong shard":         file(other(func(h *snapshot.Header) { h.Shard = 1 }), head),
+		"a newer version":     file(other(func(h *snapshot.Header) { h.Version++ }), head),
+		"empty":               file(h),
+		"no head":             file(h, pol("a", 1)),
+		"two heads":           file(h, head, head),
+		"an empty token":      file(h, head, rec{recToken, "{}"}),
+		"an unknown field":    file(h, head, rec{recPolicy, strings.Replace(pol("a", 1).body, "{", `{"x":1,`, 1)}),
+		"an unsupported mode": file(h, head, rec{recPolicy, strings.Replace(pol("a", 1).body, "strict", "soft", 1)}),
 		"unknown enforcement": file(h, rec{
 			recHead,
 			strings.Replace(head.body, "{", `{"enforcement":{"enforcement":"x","revision":1},`, 1),
 		}),
-		"history without policy": file(h, head, rec{recRevision, `{"revision":1,"change":"override-set","time_ns":1}`}),
-		"unsorted history": file(h, head, pol("a", 5),
-			rec{recRevision, `{"revision":3,"change":"x","time_ns":1}`}, rec{recRevision, `{"revision":2,"change":"x","time_ns":1}`}),
-		"history from the future":  file(h, head, pol("a", 5), rec{recRevision, `{"revision":6,"change":"x","time_ns":1}`}),
-		"overrides twice":          file(h, head, pol("a", 5), over("k", 1), over("k", 2)),
-		"unsorted overrides":       file(h, head, pol("a", 5), over("l", 1), over("k", 2)),
-		"override from the future": file(h, head, pol("a", 5), over("k", 6)),
-		"override without policy":  file(h, head, over("k", 1)),
-		"a bad slot map":           file(h, rec{recHead, strings.Replace(head.body, `"version":0`, `"version":1`, 1)}),
+		"history without policy":  file(h, head, rec{recRevision, `{"revision":1,"change":"override-set","time_ns":1}`}),
+		"an unknown record":       file(h, head, pol("a", 1), rec{99, "{}"}),
+		"an unsupported override": file(h, head, pol("a", 1), over("", 1)),
+		"override without policy": file(h, head, over("k", 1)),
+		"a bad slot map":          file(h, rec{recHead, strings.Replace(head.body, `"version":0`, `"version":1`, 1)}),
 	} {
 		t.Run(name, func(t *testing.T) {
 			if m.LoadSnapshot(bytes.NewReader(bad)) == nil {

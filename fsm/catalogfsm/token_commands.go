@@ -86,10 +86,7 @@ func (cmd *PutToken) check() error {
 	return cmd.Token.check()
 }
 
-func (cmd *PutToken) apply(v *View, now uint64) (*Result, error) {
-	if err := cmd.check(); err != nil {
-		return nil, err
-	}
+func (cmd *PutToken) apply(v *View, now uint64) *Result {
 	t := cmd.Token
 	t.Namespaces = append([]string{}, t.Namespaces...) // encoded as [], not null
 	slices.Sort(t.Namespaces)
@@ -98,17 +95,17 @@ func (cmd *PutToken) apply(v *View, now uint64) (*Result, error) {
 	doc := t.toAPI(now)
 	switch old := v.tokenNamed(t.Name); {
 	case old != nil && bytes.Equal(old.Hash, t.Hash): // a retry
-		return &Result{Token: &doc, Unchanged: true}, nil
+		return &Result{Token: &doc, Unchanged: true}
 	case old != nil:
-		return rejected(api.Conflict, "there is already a token %s; revoke it first, or use another name", t.Name), nil
+		return rejected(api.Conflict, "there is already a token %s; revoke it first, or use another name", t.Name)
 	case v.tokens[[32]byte(t.Hash)] != nil:
-		return rejected(api.Conflict, "another token has the same secret"), nil
+		return rejected(api.Conflict, "another token has the same secret")
 	case len(v.tokens) >= maxTokens:
-		return rejected(api.InvalidRequest, "the catalog has %d tokens, the maximum; revoke one first", maxTokens), nil
+		return rejected(api.InvalidRequest, "the catalog has %d tokens, the maximum; revoke one first", maxTokens)
 	}
 	v.tokens = maps.Clone(v.tokens)
 	v.tokens[[32]byte(t.Hash)] = &t
-	return &Result{Token: &doc, Created: true}, nil
+	return &Result{Token: &doc, Created: true}
 }
 
 // RevokeToken removes a token.
@@ -116,16 +113,14 @@ type RevokeToken struct {
 	Name string `json:"name"`
 }
 
-func (cmd *RevokeToken) check() error { return api.CheckTokenName(cmd.Name) }
-
-func (cmd *RevokeToken) apply(v *View, _ uint64) (*Result, error) {
+func (cmd *RevokeToken) apply(v *View, _ uint64) *Result {
 	old := v.tokenNamed(cmd.Name)
 	if old == nil {
-		return rejected(api.NotFound, "there is no token %.80q", cmd.Name), nil
+		return rejected(api.NotFound, "there is no token %.80q", cmd.Name)
 	}
 	v.tokens = maps.Clone(v.tokens)
 	delete(v.tokens, [32]byte(old.Hash))
-	return &Result{}, nil
+	return &Result{}
 }
 
 // SetAuth sets whether requests need a token.
@@ -133,12 +128,10 @@ type SetAuth struct {
 	Enabled bool `json:"enabled"`
 }
 
-func (*SetAuth) check() error { return nil }
-
-func (cmd *SetAuth) apply(v *View, _ uint64) (*Result, error) {
+func (cmd *SetAuth) apply(v *View, _ uint64) *Result {
 	if v.Auth == cmd.Enabled {
-		return &Result{Unchanged: true}, nil
+		return &Result{Unchanged: true}
 	}
 	v.Auth = cmd.Enabled
-	return &Result{}, nil
+	return &Result{}
 }
