@@ -5,10 +5,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/policy"
 )
 
 const (
@@ -24,19 +22,10 @@ const (
 	overridePartitions = 256
 )
 
-// override is one override of a policy. It is immutable except for its cache.
+// override is one override of a policy. It is immutable.
 type override struct {
 	doc     api.Override // as written: with TTL, without ExpiresInMS
 	expires uint64       // cluster time, nanoseconds; 0 is never
-
-	// cached holds the resolved limits. They are computed lazily, because each edit of the policy invalidates
-	// them for all its overrides. The second one is for the policy's anonymous part.
-	cached [2]atomic.Pointer[cachedSet]
-}
-
-type cachedSet struct {
-	generation uint64 // Policy.generation of its policy
-	set        *policy.LimitSet
 }
 
 // overrideTable holds the overrides of one policy. It is immutable: an edit returns a new table that shares

@@ -17,32 +17,31 @@ type Policy struct {
 	overrides   *overrideTable // never nil
 	history     history
 	enforcement string  // the enforcement in effect, as in Set
-	generation  uint64  // identifies this version: even for a policy, odd for its anonymous part
 	anonymous   *Policy // its anonymous part, or nil; has only what [View.Policy] needs
 
-	sets sync.Map // resolved limits of overrides, by their encoding, so that equal ones are shared
+	// Each edit of the policy changes the limit sets of all its overrides, so they are resolved on first use.
+	setByOverride sync.Map // *override to *policy.LimitSet
+	setByEncoding sync.Map // so that overrides with equal limits share one set
 }
 
 // noPolicy stands in for the previous version of a new policy.
 var noPolicy = &Policy{overrides: noOverrides}
 
-// Override implements [policy.Overrides].
+// Override returns the limits of the override that matches key, or nil.
 func (p *Policy) Override(key string) *policy.LimitSet {
 	o := p.overrides.match(key)
 	if o == nil {
 		return nil
 	}
-	cache := &o.cached[p.generation%2]
-	if m := cache.Load(); m != nil && m.generation == p.generation {
-		return m.set
+	if set, ok := p.setByOverride.Load(o); ok {
+		return set.(*policy.LimitSet)
 	}
 	doc := p.Doc
 	doc.Enforcement, doc.Limits = p.enforcement, o.doc.Limits
 	set := policy.Resolve(&doc)
-	shared, _ := p.sets.LoadOrStore(string(set.Encoded), set)
-	set = shared.(*policy.LimitSet)
-	cache.Store(&cachedSet{p.generation, set})
-	return set
+	shared, _ := p.setByEncoding.LoadOrStore(string(set.Encoded), set)
+	p.setByOverride.Store(o, shared)
+	return shared.(*policy.LimitSet)
 }
 
 // Matching returns the override that applies to key. now is the catalog's cluster time.

@@ -87,10 +87,9 @@ func (v *View) storePolicyInPlace(doc api.Policy, o *overrideTable, h history) {
 
 // resolve builds a Policy from its document, applying the cluster's enforcement.
 func (v *View) resolve(doc api.Policy, o *overrideTable, h history) *Policy {
-	p := &Policy{Doc: doc, overrides: noOverrides, history: h, generation: 2 * v.Revision}
+	p := &Policy{Doc: doc, overrides: noOverrides, history: h}
 	if part := policy.Anonymous(&doc); part != nil {
 		p.anonymous = v.resolve(*part, o, history{})
-		p.anonymous.generation++
 	}
 	p.enforcement = policy.Milder(doc.Enforcement, v.Enforcement.Enforcement)
 	doc.Enforcement = p.enforcement
