@@ -66,9 +66,9 @@ func (m *Machine) Split(routes *[api.Slots]uint32, send func(shard uint32, chunk
 			}
 		}
 	}
-	for _, n := range m.holds.byExpiry {
-		if n.kind != wire.Lease {
-			if err := s.addHold(routes[n.id.Slot()], n.hold); err != nil {
+	for _, h := range m.holds.byExpiry {
+		if h.kind != wire.Lease {
+			if err := s.addHold(routes[h.id.Slot()], h); err != nil {
 				return err
 			}
 		}

@@ -107,7 +107,8 @@ func compareBucket(t *testing.T, original, restored *Machine, s *policy.LimitSet
 	if !where.Found || b.unpack(original.table.Get(where), &original.sets, original.stamp) != Intact {
 		return false // the key is unused, or uses an overflow bucket
 	}
-	leased := original.holds.leaseCount[hash] > 0
+	holds := original.holds.byBucket[bucketName{decoded.keyspace, key}]
+	leased := holds != nil && len(holds.leases) > 0
 	edited := !bytes.Equal(b.set.encoded, s.Encoded)
 	if edited && leased {
 		return false // after a restore, limits added since the lease don't count its tokens

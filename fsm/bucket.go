@@ -37,12 +37,12 @@ type bucket struct {
 	levels [maxLimits]algorithm.Level // only the first len(set.limits) are used
 
 	// The live permits, sorted by expiry, if the set has a concurrency limit. Aliases Machine.holds.
-	permits []*holdNode
+	permits []*hold
 
 	// The live leases, sorted by expiry. Usually there are none. See [bucket.clamp].
 	//
 	// Invariant between operations: clamp would change nothing.
-	leases       []*holdNode
+	leases       []*hold
 	leasedTokens int64 // their sum
 }
 

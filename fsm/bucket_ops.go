@@ -30,7 +30,8 @@ func (b *bucket) take(op *wire.Op, res *result, tooHigh opError) (changed bool, 
 		b.describeDenialOfAnyCost(res, cost, op.MaxWaitMS)
 		return false, opError{}
 	}
-	wait, ok := uint64(0), b.passes(cost) && b.charge(cost, 0) // a take that passes borrows nothing, so charge succeeds
+	// A take that passes borrows nothing, so its charge succeeds.
+	wait, ok := uint64(0), b.passes(cost) && b.charge(cost, 0)
 	if !ok && op.MaxWaitMS != 0 {
 		wait, ok = b.borrow(cost, op.MaxWaitMS)
 	}
@@ -108,20 +109,15 @@ func (b *bucket) describe(res *result, nextCost int64) {
 	var least int64 // tokens left in the binding limit
 	for i := range b.set.limits {
 		l := &b.set.limits[i]
-		v := b.levels[i]
-		left := l.Left(v, b.at.Now)
+		left := l.Left(b.levels[i], b.at.Now)
 		var retry uint64
 		if nextCost != 0 {
 			retry = b.limitWait(i, nextCost)
 		}
-		reset := l.UntilFresh(v, b.at)
-		if b.leasedTokens != 0 {
-			reset = b.untilFresh(i)
-		}
 		res.Limits = append(res.Limits, wire.LimitValues{
 			Remaining:    max(0, left),
 			RetryAfterUS: wire.CeilMicros(retry),
-			ResetAfterUS: wire.CeilMicros(reset),
+			ResetAfterUS: wire.CeilMicros(b.untilFresh(i)),
 		})
 		if i == 0 || tokenmath.Tighter(left, l.Burst, least, b.set.limits[res.Binding].Burst) {
 			res.Binding, least = i, left

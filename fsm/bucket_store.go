@@ -16,14 +16,11 @@ func (m *Machine) viewBucket(b *bucket, s *limitSet, key string, hash uint64) (r
 	if b.place.Found {
 		reason = b.unpack(m.table.Get(b.place), &m.sets, m.stamp)
 	}
-	switch {
-	case !b.place.Found || reason != Intact:
+	if b.place.Found && reason == Intact {
+		m.advanceThroughExpiries(b)
+	} else {
 		b.init(s, m.moment())
 		m.holds.refreshLeases(b)
-	case m.holds.allLeases > 0:
-		m.advanceThroughExpiries(b)
-	default:
-		b.advance(m.moment())
 	}
 	m.holds.attachPermits(b)
 	if b.set != s {

@@ -122,7 +122,7 @@ func (m *Machine) applyOnHold(op *operation, res *result) opError {
 	case wrongKind, live.kind == wire.Lease && needsReservation:
 		return errUnknownHold(op)
 	case op.Kind == wire.RenewPermit, op.Kind == wire.RenewReservation:
-		m.holds.renew(live, m.expiry(op.Hold.TTLMS))
+		m.holds.renew(live, m.expiry(op.Hold.TTLMS), &m.sets)
 		res.Status = wire.StatusRenewed
 	case live.kind == wire.Lease:
 		res.reportSettled(m.settleLease(live, op.Cost))
@@ -142,9 +142,9 @@ func (m *Machine) applyOnHold(op *operation, res *result) opError {
 func (m *Machine) applyOnSettled(op *operation, res *result) opError {
 	ended := m.holds.settled.find(op.Hold.ID, m.stamp)
 	switch {
-	case ended == nil || ended.permit != actsOnPermit(op.Kind):
+	case ended == nil || ended.isPermit() != actsOnPermit(op.Kind):
 		return errUnknownHold(op)
-	case ended.by != op.Kind || op.Kind == wire.CommitReservation && ended.cost != priceOf(&op.Op).id():
+	case ended.by != op.Kind || op.Kind == wire.CommitReservation && ended.finalPrice != priceOf(&op.Op).id():
 		return opError{api.AlreadySettled, ended.String()}
 	}
 	res.reportSettled(ended)
@@ -160,7 +160,7 @@ func errUnknownHold(op *operation) opError {
 
 // reportSettled writes the outcome of a settled hold to res.
 func (res *result) reportSettled(ended *settledHold) {
-	if ended.permit {
+	if ended.isPermit() {
 		res.Status = wire.StatusReleased
 		return
 	}
@@ -169,14 +169,13 @@ func (res *result) reportSettled(ended *settledHold) {
 }
 
 // settle ends a hold and returns its record. cost is the final cost if by is wire.CommitReservation.
-func (m *Machine) settle(live *holdNode, by wire.Kind, cost price) *settledHold {
+func (m *Machine) settle(live *hold, by wire.Kind, cost price) *settledHold {
 	ended := settledHold{
-		id: live.id, by: by, permit: live.kind == wire.Acquire,
-		fingerprint: live.fingerprint(), cost: cost.id(), at: m.stamp, caller: live.caller,
+		id: live.id, by: by, fingerprint: live.fingerprint(), finalPrice: cost.id(), at: m.stamp, caller: live.caller,
 	}
 	m.holds.remove(live, &m.sets)
 	if live.kind == wire.Reserve && !live.uncharged {
-		m.settleReservation(live.hold, cost, &ended)
+		m.settleReservation(live, cost, &ended)
 	}
 	return m.holds.settled.add(ended)
 }
@@ -226,7 +225,7 @@ func (m *Machine) settleReservation(h *hold, final price, ended *settledHold) {
 }
 
 // expireHold settles an expired hold.
-func (m *Machine) expireHold(live *holdNode) {
+func (m *Machine) expireHold(live *hold) {
 	if live.kind == wire.Lease {
 		m.expireLease(live)
 		return

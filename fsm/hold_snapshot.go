@@ -31,7 +31,7 @@ import (
 //	u8       bits 0-3: kind of the operation that settled it; bit 4: it expired;
 //	         bit 5: it has a caller; other bits are 0
 //	u64      fingerprint of the operation that made it
-//	uvarint  age; uvarint cost asked for; uvarint committed, refunded, charged
+//	uvarint  age; uvarint priceID of the commit; uvarint committed, refunded, charged
 //	u64      caller, if it has one
 const (
 	holdPermit    = 1
@@ -46,21 +46,13 @@ const (
 	settledHasCaller = 1 << 5
 )
 
-// list returns all holds, in no particular order.
-func (hs *holdStore) list() []*hold {
-	l := make([]*hold, len(hs.byExpiry))
-	for i, n := range hs.byExpiry {
-		l[i] = n.hold
-	}
-	return l
-}
-
 func (c *Capture) writeHolds(numberOfSet []uint32, out *itemWriter) {
 	slices.SortFunc(c.holds, func(a, b *hold) int { return bytes.Compare(a.id[:], b.id[:]) })
 	for _, h := range c.holds {
 		flags := flagIf(h.kind == wire.Acquire, holdPermit) | flagIf(h.kind == wire.Lease, holdLease) |
 			flagIf(h.cancelOnExpiry, holdCancel) | flagIf(h.uncharged, holdUncharged) |
-			flagIf(isOverflowKey(h.key), holdOverflow) | flagIf(h.caller != 0, holdCaller) | flagIf(h.costs != "", holdCosts)
+			flagIf(isOverflowKey(h.key), holdOverflow) | flagIf(h.caller != 0, holdCaller) |
+			flagIf(h.costs != "", holdCosts)
 		out.buf = append(append(out.buf, h.id[:]...), flags)
 		if h.costs != "" {
 			out.buf = wire.AppendString(out.buf, string(h.costs))
@@ -84,8 +76,9 @@ func (c *Capture) writeSettledHolds(out *itemWriter) {
 		how := byte(h.by) | flagIf(h.expired, settledByExpiry) | flagIf(h.caller != 0, settledHasCaller)
 		out.buf = append(append(out.buf, h.id[:]...), how)
 		out.buf = binary.LittleEndian.AppendUint64(out.buf, h.fingerprint)
-		for _, v := range [...]uint64{c.stamp - h.at, uint64(h.cost), uint64(h.committed), uint64(h.refunded), uint64(h.charged)} {
-			out.buf = binary.AppendUvarint(out.buf, v)
+		out.buf = binary.AppendUvarint(out.buf, c.stamp-h.at)
+		for _, v := range [...]int64{int64(h.finalPrice), h.committed, h.refunded, h.charged} {
+			out.buf = binary.AppendUvarint(out.buf, uint64(v))
 		}
 		out.buf = appendCaller(out.buf, h.caller)
 		out.endItem()
@@ -132,9 +125,10 @@ func (sr *snapshotReader) readSettledHold(r *wire.Reader) {
 	copy(h.id[:], r.Bytes(16))
 	how := r.Byte()
 	h.by, h.expired = wire.Kind(how&^(settledByExpiry|settledHasCaller)), how&settledByExpiry != 0
-	h.permit, h.fingerprint = h.by == wire.ReleasePermit, r.Fixed(8)
+	h.fingerprint = r.Fixed(8)
 	h.at = sr.state.stamp - r.Uvarint()
-	h.cost, h.committed, h.refunded, h.charged = int64(r.Uvarint()), int64(r.Uvarint()), int64(r.Uvarint()), int64(r.Uvarint())
+	h.finalPrice = priceID(r.Uvarint())
+	h.committed, h.refunded, h.charged = int64(r.Uvarint()), int64(r.Uvarint()), int64(r.Uvarint())
 	if how&settledHasCaller != 0 {
 		h.caller = r.Fixed(8)
 	}

@@ -79,15 +79,15 @@ func (m *Machine) makeLease(op *operation, b *bucket, res *result) opError {
 }
 
 // settleLease ends a lease that is not expired. spent is how many of its tokens were spent.
-func (m *Machine) settleLease(live *holdNode, spent int64) *settledHold {
-	h, ended := live.hold, &settledHold{by: wire.CommitReservation}
+func (m *Machine) settleLease(h *hold, spent int64) *settledHold {
+	ended := &settledHold{by: wire.CommitReservation}
 	if h.uncharged {
-		m.holds.remove(live, &m.sets)
+		m.holds.remove(h, &m.sets)
 		return ended
 	}
 	b := new(bucket)
 	m.loadBucket(b, h.set, h.key, h.bucketHash())
-	m.holds.remove(live, &m.sets)
+	m.holds.remove(h, &m.sets)
 	m.holds.refreshLeases(b)
 	if spent < h.cost {
 		ended.refunded = h.cost - spent
@@ -102,8 +102,8 @@ func (m *Machine) settleLease(live *holdNode, spent int64) *settledHold {
 
 // expireLease removes an expired lease. It first advances the stored bucket past the expiry, because the
 // lease's effect on the refill can't be computed once it is gone.
-func (m *Machine) expireLease(live *holdNode) {
-	if h := live.hold; !h.uncharged {
+func (m *Machine) expireLease(h *hold) {
+	if !h.uncharged {
 		m.counters.ExpiredLeaseTokens += uint64(h.cost)
 		b := &bucket{key: h.key, place: m.findRecord(h.set, h.key, h.bucketHash())}
 		if b.place.Found && b.unpack(m.table.Get(b.place), &m.sets, m.stamp) == Intact {
@@ -111,13 +111,13 @@ func (m *Machine) expireLease(live *holdNode) {
 			m.store(b)
 		}
 	}
-	m.holds.remove(live, &m.sets)
+	m.holds.remove(h, &m.sets)
 }
 
 // attachLeases sets b's leases to those that are live at b.at.
 func (hs *holdStore) attachLeases(b *bucket) {
 	b.leases, b.leasedTokens = nil, 0
-	if hs.leaseCount[b.place.Hash] == 0 {
+	if hs.allLeases == 0 {
 		return
 	}
 	if holds := hs.byBucket[bucketName{b.set.keyspace, b.key}]; holds != nil {

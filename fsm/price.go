@@ -35,12 +35,17 @@ func (p price) needs(s *limitSet, i int) int64 {
 	return p.forLimit(s, i)
 }
 
-// id identifies a price. It is the cost if the price is flat, and negative otherwise.
-func (p price) id() int64 {
+// priceID identifies a price in 64 bits. It is the cost itself if all limits have the same one, and otherwise a
+// hash with the sign bit set.
+type priceID int64
+
+func (id priceID) isHash() bool { return id < 0 }
+
+func (p price) id() priceID {
 	if p.named == "" {
-		return p.defaultCost
+		return priceID(p.defaultCost)
 	}
-	return int64(mix(api.Hash(string(p.named))+uint64(p.defaultCost)) | 1<<63)
+	return priceID(mix(api.Hash(string(p.named))+uint64(p.defaultCost)) | 1<<63)
 }
 
 // checkBurst returns an error if the price would be denied no matter how long the caller waits.

@@ -83,7 +83,7 @@ func (m *Machine) Capture() *Capture {
 		buckets:    m.table.Capture(),
 		requestIDs: m.dedup.capture(),
 		sessions:   m.sessions.capture(),
-		holds:      m.holds.list(),
+		holds:      slices.Clone(m.holds.byExpiry),
 		settled:    m.holds.settled.capture(),
 	}
 }

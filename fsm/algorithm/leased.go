@@ -23,20 +23,6 @@ func (l *Limit) Clamp(v *Level, leasedTokens int64) int64 {
 	return excess
 }
 
-// WaitLeased is like [Limit.Wait], but assumes that leasedTokens stay leased. It does not support
-// concurrency limits.
-func (l *Limit) WaitLeased(v Level, at Moment, cost, leasedTokens int64) uint64 {
-	switch {
-	case l.Algorithm == wire.FixedWindow:
-		return l.windowWait(v, at.Wall, cost, leasedTokens)
-	case l.Algorithm == wire.SlidingWindow:
-		return l.slidingWait(v, at.Now, cost, leasedTokens)
-	case cost > l.Burst-leasedTokens:
-		return Never
-	}
-	return l.untilTokens(v, cost)
-}
-
 // ReturnLeased gives back the unspent tokens of a lease. Call [Limit.Clamp] afterwards.
 func (l *Limit) ReturnLeased(v *Level, tokens int64) {
 	switch l.Algorithm {

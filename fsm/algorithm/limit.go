@@ -119,20 +119,23 @@ func (l *Limit) Left(v Level, now uint64) int64 {
 	return v.Tokens
 }
 
-// Wait returns the nanoseconds until a take of cost passes, if nobody else takes tokens.
-// cost is at most the burst. The take passes at any later time, too, so a bucket's wait is the longest wait
-// among its limits.
-func (l *Limit) Wait(v Level, at Moment, cost int64) uint64 {
+// Wait returns the nanoseconds until a take of cost passes, if nobody else takes tokens and leasedTokens stay
+// leased. cost is at most the burst. The take passes at any later time, too, so a bucket's wait is the longest
+// wait among its limits.
+func (l *Limit) Wait(v Level, at Moment, cost, leasedTokens int64) uint64 {
 	if cost == 0 {
 		return 0
 	}
 	switch l.Algorithm {
 	case wire.TokenBucket:
+		if leasedTokens > 0 && cost > l.Burst-leasedTokens {
+			return Never
+		}
 		return l.untilTokens(v, cost)
 	case wire.FixedWindow:
-		return l.windowWait(v, at.Wall, cost, 0)
+		return l.windowWait(v, at.Wall, cost, leasedTokens)
 	case wire.SlidingWindow:
-		return l.slidingWait(v, at.Now, cost, 0)
+		return l.slidingWait(v, at.Now, cost, leasedTokens)
 	}
 	if v.Tokens >= 1 { // a permit is available
 		return 0
@@ -147,9 +150,6 @@ func (l *Limit) UntilFresh(v Level, at Moment) uint64 {
 	case wire.TokenBucket:
 		return l.untilTokens(v, l.Burst)
 	case wire.FixedWindow:
-		if v.Tokens == l.Burst {
-			return 0
-		}
 		return l.windowWait(v, at.Wall, l.Burst, 0)
 	case wire.SlidingWindow:
 		return l.slidingReset(v, at.Now)
@@ -246,10 +246,7 @@ func (l *Limit) Convert(v Level, at Moment, to *Limit) Level {
 	if l.Algorithm == wire.SlidingWindow {
 		used = l.slidingUsed(v, at.Now)
 	}
-	if used <= 0 {
-		return to.Fresh(at)
-	}
-	used = min(used, MaxBurst)
+	used = min(max(used, 0), MaxBurst)
 	v = to.Fresh(at)
 	if to.Algorithm == wire.SlidingWindow {
 		v.Tokens = used

@@ -26,7 +26,7 @@ func TestATakePassesAfterItsWaitAndNotANanosecondSooner(t *testing.T) {
 		}
 		for range 100 {
 			cost := 1 + r.Int64N(rate)
-			wait := l.Wait(level, at, cost)
+			wait := l.Wait(level, at, cost, 0)
 			if wait > 0 && leftAfter(wait-1) >= cost {
 				t.Fatalf("%+v: a take of %d passes before its wait of %d ns is over", l, cost, wait)
 			}
@@ -116,7 +116,7 @@ func TestOverdrawingLeavesADebtOfAtMostOneBurst(t *testing.T) {
 	} {
 		level := tt.limit.Fresh(Moment{})
 		tt.limit.Overdraw(&level, Moment{}, tt.cost)
-		left, wait := tt.limit.Left(level, 0), tt.limit.Wait(level, Moment{}, 1)
+		left, wait := tt.limit.Left(level, 0), tt.limit.Wait(level, Moment{}, 1, 0)
 		if left != tt.wantLeft || wait != tt.wantWait {
 			t.Errorf("%s: got %d left and a wait of %d ns, want %d and %d", tt.name, left, wait, tt.wantLeft, tt.wantWait)
 		}
