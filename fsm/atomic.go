@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"cmp"
-	"slices"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -43,9 +42,8 @@ type atomicTake struct {
 
 // applyAtomic applies all operations of a batch, or none.
 func (m *Machine) applyAtomic(in *batch, reply *replyWriter) error {
-	a := &m.buffers.atomic
-	a.begin(in.N)
-	defer a.end(m)
+	a := atomicBatch{takes: make([]atomicTake, in.N), copies: newBucketCopies(), requestIDs: map[string]bool{}}
+	defer a.copies.uncount(m)
 	var firstErr, notOwned opError
 	retries := 0
 	for i := range a.takes {
@@ -80,31 +78,8 @@ func (m *Machine) applyAtomic(in *batch, reply *replyWriter) error {
 	return nil
 }
 
-var errPartialRetry = opError{api.RequestIDReused, "some operations of the atomic batch repeat a request_id and others do not"}
-
-// begin prepares for a batch of n operations.
-func (a *atomicBatch) begin(n int) {
-	if a.requestIDs == nil {
-		a.copies, a.requestIDs = newBucketCopies(), map[string]bool{}
-	}
-	a.takes = slices.Grow(a.takes[:0], n)[:n]
-	a.idBytes, a.denied, a.retryAfterUS = 0, false, 0
-}
-
-// end discards the copies, and everything else that aliases the entry.
-func (a *atomicBatch) end(m *Machine) {
-	a.copies.discard(m)
-	if len(a.takes) > 1024 { // don't pin the memory of an unusually large batch
-		*a = atomicBatch{}
-	}
-	for i := range a.takes {
-		t := &a.takes[i]
-		t.op = operation{}
-		t.own.reset()
-		t.ifDenied.reset()
-	}
-	clear(a.requestIDs)
-}
+var errPartialRetry = opError{api.RequestIDReused,
+	"some operations of the atomic batch repeat a request_id and others do not"}
 
 // try checks an operation, and applies it to a copy of its bucket unless it is a retry.
 func (a *atomicBatch) try(m *Machine, t *atomicTake) opError {

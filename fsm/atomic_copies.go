@@ -1,20 +1,18 @@
 package fsm
 
 import (
-	"slices"
-
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // bucketCopies holds an atomic batch's working copies of buckets and pools.
 type bucketCopies struct {
-	list   []bucketCopy         // in the order of their first use
-	byName map[bucketName]int   // index into list
+	list   []*bucketCopy // in the order of their first use
+	byName map[bucketName]*bucketCopy
 	pools  map[string]*poolCopy // by limitSet.keyspace
 }
 
 func newBucketCopies() bucketCopies {
-	return bucketCopies{byName: map[bucketName]int{}, pools: map[string]*poolCopy{}}
+	return bucketCopies{byName: map[bucketName]*bucketCopy{}, pools: map[string]*poolCopy{}}
 }
 
 // bucketCopy is a bucket with the charges of the batch so far.
@@ -35,20 +33,16 @@ type poolCopy struct {
 	spent int64
 }
 
-// load returns the copy of op's bucket, or of its overflow bucket, and creates it on first use. The result is
-// valid until the next call.
+// load returns the copy of op's bucket, or of its overflow bucket, and creates it on first use.
 func (cs *bucketCopies) load(m *Machine, op *operation) *bucketCopy {
 	if c := cs.find(op.set, op.Key); c != nil {
 		return c
 	}
-	i := len(cs.list)
-	cs.list = append(cs.list, bucketCopy{})
-	c := &cs.list[i]
+	c := new(bucketCopy)
 	m.loadBucket(&c.bucket, op.set, op.Key, op.bucketHash)
 	if m.overflows(&c.bucket) {
 		m.loadOverflow(&c.bucket, op)
 		if shared := cs.find(op.set, c.key); shared != nil {
-			cs.list = slices.Delete(cs.list, i, i+1)
 			return shared
 		}
 	}
@@ -57,19 +51,18 @@ func (cs *bucketCopies) load(m *Machine, op *operation) *bucketCopy {
 		m.countBucket(op.set, c.key, 1)
 	}
 	c.before = c.bucket
-	cs.byName[bucketName{op.set.keyspace, c.key}] = i
+	cs.byName[bucketName{op.set.keyspace, c.key}] = c
+	cs.list = append(cs.list, c)
 	return c
 }
 
 // find returns the copy of a bucket, or nil if there is none yet. The copy adopts s if that is newer.
 func (cs *bucketCopies) find(s *limitSet, key string) *bucketCopy {
-	i, ok := cs.byName[bucketName{s.keyspace, key}]
-	if !ok {
-		return nil
+	c := cs.byName[bucketName{s.keyspace, key}]
+	if c != nil {
+		c.adopt(s)
+		c.before.adopt(s)
 	}
-	c := &cs.list[i]
-	c.adopt(s)
-	c.before.adopt(s)
 	return c
 }
 
@@ -87,8 +80,8 @@ func (cs *bucketCopies) joinPool(c *bucketCopy) {
 
 // store writes the charged copies back to the table.
 func (cs *bucketCopies) store(m *Machine) {
-	for i := range cs.list {
-		if c := &cs.list[i]; c.spent > 0 {
+	for _, c := range cs.list {
+		if c.spent > 0 {
 			c.place = m.findRecord(c.set, c.key, c.place.Hash) // storing the others may have moved it
 			m.storeKeyAndWarn(&c.bucket)
 		}
@@ -100,16 +93,13 @@ func (cs *bucketCopies) store(m *Machine) {
 	}
 }
 
-// discard forgets all copies, whether or not they were stored.
-func (cs *bucketCopies) discard(m *Machine) {
-	for i := range cs.list {
-		if c := &cs.list[i]; c.countedAs != nil {
+// uncount releases the room that load has reserved for new buckets. Those that were stored count by themselves.
+func (cs *bucketCopies) uncount(m *Machine) {
+	for _, c := range cs.list {
+		if c.countedAs != nil {
 			m.countBucket(c.countedAs, c.key, -1)
 		}
 	}
-	cs.list = slices.Delete(cs.list, 0, len(cs.list))
-	clear(cs.byName)
-	clear(cs.pools)
 }
 
 // checkTotal returns an error if cost and the batch's earlier charges together exceed a burst.

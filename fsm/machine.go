@@ -42,7 +42,6 @@ type buffers struct {
 	reply  replyWriter                  // applyBatch
 	ops    [table.MaxPrefetch]operation // applyEach
 	result result                       // applyEach
-	atomic atomicBatch                  // applyAtomic
 }
 
 // Applied is the result of an entry.
