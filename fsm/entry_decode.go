@@ -86,9 +86,6 @@ func (in *batch) decodeNext(op *operation) (err error) {
 		return fmt.Errorf("operation %d: %w", in.decoded, err)
 	}
 	op.caller, op.offset = in.CallerID, in.offset+uint32(in.decoded)
-	if op.RequestID != "" {
-		op.idHash = hashID(op.RequestID, op.caller)
-	}
 	if !op.Kind.ActsOnHold() {
 		if op.Policy >= len(in.sets) {
 			return fmt.Errorf("operation %d: policy %d of %d", in.decoded, op.Policy, len(in.sets))

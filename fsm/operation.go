@@ -21,8 +21,6 @@ type operation struct {
 	slot       uint16
 	keyHash    uint64 // api.Hash of the key
 	bucketHash uint64
-
-	idHash uint64 // hashID of its request id, if it has one
 }
 
 // locate finds the slot and the bucket of op's key under the limits in s.
@@ -108,8 +106,8 @@ func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
 // memory adds up in *idBytes, which the batch passes for each of its operations. Other callers start from 0.
 func (m *Machine) replayOrAdmit(op *operation, res *result, idBytes *int) opError {
 	if op.RequestID != "" {
-		if rec := m.dedup.find(op, m.stamp); rec != nil {
-			return m.replay(rec, op, res)
+		if first := m.dedup.find(op, m.stamp); first != nil {
+			return first.replay(op, res)
 		}
 		*idBytes += requestIDBytes + len(op.RequestID)
 		if !m.quota.Fits(op.caller, *idBytes) {

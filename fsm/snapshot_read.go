@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"io"
 
@@ -151,18 +150,12 @@ func (sr *snapshotReader) readBucket(r *wire.Reader) {
 }
 
 func (sr *snapshotReader) readRequestID(r *wire.Reader) {
-	size := decodeDedupRecord(r.Rest(), &sr.res)
-	rec := bytes.Clone(r.Bytes(uint64(size)))
-	if size == 0 {
+	set, rest := sr.set(r.Fixed(4)), r.Rest()
+	_, caller := readDedupRecord(r, &sr.res)
+	if r.Err() != nil || set == nil {
 		r.Fail(wire.ErrMalformed)
 		return
 	}
-	s := sr.set(uint64(binary.LittleEndian.Uint32(rec)))
-	if s == nil {
-		r.Fail(wire.ErrMalformed)
-		return
-	}
-	binary.LittleEndian.PutUint32(rec, s.id)
-	s.refs++
-	sr.state.dedup.appendRecord(rec, hashID(string(requestIDOf(rec)), callerOf(rec)), sr.res.Commit.TimeNS)
+	record := string(rest[:len(rest)-r.Len()])
+	sr.state.dedup.insert(dedupEntry{record, set, caller, sr.res.Commit.TimeNS})
 }

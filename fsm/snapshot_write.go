@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -125,9 +124,7 @@ func (c *Capture) write(w *snapshot.Writer) error {
 	if err := c.writeBuckets(numberOfSet, &itemWriter{typ: recBuckets, w: w}); err != nil {
 		return err
 	}
-	if err := c.writeRequestIDs(numberOfSet, &itemWriter{typ: recDedup, w: w}); err != nil {
-		return err
-	}
+	c.writeRequestIDs(numberOfSet, &itemWriter{typ: recDedup, w: w})
 	c.writeSessions(w)
 	c.writeHolds(numberOfSet, &itemWriter{typ: recHolds, w: w})
 	c.writeSettledHolds(&itemWriter{typ: recSettled, w: w})
@@ -217,18 +214,13 @@ func (c *Capture) writeBuckets(numberOfSet []uint32, out *itemWriter) error {
 	return nil
 }
 
-func (c *Capture) writeRequestIDs(numberOfSet []uint32, out *itemWriter) error {
-	var res result
+func (c *Capture) writeRequestIDs(numberOfSet []uint32, out *itemWriter) {
 	for e := range c.requestIDs.all {
-		if decodeDedupRecord(e.record, &res) != len(e.record) {
-			return errors.New("fsm: a stored request id is damaged")
-		}
-		out.buf = binary.LittleEndian.AppendUint32(out.buf, numberOfSet[binary.LittleEndian.Uint32(e.record)])
-		out.buf = append(out.buf, e.record[4:]...)
+		out.buf = binary.LittleEndian.AppendUint32(out.buf, numberOfSet[e.set.id])
+		out.buf = append(out.buf, e.record...)
 		out.endItem()
 	}
 	out.flush()
-	return nil
 }
 
 func (c *Capture) writeSessions(w *snapshot.Writer) {
