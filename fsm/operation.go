@@ -140,29 +140,20 @@ func (m *Machine) applyOnBucket(op *operation, b *bucket, res *result) (e opErro
 	return e
 }
 
-// checkOp returns an error for an operation that would fail regardless of its bucket's state. The node that made
-// the entry has called [wire.Op.Check] already. That is too slow to repeat for every take, so checkOp looks only
-// at the bounds that the machine relies on, and calls Check to word the error.
+// checkOp returns an error for an operation that would fail regardless of its bucket's state.
 func (m *Machine) checkOp(op *operation) opError {
-	charges := op.Kind.Charges()
-	switch {
-	case (op.Kind.MakesHold() || op.Costs != "") && op.Check() != nil,
-		!validKeyLen(op.Key),
-		charges && (op.Cost < 1 && op.Kind != wire.Sync || op.Cost < 0 || op.Cost > api.MaxCost),
-		op.MaxWaitMS < 0 || op.MaxWaitMS > api.MaxWait,
-		len(op.RequestID) > api.MaxRequestID:
-		return opErrorOf(op.Check())
+	switch err := op.Check(); {
+	case err != nil:
+		return opErrorOf(err)
 	case op.Kind.MakesHold() && op.Hold.ID.Slot() != op.slot:
 		return opError{api.InvalidRequest, "the id of the hold has another slot than the key"}
-	case op.RequestID != "" && !charges:
+	case op.RequestID != "" && !op.Kind.Charges():
 		return opError{api.InvalidRequest, "a " + op.Kind.String() + " takes no request_id"}
 	case !m.owned.has(op.slot):
 		return m.errNotOwned(op.slot)
 	}
 	return opError{}
 }
-
-func validKeyLen(key string) bool { return 1 <= len(key) && len(key) <= api.MaxKey }
 
 func (m *Machine) errNotOwned(slot uint16) opError {
 	return opError{api.NotLeader, fmt.Sprintf("shard %d does not own slot %d", m.shard, slot)}

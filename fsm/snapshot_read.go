@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -125,6 +126,8 @@ func storable(s *limitSet, key string) bool {
 	}
 	return !s.pooled || s.warnings == nil || validKeyLen(poolWarningKey(s.name))
 }
+
+func validKeyLen(key string) bool { return 1 <= len(key) && len(key) <= api.MaxKey }
 
 func (sr *snapshotReader) readBucket(r *wire.Reader) {
 	b := bucket{set: sr.set(r.Uvarint())}

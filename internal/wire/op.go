@@ -219,7 +219,8 @@ func DecodeOp(b []byte) (op Op, rest []byte, err error) {
 	return op, r.Rest(), r.Err()
 }
 
-// Check returns an [api.InvalidRequest] problem if a value of the operation is invalid.
+// Check returns an [api.InvalidRequest] problem if a value of the operation is invalid. The state machine calls it,
+// too, so changing its rules or messages needs a new format.
 func (op *Op) Check() error {
 	if op.Costs != "" {
 		if err := op.checkCosts(); err != nil {
