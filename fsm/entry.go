@@ -71,15 +71,13 @@ type EntryWriter struct {
 	batches []byte
 	ops     int
 
-	bySet   map[*policy.LimitSet]int
-	byBytes map[string]int // keys are the sets' Encoded
+	index map[string]int // of each set in the table, by its encoding
 }
 
 // Reset removes everything that was added.
 func (w *EntryWriter) Reset() {
 	w.sets, w.batches, w.ops = w.sets[:0], w.batches[:0], 0
-	clear(w.bySet)
-	clear(w.byBytes)
+	clear(w.index)
 }
 
 // Add adds b as a batch. sets has one set for each of b's policies. Add copies b and doesn't
@@ -98,19 +96,15 @@ func (w *EntryWriter) Add(b *wire.Batch, sets []*policy.LimitSet) {
 
 // indexOfSet returns the index of s in the table, adding s if necessary.
 func (w *EntryWriter) indexOfSet(s *policy.LimitSet) int {
-	if i, ok := w.bySet[s]; ok {
-		return i
+	if w.index == nil {
+		w.index = map[string]int{}
 	}
-	if w.bySet == nil {
-		w.bySet, w.byBytes = map[*policy.LimitSet]int{}, map[string]int{}
-	}
-	i, ok := w.byBytes[string(s.Encoded)]
+	i, ok := w.index[string(s.Encoded)]
 	if !ok {
-		i = len(w.byBytes)
-		w.byBytes[string(s.Encoded)] = i
+		i = len(w.index)
+		w.index[string(s.Encoded)] = i
 		w.sets = wire.AppendBytes(w.sets, s.Encoded)
 	}
-	w.bySet[s] = i
 	return i
 }
 
@@ -124,7 +118,7 @@ func (w *EntryWriter) Ops() int { return w.ops }
 // added.
 func (w *EntryWriter) Seal(stamp uint64) []byte {
 	e := header.Begin(make([]byte, 0, w.Size()), kindOps)
-	e = binary.AppendUvarint(e, uint64(len(w.byBytes)))
+	e = binary.AppendUvarint(e, uint64(len(w.index)))
 	e = append(e, w.sets...)
 	e = append(e, w.batches...)
 	return header.Seal(e, stamp)

@@ -294,19 +294,11 @@ func (r *Reply) decodeResult(res *Result) error {
 		in.Fail(fmt.Errorf("unknown status %#02x", head))
 		return in.Err()
 	}
-	// Setting the fields one by one is faster: it skips those that rarely change.
-	res.Status, res.Duplicate = status, head&resultDup != 0
-	res.Shadowed, res.OwnCommit = head&resultShadow != 0, head&resultCommit != 0
-	res.Commit = r.Commit
+	*res = Result{
+		Status: status, Commit: r.Commit, Limits: res.Limits[:0],
+		Duplicate: head&resultDup != 0, Shadowed: head&resultShadow != 0, OwnCommit: head&resultCommit != 0,
+	}
 	res.Commit.Offset += uint32(r.next)
-	res.Set, res.Binding, res.Refunded, res.WaitUS = 0, 0, 0, 0
-	res.Limits = res.Limits[:0]
-	if res.Hold != nil {
-		res.Hold = nil
-	}
-	if res.Code != "" || res.Detail != "" {
-		res.Code, res.Detail = "", ""
-	}
 	if res.OwnCommit {
 		res.Commit = api.Commit{Shard: uint32(in.Uvarint()), Index: in.Uvarint(), Offset: uint32(in.Uvarint()), TimeNS: in.Uvarint()}
 	}
