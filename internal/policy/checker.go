@@ -17,8 +17,7 @@ const maxErrors = 100
 
 // checker reads documents and collects their errors.
 type checker struct {
-	errs   []api.FieldError
-	inline bool // the text is part of a request, so line numbers mean nothing to the caller
+	errs []api.FieldError
 }
 
 // firstLine is the position of errors about a whole document or file.
@@ -74,7 +73,7 @@ func (c *checker) readMapping(n *yaml.Node, path, example string, known []string
 		return nil, false
 	}
 	fields = make(fieldMap, len(known))
-	lines := map[string]int{}
+	seen := map[string]bool{}
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		key, value := n.Content[i], n.Content[i+1]
 		if !c.checkPlain(key, path) {
@@ -86,15 +85,11 @@ func (c *checker) readMapping(n *yaml.Node, path, example string, known []string
 		}
 		name := key.Value
 		at := joinPath(path, clip(name))
-		if first, seen := lines[name]; seen {
-			where := fmt.Sprintf(", also set on line %d", first)
-			if c.inline {
-				where = ""
-			}
-			c.errorf(key, at, "duplicate field%s", where)
+		if seen[name] {
+			c.errorf(key, at, "duplicate field; remove one of them")
 			continue
 		}
-		lines[name] = key.Line
+		seen[name] = true
 		switch {
 		case name == "<<":
 			c.errorf(key, at, "YAML merge keys are not supported; write out the fields")

@@ -17,7 +17,7 @@ import (
 // The set has revision 0. Its policy is "inline:" and the normalized limits, so two requests
 // share a bucket only if their limits are equivalent. No policy can have such a name.
 func ParseInline(jsonLimits []byte) (*LimitSet, error) {
-	c := checker{inline: true}
+	var c checker
 	var limits []api.Limit
 	switch {
 	case len(jsonLimits) > maxDocumentBytes:
@@ -56,16 +56,16 @@ func inlineName(limits []api.Limit) string {
 }
 
 // ParseExternal returns the limits for a name that [wire.External] made.
-func ParseExternal(name string) (*LimitSet, error) {
-	info := wire.SetInfo{Limits: []wire.LimitInfo{{Name: "limit"}}}
-	l := &info.Limits[0]
-	_, err := fmt.Sscan(name, &info.Policy, &l.Algorithm, &l.Rate, &l.PerNS, &l.Burst)
+func ParseExternal(external string) (*LimitSet, error) {
+	name, l, err := wire.ParseExternal(external)
 	amountsOK := min(l.Rate, l.Burst) >= 1 && max(l.Rate, l.Burst) <= api.MaxCost
 	periodOK := l.PerNS >= int64(minPer) && l.PerNS <= int64(maxPer)
 	if err != nil || l.Algorithm > wire.FixedWindow || !amountsOK || !periodOK {
 		return nil, api.NewProblem(api.InvalidRequest, "the rate and the burst must be 1 to %d, and the period 1 ms to 366 days",
 			api.MaxCost)
 	}
+	l.Name = "limit"
+	info := wire.SetInfo{Policy: name, Limits: []wire.LimitInfo{l}}
 	if l.Algorithm == wire.FixedWindow && l.PerNS > int64(day) {
 		// Envoy counts windows from 1970-01-01, four days before the Monday where our calendar starts.
 		info.Zone = []api.ZoneShift{{0, 4 * 24 * 3600}}

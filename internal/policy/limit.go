@@ -144,7 +144,12 @@ func (c *checker) readRate(n *yaml.Node, path string, fields fieldMap, l *api.Li
 	}
 	rateOK, perOK := false, false
 	if v := c.require(n, path, fields, "rate", "missing; add the tokens per period, such as 100"); v != nil {
-		l.Rate, rateOK = c.readWholeNumber(v, path+".rate", api.MaxCost)
+		if fraction.MatchString(v.Value) {
+			c.errorf(v, path+".rate", "must be a whole number, not %s; use a longer period instead, "+
+				"such as rate: 1 with per: 2s for half a token per second", clip(v.Value))
+		} else {
+			l.Rate, rateOK = c.readWholeNumber(v, path+".rate", api.MaxCost)
+		}
 	}
 	if v := c.require(n, path, fields, "per", "missing; add the length of the period, such as 1s or 24h"); v != nil {
 		if l.Algorithm == fixedWindow && v.Value == "month" {

@@ -1,7 +1,6 @@
 package policy
 
 import (
-	"fmt"
 	"math"
 	"math/bits"
 	"slices"
@@ -65,7 +64,11 @@ func (c *checker) readMode(fields fieldMap, p *api.Policy) {
 		p.SyncInterval = c.readMillis(v, "sync_interval", minSyncInterval, maxSyncInterval)
 	}
 	if v := fields["hot_keys"]; v != nil && c.checkApplies(v, "hot_keys", p.Mode == auto, "mode auto") {
-		p.HotKeys = c.readHotKeys(v, "hot_keys")
+		if len(v.Content) > maxHotKeys {
+			c.errorf(v, "hot_keys", "too many keys: %d; the maximum is %d", len(v.Content), maxHotKeys)
+			return
+		}
+		p.HotKeys = c.readList(v, "hot_keys", "user:1", c.readKey)
 	}
 }
 
@@ -108,35 +111,6 @@ func (c *checker) checkApplies(n *yaml.Node, path string, ok bool, to string) bo
 		c.errorf(n, path, "%s only works with %s; remove it", path, to)
 	}
 	return ok
-}
-
-// readHotKeys reads a list of keys. It returns nil for an empty list.
-func (c *checker) readHotKeys(n *yaml.Node, path string) []string {
-	switch {
-	case n.Kind != yaml.SequenceNode:
-		c.errorf(n, path, "must be a list of keys, not %s", kindOf(n))
-		return nil
-	case len(n.Content) > maxHotKeys:
-		c.errorf(n, path, "too many keys: %d; the maximum is %d", len(n.Content), maxHotKeys)
-		return nil
-	}
-	var keys []string
-	for i, v := range n.Content {
-		at := fmt.Sprintf("%s[%d]", path, i)
-		if !c.checkPlain(v, at) {
-			continue
-		}
-		key, ok := c.readText(v, at)
-		if !ok {
-			continue
-		}
-		c.addProblem(v, at, api.CheckKey(key))
-		if slices.Contains(keys, key) {
-			c.errorf(v, at, "duplicate key %s", quote(key))
-		}
-		keys = append(keys, key)
-	}
-	return keys
 }
 
 // SoftBound returns how far this many instances can exceed a soft limit in any interval, in tokens.

@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 
@@ -27,17 +28,4 @@ func CheckName(name string) error {
 	return nil
 }
 
-// validNamePart matches [a-z0-9][a-z0-9._-]{0,63}.
-func validNamePart(s string) bool {
-	if len(s) == 0 || len(s) > 64 {
-		return false
-	}
-	for i := range len(s) {
-		c := s[i]
-		alnum := c >= 'a' && c <= 'z' || c >= '0' && c <= '9'
-		if !alnum && (i == 0 || c != '.' && c != '_' && c != '-') {
-			return false
-		}
-	}
-	return true
-}
+var validNamePart = regexp.MustCompile(`^[a-z0-9][a-z0-9._-]{0,63}$`).MatchString

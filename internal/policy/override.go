@@ -53,11 +53,9 @@ func (c *checker) readOverride(n *yaml.Node) (o api.Override) {
 		return o
 	}
 	if v := c.require(n, "", fields, "key", "key is required; write a key, or a pattern such as vip:*"); v != nil {
-		if o.Key, ok = c.readText(v, "key"); ok {
-			c.addProblem(v, "key", api.CheckKey(o.Key))
-			if strings.Contains(strings.TrimSuffix(o.Key, "*"), "*") {
-				c.errorf(v, "key", "invalid pattern %s: * is only allowed at the end, as in vip:*", quote(o.Key))
-			}
+		o.Key = c.readKey(v, "key")
+		if strings.Contains(strings.TrimSuffix(o.Key, "*"), "*") {
+			c.errorf(v, "key", "invalid pattern %s: * is only allowed at the end, as in vip:*", quote(o.Key))
 		}
 	}
 	o.Limits = c.readRequiredLimits(n, "", fields)

@@ -2,7 +2,6 @@ package policy
 
 import (
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -155,7 +154,9 @@ func (c *checker) readPolicy(n *yaml.Node, name string) api.Policy {
 		p.TimeZone = c.readTimeZone(v, "time_zone", &p)
 	}
 	if v := fields["headers"]; v != nil {
-		p.Headers = c.readHeaders(v, "headers")
+		p.Headers = c.readList(v, "headers", XRateLimit, func(n *yaml.Node, path string) string {
+			return c.readChoice(n, path, headers)
+		})
 	}
 	if v := fields["revision"]; v != nil {
 		_, err := strconv.ParseUint(v.Value, 10, 64)
@@ -164,27 +165,6 @@ func (c *checker) readPolicy(n *yaml.Node, name string) api.Policy {
 		}
 	}
 	return p
-}
-
-// readHeaders reads a list of additional response headers. It returns nil for an empty list.
-func (c *checker) readHeaders(n *yaml.Node, path string) []string {
-	if n.Kind != yaml.SequenceNode {
-		c.errorf(n, path, "must be a list such as [%s], not %s", XRateLimit, kindOf(n))
-		return nil
-	}
-	var list []string
-	for i, v := range n.Content {
-		at := fmt.Sprintf("%s[%d]", path, i)
-		if !c.checkPlain(v, at) {
-			continue
-		}
-		s := c.readChoice(v, at, headers)
-		if slices.Contains(list, s) {
-			c.errorf(v, at, "duplicate value %s", quote(s))
-		}
-		list = append(list, s)
-	}
-	return list
 }
 
 // readName reads the name into p.Name, which holds the name from the URL, if any.

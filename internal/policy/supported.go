@@ -12,11 +12,14 @@ import (
 )
 
 // Supported returns an error if this version can't apply a normalized policy. Replicas check
-// policies from the log with it. Unlike [Parse], it ignores upper and lower bounds, so that old
-// logs still work after a bound changes.
+// policies from the log with it. Unlike [Parse], it checks only what the state
+// machines rely on, so that old logs still work after a bound changes.
 func Supported(p *api.Policy) error {
 	if p.Name == "" || len(p.Limits) == 0 {
 		return fmt.Errorf("policy %q has no name or no limits", p.Name)
+	}
+	if len(p.Limits) > MaxLimits || len(p.Pool) > maxPoolLimits { // a shard has no room for more
+		return fmt.Errorf("policy %q has too many limits", p.Name)
 	}
 	err := cmp.Or(
 		modes.check("mode", p.Mode),

@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
@@ -22,18 +23,19 @@ func TestSupportedAcceptsOnlyWhatThisVersionKnows(t *testing.T) {
 		"open permits": func(p *api.Policy) {
 			p.Limits, p.OnUnavailable = []api.Limit{{Name: "c", Algorithm: concurrency, Max: 1}}, "open"
 		},
-		"no mode":        func(p *api.Policy) { p.Mode = "" },
-		"on_unavailable": func(p *api.Policy) { p.OnUnavailable = "fail" },
-		"enforcement":    func(p *api.Policy) { p.Enforcement = "maybe" },
-		"algorithm":      func(p *api.Policy) { p.Limits[0].Algorithm = "leaky" },
-		"no max":         func(p *api.Policy) { p.Limits[0].Algorithm = "concurrency" },
-		"month":          func(p *api.Policy) { p.Limits[0].Per = api.Month },
-		"zone":           func(p *api.Policy) { p.ZoneRules = []api.ZoneShift{{1, 0}} },
-		"no limits":      func(p *api.Policy) { p.Limits = nil },
-		"no name":        func(p *api.Policy) { p.Name = "" },
-		"no rate":        func(p *api.Policy) { p.Limits[0].Rate = 0 },
-		"no per":         func(p *api.Policy) { p.Limits[0].Per = 0 },
-		"no burst":       func(p *api.Policy) { p.Limits[0].Burst = 0 },
+		"no mode":         func(p *api.Policy) { p.Mode = "" },
+		"on_unavailable":  func(p *api.Policy) { p.OnUnavailable = "fail" },
+		"enforcement":     func(p *api.Policy) { p.Enforcement = "maybe" },
+		"algorithm":       func(p *api.Policy) { p.Limits[0].Algorithm = "leaky" },
+		"no max":          func(p *api.Policy) { p.Limits[0].Algorithm = "concurrency" },
+		"month":           func(p *api.Policy) { p.Limits[0].Per = api.Month },
+		"zone":            func(p *api.Policy) { p.ZoneRules = []api.ZoneShift{{1, 0}} },
+		"no limits":       func(p *api.Policy) { p.Limits = nil },
+		"too many limits": func(p *api.Policy) { p.Limits = slices.Repeat(p.Limits, MaxLimits+1) },
+		"no name":         func(p *api.Policy) { p.Name = "" },
+		"no rate":         func(p *api.Policy) { p.Limits[0].Rate = 0 },
+		"no per":          func(p *api.Policy) { p.Limits[0].Per = 0 },
+		"no burst":        func(p *api.Policy) { p.Limits[0].Burst = 0 },
 	} {
 		p := mustParse(t, valid)
 		change(p)

@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"fmt"
 	"regexp"
 	"slices"
 	"strconv"
@@ -30,8 +31,9 @@ func (c *checker) readText(n *yaml.Node, path string) (string, bool) {
 const noValue = "missing value; add one or remove the field"
 
 var (
-	digits = regexp.MustCompile(`^-?(0|[1-9][0-9]*)$`)
-	days   = regexp.MustCompile(`^[0-9]{1,6}d$`)
+	digits   = regexp.MustCompile(`^-?(0|[1-9][0-9]*)$`)
+	fraction = regexp.MustCompile(`^[0-9]*\.[0-9]*[1-9][0-9]*$`)
+	days     = regexp.MustCompile(`^[0-9]{1,6}d$`)
 )
 
 const quotedStyle = yaml.SingleQuotedStyle | yaml.DoubleQuotedStyle | yaml.LiteralStyle | yaml.FoldedStyle
@@ -82,6 +84,38 @@ func (c *checker) readDuration(n *yaml.Node, path string, low, high api.Duration
 		}
 	}
 	return 0, false
+}
+
+// readList reads a list of distinct strings with read. It returns nil for an empty list.
+func (c *checker) readList(n *yaml.Node, path, example string, read func(n *yaml.Node, path string) string) []string {
+	if n.Kind != yaml.SequenceNode {
+		c.errorf(n, path, "must be a list such as [%s], not %s", example, kindOf(n))
+		return nil
+	}
+	var list []string
+	for i, v := range n.Content {
+		at, before := fmt.Sprintf("%s[%d]", path, i), len(c.errs)
+		if !c.checkPlain(v, at) {
+			continue
+		}
+		switch s := read(v, at); {
+		case len(c.errs) > before:
+		case slices.Contains(list, s):
+			c.errorf(v, at, "duplicate value %s", quote(s))
+		default:
+			list = append(list, s)
+		}
+	}
+	return list
+}
+
+// readKey returns the key in n.
+func (c *checker) readKey(n *yaml.Node, path string) string {
+	key, ok := c.readText(n, path)
+	if ok {
+		c.addProblem(n, path, api.CheckKey(key))
+	}
+	return key
 }
 
 // choice lists the values of a field. The first is the default.

@@ -1,0 +1,40 @@
+package wire
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+)
+
+// InlinePrefix begins the name of every set of limits that comes with a request instead of from the catalog.
+const InlinePrefix = "inline:"
+
+// Envoy and Redis clients define their limits outside the catalog. Their buckets use these policy names.
+const (
+	EnvoyPolicy = InlinePrefix + "envoy"
+	RedisPolicy = InlinePrefix + "redis"
+)
+
+// External returns a name that stands for [EnvoyPolicy] or [RedisPolicy] with the limit l. A batch carries it
+// like the name of a policy, and the node reads the limit from it. A key keeps the same bucket whatever l is, so
+// changing the limit doesn't reset its usage.
+//
+// The name is the policy, followed by the algorithm, rate, period and burst: "inline:redis 0 3 1000000000 3".
+func External(policy string, l LimitInfo) string {
+	name := append(make([]byte, 0, 80), policy...)
+	for _, n := range [...]int64{int64(l.Algorithm), l.Rate, l.PerNS, l.Burst} {
+		name = strconv.AppendInt(append(name, ' '), n, 10)
+	}
+	return string(name)
+}
+
+// IsExternal reports whether a name begins like a result of [External].
+func IsExternal(name string) bool {
+	return strings.HasPrefix(name, EnvoyPolicy+" ") || strings.HasPrefix(name, RedisPolicy+" ")
+}
+
+// ParseExternal is the inverse of [External]. It doesn't check the values.
+func ParseExternal(name string) (policy string, l LimitInfo, err error) {
+	_, err = fmt.Sscan(name, &policy, &l.Algorithm, &l.Rate, &l.PerNS, &l.Burst)
+	return policy, l, err
+}
