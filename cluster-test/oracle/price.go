@@ -26,13 +26,7 @@ func (h *hold) price() Price { return Price{h.cost, h.op.costs} }
 
 // named iterates over the limit names and their costs.
 func (p Price) named() iter.Seq2[string, int64] {
-	return func(yield func(string, int64) bool) {
-		for c := (cursor{b: []byte(p.Costs)}); len(c.b) > 0; {
-			if !yield(c.text(), c.positive()) {
-				return
-			}
-		}
-	}
+	return wire.Costs(p.Costs).All()
 }
 
 // lookup returns the cost for a limit, and whether p names that limit.

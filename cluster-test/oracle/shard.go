@@ -73,8 +73,8 @@ func (s *Shard) Swept(encodedSet []byte, key string) {
 // Overflowed implements fsm.Observer.
 func (s *Shard) Overflowed(offset uint32) { s.overflowed = append(s.overflowed, offset) }
 
-// Apply applies an entry and returns its operations. It returns an error if the entry doesn't follow its
-// documentation, or if the replies to its batches are wrong. After that, the shard's state is unknown.
+// Apply applies an entry and returns its operations. It returns an error if the replies to its batches are
+// wrong. The machine must have accepted the entry. After that, the shard's state is unknown.
 func (s *Shard) Apply(index uint64, entry []byte, replies [][]byte) (all []*Place, err error) {
 	e, err := decode(entry, s.sets)
 	if err != nil {
