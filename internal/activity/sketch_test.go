@@ -3,38 +3,43 @@ package activity
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/testutil"
 )
 
-// TestSketchKeepsItsBounds compares a sketch with exact counts.
-func TestSketchKeepsItsBounds(t *testing.T) {
-	seed := testutil.Seed(t)
-	rnd := rand.New(rand.NewPCG(seed, 0))
+// TestTopKeepsItsBounds compares the counts of more keys than fit with exact counts.
+func TestTopKeepsItsBounds(t *testing.T) {
+	rnd := rand.New(rand.NewPCG(testutil.Seed(t), 0))
 	zipf := rand.NewZipf(rnd, 1.1, 1, 20*sketchKeys)
-	s := newSketch[bucketID]()
-	exact := map[bucketID]float64{}
-	total := 0.0
+	top, exact := NewTop(), map[string]counts{}
+	var total counts
 	for range 300_000 {
-		id := bucketID{"api", fmt.Sprint(zipf.Uint64())}
-		n := 1 + rnd.Uint64N(3)
-		countBucket(s, id, n)
-		exact[id] += float64(n)
-		total += float64(n)
+		d := api.TopKey{Key: fmt.Sprint(zipf.Uint64()), Taken: 1 + rnd.Uint64N(3)}
+		if rnd.IntN(3) == 0 { // other keys are denied the most
+			d = api.TopKey{Key: fmt.Sprint(20*sketchKeys - zipf.Uint64()), Denied: 1}
+		}
+		top.AddKeys(0, 1, slices.Values([]api.TopKey{d}))
+		exact[d.Key] = counts{taken: exact[d.Key][taken] + d.Taken, denied: exact[d.Key][denied] + d.Denied}
+		total = counts{taken: total[taken] + d.Taken, denied: total[denied] + d.Denied}
 	}
-	if len(s.keys) != sketchKeys || len(s.heap) != sketchKeys {
-		t.Fatalf("the sketch has %d keys and %d counters, want %d of each", len(s.keys), len(s.heap), sketchKeys)
+	if n := len(top.current.buckets.counters); n > sketchKeys {
+		t.Fatalf("the sketch has %d keys, want at most %d", n, sketchKeys)
 	}
-	for id, want := range exact {
-		c := s.keys[id]
-		switch {
-		case c == nil && want > float64(s.floor):
-			t.Fatalf("%v has no counter, but its count %g is above the floor %d", id, want, s.floor)
-		case c == nil && want > total/sketchKeys:
-			t.Fatalf("%v has no counter, but its count is %g of %g", id, want, total)
-		case c != nil && (want > float64(c.count) || want < float64(c.count-c.maxError)):
-			t.Fatalf("%v has the count %g, but the sketch says %d with an error of at most %d", id, want, c.count, c.maxError)
+	for by, kind := range map[string]int{api.TopTaken: taken, api.TopDenied: denied} {
+		part, listed := top.Read(0, by), map[string]api.TopKey{}
+		for _, k := range part.Keys {
+			listed[k.Key] = k
+		}
+		for key, n := range exact {
+			switch k, ok := listed[key]; {
+			case !ok && n[kind] > min(part.Floor, total[kind]/topKeys):
+				t.Fatalf("by %s: %s is missing, with %d of %d; the floor is %d", by, key, n[kind], total[kind], part.Floor)
+			case k.Taken > n[taken] || k.Denied > n[denied] || ok && n[kind] > rank(k, by)+k.ErrorBound:
+				t.Fatalf("by %s: got %+v, but the true counts are %v", by, k, n)
+			}
 		}
 	}
 }

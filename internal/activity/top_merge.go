@@ -12,22 +12,7 @@ import (
 // MergeTop adds up the counts of several nodes and returns the n highest. parts is keyed by node id. A key
 // can appear in several parts if its shard's leader has changed.
 func MergeTop(by string, n int, parts map[string]TopPart) api.Top {
-	sum := addParts(slices.Collect(maps.Values(parts))...)
-	slices.SortFunc(sum.Keys, func(a, b api.TopKey) int {
-		byCount := cmp.Compare(b.Taken, a.Taken)
-		if by == api.TopDenied {
-			byCount = cmp.Compare(b.Denied, a.Denied)
-		}
-		return cmp.Or(byCount, cmp.Compare(a.Policy, b.Policy), cmp.Compare(a.Key, b.Key))
-	})
-	slices.SortFunc(sum.Callers, func(a, b api.TopCaller) int {
-		byDenials := 0
-		if by == api.TopDenied {
-			byDenials = cmp.Compare(b.Denied+b.Rejected, a.Denied+a.Rejected)
-		}
-		return cmp.Or(byDenials, cmp.Compare(b.TakesPerSecond, a.TakesPerSecond),
-			cmp.Compare(a.Token, b.Token), cmp.Compare(a.Address, b.Address))
-	})
+	sum := addParts(by, slices.Collect(maps.Values(parts))...)
 	top := api.Top{
 		By: by, WindowMS: api.Millis(api.TopWindow), OneIn: int(sum.OneIn),
 		Keys: sum.Keys[:min(n, len(sum.Keys))], Callers: sum.Callers[:min(n, len(sum.Callers))],
@@ -40,17 +25,17 @@ func MergeTop(by string, n int, parts map[string]TopPart) api.Top {
 	return top
 }
 
-// addParts adds up the counts of several nodes or periods. The lists in the result are never nil.
-func addParts(parts ...TopPart) TopPart {
+// addParts adds up the counts of several nodes or periods. The lists in the result are sorted, and never nil.
+func addParts(by string, parts ...TopPart) TopPart {
 	sum := TopPart{OneIn: 1}
 	for _, p := range parts {
 		sum.OneIn = max(sum.OneIn, p.OneIn)
 		sum.Floor += p.Floor
 	}
-	keys, callers := map[bucketID]api.TopKey{}, map[api.Caller]api.TopCaller{}
+	keys, callers := map[sketchKey]api.TopKey{}, map[api.Caller]api.TopCaller{}
 	for _, p := range parts {
 		for _, k := range p.Keys {
-			id := bucketID{k.Policy, k.Key}
+			id := sketchKey{k.Policy, k.Key}
 			before, seen := keys[id]
 			if !seen {
 				before.ErrorBound = sum.Floor // any part that doesn't list the key may have up to its floor
@@ -69,5 +54,24 @@ func addParts(parts ...TopPart) TopPart {
 	}
 	sum.Keys = slices.AppendSeq([]api.TopKey{}, maps.Values(keys))
 	sum.Callers = slices.AppendSeq([]api.TopCaller{}, maps.Values(callers))
+	slices.SortFunc(sum.Keys, func(a, b api.TopKey) int {
+		return cmp.Or(cmp.Compare(rank(b, by), rank(a, by)), cmp.Compare(a.Policy, b.Policy), cmp.Compare(a.Key, b.Key))
+	})
+	slices.SortFunc(sum.Callers, func(a, b api.TopCaller) int {
+		byDenials := 0
+		if by == api.TopDenied {
+			byDenials = cmp.Compare(b.Denied+b.Rejected, a.Denied+a.Rejected)
+		}
+		return cmp.Or(byDenials, cmp.Compare(b.TakesPerSecond, a.TakesPerSecond),
+			cmp.Compare(a.Token, b.Token), cmp.Compare(a.Address, b.Address))
+	})
 	return sum
+}
+
+// rank returns the count that a key is ranked by.
+func rank(k api.TopKey, by string) uint64 {
+	if by == api.TopDenied {
+		return k.Denied
+	}
+	return k.Taken
 }

@@ -41,7 +41,7 @@ func TestACallersRateIsAnAverageOverTheTimeCovered(t *testing.T) {
 
 func TestADeniedKeyKeepsItsTakenCountWhenOtherKeysAreBusier(t *testing.T) {
 	decisions := []api.TopKey{{Policy: "api", Key: "ann", Taken: 5}, {Policy: "api", Key: "ann", Denied: 1}}
-	for i := range sketchKeys {
+	for i := range 2 * sketchKeys {
 		decisions = append(decisions, api.TopKey{Policy: "api", Key: fmt.Sprint(i), Taken: 100})
 	}
 	top := NewTop()
@@ -87,20 +87,20 @@ func TestTopSamplesUnderLoad(t *testing.T) {
 	}
 	runOneSecond()
 	runOneSecond() // from here on it samples
-	if got := top.oneIn.Load(); got != 16 {
+	if got := top.oneIn; got != 16 {
 		t.Fatalf("one in %d batches is counted, want one in 16", got)
 	}
 	for range 5 {
 		runOneSecond()
 	}
-	got := float64(top.current.taken.keys[bucketID{"api", "a"}].count)
+	got := float64(top.current.buckets.counters[sketchKey{"api", "a"}].seen[taken])
 	want := 3 * float64(decided)
 	if off := math.Abs(got-want) / want; off > 0.1 { // about 15 sigma
 		t.Errorf("the estimate is %g, want %g ± 10%%", got, want)
 	}
 	now += time.Minute
 	top.AddKeys(now, len(batch), slices.Values(batch))
-	if got := top.oneIn.Load(); got != 1 {
+	if got := top.oneIn; got != 1 {
 		t.Errorf("after a quiet minute one in %d batches is counted, want all", got)
 	}
 }
