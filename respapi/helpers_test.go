@@ -6,36 +6,45 @@ import (
 	"fmt"
 	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/client/rltest"
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/adapter"
 	"github.com/rlstore/rlstore/internal/auth"
+	"github.com/rlstore/rlstore/internal/limiter"
 	"github.com/rlstore/rlstore/internal/memnode"
+	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/respapi"
 )
 
-// startServer serves a store whose time stands still.
-func startServer(t *testing.T) (*rltest.Store, string) {
-	store := rltest.New(t, "{name: api, limits: [{rate: 10, per: 1s}]}")
+// startServer serves a node with the policy api. Its time stands still until you call advance.
+func startServer(t *testing.T) (addr string, advance func(time.Duration)) {
+	var elapsed atomic.Int64
+	node, err := memnode.New(memnode.Config{Shards: 3, Now: func() time.Time { return time.Unix(0, elapsed.Load()) }})
+	testutil.Must(t, err)
+	doc, errs := policy.Parse([]byte("limits: [{rate: 10, per: 1s}]"), "api")
+	testutil.Equal(t, "errors in the policy", len(errs), 0)
+	_, err = node.Change(catalogfsm.Command{PutPolicy: &catalogfsm.PutPolicy{Policy: doc}})
+	testutil.Must(t, err)
+	store := limiter.New(limiter.Config{Catalog: node, Shards: node})
+	t.Cleanup(store.Close)
+
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	testutil.Must(t, err)
-	authOff, err := memnode.New(memnode.Config{Shards: 1, Now: time.Now})
-	testutil.Must(t, err)
-	c := store.Client()
-	go (&respapi.Server{
-		Listener: l,
-		Guard:    auth.NewGuard(authOff, nil),
-		Decide: func(_ context.Context, _ api.Caller, calls []adapter.Call) []adapter.Answer {
-			return c.Decide(t.Context(), calls)
-		},
-	}).Serve(t.Context())
-	return store, l.Addr().String()
+	decide := func(_ context.Context, caller api.Caller, calls []adapter.Call) []adapter.Answer {
+		// The port's own deadline is too short for a slow machine.
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		return store.DecideFor(ctx, caller, calls)
+	}
+	go (&respapi.Server{Listener: l, Guard: auth.NewGuard(node, nil), Decide: decide}).Serve(t.Context())
+	return l.Addr().String(), func(d time.Duration) { elapsed.Add(int64(d)) }
 }
 
 func connect(t *testing.T, o redis.Options) *redis.Client {
@@ -82,11 +91,11 @@ func play(t *testing.T, r *redis.Client, script string) {
 func playInBothProtocols(t *testing.T, parts ...string) {
 	for _, protocol := range []int{2, 3} {
 		t.Run(fmt.Sprint("RESP", protocol), func(t *testing.T) {
-			store, addr := startServer(t)
+			addr, advance := startServer(t)
 			r := connect(t, redis.Options{Addr: addr, Protocol: protocol, ClientName: "x"})
 			for _, part := range parts {
 				play(t, r, part)
-				store.Advance(3 * time.Second)
+				advance(3 * time.Second)
 			}
 		})
 	}

@@ -30,7 +30,7 @@ func TestUnsupportedCommandsLeaveTheConnectionUsable(t *testing.T) {
 }
 
 func TestBadInputEndsTheConnection(t *testing.T) {
-	_, addr := startServer(t)
+	addr, _ := startServer(t)
 	for sent, want := range map[string]string{
 		"QUIT":            "+OK",
 		"*99999999":       "-ERR Protocol",
