@@ -1,5 +1,5 @@
 // Package rlsapi is Envoy's rate-limit service (RLS), with the settings, ports and responses of
-// envoyproxy/ratelimit. It keeps its counts in a [adapter.Store]. Start reading in decide.go.
+// envoyproxy/ratelimit. It keeps its counts in an [adapter.Store]. Start reading in decide.go.
 package rlsapi
 
 import (
@@ -18,6 +18,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/adapter"
 	"github.com/rlstore/rlstore/internal/poll"
 	"github.com/rlstore/rlstore/internal/tracing"
@@ -31,6 +32,7 @@ type service struct {
 	*Settings
 	store       adapter.Store
 	config      atomic.Pointer[rules.Config] // nil until a valid configuration is loaded
+	loaded      chan struct{}                // has a value if checkPolicies has not seen config yet
 	stats       *stats.Stats
 	health      *health.Server
 	tracer      trace.TracerProvider // may be nil
@@ -47,7 +49,7 @@ func Run(ctx context.Context, settings *Settings, store adapter.Store) error {
 	defer stopTracer()
 	s := &service{
 		Settings: settings, store: store, stats: stats.New(settings.sink), health: health.NewServer(), tracer: tracer,
-		logThrottle: rate.Sometimes{Interval: 10 * time.Second},
+		loaded: make(chan struct{}, 1), logThrottle: rate.Sometimes{Interval: 10 * time.Second},
 	}
 	s.setHealth(nil)
 	// Create these counters now, or an alert would miss their first increase.
@@ -75,24 +77,50 @@ func Run(ctx context.Context, settings *Settings, store adapter.Store) error {
 	if ctx.Err() != nil {
 		return nil
 	}
+	background.Go(func() { s.checkPolicies(running) })
 	return s.serve(ctx)
 }
 
-// awaitStore waits until the store responds. A wrong address or token must stall the rollout, because Envoy
+// awaitStore waits until the store responds. A wrong address or access token must stall the rollout, because Envoy
 // allows everything while it gets errors.
 func (s *service) awaitStore(ctx context.Context) {
 	policy := wire.External(wire.EnvoyPolicy, wire.LimitInfo{Rate: 1, PerNS: int64(time.Second), Burst: 1})
 	_ = poll.Until(ctx, time.Second, func() bool {
-		err := s.store.Decide(ctx, []adapter.Call{{Policy: policy, Op: wire.Op{Kind: wire.Peek, Key: "probe"}}})[0].Err
+		err := s.probe(ctx, policy)
 		if err != nil && ctx.Err() == nil {
 			s.logThrottle.Do(func() {
 				s.Log.Error("the ports stay closed until the cluster is available; "+
-					"check RLSTORE_ENDPOINTS, RLSTORE_TOKEN and RLSTORE_TLS_CA",
-					"error", err)
+					"check RLSTORE_ENDPOINTS, RLSTORE_TOKEN and RLSTORE_TLS_CA", "error", err)
 			})
 		}
 		return err == nil
 	})
+}
+
+// checkPolicies warns if a new configuration names a policy that doesn't exist. Otherwise, nobody would notice
+// until a request failed.
+func (s *service) checkPolicies(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-s.loaded:
+		}
+		for _, r := range s.config.Load().Rules() {
+			if r.Policy == "" {
+				continue
+			}
+			if err := s.probe(ctx, r.Policy); err != nil && api.AsProblem(err).Code == api.UnknownPolicy {
+				s.Log.Warn("a rule names a policy that doesn't exist, so its requests fail and Envoy may allow them",
+					"rule", r.Path, "policy", r.Policy)
+			}
+		}
+	}
+}
+
+// probe returns an error if the store can't decide takes for a policy.
+func (s *service) probe(ctx context.Context, policy string) error {
+	return s.store.Decide(ctx, []adapter.Call{{Policy: policy, Op: wire.Op{Kind: wire.Peek, Key: "probe"}}})[0].Err
 }
 
 // load activates a new configuration, or keeps the old one if it is invalid. It is a [rules.Loader].
@@ -107,6 +135,10 @@ func (s *service) load(docs []rules.Document, err error) error {
 		return err
 	}
 	s.config.Store(&config)
+	select {
+	case s.loaded <- struct{}{}:
+	default:
+	}
 	s.setHealth(config)
 	s.Log.Info("loaded the configuration", "domains", len(config))
 	s.stats.Add(serviceStats, "config_load_success", 1)

@@ -3,6 +3,7 @@ package rlsapi
 import (
 	"fmt"
 	"net"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -47,6 +48,16 @@ func TestAConfigMapIsReloadedAndCountsSurvive(t *testing.T) {
 	f.write("v1/config/.bad", "")
 	f.await(f.log, ".bad: config file cannot have empty domain")
 	f.play("a=1 -> OK 3/9")
+}
+
+func TestAMissingPolicyIsReportedWhenItsRuleIsLoaded(t *testing.T) {
+	f := start(t, "{key: a, policy: plan}, {key: b, descriptors: [{key: c, policy: typo}]}", nil)
+	f.await(f.log, "rule=shop.b.c policy=typo")
+	f.write("v1/config/more.yaml", "{domain: more, descriptors: [{key: d, policy: later}]}")
+	f.await(f.log, "rule=more.d policy=later")
+	if strings.Contains(f.log(), "policy=plan") {
+		t.Errorf("the log warns about a policy that exists:\n%s", f.log())
+	}
 }
 
 func TestANewRootIsLoadedAndHealthFollows(t *testing.T) {

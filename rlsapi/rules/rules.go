@@ -131,26 +131,26 @@ func compositeKey(key, value string) string {
 	return key + "_" + value
 }
 
-// Print writes one line per limit.
-func (c Config) Print(w io.Writer) {
-	for _, domain := range slices.Sorted(maps.Keys(c)) {
-		c[domain].print(w)
+// Rules returns all rules, sorted by path.
+func (c Config) Rules() []*Rule {
+	all := slices.Collect(maps.Values(c))
+	for i := 0; i < len(all); i++ {
+		all = slices.AppendSeq(all, maps.Values(all[i].children))
 	}
+	slices.SortFunc(all, func(a, b *Rule) int { return strings.Compare(a.Path, b.Path) })
+	return all
 }
 
-func (r *Rule) print(w io.Writer) {
-	line := func(limit string) {
-		fmt.Fprintf(w, "%s: %s, shadow_mode: %t, quota_mode: %t\n", r.Path, limit, r.ShadowMode, r.QuotaMode)
-	}
-	for _, l := range r.Limits {
-		line(l.String())
-	}
-	if r.Policy != "" {
-		line("policy=" + r.Policy)
-	}
-	byPath := func(a, b *Rule) int { return strings.Compare(a.Path, b.Path) }
-	for _, child := range slices.SortedFunc(maps.Values(r.children), byPath) {
-		child.print(w)
+// Print writes one line per limit.
+func (c Config) Print(w io.Writer) {
+	const format = "%s: %s, shadow_mode: %t, quota_mode: %t\n"
+	for _, r := range c.Rules() {
+		for _, l := range r.Limits {
+			fmt.Fprintf(w, format, r.Path, l, r.ShadowMode, r.QuotaMode)
+		}
+		if r.Policy != "" {
+			fmt.Fprintf(w, format, r.Path, "policy="+r.Policy, r.ShadowMode, r.QuotaMode)
+		}
 	}
 }
 
