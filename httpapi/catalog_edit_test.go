@@ -12,7 +12,7 @@ func TestTheAuthorIsTheToken(t *testing.T) {
 	node := newAuthNode(t)
 	node.put("/v1/policies/p", `{"limits":[{"rate":1,"per":"1s"}]}`,
 		"X-Rlstore-Author: somebody else", node.createToken("ann", api.RoleWrite))
-	wantResponse(t, node.get("/v1/policies/p/revisions", rootAuth), 200, `"author":"ann"`)
+	wantFields(t, node.get("/v1/policies/p/revisions", rootAuth), 200, `{"revisions":[{"author":"ann"}]}`)
 }
 
 func TestPostTakesThePolicyNameFromTheBody(t *testing.T) {
@@ -51,7 +51,8 @@ func TestEditsHonorForwardNever(t *testing.T) {
 func TestPoliciesCanBeSentAsYAML(t *testing.T) {
 	node := newTestNode(t)
 	for _, media := range []string{"application/yaml", "text/yaml", "application/x-yaml", "text/yaml; charset=utf-8"} {
-		wantResponse(t, node.do("PUT", "/v1/policies/api", "limits: [{rate: 5, per: 1s}]", "Content-Type: "+media), 200, `"rate":5,`)
+		r := node.do("PUT", "/v1/policies/api", "limits: [{rate: 5, per: 1s}]", "Content-Type: "+media)
+		wantFields(t, r, 200, `{"limits":[{"rate":5}]}`)
 	}
 }
 
@@ -123,5 +124,5 @@ func TestInvalidOverridesAndRevertsChangeNothing(t *testing.T) {
 	wantProblem(t, node.do("PUT", "/v1/policies/api/overrides", `{"key":"k",`+limits+`}`), api.UnsupportedMediaType, "")
 	wantProblem(t, node.put("/v1/policies/api/overrides", `{"key":"k",`+limits+`}`,
 		"X-Rlstore-Author: "+strings.Repeat("a", 257)), api.InvalidRequest, "Author")
-	wantResponse(t, node.get("/v1/policies/api/overrides"), 200, `"revision":2,"overrides":[],"total":0`)
+	wantFields(t, node.get("/v1/policies/api/overrides"), 200, `{"revision":2,"overrides":[],"total":0}`)
 }

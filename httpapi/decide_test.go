@@ -16,21 +16,21 @@ func TestMaxWaitBooksFutureTokens(t *testing.T) {
 		return fmt.Sprintf(`{"policy":"slow","key":"k","max_wait_ms":%d}`, maxWaitMS)
 	}
 	node.post("/v1/take", `{"policy":"slow","key":"k","cost":2}`) // the next token is 30 minutes away
-	wantResponse(t, node.post("/v1/take", take(1_799_999)), 200, `"allowed":false`, `"wait_ms":0,`)
-	wantResponse(t, node.post("/v1/take", take(1_800_000)), 200,
-		`"allowed":true`, `"remaining":0,"retry_after_ms":0,`, `"wait_ms":1800000,`)
+	wantFields(t, node.post("/v1/take", take(1_799_999)), 200, `{"allowed":false,"wait_ms":0}`)
+	wantFields(t, node.post("/v1/take", take(1_800_000)), 200,
+		`{"allowed":true,"remaining":0,"retry_after_ms":0,"wait_ms":1800000}`)
 	r := node.post("/v1/take/batch", `{"requests":[`+take(86_400_000)+","+take(1_800_000)+`]}`)
-	wantResponse(t, r, 200, `"wait_ms":3600000,`)
+	wantFields(t, r, 200, `{"results":[{"wait_ms":3600000},{}]}`)
 	testutil.Equal(t, "in a batch", outcomes(t, r), "allowed denied")
 }
 
 func TestShadowAllowsButReportsDenials(t *testing.T) {
 	node := newTestNode(t)
 	node.addPolicies("name: dark\nenforcement: shadow\nlimits: [{name: hourly, rate: 2, per: 1h}]")
-	wantResponse(t, node.post("/v1/take", `{"policy":"dark","key":"k","cost":2}`), 200, `"shadowed":false`)
+	wantFields(t, node.post("/v1/take", `{"policy":"dark","key":"k","cost":2}`), 200, `{"shadowed":false}`)
 	r := node.post("/v1/take?deny_status=429", `{"policy":"dark","key":"k"}`)
-	wantResponse(t, r, 200, `{"allowed":true,"policy":"dark","key":"k","limit":2,"remaining":0,"retry_after_ms":1800000,`,
-		`"source":"store"`, `"shadowed":true`)
+	wantFields(t, r, 200, `{"allowed":true,"policy":"dark","key":"k","limit":2,"remaining":0,"retry_after_ms":1800000,
+		"source":"store","shadowed":true}`)
 }
 
 func TestOffDoesNotNeedTheStore(t *testing.T) {
@@ -47,10 +47,11 @@ func TestOffDoesNotNeedTheStore(t *testing.T) {
 func TestInlineLimitsAreValidatedAndApplied(t *testing.T) {
 	node := newTestNode(t)
 	r := node.post("/v1/take", `{"limits":[{"name":"b","rate":3,"per":"1s"}],"key":"k"}`)
-	wantResponse(t, r, 200, `"limit":3,"remaining":2,`)
-	const wrong, listed = `{"limits":[{"name":"b","rate":0,"per":"1s"}],"key":"k"}`, `"errors":[{"line":0,"path":"limits[0].rate"`
-	wantResponse(t, node.post("/v1/take", wrong), api.InvalidPolicy.Info().Status, listed)
-	wantResponse(t, node.post("/v1/take/batch", `{"requests":[`+wrong+`]}`), 200, listed)
+	wantFields(t, r, 200, `{"limit":3,"remaining":2}`)
+	const wrong = `{"limits":[{"name":"b","rate":0,"per":"1s"}],"key":"k"}`
+	const listed = `{"errors":[{"line":0,"path":"limits[0].rate"}]}`
+	wantFields(t, node.post("/v1/take", wrong), api.InvalidPolicy.Info().Status, listed)
+	wantFields(t, node.post("/v1/take/batch", `{"requests":[`+wrong+`]}`), 200, `{"results":[{"error":`+listed+`}]}`)
 }
 
 func TestInlineLimitsMustBeEnabled(t *testing.T) {
@@ -86,7 +87,7 @@ func TestShardErrorsReachTheCaller(t *testing.T) {
 			body + `,{"policy":"nope","key":"k"}`: code + " " + api.UnknownPolicy,
 		} {
 			r := node.post("/v1/take/batch", `{"requests":[`+requests+`]}`)
-			wantResponse(t, r, 200, `"detail":"fake"`)
+			testutil.Equal(t, "the detail", decodeInto[api.BatchResponse](t, r).Results[0].Error.Detail, "fake")
 			testutil.Equal(t, requests, outcomes(t, r), string(want))
 		}
 	}
@@ -101,12 +102,12 @@ func TestDecisionsNameTheirSourceAndMode(t *testing.T) {
 		node.addPolicies("{name: " + name + ", limits: [{rate: 10, per: 24h}], " + setting + "}")
 	}
 	take := func(policy string) response { return node.post("/v1/take", `{"policy":"`+policy+`","key":"k"}`) }
-	const noCommit = `"commit":{"shard":0,"index":0,`
-	wantResponse(t, take("soft"), 200, `"remaining":9,`, `"mode":"soft","source":"soft"`, noCommit)
-	wantResponse(t, take("leased"), 200, `"remaining":9,`, `"mode":"leased","source":"store"`) // a key's first take
+	const noCommit = `"commit":{"shard":0,"index":0}`
+	wantFields(t, take("soft"), 200, `{"remaining":9,"mode":"soft","source":"soft",`+noCommit+`}`)
+	wantFields(t, take("leased"), 200, `{"remaining":9,"mode":"leased","source":"store"}`) // a key's first take
 	node.set(func() { node.fail = api.NewProblem(api.Overloaded, "a test") })
-	wantResponse(t, take("open"), 200, `"remaining":10,`, `"mode":"strict","source":"open"`, noCommit)
-	wantResponse(t, take("local"), 200, `"remaining":9,`, `"mode":"strict","source":"local"`, noCommit)
+	wantFields(t, take("open"), 200, `{"remaining":10,"mode":"strict","source":"open",`+noCommit+`}`)
+	wantFields(t, take("local"), 200, `{"remaining":9,"mode":"strict","source":"local",`+noCommit+`}`)
 }
 
 func (node *testNode) mustReserve(body string) string {
@@ -124,9 +125,9 @@ func TestExpiredReservationFollowsOnExpiry(t *testing.T) {
 	commits := "/v1/reservations/" + node.mustReserve(fmt.Sprintf(body, "commit"))
 	cancels := "/v1/reservations/" + node.mustReserve(fmt.Sprintf(body, "cancel"))
 	node.advance(30 * time.Second)
-	wantResponse(t, node.post(commits+"/commit", `{"cost":100}`), 200, `"committed":100,"refunded":0,`, `"duplicate":true`)
+	wantFields(t, node.post(commits+"/commit", `{"cost":100}`), 200, `{"committed":100,"refunded":0,"duplicate":true}`)
 	wantProblem(t, node.post(commits+"/cancel", `{}`), api.AlreadySettled, "expired")
-	wantResponse(t, node.post(cancels+"/cancel", `{}`), 200, `"committed":0,"refunded":100,`, `"duplicate":true`)
+	wantFields(t, node.post(cancels+"/cancel", `{}`), 200, `{"committed":0,"refunded":100,"duplicate":true}`)
 	wantProblem(t, node.post(cancels+"/commit", `{"cost":100}`), api.AlreadySettled, "expired")
 }
 
@@ -134,7 +135,7 @@ func TestDeniedReservationHasNoID(t *testing.T) {
 	node := newTestNode(t)
 	node.post("/v1/take", `{"policy":"slow","key":"k","cost":2}`)
 	r := node.post("/v1/reservations", `{"policy":"slow","key":"k"}`)
-	wantResponse(t, r, 200, `"allowed":false`)
+	wantFields(t, r, 200, `{"allowed":false}`)
 	wantWithout(t, r, "reservation_id")
 	r = node.post("/v1/reservations?deny_status=429", `{"policy":"slow","key":"k"}`)
 	wantResponse(t, r, 429)
@@ -146,7 +147,7 @@ func TestReservationsOfADeletedPolicyCanBeSettled(t *testing.T) {
 	id := node.mustReserve(`{"policy":"api","key":"k","cost":100}`)
 	wantResponse(t, node.do("DELETE", "/v1/policies/api", ""), 204)
 	wantProblem(t, node.post("/v1/reservations", `{"policy":"api","key":"k"}`), api.UnknownPolicy, "api")
-	wantResponse(t, node.post("/v1/reservations/"+id+"/commit", `{"cost":60}`), 200, `"committed":60,"refunded":40,`)
+	wantFields(t, node.post("/v1/reservations/"+id+"/commit", `{"cost":60}`), 200, `{"committed":60,"refunded":40}`)
 	wantResponse(t, node.put("/v1/policies/api", `{"limits":[{"name":"burst","rate":100,"per":"1s","burst":200}]}`), 201)
 	testutil.Equal(t, "the tokens left", node.remaining("api", "k"), 140)
 }

@@ -12,9 +12,9 @@ func TestExplainAcceptsAnyCostWithoutEnforcement(t *testing.T) {
 		node := newTestNode(t)
 		node.put("/v1/cluster/enforcement", `{"enforcement":"`+enforcement+`"}`)
 		const body = `{"policy":"two","key":"k","cost":11}`
-		wantResponse(t, node.post("/v1/take", body), 200, `"allowed":true`)
-		wantResponse(t, node.post("/v1/explain", body), 200, `"passes":false,"cost":11,`, `"limit":10,"remaining":10,"retry_after_ms":0,`,
-			`"binding":"second"`, `"enforcement":"`+enforcement+`"`)
+		wantFields(t, node.post("/v1/take", body), 200, `{"allowed":true}`)
+		wantFields(t, node.post("/v1/explain", body), 200, `{"passes":false,"cost":11,"limit":10,"remaining":10,
+			"retry_after_ms":0,"binding":"second","enforcement":"`+enforcement+`"}`)
 	}
 }
 
@@ -23,7 +23,7 @@ func TestExplainIgnoresTheCostForPermits(t *testing.T) {
 	node := newTestNode(t)
 	node.put("/v1/policies/jobs",
 		`{"limits":[{"name":"jobs","algorithm":"concurrency","max":2},{"name":"starts","rate":10,"per":"1h"}]}`)
-	wantResponse(t, node.post("/v1/explain", `{"policy":"jobs","key":"k","cost":5}`), 200, `"passes":true`)
+	wantFields(t, node.post("/v1/explain", `{"policy":"jobs","key":"k","cost":5}`), 200, `{"passes":true}`)
 }
 
 func TestInvalidExplainRequestsAreRejected(t *testing.T) {

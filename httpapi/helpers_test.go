@@ -8,6 +8,8 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -141,16 +143,48 @@ func wantHeader(t *testing.T, r response, name, want string) {
 	testutil.Equal(t, name, r.Header.Get(name), want)
 }
 
-// wantJSON compares JSON. It ignores indentation and line breaks in want.
+// decodeAny decodes JSON, and keeps numbers exact.
+func decodeAny(t testing.TB, text string) (v any) {
+	t.Helper()
+	dec := json.NewDecoder(strings.NewReader(text))
+	dec.UseNumber()
+	if err := dec.Decode(&v); err != nil {
+		t.Fatalf("%.300q: %v", text, err)
+	}
+	return v
+}
+
+// wantJSON checks that got and want are the same JSON value.
 func wantJSON(t *testing.T, got, want string) {
 	t.Helper()
-	var squeezed strings.Builder
-	for line := range strings.Lines(want) {
-		squeezed.WriteString(strings.TrimSpace(line))
+	if !reflect.DeepEqual(decodeAny(t, got), decodeAny(t, want)) {
+		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
-	if strings.TrimSpace(got) != squeezed.String() {
-		t.Errorf("got\n%s\nwant\n%s", got, squeezed.String())
+}
+
+// wantFields is like wantJSON for a response with a status. Its objects may have more fields than those in want.
+// A null in want also matches a missing field.
+func wantFields(t *testing.T, r response, status int, want string) {
+	t.Helper()
+	wantResponse(t, r, status)
+	if !hasFields(decodeAny(t, r.body), decodeAny(t, want)) {
+		t.Errorf("got\n%s\nwant the fields\n%s", r.body, want)
 	}
+}
+
+func hasFields(got, want any) bool {
+	switch want := want.(type) {
+	case map[string]any:
+		object, ok := got.(map[string]any)
+		for name := range want {
+			ok = ok && hasFields(object[name], want[name])
+		}
+		return ok
+	case []any:
+		list, ok := got.([]any)
+		return ok && slices.EqualFunc(list, want, hasFields)
+	}
+	return got == want
 }
 
 // wantResponse checks that r has a status, and that its body contains all parts.

@@ -154,7 +154,7 @@ func TestStalledRequestsDoNotBlockOtherCallers(t *testing.T) {
 	})
 	wantProblem(t, take(1), api.TooManyRequests, "memory")
 	top := node.get("/v1/top")
-	wantResponse(t, top, 200, `"address":"192.0.2.1",`)
+	wantFields(t, top, 200, `{"callers":[{"address":"192.0.2.1"}]}`)
 	wantWithout(t, top, `"rejected":0`)
 	for i := range 100 {
 		wantResponse(t, take(2+i), 200)

@@ -65,7 +65,7 @@ func TestClientsSeeOnlyWhereTheLeadersAre(t *testing.T) {
 			secrets = 0
 		}
 		r := node.get("/v1/cluster", token)
-		wantResponse(t, r, 200, "http://n1", `"leader":"n1","term":2`)
+		wantFields(t, r, 200, `{"nodes":[{"http":"http://n1"}],"shards":[{"leader":"n1","term":2}]}`)
 		testutil.Equal(t, "secrets shown to "+who, strings.Count(r.body, "secret"), secrets)
 	}
 }

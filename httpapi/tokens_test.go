@@ -1,11 +1,9 @@
 package httpapi
 
 import (
-	"strings"
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func TestOnlyAnAdminEnablesAuthAndItOutlastsAllTokens(t *testing.T) {
@@ -13,7 +11,7 @@ func TestOnlyAnAdminEnablesAuthAndItOutlastsAllTokens(t *testing.T) {
 	taker, admin := node.createToken("taker", api.RoleTake), node.createToken("boss", api.RoleAdmin)
 	wantProblem(t, node.put("/v1/auth", `{"enabled":true}`), api.Unauthorized, "token create")
 	wantProblem(t, node.put("/v1/auth", `{"enabled":true}`, taker), api.Forbidden, "admin")
-	wantResponse(t, node.put("/v1/auth", `{"enabled":true}`, admin), 200, `"enabled":true`)
+	wantFields(t, node.put("/v1/auth", `{"enabled":true}`, admin), 200, `{"enabled":true}`)
 	wantProblem(t, node.get("/v1/policies"), api.Unauthorized, "read role")
 	for _, name := range []string{"taker", "boss"} {
 		node.do("DELETE", "/v1/tokens/"+name, "", admin)
@@ -33,11 +31,9 @@ func TestRejectionsAreCountedWhileAuthIsOff(t *testing.T) {
 		}
 	}
 	node.get("/v1/policies", taker)
-	r := node.get("/v1/auth", admin)
-	wantResponse(t, r, 200, `"enabled":false,"root_token":true`,
-		`{"address":"127.0.0.1","needs":"take","reason":"no token","requests":2,`,
-		`{"address":"127.0.0.1","needs":"take","reason":"unknown token","requests":2,`,
-		`{"token":"tenant","address":"127.0.0.1","needs":"take","reason":"outside its namespaces","requests":2,`,
-		`{"token":"taker","address":"127.0.0.1","needs":"read","reason":"role take","requests":1,`)
-	testutil.Equal(t, "callers", strings.Count(r.body, `"needs"`), 4)
+	wantFields(t, node.get("/v1/auth", admin), 200, `{"enabled":false,"root_token":true,"rejected":[
+		{"token":"taker","address":"127.0.0.1","needs":"read","reason":"role take","requests":1},
+		{"token":null,"address":"127.0.0.1","needs":"take","reason":"unknown token","requests":2},
+		{"token":"tenant","address":"127.0.0.1","needs":"take","reason":"outside its namespaces","requests":2},
+		{"token":null,"address":"127.0.0.1","needs":"take","reason":"no token","requests":2}]}`)
 }
