@@ -30,8 +30,7 @@ func (s *Service) saveBackup(w http.ResponseWriter, r *request) error {
 	if err := r.reauthorize(); err != nil {
 		return err
 	}
-	w.Header()["Cache-Control"] = noStore
-	w.Header().Set("Content-Type", api.MediaSnapshot)
+	setMedia(w, api.MediaSnapshot)
 	if r.Method == http.MethodHead {
 		return nil
 	}

@@ -31,8 +31,7 @@ func (s *Service) events(w http.ResponseWriter, r *request) error {
 	at, gap := s.Events.start(r.Header.Get("Last-Event-ID"), past)
 	rc := http.NewResponseController(w)
 	rc.SetReadDeadline(time.Time{}) // the server's deadline would end the stream
-	w.Header().Set("Content-Type", api.MediaEvents)
-	w.Header()["Cache-Control"] = noStore
+	setMedia(w, api.MediaEvents)
 	w.WriteHeader(http.StatusOK)
 	send := func(text []byte) bool {
 		rc.SetWriteDeadline(time.Now().Add(eventTimeout))
@@ -55,7 +54,7 @@ func (s *Service) sendEvents(r *request, at uint64, follow bool, send func([]byt
 	for {
 		sender, err := s.Guard.Check(r.Request, r.route.Role, r.route.Scope)
 		if err != nil {
-			return // the token has expired or was revoked, or auth was enabled
+			return // the access token has expired or was revoked, or auth was enabled
 		}
 		backlog := s.Events.since(at, sender.Sees)
 		if backlog.missed {

@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"net/http"
 	"strconv"
 	"time"
 
@@ -52,23 +51,13 @@ func newMetrics(r prometheus.Registerer, inFlight *quota.Pool) *metrics {
 	}
 }
 
-// routeMetrics are the metrics of one route.
-type routeMetrics struct {
-	requests *prometheus.CounterVec // by status
-	ok       prometheus.Counter     // status 200, looked up in advance
-	seconds  prometheus.Observer
+// addRoute creates a route's metrics in advance, so that Prometheus sees their first increase.
+func (m *metrics) addRoute(name string) {
+	m.requests.WithLabelValues(name, "200")
+	m.seconds.WithLabelValues(name)
 }
 
-func (m *metrics) route(name string) routeMetrics {
-	requests := m.requests.MustCurryWith(prometheus.Labels{"route": name})
-	return routeMetrics{requests: requests, ok: requests.WithLabelValues("200"), seconds: m.seconds.WithLabelValues(name)}
-}
-
-func (m routeMetrics) observe(status int, took time.Duration) {
-	if status == http.StatusOK {
-		m.ok.Inc()
-	} else {
-		m.requests.WithLabelValues(strconv.Itoa(status)).Inc()
-	}
-	m.seconds.Observe(took.Seconds())
+func (m *metrics) observe(route string, status int, took time.Duration) {
+	m.requests.WithLabelValues(route, strconv.Itoa(status)).Inc()
+	m.seconds.WithLabelValues(route).Observe(took.Seconds())
 }

@@ -3,8 +3,6 @@ package httpapi
 import (
 	"cmp"
 	"context"
-	"encoding/binary"
-	"encoding/hex"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
@@ -19,20 +17,20 @@ import (
 
 // wrap adds what all routes share: tracing, authorization, metrics, logging, auditing and error responses.
 func (s *Service) wrap(route *Route, h handler) http.Handler {
-	m := s.metrics.route(route.Name)
+	s.metrics.addRoute(route.Name)
 	return http.HandlerFunc(func(rw http.ResponseWriter, raw *http.Request) {
 		w := &statusRecorder{ResponseWriter: rw}
 		start := time.Now()
 		raw, spans := s.startSpans(raw, route)
-		sender, err := s.Guard.Admit(raw, route.Role, route.Scope)
-		r := &request{Request: raw, Identity: sender, service: s, route: route, id: requestID(raw), endTurn: func() {}}
+		identity, err := s.Guard.Admit(raw, route.Role, route.Scope)
+		r := &request{Request: raw, Identity: identity, service: s, route: route, id: requestID(raw)}
 		w.Header()[api.HeaderRequestID] = []string{r.id}
 		defer func() {
 			if spans != nil {
 				endSpans(spans, route, w.status, err)
 			}
 			took := time.Since(start)
-			m.observe(w.status, took)
+			s.metrics.observe(route.Name, w.status, took)
 			if s.Logger.Enabled(r.Context(), slog.LevelDebug) {
 				r.logger().Debug("request", "route", route.Name, "method", r.Method, "status", w.status, "took", took,
 					"remote", r.RemoteAddr)
@@ -97,13 +95,11 @@ type statusRecorder struct {
 	status int // 0 until the header is written
 }
 
-// WriteHeader implements [http.ResponseWriter].
 func (w *statusRecorder) WriteHeader(status int) {
 	w.status = cmp.Or(w.status, status)
 	w.ResponseWriter.WriteHeader(status)
 }
 
-// Write implements [http.ResponseWriter].
 func (w *statusRecorder) Write(b []byte) (int, error) {
 	w.status = cmp.Or(w.status, http.StatusOK)
 	return w.ResponseWriter.Write(b)
@@ -122,12 +118,7 @@ func requestID(r *http.Request) string {
 }
 
 // newID returns 128 random bits as text. Don't use it for secrets.
-func newID() string {
-	var b [16]byte
-	binary.LittleEndian.PutUint64(b[:], rand.Uint64())
-	binary.LittleEndian.PutUint64(b[8:], rand.Uint64())
-	return hex.EncodeToString(b[:])
-}
+func newID() string { return fmt.Sprintf("%016x%016x", rand.Uint64(), rand.Uint64()) }
 
 // timeoutOf returns the timeout for a request: a bit less than the caller waits, so that the answer
 // arrives in time, and at most the node's own timeout.

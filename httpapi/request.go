@@ -3,7 +3,6 @@ package httpapi
 import (
 	"log/slog"
 	"net/http"
-	"sync"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/auth"
@@ -25,12 +24,11 @@ type request struct {
 	change    change // for the audit log; empty if the request changes nothing
 
 	reservedBytes int    // of service.inFlight
-	endTurn       func() // does nothing before awaitTurn
+	returnTurn    func() // nil unless the request has a turn
 }
 
-// reauthorize checks the sender again, because the token may have been revoked while the body was being
-// read. Call it before a backup, and before any change outside the catalog. The catalog checks its own
-// changes.
+// reauthorize checks the sender again, because its access token may have been revoked while the body was being
+// read. Call it before a backup, and before any change outside the catalog. The catalog checks its own changes.
 func (r *request) reauthorize() error {
 	if _, err := r.service.Node.FreshCatalog(); err != nil {
 		return err
@@ -51,14 +49,18 @@ func (r *request) reserve(n int) error {
 }
 
 // awaitTurn waits until the caller may run another batch.
-func (r *request) awaitTurn() error {
-	end, err := r.service.turns.Begin(r.Context(), wire.CallerID(r.Caller()), r.reservedBytes)
-	if err != nil {
+func (r *request) awaitTurn() (err error) {
+	if r.returnTurn, err = r.service.turns.Begin(r.Context(), wire.CallerID(r.Caller()), r.reservedBytes); err != nil {
 		r.service.Limiter.CountRejected(r.Caller())
-		return err
 	}
-	r.endTurn = sync.OnceFunc(end)
-	return nil
+	return err
+}
+
+func (r *request) endTurn() {
+	if r.returnTurn != nil {
+		r.returnTurn()
+		r.returnTurn = nil
+	}
 }
 
 // release frees the request's turn and memory.

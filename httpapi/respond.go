@@ -65,13 +65,14 @@ func encode(v any) []byte {
 	return b.Bytes()
 }
 
-// noStore is the value of the Cache-Control header. Responses share the slice to save memory.
-var noStore = []string{"no-store"}
-
 func respondBytes(w http.ResponseWriter, status int, media string, body []byte) {
-	h := w.Header()
-	v := []string{media, strconv.Itoa(len(body))}
-	h["Content-Type"], h["Content-Length"], h["Cache-Control"] = v[:1:1], v[1:], noStore
+	setMedia(w, media)
+	w.Header()["Content-Length"] = []string{strconv.Itoa(len(body))}
 	w.WriteHeader(status)
 	w.Write(body) // an error means that the caller disconnected
+}
+
+// setMedia sets the content type of a response, and forbids caching it.
+func setMedia(w http.ResponseWriter, media string) {
+	w.Header()["Content-Type"], w.Header()["Cache-Control"] = []string{media}, []string{"no-store"}
 }

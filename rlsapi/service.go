@@ -154,7 +154,7 @@ func (s *service) setHealth(config rules.Config) {
 	s.health.SetServingStatus("ratelimit", status)
 }
 
-// ShouldRateLimit implements the gRPC service.
+// ShouldRateLimit is the method that Envoy calls.
 func (s *service) ShouldRateLimit(ctx context.Context, req *rls.RateLimitRequest) (*rls.RateLimitResponse, error) {
 	s.stats.Add(grpcStats, "total_requests", 1)
 	defer s.stats.Time(time.Now())

@@ -37,7 +37,6 @@ type limitedListener struct {
 	refused prometheus.Counter
 }
 
-// Accept implements [net.Listener].
 func (l *limitedListener) Accept() (net.Conn, error) {
 	for {
 		c, err := l.Listener.Accept()
@@ -58,7 +57,6 @@ type limitedConn struct {
 	release func()
 }
 
-// Close implements [net.Conn].
 func (c *limitedConn) Close() error {
 	defer c.release()
 	return c.Conn.Close()

@@ -22,7 +22,6 @@ type Files struct {
 	IgnoreDotFiles bool
 }
 
-// Watch implements [Source].
 func (f *Files) Watch(ctx context.Context, log *slog.Logger, load Loader) {
 	loaded := f.fingerprint()
 	if _, err := os.Stat(f.Dir); errors.Is(err, fs.ErrNotExist) {

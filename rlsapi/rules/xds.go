@@ -37,7 +37,6 @@ type XDS struct {
 	wait     time.Duration
 }
 
-// Watch implements [Source].
 func (x *XDS) Watch(ctx context.Context, log *slog.Logger, load Loader) {
 	for ctx.Err() == nil {
 		if err := x.follow(ctx, load); ctx.Err() == nil {

@@ -61,7 +61,6 @@ func checkKeys(node any) error {
 // Metadata is a JSON object that is passed on to Envoy.
 type Metadata map[string]any
 
-// UnmarshalYAML implements [yaml.Unmarshaler].
 func (m *Metadata) UnmarshalYAML(unmarshal func(any) error) error {
 	var tree map[any]any
 	err := unmarshal(&tree)

@@ -87,10 +87,9 @@ func (p *Prometheus) flush(growth map[string]int64) error {
 	return nil
 }
 
-// Describe implements [prometheus.Collector]. The series are not known in advance.
+// Describe sends nothing, because the series are not known in advance.
 func (p *Prometheus) Describe(chan<- *prometheus.Desc) {}
 
-// Collect implements [prometheus.Collector].
 func (p *Prometheus) Collect(out chan<- prometheus.Metric) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

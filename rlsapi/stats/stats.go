@@ -38,7 +38,7 @@ type Stats struct {
 
 	mu      sync.Mutex // guards the rest
 	groups  map[string]*group
-	dynamic map[string]time.Time // when Admit last returned a group
+	dynamic map[string]time.Time // when AddGroup last returned a group
 }
 
 type group struct {
