@@ -81,8 +81,8 @@ func (s *Service) putAuth(w http.ResponseWriter, r *request) error {
 	}
 	// Require an admin token even while auth is off, so that nobody locks themselves out.
 	if r.Token == nil {
-		return api.NewProblem(api.Unauthorized,
-			"this needs a valid token with the admin role; create one with \"rlstore token create NAME --role admin\", and send it")
+		return api.NewProblem(api.Unauthorized, "this needs a valid access token with the admin role; "+
+			`create one with "rlstore token create NAME --role admin", and send it`)
 	}
 	if denied := access.CheckRole(r.Token, r.route.Role, r.route.Scope); denied != nil {
 		return denied

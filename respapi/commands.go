@@ -62,7 +62,7 @@ func (c *conn) run(words []string) any {
 			return err
 		}
 		if cmd.needs == unscopedToken && !c.identity.SeesAll() {
-			return api.NewProblem(api.Forbidden, "a token with namespaces can only use RL.TAKE")
+			return api.NewProblem(api.Forbidden, "an access token with namespaces can only use RL.TAKE")
 		}
 	}
 	return cmd.run(c, args)

@@ -16,7 +16,7 @@ func (c *conn) auth(args []string) any {
 	secret := args[len(args)-1]
 	if _, err := c.Guard.AdmitToken(secret, c.addr, api.RoleTake); err != nil {
 		if api.AsProblem(err).Code == api.Unauthorized {
-			return errors.New("WRONGPASS the password must be a valid rlstore token")
+			return errors.New("WRONGPASS the password must be a valid rlstore access token")
 		}
 		return err
 	}

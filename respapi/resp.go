@@ -118,7 +118,7 @@ func errorText(err error) string {
 	case !isProblem:
 		return err.Error()
 	case p.Code == api.Unauthorized:
-		return "NOAUTH Authentication required; use a valid rlstore token as the password"
+		return "NOAUTH Authentication required; use a valid rlstore access token as the password"
 	case p.Outcome == api.Unknown:
 		return fmt.Sprint("ERR ", api.OutcomeUnknown, " ", p.Detail)
 	case p.Retryable:

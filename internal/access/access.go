@@ -1,4 +1,4 @@
-// Package access decides what a caller may do with a token. It knows only tokens, roles and policy
+// Package access decides what a caller may do with an access token. It knows only tokens, roles and policy
 // names, so every entry point can use it.
 //
 // Call [CheckRole] once per request. It checks the role, and whether the request allows tokens with
@@ -45,7 +45,7 @@ func CheckRole(t *api.Token, role api.Role, scope Scope) *api.Problem {
 		return api.NewProblem(api.Forbidden, "this needs the %s role, but token %q has the %s role", role, t.Name, t.Role)
 	case scope == ClusterWide && len(t.Namespaces) > 0:
 		return api.NewProblem(api.Forbidden,
-			"this concerns the whole cluster, so it needs a token without namespaces; the token %s is limited to %s",
+			"this concerns the whole cluster, so it needs an access token without namespaces; token %q is limited to %s",
 			t.Name, strings.Join(t.Namespaces, ", "))
 	}
 	return nil
@@ -67,7 +67,7 @@ func CheckPolicy(t *api.Token, policy string) *api.Problem {
 	if Sees(t, policy) {
 		return nil
 	}
-	return api.NewProblem(api.Forbidden, "the token %s can only use policies of these namespaces: %s",
+	return api.NewProblem(api.Forbidden, "token %q can only use policies of these namespaces: %s",
 		t.Name, strings.Join(t.Namespaces, ", "))
 }
 

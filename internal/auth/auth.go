@@ -1,8 +1,8 @@
 // Package auth identifies the sender of a request and decides whether to admit it. The HTTP API, the dashboard and
 // the Redis port share one [Guard]. Package access has the rules for roles and namespaces.
 //
-// While auth is off, any sender can do anything. Tokens are still checked, so that [Guard.Status] can show who
-// would be locked out.
+// While auth is off, any sender can do anything. Access tokens are still checked, so that [Guard.Status] can show
+// who would be locked out.
 package auth
 
 import (
@@ -72,7 +72,8 @@ func (g *Guard) checkToken(s *Identity, secret string) (denied error) {
 	s.permissions = s.Token
 	if secret == "" {
 		return api.NewProblem(api.Unauthorized,
-			"this needs a token with the %s role; send it as \"Authorization: Bearer rls_…\" (in Go: client.WithTokenFile)", s.role)
+			"this needs an access token with the %s role; "+
+				`send it as "Authorization: Bearer rls_…" (in Go: client.WithTokenFile)`, s.role)
 	}
 	return denied
 }
@@ -81,7 +82,7 @@ func (g *Guard) checkToken(s *Identity, secret string) (denied error) {
 var rootToken = &api.Token{Name: "root token", Role: api.RoleAdmin}
 
 var errInvalidToken = api.NewProblem(api.Unauthorized,
-	"the token is not valid; it may have expired or been revoked, or belong to another cluster")
+	"the access token is not valid; it may have expired or been revoked, or belong to another cluster")
 
 // identify sets s.Token and s.Credential. If the token is invalid or insufficient, it returns a short reason for
 // [Guard.Status], and the error to send if auth is on.

@@ -35,8 +35,9 @@ func (g *Guard) Check(r *http.Request, role api.Role, scope access.Scope) (Ident
 		return s, err
 	}
 	if s.Token == nil && !trustedHost(r) {
-		return s, api.NewProblem(api.Forbidden, "without a valid token, requests from a web page or to a loopback address "+
-			"need an IP address or localhost as their host, not %.100q; this protects the node from web pages in your browser", r.Host)
+		return s, api.NewProblem(api.Forbidden, "without a valid access token, "+
+			"requests from a web page or to a loopback address need an IP address or localhost as their host, not %.100q; "+
+			"this protects the node from web pages in your browser", r.Host)
 	}
 	return s, nil
 }

@@ -78,7 +78,7 @@ type nodeRow struct {
 
 func clusterPage(v *visit) (any, error) {
 	if !v.SeesCluster() {
-		return nil, api.NewProblem(api.Forbidden, "this page needs a token without namespaces")
+		return nil, api.NewProblem(api.Forbidden, "this page needs an access token without namespaces")
 	}
 	var c api.Cluster
 	stream, err := v.send(http.MethodGet, "/v1/events?follow=false", nil)
