@@ -25,7 +25,7 @@ func (s *Service) takeBatch(w http.ResponseWriter, r *request) error {
 	}
 	b, results, err := body.parse()
 	if err == nil && b.N > 0 {
-		err = s.decideBatch(r, b, results)
+		err = s.fillResults(r, b, results)
 	}
 	if err != nil {
 		return err
@@ -68,8 +68,8 @@ func (body *batchBody) parse() (*wire.Batch, []api.BatchResult, error) {
 	return b, results, nil
 }
 
-// decideBatch runs a batch from [batchBody.parse], and fills in the results that have no error yet.
-func (s *Service) decideBatch(r *request, b *wire.Batch, results []api.BatchResult) error {
+// fillResults runs a batch from [batchBody.parse], and fills in the results that have no error yet.
+func (s *Service) fillResults(r *request, b *wire.Batch, results []api.BatchResult) error {
 	encoded, err := s.runBatch(r, b, limiter.Options{ErrorsAsResults: true})
 	if err != nil {
 		return err

@@ -49,7 +49,8 @@ func TestNotLeaderInABatchNamesTheLeader(t *testing.T) {
 	node := newTestNode(t)
 	node.loseLeadership()
 	r := node.post("/v1/take/batch",
-		`{"requests":[{"policy":"api","key":"user:42"},{"policy":"api","key":"user:3"},{"policy":"none","key":"user:3"}]}`, neverForward)
+		`{"requests":[{"policy":"api","key":"user:42"},{"policy":"api","key":"user:3"},{"policy":"none","key":"user:3"}]}`,
+		neverForward)
 	testutil.Equal(t, "the results", outcomes(t, r), "not-leader allowed unknown-policy")
 	results := decodeInto[api.BatchResponse](t, r).Results
 	wantLeader(t, results[0].Error, 1)
@@ -104,5 +105,6 @@ func TestBinaryBatchesMustMatchTheirRoute(t *testing.T) {
 	reserve.Key, reserve.Hold.ID = "user:3", other
 	take.Key = "user:42"
 	want(send("/v1/take/batch", reserve, settle, take, peek, refund, reset, wire.Op{Kind: wire.CancelReservation, Hold: &wire.Hold{ID: other}}),
-		wire.StatusHeld, wire.StatusSettled, wire.StatusAllowed, wire.StatusState, wire.StatusRefunded, wire.StatusReset, wire.StatusSettled)
+		wire.StatusHeld, wire.StatusSettled, wire.StatusAllowed, wire.StatusState, wire.StatusRefunded, wire.StatusReset,
+		wire.StatusSettled)
 }

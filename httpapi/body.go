@@ -16,7 +16,8 @@ import (
 // mediaType returns the request's content type, which must be one of allowed.
 func mediaType(r *request, allowed ...string) (string, error) {
 	if enc := r.Header.Get("Content-Encoding"); enc != "" && enc != "identity" {
-		return "", api.NewProblem(api.UnsupportedMediaType, "content encoding %.80q is not supported; send the body uncompressed", enc)
+		return "", api.NewProblem(api.UnsupportedMediaType,
+			"content encoding %.80q is not supported; send the body uncompressed", enc)
 	}
 	given := r.Header.Get("Content-Type")
 	if slices.Contains(allowed, given) { // the usual case, without parsing

@@ -29,7 +29,8 @@ func TestErrorsReachClientsThatSendTheWholeBodyFirst(t *testing.T) {
 		"no such route":  {"POST /v1/nothing HTTP/1.1\r\nContent-Length: 13631488", body, "404"},
 		"another method": {"PUT /v1/take HTTP/1.1\r\nContent-Length: 13631488", body, "405"},
 		"a client that waits for the status": {
-			"POST /v1/take HTTP/1.1\r\nContent-Type: application/json\r\nExpect: 100-continue\r\nContent-Length: 13631488", "", "413"},
+			"POST /v1/take HTTP/1.1\r\nContent-Type: application/json\r\nExpect: 100-continue\r\nContent-Length: 13631488",
+			"", "413"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			conn := dial(t, node.addr)
@@ -58,7 +59,8 @@ func TestUnsupportedContentTypesAreRejected(t *testing.T) {
 		wantProblem(t, node.do("POST", "/v1/take", body, "Content-Type: "+tc.header), api.UnsupportedMediaType, tc.detail)
 	}
 	wantProblem(t, node.post("/v1/take", body, "Content-Encoding: gzip"), api.UnsupportedMediaType, "gzip")
-	wantProblem(t, node.do("PUT", "/v1/policies/new", body, "Content-Type: text/plain"), api.UnsupportedMediaType, "application/yaml")
+	wantProblem(t, node.do("PUT", "/v1/policies/new", body, "Content-Type: text/plain"),
+		api.UnsupportedMediaType, "application/yaml")
 	for _, supported := range []string{"application/json", "application/json; charset=utf-8", "Application/JSON;charset=UTF-8"} {
 		wantResponse(t, node.do("POST", "/v1/take", body, "Content-Type: "+supported), 200)
 	}

@@ -26,7 +26,8 @@ func TestPostTakesThePolicyNameFromTheBody(t *testing.T) {
 	wantHeader(t, r, "Location", "") // the policy is not new
 	wantProblem(t, node.do("POST", "/v1/policies", yamlPolicy, yamlType, `If-Match: "5"`), api.RevisionConflict, "")
 	wantProblem(t, node.post("/v1/policies", `{"limits":[{"rate":6,"per":"1s"}]}`), api.InvalidPolicy, "name")
-	wantProblem(t, node.post("/v1/policies", `{"name":"a/overrides","limits":[{"rate":6,"per":"1s"}]}`), api.InvalidPolicy, "name")
+	wantProblem(t, node.post("/v1/policies", `{"name":"a/overrides","limits":[{"rate":6,"per":"1s"}]}`),
+		api.InvalidPolicy, "name")
 	wantProblem(t, node.do("POST", "/v1/policies", yamlPolicy), api.UnsupportedMediaType, "")
 	node.loseLeadership()
 	wantProblem(t, node.do("POST", "/v1/policies", yamlPolicy, yamlType, neverForward), api.NotLeader, "")
@@ -93,7 +94,8 @@ func TestInvalidOverridesAndRevertsChangeNothing(t *testing.T) {
 		{"PUT", "api/overrides", `{"key":"k","limits":[{"rate":0,"per":"1s"}]}`, api.InvalidPolicy, "limits[0].rate"},
 		{"PUT", "api/overrides", `{"key":"k","ttl":"10ms",` + limits + `}`, api.InvalidPolicy, "ttl"},
 		{"PUT", "api/overrides", `{"key":"k","ttl":10,` + limits + `}`, api.InvalidPolicy, "unit"},
-		{"PUT", "api/overrides", `{"key":"k","reason":"` + strings.Repeat("r", 257) + `",` + limits + `}`, api.InvalidPolicy, "257"},
+		{"PUT", "api/overrides", `{"key":"k","reason":"` + strings.Repeat("r", 257) + `",` + limits + `}`,
+			api.InvalidPolicy, "257"},
 		{"PUT", "api/overrides", `{"key":"k","expires_in_ms":7,` + limits + `}`, api.InvalidPolicy, "ttl"},
 		{"PUT", "api/overrides", `{"key":"k","mode":"strict",` + limits + `}`, api.InvalidPolicy, "mode"},
 		{"DELETE", "api/overrides", ``, api.InvalidRequest, "key"},

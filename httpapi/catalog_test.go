@@ -30,7 +30,8 @@ func TestETagFollowsAPolicysRevision(t *testing.T) {
 	wantProblem(t, put("5", `If-Match: "1"`), api.RevisionConflict, "")
 	r := put("5", "If-None-Match: *")
 	wantRevision(t, r, 201, 5)
-	wantJSON(t, r.body, `{"name":"new","limits":[{"name":"burst","algorithm":"token_bucket","rate":5,"per":"1s","burst":5}],
+	wantJSON(t, r.body,
+		`{"name":"new","limits":[{"name":"burst","algorithm":"token_bucket","rate":5,"per":"1s","burst":5}],
 		"mode":"strict","on_unavailable":"closed","enforcement":"enforce","revision":5}`)
 	wantProblem(t, put("5", "If-None-Match: *"), api.RevisionConflict, "")
 	wantRevision(t, put("5"), 200, 5) // unchanged

@@ -12,7 +12,8 @@ func TestConditionsMatchAnyListedRevision(t *testing.T) {
 	node := newTestNode(t)
 	// The policy api has revision 2.
 	for header, status := range map[string]int{
-		`"2"`: 304, `"2", "7"`: 304, `"7","2"`: 304, `W/"2"`: 304, `"7", W/"2"`: 304, `"a,b" , "2"`: 304, `, "2",`: 304, `*`: 304,
+		`"2"`: 304, `"2", "7"`: 304, `"7","2"`: 304, `W/"2"`: 304, `"7", W/"2"`: 304,
+		`"a,b" , "2"`: 304, `, "2",`: 304, `*`: 304,
 		`"7"`: 200, `"7", "8"`: 200, `"22"`: 200, `"a, \"2\""`: 200, `2`: 200, ``: 200,
 	} {
 		testutil.Equal(t, "If-None-Match: "+header, node.get("/v1/policies/api", "If-None-Match: "+header).StatusCode, status)
@@ -34,7 +35,8 @@ func TestConditionsMatchAnyListedRevision(t *testing.T) {
 func TestInvalidConditionsAreRejected(t *testing.T) {
 	node := newTestNode(t)
 	for _, malformed := range []string{`7`, `"7`, `"`, `"7" "8"`, `"7", 8`, `"7", *`, `"7 8"`, `,`, `W/7`} {
-		wantProblem(t, node.put("/v1/policies/new", newPolicy, "If-Match: "+malformed), api.InvalidRequest, "invalid If-Match")
+		wantProblem(t, node.put("/v1/policies/new", newPolicy, "If-Match: "+malformed),
+			api.InvalidRequest, "invalid If-Match")
 	}
 	for _, noRevision := range []string{`W/"7"`, `"7", "8"`, `"a,b"`, `"x"`, `"07"`, `"-1"`, `""`, `"99999999999999999999"`} {
 		wantProblem(t, node.put("/v1/policies/new", newPolicy, "If-Match: "+noRevision), api.RevisionConflict, "")

@@ -60,7 +60,8 @@ func TestInlineLimitsMustBeEnabled(t *testing.T) {
 	})
 	wantProblem(t, node.post("/v1/take", `{"limits":[{"name":"b","rate":3,"per":"1s"}],"key":"k"}`),
 		api.InvalidRequest, "--allow-inline-limits")
-	wantProblem(t, node.post("/v1/take", `{"policy":"inline:redis 0 3 1000000000 3","key":"k"}`), api.InvalidRequest, "reserved")
+	wantProblem(t, node.post("/v1/take", `{"policy":"inline:redis 0 3 1000000000 3","key":"k"}`),
+		api.InvalidRequest, "reserved")
 }
 
 func TestForwardNeverReturnsTheLeader(t *testing.T) {

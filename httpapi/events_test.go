@@ -24,7 +24,8 @@ var eventID = regexp.MustCompile(`id: (\S+)\n`)
 func (node *testNode) follow(headers ...string) <-chan response {
 	ended := make(chan response, 1)
 	go func() { ended <- node.get("/v1/events?past", headers...) }()
-	testutil.Eventually(node.t, "an event stream is open", func() bool { return promtest.ToFloat64(node.service.metrics.streams) > 0 })
+	testutil.Eventually(node.t, "an event stream is open",
+		func() bool { return promtest.ToFloat64(node.service.metrics.streams) > 0 })
 	return ended
 }
 

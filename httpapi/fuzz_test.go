@@ -28,7 +28,8 @@ var jsonSeeds = []string{
 func FuzzJSONBodies(f *testing.F) {
 	node := newTestNode(f)
 	targets := []string{
-		"/v1/take", "/v1/take/batch", "/v1/peek", "/v1/peek?consistency=stale", "/v1/refund", "/v1/reset", "/v1/take?deny_status=429",
+		"/v1/take", "/v1/take/batch", "/v1/peek", "/v1/peek?consistency=stale", "/v1/refund", "/v1/reset",
+		"/v1/take?deny_status=429",
 	}
 	for i, s := range jsonSeeds {
 		f.Add(uint8(i), []byte(s))
@@ -78,7 +79,8 @@ func FuzzTargets(f *testing.F) {
 		if tag != "" {
 			headers = append(headers, "If-None-Match: "+tag)
 		}
-		node.checkResponse(t, methods[int(method)%len(methods)], target, []byte(`{"limits":[{"rate":1,"per":"1s"}]}`), headers...)
+		node.checkResponse(t, methods[int(method)%len(methods)], target, []byte(`{"limits":[{"rate":1,"per":"1s"}]}`),
+			headers...)
 	})
 }
 
@@ -91,7 +93,8 @@ func (node *testNode) checkResponse(t *testing.T, method, target string, body []
 	node.t = t
 	node.reset() // so that a single input reproduces a failure
 	r := node.serve(&http.Request{
-		Method: method, URL: u, Header: http.Header{}, Body: io.NopCloser(bytes.NewReader(body)), ContentLength: int64(len(body)),
+		Method: method, URL: u, Header: http.Header{}, Body: io.NopCloser(bytes.NewReader(body)),
+		ContentLength: int64(len(body)),
 	}, headers...)
 	testutil.Equal(t, "has a request id", r.Header.Get(api.HeaderRequestID) != "", true)
 	switch media := r.Header.Get("Content-Type"); {

@@ -232,7 +232,8 @@ func wantProblem(t *testing.T, r response, code api.Code, detail string) *api.Pr
 	case !strings.Contains(p.Detail, detail):
 		t.Errorf("the detail %q does not say %q", p.Detail, detail)
 	case (r.StatusCode == 503 || code == api.TooManyRequests) != (r.Header.Get("Retry-After") != ""):
-		t.Errorf("%s has Retry-After %q, want one exactly for 503 and too-many-requests", r.Status, r.Header.Get("Retry-After"))
+		t.Errorf("%s has Retry-After %q, want one exactly for 503 and too-many-requests", r.Status,
+			r.Header.Get("Retry-After"))
 	}
 	return &p
 }

@@ -51,7 +51,8 @@ func checkTokens(body []byte) error {
 			return nil
 		}
 		if _, length := dec.StackIndex(dec.StackDepth()); length > api.MaxBatch {
-			return fmt.Errorf("%s has at least %d values; the maximum is %d", fieldPath(dec.StackPointer().Parent()), length, api.MaxBatch)
+			return fmt.Errorf("%s has at least %d values; the maximum is %d",
+				fieldPath(dec.StackPointer().Parent()), length, api.MaxBatch)
 		}
 	}
 }

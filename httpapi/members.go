@@ -86,7 +86,9 @@ func (s *Service) drainNode(w http.ResponseWriter, r *request) error {
 }
 
 // changeCluster applies a change, and responds with the new state of the cluster.
-func (s *Service) changeCluster(w http.ResponseWriter, r *request, what change, apply func(context.Context) error) error {
+func (s *Service) changeCluster(
+	w http.ResponseWriter, r *request, what change, apply func(context.Context) error,
+) error {
 	if err := r.beginChange(what); err != nil {
 		return err
 	}

@@ -32,7 +32,8 @@ func newMetrics(r prometheus.Registerer, inFlight *quota.Pool) *metrics {
 		}, []string{"route", "status"}),
 		seconds: auto.NewHistogramVec(prometheus.HistogramOpts{
 			Name: "rlstore_http_request_duration_seconds",
-			Help: "Time to answer an HTTP request, by route. Investigate if the 99th percentile for the take route is above 0.1.",
+			Help: "Time to answer an HTTP request, by route. " +
+				"Investigate if the 99th percentile for the take route is above 0.1.",
 			// The buckets range from an in-memory decision to the default request timeout.
 			Buckets: []float64{.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5},
 		}, []string{"route"}),

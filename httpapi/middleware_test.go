@@ -45,7 +45,8 @@ func TestRequestsAreCountedByRouteAndStatus(t *testing.T) {
 	node.post("/v1/take", `{}`)
 	node.get("/secret-path")
 	r := node.get("/metrics")
-	wantResponse(t, r, 200, `{route="take",status="200"} 2`, `{route="take",status="400"} 1`, `{route="none",status="404"} 1`)
+	wantResponse(t, r, 200,
+		`{route="take",status="200"} 2`, `{route="take",status="400"} 1`, `{route="none",status="404"} 1`)
 	wantWithout(t, r, "secret")
 }
 
@@ -57,7 +58,8 @@ func TestCallersCanShortenTheTimeout(t *testing.T) {
 	for _, wrong := range []string{"", "50", "-1s", "0s", "soon"} {
 		wantProblem(t, node.post("/v1/take", body, "X-Rlstore-Timeout: "+wrong), api.InvalidRequest, "X-Rlstore-Timeout")
 	}
-	wantProblem(t, node.post("/v1/take", body, "X-Rlstore-Timeout: 50ms", "X-Rlstore-Timeout: 1h"), api.InvalidRequest, "X-Rlstore-Timeout")
+	wantProblem(t, node.post("/v1/take", body, "X-Rlstore-Timeout: 50ms", "X-Rlstore-Timeout: 1h"),
+		api.InvalidRequest, "X-Rlstore-Timeout")
 }
 
 func TestTimeoutEndsBeforeTheCallersAndWithinTheNodes(t *testing.T) {

@@ -62,7 +62,8 @@ var boundedRoutes = []Route{
 	// These come before the policy routes below, whose pattern would also match these paths.
 	route("override-list", "GET /v1/policies/{name}/overrides?after&limit", read, namespaced, (*Service).listOverrides),
 	route("override-put", "PUT /v1/policies/{name}/overrides", write, namespaced, editing((*Service).putOverride)),
-	route("override-delete", "DELETE /v1/policies/{name}/overrides?key&reason", write, namespaced, editing((*Service).deleteOverride)),
+	route("override-delete", "DELETE /v1/policies/{name}/overrides?key&reason", write, namespaced,
+		editing((*Service).deleteOverride)),
 	route("policy-revisions", "GET /v1/policies/{name}/revisions", read, namespaced, (*Service).getRevisions),
 	route("policy-revert", "POST /v1/policies/{name}/revert?reason", write, namespaced, editing((*Service).revertPolicy)),
 	route("policy-get", "GET /v1/policies/{name}", read, namespaced, (*Service).getPolicy),

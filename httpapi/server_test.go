@@ -56,14 +56,16 @@ func TestOnlyMalformedRequestsAreAnsweredByNetHTTP(t *testing.T) {
 		status    int
 		isProblem bool
 	}{
-		"OPTIONS *":         {"OPTIONS * HTTP/1.1\r\nHost: localhost\r\n\r\n", 404, true},
-		"another method":    {"BREW /v1/take HTTP/1.1\r\nHost: localhost\r\n\r\n", 405, true},
-		"large header":      {"GET /livez HTTP/1.1\r\nHost: localhost\r\nX: " + strings.Repeat("x", 64<<10) + "\r\n\r\n", 431, false},
+		"OPTIONS *":      {"OPTIONS * HTTP/1.1\r\nHost: localhost\r\n\r\n", 404, true},
+		"another method": {"BREW /v1/take HTTP/1.1\r\nHost: localhost\r\n\r\n", 405, true},
+		"large header": {"GET /livez HTTP/1.1\r\nHost: localhost\r\nX: " + strings.Repeat("x", 64<<10) + "\r\n\r\n",
+			431, false},
 		"percent":           {"GET /%zz HTTP/1.1\r\nHost: localhost\r\n\r\n", 400, false},
 		"no host":           {"GET /livez HTTP/1.1\r\n\r\n", 400, false},
 		"transfer encoding": {"POST /v1/take HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: gzip\r\n\r\n", 501, false},
 		"version":           {"GET /livez HTTP/3.0\r\nHost: localhost\r\n\r\n", 505, false},
-		"expectation":       {"POST /v1/take HTTP/1.1\r\nHost: localhost\r\nExpect: miracles\r\nContent-Length: 1\r\n\r\n", 417, false},
+		"expectation": {"POST /v1/take HTTP/1.1\r\nHost: localhost\r\nExpect: miracles\r\nContent-Length: 1\r\n\r\n",
+			417, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			conn := dial(t, node.addr)

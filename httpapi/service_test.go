@@ -9,7 +9,8 @@ import (
 func TestUnknownRoutesAndMethodsGetProblems(t *testing.T) {
 	node := newTestNode(t)
 	for _, path := range []string{
-		"/", "/v1", "/v1/takes", "/v1//take", "//v1/take", "/v1/take/", "/v1/reservation", "/v1/policies/", "/v1/policies/a/b/c",
+		"/", "/v1", "/v1/takes", "/v1//take", "//v1/take", "/v1/take/", "/v1/reservation", "/v1/policies/",
+		"/v1/policies/a/b/c",
 	} {
 		wantProblem(t, node.post(path, `{}`), api.NotFound, "")
 	}

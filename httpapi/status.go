@@ -57,11 +57,10 @@ func (s *Service) serveMetrics(w http.ResponseWriter, r *request) error {
 
 // visibleMetrics returns only the metrics of policies that the caller may see.
 func (r *request) visibleMetrics(all prometheus.Gatherer) ([]*dto.MetricFamily, error) {
+	visible := func(l *dto.LabelPair) bool { return l.GetName() == "policy" && r.Sees(l.GetValue()) }
 	families, err := all.Gather()
 	for _, f := range families {
-		f.Metric = slices.DeleteFunc(f.Metric, func(m *dto.Metric) bool {
-			return !slices.ContainsFunc(m.Label, func(l *dto.LabelPair) bool { return l.GetName() == "policy" && r.Sees(l.GetValue()) })
-		})
+		f.Metric = slices.DeleteFunc(f.Metric, func(m *dto.Metric) bool { return !slices.ContainsFunc(m.Label, visible) })
 	}
 	return slices.DeleteFunc(families, func(f *dto.MetricFamily) bool { return len(f.Metric) == 0 }), err
 }
@@ -97,7 +96,8 @@ func routingInfo(c *api.Cluster) api.Cluster {
 		part.Nodes = append(part.Nodes, api.ClusterNode{ID: n.ID, HTTP: n.HTTP, Reachable: n.Reachable})
 	}
 	for _, s := range c.Shards {
-		part.Shards = append(part.Shards, api.ShardStatus{ID: s.ID, Leader: s.Leader, Term: s.Term, Members: []api.MemberStatus{}})
+		part.Shards = append(part.Shards,
+			api.ShardStatus{ID: s.ID, Leader: s.Leader, Term: s.Term, Members: []api.MemberStatus{}})
 	}
 	return part
 }

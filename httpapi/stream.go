@@ -16,7 +16,8 @@ import (
 // serveHTTP passes a request to the handler, unless it opens a stream. A stream carries frames instead of HTTP
 // requests; see [wire.StreamProtocol].
 func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
-	if r.ProtoMajor == 1 && r.URL.Path == "/v1/take/batch" && r.Header.Get("Content-Type") == api.MediaBatch {
+	isBatch := r.Method == http.MethodPost && r.URL.Path == "/v1/take/batch"
+	if isBatch && r.ProtoMajor == 1 && r.Header.Get("Content-Type") == api.MediaBatch {
 		// Offer a stream. Proxies remove this header, so they keep getting requests that they can inspect.
 		w.Header().Set("Upgrade", wire.StreamProtocol)
 		if r.ContentLength == 0 && r.Header.Get("Upgrade") == wire.StreamProtocol {

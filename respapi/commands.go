@@ -73,9 +73,9 @@ func (c *conn) authorize() error {
 	if c.identity != nil {
 		return nil
 	}
-	sender, err := c.Guard.AdmitToken(c.secret, c.addr, api.RoleTake)
+	identity, err := c.Guard.AdmitToken(c.secret, c.addr, api.RoleTake)
 	if err == nil {
-		c.identity = &sender
+		c.identity = &identity
 	}
 	return err
 }

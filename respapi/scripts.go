@@ -55,7 +55,8 @@ func (c *conn) evalSHA(args []string) any {
 	case !known:
 		return errors.New("NOSCRIPT No matching script")
 	case args[1] != strconv.Itoa(s.keys) || len(args) != 2+s.keys+s.args:
-		return api.NewProblem(api.InvalidRequest, "wrong number of keys or arguments; this script needs %d and %d", s.keys, s.args)
+		return api.NewProblem(api.InvalidRequest,
+			"wrong number of keys or arguments; this script needs %d and %d", s.keys, s.args)
 	}
 	return s.run(c, args[2], args[2+s.keys:])
 }

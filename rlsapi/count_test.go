@@ -75,7 +75,8 @@ func TestStatsAreSentAsLines(t *testing.T) {
 		addr    net.Addr
 		want    []string
 	}{
-		{"USE_STATSD", tcp.Addr(), []string{"ratelimit.service.rate_limit.shop.a.total_hits.__az=b.__env=prod:3|c\n", "|ms\n"}},
+		{"USE_STATSD", tcp.Addr(),
+			[]string{"ratelimit.service.rate_limit.shop.a.total_hits.__az=b.__env=prod:3|c\n", "|ms\n"}},
 		{"USE_DOG_STATSD", udp.LocalAddr(), []string{"limit.total_hits:3|c|#az:b,env:prod,rule:a\n", "|ms|#az:b,env:prod\n"}},
 		{"", tcp.Addr(), []string{`"name":"ratelimit.service.rate_limit.shop.a.total_hits`}},
 	} {

@@ -13,7 +13,9 @@ import (
 	"github.com/rlstore/rlstore/rlsapi/rules"
 )
 
-func (s *service) respond(req *rls.RateLimitRequest, descriptors []descriptor, over bool) (*rls.RateLimitResponse, error) {
+func (s *service) respond(
+	req *rls.RateLimitRequest, descriptors []descriptor, over bool,
+) (*rls.RateLimitResponse, error) {
 	resp := &rls.RateLimitResponse{OverallCode: code(over)}
 	var shown *rls.RateLimitResponse_DescriptorStatus // the status that the headers describe
 	for _, d := range descriptors {

@@ -162,7 +162,9 @@ func (s *service) ShouldRateLimit(ctx context.Context, req *rls.RateLimitRequest
 }
 
 // decideTraced runs decide in a span. parents are the caller's traceparent headers.
-func (s *service) decideTraced(ctx context.Context, req *rls.RateLimitRequest, parents []string) (*rls.RateLimitResponse, error) {
+func (s *service) decideTraced(
+	ctx context.Context, req *rls.RateLimitRequest, parents []string,
+) (*rls.RateLimitResponse, error) {
 	ctx, spans := tracing.Serve(ctx, s.tracer, "ShouldRateLimit Execution", strings.Join(parents, ","))
 	resp, err := s.decide(ctx, req)
 	if spans != nil {

@@ -159,13 +159,15 @@ func (s *Settings) readSink(e *env, stderr io.Writer) {
 		e.failf("STATS_FLUSH_INTERVAL must be above 0")
 	case e.bool("DISABLE_STATS", false):
 	case statsd && (dog || prometheus) || dog && prometheus:
-		e.failf("only one of USE_STATSD, USE_DOG_STATSD and USE_PROMETHEUS may be true; USE_STATSD is true unless you set it to false")
+		e.failf("only one of USE_STATSD, USE_DOG_STATSD and USE_PROMETHEUS may be true; " +
+			"USE_STATSD is true unless you set it to false")
 	case statsd:
 		s.sink = stats.Statsd(addr, tags)
 	case dog:
 		s.sink = stats.DogStatsd(addr, tags, e.mogrifiers())
 	case prometheus:
-		p, err := stats.NewPrometheus(e.get("PROMETHEUS_MAPPER_YAML"), tags, e.bool("PROMETHEUS_RESPONSE_TIME_AS_MILLISECONDS", false))
+		milliseconds := e.bool("PROMETHEUS_RESPONSE_TIME_AS_MILLISECONDS", false)
+		p, err := stats.NewPrometheus(e.get("PROMETHEUS_MAPPER_YAML"), tags, milliseconds)
 		if err != nil {
 			e.failf("PROMETHEUS_MAPPER_YAML: %w", err)
 		}

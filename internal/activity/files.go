@@ -62,8 +62,9 @@ func (ds *Denials) write(records map[subject]*api.Denial) error {
 	if len(records) == 0 {
 		return nil
 	}
-	lines := bytes.NewBufferString("\n")                                     // ends a line that a crash has cut short
-	byTime := func(a, b *api.Denial) int { return a.First.Compare(b.First) } // searches rely on this order
+	lines := bytes.NewBufferString("\n") // ends a line that a crash has cut short
+	// Searches rely on this order.
+	byTime := func(a, b *api.Denial) int { return a.First.Compare(b.First) }
 	for _, r := range slices.SortedFunc(maps.Values(records), byTime) {
 		if err := json.NewEncoder(lines).Encode(r); err != nil {
 			return err

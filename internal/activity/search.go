@@ -23,7 +23,9 @@ const (
 )
 
 // Search returns the newest records that match q and whose policy passes match.
-func (ds *Denials) Search(ctx context.Context, q api.DenialQuery, match func(policy string) bool) (api.DenialList, error) {
+func (ds *Denials) Search(
+	ctx context.Context, q api.DenialQuery, match func(policy string) bool,
+) (api.DenialList, error) {
 	var out api.DenialList
 	consider := func(d *api.Denial) {
 		switch policy, _ := api.CutAnonymous(d.Policy); {

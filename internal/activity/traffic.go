@@ -83,7 +83,9 @@ func (t *Traffic) Read(now time.Time, match func(policy string) bool) api.Traffi
 		t.mu.Lock() // briefly, because takes need it
 		r := *shared
 		t.mu.Unlock()
-		out.Policies[name] = api.PolicyTraffic{Now: r.sum(step-1, stepsPerMinute), HourAgo: r.sum(step-1-stepsPerHour, stepsPerMinute)}
+		out.Policies[name] = api.PolicyTraffic{
+			Now: r.sum(step-1, stepsPerMinute), HourAgo: r.sum(step-1-stepsPerHour, stepsPerMinute),
+		}
 		for i := range stepsPerHour {
 			out.Points[i].Add(r.sum(step-stepsPerHour+i, 1))
 		}

@@ -54,26 +54,26 @@ func (g *Guard) AdmitToken(secret, remoteAddr string, role api.Role) (Identity, 
 			return Identity{}, err
 		}
 	}
-	s := g.newIdentity(remoteAddr, role, access.Namespaced)
-	err := g.checkToken(&s, secret)
-	g.rejections.add(&s)
-	return s, err
+	id := g.newIdentity(remoteAddr, role, access.Namespaced)
+	err := g.checkToken(&id, secret)
+	g.rejections.add(&id)
+	return id, err
 }
 
-// checkToken fills in s from its secret. While auth is off, it never fails.
-func (g *Guard) checkToken(s *Identity, secret string) (denied error) {
-	s.rejectReason = "no token"
+// checkToken fills in id from its secret. While auth is off, it never fails.
+func (g *Guard) checkToken(id *Identity, secret string) (denied error) {
+	id.rejectReason = "no token"
 	if secret != "" {
-		s.rejectReason, denied = g.identify(s, secret)
+		id.rejectReason, denied = g.identify(id, secret)
 	}
 	if !g.Enabled() {
 		return nil
 	}
-	s.permissions = s.Token
+	id.permissions = id.Token
 	if secret == "" {
 		return api.NewProblem(api.Unauthorized,
 			"this needs an access token with the %s role; "+
-				`send it as "Authorization: Bearer rls_…" (in Go: client.WithTokenFile)`, s.role)
+				`send it as "Authorization: Bearer rls_…" (in Go: client.WithTokenFile)`, id.role)
 	}
 	return denied
 }
@@ -84,15 +84,15 @@ var rootToken = &api.Token{Name: "root token", Role: api.RoleAdmin}
 var errInvalidToken = api.NewProblem(api.Unauthorized,
 	"the access token is not valid; it may have expired or been revoked, or belong to another cluster")
 
-// identify sets s.Token and s.Credential. If the token is invalid or insufficient, it returns a short reason for
+// identify sets id.Token and id.Credential. If the token is invalid or insufficient, it returns a short reason for
 // [Guard.Status], and the error to send if auth is on.
-func (g *Guard) identify(s *Identity, secret string) (rejectReason string, denied error) {
+func (g *Guard) identify(id *Identity, secret string) (rejectReason string, denied error) {
 	hash := access.Hash(secret)
 	if g.rootHash != nil && subtle.ConstantTimeCompare(hash[:], g.rootHash[:]) == 1 {
-		s.Token, s.Credential.Root = rootToken, true
+		id.Token, id.Credential.Root = rootToken, true
 		return "", nil
 	}
-	s.Credential.Token = hash[:]
+	id.Credential.Token = hash[:]
 	t := g.node.Catalog().Token(hash)
 	if t == nil {
 		view, err := g.node.FreshCatalog()
@@ -107,8 +107,8 @@ func (g *Guard) identify(s *Identity, secret string) (rejectReason string, denie
 	case t.Expired(g.node.CatalogTime()):
 		return "expired token", errInvalidToken
 	}
-	s.Token = &t.Token
-	if p := access.CheckRole(s.Token, s.role, s.scope); p != nil {
+	id.Token = &t.Token
+	if p := access.CheckRole(id.Token, id.role, id.scope); p != nil {
 		rejectReason = "role " + string(t.Role)
 		if len(t.Namespaces) > 0 {
 			rejectReason += ", with namespaces"

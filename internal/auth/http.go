@@ -13,9 +13,9 @@ import (
 // Admit returns the sender of a request, and a problem if the request isn't allowed. It counts the request for
 // [Guard.Status] if auth rejects it, or would if it were on.
 func (g *Guard) Admit(r *http.Request, role api.Role, scope access.Scope) (Identity, error) {
-	s, err := g.Check(r, role, scope)
-	g.rejections.add(&s)
-	return s, err
+	id, err := g.Check(r, role, scope)
+	g.rejections.add(&id)
+	return id, err
 }
 
 // crossOrigin rejects cross-site request forgery.
@@ -23,23 +23,23 @@ var crossOrigin http.CrossOriginProtection
 
 // Check is like [Guard.Admit], but counts nothing. Use it to check a request again.
 func (g *Guard) Check(r *http.Request, role api.Role, scope access.Scope) (Identity, error) {
-	s := g.newIdentity(r.RemoteAddr, role, scope)
+	id := g.newIdentity(r.RemoteAddr, role, scope)
 	if crossOrigin.Check(r) != nil {
-		return s, api.NewProblem(api.Forbidden,
+		return id, api.NewProblem(api.Forbidden,
 			"a web page on another site sent this request; only pages on the same site can change anything")
 	}
 	if role == api.RoleNone {
-		return s, nil
+		return id, nil
 	}
-	if err := g.checkToken(&s, bearerToken(r)); err != nil {
-		return s, err
+	if err := g.checkToken(&id, bearerToken(r)); err != nil {
+		return id, err
 	}
-	if s.Token == nil && !trustedHost(r) {
-		return s, api.NewProblem(api.Forbidden, "without a valid access token, "+
+	if id.Token == nil && !trustedHost(r) {
+		return id, api.NewProblem(api.Forbidden, "without a valid access token, "+
 			"requests from a web page or to a loopback address need an IP address or localhost as their host, not %.100q; "+
 			"this protects the node from web pages in your browser", r.Host)
 	}
-	return s, nil
+	return id, nil
 }
 
 // bearerToken returns the secret in a request's Authorization header, or "" if there is no such header.

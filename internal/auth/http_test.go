@@ -39,5 +39,6 @@ func TestDNSRebindingNeedsAValidToken(t *testing.T) {
 		testutil.Equal(t, "a valid token", check("rlstore.internal", "rls_admin", loopback), "")
 	}
 	node.authEnabled = true
-	testutil.Equal(t, "an invalid token behind a local proxy", check("rl.example.com", "rls_expired", true), api.Unauthorized)
+	testutil.Equal(t, "an invalid token behind a local proxy", check("rl.example.com", "rls_expired", true),
+		api.Unauthorized)
 }

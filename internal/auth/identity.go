@@ -40,33 +40,33 @@ func stripPort(address string) string {
 }
 
 // Caller identifies the sender for quotas and /v1/top.
-func (s *Identity) Caller() api.Caller {
-	if s.Token != nil {
-		return api.Caller{Token: s.Token.Name}
+func (id *Identity) Caller() api.Caller {
+	if id.Token != nil {
+		return api.Caller{Token: id.Token.Name}
 	}
-	return api.Caller{Address: s.network}
+	return api.Caller{Address: id.network}
 }
 
 // Has reports whether the sender has a role, or one that includes it.
-func (s *Identity) Has(role api.Role) bool { return access.Has(s.permissions, role) }
+func (id *Identity) Has(role api.Role) bool { return access.Has(id.permissions, role) }
 
 // Namespaces returns the namespaces that the sender is limited to, if any.
-func (s *Identity) Namespaces() []string { return s.permissions.Namespaces }
+func (id *Identity) Namespaces() []string { return id.permissions.Namespaces }
 
 // SeesAll reports whether the sender may see all policies, and the state of the cluster.
-func (s *Identity) SeesAll() bool { return len(s.permissions.Namespaces) == 0 }
+func (id *Identity) SeesAll() bool { return len(id.permissions.Namespaces) == 0 }
 
 // Sees reports whether the sender may see a policy.
-func (s *Identity) Sees(policy string) bool { return access.Sees(s.permissions, policy) }
+func (id *Identity) Sees(policy string) bool { return access.Sees(id.permissions, policy) }
 
 // CheckPolicy returns a problem if the sender isn't allowed to use a policy. Like [Guard.Admit], it counts the
 // request.
-func (s *Identity) CheckPolicy(name string) error {
-	if s.Token != nil && s.rejectReason == "" && !access.Sees(s.Token, name) {
-		s.rejectReason = "outside its namespaces"
-		s.rejections.add(s)
+func (id *Identity) CheckPolicy(name string) error {
+	if id.Token != nil && id.rejectReason == "" && !access.Sees(id.Token, name) {
+		id.rejectReason = "outside its namespaces"
+		id.rejections.add(id)
 	}
-	if denied := access.CheckPolicy(s.permissions, name); denied != nil {
+	if denied := access.CheckPolicy(id.permissions, name); denied != nil {
 		return denied
 	}
 	return nil

@@ -32,13 +32,13 @@ func newRejections() *rejections {
 }
 
 // add counts a request, if it has a reason for rejection.
-func (r *rejections) add(s *Identity) {
-	if s.rejectReason == "" {
+func (r *rejections) add(id *Identity) {
+	if id.rejectReason == "" {
 		return
 	}
-	key := api.RejectedCaller{Address: s.Address, Reason: s.rejectReason, Needs: s.role}
-	if s.Token != nil {
-		key.Token = s.Token.Name
+	key := api.RejectedCaller{Address: id.Address, Reason: id.rejectReason, Needs: id.role}
+	if id.Token != nil {
+		key.Token = id.Token.Name
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -23,7 +23,8 @@ func overviewPage(v *visit) (any, error) {
 		api.PolicyList
 	}
 	var c api.Cluster
-	if err := cmp.Or(v.get("/v1/cluster", &c), v.get("/v1/traffic", &data.Traffic), v.get("/v1/top", &data.Top)); err != nil {
+	err := cmp.Or(v.get("/v1/cluster", &c), v.get("/v1/traffic", &data.Traffic), v.get("/v1/top", &data.Top))
+	if err != nil {
 		return nil, err
 	}
 	if v.SeesCluster() {

@@ -63,7 +63,8 @@ func TestScreenshots(t *testing.T) {
 		{"cluster", "cluster", "dark", 1200}, {"denials", "denials", "light", 1200},
 	} {
 		b.resize(s.width, 860)
-		b.devTools("Emulation.setEmulatedMedia", object{"features": []object{{"name": "prefers-color-scheme", "value": s.scheme}}})
+		b.devTools("Emulation.setEmulatedMedia",
+			object{"features": []object{{"name": "prefers-color-scheme", "value": s.scheme}}})
 		b.open(node.HTTPURL() + "/ui/" + s.page)
 		b.eval("document.querySelector('summary')?.click()")
 		png, err := base64.StdEncoding.DecodeString(b.devTools("Page.captureScreenshot", object{}).(object)["data"].(string))

@@ -34,9 +34,9 @@ func (v *visit) SeesCluster() bool { return v.Token == nil || len(v.Token.Namesp
 
 // authorize sets v.Token, or returns why the visitor can't use the dashboard.
 func (d *dashboard) authorize(v *visit) error {
-	sender, err := d.guard.Check(v.apiRequest(), api.RoleRead, access.Namespaced)
+	identity, err := d.guard.Check(v.apiRequest(), api.RoleRead, access.Namespaced)
 	if d.guard.Enabled() {
-		v.Token = sender.Token
+		v.Token = identity.Token
 	}
 	return err
 }
@@ -44,7 +44,9 @@ func (d *dashboard) authorize(v *visit) error {
 // apiRequest returns a request to the API with the visitor's address, host and token.
 func (v *visit) apiRequest() *http.Request {
 	r := v.WithContext(v.Context()) // a shallow copy
-	r.Header = http.Header{"Content-Type": {api.MediaJSON}, "Origin": v.Header["Origin"], "Sec-Fetch-Site": {"same-origin"}}
+	r.Header = http.Header{
+		"Content-Type": {api.MediaJSON}, "Origin": v.Header["Origin"], "Sec-Fetch-Site": {"same-origin"},
+	}
 	if v.secret != "" {
 		r.Header.Set("Authorization", "Bearer "+v.secret)
 	}

@@ -82,23 +82,30 @@ func outages(c *api.Cluster) (list []string) {
 			down, silent = append(down, n.ID), append(silent, n.ID)
 		}
 	}
-	allWiped := len(silent) > 0 && !slices.ContainsFunc(silent, func(id string) bool { return !IsWaiting(c, id) })
-	switch {
-	case LostMajority(c) && allWiped:
-		list = append(list, fmt.Sprintf("the cluster has lost its majority: %s restarted without any data, so takes and changes "+
-			"are failing. Bring back the old data, or stop all nodes and run 'rlstore recover' on %s.", And(silent), c.NodeID))
-	case LostMajority(c) && len(silent) < len(down):
-		list = append(list, fmt.Sprintf("the cluster has lost its majority: %s, so takes and changes are failing.", notResponding(down)))
-	case LostMajority(c):
-		list = append(list, fmt.Sprintf("the cluster has lost its majority: %s, so takes and changes are failing. %s "+
-			"If you can't, see 'rlstore recover --help'.", notResponding(down), Plural(len(silent), "Restart it.", "Restart them.")))
-	default:
+	if LostMajority(c) {
+		list = []string{"the cluster has lost its majority: " + adviseOnLostMajority(c, down, silent)}
+	} else {
 		list = adviseOnSilentNodes(c, silent)
 	}
 	for _, id := range joining {
 		list = append(list, id+" has just joined and is copying the data. Wait until it can vote.")
 	}
 	return list
+}
+
+// adviseOnLostMajority says why a cluster has no majority, and how to get it back.
+func adviseOnLostMajority(c *api.Cluster, down, silent []string) string {
+	const failing = ", so takes and changes are failing."
+	allWiped := len(silent) > 0 && !slices.ContainsFunc(silent, func(id string) bool { return !IsWaiting(c, id) })
+	switch {
+	case allWiped:
+		return And(silent) + " restarted without any data" + failing +
+			" Bring back the old data, or stop all nodes and run 'rlstore recover' on " + c.NodeID + "."
+	case len(silent) < len(down): // Problems gives the reason
+		return notResponding(down) + failing
+	}
+	return notResponding(down) + failing + Plural(len(silent), " Restart it.", " Restart them.") +
+		" If you can't, see 'rlstore recover --help'."
 }
 
 // adviseOnSilentNodes says how to bring nodes back to a cluster that still has its majority.

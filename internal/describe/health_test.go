@@ -58,7 +58,8 @@ func TestAssessNamesWhatIsWrong(t *testing.T) {
 		{fakeCluster(3, withLeader, "n2"),
 			"degraded: n2 is not responding. Restart it. If the machine is lost, start a node with " +
 				"the same --node-id and an empty data directory, then run 'rlstore cluster replace n2'.\n"},
-		{fakeCluster(5, withLeader, "n2", "n3"), "degraded: n2 and n3 are not responding. Restart them. If a machine is lost, "},
+		{fakeCluster(5, withLeader, "n2", "n3"),
+			"degraded: n2 and n3 are not responding. Restart them. If a machine is lost, "},
 		{fakeCluster(5, withLeader), "healthy: 5 nodes are up, and the cluster can lose any 2 of them"},
 		{fakeCluster(2, withLeader), "healthy: 2 nodes are up, with no redundancy"},
 		{fakeCluster(2, leaderless, "n2"),

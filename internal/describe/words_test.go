@@ -46,7 +46,8 @@ func TestEventsSayWhatHappened(t *testing.T) {
 		"n1 is draining":               {Type: api.EventDrain, Node: "n1", Change: "begun"},
 		"n2 is no longer draining":     {Type: api.EventDrain, Node: "n2", Change: "ended"},
 
-		"api override-set vip:*, revision 9":        {Type: api.EventPolicy, Policy: "api", Change: "override-set", Override: "vip:*", Revision: 9},
+		"api override-set vip:*, revision 9": {Type: api.EventPolicy, Policy: "api", Change: "override-set",
+			Override: "vip:*", Revision: 9},
 		"shadow for the whole cluster, revision 11": {Type: api.EventEnforcement, Change: "shadow", Revision: 11},
 		"the pool has used 8 of 10 (policy api, limit daily)": {
 			Type: api.EventWarning, Policy: "api", LimitName: "daily", Used: 8, Limit: 10,

@@ -60,7 +60,9 @@ func (l *Limit) IsCounter() bool { return l.Algorithm != "token_bucket" }
 // Prepare checks l and sets its remaining fields.
 func (l *Limit) Prepare() error {
 	unit := Unit(rls.RateLimitResponse_RateLimit_Unit_value[strings.ToUpper(l.Unit)])
-	info := wire.LimitInfo{Algorithm: wire.FixedWindow, Rate: api.MaxCost, Burst: api.MaxCost, PerNS: int64(unitLengths[unit])}
+	info := wire.LimitInfo{
+		Algorithm: wire.FixedWindow, Rate: api.MaxCost, Burst: api.MaxCost, PerNS: int64(unitLengths[unit]),
+	}
 	l.Suffix = " " + strings.ToLower(l.Unit)
 	switch {
 	case l.Unlimited && info.PerNS != 0:

@@ -104,7 +104,8 @@ func (r *Rule) prepare() (err error) {
 	case r.Policy != "" && policy.CheckName(strings.TrimSuffix(r.Policy, api.Anonymous(""))) != nil:
 		return fmt.Errorf("invalid policy name '%s'", r.Policy)
 	case strings.Contains(r.Value, "*"):
-		if r.pattern, err = regexp.Compile(`(?s)^` + strings.ReplaceAll(regexp.QuoteMeta(r.Value), `\*`, `.*`) + `$`); err != nil {
+		expr := `(?s)^` + strings.ReplaceAll(regexp.QuoteMeta(r.Value), `\*`, `.*`) + `$`
+		if r.pattern, err = regexp.Compile(expr); err != nil {
 			return err
 		}
 	case r.ShareThreshold:

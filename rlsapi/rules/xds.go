@@ -40,7 +40,8 @@ type XDS struct {
 func (x *XDS) Watch(ctx context.Context, log *slog.Logger, load Loader) {
 	for ctx.Err() == nil {
 		if err := x.follow(ctx, load); ctx.Err() == nil {
-			log.Warn("no connection to the xDS server; keeping the configuration and trying again", "server", x.URL, "error", err)
+			log.Warn("no connection to the xDS server; keeping the configuration and trying again",
+				"server", x.URL, "error", err)
 		}
 		x.wait = min(max(2*x.wait, x.MinWait), x.MaxWait)
 		jittered := time.Duration(float64(x.wait) * (1 - x.Jitter*rand.Float64()))

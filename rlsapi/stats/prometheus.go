@@ -53,7 +53,8 @@ func NewPrometheus(file string, tags map[string]string, milliseconds bool) (p *P
 		Buckets: slices.Compact(slices.Sorted(slices.Values(m.Histogram.Buckets))),
 	})
 	registry := prometheus.NewRegistry()
-	registry.MustRegister(p, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	registry.MustRegister(p, collectors.NewGoCollector(),
+		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	p.Handler = promhttp.HandlerFor(registry, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError})
 	if m.Action == "drop" {
 		return p, nil
