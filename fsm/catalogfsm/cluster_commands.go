@@ -3,7 +3,6 @@ package catalogfsm
 import (
 	"cmp"
 	"errors"
-	"maps"
 	"slices"
 	"strings"
 
@@ -101,7 +100,6 @@ func (cmd *SetEnforcement) apply(v *View, _ uint64) *Result {
 	v.Enforcement = api.Enforcement{
 		Enforcement: cmd.Enforcement, Author: cmd.Author, Reason: cmd.Reason, At: cmd.At, Revision: v.Revision,
 	}
-	v.Policies = maps.Clone(v.Policies)
 	for name, p := range v.Policies { // order-free: entries are independent
 		v.Policies[name] = v.resolve(p.Doc, p.overrides, p.history)
 	}

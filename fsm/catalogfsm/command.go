@@ -13,8 +13,7 @@ import (
 	"github.com/rlstore/rlstore/internal/access"
 )
 
-// Command is a change to the catalog. Exactly one of the fields after By is set. Each implements
-// [command].
+// Command is a change to the catalog. Exactly one of the fields after By is set.
 //
 // A log entry consists of a header (see package header) and the Command as JSON.
 type Command struct {
@@ -43,8 +42,8 @@ type Command struct {
 const entryKind = 64
 
 type command interface {
-	// apply changes v, a shallow copy of the view with a new revision and index. now is cluster
-	// time. If the command fails or changes nothing, v is not used.
+	// apply changes v, which comes from [View.next]. now is cluster time. If the command fails or changes
+	// nothing, v is discarded.
 	apply(v *View, now uint64) *Result
 }
 
@@ -67,7 +66,7 @@ func (c *Command) unwrap() (command, error) {
 		}
 	}
 	if len(set) != 1 {
-		return nil, fmt.Errorf("fsm: a catalog entry must have exactly one command, not %d", len(set))
+		return nil, fmt.Errorf("a catalog entry must have exactly one command, not %d", len(set))
 	}
 	return set[0], nil
 }
@@ -97,10 +96,10 @@ func decode(entry []byte) (stamp uint64, c Command, err error) {
 		return 0, c, err
 	}
 	if k != entryKind {
-		return 0, c, fmt.Errorf("fsm: unknown catalog entry kind %d: it was written by a newer rlstore", k)
+		return 0, c, fmt.Errorf("unknown catalog entry kind %d: it was written by a newer rlstore", k)
 	}
 	if err := decodeStrict(body, &c); err != nil {
-		return 0, c, fmt.Errorf("fsm: the catalog entry is malformed, or was written by a newer rlstore: %w", err)
+		return 0, c, fmt.Errorf("the catalog entry is malformed, or was written by a newer rlstore: %w", err)
 	}
 	return stamp, c, nil
 }

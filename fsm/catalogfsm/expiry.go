@@ -63,12 +63,10 @@ func (*Expire) apply(v *View, now uint64) *Result {
 	if hasExpired(v.restoring.expires, now) {
 		v.restoring = pendingRestore{}
 	}
-	v.tokens = maps.Clone(v.tokens)
 	maps.DeleteFunc(v.tokens, func(_ [32]byte, t *Token) bool { return t.Expired(now) })
-	v.Policies = maps.Clone(v.Policies)
 	for _, old := range v.Policies { // order-free: entries are independent, and none is added
 		if expired := old.overrides.expired(now); len(expired) > 0 {
-			v.storePolicyInPlace(old.Doc, old.overrides.without(expired...), old.history.with(&api.PolicyRevision{
+			v.storePolicy(old.Doc, old.overrides.without(expired...), old.history.with(&api.PolicyRevision{
 				Revision: v.Revision, Change: api.OverridesExpired, TimeNS: now, Expired: len(expired),
 			}))
 		}

@@ -17,7 +17,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// maxPolicies is how many policies a catalog may have. The bound matters because each edit copies the whole
+// maxPolicies is how many policies a catalog may have. The bound matters because each command copies the whole
 // map, and listings are not paginated.
 const maxPolicies = 10_000
 
@@ -95,7 +95,7 @@ func (m *Machine) Apply(index uint64, entry []byte) (*Result, error) {
 
 func (m *Machine) apply(index uint64, entry []byte) (*Result, error) {
 	if index <= m.index {
-		return nil, fmt.Errorf("fsm: the entries up to index %d have been applied already", m.index)
+		return nil, fmt.Errorf("the entries up to index %d have been applied already", m.index)
 	}
 	stamp, c, err := decode(entry)
 	if err != nil {
@@ -106,18 +106,16 @@ func (m *Machine) apply(index uint64, entry []byte) (*Result, error) {
 		return nil, err
 	}
 	now := max(m.stamp, stamp)
-	next := *m.view.Load() // maps are copied before a change
-	next.Revision++
-	next.Index = index
+	next := m.view.Load().next(index)
 	res := &Result{Err: next.authorize(&c, now)}
 	if res.Err == nil {
 		if err := check(cmd); err != nil {
 			return nil, fmt.Errorf("the command is invalid, or a newer rlstore wrote it: %w", err)
 		}
-		res = cmd.apply(&next, now)
+		res = cmd.apply(next, now)
 	}
 	if res.Err == nil && !res.Unchanged {
-		m.view.Store(&next)
+		m.view.Store(next)
 	}
 	res.Revision = m.view.Load().Revision
 	m.stamp, m.index = now, index

@@ -2,7 +2,6 @@ package catalogfsm
 
 import (
 	"cmp"
-	"maps"
 	"reflect"
 
 	"github.com/rlstore/rlstore/api"
@@ -63,7 +62,6 @@ func (cmd *DeletePolicy) apply(v *View, _ uint64) *Result {
 	if problem != nil {
 		return &Result{Err: problem}
 	}
-	v.Policies = maps.Clone(v.Policies)
 	v.overrideCount -= old.overrides.n
 	delete(v.Policies, cmd.Name)
 	return &Result{}

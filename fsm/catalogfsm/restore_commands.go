@@ -88,7 +88,7 @@ func (cmd *FinishRestore) apply(v *View, now uint64) *Result {
 	for _, p := range saved.Policies { // order-free: entries are independent
 		doc := p.Doc
 		doc.Revision = v.Revision
-		v.storePolicyInPlace(doc, noOverrides.with(restoredOverrides(p, h.TimeNS, now)...), p.history.with(&api.PolicyRevision{
+		v.storePolicy(doc, noOverrides.with(restoredOverrides(p, h.TimeNS, now)...), p.history.with(&api.PolicyRevision{
 			Revision: v.Revision, Change: api.PolicyRestored, TimeNS: now, At: cmd.At, Author: cmd.Author, Reason: cmd.Reason,
 			Document: &doc,
 		}))

@@ -23,7 +23,7 @@ type Token struct {
 
 func (t *Token) check() error {
 	if len(t.Hash) != 32 || t.ExpiresInMS != 0 {
-		return errors.New("fsm: a token needs a SHA-256, and no time in milliseconds")
+		return errors.New("a token needs a SHA-256, and no time in milliseconds")
 	}
 	for _, ns := range t.Namespaces {
 		if strings.Contains(ns, "/") || policy.CheckName(ns) != nil {
@@ -78,7 +78,7 @@ type PutToken struct {
 
 func (cmd *PutToken) check() error {
 	if cmd.Token.Expires != 0 {
-		return errors.New("fsm: a new token has a ttl, not a time when it expires")
+		return errors.New("a new token has a ttl, not a time when it expires")
 	}
 	if cmd.TTL < 0 {
 		return api.NewProblem(api.InvalidRequest, "ttl is %s; it must be above 0", cmd.TTL)
@@ -103,7 +103,6 @@ func (cmd *PutToken) apply(v *View, now uint64) *Result {
 	case len(v.tokens) >= maxTokens:
 		return rejected(api.InvalidRequest, "the catalog has %d tokens, the maximum; revoke one first", maxTokens)
 	}
-	v.tokens = maps.Clone(v.tokens)
 	v.tokens[[32]byte(t.Hash)] = &t
 	return &Result{Token: &doc, Created: true}
 }
@@ -118,7 +117,6 @@ func (cmd *RevokeToken) apply(v *View, _ uint64) *Result {
 	if old == nil {
 		return rejected(api.NotFound, "there is no token %.80q", cmd.Name)
 	}
-	v.tokens = maps.Clone(v.tokens)
 	delete(v.tokens, [32]byte(old.Hash))
 	return &Result{}
 }

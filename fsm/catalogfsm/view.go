@@ -37,6 +37,14 @@ func emptyView() *View {
 	}
 }
 
+// next returns a copy of v that the entry with this index may change.
+func (v *View) next(index uint64) *View {
+	next := *v
+	next.Revision, next.Index = v.Revision+1, index
+	next.Policies, next.tokens = maps.Clone(v.Policies), maps.Clone(v.tokens)
+	return &next
+}
+
 // Policy returns the resolved limits of a policy, or of its anonymous part; see [api.Anonymous].
 func (v *View) Policy(name string) (*policy.LimitSet, bool) {
 	if p, ok := v.Policies[name]; ok {
@@ -72,14 +80,8 @@ func (v *View) List() []api.Policy {
 	return list
 }
 
-// storePolicy adds or replaces a policy in a copy of v.Policies, and gives it v's revision.
+// storePolicy adds or replaces a policy, and gives it v's revision.
 func (v *View) storePolicy(doc api.Policy, o *overrideTable, h history) {
-	v.Policies = maps.Clone(v.Policies)
-	v.storePolicyInPlace(doc, o, h)
-}
-
-// storePolicyInPlace is like storePolicy, but the caller must already have copied v.Policies.
-func (v *View) storePolicyInPlace(doc api.Policy, o *overrideTable, h history) {
 	doc.Revision = v.Revision
 	v.overrideCount += o.n - cmp.Or(v.Policies[doc.Name], noPolicy).overrides.n
 	v.Policies[doc.Name] = v.resolve(doc, o, h)
