@@ -30,7 +30,7 @@ func EncodeChunk(stamp, id uint64, number int, chunk []byte) []byte {
 func EncodeRestore(stamp, id uint64, replace bool) []byte {
 	e := header.Begin(nil, kindRestore)
 	e = binary.AppendUvarint(e, id)
-	e = append(e, flagIf(replace, 1))
+	e = append(e, wire.FlagIf(replace, 1))
 	return header.Seal(e, stamp)
 }
 

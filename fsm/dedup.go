@@ -96,10 +96,10 @@ func (d *dedup) add(op *operation, res *result, commit api.Commit) {
 	rec = binary.LittleEndian.AppendUint64(rec, op.fingerprint())
 	rec = append(rec, byte(len(op.RequestID)))
 	rec = append(rec, op.RequestID...)
-	flags := flagIf(res.overflow, dedupOverflow) | flagIf(res.WaitUS != 0, dedupHasWait) |
-		flagIf(res.Shadowed, dedupShadowed)
+	flags := wire.FlagIf(res.overflow, dedupOverflow) | wire.FlagIf(res.WaitUS != 0, dedupHasWait) |
+		wire.FlagIf(res.Shadowed, dedupShadowed)
 	rec = append(rec, byte(res.Status)|flags, byte(res.Binding))
-	rec = append(rec, byte(len(res.Limits))|flagIf(op.caller != 0, dedupHasCaller))
+	rec = append(rec, byte(len(res.Limits))|wire.FlagIf(op.caller != 0, dedupHasCaller))
 	rec = appendCaller(rec, op.caller)
 	rec = binary.LittleEndian.AppendUint32(rec, commit.Shard)
 	rec = binary.LittleEndian.AppendUint64(rec, commit.Index)

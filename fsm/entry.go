@@ -164,11 +164,3 @@ func EncodeMemory(stamp uint64, limit int64) []byte {
 	e = binary.AppendUvarint(e, uint64(min(max(limit, 0), maxMemoryLimit)))
 	return header.Seal(e, stamp)
 }
-
-// flagIf returns flag if on is true, and 0 otherwise.
-func flagIf(on bool, flag byte) byte {
-	if on {
-		return flag
-	}
-	return 0
-}

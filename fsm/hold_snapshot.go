@@ -49,10 +49,10 @@ const (
 func (c *Capture) writeHolds(numberOfSet []uint32, out *itemWriter) {
 	slices.SortFunc(c.holds, func(a, b *hold) int { return bytes.Compare(a.id[:], b.id[:]) })
 	for _, h := range c.holds {
-		flags := flagIf(h.kind == wire.Acquire, holdPermit) | flagIf(h.kind == wire.Lease, holdLease) |
-			flagIf(h.cancelOnExpiry, holdCancel) | flagIf(h.uncharged, holdUncharged) |
-			flagIf(isOverflowKey(h.key), holdOverflow) | flagIf(h.caller != 0, holdCaller) |
-			flagIf(h.costs != "", holdCosts)
+		flags := wire.FlagIf(h.kind == wire.Acquire, holdPermit) | wire.FlagIf(h.kind == wire.Lease, holdLease) |
+			wire.FlagIf(h.cancelOnExpiry, holdCancel) | wire.FlagIf(h.uncharged, holdUncharged) |
+			wire.FlagIf(isOverflowKey(h.key), holdOverflow) | wire.FlagIf(h.caller != 0, holdCaller) |
+			wire.FlagIf(h.costs != "", holdCosts)
 		out.buf = append(append(out.buf, h.id[:]...), flags)
 		if h.costs != "" {
 			out.buf = wire.AppendString(out.buf, string(h.costs))
@@ -73,7 +73,7 @@ func (c *Capture) writeHolds(numberOfSet []uint32, out *itemWriter) {
 
 func (c *Capture) writeSettledHolds(out *itemWriter) {
 	for h := range c.settled.all {
-		how := byte(h.by) | flagIf(h.expired, settledByExpiry) | flagIf(h.caller != 0, settledHasCaller)
+		how := byte(h.by) | wire.FlagIf(h.expired, settledByExpiry) | wire.FlagIf(h.caller != 0, settledHasCaller)
 		out.buf = append(append(out.buf, h.id[:]...), how)
 		out.buf = binary.LittleEndian.AppendUint64(out.buf, h.fingerprint)
 		out.buf = binary.AppendUvarint(out.buf, c.stamp-h.at)

@@ -83,8 +83,12 @@ func (c Calendar) windowNumber(local int64) int64 {
 	if c.Length != 0 {
 		return floorDiv(local-monday, c.Length)
 	}
-	year, month := yearAndMonth(floorDiv(local, Day))
-	return year*12 + month - 1
+	const averageMonth = daysPerEra * (Day / (400 * 12))
+	month := 1970*12 + floorDiv(local, averageMonth) + 1 // real months differ from average ones by a few days at most
+	for c.localStart(month) > local {
+		month--
+	}
+	return month
 }
 
 // localStart returns the local time at which the window with this number begins.
@@ -177,33 +181,19 @@ func floorDiv(a, b int64) int64 {
 	return q
 }
 
-// yearAndMonth returns the year and the month, 1 to 12, of a day counted from 1970-01-01.
-//
-// This function and daysUntil are from Howard Hinnant's "chrono-compatible low-level date
-// algorithms" (https://howardhinnant.github.io/date_algorithms.html). In these algorithms, a year begins in
-// March, so that the leap day comes last. An era is 400 years, or 146,097 days.
-func yearAndMonth(days int64) (year, month int64) {
-	days += 719_468
-	era := floorDiv(days, 146_097)
-	doe := days - era*146_097                                // day of era
-	yoe := (doe - doe/1460 + doe/36_524 - doe/146_096) / 365 // year of era
-	doy := doe - (365*yoe + yoe/4 - yoe/100)                 // day of year
-	mp := (5*doy + 2) / 153                                  // month, counted from March
-	year = yoe + era*400
-	if mp < 10 {
-		return year, mp + 3
-	}
-	return year + 1, mp - 9
-}
+// An era is 400 years, after which the calendar repeats.
+const daysPerEra = 146_097
 
-// daysUntil returns the number of days from 1970-01-01 to the first of a month.
+// daysUntil returns the number of days from 1970-01-01 to the first of a month, 1 to 12.
+//
+// It is from Howard Hinnant's https://howardhinnant.github.io/date_algorithms.html. There, a year begins in March,
+// so that the leap day comes last.
 func daysUntil(year, month int64) int64 {
 	if month <= 2 {
 		year--
 	}
 	era := floorDiv(year, 400)
-	yoe := year - era*400
-	mp := (month + 9) % 12
-	doe := yoe*365 + yoe/4 - yoe/100 + (153*mp+2)/5
-	return era*146_097 + doe - 719_468
+	yearOfEra, monthsSinceMarch := year-era*400, (month+9)%12
+	dayOfEra := yearOfEra*365 + yearOfEra/4 - yearOfEra/100 + (153*monthsSinceMarch+2)/5
+	return era*daysPerEra + dayOfEra - 719_468
 }

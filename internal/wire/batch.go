@@ -106,19 +106,14 @@ func (b *Batch) All() iter.Seq2[int, Op] {
 
 // AppendHeader appends the flags, the session and the caller. Log entries store them in the same way.
 func (b *Batch) AppendHeader(dst []byte) []byte {
-	flags := len(dst)
-	dst = append(dst, 0)
-	if b.Atomic {
-		dst[flags] |= flagAtomic
-	}
+	flags := FlagIf(b.Atomic, flagAtomic) | FlagIf(b.Session.Seq != 0, flagSession) | FlagIf(b.CallerID != 0, flagCaller)
+	dst = append(dst, flags)
 	if b.Session.Seq != 0 {
-		dst[flags] |= flagSession
 		dst = append(dst, b.Session.ID[:]...)
 		dst = binary.AppendUvarint(dst, b.Session.Seq)
 		dst = binary.AppendUvarint(dst, b.Session.Acked)
 	}
 	if b.CallerID != 0 {
-		dst[flags] |= flagCaller
 		dst = binary.LittleEndian.AppendUint64(dst, b.CallerID)
 	}
 	return dst

@@ -135,3 +135,11 @@ func AppendBytes(dst, s []byte) []byte {
 	dst = binary.AppendUvarint(dst, uint64(len(s)))
 	return append(dst, s...)
 }
+
+// FlagIf returns flag if on is true, and 0 otherwise.
+func FlagIf(on bool, flag byte) byte {
+	if on {
+		return flag
+	}
+	return 0
+}

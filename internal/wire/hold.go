@@ -99,14 +99,7 @@ func appendHold(dst []byte, op *Op) []byte {
 	}
 	switch op.Kind {
 	case Reserve:
-		var flags byte
-		if h.CancelOnExpiry {
-			flags |= holdCancelOnExpiry
-		}
-		if !h.NoPermit {
-			flags |= holdIsPermit
-		}
-		dst = append(dst, flags)
+		dst = append(dst, FlagIf(h.CancelOnExpiry, holdCancelOnExpiry)|FlagIf(!h.NoPermit, holdIsPermit))
 	case Lease:
 		dst = binary.AppendUvarint(dst, uint64(h.Need))
 	}

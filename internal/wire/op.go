@@ -130,19 +130,8 @@ const (
 func AppendOp(dst []byte, op Op) []byte {
 	onHold := op.Kind.ActsOnHold()
 	peekCost := op.Kind == Peek && op.Cost != 0
-	head := byte(op.Kind)
-	if op.RequestID != "" && !onHold {
-		head |= opRequestID
-	}
-	if op.MaxWaitMS != 0 {
-		head |= opMaxWait
-	}
-	if peekCost || op.Costs != "" {
-		head |= opCost
-	}
-	if op.Overdraw {
-		head |= opOverdraw
-	}
+	head := byte(op.Kind) | FlagIf(op.RequestID != "" && !onHold, opRequestID) | FlagIf(op.MaxWaitMS != 0, opMaxWait) |
+		FlagIf(peekCost || op.Costs != "", opCost) | FlagIf(op.Overdraw, opOverdraw)
 	dst = append(dst, head)
 	if op.Costs != "" {
 		dst = AppendString(dst, string(op.Costs))

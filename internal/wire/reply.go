@@ -153,19 +153,8 @@ func BeginReply(dst []byte, n int, c api.Commit) []byte {
 
 // AppendResult appends one result.
 func AppendResult(dst []byte, r *Result) []byte {
-	head := byte(r.Status)
-	if r.Duplicate {
-		head |= resultDup
-	}
-	if r.OwnCommit {
-		head |= resultCommit
-	}
-	if r.Shadowed {
-		head |= resultShadow
-	}
-	if r.WaitUS != 0 {
-		head |= resultWait
-	}
+	head := byte(r.Status) | FlagIf(r.Duplicate, resultDup) | FlagIf(r.OwnCommit, resultCommit) |
+		FlagIf(r.Shadowed, resultShadow) | FlagIf(r.WaitUS != 0, resultWait)
 	dst = append(dst, head)
 	if r.OwnCommit {
 		dst = binary.AppendUvarint(dst, uint64(r.Commit.Shard))

@@ -33,18 +33,19 @@ import (
 //
 // Only log entries have a zone or a maximum number of keys, and only replies have a source.
 const (
+	setShadow = 1 << iota
+	setOff
+	setZone
+	setModes
+	setSource
+	setKeys
+	setPool
+	setUnits
+)
+
+const (
+	setCountBits = 7 // the number of limits has these bits, and the flags follow
 	maxSetLimits = 64
-
-	setCountMask = 1<<7 - 1
-	setShadow    = 1 << 7
-	setOff       = 1 << 8
-	setZone      = 1 << 9
-	setModes     = 1 << 10
-	setSource    = 1 << 11
-	setKeys      = 1 << 12
-	setPool      = 1 << 13
-	setUnits     = 1 << 14
-
 	maxSetMillis = 1 << 40
 )
 
@@ -52,32 +53,12 @@ const (
 func AppendSetInfo(dst []byte, s *SetInfo) []byte {
 	dst = AppendString(dst, s.Policy)
 	dst = binary.AppendUvarint(dst, s.Revision)
-	n := uint64(len(s.Limits))
-	switch s.Enforcement {
-	case Shadow:
-		n |= setShadow
-	case Off:
-		n |= setOff
-	}
-	if len(s.Zone) > 0 {
-		n |= setZone
-	}
-	if s.Mode != ModeStrict || s.Unavailable != FailClosed {
-		n |= setModes
-	}
-	if s.Source != FromStore {
-		n |= setSource
-	}
-	if s.MaxKeys != 0 {
-		n |= setKeys
-	}
-	if s.Pool != 0 {
-		n |= setPool
-	}
-	if slices.ContainsFunc(s.Limits, func(l LimitInfo) bool { return l.Unit != "" || l.WarnAt != 0 }) {
-		n |= setUnits
-	}
-	dst = binary.AppendUvarint(dst, n)
+	hasModes := s.Mode != ModeStrict || s.Unavailable != FailClosed
+	hasUnits := slices.ContainsFunc(s.Limits, func(l LimitInfo) bool { return l.Unit != "" || l.WarnAt != 0 })
+	flags := FlagIf(s.Enforcement == Shadow, setShadow) | FlagIf(s.Enforcement == Off, setOff) |
+		FlagIf(len(s.Zone) > 0, setZone) | FlagIf(hasModes, setModes) | FlagIf(s.Source != FromStore, setSource) |
+		FlagIf(s.MaxKeys != 0, setKeys) | FlagIf(s.Pool != 0, setPool) | FlagIf(hasUnits, setUnits)
+	dst = binary.AppendUvarint(dst, uint64(flags)<<setCountBits|uint64(len(s.Limits)))
 	for i := range s.Limits {
 		l := &s.Limits[i]
 		dst = AppendString(dst, l.Name)
@@ -86,22 +67,22 @@ func AppendSetInfo(dst []byte, s *SetInfo) []byte {
 		dst = binary.AppendUvarint(dst, uint64(l.PerNS))
 		dst = binary.AppendUvarint(dst, uint64(l.Burst))
 	}
-	if len(s.Zone) > 0 {
+	if flags&setZone != 0 {
 		dst = appendZone(dst, s.Zone)
 	}
-	if n&setModes != 0 {
+	if flags&setModes != 0 {
 		dst = appendModes(dst, s)
 	}
-	if n&setSource != 0 {
+	if flags&setSource != 0 {
 		dst = append(dst, byte(s.Source))
 	}
-	if n&setKeys != 0 {
+	if flags&setKeys != 0 {
 		dst = binary.AppendUvarint(dst, uint64(s.MaxKeys))
 	}
-	if n&setPool != 0 {
+	if flags&setPool != 0 {
 		dst = append(dst, byte(s.Pool))
 	}
-	if n&setUnits != 0 {
+	if flags&setUnits != 0 {
 		for _, l := range s.Limits {
 			dst = append(AppendString(dst, l.Unit), l.WarnAt)
 		}
@@ -134,7 +115,7 @@ func CutSetInfo(b []byte) (s SetInfo, rest []byte, err error) {
 func readSetInfo(r *Reader) (s SetInfo) {
 	s.Policy, s.Revision = r.Text(), r.Uvarint()
 	n := r.Uvarint()
-	flags := n &^ setCountMask
+	flags, n := n>>setCountBits, n%(1<<setCountBits)
 	switch flags &^ (setZone | setModes | setSource | setKeys | setPool | setUnits) {
 	case 0:
 	case setShadow:
@@ -144,7 +125,6 @@ func readSetInfo(r *Reader) (s SetInfo) {
 	default:
 		r.Fail(fmt.Errorf("unknown flags %#x", flags))
 	}
-	n &= setCountMask
 	if n > maxSetLimits {
 		r.Fail(fmt.Errorf("too many limits: %d", n))
 		return s
