@@ -96,10 +96,10 @@ func (d Duration) String() string {
 	return s
 }
 
-// MarshalJSON implements [json.Marshaler].
+// MarshalJSON returns the result of String as a JSON string.
 func (d Duration) MarshalJSON() ([]byte, error) { return json.Marshal(d.String()) }
 
-// UnmarshalJSON implements [json.Unmarshaler].
+// UnmarshalJSON accepts a string for [time.ParseDuration], or "month".
 func (d *Duration) UnmarshalJSON(b []byte) error {
 	var s string
 	if err := json.Unmarshal(b, &s); err != nil {

@@ -42,10 +42,10 @@ func (b Bytes) String() string {
 	return strconv.FormatInt(int64(b)>>(10*unit), 10) + byteUnits[unit]
 }
 
-// MarshalText implements [encoding.TextMarshaler].
+// MarshalText returns the same text as String.
 func (b Bytes) MarshalText() ([]byte, error) { return []byte(b.String()), nil }
 
-// UnmarshalText implements [encoding.TextUnmarshaler].
+// UnmarshalText accepts a whole number followed by B, KiB, MiB, GiB or TiB.
 func (b *Bytes) UnmarshalText(text []byte) error {
 	s := string(text)
 	digits := strings.TrimRight(s, "BKMGTi")

@@ -39,7 +39,7 @@ type bucket struct {
 	// The live permits, sorted by expiry, if the set has a concurrency limit. Aliases Machine.holds.
 	permits []*hold
 
-	// The live leases, sorted by expiry. Usually there are none. See [bucket.clamp].
+	// The live leases, sorted by expiry. Usually there are none. See lease_math.go.
 	//
 	// Invariant between operations: clamp would change nothing.
 	leases       []*hold
@@ -210,52 +210,4 @@ func (b *bucket) credit() int64 {
 		}
 	}
 	return least
-}
-
-// attachPermits sets b's live permits, and derives the levels of its concurrency limits from them.
-//
-// A concurrency limit allows at most burst live permits, whatever their cost. A reservation counts as a
-// permit; see [hold]. A stored level is always fresh, because the permits themselves are counted. In memory,
-// the tokens of a level are the permits that are still available. If there are none, Extra is the stamp at which
-// enough permits will have expired to allow a new one.
-func (hs *holdStore) attachPermits(b *bucket) {
-	if !b.set.concurrency {
-		return
-	}
-	b.permits = hs.permits(b.set.keyspace, b.key, b.at.Now)
-	held := int64(len(b.permits))
-	for i := range b.set.limits {
-		l := &b.set.limits[i]
-		if l.Algorithm != wire.Concurrency {
-			continue
-		}
-		v := algorithm.Level{Tokens: l.Burst - held}
-		if v.Tokens < 1 {
-			v.Extra = b.permits[held-l.Burst].expires
-		}
-		b.levels[i] = v
-	}
-}
-
-// clearPermits resets the concurrency levels to fresh, which is how they are stored.
-func (b *bucket) clearPermits() {
-	for i := range b.set.limits {
-		if l := &b.set.limits[i]; l.Algorithm == wire.Concurrency {
-			b.levels[i] = algorithm.Level{Tokens: l.Burst}
-		}
-	}
-}
-
-// describePermits sets ResetAfter for the concurrency limits, which are fresh when the
-// last permit has expired.
-func (b *bucket) describePermits(res *result) {
-	var last uint64
-	if n := len(b.permits); n > 0 {
-		last = b.permits[n-1].expires - b.at.Now
-	}
-	for i := range b.set.limits {
-		if b.set.limits[i].Algorithm == wire.Concurrency {
-			res.Limits[i].ResetAfterUS = wire.CeilMicros(last)
-		}
-	}
 }

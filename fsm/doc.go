@@ -50,20 +50,18 @@
 // # Reading the code
 //
 // To follow a take, read machine.go, operation.go, bucket_ops.go, bucket.go and package algorithm, in that order.
-// The transcripts in testdata/scenarios show each feature at work. The rules are written at these declarations,
-// which "go doc -u" shows:
+// The transcripts in testdata/scenarios show each feature at work. These files explain the rules of a feature:
 //
-//	bucket                 what an edit of the policy does to a bucket
-//	atomicBatch            atomic batches
-//	hold                   reservations and permits
-//	Machine.makeLease      leases; bucket.clamp says why they stay within the limits
-//	poolKey                limits that all keys of a policy share
-//	warning                warn_at
-//	dedup, session         the answers that retries get
-//	quotaBytes             the memory for those answers and for holds
-//	Machine.loadOverflow   the memory for buckets, and what happens when it is full
-//	Machine.sweep          when buckets are deleted
-//	Machine.Split          what a backup keeps; EncodeChunk says how it is restored
+//	bucket.go          what an edit of the policy does to a bucket
+//	atomic.go          atomic batches
+//	hold_store.go      reservations and permits
+//	lease_ops.go       leases; lease_math.go says why they stay within the limits
+//	pool.go            limits that all keys of a policy share
+//	warning.go         warn_at
+//	quota.go           the answers that retries get, and the memory for them
+//	overflow.go        the memory for buckets, and what happens when it is full
+//	sweep.go           when buckets are deleted
+//	backup_split.go    what a backup keeps; backup_restore.go says how it is restored
 //
 // A snapshot is Raft's copy of one shard, and is loaded. A backup is an operator's copy of the whole cluster, and
 // is restored.

@@ -5,8 +5,6 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// clamp makes every limit leave room for b's leases.
-//
 // A lease is charged like a take. Its tokens may be spent at any moment until it ends, so they
 // also count against the burst until then. Together, the bucket and its lease holders never admit more than
 // the burst at once, or more than the burst plus the refill over any interval. If leasedTokens is the sum
@@ -28,6 +26,8 @@ import (
 //
 // If a bucket has leases, a take can't wait for a later window, because nobody knows yet how much will be
 // leased by then. A token bucket still lends, but at most burst-leasedTokens per take.
+
+// clamp makes every limit leave room for b's leases.
 func (b *bucket) clamp() {
 	for i := range b.set.limits {
 		b.set.limits[i].Clamp(&b.levels[i], b.leasedTokens)

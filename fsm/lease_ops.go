@@ -5,13 +5,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// maxLeases is how many leases one bucket may have; further requests fail as overloaded. The bound matters
-// because describing a bucket visits each of its leases.
-const maxLeases = 4096
-
-// makeLease applies a lease operation.
-//
-// A lease is a hold whose holder spends the tokens from its own memory. [bucket.clamp] explains how
+// A lease is a hold whose holder spends the tokens from its own memory. lease_math.go explains how
 // this stays within the limits. Leases differ from other holds (see [hold]):
 //
 //   - The caller says how many tokens it wants and how many it needs. It gets what it wants, but
@@ -22,6 +16,12 @@ const maxLeases = 4096
 //   - The policy may limit how long a lease lives.
 //   - A repeated request gets the same tokens again while the lease lives.
 //   - A reset of the bucket removes the lease, but its holder may still spend the tokens.
+
+// maxLeases is how many leases one bucket may have; further requests fail as overloaded. The bound matters
+// because describing a bucket visits each of its leases.
+const maxLeases = 4096
+
+// makeLease applies a lease operation.
 func (m *Machine) makeLease(op *operation, b *bucket, res *result) opError {
 	if live := m.holds.byID[op.Hold.ID]; live != nil && live.kind == wire.Lease && live.expires <= m.stamp {
 		m.expireLease(live)

@@ -102,8 +102,8 @@ func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
 // replayOrAdmit decides whether a valid operation goes on to its bucket. A retry doesn't: its original
 // result goes into res, marked as a duplicate.
 //
-// A new request id must fit into the caller's quota. An atomic batch remembers its ids only at its end, so their
-// memory adds up in *idBytes, which the batch passes for each of its operations. Other callers start from 0.
+// A new request id must fit into the caller's quota, together with *idBytes. That is the size of the ids that an
+// atomic batch has admitted but not stored yet. replayOrAdmit adds the new id to it.
 func (m *Machine) replayOrAdmit(op *operation, res *result, idBytes *int) opError {
 	if op.RequestID != "" {
 		if first := m.dedup.find(op, m.stamp); first != nil {

@@ -9,23 +9,25 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// loadOverflow loads the bucket that op must use if there is no room for a new one.
-//
 // Two settings bound the memory for buckets: each policy's MaxKeys, and the cluster's bucket memory (see
-// [EncodeMemory]). A shard's share of both is proportional to the number of slots it owns.
+// [EncodeMemory]). A shard's share of both is proportional to the number of slots it owns. If there is no room for
+// a new key's bucket, the key shares an overflow bucket with others.
 //
 //   - A policy stops growing once it uses as much memory as remains free, so there is always room for
-//     other policies.
-//   - Many keys share an overflow bucket, so a reset never changes one.
+//     other policies. Existing buckets stay, even if a limit is lowered.
+//   - If a policy has a pool, all its keys are in one shard, which gets the whole of MaxKeys.
 //   - A policy has 1,024 overflow buckets for each distinct list of limits, because an override
 //     must not change the limits of other keys. The hash of a key decides which one it uses.
-//   - If a policy has a pool, all its keys are in one shard, which gets the whole of MaxKeys.
 //   - Overflow buckets are ordinary buckets with a reserved key. They count toward memory but not toward
-//     MaxKeys, and are created even when there is no room.
-//   - All inline limits count as one policy. Callers can invent any number of them, each with its own
-//     overflow buckets. So once they use three times the free memory, they don't even get overflow buckets.
-//     An existing bucket can't switch to other limits once the sets alone use more memory than remains free.
-//   - Existing buckets stay, even if a limit is lowered.
+//     MaxKeys, and are created even when there is no room. A reset never changes one.
+//
+// All inline and external limits count as one policy. Callers can invent any number of them, and each needs memory
+// for its set and its overflow buckets. So two more rules apply, and operations that break them fail:
+//
+//   - Once these limits use three times the free memory, they get no more overflow buckets.
+//   - Once their sets alone use more than the free memory, an existing bucket can't switch to other limits.
+
+// loadOverflow loads the bucket that op must use if there is no room for a new one.
 func (m *Machine) loadOverflow(b *bucket, op *operation) {
 	key := op.set.overflowKey(op.keyHash)
 	m.loadBucket(b, op.set, key, op.set.hashOf(key))

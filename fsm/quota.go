@@ -4,6 +4,15 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
+// A shard keeps records for its callers: live holds, and three kinds of answers for retries.
+//
+//   - [dedup] has the result of one operation, by its request id.
+//   - [settledHold] has how a hold ended, by its id. It may have ended without an operation.
+//   - [session] has the reply to a whole batch, until the client acknowledges it.
+//
+// Without its record, a retry could be charged twice, so no record is removed before it expires. Instead, the
+// shard rejects a caller's new records once that caller uses as much memory as remains free.
+
 // Replicas must agree, so the memory of a record is estimated from what it contains.
 const (
 	sessionBytes   = 256 // without its answers
@@ -14,15 +23,6 @@ const (
 )
 
 // quotaBytes limits the memory for the records of a shard.
-//
-// A shard keeps records for its callers: live holds, and three kinds of answers for retries.
-//
-//   - [dedup] has the result of one operation, by its request id.
-//   - [settledHold] has how a hold ended, by its id. It may have ended without an operation.
-//   - [session] has the reply to a whole batch, until the client acknowledges it.
-//
-// Without its record, a retry could be charged twice, so no record is removed before it expires. Instead, the
-// shard rejects a caller's new records once that caller uses as much memory as remains free.
 const quotaBytes = 256 << 20
 
 var errOverQuota = opError{api.TooManyRequests, "your sessions, reservations, " +

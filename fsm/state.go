@@ -21,7 +21,7 @@ type state struct {
 	dedup    dedup
 	sessions sessionStore
 	holds    holdStore
-	quota    *fair.Share // memory used by dedup, sessions and holds; see [quotaBytes]
+	quota    *fair.Share // memory used by dedup, sessions and holds; see quota.go
 
 	bucketMemory    int // of all buckets; see bucketBytes
 	overflowBuckets int

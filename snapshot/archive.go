@@ -84,7 +84,7 @@ type fileReader struct {
 	err   error  // first error from in
 }
 
-// Read implements [io.Reader] for the current file.
+// Read returns io.EOF at the end of the current file.
 func (f *fileReader) Read(p []byte) (int, error) {
 	for len(f.rest) == 0 && !f.ended && f.err == nil {
 		var typ uint8

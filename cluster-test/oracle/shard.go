@@ -65,12 +65,12 @@ func NewShard(number uint32) *Shard {
 	return &Shard{m: newModel(number), sets: map[string]*Set{}, replies: map[*Place][]byte{}}
 }
 
-// Swept implements fsm.Observer.
+// Swept notes a deleted bucket for the next call of Apply.
 func (s *Shard) Swept(encodedSet []byte, key string) {
 	s.swept = append(s.swept, sweptBucket{string(encodedSet), strings.Clone(key)})
 }
 
-// Overflowed implements fsm.Observer.
+// Overflowed notes an operation that found no room, for the next call of Apply.
 func (s *Shard) Overflowed(offset uint32) { s.overflowed = append(s.overflowed, offset) }
 
 // Apply applies an entry and returns its operations. It returns an error if the replies to its batches are

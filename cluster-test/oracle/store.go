@@ -10,7 +10,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// This file models which buckets a shard has. The rules are at poolKey, Machine.loadOverflow and Machine.sweep in
+// This file models which buckets a shard has. The rules are in pool.go, overflow.go and sweep.go in
 // package fsm.
 
 // BucketName identifies a bucket.
