@@ -58,7 +58,8 @@ func CheckCost(cost int64) error {
 // and logs.
 func CheckNodeID(id string) error {
 	if !isPlainName(id, MaxNodeID) {
-		return NewProblem(InvalidRequest, "invalid node id %.80q; use 1 to %d of A-Z, a-z, 0-9, '.', '_' and '-'", id, MaxNodeID)
+		return NewProblem(InvalidRequest, "invalid node id %.80q; use 1 to %d of A-Z, a-z, 0-9, '.', '_' and '-'",
+			id, MaxNodeID)
 	}
 	return nil
 }
@@ -67,7 +68,8 @@ func CheckNodeID(id string) error {
 func isPlainName(s string, maxLen int) bool {
 	ok := len(s) >= 1 && len(s) <= maxLen
 	for _, r := range s {
-		ok = ok && (r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || r == '.' || r == '_' || r == '-')
+		alnum := r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9'
+		ok = ok && (alnum || r == '.' || r == '_' || r == '-')
 	}
 	return ok
 }

@@ -124,7 +124,8 @@ func (m *MemberRequest) Check() error {
 		return NewProblem(InvalidRequest, "raft: invalid address %.140q; use host:port, such as 10.0.0.4:9101", m.Raft)
 	}
 	if u, err := url.Parse(m.HTTP); err != nil || !isPrintableAddr(m.HTTP) || !isBaseURL(u) {
-		return NewProblem(InvalidRequest, "http: invalid URL %.140q; use a base URL such as http://10.0.0.4:8101", m.HTTP)
+		return NewProblem(InvalidRequest, "http: invalid URL %.140q; use a base URL such as http://10.0.0.4:8101",
+			m.HTTP)
 	}
 	return nil
 }
@@ -137,5 +138,6 @@ func isBaseURL(u *url.URL) bool {
 // isPrintableAddr reports whether an address has a plausible length and is safe to print on a terminal. It
 // may come from an untrusted node.
 func isPrintableAddr(addr string) bool {
-	return len(addr) <= len("https://:65535")+253 && !strings.ContainsFunc(addr, func(r rune) bool { return r <= ' ' || r > '~' })
+	return len(addr) <= len("https://:65535")+253 &&
+		!strings.ContainsFunc(addr, func(r rune) bool { return r <= ' ' || r > '~' })
 }

@@ -23,7 +23,8 @@ const (
 // Check returns an [InvalidRequest] problem if a value is invalid.
 func (s *Settings) Check() error {
 	if s.BucketMemory < MinBucketMemory || s.BucketMemory > MaxBucketMemory {
-		return NewProblem(InvalidRequest, "bucket_memory is %s; it must be %s to %s", s.BucketMemory, MinBucketMemory, MaxBucketMemory)
+		return NewProblem(InvalidRequest, "bucket_memory is %s; it must be %s to %s",
+			s.BucketMemory, MinBucketMemory, MaxBucketMemory)
 	}
 	return nil
 }

@@ -31,7 +31,7 @@ type Token struct {
 	Name        string   `json:"name"`
 	Role        Role     `json:"role"`
 	Namespaces  []string `json:"namespaces"`              // empty means all policies and the whole cluster
-	CreatedAt   string   `json:"created_at"`              // RFC 3339, by the clock of the node that received the request
+	CreatedAt   string   `json:"created_at"`              // RFC 3339, by the clock of the node that created it
 	ExpiresInMS int64    `json:"expires_in_ms,omitempty"` // 0 means never
 }
 
@@ -71,7 +71,8 @@ func (t *NewToken) Check() error {
 // CheckTokenName checks the name of a token. Names must work without quotes in URLs and logs.
 func CheckTokenName(name string) error {
 	if !isPlainName(name, MaxTokenName) {
-		return NewProblem(InvalidRequest, "invalid token name %.80q; use 1 to %d of A-Z, a-z, 0-9, '.', '_' and '-'", name, MaxTokenName)
+		return NewProblem(InvalidRequest, "invalid token name %.80q; use 1 to %d of A-Z, a-z, 0-9, '.', '_' and '-'",
+			name, MaxTokenName)
 	}
 	return nil
 }

@@ -159,7 +159,9 @@ func readDedupRecord(r *wire.Reader, res *result) (fingerprint, caller uint64) {
 	res.Status, res.Binding = wire.Status(status&^(dedupOverflow|dedupHasWait|dedupShadowed)), int(binding)
 	res.overflow, res.Shadowed = status&dedupOverflow != 0, status&dedupShadowed != 0
 	res.Duplicate, res.OwnCommit = true, true
-	res.Commit = api.Commit{Shard: uint32(r.Fixed(4)), Index: r.Fixed(8), Offset: uint32(r.Fixed(4)), TimeNS: r.Fixed(8)}
+	res.Commit = api.Commit{
+		Shard: uint32(r.Fixed(4)), Index: r.Fixed(8), Offset: uint32(r.Fixed(4)), TimeNS: r.Fixed(8),
+	}
 	res.Refunded = int64(r.Uvarint())
 	if status&dedupHasWait != 0 {
 		res.WaitUS = r.Uvarint()

@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"fmt"
 	"math"
 	"strings"
 
@@ -25,7 +24,7 @@ func (m *Machine) makeHold(op *operation, b *bucket, res *result) opError {
 	case op.Kind == wire.Reserve && op.Hold.NoPermit && b.set.concurrency && !b.set.off:
 		return errPermitRequired(b.set)
 	case op.Kind == wire.Acquire && !b.set.concurrency:
-		return opError{api.InvalidRequest, fmt.Sprintf("policy %q has no concurrency limit, so it has no permits", b.set.name)}
+		return opErrorf(api.InvalidRequest, "policy %q has no concurrency limit, so it has no permits", b.set.name)
 	case b.set.enforced() && tooHigh.failed():
 		return tooHigh
 	case b.set.enforced() && !b.passes(cost):
@@ -72,7 +71,7 @@ func (m *Machine) expiry(ttlMS int64) uint64 {
 }
 
 func errPermitRequired(s *limitSet) opError {
-	return opError{api.PermitRequired, fmt.Sprintf("policy %q limits concurrency, so it needs a permit", s.name)}
+	return opErrorf(api.PermitRequired, "policy %q limits concurrency, so it needs a permit", s.name)
 }
 
 // errNotFromMemory returns the error for a lease or sync on a policy with a pool or a concurrency limit.
@@ -80,7 +79,7 @@ func errNotFromMemory(s *limitSet) opError {
 	if s.concurrency {
 		return errPermitRequired(s)
 	}
-	return opError{api.InvalidRequest, fmt.Sprintf("policy %q has a pool, so its tokens can't be spent from memory", s.name)}
+	return opErrorf(api.InvalidRequest, "policy %q has a pool, so its tokens can't be spent from memory", s.name)
 }
 
 // isRetry reports whether op repeats the operation that created the hold with its id. It fails if a different
@@ -95,7 +94,8 @@ func (hs *holdStore) isRetry(op *operation, now uint64) (bool, opError) {
 		return false, opError{}
 	}
 	if !same {
-		return false, opError{api.RequestIDReused, "the id of the hold was used for another operation, policy, key or cost"}
+		return false, opError{api.RequestIDReused,
+			"the id of the hold was used for another operation, policy, key or cost"}
 	}
 	return true, opError{}
 }
@@ -155,7 +155,8 @@ func (m *Machine) applyOnSettled(op *operation, res *result) opError {
 func actsOnPermit(k wire.Kind) bool { return k == wire.RenewPermit || k == wire.ReleasePermit }
 
 func errUnknownHold(op *operation) opError {
-	return opError{api.NotFound, op.Subject() + " is unknown: it never existed, it ended long ago, or its bucket was reset"}
+	return opError{api.NotFound,
+		op.Subject() + " is unknown: it never existed, it ended long ago, or its bucket was reset"}
 }
 
 // reportSettled writes the outcome of a settled hold to res.

@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"cmp"
-	"fmt"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/internal/table"
@@ -156,11 +155,11 @@ func (m *Machine) checkOp(op *operation) opError {
 }
 
 func (m *Machine) errNotOwned(slot uint16) opError {
-	return opError{api.NotLeader, fmt.Sprintf("shard %d does not own slot %d", m.shard, slot)}
+	return opErrorf(api.NotLeader, "shard %d does not own slot %d", m.shard, slot)
 }
 
 func errExceedsBurst(cost, burst int64, s *limitSet) opError {
-	return opError{api.CostExceedsBurst, fmt.Sprintf("the cost is %d, but policy %q has a burst of %d", cost, s.name, burst)}
+	return opErrorf(api.CostExceedsBurst, "the cost is %d, but policy %q has a burst of %d", cost, s.name, burst)
 }
 
 // StalePeek answers a peek without the log. The answer is as of the last entry that this
@@ -179,7 +178,8 @@ func (m *Machine) StalePeek(op wire.Op, ps *policy.LimitSet) []byte {
 	default:
 		sets = [][]byte{res.set.inReply}
 	}
-	reply := wire.BeginReply(nil, 1, m.commit(0)) // not a replyWriter: that marks its sets, and we only have the read lock
+	// A replyWriter would change the sets, which the read lock doesn't allow.
+	reply := wire.BeginReply(nil, 1, m.commit(0))
 	reply = wire.AppendResult(reply, &res.Result)
 	return wire.FinishReply(reply, 0, sets)
 }

@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"fmt"
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
@@ -58,8 +57,8 @@ func (p price) checkBurst(s *limitSet) opError {
 	}
 	for i, l := range s.limits {
 		if cost := p.needs(s, i); cost > l.Burst {
-			return opError{api.CostExceedsBurst,
-				fmt.Sprintf("the cost for %q is %d, but that limit allows at most %d at once", s.names[i], cost, l.Burst)}
+			return opErrorf(api.CostExceedsBurst,
+				"the cost for %q is %d, but that limit allows at most %d at once", s.names[i], cost, l.Burst)
 		}
 	}
 	return opError{}
@@ -74,8 +73,9 @@ func (s *limitSet) checkNames(costs, checked wire.Costs) opError {
 		}
 		for i, l := range s.limits {
 			if l.Algorithm != wire.Concurrency && costs.Of(s.names[i], -1) < 0 {
-				return opError{api.InvalidRequest,
-					fmt.Sprintf("policy %q has no limit %q for this key; its limits are %s", s.name, name, strings.Join(s.names, ", "))}
+				return opErrorf(api.InvalidRequest,
+					"policy %q has no limit %q for this key; its limits are %s",
+					s.name, name, strings.Join(s.names, ", "))
 			}
 		}
 	}

@@ -1,14 +1,21 @@
 package fsm
 
 import (
+	"fmt"
+
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// opError says why an operation was not applied. The zero value means success.
+// opError says why an operation was not applied. The zero value means success. Sessions store the detail with
+// their replies, so changing its wording needs a new format.
 type opError struct {
 	code   api.Code
 	detail string
+}
+
+func opErrorf(code api.Code, format string, args ...any) opError {
+	return opError{code, fmt.Sprintf(format, args...)}
 }
 
 // opErrorOf converts an [api.Problem].

@@ -72,7 +72,8 @@ func (ss *sessionStore) begin(req *wire.Session, caller, now uint64) (*session, 
 		return nil, s.replies[i].reply, opError{}
 	}
 	if len(s.replies) >= MaxSessionReplies {
-		return nil, nil, opError{api.TooManyRequests, "the client has not acknowledged the results of too many earlier batches"}
+		return nil, nil, opError{api.TooManyRequests,
+			"the client has not acknowledged the results of too many earlier batches"}
 	}
 	if !ss.quota.Fits(s.caller, replyBytes) { // the reply's size isn't known yet, so it may exceed the quota
 		return nil, nil, errOverQuota

@@ -3,7 +3,6 @@ package fsm
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"math/bits"
 	"slices"
 
@@ -111,24 +110,22 @@ func newSet(encoded string) (*limitSet, error) {
 
 // checkSet returns the error that every operation gets if the set is invalid.
 func checkSet(info *wire.SetInfo) opError {
-	invalid := func(format string, args ...any) opError {
-		return opError{api.InvalidRequest, fmt.Sprintf(format, args...)}
-	}
 	switch n := len(info.Limits); {
 	case n == 0:
-		return opError{api.UnknownPolicy, fmt.Sprintf("there is no policy %.140q", info.Policy)}
+		return opErrorf(api.UnknownPolicy, "there is no policy %.140q", info.Policy)
 	case n > maxLimits:
-		return invalid("policy %q has %d limits, but may have only %d", info.Policy, n, maxLimits)
+		return opErrorf(api.InvalidRequest, "policy %q has %d limits, but may have only %d", info.Policy, n, maxLimits)
 	}
 	for i, l := range info.Limits {
 		switch {
 		case l.Algorithm > wire.Concurrency:
-			return invalid("limit %q of policy %q has the unknown algorithm %d", l.Name, info.Policy, l.Algorithm)
+			return opErrorf(api.InvalidRequest, "limit %q of policy %q has the unknown algorithm %d",
+				l.Name, info.Policy, l.Algorithm)
 		case !algorithm.InBounds(l):
-			return invalid("limit %q of policy %q is out of bounds: rate %d per %d ns, burst %d",
+			return opErrorf(api.InvalidRequest, "limit %q of policy %q is out of bounds: rate %d per %d ns, burst %d",
 				l.Name, info.Policy, l.Rate, l.PerNS, l.Burst)
 		case slices.ContainsFunc(info.Limits[:i], func(other wire.LimitInfo) bool { return other.Name == l.Name }):
-			return invalid("policy %q has two limits named %q", info.Policy, l.Name)
+			return opErrorf(api.InvalidRequest, "policy %q has two limits named %q", info.Policy, l.Name)
 		}
 	}
 	return opError{}

@@ -22,7 +22,8 @@ func (m *Machine) LoadSnapshot(r io.Reader) error {
 		return err
 	}
 	h := in.Header()
-	if err := h.Check(snapshot.Header{Kind: snapshot.KindBuckets, Version: uint16(header.Newest), Shard: m.shard}); err != nil {
+	want := snapshot.Header{Kind: snapshot.KindBuckets, Version: uint16(header.Newest), Shard: m.shard}
+	if err := h.Check(want); err != nil {
 		return err
 	}
 	sr := snapshotReader{state: m.newState()}

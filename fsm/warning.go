@@ -32,7 +32,8 @@ func warningsOf(info *wire.SetInfo) (list []warning) {
 		if l.Algorithm == wire.FixedWindow {
 			once.Limits[0].Algorithm, once.Zone = wire.FixedWindow, info.Zone
 		}
-		list = append(list, warning{i, (l.Burst*int64(l.WarnAt) + 99) / 100, l.Unit, string(wire.AppendSetInfo(nil, &once))})
+		threshold := (l.Burst*int64(l.WarnAt) + 99) / 100 // rounded up
+		list = append(list, warning{i, threshold, l.Unit, string(wire.AppendSetInfo(nil, &once))})
 	}
 	return list
 }

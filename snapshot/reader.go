@@ -58,7 +58,8 @@ func (r *Reader) readHeader() error {
 		return corrupt(0, "the header's checksum is %08x, its bytes give %08x", got, want)
 	}
 	if v := le.Uint16(b[8:]); v != formatVersion {
-		return fmt.Errorf("%w: the file has format version %d, and this build reads only %d", ErrVersion, v, formatVersion)
+		return fmt.Errorf("%w: the file has format version %d, and this build reads only %d",
+			ErrVersion, v, formatVersion)
 	}
 	if b[11] != 0 || le.Uint16(b[14:]) != 0 {
 		return corrupt(0, "reserved bytes of the header are not zero")

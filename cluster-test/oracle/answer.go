@@ -117,7 +117,8 @@ func (a *Answer) Diff(want *Answer, time uint64, list bool) string {
 		return ""
 	}
 	if !slices.EqualFunc(a.Limits, want.Limits, func(x, y api.LimitState) bool {
-		y.RetryAfterMS, y.ResetAfterMS = expectedMillis(x.RetryAfterMS, y.RetryAfterMS), expectedMillis(x.ResetAfterMS, y.ResetAfterMS)
+		y.RetryAfterMS = expectedMillis(x.RetryAfterMS, y.RetryAfterMS)
+		y.ResetAfterMS = expectedMillis(x.ResetAfterMS, y.ResetAfterMS)
 		return x == y
 	}) {
 		return fmt.Sprintf("limits is %v, want %v", a.Limits, want.Limits)

@@ -139,8 +139,8 @@ func (b *bucket) scarcest() (limit int) {
 	return limit
 }
 
-// describe returns an answer with the state of the bucket. binding is the limit in the top-level fields, and next the cost
-// for retry_after_ms.
+// describe returns an answer with the state of the bucket. binding is the limit in the top-level fields, and
+// next the cost for retry_after_ms.
 func (b *bucket) describe(binding int, next int64) *Answer {
 	a := &Answer{Revision: b.set.Revision}
 	for i := range b.levels {

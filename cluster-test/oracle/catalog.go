@@ -216,11 +216,13 @@ const anonymousSuffix = ":anonymous"
 func (c *Catalog) AddRevision(doc *api.Policy) {
 	if a := doc.Anonymous; a != nil {
 		part := *doc
-		part.Name, part.Limits, part.Pool, part.MaxKeys, part.Anonymous = doc.Name+anonymousSuffix, a.Limits, a.Pool, a.MaxKeys, nil
+		part.Name, part.Anonymous = doc.Name+anonymousSuffix, nil
+		part.Limits, part.Pool, part.MaxKeys = a.Limits, a.Pool, a.MaxKeys
 		c.AddRevision(&part)
 	}
 	r := &resolved{doc: doc, policy: resolve(doc), overrides: map[string]*Set{}}
-	for pattern, o := range c.overrides[strings.TrimSuffix(doc.Name, anonymousSuffix)] { // they apply to anonymous takes, too
+	// Overrides apply to anonymous takes, too.
+	for pattern, o := range c.overrides[strings.TrimSuffix(doc.Name, anonymousSuffix)] {
 		under := *doc
 		under.Limits = o.Limits
 		r.overrides[pattern] = resolve(&under)
@@ -230,7 +232,8 @@ func (c *Catalog) AddRevision(doc *api.Policy) {
 
 func (c *Catalog) putOverride(doc *api.Policy, to api.Override) {
 	had := c.overrides[doc.Name][to.Key]
-	if had != nil && had.expires == 0 && to.TTL == 0 && had.Reason == to.Reason && reflect.DeepEqual(had.Limits, to.Limits) {
+	if had != nil && had.expires == 0 && to.TTL == 0 && had.Reason == to.Reason &&
+		reflect.DeepEqual(had.Limits, to.Limits) {
 		return // nothing would change
 	}
 	o := &override{Override: to}

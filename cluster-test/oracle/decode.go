@@ -88,7 +88,8 @@ func decode(data []byte, sets map[string]*Set) (*logEntry, error) {
 	case entryOwn:
 		r.Uvarint() // the version of the slot map
 		for range r.Number(0, slotCount) {
-			e.own = append(e.own, slotRange{from: uint16(r.Fixed(2)), to: uint16(r.Fixed(2)), shard: uint32(r.Fixed(4))})
+			from, to, shard := uint16(r.Fixed(2)), uint16(r.Fixed(2)), uint32(r.Fixed(4))
+			e.own = append(e.own, slotRange{from, to, shard})
 		}
 	case entryTick:
 	case entryClock:

@@ -215,7 +215,8 @@ func (s *Shard) agreeAll(places []*Place, results []result, outcomes []outcome) 
 // agree returns an error unless an operation's result is the expected one. It completes the place.
 func (s *Shard) agree(p *Place, r result, out outcome) error {
 	if diff := r.diff(&out, p.Commit.TimeNS); diff != "" {
-		return fmt.Errorf("the %s with the costs %v should be %s: %s", p, maps.Collect(p.Op.Price().named()), out.verdict, diff)
+		return fmt.Errorf("the %s with the costs %v should be %s: %s",
+			p, maps.Collect(p.Op.Price().named()), out.verdict, diff)
 	}
 	p.Verdict, p.Code, p.First = out.verdict, out.code, out.first
 	p.Bucket, p.Lease, p.Back = cmp.Or(out.bucket, p.Bucket), out.lease, out.back
@@ -230,9 +231,10 @@ func (s *Shard) agree(p *Place, r result, out outcome) error {
 
 // statuses lists the valid statuses for each verdict.
 var statuses = map[Verdict][]wire.Status{
-	Denied: {wire.StatusDenied}, Allowed: {wire.StatusAllowed, wire.StatusHeld, wire.StatusLeased}, Peeked: {wire.StatusState},
-	Refunded: {wire.StatusRefunded}, WasReset: {wire.StatusReset}, Synced: {wire.StatusState},
-	Settled: {wire.StatusSettled, wire.StatusReleased}, Renewed: {wire.StatusRenewed},
+	Denied: {wire.StatusDenied}, Allowed: {wire.StatusAllowed, wire.StatusHeld, wire.StatusLeased},
+	Peeked: {wire.StatusState}, Refunded: {wire.StatusRefunded}, WasReset: {wire.StatusReset},
+	Synced: {wire.StatusState}, Settled: {wire.StatusSettled, wire.StatusReleased},
+	Renewed: {wire.StatusRenewed},
 }
 
 // diff returns how a result differs from an outcome at this cluster time, or "".

@@ -223,7 +223,8 @@ func (l *Limit) spendSliding(v *level, now uint64, cost int64, wait uint64) bool
 	return true
 }
 
-// Window identifies a window. A fixed one may begin again after the clock was corrected, so it also has the clock's offset.
+// Window identifies a window. A fixed one may begin again after the clock was corrected, so it also has
+// the clock's offset.
 type Window struct{ start, offset int64 }
 
 // WindowAt returns the window in which a take at p counts after its wait. ok is false if that is not clear, or

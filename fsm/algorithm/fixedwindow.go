@@ -40,7 +40,8 @@ func (l *Limit) advanceWindow(v *Level, from uint64, at Moment, leasedTokens int
 	refill := l.Burst - leasedTokens
 	if refill > 0 {
 		missing := refill - v.Tokens
-		v.Tokens += min(l.calendar().Count(last, start), missing/refill+1) * refill // the product is at most missing+refill
+		windows := min(l.calendar().Count(last, start), missing/refill+1) // so that the product can't overflow
+		v.Tokens += windows * refill
 	}
 	v.Tokens = min(v.Tokens, refill)
 	v.Extra = uint64(start)

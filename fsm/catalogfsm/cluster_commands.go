@@ -88,7 +88,8 @@ func (cmd *SetEnforcement) check() error { return checkEnforcement(cmd.Enforceme
 
 func checkEnforcement(e string) error {
 	if !slices.Contains(enforcements, e) {
-		return api.NewProblem(api.InvalidRequest, "enforcement: %.40q is not one of %s", e, strings.Join(enforcements, ", "))
+		return api.NewProblem(api.InvalidRequest, "enforcement: %.40q is not one of %s",
+			e, strings.Join(enforcements, ", "))
 	}
 	return nil
 }

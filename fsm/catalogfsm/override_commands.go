@@ -35,14 +35,15 @@ func (cmd *PutOverride) apply(v *View, now uint64) *Result {
 			"the catalog already has the maximum of %d overrides; remove one first", maxOverrides)
 	case !old.overrides.hasRoom(o.doc.Key):
 		return rejected(api.InvalidRequest,
-			"policy %s already has the maximum of %d different prefix lengths; use a pattern of the same length as an existing one",
+			"policy %s already has the maximum of %d different prefix lengths; "+
+				"use a pattern of the same length as an existing one",
 			cmd.Policy, maxPrefixes)
 	}
 	o.doc.Author, o.doc.At, o.doc.Revision = cmd.Author, cmd.At, v.Revision
 	o.expires = expiresAt(now, o.doc.TTL)
 	v.storePolicy(old.Doc, old.overrides.with(o), old.history.with(&api.PolicyRevision{
-		Revision: v.Revision, Change: api.OverrideSet, TimeNS: now, At: cmd.At, Author: cmd.Author, Reason: o.doc.Reason,
-		Override: o.doc.Key,
+		Revision: v.Revision, Change: api.OverrideSet, TimeNS: now, Override: o.doc.Key,
+		At: cmd.At, Author: cmd.Author, Reason: o.doc.Reason,
 	}))
 	stored := o.toAPI(now)
 	return &Result{Override: &stored, Created: existing == nil, PolicyRevision: v.Revision}
@@ -67,8 +68,8 @@ func (cmd *DeleteOverride) apply(v *View, now uint64) *Result {
 		return rejected(api.NotFound, "the policy %s has no override of %.140q", cmd.Policy, cmd.Key)
 	}
 	v.storePolicy(old.Doc, old.overrides.without(o), old.history.with(&api.PolicyRevision{
-		Revision: v.Revision, Change: api.OverrideRemoved, TimeNS: now, At: cmd.At, Author: cmd.Author, Reason: cmd.Reason,
-		Override: cmd.Key,
+		Revision: v.Revision, Change: api.OverrideRemoved, TimeNS: now, Override: cmd.Key,
+		At: cmd.At, Author: cmd.Author, Reason: cmd.Reason,
 	}))
 	return &Result{PolicyRevision: v.Revision}
 }

@@ -57,7 +57,9 @@ func (p *Policy) Matching(key string, now uint64) (api.Override, bool) {
 // overrides whose keys are greater than after.
 func (p *Policy) Overrides(after string, limit int, now uint64) (page []api.Override, total int) {
 	list := p.overrides.list()
-	i, found := slices.BinarySearchFunc(list, after, func(o *override, key string) int { return strings.Compare(o.doc.Key, key) })
+	i, found := slices.BinarySearchFunc(list, after, func(o *override, key string) int {
+		return strings.Compare(o.doc.Key, key)
+	})
 	if found {
 		i++
 	}

@@ -44,8 +44,8 @@ func (cmd *PutPolicy) apply(v *View, now uint64) *Result {
 	doc.Revision = v.Revision
 	previous := cmp.Or(old, noPolicy)
 	v.storePolicy(doc, previous.overrides, previous.history.with(&api.PolicyRevision{
-		Revision: v.Revision, Change: change, TimeNS: now, At: cmd.At, Author: cmd.Author, Reason: cmd.Reason,
-		Document: &doc, RevertedTo: cmd.RevertedTo,
+		Revision: v.Revision, Change: change, TimeNS: now, Document: &doc, RevertedTo: cmd.RevertedTo,
+		At: cmd.At, Author: cmd.Author, Reason: cmd.Reason,
 	}))
 	return &Result{Policy: &doc, Created: old == nil}
 }
@@ -72,13 +72,16 @@ func (cmd *DeletePolicy) apply(v *View, _ uint64) *Result {
 func checkPreconditions(name string, old *Policy, match *uint64, anyMatch, noneMatch bool) *api.Problem {
 	switch {
 	case old == nil && match != nil:
-		return api.NewProblem(api.RevisionConflict, "there is no policy %s, but the request expects revision %d", name, *match)
+		return api.NewProblem(api.RevisionConflict, "there is no policy %s, but the request expects revision %d",
+			name, *match)
 	case old == nil && anyMatch:
 		return api.NewProblem(api.RevisionConflict, "there is no policy %s, but the request expects it to exist", name)
 	case old != nil && match != nil && old.Doc.Revision != *match:
-		return api.NewProblem(api.RevisionConflict, "the policy %s is at revision %d, not %d", name, old.Doc.Revision, *match)
+		return api.NewProblem(api.RevisionConflict, "the policy %s is at revision %d, not %d",
+			name, old.Doc.Revision, *match)
 	case old != nil && noneMatch:
-		return api.NewProblem(api.RevisionConflict, "the policy %s exists already, at revision %d", name, old.Doc.Revision)
+		return api.NewProblem(api.RevisionConflict, "the policy %s exists already, at revision %d",
+			name, old.Doc.Revision)
 	}
 	return nil
 }

@@ -89,8 +89,8 @@ func (cmd *FinishRestore) apply(v *View, now uint64) *Result {
 		doc := p.Doc
 		doc.Revision = v.Revision
 		v.storePolicy(doc, noOverrides.with(restoredOverrides(p, h.TimeNS, now)...), p.history.with(&api.PolicyRevision{
-			Revision: v.Revision, Change: api.PolicyRestored, TimeNS: now, At: cmd.At, Author: cmd.Author, Reason: cmd.Reason,
-			Document: &doc,
+			Revision: v.Revision, Change: api.PolicyRestored, TimeNS: now, Document: &doc,
+			At: cmd.At, Author: cmd.Author, Reason: cmd.Reason,
 		}))
 	}
 	return &Result{}

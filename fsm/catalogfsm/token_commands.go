@@ -28,7 +28,8 @@ func (t *Token) check() error {
 	for _, ns := range t.Namespaces {
 		if strings.Contains(ns, "/") || policy.CheckName(ns) != nil {
 			return api.NewProblem(api.InvalidRequest,
-				"invalid namespace %.80q; use the part of a policy's name before the slash, such as team for team/api", ns)
+				"invalid namespace %.80q; use the part of a policy's name before the slash, such as team for team/api",
+				ns)
 		}
 	}
 	return errors.Join((&api.NewToken{Name: t.Name, Role: t.Role}).Check(), api.CheckNote("created_at", t.CreatedAt))

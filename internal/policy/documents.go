@@ -60,9 +60,9 @@ func (c *checker) readFile(file []byte, field string, read func(*yaml.Node) (nam
 	}
 }
 
-// lastLine returns the number of lines in text, by YAML's rules, but at least 1.
-func lastLine(text []byte) int {
-	return 1 + strings.Count(strings.TrimSuffix(lineBreaks.Replace(string(text)), "\n"), "\n")
+// splitLines returns the lines of text, by YAML's rules. There is at least one.
+func splitLines(text []byte) []string {
+	return strings.Split(strings.TrimSuffix(lineBreaks.Replace(string(text)), "\n"), "\n")
 }
 
 // lineBreaks turns all line breaks of YAML into "\n".
@@ -85,10 +85,12 @@ var (
 // syntaxError splits the library's error into line and message. The line may be where the
 // broken mapping or list begins.
 func syntaxError(text []byte, err error) (line int, message string) {
+	lines := splitLines(text)
 	message = yamlLine.ReplaceAllString(err.Error(), "")
 	if m := noAnchor.FindStringSubmatch(message); m != nil {
 		before, _, _ := strings.Cut(string(text), "*"+m[1])
-		return min(1+strings.Count(before, "\n"), lastLine(text)), "alias *" + clip(m[1]) + " has no anchor; write out the value"
+		line = min(1+strings.Count(before, "\n"), len(lines))
+		return line, "alias *" + clip(m[1]) + " has no anchor; write out the value"
 	}
 	line = 1
 	if m := yamlLine.FindStringSubmatch(err.Error()); m != nil && m[1] != "" {
@@ -97,8 +99,8 @@ func syntaxError(text []byte, err error) (line int, message string) {
 			line++
 		}
 	}
-	line = min(line, lastLine(text)) // if the text ends too early, the library reports the line after it
-	if noToken.MatchString(message) && strings.Contains(strings.Split(lineBreaks.Replace(string(text)), "\n")[line-1], "\t") {
+	line = min(line, len(lines)) // if the text ends too early, the library reports the line after it
+	if noToken.MatchString(message) && strings.Contains(lines[line-1], "\t") {
 		message = "indent with spaces, not tabs"
 	}
 	return line, clip(message)

@@ -79,8 +79,8 @@ func FuzzParseInline(f *testing.F) {
 // checkErrors checks that errors point to lines that exist, except those about the name in the URL.
 func checkErrors(t *testing.T, errs []api.FieldError, doc []byte) {
 	for _, e := range errs {
-		if e.Message == "" || e.Line < 1 && e.Path != "name" || e.Line > lastLine(doc)+1 {
-			t.Errorf("a document of %d lines: %+v", lastLine(doc), e)
+		if e.Message == "" || e.Line < 1 && e.Path != "name" || e.Line > len(splitLines(doc))+1 {
+			t.Errorf("a document of %d lines: %+v", len(splitLines(doc)), e)
 		}
 	}
 }

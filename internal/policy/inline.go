@@ -61,8 +61,8 @@ func ParseExternal(external string) (*LimitSet, error) {
 	amountsOK := min(l.Rate, l.Burst) >= 1 && max(l.Rate, l.Burst) <= api.MaxCost
 	periodOK := l.PerNS >= int64(minPer) && l.PerNS <= int64(maxPer)
 	if err != nil || l.Algorithm > wire.FixedWindow || !amountsOK || !periodOK {
-		return nil, api.NewProblem(api.InvalidRequest, "the rate and the burst must be 1 to %d, and the period 1 ms to 366 days",
-			api.MaxCost)
+		return nil, api.NewProblem(api.InvalidRequest,
+			"the rate and the burst must be 1 to %d, and the period 1 ms to 366 days", api.MaxCost)
 	}
 	l.Name = "limit"
 	info := wire.SetInfo{Policy: name, Limits: []wire.LimitInfo{l}}

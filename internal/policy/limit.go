@@ -131,7 +131,8 @@ func (c *checker) readMax(n *yaml.Node, path string, fields fieldMap, l *api.Lim
 			c.errorf(v, path+"."+name, "concurrency limits have no %s; remove it", name)
 		}
 	}
-	v := c.require(n, path, fields, "max", "missing; add the number of permits that can be held at the same time, such as 10")
+	v := c.require(n, path, fields, "max",
+		"missing; add the number of permits that can be held at the same time, such as 10")
 	if v != nil {
 		l.Max, _ = c.readWholeNumber(v, path+".max", api.MaxCost)
 	}
@@ -160,7 +161,8 @@ func (c *checker) readRate(n *yaml.Node, path string, fields fieldMap, l *api.Li
 	}
 	if perOK && l.Algorithm == fixedWindow && day%l.Per != 0 && l.Per%(7*day) != 0 {
 		c.errorf(fields["per"], path+".per",
-			"fixed windows can't last %s; use a length that divides a day, such as 1m, 6h or 24h, or 168h for a week, or month", l.Per)
+			"fixed windows can't last %s; use a length that divides a day, "+
+				"such as 1m, 6h or 24h, or 168h for a week, or month", l.Per)
 	}
 	// Cluster time has a resolution of one nanosecond.
 	if rateOK && perOK && l.Rate > int64(l.Per) {

@@ -102,7 +102,7 @@ func (c *checker) checkLocalDecisions(n *yaml.Node, path string, p *api.Policy) 
 func usesAlgorithm(p *api.Policy, algorithm string) bool {
 	is := func(l api.Limit) bool { return l.Algorithm == algorithm }
 	part := Anonymous(p)
-	return slices.ContainsFunc(p.Limits, is) || slices.ContainsFunc(p.Pool, is) || part != nil && usesAlgorithm(part, algorithm)
+	return slices.ContainsFunc(slices.Concat(p.Limits, p.Pool), is) || part != nil && usesAlgorithm(part, algorithm)
 }
 
 // checkApplies adds an error unless ok is true, and returns ok. to names the setting that the field requires.
@@ -119,7 +119,8 @@ func (c *checker) checkApplies(n *yaml.Node, path string, ok bool, to string) bo
 func SoftBound(l *wire.LimitInfo, syncInterval time.Duration, instances int) int64 {
 	each := uint64(l.Burst)
 	if l.Algorithm == wire.TokenBucket {
-		tokens, _ := tokenmath.Inflow(uint64(l.Rate), uint64(l.PerNS), 2*uint64(syncInterval), uint64(l.PerNS)-1) // rounded up
+		per := uint64(l.PerNS)
+		tokens, _ := tokenmath.Inflow(uint64(l.Rate), per, 2*uint64(syncInterval), per-1) // rounded up
 		each += min(tokens, math.MaxInt64-api.MaxCost)
 	}
 	high, low := bits.Mul64(each, uint64(max(0, instances-1)))

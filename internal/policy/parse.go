@@ -179,7 +179,8 @@ func (c *checker) readName(n *yaml.Node, fields fieldMap, p *api.Policy) {
 			return
 		}
 		if p.Name != "" && p.Name != name {
-			c.errorf(v, "name", "the document has the name %s, but the URL has %s; use the same name", quote(name), quote(p.Name))
+			c.errorf(v, "name", "the document has the name %s, but the URL has %s; use the same name",
+				quote(name), quote(p.Name))
 			return
 		}
 		p.Name = name

@@ -66,7 +66,8 @@ func supportedLimit(l api.Limit) error {
 		ok = l.Max > 0
 	}
 	if l.Name == "" || !ok {
-		return fmt.Errorf("invalid %s limit: rate %d, per %s, burst %d, max %d", l.Algorithm, l.Rate, l.Per, l.Burst, l.Max)
+		return fmt.Errorf("invalid %s limit: rate %d, per %s, burst %d, max %d",
+			l.Algorithm, l.Rate, l.Per, l.Burst, l.Max)
 	}
 	return nil
 }
@@ -79,7 +80,8 @@ func supportedModes(p *api.Policy) error {
 	needsStore := usesAlgorithm(p, concurrency) || len(p.Pool) > 0
 	switch {
 	case needsStore && (p.Mode != strict || p.OnUnavailable != closed):
-		return fmt.Errorf("concurrency limits and pools don't work with mode %q and on_unavailable %q", p.Mode, p.OnUnavailable)
+		return fmt.Errorf("concurrency limits and pools don't work with mode %q and on_unavailable %q",
+			p.Mode, p.OnUnavailable)
 	case !valid(p.LeaseTTL, p.Mode == leased || p.Mode == auto):
 		return fmt.Errorf("invalid lease_ttl %s for mode %q", p.LeaseTTL, p.Mode)
 	case !valid(p.SyncInterval, p.Mode == soft):

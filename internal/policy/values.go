@@ -132,7 +132,8 @@ func (c *checker) readChoice(n *yaml.Node, path string, ch choice) string {
 	case slices.Contains(ch, s):
 		return s
 	default:
-		c.errorf(n, path, "invalid %s %s; use %s", path[strings.LastIndexByte(path, '.')+1:], quote(s), strings.Join(ch, ", "))
+		c.errorf(n, path, "invalid %s %s; use %s",
+			path[strings.LastIndexByte(path, '.')+1:], quote(s), strings.Join(ch, ", "))
 	}
 	return ch[0]
 }

@@ -66,7 +66,8 @@ func ZoneRules(name string, now time.Time) ([]api.ZoneShift, error) {
 	rules := []api.ZoneShift{{0, offset}}
 	// Time.ZoneBounds misses changes of some zones. No zone changes twice in six hours.
 	const step = 6 * 3600
-	for t, end := first.Unix(), first.AddDate(zoneYears+1, 0, 0).Unix(); t < end && len(rules) < wire.MaxZoneShifts; t += step {
+	end := first.AddDate(zoneYears+1, 0, 0).Unix()
+	for t := first.Unix(); t < end && len(rules) < wire.MaxZoneShifts; t += step {
 		if offsetAt(t+step) == offset {
 			continue
 		}

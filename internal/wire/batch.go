@@ -106,7 +106,8 @@ func (b *Batch) All() iter.Seq2[int, Op] {
 
 // AppendHeader appends the flags, the session and the caller. Log entries store them in the same way.
 func (b *Batch) AppendHeader(dst []byte) []byte {
-	flags := FlagIf(b.Atomic, flagAtomic) | FlagIf(b.Session.Seq != 0, flagSession) | FlagIf(b.CallerID != 0, flagCaller)
+	flags := FlagIf(b.Atomic, flagAtomic) | FlagIf(b.Session.Seq != 0, flagSession) |
+		FlagIf(b.CallerID != 0, flagCaller)
 	dst = append(dst, flags)
 	if b.Session.Seq != 0 {
 		dst = append(dst, b.Session.ID[:]...)
@@ -161,7 +162,7 @@ func AppendBatch(dst []byte, b *Batch) []byte {
 func DecodeBatch(body []byte) (*Batch, error) {
 	b, err := decodeBatch(body)
 	if err != nil {
-		return nil, api.NewProblem(api.InvalidRequest, "malformed binary batch: %v", err)
+		return nil, invalidf("malformed binary batch: %v", err)
 	}
 	return b, nil
 }

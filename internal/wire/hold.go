@@ -63,8 +63,9 @@ func ParsePermit(s string) (HoldID, error) { return parseHoldID("permit", permit
 func parseHoldID(what, prefix, s string) (id HoldID, err error) {
 	digits, ok := strings.CutPrefix(s, prefix)
 	raw, err := hex.DecodeString(digits)
-	if !ok || err != nil || len(raw) != len(id) || strings.ToLower(digits) != digits || HoldID(raw).Slot() >= api.Slots {
-		return id, api.NewProblem(api.InvalidRequest, "invalid %s id %.80q; it must be %s and 32 lowercase hex digits", what, s, prefix)
+	wellFormed := ok && err == nil && len(raw) == len(id) && strings.ToLower(digits) == digits
+	if !wellFormed || HoldID(raw).Slot() >= api.Slots {
+		return id, invalidf("invalid %s id %.80q; it must be %s and 32 lowercase hex digits", what, s, prefix)
 	}
 	return HoldID(raw), nil
 }
@@ -127,15 +128,15 @@ func readHold(r *Reader, kind Kind) *Hold {
 func (op *Op) checkHold() error {
 	switch h := op.Hold; {
 	case h == nil:
-		return api.NewProblem(api.InvalidRequest, "a %s must have a hold id", op.Kind)
+		return invalidf("a %s must have a hold id", op.Kind)
 	case h.ID.Slot() >= api.Slots:
-		return api.NewProblem(api.InvalidRequest, "the hold id has slot %d; the highest slot is %d", h.ID.Slot(), api.Slots-1)
+		return invalidf("the hold id has slot %d; the highest slot is %d", h.ID.Slot(), api.Slots-1)
 	case op.Kind.setsTTL() && (h.TTLMS < 1 || h.TTLMS > api.MaxTTL):
-		return api.NewProblem(api.InvalidRequest, "ttl is %d ms; it must be 1ms to 24h", h.TTLMS)
+		return invalidf("ttl is %d ms; it must be 1ms to 24h", h.TTLMS)
 	case op.Kind == Lease && (h.Need < 1 || h.Need > op.Cost):
-		return api.NewProblem(api.InvalidRequest, "a lease of up to %d tokens needs %d; it must need 1 to %d", op.Cost, h.Need, op.Cost)
+		return invalidf("a lease of up to %d tokens needs %d; it must need 1 to %d", op.Cost, h.Need, op.Cost)
 	case op.Kind == Lease && op.RequestID != "":
-		return api.NewProblem(api.InvalidRequest, "a lease can't have a request_id; retry it with the same hold id")
+		return invalidf("a lease can't have a request_id; retry it with the same hold id")
 	}
 	return nil
 }
@@ -144,11 +145,11 @@ func (op *Op) checkHold() error {
 func (op *Op) checkOnHold() error {
 	switch {
 	case op.Key != "" || op.RequestID != "":
-		return api.NewProblem(api.InvalidRequest, "a %s can't have a key or a request_id", op.Kind)
+		return invalidf("a %s can't have a key or a request_id", op.Kind)
 	case op.Costs != "" && op.Cost != 0:
-		return api.NewProblem(api.InvalidRequest, "a commit has either cost or costs, not both")
+		return invalidf("a commit has either cost or costs, not both")
 	case op.Kind == CommitReservation && (op.Cost < 0 || op.Cost > api.MaxCost):
-		return api.NewProblem(api.InvalidRequest, "cost is %d; it must be 0 to %d", op.Cost, api.MaxCost)
+		return invalidf("cost is %d; it must be 0 to %d", op.Cost, api.MaxCost)
 	}
 	return op.checkHold()
 }

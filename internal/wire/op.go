@@ -40,7 +40,8 @@ const (
 )
 
 var kindNames = [...]string{
-	"take", "peek", "refund", "reset", "reserve", "commit", "cancel", "acquire", "renew", "release", "lease", "sync", "extend",
+	"take", "peek", "refund", "reset", "reserve", "commit", "cancel",
+	"acquire", "renew", "release", "lease", "sync", "extend",
 }
 
 // String returns the kind's name in routes, metrics and messages.
@@ -67,7 +68,8 @@ func (k Kind) MakesHold() bool { return k == Reserve || k == Acquire || k == Lea
 // ActsOnHold reports whether operations of this kind act on an existing hold. They have its id instead
 // of a policy and a key.
 func (k Kind) ActsOnHold() bool {
-	return k == CommitReservation || k == CancelReservation || k == RenewReservation || k == RenewPermit || k == ReleasePermit
+	return k == CommitReservation || k == CancelReservation || k == RenewReservation ||
+		k == RenewPermit || k == ReleasePermit
 }
 
 func (k Kind) setsTTL() bool { return k.MakesHold() || k == RenewPermit || k == RenewReservation }
@@ -225,7 +227,7 @@ func (op *Op) Check() error {
 	switch {
 	case op.Kind == Sync:
 		if op.Cost < 0 || op.Cost > api.MaxCost {
-			return api.NewProblem(api.InvalidRequest, "cost is %d; the cost of a sync must be 0 to %d", op.Cost, api.MaxCost)
+			return invalidf("cost is %d; the cost of a sync must be 0 to %d", op.Cost, api.MaxCost)
 		}
 	case op.Kind.hasCost() || op.Kind == Peek && op.Cost != 0:
 		if err := api.CheckCost(op.Cost); err != nil {
@@ -233,10 +235,10 @@ func (op *Op) Check() error {
 		}
 	}
 	if op.Overdraw && (op.Kind != Take || op.MaxWaitMS != 0) {
-		return api.NewProblem(api.InvalidRequest, "overdraw is only for takes that don't wait")
+		return invalidf("overdraw is only for takes that don't wait")
 	}
 	if op.MaxWaitMS < 0 || op.MaxWaitMS > api.MaxWait {
-		return api.NewProblem(api.InvalidRequest, "max_wait_ms is %d; it must be 0 to %d (one day)", op.MaxWaitMS, api.MaxWait)
+		return invalidf("max_wait_ms is %d; it must be 0 to %d (one day)", op.MaxWaitMS, api.MaxWait)
 	}
 	if op.Kind.MakesHold() {
 		if err := op.checkHold(); err != nil {
@@ -247,6 +249,10 @@ func (op *Op) Check() error {
 		return api.CheckRequestID(op.RequestID)
 	}
 	return nil
+}
+
+func invalidf(format string, args ...any) error {
+	return api.NewProblem(api.InvalidRequest, format, args...)
 }
 
 // Subject identifies op in messages: it returns op's key, or the id of the hold that op acts on.
@@ -309,16 +315,16 @@ func (c Costs) Of(limit string, fallback int64) int64 {
 
 func (op *Op) checkCosts() error {
 	if !op.Kind.allowsCosts() {
-		return api.NewProblem(api.InvalidRequest, "a %s can't have costs", op.Kind)
+		return invalidf("a %s can't have costs", op.Kind)
 	}
 	n := 0
 	for name, cost := range op.Costs.All() {
 		n++
 		if n > maxCosts || name == "" || len(name) > 64 {
-			return api.NewProblem(api.InvalidRequest, "costs can have up to %d names of limits, each with 1 to 64 bytes", maxCosts)
+			return invalidf("costs can have up to %d names of limits, each with 1 to 64 bytes", maxCosts)
 		}
 		if cost < 0 || cost > api.MaxCost {
-			return api.NewProblem(api.InvalidRequest, "the cost for %q is %d; it must be 0 to %d", name, cost, api.MaxCost)
+			return invalidf("the cost for %q is %d; it must be 0 to %d", name, cost, api.MaxCost)
 		}
 	}
 	return nil

@@ -289,7 +289,9 @@ func (r *Reply) decodeResult(res *Result) error {
 	}
 	res.Commit.Offset += uint32(r.next)
 	if res.OwnCommit {
-		res.Commit = api.Commit{Shard: uint32(in.Uvarint()), Index: in.Uvarint(), Offset: uint32(in.Uvarint()), TimeNS: in.Uvarint()}
+		res.Commit = api.Commit{
+			Shard: uint32(in.Uvarint()), Index: in.Uvarint(), Offset: uint32(in.Uvarint()), TimeNS: in.Uvarint(),
+		}
 	}
 	if status.HasLimits() {
 		set, binding := in.Uvarint(), in.Uvarint()
@@ -299,8 +301,9 @@ func (r *Reply) decodeResult(res *Result) error {
 		}
 		res.Set, res.Binding = int(set), int(binding)
 		for range r.Sets[set].Limits {
-			values := LimitValues{Remaining: in.Number(0, maxNumber), RetryAfterUS: in.Uvarint(), ResetAfterUS: in.Uvarint()}
-			res.Limits = append(res.Limits, values)
+			res.Limits = append(res.Limits, LimitValues{
+				Remaining: in.Number(0, maxNumber), RetryAfterUS: in.Uvarint(), ResetAfterUS: in.Uvarint(),
+			})
 		}
 	}
 	switch status {

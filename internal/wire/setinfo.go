@@ -67,7 +67,9 @@ const (
 
 var (
 	modeNames   = [...]string{"strict", "leased", "soft"}
-	sourceNames = [...]string{api.SourceStore, api.SourceLease, api.SourceSoft, api.SourceOpen, api.SourceLocal, api.SourceOverflow}
+	sourceNames = [...]string{
+		api.SourceStore, api.SourceLease, api.SourceSoft, api.SourceOpen, api.SourceLocal, api.SourceOverflow,
+	}
 )
 
 // LimitInfo is a limit as plain numbers.
