@@ -173,9 +173,18 @@ var killedNotice = regexp.MustCompile(`bash: line \d+: +\d+ Killed .*\n`)
 // number matches ids, numbers and durations. "4m 59s" is a single match, because another run may print "5m".
 var number = regexp.MustCompile(`[0-9a-f]{16,}|\b\d+[dhm] \d+[hms]\b|\b\d[\w.:µ-]*|\d`)
 
+// steadyNumber matches the numbers that are the same in every run: an HTTP status on a line of its own, and what
+// is left in a bucket that takes days to refill.
+var steadyNumber = regexp.MustCompile(`(?m)^(\d{3})$|(\d+ of \d+ left), full in \d+d$`)
+
 // sameOutput reports whether two outputs contain the same words. It ignores their order, because leaders vary
-// from run to run, and it treats all numbers as equal.
+// from run to run, and it compares only steady numbers.
 func sameOutput(want, got string) bool {
+	for _, m := range steadyNumber.FindAllStringSubmatch(want, -1) {
+		if steady := m[1] + m[2]; strings.Count(got, steady) != strings.Count(want, steady) {
+			return false
+		}
+	}
 	words := func(s string) []string {
 		words := strings.FieldsFunc(number.ReplaceAllString(s, "#"), func(r rune) bool { return r == ',' || unicode.IsSpace(r) })
 		slices.Sort(words)
