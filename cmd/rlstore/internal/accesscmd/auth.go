@@ -20,7 +20,8 @@ import (
 
 // NewAuth returns the auth commands.
 func NewAuth(a *cli.App) *cobra.Command {
-	return cli.NewGroup("auth", "Control whether requests need an access token", newAuthEnable(a), newAuthDisable(a), newAuthStatus(a))
+	return cli.NewGroup("auth", "Control whether requests need an access token",
+		newAuthEnable(a), newAuthDisable(a), newAuthStatus(a))
 }
 
 func newAuthEnable(a *cli.App) *cobra.Command {

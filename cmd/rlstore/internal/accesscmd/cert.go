@@ -78,7 +78,8 @@ and replace the files on the node. A running node picks them up within 10 s.`,
 		},
 	}
 	registerCertDir(cmd, &dir)
-	cmd.Flags().StringSliceVar(&hosts, "host", nil, "`name` or IP address at which clients reach the node; can be repeated")
+	cmd.Flags().StringSliceVar(&hosts, "host", nil,
+		"`name` or IP address at which clients reach the node; can be repeated")
 	cmd.Flags().StringVar(&cluster, "cluster-name", "rlstore", "the same `name` as for 'rlstore serve'")
 	return cmd
 }

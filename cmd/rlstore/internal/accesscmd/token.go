@@ -69,7 +69,8 @@ With --namespace, the token can only use and see policies whose names begin with
 		}),
 	}
 	cmd.Flags().StringVar((*string)(&t.Role), "role", "", "`role`: "+describe.Or(api.Roles))
-	cmd.Flags().StringSliceVar(&t.Namespaces, "namespace", nil, "`namespace` that the token can use; can be repeated (default: all)")
+	cmd.Flags().StringSliceVar(&t.Namespaces, "namespace", nil,
+		"`namespace` that the token can use; can be repeated (default: all)")
 	cmd.Flags().Var((*cli.LongDuration)(&t.TTL), "ttl", "`duration` until the token expires (default: never)")
 	return cmd
 }

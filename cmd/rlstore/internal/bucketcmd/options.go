@@ -24,7 +24,8 @@ type bucketOptions struct {
 }
 
 func (o *bucketOptions) registerAnonymous(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&o.anonymous, "anonymous", false, "use the policy's anonymous limits, for keys such as IP addresses")
+	cmd.Flags().BoolVar(&o.anonymous, "anonymous", false,
+		"use the policy's anonymous limits, for keys such as IP addresses")
 }
 
 func (o *bucketOptions) registerVerbose(cmd *cobra.Command) {
@@ -32,7 +33,8 @@ func (o *bucketOptions) registerVerbose(cmd *cobra.Command) {
 }
 
 func (o *bucketOptions) registerRequestID(cmd *cobra.Command) {
-	cmd.Flags().Var(&o.requestID, "request-id", "`id` that makes retries safe: if you use it again, you get the first result")
+	cmd.Flags().Var(&o.requestID, "request-id",
+		"`id` that makes retries safe: if you use it again, you get the first result")
 }
 
 // parseArgs reads POLICY KEY [COST].
@@ -84,7 +86,6 @@ func (o *bucketOptions) options() []client.TakeOption {
 // means an unset variable, and retries would not be safe.
 type requestID string
 
-// Set implements [pflag.Value].
 func (id *requestID) Set(s string) error {
 	if s == "" {
 		return errors.New("it is empty; use 1 to 64 bytes, or leave the flag out")
@@ -93,8 +94,6 @@ func (id *requestID) Set(s string) error {
 	return api.CheckRequestID(s)
 }
 
-// String implements [pflag.Value].
 func (id *requestID) String() string { return string(*id) }
 
-// Type implements [pflag.Value].
 func (id *requestID) Type() string { return "id" }

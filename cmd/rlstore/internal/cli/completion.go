@@ -27,7 +27,8 @@ func (a *App) completePolicies(cmd *cobra.Command) {
 	for _, c := range cmd.Commands() {
 		a.completePolicies(c)
 	}
-	takesPolicy := strings.Contains(cmd.Use, " POLICY") || strings.Contains(cmd.Use, " NAME") && cmd.Parent().Name() == "policy"
+	takesPolicy := strings.Contains(cmd.Use, " POLICY") ||
+		strings.Contains(cmd.Use, " NAME") && cmd.Parent().Name() == "policy"
 	if !takesPolicy {
 		return
 	}

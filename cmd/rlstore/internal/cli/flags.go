@@ -21,13 +21,11 @@ func DaysToHours(text string) string {
 	return text
 }
 
-// LongDuration is a duration flag that also accepts days.
+// LongDuration is a [pflag.Value] for a duration that also accepts days.
 type LongDuration time.Duration
 
-// Type implements [pflag.Value].
 func (d *LongDuration) Type() string { return "duration" }
 
-// String implements [pflag.Value].
 func (d *LongDuration) String() string {
 	if *d == 0 {
 		return "0" // so that the help shows no default
@@ -35,7 +33,6 @@ func (d *LongDuration) String() string {
 	return time.Duration(*d).String()
 }
 
-// Set implements [pflag.Value].
 func (d *LongDuration) Set(text string) error {
 	v, err := time.ParseDuration(DaysToHours(text))
 	*d = LongDuration(v)

@@ -101,7 +101,8 @@ failure, this command needs --force.`,
 		}),
 	}
 	o.Register(cmd)
-	cmd.Flags().BoolVar(&o.force, "force", false, "remove the node even if the remaining cluster can't survive another failure")
+	cmd.Flags().BoolVar(&o.force, "force", false,
+		"remove the node even if the remaining cluster can't survive another failure")
 	return cmd
 }
 

@@ -135,7 +135,8 @@ func drawTop(w io.Writer, o *topOptions, top *api.Top, fetchErr error) error {
 	if fetchErr != nil {
 		fmt.Fprintf(&text, "%s\n", cli.ErrorText(fetchErr))
 	} else {
-		fmt.Fprintf(&text, "Keys and callers in the last 1-2 minutes, sorted by %s. Updates every %v; press q to quit.\n\n", o.by, o.every)
+		fmt.Fprintf(&text, "Keys and callers in the last 1-2 minutes, sorted by %s. Updates every %v; press q to quit.\n\n",
+			o.by, o.every)
 		_ = cli.WriteTable(&text, func(w io.Writer) { writeTop(w, top) }) // a Builder can't fail
 	}
 	lines := strings.ReplaceAll(text.String(), "\n", ansiClearLine+"\n")

@@ -53,7 +53,8 @@ The events come from one node. If it stops, the command continues with another o
 			return runWatch(ctx, a, c, &o)
 		}),
 	}
-	cmd.Flags().StringSliceVar(&o.types, "type", nil, "comma-separated `types` of events to print: "+strings.Join(eventTypes, ", "))
+	cmd.Flags().StringSliceVar(&o.types, "type", nil,
+		"comma-separated `types` of events to print: "+strings.Join(eventTypes, ", "))
 	cmd.Flags().BoolVar(&o.past, "past", false, "start with recent events")
 	cmd.Flags().IntVarP(&o.events, "events", "n", 0, "`number` of events to print before exiting (default: no limit)")
 	return cmd

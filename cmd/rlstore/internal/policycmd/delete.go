@@ -34,7 +34,8 @@ func runDelete(ctx context.Context, a *cli.App, c *client.Client, o *cli.Confirm
 		if _, err := readBeforeEdit(ctx, c, name); err != nil {
 			return err
 		}
-		what := fmt.Sprintf("This deletes policy %s. %s Later takes that use it will fail.", name, recentUseText(ctx, c, name))
+		what := fmt.Sprintf("This deletes policy %s. %s Later takes that use it will fail.",
+			name, recentUseText(ctx, c, name))
 		if err := a.Confirm(o, what); err != nil {
 			return err
 		}

@@ -81,14 +81,16 @@ func ratelimitWithNode(ctx context.Context, a *cli.App, cmd *cobra.Command, s *r
 		if !cfg.IsSet("shards") {
 			cfg.Shards = 1 // more would only add writes to the same disk
 		}
-		if intended, _ := strconv.ParseBool(a.Getenv("RLSTORE_STANDALONE")); !intended && a.Getenv("KUBERNETES_SERVICE_HOST") != "" {
+		intended, _ := strconv.ParseBool(a.Getenv("RLSTORE_STANDALONE"))
+		if !intended && a.Getenv("KUBERNETES_SERVICE_HOST") != "" {
 			return errors.New("each replica would count separately; " +
 				"set RLSTORE_ENDPOINTS to a cluster, or RLSTORE_STANDALONE=true if there is only one replica")
 		}
 	}
 	node, err := server.New(cfg)
 	if alone && !cfg.IsSet("data-dir") && server.CannotWrite(err) {
-		s.Log.Warn("keeping counts in memory, so a restart loses them; set RLSTORE_ENDPOINTS or RLSTORE_DATA_DIR", "reason", err)
+		s.Log.Warn("keeping counts in memory, so a restart loses them; set RLSTORE_ENDPOINTS or RLSTORE_DATA_DIR",
+			"reason", err)
 		store, err := server.InMemory()
 		if err != nil {
 			return err
@@ -99,7 +101,8 @@ func ratelimitWithNode(ctx context.Context, a *cli.App, cmd *cobra.Command, s *r
 		return err
 	}
 	if alone {
-		s.Log.Warn("this process keeps its own counts; to share them, set RLSTORE_ENDPOINTS", "data", cfg.DataDir, "api", node.HTTPURL())
+		s.Log.Warn("this process keeps its own counts; to share them, set RLSTORE_ENDPOINTS",
+			"data", cfg.DataDir, "api", node.HTTPURL())
 	}
 	return node.RunWith(ctx, func(ctx context.Context) error { return rlsapi.Run(ctx, s, node.Store()) })
 }
