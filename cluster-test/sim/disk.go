@@ -271,9 +271,6 @@ type snapshotStore struct {
 // snapshotsKept is the same as in raftnode.
 const snapshotsKept = 2
 
-// Repair implements disk.Snapshots.
-func (s *snapshotStore) Repair(_, _ uint64) error { return nil }
-
 // DamagedCount implements disk.Snapshots.
 func (s *snapshotStore) DamagedCount() uint64 { return 0 }
 

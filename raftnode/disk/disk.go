@@ -41,16 +41,10 @@ type Log interface {
 // KeyTerm is the key under which Raft stores the current term.
 var KeyTerm = []byte("CurrentTerm")
 
-// Snapshots stores the snapshots of one group.
+// Snapshots stores the snapshots of one group. If the newest one is damaged, List or Open returns [ErrDamaged].
 type Snapshots interface {
 	raft.SnapshotStore
-	// Repair moves damaged snapshots aside and falls back to the newest intact one. first and last are
-	// the log's bounds, or 0 if it is empty. The log must cover everything from the intact snapshot up
-	// to the damaged one. Otherwise, Repair changes nothing and returns [ErrDamaged]. Call it before any
-	// other method.
-	Repair(first, last uint64) error
-	// DamagedCount returns how many damaged but dispensable snapshots were found since the store was
-	// opened.
+	// DamagedCount returns how many damaged snapshots were found since the store was opened.
 	DamagedCount() uint64
 }
 
@@ -169,27 +163,16 @@ type groupLog struct {
 // Close implements Log.
 func (l *groupLog) Close() error { return errors.Join(l.entries.Close(), l.votes.Close()) }
 
-// SetAside implements Disk.
+// SetAside moves the group's directory, if it exists, to the same place below damaged/<time>/. An operator may
+// delete it once the cluster is healthy.
 func (d *Dir) SetAside(group uint32) error {
-	if err := d.setAside(d.groupDir(group)); err != nil {
-		return fmt.Errorf("move the files of shard %d aside: %w", group, err)
-	}
-	return nil
-}
-
-// setAside moves a file or directory, if it exists, to the same place below
-// damaged/<time>/. An operator may delete it once the cluster is healthy.
-func (d *Dir) setAside(path string) error {
-	if ok, err := exists(path); !ok || err != nil {
+	from := d.groupDir(group)
+	if ok, err := exists(from); !ok || err != nil {
 		return err
 	}
-	rel, err := filepath.Rel(d.path, path)
-	if err != nil {
+	to := filepath.Join(d.path, "damaged", time.Now().UTC().Format("20060102T150405.000Z"), "groups")
+	if err := makeDir(to); err != nil {
 		return err
 	}
-	to := filepath.Join(d.path, "damaged", time.Now().UTC().Format("20060102T150405.000Z"), rel)
-	if err := makeDir(filepath.Dir(to)); err != nil {
-		return err
-	}
-	return rename(path, to)
+	return rename(from, filepath.Join(to, filepath.Base(from)))
 }

@@ -17,21 +17,11 @@ import (
 // The functions in this file read the data of a stopped node, for package rescue. They
 // change nothing, and return everything up to the first damage.
 
-// SnapshotFile is the state of a group as of one entry. It may be damaged.
-type SnapshotFile struct {
-	Path        string
-	Term, Index uint64
-}
-
 // SnapshotFiles lists the snapshots of a group, newest first.
-func (d *Dir) SnapshotFiles(group uint32) (files []SnapshotFile, err error) {
-	dir := d.snapshotsDir(group)
-	all, err := findSnapshots(dir)
+func (d *Dir) SnapshotFiles(group uint32) ([]SnapshotFile, error) {
+	files, err := listSnapshots(d.snapshotsDir(group))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
-	}
-	for _, f := range all {
-		files = append(files, SnapshotFile{filepath.Join(dir, f.id, "state.bin"), f.term, f.index})
 	}
 	return files, err
 }

@@ -1,6 +1,7 @@
 package disk
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/binary"
 	"encoding/json"
@@ -14,7 +15,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
@@ -23,35 +23,27 @@ import (
 )
 
 // snapshots is Raft's snapshot store with a checksum of each snapshot's meta.json. Raft checksums only the
-// state, but meta.json says which entry the state belongs to and who the members are. Raft also skips
-// snapshots that it can't read, as if there were none.
+// state, but meta.json says which entry the state belongs to and who the members are.
 //
 //	snapshots/<id>/meta.json   Raft's
 //	snapshots/<id>/state.bin   Raft's, with a CRC-64 in meta.json
 //	snapshots/<id>/meta.sum    CRC-32C of meta.json, big-endian
 //
-// After a crash, meta.sum may be missing; then meta.json has to match the snapshot's
-// name.
-//
-// If a snapshot turns out to be damaged while the node runs, List leaves it out, and the group
-// soon takes another one, because its state in memory is intact. The damaged one stays until
-// then. So if the node stops earlier, Repair finds the damage at the next start.
+// After a crash, meta.sum may be missing; then meta.json has to match the snapshot's name.
 type snapshots struct {
 	raft.SnapshotStore
-	dir     *Dir
-	path    string
-	log     hclog.Logger
-	hidden  sync.Map      // ids of damaged snapshots
-	damaged atomic.Uint64 // see Snapshots.DamagedCount
+	path string
+
+	mu      sync.Mutex
+	damaged map[string]bool // by id
 }
 
 const (
-	snapshotsKept    = 2 // the last one and a spare
+	snapshotsKept    = 2 // the older one is only for 'rlstore recover'
 	sumFile          = "meta.sum"
 	unfinishedSuffix = ".tmp" // marks a snapshot that Raft is still writing
 )
 
-// OpenSnapshots implements Disk.
 func (d *Dir) OpenSnapshots(group uint32, log hclog.Logger) (Snapshots, error) {
 	path := d.snapshotsDir(group)
 	if err := makeDir(path); err != nil { // Raft doesn't sync it
@@ -71,10 +63,9 @@ func (d *Dir) OpenSnapshots(group uint32, log hclog.Logger) (Snapshots, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &snapshots{SnapshotStore: store, dir: d, path: path, log: log}, nil
+	return &snapshots{SnapshotStore: store, path: path, damaged: map[string]bool{}}, nil
 }
 
-// Create implements raft.SnapshotStore.
 func (s *snapshots) Create(
 	v raft.SnapshotVersion, index, term uint64, c raft.Configuration, ci uint64, t raft.Transport,
 ) (raft.SnapshotSink, error) {
@@ -82,140 +73,67 @@ func (s *snapshots) Create(
 	if err != nil {
 		return nil, err
 	}
-	return &snapshotSink{sink, s, index}, nil
+	return snapshotSink{sink, filepath.Join(s.path, sink.ID())}, nil
 }
 
 type snapshotSink struct {
 	raft.SnapshotSink
-	store *snapshots
-	index uint64
+	dir string // of the finished snapshot
 }
 
-// Close implements raft.SnapshotSink. It writes the checksum once Raft is done, and sets aside any damaged
-// snapshots that this one replaces.
-func (s *snapshotSink) Close() error {
+// Close writes the checksum once Raft is done.
+func (s snapshotSink) Close() error {
 	if err := s.SnapshotSink.Close(); err != nil {
 		return err
 	}
-	dir := filepath.Join(s.store.path, s.ID())
-	b, err := os.ReadFile(filepath.Join(dir, "meta.json"))
+	b, err := os.ReadFile(filepath.Join(s.dir, "meta.json"))
 	if err != nil {
 		return err
 	}
-	err = replaceFile(filepath.Join(dir, sumFile), binary.BigEndian.AppendUint32(nil, crc32.Checksum(b, castagnoli)))
-	if err == nil {
-		s.store.setAside(s.index)
-	}
-	return err
+	return replaceFile(filepath.Join(s.dir, sumFile), metaSum(b))
 }
 
-// List implements raft.SnapshotStore. It leaves out damaged snapshots.
+func metaSum(meta []byte) []byte {
+	return binary.BigEndian.AppendUint32(nil, crc32.Checksum(meta, castagnoli))
+}
+
+// List returns only the newest snapshot, and fails if its metadata is damaged. Raft would skip it and
+// use an older one, although the entries in between are usually gone.
 func (s *snapshots) List() ([]*raft.SnapshotMeta, error) {
-	all, err := findSnapshots(s.path)
-	if err != nil {
+	files, err := listSnapshots(s.path)
+	if err != nil || len(files) == 0 {
 		return nil, err
 	}
-	s.hideDamaged(all)
-	list, err := s.SnapshotStore.List()
-	return slices.DeleteFunc(list, func(m *raft.SnapshotMeta) bool { return s.isHidden(m.ID) }), err
+	meta, err := files[0].readMeta()
+	if err != nil {
+		return nil, s.noteDamage(files[0].id, err)
+	}
+	return []*raft.SnapshotMeta{meta}, nil
 }
 
-// Open implements raft.SnapshotStore. Raft verifies the checksum of the state.
+// Open fails if the snapshot's state is damaged.
 func (s *snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
-	meta, state, err := s.SnapshotStore.Open(id)
-	if ok, _ := exists(filepath.Join(s.path, id)); !ok { // Raft has just deleted it
-		return meta, state, err
+	meta, state, err := s.SnapshotStore.Open(id) // verifies the checksum
+	if err != nil {
+		return nil, nil, s.noteDamage(id, err)
 	}
+	return meta, state, nil
+}
+
+// noteDamage returns the error for a snapshot that can't be read, and counts it if it is damaged.
+func (s *snapshots) noteDamage(id string, err error) error {
 	if err = asDamage(err); errors.Is(err, ErrDamaged) {
-		s.hideDamaged([]storedSnapshot{{id: id, damage: err}})
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.damaged[id] = true
 	}
-	return meta, state, err
+	return fmt.Errorf("snapshot %s: %w", id, err)
 }
 
-// hideDamaged makes List skip any of these snapshots that are damaged.
-func (s *snapshots) hideDamaged(all []storedSnapshot) {
-	for _, f := range all {
-		if f.damage == nil {
-			continue
-		}
-		if _, known := s.hidden.LoadOrStore(f.id, true); !known {
-			s.log.Error("a snapshot is damaged; this node will move it to damaged/ in the data directory once it has another one",
-				"snapshot", f.id, "error", f.damage)
-			s.damaged.Add(1)
-		}
-	}
-}
-
-func (s *snapshots) isHidden(id string) bool {
-	_, hidden := s.hidden.Load(id)
-	return hidden
-}
-
-// setAside moves hidden snapshots at or below index into damaged/. The node must be able to reach that index
-// without them.
-func (s *snapshots) setAside(index uint64) {
-	all, err := findSnapshots(s.path)
-	for _, f := range all {
-		if f.index <= index && s.isHidden(f.id) {
-			err = errors.Join(err, s.dir.setAside(filepath.Join(s.path, f.id)))
-		}
-	}
-	if err != nil {
-		s.log.Warn("could not move damaged snapshots aside; trying again after the next snapshot", "error", err)
-	}
-}
-
-// DamagedCount implements Snapshots.
-func (s *snapshots) DamagedCount() uint64 { return s.damaged.Load() }
-
-// Repair implements Snapshots. It reads the state of the newest intact snapshot only.
-func (s *snapshots) Repair(first, last uint64) error {
-	all, err := findSnapshots(s.path)
-	if err != nil {
-		return err
-	}
-	intact, err := s.newestIntact(all)
-	if err != nil {
-		return err
-	}
-	var lost uint64 // index of the newest damaged snapshot
-	var damage error
-	for _, f := range all {
-		if f.damage != nil {
-			lost = max(lost, f.index)
-			damage = errors.Join(damage, fmt.Errorf("snapshot %s: %w", f.id, f.damage))
-		}
-	}
-	switch {
-	case first > intact+1:
-		gap := fmt.Errorf("the log starts at entry %d, and no intact snapshot has entries %d to %d", first, intact+1, first-1)
-		return errors.Join(damage, damageError{gap})
-	case lost > max(intact, last):
-		return damage
-	}
-	s.hideDamaged(all)
-	s.setAside(lost)
-	return nil
-}
-
-// newestIntact returns the index of the newest snapshot whose state is intact, or 0. It marks any newer
-// ones as damaged.
-func (s *snapshots) newestIntact(all []storedSnapshot) (index uint64, err error) {
-	for i := range all {
-		f := &all[i]
-		if f.damage != nil {
-			continue
-		}
-		_, state, err := s.SnapshotStore.Open(f.id) // verifies the checksum
-		if err == nil {
-			return f.index, state.Close()
-		}
-		f.damage = asDamage(err)
-		if !errors.Is(f.damage, ErrDamaged) {
-			return 0, fmt.Errorf("read snapshot %s: %w", f.id, err)
-		}
-	}
-	return 0, nil
+func (s *snapshots) DamagedCount() uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return uint64(len(s.damaged))
 }
 
 // WriteSnapshot writes a state to a new snapshot.
@@ -227,62 +145,52 @@ func WriteSnapshot(sink raft.SnapshotSink, s snapshot.State) error {
 	return sink.Close()
 }
 
-// storedSnapshot is a snapshot on disk.
-type storedSnapshot struct {
-	id          string
-	term, index uint64
-	damage      error // nil if none was found
+// SnapshotFile is a snapshot on disk. It may be damaged.
+type SnapshotFile struct {
+	Term, Index uint64 // of its last entry
+	id, dir     string
 }
 
-// findSnapshots lists the snapshots in a directory, newest first. It checks only their metadata.
-func findSnapshots(path string) (all []storedSnapshot, err error) {
+// StatePath returns the path of the file with the group's state.
+func (f SnapshotFile) StatePath() string { return filepath.Join(f.dir, "state.bin") }
+
+// listSnapshots lists the snapshots in a directory by their names, newest first.
+func listSnapshots(path string) (files []SnapshotFile, err error) {
 	entries, err := os.ReadDir(path)
 	if err != nil {
 		return nil, err
 	}
 	for _, e := range entries {
-		f := storedSnapshot{id: e.Name()}
-		if n, _ := fmt.Sscanf(f.id, "%d-%d-", &f.term, &f.index); n < 2 || strings.HasSuffix(f.id, unfinishedSuffix) {
-			continue
+		f := SnapshotFile{id: e.Name(), dir: filepath.Join(path, e.Name())}
+		if _, err := fmt.Sscanf(f.id, "%d-%d-", &f.Term, &f.Index); err == nil && !strings.HasSuffix(f.id, unfinishedSuffix) {
+			files = append(files, f)
 		}
-		f.damage = asDamage(f.check(filepath.Join(path, f.id)))
-		if f.damage != nil {
-			if ok, err := exists(filepath.Join(path, f.id)); err != nil {
-				return nil, err
-			} else if !ok {
-				continue // Raft has just deleted it
-			}
-			if !errors.Is(f.damage, ErrDamaged) {
-				return nil, f.damage
-			}
-		}
-		all = append(all, f)
 	}
-	slices.SortFunc(all, func(a, b storedSnapshot) int {
-		return cmp.Or(cmp.Compare(b.term, a.term), cmp.Compare(b.index, a.index), cmp.Compare(b.id, a.id))
+	slices.SortFunc(files, func(a, b SnapshotFile) int {
+		return cmp.Or(cmp.Compare(b.Term, a.Term), cmp.Compare(b.Index, a.Index), cmp.Compare(b.id, a.id))
 	})
-	return all, nil
+	return files, nil
 }
 
-// check compares meta.json with its checksum and with the snapshot's name.
-func (f storedSnapshot) check(dir string) error {
-	b, err := os.ReadFile(filepath.Join(dir, "meta.json"))
+// readMeta reads meta.json, and compares it with its checksum and with the snapshot's name.
+func (f SnapshotFile) readMeta() (*raft.SnapshotMeta, error) {
+	b, err := os.ReadFile(filepath.Join(f.dir, "meta.json"))
 	if err != nil {
-		return err
+		return nil, err
 	}
-	sum, err := os.ReadFile(filepath.Join(dir, sumFile))
-	if err == nil && (len(sum) != 4 || binary.BigEndian.Uint32(sum) != crc32.Checksum(b, castagnoli)) {
-		return fmt.Errorf("meta.json: %w", errChecksum)
+	sum, err := os.ReadFile(filepath.Join(f.dir, sumFile))
+	if err == nil && !bytes.Equal(sum, metaSum(b)) {
+		return nil, fmt.Errorf("meta.json: %w", errChecksum)
 	}
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return err
+		return nil, err
 	}
 	var m raft.SnapshotMeta
 	if err := json.Unmarshal(b, &m); err != nil {
-		return fmt.Errorf("meta.json: %w", err)
+		return nil, fmt.Errorf("meta.json: %w", err)
 	}
-	if m.ID != f.id || m.Term != f.term || m.Index != f.index {
-		return errors.New("meta.json belongs to another snapshot")
+	if m.ID != f.id || m.Term != f.Term || m.Index != f.Index {
+		return nil, errors.New("meta.json belongs to another snapshot")
 	}
-	return nil
+	return &m, nil
 }

@@ -54,7 +54,20 @@ func indexes(t *testing.T, s raft.SnapshotStore) []uint64 {
 	return got
 }
 
-func TestAFlippedBitInASnapshotIsFoundAtTheStart(t *testing.T) {
+// openNewest opens a snapshot in the way that Raft does.
+func openNewest(s raft.SnapshotStore) error {
+	list, err := s.List()
+	if err != nil {
+		return err
+	}
+	_, state, err := s.Open(list[0].ID)
+	if err != nil {
+		return err
+	}
+	return state.Close()
+}
+
+func TestAFlippedBitInASnapshotIsFound(t *testing.T) {
 	rng, dir := newRand(t), t.TempDir()
 	s := openSnapshots(t, dir)
 	id := takeSnapshot(t, s, 1000)
@@ -65,12 +78,12 @@ func TestAFlippedBitInASnapshotIsFoundAtTheStart(t *testing.T) {
 		for range 100 {
 			damaged, at := flipBit(rng, content)
 			testutil.Must(t, os.WriteFile(path, damaged, 0o600))
-			if err := s.Repair(0, 0); !errors.Is(err, ErrDamaged) {
+			if err := openNewest(s); !errors.Is(err, ErrDamaged) {
 				t.Errorf("%s, byte %d: got %v, want ErrDamaged", name, at, err)
 			}
 		}
 		testutil.Must(t, os.WriteFile(path, content, 0o600))
-		if err := s.Repair(0, 0); err != nil {
+		if err := openNewest(s); err != nil {
 			t.Errorf("the intact %s: %v", name, err)
 		}
 	}
@@ -92,69 +105,34 @@ func TestUnfinishedSnapshotsAreRemovedAtTheStart(t *testing.T) {
 	}
 }
 
-func TestADamagedSnapshotStaysUntilItIsReplaced(t *testing.T) {
+func TestADamagedSnapshotIsReportedUntilItIsReplaced(t *testing.T) {
 	dir := t.TempDir()
 	s := openSnapshots(t, dir)
 	id := takeSnapshot(t, s, 100)
 	testutil.Must(t, os.WriteFile(filepath.Join(dir, "groups", "001", "snapshots", id, "state.bin"), []byte("the state of a sharp"), 0o600))
-	if _, _, err := s.Open(id); !errors.Is(err, ErrDamaged) {
-		t.Fatalf("got %v, want ErrDamaged", err)
+	for range 2 {
+		if err := openNewest(s); !errors.Is(err, ErrDamaged) || s.DamagedCount() != 1 {
+			t.Fatalf("got %v and %d damaged snapshots, want ErrDamaged and 1", err, s.DamagedCount())
+		}
 	}
-	if got := indexes(t, s); len(got) > 0 || s.DamagedCount() != 1 {
-		t.Errorf("snapshots %v are listed, and %d are damaged; want none and 1", got, s.DamagedCount())
-	}
-	if err := openSnapshots(t, dir).Repair(0, 0); !errors.Is(err, ErrDamaged) {
+	if err := openNewest(openSnapshots(t, dir)); !errors.Is(err, ErrDamaged) {
 		t.Errorf("a restart does not notice that the data is lost: %v", err)
 	}
 	// The name of a snapshot is its term, its index and the time in milliseconds.
 	testutil.Eventually(t, "the next one gets another name", func() bool { return !strings.HasSuffix(id, fmt.Sprint(time.Now().UnixMilli())) })
 	takeSnapshot(t, s, 100)
-	if err := openSnapshots(t, dir).Repair(0, 0); err != nil {
+	if err := openNewest(openSnapshots(t, dir)); err != nil {
 		t.Errorf("a restart with the new snapshot: %v", err)
-	}
-	if moved, _ := filepath.Glob(filepath.Join(dir, "damaged", "*", "groups", "001", "snapshots", id)); len(moved) != 1 {
-		t.Error("the damaged snapshot was not moved aside")
 	}
 }
 
-func TestAnOlderSnapshotIsEnoughIfTheLogContinuesFromIt(t *testing.T) {
-	for _, test := range []struct {
-		name        string
-		damage      []int // indexes of the damaged snapshots
-		first, last uint64
-		want        []uint64 // those that are left; nil if data is lost
-	}{
-		{"none", nil, 0, 0, []uint64{200, 100}},
-		{"the spare", []int{100}, 0, 0, []uint64{200, 100}}, // nobody looks at its state
-		{"the newest, and the log continues from the older", []int{200}, 101, 200, []uint64{100}},
-		{"the newest, and the log has a gap", []int{200}, 102, 300, nil},
-		{"the newest, and the log ends before it", []int{200}, 50, 199, nil},
-		{"the newest, without a log", []int{200}, 0, 0, nil},
-		{"none, but the log starts after a gap", nil, 202, 300, nil},
-		{"both, and the log is complete", []int{100, 200}, 1, 300, []uint64{}},
-		{"both, and the log lacks its first entry", []int{100, 200}, 2, 300, nil},
-	} {
-		t.Run(test.name, func(t *testing.T) {
-			dir := t.TempDir()
-			s := openSnapshots(t, dir)
-			ids := map[int]string{100: takeSnapshot(t, s, 100), 200: takeSnapshot(t, s, 200)}
-			for _, index := range test.damage {
-				state := filepath.Join(dir, "groups", "001", "snapshots", ids[index], "state.bin")
-				testutil.Must(t, os.WriteFile(state, []byte("the state of a sharp"), 0o600))
-			}
-			err := s.Repair(test.first, test.last)
-			if lost := errors.Is(err, ErrDamaged); lost != (test.want == nil) || !lost && err != nil {
-				t.Fatal(err)
-			}
-			if test.want == nil {
-				if moved, _ := filepath.Glob(filepath.Join(dir, "damaged", "*")); moved != nil {
-					t.Errorf("%v was moved, and may still be needed", moved)
-				}
-				return
-			}
-			if got := indexes(t, s); !slices.Equal(got, test.want) {
-				t.Errorf("%v are left, want %v", got, test.want)
-			}
-		})
+// The entries between the two are usually gone.
+func TestAnOlderSnapshotNeverStandsInForADamagedOne(t *testing.T) {
+	dir := t.TempDir()
+	s := openSnapshots(t, dir)
+	takeSnapshot(t, s, 100)
+	testutil.Must(t, os.Remove(filepath.Join(dir, "groups", "001", "snapshots", takeSnapshot(t, s, 200), "meta.json")))
+	if err := openNewest(s); !errors.Is(err, ErrDamaged) {
+		t.Errorf("got %v, want ErrDamaged", err)
 	}
 }

@@ -167,7 +167,7 @@ func (gs *Groups) setAside(group uint32, cause error) error {
 		return err
 	}
 	if err := gs.cfg.Disk.SetAside(group); err != nil {
-		return fmt.Errorf("%w, and %w", cause, err)
+		return fmt.Errorf("%w, and its files could not be moved aside: %w", cause, err)
 	}
 	gs.repairs.WithLabelValues(strconv.Itoa(int(group))).Inc()
 	gs.cfg.Logger.Error("damaged files were moved to damaged/ in the data directory; "+

@@ -63,7 +63,7 @@ func (g *Group) collect(report func(name string, value float64, help string)) {
 	report("repairing", oneIf(g.repairing.Load()),
 		"1 while this node is repairing its replica's damaged files. Investigate if it lasts for many minutes.")
 	report("damaged_snapshots_total", float64(g.Replica.DamagedSnapshots()),
-		"Damaged snapshots that this node was able to do without, counted since startup. If there are any, check the disk.")
+		"Damaged snapshots that this node has found and replaced since startup. If there are any, check the disk.")
 }
 
 func (s *Shard) collect(ch chan<- prometheus.Metric) {

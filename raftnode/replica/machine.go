@@ -64,7 +64,7 @@ func (m *machine) Restore(r io.ReadCloser) error {
 	defer r.Close()
 	m.replica.cfg.Time.Arrived()
 	if err := m.AnyMachine.LoadSnapshot(r); err != nil {
-		return fmt.Errorf("restore a snapshot of %s: %w", m.replica, err)
+		return fmt.Errorf("load a snapshot of %s: %w", m.replica, err)
 	}
 	return nil
 }

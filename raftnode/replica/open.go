@@ -104,7 +104,7 @@ func (r *Replica) openTransport(hlog hclog.Logger) *transport {
 // startRaft writes the initial members of a new group, and starts the group's Raft.
 func (r *Replica) startRaft(founders []member.Member, hlog hclog.Logger) error {
 	if err := reconcile(r.log, r.snapshots); err != nil {
-		return fmt.Errorf("read the snapshots: %w", err)
+		return err
 	}
 	if founders != nil {
 		if err := undoPartialBootstrap(r.log, r.snapshots); err != nil {
@@ -146,25 +146,37 @@ func undoPartialBootstrap(store *disk.LogStore, snaps disk.Snapshots) error {
 	return store.SetUint64(disk.KeyTerm, 0)
 }
 
-// reconcile makes the log and the snapshots fit together, as the library expects.
+// reconcile makes the log and the newest snapshot fit together, as the library expects.
 //
-// If the newest snapshot is damaged, it falls back to an older one. It fails if the log does not continue from
-// there, because the library would panic. It empties a log that ends before the snapshot, because later entries
-// would leave a gap. A crash after the node has stored a leader's snapshot can cause that.
+// It fails with [disk.ErrDamaged] if the snapshot is damaged, or if the log does not continue from there. It
+// empties a log that ends before the snapshot, because later entries would leave a gap. A crash after the node
+// has stored a leader's snapshot can cause that.
 func reconcile(store *disk.LogStore, snaps disk.Snapshots) error {
 	first, errFirst := store.FirstIndex()
 	last, errLast := store.LastIndex()
-	if err := errors.Join(errFirst, errLast); err != nil {
+	covered, errSnapshot := checkNewestSnapshot(snaps)
+	switch err := errors.Join(errFirst, errLast, errSnapshot); {
+	case err != nil:
 		return err
+	case first > covered+1:
+		return fmt.Errorf("%w: neither the log nor a snapshot has entries %d to %d", disk.ErrDamaged, covered+1, first-1)
+	case last > 0 && last < covered:
+		return store.DeleteRange(1, last)
 	}
-	if err := snaps.Repair(first, last); err != nil {
-		return err
-	}
+	return nil
+}
+
+// checkNewestSnapshot verifies the newest snapshot and returns its index, or 0 if there is none.
+func checkNewestSnapshot(snaps disk.Snapshots) (index uint64, err error) {
 	list, err := snaps.List()
-	if err != nil || len(list) == 0 || last == 0 || last >= list[0].Index {
-		return err
+	if err != nil || len(list) == 0 {
+		return 0, err
 	}
-	return store.DeleteRange(1, last)
+	_, state, err := snaps.Open(list[0].ID)
+	if err != nil {
+		return 0, err
+	}
+	return list[0].Index, state.Close()
 }
 
 // raftConfig returns the library's settings. docs/raft.md explains them.

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"errors"
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
@@ -10,17 +11,21 @@ import (
 	"github.com/rlstore/rlstore/raftnode/disk"
 )
 
-func TestALogThatEndsBeforeTheSnapshotIsDropped(t *testing.T) {
+func TestALogMustContinueFromTheSnapshot(t *testing.T) {
 	for _, tc := range []struct {
-		name           string
-		snapshot, last uint64 // indexes; 0 is none
-		kept           uint64 // last index after
+		name                  string
+		snapshot, first, last uint64 // indexes; 0 is none
+		kept                  uint64 // the last index afterwards
+		err                   error
 	}{
-		{"no snapshot", 0, 50, 50},
-		{"log ends before the snapshot", 100, 50, 0},
-		{"log ends with the snapshot", 50, 50, 50},
-		{"log ends after the snapshot", 30, 50, 50},
-		{"no log", 100, 0, 0},
+		{"no snapshot", 0, 1, 50, 50, nil},
+		{"log ends before the snapshot", 100, 1, 50, 0, nil},
+		{"log ends with the snapshot", 50, 1, 50, 50, nil},
+		{"log ends after the snapshot", 30, 1, 50, 50, nil},
+		{"log starts right after the snapshot", 30, 31, 50, 50, nil},
+		{"log starts after a gap", 30, 32, 50, 50, disk.ErrDamaged},
+		{"log lacks its first entry", 0, 2, 50, 50, disk.ErrDamaged},
+		{"no log", 100, 0, 0, 0, nil},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			dir, err := disk.Open(t.TempDir())
@@ -35,11 +40,13 @@ func TestALogThatEndsBeforeTheSnapshotIsDropped(t *testing.T) {
 			}
 			store := emptyLog(t)
 			if tc.last > 0 {
-				testutil.Must(t, store.StoreLogs(commands(1, tc.last)))
+				testutil.Must(t, store.StoreLogs(commands(tc.first, tc.last)))
 			}
-			testutil.Must(t, reconcile(store, snaps))
+			if err := reconcile(store, snaps); !errors.Is(err, tc.err) {
+				t.Errorf("got %v, want %v", err, tc.err)
+			}
 			if last, err := store.LastIndex(); err != nil || last != tc.kept {
-				t.Fatalf("last index %d, %v; want %d", last, err, tc.kept)
+				t.Errorf("last index %d, %v; want %d", last, err, tc.kept)
 			}
 		})
 	}

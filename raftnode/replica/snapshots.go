@@ -40,11 +40,14 @@ func (r *Replica) SnapshotIfDue(ctx context.Context, every, trailing uint64) {
 		r.cfg.Logger.Warn("could not take a snapshot; the log keeps growing until one succeeds", "error", err)
 		return
 	}
+	if damaged != r.atLastSnapshot.damaged {
+		r.cfg.Logger.Warn("a snapshot was damaged, so this node has replaced it; check the disk")
+	}
 	r.atLastSnapshot = snapshotCounters{appended, damaged}
 	r.cfg.Logger.Info("snapshot taken", "log_bytes", appended, "took", time.Since(start).Round(time.Millisecond))
 }
 
-// DamagedSnapshots returns how many damaged but dispensable snapshots were found since the replica was opened.
+// DamagedSnapshots returns how many damaged snapshots were found while the replica was running.
 func (r *Replica) DamagedSnapshots() uint64 { return r.snapshots.DamagedCount() }
 
 // Snapshot writes the group's state to disk, and truncates its log to the given number of bytes.

@@ -1,7 +1,7 @@
 // Package rescue creates a new cluster from the files of stopped nodes, after a majority of the
 // old cluster was permanently lost.
 //
-// [Recover] restores the newest intact snapshot of each shard, applies the log entries after
+// [Recover] loads the newest intact snapshot of each shard, applies the log entries after
 // it, and writes the result to a new data directory. It applies every entry that it can read.
 // Some of the last ones may never have been committed, but leaving out a committed one would
 // undo a confirmed take. The new cluster has a new id, so its nodes and those of the old

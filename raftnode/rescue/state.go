@@ -33,7 +33,7 @@ func newState(group uint32) *state {
 	return s
 }
 
-// load restores the newest intact snapshot and applies the entries after it. It returns what it
+// load loads the newest intact snapshot and applies the entries after it. It returns what it
 // could not read, and an error if this version of rlstore can't recover the state.
 func (s *state) load(src *source) (damage []error, err error) {
 	files, err := src.SnapshotFiles(s.Shard)
@@ -41,8 +41,8 @@ func (s *state) load(src *source) (damage []error, err error) {
 		damage = append(damage, err)
 	}
 	for _, f := range files {
-		if err := s.restore(f.Path); err != nil {
-			damage = append(damage, fmt.Errorf("%s: %w", f.Path, err))
+		if err := s.loadSnapshot(f.StatePath()); err != nil {
+			damage = append(damage, fmt.Errorf("%s: %w", f.StatePath(), err))
 			continue
 		}
 		s.Index, s.Term = f.Index, f.Term
@@ -69,7 +69,7 @@ func (s *state) load(src *source) (damage []error, err error) {
 	return damage, nil
 }
 
-func (s *state) restore(path string) error {
+func (s *state) loadSnapshot(path string) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return err
