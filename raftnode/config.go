@@ -14,6 +14,7 @@ import (
 	"github.com/rlstore/rlstore/raftnode/bootstrap"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
 	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/group"
 	"github.com/rlstore/rlstore/raftnode/mesh"
 )
 
@@ -72,7 +73,7 @@ type Config struct {
 // Handlers answer the calls from other nodes that are meant for the rest of the process.
 type Handlers struct {
 	// Forward decides a binary batch that a peer has forwarded to this node.
-	Forward func(ctx context.Context, shard uint32, batch []byte) ([]byte, error)
+	Forward func(context.Context, group.Forwarded) ([]byte, error)
 	// Query answers another node's [Node.AskPeers] call. The answer is sent as JSON.
 	Query func(ctx context.Context, query json.RawMessage) (any, error)
 }

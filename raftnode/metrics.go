@@ -16,7 +16,7 @@ var (
 
 // Collectors returns this node's metrics.
 func (n *Node) Collectors() []prometheus.Collector {
-	return append(n.groups.Collectors(), collector{n})
+	return []prometheus.Collector{n.groups, collector{n}}
 }
 
 // collector reads the state of the node at each scrape.

@@ -40,9 +40,8 @@ func TestALeaderThatRemovesItselfStandsAside(t *testing.T) {
 		t.Error("the catalog of a removed node counts as current")
 	}
 	testutil.Eventually(t, "the removed node knows the new leader", func() bool {
-		m, _, known := n.Takes.Leader(1)
 		_, next := c.leader(1)
-		return known && m.ID == next.self.ID
+		return n.Takes.Leader(1).ID == string(next.self.ID)
 	})
 	c.awaitGroups(at, "it asks for no votes", func(g *group.Group) bool { return hasTimeouts(g, replica.Never) })
 	ended, end := context.WithCancel(t.Context())

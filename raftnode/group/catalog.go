@@ -47,7 +47,7 @@ func startCatalog(g *Group) *Catalog {
 	return c
 }
 
-// FirstEntry implements [replica.Service]. The entry sets the cluster's id, slot map and format.
+// FirstEntry returns the entry that sets the cluster's id, slot map and format.
 func (c *Catalog) FirstEntry(stamp uint64) ([]byte, error) {
 	if c.view().SlotMapVersion() > 0 {
 		return nil, nil
@@ -62,22 +62,20 @@ func (c *Catalog) FirstEntry(stamp uint64) ([]byte, error) {
 	return catalogfsm.Encode(stamp, catalogfsm.Command{Init: init})
 }
 
-// Serve implements [replica.Service].
+// Serve accepts changes, and removes what has expired.
 func (c *Catalog) Serve(ctx context.Context) {
-	defer c.beginServing()()
+	c.beginServing()
+	defer c.endServing()
 	poll.Every(ctx, expireEvery, c.expire)
 }
 
-// Pause implements [replica.Service].
+// Pause waits for the changes in progress, and holds back new ones.
 func (c *Catalog) Pause(ctx context.Context) (resume func(), err error) {
 	if err := c.changes.Acquire(ctx, maxChanges); err != nil {
 		return nil, err
 	}
 	return func() { c.changes.Release(maxChanges) }, nil
 }
-
-// Finish implements [replica.Service]. It has nothing to do, because each change waits for its own entry.
-func (c *Catalog) Finish() {}
 
 // Time returns an estimate of the catalog's cluster time. It is never ahead.
 func (c *Catalog) Time() uint64 {

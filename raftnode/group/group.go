@@ -30,6 +30,8 @@ type Group struct {
 	time   *clustertime.Timekeeper
 	ledBy  func(member.ID) int // returns how many groups a node leads
 
+	wasDamaged bool // the group needed a repair when it was opened
+
 	serving     atomic.Bool               // see Serving
 	repairing   atomic.Bool               // the group's files were damaged, and this node has yet to get its vote back
 	pinnedUntil atomic.Pointer[time.Time] // Balance leaves the leadership alone until then
@@ -46,12 +48,13 @@ func (g *Group) view() *catalogfsm.View { return g.cfg.Catalog.View() }
 // Serving reports whether this node is the leader, and has applied all entries of earlier leaders.
 func (g *Group) Serving() bool { return g.serving.Load() }
 
-// beginServing marks this node as the serving leader until end is called.
-func (g *Group) beginServing() (end func()) {
+// beginServing marks this node as the serving leader, until endServing.
+func (g *Group) beginServing() {
 	g.pin(newLeaderPinTime)
 	g.serving.Store(true)
-	return func() { g.serving.Store(false) }
 }
+
+func (g *Group) endServing() { g.serving.Store(false) }
 
 // Label returns the value of the "shard" attribute in log lines.
 func Label(id uint32) string {

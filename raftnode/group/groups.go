@@ -6,13 +6,11 @@ import (
 	"log/slog"
 	"runtime"
 	"slices"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
-	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
 
@@ -70,10 +68,8 @@ func (c *Config) newestFormat(members []member.Member) uint8 {
 
 // Groups holds the groups of a node. It is empty until the node is in a cluster and has called [Groups.Open].
 type Groups struct {
-	cfg     *Config
-	metrics *replica.Metrics
-	repairs *prometheus.CounterVec
-	open    atomic.Pointer[openGroups] // never nil; replaced once, by Open
+	cfg  *Config
+	open atomic.Pointer[openGroups] // never nil; replaced once, by Open
 }
 
 type openGroups struct {
@@ -84,7 +80,7 @@ type openGroups struct {
 
 // New returns the groups of a node, which are not open yet.
 func New(cfg Config) *Groups {
-	gs := &Groups{cfg: &cfg, metrics: replica.NewMetrics(), repairs: prometheus.NewCounterVec(repairsOpts, []string{"shard"})}
+	gs := &Groups{cfg: &cfg}
 	gs.open.Store(&openGroups{})
 	return gs
 }
@@ -122,7 +118,7 @@ func (gs *Groups) Open() error {
 	}
 	open := &openGroups{all: all, catalog: startCatalog(all[CatalogID])}
 	for _, g := range all[1:] {
-		open.shards = append(open.shards, startShard(g, buckets[g.ID], open.catalog, gs.metrics))
+		open.shards = append(open.shards, startShard(g, buckets[g.ID], open.catalog))
 	}
 	gs.open.Store(open)
 	gs.cfg.Logger.Info("found the cluster", "cluster", id.ClusterID, "shards", id.Shards)
@@ -142,12 +138,13 @@ func (gs *Groups) openGroup(id uint32, founders []member.Member, complete bool) 
 		ID: id, cfg: cfg, self: cfg.Self.ID, peers: cfg.Peers, logger: cfg.Logger.With("shard", Label(id)),
 		time: clustertime.NewTimekeeper(cfg.Steady), ledBy: gs.ledBy, membersLock: semaphore.NewWeighted(1),
 	}
-	g.repairing.Store(g.repairState() != nil)
+	g.wasDamaged = g.repairState() != nil
+	g.repairing.Store(g.wasDamaged)
 	g.Replica, err = replica.Open(replica.Config{
 		ID: id, NodeID: g.self, Machine: machine, Time: g.time, Disk: cfg.Disk, Port: cfg.Port, Addresses: cfg.Peers,
 		Format: cfg.activeFormat, RepairState: g.repairState, DiskFull: cfg.DiskFull,
 		OnApply: cfg.OnApply, OnEvents: cfg.OnEvents, OnFatal: cfg.OnFatal,
-		ElectionTimeout: cfg.ElectionTimeout, Metrics: gs.metrics, Logger: g.logger,
+		ElectionTimeout: cfg.ElectionTimeout, Logger: g.logger,
 	}, founders, complete)
 	if err != nil {
 		return nil, nil, err
@@ -169,7 +166,6 @@ func (gs *Groups) setAside(group uint32, cause error) error {
 	if err := gs.cfg.Disk.SetAside(group); err != nil {
 		return fmt.Errorf("%w, and its files could not be moved aside: %w", cause, err)
 	}
-	gs.repairs.WithLabelValues(strconv.Itoa(int(group))).Inc()
 	gs.cfg.Logger.Error("damaged files were moved to damaged/ in the data directory; "+
 		"this node can't vote until the leader has sent the data again", "shard", Label(group), "error", cause)
 	return nil
@@ -220,7 +216,13 @@ func (gs *Groups) ActiveFormat() uint8 { return gs.cfg.activeFormat() }
 func (gs *Groups) NewestFormat(members []member.Member) uint8 { return gs.cfg.newestFormat(members) }
 
 // Close closes all groups.
-func (gs *Groups) Close() error { return closeAll(gs.All()) }
+func (gs *Groups) Close() error {
+	err := closeAll(gs.All())
+	for _, s := range gs.Shards() {
+		s.coalescer.Close()
+	}
+	return err
+}
 
 // closeAll closes groups concurrently, because each may wait for its disk and peers. It skips nil ones.
 func closeAll(groups []*Group) error {

@@ -10,30 +10,21 @@ import (
 )
 
 var (
-	repairsOpts = prometheus.CounterOpts{Name: "rlstore_shard_repairs_total",
-		Help: "Repairs of a replica whose files were damaged, since startup. If there are any, check the disk."}
 	descResets = prometheus.NewDesc("rlstore_bucket_resets_total",
 		"Buckets reset because their state was impossible, by reason. Any such reset means a bug or bad memory.",
 		[]string{"shard", "reason"}, nil)
 )
 
-// Collectors returns the metrics of the groups. In the "shard" label, 0 is the catalog. The Raft library's own
-// metrics don't say which group they are about.
-func (gs *Groups) Collectors() []prometheus.Collector {
-	return append(gs.metrics.Collectors(), gs.repairs, collector{gs})
-}
-
-// collector reads the state of the groups at each scrape.
-type collector struct{ groups *Groups }
-
 // Describe sends nothing, which allows Collect to send any metric.
-func (collector) Describe(chan<- *prometheus.Desc) {}
+func (gs *Groups) Describe(chan<- *prometheus.Desc) {}
 
-func (c collector) Collect(ch chan<- prometheus.Metric) {
-	for _, g := range c.groups.All() {
-		g.collect(reporter(ch, g.ID))
+// Collect sends the metrics of the groups. In the "shard" label, 0 is the catalog. The Raft library's own
+// metrics don't say which group they are about.
+func (gs *Groups) Collect(ch chan<- prometheus.Metric) {
+	for _, g := range gs.All() {
+		g.collect(ch)
 	}
-	for _, s := range c.groups.Shards() {
+	for _, s := range gs.Shards() {
 		s.collect(ch)
 	}
 }
@@ -50,8 +41,11 @@ func reporter(ch chan<- prometheus.Metric, group uint32) func(name string, value
 	}
 }
 
-func (g *Group) collect(report func(name string, value float64, help string)) {
-	r := g.Status()
+func (g *Group) collect(ch chan<- prometheus.Metric) {
+	for _, m := range g.Replica.Metrics() {
+		ch <- m
+	}
+	report, r := reporter(ch, g.ID), g.Status()
 	report("leader", oneIf(g.serving.Load()),
 		"1 if this node leads the shard and is serving, otherwise 0. The sum over all nodes should be 1.")
 	report("term", float64(r.Term), "Raft term.")
@@ -62,6 +56,8 @@ func (g *Group) collect(report func(name string, value float64, help string)) {
 	report("log_appended_bytes_total", float64(g.Replica.AppendedBytes()), "Bytes appended to the log since startup.")
 	report("repairing", oneIf(g.repairing.Load()),
 		"1 while this node is repairing its replica's damaged files. Investigate if it lasts for many minutes.")
+	report("repairs_total", oneIf(g.wasDamaged),
+		"Repairs of a replica whose files were damaged, since startup. If there are any, check the disk.")
 	report("damaged_snapshots_total", float64(g.Replica.DamagedSnapshots()),
 		"Damaged snapshots that this node has found and replaced since startup. If there are any, check the disk.")
 }

@@ -23,11 +23,8 @@ type Shard struct {
 	catalogCurrent func() bool // see [Catalog.Current]
 }
 
-func startShard(g *Group, buckets *fsm.Machine, catalog *Catalog, m *replica.Metrics) *Shard {
-	s := &Shard{
-		Group: g, Buckets: buckets, catalogCurrent: catalog.Current,
-		coalescer: replica.NewCoalescer(g.ID, g.Replica, g.time, buckets.Stats, m),
-	}
+func startShard(g *Group, buckets *fsm.Machine, catalog *Catalog) *Shard {
+	s := &Shard{Group: g, Buckets: buckets, catalogCurrent: catalog.Current, coalescer: g.Replica.NewCoalescer()}
 	g.Replica.Start(s)
 	return s
 }
@@ -35,6 +32,8 @@ func startShard(g *Group, buckets *fsm.Machine, catalog *Catalog, m *replica.Met
 const (
 	// settingsEvery is how often the leader of a shard checks for changes to the cluster's settings.
 	settingsEvery = time.Second
+	// tickAfter is how long, in nanoseconds, a shard may be idle before its leader proposes a tick.
+	tickAfter = uint64(5 * time.Second)
 	// timeOfDayEvery is how often the leader of a shard compares the shard's time of day
 	// with the members' clocks. It also does so when it starts to lead.
 	timeOfDayEvery = 10 * time.Second
@@ -43,7 +42,7 @@ const (
 	clockTolerance = time.Second
 )
 
-// FirstEntry implements [replica.Service]. The entry assigns the shard its slots.
+// FirstEntry returns the entry that assigns the shard its slots.
 func (s *Shard) FirstEntry(stamp uint64) ([]byte, error) {
 	if s.Buckets.Stats().SlotMapVersion > 0 {
 		return nil, nil
@@ -57,11 +56,10 @@ func (s *Shard) FirstEntry(stamp uint64) ([]byte, error) {
 	return fsm.EncodeOwn(stamp, view.SlotMapVersion(), owned), nil
 }
 
-// Serve implements [replica.Service]. It accepts takes, and keeps the shard's settings in step with the
-// catalog.
+// Serve accepts takes, and keeps the shard's settings in step with the catalog.
 func (s *Shard) Serve(ctx context.Context) {
-	endServing := s.beginServing()
-	defer endServing()
+	s.beginServing()
+	defer s.endServing()
 	s.correctTimeOfDay() // before the first take
 	s.syncMemoryLimit()
 	s.finishRestore()
@@ -77,16 +75,13 @@ func (s *Shard) Serve(ctx context.Context) {
 		case <-settings:
 			s.syncMemoryLimit()
 			s.finishRestore()
-			s.raiseFormat()
+			s.tick()
 		}
 	}
 }
 
-// Pause implements [replica.Service].
+// Pause waits for the takes in progress, and rejects new ones.
 func (s *Shard) Pause(ctx context.Context) (resume func(), err error) { return s.coalescer.Pause(ctx) }
-
-// Finish implements [replica.Service].
-func (s *Shard) Finish() { s.coalescer.Finish() }
 
 // SetDiskLow starts or stops rejecting takes because they could fill the disk.
 func (s *Shard) SetDiskLow(low bool) { s.coalescer.SetDiskLow(low) }
@@ -99,11 +94,18 @@ func (s *Shard) syncMemoryLimit() {
 	}
 }
 
-// raiseFormat switches an idle shard to the cluster's format. Every entry carries the format, so a tick is enough.
-func (s *Shard) raiseFormat() {
-	if s.Buckets.Stats().Format < s.cfg.activeFormat() {
-		s.Replica.Propose(fsm.EncodeTick(s.time.Now()))
+// tick proposes an entry with only the time, if an idle shard needs one.
+func (s *Shard) tick() {
+	if now := s.time.Now(); needsTick(s.Buckets.Stats(), now, s.cfg.activeFormat()) {
+		s.Replica.Propose(fsm.EncodeTick(now))
 	}
+}
+
+// needsTick reports whether a shard needs an entry although nobody takes. Any entry lets the replicas delete
+// what has expired, and switches them to the cluster's format.
+func needsTick(s fsm.Stats, now uint64, format uint8) bool {
+	mayExpire := s.Buckets > 0 || s.DedupIDs > 0 || s.Sessions > 0 || s.Holds > 0 || s.Settled > 0
+	return s.Format < format || mayExpire && now >= s.Stamp+tickAfter
 }
 
 // correctTimeOfDay proposes an entry that sets a shard's time of day, unless the members'

@@ -13,7 +13,7 @@ import (
 // The methods for calls between nodes, with their request and reply types. All but MethodForward use JSON.
 const (
 	methodStatus  uint8 = 1 // Status -> Status
-	MethodForward uint8 = 2 // u32 shard, binary batch -> binary reply
+	MethodForward uint8 = 2 // group.Forwarded -> binary reply
 	MethodPrepare uint8 = 3 // member.Plan -> nothing
 	MethodStart   uint8 = 4 // member.Plan -> nothing
 	MethodJoin    uint8 = 5 // member.Member -> bootstrap.JoinReply; changes nothing

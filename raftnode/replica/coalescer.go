@@ -10,6 +10,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/poll"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
 )
@@ -38,9 +39,6 @@ const (
 	// overlapBytes is how many bytes must be queued before a second entry starts while the first is in
 	// progress. A small second entry would cost each disk another write.
 	overlapBytes = 64 << 10
-	// tickAfter is how long a shard may be idle before the leader proposes an entry with only
-	// the time. That entry lets replicas delete full buckets, old request ids and idle sessions.
-	tickAfter = 5 * time.Second
 	// outcomeTimeout is how long a closing coalescer waits for the outcome of an entry after Raft
 	// has shut down. Raft may never answer it.
 	outcomeTimeout = 100 * time.Millisecond
@@ -53,8 +51,7 @@ type Coalescer struct {
 	group       uint32
 	log         proposer
 	clusterTime *clustertime.Timekeeper
-	stats       func() fsm.Stats // returns the shard's statistics
-	metrics     *groupMetrics
+	metrics     *metrics
 
 	mu        sync.Mutex // guards the fields in this block
 	leading   bool       // this node is the leader and is serving
@@ -63,11 +60,10 @@ type Coalescer struct {
 	queue     fairQueue
 	sets      map[*policy.LimitSet]bool // the sets in the entry that dequeue is filling
 	inFlight  int                       // entries in progress
-	idle      chan struct{}             // if not nil, closed when inFlight becomes 0
 
 	wake     chan struct{}      // capacity 1: the queue is not empty, or an entry is done
 	proposed chan proposedEntry // capacity maxInFlight
-	stop     chan struct{}
+	stop     context.CancelCauseFunc
 	loops    sync.WaitGroup
 }
 
@@ -84,16 +80,19 @@ type proposedEntry struct {
 }
 
 // NewCoalescer returns the coalescer of a shard. It rejects proposals until SetLeading.
-func NewCoalescer(group uint32, log proposer, t *clustertime.Timekeeper, stats func() fsm.Stats, m *Metrics) *Coalescer {
+func (r *Replica) NewCoalescer() *Coalescer { return newCoalescer(r.cfg.ID, r, r.cfg.Time, r.metrics) }
+
+func newCoalescer(group uint32, log proposer, t *clustertime.Timekeeper, m *metrics) *Coalescer {
+	ctx, stop := context.WithCancelCause(context.Background())
 	c := &Coalescer{
-		group: group, log: log, clusterTime: t, stats: stats, metrics: m.forGroup(group),
+		group: group, log: log, clusterTime: t, metrics: m,
 		sets: map[*policy.LimitSet]bool{}, queue: newQueue(),
 		wake:     make(chan struct{}, 1),
 		proposed: make(chan proposedEntry, maxInFlight),
-		stop:     make(chan struct{}),
+		stop:     stop,
 	}
-	c.loops.Go(c.proposeLoop)
-	c.loops.Go(c.completeLoop)
+	c.loops.Go(func() { c.proposeLoop(ctx) })
+	c.loops.Go(func() { c.completeLoop(ctx) })
 	return c
 }
 
@@ -163,23 +162,16 @@ func (c *Coalescer) stopAccepting() {
 // leadership transfer could leave outcomes unknown. resume is nil if Pause fails.
 func (c *Coalescer) Pause(ctx context.Context) (resume func(), err error) {
 	c.stopAccepting()
-	c.mu.Lock()
-	if c.inFlight == 0 {
-		c.mu.Unlock()
-		return c.resume, nil
-	}
-	if c.idle == nil {
-		c.idle = make(chan struct{})
-	}
-	idle := c.idle
-	c.mu.Unlock()
-	select {
-	case <-idle:
-		return c.resume, nil
-	case <-ctx.Done():
+	err = poll.Until(ctx, time.Millisecond, func() bool {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		return c.inFlight == 0
+	})
+	if err != nil {
 		c.resume()
-		return nil, ctx.Err()
+		return nil, err
 	}
+	return c.resume, nil
 }
 
 // resume accepts proposals again after Pause, if this node is still the leader.
@@ -196,35 +188,32 @@ func (c *Coalescer) Depth() (proposals, bytes int) {
 	return len(c.queue.waiting), c.queue.bytes
 }
 
-// Finish rejects queued proposals, and returns when all entries in progress have an outcome. Shut Raft down
-// first. If Raft has not answered an entry by then, its outcome is unknown.
-func (c *Coalescer) Finish() {
+// Close rejects queued proposals, and returns when all entries in progress have an outcome. Close the replica
+// first.
+//
+// Workaround "lost answers": Raft never answers an entry that was committed but not applied when it shut
+// down. So after outcomeTimeout, the outcome is unknown.
+func (c *Coalescer) Close() {
 	c.SetLeading(false)
-	close(c.stop)
+	ctx, cancel := context.WithTimeout(context.Background(), outcomeTimeout)
+	defer cancel()
+	_, _ = c.Pause(ctx)
+	c.stop(raft.ErrRaftShutdown)
 	c.loops.Wait()
 }
 
 // proposeLoop is the goroutine that proposes entries.
-func (c *Coalescer) proposeLoop() {
+func (c *Coalescer) proposeLoop(ctx context.Context) {
 	defer close(c.proposed)
 	var w fsm.EntryWriter
-	tick := time.NewTimer(tickAfter)
-	defer tick.Stop()
 	for {
 		select {
-		case <-c.stop:
+		case <-ctx.Done():
 			return
 		case <-c.wake:
 			for c.proposeNext(&w) {
 			}
-		case <-tick.C:
-			s := c.stats()
-			hasExpiringState := s.Buckets > 0 || s.DedupIDs > 0 || s.Sessions > 0 || s.Holds > 0 || s.Settled > 0
-			if hasExpiringState {
-				c.proposeTick()
-			}
 		}
-		tick.Reset(tickAfter)
 	}
 }
 
@@ -263,10 +252,6 @@ func (c *Coalescer) dequeue() []Proposal {
 func (c *Coalescer) entryDone() {
 	c.mu.Lock()
 	c.inFlight--
-	if c.inFlight == 0 && c.idle != nil {
-		close(c.idle)
-		c.idle = nil
-	}
 	c.mu.Unlock()
 	c.signal()
 }
@@ -291,60 +276,29 @@ func (c *Coalescer) proposeNext(w *fsm.EntryWriter) bool {
 	}
 	ops := w.Ops()
 	entry := w.Seal(c.clusterTime.Now())
-	c.metrics.observeEntry(len(entry), ops)
+	c.metrics.entryBytes.Observe(float64(len(entry)))
+	c.metrics.entryOps.Observe(float64(ops))
 	start := time.Now()
 	c.proposed <- proposedEntry{c.log.Propose(entry), claimed, start}
 	return true
 }
 
-// proposeTick proposes an entry with only the time, unless too many are in flight.
-func (c *Coalescer) proposeTick() {
-	c.mu.Lock()
-	ok := c.accepting && c.inFlight < maxInFlight
-	if ok {
-		c.inFlight++
-	}
-	c.mu.Unlock()
-	if ok {
-		c.proposed <- proposedEntry{c.log.Propose(fsm.EncodeTick(c.clusterTime.Now())), nil, time.Now()}
-	}
-}
-
 // completeLoop is the goroutine that returns results, in the order of entries.
-func (c *Coalescer) completeLoop() {
+func (c *Coalescer) completeLoop(ctx context.Context) {
 	for e := range c.proposed {
-		err := c.awaitOutcome(e.future)
-		c.metrics.observeCommit(time.Since(e.start), err)
-		if err != nil {
+		if err := await(ctx, e.future); err != nil {
+			c.metrics.failures.Inc()
 			problem := ProblemFor(c.group, err)
 			for _, p := range e.proposals {
 				p.Done(nil, problem)
 			}
-		} else if e.proposals != nil {
+		} else {
+			c.metrics.commit.Observe(time.Since(e.start).Seconds())
 			applied := e.future.Response().(*fsm.Applied)
 			for i, p := range e.proposals {
 				p.Done(applied.Replies[i], nil)
 			}
 		}
 		c.entryDone()
-	}
-}
-
-// awaitOutcome waits for an entry's outcome.
-//
-// Workaround "lost answers": Raft never answers an entry that was committed but not applied
-// when it shut down. So a closing coalescer stops waiting.
-func (c *Coalescer) awaitOutcome(f raft.ApplyFuture) error {
-	settled := errorChan(f)
-	select {
-	case err := <-settled:
-		return err
-	case <-c.stop:
-	}
-	select {
-	case err := <-settled:
-		return err
-	case <-time.After(outcomeTimeout):
-		return raft.ErrRaftShutdown
 	}
 }

@@ -87,8 +87,8 @@ type testCoalescer struct {
 func withCoalescer(t *testing.T, f func(c testCoalescer, first *fakeFuture)) {
 	synctest.Test(t, func(t *testing.T) {
 		log, clock := make(fakeLog, 100), clustertime.NewTimekeeper(clustertime.NewSteady(clustertime.WallClock))
-		c := testCoalescer{NewCoalescer(1, log, clock, func() fsm.Stats { return fsm.Stats{} }, NewMetrics()), t, log}
-		defer c.Finish()
+		c := testCoalescer{newCoalescer(1, log, clock, newMetrics(1)), t, log}
+		defer c.Close()
 		c.check("before the node leads", c.submit(1), api.NotLeader)
 		c.SetLeading(true)
 		c.submit(1)
@@ -162,14 +162,14 @@ func TestTheCallerOfAFailedEntryGetsItsOutcome(t *testing.T) {
 	})
 }
 
-func TestFinishDoesNotWaitForAnEntryThatRaftNeverAnswers(t *testing.T) {
+func TestCloseDoesNotWaitForAnEntryThatRaftNeverAnswers(t *testing.T) {
 	withCoalescer(t, func(c testCoalescer, first *fakeFuture) {
 		first.commit()
 		p := c.submit(1)
 		entry := <-c.log
-		c.t.Cleanup(func() { // after Finish
+		c.t.Cleanup(func() { // after Close
 			c.check("the result", p, api.OutcomeUnknown)
-			entry.err <- raft.ErrRaftShutdown // releases errorChan's goroutine
+			entry.err <- raft.ErrRaftShutdown // releases await's goroutine
 		})
 	})
 }

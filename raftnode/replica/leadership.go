@@ -22,8 +22,6 @@ type Service interface {
 	// Pause waits until no entry is in progress, and allows no new ones until resume is called. If Pause
 	// fails, resume is nil.
 	Pause(ctx context.Context) (resume func(), err error)
-	// Finish runs after Raft has shut down. It returns when all entries have an outcome.
-	Finish()
 }
 
 const (

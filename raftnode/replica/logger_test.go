@@ -6,28 +6,19 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hashicorp/go-hclog"
-	"github.com/hashicorp/raft"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func TestMessagesOfTheRaftLibraryAreForDebugging(t *testing.T) {
-	var out bytes.Buffer
-	l := libraryLogger(slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: slog.LevelDebug})))
-	for _, tt := range []struct {
-		log   func(msg string, args ...any)
-		value any
-		want  string
-	}{
-		{l.Debug, 1, ""},
-		{l.Named("a").With("shard", 3).Named("b").Info, 1, "level=DEBUG msg=m logger=a.b shard=3 k=1"},
-		{l.Warn, raft.Server{ID: "n2", Address: "n2:7000"}, "level=DEBUG msg=m k=n2"},
-		{l.Error, hclog.Fmt("%d-%d", 1, 2), "level=DEBUG msg=m k=1-2"},
+	for level, want := range map[slog.Level]string{
+		slog.LevelDebug: `level=DEBUG msg="[ERROR] transport: failed: peer=n2" shard=3`,
+		slog.LevelInfo:  "",
 	} {
-		out.Reset()
-		tt.log("m", "k", tt.value)
+		var out bytes.Buffer
+		l := libraryLogger(slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: level})).With("shard", 3))
+		l.Debug("too verbose")
+		l.Named("transport").Error("failed", "peer", "n2")
 		_, got, _ := strings.Cut(strings.TrimSpace(out.String()), " ") // without the time
-		if got != tt.want {
-			t.Errorf("wrote %q, want %q", got, tt.want)
-		}
+		testutil.Equal(t, "the log at level "+level.String(), got, want)
 	}
 }

@@ -2,69 +2,46 @@ package replica
 
 import (
 	"strconv"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Metrics holds the metrics that a node's replicas record. In the "shard" label, 0 is the catalog.
-type Metrics struct {
-	commit, logWrite, apply, entryBytes, entryOps *prometheus.HistogramVec
-	leaderships, failures                         *prometheus.CounterVec
-}
-
-// NewMetrics returns the metrics of a node.
-func NewMetrics() *Metrics {
-	shard := []string{"shard"}
-	histogram := func(name, help string, buckets []float64) *prometheus.HistogramVec {
-		return prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "rlstore_" + name, Help: help, Buckets: buckets}, shard)
-	}
-	latency := prometheus.ExponentialBuckets(0.0001, 2, 16) // 0.1 ms to 3.3 s
-	return &Metrics{
-		commit: histogram("commit_seconds",
-			"Time from proposing an entry to its result, on the leader. Investigate if the 99th percentile is above 0.1.", latency),
-		logWrite: histogram("log_write_seconds", "Time for one write to the shard's log, including fsync. "+
-			"If the 99th percentile is above 0.05, the disk is too slow.", latency),
-		apply: histogram("apply_seconds",
-			"Time to apply one entry to the state machine. Investigate if the 99th percentile is above 0.05.", latency),
-		entryBytes: histogram("entry_bytes", "Size of proposed entries.", prometheus.ExponentialBuckets(64, 4, 9)),
-		entryOps:   histogram("entry_operations", "Operations in proposed entries.", prometheus.ExponentialBuckets(1, 4, 8)),
-		leaderships: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "rlstore_leadership_changes_total",
-			Help: "Times this node gained or lost leadership. Investigate if there are several per minute."}, shard),
-		failures: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "rlstore_entries_failed_total",
-			Help: "Entries that this node proposed without learning that they were committed. It should rise only when a leader fails."}, shard),
-	}
-}
-
-// Collectors returns all metrics in m.
-func (m *Metrics) Collectors() []prometheus.Collector {
-	return []prometheus.Collector{m.commit, m.logWrite, m.apply, m.entryBytes, m.entryOps, m.leaderships, m.failures}
-}
-
-// groupMetrics is the part of Metrics that one group writes.
-type groupMetrics struct {
-	commit, logWrite, apply, entryBytes, entryOps prometheus.Observer
+// metrics are what a replica records. In the "shard" label, 0 is the catalog.
+type metrics struct {
+	commit, logWrite, apply, entryBytes, entryOps prometheus.Histogram
 	leaderships, failures                         prometheus.Counter
 }
 
-func (m *Metrics) forGroup(group uint32) *groupMetrics {
-	shard := strconv.Itoa(int(group))
-	return &groupMetrics{
-		commit: m.commit.WithLabelValues(shard), logWrite: m.logWrite.WithLabelValues(shard), apply: m.apply.WithLabelValues(shard),
-		entryBytes: m.entryBytes.WithLabelValues(shard), entryOps: m.entryOps.WithLabelValues(shard),
-		leaderships: m.leaderships.WithLabelValues(shard), failures: m.failures.WithLabelValues(shard),
+func newMetrics(group uint32) *metrics {
+	shard := prometheus.Labels{"shard": strconv.Itoa(int(group))}
+	histogram := func(name string, buckets []float64, help string) prometheus.Histogram {
+		return prometheus.NewHistogram(prometheus.HistogramOpts{Name: name, Help: help, Buckets: buckets, ConstLabels: shard})
+	}
+	counter := func(name, help string) prometheus.Counter {
+		return prometheus.NewCounter(prometheus.CounterOpts{Name: name, Help: help, ConstLabels: shard})
+	}
+	latency := prometheus.ExponentialBuckets(0.0001, 2, 16) // 0.1 ms to 3.3 s
+	return &metrics{
+		commit: histogram("rlstore_commit_seconds", latency,
+			"Time from proposing an entry to its result, on the leader. Investigate if the 99th percentile is above 0.1."),
+		logWrite: histogram("rlstore_log_write_seconds", latency,
+			"Time for one write to the shard's log, including fsync. "+
+				"If the 99th percentile is above 0.05, the disk is too slow."),
+		apply: histogram("rlstore_apply_seconds", latency,
+			"Time to apply one entry to the state machine. Investigate if the 99th percentile is above 0.05."),
+		entryBytes: histogram("rlstore_entry_bytes", prometheus.ExponentialBuckets(64, 4, 9), "Size of proposed entries."),
+		entryOps: histogram("rlstore_entry_operations", prometheus.ExponentialBuckets(1, 4, 8),
+			"Operations in proposed entries."),
+		leaderships: counter("rlstore_leadership_changes_total",
+			"Times this node gained or lost leadership. Investigate if there are several per minute."),
+		failures: counter("rlstore_entries_failed_total",
+			"Entries that this node proposed without learning that they were committed. "+
+				"It should rise only when a leader fails."),
 	}
 }
 
-func (m *groupMetrics) observeEntry(bytes, ops int) {
-	m.entryBytes.Observe(float64(bytes))
-	m.entryOps.Observe(float64(ops))
-}
-
-func (m *groupMetrics) observeCommit(d time.Duration, err error) {
-	if err != nil {
-		m.failures.Inc()
-		return
-	}
-	m.commit.Observe(d.Seconds())
+// Metrics returns the replica's metrics.
+func (r *Replica) Metrics() []prometheus.Metric {
+	m := r.metrics
+	return []prometheus.Metric{m.commit, m.logWrite, m.apply, m.entryBytes, m.entryOps, m.leaderships, m.failures}
 }

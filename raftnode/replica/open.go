@@ -23,7 +23,7 @@ import (
 // that the node has opened all groups before, so a missing log is damage.
 func Open(cfg Config, founders []member.Member, complete bool) (_ *Replica, err error) {
 	r := &Replica{
-		cfg: cfg, metrics: cfg.Metrics.forGroup(cfg.ID), transferring: semaphore.NewWeighted(1),
+		cfg: cfg, metrics: newMetrics(cfg.ID), transferring: semaphore.NewWeighted(1),
 		failedTransfers: map[member.ID]time.Time{},
 	}
 	hlog := libraryLogger(r.cfg.Logger)

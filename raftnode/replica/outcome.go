@@ -42,30 +42,25 @@ func Name(group uint32) string {
 	return fmt.Sprintf("shard %d", group)
 }
 
-// errorChan returns a channel that receives f's error. If the state machine failed to apply the entry,
-// that counts as an error, too.
+// await returns f's error, or why ctx has ended. If the state machine failed to apply the entry, that counts
+// as an error, too.
 //
-// Workaround "lost answers": after a shutdown, the library may never answer f. So the reader of
-// the channel must be able to give up, and the goroutine that waits for f may never exit.
-func errorChan(f raft.Future) <-chan error {
-	ch := make(chan error, 1)
+// Workaround "lost answers": after a shutdown, the library may never answer f. So the caller must be able to
+// give up, and the goroutine that waits for f may never exit.
+func await(ctx context.Context, f raft.Future) error {
+	answer := make(chan error, 1)
 	go func() {
 		err := f.Error()
 		if a, ok := f.(raft.ApplyFuture); ok && err == nil {
 			err, _ = a.Response().(error)
 		}
-		ch <- err
+		answer <- err
 	}()
-	return ch
-}
-
-// await returns f's error, or ctx's error if ctx ends first.
-func await(ctx context.Context, f raft.Future) error {
 	select {
-	case err := <-errorChan(f):
+	case err := <-answer:
 		return err
 	case <-ctx.Done():
-		return ctx.Err()
+		return context.Cause(ctx)
 	}
 }
 

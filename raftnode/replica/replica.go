@@ -41,7 +41,6 @@ type Config struct {
 	OnFatal func(error)
 	// ElectionTimeout is how long a follower waits for its leader.
 	ElectionTimeout time.Duration
-	Metrics         *Metrics
 	Logger          *slog.Logger
 }
 
@@ -53,10 +52,10 @@ type Replica struct {
 	snapshots disk.Snapshots
 
 	service         Service // set by Start
-	metrics         *groupMetrics
+	metrics         *metrics
 	transport       *transport
 	started         atomic.Pointer[raft.Raft] // raft, for goroutines that start before it is set
-	stop            func()                    // ends watchLeadership
+	stop            func()                    // ends watchLeadership; set by Start
 	leaderlessSince atomic.Pointer[time.Time] // when the leader was lost; nil while there is one
 	deadLeaderTerm  atomic.Uint64             // the last term in which the leader's process exited
 	reloading       sync.Mutex                // see reload
@@ -113,14 +112,10 @@ func (r *Replica) Close() error {
 	if r.closed.Swap(true) {
 		return nil
 	}
-	if r.service != nil {
+	if r.stop != nil {
 		r.stop()
 	}
 	stopped := r.raft.Shutdown()
 	err := r.transport.Close() // aborts any calls to peers that Raft is waiting on
-	err = errors.Join(err, stopped.Error())
-	if r.service != nil {
-		r.service.Finish()
-	}
-	return errors.Join(err, r.log.Close())
+	return errors.Join(err, stopped.Error(), r.log.Close())
 }
