@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"syscall"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -49,22 +48,25 @@ func (n *Node) AddMember(ctx context.Context, name, raftAddr, httpURL string) er
 	if err != nil {
 		return err
 	}
-	m := member.Member{Raft: raftAddr, HTTP: httpURL}
-	if m == (member.Member{}) {
-		if m, err = awaitJoinRequest(ctx, n.peers, name); err != nil {
-			if _, ok := catalog.MemberNamed(name); ok {
-				return nil // it is a member already
-			}
+	if raftAddr != "" {
+		m, err := n.awaitNodeAt(ctx, raftAddr)
+		if err != nil {
 			return err
 		}
+		if m.Request() != (api.MemberRequest{ID: name, Raft: raftAddr, HTTP: httpURL}) {
+			return api.NewProblem(api.InvalidRequest, "the node at %s has another name or address: it is %s at %s and %s",
+				raftAddr, m.ID, m.Raft, m.HTTP)
+		}
+		return n.addToAllGroups(ctx, m)
 	}
-	if m.Raft == n.self.Raft {
-		return checkMatches(n.self, name, m)
+	m, err := n.awaitJoinRequest(ctx, name)
+	if err == nil {
+		return n.addToAllGroups(ctx, m)
 	}
-	if m, err = awaitJoiner(ctx, n.peers, n.identity.Get().ClusterID, name, m); err != nil {
-		return err
+	if _, ok := catalog.MemberNamed(name); ok {
+		return nil // it was approved before
 	}
-	return n.addToAllGroups(ctx, m)
+	return err
 }
 
 // addToAllGroups asks the leader of every group to add m.
@@ -83,82 +85,39 @@ func (n *Node) addToAllGroups(ctx context.Context, m member.Member) error {
 }
 
 // awaitJoinRequest waits until exactly one node with this name asks to join, and returns it.
-func awaitJoinRequest(ctx context.Context, tracker *peers.Tracker, name string) (m member.Member, problem error) {
+func (n *Node) awaitJoinRequest(ctx context.Context, name string) (member.Member, error) {
+	var found []member.Member
 	poll.Within(ctx, joinerTimeout, 50*time.Millisecond, func() bool {
-		waiting := tracker.NewNodes()
-		found := slices.DeleteFunc(slices.Clone(waiting), func(m member.Member) bool { return m.ID.Name() != name })
-		switch {
-		case len(waiting) == 0:
-			problem = api.NewProblem(api.Conflict, "no node %s is waiting to join; "+
-				"start it first, with an empty data directory and --join set to a member's raft address", name)
-		case len(found) == 0:
-			var ids []member.ID
-			for _, w := range waiting {
-				ids = append(ids, w.ID)
-			}
-			problem = api.NewProblem(api.Conflict, "no node %s is waiting to join, only %s", name, member.Names(ids))
-		case len(found) == 1:
-			m, problem = found[0], nil
-		default:
-			problem = api.NewProblem(api.Conflict,
-				"several nodes with the id %s are waiting to join, such as %s and %s; stop all but one", name, found[0].Raft, found[1].Raft)
-		}
-		return problem == nil
+		found = slices.DeleteFunc(n.peers.NewNodes(), func(m member.Member) bool { return m.ID.Name() != name })
+		return len(found) == 1
 	})
-	return m, problem
-}
-
-// awaitJoiner waits until the node answers at its address with the expected name, and has found
-// this cluster. It returns the node with its id.
-func awaitJoiner(ctx context.Context, tracker *peers.Tracker, clusterID, name string,
-	m member.Member) (joiner member.Member, problem error) {
-	ctx, cancel := context.WithTimeout(ctx, joinerTimeout)
-	defer cancel()
-	_ = poll.Until(ctx, 50*time.Millisecond, func() bool {
-		s, err := tracker.Ask(ctx, member.Member{Raft: m.Raft})
-		var refused *mesh.RefusedError
-		switch {
-		case ctx.Err() != nil && problem != nil: // keep the error from the last complete attempt
-			return false
-		case errors.As(err, &refused) && !refused.Retryable:
-			problem = api.NewProblem(api.Conflict, "the node at %s is in another cluster", m.Raft)
-			return true
-		case errors.Is(err, mesh.ErrHTTPPort):
-			problem = api.NewProblem(api.Conflict, "%s %v", m.Raft, mesh.ErrHTTPPort)
-			return true
-		case errors.Is(err, syscall.ECONNREFUSED):
-			problem = api.NewProblem(api.Conflict,
-				"no node is listening at %s; start %s first, with --join set to a member's raft address", m.Raft, name)
-			return false
-		case err != nil:
-			problem = api.NewProblem(api.Conflict, "no response from %s: %v", m.Raft, err)
-			return false
-		}
-		if problem = checkMatches(s.Member, name, m); problem != nil {
-			return true
-		}
-		if s.ClusterID != clusterID {
-			problem = api.NewProblem(api.Conflict,
-				"the node at %s has not found this cluster yet; its --join needs the raft address of a member", m.Raft)
-			return false
-		}
-		joiner = s.Member
-		return true
-	})
-	return joiner, problem
-}
-
-// checkMatches returns an error if a node's name or addresses don't match the request.
-func checkMatches(actual member.Member, name string, asked member.Member) error {
-	switch {
-	case actual.ID.Name() != name:
-		return api.NewProblem(api.InvalidRequest, "the node at %s is %s, not %s", asked.Raft, actual.ID, name)
-	case actual.Raft != asked.Raft:
-		return api.NewProblem(api.InvalidRequest, "the raft address of %s is %s, not %s", name, actual.Raft, asked.Raft)
-	case actual.HTTP != asked.HTTP:
-		return api.NewProblem(api.InvalidRequest, "the HTTP URL of %s is %s, not %s", name, actual.HTTP, asked.HTTP)
+	switch len(found) {
+	case 0:
+		return member.Member{}, api.NewProblem(api.Conflict, "no node %s is waiting to join; %s", name, startHint)
+	case 1:
+		return found[0], nil
 	}
-	return nil
+	return member.Member{}, api.NewProblem(api.Conflict,
+		"several nodes with the id %s are waiting to join, such as %s and %s; stop all but one",
+		name, found[0].Raft, found[1].Raft)
+}
+
+const startHint = "start it first, with an empty data directory and --join set to a member's raft address"
+
+// awaitNodeAt waits until the node at a raft address responds and has found this cluster, and returns it.
+func (n *Node) awaitNodeAt(ctx context.Context, addr string) (member.Member, error) {
+	var s peers.Status
+	var err error
+	poll.Within(ctx, joinerTimeout, 50*time.Millisecond, func() bool {
+		if s, err = n.peers.Ask(ctx, member.Member{Raft: addr}); err == nil && s.ClusterID != n.identity.Get().ClusterID {
+			err = errors.New("it has not found this cluster")
+		}
+		return err == nil
+	})
+	if err != nil {
+		return s.Member, api.NewProblem(api.Conflict, "can't add the node at %s: %v; %s", addr, mesh.Cause(err), startHint)
+	}
+	return s.Member, nil
 }
 
 // awaitApplied gives this node up to a second to apply a change that a leader has confirmed.

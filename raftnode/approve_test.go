@@ -20,7 +20,7 @@ func TestAddMemberChecksTheNode(t *testing.T) {
 	addThird := add("n3", c.addrs[2], url)
 	l, err := net.Listen("tcp", c.addrs[2]) // the node does not run yet
 	testutil.Must(t, err)
-	checkRefused(t, api.Conflict, "no response from", addThird)
+	checkRefused(t, api.Conflict, "can't add the node at "+c.addrs[2], addThird)
 
 	first, added := c.nodes[0], make(chan error, 1) // the request may come before the node
 	go func() { added <- first.AddMember(t.Context(), "n3", c.addrs[2], url) }()
@@ -32,14 +32,15 @@ func TestAddMemberChecksTheNode(t *testing.T) {
 	testutil.Eventually(t, "another node has saved its addresses", func() bool {
 		return slices.Contains(c.nodes[1].identity.Get().Members, third.self)
 	})
-	checkRefused(t, api.InvalidRequest, "is n3, not n9", add("n9", c.addrs[2], url))
-	checkRefused(t, api.InvalidRequest, "is n3, not n1", add("n1", c.addrs[2], url))
-	checkRefused(t, api.InvalidRequest, "URL of n3 is "+url+", not http://h:1", add("n3", c.addrs[2], "http://h:1"))
+	mismatch := "it is n3 at " + c.addrs[2] + " and " + url
+	checkRefused(t, api.InvalidRequest, mismatch, add("n9", c.addrs[2], url))
+	checkRefused(t, api.InvalidRequest, mismatch, add("n1", c.addrs[2], url))
+	checkRefused(t, api.InvalidRequest, mismatch, add("n3", c.addrs[2], "http://h:1"))
 
 	web := httptest.NewServer(nil)
 	defer web.Close()
 	checkRefused(t, api.Conflict, "wrong port", add("n4", web.Listener.Addr().String(), url))
-	checkRefused(t, api.Conflict, "is in another cluster", add("n4", startCluster(t, 1).addrs[0], url))
+	checkRefused(t, api.Conflict, "belongs to another cluster", add("n4", startCluster(t, 1).addrs[0], url))
 
 	c.mustRemove(0, "n3")
 	checkRefused(t, api.Conflict, "was removed", addThird)
@@ -57,7 +58,7 @@ func TestANodeWaitsUntilItIsApproved(t *testing.T) {
 	testutil.Eventually(t, "both wait", func() bool {
 		return listsAsWaiting(0, "n2") && listsAsWaiting(0, "n3") && listsAsWaiting(1, "n2") && listsAsWaiting(2, "n3")
 	})
-	checkRefused(t, api.Conflict, "no node n9 is waiting to join, only n2, n3",
+	checkRefused(t, api.Conflict, "no node n9 is waiting to join",
 		func() error { return c.nodes[0].AddMember(t.Context(), "n9", "", "") })
 	mustSucceed(t, func() error { return c.nodes[0].AddMember(t.Context(), "n2", "", "") })
 	c.close(1) // perhaps before it has its vote

@@ -6,7 +6,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -23,7 +22,7 @@ func TestANewNodeSaysWhichAddressesDoNotAnswer(t *testing.T) {
 	dial := func(_ context.Context, addr string) (net.Conn, error) {
 		switch addr {
 		case "c:1":
-			return nil, errors.New("no route")
+			return nil, syscall.EHOSTUNREACH
 		case "d:1":
 			return net.Dial("tcp", web.Listener.Addr().String())
 		}
@@ -31,11 +30,10 @@ func TestANewNodeSaysWhichAddressesDoNotAnswer(t *testing.T) {
 	}
 	n := newCluster(t).open(0, founding(4), joining("d:1", "c:1", "b:1", "a:1"), func(cfg *Config) { cfg.Dial = dial })
 	testutil.Eventually(t, "the node has tried all addresses", func() bool { return n.Cluster().NoCluster != "" })
-	want := regexp.MustCompile(`^waiting for 3 more nodes: a:1 and b:1 are refusing connections; d:1 is an HTTP port; ` +
-		`use that node's raft port in --join, by default 9101; no response from c:1 \(.*no route\)\. Start them, or correct --join$`)
-	if got := n.Cluster().NoCluster; !want.MatchString(got) {
-		t.Errorf("got %q, want a match for %s", got, want)
-	}
+	const want = "found only 1 of 4 nodes; can't reach a:1 (connection refused), b:1 (connection refused), " +
+		"c:1 (no route to host), d:1 (it speaks HTTP, so this is the wrong port; use the raft port, by default 9101). " +
+		"Start the missing nodes, or correct --join"
+	testutil.Equal(t, "the reason", n.Cluster().NoCluster, want)
 }
 
 // The disk is full after the library has written term 1 of a new group, and before the entry

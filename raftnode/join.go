@@ -20,7 +20,7 @@ import (
 //  4. When it has caught up with all groups, each leader promotes it to a voter ([group.Groups.Promote]).
 
 // handleJoin describes the cluster to a node that wants to join it.
-func (n *Node) handleJoin(_ context.Context, m member.Member) (any, error) {
+func (n *Node) handleJoin(context.Context, member.Member) (any, error) {
 	catalog, err := n.groups.Catalog()
 	if err != nil {
 		return nil, api.NewProblem(api.NoLeader, "node %s is still starting", n.self.ID)
@@ -29,10 +29,8 @@ func (n *Node) handleJoin(_ context.Context, m member.Member) (any, error) {
 	if len(members) == 0 {
 		return nil, api.NewProblem(api.NoLeader, "node %s has just joined and does not know the members yet", n.self.ID)
 	}
-	return bootstrap.JoinReply{
-		ClusterID: n.identity.Get().ClusterID, Shards: len(n.groups.Shards()), Members: members,
-		Removed: n.peers.IsRemoved(m.ID),
-	}, nil
+	id := n.identity.Get()
+	return bootstrap.JoinReply{ClusterID: id.ClusterID, Shards: id.Shards, Members: members}, nil
 }
 
 // joinGroups asks the other members to add this node to their groups. It returns true if there is

@@ -78,7 +78,7 @@ func (n *Node) ReplaceMember(ctx context.Context, name string) error {
 			return api.NewProblem(api.Conflict, "node %s is a member and is responding at %s; to replace it, stop it first", name, old.Raft)
 		}
 	}
-	m, err := awaitJoinRequest(ctx, n.peers, name)
+	m, err := n.awaitJoinRequest(ctx, name)
 	if err != nil {
 		return err
 	}

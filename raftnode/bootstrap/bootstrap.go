@@ -11,7 +11,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/rlstore/rlstore/internal/poll"
@@ -96,49 +95,45 @@ func (b *Bootstrap) Reason() string {
 // Run returns when the node is in a cluster, or with an error that waiting can't fix.
 func (b *Bootstrap) Run(ctx context.Context) error {
 	warned := time.Now()
-	var fatal *fatalError
+	var fatal error
 	err := poll.Until(ctx, seekEvery, func() bool {
-		if b.identity.Get().ClusterID != "" {
+		if b.identity.Get().ClusterID != "" { // the coordinator may have started this node meanwhile
 			return true
 		}
-		err := b.seek(ctx)
-		if errors.As(err, &fatal) || b.identity.Get().ClusterID != "" {
-			return true
-		}
-		if err != nil && ctx.Err() == nil {
-			reason := err.Error()
-			b.reason.Store(&reason)
+		switch err := b.seek(ctx); {
+		case errors.As(err, new(*fatalError)):
+			fatal = err
+		case err != nil && ctx.Err() == nil:
+			b.reason.Store(new(err.Error()))
 			if time.Since(warned) > warnSeekEvery {
 				warned = time.Now()
-				b.logger.Warn("not in a cluster yet; trying again", "reason", reason)
+				b.logger.Warn("not in a cluster yet; trying again", "reason", err)
 			}
 		}
-		return false
+		return fatal != nil || b.identity.Get().ClusterID != ""
 	})
-	if fatal != nil {
-		return fatal
-	}
-	return err
+	return cmp.Or(fatal, err)
 }
 
 // fatalError is an error that waiting can't fix.
 type fatalError struct{ error }
 
+const ownIDHint = "give each node its own --node-id"
+
 // seek queries every node that it can find. Then it joins their cluster, or starts one if enough
 // new nodes answer. A nil error doesn't mean that the cluster exists: another node may be the one to start it.
 func (b *Bootstrap) seek(ctx context.Context) error {
-	answers, refused, failed, err := b.discover(ctx)
-	if err != nil {
-		return err
-	}
-	hint := b.unreachableHint(refused, failed)
+	answers, failures := b.discover(ctx)
 	self := peers.Status{Member: b.cfg.Self, Expect: b.cfg.Expect, Shards: b.cfg.Shards, Memory: b.cfg.Memory}
 	nodes := map[string]peers.Status{self.ID.Name(): self}
 	var inCluster []peers.Status
 	for _, s := range answers {
 		name := s.ID.Name()
+		if name == self.ID.Name() && s.Raft != self.Raft {
+			return &fatalError{fmt.Errorf("the node at %s has the same id as this one, %s; %s", s.Raft, name, ownIDHint)}
+		}
 		if other, ok := nodes[name]; ok && other.Raft != s.Raft && other.ClusterID == s.ClusterID {
-			return fmt.Errorf("the nodes at %s and %s both have the id %s; give each node its own --node-id", other.Raft, s.Raft, s.ID)
+			return fmt.Errorf("the nodes at %s and %s both have the id %s; %s", other.Raft, s.Raft, name, ownIDHint)
 		}
 		nodes[name] = s
 		if s.ClusterID != "" {
@@ -149,51 +144,34 @@ func (b *Bootstrap) seek(ctx context.Context) error {
 	case len(inCluster) > 0:
 		return b.join(ctx, inCluster)
 	case b.cfg.Expect == 0:
-		return fmt.Errorf("found no cluster at the addresses in --join%s", hint)
+		return fmt.Errorf("found no cluster at the addresses in --join%s", b.hint(failures))
 	case len(nodes) < b.cfg.Expect:
-		more := "1 more node"
-		if n := b.cfg.Expect - len(nodes); n > 1 {
-			more = fmt.Sprintf("%d more nodes", n)
-		}
-		return fmt.Errorf("waiting for %s%s", more, hint)
+		return fmt.Errorf("found only %d of %d nodes%s", len(nodes), b.cfg.Expect, b.hint(failures))
 	}
 	return b.startCluster(ctx, nodes)
 }
 
-// unreachableHint returns a suffix for errors that says which addresses failed, and what to do.
-func (b *Bootstrap) unreachableHint(refused, failed []string) string {
-	hint := ""
-	if len(failed) > 0 {
-		hint = "; " + strings.Join(failed, "; ")
+// hint returns the end of a message about missing nodes: which addresses failed, and what to do.
+func (b *Bootstrap) hint(failures []string) string {
+	switch {
+	case len(failures) > 0:
+		return "; can't reach " + strings.Join(failures, ", ") + ". Start the missing nodes, or correct --join"
+	case len(b.cfg.Join) == 0:
+		return "; set --join to the raft addresses of the others, or add this node to theirs"
 	}
-	switch last := len(refused) - 1; {
-	case last == 0:
-		hint = fmt.Sprintf(": %s is refusing connections%s. Start it, or correct --join", refused[0], hint)
-	case last > 0:
-		hint = fmt.Sprintf(": %s and %s are refusing connections%s. Start them, or correct --join",
-			strings.Join(refused[:last], ", "), refused[last], hint)
-	}
-	if len(b.cfg.Join) == 0 {
-		hint += "; set --join to the raft addresses of the others, or add this node to theirs"
-	}
-	return hint
+	return ""
 }
 
 // discover asks every node that it can find for its status. It starts with the --join addresses, the members
 // of the plan and the new nodes that have called, and then follows the new nodes in each answer. So one
-// shared --join address is enough for all nodes to find each other. refused lists the addresses that refuse
-// connections, and failed describes all other failures.
-func (b *Bootstrap) discover(ctx context.Context) (answers []peers.Status, refused, failed []string, err error) {
-	asked := map[string]bool{b.cfg.Self.Raft: true}
-	next := slices.Clone(b.cfg.Join)
-	for _, m := range b.peers.NewNodes() {
-		next = append(next, m.Raft)
-	}
+// shared --join address is enough for all nodes to find each other. failures lists the addresses that don't
+// answer, each with its reason.
+func (b *Bootstrap) discover(ctx context.Context) (answers []peers.Status, failures []string) {
+	next := slices.Concat(b.cfg.Join, raftAddrs(b.peers.NewNodes()))
 	if plan := b.identity.Get().Bootstrap; plan != nil {
-		for _, m := range plan.Members {
-			next = append(next, m.Raft)
-		}
+		next = append(next, raftAddrs(plan.Members)...)
 	}
+	asked := map[string]bool{b.cfg.Self.Raft: true}
 	for len(next) > 0 && len(asked) < peers.MaxNewNodes {
 		var wg sync.WaitGroup
 		var mu sync.Mutex // guards next and the results
@@ -205,30 +183,25 @@ func (b *Bootstrap) discover(ctx context.Context) (answers []peers.Status, refus
 			}
 			asked[addr] = true
 			wg.Go(func() {
-				s, askErr := b.peers.Ask(ctx, member.Member{Raft: addr})
+				s, err := b.peers.Ask(ctx, member.Member{Raft: addr})
 				mu.Lock()
 				defer mu.Unlock()
-				switch {
-				case errors.Is(askErr, syscall.ECONNREFUSED):
-					refused = append(refused, addr)
-				case errors.Is(askErr, mesh.ErrHTTPPort):
-					failed = append(failed, addr+" is an HTTP port; use that node's raft port in --join, by default 9101")
-				case askErr != nil:
-					cause := cmp.Or(mesh.CertificateError(askErr), askErr)
-					failed = append(failed, fmt.Sprintf("no response from %s (%v)", addr, cause))
-				case s.ID.Name() == b.cfg.Self.ID.Name() && s.Raft != b.cfg.Self.Raft:
-					err = &fatalError{fmt.Errorf("the node at %s has the same id as this one, %s; give each node its own --node-id", addr, s.ID)}
-				default:
-					answers = append(answers, s)
-					for _, m := range s.NewNodes {
-						next = append(next, m.Raft)
-					}
+				if err != nil {
+					failures = append(failures, fmt.Sprintf("%s (%v)", addr, mesh.Cause(err)))
+					return
 				}
+				answers, next = append(answers, s), append(next, raftAddrs(s.NewNodes)...)
 			})
 		}
 		wg.Wait()
 	}
-	slices.Sort(refused)
-	slices.Sort(failed)
-	return answers, refused, failed, err
+	slices.Sort(failures)
+	return answers, failures
+}
+
+func raftAddrs(members []member.Member) (addrs []string) {
+	for _, m := range members {
+		addrs = append(addrs, m.Raft)
+	}
+	return addrs
 }

@@ -16,86 +16,68 @@ type JoinReply struct {
 	ClusterID string          `json:"cluster_id"`
 	Shards    int             `json:"shards"`
 	Members   []member.Member `json:"members"`
-	Removed   bool            `json:"removed,omitempty"` // the cluster has removed the calling node
 }
 
-// join makes this node part of the cluster that the given nodes are in, as a founder or as a new member. It
-// asks all of them, because a node that has just joined may not know the other members yet.
+// join makes this node part of the cluster that the given nodes are in, as a founder or as a new member.
 func (b *Bootstrap) join(ctx context.Context, nodes []peers.Status) error {
+	first := nodes[0]
 	for _, s := range nodes {
-		if s.ClusterID != nodes[0].ClusterID {
-			return &fatalError{fmt.Errorf("--join points to two clusters: %s is in %s, and %s is in %s; use addresses from only one cluster",
-				nodes[0].Raft, nodes[0].ClusterID, s.Raft, s.ClusterID)}
+		if s.ClusterID != first.ClusterID {
+			return &fatalError{fmt.Errorf("--join points to two clusters: %s is in %s, and %s is in %s; "+
+				"use addresses from only one cluster", first.Raft, first.ClusterID, s.Raft, s.ClusterID)}
 		}
-	}
-	ctx, cancel := context.WithTimeout(ctx, peers.CallTimeout)
-	defer cancel()
-	var found *JoinReply
-	var failure error
-	for _, s := range nodes {
-		a, err := b.askToJoin(ctx, s.Raft)
-		var fatal *fatalError
-		switch {
-		case errors.As(err, &fatal):
-			return err
-		case err != nil:
-			failure = err
-		case found == nil:
-			found = a
-		default:
-			found.Members = append(found.Members, a.Members...)
-		}
-	}
-	if found == nil {
-		return failure
 	}
 	plan := b.identity.Get().Bootstrap
 	switch {
 	case plan == nil:
-	case plan.ClusterID == found.ClusterID:
+	case plan.ClusterID == first.ClusterID:
 		return b.start(plan)
 	case plan.Members[0].ID == b.cfg.Self.ID:
 		// This node made a plan, but the others formed a cluster first. The plan is safe to drop,
 		// because no member starts before the coordinator.
 	default:
 		return &fatalError{fmt.Errorf("this node has agreed to start a different cluster from the one %s is in; "+
-			"to join that one, start with an empty data directory instead of %s", nodes[0].Raft, b.cfg.DataDir)}
+			"to join that one, start with an empty data directory instead of %s", first.Raft, b.cfg.DataDir)}
 	}
-	b.peers.Learn(found.Members)
+	cluster, err := b.describeCluster(ctx, nodes)
+	if err != nil {
+		return fmt.Errorf("join the cluster of %s: %w", first.Raft, err)
+	}
+	for _, m := range cluster.Members {
+		if m.Raft == b.cfg.Self.Raft && m.ID.Name() != b.cfg.Self.ID.Name() {
+			return fmt.Errorf("can't join the cluster: %s is the raft address of its member %s; "+
+				"remove that node first, or use another --raft-advertise", m.Raft, m.ID)
+		}
+	}
+	b.peers.Learn(cluster.Members)
 	return b.identity.Update(func(id *disk.Identity) error {
 		if id.Bootstrap != plan {
 			return errors.New("another node has just asked this one to start a cluster; trying again")
 		}
-		id.ClusterID, id.Shards, id.Members = found.ClusterID, found.Shards, b.peers.Members()
+		id.ClusterID, id.Shards, id.Members = cluster.ClusterID, cluster.Shards, b.peers.Members()
 		id.Bootstrap = nil
 		return nil
 	})
 }
 
-// askToJoin asks a node to describe its cluster. It returns a fatalError if this node must not
-// join.
-func (b *Bootstrap) askToJoin(ctx context.Context, addr string) (*JoinReply, error) {
-	var a JoinReply
-	if err := b.peers.Call(ctx, member.Member{Raft: addr}, peers.MethodJoin, b.cfg.Self, &a); err != nil {
-		return nil, fmt.Errorf("join the cluster of %s: %w", addr, err)
-	}
-	if err := member.CheckCluster(a.ClusterID, a.Shards, a.Members); err != nil {
-		return nil, fmt.Errorf("join the cluster of %s: invalid answer: %w", addr, err)
-	}
-	plan := b.identity.Get().Bootstrap
-	switch {
-	case plan != nil && plan.ClusterID == a.ClusterID: // a member from the start
-		return &a, nil
-	case a.Removed:
-		return nil, &fatalError{fmt.Errorf("node %s was removed from the cluster of %s; %s", b.cfg.Self.ID, addr, member.ReuseHint)}
-	}
-	for _, m := range a.Members {
-		if m.Raft == b.cfg.Self.Raft && m.ID.Name() != b.cfg.Self.ID.Name() {
-			return nil, fmt.Errorf("join the cluster of %s: %s is the raft address of its member %s; "+
-				"remove that node first, or use another --raft-advertise", addr, m.Raft, m.ID)
+// describeCluster asks the nodes about their cluster, and fails only if none answers. It combines their lists of
+// members, because a node that has just joined may not know all of them yet.
+func (b *Bootstrap) describeCluster(ctx context.Context, nodes []peers.Status) (cluster JoinReply, err error) {
+	ctx, cancel := context.WithTimeout(ctx, peers.CallTimeout)
+	defer cancel()
+	for _, s := range nodes {
+		var r JoinReply
+		if err = b.peers.Call(ctx, member.Member{Raft: s.Raft}, peers.MethodJoin, b.cfg.Self, &r); err != nil {
+			continue
+		}
+		if err = member.CheckCluster(r.ClusterID, r.Shards, r.Members); err == nil {
+			cluster = JoinReply{r.ClusterID, r.Shards, append(cluster.Members, r.Members...)}
 		}
 	}
-	return &a, nil
+	if cluster.ClusterID == "" {
+		return cluster, err
+	}
+	return cluster, nil
 }
 
 // CheckJoin warns if a --join address points to a cluster other than this node's. The node doesn't need

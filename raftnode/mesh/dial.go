@@ -45,7 +45,7 @@ func (p *Port) dial(ctx context.Context, addr string, h hello, g *group) (*conn,
 	}
 	if err != nil {
 		c.Close()
-		return nil, fmt.Errorf("the node at %s %w", addr, err)
+		return nil, fmt.Errorf("handshake with %s: %w", addr, err)
 	}
 	return c, c.SetDeadline(time.Time{})
 }

@@ -1,6 +1,7 @@
 package mesh
 
 import (
+	"cmp"
 	"crypto/tls"
 	"encoding/binary"
 	"encoding/json"
@@ -11,6 +12,7 @@ import (
 	"net"
 	"os"
 	"strings"
+	"syscall"
 
 	"github.com/rlstore/rlstore/api"
 )
@@ -132,6 +134,17 @@ func CertificateError(err error) error {
 	return nil
 }
 
+// Cause returns the part of a call's error that an operator needs, such as "connection refused".
+func Cause(err error) error {
+	if refused, ok := errors.AsType[*RefusedError](err); ok {
+		return refused
+	}
+	if errno, ok := errors.AsType[syscall.Errno](err); ok {
+		return errno
+	}
+	return cmp.Or(CertificateError(err), err)
+}
+
 // explainReadError rewords certificate errors and timeouts during a handshake.
 func explainReadError(err error) error {
 	if cause := CertificateError(err); cause != nil {
@@ -149,7 +162,7 @@ type RefusedError struct {
 	Retryable bool   // it may accept later, for example after it has joined a cluster
 }
 
-func (e *RefusedError) Error() string { return e.Reason }
+func (e *RefusedError) Error() string { return "it " + e.Reason }
 
 // The first byte of the answer to a hello.
 const (
@@ -171,9 +184,6 @@ func (e *RefusedError) answer() []byte {
 	return append([]byte{status, byte(len(reason))}, reason...)
 }
 
-// ErrHTTPPort means that an address names a node's HTTP port instead of its raft port.
-var ErrHTTPPort = errors.New("speaks HTTP, so this is the wrong port; use the raft port, by default 9101")
-
 // readAnswer reads the answer to a hello without reading past it.
 func readAnswer(r io.Reader) error {
 	b := make([]byte, 2, 2+255)
@@ -184,13 +194,13 @@ func readAnswer(r io.Reader) error {
 	}
 	switch {
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-		return errors.New("closed the connection during the handshake; if it uses TLS, set --certs-dir on this node, too")
+		return errors.New("it closed the connection during the handshake; if it uses TLS, set --certs-dir on this node, too")
 	case err != nil:
-		return fmt.Errorf("did not finish the handshake: %w", err)
+		return fmt.Errorf("it did not finish the handshake: %w", err)
 	case string(b) == "HT":
-		return ErrHTTPPort
+		return refuseForNow("speaks HTTP, so this is the wrong port; use the raft port, by default 9101")
 	case b[0] > statusRetryable:
-		return fmt.Errorf("is not an rlstore node: it answered with 0x%x", b)
+		return fmt.Errorf("it is not an rlstore node: it answered with 0x%x", b)
 	case b[0] != statusAccepted:
 		return &RefusedError{Reason: printable(string(b[2:])), Retryable: b[0] == statusRetryable}
 	}
