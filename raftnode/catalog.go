@@ -5,7 +5,6 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
-	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/peers"
 )
 
@@ -97,12 +96,4 @@ func (n *Node) checkNoRootToken() error {
 		}
 	}
 	return nil
-}
-
-// saveAuth keeps node.json up to date for [Node.AuthEnabled].
-func (n *Node) saveAuth(context.Context) {
-	current, auth := n.CatalogCurrent(), n.catalog.View().Auth
-	if current && n.identity.Get().Auth != auth {
-		n.remember("whether requests need a token", func(id *disk.Identity) { id.Auth = auth })
-	}
 }

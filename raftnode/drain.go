@@ -70,3 +70,12 @@ func (n *Node) Drain(ctx context.Context) error {
 
 // mustNotLead reports whether this node should lead nothing.
 func (n *Node) mustNotLead() bool { return n.leadBans.Load() > 0 || n.DiskLow() }
+
+// moveLeaders spreads the leaders over the nodes, or hands over what this node must not lead.
+func (n *Node) moveLeaders(ctx context.Context) {
+	if n.mustNotLead() {
+		n.groups.TryHandOver(ctx)
+	} else {
+		n.groups.Balance(ctx)
+	}
+}

@@ -29,7 +29,7 @@ func TestFollowersElectSoonerIfTheLeadersProcessHasEnded(t *testing.T) {
 	followers := []int{0, 2}
 	for _, i := range followers {
 		testutil.Eventually(t, "a follower halves its timeouts", func() bool { return hasTimeouts(c.nodes[i].groups.All()[1], slowTimeout/2) })
-		c.nodes[i].onDisconnect(t.Context(), gone) // another connection
+		c.nodes[i].onDisconnect(t.Context(), string(gone)) // another connection
 	}
 	c.close(1)
 	c.mustTake(1)

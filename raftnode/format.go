@@ -36,14 +36,6 @@ func (n *Node) FinalizeUpgrade(ctx context.Context) error {
 	return err
 }
 
-// saveFormat writes the cluster's format to node.json, where older versions find it before they open
-// anything else.
-func (n *Node) saveFormat() {
-	if n.groups.ActiveFormat() > max(1, n.identity.Get().ClusterFormat) {
-		n.remember("the cluster's format", func(id *disk.Identity) { id.ClusterFormat = n.groups.ActiveFormat() })
-	}
-}
-
 // checkFormat returns an error if this build is too old for a data directory.
 func checkFormat(id disk.Identity, dir string) error {
 	if id.ClusterFormat > header.Newest {

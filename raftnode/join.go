@@ -62,7 +62,7 @@ func (n *Node) handleAdmit(ctx context.Context, m member.Member) (any, error) {
 	switch {
 	case err != nil:
 		return nil, err
-	case n.peers.IsRemoved(m.ID):
+	case n.isRemoved(m.ID):
 		return nil, group.RemovedProblem(m.ID)
 	case n.needsApproval(catalog, m):
 		return catalog.Members(), nil

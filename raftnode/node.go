@@ -3,7 +3,6 @@ package raftnode
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"net"
 	"sync"
@@ -105,23 +104,18 @@ func newNode(cfg Config, boot bootstrap.Config, data disk.Disk, id *disk.Identit
 	n.ctx, n.stop = context.WithCancel(context.Background())
 	n.space.Store(&diskSpace{})
 	n.port = mesh.New(mesh.Config{
-		Listener: cfg.Listener, Advertise: cfg.RaftAdvertise, Self: n.hello,
-		Dial: cfg.Dial, OnDisconnect: func(ctx context.Context, id string) { n.onDisconnect(ctx, member.ID(id)) }, Logger: n.logger,
+		Listener: cfg.Listener, Advertise: cfg.RaftAdvertise, Dial: cfg.Dial, Logger: n.logger,
+		Self: n.hello, OnDisconnect: n.onDisconnect,
 	})
 	n.peers = peers.New(peers.Config{
-		Self: n.self, Members: id.Get().Members, Port: n.port, Clock: n.steady, Status: n.status, Joined: n.joinedMembers,
-		IsRemoved: func(id member.ID) bool { return n.catalog.View().IsRemoved(string(id)) },
-		Save: func(members []member.Member) error {
-			return id.Update(func(id *disk.Identity) error { id.Members = members; return nil })
-		},
-		OnFatal: n.fail, Logger: n.logger,
+		Self: n.self, Members: id.Get().Members, Port: n.port, Clock: n.steady, Logger: n.logger,
+		Status: n.status, Joined: n.joinedMembers, IsRemoved: n.isRemoved, OnMove: n.saveIdentity, OnFatal: n.fail,
 	})
 	n.groups = group.New(group.Config{
 		Self: n.self, DataDir: cfg.DataDir, Disk: data, Identity: id, Port: n.port, Peers: n.peers, Catalog: n.catalog,
-		Steady: n.steady, WallClock: cfg.WallClock, Logger: n.logger, QuotaBytes: cfg.QuotaBytes, ElectionTimeout: cfg.ElectionTimeout,
-		DiskFull: func() bool { return n.space.Load().isFull() },
-		OnApply:  n.onApply, OnEvents: cfg.OnEvents,
-		OnFatal: func(err error) { n.fail(fmt.Errorf("%s: %w", cfg.DataDir, err)) },
+		Steady: n.steady, WallClock: cfg.WallClock, Logger: n.logger,
+		QuotaBytes: cfg.QuotaBytes, ElectionTimeout: cfg.ElectionTimeout,
+		DiskFull: n.diskFull, OnApply: n.onApply, OnEvents: cfg.OnEvents, OnFatal: n.fail,
 	})
 	n.Takes = n.groups.Router()
 	n.Backups = &backup.Service{
@@ -185,15 +179,8 @@ func (n *Node) startTasks(ctx context.Context) {
 	every(time.Second, n.checkSpace)
 	every(leaderlessAfter, n.warnIfLeaderless)
 	every(time.Second, n.requireAuth)
-	every(time.Second, func(context.Context) { n.saveFormat() }) // installing a snapshot can change it, too
-	every(time.Second, n.saveAuth)
-	every(balanceEvery, func(ctx context.Context) {
-		if n.mustNotLead() {
-			n.groups.TryHandOver(ctx)
-		} else {
-			n.groups.Balance(ctx)
-		}
-	})
+	every(time.Second, func(context.Context) { n.saveIdentity() })
+	every(balanceEvery, n.moveLeaders)
 	every(balanceEvery, n.groups.Promote)
 
 	n.tasks.Go(func() { n.bootstrap.CheckJoin(ctx) })
@@ -213,17 +200,33 @@ func (n *Node) takeDueSnapshots(ctx context.Context) {
 // onApply runs after a group has applied a command.
 func (n *Node) onApply(id uint32, l *raft.Log) {
 	if id == group.CatalogID {
-		n.saveFormat()
+		n.saveIdentity()
 	}
 	if n.cfg.OnApply != nil {
 		n.cfg.OnApply(id, l)
 	}
 }
 
-// remember changes node.json for a background task, which tries again if that fails.
-func (n *Node) remember(what string, change func(*disk.Identity)) {
-	if err := n.identity.Update(func(id *disk.Identity) error { change(id); return nil }); err != nil {
-		n.logger.Warn("could not record in node.json "+what+"; trying again", "error", err)
+// saveIdentity keeps node.json up to date with what the node needs at its next start, before it has a catalog:
+//
+//   - The members. A node that restarts at a new address can find its peers only through the saved addresses.
+//   - The cluster's format, so that an older version stops before it opens anything else.
+//   - Whether requests need a token. See [Node.AuthEnabled].
+//
+// It runs when one of these may have changed, and also every second, in case a write has failed.
+func (n *Node) saveIdentity() {
+	err := n.identity.Update(func(id *disk.Identity) error {
+		id.Members = n.peers.Members()
+		if format := n.groups.ActiveFormat(); format > 1 { // 1 is stored as 0
+			id.ClusterFormat = format
+		}
+		if n.CatalogCurrent() {
+			id.Auth = n.Catalog().Auth
+		}
+		return nil
+	})
+	if err != nil {
+		n.logger.Warn("could not update node.json; trying again", "error", err)
 	}
 }
 

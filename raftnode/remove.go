@@ -50,7 +50,7 @@ func (n *Node) remove(ctx context.Context, name string, expected member.ID) erro
 	if expected != "" && id != expected {
 		return nil
 	}
-	if !n.peers.IsRemoved(id) {
+	if !n.isRemoved(id) {
 		if _, err := n.ChangeCatalog(ctx, catalogfsm.Command{RemoveMember: &catalogfsm.RemoveMember{ID: string(id)}}); err != nil {
 			return err
 		}
@@ -103,7 +103,9 @@ func (n *Node) recordOwnRemoval(context.Context) {
 	saysRemoved := func(m member.Member) bool { s, _ := n.peers.Status(m.ID); return s.YouAreRemoved }
 	if !n.RemovalRecorded() && (n.removalBegun() || slices.ContainsFunc(n.peers.Members(), saysRemoved)) {
 		n.logger.Error(removedMessage)
-		n.remember("that this node was removed", func(id *disk.Identity) { id.Removed = true })
+		if err := n.identity.Update(func(id *disk.Identity) error { id.Removed = true; return nil }); err != nil {
+			n.logger.Warn("could not record the removal in node.json; trying again", "error", err)
+		}
 	}
 	if n.RemovalRecorded() {
 		for _, g := range n.groups.All() {
@@ -112,8 +114,11 @@ func (n *Node) recordOwnRemoval(context.Context) {
 	}
 }
 
+// isRemoved reports whether the cluster has removed a node, or has begun to.
+func (n *Node) isRemoved(id member.ID) bool { return n.Catalog().IsRemoved(string(id)) }
+
 // removalBegun reports whether the removal of this node has begun. From then on, catalog changes may not reach it.
-func (n *Node) removalBegun() bool { return n.RemovalRecorded() || n.peers.IsRemoved(n.self.ID) }
+func (n *Node) removalBegun() bool { return n.RemovalRecorded() || n.isRemoved(n.self.ID) }
 
 // RemovalRecorded reports whether this node has recorded its removal in node.json, which it does within a second
 // after the removal has begun. Until then it still decides takes, so that few fail while it hands over.

@@ -66,3 +66,6 @@ func (n *Node) handOverInBackground(ctx context.Context) {
 
 // DiskLow reports whether the disk is almost full.
 func (n *Node) DiskLow() bool { return n.space.Load().isLow() }
+
+// diskFull reports whether the node must not accept any more entries.
+func (n *Node) diskFull() bool { return n.space.Load().isFull() }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -95,12 +96,12 @@ func OpenIdentity(d Disk, path string) (*IdentityFile, error) {
 func (f *IdentityFile) Get() Identity { return *f.current.Load() }
 
 // Update changes the identity on disk and then in memory. If change or the write fails, the
-// identity stays as it was.
+// identity stays as it was. If nothing has changed, it writes nothing.
 func (f *IdentityFile) Update(change func(*Identity) error) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	next := f.Get()
-	if err := change(&next); err != nil {
+	if err := change(&next); err != nil || reflect.DeepEqual(next, f.Get()) {
 		return err
 	}
 	if err := next.Save(f.disk); err != nil {
@@ -152,32 +153,16 @@ func (id Identity) Save(d Disk) error {
 	return nil
 }
 
-// decodeIdentity checks everything that the node relies on later.
+// decodeIdentity checks the format and the checksum. It trusts the rest, because the node checked that before it
+// wrote it.
 func decodeIdentity(b []byte) (id Identity, err error) {
-	if err := json.Unmarshal(b, &id); err != nil {
+	switch err := json.Unmarshal(b, &id); {
+	case err != nil:
 		return id, err
-	}
-	if id.Format != format {
+	case id.Format != format:
 		return id, fmt.Errorf("format %d", id.Format)
-	}
-	if id.Sum != id.sum() {
+	case id.Sum != id.sum():
 		return id, errChecksum
-	}
-	if err := id.NodeID.Check(); err != nil {
-		return id, err
-	}
-	if id.ClusterID != "" || id.Complete {
-		if err := member.CheckCluster(id.ClusterID, id.Shards, id.Members); err != nil {
-			return id, err
-		}
-	}
-	for _, r := range id.Repairs {
-		if int64(r.Group) > int64(id.Shards) {
-			return id, fmt.Errorf("shard %d is marked as lost, but the shard count is %d", r.Group, id.Shards)
-		}
-	}
-	if id.Bootstrap != nil {
-		return id, id.Bootstrap.Check()
 	}
 	return id, nil
 }

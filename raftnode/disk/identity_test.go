@@ -3,6 +3,7 @@ package disk
 import (
 	"bytes"
 	"encoding/json"
+	"os"
 	"reflect"
 	"strings"
 	"testing"
@@ -59,4 +60,22 @@ func FuzzIdentity(f *testing.F) {
 			t.Fatalf("%s came back as %+v", once, read)
 		}
 	})
+}
+
+func TestAFailedUpdateIsWrittenByTheNextOneAndOnlyOnce(t *testing.T) {
+	dir := &Dir{path: t.TempDir()}
+	file, err := OpenIdentity(dir, dir.path)
+	testutil.Must(t, err)
+	enableAuth := func() error { return file.Update(func(id *Identity) error { id.Auth = true; return nil }) }
+
+	testutil.Must(t, os.Remove(dir.path))
+	if enableAuth() == nil || file.Get().Auth {
+		t.Fatal("an update has succeeded without a directory")
+	}
+	testutil.Must(t, os.Mkdir(dir.path, 0o700))
+	testutil.Must(t, enableAuth())
+	testutil.Equal(t, "auth is on disk", RequiresTokens(dir.path), true)
+
+	testutil.Must(t, os.RemoveAll(dir.path))
+	testutil.Must(t, enableAuth()) // it has nothing to write
 }

@@ -143,7 +143,8 @@ func (gs *Groups) openGroup(id uint32, founders []member.Member, complete bool) 
 	g.Replica, err = replica.Open(replica.Config{
 		ID: id, NodeID: g.self, Machine: machine, Time: g.time, Disk: cfg.Disk, Port: cfg.Port, Addresses: cfg.Peers,
 		Format: cfg.activeFormat, RepairState: g.repairState, DiskFull: cfg.DiskFull,
-		OnApply: cfg.OnApply, OnEvents: cfg.OnEvents, OnFatal: cfg.OnFatal,
+		OnApply: cfg.OnApply, OnEvents: cfg.OnEvents,
+		OnFatal:         func(err error) { cfg.OnFatal(fmt.Errorf("%s: %w", cfg.DataDir, err)) },
 		ElectionTimeout: cfg.ElectionTimeout, Logger: g.logger,
 	}, founders, complete)
 	if err != nil {

@@ -41,7 +41,7 @@ func (id ID) String() string { return id.Name() }
 // LogValue implements [slog.LogValuer].
 func (id ID) LogValue() slog.Value { return slog.StringValue(id.Name()) }
 
-// Check validates an id from a file or another node.
+// Check validates an id from another node.
 func (id ID) Check() error {
 	if api.CheckNodeID(id.Name()) != nil || len(id) > maxIDLength {
 		return fmt.Errorf("%.80q is not a node id", string(id))
@@ -102,8 +102,8 @@ func NewClusterID() string {
 	return hex.EncodeToString(id)
 }
 
-// CheckCluster validates a cluster's description from a peer or a file. A bad one could make the node open
-// too many groups, or write a node.json that it can't read back.
+// CheckCluster validates a cluster's description from a peer. A bad one could make the node open too many
+// groups.
 func CheckCluster(id string, shards int, members []Member) error {
 	if b, err := hex.DecodeString(id); err != nil || len(b) != clusterIDBytes {
 		return fmt.Errorf("%.40q is not a cluster id", id)

@@ -35,7 +35,6 @@ func (t *Tracker) Run(ctx context.Context, hurry func() bool) {
 // AskAll asks every other member for its status once.
 func (t *Tracker) AskAll(ctx context.Context) {
 	t.syncMembers()
-	t.save()
 	var wg sync.WaitGroup
 	for _, m := range t.Others() {
 		wg.Go(func() { _, _ = t.Ask(ctx, m) })
@@ -111,11 +110,12 @@ func (t *Tracker) record(ctx context.Context, s Status, cluster string) (firstAt
 	if s.ID == t.cfg.Self.ID || s.ClusterID != cluster {
 		return ""
 	}
-	switch known, isMember := t.Member(s.ID); {
+	known, isMember := t.Member(s.ID)
+	switch {
 	case cluster == "" || !isMember:
 		t.addNew(s.Member)
+		return ""
 	case s.Raft == known.Raft:
-		t.update(known, s)
 	case t.isDuplicate(ctx, known, s):
 		t.duplicateWarning.Do(func() {
 			t.cfg.Logger.Error("two processes are running with the same node identity; ignoring the newer one. "+
@@ -123,8 +123,12 @@ func (t *Tracker) record(ctx context.Context, s Status, cluster string) (firstAt
 				"peer", s.ID, "raft", known.Raft, "ignored", s.Raft)
 		})
 		return known.Raft
-	case ctx.Err() == nil: // isDuplicate had time to check, so the member has moved
-		t.update(known, s)
+	case ctx.Err() != nil: // isDuplicate had no time to check
+		return ""
+	}
+	if t.update(known, s) && s.Member != known {
+		t.cfg.Logger.Info("a peer has new addresses", "peer", s.ID, "raft", s.Raft, "http", s.HTTP)
+		t.cfg.OnMove()
 	}
 	return ""
 }
@@ -138,26 +142,24 @@ func (t *Tracker) isDuplicate(ctx context.Context, known member.Member, s Status
 	return err == nil && old.ClusterID == s.ClusterID && old.Process != s.Process
 }
 
-// update stores the status of a member, unless its addresses are no longer the known ones.
-func (t *Tracker) update(known member.Member, s Status) {
-	defer t.save()
+// update stores the status of a member. It returns false if the status is outdated, or if the member's addresses
+// are no longer the known ones. The next status comes in a second.
+func (t *Tracker) update(known member.Member, s Status) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p := t.members[s.ID]
 	switch {
 	case p == nil || p.Member != known:
-		return // the next status comes in a second
+		return false
 	case s.Asked.IsZero(): // the peer's own request, which may be arbitrarily old
 		p.Member, p.Draining = s.Member, s.Draining
 	case s.Asked.Before(p.ignoreBefore):
-		return
+		return false
 	default:
 		p.Status, p.ignoreBefore = s, s.Asked
 	}
 	p.lastHeard = time.Now()
-	if s.Raft != known.Raft {
-		t.cfg.Logger.Info("a peer has new addresses", "peer", s.ID, "raft", s.Raft, "http", s.HTTP)
-	}
+	return true
 }
 
 // duplicateNodeError is the error if another process, at addr, runs as the same node. Neither can

@@ -57,8 +57,8 @@ type Config struct {
 	Joined func() []member.Member
 	// IsRemoved reports whether the cluster has removed a node.
 	IsRemoved func(id member.ID) bool
-	// Save stores the members for the next start. It runs after each change.
-	Save func(members []member.Member) error
+	// OnMove runs after a member has announced new addresses.
+	OnMove func()
 	// OnFatal gets an error if this process must end, because an older one runs as the same node.
 	OnFatal func(error)
 	Logger  *slog.Logger
@@ -69,10 +69,6 @@ type Tracker struct {
 	cfg              Config
 	process          string // random at each start
 	duplicateWarning rate.Sometimes
-
-	saving     sync.Mutex      // held by save, so that the newest members are saved last
-	saved      []member.Member // what Save last stored; guarded by saving
-	saveFailed bool            // whether the last Save failed; guarded by saving
 
 	mu       sync.Mutex                  // guards the rest
 	members  map[member.ID]*peer         // by id, this node included
@@ -130,24 +126,6 @@ func (t *Tracker) syncMembers() {
 	}
 }
 
-// save stores the members if they have changed. Call it promptly: a node that restarts at a new address can
-// find its peers only through the saved addresses.
-func (t *Tracker) save() {
-	t.saving.Lock()
-	defer t.saving.Unlock()
-	members := t.Members()
-	if slices.Equal(members, t.saved) {
-		return
-	}
-	err := t.cfg.Save(members)
-	if err == nil {
-		t.saved = members
-	} else if !t.saveFailed {
-		t.cfg.Logger.Warn("could not save the addresses of the peers; trying again until it works", "error", err)
-	}
-	t.saveFailed = err != nil
-}
-
 // Member returns the addresses of a member.
 func (t *Tracker) Member(id member.ID) (m member.Member, ok bool) {
 	t.mu.Lock()
@@ -202,15 +180,10 @@ func (t *Tracker) addNew(m member.Member) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.newNodes[m] = time.Now()
-	for other := range t.newNodes {
-		if len(t.newNodes) <= MaxNewNodes {
-			break
-		}
-		if other != m {
-			delete(t.newNodes, other)
-		}
+	if _, known := t.newNodes[m]; !known && len(t.newNodes) == MaxNewNodes {
+		delete(t.newNodes, slices.Collect(maps.Keys(t.newNodes))[rand.IntN(MaxNewNodes)])
 	}
+	t.newNodes[m] = time.Now()
 }
 
 // Status returns the last answer of another member. If the member is unreachable, ok is false and only

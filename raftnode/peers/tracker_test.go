@@ -2,13 +2,13 @@ package peers
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -38,8 +38,8 @@ func startTracker(t *testing.T, id, cluster string, l net.Listener, cfg Config) 
 	cfg.Port, cfg.Self = port, member.Member{ID: member.ID(id), Raft: l.Addr().String()}
 	cfg.Clock = clustertime.NewSteady(clustertime.MonotonicClock)
 	cfg.IsRemoved = func(member.ID) bool { return false }
-	if cfg.Save == nil {
-		cfg.Save = func([]member.Member) error { return nil }
+	if cfg.OnMove == nil {
+		cfg.OnMove = func() {}
 	}
 	if cfg.Status == nil {
 		cfg.Status = func() Status { return Status{ClusterID: cluster} }
@@ -61,17 +61,17 @@ func TestANodeCanMoveWhateverUsesItsOldAddress(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			old := listen(t)
-			saved := make(chan []member.Member, 9)
+			var moved atomic.Bool
 			a := startTracker(t, "a", "c1", listen(t), Config{
 				Members: []member.Member{{ID: "b", Raft: old.Addr().String()}},
-				Save:    func(m []member.Member) error { saved <- m; return nil },
+				OnMove:  func() { moved.Store(true) },
 			})
 			take(old)
 			b := startTracker(t, "b", "c1", listen(t), Config{})
-			for len(saved) == 0 {
+			for !moved.Load() {
 				_, _ = b.Ask(t.Context(), a.cfg.Self) // may end before a has checked the old address
 			}
-			if got := <-saved; !slices.Equal(got, []member.Member{a.cfg.Self, b.cfg.Self}) {
+			if got := a.Members(); !slices.Equal(got, []member.Member{a.cfg.Self, b.cfg.Self}) {
 				t.Errorf("the members are %v, want b at %s", got, b.cfg.Self.Raft)
 			}
 		})
@@ -155,26 +155,6 @@ func TestMembersComeAndGoWithTheirGroups(t *testing.T) {
 	a.AskAll(t.Context())
 	if _, ok := a.Member("b"); ok {
 		t.Error("a member that has left was not forgotten")
-	}
-}
-
-func TestSavingTheMembersIsRetriedUntilItSucceeds(t *testing.T) {
-	saves := 0
-	a := startTracker(t, "a", "c1", listen(t), Config{
-		Joined: func() []member.Member { return nil },
-		Save: func([]member.Member) error {
-			saves++
-			if saves < 3 {
-				return errors.New("the disk is full")
-			}
-			return nil
-		},
-	})
-	for range 5 {
-		a.AskAll(t.Context())
-	}
-	if saves != 3 {
-		t.Errorf("%d attempts, want 3", saves)
 	}
 }
 
