@@ -26,128 +26,130 @@ func (p *Port) accept() {
 			}
 			continue
 		}
-		if c, err := p.track(nc, nil); err == nil {
-			p.startHandshake(c)
-			p.spawn(func() { p.serve(c) })
-		}
+		h := p.startHandshake(closeWith(p.ctx, nc))
+		p.spawn(func() { p.serve(h) })
 	}
 }
 
+// handshake is an accepted connection that has not finished its handshake.
+type handshake struct {
+	conn net.Conn
+	from string // see clientip.Key
+}
+
 // startHandshake counts c against maxHandshakes, and evicts another connection if necessary.
-func (p *Port) startHandshake(c *conn) {
-	c.from = clientip.Key(clientip.Parse(c.RemoteAddr().String()))
+func (p *Port) startHandshake(c net.Conn) *handshake {
+	h := &handshake{c, clientip.Key(clientip.Parse(c.RemoteAddr().String()))}
 	p.mu.Lock()
-	p.handshakes = append(p.handshakes, c)
-	var oldest *conn
+	p.handshakes = append(p.handshakes, h)
+	var oldest *handshake
 	if len(p.handshakes) > maxHandshakes {
-		i := oldestOfBusiest(p.handshakes)
-		oldest = p.handshakes[i]
-		p.handshakes = slices.Delete(p.handshakes, i, i+1)
+		oldest = oldestOfBusiest(p.handshakes)
 	}
 	p.mu.Unlock()
 	if oldest != nil {
 		p.warn("too many connections have not finished their handshake; closed the oldest one from this address",
-			"remote", oldest.RemoteAddr())
-		oldest.Close()
+			"remote", oldest.conn.RemoteAddr())
+		p.endHandshake(oldest)
+		oldest.conn.Close()
 	}
+	return h
 }
 
-// oldestOfBusiest returns the index of the oldest connection from the network with the most connections.
-func oldestOfBusiest(list []*conn) (at int) {
+// oldestOfBusiest returns the oldest handshake from the network with the most handshakes.
+func oldestOfBusiest(list []*handshake) *handshake {
 	count := map[string]int{}
-	for _, c := range list {
-		count[c.from]++
+	for _, h := range list {
+		count[h.from]++
 	}
-	for i, c := range list {
-		if count[c.from] > count[list[at].from] {
-			at = i
-		}
-	}
-	return at
+	return slices.MaxFunc(list, func(a, b *handshake) int { return count[a.from] - count[b.from] }) // the first of equals
 }
 
-func (p *Port) endHandshake(c *conn) {
+func (p *Port) endHandshake(h *handshake) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.handshakes = slices.DeleteFunc(p.handshakes, func(other *conn) bool { return other == c })
+	p.handshakes = slices.DeleteFunc(p.handshakes, func(other *handshake) bool { return other == h })
 }
 
 // serve performs the handshake on an accepted connection. Then it hands the connection to its
 // Raft group, or answers its calls.
-func (p *Port) serve(c *conn) {
-	h, err := p.acceptHandshake(c)
-	p.endHandshake(c)
+func (p *Port) serve(h *handshake) {
+	from, g, err := p.acceptHandshake(h.conn)
+	p.endHandshake(h)
 	switch {
 	case err != nil:
-		c.Close()
-	case c.group != nil:
-		c.group.offer(c)
+		h.conn.Close()
+	case g != nil:
+		g.offer(h.conn)
 	default:
-		p.serveCalls(c, h.From)
+		p.serveCalls(h.conn, from)
 	}
 }
 
-// acceptHandshake is the accepting side of the handshake.
-func (p *Port) acceptHandshake(c *conn) (h hello, err error) {
+// acceptHandshake is the accepting side of the handshake. g is nil if the connection is for calls.
+func (p *Port) acceptHandshake(c net.Conn) (from Identity, g *group, err error) {
 	c.SetDeadline(time.Now().Add(p.handshakeTimeout))
-	remote := slog.String("remote", c.RemoteAddr().String())
-	h, err = readHello(c)
-	if errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) {
-		return h, err // a port scan or health check, or startHandshake closed it
-	}
-	var refused *RefusedError
+	h, err := readHello(c)
 	if err == nil {
-		err = p.admit(c, h)
+		g, err = p.admit(h)
 	}
+	if err != nil {
+		p.refuse(c, h.From, err)
+		return from, nil, err
+	}
+	if _, err := c.Write(accepted); err != nil {
+		return from, nil, err
+	}
+	return h.From, g, c.SetDeadline(time.Time{})
+}
+
+// refuse logs why a handshake has failed, and tells the other side if it is a node or an HTTP client.
+func (p *Port) refuse(c net.Conn, from Identity, err error) {
+	remote := slog.String("remote", c.RemoteAddr().String())
+	var refused *RefusedError
 	switch {
+	case errors.Is(err, io.EOF), errors.Is(err, net.ErrClosed): // a port scan or health check, or it was evicted
 	case errors.As(err, &refused):
 		log := p.warn
 		if refused.Retryable {
 			log = p.cfg.Logger.Debug
 		}
-		log("refused a connection from a node", remote, "peer", printable(h.From.NodeID), "reason", refused.Reason)
+		log("refused a connection from a node", remote, "peer", printable(from.NodeID), "reason", refused.Reason)
 		c.Write(refused.answer())
-		return h, err
-	case err != nil:
+	default:
 		if errors.Is(err, errHTTP) {
 			answerHTTP(c)
 		}
 		p.warn("closed a connection during the handshake", remote, "reason", err)
-		return h, err
 	}
-	if _, err = c.Write(accepted); err != nil {
-		return h, err
-	}
-	return h, c.SetDeadline(time.Time{})
 }
 
-// admit returns a *RefusedError if this node must not accept the connection. It sets the
-// group of a Raft stream.
-func (p *Port) admit(c *conn, h hello) error {
+// admit returns the group of a Raft stream, or nil for calls. If this node must not accept the connection, the
+// error is a *RefusedError.
+func (p *Port) admit(h hello) (*group, error) {
 	self := p.cfg.Self()
 	switch {
 	case inDifferentClusters(self, h.From):
-		return &RefusedError{Reason: "belongs to another cluster"}
+		return nil, &RefusedError{Reason: "belongs to another cluster"}
 	case self.Format > max(1, h.From.NewestFormat):
-		return refuseForNow("uses format %d, which needs a newer version of rlstore on this node", self.Format)
+		return nil, refuseForNow("uses format %d, which needs a newer version of rlstore on this node", self.Format)
 	case h.From.Format > self.NewestFormat:
-		return refuseForNow("needs a newer version of rlstore for format %d", h.From.Format)
+		return nil, refuseForNow("needs a newer version of rlstore for format %d", h.From.Format)
 	case h.To != "" && h.To != self.NodeID:
-		return refuseForNow("is %s, not %s", self.NodeID, printable(h.To))
+		return nil, refuseForNow("is %s, not %s", self.NodeID, printable(h.To))
 	case h.protocol == protocolCalls:
-		return nil
+		return nil, nil
 	case self.ClusterID == "":
-		return refuseForNow("is not in a cluster yet")
+		return nil, refuseForNow("is not in a cluster yet")
 	case h.From.ClusterID == "":
-		return &RefusedError{Reason: "is in a cluster, but the connecting node is not"}
+		return nil, &RefusedError{Reason: "is in a cluster, but the connecting node is not"}
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	c.group = p.groups[h.Group]
-	if c.group == nil {
-		return refuseForNow("does not know about shard %d yet", h.Group)
+	if g := p.groups[h.Group]; g != nil && g.ctx.Err() == nil {
+		return g, nil
 	}
-	return nil
+	return nil, refuseForNow("does not know about shard %d yet", h.Group)
 }
 
 func refuseForNow(format string, args ...any) error {

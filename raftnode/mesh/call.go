@@ -104,7 +104,7 @@ func (p *Port) client(ctx context.Context, key clientKey) (*client, error) {
 	key.self = p.cfg.Self()
 	p.mu.Lock()
 	c := p.clients[key]
-	if c == nil && !p.closed {
+	if c == nil && p.ctx.Err() == nil {
 		c = &client{ready: make(chan struct{}), calls: map[uint64]chan frame{}}
 		p.clients[key] = c
 		p.tasks.Go(func() { p.connect(c, key) })
@@ -128,7 +128,7 @@ func (p *Port) connect(c *client, key clientKey) {
 		defer p.mu.Unlock()
 		delete(p.clients, key)
 	}
-	conn, err := p.dial(p.ctx, key.addr, hello{protocol: protocolCalls, From: key.self}, nil)
+	conn, err := p.dial(p.ctx, key.addr, hello{protocol: protocolCalls, From: key.self})
 	if err != nil {
 		forget()
 		c.err = err

@@ -40,7 +40,7 @@ func TestConcurrentCallsGetTheirOwnReplies(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	if n := a.openConns(); n != 1 {
+	if n := len(a.openConns()); n != 1 {
 		t.Errorf("%d connections to one address, want 1", n)
 	}
 }
@@ -125,9 +125,9 @@ func TestAConnectionEndsWhenTheNodeJoinsAnotherCluster(t *testing.T) {
 }
 
 func TestClosingAConnectionEndsItsCalls(t *testing.T) {
-	for name, end := range map[string]func(*Port){
-		"the network fails": func(p *Port) { p.closeConns(func(*conn) bool { return true }) },
-		"the node closes":   func(p *Port) { p.Close() },
+	for name, end := range map[string]func(*testPort){
+		"the network fails": func(p *testPort) { p.openConns()[0].Close() },
+		"the node closes":   func(p *testPort) { p.Close() },
 	} {
 		const calls = 5
 		entered, ended := make(chan struct{}, calls), make(chan struct{}, calls)
@@ -151,7 +151,7 @@ func TestClosingAConnectionEndsItsCalls(t *testing.T) {
 		for range calls {
 			<-entered
 		}
-		end(b.Port)
+		end(b)
 		for range calls {
 			<-ended
 			err := <-results
@@ -269,7 +269,7 @@ func TestAnInvalidFrameClosesTheConnection(t *testing.T) {
 		"a tiny frame":      {0, 0, 0, 3, 0, 0, 0, 0, 0, 0, 0, 1, 1, 0},
 	} {
 		p := newTestPort(t, 1, func(p *Port) { p.handle(1, echo) })
-		conn, err := p.dial(t.Context(), p.addr, hello{protocol: protocolCalls}, nil)
+		conn, err := p.dial(t.Context(), p.addr, hello{protocol: protocolCalls})
 		testutil.Must(t, err)
 		conn.Write(bytes)
 		conn.SetReadDeadline(time.Now().Add(time.Minute))

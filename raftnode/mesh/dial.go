@@ -23,22 +23,19 @@ func DialTCP(ctx context.Context, addr string) (net.Conn, error) {
 }
 
 // dial connects to a node and does the dialing side of the handshake. addr comes from
-// AddrOf; with a plain host:port, any node may answer. g is nil for calls.
-func (p *Port) dial(ctx context.Context, addr string, h hello, g *group) (*conn, error) {
+// AddrOf; with a plain host:port, any node may answer. The connection is closed when ctx ends.
+func (p *Port) dial(ctx context.Context, addr string, h hello) (net.Conn, error) {
 	if i := strings.LastIndexByte(addr, '@'); i >= 0 {
 		h.To, addr = addr[:i], addr[i+1:]
 	}
-	ctx, cancel := context.WithTimeout(ctx, p.handshakeTimeout)
+	deadline := time.Now().Add(p.handshakeTimeout)
+	dialCtx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
-	nc, err := p.cfg.Dial(ctx, addr)
+	c, err := p.cfg.Dial(dialCtx, addr)
 	if err != nil {
 		return nil, err
 	}
-	c, err := p.track(nc, g)
-	if err != nil {
-		return nil, err
-	}
-	deadline, _ := ctx.Deadline()
+	c = closeWith(ctx, c)
 	c.SetDeadline(deadline)
 	if _, err = c.Write(h.encode()); err == nil {
 		err = readAnswer(c)
@@ -72,9 +69,8 @@ func PortRefuses(ctx context.Context, dial func(context.Context, string) (net.Co
 // waits longer than that for a handshake. The kernel may accept a connection for a process that
 // is exiting, and then close it at once.
 func closedByPeer(ctx context.Context, conn net.Conn) bool {
-	stop := context.AfterFunc(ctx, func() { conn.Close() })
+	conn = closeWith(ctx, conn)
 	defer conn.Close()
-	defer stop()
 	_, _ = conn.Read(make([]byte, 1))
 	return ctx.Err() == nil
 }

@@ -27,7 +27,6 @@ const (
 	maxFrame    = 16 << 20 // bytes, header included
 	maxPayload  = maxFrame - frameHeader
 
-	numMethods   = 126 // how many methods can have a handler
 	methodCancel = 126
 	methodPing   = 127
 	replyBit     = 0x80

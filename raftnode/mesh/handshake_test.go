@@ -177,7 +177,7 @@ func TestStrangersCannotInterruptAHandshake(t *testing.T) {
 	defer node.Close()
 	good := hello{protocol: protocolCalls, From: Identity{ClusterID: "c1", NodeID: "n1"}}.encode()
 	node.Write(good[:5])
-	testutil.Eventually(t, "the port has accepted it", func() bool { return p.openConns() == 1 })
+	testutil.Eventually(t, "the port has accepted it", func() bool { return len(p.openConns()) == 1 })
 
 	elsewhere := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)}}
 	for range 2 * maxHandshakes {
@@ -188,7 +188,7 @@ func TestStrangersCannotInterruptAHandshake(t *testing.T) {
 		defer conn.Close()
 	}
 	testutil.Eventually(t, "most strangers are gone", func() bool {
-		return strings.Contains(p.logged(), "closed") && p.openConns() == maxHandshakes
+		return strings.Contains(p.logged(), "closed") && len(p.openConns()) == maxHandshakes
 	})
 	node.Write(good[5:])
 	if err := readAnswer(node); err != nil {

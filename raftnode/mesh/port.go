@@ -3,6 +3,7 @@ package mesh
 import (
 	"context"
 	"log/slog"
+	"maps"
 	"net"
 	"sync"
 	"time"
@@ -41,7 +42,7 @@ type Config struct {
 // Port is a node's TCP port for other nodes. See the package comment.
 type Port struct {
 	cfg      Config
-	handlers [numMethods]Handler // fixed once started
+	handlers Handlers // fixed once started
 
 	ctx              context.Context // ends with Close
 	cancel           context.CancelFunc
@@ -51,10 +52,8 @@ type Port struct {
 
 	tasks sync.WaitGroup // tasks start under mu, and only while the port is open
 
-	mu         sync.Mutex // guards the rest
-	closed     bool
-	conns      map[*conn]struct{} // all open connections
-	handshakes []*conn            // accepted connections in their handshake, oldest first
+	mu         sync.Mutex   // guards the rest
+	handshakes []*handshake // oldest first
 	groups     map[uint32]*group
 	clients    map[clientKey]*client
 }
@@ -67,7 +66,7 @@ func New(cfg Config) *Port {
 		warnings:         rate.NewLimiter(rate.Every(time.Second), 5),
 		handshakeTimeout: handshakeTimeout,
 		pingTimeout:      pingTimeout,
-		conns:            map[*conn]struct{}{},
+		handlers:         Handlers{},
 		groups:           map[uint32]*group{},
 		clients:          map[clientKey]*client{},
 	}
@@ -76,9 +75,7 @@ func New(cfg Config) *Port {
 // Start begins to accept connections, and to answer calls with the given handlers.
 func (p *Port) Start(all ...Handlers) {
 	for _, handlers := range all {
-		for method, h := range handlers {
-			p.handle(method, h)
-		}
+		maps.Copy(p.handlers, handlers)
 	}
 	p.spawn(p.accept)
 }
@@ -87,16 +84,9 @@ func (p *Port) Start(all ...Handlers) {
 // handlers to return.
 func (p *Port) Close() error {
 	p.mu.Lock()
-	if p.closed {
-		p.mu.Unlock()
-		return nil
-	}
-	p.closed = true
-	p.mu.Unlock()
-
 	p.cancel()
+	p.mu.Unlock()
 	err := p.cfg.Listener.Close()
-	p.closeConns(func(*conn) bool { return true })
 	p.tasks.Wait()
 	return err
 }
@@ -105,50 +95,22 @@ func (p *Port) Close() error {
 func (p *Port) spawn(f func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.closed {
+	if p.ctx.Err() == nil {
 		p.tasks.Go(f)
 	}
 }
 
-// conn is an open connection. Its port forgets it when it is closed.
-type conn struct {
+// closeWith returns a connection that is closed when ctx ends, if not earlier.
+func closeWith(ctx context.Context, c net.Conn) net.Conn {
+	return &boundConn{c, context.AfterFunc(ctx, func() { c.Close() })}
+}
+
+type boundConn struct {
 	net.Conn
-	port  *Port
-	group *group // nil if it is for calls; guarded by port.mu
-	from  string // see clientip.Key; only set if the port has accepted it
+	unbind func() bool
 }
 
-func (c *conn) Close() error {
-	c.port.mu.Lock()
-	delete(c.port.conns, c)
-	c.port.mu.Unlock()
+func (c *boundConn) Close() error {
+	c.unbind()
 	return c.Conn.Close()
-}
-
-// track registers a connection, so that Close closes it. g is its Raft group, nil if it has
-// none yet.
-func (p *Port) track(nc net.Conn, g *group) (*conn, error) {
-	c := &conn{Conn: nc, port: p, group: g}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.closed || g != nil && p.groups[g.id] != g {
-		nc.Close()
-		return nil, net.ErrClosed
-	}
-	p.conns[c] = struct{}{}
-	return c, nil
-}
-
-func (p *Port) closeConns(which func(*conn) bool) {
-	p.mu.Lock()
-	var list []*conn
-	for c := range p.conns {
-		if which(c) {
-			list = append(list, c)
-		}
-	}
-	p.mu.Unlock()
-	for _, c := range list {
-		c.Close()
-	}
 }

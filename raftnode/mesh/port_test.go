@@ -2,10 +2,13 @@ package mesh
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -23,8 +26,9 @@ type testPort struct {
 	addr string
 	id   atomic.Pointer[Identity]
 
-	mu  sync.Mutex
-	log bytes.Buffer
+	mu    sync.Mutex
+	log   bytes.Buffer
+	conns map[net.Conn]bool // the open ones
 }
 
 func (p *testPort) self() Identity { return *p.id.Load() }
@@ -42,11 +46,43 @@ func (p *testPort) logged() string {
 	return p.log.String()
 }
 
-func (p *testPort) openConns() int {
-	p.Port.mu.Lock()
-	defer p.Port.mu.Unlock()
-	return len(p.conns)
+func (p *Port) handle(method uint8, h Handler) { p.handlers[method] = h }
+
+func (p *testPort) openConns() []net.Conn {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Collect(maps.Keys(p.conns))
 }
+
+// track keeps a new connection in p.conns until it is closed.
+func (p *testPort) track(c net.Conn, err error) (net.Conn, error) {
+	if err != nil {
+		return nil, err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.conns[c] = true
+	return trackedConn{c, p}, nil
+}
+
+type trackedConn struct {
+	net.Conn
+	port *testPort
+}
+
+func (c trackedConn) Close() error {
+	c.port.mu.Lock()
+	defer c.port.mu.Unlock()
+	delete(c.port.conns, c.Conn)
+	return c.Conn.Close()
+}
+
+type trackedListener struct {
+	net.Listener
+	port *testPort
+}
+
+func (l trackedListener) Accept() (net.Conn, error) { return l.port.track(l.Listener.Accept()) }
 
 // newTestPort starts the port of a node in the cluster with this number; 0 is no cluster.
 // before, if not nil, runs before the start. The test fails if goroutines or connections are
@@ -56,13 +92,14 @@ func newTestPort(t testing.TB, cluster int, before func(*Port)) *testPort {
 	leaks := goleak.IgnoreCurrent()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	testutil.Must(t, err)
-	p := &testPort{addr: ln.Addr().String()}
+	p := &testPort{addr: ln.Addr().String(), conns: map[net.Conn]bool{}}
 	p.id.Store(&Identity{NodeID: "node-" + p.addr})
 	if cluster > 0 {
 		p.id.Load().ClusterID = fmt.Sprintf("c%d", cluster)
 	}
 	p.Port = New(Config{
-		Listener: ln, Dial: DialTCP, Advertise: p.addr, Self: p.self, Logger: slog.New(slog.NewTextHandler(p, nil)),
+		Listener: trackedListener{ln, p}, Advertise: p.addr, Self: p.self, Logger: slog.New(slog.NewTextHandler(p, nil)),
+		Dial: func(ctx context.Context, addr string) (net.Conn, error) { return p.track(DialTCP(ctx, addr)) },
 	})
 	if before != nil {
 		before(p.Port)
@@ -71,7 +108,7 @@ func newTestPort(t testing.TB, cluster int, before func(*Port)) *testPort {
 	t.Cleanup(func() {
 		p.Close()
 		goleak.VerifyNone(t, leaks)
-		if n := p.openConns(); n > 0 {
+		if n := len(p.openConns()); n > 0 {
 			t.Errorf("%d connections are open after Close", n)
 		}
 	})
@@ -98,7 +135,7 @@ func TestAClosedGroupLeavesNoConnection(t *testing.T) {
 		}
 	}
 	ga.Close()
-	testutil.Eventually(t, "no connection is left", func() bool { return a.openConns() == 0 && b.openConns() == 0 })
+	testutil.Eventually(t, "no connection is left", func() bool { return len(a.openConns()) == 0 && len(b.openConns()) == 0 })
 	if _, err := ga.Dial(raft.ServerAddress(b.addr), time.Minute); err == nil {
 		t.Error("a closed group dials")
 	}

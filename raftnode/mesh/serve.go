@@ -4,7 +4,7 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
-	"fmt"
+	"net"
 	"sync"
 	"time"
 
@@ -33,15 +33,8 @@ type Handler func(ctx context.Context, from Identity, payload []byte) ([]byte, e
 // Handlers maps methods, 0 to 125, to their handlers.
 type Handlers map[uint8]Handler
 
-func (p *Port) handle(method uint8, h Handler) {
-	if p.handlers[method] != nil {
-		panic(fmt.Sprintf("mesh: method %d already has a handler", method))
-	}
-	p.handlers[method] = h
-}
-
 // serveCalls answers calls on one connection until it closes, then waits for their handlers to return.
-func (p *Port) serveCalls(c *conn, from Identity) {
+func (p *Port) serveCalls(c net.Conn, from Identity) {
 	ctx, cancel := context.WithCancel(p.ctx)
 	out := newFrameWriter(c)
 	var tasks sync.WaitGroup
@@ -56,7 +49,7 @@ func (p *Port) serveCalls(c *conn, from Identity) {
 }
 
 // readCalls starts a handler for each incoming call. It returns when the connection must be closed.
-func (p *Port) readCalls(ctx context.Context, c *conn, from Identity, out *frameWriter, tasks *sync.WaitGroup) {
+func (p *Port) readCalls(ctx context.Context, c net.Conn, from Identity, out *frameWriter, tasks *sync.WaitGroup) {
 	serving := semaphore.NewWeighted(maxInFlightBytes)
 	var cancels sync.Map // of the calls in progress, by id
 	r := bufio.NewReaderSize(c, 64<<10)
@@ -83,7 +76,7 @@ func (p *Port) readCalls(ctx context.Context, c *conn, from Identity, out *frame
 			}
 			continue
 		case p.handlers[f.method] == nil:
-			reply.setProblem(api.NewProblem(api.NotFound, "this node has no method %d", f.method))
+			reply.setResult(nil, api.NewProblem(api.NotFound, "this node has no method %d", f.method))
 		case !serving.TryAcquire(size):
 			reply.status = replyOverloaded
 		default:
@@ -108,24 +101,13 @@ func (p *Port) readCalls(ctx context.Context, c *conn, from Identity, out *frame
 
 // setResult stores a handler's result in a reply.
 func (f *frame) setResult(payload []byte, err error) {
-	switch {
-	case err != nil:
-		f.setProblem(err)
-	case len(payload) > maxPayload:
-		f.setProblem(api.NewProblem(api.Internal, "the reply is %d bytes; the limit is %d", len(payload), maxPayload))
-	default:
-		f.payload = payload
+	if len(payload) > maxPayload {
+		err = api.NewProblem(api.Internal, "the reply is %d bytes; the limit is %d", len(payload), maxPayload)
 	}
-}
-
-// setProblem turns f into the reply to a call that failed.
-func (f *frame) setProblem(err error) {
-	p := api.AsProblem(err)
-	b, err := json.Marshal(problemFrame{p, int64(p.RetryAfter)})
-	if err != nil || len(b) > maxPayload {
-		// Strings and numbers always marshal, so the problem is too long. Leave out its text.
-		f.setProblem(&api.Problem{Code: p.Code, Status: p.Status, Title: p.Title, Retryable: p.Retryable, Outcome: p.Outcome})
-		return
+	if err != nil {
+		p := api.AsProblem(err)
+		f.status = replyProblem
+		payload, _ = json.Marshal(problemFrame{p, int64(p.RetryAfter)}) // strings and numbers always marshal
 	}
-	f.status, f.payload = replyProblem, b
+	f.payload = payload
 }

@@ -2,7 +2,6 @@ package mesh
 
 import (
 	"context"
-	"fmt"
 	"net"
 	"time"
 
@@ -16,25 +15,21 @@ import (
 type group struct {
 	port     *Port
 	id       uint32
-	accepted chan *conn
+	accepted chan net.Conn
 	ctx      context.Context // ends when the group or its port is closed
 	cancel   context.CancelFunc
 }
 
 // Group adds a Raft group and returns its stream layer. Close the layer to remove the group.
 func (p *Port) Group(id uint32) raft.StreamLayer {
-	g := &group{port: p, id: id, accepted: make(chan *conn)}
+	g := &group{port: p, id: id, accepted: make(chan net.Conn)}
 	g.ctx, g.cancel = context.WithCancel(p.ctx)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.groups[id] != nil {
-		panic(fmt.Sprintf("mesh: group %d is already open", id))
-	}
 	p.groups[id] = g
 	return g
 }
 
-// Accept implements net.Listener.
 func (g *group) Accept() (net.Conn, error) {
 	select {
 	case c := <-g.accepted:
@@ -45,37 +40,23 @@ func (g *group) Accept() (net.Conn, error) {
 }
 
 // offer gives a connection to Accept.
-func (g *group) offer(c *conn) {
+func (g *group) offer(c net.Conn) {
+	c = closeWith(g.ctx, c)
 	select {
 	case g.accepted <- c:
 	case <-g.ctx.Done():
-		c.Close()
 	}
 }
 
-// Dial implements raft.StreamLayer.
-func (g *group) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(g.ctx, timeout)
-	defer cancel()
-	c, err := g.port.dial(ctx, string(address), hello{protocol: protocolRaft, Group: g.id, From: g.port.cfg.Self()}, g)
-	if err != nil {
-		return nil, fmt.Errorf("shard %d: %w", g.id, err)
-	}
-	return c, nil
+// Dial ignores its timeout, because a handshake has its own.
+func (g *group) Dial(address raft.ServerAddress, _ time.Duration) (net.Conn, error) {
+	return g.port.dial(g.ctx, string(address), hello{protocol: protocolRaft, Group: g.id, From: g.port.cfg.Self()})
 }
 
-// Addr implements net.Listener.
 func (g *group) Addr() net.Addr { return addr(g.port.cfg.Advertise) }
 
-// Close implements net.Listener.
 func (g *group) Close() error {
-	g.port.mu.Lock()
-	if g.port.groups[g.id] == g {
-		delete(g.port.groups, g.id)
-	}
-	g.port.mu.Unlock()
 	g.cancel()
-	g.port.closeConns(func(c *conn) bool { return c.group == g })
 	return nil
 }
 
