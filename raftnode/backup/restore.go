@@ -71,7 +71,7 @@ func (s *Service) Restore(ctx context.Context, r io.Reader, by *catalogfsm.Crede
 		return none, notRestored(err)
 	}
 	finish.ID = id
-	if err := s.retryChange(ctx, catalogfsm.Command{By: by, FinishRestore: &finish}); err != nil {
+	if _, err := s.ChangeCatalog(ctx, catalogfsm.Command{By: by, FinishRestore: &finish}); err != nil {
 		return none, err
 	}
 	s.Logger.Info("a snapshot is replacing all policies and buckets", "saved", time.Unix(0, saved.written).UTC())
@@ -133,7 +133,7 @@ func (s *Service) load(ctx context.Context, id uint64, file *os.File, catalog *c
 	send := func(shard uint32, data []byte) error {
 		number := next[shard]
 		next[shard]++
-		return retryStep(ctx, func() error { return s.Groups.Shard(shard).LoadChunk(ctx, id, number, data) })
+		return retry(ctx, func() error { return s.Groups.Shard(shard).LoadChunk(ctx, id, number, data) })
 	}
 	for _, shard := range s.Groups.Shards() { // chunk 0 is empty, and starts the restore
 		if err := send(shard.ID, nil); err != nil {
@@ -151,44 +151,29 @@ func (s *Service) load(ctx context.Context, id uint64, file *os.File, catalog *c
 		return err
 	}
 	for number := 0; policies.Len() > 0; number++ {
-		cmd := &catalogfsm.LoadRestore{ID: id, Number: number, Data: policies.Next(catalogChunkBytes)}
-		if err := s.retryChange(ctx, catalogfsm.Command{By: by, LoadRestore: cmd}); err != nil {
+		chunk := &catalogfsm.LoadRestore{ID: id, Number: number, Data: policies.Next(catalogChunkBytes)}
+		err := retry(ctx, func() error {
+			_, err := s.ChangeCatalog(ctx, catalogfsm.Command{By: by, LoadRestore: chunk})
+			return err
+		})
+		if err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// retryChange changes the catalog, with the retries of retryStep.
-func (s *Service) retryChange(ctx context.Context, cmd catalogfsm.Command) error {
-	return retryStep(ctx, func() error {
-		_, err := s.ChangeCatalog(ctx, cmd)
-		return err
-	})
-}
-
-// retryStep retries a step that is safe to repeat even if its outcome is unknown. It gives up after
-// restoreTimeout. A failure has an unknown outcome if any attempt did.
-func retryStep(ctx context.Context, step func() error) (err error) {
-	var unknown error
+// retry repeats a step that is safe to repeat, such as loading a chunk, while a group changes its leader.
+func retry(ctx context.Context, step func() error) (err error) {
 	poll.Within(ctx, restoreTimeout, 100*time.Millisecond, func() bool {
-		if err = step(); err == nil {
-			return true
-		}
-		p := api.AsProblem(err)
-		if p.Outcome == api.Unknown {
-			unknown = err
-			return false
-		}
-		return !p.Retryable
+		err = step()
+		return err == nil || api.AsProblem(err).Outcome == api.NotApplied && !api.AsProblem(err).Retryable
 	})
-	if err != nil && unknown != nil {
-		return unknown
-	}
 	return err
 }
 
-// notRestored is the error for a restore that failed before it changed anything.
+// notRestored is the error for a restore that failed while it loaded its chunks. Whatever has become of the last
+// one, nothing was changed.
 func notRestored(err error) error {
 	p := api.AsProblem(err)
 	if p.Outcome == api.Unknown {

@@ -1,29 +1,43 @@
 package backup
 
 import (
+	"crypto/rand"
 	"io"
+	"os"
 	"testing"
 	"testing/iotest"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
-func TestARetriedStepRemembersAnUnknownOutcome(t *testing.T) {
-	unknown := api.NewProblem(api.OutcomeUnknown, "no reply")
-	temporary := api.NewProblem(api.NoLeader, "no leader")
-	permanent := api.NewProblem(api.Conflict, "refused")
-	for _, tt := range []struct{ first, second, want error }{
-		{temporary, nil, nil},
-		{temporary, permanent, permanent},
-		{permanent, nil, permanent},
-		{unknown, nil, nil},
-		{unknown, permanent, unknown},
+func TestAChunkIsRepeatedUnlessItIsRefused(t *testing.T) {
+	refused := api.NewProblem(api.Conflict, "refused")
+	for _, tt := range []struct{ first, want error }{
+		{api.NewProblem(api.OutcomeUnknown, "no reply"), nil},
+		{api.NewProblem(api.NoLeader, "no leader"), nil},
+		{refused, refused},
 	} {
 		next := tt.first
-		got := retryStep(t.Context(), func() (err error) { err, next = next, tt.second; return err })
-		if got != tt.want {
-			t.Errorf("%v, then %v: got %v, want %v", tt.first, tt.second, got, tt.want)
+		if got := retry(t.Context(), func() (err error) { err, next = next, nil; return err }); got != tt.want {
+			t.Errorf("after %v: got %v, want %v", tt.first, got, tt.want)
 		}
+	}
+}
+
+func TestAChunkWithAnUnknownOutcomeHasChangedNothing(t *testing.T) {
+	err := notRestored(api.NewProblem(api.OutcomeUnknown, "no reply"))
+	testutil.Equal(t, "the outcome", api.AsProblem(err).Outcome, api.NotApplied)
+}
+
+func TestAnUploadNeverFillsTheDisk(t *testing.T) {
+	checks := 0
+	s := &Service{TempDir: t.TempDir(), DiskLow: func() bool { checks++; return checks > 2 }}
+	if _, err := s.spoolToFile(rand.Reader); api.AsProblem(err).Code != api.DiskFull {
+		t.Errorf("got %v, want disk-full", err)
+	}
+	if left, err := os.ReadDir(s.TempDir); err != nil || len(left) > 0 {
+		t.Errorf("got the files %v and error %v, want neither", left, err)
 	}
 }
 
