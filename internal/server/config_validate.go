@@ -66,16 +66,29 @@ func (v *validator) checkAddresses() {
 	if errHTTP == nil && errRaft == nil && addrsConflict(v.HTTPAddr, v.RaftAddr) {
 		v.reportf("raft-addr", "%s conflicts with http-addr, which is %s; they need different ports", v.RaftAddr, v.HTTPAddr)
 	}
-	// Advertised addresses default to the listen addresses, so don't report the same error twice.
-	if errHTTP == nil && v.HTTPAdvertise != "" {
-		v.report("http-advertise", checkAdvertise(v.HTTPAdvertise, v.HTTPAddr, "--http-advertise"))
-		if v.scheme() == "https://" && strings.HasPrefix(v.HTTPAdvertise, "http://") {
-			v.reportf("http-advertise", "%s cannot be used, because the API has a certificate and speaks only HTTPS; use https://",
-				v.HTTPAdvertise)
-		}
+	if errHTTP == nil {
+		v.checkAdvertised("http", v.HTTPAddr, v.HTTPAdvertise, checkURL)
 	}
-	if errRaft == nil && v.RaftAdvertise != "" {
-		v.report("raft-advertise", checkReachable(v.RaftAdvertise, v.RaftAddr, "--raft-advertise", defaultRaftAddr))
+	if errRaft == nil {
+		v.checkAdvertised("raft", v.RaftAddr, v.RaftAdvertise, checkRaftAddr)
+	}
+	if v.scheme() == "https://" && strings.HasPrefix(v.HTTPAdvertise, "http://") {
+		v.reportf("http-advertise", "%s cannot be used, because the API has a certificate and speaks only HTTPS; "+
+			"use https://", v.HTTPAdvertise)
+	}
+}
+
+// checkAdvertised checks the address at which others reach a port. It defaults to the listen address, so that
+// one may be to blame.
+func (v *validator) checkAdvertised(port, listen, advertised string, check func(string) error) {
+	host, _, _ := net.SplitHostPort(listen)
+	switch {
+	case advertised == "": // the node doesn't know its port yet
+	case isUnspecified(host) && strings.TrimPrefix(advertised, v.scheme()) == listen:
+		v.reportf(port+"-addr", "%s means all of this machine's addresses; "+
+			"set --%s-advertise to the one that others should use", listen, port)
+	default:
+		v.report(port+"-advertise", check(advertised))
 	}
 }
 
@@ -94,7 +107,7 @@ func (v *validator) checkCluster() {
 		v.reportf("bootstrap-expect", "%d is negative; use the number of nodes that start the cluster, or 0", v.BootstrapExpect)
 	}
 	for _, a := range v.Join {
-		v.report("join", checkReachable(a, "", "", defaultRaftAddr))
+		v.report("join", checkRaftAddr(a))
 	}
 	if v.Shards < 1 || v.Shards > MaxShards {
 		v.reportf("shards", "%d is out of range; use 1 to %d", v.Shards, MaxShards)
@@ -146,17 +159,15 @@ func checkAddr(addr, example string) error {
 	return nil
 }
 
-// checkReachable checks that other nodes can connect to addr. If addr merely defaults to listenAddr, the
-// error suggests setting flag.
-func checkReachable(addr, listenAddr, flag, example string) error {
+func checkRaftAddr(addr string) error { return checkReachable(addr, defaultRaftAddr) }
+
+// checkReachable checks that others can connect to addr.
+func checkReachable(addr, example string) error {
 	if err := checkAddr(addr, example); err != nil {
 		return err
 	}
 	host, _, _ := net.SplitHostPort(addr)
 	switch {
-	case isUnspecified(host) && addr == listenAddr:
-		return fmt.Errorf("other nodes cannot connect to %q, which means all of this machine's addresses; set %s to one of them",
-			addr, flag)
 	case isUnspecified(host):
 		return fmt.Errorf("nobody can connect to %q; add a host name or an IP address", addr)
 	case hasPortZero(addr):
@@ -165,8 +176,8 @@ func checkReachable(addr, listenAddr, flag, example string) error {
 	return nil
 }
 
-// checkAdvertise is checkReachable for a URL.
-func checkAdvertise(base, listenAddr, flag string) error {
+// checkURL is checkReachable for a URL.
+func checkURL(base string) error {
 	u, err := url.Parse(base)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" {
 		return fmt.Errorf("%q is not host:port or a URL such as http://10.0.0.1:8101", base)
@@ -178,7 +189,7 @@ func checkAdvertise(base, listenAddr, flag string) error {
 	if u.Port() == "" {
 		addr = net.JoinHostPort(u.Hostname(), map[string]string{"http": "80", "https": "443"}[u.Scheme])
 	}
-	return checkReachable(addr, listenAddr, flag, defaultHTTPAddr)
+	return checkReachable(addr, defaultHTTPAddr)
 }
 
 // isUnspecified reports whether host means all addresses of the machine.

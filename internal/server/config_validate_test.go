@@ -28,10 +28,9 @@ func TestInvalidSettingsAreRefused(t *testing.T) {
 		{"--raft-addr=localhost:http", `--raft-addr: "localhost:http" is not host:port`},
 		{"--raft-addr=localhost:70000", `is not host:port`},
 		{"--http-addr=0.0.0.0:8101",
-			`http-advertise: other nodes cannot connect to "0.0.0.0:8101", ` +
-				`which means all of this machine's addresses; set --http-advertise to one of them`},
-		{"--raft-addr=:9101", `set --raft-advertise to one of them`},
-		{"--raft-addr=[::]:9101", `set --raft-advertise to one of them`},
+			`--http-addr: 0.0.0.0:8101 means all of this machine's addresses; set --http-advertise to the one that`},
+		{"--raft-addr=:9101", `--raft-addr: :9101 means all of this machine's addresses; set --raft-advertise`},
+		{"--raft-addr=[::]:9101", `--raft-addr: [::]:9101 means all`},
 		{"--raft-advertise=[::ffff:0.0.0.0]:9101", `--raft-advertise: nobody can connect to "[::ffff:0.0.0.0]:9101"`},
 		{"--http-advertise=http://0.0.0.0:80", `--http-advertise: nobody can connect to "0.0.0.0:80"`},
 		{"--http-advertise=:80", `nobody can connect to ":80"`},
