@@ -9,7 +9,6 @@ import (
 	"io"
 	"net"
 	"sync"
-	"sync/atomic"
 )
 
 // Dialer connects to an address.
@@ -49,74 +48,38 @@ type sniffingListener struct {
 	tls *tls.Config
 }
 
-// Accept implements net.Listener.
 func (l *sniffingListener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
 	}
-	return &sniffingConn{Conn: c, tls: l.tls}, nil
+	return &sniffingConn{Conn: c, choose: sync.OnceValue(func() net.Conn { return sniff(c, l.tls) })}, nil
 }
 
 // sniffingConn is an accepted connection that may be TLS or plaintext. Its first byte decides. Clients
 // send first in both protocols, so there is a read before any write.
 type sniffingConn struct {
 	net.Conn // the plaintext connection
-	tls      *tls.Config
-
-	once     sync.Once
-	sniffed  atomic.Pointer[net.Conn] // nil before the first byte
-	sniffErr error                    // why the first byte did not arrive
+	choose   func() net.Conn
 }
+
+func (c *sniffingConn) Read(b []byte) (int, error)  { return c.choose().Read(b) }
+func (c *sniffingConn) Write(b []byte) (int, error) { return c.choose().Write(b) }
 
 // tlsHandshake is the first byte of a TLS connection. Neither HTTP nor the protocol between nodes
 // begins with it.
 const tlsHandshake = 0x16
 
-// sniff waits for the first byte, and returns the TLS or plaintext connection to use.
-func (c *sniffingConn) sniff() (net.Conn, error) {
-	c.once.Do(func() {
-		first := make([]byte, 1)
-		_, c.sniffErr = io.ReadFull(c.Conn, first)
-		if c.sniffErr != nil {
-			return
-		}
-		conn := replay(c.Conn, first)
-		if first[0] == tlsHandshake {
-			conn = tls.Server(conn, c.tls)
-		}
-		c.sniffed.Store(&conn)
-	})
-	if c.sniffErr != nil {
-		return nil, c.sniffErr
+// sniff waits for the first byte, and returns the TLS or plaintext connection to use. If that byte doesn't
+// arrive, the next read of c fails, too.
+func sniff(c net.Conn, conf *tls.Config) net.Conn {
+	first := make([]byte, 1)
+	n, _ := io.ReadFull(c, first)
+	c = replay(c, first[:n])
+	if first[0] == tlsHandshake {
+		return tls.Server(c, conf)
 	}
-	return *c.sniffed.Load(), nil
-}
-
-// Read implements net.Conn.
-func (c *sniffingConn) Read(b []byte) (int, error) {
-	conn, err := c.sniff()
-	if err != nil {
-		return 0, err
-	}
-	return conn.Read(b)
-}
-
-// Write implements net.Conn.
-func (c *sniffingConn) Write(b []byte) (int, error) {
-	conn, err := c.sniff()
-	if err != nil {
-		return 0, err
-	}
-	return conn.Write(b)
-}
-
-// Close implements net.Conn. A TLS client then learns that the connection has ended on purpose.
-func (c *sniffingConn) Close() error {
-	if conn := c.sniffed.Load(); conn != nil {
-		return (*conn).Close()
-	}
-	return c.Conn.Close()
+	return c
 }
 
 // replay returns a connection that first returns bytes that were already read from c.
@@ -129,5 +92,4 @@ type replayConn struct {
 	all io.Reader
 }
 
-// Read implements net.Conn.
 func (c *replayConn) Read(b []byte) (int, error) { return c.all.Read(b) }

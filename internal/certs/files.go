@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
@@ -45,7 +46,7 @@ type certificate struct {
 	expires time.Time // when it or its CA expires, whichever is first
 }
 
-// content maps the path of each readable file to its bytes.
+// content maps the path of each file to its bytes.
 type content map[string][]byte
 
 func (c content) equal(other content) bool { return maps.EqualFunc(c, other, bytes.Equal) }
@@ -53,23 +54,29 @@ func (c content) equal(other content) bool { return maps.EqualFunc(c, other, byt
 // path returns the path of a file in Dir.
 func (f Files) path(name string) string { return filepath.Join(f.Dir, name) }
 
+// read returns the files' contents. After an error, it returns those that it has read so far.
 func (f Files) read() (c content, err error) {
-	var paths []string
-	if f.Dir != "" {
-		paths = append(paths, f.path(caFile), f.path(certFile), f.path(keyFile))
-	}
-	if f.HTTPCert != "" {
-		paths = append(paths, f.HTTPCert, f.HTTPKey)
-	}
 	c = content{}
-	for _, path := range paths {
-		if b, e := os.ReadFile(path); e == nil {
-			c[path] = b
-		} else {
-			err = errors.Join(err, e)
+	if f.Dir != "" {
+		err = c.add(f.path(caFile), f.path(certFile), f.path(keyFile))
+		if missing, ok := errors.AsType[*fs.PathError](err); ok && errors.Is(err, fs.ErrNotExist) {
+			return c, fmt.Errorf("%s is missing; --certs-dir must be the directory of one node, with %s, %s and %s",
+				missing.Path, caFile, certFile, keyFile)
 		}
 	}
+	if err == nil && f.HTTPCert != "" {
+		err = c.add(f.HTTPCert, f.HTTPKey)
+	}
 	return c, err
+}
+
+func (c content) add(paths ...string) (err error) {
+	for _, path := range paths {
+		if c[path], err = os.ReadFile(path); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // parse returns an error if the node could not use the files.

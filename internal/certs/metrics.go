@@ -24,10 +24,8 @@ func (s *Store) Collect(ch chan<- prometheus.Metric) {
 			ch <- prometheus.MustNewConstMetric(descExpiry, prometheus.GaugeValue, float64(c.expires.Unix()), port)
 		}
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
 	broken := 0.0
-	if s.broken != nil {
+	if s.broken.Load() != nil {
 		broken = 1
 	}
 	ch <- prometheus.MustNewConstMetric(descBroken, prometheus.GaugeValue, broken)

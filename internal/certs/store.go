@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -25,19 +24,16 @@ type Store struct {
 	files   Files
 	logger  *slog.Logger
 	current atomic.Pointer[bundle]
+	broken  atomic.Pointer[error] // why the newest files are not in use; nil if they are
 
 	// Only Run uses these, after Open.
 	seen   content  // what the last poll read
 	loaded content  // what current was read from
 	logged []string // warnings that need not be logged again
-
-	mu     sync.Mutex
-	broken error // why the newest files are not in use
 }
 
 // Open reads the files. Run must be called to notice later changes.
 func Open(files Files, logger *slog.Logger) (*Store, error) {
-	s := &Store{files: files, logger: logger}
 	content, err := files.read()
 	if err != nil {
 		return nil, err
@@ -46,8 +42,8 @@ func Open(files Files, logger *slog.Logger) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
+	s := &Store{files: files, logger: logger, seen: content, loaded: content}
 	s.current.Store(current)
-	s.seen, s.loaded = content, content
 	return s, nil
 }
 
@@ -68,9 +64,11 @@ func (s *Store) poll() {
 	if err == nil && !content.equal(s.loaded) {
 		err = s.reload(content)
 	}
-	s.mu.Lock()
-	s.broken = err
-	s.mu.Unlock()
+	if err == nil {
+		s.broken.Store(nil)
+	} else {
+		s.broken.Store(&err)
+	}
 	warnings := append(s.Warnings(), s.Problem())
 	for _, w := range warnings {
 		if w != "" && !slices.Contains(s.logged, w) {
@@ -128,11 +126,8 @@ func (s *Store) Problem() string {
 
 // Warnings says what an operator should do soon.
 func (s *Store) Warnings() (list []string) {
-	s.mu.Lock()
-	broken := s.broken
-	s.mu.Unlock()
-	if broken != nil {
-		list = append(list, fmt.Sprintf("the new certificate files cannot be used, so the old certificates stay in use: %v", broken))
+	if err := s.broken.Load(); err != nil {
+		list = append(list, "the new certificate files cannot be used, so the old certificates stay in use: "+(*err).Error())
 	}
 	current := s.current.Load()
 	if current.api.Leaf.VerifyHostname(s.files.Host) != nil {

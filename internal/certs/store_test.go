@@ -6,6 +6,7 @@ import (
 	"crypto/rsa"
 	"crypto/tls"
 	"crypto/x509"
+	"fmt"
 	"log/slog"
 	"os"
 	"strings"
@@ -56,9 +57,9 @@ func TestNewCertificatesAreUsedWithoutARestart(t *testing.T) {
 	}
 
 	for want, dir := range map[string]string{
-		"tls.crt: no such file": t.TempDir(),
-		"from a different CA":   first + "/n1",
-		"not valid for n1":      second + "/n2",
+		"ca.crt is missing":   t.TempDir(),
+		"from a different CA": first + "/n1",
+		"not valid for n1":    second + "/n2",
 	} {
 		log.Reset()
 		use(dir)
@@ -136,4 +137,12 @@ func TestUnusableFilesAreExplained(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "DNS name node.other") {
 		t.Errorf("another cluster name: %v", err)
 	}
+}
+
+// It is easy to name the directory of all nodes, instead of one node's.
+func TestADirectoryWithoutCertificatesIsExplainedInOneSentence(t *testing.T) {
+	dir := newCA(t, "c", "n1")
+	_, err := Open(Files{Dir: dir, ClusterName: "c"}, nil)
+	testutil.Equal(t, "the error", fmt.Sprint(err),
+		dir+"/ca.crt is missing; --certs-dir must be the directory of one node, with ca.crt, tls.crt and tls.key")
 }
