@@ -54,7 +54,8 @@ func (n *Node) AddMember(ctx context.Context, name, raftAddr, httpURL string) er
 			return err
 		}
 		if m.Request() != (api.MemberRequest{ID: name, Raft: raftAddr, HTTP: httpURL}) {
-			return api.NewProblem(api.InvalidRequest, "the node at %s has another name or address: it is %s at %s and %s",
+			return api.NewProblem(api.InvalidRequest,
+				"the node at %s has another name or address: it is %s at %s and %s",
 				raftAddr, m.ID, m.Raft, m.HTTP)
 		}
 		return n.addToAllGroups(ctx, m)
@@ -109,13 +110,15 @@ func (n *Node) awaitNodeAt(ctx context.Context, addr string) (member.Member, err
 	var s peers.Status
 	var err error
 	poll.Within(ctx, joinerTimeout, 50*time.Millisecond, func() bool {
-		if s, err = n.peers.Ask(ctx, member.Member{Raft: addr}); err == nil && s.ClusterID != n.identity.Get().ClusterID {
+		s, err = n.peers.Ask(ctx, member.Member{Raft: addr})
+		if err == nil && s.ClusterID != n.identity.Get().ClusterID {
 			err = errors.New("it has not found this cluster")
 		}
 		return err == nil
 	})
 	if err != nil {
-		return s.Member, api.NewProblem(api.Conflict, "can't add the node at %s: %v; %s", addr, mesh.Cause(err), startHint)
+		return s.Member, api.NewProblem(api.Conflict,
+			"can't add the node at %s: %v; %s", addr, mesh.Cause(err), startHint)
 	}
 	return s.Member, nil
 }

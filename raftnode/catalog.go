@@ -28,7 +28,8 @@ func (n *Node) FreshCatalog() (*catalogfsm.View, error) {
 		return nil, errRemoved
 	case !n.CatalogCurrent():
 		return nil, api.NewProblem(api.NoLeader,
-			"this node does not have all the policies and tokens yet, because it is starting or has lost contact with the catalog's leader")
+			"this node does not have all the policies and tokens yet, "+
+				"because it is starting or has lost contact with the catalog's leader")
 	}
 	return n.Catalog(), nil
 }
@@ -62,7 +63,8 @@ func (n *Node) ChangeCatalog(ctx context.Context, c catalogfsm.Command) (catalog
 
 // AuthEnabled reports whether requests need a token.
 func (n *Node) AuthEnabled() bool {
-	return n.cfg.RootTokenFingerprint != "" || n.catalog.View().Auth || needsTokens(n.identity.Get().Auth, n.CatalogCurrent, n.Catalog)
+	return n.cfg.RootTokenFingerprint != "" || n.Catalog().Auth ||
+		needsTokens(n.identity.Get().Auth, n.CatalogCurrent, n.Catalog)
 }
 
 // needsTokens reports whether auth is on. While this node's copy of the catalog may be stale, for example right
@@ -92,7 +94,8 @@ func (n *Node) checkNoRootToken() error {
 	for _, m := range n.peers.Members() {
 		if s, _ := n.statusOf(m.ID); s.RootTokenFingerprint != "" {
 			return api.NewProblem(api.Conflict,
-				"auth can't be disabled, because node %s has a root token; restart all nodes without --root-token-file first", m.ID)
+				"auth can't be disabled, because node %s has a root token; "+
+					"restart all nodes without --root-token-file first", m.ID)
 		}
 	}
 	return nil

@@ -31,7 +31,7 @@ func (n *Node) Transfer(ctx context.Context, shard uint32, to string) (leader st
 // lead again, and forwards new takes to the new leaders. HandOver returns when this node has handed over
 // all that it can, or when ctx ends. If it is a group's only voter, it serves that group until Close.
 func (n *Node) HandOver(ctx context.Context) error {
-	n.leadBans.Add(1)
+	n.drains.Add(1)
 	n.peers.AskAll(ctx) // so that no peer transfers leadership to this node
 	var led, stuck int
 	err := poll.Until(ctx, 20*time.Millisecond, func() bool {
@@ -57,11 +57,12 @@ func (n *Node) Drain(ctx context.Context) error {
 	}
 	for _, g := range n.groups.All() {
 		if len(g.Successors()) == 0 {
-			return api.NewProblem(api.Conflict, "node %s must keep leading %s: no other healthy node can become leader", n.self.ID, g)
+			return api.NewProblem(api.Conflict,
+				"node %s must keep leading %s: no other healthy node can become leader", n.self.ID, g)
 		}
 	}
 	if err := n.HandOver(ctx); err != nil {
-		n.leadBans.Add(-1) // balance brings back what was handed over
+		n.drains.Add(-1) // balance brings back what was handed over
 		return api.NewProblem(api.Conflict, "node %s is not drained: %v", n.self.ID, err)
 	}
 	n.logger.Info("this node is drained and will not lead until it is restarted")
@@ -69,7 +70,7 @@ func (n *Node) Drain(ctx context.Context) error {
 }
 
 // mustNotLead reports whether this node should lead nothing.
-func (n *Node) mustNotLead() bool { return n.leadBans.Load() > 0 || n.DiskLow() }
+func (n *Node) mustNotLead() bool { return n.drains.Load() > 0 || n.DiskLow() }
 
 // moveLeaders spreads the leaders over the nodes, or hands over what this node must not lead.
 func (n *Node) moveLeaders(ctx context.Context) {

@@ -28,7 +28,8 @@ func (n *Node) FinalizeUpgrade(ctx context.Context) error {
 		s, err := n.peers.Ask(ctx, m) // its last status may be from before a rollback
 		if err != nil {
 			return api.NewProblem(api.Conflict,
-				"node %s is not responding and may still be running an old version, so nothing was changed; start or remove it first", m.ID)
+				"node %s is not responding and may still be running an old version, so nothing was changed; "+
+					"start or remove it first", m.ID)
 		}
 		newest = min(newest, s.NewestFormat)
 	}
@@ -40,7 +41,8 @@ func (n *Node) FinalizeUpgrade(ctx context.Context) error {
 func checkFormat(id disk.Identity, dir string) error {
 	if id.ClusterFormat > header.Newest {
 		return fmt.Errorf("data directory %s belongs to a cluster that was upgraded to format %d, "+
-			"but this version of rlstore only supports formats up to %d; run a newer version", dir, id.ClusterFormat, header.Newest)
+			"but this version of rlstore only supports formats up to %d; run a newer version",
+			dir, id.ClusterFormat, header.Newest)
 	}
 	return nil
 }

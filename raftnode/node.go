@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/poll"
@@ -42,7 +43,7 @@ type Node struct {
 	bootstrap *bootstrap.Bootstrap
 
 	unapproved atomic.Bool               // set once the members say that an operator has to approve this node
-	leadBans   atomic.Int32              // how many calls of HandOver, Drain and Close keep the node from leading
+	drains     atomic.Int32              // counts calls of HandOver and Close, except a Drain that failed
 	space      atomic.Pointer[diskSpace] // never nil
 
 	failOnce sync.Once
@@ -115,7 +116,7 @@ func newNode(cfg Config, boot bootstrap.Config, data disk.Disk, id *disk.Identit
 		Self: n.self, DataDir: cfg.DataDir, Disk: data, Identity: id, Port: n.port, Peers: n.peers, Catalog: n.catalog,
 		Steady: n.steady, WallClock: cfg.WallClock, Logger: n.logger,
 		QuotaBytes: cfg.QuotaBytes, ElectionTimeout: cfg.ElectionTimeout,
-		DiskFull: n.diskFull, OnApply: n.onApply, OnEvents: cfg.OnEvents, OnFatal: n.fail,
+		DiskFull: n.diskFull, OnApply: n.onApply, OnFatal: n.fail,
 	})
 	n.Takes = n.groups.Router()
 	n.Backups = &backup.Service{
@@ -129,7 +130,10 @@ func newNode(cfg Config, boot bootstrap.Config, data disk.Disk, id *disk.Identit
 // hello describes this node in handshakes.
 func (n *Node) hello() mesh.Identity {
 	id := n.identity.Get()
-	return mesh.Identity{NodeID: string(id.NodeID), ClusterID: id.ClusterID, Format: n.groups.ActiveFormat(), NewestFormat: header.Newest}
+	return mesh.Identity{
+		NodeID: string(id.NodeID), ClusterID: id.ClusterID,
+		Format: n.groups.ActiveFormat(), NewestFormat: header.Newest,
+	}
 }
 
 // Start makes the node answer other nodes, and starts its background tasks. It returns before the node is in a
@@ -198,12 +202,15 @@ func (n *Node) takeDueSnapshots(ctx context.Context) {
 }
 
 // onApply runs after a group has applied a command.
-func (n *Node) onApply(id uint32, l *raft.Log) {
+func (n *Node) onApply(id uint32, l *raft.Log, result any) {
 	if id == group.CatalogID {
 		n.saveIdentity()
 	}
 	if n.cfg.OnApply != nil {
 		n.cfg.OnApply(id, l)
+	}
+	if a, ok := result.(*fsm.Applied); ok && len(a.Events) > 0 && n.cfg.OnEvents != nil {
+		n.cfg.OnEvents(a.Events)
 	}
 }
 
@@ -248,7 +255,7 @@ func (n *Node) fail(err error) {
 // Workaround "stuck shutdown": Raft's Shutdown waits for a stuck disk, and so does Close. The caller
 // must be able to give up and end the process.
 func (n *Node) Close() error {
-	n.leadBans.Add(1)
+	n.drains.Add(1)
 	n.stop()
 	n.starting.Wait() // it may be opening the groups
 	errs := []error{n.groups.Close()}

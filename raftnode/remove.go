@@ -27,7 +27,7 @@ func (n *Node) RemoveMember(ctx context.Context, name string) error {
 	return n.remove(ctx, name, "")
 }
 
-// remove implements RemoveMember. If expected is set and the name now belongs to another id, it does nothing.
+// remove removes the named node. If expected is set and the name now belongs to another id, it does nothing.
 func (n *Node) remove(ctx context.Context, name string, expected member.ID) error {
 	catalog, err := n.groups.Catalog()
 	if err != nil {
@@ -51,7 +51,8 @@ func (n *Node) remove(ctx context.Context, name string, expected member.ID) erro
 		return nil
 	}
 	if !n.isRemoved(id) {
-		if _, err := n.ChangeCatalog(ctx, catalogfsm.Command{RemoveMember: &catalogfsm.RemoveMember{ID: string(id)}}); err != nil {
+		record := catalogfsm.Command{RemoveMember: &catalogfsm.RemoveMember{ID: string(id)}}
+		if _, err := n.ChangeCatalog(ctx, record); err != nil {
 			return err
 		}
 	}
@@ -75,7 +76,8 @@ func (n *Node) ReplaceMember(ctx context.Context, name string) error {
 	old, isMember := catalog.MemberNamed(name)
 	if isMember {
 		if _, err := n.peers.Ask(ctx, old); err == nil {
-			return api.NewProblem(api.Conflict, "node %s is a member and is responding at %s; to replace it, stop it first", name, old.Raft)
+			return api.NewProblem(api.Conflict,
+				"node %s is a member and is responding at %s; to replace it, stop it first", name, old.Raft)
 		}
 	}
 	m, err := n.awaitJoinRequest(ctx, name)

@@ -43,7 +43,8 @@ func (n *Node) checkSpace(ctx context.Context) {
 	case wasLow && !space.isLow():
 		n.logger.Info("the disk has enough space again")
 	case !wasLow && space.isLow():
-		n.logger.Error("the disk is almost full; until there is space, this node will hand over its shards or reject takes",
+		n.logger.Error("the disk is almost full; "+
+			"until there is space, this node will hand over its shards or reject takes",
 			"free_mib", free>>20, "needed_mib", space.reserve()>>20)
 		n.handOverInBackground(ctx)
 	}

@@ -35,7 +35,9 @@ func (n *Node) status() peers.Status {
 		Problem:              cmp.Or(health.Problem, space.warning()),
 		RootTokenFingerprint: n.cfg.RootTokenFingerprint,
 		NewestFormat:         header.Newest,
-		Machine:              api.Machine{DiskFree: space.free, DiskSize: space.size, CertificateExpiry: health.CertificateExpiry},
+		Machine: api.Machine{
+			DiskFree: space.free, DiskSize: space.size, CertificateExpiry: health.CertificateExpiry,
+		},
 	}
 }
 
@@ -91,7 +93,8 @@ func (n *Node) describeMember(m member.Member) api.ClusterNode {
 	s, ok := n.statusOf(m.ID)
 	if ok && s.RootTokenFingerprint != n.cfg.RootTokenFingerprint {
 		s.Warnings = append(slices.Clone(s.Warnings),
-			fmt.Sprintf("its root token differs from the one on %s; use the same --root-token-file on all nodes", n.self.ID))
+			fmt.Sprintf("its root token differs from the one on %s; use the same --root-token-file on all nodes",
+				n.self.ID))
 	}
 	return api.ClusterNode{
 		ID: m.ID.Name(), HTTP: m.HTTP, Raft: m.Raft, Reachable: ok, Draining: s.Draining,
@@ -111,7 +114,7 @@ func (n *Node) Ready() []describe.ReadinessCheck {
 	checks := []describe.ReadinessCheck{
 		{Name: "cluster", OK: len(groups) > 0, Detail: group.ErrNoCluster.Detail},
 		{Name: "member", OK: notMember == "", Detail: notMember},
-		{Name: "draining", OK: n.leadBans.Load() == 0, Detail: "this node is drained or shutting down"},
+		{Name: "draining", OK: n.drains.Load() == 0, Detail: "this node is drained or shutting down"},
 		{Name: "disk", OK: lowSpace == "", Detail: lowSpace},
 	}
 	for _, g := range groups {

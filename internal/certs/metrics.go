@@ -13,10 +13,8 @@ var (
 			"Investigate if it stays at 1 for a minute.", nil, nil)
 )
 
-// Describe implements prometheus.Collector.
 func (s *Store) Describe(ch chan<- *prometheus.Desc) { ch <- descExpiry; ch <- descBroken }
 
-// Collect implements prometheus.Collector.
 func (s *Store) Collect(ch chan<- prometheus.Metric) {
 	current := s.current.Load()
 	for port, c := range map[string]*certificate{"http": current.api, "raft": current.node} {

@@ -118,7 +118,8 @@ func (s *Store) Problem() string {
 	current := s.current.Load()
 	for _, c := range []*certificate{current.node, current.api} {
 		if c != nil && time.Now().After(c.expires) {
-			return fmt.Sprintf("%s or its CA expired at %s, so new connections fail. Replace it now", c.file, formatTime(c.expires))
+			return fmt.Sprintf("%s or its CA expired at %s, so new connections fail. Replace it now",
+				c.file, formatTime(c.expires))
 		}
 	}
 	return ""
@@ -127,7 +128,8 @@ func (s *Store) Problem() string {
 // Warnings says what an operator should do soon.
 func (s *Store) Warnings() (list []string) {
 	if err := s.broken.Load(); err != nil {
-		list = append(list, "the new certificate files cannot be used, so the old certificates stay in use: "+(*err).Error())
+		list = append(list,
+			fmt.Sprintf("the new certificate files cannot be used, so the old certificates stay in use: %v", *err))
 	}
 	current := s.current.Load()
 	if current.api.Leaf.VerifyHostname(s.files.Host) != nil {
@@ -135,7 +137,8 @@ func (s *Store) Warnings() (list []string) {
 	}
 	for _, c := range slices.Compact([]*certificate{current.node, current.api}) {
 		if c != nil && time.Now().Before(c.expires) && time.Until(c.expires) < warnBefore {
-			list = append(list, fmt.Sprintf("%s or its CA expires at %s; replace it before then", c.file, formatTime(c.expires)))
+			list = append(list, fmt.Sprintf("%s or its CA expires at %s; replace it before then",
+				c.file, formatTime(c.expires)))
 		}
 	}
 	return list

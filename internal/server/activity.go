@@ -48,7 +48,8 @@ func (s *Server) answerPeer(ctx context.Context, request json.RawMessage) (any, 
 
 // askAll asks every node, including this one. It returns the answers by node id, and the nodes that didn't
 // answer in time.
-func askAll[T any](ctx context.Context, s *Server, timeout time.Duration, q activityQuery) (parts map[string]T, missing []string) {
+func askAll[T any](ctx context.Context, s *Server, timeout time.Duration,
+	q activityQuery) (parts map[string]T, missing []string) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	parts, missing = map[string]T{}, []string{}
@@ -84,7 +85,8 @@ func (s *Server) top(ctx context.Context, by string, n int, local bool) api.Top 
 }
 
 func (s *Server) clusterTraffic(ctx context.Context, policy string, namespaces []string) api.Traffic {
-	parts, missing := askAll[api.Traffic](ctx, s, time.Second, activityQuery{Traffic: true, Policy: policy, Namespaces: namespaces})
+	q := activityQuery{Traffic: true, Policy: policy, Namespaces: namespaces}
+	parts, missing := askAll[api.Traffic](ctx, s, time.Second, q)
 	traffic := activity.MergeTraffic(maps.Values(parts))
 	traffic.Missing = missing
 	return traffic

@@ -64,7 +64,8 @@ func (v *validator) checkAddresses() {
 		v.report("redis-addr", checkAddr(v.RedisAddr, "127.0.0.1:6379"))
 	}
 	if errHTTP == nil && errRaft == nil && addrsConflict(v.HTTPAddr, v.RaftAddr) {
-		v.reportf("raft-addr", "%s conflicts with http-addr, which is %s; they need different ports", v.RaftAddr, v.HTTPAddr)
+		v.reportf("raft-addr",
+			"%s conflicts with http-addr, which is %s; they need different ports", v.RaftAddr, v.HTTPAddr)
 	}
 	if errHTTP == nil {
 		v.checkAdvertised("http", v.HTTPAddr, v.HTTPAdvertise, checkURL)
@@ -104,7 +105,8 @@ func (v *validator) checkTLS() {
 
 func (v *validator) checkCluster() {
 	if v.BootstrapExpect < 0 {
-		v.reportf("bootstrap-expect", "%d is negative; use the number of nodes that start the cluster, or 0", v.BootstrapExpect)
+		v.reportf("bootstrap-expect",
+			"%d is negative; use the number of nodes that start the cluster, or 0", v.BootstrapExpect)
 	}
 	for _, a := range v.Join {
 		v.report("join", checkRaftAddr(a))
@@ -141,7 +143,8 @@ func (v *validator) checkExposure() {
 		v.reportf(name, exposed, addr)
 	case !isLoopback(addr) && v.RootTokenFile == "" && !disk.RequiresTokens(v.DataDir):
 		v.reportf(name, "other machines can reach %s, but requests don't need a token. "+
-			"Write a random admin token to a file and set --root-token-file, or set --insecure if only trusted machines can connect", addr)
+			"Write a random admin token to a file and set --root-token-file, "+
+			"or set --insecure if only trusted machines can connect", addr)
 	case !isLoopback(v.RaftAddr) && v.CertsDir == "":
 		v.reportf("raft-addr", exposed, v.RaftAddr)
 	}

@@ -55,7 +55,6 @@ func (s *Server) report(events []api.Event) {
 	}
 }
 
-// onApply implements [raftnode.Config.OnApply].
 func (s *Server) onApply(group uint32, _ *raft.Log) {
 	if group == 0 {
 		s.reportCatalog()
@@ -145,7 +144,9 @@ func catalogEvents(before, after *catalogfsm.View) (events []api.Event) {
 	}
 	for name := range before.Policies {
 		if after.Policies[name] == nil {
-			events = append(events, api.Event{Type: api.EventPolicy, Policy: name, Change: "deleted", Revision: after.Revision})
+			events = append(events, api.Event{
+				Type: api.EventPolicy, Policy: name, Change: "deleted", Revision: after.Revision,
+			})
 		}
 	}
 	if e := after.Enforcement; e != before.Enforcement {

@@ -90,7 +90,8 @@ func (b *builder) openFiles() (err error) {
 	cfg := &b.cfg
 	if cfg.httpTLS() {
 		files := certs.Files{
-			Dir: cfg.CertsDir, ClusterName: cfg.ClusterName, HTTPCert: cfg.HTTPTLSCert, HTTPKey: cfg.HTTPTLSKey, Host: cfg.httpHost(),
+			Dir: cfg.CertsDir, ClusterName: cfg.ClusterName, Host: cfg.httpHost(),
+			HTTPCert: cfg.HTTPTLSCert, HTTPKey: cfg.HTTPTLSKey,
 		}
 		if b.certs, err = certs.Open(files, b.log); err != nil {
 			return fmt.Errorf("cannot use the certificates: %w", err)
@@ -203,7 +204,8 @@ func (b *builder) addLimiter() {
 // addAPI sets up the ports for HTTP and Redis clients.
 func (b *builder) addAPI() {
 	b.registry.MustRegister(b.node.Collectors()...)
-	b.registry.MustRegister(buildInfo(), collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	b.registry.MustRegister(buildInfo(), collectors.NewGoCollector(),
+		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	guard := auth.NewGuard(b.node, b.rootToken)
 	handler := httpapi.New(httpapi.Config{
 		Limiter: b.limiter, Node: b.node, Members: members{b.node, b.limiter}, Backups: b.node.Backups,
@@ -253,7 +255,9 @@ func listen(name, addr string, keepAlive net.KeepAliveConfig) (net.Listener, err
 func (b *builder) openTracer() error {
 	protocol, err := otlp.Protocol()
 	if err == nil {
-		service := map[string]string{"service.name": "rlstore", "service.version": release, "service.instance.id": b.node.Name()}
+		service := map[string]string{
+			"service.name": "rlstore", "service.version": release, "service.instance.id": b.node.Name(),
+		}
 		b.tracer, b.stopTracer, err = otlp.Open(protocol, service, b.log)
 	}
 	return err

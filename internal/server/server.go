@@ -75,8 +75,9 @@ func (s *Server) health() raftnode.Health {
 	}
 	h := raftnode.Health{Problem: s.certs.Problem(), Warnings: s.certs.Warnings(), CertificateExpiry: s.certs.Expiry()}
 	if s.cfg.TLSMigrate {
-		h.Warnings = append(h.Warnings, "--tls-migrate lets anyone who can reach the raft port read and change everything; "+
-			"when all nodes and clients use TLS, restart without it")
+		h.Warnings = append(h.Warnings,
+			"--tls-migrate lets anyone who can reach the raft port read and change everything; "+
+				"when all nodes and clients use TLS, restart without it")
 	}
 	return h
 }

@@ -29,7 +29,8 @@ func Version() api.Version {
 func buildInfo() prometheus.Collector {
 	v := Version()
 	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "rlstore_build_info", Help: "Always 1. The labels should be the same on all nodes, except during an upgrade.",
+		Name:        "rlstore_build_info",
+		Help:        "Always 1. The labels should be the same on all nodes, except during an upgrade.",
 		ConstLabels: prometheus.Labels{"version": v.Version, "revision": v.Revision, "goversion": v.GoVersion},
 	}, func() float64 { return 1 })
 }

@@ -56,7 +56,8 @@ func From(ctx context.Context) Spans {
 func (s Spans) Start(name string) (children Spans) {
 	for _, parent := range s {
 		if parent.IsRecording() {
-			_, span := parent.TracerProvider().Tracer("rlstore").Start(trace.ContextWithSpan(context.Background(), parent), name)
+			ctx := trace.ContextWithSpan(context.Background(), parent)
+			_, span := parent.TracerProvider().Tracer("rlstore").Start(ctx, name)
 			children = append(children, span)
 		}
 	}

@@ -51,11 +51,13 @@ func (s *Service) Restore(ctx context.Context, r io.Reader, by *catalogfsm.Crede
 	defer file.Close()
 	saved, err := read(file, func(*fsm.Machine) error { return nil })
 	if err != nil {
-		return none, api.NewProblem(api.InvalidRequest, "this snapshot can't be restored, so nothing was changed: %v", err)
+		return none, api.NewProblem(api.InvalidRequest,
+			"this snapshot can't be restored, so nothing was changed: %v", err)
 	}
 	if format, active := saved.catalog.View().Format, s.Groups.ActiveFormat(); format > active {
-		return none, api.NewProblem(api.Conflict, "the snapshot has format %d, but this cluster still uses %d, so nothing was changed; "+
-			"upgrade all nodes and run 'rlstore cluster finalize-upgrade' first", format, active)
+		return none, api.NewProblem(api.Conflict,
+			"the snapshot has format %d, but this cluster still uses %d, so nothing was changed; "+
+				"upgrade all nodes and run 'rlstore cluster finalize-upgrade' first", format, active)
 	}
 	if !finish.Replace {
 		if err := s.checkEmpty(ctx); err != nil {
@@ -76,9 +78,11 @@ func (s *Service) Restore(ctx context.Context, r io.Reader, by *catalogfsm.Crede
 	}
 	s.Logger.Info("a snapshot is replacing all policies and buckets", "saved", time.Unix(0, saved.written).UTC())
 	isBehind := func(shard *group.Shard) bool { return shard.Buckets.Stats().Restored < id }
-	if !poll.Within(ctx, restoreTimeout, 10*time.Millisecond, func() bool { return !slices.ContainsFunc(s.Groups.Shards(), isBehind) }) {
+	allDone := func() bool { return !slices.ContainsFunc(s.Groups.Shards(), isBehind) }
+	if !poll.Within(ctx, restoreTimeout, 10*time.Millisecond, allDone) {
 		return none, api.NewProblem(api.OutcomeUnknown,
-			"the policies are restored, but not all shards have replaced their buckets yet; they will do so as soon as they have a leader")
+			"the policies are restored, but not all shards have replaced their buckets yet; "+
+				"they will do so as soon as they have a leader")
 	}
 	return saved.describe(), nil
 }
@@ -100,12 +104,14 @@ func (s *Service) spoolToFile(r io.Reader) (*os.File, error) {
 	}
 	file.Close()
 	if err == nil {
-		return nil, api.NewProblem(api.DiskFull, "this node does not have enough disk space for the snapshot, so nothing was changed")
+		return nil, api.NewProblem(api.DiskFull,
+			"this node does not have enough disk space for the snapshot, so nothing was changed")
 	}
 	if !errors.As(err, new(*os.PathError)) { // the error is from r, not from the file
 		return nil, api.NewProblem(api.InvalidRequest, "the snapshot upload failed, so nothing was changed: %v", err)
 	}
-	return nil, api.NewProblem(api.Overloaded, "this node could not store the snapshot, so nothing was changed: %v", err)
+	return nil, api.NewProblem(api.Overloaded,
+		"this node could not store the snapshot, so nothing was changed: %v", err)
 }
 
 // checkEmpty returns an error if the cluster has policies or buckets.
@@ -124,7 +130,8 @@ func (s *Service) checkEmpty(ctx context.Context) error {
 }
 
 // load writes the backup in file to the logs of all groups.
-func (s *Service) load(ctx context.Context, id uint64, file *os.File, catalog *catalogfsm.Machine, by *catalogfsm.Credential) error {
+func (s *Service) load(ctx context.Context, id uint64, file *os.File, catalog *catalogfsm.Machine,
+	by *catalogfsm.Credential) error {
 	table, err := s.Catalog.View().SlotMap.Table()
 	if err != nil {
 		return err

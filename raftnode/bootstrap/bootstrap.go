@@ -47,7 +47,8 @@ func Load(data disk.Disk, cfg Config) (*disk.IdentityFile, error) {
 	id, name := file.Get(), cfg.Name
 	switch {
 	case id.NodeID != "" && name != "" && id.NodeID.Name() != name:
-		return nil, fmt.Errorf("data directory %s belongs to node %s, but --node-id is %s; use --node-id %[2]s or an empty directory",
+		return nil, fmt.Errorf("data directory %s belongs to node %s, but --node-id is %s; "+
+			"use --node-id %[2]s or an empty directory",
 			cfg.DataDir, id.NodeID, name)
 	case id.Removed:
 		return nil, fmt.Errorf("node %s was removed from its cluster; %s", id.NodeID, member.ReuseHint)
@@ -78,10 +79,10 @@ func New(cfg Config, id *disk.IdentityFile, tracker *peers.Tracker, logger *slog
 
 // Handlers returns the handlers for the calls of the node that coordinates the start of a cluster.
 func (b *Bootstrap) Handlers() mesh.Handlers {
-	return mesh.Handlers{
-		peers.MethodPrepare: peers.JSON(func(_ context.Context, p member.Plan) (any, error) { return nil, b.prepare(&p) }),
-		peers.MethodStart:   peers.JSON(func(_ context.Context, p member.Plan) (any, error) { return nil, b.start(&p) }),
+	handler := func(step func(*member.Plan) error) mesh.Handler {
+		return peers.JSON(func(_ context.Context, p member.Plan) (any, error) { return nil, step(&p) })
 	}
+	return mesh.Handlers{peers.MethodPrepare: handler(b.prepare), peers.MethodStart: handler(b.start)}
 }
 
 // Reason returns why the node is not in a cluster yet, or "" if it has just started.
@@ -130,7 +131,8 @@ func (b *Bootstrap) seek(ctx context.Context) error {
 	for _, s := range answers {
 		name := s.ID.Name()
 		if name == self.ID.Name() && s.Raft != self.Raft {
-			return &fatalError{fmt.Errorf("the node at %s has the same id as this one, %s; %s", s.Raft, name, ownIDHint)}
+			return &fatalError{fmt.Errorf("the node at %s has the same id as this one, %s; %s",
+				s.Raft, name, ownIDHint)}
 		}
 		if other, ok := nodes[name]; ok && other.Raft != s.Raft && other.ClusterID == s.ClusterID {
 			return fmt.Errorf("the nodes at %s and %s both have the id %s; %s", other.Raft, s.Raft, name, ownIDHint)

@@ -84,10 +84,12 @@ func (b *Bootstrap) prepare(p *member.Plan) error {
 			return nil
 		case id.ClusterID != "":
 			return api.NewProblem(api.InvalidRequest,
-				"node %s is already in a cluster; to use it in a new one, start it with an empty data directory", b.cfg.Self.ID)
+				"node %s is already in a cluster; to use it in a new one, start it with an empty data directory",
+				b.cfg.Self.ID)
 		case id.Bootstrap != nil && id.Bootstrap.ClusterID != p.ClusterID:
 			return api.NewProblem(api.InvalidRequest,
-				"node %s has agreed to start another cluster; if that one will never start, empty the node's data directory", b.cfg.Self.ID)
+				"node %s has agreed to start another cluster; "+
+					"if that one will never start, empty the node's data directory", b.cfg.Self.ID)
 		}
 		id.Bootstrap = p
 		return nil
@@ -103,7 +105,8 @@ func (b *Bootstrap) start(p *member.Plan) error {
 		}
 		accepted := id.Bootstrap
 		if accepted == nil || accepted.ClusterID != p.ClusterID {
-			return api.NewProblem(api.InvalidRequest, "node %s has not accepted the plan for this cluster", b.cfg.Self.ID)
+			return api.NewProblem(api.InvalidRequest,
+				"node %s has not accepted the plan for this cluster", b.cfg.Self.ID)
 		}
 		id.ClusterID, id.Shards, id.Members = accepted.ClusterID, accepted.Shards, accepted.Members
 		b.peers.Learn(accepted.Members)

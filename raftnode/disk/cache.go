@@ -23,7 +23,6 @@ type cachedLog struct {
 // entrySize estimates the size of an entry, including its index, term, type and time.
 func entrySize(l *raft.Log) int { return len(l.Data) + len(l.Extensions) + 96 }
 
-// GetLog implements raft.LogStore.
 func (c *cachedLog) GetLog(index uint64, l *raft.Log) error {
 	c.mu.Lock()
 	cached := entryAt(c.recent, index)
@@ -43,7 +42,6 @@ func entryAt(logs []*raft.Log, index uint64) *raft.Log {
 	return logs[index-logs[0].Index]
 }
 
-// StoreLogs implements raft.LogStore.
 func (c *cachedLog) StoreLogs(logs []*raft.Log) error {
 	if err := c.Log.StoreLogs(logs); err != nil {
 		return err
@@ -62,7 +60,7 @@ func (c *cachedLog) StoreLogs(logs []*raft.Log) error {
 	return nil
 }
 
-// DeleteRange implements raft.LogStore. It empties the cache if the range overlaps it.
+// DeleteRange empties the cache if the range overlaps it.
 func (c *cachedLog) DeleteRange(first, last uint64) error {
 	c.mu.Lock()
 	if len(c.recent) > 0 && last >= c.recent[0].Index {

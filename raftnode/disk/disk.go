@@ -91,28 +91,26 @@ func Lock(path string) (*os.File, error) {
 	return nil, fmt.Errorf("lock the data directory: flock %s: %w", lock.Name(), err)
 }
 
-// Close implements Disk. Logs have to be closed first.
+// Close unlocks the directory. Close the logs first.
 func (d *Dir) Close() error { return d.lock.Close() }
 
 func (d *Dir) identityFile() string { return filepath.Join(d.path, "node.json") }
 
-// ReadIdentity implements Disk.
 func (d *Dir) ReadIdentity() ([]byte, error) {
 	b, err := os.ReadFile(d.identityFile())
 	if !errors.Is(err, os.ErrNotExist) {
 		return b, err
 	}
 	if _, err := os.Stat(filepath.Join(d.path, "groups")); err == nil {
-		return nil, fmt.Errorf("data directory %s holds logs but no node.json; restore that file, or start with an empty directory",
+		return nil, fmt.Errorf("data directory %s holds logs but no node.json; "+
+			"restore that file, or start with an empty directory",
 			d.path)
 	}
 	return nil, nil
 }
 
-// WriteIdentity implements Disk.
 func (d *Dir) WriteIdentity(b []byte) error { return replaceFile(d.identityFile(), b) }
 
-// Space implements Disk.
 func (d *Dir) Space() (free, total uint64, err error) {
 	var s unix.Statfs_t
 	err = unix.Statfs(d.path, &s)
@@ -126,7 +124,7 @@ func (d *Dir) groupDir(id uint32) string {
 func (d *Dir) entriesDir(group uint32) string   { return filepath.Join(d.groupDir(group), "wal") }
 func (d *Dir) snapshotsDir(group uint32) string { return filepath.Join(d.groupDir(group), "snapshots") }
 
-// OpenLog implements Disk. The votes are created last, so a log that has them is complete.
+// OpenLog creates the votes last, so a log that has them is complete.
 func (d *Dir) OpenLog(group uint32, create bool) (Log, error) {
 	entriesDir, votesFile := d.entriesDir(group), filepath.Join(d.groupDir(group), "votes.db")
 	complete, err := exists(votesFile)
@@ -160,7 +158,6 @@ type groupLog struct {
 	*votes
 }
 
-// Close implements Log.
 func (l *groupLog) Close() error { return errors.Join(l.entries.Close(), l.votes.Close()) }
 
 // SetAside moves the group's directory, if it exists, to the same place below damaged/<time>/. An operator may

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"io"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -20,7 +21,8 @@ const segmentSize = 4 << 20
 // entries is the log of one group in raft-wal. It adds a checksum to each entry, because raft-wal doesn't
 // verify its own checksums on reads.
 type entries struct {
-	wal *wal.WAL
+	raft.LogStore // the WAL
+	io.Closer
 }
 
 // createEntries creates an empty log in the directory dir.
@@ -39,24 +41,17 @@ func openEntries(dir string, segmentSize int) (_ *entries, err error) {
 	if err != nil {
 		return nil, asDamage(err)
 	}
-	return &entries{w}, nil
+	return &entries{w, w}, nil
 }
 
-// FirstIndex implements raft.LogStore.
-func (e *entries) FirstIndex() (uint64, error) { return e.wal.FirstIndex() }
-
-// LastIndex implements raft.LogStore.
-func (e *entries) LastIndex() (uint64, error) { return e.wal.LastIndex() }
-
-// GetLog implements raft.LogStore.
 func (e *entries) GetLog(index uint64, l *raft.Log) (err error) {
 	defer panicAsDamage(&err)
-	first, err := e.wal.FirstIndex()
+	first, err := e.LogStore.FirstIndex()
 	if err == nil && index < first { // raft-wal may still find an entry that was deleted
 		err = raft.ErrLogNotFound
 	}
 	if err == nil {
-		err = e.wal.GetLog(index, l)
+		err = e.LogStore.GetLog(index, l)
 	}
 	if errors.Is(err, raft.ErrLogNotFound) {
 		return raft.ErrLogNotFound
@@ -69,7 +64,8 @@ func (e *entries) GetLog(index uint64, l *raft.Log) (err error) {
 
 // verify checks an entry that was read at an index, and removes its checksum.
 func verify(l *raft.Log, index uint64) error {
-	l.AppendedAt = time.Unix(l.AppendedAt.Unix(), int64(l.AppendedAt.Nanosecond())).UTC() // keep only what the checksum covers
+	// Keep only the part of the time that the checksum covers.
+	l.AppendedAt = time.Unix(l.AppendedAt.Unix(), int64(l.AppendedAt.Nanosecond())).UTC()
 	ext := l.Extensions
 	if len(ext) < 4 || l.Index != index {
 		return damageError{fmt.Errorf("entry %d is missing", index)}
@@ -84,10 +80,9 @@ func verify(l *raft.Log, index uint64) error {
 	return nil
 }
 
-// StoreLog implements raft.LogStore.
 func (e *entries) StoreLog(l *raft.Log) error { return e.StoreLogs([]*raft.Log{l}) }
 
-// StoreLogs implements raft.LogStore. The checksum goes in front of the extensions.
+// StoreLogs puts the checksum of each entry in front of its extensions.
 func (e *entries) StoreLogs(logs []*raft.Log) error {
 	summed := make([]raft.Log, len(logs))
 	list := make([]*raft.Log, len(logs))
@@ -96,7 +91,7 @@ func (e *entries) StoreLogs(logs []*raft.Log) error {
 		summed[i].Extensions = append(binary.BigEndian.AppendUint32(nil, checksum(l)), l.Extensions...)
 		list[i] = &summed[i]
 	}
-	return e.wal.StoreLogs(list)
+	return e.LogStore.StoreLogs(list)
 }
 
 func checksum(l *raft.Log) uint32 {
@@ -110,8 +105,3 @@ func checksum(l *raft.Log) uint32 {
 	sum = crc32.Update(sum, castagnoli, l.Data)
 	return crc32.Update(sum, castagnoli, l.Extensions)
 }
-
-// DeleteRange implements raft.LogStore.
-func (e *entries) DeleteRange(first, last uint64) error { return e.wal.DeleteRange(first, last) }
-
-func (e *entries) Close() error { return e.wal.Close() }

@@ -85,7 +85,8 @@ func OpenIdentity(d Disk, path string) (*IdentityFile, error) {
 			"run the version that wrote it, or start with an empty directory and lose the policies and buckets",
 			path, id.Format, format)
 	case err != nil:
-		return nil, fmt.Errorf("%s is damaged: %w; restore it, or start with an empty directory", filepath.Join(path, "node.json"), err)
+		return nil, fmt.Errorf("%s is damaged: %w; restore it, or start with an empty directory",
+			filepath.Join(path, "node.json"), err)
 	}
 	f := &IdentityFile{disk: d}
 	f.current.Store(&id)

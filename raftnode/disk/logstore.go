@@ -68,7 +68,7 @@ func NewLogStore(name string, l Log, o LogStoreOptions) (*LogStore, error) {
 	return s, nil
 }
 
-// goexitOnError ends the calling goroutine if err is not nil.
+// goexitOnError ends the calling goroutine if err is not nil, so it only ever returns nil.
 //
 // Workaround "failed writes": Raft must never see a write error. It would panic, or
 // continue with a wrong last index.
@@ -79,14 +79,11 @@ func goexitOnError(err error) error {
 	return nil
 }
 
-// IsMonotonic implements raft.MonotonicLogStore.
-//
 // Workaround "snapshot loop": if the store is monotonic, Raft clears the log after it has installed
 // a snapshot. Otherwise, entries before the gap may conflict with the snapshot, and Raft would still
 // send them to others.
 func (s *LogStore) IsMonotonic() bool { return true }
 
-// LastIndex implements raft.LogStore.
 func (s *LogStore) LastIndex() (uint64, error) {
 	if last := s.last(); last > 0 {
 		return last, nil
@@ -94,8 +91,7 @@ func (s *LogStore) LastIndex() (uint64, error) {
 	return s.Log.LastIndex()
 }
 
-// GetLog implements raft.LogStore. An entry that exists but can't be read is fatal: this
-// node may have confirmed it.
+// GetLog ends the process if an entry exists but can't be read, because this node may have confirmed it.
 func (s *LogStore) GetLog(index uint64, l *raft.Log) error {
 	if pending := s.get(index); pending != nil {
 		*l = *pending
@@ -108,11 +104,9 @@ func (s *LogStore) GetLog(index uint64, l *raft.Log) error {
 	return err
 }
 
-// StoreLog implements raft.LogStore.
 func (s *LogStore) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 
-// StoreLogs implements raft.LogStore. It doesn't wait for the disk if a leader appends
-// commands.
+// StoreLogs waits for the disk, unless a leader appends commands.
 func (s *LogStore) StoreLogs(logs []*raft.Log) error {
 	isNotCommand := func(l *raft.Log) bool { return l.Type != raft.LogCommand }
 	async := s.opts.Leads != nil && s.opts.Leads() && !slices.ContainsFunc(logs, isNotCommand)
@@ -141,8 +135,8 @@ func (s *LogStore) append(logs []*raft.Log) error {
 	return nil
 }
 
-// DeleteRange implements raft.LogStore. Raft deletes from the start to save space, and from the end to
-// resolve conflicts with the leader. Pending entries may be in the range, so they are flushed first.
+// DeleteRange first flushes the pending entries, because they may be in the range. Raft deletes from the start
+// to save space, and from the end to resolve conflicts with the leader.
 func (s *LogStore) DeleteRange(first, last uint64) error {
 	if err := s.Flush(context.Background()); err != nil {
 		return goexitOnError(err)
@@ -150,12 +144,10 @@ func (s *LogStore) DeleteRange(first, last uint64) error {
 	return goexitOnError(s.watchdog.write("truncate", func() error { return s.Log.DeleteRange(first, last) }))
 }
 
-// Set implements raft.StableStore.
 func (s *LogStore) Set(key, val []byte) error {
 	return goexitOnError(s.watchdog.write("write to", func() error { return s.Log.Set(key, val) }))
 }
 
-// SetUint64 implements raft.StableStore.
 func (s *LogStore) SetUint64(key []byte, val uint64) error {
 	return goexitOnError(s.watchdog.write("write to", func() error { return s.Log.SetUint64(key, val) }))
 }

@@ -32,7 +32,6 @@ type segmentList struct{ dir string }
 
 func (s segmentList) path() string { return filepath.Join(s.dir, segmentsFile) }
 
-// CommitState implements types.MetaStore.
 func (s segmentList) CommitState(state types.PersistentState) error {
 	b, err := json.Marshal(state)
 	if err != nil {
@@ -57,7 +56,6 @@ func (s segmentList) read() (state types.PersistentState, err error) {
 	return state, nil
 }
 
-// Load implements types.MetaStore.
 func (s segmentList) Load(string) (types.PersistentState, error) {
 	state, err := s.read()
 	if err != nil || len(state.Segments) == 0 {
@@ -105,11 +103,9 @@ func (s segmentList) repairLast(info types.SegmentInfo) (intact intactPrefix, er
 	return intact, errors.Join(err, f.Sync(), f.Close())
 }
 
-// GetStable implements types.MetaStore. Terms and votes are elsewhere.
+// GetStable and SetStable are never called: terms and votes are elsewhere.
 func (s segmentList) GetStable([]byte) ([]byte, error) { return nil, errors.ErrUnsupported }
 
-// SetStable implements types.MetaStore.
 func (s segmentList) SetStable(_, _ []byte) error { return errors.ErrUnsupported }
 
-// Close implements types.MetaStore.
 func (s segmentList) Close() error { return nil }

@@ -162,7 +162,8 @@ func listSnapshots(path string) (files []SnapshotFile, err error) {
 	}
 	for _, e := range entries {
 		f := SnapshotFile{id: e.Name(), dir: filepath.Join(path, e.Name())}
-		if _, err := fmt.Sscanf(f.id, "%d-%d-", &f.Term, &f.Index); err == nil && !strings.HasSuffix(f.id, unfinishedSuffix) {
+		_, err := fmt.Sscanf(f.id, "%d-%d-", &f.Term, &f.Index)
+		if err == nil && !strings.HasSuffix(f.id, unfinishedSuffix) {
 			files = append(files, f)
 		}
 	}

@@ -97,7 +97,7 @@ func (v *votes) write() error {
 	return v.db.Set(votesKey, record)
 }
 
-// Set implements raft.StableStore. After an error, the process has to end.
+// Set stores a value. After an error, the process has to end.
 func (v *votes) Set(key, val []byte) error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -105,8 +105,7 @@ func (v *votes) Set(key, val []byte) error {
 	return v.write()
 }
 
-// Get implements raft.StableStore. Raft recognizes a missing key by the text of
-// raft-boltdb's error.
+// Get returns raft-boltdb's error for a missing key, because Raft recognizes it by its text.
 func (v *votes) Get(key []byte) ([]byte, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -116,12 +115,10 @@ func (v *votes) Get(key []byte) ([]byte, error) {
 	return nil, raftboltdb.ErrKeyNotFound
 }
 
-// SetUint64 implements raft.StableStore.
 func (v *votes) SetUint64(key []byte, val uint64) error {
 	return v.Set(key, binary.BigEndian.AppendUint64(nil, val))
 }
 
-// GetUint64 implements raft.StableStore.
 func (v *votes) GetUint64(key []byte) (uint64, error) {
 	b, err := v.Get(key)
 	if err != nil {

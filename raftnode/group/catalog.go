@@ -122,7 +122,8 @@ type catalogAnswer struct {
 // change is Change on the leader. It does not wait for other nodes.
 func (c *Catalog) change(ctx context.Context, cmd catalogfsm.Command) (catalogAnswer, error) {
 	if err := c.changes.Acquire(ctx, 1); err != nil {
-		return catalogAnswer{}, api.NewProblem(api.NoLeader, "leadership of the catalog is being handed over; try again")
+		return catalogAnswer{}, api.NewProblem(api.NoLeader,
+			"leadership of the catalog is being handed over; try again")
 	}
 	defer c.changes.Release(1)
 	if !c.serving.Load() {

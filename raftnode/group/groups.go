@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"log/slog"
 	"runtime"
-	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -43,8 +41,7 @@ type Config struct {
 	// See [replica.Config] for the rest.
 	ElectionTimeout time.Duration
 	DiskFull        func() bool
-	OnApply         func(group uint32, l *raft.Log)
-	OnEvents        func([]api.Event)
+	OnApply         func(group uint32, l *raft.Log, result any)
 	OnFatal         func(error)
 }
 
@@ -125,10 +122,11 @@ func (gs *Groups) Open() error {
 	return nil
 }
 
-// openGroup opens a group without starting it. buckets is nil for the catalog. See [replica.Open] for the
+// openGroup opens a group without starting it. It also returns a shard's buckets. See [replica.Open] for the
 // parameters.
-func (gs *Groups) openGroup(id uint32, founders []member.Member, complete bool) (_ *Group, buckets *fsm.Machine, err error) {
+func (gs *Groups) openGroup(id uint32, founders []member.Member, complete bool) (*Group, *fsm.Machine, error) {
 	cfg := gs.cfg
+	var buckets *fsm.Machine
 	machine := fsm.Adapt(cfg.Catalog)
 	if id != CatalogID {
 		buckets = fsm.NewWithOptions(id, fsm.Options{QuotaBytes: cfg.QuotaBytes})
@@ -140,10 +138,11 @@ func (gs *Groups) openGroup(id uint32, founders []member.Member, complete bool) 
 	}
 	g.wasDamaged = g.repairState() != nil
 	g.repairing.Store(g.wasDamaged)
+	var err error
 	g.Replica, err = replica.Open(replica.Config{
 		ID: id, NodeID: g.self, Machine: machine, Time: g.time, Disk: cfg.Disk, Port: cfg.Port, Addresses: cfg.Peers,
 		Format: cfg.activeFormat, RepairState: g.repairState, DiskFull: cfg.DiskFull,
-		OnApply: cfg.OnApply, OnEvents: cfg.OnEvents,
+		OnApply:         cfg.OnApply,
 		OnFatal:         func(err error) { cfg.OnFatal(fmt.Errorf("%s: %w", cfg.DataDir, err)) },
 		ElectionTimeout: cfg.ElectionTimeout, Logger: g.logger,
 	}, founders, complete)
@@ -156,9 +155,10 @@ func (gs *Groups) openGroup(id uint32, founders []member.Member, complete bool) 
 // setAside records that a group is lost, and moves its damaged files aside. It refuses if no
 // other node has the data.
 func (gs *Groups) setAside(group uint32, cause error) error {
-	if !slices.ContainsFunc(gs.cfg.Identity.Get().Members, func(m member.Member) bool { return m.ID != gs.cfg.Self.ID }) {
+	if len(gs.cfg.Peers.Others()) == 0 {
 		return fmt.Errorf("%w. This is the only node in its cluster, so no other node has the data: "+
-			"restore a backup of data directory %s, or salvage what can be read with 'rlstore recover --data-dir %[2]s'",
+			"restore a backup of data directory %s, "+
+			"or salvage what can be read with 'rlstore recover --data-dir %[2]s'",
 			cause, gs.cfg.DataDir)
 	}
 	if err := gs.cfg.Identity.SetRepairState(group, &disk.RepairState{Group: group}); err != nil {
@@ -204,7 +204,8 @@ func (gs *Groups) Find(id uint32) (*Group, error) {
 	case len(all) == 0:
 		return nil, ErrNoCluster
 	case int64(id) >= int64(len(all)):
-		return nil, api.NewProblem(api.NotFound, "there is no shard %d; shards are numbered 1 to %d, and 0 is the catalog", id, len(all)-1)
+		return nil, api.NewProblem(api.NotFound,
+			"there is no shard %d; shards are numbered 1 to %d, and 0 is the catalog", id, len(all)-1)
 	default:
 		return all[id], nil
 	}
@@ -227,18 +228,11 @@ func (gs *Groups) Close() error {
 
 // closeAll closes groups concurrently, because each may wait for its disk and peers. It skips nil ones.
 func closeAll(groups []*Group) error {
-	errs := make([]error, len(groups))
-	var wg sync.WaitGroup
-	for i, g := range groups {
-		if g == nil {
-			continue
+	var closing errgroup.Group
+	for _, g := range groups {
+		if g != nil {
+			closing.Go(g.Replica.Close)
 		}
-		wg.Go(func() {
-			if err := g.Replica.Close(); err != nil {
-				errs[i] = fmt.Errorf("close %s: %w", g, err)
-			}
-		})
 	}
-	wg.Wait()
-	return errors.Join(errs...)
+	return closing.Wait()
 }

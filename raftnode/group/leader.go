@@ -64,7 +64,8 @@ func (gs *Groups) Handlers() mesh.Handlers {
 }
 
 // handler answers a call from onLeader by running f on the group that the call is about.
-func handler[G, Req, Resp any](find func(uint32) (G, error), f func(G, context.Context, Req) (Resp, error)) mesh.Handler {
+func handler[G, Req, Resp any](find func(uint32) (G, error),
+	f func(G, context.Context, Req) (Resp, error)) mesh.Handler {
 	return peers.JSON(func(ctx context.Context, c groupCall[Req]) (any, error) {
 		g, err := find(c.Group)
 		if err != nil {
@@ -130,9 +131,11 @@ func callProblem(group uint32, leader member.ID, err error) error {
 	case errors.As(err, &p):
 		return p
 	case errors.Is(err, mesh.ErrNotSent):
-		return api.NewProblem(api.NoLeader, "node %s, the leader of %s, is not responding: %v", leader, replica.Name(group), err)
+		return api.NewProblem(api.NoLeader,
+			"node %s, the leader of %s, is not responding: %v", leader, replica.Name(group), err)
 	}
-	return api.NewProblem(api.OutcomeUnknown, "node %s, the leader of %s, may have applied the request but did not respond: %v",
+	return api.NewProblem(api.OutcomeUnknown,
+		"node %s, the leader of %s, may have applied the request but did not respond: %v",
 		leader, replica.Name(group), err)
 }
 

@@ -68,7 +68,8 @@ func (g *Group) addMember(ctx context.Context, m member.Member) (none struct{}, 
 	}
 	if _, ok := g.MemberNamed(m.ID.Name()); ok {
 		return none, api.NewProblem(api.Conflict,
-			"there is already a node %s in this cluster; if it has lost its disk, run 'rlstore cluster replace %[1]s'", m.ID)
+			"there is already a node %s in this cluster; if it has lost its disk, run 'rlstore cluster replace %[1]s'",
+			m.ID)
 	}
 	g.logger.Info("a new node is joining", "peer", m.ID, "raft", m.Raft)
 	return none, g.Replica.AddNonvoter(ctx, m)

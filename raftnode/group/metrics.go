@@ -73,7 +73,8 @@ func (s *Shard) collect(ch chan<- prometheus.Metric) {
 	report("bucket_bytes", float64(st.Bytes), "Memory used by the bucket tables, in bytes.")
 	report("bucket_memory_bytes", float64(st.Memory),
 		"Bucket memory that counts toward bucket-memory. One policy can use half of the limit.")
-	report("bucket_memory_limit_bytes", float64(st.MaxShare), "The shard's share of bucket-memory; 0 if there is no limit.")
+	report("bucket_memory_limit_bytes", float64(st.MaxShare),
+		"The shard's share of bucket-memory; 0 if there is no limit.")
 	report("overflow_operations_total", float64(st.Overflowed),
 		"Operations that used an overflow bucket. Any increase means too many keys.")
 	report("dedup_ids", float64(st.DedupIDs), "Request ids in the de-duplication window.")
@@ -88,7 +89,8 @@ func (s *Shard) collect(ch chan<- prometheus.Metric) {
 		"Tokens lost in leases that expired. An increase means that clients are crashing or losing their connections.")
 	report("buckets_dropped_total", float64(st.Dropped), "Buckets deleted because they were full again.")
 	for reason := fsm.Intact + 1; reason < fsm.CorruptionKinds; reason++ {
-		ch <- prometheus.MustNewConstMetric(descResets, prometheus.CounterValue, float64(st.Corrupt[reason]), shard, reason.String())
+		ch <- prometheus.MustNewConstMetric(descResets, prometheus.CounterValue, float64(st.Corrupt[reason]), shard,
+			reason.String())
 	}
 }
 

@@ -59,7 +59,8 @@ func (g *Group) Repair(ctx context.Context) {
 		switch state := g.repairState(); {
 		case state == nil && g.Replica.IsVoter(g.self):
 			g.repairing.Store(false)
-			g.logger.Info("the shard is repaired and this node can vote again", "took", time.Since(start).Round(time.Millisecond))
+			g.logger.Info("the shard is repaired and this node can vote again",
+				"took", time.Since(start).Round(time.Millisecond))
 			return true
 		case state == nil: // wait for the leader to promote this node
 		case state.AwaitsDemotion():
@@ -69,7 +70,8 @@ func (g *Group) Repair(ctx context.Context) {
 				g.logger.Info("the leader has accepted this node as a non-voter and is sending the data again")
 			case tries == 3 && ctx.Err() == nil: // after about 12 s; an election takes up to 3 s
 				g.logger.Warn("no leader is responding, so this node can't repair the shard. "+
-					"If this continues, too many replicas are damaged or down: start the undamaged ones, or see 'rlstore recover --help'",
+					"If this continues, too many replicas are damaged or down: "+
+					"start the undamaged ones, or see 'rlstore recover --help'",
 					"error", err)
 			default:
 				g.logger.Debug("the leader has not accepted this node yet", "error", err)
@@ -109,7 +111,8 @@ func (g *Group) demote(ctx context.Context, id member.ID) (state disk.RepairStat
 	case g.peers.IsRemoved(id):
 		return state, RemovedProblem(id)
 	case id == g.self:
-		return state, api.NewProblem(api.InvalidRequest, "node %s is the leader of %s, so it has not lost its data", id, g)
+		return state, api.NewProblem(api.InvalidRequest,
+			"node %s is the leader of %s, so it has not lost its data", id, g)
 	}
 	term := g.Replica.Term()
 	if g.Replica.IsVoter(id) {

@@ -78,11 +78,13 @@ func (gs *Groups) Warnings() (list []string) {
 		// If a caller has reached its quota, all callers together use at least half of the memory.
 		if stats.QuotaBytes > stats.MaxQuotaBytes/2-largeRecord {
 			list = append(list, fmt.Sprintf("shard %d is rejecting new sessions, "+
-				"reservations and request ids from a caller that has too many; see \"Greedy callers\" in docs/production.md", shard.ID))
+				"reservations and request ids from a caller that has too many; "+
+				"see \"Greedy callers\" in docs/production.md", shard.ID))
 		}
 		if stats.Overflow > 0 {
-			list = append(list, fmt.Sprintf("shard %d does not have room for all the keys in %s, so new ones share overflow buckets; "+
-				"see \"Memory\" in docs/production.md", shard.ID, cmp.Or(stats.OverflowPolicy, "a policy")))
+			list = append(list,
+				fmt.Sprintf("shard %d does not have room for all the keys in %s, so new ones share overflow buckets; "+
+					"see \"Memory\" in docs/production.md", shard.ID, cmp.Or(stats.OverflowPolicy, "a policy")))
 		}
 	}
 	return list

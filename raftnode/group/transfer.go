@@ -27,7 +27,8 @@ func (g *Group) Transfer(ctx context.Context, to string) (leader string, err err
 		return "", err
 	}
 	if _, err := onLeader(ctx, g, peers.MethodPin, id, g.pinLeader); err != nil {
-		return id.Name(), api.NewProblem(api.OutcomeUnknown, "node %s was asked to lead %s, but is not serving yet", id, g)
+		return id.Name(), api.NewProblem(api.OutcomeUnknown,
+			"node %s was asked to lead %s, but is not serving yet", id, g)
 	}
 	return id.Name(), nil
 }
@@ -93,7 +94,8 @@ func (g *Group) checkSuccessor(ctx context.Context, id member.ID) error {
 		_, _ = g.peers.Ask(ctx, s.Member) // it may have caught up since its last status
 	}
 	if !g.peers.IsCaughtUp(id, g.ID) {
-		return api.NewProblem(api.Conflict, "node %s has not caught up with %s yet; try again when its lag is small", id, g)
+		return api.NewProblem(api.Conflict,
+			"node %s has not caught up with %s yet; try again when its lag is small", id, g)
 	}
 	return nil
 }

@@ -38,7 +38,6 @@ func (id ID) Name() string {
 // String returns the name, which is all that people need. Use string(id) for the whole id.
 func (id ID) String() string { return id.Name() }
 
-// LogValue implements [slog.LogValuer].
 func (id ID) LogValue() slog.Value { return slog.StringValue(id.Name()) }
 
 // Check validates an id from another node.

@@ -62,7 +62,8 @@ func oldestOfBusiest(list []*handshake) *handshake {
 	for _, h := range list {
 		count[h.from]++
 	}
-	return slices.MaxFunc(list, func(a, b *handshake) int { return count[a.from] - count[b.from] }) // the first of equals
+	// Of several equal ones, MaxFunc returns the first.
+	return slices.MaxFunc(list, func(a, b *handshake) int { return count[a.from] - count[b.from] })
 }
 
 func (p *Port) endHandshake(h *handshake) {

@@ -228,7 +228,7 @@ func (f frame) result() ([]byte, error) {
 	case replyProblem:
 		p := problemFrame{Problem: new(api.Problem)}
 		// Without an outcome, a problem doesn't say whether the call had an effect.
-		if err := json.Unmarshal(f.payload, &p); err == nil && (p.Outcome == api.NotApplied || p.Outcome == api.Unknown) {
+		if json.Unmarshal(f.payload, &p) == nil && (p.Outcome == api.NotApplied || p.Outcome == api.Unknown) {
 			p.RetryAfter = time.Duration(p.RetryAfterNS)
 			return nil, p.Problem
 		}

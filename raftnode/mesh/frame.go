@@ -124,7 +124,6 @@ func (w *frameWriter) send(f frame) bool {
 
 // run writes until done is closed. If a write fails, it closes the connection.
 func (w *frameWriter) run(done <-chan struct{}) {
-	var spare []byte
 	for {
 		select {
 		case <-done:
@@ -133,7 +132,7 @@ func (w *frameWriter) run(done <-chan struct{}) {
 		}
 		w.mu.Lock()
 		b := w.queue
-		w.queue = spare[:0]
+		w.queue = nil
 		w.mu.Unlock()
 		for piece := range slices.Chunk(b, 1<<20) {
 			w.conn.SetWriteDeadline(time.Now().Add(writeTimeout))
@@ -141,10 +140,6 @@ func (w *frameWriter) run(done <-chan struct{}) {
 				w.conn.Close()
 				return
 			}
-		}
-		spare = b
-		if cap(b) > 1<<20 {
-			spare = nil // large frames are rare, so don't keep their memory
 		}
 	}
 }

@@ -84,7 +84,8 @@ func readHello(r io.Reader) (h hello, err error) {
 	body, sum := b[:4+size], b[4+size:]
 	switch {
 	case b[1] != version:
-		return h, &RefusedError{Reason: fmt.Sprintf("uses version %d of the node-to-node protocol, not %d", version, b[1])}
+		return h, &RefusedError{Reason: fmt.Sprintf("uses version %d of the node-to-node protocol, not %d",
+			version, b[1])}
 	case crc32.Checksum(body, castagnoli) != binary.BigEndian.Uint32(sum):
 		return h, errors.New("its handshake has a bad checksum")
 	}
@@ -194,7 +195,8 @@ func readAnswer(r io.Reader) error {
 	}
 	switch {
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-		return errors.New("it closed the connection during the handshake; if it uses TLS, set --certs-dir on this node, too")
+		return errors.New("it closed the connection during the handshake; " +
+			"if it uses TLS, set --certs-dir on this node, too")
 	case err != nil:
 		return fmt.Errorf("it did not finish the handshake: %w", err)
 	case string(b) == "HT":

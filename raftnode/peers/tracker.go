@@ -136,7 +136,6 @@ func (t *Tracker) Member(id member.ID) (m member.Member, ok bool) {
 	return m, false
 }
 
-// ServerAddr implements [raft.ServerAddressProvider].
 func (t *Tracker) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 	m, ok := t.Member(member.ID(id))
 	if !ok {
@@ -166,7 +165,9 @@ func (t *Tracker) Others() []member.Member {
 func (t *Tracker) NewNodes() []member.Member {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	maps.DeleteFunc(t.newNodes, func(m member.Member, asked time.Time) bool { return !isRecent(asked) || t.members[m.ID] != nil })
+	maps.DeleteFunc(t.newNodes, func(m member.Member, asked time.Time) bool {
+		return !isRecent(asked) || t.members[m.ID] != nil
+	})
 	return slices.SortedFunc(maps.Keys(t.newNodes), func(x, y member.Member) int {
 		return cmp.Or(cmp.Compare(x.ID, y.ID), strings.Compare(x.Raft, y.Raft))
 	})

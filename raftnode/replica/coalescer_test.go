@@ -23,7 +23,6 @@ import (
 // fakeLog is a log whose entries the test commits.
 type fakeLog chan *fakeFuture
 
-// Propose implements proposer.
 func (l fakeLog) Propose(entry []byte) raft.ApplyFuture {
 	f := &fakeFuture{entry: entry, err: make(chan error, 1)}
 	l <- f

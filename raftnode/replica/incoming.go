@@ -26,7 +26,6 @@ func (t *transport) serve(servers func() []raft.Server) {
 	})
 }
 
-// Consumer implements raft.Transport.
 func (t *transport) Consumer() <-chan raft.RPC { return t.rpcs }
 
 // receive passes a call on to the group's Raft, unless a workaround answers it.
@@ -118,7 +117,8 @@ func covers(log storedLog, index, term uint64) bool {
 // which is the candidate's id (see EncodePeer).
 func (t *transport) substituteKnownVoter(h *raft.RPCHeader, lastIndex, lastTerm uint64, servers []raft.Server) {
 	voters := slices.DeleteFunc(slices.Clone(servers), func(s raft.Server) bool { return s.Suffrage != raft.Voter })
-	if len(voters) == 0 || slices.ContainsFunc(voters, func(s raft.Server) bool { return string(s.ID) == string(h.ID) }) {
+	isCandidate := func(s raft.Server) bool { return s.ID == raft.ServerID(h.ID) }
+	if len(voters) == 0 || slices.ContainsFunc(voters, isCandidate) {
 		return
 	}
 	last, err := t.store.LastIndex()

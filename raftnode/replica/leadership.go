@@ -81,16 +81,16 @@ func (r *Replica) lead(ctx context.Context) {
 		if err != nil {
 			r.cfg.Logger.Debug("this node is the new leader, but can't serve yet", "error", err)
 		}
-		stuck = errors.Is(err, raft.ErrLeadershipTransferInProgress) && time.Since(start) > stuckTransferTimeouts*r.cfg.ElectionTimeout
+		stuck = errors.Is(err, raft.ErrLeadershipTransferInProgress) &&
+			time.Since(start) > stuckTransferTimeouts*r.cfg.ElectionTimeout
 		return err == nil || stuck
 	})
 	if err != nil || ctx.Err() != nil {
 		return
 	}
 	if stuck {
-		r.cfg.OnFatal(fmt.Errorf("this node is the leader of %s, "+
-			"but the Raft library rejects every entry because an earlier transfer is stuck (github.com/hashicorp/raft/issues/696); "+
-			"restart the process", r))
+		r.cfg.OnFatal(fmt.Errorf("this node is the leader of %s, but the Raft library rejects every entry "+
+			"because an earlier transfer is stuck (github.com/hashicorp/raft/issues/696); restart the process", r))
 		return
 	}
 	r.cfg.Logger.Info("this node is the leader", "term", r.Term())
@@ -132,7 +132,8 @@ func (r *Replica) TransferTo(ctx context.Context, target member.ID) error {
 	}
 	defer r.transferring.Release(1)
 	if failed, ok := r.failedTransfers[target]; ok && time.Since(failed) < retryTransferAfter {
-		return fmt.Errorf("node %s %w: the last attempt failed less than %v ago", target, ErrCantLead, retryTransferAfter)
+		return fmt.Errorf("node %s %w: the last attempt failed less than %v ago",
+			target, ErrCantLead, retryTransferAfter)
 	}
 	addr, err := r.cfg.Addresses.ServerAddr(raft.ServerID(target))
 	if err != nil {

@@ -70,7 +70,8 @@ type Server struct {
 // Servers returns the group's members, as far as this node knows.
 func (r *Replica) Servers() (list []Server) {
 	for _, s := range r.servers() {
-		list = append(list, Server{member.Member{ID: member.ID(s.ID), Raft: string(s.Address)}, s.Suffrage == raft.Voter})
+		m := member.Member{ID: member.ID(s.ID), Raft: string(s.Address)}
+		list = append(list, Server{m, s.Suffrage == raft.Voter})
 	}
 	return list
 }

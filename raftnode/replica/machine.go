@@ -27,7 +27,7 @@ func newMachine(r *Replica) *machine {
 	return &machine{AnyMachine: r.cfg.Machine, replica: r, waitStored: r.log.WaitFor}
 }
 
-// Apply implements raft.FSM. It returns an error if the entry was not applied.
+// Apply returns the state machine's result, or an error if the entry was not applied.
 func (m *machine) Apply(l *raft.Log) any {
 	if m.broken == nil {
 		m.broken = m.waitStored(l.Index)
@@ -40,18 +40,15 @@ func (m *machine) Apply(l *raft.Log) any {
 	m.replica.metrics.apply.Observe(time.Since(start).Seconds())
 	if err != nil {
 		m.broken = fmt.Errorf("can't apply entry %d of %s: %w; "+
-			"this node is stopping, because skipping an entry would make it diverge from the others", l.Index, m.replica, err)
+			"this node is stopping, because skipping an entry would make it diverge from the others",
+			l.Index, m.replica, err)
 		m.replica.cfg.OnFatal(m.broken)
 		return m.broken
 	}
-	m.replica.cfg.OnApply(m.replica.cfg.ID, l)
-	if a, ok := res.(*fsm.Applied); ok && len(a.Events) > 0 && m.replica.cfg.OnEvents != nil {
-		m.replica.cfg.OnEvents(a.Events)
-	}
+	m.replica.cfg.OnApply(m.replica.cfg.ID, l, res)
 	return res
 }
 
-// Snapshot implements raft.FSM.
 func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
 	if m.broken != nil {
 		return nil, m.broken
@@ -59,7 +56,6 @@ func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
 	return fsmSnapshot{m.Capture()}, nil
 }
 
-// Restore implements raft.FSM.
 func (m *machine) Restore(r io.ReadCloser) error {
 	defer r.Close()
 	m.replica.cfg.Time.Arrived()
@@ -71,7 +67,6 @@ func (m *machine) Restore(r io.ReadCloser) error {
 
 type fsmSnapshot struct{ snapshot.State }
 
-// Persist implements raft.FSMSnapshot.
 func (s fsmSnapshot) Persist(sink raft.SnapshotSink) error {
 	return disk.WriteSnapshot(sink, s)
 }

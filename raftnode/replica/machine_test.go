@@ -25,7 +25,7 @@ func TestNothingIsAppliedAfterAWriteThatFailed(t *testing.T) {
 			Apply:   func(index uint64, _ []byte) (any, error) { applied = append(applied, index); return nil, nil },
 			Capture: func() snapshot.State { t.Error("the state was captured for a snapshot"); return nil },
 		},
-		replica: &Replica{cfg: Config{ID: 1, OnApply: func(uint32, *raft.Log) {}}, metrics: newMetrics(1)},
+		replica: &Replica{cfg: Config{ID: 1, OnApply: func(uint32, *raft.Log, any) {}}, metrics: newMetrics(1)},
 	}
 	for i, want := range []error{nil, full, full} {
 		committed := &fakeFuture{err: make(chan error), response: m.Apply(&raft.Log{Index: uint64(i + 1)})}

@@ -15,7 +15,8 @@ type metrics struct {
 func newMetrics(group uint32) *metrics {
 	shard := prometheus.Labels{"shard": strconv.Itoa(int(group))}
 	histogram := func(name string, buckets []float64, help string) prometheus.Histogram {
-		return prometheus.NewHistogram(prometheus.HistogramOpts{Name: name, Help: help, Buckets: buckets, ConstLabels: shard})
+		opts := prometheus.HistogramOpts{Name: name, Help: help, Buckets: buckets, ConstLabels: shard}
+		return prometheus.NewHistogram(opts)
 	}
 	counter := func(name, help string) prometheus.Counter {
 		return prometheus.NewCounter(prometheus.CounterOpts{Name: name, Help: help, ConstLabels: shard})
@@ -23,13 +24,15 @@ func newMetrics(group uint32) *metrics {
 	latency := prometheus.ExponentialBuckets(0.0001, 2, 16) // 0.1 ms to 3.3 s
 	return &metrics{
 		commit: histogram("rlstore_commit_seconds", latency,
-			"Time from proposing an entry to its result, on the leader. Investigate if the 99th percentile is above 0.1."),
+			"Time from proposing an entry to its result, on the leader. "+
+				"Investigate if the 99th percentile is above 0.1."),
 		logWrite: histogram("rlstore_log_write_seconds", latency,
 			"Time for one write to the shard's log, including fsync. "+
 				"If the 99th percentile is above 0.05, the disk is too slow."),
 		apply: histogram("rlstore_apply_seconds", latency,
 			"Time to apply one entry to the state machine. Investigate if the 99th percentile is above 0.05."),
-		entryBytes: histogram("rlstore_entry_bytes", prometheus.ExponentialBuckets(64, 4, 9), "Size of proposed entries."),
+		entryBytes: histogram("rlstore_entry_bytes", prometheus.ExponentialBuckets(64, 4, 9),
+			"Size of proposed entries."),
 		entryOps: histogram("rlstore_entry_operations", prometheus.ExponentialBuckets(1, 4, 8),
 			"Operations in proposed entries."),
 		leaderships: counter("rlstore_leadership_changes_total",

@@ -159,7 +159,8 @@ func reconcile(store *disk.LogStore, snaps disk.Snapshots) error {
 	case err != nil:
 		return err
 	case first > covered+1:
-		return fmt.Errorf("%w: neither the log nor a snapshot has entries %d to %d", disk.ErrDamaged, covered+1, first-1)
+		return fmt.Errorf("%w: neither the log nor a snapshot has entries %d to %d",
+			disk.ErrDamaged, covered+1, first-1)
 	case last > 0 && last < covered:
 		return store.DeleteRange(1, last)
 	}

@@ -20,7 +20,8 @@ func ProblemFor(group uint32, err error) *api.Problem {
 	case errors.Is(err, raft.ErrLeadershipTransferInProgress):
 		return api.NewProblem(api.NoLeader, "leadership of %s is being handed over", Name(group))
 	case errors.Is(err, raft.ErrEnqueueTimeout):
-		return api.NewProblem(api.Overloaded, "%s is overloaded: its log can't accept more entries right now", Name(group))
+		return api.NewProblem(api.Overloaded,
+			"%s is overloaded: its log can't accept more entries right now", Name(group))
 	}
 	// ErrLeadershipLost, ErrRaftShutdown, ErrAbortedByRestore, errors of the log store, and
 	// errors of later versions of the library.

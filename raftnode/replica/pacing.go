@@ -20,7 +20,6 @@ type throttledReader struct {
 	read  int64
 }
 
-// Read implements [io.Reader].
 func (r *throttledReader) Read(p []byte) (int, error) {
 	time.Sleep(copyTime(r.read) - time.Since(r.start))
 	n, err := r.from.Read(p)

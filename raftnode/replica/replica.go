@@ -10,7 +10,6 @@ import (
 	"github.com/hashicorp/raft"
 	"golang.org/x/sync/semaphore"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
 	"github.com/rlstore/rlstore/raftnode/disk"
@@ -33,10 +32,8 @@ type Config struct {
 	RepairState func() *disk.RepairState
 	// DiskFull reports whether the replica must not write more entries.
 	DiskFull func() bool
-	// OnApply gets every command after the replica has applied it.
-	OnApply func(group uint32, l *raft.Log)
-	// OnEvents, if set, gets the events that a command has caused.
-	OnEvents func([]api.Event)
+	// OnApply gets every command, with its result, after the replica has applied it.
+	OnApply func(group uint32, l *raft.Log, result any)
 	// OnFatal gets an error after which the process must end.
 	OnFatal func(error)
 	// ElectionTimeout is how long a follower waits for its leader.

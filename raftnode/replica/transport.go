@@ -54,28 +54,22 @@ func newTransport(cfg transportConfig, network *raft.NetworkTransport) *transpor
 	return t
 }
 
-// Close implements raft.WithClose. It may be called more than once.
+// Close may be called more than once.
 func (t *transport) Close() error {
 	t.cancel()
 	t.incoming.Wait()
 	return t.NetworkTransport.Close()
 }
 
-// EncodePeer implements raft.Transport.
-//
 // Workaround "votes by address": the library saves the result as the candidate that it voted
 // for. It must be the node's id, because another node may take over the address.
 func (t *transport) EncodePeer(id raft.ServerID, _ raft.ServerAddress) []byte { return []byte(id) }
 
-// SetHeartbeatHandler implements raft.Transport.
-//
 // Workaround "late heartbeats": the library's handler runs concurrently with Raft's main
 // goroutine, and a late heartbeat could reset the node's term. Without the handler, the main
 // goroutine processes heartbeats.
 func (t *transport) SetHeartbeatHandler(func(raft.RPC)) {}
 
-// AppendEntries implements raft.Transport.
-//
 // Workaround "early commits": a follower treats all its entries up to the leader's commit index
 // as committed. Entries after those in this call may be from an older leader and never commit.
 // So the follower only learns of commits up to the last entry of the call.
@@ -89,7 +83,6 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress,
 	return err
 }
 
-// InstallSnapshot implements raft.Transport.
 func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 	args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	if t.isNonvoter(id) {
@@ -98,22 +91,22 @@ func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 	return t.NetworkTransport.InstallSnapshot(id, addressWithID(id, target), args, resp, data)
 }
 
-// RequestVote implements raft.Transport.
 func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress,
 	args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	return retryIfClosed(func() error { return t.NetworkTransport.RequestVote(id, addressWithID(id, target), args, resp) })
+	target = addressWithID(id, target)
+	return retryIfClosed(func() error { return t.NetworkTransport.RequestVote(id, target, args, resp) })
 }
 
-// RequestPreVote implements raft.WithPreVote.
 func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress,
 	args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	return retryIfClosed(func() error { return t.NetworkTransport.RequestPreVote(id, addressWithID(id, target), args, resp) })
+	target = addressWithID(id, target)
+	return retryIfClosed(func() error { return t.NetworkTransport.RequestPreVote(id, target, args, resp) })
 }
 
-// TimeoutNow implements raft.Transport.
 func (t *transport) TimeoutNow(id raft.ServerID, target raft.ServerAddress,
 	args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
-	return retryIfClosed(func() error { return t.NetworkTransport.TimeoutNow(id, addressWithID(id, target), args, resp) })
+	target = addressWithID(id, target)
+	return retryIfClosed(func() error { return t.NetworkTransport.TimeoutNow(id, target, args, resp) })
 }
 
 // addressWithID adds the node's id to an address, so that any other node there refuses the call.

@@ -124,7 +124,8 @@ func openSources(dataDir string, from []string) (all []*source, err error) {
 			return all, err
 		}
 		if s.id = identity.Get(); s.id.ClusterID == "" {
-			return all, fmt.Errorf("%s is not the data directory of a cluster member; use the node's own --data-dir", path)
+			return all, fmt.Errorf("%s is not the data directory of a cluster member; use the node's own --data-dir",
+				path)
 		}
 		if own := all[0].id.ClusterID; s.id.ClusterID != own {
 			return all, fmt.Errorf("the data directories belong to different clusters: %s to %s, %s to %s",
@@ -154,7 +155,8 @@ func (r *Report) read(sources []*source, use func(*state) error) error {
 	}
 	if !found {
 		return fmt.Errorf("nothing in %s can be read, so there is nothing to recover; try another node's directory. "+
-			"If no node has data, restore a backup, or start with empty directories and apply the policies again", r.DataDir)
+			"If no node has data, restore a backup, or start with empty directories and apply the policies again",
+			r.DataDir)
 	}
 	return nil
 }
@@ -200,7 +202,8 @@ func (r *Report) write(sources []*source, path string) error {
 	err = r.read(sources, func(s *state) error {
 		if s.buckets != nil {
 			cluster.Revision = max(cluster.Revision, s.buckets.Revision())
-			cluster.Settings.BucketMemory = cmp.Or(api.Bytes(s.buckets.Stats().MaxMemory), cluster.Settings.BucketMemory)
+			memory := api.Bytes(s.buckets.Stats().MaxMemory)
+			cluster.Settings.BucketMemory = cmp.Or(memory, cluster.Settings.BucketMemory)
 		} else if err := s.catalog.ResetCluster(cluster); err != nil {
 			return err
 		}

@@ -58,7 +58,8 @@ func (s *state) load(src *source) (damage []error, err error) {
 		}
 		if l.Type == raft.LogCommand {
 			if _, err := s.machine.Apply(l.Index, l.Data); err != nil {
-				return damage, fmt.Errorf("entry %d of shard %d in %s: %w; use the newest version of rlstore that ran in this cluster",
+				return damage, fmt.Errorf("entry %d of shard %d in %s: %w; "+
+					"use the newest version of rlstore that ran in this cluster",
 					l.Index, s.Shard, src.path, err)
 			}
 		}
@@ -104,7 +105,8 @@ func (s *state) save(dir *disk.Dir, self member.Member) error {
 	if err != nil {
 		return err
 	}
-	members := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(self.ID), Address: raft.ServerAddress(self.Raft)}}}
+	only := raft.Server{ID: raft.ServerID(self.ID), Address: raft.ServerAddress(self.Raft)}
+	members := raft.Configuration{Servers: []raft.Server{only}}
 	sink, err := snaps.Create(raft.SnapshotVersionMax, s.Index, s.Term, members, 1, &raft.InmemTransport{})
 	if err != nil {
 		return err

@@ -28,7 +28,8 @@ func Protocol() (string, error) {
 		return cmp.Or(os.Getenv("OTEL_EXPORTER_OTLP_TRACES_"+name), os.Getenv("OTEL_EXPORTER_OTLP_"+name))
 	}
 	switch exporter := os.Getenv("OTEL_TRACES_EXPORTER"); {
-	case strings.EqualFold(os.Getenv("OTEL_SDK_DISABLED"), "true"), exporter == "none", exporter == "" && setting("ENDPOINT") == "":
+	case strings.EqualFold(os.Getenv("OTEL_SDK_DISABLED"), "true"),
+		exporter == "none", exporter == "" && setting("ENDPOINT") == "":
 		return "", nil
 	case exporter != "" && exporter != "otlp":
 		return "", fmt.Errorf("invalid OTEL_TRACES_EXPORTER %q; use otlp or none", exporter)
