@@ -12,7 +12,7 @@ import (
 // Balance spreads the leaders evenly over the nodes. Each call hands over at most one group.
 func (gs *Groups) Balance(ctx context.Context) {
 	for _, g := range gs.All() {
-		target := g.preferred()
+		target := preferred(g.ID, g.Replica.Voters(), g.canLead)
 		if !g.serving.Load() || g.isPinned() || target == "" || target == g.self || !g.peers.IsCaughtUp(target, g.ID) {
 			continue
 		}
@@ -29,26 +29,24 @@ func (gs *Groups) Balance(ctx context.Context) {
 	}
 }
 
-// preferred returns the node that should lead g: the first voter that is able to. Each group tries the voters
-// in a different order, so the groups of a failed node spread over the other nodes.
-func (g *Group) preferred() member.ID {
-	voters := g.Replica.Voters()
-	k := len(voters)
-	if k == 0 {
-		return ""
-	}
-	// Groups that start at the same voter walk the list in alternating directions.
-	start, step := int(g.ID)%k, 1
-	if int(g.ID)/k%2 == 1 {
-		step = k - 1
-	}
-	for i := range k {
-		id := voters[(start+i*step)%k]
-		if id == g.self && !g.cfg.Identity.Get().Removed || g.peers.CanLead(id) {
+// preferred returns the node that should lead a group: the first voter that is able to, or "". Each group tries
+// the voters in a different order, so the groups of a failed node spread over the other nodes.
+func preferred(group uint32, voters []member.ID, canLead func(member.ID) bool) member.ID {
+	n := len(voters)
+	for i := range n {
+		if int(group)/n%2 == 1 { // groups that start at the same voter walk the list in alternating directions
+			i = n - i
+		}
+		if id := voters[(int(group)+i)%n]; canLead(id) {
 			return id
 		}
 	}
 	return ""
+}
+
+// canLead reports whether a voter, which may be this node, is able to lead.
+func (g *Group) canLead(id member.ID) bool {
+	return id == g.self && !g.cfg.Identity.Get().Removed || g.peers.CanLead(id)
 }
 
 // Successors returns the peers that can take over the leadership of g, least loaded first.

@@ -4,35 +4,26 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"net"
 	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"golang.org/x/sync/semaphore"
-
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/raftnode/member"
-	"github.com/rlstore/rlstore/raftnode/mesh"
 	"github.com/rlstore/rlstore/raftnode/peers"
 )
 
 // testCatalog returns a catalog of node n1 that has applied nothing. Calls to other nodes fail with dialErr.
 func testCatalog(t *testing.T, dialErr error) *Catalog {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	testutil.Must(t, err)
-	port := mesh.New(mesh.Config{
-		Listener: l, Self: func() mesh.Identity { return mesh.Identity{} },
-		Dial: func(context.Context, string) (net.Conn, error) { return nil, dialErr },
-	})
-	t.Cleanup(func() { port.Close() })
+	port := unconnectedPort(t, dialErr)
 	g := &Group{
 		cfg: &Config{Catalog: catalogfsm.New()}, self: "n1", logger: slog.New(slog.DiscardHandler),
 		peers: peers.New(peers.Config{Self: member.Member{ID: "n1"}, Members: []member.Member{{ID: "n2"}}, Port: port}),
 	}
-	return &Catalog{Group: g, changes: semaphore.NewWeighted(maxChanges)}
+	return &Catalog{Group: g}
 }
 
 func TestAChangeWaitsForEveryNodeThatMayTrustItsCopy(t *testing.T) {
@@ -66,12 +57,26 @@ func TestOnlyALeaderThatServesMakesTheCatalogCurrent(t *testing.T) {
 	}
 }
 
-func TestPauseWaitsForChangesInProgress(t *testing.T) {
-	c := testCatalog(t, nil)
-	testutil.Must(t, c.changes.Acquire(t.Context(), 1))
-	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
-	defer cancel()
-	if resume, err := c.Pause(ctx); err == nil || resume != nil {
+func TestPauseWaitsForChangesInProgressAndHoldsBackNewOnes(t *testing.T) {
+	t.Parallel()
+	c, _ := startAlone(t)
+	briefly := func() context.Context {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		t.Cleanup(cancel)
+		return ctx
+	}
+	testutil.Must(t, c.changes.Acquire(t.Context(), 1)) // a change in progress
+	if resume, err := c.Pause(briefly()); err == nil || resume != nil {
 		t.Errorf("got error %v and resume != nil is %v; want an error and no resume", err, resume != nil)
 	}
+	c.changes.Release(1)
+	resume, err := c.Pause(t.Context())
+	testutil.Must(t, err)
+
+	enableAuth := catalogfsm.Command{SetAuth: &catalogfsm.SetAuth{Enabled: true}}
+	_, err = c.Change(briefly(), enableAuth)
+	checkCode(t, "a change during the pause", err, api.NoLeader)
+	resume()
+	_, err = c.Change(t.Context(), enableAuth)
+	testutil.Must(t, err)
 }

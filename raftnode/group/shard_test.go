@@ -2,9 +2,14 @@ package group
 
 import (
 	"testing"
+	"time"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 func TestAnIdleShardTicksOnlyIfThatChangesSomething(t *testing.T) {
@@ -24,4 +29,38 @@ func TestAnIdleShardTicksOnlyIfThatChangesSomething(t *testing.T) {
 	} {
 		testutil.Equal(t, name, needsTick(tt.stats, now, format), tt.want)
 	}
+}
+
+func TestAnIdleShardDeletesABucketThatIsFullAgain(t *testing.T) {
+	t.Parallel()
+	_, s := startAlone(t)
+	set := policy.NewLimitSet(wire.SetInfo{
+		Policy: "p", Revision: 1, Limits: []wire.LimitInfo{{Name: "l", Rate: 1, PerNS: int64(time.Second), Burst: 1}},
+	})
+	var batch wire.Batch
+	batch.Add(wire.Op{Kind: wire.Take, Policy: batch.Ref("p"), Key: "k", Cost: 1})
+	var entry fsm.EntryWriter
+	entry.Reset()
+	entry.Add(&batch, []*policy.LimitSet{set})
+	_, _, err := s.Replica.Apply(t.Context(), entry.Seal(s.time.Now()))
+	testutil.Must(t, err)
+	testutil.Eventually(t, "the bucket is deleted", func() bool {
+		s.time.Now() // lets time pass
+		return s.Buckets.Stats().Dropped == 1
+	})
+}
+
+func TestAShardLoadsOnlyTheChunksOfTheCurrentRestore(t *testing.T) {
+	t.Parallel()
+	catalog, s := startAlone(t)
+	begin := func() uint64 {
+		begun, err := catalog.Change(t.Context(), catalogfsm.Command{BeginRestore: &catalogfsm.BeginRestore{}})
+		testutil.Must(t, err)
+		testutil.Must(t, s.LoadChunk(t.Context(), begun.Revision, 0, nil))
+		return begun.Revision
+	}
+	first, second := begin(), begin()
+	checkCode(t, "an earlier restore", s.LoadChunk(t.Context(), first, 1, nil), api.Conflict)
+	_, err := s.loadChunk(t.Context(), restoreChunk{ID: second + 1})
+	checkCode(t, "a restore that the catalog doesn't know yet", err, api.NoLeader)
 }

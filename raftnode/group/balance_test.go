@@ -1,0 +1,24 @@
+package group
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/raftnode/member"
+)
+
+func TestTheGroupsOfAFailedNodeSpreadOverTheOthers(t *testing.T) {
+	for down, want := range map[member.ID]string{
+		"":  "abcabc",
+		"a": "bbccbc",
+		"b": "accaac",
+		"c": "abaabb",
+	} {
+		var leaders strings.Builder
+		for group := range uint32(6) {
+			leaders.WriteString(string(preferred(group, []member.ID{"a", "b", "c"}, func(id member.ID) bool { return id != down })))
+		}
+		testutil.Equal(t, "the leaders of groups 0 to 5 without node "+string(down), leaders.String(), want)
+	}
+}
