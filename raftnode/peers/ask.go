@@ -35,6 +35,7 @@ func (t *Tracker) Run(ctx context.Context, hurry func() bool) {
 // AskAll asks every other member for its status once.
 func (t *Tracker) AskAll(ctx context.Context) {
 	t.syncMembers()
+	t.cfg.OnChange()
 	var wg sync.WaitGroup
 	for _, m := range t.Others() {
 		wg.Go(func() { _, _ = t.Ask(ctx, m) })
@@ -128,7 +129,7 @@ func (t *Tracker) record(ctx context.Context, s Status, cluster string) (firstAt
 	}
 	if t.update(known, s) && s.Member != known {
 		t.cfg.Logger.Info("a peer has new addresses", "peer", s.ID, "raft", s.Raft, "http", s.HTTP)
-		t.cfg.OnMove()
+		t.cfg.OnChange()
 	}
 	return ""
 }

@@ -57,8 +57,8 @@ type Config struct {
 	Joined func() []member.Member
 	// IsRemoved reports whether the cluster has removed a node.
 	IsRemoved func(id member.ID) bool
-	// OnMove runs after a member has announced new addresses.
-	OnMove func()
+	// OnChange runs whenever the members or their addresses may have changed.
+	OnChange func()
 	// OnFatal gets an error if this process must end, because an older one runs as the same node.
 	OnFatal func(error)
 	Logger  *slog.Logger

@@ -38,8 +38,8 @@ func startTracker(t *testing.T, id, cluster string, l net.Listener, cfg Config) 
 	cfg.Port, cfg.Self = port, member.Member{ID: member.ID(id), Raft: l.Addr().String()}
 	cfg.Clock = clustertime.NewSteady(clustertime.MonotonicClock)
 	cfg.IsRemoved = func(member.ID) bool { return false }
-	if cfg.OnMove == nil {
-		cfg.OnMove = func() {}
+	if cfg.OnChange == nil {
+		cfg.OnChange = func() {}
 	}
 	if cfg.Status == nil {
 		cfg.Status = func() Status { return Status{ClusterID: cluster} }
@@ -63,8 +63,8 @@ func TestANodeCanMoveWhateverUsesItsOldAddress(t *testing.T) {
 			old := listen(t)
 			var moved atomic.Bool
 			a := startTracker(t, "a", "c1", listen(t), Config{
-				Members: []member.Member{{ID: "b", Raft: old.Addr().String()}},
-				OnMove:  func() { moved.Store(true) },
+				Members:  []member.Member{{ID: "b", Raft: old.Addr().String()}},
+				OnChange: func() { moved.Store(true) },
 			})
 			take(old)
 			b := startTracker(t, "b", "c1", listen(t), Config{})
@@ -140,7 +140,12 @@ func TestAStatusIsDatedByItsRequest(t *testing.T) {
 func TestMembersComeAndGoWithTheirGroups(t *testing.T) {
 	b := startTracker(t, "b", "c1", listen(t), Config{})
 	var joined []member.Member
-	a := startTracker(t, "a", "c1", listen(t), Config{Joined: func() []member.Member { return joined }})
+	var a *Tracker
+	reported := 0 // members at the last call of OnChange
+	a = startTracker(t, "a", "c1", listen(t), Config{
+		Joined:   func() []member.Member { return joined },
+		OnChange: func() { reported = len(a.Members()) },
+	})
 	joined = []member.Member{a.cfg.Self, b.cfg.Self}
 	a.AskAll(t.Context())
 	if _, ok := a.Status("b"); !ok {
@@ -156,6 +161,7 @@ func TestMembersComeAndGoWithTheirGroups(t *testing.T) {
 	if _, ok := a.Member("b"); ok {
 		t.Error("a member that has left was not forgotten")
 	}
+	testutil.Equal(t, "the members at the last change", reported, 1)
 }
 
 func TestAPeerThatNeverAnswersIsSilentAfterAWhile(t *testing.T) {
