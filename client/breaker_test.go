@@ -5,12 +5,10 @@ import (
 	"errors"
 	"log/slog"
 	"net/http"
-	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rltest"
 	"github.com/rlstore/rlstore/internal/adapter"
@@ -59,40 +57,6 @@ func TestBreakerFailsCallsWithNewPolicyAtOnce(t *testing.T) {
 			}
 			testutil.Equal(t, policy+": wait", time.Since(start), wait)
 		}
-	})
-}
-
-// A node needs no shard to reject a policy that the token may not use. That says nothing about the shard.
-func TestARejectedPolicyDoesNotCloseTheBreaker(t *testing.T) {
-	withFake(t, func(t *testing.T, f *fake) {
-		c := f.client(client.WithTimeout(time.Second))
-		expectAllowed(t, c, "k")
-		f.always(silence)
-		c.Take(t.Context(), "forbidden", "k", 1) // opens the breaker
-		f.inject(func(_ int, b *wire.Batch) fault {
-			if b.Policies[0].Name == "forbidden" {
-				return refusal(api.Forbidden, 0)
-			}
-			return silence
-		})
-		time.Sleep(time.Second)
-		expectError(t, "take", takeWithin(time.Second, c, "k"), client.ErrUnavailable)
-	})
-}
-
-// The first take of a pooled policy goes to the shard of its key. So do the probes, until a node names the pool.
-func TestAnotherShardsOutageDoesNotKeepTheBreakerOpen(t *testing.T) {
-	withFake(t, func(t *testing.T, f *fake) {
-		c, key := f.client(), keyIn(shardOf("pooled")%3+1)
-		f.always(silence)
-		c.Take(t.Context(), "pooled", key, 1) // opens the breaker
-		poolIsDown := refusal(api.NoLeader, 0)
-		poolIsDown.problem.Policies = wire.AppendSetInfo(nil, &wire.SetInfo{
-			Policy: "pooled", Revision: 1, Pool: 1, Limits: slices.Repeat([]wire.LimitInfo{{Name: "l", Rate: 1, PerNS: 1e9, Burst: 1}}, 2),
-		})
-		f.inject(func(_ int, b *wire.Batch) fault { return map[string]fault{"pooled": poolIsDown}[b.Policies[0].Name] })
-		time.Sleep(10 * time.Second)
-		expectAllowed(t, c, key)
 	})
 }
 

@@ -8,11 +8,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/rlstore/rlstore/client/internal/background"
 	"github.com/rlstore/rlstore/client/internal/directory"
-	"github.com/rlstore/rlstore/client/internal/sender"
 	"github.com/rlstore/rlstore/client/internal/transport"
+	"github.com/rlstore/rlstore/internal/background"
 	"github.com/rlstore/rlstore/internal/membucket"
+	"github.com/rlstore/rlstore/internal/sender"
 )
 
 // Client is a client of a cluster. It is safe for concurrent use; create one per process.
@@ -23,8 +23,9 @@ type Client struct {
 	dir     *directory.Directory
 	senders *sender.Senders
 	memory  *membucket.Table // leases, soft buckets and local buckets
-	calls   sync.Pool        // of *storeCall
 	closed  atomic.Bool      // Close has begun, so no more calls may start
+
+	singleCalls sync.Pool // of *storeCall with one item; see docs/performance.md for what it gains
 }
 
 // New returns a client for a cluster. endpoints are the base URLs of some of its nodes, such
@@ -62,8 +63,10 @@ func (c *Client) init(endpoints []string) (err error) {
 	if c.dir, err = directory.New(cfg, endpoints); err != nil {
 		return err
 	}
-	c.senders = &sender.Senders{Directory: c.dir, Tasks: c.tasks, Logger: c.logger, MaxInFlight: c.maxInFlight}
-	c.memory = membucket.NewTable(membucket.Config{Clock: c.clock, Send: c.sendLeaseRequest, Derive: limitsOf})
+	c.senders = &sender.Senders{
+		Cluster: c.dir, Tasks: c.tasks, MaxInFlight: c.maxInFlight, Timeout: c.timeout, RetryFor: time.Minute,
+	}
+	c.memory = membucket.NewTable(membucket.Config{Clock: c.clock, Send: c.senders.SendLeaseRequest, Derive: limitsOf})
 	return nil
 }
 

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/client/internal/sender"
+	"github.com/rlstore/rlstore/internal/sender"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -81,28 +81,15 @@ type extraResults struct {
 	hold     wire.HoldOutcome
 }
 
-// Receive implements [sender.Receiver]. The senders of a batch call it concurrently, but for different items.
-func (cl *storeCall) Receive(it *sender.Item, set *wire.SetInfo, r *wire.Result) {
+// receive records an item's result. Senders call it concurrently, but for different items.
+func (cl *storeCall) receive(it *sender.Item, set *wire.SetInfo, r *wire.Result) {
 	if r.Status == wire.StatusError {
 		cl.results[it.Index].Err = problemError(r.Problem())
+		return
 	}
-	if cl.lease != nil {
-		cl.lease.Result(it.Index, set, r)
-	} else if r.Status != wire.StatusError {
-		cl.setDecision(it, set, r)
-	}
-}
-
-// setDecision records a result that is not an error.
-func (cl *storeCall) setDecision(it *sender.Item, set *wire.SetInfo, r *wire.Result) {
 	d := &cl.results[it.Index].Decision
-	d.Key, d.Commit, d.Cost, d.Duplicate = it.Key, r.Commit, it.Cost, r.Duplicate
-	d.costs = it.Costs
-	if it.Inline {
-		d.inline = it.Policy
-	} else {
-		d.Policy = it.Policy
-	}
+	d.Policy, d.Key, d.Cost, d.inline, d.costs = it.Policy, it.Key, it.Cost, it.Inline, it.Costs
+	d.Commit, d.Duplicate = r.Commit, r.Duplicate
 	if len(cl.results) == 1 {
 		cl.extra.refunded = r.Refunded
 		if r.Hold != nil {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client/internal/transport"
+	"github.com/rlstore/rlstore/internal/sender"
 )
 
 // Test for these errors with errors.Is. errors.As with an [*api.Problem] returns
@@ -75,7 +76,7 @@ func (e *clientError) explain() string {
 			return detail
 		}
 		text += ": " + detail
-		if errors.Is(cause, context.DeadlineExceeded) || errors.Is(cause, errBreakerOpen) || errors.Is(cause, errNoNode) {
+		if errors.Is(cause, context.DeadlineExceeded) || errors.Is(cause, sender.ErrBreakerOpen) || errors.Is(cause, errNoNode) {
 			cause = nil
 		}
 	case e.kind == ErrInvalidRequest && cause != nil:
@@ -121,6 +122,21 @@ func newError(kind, lastErr, stopErr error) *clientError {
 		e.cause = fmt.Errorf("%w; %w", lastErr, stopErr)
 	}
 	return e
+}
+
+// failureError returns the error for an item that has got no result.
+func (c *Client) failureError(f *sender.Failure) error {
+	reason := f.Reason
+	if reason != nil && c.tasks.Context().Err() != nil {
+		reason = ErrClosed
+	}
+	switch {
+	case f.MaybeApplied:
+		return c.outageError(ErrOutcomeUnknown, f.LastErr, reason)
+	case f.Rejection != nil:
+		return problemError(f.Rejection)
+	}
+	return c.outageError(ErrUnavailable, f.LastErr, reason)
 }
 
 // outageError is like newError for a shard, but also names the nodes that don't respond.

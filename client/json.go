@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/client/internal/backoff"
 	"github.com/rlstore/rlstore/client/internal/transport"
+	"github.com/rlstore/rlstore/internal/backoff"
 )
 
 // jsonRequest is a request to the JSON API.

@@ -1,45 +1,32 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/client/internal/sender"
-	"github.com/rlstore/rlstore/client/internal/transport"
 	"github.com/rlstore/rlstore/internal/membucket"
+	"github.com/rlstore/rlstore/internal/sender"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Package membucket decides the takes of leased and soft policies. This file connects it to the client.
 
-// takeFromMemory sets d from a lease or a soft bucket. It may wait for a lease. If ok is false, the store must decide.
-func (c *Client) takeFromMemory(ctx context.Context, it *draftItem, d *Decision) (ok bool, err error) {
-	local := c.memory.TakeIfKnown(it.Policy, it.Key, it.Cost)
-	if local.Verdict == membucket.Wait {
-		if local, err = c.awaitLease(ctx, it, local); err != nil {
-			return true, err
-		}
-	}
-	return d.setFromMemory(&it.Item, &local), nil
+// needsStore reports whether a take needs more than the decision from memory. Only the store can reserve tokens
+// for a take that wants to wait.
+func needsStore(it *sender.Item, local *membucket.Decision) bool {
+	return !local.Final() || local.Verdict == membucket.Denied && it.MaxWaitMS > 0
 }
 
-// awaitLease finishes a take whose verdict was Wait.
-func (c *Client) awaitLease(ctx context.Context, it *draftItem, local membucket.Decision) (membucket.Decision, error) {
-	it.waitingSince = time.Now()
-	ctx, cancel := c.withTimeoutSince(ctx, it.waitingSince, c.hasFailureRule(&it.Item))
+// awaitLease finishes a take whose verdict was Wait. start is when it began to wait.
+func (c *Client) awaitLease(ctx context.Context, start time.Time, it *sender.Item, local *membucket.Decision) (err error) {
+	ctx, cancel := c.withTimeoutSince(ctx, start, c.hasFailureRule(it))
 	defer cancel()
-	local, err := c.memory.Await(ctx, local, it.Cost)
-	switch {
-	case err != nil && err == ctx.Err():
-		s := c.senderOf(&it.Item)
-		s.Breaker.RecordFailure(it.waitingSince, err)
-		return local, c.outageError(ErrUnavailable, s.LastError(), err)
-	case isUndecided(err): // even if the lease was granted, the take was not applied
-		return local, newError(ErrUnavailable, underlyingError(err), nil)
+	s := c.senders.ForKey(it.Policy, it.Key)
+	if *local, err = s.AwaitLease(ctx, start, *local); err != nil {
+		return c.outageError(ErrUnavailable, s.LastError(), err)
 	}
-	return local, err
+	return nil
 }
 
 // setFromMemory sets d to a bucket's decision. It returns false if there is none.
@@ -74,33 +61,4 @@ func limitsOf(state *membucket.StoreState) any {
 		limits[i] = limitState(&l, state.Values[i])
 	}
 	return limits
-}
-
-// sendLeaseRequest is the client's [membucket.Config.Send].
-func (c *Client) sendLeaseRequest(req *membucket.StoreRequest) {
-	cl := c.newCall(len(req.Ops), make([]BatchResult, len(req.Ops)))
-	cl.lease = req
-	for i, op := range req.Ops {
-		cl.add(&sender.Item{Op: op, Policy: req.Policy}, i)
-	}
-	if req.Ops[len(req.Ops)-1].Kind == wire.Sync {
-		// After a timeout, the next sync would charge the same tokens again. So wait for as
-		// long as the batch is retried.
-		cl.timeout = sender.MaxRetryTime
-	}
-	// Submitting before the goroutine starts keeps requests in order.
-	// The client is connected, because the store has answered before.
-	cl.submit(cl.items, true)
-	c.tasks.Go(func() {
-		defer cl.free()
-		cl.wait(context.Background())
-		var lastErr error
-		for i, r := range cl.results {
-			if transport.IsAuthError(r.Err) { // so that later takes ask the store, and get the same error
-				req.Result(i, nil, &wire.Result{Status: wire.StatusError})
-			}
-			lastErr = cmp.Or(r.Err, lastErr)
-		}
-		req.End(lastErr)
-	})
 }

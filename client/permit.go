@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/client/internal/backoff"
+	"github.com/rlstore/rlstore/internal/backoff"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -39,7 +39,7 @@ type Permit struct {
 func (c *Client) Acquire(ctx context.Context, policy, key string, opts ...TakeOption) (*Permit, error) {
 	hold := newHold(key)
 	began := time.Now()
-	d, extra, err := c.sendOne(ctx, newItem(policy, wire.Op{Kind: wire.Acquire, Key: key, Cost: 1, Hold: hold}), opts)
+	d, extra, err := c.sendOne(ctx, policy, wire.Op{Kind: wire.Acquire, Key: key, Cost: 1, Hold: hold}, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -62,9 +62,9 @@ func (p *Permit) Renew(ctx context.Context, ttl time.Duration) error {
 	if !p.Allowed {
 		return deniedPermitError()
 	}
-	it := newItem("", wire.Op{Kind: wire.RenewPermit, Hold: &wire.Hold{ID: p.id, TTLMS: api.Millis(ttl)}})
-	if err := it.check(); err != nil {
-		return err
+	op := wire.Op{Kind: wire.RenewPermit, Hold: &wire.Hold{ID: p.id, TTLMS: api.Millis(ttl)}}
+	if err := op.Check(); err != nil {
+		return validationError(err)
 	}
 	waiting, cancel := p.c.withTimeout(ctx)
 	defer cancel()
@@ -80,7 +80,7 @@ func (p *Permit) Renew(ctx context.Context, ttl time.Duration) error {
 		p.setValidUntil(until)
 	}
 	p.mu.Unlock()
-	_, _, err := p.c.sendOne(ctx, it, nil)
+	_, _, err := p.c.sendOne(ctx, "", op, nil)
 	if err == nil {
 		p.mu.Lock()
 		defer p.mu.Unlock()
@@ -104,7 +104,7 @@ func (p *Permit) Release(ctx context.Context) error {
 	if !p.Allowed {
 		return deniedPermitError()
 	}
-	_, _, err := p.c.sendOne(ctx, newItem("", wire.Op{Kind: wire.ReleasePermit, Hold: &wire.Hold{ID: p.id}}), nil)
+	_, _, err := p.c.sendOne(ctx, "", wire.Op{Kind: wire.ReleasePermit, Hold: &wire.Hold{ID: p.id}}, nil)
 	return err
 }
 

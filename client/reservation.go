@@ -32,7 +32,8 @@ type Settlement struct {
 // error. Until it is settled, it also holds a permit of each concurrency limit. The options are [Costs],
 // [TTL], [CancelOnExpiry], [RequestID], [Anonymous] and [Inline].
 func (c *Client) Reserve(ctx context.Context, policy, key string, cost int64, opts ...TakeOption) (*Reservation, error) {
-	d, extra, err := c.sendOne(ctx, newItem(policy, wire.Op{Kind: wire.Reserve, Key: key, Cost: cost, Hold: newHold(key)}), opts)
+	op := wire.Op{Kind: wire.Reserve, Key: key, Cost: cost, Hold: newHold(key)}
+	d, extra, err := c.sendOne(ctx, policy, op, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -75,7 +76,8 @@ func (r *Reservation) Renew(ctx context.Context, ttl time.Duration) error {
 	if !r.Allowed {
 		return invalidRequest("the reservation was denied, so there is nothing to renew")
 	}
-	_, _, err := r.c.sendOne(ctx, newItem("", wire.Op{Kind: wire.RenewReservation, Hold: &wire.Hold{ID: r.id, TTLMS: api.Millis(ttl)}}), nil)
+	op := wire.Op{Kind: wire.RenewReservation, Hold: &wire.Hold{ID: r.id, TTLMS: api.Millis(ttl)}}
+	_, _, err := r.c.sendOne(ctx, "", op, nil)
 	return err
 }
 
@@ -89,7 +91,7 @@ func (r *Reservation) settle(ctx context.Context, op wire.Op) (Settlement, error
 		return Settlement{}, invalidRequest("the reservation was denied, so there is nothing to commit or cancel")
 	}
 	op.Hold = &wire.Hold{ID: r.id}
-	d, extra, err := r.c.sendOne(ctx, newItem("", op), nil)
+	d, extra, err := r.c.sendOne(ctx, "", op, nil)
 	if err != nil {
 		return Settlement{}, err
 	}

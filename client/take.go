@@ -5,9 +5,11 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/client/internal/sender"
+	"github.com/rlstore/rlstore/internal/membucket"
+	"github.com/rlstore/rlstore/internal/sender"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -18,32 +20,44 @@ import (
 // takes are decided from memory. If the store does not respond, the policy's on_unavailable decides; see
 // [WithUnavailable]. [State.Source] says who decided.
 func (c *Client) Take(ctx context.Context, policy, key string, cost int64, opts ...TakeOption) (d Decision, err error) {
-	// This is newItem, written out: returning the item would copy it, which slows down takes from memory.
-	it := draftItem{Item: sender.Item{Policy: policy, Op: wire.Op{Kind: wire.Take, Key: key, Cost: cost}}}
-	if len(opts) > 0 {
-		it = applyOptions(it, opts)
-	}
+	it := newItem(policy, wire.Op{Kind: wire.Take, Key: key, Cost: cost}, opts)
 	if err := c.checkOpen(ctx); err != nil {
-		return d, cmp.Or(it.check(), err)
+		return d, cmp.Or(checkItem(&it), err)
 	}
-	decided := false
-	if it.isPlainTake() {
-		decided, err = c.takeFromMemory(ctx, &it, &d)
+	var local membucket.Decision
+	if isPlainTake(&it) {
+		local = c.memory.TakeIfKnown(it.Policy, key, cost)
 	}
-	wantsToWait := err == nil && !d.Allowed && it.MaxWaitMS > 0 // only the store can reserve future tokens
-	if !decided || wantsToWait {
-		d, _, err = c.sendOne(ctx, it, nil)
+	if needsStore(&it, &local) {
+		err = c.finishTake(ctx, &it, &local, &d)
+	} else {
+		d.setFromMemory(&it, &local)
+	}
+	return d, err
+}
+
+// finishTake decides a take that memory could not decide at once: from a new lease, by the store, or by its
+// failure rule. It sets d.
+func (c *Client) finishTake(ctx context.Context, it *sender.Item, local *membucket.Decision, d *Decision) (err error) {
+	start := time.Now()
+	if local.Verdict == membucket.Wait {
+		err = c.awaitLease(ctx, start, it, local)
+	}
+	if err == nil && needsStore(it, local) {
+		_, err = c.sendItem(ctx, start, it, d)
+	} else if err == nil {
+		d.setFromMemory(it, local)
 	}
 	if err != nil {
-		return c.decideWithoutStore(ctx, &it.Item, err)
+		*d, err = c.decideWithoutStore(ctx, start, it, err)
 	}
-	return d, nil
+	return err
 }
 
 // Peek returns the state of a bucket without changing it. It includes every take that was
 // decided before the call.
 func (c *Client) Peek(ctx context.Context, policy, key string, opts ...TakeOption) (State, error) {
-	d, _, err := c.sendOne(ctx, newItem(policy, wire.Op{Kind: wire.Peek, Key: key}), opts)
+	d, _, err := c.sendOne(ctx, policy, wire.Op{Kind: wire.Peek, Key: key}, opts)
 	return d.State, err
 }
 
@@ -51,7 +65,7 @@ func (c *Client) Peek(ctx context.Context, policy, key string, opts ...TakeOptio
 // [Anonymous].
 func (c *Client) Explain(ctx context.Context, policy, key string, cost int64, opts ...TakeOption) (api.Explanation, error) {
 	req := newJSONRequest(http.MethodPost, "/v1/explain")
-	name, anonymous := api.CutAnonymous(applyOptions(newItem(policy, wire.Op{}), opts).Policy)
+	name, anonymous := api.CutAnonymous(newItem(policy, wire.Op{}, opts).Policy)
 	req.JSON, req.ReadOnly = api.ExplainRequest{Policy: name, Key: key, Cost: &cost, Anonymous: anonymous}, true
 	req.err = validationError(cmp.Or(api.CheckKey(key), api.CheckCost(cost)))
 	return fetchJSON[api.Explanation](ctx, c, req)
@@ -72,23 +86,19 @@ func (c *Client) Refund(ctx context.Context, d Decision) error {
 	if d.Source == api.SourceLease || d.Source == api.SourceSoft {
 		id = "" // many takes share this commit
 	}
-	it := newItem(d.Policy, wire.Op{Kind: wire.Refund, Key: d.Key, Cost: d.Cost, Costs: d.costs, RequestID: id})
-	if d.inline != "" {
-		it.Policy, it.Inline = d.inline, true
-	}
-	_, _, err := c.sendOne(ctx, it, nil)
+	refund := wire.Op{Kind: wire.Refund, Key: d.Key, Cost: d.Cost, Costs: d.costs, RequestID: id}
+	_, err := c.sendItem(ctx, time.Now(), &sender.Item{Op: refund, Policy: d.Policy, Inline: d.inline}, new(Decision))
 	return err
 }
 
 // RefundN returns cost tokens to key. Two calls refund twice, unless they share a [RequestID].
 func (c *Client) RefundN(ctx context.Context, policy, key string, cost int64, opts ...TakeOption) (RefundResult, error) {
-	it := newItem(policy, wire.Op{Kind: wire.Refund, Key: key, Cost: cost})
-	d, extra, err := c.sendOne(ctx, it, opts)
+	d, extra, err := c.sendOne(ctx, policy, wire.Op{Kind: wire.Refund, Key: key, Cost: cost}, opts)
 	return RefundResult{State: d.State, Refunded: extra.refunded, Duplicate: d.Duplicate}, err
 }
 
 // Reset makes a bucket full again.
 func (c *Client) Reset(ctx context.Context, policy, key string, opts ...TakeOption) error {
-	_, _, err := c.sendOne(ctx, newItem(policy, wire.Op{Kind: wire.Reset, Key: key}), opts)
+	_, _, err := c.sendOne(ctx, policy, wire.Op{Kind: wire.Reset, Key: key}, opts)
 	return err
 }

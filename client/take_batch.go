@@ -5,13 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/client/internal/sender"
 	"github.com/rlstore/rlstore/internal/adapter"
+	"github.com/rlstore/rlstore/internal/sender"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -26,31 +25,21 @@ type Request struct {
 	Anonymous bool             // see [Anonymous]
 	Overdraw  bool             // see [Overdraw]
 	Costs     map[string]int64 // see [Costs]
-
-	kind wire.Kind // a take, unless it comes from Decide
 }
 
-// item returns the operation for a request.
-func (r *Request) item() draftItem {
-	it := newItem(r.Policy, wire.Op{
-		Kind: r.kind, Key: r.Key, Cost: cmp.Or(r.Cost, 1), Costs: wire.NewCosts(r.Costs),
+func (r *Request) item() sender.Item {
+	it := sender.Item{Policy: r.Policy, Op: wire.Op{
+		Kind: wire.Take, Key: r.Key, Cost: cmp.Or(r.Cost, 1), Costs: wire.NewCosts(r.Costs),
 		RequestID: r.RequestID, MaxWaitMS: wholeMillis(r.MaxWait), Overdraw: r.Overdraw,
-	})
+	}}
 	if r.Anonymous {
 		it.Policy = api.Anonymous(r.Policy)
 	}
 	if r.Limits != nil {
-		it.setInline(r.Limits)
+		it.Inline = encodeLimits(r.Limits)
 	}
 	return it
 }
-
-const (
-	// maxAtomicBytes limits the size of an atomic batch. Even with its policies, it stays below api.MaxBody.
-	maxAtomicBytes = 2 << 20
-	// limitBytes is the estimated size of an inline limit, or of the cost of one limit.
-	limitBytes = 64
-)
 
 // TakeBatch decides many takes and returns their results in order. Requests for the same shard
 // are decided in order, except that takes from memory come first. Different shards work in parallel.
@@ -64,133 +53,113 @@ func (c *Client) TakeBatch(ctx context.Context, requests []Request, opts ...Batc
 	for _, o := range opts {
 		o(&cfg)
 	}
-	switch err := c.checkOpen(ctx); {
-	case len(requests) == 0:
-		return nil, nil
-	case err != nil:
-		return nil, err
-	case cfg.atomic:
-		return c.takeAtomically(ctx, requests)
-	case countFitting(requests) == len(requests):
-		return c.takeEach(ctx, requests)
+	items := make([]sender.Item, len(requests))
+	for i := range requests {
+		items[i] = requests[i].item()
 	}
-	// All parts share one timeout.
-	ctx, cancel := c.withTimeout(ctx)
-	defer cancel()
-	results := make([]BatchResult, 0, len(requests))
-	for len(requests) > 0 {
-		part := requests[:countFitting(requests)]
-		requests = requests[len(part):]
-		rs, err := c.takeEach(ctx, part)
-		if err != nil && len(results) == 0 {
-			return nil, err
+	if cfg.atomic && len(items) > 0 {
+		return c.takeAtomically(ctx, items)
+	}
+	return c.decideEach(ctx, items)
+}
+
+// decideEach decides items independently of each other. It overwrites them.
+func (c *Client) decideEach(ctx context.Context, items []sender.Item) ([]BatchResult, error) {
+	if len(items) == 0 {
+		return nil, nil
+	}
+	if err := c.checkOpen(ctx); err != nil {
+		return nil, err
+	}
+	start, results := time.Now(), make([]BatchResult, len(items))
+	items = c.decideWithoutSending(items, results)
+	for rest := items; len(rest) > 0; {
+		cl := c.newCall(start, rest[:countFitting(rest)], results)
+		cl.run(ctx, "batch")
+		rest = rest[len(cl.Items):]
+	}
+	for i := range items {
+		if r := &results[items[i].Index]; r.Err != nil {
+			r.Decision, r.Err = c.decideWithoutStore(ctx, start, &items[i], r.Err)
 		}
-		if err != nil {
-			rs = slices.Repeat([]BatchResult{{Err: err}}, len(part))
-		}
-		results = append(results, rs...)
+	}
+	isDecided := func(r BatchResult) bool { return r.Err == nil }
+	if len(items) > 0 && !c.dir.Connected() && !slices.ContainsFunc(results, isDecided) {
+		return nil, results[items[0].Index].Err
 	}
 	return results, nil
 }
 
-// countFitting returns how many of the requests fit in one batch.
-func countFitting(requests []Request) int {
+// decideWithoutSending answers the items that are invalid or can be decided from memory, and returns the others.
+//
+// Like a node, it uses memory only if all items are takes. Otherwise, a take could overtake a peek or a refund.
+func (c *Client) decideWithoutSending(items []sender.Item, results []BatchResult) []sender.Item {
+	onlyTakes := true
+	for i := range items {
+		items[i].Index, onlyTakes = i, onlyTakes && items[i].Kind == wire.Take
+	}
+	return slices.DeleteFunc(items, func(it sender.Item) bool {
+		r := &results[it.Index]
+		if onlyTakes && isPlainTake(&it) && it.MaxWaitMS == 0 {
+			if local := c.memory.TakeIfKnown(it.Policy, it.Key, it.Cost); r.setFromMemory(&it, &local) {
+				return true
+			}
+		}
+		r.Err = checkItem(&it)
+		return r.Err != nil
+	})
+}
+
+// countFitting returns how many of the items fit in one batch.
+func countFitting(items []sender.Item) int {
 	size := 0
-	for i := range requests {
-		r := &requests[i]
-		size += len(r.Key) + len(r.RequestID) + sender.OpBytes + limitBytes*(len(r.Limits)+len(r.Costs))
-		if i == api.MaxBatch || i > 0 && size > sender.MaxBatchBytes {
+	for i := range items {
+		if size += items[i].Size(); i == api.MaxBatch || i > 0 && size > sender.MaxBatchBytes {
 			return i
 		}
 	}
-	return len(requests)
+	return len(items)
 }
 
-// takeEach is like TakeBatch, for requests that fit in one batch and are not atomic.
-func (c *Client) takeEach(ctx context.Context, requests []Request) ([]BatchResult, error) {
-	results := make([]BatchResult, len(requests))
-	cl := c.callForStore(requests, results)
-	if cl == nil {
-		return results, nil
-	}
-	defer cl.free()
-	started := cl.run(ctx, "batch")
-	if cl.firstError() == nil {
-		return results, nil
-	}
-	ctx, cancel := context.WithDeadline(ctx, cl.start.Add(c.timeout))
-	defer cancel()
-	for _, it := range cl.items {
-		if r := &results[it.Index]; r.Err != nil {
-			r.Decision, r.Err = c.decideWithoutStore(ctx, it, r.Err)
-		}
-	}
-	if !started && !slices.ContainsFunc(results, func(r BatchResult) bool { return r.Err == nil }) {
-		return nil, results[cl.items[0].Index].Err
-	}
-	return results, nil
-}
-
-// callForStore answers the requests that are invalid or can be decided from memory. It returns a call with
-// the others, or nil if there are none.
-func (c *Client) callForStore(requests []Request, results []BatchResult) (cl *storeCall) {
-	for i := range requests {
-		it := requests[i].item()
-		if it.isPlainTake() && it.MaxWaitMS == 0 {
-			if local := c.memory.TakeIfKnown(it.Policy, it.Key, it.Cost); results[i].setFromMemory(&it.Item, &local) {
-				continue
-			}
-		}
-		if results[i].Err = it.check(); results[i].Err != nil {
-			continue
-		}
-		if cl == nil {
-			cl = c.newCall(len(requests)-i, results)
-		}
-		cl.add(&it.Item, i)
-	}
-	return cl
-}
+// maxAtomicBytes limits the size of an atomic batch. Even with its policies, it stays below api.MaxBody.
+const maxAtomicBytes = 2 << 20
 
 // takeAtomically is TakeBatch with [Atomic].
-func (c *Client) takeAtomically(ctx context.Context, requests []Request) ([]BatchResult, error) {
-	if len(requests) > api.MaxBatch {
+func (c *Client) takeAtomically(ctx context.Context, items []sender.Item) ([]BatchResult, error) {
+	if err := c.checkOpen(ctx); err != nil {
+		return nil, err
+	}
+	if len(items) > api.MaxBatch {
 		return nil, invalidRequest("an atomic batch can have at most %d requests", api.MaxBatch)
 	}
-	cl := c.newCall(len(requests), make([]BatchResult, len(requests)))
-	defer cl.free()
-	cl.atomic = true
-	for i := range requests {
-		it := requests[i].item()
-		if err := it.check(); err != nil {
+	size := 0
+	for i := range items {
+		if err := checkItem(&items[i]); err != nil {
 			return nil, fmt.Errorf("request %d: %w", i, err)
 		}
-		cl.add(&it.Item, i)
+		items[i].Index, size = i, size+items[i].Size()
 	}
-	if size := sender.Size(cl.items); size > maxAtomicBytes {
+	if size > maxAtomicBytes {
 		return nil, problemError(api.NewProblem(api.PayloadTooLarge,
 			"the atomic batch is too large: %d bytes; the limit is %d", size, maxAtomicBytes))
 	}
-	started := cl.run(ctx, "batch")
-	if err := cl.results[0].Err; !started || errors.Is(err, ErrCrossShard) { // it concerns the whole batch
+	results := make([]BatchResult, len(items))
+	cl := c.newCall(time.Now(), items, results)
+	cl.Atomic = true
+	cl.run(ctx, "batch")
+	if err := results[0].Err; !c.dir.Connected() || errors.Is(err, ErrCrossShard) { // it concerns the whole batch
 		return nil, err
 	}
-	return cl.results, nil
+	return results, nil
 }
 
 // Decide implements [adapter.Store], for adapters such as rlstore ratelimit. Applications use [Client.TakeBatch].
 func (c *Client) Decide(ctx context.Context, calls []adapter.Call) []adapter.Answer {
-	requests := make([]Request, len(calls))
+	items := make([]sender.Item, len(calls))
 	for i, call := range calls {
-		requests[i] = Request{
-			kind: call.Kind, Policy: call.Policy, Key: call.Key, Cost: call.Cost, RequestID: call.RequestID,
-			MaxWait: time.Duration(call.MaxWaitMS) * time.Millisecond, Overdraw: call.Overdraw,
-		}
-		if call.Costs != "" {
-			requests[i].Costs = maps.Collect(call.Costs.All())
-		}
+		items[i] = sender.Item{Op: call.Op, Policy: call.Policy}
 	}
-	results, err := c.TakeBatch(ctx, requests)
+	results, err := c.decideEach(ctx, items)
 	answers := slices.Repeat([]adapter.Answer{{Err: err}}, len(calls))
 	for i, r := range results {
 		answers[i] = adapter.Answer{

@@ -94,6 +94,18 @@ func TestCrossShardAtomicBatchBacksOffWithoutALeader(t *testing.T) {
 	})
 }
 
+func TestDecideDoesNotLetATakeFromMemoryOvertakeARefund(t *testing.T) {
+	c := rltest.New(t, "{name: api, limits: [{rate: 100, per: 1h}], mode: soft}").Client()
+	mustTake(t, c, "api", "k")
+	answers := c.Decide(t.Context(), []adapter.Call{
+		{Policy: "api", Op: wire.Op{Kind: wire.Refund, Key: "k", Cost: 1}},
+		{Policy: "api", Op: wire.Op{Kind: wire.Take, Key: "k", Cost: 100}},
+	})
+	if a := answers[1]; a.Err != nil || !a.Allowed {
+		t.Errorf("a take of the whole burst after a refund: got %+v, want it allowed", a)
+	}
+}
+
 func TestDecideChargesPerLimitCosts(t *testing.T) {
 	c := rltest.New(t, "{name: llm, limits: [{name: tokens, rate: 100, per: 1h}]}").Client()
 	take := wire.Op{Kind: wire.Take, Key: "k", Cost: 1, Costs: wire.NewCosts(map[string]int64{"tokens": 30})}

@@ -3,12 +3,13 @@ package client
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/client/internal/sender"
 	"github.com/rlstore/rlstore/client/internal/transport"
 	"github.com/rlstore/rlstore/internal/breaker"
 	"github.com/rlstore/rlstore/internal/membucket"
+	"github.com/rlstore/rlstore/internal/sender"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -42,7 +43,7 @@ func isUndecided(err error) bool {
 
 // hasFailureRule reports whether a failure rule may decide a take.
 func (c *Client) hasFailureRule(it *sender.Item) bool {
-	if it.Kind != wire.Take || it.Inline {
+	if it.Kind != wire.Take || it.Inline != "" {
 		return false
 	}
 	if set := c.dir.Policies.Get(it.Policy); set != nil {
@@ -51,15 +52,17 @@ func (c *Client) hasFailureRule(it *sender.Item) bool {
 	return c.defaultRule == Open
 }
 
-// decideWithoutStore decides a take or peek that failed with err. If it can't, it returns err.
-func (c *Client) decideWithoutStore(ctx context.Context, it *sender.Item, err error) (d Decision, _ error) {
-	if !isUndecided(err) || !breaker.IsOutage(err) || it.Inline || it.Kind != wire.Take && it.Kind != wire.Peek {
+// decideWithoutStore decides a take or peek that began at start and failed with err. If it can't, it returns err.
+func (c *Client) decideWithoutStore(ctx context.Context, start time.Time, it *sender.Item, err error) (Decision, error) {
+	var d Decision
+	if !isUndecided(err) || !breaker.IsOutage(err) || it.Inline != "" || it.Kind != wire.Take && it.Kind != wire.Peek {
 		return d, err
 	}
 	// An open breaker fails a take without asking any node, so ask now for the rule of an unknown policy.
 	// External limits have no policy to ask for.
-	if errors.Is(err, errBreakerOpen) && c.dir.Policies.Get(it.Policy) == nil && !wire.IsExternal(it.Policy) && ctx.Err() == nil {
-		ctx, cancel := c.withTimeout(ctx)
+	unknown := c.dir.Policies.Get(it.Policy) == nil && !wire.IsExternal(it.Policy)
+	if unknown && errors.Is(err, sender.ErrBreakerOpen) {
+		ctx, cancel := context.WithDeadline(ctx, start.Add(c.timeout))
 		defer cancel()
 		c.dir.FetchPolicy(ctx, it.Policy, it.Key)
 	}
@@ -75,7 +78,7 @@ func (c *Client) decideWithoutStore(ctx context.Context, it *sender.Item, err er
 		local = c.memory.Decide(it.Policy, &it.Op, set)
 	}
 	if !local.Final() {
-		outage := c.senderOf(it).Breaker.Outage() // there are routes, because a node has sent set
+		outage := c.senders.ForKey(it.Policy, it.Key).Breaker.Outage() // there are routes, because a node has sent set
 		local = c.memory.ApplyFailureRule(it.Policy, &it.Op, set, outage)
 	}
 	switch {

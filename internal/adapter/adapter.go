@@ -14,8 +14,8 @@ import (
 
 // Store decides the calls of an adapter. Both a node's limiter and the Go client implement it.
 type Store interface {
-	// Decide returns one answer per call. Calls with the same key are applied in order, except that the
-	// Go client decides takes from memory first.
+	// Decide returns one answer per call. Calls with the same key are applied in order. The exception is a
+	// batch that has only takes: those that are decided from memory come first.
 	Decide(ctx context.Context, calls []Call) []Answer
 }
 

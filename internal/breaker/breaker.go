@@ -7,7 +7,6 @@
 package breaker
 
 import (
-	"context"
 	"errors"
 	"net/http"
 	"sync"
@@ -15,6 +14,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/background"
 )
 
 // IsOutage reports whether a take failed with err because it didn't reach a working shard. Only then may a failure
@@ -40,8 +40,6 @@ type Config struct {
 	Delay time.Duration
 	// Probe returns nil if the shard answers.
 	Probe func() error
-	// Go starts the goroutine for the probes.
-	Go func(func())
 	// OnOpen and OnClose report changes. They must not use the breaker.
 	OnOpen  func(cause error)
 	OnClose func()
@@ -51,9 +49,9 @@ type Config struct {
 
 // Breaker is a circuit breaker. It is safe for concurrent use.
 type Breaker struct {
-	cfg  Config
-	open atomic.Bool
-	ctx  context.Context
+	cfg   Config
+	tasks *background.Group
+	open  atomic.Bool
 
 	mu          sync.Mutex
 	probing     bool
@@ -63,9 +61,9 @@ type Breaker struct {
 	silentSince time.Time     // the earliest start of a failed call
 }
 
-// New returns a closed breaker. Once ctx ends, it starts no more probes.
-func New(ctx context.Context, cfg Config) *Breaker {
-	return &Breaker{ctx: ctx, cfg: cfg, lastSuccess: time.Now()}
+// New returns a closed breaker. Its probes run in tasks, until that is closed.
+func New(tasks *background.Group, cfg Config) *Breaker {
+	return &Breaker{tasks: tasks, cfg: cfg, lastSuccess: time.Now()}
 }
 
 // IsOpen reports whether calls should fail at once.
@@ -95,7 +93,7 @@ func (b *Breaker) RecordSuccess() {
 func (b *Breaker) RecordFailure(start time.Time, cause error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.ctx.Err() != nil {
+	if b.tasks.Context().Err() != nil {
 		return
 	}
 	if !b.failing {
@@ -109,7 +107,7 @@ func (b *Breaker) RecordFailure(start time.Time, cause error) {
 	}
 	if !b.probing {
 		b.probing = true
-		b.cfg.Go(b.probeWhileFailing)
+		b.tasks.Go(b.probeWhileFailing)
 	}
 }
 
@@ -129,10 +127,10 @@ func (b *Breaker) probeWhileFailing() {
 func (b *Breaker) awaitNextProbe() bool {
 	select {
 	case <-time.After(b.cfg.Delay / 10):
-	case <-b.ctx.Done():
+	case <-b.tasks.Context().Done():
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.probing = b.failing && b.ctx.Err() == nil
+	b.probing = b.failing && b.tasks.Context().Err() == nil
 	return b.probing
 }

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/rlstore/rlstore/internal/background"
 	"github.com/rlstore/rlstore/internal/testutil"
 )
 
@@ -23,7 +24,9 @@ var errDown = errors.New("down")
 func withBreaker(t *testing.T, test func(*testing.T, *Breaker, *shard)) {
 	synctest.Test(t, func(t *testing.T) {
 		s, start := new(shard), time.Now()
-		b := New(t.Context(), Config{
+		tasks := background.NewGroup()
+		defer tasks.Close()
+		b := New(tasks, Config{
 			Delay: time.Second,
 			Probe: func() error {
 				if s.probes.Add(1); s.down.Load() {
@@ -31,7 +34,6 @@ func withBreaker(t *testing.T, test func(*testing.T, *Breaker, *shard)) {
 				}
 				return nil
 			},
-			Go:  func(f func()) { go f() },
 			Now: func() time.Duration { return time.Since(start) }, OnOpen: func(error) {}, OnClose: func() {},
 		})
 		time.Sleep(time.Hour) // idle time is no sign of an outage

@@ -41,7 +41,7 @@ func BenchmarkPlan(b *testing.B) {
 func BenchmarkDecideFromMemory(b *testing.B) {
 	c := newFakeCluster(b)
 	for _, mode := range []string{"strict", "leased", "soft"} {
-		c.putPolicy(mode, "{limits: [{rate: 2147483647, per: 1s}], mode: "+mode+"}")
+		c.putPolicy(mode, "{limits: [{rate: 1000000000, per: 1s}], mode: "+mode+"}")
 	}
 	for _, name := range []string{"strict", "leased", "soft"} {
 		for _, size := range []int{1, 1000} {

@@ -13,9 +13,9 @@
 //
 // The other files:
 //
-//   - lease_requests.go gets the tokens for memory.go. hot.go finds the keys that need them
-//     in auto mode.
-//   - unavailable.go applies failure rules while a shard has no leader, and probes the shard until it is back.
+//   - own_batches.go connects package sender, which gets the tokens for memory.go and probes shards that are down.
+//   - hot.go finds the keys that need leases in auto mode.
+//   - unavailable.go applies failure rules while a shard has no leader.
 //   - metrics.go, soft_metrics.go and activity.go record the results.
 //
 // Callers can rely on this:

@@ -5,7 +5,6 @@ import (
 	"context"
 	"log/slog"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -13,8 +12,10 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/activity"
 	"github.com/rlstore/rlstore/internal/adapter"
+	"github.com/rlstore/rlstore/internal/background"
 	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/sender"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -53,9 +54,10 @@ type Limiter struct {
 	clock    membucket.Clock
 
 	// For decisions without a shard.
-	memory *membucket.Table // leases and buckets for callers without a session; the Go client has its own
-	hot    hotKeys
-	links  sync.Map // shard id to *shardLink
+	memory  *membucket.Table // leases and buckets for callers without a session; the Go client has its own
+	hot     hotKeys
+	senders *sender.Senders // for lease requests and syncs; they also have the breakers
+	tasks   *background.Group
 
 	// Records of what was decided.
 	logger  *slog.Logger
@@ -64,9 +66,6 @@ type Limiter struct {
 	top     *activity.Top
 	traffic activity.Traffic
 	denials *activity.Denials
-
-	background context.Context // for lease requests and probes; ends with Close
-	stop       context.CancelFunc
 }
 
 // New returns a limiter. Call [Limiter.Close] when you are done with it.
@@ -76,8 +75,9 @@ func New(c Config) *Limiter {
 		clock: cmp.Or(c.Clock, membucket.MachineClock()), logger: cmp.Or(c.Logger, slog.Default()),
 		metrics: newMetrics(c.Registerer), top: activity.NewTop(), denials: c.Denials,
 	}
-	l.background, l.stop = context.WithCancel(context.Background())
-	l.memory = membucket.NewTable(membucket.Config{Clock: l.clock, Send: l.queueLeaseRequest, Derive: encodeState})
+	l.tasks = background.NewGroup()
+	l.senders = l.newSenders()
+	l.memory = membucket.NewTable(membucket.Config{Clock: l.clock, Send: l.senders.SendLeaseRequest, Derive: encodeState})
 	if c.Registerer != nil {
 		c.Registerer.MustRegister(l)
 	}
@@ -86,8 +86,8 @@ func New(c Config) *Limiter {
 
 // Close stops all background work at once. Leases expire, unless you call [Limiter.StopLeasing] first.
 func (l *Limiter) Close() {
-	l.stop()
-	l.memory.Close(l.background)
+	l.tasks.Close()
+	l.memory.Close(l.tasks.Context())
 }
 
 // now returns the clock's time in nanoseconds. It is never 0.
@@ -172,13 +172,6 @@ func (l *Limiter) DoForwarded(ctx context.Context, shard uint32, batch []byte) (
 		return nil, err
 	}
 	return l.decideBatch(ctx, b, Options{NoForward: true, origin: fromPeer, shard: shard})
-}
-
-// doInBackground decides one of this node's own batches. No caller waits for it.
-func (l *Limiter) doInBackground(b *wire.Batch, timeout time.Duration) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(l.background, timeout)
-	defer cancel()
-	return l.decideBatch(ctx, b, Options{origin: fromSelf})
 }
 
 // decideBatch decides a batch of any origin.

@@ -2,7 +2,6 @@ package limiter
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/rlstore/rlstore/internal/membucket"
@@ -24,7 +23,7 @@ func (l *Limiter) decideFromMemory(ctx context.Context, pl *plan) {
 		if d := l.memory.Decide(it.set.Policy, &op, &it.set.SetInfo); d.Final() {
 			pl.setDecision(it, d)
 		} else if d.Verdict == membucket.Wait {
-			waiting = append(waiting, waiter{it, op.Cost, d})
+			waiting = append(waiting, waiter{it, d})
 		}
 	}
 	if len(waiting) > 0 {
@@ -35,7 +34,6 @@ func (l *Limiter) decideFromMemory(ctx context.Context, pl *plan) {
 // waiter is a take that waits for a lease.
 type waiter struct {
 	item     *plannedOp
-	cost     int64
 	decision membucket.Decision
 }
 
@@ -46,14 +44,8 @@ func (l *Limiter) awaitLeases(ctx context.Context, pl *plan, waiting []waiter) {
 	ctx, cancel := context.WithTimeout(ctx, ruleTimeoutWithin(ctx))
 	defer cancel()
 	for _, w := range waiting {
-		breaker := l.link(w.item.shard).breaker
-		if breaker.IsOpen() {
-			continue
-		}
-		if d, err := l.memory.Await(ctx, w.decision, w.cost); d.Final() {
+		if d, _ := l.senders.ForShard(w.item.shard).AwaitLease(ctx, start, w.decision); d.Final() {
 			pl.setDecision(w.item, d)
-		} else if errors.Is(err, context.DeadlineExceeded) {
-			breaker.RecordFailure(start, err)
 		}
 	}
 }

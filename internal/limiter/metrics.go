@@ -151,14 +151,13 @@ func (l *Limiter) Collect(ch chan<- prometheus.Metric) {
 	for what, n := range map[string]int64{"granted": stats.Granted, "spent": stats.Spent, "returned": stats.Returned} {
 		ch <- prometheus.MustNewConstMetric(descTokens, prometheus.CounterValue, float64(n), what)
 	}
-	l.links.Range(func(shard, link any) bool {
+	for shard, s := range l.senders.All() {
 		open := 0.0
-		if link.(*shardLink).breaker.IsOpen() {
+		if s.Breaker.IsOpen() {
 			open = 1
 		}
 		ch <- prometheus.MustNewConstMetric(descBreaker, prometheus.GaugeValue, open, fmt.Sprint(shard))
-		return true
-	})
+	}
 	for name, values := range l.soft.values(l.clock.Now()) {
 		ch <- prometheus.MustNewConstMetric(descSoftInstances, prometheus.GaugeValue, float64(values.instances), name)
 		ch <- prometheus.MustNewConstMetric(descSoftBound, prometheus.GaugeValue, float64(values.bound), name)

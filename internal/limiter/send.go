@@ -294,11 +294,14 @@ func refusesRetry(b *wire.Batch, reply []byte) bool {
 // NotLeaderForKey returns the error for a key whose shard this node doesn't lead. Unlike a result in a reply, it
 // includes the leader's address.
 func (l *Limiter) NotLeaderForKey(policy, key string) *api.Problem {
-	slot := api.Slot(key)
+	return l.notLeader(l.shardOf(policy, key))
+}
+
+func (l *Limiter) shardOf(policy, key string) uint32 {
 	if s, ok := l.catalog.Policy(policy); ok {
-		slot = s.Slot(key)
+		return l.catalog.Route(s.Slot(key))
 	}
-	return l.notLeader(l.catalog.Route(slot))
+	return l.catalog.Route(api.Slot(key))
 }
 
 func (l *Limiter) notLeader(shard uint32) *api.Problem {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -21,12 +20,12 @@ const ruleTimeout = 2 * time.Second
 // sendWithRule sends takes that have a failure rule. If the shard doesn't answer in
 // time, the rules decide.
 func (l *Limiter) sendWithRule(ctx context.Context, part *batchPart, o Options) ([]byte, error) {
-	link, timeout := l.link(part.shard), ruleTimeoutWithin(ctx)
+	health, timeout := l.senders.ForShard(part.shard).Breaker, ruleTimeoutWithin(ctx)
 	if timeout <= 0 { // the caller is too late for any answer
 		return l.sendWithRetries(ctx, part, o)
 	}
-	if link.breaker.IsOpen() {
-		outage := link.breaker.Outage()
+	if health.IsOpen() {
+		outage := health.Outage()
 		return l.applyFailureRules(part, outage, tryLater(api.NoLeader,
 			"shard %d has not responded for %v; this node will try it again soon", part.shard, outage.Round(time.Millisecond)))
 	}
@@ -36,14 +35,14 @@ func (l *Limiter) sendWithRule(ctx context.Context, part *batchPart, o Options) 
 	reply, err := l.sendWithRetries(sendCtx, part, o)
 	switch {
 	case err == nil:
-		link.breaker.RecordSuccess()
+		health.RecordSuccess()
 		if slices.ContainsFunc(part.sets, func(s *policy.LimitSet) bool { return s.Unavailable == wire.FailLocal }) {
 			l.learn(part.batch, reply) // local buckets start from the last known state
 		}
 	case api.AsProblem(err).Code == api.NotLeader: // with NoForward, the caller asks the leader itself
 	case breaker.IsOutage(err) && !errors.Is(ctx.Err(), context.Canceled):
-		link.breaker.RecordFailure(start, err)
-		return l.applyFailureRules(part, link.breaker.Outage(), api.AsProblem(err))
+		health.RecordFailure(start, err)
+		return l.applyFailureRules(part, health.Outage(), api.AsProblem(err))
 	}
 	return reply, err
 }
@@ -112,49 +111,4 @@ func (l *Limiter) AttachPolicies(b *wire.Batch, forbidden Forbidden, err error) 
 	withPolicies := *p // other callers may share p
 	withPolicies.Policies = encoded
 	return &withPolicies
-}
-
-// shardLink is what this node keeps for each shard that it sends to.
-type shardLink struct {
-	breaker *breaker.Breaker // while it is open, failure rules decide at once
-	leases  *leaseQueue
-}
-
-func (l *Limiter) link(shard uint32) *shardLink {
-	link, ok := l.links.Load(shard)
-	if !ok {
-		breaker := l.newBreaker(shard)
-		link, _ = l.links.LoadOrStore(shard, &shardLink{breaker, newLeaseQueue(l, breaker)})
-	}
-	return link.(*shardLink)
-}
-
-func (l *Limiter) newBreaker(shard uint32) *breaker.Breaker {
-	return breaker.New(l.background, breaker.Config{
-		Delay: ruleTimeout / 2,
-		Now:   l.clock.Now,
-		Go:    func(f func()) { go f() },
-		Probe: func() error {
-			if _, err := l.doInBackground(l.newProbe(shard), ruleTimeout); breaker.IsOutage(err) {
-				return err
-			}
-			return nil
-		},
-		OnOpen: func(cause error) {
-			l.logger.Warn("a shard is not responding; each policy's on_unavailable decides its takes", "shard", shard, "error", cause)
-		},
-		OnClose: func() { l.logger.Info("a shard is responding again", "shard", shard) },
-	})
-}
-
-// newProbe returns a peek for a shard. It has its own limit, because a policy could be deleted during the outage.
-func (l *Limiter) newProbe(shard uint32) *wire.Batch {
-	key := "probe"
-	for i := 0; i < api.Slots && l.catalog.Route(api.Slot(key)) != shard; i++ {
-		key = "probe-" + strconv.Itoa(i)
-	}
-	limit := wire.External(wire.RedisPolicy, wire.LimitInfo{Rate: 1, PerNS: int64(time.Second), Burst: 1})
-	b := new(wire.Batch)
-	b.Add(wire.Op{Kind: wire.Peek, Policy: b.Ref(limit), Key: key})
-	return b
 }

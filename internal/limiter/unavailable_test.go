@@ -157,7 +157,7 @@ func TestAnImpatientCallerDoesNotOpenTheBreaker(t *testing.T) {
 	} {
 		runInBubble(t, tc.name, func(t *testing.T, c *fakeCluster) {
 			c.putPolicy("open", "{limits: [{rate: 3, per: 1s}], on_unavailable: open, on_unavailable_for: 1s}")
-			c.n1.link(1)
+			c.n1.senders.ForShard(1)
 			time.Sleep(time.Minute) // so the breaker has seen no success for a long time
 			c.injectFaults(1, tc.fault)
 			c.n1.askWith(within(t, tc.timeout), batchOf(take("open", k1)), Options{}).want(tc.want)
@@ -184,7 +184,7 @@ func TestABreakerStaysOpenForItsOwnShardEvenIfThePolicyIsDeleted(t *testing.T) {
 		delete(c.sets, "open")
 		time.Sleep(time.Minute)
 		for shard := uint32(1); shard <= 3; shard++ {
-			testutil.Equal(t, fmt.Sprint("the breaker is open for shard ", shard), c.n1.link(shard).breaker.IsOpen(), shard == 2)
+			testutil.Equal(t, fmt.Sprint("the breaker is open for shard ", shard), c.n1.senders.ForShard(shard).Breaker.IsOpen(), shard == 2)
 		}
 	})
 }

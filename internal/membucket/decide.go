@@ -17,7 +17,7 @@ const (
 	Undecided Verdict = iota // only the store can decide, for example because a lease would not pay off
 	Allowed                  // the tokens were spent
 	Denied                   // there were too few tokens
-	Wait                     // a lease was requested; call [Table.Await]
+	Wait                     // a lease was requested; call [Decision.Await]
 )
 
 // Decision is the result of a take.
@@ -32,7 +32,9 @@ type Decision struct {
 	ResetAfter time.Duration
 	State      *StoreState
 
-	request *StoreRequest // for Wait
+	// For Wait.
+	request *StoreRequest
+	cost    int64
 }
 
 // Final reports whether the take was allowed or denied.
@@ -105,9 +107,9 @@ func (t *Table) Decide(policy string, op *wire.Op, set *wire.SetInfo) Decision {
 // take goes to the store.
 const maxWaits = 3
 
-// Await finishes a take of cost tokens whose verdict was Wait. It fails if ctx ends, or with the error of the
-// request for the lease.
-func (t *Table) Await(ctx context.Context, d Decision, cost int64) (Decision, error) {
+// Await finishes a take whose verdict was Wait. If there is no lease, the verdict is Undecided. Await fails only
+// if ctx ends.
+func (d Decision) Await(ctx context.Context) (Decision, error) {
 	for range maxWaits {
 		r := d.request
 		select {
@@ -115,10 +117,10 @@ func (t *Table) Await(ctx context.Context, d Decision, cost int64) (Decision, er
 		case <-ctx.Done():
 			return Decision{}, ctx.Err()
 		}
-		if r.err != nil {
-			return Decision{}, r.err
+		if r.failed() {
+			break
 		}
-		if d = r.entry.take(t.now(), cost); d.Verdict != Wait {
+		if d = r.entry.take(r.entry.table.now(), d.cost); d.Verdict != Wait {
 			return d, nil
 		}
 	}

@@ -65,7 +65,7 @@ func (e *entry) takeLeased(now, cost int64) Decision {
 		e.closeLease(now)
 		e.requestLease(now, cost)
 	}
-	return Decision{Verdict: Wait, request: e.pending}
+	return Decision{Verdict: Wait, request: e.pending, cost: cost}
 }
 
 // renew requests the next lease because an allowance runs low. It does so only once for each.
@@ -146,7 +146,7 @@ func (e *entry) handleLeaseResult(now int64, r *StoreRequest) {
 	hold := r.Ops[r.leaseOrSync].Hold
 	ttl := fromMillis(hold.TTLMS)
 	until := r.createdAt + ttl/4*3
-	failed := !r.answered[r.leaseOrSync]
+	failed := r.failed()
 	usable := r.granted > 0 && now < until && !e.ending && e.matchesPolicy(r.state.Set)
 	if !usable && (r.granted > 0 || failed) {
 		// The store may have granted the lease; nothing was spent from it.

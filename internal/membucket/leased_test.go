@@ -102,7 +102,7 @@ func grant(t *testing.T, set *wire.SetInfo, r *StoreRequest, limit int64) (grant
 		}
 		r.Result(i, set, res)
 	}
-	r.End(nil)
+	r.End()
 	return granted
 }
 
@@ -139,7 +139,7 @@ func TestADenialIsRemembered(t *testing.T) {
 		r := table.at(now).sent[len(table.sent)-1]
 		r.Result(len(r.Ops)-1, &set,
 			&wire.Result{Status: wire.StatusDenied, Limits: []wire.LimitValues{{RetryAfterUS: retry, ResetAfterUS: retry}}})
-		r.End(nil)
+		r.End()
 	}
 	e := table.add(1, "p", "k", &set, nil)
 	e.take(10, 5)

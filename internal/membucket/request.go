@@ -28,7 +28,6 @@ type StoreRequest struct {
 	state    *StoreState // from the answer to leaseOrSync
 	granted  int64       // tokens of the new lease
 	rejected bool        // the store rejected leaseOrSync permanently
-	err      error       // why there is no answer to leaseOrSync
 }
 
 // newRequest returns a request that reports leases that have ended. e.mu is held.
@@ -69,14 +68,13 @@ func (r *StoreRequest) Result(i int, set *wire.SetInfo, res *wire.Result) {
 	}
 }
 
-// End ends the request. Operations without a result may or may not have been applied; err then
-// says what went wrong, and must not be nil.
-func (r *StoreRequest) End(err error) {
+// failed reports whether the lease or sync has got no answer.
+func (r *StoreRequest) failed() bool { return !r.answered[r.leaseOrSync] }
+
+// End ends the request. Operations without a result may or may not have been applied.
+func (r *StoreRequest) End() {
 	e := r.entry
 	now := e.table.now()
-	if r.leaseOrSync >= 0 && !r.answered[r.leaseOrSync] {
-		r.err = err
-	}
 	e.mu.Lock()
 	for i, l := range r.ended {
 		if !r.answered[i] {

@@ -1,7 +1,6 @@
 package membucket
 
 import (
-	"errors"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -11,8 +10,6 @@ import (
 
 	"github.com/rlstore/rlstore/internal/wire"
 )
-
-var errLost = errors.New("lost")
 
 const second = int64(time.Second)
 
@@ -128,7 +125,7 @@ func (p *peer) send(req *StoreRequest) {
 		for i, r := range results {
 			req.Result(i, &p.w.store.set, r)
 		}
-		req.End(errLost)
+		req.End()
 		p.wake()
 	}
 	p.w.after(100_000_000, func() { end(nil) })
@@ -153,7 +150,7 @@ func (p *peer) wake() {
 	for _, w := range waiting {
 		select {
 		case <-w.request.done:
-			if w.request.err == nil {
+			if !w.request.failed() {
 				p.try(w)
 			}
 		default:

@@ -3,7 +3,6 @@ package membucket
 import (
 	"context"
 	"fmt"
-	"io"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -78,7 +77,7 @@ func TestCloseWaitsForTheFinalSyncUntilItsDeadline(t *testing.T) {
 	for _, latency := range []time.Duration{time.Second, time.Hour} {
 		synctest.Test(t, func(t *testing.T) {
 			table := NewTable(Config{Clock: newTestTable(), Send: func(r *StoreRequest) {
-				time.AfterFunc(latency, func() { r.End(io.ErrUnexpectedEOF) })
+				time.AfterFunc(latency, r.End)
 			}})
 			table.Decide("p", takeOp(1), new(softSet(10, 10)))
 			ctx, cancel := context.WithTimeout(t.Context(), timeout)

@@ -1,5 +1,5 @@
 // Package directory knows the cluster: its nodes, the shard of each key, the leader of each shard, and the
-// policies. It learns from responses that others pass on, and asks the nodes when told to.
+// policies. It implements [sender.Cluster]: it sends each batch to the right node, and learns from the response.
 package directory
 
 import (
@@ -12,8 +12,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/rlstore/rlstore/client/internal/background"
 	"github.com/rlstore/rlstore/client/internal/transport"
+	"github.com/rlstore/rlstore/internal/background"
 	"github.com/rlstore/rlstore/internal/breaker"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -52,7 +52,7 @@ func New(cfg Config, seeds []string) (*Directory, error) {
 		return nil, errors.New("no endpoints")
 	}
 	d := &Directory{cfg: cfg, Policies: PolicyCache{byName: map[string]*wire.SetInfo{}}}
-	d.Breaker = d.NewBreaker("the cluster", cfg.Logger, d.probe)
+	d.Breaker = d.newBreaker("the cluster", cfg.Logger, d.probe)
 	for _, s := range seeds {
 		n, err := d.node(s)
 		if err != nil {
@@ -68,13 +68,17 @@ func New(cfg Config, seeds []string) (*Directory, error) {
 	return d, nil
 }
 
-// NewBreaker returns a circuit breaker whose log messages are about subject.
-func (d *Directory) NewBreaker(subject string, logger *slog.Logger, probe func() error) *breaker.Breaker {
-	return breaker.New(d.cfg.Tasks.Context(), breaker.Config{
+// NewBreaker returns the circuit breaker for a shard.
+func (d *Directory) NewBreaker(shard uint32, probe func() error) *breaker.Breaker {
+	return d.newBreaker("a shard", d.cfg.Logger.With("shard", shard), probe)
+}
+
+// newBreaker returns a circuit breaker whose log messages are about subject.
+func (d *Directory) newBreaker(subject string, logger *slog.Logger, probe func() error) *breaker.Breaker {
+	return breaker.New(d.cfg.Tasks, breaker.Config{
 		Delay: min(time.Second, d.cfg.Timeout/2),
 		Now:   d.cfg.Now,
 		Probe: probe,
-		Go:    d.cfg.Tasks.Go,
 		OnOpen: func(cause error) {
 			logger.Warn("rlstore: "+subject+" is not responding; its calls fail immediately until it is back", "error", cause)
 		},

@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/client/internal/background"
 	"github.com/rlstore/rlstore/client/internal/transport"
+	"github.com/rlstore/rlstore/internal/background"
 	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -33,6 +33,11 @@ func cluster(id, leader string, term uint64) *api.Cluster {
 	}
 }
 
+func leaderOf(d *Directory, shard uint32) string {
+	node, _ := d.target(shard)
+	return node.String()
+}
+
 func learn(d *Directory, policy string) bool {
 	return d.Policies.Learn([]wire.SetInfo{{Policy: policy, Revision: 1, Limits: make([]wire.LimitInfo, 1)}})
 }
@@ -42,9 +47,9 @@ func TestOnlyARestoredClusterMayGoBackInTime(t *testing.T) {
 	testutil.Must(t, d.update(cluster("a", "n1", 5), "n1"))
 	learn(d, "api")
 	testutil.Must(t, d.update(cluster("a", "n2", 1), "n1"))
-	testutil.Equal(t, "leader after a report from a lagging node", d.Target(1).Node.String(), "http://n1")
+	testutil.Equal(t, "leader after a report from a lagging node", leaderOf(d, 1), "http://n1")
 	testutil.Must(t, d.update(cluster("b", "n2", 1), "n1"))
-	testutil.Equal(t, "leader of the restored cluster", d.Target(1).Node.String(), "http://n2")
+	testutil.Equal(t, "leader of the restored cluster", leaderOf(d, 1), "http://n2")
 	testutil.Equal(t, "policy of the old cluster", d.Policies.Get("api"), nil)
 }
 
@@ -52,7 +57,7 @@ func TestOnlyARestoredClusterMayGoBackInTime(t *testing.T) {
 func TestHTTPSEndpointsMakeAllAddressesHTTPS(t *testing.T) {
 	d := newDirectory(t, "https://n1")
 	testutil.Must(t, d.update(cluster("a", "n2", 1), "n1"))
-	testutil.Equal(t, "leader", d.Target(1).Node.String(), "https://n2")
+	testutil.Equal(t, "leader", leaderOf(d, 1), "https://n2")
 }
 
 func TestTheCacheAlwaysHasRoomForANamedPolicy(t *testing.T) {
@@ -86,7 +91,7 @@ func FuzzCluster(f *testing.F) {
 			return
 		}
 		for _, key := range []string{"k", "{tag}k", ""} {
-			if shard := d.Shard("p", &wire.Op{Key: key}); shard == 0 || d.Target(shard).Node == nil {
+			if shard := d.Shard("p", &wire.Op{Key: key}); shard == 0 || leaderOf(d, shard) == "" {
 				t.Fatalf("key %q has no shard", key)
 			}
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client/internal/transport"
+	"github.com/rlstore/rlstore/internal/sender"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -23,6 +24,14 @@ type PolicyCache struct {
 	mu       sync.RWMutex
 	byName   map[string]*wire.SetInfo
 	hasPools atomic.Bool // some policy has had a pool
+}
+
+// policiesIn returns the policies that came with a node's reply or error.
+func policiesIn(reply *wire.Reply, err error) []wire.SetInfo {
+	if err != nil {
+		return wire.SetsOf(api.AsProblem(err))
+	}
+	return reply.Sets
 }
 
 // Learn remembers the policies in a response, and reports whether any was new.
@@ -149,13 +158,11 @@ func (d *Directory) askForPolicy(policy, key string) {
 	defer cancel()
 	var peek wire.Batch
 	peek.Add(wire.Op{Kind: wire.Peek, Policy: peek.Ref(policy), Key: key})
-	request := transport.BatchRequest{Body: wire.AppendBatch(nil, &peek), Begin: func() bool { return true }}
+	request := sender.Request{Body: wire.AppendBatch(nil, &peek), Begin: func() bool { return true }}
 	var asking sync.WaitGroup
 	for _, n := range d.Nodes() {
 		asking.Go(func() {
-			r := n.Send(ctx, request)
-			defer r.Free()
-			if d.Policies.Learn(r.Policies()) {
+			if d.Policies.Learn(policiesIn(n.Send(ctx, request, false))) {
 				cancel() // one answer is enough
 			}
 		})

@@ -9,12 +9,12 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/client/internal/backoff"
 	"github.com/rlstore/rlstore/client/internal/transport"
+	"github.com/rlstore/rlstore/internal/backoff"
 )
 
-// RefreshTimeout is how long a refresh waits for one node before it asks the next.
-const RefreshTimeout = time.Second
+// refreshTimeout is how long a refresh waits for one node before it asks the next.
+const refreshTimeout = time.Second
 
 // refresh is a request for the state of the cluster. Everyone who needs it waits for the same one.
 type refresh struct {
@@ -62,7 +62,7 @@ func (d *Directory) askNodes(ctx context.Context) error {
 	var unreachable []string
 	for _, node := range d.Nodes() {
 		var cluster api.Cluster
-		attempt, cancel := context.WithTimeout(ctx, RefreshTimeout)
+		attempt, cancel := context.WithTimeout(ctx, refreshTimeout)
 		_, err := node.Do(attempt, &transport.Request{Method: http.MethodGet, Path: "/v1/cluster", Result: &cluster})
 		cancel()
 		if err == nil {

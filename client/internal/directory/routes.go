@@ -1,10 +1,14 @@
 package directory
 
 import (
+	"context"
+	"errors"
+	"fmt"
 	"maps"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client/internal/transport"
+	"github.com/rlstore/rlstore/internal/sender"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -39,42 +43,54 @@ func (d *Directory) Shard(policy string, op *wire.Op) uint32 {
 	return shards[api.Slot(op.Key)]
 }
 
-// Target is where to send a batch.
+// target returns where to send a shard's next batch, and whether that node may forward it.
 //
-// Usually the node must not forward it. If the node is not the leader, it says at once who is, or
-// that there is none. A node that forwards may instead wait for a leader until the client gives
-// up, and then the client would not know whether the batch was applied. So Forward is only set if
-// the client can't reach the leader itself.
-type Target struct {
-	Node    *transport.Node
-	Forward bool
-	Guess   bool // the shard has no known leader
-}
-
-// Target returns where to send a shard's next batch.
-func (d *Directory) Target(shard uint32) Target {
+// Usually it must not. If the node is not the leader, it says at once who is, or that there is none. A node that
+// forwards may instead wait for a leader until the client gives up, and then the client would not know whether
+// the batch was applied. So a node forwards only if the client can't reach the leader itself.
+func (d *Directory) target(shard uint32) (_ *transport.Node, forward bool) {
 	leader := d.routes.Load().leaders[shard].node
 	if leader != nil && leader.Healthy() {
-		return Target{Node: leader}
+		return leader, false
 	}
-	return Target{Node: d.Nodes()[0], Forward: leader != nil, Guess: leader == nil}
+	return d.Nodes()[0], leader != nil
 }
 
-// SetLeader records the leader that a node has named. It returns false if the address is invalid.
-func (d *Directory) SetLeader(shard uint32, address string) bool {
-	n, err := d.Member(address)
-	if err != nil {
-		return false
+var errAttemptTimeout = fmt.Errorf("no response within %v", transport.AttemptTimeout)
+
+// Send sends a batch once, if possible to the leader of its shard.
+func (d *Directory) Send(ctx context.Context, shard uint32, r sender.Request) (*wire.Reply, error) {
+	node, forward := d.target(shard)
+	reply, err := node.Send(ctx, r, forward)
+	d.Policies.Learn(policiesIn(reply, err))
+	if err == nil || errors.As(err, new(*api.Problem)) || errors.Is(err, sender.ErrStopped) || ctx.Err() != nil {
+		return reply, err
 	}
-	n.MarkHealthy() // another node says that it works
-	d.replaceLeader(shard, n)
-	return true
+	node.MarkUnhealthy(err)
+	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
+		// Callers must not mistake this for the end of their own context.
+		err = &transport.NoResponseError{Nodes: []string{node.String()}, Err: errAttemptTimeout}
+	}
+	return nil, err
 }
 
-// ClearLeader records that a shard has no leader.
-func (d *Directory) ClearLeader(shard uint32) { d.replaceLeader(shard, nil) }
+// Reroute looks for the leader of a shard, after an attempt has failed with err.
+func (d *Directory) Reroute(ctx context.Context, shard uint32, err error) {
+	d.cfg.Logger.Debug("rlstore: retrying a batch", "shard", shard, "error", err)
+	switch p := api.AsProblem(err); {
+	case p.Code == api.NotLeader && (p.Shard == nil || *p.Shard == shard):
+		if leader, err := d.Member(p.Leader); err == nil {
+			leader.MarkHealthy() // another node says that it works
+			d.setLeader(shard, leader)
+			return
+		}
+	case p.Code == api.NoLeader, p.Code == api.Draining:
+		d.setLeader(shard, nil)
+	}
+	d.Refresh(ctx)
+}
 
-func (d *Directory) replaceLeader(shard uint32, node *transport.Node) {
+func (d *Directory) setLeader(shard uint32, node *transport.Node) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	r := *d.routes.Load()

@@ -58,16 +58,16 @@ func (n *Node) Do(ctx context.Context, r *Request) (maybeApplied bool, err error
 		return writes && (connected.Load() || !n.t.ownsHTTP() && !traced.Load()), err
 	}
 	defer resp.Body.Close()
-	var buf bytes.Buffer
-	if err := readBody(&buf, resp); err != nil {
+	body, err := readBody(resp)
+	if err != nil {
 		return writes, err
 	}
 	if resp.StatusCode >= 300 {
-		p := parseProblem(resp, buf.Bytes())
+		p := parseProblem(resp, body)
 		return writes && p.Outcome != api.NotApplied, p
 	}
 	if r.Result != nil {
-		if err := json.Unmarshal(buf.Bytes(), r.Result); err != nil {
+		if err := json.Unmarshal(body, r.Result); err != nil {
 			return writes, &NotANodeError{req.URL.Redacted(), err}
 		}
 	}
@@ -93,11 +93,11 @@ func (n *Node) Open(ctx context.Context, r *Request, media string) (io.ReadClose
 	if resp.StatusCode == http.StatusOK {
 		return nil, &NotANodeError{req.URL.Redacted(), fmt.Errorf("it sent %.40q instead of %s", got, media)}
 	}
-	var buf bytes.Buffer
-	if err := readBody(&buf, resp); err != nil {
+	body, err := readBody(resp)
+	if err != nil {
 		return nil, err
 	}
-	return nil, parseProblem(resp, buf.Bytes())
+	return nil, parseProblem(resp, body)
 }
 
 func (n *Node) newRequest(ctx context.Context, r *Request) (*http.Request, error) {

@@ -10,7 +10,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/rlstore/rlstore/client/internal/backoff"
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/backoff"
+	"github.com/rlstore/rlstore/internal/sender"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -21,8 +23,14 @@ const streamRetryTime = time.Minute
 // That needs fewer goroutines and system calls than an HTTP request. See docs/decisions/0023.
 type stream struct {
 	conn      io.ReadWriteCloser
-	responses chan *Response // capacity 1; closed when the connection has ended
+	responses chan response // capacity 1; closed when the connection has ended
 	idleSince time.Time
+}
+
+// response is a frame from the node.
+type response struct {
+	wire.Frame
+	body []byte
 }
 
 // streamPool holds the streams to one node. It grows whenever a batch finds no idle stream.
@@ -80,7 +88,7 @@ func (n *Node) addStream() {
 			n.streams.opening.Store(false)
 			return
 		}
-		s := &stream{conn: conn, responses: make(chan *Response, 1)}
+		s := &stream{conn: conn, responses: make(chan response, 1)}
 		n.streams.put(s)
 		n.streams.opening.Store(false)
 		defer context.AfterFunc(n.t.tasks.Context(), func() { conn.Close() })()
@@ -120,38 +128,42 @@ func (s *stream) readResponses() {
 		if err != nil || frame.Length > maxResponse || len(s.responses) > 0 { // nobody has asked for another response
 			return
 		}
-		r := newResponse()
-		r.buf.Grow(int(frame.Length))
-		body := r.buf.AvailableBuffer()[:frame.Length]
+		body := make([]byte, frame.Length)
 		if _, err := io.ReadFull(in, body); err != nil {
 			return
 		}
-		if frame.Status == http.StatusOK {
-			r.Reply, r.Err = wire.DecodeReply(body)
-		} else if r.Problem = decodeProblem(body); r.Problem != nil {
-			r.Problem.RetryAfter = time.Duration(frame.RetryAfter) * time.Second
-		} else {
-			return
-		}
-		s.responses <- r
+		s.responses <- response{frame, body}
 	}
 }
 
 // exchange sends a batch and waits for the response. It returns the stream to the pool, or closes it.
-func (n *Node) exchange(ctx context.Context, s *stream, batch []byte) *Response {
+func (n *Node) exchange(ctx context.Context, s *stream, b sender.Request) (*wire.Reply, error) {
+	if !b.Begin() {
+		n.streams.put(s)
+		return nil, sender.ErrStopped
+	}
 	stop := context.AfterFunc(ctx, func() { s.conn.Close() })
-	frame := wire.Frame{Length: uint32(len(batch))}.Begin()
-	if _, err := s.conn.Write(append(frame, batch...)); err != nil {
+	frame := wire.Frame{Length: uint32(len(b.Body))}.Begin()
+	if _, err := s.conn.Write(append(frame, b.Body...)); err != nil {
 		s.conn.Close()
 	}
 	r, ok := <-s.responses
-	if !ok {
-		r = &Response{Err: connectionError(n.base, cmp.Or(ctx.Err(), io.ErrUnexpectedEOF))}
+	var problem *api.Problem
+	if ok && r.Status != http.StatusOK {
+		problem = decodeProblem(r.body)
+		ok = problem != nil
 	}
-	if stop() && r.Err == nil && !r.tokenRejected() {
+	if stop() && ok && (problem == nil || problem.Code != api.Unauthorized) {
 		n.streams.put(s)
 	} else {
 		s.conn.Close()
 	}
-	return r
+	switch {
+	case !ok:
+		return nil, connectionError(n.base, cmp.Or(ctx.Err(), io.ErrUnexpectedEOF))
+	case problem != nil:
+		problem.RetryAfter = time.Duration(r.RetryAfter) * time.Second
+		return nil, problem
+	}
+	return wire.DecodeReply(r.body)
 }

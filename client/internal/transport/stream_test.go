@@ -15,10 +15,11 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
-	"github.com/rlstore/rlstore/client/internal/background"
 	"github.com/rlstore/rlstore/client/internal/transport"
 	"github.com/rlstore/rlstore/client/rltest"
 	"github.com/rlstore/rlstore/httpapi"
+	"github.com/rlstore/rlstore/internal/background"
+	"github.com/rlstore/rlstore/internal/sender"
 	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -80,19 +81,18 @@ func takeBatch() []byte {
 	return wire.AppendBatch(nil, &b)
 }
 
-// take sends a batch with one take. begin is the result of [transport.BatchRequest.Begin].
-func take(t *testing.T, n *transport.Node, begin bool) (_ *transport.Response, begun bool) {
+// take sends a batch with one take. begin is the result of [sender.Request.Begin].
+func take(ctx context.Context, n *transport.Node, begin bool) (_ *wire.Reply, begun bool, _ error) {
 	var asked atomic.Bool
-	r := n.Send(t.Context(), transport.BatchRequest{Body: takeBatch(), Begin: func() bool { asked.Store(true); return begin }})
-	return r, asked.Load()
+	r, err := n.Send(ctx, sender.Request{Body: takeBatch(), Begin: func() bool { asked.Store(true); return begin }}, false)
+	return r, asked.Load(), err
 }
 
 // mustTake makes a take, and waits until there is a stream for the next one.
 func mustTake(t *testing.T, n *transport.Node) {
 	t.Helper()
-	if r, _ := take(t, n, true); r.Reply == nil {
-		t.Fatalf("got %v, %v; want a reply", r.Problem, r.Err)
-	}
+	_, _, err := take(t.Context(), n, true)
+	testutil.Must(t, err)
 	testutil.Eventually(t, "there is a stream", func() bool { return n.IdleStreams() > 0 })
 }
 
@@ -107,8 +107,8 @@ func TestBatchesReuseAStreamAndAreSentOnlyIfTheyMayBegin(t *testing.T) {
 	s := startServer(t)
 	n := newNode(t, s.addr, transport.Config{})
 	for range 5 { // first as a request, then on the stream
-		if r, _ := take(t, n, false); !errors.Is(r.Err, transport.ErrStopped) {
-			t.Errorf("got %+v, want ErrStopped", r)
+		if _, _, err := take(t.Context(), n, false); !errors.Is(err, sender.ErrStopped) {
+			t.Errorf("got %v, want ErrStopped", err)
 		}
 		mustTake(t, n)
 	}
@@ -118,8 +118,8 @@ func TestBatchesReuseAStreamAndAreSentOnlyIfTheyMayBegin(t *testing.T) {
 	s.Server.Close()
 	testutil.Eventually(t, "the stream has closed", func() bool { return n.IdleStreams() == 0 })
 	testutil.Eventually(t, "a batch fails before it begins", func() bool {
-		r, begun := take(t, n, true)
-		return r.Err != nil && !begun
+		_, begun, err := take(t.Context(), n, true)
+		return err != nil && !begun
 	})
 }
 
@@ -130,9 +130,10 @@ func TestALateReplyDoesNotReachTheNextBatch(t *testing.T) {
 	mustTake(t, n)
 	s.writing.Lock()
 	ctx, cancel := context.WithCancel(t.Context())
-	late := make(chan *transport.Response)
+	late := make(chan error)
 	go func() {
-		late <- n.Send(ctx, transport.BatchRequest{Body: takeBatch(), Begin: func() bool { return true }})
+		_, _, err := take(ctx, n, true)
+		late <- err
 	}()
 	c := s.Client()
 	testutil.Eventually(t, "the second take is charged", func() bool {
@@ -140,15 +141,15 @@ func TestALateReplyDoesNotReachTheNextBatch(t *testing.T) {
 		return state.Remaining == 98
 	})
 	cancel()
-	if r := <-late; r.Err == nil {
-		t.Errorf("got %+v, want an error", r)
+	if <-late == nil {
+		t.Error("the canceled batch got a reply")
 	}
 	s.writing.Unlock()
 
-	r, _ := take(t, n, true)
-	testutil.Must(t, r.Err)
+	r, _, err := take(t.Context(), n, true)
+	testutil.Must(t, err)
 	var res wire.Result
-	_, err := r.Reply.Next(&res)
+	_, err = r.Next(&res)
 	testutil.Must(t, err)
 	testutil.Equal(t, "tokens left after the third take", res.Limits[0].Remaining, 97)
 }
@@ -170,8 +171,8 @@ func TestAStreamFollowsTokenChanges(t *testing.T) {
 	testutil.Must(t, admin.RevokeToken(t.Context(), "first"))
 	mustTake(t, n)
 	testutil.Must(t, admin.RevokeToken(t.Context(), "second"))
-	if r, _ := take(t, n, true); r.Problem == nil || r.Problem.Code != api.Unauthorized {
-		t.Errorf("with a revoked token: got %+v, want the problem unauthorized", r)
+	if _, _, err := take(t.Context(), n, true); api.AsProblem(err).Code != api.Unauthorized {
+		t.Errorf("with a revoked token: got %v, want the problem unauthorized", err)
 	}
 	expectRemaining(t, admin, 98)
 }
@@ -187,10 +188,10 @@ func TestARefusedStreamIsNotRequestedForEveryBatch(t *testing.T) {
 	}))
 	defer proxy.Close()
 	n := newNode(t, proxy.URL, transport.Config{})
-	take(t, n, true)
+	take(t.Context(), n, true)
 	testutil.Eventually(t, "a request for a stream", func() bool { return upgrades.Load() > 0 })
 	for range 20 {
-		take(t, n, true)
+		take(t.Context(), n, true)
 	}
 	testutil.Equal(t, "requests for a stream", upgrades.Load(), 1)
 }

@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/client/internal/background"
+	"github.com/rlstore/rlstore/internal/background"
 )
 
 const (
@@ -115,7 +115,8 @@ func (t *Transport) roundTrip(req *http.Request) (*http.Response, error) {
 }
 
 // readBody reads the body of a response.
-func readBody(buf *bytes.Buffer, resp *http.Response) error {
+func readBody(resp *http.Response) ([]byte, error) {
+	var buf bytes.Buffer
 	if n := resp.ContentLength; n > 0 && n <= api.MaxBody {
 		buf.Grow(int(n) + bytes.MinRead)
 	}
@@ -123,7 +124,7 @@ func readBody(buf *bytes.Buffer, resp *http.Response) error {
 	if err == nil && n > maxResponse {
 		err = fmt.Errorf("the response is larger than %d bytes", maxResponse)
 	}
-	return err
+	return buf.Bytes(), err
 }
 
 // unhealthyTime is how long the client prefers other nodes after a node fails to respond. It outlasts the

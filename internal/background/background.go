@@ -1,4 +1,4 @@
-// Package background keeps track of a client's goroutines.
+// Package background keeps track of goroutines that end together, such as those of a client.
 package background
 
 import (
@@ -26,7 +26,7 @@ func NewGroup() *Group {
 func (g *Group) Context() context.Context { return g.ctx }
 
 // Go runs f in a goroutine. f must return soon after the context has ended. It runs even if that has
-// happened already, so callers need no special case for a closed client.
+// happened already, so callers need no special case for a closed group.
 func (g *Group) Go(f func()) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

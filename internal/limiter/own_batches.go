@@ -1,0 +1,67 @@
+package limiter
+
+import (
+	"context"
+	"time"
+
+	"github.com/rlstore/rlstore/internal/breaker"
+	"github.com/rlstore/rlstore/internal/sender"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// newSenders returns the senders for the node's own lease requests, syncs and probes.
+func (l *Limiter) newSenders() *sender.Senders {
+	return &sender.Senders{
+		Cluster: ownBatches{l}, Tasks: l.tasks, MaxInFlight: 1, Timeout: defaultTimeout,
+		// If a sender gives up, any leases that the batch obtained expire, and the tokens that it reported as
+		// spent may be charged twice.
+		RetryFor: 2 * time.Minute,
+	}
+}
+
+// ownBatches implements [sender.Cluster]. It passes the node's own batches through its limiter.
+type ownBatches struct{ l *Limiter }
+
+func (o ownBatches) Shard(policy string, op *wire.Op) uint32 {
+	if op.Kind.ActsOnHold() {
+		return o.l.catalog.Route(op.Hold.ID.Slot())
+	}
+	return o.l.shardOf(policy, op.Key)
+}
+
+func (o ownBatches) Send(ctx context.Context, shard uint32, r sender.Request) (*wire.Reply, error) {
+	b, err := wire.DecodeBatch(r.Body)
+	if err != nil {
+		return nil, err
+	}
+	if !r.Begin() {
+		return nil, sender.ErrStopped
+	}
+	start := time.Now()
+	attempt, cancel := context.WithTimeout(ctx, ruleTimeout)
+	defer cancel()
+	reply, err := o.l.decideBatch(attempt, b, Options{origin: fromSelf})
+	if err == nil {
+		return wire.DecodeReply(reply)
+	}
+	if breaker.IsOutage(err) && ctx.Err() == nil {
+		o.l.senders.ForShard(shard).Breaker.RecordFailure(start, err)
+	}
+	return nil, err
+}
+
+// Reroute does nothing, because each attempt goes to the current leader.
+func (ownBatches) Reroute(context.Context, uint32, error) {}
+
+func (o ownBatches) NewBreaker(shard uint32, probe func() error) *breaker.Breaker {
+	logger := o.l.logger.With("shard", shard)
+	return breaker.New(o.l.tasks, breaker.Config{
+		Delay: ruleTimeout / 2,
+		Now:   o.l.clock.Now,
+		Probe: probe,
+		OnOpen: func(cause error) {
+			logger.Warn("a shard is not responding; each policy's on_unavailable decides its takes", "error", cause)
+		},
+		OnClose: func() { logger.Info("a shard is responding again") },
+	})
+}

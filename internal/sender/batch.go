@@ -1,0 +1,195 @@
+package sender
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+const (
+	// maxItems limits the items in a batch that calls share.
+	maxItems = 4096
+	// MaxBatchBytes limits the size of the items in a shared batch. It leaves room for the limits, so that
+	// the batch fits in one log entry.
+	MaxBatchBytes = wire.MaxEntry / 4 * 3
+)
+
+// batch is a group of parts that are sent in one request, with one sequence number. Sender.mu guards its fields, and
+// is held in all its methods.
+type batch struct {
+	atomic    bool
+	exclusive bool // other calls can't add parts
+
+	parts   []*part // including those that have returned
+	waiting int     // parts that have not returned
+	items   int     // in parts
+	bytes   int     // of those items
+
+	// These are set when the batch leaves the queue, and never change afterwards.
+	session wire.Session
+	body    []byte
+	traces  []string
+	cancel  context.CancelFunc // stops the worker's retries
+
+	state          state
+	stalled        bool // it has run into an error or lost its callers, so other batches need not wait for it
+	refusedByShard bool // the shard responds, but has refused items for now
+}
+
+// state says whether the shard may have applied the items of a batch that have no result. It only moves forward.
+type state int
+
+const (
+	// unsent means that no byte has gone out yet.
+	unsent state = iota
+	// maybeApplied lasts from the first byte until the first attempt is refused, or the shard replays a refusal.
+	maybeApplied
+	// notApplied is final: the batch must no longer go out, because its callers rely on that.
+	notApplied
+)
+
+// begin reports whether the batch may go out. If so, it counts as sent.
+func (b *batch) begin() bool {
+	b.state = max(b.state, maybeApplied)
+	return b.state == maybeApplied
+}
+
+func (b *batch) queued() bool { return b.body == nil }
+
+func (b *batch) hasRoom(items, bytes int) bool {
+	return !b.exclusive && b.items+items <= maxItems && b.bytes+bytes <= MaxBatchBytes
+}
+
+func (b *batch) add(p *part, bytes int) {
+	p.batch, b.parts = b, append(b.parts, p)
+	b.waiting++
+	b.items += len(p.items)
+	b.bytes += bytes
+}
+
+// detach prepares a part for its return.
+func (b *batch) detach(p *part) {
+	p.batch, p.failure.MaybeApplied = nil, b.state == maybeApplied
+	b.waiting--
+}
+
+// waitingParts iterates over the parts that have not returned.
+func (b *batch) waitingParts(yield func(*part) bool) {
+	for _, p := range b.parts {
+		if p.batch != nil && !yield(p) {
+			return
+		}
+	}
+}
+
+// encode encodes the request, without the parts that were withdrawn from the queue.
+func (b *batch) encode(session wire.Session) {
+	b.parts = slices.DeleteFunc(b.parts, func(p *part) bool { return p.batch == nil })
+	out := wire.Batch{Atomic: b.atomic, Session: session, Ops: make([]byte, 0, b.bytes)}
+	type policy struct{ name, inline string }
+	indexes := map[policy]int{} // into out.Policies
+	var last policy             // most items have the same one as the item before
+	var index int
+	for _, p := range b.parts {
+		for _, it := range p.items {
+			op := it.Op
+			if !op.Kind.ActsOnHold() {
+				if next := (policy{it.Policy, it.Inline}); next != last {
+					if _, known := indexes[next]; !known {
+						indexes[next], out.Policies = len(out.Policies), append(out.Policies, it.policyRef())
+					}
+					last, index = next, indexes[next]
+				}
+				op.Policy = index
+			}
+			out.Add(op)
+		}
+	}
+	b.session, b.items, b.traces = session, out.N, tracesOf(b.parts)
+	b.body = wire.AppendBatch(make([]byte, 0, len(out.Ops)+64+32*len(out.Policies)), &out)
+}
+
+func (it *Item) policyRef() wire.PolicyRef {
+	if it.Inline != "" {
+		return wire.PolicyRef{Inline: []byte(it.Inline)}
+	}
+	return wire.PolicyRef{Name: it.Policy}
+}
+
+// tracesOf returns the traceparents of the sampled parts. If none is sampled, it returns an unsampled one,
+// so that the node doesn't start its own trace.
+func tracesOf(parts []*part) (sampled []string) {
+	last := ""
+	for _, p := range parts {
+		if trace := p.call.Trace; trace != "" && trace != last {
+			last = trace
+			isSampled := strings.ContainsAny(trace[len(trace)-1:], "13579bdf") // the lowest bit of the flags, in hex
+			if isSampled && len(sampled) < api.MaxTraces {
+				sampled = append(sampled, trace)
+			}
+		}
+	}
+	if len(sampled) == 0 && last != "" {
+		return []string{last}
+	}
+	return sampled
+}
+
+var errWrongReply = errors.New("the reply does not match the batch")
+
+// deliver passes the final results of a reply to their calls, and returns how many there were. err is the worst
+// error of the other items, or nil if there are none.
+//
+// If trusted is false, even errors that are normally final are not. That is for a retry that a node has answered
+// without the shard: the node doesn't know whether an earlier attempt was applied.
+func (b *batch) deliver(r *wire.Reply, trusted bool) (delivered int, err error) {
+	if r.N != b.items {
+		return 0, errWrongReply
+	}
+	var res wire.Result
+	for _, p := range b.parts {
+		for i := range p.items {
+			if _, err := r.Next(&res); err != nil {
+				return delivered, err
+			}
+			if p.batch == nil || p.items[i].answered { // the items of a part that has returned are off limits
+				continue
+			}
+			var set *wire.SetInfo
+			if res.Status.HasLimits() {
+				set = &r.Sets[res.Set]
+			} else if res.Status == wire.StatusError {
+				if problem := res.Problem(); !trusted || !isFinal(problem) || problem.Code == api.SessionStale {
+					err = worse(err, problem)
+					continue
+				}
+			}
+			p.items[i].answered = true
+			delivered++
+			p.call.Receive(p.items[i], set, &res)
+		}
+	}
+	return delivered, err
+}
+
+// worse returns the error that determines what happens to a batch with both: an unknown outcome beats a final
+// refusal, which beats a temporary one.
+func worse(a error, b *api.Problem) error {
+	if a == nil || isRefusal(a) && (!isRefusal(b) || isFinal(b)) {
+		return b
+	}
+	return a
+}
+
+// isRefusal reports whether err says that an attempt was not applied.
+func isRefusal(err error) bool {
+	p, ok := errors.AsType[*api.Problem](err)
+	return ok && p.Outcome == api.NotApplied
+}
+
+// isFinal reports whether err is a refusal that the same batch would get again.
+func isFinal(err error) bool { return isRefusal(err) && !api.AsProblem(err).Retryable }

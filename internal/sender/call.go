@@ -1,0 +1,181 @@
+package sender
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// Item is an operation with its policy.
+type Item struct {
+	wire.Op
+	Policy string // a name; it replaces Op.Policy
+	Inline string // a JSON array of limits, instead of Policy
+	Index  int    // for the caller's use
+
+	Failure  *Failure // set if the call has ended without a result for the item
+	answered bool
+}
+
+// Size returns an upper bound on the item's size in a batch, without the name of its policy.
+func (it *Item) Size() int {
+	const opBytes, holdBytes = 16, 32
+	n := opBytes + len(it.Key) + len(it.RequestID) + len(it.Costs) + len(it.Inline)
+	if it.Hold != nil {
+		n += holdBytes
+	}
+	return n
+}
+
+// Failure says why an item has no result.
+type Failure struct {
+	MaybeApplied bool         // the shard may have applied it, or may still do so
+	Rejection    *api.Problem // if not nil, another try would fail in the same way
+	LastErr      error        // what went wrong in the last attempt; may be nil
+	Reason       error        // why there are no more attempts, unless there is a rejection
+}
+
+// ErrBreakerOpen is the [Failure.Reason] of items that were not sent because their shard is down.
+var ErrBreakerOpen = errors.New("the shard is not responding; calls fail immediately until it is back")
+
+// Call is one caller's operations. Those for the same shard are sent in one batch, in order.
+//
+// Set the exported fields, and pass the call to [Senders.Start]. It ends when Wait returns true, or with Stop.
+// Until then, the caller may only read the items' operations and policies. Afterwards, no sender refers to the
+// call, so it can be started again with other items. Only one goroutine may use a call.
+type Call struct {
+	Items  []Item // at least one
+	Atomic bool   // all items go to the shard of the first one, which checks that it owns the others
+	Trace  string // a traceparent, or ""
+
+	// Receive gets each item's final result, which may be an error. set is nil if the result has no limits. Senders
+	// call it concurrently for different items, with their lock held, so it must not block or use them. It must not
+	// retain set or res.
+	Receive func(it *Item, set *wire.SetInfo, res *wire.Result)
+
+	ignoreBreaker bool // for probes
+
+	senders  *Senders
+	began    time.Time
+	items    []*Item     // point to Items
+	pending  []*part     // those that have not returned
+	returned chan *part  // has room for a part per item
+	timeout  *time.Timer // for Wait
+	stopped  error       // if not nil, items are no longer submitted again
+}
+
+// part is the items of a call that go to one shard. Its sender returns it exactly once, on call.returned, and
+// doesn't touch its items afterwards. Until then, Sender.mu guards batch and failure.
+type part struct {
+	call   *Call
+	sender *Sender
+	items  []*Item
+
+	batch   *batch  // nil once the sender is done with the part
+	failure Failure // concerns the items without a result
+}
+
+// Start starts a call. Items fail at once if the breaker of their shard is open. began is when the caller began
+// to wait.
+func (all *Senders) Start(c *Call, began time.Time) {
+	c.senders, c.began, c.stopped = all, began, nil
+	if cap(c.returned) < len(c.Items) {
+		c.returned = make(chan *part, len(c.Items))
+	}
+	c.items = slices.Grow(c.items[:0], len(c.Items))
+	for i := range c.Items {
+		c.items = append(c.items, &c.Items[i])
+	}
+	for _, p := range c.addParts(c.items) {
+		if p.sender.Breaker.IsOpen() && !c.ignoreBreaker {
+			p.failure = Failure{LastErr: p.sender.LastError(), Reason: ErrBreakerOpen}
+			c.returned <- p
+		} else {
+			p.sender.enqueue(p)
+		}
+	}
+}
+
+// addParts adds one part for each shard of the items to c.pending, and returns the new parts.
+func (c *Call) addParts(items []*Item) []*part {
+	first := len(c.pending)
+	for _, it := range items {
+		shard := c.senders.Cluster.Shard(it.Policy, &it.Op)
+		n := first + slices.IndexFunc(c.pending[first:], func(p *part) bool { return p.sender.shard == shard })
+		if n < first {
+			n = len(c.pending)
+			c.pending = append(c.pending, &part{call: c, sender: c.senders.ForShard(shard)})
+		}
+		p := c.pending[n]
+		if c.Atomic || len(items) == 1 {
+			p.items = items
+			break
+		}
+		p.items = append(p.items, it)
+	}
+	return c.pending[first:]
+}
+
+// Wait reports whether each item has got a result or a failure. It waits for that until ctx ends, and for at most d.
+func (c *Call) Wait(ctx context.Context, d time.Duration) (ended bool) {
+	if c.timeout == nil {
+		c.timeout = time.NewTimer(d)
+	}
+	c.timeout.Reset(d)
+	defer c.timeout.Stop()
+	for len(c.pending) > 0 {
+		select {
+		case p := <-c.returned:
+			c.takeBack(p)
+		case <-c.timeout.C:
+			return false
+		case <-ctx.Done():
+			return false
+		}
+	}
+	return true
+}
+
+// Stop ends the call at once. Items that have not been sent never will be.
+func (c *Call) Stop(reason error) {
+	for _, p := range c.pending {
+		p.sender.withdraw(p, reason)
+	}
+	c.finish(reason)
+}
+
+// finish waits until the senders have returned all parts, and submits none again.
+func (c *Call) finish(reason error) {
+	c.stopped = reason
+	for len(c.pending) > 0 {
+		c.takeBack(<-c.returned)
+	}
+}
+
+// takeBack handles a part that has returned. Items without a result fail, or are submitted again.
+func (c *Call) takeBack(p *part) {
+	c.pending = slices.DeleteFunc(c.pending, func(q *part) bool { return q == p })
+	if !slices.ContainsFunc(p.items, isUnanswered) {
+		return
+	}
+	rest := slices.DeleteFunc(slices.Clone(p.items), func(it *Item) bool { return it.answered })
+	f := &p.failure
+	f.Reason = cmp.Or(f.Reason, c.stopped, c.senders.Tasks.Context().Err())
+	if f.MaybeApplied || f.Rejection != nil || f.Reason != nil {
+		for _, it := range rest {
+			it.Failure = f
+		}
+		return
+	}
+	for _, again := range c.addParts(rest) {
+		again.failure.LastErr = f.LastErr
+		again.sender.enqueue(again)
+	}
+}
+
+func isUnanswered(it *Item) bool { return !it.answered }

@@ -1,0 +1,52 @@
+package sender
+
+import (
+	"context"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/membucket"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// SendLeaseRequest is for [membucket.Config.Send]. It also sends the syncs of soft buckets.
+func (all *Senders) SendLeaseRequest(req *membucket.StoreRequest) {
+	c := &Call{Receive: func(it *Item, set *wire.SetInfo, res *wire.Result) { req.Result(it.Index, set, res) }}
+	for i, op := range req.Ops {
+		c.Items = append(c.Items, Item{Op: op, Policy: req.Policy, Index: i})
+	}
+	all.Start(c, time.Now()) // not in the goroutine, so that requests keep their order
+	all.Tasks.Go(func() {
+		switch {
+		case c.Wait(context.Background(), all.Timeout):
+		case req.Ops[len(req.Ops)-1].Kind == wire.Sync:
+			// If the outcome stayed unknown, the next sync would charge the same tokens again.
+			c.finish(context.DeadlineExceeded)
+		default:
+			c.Stop(context.DeadlineExceeded)
+		}
+		for i, it := range c.Items {
+			if it.Failure != nil && it.Failure.tokenRejected() { // so later takes ask the store, and get the error
+				req.Result(i, nil, &wire.Result{Status: wire.StatusError})
+			}
+		}
+		req.End()
+	})
+}
+
+func (f *Failure) tokenRejected() bool {
+	return f.Rejection != nil && (f.Rejection.Code == api.Unauthorized || f.Rejection.Code == api.Forbidden)
+}
+
+// AwaitLease finishes a take whose verdict was [membucket.Wait]. began is when the caller began to wait. If there
+// is no lease, or the shard is down, the verdict is Undecided. AwaitLease fails only if ctx ends.
+func (s *Sender) AwaitLease(ctx context.Context, began time.Time, take membucket.Decision) (membucket.Decision, error) {
+	if s.Breaker.IsOpen() {
+		return membucket.Decision{}, nil
+	}
+	d, err := take.Await(ctx)
+	if err != nil {
+		s.Breaker.RecordFailure(began, err)
+	}
+	return d, err
+}

@@ -1,0 +1,168 @@
+package sender
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/backoff"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// Request is one attempt to send a batch.
+type Request struct {
+	Body   []byte   // the encoded batch; it never changes
+	Traces []string // traceparents
+
+	// Begin must be called just before the first byte of Body goes out. It may be called several times, and even
+	// after the attempt has ended. If it returns false, nothing must be sent, and the error is [ErrStopped].
+	Begin func() bool
+}
+
+var (
+	// ErrStopped means that [Request.Begin] has returned false.
+	ErrStopped = errors.New("a caller has left the batch")
+
+	errMoved          = errors.New("the keys have moved to another shard, which would not recognize a repeated batch")
+	errRetriedTooLong = errors.New("the client has been retrying for too long")
+)
+
+// send sends a batch, and repeats it for as long as it may have been applied. It returns what to tell the items
+// that have no result. ctx ends if all parts are withdrawn, the senders are closed, or RetryFor has passed.
+func (s *Sender) send(ctx context.Context, b *batch) (rejection *api.Problem, reason error) {
+	var retries backoff.Backoff
+	for isRetry := false; ctx.Err() == nil; isRetry = true {
+		inDoubt, err := s.attempt(ctx, b, isRetry)
+		switch {
+		case err == nil, errors.Is(err, ErrStopped):
+			return nil, nil
+		case isFinal(err) && (inDoubt || !needsNewBatch(b, api.AsProblem(err))):
+			return api.AsProblem(err), nil
+		case !inDoubt: // the calls submit their items again at once, so the pause must come first
+			s.pause(ctx, &s.refusals, err)
+			return nil, nil
+		}
+		s.pause(ctx, &retries, err)
+		if s.hasMoved(b) {
+			return nil, errMoved
+		}
+	}
+	return nil, errRetriedTooLong
+}
+
+// attempt sends a batch once, and delivers the results. err is why some items still have none, and inDoubt reports
+// whether those may have been applied.
+func (s *Sender) attempt(ctx context.Context, b *batch, isRetry bool) (inDoubt bool, err error) {
+	begin := func() bool {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		return b.begin()
+	}
+	reply, err := s.all.Cluster.Send(ctx, s.shard, Request{Body: b.body, Traces: b.traces, Begin: begin})
+	fromShard, replayed := err == nil && isFromShard(reply), err == nil && reply.Replayed
+	if fromShard {
+		s.Breaker.RecordSuccess()
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err == nil {
+		var delivered int
+		if delivered, err = b.deliver(reply, fromShard || !isRetry); delivered > 0 {
+			s.refusals = backoff.Backoff{}
+		}
+	}
+	// The refusal of a retry says nothing about the earlier attempts, unless it is the stored reply to one of them.
+	if b.state == unsent || isRefusal(err) && (!isRetry || replayed) {
+		b.state, b.refusedByShard = notApplied, fromShard
+	}
+	if err == nil {
+		s.lastErr = nil
+	} else if ctx.Err() == nil && !errors.Is(err, ErrStopped) {
+		s.recordError(b, err)
+	}
+	return b.state == maybeApplied, err
+}
+
+// isFromShard reports whether a reply shows that the shard works. A node needs no shard to reject an invalid
+// operation, or to allow a take whose policy is off.
+func isFromShard(r *wire.Reply) bool {
+	isCounted := func(s wire.SetInfo) bool { return s.Enforcement != wire.Off }
+	return r.Commit.Index != 0 || slices.ContainsFunc(r.Sets, isCounted)
+}
+
+// recordError records a failed attempt. It returns the parts that have all their results, so that they don't wait
+// for the others. s.mu is held.
+func (s *Sender) recordError(b *batch, err error) {
+	for p := range b.waitingParts {
+		p.failure.LastErr = err
+		if !slices.ContainsFunc(p.items, isUnanswered) {
+			b.detach(p)
+			p.call.returned <- p
+		}
+	}
+	s.lastErr = err
+	if isFinal(err) { // it concerns only this batch, so it must not explain a later outage
+		s.lastErr = nil
+	}
+	if isRefusal(err) && api.AsProblem(err).Code == api.SessionStale && s.session.ID == b.session.ID {
+		s.newSession()
+	}
+	if b.waiting == 0 {
+		b.cancel()
+	}
+	b.stalled = true
+	s.startWorker()
+}
+
+// needsNewBatch reports whether the items of a batch may succeed in another one, after p has refused it for good.
+func needsNewBatch(b *batch, p *api.Problem) bool {
+	return p.Code == api.SessionStale || p.Code == api.CrossShard && !b.atomic // the latter means outdated routes
+}
+
+// pause waits after an attempt has failed with err. Unless the node was merely busy, it then looks for the leader.
+// It ignores Retry-After in that case, because that is in whole seconds, and there is often a new leader sooner.
+func (s *Sender) pause(ctx context.Context, wait *backoff.Backoff, err error) {
+	p := api.AsProblem(err)
+	busy := isRefusal(err) && p.Retryable && p.Code != api.NotLeader && p.Code != api.NoLeader && p.Code != api.Draining
+	var atLeast time.Duration
+	if busy {
+		atLeast = p.RetryAfter
+	}
+	s.mu.Lock()
+	d := wait.Next(atLeast)
+	s.mu.Unlock()
+	backoff.Sleep(ctx, d)
+	if !busy {
+		s.all.Cluster.Reroute(ctx, s.shard, err)
+	}
+}
+
+// hasMoved reports whether an item of the batch now belongs to another shard. That happens when the client learns
+// that a policy has a pool, or when a restored cluster with other shards has replaced the old one.
+func (s *Sender) hasMoved(b *batch) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	moved := func(it *Item) bool { return !it.answered && s.all.Cluster.Shard(it.Policy, &it.Op) != s.shard }
+	for p := range b.waitingParts {
+		if b.atomic && moved(p.items[0]) || !b.atomic && slices.ContainsFunc(p.items, moved) {
+			return true
+		}
+	}
+	return false
+}
+
+// returnParts returns the parts that are still in a batch.
+func (s *Sender) returnParts(b *batch, rejection *api.Problem, reason error) {
+	s.mu.Lock()
+	parts := slices.AppendSeq(make([]*part, 0, b.waiting), b.waitingParts)
+	for _, p := range parts {
+		p.failure.Rejection, p.failure.Reason = rejection, reason
+		b.detach(p)
+	}
+	s.mu.Unlock()
+	for _, p := range parts { // without the lock, because their callers may submit again at once
+		p.call.returned <- p
+	}
+}

@@ -1,0 +1,219 @@
+package sender
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"iter"
+	"runtime"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/rlstore/rlstore/internal/background"
+	"github.com/rlstore/rlstore/internal/backoff"
+	"github.com/rlstore/rlstore/internal/breaker"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// Cluster is how senders reach the shards: over the network in the Go client, and through the limiter in a node.
+type Cluster interface {
+	// Shard returns the shard of an operation.
+	Shard(policy string, op *wire.Op) uint32
+	// Send makes one attempt to send a batch. If a node refuses the batch, the error is an [*api.Problem].
+	Send(ctx context.Context, shard uint32, r Request) (*wire.Reply, error)
+	// Reroute looks for the shard's leader, after an attempt has failed with err.
+	Reroute(ctx context.Context, shard uint32, err error)
+	// NewBreaker returns the breaker for a shard.
+	NewBreaker(shard uint32, probe func() error) *breaker.Breaker
+}
+
+// Senders holds the sender of each shard. It is safe for concurrent use. All exported fields are required.
+type Senders struct {
+	Cluster     Cluster
+	Tasks       *background.Group // closing it ends all calls
+	MaxInFlight int               // batches per shard
+	Timeout     time.Duration     // of lease requests and syncs
+	RetryFor    time.Duration     // of a batch; far below the ten minutes for which a shard remembers it
+
+	byShard sync.Map // uint32 to *Sender
+}
+
+// ForShard returns the sender of a shard.
+func (all *Senders) ForShard(shard uint32) *Sender {
+	stored, ok := all.byShard.Load(shard)
+	if !ok {
+		s := &Sender{all: all, shard: shard}
+		s.Breaker = all.Cluster.NewBreaker(shard, s.probe)
+		s.newSession()
+		stored, _ = all.byShard.LoadOrStore(shard, s)
+	}
+	return stored.(*Sender)
+}
+
+// ForKey returns the sender of a key's shard.
+func (all *Senders) ForKey(policy, key string) *Sender {
+	return all.ForShard(all.Cluster.Shard(policy, &wire.Op{Key: key}))
+}
+
+// All iterates over the shards that have a sender.
+func (all *Senders) All() iter.Seq2[uint32, *Sender] {
+	return func(yield func(uint32, *Sender) bool) {
+		all.byShard.Range(func(shard, s any) bool { return yield(shard.(uint32), s.(*Sender)) })
+	}
+}
+
+// Sender sends the operations of one shard. It is safe for concurrent use.
+//
+// It queues batches. A worker is a goroutine that sends one batch after the other, until the queue is empty.
+type Sender struct {
+	Breaker *breaker.Breaker // says whether the shard responds
+
+	all   *Senders
+	shard uint32
+
+	mu       sync.Mutex // also guards the batches
+	queue    []*batch   // oldest first; calls may still add to the last one
+	inFlight []*batch   // workers are sending these
+	workers  int        // at most Senders.MaxInFlight
+	starting int        // workers that have not taken their first batch yet
+	session  wire.Session
+	refusals backoff.Backoff // grows while the shard answers no item
+	lastErr  error
+}
+
+// LastError returns the error of the last attempt, or nil.
+func (s *Sender) LastError() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.lastErr
+}
+
+// enqueue adds a part to the last batch in the queue, or to a new one.
+func (s *Sender) enqueue(p *part) {
+	// Atomic items and inline limits can make a node refuse the whole batch, so they don't share one.
+	exclusive, bytes := p.call.Atomic, 0
+	for _, it := range p.items {
+		exclusive, bytes = exclusive || it.Inline != "", bytes+it.Size()
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if n := len(s.queue); n == 0 || exclusive || !s.queue[n-1].hasRoom(len(p.items), bytes) {
+		s.queue = append(s.queue, &batch{parts: make([]*part, 0, 16), exclusive: exclusive, atomic: p.call.Atomic})
+	}
+	s.queue[len(s.queue)-1].add(p, bytes)
+	s.startWorker()
+}
+
+// largeQueue is the number of queued items that justifies another batch in flight.
+const largeQueue = 512
+
+// startWorker starts a worker if one is needed. s.mu is held.
+//
+// While a small batch is in flight, it is better to let the next one grow than to send it at once:
+// benchmarks with a busy store show this. So there is a second batch in flight only if it is large,
+// or if all others have stalled.
+func (s *Sender) startWorker() {
+	if len(s.queue) <= s.starting || s.workers >= s.all.MaxInFlight {
+		return
+	}
+	queued := 0
+	for _, b := range s.queue {
+		queued += b.items
+	}
+	if queued < largeQueue && slices.ContainsFunc(s.inFlight, func(b *batch) bool { return !b.stalled }) {
+		return
+	}
+	s.workers++
+	s.starting++
+	s.all.Tasks.Go(s.work)
+}
+
+// work sends batches until the queue is empty.
+func (s *Sender) work() {
+	runtime.Gosched() // let concurrent callers join the first batch
+	s.mu.Lock()
+	s.starting--
+	for len(s.queue) > 0 {
+		b := s.queue[0]
+		s.queue = slices.Delete(s.queue, 0, 1)
+		var ctx context.Context
+		ctx, b.cancel = context.WithTimeout(s.all.Tasks.Context(), s.all.RetryFor)
+		b.encode(s.nextInSession())
+		s.inFlight = append(s.inFlight, b)
+		s.startWorker() // for the rest of the queue
+		s.mu.Unlock()
+
+		rejection, reason := s.send(ctx, b)
+		s.returnParts(b, rejection, reason)
+
+		b.cancel()
+		// Let the callers that have just got their results run first, so that their next takes get into the
+		// next batch.
+		runtime.Gosched()
+		s.mu.Lock()
+		s.inFlight = slices.DeleteFunc(s.inFlight, func(f *batch) bool { return f == b })
+	}
+	s.workers--
+	s.mu.Unlock()
+}
+
+// abandonDelay is how long a request may continue without callers. Canceling it closes its connection.
+const abandonDelay = 100 * time.Millisecond
+
+// withdraw returns a part at once, unless it has returned already. cause is why its caller has stopped waiting.
+func (s *Sender) withdraw(p *part, cause error) {
+	s.mu.Lock()
+	b := p.batch
+	if b == nil {
+		s.mu.Unlock()
+		return
+	}
+	if !b.queued() && b.state == unsent { // the body has the part, so it must not go out
+		b.state = notApplied
+	}
+	b.detach(p)
+	if b.waiting == 0 {
+		s.abandon(b)
+	}
+	shardResponds := b.refusedByShard
+	s.mu.Unlock()
+	if !shardResponds {
+		s.Breaker.RecordFailure(p.call.began, cmp.Or(p.failure.LastErr, cause))
+	}
+	p.call.returned <- p
+}
+
+// abandon ends a batch whose last part was withdrawn. s.mu is held.
+func (s *Sender) abandon(b *batch) {
+	switch {
+	case b.queued():
+		s.queue = slices.DeleteFunc(s.queue, func(q *batch) bool { return q == b })
+	case b.state == maybeApplied && !b.stalled: // its reply is probably on the way
+		time.AfterFunc(abandonDelay, b.cancel)
+	default:
+		b.cancel()
+	}
+	b.stalled = true
+	s.startWorker()
+}
+
+// newSession starts a session with a random id. s.mu is held, or s is not shared yet.
+func (s *Sender) newSession() {
+	s.session = wire.Session{}
+	rand.Read(s.session.ID[:]) // never fails
+}
+
+// nextInSession returns the next sequence number. s.mu is held.
+func (s *Sender) nextInSession() wire.Session {
+	// Acked lets the shard forget the replies up to that number. It will never apply those batches
+	// again, even if a copy arrives late. Acked must therefore be below every batch that still has callers.
+	s.session.Acked = s.session.Seq
+	s.session.Seq++
+	for _, b := range s.inFlight {
+		if b.session.ID == s.session.ID && b.waiting > 0 {
+			s.session.Acked = min(s.session.Acked, b.session.Seq-1)
+		}
+	}
+	return s.session
+}
