@@ -26,11 +26,10 @@ func BenchmarkPlan(b *testing.B) {
 			}
 			b.ReportAllocs()
 			for b.Loop() {
-				pl, err := c.n1.planAndSpend(b.Context(), &batch, Options{})
+				pl, err := c.n1.makePlan(b.Context(), &batch, Options{})
 				if err != nil || !pl.whole {
 					b.Fatal(pl, err)
 				}
-				pl.free()
 			}
 			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/1000, "ns/take")
 		})

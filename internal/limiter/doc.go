@@ -1,21 +1,24 @@
 // Package limiter decides batches of operations. A batch may arrive at any node.
 //
-// [Limiter.Do] works in three steps:
+// Batches come in through [Limiter.Do] (HTTP), [Limiter.Decide] (Envoy and Redis clients) and [Limiter.DoForwarded]
+// (other nodes). They all take the same path:
 //
-//  1. It looks up the policies (resolve.go), checks each operation, and finds its shard
-//     (plan.go). Some takes need no shard: this node decides them from memory (memory.go).
-//  2. It splits the batch (split.go) and sends each shard its part (send.go). If this node leads
-//     the shard, the part goes to its own log, otherwise to the leader (shards.go).
-//  3. It merges the replies (reply.go).
-//
-// In step 2, each part passes through dispatch, sendWithRule (if it has a failure rule), sendWithRetries and
-// sendOnce, in that order.
+//	planAndSend                                                                   limiter.go
+//	    makePlan                                                                  plan.go
+//	        resolveItems         finds the limits and shard of each operation     resolve.go
+//	        decideFromMemory     decides the takes that need no shard             memory.go
+//	        split                groups the others into parts                     split.go
+//	    sendPlan                                                                  send.go
+//	        sendPart             for each part; shards work in parallel
+//	            sendOrApplyRules only if the part has failure rules               unavailable.go
+//	            sendWithRetries
+//	                sendOnce     to this node's own log, or to the leader
+//	        merge                puts the results in order                        reply.go
 //
 // The other files:
 //
 //   - own_batches.go connects package sender, which gets the tokens for memory.go and probes shards that are down.
 //   - hot.go finds the keys that need leases in auto mode.
-//   - unavailable.go applies failure rules while a shard has no leader.
 //   - metrics.go, soft_metrics.go and activity.go record the results.
 //
 // Callers can rely on this:

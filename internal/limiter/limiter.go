@@ -11,7 +11,6 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/activity"
-	"github.com/rlstore/rlstore/internal/adapter"
 	"github.com/rlstore/rlstore/internal/background"
 	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/policy"
@@ -124,7 +123,7 @@ type Forbidden struct {
 	Resets   bool
 }
 
-// origin says where a batch comes from. See [Limiter.planAndSpend] for what that means.
+// origin says where a batch comes from. See [Limiter.makePlan] for what that means.
 type origin uint8
 
 const (
@@ -149,7 +148,7 @@ const (
 //
 // Without a deadline in ctx, Do gives up after [defaultTimeout].
 func (l *Limiter) Do(ctx context.Context, b *wire.Batch, o Options) ([]byte, error) {
-	reply, err := l.decideBatch(ctx, b, o)
+	reply, err := l.planAndSend(ctx, b, o)
 	if err != nil {
 		code := api.AsProblem(err).Code
 		l.metrics.failed.WithLabelValues(string(code)).Add(float64(b.N))
@@ -171,11 +170,11 @@ func (l *Limiter) DoForwarded(ctx context.Context, shard uint32, batch []byte) (
 	if err != nil {
 		return nil, err
 	}
-	return l.decideBatch(ctx, b, Options{NoForward: true, origin: fromPeer, shard: shard})
+	return l.planAndSend(ctx, b, Options{NoForward: true, origin: fromPeer, shard: shard})
 }
 
-// decideBatch decides a batch of any origin.
-func (l *Limiter) decideBatch(ctx context.Context, b *wire.Batch, o Options) ([]byte, error) {
+// planAndSend decides a batch of any origin.
+func (l *Limiter) planAndSend(ctx context.Context, b *wire.Batch, o Options) ([]byte, error) {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, defaultTimeout)
@@ -186,60 +185,15 @@ func (l *Limiter) decideBatch(ctx context.Context, b *wire.Batch, o Options) ([]
 			return nil, err
 		}
 	}
-	pl, err := l.planAndSpend(ctx, b, o)
+	pl, err := l.makePlan(ctx, b, o)
 	if err != nil {
 		return nil, err
 	}
-	defer pl.free()
 	otherShard := func(part *batchPart) bool { return part.shard != o.shard }
 	if o.origin == fromPeer && (!l.shards.Leader(o.shard).Local || slices.ContainsFunc(pl.parts, otherShard)) {
 		return nil, l.notLeader(o.shard)
 	}
-	return l.runPlan(ctx, pl, o)
-}
-
-// Decide implements [adapter.Store], for 1 to [api.MaxBatch] calls.
-func (l *Limiter) Decide(ctx context.Context, calls []adapter.Call) []adapter.Answer {
-	return l.DecideFor(ctx, api.Caller{}, calls)
-}
-
-// DecideFor is like Decide, but counts against a caller's quotas.
-func (l *Limiter) DecideFor(ctx context.Context, caller api.Caller, calls []adapter.Call) []adapter.Answer {
-	b := wire.Batch{CallerID: wire.CallerID(caller)}
-	for _, c := range calls {
-		c.Op.Policy = b.Ref(c.Policy)
-		b.Add(c.Op)
-	}
-	encoded, err := l.Do(ctx, &b, Options{ErrorsAsResults: true, Chunked: true, Caller: caller, origin: fromAdapter})
-	var reply *wire.Reply
-	if err == nil {
-		reply, err = wire.DecodeReply(encoded)
-	}
-	if err != nil {
-		return slices.Repeat([]adapter.Answer{{Err: err}}, len(calls))
-	}
-	answers := make([]adapter.Answer, len(calls))
-	var res wire.Result
-	for i := range answers {
-		switch _, err := reply.Next(&res); {
-		case err != nil:
-			answers[i].Err = malformed(err)
-		case res.Status == wire.StatusError:
-			answers[i].Err = res.Problem()
-		case res.Status.HasLimits():
-			answers[i] = answerOf(&res, &reply.Sets[res.Set])
-		}
-	}
-	return answers
-}
-
-func answerOf(res *wire.Result, set *wire.SetInfo) adapter.Answer {
-	limit, v := &set.Limits[res.Binding], res.Limits[res.Binding]
-	return adapter.Answer{
-		Allowed: res.Allowed(set), Shadowed: res.Shadowed, Limit: limit.Burst, Remaining: v.Remaining,
-		RetryAfter: wire.FromMicros(v.RetryAfterUS), ResetAfter: wire.FromMicros(v.ResetAfterUS),
-		Window: limit.Window(), Wait: wire.FromMicros(res.WaitUS),
-	}
+	return l.sendPlan(ctx, pl, o)
 }
 
 // StalePeek answers a batch of one peek from this node's own replica. It needs no leader.
@@ -248,10 +202,11 @@ func (l *Limiter) StalePeek(b *wire.Batch, forbidden Forbidden) (reply []byte, a
 	if err != nil || b.N != 1 || op.Kind != wire.Peek {
 		return nil, 0, api.NewProblem(api.InvalidRequest, "only a single peek can be stale")
 	}
-	if err := l.awaitCatalog(context.Background(), b, Options{NoForward: true, Forbidden: forbidden}); err != nil { // without waiting
+	o := Options{NoForward: true, Forbidden: forbidden} // so awaitCatalog doesn't wait
+	if err := l.awaitCatalog(context.Background(), b, o); err != nil {
 		return nil, 0, err
 	}
-	pl := &plan{batch: b, forbidden: forbidden, items: make([]plannedOp, 1)}
+	pl := newPlan(b, o)
 	l.resolver.resolveItems(pl)
 	it := &pl.items[0]
 	if it.problem != nil {

@@ -40,7 +40,7 @@ func (o ownBatches) Send(ctx context.Context, shard uint32, r sender.Request) (*
 	start := time.Now()
 	attempt, cancel := context.WithTimeout(ctx, ruleTimeout)
 	defer cancel()
-	reply, err := o.l.decideBatch(attempt, b, Options{origin: fromSelf})
+	reply, err := o.l.planAndSend(attempt, b, Options{origin: fromSelf})
 	if err == nil {
 		return wire.DecodeReply(reply)
 	}

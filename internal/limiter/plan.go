@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/membucket"
@@ -29,39 +28,28 @@ type plan struct {
 	needsRewrite bool // the batch can't be sent as it is: some limits or hold ids have changed
 }
 
-// plans recycles plans. Without it, planning takes about 25% longer.
-var plans = sync.Pool{New: func() any { return new(plan) }}
-
-func newPlan(b *wire.Batch) *plan {
-	pl := plans.Get().(*plan)
-	pl.batch, pl.items, pl.onlyTakes = b, slices.Grow(pl.items, b.N)[:b.N], true
+func newPlan(b *wire.Batch, o Options) *plan {
+	pl := &plan{batch: b, forbidden: o.Forbidden, items: make([]plannedOp, b.N), onlyTakes: true}
+	pl.chunked = o.Chunked && !pl.mustStayWhole()
 	return pl
-}
-
-// free returns pl to the pool.
-func (pl *plan) free() {
-	clear(pl.items)
-	*pl = plan{items: pl.items[:0]}
-	plans.Put(pl)
 }
 
 // plannedOp is one operation of a plan. If none of problem, off and fromMemory is set, a shard decides.
 type plannedOp struct {
-	set            *policy.LimitSet // its limits; nil if it acts on a hold
-	problem        *api.Problem     // if it is invalid
-	shard          uint32
-	part           uint16 // index in plan.parts, if a shard decides
-	decision       uint16 // index in plan.memoryDecisions, if fromMemory
-	kind           wire.Kind
-	off            bool // it passes, because its policy's enforcement is off
-	fromMemory     bool // this node decides it from memory
-	hasFailureRule bool // the policy's failure rule decides if the shard can't
+	set     *policy.LimitSet // its limits; nil if it acts on a hold
+	problem *api.Problem     // if it is invalid
+	destination
+	part       uint16 // index in plan.parts, if a shard decides
+	decision   uint16 // index in plan.memoryDecisions, if fromMemory
+	kind       wire.Kind
+	off        bool // it passes, because its policy's enforcement is off
+	fromMemory bool // this node decides it from memory
 }
 
 func (it *plannedOp) forShard() bool { return it.problem == nil && !it.off && !it.fromMemory }
 
-// planAndSpend checks b, decides what it can from memory, and splits the rest by shard. If it returns an error,
-// nothing was charged.
+// makePlan checks b, decides what it can from memory, and splits the rest by shard. Takes from memory are charged
+// here, unless it returns an error.
 //
 // The kind of batch determines who may decide instead of a shard. The first row that matches applies.
 //
@@ -72,9 +60,8 @@ func (it *plannedOp) forShard() bool { return it.problem == nil && !it.off && !i
 //	only takes               yes     yes
 //	mixed, fromAdapter       no      yes            Envoy peeks before it takes, and Redis pipelines mix both
 //	mixed, fromAPI           no      no             a peek or a refund must see the takes before it
-func (l *Limiter) planAndSpend(ctx context.Context, b *wire.Batch, o Options) (*plan, error) {
-	pl := newPlan(b)
-	pl.forbidden, pl.chunked = o.Forbidden, o.Chunked && !pl.mustStayWhole()
+func (l *Limiter) makePlan(ctx context.Context, b *wire.Batch, o Options) (*plan, error) {
+	pl := newPlan(b, o)
 	l.resolver.resolveItems(pl)
 	if err := pl.checkAtomic(); err != nil {
 		return nil, err

@@ -34,20 +34,22 @@ func newResolver(catalog Catalog, allowInline bool) resolver {
 // resolveItems finds the limits and the shard of each operation, or what is wrong with it.
 func (r *resolver) resolveItems(pl *plan) {
 	b := pl.batch
-	var unresolved []*api.Problem
-	pl.sets, unresolved = r.resolve(b.Policies, pl.forbidden)
+	pl.sets = make([]*policy.LimitSet, len(b.Policies))
+	problems := make([]*api.Problem, len(b.Policies))
+	for i := range b.Policies {
+		if problems[i] = pl.forbidden.Policies[b.Policies[i].Name]; problems[i] == nil {
+			pl.sets[i], problems[i] = r.resolve(&b.Policies[i])
+		}
+	}
 	for i, op := range b.All() {
 		it := &pl.items[i]
 		it.kind = op.Kind
 		var set *policy.LimitSet
 		var policyErr *api.Problem
 		if !op.Kind.ActsOnHold() {
-			set = pl.sets[op.Policy]
+			set, policyErr = pl.sets[op.Policy], problems[op.Policy]
 			it.set = limitsOf(set, op.Key)
 			pl.needsRewrite = pl.needsRewrite || it.set != set
-			if unresolved != nil {
-				policyErr = unresolved[op.Policy]
-			}
 		}
 		it.problem = pl.problemOf(&op, it.set, it.set != set, policyErr)
 		if it.problem == nil {
@@ -77,26 +79,9 @@ func limitsOf(s *policy.LimitSet, key string) *policy.LimitSet {
 	return s
 }
 
-// resolve returns each policy's limits and problem. problems is nil if there are none. An unknown policy gets
-// both a problem and an empty set; [plan.problemOf] explains why.
-func (r *resolver) resolve(refs []wire.PolicyRef, forbidden Forbidden) (sets []*policy.LimitSet, problems []*api.Problem) {
-	sets = make([]*policy.LimitSet, len(refs))
-	for i := range refs {
-		p := forbidden.Policies[refs[i].Name]
-		if p == nil {
-			sets[i], p = r.resolveOne(&refs[i])
-		}
-		if p != nil {
-			if problems == nil {
-				problems = make([]*api.Problem, len(refs))
-			}
-			problems[i] = p
-		}
-	}
-	return sets, problems
-}
-
-func (r *resolver) resolveOne(ref *wire.PolicyRef) (*policy.LimitSet, *api.Problem) {
+// resolve returns the limits of a policy, or its problem. An unknown policy gets both a problem and an empty set;
+// [plan.problemOf] explains why.
+func (r *resolver) resolve(ref *wire.PolicyRef) (*policy.LimitSet, *api.Problem) {
 	if wire.IsExternal(ref.Name) {
 		return parseCached(r.external, ref.Name, policy.ParseExternal)
 	}

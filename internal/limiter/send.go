@@ -31,60 +31,54 @@ const (
 	retryAfter = time.Second
 )
 
-// runPlan sends the plan's parts to their shards and merges the answers.
-func (l *Limiter) runPlan(ctx context.Context, pl *plan, o Options) ([]byte, error) {
+// sendPlan sends the plan's parts to their shards and merges the answers.
+func (l *Limiter) sendPlan(ctx context.Context, pl *plan, o Options) ([]byte, error) {
 	defer l.forgetDenials(pl)
-	if len(pl.parts) > 1 {
-		l.dispatchAll(ctx, pl.parts, o)
-	} else if len(pl.parts) == 1 {
-		part := pl.parts[0]
-		l.dispatch(ctx, part, o)
-		if part.err == nil && pl.whole {
-			return part.reply, nil
-		}
-		if part.err != nil && len(pl.memoryDecisions) == 0 { // takes charged from memory must not be reported as failed
-			asResults := o.ErrorsAsResults && !part.batch.Atomic && part.err.Code != api.NotLeader
-			if !asResults {
-				return nil, part.err
-			}
-		}
+	if len(pl.parts) != 1 {
+		l.sendParts(ctx, pl.parts, o)
+		return merge(pl), nil
+	}
+	part := pl.parts[0]
+	l.sendPart(ctx, part, o)
+	switch {
+	case part.err == nil && pl.whole:
+		return part.reply, nil
+	case part.err == nil, len(pl.memoryDecisions) > 0: // takes charged from memory must not be reported as failed
+	case !o.ErrorsAsResults, part.batch.Atomic, part.err.Code == api.NotLeader:
+		return nil, part.err
 	}
 	return merge(pl), nil
 }
 
-// dispatchAll sends parts to all shards at the same time. A shard with several parts gets
+// sendParts sends parts to all shards at the same time. A shard with several parts gets
 // them one after the other, so that the operations on a key keep their order.
-func (l *Limiter) dispatchAll(ctx context.Context, parts []*batchPart, o Options) {
+func (l *Limiter) sendParts(ctx context.Context, parts []*batchPart, o Options) {
+	queues := map[destination][]*batchPart{}
+	for _, part := range parts {
+		queues[part.destination] = append(queues[part.destination], part)
+	}
 	var wg sync.WaitGroup
-	for i, first := range parts {
-		sameQueue := func(part *batchPart) bool {
-			return part.shard == first.shard && part.hasFailureRule == first.hasFailureRule
-		}
-		if slices.ContainsFunc(parts[:i], sameQueue) {
-			continue // an earlier goroutine sends it
-		}
+	for _, queue := range queues {
 		wg.Go(func() {
-			for _, part := range parts[i:] {
-				if sameQueue(part) {
-					l.dispatch(ctx, part, o)
-				}
+			for _, part := range queue {
+				l.sendPart(ctx, part, o)
 			}
 		})
 	}
 	wg.Wait()
 }
 
-// dispatch sends a part to its shard and stores the outcome in it.
-func (l *Limiter) dispatch(ctx context.Context, part *batchPart, o Options) {
-	send := l.sendWithRetries
+// sendPart sends a part to its shard and stores the outcome in it.
+func (l *Limiter) sendPart(ctx context.Context, part *batchPart, o Options) {
+	var err error
 	if part.hasFailureRule {
-		send = l.sendWithRule
+		part.reply, err = l.sendOrApplyRules(ctx, part, o)
+	} else {
+		part.reply, err = l.sendWithRetries(ctx, part, o)
 	}
-	reply, err := send(ctx, part, o)
 	if err == nil && part.batch.Atomic {
-		err = atomicError(reply)
+		err = atomicError(part.reply)
 	}
-	part.reply = reply
 	if err != nil {
 		part.err = api.AsProblem(err)
 	}
@@ -177,11 +171,7 @@ func (l *Limiter) sendOnce(ctx context.Context, part *batchPart, o Options) (rep
 		return nil, api.NewProblem(api.NoLeader,
 			"shard %d has no leader at the moment; if this continues, run 'rlstore status'", part.shard)
 	case leader.Local:
-		spans := tracing.From(ctx).Start("commit")
 		reply, p = l.sendToOwnLog(ctx, part)
-		if spans != nil {
-			endCommitSpans(spans, part, p)
-		}
 	case o.NoForward:
 		return nil, l.notLeader(part.shard)
 	default:
@@ -195,17 +185,12 @@ func (l *Limiter) sendOnce(ctx context.Context, part *batchPart, o Options) (rep
 	return reply, p
 }
 
-func endCommitSpans(spans tracing.Spans, part *batchPart, p *api.Problem) {
-	var err error
-	if p != nil {
-		err = p
-	}
-	spans.End(err, attribute.Int("rlstore.shard", int(part.shard)), attribute.Int("rlstore.operations", part.batch.N))
-}
-
 // sendToOwnLog sends a part to this node's own log.
-func (l *Limiter) sendToOwnLog(ctx context.Context, part *batchPart) ([]byte, *api.Problem) {
-	proposal := newProposal(part.batch, part.sets)
+func (l *Limiter) sendToOwnLog(ctx context.Context, part *batchPart) (_ []byte, p *api.Problem) {
+	if spans := tracing.From(ctx).Start("commit"); spans != nil {
+		defer func() { endCommitSpans(spans, part, p) }()
+	}
+	proposal := &Proposal{batch: part.batch, sets: part.sets, signal: make(chan struct{}, 1)}
 	l.shards.Submit(part.shard, proposal)
 	if slices.ContainsFunc(part.sets, isAuto) && l.shards.Waiting(part.shard) >= busyQueue {
 		l.hot.count(l.now(), part)
@@ -231,6 +216,14 @@ func (l *Limiter) sendToOwnLog(ctx context.Context, part *batchPart) ([]byte, *a
 		l.soft.observe(now, part.batch, part.sets, proposal.reply)
 	}
 	return proposal.reply, nil
+}
+
+func endCommitSpans(spans tracing.Spans, part *batchPart, p *api.Problem) {
+	var err error
+	if p != nil {
+		err = p
+	}
+	spans.End(err, attribute.Int("rlstore.shard", int(part.shard)), attribute.Int("rlstore.operations", part.batch.N))
 }
 
 // forward sends a part to the node that leads its shard.

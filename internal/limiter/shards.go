@@ -55,10 +55,6 @@ type Proposal struct {
 	signal chan struct{} // capacity 1, so Done never blocks
 }
 
-func newProposal(b *wire.Batch, sets []*policy.LimitSet) *Proposal {
-	return &Proposal{batch: b, sets: sets, signal: make(chan struct{}, 1)}
-}
-
 // Batch returns the operations; their Policy fields are indexes into Sets.
 func (p *Proposal) Batch() *wire.Batch { return p.batch }
 

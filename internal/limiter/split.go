@@ -10,10 +10,9 @@ import (
 
 // batchPart is the part of a batch that one shard decides in one log entry.
 type batchPart struct {
-	shard          uint32
-	batch          *wire.Batch
-	sets           []*policy.LimitSet
-	hasFailureRule bool // its policies have failure rules
+	destination
+	batch *wire.Batch
+	sets  []*policy.LimitSet
 
 	setsSize int  // bytes of its sets in a log entry
 	full     bool // further operations go to another entry
@@ -21,6 +20,12 @@ type batchPart struct {
 	// The outcome, once known.
 	reply []byte
 	err   *api.Problem
+}
+
+// destination is what the operations of a part have in common.
+type destination struct {
+	shard          uint32
+	hasFailureRule bool // the policies' failure rules decide if the shard can't
 }
 
 // maxPartBytes is the size in bytes at which a part is full. The last operation can exceed it,
@@ -37,7 +42,7 @@ func (pl *plan) split(slotMapVersion uint64) error {
 	b := pl.batch
 	pl.whole = pl.isUniform()
 	if pl.whole {
-		pl.parts = []*batchPart{{shard: pl.items[0].shard, hasFailureRule: pl.items[0].hasFailureRule, batch: b, sets: pl.sets}}
+		pl.parts = []*batchPart{{destination: pl.items[0].destination, batch: b, sets: pl.sets}}
 		return nil
 	}
 	for i, op := range b.All() {
@@ -66,12 +71,12 @@ func (pl *plan) split(slotMapVersion uint64) error {
 // partFor returns the index of a part with room for an operation. It adds a part if there is none.
 func (pl *plan) partFor(it *plannedOp) int {
 	for n, part := range pl.parts {
-		if part.shard == it.shard && part.hasFailureRule == it.hasFailureRule && !part.full {
+		if part.destination == it.destination && !part.full {
 			return n
 		}
 	}
 	b, n := pl.batch, len(pl.parts)
-	pl.parts = append(pl.parts, &batchPart{shard: it.shard, hasFailureRule: it.hasFailureRule, batch: &wire.Batch{
+	pl.parts = append(pl.parts, &batchPart{destination: it.destination, batch: &wire.Batch{
 		Atomic: b.Atomic, Session: b.Session, CallerID: b.CallerID, Ops: make([]byte, 0, len(b.Ops)/(n+1)+64),
 	}})
 	return n
@@ -106,7 +111,7 @@ func (pl *plan) mustStayWhole() bool { return pl.batch.Atomic || pl.batch.Sessio
 func (pl *plan) isUniform() bool {
 	first := &pl.items[0]
 	for i := range pl.items {
-		if it := &pl.items[i]; !it.forShard() || it.shard != first.shard || it.hasFailureRule != first.hasFailureRule {
+		if it := &pl.items[i]; !it.forShard() || it.destination != first.destination {
 			return false
 		}
 	}

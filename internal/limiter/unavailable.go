@@ -17,9 +17,9 @@ import (
 // ruleTimeout is how long a take waits for its shard before the failure rule decides. Most elections are faster.
 const ruleTimeout = 2 * time.Second
 
-// sendWithRule sends takes that have a failure rule. If the shard doesn't answer in
+// sendOrApplyRules sends takes that have a failure rule. If the shard doesn't answer in
 // time, the rules decide.
-func (l *Limiter) sendWithRule(ctx context.Context, part *batchPart, o Options) ([]byte, error) {
+func (l *Limiter) sendOrApplyRules(ctx context.Context, part *batchPart, o Options) ([]byte, error) {
 	health, timeout := l.senders.ForShard(part.shard).Breaker, ruleTimeoutWithin(ctx)
 	if timeout <= 0 { // the caller is too late for any answer
 		return l.sendWithRetries(ctx, part, o)
