@@ -6,7 +6,6 @@ import (
 	"errors"
 	"net/http"
 	"net/url"
-	"slices"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -57,77 +56,48 @@ func (c *Client) doJSON(ctx context.Context, req *jsonRequest) (maybeApplied boo
 	}
 	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
-	attempts := jsonAttempts{c: c, req: req}
+	var failures transport.Failures
 	var wait backoff.Backoff
-	for !attempts.tryNodes(ctx) {
+	for {
+		for _, node := range c.dir.Nodes() {
+			maybeAppliedNow, err := c.tryJSON(ctx, node, req)
+			maybeApplied = maybeApplied || maybeAppliedNow
+			if err == nil || errors.As(err, new(*api.Problem)) && transport.IsPermanent(err) {
+				return maybeApplied, requestError(false, err)
+			}
+			if failures.Add(node, err); req.outOfTime(ctx) {
+				break
+			}
+		}
+		if req.ChangesNothing() && transport.IsPermanent(failures.Err()) { // no retry can help at any node
+			return false, requestError(false, failures.Err())
+		}
 		if req.outOfTime(ctx) || backoff.Sleep(ctx, wait.Next(0)) != nil || req.outOfTime(ctx) {
-			return attempts.maybeApplied, attempts.timeoutError(ctx)
-		}
-	}
-	return attempts.maybeApplied, requestError(false, attempts.err)
-}
-
-// jsonAttempts tracks the attempts of one call of [Client.doJSON].
-type jsonAttempts struct {
-	c   *Client
-	req *jsonRequest
-
-	maybeApplied bool
-	err          error    // from the last attempt
-	refusal      error    // the last error that a node explained
-	unreachable  []string // nodes that didn't respond
-}
-
-// tryNodes tries each node at most once. It reports whether a.err, which may be nil, is the final result.
-func (a *jsonAttempts) tryNodes(ctx context.Context) (final bool) {
-	allPermanent := a.req.ChangesNothing() // a read gives up if no retry can help at any node
-	for _, node := range a.c.dir.Nodes() {
-		if a.tryNode(ctx, node) {
-			return true
-		}
-		allPermanent = allPermanent && transport.IsPermanent(a.err)
-		if a.req.outOfTime(ctx) {
 			break
 		}
 	}
-	return allPermanent
+	timeout := newError(ErrUnavailable, failures.Err(), cmp.Or(c.stopReason(ctx), context.DeadlineExceeded))
+	if timeout.problem != nil {
+		timeout.unreachable = failures.Silent
+	}
+	if maybeApplied {
+		timeout.kind = ErrOutcomeUnknown
+	}
+	return maybeApplied, timeout
 }
 
-// tryNode is like tryNodes, for one node.
-func (a *jsonAttempts) tryNode(ctx context.Context, node *transport.Node) (final bool) {
-	attemptCtx, cancel := context.WithTimeout(ctx, a.req.timeout)
+// tryJSON makes one attempt of doJSON.
+func (c *Client) tryJSON(ctx context.Context, node *transport.Node, req *jsonRequest) (maybeApplied bool, err error) {
+	attempt, cancel := context.WithTimeout(ctx, req.timeout)
 	defer cancel()
-	maybeApplied, err := node.Do(attemptCtx, &a.req.Request)
-	a.maybeApplied, a.err = a.maybeApplied || maybeApplied, err
-	a.unreachable = slices.DeleteFunc(a.unreachable, func(s string) bool { return s == node.String() })
-	switch p, explained := errors.AsType[*api.Problem](err); {
-	case err == nil, explained && transport.IsPermanent(p):
-		return true
-	case explained:
-		a.refusal = p
-		if p.Code == api.Draining {
-			a.c.dir.RefreshSoon() // the node is stopping or was removed, but may know others
-		}
-	case ctx.Err() == nil:
+	maybeApplied, err = node.Do(attempt, &req.Request)
+	switch p, responded := errors.AsType[*api.Problem](err); {
+	case responded && p.Code == api.Draining:
+		c.dir.RefreshSoon() // the node is stopping or was removed, but may know others
+	case err != nil && !responded && ctx.Err() == nil:
 		node.MarkUnhealthy(err)
-		a.unreachable = append(a.unreachable, node.String())
 	}
-	return false
-}
-
-// timeoutError returns the error for a request that ended without a final result.
-func (a *jsonAttempts) timeoutError(ctx context.Context) error {
-	kind := ErrUnavailable
-	if a.maybeApplied {
-		kind = ErrOutcomeUnknown
-	}
-	err := newError(kind, cmp.Or(a.refusal, a.err), cmp.Or(a.c.stopReason(ctx), context.DeadlineExceeded))
-	if noResponse, ok := errors.AsType[*transport.NoResponseError](err.cause); ok {
-		noResponse.Nodes = append(noResponse.Nodes, a.unreachable...)
-	} else {
-		err.unreachable = a.unreachable
-	}
-	return err
+	return maybeApplied, err
 }
 
 // minAttemptTime is the time that must be left to retry a write. With less, the attempt would be cut off, and

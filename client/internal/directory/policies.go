@@ -36,28 +36,20 @@ func policiesIn(reply *wire.Reply, err error) []wire.SetInfo {
 
 // Learn remembers the policies in a response, and reports whether any was new.
 func (c *PolicyCache) Learn(sets []wire.SetInfo) (changed bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	for i := range sets {
-		set := &sets[i]
-		if len(set.Limits) == 0 {
-			c.forget(set.Policy)
-			continue
-		}
-		c.mu.RLock()
-		isNew := c.isNew(set)
-		c.mu.RUnlock()
-		if !isNew {
-			continue
-		}
-		c.mu.Lock()
-		if c.isNew(set) {
+		switch set := &sets[i]; {
+		case len(set.Limits) == 0: // the policy no longer exists
+			name, _ := api.CutAnonymous(set.Policy)
+			delete(c.byName, name)
+			delete(c.byName, api.Anonymous(name))
+		case c.isNew(set):
 			c.makeRoomFor(set.Policy)
 			set = set.Clone()
 			c.byName[set.Policy], changed = set, true
-			if set.Pool > 0 {
-				c.hasPools.Store(true)
-			}
+			c.hasPools.Store(c.hasPools.Load() || set.Pool > 0)
 		}
-		c.mu.Unlock()
 	}
 	return changed
 }
@@ -71,15 +63,6 @@ func (c *PolicyCache) makeRoomFor(name string) {
 		}
 		delete(c.byName, other)
 	}
-}
-
-// forget removes a policy that no longer exists, along with its anonymous part.
-func (c *PolicyCache) forget(name string) {
-	name, _ = api.CutAnonymous(name)
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	delete(c.byName, name)
-	delete(c.byName, api.Anonymous(name))
 }
 
 func (c *PolicyCache) clear() {

@@ -57,9 +57,7 @@ func (d *Directory) startRefresh() *refresh {
 
 // askNodes asks the nodes in turn for the state of the cluster, until one answers.
 func (d *Directory) askNodes(ctx context.Context) error {
-	var last error
-	var noResponse *transport.NoResponseError
-	var unreachable []string
+	var failures transport.Failures
 	for _, node := range d.Nodes() {
 		var cluster api.Cluster
 		attempt, cancel := context.WithTimeout(ctx, refreshTimeout)
@@ -74,21 +72,9 @@ func (d *Directory) askNodes(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		if errors.As(err, &noResponse) {
-			unreachable = append(unreachable, node.String())
-		}
-		// Keep the most useful error. A node's explanation beats a connection error, and a permanent
-		// error concerns only this node.
-		p, isProblem := errors.AsType[*api.Problem](last)
-		explained := isProblem && p.Retryable
-		if last == nil || !explained && !transport.IsPermanent(err) {
-			last = err
-		}
+		failures.Add(node, err)
 	}
-	if errors.As(last, &noResponse) {
-		noResponse.Nodes = unreachable
-	}
-	return last
+	return failures.Err()
 }
 
 // update applies the state of the cluster as one node sees it. It ignores older terms, because that node may

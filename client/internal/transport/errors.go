@@ -121,6 +121,43 @@ func IsPermanent(err error) bool {
 	return errors.As(err, new(*NotANodeError)) || errors.As(err, new(*tlsError))
 }
 
+// Failures summarizes the errors of a request that is sent to one node after the other.
+type Failures struct {
+	Silent []string // base URLs of the nodes whose last attempt got no response
+	err    error
+}
+
+// Add records the error of an attempt.
+func (f *Failures) Add(node *Node, err error) {
+	f.Silent = slices.DeleteFunc(f.Silent, func(s string) bool { return s == node.String() })
+	if errors.As(err, new(*NoResponseError)) {
+		f.Silent = append(f.Silent, node.String())
+	}
+	if f.err == nil || usefulness(err) >= usefulness(f.err) {
+		f.err = err
+	}
+}
+
+// usefulness ranks errors. A node's explanation beats a connection error. A permanent error may concern only
+// that node, so it counts only if all nodes have one.
+func usefulness(err error) int {
+	switch {
+	case IsPermanent(err):
+		return 0
+	case errors.As(err, new(*api.Problem)):
+		return 2
+	}
+	return 1
+}
+
+// Err returns the most useful error. If no node has responded, it names all of them.
+func (f *Failures) Err() error {
+	if noResponse, ok := errors.AsType[*NoResponseError](f.err); ok && len(f.Silent) > 0 {
+		return &NoResponseError{f.Silent, noResponse.Err}
+	}
+	return f.err
+}
+
 // IsAuthError reports whether a node has rejected the token.
 func IsAuthError(err error) bool {
 	var p *api.Problem
