@@ -1,6 +1,9 @@
 package rltest
 
 import (
+	"cmp"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -69,17 +72,15 @@ func (c *clock) fire(t *timer) {
 func (c *clock) fireDue() {
 	for {
 		now := c.Now()
-		var first *timer
 		c.mu.Lock()
-		for t := range c.timers {
-			if t.at <= now && (first == nil || t.at < first.at) {
-				first = t
-			}
-		}
+		due := slices.DeleteFunc(slices.Collect(maps.Keys(c.timers)), func(t *timer) bool { return t.at > now })
 		c.mu.Unlock()
-		if first == nil {
+		if len(due) == 0 {
 			return
 		}
-		c.fire(first)
+		slices.SortFunc(due, func(a, b *timer) int { return cmp.Compare(a.at, b.at) })
+		for _, t := range due {
+			c.fire(t)
+		}
 	}
 }

@@ -31,8 +31,8 @@ type hotKeys struct {
 	mu            sync.Mutex // guards the fields below
 	keys          map[bucketID]*hotKey
 	counts        map[bucketID]*int // takes in the current second, while the log was the bottleneck
-	countingSince int64
-	sweptAt       int64 // when expired keys were last deleted
+	countingSince time.Duration
+	sweptAt       time.Duration // when expired keys were last deleted
 }
 
 type bucketID struct{ policy, key string }
@@ -41,17 +41,17 @@ type bucketID struct{ policy, key string }
 func (id bucketID) clone() bucketID { return bucketID{strings.Clone(id.policy), strings.Clone(id.key)} }
 
 type hotKey struct {
-	until int64
+	until time.Duration
 	takes int // since the last change of until
 }
 
 // isHot reports whether takes of a key should be leased. The policy must be in auto mode.
 func (l *Limiter) isHot(set *policy.LimitSet, key string) bool {
-	return set.HotKeys[key] || l.hot.touch(l.now(), bucketID{set.Policy, key})
+	return set.HotKeys[key] || l.hot.touch(l.clock.Now(), bucketID{set.Policy, key})
 }
 
 // touch reports whether a key is hot. If it is, the take counts toward keeping it hot.
-func (h *hotKeys) touch(now int64, id bucketID) bool {
+func (h *hotKeys) touch(now time.Duration, id bucketID) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	k := h.keys[id]
@@ -62,7 +62,7 @@ func (h *hotKeys) touch(now int64, id bucketID) bool {
 		k.takes++
 		return true
 	case k.takes >= stayHotTakes:
-		*k = hotKey{until: now + int64(hotFor)}
+		*k = hotKey{until: now + hotFor}
 		return true
 	}
 	delete(h.keys, id)
@@ -70,9 +70,9 @@ func (h *hotKeys) touch(now int64, id bucketID) bool {
 }
 
 // mark makes a key hot. It doesn't retain id. The caller must hold h.mu.
-func (h *hotKeys) mark(now int64, id bucketID) {
-	if now-h.sweptAt >= int64(hotFor) { // keys that have gone silent must not fill the table
-		maps.DeleteFunc(h.keys, func(_ bucketID, k *hotKey) bool { return now-k.until >= int64(time.Second) })
+func (h *hotKeys) mark(now time.Duration, id bucketID) {
+	if now-h.sweptAt >= hotFor { // keys that have gone silent must not fill the table
+		maps.DeleteFunc(h.keys, func(_ bucketID, k *hotKey) bool { return now-k.until >= time.Second })
 		h.sweptAt = now
 	}
 	if h.keys[id] != nil || len(h.keys) >= maxHot {
@@ -81,15 +81,15 @@ func (h *hotKeys) mark(now int64, id bucketID) {
 	if h.keys == nil {
 		h.keys = map[bucketID]*hotKey{}
 	}
-	h.keys[id.clone()] = &hotKey{until: now + int64(hotFor)}
+	h.keys[id.clone()] = &hotKey{until: now + hotFor}
 }
 
 // count counts the takes of each key, and makes those with many takes hot. The leader of a
 // shard calls it while many batches wait.
-func (h *hotKeys) count(now int64, part *batchPart) {
+func (h *hotKeys) count(now time.Duration, part *batchPart) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.counts == nil || now-h.countingSince >= int64(time.Second) {
+	if h.counts == nil || now-h.countingSince >= time.Second {
 		h.counts, h.countingSince = map[bucketID]*int{}, now
 	}
 	for _, op := range part.batch.All() {
@@ -109,7 +109,7 @@ func (h *hotKeys) count(now int64, part *batchPart) {
 }
 
 // learn marks the keys that are hot according to the leader's reply.
-func (h *hotKeys) learn(now int64, part *batchPart, reply []byte) {
+func (h *hotKeys) learn(now time.Duration, part *batchPart, reply []byte) {
 	for res := range results(part.batch, reply) {
 		if res.op.Kind == wire.Take && res.set != nil && res.set.Mode == wire.ModeLeased && isAuto(part.sets[res.op.Policy]) {
 			h.mu.Lock()

@@ -67,7 +67,7 @@ func TestNumberOfHotKeysIsLimited(t *testing.T) {
 	if n := len(h.keys); n != maxHot {
 		t.Errorf("%d keys are hot, want %d", n, maxHot)
 	}
-	later, next := 2*int64(hotFor), bucketID{"p", "next"}
+	later, next := 2*hotFor, bucketID{"p", "next"}
 	h.mark(later, next)
 	if !h.touch(later, next) {
 		t.Error("keys that have gone silent leave no room for new ones")

@@ -89,9 +89,6 @@ func (l *Limiter) Close() {
 	l.memory.Close(l.tasks.Context())
 }
 
-// now returns the clock's time in nanoseconds. It is never 0.
-func (l *Limiter) now() int64 { return int64(l.clock.Now()) + 1 }
-
 // ChunkOps is the maximum number of operations per entry with [Options.Chunked]. Applying them takes about as
 // long as one commit.
 const ChunkOps = 128

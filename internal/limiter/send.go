@@ -193,7 +193,7 @@ func (l *Limiter) sendToOwnLog(ctx context.Context, part *batchPart) (_ []byte, 
 	proposal := &Proposal{batch: part.batch, sets: part.sets, signal: make(chan struct{}, 1)}
 	l.shards.Submit(part.shard, proposal)
 	if slices.ContainsFunc(part.sets, isAuto) && l.shards.Waiting(part.shard) >= busyQueue {
-		l.hot.count(l.now(), part)
+		l.hot.count(l.clock.Now(), part)
 	}
 	select {
 	case <-proposal.signal:
@@ -235,7 +235,7 @@ func (l *Limiter) forward(ctx context.Context, node string, part *batchPart) ([]
 		return nil, problemFromLog(err)
 	}
 	if slices.ContainsFunc(part.sets, isAuto) {
-		l.hot.learn(l.now(), part, reply)
+		l.hot.learn(l.clock.Now(), part, reply)
 	}
 	return reply, nil
 }

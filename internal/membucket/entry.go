@@ -31,6 +31,8 @@ type entry struct {
 	outbox  []*StoreRequest // sent by unlockAndSend
 	local   *bucket         // for the "local" failure rule; nil until it is needed
 
+	cancelCheck func() // stops the timer of the next check
+
 	leasedState
 	softState
 }
@@ -105,7 +107,7 @@ func (e *entry) retire(now int64) {
 		e.ending = true
 		e.closeLease(now)
 		e.denial.Store(nil)
-		e.table.schedule(e, now)
+		e.scheduleCheck(now, now)
 	}
 }
 
@@ -128,25 +130,30 @@ func (e *entry) update(now int64, state *StoreState) {
 	e.local.update(now, now, state)
 }
 
-// check runs the entry's periodic maintenance, and returns when to check again. 0 means never.
-func (e *entry) check(now int64) int64 {
+// scheduleCheck sets the time of the next check. e.mu is held.
+func (e *entry) scheduleCheck(now, at int64) {
+	if e.cancelCheck(); !e.ended {
+		e.cancelCheck = e.table.cfg.Clock.AfterFunc(time.Duration(max(1, at-now)), e.check)
+	}
+}
+
+// check is the entry's periodic maintenance: it renews or returns a lease, syncs a bucket, or ends an idle entry.
+func (e *entry) check() {
 	e.mu.Lock()
 	defer e.unlockAndSend()
+	now := e.table.now()
+	next := now + localInterval
 	switch {
-	case e.ended:
-		return 0
 	case e.ending:
 		e.end(now)
-		return 0
 	case e.mode == wire.ModeLeased:
-		return e.checkLeased(now)
+		next = e.checkLeased(now)
 	case e.mode == wire.ModeSoft:
-		return e.checkSoft(now)
+		next = e.checkSoft(now)
 	case now-e.usedAt >= localInterval && e.localFullAt(now) <= now:
 		e.end(now)
-		return 0
 	}
-	return now + localInterval
+	e.scheduleCheck(now, next)
 }
 
 // localFullAt returns when the bucket for the "local" failure rule will be full. An idle entry must live
@@ -164,6 +171,7 @@ func (e *entry) end(now int64) {
 		return
 	}
 	e.ending, e.ended = true, true
+	e.cancelCheck()
 	switch e.mode {
 	case wire.ModeLeased:
 		e.endLeased(now)
@@ -184,5 +192,5 @@ func (e *entry) unlockAndSend() {
 	}
 }
 
-// localInterval is how often the table checks an entry that exists only for the "local" failure rule.
+// localInterval is the time between two checks of an entry that exists only for the "local" failure rule.
 const localInterval = int64(10 * time.Second)

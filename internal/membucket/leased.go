@@ -137,12 +137,12 @@ func (e *entry) closeLease(now int64) {
 	spent := a.close()
 	e.demand.add(now, e.quarterTTL(), spent-a.counted)
 	e.unreported = append(e.unreported, endedLease{a.id, spent, a.requestedAt + 2*e.ttl()})
-	e.table.stats.spent.add(spent)
+	e.table.count(&e.table.stats.Spent, spent)
 }
 
 // handleLeaseResult starts the granted lease, or returns it if it can't be used. e.mu is held.
 func (e *entry) handleLeaseResult(now int64, r *StoreRequest) {
-	e.table.stats.granted.add(r.granted)
+	e.table.count(&e.table.stats.Granted, r.granted)
 	hold := r.Ops[r.leaseOrSync].Hold
 	ttl := fromMillis(hold.TTLMS)
 	until := r.createdAt + ttl/4*3
@@ -196,8 +196,8 @@ func (e *entry) cacheDenial(now int64, r *StoreRequest) {
 	})
 }
 
-// checkLeased renews or closes an aging lease, and ends an idle entry. It returns when to check again. 0
-// means never. e.mu is held.
+// checkLeased renews or closes an aging lease, and ends an idle entry. It returns when to check again.
+// e.mu is held.
 func (e *entry) checkLeased(now int64) int64 {
 	next := now + e.quarterTTL()
 	a := e.allowance.Load()
@@ -205,7 +205,6 @@ func (e *entry) checkLeased(now int64) int64 {
 		allSettled := e.pending == nil && e.reporting == 0 && len(e.unreported) == 0
 		if allSettled && now-e.usedAt >= e.ttl()/2 && e.localFullAt(now) <= now {
 			e.end(now)
-			return 0
 		}
 		e.reportEnded(now)
 		return next

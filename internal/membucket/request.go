@@ -56,7 +56,7 @@ func (r *StoreRequest) Result(i int, set *wire.SetInfo, res *wire.Result) {
 	switch {
 	case r.Ops[i].Kind == wire.CommitReservation:
 		if res.Hold != nil {
-			r.entry.table.stats.returned.add(res.Hold.Refunded)
+			r.entry.table.count(&r.entry.table.stats.Returned, res.Hold.Refunded)
 		}
 	case res.Status == wire.StatusError || set == nil || len(set.Limits) == 0:
 		r.rejected = true

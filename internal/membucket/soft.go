@@ -24,9 +24,8 @@ const (
 
 // softState is the part of an [entry] that only soft mode uses.
 type softState struct {
-	soft      *bucket     // never changes
-	idle      atomic.Bool // nobody takes from the bucket, so checks are infrequent
-	nextCheck int64       // guarded by entry.mu
+	soft *bucket     // never changes
+	idle atomic.Bool // nobody takes from the bucket, so the next check is when it is full
 }
 
 // syncInterval returns the nanoseconds between two syncs. e.mu is held.
@@ -49,24 +48,16 @@ func (e *entry) takeSoft(now, cost int64) Decision {
 	d := e.soft.take(now, cost)
 	if e.idle.Load() && e.idle.CompareAndSwap(true, false) {
 		e.mu.Lock()
-		at := now + e.syncInterval()
-		e.nextCheck = at
-		e.mu.Unlock()
-		e.table.schedule(e, at)
+		defer e.mu.Unlock()
+		e.scheduleCheck(now, now+e.syncInterval())
 	}
 	return d
 }
 
-// checkSoft syncs if there was a take since the last sync, and returns when to check again.
-// 0 means never. e.mu is held.
+// checkSoft syncs if there was a take since the last sync, and returns when to check again. e.mu is held.
 func (e *entry) checkSoft(now int64) int64 {
-	if now < e.nextCheck { // takeSoft has scheduled a newer check
-		return 0
-	}
-	e.nextCheck = now + e.syncInterval()
 	if e.pending != nil { // if that sync fails, its tokens are part of the next one
-		e.nextCheck = now + e.syncInterval()/4
-		return e.nextCheck
+		return now + e.syncInterval()/4
 	}
 	idle := now-e.usedAt >= idleSyncs*fromMillis(e.state.Set.SyncIntervalMS)
 	e.idle.Store(idle) // before drainSpent, so that any later take schedules a check
@@ -77,16 +68,12 @@ func (e *entry) checkSoft(now int64) int64 {
 		e.usedAt = now
 		e.sync(now, spent)
 	case idle:
-		full := max(e.soft.fullAt(now), e.localFullAt(now))
-		if full <= now {
-			e.end(now)
-			return 0
+		if full := max(e.soft.fullAt(now), e.localFullAt(now)); full > now {
+			return full
 		}
-		// Back off exponentially, instead of sleeping until the bucket is full. A take leaves this check in the
-		// queue, and such obsolete checks must not pile up.
-		e.nextCheck = max(e.nextCheck, min(full, now+(now-e.usedAt)))
+		e.end(now)
 	}
-	return e.nextCheck
+	return now + e.syncInterval()
 }
 
 // sync charges spent tokens to the store's bucket. e.mu is held, and e.pending is nil.

@@ -1,7 +1,6 @@
 package membucket
 
 import (
-	"container/heap"
 	"context"
 	"crypto/rand"
 	"encoding/binary"
@@ -9,7 +8,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -35,14 +33,11 @@ type Table struct {
 	cfg      Config
 	instance uint64 // identifies this process among those that spend from the same soft buckets
 	entries  index
-	stats    struct{ granted, spent, returned saturatingCounter }
 	drained  atomic.Bool // set with mu held
 
 	mu         sync.Mutex
 	closed     bool
-	checks     checkQueue // when to check each entry
-	timerAt    int64      // when tick runs next; 0 if there is no timer
-	stopTimer  func()
+	stats      Stats
 	requests   int           // created, but not ended
 	noRequests chan struct{} // closed when requests drops to 0
 }
@@ -52,7 +47,7 @@ func NewTable(cfg Config) *Table {
 	if cfg.Random == nil {
 		cfg.Random = secureRandom
 	}
-	return &Table{cfg: cfg, instance: cfg.Random(), stopTimer: func() {}}
+	return &Table{cfg: cfg, instance: cfg.Random()}
 }
 
 // secureRandom returns bits that nobody can predict. Anyone who could guess the id of a lease could end it.
@@ -96,7 +91,7 @@ func (t *Table) add(now int64, policy, key string, set *wire.SetInfo, res *wire.
 	}
 	e := &entry{
 		table: t, policy: strings.Clone(policy), key: strings.Clone(key), mode: mode,
-		usedAt: now, state: t.newState(set, res),
+		usedAt: now, state: t.newState(set, res), cancelCheck: func() {},
 	}
 	firstCheck := now + localInterval
 	switch mode {
@@ -114,9 +109,10 @@ func (t *Table) add(now int64, policy, key string, set *wire.SetInfo, res *wire.
 	if res != nil {
 		e.update(now, e.state)
 	}
+	e.mu.Lock() // it is not shared yet, so the lock order doesn't matter
+	defer e.mu.Unlock()
+	e.scheduleCheck(now, firstCheck)
 	t.entries.add(e)
-	heap.Push(&t.checks, check{firstCheck, e})
-	t.setTimer()
 	return e
 }
 
@@ -146,77 +142,15 @@ func (t *Table) Drain(ctx context.Context) {
 	t.AwaitRequests(ctx)
 }
 
-// Close is like Drain, but also stops the timer and removes all entries. The table stays empty.
+// Close is like Drain, but also removes all entries. The table stays empty.
 func (t *Table) Close(ctx context.Context) {
 	t.mu.Lock()
-	t.closed, t.checks = true, nil
-	t.stopTimer()
+	t.closed = true
 	t.mu.Unlock()
 	t.Drain(ctx)
 }
 
-// schedule arranges a check of e at the given time. e.mu may be held.
-func (t *Table) schedule(e *entry, at int64) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	heap.Push(&t.checks, check{at, e})
-	t.setTimer()
-}
-
-// setTimer makes sure that tick runs when the next check is due. t.mu is held.
-func (t *Table) setTimer() {
-	if len(t.checks) == 0 || t.closed {
-		return
-	}
-	if at := t.checks[0].at; t.timerAt == 0 || at < t.timerAt {
-		t.stopTimer()
-		t.timerAt = at
-		t.stopTimer = t.cfg.Clock.AfterFunc(time.Duration(max(0, at-t.now())), t.tick)
-	}
-}
-
-// tick runs the checks that are due: it renews and returns leases, syncs buckets, and removes idle entries.
-func (t *Table) tick() {
-	now := t.now()
-	t.mu.Lock()
-	var due []*entry
-	for len(t.checks) > 0 && t.checks[0].at <= now {
-		due = append(due, heap.Pop(&t.checks).(check).e)
-	}
-	t.mu.Unlock()
-	for _, e := range due {
-		if at := e.check(now); at != 0 {
-			t.schedule(e, max(at, now+1))
-		}
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.timerAt = 0
-	t.setTimer()
-}
-
-// check says when to check an entry.
-type check struct {
-	at int64
-	e  *entry
-}
-
-// checkQueue is a heap of checks, ordered by time.
-type checkQueue []check
-
-func (q checkQueue) Len() int           { return len(q) }
-func (q checkQueue) Less(i, j int) bool { return q[i].at < q[j].at }
-func (q checkQueue) Swap(i, j int)      { q[i], q[j] = q[j], q[i] }
-func (q *checkQueue) Push(x any)        { *q = append(*q, x.(check)) }
-
-func (q *checkQueue) Pop() any {
-	last := (*q)[len(*q)-1]
-	(*q)[len(*q)-1] = check{}
-	*q = (*q)[:len(*q)-1]
-	return last
-}
-
-// Stats holds the current number of entries, and running totals of leased tokens.
+// Stats holds the current number of entries, and running totals of leased tokens. The totals stop at 2^63-1.
 type Stats struct {
 	Entries  int
 	Granted  int64 // excludes leases whose reply was lost
@@ -226,17 +160,16 @@ type Stats struct {
 
 // Stats returns the table's statistics.
 func (t *Table) Stats() Stats {
-	return Stats{Entries: t.Len(), Granted: t.stats.granted.Load(), Spent: t.stats.spent.Load(), Returned: t.stats.returned.Load()}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	stats := t.stats
+	stats.Entries = t.Len()
+	return stats
 }
 
-// saturatingCounter stops at 2^63-1.
-type saturatingCounter struct{ atomic.Int64 }
-
-func (c *saturatingCounter) add(n int64) {
-	for {
-		sum := c.Load()
-		if c.CompareAndSwap(sum, sum+min(n, math.MaxInt64-sum)) {
-			return
-		}
-	}
+// count adds tokens to one of the totals in t.stats.
+func (t *Table) count(total *int64, tokens int64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	*total += min(tokens, math.MaxInt64-*total)
 }

@@ -27,6 +27,9 @@ func newTestTable() *testTable {
 func (t *testTable) Now() time.Duration                     { return time.Duration(t.time - 1) }
 func (t *testTable) AfterFunc(time.Duration, func()) func() { return func() {} }
 
+// tick checks all entries, as their timers would.
+func (t *testTable) tick() { t.entries.each((*entry).check) }
+
 // at sets the clock.
 func (t *testTable) at(now int64) *testTable {
 	t.time = now

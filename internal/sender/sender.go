@@ -75,7 +75,6 @@ type Sender struct {
 	mu       sync.Mutex // also guards the batches
 	queue    []*batch   // oldest first; calls may still add to the last one
 	inFlight []*batch   // workers are sending these
-	workers  int        // at most Senders.MaxInFlight
 	starting int        // workers that have not taken their first batch yet
 	session  wire.Session
 	refusals backoff.Backoff // grows while the shard answers no item
@@ -114,7 +113,7 @@ const largeQueue = 512
 // benchmarks with a busy store show this. So there is a second batch in flight only if it is large,
 // or if all others have stalled.
 func (s *Sender) startWorker() {
-	if len(s.queue) <= s.starting || s.workers >= s.all.MaxInFlight {
+	if len(s.queue) <= s.starting || s.starting+len(s.inFlight) >= s.all.MaxInFlight {
 		return
 	}
 	queued := 0
@@ -124,7 +123,6 @@ func (s *Sender) startWorker() {
 	if queued < largeQueue && slices.ContainsFunc(s.inFlight, func(b *batch) bool { return !b.stalled }) {
 		return
 	}
-	s.workers++
 	s.starting++
 	s.all.Tasks.Go(s.work)
 }
@@ -154,7 +152,6 @@ func (s *Sender) work() {
 		s.mu.Lock()
 		s.inFlight = slices.DeleteFunc(s.inFlight, func(f *batch) bool { return f == b })
 	}
-	s.workers--
 	s.mu.Unlock()
 }
 
