@@ -27,10 +27,11 @@ func (c *Client) newCall(start time.Time, items []sender.Item, results []BatchRe
 }
 
 // sendOne applies options to an operation, sends it to the store, and waits for the answer.
-func (c *Client) sendOne(ctx context.Context, policy string, op wire.Op, opts []TakeOption) (d Decision, x extraResults, err error) {
+func (c *Client) sendOne(ctx context.Context, policy string, op wire.Op,
+	opts []TakeOption) (d Decision, extra extraResults, err error) {
 	it := newItem(policy, op, opts)
-	x, err = c.sendItem(ctx, time.Now(), &it, &d)
-	return d, x, err
+	extra, err = c.sendItem(ctx, time.Now(), &it, &d)
+	return d, extra, err
 }
 
 // sendItem sends an item to the store, and sets d to the answer. start is when the caller began to wait.

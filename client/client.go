@@ -25,7 +25,7 @@ type Client struct {
 	memory  *membucket.Table // leases, soft buckets and local buckets
 	closed  atomic.Bool      // Close has begun, so no more calls may start
 
-	singleCalls sync.Pool // of *storeCall with one item; see docs/performance.md for what it gains
+	singleCalls sync.Pool // of *storeCall with one item; docs/performance.md says what that saves
 }
 
 // New returns a client for a cluster. endpoints are the base URLs of some of its nodes, such
@@ -63,9 +63,7 @@ func (c *Client) init(endpoints []string) (err error) {
 	if c.dir, err = directory.New(cfg, endpoints); err != nil {
 		return err
 	}
-	c.senders = &sender.Senders{
-		Cluster: c.dir, Tasks: c.tasks, MaxInFlight: c.maxInFlight, Timeout: c.timeout, RetryFor: time.Minute,
-	}
+	c.senders = &sender.Senders{Cluster: c.dir, Tasks: c.tasks, MaxInFlight: c.maxInFlight, RetryFor: time.Minute}
 	c.memory = membucket.NewTable(membucket.Config{Clock: c.clock, Send: c.senders.SendLeaseRequest, Derive: limitsOf})
 	return nil
 }
@@ -109,7 +107,8 @@ func timeoutApplies(ctx context.Context, hasRule bool) bool {
 }
 
 // withTimeoutSince returns a context that ends with ctx, or with the client's timeout if that applies.
-func (c *Client) withTimeoutSince(ctx context.Context, start time.Time, hasRule bool) (context.Context, context.CancelFunc) {
+func (c *Client) withTimeoutSince(ctx context.Context, start time.Time,
+	hasRule bool) (context.Context, context.CancelFunc) {
 	if timeoutApplies(ctx, hasRule) {
 		return context.WithDeadline(ctx, start.Add(c.timeout))
 	}

@@ -76,7 +76,8 @@ func (e *clientError) explain() string {
 			return detail
 		}
 		text += ": " + detail
-		if errors.Is(cause, context.DeadlineExceeded) || errors.Is(cause, sender.ErrBreakerOpen) || errors.Is(cause, errNoNode) {
+		failedFast := errors.Is(cause, sender.ErrBreakerOpen) || errors.Is(cause, errNoNode)
+		if failedFast || errors.Is(cause, context.DeadlineExceeded) {
 			cause = nil
 		}
 	case e.kind == ErrInvalidRequest && cause != nil:

@@ -118,7 +118,8 @@ func (s *eventStream) nodes() []*transport.Node {
 	if s.node == nil {
 		return all
 	}
-	return append([]*transport.Node{s.node}, slices.DeleteFunc(all, func(node *transport.Node) bool { return node == s.node })...)
+	others := slices.DeleteFunc(all, func(node *transport.Node) bool { return node == s.node })
+	return slices.Insert(others, 0, s.node)
 }
 
 // follow yields the events of one node until its stream breaks. If no stream could be opened, opened is

@@ -19,7 +19,8 @@ func needsStore(it *sender.Item, local *membucket.Decision) bool {
 }
 
 // awaitLease finishes a take whose verdict was Wait. start is when it began to wait.
-func (c *Client) awaitLease(ctx context.Context, start time.Time, it *sender.Item, local *membucket.Decision) (err error) {
+func (c *Client) awaitLease(ctx context.Context, start time.Time, it *sender.Item,
+	local *membucket.Decision) (err error) {
 	ctx, cancel := c.withTimeoutSince(ctx, start, c.hasFailureRule(it))
 	defer cancel()
 	s := c.senders.ForKey(it.Policy, it.Key)
@@ -54,7 +55,7 @@ func (d *Decision) setFromMemory(it *sender.Item, local *membucket.Decision) boo
 	return true
 }
 
-// limitsOf is the client's [membucket.Config.Derive]. It converts the limits once, instead of for each take.
+// limitsOf converts the limits of a bucket once, so that takes from memory need not allocate them.
 func limitsOf(state *membucket.StoreState) any {
 	limits := make([]LimitState, len(state.Set.Limits))
 	for i, l := range state.Set.Limits {

@@ -43,7 +43,8 @@ func (c *Client) PutPolicyYAML(ctx context.Context, name string, doc []byte, opt
 
 // DeletePolicy deletes a policy. Later takes that use it fail with [ErrUnknownPolicy].
 func (c *Client) DeletePolicy(ctx context.Context, name string, opts ...PolicyOption) error {
-	return c.edit(ctx, policyRequest(http.MethodDelete, name, "", opts...), false, ErrUnknownPolicy, ErrNotFound, ErrRevisionConflict)
+	req := policyRequest(http.MethodDelete, name, "", opts...)
+	return c.edit(ctx, req, false, ErrUnknownPolicy, ErrNotFound, ErrRevisionConflict)
 }
 
 // Revisions returns the latest changes to a policy and its overrides, newest first.
@@ -155,7 +156,8 @@ func (c *Client) Overrides(ctx context.Context, policy string) ([]api.Override, 
 
 // PutOverride creates or replaces an override, which gives the keys that match o.Key their own
 // limits. [IfMatch] compares the policy's revision. [Reason] replaces o.Reason.
-func (c *Client) PutOverride(ctx context.Context, policy string, o api.Override, opts ...PolicyOption) (api.Override, error) {
+func (c *Client) PutOverride(ctx context.Context, policy string, o api.Override,
+	opts ...PolicyOption) (api.Override, error) {
 	var stored api.Override
 	req := policyRequest(http.MethodPut, policy, "/overrides", opts...)
 	o.ExpiresInMS, o.Reason = 0, cmp.Or(req.Query.Get("reason"), o.Reason)

@@ -31,7 +31,8 @@ type Settlement struct {
 // [Reservation.Cancel]. If there are too few tokens, the reservation has Allowed false; that is not an
 // error. Until it is settled, it also holds a permit of each concurrency limit. The options are [Costs],
 // [TTL], [CancelOnExpiry], [RequestID], [Anonymous] and [Inline].
-func (c *Client) Reserve(ctx context.Context, policy, key string, cost int64, opts ...TakeOption) (*Reservation, error) {
+func (c *Client) Reserve(ctx context.Context, policy, key string, cost int64,
+	opts ...TakeOption) (*Reservation, error) {
 	op := wire.Op{Kind: wire.Reserve, Key: key, Cost: cost, Hold: newHold(key)}
 	d, extra, err := c.sendOne(ctx, policy, op, opts)
 	if err != nil {

@@ -63,7 +63,8 @@ func (c *Client) Peek(ctx context.Context, policy, key string, opts ...TakeOptio
 
 // Explain returns whether a take would be allowed now, and why. It changes nothing. The only useful option is
 // [Anonymous].
-func (c *Client) Explain(ctx context.Context, policy, key string, cost int64, opts ...TakeOption) (api.Explanation, error) {
+func (c *Client) Explain(ctx context.Context, policy, key string, cost int64,
+	opts ...TakeOption) (api.Explanation, error) {
 	req := newJSONRequest(http.MethodPost, "/v1/explain")
 	name, anonymous := api.CutAnonymous(newItem(policy, wire.Op{}, opts).Policy)
 	req.JSON, req.ReadOnly = api.ExplainRequest{Policy: name, Key: key, Cost: &cost, Anonymous: anonymous}, true
@@ -92,7 +93,8 @@ func (c *Client) Refund(ctx context.Context, d Decision) error {
 }
 
 // RefundN returns cost tokens to key. Two calls refund twice, unless they share a [RequestID].
-func (c *Client) RefundN(ctx context.Context, policy, key string, cost int64, opts ...TakeOption) (RefundResult, error) {
+func (c *Client) RefundN(ctx context.Context, policy, key string, cost int64,
+	opts ...TakeOption) (RefundResult, error) {
 	d, extra, err := c.sendOne(ctx, policy, wire.Op{Kind: wire.Refund, Key: key, Cost: cost}, opts)
 	return RefundResult{State: d.State, Refunded: extra.refunded, Duplicate: d.Duplicate}, err
 }

@@ -53,7 +53,8 @@ func (c *Client) hasFailureRule(it *sender.Item) bool {
 }
 
 // decideWithoutStore decides a take or peek that began at start and failed with err. If it can't, it returns err.
-func (c *Client) decideWithoutStore(ctx context.Context, start time.Time, it *sender.Item, err error) (Decision, error) {
+func (c *Client) decideWithoutStore(ctx context.Context, start time.Time, it *sender.Item,
+	err error) (Decision, error) {
 	var d Decision
 	if !isUndecided(err) || !breaker.IsOutage(err) || it.Inline != "" || it.Kind != wire.Take && it.Kind != wire.Peek {
 		return d, err

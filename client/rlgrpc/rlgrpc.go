@@ -92,7 +92,8 @@ func New(t Taker, policy string, opts ...Option) *Interceptor {
 }
 
 // Unary is a [grpc.UnaryServerInterceptor].
-func (i *Interceptor) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+func (i *Interceptor) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo,
+	handler grpc.UnaryHandler) (any, error) {
 	err := i.take(ctx, info.FullMethod, func(md metadata.MD) error { return grpc.SetHeader(ctx, md) })
 	if err != nil {
 		return nil, err
@@ -101,7 +102,8 @@ func (i *Interceptor) Unary(ctx context.Context, req any, info *grpc.UnaryServer
 }
 
 // Stream is a [grpc.StreamServerInterceptor].
-func (i *Interceptor) Stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+func (i *Interceptor) Stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo,
+	handler grpc.StreamHandler) error {
 	if err := i.take(ss.Context(), info.FullMethod, ss.SetHeader); err != nil {
 		return err
 	}

@@ -21,7 +21,8 @@ type problem struct {
 }
 
 func respondProblem(w http.ResponseWriter, r *http.Request, status int, kind, title string, violated []string) {
-	body, err := json.Marshal(problem{Type: kind, Title: title, Status: status, Instance: r.URL.EscapedPath(), Violated: violated})
+	p := problem{Type: kind, Title: title, Status: status, Instance: r.URL.EscapedPath(), Violated: violated}
+	body, err := json.Marshal(p)
 	if err != nil { // strings and numbers can always be encoded
 		panic(err)
 	}

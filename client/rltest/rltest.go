@@ -140,7 +140,8 @@ func (s *Store) Token(role api.Role, namespaces ...string) string {
 	hash := access.Hash(secret)
 	for _, cmd := range []catalogfsm.Command{
 		{PutToken: &catalogfsm.PutToken{Token: catalogfsm.Token{Hash: hash[:], Token: api.Token{
-			Name: "rltest-" + secret[len(secret)-8:], Role: role, Namespaces: namespaces, CreatedAt: s.Now().Format(time.RFC3339),
+			Name: "rltest-" + secret[len(secret)-8:], Role: role, Namespaces: namespaces,
+			CreatedAt: s.Now().Format(time.RFC3339),
 		}}}},
 		{SetAuth: &catalogfsm.SetAuth{Enabled: true}},
 	} {
@@ -154,7 +155,8 @@ func (s *Store) Token(role api.Role, namespaces ...string) string {
 // Client returns a client of the store. [Store.Close] closes it. It panics if an option is invalid. That
 // includes [client.WithTLS], because the store replaces the HTTP transport.
 func (s *Store) Client(opts ...client.Option) *client.Client {
-	opts = append(opts, client.WithHTTPClient(&http.Client{Transport: s}), client.WithClock(s.clock), client.WithPlainToken())
+	opts = append(opts,
+		client.WithHTTPClient(&http.Client{Transport: s}), client.WithClock(s.clock), client.WithPlainToken())
 	c, err := client.New([]string{s.node.URL()}, opts...)
 	if err != nil {
 		panic(err)
@@ -272,6 +274,7 @@ func (unsupported) FinalizeUpgrade(context.Context) error                   { re
 func (unsupported) ReplaceMember(context.Context, string) error             { return errSingleNode }
 func (unsupported) Drain(context.Context) error                             { return errSingleNode }
 func (unsupported) Save(context.Context, io.Writer) error                   { return errNoSnapshots }
-func (unsupported) Restore(context.Context, io.Reader, *catalogfsm.Credential, catalogfsm.FinishRestore) (api.Snapshot, error) {
+func (unsupported) Restore(context.Context, io.Reader, *catalogfsm.Credential,
+	catalogfsm.FinishRestore) (api.Snapshot, error) {
 	return api.Snapshot{}, errNoSnapshots
 }

@@ -107,5 +107,6 @@ func results(b *wire.Batch, reply []byte) iter.Seq[*opResult] {
 
 // isNewDecision reports whether res allows or denies something for the first time.
 func isNewDecision(res *wire.Result) bool {
-	return !res.Duplicate && (res.Status == wire.StatusDenied || res.Status == wire.StatusAllowed || res.Status == wire.StatusHeld)
+	decides := res.Status == wire.StatusDenied || res.Status == wire.StatusAllowed || res.Status == wire.StatusHeld
+	return decides && !res.Duplicate
 }

@@ -63,7 +63,8 @@ func newMetrics(r prometheus.Registerer) *metrics {
 		}),
 		retried: auto.NewCounterVec(prometheus.CounterOpts{
 			Name: "rlstore_attempts_retried_total",
-			Help: "Attempts to reach a shard that failed and were retried, by problem code. Investigate if it keeps rising for minutes.",
+			Help: "Attempts to reach a shard that failed and were retried, by problem code. " +
+				"Investigate if it keeps rising for minutes.",
 		}, []string{"code"}),
 	}
 }
@@ -125,26 +126,30 @@ var (
 	descKeys = prometheus.NewDesc("rlstore_spent_from_memory_keys",
 		"Keys whose takes this node decides from memory. The maximum is 65536.", nil, nil)
 	descTokens = prometheus.NewDesc("rlstore_lease_tokens_total",
-		"Tokens in this node's leases: granted, spent or returned. The last two are counted when a lease ends.", []string{"what"}, nil)
+		"Tokens in this node's leases: granted, spent or returned. The last two are counted when a lease ends.",
+		[]string{"what"}, nil)
 	descBreaker = prometheus.NewDesc("rlstore_shard_breaker_open",
-		"1 while this node considers the shard unavailable and on_unavailable applies. Investigate if it stays at 1 for 10 s.",
+		"1 while this node considers the shard unavailable and on_unavailable applies. "+
+			"Investigate if it stays at 1 for 10 s.",
 		[]string{"shard"}, nil)
 	descSoftInstances = prometheus.NewDesc("rlstore_soft_instances",
 		"Processes that synced buckets of a soft policy with this node in the last minute.", []string{"policy"}, nil)
 	descSoftBound = prometheus.NewDesc("rlstore_soft_bound_tokens",
 		"How far the current number of processes can exceed one of the policy's limits, in tokens.", []string{"policy"}, nil)
 	descSoftOvershoot = prometheus.NewDesc("rlstore_soft_overshoot_tokens",
-		"The largest overshoot of any key in the last minute, in tokens. It should stay below the bound.", []string{"policy"}, nil)
+		"The largest overshoot of any key in the last minute, in tokens. It should stay below the bound.",
+		[]string{"policy"}, nil)
 )
 
-// Describe implements [prometheus.Collector].
+// Describe and Collect make the limiter a [prometheus.Collector].
 func (l *Limiter) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{descKeys, descTokens, descBreaker, descSoftInstances, descSoftBound, descSoftOvershoot} {
+	for _, d := range []*prometheus.Desc{
+		descKeys, descTokens, descBreaker, descSoftInstances, descSoftBound, descSoftOvershoot,
+	} {
 		ch <- d
 	}
 }
 
-// Collect implements [prometheus.Collector].
 func (l *Limiter) Collect(ch chan<- prometheus.Metric) {
 	stats := l.memory.Stats()
 	ch <- prometheus.MustNewConstMetric(descKeys, prometheus.GaugeValue, float64(stats.Entries))

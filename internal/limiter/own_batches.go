@@ -12,7 +12,7 @@ import (
 // newSenders returns the senders for the node's own lease requests, syncs and probes.
 func (l *Limiter) newSenders() *sender.Senders {
 	return &sender.Senders{
-		Cluster: ownBatches{l}, Tasks: l.tasks, MaxInFlight: 1, Timeout: defaultTimeout,
+		Cluster: ownBatches{l}, Tasks: l.tasks, MaxInFlight: 1,
 		// If a sender gives up, any leases that the batch obtained expire, and the tokens that it reported as
 		// spent may be charged twice.
 		RetryFor: 2 * time.Minute,

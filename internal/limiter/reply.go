@@ -77,7 +77,8 @@ func (rb *replyBuilder) setIndex(enc []byte) int {
 // its policy is off, or the store is unavailable and the failure rule says open.
 func (rb *replyBuilder) uncharged(s *policy.LimitSet, source wire.Source) *wire.Result {
 	rb.res = wire.Result{
-		Status: wire.StatusAllowed, Set: rb.setIndex(encodeSet(&s.SetInfo, source)), OwnCommit: true, Limits: rb.res.Limits[:0],
+		Status: wire.StatusAllowed, Set: rb.setIndex(encodeSet(&s.SetInfo, source)),
+		OwnCommit: true, Limits: rb.res.Limits[:0],
 	}
 	for _, l := range s.Limits {
 		rb.res.Limits = append(rb.res.Limits, wire.LimitValues{Remaining: l.Burst})
@@ -141,8 +142,7 @@ func encodeSet(s *wire.SetInfo, source wire.Source) []byte {
 	return wire.AppendSetInfo(nil, &info)
 }
 
-// encodeState implements [membucket.Config.Derive]. It encodes the set once for all decisions that a
-// lease or a soft bucket will make.
+// encodeState encodes the set once for all decisions that a lease or a soft bucket will make.
 func encodeState(s *membucket.StoreState) any {
 	source := wire.FromLease
 	if s.Set.Mode == wire.ModeSoft {

@@ -204,7 +204,8 @@ func (l *Limiter) sendToOwnLog(ctx context.Context, part *batchPart) (_ []byte, 
 		select {
 		case <-proposal.signal: // the answer came at the last moment
 		default:
-			return nil, api.NewProblem(api.OutcomeUnknown, "the deadline passed while shard %d was committing the batch", part.shard)
+			return nil, api.NewProblem(api.OutcomeUnknown,
+				"the deadline passed while shard %d was committing the batch", part.shard)
 		}
 	}
 	if proposal.err != nil {

@@ -101,9 +101,9 @@ func (s *softMetrics) values(now time.Duration) map[string]softValues {
 		if now-p.overshootAt > softRetention {
 			p.overshoot = 0
 		}
-		bound := int64(0)
+		bound, interval := int64(0), time.Duration(p.set.SyncIntervalMS)*time.Millisecond
 		for i := range p.set.Limits {
-			bound = max(bound, policy.SoftBound(&p.set.Limits[i], time.Duration(p.set.SyncIntervalMS)*time.Millisecond, len(p.instances)))
+			bound = max(bound, policy.SoftBound(&p.set.Limits[i], interval, len(p.instances)))
 		}
 		all[name] = softValues{int64(len(p.instances)), bound, p.overshoot}
 	}

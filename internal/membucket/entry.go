@@ -85,7 +85,7 @@ func (e *entry) refund(now, tokens int64) bool {
 	return false
 }
 
-// learn implements [Table.Learn].
+// learn records an answer from the store that the entry has not asked for.
 func (e *entry) learn(now int64, set *wire.SetInfo, res *wire.Result) {
 	if !e.matchesPolicy(set) {
 		e.retire(now)

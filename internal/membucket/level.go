@@ -93,7 +93,8 @@ func (v *level) timeUntil(l *wire.LimitInfo, now, want int64) int64 {
 	case v.tokens >= want:
 		return 0
 	case !isWindow(l):
-		return int64(min(tokenmath.InflowTime(uint64(l.Rate), uint64(l.PerNS), uint64(want-v.tokens), v.frac), uint64(forever)))
+		nanos := tokenmath.InflowTime(uint64(l.Rate), uint64(l.PerNS), uint64(want-v.tokens), v.frac)
+		return int64(min(nanos, uint64(forever)))
 	}
 	n := int64(1) // windows to wait for
 	if v.tokens < 0 {

@@ -12,8 +12,8 @@ import (
 // The caller passes each answer to Result, and then calls End once, even if some operations
 // got no answer.
 type StoreRequest struct {
-	Policy, Key string
-	Ops         []wire.Op
+	Policy string
+	Ops    []wire.Op
 
 	entry       *entry
 	createdAt   int64
@@ -33,7 +33,9 @@ type StoreRequest struct {
 // newRequest returns a request that reports leases that have ended. e.mu is held.
 func (e *entry) newRequest(now int64, ended []endedLease) *StoreRequest {
 	e.table.countRequests(1)
-	r := &StoreRequest{Policy: e.policy, Key: e.key, entry: e, createdAt: now, leaseOrSync: -1, ended: ended, done: make(chan struct{})}
+	r := &StoreRequest{
+		Policy: e.policy, entry: e, createdAt: now, leaseOrSync: -1, ended: ended, done: make(chan struct{}),
+	}
 	for _, l := range ended {
 		r.Ops = append(r.Ops, wire.Op{Kind: wire.CommitReservation, Cost: l.spent, Hold: &wire.Hold{ID: l.id}})
 	}

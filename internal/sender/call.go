@@ -46,7 +46,7 @@ var ErrBreakerOpen = errors.New("the shard is not responding; calls fail immedia
 // Call is one caller's operations. Those for the same shard are sent in one batch, in order.
 //
 // Set the exported fields, and pass the call to [Senders.Start]. It ends when Wait returns true, or with Stop.
-// Until then, the caller may only read the items' operations and policies. Afterwards, no sender refers to the
+// Until then, the caller may only read the items' operations and policies. Afterwards, no sender touches the
 // call, so it can be started again with other items. Only one goroutine may use a call.
 type Call struct {
 	Items  []Item // at least one
@@ -103,30 +103,31 @@ func (all *Senders) Start(c *Call, began time.Time) {
 
 // addParts adds one part for each shard of the items to c.pending, and returns the new parts.
 func (c *Call) addParts(items []*Item) []*part {
-	first := len(c.pending)
+	old := len(c.pending)
+	if c.Atomic || len(items) == 1 {
+		shard := c.senders.Cluster.Shard(items[0].Policy, &items[0].Op)
+		c.pending = append(c.pending, &part{call: c, sender: c.senders.ForShard(shard), items: items})
+		return c.pending[old:]
+	}
 	for _, it := range items {
 		shard := c.senders.Cluster.Shard(it.Policy, &it.Op)
-		n := first + slices.IndexFunc(c.pending[first:], func(p *part) bool { return p.sender.shard == shard })
-		if n < first {
-			n = len(c.pending)
-			c.pending = append(c.pending, &part{call: c, sender: c.senders.ForShard(shard)})
+		if n := slices.IndexFunc(c.pending[old:], func(p *part) bool { return p.sender.shard == shard }); n >= 0 {
+			p := c.pending[old+n]
+			p.items = append(p.items, it)
+		} else {
+			c.pending = append(c.pending, &part{call: c, sender: c.senders.ForShard(shard), items: []*Item{it}})
 		}
-		p := c.pending[n]
-		if c.Atomic || len(items) == 1 {
-			p.items = items
-			break
-		}
-		p.items = append(p.items, it)
 	}
-	return c.pending[first:]
+	return c.pending[old:]
 }
 
-// Wait reports whether each item has got a result or a failure. It waits for that until ctx ends, and for at most d.
+// Wait waits until each item has a result or a failure. It returns false if ctx ends or d passes first.
 func (c *Call) Wait(ctx context.Context, d time.Duration) (ended bool) {
 	if c.timeout == nil {
 		c.timeout = time.NewTimer(d)
+	} else {
+		c.timeout.Reset(d)
 	}
-	c.timeout.Reset(d)
 	defer c.timeout.Stop()
 	for len(c.pending) > 0 {
 		select {

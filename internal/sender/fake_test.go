@@ -43,7 +43,7 @@ type response struct {
 func withCluster(t *testing.T, script []response, test func(*testing.T, *fakeCluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fakeCluster{t: t, script: script}
-		f.Senders = &Senders{Cluster: f, Tasks: background.NewGroup(), MaxInFlight: 1, Timeout: time.Second, RetryFor: time.Minute}
+		f.Senders = &Senders{Cluster: f, Tasks: background.NewGroup(), MaxInFlight: 1, RetryFor: time.Minute}
 		defer f.Tasks.Close()
 		test(t, f)
 	})

@@ -9,7 +9,11 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// SendLeaseRequest is for [membucket.Config.Send]. It also sends the syncs of soft buckets.
+// backgroundTimeout is for lease requests, syncs and probes. It leaves time to give up on a silent leader and find
+// the new one, however short the callers' timeouts are.
+const backgroundTimeout = 5 * time.Second
+
+// SendLeaseRequest sends a lease request or a sync, without waiting for it. It is for [membucket.Config.Send].
 func (all *Senders) SendLeaseRequest(req *membucket.StoreRequest) {
 	c := &Call{Receive: func(it *Item, set *wire.SetInfo, res *wire.Result) { req.Result(it.Index, set, res) }}
 	for i, op := range req.Ops {
@@ -18,9 +22,10 @@ func (all *Senders) SendLeaseRequest(req *membucket.StoreRequest) {
 	all.Start(c, time.Now()) // not in the goroutine, so that requests keep their order
 	all.Tasks.Go(func() {
 		switch {
-		case c.Wait(context.Background(), all.Timeout):
+		case c.Wait(context.Background(), backgroundTimeout):
 		case req.Ops[len(req.Ops)-1].Kind == wire.Sync:
-			// If the outcome stayed unknown, the next sync would charge the same tokens again.
+			// Wait for as long as the batch is repeated. If its outcome stayed unknown, the next sync would
+			// charge the same tokens again.
 			c.finish(context.DeadlineExceeded)
 		default:
 			c.Stop(context.DeadlineExceeded)

@@ -9,10 +9,6 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// probeTimeout leaves time to give up on a silent leader and find the new one, however short the callers'
-// timeouts are.
-const probeTimeout = 5 * time.Second
-
 // probe returns an error if the shard doesn't answer. It renews a permit that doesn't exist: that changes nothing
 // and needs no policy, but only the shard can answer it.
 func (s *Sender) probe() error {
@@ -24,7 +20,7 @@ func (s *Sender) probe() error {
 	}
 	c := &Call{Items: []Item{{Op: op}}, Receive: func(*Item, *wire.SetInfo, *wire.Result) {}, ignoreBreaker: true}
 	s.all.Start(c, time.Now())
-	if !c.Wait(context.Background(), probeTimeout) {
+	if !c.Wait(context.Background(), backgroundTimeout) {
 		c.Stop(context.DeadlineExceeded)
 	}
 	if f := c.Items[0].Failure; f != nil && f.Rejection == nil {

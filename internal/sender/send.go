@@ -26,11 +26,11 @@ var (
 	ErrStopped = errors.New("a caller has left the batch")
 
 	errMoved          = errors.New("the keys have moved to another shard, which would not recognize a repeated batch")
-	errRetriedTooLong = errors.New("the client has been retrying for too long")
+	errRetriedTooLong = errors.New("the batch was repeated for too long")
 )
 
-// send sends a batch, and repeats it for as long as it may have been applied. It returns what to tell the items
-// that have no result. ctx ends if all parts are withdrawn, the senders are closed, or RetryFor has passed.
+// send sends a batch, and repeats it for as long as it may have been applied. Its results are for the [Failure] of
+// the unanswered items. ctx ends if all parts are withdrawn, the senders are closed, or RetryFor has passed.
 func (s *Sender) send(ctx context.Context, b *batch) (rejection *api.Problem, reason error) {
 	var retries backoff.Backoff
 	for isRetry := false; ctx.Err() == nil; isRetry = true {
@@ -52,8 +52,8 @@ func (s *Sender) send(ctx context.Context, b *batch) (rejection *api.Problem, re
 	return nil, errRetriedTooLong
 }
 
-// attempt sends a batch once, and delivers the results. err is why some items still have none, and inDoubt reports
-// whether those may have been applied.
+// attempt sends a batch once, and delivers the results. If some items still have none, err says why, and inDoubt
+// reports whether they may have been applied.
 func (s *Sender) attempt(ctx context.Context, b *batch, isRetry bool) (inDoubt bool, err error) {
 	begin := func() bool {
 		s.mu.Lock()
@@ -80,7 +80,7 @@ func (s *Sender) attempt(ctx context.Context, b *batch, isRetry bool) (inDoubt b
 	if err == nil {
 		s.lastErr = nil
 	} else if ctx.Err() == nil && !errors.Is(err, ErrStopped) {
-		s.recordError(b, err)
+		s.handleError(b, err)
 	}
 	return b.state == maybeApplied, err
 }
@@ -92,9 +92,9 @@ func isFromShard(r *wire.Reply) bool {
 	return r.Commit.Index != 0 || slices.ContainsFunc(r.Sets, isCounted)
 }
 
-// recordError records a failed attempt. It returns the parts that have all their results, so that they don't wait
-// for the others. s.mu is held.
-func (s *Sender) recordError(b *batch, err error) {
+// handleError handles a failed attempt. Parts that have all their results return at once, instead of waiting for
+// the others. s.mu is held.
+func (s *Sender) handleError(b *batch, err error) {
 	for p := range b.waitingParts {
 		p.failure.LastErr = err
 		if !slices.ContainsFunc(p.items, isUnanswered) {
@@ -109,20 +109,20 @@ func (s *Sender) recordError(b *batch, err error) {
 	if isRefusal(err) && api.AsProblem(err).Code == api.SessionStale && s.session.ID == b.session.ID {
 		s.newSession()
 	}
-	if b.waiting == 0 {
+	if b.waiting == 0 { // nobody wants a retry
 		b.cancel()
 	}
 	b.stalled = true
 	s.startWorker()
 }
 
-// needsNewBatch reports whether the items of a batch may succeed in another one, after p has refused it for good.
+// needsNewBatch reports whether a final refusal concerns only the batch, so that its items may succeed in a new one.
 func needsNewBatch(b *batch, p *api.Problem) bool {
 	return p.Code == api.SessionStale || p.Code == api.CrossShard && !b.atomic // the latter means outdated routes
 }
 
-// pause waits after an attempt has failed with err. Unless the node was merely busy, it then looks for the leader.
-// It ignores Retry-After in that case, because that is in whole seconds, and there is often a new leader sooner.
+// pause waits after an attempt has failed with err. If the node was merely busy, it obeys Retry-After.
+// Otherwise it looks for the leader after a short wait, because there is often a new one within a second.
 func (s *Sender) pause(ctx context.Context, wait *backoff.Backoff, err error) {
 	p := api.AsProblem(err)
 	busy := isRefusal(err) && p.Retryable && p.Code != api.NotLeader && p.Code != api.NoLeader && p.Code != api.Draining

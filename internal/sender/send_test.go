@@ -87,7 +87,7 @@ func TestRefusalsBackOff(t *testing.T) {
 }
 
 func TestAProbeFailsUntilTheShardAnswers(t *testing.T) {
-	withCluster(t, []response{{lost: true, wait: 2 * probeTimeout}, {items: api.NotFound}}, func(t *testing.T, f *fakeCluster) {
+	withCluster(t, []response{{lost: true, wait: 2 * backgroundTimeout}, {items: api.NotFound}}, func(t *testing.T, f *fakeCluster) {
 		testutil.Equal(t, "the first probe fails", f.ForShard(1).probe() != nil, true)
 		time.Sleep(time.Minute)
 		testutil.Must(t, f.ForShard(1).probe())

@@ -33,8 +33,7 @@ type Senders struct {
 	Cluster     Cluster
 	Tasks       *background.Group // closing it ends all calls
 	MaxInFlight int               // batches per shard
-	Timeout     time.Duration     // of lease requests and syncs
-	RetryFor    time.Duration     // of a batch; far below the ten minutes for which a shard remembers it
+	RetryFor    time.Duration     // how long a batch is repeated; a shard remembers it for ten minutes
 
 	byShard sync.Map // uint32 to *Sender
 }

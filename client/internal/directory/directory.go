@@ -109,8 +109,8 @@ func (d *Directory) Member(address string) (*transport.Node, error) {
 	return d.member(address)
 }
 
-// member implements Member. While a running cluster moves to TLS, an address may say http although the
-// node already speaks TLS. d.mu is held.
+// member is like Member, with d.mu held. While a running cluster moves to TLS, an address may say http although
+// the node already speaks TLS.
 func (d *Directory) member(address string) (*transport.Node, error) {
 	if rest, plain := strings.CutPrefix(address, "http://"); plain && d.secure {
 		address = "https://" + rest

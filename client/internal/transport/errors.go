@@ -43,9 +43,11 @@ func connectionError(u *url.URL, err error) error {
 	case errors.Is(err, http.ErrSchemeMismatch):
 		text = "speaks http, not https. Correct the endpoint, or give the node a certificate"
 	case errors.As(err, &unknown):
-		text = "has a certificate from a CA that is not trusted here. Pass the cluster's ca.crt with --tls-ca (in Go: client.WithTLS)"
+		text = "has a certificate from a CA that is not trusted here. " +
+			"Pass the cluster's ca.crt with --tls-ca (in Go: client.WithTLS)"
 	case errors.As(err, &name):
-		text = fmt.Sprintf("has a certificate for %s, not for %s. Use a name from the certificate, or create one for this name",
+		text = fmt.Sprintf("has a certificate for %s, not for %s. "+
+			"Use a name from the certificate, or create one for this name",
 			namesOf(name.Certificate), u.Hostname())
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
 		text = fmt.Sprintf("has a certificate that is valid from %s to %s, but it is now %s. "+
@@ -107,7 +109,7 @@ func (e *NoResponseError) Error() string {
 	case errors.As(why, &request):
 		why = request.Err
 	}
-	return fmt.Sprintf("no response from %s (%v)", strings.Join(slices.Compact(slices.Sorted(slices.Values(e.Nodes))), ", "), why)
+	return fmt.Sprintf("no response from %s (%v)", strings.Join(slices.Sorted(slices.Values(e.Nodes)), ", "), why)
 }
 
 func (e *NoResponseError) Unwrap() error { return e.Err }

@@ -160,7 +160,8 @@ func (t *Transport) NewNode(address string) (*Node, error) {
 	case u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.RawQuery != "" || u.Fragment != "":
 		return nil, fmt.Errorf("endpoint %q is not a base URL such as http://127.0.0.1:8101", address)
 	}
-	return &Node{TokenErr: t.checkToken(u), t: t, base: u, streams: streamPool{idle: make(chan *stream, maxIdleConns)}}, nil
+	idle := make(chan *stream, maxIdleConns)
+	return &Node{TokenErr: t.checkToken(u), t: t, base: u, streams: streamPool{idle: idle}}, nil
 }
 
 // String returns the base URL without a password.
