@@ -43,7 +43,7 @@ type Node struct {
 	bootstrap *bootstrap.Bootstrap
 
 	unapproved atomic.Bool               // set once the members say that an operator has to approve this node
-	drains     atomic.Int32              // counts calls of HandOver and Close, except a Drain that failed
+	drains     atomic.Int32              // calls of HandOver and Close; a failed Drain takes its call back
 	space      atomic.Pointer[diskSpace] // never nil
 
 	failOnce sync.Once
@@ -183,7 +183,6 @@ func (n *Node) startTasks(ctx context.Context) {
 	every(time.Second, n.checkSpace)
 	every(leaderlessAfter, n.warnIfLeaderless)
 	every(time.Second, n.requireAuth)
-	every(time.Second, func(context.Context) { n.saveIdentity() })
 	every(balanceEvery, n.moveLeaders)
 	every(balanceEvery, n.groups.Promote)
 
@@ -220,7 +219,7 @@ func (n *Node) onApply(id uint32, l *raft.Log, result any) {
 //   - The cluster's format, so that an older version stops before it opens anything else.
 //   - Whether requests need a token. See [Node.AuthEnabled].
 //
-// It runs when one of these may have changed, and also every second, in case a write has failed.
+// It runs after each catalog command, and as [peers.Config.OnChange], so a failed write is soon tried again.
 func (n *Node) saveIdentity() {
 	err := n.identity.Update(func(id *disk.Identity) error {
 		id.Members = n.peers.Members()

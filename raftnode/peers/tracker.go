@@ -57,7 +57,8 @@ type Config struct {
 	Joined func() []member.Member
 	// IsRemoved reports whether the cluster has removed a node.
 	IsRemoved func(id member.ID) bool
-	// OnChange runs whenever the members or their addresses may have changed.
+	// OnChange runs whenever the members or their addresses may have changed. [Tracker.Run] calls it
+	// every second.
 	OnChange func()
 	// OnFatal gets an error if this process must end, because an older one runs as the same node.
 	OnFatal func(error)
