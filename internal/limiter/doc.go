@@ -10,9 +10,10 @@
 //	        split                groups the others into parts                     split.go
 //	    sendPlan                                                                  send.go
 //	        sendPart             for each part; shards work in parallel
-//	            sendOrApplyRules only if the part has failure rules               unavailable.go
+//	            sendWithBreaker  only if the part has failure rules               unavailable.go
 //	            sendWithRetries
 //	                sendOnce     to this node's own log, or to the leader
+//	        applyFailureRules    for parts whose shard is down                    unavailable.go
 //	        merge                puts the results in order                        reply.go
 //
 // The other files:

@@ -43,7 +43,7 @@ type plannedOp struct {
 	decision   uint16 // index in plan.memoryDecisions, if fromMemory
 	kind       wire.Kind
 	off        bool // it passes, because its policy's enforcement is off
-	fromMemory bool // this node decides it from memory
+	fromMemory bool // a lease, a soft bucket or a failure rule has decided it
 }
 
 func (it *plannedOp) forShard() bool { return it.problem == nil && !it.off && !it.fromMemory }

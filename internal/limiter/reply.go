@@ -40,7 +40,11 @@ func merge(pl *plan) []byte {
 		case it.off:
 			dst = wire.AppendResult(dst, rb.uncharged(it.set, wire.FromStore))
 		case it.fromMemory:
-			dst = wire.AppendResult(dst, rb.fromMemory(it.set, &pl.memoryDecisions[it.decision]))
+			res := rb.fromMemory(it.set, &pl.memoryDecisions[it.decision])
+			if it.kind == wire.Peek {
+				res.Status = wire.StatusState
+			}
+			dst = wire.AppendResult(dst, res)
 		default:
 			dst = rb.appendNext(dst, pl.parts[it.part], replies[it.part], renumbered[it.part])
 		}

@@ -34,18 +34,16 @@ const (
 // sendPlan sends the plan's parts to their shards and merges the answers.
 func (l *Limiter) sendPlan(ctx context.Context, pl *plan, o Options) ([]byte, error) {
 	defer l.forgetDenials(pl)
-	if len(pl.parts) != 1 {
-		l.sendParts(ctx, pl.parts, o)
-		return merge(pl), nil
-	}
-	part := pl.parts[0]
-	l.sendPart(ctx, part, o)
-	switch {
-	case part.err == nil && pl.whole:
-		return part.reply, nil
-	case part.err == nil, len(pl.memoryDecisions) > 0: // takes charged from memory must not be reported as failed
-	case !o.ErrorsAsResults, part.batch.Atomic, part.err.Code == api.NotLeader:
-		return nil, part.err
+	l.sendParts(ctx, pl.parts, o)
+	l.applyFailureRules(pl)
+	if len(pl.parts) == 1 && len(pl.memoryDecisions) == 0 { // takes from memory must not be reported as failed
+		part := pl.parts[0]
+		if part.err == nil && pl.whole {
+			return part.reply, nil
+		}
+		if part.err != nil && (!o.ErrorsAsResults || part.batch.Atomic || part.err.Code == api.NotLeader) {
+			return nil, part.err
+		}
 	}
 	return merge(pl), nil
 }
@@ -53,6 +51,10 @@ func (l *Limiter) sendPlan(ctx context.Context, pl *plan, o Options) ([]byte, er
 // sendParts sends parts to all shards at the same time. A shard with several parts gets
 // them one after the other, so that the operations on a key keep their order.
 func (l *Limiter) sendParts(ctx context.Context, parts []*batchPart, o Options) {
+	if len(parts) == 1 {
+		l.sendPart(ctx, parts[0], o)
+		return
+	}
 	queues := map[destination][]*batchPart{}
 	for _, part := range parts {
 		queues[part.destination] = append(queues[part.destination], part)
@@ -72,7 +74,7 @@ func (l *Limiter) sendParts(ctx context.Context, parts []*batchPart, o Options) 
 func (l *Limiter) sendPart(ctx context.Context, part *batchPart, o Options) {
 	var err error
 	if part.hasFailureRule {
-		part.reply, err = l.sendOrApplyRules(ctx, part, o)
+		part.reply, err = l.sendWithBreaker(ctx, part, o)
 	} else {
 		part.reply, err = l.sendWithRetries(ctx, part, o)
 	}

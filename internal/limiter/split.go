@@ -18,8 +18,9 @@ type batchPart struct {
 	full     bool // further operations go to another entry
 
 	// The outcome, once known.
-	reply []byte
-	err   *api.Problem
+	reply       []byte
+	err         *api.Problem
+	leftToRules bool // err is an outage, so failure rules apply
 }
 
 // destination is what the operations of a part have in common.

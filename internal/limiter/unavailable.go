@@ -17,17 +17,17 @@ import (
 // ruleTimeout is how long a take waits for its shard before the failure rule decides. Most elections are faster.
 const ruleTimeout = 2 * time.Second
 
-// sendOrApplyRules sends takes that have a failure rule. If the shard doesn't answer in
-// time, the rules decide.
-func (l *Limiter) sendOrApplyRules(ctx context.Context, part *batchPart, o Options) ([]byte, error) {
+// sendWithBreaker sends a part that has failure rules. If the shard is down or doesn't answer in time, it leaves
+// the part to those rules.
+func (l *Limiter) sendWithBreaker(ctx context.Context, part *batchPart, o Options) ([]byte, error) {
 	health, timeout := l.senders.ForShard(part.shard).Breaker, ruleTimeoutWithin(ctx)
 	if timeout <= 0 { // the caller is too late for any answer
 		return l.sendWithRetries(ctx, part, o)
 	}
 	if health.IsOpen() {
-		outage := health.Outage()
-		return l.applyFailureRules(part, outage, tryLater(api.NoLeader,
-			"shard %d has not responded for %v; this node will try it again soon", part.shard, outage.Round(time.Millisecond)))
+		part.leftToRules = true
+		return nil, tryLater(api.NoLeader, "shard %d has not responded for %v; this node will try it again soon",
+			part.shard, health.Outage().Round(time.Millisecond))
 	}
 	start := time.Now()
 	sendCtx, cancel := context.WithTimeout(ctx, timeout)
@@ -42,7 +42,7 @@ func (l *Limiter) sendOrApplyRules(ctx context.Context, part *batchPart, o Optio
 	case api.AsProblem(err).Code == api.NotLeader: // with NoForward, the caller asks the leader itself
 	case breaker.IsOutage(err) && !errors.Is(ctx.Err(), context.Canceled):
 		health.RecordFailure(start, err)
-		return l.applyFailureRules(part, health.Outage(), api.AsProblem(err))
+		part.leftToRules = true
 	}
 	return reply, err
 }
@@ -56,29 +56,20 @@ func ruleTimeoutWithin(ctx context.Context) time.Duration {
 	return ruleTimeout
 }
 
-// applyFailureRules answers a part without its shard. Operations that no rule decides fail with cause.
-func (l *Limiter) applyFailureRules(part *batchPart, outage time.Duration, cause *api.Problem) ([]byte, error) {
-	var rb replyBuilder
-	dst := wire.BeginReply(nil, part.batch.N, api.Commit{})
-	failed := 0
-	for _, op := range part.batch.All() {
-		set := part.sets[op.Policy]
-		d := l.memory.ApplyFailureRule(set.Policy, &op, &set.SetInfo, outage)
-		if !d.Final() {
-			failed++
-			dst = appendError(dst, cause)
-			continue
-		}
-		res := rb.fromMemory(set, &d)
-		if op.Kind == wire.Peek {
-			res.Status = wire.StatusState
-		}
-		dst = wire.AppendResult(dst, res)
+// applyFailureRules decides the operations that were left to their failure rules. Those that no rule decides keep
+// the error of their part.
+func (l *Limiter) applyFailureRules(pl *plan) {
+	if !slices.ContainsFunc(pl.parts, func(part *batchPart) bool { return part.leftToRules }) {
+		return
 	}
-	if failed == part.batch.N {
-		return nil, cause
+	for i, op := range pl.batch.All() {
+		if it := &pl.items[i]; it.forShard() && pl.parts[it.part].leftToRules {
+			outage := l.senders.ForShard(it.shard).Breaker.Outage()
+			if d := l.memory.ApplyFailureRule(it.set.Policy, &op, &it.set.SetInfo, outage); d.Final() {
+				pl.setDecision(it, d)
+			}
+		}
 	}
-	return wire.FinishReply(dst, 0, rb.sets), nil
 }
 
 // maxPolicyBytes limits the size of the policies in an error. That is enough for a few hundred policies.
