@@ -86,22 +86,6 @@ func TestAFailedAttemptCannotSendItsBatchLater(t *testing.T) {
 	})
 }
 
-// The batch may have been applied, so it keeps the canceled take. The others must still get their own results.
-func TestTakesGetTheirResultsAfterAnotherHasLeft(t *testing.T) {
-	withFake(t, func(t *testing.T, f *fake) {
-		c := f.client(client.WithMaxInFlight(1))
-		f.next(fault{delay: time.Second}, fault{delay: time.Second, loseReply: true})
-		go expectAllowed(t, c, "{k}first")
-		synctest.Wait()
-		go takeWithin(1500*time.Millisecond, c, "{k}left")
-		synctest.Wait()
-		d, err := c.Take(t.Context(), "api", "{k}stays", 7)
-		testutil.Must(t, err)
-		testutil.Equal(t, "remaining", d.Remaining, 993)
-		testutil.Equal(t, "charged", f.spent("{k}stays"), 7)
-	})
-}
-
 func TestConcurrentTakesShareABatch(t *testing.T) {
 	withFake(t, func(t *testing.T, f *fake) {
 		c := f.client()

@@ -41,7 +41,6 @@ type fault struct {
 	delay       time.Duration // wait this long, or until the client leaves
 	problem     *api.Problem  // answer this, apply nothing
 	refuseItems api.Code      // answer each operation with this error, apply nothing
-	replayed    bool          // that answer is the stored reply to an earlier attempt
 	loseRequest bool          // break the connection, apply nothing
 	loseReply   bool          // apply, then break the connection
 }
@@ -180,11 +179,7 @@ func (f *fake) serveBatch(node int, r *http.Request) (*http.Response, error) {
 		if ft.refuseItems == api.Forbidden { // a node says this itself, so the reply names no log entry
 			return respond(wire.FinishReply(wire.AppendResult(wire.BeginReply(nil, 1, api.Commit{}), &refused), 0, nil))
 		}
-		reply := encodeReply(nil, slices.Repeat([]wire.Result{refused}, b.N)...)
-		if ft.replayed {
-			wire.MarkReplayed(reply)
-		}
-		return respond(reply)
+		return respond(encodeReply(nil, slices.Repeat([]wire.Result{refused}, b.N)...))
 	case ft.loseRequest:
 		return nil, io.ErrUnexpectedEOF
 	}

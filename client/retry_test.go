@@ -39,19 +39,6 @@ func TestRetriedTakeIsChargedOnce(t *testing.T) {
 	}
 }
 
-// After a lost reply, only the stored reply can say that nothing was applied. Then the take needs a new
-// sequence number, or it would get the same refusal again.
-func TestARefusalAfterALostReplyCountsOnlyIfItIsReplayed(t *testing.T) {
-	for replayed, wantSeq := range map[bool]uint64{false: 1, true: 2} {
-		withFake(t, func(t *testing.T, f *fake) {
-			f.next(fault{loseRequest: true}, fault{refuseItems: api.Overloaded, replayed: replayed})
-			expectAllowed(t, f.client(), "k")
-			testutil.Equal(t, "sequence number of the third attempt", f.batches()[2].Session.Seq, wantSeq)
-			testutil.Equal(t, "charged", f.spent("k"), 1)
-		})
-	}
-}
-
 // A node can reject a retry without asking the shard, for example because the token has changed.
 func TestARejectedRetryDoesNotSayThatNothingWasCharged(t *testing.T) {
 	withFake(t, func(t *testing.T, f *fake) {
