@@ -24,7 +24,7 @@ type batch struct {
 	atomic    bool
 	exclusive bool // other calls can't add parts
 
-	parts   []*part // including those that have returned
+	parts   []*part // with placeholders for those that have returned
 	waiting int     // parts that have not returned
 	items   int     // in parts
 	bytes   int     // of those items
@@ -77,10 +77,19 @@ func (b *batch) detach(p *part) {
 	b.waiting--
 }
 
+// remove detaches a part that returns before the others. Its call may reuse it, so a placeholder takes its place,
+// because the reply still has results for its items.
+func (b *batch) remove(p *part) {
+	b.detach(p)
+	b.parts[slices.Index(b.parts, p)] = &part{items: make([]*Item, len(p.items))}
+}
+
+func isPlaceholder(p *part) bool { return p.batch == nil }
+
 // waitingParts iterates over the parts that have not returned.
 func (b *batch) waitingParts(yield func(*part) bool) {
 	for _, p := range b.parts {
-		if p.batch != nil && !yield(p) {
+		if !isPlaceholder(p) && !yield(p) {
 			return
 		}
 	}
@@ -88,7 +97,7 @@ func (b *batch) waitingParts(yield func(*part) bool) {
 
 // encode encodes the request, without the parts that were withdrawn from the queue.
 func (b *batch) encode(session wire.Session) {
-	b.parts = slices.DeleteFunc(b.parts, func(p *part) bool { return p.batch == nil })
+	b.parts = slices.DeleteFunc(b.parts, isPlaceholder)
 	out := wire.Batch{Atomic: b.atomic, Session: session, Ops: make([]byte, 0, b.bytes)}
 	type policy struct{ name, inline string }
 	indexes := map[policy]int{} // into out.Policies
@@ -152,11 +161,11 @@ func (b *batch) deliver(r *wire.Reply, trusted bool) (delivered int, err error) 
 	}
 	var res wire.Result
 	for _, p := range b.parts {
-		for i := range p.items {
+		for _, it := range p.items {
 			if _, err := r.Next(&res); err != nil {
 				return delivered, err
 			}
-			if p.batch == nil || p.items[i].answered { // the items of a part that has returned are off limits
+			if isPlaceholder(p) || it.answered {
 				continue
 			}
 			var set *wire.SetInfo
@@ -168,9 +177,9 @@ func (b *batch) deliver(r *wire.Reply, trusted bool) (delivered int, err error) 
 					continue
 				}
 			}
-			p.items[i].answered = true
+			it.answered = true
 			delivered++
-			p.call.Receive(p.items[i], set, &res)
+			p.call.Receive(it, set, &res)
 		}
 	}
 	return delivered, err

@@ -63,6 +63,7 @@ type Call struct {
 	senders  *Senders
 	began    time.Time
 	items    []*Item     // point to Items
+	only     part        // saves an allocation if the call is not split
 	pending  []*part     // those that have not returned
 	returned chan *part  // has room for a part per item
 	timeout  *time.Timer // for Wait
@@ -104,10 +105,11 @@ func (all *Senders) Start(c *Call, began time.Time) {
 // addParts adds one part for each shard of the items to c.pending, and returns the new parts.
 func (c *Call) addParts(items []*Item) []*part {
 	old := len(c.pending)
-	if c.Atomic || len(items) == 1 {
+	if c.Atomic || len(c.Items) == 1 {
 		shard := c.senders.Cluster.Shard(items[0].Policy, &items[0].Op)
-		c.pending = append(c.pending, &part{call: c, sender: c.senders.ForShard(shard), items: items})
-		return c.pending[old:]
+		c.only = part{call: c, sender: c.senders.ForShard(shard), items: items}
+		c.pending = append(c.pending, &c.only)
+		return c.pending
 	}
 	for _, it := range items {
 		shard := c.senders.Cluster.Shard(it.Policy, &it.Op)
@@ -165,11 +167,11 @@ func (c *Call) takeBack(p *part) {
 		return
 	}
 	rest := slices.DeleteFunc(slices.Clone(p.items), func(it *Item) bool { return it.answered })
-	f := &p.failure
+	f := p.failure
 	f.Reason = cmp.Or(f.Reason, c.stopped, c.senders.Tasks.Context().Err())
 	if f.MaybeApplied || f.Rejection != nil || f.Reason != nil {
 		for _, it := range rest {
-			it.Failure = f
+			it.Failure = &f
 		}
 		return
 	}

@@ -98,7 +98,7 @@ func (s *Sender) handleError(b *batch, err error) {
 	for p := range b.waitingParts {
 		p.failure.LastErr = err
 		if !slices.ContainsFunc(p.items, isUnanswered) {
-			b.detach(p)
+			b.remove(p)
 			p.call.returned <- p
 		}
 	}
@@ -156,7 +156,8 @@ func (s *Sender) hasMoved(b *batch) bool {
 // returnParts returns the parts that are still in a batch.
 func (s *Sender) returnParts(b *batch, rejection *api.Problem, reason error) {
 	s.mu.Lock()
-	parts := slices.AppendSeq(make([]*part, 0, b.waiting), b.waitingParts)
+	parts := slices.DeleteFunc(b.parts, isPlaceholder)
+	b.parts = nil
 	for _, p := range parts {
 		p.failure.Rejection, p.failure.Reason = rejection, reason
 		b.detach(p)

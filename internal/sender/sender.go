@@ -168,7 +168,7 @@ func (s *Sender) withdraw(p *part, cause error) {
 	if !b.queued() && b.state == unsent { // the body has the part, so it must not go out
 		b.state = notApplied
 	}
-	b.detach(p)
+	b.remove(p)
 	if b.waiting == 0 {
 		s.abandon(b)
 	}
