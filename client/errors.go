@@ -158,10 +158,10 @@ func (c *Client) outageError(kind, lastErr, stopErr error) error {
 
 // requestError converts the results of [transport.Node.Do]. It returns nil if err is nil.
 func requestError(maybeApplied bool, err error) error {
-	switch p, isProblem := errors.AsType[*api.Problem](err); {
+	switch p, explained := errors.AsType[*api.Problem](err); {
 	case err == nil:
 		return nil
-	case isProblem:
+	case explained:
 		return problemError(p)
 	case maybeApplied:
 		return newError(ErrOutcomeUnknown, err, nil)

@@ -129,6 +129,21 @@ func TestErrorsSayWhatTheStoreExplains(t *testing.T) {
 	})
 }
 
+func TestANodeThatIsCutOffByTheTimeoutIsNotCalledSilent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newClient(t, []string{"n1"}, client.WithTimeout(time.Second),
+			withTransport(roundTripper(func(r *http.Request) (*http.Response, error) {
+				if time.Sleep(700 * time.Millisecond); r.Context().Err() != nil {
+					return nil, r.Context().Err()
+				}
+				return respond(api.NewProblem(api.NoLeader, "the catalog has no leader"))
+			})))
+		if _, err := c.Policies(t.Context()); err == nil || !strings.HasSuffix(err.Error(), "the catalog has no leader") {
+			t.Errorf("got %v, want only the node's explanation", err)
+		}
+	})
+}
+
 func TestWrongBaseURLFailsAtOnce(t *testing.T) {
 	f := newFake(t)
 	f.listen()

@@ -62,10 +62,13 @@ func (c *Client) doJSON(ctx context.Context, req *jsonRequest) (maybeApplied boo
 		for _, node := range c.dir.Nodes() {
 			maybeAppliedNow, err := c.tryJSON(ctx, node, req)
 			maybeApplied = maybeApplied || maybeAppliedNow
-			if err == nil || errors.As(err, new(*api.Problem)) && transport.IsPermanent(err) {
+			if err == nil || isProblem(err) && transport.IsPermanent(err) {
 				return maybeApplied, requestError(false, err)
 			}
-			if failures.Add(node, err); req.outOfTime(ctx) {
+			if ctx.Err() == nil || !isProblem(failures.Err()) { // don't blame a node that has had no time to explain
+				failures.Add(node, err)
+			}
+			if req.outOfTime(ctx) {
 				break
 			}
 		}
@@ -85,6 +88,9 @@ func (c *Client) doJSON(ctx context.Context, req *jsonRequest) (maybeApplied boo
 	}
 	return maybeApplied, timeout
 }
+
+// isProblem reports whether a node has explained err.
+func isProblem(err error) bool { return errors.As(err, new(*api.Problem)) }
 
 // tryJSON makes one attempt of doJSON.
 func (c *Client) tryJSON(ctx context.Context, node *transport.Node, req *jsonRequest) (maybeApplied bool, err error) {

@@ -73,6 +73,11 @@ func (c *Client) decideEach(ctx context.Context, items []sender.Item) ([]BatchRe
 	}
 	start, results := time.Now(), make([]BatchResult, len(items))
 	items = c.decideWithoutSending(items, results)
+	if countFitting(items) < len(items) { // no part may start after the timeout
+		var cancel context.CancelFunc
+		ctx, cancel = c.withTimeoutSince(ctx, start, false)
+		defer cancel()
+	}
 	for rest := items; len(rest) > 0; {
 		cl := c.newCall(start, rest[:countFitting(rest)], results)
 		cl.run(ctx, "batch")

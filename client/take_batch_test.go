@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -54,6 +55,18 @@ func TestLargeTakeBatchKeepsOrder(t *testing.T) {
 	if rs, err := c.TakeBatch(longDeadline(t), nil); len(rs) != 0 || err != nil {
 		t.Errorf("empty batch: got %+v, %v; want no results", rs, err)
 	}
+}
+
+func TestNoPartOfALargeBatchStartsAfterTheTimeout(t *testing.T) {
+	withFake(t, func(t *testing.T, f *fake) {
+		f.next(fault{delay: time.Second}, silence)
+		reqs := slices.Repeat([]client.Request{{Policy: "api", Key: "k"}}, 3*api.MaxBatch)
+		rs, err := f.client(client.WithTimeout(1500*time.Millisecond)).TakeBatch(t.Context(), reqs)
+		testutil.Must(t, err)
+		expectError(t, "the first part", rs[0].Err)
+		expectError(t, "the second part", rs[api.MaxBatch].Err, client.ErrOutcomeUnknown, context.DeadlineExceeded)
+		expectError(t, "the third part", rs[2*api.MaxBatch].Err, client.ErrUnavailable, context.DeadlineExceeded)
+	})
 }
 
 func takeBoth(ctx context.Context, c *client.Client, a, b string) ([]client.BatchResult, error) {
