@@ -66,7 +66,7 @@ type Call struct {
 	only     part        // saves an allocation if the call is not split
 	pending  []*part     // those that have not returned
 	returned chan *part  // has room for a part per item
-	timeout  *time.Timer // for Wait
+	timer    *time.Timer // for Wait
 	stopped  error       // if not nil, items are no longer submitted again
 }
 
@@ -125,17 +125,20 @@ func (c *Call) addParts(items []*Item) []*part {
 
 // Wait waits until each item has a result or a failure. It returns false if ctx ends or d passes first.
 func (c *Call) Wait(ctx context.Context, d time.Duration) (ended bool) {
-	if c.timeout == nil {
-		c.timeout = time.NewTimer(d)
-	} else {
-		c.timeout.Reset(d)
+	var timeout <-chan time.Time
+	if deadline, ok := ctx.Deadline(); !ok || time.Until(deadline) > d {
+		if c.timer == nil {
+			c.timer = time.NewTimer(d)
+		}
+		c.timer.Reset(d)
+		defer c.timer.Stop()
+		timeout = c.timer.C
 	}
-	defer c.timeout.Stop()
 	for len(c.pending) > 0 {
 		select {
 		case p := <-c.returned:
 			c.takeBack(p)
-		case <-c.timeout.C:
+		case <-timeout:
 			return false
 		case <-ctx.Done():
 			return false
