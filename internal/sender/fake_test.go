@@ -97,7 +97,8 @@ func (f *fakeCluster) record(b *wire.Batch) {
 // reply returns a reply to b. Each result that is not an error has the cost of its operation as its Remaining.
 func (r response) reply(b *wire.Batch) []byte {
 	commit := api.Commit{Shard: 1, Index: 1}
-	sets := [][]byte{wire.AppendSetInfo(nil, &wire.SetInfo{Policy: "p", Limits: []wire.LimitInfo{{Name: "l", Rate: 1, PerNS: 1e9, Burst: 9}}})}
+	limits := []wire.LimitInfo{{Name: "l", Rate: 1, PerNS: 1e9, Burst: 9}}
+	sets := [][]byte{wire.AppendSetInfo(nil, &wire.SetInfo{Policy: "p", Limits: limits})}
 	if r.byNode {
 		commit, sets = api.Commit{}, nil
 	}

@@ -11,31 +11,35 @@ import (
 	"github.com/rlstore/rlstore/internal/testutil"
 )
 
+type script = []response
+
 var lost = response{lost: true}
 
 // An operation gets a new sequence number only if it was certainly not applied.
 func TestWhatFollowsAnAttempt(t *testing.T) {
 	for name, c := range map[string]struct {
-		script        []response
+		script        script
 		sent, outcome string
 	}{
-		"no connection":               {[]response{{noConn: true}}, "2:k", "allowed"},
-		"the batch is refused":        {[]response{{batch: api.NoLeader}}, "1:k 2:k", "allowed"},
-		"the item is refused":         {[]response{{items: api.Overloaded}}, "1:k 2:k", "allowed"},
-		"the routes are outdated":     {[]response{{batch: api.CrossShard}}, "1:k 2:k", "allowed"},
-		"a new session is needed":     {[]response{{items: api.SessionStale}}, "1:k 1:k", "allowed"},
-		"the batch is rejected":       {[]response{{batch: api.Forbidden}}, "1:k", "rejected"},
-		"the item is rejected":        {[]response{{items: api.Forbidden, byNode: true}}, "1:k", "forbidden"},
-		"no response":                 {[]response{lost}, "1:k 1:k", "allowed"},
-		"the outcome is unknown":      {[]response{{batch: api.OutcomeUnknown}, {items: api.Internal}}, "1:k 1:k 1:k", "allowed"},
-		"a retry has no connection":   {[]response{lost, {noConn: true}}, "1:k 1:k", "allowed"},
-		"a retry is refused":          {[]response{lost, {batch: api.NoLeader}, {items: api.Overloaded}}, "1:k 1:k 1:k 1:k", "allowed"},
-		"a refusal is replayed":       {[]response{lost, {items: api.Overloaded, replayed: true}}, "1:k 1:k 2:k", "allowed"},
-		"a node rejects a retry":      {[]response{lost, {batch: api.Forbidden}}, "1:k 1:k", "unknown"},
-		"a node rejects its item":     {[]response{lost, {items: api.Forbidden, byNode: true}}, "1:k 1:k", "unknown"},
-		"the shard rejects its item":  {[]response{lost, {items: api.UnknownPolicy}}, "1:k 1:k", "unknown-policy"},
-		"a retry has a stale session": {[]response{lost, {items: api.SessionStale}}, "1:k 1:k", "unknown"},
-		"no response in time":         {[]response{{lost: true, wait: time.Minute + time.Second}}, "1:k", "unknown"},
+		"no connection":                {script{{noConn: true}}, "2:k", "allowed"},
+		"the batch is refused":         {script{{batch: api.NoLeader}}, "1:k 2:k", "allowed"},
+		"the item is refused":          {script{{items: api.Overloaded}}, "1:k 2:k", "allowed"},
+		"the routes are outdated":      {script{{batch: api.CrossShard}}, "1:k 2:k", "allowed"},
+		"a new session is needed":      {script{{items: api.SessionStale}}, "1:k 1:k", "allowed"},
+		"the batch is rejected":        {script{{batch: api.Forbidden}}, "1:k", "rejected"},
+		"the item is rejected":         {script{{items: api.Forbidden, byNode: true}}, "1:k", "forbidden"},
+		"no response":                  {script{lost}, "1:k 1:k", "allowed"},
+		"the outcome is unknown":       {script{{batch: api.OutcomeUnknown}}, "1:k 1:k", "allowed"},
+		"an item's outcome is unknown": {script{{items: api.Internal}}, "1:k 1:k", "allowed"},
+		"a retry has no connection":    {script{lost, {noConn: true}}, "1:k 1:k", "allowed"},
+		"a retry is refused":           {script{lost, {batch: api.NoLeader}}, "1:k 1:k 1:k", "allowed"},
+		"its item is refused":          {script{lost, {items: api.Overloaded}}, "1:k 1:k 1:k", "allowed"},
+		"a refusal is replayed":        {script{lost, {items: api.Overloaded, replayed: true}}, "1:k 1:k 2:k", "allowed"},
+		"a node rejects a retry":       {script{lost, {batch: api.Forbidden}}, "1:k 1:k", "unknown"},
+		"a node rejects its item":      {script{lost, {items: api.Forbidden, byNode: true}}, "1:k 1:k", "unknown"},
+		"the shard rejects its item":   {script{lost, {items: api.UnknownPolicy}}, "1:k 1:k", "unknown-policy"},
+		"a retry has a stale session":  {script{lost, {items: api.SessionStale}}, "1:k 1:k", "unknown"},
+		"no response in time":          {script{{lost: true, wait: time.Minute + time.Second}}, "1:k", "unknown"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withCluster(t, c.script, func(t *testing.T, f *fakeCluster) {
@@ -51,16 +55,16 @@ func TestWhatFollowsAnAttempt(t *testing.T) {
 func TestACallerLeavesItsBatch(t *testing.T) {
 	const s = time.Second // the caller leaves after one
 	for name, c := range map[string]struct {
-		script        []response
+		script        script
 		sent, outcome string
 	}{
-		"in the queue":          {[]response{{wait: 2 * s}}, "1:first 2:stays", "not applied"},
-		"before the first byte": {[]response{{wait: s / 2}, {connect: s}}, "1:first 3:stays", "not applied"},
-		"while it is sent":      {[]response{{wait: s / 2}, {wait: s}}, "1:first 2:leaves,stays", "unknown"},
+		"in the queue":          {script{{wait: 2 * s}}, "1:first 2:stays", "not applied"},
+		"before the first byte": {script{{wait: s / 2}, {connect: s}}, "1:first 3:stays", "not applied"},
+		"while it is sent":      {script{{wait: s / 2}, {wait: s}}, "1:first 2:leaves,stays", "unknown"},
 		"after a lost reply": {
-			[]response{{wait: s / 2}, lost, {connect: s}}, "1:first 2:leaves,stays 2:leaves,stays", "unknown"},
+			script{{wait: s / 2}, lost, {connect: s}}, "1:first 2:leaves,stays 2:leaves,stays", "unknown"},
 		"after a refusal": {
-			[]response{{wait: s/2 - time.Millisecond}, {wait: s / 2, batch: api.NoLeader}},
+			script{{wait: s/2 - time.Millisecond}, {wait: s / 2, batch: api.NoLeader}},
 			"1:first 2:leaves,stays 3:stays", "not applied"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -78,7 +82,7 @@ func TestACallerLeavesItsBatch(t *testing.T) {
 
 // Each refusal sends the items back to their calls, but the pauses must still grow.
 func TestRefusalsBackOff(t *testing.T) {
-	withCluster(t, slices.Repeat([]response{{batch: api.NoLeader}}, 1000), func(t *testing.T, f *fakeCluster) {
+	withCluster(t, slices.Repeat(script{{batch: api.NoLeader}}, 1000), func(t *testing.T, f *fakeCluster) {
 		testutil.Equal(t, "outcome", f.take("k")(time.Second), "not applied")
 		if n := len(f.sent); n > 15 {
 			t.Errorf("%d attempts in a second, want at most 15", n)
@@ -87,7 +91,8 @@ func TestRefusalsBackOff(t *testing.T) {
 }
 
 func TestAProbeFailsUntilTheShardAnswers(t *testing.T) {
-	withCluster(t, []response{{lost: true, wait: 2 * backgroundTimeout}, {items: api.NotFound}}, func(t *testing.T, f *fakeCluster) {
+	silentThenBack := script{{lost: true, wait: 2 * backgroundTimeout}, {items: api.NotFound}}
+	withCluster(t, silentThenBack, func(t *testing.T, f *fakeCluster) {
 		testutil.Equal(t, "the first probe fails", f.ForShard(1).probe() != nil, true)
 		time.Sleep(time.Minute)
 		testutil.Must(t, f.ForShard(1).probe())
