@@ -54,7 +54,8 @@ func (f *fakeCluster) Reroute(context.Context, uint32, error) {}
 
 // NewBreaker returns a breaker that neither opens nor probes during a test.
 func (f *fakeCluster) NewBreaker(_ uint32, probe func() error) *breaker.Breaker {
-	return breaker.New(f.Tasks, breaker.Config{Delay: 24 * time.Hour, Probe: probe, Now: func() time.Duration { return 0 }})
+	now := func() time.Duration { return 0 }
+	return breaker.New(f.Tasks, breaker.Config{Delay: 24 * time.Hour, Probe: probe, Now: now})
 }
 
 func (f *fakeCluster) Send(_ context.Context, _ uint32, r Request) (*wire.Reply, error) {
