@@ -40,13 +40,13 @@ type batch struct {
 	refusedByShard bool // the shard responds, but has refused items for now
 }
 
-// state says whether the shard may have applied the items of a batch that have no result. It only moves forward.
+// state says whether the shard may have applied the items of a batch that have no result.
 type state int
 
 const (
-	// unsent means that no byte has gone out yet.
-	unsent state = iota
-	// maybeApplied lasts from the first byte until the first attempt is refused, or the shard replays a refusal.
+	// ready means that no attempt has gone out yet, or that nodes have refused them all for now.
+	ready state = iota
+	// maybeApplied lasts from an attempt's first byte until that attempt is refused, or the shard replays a refusal.
 	maybeApplied
 	// notApplied is final: the batch must no longer go out, because its callers rely on that.
 	notApplied

@@ -6,11 +6,12 @@
 //
 // # Retries
 //
-// After an attempt, each operation of a batch is in one of three states:
+// After an attempt, each operation of a batch is in one of these states:
 //
 //   - It has a result, or was rejected for good. It is done.
-//   - It was certainly not applied. The sender pauses, and returns it to its [Call], which submits it again. It
-//     then becomes part of a new batch, possibly for another shard.
+//   - The whole batch was refused for now, or didn't go out. The sender pauses, and sends the same bytes again.
+//   - It was not applied, and repeating the batch won't help. The sender pauses, and returns it to its [Call], which
+//     submits it again. It then becomes part of a new batch, possibly for another shard.
 //   - It may have been applied. The sender pauses, and sends the same bytes again, until the shard answers. If the
 //     sender or the call gives up, the outcome is unknown. The operation never becomes part of another batch.
 //

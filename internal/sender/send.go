@@ -29,18 +29,18 @@ var (
 	errRetriedTooLong = errors.New("the batch was repeated for too long")
 )
 
-// send sends a batch, and repeats it for as long as it may have been applied. Its results are for the [Failure] of
+// send sends a batch, and repeats it until its state is notApplied. Its results are for the [Failure] of
 // the unanswered items. ctx ends if all parts are withdrawn, the senders are closed, or RetryFor has passed.
 func (s *Sender) send(ctx context.Context, b *batch) (rejection *api.Problem, reason error) {
 	var retries backoff.Backoff
-	for isRetry := false; ctx.Err() == nil; isRetry = true {
-		inDoubt, err := s.attempt(ctx, b, isRetry)
+	for ctx.Err() == nil {
+		state, err := s.attempt(ctx, b)
 		switch {
 		case err == nil, errors.Is(err, ErrStopped):
 			return nil, nil
-		case isFinal(err) && (inDoubt || !needsNewBatch(b, api.AsProblem(err))):
+		case isFinal(err) && (state == maybeApplied || !needsNewBatch(b, api.AsProblem(err))):
 			return api.AsProblem(err), nil
-		case !inDoubt: // the calls submit their items again at once, so the pause must come first
+		case state == notApplied: // the calls submit their items again at once, so the pause must come first
 			s.pause(ctx, &s.refusals, err)
 			return nil, nil
 		}
@@ -52,13 +52,16 @@ func (s *Sender) send(ctx context.Context, b *batch) (rejection *api.Problem, re
 	return nil, errRetriedTooLong
 }
 
-// attempt sends a batch once, and delivers the results. If some items still have none, err says why, and inDoubt
-// reports whether they may have been applied.
-func (s *Sender) attempt(ctx context.Context, b *batch, isRetry bool) (inDoubt bool, err error) {
+// attempt sends a batch once, delivers the results, and returns the batch's new state. If some items still have no
+// result, the error says why.
+func (s *Sender) attempt(ctx context.Context, b *batch) (state, error) {
+	s.mu.Lock()
+	inDoubt, ended := b.state == maybeApplied, false // inDoubt is about earlier attempts
+	s.mu.Unlock()
 	begin := func() bool {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		return b.begin()
+		return !ended && b.begin()
 	}
 	reply, err := s.all.Cluster.Send(ctx, s.shard, Request{Body: b.body, Traces: b.traces, Begin: begin})
 	fromShard, replayed := err == nil && isFromShard(reply), err == nil && reply.Replayed
@@ -67,14 +70,20 @@ func (s *Sender) attempt(ctx context.Context, b *batch, isRetry bool) (inDoubt b
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	ended = true
+	refusedForNow := isRefusal(err) && !isFinal(err) // the whole batch
 	if err == nil {
 		var delivered int
-		if delivered, err = b.deliver(reply, fromShard || !isRetry); delivered > 0 {
+		if delivered, err = b.deliver(reply, fromShard || !inDoubt); delivered > 0 {
 			s.refusals = backoff.Backoff{}
 		}
 	}
-	// The refusal of a retry says nothing about the earlier attempts, unless it is the stored reply to one of them.
-	if b.state == unsent || isRefusal(err) && (!isRetry || replayed) {
+	switch {
+	case b.state == notApplied: // a caller left before the first byte
+	case inDoubt && !replayed: // only the stored reply says what happened to the earlier attempts
+	case refusedForNow: // keep the sequence number, in case a proxy has sent the request to another node first
+		b.state = ready
+	case isRefusal(err):
 		b.state, b.refusedByShard = notApplied, fromShard
 	}
 	if err == nil {
@@ -82,7 +91,7 @@ func (s *Sender) attempt(ctx context.Context, b *batch, isRetry bool) (inDoubt b
 	} else if ctx.Err() == nil && !errors.Is(err, ErrStopped) {
 		s.handleError(b, err)
 	}
-	return b.state == maybeApplied, err
+	return b.state, err
 }
 
 // isFromShard reports whether a reply shows that the shard works. A node needs no shard to reject an invalid
@@ -158,6 +167,9 @@ func (s *Sender) returnParts(b *batch, rejection *api.Problem, reason error) {
 	s.mu.Lock()
 	parts := slices.DeleteFunc(b.parts, isPlaceholder)
 	b.parts = nil
+	if b.state != maybeApplied {
+		reason = nil // so the calls try again
+	}
 	for _, p := range parts {
 		p.failure.Rejection, p.failure.Reason = rejection, reason
 		b.detach(p)

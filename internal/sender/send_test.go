@@ -15,14 +15,16 @@ type script = []response
 
 var lost = response{lost: true}
 
-// An operation gets a new sequence number only if it was certainly not applied.
+// An operation gets a new sequence number only if it was certainly not applied. A refusal of the whole batch is not
+// certain enough, because a proxy may have sent the request to another node first.
 func TestWhatFollowsAnAttempt(t *testing.T) {
 	for name, c := range map[string]struct {
 		script        script
 		sent, outcome string
 	}{
-		"no connection":                {script{{noConn: true}}, "2:k", "allowed"},
-		"the batch is refused":         {script{{batch: api.NoLeader}}, "1:k 2:k", "allowed"},
+		"no connection":                {script{{noConn: true}}, "1:k", "allowed"},
+		"the batch is refused":         {script{{batch: api.NoLeader}}, "1:k 1:k", "allowed"},
+		"refused, then rejected":       {script{{batch: api.NoLeader}, {batch: api.Forbidden}}, "1:k 1:k", "rejected"},
 		"the item is refused":          {script{{items: api.Overloaded}}, "1:k 2:k", "allowed"},
 		"the routes are outdated":      {script{{batch: api.CrossShard}}, "1:k 2:k", "allowed"},
 		"a new session is needed":      {script{{items: api.SessionStale}}, "1:k 1:k", "allowed"},
@@ -80,14 +82,16 @@ func TestACallerLeavesItsBatch(t *testing.T) {
 	}
 }
 
-// Each refusal sends the items back to their calls, but the pauses must still grow.
+// The pauses must grow, even if each refusal sends the items back to their calls.
 func TestRefusalsBackOff(t *testing.T) {
-	withCluster(t, slices.Repeat(script{{batch: api.NoLeader}}, 1000), func(t *testing.T, f *fakeCluster) {
-		testutil.Equal(t, "outcome", f.take("k")(time.Second), "not applied")
-		if n := len(f.sent); n > 15 {
-			t.Errorf("%d attempts in a second, want at most 15", n)
-		}
-	})
+	for _, refusal := range []response{{batch: api.NoLeader}, {items: api.NoLeader}} {
+		withCluster(t, slices.Repeat(script{refusal}, 1000), func(t *testing.T, f *fakeCluster) {
+			testutil.Equal(t, "outcome", f.take("k")(time.Second), "not applied")
+			if n := len(f.sent); n > 15 {
+				t.Errorf("%d attempts in a second, want at most 15", n)
+			}
+		})
+	}
 }
 
 func TestAProbeFailsUntilTheShardAnswers(t *testing.T) {

@@ -165,7 +165,7 @@ func (s *Sender) withdraw(p *part, cause error) {
 		s.mu.Unlock()
 		return
 	}
-	if !b.queued() && b.state == unsent { // the body has the part, so it must not go out
+	if !b.queued() && b.state == ready { // the body has the part, so it must not go out
 		b.state = notApplied
 	}
 	b.remove(p)
