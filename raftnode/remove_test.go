@@ -63,6 +63,9 @@ func TestANodeThatWasRemovedWhileItWasDownCannotComeBack(t *testing.T) {
 	c.mustRemove(0, "n3")
 	c.open(2)
 	c.awaitCheck(2, "member", "was removed")
+	if nodes := c.nodes[2].Cluster().Nodes; len(nodes) != 2 {
+		t.Errorf("the removed node lists %+v, want only the two others", nodes)
+	}
 	c.awaitForgotten(0, "n3")
 	c.awaitForgotten(1, "n3")
 	c.close(2)

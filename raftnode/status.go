@@ -72,6 +72,9 @@ func (n *Node) Cluster() api.Cluster {
 		members, cluster.Waiting = n.peers.Others(), []api.MemberRequest{n.self.Request()}
 	default:
 		members = catalog.Members()
+		if n.RemovalRecorded() { // the entry that removes it from the catalog's group may never reach it
+			members = slices.DeleteFunc(members, func(m member.Member) bool { return m.ID == n.self.ID })
+		}
 		for _, m := range n.peers.NewNodes() {
 			if n.needsApproval(catalog, m) {
 				cluster.Waiting = append(cluster.Waiting, m.Request())
