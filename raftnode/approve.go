@@ -48,26 +48,26 @@ func (n *Node) AddMember(ctx context.Context, name, raftAddr, httpURL string) er
 	if err != nil {
 		return err
 	}
-	if raftAddr != "" {
-		m, err := n.awaitNodeAt(ctx, raftAddr)
+	want := api.MemberRequest{ID: name, Raft: raftAddr, HTTP: httpURL}
+	if raftAddr == "" {
+		waiting, err := n.awaitJoinRequest(ctx, name)
 		if err != nil {
+			if _, ok := catalog.MemberNamed(name); ok {
+				return nil // it was approved before
+			}
 			return err
 		}
-		if m.Request() != (api.MemberRequest{ID: name, Raft: raftAddr, HTTP: httpURL}) {
-			return api.NewProblem(api.InvalidRequest,
-				"the node at %s has another name or address: it is %s at %s and %s",
-				raftAddr, m.ID, m.Raft, m.HTTP)
-		}
-		return n.addToAllGroups(ctx, m)
+		want = waiting.Request() // it can reach this node, but its own address may be wrong
 	}
-	m, err := n.awaitJoinRequest(ctx, name)
-	if err == nil {
-		return n.addToAllGroups(ctx, m)
+	m, err := n.awaitNodeAt(ctx, want.Raft)
+	if err != nil {
+		return err
 	}
-	if _, ok := catalog.MemberNamed(name); ok {
-		return nil // it was approved before
+	if m.Request() != want {
+		return api.NewProblem(api.InvalidRequest,
+			"the node at %s has another name or address: it is %s at %s and %s", want.Raft, m.ID, m.Raft, m.HTTP)
 	}
-	return err
+	return n.addToAllGroups(ctx, m)
 }
 
 // addToAllGroups asks the leader of every group to add m.

@@ -72,3 +72,16 @@ func TestANodeWaitsUntilItIsApproved(t *testing.T) {
 		t.Error("n3 is a member, but is still listed as waiting")
 	}
 }
+
+// A node can ask to join although nobody can connect to it, for example with a wrong --raft-advertise.
+func TestAnUnreachableNodeIsNotApproved(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 1, needsApproval)
+	const wrong = "127.0.0.1:1"
+	c.open(1, joining(c.addrs[0]), func(cfg *Config) { cfg.RaftAdvertise = wrong })
+	first := c.nodes[0]
+	testutil.Eventually(t, "n2 waits", func() bool { return len(first.Cluster().Waiting) == 1 })
+	checkRefused(t, api.Conflict, "can't add the node at "+wrong,
+		func() error { return first.AddMember(t.Context(), "n2", "", "") })
+	testutil.Equal(t, "the number of members", len(first.Cluster().Nodes), 1)
+}
