@@ -31,7 +31,8 @@ func (n *Node) Send(ctx context.Context, b sender.Request, forward bool) (*wire.
 		return nil, err
 	}
 	defer resp.Body.Close()
-	if canStream && resp.Header.Get("Upgrade") == wire.StreamProtocol {
+	// The node also offers a stream with an error. But after one, such as a rejected token, it would be of no use.
+	if canStream && resp.StatusCode == http.StatusOK && resp.Header.Get("Upgrade") == wire.StreamProtocol {
 		n.addStream()
 	}
 	body, err := readBody(resp)

@@ -28,8 +28,9 @@ import (
 type testServer struct {
 	*httpapi.Server
 	*rltest.Store
-	addr    string
-	writing sync.RWMutex // lock it to hold back all responses
+	addr     string
+	writing  sync.RWMutex // lock it to hold back all responses
+	accepted atomic.Int64 // connections
 }
 
 func startServer(t *testing.T) *testServer {
@@ -37,19 +38,20 @@ func startServer(t *testing.T) *testServer {
 	testutil.Must(t, err)
 	s := &testServer{Store: rltest.New(t, "{name: api, limits: [{rate: 1, per: 1h, burst: 100}]}"), addr: l.Addr().String()}
 	s.Server = httpapi.NewServer(s.Store, slog.New(slog.DiscardHandler))
-	go s.Serve(gatedListener{l, &s.writing})
+	go s.Serve(gatedListener{l, s})
 	t.Cleanup(s.Server.Close)
 	return s
 }
 
 type gatedListener struct {
 	net.Listener
-	gate *sync.RWMutex
+	server *testServer
 }
 
 func (l gatedListener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
-	return gatedConn{c, l.gate}, err
+	l.server.accepted.Add(1)
+	return gatedConn{c, &l.server.writing}, err
 }
 
 type gatedConn struct {
@@ -175,6 +177,21 @@ func TestAStreamFollowsTokenChanges(t *testing.T) {
 		t.Errorf("with a revoked token: got %v, want the problem unauthorized", err)
 	}
 	expectRemaining(t, admin, 98)
+}
+
+// A stream ends when its token is rejected, so each batch would cost the node a new connection.
+func TestARejectedTokenOpensNoStreams(t *testing.T) {
+	s := startServer(t)
+	s.Token(api.RoleAdmin) // enables auth
+	n := newNode(t, s.addr, transport.Config{Token: "wrong"})
+	for range 200 {
+		if _, _, err := take(t.Context(), n, true); api.AsProblem(err).Code != api.Unauthorized {
+			t.Fatalf("got %v, want the problem unauthorized", err)
+		}
+	}
+	if got := s.accepted.Load(); got > 10 {
+		t.Errorf("200 rejected batches opened %d connections", got)
+	}
 }
 
 // Some proxies pass on the node's offer, but not the client's request for a stream.
