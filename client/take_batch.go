@@ -79,7 +79,7 @@ func (c *Client) decideEach(ctx context.Context, items []sender.Item) ([]BatchRe
 		defer cancel()
 	}
 	for rest := items; len(rest) > 0; {
-		cl := c.newCall(start, rest[:countFitting(rest)], results)
+		cl := c.newCall(time.Now(), rest[:countFitting(rest)], results) // earlier parts must not use up its timeout
 		cl.run(ctx, "batch")
 		rest = rest[len(cl.Items):]
 	}

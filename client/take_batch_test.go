@@ -69,6 +69,21 @@ func TestNoPartOfALargeBatchStartsAfterTheTimeout(t *testing.T) {
 	})
 }
 
+// The store answers each part in time, so there is no outage, even if all parts together outlast the timeout.
+func TestFailureRulesDoNotDecideALargeBatchThatTakesLong(t *testing.T) {
+	withStore(t, rules, func(t *testing.T, store *rltest.Store) {
+		c := newClient(t, []string{"n0"}, withTransport(slow(store, 300*time.Millisecond)), client.WithTimeout(time.Second))
+		_, err := c.Peek(longDeadline(t), "open", "k")
+		testutil.Must(t, err)
+		reqs := slices.Repeat([]client.Request{{Policy: "open", Key: "k"}}, 3*api.MaxBatch)
+		rs, err := c.TakeBatch(longDeadline(t), reqs)
+		testutil.Must(t, err)
+		for i := 0; i < len(rs); i += api.MaxBatch {
+			testutil.Equal(t, fmt.Sprint("the source of result ", i), rs[i].Source, api.SourceStore)
+		}
+	})
+}
+
 func takeBoth(ctx context.Context, c *client.Client, a, b string) ([]client.BatchResult, error) {
 	return c.TakeBatch(ctx, []client.Request{{Policy: "api", Key: a}, {Policy: "api", Key: b}}, client.Atomic())
 }
