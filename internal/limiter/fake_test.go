@@ -43,8 +43,9 @@ type fakeNode struct {
 	*Limiter
 	id string
 
-	removed  atomic.Bool
-	outdated atomic.Bool // its copy of the catalog
+	removed     atomic.Bool
+	outdated    atomic.Bool // its copy of the catalog
+	lacksPolicy string      // that copy doesn't have this policy
 
 	wrongLeader map[uint32]string // by shard; Leader returns each only once
 }
@@ -122,8 +123,11 @@ func (c *fakeCluster) putPolicy(name, doc string) {
 	c.sets[name] = policy.Resolve(&p)
 }
 
-func (c *fakeCluster) Policy(name string) (*policy.LimitSet, bool) {
-	s, ok := c.sets[name]
+func (n *fakeNode) Policy(name string) (*policy.LimitSet, bool) {
+	if name == n.lacksPolicy {
+		return nil, false
+	}
+	s, ok := n.sets[name]
 	return s, ok
 }
 

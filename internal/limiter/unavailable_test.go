@@ -189,6 +189,23 @@ func TestABreakerStaysOpenForItsOwnShardEvenIfThePolicyIsDeleted(t *testing.T) {
 	})
 }
 
+// A leader refuses a policy that it doesn't know, until its catalog is current. The shard works all the same.
+func TestARefusedSyncDoesNotKeepTheBreakerOpen(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *fakeCluster) {
+		c.n2.outdated.Store(true)
+		c.n2.lacksPolicy = "soft"
+		c.n1.run(take("soft", k2)).want("allowed 99 by soft")
+		byRule := 0
+		for range 20 {
+			time.Sleep(3 * time.Second)
+			byRule += c.n1.sources(take("open", k2), 1, 0)["open"]
+		}
+		if byRule > 5 { // each refusal may open the breaker until the next probe
+			t.Errorf("the failure rule decided %d of 20 takes, want at most 5", byRule)
+		}
+	})
+}
+
 func TestARedirectIsNoOutage(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *fakeCluster) {
 		c.n1.askWith(t.Context(), batchOf(take("open", k2)), Options{NoForward: true}).want("failed: not-leader")

@@ -3,7 +3,7 @@ package sender
 import (
 	"cmp"
 	"context"
-	"time"
+	"errors"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -11,6 +11,8 @@ import (
 
 // probe returns an error if the shard doesn't answer. It renews a permit that doesn't exist: that changes nothing
 // and needs no policy, but only the shard can answer it.
+//
+// It bypasses the queue, because the batches there may be stuck for reasons of their own.
 func (s *Sender) probe() error {
 	op := wire.Op{Kind: wire.RenewPermit, Hold: &wire.Hold{ID: wire.RandomHoldID(""), TTLMS: 1}}
 	for slot := range uint16(api.Slots) {
@@ -18,13 +20,15 @@ func (s *Sender) probe() error {
 			break
 		}
 	}
-	c := &Call{Items: []Item{{Op: op}}, Receive: func(*Item, *wire.SetInfo, *wire.Result) {}, ignoreBreaker: true}
-	s.all.Start(c, time.Now())
-	if !c.Wait(context.Background(), backgroundTimeout) {
-		c.Stop(context.DeadlineExceeded)
+	it := &Item{Op: op}
+	p := &part{call: &Call{Receive: func(*Item, *wire.SetInfo, *wire.Result) {}}, items: []*Item{it}}
+	ctx, cancel := context.WithTimeout(s.all.Tasks.Context(), backgroundTimeout)
+	defer cancel()
+	b := &batch{cancel: cancel}
+	b.add(p, it.Size())
+	b.encode(wire.Session{})
+	if rejection, reason := s.send(ctx, b); it.answered || rejection != nil || errors.Is(reason, errMoved) {
+		return nil
 	}
-	if f := c.Items[0].Failure; f != nil && f.Rejection == nil {
-		return cmp.Or(f.LastErr, f.Reason)
-	}
-	return nil
+	return cmp.Or(p.failure.LastErr, context.DeadlineExceeded)
 }
