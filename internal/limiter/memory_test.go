@@ -77,6 +77,17 @@ func TestRetriedSyncIsChargedOnce(t *testing.T) {
 	}
 }
 
+func TestTheLastSyncWaitsForANewLeader(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *fakeCluster) {
+		c.removeLeaders()
+		c.n1.run(take("open", k1)).want(allowedByRule) // opens the breaker
+		c.n1.sources(take("soft", k1), 30, 0)
+		time.AfterFunc(500*time.Millisecond, func() { c.setLeader(1, "n1") })
+		c.n1.StopLeasing(within(t, time.Second))
+		c.n1.stalePeek("soft", k1).want("state 70")
+	})
+}
+
 // The test also fails if a goroutine remains, because synctest waits for all of them.
 func TestCloseSendsNothingMore(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *fakeCluster) {

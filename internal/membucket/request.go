@@ -14,13 +14,13 @@ import (
 type StoreRequest struct {
 	Policy string
 	Ops    []wire.Op
+	Final  bool // its key's entry has ended, so if it fails, no later request reports its tokens
 
 	entry       *entry
 	createdAt   int64
 	ended       []endedLease // reported by the first operations
 	leaseOrSync int          // index in Ops of the lease or the last sync; -1 if there is none
 	need        int64        // the smallest lease that helps
-	final       bool         // the sync of an ended bucket; if it fails, it is not repeated
 	done        chan struct{}
 
 	// The answers.
@@ -34,7 +34,8 @@ type StoreRequest struct {
 func (e *entry) newRequest(now int64, ended []endedLease) *StoreRequest {
 	e.table.countRequests(1)
 	r := &StoreRequest{
-		Policy: e.policy, entry: e, createdAt: now, leaseOrSync: -1, ended: ended, done: make(chan struct{}),
+		Policy: e.policy, Final: e.ended,
+		entry: e, createdAt: now, leaseOrSync: -1, ended: ended, done: make(chan struct{}),
 	}
 	for _, l := range ended {
 		r.Ops = append(r.Ops, wire.Op{Kind: wire.CommitReservation, Cost: l.spent, Hold: &wire.Hold{ID: l.id}})

@@ -79,7 +79,6 @@ func (e *entry) checkSoft(now int64) int64 {
 // sync charges spent tokens to the store's bucket. e.mu is held, and e.pending is nil.
 func (e *entry) sync(now, spent int64) {
 	r := e.newRequest(now, nil)
-	r.final = e.ended
 	// An operation charges at most [api.MaxCost].
 	for {
 		n := min(spent, api.MaxCost)
@@ -103,7 +102,7 @@ func (e *entry) handleSyncResult(now int64, r *StoreRequest) {
 	e.soft.restoreSpent(failed)
 	switch {
 	case e.ended:
-		if !r.final {
+		if !r.Final {
 			e.finalSync(now)
 		}
 	case r.rejected || r.state != nil && !e.matchesPolicy(r.state.Set):

@@ -58,7 +58,7 @@ type Call struct {
 	// retain set or res.
 	Receive func(it *Item, set *wire.SetInfo, res *wire.Result)
 
-	ignoreBreaker bool // for probes
+	ignoreBreaker bool // for a request that has no second chance
 
 	senders  *Senders
 	began    time.Time
