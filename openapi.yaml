@@ -1878,7 +1878,7 @@ components:
         leader: {type: string, description: "for not-leader: base URL of the leader"}
         shard: {type: integer, minimum: 0}
         slot_map_version: {type: integer, minimum: 0}
-        policies: {type: string, format: byte, description: "for binary batches: the policies, so that the client can follow on_unavailable; encoded as in internal/wire/setinfo_encoding.go"}
+        policies: {type: string, format: byte, description: "for binary batches: the policies, so that the client can follow on_unavailable; encoded as in internal/wire/limitset_encoding.go"}
     Code:
       description: The kind of problem; see docs/http-api.md
       enum:

@@ -48,11 +48,11 @@ func TestBreakerFailsCallsWithNewPolicyAtOnce(t *testing.T) {
 		c := f.client()
 		f.always(silence)
 		c.Take(t.Context(), "api", "k", 1) // opens the breaker
-		external := wire.External(wire.EnvoyPolicy, wire.LimitInfo{Rate: 1, PerNS: int64(time.Second), Burst: 1})
+		external := wire.External(wire.EnvoyPolicy, wire.Limit{Rate: 1, PerNS: int64(time.Second), Burst: 1})
 		for policy, wait := range map[string]time.Duration{"new": 2 * time.Second, external: 0} { // no node would send the latter
 			start := time.Now()
 			for range 100 {
-				answer := c.Decide(t.Context(), []adapter.Call{{Policy: policy, Op: wire.Op{Key: "k", Cost: 1}}})[0]
+				answer := c.Decide(t.Context(), []adapter.Request{{Policy: policy, Op: wire.Op{Key: "k", Cost: 1}}})[0]
 				expectError(t, policy, answer.Err, client.ErrUnavailable)
 			}
 			testutil.Equal(t, policy+": wait", time.Since(start), wait)

@@ -82,7 +82,7 @@ type extraResults struct {
 }
 
 // receive records an item's result. Senders call it concurrently, but for different items.
-func (cl *storeCall) receive(it *sender.Item, set *wire.SetInfo, r *wire.Result) {
+func (cl *storeCall) receive(it *sender.Item, set *wire.LimitSet, r *wire.Result) {
 	if r.Status == wire.StatusError {
 		cl.results[it.Index].Err = problemError(r.Problem())
 		return
@@ -112,7 +112,7 @@ func (cl *storeCall) receive(it *sender.Item, set *wire.SetInfo, r *wire.Result)
 }
 
 // fill sets all fields of s that describe the policy's limits and mode.
-func (s *State) fill(set *wire.SetInfo, r *wire.Result, peek bool) {
+func (s *State) fill(set *wire.LimitSet, r *wire.Result, peek bool) {
 	tightest := limitState(&set.Limits[r.Binding], r.Limits[r.Binding])
 	s.LimitName, s.Limit, s.Remaining = tightest.Name, tightest.Limit, tightest.Remaining
 	s.RetryAfter, s.ResetAfter, s.Window = tightest.RetryAfter, tightest.ResetAfter, tightest.Window
@@ -130,7 +130,7 @@ func (s *State) fill(set *wire.SetInfo, r *wire.Result, peek bool) {
 	}
 }
 
-func limitState(l *wire.LimitInfo, v wire.LimitValues) LimitState {
+func limitState(l *wire.Limit, v wire.LimitValues) LimitState {
 	return LimitState{
 		Name: l.Name, Unit: l.Unit, Limit: l.Burst, Remaining: v.Remaining,
 		RetryAfter: wire.FromMicros(v.RetryAfterUS), ResetAfter: wire.FromMicros(v.ResetAfterUS), Window: l.Window(),

@@ -18,11 +18,11 @@ import (
 // FuzzReply passes any bytes as the reply to a batch with several kinds of operations. The client must not
 // panic, and must not report a result unless the reply has it.
 func FuzzReply(f *testing.F) {
-	var calls []adapter.Call
+	var calls []adapter.Request
 	for _, kind := range []wire.Kind{wire.Take, wire.Take, wire.Peek, wire.Refund, wire.Reset} {
-		calls = append(calls, adapter.Call{Policy: "no-reply-has-a-failure-rule-for-this", Op: wire.Op{Kind: kind, Key: "k", Cost: 1}})
+		calls = append(calls, adapter.Request{Policy: "no-reply-has-a-failure-rule-for-this", Op: wire.Op{Kind: kind, Key: "k", Cost: 1}})
 	}
-	sets := [][]byte{wire.AppendSetInfo(nil, &wire.SetInfo{Policy: "p", Revision: 3, Limits: []wire.LimitInfo{
+	sets := [][]byte{wire.AppendLimitSet(nil, &wire.LimitSet{Policy: "p", Revision: 3, Limits: []wire.Limit{
 		{Name: "a", Rate: 1, PerNS: 1e9, Burst: 10}, {Name: "b", Rate: 1, PerNS: 1e9, Burst: 20},
 	}})}
 	result := func(s wire.Status) wire.Result { return wire.Result{Status: s, Limits: make([]wire.LimitValues, 2)} }

@@ -70,11 +70,11 @@ func refusedClient(t *testing.T, store *rltest.Store, policy string, problem *ap
 // refusingNode is a node with one policy. Its log fails all batches with problem.
 type refusingNode struct {
 	*memnode.Node
-	set     *policy.LimitSet
+	set     *policy.Resolved
 	problem *api.Problem
 }
 
-func (n refusingNode) Policy(string) (*policy.LimitSet, bool) { return n.set, true }
+func (n refusingNode) Policy(string) (*policy.Resolved, bool) { return n.set, true }
 
 func (n refusingNode) Submit(_ uint32, p *limiter.Proposal) {
 	if p.Claim() {

@@ -159,15 +159,15 @@ func (c *Client) takeAtomically(ctx context.Context, items []sender.Item) ([]Bat
 }
 
 // Decide implements [adapter.Store], for adapters such as rlstore ratelimit. Applications use [Client.TakeBatch].
-func (c *Client) Decide(ctx context.Context, calls []adapter.Call) []adapter.Answer {
+func (c *Client) Decide(ctx context.Context, calls []adapter.Request) []adapter.Result {
 	items := make([]sender.Item, len(calls))
 	for i, call := range calls {
 		items[i] = sender.Item{Op: call.Op, Policy: call.Policy}
 	}
 	results, err := c.decideEach(ctx, items)
-	answers := slices.Repeat([]adapter.Answer{{Err: err}}, len(calls))
+	answers := slices.Repeat([]adapter.Result{{Err: err}}, len(calls))
 	for i, r := range results {
-		answers[i] = adapter.Answer{
+		answers[i] = adapter.Result{
 			Allowed: r.Allowed, Shadowed: r.Shadowed, Limit: r.Limit, Remaining: r.Remaining,
 			RetryAfter: r.RetryAfter, ResetAfter: r.ResetAfter, Window: r.Window, Wait: r.Wait, Err: r.Err,
 		}

@@ -47,7 +47,7 @@ func (c *Client) hasFailureRule(it *sender.Item) bool {
 		return false
 	}
 	if set := c.dir.Policies.Get(it.Policy); set != nil {
-		return set.Unavailable != wire.FailClosed
+		return set.OnUnavailable != wire.FailClosed
 	}
 	return c.defaultRule == Open
 }

@@ -135,11 +135,11 @@ func TestFailureRulesIgnoreResetsAndAtomicBatches(t *testing.T) {
 // starts during an outage.
 func TestFailureRulesFromNodeWithoutLeader(t *testing.T) {
 	withFake(t, func(t *testing.T, f *fake) {
-		set := func(policy string, revision uint64, rule wire.FailureRule) wire.SetInfo {
-			return wire.SetInfo{Policy: policy, Revision: revision, Unavailable: rule,
-				Limits: []wire.LimitInfo{{Name: "only", Rate: 1, PerNS: int64(time.Hour), Burst: 2}}}
+		set := func(policy string, revision uint64, rule wire.FailureRule) wire.LimitSet {
+			return wire.LimitSet{Policy: policy, Revision: revision, OnUnavailable: rule,
+				Limits: []wire.Limit{{Name: "only", Rate: 1, PerNS: int64(time.Hour), Burst: 2}}}
 		}
-		told := []wire.SetInfo{
+		told := []wire.LimitSet{
 			set("local", 7, wire.FailLocal),
 			set("closed", 8, wire.FailClosed),
 			set("local", 6, wire.FailOpen),
@@ -147,7 +147,7 @@ func TestFailureRulesFromNodeWithoutLeader(t *testing.T) {
 		}
 		p := api.NewProblem(api.NoLeader, "nobody leads")
 		for i := range told { // the older revisions come from a node that lags
-			p.Policies = wire.AppendSetInfo(p.Policies, &told[i])
+			p.Policies = wire.AppendLimitSet(p.Policies, &told[i])
 		}
 		p.Policies = append(p.Policies, "trailing bytes that are no policy"...)
 		f.always(fault{problem: p})
@@ -177,8 +177,8 @@ func TestFailureRulesFromNodeWithoutLeader(t *testing.T) {
 func TestAFailureRuleThatArrivesAfterTheTimeoutEndsTheWait(t *testing.T) {
 	withFake(t, func(t *testing.T, f *fake) {
 		withRule := refusal(api.NoLeader, 0)
-		withRule.problem.Policies = wire.AppendSetInfo(nil, &wire.SetInfo{
-			Policy: "api", Revision: 9, Unavailable: wire.FailOpen, Limits: []wire.LimitInfo{{Name: "l", Rate: 1, PerNS: 1e9, Burst: 1}},
+		withRule.problem.Policies = wire.AppendLimitSet(nil, &wire.LimitSet{
+			Policy: "api", Revision: 9, OnUnavailable: wire.FailOpen, Limits: []wire.Limit{{Name: "l", Rate: 1, PerNS: 1e9, Burst: 1}},
 		})
 		c := f.client(client.WithTimeout(time.Second))
 		expectAllowed(t, c, "k")           // the policy has no rule yet
@@ -239,7 +239,7 @@ func TestLocalBucketsOfNewKeysFollowThePolicy(t *testing.T) {
 		testutil.Must(t, errors.Join(err1, err2, err3, err4, err5))
 
 		store.SetOutage(rltest.NoLeader)
-		if a := c.Decide(ctx, []adapter.Call{{Policy: "local", Op: wire.Op{Kind: wire.Peek, Key: "peeked"}}})[0]; !a.Allowed {
+		if a := c.Decide(ctx, []adapter.Request{{Policy: "local", Op: wire.Op{Kind: wire.Peek, Key: "peeked"}}})[0]; !a.Allowed {
 			t.Errorf("a peek: got %+v, want it allowed", a)
 		}
 		for key, opts := range map[string][]client.TakeOption{"new": nil, "peeked": nil, "anonymous": {client.Anonymous()}} {
@@ -311,8 +311,8 @@ func TestLocalPeekSaysWhetherATakeWouldBeAllowed(t *testing.T) {
 		mustTake(t, c, "api", "k")
 		store.SetOutage(rltest.NoLeader)
 		for cost, want := range map[int64]bool{2: true, 3: false} {
-			peek := adapter.Call{Policy: "api", Op: wire.Op{Kind: wire.Peek, Key: "k", Cost: cost}}
-			if a := c.Decide(t.Context(), []adapter.Call{peek})[0]; a.Err != nil || a.Allowed != want {
+			peek := adapter.Request{Policy: "api", Op: wire.Op{Kind: wire.Peek, Key: "k", Cost: cost}}
+			if a := c.Decide(t.Context(), []adapter.Request{peek})[0]; a.Err != nil || a.Allowed != want {
 				t.Errorf("cost %d: got %+v, want allowed=%v", cost, a, want)
 			}
 		}

@@ -99,7 +99,7 @@ func TestARestoredBucketDecidesLikeTheOriginal(t *testing.T) {
 }
 
 // compareBucket checks that a key has the same state in both machines. It returns false if it skipped the key.
-func compareBucket(t *testing.T, original, restored *Machine, s *policy.LimitSet, key string) bool {
+func compareBucket(t *testing.T, original, restored *Machine, s *policy.Resolved, key string) bool {
 	decoded := must(newSet(string(s.Encoded)))
 	hash := decoded.bucketHash(api.Hash(key))
 	where := original.findRecord(decoded, key, hash)
@@ -132,7 +132,7 @@ func compareBucket(t *testing.T, original, restored *Machine, s *policy.LimitSet
 // Time passes between saving a backup and restoring it.
 func TestARestoreGrantsNoWindowTwice(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
-	daily := setOf(wire.LimitInfo{Name: "a", Algorithm: wire.FixedWindow, Rate: 10, PerNS: day, Burst: 10})
+	daily := setOf(wire.Limit{Name: "a", Algorithm: wire.FixedWindow, Rate: 10, PerNS: day, Burst: 10})
 	old := newRig(t)
 	noon := int64(20_000*day + day/2)
 	old.apply(EncodeClock(5*second, noon))
@@ -166,7 +166,7 @@ func TestARestoreGrantsNoWindowTwice(t *testing.T) {
 
 func TestCountKeysIncludesAnonymousKeysButNoWarnings(t *testing.T) {
 	r := newRig(t)
-	r.applyOp(0, setOf(wire.LimitInfo{Name: "a", Rate: 10, PerNS: day, Burst: 10, WarnAt: 50}), take("k", 9))
+	r.applyOp(0, setOf(wire.Limit{Name: "a", Rate: 10, PerNS: day, Burst: 10, WarnAt: 50}), take("k", 9))
 	r.applyOp(0, testSet(api.Anonymous("p"), 1, 1, day, 5), take("k", 1))
 	testutil.Equal(t, "buckets, including one for the warning", r.m.Stats().Buckets, 3)
 	if got, want := r.m.CountKeys(), map[string]int{"p": 2}; !maps.Equal(got, want) {
@@ -175,7 +175,7 @@ func TestCountKeysIncludesAnonymousKeysButNoWarnings(t *testing.T) {
 }
 
 func TestAPooledKeyDoesNotWarnAgainAfterARestore(t *testing.T) {
-	s := policy.NewLimitSet(wire.SetInfo{Policy: "p", Revision: 1, Pool: 1, Limits: []wire.LimitInfo{
+	s := policy.NewResolved(wire.LimitSet{Policy: "p", Revision: 1, Pool: 1, Limits: []wire.Limit{
 		{Name: "key", Rate: 10, PerNS: day, Burst: 10, WarnAt: 50},
 		{Name: "pool", Rate: 10, PerNS: day, Burst: 10, WarnAt: 50},
 	}})

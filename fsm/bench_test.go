@@ -30,7 +30,7 @@ func newWorkload(t testing.TB, keys, ops, entries int) *workload {
 		var entry EntryWriter
 		const perCaller = 100
 		for left := ops; left > 0; left -= perCaller {
-			entry.Add(takesOf(min(left, perCaller), 1, func(int) string { return userKey(rnd.IntN(keys)) }), []*policy.LimitSet{set})
+			entry.Add(takesOf(min(left, perCaller), 1, func(int) string { return userKey(rnd.IntN(keys)) }), []*policy.Resolved{set})
 		}
 		w.entries = append(w.entries, entry.Seal(1))
 	}
@@ -57,13 +57,13 @@ func BenchmarkApply(b *testing.B) {
 // kind of operation, with 1,000 keys.
 func BenchmarkApplyKinds(b *testing.B) {
 	const keys = 1000
-	limit := func(a wire.Algorithm) wire.LimitInfo {
-		return wire.LimitInfo{Name: fmt.Sprint(a), Algorithm: a, Rate: 1e9, PerNS: 3600 * second, Burst: 1e9}
+	limit := func(a wire.Algorithm) wire.Limit {
+		return wire.Limit{Name: fmt.Sprint(a), Algorithm: a, Rate: 1e9, PerNS: 3600 * second, Burst: 1e9}
 	}
 	token, fixed, sliding := limit(wire.TokenBucket), limit(wire.FixedWindow), limit(wire.SlidingWindow)
 	for _, bench := range []struct {
 		name  string
-		set   *policy.LimitSet
+		set   *policy.Resolved
 		kinds []wire.Kind
 	}{
 		{"token bucket", setOf(token), []wire.Kind{wire.Take}},

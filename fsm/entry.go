@@ -17,7 +17,7 @@ import (
 // Kind 1, ops: operations from any number of callers. Each caller has a batch.
 //
 //	uvarint  number of distinct sets of limits; each
-//	           uvarint  length, and the bytes of wire.AppendSetInfo
+//	           uvarint  length, and the bytes of wire.AppendLimitSet
 //	batches, at least 1, until the end of the entry; each
 //	           flags, session and caller, see wire.Batch.AppendHeader
 //	  uvarint  number of policies; each
@@ -83,7 +83,7 @@ func (w *EntryWriter) Reset() {
 // Add adds b as a batch. sets has one set for each of b's policies. Add copies b and doesn't
 // check it: b must come from wire.DecodeBatch or have the same form. A malformed entry stops all
 // replicas of the shard.
-func (w *EntryWriter) Add(b *wire.Batch, sets []*policy.LimitSet) {
+func (w *EntryWriter) Add(b *wire.Batch, sets []*policy.Resolved) {
 	w.batches = b.AppendHeader(w.batches)
 	w.batches = binary.AppendUvarint(w.batches, uint64(len(sets)))
 	for _, s := range sets {
@@ -95,7 +95,7 @@ func (w *EntryWriter) Add(b *wire.Batch, sets []*policy.LimitSet) {
 }
 
 // indexOfSet returns the index of s in the table, adding s if necessary.
-func (w *EntryWriter) indexOfSet(s *policy.LimitSet) int {
+func (w *EntryWriter) indexOfSet(s *policy.Resolved) int {
 	if w.index == nil {
 		w.index = map[string]int{}
 	}

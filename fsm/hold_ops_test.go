@@ -12,7 +12,7 @@ import (
 func TestLaterEntriesSettleExpiredHolds(t *testing.T) {
 	r := newRig(t)
 	tokens := testSet("tokens", 1, 1, maxPer, 1000)
-	permits := setOf(wire.LimitInfo{Name: "c", Algorithm: wire.Concurrency, Burst: 100})
+	permits := setOf(wire.Limit{Name: "c", Algorithm: wire.Concurrency, Burst: 100})
 	for i := range 100 {
 		op := holdOp(wire.Reserve, "k", i, 1)
 		op.Hold.CancelOnExpiry = true

@@ -18,7 +18,7 @@ type holders struct {
 	t    *testing.T
 	r    *rig
 	rand *rand.Rand
-	s    *policy.LimitSet
+	s    *policy.Resolved
 	now  uint64
 	next int // serial number of the next lease
 
@@ -129,7 +129,7 @@ func (h *holders) checkConservation() {
 // must hold over every interval.
 func TestHoldersNeverExceedALimit(t *testing.T) {
 	seed := testutil.Seed(t)
-	for _, l := range []wire.LimitInfo{
+	for _, l := range []wire.Limit{
 		{Algorithm: wire.TokenBucket, Rate: 49_000, PerNS: 7 * second, Burst: 20_000},
 		{Algorithm: wire.TokenBucket, Rate: 100, PerNS: second, Burst: 300},
 		{Algorithm: wire.FixedWindow, Rate: 20_000, PerNS: 10 * second, Burst: 20_000},
@@ -192,7 +192,7 @@ func TestHoldersNeverExceedALimit(t *testing.T) {
 
 // checkBucket checks that no interval admitted more than the burst plus the refill. It counts in units of
 // 1/per tokens.
-func (h *holders) checkBucket(l wire.LimitInfo) {
+func (h *holders) checkBucket(l wire.Limit) {
 	var sum, most int64 // admitted so far; the largest excess over the refill in any interval
 	lowest := int64(0)  // minimum of sum-refill so far
 	for _, a := range h.admitted {
@@ -212,7 +212,7 @@ func (h *holders) checkBucket(l wire.LimitInfo) {
 }
 
 // checkWindows checks how many tokens passed in each window.
-func (h *holders) checkWindows(l wire.LimitInfo) {
+func (h *holders) checkWindows(l wire.Limit) {
 	passed := map[uint64]int64{}
 	most := int64(0)
 	for _, a := range h.admitted {

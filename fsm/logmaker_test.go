@@ -16,7 +16,7 @@ type logMaker struct {
 	*rand.Rand
 	now      uint64
 	revision uint64
-	sets     []*policy.LimitSet
+	sets     []*policy.Resolved
 	keys     int
 	large    bool // numbers near their bounds
 	seqs     [4]uint64
@@ -89,7 +89,7 @@ func (l *logMaker) editPolicy() {
 	if l.uniqueRevisions {
 		revision = 3*revision + age
 	}
-	info := testSet(l.sets[i].Policy, revision, numbers...).SetInfo
+	info := testSet(l.sets[i].Policy, revision, numbers...).LimitSet
 	info.Enforcement = wire.Enforcement(max(0, l.IntN(8)-5))
 	if l.IntN(4) == 0 {
 		info.MaxKeys = 1 + l.Int64N(3)
@@ -108,7 +108,7 @@ func (l *logMaker) editPolicy() {
 			n.PerNS, info.Zone = 0, []api.ZoneShift{{0, 3600}, {1_000_000, 7200}}
 		}
 	}
-	l.sets[i] = policy.NewLimitSet(info)
+	l.sets[i] = policy.NewResolved(info)
 	if (l.IntN(4) == 0) != (i == permitSet) {
 		l.sets[i] = withConcurrency(l.sets[i], 1+l.Int64N(5))
 	}
@@ -147,22 +147,22 @@ func (l *logMaker) cost() int64 {
 
 // withConcurrency adds a concurrency limit to a set. At another revision, the same name may belong to a different
 // kind of limit.
-func withConcurrency(s *policy.LimitSet, permits int64) *policy.LimitSet {
-	info := s.SetInfo
+func withConcurrency(s *policy.Resolved, permits int64) *policy.Resolved {
+	info := s.LimitSet
 	name := []string{"", "b", "permits"}[min(len(info.Limits), 2)]
-	info.Limits = append(slices.Clip(info.Limits), wire.LimitInfo{Name: name, Algorithm: wire.Concurrency, Burst: permits})
-	return policy.NewLimitSet(info)
+	info.Limits = append(slices.Clip(info.Limits), wire.Limit{Name: name, Algorithm: wire.Concurrency, Burst: permits})
+	return policy.NewResolved(info)
 }
 
 // withPool adds a pool with the rate, per and burst in numbers.
-func withPool(s *policy.LimitSet, numbers ...int64) *policy.LimitSet {
-	info := s.SetInfo
+func withPool(s *policy.Resolved, numbers ...int64) *policy.Resolved {
+	info := s.LimitSet
 	info.Pool = 1
-	info.Limits = append(slices.Clip(info.Limits), wire.LimitInfo{Name: "pool", Rate: numbers[0], PerNS: numbers[1], Burst: numbers[2]})
-	return policy.NewLimitSet(info)
+	info.Limits = append(slices.Clip(info.Limits), wire.Limit{Name: "pool", Rate: numbers[0], PerNS: numbers[1], Burst: numbers[2]})
+	return policy.NewResolved(info)
 }
 
-func (l *logMaker) batch() (*wire.Batch, []*policy.LimitSet) {
+func (l *logMaker) batch() (*wire.Batch, []*policy.Resolved) {
 	b := &wire.Batch{Atomic: l.IntN(5) == 0, CallerID: l.Uint64N(4)}
 	if l.IntN(4) == 0 {
 		i := l.IntN(len(l.seqs))
@@ -201,7 +201,7 @@ func (l *logMaker) op(atomic bool) wire.Op {
 	if op.Kind == wire.CommitReservation {
 		op.Cost = l.cost() * l.Int64N(3)
 	}
-	if op.Kind.Charges() {
+	if op.Kind.MovesTokens() {
 		op.Cost = l.cost()
 		if op.Kind == wire.Lease {
 			op.Hold.Need = 1 + l.Int64N(op.Cost)

@@ -85,7 +85,7 @@ func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
 		m.loadOverflow(b, op)
 		res.overflow = true
 	}
-	if op.Kind.Charges() && m.inlineIsFull(b) {
+	if op.Kind.MovesTokens() && m.inlineIsFull(b) {
 		return errInlineFull
 	}
 	if e := m.applyOnBucket(op, b, res); e.failed() {
@@ -146,7 +146,7 @@ func (m *Machine) checkOp(op *operation) opError {
 		return opErrorOf(err)
 	case op.Kind.MakesHold() && op.Hold.ID.Slot() != op.slot:
 		return opError{api.InvalidRequest, "the id of the hold has another slot than the key"}
-	case op.RequestID != "" && !op.Kind.Charges():
+	case op.RequestID != "" && !op.Kind.MovesTokens():
 		return opError{api.InvalidRequest, "a " + op.Kind.String() + " takes no request_id"}
 	case !m.owned.has(op.slot):
 		return m.errNotOwned(op.slot)
@@ -165,7 +165,7 @@ func errExceedsBurst(cost, burst int64, s *limitSet) opError {
 // StalePeek answers a peek without the log. The answer is as of the last entry that this
 // replica has applied. ps is the caller's version of the limits. StalePeek may be called from any
 // goroutine, and returns a reply with one result. It ignores op.Cost and reports the wait for one token.
-func (m *Machine) StalePeek(op wire.Op, ps *policy.LimitSet) []byte {
+func (m *Machine) StalePeek(op wire.Op, ps *policy.Resolved) []byte {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	var res result
@@ -185,7 +185,7 @@ func (m *Machine) StalePeek(op wire.Op, ps *policy.LimitSet) []byte {
 }
 
 // peek must not write to m, not even to its buffers, because it runs under the read lock.
-func (m *Machine) peek(op *operation, ps *policy.LimitSet, res *result) opError {
+func (m *Machine) peek(op *operation, ps *policy.Resolved, res *result) opError {
 	s, err := newSet(string(ps.Encoded))
 	switch {
 	case err != nil:

@@ -137,7 +137,7 @@ func (s *limitSet) overflowKey(keyHash uint64) string {
 // overflowVariant returns a stand-in for s that tells the caller that an overflow bucket made the decision.
 // It is only good for replies.
 func (s *limitSet) overflowVariant() *limitSet {
-	info, _, _ := wire.CutSetInfo(s.inReply)
+	info, _, _ := wire.CutLimitSet(s.inReply)
 	info.Source = wire.FromOverflow
-	return &limitSet{inReply: wire.AppendSetInfo(nil, &info)}
+	return &limitSet{inReply: wire.AppendLimitSet(nil, &info)}
 }

@@ -38,7 +38,7 @@ import (
 func TestScenarios(t *testing.T) {
 	datadriven.Walk(t, "testdata/scenarios", func(t *testing.T, path string) {
 		for _, restart := range []bool{false, true} {
-			s := &scenario{rig: newRig(t), sets: map[string]*policy.LimitSet{}}
+			s := &scenario{rig: newRig(t), sets: map[string]*policy.Resolved{}}
 			datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 				s.t = t
 				if restart {
@@ -53,7 +53,7 @@ func TestScenarios(t *testing.T) {
 type scenario struct {
 	*rig
 	now  time.Duration
-	sets map[string]*policy.LimitSet
+	sets map[string]*policy.Resolved
 }
 
 func (s *scenario) run(words []string, input string) string {
@@ -91,8 +91,8 @@ func (s *scenario) run(words []string, input string) string {
 func number(s string) int64           { return must(strconv.ParseInt(s, 10, 64)) }
 func duration(s string) time.Duration { return must(time.ParseDuration(s)) }
 
-func parseSet(args []string, limits string) *policy.LimitSet {
-	info := wire.SetInfo{Policy: args[0], Revision: uint64(number(args[1]))}
+func parseSet(args []string, limits string) *policy.Resolved {
+	info := wire.LimitSet{Policy: args[0], Revision: uint64(number(args[1]))}
 	for _, option := range args[2:] {
 		switch name, value, _ := strings.Cut(option, "="); name {
 		case "max_keys":
@@ -108,7 +108,7 @@ func parseSet(args []string, limits string) *policy.LimitSet {
 	algorithms := map[string]wire.Algorithm{"fixed": wire.FixedWindow, "sliding": wire.SlidingWindow, "concurrency": wire.Concurrency}
 	for line := range strings.Lines(limits) {
 		f := strings.Fields(line)
-		l := wire.LimitInfo{Name: f[0], Rate: number(f[1]), PerNS: int64(duration(f[2])), Burst: number(f[3])}
+		l := wire.Limit{Name: f[0], Rate: number(f[1]), PerNS: int64(duration(f[2])), Burst: number(f[3])}
 		for _, option := range f[4:] {
 			if percent, ok := strings.CutPrefix(option, "warn="); ok {
 				l.WarnAt = uint8(number(percent))
@@ -121,17 +121,17 @@ func parseSet(args []string, limits string) *policy.LimitSet {
 			info.Pool = 1
 		}
 	}
-	return policy.NewLimitSet(info)
+	return policy.NewResolved(info)
 }
 
-func (s *scenario) parseOp(words []string) (wire.Op, *policy.LimitSet) {
+func (s *scenario) parseOp(words []string) (wire.Op, *policy.Resolved) {
 	op, set := wire.Op{Key: words[2]}, s.sets[words[1]]
 	for ; op.Kind.String() != words[0]; op.Kind++ {
 		if op.Kind > wire.RenewReservation {
 			s.t.Fatalf("unknown command %s", words[0])
 		}
 	}
-	if op.Kind.Charges() {
+	if op.Kind.MovesTokens() {
 		op.Cost = 1
 	}
 	hold, holdNumber, costs := &wire.Hold{TTLMS: 60_000, Need: 1}, 0, map[string]int64{}
@@ -178,7 +178,7 @@ func (s *scenario) batch(options []string, lines string) string {
 			b.Session = wire.Session{ID: [16]byte{f[0][0]}, Seq: uint64(number(f[1])), Acked: uint64(number(f[2]))}
 		}
 	}
-	var sets []*policy.LimitSet
+	var sets []*policy.Resolved
 	for line := range strings.Lines(lines) {
 		op, set := s.parseOp(strings.Fields(line))
 		op.Policy, sets = len(sets), append(sets, set)
@@ -223,7 +223,7 @@ func formatStatus(r *wire.Result) string {
 	}[r.Status]
 }
 
-func formatLimits(r *wire.Result, set *wire.SetInfo) string {
+func formatLimits(r *wire.Result, set *wire.LimitSet) string {
 	out := fmt.Sprintf(" %s@%d", set.Policy, set.Revision)
 	for i, v := range r.Limits {
 		mark := textIf(i == r.Binding && len(r.Limits) > 1, "*")

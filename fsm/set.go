@@ -16,7 +16,7 @@ import (
 // maxLimits allows 16 limits per key, and 4 for the pool.
 const maxLimits = 20
 
-// limitSet is the decoded, interned form of a [policy.LimitSet]: the limits that apply to an operation.
+// limitSet is the decoded, interned form of a [policy.Resolved]: the limits that apply to an operation.
 //
 // A set is invalid if it has no limits, which means that the policy is unknown, or if a limit is out of
 // bounds, which policy validation should prevent. Operations with an invalid set fail with its err, but the
@@ -60,14 +60,14 @@ type limitSet struct {
 	overflow *limitSet // caches overflowVariant
 }
 
-// newSet decodes what wire.AppendSetInfo wrote. It copies encoded.
+// newSet decodes what wire.AppendLimitSet wrote. It copies encoded.
 func newSet(encoded string) (*limitSet, error) {
 	own := []byte(encoded)
-	info, rest, err := wire.CutSetInfo(own)
+	info, rest, err := wire.CutLimitSet(own)
 	if err != nil {
 		return nil, err
 	}
-	if len(rest) != 0 || !bytes.Equal(wire.AppendSetInfo(nil, &info), own) {
+	if len(rest) != 0 || !bytes.Equal(wire.AppendLimitSet(nil, &info), own) {
 		return nil, errors.New("it is not encoded in the canonical form")
 	}
 	s := &limitSet{
@@ -80,9 +80,9 @@ func newSet(encoded string) (*limitSet, error) {
 	z := calendar.NewZone(info.Zone)
 	if z != nil || s.maxKeys != 0 {
 		info.Zone, info.MaxKeys = nil, 0
-		s.inReply = wire.AppendSetInfo(nil, &info)
+		s.inReply = wire.AppendLimitSet(nil, &info)
 	}
-	s.limitsHash = api.Hash(string(wire.AppendSetInfo(nil, &wire.SetInfo{Limits: info.Limits})))
+	s.limitsHash = api.Hash(string(wire.AppendLimitSet(nil, &wire.LimitSet{Limits: info.Limits})))
 	s.nameHash = bits.RotateLeft64(api.Hash(info.Policy), 31) * 0x9e3779b97f4a7c15
 	if info.Pool > 0 {
 		s.pooled, s.slot, s.keyspace = true, info.Slot(""), info.Policy+poolMark
@@ -109,7 +109,7 @@ func newSet(encoded string) (*limitSet, error) {
 }
 
 // checkSet returns the error that every operation gets if the set is invalid.
-func checkSet(info *wire.SetInfo) opError {
+func checkSet(info *wire.LimitSet) opError {
 	switch n := len(info.Limits); {
 	case n == 0:
 		return opErrorf(api.UnknownPolicy, "there is no policy %.140q", info.Policy)
@@ -124,7 +124,7 @@ func checkSet(info *wire.SetInfo) opError {
 		case !algorithm.InBounds(l):
 			return opErrorf(api.InvalidRequest, "limit %q of policy %q is out of bounds: rate %d per %d ns, burst %d",
 				l.Name, info.Policy, l.Rate, l.PerNS, l.Burst)
-		case slices.ContainsFunc(info.Limits[:i], func(other wire.LimitInfo) bool { return other.Name == l.Name }):
+		case slices.ContainsFunc(info.Limits[:i], func(other wire.Limit) bool { return other.Name == l.Name }):
 			return opErrorf(api.InvalidRequest, "policy %q has two limits named %q", info.Policy, l.Name)
 		}
 	}

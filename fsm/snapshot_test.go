@@ -86,9 +86,9 @@ func TestLoadSnapshotRejectsWhatTheTableCannotStore(t *testing.T) {
 
 // The policy's name becomes a key when its pool warns.
 func TestLoadSnapshotRejectsAPoolWithoutAName(t *testing.T) {
-	info := testSet("", 1, 1, day, 5, 1, day, 5).SetInfo
+	info := testSet("", 1, 1, day, 5, 1, day, 5).LimitSet
 	info.Pool, info.Limits[1].WarnAt = 1, 50
-	file := craftSnapshot(t, wire.AppendSetInfo(nil, &info), recHolds, craftItems("k", 2)[recHolds])
+	file := craftSnapshot(t, wire.AppendLimitSet(nil, &info), recHolds, craftItems("k", 2)[recHolds])
 	if err := New(testShard).LoadSnapshot(file); err == nil {
 		t.Error("LoadSnapshot accepted the snapshot")
 	}
@@ -97,12 +97,12 @@ func TestLoadSnapshotRejectsAPoolWithoutAName(t *testing.T) {
 // FuzzRestore checks that a backup that LoadSnapshot accepts can't stop the replicas that it is sent to.
 func FuzzRestore(f *testing.F) {
 	for algorithm := range wire.Concurrency + 1 {
-		limits := []wire.LimitInfo{
+		limits := []wire.Limit{
 			{Name: "key", Algorithm: algorithm, Rate: 5, PerNS: day, Burst: 5},
 			{Name: "pool", Rate: 5, PerNS: day, Burst: 5, WarnAt: 1},
 		}
 		for typ, item := range craftItems("k", len(limits)) {
-			f.Add(wire.AppendSetInfo(nil, &wire.SetInfo{Policy: "p", Limits: limits, Pool: 1}), typ, item)
+			f.Add(wire.AppendLimitSet(nil, &wire.LimitSet{Policy: "p", Limits: limits, Pool: 1}), typ, item)
 		}
 	}
 	f.Fuzz(func(t *testing.T, set []byte, typ uint8, payload []byte) {

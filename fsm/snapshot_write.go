@@ -23,7 +23,7 @@ import (
 //	    varint offset of the time of day;
 //	    uvarint limit of the bucket memory, if there is one
 //	2 sets, one per record, sorted by their bytes and numbered from 0:
-//	    the bytes of wire.AppendSetInfo
+//	    the bytes of wire.AppendLimitSet
 //	3 buckets, many per record, sorted by hash, policy and key; each:
 //	    uvarint number of the set; uvarint age: the stamp of the header minus
 //	    the bucket's stamp; uvarint length, key; for each limit: varint tokens,

@@ -22,10 +22,10 @@ func TestRateLimitHeadersAreStructuredFields(t *testing.T) {
 	seed := testutil.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 2000 {
-		res := result{set: &wire.SetInfo{}, Result: wire.Result{Status: wire.StatusAllowed}}
+		res := result{set: &wire.LimitSet{}, Result: wire.Result{Status: wire.StatusAllowed}}
 		var policies, states httpsfv.List
 		for i := range 1 + rng.IntN(4) {
-			info := wire.LimitInfo{
+			info := wire.Limit{
 				Name: fmt.Sprintf("l%d._-", i), Algorithm: wire.Algorithm(rng.IntN(4)),
 				Rate: 1 + rng.Int64N(api.MaxCost), PerNS: 1 + rng.Int64N(1<<50), Burst: 1 + rng.Int64N(api.MaxCost),
 			}
@@ -98,7 +98,7 @@ func TestTimesAreRoundedUp(t *testing.T) {
 		{1 << 30, 1e9, 1<<31 - 1, 2},
 		{0, 1, 1, 9_223_372_037},
 	} {
-		info := wire.LimitInfo{Rate: tc.rate, PerNS: tc.per, Burst: tc.burst}
+		info := wire.Limit{Rate: tc.rate, PerNS: tc.per, Burst: tc.burst}
 		testutil.Equal(t, fmt.Sprintf("the window of %+v", info), ceilDiv(uint64(info.Window()), 1e9), tc.want)
 	}
 	for v, want := range map[uint64]int64{0: 0, 1: 1, 999: 1, 1000: 1, 1001: 2, 1<<64 - 1: 18446744073709552} {

@@ -15,8 +15,8 @@ import (
 type result struct {
 	wire.Result
 	op    operation
-	set   *wire.SetInfo // nil if the result has no bucket state, for example after a reset
-	ageMS *int64        // only for a stale peek
+	set   *wire.LimitSet // nil if the result has no bucket state, for example after a reset
+	ageMS *int64         // only for a stale peek
 }
 
 // decodeNext reads the result from a reply. If the operation has failed, it returns that problem.

@@ -31,8 +31,8 @@ func keyOf(n *Node, shard uint32) string {
 	}
 }
 
-var testSet = policy.NewLimitSet(wire.SetInfo{Policy: "p", Revision: 1,
-	Limits: []wire.LimitInfo{{Name: "l", Rate: 1, PerNS: int64(8760 * time.Hour), Burst: 10}}}) // too slow to refill during a test
+var testSet = policy.NewResolved(wire.LimitSet{Policy: "p", Revision: 1,
+	Limits: []wire.Limit{{Name: "l", Rate: 1, PerNS: int64(8760 * time.Hour), Burst: 10}}}) // too slow to refill during a test
 
 func testPolicy(name string) api.Policy {
 	return api.Policy{
@@ -48,7 +48,7 @@ type proposal struct {
 }
 
 func (p *proposal) Batch() *wire.Batch       { return &p.batch }
-func (p *proposal) Sets() []*policy.LimitSet { return []*policy.LimitSet{testSet} }
+func (p *proposal) Sets() []*policy.Resolved { return []*policy.Resolved{testSet} }
 func (p *proposal) Claim() bool              { return true }
 func (p *proposal) Done(_ []byte, err error) { p.done <- err }
 

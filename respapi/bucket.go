@@ -27,7 +27,7 @@ func newRedisBucket(key string, burst int64, rate, period float64) redisBucket {
 		period = rate * interval
 	}
 	burst = min(burst, api.MaxCost)
-	limit := wire.LimitInfo{Rate: int64(rate), PerNS: int64(math.Round(period * 1e9)), Burst: max(1, burst)}
+	limit := wire.Limit{Rate: int64(rate), PerNS: int64(math.Round(period * 1e9)), Burst: max(1, burst)}
 	return redisBucket{
 		policy:   wire.External(wire.RedisPolicy, limit),
 		key:      adapter.FitKey(key),
@@ -36,17 +36,17 @@ func newRedisBucket(key string, burst int64, rate, period float64) redisBucket {
 	}
 }
 
-// call returns a take, or a peek if the cost is 0 or can never be allowed.
-func (b redisBucket) call(cost int64) adapter.Call {
+// request returns a take, or a peek if the cost is 0 or can never be allowed.
+func (b redisBucket) request(cost int64) adapter.Request {
 	if cost == 0 || cost > b.burst {
-		return adapter.Call{Policy: b.policy, Op: wire.Op{Kind: wire.Peek, Key: b.key}}
+		return adapter.Request{Policy: b.policy, Op: wire.Op{Kind: wire.Peek, Key: b.key}}
 	}
-	return adapter.Call{Policy: b.policy, Op: wire.Op{Kind: wire.Take, Key: b.key, Cost: cost}}
+	return adapter.Request{Policy: b.policy, Op: wire.Op{Kind: wire.Take, Key: b.key, Cost: cost}}
 }
 
-// result interprets the answer to b.call(cost). wait is the number of seconds until the cost would fit,
+// result interprets the result of b.request(cost). wait is the number of seconds until the cost would fit,
 // even if it exceeds the burst.
-func (b redisBucket) result(cost int64, a adapter.Answer) (allowed bool, left int64, wait float64) {
+func (b redisBucket) result(cost int64, a adapter.Result) (allowed bool, left int64, wait float64) {
 	if cost > b.burst {
 		return false, min(a.Remaining, b.burst), a.ResetAfter.Seconds() + float64(cost-b.burst)*b.interval
 	}

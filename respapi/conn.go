@@ -26,12 +26,12 @@ type conn struct {
 	// The current batch.
 	identity *auth.Identity // nil until authorize has checked the secret
 	deadline time.Time
-	calls    []adapter.Call
-	replies  []any // in command order, with one pendingReply per call
+	requests []adapter.Request
+	replies  []any // in command order, with one pendingReply per request
 }
 
-// pendingReply makes a reply from the answer to a call.
-type pendingReply func(adapter.Answer) any
+// pendingReply makes a reply from the result of a request.
+type pendingReply func(adapter.Result) any
 
 func (c *conn) serve() {
 	defer c.flush()
@@ -76,36 +76,36 @@ func (c *conn) flush() error {
 	return err
 }
 
-// queue adds a call to the batch. The command must return queue's result as its reply.
-func (c *conn) queue(call adapter.Call, reply pendingReply) any {
-	if err := call.Check(); err != nil {
+// queue adds a request to the batch. The command must return queue's result as its reply.
+func (c *conn) queue(req adapter.Request, reply pendingReply) any {
+	if err := req.Check(); err != nil {
 		return err
 	}
-	c.calls = append(c.calls, call)
+	c.requests = append(c.requests, req)
 	return reply
 }
 
 // finishBatch decides the batch and encodes all replies so far.
 func (c *conn) finishBatch() {
-	var answers []adapter.Answer
-	if len(c.calls) > 0 {
-		answers = c.decide(c.calls...)
+	var results []adapter.Result
+	if len(c.requests) > 0 {
+		results = c.decide(c.requests...)
 	}
 	for _, reply := range c.replies {
 		if build, ok := reply.(pendingReply); ok {
-			reply = answers[0].Err
+			reply = results[0].Err
 			if reply == nil {
-				reply = build(answers[0])
+				reply = build(results[0])
 			}
-			answers = answers[1:]
+			results = results[1:]
 		}
 		c.out = appendReply(c.out, reply, c.resp3)
 	}
-	c.calls, c.replies = nil, nil
+	c.requests, c.replies = nil, nil
 }
 
-func (c *conn) decide(calls ...adapter.Call) []adapter.Answer {
+func (c *conn) decide(requests ...adapter.Request) []adapter.Result {
 	ctx, cancel := context.WithDeadline(context.Background(), c.deadline)
 	defer cancel()
-	return c.Decide(ctx, c.identity.Caller(), calls)
+	return c.Decide(ctx, c.identity.Caller(), requests)
 }

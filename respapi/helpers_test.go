@@ -37,7 +37,7 @@ func startServer(t *testing.T) (addr string, advance func(time.Duration)) {
 
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	testutil.Must(t, err)
-	decide := func(_ context.Context, caller api.Caller, calls []adapter.Call) []adapter.Answer {
+	decide := func(_ context.Context, caller api.Caller, calls []adapter.Request) []adapter.Result {
 		// The port's own deadline is too short for a slow machine.
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()

@@ -90,7 +90,7 @@ func parseRedisRate(key string, args []string) (b redisBucket, cost int64, err e
 
 // redisRateReply returns the tokens granted, the tokens left, and the seconds until a retry and until a
 // reset.
-func redisRateReply(b redisBucket, cost int64, a adapter.Answer) any {
+func redisRateReply(b redisBucket, cost int64, a adapter.Result) any {
 	allowed, left, wait := b.result(cost, a)
 	if !allowed {
 		return array{0, 0, formatFloat(wait), formatFloat(a.ResetAfter.Seconds())}
@@ -104,7 +104,7 @@ func (c *conn) allowN(key string, args []string) any {
 	if err != nil {
 		return err
 	}
-	return c.queue(b.call(cost), func(a adapter.Answer) any { return redisRateReply(b, cost, a) })
+	return c.queue(b.request(cost), func(a adapter.Result) any { return redisRateReply(b, cost, a) })
 }
 
 // allowAtMost imitates redis_rate's AllowAtMost. After a denial, which charges nothing, it retries with the
@@ -117,7 +117,7 @@ func (c *conn) allowAtMost(key string, args []string) any {
 	c.finishBatch()
 	cost = min(cost, max(1, b.burst))
 	for {
-		switch a := c.decide(b.call(cost))[0]; {
+		switch a := c.decide(b.request(cost))[0]; {
 		case a.Err != nil:
 			return a.Err
 		case a.Allowed:
@@ -139,7 +139,7 @@ func (c *conn) spring(key string, args []string) any {
 	if p.err != nil {
 		return p.err
 	}
-	return c.queue(b.call(cost), func(a adapter.Answer) any {
+	return c.queue(b.request(cost), func(a adapter.Result) any {
 		allowed, left, _ := b.result(cost, a)
 		return array{allowed, left}
 	})
@@ -158,15 +158,15 @@ func (c *conn) traefik(key string, args []string) any {
 	if rate > 1e100 { // how Traefik says "no limit"
 		return array{"true", "0", args[1]}
 	}
-	call := b.call(1)
-	if call.Kind == wire.Take {
-		call.MaxWaitMS = min(maxWait/1000, api.MaxWait)
+	req := b.request(1)
+	if req.Kind == wire.Take {
+		req.MaxWaitMS = min(maxWait/1000, api.MaxWait)
 	}
-	return c.queue(call, func(a adapter.Answer) any {
+	return c.queue(req, func(a adapter.Result) any {
 		wait := float64(a.Wait.Microseconds())
 		if allowed, _, retry := b.result(1, a); !allowed {
 			// Traefik denies only if the wait exceeds maxWait, which we rounded down to milliseconds.
-			wait = max(math.Round(retry*1e6)+float64(call.MaxWaitMS*1000), float64(maxWait)+1)
+			wait = max(math.Round(retry*1e6)+float64(req.MaxWaitMS*1000), float64(maxWait)+1)
 		}
 		left := float64(b.burst) - a.ResetAfter.Seconds()/b.interval
 		if wait == 0 {

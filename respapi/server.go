@@ -25,7 +25,7 @@ type Server struct {
 	Listener net.Listener
 	Guard    *auth.Guard
 	// Decide is [adapter.Store.Decide] on behalf of a caller.
-	Decide func(context.Context, api.Caller, []adapter.Call) []adapter.Answer
+	Decide func(context.Context, api.Caller, []adapter.Request) []adapter.Result
 }
 
 // Serve runs until ctx ends. It answers all commands that it has started, so that clients don't repeat them.

@@ -14,17 +14,17 @@ func (c *conn) take(args []string) any {
 		return err
 	}
 	var p argParser
-	call := adapter.Call{Policy: args[0], Op: wire.Op{Kind: wire.Take, Key: args[1], Cost: 1}}
+	req := adapter.Request{Policy: args[0], Op: wire.Op{Kind: wire.Take, Key: args[1], Cost: 1}}
 	if len(args) > 2 {
-		call.Cost = p.whole("cost", args[2])
+		req.Cost = p.whole("cost", args[2])
 		if p.err != nil {
 			return p.err
 		}
 	}
 	if len(args) > 3 {
-		call.RequestID = args[3]
+		req.RequestID = args[3]
 	}
-	return c.queue(call, func(a adapter.Answer) any {
+	return c.queue(req, func(a adapter.Result) any {
 		if a.Allowed {
 			a.RetryAfter = 0 // a shadowed denial is allowed, but still carries a wait
 		}
@@ -44,7 +44,7 @@ func (c *conn) throttle(args []string) any {
 	if p.err != nil {
 		return p.err
 	}
-	return c.queue(b.call(cost), func(a adapter.Answer) any {
+	return c.queue(b.request(cost), func(a adapter.Result) any {
 		allowed, left, wait := b.result(cost, a)
 		if allowed || cost > b.burst {
 			wait = -1 // there is nothing to wait for
@@ -58,16 +58,16 @@ func (c *conn) del(keys []string) any {
 	if _, err := c.Guard.AdmitToken(c.secret, c.addr, api.RoleWrite); err != nil {
 		return err
 	}
-	var calls []adapter.Call
+	var requests []adapter.Request
 	for _, key := range keys {
-		peek := newRedisBucket(key, 1, 1, 1).call(0) // any limit finds the key's bucket
+		peek := newRedisBucket(key, 1, 1, 1).request(0) // any limit finds the key's bucket
 		reset := peek
 		reset.Kind = wire.Reset
-		calls = append(calls, peek, reset)
+		requests = append(requests, peek, reset)
 	}
 	c.finishBatch()
 	used := 0
-	for _, a := range c.decide(calls...) {
+	for _, a := range c.decide(requests...) {
 		switch {
 		case a.Err != nil && len(keys) > 1:
 			return api.NewProblem(api.OutcomeUnknown, "some keys may have been reset: %v", a.Err)

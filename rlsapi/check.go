@@ -23,18 +23,18 @@ func (d *descriptor) isOver() bool { return d.tightest != nil && !d.tightest.All
 // check is one limit that applies to a descriptor, with the store's answer.
 type check struct {
 	descriptor     *descriptor
-	limit          *rules.Limit // nil for a policy
-	call           adapter.Call // always a peek; askStore turns a copy into a take
-	adapter.Answer              // Remaining is negative if a counter is over its limit
-	charged        bool         // the store has taken the hits
+	limit          *rules.Limit    // nil for a policy
+	call           adapter.Request // always a peek; askStore turns a copy into a take
+	adapter.Result                 // Remaining is negative if a counter is over its limit
+	charged        bool            // the store has taken the hits
 }
 
 // record translates the store's answer into Envoy's terms, and updates the descriptor's tightest check.
-func (c *check) record(kind wire.Kind, a adapter.Answer) error {
+func (c *check) record(kind wire.Kind, a adapter.Result) error {
 	if a.Err != nil && api.AsProblem(a.Err).Code != api.CostExceedsBurst { // which counts as a denial
 		return a.Err
 	}
-	c.Answer = a
+	c.Result = a
 	c.charged = a.Allowed && !a.Shadowed && kind == wire.Take
 	if c.limit != nil && c.limit.IsCounter() {
 		used := a.Limit - a.Remaining

@@ -87,7 +87,7 @@ func (s *service) match(req *rls.RateLimitRequest) (descriptors []descriptor, er
 // planChecks returns one check for each limit that applies.
 func (s *service) planChecks(descriptors []descriptor) (checks []check) {
 	add := func(d *descriptor, l *rules.Limit, policy, key string) {
-		call := adapter.Call{Policy: policy, Op: wire.Op{Kind: wire.Peek, Key: adapter.FitKey(key), Cost: d.hits}}
+		call := adapter.Request{Policy: policy, Op: wire.Op{Kind: wire.Peek, Key: adapter.FitKey(key), Cost: d.hits}}
 		checks = append(checks, check{descriptor: d, limit: l, call: call})
 	}
 	replaced := replacedNames(descriptors)
@@ -127,21 +127,21 @@ func replacedNames(descriptors []descriptor) (names []string) {
 	return names
 }
 
-// askStore sends the checks to the store as takes or as peeks, and records the answers.
+// askStore sends the checks to the store as takes or as peeks, and records the results.
 func (s *service) askStore(ctx context.Context, kind wire.Kind, checks []check) (err error) {
 	if len(checks) == 0 {
 		return nil
 	}
-	calls := make([]adapter.Call, len(checks))
+	requests := make([]adapter.Request, len(checks))
 	for i, c := range checks {
 		c.descriptor.tightest = nil // record picks it again
-		calls[i] = c.call
+		requests[i] = c.call
 		if c.call.Cost > 0 && kind == wire.Take {
-			calls[i].Kind, calls[i].Overdraw = wire.Take, !s.freeDenials
+			requests[i].Kind, requests[i].Overdraw = wire.Take, !s.freeDenials
 		}
 	}
-	for i, a := range s.store.Decide(ctx, calls) {
-		err = cmp.Or(checks[i].record(calls[i].Kind, a), err)
+	for i, a := range s.store.Decide(ctx, requests) {
+		err = cmp.Or(checks[i].record(requests[i].Kind, a), err)
 	}
 	return err
 }
@@ -176,7 +176,7 @@ func (s *service) chargeIfAllowed(ctx context.Context, descriptors []descriptor,
 	if err == nil && !s.denies(descriptors) {
 		return nil
 	}
-	var refunds []adapter.Call
+	var refunds []adapter.Request
 	for _, c := range checks {
 		isBucket := c.limit != nil && !c.limit.IsCounter()
 		inSameWindow := c.ResetAfter-time.Since(began) > refundTimeout

@@ -84,7 +84,7 @@ func Run(ctx context.Context, settings *Settings, store adapter.Store) error {
 // awaitStore waits until the store responds. A wrong address or access token must stall the rollout, because Envoy
 // allows everything while it gets errors.
 func (s *service) awaitStore(ctx context.Context) {
-	policy := wire.External(wire.EnvoyPolicy, wire.LimitInfo{Rate: 1, PerNS: int64(time.Second), Burst: 1})
+	policy := wire.External(wire.EnvoyPolicy, wire.Limit{Rate: 1, PerNS: int64(time.Second), Burst: 1})
 	_ = poll.Until(ctx, time.Second, func() bool {
 		err := s.probe(ctx, policy)
 		if err != nil && ctx.Err() == nil {
@@ -120,7 +120,7 @@ func (s *service) checkPolicies(ctx context.Context) {
 
 // probe returns an error if the store can't decide takes for a policy.
 func (s *service) probe(ctx context.Context, policy string) error {
-	return s.store.Decide(ctx, []adapter.Call{{Policy: policy, Op: wire.Op{Kind: wire.Peek, Key: "probe"}}})[0].Err
+	return s.store.Decide(ctx, []adapter.Request{{Policy: policy, Op: wire.Op{Kind: wire.Peek, Key: "probe"}}})[0].Err
 }
 
 // load activates a new configuration, or keeps the old one if it is invalid. It is a [rules.Loader].

@@ -91,7 +91,7 @@ func (p *place) granted() bool {
 }
 
 // decidedBy returns the limits that decided at p. They can be newer than those of its operation.
-func (c *checker) decidedBy(p *place) *oracle.Set {
+func (c *checker) decidedBy(p *place) *oracle.LimitSet {
 	if p.Answer == nil {
 		return nil
 	}
@@ -111,7 +111,7 @@ func (p *place) returned() []oracle.Returned {
 }
 
 // refunded returns the most tokens that a refund gave to any limit.
-func (p *place) refunded(set *oracle.Set) int64 {
+func (p *place) refunded(set *oracle.LimitSet) int64 {
 	if len(set.Limits) == 1 {
 		return p.Answer.Refunded
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // setOf returns the limits that an answer refers to, or nil if the catalog never had them.
-func (c *checker) setOf(op *Op) *oracle.Set {
+func (c *checker) setOf(op *Op) *oracle.LimitSet {
 	return c.catalog.Set(op.Policy, op.Key, op.Answer.Revision)
 }
 

@@ -13,7 +13,7 @@ import (
 
 // bucket is the state of a bucket at a time.
 type bucket struct {
-	set    *Set
+	set    *LimitSet
 	at     instant
 	levels []*level // one for each limit
 
@@ -23,7 +23,7 @@ type bucket struct {
 }
 
 // fresh returns a full bucket.
-func fresh(s *Set, at instant) *bucket {
+func fresh(s *LimitSet, at instant) *bucket {
 	b := &bucket{set: s, at: at}
 	for i := range s.Limits {
 		b.levels = append(b.levels, s.Limits[i].fresh(at))
@@ -58,14 +58,14 @@ func (b *bucket) advanceTo(at instant) {
 }
 
 // adopt changes the bucket to the limits of an operation, unless its own are newer.
-func (b *bucket) adopt(s *Set) {
+func (b *bucket) adopt(s *LimitSet) {
 	if b.set.Revision <= s.Revision {
 		b.convert(s)
 	}
 }
 
 // convert changes the bucket to the limits s, even if they are older. It matches limits by name.
-func (b *bucket) convert(s *Set) {
+func (b *bucket) convert(s *LimitSet) {
 	if b.set == s {
 		return
 	}

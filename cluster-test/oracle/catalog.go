@@ -52,7 +52,7 @@ func (c *Catalog) Policy(name string, revision uint64) *api.Policy {
 }
 
 // Set returns the limits of a key at a revision of its policy, or nil if the policy never had that revision.
-func (c *Catalog) Set(policy, key string, revision uint64) *Set {
+func (c *Catalog) Set(policy, key string, revision uint64) *LimitSet {
 	if r := c.revisions[policyRevision{policy, revision}]; r != nil {
 		return r.of(key)
 	}
@@ -71,12 +71,12 @@ type override struct {
 // resolved holds the limits of a policy and its overrides at a revision.
 type resolved struct {
 	doc       *api.Policy
-	policy    *Set
-	overrides map[string]*Set // by key or pattern
+	policy    *LimitSet
+	overrides map[string]*LimitSet // by key or pattern
 }
 
 // of returns the limits for a key. An exact key wins over any pattern, and otherwise the longest pattern wins.
-func (r *resolved) of(key string) *Set {
+func (r *resolved) of(key string) *LimitSet {
 	if s := r.overrides[key]; s != nil && !strings.HasSuffix(key, "*") {
 		return s
 	}
@@ -139,7 +139,7 @@ func (b *catalogBody) read(entry []byte) (command string, err error) {
 
 // Apply applies an entry of the catalog's log.
 func (c *Catalog) Apply(entry []byte) error {
-	e, err := decode(entry, map[string]*Set{})
+	e, err := decode(entry, map[string]*LimitSet{})
 	if err != nil {
 		return err
 	}
@@ -220,7 +220,7 @@ func (c *Catalog) AddRevision(doc *api.Policy) {
 		part.Limits, part.Pool, part.MaxKeys = a.Limits, a.Pool, a.MaxKeys
 		c.AddRevision(&part)
 	}
-	r := &resolved{doc: doc, policy: resolve(doc), overrides: map[string]*Set{}}
+	r := &resolved{doc: doc, policy: resolve(doc), overrides: map[string]*LimitSet{}}
 	// Overrides apply to anonymous takes, too.
 	for pattern, o := range c.overrides[strings.TrimSuffix(doc.Name, anonymousSuffix)] {
 		under := *doc

@@ -87,7 +87,7 @@ func (b *bucket) overdraw(cost Price) (over bool) {
 type Buckets map[BucketName]*bucket
 
 // Take returns the answer to a take at this cluster time, or nil if it fails.
-func (bs Buckets) Take(set *Set, key string, cost int64, now uint64) *Answer {
+func (bs Buckets) Take(set *LimitSet, key string, cost int64, now uint64) *Answer {
 	name := set.bucket(key)
 	if bs[name] == nil {
 		bs[name] = fresh(set, instant{now: now})

@@ -46,7 +46,7 @@ type logBatch struct {
 // Op is an operation in a log.
 type Op struct {
 	Kind           wire.Kind
-	Set            *Set // has no limits if the operation acts on a hold
+	Set            *LimitSet // has no limits if the operation acts on a hold
 	Key            string
 	Cost           int64
 	RequestID      string
@@ -76,7 +76,7 @@ type slotRange struct {
 }
 
 // decode reads an entry. sets caches the limits of earlier entries, by their encoding.
-func decode(data []byte, sets map[string]*Set) (*logEntry, error) {
+func decode(data []byte, sets map[string]*LimitSet) (*logEntry, error) {
 	r := wire.NewReader(bytes.Clone(data)) // the result shares its memory
 	r.Byte()                               // the format
 	e := &logEntry{kind: r.Byte()}
@@ -104,12 +104,12 @@ func decode(data []byte, sets map[string]*Set) (*logEntry, error) {
 	return e, r.End()
 }
 
-func readBatches(r *wire.Reader, cache map[string]*Set) (batches []logBatch) {
-	table := make([]*Set, r.Number(0, uint64(r.Len())))
+func readBatches(r *wire.Reader, cache map[string]*LimitSet) (batches []logBatch) {
+	table := make([]*LimitSet, r.Number(0, uint64(r.Len())))
 	for i := range table {
 		encoded := r.Text()
 		if cache[encoded] == nil {
-			info, _, err := wire.CutSetInfo([]byte(encoded))
+			info, _, err := wire.CutLimitSet([]byte(encoded))
 			if err != nil {
 				r.Fail(err)
 				return nil
@@ -121,7 +121,7 @@ func readBatches(r *wire.Reader, cache map[string]*Set) (batches []logBatch) {
 	for r.Len() > 0 {
 		var b wire.Batch
 		b.ReadHeader(r)
-		sets := make([]*Set, r.Number(0, uint64(r.Len())))
+		sets := make([]*LimitSet, r.Number(0, uint64(r.Len())))
 		for i := range sets {
 			sets[i] = table[r.Uvarint()]
 		}
@@ -139,9 +139,9 @@ func readBatches(r *wire.Reader, cache map[string]*Set) (batches []logBatch) {
 }
 
 // noLimits is the set of operations on a hold.
-var noLimits = &Set{}
+var noLimits = &LimitSet{}
 
-func newOp(in *wire.Op, sets []*Set, caller uint64) Op {
+func newOp(in *wire.Op, sets []*LimitSet, caller uint64) Op {
 	op := Op{
 		Kind: in.Kind, Set: noLimits, Key: in.Key, Cost: in.Cost, RequestID: in.RequestID,
 		costs: string(in.Costs), maxWait: in.MaxWaitMS, overdraw: in.Overdraw, caller: caller,
@@ -156,8 +156,8 @@ func newOp(in *wire.Op, sets []*Set, caller uint64) Op {
 	return op
 }
 
-func newSet(info *wire.SetInfo) *Set {
-	s := &Set{
+func newSet(info *wire.LimitSet) *LimitSet {
+	s := &LimitSet{
 		Policy: info.Policy, Revision: info.Revision, Pool: info.Pool, maxKeys: info.MaxKeys,
 		shadow: info.Enforcement == wire.Shadow, Off: info.Enforcement == wire.Off,
 		Mode: info.Mode, LeaseTTL: info.LeaseTTLMS,

@@ -21,8 +21,8 @@ type hold struct {
 	uncharged bool   // the limits were not enforced, so it costs nothing and is not a permit
 	made      uint64 // stamp
 	bucket    BucketName
-	set       *Set // that it was charged to
-	op        *Op  // that made it
+	set       *LimitSet // that it was charged to
+	op        *Op       // that made it
 }
 
 // newHold returns the hold that an operation asks for.

@@ -15,8 +15,8 @@ import (
 // The model of the token bucket counts in units of 1/per tokens, so that all values are integers: in dt
 // nanoseconds, a bucket gets rate*dt units, and a token has per units.
 
-// Set holds the limits of a policy at a revision.
-type Set struct {
+// LimitSet holds the limits of a policy at a revision.
+type LimitSet struct {
 	Policy   string
 	Revision uint64
 	Limits   []Limit
@@ -33,7 +33,7 @@ type Set struct {
 }
 
 // keyLimits returns how many limits are for single keys.
-func (s *Set) keyLimits() int { return len(s.Limits) - s.Pool }
+func (s *LimitSet) keyLimits() int { return len(s.Limits) - s.Pool }
 
 // Limit is one limit of a set.
 type Limit struct {
@@ -58,7 +58,7 @@ const (
 )
 
 // complete sets the derived fields.
-func (s *Set) complete() {
+func (s *LimitSet) complete() {
 	names := map[string]bool{}
 	s.minBurst = api.MaxCost
 	for i := range s.Limits {
@@ -95,7 +95,7 @@ func (l *Limit) valid() bool {
 }
 
 // Same reports whether both have the same limits.
-func (s *Set) Same(o *Set) bool {
+func (s *LimitSet) Same(o *LimitSet) bool {
 	if s.Policy != o.Policy || s.Revision != o.Revision || s.Pool != o.Pool || len(s.Limits) != len(o.Limits) {
 		return false
 	}
@@ -109,7 +109,7 @@ func (s *Set) Same(o *Set) bool {
 	return true
 }
 
-func (s *Set) String() string {
+func (s *LimitSet) String() string {
 	text := fmt.Sprintf("%s@%d", s.Policy, s.Revision)
 	for _, l := range s.Limits {
 		text += fmt.Sprintf(" %s=%d/%dns/%d", l.Name, l.Rate, l.Per, l.Burst)
@@ -118,8 +118,8 @@ func (s *Set) String() string {
 }
 
 // resolve returns the numbers of a policy document. It leaves out enforcement, because the cluster can override it.
-func resolve(p *api.Policy) *Set {
-	s := &Set{Policy: p.Name, Revision: p.Revision, Pool: len(p.Pool)}
+func resolve(p *api.Policy) *LimitSet {
+	s := &LimitSet{Policy: p.Name, Revision: p.Revision, Pool: len(p.Pool)}
 	switch p.Mode {
 	case "leased", "auto":
 		s.Mode = wire.ModeLeased

@@ -76,7 +76,7 @@ type outcome struct {
 	first   *Place   // the original, if this is a retry
 
 	bucket BucketName // that it uses, if it gets that far
-	lease  *Set       // the limits in the request for the lease that it ends
+	lease  *LimitSet  // the limits in the request for the lease that it ends
 	back   int64      // tokens returned by the hold that it ends
 }
 

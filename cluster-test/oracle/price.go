@@ -49,13 +49,13 @@ func (p Price) Of(l *Limit) int64 {
 }
 
 // exceedsBurst reports whether a limit of s can never allow p.
-func (p Price) exceedsBurst(s *Set) bool {
+func (p Price) exceedsBurst(s *LimitSet) bool {
 	return slices.ContainsFunc(s.Limits, func(l Limit) bool { return p.Of(&l) > l.Burst })
 }
 
 // misnames reports whether p is invalid for s. An unknown name is an error unless each of the key's limits
 // has its own cost. A commit may also repeat the names in its estimate.
-func (p Price) misnames(s *Set, estimate Price) bool {
+func (p Price) misnames(s *LimitSet, estimate Price) bool {
 	unknown := false
 	for name := range p.named() {
 		_, estimated := estimate.lookup(name)

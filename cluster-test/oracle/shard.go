@@ -24,7 +24,7 @@ type Place struct {
 	Batch   []*Place // its atomic batch, or nil
 
 	Bucket  BucketName // that it used: its key's, an overflow bucket, or its hold's
-	Lease   *Set       // the limits in the request for the lease that it ends, or nil
+	Lease   *LimitSet  // the limits in the request for the lease that it ends, or nil
 	Back    int64      // the most tokens that its hold returned to any limit
 	Expired []Returned // what reservations returned between the previous place and this one
 
@@ -50,8 +50,8 @@ type Shard struct {
 	TrustQuota bool
 
 	m       *model
-	sets    map[string]*Set   // by their encoding
-	replies map[*Place][]byte // to batches of sessions, by their first operation
+	sets    map[string]*LimitSet // by their encoding
+	replies map[*Place][]byte    // to batches of sessions, by their first operation
 
 	// What the machine has reported since the last call of Apply.
 	swept      []sweptBucket
@@ -62,7 +62,7 @@ type sweptBucket struct{ set, key string }
 
 // NewShard returns the oracle for a new shard.
 func NewShard(number uint32) *Shard {
-	return &Shard{m: newModel(number), sets: map[string]*Set{}, replies: map[*Place][]byte{}}
+	return &Shard{m: newModel(number), sets: map[string]*LimitSet{}, replies: map[*Place][]byte{}}
 }
 
 // Swept notes a deleted bucket for the next call of Apply.
@@ -258,7 +258,7 @@ func (r result) diff(out *outcome, now uint64) string {
 }
 
 // DiffPeek returns how the answer to a stale peek differs from the state of its bucket, or "".
-func (s *Shard) DiffPeek(set *Set, key string, a *Answer) string {
+func (s *Shard) DiffPeek(set *LimitSet, key string, a *Answer) string {
 	name := set.bucket(key)
 	if a.Overflowed() {
 		name = set.overflowBucket(overflowNumber(key))

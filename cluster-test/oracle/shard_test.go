@@ -42,8 +42,8 @@ func (r *rig) apply(logged, applied []byte) ([]*oracle.Place, error) {
 }
 
 // tenTokens is a bucket of 10 tokens that gets one per second.
-var tenTokens = policy.NewLimitSet(wire.SetInfo{
-	Policy: "p", Revision: 1, Limits: []wire.LimitInfo{{Name: "l", Rate: 1, PerNS: 1e9, Burst: 10}},
+var tenTokens = policy.NewResolved(wire.LimitSet{
+	Policy: "p", Revision: 1, Limits: []wire.Limit{{Name: "l", Rate: 1, PerNS: 1e9, Burst: 10}},
 })
 
 // takes is an entry with two takes from tenTokens.
@@ -58,7 +58,7 @@ func (e takes) encode() []byte {
 	e.op.RequestID = ""
 	e.batch.Add(e.op)
 	var w fsm.EntryWriter
-	w.Add(&e.batch, []*policy.LimitSet{tenTokens})
+	w.Add(&e.batch, []*policy.Resolved{tenTokens})
 	return w.Seal(e.stamp)
 }
 

@@ -33,7 +33,7 @@ func (n BucketName) isShared() bool { return n.isOverflow() || n.Key == poolKey 
 func (op *Op) name() BucketName { return op.Set.bucket(op.Key) }
 
 // bucket returns the name of a key's bucket. With and without a pool, a policy has different buckets.
-func (s *Set) bucket(key string) BucketName {
+func (s *LimitSet) bucket(key string) BucketName {
 	if s.Pool > 0 {
 		return BucketName{s.Policy + " with a pool", key}
 	}
@@ -41,7 +41,7 @@ func (s *Set) bucket(key string) BucketName {
 }
 
 // overflowBucket returns one of the 1,024 overflow buckets that a policy has for each list of limits.
-func (s *Set) overflowBucket(number uint64) BucketName {
+func (s *LimitSet) overflowBucket(number uint64) BucketName {
 	key := fmt.Sprint(overflowPrefix, number)
 	for _, l := range s.Limits {
 		key += fmt.Sprintf(" %s=%d:%d/%d/%d %q %d", l.Name, l.Algorithm, l.Rate, l.Per, l.Burst, l.unit, l.warnAt)
@@ -52,7 +52,7 @@ func (s *Set) overflowBucket(number uint64) BucketName {
 func overflowNumber(key string) uint64 { return xxhash.Sum64String(key) % slotCount / 4 }
 
 // slot returns the slot of a key. With a pool, all keys have the slot of the policy's name.
-func (s *Set) slot(key string) int {
+func (s *LimitSet) slot(key string) int {
 	if s.Pool > 0 {
 		return slotOf(strings.TrimSuffix(s.Policy, anonymousSuffix))
 	}
@@ -108,7 +108,7 @@ func (out outcome) from(b *bucket) outcome {
 }
 
 // current returns a copy of a stored bucket as it is now. If there is none, it returns a full one with the limits s.
-func (m *model) current(name BucketName, s *Set) *bucket {
+func (m *model) current(name BucketName, s *LimitSet) *bucket {
 	b := fresh(s, m.instant())
 	if stored := m.buckets[name]; stored != nil {
 		b = stored.clone()
@@ -119,7 +119,7 @@ func (m *model) current(name BucketName, s *Set) *bucket {
 }
 
 // load returns the bucket that an operation with the limits s works on. It includes the levels of the pool.
-func (m *model) load(name BucketName, s *Set) *bucket {
+func (m *model) load(name BucketName, s *LimitSet) *bucket {
 	b := m.current(name, s)
 	b.adopt(s)
 	if b.set.Pool > 0 {

@@ -257,7 +257,7 @@ func (l *Limit) Convert(v Level, at Moment, to *Limit) Level {
 }
 
 // InBounds reports whether the arithmetic of this package can handle l.
-func InBounds(l wire.LimitInfo) bool {
+func InBounds(l wire.Limit) bool {
 	burstOK := 1 <= l.Burst && l.Burst <= MaxBurst
 	if l.Algorithm == wire.Concurrency && l.Rate == 0 && l.PerNS == 0 {
 		return burstOK

@@ -12,21 +12,21 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Store decides the calls of an adapter. Both a node's limiter and the Go client implement it.
+// Store decides the requests of an adapter. Both a node's limiter and the Go client implement it.
 type Store interface {
-	// Decide returns one answer per call. Calls with the same key are applied in order. The exception is a
+	// Decide returns one result per request. Requests with the same key are applied in order. The exception is a
 	// batch that has only takes: those that are decided from memory come first.
-	Decide(ctx context.Context, calls []Call) []Answer
+	Decide(ctx context.Context, requests []Request) []Result
 }
 
-// Call is a take, peek, refund or reset.
-type Call struct {
+// Request is a take, peek, refund or reset.
+type Request struct {
 	Policy  string // a name, or the result of [wire.External]
 	wire.Op        // Op.Policy is ignored
 }
 
-// Answer describes the tightest limit after a [Call]. If Err is not nil, ignore the rest.
-type Answer struct {
+// Result describes the tightest limit after a [Request]. If Err is not nil, ignore the rest.
+type Result struct {
 	Allowed          bool // for a peek: whether a take would be allowed
 	Shadowed         bool // allowed only because the limit is not enforced
 	Limit, Remaining int64

@@ -81,7 +81,7 @@ func decodeUnlessReplayed(reply []byte) *wire.Reply {
 type opResult struct {
 	op wire.Op
 	wire.Result
-	set *wire.SetInfo // nil if the result has no limits
+	set *wire.LimitSet // nil if the result has no limits
 }
 
 // results iterates over the operations of b and their results, unless the reply was replayed. It stops at a

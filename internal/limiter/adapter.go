@@ -9,15 +9,15 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Decide implements [adapter.Store], for 1 to [api.MaxBatch] calls.
-func (l *Limiter) Decide(ctx context.Context, calls []adapter.Call) []adapter.Answer {
-	return l.DecideFor(ctx, api.Caller{}, calls)
+// Decide implements [adapter.Store], for 1 to [api.MaxBatch] requests.
+func (l *Limiter) Decide(ctx context.Context, requests []adapter.Request) []adapter.Result {
+	return l.DecideFor(ctx, api.Caller{}, requests)
 }
 
 // DecideFor is like Decide, but counts against a caller's quotas.
-func (l *Limiter) DecideFor(ctx context.Context, caller api.Caller, calls []adapter.Call) []adapter.Answer {
+func (l *Limiter) DecideFor(ctx context.Context, caller api.Caller, requests []adapter.Request) []adapter.Result {
 	b := wire.Batch{CallerID: wire.CallerID(caller)}
-	for _, c := range calls {
+	for _, c := range requests {
 		c.Op.Policy = b.Ref(c.Policy)
 		b.Add(c.Op)
 	}
@@ -27,26 +27,26 @@ func (l *Limiter) DecideFor(ctx context.Context, caller api.Caller, calls []adap
 		reply, err = wire.DecodeReply(encoded)
 	}
 	if err != nil {
-		return slices.Repeat([]adapter.Answer{{Err: err}}, len(calls))
+		return slices.Repeat([]adapter.Result{{Err: err}}, len(requests))
 	}
-	answers := make([]adapter.Answer, len(calls))
+	results := make([]adapter.Result, len(requests))
 	var res wire.Result
-	for i := range answers {
+	for i := range results {
 		switch _, err := reply.Next(&res); {
 		case err != nil:
-			answers[i].Err = malformed(err)
+			results[i].Err = malformed(err)
 		case res.Status == wire.StatusError:
-			answers[i].Err = res.Problem()
+			results[i].Err = res.Problem()
 		case res.Status.HasLimits():
-			answers[i] = answerOf(&res, &reply.Sets[res.Set])
+			results[i] = resultOf(&res, &reply.Sets[res.Set])
 		}
 	}
-	return answers
+	return results
 }
 
-func answerOf(res *wire.Result, set *wire.SetInfo) adapter.Answer {
+func resultOf(res *wire.Result, set *wire.LimitSet) adapter.Result {
 	limit, v := &set.Limits[res.Binding], res.Limits[res.Binding]
-	return adapter.Answer{
+	return adapter.Result{
 		Allowed: res.Allowed(set), Shadowed: res.Shadowed, Limit: limit.Burst, Remaining: v.Remaining,
 		RetryAfter: wire.FromMicros(v.RetryAfterUS), ResetAfter: wire.FromMicros(v.ResetAfterUS),
 		Window: limit.Window(), Wait: wire.FromMicros(res.WaitUS),

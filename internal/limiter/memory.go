@@ -20,7 +20,7 @@ func (l *Limiter) decideFromMemory(ctx context.Context, pl *plan) {
 		if !it.forShard() || op.MaxWaitMS > 0 {
 			continue
 		}
-		if d := l.memory.Decide(it.set.Policy, &op, &it.set.SetInfo); d.Final() {
+		if d := l.memory.Decide(it.set.Policy, &op, &it.set.LimitSet); d.Final() {
 			pl.setDecision(it, d)
 		} else if d.Verdict == membucket.Wait {
 			waiting = append(waiting, waiter{it, d})

@@ -16,7 +16,7 @@ import (
 type plan struct {
 	batch     *wire.Batch
 	forbidden Forbidden
-	sets      []*policy.LimitSet // the limits of batch.Policies; nil if the name or the limits are invalid
+	sets      []*policy.Resolved // the limits of batch.Policies; nil if the name or the limits are invalid
 	items     []plannedOp        // one for each operation
 
 	parts           []*batchPart // for the shards
@@ -36,7 +36,7 @@ func newPlan(b *wire.Batch, o Options) *plan {
 
 // plannedOp is one operation of a plan. If none of problem, off and fromMemory is set, a shard decides.
 type plannedOp struct {
-	set     *policy.LimitSet // its limits; nil if it acts on a hold
+	set     *policy.Resolved // its limits; nil if it acts on a hold
 	problem *api.Problem     // if it is invalid
 	destination
 	part       uint16 // index in plan.parts, if a shard decides
@@ -117,7 +117,7 @@ func (pl *plan) allowUnenforced() {
 func (pl *plan) markFailureRules() {
 	for i := range pl.items {
 		it := &pl.items[i]
-		it.hasFailureRule = it.set != nil && it.set.Unavailable != wire.FailClosed
+		it.hasFailureRule = it.set != nil && it.set.OnUnavailable != wire.FailClosed
 	}
 }
 
@@ -136,12 +136,12 @@ func (l *Limiter) leaseHotKeys(pl *plan) {
 }
 
 // mayDecideLocally reports whether a lease, a soft bucket or a failure rule may decide a policy's takes.
-func mayDecideLocally(s *policy.LimitSet) bool {
-	return s != nil && (s.Mode != wire.ModeStrict || s.Unavailable != wire.FailClosed || isAuto(s))
+func mayDecideLocally(s *policy.Resolved) bool {
+	return s != nil && (s.Mode != wire.ModeStrict || s.OnUnavailable != wire.FailClosed || isAuto(s))
 }
 
-func isOff(s *policy.LimitSet) bool  { return s != nil && s.Enforcement == wire.Off }
-func isSoft(s *policy.LimitSet) bool { return s.Mode == wire.ModeSoft }
+func isOff(s *policy.Resolved) bool  { return s != nil && s.Enforcement == wire.Off }
+func isSoft(s *policy.Resolved) bool { return s.Mode == wire.ModeSoft }
 
 // isAuto reports whether the policy's keys can become hot.
-func isAuto(s *policy.LimitSet) bool { return s != nil && s.Hot != nil }
+func isAuto(s *policy.Resolved) bool { return s != nil && s.Hot != nil }

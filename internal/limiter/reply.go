@@ -27,7 +27,7 @@ func merge(pl *plan) []byte {
 		size += len(part.reply)
 		replayed = replayed || r.Replayed
 		for i := range r.Sets {
-			renumbered[n] = append(renumbered[n], rb.setIndex(wire.AppendSetInfo(nil, &r.Sets[i])))
+			renumbered[n] = append(renumbered[n], rb.setIndex(wire.AppendLimitSet(nil, &r.Sets[i])))
 		}
 	}
 	// Each result now has its own commit, which nearly always fits in 24 bytes.
@@ -79,9 +79,9 @@ func (rb *replyBuilder) setIndex(enc []byte) int {
 
 // uncharged returns the result of a take that passes without being charged: because
 // its policy is off, or the store is unavailable and the failure rule says open.
-func (rb *replyBuilder) uncharged(s *policy.LimitSet, source wire.Source) *wire.Result {
+func (rb *replyBuilder) uncharged(s *policy.Resolved, source wire.Source) *wire.Result {
 	rb.res = wire.Result{
-		Status: wire.StatusAllowed, Set: rb.setIndex(encodeSet(&s.SetInfo, source)),
+		Status: wire.StatusAllowed, Set: rb.setIndex(encodeSet(&s.LimitSet, source)),
 		OwnCommit: true, Limits: rb.res.Limits[:0],
 	}
 	for _, l := range s.Limits {
@@ -92,7 +92,7 @@ func (rb *replyBuilder) uncharged(s *policy.LimitSet, source wire.Source) *wire.
 
 // fromMemory returns the result of a decision made from memory. Only the binding limit is up to date; the
 // others show the last values from the shard.
-func (rb *replyBuilder) fromMemory(set *policy.LimitSet, d *membucket.Decision) *wire.Result {
+func (rb *replyBuilder) fromMemory(set *policy.Resolved, d *membucket.Decision) *wire.Result {
 	if d.Source == wire.FromOpen {
 		return rb.uncharged(set, d.Source)
 	}
@@ -140,10 +140,10 @@ func appendError(dst []byte, p *api.Problem) []byte {
 }
 
 // encodeSet encodes a set for a reply.
-func encodeSet(s *wire.SetInfo, source wire.Source) []byte {
+func encodeSet(s *wire.LimitSet, source wire.Source) []byte {
 	info := *s
 	info.Zone, info.MaxKeys, info.Source = nil, 0, source
-	return wire.AppendSetInfo(nil, &info)
+	return wire.AppendLimitSet(nil, &info)
 }
 
 // encodeState encodes the set once for all decisions that a lease or a soft bucket will make.

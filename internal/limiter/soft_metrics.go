@@ -20,7 +20,7 @@ type softMetrics struct {
 }
 
 type softPolicy struct {
-	set         *policy.LimitSet         // the newest limits
+	set         *policy.Resolved         // the newest limits
 	instances   map[uint64]time.Duration // when each process last synced
 	overshoot   int64                    // the highest in the last minute, in tokens
 	overshootAt time.Duration
@@ -35,7 +35,7 @@ const (
 )
 
 // observe records the syncs in a batch. It retains neither b nor reply.
-func (s *softMetrics) observe(now time.Duration, b *wire.Batch, sets []*policy.LimitSet, reply []byte) {
+func (s *softMetrics) observe(now time.Duration, b *wire.Batch, sets []*policy.Resolved, reply []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for res := range results(b, reply) {
@@ -65,7 +65,7 @@ func (s *softMetrics) observe(now time.Duration, b *wire.Batch, sets []*policy.L
 
 // debt returns how far below zero a limit is, in tokens, derived from the time until the next token. For
 // windows, it counts whole windows only.
-func debt(l *wire.LimitInfo, v wire.LimitValues) int64 {
+func debt(l *wire.Limit, v wire.LimitValues) int64 {
 	if v.Remaining > 0 || v.RetryAfterUS == 0 {
 		return 0
 	}

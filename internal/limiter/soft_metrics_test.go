@@ -14,7 +14,7 @@ import (
 func TestSoftMetricsCoverTheLastMinute(t *testing.T) {
 	c := newFakeCluster(t)
 	c.putPolicy("s", "{limits: [{rate: 100, per: 1s}], mode: soft, sync_interval: 500ms}")
-	sets := []*policy.LimitSet{c.sets["s"]}
+	sets := []*policy.Resolved{c.sets["s"]}
 	var s softMetrics
 	sync := func(now time.Duration, instance uint64, retry time.Duration) {
 		var b wire.Batch
@@ -52,7 +52,7 @@ func TestSoftMetricsCoverTheLastMinute(t *testing.T) {
 }
 
 func TestDebtOfWindowsCountsWholeWindows(t *testing.T) {
-	l := wire.LimitInfo{Algorithm: wire.FixedWindow, Rate: 7, PerNS: int64(time.Minute), Burst: 7}
+	l := wire.Limit{Algorithm: wire.FixedWindow, Rate: 7, PerNS: int64(time.Minute), Burst: 7}
 	for wait, want := range map[time.Duration]int64{0: 0, time.Second: 0, time.Minute: 0, 61 * time.Second: 7, 3 * time.Minute: 14} {
 		if got := debt(&l, wire.LimitValues{RetryAfterUS: uint64(wait.Microseconds())}); got != want {
 			t.Errorf("%v: got %d, want %d", wait, got, want)

@@ -19,9 +19,9 @@ func largeBatch(c *fakeCluster) *wire.Batch {
 	for i := range api.MaxBatch {
 		op := wire.Op{Kind: wire.Take, Cost: 1, Key: k1, RequestID: fmt.Sprint(i)}
 		if i%100 != 0 {
-			info := c.sets["small"].SetInfo
+			info := c.sets["small"].LimitSet
 			info.Policy = fmt.Sprint("policy", i)
-			c.sets[info.Policy] = policy.NewLimitSet(info)
+			c.sets[info.Policy] = policy.NewResolved(info)
 			op.Policy = len(b.Policies)
 			b.Policies = append(b.Policies, wire.PolicyRef{Name: info.Policy})
 		}

@@ -36,7 +36,7 @@ func (l *Limiter) sendWithBreaker(ctx context.Context, part *batchPart, o Option
 	switch {
 	case err == nil:
 		health.RecordSuccess()
-		if slices.ContainsFunc(part.sets, func(s *policy.LimitSet) bool { return s.Unavailable == wire.FailLocal }) {
+		if slices.ContainsFunc(part.sets, func(s *policy.Resolved) bool { return s.OnUnavailable == wire.FailLocal }) {
 			l.learn(part.batch, reply) // local buckets start from the last known state
 		}
 	case api.AsProblem(err).Code == api.NotLeader: // with NoForward, the caller asks the leader itself
@@ -65,7 +65,7 @@ func (l *Limiter) applyFailureRules(pl *plan) {
 	for i, op := range pl.batch.All() {
 		if it := &pl.items[i]; it.forShard() && pl.parts[it.part].leftToRules {
 			outage := l.senders.ForShard(it.shard).Breaker.Outage()
-			if d := l.memory.ApplyFailureRule(it.set.Policy, &op, &it.set.SetInfo, outage); d.Final() {
+			if d := l.memory.ApplyFailureRule(it.set.Policy, &op, &it.set.LimitSet, outage); d.Final() {
 				pl.setDecision(it, d)
 			}
 		}
@@ -94,7 +94,7 @@ func (l *Limiter) AttachPolicies(b *wire.Batch, forbidden Forbidden, err error) 
 		if !ok || ref.Inline != nil || forbidden.Policies[ref.Name] != nil || len(encoded)+len(s.Encoded) > maxPolicyBytes {
 			continue
 		}
-		encoded = append(encoded, encodeSet(&s.SetInfo, wire.FromStore)...)
+		encoded = append(encoded, encodeSet(&s.LimitSet, wire.FromStore)...)
 	}
 	if encoded == nil {
 		return err

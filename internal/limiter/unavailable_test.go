@@ -102,9 +102,9 @@ func TestFailureRulesApplyToPeeksAndTakesOfAdapters(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *fakeCluster) {
 		c.removeLeaders()
 		for policy, want := range map[string][]bool{"open": {true, true, true, true}, "local": {true, true, false, false}} {
-			var calls []adapter.Call
+			var calls []adapter.Request
 			for _, kind := range []wire.Kind{wire.Peek, wire.Take, wire.Peek, wire.Take, wire.Refund} {
-				calls = append(calls, adapter.Call{Policy: policy, Op: wire.Op{Kind: kind, Key: "k", Cost: 3}})
+				calls = append(calls, adapter.Request{Policy: policy, Op: wire.Op{Kind: kind, Key: "k", Cost: 3}})
 			}
 			answers := c.n1.Decide(t.Context(), calls)
 			for i, allowed := range want {
@@ -126,7 +126,7 @@ func TestClientsGetPoliciesWithTheError(t *testing.T) {
 		err := c.n1.AttachPolicies(b, Forbidden{}, c.n1.ask(b).want("failed: no-leader").err)
 		var got []string
 		for _, s := range wire.SetsOf(api.AsProblem(err)) {
-			got = append(got, fmt.Sprint(s.Policy, " ", s.ModeName(), " ", s.Unavailable == wire.FailOpen, s.Limits[0].Burst))
+			got = append(got, fmt.Sprint(s.Policy, " ", s.ModeName(), " ", s.OnUnavailable == wire.FailOpen, s.Limits[0].Burst))
 		}
 		wantList(t, "policies", got, "small strict false 3", "open strict true 3", "soft soft false 100")
 	})

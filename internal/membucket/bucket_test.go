@@ -16,7 +16,7 @@ func TestALocalBucketIsExact(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 50 {
 		rate, per, burst := 1+rng.Int64N(1000), 1+rng.Int64N(10*second), 1+rng.Int64N(1000)
-		set := &wire.SetInfo{Limits: []wire.LimitInfo{{Rate: rate, PerNS: per, Burst: burst}}}
+		set := &wire.LimitSet{Limits: []wire.Limit{{Rate: rate, PerNS: per, Burst: burst}}}
 		table := newTestTable()
 		b := newBucket(wire.FromSoft, new(fastPath), table.newState(set, nil), 1)
 		m := meter{rate: rate, per: per, burst: burst, level: burst * per, at: 1}
@@ -51,7 +51,7 @@ func TestALocalBucketIsExact(t *testing.T) {
 
 // A local window begins with the first take, or ends when the store says.
 func TestALocalWindowFollowsTheFirstTakeOrTheStore(t *testing.T) {
-	set := &wire.SetInfo{Limits: []wire.LimitInfo{{Algorithm: wire.FixedWindow, Rate: 10, PerNS: second, Burst: 10}}}
+	set := &wire.LimitSet{Limits: []wire.Limit{{Algorithm: wire.FixedWindow, Rate: 10, PerNS: second, Burst: 10}}}
 	table := newTestTable()
 	b := newBucket(wire.FromSoft, new(fastPath), table.newState(set, nil), 1)
 	drain := func(now int64) (n int64) {

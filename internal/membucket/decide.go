@@ -42,7 +42,7 @@ func (d *Decision) Final() bool { return d.Verdict == Allowed || d.Verdict == De
 
 // StoreState is what the store last said about a bucket. It never changes.
 type StoreState struct {
-	Set     *wire.SetInfo      // the policy
+	Set     *wire.LimitSet     // the policy
 	Values  []wire.LimitValues // one per limit
 	Binding int                // index of the tightest limit
 	Commit  api.Commit         // of the store's response; zero if there has been none
@@ -52,7 +52,7 @@ type StoreState struct {
 }
 
 // newState copies a response from the store. If res is nil, the bucket is full.
-func (t *Table) newState(set *wire.SetInfo, res *wire.Result) *StoreState {
+func (t *Table) newState(set *wire.LimitSet, res *wire.Result) *StoreState {
 	s := &StoreState{Set: set.Clone(), minBurst: api.MaxCost}
 	for _, l := range set.Limits {
 		s.minBurst = min(s.minBurst, l.Burst)
@@ -81,7 +81,7 @@ func (t *Table) TakeIfKnown(policy, key string, cost int64) Decision {
 }
 
 // Decide is like TakeIfKnown, but adds an unknown key with the given limits. A soft bucket also answers peeks.
-func (t *Table) Decide(policy string, op *wire.Op, set *wire.SetInfo) Decision {
+func (t *Table) Decide(policy string, op *wire.Op, set *wire.LimitSet) Decision {
 	if mode, ok := t.modeOf(set); !ok || mode == wire.ModeStrict || !CanDecide(op) {
 		return Decision{Verdict: Undecided}
 	}
@@ -129,12 +129,12 @@ func (d Decision) Await(ctx context.Context) (Decision, error) {
 
 // ApplyFailureRule decides a take or a peek by the policy's on_unavailable. outage is how long the store has
 // been unresponsive. If the verdict is Undecided, the operation must fail.
-func (t *Table) ApplyFailureRule(policy string, op *wire.Op, set *wire.SetInfo, outage time.Duration) Decision {
+func (t *Table) ApplyFailureRule(policy string, op *wire.Op, set *wire.LimitSet, outage time.Duration) Decision {
 	expired := set.UnavailableForMS > 0 && int64(outage) >= fromMillis(set.UnavailableForMS)
 	switch {
-	case set.Unavailable == wire.FailClosed, expired, op.Kind != wire.Take && op.Kind != wire.Peek:
+	case set.OnUnavailable == wire.FailClosed, expired, op.Kind != wire.Take && op.Kind != wire.Peek:
 		return Decision{Verdict: Undecided}
-	case set.Unavailable == wire.FailOpen || set.Enforcement != wire.Enforce:
+	case set.OnUnavailable == wire.FailOpen || set.Enforcement != wire.Enforce:
 		return Decision{Verdict: Allowed, Source: wire.FromOpen}
 	}
 	now, e := t.now(), t.entries.get(policy, op.Key)
@@ -168,7 +168,7 @@ func (t *Table) Refund(policy, key, source string, tokens int64) bool {
 
 // Learn records the store's answer to an operation that was not part of a [StoreRequest]. That is how the table
 // finds new keys and edited policies. It keeps neither set nor res, and sends nothing.
-func (t *Table) Learn(policy string, op *wire.Op, set *wire.SetInfo, res *wire.Result) {
+func (t *Table) Learn(policy string, op *wire.Op, set *wire.LimitSet, res *wire.Result) {
 	if res.Duplicate || op.Kind.ActsOnHold() {
 		return
 	}

@@ -11,9 +11,9 @@ import (
 )
 
 // localSet returns a strict policy with 10 tokens per second and the failure rule local.
-func localSet() *wire.SetInfo {
+func localSet() *wire.LimitSet {
 	set := leasedSet(10, 10)
-	set.Mode, set.Unavailable = wire.ModeStrict, wire.FailLocal
+	set.Mode, set.OnUnavailable = wire.ModeStrict, wire.FailLocal
 	return &set
 }
 
@@ -37,7 +37,7 @@ func TestFailureRules(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			set := localSet()
-			set.Unavailable, set.Enforcement, set.UnavailableForMS = c.rule, c.enforcement, 60_000
+			set.OnUnavailable, set.Enforcement, set.UnavailableForMS = c.rule, c.enforcement, 60_000
 			d := newTestTable().ApplyFailureRule("p", &wire.Op{Kind: c.kind, Key: "k", Cost: 1}, set, c.outage)
 			testutil.Equal(t, "source", d.Source, c.want)
 			testutil.Equal(t, "allowed", d.Verdict == Allowed, c.want != decidedByNobody)
@@ -57,7 +57,7 @@ func TestLocalBucketLimitsTakesAndAcceptsRefunds(t *testing.T) {
 
 func TestLocalPeekChecksEveryLimit(t *testing.T) {
 	table, set := newTestTable(), localSet()
-	set.Limits = append(set.Limits, wire.LimitInfo{Rate: 1000, PerNS: second, Burst: 1000})
+	set.Limits = append(set.Limits, wire.Limit{Rate: 1000, PerNS: second, Burst: 1000})
 	// The second limit is tighter, relative to its burst, but the first has fewer tokens.
 	levels := []wire.LimitValues{{Remaining: 5, ResetAfterUS: 500_000}, {Remaining: 100, ResetAfterUS: 900_000}}
 	table.Learn("p", takeOp(1), set, &wire.Result{Limits: levels})
@@ -77,9 +77,9 @@ func TestStoreAnswerReplacesTheLocalLevel(t *testing.T) {
 }
 
 func TestIdleEntryLivesUntilItsLocalBucketIsFull(t *testing.T) {
-	for mode, set := range map[string]wire.SetInfo{"leased": leasedSet(1, 100), "soft": softSet(1, 100)} {
+	for mode, set := range map[string]wire.LimitSet{"leased": leasedSet(1, 100), "soft": softSet(1, 100)} {
 		table := newTestTable()
-		set.Unavailable = wire.FailLocal
+		set.OnUnavailable = wire.FailLocal
 		table.ApplyFailureRule("p", takeOp(100), &set, 0)
 		if table.at(90 * second).tick(); table.Len() != 1 {
 			t.Errorf("%s: the entry ended before its bucket was full", mode)

@@ -86,7 +86,7 @@ func (e *entry) refund(now, tokens int64) bool {
 }
 
 // learn records an answer from the store that the entry has not asked for.
-func (e *entry) learn(now int64, set *wire.SetInfo, res *wire.Result) {
+func (e *entry) learn(now int64, set *wire.LimitSet, res *wire.Result) {
 	if !e.matchesPolicy(set) {
 		e.retire(now)
 		return
@@ -112,7 +112,7 @@ func (e *entry) retire(now int64) {
 }
 
 // matchesPolicy reports whether the entry is still valid for the policy that set describes.
-func (e *entry) matchesPolicy(set *wire.SetInfo) bool {
+func (e *entry) matchesPolicy(set *wire.LimitSet) bool {
 	mode, ok := e.table.modeOf(set)
 	return ok && mode == e.mode
 }
@@ -120,7 +120,7 @@ func (e *entry) matchesPolicy(set *wire.SetInfo) bool {
 // update stores what the store said. e.mu is held.
 func (e *entry) update(now int64, state *StoreState) {
 	e.state = state
-	if state.Set.Unavailable != wire.FailLocal {
+	if state.Set.OnUnavailable != wire.FailLocal {
 		return
 	}
 	if e.local == nil {

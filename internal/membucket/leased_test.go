@@ -9,9 +9,9 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-func leasedSet(rate, burst int64) wire.SetInfo {
-	return wire.SetInfo{Policy: "p", Revision: 1, Mode: wire.ModeLeased, LeaseTTLMS: 2000,
-		Limits: []wire.LimitInfo{{Name: "l", Rate: rate, PerNS: second, Burst: burst}}}
+func leasedSet(rate, burst int64) wire.LimitSet {
+	return wire.LimitSet{Policy: "p", Revision: 1, Mode: wire.ModeLeased, LeaseTTLMS: 2000,
+		Limits: []wire.Limit{{Name: "l", Rate: rate, PerNS: second, Burst: burst}}}
 }
 
 // Hundreds of processes take leases on one bucket. Their clocks drift; they crash, lose their
@@ -88,7 +88,7 @@ func startWorkload(w *world, p *peer, rng *rand.Rand) {
 }
 
 // grant answers a request with a lease of up to limit tokens.
-func grant(t *testing.T, set *wire.SetInfo, r *StoreRequest, limit int64) (granted int64) {
+func grant(t *testing.T, set *wire.LimitSet, r *StoreRequest, limit int64) (granted int64) {
 	t.Helper()
 	for i := range r.Ops {
 		op := &r.Ops[i]

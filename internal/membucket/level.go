@@ -26,14 +26,14 @@ const (
 	forever   = int64(1) << 61 // nanoseconds; small enough to be added to a time
 )
 
-func isWindow(l *wire.LimitInfo) bool { return l.Algorithm != wire.TokenBucket }
+func isWindow(l *wire.Limit) bool { return l.Algorithm != wire.TokenBucket }
 
 // period returns the length of a window in nanoseconds.
-func period(l *wire.LimitInfo) int64 { return int64(l.Window()) }
+func period(l *wire.Limit) int64 { return int64(l.Window()) }
 
 // perToken returns the nanoseconds until the next token, rounded up. It is 0 for a window,
 // whose tokens all return at once.
-func perToken(l *wire.LimitInfo) int64 {
+func perToken(l *wire.Limit) int64 {
 	if isWindow(l) {
 		return 0
 	}
@@ -41,7 +41,7 @@ func perToken(l *wire.LimitInfo) int64 {
 }
 
 // advance moves v from one time to a later one.
-func (v *level) advance(l *wire.LimitInfo, from, to int64) {
+func (v *level) advance(l *wire.Limit, from, to int64) {
 	switch {
 	case !isWindow(l):
 		v.refill(l, to-from)
@@ -57,7 +57,7 @@ func (v *level) advance(l *wire.LimitInfo, from, to int64) {
 }
 
 // refill adds the tokens that accrue in dt nanoseconds.
-func (v *level) refill(l *wire.LimitInfo, dt int64) {
+func (v *level) refill(l *wire.Limit, dt int64) {
 	tokens, frac := tokenmath.Inflow(uint64(l.Rate), uint64(l.PerNS), uint64(max(0, dt)), v.frac)
 	if v.tokens >= l.Burst || tokens >= uint64(l.Burst-v.tokens) {
 		*v = level{tokens: l.Burst}
@@ -72,7 +72,7 @@ func (v level) less(w level) bool {
 }
 
 // charge subtracts tokens. The result may be a debt.
-func (v *level) charge(l *wire.LimitInfo, now, tokens int64) {
+func (v *level) charge(l *wire.Limit, now, tokens int64) {
 	if tokens > 0 && v.end == 0 && isWindow(l) {
 		v.end = now + period(l)
 	}
@@ -80,7 +80,7 @@ func (v *level) charge(l *wire.LimitInfo, now, tokens int64) {
 }
 
 // refund adds tokens, up to the burst.
-func (v *level) refund(l *wire.LimitInfo, tokens int64) {
+func (v *level) refund(l *wire.Limit, tokens int64) {
 	v.tokens += tokens
 	if v.tokens >= l.Burst {
 		v.tokens, v.frac = l.Burst, 0
@@ -88,7 +88,7 @@ func (v *level) refund(l *wire.LimitInfo, tokens int64) {
 }
 
 // timeUntil returns the nanoseconds until there are want tokens. want is at most the burst.
-func (v *level) timeUntil(l *wire.LimitInfo, now, want int64) int64 {
+func (v *level) timeUntil(l *wire.Limit, now, want int64) int64 {
 	switch {
 	case v.tokens >= want:
 		return 0
@@ -108,7 +108,7 @@ func (v *level) timeUntil(l *wire.LimitInfo, now, want int64) int64 {
 
 // setTo sets v to the level in the store's response, as of now. It is never
 // fuller than the store's bucket, because the store rounds against the caller.
-func (v *level) setTo(l *wire.LimitInfo, now int64, a wire.LimitValues) {
+func (v *level) setTo(l *wire.Limit, now int64, a wire.LimitValues) {
 	retry, reset := fromMicros(a.RetryAfterUS), fromMicros(a.ResetAfterUS)
 	if !isWindow(l) {
 		*v = fullAfter(l, reset)
@@ -131,7 +131,7 @@ func (v *level) setTo(l *wire.LimitInfo, now int64, a wire.LimitValues) {
 }
 
 // fullAfter returns the level of a token bucket that will be full after reset nanoseconds.
-func fullAfter(l *wire.LimitInfo, reset int64) level {
+func fullAfter(l *wire.Limit, reset int64) level {
 	tokens, frac := tokenmath.Inflow(uint64(l.Rate), uint64(l.PerNS), uint64(reset), 0)
 	if frac > 0 {
 		tokens, frac = tokens+1, uint64(l.PerNS)-frac

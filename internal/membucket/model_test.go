@@ -13,7 +13,7 @@ import (
 // counts tokens times per.
 type modelStore struct {
 	t           *testing.T
-	set         wire.SetInfo
+	set         wire.LimitSet
 	rate, per   int64
 	burst       int64
 	at, level   int64 // syncs can make level negative
@@ -36,7 +36,7 @@ type modelLease struct {
 	admitted         int64
 }
 
-func newModelStore(t *testing.T, set wire.SetInfo) *modelStore {
+func newModelStore(t *testing.T, set wire.LimitSet) *modelStore {
 	l := set.Limits[0]
 	return &modelStore{
 		t: t, set: set, rate: l.Rate, per: l.PerNS, burst: l.Burst, level: l.Burst * l.PerNS,

@@ -54,7 +54,7 @@ func (e *entry) queuePending(r *StoreRequest) {
 // Result records the final result of operation i: the store applied it, or rejected it in a
 // way that a retry would not change. set describes the policy and may be nil. Result keeps
 // neither set nor res. Calls must not overlap.
-func (r *StoreRequest) Result(i int, set *wire.SetInfo, res *wire.Result) {
+func (r *StoreRequest) Result(i int, set *wire.LimitSet, res *wire.Result) {
 	r.answered[i] = true
 	switch {
 	case r.Ops[i].Kind == wire.CommitReservation:

@@ -27,7 +27,7 @@ type event struct {
 	do func()
 }
 
-func newWorld(t *testing.T, seed uint64, set wire.SetInfo) *world {
+func newWorld(t *testing.T, seed uint64, set wire.LimitSet) *world {
 	l := set.Limits[0]
 	return &world{
 		rng: rand.New(rand.NewPCG(seed, 1)), store: newModelStore(t, set),

@@ -12,11 +12,11 @@ import (
 
 const syncEvery = second
 
-func softSet(rate, burst int64) wire.SetInfo {
-	return wire.SetInfo{Policy: "p", Revision: 1, Mode: wire.ModeSoft,
+func softSet(rate, burst int64) wire.LimitSet {
+	return wire.LimitSet{Policy: "p", Revision: 1, Mode: wire.ModeSoft,
 		// An answer that takes longer than 100 ms counts as lost.
 		SyncIntervalMS: (syncEvery - 100_000_000) / 1_000_000,
-		Limits:         []wire.LimitInfo{{Name: "l", Rate: rate, PerNS: second, Burst: burst}}}
+		Limits:         []wire.Limit{{Name: "l", Rate: rate, PerNS: second, Burst: burst}}}
 }
 
 // maxExcess returns by how much the instances may exceed a limit.

@@ -65,7 +65,7 @@ func (t *Table) Len() int { return int(t.entries.count.Load()) }
 
 // modeOf returns the mode of a policy's entries, or false if it needs none. A strict policy needs them only
 // for the "local" failure rule.
-func (t *Table) modeOf(set *wire.SetInfo) (mode wire.Mode, ok bool) {
+func (t *Table) modeOf(set *wire.LimitSet) (mode wire.Mode, ok bool) {
 	fromMemory := set.Mode == wire.ModeLeased && set.LeaseTTLMS > 0 || set.Mode == wire.ModeSoft && set.SyncIntervalMS > 0
 	switch {
 	case len(set.Limits) == 0 || set.Enforcement != wire.Enforce:
@@ -73,13 +73,13 @@ func (t *Table) modeOf(set *wire.SetInfo) (mode wire.Mode, ok bool) {
 	case fromMemory && !t.drained.Load():
 		return set.Mode, true
 	}
-	return wire.ModeStrict, set.Unavailable == wire.FailLocal
+	return wire.ModeStrict, set.OnUnavailable == wire.FailLocal
 }
 
 // add returns the entry of a key, and creates it if needed. res is the store's last answer for the key. If it
 // is nil, a new bucket counts as full until the store answers. add returns nil if the policy needs no entry,
 // or if the table is full or closed.
-func (t *Table) add(now int64, policy, key string, set *wire.SetInfo, res *wire.Result) *entry {
+func (t *Table) add(now int64, policy, key string, set *wire.LimitSet, res *wire.Result) *entry {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if e := t.entries.get(policy, key); e != nil {

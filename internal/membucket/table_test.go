@@ -61,11 +61,11 @@ func TestAFullTableRejectsNewKeys(t *testing.T) {
 // The store decides takes of strict policies, and of those that are not enforced.
 func TestStrictAndShadowPoliciesHaveNoEntry(t *testing.T) {
 	table := newTestTable()
-	for name, change := range map[string]func(*wire.SetInfo){
-		"strict": func(s *wire.SetInfo) { s.Mode = wire.ModeStrict },
-		"shadow": func(s *wire.SetInfo) { s.Enforcement = wire.Shadow },
-		"off":    func(s *wire.SetInfo) { s.Enforcement = wire.Off },
-		"empty":  func(s *wire.SetInfo) { s.Limits = nil },
+	for name, change := range map[string]func(*wire.LimitSet){
+		"strict": func(s *wire.LimitSet) { s.Mode = wire.ModeStrict },
+		"shadow": func(s *wire.LimitSet) { s.Enforcement = wire.Shadow },
+		"off":    func(s *wire.LimitSet) { s.Enforcement = wire.Off },
+		"empty":  func(s *wire.LimitSet) { s.Limits = nil },
 	} {
 		set := leasedSet(10, 10)
 		change(&set)
@@ -97,7 +97,7 @@ func TestCloseWaitsForTheFinalSyncUntilItsDeadline(t *testing.T) {
 // A node drains again when it shuts down, and keeps answering in the meantime.
 func TestASecondDrainDoesNotRefillLocalBuckets(t *testing.T) {
 	table, set := newTestTable(), softSet(10, 10)
-	set.Unavailable = wire.FailLocal
+	set.OnUnavailable = wire.FailLocal
 	for _, want := range []Verdict{Allowed, Denied} {
 		table.Drain(noWait())
 		testutil.Equal(t, "verdict", table.ApplyFailureRule("p", takeOp(10), &set, 0).Verdict, want)

@@ -59,12 +59,12 @@ func FuzzParseInline(f *testing.F) {
 			}
 			return
 		}
-		again, rest, err := wire.CutSetInfo(set.Encoded)
-		if err != nil || len(rest) != 0 || !bytes.Equal(wire.AppendSetInfo(nil, &again), set.Encoded) {
+		again, rest, err := wire.CutLimitSet(set.Encoded)
+		if err != nil || len(rest) != 0 || !bytes.Equal(wire.AppendLimitSet(nil, &again), set.Encoded) {
 			t.Fatalf("the encoding %x does not decode to the same limits: %v", set.Encoded, err)
 		}
 		if CheckName(set.Policy) == nil || set.Revision != 0 || len(set.Limits) == 0 {
-			t.Fatalf("accepted as %+v", set.SetInfo)
+			t.Fatalf("accepted as %+v", set.LimitSet)
 		}
 		for _, l := range set.Limits {
 			rated := l.Rate >= 1 && l.Rate <= api.MaxCost &&

@@ -116,7 +116,7 @@ func (c *checker) checkApplies(n *yaml.Node, path string, ok bool, to string) bo
 // SoftBound returns how far this many instances can exceed a soft limit in any interval, in tokens.
 // An instance learns of the others' spending within two syncs. Until then, all instances but one may
 // overspend by the burst and, for a token bucket, by the refill. The result is capped at [math.MaxInt64].
-func SoftBound(l *wire.LimitInfo, syncInterval time.Duration, instances int) int64 {
+func SoftBound(l *wire.Limit, syncInterval time.Duration, instances int) int64 {
 	each := uint64(l.Burst)
 	if l.Algorithm == wire.TokenBucket {
 		per := uint64(l.PerNS)

@@ -39,12 +39,12 @@ func TestResolveTurnsModesIntoNumbers(t *testing.T) {
 		limits + "mode: auto\nlease_ttl: 2s\nhot_keys: [x]": {hot: true},
 	} {
 		s := Resolve(mustParse(t, doc))
-		got := numbers{s.Mode, s.Unavailable, s.LeaseTTLMS, s.SyncIntervalMS, s.UnavailableForMS, s.Hot != nil}
+		got := numbers{s.Mode, s.OnUnavailable, s.LeaseTTLMS, s.SyncIntervalMS, s.UnavailableForMS, s.Hot != nil}
 		if got != want {
 			t.Errorf("%s\ngot  %+v\nwant %+v", doc, got, want)
 		}
 		if want.hot && (s.Hot.Mode != wire.ModeLeased || s.Hot.LeaseTTLMS != 2000 || !s.HotKeys["x"] || s.HotKeys["y"]) {
-			t.Errorf("the set of hot keys is %+v; listed are %v", s.Hot.SetInfo, s.HotKeys)
+			t.Errorf("the set of hot keys is %+v; listed are %v", s.Hot.LimitSet, s.HotKeys)
 		}
 	}
 }
@@ -54,21 +54,21 @@ func TestOverridesWithConcurrencyLimitsIgnoreTheMode(t *testing.T) {
 		p := mustParse(t, "name: a\nlimits: [{rate: 5, per: 1m}]\non_unavailable: open\nmode: "+mode)
 		p.Limits = []api.Limit{{Name: "c", Algorithm: concurrency, Max: 3}}
 		s := Resolve(p)
-		if s.Mode != wire.ModeStrict || s.Unavailable != wire.FailClosed || s.Hot != nil {
-			t.Errorf("%s: got %+v, want strict and closed", mode, s.SetInfo)
+		if s.Mode != wire.ModeStrict || s.OnUnavailable != wire.FailClosed || s.Hot != nil {
+			t.Errorf("%s: got %+v, want strict and closed", mode, s.LimitSet)
 		}
 		p.Limits = []api.Limit{{Name: "d", Algorithm: tokenBucket, Rate: 1, Per: minute, Burst: 1}}
 		s = Resolve(p)
-		if s.Unavailable != wire.FailOpen {
-			t.Errorf("%s: an override lost on_unavailable: %+v", mode, s.SetInfo)
+		if s.OnUnavailable != wire.FailOpen {
+			t.Errorf("%s: an override lost on_unavailable: %+v", mode, s.LimitSet)
 		}
 	}
 }
 
 func TestSoftBoundGrowsWithInstancesAndSyncInterval(t *testing.T) {
-	bucket := wire.LimitInfo{Rate: 10, PerNS: int64(time.Second), Burst: 100}
+	bucket := wire.Limit{Rate: 10, PerNS: int64(time.Second), Burst: 100}
 	for _, c := range []struct {
-		limit     wire.LimitInfo
+		limit     wire.Limit
 		sync      time.Duration
 		instances int
 		want      int64
@@ -77,8 +77,8 @@ func TestSoftBoundGrowsWithInstancesAndSyncInterval(t *testing.T) {
 		{bucket, time.Second, 0, 0},
 		{bucket, time.Second, 3, 2 * (100 + 20)},
 		{bucket, 10 * time.Millisecond, 2, 100 + 1}, // 0.2 tokens flow in, rounded up
-		{wire.LimitInfo{Algorithm: wire.FixedWindow, Rate: 7, Burst: 7}, time.Second, 4, 21},
-		{wire.LimitInfo{Rate: api.MaxCost, PerNS: int64(3 * time.Second), Burst: api.MaxCost}, time.Minute, 1 << 40, math.MaxInt64},
+		{wire.Limit{Algorithm: wire.FixedWindow, Rate: 7, Burst: 7}, time.Second, 4, 21},
+		{wire.Limit{Rate: api.MaxCost, PerNS: int64(3 * time.Second), Burst: api.MaxCost}, time.Minute, 1 << 40, math.MaxInt64},
 	} {
 		if got := SoftBound(&c.limit, c.sync, c.instances); got != c.want {
 			t.Errorf("%+v, %v, %d instances: got %d, want %d", c.limit, c.sync, c.instances, got, c.want)

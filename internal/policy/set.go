@@ -8,12 +8,12 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// LimitSet holds the limits of one policy at one revision, as plain numbers. That is all a state
-// machine needs to decide a take. Many takes share a LimitSet, so nobody may change it.
-type LimitSet struct {
-	wire.SetInfo
+// Resolved is the limit set of one policy at one revision, with what a node derives from it. Many takes share it,
+// so nobody may change it.
+type Resolved struct {
+	wire.LimitSet
 
-	// Encoded is SetInfo as it appears in log entries. Equal sets have equal encodings.
+	// Encoded is LimitSet as it appears in log entries. Equal sets have equal encodings.
 	Encoded []byte
 	// MinBurst is the smallest burst of all limits. A higher cost can never be allowed.
 	MinBurst int64
@@ -22,7 +22,7 @@ type LimitSet struct {
 
 	// With mode auto, hot keys use the set Hot, whose mode is leased. HotKeys are the ones
 	// listed in the policy. Otherwise, both are nil.
-	Hot     *LimitSet
+	Hot     *Resolved
 	HotKeys map[string]bool
 }
 
@@ -37,9 +37,9 @@ func Anonymous(p *api.Policy) *api.Policy {
 	return &anon
 }
 
-// NewLimitSet returns the set for info.
-func NewLimitSet(info wire.SetInfo) *LimitSet {
-	s := &LimitSet{SetInfo: info, Encoded: wire.AppendSetInfo(nil, &info)}
+// NewResolved returns the set for info.
+func NewResolved(info wire.LimitSet) *Resolved {
+	s := &Resolved{LimitSet: info, Encoded: wire.AppendLimitSet(nil, &info)}
 	if len(info.Limits) > 0 {
 		s.MinBurst = api.MaxCost
 	}
@@ -52,16 +52,16 @@ func NewLimitSet(info wire.SetInfo) *LimitSet {
 // Unknown returns the set for a policy that does not exist. It has no limits, and operations
 // with it fail with [api.UnknownPolicy]. They still go through the log: a retry must get its
 // first answer if the policy existed back then.
-func Unknown(name string) *LimitSet { return NewLimitSet(wire.SetInfo{Policy: name}) }
+func Unknown(name string) *Resolved { return NewResolved(wire.LimitSet{Policy: name}) }
 
 // Resolve returns the set of a normalized policy.
-func Resolve(p *api.Policy) *LimitSet {
-	info := wire.SetInfo{
+func Resolve(p *api.Policy) *Resolved {
+	info := wire.LimitSet{
 		Policy: p.Name, Revision: p.Revision, MaxKeys: p.MaxKeys, Pool: len(p.Pool),
 		Enforcement: wire.Enforcement(max(0, slices.Index(enforcements, p.Enforcement))),
 	}
 	for _, l := range slices.Concat(p.Limits, p.Pool) {
-		n := wire.LimitInfo{
+		n := wire.Limit{
 			Name: l.Name, Algorithm: wire.Algorithm(max(0, slices.Index(algorithms, l.Algorithm))),
 			Rate: l.Rate, PerNS: int64(l.Per), Burst: l.Burst, Unit: l.Unit, WarnAt: parsePercent(l.WarnAt),
 		}
@@ -79,7 +79,7 @@ func Resolve(p *api.Policy) *LimitSet {
 		info.Limits = append(info.Limits, n)
 	}
 	resolveModes(p, &info)
-	s := NewLimitSet(info)
+	s := NewResolved(info)
 	if p.Mode == auto {
 		q := *p
 		q.Mode = leased
@@ -95,7 +95,7 @@ func Resolve(p *api.Policy) *LimitSet {
 
 // resolveModes fills in the fields of mode and on_unavailable. They stay zero with a
 // concurrency limit, which an override can add to any policy: then only the store decides.
-func resolveModes(p *api.Policy, info *wire.SetInfo) {
+func resolveModes(p *api.Policy, info *wire.LimitSet) {
 	for _, l := range info.Limits {
 		if l.Algorithm == wire.Concurrency {
 			return
@@ -108,8 +108,8 @@ func resolveModes(p *api.Policy, info *wire.SetInfo) {
 	case soft:
 		info.Mode, info.SyncIntervalMS = wire.ModeSoft, millis(p.SyncInterval)
 	}
-	info.Unavailable = wire.FailureRule(max(0, slices.Index(failureRules, p.OnUnavailable)))
-	if info.Unavailable != wire.FailClosed {
+	info.OnUnavailable = wire.FailureRule(max(0, slices.Index(failureRules, p.OnUnavailable)))
+	if info.OnUnavailable != wire.FailClosed {
 		info.UnavailableForMS = millis(p.OnUnavailableFor)
 	}
 }

@@ -168,7 +168,7 @@ func (b *batch) deliver(r *wire.Reply, trusted bool) (delivered int, err error) 
 			if isPlaceholder(p) || it.answered {
 				continue
 			}
-			var set *wire.SetInfo
+			var set *wire.LimitSet
 			if res.Status.HasLimits() {
 				set = &r.Sets[res.Set]
 			} else if res.Status == wire.StatusError {

@@ -56,7 +56,7 @@ type Call struct {
 	// Receive gets each item's final result, which may be an error. set is nil if the result has no limits. Senders
 	// call it concurrently for different items, with their lock held, so it must not block or use them. It must not
 	// retain set or res.
-	Receive func(it *Item, set *wire.SetInfo, res *wire.Result)
+	Receive func(it *Item, set *wire.LimitSet, res *wire.Result)
 
 	ignoreBreaker bool // for a request that has no second chance
 

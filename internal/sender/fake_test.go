@@ -98,8 +98,8 @@ func (f *fakeCluster) record(b *wire.Batch) {
 // reply returns a reply to b. Each result that is not an error has the cost of its operation as its Remaining.
 func (r response) reply(b *wire.Batch) []byte {
 	commit := api.Commit{Shard: 1, Index: 1}
-	limits := []wire.LimitInfo{{Name: "l", Rate: 1, PerNS: 1e9, Burst: 9}}
-	sets := [][]byte{wire.AppendSetInfo(nil, &wire.SetInfo{Policy: "p", Limits: limits})}
+	limits := []wire.Limit{{Name: "l", Rate: 1, PerNS: 1e9, Burst: 9}}
+	sets := [][]byte{wire.AppendLimitSet(nil, &wire.LimitSet{Policy: "p", Limits: limits})}
 	if r.byNode {
 		commit, sets = api.Commit{}, nil
 	}
@@ -121,7 +121,7 @@ func (r response) reply(b *wire.Batch) []byte {
 func (f *fakeCluster) take(key string) (outcome func(d time.Duration) string) {
 	result, cost := "", int64(len(key))
 	c := &Call{Items: []Item{{Policy: "p", Op: wire.Op{Key: key, Cost: cost}}}}
-	c.Receive = func(_ *Item, _ *wire.SetInfo, res *wire.Result) {
+	c.Receive = func(_ *Item, _ *wire.LimitSet, res *wire.Result) {
 		if result = string(res.Code); res.Status == wire.StatusAllowed && res.Limits[0].Remaining == cost {
 			result = "allowed"
 		}

@@ -15,7 +15,7 @@ const backgroundTimeout = 5 * time.Second
 
 // SendLeaseRequest sends a lease request or a sync, without waiting for it. It is for [membucket.Config.Send].
 func (all *Senders) SendLeaseRequest(req *membucket.StoreRequest) {
-	c := &Call{Receive: func(it *Item, set *wire.SetInfo, res *wire.Result) { req.Result(it.Index, set, res) }}
+	c := &Call{Receive: func(it *Item, set *wire.LimitSet, res *wire.Result) { req.Result(it.Index, set, res) }}
 	c.ignoreBreaker = req.Final
 	for i, op := range req.Ops {
 		c.Items = append(c.Items, Item{Op: op, Policy: req.Policy, Index: i})

@@ -21,7 +21,7 @@ func (s *Sender) probe() error {
 		}
 	}
 	it := &Item{Op: op}
-	p := &part{call: &Call{Receive: func(*Item, *wire.SetInfo, *wire.Result) {}}, items: []*Item{it}}
+	p := &part{call: &Call{Receive: func(*Item, *wire.LimitSet, *wire.Result) {}}, items: []*Item{it}}
 	ctx, cancel := context.WithTimeout(s.all.Tasks.Context(), backgroundTimeout)
 	defer cancel()
 	b := &batch{cancel: cancel}

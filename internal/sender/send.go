@@ -97,7 +97,7 @@ func (s *Sender) attempt(ctx context.Context, b *batch) (state, error) {
 // isFromShard reports whether a reply shows that the shard works. A node needs no shard to reject an invalid
 // operation, or to allow a take whose policy is off.
 func isFromShard(r *wire.Reply) bool {
-	isCounted := func(s wire.SetInfo) bool { return s.Enforcement != wire.Off }
+	isCounted := func(s wire.LimitSet) bool { return s.Enforcement != wire.Off }
 	return r.Commit.Index != 0 || slices.ContainsFunc(r.Sets, isCounted)
 }
 

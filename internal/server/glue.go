@@ -46,7 +46,7 @@ func (s nodeShards) Submit(shard uint32, p *limiter.Proposal) { s.Router.Submit(
 // catalog implements limiter.Catalog.
 type catalog struct{ *raftnode.Node }
 
-func (c catalog) Policy(name string) (*policy.LimitSet, bool) { return c.Catalog().Policy(name) }
+func (c catalog) Policy(name string) (*policy.Resolved, bool) { return c.Catalog().Policy(name) }
 func (c catalog) Route(slot uint16) uint32                    { return c.Catalog().Route(slot) }
 func (c catalog) Removed() bool                               { return c.RemovalRecorded() }
 func (c catalog) SlotMapVersion() uint64                      { return c.Catalog().SlotMapVersion() }

@@ -3,7 +3,7 @@
 //
 //   - batch.go, op.go, hold.go: a batch and its operations.
 //   - reply.go: their results.
-//   - setinfo.go, setinfo_encoding.go: the limits that an operation was decided with.
+//   - limitset.go, limitset_encoding.go: the limits that an operation was decided with.
 //   - external.go: the limits of Envoy rules and Redis commands, which travel in the name of a policy.
 //   - frame.go: how the Go client's streams carry batches and replies.
 //   - field.go: the fields of all these, and of log entries and snapshots.

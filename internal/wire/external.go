@@ -20,7 +20,7 @@ const (
 // changing the limit doesn't reset its usage.
 //
 // The name is the policy, followed by the algorithm, rate, period and burst: "inline:redis 0 3 1000000000 3".
-func External(policy string, l LimitInfo) string {
+func External(policy string, l Limit) string {
 	name := append(make([]byte, 0, 80), policy...)
 	for _, n := range [...]int64{int64(l.Algorithm), l.Rate, l.PerNS, l.Burst} {
 		name = strconv.AppendInt(append(name, ' '), n, 10)
@@ -34,7 +34,7 @@ func IsExternal(name string) bool {
 }
 
 // ParseExternal is the inverse of [External]. It doesn't check the values.
-func ParseExternal(name string) (policy string, l LimitInfo, err error) {
+func ParseExternal(name string) (policy string, l Limit, err error) {
 	_, err = fmt.Sscan(name, &policy, &l.Algorithm, &l.Rate, &l.PerNS, &l.Burst)
 	return policy, l, err
 }

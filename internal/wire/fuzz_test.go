@@ -70,7 +70,7 @@ func FuzzDecodeReply(f *testing.F) {
 func reencode(t *testing.T, r *Reply) ([]byte, error) {
 	var sets [][]byte
 	for i := range r.Sets {
-		sets = append(sets, AppendSetInfo(nil, &r.Sets[i]))
+		sets = append(sets, AppendLimitSet(nil, &r.Sets[i]))
 	}
 	b := BeginReply(nil, r.N, r.Commit)
 	var res Result
@@ -88,19 +88,19 @@ func reencode(t *testing.T, r *Reply) ([]byte, error) {
 	}
 }
 
-func FuzzCutSetInfo(f *testing.F) {
+func FuzzCutLimitSet(f *testing.F) {
 	for _, tt := range setLayouts {
 		f.Add(tt.want)
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		s, rest, err := CutSetInfo(b)
+		s, rest, err := CutLimitSet(b)
 		if err != nil {
 			return
 		}
 		if len(s.Limits) > maxSetLimits || !bytes.HasSuffix(b, rest) {
 			t.Fatalf("%d limits, and %x is left of %x", len(s.Limits), rest, b)
 		}
-		again, none, err := CutSetInfo(AppendSetInfo(nil, &s))
+		again, none, err := CutLimitSet(AppendLimitSet(nil, &s))
 		if err != nil || len(none) != 0 || !reflect.DeepEqual(again, s) {
 			t.Fatalf("%+v came back as %+v, %v", s, again, err)
 		}

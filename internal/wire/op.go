@@ -54,12 +54,12 @@ func (k Kind) String() string {
 
 // hasCost reports whether operations of this kind always have a cost.
 func (k Kind) hasCost() bool {
-	return k == CommitReservation || k.Charges()
+	return k == CommitReservation || k.MovesTokens()
 }
 
-// Charges reports whether operations of this kind take tokens from a key's bucket or return
+// MovesTokens reports whether operations of this kind take tokens from a key's bucket or return
 // tokens to it. They have a cost, and all but a Lease can have a request id.
-func (k Kind) Charges() bool { return k == Take || k == Refund || k == Sync || k.MakesHold() }
+func (k Kind) MovesTokens() bool { return k == Take || k == Refund || k == Sync || k.MakesHold() }
 
 // MakesHold reports whether operations of this kind create a hold. Like a take, they have a
 // policy and a key.

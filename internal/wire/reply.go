@@ -40,7 +40,7 @@ import (
 //	               if held: 16 bytes id of the hold; if leased: 16 bytes id of
 //	               the hold, uvarint tokens granted; with bit 6: uvarint wait
 //	               (microseconds, rounded up)
-//	    sets: uvarint number; each encoded by [AppendSetInfo], without a zone
+//	    sets: uvarint number; each encoded by [AppendLimitSet], without a zone
 //
 // Fixed-size integers are little-endian.
 const replyVersion = 1
@@ -120,7 +120,7 @@ type Result struct {
 func (r *Result) Problem() *api.Problem { return api.NewProblem(r.Code, "%s", r.Detail) }
 
 // Allowed reports whether a take or hold was granted. For a peek, it reports whether a take would be.
-func (r *Result) Allowed(set *SetInfo) bool {
+func (r *Result) Allowed(set *LimitSet) bool {
 	if r.Status == StatusState {
 		return r.Limits[r.Binding].RetryAfterUS == 0 || set.Enforcement != Enforce
 	}
@@ -132,7 +132,7 @@ type Reply struct {
 	Replayed bool
 	N        int        // number of results
 	Commit   api.Commit // of the first result
-	Sets     []SetInfo
+	Sets     []LimitSet
 
 	results Reader // the rest, still encoded
 	next    int    // index of the first result in results
@@ -190,7 +190,7 @@ func AppendResult(dst []byte, r *Result) []byte {
 	return dst
 }
 
-// FinishReply completes the reply that begins at dst[start]. sets are encoded by [AppendSetInfo].
+// FinishReply completes the reply that begins at dst[start]. sets are encoded by [AppendLimitSet].
 func FinishReply(dst []byte, start int, sets [][]byte) []byte {
 	binary.LittleEndian.PutUint32(dst[start+8:], uint32(len(dst)-start-replyHeaderSize))
 	dst = binary.AppendUvarint(dst, uint64(len(sets)))
@@ -247,7 +247,7 @@ func decodeReply(b []byte) (*Reply, error) {
 	}
 	rest := NewReader(b[replyHeaderSize+size:])
 	for range rest.Number(0, api.MaxBatch) {
-		r.Sets = append(r.Sets, readSetInfo(rest))
+		r.Sets = append(r.Sets, readLimitSet(rest))
 		if rest.Err() != nil {
 			break
 		}

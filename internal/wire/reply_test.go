@@ -9,9 +9,9 @@ import (
 )
 
 var (
-	sampleSets = []SetInfo{
-		{Policy: "one", Limits: []LimitInfo{{Name: "a", Rate: 1, PerNS: 1, Burst: 1}}},
-		{Policy: "two", Revision: 7, Limits: []LimitInfo{{Name: "a", Rate: 100, PerNS: 1e9, Burst: 200}, {Name: "b"}}},
+	sampleSets = []LimitSet{
+		{Policy: "one", Limits: []Limit{{Name: "a", Rate: 1, PerNS: 1, Burst: 1}}},
+		{Policy: "two", Revision: 7, Limits: []Limit{{Name: "a", Rate: 100, PerNS: 1e9, Burst: 200}, {Name: "b"}}},
 	}
 	sampleCommit = api.Commit{Shard: 3, Index: 884213, Offset: 17, TimeNS: 93200000000}
 	ownCommit    = api.Commit{Shard: 9, Index: 1 << 40, Offset: 77, TimeNS: 1 << 50}
@@ -40,7 +40,7 @@ func sampleReply(dst []byte) []byte {
 	for i := range sampleResults {
 		b = AppendResult(b, &sampleResults[i])
 	}
-	return FinishReply(b, len(dst), [][]byte{AppendSetInfo(nil, &sampleSets[0]), AppendSetInfo(nil, &sampleSets[1])})
+	return FinishReply(b, len(dst), [][]byte{AppendLimitSet(nil, &sampleSets[0]), AppendLimitSet(nil, &sampleSets[1])})
 }
 
 func TestReplyRoundTrip(t *testing.T) {
@@ -86,7 +86,7 @@ func BenchmarkDecodeReply(b *testing.B) {
 		res.Limits[0] = LimitValues{Remaining: int64(2_000_000_000 - i), ResetAfterUS: 3_600_000_000 * uint64(i)}
 		reply = AppendResult(reply, &res)
 	}
-	set := AppendSetInfo(nil, &SetInfo{Policy: "bench", Revision: 1, Limits: []LimitInfo{{Rate: 1, PerNS: 3600e9, Burst: 2e9}}})
+	set := AppendLimitSet(nil, &LimitSet{Policy: "bench", Revision: 1, Limits: []Limit{{Rate: 1, PerNS: 3600e9, Burst: 2e9}}})
 	reply = FinishReply(reply, 0, [][]byte{set})
 	b.ReportAllocs()
 	for b.Loop() {

@@ -56,13 +56,13 @@ func (f *fakeFuture) fail(err error) {
 
 type fakeProposal struct {
 	batch     wire.Batch
-	sets      []*policy.LimitSet
+	sets      []*policy.Resolved
 	withdrawn bool
 	results   []string // of each call of Done: the reply, or the problem's code
 }
 
 func (p *fakeProposal) Batch() *wire.Batch       { return &p.batch }
-func (p *fakeProposal) Sets() []*policy.LimitSet { return p.sets }
+func (p *fakeProposal) Sets() []*policy.Resolved { return p.sets }
 func (p *fakeProposal) Claim() bool              { return !p.withdrawn }
 func (p *fakeProposal) Done(reply []byte, err error) {
 	if err != nil {
@@ -134,11 +134,11 @@ func TestOnlyALargeSecondEntryStartsBeforeTheFirstIsDone(t *testing.T) {
 
 func TestTheSizeOfAnEntryIncludesItsLimits(t *testing.T) {
 	withCoalescer(t, func(c testCoalescer, first *fakeFuture) {
-		limits := []wire.LimitInfo{{Name: "l", Rate: 1, PerNS: 1e9, Burst: 1}}
+		limits := []wire.Limit{{Name: "l", Rate: 1, PerNS: 1e9, Burst: 1}}
 		for range 20 { // each is small but for its limits
 			p := proposalOfSize(0, 1)
 			for range 1000 {
-				p.sets = append(p.sets, policy.NewLimitSet(wire.SetInfo{Policy: rand.Text(), Limits: limits}))
+				p.sets = append(p.sets, policy.NewResolved(wire.LimitSet{Policy: rand.Text(), Limits: limits}))
 			}
 			c.Submit(p)
 		}

@@ -60,7 +60,7 @@ func (l *Limit) IsCounter() bool { return l.Algorithm != "token_bucket" }
 // Prepare checks l and sets its remaining fields.
 func (l *Limit) Prepare() error {
 	unit := Unit(rls.RateLimitResponse_RateLimit_Unit_value[strings.ToUpper(l.Unit)])
-	info := wire.LimitInfo{
+	info := wire.Limit{
 		Algorithm: wire.FixedWindow, Rate: api.MaxCost, Burst: api.MaxCost, PerNS: int64(unitLengths[unit]),
 	}
 	l.Suffix = " " + strings.ToLower(l.Unit)

@@ -51,7 +51,7 @@ func New(cfg Config, seeds []string) (*Directory, error) {
 	if len(seeds) == 0 {
 		return nil, errors.New("no endpoints")
 	}
-	d := &Directory{cfg: cfg, Policies: PolicyCache{byName: map[string]*wire.SetInfo{}}}
+	d := &Directory{cfg: cfg, Policies: PolicyCache{byName: map[string]*wire.LimitSet{}}}
 	d.Breaker = d.newBreaker("the cluster", cfg.Logger, d.probe)
 	for _, s := range seeds {
 		n, err := d.node(s)

@@ -39,7 +39,7 @@ func leaderOf(d *Directory, shard uint32) string {
 }
 
 func learn(d *Directory, policy string) bool {
-	return d.Policies.Learn([]wire.SetInfo{{Policy: policy, Revision: 1, Limits: make([]wire.LimitInfo, 1)}})
+	return d.Policies.Learn([]wire.LimitSet{{Policy: policy, Revision: 1, Limits: make([]wire.Limit, 1)}})
 }
 
 func TestOnlyARestoredClusterMayGoBackInTime(t *testing.T) {

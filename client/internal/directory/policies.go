@@ -22,12 +22,12 @@ const maxPolicies = 20_000
 // for concurrent use.
 type PolicyCache struct {
 	mu       sync.RWMutex
-	byName   map[string]*wire.SetInfo
+	byName   map[string]*wire.LimitSet
 	hasPools atomic.Bool // some policy has had a pool
 }
 
 // policiesIn returns the policies that came with a node's reply or error.
-func policiesIn(reply *wire.Reply, err error) []wire.SetInfo {
+func policiesIn(reply *wire.Reply, err error) []wire.LimitSet {
 	if err != nil {
 		return wire.SetsOf(api.AsProblem(err))
 	}
@@ -35,7 +35,7 @@ func policiesIn(reply *wire.Reply, err error) []wire.SetInfo {
 }
 
 // Learn remembers the policies in a response, and reports whether any was new.
-func (c *PolicyCache) Learn(sets []wire.SetInfo) (changed bool) {
+func (c *PolicyCache) Learn(sets []wire.LimitSet) (changed bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i := range sets {
@@ -72,7 +72,7 @@ func (c *PolicyCache) clear() {
 }
 
 // isNew reports whether set should replace what the client knows about its policy. c.mu is held.
-func (c *PolicyCache) isNew(set *wire.SetInfo) bool {
+func (c *PolicyCache) isNew(set *wire.LimitSet) bool {
 	known := c.byName[set.Policy]
 	switch {
 	case set.Policy == "" || strings.HasPrefix(set.Policy, wire.InlinePrefix):
@@ -81,7 +81,7 @@ func (c *PolicyCache) isNew(set *wire.SetInfo) bool {
 		return true
 	case set.Revision != known.Revision:
 		return set.Revision > known.Revision // a follower that lags may send an older one
-	case set.Unavailable == wire.FailClosed && set.Mode != wire.ModeSoft:
+	case set.OnUnavailable == wire.FailClosed && set.Mode != wire.ModeSoft:
 		return false // the client never decides by these limits
 	}
 	// Overrides and the cluster's enforcement don't show in the revision. The latest set wins, because in an
@@ -91,7 +91,7 @@ func (c *PolicyCache) isNew(set *wire.SetInfo) bool {
 
 // Get returns the newest known revision of a policy, or nil. For an anonymous name, it falls back to
 // the main policy, which may not have an anonymous part.
-func (c *PolicyCache) Get(name string) *wire.SetInfo {
+func (c *PolicyCache) Get(name string) *wire.LimitSet {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	known := c.byName[name]

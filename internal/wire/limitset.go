@@ -72,8 +72,8 @@ var (
 	}
 )
 
-// LimitInfo is a limit as plain numbers.
-type LimitInfo struct {
+// Limit is a limit as plain numbers.
+type Limit struct {
 	Name      string
 	Algorithm Algorithm
 	Rate      int64  // tokens per period; 0 for a concurrency limit
@@ -85,7 +85,7 @@ type LimitInfo struct {
 
 // Window returns how long a window lasts, or how long an empty token bucket takes to fill. A
 // calendar month counts as 31 days. A concurrency limit has no window: the result is 0.
-func (l *LimitInfo) Window() time.Duration {
+func (l *Limit) Window() time.Duration {
 	switch {
 	case l.Algorithm == FixedWindow && l.PerNS == 0:
 		return 31 * 24 * time.Hour
@@ -95,18 +95,19 @@ func (l *LimitInfo) Window() time.Duration {
 	return time.Duration(min(tokenmath.InflowTime(uint64(l.Rate), uint64(l.PerNS), uint64(l.Burst), 0), math.MaxInt64))
 }
 
-// SetInfo is a policy as plain numbers.
-type SetInfo struct {
+// LimitSet is what decides an operation, as plain numbers: the limits of its policy or of its key's override, and
+// the policy's settings. The code calls it a set.
+type LimitSet struct {
 	Policy      string
 	Revision    uint64
-	Limits      []LimitInfo
+	Limits      []Limit
 	Enforcement Enforcement
 	Zone        []api.ZoneShift // time zone of fixed windows; nil means UTC
 	MaxKeys     int64           // maximum number of live buckets; 0 means no limit; only in log entries
 	Pool        int             // the last Pool entries of Limits are shared by all keys
 
-	Mode        Mode
-	Unavailable FailureRule
+	Mode          Mode
+	OnUnavailable FailureRule
 
 	LeaseTTLMS       int64 // only with ModeLeased
 	SyncIntervalMS   int64 // only with ModeSoft
@@ -116,7 +117,7 @@ type SetInfo struct {
 }
 
 // Slot returns the slot of a key. If the policy has a pool, all its keys are in the same one.
-func (s *SetInfo) Slot(key string) uint16 {
+func (s *LimitSet) Slot(key string) uint16 {
 	if s.Pool == 0 {
 		return api.Slot(key)
 	}
@@ -126,7 +127,7 @@ func (s *SetInfo) Slot(key string) uint16 {
 
 // Clone returns a copy that stays valid after the buffer s was decoded from is reused. The copy shares only
 // Zone with s.
-func (s *SetInfo) Clone() *SetInfo {
+func (s *LimitSet) Clone() *LimitSet {
 	c := *s
 	c.Policy, c.Limits = strings.Clone(s.Policy), slices.Clone(s.Limits)
 	for i := range c.Limits {
@@ -139,7 +140,7 @@ func (s *SetInfo) Clone() *SetInfo {
 // SmallestBurst returns the index of the limit with the smallest burst. Takes with a higher cost can
 // never be allowed. It ignores concurrency limits, where cost doesn't matter, and returns -1 if
 // there are no others.
-func (s *SetInfo) SmallestBurst() (limit int) {
+func (s *LimitSet) SmallestBurst() (limit int) {
 	limit = -1
 	for i := range s.Limits {
 		if l := &s.Limits[i]; l.Algorithm != Concurrency && (limit < 0 || l.Burst < s.Limits[limit].Burst) {
@@ -150,15 +151,15 @@ func (s *SetInfo) SmallestBurst() (limit int) {
 }
 
 // UsageLimit returns the limit used to report a key's usage: the first one with a unit, or else the first one.
-func (s *SetInfo) UsageLimit() *LimitInfo {
-	return &s.Limits[max(0, slices.IndexFunc(s.Limits, func(l LimitInfo) bool { return l.Unit != "" }))]
+func (s *LimitSet) UsageLimit() *Limit {
+	return &s.Limits[max(0, slices.IndexFunc(s.Limits, func(l Limit) bool { return l.Unit != "" }))]
 }
 
 // ModeName returns the value of [api.State.Mode].
-func (s *SetInfo) ModeName() string { return modeNames[s.Mode] }
+func (s *LimitSet) ModeName() string { return modeNames[s.Mode] }
 
 // SourceName returns the value of [api.State.Source].
-func (s *SetInfo) SourceName() string {
+func (s *LimitSet) SourceName() string {
 	if s.Enforcement == Off {
 		return api.SourceOff
 	}

@@ -8,47 +8,47 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-var limitA = []LimitInfo{{Name: "a", Rate: 1, PerNS: 2, Burst: 3}}
+var limitA = []Limit{{Name: "a", Rate: 1, PerNS: 2, Burst: 3}}
 
-// setLayouts pins the layout described in setinfo_encoding.go.
+// setLayouts pins the layout described in limitset_encoding.go.
 var setLayouts = []struct {
-	set  SetInfo
+	set  LimitSet
 	want []byte
 }{
-	{SetInfo{Policy: "p", Revision: 300,
-		Limits: append(limitA, LimitInfo{Name: "b", Algorithm: SlidingWindow, Rate: 4, PerNS: 5, Burst: 4})},
+	{LimitSet{Policy: "p", Revision: 300,
+		Limits: append(limitA, Limit{Name: "b", Algorithm: SlidingWindow, Rate: 4, PerNS: 5, Burst: 4})},
 		[]byte{1, 'p', 0xac, 2, 2, 1, 'a', 0, 1, 2, 3, 1, 'b', 2, 4, 5, 4}},
-	{SetInfo{Policy: "p", Enforcement: Shadow, Limits: []LimitInfo{{Name: "a", Algorithm: Concurrency, Burst: 9}}},
+	{LimitSet{Policy: "p", Enforcement: Shadow, Limits: []Limit{{Name: "a", Algorithm: Concurrency, Burst: 9}}},
 		[]byte{1, 'p', 0, 0x81, 1, 1, 'a', 3, 0, 0, 9}},
-	{SetInfo{Policy: "p", Mode: ModeLeased, Unavailable: FailLocal, LeaseTTLMS: 5000, UnavailableForMS: 300, Limits: limitA},
+	{LimitSet{Policy: "p", Mode: ModeLeased, OnUnavailable: FailLocal, LeaseTTLMS: 5000, UnavailableForMS: 300, Limits: limitA},
 		[]byte{1, 'p', 0, 0x81, 8, 1, 'a', 0, 1, 2, 3, 0x21, 0x88, 0x27, 0xac, 2}},
-	{SetInfo{Policy: "p", Enforcement: Shadow, Mode: ModeSoft, SyncIntervalMS: 1000, Source: FromSoft, Limits: limitA},
+	{LimitSet{Policy: "p", Enforcement: Shadow, Mode: ModeSoft, SyncIntervalMS: 1000, Source: FromSoft, Limits: limitA},
 		[]byte{1, 'p', 0, 0x81, 25, 1, 'a', 0, 1, 2, 3, 2, 0xe8, 7, 2}},
-	{SetInfo{Policy: "p", Unavailable: FailOpen, Source: FromOpen, Limits: limitA},
+	{LimitSet{Policy: "p", OnUnavailable: FailOpen, Source: FromOpen, Limits: limitA},
 		[]byte{1, 'p', 0, 0x81, 24, 1, 'a', 0, 1, 2, 3, 0x10, 0, 3}},
-	{SetInfo{Policy: "p", Limits: []LimitInfo{{Name: "a", Rate: 1, PerNS: 2, Burst: 3, Unit: "u", WarnAt: 80}}},
+	{LimitSet{Policy: "p", Limits: []Limit{{Name: "a", Rate: 1, PerNS: 2, Burst: 3, Unit: "u", WarnAt: 80}}},
 		[]byte{1, 'p', 0, 0x81, 0x80, 1, 1, 'a', 0, 1, 2, 3, 1, 'u', 80}},
-	{SetInfo{Policy: "p", MaxKeys: 300, Limits: limitA},
+	{LimitSet{Policy: "p", MaxKeys: 300, Limits: limitA},
 		[]byte{1, 'p', 0, 0x81, 32, 1, 'a', 0, 1, 2, 3, 0xac, 2}},
-	{SetInfo{Policy: "p", Pool: 1, Limits: append(limitA, LimitInfo{Name: "pool", Rate: 4, PerNS: 5, Burst: 6})},
+	{LimitSet{Policy: "p", Pool: 1, Limits: append(limitA, Limit{Name: "pool", Rate: 4, PerNS: 5, Burst: 6})},
 		[]byte{1, 'p', 0, 0x82, 64, 1, 'a', 0, 1, 2, 3, 4, 'p', 'o', 'o', 'l', 0, 4, 5, 6, 1}},
-	{SetInfo{Policy: "p", Enforcement: Off, Zone: []api.ZoneShift{{0, 3600}, {300, -1}},
-		Limits: []LimitInfo{{Name: "a", Algorithm: FixedWindow, Rate: 9, Burst: 9}}},
+	{LimitSet{Policy: "p", Enforcement: Off, Zone: []api.ZoneShift{{0, 3600}, {300, -1}},
+		Limits: []Limit{{Name: "a", Algorithm: FixedWindow, Rate: 9, Burst: 9}}},
 		[]byte{1, 'p', 0, 0x81, 6, 1, 'a', 1, 9, 0, 9, 2, 0, 0xa0, 0x38, 0xac, 2, 1}},
 }
 
 func TestSetsKeepTheirLayout(t *testing.T) {
 	for _, tt := range setLayouts {
-		got := AppendSetInfo(nil, &tt.set)
+		got := AppendLimitSet(nil, &tt.set)
 		if !bytes.Equal(got, tt.want) {
 			t.Errorf("%+v\ngot  %v\nwant %v", tt.set, got, tt.want)
 		}
-		back, rest, err := CutSetInfo(got)
+		back, rest, err := CutLimitSet(got)
 		if err != nil || len(rest) != 0 || !reflect.DeepEqual(back, tt.set) {
 			t.Errorf("%+v came back as %+v, %v, %v", tt.set, back, rest, err)
 		}
 		for cut := range len(got) {
-			if _, _, err := CutSetInfo(got[:cut]); err == nil {
+			if _, _, err := CutLimitSet(got[:cut]); err == nil {
 				t.Errorf("%+v cut to %d bytes was accepted", tt.set, cut)
 			}
 		}
@@ -72,7 +72,7 @@ func TestMalformedSetsAreRejected(t *testing.T) {
 		{1, 'p', 0, 0x80, 4, 2, 0, 0, 0, 0},        // two clock changes at the same time
 		{1, 'p', 0, 0x80, 4, 1, 0, 0x82, 0x98, 42}, // an offset of 4 days and a second
 	} {
-		if s, _, err := CutSetInfo(bad); err == nil {
+		if s, _, err := CutLimitSet(bad); err == nil {
 			t.Errorf("%v was accepted as %+v", bad, s)
 		}
 	}

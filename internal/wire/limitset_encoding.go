@@ -8,7 +8,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// The encoding of a SetInfo:
+// The encoding of a LimitSet:
 //
 //	uvarint length, policy; uvarint revision
 //	uvarint number of limits, at most 64, plus 128 times the flags:
@@ -49,12 +49,12 @@ const (
 	maxSetMillis = 1 << 40
 )
 
-// AppendSetInfo appends the encoding of s.
-func AppendSetInfo(dst []byte, s *SetInfo) []byte {
+// AppendLimitSet appends the encoding of s.
+func AppendLimitSet(dst []byte, s *LimitSet) []byte {
 	dst = AppendString(dst, s.Policy)
 	dst = binary.AppendUvarint(dst, s.Revision)
-	hasModes := s.Mode != ModeStrict || s.Unavailable != FailClosed
-	hasUnits := slices.ContainsFunc(s.Limits, func(l LimitInfo) bool { return l.Unit != "" || l.WarnAt != 0 })
+	hasModes := s.Mode != ModeStrict || s.OnUnavailable != FailClosed
+	hasUnits := slices.ContainsFunc(s.Limits, func(l Limit) bool { return l.Unit != "" || l.WarnAt != 0 })
 	flags := FlagIf(s.Enforcement == Shadow, setShadow) | FlagIf(s.Enforcement == Off, setOff) |
 		FlagIf(len(s.Zone) > 0, setZone) | FlagIf(hasModes, setModes) | FlagIf(s.Source != FromStore, setSource) |
 		FlagIf(s.MaxKeys != 0, setKeys) | FlagIf(s.Pool != 0, setPool) | FlagIf(hasUnits, setUnits)
@@ -90,29 +90,29 @@ func AppendSetInfo(dst []byte, s *SetInfo) []byte {
 	return dst
 }
 
-func appendModes(dst []byte, s *SetInfo) []byte {
-	dst = append(dst, byte(s.Mode)|byte(s.Unavailable)<<4)
+func appendModes(dst []byte, s *LimitSet) []byte {
+	dst = append(dst, byte(s.Mode)|byte(s.OnUnavailable)<<4)
 	switch s.Mode {
 	case ModeLeased:
 		dst = binary.AppendUvarint(dst, uint64(s.LeaseTTLMS))
 	case ModeSoft:
 		dst = binary.AppendUvarint(dst, uint64(s.SyncIntervalMS))
 	}
-	if s.Unavailable != FailClosed {
+	if s.OnUnavailable != FailClosed {
 		dst = binary.AppendUvarint(dst, uint64(s.UnavailableForMS))
 	}
 	return dst
 }
 
-// CutSetInfo decodes the set at the start of b, encoded by [AppendSetInfo]. The result shares b's
+// CutLimitSet decodes the set at the start of b, encoded by [AppendLimitSet]. The result shares b's
 // memory.
-func CutSetInfo(b []byte) (s SetInfo, rest []byte, err error) {
+func CutLimitSet(b []byte) (s LimitSet, rest []byte, err error) {
 	r := NewReader(b)
-	s = readSetInfo(r)
+	s = readLimitSet(r)
 	return s, r.Rest(), r.Err()
 }
 
-func readSetInfo(r *Reader) (s SetInfo) {
+func readLimitSet(r *Reader) (s LimitSet) {
 	s.Policy, s.Revision = r.Text(), r.Uvarint()
 	n := r.Uvarint()
 	flags, n := n>>setCountBits, n%(1<<setCountBits)
@@ -129,9 +129,9 @@ func readSetInfo(r *Reader) (s SetInfo) {
 		r.Fail(fmt.Errorf("too many limits: %d", n))
 		return s
 	}
-	s.Limits = make([]LimitInfo, n)
+	s.Limits = make([]Limit, n)
 	for i := range s.Limits {
-		s.Limits[i] = LimitInfo{
+		s.Limits[i] = Limit{
 			Name: r.Text(), Algorithm: Algorithm(r.Byte()),
 			Rate: r.Number(0, maxNumber), PerNS: r.Number(0, maxNumber), Burst: r.Number(0, maxNumber),
 		}
@@ -165,11 +165,11 @@ func readSetInfo(r *Reader) (s SetInfo) {
 	return s
 }
 
-func readModes(r *Reader, s *SetInfo) {
+func readModes(r *Reader, s *LimitSet) {
 	b := r.Byte()
-	s.Mode, s.Unavailable = Mode(b&0x0f), FailureRule(b>>4)
-	if s.Mode > ModeSoft || s.Unavailable > FailLocal || s.Mode == ModeStrict && s.Unavailable == FailClosed {
-		r.Fail(fmt.Errorf("invalid mode %d with on_unavailable %d", s.Mode, s.Unavailable))
+	s.Mode, s.OnUnavailable = Mode(b&0x0f), FailureRule(b>>4)
+	if s.Mode > ModeSoft || s.OnUnavailable > FailLocal || s.Mode == ModeStrict && s.OnUnavailable == FailClosed {
+		r.Fail(fmt.Errorf("invalid mode %d with on_unavailable %d", s.Mode, s.OnUnavailable))
 	}
 	switch s.Mode {
 	case ModeLeased:
@@ -177,16 +177,16 @@ func readModes(r *Reader, s *SetInfo) {
 	case ModeSoft:
 		s.SyncIntervalMS = r.Number(1, maxSetMillis)
 	}
-	if s.Unavailable != FailClosed {
+	if s.OnUnavailable != FailClosed {
 		s.UnavailableForMS = r.Number(0, maxSetMillis)
 	}
 }
 
-// SetsOf decodes the policies of a problem, a sequence of sets encoded by [AppendSetInfo]. A set without limits
+// SetsOf decodes the policies of a problem, a sequence of sets encoded by [AppendLimitSet]. A set without limits
 // means that the policy does not exist. SetsOf stops at the first malformed set. The sets share p's memory.
-func SetsOf(p *api.Problem) (sets []SetInfo) {
+func SetsOf(p *api.Problem) (sets []LimitSet) {
 	for rest := p.Policies; len(rest) > 0; {
-		set, after, err := CutSetInfo(rest)
+		set, after, err := CutLimitSet(rest)
 		if err != nil {
 			break
 		}
