@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/rlstore/rlstore/internal/sender"
@@ -18,12 +19,27 @@ type storeCall struct {
 	start   time.Time     // the client's timeout counts from here
 	results []BatchResult // by Item.Index
 	extra   extraResults
+
+	itemBuffer   []sender.Item  // Items are a part of it
+	singleResult [1]BatchResult // the results of sendItem
 }
 
-func (c *Client) newCall(start time.Time, items []sender.Item, results []BatchResult) *storeCall {
-	cl := &storeCall{c: c, start: start, results: results}
-	cl.Items, cl.Receive = items, cl.receive
+// newCall returns a call with n items, which the caller must set. Pass it to freeCall afterwards.
+func (c *Client) newCall(n int) *storeCall {
+	cl, _ := c.freeCalls.Get().(*storeCall)
+	if cl == nil {
+		cl = &storeCall{c: c}
+		cl.Receive = cl.receive
+	}
+	cl.itemBuffer = slices.Grow(cl.itemBuffer[:0], n)[:n]
+	cl.Items = cl.itemBuffer
 	return cl
+}
+
+// freeCall lets another caller reuse the memory of a call.
+func (c *Client) freeCall(cl *storeCall) {
+	cl.Atomic, cl.results, cl.extra, cl.singleResult = false, nil, extraResults{}, [1]BatchResult{}
+	c.freeCalls.Put(cl)
 }
 
 // sendOne applies options to an operation, sends it to the store, and waits for the answer.
@@ -39,14 +55,9 @@ func (c *Client) sendItem(ctx context.Context, start time.Time, it *sender.Item,
 	if err := checkItem(it); err != nil {
 		return extraResults{}, err
 	}
-	cl, _ := c.singleCalls.Get().(*storeCall)
-	if cl == nil {
-		cl = c.newCall(start, make([]sender.Item, 1), make([]BatchResult, 1))
-	}
-	defer c.singleCalls.Put(cl)
-	cl.start, cl.extra = start, extraResults{}
-	cl.Items[0] = *it
-	clear(cl.results)
+	cl := c.newCall(1)
+	defer c.freeCall(cl)
+	cl.start, cl.Items[0], cl.results = start, *it, cl.singleResult[:]
 	cl.run(ctx, it.Kind.String())
 	*d = cl.results[0].Decision
 	return cl.extra, cl.results[0].Err

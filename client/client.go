@@ -25,7 +25,7 @@ type Client struct {
 	memory  *membucket.Table // leases, soft buckets and local buckets
 	closed  atomic.Bool      // Close has begun, so no more calls may start
 
-	singleCalls sync.Pool // of *storeCall with one item; docs/performance.md says what that saves
+	freeCalls sync.Pool // of *storeCall; docs/performance.md says what that saves
 }
 
 // New returns a client for a cluster. endpoints are the base URLs of some of its nodes, such

@@ -53,33 +53,35 @@ func (c *Client) TakeBatch(ctx context.Context, requests []Request, opts ...Batc
 	for _, o := range opts {
 		o(&cfg)
 	}
-	items := make([]sender.Item, len(requests))
+	cl := c.newCall(len(requests))
+	defer c.freeCall(cl)
 	for i := range requests {
-		items[i] = requests[i].item()
+		cl.Items[i] = requests[i].item()
 	}
-	if cfg.atomic && len(items) > 0 {
-		return c.takeAtomically(ctx, items)
+	if cfg.atomic && len(requests) > 0 {
+		return c.takeAtomically(ctx, cl)
 	}
-	return c.decideEach(ctx, items)
+	return c.decideEach(ctx, cl)
 }
 
-// decideEach decides items independently of each other. It overwrites them.
-func (c *Client) decideEach(ctx context.Context, items []sender.Item) ([]BatchResult, error) {
-	if len(items) == 0 {
+// decideEach decides the items of a call independently of each other.
+func (c *Client) decideEach(ctx context.Context, cl *storeCall) ([]BatchResult, error) {
+	if len(cl.Items) == 0 {
 		return nil, nil
 	}
 	if err := c.checkOpen(ctx); err != nil {
 		return nil, err
 	}
-	start, results := time.Now(), make([]BatchResult, len(items))
-	items = c.decideWithoutSending(items, results)
+	start, results := time.Now(), make([]BatchResult, len(cl.Items))
+	items := c.decideWithoutSending(cl.Items, results)
 	if countFitting(items) < len(items) { // no part may start after the timeout
 		var cancel context.CancelFunc
 		ctx, cancel = c.withTimeoutSince(ctx, start, false)
 		defer cancel()
 	}
 	for rest := items; len(rest) > 0; {
-		cl := c.newCall(time.Now(), rest[:countFitting(rest)], results) // earlier parts must not use up its timeout
+		cl.Items, cl.results = rest[:countFitting(rest)], results
+		cl.start = time.Now() // earlier parts must not use up its timeout
 		cl.run(ctx, "batch")
 		rest = rest[len(cl.Items):]
 	}
@@ -103,16 +105,19 @@ func (c *Client) decideWithoutSending(items []sender.Item, results []BatchResult
 	for i := range items {
 		items[i].Index, onlyTakes = i, onlyTakes && items[i].Kind == wire.Take
 	}
-	return slices.DeleteFunc(items, func(it sender.Item) bool {
-		r := &results[it.Index]
-		if onlyTakes && isPlainTake(&it) && it.MaxWaitMS == 0 {
-			if local := c.memory.TakeIfKnown(it.Policy, it.Key, it.Cost); r.setFromMemory(&it, &local) {
-				return true
+	rest := items[:0]
+	for i := range items {
+		it, r := &items[i], &results[i]
+		if onlyTakes && isPlainTake(it) && it.MaxWaitMS == 0 {
+			if local := c.memory.TakeIfKnown(it.Policy, it.Key, it.Cost); r.setFromMemory(it, &local) {
+				continue
 			}
 		}
-		r.Err = checkItem(&it)
-		return r.Err != nil
-	})
+		if r.Err = checkItem(it); r.Err == nil {
+			rest = append(rest, *it)
+		}
+	}
+	return rest
 }
 
 // countFitting returns how many of the items fit in one batch.
@@ -130,7 +135,8 @@ func countFitting(items []sender.Item) int {
 const maxAtomicBytes = 2 << 20
 
 // takeAtomically is TakeBatch with [Atomic].
-func (c *Client) takeAtomically(ctx context.Context, items []sender.Item) ([]BatchResult, error) {
+func (c *Client) takeAtomically(ctx context.Context, cl *storeCall) ([]BatchResult, error) {
+	items := cl.Items
 	if err := c.checkOpen(ctx); err != nil {
 		return nil, err
 	}
@@ -149,8 +155,7 @@ func (c *Client) takeAtomically(ctx context.Context, items []sender.Item) ([]Bat
 			"the atomic batch is too large: %d bytes; the limit is %d", size, maxAtomicBytes))
 	}
 	results := make([]BatchResult, len(items))
-	cl := c.newCall(time.Now(), items, results)
-	cl.Atomic = true
+	cl.start, cl.results, cl.Atomic = time.Now(), results, true
 	cl.run(ctx, "batch")
 	if err := results[0].Err; !c.dir.Connected() || errors.Is(err, ErrCrossShard) { // it concerns the whole batch
 		return nil, err
@@ -160,11 +165,12 @@ func (c *Client) takeAtomically(ctx context.Context, items []sender.Item) ([]Bat
 
 // Decide implements [adapter.Store], for adapters such as rlstore ratelimit. Applications use [Client.TakeBatch].
 func (c *Client) Decide(ctx context.Context, calls []adapter.Request) []adapter.Result {
-	items := make([]sender.Item, len(calls))
+	cl := c.newCall(len(calls))
+	defer c.freeCall(cl)
 	for i, call := range calls {
-		items[i] = sender.Item{Op: call.Op, Policy: call.Policy}
+		cl.Items[i] = sender.Item{Op: call.Op, Policy: call.Policy}
 	}
-	results, err := c.decideEach(ctx, items)
+	results, err := c.decideEach(ctx, cl)
 	answers := slices.Repeat([]adapter.Result{{Err: err}}, len(calls))
 	for i, r := range results {
 		answers[i] = adapter.Result{
