@@ -250,6 +250,25 @@ func TestLocalBucketsOfNewKeysFollowThePolicy(t *testing.T) {
 	})
 }
 
+func TestAnOverrideDoesNotApplyToOtherKeysInAnOutage(t *testing.T) {
+	for _, setting := range []string{"on_unavailable: local", "mode: soft"} {
+		for _, keys := range [][]string{{"vip"}, {"ordinary", "vip"}} {
+			withStore(t, "{name: api, limits: [{rate: 10, per: 24h}], "+setting+"}", func(t *testing.T, store *rltest.Store) {
+				c := store.Client(client.WithTimeout(time.Second))
+				vip := api.Override{Key: "vip", Limits: []api.Limit{{Rate: 1000, Per: api.Duration(24 * time.Hour)}}}
+				_, err := c.PutOverride(t.Context(), "api", vip)
+				testutil.Must(t, err)
+				for _, key := range keys {
+					mustTake(t, c, "api", key)
+				}
+				store.SetOutage(rltest.NoLeader)
+				testutil.Equal(t, setting+": limit of a new key", mustTake(t, c, "api", "new").Limit, 10)
+				testutil.Equal(t, setting+": limit of the override's key", mustTake(t, c, "api", "vip").Limit, 1000)
+			})
+		}
+	}
+}
+
 func TestSoftBucketDoesNotDecideTakesWithOptions(t *testing.T) {
 	const policy = "{name: api, mode: soft, on_unavailable: closed, limits: [{name: tokens, rate: 100, per: 1s}]}"
 	withStore(t, policy, func(t *testing.T, store *rltest.Store) {

@@ -190,7 +190,11 @@ func (l *Limiter) planAndSend(ctx context.Context, b *wire.Batch, o Options) ([]
 	if o.origin == fromPeer && (!l.shards.Leader(o.shard).Local || slices.ContainsFunc(pl.parts, otherShard)) {
 		return nil, l.notLeader(o.shard)
 	}
-	return l.sendPlan(ctx, pl, o)
+	reply, err := l.sendPlan(ctx, pl, o)
+	if err != nil {
+		return nil, err
+	}
+	return pl.attachOverridden(reply), nil
 }
 
 // StalePeek answers a batch of one peek from this node's own replica. It needs no leader.

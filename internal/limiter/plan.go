@@ -19,6 +19,8 @@ type plan struct {
 	sets      []*policy.Resolved // the limits of batch.Policies; nil if the name or the limits are invalid
 	items     []plannedOp        // one for each operation
 
+	overridden []*policy.Resolved // those of sets that an override replaces for some operation
+
 	parts           []*batchPart // for the shards
 	whole           bool         // parts[0] is the entire batch, in order
 	memoryDecisions []membucket.Decision

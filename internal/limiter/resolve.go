@@ -2,6 +2,7 @@ package limiter
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	lru "github.com/hashicorp/golang-lru/v2"
@@ -49,7 +50,9 @@ func (r *resolver) resolveItems(pl *plan) {
 		if !op.Kind.ActsOnHold() {
 			set, policyErr = pl.sets[op.Policy], problems[op.Policy]
 			it.set = limitsOf(set, op.Key)
-			pl.needsRewrite = pl.needsRewrite || it.set != set
+			if it.set != set && !slices.Contains(pl.overridden, set) {
+				pl.overridden, pl.needsRewrite = append(pl.overridden, set), true
+			}
 		}
 		it.problem = pl.problemOf(&op, it.set, it.set != set, policyErr)
 		if it.problem == nil {

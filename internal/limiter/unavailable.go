@@ -72,6 +72,24 @@ func (l *Limiter) applyFailureRules(pl *plan) {
 	}
 }
 
+// attachOverridden adds a policy's own limits to a shard's reply for the Go client, if the reply has those of an
+// override. In an outage, the client gives the last limits that it has seen to all new keys of the policy.
+func (pl *plan) attachOverridden(reply []byte) []byte {
+	if pl.batch.Session.Seq == 0 || len(pl.parts) == 0 || pl.parts[0].err != nil {
+		return reply
+	}
+	var sets [][]byte
+	for _, s := range pl.overridden {
+		if s.Mode == wire.ModeSoft || s.OnUnavailable != wire.FailClosed {
+			sets = append(sets, encodeSet(&s.LimitSet, wire.FromStore))
+		}
+	}
+	if sets == nil {
+		return reply
+	}
+	return wire.WithSets(reply, sets)
+}
+
 // maxPolicyBytes limits the size of the policies in an error. That is enough for a few hundred policies.
 const maxPolicyBytes = 16 << 10
 

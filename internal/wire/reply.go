@@ -40,7 +40,8 @@ import (
 //	               if held: 16 bytes id of the hold; if leased: 16 bytes id of
 //	               the hold, uvarint tokens granted; with bit 6: uvarint wait
 //	               (microseconds, rounded up)
-//	    sets: uvarint number; each encoded by [AppendLimitSet], without a zone
+//	    sets: uvarint number; each encoded by [AppendLimitSet], without a zone. If
+//	    several belong to one policy, clients use the last one for new keys
 //
 // Fixed-size integers are little-endian.
 const replyVersion = 1
@@ -198,6 +199,21 @@ func FinishReply(dst []byte, start int, sets [][]byte) []byte {
 		dst = append(dst, s...)
 	}
 	return dst
+}
+
+// WithSets returns a copy of a reply with further sets, which no result refers to. If the reply is malformed or
+// would have too many sets, WithSets returns it unchanged.
+func WithSets(reply []byte, sets [][]byte) []byte {
+	r, err := decodeReply(reply)
+	if err != nil || len(r.Sets)+len(sets) > api.MaxBatch {
+		return reply
+	}
+	var all [][]byte
+	for i := range r.Sets {
+		all = append(all, AppendLimitSet(nil, &r.Sets[i]))
+	}
+	end := replyHeaderSize + r.results.Len()
+	return FinishReply(reply[:end:end], 0, append(all, sets...))
 }
 
 // ReplyLen returns the number of results in an encoded reply, or -1 if it is malformed or empty.

@@ -84,8 +84,8 @@ func (c *PolicyCache) isNew(set *wire.LimitSet) bool {
 	case set.OnUnavailable == wire.FailClosed && set.Mode != wire.ModeSoft:
 		return false // the client never decides by these limits
 	}
-	// Overrides and the cluster's enforcement don't show in the revision. The latest set wins, because in an
-	// outage, nodes send the policy's own limits with their errors.
+	// The revision shows neither the cluster's enforcement nor whether the limits are those of an override. The
+	// latest set wins, because nodes send the policy's own limits after those of its overrides.
 	return set.Enforcement != known.Enforcement || !slices.Equal(set.Limits, known.Limits)
 }
 
