@@ -12,8 +12,8 @@ import (
 
 // Package membucket decides the takes of leased and soft policies. This file connects it to the client.
 
-// needsStore reports whether a take needs more than the decision from memory. Only the store can reserve tokens
-// for a take that wants to wait.
+// needsStore reports whether a take needs more than the decision from memory. A take that must wait goes to
+// the store, which serves the callers of all processes in turn.
 func needsStore(it *sender.Item, local *membucket.Decision) bool {
 	return !local.Final() || local.Verdict == membucket.Denied && it.MaxWaitMS > 0
 }
@@ -39,7 +39,7 @@ func (d *Decision) setFromMemory(it *sender.Item, local *membucket.Decision) boo
 	tightest := &limits[local.Binding]
 	d.Allowed, d.Policy, d.Key, d.Cost = local.Verdict == membucket.Allowed, it.Policy, it.Key, it.Cost
 	d.LimitName, d.Limit, d.Window, d.Remaining = tightest.Name, tightest.Limit, tightest.Window, local.Remaining
-	d.RetryAfter, d.ResetAfter = local.RetryAfter, local.ResetAfter
+	d.RetryAfter, d.ResetAfter, d.Wait = local.RetryAfter, local.ResetAfter, local.Delay
 	d.Mode, d.PolicyRevision = set.ModeName(), set.Revision
 	switch local.Source {
 	case wire.FromLease:

@@ -59,10 +59,10 @@ func (l *Limiter) Wait(ctx context.Context) error { return l.WaitN(ctx, 1) }
 
 // WaitN takes n tokens, and waits until the bucket has them.
 //
-// It fails at once with [context.DeadlineExceeded] if ctx would end before that, with
-// [client.ErrCostExceedsBurst] if n exceeds the burst, and if the store does not respond. If ctx ends
-// during the wait, WaitN returns the tokens. After an error, nothing is charged, unless it is
-// [client.ErrOutcomeUnknown].
+// It fails at once with [context.DeadlineExceeded] if ctx would end before that, and with
+// [client.ErrCostExceedsBurst] if n exceeds the burst. If the store does not respond, a soft bucket or
+// the policy's on_unavailable decides. If ctx ends during the wait, WaitN returns the tokens. After an
+// error, nothing is charged, unless it is [client.ErrOutcomeUnknown].
 func (l *Limiter) WaitN(ctx context.Context, n int) error {
 	if n <= 0 {
 		return ctx.Err()
@@ -103,7 +103,7 @@ func (l *Limiter) Reserve() *Reservation { return l.ReserveN(time.Time{}, 1) }
 
 // ReserveN takes n tokens, even if the bucket will only have them later: wait for
 // [Reservation.Delay] before you use them. The reservation is not OK if n exceeds the burst, if
-// the wait would exceed a day, or if the store does not respond. ReserveN ignores the time.
+// the wait would exceed a day, or if the take fails. ReserveN ignores the time.
 func (l *Limiter) ReserveN(_ time.Time, n int) *Reservation {
 	if n <= 0 {
 		return &Reservation{ok: true, cancel: func() {}}

@@ -230,3 +230,35 @@ func TestWaitFailsAtItsDeadlineDespiteAFailureRule(t *testing.T) {
 		}
 	})
 }
+
+func TestWaitKeepsItsPaceInAnOutage(t *testing.T) {
+	for _, policy := range []string{
+		"limits: [{rate: 1, per: 1m, burst: 3}], on_unavailable: local",
+		"limits: [{rate: 1, per: 1m, burst: 3}], on_unavailable: local, mode: leased",
+		"limits: [{rate: 1, per: 1m, burst: 3}], mode: soft",
+		"limits: [{rate: 3, per: 2m, algorithm: fixed_window}], on_unavailable: local", // only one wait fits in a window
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s := rltest.New(t, "{name: api, "+policy+"}", rltest.Running())
+			l := rlrate.New(s.Client(), "api", "k")
+			testutil.Must(t, l.WaitN(t.Context(), 3))
+			s.SetOutage(rltest.NoLeader)
+			start := time.Now()
+			for range 5 {
+				if err := l.WaitN(t.Context(), 2); err != nil {
+					t.Errorf("%s: %v", policy, err)
+					return
+				}
+			}
+			testutil.Equal(t, policy+": five waits", time.Since(start).Round(time.Second), 10*time.Minute)
+
+			short, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			if err := l.WaitN(short, 2); !errors.Is(err, context.DeadlineExceeded) || short.Err() != nil {
+				t.Errorf("%s: got %v, want DeadlineExceeded before the deadline", policy, err)
+			}
+			l.ReserveN(time.Now(), 2).Cancel()
+			testutil.Equal(t, policy+": delay", l.ReserveN(time.Now(), 2).Delay().Round(time.Second), 2*time.Minute)
+		})
+	}
+}

@@ -99,7 +99,7 @@ func (rb *replyBuilder) fromMemory(set *policy.Resolved, d *membucket.Decision) 
 	state := d.State
 	rb.res = wire.Result{Status: wire.StatusDenied, Binding: d.Binding, OwnCommit: true, Limits: rb.res.Limits[:0]}
 	if d.Verdict == membucket.Allowed {
-		rb.res.Status = wire.StatusAllowed
+		rb.res.Status, rb.res.WaitUS = wire.StatusAllowed, wire.CeilMicros(uint64(d.Delay))
 	}
 	if d.Source == wire.FromLocal {
 		rb.res.Set = rb.setIndex(encodeSet(state.Set, wire.FromLocal))

@@ -50,6 +50,16 @@ func TestFailLocalContinuesFromTheLastKnownState(t *testing.T) {
 	})
 }
 
+func TestALocalBucketLetsTakesWait(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *fakeCluster) {
+		c.removeLeaders()
+		waits := take("local", k1).cost(3)
+		waits.MaxWaitMS = time.Hour.Milliseconds()
+		a := c.n1.run(waits, waits, waits).want("allowed 0 by local, allowed 0 by local, denied 0 by local")
+		testutil.Equal(t, "wait", wire.FromMicros(a.results[1].WaitUS), time.Hour)
+	})
+}
+
 func TestADrainedNodeStillHasLocalBuckets(t *testing.T) {
 	for _, mode := range []string{"strict", "leased", "soft"} {
 		runInBubble(t, mode, func(t *testing.T, c *fakeCluster) {

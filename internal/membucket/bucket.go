@@ -57,6 +57,33 @@ func (b *bucket) take(now, cost int64) Decision {
 	return b.newAllowance(now, cost)
 }
 
+// waitIfDenied allows a take that d has denied, if the bucket will have its tokens within op.MaxWaitMS. It charges
+// them now, so later takes wait longer.
+func (b *bucket) waitIfDenied(now int64, op *wire.Op, d Decision) Decision {
+	if d.Verdict != Denied || op.MaxWaitMS == 0 {
+		return d
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.ended || op.Cost > b.state.minBurst {
+		return d
+	}
+	b.advance(now)
+	wait, binding := b.timeUntil(now, op.Cost) // other takes may have come since d
+	if wait > fromMillis(op.MaxWaitMS) {
+		return d
+	}
+	for i := range b.levels {
+		b.levels[i].chargeAfter(&b.state.Set.Limits[i], now, wait, op.Cost)
+	}
+	b.spent, b.used = b.spent+op.Cost, true
+	l, v := &b.state.Set.Limits[binding], &b.levels[binding]
+	return Decision{
+		Verdict: Allowed, Source: b.source, Binding: binding, State: b.state, Remaining: max(0, v.tokens),
+		ResetAfter: time.Duration(v.timeUntil(l, now, l.Burst)), Delay: time.Duration(wait),
+	}
+}
+
 // peek is like take, but spends nothing.
 func (b *bucket) peek(now, cost int64) Decision {
 	b.mu.Lock()
@@ -91,15 +118,20 @@ func (b *bucket) advance(now int64) {
 	b.used = b.used || spent > 0
 }
 
-// deny remembers and returns the denial of a take. It returns nil if there are enough tokens.
-// Call advance first: there must be no allowance, so that the next allowed take ends the denial.
-func (b *bucket) deny(now, cost int64) *denial {
-	wait, binding := int64(0), 0
+// timeUntil returns the nanoseconds until all levels have cost tokens, and the limit that needs the longest.
+func (b *bucket) timeUntil(now, cost int64) (wait int64, binding int) {
 	for i := range b.levels {
 		if w := b.levels[i].timeUntil(&b.state.Set.Limits[i], now, cost); w > wait {
 			wait, binding = w, i
 		}
 	}
+	return wait, binding
+}
+
+// deny remembers and returns the denial of a take. It returns nil if there are enough tokens.
+// Call advance first: there must be no allowance, so that the next allowed take ends the denial.
+func (b *bucket) deny(now, cost int64) *denial {
+	wait, binding := b.timeUntil(now, cost)
 	if wait == 0 {
 		return nil
 	}

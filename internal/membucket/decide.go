@@ -30,6 +30,7 @@ type Decision struct {
 	Remaining  int64         // whole tokens left in the bucket, as far as this process knows
 	RetryAfter time.Duration // 0 if allowed
 	ResetAfter time.Duration
+	Delay      time.Duration // how long an allowed take must wait; 0 without [wire.Op.MaxWaitMS]
 	State      *StoreState
 
 	// For Wait.
@@ -80,7 +81,8 @@ func (t *Table) TakeIfKnown(policy, key string, cost int64) Decision {
 	return e.take(t.now(), cost)
 }
 
-// Decide is like TakeIfKnown, but adds an unknown key with the given limits. A soft bucket also answers peeks.
+// Decide is like TakeIfKnown, but adds an unknown key with the given limits. A soft bucket also answers peeks,
+// and lets takes wait. Only the store can serve the takes of all processes in turn, so ask it first for those.
 func (t *Table) Decide(policy string, op *wire.Op, set *wire.LimitSet) Decision {
 	if mode, ok := t.modeOf(set); !ok || mode == wire.ModeStrict || !CanDecide(op) {
 		return Decision{Verdict: Undecided}
@@ -95,6 +97,8 @@ func (t *Table) Decide(policy string, op *wire.Op, set *wire.LimitSet) Decision 
 	switch {
 	case e.mode != set.Mode:
 		e.retire(now)
+	case op.Kind == wire.Take && e.mode == wire.ModeSoft:
+		return e.soft.waitIfDenied(now, op, e.take(now, op.Cost))
 	case op.Kind == wire.Take:
 		return e.take(now, op.Cost)
 	case op.Kind == wire.Peek && e.mode == wire.ModeSoft:
@@ -144,10 +148,11 @@ func (t *Table) ApplyFailureRule(policy string, op *wire.Op, set *wire.LimitSet,
 	if e == nil {
 		return Decision{Verdict: Undecided}
 	}
+	b := e.localBucket(now)
 	if op.Kind == wire.Peek {
-		return e.localBucket(now).peek(now, op.Cost)
+		return b.peek(now, op.Cost)
 	}
-	return e.localBucket(now).take(now, op.Cost)
+	return b.waitIfDenied(now, op, b.take(now, op.Cost))
 }
 
 // Refund returns tokens to the [api.State.Source] that they were taken from. If it returns false, the store

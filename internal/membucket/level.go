@@ -1,6 +1,7 @@
 package membucket
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/rlstore/rlstore/internal/tokenmath"
@@ -77,6 +78,19 @@ func (v *level) charge(l *wire.Limit, now, tokens int64) {
 		v.end = now + period(l)
 	}
 	v.tokens = max(v.tokens-tokens, minTokens)
+}
+
+// chargeAfter charges a take that waits first. A window charges it to the window in which the wait ends, and
+// drops what is left in earlier ones.
+func (v *level) chargeAfter(l *wire.Limit, now, wait, tokens int64) {
+	if isWindow(l) {
+		v.end = cmp.Or(v.end, now+period(l))
+		if late := now + wait - v.end; late >= 0 {
+			skipped := min(late/period(l), -minTokens/l.Burst) // whole windows
+			v.tokens = min(v.tokens, -skipped*l.Burst)
+		}
+	}
+	v.charge(l, now, tokens)
 }
 
 // refund adds tokens, up to the burst.
