@@ -68,7 +68,8 @@ const (
 	refusedOverloaded = fault(api.Overloaded)
 	unknownLost       = fault(api.OutcomeUnknown)
 
-	slowCommit fault = "slow commit" // succeeds after 2 ms
+	slowCommit     fault = "slow commit"      // succeeds after 2 ms
+	verySlowCommit fault = "very slow commit" // succeeds after 3 s
 )
 
 var testPolicies = map[string]string{
@@ -194,6 +195,9 @@ func (n *fakeNode) Submit(shard uint32, p *Proposal) {
 	case slowCommit:
 		reply := m.apply(p)
 		time.AfterFunc(2*time.Millisecond, func() { p.Done(reply, nil) })
+	case verySlowCommit:
+		reply := m.apply(p)
+		time.AfterFunc(3*time.Second, func() { p.Done(reply, nil) })
 	case noFault:
 		p.Done(m.apply(p), nil)
 	}

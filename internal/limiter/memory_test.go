@@ -66,11 +66,12 @@ func TestRetriedSyncIsChargedOnce(t *testing.T) {
 	for name, faults := range map[string][]fault{
 		"unknown several times":   {unknownApplied, unknownLost, unknownApplied},
 		"unknown, then no leader": append([]fault{unknownApplied}, repeat(refusedNoLeader, 150)...), // longer than two attempts
+		"every commit is slow":    repeat(verySlowCommit, 1000),
 	} {
 		runInBubble(t, name, func(t *testing.T, c *fakeCluster) {
 			c.injectFaults(1, faults...)
 			c.n1.sources(take("soft", k1), 30, 0)
-			time.Sleep(time.Minute)
+			time.Sleep(10 * time.Minute)
 			c.stopLeasing()
 			c.n1.stalePeek("soft", k1).want("state 70")
 		})

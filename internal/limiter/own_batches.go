@@ -37,8 +37,11 @@ func (o ownBatches) Send(ctx context.Context, shard uint32, r sender.Request) (*
 	if !r.Begin() {
 		return nil, sender.ErrStopped
 	}
-	start := time.Now()
-	attempt, cancel := context.WithTimeout(ctx, ruleTimeout)
+	start, timeout := time.Now(), defaultTimeout // a sync needs its reply even if commits are slow
+	if b.Session.Seq == 0 {                      // a probe asks whether takes would get an answer in time
+		timeout = ruleTimeout
+	}
+	attempt, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	reply, err := o.l.planAndSend(attempt, b, Options{origin: fromSelf})
 	if err == nil {
