@@ -33,7 +33,7 @@ var (
 // the unanswered items. ctx ends if all parts are withdrawn, the senders are closed, or RetryFor has passed.
 func (s *Sender) send(ctx context.Context, b *batch) (rejection *api.Problem, reason error) {
 	var retries backoff.Backoff
-	for ctx.Err() == nil {
+	for start := time.Now(); ctx.Err() == nil; {
 		state, err := s.attempt(ctx, b)
 		switch {
 		case err == nil, errors.Is(err, ErrStopped):
@@ -47,6 +47,9 @@ func (s *Sender) send(ctx context.Context, b *batch) (rejection *api.Problem, re
 		s.pause(ctx, &retries, err)
 		if s.hasMoved(b) {
 			return nil, errMoved
+		}
+		if state == ready && time.Since(start) > s.all.RetryFor/2 {
+			return nil, nil // use a new batch, because this one would have little time left to recover a lost reply
 		}
 	}
 	return nil, errRetriedTooLong

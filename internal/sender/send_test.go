@@ -42,6 +42,8 @@ func TestWhatFollowsAnAttempt(t *testing.T) {
 		"the shard rejects its item":   {script{lost, {items: api.UnknownPolicy}}, "1:k 1:k", "unknown-policy"},
 		"a retry has a stale session":  {script{lost, {items: api.SessionStale}}, "1:k 1:k", "unknown"},
 		"no response in time":          {script{{lost: true, wait: time.Minute + time.Second}}, "1:k", "unknown"},
+		"a reply is lost after a minute of refusals": {
+			script{{batch: api.NoLeader, wait: 59 * time.Second}, {lost: true, wait: time.Second}}, "1:k 2:k 2:k", "allowed"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withCluster(t, c.script, func(t *testing.T, f *fakeCluster) {
