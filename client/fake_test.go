@@ -204,7 +204,7 @@ func (f *fake) receive(node int, b *wire.Batch, mayForward bool) (ft fault) {
 	}
 	if f.leader < 0 {
 		ft.problem = refusal(api.NoLeader, time.Second).problem
-	} else if node != f.leader && !mayForward {
+	} else if node != f.leader && !mayForward && (ft.problem == nil || ft.problem.Leader == "") {
 		ft.problem = api.NewProblem(api.NotLeader, "ask the leader")
 		ft.problem.Leader = f.advertised[f.leader]
 	}

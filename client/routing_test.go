@@ -31,6 +31,22 @@ func TestTakesGoStraightToTheLeader(t *testing.T) {
 	})
 }
 
+func TestRedirectsInACircleLeadToARefresh(t *testing.T) {
+	withFake(t, func(t *testing.T, f *fake) {
+		c := f.client()
+		expectAllowed(t, c, "k")
+		f.inject(func(node int, _ *wire.Batch) (ft fault) {
+			if node < 2 { // these two name each other
+				ft = refusal(api.NotLeader, 0)
+				ft.problem.Leader = f.urls[1-node]
+			}
+			return ft
+		})
+		f.setLeader(2)
+		expectAllowed(t, c, "k")
+	})
+}
+
 func TestReachesLeaderThroughOtherNodes(t *testing.T) {
 	withFake(t, func(t *testing.T, f *fake) {
 		f.advertised[0] = "http://unreachable"

@@ -21,8 +21,9 @@ type routes struct {
 }
 
 type leader struct {
-	node *transport.Node // nil if unknown
-	term uint64          // newest known term of the shard
+	node      *transport.Node // nil if unknown
+	term      uint64          // newest known term of the shard
+	redirects int             // followed since the last refresh
 }
 
 // Connected reports whether a node has sent the routes. The other methods of this file need them.
@@ -74,6 +75,9 @@ func (d *Directory) Send(ctx context.Context, shard uint32, r sender.Request) (*
 	return nil, err
 }
 
+// maxRedirects is how many redirects a shard gets between two refreshes. Outdated nodes may name each other.
+const maxRedirects = 3
+
 // Reroute looks for the leader of a shard, after an attempt has failed with err.
 func (d *Directory) Reroute(ctx context.Context, shard uint32, err error) {
 	d.cfg.Logger.Debug("rlstore: retrying a batch", "shard", shard, "error", err)
@@ -81,8 +85,9 @@ func (d *Directory) Reroute(ctx context.Context, shard uint32, err error) {
 	case p.Code == api.NotLeader && (p.Shard == nil || *p.Shard == shard):
 		if leader, err := d.Member(p.Leader); err == nil {
 			leader.MarkHealthy() // another node says that it works
-			d.setLeader(shard, leader)
-			return
+			if redirects := d.setLeader(shard, leader); redirects <= maxRedirects {
+				return
+			}
 		}
 	case p.Code == api.NoLeader, p.Code == api.Draining:
 		d.setLeader(shard, nil)
@@ -90,13 +95,16 @@ func (d *Directory) Reroute(ctx context.Context, shard uint32, err error) {
 	d.Refresh(ctx)
 }
 
-func (d *Directory) setLeader(shard uint32, node *transport.Node) {
+// setLeader records what a node has said about a shard's leader, and counts that as a redirect.
+func (d *Directory) setLeader(shard uint32, node *transport.Node) (redirects int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	r := *d.routes.Load()
 	r.leaders = maps.Clone(r.leaders)
-	r.leaders[shard] = leader{node: node, term: r.leaders[shard].term}
+	old := r.leaders[shard]
+	r.leaders[shard] = leader{node: node, term: old.term, redirects: old.redirects + 1}
 	d.routes.Store(&r)
+	return old.redirects + 1
 }
 
 // Unreachable returns the base URLs of the members that don't respond, according to the last refresh.
