@@ -24,7 +24,10 @@ func (c *Client) awaitLease(ctx context.Context, start time.Time, it *sender.Ite
 	ctx, cancel := c.withTimeoutSince(ctx, start, c.hasFailureRule(it))
 	defer cancel()
 	s := c.senders.ForKey(it.Policy, it.Key)
-	if *local, err = s.AwaitLease(ctx, start, *local); err != nil {
+	if s.Breaker.IsOpen() {
+		*local = membucket.Decision{Verdict: membucket.Undecided}
+	} else if *local, err = local.Await(ctx); err != nil {
+		s.Breaker.RecordFailure(start, err)
 		return c.outageError(ErrUnavailable, s.LastError(), err)
 	}
 	return nil

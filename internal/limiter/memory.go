@@ -2,6 +2,7 @@ package limiter
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/rlstore/rlstore/internal/membucket"
@@ -44,8 +45,14 @@ func (l *Limiter) awaitLeases(ctx context.Context, pl *plan, waiting []waiter) {
 	ctx, cancel := context.WithTimeout(ctx, ruleTimeoutWithin(ctx))
 	defer cancel()
 	for _, w := range waiting {
-		if d, _ := l.senders.ForShard(w.item.shard).AwaitLease(ctx, start, w.decision); d.Final() {
+		health := l.senders.ForShard(w.item.shard).Breaker
+		if health.IsOpen() {
+			continue
+		}
+		if d, err := w.decision.Await(ctx); d.Final() {
 			pl.setDecision(w.item, d)
+		} else if errors.Is(err, context.DeadlineExceeded) {
+			health.RecordFailure(start, err)
 		}
 	}
 }

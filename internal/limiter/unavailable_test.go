@@ -186,6 +186,19 @@ func TestCancelledTakeDoesNotOpenTheBreaker(t *testing.T) {
 	})
 }
 
+func TestCancelledWaitForALeaseDoesNotOpenTheBreaker(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *fakeCluster) {
+		c.n1.sources(take("leased", k1), 20, 0) // enough to get leases
+		c.injectFaults(1, neverClaimed)
+		ctx, cancel := context.WithCancel(t.Context())
+		time.AfterFunc(ruleTimeout*3/4, cancel)
+		for ctx.Err() == nil {
+			c.n1.askWith(ctx, batchOf(take("leased", k1)), Options{})
+		}
+		c.n1.run(take("open", k1)).want("allowed 2")
+	})
+}
+
 func TestABreakerStaysOpenForItsOwnShardEvenIfThePolicyIsDeleted(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *fakeCluster) {
 		c.setLeader(2, "")

@@ -43,16 +43,3 @@ func (all *Senders) SendLeaseRequest(req *membucket.StoreRequest) {
 func (f *Failure) tokenRejected() bool {
 	return f.Rejection != nil && (f.Rejection.Code == api.Unauthorized || f.Rejection.Code == api.Forbidden)
 }
-
-// AwaitLease finishes a take whose verdict was [membucket.Wait]. began is when the caller began to wait. If there
-// is no lease, or the shard is down, the verdict is Undecided. AwaitLease fails only if ctx ends.
-func (s *Sender) AwaitLease(ctx context.Context, began time.Time, take membucket.Decision) (membucket.Decision, error) {
-	if s.Breaker.IsOpen() {
-		return membucket.Decision{}, nil
-	}
-	d, err := take.Await(ctx)
-	if err != nil {
-		s.Breaker.RecordFailure(began, err)
-	}
-	return d, err
-}
