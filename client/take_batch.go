@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/adapter"
 	"github.com/rlstore/rlstore/internal/sender"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -161,22 +160,4 @@ func (c *Client) takeAtomically(ctx context.Context, cl *storeCall) ([]BatchResu
 		return nil, err
 	}
 	return results, nil
-}
-
-// Decide implements [adapter.Store], for adapters such as rlstore ratelimit. Applications use [Client.TakeBatch].
-func (c *Client) Decide(ctx context.Context, calls []adapter.Request) []adapter.Result {
-	cl := c.newCall(len(calls))
-	defer c.freeCall(cl)
-	for i, call := range calls {
-		cl.Items[i] = sender.Item{Op: call.Op, Policy: call.Policy}
-	}
-	results, err := c.decideEach(ctx, cl)
-	answers := slices.Repeat([]adapter.Result{{Err: err}}, len(calls))
-	for i, r := range results {
-		answers[i] = adapter.Result{
-			Allowed: r.Allowed, Shadowed: r.Shadowed, Limit: r.Limit, Remaining: r.Remaining,
-			RetryAfter: r.RetryAfter, ResetAfter: r.ResetAfter, Window: r.Window, Wait: r.Wait, Err: r.Err,
-		}
-	}
-	return answers
 }

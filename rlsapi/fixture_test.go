@@ -24,6 +24,7 @@ import (
 
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rltest"
+	"github.com/rlstore/rlstore/internal/adapter"
 	"github.com/rlstore/rlstore/internal/poll"
 	"github.com/rlstore/rlstore/internal/testutil"
 )
@@ -70,7 +71,7 @@ func start(t *testing.T, descriptors string, env vars) *fixture {
 	s, err := ReadSettings(func(name string) string { return f.env[name] }, log)
 	testutil.Must(t, err)
 	ended := make(chan error)
-	go func() { ended <- Run(t.Context(), s, f.Client(client.WithTimeout(time.Minute))) }()
+	go func() { ended <- Run(t.Context(), s, adapter.FromClient(f.Client(client.WithTimeout(time.Minute)))) }()
 	t.Cleanup(func() { testutil.Must(t, <-ended); log.Close() })
 	f.dial(s.grpcAddr, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if env["CONFIG_TYPE"] == "" {

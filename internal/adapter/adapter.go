@@ -12,12 +12,16 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Store decides the requests of an adapter. Both a node's limiter and the Go client implement it.
+// Store decides the requests of an adapter. It is a node's limiter, or the result of [FromClient].
 type Store interface {
 	// Decide returns one result per request. Requests with the same key are applied in order. The exception is a
 	// batch that has only takes: those that are decided from memory come first.
 	Decide(ctx context.Context, requests []Request) []Result
 }
+
+// FromClient returns the store of a *client.Client. Package client sets it, which keeps [Store] out of that package's
+// public API.
+var FromClient func(client any) Store
 
 // Request is a take, peek, refund or reset.
 type Request struct {
