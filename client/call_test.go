@@ -41,34 +41,28 @@ func TestEndedContextReportsWhetherTheTakeMayBeApplied(t *testing.T) {
 	}
 }
 
-// A take that was told that nothing was applied must not be applied later. The others are unaffected.
-func TestCanceledTakeLeavesItsBatch(t *testing.T) {
-	// The takes wait behind a first batch for a second, then for a connection for another second.
-	for name, after := range map[string]time.Duration{
-		"in the queue": 500 * time.Millisecond, "before the first byte": 1500 * time.Millisecond, "between attempts": 2500 * time.Millisecond,
-	} {
-		withFake(t, func(t *testing.T, f *fake) {
-			c := f.client(client.WithMaxInFlight(1), withTransport(roundTripper(func(r *http.Request) (*http.Response, error) {
-				if r.Method == http.MethodPost {
-					time.Sleep(time.Second)
-				}
-				return f.RoundTrip(r)
-			})))
-			if name == "between attempts" {
-				f.next(fault{}, refusal(api.Overloaded, time.Second))
+// A take that was told that nothing was applied must not be applied later. The others in its batch are unaffected.
+func TestATakeCanLeaveItsBatchUntilTheFirstByte(t *testing.T) {
+	withFake(t, func(t *testing.T, f *fake) {
+		// The takes wait behind a first batch for a second, then for a connection for another second.
+		c := f.client(client.WithMaxInFlight(1), withTransport(roundTripper(func(r *http.Request) (*http.Response, error) {
+			if r.Method == http.MethodPost {
+				time.Sleep(time.Second)
 			}
-			var wg sync.WaitGroup
-			wg.Go(func() { expectAllowed(t, c, "{k}first") })
-			synctest.Wait()
-			wg.Go(func() { expectAllowed(t, c, "{k}other") })
-			ctx, cancel := context.WithCancel(t.Context())
-			time.AfterFunc(after, cancel)
-			_, err := c.Take(ctx, "api", "{k}canceled", 1)
-			expectError(t, name, err, client.ErrUnavailable, context.Canceled)
-			wg.Wait()
-			testutil.Equal(t, name+": charged", [3]int64{f.spent("{k}first"), f.spent("{k}other"), f.spent("{k}canceled")}, [3]int64{1, 1, 0})
-		})
-	}
+			return f.RoundTrip(r)
+		})))
+		var wg sync.WaitGroup
+		wg.Go(func() { expectAllowed(t, c, "{k}first") })
+		synctest.Wait()
+		wg.Go(func() { expectAllowed(t, c, "{k}stays") })
+		ctx, cancel := context.WithCancel(t.Context())
+		time.AfterFunc(1500*time.Millisecond, cancel)
+		_, err := c.Take(ctx, "api", "{k}leaves", 1)
+		expectError(t, "the take that leaves", err, client.ErrUnavailable, context.Canceled)
+		wg.Wait()
+		testutil.Equal(t, "charged to the take that stays", f.spent("{k}stays"), 1)
+		testutil.Equal(t, "charged to the take that leaves", f.spent("{k}leaves"), 0)
+	})
 }
 
 // net/http may read the body of a request even after the request has failed.

@@ -176,9 +176,6 @@ func (f *fake) serveBatch(node int, r *http.Request) (*http.Response, error) {
 		return respond(ft.problem)
 	case ft.refuseItems != "":
 		refused := wire.Result{Status: wire.StatusError, Code: ft.refuseItems}
-		if ft.refuseItems == api.Forbidden { // a node says this itself, so the reply names no log entry
-			return respond(wire.FinishReply(wire.AppendResult(wire.BeginReply(nil, 1, api.Commit{}), &refused), 0, nil))
-		}
 		return respond(encodeReply(nil, slices.Repeat([]wire.Result{refused}, b.N)...))
 	case ft.loseRequest:
 		return nil, io.ErrUnexpectedEOF

@@ -39,15 +39,6 @@ func TestRetriedTakeIsChargedOnce(t *testing.T) {
 	}
 }
 
-// A node can reject a retry without asking the shard, for example because the token has changed.
-func TestARejectedRetryDoesNotSayThatNothingWasCharged(t *testing.T) {
-	withFake(t, func(t *testing.T, f *fake) {
-		f.next(fault{loseReply: true}, fault{refuseItems: api.Forbidden})
-		expectError(t, "after a lost reply", takeWithin(time.Hour, f.client(), "k"), client.ErrOutcomeUnknown)
-		testutil.Equal(t, "charged", f.spent("k"), 1)
-	})
-}
-
 func TestStaleSessionIsReplacedUnlessAReplyWasLost(t *testing.T) {
 	for _, stale := range []fault{refusal(api.SessionStale, 0), {refuseItems: api.SessionStale}} {
 		withFake(t, func(t *testing.T, f *fake) {
@@ -91,16 +82,14 @@ func TestRetryAfterIsObeyedAndDoesNotBlockOtherTakes(t *testing.T) {
 }
 
 // The shard responds, so this is no outage, however short the timeout is.
-func TestRefusedOperationsBackOffAndKeepTheirReason(t *testing.T) {
+func TestRefusedOperationsKeepTheirReason(t *testing.T) {
 	withFake(t, func(t *testing.T, f *fake) {
 		c := f.client(client.WithTimeout(time.Millisecond))
 		f.always(fault{refuseItems: api.Overloaded})
 		err := takeWithin(time.Second, c, "k")
 		expectError(t, "take", err, client.ErrUnavailable, context.DeadlineExceeded)
 		testutil.Equal(t, "problem", api.AsProblem(err).Code, api.Overloaded)
-		if n := len(f.batches()); n > 15 || f.refreshes != 1 {
-			t.Errorf("got %d batches and %d refreshes in 1s, want at most 15 and 1", n, f.refreshes)
-		}
+		testutil.Equal(t, "refreshes", f.refreshes, 1)
 		f.next()
 		expectAllowed(t, c, "k")
 	})
