@@ -24,10 +24,10 @@ type batch struct {
 	atomic    bool
 	exclusive bool // other calls can't add parts
 
-	parts   []*part // with placeholders for those that have returned
-	waiting int     // parts that have not returned
-	items   int     // in parts
-	bytes   int     // of those items
+	parts   []*part // a placeholder replaces each part that returns early
+	waiting int     // number of parts that have not returned to their calls
+	items   int     // number of items in all parts
+	bytes   int     // size of those items
 
 	// These are set when the batch leaves the queue, and never change afterwards.
 	session wire.Session
@@ -36,25 +36,24 @@ type batch struct {
 	cancel  context.CancelFunc // stops the worker's retries
 
 	state          state
-	stalled        bool // it has run into an error or lost its callers, so other batches need not wait for it
-	refusedByShard bool // the shard responds, but has refused items for now
+	stalled        bool // an attempt has failed or all callers have left, so the next batch doesn't wait
+	refusedByShard bool // the shard itself has refused items, so it is not down
 }
 
-// state says whether the shard may have applied the items of a batch that have no result.
+// state says whether the shard may have applied the items that have no result yet. See the tables in doc.go.
 type state int
 
 const (
-	// ready means that no attempt has gone out yet, or that nodes have refused them all for now.
-	ready state = iota
-	// maybeApplied lasts from an attempt's first byte until that attempt is refused, or the shard replays a refusal.
-	maybeApplied
-	// notApplied is final: the batch must no longer go out, because its callers rely on that.
-	notApplied
+	ready        state = iota // not sent yet, or refused for now
+	maybeApplied              // sent, and the outcome is unknown
+	notApplied                // final; callers may have been told so, so the batch must not go out any more
 )
 
-// begin reports whether the batch may go out. If so, it counts as sent.
+// begin reports whether the batch may go out. If so, its state becomes maybeApplied.
 func (b *batch) begin() bool {
-	b.state = max(b.state, maybeApplied)
+	if b.state == ready {
+		b.state = maybeApplied
+	}
 	return b.state == maybeApplied
 }
 
@@ -71,14 +70,14 @@ func (b *batch) add(p *part, bytes int) {
 	b.bytes += bytes
 }
 
-// detach prepares a part for its return.
+// detach records that a part is leaving the batch, and whether it may have been applied.
 func (b *batch) detach(p *part) {
 	p.batch, p.failure.MaybeApplied = nil, b.state == maybeApplied
 	b.waiting--
 }
 
-// remove detaches a part that returns before the others. Its call may reuse it, so a placeholder takes its place,
-// because the reply still has results for its items.
+// remove detaches a part that returns before the others. The reply will still have results for its items, so a
+// placeholder of the same length takes its place. The part itself can't stay, because its call may reuse it.
 func (b *batch) remove(p *part) {
 	b.detach(p)
 	b.parts[slices.Index(b.parts, p)] = &part{items: make([]*Item, len(p.items))}
@@ -153,8 +152,8 @@ var errWrongReply = errors.New("the reply does not match the batch")
 // deliver passes the final results of a reply to their calls, and returns how many there were. err is the worst
 // error of the other items, or nil if there are none.
 //
-// If trusted is false, even errors that are normally final are not. That is for a retry that a node has answered
-// without the shard: the node doesn't know whether an earlier attempt was applied.
+// If trusted is false, deliver passes on no errors. That is for a retry that a node has answered without asking the
+// shard, because the node doesn't know whether an earlier attempt was applied.
 func (b *batch) deliver(r *wire.Reply, trusted bool) (delivered int, err error) {
 	if r.N != b.items {
 		return 0, errWrongReply

@@ -58,27 +58,27 @@ type Call struct {
 	// retain set or res.
 	Receive func(it *Item, set *wire.LimitSet, res *wire.Result)
 
-	ignoreBreaker bool // for a request that has no second chance
+	ignoreBreaker bool // send even if the breaker is open, because no later request would make up for this one
 
 	senders  *Senders
 	began    time.Time
-	items    []*Item     // point to Items
+	items    []*Item     // pointers to Items
 	only     part        // saves an allocation if the call is not split
-	pending  []*part     // those that have not returned
-	returned chan *part  // has room for a part per item
+	pending  []*part     // parts that senders still have
+	returned chan *part  // senders hand parts back here; it has room for all, so they never block
 	timer    *time.Timer // for Wait
 	stopped  error       // if not nil, items are no longer submitted again
 }
 
-// part is the items of a call that go to one shard. Its sender returns it exactly once, on call.returned, and
-// doesn't touch its items afterwards. Until then, Sender.mu guards batch and failure.
+// part is the items of a call that go to one shard. Its sender hands it back exactly once, on
+// call.returned. Until then, Sender.mu guards batch and failure. Afterwards, the sender doesn't touch its items.
 type part struct {
 	call   *Call
 	sender *Sender
 	items  []*Item
 
 	batch   *batch  // nil once the sender is done with the part
-	failure Failure // concerns the items without a result
+	failure Failure // applies to the items without a result
 }
 
 // Start starts a call. Items fail at once if the breaker of their shard is open. began is when the caller began
@@ -155,7 +155,7 @@ func (c *Call) Stop(reason error) {
 	c.finish(reason)
 }
 
-// finish waits until the senders have returned all parts, and submits none again.
+// finish waits until the senders have handed back all parts. It doesn't submit any items again.
 func (c *Call) finish(reason error) {
 	c.stopped = reason
 	for len(c.pending) > 0 {

@@ -4,16 +4,32 @@
 // There is one [Sender] per shard. It collects the operations of concurrent calls in batches, and numbers the
 // batches within a session, so that the shard recognizes a repeated one (docs/decisions/0003).
 //
-// # Retries
+// # The life of a batch
 //
-// After an attempt, each operation of a batch is in one of these states:
+// A [Call] splits its items into parts, one for each shard. A part joins the last batch in its sender's queue. A
+// worker takes the batch from the queue, numbers and encodes it, and sends it. The batch's bytes never change after
+// that. Items get their results as soon as they arrive. The batch's state describes the items that have none yet:
 //
-//   - It has a result, or was rejected for good. It is done.
-//   - The whole batch was refused for now, or didn't go out. The sender pauses, and sends the same bytes again.
-//   - It was not applied, and repeating the batch won't help. The sender pauses, and returns it to its [Call], which
-//     submits it again. It then becomes part of a new batch, possibly for another shard.
-//   - It may have been applied. The sender pauses, and sends the same bytes again, until the shard answers. If the
-//     sender or the call gives up, the outcome is unknown. The operation never becomes part of another batch.
+//	state         meaning                             the sender then
+//	ready         not sent yet, or refused for now    sends the same bytes
+//	maybeApplied  sent, and the outcome is unknown    sends the same bytes, until the shard answers
+//	notApplied    not applied, and must never go out  returns the parts to their calls
+//
+// The state changes like this:
+//
+//	from          to            when
+//	ready         maybeApplied  the first byte of an attempt goes out
+//	ready         notApplied    a caller leaves the encoded batch
+//	maybeApplied  ready         a node refuses the whole batch for now (*)
+//	maybeApplied  notApplied    a node refuses items, or rejects the batch for good (*)
+//	maybeApplied  notApplied    the shard replays its stored reply, and that refuses items
+//
+//	(*) only if no earlier attempt has an unknown outcome
+//
+// Each part returns to its call once: when it has all its results, when its caller leaves, or when the sender stops
+// sending the batch. If the state is maybeApplied at that point, the items without a result fail with an unknown
+// outcome. They never join another batch. Otherwise, the call submits them again, unless they were rejected for good
+// or the caller has left.
 //
 // # Files
 //

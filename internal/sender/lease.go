@@ -32,7 +32,7 @@ func (all *Senders) SendLeaseRequest(req *membucket.StoreRequest) {
 			c.Stop(context.DeadlineExceeded)
 		}
 		for i, it := range c.Items {
-			if it.Failure != nil && it.Failure.tokenRejected() { // so later takes ask the store, and get the error
+			if it.Failure != nil && it.Failure.tokenRejected() { // later takes must ask the store, and get this error
 				req.Result(i, nil, &wire.Result{Status: wire.StatusError})
 			}
 		}

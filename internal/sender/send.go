@@ -29,8 +29,9 @@ var (
 	errRetriedTooLong = errors.New("the batch was repeated for too long")
 )
 
-// send sends a batch, and repeats it until its state is notApplied. Its results are for the [Failure] of
-// the unanswered items. ctx ends if all parts are withdrawn, the senders are closed, or RetryFor has passed.
+// send sends a batch, and repeats it for as long as that is safe and may help. If items are left without a result,
+// rejection and reason go into their [Failure]. ctx ends if all callers have left, the senders are closed, or
+// RetryFor has passed.
 func (s *Sender) send(ctx context.Context, b *batch) (rejection *api.Problem, reason error) {
 	var retries backoff.Backoff
 	for start := time.Now(); ctx.Err() == nil; {
@@ -59,8 +60,9 @@ func (s *Sender) send(ctx context.Context, b *batch) (rejection *api.Problem, re
 // result, the error says why.
 func (s *Sender) attempt(ctx context.Context, b *batch) (state, error) {
 	s.mu.Lock()
-	inDoubt, ended := b.state == maybeApplied, false // inDoubt is about earlier attempts
+	inDoubt := b.state == maybeApplied // an earlier attempt has an unknown outcome
 	s.mu.Unlock()
+	ended := false // net/http may read the body after the request has failed; guarded by s.mu
 	begin := func() bool {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -74,7 +76,7 @@ func (s *Sender) attempt(ctx context.Context, b *batch) (state, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	ended = true
-	refusedForNow := isRefusal(err) && !isFinal(err) // the whole batch
+	refusedForNow := isRefusal(err) && !isFinal(err) // here, err still concerns the whole batch
 	if err == nil {
 		var delivered int
 		if delivered, err = b.deliver(reply, fromShard || !inDoubt); delivered > 0 {
@@ -82,9 +84,12 @@ func (s *Sender) attempt(ctx context.Context, b *batch) (state, error) {
 		}
 	}
 	switch {
-	case b.state == notApplied: // a caller left before the first byte
-	case inDoubt && !replayed: // only the stored reply says what happened to the earlier attempts
-	case refusedForNow: // keep the sequence number, in case a proxy has sent the request to another node first
+	case b.state == notApplied:
+		// A caller left before the first byte went out.
+	case inDoubt && !replayed:
+		// The outcome stays unknown. Only the shard's stored reply says what happened to the earlier attempt.
+	case refusedForNow:
+		// Repeat the batch with the same number, in case a proxy has also sent it to another node.
 		b.state = ready
 	case isRefusal(err):
 		b.state, b.refusedByShard = notApplied, fromShard
@@ -115,7 +120,7 @@ func (s *Sender) handleError(b *batch, err error) {
 		}
 	}
 	s.lastErr = err
-	if isFinal(err) { // it concerns only this batch, so it must not explain a later outage
+	if isFinal(err) { // a rejection concerns only this batch, so don't report it as the cause of a later outage
 		s.lastErr = nil
 	}
 	if isRefusal(err) && api.AsProblem(err).Code == api.SessionStale && s.session.ID == b.session.ID {
@@ -130,7 +135,7 @@ func (s *Sender) handleError(b *batch, err error) {
 
 // needsNewBatch reports whether a final refusal concerns only the batch, so that its items may succeed in a new one.
 func needsNewBatch(b *batch, p *api.Problem) bool {
-	return p.Code == api.SessionStale || p.Code == api.CrossShard && !b.atomic // the latter means outdated routes
+	return p.Code == api.SessionStale || p.Code == api.CrossShard && !b.atomic // CrossShard: the routes were outdated
 }
 
 // pause waits after an attempt has failed with err. If the node was merely busy, it obeys Retry-After.
@@ -165,13 +170,13 @@ func (s *Sender) hasMoved(b *batch) bool {
 	return false
 }
 
-// returnParts returns the parts that are still in a batch.
+// returnParts hands the remaining parts of a batch back to their calls.
 func (s *Sender) returnParts(b *batch, rejection *api.Problem, reason error) {
 	s.mu.Lock()
 	parts := slices.DeleteFunc(b.parts, isPlaceholder)
 	b.parts = nil
 	if b.state != maybeApplied {
-		reason = nil // so the calls try again
+		reason = nil // nothing was applied, so the calls can submit their items again
 	}
 	for _, p := range parts {
 		p.failure.Rejection, p.failure.Reason = rejection, reason

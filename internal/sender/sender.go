@@ -33,7 +33,7 @@ type Senders struct {
 	Cluster     Cluster
 	Tasks       *background.Group // closing it ends all calls
 	MaxInFlight int               // batches per shard
-	RetryFor    time.Duration     // how long a batch is repeated; a shard remembers it for ten minutes
+	RetryFor    time.Duration     // how long a batch is repeated; must be well below the ten minutes of a session
 
 	byShard sync.Map // uint32 to *Sender
 }
@@ -76,7 +76,7 @@ type Sender struct {
 	inFlight []*batch   // workers are sending these
 	starting int        // workers that have not taken their first batch yet
 	session  wire.Session
-	refusals backoff.Backoff // grows while the shard answers no item
+	refusals backoff.Backoff // the pause before refused items are submitted again; any result resets it
 	lastErr  error
 }
 
@@ -154,10 +154,12 @@ func (s *Sender) work() {
 	s.mu.Unlock()
 }
 
-// abandonDelay is how long a request may continue without callers. Canceling it closes its connection.
+// abandonDelay is how long a request may continue after all its callers have left. Canceling it at once would close
+// its connection.
 const abandonDelay = 100 * time.Millisecond
 
-// withdraw returns a part at once, unless it has returned already. cause is why its caller has stopped waiting.
+// withdraw hands a part back to its call at once, unless that has happened already. cause is why the caller has
+// stopped waiting.
 func (s *Sender) withdraw(p *part, cause error) {
 	s.mu.Lock()
 	b := p.batch
@@ -165,7 +167,7 @@ func (s *Sender) withdraw(p *part, cause error) {
 		s.mu.Unlock()
 		return
 	}
-	if !b.queued() && b.state == ready { // the body has the part, so it must not go out
+	if !b.queued() && b.state == ready { // the encoded batch includes the part, so it must not go out
 		b.state = notApplied
 	}
 	b.remove(p)
