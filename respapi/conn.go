@@ -23,6 +23,8 @@ type conn struct {
 	closing bool   // ignore further commands
 	out     []byte // encoded replies that have not been sent yet
 
+	authTimer *time.Timer // closes the connection unless a valid token stops it first
+
 	// The current batch.
 	identity *auth.Identity // nil until authorize has checked the secret
 	deadline time.Time
@@ -34,7 +36,6 @@ type conn struct {
 type pendingReply func(adapter.Result) any
 
 func (c *conn) serve() {
-	defer c.flush()
 	in := bufio.NewReaderSize(c, readBuffer)
 	for !c.closing {
 		words, err := readCommand(in)

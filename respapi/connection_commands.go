@@ -20,6 +20,7 @@ func (c *conn) auth(args []string) any {
 		}
 		return err
 	}
+	c.authTimer.Stop()
 	c.finishBatch() // queued requests belong to the previous caller
 	c.secret, c.identity = secret, nil
 	return replyOK

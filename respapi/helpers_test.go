@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"log/slog"
 	"net"
 	"strings"
 	"sync/atomic"
@@ -24,7 +25,7 @@ import (
 )
 
 // startServer serves a node with the policy api. Its time stands still until you call advance.
-func startServer(t *testing.T) (addr string, advance func(time.Duration)) {
+func startServer(t *testing.T, changes ...func(*respapi.Server)) (addr string, advance func(time.Duration)) {
 	var elapsed atomic.Int64
 	node, err := memnode.New(memnode.Config{Shards: 3, Now: func() time.Time { return time.Unix(0, elapsed.Load()) }})
 	testutil.Must(t, err)
@@ -43,7 +44,11 @@ func startServer(t *testing.T) (addr string, advance func(time.Duration)) {
 		defer cancel()
 		return store.DecideFor(ctx, caller, calls)
 	}
-	go (&respapi.Server{Listener: l, Guard: auth.NewGuard(node, nil), Decide: decide}).Serve(t.Context())
+	s := &respapi.Server{Listener: l, Guard: auth.NewGuard(node, nil), Decide: decide, Logger: slog.New(slog.DiscardHandler)}
+	for _, change := range changes {
+		change(s)
+	}
+	go s.Serve(t.Context())
 	return l.Addr().String(), func(d time.Duration) { elapsed.Add(int64(d)) }
 }
 

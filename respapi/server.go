@@ -4,7 +4,10 @@ package respapi
 
 import (
 	"context"
+	"fmt"
+	"log/slog"
 	"net"
+	"runtime/debug"
 	"sync"
 	"time"
 
@@ -16,8 +19,10 @@ import (
 const (
 	// decideTimeout is longer than an election, and shorter than the 3 s after which go-redis sends a command again.
 	decideTimeout = 2500 * time.Millisecond
-	writeTimeout  = 10 * time.Second
-	readBuffer    = 16 << 10 // also bounds a batch
+	// authTimeout is how long a new connection has to send a valid token, if tokens are required.
+	authTimeout  = 5 * time.Second
+	writeTimeout = 10 * time.Second
+	readBuffer   = 16 << 10 // also bounds a batch
 )
 
 // Server is the Redis port of a node.
@@ -26,6 +31,7 @@ type Server struct {
 	Guard    *auth.Guard
 	// Decide is [adapter.Store.Decide] on behalf of a caller.
 	Decide func(context.Context, api.Caller, []adapter.Request) []adapter.Result
+	Logger *slog.Logger
 }
 
 // Serve runs until ctx ends. It answers all commands that it has started, so that clients don't repeat them.
@@ -39,12 +45,27 @@ func (s *Server) Serve(ctx context.Context) {
 			time.Sleep(10 * time.Millisecond) // there may be too many open files
 			continue
 		}
-		open.Go(func() {
-			defer socket.Close()
-			stop := context.AfterFunc(ctx, func() { socket.SetReadDeadline(time.Now()) }) // interrupts Read
-			defer stop()
-			c := &conn{Server: s, socket: socket, addr: socket.RemoteAddr().String(), id: id}
-			c.serve()
-		})
+		open.Go(func() { s.serveConn(ctx, socket, id) })
 	}
+}
+
+func (s *Server) serveConn(ctx context.Context, socket net.Conn, id int) {
+	c := &conn{Server: s, socket: socket, addr: socket.RemoteAddr().String(), id: id}
+	defer socket.Close()
+	defer func() {
+		if p := recover(); p != nil {
+			s.Logger.Error("a Redis command panicked; closing its connection",
+				"client", c.addr, "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
+		}
+	}()
+	stop := context.AfterFunc(ctx, func() { socket.SetReadDeadline(time.Now()) }) // interrupts Read
+	defer stop()
+	c.authTimer = time.AfterFunc(authTimeout, func() {
+		if s.Guard.Enabled() {
+			socket.Close()
+		}
+	})
+	defer c.authTimer.Stop()
+	c.serve()
+	c.flush() // not deferred: after a panic, it could charge the same batch again
 }

@@ -1,6 +1,7 @@
 package respapi_test
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
@@ -8,16 +9,20 @@ import (
 	"net"
 	"os"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/internal/adapter"
 	"github.com/rlstore/rlstore/internal/certs"
 	"github.com/rlstore/rlstore/internal/server"
 	"github.com/rlstore/rlstore/internal/server/servertest"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/respapi"
 )
 
 func TestUnsupportedCommandsLeaveTheConnectionUsable(t *testing.T) {
@@ -48,6 +53,21 @@ func TestBadInputEndsTheConnection(t *testing.T) {
 	}
 }
 
+func TestAPanicEndsOnlyItsConnection(t *testing.T) {
+	var calls atomic.Int32
+	addr, _ := startServer(t, func(s *respapi.Server) {
+		s.Decide = func(context.Context, api.Caller, []adapter.Request) []adapter.Result { calls.Add(1); panic("a bug") }
+	})
+	conn, err := net.Dial("tcp", addr)
+	testutil.Must(t, err)
+	defer conn.Close()
+	fmt.Fprint(conn, "RL.TAKE api k\r\n")
+	got, _ := io.ReadAll(conn)
+	testutil.Equal(t, "the reply", string(got), "")
+	testutil.Equal(t, "the number of attempts to charge", calls.Load(), 1)
+	play(t, connect(t, redis.Options{Addr: addr}), `PING -> "PONG"`)
+}
+
 func TestThePortUsesTheAPIsCertificatesAndTokens(t *testing.T) {
 	dir, root := t.TempDir(), strings.Repeat("secret", 8)
 	testutil.Must(t, certs.CreateCA(dir))
@@ -70,6 +90,27 @@ func TestThePortUsesTheAPIsCertificatesAndTokens(t *testing.T) {
 			AUTH x -> WRONGPASS
 			AUTH me `+root+` -> "OK"
 			DEL k -> 0`)
+	})
+	t.Run("only connections with a token stay open", func(t *testing.T) {
+		send := func(command string) net.Conn {
+			conn, err := tls.Dial("tcp", node.RedisAddr(), conf)
+			testutil.Must(t, err)
+			t.Cleanup(func() { conn.Close() })
+			fmt.Fprintf(conn, "%s\r\n", command)
+			return conn
+		}
+		authenticated, wrongToken := send("AUTH "+root), send("AUTH x")
+		noHandshake, err := net.Dial("tcp", node.RedisAddr())
+		testutil.Must(t, err)
+		defer noHandshake.Close()
+		for _, conn := range []net.Conn{wrongToken, noHandshake} {
+			conn.SetDeadline(time.Now().Add(20 * time.Second))
+			_, err := io.ReadAll(conn)
+			testutil.Must(t, err)
+		}
+		fmt.Fprint(authenticated, "QUIT\r\n")
+		got, _ := io.ReadAll(authenticated)
+		testutil.Equal(t, "the replies", string(got), "+OK\r\n+OK\r\n")
 	})
 	t.Run("token with a namespace", func(t *testing.T) {
 		play(t, connectAs(t, "team", "shop"), `

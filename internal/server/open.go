@@ -224,7 +224,9 @@ func (b *builder) addAPI() {
 	b.listener = forClients(b.httpListener)
 	b.http = httpapi.NewServer(dashboard.Wrap(handler, guard, b.cfg.UIKeyLength), b.log)
 	if b.redisListener != nil {
-		b.redis = &respapi.Server{Listener: forClients(b.redisListener), Guard: guard, Decide: b.limiter.DecideFor}
+		b.redis = &respapi.Server{
+			Listener: forClients(b.redisListener), Guard: guard, Decide: b.limiter.DecideFor, Logger: b.log,
+		}
 	}
 }
 
