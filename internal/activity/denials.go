@@ -20,13 +20,13 @@ const (
 
 	// These bound the work between two flushes. Any further denials are only counted.
 	// Small batches ignore maxOps: recording them is cheap compared with serving them.
-	maxRecords = 2_000 // per policy
-	maxOps     = 50_000
+	maxRecords = 2_000  // per policy
+	maxOps     = 50_000 // per caller
 	smallBatch = 16
 )
 
 // Denials keeps denials in a directory. Each file is numbered and has one JSON line per record. A
-// record without a key counts the denials that were not recorded. Denials is safe for concurrent use.
+// record without a key counts a policy's denials that were not recorded. Denials is safe for concurrent use.
 type Denials struct {
 	dir      string
 	maxBytes int64
@@ -35,8 +35,8 @@ type Denials struct {
 
 	mu      sync.Mutex // guards the rest
 	pending map[subject]*api.Denial
-	shares  fair.Share // divides the room in pending among policies
-	ops     int        // operations seen since the last flush
+	records fair.Share // divides the room in pending among policies
+	ops     fair.Share // divides the operations until the next flush among callers
 }
 
 // subject is what repeated denials have in common.
@@ -50,39 +50,53 @@ func subjectOf(d *api.Denial) subject { return subject{d.Policy, d.Key, d.LimitN
 // NewDenials returns a log of denials that uses at most maxBytes in dir. Nothing is written until you call
 // Run.
 func NewDenials(dir string, maxBytes int64) *Denials {
-	shares := fair.Share{Total: 2 * maxRecords} // one policy can use half
-	return &Denials{dir: dir, maxBytes: maxBytes, pending: map[subject]*api.Denial{}, shares: shares}
+	ds := &Denials{dir: dir, maxBytes: maxBytes}
+	ds.resetPending()
+	return ds
 }
 
-// Add records the denials of a batch with ops operations, of which count were denied. It does not retain
-// references to the caller's memory.
-func (ds *Denials) Add(now time.Time, ops int, count uint64, denials iter.Seq[*api.Denial]) {
+// resetPending starts a new period between two flushes. One policy or caller can use half of a [fair.Share].
+func (ds *Denials) resetPending() {
+	ds.pending = map[subject]*api.Denial{}
+	ds.records, ds.ops = fair.Share{Total: 2 * maxRecords}, fair.Share{Total: 2 * maxOps}
+}
+
+// Admit reports whether there is time to look at each result of a caller's batch of ops operations. If so, pass
+// its denials to [Denials.Add]. If not, pass their number to [Denials.AddUnrecorded].
+func (ds *Denials) Admit(caller uint64, ops int) bool {
+	if ops <= smallBatch {
+		return true
+	}
+	ds.mu.Lock()
+	defer ds.mu.Unlock()
+	return ds.ops.Take(caller, ops)
+}
+
+// Add records denials. It does not retain references to the caller's memory.
+func (ds *Denials) Add(now time.Time, denials iter.Seq[*api.Denial]) {
 	now = now.UTC().Truncate(time.Millisecond)
 	ds.mu.Lock()
 	defer ds.mu.Unlock()
-	ds.ops += ops
-	if ops <= smallBatch || ds.ops <= maxOps {
-		for d := range denials {
-			if ds.addPending(d, 1, now, now) {
-				count--
-			}
+	for d := range denials {
+		if ds.pending[subjectOf(d)] == nil && !ds.records.Take(api.Hash(d.Policy), 1) {
+			d = &api.Denial{Policy: d.Policy}
 		}
-	}
-	if count > 0 { // these were not recorded
-		ds.addPending(&api.Denial{}, count, now, now)
+		ds.addPending(d, 1, now, now)
 	}
 }
 
-// addPending adds count denials to the pending record for d's subject. It returns false if that needs a new
-// record and d's policy has used up its share.
-func (ds *Denials) addPending(d *api.Denial, count uint64, first, last time.Time) bool {
+// AddUnrecorded counts denials of a policy without recording their keys.
+func (ds *Denials) AddUnrecorded(now time.Time, policy string, count uint64) {
+	now = now.UTC().Truncate(time.Millisecond)
+	ds.mu.Lock()
+	defer ds.mu.Unlock()
+	ds.addPending(&api.Denial{Policy: policy}, count, now, now)
+}
+
+// addPending adds count denials to the pending record for d's subject.
+func (ds *Denials) addPending(d *api.Denial, count uint64, first, last time.Time) {
 	r := ds.pending[subjectOf(d)]
 	if r == nil {
-		policy := api.Hash(d.Policy)
-		if d.Key != "" && !ds.shares.Fits(policy, 1) {
-			return false
-		}
-		ds.shares.Add(policy, 1)
 		r = new(*d)
 		r.First = first
 		r.Policy, r.Key, r.LimitName = strings.Clone(d.Policy), strings.Clone(d.Key), strings.Clone(d.LimitName)
@@ -95,7 +109,6 @@ func (ds *Denials) addPending(d *api.Denial, count uint64, first, last time.Time
 		r.Last = last
 	}
 	r.Count += count
-	return true
 }
 
 // Run writes records until ctx ends. While diskLow returns true, they stay in memory.

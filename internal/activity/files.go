@@ -13,7 +13,6 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/fair"
 )
 
 // file identifies a file of records, with its size when it was listed.
@@ -44,14 +43,14 @@ func (ds *Denials) flush() error {
 	defer ds.flushMu.Unlock()
 	ds.mu.Lock()
 	records := ds.pending
-	ds.pending, ds.shares, ds.ops = map[subject]*api.Denial{}, fair.Share{Total: ds.shares.Total}, 0
+	ds.resetPending()
 	ds.mu.Unlock()
 	err := ds.write(records)
 	if err != nil {
 		ds.mu.Lock()
 		defer ds.mu.Unlock()
 		for _, r := range records {
-			ds.addPending(&api.Denial{}, r.Count, r.First, r.Last)
+			ds.addPending(&api.Denial{Policy: r.Policy}, r.Count, r.First, r.Last)
 		}
 	}
 	return err

@@ -30,9 +30,10 @@ func (ds *Denials) Search(
 	consider := func(d *api.Denial) {
 		switch policy, _ := api.CutAnonymous(d.Policy); {
 		case d.Last.Before(q.Since), !q.Until.IsZero() && d.First.After(q.Until): // outside the time range
+		case !match(policy):
 		case d.Key == "":
 			out.Unrecorded += d.Count
-		case (q.Key == "" || d.Key == q.Key) && match(policy):
+		case q.Key == "" || d.Key == q.Key:
 			out.Denials = append(out.Denials, *d)
 		}
 	}

@@ -2,6 +2,7 @@ package limiter
 
 import (
 	"iter"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/activity"
@@ -43,6 +44,21 @@ func decisions(b *wire.Batch, reply []byte) iter.Seq[api.TopKey] {
 			if !yield(d) {
 				return
 			}
+		}
+	}
+}
+
+// recordDenials records the denials in a reply. During a flood, it only passes on their counts, which are
+// indexed by limit set and result.
+func (l *Limiter) recordDenials(now time.Time, caller api.Caller, b *wire.Batch, reply []byte,
+	sets []wire.LimitSet, counts [][len(resultNames)]int) {
+	if l.denials.Admit(wire.CallerID(caller), b.N) {
+		l.denials.Add(now, denials(b, reply))
+		return
+	}
+	for i, c := range counts {
+		if n := c[resultDenied] + c[resultShadowed]; n > 0 {
+			l.denials.AddUnrecorded(now, displayName(sets[i].Policy), uint64(n))
 		}
 	}
 }

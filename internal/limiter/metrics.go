@@ -117,7 +117,7 @@ func (l *Limiter) record(caller api.Caller, b *wire.Batch, reply []byte) {
 	}
 	l.top.AddCaller(l.clock.Now(), caller, tally)
 	if tally.Denied > 0 && l.denials != nil {
-		l.denials.Add(now, b.N, tally.Denied, denials(b, reply))
+		l.recordDenials(now, caller, b, reply, r.Sets, counts)
 	}
 }
 

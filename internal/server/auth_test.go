@@ -2,6 +2,7 @@ package server
 
 import (
 	"encoding/json"
+	"fmt"
 	"io/fs"
 	"log/slog"
 	"net/http"
@@ -73,4 +74,41 @@ func TestATokenIsShownOnlyOnce(t *testing.T) {
 	if audit, err := os.ReadFile(filepath.Join(dir, "audit.log")); err != nil || !strings.Contains(string(audit), `"by":"root token"`) {
 		t.Errorf("the audit log contains %s, error %v; want a line by the root token", audit, err)
 	}
+}
+
+func TestATenantSeesOnlyItsOwnUnrecordedDenials(t *testing.T) {
+	const root = "rls_theRootTokenOfATest"
+	rootFile := filepath.Join(t.TempDir(), "root")
+	testutil.Must(t, os.WriteFile(rootFile, []byte(root), 0o600))
+	s, _ := start(t, Config{NodeID: "n1", DataDir: t.TempDir(), BootstrapExpect: 1, Shards: 1, RootTokenFile: rootFile})
+	call := func(method, path, token, body string, answer any) {
+		t.Helper()
+		status, text := send(t, s, method, path, token, body)
+		if status >= 300 {
+			t.Fatalf("%s %s: got %d %s", method, path, status, text)
+		}
+		testutil.Must(t, json.Unmarshal([]byte(text), answer))
+	}
+	unrecorded := func(token string) uint64 {
+		var list api.DenialList
+		call("GET", "/v1/denials", token, "", &list)
+		return list.Unrecorded
+	}
+	var noisy, quiet api.CreatedToken
+	call("POST", "/v1/tokens", root, `{"name":"noisy","role":"read","namespaces":["noisy"]}`, &noisy)
+	call("POST", "/v1/tokens", root, `{"name":"quiet","role":"read","namespaces":["quiet"]}`, &quiet)
+	call("PUT", "/v1/policies/noisy/api", root, `{"limits":[{"rate":1,"per":"24h"}]}`, new(any))
+	keys := 0
+	testutil.Eventually(t, "too many keys are denied", func() bool {
+		var takes []string
+		for range 500 {
+			keys++
+			take := fmt.Sprintf(`{"policy":"noisy/api","key":"%d"}`, keys)
+			takes = append(takes, take, take) // the second one is denied
+		}
+		call("POST", "/v1/take/batch", root, `{"requests":[`+strings.Join(takes, ",")+`]}`, new(any))
+		return unrecorded(root) > 0
+	})
+	testutil.Equal(t, "the count for the noisy tenant", unrecorded(noisy.Secret), unrecorded(root))
+	testutil.Equal(t, "the count for the quiet tenant", unrecorded(quiet.Secret), 0)
 }
