@@ -2,6 +2,7 @@ package backup
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"time"
 
@@ -26,7 +27,10 @@ func read(r io.Reader, each func(*fsm.Machine) error) (saved contents, err error
 	saved.written, err = snapshot.ReadArchive(r, func(id uint32, file io.Reader) error {
 		if id == group.CatalogID {
 			saved.catalog = catalogfsm.New()
-			return saved.catalog.LoadSnapshot(file)
+			if err := saved.catalog.LoadSnapshot(file); err != nil {
+				return err
+			}
+			return checkHistories(saved.catalog.View())
 		}
 		saved.shards++
 		b := fsm.New(id)
@@ -42,6 +46,19 @@ func read(r io.Reader, each func(*fsm.Machine) error) (saved contents, err error
 		err = errors.New("the snapshot has no catalog")
 	}
 	return saved, err
+}
+
+// checkHistories rejects a forged history that contains another policy's document. A revert would store that
+// document under its own name, even if the caller's token is limited to another namespace.
+func checkHistories(catalog *catalogfsm.View) error {
+	for name, p := range catalog.Policies {
+		for _, r := range p.Revisions() {
+			if r.Document != nil && r.Document.Name != name {
+				return fmt.Errorf("the history of policy %s contains a different policy, %.80q", name, r.Document.Name)
+			}
+		}
+	}
+	return nil
 }
 
 // describe returns the summary that operators see.

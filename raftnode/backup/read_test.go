@@ -1,0 +1,35 @@
+package backup
+
+import (
+	"bytes"
+	"strings"
+	"testing"
+
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/raftnode/group"
+	"github.com/rlstore/rlstore/snapshot"
+)
+
+func TestAHistoryWithAnotherPolicysNameIsRejected(t *testing.T) {
+	doc, _ := policy.Parse([]byte("limits: [{rate: 1, per: 1s}]"), "shop/api")
+	entry, err := catalogfsm.Encode(1, catalogfsm.Command{PutPolicy: &catalogfsm.PutPolicy{Policy: doc}})
+	testutil.Must(t, err)
+	catalog := catalogfsm.New()
+	res, err := catalog.Apply(1, entry)
+	testutil.Must(t, err)
+	inspect := func() error {
+		var file bytes.Buffer
+		archive := snapshot.NewArchiveWriter(&file, 1)
+		testutil.Must(t, archive.Add(group.CatalogID, catalog.Capture()))
+		testutil.Must(t, archive.Close())
+		_, err := Inspect(&file)
+		return err
+	}
+	testutil.Must(t, inspect())
+	catalog.View().Policies["shop/api"].At(res.Policy.Revision).Name = "bank/api"
+	if err := inspect(); err == nil || !strings.Contains(err.Error(), "bank/api") {
+		t.Errorf("got %v, want an error about bank/api", err)
+	}
+}
