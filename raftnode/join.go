@@ -40,6 +40,7 @@ func (n *Node) joinGroups(ctx context.Context) bool {
 	if n.RemovalRecorded() || !slices.ContainsFunc(n.groups.All(), lacksVote) {
 		return true
 	}
+	n.peers.Learn(n.groups.All()[group.CatalogID].Members()) // one that joined recently may lead a shard
 	for _, m := range n.peers.Others() {
 		callCtx, cancel := context.WithTimeout(ctx, peers.CallTimeout)
 		var members []member.Member

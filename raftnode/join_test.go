@@ -6,6 +6,8 @@ import (
 
 	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/group"
+	"github.com/rlstore/rlstore/raftnode/member"
 )
 
 func TestANodeCanJoinThroughOneThatHasJustJoined(t *testing.T) {
@@ -33,4 +35,18 @@ func TestANewNodeWithTheAddressOfAMemberWaitsForItsRemoval(t *testing.T) {
 	testutil.Eventually(t, "it has to wait", func() bool { return strings.Contains(n.Cluster().NoCluster, "is the raft address of its member n3") })
 	c.mustRemove(0, "n3")
 	c.awaitVoters(3, "n1, n2, n4")
+}
+
+func TestANodeJoinsAShardWhoseLeaderItHasNeverMet(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 2)
+	c.mustTransfer(group.CatalogID, "n1")
+	c.mustTransfer(1, "n2")
+	// The third node found the cluster before n2 joined, and was stopped right away.
+	first := c.nodes[0]
+	writeIdentity(t, c.dataDir(2), disk.Identity{
+		NodeID: "n3", ClusterID: first.identity.Get().ClusterID, Shards: 2, Members: []member.Member{first.self},
+	})
+	c.open(2)
+	c.awaitVoters(2, "n1, n2, n3")
 }
