@@ -37,59 +37,65 @@ func (n *Node) awaitsApproval() bool {
 	return err == nil && n.unapproved.Load() && !catalog.Replica.IsMember(n.self.ID)
 }
 
-// joinerTimeout is how long to wait for a node that may have just started.
-const joinerTimeout = 3 * time.Second
+// newNodeTimeout is how long to wait for each step of a node that is joining. It asks the members once a second.
+const newNodeTimeout = 3 * time.Second
 
-// AddMember makes a node a member of every group. The node gets its vote when it has caught up with all
-// groups. It must already be running, with --join pointing at this cluster. If it is waiting for approval,
-// the addresses may be empty. Errors are *api.Problem.
+// AddMember lets a node join. The node must already be running, with --join pointing at this cluster. If it is
+// waiting for approval, the addresses may be empty. Errors are *api.Problem.
 func (n *Node) AddMember(ctx context.Context, name, raftAddr, httpURL string) error {
 	catalog, err := n.groups.Catalog()
 	if err != nil {
 		return err
 	}
-	want := api.MemberRequest{ID: name, Raft: raftAddr, HTTP: httpURL}
-	if raftAddr == "" {
-		waiting, err := n.awaitJoinRequest(ctx, name)
-		if err != nil {
-			if _, ok := catalog.MemberNamed(name); ok {
-				return nil // it was approved before
-			}
-			return err
-		}
-		want = waiting.Request() // it can reach this node, but its own address may be wrong
+	m, err := n.findNewNode(ctx, api.MemberRequest{ID: name, Raft: raftAddr, HTTP: httpURL})
+	if err == nil {
+		return n.approve(ctx, catalog, m)
 	}
-	m, err := n.awaitNodeAt(ctx, want.Raft)
-	if err != nil {
-		return err
+	if _, isMember := catalog.MemberNamed(name); isMember && raftAddr == "" && len(n.waitingNodes(name)) == 0 {
+		return nil // it was approved before
 	}
-	if m.Request() != want {
-		return api.NewProblem(api.InvalidRequest,
-			"the node at %s has another name or address: it is %s at %s and %s", want.Raft, m.ID, m.Raft, m.HTTP)
-	}
-	return n.addToAllGroups(ctx, m)
+	return err
 }
 
-// addToAllGroups asks the leader of every group to add m.
-func (n *Node) addToAllGroups(ctx context.Context, m member.Member) error {
-	for _, g := range n.groups.All() {
-		if err := g.AddMember(ctx, m); err != nil {
-			if g.ID == group.CatalogID { // the first group, so nothing else has changed
-				return err
-			}
-			return unfinishedProblem(m.ID, "added", err)
-		}
+// approve adds m to the catalog's group. That single change decides: m then joins the shards by itself, like a
+// node that needs no approval (join.go). approve waits briefly for that, so that the caller sees the result.
+func (n *Node) approve(ctx context.Context, catalog *group.Catalog, m member.Member) error {
+	if err := catalog.AddMember(ctx, m); err != nil {
+		return err
 	}
-	awaitApplied(ctx, func() bool { return n.groups.All()[group.CatalogID].Replica.IsMember(m.ID) })
+	poll.Within(ctx, newNodeTimeout, 10*time.Millisecond, func() bool {
+		return !slices.ContainsFunc(n.groups.All(), func(g *group.Group) bool { return !g.Replica.IsMember(m.ID) })
+	})
 	n.peers.Learn([]member.Member{m})
 	return nil
+}
+
+// findNewNode returns the node that an operator wants to add, after checking that it responds. If want has no
+// addresses, the node must be waiting for approval.
+func (n *Node) findNewNode(ctx context.Context, want api.MemberRequest) (m member.Member, err error) {
+	if want.Raft == "" {
+		if m, err = n.awaitJoinRequest(ctx, want.ID); err != nil {
+			return m, err
+		}
+		want = m.Request() // it can reach this node, but its own address may be wrong
+	}
+	if m, err = n.awaitNodeAt(ctx, want.Raft); err == nil && m.Request() != want {
+		err = api.NewProblem(api.InvalidRequest,
+			"the node at %s has another name or address: it is %s at %s and %s", want.Raft, m.ID, m.Raft, m.HTTP)
+	}
+	return m, err
+}
+
+// waitingNodes returns the nodes with this name that have recently asked to join.
+func (n *Node) waitingNodes(name string) []member.Member {
+	return slices.DeleteFunc(n.peers.NewNodes(), func(m member.Member) bool { return m.ID.Name() != name })
 }
 
 // awaitJoinRequest waits until exactly one node with this name asks to join, and returns it.
 func (n *Node) awaitJoinRequest(ctx context.Context, name string) (member.Member, error) {
 	var found []member.Member
-	poll.Within(ctx, joinerTimeout, 50*time.Millisecond, func() bool {
-		found = slices.DeleteFunc(n.peers.NewNodes(), func(m member.Member) bool { return m.ID.Name() != name })
+	poll.Within(ctx, newNodeTimeout, 50*time.Millisecond, func() bool {
+		found = n.waitingNodes(name)
 		return len(found) == 1
 	})
 	switch len(found) {
@@ -109,7 +115,7 @@ const startHint = "start it first, with an empty data directory and --join set t
 func (n *Node) awaitNodeAt(ctx context.Context, addr string) (member.Member, error) {
 	var s peers.Status
 	var err error
-	poll.Within(ctx, joinerTimeout, 50*time.Millisecond, func() bool {
+	poll.Within(ctx, newNodeTimeout, 50*time.Millisecond, func() bool {
 		s, err = n.peers.Ask(ctx, member.Member{Raft: addr})
 		if err == nil && s.ClusterID != n.identity.Get().ClusterID {
 			err = errors.New("it has not found this cluster")
@@ -121,15 +127,4 @@ func (n *Node) awaitNodeAt(ctx context.Context, addr string) (member.Member, err
 			"can't add the node at %s: %v; %s", addr, mesh.Cause(err), startHint)
 	}
 	return s.Member, nil
-}
-
-// awaitApplied gives this node up to a second to apply a change that a leader has confirmed.
-func awaitApplied(ctx context.Context, applied func() bool) {
-	poll.Within(ctx, time.Second, 10*time.Millisecond, applied)
-}
-
-// unfinishedProblem is the error for a membership change that failed after some of its steps were applied.
-func unfinishedProblem(id member.ID, change string, cause error) error {
-	return api.NewProblem(api.OutcomeUnknown, "node %s is only partly %s; repeat the request to finish. Last error: %s",
-		id, change, api.AsProblem(cause).Detail)
 }

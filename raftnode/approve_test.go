@@ -85,3 +85,17 @@ func TestAnUnreachableNodeIsNotApproved(t *testing.T) {
 		func() error { return first.AddMember(t.Context(), "n2", "", "") })
 	testutil.Equal(t, "the number of members", len(first.Cluster().Nodes), 1)
 }
+
+func TestAnUnreachableNodeReplacesNobody(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 3)
+	first, old := c.nodes[0], c.nodes[2].self.ID
+	c.close(2)
+	const wrong = "127.0.0.1:1"
+	c.open(2, inDir(c.dataDir(3)), joining(c.addrs[0]), func(cfg *Config) { cfg.RaftAdvertise = wrong })
+	testutil.Eventually(t, "the new n3 waits", func() bool { return len(first.Cluster().Waiting) == 1 })
+	checkRefused(t, api.Conflict, "can't add the node at "+wrong, func() error { return first.ReplaceMember(t.Context(), "n3") })
+	if first.isRemoved(old) {
+		t.Error("the old n3 was removed")
+	}
+}

@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/poll"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/member"
 )
@@ -62,7 +64,8 @@ func (n *Node) remove(ctx context.Context, name string, expected member.ID) erro
 		}
 	}
 	n.logger.Info("the cluster has removed a node", "removed", id)
-	awaitApplied(ctx, func() bool { return !catalog.Replica.IsMember(id) })
+	// Give this node time to apply what the leader has confirmed.
+	poll.Within(ctx, time.Second, 10*time.Millisecond, func() bool { return !catalog.Replica.IsMember(id) })
 	return nil
 }
 
@@ -76,11 +79,10 @@ func (n *Node) ReplaceMember(ctx context.Context, name string) error {
 	old, isMember := catalog.MemberNamed(name)
 	if isMember {
 		if _, err := n.peers.Ask(ctx, old); err == nil {
-			return api.NewProblem(api.Conflict,
-				"node %s is a member and is responding at %s; to replace it, stop it first", name, old.Raft)
+			return n.stillRunningProblem(old)
 		}
 	}
-	m, err := n.awaitJoinRequest(ctx, name)
+	m, err := n.findNewNode(ctx, api.MemberRequest{ID: name})
 	if err != nil {
 		return err
 	}
@@ -89,11 +91,27 @@ func (n *Node) ReplaceMember(ctx context.Context, name string) error {
 			return err
 		}
 	}
-	err = n.addToAllGroups(ctx, m)
+	err = n.approve(ctx, catalog, m)
 	if isMember && err != nil && api.AsProblem(err).Outcome != api.Unknown {
 		return unfinishedProblem(m.ID, "replaced", err)
 	}
 	return err
+}
+
+// stillRunningProblem is the error for replacing a member that responds. If the operator is repeating a request,
+// that member is the replacement, and must not be stopped.
+func (n *Node) stillRunningProblem(running member.Member) error {
+	advice := "no other node with that id is waiting to join. If you have already replaced it, there is nothing left to do"
+	if slices.ContainsFunc(n.waitingNodes(running.ID.Name()), func(m member.Member) bool { return m.ID != running.ID }) {
+		advice = "to replace it, stop it first"
+	}
+	return api.NewProblem(api.Conflict, "node %s is a member and is responding at %s; %s", running.ID, running.Raft, advice)
+}
+
+// unfinishedProblem is the error for a membership change that failed after some of its steps were applied.
+func unfinishedProblem(id member.ID, change string, cause error) error {
+	return api.NewProblem(api.OutcomeUnknown, "node %s is only partly %s; repeat the request to finish. Last error: %s",
+		id, change, api.AsProblem(cause).Detail)
 }
 
 // removedMessage is what a removed node logs, and reports in its readiness check.

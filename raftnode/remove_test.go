@@ -79,7 +79,11 @@ func TestImpossibleRemovalsAreRefused(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 2)
 	n := c.nodes[0]
-	checkRefused(t, api.Conflict, "n2 is a member and is responding", func() error { return n.ReplaceMember(t.Context(), "n2") })
+	c.open(2, joining(c.addrs[0]), func(cfg *Config) { cfg.Name = "n2" })
+	c.awaitCheck(2, "member", "rlstore cluster replace n2")
+	testutil.Eventually(t, "the second n2 waits", func() bool { return len(n.Cluster().Waiting) == 1 })
+	checkRefused(t, api.Conflict, "to replace it, stop it first", func() error { return n.ReplaceMember(t.Context(), "n2") })
+	c.close(2)
 	checkRefused(t, api.NotFound, "there is no node n9", func() error { return n.RemoveMember(t.Context(), "n9") })
 	c.mustRemove(1, "n2")
 	checkRefused(t, api.Conflict, "the only voter", func() error { return n.RemoveMember(t.Context(), "n1") })
@@ -116,6 +120,7 @@ func TestANodeThatLostItsDiskIsReplacedForGood(t *testing.T) {
 	if secondErr := <-second; firstErr != nil && (api.AsProblem(firstErr).Code != api.Conflict || secondErr != nil) {
 		t.Fatalf("got %v and %v, want one replacement to succeed", firstErr, secondErr)
 	}
+	checkRefused(t, api.Conflict, "there is nothing left to do", func() error { return replace(0) })
 	c.awaitReady()
 	c.awaitVoters(0, "n1, n2, n3")
 
@@ -128,7 +133,7 @@ func TestANodeThatLostItsDiskIsReplacedForGood(t *testing.T) {
 }
 
 // Shard 1 stops as soon as the catalog has recorded the removal.
-func TestAMembershipChangeThatFailsMidwayHasAnUnknownOutcome(t *testing.T) {
+func TestARemovalThatFailsMidwayHasAnUnknownOutcome(t *testing.T) {
 	t.Parallel()
 	var shard atomic.Pointer[group.Shard]
 	n := startCluster(t, 1, func(cfg *Config) {
@@ -138,14 +143,12 @@ func TestAMembershipChangeThatFailsMidwayHasAnUnknownOutcome(t *testing.T) {
 			}
 		}
 	}).nodes[0]
-	mustSucceed(t, func() error { return n.addToAllGroups(t.Context(), member.Member{ID: "n2#1", Raft: "127.0.0.1:1"}) })
+	for _, g := range n.groups.All() {
+		mustSucceed(t, func() error { return g.AddMember(t.Context(), member.Member{ID: "n2#1", Raft: "127.0.0.1:1"}) })
+	}
 	shard.Store(n.groups.Shard(1))
-	for want, err := range map[string]error{
-		"only partly removed": n.RemoveMember(t.Context(), "n2"),
-		"only partly added":   n.addToAllGroups(t.Context(), member.Member{ID: "n3#1", Raft: "127.0.0.1:2"}),
-	} {
-		if p := api.AsProblem(err); p.Outcome != api.Unknown || !strings.Contains(p.Detail, want) {
-			t.Errorf("got %v, want an unknown outcome and %q", err, want)
-		}
+	err := n.RemoveMember(t.Context(), "n2")
+	if p := api.AsProblem(err); p.Outcome != api.Unknown || !strings.Contains(p.Detail, "only partly removed") {
+		t.Errorf("got %v, want an unknown outcome", err)
 	}
 }

@@ -66,7 +66,6 @@ Nodes don't need approval if they have certificates (--certs-dir), or if they st
 		Args:        cli.ArgsBetween(1, 1),
 		PreRunE:     cli.CheckNodeArg,
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
-			// Send the request even if the node is listed as a member: it may have joined only some shards.
 			return runJoin(ctx, a, c, api.MemberRequest{ID: args[0]})
 		}),
 	}
@@ -163,7 +162,8 @@ func newReplace(a *cli.App) *cobra.Command {
 		Long: `If a node's machine or disk is lost, replace it with a node that has the same id. First start the new
 one with an empty data directory. It copies all data from the other nodes.
 
-The old node can't come back, even if its disk reappears. The command fails if that node is still running.`,
+The old node can't come back, even if its disk reappears. The command fails if that node is still running.
+If the command is interrupted, run it again.`,
 		Example:     `  rlstore cluster replace n3`,
 		Annotations: cli.Needs(api.RoleAdmin),
 		Args:        cli.ArgsBetween(1, 1),
