@@ -11,7 +11,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/auth"
-	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/health"
 	"github.com/rlstore/rlstore/internal/limiter"
 )
 
@@ -41,7 +41,7 @@ type Config struct {
 	Members Members
 	Backups Backups
 	Cluster func() api.Cluster
-	Ready   func() []describe.ReadinessCheck
+	Ready   func() []health.ReadinessCheck
 	// Top returns the n busiest keys and callers, of this node or of the whole cluster.
 	Top func(ctx context.Context, by string, n int, local bool) api.Top
 	// Traffic and Denials query all nodes. Non-empty namespaces restrict the result. If the functions are

@@ -17,7 +17,7 @@ import (
 	"github.com/rlstore/rlstore/internal/access"
 	"github.com/rlstore/rlstore/internal/activity"
 	"github.com/rlstore/rlstore/internal/auth"
-	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/health"
 	"github.com/rlstore/rlstore/internal/limiter"
 	"github.com/rlstore/rlstore/internal/memnode"
 	"github.com/rlstore/rlstore/internal/policy"
@@ -38,7 +38,7 @@ type testNode struct {
 	leader    limiter.Leader                          // of shard 1 and the catalog; shard 2 is always local
 	fail      error                                   // if not nil, all batches fail with it
 	intercept func(shard uint32, p *limiter.Proposal) // if not nil, it gets all batches
-	checks    []describe.ReadinessCheck
+	checks    []health.ReadinessCheck
 	staleView *catalogfsm.View // if not nil, this node's copy of the catalog, which is out of date
 	changeErr error            // if not nil, changes of the catalog fail with it
 }
@@ -59,7 +59,7 @@ func newTestNode(t testing.TB, change ...func(*Config)) *testNode {
 	node := &testNode{
 		t:      t,
 		leader: limiter.Leader{ID: "n1", HTTP: "http://n1", Local: true, Known: true},
-		checks: []describe.ReadinessCheck{{Name: "catalog", OK: true}, {Name: "shards", OK: true}},
+		checks: []health.ReadinessCheck{{Name: "catalog", OK: true}, {Name: "shards", OK: true}},
 	}
 	node.reset()
 	logger, registry := slog.New(slog.DiscardHandler), prometheus.NewRegistry()
@@ -70,7 +70,7 @@ func newTestNode(t testing.TB, change ...func(*Config)) *testNode {
 		Members: fakeMembers{node}, Backups: fakeBackups{},
 		Now:     func() time.Time { return time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC) },
 		Cluster: func() api.Cluster { return api.Cluster{ClusterID: "c", NodeID: "n1", SlotMap: api.EvenSlotMap(2)} },
-		Ready:   func() []describe.ReadinessCheck { node.mu.Lock(); defer node.mu.Unlock(); return node.checks },
+		Ready:   func() []health.ReadinessCheck { node.mu.Lock(); defer node.mu.Unlock(); return node.checks },
 		Top: func(_ context.Context, by string, n int, local bool) api.Top {
 			top := activity.MergeTop(by, n, map[string]activity.TopPart{"n1": l.Top(by)})
 			if !local {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/header"
-	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/health"
 	"github.com/rlstore/rlstore/raftnode/group"
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/peers"
@@ -17,7 +17,7 @@ import (
 
 // status returns what this node tells the others about itself.
 func (n *Node) status() peers.Status {
-	health, space := n.cfg.Health(), n.space.Load()
+	process, space := n.cfg.Health(), n.space.Load()
 	var replicas []peers.Replica
 	for _, g := range n.groups.All() {
 		replicas = append(replicas, g.Status())
@@ -31,12 +31,12 @@ func (n *Node) status() peers.Status {
 		Shards:               n.cfg.Shards,
 		Memory:               n.cfg.Memory,
 		Replicas:             replicas,
-		Warnings:             append(health.Warnings, n.groups.Warnings()...),
-		Problem:              cmp.Or(health.Problem, space.warning()),
+		Warnings:             append(process.Warnings, n.groups.Warnings()...),
+		Problem:              cmp.Or(process.Problem, space.warning()),
 		RootTokenFingerprint: n.cfg.RootTokenFingerprint,
 		NewestFormat:         header.Newest,
 		Machine: api.Machine{
-			DiskFree: space.free, DiskSize: space.size, CertificateExpiry: health.CertificateExpiry,
+			DiskFree: space.free, DiskSize: space.size, CertificateExpiry: process.CertificateExpiry,
 		},
 	}
 }
@@ -106,7 +106,7 @@ func (n *Node) describeMember(m member.Member) api.ClusterNode {
 }
 
 // Ready returns the readiness checks. The node can serve if all of them are OK.
-func (n *Node) Ready() []describe.ReadinessCheck {
+func (n *Node) Ready() []health.ReadinessCheck {
 	notMember := ""
 	if n.RemovalRecorded() {
 		notMember = removedMessage
@@ -114,7 +114,7 @@ func (n *Node) Ready() []describe.ReadinessCheck {
 		notMember = n.approvalMessage()
 	}
 	groups, lowSpace := n.groups.All(), n.space.Load().warning()
-	checks := []describe.ReadinessCheck{
+	checks := []health.ReadinessCheck{
 		{Name: "cluster", OK: len(groups) > 0, Detail: group.ErrNoCluster.Detail},
 		{Name: "member", OK: notMember == "", Detail: notMember},
 		{Name: "draining", OK: n.drains.Load() == 0, Detail: "this node is drained or shutting down"},
@@ -129,7 +129,7 @@ func (n *Node) Ready() []describe.ReadinessCheck {
 		if detail == "" && g.ID == group.CatalogID && !n.CatalogCurrent() {
 			detail = "this node has not caught up yet"
 		}
-		checks = append(checks, describe.ReadinessCheck{Name: name, OK: detail == "", Detail: detail})
+		checks = append(checks, health.ReadinessCheck{Name: name, OK: detail == "", Detail: detail})
 	}
 	return checks
 }

@@ -35,7 +35,7 @@ import (
 	"github.com/rlstore/rlstore/internal/access"
 	"github.com/rlstore/rlstore/internal/activity"
 	"github.com/rlstore/rlstore/internal/auth"
-	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/health"
 	"github.com/rlstore/rlstore/internal/limiter"
 	"github.com/rlstore/rlstore/internal/memnode"
 	"github.com/rlstore/rlstore/internal/policy"
@@ -92,7 +92,7 @@ func Open(policies string, opts ...Option) (*Store, error) {
 	s.handler = httpapi.New(httpapi.Config{
 		Limiter: s.limiter, Node: n, Now: s.Now, Members: unsupported{}, Backups: unsupported{}, Cluster: n.Cluster,
 		Guard: auth.NewGuard(n, nil),
-		Ready: func() []describe.ReadinessCheck { return nil },
+		Ready: func() []health.ReadinessCheck { return nil },
 		Top: func(_ context.Context, by string, count int, _ bool) api.Top {
 			return activity.MergeTop(by, count, map[string]activity.TopPart{memnode.ID: s.limiter.Top(by)})
 		},

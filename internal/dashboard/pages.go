@@ -10,6 +10,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/health"
 )
 
 // maxRows is the maximum number of rows shown in a long list.
@@ -17,7 +18,7 @@ const maxRows = 10
 
 func overviewPage(v *visit) (any, error) {
 	var data struct {
-		Health  *describe.Health
+		Health  *health.Report
 		Traffic api.Traffic
 		Top     api.Top
 		api.PolicyList
@@ -28,7 +29,7 @@ func overviewPage(v *visit) (any, error) {
 		return nil, err
 	}
 	if v.SeesCluster() {
-		data.Health = describe.Assess(&c)
+		data.Health = health.Assess(&c)
 	}
 	// Listing policies needs a majority. Show the page without them if the cluster is unhealthy, because
 	// that is when it matters most.
@@ -87,10 +88,10 @@ func clusterPage(v *visit) (any, error) {
 		return nil, err
 	}
 	data := struct {
-		Health *describe.Health
+		Health *health.Report
 		Nodes  []nodeRow
 		Events []api.Event
-	}{Health: describe.Assess(&c), Events: latestEvents(stream, 2*maxRows)}
+	}{Health: health.Assess(&c), Events: latestEvents(stream, 2*maxRows)}
 	for _, n := range c.Nodes {
 		data.Nodes = append(data.Nodes, newNodeRow(&c, n))
 	}

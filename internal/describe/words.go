@@ -1,4 +1,4 @@
-// Package describe puts clusters, events and numbers into words, for the command line and the dashboard.
+// Package describe puts events, limits and numbers into words, so that all messages use the same ones.
 package describe
 
 import (

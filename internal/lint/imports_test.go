@@ -23,7 +23,7 @@ var layers = []string{
 	"raftnode/group",
 	"raftnode/replica raftnode/peers internal/auth",
 	"raftnode/disk raftnode/mesh raftnode/clustertime fsm internal/limiter client",
-	"internal/sender",
+	"internal/sender internal/health",
 	"raftnode/member internal/access internal/activity internal/adapter internal/describe internal/membucket " +
 		"internal/policy internal/tracing",
 	"cluster-test/oracle", // so low that it can't share code with fsm

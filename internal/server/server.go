@@ -20,7 +20,7 @@ import (
 	"github.com/rlstore/rlstore/internal/activity"
 	"github.com/rlstore/rlstore/internal/adapter"
 	"github.com/rlstore/rlstore/internal/certs"
-	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/health"
 	"github.com/rlstore/rlstore/internal/limiter"
 	"github.com/rlstore/rlstore/internal/poll"
 	"github.com/rlstore/rlstore/raftnode"
@@ -215,7 +215,7 @@ func closeWithin(d time.Duration, closeNode func() error) error {
 
 // watchReady closes ready when all checks pass.
 func (s *Server) watchReady(ctx context.Context) {
-	fails := func(c describe.ReadinessCheck) bool { return !c.OK }
+	fails := func(c health.ReadinessCheck) bool { return !c.OK }
 	if poll.Until(ctx, readyPollInterval, func() bool { return !slices.ContainsFunc(s.node.Ready(), fails) }) != nil {
 		return
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/discover"
-	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/health"
 )
 
 // runE is the type of a command's RunE.
@@ -85,10 +85,10 @@ func (a *App) lostMajority() string {
 		return ""
 	}
 	discover.MarkStopped(&found.Cluster)
-	if !describe.LostMajority(&found.Cluster) {
+	if !health.LostMajority(&found.Cluster) {
 		return ""
 	}
-	return describe.Problems(&found.Cluster)[0]
+	return health.Problems(&found.Cluster)[0]
 }
 
 // EnsurePolicy creates p, unless a policy with its name exists.

@@ -13,7 +13,7 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/discover"
-	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/health"
 )
 
 func newJoin(a *cli.App) *cobra.Command {
@@ -111,13 +111,13 @@ func runRemove(ctx context.Context, a *cli.App, c *client.Client, o *removeOptio
 		return err
 	}
 	discover.MarkStopped(&before)
-	if describe.LostMajority(&before) {
+	if health.LostMajority(&before) {
 		return client.ErrUnavailable // package cli adds which nodes are missing
 	}
 	// Removing a node that is already gone changes nothing.
 	if hasNode(before.Nodes, id) {
 		what := fmt.Sprintf("This removes %s from the cluster permanently.", id)
-		if !describe.SurvivesFailure(&before, id) {
+		if !health.SurvivesFailure(&before, id) {
 			what += " The remaining cluster will stop if it loses another node."
 			if !o.force {
 				return unsafeRemovalError(&before, id)
@@ -133,7 +133,7 @@ func runRemove(ctx context.Context, a *cli.App, c *client.Client, o *removeOptio
 	}
 	return a.Print(s, func(w io.Writer) {
 		fmt.Fprintf(w, "removed %s; %s\n", id, membersText(&s))
-		if describe.Reachable(&before, id) {
+		if health.Reachable(&before, id) {
 			fmt.Fprintf(w, "%s is still running; stop it.\n", id)
 		}
 	})
@@ -142,7 +142,7 @@ func runRemove(ctx context.Context, a *cli.App, c *client.Client, o *removeOptio
 // unsafeRemovalError explains why the cluster could not survive a failure without this node.
 func unsafeRemovalError(c *api.Cluster, id string) error {
 	for _, n := range c.Nodes {
-		if n.ID != id && describe.AwaitsVote(c, n.ID) {
+		if n.ID != id && health.AwaitsVote(c, n.ID) {
 			return fmt.Errorf("nothing was changed: %s can't vote yet; try again when 'rlstore status' no longer shows 'no vote yet'", n.ID)
 		}
 		if n.ID != id && !n.Reachable {

@@ -18,6 +18,7 @@ import (
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/discover"
 	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/health"
 )
 
 // NewStatus returns the status command.
@@ -57,13 +58,13 @@ func runStatus(ctx context.Context, a *cli.App, c *client.Client, verbose bool) 
 		}
 		discover.MarkStopped(&cluster)
 		// Wait briefly if a shard is changing leaders or a node has just joined.
-		justJoined := func(n api.ClusterNode) bool { return !n.Reachable && describe.AwaitsVote(&cluster, n.ID) }
-		settled := len(describe.Leaderless(&cluster)) == 0 && !slices.ContainsFunc(cluster.Nodes, justJoined)
+		justJoined := func(n api.ClusterNode) bool { return !n.Reachable && health.AwaitsVote(&cluster, n.ID) }
+		settled := len(health.LeaderlessShards(&cluster)) == 0 && !slices.ContainsFunc(cluster.Nodes, justJoined)
 		if settled || time.Since(began) > 2*time.Second {
 			break
 		}
 	}
-	h := describe.Assess(&cluster)
+	h := health.Assess(&cluster)
 	err = a.Print(h, func(w io.Writer) { writeStatus(w, h) })
 	if verbose && !a.WantsJSON() && err == nil {
 		// A separate table, so that it doesn't widen the columns of the first one.
@@ -76,7 +77,7 @@ func runStatus(ctx context.Context, a *cli.App, c *client.Client, verbose bool) 
 	return err
 }
 
-func writeStatus(w io.Writer, h *describe.Health) {
+func writeStatus(w io.Writer, h *health.Report) {
 	if h.Healthy {
 		fmt.Fprintln(w, "healthy:", h.Summary())
 	} else {
@@ -85,7 +86,7 @@ func writeStatus(w io.Writer, h *describe.Health) {
 	fmt.Fprintln(w)
 	cli.WriteRow(w, "NODE", "STATE", "SHARDS LED", "HTTP", "RAFT", "VERSION")
 	for _, n := range h.Nodes {
-		if n.Reachable || !describe.IsWaiting(&h.Cluster, n.ID) {
+		if n.Reachable || !health.AwaitsApproval(&h.Cluster, n.ID) {
 			writeNode(w, &h.Cluster, &n)
 		}
 	}
@@ -114,21 +115,21 @@ func writeNode(w io.Writer, c *api.Cluster, n *api.ClusterNode) {
 		}
 	}
 	switch {
-	case describe.Repairing(c, n.ID):
+	case health.Repairing(c, n.ID):
 		state += ", repairing"
-	case describe.AwaitsVote(c, n.ID):
+	case health.AwaitsVote(c, n.ID):
 		state += ", no vote yet"
 	}
 	cli.WriteRow(w, n.ID, state, strings.Join(leads, ", "), n.HTTP, n.Raft, n.Version)
 }
 
 // writeAdvice prints warnings, and the steps that are waiting for the operator.
-func writeAdvice(w io.Writer, h *describe.Health) {
+func writeAdvice(w io.Writer, h *health.Report) {
 	for _, n := range h.Waiting {
 		switch {
 		case !hasNode(h.Nodes, n.ID):
 			fmt.Fprintf(w, "\nIf you recognize %s, let it join with 'rlstore cluster approve %[1]s'.\n", n.ID)
-		case describe.Reachable(&h.Cluster, n.ID):
+		case health.Reachable(&h.Cluster, n.ID):
 			fmt.Fprintf(w, "\nTwo nodes are named %s. Give the new one a different --node-id, "+
 				"or stop the old one and run 'rlstore cluster replace %[1]s'.\n", n.ID)
 		}
@@ -170,7 +171,7 @@ func writeShards(w io.Writer, c *api.Cluster) {
 			case !m.Voter:
 				replica += " (no vote)"
 			}
-			if !describe.Reachable(c, m.ID) { // its state is unknown
+			if !health.Reachable(c, m.ID) { // its state is unknown
 				cli.WriteRow(w, describe.ShardID(s.ID), owned, leader, s.Term, replica, "-", "-", "-")
 				continue
 			}

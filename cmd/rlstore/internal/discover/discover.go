@@ -15,7 +15,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
-	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/health"
 )
 
 const (
@@ -132,7 +132,7 @@ func (f *Finder) probe(ctx context.Context, url string) (api.Cluster, error) {
 	}
 	defer c.Close()
 	cluster, err := unlessRefused(ctx, c.Cluster)
-	if cluster.Removed || describe.IsWaiting(&cluster, cluster.NodeID) {
+	if cluster.Removed || health.AwaitsApproval(&cluster, cluster.NodeID) {
 		return cluster, &notMemberError{cluster}
 	}
 	return cluster, err

@@ -9,7 +9,7 @@ import (
 	"syscall"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/health"
 )
 
 // IsRedacted reports whether the response was reduced to addresses because the token isn't allowed to see more. A
@@ -41,7 +41,7 @@ func MarkStopped(c *api.Cluster) {
 	}
 	c.Nodes = nodes
 	for i := range c.Shards {
-		if s := &c.Shards[i]; s.Leader != nil && !describe.Reachable(c, *s.Leader) {
+		if s := &c.Shards[i]; s.Leader != nil && !health.Reachable(c, *s.Leader) {
 			s.Leader = nil
 		}
 	}

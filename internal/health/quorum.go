@@ -1,9 +1,10 @@
-package describe
+package health
 
 import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/describe"
 )
 
 // Reachable reports whether a node responds.
@@ -11,8 +12,8 @@ func Reachable(c *api.Cluster, id string) bool {
 	return slices.ContainsFunc(c.Nodes, func(n api.ClusterNode) bool { return n.ID == id && n.Reachable })
 }
 
-// IsWaiting reports whether a node with this id is waiting for approval.
-func IsWaiting(c *api.Cluster, id string) bool {
+// AwaitsApproval reports whether a node with this id is waiting for approval.
+func AwaitsApproval(c *api.Cluster, id string) bool {
 	return slices.ContainsFunc(c.Waiting, func(m api.MemberRequest) bool { return m.ID == id })
 }
 
@@ -32,7 +33,7 @@ func Repairing(c *api.Cluster, id string) bool {
 
 // servesTakes reports whether all shards can decide takes.
 func servesTakes(c *api.Cluster) bool {
-	return len(c.Shards) > 0 && !LostMajority(c) && len(Leaderless(c)) == 0 && !leaderDiskFull(c)
+	return len(c.Shards) > 0 && !LostMajority(c) && len(LeaderlessShards(c)) == 0 && !leaderDiskFull(c)
 }
 
 // leaderDiskFull reports whether a node rejects takes because its disk is full and no other node can take over.
@@ -46,11 +47,11 @@ func leaderDiskFull(c *api.Cluster) bool {
 // LostMajority reports whether some shard can't elect a leader.
 func LostMajority(c *api.Cluster) bool { return spareNodes(c, "") < 0 }
 
-// Leaderless lists the shards that have no leader, though they have a majority.
-func Leaderless(c *api.Cluster) (shards []string) {
+// LeaderlessShards lists the shards that have no leader, though they have a majority.
+func LeaderlessShards(c *api.Cluster) (shards []string) {
 	for _, s := range c.Shards {
 		if voters, up := countVoters(c, &s, ""); s.Leader == nil && up > voters/2 {
-			shards = append(shards, ShardName(s.ID))
+			shards = append(shards, describe.ShardName(s.ID))
 		}
 	}
 	return shards

@@ -1,4 +1,4 @@
-package describe
+package health
 
 import (
 	"slices"

@@ -1,4 +1,5 @@
-package describe
+// Package health judges a cluster by its status: whether it works, what is wrong, and what the operator should do.
+package health
 
 import (
 	"cmp"
@@ -6,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/describe"
 )
 
 // ReadinessCheck is one of the conditions that /readyz reports.
@@ -15,8 +17,8 @@ type ReadinessCheck struct {
 	Detail string // why it failed
 }
 
-// Health is a cluster as one of its nodes sees it, with our verdict.
-type Health struct {
+// Report is a cluster as one of its nodes sees it, with our verdict.
+type Report struct {
 	api.Cluster
 	Healthy  bool     `json:"healthy"`
 	Problems []string `json:"problems"` // each says what is wrong and what to do
@@ -24,16 +26,16 @@ type Health struct {
 }
 
 // Assess returns a cluster's health.
-func Assess(c *api.Cluster) *Health {
-	h := &Health{Cluster: *c, Status: "healthy", Problems: Problems(c)}
-	h.Healthy = len(h.Problems) == 0
+func Assess(c *api.Cluster) *Report {
+	r := &Report{Cluster: *c, Status: "healthy", Problems: Problems(c)}
+	r.Healthy = len(r.Problems) == 0
 	switch {
 	case !servesTakes(c):
-		h.Status = "unhealthy"
-	case !h.Healthy:
-		h.Status = "degraded"
+		r.Status = "unhealthy"
+	case !r.Healthy:
+		r.Status = "degraded"
 	}
-	return h
+	return r
 }
 
 // Problems lists what is wrong with the cluster, the worst first.
@@ -51,9 +53,9 @@ func Problems(c *api.Cluster) []string {
 			list = append(list, fmt.Sprintf("other nodes can't connect to %s: %s.", n.ID, n.Problem))
 		}
 	}
-	if shards := Leaderless(c); len(shards) > 0 {
+	if shards := LeaderlessShards(c); len(shards) > 0 {
 		list = append(list, fmt.Sprintf("no leader for %s. An election takes a few seconds; "+
-			"if it takes longer, see the nodes' logs.", And(shards)))
+			"if it takes longer, see the nodes' logs.", describe.And(shards)))
 	}
 	for _, n := range c.Nodes {
 		if Repairing(c, n.ID) {
@@ -96,15 +98,15 @@ func outages(c *api.Cluster) (list []string) {
 // adviseOnLostMajority says why a cluster has no majority, and how to get it back.
 func adviseOnLostMajority(c *api.Cluster, down, silent []string) string {
 	const failing = ", so takes and changes are failing."
-	allWiped := len(silent) > 0 && !slices.ContainsFunc(silent, func(id string) bool { return !IsWaiting(c, id) })
+	allWiped := len(silent) > 0 && !slices.ContainsFunc(silent, func(id string) bool { return !AwaitsApproval(c, id) })
 	switch {
 	case allWiped:
-		return And(silent) + " restarted without any data" + failing +
+		return describe.And(silent) + " restarted without any data" + failing +
 			" Bring back the old data, or stop all nodes and run 'rlstore recover' on " + c.NodeID + "."
 	case len(silent) < len(down): // Problems gives the reason
 		return notResponding(down) + failing
 	}
-	return notResponding(down) + failing + Plural(len(silent), " Restart it.", " Restart them.") +
+	return notResponding(down) + failing + describe.Plural(len(silent), " Restart it.", " Restart them.") +
 		" If you can't, see 'rlstore recover --help'."
 }
 
@@ -112,7 +114,7 @@ func adviseOnLostMajority(c *api.Cluster, down, silent []string) string {
 func adviseOnSilentNodes(c *api.Cluster, silent []string) (list []string) {
 	var stopped []string
 	for _, id := range silent {
-		if !IsWaiting(c, id) {
+		if !AwaitsApproval(c, id) {
 			stopped = append(stopped, id)
 			continue
 		}
@@ -131,14 +133,14 @@ func adviseOnSilentNodes(c *api.Cluster, silent []string) (list []string) {
 }
 
 func notResponding(nodes []string) string {
-	return And(nodes) + Plural(len(nodes), " is not responding", " are not responding")
+	return describe.And(nodes) + describe.Plural(len(nodes), " is not responding", " are not responding")
 }
 
 // Summary describes a healthy cluster.
-func (h *Health) Summary() string {
+func (r *Report) Summary() string {
 	loss := "with no redundancy"
-	if spare := spareNodes(&h.Cluster, ""); spare > 0 {
-		loss = "and the cluster can lose any " + Plural(spare, "one", fmt.Sprint(spare)) + " of them"
+	if spare := spareNodes(&r.Cluster, ""); spare > 0 {
+		loss = "and the cluster can lose any " + describe.Plural(spare, "one", fmt.Sprint(spare)) + " of them"
 	}
-	return Count(len(h.Nodes), "node is up", "nodes are up") + ", " + loss
+	return describe.Count(len(r.Nodes), "node is up", "nodes are up") + ", " + loss
 }
