@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"net/url"
 	"strconv"
 	"strings"
@@ -59,20 +58,31 @@ func (v *visit) send(method, target string, body any) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	r, w := v.apiRequest(), httptest.NewRecorder()
+	r, w := v.apiRequest(), &responseBuffer{header: http.Header{}}
 	path, query, _ := strings.Cut(target, "?")
 	r.Method, r.URL = method, &url.URL{Path: path, RawQuery: query}
 	r.Body, r.ContentLength = io.NopCloser(bytes.NewReader(text)), int64(len(text))
 	v.api.ServeHTTP(w, r)
-	if w.Code < 300 {
-		return w.Body.Bytes(), nil
+	if w.status < 300 {
+		return w.Bytes(), nil
 	}
 	problem := new(api.Problem)
-	if err := json.Unmarshal(w.Body.Bytes(), problem); err != nil {
+	if err := json.Unmarshal(w.Bytes(), problem); err != nil {
 		return nil, err
 	}
 	return nil, problem
 }
+
+// responseBuffer is an [http.ResponseWriter] that keeps the response in memory.
+type responseBuffer struct {
+	bytes.Buffer
+	header http.Header
+	status int // 0 if the handler didn't set one, which means 200
+}
+
+func (w *responseBuffer) Header() http.Header    { return w.header }
+func (w *responseBuffer) WriteHeader(status int) { w.status = status }
+func (w *responseBuffer) Flush()                 {} // the stream of events ends if it can't flush
 
 // call is like send, but decodes the response into answer.
 func (v *visit) call(method, target string, body, answer any) error {
