@@ -66,7 +66,7 @@ func (n *Node) approve(ctx context.Context, catalog *group.Catalog, m member.Mem
 	poll.Within(ctx, newNodeTimeout, 10*time.Millisecond, func() bool {
 		return !slices.ContainsFunc(n.groups.All(), func(g *group.Group) bool { return !g.Replica.IsMember(m.ID) })
 	})
-	n.peers.Learn([]member.Member{m})
+	n.peers.Track([]member.Member{m})
 	return nil
 }
 

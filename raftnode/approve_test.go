@@ -44,7 +44,7 @@ func TestAddMemberChecksTheNode(t *testing.T) {
 
 	c.mustRemove(0, "n3")
 	checkRefused(t, api.Conflict, "was removed", addThird)
-	checkRefused(t, api.Conflict, "was removed", func() error { _, err := first.handleAdmit(t.Context(), third.self); return err })
+	checkRefused(t, api.Conflict, "was removed", func() error { _, err := first.handleJoin(t.Context(), third.self); return err })
 }
 
 func TestANodeWaitsUntilItIsApproved(t *testing.T) {

@@ -24,7 +24,7 @@ var errRemoved = api.NewProblem(api.Draining, "this node was removed from the cl
 // FreshCatalog returns this node's copy of the catalog, or a problem if it may be out of date.
 func (n *Node) FreshCatalog() (*catalogfsm.View, error) {
 	switch {
-	case n.removalBegun():
+	case n.isRemoved(n.self.ID):
 		return nil, errRemoved
 	case !n.CatalogCurrent():
 		return nil, api.NewProblem(api.NoLeader,
@@ -50,7 +50,7 @@ func (n *Node) ChangeCatalog(ctx context.Context, c catalogfsm.Command) (catalog
 	if err != nil {
 		return catalogfsm.Result{}, err
 	}
-	if n.removalBegun() {
+	if n.isRemoved(n.self.ID) {
 		return catalogfsm.Result{}, errRemoved
 	}
 	if c.SetAuth != nil && !c.SetAuth.Enabled {
@@ -76,9 +76,9 @@ func needsTokens(saved bool, isCurrent func() bool, catalog func() *catalogfsm.V
 	return saved && !isCurrent() || catalog().Auth
 }
 
-// requireAuth enables auth if this node has a root token. Otherwise, anyone could create an admin token at
+// enableAuthForRootToken enables auth if this node has a root token. Otherwise, anyone could create an admin token at
 // a node without a root token, and use it here.
-func (n *Node) requireAuth(ctx context.Context) {
+func (n *Node) enableAuthForRootToken(ctx context.Context) {
 	if n.cfg.RootTokenFingerprint == "" || n.catalog.View().Auth {
 		return
 	}

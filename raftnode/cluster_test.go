@@ -153,7 +153,7 @@ func (c *testCluster) awaitCheck(i int, name, says string) {
 // failedChecks returns the details of the readiness checks that n fails, by name.
 func failedChecks(n *Node) map[string]string {
 	failed := map[string]string{}
-	for _, check := range n.Ready() {
+	for _, check := range n.ReadinessChecks() {
 		if !check.OK {
 			failed[check.Name] = check.Detail
 		}
@@ -170,7 +170,7 @@ func (c *testCluster) awaitGroups(i int, what string, ok func(*group.Group) bool
 		}
 		for _, g := range c.nodes[i].groups.All() {
 			if !ok(g) {
-				return fmt.Errorf("%s has the voters %s and the status %+v", g, g.Replica.Voters(), g.Status())
+				return fmt.Errorf("%s has the voters %s and the status %+v", g, g.Replica.Voters(), g.ReplicaStatus())
 			}
 		}
 		return nil

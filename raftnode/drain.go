@@ -77,6 +77,6 @@ func (n *Node) moveLeaders(ctx context.Context) {
 	if n.mustNotLead() {
 		n.groups.TryHandOver(ctx)
 	} else {
-		n.groups.Balance(ctx)
+		n.groups.BalanceLeaders(ctx)
 	}
 }

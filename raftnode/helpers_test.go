@@ -59,7 +59,7 @@ func submit(n *Node, ops ...wire.Op) <-chan error {
 		op.Policy = p.batch.Ref("p")
 		p.batch.Add(op)
 	}
-	n.Takes.Submit(n.Catalog().Route(api.Slot(ops[0].Key)), p)
+	n.Router.Submit(n.Catalog().Route(api.Slot(ops[0].Key)), p)
 	return p.done
 }
 

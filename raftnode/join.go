@@ -17,10 +17,10 @@ import (
 //  2. With Config.AutoApprove, the catalog's leader adds it as a nonvoter. Otherwise, the node gets no
 //     data until an operator approves it (approve.go).
 //  3. Once it is in the catalog's group, the leaders of the shards add it as a nonvoter, too.
-//  4. When it has caught up with all groups, each leader promotes it to a voter ([group.Groups.Promote]).
+//  4. When it has caught up with all groups, each leader promotes it to a voter ([group.Groups.PromoteNonvoters]).
 
-// handleJoin describes the cluster to a node that wants to join it.
-func (n *Node) handleJoin(context.Context, member.Member) (any, error) {
+// handleClusterInfo describes the cluster to a node that wants to join it.
+func (n *Node) handleClusterInfo(context.Context, member.Member) (any, error) {
 	catalog, err := n.groups.Catalog()
 	if err != nil {
 		return nil, api.NewProblem(api.NoLeader, "node %s is still starting", n.self.ID)
@@ -30,25 +30,25 @@ func (n *Node) handleJoin(context.Context, member.Member) (any, error) {
 		return nil, api.NewProblem(api.NoLeader, "node %s has just joined and does not know the members yet", n.self.ID)
 	}
 	id := n.identity.Get()
-	return bootstrap.JoinReply{ClusterID: id.ClusterID, Shards: id.Shards, Members: members}, nil
+	return bootstrap.ClusterInfo{ClusterID: id.ClusterID, Shards: id.Shards, Members: members}, nil
 }
 
 // joinGroups asks the other members to add this node to their groups. It returns true if there is
 // nothing to ask for: the node is a voter in all groups, or was removed.
 func (n *Node) joinGroups(ctx context.Context) bool {
 	lacksVote := func(g *group.Group) bool { return !g.Replica.IsVoter(n.self.ID) }
-	if n.RemovalRecorded() || !slices.ContainsFunc(n.groups.All(), lacksVote) {
+	if n.OutOfService() || !slices.ContainsFunc(n.groups.All(), lacksVote) {
 		return true
 	}
-	n.peers.Learn(n.groups.All()[group.CatalogID].Members()) // one that joined recently may lead a shard
+	n.peers.Track(n.groups.All()[group.CatalogID].Members()) // one that joined recently may lead a shard
 	for _, m := range n.peers.Others() {
 		callCtx, cancel := context.WithTimeout(ctx, peers.CallTimeout)
 		var members []member.Member
-		if err := n.peers.Call(callCtx, m, peers.MethodAdmit, n.self, &members); err != nil {
+		if err := n.peers.Call(callCtx, m, peers.MethodJoin, n.self, &members); err != nil {
 			n.logger.Debug("could not ask to be added", "peer", m.ID, "error", err)
 		}
 		cancel()
-		n.peers.Learn(members)
+		n.peers.Track(members)
 		if len(members) > 0 && !n.unapproved.Swap(true) {
 			n.logger.Warn(n.approvalMessage())
 		}
@@ -56,9 +56,9 @@ func (n *Node) joinGroups(ctx context.Context) bool {
 	return false
 }
 
-// handleAdmit adds m as a nonvoter to the groups that this node leads. If m needs approval first, it returns the
+// handleJoin adds m as a nonvoter to the groups that this node leads. If m needs approval first, it returns the
 // members instead, so that m can make itself known to all of them.
-func (n *Node) handleAdmit(ctx context.Context, m member.Member) (any, error) {
+func (n *Node) handleJoin(ctx context.Context, m member.Member) (any, error) {
 	catalog, err := n.groups.Catalog()
 	switch {
 	case err != nil:
@@ -72,7 +72,7 @@ func (n *Node) handleAdmit(ctx context.Context, m member.Member) (any, error) {
 		if !g.Serving() || g.Replica.IsMember(m.ID) {
 			continue
 		}
-		n.peers.Learn([]member.Member{m})
+		n.peers.Track([]member.Member{m})
 		if err := g.AddMember(ctx, m); err != nil {
 			return nil, err
 		}
@@ -80,9 +80,9 @@ func (n *Node) handleAdmit(ctx context.Context, m member.Member) (any, error) {
 	return []member.Member(nil), nil // the caller expects JSON
 }
 
-// joinedMembers returns the members of all groups, with the addresses at which they joined. It returns nil
+// raftMembers returns the members of all groups, with the addresses at which they joined. It returns nil
 // while the members of any group are unknown.
-func (n *Node) joinedMembers() (list []member.Member) {
+func (n *Node) raftMembers() (list []member.Member) {
 	for _, g := range n.groups.All() {
 		servers := g.Replica.Servers()
 		if len(servers) == 0 {

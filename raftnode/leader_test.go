@@ -24,7 +24,7 @@ func TestBalanceMovesOnlyLeadershipsThatNoOperatorHasChosen(t *testing.T) {
 	testutil.Must(t, c.awaitPreferredLeader(1).groups.Shard(1).Replica.TransferTo(t.Context(), chosen.self.ID))
 	c.awaitPreferredLeader(1)       // it is back
 	for range chosen.groups.All() { // each call moves at most one
-		chosen.groups.Balance(t.Context())
+		chosen.groups.BalanceLeaders(t.Context())
 	}
 	if !chosen.groups.Shard(2).Serving() {
 		t.Error("shard 2 has moved away from the node that was chosen")

@@ -27,7 +27,7 @@ import (
 
 // Node is the running node of this process: its Raft groups, raft port and background tasks.
 type Node struct {
-	Takes   *group.Router
+	Router  *group.Router
 	Backups *backup.Service
 
 	cfg       Config
@@ -106,11 +106,11 @@ func newNode(cfg Config, boot bootstrap.Config, data disk.Disk, id *disk.Identit
 	n.space.Store(&diskSpace{})
 	n.port = mesh.New(mesh.Config{
 		Listener: cfg.Listener, Advertise: cfg.RaftAdvertise, Dial: cfg.Dial, Logger: n.logger,
-		Self: n.hello, OnDisconnect: n.onDisconnect,
+		Self: n.meshIdentity, OnDisconnect: n.onDisconnect,
 	})
 	n.peers = peers.New(peers.Config{
 		Self: n.self, Members: id.Get().Members, Port: n.port, Clock: n.steady, Logger: n.logger,
-		Status: n.status, Joined: n.joinedMembers, IsRemoved: n.isRemoved, OnChange: n.saveIdentity, OnFatal: n.fail,
+		Status: n.status, RaftMembers: n.raftMembers, IsRemoved: n.isRemoved, OnChange: n.saveIdentity, OnFatal: n.fail,
 	})
 	n.groups = group.New(group.Config{
 		Self: n.self, DataDir: cfg.DataDir, Disk: data, Identity: id, Port: n.port, Peers: n.peers, Catalog: n.catalog,
@@ -118,7 +118,7 @@ func newNode(cfg Config, boot bootstrap.Config, data disk.Disk, id *disk.Identit
 		QuotaBytes: cfg.QuotaBytes, ElectionTimeout: cfg.ElectionTimeout,
 		DiskFull: n.diskFull, OnApply: n.onApply, OnFatal: n.fail,
 	})
-	n.Takes = n.groups.Router()
+	n.Router = n.groups.Router()
 	n.Backups = &backup.Service{
 		Groups: n.groups, Catalog: n.catalog, ChangeCatalog: n.ChangeCatalog, DiskLow: n.DiskLow,
 		WallClock: cfg.WallClock, TempDir: cfg.DataDir, Logger: n.logger,
@@ -127,8 +127,8 @@ func newNode(cfg Config, boot bootstrap.Config, data disk.Disk, id *disk.Identit
 	return n
 }
 
-// hello describes this node in handshakes.
-func (n *Node) hello() mesh.Identity {
+// meshIdentity describes this node in handshakes.
+func (n *Node) meshIdentity() mesh.Identity {
 	id := n.identity.Get()
 	return mesh.Identity{
 		NodeID: string(id.NodeID), ClusterID: id.ClusterID,
@@ -137,13 +137,13 @@ func (n *Node) hello() mesh.Identity {
 }
 
 // Start makes the node answer other nodes, and starts its background tasks. It returns before the node is in a
-// cluster: poll [Node.Ready].
+// cluster: poll [Node.ReadinessChecks].
 func (n *Node) Start(h Handlers) {
 	n.port.Start(n.peers.Handlers(), n.bootstrap.Handlers(), n.groups.Handlers(), mesh.Handlers{
-		peers.MethodJoin:    peers.JSON(n.handleJoin),
-		peers.MethodAdmit:   peers.JSON(n.handleAdmit),
-		peers.MethodForward: group.ForwardHandler(h.Forward),
-		peers.MethodQuery:   n.queryHandler(h.Query),
+		peers.MethodClusterInfo: peers.JSONHandler(n.handleClusterInfo),
+		peers.MethodJoin:        peers.JSONHandler(n.handleJoin),
+		peers.MethodForward:     group.ForwardHandler(h.Forward),
+		peers.MethodQuery:       n.queryHandler(h.Query),
 	})
 	n.starting.Go(func() { n.enterCluster(n.ctx) })
 }
@@ -178,15 +178,15 @@ func (n *Node) startTasks(ctx context.Context) {
 	every := func(interval time.Duration, f func(context.Context)) {
 		n.tasks.Go(func() { poll.Every(ctx, interval, f) })
 	}
-	every(time.Second, n.recordOwnRemoval)
+	every(time.Second, n.leaveServiceIfRemoved)
 	every(time.Second, n.takeDueSnapshots)
 	every(time.Second, n.checkSpace)
 	every(leaderlessAfter, n.warnIfLeaderless)
-	every(time.Second, n.requireAuth)
+	every(time.Second, n.enableAuthForRootToken)
 	every(balanceEvery, n.moveLeaders)
-	every(balanceEvery, n.groups.Promote)
+	every(balanceEvery, n.groups.PromoteNonvoters)
 
-	n.tasks.Go(func() { n.bootstrap.CheckJoin(ctx) })
+	n.tasks.Go(func() { n.bootstrap.WarnAboutJoinAddrs(ctx) })
 	n.tasks.Go(func() { _ = poll.Until(ctx, time.Second, func() bool { return n.joinGroups(ctx) }) })
 	for _, g := range n.groups.All() {
 		n.tasks.Go(func() { g.Repair(ctx) })

@@ -10,9 +10,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/raftnode/member"
-	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
 // This test may change GOMAXPROCS, so it doesn't run in parallel.
@@ -42,7 +42,7 @@ func TestAFailedOpenSaysWhyAndCanBeRetried(t *testing.T) {
 		}
 	}
 	for broken := range uint32(3) {
-		checkFails("open the log of "+replica.Name(broken), hookedDisk{beforeOpen: func(group uint32) error {
+		checkFails("open the log of "+describe.ShardName(broken), hookedDisk{beforeOpen: func(group uint32) error {
 			if group == broken {
 				return syscall.EIO
 			}
@@ -81,7 +81,7 @@ func TestMetricsWorkWhileTwoPeersShareAName(t *testing.T) {
 	n := startCluster(t, 1).nodes[0]
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(n.Collectors()...)
-	n.peers.Learn([]member.Member{{ID: "n2#old"}, {ID: "n2#new"}})
+	n.peers.Track([]member.Member{{ID: "n2#old"}, {ID: "n2#new"}})
 	if _, err := registry.Gather(); err != nil {
 		t.Error(err)
 	}

@@ -38,7 +38,7 @@ func (n *Node) AskPeers(ctx context.Context, query any) (answers map[string]json
 
 // queryHandler returns the receiving side of [Node.AskPeers].
 func (n *Node) queryHandler(answer func(context.Context, json.RawMessage) (any, error)) mesh.Handler {
-	handle := peers.JSON(answer)
+	handle := peers.JSONHandler(answer)
 	return func(ctx context.Context, from mesh.Identity, req []byte) ([]byte, error) {
 		if _, ok := n.peers.Member(member.ID(from.NodeID)); !ok {
 			return nil, api.NewProblem(api.Conflict, "node %s is not a member of this cluster", from.NodeID)

@@ -117,29 +117,29 @@ func unfinishedProblem(id member.ID, change string, cause error) error {
 // removedMessage is what a removed node logs, and reports in its readiness check.
 const removedMessage = "this node was removed from the cluster; " + member.ReuseHint
 
-// recordOwnRemoval records that the cluster has removed this node, if the catalog or a peer says so.
-// The node keeps running, so that it can say so and redirect clients.
-func (n *Node) recordOwnRemoval(context.Context) {
+// leaveServiceIfRemoved takes this node out of service if the catalog or a peer says that it was removed. The process
+// keeps running, so that it can say so and redirect clients.
+func (n *Node) leaveServiceIfRemoved(context.Context) {
 	saysRemoved := func(m member.Member) bool { s, _ := n.peers.Status(m.ID); return s.YouAreRemoved }
-	if !n.RemovalRecorded() && (n.removalBegun() || slices.ContainsFunc(n.peers.Members(), saysRemoved)) {
+	if !n.OutOfService() && (n.isRemoved(n.self.ID) || slices.ContainsFunc(n.peers.Members(), saysRemoved)) {
 		n.logger.Error(removedMessage)
 		if err := n.identity.Update(func(id *disk.Identity) error { id.Removed = true; return nil }); err != nil {
 			n.logger.Warn("could not record the removal in node.json; trying again", "error", err)
 		}
 	}
-	if n.RemovalRecorded() {
+	if n.OutOfService() {
 		for _, g := range n.groups.All() {
 			g.Replica.StopElections()
 		}
 	}
 }
 
-// isRemoved reports whether the cluster has removed a node, or has begun to.
-func (n *Node) isRemoved(id member.ID) bool { return n.Catalog().IsRemoved(string(id)) }
+// isRemoved reports whether the cluster has removed a node, or has begun to. If it is this node, catalog changes
+// may no longer reach it.
+func (n *Node) isRemoved(id member.ID) bool {
+	return n.Catalog().IsRemoved(string(id)) || id == n.self.ID && n.OutOfService()
+}
 
-// removalBegun reports whether the removal of this node has begun. From then on, catalog changes may not reach it.
-func (n *Node) removalBegun() bool { return n.RemovalRecorded() || n.isRemoved(n.self.ID) }
-
-// RemovalRecorded reports whether this node has recorded its removal in node.json, which it does within a second
-// after the removal has begun. Until then it still decides takes, so that few fail while it hands over.
-func (n *Node) RemovalRecorded() bool { return n.identity.Get().Removed }
+// OutOfService reports whether this node has stopped working for the cluster, because it was removed. That happens
+// within a second after the removal has begun. Until then it still decides takes, so that few fail while it hands over.
+func (n *Node) OutOfService() bool { return n.identity.Get().Removed }

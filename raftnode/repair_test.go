@@ -36,9 +36,9 @@ func TestOnlyTheGroupWithDamagedVotesIsRepaired(t *testing.T) {
 	c.close(2)
 	c.damage(2, "groups/000/votes.db", func(b []byte) []byte { return bytes.ReplaceAll(b, disk.KeyTerm, []byte("CurrentTurm")) })
 	for _, g := range c.open(2).groups.All() {
-		testutil.Equal(t, g.String()+" is being repaired", g.Status().Repairing, g.ID == group.CatalogID)
+		testutil.Equal(t, g.String()+" is being repaired", g.ReplicaStatus().Repairing, g.ID == group.CatalogID)
 	}
-	c.awaitGroups(2, "it is repaired", func(g *group.Group) bool { return !g.Status().Repairing })
+	c.awaitGroups(2, "it is repaired", func(g *group.Group) bool { return !g.ReplicaStatus().Repairing })
 	c.close(2)
 	c.open(2)
 	c.awaitReady()
@@ -56,7 +56,7 @@ func TestALostReplicaAnswersNothingUntilItsVoteIsTakenAway(t *testing.T) {
 	}
 	checkRefusesAll := func() {
 		t.Helper()
-		port := mesh.New(mesh.Config{Dial: mesh.DialTCP, Self: c.nodes[0].hello})
+		port := mesh.New(mesh.Config{Dial: mesh.DialTCP, Self: c.nodes[0].meshIdentity})
 		for _, g := range c.nodes[0].groups.All() {
 			n1 := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: port.Group(g.ID), Timeout: time.Minute})
 			defer n1.Close()
@@ -93,7 +93,7 @@ func TestALostReplicaAnswersNothingUntilItsVoteIsTakenAway(t *testing.T) {
 	c.open(2) // it must not forget that its data is lost
 	checkRefusesAll()
 	c.open(1)
-	c.awaitGroups(2, "it votes again", func(g *group.Group) bool { return !g.Status().Repairing })
+	c.awaitGroups(2, "it votes again", func(g *group.Group) bool { return !g.ReplicaStatus().Repairing })
 	c.awaitReady()
 	c.mustTake(1)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/header"
+	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/internal/health"
 	"github.com/rlstore/rlstore/raftnode/group"
 	"github.com/rlstore/rlstore/raftnode/member"
@@ -20,7 +21,7 @@ func (n *Node) status() peers.Status {
 	process, space := n.cfg.Health(), n.space.Load()
 	var replicas []peers.Replica
 	for _, g := range n.groups.All() {
-		replicas = append(replicas, g.Status())
+		replicas = append(replicas, g.ReplicaStatus())
 	}
 	return peers.Status{
 		ClusterID:            n.identity.Get().ClusterID,
@@ -56,13 +57,13 @@ func (n *Node) Cluster() api.Cluster {
 	cluster := api.Cluster{
 		ClusterID: n.identity.Get().ClusterID, NodeID: n.self.ID.Name(),
 		Nodes: []api.ClusterNode{}, Shards: []api.ShardStatus{}, SlotMap: view.SlotMap,
-		Enforcement: view.Enforcement.Enforcement, Removed: n.removalBegun(),
+		Enforcement: view.Enforcement.Enforcement, Removed: n.isRemoved(n.self.ID),
 	}
 	if cluster.SlotMap.Ranges == nil {
 		cluster.SlotMap.Ranges = []api.SlotRange{}
 	}
 	if cluster.ClusterID == "" {
-		cluster.NoCluster = n.bootstrap.Reason()
+		cluster.NoCluster = n.bootstrap.WhyNoCluster()
 	}
 	var members []member.Member
 	switch catalog, err := n.groups.Catalog(); {
@@ -72,7 +73,7 @@ func (n *Node) Cluster() api.Cluster {
 		members, cluster.Waiting = n.peers.Others(), []api.MemberRequest{n.self.Request()}
 	default:
 		members = catalog.Members()
-		if n.RemovalRecorded() { // the entry that removes it from the catalog's group may never reach it
+		if n.OutOfService() { // the entry that removes it from the catalog's group may never reach it
 			members = slices.DeleteFunc(members, func(m member.Member) bool { return m.ID == n.self.ID })
 		}
 		for _, m := range n.peers.NewNodes() {
@@ -86,7 +87,7 @@ func (n *Node) Cluster() api.Cluster {
 		cluster.Nodes = append(cluster.Nodes, n.describeMember(m))
 	}
 	for _, g := range n.groups.All() {
-		cluster.Shards = append(cluster.Shards, g.Describe())
+		cluster.Shards = append(cluster.Shards, g.ShardStatus())
 	}
 	return cluster
 }
@@ -105,10 +106,10 @@ func (n *Node) describeMember(m member.Member) api.ClusterNode {
 	}
 }
 
-// Ready returns the readiness checks. The node can serve if all of them are OK.
-func (n *Node) Ready() []health.ReadinessCheck {
+// ReadinessChecks returns the checks for /readyz. The node can serve if all of them are OK.
+func (n *Node) ReadinessChecks() []health.ReadinessCheck {
 	notMember := ""
-	if n.RemovalRecorded() {
+	if n.OutOfService() {
 		notMember = removedMessage
 	} else if n.awaitsApproval() {
 		notMember = n.approvalMessage()
@@ -142,10 +143,10 @@ func (n *Node) warnIfLeaderless(context.Context) {
 	var lost []string
 	for _, g := range n.groups.All() {
 		if g.Replica.IsMember(n.self.ID) && g.Replica.Leaderless() > leaderlessAfter {
-			lost = append(lost, group.Label(g.ID))
+			lost = append(lost, describe.ShardID(g.ID))
 		}
 	}
-	if lost != nil && !n.removalBegun() {
+	if lost != nil && !n.isRemoved(n.self.ID) {
 		n.logger.Warn("shards have no leader, so their requests are failing; 'rlstore status' says why", "shards", lost)
 	}
 }

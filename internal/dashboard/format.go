@@ -23,7 +23,8 @@ func templateFuncs(keyLength int) template.FuncMap {
 	return template.FuncMap{
 		"short": short, "number": formatNumber, "perSecond": perSecond, "share": deniedShare, "total": totalTakes,
 		"limit": describeLimit, "period": periodName, "policyOf": policyOf, "capital": capitalize,
-		"amounts": describe.Amounts, "millis": describe.Millis, "list": describe.And[string], "gaps": describe.Gaps,
+		"amounts": describe.Amounts, "millis": describe.Millis, "list": describe.And[string],
+		"gaps": describe.DenialGaps,
 		"event": func(e api.Event) string {
 			e.Override, e.Key = short(e.Override), short(e.Key)
 			return describe.Event(e)

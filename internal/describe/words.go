@@ -121,8 +121,8 @@ func Event(e api.Event) (what string) {
 	return what
 }
 
-// Gaps says what a search for denials may have missed.
-func Gaps(l api.DenialList) (list []string) {
+// DenialGaps says what a search for denials may have missed.
+func DenialGaps(l api.DenialList) (list []string) {
 	if len(l.Missing) > 0 {
 		list = append(list, fmt.Sprintf("Incomplete: there are no records from %s.", And(l.Missing)))
 	}

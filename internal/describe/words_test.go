@@ -65,7 +65,7 @@ func TestGapsNameEachReasonForMissingDenials(t *testing.T) {
 		"5 denials were counted":         {Unrecorded: 5},
 		"before 1970-01-01 00:01:00 UTC": {DeletedBefore: time.Unix(60, 0)},
 	} {
-		if got := Gaps(list); len(got) != 1 || !strings.Contains(got[0], want) {
+		if got := DenialGaps(list); len(got) != 1 || !strings.Contains(got[0], want) {
 			t.Errorf("got %q, want one line that contains %q", got, want)
 		}
 	}

@@ -26,7 +26,7 @@ func (q *activityQuery) matches(policy string) bool {
 	return (q.Policy == "" || q.Policy == policy) && access.Sees(&api.Token{Namespaces: q.Namespaces}, policy)
 }
 
-func (s *Server) answer(ctx context.Context, q activityQuery) (any, error) {
+func (s *Server) localActivity(ctx context.Context, q activityQuery) (any, error) {
 	switch {
 	case q.Top != "":
 		return s.limiter.Top(q.Top), nil
@@ -38,12 +38,12 @@ func (s *Server) answer(ctx context.Context, q activityQuery) (any, error) {
 	return nil, api.NewProblem(api.NotFound, "this node keeps no such records")
 }
 
-func (s *Server) answerPeer(ctx context.Context, request json.RawMessage) (any, error) {
+func (s *Server) handleActivityQuery(ctx context.Context, request json.RawMessage) (any, error) {
 	var q activityQuery
 	if err := json.Unmarshal(request, &q); err != nil {
 		return nil, err
 	}
-	return s.answer(ctx, q)
+	return s.localActivity(ctx, q)
 }
 
 // askAll asks every node, including this one. It returns the answers by node id, and the nodes that didn't
@@ -55,7 +55,7 @@ func askAll[T any](ctx context.Context, s *Server, timeout time.Duration,
 	parts, missing = map[string]T{}, []string{}
 	var local sync.WaitGroup
 	local.Go(func() {
-		if answer, err := s.answer(ctx, q); err == nil {
+		if answer, err := s.localActivity(ctx, q); err == nil {
 			parts[s.NodeID()] = answer.(T)
 		} else {
 			missing = append(missing, s.NodeID())

@@ -81,7 +81,7 @@ func New(cfg Config, opts ...Option) (*Server, error) {
 	}
 	b.addLimiter()
 	b.addAPI()
-	s.node.Start(raftnode.Handlers{Forward: s.decideForwarded, Query: s.answerPeer})
+	s.node.Start(raftnode.Handlers{Forward: s.decideForwarded, Query: s.handleActivityQuery})
 	return s, nil
 }
 
@@ -196,7 +196,7 @@ func (b *builder) addLimiter() {
 		b.denials = activity.NewDenials(filepath.Join(b.cfg.DataDir, "denials"), int64(size))
 	}
 	b.limiter = limiter.New(limiter.Config{
-		Catalog: catalog{b.node}, Shards: nodeShards{b.node.Takes},
+		Catalog: catalog{b.node}, Shards: nodeShards{b.node.Router},
 		AllowInline: b.cfg.AllowInlineLimits, Logger: b.log, Registerer: b.registry, Denials: b.denials,
 	})
 }
@@ -209,7 +209,7 @@ func (b *builder) addAPI() {
 	guard := auth.NewGuard(b.node, b.rootToken)
 	handler := httpapi.New(httpapi.Config{
 		Limiter: b.limiter, Node: b.node, Members: members{b.node, b.limiter}, Backups: b.node.Backups,
-		Cluster: b.node.Cluster, Ready: b.node.Ready, Events: b.feed, Version: Version(),
+		Cluster: b.node.Cluster, Ready: b.node.ReadinessChecks, Events: b.feed, Version: Version(),
 		Top: b.top, Traffic: b.clusterTraffic, Denials: b.clusterDenials,
 		Guard: guard, Audit: b.audit,
 		Metrics: b.registry, Registerer: b.registry, Tracer: b.tracer, Logger: b.log,

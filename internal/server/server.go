@@ -216,7 +216,8 @@ func closeWithin(d time.Duration, closeNode func() error) error {
 // watchReady closes ready when all checks pass.
 func (s *Server) watchReady(ctx context.Context) {
 	fails := func(c health.ReadinessCheck) bool { return !c.OK }
-	if poll.Until(ctx, readyPollInterval, func() bool { return !slices.ContainsFunc(s.node.Ready(), fails) }) != nil {
+	isReady := func() bool { return !slices.ContainsFunc(s.node.ReadinessChecks(), fails) }
+	if poll.Until(ctx, readyPollInterval, isReady) != nil {
 		return
 	}
 	now := s.node.Cluster()

@@ -21,10 +21,10 @@ import (
 )
 
 const (
-	seekEvery = 250 * time.Millisecond
-	// warnSeekEvery is how often the node logs why it is not in a cluster yet. The first warning is
+	retryEvery = 250 * time.Millisecond
+	// warnEvery is how often the node logs why it is not in a cluster yet. The first warning is
 	// delayed as well, which leaves time to start all nodes.
-	warnSeekEvery = 5 * time.Second
+	warnEvery = 5 * time.Second
 )
 
 // Config holds the flags that say how to find or start a cluster.
@@ -69,7 +69,7 @@ type Bootstrap struct {
 	identity *disk.IdentityFile
 	peers    *peers.Tracker
 	logger   *slog.Logger
-	reason   atomic.Pointer[string] // see Reason
+	reason   atomic.Pointer[string] // see WhyNoCluster
 }
 
 // New returns the bootstrap of a node.
@@ -80,13 +80,13 @@ func New(cfg Config, id *disk.IdentityFile, tracker *peers.Tracker, logger *slog
 // Handlers returns the handlers for the calls of the node that coordinates the start of a cluster.
 func (b *Bootstrap) Handlers() mesh.Handlers {
 	handler := func(step func(*member.Plan) error) mesh.Handler {
-		return peers.JSON(func(_ context.Context, p member.Plan) (any, error) { return nil, step(&p) })
+		return peers.JSONHandler(func(_ context.Context, p member.Plan) (any, error) { return nil, step(&p) })
 	}
 	return mesh.Handlers{peers.MethodPrepare: handler(b.prepare), peers.MethodStart: handler(b.start)}
 }
 
-// Reason returns why the node is not in a cluster yet, or "" if it has just started.
-func (b *Bootstrap) Reason() string {
+// WhyNoCluster returns why the node is not in a cluster yet, or "" if it has just started.
+func (b *Bootstrap) WhyNoCluster() string {
 	if r := b.reason.Load(); r != nil {
 		return *r
 	}
@@ -97,16 +97,16 @@ func (b *Bootstrap) Reason() string {
 func (b *Bootstrap) Run(ctx context.Context) error {
 	warned := time.Now()
 	var fatal error
-	err := poll.Until(ctx, seekEvery, func() bool {
+	err := poll.Until(ctx, retryEvery, func() bool {
 		if b.identity.Get().ClusterID != "" { // the coordinator may have started this node meanwhile
 			return true
 		}
-		switch err := b.seek(ctx); {
+		switch err := b.joinOrStart(ctx); {
 		case errors.As(err, new(*fatalError)):
 			fatal = err
 		case err != nil && ctx.Err() == nil:
 			b.reason.Store(new(err.Error()))
-			if time.Since(warned) > warnSeekEvery {
+			if time.Since(warned) > warnEvery {
 				warned = time.Now()
 				b.logger.Warn("not in a cluster yet; trying again", "reason", err)
 			}
@@ -121,9 +121,9 @@ type fatalError struct{ error }
 
 const ownIDHint = "give each node its own --node-id"
 
-// seek queries every node that it can find. Then it joins their cluster, or starts one if enough
+// joinOrStart queries every node that it can find. Then it joins their cluster, or starts one if enough
 // new nodes answer. A nil error doesn't mean that the cluster exists: another node may be the one to start it.
-func (b *Bootstrap) seek(ctx context.Context) error {
+func (b *Bootstrap) joinOrStart(ctx context.Context) error {
 	answers, failures := b.discover(ctx)
 	self := peers.Status{Member: b.cfg.Self, Expect: b.cfg.Expect, Shards: b.cfg.Shards, Memory: b.cfg.Memory}
 	nodes := map[string]peers.Status{self.ID.Name(): self}

@@ -11,8 +11,8 @@ import (
 	"github.com/rlstore/rlstore/raftnode/peers"
 )
 
-// JoinReply describes the cluster that a new node is about to join.
-type JoinReply struct {
+// ClusterInfo describes the cluster that a new node is about to join.
+type ClusterInfo struct {
 	ClusterID string          `json:"cluster_id"`
 	Shards    int             `json:"shards"`
 	Members   []member.Member `json:"members"`
@@ -39,7 +39,7 @@ func (b *Bootstrap) join(ctx context.Context, nodes []peers.Status) error {
 		return &fatalError{fmt.Errorf("this node has agreed to start a different cluster from the one %s is in; "+
 			"to join that one, start with an empty data directory instead of %s", first.Raft, b.cfg.DataDir)}
 	}
-	cluster, err := b.describeCluster(ctx, nodes)
+	cluster, err := b.fetchClusterInfo(ctx, nodes)
 	if err != nil {
 		return fmt.Errorf("join the cluster of %s: %w", first.Raft, err)
 	}
@@ -49,7 +49,7 @@ func (b *Bootstrap) join(ctx context.Context, nodes []peers.Status) error {
 				"remove that node first, or use another --raft-advertise", m.Raft, m.ID)
 		}
 	}
-	b.peers.Learn(cluster.Members)
+	b.peers.Track(cluster.Members)
 	return b.identity.Update(func(id *disk.Identity) error {
 		if id.Bootstrap != plan {
 			return errors.New("another node has just asked this one to start a cluster; trying again")
@@ -60,18 +60,18 @@ func (b *Bootstrap) join(ctx context.Context, nodes []peers.Status) error {
 	})
 }
 
-// describeCluster asks the nodes about their cluster, and fails only if none answers. It combines their lists of
+// fetchClusterInfo asks the nodes about their cluster, and fails only if none answers. It combines their lists of
 // members, because a node that has just joined may not know all of them yet.
-func (b *Bootstrap) describeCluster(ctx context.Context, nodes []peers.Status) (cluster JoinReply, err error) {
+func (b *Bootstrap) fetchClusterInfo(ctx context.Context, nodes []peers.Status) (cluster ClusterInfo, err error) {
 	ctx, cancel := context.WithTimeout(ctx, peers.CallTimeout)
 	defer cancel()
 	for _, s := range nodes {
-		var r JoinReply
-		if err = b.peers.Call(ctx, member.Member{Raft: s.Raft}, peers.MethodJoin, b.cfg.Self, &r); err != nil {
+		var r ClusterInfo
+		if err = b.peers.Call(ctx, member.Member{Raft: s.Raft}, peers.MethodClusterInfo, b.cfg.Self, &r); err != nil {
 			continue
 		}
 		if err = member.CheckCluster(r.ClusterID, r.Shards, r.Members); err == nil {
-			cluster = JoinReply{r.ClusterID, r.Shards, append(cluster.Members, r.Members...)}
+			cluster = ClusterInfo{r.ClusterID, r.Shards, append(cluster.Members, r.Members...)}
 		}
 	}
 	if cluster.ClusterID == "" {
@@ -80,9 +80,9 @@ func (b *Bootstrap) describeCluster(ctx context.Context, nodes []peers.Status) (
 	return cluster, nil
 }
 
-// CheckJoin warns if a --join address points to a cluster other than this node's. The node doesn't need
+// WarnAboutJoinAddrs warns if a --join address points to a cluster other than this node's. The node doesn't need
 // --join any more, but it may be in the wrong cluster.
-func (b *Bootstrap) CheckJoin(ctx context.Context) {
+func (b *Bootstrap) WarnAboutJoinAddrs(ctx context.Context) {
 	for _, addr := range b.cfg.Join {
 		if addr == b.cfg.Self.Raft {
 			continue

@@ -109,7 +109,7 @@ func (b *Bootstrap) start(p *member.Plan) error {
 				"node %s has not accepted the plan for this cluster", b.cfg.Self.ID)
 		}
 		id.ClusterID, id.Shards, id.Members = accepted.ClusterID, accepted.Shards, accepted.Members
-		b.peers.Learn(accepted.Members)
+		b.peers.Track(accepted.Members)
 		return nil
 	})
 }

@@ -5,5 +5,5 @@
 // [Steady] measures time on one node and ignores jumps of its clock. A [Timekeeper]
 // continues the time of one shard from one leader to the next.
 //
-// Calendar windows need the time of day, which can also move backward. [Agree] determines it.
+// Calendar windows need the time of day, which can also move backward. [MajorityTime] determines it.
 package clustertime

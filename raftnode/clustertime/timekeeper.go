@@ -31,28 +31,28 @@ func NewTimekeeper(s *Steady) *Timekeeper {
 	return &Timekeeper{steady: s, arrived: s.Now()}
 }
 
-// Arrived notes that this node got new stamps, in entries or in a snapshot. Call it before
+// RecordArrival notes that this node got new stamps, in entries or in a snapshot. Call it before
 // they are applied. Entries without a stamp, such as those that Raft makes itself, don't count. If they
 // did, the time since the last stamp would be lost at each election.
-func (t *Timekeeper) Arrived() {
+func (t *Timekeeper) RecordArrival() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.arrived = t.steady.Now()
 }
 
-// Lead starts cluster time on a new leader, after its Barrier. lastStamp is the last stamp
+// BecomeLeader starts cluster time on a new leader, after its Barrier. lastStamp is the last stamp
 // that the state machine has applied.
 //
 // [Timekeeper.Now] may then return less than in an earlier term of this node, if the last
 // stamps of that term were lost. So an entry must be proposed in the term of its stamp.
-func (t *Timekeeper) Lead(lastStamp uint64) {
+func (t *Timekeeper) BecomeLeader(lastStamp uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.base, t.anchor = lastStamp, t.arrived
 }
 
 // Now returns the cluster time in nanoseconds. Only a leader may call it, after
-// [Timekeeper.Lead]. Within a term it never goes back.
+// [Timekeeper.BecomeLeader]. Within a term it never goes back.
 func (t *Timekeeper) Now() uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -24,14 +24,14 @@ func TestANewLeaderContinuesTheTime(t *testing.T) {
 	const last = uint64(100 * time.Second)
 	sleep()
 	want(k.Estimate(last), 101) // the entry was on disk when the node started
-	k.Arrived()
+	k.RecordArrival()
 	sleep()
 	sleep()
 	want(k.Estimate(last), 102)
-	k.Lead(last)
+	k.BecomeLeader(last)
 	want(k.Now(), 102)
 	sleep()
-	k.Arrived() // an entry of its own
+	k.RecordArrival() // an entry of its own
 	want(k.Now(), 103)
 }
 
@@ -69,7 +69,7 @@ func TestClusterTimeIsNeverFasterThanRealTimeAndNeverGoesBack(t *testing.T) {
 	}
 	type entry struct{ stamp, realTime time.Duration }
 	log, now, leader := []entry{{}}, time.Duration(0), nodes[0]
-	leader.time.Lead(0)
+	leader.time.BecomeLeader(0)
 	leader.stamps = 1
 	for range 100_000 {
 		switch n := nodes[rng.IntN(len(nodes))]; {
@@ -88,18 +88,18 @@ func TestClusterTimeIsNeverFasterThanRealTimeAndNeverGoesBack(t *testing.T) {
 				t.Fatalf("cluster time grew by %v in %v", grown, now-last.realTime)
 			}
 			log, n.stamps = append(log, next), len(log)+1
-			n.time.Arrived()
+			n.time.RecordArrival()
 		case rng.IntN(10) == 0:
 			n.restart()
 		case n.stamps < len(log) && rng.IntN(2) == 0:
 			n.stamps += 1 + rng.IntN(len(log)-n.stamps)
-			n.time.Arrived()
+			n.time.RecordArrival()
 		case n.stamps > 0 && rng.IntN(4) == 0: // it is elected, and the entries that it lacks were not committed
 			log, leader = log[:n.stamps], n
 			for _, other := range nodes {
 				other.stamps = min(other.stamps, len(log))
 			}
-			n.time.Lead(uint64(log[len(log)-1].stamp))
+			n.time.BecomeLeader(uint64(log[len(log)-1].stamp))
 		}
 	}
 }

@@ -25,9 +25,9 @@ type Identity struct {
 	Members   []member.Member `json:"members,omitempty"` // their addresses, for the next start
 	// Bootstrap is the new cluster that this node has agreed to start.
 	Bootstrap *member.Plan `json:"bootstrap,omitempty"`
-	// Complete says that the first configuration of every group is on disk. From then
+	// GroupsCreated says that the first configuration of every group is on disk. From then
 	// on, a group without a log has lost it.
-	Complete bool `json:"complete,omitempty"`
+	GroupsCreated bool `json:"complete,omitempty"`
 	// Repairs lists the groups whose files were damaged here, until they are repaired.
 	Repairs []RepairState `json:"lost,omitempty"`
 	// Removed says that the cluster has removed this node, which must not start again.

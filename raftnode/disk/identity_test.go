@@ -23,7 +23,7 @@ func encode(t testing.TB, v Identity) []byte {
 func TestAFlippedBitInNodeJSONIsFoundAtTheStart(t *testing.T) {
 	rng := newRand(t)
 	v := Identity{
-		Format: format, NodeID: "n1", ClusterID: strings.Repeat("0a", 16), Shards: 3, Complete: true,
+		Format: format, NodeID: "n1", ClusterID: strings.Repeat("0a", 16), Shards: 3, GroupsCreated: true,
 		Members: []member.Member{{ID: "n1", Raft: "127.0.0.1:9101", HTTP: "http://127.0.0.1:8101"}},
 	}
 	v.Sum = v.sum()
@@ -44,7 +44,7 @@ func FuzzIdentity(f *testing.F) {
 	for _, v := range []Identity{
 		{Format: format, NodeID: "n1"},
 		{Format: format, NodeID: "n1", ClusterID: id, Shards: 3, Members: m,
-			Bootstrap: &member.Plan{ClusterID: id, Shards: 3, Members: m}, Complete: true},
+			Bootstrap: &member.Plan{ClusterID: id, Shards: 3, Members: m}, GroupsCreated: true},
 		{Format: format + 1, NodeID: "n1"},
 	} {
 		f.Add(encode(f, v))

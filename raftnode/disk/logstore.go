@@ -165,9 +165,9 @@ func (s *LogStore) Err() error { return s.watchdog.err() }
 // was opened. It never shrinks.
 func (s *LogStore) AppendedBytes() uint64 { return s.appended.Load() }
 
-// TrailingFor returns how many of the newest entries on disk fit into budget bytes, but at
+// CountNewestWithin returns how many of the newest entries on disk fit into budget bytes, but at
 // least lo and at most hi.
-func (s *LogStore) TrailingFor(budget, lo, hi uint64) uint64 {
+func (s *LogStore) CountNewestWithin(budget, lo, hi uint64) uint64 {
 	last, _ := s.Log.LastIndex()
 	n := uint64(0)
 	for ; n < hi; n++ {

@@ -236,8 +236,8 @@ func TestTrailingEntriesFitTheirBudget(t *testing.T) {
 		{1 << 30, 7, 1000, 100},
 		{1 << 30, 7, 60, 60},
 	} {
-		if got := s.TrailingFor(c.budget, c.lo, c.hi); got != c.want {
-			t.Errorf("TrailingFor(%d, %d, %d) = %d, want %d", c.budget, c.lo, c.hi, got, c.want)
+		if got := s.CountNewestWithin(c.budget, c.lo, c.hi); got != c.want {
+			t.Errorf("CountNewestWithin(%d, %d, %d) = %d, want %d", c.budget, c.lo, c.hi, got, c.want)
 		}
 	}
 }

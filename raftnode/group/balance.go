@@ -9,10 +9,10 @@ import (
 	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
-// Balance spreads the leaders evenly over the nodes. Each call hands over at most one group.
-func (gs *Groups) Balance(ctx context.Context) {
+// BalanceLeaders spreads the leaders evenly over the nodes. Each call hands over at most one group.
+func (gs *Groups) BalanceLeaders(ctx context.Context) {
 	for _, g := range gs.All() {
-		target := preferred(g.ID, g.Replica.Voters(), g.canLead)
+		target := preferredLeader(g.ID, g.Replica.Voters(), g.canLead)
 		if !g.serving.Load() || g.isPinned() || target == "" || target == g.self || !g.peers.IsCaughtUp(target, g.ID) {
 			continue
 		}
@@ -29,9 +29,9 @@ func (gs *Groups) Balance(ctx context.Context) {
 	}
 }
 
-// preferred returns the node that should lead a group: the first voter that is able to, or "". Each group tries
+// preferredLeader returns the node that should lead a group: the first voter that is able to, or "". Each group tries
 // the voters in a different order, so the groups of a failed node spread over the other nodes.
-func preferred(group uint32, voters []member.ID, canLead func(member.ID) bool) member.ID {
+func preferredLeader(group uint32, voters []member.ID, canLead func(member.ID) bool) member.ID {
 	n := len(voters)
 	for i := range n {
 		if int(group)/n%2 == 1 { // groups that start at the same voter walk the list in alternating directions
@@ -56,12 +56,12 @@ func (g *Group) Successors() (ids []member.ID) {
 			ids = append(ids, id)
 		}
 	}
-	slices.SortStableFunc(ids, func(a, b member.ID) int { return g.ledBy(a) - g.ledBy(b) })
+	slices.SortStableFunc(ids, func(a, b member.ID) int { return g.countLeaderships(a) - g.countLeaderships(b) })
 	return ids
 }
 
-// ledBy returns how many groups a node leads.
-func (gs *Groups) ledBy(id member.ID) (n int) {
+// countLeaderships returns how many groups a node leads.
+func (gs *Groups) countLeaderships(id member.ID) (n int) {
 	for _, g := range gs.All() {
 		if g.Replica.Leader() == id {
 			n++

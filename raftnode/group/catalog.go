@@ -102,7 +102,7 @@ func (c *Catalog) expire(ctx context.Context) {
 
 // Change applies a command, and returns when every reachable node has applied it.
 func (c *Catalog) Change(ctx context.Context, cmd catalogfsm.Command) (catalogfsm.Result, error) {
-	answer, err := onLeader(ctx, c.Group, peers.MethodCatalog, cmd, c.change)
+	answer, err := onLeader(ctx, c.Group, peers.MethodChangeCatalog, cmd, c.change)
 	switch {
 	case err != nil:
 		return catalogfsm.Result{}, err
@@ -113,35 +113,35 @@ func (c *Catalog) Change(ctx context.Context, cmd catalogfsm.Command) (catalogfs
 	return answer.Result, nil
 }
 
-// catalogAnswer is the leader's answer to a command.
-type catalogAnswer struct {
+// changeReply is the leader's answer to a command.
+type changeReply struct {
 	Index  uint64            `json:"index"`
 	Result catalogfsm.Result `json:"result"`
 }
 
 // change is Change on the leader. It does not wait for other nodes.
-func (c *Catalog) change(ctx context.Context, cmd catalogfsm.Command) (catalogAnswer, error) {
+func (c *Catalog) change(ctx context.Context, cmd catalogfsm.Command) (changeReply, error) {
 	if err := c.changes.Acquire(ctx, 1); err != nil {
-		return catalogAnswer{}, api.NewProblem(api.NoLeader,
+		return changeReply{}, api.NewProblem(api.NoLeader,
 			"leadership of the catalog is being handed over; try again")
 	}
 	defer c.changes.Release(1)
 	if !c.serving.Load() {
-		return catalogAnswer{}, replica.NotLeader(CatalogID)
+		return changeReply{}, replica.NotLeader(CatalogID)
 	}
 	entry, err := catalogfsm.Encode(c.time.Now(), cmd)
 	if err != nil {
 		if p := (*api.Problem)(nil); errors.As(err, &p) {
-			return catalogAnswer{}, p
+			return changeReply{}, p
 		}
-		return catalogAnswer{}, api.NewProblem(api.InvalidRequest, "%v", err)
+		return changeReply{}, api.NewProblem(api.InvalidRequest, "%v", err)
 	}
 	index, result, err := c.Replica.Apply(ctx, entry)
 	if err != nil {
-		return catalogAnswer{}, err
+		return changeReply{}, err
 	}
 	c.Replica.AnnounceCommit() // so that awaitApplied returns sooner
-	return catalogAnswer{index, *result.(*catalogfsm.Result)}, nil
+	return changeReply{index, *result.(*catalogfsm.Result)}, nil
 }
 
 // awaitApplied waits until the reachable members have applied the catalog up to index.
@@ -170,7 +170,7 @@ func (c *Catalog) awaitApplied(ctx context.Context, members []member.Member, ind
 // may still trust its copy (see Current), unless the peer's process has ended or it has gone silent.
 func (c *Catalog) awaitPeer(ctx context.Context, m member.Member, index uint64) (err error) {
 	_ = poll.Until(ctx, 20*time.Millisecond, func() bool {
-		err = c.peers.Call(ctx, m, peers.MethodApplied, index, nil)
+		err = c.peers.Call(ctx, m, peers.MethodAwaitCatalog, index, nil)
 		return err == nil || errors.Is(err, syscall.ECONNREFUSED) || c.peers.IsSilent(m.ID)
 	})
 	return err
@@ -195,7 +195,7 @@ func (c *Catalog) Age() time.Duration {
 	}
 	s, _ := c.peers.Status(c.Replica.Leader())
 	if _, applied := c.cfg.Catalog.Last(); provesCurrent(&s, applied) {
-		c.currentAt.Store(&s.Asked)
+		c.currentAt.Store(&s.AskedAt)
 	}
 	if at := c.currentAt.Load(); at != nil {
 		return time.Since(*at)
@@ -207,5 +207,5 @@ func (c *Catalog) Age() time.Duration {
 // for the leader's status. Only a serving leader has applied every change that was confirmed before.
 func provesCurrent(leader *peers.Status, applied uint64) bool {
 	r, ok := leader.Replica(CatalogID)
-	return ok && r.Serving && applied >= r.Command
+	return ok && r.Serving && applied >= r.LastCommand
 }

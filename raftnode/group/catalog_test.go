@@ -48,10 +48,10 @@ func TestAChangeWaitsForEveryNodeThatMayTrustItsCopy(t *testing.T) {
 // A new leader may not have applied its predecessor's policies yet.
 func TestOnlyALeaderThatServesMakesTheCatalogCurrent(t *testing.T) {
 	for leader, want := range map[peers.Replica]bool{
-		{Serving: true, Command: 7}:           true,
-		{Serving: false, Command: 7}:          false,
-		{Serving: true, Command: 8}:           false,
-		{Serving: true, Command: 7, Group: 1}: false,
+		{Serving: true, LastCommand: 7}:           true,
+		{Serving: false, LastCommand: 7}:          false,
+		{Serving: true, LastCommand: 8}:           false,
+		{Serving: true, LastCommand: 7, Group: 1}: false,
 	} {
 		testutil.Equal(t, fmt.Sprintf("%+v", leader), provesCurrent(&peers.Status{Replicas: []peers.Replica{leader}}, 7), want)
 	}

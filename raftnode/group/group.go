@@ -2,13 +2,13 @@ package group
 
 import (
 	"log/slog"
-	"strconv"
 	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/semaphore"
 
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/peers"
@@ -23,24 +23,24 @@ type Group struct {
 	ID      uint32
 	Replica *replica.Replica
 
-	cfg    *Config
-	self   member.ID
-	peers  *peers.Tracker
-	logger *slog.Logger
-	time   *clustertime.Timekeeper
-	ledBy  func(member.ID) int // returns how many groups a node leads
+	cfg              *Config
+	self             member.ID
+	peers            *peers.Tracker
+	logger           *slog.Logger
+	time             *clustertime.Timekeeper
+	countLeaderships func(member.ID) int // returns how many groups a node leads
 
 	wasDamaged bool // the group needed a repair when it was opened
 
 	serving     atomic.Bool               // see Serving
 	repairing   atomic.Bool               // the group's files were damaged, and this node has yet to get its vote back
-	pinnedUntil atomic.Pointer[time.Time] // Balance leaves the leadership alone until then
+	pinnedUntil atomic.Pointer[time.Time] // BalanceLeaders leaves the leadership alone until then
 	// membersLock is a cancelable mutex. The leader holds it while it checks and changes the members.
 	membersLock *semaphore.Weighted
 }
 
 // String returns the group's name for logs and errors.
-func (g *Group) String() string { return replica.Name(g.ID) }
+func (g *Group) String() string { return describe.ShardName(g.ID) }
 
 // view returns this node's copy of the catalog.
 func (g *Group) view() *catalogfsm.View { return g.cfg.Catalog.View() }
@@ -55,11 +55,3 @@ func (g *Group) beginServing() {
 }
 
 func (g *Group) endServing() { g.serving.Store(false) }
-
-// Label returns the value of the "shard" attribute in log lines.
-func Label(id uint32) string {
-	if id == CatalogID {
-		return "catalog"
-	}
-	return strconv.Itoa(int(id))
-}

@@ -16,6 +16,7 @@ import (
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/fsm/header"
+	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/member"
@@ -86,7 +87,7 @@ func New(cfg Config) *Groups {
 func (gs *Groups) Open() error {
 	id := gs.cfg.Identity.Get()
 	var founders []member.Member
-	if !id.Complete && id.Bootstrap != nil && id.Bootstrap.ClusterID == id.ClusterID {
+	if !id.GroupsCreated && id.Bootstrap != nil && id.Bootstrap.ClusterID == id.ClusterID {
 		founders = id.Bootstrap.Members
 	}
 	// Most of the work is reading snapshots and logs, so open as many groups at once as there are
@@ -96,7 +97,7 @@ func (gs *Groups) Open() error {
 	opening.SetLimit(runtime.GOMAXPROCS(0))
 	for i := range uint32(len(all)) {
 		opening.Go(func() (err error) {
-			all[i], buckets[i], err = gs.openGroup(i, founders, id.Complete)
+			all[i], buckets[i], err = gs.openGroup(i, founders, id.GroupsCreated)
 			if errors.Is(err, disk.ErrDamaged) {
 				if err = gs.setAside(i, err); err == nil {
 					all[i], buckets[i], err = gs.openGroup(i, nil, true)
@@ -106,8 +107,8 @@ func (gs *Groups) Open() error {
 		})
 	}
 	err := opening.Wait()
-	if err == nil && !id.Complete {
-		err = gs.cfg.Identity.Update(func(id *disk.Identity) error { id.Complete = true; return nil })
+	if err == nil && !id.GroupsCreated {
+		err = gs.cfg.Identity.Update(func(id *disk.Identity) error { id.GroupsCreated = true; return nil })
 	}
 	if err != nil {
 		_ = closeAll(all)
@@ -124,7 +125,7 @@ func (gs *Groups) Open() error {
 
 // openGroup opens a group without starting it. It also returns a shard's buckets. See [replica.Open] for the
 // parameters.
-func (gs *Groups) openGroup(id uint32, founders []member.Member, complete bool) (*Group, *fsm.Machine, error) {
+func (gs *Groups) openGroup(id uint32, founders []member.Member, groupsCreated bool) (*Group, *fsm.Machine, error) {
 	cfg := gs.cfg
 	var buckets *fsm.Machine
 	machine := fsm.Adapt(cfg.Catalog)
@@ -133,8 +134,9 @@ func (gs *Groups) openGroup(id uint32, founders []member.Member, complete bool) 
 		machine = fsm.Adapt(buckets)
 	}
 	g := &Group{
-		ID: id, cfg: cfg, self: cfg.Self.ID, peers: cfg.Peers, logger: cfg.Logger.With("shard", Label(id)),
-		time: clustertime.NewTimekeeper(cfg.Steady), ledBy: gs.ledBy, membersLock: semaphore.NewWeighted(1),
+		ID: id, cfg: cfg, self: cfg.Self.ID, peers: cfg.Peers, logger: cfg.Logger.With("shard", describe.ShardID(id)),
+		time: clustertime.NewTimekeeper(cfg.Steady), countLeaderships: gs.countLeaderships,
+		membersLock: semaphore.NewWeighted(1),
 	}
 	g.wasDamaged = g.repairState() != nil
 	g.repairing.Store(g.wasDamaged)
@@ -145,7 +147,7 @@ func (gs *Groups) openGroup(id uint32, founders []member.Member, complete bool) 
 		OnApply:         cfg.OnApply,
 		OnFatal:         func(err error) { cfg.OnFatal(fmt.Errorf("%s: %w", cfg.DataDir, err)) },
 		ElectionTimeout: cfg.ElectionTimeout, Logger: g.logger,
-	}, founders, complete)
+	}, founders, groupsCreated)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -168,7 +170,8 @@ func (gs *Groups) setAside(group uint32, cause error) error {
 		return fmt.Errorf("%w, and its files could not be moved aside: %w", cause, err)
 	}
 	gs.cfg.Logger.Error("damaged files were moved to damaged/ in the data directory; "+
-		"this node can't vote until the leader has sent the data again", "shard", Label(group), "error", cause)
+		"this node can't vote until the leader has sent the data again",
+		"shard", describe.ShardID(group), "error", cause)
 	return nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/internal/poll"
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/mesh"
@@ -48,16 +49,16 @@ func (gs *Groups) Handlers() mesh.Handlers {
 		return nil, replica.NotLeader(id)
 	}
 	return mesh.Handlers{
-		peers.MethodTransfer:     handler(gs.Find, (*Group).transfer),
-		peers.MethodPin:          handler(gs.Find, (*Group).pinLeader),
-		peers.MethodAddMember:    handler(gs.Find, (*Group).addMember),
-		peers.MethodCheckRemoval: handler(gs.Find, (*Group).checkRemoval),
-		peers.MethodRemove:       handler(gs.Find, (*Group).removeMember),
-		peers.MethodDemote:       handler(gs.Find, (*Group).demote),
-		peers.MethodLastCommand:  handler(gs.Find, (*Group).lastCommand),
-		peers.MethodCatalog:      handler(findCatalog, (*Catalog).change),
-		peers.MethodLoad:         handler(findShard, (*Shard).loadChunk),
-		peers.MethodApplied: peers.JSON(func(ctx context.Context, index uint64) (any, error) {
+		peers.MethodTransfer:      handler(gs.Find, (*Group).transfer),
+		peers.MethodPin:           handler(gs.Find, (*Group).pinLeader),
+		peers.MethodAddMember:     handler(gs.Find, (*Group).addMember),
+		peers.MethodCheckRemoval:  handler(gs.Find, (*Group).checkRemoval),
+		peers.MethodRemoveMember:  handler(gs.Find, (*Group).removeMember),
+		peers.MethodDemote:        handler(gs.Find, (*Group).demote),
+		peers.MethodLastCommand:   handler(gs.Find, (*Group).lastCommand),
+		peers.MethodChangeCatalog: handler(findCatalog, (*Catalog).change),
+		peers.MethodLoadChunk:     handler(findShard, (*Shard).loadChunk),
+		peers.MethodAwaitCatalog: peers.JSONHandler(func(ctx context.Context, index uint64) (any, error) {
 			return nil, awaitIndex(ctx, gs.cfg.Catalog.Last, index)
 		}),
 	}
@@ -66,7 +67,7 @@ func (gs *Groups) Handlers() mesh.Handlers {
 // handler answers a call from onLeader by running f on the group that the call is about.
 func handler[G, Req, Resp any](find func(uint32) (G, error),
 	f func(G, context.Context, Req) (Resp, error)) mesh.Handler {
-	return peers.JSON(func(ctx context.Context, c groupCall[Req]) (any, error) {
+	return peers.JSONHandler(func(ctx context.Context, c groupCall[Req]) (any, error) {
 		g, err := find(c.Group)
 		if err != nil {
 			return nil, err
@@ -132,11 +133,11 @@ func callProblem(group uint32, leader member.ID, err error) error {
 		return p
 	case errors.Is(err, mesh.ErrNotSent):
 		return api.NewProblem(api.NoLeader,
-			"node %s, the leader of %s, is not responding: %v", leader, replica.Name(group), err)
+			"node %s, the leader of %s, is not responding: %v", leader, describe.ShardName(group), err)
 	}
 	return api.NewProblem(api.OutcomeUnknown,
 		"node %s, the leader of %s, may have applied the request but did not respond: %v",
-		leader, replica.Name(group), err)
+		leader, describe.ShardName(group), err)
 }
 
 // catchUpTimeout is how long CatchUp waits for this node's replica.

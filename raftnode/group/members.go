@@ -75,9 +75,9 @@ func (g *Group) addMember(ctx context.Context, m member.Member) (none struct{}, 
 	return none, g.Replica.AddNonvoter(ctx, m)
 }
 
-// Promote gives a vote to the nodes that have caught up with every group, in the groups that this
+// PromoteNonvoters gives a vote to the nodes that have caught up with every group, in the groups that this
 // node leads.
-func (gs *Groups) Promote(ctx context.Context) {
+func (gs *Groups) PromoteNonvoters(ctx context.Context) {
 	for _, g := range gs.All() {
 		if !g.serving.Load() || !g.membersLock.TryAcquire(1) {
 			continue
@@ -152,7 +152,7 @@ func (g *Group) checkRemoval(ctx context.Context, name string) (id member.ID, er
 
 // RemoveMember removes a node from the group. If that node is the leader, it hands over first.
 func (g *Group) RemoveMember(ctx context.Context, id member.ID) error {
-	_, err := onLeader(ctx, g, peers.MethodRemove, id, g.removeMember)
+	_, err := onLeader(ctx, g, peers.MethodRemoveMember, id, g.removeMember)
 	return err
 }
 

@@ -45,7 +45,7 @@ func (g *Group) collect(ch chan<- prometheus.Metric) {
 	for _, m := range g.Replica.Metrics() {
 		ch <- m
 	}
-	report, r := reporter(ch, g.ID), g.Status()
+	report, r := reporter(ch, g.ID), g.ReplicaStatus()
 	report("leader", oneIf(g.serving.Load()),
 		"1 if this node leads the shard and is serving, otherwise 0. The sum over all nodes should be 1.")
 	report("term", float64(r.Term), "Raft term.")

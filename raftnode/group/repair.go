@@ -27,7 +27,7 @@ import (
 //     still doesn't vote: a candidate with an outdated list of members might win with its vote.
 //  5. When the replica has applied all entries up to that index, it has everything that it ever
 //     confirmed. Now it is like the replica of a new node: it gets its vote when it has caught
-//     up ([Groups.Promote]).
+//     up ([Groups.PromoteNonvoters]).
 //
 // After a crash, the node resumes from the step recorded in node.json. If too few healthy replicas remain
 // to form a majority, there is no leader, and the replica waits.

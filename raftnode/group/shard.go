@@ -128,7 +128,7 @@ func (s *Shard) correctTimeOfDay() {
 		members = len(clocks)
 	}
 	current := int64(stamp) + offset
-	agreed := clustertime.Agree(current, clocks, members)
+	agreed := clustertime.MajorityTime(current, clocks, members)
 	if time.Duration(agreed-current).Abs() > clockTolerance {
 		s.logger.Info("setting the date and time for calendar windows", "to", time.Unix(0, agreed).UTC())
 		s.Replica.Propose(fsm.EncodeClock(stamp, agreed))
@@ -155,7 +155,7 @@ type restoreChunk struct {
 
 // LoadChunk appends a chunk of a backup to the log. It has no effect until the catalog has finished the restore.
 func (s *Shard) LoadChunk(ctx context.Context, restoreID uint64, number int, data []byte) error {
-	_, err := onLeader(ctx, s.Group, peers.MethodLoad, restoreChunk{restoreID, number, data}, s.loadChunk)
+	_, err := onLeader(ctx, s.Group, peers.MethodLoadChunk, restoreChunk{restoreID, number, data}, s.loadChunk)
 	return err
 }
 

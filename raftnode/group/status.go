@@ -8,26 +8,26 @@ import (
 	"github.com/rlstore/rlstore/raftnode/peers"
 )
 
-// Status returns the state of this node's replica.
-func (g *Group) Status() peers.Replica {
+// ReplicaStatus returns the state of this node's replica.
+func (g *Group) ReplicaStatus() peers.Replica {
 	serving := g.serving.Load() // first, so that command includes the entries of earlier leaders
 	_, command := g.Replica.LastCommand()
 	commit := g.Replica.Committed()
 	return peers.Replica{
 		Group: g.ID, Term: g.Replica.Term(), Leader: g.Replica.Leader(),
 		Commit: commit, Applied: min(g.Replica.Applied(), commit),
-		Command: command, Serving: serving,
+		LastCommand: command, Serving: serving,
 		Lost: g.repairState().AwaitsDemotion(), Repairing: g.repairing.Load(),
 	}
 }
 
-// Describe returns the last known state of the group and of all its replicas.
-func (g *Group) Describe() api.ShardStatus {
+// ShardStatus returns the last known state of the group and of all its replicas.
+func (g *Group) ShardStatus() api.ShardStatus {
 	s := api.ShardStatus{ID: g.ID, Term: g.Replica.Term(), Members: []api.MemberStatus{}}
 	if leader := g.findLeader(); leader != "" {
 		s.Leader = new(leader.Name())
 	}
-	own := g.Status()
+	own := g.ReplicaStatus()
 	var commit uint64
 	for _, server := range g.Replica.Servers() {
 		replica, ok := own, true

@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	// pinTime is how long Balance leaves a group alone after an operator has chosen its leader.
+	// pinTime is how long BalanceLeaders leaves a group alone after an operator has chosen its leader.
 	pinTime = 10 * time.Minute
-	// newLeaderPinTime is how long Balance leaves any new leader alone, which gives Transfer time to pin
+	// newLeaderPinTime is how long BalanceLeaders leaves any new leader alone, which gives Transfer time to pin
 	// it.
 	newLeaderPinTime = time.Second
 )
@@ -109,7 +109,7 @@ func (g *Group) pinLeader(_ context.Context, leader member.ID) (struct{}, error)
 	return struct{}{}, nil
 }
 
-// pin keeps Balance from moving the leadership of g.
+// pin keeps BalanceLeaders from moving the leadership of g.
 func (g *Group) pin(d time.Duration) {
 	g.pinnedUntil.Store(new(time.Now().Add(d)))
 }

@@ -14,14 +14,14 @@ import (
 // askEvery is how often a node requests each peer's status. It is also the request's timeout.
 const askEvery = time.Second
 
-// Run asks every other member for its status once a second, until ctx ends. While hurry returns
+// Run asks every other member for its status once a second, until ctx ends. While pollFaster returns
 // true, it asks five times a second.
-func (t *Tracker) Run(ctx context.Context, hurry func() bool) {
+func (t *Tracker) Run(ctx context.Context, pollFaster func() bool) {
 	for {
 		start := time.Now()
 		t.AskAll(ctx)
 		interval := askEvery
-		if hurry() {
+		if pollFaster() {
 			interval /= 5
 		}
 		select {
@@ -55,14 +55,14 @@ func (t *Tracker) Ask(ctx context.Context, to member.Member) (s Status, err erro
 	if err != nil {
 		return s, err
 	}
-	s.Asked, s.ClockAhead = asked, s.Clock-(before+t.cfg.Clock.Now())/2
+	s.AskedAt, s.ClockAhead = asked, s.Clock-(before+t.cfg.Clock.Now())/2
 	for _, r := range own.Replicas {
 		if theirs, ok := s.Replica(r.Group); ok && !theirs.Lost && theirs.Applied+MaxLag >= r.Commit {
 			s.caughtUp = append(s.caughtUp, r.Group)
 		}
 	}
-	if s.OtherAt != "" && s.ClusterID == own.ClusterID {
-		t.cfg.OnFatal(duplicateNodeError(own.ID, s.OtherAt, "this one"))
+	if s.DuplicateAt != "" && s.ClusterID == own.ClusterID {
+		t.cfg.OnFatal(duplicateNodeError(own.ID, s.DuplicateAt, "this one"))
 	}
 	if firstAt := t.record(ctx, s, own.ClusterID); firstAt != "" {
 		return s, duplicateNodeError(s.ID, firstAt, "the one at "+s.Raft)
@@ -99,7 +99,7 @@ func (t *Tracker) handleStatus(ctx context.Context, from mesh.Identity, req []by
 	own := t.status()
 	var s Status
 	if json.Unmarshal(req, &s) == nil { // isDuplicate sends no status
-		own.OtherAt = t.record(ctx, s, own.ClusterID)
+		own.DuplicateAt = t.record(ctx, s, own.ClusterID)
 	}
 	own.YouAreRemoved = t.cfg.IsRemoved(member.ID(from.NodeID))
 	return json.Marshal(own)
@@ -114,7 +114,7 @@ func (t *Tracker) record(ctx context.Context, s Status, cluster string) (firstAt
 	known, isMember := t.Member(s.ID)
 	switch {
 	case cluster == "" || !isMember:
-		t.addNew(s.Member)
+		t.addNewNode(s.Member)
 		return ""
 	case s.Raft == known.Raft:
 	case t.isDuplicate(ctx, known, s):
@@ -152,12 +152,12 @@ func (t *Tracker) update(known member.Member, s Status) bool {
 	switch {
 	case p == nil || p.Member != known:
 		return false
-	case s.Asked.IsZero(): // the peer's own request, which may be arbitrarily old
+	case s.AskedAt.IsZero(): // the peer's own request, which may be arbitrarily old
 		p.Member, p.Draining = s.Member, s.Draining
-	case s.Asked.Before(p.ignoreBefore):
+	case s.AskedAt.Before(p.ignoreBefore):
 		return false
 	default:
-		p.Status, p.ignoreBefore = s, s.Asked
+		p.Status, p.ignoreBefore = s, s.AskedAt
 	}
 	p.lastHeard = time.Now()
 	return true

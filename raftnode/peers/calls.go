@@ -12,25 +12,25 @@ import (
 
 // The methods for calls between nodes, with their request and reply types. All but MethodForward use JSON.
 const (
-	methodStatus  uint8 = 1 // Status -> Status
-	MethodForward uint8 = 2 // group.Forwarded -> binary reply
-	MethodPrepare uint8 = 3 // member.Plan -> nothing
-	MethodStart   uint8 = 4 // member.Plan -> nothing
-	MethodJoin    uint8 = 5 // member.Member -> bootstrap.JoinReply; changes nothing
-	MethodApplied uint8 = 7 // index of the catalog's log -> nothing, once it is applied
-	MethodAdmit   uint8 = 8 // member.Member -> all members if it needs approval, else nothing
-	MethodQuery   uint8 = 9 // see raftnode.Node.AskPeers
+	methodStatus       uint8 = 1 // Status -> Status
+	MethodForward      uint8 = 2 // group.Forwarded -> binary reply
+	MethodPrepare      uint8 = 3 // member.Plan -> nothing
+	MethodStart        uint8 = 4 // member.Plan -> nothing
+	MethodClusterInfo  uint8 = 5 // member.Member -> bootstrap.ClusterInfo; changes nothing
+	MethodAwaitCatalog uint8 = 7 // index of the catalog's log -> nothing, once it is applied
+	MethodJoin         uint8 = 8 // member.Member -> all members if it needs approval, else nothing
+	MethodQuery        uint8 = 9 // see raftnode.Node.AskPeers
 
 	// Calls to the leader of a group. The request comes with the group's id.
-	MethodCatalog      uint8 = 6  // catalogfsm.Command -> its index and result
-	MethodTransfer     uint8 = 10 // name of a node, or "" for any -> id of the new leader
-	MethodPin          uint8 = 11 // id of the new leader -> nothing
-	MethodAddMember    uint8 = 12 // member.Member -> nothing
-	MethodCheckRemoval uint8 = 13 // name of a node -> its id, or "" if it is not a member
-	MethodRemove       uint8 = 14 // node id -> nothing
-	MethodDemote       uint8 = 15 // node id -> disk.RepairState
-	MethodLastCommand  uint8 = 16 // nothing -> index of the last applied command
-	MethodLoad         uint8 = 17 // a chunk of a backup -> nothing
+	MethodChangeCatalog uint8 = 6  // catalogfsm.Command -> its index and result
+	MethodTransfer      uint8 = 10 // name of a node, or "" for any -> id of the new leader
+	MethodPin           uint8 = 11 // id of the new leader -> nothing
+	MethodAddMember     uint8 = 12 // member.Member -> nothing
+	MethodCheckRemoval  uint8 = 13 // name of a node -> its id, or "" if it is not a member
+	MethodRemoveMember  uint8 = 14 // node id -> nothing
+	MethodDemote        uint8 = 15 // node id -> disk.RepairState
+	MethodLastCommand   uint8 = 16 // nothing -> index of the last applied command
+	MethodLoadChunk     uint8 = 17 // a chunk of a backup -> nothing
 )
 
 // CallTimeout bounds the calls that background tasks make.
@@ -61,8 +61,8 @@ func (t *Tracker) Call(ctx context.Context, to member.Member, method uint8, req,
 	return json.Unmarshal(answer, resp)
 }
 
-// JSON returns a handler that answers [Tracker.Call] with f.
-func JSON[Req any](f func(context.Context, Req) (any, error)) mesh.Handler {
+// JSONHandler returns a handler that answers [Tracker.Call] with f.
+func JSONHandler[Req any](f func(context.Context, Req) (any, error)) mesh.Handler {
 	return func(ctx context.Context, _ mesh.Identity, body []byte) ([]byte, error) {
 		var req Req
 		if err := json.Unmarshal(body, &req); err != nil {

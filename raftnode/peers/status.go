@@ -33,14 +33,14 @@ type Status struct {
 
 	// YouAreRemoved tells the caller that the cluster has removed it.
 	YouAreRemoved bool `json:"you_are_removed,omitempty"`
-	// OtherAt tells the caller that another process runs as the same node, and at which address.
-	OtherAt string `json:"other_at,omitempty"`
+	// DuplicateAt tells the caller that another process runs as the same node, and at which address.
+	DuplicateAt string `json:"other_at,omitempty"`
 
 	// The node that requested the status fills in the remaining fields.
 
-	// Asked is when the request was sent. The answer may have arrived much later, for example if
+	// AskedAt is when the request was sent. The answer may have arrived much later, for example if
 	// the process was frozen. It is zero if there is no answer.
-	Asked time.Time `json:"-"`
+	AskedAt time.Time `json:"-"`
 	// ClockAhead is Clock minus the steady clock of the node that asked, at the same moment.
 	ClockAhead int64    `json:"-"`
 	caughtUp   []uint32 // the groups in which the peer was at most MaxLag entries behind this node
@@ -53,9 +53,9 @@ type Replica struct {
 	Leader  member.ID `json:"leader,omitempty"` // as far as this replica knows
 	Commit  uint64    `json:"commit"`
 	Applied uint64    `json:"applied"` // handed to the state machine, which may still be applying it
-	// Command is the index of the last command that the state machine has applied.
-	Command uint64 `json:"command"`
-	Serving bool   `json:"serving,omitempty"` // it is the leader and is serving
+	// LastCommand is the index of the last command that the state machine has applied.
+	LastCommand uint64 `json:"command"`
+	Serving     bool   `json:"serving,omitempty"` // it is the leader and is serving
 	// Lost says that the replica has lost its data, and that the leader has yet to take its vote
 	// away.
 	Lost bool `json:"lost,omitempty"`

@@ -5,7 +5,7 @@
 //
 //  1. Create a [Tracker] with [New], and start its port with [Tracker.Handlers].
 //  2. Once the node is in a cluster, call [Tracker.Run]. Before that, find a cluster with [Tracker.Ask].
-//  3. Call other nodes with [Tracker.Call], and answer them with [JSON].
+//  3. Call other nodes with [Tracker.Call], and answer them with [JSONHandler].
 //
 // The package promises:
 //
@@ -52,9 +52,9 @@ type Config struct {
 	Clock   *clustertime.Steady
 	// Status returns the status of this node. The tracker adds Member, Process and NewNodes.
 	Status func() Status
-	// Joined returns the members of the cluster with the addresses at which they joined. It
+	// RaftMembers returns the members of the cluster with the addresses at which they joined. It
 	// returns nil while this node does not know all of them.
-	Joined func() []member.Member
+	RaftMembers func() []member.Member
 	// IsRemoved reports whether the cluster has removed a node.
 	IsRemoved func(id member.ID) bool
 	// OnChange runs whenever the members or their addresses may have changed. [Tracker.Run] calls it
@@ -94,13 +94,13 @@ func New(cfg Config) *Tracker {
 		cfg: cfg, process: fmt.Sprintf("%016x", rand.Uint64()), duplicateWarning: rate.Sometimes{Interval: time.Minute},
 		members: map[member.ID]*peer{}, newNodes: map[member.Member]time.Time{},
 	}
-	t.Learn([]member.Member{cfg.Self}) // first, because its addresses on disk may be old
-	t.Learn(cfg.Members)
+	t.Track([]member.Member{cfg.Self}) // first, because its addresses on disk may be old
+	t.Track(cfg.Members)
 	return t
 }
 
-// Learn adds members. It keeps the addresses of known ones.
-func (t *Tracker) Learn(members []member.Member) {
+// Track adds members. It keeps the addresses of known ones.
+func (t *Tracker) Track(members []member.Member) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, m := range members {
@@ -112,11 +112,11 @@ func (t *Tracker) Learn(members []member.Member) {
 
 // syncMembers adds the nodes that have joined the cluster, and forgets those that have left it.
 func (t *Tracker) syncMembers() {
-	joined := t.cfg.Joined()
+	joined := t.cfg.RaftMembers()
 	if joined == nil {
 		return
 	}
-	t.Learn(joined)
+	t.Track(joined)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for id := range t.members {
@@ -174,9 +174,9 @@ func (t *Tracker) NewNodes() []member.Member {
 	})
 }
 
-// addNew remembers a new node, unless it could never join. If the list is full, addNew evicts a random other
+// addNewNode remembers a new node, unless it could never join. If the list is full, addNewNode evicts a random other
 // entry. Each node asks again every second, so an attacker can't keep it off the list forever.
-func (t *Tracker) addNew(m member.Member) {
+func (t *Tracker) addNewNode(m member.Member) {
 	if r := m.Request(); m.Raft == "" || r.Check() != nil || t.cfg.IsRemoved(m.ID) {
 		return
 	}
@@ -196,7 +196,7 @@ func (t *Tracker) Status(id member.ID) (s Status, ok bool) {
 	switch p := t.members[id]; {
 	case p == nil:
 		return s, false
-	case !isRecent(p.Asked):
+	case !isRecent(p.AskedAt):
 		return Status{Problem: p.certificateProblem}, false
 	default:
 		return p.Status, true
@@ -244,6 +244,6 @@ func (t *Tracker) MarkDown(id member.ID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if p := t.members[id]; p != nil {
-		p.lastHeard, p.Asked, p.ignoreBefore = time.Time{}, time.Time{}, time.Now()
+		p.lastHeard, p.AskedAt, p.ignoreBefore = time.Time{}, time.Time{}, time.Now()
 	}
 }

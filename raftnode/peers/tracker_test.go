@@ -121,8 +121,8 @@ func TestAStatusIsDatedByItsRequest(t *testing.T) {
 	for range 2 {
 		answer, err := a.Ask(t.Context(), b.cfg.Self)
 		testutil.Must(t, err)
-		if s, ok := a.Status("b"); !ok || !s.Asked.Before(answered) {
-			t.Errorf("b is reachable: %v; the status of %v is dated %v", ok, answered, s.Asked)
+		if s, ok := a.Status("b"); !ok || !s.AskedAt.Before(answered) {
+			t.Errorf("b is reachable: %v; the status of %v is dated %v", ok, answered, s.AskedAt)
 		}
 		for group, want := range []bool{true, true, false, false} {
 			if a.IsCaughtUp("b", uint32(group)) != want {
@@ -143,8 +143,8 @@ func TestMembersComeAndGoWithTheirGroups(t *testing.T) {
 	var a *Tracker
 	reported := 0 // members at the last call of OnChange
 	a = startTracker(t, "a", "c1", listen(t), Config{
-		Joined:   func() []member.Member { return joined },
-		OnChange: func() { reported = len(a.Members()) },
+		RaftMembers: func() []member.Member { return joined },
+		OnChange:    func() { reported = len(a.Members()) },
 	})
 	joined = []member.Member{a.cfg.Self, b.cfg.Self}
 	a.AskAll(t.Context())

@@ -40,7 +40,7 @@ func (t *transport) receive(rpc raft.RPC, servers func() []raft.Server) {
 	}
 	switch args := rpc.Command.(type) {
 	case *raft.InstallSnapshotRequest:
-		if t.waitIdle() && !isDeposed(t.store, args.Term) && covers(t.store, args.LastLogIndex, args.LastLogTerm) {
+		if t.waitIdle() && !isStaleTerm(t.store, args.Term) && covers(t.store, args.LastLogIndex, args.LastLogTerm) {
 			go skipSnapshot(rpc, args)
 			return
 		}
@@ -85,9 +85,9 @@ func (t *transport) waitIdle() bool {
 	})
 }
 
-// isDeposed reports whether the leader of a term has a successor. Raft must answer such a leader, so that
+// isStaleTerm reports whether a later term has begun. Raft must answer the leader of a stale term, so that
 // it learns the new term and steps down.
-func isDeposed(log storedLog, term uint64) bool {
+func isStaleTerm(log storedLog, term uint64) bool {
 	current, err := log.GetUint64(disk.KeyTerm)
 	return err == nil && term < current
 }

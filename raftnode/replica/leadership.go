@@ -104,7 +104,7 @@ func (r *Replica) prepare(ctx context.Context) error {
 		return err
 	}
 	stamp, _ := r.cfg.Machine.Last()
-	r.cfg.Time.Lead(stamp)
+	r.cfg.Time.BecomeLeader(stamp)
 	first, err := r.service.FirstEntry(r.cfg.Time.Now())
 	if err != nil || first == nil {
 		return err

@@ -58,7 +58,7 @@ func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
 
 func (m *machine) Restore(r io.ReadCloser) error {
 	defer r.Close()
-	m.replica.cfg.Time.Arrived()
+	m.replica.cfg.Time.RecordArrival()
 	if err := m.AnyMachine.LoadSnapshot(r); err != nil {
 		return fmt.Errorf("load a snapshot of %s: %w", m.replica, err)
 	}

@@ -19,15 +19,15 @@ import (
 
 // Open opens a replica's files and starts its Raft. Call Start next.
 //
-// founders lists the members of a new group; it is nil if the node joins an existing one. complete means
+// founders lists the members of a new group; it is nil if the node joins an existing one. groupsCreated means
 // that the node has opened all groups before, so a missing log is damage.
-func Open(cfg Config, founders []member.Member, complete bool) (_ *Replica, err error) {
+func Open(cfg Config, founders []member.Member, groupsCreated bool) (_ *Replica, err error) {
 	r := &Replica{
 		cfg: cfg, metrics: newMetrics(cfg.ID), transferring: semaphore.NewWeighted(1),
 		failedTransfers: map[member.ID]time.Time{},
 	}
 	hlog := libraryLogger(r.cfg.Logger)
-	if err := r.openFiles(!complete || r.cfg.RepairState().AwaitsDemotion(), hlog); err != nil {
+	if err := r.openFiles(!groupsCreated || r.cfg.RepairState().AwaitsDemotion(), hlog); err != nil {
 		return nil, err
 	}
 	r.transport = r.openTransport(hlog)
@@ -61,7 +61,7 @@ func (r *Replica) openFiles(create bool, hlog hclog.Logger) error {
 		OnFatal: r.cfg.OnFatal,
 		OnStore: func(logs []*raft.Log, took time.Duration) {
 			if slices.ContainsFunc(logs, func(l *raft.Log) bool { return l.Type == raft.LogCommand }) {
-				r.cfg.Time.Arrived()
+				r.cfg.Time.RecordArrival()
 			}
 			r.metrics.logWrite.Observe(took.Seconds())
 		},
@@ -103,7 +103,7 @@ func (r *Replica) openTransport(hlog hclog.Logger) *transport {
 
 // startRaft writes the initial members of a new group, and starts the group's Raft.
 func (r *Replica) startRaft(founders []member.Member, hlog hclog.Logger) error {
-	if err := reconcile(r.log, r.snapshots); err != nil {
+	if err := alignLogWithSnapshot(r.log, r.snapshots); err != nil {
 		return err
 	}
 	if founders != nil {
@@ -146,12 +146,12 @@ func undoPartialBootstrap(store *disk.LogStore, snaps disk.Snapshots) error {
 	return store.SetUint64(disk.KeyTerm, 0)
 }
 
-// reconcile makes the log and the newest snapshot fit together, as the library expects.
+// alignLogWithSnapshot makes the log and the newest snapshot fit together, as the library expects.
 //
 // It fails with [disk.ErrDamaged] if the snapshot is damaged, or if the log does not continue from there. It
 // empties a log that ends before the snapshot, because later entries would leave a gap. A crash after the node
 // has stored a leader's snapshot can cause that.
-func reconcile(store *disk.LogStore, snaps disk.Snapshots) error {
+func alignLogWithSnapshot(store *disk.LogStore, snaps disk.Snapshots) error {
 	first, errFirst := store.FirstIndex()
 	last, errLast := store.LastIndex()
 	covered, errSnapshot := checkNewestSnapshot(snaps)

@@ -42,7 +42,7 @@ func TestALogMustContinueFromTheSnapshot(t *testing.T) {
 			if tc.last > 0 {
 				testutil.Must(t, store.StoreLogs(commands(tc.first, tc.last)))
 			}
-			if err := reconcile(store, snaps); !errors.Is(err, tc.err) {
+			if err := alignLogWithSnapshot(store, snaps); !errors.Is(err, tc.err) {
 				t.Errorf("got %v, want %v", err, tc.err)
 			}
 			if last, err := store.LastIndex(); err != nil || last != tc.kept {

@@ -3,11 +3,11 @@ package replica
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/describe"
 )
 
 // ProblemFor converts the Raft library's error for an entry. Only the errors that the library
@@ -18,29 +18,22 @@ func ProblemFor(group uint32, err error) *api.Problem {
 	case errors.Is(err, raft.ErrNotLeader):
 		return NotLeader(group)
 	case errors.Is(err, raft.ErrLeadershipTransferInProgress):
-		return api.NewProblem(api.NoLeader, "leadership of %s is being handed over", Name(group))
+		return api.NewProblem(api.NoLeader, "leadership of %s is being handed over", describe.ShardName(group))
 	case errors.Is(err, raft.ErrEnqueueTimeout):
 		return api.NewProblem(api.Overloaded,
-			"%s is overloaded: its log can't accept more entries right now", Name(group))
+			"%s is overloaded: its log can't accept more entries right now", describe.ShardName(group))
 	}
 	// ErrLeadershipLost, ErrRaftShutdown, ErrAbortedByRestore, errors of the log store, and
 	// errors of later versions of the library.
-	return api.NewProblem(api.OutcomeUnknown, "%s may or may not have accepted the change: %v", Name(group), err)
+	return api.NewProblem(api.OutcomeUnknown, "%s may or may not have accepted the change: %v",
+		describe.ShardName(group), err)
 }
 
 // NotLeader is the error if this node is not the leader of a group. Nothing was applied.
 func NotLeader(group uint32) *api.Problem {
-	p := api.NewProblem(api.NotLeader, "this node is not the leader of %s", Name(group))
+	p := api.NewProblem(api.NotLeader, "this node is not the leader of %s", describe.ShardName(group))
 	p.Shard = &group
 	return p
-}
-
-// Name returns the name of a group for logs and errors.
-func Name(group uint32) string {
-	if group == 0 {
-		return "the catalog"
-	}
-	return fmt.Sprintf("shard %d", group)
 }
 
 // await returns f's error, or why ctx has ended. If the state machine failed to apply the entry, that counts

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/rlstore/rlstore/fsm"
+	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/member"
@@ -64,7 +65,7 @@ type Replica struct {
 }
 
 // String returns the group's name for logs and errors.
-func (r *Replica) String() string { return Name(r.cfg.ID) }
+func (r *Replica) String() string { return describe.ShardName(r.cfg.ID) }
 
 // Leader returns the id of the group's leader as far as this node knows, or "".
 func (r *Replica) Leader() member.ID {

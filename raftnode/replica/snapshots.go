@@ -53,7 +53,7 @@ func (r *Replica) DamagedSnapshots() uint64 { return r.snapshots.DamagedCount() 
 // Snapshot writes the group's state to disk, and truncates its log to the given number of bytes.
 func (r *Replica) Snapshot(ctx context.Context, trailing uint64) error {
 	err := r.reload(func(rc *raft.ReloadableConfig) {
-		rc.TrailingLogs = r.log.TrailingFor(trailing, trailingMin, trailingMax)
+		rc.TrailingLogs = r.log.CountNewestWithin(trailing, trailingMin, trailingMax)
 	})
 	if err != nil {
 		return err

@@ -218,6 +218,6 @@ func (r *Report) write(sources []*source, path string) error {
 	syscall.Sync() // make the new directory entries durable
 	return disk.Identity{
 		NodeID: self.ID, ClusterID: r.NewClusterID, Shards: old.Shards, Members: []member.Member{self},
-		Complete: true, Auth: old.Auth, ClusterFormat: old.ClusterFormat,
+		GroupsCreated: true, Auth: old.Auth, ClusterFormat: old.ClusterFormat,
 	}.Save(dir)
 }

@@ -93,7 +93,7 @@ func runDenials(ctx context.Context, a *cli.App, c *client.Client, q api.DenialQ
 		if len(list.Denials) == q.Limit {
 			fmt.Fprintln(w, "\nThere may be more. Raise --limit, or narrow the search.")
 		}
-		for _, gap := range describe.Gaps(list) {
+		for _, gap := range describe.DenialGaps(list) {
 			fmt.Fprintf(w, "\n%s\n", gap)
 		}
 	})

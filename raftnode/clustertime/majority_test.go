@@ -2,7 +2,7 @@ package clustertime
 
 import "testing"
 
-func TestAgreeFollowsTheMajorityOfClocks(t *testing.T) {
+func TestTheTimeOfDayFollowsTheMajorityOfClocks(t *testing.T) {
 	for name, c := range map[string]struct {
 		clocks  []int64
 		members int
@@ -23,7 +23,7 @@ func TestAgreeFollowsTheMajorityOfClocks(t *testing.T) {
 		"five nodes, three were heard":    {[]int64{900, 1, 100}, 5, 100},
 		"three nodes, and none was heard": {nil, 3, 100},
 	} {
-		if got := Agree(100, c.clocks, c.members); got != c.want {
+		if got := MajorityTime(100, c.clocks, c.members); got != c.want {
 			t.Errorf("%s: %d, want %d", name, got, c.want)
 		}
 	}
