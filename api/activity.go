@@ -15,7 +15,7 @@ type DenialQuery struct {
 // DenialList is the response to GET /v1/denials.
 type DenialList struct {
 	Denials []Denial `json:"denials"` // newest first
-	// Unrecorded counts the denials that were dropped, because too many arrived at once or a write failed. They
+	// Unrecorded counts the denials that were dropped because too many arrived at once or a write failed. They
 	// match the query's policy and time range, but their keys are unknown.
 	Unrecorded uint64 `json:"unrecorded"`
 	// DeletedBefore is set if a node has deleted records that the query asks for.

@@ -1,6 +1,6 @@
 package api
 
-// Values of enforcement, from mildest to strictest.
+// Values of enforcement, from most lenient to strictest.
 const (
 	EnforcementOff     = "off"     // allow every take and count nothing
 	EnforcementShadow  = "shadow"  // count tokens, but allow every take
@@ -8,7 +8,7 @@ const (
 )
 
 // Enforcement is the cluster-wide enforcement. GET and PUT /v1/cluster/enforcement use it.
-// It can make policies milder, but not stricter.
+// It can relax policies, but not make them stricter.
 type Enforcement struct {
 	Enforcement string `json:"enforcement"`
 

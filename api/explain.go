@@ -1,6 +1,6 @@
 package api
 
-// ExplainRequest is the body of POST /v1/explain. It describes a take, which is not carried out.
+// ExplainRequest is the body of POST /v1/explain. It describes a take without performing it.
 type ExplainRequest struct {
 	Policy    string `json:"policy"`
 	Key       string `json:"key"`
@@ -17,7 +17,7 @@ type Explanation struct {
 
 	Override *Override `json:"override"` // the override that applies to the key, or null
 
-	Enforcement        string `json:"enforcement"`         // in effect: the milder of the next two
+	Enforcement        string `json:"enforcement"`         // in effect: the more lenient of the next two
 	PolicyEnforcement  string `json:"policy_enforcement"`  // from the policy
 	ClusterEnforcement string `json:"cluster_enforcement"` // cluster-wide
 

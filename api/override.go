@@ -35,8 +35,8 @@ type OverrideList struct {
 	After     string     `json:"after,omitempty"` // if not empty, get the next page with ?after=
 }
 
-// CheckNote returns an [InvalidRequest] problem if a reason or an author's name is invalid. The message
-// refers to the text by the name in what.
+// CheckNote returns an [InvalidRequest] problem if a reason or an author's name is invalid. The what argument names
+// the field in the message.
 func CheckNote(what, text string) error {
 	if len(text) > MaxReason {
 		return NewProblem(InvalidRequest, "%s has %d bytes; the maximum is %d", what, len(text), MaxReason)

@@ -23,7 +23,7 @@ type Policy struct {
 	HotKeys      []string `json:"hot_keys,omitempty"`      // auto: keys to lease from the first take on
 
 	// OnUnavailableFor is how long open and local apply after the last contact with the store.
-	// Then they become closed. 0 means no limit.
+	// After that, closed applies. 0 means no limit.
 	OnUnavailableFor Duration `json:"on_unavailable_for,omitempty"`
 
 	// Headers lists additional headers in responses to JSON takes. "x-ratelimit" adds
@@ -78,7 +78,7 @@ type Limit struct {
 // Duration is a duration that is written as a string, such as "1s" or "month".
 type Duration time.Duration
 
-// Month is one calendar month. Only the [Limit.Per] of a fixed window can have it.
+// Month is one calendar month. Only the [Limit.Per] of a fixed window can use it.
 const Month Duration = math.MinInt64
 
 // String returns the shortest form: "24h", not "24h0m0s".

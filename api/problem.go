@@ -40,7 +40,7 @@ const (
 	PermitRequired       Code = "permit-required"
 )
 
-// Outcome is the effect of a failed request.
+// Outcome says whether a failed request took effect.
 type Outcome string
 
 const (

@@ -65,7 +65,7 @@ const (
 	SourceLocal = "local"
 	SourceOff   = "off" // enforcement is off
 
-	SourceOverflow = "overflow" // the store, from a bucket that many keys share, for lack of room for a new one
+	SourceOverflow = "overflow" // the store, using a shared bucket because it had no room for a new one
 )
 
 // LimitState is the state of one limit of a bucket.

@@ -23,7 +23,7 @@ const (
 // Roles lists the roles that a token can have.
 var Roles = []Role{RoleTake, RoleMetrics, RoleRead, RoleWrite, RoleAdmin}
 
-// TokenPrefix is the beginning of every token that the server creates.
+// TokenPrefix is the prefix of every token that the server creates.
 const TokenPrefix = "rls_"
 
 // Token describes a token without its secret.

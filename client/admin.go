@@ -52,7 +52,7 @@ func (c *Client) Denials(ctx context.Context, q api.DenialQuery) (api.DenialList
 const slowAttemptTimeout = 6 * time.Second
 
 // Transfer moves the leadership of a shard to the given node. If to is empty, it picks the least loaded node.
-// Shard 0 is the catalog. It returns the new leader once it is ready.
+// Shard 0 is the catalog. Transfer returns the new leader once that node is ready.
 func (c *Client) Transfer(ctx context.Context, shard uint32, to string) (leader string, err error) {
 	req := newJSONRequest(http.MethodPost, fmt.Sprintf("/v1/cluster/shards/%d/transfer", shard))
 	req.JSON, req.timeout = api.TransferRequest{To: to}, slowAttemptTimeout
@@ -60,7 +60,7 @@ func (c *Client) Transfer(ctx context.Context, shard uint32, to string) (leader 
 	return answer.Leader, err
 }
 
-// Drain moves all leaderships away from a node. It won't lead again until it is restarted, but it
+// Drain makes a node hand over every shard that it leads. The node won't lead again until it is restarted, but it
 // keeps serving requests. Drain returns the cluster as that node then sees it.
 func (c *Client) Drain(ctx context.Context, id string) (api.Cluster, error) {
 	before, err := c.Cluster(ctx)
@@ -100,7 +100,7 @@ func (c *Client) RemoveMember(ctx context.Context, id string) (api.Cluster, erro
 	return fetchJSON[api.Cluster](ctx, c, req)
 }
 
-// ReplaceMember replaces a node that has lost its data with one that has started with the same id and an
+// ReplaceMember replaces a node that has lost its data with a new node, which must be running with the same id and an
 // empty data directory. It returns the cluster.
 func (c *Client) ReplaceMember(ctx context.Context, id string) (api.Cluster, error) {
 	req := newJSONRequest(http.MethodPost, "/v1/cluster/members/"+escapeDots(id)+"/replace")
@@ -139,7 +139,7 @@ func (c *Client) RevokeToken(ctx context.Context, name string) error {
 	return orUnknown(maybeApplied, err, ErrNotFound)
 }
 
-// Auth returns whether requests need a token, and which callers a node has rejected or would reject.
+// Auth reports whether requests need a token, and which callers a node has rejected or would reject.
 func (c *Client) Auth(ctx context.Context) (api.Auth, error) {
 	return getJSON[api.Auth](ctx, c, "/v1/auth")
 }

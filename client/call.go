@@ -20,7 +20,7 @@ type storeCall struct {
 	results []BatchResult // by Item.Index
 	extra   extraResults
 
-	itemBuffer   []sender.Item  // Items are a part of it
+	itemBuffer   []sender.Item  // backing array for Items
 	singleResult [1]BatchResult // the results of sendItem
 }
 
@@ -105,10 +105,10 @@ func (cl *storeCall) connect(ctx context.Context) error {
 	return newError(ErrUnavailable, c.dir.RefreshError(), c.stopReason(ctx))
 }
 
-// recheckInterval is how often a call that has outlasted the client's timeout checks whether it applies now.
+// recheckInterval is how often a call that has outlasted the client's timeout checks whether the timeout now applies.
 const recheckInterval = 100 * time.Millisecond
 
-// wait waits for the call. It stops it when ctx ends or the client's timeout passes. If ctx has a later deadline,
+// wait waits for the call, and stops it when ctx ends or the client's timeout passes. If ctx has a later deadline,
 // the timeout applies only to takes with a failure rule. Any response may bring such a rule, so wait keeps checking.
 func (cl *storeCall) wait(ctx context.Context) {
 	for d := cl.c.timeout - time.Since(cl.start); !cl.Wait(ctx, d); d = recheckInterval {

@@ -32,7 +32,7 @@ func MaxWait(d time.Duration) TakeOption {
 // bucket may go below zero, by at most its burst. The store decides such takes, whatever the policy's mode.
 func Overdraw() TakeOption { return func(it *sender.Item) { it.Overdraw = true } }
 
-// Costs gives limits their own costs, by name. The cost of the call applies to the other limits. The store
+// Costs sets a separate cost for each named limit. The call's own cost applies to the other limits. The store
 // decides such calls, whatever the policy's mode.
 func Costs(costs map[string]int64) TakeOption {
 	return func(it *sender.Item) { it.Costs = wire.NewCosts(costs) }
@@ -76,7 +76,7 @@ func Atomic() BatchOption { return func(c *batchConfig) { c.atomic = true } }
 
 // newItem returns the item for an operation, with options applied.
 func newItem(policy string, op wire.Op, opts []TakeOption) sender.Item {
-	if len(opts) == 0 { // an item that is passed to options has to be on the heap
+	if len(opts) == 0 { // passing an item to an option moves it to the heap
 		return sender.Item{Op: op, Policy: policy}
 	}
 	it := &sender.Item{Op: op, Policy: policy}
@@ -86,7 +86,7 @@ func newItem(policy string, op wire.Op, opts []TakeOption) sender.Item {
 	return *it
 }
 
-// holdOf returns an item's hold. If it has none, it gets one, so that checkItem notices the misplaced option.
+// holdOf returns an item's hold. If there is none, holdOf adds one, so that checkItem notices the misplaced option.
 func holdOf(it *sender.Item) *wire.Hold {
 	if it.Hold == nil {
 		it.Hold = new(wire.Hold)
@@ -116,7 +116,7 @@ func checkItem(it *sender.Item) error {
 	return nil
 }
 
-// isPlainTake reports whether it is a take with no options except [MaxWait] and [Anonymous].
+// isPlainTake reports whether the item is a take with no options except [MaxWait] and [Anonymous].
 func isPlainTake(it *sender.Item) bool {
 	return it.Kind == wire.Take && it.Cost > 0 && membucket.CanDecide(&it.Op) && it.Inline == "" && it.Hold == nil
 }

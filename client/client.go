@@ -15,7 +15,7 @@ import (
 	"github.com/rlstore/rlstore/internal/sender"
 )
 
-// Client is a client of a cluster. It is safe for concurrent use; create one per process.
+// Client talks to an rlstore cluster. It is safe for concurrent use; create one per process.
 type Client struct {
 	config
 	tasks   *background.Group // its context ends with Close

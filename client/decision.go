@@ -23,9 +23,9 @@ type State struct {
 
 	// Mode is the policy's mode: "strict", "leased" or "soft".
 	Mode string
-	// Source says who decided: "store", its "overflow" bucket, or this client with a "lease" or a "soft" bucket. If the
-	// store did not respond, it is the failure rule, "open" or "local". "off" means that the
-	// policy is not enforced.
+	// Source says what made the decision: the store ("store", or "overflow" for a shared overflow bucket), this
+	// client ("lease" or "soft"), or the failure rule ("open" or "local") if the store did not respond. "off" means
+	// that the policy is not enforced.
 	Source string
 	// PolicyRevision is the revision of the policy that was applied.
 	PolicyRevision uint64

@@ -1,4 +1,4 @@
-// Package client is the Go client of rlstore.
+// Package client is the Go client for rlstore.
 //
 //	c, err := client.New([]string{"http://127.0.0.1:8101"})
 //	d, err := c.Take(ctx, "api", "user:42", 1)
@@ -20,7 +20,7 @@
 //     through another node.
 //  3. It retries, and each take is charged only once. Batches are numbered, so the store
 //     recognizes a repeated one and returns the first response again. There is one exception: a
-//     soft bucket may decide a take that has timed out, although the store has charged it.
+//     soft bucket may decide a take that has timed out, even though the store has already charged it.
 //  4. Errors say whether anything was charged. After [ErrOutcomeUnknown], the store may have
 //     applied the call. After any other error, it has not.
 //
@@ -28,7 +28,7 @@
 //
 // # Time
 //
-// The store refills buckets by its own time, so the client's clock has no effect on its decisions. Leases,
+// The store refills buckets by its own time, so the client's clock has no effect on the store's decisions. Leases,
 // soft buckets and local buckets use the client's [Clock], but only to measure elapsed time. Durations in
 // responses count from the moment of the decision. They are not adjusted for network delay.
 //

@@ -125,7 +125,7 @@ func newError(kind, lastErr, stopErr error) *clientError {
 	return e
 }
 
-// failureError returns the error for an item that has got no result.
+// failureError returns the error for an item that has no result.
 func (c *Client) failureError(f *sender.Failure) error {
 	reason := f.Reason
 	if reason != nil && c.tasks.Context().Err() != nil {

@@ -36,8 +36,8 @@ func OnStream(f func(endpoint string)) EventsOption { return func(s *eventStream
 
 // Events returns the events of the cluster as they happen: elections, policy edits, drains, membership
 // changes and usage warnings. It stops when ctx ends or the client is closed; the client's timeout does not
-// apply. If the loop falls behind by more events than a node remembers, it gets an [api.EventSlow], and
-// misses some.
+// apply. If your loop falls behind by more events than a node remembers, it gets an [api.EventSlow] and misses some
+// events.
 //
 // If a stream breaks, the client opens it again and continues after the last event. If it has to
 // use another node, an [api.EventGap] says that events may be missing or repeated.

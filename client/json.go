@@ -72,7 +72,7 @@ func (c *Client) doJSON(ctx context.Context, req *jsonRequest) (maybeApplied boo
 				break
 			}
 		}
-		if req.ChangesNothing() && transport.IsPermanent(failures.Err()) { // no retry can help at any node
+		if req.ChangesNothing() && transport.IsPermanent(failures.Err()) { // retrying won't help on any node
 			return false, requestError(false, failures.Err())
 		}
 		if req.outOfTime(ctx) || backoff.Sleep(ctx, wait.Next(0)) != nil || req.outOfTime(ctx) {
@@ -89,7 +89,7 @@ func (c *Client) doJSON(ctx context.Context, req *jsonRequest) (maybeApplied boo
 	return maybeApplied, timeout
 }
 
-// isProblem reports whether a node has explained err.
+// isProblem reports whether err includes an explanation from a node.
 func isProblem(err error) bool { return errors.As(err, new(*api.Problem)) }
 
 // tryJSON makes one attempt of doJSON.

@@ -31,7 +31,7 @@ type Permit struct {
 }
 
 // Acquire takes a permit from each concurrency limit of the policy, and charges one token to its other
-// limits. If all permits are in use, the result has Allowed false; that is not an error.
+// limits. If all permits are in use, Allowed is false; that is not an error.
 // The options are [Costs], [TTL], [RequestID], [Anonymous] and [Inline].
 //
 // With the [RequestID] of an earlier call, Acquire renews the permit of that call. It fails with

@@ -183,12 +183,12 @@ func IfMatch(revision uint64) PolicyOption {
 	return func(req *jsonRequest) { req.setCondition(revision, false) }
 }
 
-// Author records in the policy's history who makes the change.
+// Author records who made the change in the policy's history.
 func Author(name string) PolicyOption {
 	return func(req *jsonRequest) { req.Header.Set(api.HeaderAuthor, name) }
 }
 
-// Reason records in the policy's history why the change is made.
+// Reason records the reason for the change in the policy's history.
 func Reason(text string) PolicyOption {
 	return func(req *jsonRequest) {
 		if text != "" {

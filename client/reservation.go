@@ -28,9 +28,9 @@ type Settlement struct {
 }
 
 // Reserve charges cost tokens to key as an estimate. Settle it with [Reservation.Commit] or
-// [Reservation.Cancel]. If there are too few tokens, the reservation has Allowed false; that is not an
-// error. Until it is settled, it also holds a permit of each concurrency limit. The options are [Costs],
-// [TTL], [CancelOnExpiry], [RequestID], [Anonymous] and [Inline].
+// [Reservation.Cancel]. If there are too few tokens, Allowed is false; that is not an error. Until it is settled, a
+// reservation also holds a permit for each concurrency limit. The options are [Costs], [TTL], [CancelOnExpiry],
+// [RequestID], [Anonymous] and [Inline].
 func (c *Client) Reserve(ctx context.Context, policy, key string, cost int64,
 	opts ...TakeOption) (*Reservation, error) {
 	op := wire.Op{Kind: wire.Reserve, Key: key, Cost: cost, Hold: newHold(key)}

@@ -14,7 +14,7 @@ import (
 )
 
 // Take charges cost tokens (1 to 2^53-1) to every limit of key, or to none. If there are too
-// few tokens, the decision has Allowed false; that is not an error.
+// few tokens, Allowed is false; that is not an error.
 //
 // If the policy's mode is leased or soft and there are no options except [MaxWait] and [Anonymous], most
 // takes are decided from memory. If the store does not respond, the policy's on_unavailable decides; see
@@ -36,8 +36,8 @@ func (c *Client) Take(ctx context.Context, policy, key string, cost int64, opts 
 	return d, err
 }
 
-// finishTake decides a take that memory could not decide at once: from a new lease, by the store, or by its
-// failure rule. It sets d.
+// finishTake handles a take that could not be decided from memory right away. A new lease, the store or the failure
+// rule decides it. The result goes into d.
 func (c *Client) finishTake(ctx context.Context, it *sender.Item, local *membucket.Decision, d *Decision) (err error) {
 	start := time.Now()
 	if local.Verdict == membucket.Wait {
@@ -61,7 +61,7 @@ func (c *Client) Peek(ctx context.Context, policy, key string, opts ...TakeOptio
 	return d.State, err
 }
 
-// Explain returns whether a take would be allowed now, and why. It changes nothing. The only useful option is
+// Explain reports whether a take would be allowed now, and why. It changes nothing. The only useful option is
 // [Anonymous].
 func (c *Client) Explain(ctx context.Context, policy, key string, cost int64,
 	opts ...TakeOption) (api.Explanation, error) {

@@ -79,7 +79,7 @@ func (c *Client) decideWithoutStore(ctx context.Context, start time.Time, it *se
 		local = c.memory.Decide(it.Policy, &it.Op, set)
 	}
 	if !local.Final() {
-		outage := c.senders.ForKey(it.Policy, it.Key).Breaker.Outage() // there are routes, because a node has sent set
+		outage := c.senders.ForKey(it.Policy, it.Key).Breaker.Outage() // there are routes, because set came from a node
 		local = c.memory.ApplyFailureRule(it.Policy, &it.Op, set, outage)
 	}
 	switch {

@@ -103,7 +103,7 @@ func (l *Limiter) Reserve() *Reservation { return l.ReserveN(time.Time{}, 1) }
 
 // ReserveN takes n tokens, even if the bucket will only have them later: wait for
 // [Reservation.Delay] before you use them. The reservation is not OK if n exceeds the burst, if
-// the wait would exceed a day, or if the take fails. ReserveN ignores the time.
+// the wait would exceed a day, or if the take fails. ReserveN ignores its time argument.
 func (l *Limiter) ReserveN(_ time.Time, n int) *Reservation {
 	if n <= 0 {
 		return &Reservation{ok: true, cancel: func() {}}

@@ -84,7 +84,7 @@ func (c *PolicyCache) isNew(set *wire.LimitSet) bool {
 	case set.OnUnavailable == wire.FailClosed && set.Mode != wire.ModeSoft:
 		return false // the client never decides by these limits
 	}
-	// The revision shows neither the cluster's enforcement nor whether the limits are those of an override. The
+	// The revision doesn't reflect the cluster's enforcement, or show whether the limits come from an override. The
 	// latest set wins, because nodes send the policy's own limits after those of its overrides.
 	return set.Enforcement != known.Enforcement || !slices.Equal(set.Limits, known.Limits)
 }

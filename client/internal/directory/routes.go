@@ -46,9 +46,9 @@ func (d *Directory) Shard(policy string, op *wire.Op) uint32 {
 
 // target returns where to send a shard's next batch, and whether that node may forward it.
 //
-// Usually it must not. If the node is not the leader, it says at once who is, or that there is none. A node that
-// forwards may instead wait for a leader until the client gives up, and then the client would not know whether
-// the batch was applied. So a node forwards only if the client can't reach the leader itself.
+// Usually it must not. If the node is not the leader, it immediately names the leader or says that there is none. A
+// node that forwards may instead wait for a leader until the client gives up, and then the client would not know
+// whether the batch was applied. So a node forwards only if the client can't reach the leader itself.
 func (d *Directory) target(shard uint32) (_ *transport.Node, forward bool) {
 	leader := d.routes.Load().leaders[shard].node
 	if leader != nil && leader.Healthy() {
@@ -75,7 +75,8 @@ func (d *Directory) Send(ctx context.Context, shard uint32, r sender.Request) (*
 	return nil, err
 }
 
-// maxRedirects is how many redirects a shard gets between two refreshes. Outdated nodes may name each other.
+// maxRedirects is how many redirects to follow for a shard between refreshes. Outdated nodes may redirect to each
+// other.
 const maxRedirects = 3
 
 // Reroute looks for the leader of a shard, after an attempt has failed with err.
@@ -84,7 +85,7 @@ func (d *Directory) Reroute(ctx context.Context, shard uint32, err error) {
 	switch p := api.AsProblem(err); {
 	case p.Code == api.NotLeader && (p.Shard == nil || *p.Shard == shard):
 		if leader, err := d.Member(p.Leader); err == nil {
-			leader.MarkHealthy() // another node says that it works
+			leader.MarkHealthy() // another node vouches for it
 			if redirects := d.setLeader(shard, leader); redirects <= maxRedirects {
 				return
 			}

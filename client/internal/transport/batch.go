@@ -31,7 +31,7 @@ func (n *Node) Send(ctx context.Context, b sender.Request, forward bool) (*wire.
 		return nil, err
 	}
 	defer resp.Body.Close()
-	// The node also offers a stream with an error. But after one, such as a rejected token, it would be of no use.
+	// Error responses offer a stream too, but after an error such as a rejected token, it would be useless.
 	if canStream && resp.StatusCode == http.StatusOK && resp.Header.Get("Upgrade") == wire.StreamProtocol {
 		n.addStream()
 	}

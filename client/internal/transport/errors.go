@@ -123,7 +123,7 @@ func IsPermanent(err error) bool {
 	return errors.As(err, new(*NotANodeError)) || errors.As(err, new(*tlsError))
 }
 
-// Failures summarizes the errors of a request that is sent to one node after the other.
+// Failures summarizes the errors of a request that is sent to each node in turn.
 type Failures struct {
 	Silent []string // base URLs of the nodes whose last attempt got no response
 	err    error
