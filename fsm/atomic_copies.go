@@ -93,7 +93,7 @@ func (cs *bucketCopies) store(m *Machine) {
 	}
 }
 
-// uncount releases the room that load has reserved for new buckets. Those that were stored count by themselves.
+// uncount releases the room that load reserved for new buckets. Storing a bucket counts it separately.
 func (cs *bucketCopies) uncount(m *Machine) {
 	for _, c := range cs.list {
 		if c.countedAs != nil {

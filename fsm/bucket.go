@@ -121,7 +121,7 @@ func (b *bucket) charge(cost price, wait uint64) bool {
 	return ok
 }
 
-// borrow charges a take that may wait for up to maxWaitMS, into debt if necessary.
+// borrow charges a take that may wait for up to maxWaitMS, going into debt if necessary.
 // It returns how long the take must wait, in nanoseconds. If ok is false, the take is denied,
 // and b is unchanged.
 func (b *bucket) borrow(cost price, maxWaitMS int64) (wait uint64, ok bool) {

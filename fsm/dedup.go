@@ -137,7 +137,7 @@ func (d *dedup) expire(now uint64, budget int, sets *internedSets) {
 	}
 }
 
-// replay answers op, which has e's request id, with the remembered result.
+// replay answers op with the result remembered in e. They have the same request id.
 func (e *dedupEntry) replay(op *operation, res *result) opError {
 	if fingerprint, _ := readDedupRecord(wire.NewReader([]byte(e.record)), res); fingerprint != op.fingerprint() {
 		return opError{api.RequestIDReused,

@@ -63,6 +63,6 @@
 //	sweep.go           when buckets are deleted
 //	backup_split.go    what a backup keeps; backup_restore.go says how it is restored
 //
-// A snapshot is Raft's copy of one shard, and is loaded. A backup is an operator's copy of the whole cluster, and
-// is restored.
+// We "load" a snapshot, which is Raft's copy of one shard. We "restore" a backup, which is an operator's copy of the
+// whole cluster.
 package fsm

@@ -188,8 +188,8 @@ func (m *Machine) settle(live *hold, by wire.Kind, cost price) *settledHold {
 // final cost of 500 charges only 180 more, which leaves a debt of 100, so 200 are committed.
 //
 // If all limits have the same cost, the one with the least credit caps the charge for all. With per-limit costs,
-// each is capped by itself, and ended describes the limit with the highest estimate, or in a tie the one that
-// changed most.
+// each is capped separately, and ended describes the limit with the highest estimate. In a tie, it describes the one
+// that changed most.
 func (m *Machine) settleReservation(h *hold, final price, ended *settledHold) {
 	ended.committed = h.cost
 	uniform := h.costs == "" && final.named == ""

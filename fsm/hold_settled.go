@@ -16,7 +16,7 @@ type settledHold struct {
 	by          wire.Kind // a commit, cancel or release, even if it expired
 	expired     bool
 	fingerprint uint64  // fingerprint of the operation that made it
-	finalPrice  priceID // that the commit asked for
+	finalPrice  priceID // the price that the commit asked for
 	at          uint64  // stamp
 	caller      uint64  // who made it
 

@@ -104,7 +104,7 @@ func (b *bucketHolds) remove(h *hold) {
 	switch sorted := b.sortedList(h); {
 	case sorted == nil:
 		b.others.Remove(h.element)
-	case (*sorted)[0] == h: // holds usually end in order, and this way the others needn't move
+	case (*sorted)[0] == h: // holds usually end in order, and this avoids moving the others
 		(*sorted)[0] = nil
 		*sorted = (*sorted)[1:]
 	default:
@@ -202,7 +202,7 @@ func (hs *holdStore) count(h *hold, b *bucketHolds, delta int) {
 	}
 }
 
-// renew replaces a permit or a reservation with one that has another expiry.
+// renew replaces a permit or a reservation with one that has a new expiry.
 func (hs *holdStore) renew(h *hold, expires uint64, sets *internedSets) {
 	hs.remove(h, sets)
 	renewed := *h

@@ -21,7 +21,7 @@ import (
 // When a lease is settled, unspent tokens go back to the current window, because they counted
 // there. When it expires, nothing comes back.
 //
-// A lease counts exactly until it expires, even if it is removed later. To achieve this, a bucket is
+// A lease stops counting the moment it expires, even if it is removed later. To achieve this, a bucket is
 // advanced from one expiry to the next.
 //
 // If a bucket has leases, a take can't wait for a later window, because nobody knows yet how much will be

@@ -35,8 +35,8 @@ type effects struct {
 	events     []api.Event // warnings, for [Applied]
 }
 
-// buffers is memory that Apply reuses, to save allocations. Only the function next to a field reads it from
-// here; others get it as an argument.
+// buffers is memory that Apply reuses, to save allocations. Each field's comment names the only function that
+// accesses it directly; others get it as an argument.
 type buffers struct {
 	entry  opsEntry                     // applyOps
 	reply  replyWriter                  // applyBatch
@@ -63,7 +63,7 @@ type Options struct {
 	Observer   Observer // may be nil
 }
 
-// Observer learns what depends on a shard's memory, and so doesn't show in its replies. Apply calls it.
+// Observer is told about events that depend on a shard's memory and so don't show in its replies. Apply calls it.
 type Observer interface {
 	// Swept reports that the sweep has deleted a bucket. set is encoded. Both arguments are valid only during the call.
 	Swept(set []byte, key string)

@@ -98,11 +98,11 @@ func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
 	return opError{}
 }
 
-// replayOrAdmit decides whether a valid operation goes on to its bucket. A retry doesn't: its original
-// result goes into res, marked as a duplicate.
+// replayOrAdmit decides whether a valid operation goes on to its bucket. A retry stops here: its original result goes
+// into res, marked as a duplicate.
 //
-// A new request id must fit into the caller's quota, together with *idBytes. That is the size of the ids that an
-// atomic batch has admitted but not stored yet. replayOrAdmit adds the new id to it.
+// *idBytes is the size of the ids that an atomic batch has admitted but not stored yet. A new request id must fit in
+// the caller's quota along with those, and replayOrAdmit adds its size to *idBytes.
 func (m *Machine) replayOrAdmit(op *operation, res *result, idBytes *int) opError {
 	if op.RequestID != "" {
 		if first := m.dedup.find(op, m.stamp); first != nil {
@@ -178,7 +178,7 @@ func (m *Machine) StalePeek(op wire.Op, ps *policy.Resolved) []byte {
 	default:
 		sets = [][]byte{res.set.inReply}
 	}
-	// A replyWriter would change the sets, which the read lock doesn't allow.
+	// Don't use a replyWriter: it modifies the sets, and we only hold the read lock.
 	reply := wire.BeginReply(nil, 1, m.commit(0))
 	reply = wire.AppendResult(reply, &res.Result)
 	return wire.FinishReply(reply, 0, sets)

@@ -10,12 +10,12 @@ import (
 )
 
 // Two settings bound the memory for buckets: each policy's MaxKeys, and the cluster's bucket memory (see
-// [EncodeMemory]). A shard's share of both is proportional to the number of slots it owns. If there is no room for
+// [EncodeMemory]). A shard's share of each is proportional to the number of slots it owns. If there is no room for
 // a new key's bucket, the key shares an overflow bucket with others.
 //
 //   - A policy stops growing once it uses as much memory as remains free, so there is always room for
 //     other policies. Existing buckets stay, even if a limit is lowered.
-//   - If a policy has a pool, all its keys are in one shard, which gets the whole of MaxKeys.
+//   - If a policy has a pool, all its keys are in one shard, which gets all of MaxKeys.
 //   - A policy has 1,024 overflow buckets for each distinct list of limits, because an override
 //     must not change the limits of other keys. The hash of a key decides which one it uses.
 //   - Overflow buckets are ordinary buckets with a reserved key. They count toward memory but not toward
@@ -24,8 +24,8 @@ import (
 // All inline and external limits count as one policy. Callers can invent any number of them, and each needs memory
 // for its set and its overflow buckets. So two more rules apply, and operations that break them fail:
 //
-//   - Once these limits use three times the free memory, they get no more overflow buckets.
-//   - Once their sets alone use more than the free memory, an existing bucket can't switch to other limits.
+//   - Once these limits use three times as much memory as remains free, they get no more overflow buckets.
+//   - Once their sets alone use more memory than remains free, an existing bucket can't switch to other limits.
 
 // loadOverflow loads the bucket that op must use if there is no room for a new one.
 func (m *Machine) loadOverflow(b *bucket, op *operation) {
@@ -39,7 +39,8 @@ func (m *Machine) loadOverflow(b *bucket, op *operation) {
 	}
 }
 
-// usage counts the buckets of a policy. It is part of the state, but follows from the buckets, so snapshots omit it.
+// usage counts the buckets of a policy. It is part of the state, but can be derived from the buckets, so snapshots
+// omit it.
 type usage struct {
 	sets  int // interned sets of the policy
 	keys  int // buckets, excluding overflow and pool buckets

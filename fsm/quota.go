@@ -6,9 +6,9 @@ import (
 
 // A shard keeps records for its callers: live holds, and three kinds of answers for retries.
 //
-//   - [dedup] has the result of one operation, by its request id.
-//   - [settledHold] has how a hold ended, by its id. It may have ended without an operation.
-//   - [session] has the reply to a whole batch, until the client acknowledges it.
+//   - [dedup] stores the result of one operation, by its request id.
+//   - [settledHold] stores how a hold ended, by its id. It may have ended without an operation.
+//   - [session] stores the reply to a whole batch, until the client acknowledges it.
 //
 // Without its record, a retry could be charged twice, so no record is removed before it expires. Instead, the
 // shard rejects a caller's new records once that caller uses as much memory as remains free.

@@ -28,7 +28,7 @@ func expired(stamp, now, window uint64) bool { return now-stamp >= window }
 // sweep checks about budget buckets. It deletes those that are full again and have no holds, because they are
 // equivalent to new ones. It goes in the order of their hashes, and its position is part of the state. How far it
 // goes depends only on the entry and on the number of buckets, not on the layout in memory.
-// So all replicas delete the same buckets with the same entry.
+// So all replicas delete the same buckets at the same entry.
 //
 // The sweep checks four buckets for each new one, so it completes a pass before the table has grown by a
 // third. Even if keys are never reused, only about a third of the buckets are waiting to be deleted.

@@ -38,7 +38,7 @@
 //	previous*(per-e) + (current+cost)*per <= rate*per
 //
 // For example, the limit is 10 per minute, the previous minute used 10, and 18 seconds have passed. Then 70% of
-// the previous minute still overlap, so 7 tokens count as used and 3 are left.
+// the previous minute still overlaps, so 7 tokens count as used and 3 are left.
 //
 // This is exact if tokens are used evenly. An aligned window never admits more than rate. Any
 // other interval of length per admits less than twice the rate. The worst case is when all tokens

@@ -85,7 +85,7 @@ func (l *Limit) Check(v Level) error {
 	return nil
 }
 
-// Advance moves a level that was last updated at cluster time from forward to the given moment. A refill
+// Advance moves a level forward to the given moment. from is the cluster time of its last update. A refill
 // leaves out leasedTokens.
 func (l *Limit) Advance(v *Level, from uint64, at Moment, leasedTokens int64) {
 	switch l.Algorithm {
@@ -98,8 +98,7 @@ func (l *Limit) Advance(v *Level, from uint64, at Moment, leasedTokens int64) {
 	}
 }
 
-// IsFresh reports whether a level that was last updated at cluster time from has fully recovered by the given
-// moment.
+// IsFresh reports whether a level has fully recovered by the given moment. from is the cluster time of its last update.
 func (l *Limit) IsFresh(v Level, from uint64, at Moment) bool {
 	if l.Algorithm == wire.FixedWindow {
 		return l.isFreshWindow(v, at.Now-from)

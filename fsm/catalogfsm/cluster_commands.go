@@ -33,7 +33,7 @@ func (cmd *Init) apply(v *View, _ uint64) *Result {
 		return &Result{Unchanged: true}
 	}
 	v.ClusterID, v.SlotMap = cmd.ClusterID, cmd.SlotMap
-	v.routes, _ = cmd.SlotMap.Table() // check has seen the error
+	v.routes, _ = cmd.SlotMap.Table() // check has already validated it
 	v.Settings.BucketMemory, v.Format = cmd.BucketMemory, max(1, cmd.Format)
 	return &Result{}
 }

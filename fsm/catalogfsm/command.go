@@ -48,8 +48,8 @@ type command interface {
 }
 
 // check returns an error if the catalog can't apply cmd. [Encode] rejects such a command, and [Machine.Apply]
-// stops at it. Old logs must pass, so a command's check must never become stricter. Rules that may change,
-// such as the bounds of a policy, are for whoever makes the command.
+// stops at it. Old logs must pass, so a command's check must never become stricter. Whoever creates the command must
+// enforce the rules that may change, such as the bounds of a policy.
 func check(cmd command) error {
 	if c, ok := cmd.(interface{ check() error }); ok {
 		return c.check()

@@ -9,7 +9,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Traffic returns the takes that callers of this node have asked for.
+// Traffic returns the counts of takes that this node's callers have requested.
 func (l *Limiter) Traffic() *activity.Traffic { return &l.traffic }
 
 // Top returns this node's busiest keys and callers. by is [api.TopDenied] or [api.TopTaken].
@@ -48,7 +48,7 @@ func decisions(b *wire.Batch, reply []byte) iter.Seq[api.TopKey] {
 	}
 }
 
-// recordDenials records the denials in a reply. During a flood, it only passes on their counts, which are
+// recordDenials records the denials in a reply. During a flood, it records only how many there were. counts is
 // indexed by limit set and result.
 func (l *Limiter) recordDenials(now time.Time, caller api.Caller, b *wire.Batch, reply []byte,
 	sets []wire.LimitSet, counts [][len(resultNames)]int) {

@@ -18,7 +18,8 @@
 //
 // The other files:
 //
-//   - own_batches.go connects package sender, which gets the tokens for memory.go and probes shards that are down.
+//   - own_batches.go connects the limiter to package sender, which fetches tokens for memory.go and probes shards
+//     that are down.
 //   - hot.go finds the keys that need leases in auto mode.
 //   - metrics.go, soft_metrics.go and activity.go record the results.
 //

@@ -25,8 +25,8 @@ const (
 	maxCounted = 8192
 )
 
-// hotKeys tracks the hot keys of policies in auto mode. Takes of hot keys are leased. A shard's leader
-// detects them, and other nodes learn them from its replies.
+// hotKeys tracks the hot keys of policies in auto mode. Takes of hot keys are leased. A shard's leader detects hot
+// keys, and other nodes learn about them from its replies.
 type hotKeys struct {
 	mu            sync.Mutex // guards the fields below
 	keys          map[bucketID]*hotKey

@@ -55,7 +55,7 @@ type Limiter struct {
 	// For decisions without a shard.
 	memory  *membucket.Table // leases and buckets for callers without a session; the Go client has its own
 	hot     hotKeys
-	senders *sender.Senders // for lease requests and syncs; they also have the breakers
+	senders *sender.Senders // for lease requests and syncs; they also own the breakers
 	tasks   *background.Group
 
 	// Records of what was decided.

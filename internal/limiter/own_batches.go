@@ -21,7 +21,7 @@ func (l *Limiter) newSenders() *sender.Senders {
 
 // ownBatches implements [sender.Cluster]. It passes the node's own batches through its limiter.
 //
-// To the sender, the limiter's short retries are one attempt, just as they are to the Go client.
+// The sender sees the limiter's short retries as one attempt, just as the Go client does.
 type ownBatches struct{ l *Limiter }
 
 func (o ownBatches) Shard(policy string, op *wire.Op) uint32 {

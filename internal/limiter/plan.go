@@ -19,7 +19,7 @@ type plan struct {
 	sets      []*policy.Resolved // the limits of batch.Policies; nil if the name or the limits are invalid
 	items     []plannedOp        // one for each operation
 
-	overridden []*policy.Resolved // those of sets that an override replaces for some operation
+	overridden []*policy.Resolved // the sets that an override replaces for at least one operation
 
 	parts           []*batchPart // for the shards
 	whole           bool         // parts[0] is the entire batch, in order
@@ -50,8 +50,8 @@ type plannedOp struct {
 
 func (it *plannedOp) forShard() bool { return it.problem == nil && !it.off && !it.fromMemory }
 
-// makePlan checks b, decides what it can from memory, and splits the rest by shard. Takes from memory are charged
-// here, unless it returns an error.
+// makePlan checks b, decides what it can from memory, and splits the rest by shard. It charges the takes from memory,
+// unless it returns an error.
 //
 // The kind of batch determines who may decide instead of a shard. The first row that matches applies.
 //
@@ -123,8 +123,8 @@ func (pl *plan) markFailureRules() {
 	}
 }
 
-// leaseHotKeys switches the operations on hot keys to leased mode. It also switches every lease request, because
-// the sender may consider a key hot that this node doesn't.
+// leaseHotKeys switches the operations on hot keys to leased mode. It also switches every lease request, because the
+// sender may consider a key hot even if this node doesn't.
 func (l *Limiter) leaseHotKeys(pl *plan) {
 	if !slices.ContainsFunc(pl.sets, isAuto) {
 		return

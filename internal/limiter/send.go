@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// defaultTimeout is for callers whose context has no deadline. It is longer than a few
-	// elections, so requests fail at once if a shard has had no leader for that long.
+	// defaultTimeout is for callers whose context has no deadline. It is long enough for a few elections. If a shard
+	// has had no leader for that long, requests fail at once.
 	defaultTimeout = 5 * time.Second
 
 	// The wait between attempts starts short, because the leader may have just changed. It

@@ -35,7 +35,7 @@ type Shards interface {
 	// while that queue is long.
 	Waiting(shard uint32) int
 	// StalePeek answers one peek from this node's own replica. age is the time since this node last heard from
-	// the shard's leader. The answer may lack takes that are newer than that.
+	// the shard's leader. The answer may not include takes made since then.
 	StalePeek(shard uint32, op wire.Op, set *policy.Resolved) (reply []byte, age time.Duration, err error)
 }
 

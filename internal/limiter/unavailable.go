@@ -56,8 +56,8 @@ func ruleTimeoutWithin(ctx context.Context) time.Duration {
 	return ruleTimeout
 }
 
-// applyFailureRules decides the operations that were left to their failure rules. Those that no rule decides keep
-// the error of their part.
+// applyFailureRules decides the operations that were left to their failure rules. If no rule decides an operation, it
+// keeps its part's error.
 func (l *Limiter) applyFailureRules(pl *plan) {
 	if !slices.ContainsFunc(pl.parts, func(part *batchPart) bool { return part.leftToRules }) {
 		return
@@ -72,8 +72,8 @@ func (l *Limiter) applyFailureRules(pl *plan) {
 	}
 }
 
-// attachOverridden adds a policy's own limits to a shard's reply for the Go client, if the reply has those of an
-// override. In an outage, the client gives the last limits that it has seen to all new keys of the policy.
+// attachOverridden adds a policy's own limits to a shard's reply for the Go client, if the reply contains an
+// override's limits. In an outage, the client applies the last limits it saw to all new keys of the policy.
 func (pl *plan) attachOverridden(reply []byte) []byte {
 	if pl.batch.Session.Seq == 0 || len(pl.parts) == 0 || pl.parts[0].err != nil {
 		return reply

@@ -12,8 +12,8 @@ import (
 // bucket holds the limits of a policy for one key in this process, for soft mode and for the "local" failure rule.
 //
 // Takes spend from the allowance in its fast path. When that is empty or old, the next take refills the levels,
-// charges them what was spent, and puts all their tokens into a new allowance. Refilling comes first, so an
-// allowance never admits more than the levels would.
+// subtracts what was spent, and puts all their tokens into a new allowance. Refilling comes first, so an allowance
+// never admits more than the levels would.
 type bucket struct {
 	source wire.Source // wire.FromSoft or wire.FromLocal
 	fast   *fastPath
@@ -57,7 +57,7 @@ func (b *bucket) take(now, cost int64) Decision {
 	return b.newAllowance(now, cost)
 }
 
-// waitIfDenied allows a take that d has denied, if the bucket will have its tokens within op.MaxWaitMS. It charges
+// waitIfDenied overturns the denial in d if the bucket will have the take's tokens within op.MaxWaitMS. It charges
 // them now, so later takes wait longer.
 func (b *bucket) waitIfDenied(now int64, op *wire.Op, d Decision) Decision {
 	if d.Verdict != Denied || op.MaxWaitMS == 0 {
@@ -69,7 +69,7 @@ func (b *bucket) waitIfDenied(now int64, op *wire.Op, d Decision) Decision {
 		return d
 	}
 	b.advance(now)
-	wait, binding := b.timeUntil(now, op.Cost) // other takes may have come since d
+	wait, binding := b.timeUntil(now, op.Cost) // other takes may have arrived since d was decided
 	if wait > fromMillis(op.MaxWaitMS) {
 		return d
 	}
@@ -100,7 +100,7 @@ func (b *bucket) peek(now, cost int64) Decision {
 	return b.newAllowance(now, 0)
 }
 
-// advance closes the allowance, refills the levels, and charges them what was spent. b.mu is held.
+// advance closes the allowance, refills the levels, and subtracts what was spent. b.mu is held.
 func (b *bucket) advance(now int64) {
 	now = max(now, b.refilledAt)
 	var spent int64
@@ -224,8 +224,7 @@ func (b *bucket) update(now, asked int64, state *StoreState) {
 	}
 }
 
-// refund returns tokens that were spent here. It returns false if the store has already been
-// told about them.
+// refund returns tokens that were spent here. It returns false if they were already reported to the store.
 func (b *bucket) refund(now, tokens int64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -30,7 +30,7 @@ var processStart = time.Now()
 // machineClock is the monotonic clock plus the time spent suspended. The monotonic clock itself stops while
 // the machine is suspended.
 //
-// The kernel knows that time, but a system call takes longer than a take from memory. So
+// The kernel knows the time spent suspended, but a system call takes longer than a take from memory. So
 // the clock asks the kernel only if the wall clock has jumped, as it does when a machine
 // resumes. It looks for a jump at most once per maxGap, because reading both clocks takes
 // twice as long as reading one.

@@ -68,7 +68,8 @@ func (t *Table) newState(set *wire.LimitSet, res *wire.Result) *StoreState {
 	return s
 }
 
-// CanDecide reports whether a lease or a soft bucket can decide op. Only the store handles these options.
+// CanDecide reports whether a lease or a soft bucket can decide op. Only the store can handle the options that it
+// checks for.
 func CanDecide(op *wire.Op) bool { return op.RequestID == "" && !op.Overdraw && op.Costs == "" }
 
 // TakeIfKnown decides a take from a lease or a soft bucket, if [Table.Learn] has seen the key. Tokens are
@@ -82,7 +83,7 @@ func (t *Table) TakeIfKnown(policy, key string, cost int64) Decision {
 }
 
 // Decide is like TakeIfKnown, but adds an unknown key with the given limits. A soft bucket also answers peeks,
-// and lets takes wait. Only the store can serve the takes of all processes in turn, so ask it first for those.
+// and lets takes wait. For takes that must wait, ask the store first: only it can serve all processes in turn.
 func (t *Table) Decide(policy string, op *wire.Op, set *wire.LimitSet) Decision {
 	if mode, ok := t.modeOf(set); !ok || mode == wire.ModeStrict || !CanDecide(op) {
 		return Decision{Verdict: Undecided}
@@ -172,7 +173,7 @@ func (t *Table) Refund(policy, key, source string, tokens int64) bool {
 }
 
 // Learn records the store's answer to an operation that was not part of a [StoreRequest]. That is how the table
-// finds new keys and edited policies. It keeps neither set nor res, and sends nothing.
+// finds new keys and edited policies. It doesn't retain set or res, and sends nothing.
 func (t *Table) Learn(policy string, op *wire.Op, set *wire.LimitSet, res *wire.Result) {
 	if res.Duplicate || op.Kind.ActsOnHold() {
 		return

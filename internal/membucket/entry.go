@@ -85,7 +85,7 @@ func (e *entry) refund(now, tokens int64) bool {
 	return false
 }
 
-// learn records an answer from the store that the entry has not asked for.
+// learn records the store's answer to a request that did not come from this entry.
 func (e *entry) learn(now int64, set *wire.LimitSet, res *wire.Result) {
 	if !e.matchesPolicy(set) {
 		e.retire(now)

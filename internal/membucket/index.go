@@ -6,7 +6,7 @@ import (
 )
 
 // index finds entries by policy and key. It is a hash table whose chains are linked by entry.next. Readers
-// need no lock; writers hold Table.mu. With a sync.Map, a take from a lease needs a third more instructions.
+// need no lock; writers hold Table.mu. With a sync.Map, a take from a lease would need a third more instructions.
 type index struct {
 	chains [8192]atomic.Pointer[entry]
 	count  atomic.Int64

@@ -25,7 +25,7 @@ import (
 type leasedState struct {
 	demand     demand
 	lastLeft   int64        // tokens left in the allowance at the last check
-	unreported []endedLease // the store does not know yet what was spent from them
+	unreported []endedLease // leases whose spending the store doesn't know about yet
 	reporting  int          // requests under way that only report leases that have ended
 }
 
@@ -68,7 +68,7 @@ func (e *entry) takeLeased(now, cost int64) Decision {
 	return Decision{Verdict: Wait, request: e.pending, cost: cost}
 }
 
-// renew requests the next lease because an allowance runs low. It does so only once for each.
+// renew requests the next lease when an allowance runs low, at most once per allowance.
 func (e *entry) renew(now int64, a *allowance) {
 	if !a.renewed.CompareAndSwap(false, true) {
 		return

@@ -80,8 +80,8 @@ func (v *level) charge(l *wire.Limit, now, tokens int64) {
 	v.tokens = max(v.tokens-tokens, minTokens)
 }
 
-// chargeAfter charges a take that waits first. A window charges it to the window in which the wait ends, and
-// drops what is left in earlier ones.
+// chargeAfter charges a take that has to wait. With a window limit, the charge goes to the window in which the wait
+// ends, and tokens left in earlier windows are dropped.
 func (v *level) chargeAfter(l *wire.Limit, now, wait, tokens int64) {
 	if isWindow(l) {
 		v.end = cmp.Or(v.end, now+period(l))

@@ -14,7 +14,7 @@ import (
 type StoreRequest struct {
 	Policy string
 	Ops    []wire.Op
-	Final  bool // its key's entry has ended, so if it fails, no later request reports its tokens
+	Final  bool // the key's entry has ended; if this request fails, no later one reports its tokens
 
 	entry       *entry
 	createdAt   int64
@@ -52,8 +52,8 @@ func (e *entry) queuePending(r *StoreRequest) {
 }
 
 // Result records the final result of operation i: the store applied it, or rejected it in a
-// way that a retry would not change. set describes the policy and may be nil. Result keeps
-// neither set nor res. Calls must not overlap.
+// way that a retry would not change. set describes the policy and may be nil. Result doesn't retain set or res. Calls
+// must not overlap.
 func (r *StoreRequest) Result(i int, set *wire.LimitSet, res *wire.Result) {
 	r.answered[i] = true
 	switch {
@@ -71,7 +71,7 @@ func (r *StoreRequest) Result(i int, set *wire.LimitSet, res *wire.Result) {
 	}
 }
 
-// failed reports whether the lease or sync has got no answer.
+// failed reports whether the lease or sync went unanswered.
 func (r *StoreRequest) failed() bool { return !r.answered[r.leaseOrSync] }
 
 // End ends the request. Operations without a result may or may not have been applied.

@@ -16,16 +16,15 @@ const (
 	// twice this time loses some tokens at each sync.
 	minSyncInterval = int64(10 * time.Millisecond)
 
-	// idleSyncs is how many of the policy's intervals may pass without a take. Then the
-	// entry ends if its bucket is full. Otherwise it stays idle until the bucket is full or there
-	// is a take.
+	// idleSyncs is how many sync intervals of the policy may pass without a take. After that, the entry ends if its
+	// bucket is full. Otherwise it stays idle until the bucket is full or there is a take.
 	idleSyncs = 10
 )
 
 // softState is the part of an [entry] that only soft mode uses.
 type softState struct {
 	soft *bucket     // never changes
-	idle atomic.Bool // nobody takes from the bucket, so the next check is when it is full
+	idle atomic.Bool // the bucket is unused, so the next check waits until it is full
 }
 
 // syncInterval returns the nanoseconds between two syncs. e.mu is held.

@@ -25,7 +25,7 @@ type Config struct {
 	Random func() uint64
 }
 
-// maxEntries limits the keys of a table. The store decides the takes of all others.
+// maxEntries limits the number of keys in a table. The store decides takes for any other keys.
 const maxEntries = 1 << 16
 
 // Table holds the keys whose tokens are spent from memory. It is safe for concurrent use.

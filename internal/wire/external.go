@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// InlinePrefix begins the name of every set of limits that comes with a request instead of from the catalog.
+// InlinePrefix is the name prefix for limits that come with a request rather than from the catalog.
 const InlinePrefix = "inline:"
 
 // Envoy and Redis clients define their limits outside the catalog. Their buckets use these policy names.
@@ -28,7 +28,7 @@ func External(policy string, l Limit) string {
 	return string(name)
 }
 
-// IsExternal reports whether a name begins like a result of [External].
+// IsExternal reports whether name has the prefix of a name returned by [External].
 func IsExternal(name string) bool {
 	return strings.HasPrefix(name, EnvoyPolicy+" ") || strings.HasPrefix(name, RedisPolicy+" ")
 }

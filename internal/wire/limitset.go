@@ -95,8 +95,8 @@ func (l *Limit) Window() time.Duration {
 	return time.Duration(min(tokenmath.InflowTime(uint64(l.Rate), uint64(l.PerNS), uint64(l.Burst), 0), math.MaxInt64))
 }
 
-// LimitSet is what decides an operation, as plain numbers: the limits of its policy or of its key's override, and
-// the policy's settings. The code calls it a set.
+// LimitSet holds the rules for deciding an operation, as plain numbers: the limits of the policy or of the key's
+// override, plus the policy's settings. The code calls it a set.
 type LimitSet struct {
 	Policy      string
 	Revision    uint64

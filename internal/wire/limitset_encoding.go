@@ -44,7 +44,7 @@ const (
 )
 
 const (
-	setCountBits = 7 // the number of limits has these bits, and the flags follow
+	setCountBits = 7 // low bits that hold the number of limits; the flags are above them
 	maxSetLimits = 64
 	maxSetMillis = 1 << 40
 )

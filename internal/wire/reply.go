@@ -201,7 +201,7 @@ func FinishReply(dst []byte, start int, sets [][]byte) []byte {
 	return dst
 }
 
-// WithSets returns a copy of a reply with further sets, which no result refers to. If the reply is malformed or
+// WithSets returns a copy of a reply with extra sets that no result refers to. If the reply is malformed or
 // would have too many sets, WithSets returns it unchanged.
 func WithSets(reply []byte, sets [][]byte) []byte {
 	r, err := decodeReply(reply)
