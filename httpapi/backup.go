@@ -11,7 +11,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 )
 
-// Backups saves and restores the data of the cluster. Users know a backup as a snapshot.
+// Backups saves and restores the data of the cluster. In the user-facing API, a backup is called a snapshot.
 type Backups interface {
 	// Save writes the policies and buckets of the whole cluster to w. It returns a problem
 	// or an error from w.

@@ -10,7 +10,7 @@ import (
 	"github.com/rlstore/rlstore/internal/policy"
 )
 
-// edit is what all changes to a policy and its overrides have in common.
+// edit holds the fields common to all changes to a policy or its overrides.
 type edit struct {
 	policy string // from the URL; "" if it has none
 	note   catalogfsm.Note

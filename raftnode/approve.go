@@ -57,7 +57,7 @@ func (n *Node) AddMember(ctx context.Context, name, raftAddr, httpURL string) er
 	return err
 }
 
-// approve adds m to the catalog's group. That single change decides: m then joins the shards by itself, like a
+// approve adds m to the catalog's group. That one change is the approval: m then joins the shards by itself, like a
 // node that needs no approval (join.go). approve waits briefly for that, so that the caller sees the result.
 func (n *Node) approve(ctx context.Context, catalog *group.Catalog, m member.Member) error {
 	if err := catalog.AddMember(ctx, m); err != nil {

@@ -43,7 +43,7 @@ type Node struct {
 	bootstrap *bootstrap.Bootstrap
 
 	unapproved atomic.Bool               // set once the members say that an operator has to approve this node
-	drains     atomic.Int32              // calls of HandOver and Close; a failed Drain takes its call back
+	drains     atomic.Int32              // counts calls to HandOver and Close; a failed Drain undoes its count
 	space      atomic.Pointer[diskSpace] // never nil
 
 	failOnce sync.Once

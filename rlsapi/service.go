@@ -32,7 +32,7 @@ type service struct {
 	*Settings
 	store       adapter.Store
 	config      atomic.Pointer[rules.Config] // nil until a valid configuration is loaded
-	loaded      chan struct{}                // has a value if checkPolicies has not seen config yet
+	loaded      chan struct{}                // signals that checkPolicies has not seen config yet
 	stats       *stats.Stats
 	health      *health.Server
 	tracer      trace.TracerProvider // may be nil

@@ -1,5 +1,6 @@
 // Package oracle is a second implementation of rlstore's state machines, for tests. It is naive and slow, and
-// shares no code with package fsm, so that it doesn't repeat its mistakes. Both decode operations with package wire.
+// shares no code with package fsm, so that it doesn't repeat that package's mistakes. Both decode operations with
+// package wire.
 //
 // [Shard] says whether the replies of a shard's state machine are right. [Catalog] knows the limits of each
 // policy at each revision.

@@ -74,7 +74,7 @@ func (s *Shard) Swept(encodedSet []byte, key string) {
 func (s *Shard) Overflowed(offset uint32) { s.overflowed = append(s.overflowed, offset) }
 
 // Apply applies an entry and returns its operations. It returns an error if the replies to its batches are
-// wrong. The machine must have accepted the entry. After that, the shard's state is unknown.
+// wrong. The machine must have accepted the entry. After an error, the shard's state is unknown.
 func (s *Shard) Apply(index uint64, entry []byte, replies [][]byte) (all []*Place, err error) {
 	e, err := decode(entry, s.sets)
 	if err != nil {

@@ -7,7 +7,7 @@ import (
 )
 
 const (
-	// topKeys is how many keys a sketch keeps for each kind of count, when it has to evict the rest.
+	// topKeys is how many keys a sketch keeps for each kind of count during an eviction.
 	topKeys = 1024
 	// sketchKeys is how many keys a sketch can hold. With short keys, they take about 500 kB.
 	sketchKeys = (kinds + 1) * topKeys

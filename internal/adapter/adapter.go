@@ -14,8 +14,8 @@ import (
 
 // Store decides the requests of an adapter. It is a node's limiter, or the result of [FromClient].
 type Store interface {
-	// Decide returns one result per request. Requests with the same key are applied in order. The exception is a
-	// batch that has only takes: those that are decided from memory come first.
+	// Decide returns one result per request. Requests with the same key are applied in order. There is one exception:
+	// if a batch has only takes, those decided from memory come first.
 	Decide(ctx context.Context, requests []Request) []Result
 }
 

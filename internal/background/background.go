@@ -25,8 +25,8 @@ func NewGroup() *Group {
 // Context returns a context that ends with [Group.Close].
 func (g *Group) Context() context.Context { return g.ctx }
 
-// Go runs f in a goroutine. f must return soon after the context has ended. It runs even if that has
-// happened already, so callers need no special case for a closed group.
+// Go runs f in a goroutine. f must return soon after the context has ended. f runs even if the context has already
+// ended, so callers need no special case for a closed group.
 func (g *Group) Go(f func()) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -37,7 +37,7 @@ func (g *Group) Go(f func()) {
 	g.running.Go(f)
 }
 
-// Close ends the context, and waits for the goroutines that were started until then.
+// Close ends the context, and waits for the goroutines that were started before that.
 func (g *Group) Close() {
 	g.mu.Lock()
 	g.cancel()

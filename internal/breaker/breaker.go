@@ -61,7 +61,7 @@ type Breaker struct {
 	silentSince time.Time     // the earliest start of a failed call
 }
 
-// New returns a closed breaker. Its probes run in tasks, until that is closed.
+// New returns a closed breaker. Its probes run in the tasks group until the group is closed.
 func New(tasks *background.Group, cfg Config) *Breaker {
 	return &Breaker{tasks: tasks, cfg: cfg, lastSuccess: time.Now()}
 }

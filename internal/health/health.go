@@ -1,4 +1,4 @@
-// Package health judges a cluster by its status: whether it works, what is wrong, and what the operator should do.
+// Package health assesses a cluster from its status: whether it works, what is wrong, and what the operator should do.
 package health
 
 import (

@@ -8,8 +8,8 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Resolved is the limit set of one policy at one revision, with what a node derives from it. Many takes share it,
-// so nobody may change it.
+// Resolved is the limit set of one policy at one revision, plus the values that a node derives from it. Many takes
+// share it, so it must not be modified.
 type Resolved struct {
 	wire.LimitSet
 

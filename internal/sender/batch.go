@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// maxItems limits the items in a batch that calls share.
+	// maxItems limits the number of items in a batch shared by several calls.
 	maxItems = 4096
 	// MaxBatchBytes limits the size of the items in a shared batch. It leaves room for the limits, so that
 	// the batch fits in one log entry.
@@ -46,7 +46,7 @@ type state int
 const (
 	ready        state = iota // not sent yet, or refused for now
 	maybeApplied              // sent, and the outcome is unknown
-	notApplied                // final; callers may have been told so, so the batch must not go out any more
+	notApplied                // final; callers may already know, so the batch must never go out again
 )
 
 // begin reports whether the batch may go out. If so, its state becomes maybeApplied.
@@ -100,7 +100,7 @@ func (b *batch) encode(session wire.Session) {
 	out := wire.Batch{Atomic: b.atomic, Session: session, Ops: make([]byte, 0, b.bytes)}
 	type policy struct{ name, inline string }
 	indexes := map[policy]int{} // into out.Policies
-	var last policy             // most items have the same one as the item before
+	var last policy             // most items have the same policy as the previous one
 	var index int
 	for _, p := range b.parts {
 		for _, it := range p.items {
@@ -152,8 +152,8 @@ var errWrongReply = errors.New("the reply does not match the batch")
 // deliver passes the final results of a reply to their calls, and returns how many there were. err is the worst
 // error of the other items, or nil if there are none.
 //
-// If trusted is false, deliver passes on no errors. That is for a retry that a node has answered without asking the
-// shard, because the node doesn't know whether an earlier attempt was applied.
+// If trusted is false, deliver passes on no errors. This applies when a node answers a retry without asking the
+// shard: the node doesn't know whether an earlier attempt was applied.
 func (b *batch) deliver(r *wire.Reply, trusted bool) (delivered int, err error) {
 	if r.N != b.items {
 		return 0, errWrongReply
@@ -184,7 +184,7 @@ func (b *batch) deliver(r *wire.Reply, trusted bool) (delivered int, err error) 
 	return delivered, err
 }
 
-// worse returns the error that determines what happens to a batch with both: an unknown outcome beats a final
+// worse returns whichever error determines what happens to a batch that has both. An unknown outcome beats a final
 // refusal, which beats a temporary one.
 func worse(a error, b *api.Problem) error {
 	if a == nil || isRefusal(a) && (!isRefusal(b) || isFinal(b)) {

@@ -54,8 +54,8 @@ type Call struct {
 	Trace  string // a traceparent, or ""
 
 	// Receive gets each item's final result, which may be an error. set is nil if the result has no limits. Senders
-	// call it concurrently for different items, with their lock held, so it must not block or use them. It must not
-	// retain set or res.
+	// call it concurrently for different items, with their lock held, so it must not block or call back into a
+	// sender. It must not retain set or res.
 	Receive func(it *Item, set *wire.LimitSet, res *wire.Result)
 
 	ignoreBreaker bool // send even if the breaker is open, because no later request would make up for this one
@@ -70,7 +70,7 @@ type Call struct {
 	stopped  error       // if not nil, items are no longer submitted again
 }
 
-// part is the items of a call that go to one shard. Its sender hands it back exactly once, on
+// part holds a call's items for one shard. Its sender hands it back exactly once, on
 // call.returned. Until then, Sender.mu guards batch and failure. Afterwards, the sender doesn't touch its items.
 type part struct {
 	call   *Call

@@ -1,5 +1,5 @@
-// Package sender gets operations to their shards, and applies each at most once. The Go client sends all its
-// operations through it. A node sends its lease requests, syncs and probes.
+// Package sender delivers operations to their shards, and ensures that each is applied at most once. The Go client
+// sends all its operations through it. A node uses it for lease requests, syncs and probes.
 //
 // There is one [Sender] per shard. It collects the operations of concurrent calls in batches, and numbers the
 // batches within a session, so that the shard recognizes a repeated one (docs/decisions/0003).
@@ -22,7 +22,7 @@
 //	ready         notApplied    a caller leaves the encoded batch
 //	maybeApplied  ready         a node refuses the whole batch for now (*)
 //	maybeApplied  notApplied    a node refuses items, or rejects the batch for good (*)
-//	maybeApplied  notApplied    the shard replays its stored reply, and that refuses items
+//	maybeApplied  notApplied    the shard replays its stored reply, which refuses items
 //
 //	(*) only if no earlier attempt has an unknown outcome
 //

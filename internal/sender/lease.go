@@ -25,7 +25,7 @@ func (all *Senders) SendLeaseRequest(req *membucket.StoreRequest) {
 		switch {
 		case c.Wait(context.Background(), backgroundTimeout):
 		case req.Ops[len(req.Ops)-1].Kind == wire.Sync:
-			// Wait for as long as the batch is repeated. If its outcome stayed unknown, the next sync would
+			// Wait for as long as the batch is being retried. If its outcome stayed unknown, the next sync would
 			// charge the same tokens again.
 			c.finish(context.DeadlineExceeded)
 		default:

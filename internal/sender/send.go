@@ -17,7 +17,7 @@ type Request struct {
 	Traces []string // traceparents
 
 	// Begin must be called just before the first byte of Body goes out. It may be called several times, and even
-	// after the attempt has ended. If it returns false, nothing must be sent, and the error is [ErrStopped].
+	// after the attempt has ended. If it returns false, nothing may be sent, and the error is [ErrStopped].
 	Begin func() bool
 }
 

@@ -33,7 +33,7 @@ type Senders struct {
 	Cluster     Cluster
 	Tasks       *background.Group // closing it ends all calls
 	MaxInFlight int               // batches per shard
-	RetryFor    time.Duration     // how long a batch is repeated; must be well below the ten minutes of a session
+	RetryFor    time.Duration     // how long to retry a batch; must be well below a session's ten minutes
 
 	byShard sync.Map // uint32 to *Sender
 }
@@ -64,7 +64,7 @@ func (all *Senders) All() iter.Seq2[uint32, *Sender] {
 
 // Sender sends the operations of one shard. It is safe for concurrent use.
 //
-// It queues batches. A worker is a goroutine that sends one batch after the other, until the queue is empty.
+// It queues batches. A worker is a goroutine that sends one batch after another until the queue is empty.
 type Sender struct {
 	Breaker *breaker.Breaker // says whether the shard responds
 
@@ -145,7 +145,7 @@ func (s *Sender) work() {
 		s.returnParts(b, rejection, reason)
 
 		b.cancel()
-		// Let the callers that have just got their results run first, so that their next takes get into the
+		// Let the callers that just received their results run first, so that their next takes get into the
 		// next batch.
 		runtime.Gosched()
 		s.mu.Lock()
@@ -158,7 +158,7 @@ func (s *Sender) work() {
 // its connection.
 const abandonDelay = 100 * time.Millisecond
 
-// withdraw hands a part back to its call at once, unless that has happened already. cause is why the caller has
+// withdraw immediately hands a part back to its call, unless the call already has it. cause is why the caller has
 // stopped waiting.
 func (s *Sender) withdraw(p *part, cause error) {
 	s.mu.Lock()

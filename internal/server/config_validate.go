@@ -79,8 +79,8 @@ func (v *validator) checkAddresses() {
 	}
 }
 
-// checkAdvertised checks the address at which others reach a port. It defaults to the listen address, so that
-// one may be to blame.
+// checkAdvertised checks the address at which others reach a port. It defaults to the listen address, so the mistake
+// may be in that setting.
 func (v *validator) checkAdvertised(port, listen, advertised string, check func(string) error) {
 	host, _, _ := net.SplitHostPort(listen)
 	switch {

@@ -179,8 +179,8 @@ func retry(ctx context.Context, step func() error) (err error) {
 	return err
 }
 
-// notRestored is the error for a restore that failed while it loaded its chunks. Whatever has become of the last
-// one, nothing was changed.
+// notRestored is the error for a restore that failed while it loaded its chunks. Nothing was changed, whether or not
+// the last chunk arrived.
 func notRestored(err error) error {
 	p := api.AsProblem(err)
 	if p.Outcome == api.Unknown {

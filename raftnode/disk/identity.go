@@ -25,8 +25,8 @@ type Identity struct {
 	Members   []member.Member `json:"members,omitempty"` // their addresses, for the next start
 	// Bootstrap is the new cluster that this node has agreed to start.
 	Bootstrap *member.Plan `json:"bootstrap,omitempty"`
-	// GroupsCreated says that the first configuration of every group is on disk. From then
-	// on, a group without a log has lost it.
+	// GroupsCreated says that the first configuration of every group is on disk. From then on, a missing log means
+	// that it was lost.
 	GroupsCreated bool `json:"complete,omitempty"`
 	// Repairs lists the groups whose files were damaged here, until they are repaired.
 	Repairs []RepairState `json:"lost,omitempty"`

@@ -101,7 +101,7 @@ func (s *Shard) tick() {
 	}
 }
 
-// needsTick reports whether a shard needs an entry although nobody takes. Any entry lets the replicas delete
+// needsTick reports whether a shard needs an entry even though there are no takes. Any entry lets the replicas delete
 // what has expired, and switches them to the cluster's format.
 func needsTick(s fsm.Stats, now uint64, format uint8) bool {
 	mayExpire := s.Buckets > 0 || s.DedupIDs > 0 || s.Sessions > 0 || s.Holds > 0 || s.Settled > 0

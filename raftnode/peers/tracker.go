@@ -174,8 +174,8 @@ func (t *Tracker) NewNodes() []member.Member {
 	})
 }
 
-// addNewNode remembers a new node, unless it could never join. If the list is full, addNewNode evicts a random other
-// entry. Each node asks again every second, so an attacker can't keep it off the list forever.
+// addNewNode remembers a new node, unless it could never join. If the list is full, addNewNode evicts another entry
+// at random. Each node asks again every second, so an attacker can't keep it off the list forever.
 func (t *Tracker) addNewNode(m member.Member) {
 	if r := m.Request(); m.Raft == "" || r.Check() != nil || t.cfg.IsRemoved(m.ID) {
 		return

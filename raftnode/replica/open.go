@@ -20,7 +20,7 @@ import (
 // Open opens a replica's files and starts its Raft. Call Start next.
 //
 // founders lists the members of a new group; it is nil if the node joins an existing one. groupsCreated means
-// that the node has opened all groups before, so a missing log is damage.
+// that the node has opened all groups before, so a missing log counts as damage.
 func Open(cfg Config, founders []member.Member, groupsCreated bool) (_ *Replica, err error) {
 	r := &Replica{
 		cfg: cfg, metrics: newMetrics(cfg.ID), transferring: semaphore.NewWeighted(1),
@@ -149,8 +149,8 @@ func undoPartialBootstrap(store *disk.LogStore, snaps disk.Snapshots) error {
 // alignLogWithSnapshot makes the log and the newest snapshot fit together, as the library expects.
 //
 // It fails with [disk.ErrDamaged] if the snapshot is damaged, or if the log does not continue from there. It
-// empties a log that ends before the snapshot, because later entries would leave a gap. A crash after the node
-// has stored a leader's snapshot can cause that.
+// empties a log that ends before the snapshot, because later entries would leave a gap. Such a log can result from a
+// crash after the node has stored a leader's snapshot.
 func alignLogWithSnapshot(store *disk.LogStore, snaps disk.Snapshots) error {
 	first, errFirst := store.FirstIndex()
 	last, errLast := store.LastIndex()
