@@ -93,8 +93,8 @@ func (t *overrideTable) without(list ...*override) *overrideTable {
 	return t.edit(list, func(m map[string]*override, text string, _ *override) { delete(m, text) })
 }
 
-// edit returns a copy of t after calling change for each override. change gets the override's map and its key in that
-// map.
+// edit returns a copy of t after calling change for each override in list. change gets the override's map and its key
+// in that map.
 func (t *overrideTable) edit(list []*override, change func(map[string]*override, string, *override)) *overrideTable {
 	next := &overrideTable{n: t.n, partitions: t.partitions, lengths: slices.Clone(t.lengths)}
 	copied := map[*overridePartition]bool{}

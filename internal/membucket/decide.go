@@ -68,8 +68,8 @@ func (t *Table) newState(set *wire.LimitSet, res *wire.Result) *StoreState {
 	return s
 }
 
-// CanDecide reports whether a lease or a soft bucket can decide op. Only the store can handle the options that it
-// checks for.
+// CanDecide reports whether a lease or a soft bucket can decide op. Only the store handles request ids, Overdraw and
+// Costs.
 func CanDecide(op *wire.Op) bool { return op.RequestID == "" && !op.Overdraw && op.Costs == "" }
 
 // TakeIfKnown decides a take from a lease or a soft bucket, if [Table.Learn] has seen the key. Tokens are
