@@ -81,7 +81,7 @@ func (n *Node) findNewNode(ctx context.Context, want api.MemberRequest) (m membe
 	}
 	if m, err = n.awaitNodeAt(ctx, want.Raft); err == nil && m.Request() != want {
 		err = api.NewProblem(api.InvalidRequest,
-			"the node at %s has another name or address: it is %s at %s and %s", want.Raft, m.ID, m.Raft, m.HTTP)
+			"the node at %s has a different id or address: it is %s at %s and %s", want.Raft, m.ID, m.Raft, m.HTTP)
 	}
 	return m, err
 }

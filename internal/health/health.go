@@ -55,7 +55,7 @@ func Problems(c *api.Cluster) []string {
 	}
 	if shards := LeaderlessShards(c); len(shards) > 0 {
 		list = append(list, fmt.Sprintf("no leader for %s. An election takes a few seconds; "+
-			"if it takes longer, see the nodes' logs.", describe.And(shards)))
+			"if it takes longer, check the nodes' logs.", describe.And(shards)))
 	}
 	for _, n := range c.Nodes {
 		if Repairing(c, n.ID) {

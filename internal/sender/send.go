@@ -26,7 +26,7 @@ var (
 	ErrStopped = errors.New("a caller has left the batch")
 
 	errMoved          = errors.New("the keys have moved to another shard, which would not recognize a repeated batch")
-	errRetriedTooLong = errors.New("the batch was repeated for too long")
+	errRetriedTooLong = errors.New("the batch was retried for too long")
 )
 
 // send sends a batch, and repeats it for as long as that is safe and may help. If items are left without a result,

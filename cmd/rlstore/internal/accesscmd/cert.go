@@ -24,7 +24,7 @@ func newCertCA(a *cli.App) *cobra.Command {
 		Short: "Create a certificate authority (CA)",
 		Long: `Create a CA for a cluster's certificates in the ca directory. It is valid for ten years.
 
-Nodes and clients only need ca.crt. Whoever has ca.key can create nodes, so keep it off the nodes.`,
+Nodes and clients only need ca.crt. Anyone who has ca.key can add nodes, so keep it off the nodes.`,
 		Example:     `  rlstore cert ca`,
 		Annotations: cli.Offline,
 		Args:        cli.ArgsBetween(0, 0),

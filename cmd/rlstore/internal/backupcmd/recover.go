@@ -24,7 +24,7 @@ func NewRecover(a *cli.App) *cobra.Command {
 of the nodes will never come back. If they are merely down, start them: that way, nothing is lost.
 
 The new cluster starts with one member, which has all policies and buckets from the old
-directory. Changes that only other nodes had are lost. To see what would be recovered, run
+directory. You lose any changes that reached only other nodes. To see what would be recovered, run
 the command without --yes.
 
 The old directory is never changed. For the full procedure, see

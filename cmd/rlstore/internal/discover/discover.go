@@ -110,7 +110,7 @@ func (f *Finder) ask(ctx context.Context, others members) (*Found, error) {
 	return nil, errors.Join(errs...)
 }
 
-var errOtherCluster = errors.New("no node of the cluster responds at this address")
+var errOtherCluster = errors.New("no node from this cluster responds at this address")
 
 // belongsTo reports whether a node of this cluster responds at url. It sends no access token, because a
 // remembered address may belong to another cluster or program by now.
