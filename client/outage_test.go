@@ -70,11 +70,11 @@ func refusedClient(t *testing.T, store *rltest.Store, policy string, problem *ap
 // refusingNode is a node with one policy. Its log fails all batches with problem.
 type refusingNode struct {
 	*memnode.Node
-	set     *policy.Resolved
+	set     *policy.Set
 	problem *api.Problem
 }
 
-func (n refusingNode) Policy(string) (*policy.Resolved, bool) { return n.set, true }
+func (n refusingNode) Policy(string) (*policy.Set, bool) { return n.set, true }
 
 func (n refusingNode) Submit(_ uint32, p *limiter.Proposal) {
 	if p.Claim() {

@@ -99,7 +99,7 @@ func TestARestoredBucketDecidesLikeTheOriginal(t *testing.T) {
 }
 
 // compareBucket checks that a key has the same state in both machines. It returns false if it skipped the key.
-func compareBucket(t *testing.T, original, restored *Machine, s *policy.Resolved, key string) bool {
+func compareBucket(t *testing.T, original, restored *Machine, s *policy.Set, key string) bool {
 	decoded := must(newSet(string(s.Encoded)))
 	hash := decoded.bucketHash(api.Hash(key))
 	where := original.findRecord(decoded, key, hash)
@@ -175,7 +175,7 @@ func TestCountKeysIncludesAnonymousKeysButNoWarnings(t *testing.T) {
 }
 
 func TestAPooledKeyDoesNotWarnAgainAfterARestore(t *testing.T) {
-	s := policy.NewResolved(wire.LimitSet{Policy: "p", Revision: 1, Pool: 1, Limits: []wire.Limit{
+	s := policy.NewSet(wire.LimitSet{Policy: "p", Revision: 1, Pool: 1, Limits: []wire.Limit{
 		{Name: "key", Rate: 10, PerNS: day, Burst: 10, WarnAt: 50},
 		{Name: "pool", Rate: 10, PerNS: day, Burst: 10, WarnAt: 50},
 	}})

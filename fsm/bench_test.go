@@ -30,7 +30,7 @@ func newWorkload(t testing.TB, keys, ops, entries int) *workload {
 		var entry EntryWriter
 		const perCaller = 100
 		for left := ops; left > 0; left -= perCaller {
-			entry.Add(takesOf(min(left, perCaller), 1, func(int) string { return userKey(rnd.IntN(keys)) }), []*policy.Resolved{set})
+			entry.Add(takesOf(min(left, perCaller), 1, func(int) string { return userKey(rnd.IntN(keys)) }), []*policy.Set{set})
 		}
 		w.entries = append(w.entries, entry.Seal(1))
 	}
@@ -63,7 +63,7 @@ func BenchmarkApplyKinds(b *testing.B) {
 	token, fixed, sliding := limit(wire.TokenBucket), limit(wire.FixedWindow), limit(wire.SlidingWindow)
 	for _, bench := range []struct {
 		name  string
-		set   *policy.Resolved
+		set   *policy.Set
 		kinds []wire.Kind
 	}{
 		{"token bucket", setOf(token), []wire.Kind{wire.Take}},

@@ -59,7 +59,7 @@ func TestACorruptBucketIsReplaced(t *testing.T) {
 func TestBucketsKeepTheirTokensWhenTheyGrow(t *testing.T) {
 	const batches, keys = 3, api.MaxBatch
 	r := newRig(t)
-	for taken, set := range []*policy.Resolved{
+	for taken, set := range []*policy.Set{
 		testSet("p", 1, 1, day, 9), testSet("p", 2, 1, day, 9, 1, day, 9), testSet("p", 3, 1, day, 9),
 	} {
 		for n := range batches {

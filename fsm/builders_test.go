@@ -14,18 +14,18 @@ const second = 1_000_000_000
 
 // testSet returns a set of token buckets named a, b and so on. numbers lists the rate, period (in
 // nanoseconds) and burst of each.
-func testSet(name string, revision uint64, numbers ...int64) *policy.Resolved {
+func testSet(name string, revision uint64, numbers ...int64) *policy.Set {
 	info := wire.LimitSet{Policy: name, Revision: revision}
 	for i := 0; i < len(numbers); i += 3 {
 		info.Limits = append(info.Limits, wire.Limit{
 			Name: string(rune('a' + i/3)), Rate: numbers[i], PerNS: numbers[i+1], Burst: numbers[i+2],
 		})
 	}
-	return policy.NewResolved(info)
+	return policy.NewSet(info)
 }
 
-func setOf(limits ...wire.Limit) *policy.Resolved {
-	return policy.NewResolved(wire.LimitSet{Policy: "p", Revision: 1, Limits: limits})
+func setOf(limits ...wire.Limit) *policy.Set {
+	return policy.NewSet(wire.LimitSet{Policy: "p", Revision: 1, Limits: limits})
 }
 
 func batchOf(ops ...wire.Op) *wire.Batch {
@@ -59,7 +59,7 @@ func takesOf(n int, cost int64, key func(i int) string) *wire.Batch {
 	return b
 }
 
-func entryOf(stamp uint64, b *wire.Batch, sets ...*policy.Resolved) []byte {
+func entryOf(stamp uint64, b *wire.Batch, sets ...*policy.Set) []byte {
 	var w EntryWriter
 	w.Add(b, sets)
 	return w.Seal(stamp)

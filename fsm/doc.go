@@ -28,7 +28,7 @@
 //
 //  1. Its time comes from the entries and never goes back. If a stamp is older than the last
 //     one, the machine uses the last one.
-//  2. An operation carries its limits, as a [policy.Resolved]. The machine doesn't store policies. A policy name
+//  2. An operation carries its limits, as a [policy.Set]. The machine doesn't store policies. A policy name
 //     and a key together identify a bucket.
 //  3. A take is charged to all limits of its bucket, or to none. A denied take charges nothing,
 //     unless it sets Overdraw. A peek and a failed operation change nothing.

@@ -83,7 +83,7 @@ func (w *EntryWriter) Reset() {
 // Add adds b as a batch. sets has one set for each of b's policies. Add copies b and doesn't
 // check it: b must come from wire.DecodeBatch or have the same form. A malformed entry stops all
 // replicas of the shard.
-func (w *EntryWriter) Add(b *wire.Batch, sets []*policy.Resolved) {
+func (w *EntryWriter) Add(b *wire.Batch, sets []*policy.Set) {
 	w.batches = b.AppendHeader(w.batches)
 	w.batches = binary.AppendUvarint(w.batches, uint64(len(sets)))
 	for _, s := range sets {
@@ -95,7 +95,7 @@ func (w *EntryWriter) Add(b *wire.Batch, sets []*policy.Resolved) {
 }
 
 // indexOfSet returns the index of s in the table, adding s if necessary.
-func (w *EntryWriter) indexOfSet(s *policy.Resolved) int {
+func (w *EntryWriter) indexOfSet(s *policy.Set) int {
 	if w.index == nil {
 		w.index = map[string]int{}
 	}

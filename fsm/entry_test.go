@@ -78,9 +78,9 @@ func TestTheEntryWriterKeepsEqualSetsOnce(t *testing.T) {
 		w.Reset()
 		var b wire.Batch
 		b.Add(take("k", 1))
-		w.Add(&b, []*policy.Resolved{testSet("p", 1, 1, second, 5)})
+		w.Add(&b, []*policy.Set{testSet("p", 1, 1, second, 5)})
 		one := w.Size()
-		w.Add(&b, []*policy.Resolved{testSet("p", 1, 1, second, 5)})
+		w.Add(&b, []*policy.Set{testSet("p", 1, 1, second, 5)})
 		if grown := w.Size() - one; grown > 16 {
 			t.Fatalf("an equal set and an operation took %d bytes, want at most 16", grown)
 		}
@@ -96,7 +96,7 @@ func TestTheEntryWriterKeepsEqualSetsOnce(t *testing.T) {
 		}
 		keep := bytes.Clone(e)
 		w.Reset()
-		w.Add(&b, []*policy.Resolved{testSet("other", 1, 1, second, 5)})
+		w.Add(&b, []*policy.Set{testSet("other", 1, 1, second, 5)})
 		w.Seal(43)
 		if !bytes.Equal(e, keep) {
 			t.Fatal("a sealed entry changed")

@@ -18,7 +18,7 @@ type holders struct {
 	t    *testing.T
 	r    *rig
 	rand *rand.Rand
-	s    *policy.Resolved
+	s    *policy.Set
 	now  uint64
 	next int // serial number of the next lease
 

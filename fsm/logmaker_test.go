@@ -16,7 +16,7 @@ type logMaker struct {
 	*rand.Rand
 	now      uint64
 	revision uint64
-	sets     []*policy.Resolved
+	sets     []*policy.Set
 	keys     int
 	large    bool // numbers near their bounds
 	seqs     [4]uint64
@@ -108,7 +108,7 @@ func (l *logMaker) editPolicy() {
 			n.PerNS, info.Zone = 0, []api.ZoneShift{{0, 3600}, {1_000_000, 7200}}
 		}
 	}
-	l.sets[i] = policy.NewResolved(info)
+	l.sets[i] = policy.NewSet(info)
 	if (l.IntN(4) == 0) != (i == permitSet) {
 		l.sets[i] = withConcurrency(l.sets[i], 1+l.Int64N(5))
 	}
@@ -147,22 +147,22 @@ func (l *logMaker) cost() int64 {
 
 // withConcurrency adds a concurrency limit to a set. At another revision, the same name may belong to a different
 // kind of limit.
-func withConcurrency(s *policy.Resolved, permits int64) *policy.Resolved {
+func withConcurrency(s *policy.Set, permits int64) *policy.Set {
 	info := s.LimitSet
 	name := []string{"", "b", "permits"}[min(len(info.Limits), 2)]
 	info.Limits = append(slices.Clip(info.Limits), wire.Limit{Name: name, Algorithm: wire.Concurrency, Burst: permits})
-	return policy.NewResolved(info)
+	return policy.NewSet(info)
 }
 
 // withPool adds a pool with the rate, per and burst in numbers.
-func withPool(s *policy.Resolved, numbers ...int64) *policy.Resolved {
+func withPool(s *policy.Set, numbers ...int64) *policy.Set {
 	info := s.LimitSet
 	info.Pool = 1
 	info.Limits = append(slices.Clip(info.Limits), wire.Limit{Name: "pool", Rate: numbers[0], PerNS: numbers[1], Burst: numbers[2]})
-	return policy.NewResolved(info)
+	return policy.NewSet(info)
 }
 
-func (l *logMaker) batch() (*wire.Batch, []*policy.Resolved) {
+func (l *logMaker) batch() (*wire.Batch, []*policy.Set) {
 	b := &wire.Batch{Atomic: l.IntN(5) == 0, CallerID: l.Uint64N(4)}
 	if l.IntN(4) == 0 {
 		i := l.IntN(len(l.seqs))

@@ -165,7 +165,7 @@ func errExceedsBurst(cost, burst int64, s *limitSet) opError {
 // StalePeek answers a peek without the log. The answer is as of the last entry that this
 // replica has applied. ps is the caller's version of the limits. StalePeek may be called from any
 // goroutine, and returns a reply with one result. It ignores op.Cost and reports the wait for one token.
-func (m *Machine) StalePeek(op wire.Op, ps *policy.Resolved) []byte {
+func (m *Machine) StalePeek(op wire.Op, ps *policy.Set) []byte {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	var res result
@@ -185,7 +185,7 @@ func (m *Machine) StalePeek(op wire.Op, ps *policy.Resolved) []byte {
 }
 
 // peek must not write to m, not even to its buffers, because it runs under the read lock.
-func (m *Machine) peek(op *operation, ps *policy.Resolved, res *result) opError {
+func (m *Machine) peek(op *operation, ps *policy.Set, res *result) opError {
 	s, err := newSet(string(ps.Encoded))
 	switch {
 	case err != nil:

@@ -21,7 +21,7 @@ func TestInvalidLimitsFailOnlyTheOperation(t *testing.T) {
 	unknown.Limits[0].Algorithm = 9
 	twice := testSet("p", 1, 1, second, 1, 1, second, 1).LimitSet
 	twice.Limits[1].Name = "a"
-	for name, s := range map[string]*policy.Resolved{
+	for name, s := range map[string]*policy.Set{
 		"rate 0":          testSet("p", 1, 0, second, 1),
 		"rate too high":   testSet("p", 1, maxRate+1, second, 1),
 		"per 0":           testSet("p", 1, 1, 0, 1),
@@ -30,8 +30,8 @@ func TestInvalidLimitsFailOnlyTheOperation(t *testing.T) {
 		"burst 0":         testSet("p", 1, 1, second, 0),
 		"burst too high":  testSet("p", 1, 1, second, 1<<62),
 		"too many limits": testSet("p", 1, many...),
-		"other algorithm": policy.NewResolved(unknown),
-		"one name twice":  policy.NewResolved(twice),
+		"other algorithm": policy.NewSet(unknown),
+		"one name twice":  policy.NewSet(twice),
 	} {
 		if res := r.applyOp(0, s, take("k", 1)); res.Code != api.InvalidRequest {
 			t.Errorf("%s: got %+v, want %s", name, res, api.InvalidRequest)

@@ -13,14 +13,14 @@ import (
 )
 
 // slowSet returns a set whose buckets take a day to refill a token.
-func slowSet(name string, maxKeys int64) *policy.Resolved {
+func slowSet(name string, maxKeys int64) *policy.Set {
 	info := testSet(name, 1, 1, day, 5).LimitSet
 	info.MaxKeys = maxKeys
-	return policy.NewResolved(info)
+	return policy.NewSet(info)
 }
 
 // hasOwnBucket takes a token, and reports whether the key got a bucket of its own.
-func (r *rig) hasOwnBucket(s *policy.Resolved, key string) bool {
+func (r *rig) hasOwnBucket(s *policy.Set, key string) bool {
 	_, reply := r.applyBatch(1, batchOf(take(key, 1)), s)
 	return reply.Sets[0].Source == wire.FromStore
 }
@@ -91,7 +91,7 @@ func TestInventedLimitsForExistingKeysStayWithinTheMemory(t *testing.T) {
 	const limit, keys = 1 << 20, 4000
 	r := newRig(t)
 	r.apply(EncodeMemory(0, limit))
-	withBurst := func(burst int) *policy.Resolved { return testSet(wire.RedisPolicy, 0, 1, day, int64(burst)) }
+	withBurst := func(burst int) *policy.Set { return testSet(wire.RedisPolicy, 0, 1, day, int64(burst)) }
 	r.applyBatch(1, takesOf(keys, 1, strconv.Itoa), withBurst(5))
 	for i := range keys {
 		b := batchOf(take(strconv.Itoa(i), 1))

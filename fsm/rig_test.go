@@ -36,7 +36,7 @@ func (r *rig) apply(entry []byte) [][]byte {
 }
 
 // applyBatch applies an entry with one batch and decodes its reply.
-func (r *rig) applyBatch(stamp uint64, b *wire.Batch, sets ...*policy.Resolved) ([]wire.Result, *wire.Reply) {
+func (r *rig) applyBatch(stamp uint64, b *wire.Batch, sets ...*policy.Set) ([]wire.Result, *wire.Reply) {
 	return decodeReply(r.apply(entryOf(stamp, b, sets...))[0])
 }
 
@@ -57,13 +57,13 @@ func must[T any](v T, err error) T {
 }
 
 // applyOp applies an entry with one operation and returns its result.
-func (r *rig) applyOp(stamp uint64, s *policy.Resolved, op wire.Op) wire.Result {
+func (r *rig) applyOp(stamp uint64, s *policy.Set, op wire.Op) wire.Result {
 	res, _ := r.applyBatch(stamp, batchOf(op), s)
 	return res[0]
 }
 
 // stalePeek returns the state of a bucket.
-func stalePeek(m *Machine, s *policy.Resolved, key string) wire.Result {
+func stalePeek(m *Machine, s *policy.Set, key string) wire.Result {
 	res, _ := decodeReply(m.StalePeek(peek(key), s))
 	return res[0]
 }

@@ -38,7 +38,7 @@ import (
 func TestScenarios(t *testing.T) {
 	datadriven.Walk(t, "testdata/scenarios", func(t *testing.T, path string) {
 		for _, restart := range []bool{false, true} {
-			s := &scenario{rig: newRig(t), sets: map[string]*policy.Resolved{}}
+			s := &scenario{rig: newRig(t), sets: map[string]*policy.Set{}}
 			datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 				s.t = t
 				if restart {
@@ -53,7 +53,7 @@ func TestScenarios(t *testing.T) {
 type scenario struct {
 	*rig
 	now  time.Duration
-	sets map[string]*policy.Resolved
+	sets map[string]*policy.Set
 }
 
 func (s *scenario) run(words []string, input string) string {
@@ -91,7 +91,7 @@ func (s *scenario) run(words []string, input string) string {
 func number(s string) int64           { return must(strconv.ParseInt(s, 10, 64)) }
 func duration(s string) time.Duration { return must(time.ParseDuration(s)) }
 
-func parseSet(args []string, limits string) *policy.Resolved {
+func parseSet(args []string, limits string) *policy.Set {
 	info := wire.LimitSet{Policy: args[0], Revision: uint64(number(args[1]))}
 	for _, option := range args[2:] {
 		switch name, value, _ := strings.Cut(option, "="); name {
@@ -121,10 +121,10 @@ func parseSet(args []string, limits string) *policy.Resolved {
 			info.Pool = 1
 		}
 	}
-	return policy.NewResolved(info)
+	return policy.NewSet(info)
 }
 
-func (s *scenario) parseOp(words []string) (wire.Op, *policy.Resolved) {
+func (s *scenario) parseOp(words []string) (wire.Op, *policy.Set) {
 	op, set := wire.Op{Key: words[2]}, s.sets[words[1]]
 	for ; op.Kind.String() != words[0]; op.Kind++ {
 		if op.Kind > wire.RenewReservation {
@@ -178,7 +178,7 @@ func (s *scenario) batch(options []string, lines string) string {
 			b.Session = wire.Session{ID: [16]byte{f[0][0]}, Seq: uint64(number(f[1])), Acked: uint64(number(f[2]))}
 		}
 	}
-	var sets []*policy.Resolved
+	var sets []*policy.Set
 	for line := range strings.Lines(lines) {
 		op, set := s.parseOp(strings.Fields(line))
 		op.Policy, sets = len(sets), append(sets, set)

@@ -16,7 +16,7 @@ import (
 // maxLimits allows 16 limits per key, and 4 for the pool.
 const maxLimits = 20
 
-// limitSet is the decoded, interned form of a [policy.Resolved]: the limits that apply to an operation.
+// limitSet is the decoded, interned form of a [policy.Set]: the limits that apply to an operation.
 //
 // A set is invalid if it has no limits, which means that the policy is unknown, or if a limit is out of
 // bounds, which policy validation should prevent. Operations with an invalid set fail with its err, but the

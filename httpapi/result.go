@@ -70,10 +70,10 @@ func (res *result) response() any {
 
 // state returns the state of the bucket. It lists all limits if there are several or listLimits is set.
 func (res *result) state(listLimits bool) api.State {
-	binding, info := &res.Limits[res.Binding], &res.set.Limits[res.Binding]
+	binding, limit := &res.Limits[res.Binding], &res.set.Limits[res.Binding]
 	s := api.State{
 		Policy: res.set.Policy, Key: res.op.Key,
-		Limit: info.Burst, Remaining: binding.Remaining,
+		Limit: limit.Burst, Remaining: binding.Remaining,
 		RetryAfterMS: ceilDiv(binding.RetryAfterUS, 1e3), ResetAfterMS: ceilDiv(binding.ResetAfterUS, 1e3),
 		Mode: res.set.ModeName(), Source: api.SourceStore, PolicyRevision: res.set.Revision,
 		Commit: res.Commit,

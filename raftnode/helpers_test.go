@@ -31,7 +31,7 @@ func keyOf(n *Node, shard uint32) string {
 	}
 }
 
-var testSet = policy.NewResolved(wire.LimitSet{Policy: "p", Revision: 1,
+var testSet = policy.NewSet(wire.LimitSet{Policy: "p", Revision: 1,
 	Limits: []wire.Limit{{Name: "l", Rate: 1, PerNS: int64(8760 * time.Hour), Burst: 10}}}) // too slow to refill during a test
 
 func testPolicy(name string) api.Policy {
@@ -48,7 +48,7 @@ type proposal struct {
 }
 
 func (p *proposal) Batch() *wire.Batch       { return &p.batch }
-func (p *proposal) Sets() []*policy.Resolved { return []*policy.Resolved{testSet} }
+func (p *proposal) Sets() []*policy.Set      { return []*policy.Set{testSet} }
 func (p *proposal) Claim() bool              { return true }
 func (p *proposal) Done(_ []byte, err error) { p.done <- err }
 

@@ -132,7 +132,7 @@ func (r *recording) apply(entry []byte) (replies [][]byte) {
 // decide applies an entry with these operations, and adds the answers to them.
 func (r *recording) decide(ops ...*check.Op) {
 	call, batch := r.now, send.Batch(ops...)
-	var sets []*policy.Resolved
+	var sets []*policy.Set
 	for _, ref := range batch.Policies {
 		set, _ := r.view.Policy(ref.Name)
 		sets = append(sets, set)

@@ -42,7 +42,7 @@ func (r *rig) apply(logged, applied []byte) ([]*oracle.Place, error) {
 }
 
 // tenTokens is a bucket of 10 tokens that gets one per second.
-var tenTokens = policy.NewResolved(wire.LimitSet{
+var tenTokens = policy.NewSet(wire.LimitSet{
 	Policy: "p", Revision: 1, Limits: []wire.Limit{{Name: "l", Rate: 1, PerNS: 1e9, Burst: 10}},
 })
 
@@ -58,7 +58,7 @@ func (e takes) encode() []byte {
 	e.op.RequestID = ""
 	e.batch.Add(e.op)
 	var w fsm.EntryWriter
-	w.Add(&e.batch, []*policy.Resolved{tenTokens})
+	w.Add(&e.batch, []*policy.Set{tenTokens})
 	return w.Seal(e.stamp)
 }
 

@@ -11,8 +11,8 @@ import (
 
 // Policy is a policy with its overrides and history. It is immutable.
 type Policy struct {
-	Doc api.Policy       // normalized, with its revision
-	Set *policy.Resolved // resolved; with the cluster's enforcement if that is milder
+	Doc api.Policy  // normalized, with its revision
+	Set *policy.Set // resolved; with the cluster's enforcement if that is milder
 
 	overrides   *overrideTable // never nil
 	history     history
@@ -20,7 +20,7 @@ type Policy struct {
 	anonymous   *Policy // its anonymous part, or nil; has only what [View.Policy] needs
 
 	// Each edit of the policy changes the limit sets of all its overrides, so they are resolved on first use.
-	setByOverride sync.Map // *override to *policy.Resolved
+	setByOverride sync.Map // *override to *policy.Set
 	setByEncoding sync.Map // so that overrides with equal limits share one set
 }
 
@@ -28,20 +28,20 @@ type Policy struct {
 var noPolicy = &Policy{overrides: noOverrides}
 
 // Override returns the limits of the override that matches key, or nil.
-func (p *Policy) Override(key string) *policy.Resolved {
+func (p *Policy) Override(key string) *policy.Set {
 	o := p.overrides.match(key)
 	if o == nil {
 		return nil
 	}
 	if set, ok := p.setByOverride.Load(o); ok {
-		return set.(*policy.Resolved)
+		return set.(*policy.Set)
 	}
 	doc := p.Doc
 	doc.Enforcement, doc.Limits = p.enforcement, o.doc.Limits
 	set := policy.Resolve(&doc)
 	shared, _ := p.setByEncoding.LoadOrStore(string(set.Encoded), set)
 	p.setByOverride.Store(o, shared)
-	return shared.(*policy.Resolved)
+	return shared.(*policy.Set)
 }
 
 // Matching returns the override that applies to key. now is the catalog's cluster time.

@@ -46,7 +46,7 @@ func (v *View) next(index uint64) *View {
 }
 
 // Policy returns the resolved limits of a policy, or of its anonymous part; see [api.Anonymous].
-func (v *View) Policy(name string) (*policy.Resolved, bool) {
+func (v *View) Policy(name string) (*policy.Set, bool) {
 	if p, ok := v.Policies[name]; ok {
 		return p.Set, true
 	}

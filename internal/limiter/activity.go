@@ -17,7 +17,7 @@ func (l *Limiter) Top(by string) activity.TopPart {
 	p := l.top.Read(l.clock.Now(), by)
 	for i, k := range p.Keys {
 		if set, ok := l.catalog.Policy(k.Policy); ok {
-			p.Keys[i].Unit = limitsOf(set, k.Key).UsageLimit().Unit
+			p.Keys[i].Unit = set.ForKey(k.Key).UsageLimit().Unit
 		}
 	}
 	return p

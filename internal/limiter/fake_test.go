@@ -24,8 +24,8 @@ type fakeCluster struct {
 	t          testing.TB
 	n1, n2, n3 *fakeNode // at first, each leads the shard with its number
 	nodes      map[string]*fakeNode
-	sets       map[string]*policy.Resolved // the catalog
-	waiting    int                         // the length of every shard's queue
+	sets       map[string]*policy.Set // the catalog
+	waiting    int                    // the length of every shard's queue
 
 	mu       sync.Mutex
 	leader   map[uint32]string
@@ -86,7 +86,7 @@ var shardOf, _ = api.EvenSlotMap(3).Table()
 
 func newFakeCluster(t testing.TB) *fakeCluster {
 	c := &fakeCluster{
-		t: t, nodes: map[string]*fakeNode{}, sets: map[string]*policy.Resolved{}, leader: map[uint32]string{},
+		t: t, nodes: map[string]*fakeNode{}, sets: map[string]*policy.Set{}, leader: map[uint32]string{},
 		changed: map[uint32]time.Time{}, machines: map[uint32]*machine{}, faults: map[uint32][]fault{},
 	}
 	for name, doc := range testPolicies {
@@ -124,7 +124,7 @@ func (c *fakeCluster) putPolicy(name, doc string) {
 	c.sets[name] = policy.Resolve(&p)
 }
 
-func (n *fakeNode) Policy(name string) (*policy.Resolved, bool) {
+func (n *fakeNode) Policy(name string) (*policy.Set, bool) {
 	if name == n.lacksPolicy {
 		return nil, false
 	}
@@ -293,7 +293,7 @@ func repeat(f fault, n int) []fault { return slices.Repeat([]fault{f}, n) }
 
 func (n *fakeNode) Waiting(uint32) int { return n.waiting }
 
-func (n *fakeNode) StalePeek(shard uint32, op wire.Op, set *policy.Resolved) ([]byte, time.Duration, error) {
+func (n *fakeNode) StalePeek(shard uint32, op wire.Op, set *policy.Set) ([]byte, time.Duration, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.machines[shard].StalePeek(op, set), 0, nil

@@ -46,7 +46,7 @@ type hotKey struct {
 }
 
 // isHot reports whether takes of a key should be leased. The policy must be in auto mode.
-func (l *Limiter) isHot(set *policy.Resolved, key string) bool {
+func (l *Limiter) isHot(set *policy.Set, key string) bool {
 	return set.HotKeys[key] || l.hot.touch(l.clock.Now(), bucketID{set.Policy, key})
 }
 

@@ -27,7 +27,7 @@ type Catalog interface {
 	// date, and the node must not decide anything.
 	Removed() bool
 	// Policy returns the limits of a policy.
-	Policy(name string) (*policy.Resolved, bool)
+	Policy(name string) (*policy.Set, bool)
 	// Route returns the shard that owns a slot.
 	Route(slot uint16) (shard uint32)
 	// SlotMapVersion returns the version of the map that Route reads.

@@ -16,10 +16,10 @@ import (
 type plan struct {
 	batch     *wire.Batch
 	forbidden Forbidden
-	sets      []*policy.Resolved // the limits of batch.Policies; nil if the name or the limits are invalid
-	items     []plannedOp        // one for each operation
+	sets      []*policy.Set // the limits of batch.Policies; nil if the name or the limits are invalid
+	items     []plannedOp   // one for each operation
 
-	overridden []*policy.Resolved // the sets that an override replaces for at least one operation
+	overridden []*policy.Set // the sets that an override replaces for at least one operation
 
 	parts           []*batchPart // for the shards
 	whole           bool         // parts[0] is the entire batch, in order
@@ -38,8 +38,8 @@ func newPlan(b *wire.Batch, o Options) *plan {
 
 // plannedOp is one operation of a plan. If none of problem, off and fromMemory is set, a shard decides.
 type plannedOp struct {
-	set     *policy.Resolved // its limits; nil if it acts on a hold
-	problem *api.Problem     // if it is invalid
+	set     *policy.Set  // its limits; nil if it acts on a hold
+	problem *api.Problem // if it is invalid
 	destination
 	part       uint16 // index in plan.parts, if a shard decides
 	decision   uint16 // index in plan.memoryDecisions, if fromMemory
@@ -138,12 +138,12 @@ func (l *Limiter) leaseHotKeys(pl *plan) {
 }
 
 // mayDecideLocally reports whether a lease, a soft bucket or a failure rule may decide a policy's takes.
-func mayDecideLocally(s *policy.Resolved) bool {
+func mayDecideLocally(s *policy.Set) bool {
 	return s != nil && (s.Mode != wire.ModeStrict || s.OnUnavailable != wire.FailClosed || isAuto(s))
 }
 
-func isOff(s *policy.Resolved) bool  { return s != nil && s.Enforcement == wire.Off }
-func isSoft(s *policy.Resolved) bool { return s.Mode == wire.ModeSoft }
+func isOff(s *policy.Set) bool  { return s != nil && s.Enforcement == wire.Off }
+func isSoft(s *policy.Set) bool { return s.Mode == wire.ModeSoft }
 
 // isAuto reports whether the policy's keys can become hot.
-func isAuto(s *policy.Resolved) bool { return s != nil && s.Hot != nil }
+func isAuto(s *policy.Set) bool { return s != nil && s.Hot != nil }

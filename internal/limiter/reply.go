@@ -79,7 +79,7 @@ func (rb *replyBuilder) setIndex(enc []byte) int {
 
 // uncharged returns the result of a take that passes without being charged: because
 // its policy is off, or the store is unavailable and the failure rule says open.
-func (rb *replyBuilder) uncharged(s *policy.Resolved, source wire.Source) *wire.Result {
+func (rb *replyBuilder) uncharged(s *policy.Set, source wire.Source) *wire.Result {
 	rb.res = wire.Result{
 		Status: wire.StatusAllowed, Set: rb.setIndex(encodeSet(&s.LimitSet, source)),
 		OwnCommit: true, Limits: rb.res.Limits[:0],
@@ -92,7 +92,7 @@ func (rb *replyBuilder) uncharged(s *policy.Resolved, source wire.Source) *wire.
 
 // fromMemory returns the result of a decision made from memory. Only the binding limit is up to date; the
 // others show the last values from the shard.
-func (rb *replyBuilder) fromMemory(set *policy.Resolved, d *membucket.Decision) *wire.Result {
+func (rb *replyBuilder) fromMemory(set *policy.Set, d *membucket.Decision) *wire.Result {
 	if d.Source == wire.FromOpen {
 		return rb.uncharged(set, d.Source)
 	}
@@ -141,9 +141,9 @@ func appendError(dst []byte, p *api.Problem) []byte {
 
 // encodeSet encodes a set for a reply.
 func encodeSet(s *wire.LimitSet, source wire.Source) []byte {
-	info := *s
-	info.Zone, info.MaxKeys, info.Source = nil, 0, source
-	return wire.AppendLimitSet(nil, &info)
+	set := *s
+	set.Zone, set.MaxKeys, set.Source = nil, 0, source
+	return wire.AppendLimitSet(nil, &set)
 }
 
 // encodeState encodes the set once for all decisions that a lease or a soft bucket will make.

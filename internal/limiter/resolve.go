@@ -22,20 +22,20 @@ const (
 type resolver struct {
 	catalog     Catalog
 	allowInline bool
-	inline      *lru.Cache[string, *policy.Resolved] // parsed limits by their JSON
-	external    *lru.Cache[string, *policy.Resolved] // parsed limits by their [wire.External] name
+	inline      *lru.Cache[string, *policy.Set] // parsed limits by their JSON
+	external    *lru.Cache[string, *policy.Set] // parsed limits by their [wire.External] name
 }
 
 func newResolver(catalog Catalog, allowInline bool) resolver {
-	inline, _ := lru.New[string, *policy.Resolved](cacheEntries) // fails only for a size of 0
-	external, _ := lru.New[string, *policy.Resolved](cacheEntries)
+	inline, _ := lru.New[string, *policy.Set](cacheEntries) // fails only for a size of 0
+	external, _ := lru.New[string, *policy.Set](cacheEntries)
 	return resolver{catalog, allowInline, inline, external}
 }
 
 // resolveItems finds the limits and the shard of each operation, or what is wrong with it.
 func (r *resolver) resolveItems(pl *plan) {
 	b := pl.batch
-	pl.sets = make([]*policy.Resolved, len(b.Policies))
+	pl.sets = make([]*policy.Set, len(b.Policies))
 	problems := make([]*api.Problem, len(b.Policies))
 	for i := range b.Policies {
 		if problems[i] = pl.forbidden.Policies[b.Policies[i].Name]; problems[i] == nil {
@@ -45,11 +45,11 @@ func (r *resolver) resolveItems(pl *plan) {
 	for i, op := range b.All() {
 		it := &pl.items[i]
 		it.kind = op.Kind
-		var set *policy.Resolved
+		var set *policy.Set
 		var policyErr *api.Problem
 		if !op.Kind.ActsOnHold() {
 			set, policyErr = pl.sets[op.Policy], problems[op.Policy]
-			it.set = limitsOf(set, op.Key)
+			it.set = set.ForKey(op.Key)
 			if it.set != set && !slices.Contains(pl.overridden, set) {
 				pl.overridden, pl.needsRewrite = append(pl.overridden, set), true
 			}
@@ -65,26 +65,16 @@ func (r *resolver) resolveItems(pl *plan) {
 }
 
 // slotOf returns the slot of an operation. s is nil if the operation acts on a hold.
-func slotOf(op *wire.Op, s *policy.Resolved) uint16 {
+func slotOf(op *wire.Op, s *policy.Set) uint16 {
 	if op.Kind.ActsOnHold() {
 		return op.Hold.ID.Slot()
 	}
 	return s.Slot(op.Key)
 }
 
-// limitsOf returns the key's override if it has one, and otherwise s, which may be nil.
-func limitsOf(s *policy.Resolved, key string) *policy.Resolved {
-	if s != nil && s.Overrides != nil {
-		if o := s.Overrides.Override(key); o != nil {
-			return o
-		}
-	}
-	return s
-}
-
 // resolve returns the limits of a policy, or its problem. An unknown policy gets both a problem and an empty set;
 // [plan.problemOf] explains why.
-func (r *resolver) resolve(ref *wire.PolicyRef) (*policy.Resolved, *api.Problem) {
+func (r *resolver) resolve(ref *wire.PolicyRef) (*policy.Set, *api.Problem) {
 	if wire.IsExternal(ref.Name) {
 		return parseCached(r.external, ref.Name, policy.ParseExternal)
 	}
@@ -106,8 +96,8 @@ func (r *resolver) resolve(ref *wire.PolicyRef) (*policy.Resolved, *api.Problem)
 	return parseCached(r.inline, ref.Inline, policy.ParseInline)
 }
 
-func parseCached[T string | []byte](cache *lru.Cache[string, *policy.Resolved], text T,
-	parse func(T) (*policy.Resolved, error)) (*policy.Resolved, *api.Problem) {
+func parseCached[T string | []byte](cache *lru.Cache[string, *policy.Set], text T,
+	parse func(T) (*policy.Set, error)) (*policy.Set, *api.Problem) {
 	if s, ok := cache.Get(string(text)); ok {
 		return s, nil
 	}
@@ -127,7 +117,7 @@ func parseCached[T string | []byte](cache *lru.Cache[string, *policy.Resolved], 
 // An operation with a request id or a session may be a retry. It must get its original result, even if the
 // policy has since been changed or deleted. Only the shard knows that result, so the shard checks the policy
 // of such operations.
-func (pl *plan) problemOf(op *wire.Op, set *policy.Resolved, override bool, policyErr *api.Problem) *api.Problem {
+func (pl *plan) problemOf(op *wire.Op, set *policy.Set, override bool, policyErr *api.Problem) *api.Problem {
 	b := pl.batch
 	maybeRetry := op.RequestID != "" || b.Session.Seq != 0
 	err := op.Check()
@@ -160,7 +150,7 @@ func (pl *plan) problemOf(op *wire.Op, set *policy.Resolved, override bool, poli
 }
 
 // exceedsBurst reports whether a take or a peek costs more than its bucket can ever hold.
-func exceedsBurst(op *wire.Op, set *policy.Resolved) bool {
+func exceedsBurst(op *wire.Op, set *policy.Set) bool {
 	return (op.Kind == wire.Take || op.Kind == wire.Peek) && op.Cost > set.MinBurst &&
 		set.Enforcement == wire.Enforce && !op.Overdraw && op.Costs == ""
 }

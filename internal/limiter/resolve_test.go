@@ -76,9 +76,9 @@ func TestOutdatedCatalogServesOnlyKnownPolicies(t *testing.T) {
 }
 
 // fakeOverrides implements policy.Overrides with a map.
-type fakeOverrides map[string]*policy.Resolved
+type fakeOverrides map[string]*policy.Set
 
-func (o fakeOverrides) Override(key string) *policy.Resolved { return o[key] }
+func (o fakeOverrides) Override(key string) *policy.Set { return o[key] }
 
 // override gives keys a burst of 1,000 in the policy "small".
 func (c *fakeCluster) override(keys ...string) {

@@ -36,7 +36,7 @@ type Shards interface {
 	Waiting(shard uint32) int
 	// StalePeek answers one peek from this node's own replica. age is the time since this node last heard from
 	// the shard's leader. The answer may not include takes made since then.
-	StalePeek(shard uint32, op wire.Op, set *policy.Resolved) (reply []byte, age time.Duration, err error)
+	StalePeek(shard uint32, op wire.Op, set *policy.Set) (reply []byte, age time.Duration, err error)
 }
 
 // Proposal is a batch that waits for a log entry of one shard.
@@ -45,7 +45,7 @@ type Shards interface {
 // log must call Done once.
 type Proposal struct {
 	batch *wire.Batch
-	sets  []*policy.Resolved
+	sets  []*policy.Set
 	taken atomic.Bool // by Claim or withdraw, whichever came first
 
 	// Done sets these before it signals.
@@ -59,7 +59,7 @@ type Proposal struct {
 func (p *Proposal) Batch() *wire.Batch { return p.batch }
 
 // Sets returns the limits, one set for each of Batch().Policies.
-func (p *Proposal) Sets() []*policy.Resolved { return p.sets }
+func (p *Proposal) Sets() []*policy.Set { return p.sets }
 
 // Claim reports whether the log may put the batch into an entry. If it returns false, the
 // caller has given up.

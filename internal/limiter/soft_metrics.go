@@ -20,7 +20,7 @@ type softMetrics struct {
 }
 
 type softPolicy struct {
-	set         *policy.Resolved         // the newest limits
+	set         *policy.Set              // the newest limits
 	instances   map[uint64]time.Duration // when each process last synced
 	overshoot   int64                    // the highest in the last minute, in tokens
 	overshootAt time.Duration
@@ -35,7 +35,7 @@ const (
 )
 
 // observe records the syncs in a batch. It retains neither b nor reply.
-func (s *softMetrics) observe(now time.Duration, b *wire.Batch, sets []*policy.Resolved, reply []byte) {
+func (s *softMetrics) observe(now time.Duration, b *wire.Batch, sets []*policy.Set, reply []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for res := range results(b, reply) {

@@ -14,7 +14,7 @@ import (
 func TestSoftMetricsCoverTheLastMinute(t *testing.T) {
 	c := newFakeCluster(t)
 	c.putPolicy("s", "{limits: [{rate: 100, per: 1s}], mode: soft, sync_interval: 500ms}")
-	sets := []*policy.Resolved{c.sets["s"]}
+	sets := []*policy.Set{c.sets["s"]}
 	var s softMetrics
 	sync := func(now time.Duration, instance uint64, retry time.Duration) {
 		var b wire.Batch

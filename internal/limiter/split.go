@@ -12,7 +12,7 @@ import (
 type batchPart struct {
 	destination
 	batch *wire.Batch
-	sets  []*policy.Resolved
+	sets  []*policy.Set
 
 	setsSize int  // bytes of its sets in a log entry
 	full     bool // further operations go to another entry
@@ -35,7 +35,7 @@ const maxPartBytes = wire.MaxEntry - 8<<10
 
 // setSize returns how many bytes a set needs in a log entry: its encoding, length and
 // index.
-func setSize(s *policy.Resolved) int { return len(s.Encoded) + 6 }
+func setSize(s *policy.Set) int { return len(s.Encoded) + 6 }
 
 // split creates the parts for the shards. Each contains only the limits that its operations
 // need, and fits in one log entry. Most batches need a single part and stay as they are.
@@ -84,7 +84,7 @@ func (pl *plan) partFor(it *plannedOp) int {
 }
 
 // add appends op with its limits. It changes op.Policy from an index in refs to an index in part.sets.
-func (part *batchPart) add(op *wire.Op, set *policy.Resolved, refs []wire.PolicyRef) {
+func (part *batchPart) add(op *wire.Op, set *policy.Set, refs []wire.PolicyRef) {
 	if !op.Kind.ActsOnHold() {
 		ref := refs[op.Policy]
 		op.Policy = slices.Index(part.sets, set)

@@ -21,7 +21,7 @@ func largeBatch(c *fakeCluster) *wire.Batch {
 		if i%100 != 0 {
 			info := c.sets["small"].LimitSet
 			info.Policy = fmt.Sprint("policy", i)
-			c.sets[info.Policy] = policy.NewResolved(info)
+			c.sets[info.Policy] = policy.NewSet(info)
 			op.Policy = len(b.Policies)
 			b.Policies = append(b.Policies, wire.PolicyRef{Name: info.Policy})
 		}

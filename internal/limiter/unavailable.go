@@ -36,7 +36,7 @@ func (l *Limiter) sendWithBreaker(ctx context.Context, part *batchPart, o Option
 	switch {
 	case err == nil:
 		health.RecordSuccess()
-		if slices.ContainsFunc(part.sets, func(s *policy.Resolved) bool { return s.OnUnavailable == wire.FailLocal }) {
+		if slices.ContainsFunc(part.sets, func(s *policy.Set) bool { return s.OnUnavailable == wire.FailLocal }) {
 			l.learn(part.batch, reply) // local buckets start from the last known state
 		}
 	case api.AsProblem(err).Code == api.NotLeader: // with NoForward, the caller asks the leader itself

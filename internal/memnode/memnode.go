@@ -146,7 +146,7 @@ func (n *Node) Forward(context.Context, string, uint32, []byte) ([]byte, error) 
 
 func (n *Node) Waiting(uint32) int { return 0 }
 
-func (n *Node) StalePeek(shard uint32, op wire.Op, set *policy.Resolved) ([]byte, time.Duration, error) {
+func (n *Node) StalePeek(shard uint32, op wire.Op, set *policy.Set) ([]byte, time.Duration, error) {
 	return n.shards[shard-1].StalePeek(op, set), 0, nil
 }
 
@@ -157,12 +157,12 @@ func (n *Node) ChangeCatalog(_ context.Context, cmd catalogfsm.Command) (catalog
 // CatalogTime returns the cluster time of all groups. It starts at one hour, because 0 means "never".
 func (n *Node) CatalogTime() uint64 { return uint64(time.Hour + n.now().Sub(n.start)) }
 
-func (n *Node) Catalog() *catalogfsm.View                   { return n.catalog.View() }
-func (n *Node) CatalogCurrent() bool                        { return true }
-func (n *Node) CheckLeader(uint32) error                    { return nil }
-func (n *Node) AuthEnabled() bool                           { return n.Catalog().Auth }
-func (n *Node) Removed() bool                               { return false }
-func (n *Node) FreshCatalog() (*catalogfsm.View, error)     { return n.Catalog(), nil }
-func (n *Node) Policy(name string) (*policy.Resolved, bool) { return n.Catalog().Policy(name) }
-func (n *Node) Route(slot uint16) uint32                    { return n.Catalog().Route(slot) }
-func (n *Node) SlotMapVersion() uint64                      { return n.Catalog().SlotMapVersion() }
+func (n *Node) Catalog() *catalogfsm.View               { return n.catalog.View() }
+func (n *Node) CatalogCurrent() bool                    { return true }
+func (n *Node) CheckLeader(uint32) error                { return nil }
+func (n *Node) AuthEnabled() bool                       { return n.Catalog().Auth }
+func (n *Node) Removed() bool                           { return false }
+func (n *Node) FreshCatalog() (*catalogfsm.View, error) { return n.Catalog(), nil }
+func (n *Node) Policy(name string) (*policy.Set, bool)  { return n.Catalog().Policy(name) }
+func (n *Node) Route(slot uint16) uint32                { return n.Catalog().Route(slot) }
+func (n *Node) SlotMapVersion() uint64                  { return n.Catalog().SlotMapVersion() }

@@ -16,7 +16,7 @@ import (
 //
 // The set has revision 0. Its policy is "inline:" and the normalized limits, so two requests
 // share a bucket only if their limits are equivalent. No policy can have such a name.
-func ParseInline(jsonLimits []byte) (*Resolved, error) {
+func ParseInline(jsonLimits []byte) (*Set, error) {
 	var c checker
 	var limits []api.Limit
 	switch {
@@ -56,7 +56,7 @@ func inlineName(limits []api.Limit) string {
 }
 
 // ParseExternal returns the limits for a name that [wire.External] made.
-func ParseExternal(external string) (*Resolved, error) {
+func ParseExternal(external string) (*Set, error) {
 	name, l, err := wire.ParseExternal(external)
 	amountsOK := min(l.Rate, l.Burst) >= 1 && max(l.Rate, l.Burst) <= api.MaxCost
 	periodOK := l.PerNS >= int64(minPer) && l.PerNS <= int64(maxPer)
@@ -65,10 +65,10 @@ func ParseExternal(external string) (*Resolved, error) {
 			"the rate and the burst must be 1 to %d, and the period 1 ms to 366 days", api.MaxCost)
 	}
 	l.Name = "limit"
-	info := wire.LimitSet{Policy: name, Limits: []wire.Limit{l}}
+	set := wire.LimitSet{Policy: name, Limits: []wire.Limit{l}}
 	if l.Algorithm == wire.FixedWindow && l.PerNS > int64(day) {
 		// Envoy counts windows from 1970-01-01, four days before the Monday where our calendar starts.
-		info.Zone = []api.ZoneShift{{0, 4 * 24 * 3600}}
+		set.Zone = []api.ZoneShift{{0, 4 * 24 * 3600}}
 	}
-	return NewResolved(info), nil
+	return NewSet(set), nil
 }

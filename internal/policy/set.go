@@ -8,9 +8,9 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Resolved is the limit set of one policy at one revision, plus the values that a node derives from it. Many takes
+// Set is the limit set of one policy at one revision, plus the values that a node derives from it. Many takes
 // share it, so it must not be modified.
-type Resolved struct {
+type Set struct {
 	wire.LimitSet
 
 	// Encoded is LimitSet as it appears in log entries. Equal sets have equal encodings.
@@ -22,8 +22,18 @@ type Resolved struct {
 
 	// With mode auto, hot keys use the set Hot, whose mode is leased. HotKeys are the ones
 	// listed in the policy. Otherwise, both are nil.
-	Hot     *Resolved
+	Hot     *Set
 	HotKeys map[string]bool
+}
+
+// ForKey returns the key's override if it has one, and otherwise s, which may be nil.
+func (s *Set) ForKey(key string) *Set {
+	if s != nil && s.Overrides != nil {
+		if o := s.Overrides.Override(key); o != nil {
+			return o
+		}
+	}
+	return s
 }
 
 // Anonymous returns the policy for p's anonymous takes, or nil if they have no limits of their own.
@@ -37,14 +47,14 @@ func Anonymous(p *api.Policy) *api.Policy {
 	return &anon
 }
 
-// NewResolved returns the set for info.
-func NewResolved(info wire.LimitSet) *Resolved {
-	s := &Resolved{LimitSet: info, Encoded: wire.AppendLimitSet(nil, &info)}
-	if len(info.Limits) > 0 {
+// NewSet adds the derived values to set.
+func NewSet(set wire.LimitSet) *Set {
+	s := &Set{LimitSet: set, Encoded: wire.AppendLimitSet(nil, &set)}
+	if len(set.Limits) > 0 {
 		s.MinBurst = api.MaxCost
 	}
-	if i := info.SmallestBurst(); i >= 0 {
-		s.MinBurst = min(s.MinBurst, info.Limits[i].Burst)
+	if i := set.SmallestBurst(); i >= 0 {
+		s.MinBurst = min(s.MinBurst, set.Limits[i].Burst)
 	}
 	return s
 }
@@ -52,11 +62,11 @@ func NewResolved(info wire.LimitSet) *Resolved {
 // Unknown returns the set for a policy that does not exist. It has no limits, and operations
 // with it fail with [api.UnknownPolicy]. They still go through the log: a retry must get its
 // first answer if the policy existed back then.
-func Unknown(name string) *Resolved { return NewResolved(wire.LimitSet{Policy: name}) }
+func Unknown(name string) *Set { return NewSet(wire.LimitSet{Policy: name}) }
 
 // Resolve returns the set of a normalized policy.
-func Resolve(p *api.Policy) *Resolved {
-	info := wire.LimitSet{
+func Resolve(p *api.Policy) *Set {
+	set := wire.LimitSet{
 		Policy: p.Name, Revision: p.Revision, MaxKeys: p.MaxKeys, Pool: len(p.Pool),
 		Enforcement: wire.Enforcement(max(0, slices.Index(enforcements, p.Enforcement))),
 	}
@@ -67,7 +77,7 @@ func Resolve(p *api.Policy) *Resolved {
 		}
 		switch n.Algorithm {
 		case wire.FixedWindow:
-			n.Burst, info.Zone = l.Rate, p.ZoneRules
+			n.Burst, set.Zone = l.Rate, p.ZoneRules
 			if l.Per == api.Month {
 				n.PerNS = 0
 			}
@@ -76,10 +86,10 @@ func Resolve(p *api.Policy) *Resolved {
 		case wire.Concurrency:
 			n.Burst = l.Max
 		}
-		info.Limits = append(info.Limits, n)
+		set.Limits = append(set.Limits, n)
 	}
-	resolveModes(p, &info)
-	s := NewResolved(info)
+	resolveModes(p, &set)
+	s := NewSet(set)
 	if p.Mode == auto {
 		q := *p
 		q.Mode = leased
@@ -95,8 +105,8 @@ func Resolve(p *api.Policy) *Resolved {
 
 // resolveModes fills in the fields of mode and on_unavailable. They stay zero with a
 // concurrency limit, which an override can add to any policy: then only the store decides.
-func resolveModes(p *api.Policy, info *wire.LimitSet) {
-	for _, l := range info.Limits {
+func resolveModes(p *api.Policy, set *wire.LimitSet) {
+	for _, l := range set.Limits {
 		if l.Algorithm == wire.Concurrency {
 			return
 		}
@@ -104,12 +114,12 @@ func resolveModes(p *api.Policy, info *wire.LimitSet) {
 	millis := func(d api.Duration) int64 { return time.Duration(d).Milliseconds() }
 	switch p.Mode {
 	case leased:
-		info.Mode, info.LeaseTTLMS = wire.ModeLeased, millis(p.LeaseTTL)
+		set.Mode, set.LeaseTTLMS = wire.ModeLeased, millis(p.LeaseTTL)
 	case soft:
-		info.Mode, info.SyncIntervalMS = wire.ModeSoft, millis(p.SyncInterval)
+		set.Mode, set.SyncIntervalMS = wire.ModeSoft, millis(p.SyncInterval)
 	}
-	info.OnUnavailable = wire.FailureRule(max(0, slices.Index(failureRules, p.OnUnavailable)))
-	if info.OnUnavailable != wire.FailClosed {
-		info.UnavailableForMS = millis(p.OnUnavailableFor)
+	set.OnUnavailable = wire.FailureRule(max(0, slices.Index(failureRules, p.OnUnavailable)))
+	if set.OnUnavailable != wire.FailClosed {
+		set.UnavailableForMS = millis(p.OnUnavailableFor)
 	}
 }

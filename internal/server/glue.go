@@ -46,10 +46,10 @@ func (s nodeShards) Submit(shard uint32, p *limiter.Proposal) { s.Router.Submit(
 // catalog implements limiter.Catalog.
 type catalog struct{ *raftnode.Node }
 
-func (c catalog) Policy(name string) (*policy.Resolved, bool) { return c.Catalog().Policy(name) }
-func (c catalog) Route(slot uint16) uint32                    { return c.Catalog().Route(slot) }
-func (c catalog) Removed() bool                               { return c.OutOfService() }
-func (c catalog) SlotMapVersion() uint64                      { return c.Catalog().SlotMapVersion() }
+func (c catalog) Policy(name string) (*policy.Set, bool) { return c.Catalog().Policy(name) }
+func (c catalog) Route(slot uint16) uint32               { return c.Catalog().Route(slot) }
+func (c catalog) Removed() bool                          { return c.OutOfService() }
+func (c catalog) SlotMapVersion() uint64                 { return c.Catalog().SlotMapVersion() }
 
 // decideForwarded decides a batch from another node, and continues its traces.
 func (s *Server) decideForwarded(ctx context.Context, f group.Forwarded) ([]byte, error) {

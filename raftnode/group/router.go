@@ -67,7 +67,7 @@ func (r *Router) Leader(shard uint32) Leader {
 
 // StalePeek reads a bucket from this node's replica. age is how long ago the replica last heard
 // from its leader; it is 0 on the leader.
-func (r *Router) StalePeek(shard uint32, op wire.Op, set *policy.Resolved) (_ []byte, age time.Duration, _ error) {
+func (r *Router) StalePeek(shard uint32, op wire.Op, set *policy.Set) (_ []byte, age time.Duration, _ error) {
 	g := r.groups.Shard(shard)
 	if g == nil {
 		return nil, 0, api.NewProblem(api.NoLeader, "this node has no shard %d yet", shard)

@@ -34,14 +34,14 @@ func TestAnIdleShardTicksOnlyIfThatChangesSomething(t *testing.T) {
 func TestAnIdleShardDeletesABucketThatIsFullAgain(t *testing.T) {
 	t.Parallel()
 	_, s := startAlone(t)
-	set := policy.NewResolved(wire.LimitSet{
+	set := policy.NewSet(wire.LimitSet{
 		Policy: "p", Revision: 1, Limits: []wire.Limit{{Name: "l", Rate: 1, PerNS: int64(time.Second), Burst: 1}},
 	})
 	var batch wire.Batch
 	batch.Add(wire.Op{Kind: wire.Take, Policy: batch.Ref("p"), Key: "k", Cost: 1})
 	var entry fsm.EntryWriter
 	entry.Reset()
-	entry.Add(&batch, []*policy.Resolved{set})
+	entry.Add(&batch, []*policy.Set{set})
 	_, _, err := s.Replica.Apply(t.Context(), entry.Seal(s.time.Now()))
 	testutil.Must(t, err)
 	testutil.Eventually(t, "the bucket is deleted", func() bool {

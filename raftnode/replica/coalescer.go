@@ -20,7 +20,7 @@ type Proposal interface {
 	// Batch returns the operations.
 	Batch() *wire.Batch
 	// Sets returns the limits of each of Batch().Policies.
-	Sets() []*policy.Resolved
+	Sets() []*policy.Set
 	// Claim is called once, right before the proposal goes into an entry. It returns false if
 	// the caller has given up. Then the proposal is dropped, and Done is not called.
 	Claim() bool
@@ -58,8 +58,8 @@ type Coalescer struct {
 	accepting bool       // leading, and not paused
 	diskLow   bool       // reject all proposals
 	queue     fairQueue
-	sets      map[*policy.Resolved]bool // the sets in the entry that dequeue is filling
-	inFlight  int                       // entries in progress
+	sets      map[*policy.Set]bool // the sets in the entry that dequeue is filling
+	inFlight  int                  // entries in progress
 
 	wake     chan struct{}      // capacity 1: the queue is not empty, or an entry is done
 	proposed chan proposedEntry // capacity maxInFlight
@@ -86,7 +86,7 @@ func newCoalescer(group uint32, log proposer, t *clustertime.Timekeeper, m *metr
 	ctx, stop := context.WithCancelCause(context.Background())
 	c := &Coalescer{
 		group: group, log: log, clusterTime: t, metrics: m,
-		sets: map[*policy.Resolved]bool{}, queue: newQueue(),
+		sets: map[*policy.Set]bool{}, queue: newQueue(),
 		wake:     make(chan struct{}, 1),
 		proposed: make(chan proposedEntry, maxInFlight),
 		stop:     stop,

@@ -56,14 +56,14 @@ func (f *fakeFuture) fail(err error) {
 
 type fakeProposal struct {
 	batch     wire.Batch
-	sets      []*policy.Resolved
+	sets      []*policy.Set
 	withdrawn bool
 	results   []string // of each call of Done: the reply, or the problem's code
 }
 
-func (p *fakeProposal) Batch() *wire.Batch       { return &p.batch }
-func (p *fakeProposal) Sets() []*policy.Resolved { return p.sets }
-func (p *fakeProposal) Claim() bool              { return !p.withdrawn }
+func (p *fakeProposal) Batch() *wire.Batch  { return &p.batch }
+func (p *fakeProposal) Sets() []*policy.Set { return p.sets }
+func (p *fakeProposal) Claim() bool         { return !p.withdrawn }
 func (p *fakeProposal) Done(reply []byte, err error) {
 	if err != nil {
 		reply = []byte(api.AsProblem(err).Code)
@@ -138,7 +138,7 @@ func TestTheSizeOfAnEntryIncludesItsLimits(t *testing.T) {
 		for range 20 { // each is small but for its limits
 			p := proposalOfSize(0, 1)
 			for range 1000 {
-				p.sets = append(p.sets, policy.NewResolved(wire.LimitSet{Policy: rand.Text(), Limits: limits}))
+				p.sets = append(p.sets, policy.NewSet(wire.LimitSet{Policy: rand.Text(), Limits: limits}))
 			}
 			c.Submit(p)
 		}

@@ -57,7 +57,7 @@ func TestCallersTakeTurns(t *testing.T) {
 func TestLimitsCountTowardsACallersTurn(t *testing.T) {
 	q := newQueue()
 	manyLimits, moreOps := proposalOfSize(1, 10), proposalOfSize(2, 1000)
-	manyLimits.sets = slices.Repeat([]*policy.Resolved{policy.Unknown("p")}, 1000)
+	manyLimits.sets = slices.Repeat([]*policy.Set{policy.Unknown("p")}, 1000)
 	q.push(manyLimits)
 	q.push(moreOps)
 	if q.waiting[0].Proposal != moreOps {
