@@ -101,7 +101,8 @@ func (n *Node) ReplaceMember(ctx context.Context, name string) error {
 // stillRunningProblem is the error for replacing a member that responds. If the operator is repeating a request,
 // that member is the replacement, and must not be stopped.
 func (n *Node) stillRunningProblem(running member.Member) error {
-	advice := "no other node with that id is waiting to join. If you have already replaced it, there is nothing left to do"
+	advice := "if you have already replaced it, there is nothing left to do. " +
+		"Otherwise, stop it and start the new node first"
 	if slices.ContainsFunc(n.waitingNodes(running.ID.Name()), func(m member.Member) bool { return m.ID != running.ID }) {
 		advice = "to replace it, stop it first"
 	}
