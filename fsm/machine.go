@@ -138,12 +138,12 @@ func (m *Machine) applyOps(body []byte) (replies [][]byte, err error) {
 	if err := entry.decode(body, &m.sets); err != nil {
 		return nil, err
 	}
-	m.expire(sweepAlways + 2*entry.ops)
+	m.expire(expirePerEntry + expirePerOp*entry.ops)
 	if replies, err = m.applyBatches(entry.batches); err != nil {
 		return nil, err
 	}
 	clear(entry.batches) // so that body can be freed
-	m.sweep(sweepAlways + entry.ops/opsPerSweep + m.effects.newBuckets*sweepPerNew)
+	m.sweep(sweepPerEntry + entry.ops/opsPerSweep + m.effects.newBuckets*sweepPerNewBucket)
 	return replies, nil
 }
 
@@ -151,8 +151,8 @@ func (m *Machine) applyTick(body []byte) error {
 	if len(body) != 0 {
 		return errors.New("a tick must have no body")
 	}
-	m.expire(sweepTick)
-	m.sweep(sweepTick)
+	m.expire(expirePerTick)
+	m.sweep(sweepPerTick)
 	return nil
 }
 

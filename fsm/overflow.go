@@ -47,7 +47,7 @@ type usage struct {
 	bytes int // of all buckets, see bucketBytes
 }
 
-// indexBytes is the average index space per bucket.
+// indexBytes is the average index space per bucket. It is part of the format.
 const indexBytes = 16
 
 // bucketBytes returns the memory accounted to a key's bucket. Unlike actual memory use, it is the same on
@@ -102,7 +102,7 @@ func (s *limitSet) account() string {
 	return s.keyspace
 }
 
-// bytesPerSet is roughly how much memory a set uses.
+// bytesPerSet is roughly how much memory a set uses. It is part of the format.
 const bytesPerSet = 1 << 10
 
 var errInlineFull = opError{api.TooManyRequests,
@@ -115,7 +115,8 @@ func (m *Machine) inlineIsFull(b *bucket) bool {
 		return false
 	}
 	setBytes := s.usage.sets * bytesPerSet
-	if !b.place.Found { // the factor 3 leaves room for overflow buckets
+	if !b.place.Found {
+		// Keys stop at half of the memory that policies leave. Overflow buckets may go on to three quarters.
 		return s.usage.bytes+setBytes > 3*m.freeMemory()
 	}
 	return setBytes > m.freeMemory() && m.table.Get(b.place).LimitsID() != s.id
@@ -138,7 +139,7 @@ func (s *limitSet) overflowKey(keyHash uint64) string {
 // overflowVariant returns a stand-in for s that tells the caller that an overflow bucket made the decision.
 // It is only good for replies.
 func (s *limitSet) overflowVariant() *limitSet {
-	info, _, _ := wire.CutLimitSet(s.inReply)
-	info.Source = wire.FromOverflow
-	return &limitSet{inReply: wire.AppendLimitSet(nil, &info)}
+	set, _, _ := wire.CutLimitSet(s.inReply)
+	set.Source = wire.FromOverflow
+	return &limitSet{inReply: wire.AppendLimitSet(nil, &set)}
 }

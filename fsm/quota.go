@@ -13,7 +13,8 @@ import (
 // Without its record, a retry could be charged twice, so no record is removed before it expires. Instead, the
 // shard rejects a caller's new records once that caller uses as much memory as remains free.
 
-// Replicas must agree, so the memory of a record is estimated from what it contains.
+// Replicas must agree, so the memory of a record is estimated from what it contains. These numbers are part
+// of the format.
 const (
 	sessionBytes   = 256 // without its answers
 	replyBytes     = 48  // without the reply
@@ -22,7 +23,7 @@ const (
 	requestIDBytes = 128 // without the id
 )
 
-// quotaBytes limits the memory for the records of a shard.
+// quotaBytes limits the memory for the records of a shard. It is part of the format.
 const quotaBytes = 256 << 20
 
 var errOverQuota = opError{api.TooManyRequests, "your sessions, reservations, " +

@@ -63,32 +63,32 @@ type limitSet struct {
 // newSet decodes what wire.AppendLimitSet wrote. It copies encoded.
 func newSet(encoded string) (*limitSet, error) {
 	own := []byte(encoded)
-	info, rest, err := wire.CutLimitSet(own)
+	set, rest, err := wire.CutLimitSet(own)
 	if err != nil {
 		return nil, err
 	}
-	if len(rest) != 0 || !bytes.Equal(wire.AppendLimitSet(nil, &info), own) {
+	if len(rest) != 0 || !bytes.Equal(wire.AppendLimitSet(nil, &set), own) {
 		return nil, errors.New("it is not encoded in the canonical form")
 	}
 	s := &limitSet{
-		name: info.Policy, keyspace: info.Policy, keyLimits: len(info.Limits) - info.Pool, revision: info.Revision,
-		encoded: own, inReply: own, err: checkSet(&info),
-		shadow: info.Enforcement == wire.Shadow, off: info.Enforcement == wire.Off,
-		leaseTTLMS: info.LeaseTTLMS, maxKeys: info.MaxKeys,
+		name: set.Policy, keyspace: set.Policy, keyLimits: len(set.Limits) - set.Pool, revision: set.Revision,
+		encoded: own, inReply: own, err: checkSet(&set),
+		shadow: set.Enforcement == wire.Shadow, off: set.Enforcement == wire.Off,
+		leaseTTLMS: set.LeaseTTLMS, maxKeys: set.MaxKeys,
 	}
-	s.warnings = warningsOf(&info)
-	z := calendar.NewZone(info.Zone)
+	s.warnings = warningsOf(&set)
+	z := calendar.NewZone(set.Zone)
 	if z != nil || s.maxKeys != 0 {
-		info.Zone, info.MaxKeys = nil, 0
-		s.inReply = wire.AppendLimitSet(nil, &info)
+		set.Zone, set.MaxKeys = nil, 0
+		s.inReply = wire.AppendLimitSet(nil, &set)
 	}
-	s.limitsHash = api.Hash(string(wire.AppendLimitSet(nil, &wire.LimitSet{Limits: info.Limits})))
-	s.nameHash = bits.RotateLeft64(api.Hash(info.Policy), 31) * 0x9e3779b97f4a7c15
-	if info.Pool > 0 {
-		s.pooled, s.slot, s.keyspace = true, info.Slot(""), info.Policy+poolMark
+	s.limitsHash = api.Hash(string(wire.AppendLimitSet(nil, &wire.LimitSet{Limits: set.Limits})))
+	s.nameHash = bits.RotateLeft64(api.Hash(set.Policy), 31) * 0x9e3779b97f4a7c15
+	if set.Pool > 0 {
+		s.pooled, s.slot, s.keyspace = true, set.Slot(""), set.Policy+poolMark
 	}
 	s.minBurst, s.poolBurst = api.MaxCost, api.MaxCost
-	for i, l := range info.Limits {
+	for i, l := range set.Limits {
 		s.names = append(s.names, l.Name)
 		lim := algorithm.Limit{Rate: uint64(l.Rate), Per: uint64(l.PerNS), Burst: l.Burst, Algorithm: l.Algorithm}
 		if l.Algorithm == wire.FixedWindow {
@@ -109,23 +109,23 @@ func newSet(encoded string) (*limitSet, error) {
 }
 
 // checkSet returns the error that every operation gets if the set is invalid.
-func checkSet(info *wire.LimitSet) opError {
-	switch n := len(info.Limits); {
+func checkSet(set *wire.LimitSet) opError {
+	switch n := len(set.Limits); {
 	case n == 0:
-		return opErrorf(api.UnknownPolicy, "there is no policy %.140q", info.Policy)
+		return opErrorf(api.UnknownPolicy, "there is no policy %.140q", set.Policy)
 	case n > maxLimits:
-		return opErrorf(api.InvalidRequest, "policy %q has %d limits, but may have only %d", info.Policy, n, maxLimits)
+		return opErrorf(api.InvalidRequest, "policy %q has %d limits, but may have only %d", set.Policy, n, maxLimits)
 	}
-	for i, l := range info.Limits {
+	for i, l := range set.Limits {
 		switch {
 		case l.Algorithm > wire.Concurrency:
 			return opErrorf(api.InvalidRequest, "limit %q of policy %q has the unknown algorithm %d",
-				l.Name, info.Policy, l.Algorithm)
+				l.Name, set.Policy, l.Algorithm)
 		case !algorithm.InBounds(l):
 			return opErrorf(api.InvalidRequest, "limit %q of policy %q is out of bounds: rate %d per %d ns, burst %d",
-				l.Name, info.Policy, l.Rate, l.PerNS, l.Burst)
-		case slices.ContainsFunc(info.Limits[:i], func(other wire.Limit) bool { return other.Name == l.Name }):
-			return opErrorf(api.InvalidRequest, "policy %q has two limits named %q", info.Policy, l.Name)
+				l.Name, set.Policy, l.Rate, l.PerNS, l.Burst)
+		case slices.ContainsFunc(set.Limits[:i], func(other wire.Limit) bool { return other.Name == l.Name }):
+			return opErrorf(api.InvalidRequest, "policy %q has two limits named %q", set.Policy, l.Name)
 		}
 	}
 	return opError{}

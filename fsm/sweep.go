@@ -2,21 +2,25 @@ package fsm
 
 import "github.com/rlstore/rlstore/fsm/internal/table"
 
-// The pace of [Machine.expire] and [Machine.sweep].
+// The pace of [Machine.expire] and [Machine.sweep]. These numbers are part of the format.
 const (
-	sweepAlways = 4    // buckets checked for an entry of operations
-	sweepPerNew = 4    // and for each new bucket
-	opsPerSweep = 8    // operations per additional bucket checked
-	sweepTick   = 4096 // buckets checked for a tick
+	sweepPerEntry     = 4    // buckets checked for an entry of operations
+	sweepPerNewBucket = 4    // and for each bucket that it creates
+	opsPerSweep       = 8    // operations per additional bucket checked
+	sweepPerTick      = 4096 // buckets checked for a tick
 
-	// forgetAlways is how many expired records an entry removes, on top of the number it may add.
-	forgetAlways = 1024
+	expirePerEntry = 4    // expired holds settled for an entry of operations
+	expirePerOp    = 2    // and for each of its operations
+	expirePerTick  = 4096 // expired holds settled for a tick
+
+	// forgetPerEntry is how many expired records an entry removes, on top of the number it may add.
+	forgetPerEntry = 1024
 )
 
 // expire settles at most budget expired holds, and removes expired records.
 func (m *Machine) expire(budget int) {
 	m.expireHolds(budget)
-	budget += forgetAlways
+	budget += forgetPerEntry
 	m.dedup.expire(m.stamp, budget, &m.sets)
 	m.sessions.expire(m.stamp, budget)
 	m.holds.settled.expire(m.stamp, budget)

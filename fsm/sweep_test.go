@@ -30,7 +30,7 @@ func TestTicksDeleteAllBucketsOfAnIdleShard(t *testing.T) {
 	}
 	ticks := 0
 	for ; r.m.Stats().Buckets > 0; ticks++ {
-		if ticks > 2*keys/sweepTick {
+		if ticks > 2*keys/sweepPerTick {
 			t.Fatalf("after %d ticks there are %d buckets", ticks, r.m.Stats().Buckets)
 		}
 		r.apply(EncodeTick(second))
@@ -38,7 +38,7 @@ func TestTicksDeleteAllBucketsOfAnIdleShard(t *testing.T) {
 	if st := r.m.Stats(); st.Dropped != keys || st.Sets != 0 || st.Bytes > 512<<10 {
 		t.Fatalf("got %+v, want %d dropped, no sets and at most 512 KiB", st, keys)
 	}
-	if ticks < keys/sweepTick {
+	if ticks < keys/sweepPerTick {
 		t.Fatalf("%d ticks deleted %d buckets, too many for one tick", ticks, keys)
 	}
 }

@@ -21,16 +21,16 @@ type warning struct {
 // warningMark is part of the policy name of every hidden warning bucket. No real name contains it.
 const warningMark = " warns of "
 
-func warningsOf(info *wire.LimitSet) (list []warning) {
-	for i, l := range info.Limits {
+func warningsOf(set *wire.LimitSet) (list []warning) {
+	for i, l := range set.Limits {
 		if l.WarnAt == 0 || l.Algorithm == wire.Concurrency {
 			continue
 		}
 		// The name includes the burst, so that a limit can warn again after it is raised.
-		name := fmt.Sprintf("%s%s%s %d", info.Policy, warningMark, l.Name, l.Burst)
+		name := fmt.Sprintf("%s%s%s %d", set.Policy, warningMark, l.Name, l.Burst)
 		once := wire.LimitSet{Policy: name, Limits: []wire.Limit{{Rate: 1, Burst: 1, PerNS: l.PerNS}}}
 		if l.Algorithm == wire.FixedWindow {
-			once.Limits[0].Algorithm, once.Zone = wire.FixedWindow, info.Zone
+			once.Limits[0].Algorithm, once.Zone = wire.FixedWindow, set.Zone
 		}
 		threshold := (l.Burst*int64(l.WarnAt) + 99) / 100 // rounded up
 		list = append(list, warning{i, threshold, l.Unit, string(wire.AppendLimitSet(nil, &once))})
