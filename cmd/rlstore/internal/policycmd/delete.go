@@ -31,11 +31,12 @@ func newDelete(a *cli.App) *cobra.Command {
 
 func runDelete(ctx context.Context, a *cli.App, c *client.Client, o *cli.Confirmation, name string) error {
 	if !o.Yes {
-		if _, err := readBeforeEdit(ctx, c, name); err != nil {
+		p, err := readBeforeEdit(ctx, c, name)
+		if err != nil {
 			return err
 		}
 		what := fmt.Sprintf("This deletes policy %s. %s Later takes that use it will fail.",
-			name, recentUseText(ctx, c, name))
+			name, recentUseText(ctx, c, &p))
 		if err := a.Confirm(o, what); err != nil {
 			return err
 		}
@@ -50,24 +51,26 @@ func runDelete(ctx context.Context, a *cli.App, c *client.Client, o *cli.Confirm
 
 // recentUseText says which keys used a policy in the last few minutes. Only the busiest keys are known, so it never
 // claims that nobody uses the policy.
-func recentUseText(ctx context.Context, c *client.Client, name string) string {
+func recentUseText(ctx context.Context, c *client.Client, p *api.Policy) string {
 	top, err := c.Top(ctx, api.TopTaken, api.MaxTop)
 	if err != nil {
 		return "Could not determine whether it is in use."
 	}
 	n, busiest := 0, ""
 	for _, k := range top.Keys {
-		if policy, _ := api.CutAnonymous(k.Policy); policy == name {
+		if policy, _ := api.CutAnonymous(k.Policy); policy == p.Name {
 			n++
 			if n == 1 {
 				busiest = k.Key
 			}
 		}
 	}
-	switch n {
-	case 0:
+	switch {
+	case n == 0 && p.Mode != "strict":
+		return "It may be in use: rlstore doesn't track takes that are decided from memory."
+	case n == 0:
 		return "It is not among the most used policies of the last two minutes."
-	case 1:
+	case n == 1:
 		return fmt.Sprintf("It is in use: %s took tokens in the last two minutes.", busiest)
 	}
 	return fmt.Sprintf("It is in use: at least %d keys, such as %s, took tokens in the last two minutes.", n, busiest)
