@@ -594,6 +594,7 @@ paths:
       parameters:
         - {$ref: "#/components/parameters/Name"}
         - {$ref: "#/components/parameters/IfMatch"}
+        - {$ref: "#/components/parameters/Reason"}
         - {$ref: "#/components/parameters/Forward"}
         - {$ref: "#/components/parameters/Timeout"}
       responses:
@@ -930,6 +931,7 @@ paths:
       summary: "Replace all policies and buckets with the ones in a snapshot, or change nothing"
       parameters:
         - {name: force, in: query, description: "Restore even if the cluster already has policies or buckets", schema: {type: boolean, default: false}}
+        - {$ref: "#/components/parameters/Reason"}
       requestBody:
         required: true
         content:
@@ -992,9 +994,9 @@ components:
     Limit: {name: limit, in: query, description: Maximum number of overrides in the response, schema: {type: integer, minimum: 1, maximum: 1000, default: 1000}}
     After: {name: after, in: query, description: Start with the first key after this one, schema: {type: string}}
     OverrideKey: {name: key, in: query, required: true, description: The override's key or pattern, schema: {type: string}}
-    Reason: {name: reason, in: query, description: "Why you are making the change, for the history", schema: {type: string, maxLength: 256}}
+    Reason: {name: reason, in: query, description: "Why you are making the change, for the history and the audit log", schema: {type: string, maxLength: 256}}
     Verbose: {name: verbose, in: query, description: List all checks, schema: {type: string}}
-    Author: {name: X-Rlstore-Author, in: header, description: "Who is making the change, for the history", schema: {type: string, maxLength: 256}}
+    Author: {name: X-Rlstore-Author, in: header, description: "Who is making the change, for the history and the audit log", schema: {type: string, maxLength: 256}}
     Forward: {name: X-Rlstore-Forward, in: header, description: "with never, the node responds with not-leader instead of forwarding the request", schema: {enum: [never]}}
     Timeout: {name: X-Rlstore-Timeout, in: header, description: "How long the caller will wait, such as 1500ms. The node responds within this time.", schema: {type: string}}
     IfMatch: {name: If-Match, in: header, description: "Only change the policy if it has one of these revisions; * means any", schema: {type: string}}

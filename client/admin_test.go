@@ -85,3 +85,26 @@ func TestAListOfPoliciesMayBeLargerThanARequest(t *testing.T) {
 		testutil.Equal(t, "policies", len(list.Policies), 130)
 	})
 }
+
+// Nodes reject query parameters that a route doesn't declare, so the client and the routes must agree.
+func TestNodesAcceptEachCallWithAllItsOptions(t *testing.T) {
+	ctx, limits := t.Context(), []api.Limit{{Name: "burst", Rate: 1, Per: api.Duration(time.Second)}}
+	must := func(_ any, err error) { t.Helper(); testutil.Must(t, err) }
+	c := rltest.New(t, apiPolicy).Client()
+	options := func() []client.PolicyOption {
+		p, err := c.Policy(ctx, "api")
+		testutil.Must(t, err)
+		return []client.PolicyOption{client.IfMatch(p.Revision), client.Author("ann"), client.Reason("a trial")}
+	}
+	denials := api.DenialQuery{Key: "k", Policy: "api", Since: time.Unix(1, 0), Until: time.Now(), Limit: 1}
+	must(c.Denials(ctx, denials))
+	must(c.Top(ctx, api.TopTaken, 3))
+	must(c.Explain(ctx, "api", "k", 1, client.Anonymous()))
+	must(c.PutPolicy(ctx, api.Policy{Name: "api", Limits: limits}, options()...))
+	must(c.Revert(ctx, "api", apiRevision, options()...))
+	must(c.PutPolicyYAML(ctx, "api", []byte(apiPolicy), options()...))
+	must(c.PutOverride(ctx, "api", api.Override{Key: "k", Limits: limits}, options()...))
+	must(nil, c.DeleteOverride(ctx, "api", "k", options()...))
+	must(c.SetEnforcement(ctx, api.EnforcementShadow, options()...))
+	must(nil, c.DeletePolicy(ctx, "api", options()...))
+}

@@ -188,7 +188,7 @@ func Author(name string) PolicyOption {
 	return func(req *jsonRequest) { req.Header.Set(api.HeaderAuthor, name) }
 }
 
-// Reason records the reason for the change in the policy's history.
+// Reason records the reason for the change in the policy's history and in the audit log.
 func Reason(text string) PolicyOption {
 	return func(req *jsonRequest) {
 		if text != "" {

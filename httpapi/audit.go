@@ -17,7 +17,7 @@ import (
 type change struct {
 	Policy      string  `json:"policy,omitempty"`
 	Override    string  `json:"override,omitempty"` // key or pattern
-	Reason      string  `json:"reason,omitempty"`   // of a change to a policy, its overrides or the enforcement
+	Reason      string  `json:"reason,omitempty"`   // as given by the caller
 	Token       string  `json:"token,omitempty"`    // name
 	Member      string  `json:"member,omitempty"`   // node id
 	Shard       *uint64 `json:"shard,omitempty"`    // whose leadership is transferred

@@ -30,7 +30,7 @@ func TestTheAuditLogHasEveryChange(t *testing.T) {
 			`"action":"override-put","policy":"p","override":"vip","reason":"pays","result":"done"`},
 		{"DELETE", "/v1/policies/p/overrides?key=vip", "",
 			`"action":"override-delete","policy":"p","override":"vip","result":"done"`},
-		{"DELETE", "/v1/policies/p", "", `"action":"policy-delete","policy":"p","result":"done"`},
+		{"DELETE", "/v1/policies/p?reason=old", "", `"action":"policy-delete","policy":"p","reason":"old","result":"done"`},
 		{"DELETE", "/v1/policies/p", "",
 			`"action":"policy-delete","policy":"p","result":"not_applied","error":"there is no policy p"`},
 		{"PUT", "/v1/cluster/settings", `{"bucket_memory":"2GiB"}`,
@@ -39,7 +39,7 @@ func TestTheAuditLogHasEveryChange(t *testing.T) {
 			`"action":"enforcement-put","enforcement":"shadow","result":"done"`},
 		{"POST", "/v1/tokens", `{"name":"ci","role":"take"}`, `"action":"token-create","token":"ci","result":"done"`},
 		{"DELETE", "/v1/tokens/ci", "", `"action":"token-revoke","token":"ci","result":"done"`},
-		{"PUT", "/v1/snapshot", "", `"action":"snapshot-restore","snapshot":"restored","result":"done"`},
+		{"PUT", "/v1/snapshot?reason=drill", "", `"action":"snapshot-restore","reason":"drill","snapshot":"restored","result":"done"`},
 		{"PUT", "/v1/auth", `{"enabled":true}`, `"action":"auth-put","auth":"enabled","result":"done"`},
 		{"POST", "/v1/cluster/members", `{"id":"n9","raft":"h:1","http":"http://h:2"}`,
 			`"action":"member-add","member":"n9","result":`},
@@ -52,7 +52,7 @@ func TestTheAuditLogHasEveryChange(t *testing.T) {
 	} {
 		start := log.Len()
 		media := api.MediaJSON
-		if tc.path == "/v1/snapshot" {
+		if strings.HasPrefix(tc.path, "/v1/snapshot") {
 			media = api.MediaSnapshot
 		}
 		got := node.do(tc.method, tc.path, tc.body, ann, "Content-Type: "+media)

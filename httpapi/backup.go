@@ -59,7 +59,7 @@ func (s *Service) restoreBackup(w http.ResponseWriter, r *request) error {
 	if _, err := mediaType(r, api.MediaSnapshot); err != nil {
 		return err
 	}
-	if err := r.beginChange(change{Snapshot: "restored"}); err != nil {
+	if err := r.beginChange(change{Snapshot: "restored", Reason: note.Reason}); err != nil {
 		return err
 	}
 	rc := http.NewResponseController(w)

@@ -133,7 +133,7 @@ func (s *Service) storePolicy(w http.ResponseWriter, r *request, e edit, put cat
 
 func (s *Service) deletePolicy(w http.ResponseWriter, r *request, e edit) error {
 	del := catalogfsm.DeletePolicy{Name: e.policy, IfMatch: s.ifMatch(e.policy, e.revisions), AnyMatch: e.exists}
-	return s.applyEdit(w, r, change{Policy: e.policy}, catalogfsm.Command{DeletePolicy: &del})
+	return s.applyEdit(w, r, change{Policy: e.policy, Reason: e.note.Reason}, catalogfsm.Command{DeletePolicy: &del})
 }
 
 func (s *Service) putOverride(w http.ResponseWriter, r *request, e edit) error {

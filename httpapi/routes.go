@@ -68,7 +68,7 @@ var boundedRoutes = []Route{
 	route("policy-revert", "POST /v1/policies/{name}/revert?reason", write, namespaced, editing((*Service).revertPolicy)),
 	route("policy-get", "GET /v1/policies/{name}", read, namespaced, (*Service).getPolicy),
 	route("policy-put", "PUT /v1/policies/{name}?reason", write, namespaced, (*Service).putPolicy),
-	route("policy-delete", "DELETE /v1/policies/{name}", write, namespaced, editing((*Service).deletePolicy)),
+	route("policy-delete", "DELETE /v1/policies/{name}?reason", write, namespaced, editing((*Service).deletePolicy)),
 
 	route("cluster", "GET /v1/cluster", takeOrRead, namespaced, (*Service).cluster),
 	route("enforcement-get", "GET /v1/cluster/enforcement", read, clusterWide, (*Service).getEnforcement),
@@ -96,7 +96,7 @@ var boundedRoutes = []Route{
 // unboundedRoutes are the others. Probes must work under overload, and streams have no deadline.
 var unboundedRoutes = []Route{
 	route("snapshot-save", "GET /v1/snapshot", admin, clusterWide, (*Service).saveBackup),
-	route("snapshot-restore", "PUT /v1/snapshot?force", admin, clusterWide, (*Service).restoreBackup),
+	route("snapshot-restore", "PUT /v1/snapshot?force&reason", admin, clusterWide, (*Service).restoreBackup),
 	route("events", "GET /v1/events?follow&past", read, namespaced, (*Service).events),
 	route("livez", "GET /livez?verbose", public, clusterWide, (*Service).livez),
 	route("readyz", "GET /readyz?verbose", public, clusterWide, (*Service).readyz),
