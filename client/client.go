@@ -64,7 +64,7 @@ func (c *Client) init(endpoints []string) (err error) {
 		return err
 	}
 	c.senders = &sender.Senders{Cluster: c.dir, Tasks: c.tasks, MaxInFlight: c.maxInFlight, RetryFor: time.Minute}
-	c.memory = membucket.NewTable(membucket.Config{Clock: c.clock, Send: c.senders.SendLeaseRequest, Derive: limitsOf})
+	c.memory = membucket.NewTable(membucket.Config{Clock: c.clock, Send: c.senders.SendLeaseRequest, Derive: limitStates})
 	return nil
 }
 

@@ -58,8 +58,8 @@ func (d *Decision) setFromMemory(it *sender.Item, local *membucket.Decision) boo
 	return true
 }
 
-// limitsOf converts the limits of a bucket once, so that takes from memory need not allocate them.
-func limitsOf(state *membucket.StoreState) any {
+// limitStates converts the limits of a bucket once, so that takes from memory need not allocate them.
+func limitStates(state *membucket.StoreState) any {
 	limits := make([]LimitState, len(state.Set.Limits))
 	for i, l := range state.Set.Limits {
 		limits[i] = limitState(&l, state.Values[i])

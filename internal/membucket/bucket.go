@@ -239,9 +239,9 @@ func (b *bucket) refund(now, tokens int64) bool {
 	return true
 }
 
-// drainSpent returns the spent tokens, which the caller charges in the store, and whether
+// flushSpent returns the spent tokens, which the caller charges in the store, and whether
 // there was a take since the last call.
-func (b *bucket) drainSpent(now int64) (spent int64, used bool) {
+func (b *bucket) flushSpent(now int64) (spent int64, used bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.advance(now)
@@ -250,7 +250,7 @@ func (b *bucket) drainSpent(now int64) (spent int64, used bool) {
 	return spent, used
 }
 
-// restoreSpent takes back tokens from drainSpent that the store has not charged.
+// restoreSpent takes back tokens from flushSpent that the store has not charged.
 func (b *bucket) restoreSpent(tokens int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

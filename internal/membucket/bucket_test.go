@@ -54,7 +54,7 @@ func TestALocalWindowFollowsTheFirstTakeOrTheStore(t *testing.T) {
 	set := &wire.LimitSet{Limits: []wire.Limit{{Algorithm: wire.FixedWindow, Rate: 10, PerNS: second, Burst: 10}}}
 	table := newTestTable()
 	b := newBucket(wire.FromSoft, new(fastPath), table.newState(set, nil), 1)
-	drain := func(now int64) (n int64) {
+	takeAll := func(now int64) (n int64) {
 		for b.take(now, 1).Verdict == Allowed {
 			n++
 		}
@@ -63,7 +63,7 @@ func TestALocalWindowFollowsTheFirstTakeOrTheStore(t *testing.T) {
 	updateFromStore := func(now int64, v wire.LimitValues) {
 		state := table.newState(set, nil)
 		state.Values = []wire.LimitValues{v}
-		b.drainSpent(now)
+		b.flushSpent(now)
 		b.update(now, now, state)
 	}
 	start := 5 * second
@@ -88,7 +88,7 @@ func TestALocalWindowFollowsTheFirstTakeOrTheStore(t *testing.T) {
 		if step.store != nil {
 			updateFromStore(step.at, *step.store)
 		}
-		if n := drain(step.at); n != step.want {
+		if n := takeAll(step.at); n != step.want {
 			t.Errorf("at %v: %d pass, want %d", time.Duration(step.at), n, step.want)
 		}
 	}

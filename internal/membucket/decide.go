@@ -47,7 +47,7 @@ type StoreState struct {
 	Values  []wire.LimitValues // one per limit
 	Binding int                // index of the tightest limit
 	Commit  api.Commit         // of the store's response; zero if there has been none
-	Derived any                // the result of [Config.Derive]
+	Derived any                // from [Config.Derive]: a []LimitState in the client, the encoded set in a node
 
 	minBurst int64
 }

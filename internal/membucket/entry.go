@@ -126,7 +126,7 @@ func (e *entry) update(now int64, state *StoreState) {
 	if e.local == nil {
 		e.local = newBucket(wire.FromLocal, new(fastPath), state, now)
 	}
-	e.local.drainSpent(now) // the store never charges it
+	e.local.flushSpent(now) // the store never charges it
 	e.local.update(now, now, state)
 }
 

@@ -17,9 +17,13 @@ import (
 // lease. In that case the old lease is returned first, in the same batch, so that its tokens
 // can be part of the new one.
 //
-// If a lease expires before the store learns what was spent, all of it counts as spent. So a lease is
-// sized to last for a quarter of its life, and is replaced or returned at half its life. If the new one is
-// late, the old one still ends at three quarters.
+// If a lease expires before the store learns what was spent, all of it counts as spent. So the entry ends
+// each lease early. Times are fractions of the TTL:
+//
+//	0    the entry requests as many tokens as it expects to need until 1/4
+//	1/2  it replaces the lease, or returns it
+//	3/4  it stops spending from the lease, even if the next one is late
+//	1    the lease expires in the store
 
 // leasedState is the part of an [entry] that only leased mode uses. entry.mu guards it.
 type leasedState struct {
@@ -100,7 +104,7 @@ func (e *entry) countDemand(now, wanted int64) {
 // e.mu is held, and e.pending is nil.
 func (e *entry) requestLease(now, need int64) {
 	want := min(max(need, e.demand.forecast(now, e.quarterTTL())), e.state.minBurst)
-	r := e.newRequest(now, e.drainUnreported(now))
+	r := e.newRequest(now, e.flushUnreported(now))
 	r.need = need
 	r.Ops = append(r.Ops, wire.Op{
 		Kind: wire.Lease, Key: e.key, Cost: want,
@@ -109,9 +113,9 @@ func (e *entry) requestLease(now, need int64) {
 	e.queuePending(r)
 }
 
-// drainUnreported returns the ended leases to report. It drops those that have expired in the
+// flushUnreported returns the ended leases to report. It drops those that have expired in the
 // store. e.mu is held.
-func (e *entry) drainUnreported(now int64) []endedLease {
+func (e *entry) flushUnreported(now int64) []endedLease {
 	expired := func(l endedLease) bool { return now >= l.expires }
 	ended := slices.DeleteFunc(e.unreported, expired)
 	e.unreported = nil
@@ -120,7 +124,7 @@ func (e *entry) drainUnreported(now int64) []endedLease {
 
 // reportEnded reports ended leases, if there are any. e.mu is held.
 func (e *entry) reportEnded(now int64) {
-	if ended := e.drainUnreported(now); len(ended) > 0 {
+	if ended := e.flushUnreported(now); len(ended) > 0 {
 		e.reporting++
 		e.outbox = append(e.outbox, e.newRequest(now, ended))
 	}

@@ -59,8 +59,8 @@ func (e *entry) checkSoft(now int64) int64 {
 		return now + e.syncInterval()/4
 	}
 	idle := now-e.usedAt >= idleSyncs*fromMillis(e.state.Set.SyncIntervalMS)
-	e.idle.Store(idle) // before drainSpent, so that any later take schedules a check
-	spent, used := e.soft.drainSpent(now)
+	e.idle.Store(idle) // before flushSpent, so that any later take schedules a check
+	spent, used := e.soft.flushSpent(now)
 	switch {
 	case used:
 		e.idle.Store(false)
@@ -122,7 +122,7 @@ func (e *entry) endSoft(now int64) {
 
 // finalSync charges what an ended bucket has spent since the last sync. e.mu is held.
 func (e *entry) finalSync(now int64) {
-	if spent, _ := e.soft.drainSpent(now); spent > 0 {
+	if spent, _ := e.soft.flushSpent(now); spent > 0 {
 		e.sync(now, spent)
 	}
 }

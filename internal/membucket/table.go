@@ -18,8 +18,7 @@ type Config struct {
 	// Send sends a request to the store. It must not block. The table calls it without holding
 	// a lock, so it may call back into the table.
 	Send func(*StoreRequest)
-	// Derive computes [StoreState.Derived]: something that all decisions based on the same
-	// state share.
+	// Derive computes [StoreState.Derived] once per state, so that decisions need not allocate it.
 	Derive func(*StoreState) any
 	// Random returns 64 random bits. Only simulations set it.
 	Random func() uint64
@@ -30,10 +29,10 @@ const maxEntries = 1 << 16
 
 // Table holds the keys whose tokens are spent from memory. It is safe for concurrent use.
 type Table struct {
-	cfg      Config
-	instance uint64 // identifies this process among those that spend from the same soft buckets
-	entries  index
-	drained  atomic.Bool // set with mu held
+	cfg        Config
+	instance   uint64 // identifies this process among those that spend from the same soft buckets
+	entries    index
+	strictOnly atomic.Bool // StopLeasing was called; set with mu held
 
 	mu         sync.Mutex
 	closed     bool
@@ -70,7 +69,7 @@ func (t *Table) modeOf(set *wire.LimitSet) (mode wire.Mode, ok bool) {
 	switch {
 	case len(set.Limits) == 0 || set.Enforcement != wire.Enforce:
 		return 0, false
-	case fromMemory && !t.drained.Load():
+	case fromMemory && !t.strictOnly.Load():
 		return set.Mode, true
 	}
 	return wire.ModeStrict, set.OnUnavailable == wire.FailLocal
@@ -123,13 +122,13 @@ func (t *Table) remove(e *entry) {
 	t.entries.remove(e)
 }
 
-// Drain returns every lease, and charges spent tokens that the store does not know about. From then on, the
-// table treats all policies as strict. Their entries stay, because a new one would have a full local bucket.
+// StopLeasing returns every lease, and charges spent tokens that the store does not know about. From then on,
+// the table treats all policies as strict. Their entries stay, because a new one would have a full local bucket.
 //
-// Drain waits until the store has answered. If ctx ends first, the remaining leases expire.
-func (t *Table) Drain(ctx context.Context) {
+// StopLeasing waits until the store has answered. If ctx ends first, the remaining leases expire.
+func (t *Table) StopLeasing(ctx context.Context) {
 	t.mu.Lock()
-	t.drained.Store(true)
+	t.strictOnly.Store(true)
 	closed := t.closed
 	t.mu.Unlock()
 	t.entries.each(func(e *entry) {
@@ -142,12 +141,12 @@ func (t *Table) Drain(ctx context.Context) {
 	t.AwaitRequests(ctx)
 }
 
-// Close is like Drain, but also removes all entries. The table stays empty.
+// Close is like StopLeasing, but also removes all entries. The table stays empty.
 func (t *Table) Close(ctx context.Context) {
 	t.mu.Lock()
 	t.closed = true
 	t.mu.Unlock()
-	t.Drain(ctx)
+	t.StopLeasing(ctx)
 }
 
 // Stats holds the current number of entries, and running totals of leased tokens. The totals stop at 2^63-1.

@@ -94,12 +94,12 @@ func TestCloseWaitsForTheFinalSyncUntilItsDeadline(t *testing.T) {
 	}
 }
 
-// A node drains again when it shuts down, and keeps answering in the meantime.
-func TestASecondDrainDoesNotRefillLocalBuckets(t *testing.T) {
+// A drained node stops leasing again when it shuts down, and keeps answering in the meantime.
+func TestStoppingTwiceDoesNotRefillLocalBuckets(t *testing.T) {
 	table, set := newTestTable(), softSet(10, 10)
 	set.OnUnavailable = wire.FailLocal
 	for _, want := range []Verdict{Allowed, Denied} {
-		table.Drain(noWait())
+		table.StopLeasing(noWait())
 		testutil.Equal(t, "verdict", table.ApplyFailureRule("p", takeOp(10), &set, 0).Verdict, want)
 	}
 }
