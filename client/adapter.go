@@ -8,9 +8,10 @@ import (
 	"github.com/rlstore/rlstore/internal/sender"
 )
 
-func init() { adapter.FromClient = func(c any) adapter.Store { return adapterStore{c.(*Client)} } }
+// Adapter is for rlstore's own use, and may change at any time. The command rlstore ratelimit reaches the cluster
+// through it.
+func (c *Client) Adapter() adapter.Store { return adapterStore{c} }
 
-// adapterStore implements [adapter.Store], for rlstore ratelimit.
 type adapterStore struct{ c *Client }
 
 func (s adapterStore) Decide(ctx context.Context, calls []adapter.Request) []adapter.Result {

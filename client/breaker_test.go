@@ -52,7 +52,7 @@ func TestBreakerFailsCallsWithNewPolicyAtOnce(t *testing.T) {
 		for policy, wait := range map[string]time.Duration{"new": 2 * time.Second, external: 0} { // no node would send the latter
 			start := time.Now()
 			for range 100 {
-				answer := adapter.FromClient(c).Decide(t.Context(), []adapter.Request{{Policy: policy, Op: wire.Op{Key: "k", Cost: 1}}})[0]
+				answer := c.Adapter().Decide(t.Context(), []adapter.Request{{Policy: policy, Op: wire.Op{Key: "k", Cost: 1}}})[0]
 				expectError(t, policy, answer.Err, client.ErrUnavailable)
 			}
 			testutil.Equal(t, policy+": wait", time.Since(start), wait)

@@ -46,7 +46,7 @@ func FuzzReply(f *testing.F) {
 				return reply
 			})
 			want := statuses(reply, len(calls))
-			for i, a := range adapter.FromClient(c).Decide(t.Context(), calls) {
+			for i, a := range c.Adapter().Decide(t.Context(), calls) {
 				allowed := want[i] == wire.StatusAllowed || want[i] == wire.StatusHeld
 				if a.Allowed != allowed && want[i] != wire.StatusState || (a.Err != nil) != (want[i] == wire.StatusError) ||
 					errors.Is(a.Err, context.DeadlineExceeded) || a.Remaining < 0 || a.RetryAfter < 0 || a.ResetAfter < 0 {

@@ -239,7 +239,7 @@ func TestLocalBucketsOfNewKeysFollowThePolicy(t *testing.T) {
 		testutil.Must(t, errors.Join(err1, err2, err3, err4, err5))
 
 		store.SetOutage(rltest.NoLeader)
-		if a := adapter.FromClient(c).Decide(ctx, []adapter.Request{{Policy: "local", Op: wire.Op{Kind: wire.Peek, Key: "peeked"}}})[0]; !a.Allowed {
+		if a := c.Adapter().Decide(ctx, []adapter.Request{{Policy: "local", Op: wire.Op{Kind: wire.Peek, Key: "peeked"}}})[0]; !a.Allowed {
 			t.Errorf("a peek: got %+v, want it allowed", a)
 		}
 		for key, opts := range map[string][]client.TakeOption{"new": nil, "peeked": nil, "anonymous": {client.Anonymous()}} {
@@ -331,7 +331,7 @@ func TestLocalPeekSaysWhetherATakeWouldBeAllowed(t *testing.T) {
 		store.SetOutage(rltest.NoLeader)
 		for cost, want := range map[int64]bool{2: true, 3: false} {
 			peek := adapter.Request{Policy: "api", Op: wire.Op{Kind: wire.Peek, Key: "k", Cost: cost}}
-			if a := adapter.FromClient(c).Decide(t.Context(), []adapter.Request{peek})[0]; a.Err != nil || a.Allowed != want {
+			if a := c.Adapter().Decide(t.Context(), []adapter.Request{peek})[0]; a.Err != nil || a.Allowed != want {
 				t.Errorf("cost %d: got %+v, want allowed=%v", cost, a, want)
 			}
 		}

@@ -24,7 +24,6 @@ import (
 
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rltest"
-	"github.com/rlstore/rlstore/internal/adapter"
 	"github.com/rlstore/rlstore/internal/poll"
 	"github.com/rlstore/rlstore/internal/testutil"
 )
@@ -71,7 +70,7 @@ func start(t *testing.T, descriptors string, env vars) *fixture {
 	s, err := ReadSettings(func(name string) string { return f.env[name] }, log)
 	testutil.Must(t, err)
 	ended := make(chan error)
-	go func() { ended <- Run(t.Context(), s, adapter.FromClient(f.Client(client.WithTimeout(time.Minute)))) }()
+	go func() { ended <- Run(t.Context(), s, f.Client(client.WithTimeout(time.Minute)).Adapter()) }()
 	t.Cleanup(func() { testutil.Must(t, <-ended); log.Close() })
 	f.dial(s.grpcAddr, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if env["CONFIG_TYPE"] == "" {

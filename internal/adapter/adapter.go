@@ -12,16 +12,12 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Store decides the requests of an adapter. It is a node's limiter, or the result of [FromClient].
+// Store decides the requests of an adapter. Both a node's limiter and the Go client provide one.
 type Store interface {
 	// Decide returns one result per request. Requests with the same key are applied in order. There is one exception:
 	// if a batch has only takes, those decided from memory come first.
 	Decide(ctx context.Context, requests []Request) []Result
 }
-
-// FromClient returns the store of a *client.Client. Package client sets it, which keeps [Store] out of that package's
-// public API.
-var FromClient func(client any) Store
 
 // Request is a take, peek, refund or reset.
 type Request struct {

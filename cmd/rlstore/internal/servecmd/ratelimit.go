@@ -12,7 +12,6 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/timerslack"
-	"github.com/rlstore/rlstore/internal/adapter"
 	"github.com/rlstore/rlstore/internal/server"
 	"github.com/rlstore/rlstore/internal/tracing"
 	"github.com/rlstore/rlstore/rlsapi"
@@ -58,7 +57,7 @@ func runRatelimit(cmd *cobra.Command, a *cli.App) error {
 		return err
 	}
 	defer c.Close()
-	return rlsapi.Run(ctx, s, adapter.FromClient(c))
+	return rlsapi.Run(ctx, s, c.Adapter())
 }
 
 // ratelimitWithNode runs the service on a node in this process.
