@@ -45,7 +45,7 @@ func TestEndedContextReportsWhetherTheTakeMayBeApplied(t *testing.T) {
 func TestATakeCanLeaveItsBatchUntilTheFirstByte(t *testing.T) {
 	withFake(t, func(t *testing.T, f *fake) {
 		// The takes wait behind a first batch for a second, then for a connection for another second.
-		c := f.client(client.WithMaxInFlight(1), withTransport(roundTripper(func(r *http.Request) (*http.Response, error) {
+		c := f.client(withTransport(roundTripper(func(r *http.Request) (*http.Response, error) {
 			if r.Method == http.MethodPost {
 				time.Sleep(time.Second)
 			}
@@ -104,7 +104,7 @@ func TestTimeoutAppliesOnlyWithoutDeadline(t *testing.T) {
 		expectError(t, "in flight", err, client.ErrOutcomeUnknown, context.DeadlineExceeded)
 
 		// A call with its own deadline stays. Those queued behind it still time out.
-		c := f.client(client.WithTimeout(timeout), client.WithMaxInFlight(1))
+		c := f.client(client.WithTimeout(timeout))
 		var wg sync.WaitGroup
 		wg.Go(func() { expectAllowed(t, c, "k") })
 		synctest.Wait()
@@ -129,7 +129,7 @@ func TestTheTimeoutIncludesFindingTheCluster(t *testing.T) {
 
 func TestCloseEndsWaitingCalls(t *testing.T) {
 	withFake(t, func(t *testing.T, f *fake) {
-		c := f.client(client.WithMaxInFlight(1))
+		c := f.client()
 		f.always(silence)
 		var wg sync.WaitGroup
 		for _, want := range []error{client.ErrOutcomeUnknown, client.ErrUnavailable} { // in flight, and queued

@@ -31,7 +31,7 @@ type Client struct {
 // New returns a client for a cluster. endpoints are the base URLs of some of its nodes, such
 // as http://127.0.0.1:8101 or just 127.0.0.1:8101; the client finds the others. New does not use the network.
 func New(endpoints []string, opts ...Option) (*Client, error) {
-	c := &Client{config: config{timeout: defaultTimeout, maxInFlight: defaultInFlight}, tasks: background.NewGroup()}
+	c := &Client{config: config{timeout: defaultTimeout}, tasks: background.NewGroup()}
 	for _, o := range opts {
 		o(&c.config)
 	}
@@ -41,13 +41,14 @@ func New(endpoints []string, opts ...Option) (*Client, error) {
 	return c, nil
 }
 
+// maxInFlight is how many batches per shard may wait for a response. With two, the leader has work while an answer
+// travels back, and a batch that runs into trouble does not block its shard. More would only make batches smaller.
+const maxInFlight = 2
+
 // init checks the configuration, and creates the parts of the client.
 func (c *Client) init(endpoints []string) (err error) {
-	switch {
-	case c.timeout <= 0:
+	if c.timeout <= 0 {
 		return errors.New("the timeout must be positive")
-	case c.maxInFlight < 1:
-		return errors.New("WithMaxInFlight must be at least 1")
 	}
 	if c.clock == nil {
 		c.clock = membucket.MachineClock()
@@ -63,7 +64,7 @@ func (c *Client) init(endpoints []string) (err error) {
 	if c.dir, err = directory.New(cfg, endpoints); err != nil {
 		return err
 	}
-	c.senders = &sender.Senders{Cluster: c.dir, Tasks: c.tasks, MaxInFlight: c.maxInFlight, RetryFor: time.Minute}
+	c.senders = &sender.Senders{Cluster: c.dir, Tasks: c.tasks, MaxInFlight: maxInFlight, RetryFor: time.Minute}
 	c.memory = membucket.NewTable(membucket.Config{Clock: c.clock, Send: c.senders.SendLeaseRequest, Derive: limitStates})
 	return nil
 }

@@ -17,7 +17,6 @@ func TestNewChecksItsArguments(t *testing.T) {
 	}
 	for name, opts := range map[string][]client.Option{
 		"no timeout":              {client.WithTimeout(0)},
-		"no batch in flight":      {client.WithMaxInFlight(0)},
 		"TLS with an HTTP client": {client.WithTLS(&tls.Config{}), client.WithHTTPClient(http.DefaultClient)},
 	} {
 		if _, err := client.New([]string{"http://x"}, opts...); !errors.Is(err, client.ErrInvalidRequest) {

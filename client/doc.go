@@ -14,7 +14,7 @@
 //
 //  1. It batches concurrent calls. While a batch is on its way to a shard, new calls for that
 //     shard collect in the next one. There is no timer: a single take is sent at once, and
-//     batches grow with the load. See [WithMaxInFlight].
+//     batches grow with the load.
 //  2. It sends each take to the leader of its shard. If the leader changes or a connection
 //     breaks, the client finds the new leader. If it can't reach the leader directly, it goes
 //     through another node.

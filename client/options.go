@@ -11,19 +11,13 @@ import (
 	"github.com/rlstore/rlstore/internal/membucket"
 )
 
-const (
-	defaultTimeout = 5 * time.Second
-	// With two batches, the leader has work while an answer travels back, and a batch that
-	// runs into trouble does not block its shard. More would only make batches smaller.
-	defaultInFlight = 2
-)
+const defaultTimeout = 5 * time.Second
 
 // config is set by options.
 type config struct {
 	timeout     time.Duration
 	transport   transport.Config
 	logger      *slog.Logger
-	maxInFlight int
 	clock       Clock
 	tracer      Tracer
 	defaultRule Rule // for policies that the client does not know yet
@@ -34,6 +28,9 @@ type Option func(*config)
 
 // WithTimeout sets the timeout of calls whose context has no deadline. The default is 5
 // seconds. Such a call fails with an error that wraps [context.DeadlineExceeded].
+//
+// The timeout also applies to takes that a failure rule can decide, even if their context has a later deadline.
+// When it passes, the rule decides.
 func WithTimeout(d time.Duration) Option { return func(c *config) { c.timeout = d } }
 
 // WithHTTPClient sets the HTTP client for all requests. Its transport should keep a few idle
@@ -58,11 +55,6 @@ func WithPlainToken() Option { return func(c *config) { c.transport.PlainToken =
 
 // WithLogger sets the logger for problems with the cluster. By default, nothing is logged.
 func WithLogger(l *slog.Logger) Option { return func(c *config) { c.logger = l } }
-
-// WithMaxInFlight sets how many batches per shard may wait for a response at once. The default
-// is 2. The client sends more than one only if batches are large or the first runs into
-// trouble.
-func WithMaxInFlight(n int) Option { return func(c *config) { c.maxInFlight = n } }
 
 // Clock measures the age of leases and local buckets. It never runs backward. The default is the
 // machine's monotonic clock, plus the time that the machine was suspended. Package rltest has a

@@ -13,8 +13,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Rule is a failure rule: it decides a take if the store does not respond. Policies set it with
-// on_unavailable.
+// Rule decides a take if the store does not respond and the client doesn't know the policy. See [WithUnavailable].
 type Rule int
 
 const (
@@ -22,17 +21,12 @@ const (
 	Closed Rule = iota
 	// Open allows the take without charging it.
 	Open
-	// Local uses a bucket in this process, with the policy's limits. The bucket
-	// starts at the level that the store last reported, or full. It ignores [Costs], [Overdraw] and
-	// [RequestID], and charges the take's cost to every limit.
-	Local
 )
 
 // WithUnavailable sets the failure rule for policies that the client does not know yet. The
 // default is Closed. Known policies use their own on_unavailable. During an outage, the client asks
 // all nodes for a policy that it does not know, so this option only matters if it gets no response.
 // It doesn't apply if the client can't verify the nodes' certificates.
-// Local is the same as Closed here, because the client does not know the limits.
 func WithUnavailable(r Rule) Option { return func(c *config) { c.defaultRule = r } }
 
 // isUndecided reports whether a call has ended without a decision, although its caller still wants one.

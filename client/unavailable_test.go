@@ -210,7 +210,7 @@ func TestFailureRulesDoNotApplyToACallerOverItsQuota(t *testing.T) {
 func TestDefaultRuleAppliesToUnknownPolicies(t *testing.T) {
 	withStore(t, rules, func(t *testing.T, store *rltest.Store) {
 		store.SetOutage(rltest.NoLeader)
-		for rule, want := range map[client.Rule]string{client.Closed: "", client.Open: "open", client.Local: ""} {
+		for rule, want := range map[client.Rule]string{client.Closed: "", client.Open: "open"} {
 			c := store.Client(client.WithTimeout(time.Second), client.WithUnavailable(rule))
 			began := time.Now()
 			for range 100 {
