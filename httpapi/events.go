@@ -52,11 +52,11 @@ func (s *Service) events(w http.ResponseWriter, r *request) error {
 func (s *Service) sendEvents(r *request, at uint64, follow bool, send func([]byte) bool) {
 	beat := time.Tick(heartbeat)
 	for {
-		sender, err := s.Guard.Check(r.Request, r.route.Role, r.route.Scope)
+		identity, err := s.Guard.Check(r.Request, r.route.Role, r.route.Scope)
 		if err != nil {
 			return // the access token has expired or was revoked, or auth was enabled
 		}
-		backlog := s.Events.since(at, sender.Sees)
+		backlog := s.Events.since(at, identity.Sees)
 		if backlog.missed {
 			s.metrics.droppedEvents.Add(float64(backlog.next - at))
 			send(streamEvent(api.EventSlow))

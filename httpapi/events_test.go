@@ -160,7 +160,7 @@ func TestSlowReaderGetsASlowEvent(t *testing.T) {
 
 func TestStreamsCountAgainstTheMemoryQuota(t *testing.T) {
 	node := newTestNode(t)
-	node.service.inFlight = quota.NewPool(quota.RequestBytes)
+	node.service.inFlight = quota.NewBudget(quota.RequestBytes)
 	wantProblem(t, node.get("/v1/events"), api.TooManyRequests, "wait")
 }
 

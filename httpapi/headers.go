@@ -25,8 +25,8 @@ func (s *Service) setRateLimitHeaders(h http.Header, res *result) {
 func (res *result) setRateLimit(h http.Header) {
 	var fields limitheader.Fields
 	for i, l := range res.Limits {
-		info := &res.set.Limits[i]
-		fields.Add(info.Name, info.Burst, l.Remaining, info.Window(), res.waitSeconds(i))
+		limit := &res.set.Limits[i]
+		fields.Add(limit.Name, limit.Burst, l.Remaining, limit.Window(), res.waitSeconds(i))
 	}
 	fields.Set(h)
 }
@@ -43,9 +43,9 @@ func (res *result) waitSeconds(limit int) int64 {
 
 // setXRateLimit sets the older X-RateLimit headers for the binding limit.
 func (res *result) setXRateLimit(h http.Header) {
-	l, info := &res.Limits[res.Binding], &res.set.Limits[res.Binding]
+	l, limit := &res.Limits[res.Binding], &res.set.Limits[res.Binding]
 	// Header.Set would canonicalize the prefix to "X-Ratelimit".
-	h["X-RateLimit-Limit"] = []string{decimal(info.Burst)}
+	h["X-RateLimit-Limit"] = []string{decimal(limit.Burst)}
 	h["X-RateLimit-Remaining"] = []string{decimal(l.Remaining)}
 	h["X-RateLimit-Reset"] = []string{decimal(res.waitSeconds(res.Binding))}
 }

@@ -25,22 +25,22 @@ func TestRateLimitHeadersAreStructuredFields(t *testing.T) {
 		res := result{set: &wire.LimitSet{}, Result: wire.Result{Status: wire.StatusAllowed}}
 		var policies, states httpsfv.List
 		for i := range 1 + rng.IntN(4) {
-			info := wire.Limit{
+			limit := wire.Limit{
 				Name: fmt.Sprintf("l%d._-", i), Algorithm: wire.Algorithm(rng.IntN(4)),
 				Rate: 1 + rng.Int64N(api.MaxCost), PerNS: 1 + rng.Int64N(1<<50), Burst: 1 + rng.Int64N(api.MaxCost),
 			}
-			if info.Algorithm == wire.Concurrency {
-				info.Rate, info.PerNS = 0, 0
+			if limit.Algorithm == wire.Concurrency {
+				limit.Rate, limit.PerNS = 0, 0
 			}
 			v := wire.LimitValues{Remaining: rng.Int64N(api.MaxCost), ResetAfterUS: rng.Uint64()}
-			res.set.Limits, res.Limits = append(res.set.Limits, info), append(res.Limits, v)
+			res.set.Limits, res.Limits = append(res.set.Limits, limit), append(res.Limits, v)
 
-			p := httpsfv.NewItem(info.Name)
-			p.Params.Add("q", min(info.Burst, limitheader.MaxInteger))
-			if info.Algorithm != wire.Concurrency {
-				p.Params.Add("w", ceilDiv(uint64(info.Window()), 1e9))
+			p := httpsfv.NewItem(limit.Name)
+			p.Params.Add("q", min(limit.Burst, limitheader.MaxInteger))
+			if limit.Algorithm != wire.Concurrency {
+				p.Params.Add("w", ceilDiv(uint64(limit.Window()), 1e9))
 			}
-			s := httpsfv.NewItem(info.Name)
+			s := httpsfv.NewItem(limit.Name)
 			s.Params.Add("r", min(v.Remaining, limitheader.MaxInteger))
 			s.Params.Add("t", min(ceilDiv(v.ResetAfterUS, 1e6), limitheader.MaxInteger))
 			policies, states = append(policies, p), append(states, s)
@@ -98,8 +98,8 @@ func TestTimesAreRoundedUp(t *testing.T) {
 		{1 << 30, 1e9, 1<<31 - 1, 2},
 		{0, 1, 1, 9_223_372_037},
 	} {
-		info := wire.Limit{Rate: tc.rate, PerNS: tc.per, Burst: tc.burst}
-		testutil.Equal(t, fmt.Sprintf("the window of %+v", info), ceilDiv(uint64(info.Window()), 1e9), tc.want)
+		limit := wire.Limit{Rate: tc.rate, PerNS: tc.per, Burst: tc.burst}
+		testutil.Equal(t, fmt.Sprintf("the window of %+v", limit), ceilDiv(uint64(limit.Window()), 1e9), tc.want)
 	}
 	for v, want := range map[uint64]int64{0: 0, 1: 1, 999: 1, 1000: 1, 1001: 2, 1<<64 - 1: 18446744073709552} {
 		testutil.Equal(t, fmt.Sprint(v), ceilDiv(v, 1000), want)

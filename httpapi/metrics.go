@@ -19,7 +19,7 @@ type metrics struct {
 	droppedEvents prometheus.Counter
 }
 
-func newMetrics(r prometheus.Registerer, inFlight *quota.Pool) *metrics {
+func newMetrics(r prometheus.Registerer, inFlight *quota.Budget) *metrics {
 	auto := promauto.With(r)
 	auto.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "rlstore_http_request_bytes",

@@ -11,7 +11,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// request is an HTTP request with its sender and the resources that it holds.
+// request is an HTTP request with its caller's identity and the resources that it holds.
 type request struct {
 	*http.Request
 	auth.Identity
@@ -27,7 +27,7 @@ type request struct {
 	returnTurn    func() // nil unless the request has a turn
 }
 
-// reauthorize checks the sender again, because its access token may have been revoked while the body was being
+// reauthorize checks the caller again, because its access token may have been revoked while the body was being
 // read. Call it before a backup, and before any change outside the catalog. The catalog checks its own changes.
 func (r *request) reauthorize() error {
 	if _, err := r.service.Node.FreshCatalog(); err != nil {
@@ -69,7 +69,7 @@ func (r *request) release() {
 	r.service.inFlight.Return(wire.CallerID(r.Caller()), r.reservedBytes)
 }
 
-// forbiddenIn returns what the sender must not do in a batch.
+// forbiddenIn returns what the caller must not do in a batch.
 func (r *request) forbiddenIn(b *wire.Batch) limiter.Forbidden {
 	f := limiter.Forbidden{Resets: !r.Has(api.RoleWrite)}
 	for _, p := range b.Policies {

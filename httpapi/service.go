@@ -15,7 +15,7 @@ type Service struct {
 	Config
 	metrics  *metrics
 	router   *mux.Router
-	inFlight *quota.Pool // bytes for requests in flight
+	inFlight *quota.Budget // bytes for requests in flight
 	turns    *quota.Turns
 }
 
@@ -27,7 +27,7 @@ func New(c Config) *Service {
 	s := &Service{
 		Config:   c.withDefaults(),
 		router:   mux.NewRouter().SkipClean(true), // cleaning a path would answer a POST with a redirect
-		inFlight: quota.NewPool(quota.TotalBytes),
+		inFlight: quota.NewBudget(quota.TotalBytes),
 		turns:    quota.NewTurns(),
 	}
 	s.metrics = newMetrics(c.Registerer, s.inFlight)

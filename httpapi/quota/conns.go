@@ -27,13 +27,13 @@ func LimitConns(r prometheus.Registerer) func(net.Listener) net.Listener {
 		Name: "rlstore_http_connections_refused_total",
 		Help: "Connections closed immediately because their address had too many. Any increase means a greedy caller.",
 	})
-	conns := NewPool(total)
+	conns := NewBudget(total)
 	return func(l net.Listener) net.Listener { return &limitedListener{l, conns, refused} }
 }
 
 type limitedListener struct {
 	net.Listener
-	conns   *Pool
+	conns   *Budget
 	refused prometheus.Counter
 }
 

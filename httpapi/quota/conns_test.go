@@ -29,7 +29,7 @@ func TestOneAddressCannotUseUpAllConnections(t *testing.T) {
 	next := make(fakeListener, 10)
 	registry := prometheus.NewRegistry()
 	l := LimitConns(registry)(next).(*limitedListener)
-	l.conns = NewPool(10)
+	l.conns = NewBudget(10)
 	accept := func(want string, addresses ...string) net.Conn {
 		t.Helper()
 		for _, a := range addresses {

@@ -21,7 +21,7 @@ func (l *Limiter) DecideFor(ctx context.Context, caller api.Caller, requests []a
 		c.Op.Policy = b.Ref(c.Policy)
 		b.Add(c.Op)
 	}
-	encoded, err := l.Do(ctx, &b, Options{ErrorsAsResults: true, Chunked: true, Caller: caller, origin: fromAdapter})
+	encoded, err := l.Do(ctx, &b, Options{ErrorsAsResults: true, SmallEntries: true, Caller: caller, origin: fromAdapter})
 	var reply *wire.Reply
 	if err == nil {
 		reply, err = wire.DecodeReply(encoded)

@@ -5,7 +5,7 @@
 //
 //	planAndSend                                                                   limiter.go
 //	    makePlan                                                                  plan.go
-//	        resolveItems         finds the limits and shard of each operation     resolve.go
+//	        resolveOps           finds the limits and shard of each operation     resolve.go
 //	        decideFromMemory     decides the takes that need no shard             memory.go
 //	        split                groups the others into parts                     split.go
 //	    sendPlan                                                                  send.go

@@ -89,9 +89,9 @@ func (l *Limiter) Close() {
 	l.memory.Close(l.tasks.Context())
 }
 
-// ChunkOps is the maximum number of operations per entry with [Options.Chunked]. Applying them takes about as
-// long as one commit.
-const ChunkOps = 128
+// SmallEntryOps is the maximum number of operations per entry with [Options.SmallEntries]. Applying them takes
+// about as long as one commit.
+const SmallEntryOps = 128
 
 // Options are a caller's options for a batch.
 type Options struct {
@@ -101,16 +101,16 @@ type Options struct {
 	// ErrorsAsResults makes Do report a failure as the result of each operation, even if the whole
 	// batch failed. [api.NotLeader] and the failure of an atomic batch are still errors.
 	ErrorsAsResults bool
-	// Chunked puts at most [ChunkOps] operations into each log entry, unless the batch must stay whole. That
-	// takes longer, but other callers wait for one chunk instead of the whole batch.
-	Chunked bool
-	// Caller identifies the sender for [Limiter.Top]. If empty, no caller is counted.
+	// SmallEntries puts at most [SmallEntryOps] operations into each log entry, unless the batch must stay whole.
+	// That takes longer, but other callers wait for one small entry instead of the whole batch.
+	SmallEntries bool
+	// Caller is who made the request, for the list of the busiest callers. If empty, no caller is counted.
 	Caller api.Caller
 	// Forbidden is what the caller must not do.
 	Forbidden Forbidden
 
 	origin origin
-	shard  uint32 // for a forwarded batch: the shard that its sender expects this node to lead
+	shard  uint32 // for a forwarded batch: the shard that the other node expects this one to lead
 }
 
 // Forbidden describes the operations that fail for lack of permission. The rest of their batch proceeds. The zero
@@ -208,10 +208,10 @@ func (l *Limiter) StalePeek(b *wire.Batch, forbidden Forbidden) (reply []byte, a
 		return nil, 0, err
 	}
 	pl := newPlan(b, o)
-	l.resolver.resolveItems(pl)
-	it := &pl.items[0]
-	if it.problem != nil {
-		return nil, 0, it.problem
+	l.resolver.resolveOps(pl)
+	po := &pl.ops[0]
+	if po.problem != nil {
+		return nil, 0, po.problem
 	}
-	return l.shards.StalePeek(it.shard, op, it.set)
+	return l.shards.StalePeek(po.shard, op, po.set)
 }

@@ -17,14 +17,14 @@ func (l *Limiter) StopLeasing(ctx context.Context) { l.memory.StopLeasing(ctx) }
 func (l *Limiter) decideFromMemory(ctx context.Context, pl *plan) {
 	var waiting []waiter
 	for i, op := range pl.batch.All() {
-		it := &pl.items[i]
-		if !it.forShard() || op.MaxWaitMS > 0 {
+		po := &pl.ops[i]
+		if !po.forShard() || op.MaxWaitMS > 0 {
 			continue
 		}
-		if d := l.memory.Decide(it.set.Policy, &op, &it.set.LimitSet); d.Final() {
-			pl.setDecision(it, d)
+		if d := l.memory.Decide(po.set.Policy, &op, &po.set.LimitSet); d.Final() {
+			pl.setDecision(po, d)
 		} else if d.Verdict == membucket.Wait {
-			waiting = append(waiting, waiter{it, d})
+			waiting = append(waiting, waiter{po, d})
 		}
 	}
 	if len(waiting) > 0 {
@@ -34,7 +34,7 @@ func (l *Limiter) decideFromMemory(ctx context.Context, pl *plan) {
 
 // waiter is a take that waits for a lease.
 type waiter struct {
-	item     *plannedOp
+	op       *plannedOp
 	decision membucket.Decision
 }
 
@@ -45,21 +45,21 @@ func (l *Limiter) awaitLeases(ctx context.Context, pl *plan, waiting []waiter) {
 	ctx, cancel := context.WithTimeout(ctx, ruleTimeoutWithin(ctx))
 	defer cancel()
 	for _, w := range waiting {
-		health := l.senders.ForShard(w.item.shard).Breaker
-		if health.IsOpen() {
+		shardBreaker := l.senders.ForShard(w.op.shard).Breaker
+		if shardBreaker.IsOpen() {
 			continue
 		}
 		if d, err := w.decision.Await(ctx); d.Final() {
-			pl.setDecision(w.item, d)
+			pl.setDecision(w.op, d)
 		} else if errors.Is(err, context.DeadlineExceeded) {
-			health.RecordFailure(start, err)
+			shardBreaker.RecordFailure(start, err)
 		}
 	}
 }
 
 // setDecision stores a decision made from memory.
-func (pl *plan) setDecision(it *plannedOp, d membucket.Decision) {
-	it.fromMemory, it.decision = true, uint16(len(pl.memoryDecisions))
+func (pl *plan) setDecision(po *plannedOp, d membucket.Decision) {
+	po.fromMemory, po.decision = true, uint16(len(pl.memoryDecisions))
 	pl.memoryDecisions = append(pl.memoryDecisions, d)
 }
 
@@ -78,8 +78,8 @@ func (l *Limiter) forgetDenials(pl *plan) {
 		return
 	}
 	for i, op := range pl.batch.All() {
-		if it := &pl.items[i]; it.forShard() && (op.Kind == wire.Refund || op.Kind == wire.Reset) {
-			l.memory.ForgetDenial(it.set.Policy, op.Key)
+		if po := &pl.ops[i]; po.forShard() && (op.Kind == wire.Refund || op.Kind == wire.Reset) {
+			l.memory.ForgetDenial(po.set.Policy, op.Key)
 		}
 	}
 }

@@ -17,7 +17,7 @@ type plan struct {
 	batch     *wire.Batch
 	forbidden Forbidden
 	sets      []*policy.Set // the limits of batch.Policies; nil if the name or the limits are invalid
-	items     []plannedOp   // one for each operation
+	ops       []plannedOp   // one for each operation
 
 	overridden []*policy.Set // the sets that an override replaces for at least one operation
 
@@ -25,14 +25,14 @@ type plan struct {
 	whole           bool         // parts[0] is the entire batch, in order
 	memoryDecisions []membucket.Decision
 
-	chunked      bool // see Options
+	smallEntries bool // see Options
 	onlyTakes    bool // all operations are takes
 	needsRewrite bool // the batch can't be sent as it is: some limits or hold ids have changed
 }
 
 func newPlan(b *wire.Batch, o Options) *plan {
-	pl := &plan{batch: b, forbidden: o.Forbidden, items: make([]plannedOp, b.N), onlyTakes: true}
-	pl.chunked = o.Chunked && !pl.mustStayWhole()
+	pl := &plan{batch: b, forbidden: o.Forbidden, ops: make([]plannedOp, b.N), onlyTakes: true}
+	pl.smallEntries = o.SmallEntries && !pl.mustStayWhole()
 	return pl
 }
 
@@ -48,7 +48,7 @@ type plannedOp struct {
 	fromMemory bool // a lease, a soft bucket or a failure rule has decided it
 }
 
-func (it *plannedOp) forShard() bool { return it.problem == nil && !it.off && !it.fromMemory }
+func (po *plannedOp) forShard() bool { return po.problem == nil && !po.off && !po.fromMemory }
 
 // makePlan checks b, decides what it can from memory, and splits the rest by shard. It charges the takes from memory,
 // unless it returns an error.
@@ -64,7 +64,7 @@ func (it *plannedOp) forShard() bool { return it.problem == nil && !it.off && !i
 //	mixed, fromAPI           no      no             a peek or a refund must see the takes before it
 func (l *Limiter) makePlan(ctx context.Context, b *wire.Batch, o Options) (*plan, error) {
 	pl := newPlan(b, o)
-	l.resolver.resolveItems(pl)
+	l.resolver.resolveOps(pl)
 	if err := pl.checkAtomic(); err != nil {
 		return nil, err
 	}
@@ -88,8 +88,8 @@ func (pl *plan) checkAtomic() error {
 	if !pl.batch.Atomic {
 		return nil
 	}
-	for i := range pl.items {
-		if bad := pl.items[i].problem; bad != nil {
+	for i := range pl.ops {
+		if bad := pl.ops[i].problem; bad != nil {
 			p := *bad
 			p.Detail = fmt.Sprintf("request %d: %s", i, cmp.Or(p.Detail, p.Title))
 			return &p
@@ -101,38 +101,38 @@ func (pl *plan) checkAtomic() error {
 // allowUnenforced lets takes pass if their policy is off. If the batch must stay whole, either all
 // of it passes or all of it goes to its shard.
 func (pl *plan) allowUnenforced() {
-	off := func(it plannedOp) bool {
-		return it.kind == wire.Take && it.problem == nil && it.set.Enforcement == wire.Off
+	off := func(po plannedOp) bool {
+		return po.kind == wire.Take && po.problem == nil && po.set.Enforcement == wire.Off
 	}
 	if !slices.ContainsFunc(pl.sets, isOff) {
 		return
 	}
-	if pl.mustStayWhole() && slices.ContainsFunc(pl.items, func(it plannedOp) bool { return !off(it) }) {
+	if pl.mustStayWhole() && slices.ContainsFunc(pl.ops, func(po plannedOp) bool { return !off(po) }) {
 		return
 	}
-	for i := range pl.items {
-		pl.items[i].off = off(pl.items[i])
+	for i := range pl.ops {
+		pl.ops[i].off = off(pl.ops[i])
 	}
 }
 
 // markFailureRules marks the operations whose policies have a failure rule.
 func (pl *plan) markFailureRules() {
-	for i := range pl.items {
-		it := &pl.items[i]
-		it.hasFailureRule = it.set != nil && it.set.OnUnavailable != wire.FailClosed
+	for i := range pl.ops {
+		po := &pl.ops[i]
+		po.hasFailureRule = po.set != nil && po.set.OnUnavailable != wire.FailClosed
 	}
 }
 
-// leaseHotKeys switches the operations on hot keys to leased mode. It also switches every lease request, because the
-// sender may consider a key hot even if this node doesn't.
+// leaseHotKeys switches the operations on hot keys to leased mode. It also switches every lease request, because its
+// caller may consider a key hot even if this node doesn't.
 func (l *Limiter) leaseHotKeys(pl *plan) {
 	if !slices.ContainsFunc(pl.sets, isAuto) {
 		return
 	}
 	for i, op := range pl.batch.All() {
-		it := &pl.items[i]
-		if it.forShard() && isAuto(it.set) && (op.Kind == wire.Lease || l.isHot(it.set, op.Key)) {
-			it.set, pl.needsRewrite = it.set.Hot, true
+		po := &pl.ops[i]
+		if po.forShard() && isAuto(po.set) && (op.Kind == wire.Lease || l.isHot(po.set, op.Key)) {
+			po.set, pl.needsRewrite = po.set.Hot, true
 		}
 	}
 }

@@ -32,21 +32,21 @@ func merge(pl *plan) []byte {
 	}
 	// Each result now has its own commit, which nearly always fits in 24 bytes.
 	dst := wire.BeginReply(make([]byte, 0, size+24*pl.batch.N+64), pl.batch.N, api.Commit{})
-	for i := range pl.items {
-		it := &pl.items[i]
+	for i := range pl.ops {
+		po := &pl.ops[i]
 		switch {
-		case it.problem != nil:
-			dst = appendError(dst, it.problem)
-		case it.off:
-			dst = wire.AppendResult(dst, rb.uncharged(it.set, wire.FromStore))
-		case it.fromMemory:
-			res := rb.fromMemory(it.set, &pl.memoryDecisions[it.decision])
-			if it.kind == wire.Peek {
+		case po.problem != nil:
+			dst = appendError(dst, po.problem)
+		case po.off:
+			dst = wire.AppendResult(dst, rb.uncharged(po.set, wire.FromStore))
+		case po.fromMemory:
+			res := rb.fromMemory(po.set, &pl.memoryDecisions[po.decision])
+			if po.kind == wire.Peek {
 				res.Status = wire.StatusState
 			}
 			dst = wire.AppendResult(dst, res)
 		default:
-			dst = rb.appendNext(dst, pl.parts[it.part], replies[it.part], renumbered[it.part])
+			dst = rb.appendNext(dst, pl.parts[po.part], replies[po.part], renumbered[po.part])
 		}
 	}
 	dst = wire.FinishReply(dst, 0, rb.sets)

@@ -32,8 +32,8 @@ func newResolver(catalog Catalog, allowInline bool) resolver {
 	return resolver{catalog, allowInline, inline, external}
 }
 
-// resolveItems finds the limits and the shard of each operation, or what is wrong with it.
-func (r *resolver) resolveItems(pl *plan) {
+// resolveOps finds the limits and the shard of each operation, or what is wrong with it.
+func (r *resolver) resolveOps(pl *plan) {
 	b := pl.batch
 	pl.sets = make([]*policy.Set, len(b.Policies))
 	problems := make([]*api.Problem, len(b.Policies))
@@ -43,21 +43,21 @@ func (r *resolver) resolveItems(pl *plan) {
 		}
 	}
 	for i, op := range b.All() {
-		it := &pl.items[i]
-		it.kind = op.Kind
+		po := &pl.ops[i]
+		po.kind = op.Kind
 		var set *policy.Set
 		var policyErr *api.Problem
 		if !op.Kind.ActsOnHold() {
 			set, policyErr = pl.sets[op.Policy], problems[op.Policy]
-			it.set = set.ForKey(op.Key)
-			if it.set != set && !slices.Contains(pl.overridden, set) {
+			po.set = set.ForKey(op.Key)
+			if po.set != set && !slices.Contains(pl.overridden, set) {
 				pl.overridden, pl.needsRewrite = append(pl.overridden, set), true
 			}
 		}
-		it.problem = pl.problemOf(&op, it.set, it.set != set, policyErr)
-		if it.problem == nil {
-			slot := slotOf(&op, it.set)
-			it.shard = r.catalog.Route(slot)
+		po.problem = pl.problemOf(&op, po.set, po.set != set, policyErr)
+		if po.problem == nil {
+			slot := slotOf(&op, po.set)
+			po.shard = r.catalog.Route(slot)
 			pl.needsRewrite = pl.needsRewrite || op.Kind.MakesHold() && op.Hold.ID.Slot() != slot
 		}
 		pl.onlyTakes = pl.onlyTakes && op.Kind == wire.Take

@@ -48,8 +48,8 @@ func (l *Limiter) sendPlan(ctx context.Context, pl *plan, o Options) ([]byte, er
 	return merge(pl), nil
 }
 
-// sendParts sends parts to all shards at the same time. A shard with several parts gets
-// them one after the other, so that the operations on a key keep their order.
+// sendParts sends parts to all shards at the same time. Parts with the same destination go one after the other, so
+// that the operations on a key keep their order.
 func (l *Limiter) sendParts(ctx context.Context, parts []*batchPart, o Options) {
 	if len(parts) == 1 {
 		l.sendPart(ctx, parts[0], o)
@@ -86,8 +86,8 @@ func (l *Limiter) sendPart(ctx context.Context, part *batchPart, o Options) {
 	}
 }
 
-// atomicError returns the error of an atomic batch that the shard refused. In that case all
-// results have the same error.
+// atomicError returns the error of an atomic batch that the shard refused. The first result has the batch's first
+// error.
 func atomicError(reply []byte) error {
 	var res wire.Result
 	r, err := wire.DecodeReply(reply)

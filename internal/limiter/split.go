@@ -43,22 +43,22 @@ func (pl *plan) split(slotMapVersion uint64) error {
 	b := pl.batch
 	pl.whole = pl.isUniform()
 	if pl.whole {
-		pl.parts = []*batchPart{{destination: pl.items[0].destination, batch: b, sets: pl.sets}}
+		pl.parts = []*batchPart{{destination: pl.ops[0].destination, batch: b, sets: pl.sets}}
 		return nil
 	}
 	for i, op := range b.All() {
-		it := &pl.items[i]
-		if !it.forShard() {
+		po := &pl.ops[i]
+		if !po.forShard() {
 			continue
 		}
-		n := pl.partFor(it)
-		it.part = uint16(n)
+		n := pl.partFor(po)
+		po.part = uint16(n)
 		part := pl.parts[n]
-		part.add(&op, it.set, b.Policies)
-		// Takes with a failure rule are not sent in chunks: late chunks would time out and pass unchecked.
-		chunkFull := pl.chunked && !part.hasFailureRule && part.batch.N == ChunkOps
+		part.add(&op, po.set, b.Policies)
+		// Takes with a failure rule get no small entries: the last ones would time out and pass unchecked.
+		smallEntryFull := pl.smallEntries && !part.hasFailureRule && part.batch.N == SmallEntryOps
 		entryFull := !pl.mustStayWhole() && len(part.batch.Ops)+part.setsSize >= maxPartBytes
-		part.full = chunkFull || entryFull
+		part.full = smallEntryFull || entryFull
 	}
 	if len(pl.parts) > 1 && pl.mustStayWhole() {
 		p := pl.crossShard()
@@ -70,14 +70,14 @@ func (pl *plan) split(slotMapVersion uint64) error {
 }
 
 // partFor returns the index of a part with room for an operation. It adds a part if there is none.
-func (pl *plan) partFor(it *plannedOp) int {
+func (pl *plan) partFor(po *plannedOp) int {
 	for n, part := range pl.parts {
-		if part.destination == it.destination && !part.full {
+		if part.destination == po.destination && !part.full {
 			return n
 		}
 	}
 	b, n := pl.batch, len(pl.parts)
-	pl.parts = append(pl.parts, &batchPart{destination: it.destination, batch: &wire.Batch{
+	pl.parts = append(pl.parts, &batchPart{destination: po.destination, batch: &wire.Batch{
 		Atomic: b.Atomic, Session: b.Session, CallerID: b.CallerID, Ops: make([]byte, 0, len(b.Ops)/(n+1)+64),
 	}})
 	return n
@@ -110,13 +110,13 @@ func (pl *plan) mustStayWhole() bool { return pl.batch.Atomic || pl.batch.Sessio
 
 // isUniform reports whether the batch can be sent unchanged, as a single part.
 func (pl *plan) isUniform() bool {
-	first := &pl.items[0]
-	for i := range pl.items {
-		if it := &pl.items[i]; !it.forShard() || it.destination != first.destination {
+	first := &pl.ops[0]
+	for i := range pl.ops {
+		if po := &pl.ops[i]; !po.forShard() || po.destination != first.destination {
 			return false
 		}
 	}
-	if pl.needsRewrite || pl.chunked || slices.Contains(pl.sets, nil) {
+	if pl.needsRewrite || pl.smallEntries || slices.Contains(pl.sets, nil) {
 		return false
 	}
 	size := len(pl.batch.Ops) + 64 // for the entry's own fields

@@ -19,11 +19,11 @@ func largeBatch(c *fakeCluster) *wire.Batch {
 	for i := range api.MaxBatch {
 		op := wire.Op{Kind: wire.Take, Cost: 1, Key: k1, RequestID: fmt.Sprint(i)}
 		if i%100 != 0 {
-			info := c.sets["small"].LimitSet
-			info.Policy = fmt.Sprint("policy", i)
-			c.sets[info.Policy] = policy.NewSet(info)
+			set := c.sets["small"].LimitSet
+			set.Policy = fmt.Sprint("policy", i)
+			c.sets[set.Policy] = policy.NewSet(set)
 			op.Policy = len(b.Policies)
-			b.Policies = append(b.Policies, wire.PolicyRef{Name: info.Policy})
+			b.Policies = append(b.Policies, wire.PolicyRef{Name: set.Policy})
 		}
 		b.Add(op)
 	}
@@ -35,7 +35,7 @@ func TestLargeBatchIsSplitIntoSeveralEntries(t *testing.T) {
 		node    string // n1 leads the shard, the others forward
 		options Options
 		largest int // bytes of an entry
-	}{{"n1", Options{}, wire.MaxEntry}, {"n2", Options{}, wire.MaxEntry}, {"n3", Options{Chunked: true}, ChunkOps * 100}} {
+	}{{"n1", Options{}, wire.MaxEntry}, {"n2", Options{}, wire.MaxEntry}, {"n3", Options{SmallEntries: true}, SmallEntryOps * 100}} {
 		runInBubble(t, tt.node, func(t *testing.T, c *fakeCluster) {
 			b := largeBatch(c)
 			for _, again := range []string{"", " again"} {

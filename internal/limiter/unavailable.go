@@ -12,22 +12,20 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// A policy can have a failure rule. It decides takes while their shard is unavailable.
-
 // ruleTimeout is how long a take waits for its shard before the failure rule decides. Most elections are faster.
 const ruleTimeout = 2 * time.Second
 
 // sendWithBreaker sends a part that has failure rules. If the shard is down or doesn't answer in time, it leaves
 // the part to those rules.
 func (l *Limiter) sendWithBreaker(ctx context.Context, part *batchPart, o Options) ([]byte, error) {
-	health, timeout := l.senders.ForShard(part.shard).Breaker, ruleTimeoutWithin(ctx)
+	shardBreaker, timeout := l.senders.ForShard(part.shard).Breaker, ruleTimeoutWithin(ctx)
 	if timeout <= 0 { // the caller is too late for any answer
 		return l.sendWithRetries(ctx, part, o)
 	}
-	if health.IsOpen() {
+	if shardBreaker.IsOpen() {
 		part.leftToRules = true
 		return nil, tryLater(api.NoLeader, "shard %d has not responded for %v; this node will try it again soon",
-			part.shard, health.Outage().Round(time.Millisecond))
+			part.shard, shardBreaker.Outage().Round(time.Millisecond))
 	}
 	start := time.Now()
 	sendCtx, cancel := context.WithTimeout(ctx, timeout)
@@ -35,13 +33,13 @@ func (l *Limiter) sendWithBreaker(ctx context.Context, part *batchPart, o Option
 	reply, err := l.sendWithRetries(sendCtx, part, o)
 	switch {
 	case err == nil:
-		health.RecordSuccess()
+		shardBreaker.RecordSuccess()
 		if slices.ContainsFunc(part.sets, func(s *policy.Set) bool { return s.OnUnavailable == wire.FailLocal }) {
 			l.learn(part.batch, reply) // local buckets start from the last known state
 		}
 	case api.AsProblem(err).Code == api.NotLeader: // with NoForward, the caller asks the leader itself
 	case breaker.IsOutage(err) && !errors.Is(ctx.Err(), context.Canceled):
-		health.RecordFailure(start, err)
+		shardBreaker.RecordFailure(start, err)
 		part.leftToRules = true
 	}
 	return reply, err
@@ -63,17 +61,17 @@ func (l *Limiter) applyFailureRules(pl *plan) {
 		return
 	}
 	for i, op := range pl.batch.All() {
-		if it := &pl.items[i]; it.forShard() && pl.parts[it.part].leftToRules {
-			outage := l.senders.ForShard(it.shard).Breaker.Outage()
-			if d := l.memory.ApplyFailureRule(it.set.Policy, &op, &it.set.LimitSet, outage); d.Final() {
-				pl.setDecision(it, d)
+		if po := &pl.ops[i]; po.forShard() && pl.parts[po.part].leftToRules {
+			outage := l.senders.ForShard(po.shard).Breaker.Outage()
+			if d := l.memory.ApplyFailureRule(po.set.Policy, &op, &po.set.LimitSet, outage); d.Final() {
+				pl.setDecision(po, d)
 			}
 		}
 	}
 }
 
-// attachOverridden adds a policy's own limits to a shard's reply for the Go client, if the reply contains an
-// override's limits. In an outage, the client applies the last limits it saw to all new keys of the policy.
+// attachOverridden appends a policy's own limits to a reply that has an override's limits. The Go client needs them
+// to come last: in an outage, it uses the last limits that it saw for a policy as the default for new keys.
 func (pl *plan) attachOverridden(reply []byte) []byte {
 	if pl.batch.Session.Seq == 0 || len(pl.parts) == 0 || pl.parts[0].err != nil {
 		return reply

@@ -1,5 +1,5 @@
 // Package quota keeps a greedy caller from starving the others. It limits three things: connections ([LimitConns]),
-// memory for requests ([Pool]) and processor time ([Turns]).
+// memory for requests ([Budget]) and processor time ([Turns]).
 package quota
 
 import (
@@ -20,32 +20,32 @@ const (
 	BodyFactor = 4
 )
 
-// Pool is a [fair.Share] for concurrent use.
-type Pool struct {
+// Budget is a [fair.Share] for concurrent use.
+type Budget struct {
 	mu    sync.Mutex
 	share fair.Share
 }
 
-// NewPool returns a pool of the given size.
-func NewPool(total int) *Pool { return &Pool{share: fair.Share{Total: total}} }
+// NewBudget returns a budget of the given size.
+func NewBudget(total int) *Budget { return &Budget{share: fair.Share{Total: total}} }
 
 // Take gives a caller n more units, or returns false if that would exceed its share.
-func (p *Pool) Take(caller uint64, n int) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.share.Take(caller, n)
+func (b *Budget) Take(caller uint64, n int) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.share.Take(caller, n)
 }
 
 // Return undoes Take.
-func (p *Pool) Return(caller uint64, n int) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.share.Add(caller, -n)
+func (b *Budget) Return(caller uint64, n int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.share.Add(caller, -n)
 }
 
 // Used returns the total held by all callers.
-func (p *Pool) Used() int {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.share.Used()
+func (b *Budget) Used() int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.share.Used()
 }
