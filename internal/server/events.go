@@ -26,9 +26,7 @@ func (s *Server) watchEvents(ctx context.Context) {
 	}
 	cluster := s.baseline
 	poll.Every(ctx, eventPollInterval, func(context.Context) {
-		next := s.node.Cluster()
-		s.report(clusterEvents(cluster, next))
-		cluster = next
+		s.report(updateCluster(&cluster, s.node.Cluster()))
 		s.reportCatalog() // a snapshot may have replaced the catalog without a call to onApply
 	})
 }
@@ -74,9 +72,18 @@ func (s *Server) reportCatalog() {
 	}
 }
 
-// clusterEvents returns the differences between two states.
-func clusterEvents(before, after api.Cluster) []api.Event {
-	return append(memberEvents(before, after), leaderEvents(before, after)...)
+// updateCluster replaces *known with next, and returns the differences.
+func updateCluster(known *api.Cluster, next api.Cluster) []api.Event {
+	for i, n := range next.Nodes {
+		if !n.Reachable { // it can't tell us, so assume that nothing has changed
+			next.Nodes[i].Draining = slices.ContainsFunc(known.Nodes, func(old api.ClusterNode) bool {
+				return old.ID == n.ID && old.Draining
+			})
+		}
+	}
+	events := append(memberEvents(*known, next), leaderEvents(*known, next)...)
+	*known = next
+	return events
 }
 
 func memberEvents(before, after api.Cluster) (events []api.Event) {
@@ -92,7 +99,7 @@ func memberEvents(before, after api.Cluster) (events []api.Event) {
 		}
 		if n.Draining && !old.Draining {
 			events = append(events, api.Event{Type: api.EventDrain, Node: n.ID, Change: "begun"})
-		} else if old.Draining && !n.Draining && n.Reachable {
+		} else if old.Draining && !n.Draining {
 			events = append(events, api.Event{Type: api.EventDrain, Node: n.ID, Change: "ended"})
 		}
 	}

@@ -30,12 +30,25 @@ func TestClusterChangesBecomeEvents(t *testing.T) {
 		{Type: "member", Node: "n4", Change: "joined"}, {Type: "member", Node: "n3", Change: "removed"},
 		{Type: "leader", Shard: &after.Shards[0].ID, Node: "n2", Term: 2}, {Type: "leader", Shard: &after.Shards[1].ID, Term: 1},
 	}
-	if got := clusterEvents(before, after); !reflect.DeepEqual(got, want) {
+	if got := updateCluster(&before, after); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v\nwant %+v", got, want)
 	}
-	if got := clusterEvents(before, before); got != nil {
+	if got := updateCluster(&before, after); got != nil {
 		t.Errorf("without a change there are events: %+v", got)
 	}
+}
+
+func TestADrainBeginsAndEndsOnceEvenIfTheNodeIsUnreachableInBetween(t *testing.T) {
+	up, down := api.ClusterNode{ID: "n1", Reachable: true}, api.ClusterNode{ID: "n1"}
+	drained := api.ClusterNode{ID: "n1", Reachable: true, Draining: true}
+	known := api.Cluster{Nodes: []api.ClusterNode{up}}
+	var changes []string
+	for _, n := range []api.ClusterNode{drained, down, drained, down, up} {
+		for _, e := range updateCluster(&known, api.Cluster{Nodes: []api.ClusterNode{n}}) {
+			changes = append(changes, e.Change)
+		}
+	}
+	testutil.Equal(t, "events", strings.Join(changes, ", "), "begun, ended")
 }
 
 func TestEventStreamReportsPolicyChangesAndEndsWithTheNode(t *testing.T) {
