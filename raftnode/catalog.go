@@ -5,7 +5,6 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
-	"github.com/rlstore/rlstore/raftnode/peers"
 )
 
 // Catalog returns an immutable view of this node's copy of the catalog.
@@ -59,44 +58,4 @@ func (n *Node) ChangeCatalog(ctx context.Context, c catalogfsm.Command) (catalog
 		}
 	}
 	return catalog.Change(ctx, c)
-}
-
-// AuthEnabled reports whether requests need a token.
-func (n *Node) AuthEnabled() bool {
-	return n.cfg.RootTokenFingerprint != "" || n.Catalog().Auth ||
-		needsTokens(n.identity.Get().Auth, n.CatalogCurrent, n.Catalog)
-}
-
-// needsTokens reports whether auth is on. While this node's copy of the catalog may be stale, for example right
-// after a start, the setting saved in node.json counts too.
-//
-// The order matters. If it read the catalog first, it could see a stale "off", then learn that the copy has just
-// caught up, and so ignore the saved "on".
-func needsTokens(saved bool, isCurrent func() bool, catalog func() *catalogfsm.View) bool {
-	return saved && !isCurrent() || catalog().Auth
-}
-
-// enableAuthForRootToken enables auth if this node has a root token. Otherwise, anyone could create an admin token at
-// a node without a root token, and use it here.
-func (n *Node) enableAuthForRootToken(ctx context.Context) {
-	if n.cfg.RootTokenFingerprint == "" || n.catalog.View().Auth {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, peers.CallTimeout)
-	defer cancel()
-	if _, err := n.ChangeCatalog(ctx, catalogfsm.Command{SetAuth: &catalogfsm.SetAuth{Enabled: true}}); err != nil {
-		n.logger.Debug("could not enable auth; trying again", "error", err)
-	}
-}
-
-// checkNoRootToken returns an error if a reachable node has a root token, and would enable auth again.
-func (n *Node) checkNoRootToken() error {
-	for _, m := range n.peers.Members() {
-		if s, _ := n.statusOf(m.ID); s.RootTokenFingerprint != "" {
-			return api.NewProblem(api.Conflict,
-				"auth can't be disabled, because node %s has a root token; "+
-					"restart all nodes without --root-token-file first", m.ID)
-		}
-	}
-	return nil
 }

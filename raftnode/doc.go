@@ -14,8 +14,8 @@
 // This package connects them (node.go), and handles what concerns the node as a whole:
 //
 //   - join.go, approve.go, remove.go: how a node joins and leaves all groups.
-//   - drain.go, failover.go, space.go: giving up the leadership, and replacing a dead leader.
-//   - catalog.go, format.go: its copy of the catalog, tokens, and upgrades.
+//   - handover.go, failover.go, space.go: giving up the leadership, and replacing a dead leader.
+//   - catalog.go, auth.go, format.go: its copy of the catalog, whether tokens are required, and upgrades.
 //   - status.go, metrics.go, query.go: what operators see.
 //
 // The package promises:

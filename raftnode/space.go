@@ -46,16 +46,16 @@ func (n *Node) checkSpace(ctx context.Context) {
 		n.logger.Error("the disk is almost full; "+
 			"until there is space, this node will hand over its shards or reject takes",
 			"free_mib", free>>20, "needed_mib", space.reserve()>>20)
-		n.handOverInBackground(ctx)
+		n.startHandOver(ctx)
 	}
 	for _, s := range n.groups.Shards() {
 		s.SetDiskLow(space.isLow())
 	}
 }
 
-// handOverInBackground hands over this node's groups in the background. It waits for at most a second, because
+// startHandOver starts to hand over this node's groups. It waits for them for at most a second, because
 // takes keep filling the disk meanwhile. The balancing task retries handovers that fail.
-func (n *Node) handOverInBackground(ctx context.Context) {
+func (n *Node) startHandOver(ctx context.Context) {
 	wait, done := context.WithTimeout(ctx, time.Second)
 	n.tasks.Go(func() {
 		defer done()

@@ -170,8 +170,8 @@ type dataDirError struct{ error }
 
 func (e dataDirError) Unwrap() error { return e.error }
 
-// CannotWrite reports whether [New] failed because the data directory is not writable, or is in use.
-func CannotWrite(err error) bool {
+// IsDataDirUnusable reports whether [New] failed because the data directory is not writable, or is in use.
+func IsDataDirUnusable(err error) bool {
 	if !errors.As(err, new(dataDirError)) || errors.Is(err, disk.ErrDamaged) {
 		return false
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // 'rlstore ratelimit' counts in memory after such an error, so no other mistake may look like one.
-func TestCannotWriteIsOnlyAboutAnUnwritableDataDirectory(t *testing.T) {
+func TestOnlyAnUnwritableOrLockedDataDirectoryIsUnusable(t *testing.T) {
 	inUse, damaged := t.TempDir(), t.TempDir()
 	start(t, Config{DataDir: inUse, BootstrapExpect: 1, Shards: 1})
 	_, stop := start(t, Config{DataDir: damaged, BootstrapExpect: 1, Shards: 1})
@@ -26,8 +26,8 @@ func TestCannotWriteIsOnlyAboutAnUnwritableDataDirectory(t *testing.T) {
 		"an unwritable audit log":  {Config{DataDir: t.TempDir(), AuditLog: os.DevNull + "/log"}, false},
 	} {
 		tt.cfg.HTTPAddr, tt.cfg.RaftAddr = "127.0.0.1:0", "127.0.0.1:0"
-		if _, err := New(tt.cfg); err == nil || CannotWrite(err) != tt.want {
-			t.Errorf("%s: got %v, want an error for which CannotWrite is %v", name, err, tt.want)
+		if _, err := New(tt.cfg); err == nil || IsDataDirUnusable(err) != tt.want {
+			t.Errorf("%s: got %v, want an error for which IsDataDirUnusable is %v", name, err, tt.want)
 		}
 	}
 }

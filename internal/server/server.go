@@ -58,7 +58,7 @@ type Server struct {
 	certs    *certs.Store    // nil without TLS
 	ready    chan struct{}
 	audit    *httpapi.AuditLog
-	baseline api.Cluster // the first events are relative to this; see watchReady
+	baseline api.Cluster // the first events are relative to this; see awaitReady
 	fatal    chan error  // capacity 1
 
 	reportedMu sync.Mutex
@@ -120,7 +120,7 @@ func (s *Server) Run(ctx context.Context) error {
 	defer stop()
 	running, stopRunning := context.WithCancel(context.Background()) // includes the shutdown
 	defer stopRunning()
-	background.Go(func() { s.watchReady(ctx) })
+	background.Go(func() { s.awaitReady(ctx) })
 	background.Go(func() { s.watchEvents(running) })
 	if s.certs != nil {
 		background.Go(func() { s.certs.Run(running) })
@@ -213,8 +213,8 @@ func closeWithin(d time.Duration, closeNode func() error) error {
 	}
 }
 
-// watchReady closes ready when all checks pass.
-func (s *Server) watchReady(ctx context.Context) {
+// awaitReady closes ready when all checks pass. Events are reported from then on.
+func (s *Server) awaitReady(ctx context.Context) {
 	fails := func(c health.ReadinessCheck) bool { return !c.OK }
 	isReady := func() bool { return !slices.ContainsFunc(s.node.ReadinessChecks(), fails) }
 	if poll.Until(ctx, readyPollInterval, isReady) != nil {

@@ -178,10 +178,12 @@ func (c *Catalog) awaitPeer(ctx context.Context, m member.Member, index uint64) 
 
 // Current reports whether this node's copy of the catalog is up to date.
 //
-// A copy stays current for peerApplyTimeout after it was last verified. This is safe because every
-// change waits that long for this node, unless the node has been silent for even longer. The exception
-// is a change with an earlier deadline: it returns on time, and may take the rest of peerApplyTimeout to reach a
-// node that lags.
+// A copy counts as current for peerApplyTimeout after it was last verified. A change waits that long for each node
+// that has been heard from recently. So by the time the change returns, a node either has it, or knows that its copy
+// may be stale.
+//
+// The exception is a change whose deadline comes sooner. It returns on time, so a node that lags may use the old
+// catalog for the rest of peerApplyTimeout.
 func (c *Catalog) Current() bool { return c.Age() < peerApplyTimeout }
 
 // Age returns how long ago this node's copy of the catalog was last known to be up to date.

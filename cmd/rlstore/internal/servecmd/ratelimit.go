@@ -88,7 +88,7 @@ func ratelimitWithNode(ctx context.Context, a *cli.App, cmd *cobra.Command, s *r
 		}
 	}
 	node, err := server.New(cfg)
-	if alone && !cfg.IsSet("data-dir") && server.CannotWrite(err) {
+	if alone && !cfg.IsSet("data-dir") && server.IsDataDirUnusable(err) {
 		s.Log.Warn("keeping counts in memory, so a restart loses them; set RLSTORE_ENDPOINTS or RLSTORE_DATA_DIR",
 			"reason", err)
 		store, err := server.InMemory()
