@@ -33,6 +33,14 @@ func TestPostTakesThePolicyNameFromTheBody(t *testing.T) {
 	wantProblem(t, node.do("POST", "/v1/policies", yamlPolicy, yamlType, neverForward), api.NotLeader, "")
 }
 
+// Metrics and rankings use that name for all limits that come with requests.
+func TestAPolicyCannotBeNamedInline(t *testing.T) {
+	node := newTestNode(t)
+	const limits = `{"limits":[{"rate":6,"per":"1s"}]}`
+	wantProblem(t, node.put("/v1/policies/inline", limits), api.InvalidPolicy, "reserved")
+	wantResponse(t, node.put("/v1/policies/team/inline", limits), 201)
+}
+
 func TestEditsHonorForwardNever(t *testing.T) {
 	node := newTestNode(t)
 	node.loseLeadership()

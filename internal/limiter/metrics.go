@@ -10,15 +10,16 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/activity"
+	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // displayName returns a policy's name for metrics and rankings. All inline limits share one name.
-func displayName(policy string) string {
-	if strings.HasPrefix(policy, wire.InlinePrefix) {
-		return "inline"
+func displayName(name string) string {
+	if strings.HasPrefix(name, wire.InlinePrefix) {
+		return policy.InlineName
 	}
-	return policy
+	return name
 }
 
 // Values of the label "result".

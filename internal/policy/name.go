@@ -8,6 +8,9 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
+// InlineName stands for all inline and external limits in metrics and rankings.
+const InlineName = "inline"
+
 const nameRule = "use 1 to 64 characters from a-z, 0-9, '.', '_' and '-', starting with a letter or digit"
 
 // reserved words can't follow a namespace, because /v1/policies/ns/overrides lists the
@@ -26,6 +29,15 @@ func CheckName(name string) error {
 			quote(name), nameRule)
 	}
 	return nil
+}
+
+// checkDocumentName is like [CheckName], but also rejects [InlineName]. CheckName must accept it: it is a valid
+// namespace, and the catalog checks the namespaces in its log.
+func checkDocumentName(name string) error {
+	if name == InlineName {
+		return api.NewProblem(api.InvalidRequest, "the name %s is reserved for limits that come with a request", name)
+	}
+	return CheckName(name)
 }
 
 var validNamePart = regexp.MustCompile(`^[a-z0-9][a-z0-9._-]{0,63}$`).MatchString

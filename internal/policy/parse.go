@@ -188,5 +188,5 @@ func (c *checker) readName(n *yaml.Node, fields fieldMap, p *api.Policy) {
 		c.errorf(n, "name", "missing; add a name such as api")
 		return
 	}
-	c.addProblem(v, "name", CheckName(p.Name))
+	c.addProblem(v, "name", checkDocumentName(p.Name))
 }
