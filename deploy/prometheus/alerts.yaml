@@ -32,7 +32,6 @@ groups:
       - alert: RlstoreTakesFail
         expr: >-
           sum by (job, namespace) (rate(rlstore_operations_failed_total{code=~"no-leader|overloaded|outcome-unknown|disk-full|internal"}[2m])) > 0.1
-          or sum by (job, namespace) (rate(rlstore_operations_refused_total{code=~"no-leader|overloaded|outcome-unknown|disk-full|internal"}[2m])) > 0.1
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -84,7 +83,7 @@ groups:
 
       - alert: RlstoreCallerRejected
         expr: >-
-          sum by (job, namespace) (rate(rlstore_operations_refused_total{code="too-many-requests"}[5m])
+          sum by (job, namespace) (rate(rlstore_operations_failed_total{code="too-many-requests"}[5m])
           or rate(rlstore_http_requests_rejected_total[5m]) + rate(rlstore_http_connections_refused_total[5m])) > 0
         for: 10m
         labels: {severity: warning}

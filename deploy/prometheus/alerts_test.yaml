@@ -44,7 +44,7 @@ tests:
   - interval: 1m
     input_series:
       - {series: 'rlstore_operations_failed_total{job="rlstore",instance="n1",code="overloaded"}', values: 0x30 60+60x60}
-      - {series: 'rlstore_operations_refused_total{job="rlstore",instance="n1",code="unknown-policy"}', values: 0+600x90}
+      - {series: 'rlstore_operations_failed_total{job="rlstore",instance="n1",code="unknown-policy"}', values: 0+600x90}
     alert_rule_test:
       - {alertname: RlstoreTakesFail, eval_time: 30m}
       - alertname: RlstoreTakesFail

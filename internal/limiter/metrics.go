@@ -36,7 +36,6 @@ var resultNames = [...]string{"denied", "allowed", "shadowed", "off"}
 // any number of series.
 type metrics struct {
 	decisions *prometheus.CounterVec
-	refused   *prometheus.CounterVec
 	failed    *prometheus.CounterVec
 	forwarded prometheus.Counter
 	retried   *prometheus.CounterVec
@@ -50,13 +49,9 @@ func newMetrics(r prometheus.Registerer) *metrics {
 			Name: "rlstore_decisions_total",
 			Help: "Takes, reservations and permits requested by this node's callers, by policy, decision source and result.",
 		}, []string{"policy", "source", "result"}),
-		refused: auto.NewCounterVec(prometheus.CounterOpts{
-			Name: "rlstore_operations_refused_total",
-			Help: "Operations that returned an error, by problem code. Watch no-leader, overloaded and outcome-unknown.",
-		}, []string{"code"}),
 		failed: auto.NewCounterVec(prometheus.CounterOpts{
 			Name: "rlstore_operations_failed_total",
-			Help: "Operations whose whole batch failed, by problem code. Watch no-leader, overloaded and outcome-unknown.",
+			Help: "Operations that returned an error, by problem code. Watch no-leader, overloaded and outcome-unknown.",
 		}, []string{"code"}),
 		forwarded: auto.NewCounter(prometheus.CounterOpts{
 			Name: "rlstore_operations_forwarded_total",
@@ -89,7 +84,7 @@ func (l *Limiter) record(caller api.Caller, b *wire.Batch, reply []byte) {
 	for ok, err := r.Next(&res); ok && err == nil; ok, err = r.Next(&res) {
 		switch {
 		case res.Status == wire.StatusError:
-			l.metrics.refused.WithLabelValues(string(res.Code)).Inc()
+			l.metrics.failed.WithLabelValues(string(res.Code)).Inc()
 			if res.Code == api.TooManyRequests {
 				tally.Rejected = 1
 			}

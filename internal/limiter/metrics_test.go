@@ -29,15 +29,13 @@ rlstore_decisions_total{policy="api",result="allowed",source="store"} 3
 rlstore_decisions_total{policy="inline",result="allowed",source="store"} 1
 rlstore_decisions_total{policy="small",result="allowed",source="store"} 2
 rlstore_decisions_total{policy="small",result="denied",source="store"} 1
-# HELP rlstore_operations_failed_total Operations whose whole batch failed, by problem code. Watch no-leader, overloaded and outcome-unknown.
+# HELP rlstore_operations_failed_total Operations that returned an error, by problem code. Watch no-leader, overloaded and outcome-unknown.
 # TYPE rlstore_operations_failed_total counter
 rlstore_operations_failed_total{code="overloaded"} 2
+rlstore_operations_failed_total{code="unknown-policy"} 1
 # HELP rlstore_operations_forwarded_total Operations that this node forwarded to the leader of their shard.
 # TYPE rlstore_operations_forwarded_total counter
 rlstore_operations_forwarded_total 7
-# HELP rlstore_operations_refused_total Operations that returned an error, by problem code. Watch no-leader, overloaded and outcome-unknown.
-# TYPE rlstore_operations_refused_total counter
-rlstore_operations_refused_total{code="unknown-policy"} 1
 `
 	if err := testutil.GatherAndCompare(reg, strings.NewReader(want)); err != nil {
 		t.Error(err)
