@@ -999,7 +999,7 @@ components:
     Author: {name: X-Rlstore-Author, in: header, description: "Who is making the change, for the history and the audit log", schema: {type: string, maxLength: 256}}
     Forward: {name: X-Rlstore-Forward, in: header, description: "with never, the node responds with not-leader instead of forwarding the request", schema: {enum: [never]}}
     Timeout: {name: X-Rlstore-Timeout, in: header, description: "How long the caller will wait, such as 1500ms. The node responds within this time.", schema: {type: string}}
-    IfMatch: {name: If-Match, in: header, description: "Only change the policy if it has one of these revisions; * means any", schema: {type: string}}
+    IfMatch: {name: If-Match, in: header, description: "Only change the policy if it has this revision; * means any", schema: {type: string}}
     IfNoneMatch: {name: If-None-Match, in: header, description: "For changes: with *, only create the policy if it does not exist. For reads: return 304 if it still has this revision.", schema: {type: string}}
   headers:
     ETag: {description: "The policy's or catalog's revision, in quotes", schema: {type: string}}

@@ -127,12 +127,12 @@ func (s *Service) storePolicy(w http.ResponseWriter, r *request, e edit, put cat
 	if doc.ZoneRules, err = policy.ZoneRules(doc.TimeZone, s.Now()); err != nil {
 		return err
 	}
-	put.IfMatch, put.AnyMatch, put.NoneMatch, put.Note = s.ifMatch(doc.Name, e.revisions), e.exists, e.isNew, e.note
+	put.IfMatch, put.AnyMatch, put.NoneMatch, put.Note = e.revision, e.exists, e.isNew, e.note
 	return s.applyEdit(w, r, change{Policy: doc.Name, Reason: e.note.Reason}, catalogfsm.Command{PutPolicy: &put})
 }
 
 func (s *Service) deletePolicy(w http.ResponseWriter, r *request, e edit) error {
-	del := catalogfsm.DeletePolicy{Name: e.policy, IfMatch: s.ifMatch(e.policy, e.revisions), AnyMatch: e.exists}
+	del := catalogfsm.DeletePolicy{Name: e.policy, IfMatch: e.revision, AnyMatch: e.exists}
 	return s.applyEdit(w, r, change{Policy: e.policy, Reason: e.note.Reason}, catalogfsm.Command{DeletePolicy: &del})
 }
 
@@ -145,9 +145,7 @@ func (s *Service) putOverride(w http.ResponseWriter, r *request, e edit) error {
 	if len(errs) > 0 {
 		return policy.Problem(errs)
 	}
-	put := catalogfsm.PutOverride{
-		Policy: e.policy, Override: o, IfMatch: s.ifMatch(e.policy, e.revisions), AnyMatch: e.exists, Note: e.note,
-	}
+	put := catalogfsm.PutOverride{Policy: e.policy, Override: o, IfMatch: e.revision, AnyMatch: e.exists, Note: e.note}
 	what := change{Policy: e.policy, Override: o.Key, Reason: o.Reason}
 	return s.applyEdit(w, r, what, catalogfsm.Command{PutOverride: &put})
 }
@@ -160,9 +158,7 @@ func (s *Service) deleteOverride(w http.ResponseWriter, r *request, e edit) erro
 	if err := api.CheckKey(key); err != nil {
 		return err
 	}
-	del := catalogfsm.DeleteOverride{
-		Policy: e.policy, Key: key, IfMatch: s.ifMatch(e.policy, e.revisions), AnyMatch: e.exists, Note: e.note,
-	}
+	del := catalogfsm.DeleteOverride{Policy: e.policy, Key: key, IfMatch: e.revision, AnyMatch: e.exists, Note: e.note}
 	what := change{Policy: e.policy, Override: key, Reason: e.note.Reason}
 	return s.applyEdit(w, r, what, catalogfsm.Command{DeleteOverride: &del})
 }

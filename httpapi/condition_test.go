@@ -1,14 +1,13 @@
 package httpapi
 
 import (
-	"strings"
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/testutil"
 )
 
-func TestConditionsMatchAnyListedRevision(t *testing.T) {
+func TestIfNoneMatchAcceptsAList(t *testing.T) {
 	node := newTestNode(t)
 	// The policy api has revision 2.
 	for header, status := range map[string]int{
@@ -19,28 +18,19 @@ func TestConditionsMatchAnyListedRevision(t *testing.T) {
 		testutil.Equal(t, "If-None-Match: "+header, node.get("/v1/policies/api", "If-None-Match: "+header).StatusCode, status)
 	}
 	wantResponse(t, node.get("/v1/policies/api", `If-None-Match: "7"`, `If-None-Match: "2"`), 304)
-	body := func(rate string) string {
-		return strings.NewReplacer("new", "api", "5", rate).Replace(newPolicy)
-	}
-	wantProblem(t, node.put("/v1/policies/api", body("5"), `If-Match: W/"2"`), api.RevisionConflict, "")
-	for i, headers := range [][]string{
-		{`If-Match: "2", "3"`}, {`If-Match: "10","5"`}, {`If-Match: W/"10", "6"`}, {`If-Match: "8"`, `If-Match: "7"`},
-	} {
-		wantRevision(t, node.put("/v1/policies/api", body("5"+strings.Repeat("0", i)), headers...), 200, 5+i)
-	}
-	wantProblem(t, node.do("DELETE", "/v1/policies/api", "", `If-Match: "2", "7"`), api.RevisionConflict, "")
-	wantResponse(t, node.do("DELETE", "/v1/policies/api", "", `If-Match: "2", "8"`), 204)
 }
 
 func TestInvalidConditionsAreRejected(t *testing.T) {
 	node := newTestNode(t)
-	for _, malformed := range []string{`7`, `"7`, `"`, `"7" "8"`, `"7", 8`, `"7", *`, `"7 8"`, `,`, `W/7`} {
+	for _, malformed := range []string{`7`, `"7`, `"`, `"7" "8"`, `"7", "8"`, `"7", 8`, `"7", *`, `"7 8"`, `,`, `W/7`} {
 		wantProblem(t, node.put("/v1/policies/new", newPolicy, "If-Match: "+malformed),
 			api.InvalidRequest, "invalid If-Match")
 	}
-	for _, noRevision := range []string{`W/"7"`, `"7", "8"`, `"a,b"`, `"x"`, `"07"`, `"-1"`, `""`, `"99999999999999999999"`} {
+	for _, noRevision := range []string{`W/"7"`, `"a,b"`, `"x"`, `"07"`, `"-1"`, `""`, `"99999999999999999999"`} {
 		wantProblem(t, node.put("/v1/policies/new", newPolicy, "If-Match: "+noRevision), api.RevisionConflict, "")
 	}
+	wantProblem(t, node.put("/v1/policies/api", `{"limits":[{"rate":6,"per":"1s"}]}`, `If-Match: W/"2"`), api.RevisionConflict, "")
+	wantProblem(t, node.do("DELETE", "/v1/policies/api", "", `If-Match: "2"`, `If-Match: "7"`), api.InvalidRequest, "one revision")
 	for _, header := range []string{`If-None-Match: "7"`, `If-None-Match: *, "7"`} {
 		wantProblem(t, node.put("/v1/policies/new", newPolicy, header), api.InvalidRequest, "")
 	}
