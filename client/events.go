@@ -125,11 +125,7 @@ func (s *eventStream) nodes() []*transport.Node {
 // follow yields the events of one node until its stream breaks. If no stream could be opened, opened is
 // false, and err says why.
 func (s *eventStream) follow(ctx context.Context, node *transport.Node) (opened bool, err error) {
-	streamCtx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	watchdog := time.AfterFunc(transport.AttemptTimeout, cancel)
-	defer watchdog.Stop()
-	body, err := s.open(streamCtx, node)
+	body, err := s.open(ctx, node)
 	if err != nil {
 		if _, responded := errors.AsType[*api.Problem](err); !responded && ctx.Err() == nil {
 			node.MarkUnhealthy(err)
@@ -137,7 +133,6 @@ func (s *eventStream) follow(ctx context.Context, node *transport.Node) (opened 
 		return false, requestError(false, err)
 	}
 	defer body.Close()
-	watchdog.Reset(streamIdleTimeout)
 	if !s.c.dir.Connected() {
 		s.c.dir.RefreshSoon() // to learn about the other nodes
 	}
@@ -152,14 +147,9 @@ func (s *eventStream) follow(ctx context.Context, node *transport.Node) (opened 
 			return true, nil
 		}
 	}
-	alive := func() {
-		s.wait = backoff.Backoff{} // not earlier: a proxy may end each stream at once
-		watchdog.Reset(streamIdleTimeout)
-	}
+	alive := func() { s.wait = backoff.Backoff{} } // not earlier: a proxy may end each stream at once
 	err = readEvents(body, alive, func(id string, ev api.Event) bool {
 		s.lastID = cmp.Or(id, s.lastID)
-		watchdog.Stop() // the loop's body may take its time
-		defer watchdog.Reset(streamIdleTimeout)
 		return s.emit(ev)
 	})
 	s.c.logger.Debug("rlstore: an event stream has ended", "node", node.String(), "error", err)
@@ -180,7 +170,7 @@ func (s *eventStream) open(ctx context.Context, node *transport.Node) (io.ReadCl
 	if s.node == node && s.lastID != "" {
 		req.Header.Set("Last-Event-ID", s.lastID)
 	}
-	return node.Open(ctx, &req.Request, api.MediaEvents)
+	return node.Download(ctx, &req.Request, api.MediaEvents, transport.AttemptTimeout, streamIdleTimeout)
 }
 
 // readEvents reads server-sent events until the stream ends or yield returns false. It calls

@@ -1,15 +1,19 @@
 package client_test
 
 import (
+	"context"
 	"errors"
 	"io"
 	"net/http"
 	"strings"
 	"testing"
 	"testing/iotest"
+	"testing/synctest"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // snapshotClient returns a client of two nodes. Its nth request gets bodies[n], or no response if that is nil.
@@ -51,4 +55,24 @@ func TestRestoreSnapshotIsNotRepeatedAfterALostResponse(t *testing.T) {
 	if !errors.Is(err, client.ErrOutcomeUnknown) {
 		t.Errorf("got %v, want ErrOutcomeUnknown", err)
 	}
+}
+
+// The download continues as long as bytes arrive. If they stop, the error must not claim that the caller canceled.
+func TestSaveSnapshotReportsAStalledDownload(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newClient(t, []string{"n1"}, withTransport(roundTripper(func(r *http.Request) (*http.Response, error) {
+			body, w := io.Pipe()
+			context.AfterFunc(r.Context(), func() { w.CloseWithError(r.Context().Err()) })
+			go func() {
+				for range 3 {
+					time.Sleep(50 * time.Second)
+					io.WriteString(w, "x")
+				}
+			}()
+			return &http.Response{StatusCode: http.StatusOK, Header: http.Header{"Content-Type": {api.MediaSnapshot}}, Body: body}, nil
+		})))
+		var saved strings.Builder
+		expectError(t, "stalled", c.SaveSnapshot(t.Context(), &saved), client.ErrUnavailable)
+		testutil.Equal(t, "saved", saved.String(), "xxx")
+	})
 }

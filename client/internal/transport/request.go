@@ -5,10 +5,8 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"fmt"
 	"io"
 	"maps"
-	"mime"
 	"net/http"
 	"net/http/httptrace"
 	"net/url"
@@ -72,32 +70,6 @@ func (n *Node) Do(ctx context.Context, r *Request) (maybeApplied bool, err error
 		}
 	}
 	return false, nil
-}
-
-// Open sends a request, and returns the body of the response, which has the given media type.
-func (n *Node) Open(ctx context.Context, r *Request, media string) (io.ReadCloser, error) {
-	req, err := n.newRequest(ctx, r)
-	if err != nil {
-		return nil, err
-	}
-	req.Header.Set("Accept", media)
-	resp, err := n.t.roundTrip(req)
-	if err != nil {
-		return nil, err
-	}
-	got, _, _ := mime.ParseMediaType(resp.Header.Get("Content-Type"))
-	if resp.StatusCode == http.StatusOK && got == media {
-		return resp.Body, nil
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode == http.StatusOK {
-		return nil, &NotANodeError{req.URL.Redacted(), fmt.Errorf("it sent %.40q instead of %s", got, media)}
-	}
-	body, err := readBody(resp)
-	if err != nil {
-		return nil, err
-	}
-	return nil, parseProblem(resp, body)
 }
 
 func (n *Node) newRequest(ctx context.Context, r *Request) (*http.Request, error) {

@@ -1,0 +1,83 @@
+package transport
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"mime"
+	"net/http"
+	"time"
+)
+
+var (
+	// ErrCutOff wraps the errors of reading a download.
+	ErrCutOff = errors.New("the download is incomplete")
+
+	errStalled = errors.New("timed out")
+)
+
+// Download sends a request, and returns the body of the response, which has the given media type. The node must
+// respond within headerTimeout, and each read must end within readTimeout. The time between reads doesn't count.
+func (n *Node) Download(ctx context.Context, r *Request, media string,
+	headerTimeout, readTimeout time.Duration) (io.ReadCloser, error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	watchdog := time.AfterFunc(headerTimeout, func() { cancel(errStalled) })
+	defer watchdog.Stop()
+	body, err := n.open(ctx, r, media)
+	if err != nil {
+		cancel(nil)
+		return nil, err
+	}
+	return &download{body, ctx, cancel, watchdog, readTimeout}, nil
+}
+
+func (n *Node) open(ctx context.Context, r *Request, media string) (io.ReadCloser, error) {
+	req, err := n.newRequest(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	req.Header.Set("Accept", media)
+	resp, err := n.t.roundTrip(req)
+	if err != nil {
+		return nil, err
+	}
+	got, _, _ := mime.ParseMediaType(resp.Header.Get("Content-Type"))
+	if resp.StatusCode == http.StatusOK && got == media {
+		return resp.Body, nil
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode == http.StatusOK {
+		return nil, &NotANodeError{req.URL.Redacted(), fmt.Errorf("it sent %.40q instead of %s", got, media)}
+	}
+	body, err := readBody(resp)
+	if err != nil {
+		return nil, err
+	}
+	return nil, parseProblem(resp, body)
+}
+
+// download is the body of a response. Its watchdog cancels the request if a read takes too long.
+type download struct {
+	body        io.ReadCloser
+	ctx         context.Context
+	cancel      context.CancelCauseFunc
+	watchdog    *time.Timer
+	readTimeout time.Duration
+}
+
+func (d *download) Read(p []byte) (int, error) {
+	d.watchdog.Reset(d.readTimeout)
+	defer d.watchdog.Stop()
+	n, err := d.body.Read(p)
+	if err != nil && err != io.EOF {
+		err = fmt.Errorf("%w: %w", ErrCutOff, cmp.Or(context.Cause(d.ctx), err))
+	}
+	return n, err
+}
+
+func (d *download) Close() error {
+	defer d.cancel(nil)
+	return d.body.Close()
+}
