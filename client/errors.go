@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
@@ -57,72 +58,58 @@ var errClientClosed error = newError(ErrUnavailable, nil, ErrClosed)
 
 // clientError is the type of all errors of this package.
 type clientError struct {
-	kind        error        // one of the errors above
-	problem     *api.Problem // the store's last answer, or nil
-	cause       error        // for example the error of a context, or nil
-	unreachable []string     // nodes that don't answer
+	kind        error    // one of the errors above
+	lastErr     error    // what went wrong in the last attempt, such as an [*api.Problem]; may be nil
+	stopErr     error    // what ended the call, such as the error of its context; may be nil
+	unreachable []string // nodes that don't respond
 }
 
-func (e *clientError) Error() string { return "rlstore: " + e.explain() }
+func newError(kind, lastErr, stopErr error) *clientError {
+	return &clientError{kind: kind, lastErr: lastErr, stopErr: stopErr}
+}
 
-// explain prefers the store's explanation, and omits what would repeat it.
-func (e *clientError) explain() string {
-	text, cause := e.kind.Error(), e.cause
+func (e *clientError) Error() string {
+	why, complete := e.reason()
+	switch {
+	case e.kind != ErrUnavailable && e.kind != ErrOutcomeUnknown:
+		return "rlstore: " + why
+	case e.kind == ErrUnavailable && complete:
+		return "rlstore: " + why + ", so nothing was applied"
+	case len(e.unreachable) > 0 && !complete:
+		why += "; no response from " + strings.Join(e.unreachable, ", ")
+	}
+	return "rlstore: " + e.kind.Error() + ": " + why
+}
+
+// reason returns the one cause that helps the reader most. If it is complete, the state of the cluster would add
+// nothing to it.
+func (e *clientError) reason() (why string, complete bool) {
+	var problem *api.Problem
 	var noResponse *transport.NoResponseError
 	switch {
-	case e.problem != nil:
-		detail := cmp.Or(e.problem.Detail, e.problem.Title)
-		if e.kind != ErrUnavailable && e.kind != ErrOutcomeUnknown {
-			return detail
-		}
-		text += ": " + detail
-		failedFast := errors.Is(cause, sender.ErrBreakerOpen) || errors.Is(cause, errNoNode)
-		if failedFast || errors.Is(cause, context.DeadlineExceeded) {
-			cause = nil
-		}
-	case e.kind == ErrInvalidRequest && cause != nil:
-		return cause.Error()
-	case e.kind == ErrUnavailable && errors.Is(cause, ErrClosed):
-		return ErrClosed.Error() + "; nothing was applied"
-	case e.kind == ErrUnavailable && errors.Is(cause, context.Canceled):
-		return "the call was canceled, so nothing was applied"
-	case errors.As(cause, &noResponse):
-		if e.kind == ErrUnavailable {
-			return noResponse.Error() + ", so nothing was applied"
-		}
-		cause = noResponse
+	case errors.Is(e, ErrClosed):
+		return ErrClosed.Error(), true
+	case errors.Is(e, context.Canceled):
+		return "the call was canceled", true
+	case errors.As(e, &noResponse):
+		return noResponse.Error(), true
+	case errors.As(e, &problem):
+		return cmp.Or(problem.Detail, problem.Title), false
 	}
-	if cause != nil {
-		text += ": " + cause.Error()
-	}
-	if len(e.unreachable) > 0 {
-		text += "; no response from " + strings.Join(e.unreachable, ", ")
-	}
-	return text
+	return cmp.Or(e.lastErr, e.stopErr, e.kind).Error(), false
 }
 
 // Unwrap returns the parts of the error for errors.Is and errors.As.
 func (e *clientError) Unwrap() []error {
-	errs := []error{e.kind}
-	if e.problem != nil {
-		errs = append(errs, e.problem)
-	}
-	if e.cause != nil {
-		errs = append(errs, e.cause)
-	}
-	return errs
+	return slices.DeleteFunc([]error{e.kind, e.lastErr, e.stopErr}, func(err error) bool { return err == nil })
 }
 
-// newError returns an error of the given kind. lastErr is what went wrong in the last attempt, and stopErr is
-// what ended the call, such as the error of its context. Either may be nil.
-func newError(kind, lastErr, stopErr error) *clientError {
-	e := &clientError{kind: kind, cause: lastErr}
-	if lastErr == nil || errors.As(lastErr, &e.problem) {
-		e.cause = stopErr
-	} else if stopErr != nil && !errors.Is(lastErr, stopErr) {
-		e.cause = fmt.Errorf("%w; %w", lastErr, stopErr)
+// withKind returns an error with the causes of err, but of a different kind.
+func withKind(kind, err error) *clientError {
+	if e, ok := errors.AsType[*clientError](err); ok {
+		return &clientError{kind, e.lastErr, e.stopErr, e.unreachable}
 	}
-	return e
+	return newError(kind, err, nil)
 }
 
 // failureError returns the error for an item that has no result.
@@ -181,7 +168,7 @@ func problemError(p *api.Problem) error {
 	default:
 		kind = ErrOutcomeUnknown
 	}
-	return &clientError{kind: kind, problem: p}
+	return newError(kind, p, nil)
 }
 
 // invalidRequest returns an [ErrInvalidRequest] with a problem, as if the store had rejected the call.
@@ -215,16 +202,4 @@ var errorsByCode = map[api.Code]error{
 	api.RequestIDReused:      ErrRequestIDReused,
 	api.AlreadySettled:       ErrAlreadySettled,
 	api.PermitRequired:       ErrPermitRequired,
-}
-
-// underlyingError returns the problem or cause inside err, so that the caller can give it a different kind.
-func underlyingError(err error) error {
-	var e *clientError
-	if !errors.As(err, &e) {
-		return err
-	}
-	if e.problem != nil {
-		return e.problem
-	}
-	return e.cause
 }

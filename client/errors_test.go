@@ -91,7 +91,7 @@ func TestErrorsNameAllNodesThatAreDown(t *testing.T) {
 		check(down)
 		check(down) // now the breaker is open
 		c.Close()
-		check("rlstore: the client is closed; nothing was applied")
+		check("rlstore: the client is closed, so nothing was applied")
 	})
 }
 

@@ -102,7 +102,7 @@ func (s *eventStream) run(ctx context.Context) {
 			return
 		case time.Since(downSince) >= s.c.timeout:
 			downSince = time.Now()
-			if !s.yield(api.Event{}, newError(ErrUnavailable, underlyingError(err), nil)) {
+			if !s.yield(api.Event{}, withKind(ErrUnavailable, err)) {
 				return
 			}
 		}

@@ -80,9 +80,7 @@ func (c *Client) doJSON(ctx context.Context, req *jsonRequest) (maybeApplied boo
 		}
 	}
 	timeout := newError(ErrUnavailable, failures.Err(), cmp.Or(c.stopReason(ctx), context.DeadlineExceeded))
-	if timeout.problem != nil {
-		timeout.unreachable = failures.Silent
-	}
+	timeout.unreachable = failures.Silent
 	if maybeApplied {
 		timeout.kind = ErrOutcomeUnknown
 	}
@@ -124,7 +122,7 @@ func orUnknown(maybeApplied bool, err error, kinds ...error) error {
 	}
 	for _, kind := range append(kinds, ErrUnavailable) {
 		if errors.Is(err, kind) {
-			return newError(ErrOutcomeUnknown, underlyingError(err), nil)
+			return withKind(ErrOutcomeUnknown, err)
 		}
 	}
 	return err

@@ -104,7 +104,7 @@ func (c *Client) edit(ctx context.Context, req *jsonRequest, creates bool, ambig
 		case !errors.Is(err, ErrRevisionConflict):
 			return orUnknown(maybeApplied, err, ambiguous...)
 		case backoff.Sleep(ctx, wait.Next(0)) != nil:
-			return orUnknown(maybeApplied, newError(ErrUnavailable, underlyingError(err), c.stopReason(ctx)))
+			return orUnknown(maybeApplied, newError(ErrUnavailable, api.AsProblem(err), c.stopReason(ctx)))
 		}
 	}
 }
