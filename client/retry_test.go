@@ -39,21 +39,6 @@ func TestRetriedTakeIsChargedOnce(t *testing.T) {
 	}
 }
 
-func TestStaleSessionIsReplacedUnlessAReplyWasLost(t *testing.T) {
-	for _, stale := range []fault{refusal(api.SessionStale, 0), {refuseItems: api.SessionStale}} {
-		withFake(t, func(t *testing.T, f *fake) {
-			c := f.client()
-			f.next(stale)
-			expectAllowed(t, c, "k")
-			testutil.Equal(t, "same session", f.batches()[0].Session.ID == f.batches()[1].Session.ID, false)
-
-			f.next(fault{loseReply: true}, stale)
-			expectError(t, "after a lost reply", takeWithin(time.Hour, c, "k"), client.ErrOutcomeUnknown)
-			testutil.Equal(t, "charged", f.spent("k"), 2)
-		})
-	}
-}
-
 func TestRetriesEndAfterAMinuteOnlyIfTheOutcomeIsUnknown(t *testing.T) {
 	withFake(t, func(t *testing.T, f *fake) {
 		f.always(fault{loseReply: true})
@@ -61,7 +46,7 @@ func TestRetriesEndAfterAMinuteOnlyIfTheOutcomeIsUnknown(t *testing.T) {
 		expectError(t, "lost replies", takeWithin(time.Hour, f.client(), "k"), client.ErrOutcomeUnknown)
 		testutil.Equal(t, "wait", time.Since(start), time.Minute)
 		f.next(refusal(api.Overloaded, 2*time.Minute))
-		expectError(t, "refused for a long time", takeWithin(time.Hour, f.client(), "k"))
+		testutil.Must(t, takeWithin(time.Hour, f.client(), "k"))
 	})
 }
 

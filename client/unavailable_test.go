@@ -79,8 +79,9 @@ func TestFailureRulesDecideTakesDuringAnOutage(t *testing.T) {
 			for policy, want := range map[string]string{"open": "open", "local": "local", "leased": "local", "soft": "soft"} {
 				for range 2 {
 					d, err := c.Take(t.Context(), policy, key, 1)
-					if err != nil || !d.Allowed || d.Source != want && d.Source != "lease" {
-						t.Errorf("policy %s, key %s: got %+v, %v; want it allowed by %q or a lease", policy, key, d, err, want)
+					leftInLease := policy == "leased" && key == "seen" && d.Source == "lease"
+					if err != nil || !d.Allowed || d.Source != want && !leftInLease {
+						t.Errorf("policy %s, key %s: got %+v, %v; want it allowed by %q", policy, key, d, err, want)
 					}
 					if d.Source == "local" && d.Commit.Index != 0 {
 						t.Errorf("policy %s: a local decision has the commit %+v, want none", policy, d.Commit)
@@ -125,9 +126,8 @@ func TestFailureRulesIgnoreResetsAndAtomicBatches(t *testing.T) {
 			t.Errorf("reset: got %v, want ErrUnavailable", err)
 		}
 		results, err := c.TakeBatch(t.Context(), []client.Request{{Policy: "open", Key: "a"}}, client.Atomic())
-		if err == nil && results[0].Err == nil {
-			t.Errorf("atomic batch: got %+v, want an error", results[0])
-		}
+		testutil.Must(t, err)
+		expectError(t, "atomic batch", results[0].Err, client.ErrUnavailable)
 	})
 }
 
@@ -226,17 +226,26 @@ func TestDefaultRuleAppliesToUnknownPolicies(t *testing.T) {
 	})
 }
 
+// mustOverride gives a key its own daily limit.
+func mustOverride(t *testing.T, c *client.Client, policy, key string, rate int64) {
+	t.Helper()
+	limits := []api.Limit{{Rate: rate, Per: api.Duration(24 * time.Hour)}}
+	_, err := c.PutOverride(t.Context(), policy, api.Override{Key: key, Limits: limits})
+	testutil.Must(t, err)
+}
+
 func TestLocalBucketsOfNewKeysFollowThePolicy(t *testing.T) {
 	const policy = "{name: local, limits: [{rate: 10, per: 24h}], on_unavailable: local}"
 	withStore(t, policy, func(t *testing.T, store *rltest.Store) {
 		c, ctx := store.Client(), t.Context()
 		// The client's first reply has neither the policy's limits nor its enforcement.
-		_, err1 := c.PutOverride(ctx, "local", api.Override{Key: "vip", Limits: []api.Limit{{Rate: 1000, Per: api.Duration(time.Second)}}})
-		_, err2 := c.SetEnforcement(ctx, api.EnforcementShadow)
-		_, err3 := c.Take(ctx, "local", "vip", 1)
-		_, err4 := c.SetEnforcement(ctx, api.EnforcementEnforce)
-		_, err5 := c.Take(ctx, "local", "ordinary", 1)
-		testutil.Must(t, errors.Join(err1, err2, err3, err4, err5))
+		mustOverride(t, c, "local", "vip", 1000)
+		_, err := c.SetEnforcement(ctx, api.EnforcementShadow)
+		testutil.Must(t, err)
+		mustTake(t, c, "local", "vip")
+		_, err = c.SetEnforcement(ctx, api.EnforcementEnforce)
+		testutil.Must(t, err)
+		mustTake(t, c, "local", "ordinary")
 
 		store.SetOutage(rltest.NoLeader)
 		if a := c.Adapter().Decide(ctx, []adapter.Request{{Policy: "local", Op: wire.Op{Kind: wire.Peek, Key: "peeked"}}})[0]; !a.Allowed {
@@ -255,9 +264,7 @@ func TestAnOverrideDoesNotApplyToOtherKeysInAnOutage(t *testing.T) {
 		for _, keys := range [][]string{{"vip"}, {"ordinary", "vip"}} {
 			withStore(t, "{name: api, limits: [{rate: 10, per: 24h}], "+setting+"}", func(t *testing.T, store *rltest.Store) {
 				c := store.Client(client.WithTimeout(time.Second))
-				vip := api.Override{Key: "vip", Limits: []api.Limit{{Rate: 1000, Per: api.Duration(24 * time.Hour)}}}
-				_, err := c.PutOverride(t.Context(), "api", vip)
-				testutil.Must(t, err)
+				mustOverride(t, c, "api", "vip", 1000)
 				for _, key := range keys {
 					mustTake(t, c, "api", key)
 				}

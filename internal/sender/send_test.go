@@ -28,6 +28,7 @@ func TestWhatFollowsAnAttempt(t *testing.T) {
 		"the item is refused":          {script{{items: api.Overloaded}}, "1:k 2:k", "allowed"},
 		"the routes are outdated":      {script{{batch: api.CrossShard}}, "1:k 2:k", "allowed"},
 		"a new session is needed":      {script{{items: api.SessionStale}}, "1:k 1:k", "allowed"},
+		"the batch's session is stale": {script{{batch: api.SessionStale}}, "1:k 1:k", "allowed"},
 		"the batch is rejected":        {script{{batch: api.Forbidden}}, "1:k", "rejected"},
 		"the item is rejected":         {script{{items: api.Forbidden, byNode: true}}, "1:k", "forbidden"},
 		"no response":                  {script{lost}, "1:k 1:k", "allowed"},
@@ -41,6 +42,7 @@ func TestWhatFollowsAnAttempt(t *testing.T) {
 		"a node rejects its item":      {script{lost, {items: api.Forbidden, byNode: true}}, "1:k 1:k", "unknown"},
 		"the shard rejects its item":   {script{lost, {items: api.UnknownPolicy}}, "1:k 1:k", "unknown-policy"},
 		"a retry has a stale session":  {script{lost, {items: api.SessionStale}}, "1:k 1:k", "unknown"},
+		"a retry is refused as stale":  {script{lost, {batch: api.SessionStale}}, "1:k 1:k", "unknown"},
 		"no response in time":          {script{{lost: true, wait: time.Minute + time.Second}}, "1:k", "unknown"},
 		"a reply is lost after a minute of refusals": {
 			script{{batch: api.NoLeader, wait: 59 * time.Second}, {lost: true, wait: time.Second}}, "1:k 2:k 2:k", "allowed"},
