@@ -63,9 +63,10 @@ func (c *Client) decideWithoutStore(ctx context.Context, start time.Time, it *se
 	}
 	open := Decision{Allowed: true, Cost: it.Cost, State: State{Policy: it.Policy, Key: it.Key, Source: api.SourceOpen}}
 	set := c.dir.Policies.Get(it.Policy)
-	if set == nil && c.defaultRule == Open && !transport.IsPermanent(err) { // failing open would hide a wrong CA
-		return open, nil
-	} else if set == nil {
+	if set == nil {
+		if c.defaultRule == Open && !transport.IsPermanent(err) { // failing open would hide a wrong CA
+			return open, nil
+		}
 		return d, err
 	}
 	var local membucket.Decision

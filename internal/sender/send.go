@@ -39,7 +39,9 @@ func (s *Sender) send(ctx context.Context, b *batch) (rejection *api.Problem, re
 		switch {
 		case err == nil, errors.Is(err, ErrStopped):
 			return nil, nil
-		case isFinal(err) && (state == maybeApplied || !needsNewBatch(b, api.AsProblem(err))):
+		case isFinal(err) && state == maybeApplied: // an earlier attempt may have been applied, so no new batch is safe
+			return api.AsProblem(err), nil
+		case isFinal(err) && !needsNewBatch(b, api.AsProblem(err)): // a new batch would be rejected, too
 			return api.AsProblem(err), nil
 		case state == notApplied: // the calls submit their items again at once, so the pause must come first
 			s.pause(ctx, &s.refusals, err)

@@ -103,9 +103,6 @@ func (c *PolicyCache) Get(name string) *wire.LimitSet {
 	return known
 }
 
-// While a breaker is open, no takes reach the nodes. So the client must ask them for the failure rules of
-// policies that it doesn't know yet.
-
 // refetchInterval is the shortest time between two requests for the same policy.
 const refetchInterval = transport.AttemptTimeout
 
@@ -115,7 +112,8 @@ type policyFetch struct {
 	lastStart time.Time
 }
 
-// FetchPolicy asks the nodes for a policy. Only the first takes of each outage wait for the answer.
+// FetchPolicy asks the nodes for a policy. While a breaker is open, no takes reach the nodes, so the client has no
+// other way to learn a failure rule. Only the first takes of each outage wait for the answer.
 func (d *Directory) FetchPolicy(ctx context.Context, policy, key string) {
 	stored, asked := d.fetches.LoadOrStore(policy, policyFetch{make(chan struct{}), time.Now()})
 	f := stored.(policyFetch)
