@@ -10,6 +10,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/activity"
 	"github.com/rlstore/rlstore/internal/auth"
 	"github.com/rlstore/rlstore/internal/health"
 	"github.com/rlstore/rlstore/internal/limiter"
@@ -33,15 +34,16 @@ type Members interface {
 	Drain(ctx context.Context) error
 }
 
-// Config configures the API. Limiter, Node, Guard, Members, Backups, Cluster, Ready and Top are required.
+// Config configures the API. Limiter, Recorder, Node, Guard, Members, Backups, Cluster, Ready and Top are required.
 type Config struct {
-	Limiter *limiter.Limiter
-	Node    Node
-	Guard   *auth.Guard
-	Members Members
-	Backups Backups
-	Cluster func() api.Cluster
-	Ready   func() []health.ReadinessCheck
+	Limiter  *limiter.Limiter
+	Recorder *activity.Recorder // counts the requests that quotas reject
+	Node     Node
+	Guard    *auth.Guard
+	Members  Members
+	Backups  Backups
+	Cluster  func() api.Cluster
+	Ready    func() []health.ReadinessCheck
 	// Top returns the n busiest keys and callers, of this node or of the whole cluster.
 	Top func(ctx context.Context, by string, n int, local bool) api.Top
 	// Traffic and Denials query all nodes. Non-empty namespaces restrict the result. If the functions are

@@ -63,16 +63,17 @@ func newTestNode(t testing.TB, change ...func(*Config)) *testNode {
 	}
 	node.reset()
 	logger, registry := slog.New(slog.DiscardHandler), prometheus.NewRegistry()
-	l := limiter.New(limiter.Config{Catalog: node, Shards: node, AllowInline: true, Logger: logger})
+	recorder := activity.NewRecorder(activity.Config{Policy: node.Policy})
+	l := limiter.New(limiter.Config{Catalog: node, Shards: node, AllowInline: true, Logger: logger, Recorder: recorder})
 	t.Cleanup(l.Close)
 	c := Config{
-		Limiter: l, Node: node, Guard: auth.NewGuard(node, new(access.Hash("rls_root"))),
+		Limiter: l, Recorder: recorder, Node: node, Guard: auth.NewGuard(node, new(access.Hash("rls_root"))),
 		Members: fakeMembers{node}, Backups: fakeBackups{},
 		Now:     func() time.Time { return time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC) },
 		Cluster: func() api.Cluster { return api.Cluster{ClusterID: "c", NodeID: "n1", SlotMap: api.EvenSlotMap(2)} },
 		Ready:   func() []health.ReadinessCheck { node.mu.Lock(); defer node.mu.Unlock(); return node.checks },
 		Top: func(_ context.Context, by string, n int, local bool) api.Top {
-			top := activity.MergeTop(by, n, map[string]activity.TopPart{"n1": l.Top(by)})
+			top := activity.MergeTop(by, n, map[string]activity.TopPart{"n1": recorder.Top(by)})
 			if !local {
 				top.Missing = append(top.Missing, "n2")
 			}

@@ -40,7 +40,7 @@ func (r *request) reauthorize() error {
 // reserve charges n more bytes to the caller's memory quota, or fails if it is used up.
 func (r *request) reserve(n int) error {
 	if !r.service.inFlight.Take(wire.CallerID(r.Caller()), n) {
-		r.service.Limiter.CountRejected(r.Caller())
+		r.service.Recorder.Rejected(r.Caller())
 		return api.NewProblem(api.TooManyRequests,
 			"your requests have used up your share of this node's memory; wait for some responses, or use another node")
 	}
@@ -51,7 +51,7 @@ func (r *request) reserve(n int) error {
 // awaitTurn waits until the caller may run another batch.
 func (r *request) awaitTurn() (err error) {
 	if r.returnTurn, err = r.service.turns.Begin(r.Context(), wire.CallerID(r.Caller()), r.reservedBytes); err != nil {
-		r.service.Limiter.CountRejected(r.Caller())
+		r.service.Recorder.Rejected(r.Caller())
 	}
 	return err
 }

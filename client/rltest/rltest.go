@@ -88,13 +88,14 @@ func Open(policies string, opts ...Option) (*Store, error) {
 		return nil, err
 	}
 	s.node = n
-	s.limiter = limiter.New(limiter.Config{Catalog: n, Shards: n, AllowInline: true, Clock: s.clock})
+	recorder := activity.NewRecorder(activity.Config{Policy: n.Policy, Clock: s.clock})
+	s.limiter = limiter.New(limiter.Config{Catalog: n, Shards: n, AllowInline: true, Clock: s.clock, Recorder: recorder})
 	s.handler = httpapi.New(httpapi.Config{
 		Limiter: s.limiter, Node: n, Now: s.Now, Members: unsupported{}, Backups: unsupported{}, Cluster: n.Cluster,
-		Guard: auth.NewGuard(n, nil),
+		Recorder: recorder, Guard: auth.NewGuard(n, nil),
 		Ready: func() []health.ReadinessCheck { return nil },
 		Top: func(_ context.Context, by string, count int, _ bool) api.Top {
-			return activity.MergeTop(by, count, map[string]activity.TopPart{memnode.ID: s.limiter.Top(by)})
+			return activity.MergeTop(by, count, map[string]activity.TopPart{memnode.ID: recorder.Top(by)})
 		},
 	})
 	if policies == "" {

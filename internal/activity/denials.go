@@ -61,9 +61,9 @@ func (ds *Denials) resetPending() {
 	ds.records, ds.ops = fair.Share{Total: 2 * maxRecords}, fair.Share{Total: 2 * maxOps}
 }
 
-// Admit reports whether there is time to look at each result of a caller's batch of ops operations. If so, pass
-// its denials to [Denials.Add]. If not, pass their number to [Denials.AddUnrecorded].
-func (ds *Denials) Admit(caller uint64, ops int) bool {
+// admit reports whether there is time to look at each result of a caller's batch of ops operations. If so, pass
+// its denials to [Denials.add]. If not, pass their number to [Denials.addUnrecorded].
+func (ds *Denials) admit(caller uint64, ops int) bool {
 	if ops <= smallBatch {
 		return true
 	}
@@ -72,8 +72,8 @@ func (ds *Denials) Admit(caller uint64, ops int) bool {
 	return ds.ops.Take(caller, ops)
 }
 
-// Add records denials. It does not retain references to the caller's memory.
-func (ds *Denials) Add(now time.Time, denials iter.Seq[*api.Denial]) {
+// add records denials. It does not retain references to the caller's memory.
+func (ds *Denials) add(now time.Time, denials iter.Seq[*api.Denial]) {
 	now = now.UTC().Truncate(time.Millisecond)
 	ds.mu.Lock()
 	defer ds.mu.Unlock()
@@ -85,8 +85,8 @@ func (ds *Denials) Add(now time.Time, denials iter.Seq[*api.Denial]) {
 	}
 }
 
-// AddUnrecorded counts denials of a policy without recording their keys.
-func (ds *Denials) AddUnrecorded(now time.Time, policy string, count uint64) {
+// addUnrecorded counts denials of a policy without recording their keys.
+func (ds *Denials) addUnrecorded(now time.Time, policy string, count uint64) {
 	now = now.UTC().Truncate(time.Millisecond)
 	ds.mu.Lock()
 	defer ds.mu.Unlock()

@@ -16,7 +16,7 @@ var noon = time.Date(2026, 1, 2, 12, 0, 0, 0, time.UTC)
 func anyPolicy(string) bool { return true }
 
 func (ds *Denials) deny(after time.Duration, key string) {
-	ds.Add(noon.Add(after), slices.Values([]*api.Denial{{Policy: "api", Key: key}}))
+	ds.add(noon.Add(after), slices.Values([]*api.Denial{{Policy: "api", Key: key}}))
 }
 
 // wantCounts checks the counts of the records that a search finds.
@@ -147,8 +147,8 @@ func TestAFullPageCountsRunsThatBeganInOlderFiles(t *testing.T) {
 func TestOneCallerCannotUseUpTheTimeForLargeBatches(t *testing.T) {
 	const noisy, quiet = 1, 2
 	ds := NewDenials(t.TempDir(), 1<<20)
-	testutil.Equal(t, "the first batch is admitted", ds.Admit(noisy, maxOps), true)
-	testutil.Equal(t, "another large batch is admitted", ds.Admit(noisy, 1000), false)
-	testutil.Equal(t, "a small batch is admitted", ds.Admit(noisy, smallBatch), true)
-	testutil.Equal(t, "another caller's batch is admitted", ds.Admit(quiet, 1000), true)
+	testutil.Equal(t, "the first batch is admitted", ds.admit(noisy, maxOps), true)
+	testutil.Equal(t, "another large batch is admitted", ds.admit(noisy, 1000), false)
+	testutil.Equal(t, "a small batch is admitted", ds.admit(noisy, smallBatch), true)
+	testutil.Equal(t, "another caller's batch is admitted", ds.admit(quiet, 1000), true)
 }

@@ -15,11 +15,11 @@ const (
 	maxCount = 1<<53 - 1
 )
 
-// The kinds of counts; see [Tally].
+// The kinds of counts.
 const (
-	taken = iota
-	denied
-	rejected
+	taken    = iota // tokens of a key, or takes of a caller
+	denied          // takes
+	rejected        // requests of a caller that was over quota
 	kinds
 )
 

@@ -14,14 +14,14 @@ import (
 func TestTopKeepsItsBounds(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(testutil.Seed(t), 0))
 	zipf := rand.NewZipf(rnd, 1.1, 1, 20*sketchKeys)
-	top, exact := NewTop(), map[string]counts{}
+	top, exact := newTop(), map[string]counts{}
 	var total counts
 	for range 300_000 {
 		d := api.TopKey{Key: fmt.Sprint(zipf.Uint64()), Taken: 1 + rnd.Uint64N(3)}
 		if rnd.IntN(3) == 0 { // other keys are denied the most
 			d = api.TopKey{Key: fmt.Sprint(20*sketchKeys - zipf.Uint64()), Denied: 1}
 		}
-		top.AddKeys(0, 1, slices.Values([]api.TopKey{d}))
+		top.addKeys(0, 1, slices.Values([]api.TopKey{d}))
 		exact[d.Key] = counts{taken: exact[d.Key][taken] + d.Taken, denied: exact[d.Key][denied] + d.Denied}
 		total = counts{taken: total[taken] + d.Taken, denied: total[denied] + d.Denied}
 	}
@@ -29,7 +29,7 @@ func TestTopKeepsItsBounds(t *testing.T) {
 		t.Fatalf("the sketch has %d keys, want at most %d", n, sketchKeys)
 	}
 	for by, kind := range map[string]int{api.TopTaken: taken, api.TopDenied: denied} {
-		part, listed := top.Read(0, by), map[string]api.TopKey{}
+		part, listed := top.read(0, by), map[string]api.TopKey{}
 		for _, k := range part.Keys {
 			listed[k.Key] = k
 		}

@@ -17,9 +17,9 @@ const (
 	topPeriod = api.TopWindow / 2 // the counts cover the current period and the one before
 )
 
-// Top finds the keys with the most tokens taken and the most denials, in the shards that this node leads.
+// top finds the keys with the most tokens taken and the most denials, in the shards that this node leads.
 // It also finds this node's busiest callers.
-type Top struct {
+type top struct {
 	mu sync.Mutex // guards the rest
 
 	oneIn      uint32        // one in this many batches is counted
@@ -33,18 +33,12 @@ type Top struct {
 // period holds the counts of one topPeriod.
 type period struct{ buckets, callers sketch }
 
-// Tally counts the outcomes of a caller's requests.
-type Tally struct {
-	Taken, Denied uint64 // takes
-	Rejected      uint64 // requests
-}
+// newTop returns empty counts. Its methods take the time since the node started.
+func newTop() *top { return &top{oneIn: 1} }
 
-// NewTop returns empty counts. Its methods take the time since the node started.
-func NewTop() *Top { return &Top{oneIn: 1} }
-
-// AddKeys counts the decisions of a batch with ops operations, unless sampling skips it. Each decision has
-// either Taken or Denied set. AddKeys retains none of their strings.
-func (t *Top) AddKeys(now time.Duration, ops int, decisions iter.Seq[api.TopKey]) {
+// addKeys counts the decisions of a batch with ops operations, unless sampling skips it. Each decision has
+// either Taken or Denied set. addKeys retains none of their strings.
+func (t *top) addKeys(now time.Duration, ops int, decisions iter.Seq[api.TopKey]) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.advance(now)
@@ -59,19 +53,19 @@ func (t *Top) AddKeys(now time.Duration, ops int, decisions iter.Seq[api.TopKey]
 	}
 }
 
-// AddCaller adds a request to its caller's counts.
-func (t *Top) AddCaller(now time.Duration, c api.Caller, n Tally) {
-	if c == (api.Caller{}) || n == (Tally{}) {
+// addCaller adds a request to its caller's counts.
+func (t *top) addCaller(now time.Duration, c api.Caller, n counts) {
+	if c == (api.Caller{}) || n == (counts{}) {
 		return
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.advance(now)
-	t.current.callers.add(sketchKey{c.Token, c.Address}, counts{taken: n.Taken, denied: n.Denied, rejected: n.Rejected})
+	t.current.callers.add(sketchKey{c.Token, c.Address}, n)
 }
 
 // advance drops the periods that have become too old. Once a second, it also adapts oneIn to the load.
-func (t *Top) advance(now time.Duration) {
+func (t *top) advance(now time.Duration) {
 	periods := (now - t.periodStart) / topPeriod
 	for range min(periods, 2) {
 		t.current, t.previous = period{}, t.current
@@ -95,8 +89,8 @@ type TopPart struct {
 	Callers []api.TopCaller `json:"callers"` // of the requests that the node received
 }
 
-// Read returns the counts. by is [api.TopDenied] or [api.TopTaken].
-func (t *Top) Read(now time.Duration, by string) TopPart {
+// read returns the counts. by is [api.TopDenied] or [api.TopTaken].
+func (t *top) read(now time.Duration, by string) TopPart {
 	t.mu.Lock()
 	t.advance(now)
 	covered := min(topPeriod+now-t.periodStart, max(now, time.Second)) // less if the node has just started

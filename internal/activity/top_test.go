@@ -11,29 +11,29 @@ import (
 )
 
 func TestTopCountsStayForOneToTwoPeriods(t *testing.T) {
-	top := NewTop()
+	top := newTop()
 	check := func(at time.Duration, by string, want ...api.TopKey) {
 		t.Helper()
-		if got := top.Read(at, by).Keys; !slices.Equal(got, want) {
+		if got := top.read(at, by).Keys; !slices.Equal(got, want) {
 			t.Errorf("after %v, the keys by %s are %+v, want %+v", at, by, got, want)
 		}
 	}
-	top.AddKeys(0, 1, slices.Values([]api.TopKey{{Key: "k", Taken: 50}}))
-	top.AddKeys(topPeriod, 1, slices.Values([]api.TopKey{{Key: "k", Denied: 1}}))
+	top.addKeys(0, 1, slices.Values([]api.TopKey{{Key: "k", Taken: 50}}))
+	top.addKeys(topPeriod, 1, slices.Values([]api.TopKey{{Key: "k", Denied: 1}}))
 	check(2*topPeriod-1, api.TopTaken, api.TopKey{Key: "k", Taken: 50, Denied: 1})
 	check(2*topPeriod-1, api.TopDenied, api.TopKey{Key: "k", Taken: 50, Denied: 1})
 	check(2*topPeriod, api.TopDenied, api.TopKey{Key: "k", Denied: 1})
 	check(3*topPeriod, api.TopDenied)
 
-	top.AddKeys(3*topPeriod, 1, slices.Values([]api.TopKey{{Key: "k", Taken: 50}}))
+	top.addKeys(3*topPeriod, 1, slices.Values([]api.TopKey{{Key: "k", Taken: 50}}))
 	check(1000*topPeriod, api.TopTaken)
 }
 
 func TestACallersRateIsAnAverageOverTheTimeCovered(t *testing.T) {
-	top := NewTop()
+	top := newTop()
 	for now := time.Duration(0); now < 3*api.TopWindow; now += time.Second {
-		top.AddCaller(now, api.Caller{Token: "steady"}, Tally{Taken: 10})
-		if got := top.Read(now+time.Second, api.TopTaken).Callers[0].TakesPerSecond; math.Abs(got-10) > 1e-9 {
+		top.addCaller(now, api.Caller{Token: "steady"}, counts{taken: 10})
+		if got := top.read(now+time.Second, api.TopTaken).Callers[0].TakesPerSecond; math.Abs(got-10) > 1e-9 {
 			t.Fatalf("after %v, the rate is %g, want 10", now+time.Second, got)
 		}
 	}
@@ -44,10 +44,10 @@ func TestADeniedKeyKeepsItsTakenCountWhenOtherKeysAreBusier(t *testing.T) {
 	for i := range 2 * sketchKeys {
 		decisions = append(decisions, api.TopKey{Policy: "api", Key: fmt.Sprint(i), Taken: 100})
 	}
-	top := NewTop()
-	top.AddKeys(0, len(decisions), slices.Values(decisions))
+	top := newTop()
+	top.addKeys(0, len(decisions), slices.Values(decisions))
 	want := []api.TopKey{{Policy: "api", Key: "ann", Taken: 5, Denied: 1}}
-	if got := top.Read(0, api.TopDenied).Keys; !slices.Equal(got, want) {
+	if got := top.read(0, api.TopDenied).Keys; !slices.Equal(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
@@ -73,14 +73,14 @@ func TestMergeTopAddsErrorBounds(t *testing.T) {
 // TestTopSamplesUnderLoad sends 16 times as many takes as a node can count, and compares the
 // estimate with the true number.
 func TestTopSamplesUnderLoad(t *testing.T) {
-	top := NewTop()
+	top := newTop()
 	var now time.Duration
 	a, b := api.TopKey{Policy: "api", Key: "a", Taken: 1}, api.TopKey{Policy: "api", Key: "b", Taken: 1}
 	batch := []api.TopKey{a, a, b, a}
 	decided := 0
 	runOneSecond := func() {
 		for range 16 * topBudget / len(batch) {
-			top.AddKeys(now, len(batch), slices.Values(batch))
+			top.addKeys(now, len(batch), slices.Values(batch))
 			decided++
 			now += time.Second / (16 * topBudget / 4)
 		}
@@ -99,7 +99,7 @@ func TestTopSamplesUnderLoad(t *testing.T) {
 		t.Errorf("the estimate is %g, want %g ± 10%%", got, want)
 	}
 	now += time.Minute
-	top.AddKeys(now, len(batch), slices.Values(batch))
+	top.addKeys(now, len(batch), slices.Values(batch))
 	if got := top.oneIn; got != 1 {
 		t.Errorf("after a quiet minute one in %d batches is counted, want all", got)
 	}

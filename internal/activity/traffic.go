@@ -39,8 +39,8 @@ func (r *ring) sum(last, n int64) (c api.Counts) {
 	return c
 }
 
-// Add counts takes of a policy, or of its anonymous part.
-func (t *Traffic) Add(now time.Time, policy string, c api.Counts) {
+// add counts takes of a policy, or of its anonymous part.
+func (t *Traffic) add(now time.Time, policy string, c api.Counts) {
 	policy, _ = api.CutAnonymous(policy)
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -61,8 +61,8 @@ func (t *Traffic) Add(now time.Time, policy string, c api.Counts) {
 	p.denied += uint32(c.Denied)
 }
 
-// Forget removes a deleted policy.
-func (t *Traffic) Forget(policy string) {
+// forget removes a deleted policy.
+func (t *Traffic) forget(policy string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	delete(t.policies, policy)

@@ -12,7 +12,7 @@ func TestTrafficComparesWithAnHourAgo(t *testing.T) {
 	var traffic Traffic
 	for second := range 7200 {
 		c := api.Counts{Takes: 10, Denied: uint64(second / 4000)}
-		traffic.Add(noon.Add(time.Duration(second)*time.Second), api.Anonymous("api"), c)
+		traffic.add(noon.Add(time.Duration(second)*time.Second), api.Anonymous("api"), c)
 	}
 	node := traffic.Read(noon.Add(2*time.Hour), anyPolicy)
 	got := MergeTraffic(slices.Values([]api.Traffic{node, node}))

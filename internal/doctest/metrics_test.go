@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/activity"
 	"github.com/rlstore/rlstore/internal/certs"
 	"github.com/rlstore/rlstore/internal/limiter"
 	"github.com/rlstore/rlstore/internal/testutil"
@@ -55,9 +56,10 @@ func (r *recordingRegisterer) MustRegister(cs ...prometheus.Collector) {
 
 var describedName = regexp.MustCompile(`fqName: "([^"]+)"`)
 
-// describedMetrics returns the names of the metrics of packages limiter, raftnode and certs.
+// describedMetrics returns the names of the metrics of packages activity, limiter, raftnode and certs.
 func describedMetrics(t *testing.T) []string {
 	var r recordingRegisterer
+	activity.NewRecorder(activity.Config{Registerer: &r})
 	limiter.New(limiter.Config{Registerer: &r})
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	testutil.Must(t, err)

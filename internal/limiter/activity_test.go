@@ -11,7 +11,7 @@ import (
 
 // top merges the counts of all nodes.
 func (c *fakeCluster) top(by string, n int) api.Top {
-	return activity.MergeTop(by, n, map[string]activity.TopPart{"n1": c.n1.Top(by), "n2": c.n2.Top(by)})
+	return activity.MergeTop(by, n, map[string]activity.TopPart{"n1": c.n1.recorder.Top(by), "n2": c.n2.recorder.Top(by)})
 }
 
 func wantList[T comparable](t *testing.T, what string, got []T, want ...T) {
@@ -32,7 +32,7 @@ func TestTopCountsTakesOnTheLeader(t *testing.T) {
 	wantList(t, "most taken", c.top(api.TopTaken, 20).Keys, allowed, denied)
 	wantList(t, "the first of those", c.top(api.TopTaken, 1).Keys, allowed)
 	wantList(t, "nodes", c.top(api.TopTaken, 1).Nodes, "n1", "n2")
-	wantList(t, "counted by the node that forwarded", c.n2.Top(api.TopTaken).Keys)
+	wantList(t, "counted by the node that forwarded", c.n2.recorder.Top(api.TopTaken).Keys)
 }
 
 // Each request is counted once, by the node that got it.
@@ -43,9 +43,9 @@ func TestTopCountsCallersOnTheReceivingNode(t *testing.T) {
 		c.n1.askWith(t.Context(), batchOf(small, small, small, peek("small", k1)), Options{Caller: a})
 		c.n2.askWith(t.Context(), batchOf(retry, retry, small, small), Options{Caller: a}) // small has 3 tokens
 		c.n2.askWith(t.Context(), batchOf(take("api", k1), take("api", k2)), Options{Caller: b})
-		c.n1.CountRejected(b)
-		c.n2.CountRejected(b)
-		c.n2.CountRejected(b)
+		c.n1.recorder.Rejected(b)
+		c.n2.recorder.Rejected(b)
+		c.n2.recorder.Rejected(b)
 		ofA, ofB := api.TopCaller{Caller: a, TakesPerSecond: 6, Denied: 2}, api.TopCaller{Caller: b, TakesPerSecond: 2, Rejected: 3}
 		wantList(t, "callers by takes", c.top(api.TopTaken, 20).Callers, ofA, ofB)
 		wantList(t, "callers by denials", c.top(api.TopDenied, 20).Callers, ofB, ofA)

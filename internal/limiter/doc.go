@@ -21,7 +21,7 @@
 //   - own_batches.go connects the limiter to package sender, which fetches tokens for memory.go and probes shards
 //     that are down.
 //   - hot.go finds the keys that need leases in auto mode.
-//   - metrics.go, soft_metrics.go and activity.go record the results.
+//   - metrics.go has the metrics of the limiter's own work. Results go to an [activity.Recorder].
 //
 // Callers can rely on this:
 //

@@ -12,8 +12,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
+	"github.com/rlstore/rlstore/internal/activity"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -41,7 +44,8 @@ type fakeCluster struct {
 type fakeNode struct {
 	*fakeCluster
 	*Limiter
-	id string
+	id       string
+	registry *prometheus.Registry
 
 	removed     atomic.Bool
 	outdated    atomic.Bool // its copy of the catalog
@@ -94,7 +98,11 @@ func newFakeCluster(t testing.TB) *fakeCluster {
 	}
 	for shard := uint32(1); shard <= 3; shard++ {
 		n := &fakeNode{fakeCluster: c, id: fmt.Sprint("n", shard), wrongLeader: map[uint32]string{}}
-		n.Limiter = New(Config{Catalog: n, Shards: n, AllowInline: true, Logger: slog.New(slog.DiscardHandler)})
+		n.registry = prometheus.NewRegistry()
+		n.Limiter = New(Config{
+			Catalog: n, Shards: n, AllowInline: true, Logger: slog.New(slog.DiscardHandler), Registerer: n.registry,
+			Recorder: activity.NewRecorder(activity.Config{Policy: n.Policy, Registerer: n.registry}),
+		})
 		t.Cleanup(n.Close)
 		c.nodes[n.id], c.leader[shard], c.machines[shard] = n, n.id, newMachine(shard)
 	}

@@ -110,10 +110,10 @@ func (h *hotKeys) count(now time.Duration, part *batchPart) {
 
 // learn marks the keys that are hot according to the leader's reply.
 func (h *hotKeys) learn(now time.Duration, part *batchPart, reply []byte) {
-	for res := range results(part.batch, reply) {
-		if res.op.Kind == wire.Take && res.set != nil && res.set.Mode == wire.ModeLeased && isAuto(part.sets[res.op.Policy]) {
+	for res := range part.batch.Results(reply) {
+		if res.Op.Kind == wire.Take && res.LimitSet != nil && res.LimitSet.Mode == wire.ModeLeased && isAuto(part.sets[res.Op.Policy]) {
 			h.mu.Lock()
-			h.mark(now, bucketID{res.set.Policy, res.op.Key})
+			h.mark(now, bucketID{res.LimitSet.Policy, res.Op.Key})
 			h.mu.Unlock()
 		}
 	}

@@ -42,7 +42,7 @@ type Config struct {
 	Logger      *slog.Logger          // default: slog.Default()
 	Registerer  prometheus.Registerer // for metrics; can be nil
 	Clock       membucket.Clock       // default: membucket.MachineClock()
-	Denials     *activity.Denials     // if nil, none are recorded
+	Recorder    *activity.Recorder    // is told about every result; can be nil
 }
 
 // Limiter decides batches. It is safe for concurrent use.
@@ -58,13 +58,9 @@ type Limiter struct {
 	senders *sender.Senders // for lease requests and syncs; they also own the breakers
 	tasks   *background.Group
 
-	// Records of what was decided.
-	logger  *slog.Logger
-	metrics *metrics
-	soft    softMetrics
-	top     *activity.Top
-	traffic activity.Traffic
-	denials *activity.Denials
+	logger   *slog.Logger
+	metrics  *metrics
+	recorder *activity.Recorder // can be nil
 }
 
 // New returns a limiter. Call [Limiter.Close] when you are done with it.
@@ -72,13 +68,13 @@ func New(c Config) *Limiter {
 	l := &Limiter{
 		catalog: c.Catalog, shards: c.Shards, resolver: newResolver(c.Catalog, c.AllowInline),
 		clock: cmp.Or(c.Clock, membucket.MachineClock()), logger: cmp.Or(c.Logger, slog.Default()),
-		metrics: newMetrics(c.Registerer), top: activity.NewTop(), denials: c.Denials,
+		metrics: newMetrics(c.Registerer), recorder: c.Recorder,
 	}
 	l.tasks = background.NewGroup()
 	l.senders = l.newSenders()
 	l.memory = membucket.NewTable(membucket.Config{Clock: l.clock, Send: l.senders.SendLeaseRequest, Derive: encodeState})
 	if c.Registerer != nil {
-		c.Registerer.MustRegister(l)
+		c.Registerer.MustRegister(collector{l})
 	}
 	return l
 }
@@ -146,16 +142,14 @@ const (
 // Without a deadline in ctx, Do gives up after [defaultTimeout].
 func (l *Limiter) Do(ctx context.Context, b *wire.Batch, o Options) ([]byte, error) {
 	reply, err := l.planAndSend(ctx, b, o)
-	if err != nil {
-		code := api.AsProblem(err).Code
-		l.metrics.failed.WithLabelValues(string(code)).Add(float64(b.N))
-		if code == api.TooManyRequests {
-			l.CountRejected(o.Caller)
-		}
-		return nil, err
+	switch {
+	case l.recorder == nil:
+	case err != nil:
+		l.recorder.Failed(o.Caller, b, err)
+	default:
+		l.recorder.Answered(o.Caller, b, reply)
 	}
-	l.record(o.Caller, b, reply)
-	return reply, nil
+	return reply, err
 }
 
 // DoForwarded decides a batch that another node forwarded because this one leads shard. It

@@ -65,9 +65,9 @@ func (pl *plan) setDecision(po *plannedOp, d membucket.Decision) {
 
 // learn updates this node's buckets from a shard's reply.
 func (l *Limiter) learn(b *wire.Batch, reply []byte) {
-	for res := range results(b, reply) {
-		if res.set != nil {
-			l.memory.Learn(res.set.Policy, &res.op, res.set, &res.Result)
+	for res := range b.Results(reply) {
+		if res.LimitSet != nil {
+			l.memory.Learn(res.LimitSet.Policy, &res.Op, res.LimitSet, &res.Result)
 		}
 	}
 }

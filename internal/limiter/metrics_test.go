@@ -4,7 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/rlstore/rlstore/internal/wire"
@@ -12,8 +11,6 @@ import (
 
 func TestMetricsCountDecisionsByPolicy(t *testing.T) {
 	c := newFakeCluster(t)
-	reg := prometheus.NewRegistry()
-	c.n1.metrics = newMetrics(reg)
 	b := batchOf(take("small", k2), take("small", k2).cost(2), take("small", k2), take("api", k2), take("nope", k2), take("api", k1))
 	b.Policies = append(b.Policies, wire.PolicyRef{Inline: []byte(`[{"name":"x","rate":5,"per":"1s"}]`)})
 	b.Add(wire.Op{Kind: wire.Take, Cost: 1, Key: k2, Policy: len(b.Policies) - 1})
@@ -37,7 +34,24 @@ rlstore_operations_failed_total{code="unknown-policy"} 1
 # TYPE rlstore_operations_forwarded_total counter
 rlstore_operations_forwarded_total 7
 `
-	if err := testutil.GatherAndCompare(reg, strings.NewReader(want)); err != nil {
+	err := testutil.GatherAndCompare(c.n1.registry, strings.NewReader(want),
+		"rlstore_decisions_total", "rlstore_operations_failed_total", "rlstore_operations_forwarded_total")
+	if err != nil {
 		t.Error(err)
 	}
+}
+
+// Only a scrape forgets idle policies, and nobody may be scraping.
+func TestADeletedPolicyLeavesNoSoftMetrics(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *fakeCluster) {
+		c.n1.run(take("soft", k1)).want("allowed 99 by soft")
+		c.stopLeasing() // syncs
+		if n := testutil.CollectAndCount(c.n1.registry, "rlstore_soft_instances"); n != 1 {
+			t.Errorf("after a sync: got %d series, want 1", n)
+		}
+		c.n1.recorder.ForgetPolicy("soft")
+		if n := testutil.CollectAndCount(c.n1.registry, "rlstore_soft_instances"); n != 0 {
+			t.Errorf("after the deletion: got %d series, want none", n)
+		}
+	})
 }

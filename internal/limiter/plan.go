@@ -142,8 +142,7 @@ func mayDecideLocally(s *policy.Set) bool {
 	return s != nil && (s.Mode != wire.ModeStrict || s.OnUnavailable != wire.FailClosed || isAuto(s))
 }
 
-func isOff(s *policy.Set) bool  { return s != nil && s.Enforcement == wire.Off }
-func isSoft(s *policy.Set) bool { return s.Mode == wire.ModeSoft }
+func isOff(s *policy.Set) bool { return s != nil && s.Enforcement == wire.Off }
 
 // isAuto reports whether the policy's keys can become hot.
 func isAuto(s *policy.Set) bool { return s != nil && s.Hot != nil }

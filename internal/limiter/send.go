@@ -213,10 +213,8 @@ func (l *Limiter) sendToOwnLog(ctx context.Context, part *batchPart) (_ []byte, 
 	if proposal.err != nil {
 		return nil, problemFromLog(proposal.err)
 	}
-	now := l.clock.Now()
-	l.top.AddKeys(now, part.batch.N, decisions(part.batch, proposal.reply))
-	if slices.ContainsFunc(part.sets, isSoft) {
-		l.soft.observe(now, part.batch, part.sets, proposal.reply)
+	if l.recorder != nil {
+		l.recorder.Committed(part.batch, part.sets, proposal.reply)
 	}
 	return proposal.reply, nil
 }
@@ -279,8 +277,8 @@ func refusesRetry(b *wire.Batch, reply []byte) bool {
 	if b.Session.Seq != 0 {
 		return false
 	}
-	for res := range results(b, reply) {
-		if res.Status == wire.StatusError && res.op.RequestID == "" && res.op.Hold != nil {
+	for res := range b.Results(reply) {
+		if res.Status == wire.StatusError && res.Op.RequestID == "" && res.Op.Hold != nil {
 			return true
 		}
 	}

@@ -23,8 +23,8 @@ var layers = []string{
 	"raftnode/group",
 	"raftnode/replica raftnode/peers internal/auth",
 	"raftnode/disk raftnode/mesh raftnode/clustertime fsm internal/limiter client",
-	"internal/sender internal/health",
-	"raftnode/member internal/access internal/activity internal/adapter internal/describe internal/membucket " +
+	"internal/sender internal/health internal/activity",
+	"raftnode/member internal/access internal/adapter internal/describe internal/membucket " +
 		"internal/policy internal/tracing",
 	"cluster-test/oracle", // so low that it can't share code with fsm
 	"internal/breaker internal/wire",

@@ -29,9 +29,9 @@ func (q *activityQuery) matches(policy string) bool {
 func (s *Server) localActivity(ctx context.Context, q activityQuery) (any, error) {
 	switch {
 	case q.Top != "":
-		return s.limiter.Top(q.Top), nil
+		return s.recorder.Top(q.Top), nil
 	case q.Traffic:
-		return s.limiter.Traffic().Read(time.Now(), q.matches), nil
+		return s.recorder.Traffic.Read(time.Now(), q.matches), nil
 	case q.Denials != nil && s.denials != nil:
 		return s.denials.Search(ctx, *q.Denials, q.matches)
 	}
@@ -76,7 +76,7 @@ func askAll[T any](ctx context.Context, s *Server, timeout time.Duration,
 
 func (s *Server) top(ctx context.Context, by string, n int, local bool) api.Top {
 	if local {
-		return activity.MergeTop(by, n, map[string]activity.TopPart{s.NodeID(): s.limiter.Top(by)})
+		return activity.MergeTop(by, n, map[string]activity.TopPart{s.NodeID(): s.recorder.Top(by)})
 	}
 	parts, missing := askAll[activity.TopPart](ctx, s, time.Second, activityQuery{Top: by})
 	top := activity.MergeTop(by, n, parts)

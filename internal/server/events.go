@@ -48,7 +48,7 @@ func (s *Server) report(events []api.Event) {
 		s.feed.Add(e)
 		s.audit.Event(e)
 		if e.Type == api.EventPolicy && e.Change == "deleted" {
-			s.limiter.ForgetPolicy(e.Policy)
+			s.recorder.ForgetPolicy(e.Policy)
 		}
 	}
 }

@@ -195,9 +195,12 @@ func (b *builder) addLimiter() {
 	if size, _ := b.cfg.denialsSize(); size > 0 {
 		b.denials = activity.NewDenials(filepath.Join(b.cfg.DataDir, "denials"), int64(size))
 	}
+	b.recorder = activity.NewRecorder(activity.Config{
+		Policy: catalog{b.node}.Policy, Registerer: b.registry, Denials: b.denials,
+	})
 	b.limiter = limiter.New(limiter.Config{
 		Catalog: catalog{b.node}, Shards: nodeShards{b.node.Router},
-		AllowInline: b.cfg.AllowInlineLimits, Logger: b.log, Registerer: b.registry, Denials: b.denials,
+		AllowInline: b.cfg.AllowInlineLimits, Logger: b.log, Registerer: b.registry, Recorder: b.recorder,
 	})
 }
 
@@ -210,7 +213,7 @@ func (b *builder) addAPI() {
 	handler := httpapi.New(httpapi.Config{
 		Limiter: b.limiter, Node: b.node, Members: members{b.node, b.limiter}, Backups: b.node.Backups,
 		Cluster: b.node.Cluster, Ready: b.node.ReadinessChecks, Events: b.feed, Version: Version(),
-		Top: b.top, Traffic: b.clusterTraffic, Denials: b.clusterDenials,
+		Recorder: b.recorder, Top: b.top, Traffic: b.clusterTraffic, Denials: b.clusterDenials,
 		Guard: guard, Audit: b.audit,
 		Metrics: b.registry, Registerer: b.registry, Tracer: b.tracer, Logger: b.log,
 	})

@@ -50,6 +50,7 @@ type Server struct {
 	log      *slog.Logger
 	node     *raftnode.Node
 	limiter  *limiter.Limiter
+	recorder *activity.Recorder
 	denials  *activity.Denials // nil if none are recorded
 	http     *httpapi.Server
 	feed     *httpapi.Feed

@@ -1,11 +1,14 @@
-package limiter
+package activity
 
 import (
 	"maps"
 	"math"
+	"slices"
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
@@ -36,13 +39,16 @@ const (
 
 // observe records the syncs in a batch. It retains neither b nor reply.
 func (s *softMetrics) observe(now time.Duration, b *wire.Batch, sets []*policy.Set, reply []byte) {
+	if !slices.ContainsFunc(sets, isSoft) {
+		return
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for res := range results(b, reply) {
-		if res.op.Kind != wire.Sync || res.set == nil || !isSoft(sets[res.op.Policy]) {
+	for res := range b.Results(reply) {
+		if res.Op.Kind != wire.Sync || res.LimitSet == nil || !isSoft(sets[res.Op.Policy]) {
 			continue
 		}
-		set := sets[res.op.Policy]
+		set := sets[res.Op.Policy]
 		p := s.policies[set.Policy]
 		if p == nil {
 			if s.policies == nil {
@@ -52,16 +58,18 @@ func (s *softMetrics) observe(now time.Duration, b *wire.Batch, sets []*policy.S
 			s.policies[strings.Clone(set.Policy)] = p
 		}
 		p.set = set
-		if _, known := p.instances[res.op.Instance]; known || len(p.instances) < maxInstances {
-			p.instances[res.op.Instance] = now
+		if _, known := p.instances[res.Op.Instance]; known || len(p.instances) < maxInstances {
+			p.instances[res.Op.Instance] = now
 		}
 		for i, v := range res.Limits {
-			if d := debt(&res.set.Limits[i], v); d >= p.overshoot || now-p.overshootAt > softRetention {
+			if d := debt(&res.LimitSet.Limits[i], v); d >= p.overshoot || now-p.overshootAt > softRetention {
 				p.overshoot, p.overshootAt = d, now
 			}
 		}
 	}
 }
+
+func isSoft(s *policy.Set) bool { return s.Mode == wire.ModeSoft }
 
 // debt returns how far below zero a limit is, in tokens, derived from the time until the next token. For
 // windows, it counts whole windows only.
@@ -108,4 +116,31 @@ func (s *softMetrics) values(now time.Duration) map[string]softValues {
 		all[name] = softValues{int64(len(p.instances)), bound, p.overshoot}
 	}
 	return all
+}
+
+var (
+	descSoftInstances = prometheus.NewDesc("rlstore_soft_instances",
+		"Processes that synced buckets of a soft policy with this node in the last minute.", []string{"policy"}, nil)
+	descSoftBound = prometheus.NewDesc("rlstore_soft_bound_tokens",
+		"How far the current number of processes can exceed one of the policy's limits, in tokens.", []string{"policy"}, nil)
+	descSoftOvershoot = prometheus.NewDesc("rlstore_soft_overshoot_tokens",
+		"The largest overshoot of any key in the last minute, in tokens. It should stay below the bound.",
+		[]string{"policy"}, nil)
+)
+
+// softCollector is the [prometheus.Collector] for a recorder's softMetrics.
+type softCollector struct{ r *Recorder }
+
+func (softCollector) Describe(ch chan<- *prometheus.Desc) {
+	ch <- descSoftInstances
+	ch <- descSoftBound
+	ch <- descSoftOvershoot
+}
+
+func (c softCollector) Collect(ch chan<- prometheus.Metric) {
+	for name, values := range c.r.soft.values(c.r.clock.Now()) {
+		ch <- prometheus.MustNewConstMetric(descSoftInstances, prometheus.GaugeValue, float64(values.instances), name)
+		ch <- prometheus.MustNewConstMetric(descSoftBound, prometheus.GaugeValue, float64(values.bound), name)
+		ch <- prometheus.MustNewConstMetric(descSoftOvershoot, prometheus.GaugeValue, float64(values.overshoot), name)
+	}
 }

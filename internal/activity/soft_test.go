@@ -1,4 +1,4 @@
-package limiter
+package activity
 
 import (
 	"maps"
@@ -7,14 +7,15 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
-	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
 func TestSoftMetricsCoverTheLastMinute(t *testing.T) {
-	c := newFakeCluster(t)
-	c.putPolicy("s", "{limits: [{rate: 100, per: 1s}], mode: soft, sync_interval: 500ms}")
-	sets := []*policy.Set{c.sets["s"]}
+	p, errs := policy.Parse([]byte("{limits: [{rate: 100, per: 1s}], mode: soft, sync_interval: 500ms}"), "s")
+	if errs != nil {
+		t.Fatal(errs)
+	}
+	sets := []*policy.Set{policy.Resolve(&p)}
 	var s softMetrics
 	sync := func(now time.Duration, instance uint64, retry time.Duration) {
 		var b wire.Batch
@@ -64,15 +65,4 @@ func TestDebtOfWindowsCountsWholeWindows(t *testing.T) {
 			t.Errorf("%d days of a monthly limit: got %d, want %d", days, got, want)
 		}
 	}
-}
-
-// Only a scrape forgets idle policies, and nobody may be scraping.
-func TestADeletedPolicyLeavesNoSoftMetrics(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *fakeCluster) {
-		c.n1.run(take("soft", k1)).want("allowed 99 by soft")
-		c.stopLeasing() // syncs
-		testutil.Equal(t, "policies after a sync", len(c.n1.soft.policies), 1)
-		c.n1.ForgetPolicy("soft")
-		testutil.Equal(t, "policies after the deletion", len(c.n1.soft.policies), 0)
-	})
 }
