@@ -34,7 +34,7 @@ type Members interface {
 	Drain(ctx context.Context) error
 }
 
-// Config configures the API. Limiter, Recorder, Node, Guard, Members, Backups, Cluster, Ready and Top are required.
+// Config configures the API. A field is required unless its comment says what its zero value means.
 type Config struct {
 	Limiter  *limiter.Limiter
 	Recorder *activity.Recorder // counts the requests that quotas reject
@@ -46,20 +46,19 @@ type Config struct {
 	Ready    func() []health.ReadinessCheck
 	// Top returns the n busiest keys and callers, of this node or of the whole cluster.
 	Top func(ctx context.Context, by string, n int, local bool) api.Top
-	// Traffic and Denials query all nodes. Non-empty namespaces restrict the result. If the functions are
-	// nil, their routes return empty results.
+	// Traffic and Denials query all nodes. Non-empty namespaces restrict the result.
 	Traffic func(ctx context.Context, policy string, namespaces []string) api.Traffic
 	Denials func(ctx context.Context, q api.DenialQuery, namespaces []string) api.DenialList
 
 	// Now returns the time that is recorded with changes. Nil means [time.Now].
 	Now func() time.Time
 
-	Events *Feed     // served at /v1/events; nil means an empty feed
+	Events *Feed     // served at /v1/events
 	Audit  *AuditLog // can be nil
 
-	Version api.Version
+	Version api.Version // can be empty
 
-	Metrics    prometheus.Gatherer   // served at /metrics; nil means an empty page
+	Metrics    prometheus.Gatherer   // served at /metrics
 	Registerer prometheus.Registerer // registers the metrics of this package; can be nil
 	Tracer     trace.TracerProvider  // nil records no spans
 	Logger     *slog.Logger          // nil means [slog.Default]
@@ -72,18 +71,8 @@ type Config struct {
 func (c Config) withDefaults() Config {
 	c.Logger = cmp.Or(c.Logger, slog.Default())
 	c.RequestTimeout = cmp.Or(c.RequestTimeout, 5*time.Second)
-	c.Events = cmp.Or(c.Events, NewFeed())
 	if c.Now == nil {
 		c.Now = time.Now
-	}
-	if c.Traffic == nil {
-		c.Traffic = func(context.Context, string, []string) api.Traffic { return api.Traffic{} }
-	}
-	if c.Denials == nil {
-		c.Denials = func(context.Context, api.DenialQuery, []string) api.DenialList { return api.DenialList{} }
-	}
-	if c.Metrics == nil {
-		c.Metrics = prometheus.NewRegistry()
 	}
 	return c
 }

@@ -79,6 +79,9 @@ func newTestNode(t testing.TB, change ...func(*Config)) *testNode {
 			}
 			return top
 		},
+		Traffic: func(context.Context, string, []string) api.Traffic { return api.Traffic{} },
+		Denials: func(context.Context, api.DenialQuery, []string) api.DenialList { return api.DenialList{} },
+		Events:  NewFeed(),
 		Version: api.Version{Version: "v0.0.1", GoVersion: "go1"},
 		Logger:  logger, Registerer: registry, Metrics: registry,
 	}

@@ -28,6 +28,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
@@ -97,6 +99,9 @@ func Open(policies string, opts ...Option) (*Store, error) {
 		Top: func(_ context.Context, by string, count int, _ bool) api.Top {
 			return activity.MergeTop(by, count, map[string]activity.TopPart{memnode.ID: recorder.Top(by)})
 		},
+		Traffic: func(context.Context, string, []string) api.Traffic { return api.Traffic{} },
+		Denials: func(context.Context, api.DenialQuery, []string) api.DenialList { return api.DenialList{} },
+		Events:  httpapi.NewFeed(), Metrics: prometheus.NewRegistry(),
 	})
 	if policies == "" {
 		return s, nil
