@@ -10,9 +10,9 @@ import (
 
 	"github.com/rlstore/rlstore/client/internal/directory"
 	"github.com/rlstore/rlstore/client/internal/transport"
-	"github.com/rlstore/rlstore/internal/background"
 	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/sender"
+	"github.com/rlstore/rlstore/internal/util/background"
 )
 
 // Client talks to an rlstore cluster. It is safe for concurrent use; create one per process.

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/backoff"
+	"github.com/rlstore/rlstore/internal/util/backoff"
 )
 
 // Policies returns all policies, sorted by name.

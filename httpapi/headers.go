@@ -7,8 +7,8 @@ import (
 	"strconv"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/limitheader"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/util/limitheader"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 

@@ -6,8 +6,8 @@ import (
 	"net/http"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/limitheader"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/util/limitheader"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 

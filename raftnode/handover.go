@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/poll"
+	"github.com/rlstore/rlstore/internal/util/poll"
 )
 
 // CheckLeader returns a problem that names the leader of a shard, unless it is this node. Shard 0 is the catalog.

@@ -24,8 +24,8 @@ import (
 
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rltest"
-	"github.com/rlstore/rlstore/internal/poll"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/util/poll"
 )
 
 const httpPort, grpcPort, debugPort, metricsPort = "18080", "18081", "16070", "19090"

@@ -20,9 +20,9 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/adapter"
-	"github.com/rlstore/rlstore/internal/poll"
 	"github.com/rlstore/rlstore/internal/tracing"
 	"github.com/rlstore/rlstore/internal/tracing/otlp"
+	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/rlsapi/rules"
 	"github.com/rlstore/rlstore/rlsapi/stats"

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/cluster-test/process"
-	"github.com/rlstore/rlstore/internal/poll"
+	"github.com/rlstore/rlstore/internal/util/poll"
 )
 
 // lab has the files and processes of the servers.

@@ -7,7 +7,7 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/rlstore/rlstore/client/internal/middleware"
-	"github.com/rlstore/rlstore/internal/clientip"
+	"github.com/rlstore/rlstore/internal/util/clientip"
 )
 
 // KeyFunc returns the key to charge for a call, or "" if the call has none. ctx carries the call's metadata

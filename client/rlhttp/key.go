@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/client/internal/middleware"
-	"github.com/rlstore/rlstore/internal/clientip"
+	"github.com/rlstore/rlstore/internal/util/clientip"
 )
 
 // ByHeader uses a header's value as the key, for example a customer id that your gateway has set. A

@@ -8,7 +8,7 @@ import (
 
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/internal/middleware"
-	"github.com/rlstore/rlstore/internal/limitheader"
+	"github.com/rlstore/rlstore/internal/util/limitheader"
 )
 
 // problem is a problem document (RFC 9457).

@@ -16,7 +16,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/rlstore/rlstore/internal/poll"
+	"github.com/rlstore/rlstore/internal/util/poll"
 )
 
 // Process is a running or ended process.

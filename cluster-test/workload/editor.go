@@ -9,7 +9,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cluster-test/check"
-	"github.com/rlstore/rlstore/internal/poll"
+	"github.com/rlstore/rlstore/internal/util/poll"
 )
 
 // CreatePolicies stores the first revision of each policy.

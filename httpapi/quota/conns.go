@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/clientip"
+	"github.com/rlstore/rlstore/internal/util/clientip"
 )
 
 // maxConns limits the connections. Each needs about 20 KiB, or 50 KiB with TLS.

@@ -1,7 +1,7 @@
-// Package auth identifies the sender of a request and decides whether to admit it. The HTTP API, the dashboard and
+// Package auth finds out who made a request and decides whether to admit it. The HTTP API, the dashboard and
 // the Redis port share one [Guard]. Package access has the rules for roles and namespaces.
 //
-// While auth is off, any sender can do anything. Access tokens are still checked, so that [Guard.Status] can show
+// While auth is off, anyone can do anything. Access tokens are still checked, so that [Guard.Status] can show
 // who would be locked out.
 package auth
 
@@ -27,7 +27,7 @@ type Node interface {
 	AuthEnabled() bool
 }
 
-// Guard checks the senders of requests. It is safe for concurrent use.
+// Guard checks the callers of requests. It is safe for concurrent use.
 type Guard struct {
 	node       Node
 	rootHash   *[sha256.Size]byte

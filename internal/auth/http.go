@@ -10,7 +10,7 @@ import (
 	"github.com/rlstore/rlstore/internal/access"
 )
 
-// Admit returns the sender of a request, and a problem if the request isn't allowed. It counts the request for
+// Admit returns who made a request, and a problem if the request isn't allowed. It counts the request for
 // [Guard.Status] if auth rejects it, or would if it were on.
 func (g *Guard) Admit(r *http.Request, role api.Role, scope access.Scope) (Identity, error) {
 	id, err := g.Check(r, role, scope)

@@ -6,7 +6,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/access"
-	"github.com/rlstore/rlstore/internal/clientip"
+	"github.com/rlstore/rlstore/internal/util/clientip"
 )
 
 // Identity describes who sent a request. Check its permissions only after the guard has admitted it.
@@ -39,7 +39,7 @@ func stripPort(address string) string {
 	return address
 }
 
-// Caller identifies the sender for quotas and /v1/top.
+// Caller returns the name for quotas and /v1/top.
 func (id *Identity) Caller() api.Caller {
 	if id.Token != nil {
 		return api.Caller{Token: id.Token.Name}
@@ -47,19 +47,19 @@ func (id *Identity) Caller() api.Caller {
 	return api.Caller{Address: id.network}
 }
 
-// Has reports whether the sender has a role, or one that includes it.
+// Has reports whether the caller has a role, or one that includes it.
 func (id *Identity) Has(role api.Role) bool { return access.Has(id.permissions, role) }
 
-// Namespaces returns the namespaces that the sender is limited to, if any.
+// Namespaces returns the namespaces that the caller is limited to, if any.
 func (id *Identity) Namespaces() []string { return id.permissions.Namespaces }
 
-// SeesAll reports whether the sender may see all policies, and the state of the cluster.
+// SeesAll reports whether the caller may see all policies, and the state of the cluster.
 func (id *Identity) SeesAll() bool { return len(id.permissions.Namespaces) == 0 }
 
-// Sees reports whether the sender may see a policy.
+// Sees reports whether the caller may see a policy.
 func (id *Identity) Sees(policy string) bool { return access.Sees(id.permissions, policy) }
 
-// CheckPolicy returns a problem if the sender isn't allowed to use a policy. Like [Guard.Admit], it counts the
+// CheckPolicy returns a problem if the caller isn't allowed to use a policy. Like [Guard.Admit], it counts the
 // request.
 func (id *Identity) CheckPolicy(name string) error {
 	if id.Token != nil && id.rejectReason == "" && !access.Sees(id.Token, name) {

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/background"
+	"github.com/rlstore/rlstore/internal/util/background"
 )
 
 // IsOutage reports whether a take failed with err because it didn't reach a working shard. Only then may a failure

@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rlstore/rlstore/internal/poll"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/util/poll"
 )
 
 // browser drives a headless Chromium with the WebDriver protocol.

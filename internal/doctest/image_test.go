@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rlstore/rlstore/internal/poll"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/util/poll"
 )
 
 // The Dockerfile's first stage needs a registry, so the test compiles the program itself and builds only the

@@ -11,10 +11,10 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/activity"
-	"github.com/rlstore/rlstore/internal/background"
 	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/sender"
+	"github.com/rlstore/rlstore/internal/util/background"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 

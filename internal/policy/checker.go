@@ -9,7 +9,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/nearest"
+	"github.com/rlstore/rlstore/internal/util/nearest"
 )
 
 // maxErrors limits the errors reported for one document.

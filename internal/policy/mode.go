@@ -9,7 +9,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/tokenmath"
+	"github.com/rlstore/rlstore/internal/util/tokenmath"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 

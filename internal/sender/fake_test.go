@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/background"
 	"github.com/rlstore/rlstore/internal/breaker"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/util/background"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 

@@ -10,9 +10,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/rlstore/rlstore/internal/background"
-	"github.com/rlstore/rlstore/internal/backoff"
 	"github.com/rlstore/rlstore/internal/breaker"
+	"github.com/rlstore/rlstore/internal/util/background"
+	"github.com/rlstore/rlstore/internal/util/backoff"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 

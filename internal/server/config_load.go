@@ -13,7 +13,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/rlstore/rlstore/internal/nearest"
+	"github.com/rlstore/rlstore/internal/util/nearest"
 )
 
 // Sources says where to read a configuration. Flags override environment variables, which

@@ -22,7 +22,7 @@ import (
 	"github.com/rlstore/rlstore/internal/certs"
 	"github.com/rlstore/rlstore/internal/health"
 	"github.com/rlstore/rlstore/internal/limiter"
-	"github.com/rlstore/rlstore/internal/poll"
+	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/raftnode"
 	"github.com/rlstore/rlstore/respapi"
 )

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/rlstore/rlstore/internal/poll"
+	"github.com/rlstore/rlstore/internal/util/poll"
 )
 
 // Clock reads a clock, in nanoseconds since some fixed moment.

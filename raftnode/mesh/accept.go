@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/rlstore/rlstore/internal/clientip"
+	"github.com/rlstore/rlstore/internal/util/clientip"
 )
 
 func (p *Port) accept() {

@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/rlstore/rlstore/internal/poll"
+	"github.com/rlstore/rlstore/internal/util/poll"
 )
 
 // AddrOf returns an address for [Port.Call] and Raft streams. If a different node is listening at addr, it

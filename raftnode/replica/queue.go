@@ -3,7 +3,7 @@ package replica
 import (
 	"slices"
 
-	"github.com/rlstore/rlstore/internal/fair"
+	"github.com/rlstore/rlstore/internal/util/fair"
 )
 
 const (

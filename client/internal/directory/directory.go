@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/client/internal/transport"
-	"github.com/rlstore/rlstore/internal/background"
 	"github.com/rlstore/rlstore/internal/breaker"
+	"github.com/rlstore/rlstore/internal/util/background"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client/internal/transport"
-	"github.com/rlstore/rlstore/internal/background"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/util/background"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 

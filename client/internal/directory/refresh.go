@@ -10,7 +10,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client/internal/transport"
-	"github.com/rlstore/rlstore/internal/backoff"
+	"github.com/rlstore/rlstore/internal/util/backoff"
 )
 
 // refreshTimeout is how long a refresh waits for one node before it asks the next.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/internal/breaker"
-	"github.com/rlstore/rlstore/internal/limitheader"
+	"github.com/rlstore/rlstore/internal/util/limitheader"
 )
 
 // ClientTimeout returns a context that ends with ctx, but hides its deadline. The client's timeout then

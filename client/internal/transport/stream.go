@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/backoff"
 	"github.com/rlstore/rlstore/internal/sender"
+	"github.com/rlstore/rlstore/internal/util/backoff"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 

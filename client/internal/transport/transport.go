@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/background"
+	"github.com/rlstore/rlstore/internal/util/background"
 )
 
 const (

@@ -13,8 +13,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/rlstore/rlstore/internal/describe"
-	"github.com/rlstore/rlstore/internal/nearest"
 	"github.com/rlstore/rlstore/internal/server"
+	"github.com/rlstore/rlstore/internal/util/nearest"
 )
 
 // noSuchCommand reports the first argument as an unknown command, and suggests others.
