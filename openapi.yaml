@@ -854,7 +854,7 @@ paths:
       summary: "Hand over every shard this node leads"
       responses:
         "200":
-          description: "The cluster. This node won't lead any shards until it restarts."
+          description: "The cluster. Until this node restarts, it leads only if no other node can."
           content:
             application/json: {schema: {$ref: "#/components/schemas/Cluster"}}
         default: {$ref: "#/components/responses/Problem"}

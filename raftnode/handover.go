@@ -65,7 +65,7 @@ func (n *Node) Drain(ctx context.Context) error {
 		n.drains.Add(-1) // balance brings back what was handed over
 		return api.NewProblem(api.Conflict, "node %s is not drained: %v", n.self.ID, err)
 	}
-	n.logger.Info("this node is drained and will not lead until it is restarted")
+	n.logger.Info("this node is drained; until it restarts, it leads only if no other node can")
 	return nil
 }
 

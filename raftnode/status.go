@@ -95,15 +95,30 @@ func (n *Node) Cluster() api.Cluster {
 // describeMember returns the last known state of a node.
 func (n *Node) describeMember(m member.Member) api.ClusterNode {
 	s, ok := n.statusOf(m.ID)
-	if ok && s.RootTokenFingerprint != n.cfg.RootTokenFingerprint {
-		s.Warnings = append(slices.Clone(s.Warnings),
-			fmt.Sprintf("its root token differs from the one on %s; use the same --root-token-file on all nodes",
-				n.self.ID))
+	if ok {
+		s.Warnings = slices.Concat(s.Warnings, n.warningsAbout(&s))
 	}
 	return api.ClusterNode{
 		ID: m.ID.Name(), HTTP: m.HTTP, Raft: m.Raft, Reachable: ok, Draining: s.Draining,
 		Version: s.Version, Warnings: s.Warnings, Problem: s.Problem, Machine: s.Machine,
 	}
+}
+
+// warningsAbout returns the warnings that follow from a member's status.
+func (n *Node) warningsAbout(s *peers.Status) (list []string) {
+	if s.RootTokenFingerprint != n.cfg.RootTokenFingerprint {
+		list = append(list,
+			fmt.Sprintf("its root token differs from the one on %s; use the same --root-token-file on all nodes", n.self.ID))
+	}
+	if s.Draining && s.Problem == "" { // a node with a full disk is draining too
+		list = append(list, "it is drained, so /readyz fails until it restarts")
+	}
+	limit, memory := n.Catalog().Settings.BucketMemory, api.Bytes(s.Memory>>20<<20) // in whole MiB
+	if memory > 0 && limit > memory/2 {
+		list = append(list, fmt.Sprintf("bucket-memory is %s, but the node has only %s of memory; "+
+			"lower the setting to a quarter of that with 'rlstore cluster set'", limit, memory))
+	}
+	return list
 }
 
 // ReadinessChecks returns the checks for /readyz. The node can serve if all of them are OK.

@@ -62,7 +62,7 @@ func Open(path string) (*Dir, error) {
 	}
 	lock, err := Lock(path)
 	if errors.Is(err, ErrInUse) {
-		return nil, fmt.Errorf("data directory %s is %w; stop that process, or use another --data-dir", path, ErrInUse)
+		return nil, fmt.Errorf("data directory %s is %w; stop that process first, or check --data-dir", path, ErrInUse)
 	}
 	if err != nil {
 		return nil, err

@@ -71,8 +71,9 @@ func newDrain(a *cli.App) *cobra.Command {
 		Use:        "drain NODE",
 		Short:      "Move all leaders away from a node until it restarts",
 		SuggestFor: []string{"cordon", "evict", "stop"},
-		Long: `Hand over every shard that a node leads. Until the node restarts, it doesn't lead any shards, but still
-answers requests and replicates data. The command fails if no other node can take over.
+		Long: `Hand over every shard that a node leads. Until the node restarts, it only leads a shard if no other node
+can, and its /readyz fails. It still answers requests and replicates data. The command fails if no other
+node can take over.
 
 You don't need this command to stop a node: SIGTERM does the same.`,
 		Example:     `  rlstore node drain n2`,
@@ -95,7 +96,7 @@ func runDrain(ctx context.Context, a *cli.App, c *client.Client, o *cli.Confirma
 	if !hasNode(cluster.Nodes, id) {
 		return fmt.Errorf("there is no node %q in this cluster", id)
 	}
-	if err := a.Confirm(o, fmt.Sprintf("This drains %s: it will not lead any shards until it restarts.", id)); err != nil {
+	if err := a.Confirm(o, fmt.Sprintf("This drains %s: until it restarts, it leads only if no other node can, and /readyz fails.", id)); err != nil {
 		return err
 	}
 	s, err := c.Drain(ctx, id)
@@ -103,6 +104,6 @@ func runDrain(ctx context.Context, a *cli.App, c *client.Client, o *cli.Confirma
 		return err
 	}
 	return a.Print(s, func(w io.Writer) {
-		fmt.Fprintf(w, "drained %s; it will not lead any shards until it restarts\n", id)
+		fmt.Fprintf(w, "drained %s; restart it to end the drain\n", id)
 	})
 }
