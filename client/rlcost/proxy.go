@@ -23,7 +23,7 @@ type Denied struct {
 // Error implements error.
 func (d *Denied) Error() string {
 	return fmt.Sprintf("this request would exceed the limit %q; send a smaller one, or try again in %v",
-		d.Name, d.RetryAfter.Round(time.Millisecond))
+		d.Name, (d.RetryAfter + time.Second - 1).Truncate(time.Second))
 }
 
 func newDenied(s client.State) *Denied {

@@ -5,14 +5,12 @@ import (
 	"context"
 	"fmt"
 	"log"
-	"time"
 
 	"github.com/rlstore/rlstore/client"
 )
 
 func main() {
-	c, err := client.New([]string{"http://127.0.0.1:8101", "http://127.0.0.1:8102", "http://127.0.0.1:8103"},
-		client.WithTimeout(5*time.Second)) // electing a new leader can take a few seconds
+	c, err := client.New([]string{"http://127.0.0.1:8101", "http://127.0.0.1:8102", "http://127.0.0.1:8103"})
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -66,7 +66,7 @@ func runTake(ctx context.Context, a *cli.App, c *client.Client, o *bucketOptions
 		return err
 	}
 	if d.Source == api.SourceLocal { // every run would start with a full bucket, so no take would be denied
-		return fmt.Errorf("%w: it is not responding, and this command treats on_unavailable: local like closed",
+		return fmt.Errorf("%w: the cluster is not responding, and this command treats on_unavailable: local like closed",
 			client.ErrOutcomeUnknown)
 	}
 	if o.sleep {

@@ -87,7 +87,9 @@ func runDenials(ctx context.Context, a *cli.App, c *client.Client, q api.DenialQ
 			cli.WriteRow(w, first, last, d.Count, d.Policy, d.Key,
 				d.LimitName, fmt.Sprintf("%d of %d", d.Remaining, d.Limit), d.Cost, d.Commit.Shard, d.Commit.Index)
 		}
-		if len(list.Denials) == 0 && q.Key+q.Policy != "" {
+		if len(list.Denials) == 0 && q.Key+q.Policy == "" {
+			fmt.Fprintln(w, "\nNothing was found.")
+		} else if len(list.Denials) == 0 {
 			fmt.Fprintln(w, "\nNothing was found. Keys and policies must match exactly.")
 		}
 		if len(list.Denials) == q.Limit {
