@@ -40,12 +40,13 @@ func (n *Node) joinGroups(ctx context.Context) bool {
 	if n.OutOfService() || !slices.ContainsFunc(n.groups.All(), lacksVote) {
 		return true
 	}
-	n.peers.Track(n.groups.All()[group.CatalogID].Members()) // one that joined recently may lead a shard
 	for _, m := range n.peers.Others() {
 		callCtx, cancel := context.WithTimeout(ctx, peers.CallTimeout)
 		var members []member.Member
 		if err := n.peers.Call(callCtx, m, peers.MethodJoin, n.self, &members); err != nil {
 			n.logger.Debug("could not ask to be added", "peer", m.ID, "error", err)
+		} else if n.raftMembers() == nil {
+			n.askForMembers(callCtx, m)
 		}
 		cancel()
 		n.peers.Track(members)
@@ -54,6 +55,15 @@ func (n *Node) joinGroups(ctx context.Context) bool {
 		}
 	}
 	return false
+}
+
+// askForMembers learns the members from m. A node with an empty replica needs that, whether it is new or has lost
+// its data: the leader that it has to ask may have joined recently.
+func (n *Node) askForMembers(ctx context.Context, m member.Member) {
+	var cluster bootstrap.ClusterInfo
+	if n.peers.Call(ctx, m, peers.MethodClusterInfo, n.self, &cluster) == nil {
+		n.peers.Track(cluster.Members)
+	}
 }
 
 // handleJoin adds m as a nonvoter to the groups that this node leads. If m needs approval first, it returns the

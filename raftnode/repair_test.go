@@ -44,6 +44,23 @@ func TestOnlyTheGroupWithDamagedVotesIsRepaired(t *testing.T) {
 	c.awaitReady()
 }
 
+func TestANodeIsRepairedByALeaderThatItHasNeverMet(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 3)
+	c.mustTake(1)
+	c.close(2)
+	for _, file := range []string{"groups/000/wal/*.wal", "groups/001/wal/*.wal", "groups/002/wal/*.wal"} {
+		c.damage(2, file, flipBit)
+	}
+	c.open(3, joining(c.addrs[0]))
+	c.awaitVoters(3, "n1, n2, n3, n4")
+	for _, n := range c.nodes[:2] { // so that n4 leads all groups
+		testutil.Eventually(t, n.Name()+" is drained", func() bool { return n.Drain(t.Context()) == nil })
+	}
+	c.open(2)
+	c.awaitGroups(2, "it is repaired", func(g *group.Group) bool { return !g.ReplicaStatus().Repairing })
+}
+
 func TestALostReplicaAnswersNothingUntilItsVoteIsTakenAway(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
