@@ -113,7 +113,7 @@ func (cl *storeCall) receive(it *sender.Item, set *wire.LimitSet, r *wire.Result
 
 // fill sets all fields of s that describe the policy's limits and mode.
 func (s *State) fill(set *wire.LimitSet, r *wire.Result, peek bool) {
-	tightest := limitState(&set.Limits[r.Binding], r.Limits[r.Binding])
+	tightest := limitState(&set.Limits[r.BindingIndex], r.Limits[r.BindingIndex])
 	s.LimitName, s.Limit, s.Remaining = tightest.Name, tightest.Limit, tightest.Remaining
 	s.RetryAfter, s.ResetAfter, s.Window = tightest.RetryAfter, tightest.ResetAfter, tightest.Window
 	s.Mode, s.Source = set.ModeName(), api.SourceStore

@@ -49,7 +49,7 @@ func TestACallerCannotReserveEverything(t *testing.T) {
 		for range count {
 			made++
 			id := wire.NewHoldID("k", [14]byte{byte(made), byte(made >> 8), byte(made >> 16)})
-			b.Add(wire.Op{Kind: wire.Reserve, Policy: b.Ref(p.Name), Key: "k", Cost: 1, Hold: &wire.Hold{ID: id, TTLMS: api.MaxTTL}})
+			b.Add(wire.Op{Kind: wire.Reserve, PolicyIndex: b.Ref(p.Name), Key: "k", Cost: 1, Hold: &wire.Hold{ID: id, TTLMS: api.MaxTTL}})
 		}
 		body, err := n.sendAs(secret, b)
 		testutil.Must(t, err)

@@ -108,7 +108,7 @@ func (a *atomicBatch) try(m *Machine, t *atomicTake) opError {
 	t.own.set, t.own.overflow = t.ifDenied.set, t.ifDenied.overflow
 	charged, e := c.take(&wire.Op{Cost: op.Cost, MaxWaitMS: op.MaxWaitMS}, &t.own, c.checkTotal(op.Cost))
 	if t.own.Status == wire.StatusDenied {
-		a.denied, a.retryAfterUS = true, max(a.retryAfterUS, t.own.Limits[t.own.Binding].RetryAfterUS)
+		a.denied, a.retryAfterUS = true, max(a.retryAfterUS, t.own.Limits[t.own.BindingIndex].RetryAfterUS)
 		// Charge it anyway, so that the waits of later takes include it. The copy won't be stored.
 		c.charge(flat(op.Cost), c.wait(flat(op.Cost)))
 		charged = true
@@ -126,7 +126,7 @@ func (a *atomicBatch) answer(m *Machine, reply *replyWriter) {
 		res := &t.own
 		if a.denied {
 			res = &t.ifDenied
-			res.Limits[res.Binding].RetryAfterUS = a.retryAfterUS
+			res.Limits[res.BindingIndex].RetryAfterUS = a.retryAfterUS
 		}
 		if res.overflow && !res.Duplicate {
 			// loadOverflow has counted this already. Counting it twice was an accident, but it decides which

@@ -10,7 +10,7 @@ import (
 // A transcript can't put two revisions of a policy into one batch. The other tests are in testdata/scenarios/atomic.txt.
 func TestADeniedAtomicBatchDescribesEachTakeWithItsOwnLimits(t *testing.T) {
 	underNewLimit := take("k", 10)
-	underNewLimit.Policy = 1
+	underNewLimit.PolicyIndex = 1
 	b := batchOf(take("k", 1), underNewLimit, take("other", 5), take("other", 1))
 	b.Atomic = true
 	r := newRig(t)

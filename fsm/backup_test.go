@@ -175,7 +175,7 @@ func TestCountKeysIncludesAnonymousKeysButNoWarnings(t *testing.T) {
 }
 
 func TestAPooledKeyDoesNotWarnAgainAfterARestore(t *testing.T) {
-	s := policy.NewSet(wire.LimitSet{Policy: "p", Revision: 1, Pool: 1, Limits: []wire.Limit{
+	s := policy.NewSet(wire.LimitSet{Policy: "p", Revision: 1, PoolLimits: 1, Limits: []wire.Limit{
 		{Name: "key", Rate: 10, PerNS: day, Burst: 10, WarnAt: 50},
 		{Name: "pool", Rate: 10, PerNS: day, Burst: 10, WarnAt: 50},
 	}})

@@ -83,7 +83,7 @@ func (b *bucket) refund(res *result, cost price) (changed bool) {
 		changed = changed || given[i] > 0
 	}
 	b.describe(res, 1)
-	res.Refunded = given[res.Binding]
+	res.Refunded = given[res.BindingIndex]
 	return changed
 }
 
@@ -119,8 +119,8 @@ func (b *bucket) describe(res *result, nextCost int64) {
 			RetryAfterUS: wire.CeilMicros(retry),
 			ResetAfterUS: wire.CeilMicros(b.untilFresh(i)),
 		})
-		if i == 0 || tokenmath.Tighter(left, l.Burst, least, b.set.limits[res.Binding].Burst) {
-			res.Binding, least = i, left
+		if i == 0 || tokenmath.Tighter(left, l.Burst, least, b.set.limits[res.BindingIndex].Burst) {
+			res.BindingIndex, least = i, left
 		}
 	}
 	if b.set.concurrency {
@@ -146,7 +146,7 @@ func (b *bucket) describeDenial(res *result, cost price, maxWaitMS int64) {
 	for i := range b.set.limits {
 		w := b.limitWait(i, min(cost.needs(b.set, i), b.set.limits[i].Burst))
 		if w > longest {
-			longest, res.Binding = w, i
+			longest, res.BindingIndex = w, i
 		}
 		if w != algorithm.Never {
 			w -= min(w, uint64(maxWaitMS)*millisecond)
@@ -154,6 +154,6 @@ func (b *bucket) describeDenial(res *result, cost price, maxWaitMS int64) {
 		res.Limits[i].RetryAfterUS = wire.CeilMicros(w)
 	}
 	if maxWaitMS != 0 {
-		res.Limits[res.Binding].RetryAfterUS = wire.CeilMicros(b.retryAfter(longest, cost, maxWaitMS))
+		res.Limits[res.BindingIndex].RetryAfterUS = wire.CeilMicros(b.retryAfter(longest, cost, maxWaitMS))
 	}
 }

@@ -98,7 +98,7 @@ func (d *dedup) add(op *operation, res *result, commit api.Commit) {
 	rec = append(rec, op.RequestID...)
 	flags := wire.FlagIf(res.overflow, dedupOverflow) | wire.FlagIf(res.WaitUS != 0, dedupHasWait) |
 		wire.FlagIf(res.Shadowed, dedupShadowed)
-	rec = append(rec, byte(res.Status)|flags, byte(res.Binding))
+	rec = append(rec, byte(res.Status)|flags, byte(res.BindingIndex))
 	rec = append(rec, byte(len(res.Limits))|wire.FlagIf(op.caller != 0, dedupHasCaller))
 	rec = appendCaller(rec, op.caller)
 	rec = binary.LittleEndian.AppendUint32(rec, commit.Shard)
@@ -156,7 +156,7 @@ func readDedupRecord(r *wire.Reader, res *result) (fingerprint, caller uint64) {
 		caller = r.Fixed(8)
 	}
 	res.reset()
-	res.Status, res.Binding = wire.Status(status&^(dedupOverflow|dedupHasWait|dedupShadowed)), int(binding)
+	res.Status, res.BindingIndex = wire.Status(status&^(dedupOverflow|dedupHasWait|dedupShadowed)), int(binding)
 	res.overflow, res.Shadowed = status&dedupOverflow != 0, status&dedupShadowed != 0
 	res.Duplicate, res.OwnCommit = true, true
 	res.Commit = api.Commit{

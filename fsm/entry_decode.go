@@ -87,10 +87,10 @@ func (in *batch) decodeNext(op *operation) (err error) {
 	}
 	op.caller, op.offset = in.CallerID, in.offset+uint32(in.decoded)
 	if !op.Kind.ActsOnHold() {
-		if op.Policy >= len(in.sets) {
-			return fmt.Errorf("operation %d: policy %d of %d", in.decoded, op.Policy, len(in.sets))
+		if op.PolicyIndex >= len(in.sets) {
+			return fmt.Errorf("operation %d: policy %d of %d", in.decoded, op.PolicyIndex, len(in.sets))
 		}
-		op.locate(in.sets[op.Policy])
+		op.locate(in.sets[op.PolicyIndex])
 	}
 	in.decoded++
 	if in.decoded == in.N && len(in.Ops) != 0 {

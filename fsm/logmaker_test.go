@@ -157,7 +157,7 @@ func withConcurrency(s *policy.Set, permits int64) *policy.Set {
 // withPool adds a pool with the rate, per and burst in numbers.
 func withPool(s *policy.Set, numbers ...int64) *policy.Set {
 	info := s.LimitSet
-	info.Pool = 1
+	info.PoolLimits = 1
 	info.Limits = append(slices.Clip(info.Limits), wire.Limit{Name: "pool", Rate: numbers[0], PerNS: numbers[1], Burst: numbers[2]})
 	return policy.NewSet(info)
 }
@@ -180,14 +180,14 @@ func (l *logMaker) batch() (*wire.Batch, []*policy.Set) {
 
 // op returns a random operation. An atomic batch gets only takes.
 func (l *logMaker) op(atomic bool) wire.Op {
-	op := wire.Op{Kind: wire.Take, Policy: l.IntN(len(l.sets)), Key: fmt.Sprint("key", l.IntN(l.keys))}
+	op := wire.Op{Kind: wire.Take, PolicyIndex: l.IntN(len(l.sets)), Key: fmt.Sprint("key", l.IntN(l.keys))}
 	if !atomic {
 		op.Kind = []wire.Kind{wire.Take, wire.Take, wire.Take, wire.Peek, wire.Refund, wire.Reset,
 			wire.Reserve, wire.CommitReservation, wire.CancelReservation, wire.Acquire, wire.RenewPermit, wire.ReleasePermit, wire.Lease, wire.Lease, wire.Sync}[l.IntN(15)]
 	}
 	if op.Kind >= wire.Reserve && op.Kind != wire.Sync {
 		op.Hold = &wire.Hold{
-			ID:             wire.NewHoldID(op.Key, [14]byte{byte(l.IntN(20))}).WithSlot(l.sets[op.Policy].Slot(op.Key)),
+			ID:             wire.NewHoldID(op.Key, [14]byte{byte(l.IntN(20))}).WithSlot(l.sets[op.PolicyIndex].Slot(op.Key)),
 			CancelOnExpiry: op.Kind == wire.Reserve && l.IntN(2) == 0,
 			NoPermit:       op.Kind == wire.Reserve && l.IntN(10) == 0,
 		}
@@ -196,7 +196,7 @@ func (l *logMaker) op(atomic bool) wire.Op {
 		}
 	}
 	if op.Kind.ActsOnHold() {
-		op.Policy, op.Key = 0, ""
+		op.PolicyIndex, op.Key = 0, ""
 	}
 	if op.Kind == wire.CommitReservation {
 		op.Cost = l.cost() * l.Int64N(3)
@@ -227,7 +227,7 @@ func (l *logMaker) addOptions(op *wire.Op) {
 		op.Kind = wire.RenewReservation
 	case wire.Take, wire.Refund, wire.Reserve, wire.Acquire, wire.CommitReservation:
 		costs := map[string]int64{}
-		for _, limit := range l.sets[op.Policy].Limits {
+		for _, limit := range l.sets[op.PolicyIndex].Limits {
 			if l.IntN(3) > 0 {
 				costs[limit.Name] = min(api.MaxCost, l.cost()*l.Int64N(3))
 			}

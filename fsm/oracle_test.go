@@ -60,7 +60,7 @@ func TestADeniedTakePassesAtItsRetryAfter(t *testing.T) {
 				continue
 			}
 			denials++
-			wait := denied.Limits[denied.Binding].RetryAfterUS * 1000
+			wait := denied.Limits[denied.BindingIndex].RetryAfterUS * 1000
 			if res := at(now + wait); res.Status != wire.StatusAllowed {
 				t.Fatalf("round %d: a take of %d that may wait %d ms is denied for %d ns, and then gets %+v",
 					round, op.Cost, op.MaxWaitMS, wait, res)

@@ -88,7 +88,7 @@ func (w *replyWriter) finish() []byte {
 
 func (w *replyWriter) add(res *result) {
 	if res.set != nil {
-		res.Set = w.indexOfSet(res.set, res.overflow)
+		res.SetIndex = w.indexOfSet(res.set, res.overflow)
 	}
 	res.Hold = &res.outcome
 	w.buf = wire.AppendResult(w.buf, &res.Result)

@@ -118,7 +118,7 @@ func parseSet(args []string, limits string) *policy.Set {
 		}
 		info.Limits = append(info.Limits, l)
 		if l.Name == "pool" {
-			info.Pool = 1
+			info.PoolLimits = 1
 		}
 	}
 	return policy.NewSet(info)
@@ -181,7 +181,7 @@ func (s *scenario) batch(options []string, lines string) string {
 	var sets []*policy.Set
 	for line := range strings.Lines(lines) {
 		op, set := s.parseOp(strings.Fields(line))
-		op.Policy, sets = len(sets), append(sets, set)
+		op.PolicyIndex, sets = len(sets), append(sets, set)
 		b.Add(op)
 	}
 	out := formatReply(s.applyBatch(uint64(s.now), b, sets...))
@@ -196,7 +196,7 @@ func formatReply(results []wire.Result, reply *wire.Reply) (out string) {
 	for _, r := range results {
 		out += formatStatus(&r)
 		if r.Status.HasLimits() {
-			out += formatLimits(&r, &reply.Sets[r.Set])
+			out += formatLimits(&r, &reply.Sets[r.SetIndex])
 		}
 		out += textIf(r.WaitUS > 0, "  after "+formatMicros(r.WaitUS)) + textIf(r.Shadowed, "  shadowed")
 		out += textIf(r.Duplicate, "  duplicate")
@@ -226,7 +226,7 @@ func formatStatus(r *wire.Result) string {
 func formatLimits(r *wire.Result, set *wire.LimitSet) string {
 	out := fmt.Sprintf(" %s@%d", set.Policy, set.Revision)
 	for i, v := range r.Limits {
-		mark := textIf(i == r.Binding && len(r.Limits) > 1, "*")
+		mark := textIf(i == r.BindingIndex && len(r.Limits) > 1, "*")
 		out += fmt.Sprintf("  %s%s %d/%d", set.Limits[i].Name, mark, v.Remaining, set.Limits[i].Burst)
 		out += textIf(v.RetryAfterUS > 0, " retry "+formatMicros(v.RetryAfterUS))
 		out += textIf(v.ResetAfterUS > 0, " full "+formatMicros(v.ResetAfterUS))

@@ -71,7 +71,7 @@ func newSet(encoded string) (*limitSet, error) {
 		return nil, errors.New("it is not encoded in the canonical form")
 	}
 	s := &limitSet{
-		name: set.Policy, keyspace: set.Policy, keyLimits: len(set.Limits) - set.Pool, revision: set.Revision,
+		name: set.Policy, keyspace: set.Policy, keyLimits: len(set.Limits) - set.PoolLimits, revision: set.Revision,
 		encoded: own, inReply: own, err: checkSet(&set),
 		shadow: set.Enforcement == wire.Shadow, off: set.Enforcement == wire.Off,
 		leaseTTLMS: set.LeaseTTLMS, maxKeys: set.MaxKeys,
@@ -84,7 +84,7 @@ func newSet(encoded string) (*limitSet, error) {
 	}
 	s.limitsHash = api.Hash(string(wire.AppendLimitSet(nil, &wire.LimitSet{Limits: set.Limits})))
 	s.nameHash = bits.RotateLeft64(api.Hash(set.Policy), 31) * 0x9e3779b97f4a7c15
-	if set.Pool > 0 {
+	if set.PoolLimits > 0 {
 		s.pooled, s.slot, s.keyspace = true, set.Slot(""), set.Policy+poolMark
 	}
 	s.minBurst, s.poolBurst = api.MaxCost, api.MaxCost

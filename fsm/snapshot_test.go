@@ -87,7 +87,7 @@ func TestLoadSnapshotRejectsWhatTheTableCannotStore(t *testing.T) {
 // The policy's name becomes a key when its pool warns.
 func TestLoadSnapshotRejectsAPoolWithoutAName(t *testing.T) {
 	info := testSet("", 1, 1, day, 5, 1, day, 5).LimitSet
-	info.Pool, info.Limits[1].WarnAt = 1, 50
+	info.PoolLimits, info.Limits[1].WarnAt = 1, 50
 	file := craftSnapshot(t, wire.AppendLimitSet(nil, &info), recHolds, craftItems("k", 2)[recHolds])
 	if err := New(testShard).LoadSnapshot(file); err == nil {
 		t.Error("LoadSnapshot accepted the snapshot")
@@ -102,7 +102,7 @@ func FuzzRestore(f *testing.F) {
 			{Name: "pool", Rate: 5, PerNS: day, Burst: 5, WarnAt: 1},
 		}
 		for typ, item := range craftItems("k", len(limits)) {
-			f.Add(wire.AppendLimitSet(nil, &wire.LimitSet{Policy: "p", Limits: limits, Pool: 1}), typ, item)
+			f.Add(wire.AppendLimitSet(nil, &wire.LimitSet{Policy: "p", Limits: limits, PoolLimits: 1}), typ, item)
 		}
 	}
 	f.Fuzz(func(t *testing.T, set []byte, typ uint8, payload []byte) {

@@ -12,10 +12,10 @@ import (
 // of a hidden bucket that has the limit's window. So a key gets one per window, even if its level goes up and
 // down, or if the leader changes.
 type warning struct {
-	limit     int   // index in limitSet.limits
-	threshold int64 // tokens used
-	unit      string
-	set       string // of the hidden buckets, encoded
+	limit      int   // index in limitSet.limits
+	threshold  int64 // tokens used
+	unit       string
+	encodedSet string // the limit set of the hidden buckets
 }
 
 // warningMark is part of the policy name of every hidden warning bucket. No real name contains it.
@@ -49,7 +49,7 @@ func (m *Machine) warn(w *warning, b *bucket) {
 	if used < w.threshold || isOverflowKey(key) {
 		return
 	}
-	s, _ := m.sets.intern(w.set) // made from a valid set
+	s, _ := m.sets.intern(w.encodedSet) // made from a valid set
 	var once bucket
 	m.loadBucket(&once, s, key, s.hashOf(key))
 	if !once.passes(flat(1)) || m.overflows(&once) {

@@ -62,7 +62,7 @@ func (body *batchBody) parse() (*wire.Batch, []api.BatchResult, error) {
 			indexes[id] = len(b.Policies)
 			b.Policies = append(b.Policies, op.policy)
 		}
-		op.Policy = indexes[id]
+		op.PolicyIndex = indexes[id]
 		b.Add(op.Op)
 	}
 	return b, results, nil
@@ -83,7 +83,7 @@ func (s *Service) fillResults(r *request, b *wire.Batch, results []api.BatchResu
 		for results[i].Error != nil {
 			i++
 		}
-		res := result{op: operation{op, b.Policies[op.Policy]}}
+		res := result{op: operation{op, b.Policies[op.PolicyIndex]}}
 		switch err := res.decodeNext(reply); {
 		case err == nil:
 			results[i].Decision = new(res.decision())

@@ -43,10 +43,10 @@ func (s *Service) explain(w http.ResponseWriter, r *request) error {
 	// A cost above the burst only gets here if the policy is not enforced.
 	exceedsBurst := tightest >= 0 && cost > res.set.Limits[tightest].Burst
 	if exceedsBurst {
-		res.Binding = tightest
+		res.BindingIndex = tightest
 	}
 	out := api.Explanation{
-		State: res.state(true), Cost: cost, Binding: res.set.Limits[res.Binding].Name,
+		State: res.state(true), Cost: cost, Binding: res.set.Limits[res.BindingIndex].Name,
 		PolicyEnforcement: p.Doc.Enforcement, ClusterEnforcement: clusterEnforcement,
 		Enforcement: policy.Milder(p.Doc.Enforcement, clusterEnforcement),
 		Slot:        res.set.Slot(*req.Key), Shard: res.Commit.Shard,

@@ -43,11 +43,11 @@ func (res *result) waitSeconds(limit int) int64 {
 
 // setXRateLimit sets the older X-RateLimit headers for the binding limit.
 func (res *result) setXRateLimit(h http.Header) {
-	l, limit := &res.Limits[res.Binding], &res.set.Limits[res.Binding]
+	l, limit := &res.Limits[res.BindingIndex], &res.set.Limits[res.BindingIndex]
 	// Header.Set would canonicalize the prefix to "X-Ratelimit".
 	h["X-RateLimit-Limit"] = []string{decimal(limit.Burst)}
 	h["X-RateLimit-Remaining"] = []string{decimal(l.Remaining)}
-	h["X-RateLimit-Reset"] = []string{decimal(res.waitSeconds(res.Binding))}
+	h["X-RateLimit-Reset"] = []string{decimal(res.waitSeconds(res.BindingIndex))}
 }
 
 func decimal(n int64) string { return strconv.FormatInt(n, 10) }

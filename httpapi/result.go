@@ -33,7 +33,7 @@ func (res *result) decodeNext(reply *wire.Reply) error {
 		return res.Problem()
 	}
 	if res.Status.HasLimits() {
-		res.set = &reply.Sets[res.Set]
+		res.set = &reply.Sets[res.SetIndex]
 	}
 	return nil
 }
@@ -70,7 +70,7 @@ func (res *result) response() any {
 
 // state returns the state of the bucket. It lists all limits if there are several or listLimits is set.
 func (res *result) state(listLimits bool) api.State {
-	binding, limit := &res.Limits[res.Binding], &res.set.Limits[res.Binding]
+	binding, limit := &res.Limits[res.BindingIndex], &res.set.Limits[res.BindingIndex]
 	s := api.State{
 		Policy: res.set.Policy, Key: res.op.Key,
 		Limit: limit.Burst, Remaining: binding.Remaining,
@@ -111,12 +111,12 @@ type denial struct {
 // respondDenied reports a denial with the status that the caller asked for, "403" or "429".
 func (res *result) respondDenied(w http.ResponseWriter, r *request, status string) {
 	d := res.decision()
-	w.Header().Set("Retry-After", decimal(res.waitSeconds(res.Binding)))
+	w.Header().Set("Retry-After", decimal(res.waitSeconds(res.BindingIndex)))
 	if status == "403" {
 		respond(w, http.StatusForbidden, api.MediaJSON, d)
 		return
 	}
-	binding := &res.set.Limits[res.Binding]
+	binding := &res.set.Limits[res.BindingIndex]
 	format := "limit %q of policy %q has %d of %d tokens left; retry in %d ms"
 	if binding.Algorithm == wire.Concurrency {
 		format = "limit %q of policy %q has %d of %d permits left; retry when one is released or expires, in %d ms or less"

@@ -56,7 +56,7 @@ func (p *proposal) Done(_ []byte, err error) { p.done <- err }
 func submit(n *Node, ops ...wire.Op) <-chan error {
 	p := &proposal{done: make(chan error, 1)}
 	for _, op := range ops {
-		op.Policy = p.batch.Ref("p")
+		op.PolicyIndex = p.batch.Ref("p")
 		p.batch.Add(op)
 	}
 	n.Router.Submit(n.Catalog().Route(api.Slot(ops[0].Key)), p)

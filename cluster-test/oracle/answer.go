@@ -67,7 +67,7 @@ func AnswerOf(res *wire.Result, reply *wire.Reply) *Answer {
 	case wire.StatusLeased:
 		a.Granted = res.Hold.Granted
 	}
-	set := &reply.Sets[res.Set]
+	set := &reply.Sets[res.SetIndex]
 	a.Revision = set.Revision
 	if set.Source == wire.FromOverflow {
 		a.Source = api.SourceOverflow
@@ -78,7 +78,7 @@ func AnswerOf(res *wire.Result, reply *wire.Reply) *Answer {
 			RetryAfterMS: int64(v.RetryAfterUS+999) / 1000, ResetAfterMS: int64(v.ResetAfterUS+999) / 1000,
 		})
 	}
-	a.bind(res.Binding)
+	a.bind(res.BindingIndex)
 	return a
 }
 

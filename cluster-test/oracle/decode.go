@@ -147,7 +147,7 @@ func newOp(in *wire.Op, sets []*LimitSet, caller uint64) Op {
 		costs: string(in.Costs), maxWait: in.MaxWaitMS, overdraw: in.Overdraw, caller: caller,
 	}
 	if !in.Kind.ActsOnHold() {
-		op.Set = sets[in.Policy]
+		op.Set = sets[in.PolicyIndex]
 	}
 	if h := in.Hold; h != nil {
 		op.Hold, op.TTL, op.Need, op.CancelOnExpiry = h.ID, h.TTLMS, h.Need, h.CancelOnExpiry
@@ -158,7 +158,7 @@ func newOp(in *wire.Op, sets []*LimitSet, caller uint64) Op {
 
 func newSet(info *wire.LimitSet) *LimitSet {
 	s := &LimitSet{
-		Policy: info.Policy, Revision: info.Revision, Pool: info.Pool, maxKeys: info.MaxKeys,
+		Policy: info.Policy, Revision: info.Revision, Pool: info.PoolLimits, maxKeys: info.MaxKeys,
 		shadow: info.Enforcement == wire.Shadow, Off: info.Enforcement == wire.Off,
 		Mode: info.Mode, LeaseTTL: info.LeaseTTLMS,
 	}

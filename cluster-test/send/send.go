@@ -71,7 +71,7 @@ func Batch(ops ...*check.Op) *wire.Batch {
 	for _, op := range ops {
 		o := wire.Op{Kind: op.Kind, Cost: op.Cost, RequestID: op.RequestID}
 		if !op.Kind.ActsOnHold() {
-			o.Policy, o.Key = b.Ref(op.Policy), op.Key
+			o.PolicyIndex, o.Key = b.Ref(op.Policy), op.Key
 		}
 		if op.Hold != nil {
 			o.Hold = &wire.Hold{ID: wire.HoldID(op.Hold), TTLMS: op.TTLMS, Need: op.Need, CancelOnExpiry: op.CancelOnExpiry}

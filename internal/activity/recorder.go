@@ -93,13 +93,13 @@ func (r *Recorder) Answered(caller api.Caller, b *wire.Batch, encoded []byte) {
 			}
 		case !isNewDecision(&res):
 		case res.Status == wire.StatusDenied:
-			bySet[res.Set][resultDenied]++
+			bySet[res.SetIndex][resultDenied]++
 		case res.Shadowed:
-			bySet[res.Set][resultShadowed]++
-		case reply.Sets[res.Set].Enforcement == wire.Off:
-			bySet[res.Set][resultOff]++
+			bySet[res.SetIndex][resultShadowed]++
+		case reply.Sets[res.SetIndex].Enforcement == wire.Off:
+			bySet[res.SetIndex][resultOff]++
 		default:
-			bySet[res.Set][resultAllowed]++
+			bySet[res.SetIndex][resultAllowed]++
 		}
 	}
 	now := time.Now()
@@ -200,8 +200,8 @@ func denials(b *wire.Batch, reply []byte) iter.Seq[*api.Denial] {
 				continue
 			}
 			d.Policy, d.Key, d.Shadowed, d.Commit = displayName(res.LimitSet.Policy), res.Op.Key, res.Shadowed, res.Commit
-			limit := &res.LimitSet.Limits[res.Binding]
-			d.LimitName, d.Limit, d.Remaining = limit.Name, limit.Burst, res.Limits[res.Binding].Remaining
+			limit := &res.LimitSet.Limits[res.BindingIndex]
+			d.LimitName, d.Limit, d.Remaining = limit.Name, limit.Burst, res.Limits[res.BindingIndex].Remaining
 			d.Cost = res.Op.Costs.Of(d.LimitName, res.Op.Cost)
 			if !yield(&d) {
 				return

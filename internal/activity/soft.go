@@ -45,10 +45,10 @@ func (s *softMetrics) observe(now time.Duration, b *wire.Batch, sets []*policy.S
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for res := range b.Results(reply) {
-		if res.Op.Kind != wire.Sync || res.LimitSet == nil || !isSoft(sets[res.Op.Policy]) {
+		if res.Op.Kind != wire.Sync || res.LimitSet == nil || !isSoft(sets[res.Op.PolicyIndex]) {
 			continue
 		}
-		set := sets[res.Op.Policy]
+		set := sets[res.Op.PolicyIndex]
 		p := s.policies[set.Policy]
 		if p == nil {
 			if s.policies == nil {

@@ -22,7 +22,7 @@ type Store interface {
 // Request is a take, peek, refund or reset.
 type Request struct {
 	Policy  string // a name, or the result of [wire.External]
-	wire.Op        // Op.Policy is ignored
+	wire.Op        // Op.PolicyIndex is ignored
 }
 
 // Result describes the tightest limit after a [Request]. If Err is not nil, ignore the rest.

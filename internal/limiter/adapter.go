@@ -18,7 +18,7 @@ func (l *Limiter) Decide(ctx context.Context, requests []adapter.Request) []adap
 func (l *Limiter) DecideFor(ctx context.Context, caller api.Caller, requests []adapter.Request) []adapter.Result {
 	b := wire.Batch{CallerID: wire.CallerID(caller)}
 	for _, c := range requests {
-		c.Op.Policy = b.Ref(c.Policy)
+		c.PolicyIndex = b.Ref(c.Policy)
 		b.Add(c.Op)
 	}
 	encoded, err := l.Do(ctx, &b, Options{ErrorsAsResults: true, SmallEntries: true, Caller: caller, origin: fromAdapter})
@@ -38,14 +38,14 @@ func (l *Limiter) DecideFor(ctx context.Context, caller api.Caller, requests []a
 		case res.Status == wire.StatusError:
 			results[i].Err = res.Problem()
 		case res.Status.HasLimits():
-			results[i] = resultOf(&res, &reply.Sets[res.Set])
+			results[i] = resultOf(&res, &reply.Sets[res.SetIndex])
 		}
 	}
 	return results
 }
 
 func resultOf(res *wire.Result, set *wire.LimitSet) adapter.Result {
-	limit, v := &set.Limits[res.Binding], res.Limits[res.Binding]
+	limit, v := &set.Limits[res.BindingIndex], res.Limits[res.BindingIndex]
 	return adapter.Result{
 		Allowed: res.Allowed(set), Shadowed: res.Shadowed, Limit: limit.Burst, Remaining: v.Remaining,
 		RetryAfter: wire.FromMicros(v.RetryAfterUS), ResetAfter: wire.FromMicros(v.ResetAfterUS),

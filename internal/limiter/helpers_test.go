@@ -53,7 +53,7 @@ func (o namedOp) lease() namedOp {
 func batchOf(ops ...namedOp) *wire.Batch {
 	b := &wire.Batch{}
 	for _, o := range ops {
-		o.Policy = b.Ref(o.policy)
+		o.PolicyIndex = b.Ref(o.policy)
 		b.Add(o.Op)
 	}
 	return b
@@ -118,7 +118,7 @@ var statusNames = map[wire.Status]string{
 }
 
 // source returns who decided an operation.
-func (a answer) source(i int) string { return a.Sets[a.results[i].Set].SourceName() }
+func (a answer) source(i int) string { return a.Sets[a.results[i].SetIndex].SourceName() }
 
 // String describes each result by its problem code, or by its status and the tokens left. The source follows, unless
 // it is the store. For example: "allowed 99, unknown-policy, denied 0 by local". If the whole batch has failed, it
@@ -131,7 +131,7 @@ func (a answer) String() string {
 	for i, res := range a.results {
 		text := cmp.Or(string(res.Code), statusNames[res.Status])
 		if res.Status.HasLimits() {
-			text += fmt.Sprint(" ", res.Limits[res.Binding].Remaining)
+			text += fmt.Sprint(" ", res.Limits[res.BindingIndex].Remaining)
 			if source := a.source(i); source != api.SourceStore {
 				text += " by " + source
 			}

@@ -93,10 +93,10 @@ func (h *hotKeys) count(now time.Duration, part *batchPart) {
 		h.counts, h.countingSince = map[bucketID]*int{}, now
 	}
 	for _, op := range part.batch.All() {
-		if op.Kind != wire.Take || !isAuto(part.sets[op.Policy]) {
+		if op.Kind != wire.Take || !isAuto(part.sets[op.PolicyIndex]) {
 			continue
 		}
-		id := bucketID{part.sets[op.Policy].Policy, op.Key}
+		id := bucketID{part.sets[op.PolicyIndex].Policy, op.Key}
 		if n := h.counts[id]; n != nil {
 			*n++
 			if *n >= hotTakes {
@@ -111,7 +111,7 @@ func (h *hotKeys) count(now time.Duration, part *batchPart) {
 // learn marks the keys that are hot according to the leader's reply.
 func (h *hotKeys) learn(now time.Duration, part *batchPart, reply []byte) {
 	for res := range part.batch.Results(reply) {
-		if res.Op.Kind == wire.Take && res.LimitSet != nil && res.LimitSet.Mode == wire.ModeLeased && isAuto(part.sets[res.Op.Policy]) {
+		if res.Op.Kind == wire.Take && res.LimitSet != nil && res.LimitSet.Mode == wire.ModeLeased && isAuto(part.sets[res.Op.PolicyIndex]) {
 			h.mu.Lock()
 			h.mark(now, bucketID{res.LimitSet.Policy, res.Op.Key})
 			h.mu.Unlock()

@@ -13,7 +13,7 @@ func TestMetricsCountDecisionsByPolicy(t *testing.T) {
 	c := newFakeCluster(t)
 	b := batchOf(take("small", k2), take("small", k2).cost(2), take("small", k2), take("api", k2), take("nope", k2), take("api", k1))
 	b.Policies = append(b.Policies, wire.PolicyRef{Inline: []byte(`[{"name":"x","rate":5,"per":"1s"}]`)})
-	b.Add(wire.Op{Kind: wire.Take, Cost: 1, Key: k2, Policy: len(b.Policies) - 1})
+	b.Add(wire.Op{Kind: wire.Take, Cost: 1, Key: k2, PolicyIndex: len(b.Policies) - 1})
 	c.n1.ask(b)
 	c.n1.run(take("api", k2).id("x"))
 	c.n1.run(take("api", k2).id("x")).want("allowed 98 again")

@@ -81,7 +81,7 @@ func (rb *replyBuilder) setIndex(enc []byte) int {
 // its policy is off, or the store is unavailable and the failure rule says open.
 func (rb *replyBuilder) uncharged(s *policy.Set, source wire.Source) *wire.Result {
 	rb.res = wire.Result{
-		Status: wire.StatusAllowed, Set: rb.setIndex(encodeSet(&s.LimitSet, source)),
+		Status: wire.StatusAllowed, SetIndex: rb.setIndex(encodeSet(&s.LimitSet, source)),
 		OwnCommit: true, Limits: rb.res.Limits[:0],
 	}
 	for _, l := range s.Limits {
@@ -97,14 +97,14 @@ func (rb *replyBuilder) fromMemory(set *policy.Set, d *membucket.Decision) *wire
 		return rb.uncharged(set, d.Source)
 	}
 	state := d.State
-	rb.res = wire.Result{Status: wire.StatusDenied, Binding: d.Binding, OwnCommit: true, Limits: rb.res.Limits[:0]}
+	rb.res = wire.Result{Status: wire.StatusDenied, BindingIndex: d.Binding, OwnCommit: true, Limits: rb.res.Limits[:0]}
 	if d.Verdict == membucket.Allowed {
 		rb.res.Status, rb.res.WaitUS = wire.StatusAllowed, wire.CeilMicros(uint64(d.Delay))
 	}
 	if d.Source == wire.FromLocal {
-		rb.res.Set = rb.setIndex(encodeSet(state.Set, wire.FromLocal))
+		rb.res.SetIndex = rb.setIndex(encodeSet(state.Set, wire.FromLocal))
 	} else {
-		rb.res.Set, rb.res.Commit = rb.setIndex(state.Derived.([]byte)), state.Commit
+		rb.res.SetIndex, rb.res.Commit = rb.setIndex(state.Derived.([]byte)), state.Commit
 	}
 	rb.res.Limits = append(rb.res.Limits, state.Values...)
 	for i := range rb.res.Limits {
@@ -130,7 +130,7 @@ func (rb *replyBuilder) appendNext(dst []byte, part *batchPart, r *wire.Reply, r
 	}
 	rb.res.OwnCommit = true
 	if rb.res.Status.HasLimits() {
-		rb.res.Set = renumbered[rb.res.Set]
+		rb.res.SetIndex = renumbered[rb.res.SetIndex]
 	}
 	return wire.AppendResult(dst, &rb.res)
 }

@@ -48,7 +48,7 @@ func (r *resolver) resolveOps(pl *plan) {
 		var set *policy.Set
 		var policyErr *api.Problem
 		if !op.Kind.ActsOnHold() {
-			set, policyErr = pl.sets[op.Policy], problems[op.Policy]
+			set, policyErr = pl.sets[op.PolicyIndex], problems[op.PolicyIndex]
 			po.set = set.ForKey(op.Key)
 			if po.set != set && !slices.Contains(pl.overridden, set) {
 				pl.overridden, pl.needsRewrite = append(pl.overridden, set), true

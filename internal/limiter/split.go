@@ -83,13 +83,13 @@ func (pl *plan) partFor(po *plannedOp) int {
 	return n
 }
 
-// add appends op with its limits. It changes op.Policy from an index in refs to an index in part.sets.
+// add appends op with its limits. It changes op.PolicyIndex from an index in refs to an index in part.sets.
 func (part *batchPart) add(op *wire.Op, set *policy.Set, refs []wire.PolicyRef) {
 	if !op.Kind.ActsOnHold() {
-		ref := refs[op.Policy]
-		op.Policy = slices.Index(part.sets, set)
-		if op.Policy < 0 {
-			op.Policy = len(part.sets)
+		ref := refs[op.PolicyIndex]
+		op.PolicyIndex = slices.Index(part.sets, set)
+		if op.PolicyIndex < 0 {
+			op.PolicyIndex = len(part.sets)
 			part.sets, part.batch.Policies = append(part.sets, set), append(part.batch.Policies, ref)
 			part.setsSize += setSize(set)
 		}

@@ -22,7 +22,7 @@ func largeBatch(c *fakeCluster) *wire.Batch {
 			set := c.sets["small"].LimitSet
 			set.Policy = fmt.Sprint("policy", i)
 			c.sets[set.Policy] = policy.NewSet(set)
-			op.Policy = len(b.Policies)
+			op.PolicyIndex = len(b.Policies)
 			b.Policies = append(b.Policies, wire.PolicyRef{Name: set.Policy})
 		}
 		b.Add(op)

@@ -60,7 +60,7 @@ func (t *Table) newState(set *wire.LimitSet, res *wire.Result) *StoreState {
 		s.Values = append(s.Values, wire.LimitValues{Remaining: l.Burst})
 	}
 	if res != nil {
-		s.Values, s.Binding, s.Commit = slices.Clone(res.Limits), res.Binding, res.Commit
+		s.Values, s.Binding, s.Commit = slices.Clone(res.Limits), res.BindingIndex, res.Commit
 	}
 	if t.cfg.Derive != nil {
 		s.Derived = t.cfg.Derive(s)

@@ -67,7 +67,7 @@ func Unknown(name string) *Set { return NewSet(wire.LimitSet{Policy: name}) }
 // Resolve returns the set of a normalized policy.
 func Resolve(p *api.Policy) *Set {
 	set := wire.LimitSet{
-		Policy: p.Name, Revision: p.Revision, MaxKeys: p.MaxKeys, Pool: len(p.Pool),
+		Policy: p.Name, Revision: p.Revision, MaxKeys: p.MaxKeys, PoolLimits: len(p.Pool),
 		Enforcement: wire.Enforcement(max(0, slices.Index(enforcements, p.Enforcement))),
 	}
 	for _, l := range slices.Concat(p.Limits, p.Pool) {

@@ -112,7 +112,7 @@ func (b *batch) encode(session wire.Session) {
 					}
 					last, index = next, indexes[next]
 				}
-				op.Policy = index
+				op.PolicyIndex = index
 			}
 			out.Add(op)
 		}
@@ -169,7 +169,7 @@ func (b *batch) deliver(r *wire.Reply, trusted bool) (delivered int, err error) 
 			}
 			var set *wire.LimitSet
 			if res.Status.HasLimits() {
-				set = &r.Sets[res.Set]
+				set = &r.Sets[res.SetIndex]
 			} else if res.Status == wire.StatusError {
 				if problem := res.Problem(); !trusted || !isFinal(problem) || problem.Code == api.SessionStale {
 					err = worse(err, problem)

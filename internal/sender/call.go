@@ -14,7 +14,7 @@ import (
 // Item is an operation with its policy.
 type Item struct {
 	wire.Op
-	Policy string // a name; it replaces Op.Policy
+	Policy string // a name; the sender sets PolicyIndex from it
 	Inline string // a JSON array of limits, instead of Policy
 	Index  int    // for the caller's use
 

@@ -200,8 +200,8 @@ func decodeBatch(body []byte) (*Batch, error) {
 		if op, rest, err = DecodeOp(rest); err != nil {
 			return nil, fmt.Errorf("operation %d: %w", i, err)
 		}
-		if op.Policy >= len(b.Policies) && !op.Kind.ActsOnHold() {
-			return nil, fmt.Errorf("operation %d: no policy %d; the batch has %d", i, op.Policy, len(b.Policies))
+		if op.PolicyIndex >= len(b.Policies) && !op.Kind.ActsOnHold() {
+			return nil, fmt.Errorf("operation %d: no policy %d; the batch has %d", i, op.PolicyIndex, len(b.Policies))
 		}
 		b.kinds |= 1 << op.Kind
 	}

@@ -31,7 +31,7 @@ func randomBatch(r *rand.Rand) (*Batch, []Op) {
 			op.Cost = 1 + r.Int64N(api.MaxCost)
 		}
 		if !op.Kind.ActsOnHold() {
-			op.Policy = r.IntN(len(b.Policies))
+			op.PolicyIndex = r.IntN(len(b.Policies))
 			op.Key = string(bytes.Repeat([]byte("k"), 1+r.IntN(300)))
 			if r.IntN(3) == 0 {
 				op.RequestID = "id"
@@ -92,9 +92,9 @@ func TestBatchRoundTrip(t *testing.T) {
 // This pins the layout described in batch.go.
 func TestBatchesKeepTheirLayout(t *testing.T) {
 	b := &Batch{Atomic: true, Session: Session{ID: [16]byte{0: 0xaa, 15: 0xbb}, Seq: 300, Acked: 2}}
-	b.Add(Op{Kind: Take, Policy: b.Ref("api"), Cost: 5, Key: "k1", RequestID: "r"})
-	b.Add(Op{Kind: Peek, Policy: b.Ref("api"), Key: "k2"})
-	b.Add(Op{Kind: Take, Policy: b.Ref("api"), Cost: 5, Key: "k3", MaxWaitMS: 300})
+	b.Add(Op{Kind: Take, PolicyIndex: b.Ref("api"), Cost: 5, Key: "k1", RequestID: "r"})
+	b.Add(Op{Kind: Peek, PolicyIndex: b.Ref("api"), Key: "k2"})
+	b.Add(Op{Kind: Take, PolicyIndex: b.Ref("api"), Cost: 5, Key: "k3", MaxWaitMS: 300})
 	want := []byte{
 		1, 1 | 2,
 		0xaa, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xbb, 0xac, 2, 2,
@@ -112,7 +112,7 @@ func TestBatchesKeepTheirLayout(t *testing.T) {
 func BenchmarkDecodeBatch(b *testing.B) {
 	batch := &Batch{}
 	for range 1000 {
-		batch.Add(Op{Kind: Take, Policy: batch.Ref("api"), Cost: 1, Key: "bench:key:000012345"})
+		batch.Add(Op{Kind: Take, PolicyIndex: batch.Ref("api"), Cost: 1, Key: "bench:key:000012345"})
 	}
 	body := AppendBatch(nil, batch)
 	b.ReportAllocs()

@@ -104,7 +104,7 @@ type LimitSet struct {
 	Enforcement Enforcement
 	Zone        []api.ZoneShift // time zone of fixed windows; nil means UTC
 	MaxKeys     int64           // maximum number of live buckets; 0 means no limit; only in log entries
-	Pool        int             // the last Pool entries of Limits are shared by all keys
+	PoolLimits  int             // the last PoolLimits entries of Limits are shared by all keys
 
 	Mode          Mode
 	OnUnavailable FailureRule
@@ -118,7 +118,7 @@ type LimitSet struct {
 
 // Slot returns the slot of a key. If the policy has a pool, all its keys are in the same one.
 func (s *LimitSet) Slot(key string) uint16 {
-	if s.Pool == 0 {
+	if s.PoolLimits == 0 {
 		return api.Slot(key)
 	}
 	policy, _ := api.CutAnonymous(s.Policy)

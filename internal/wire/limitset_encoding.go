@@ -57,7 +57,7 @@ func AppendLimitSet(dst []byte, s *LimitSet) []byte {
 	hasUnits := slices.ContainsFunc(s.Limits, func(l Limit) bool { return l.Unit != "" || l.WarnAt != 0 })
 	flags := FlagIf(s.Enforcement == Shadow, setShadow) | FlagIf(s.Enforcement == Off, setOff) |
 		FlagIf(len(s.Zone) > 0, setZone) | FlagIf(hasModes, setModes) | FlagIf(s.Source != FromStore, setSource) |
-		FlagIf(s.MaxKeys != 0, setKeys) | FlagIf(s.Pool != 0, setPool) | FlagIf(hasUnits, setUnits)
+		FlagIf(s.MaxKeys != 0, setKeys) | FlagIf(s.PoolLimits != 0, setPool) | FlagIf(hasUnits, setUnits)
 	dst = binary.AppendUvarint(dst, uint64(flags)<<setCountBits|uint64(len(s.Limits)))
 	for i := range s.Limits {
 		l := &s.Limits[i]
@@ -80,7 +80,7 @@ func AppendLimitSet(dst []byte, s *LimitSet) []byte {
 		dst = binary.AppendUvarint(dst, uint64(s.MaxKeys))
 	}
 	if flags&setPool != 0 {
-		dst = append(dst, byte(s.Pool))
+		dst = append(dst, byte(s.PoolLimits))
 	}
 	if flags&setUnits != 0 {
 		for _, l := range s.Limits {
@@ -152,8 +152,8 @@ func readLimitSet(r *Reader) (s LimitSet) {
 		s.MaxKeys = r.Number(1, maxNumber)
 	}
 	if flags&setPool != 0 {
-		s.Pool = int(r.Byte())
-		if s.Pool < 1 || s.Pool >= len(s.Limits) {
+		s.PoolLimits = int(r.Byte())
+		if s.PoolLimits < 1 || s.PoolLimits >= len(s.Limits) {
 			r.Fail(ErrMalformed)
 		}
 	}

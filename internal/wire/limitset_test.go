@@ -30,7 +30,7 @@ var setLayouts = []struct {
 		[]byte{1, 'p', 0, 0x81, 0x80, 1, 1, 'a', 0, 1, 2, 3, 1, 'u', 80}},
 	{LimitSet{Policy: "p", MaxKeys: 300, Limits: limitA},
 		[]byte{1, 'p', 0, 0x81, 32, 1, 'a', 0, 1, 2, 3, 0xac, 2}},
-	{LimitSet{Policy: "p", Pool: 1, Limits: append(limitA, Limit{Name: "pool", Rate: 4, PerNS: 5, Burst: 6})},
+	{LimitSet{Policy: "p", PoolLimits: 1, Limits: append(limitA, Limit{Name: "pool", Rate: 4, PerNS: 5, Burst: 6})},
 		[]byte{1, 'p', 0, 0x82, 64, 1, 'a', 0, 1, 2, 3, 4, 'p', 'o', 'o', 'l', 0, 4, 5, 6, 1}},
 	{LimitSet{Policy: "p", Enforcement: Off, Zone: []api.ZoneShift{{0, 3600}, {300, -1}},
 		Limits: []Limit{{Name: "a", Algorithm: FixedWindow, Rate: 9, Burst: 9}}},

@@ -81,16 +81,16 @@ func (k Kind) allowsCosts() bool {
 
 // Op is one operation of a batch.
 type Op struct {
-	Kind      Kind
-	Overdraw  bool   // for a Take: charge it even if it is denied
-	Policy    int    // index into Batch.Policies; 0 if ActsOnHold
-	Cost      int64  // 1 to MaxCost; may be 0 for a commit, a sync, and a peek, where 0 means 1
-	Costs     Costs  // overrides Cost for the named limits; a commit keeps the estimate for the rest
-	Key       string // "" if ActsOnHold
-	RequestID string // "" if there is none
-	MaxWaitMS int64  // for a Take: longest wait, 0 to [api.MaxWait]
-	Hold      *Hold  // for the kinds that make a hold or act on one, else nil
-	Instance  uint64 // for a Sync: identifies the process that spent the tokens
+	Kind        Kind
+	Overdraw    bool   // for a Take: charge it even if it is denied
+	PolicyIndex int    // index into Batch.Policies; 0 if ActsOnHold
+	Cost        int64  // 1 to MaxCost; may be 0 for a commit, a sync, and a peek, where 0 means 1
+	Costs       Costs  // overrides Cost for the named limits; a commit keeps the estimate for the rest
+	Key         string // "" if ActsOnHold
+	RequestID   string // "" if there is none
+	MaxWaitMS   int64  // for a Take: longest wait, 0 to [api.MaxWait]
+	Hold        *Hold  // for the kinds that make a hold or act on one, else nil
+	Instance    uint64 // for a Sync: identifies the process that spent the tokens
 }
 
 // Flags in the first byte of an operation.
@@ -139,7 +139,7 @@ func AppendOp(dst []byte, op Op) []byte {
 		dst = AppendString(dst, string(op.Costs))
 	}
 	if !onHold {
-		dst = binary.AppendUvarint(dst, uint64(op.Policy))
+		dst = binary.AppendUvarint(dst, uint64(op.PolicyIndex))
 	}
 	if op.Kind.hasCost() || peekCost {
 		dst = binary.AppendUvarint(dst, uint64(op.Cost))
@@ -184,7 +184,7 @@ func DecodeOp(b []byte) (op Op, rest []byte, err error) {
 	}
 
 	if !onHold {
-		op.Policy = int(r.Number(0, api.MaxBatch))
+		op.PolicyIndex = int(r.Number(0, api.MaxBatch))
 	}
 	if op.Kind.hasCost() {
 		op.Cost = r.Number(0, maxNumber)

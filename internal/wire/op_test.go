@@ -72,7 +72,7 @@ func TestOperationsKeepTheirLayout(t *testing.T) {
 		op   Op
 		want string
 	}{
-		{Op{Kind: Reserve, Policy: 1, Cost: 100, Key: "k", RequestID: "r", Hold: &Hold{ID: id, TTLMS: 300, CancelOnExpiry: true}},
+		{Op{Kind: Reserve, PolicyIndex: 1, Cost: 100, Key: "k", RequestID: "r", Hold: &Hold{ID: id, TTLMS: 300, CancelOnExpiry: true}},
 			"\x14\x01\x64\x01k\x01r" + raw + "\xac\x02\x03"},
 		{Op{Kind: CommitReservation, Cost: 70, Hold: &Hold{ID: id}}, "\x05\x46" + raw},
 		{Op{Kind: CancelReservation, Hold: &Hold{ID: id}}, "\x06" + raw},
@@ -84,9 +84,9 @@ func TestOperationsKeepTheirLayout(t *testing.T) {
 		{Op{Kind: Acquire, Cost: 1, Key: "k", Hold: &Hold{ID: id, TTLMS: 5}}, "\x07\x00\x01\x01k" + raw + "\x05"},
 		{Op{Kind: RenewPermit, Hold: &Hold{ID: id, TTLMS: 5}}, "\x08" + raw + "\x05"},
 		{Op{Kind: ReleasePermit, Hold: &Hold{ID: id}}, "\x09" + raw},
-		{Op{Kind: Lease, Policy: 1, Cost: 100, Key: "k", Hold: &Hold{ID: id, TTLMS: 300, Need: 7}},
+		{Op{Kind: Lease, PolicyIndex: 1, Cost: 100, Key: "k", Hold: &Hold{ID: id, TTLMS: 300, Need: 7}},
 			"\x0a\x01\x64\x01k" + raw + "\xac\x02\x07"},
-		{Op{Kind: Sync, Policy: 1, Cost: 0, Key: "k", RequestID: "r", Instance: 0x0807060504030201},
+		{Op{Kind: Sync, PolicyIndex: 1, Cost: 0, Key: "k", RequestID: "r", Instance: 0x0807060504030201},
 			"\x1b\x01\x00\x01k\x01r\x01\x02\x03\x04\x05\x06\x07\x08"},
 	} {
 		if got := string(AppendOp(nil, tt.op)); got != tt.want {

@@ -102,19 +102,19 @@ func FromMicros(us uint64) time.Duration {
 
 // Result is the result of one operation.
 type Result struct {
-	Status    Status
-	Duplicate bool
-	Shadowed  bool       // allowed only because enforcement is shadow
-	OwnCommit bool       // encode Commit with this result
-	Commit    api.Commit // always set after decoding
-	Set       int        // index into Reply.Sets
-	Binding   int        // index into Limits of the binding limit
-	Limits    []LimitValues
-	Refunded  int64
-	WaitUS    uint64       // how long an allowed take must wait, rounded up
-	Hold      *HoldOutcome // only for StatusHeld, StatusLeased and StatusSettled
-	Code      api.Code     // only for StatusError
-	Detail    string       // only for StatusError
+	Status       Status
+	Duplicate    bool
+	Shadowed     bool       // allowed only because enforcement is shadow
+	OwnCommit    bool       // encode Commit with this result
+	Commit       api.Commit // always set after decoding
+	SetIndex     int        // index into Reply.Sets
+	BindingIndex int        // index into Limits of the binding limit
+	Limits       []LimitValues
+	Refunded     int64
+	WaitUS       uint64       // how long an allowed take must wait, rounded up
+	Hold         *HoldOutcome // only for StatusHeld, StatusLeased and StatusSettled
+	Code         api.Code     // only for StatusError
+	Detail       string       // only for StatusError
 }
 
 // Problem returns the error of a result with [StatusError].
@@ -123,7 +123,7 @@ func (r *Result) Problem() *api.Problem { return api.NewProblem(r.Code, "%s", r.
 // Allowed reports whether a take or hold was granted. For a peek, it reports whether a take would be.
 func (r *Result) Allowed(set *LimitSet) bool {
 	if r.Status == StatusState {
-		return r.Limits[r.Binding].RetryAfterUS == 0 || set.Enforcement != Enforce
+		return r.Limits[r.BindingIndex].RetryAfterUS == 0 || set.Enforcement != Enforce
 	}
 	return r.Status == StatusAllowed || r.Status == StatusHeld
 }
@@ -172,8 +172,8 @@ func AppendResult(dst []byte, r *Result) []byte {
 	case StatusSettled:
 		return appendHoldOutcome(dst, r)
 	}
-	dst = binary.AppendUvarint(dst, uint64(r.Set))
-	dst = binary.AppendUvarint(dst, uint64(r.Binding))
+	dst = binary.AppendUvarint(dst, uint64(r.SetIndex))
+	dst = binary.AppendUvarint(dst, uint64(r.BindingIndex))
 	for i := range r.Limits {
 		dst = binary.AppendUvarint(dst, uint64(r.Limits[i].Remaining))
 		dst = binary.AppendUvarint(dst, r.Limits[i].RetryAfterUS)
@@ -315,7 +315,7 @@ func (r *Reply) decodeResult(res *Result) error {
 			in.Fail(fmt.Errorf("no limit %d in set %d; the reply has %d sets", binding, set, len(r.Sets)))
 			return in.Err()
 		}
-		res.Set, res.Binding = int(set), int(binding)
+		res.SetIndex, res.BindingIndex = int(set), int(binding)
 		for range r.Sets[set].Limits {
 			res.Limits = append(res.Limits, LimitValues{
 				Remaining: in.Number(0, maxNumber), RetryAfterUS: in.Uvarint(), ResetAfterUS: in.Uvarint(),

@@ -18,7 +18,7 @@ var (
 	oneLimit     = []LimitValues{{199, 0, 10_000}}
 
 	sampleResults = []Result{
-		{Status: StatusAllowed, Set: 1, Binding: 1, Limits: []LimitValues{{199, 0, 10_000}, {5, 1 << 33, 1 << 40}}},
+		{Status: StatusAllowed, SetIndex: 1, BindingIndex: 1, Limits: []LimitValues{{199, 0, 10_000}, {5, 1 << 33, 1 << 40}}},
 		{Status: StatusDenied, Duplicate: true, OwnCommit: true, Commit: ownCommit, Limits: oneLimit},
 		{Status: StatusRefunded, Limits: oneLimit, Refunded: 12},
 		{Status: StatusReset},

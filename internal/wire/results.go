@@ -24,7 +24,7 @@ func (b *Batch) Results(reply []byte) iter.Seq[*OpResult] {
 			}
 			res.LimitSet = nil
 			if res.Status.HasLimits() {
-				res.LimitSet = &r.Sets[res.Set]
+				res.LimitSet = &r.Sets[res.SetIndex]
 			}
 			if !yield(&res) {
 				return

@@ -48,7 +48,7 @@ func (c *PolicyCache) Learn(sets []wire.LimitSet) (changed bool) {
 			c.makeRoomFor(set.Policy)
 			set = set.Clone()
 			c.byName[set.Policy], changed = set, true
-			c.hasPools.Store(c.hasPools.Load() || set.Pool > 0)
+			c.hasPools.Store(c.hasPools.Load() || set.PoolLimits > 0)
 		}
 	}
 	return changed
@@ -138,7 +138,7 @@ func (d *Directory) askForPolicy(policy, key string) {
 	ctx, cancel := context.WithTimeout(d.cfg.Tasks.Context(), d.cfg.Timeout)
 	defer cancel()
 	var peek wire.Batch
-	peek.Add(wire.Op{Kind: wire.Peek, Policy: peek.Ref(policy), Key: key})
+	peek.Add(wire.Op{Kind: wire.Peek, PolicyIndex: peek.Ref(policy), Key: key})
 	request := sender.Request{Body: wire.AppendBatch(nil, &peek), Begin: func() bool { return true }}
 	var asking sync.WaitGroup
 	for _, n := range d.Nodes() {
