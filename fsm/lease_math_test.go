@@ -118,9 +118,9 @@ func (h *holders) checkConservation() {
 	st := h.r.m.Stats()
 	st.ExpiredLeaseTokens += h.expiredEarlier
 	if h.charged != h.spentAndSettled+h.returned+h.expired+outstanding ||
-		int64(st.Leased+st.ExpiredLeaseTokens) != outstanding+h.expired {
+		int64(st.LeasedTokens+st.ExpiredLeaseTokens) != outstanding+h.expired {
 		h.t.Fatalf("charged %d, spent %d, returned %d, expired %d, outstanding %d; the machine has %d outstanding and %d expired",
-			h.charged, h.spentAndSettled, h.returned, h.expired, outstanding, st.Leased, st.ExpiredLeaseTokens)
+			h.charged, h.spentAndSettled, h.returned, h.expired, outstanding, st.LeasedTokens, st.ExpiredLeaseTokens)
 	}
 }
 

@@ -238,7 +238,7 @@ func formatLimits(r *wire.Result, set *wire.LimitSet) string {
 func formatStats(st Stats) string {
 	out := fmt.Sprint("time ", time.Duration(st.Stamp))
 	names := []string{"buckets", "sets", "ids", "sessions", "holds", "settled", "leases", "leased tokens"}
-	for i, n := range []int{st.Buckets, st.Sets, st.DedupIDs, st.Sessions, st.Holds, st.Settled, st.Leases, int(st.Leased)} {
+	for i, n := range []int{st.Buckets, st.Sets, st.DedupIDs, st.Sessions, st.Holds, st.Settled, st.Leases, int(st.LeasedTokens)} {
 		out += textIf(n != 0, fmt.Sprintf(", %s %d", names[i], n))
 	}
 	return out

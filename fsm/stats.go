@@ -24,26 +24,26 @@ type Stats struct {
 	Index  uint64 // of the last entry applied
 	Stamp  uint64 // cluster time, nanoseconds
 
-	Buckets        int
-	Overflow       int   // how many of Buckets are overflow buckets
-	Bytes          int   // of buckets, without their index
-	Memory         int   // of buckets, as counted against MaxShare
-	MaxMemory      int64 // limit for the buckets of all shards; 0 if there is none
-	MaxShare       int   // the shard's share of MaxMemory
-	Sets           int   // distinct sets of limits
-	DedupIDs       int   // remembered request ids
-	Sessions       int
-	Holds          int    // live reservations, permits and leases
-	Settled        int    // remembered reservations and permits that have ended
-	QuotaBytes     int    // for sessions, holds and request ids; may exceed MaxQuotaBytes by one answer
-	MaxQuotaBytes  int    // the limit for QuotaBytes
-	Leases         int    // how many of Holds are leases
-	Leased         uint64 // tokens of the live leases
-	Restored       uint64 // id of the last completed restore from a backup
-	Restoring      uint64 // id of the restore in progress, or 0
-	RestoreChunks  int    // chunks of that restore received so far
-	SlotMapVersion uint64 // version of the slot map, or 0 if the shard owns no slots yet
-	WallOffset     int64  // time of day minus Stamp, nanoseconds; 0 if it was never set
+	Buckets            int
+	OverflowBuckets    int   // how many of Buckets are overflow buckets
+	TableBytes         int   // size of the buckets, without their index
+	CountedBytes       int   // size of the buckets, as counted against ShardMemoryLimit
+	ClusterMemoryLimit int64 // limit for the buckets of all shards; 0 if there is none
+	ShardMemoryLimit   int   // the shard's share of ClusterMemoryLimit
+	Sets               int   // distinct sets of limits
+	DedupIDs           int   // remembered request ids
+	Sessions           int
+	Holds              int    // live reservations, permits and leases
+	Settled            int    // remembered reservations and permits that have ended
+	RecordBytes        int    // for sessions, holds and request ids; may exceed MaxRecordBytes by one answer
+	MaxRecordBytes     int    // the limit for RecordBytes; see Options.QuotaBytes
+	Leases             int    // how many of Holds are leases
+	LeasedTokens       uint64 // tokens of the live leases
+	Restored           uint64 // id of the last completed restore from a backup
+	Restoring          uint64 // id of the restore in progress, or 0
+	RestoreChunks      int    // chunks of that restore received so far
+	SlotMapVersion     uint64 // version of the slot map, or 0 if the shard owns no slots yet
+	WallOffset         int64  // time of day minus Stamp, nanoseconds; 0 if it was never set
 
 	Counters
 }
@@ -60,30 +60,30 @@ type Counters struct {
 // publish makes the state after an entry available to Stats.
 func (m *Machine) publish() {
 	m.stats.Store(&Stats{
-		Format:         m.format,
-		Index:          m.index,
-		Stamp:          m.stamp,
-		Buckets:        m.table.Len(),
-		Overflow:       m.overflowBuckets,
-		Bytes:          m.table.Bytes(),
-		Memory:         m.bucketMemory,
-		MaxMemory:      m.maxMemory,
-		MaxShare:       m.owned.share(m.maxMemory),
-		Sets:           len(m.sets.byBytes),
-		DedupIDs:       m.dedup.len(),
-		Sessions:       len(m.sessions.byID),
-		Holds:          len(m.holds.byID),
-		Settled:        m.holds.settled.len(),
-		QuotaBytes:     m.quota.Used(),
-		MaxQuotaBytes:  m.quota.Total,
-		Leases:         m.holds.allLeases,
-		Leased:         m.holds.leasedTokens,
-		Restored:       m.backup.restored,
-		Restoring:      m.backup.id,
-		RestoreChunks:  len(m.backup.chunks),
-		SlotMapVersion: m.owned.version,
-		WallOffset:     m.wallOffset,
-		Counters:       m.counters,
+		Format:             m.format,
+		Index:              m.index,
+		Stamp:              m.stamp,
+		Buckets:            m.table.Len(),
+		OverflowBuckets:    m.overflowBuckets,
+		TableBytes:         m.table.Bytes(),
+		CountedBytes:       m.bucketMemory,
+		ClusterMemoryLimit: m.maxMemory,
+		ShardMemoryLimit:   m.owned.share(m.maxMemory),
+		Sets:               len(m.sets.byBytes),
+		DedupIDs:           m.dedup.len(),
+		Sessions:           len(m.sessions.byID),
+		Holds:              len(m.holds.byID),
+		Settled:            m.holds.settled.len(),
+		RecordBytes:        m.quota.Used(),
+		MaxRecordBytes:     m.quota.Total,
+		Leases:             m.holds.allLeases,
+		LeasedTokens:       m.holds.leasedTokens,
+		Restored:           m.backup.restored,
+		Restoring:          m.backup.id,
+		RestoreChunks:      len(m.backup.chunks),
+		SlotMapVersion:     m.owned.version,
+		WallOffset:         m.wallOffset,
+		Counters:           m.counters,
 	})
 }
 

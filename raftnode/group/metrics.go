@@ -70,10 +70,10 @@ func (s *Shard) collect(ch chan<- prometheus.Metric) {
 		"Bytes of operations waiting to be written to the log. Above 8 MiB, the shard is overloaded.")
 	st := s.Buckets.Stats()
 	report("buckets", float64(st.Buckets), "Live buckets.")
-	report("bucket_bytes", float64(st.Bytes), "Memory used by the bucket tables, in bytes.")
-	report("bucket_memory_bytes", float64(st.Memory),
+	report("bucket_bytes", float64(st.TableBytes), "Memory used by the bucket tables, in bytes.")
+	report("bucket_memory_bytes", float64(st.CountedBytes),
 		"Bucket memory that counts toward bucket-memory. One policy can use half of the limit.")
-	report("bucket_memory_limit_bytes", float64(st.MaxShare),
+	report("bucket_memory_limit_bytes", float64(st.ShardMemoryLimit),
 		"The shard's share of bucket-memory; 0 if there is no limit.")
 	report("overflow_operations_total", float64(st.Overflowed),
 		"Operations that used an overflow bucket. Any increase means too many keys.")
@@ -81,10 +81,10 @@ func (s *Shard) collect(ch chan<- prometheus.Metric) {
 	report("sessions", float64(st.Sessions), "Client sessions.")
 	report("holds", float64(st.Holds), "Open reservations, permits and leases.")
 	report("settled_holds", float64(st.Settled), "Finished reservations and permits that are still remembered.")
-	report("record_bytes", float64(st.QuotaBytes),
+	report("record_bytes", float64(st.RecordBytes),
 		"Estimated memory for sessions, holds and request ids. At 128 MiB or more, callers may be rejected.")
 	report("leases", float64(st.Leases), "Open leases.")
-	report("leased_tokens", float64(st.Leased), "Tokens in open leases.")
+	report("leased_tokens", float64(st.LeasedTokens), "Tokens in open leases.")
 	report("leased_tokens_expired_total", float64(st.ExpiredLeaseTokens),
 		"Tokens lost in leases that expired. An increase means that clients are crashing or losing their connections.")
 	report("buckets_dropped_total", float64(st.Dropped), "Buckets deleted because they were full again.")

@@ -89,7 +89,7 @@ func (s *Shard) SetDiskLow(low bool) { s.coalescer.SetDiskLow(low) }
 // syncMemoryLimit proposes the cluster's bucket memory limit if the shard's limit differs.
 func (s *Shard) syncMemoryLimit() {
 	current, limit := s.catalogCurrent(), int64(s.view().Settings.BucketMemory)
-	if current && limit != s.Buckets.Stats().MaxMemory {
+	if current && limit != s.Buckets.Stats().ClusterMemoryLimit {
 		s.Replica.Propose(fsm.EncodeMemory(s.time.Now(), limit))
 	}
 }

@@ -76,12 +76,12 @@ func (gs *Groups) Warnings() (list []string) {
 		}
 		stats := shard.Buckets.Stats()
 		// If a caller has reached its quota, all callers together use at least half of the memory.
-		if stats.QuotaBytes > stats.MaxQuotaBytes/2-largeRecord {
+		if stats.RecordBytes > stats.MaxRecordBytes/2-largeRecord {
 			list = append(list, fmt.Sprintf("shard %d is rejecting new sessions, "+
 				"reservations and request ids from a caller that has too many; "+
 				"see \"Greedy callers\" in docs/production.md", shard.ID))
 		}
-		if stats.Overflow > 0 {
+		if stats.OverflowBuckets > 0 {
 			list = append(list,
 				fmt.Sprintf("shard %d does not have room for all the keys in %s, so new ones share overflow buckets; "+
 					"see \"Memory\" in docs/production.md", shard.ID, cmp.Or(stats.OverflowPolicy, "a policy")))

@@ -202,7 +202,7 @@ func (r *Report) write(sources []*source, path string) error {
 	err = r.read(sources, func(s *state) error {
 		if s.buckets != nil {
 			cluster.Revision = max(cluster.Revision, s.buckets.Revision())
-			memory := api.Bytes(s.buckets.Stats().MaxMemory)
+			memory := api.Bytes(s.buckets.Stats().ClusterMemoryLimit)
 			cluster.Settings.BucketMemory = cmp.Or(memory, cluster.Settings.BucketMemory)
 		} else if err := s.catalog.ResetCluster(cluster); err != nil {
 			return err
