@@ -95,7 +95,7 @@ func TestAnUnreachableNodeReplacesNobody(t *testing.T) {
 	c.open(2, inDir(c.dataDir(3)), joining(c.addrs[0]), func(cfg *Config) { cfg.RaftAdvertise = wrong })
 	testutil.Eventually(t, "the new n3 waits", func() bool { return len(first.Cluster().Waiting) == 1 })
 	checkRefused(t, api.Conflict, "can't add the node at "+wrong, func() error { return first.ReplaceMember(t.Context(), "n3") })
-	if first.isRemoved(old) {
+	if first.removalBegun(old) {
 		t.Error("the old n3 was removed")
 	}
 }

@@ -23,7 +23,7 @@ var errRemoved = api.NewProblem(api.Draining, "this node was removed from the cl
 // FreshCatalog returns this node's copy of the catalog, or a problem if it may be out of date.
 func (n *Node) FreshCatalog() (*catalogfsm.View, error) {
 	switch {
-	case n.isRemoved(n.self.ID):
+	case n.removalBegun(n.self.ID):
 		return nil, errRemoved
 	case !n.CatalogCurrent():
 		return nil, api.NewProblem(api.NoLeader,
@@ -49,7 +49,7 @@ func (n *Node) ChangeCatalog(ctx context.Context, c catalogfsm.Command) (catalog
 	if err != nil {
 		return catalogfsm.Result{}, err
 	}
-	if n.isRemoved(n.self.ID) {
+	if n.removalBegun(n.self.ID) {
 		return catalogfsm.Result{}, errRemoved
 	}
 	if c.SetAuth != nil && !c.SetAuth.Enabled {

@@ -37,7 +37,7 @@ func (n *Node) handleClusterInfo(context.Context, member.Member) (any, error) {
 // nothing to ask for: the node is a voter in all groups, or was removed.
 func (n *Node) joinGroups(ctx context.Context) bool {
 	lacksVote := func(g *group.Group) bool { return !g.Replica.IsVoter(n.self.ID) }
-	if n.OutOfService() || !slices.ContainsFunc(n.groups.All(), lacksVote) {
+	if n.Removed() || !slices.ContainsFunc(n.groups.All(), lacksVote) {
 		return true
 	}
 	for _, m := range n.peers.Others() {
@@ -73,7 +73,7 @@ func (n *Node) handleJoin(ctx context.Context, m member.Member) (any, error) {
 	switch {
 	case err != nil:
 		return nil, err
-	case n.isRemoved(m.ID):
+	case n.removalBegun(m.ID):
 		return nil, group.RemovedProblem(m.ID)
 	case n.needsApproval(catalog, m):
 		return catalog.Members(), nil

@@ -110,7 +110,7 @@ func newNode(cfg Config, boot bootstrap.Config, data disk.Disk, id *disk.Identit
 	})
 	n.peers = peers.New(peers.Config{
 		Self: n.self, Members: id.Get().Members, Port: n.port, Clock: n.steady, Logger: n.logger,
-		Status: n.status, RaftMembers: n.raftMembers, IsRemoved: n.isRemoved, OnChange: n.saveIdentity, OnFatal: n.fail,
+		Status: n.status, RaftMembers: n.raftMembers, IsRemoved: n.removalBegun, OnChange: n.saveIdentity, OnFatal: n.fail,
 	})
 	n.groups = group.New(group.Config{
 		Self: n.self, DataDir: cfg.DataDir, Disk: data, Identity: id, Port: n.port, Peers: n.peers, Catalog: n.catalog,

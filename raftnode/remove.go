@@ -52,7 +52,7 @@ func (n *Node) remove(ctx context.Context, name string, expected member.ID) erro
 	if expected != "" && id != expected {
 		return nil
 	}
-	if !n.isRemoved(id) {
+	if !n.removalBegun(id) {
 		record := catalogfsm.Command{RemoveMember: &catalogfsm.RemoveMember{ID: string(id)}}
 		if _, err := n.ChangeCatalog(ctx, record); err != nil {
 			return err
@@ -122,25 +122,25 @@ const removedMessage = "this node was removed from the cluster; " + member.Reuse
 // keeps running, so that it can say so and redirect clients.
 func (n *Node) leaveServiceIfRemoved(context.Context) {
 	saysRemoved := func(m member.Member) bool { s, _ := n.peers.Status(m.ID); return s.YouAreRemoved }
-	if !n.OutOfService() && (n.isRemoved(n.self.ID) || slices.ContainsFunc(n.peers.Members(), saysRemoved)) {
+	if !n.Removed() && (n.removalBegun(n.self.ID) || slices.ContainsFunc(n.peers.Members(), saysRemoved)) {
 		n.logger.Error(removedMessage)
 		if err := n.identity.Update(func(id *disk.Identity) error { id.Removed = true; return nil }); err != nil {
 			n.logger.Warn("could not record the removal in node.json; trying again", "error", err)
 		}
 	}
-	if n.OutOfService() {
+	if n.Removed() {
 		for _, g := range n.groups.All() {
 			g.Replica.StopElections()
 		}
 	}
 }
 
-// isRemoved reports whether the cluster has removed a node, or has begun to. If it is this node, catalog changes
-// may no longer reach it.
-func (n *Node) isRemoved(id member.ID) bool {
-	return n.Catalog().IsRemoved(string(id)) || id == n.self.ID && n.OutOfService()
+// removalBegun reports whether the cluster has removed a node, or has begun to. For this node, it also checks
+// node.json, because a removed node may never get the catalog entry.
+func (n *Node) removalBegun(id member.ID) bool {
+	return n.Catalog().IsRemoved(string(id)) || id == n.self.ID && n.Removed()
 }
 
-// OutOfService reports whether this node has stopped working for the cluster, because it was removed. That happens
+// Removed reports whether this node has stopped working for the cluster, because it was removed. That happens
 // within a second after the removal has begun. Until then it still decides takes, so that few fail while it hands over.
-func (n *Node) OutOfService() bool { return n.identity.Get().Removed }
+func (n *Node) Removed() bool { return n.identity.Get().Removed }

@@ -31,7 +31,7 @@ func TestALeaderThatRemovesItselfStandsAside(t *testing.T) {
 	c := startCluster(t, 3)
 	at, n := c.leader(1)
 	c.mustRemove(at, n.Name())
-	if !n.isRemoved(n.self.ID) {
+	if !n.removalBegun(n.self.ID) {
 		t.Error("a removed node counts as a member")
 	}
 	c.awaitForgotten((at+1)%3, n.Name())
@@ -57,7 +57,7 @@ func TestANodeThatWasRemovedWhileItWasDownCannotComeBack(t *testing.T) {
 	c := startCluster(t, 3)
 	c.close(2)
 	checkRefused(t, api.Conflict, "not responding: n3", func() error { return c.nodes[0].RemoveMember(t.Context(), "n2") })
-	if c.nodes[1].isRemoved(c.nodes[1].self.ID) {
+	if c.nodes[1].removalBegun(c.nodes[1].self.ID) {
 		t.Fatal("n2 is marked as removed after the refusal")
 	}
 	c.mustRemove(0, "n3")

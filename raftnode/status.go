@@ -57,7 +57,7 @@ func (n *Node) Cluster() api.Cluster {
 	cluster := api.Cluster{
 		ClusterID: n.identity.Get().ClusterID, NodeID: n.self.ID.Name(),
 		Nodes: []api.ClusterNode{}, Shards: []api.ShardStatus{}, SlotMap: view.SlotMap,
-		Enforcement: view.Enforcement.Enforcement, Removed: n.isRemoved(n.self.ID),
+		Enforcement: view.Enforcement.Enforcement, Removed: n.removalBegun(n.self.ID),
 	}
 	if cluster.SlotMap.Ranges == nil {
 		cluster.SlotMap.Ranges = []api.SlotRange{}
@@ -73,7 +73,7 @@ func (n *Node) Cluster() api.Cluster {
 		members, cluster.Waiting = n.peers.Others(), []api.MemberRequest{n.self.Request()}
 	default:
 		members = catalog.Members()
-		if n.OutOfService() { // the entry that removes it from the catalog's group may never reach it
+		if n.Removed() { // the entry that removes it from the catalog's group may never reach it
 			members = slices.DeleteFunc(members, func(m member.Member) bool { return m.ID == n.self.ID })
 		}
 		for _, m := range n.peers.NewNodes() {
@@ -124,7 +124,7 @@ func (n *Node) warningsAbout(s *peers.Status) (list []string) {
 // ReadinessChecks returns the checks for /readyz. The node can serve if all of them are OK.
 func (n *Node) ReadinessChecks() []health.ReadinessCheck {
 	notMember := ""
-	if n.OutOfService() {
+	if n.Removed() {
 		notMember = removedMessage
 	} else if n.awaitsApproval() {
 		notMember = n.approvalMessage()
@@ -161,7 +161,7 @@ func (n *Node) warnIfLeaderless(context.Context) {
 			lost = append(lost, describe.ShardID(g.ID))
 		}
 	}
-	if lost != nil && !n.isRemoved(n.self.ID) {
+	if lost != nil && !n.removalBegun(n.self.ID) {
 		n.logger.Warn("shards have no leader, so their requests are failing; 'rlstore status' says why", "shards", lost)
 	}
 }

@@ -48,7 +48,6 @@ type catalog struct{ *raftnode.Node }
 
 func (c catalog) Policy(name string) (*policy.Set, bool) { return c.Catalog().Policy(name) }
 func (c catalog) Route(slot uint16) uint32               { return c.Catalog().Route(slot) }
-func (c catalog) Removed() bool                          { return c.OutOfService() }
 func (c catalog) SlotMapVersion() uint64                 { return c.Catalog().SlotMapVersion() }
 
 // decideForwarded decides a batch from another node, and continues its traces.
