@@ -34,10 +34,10 @@ type atomicBatch struct {
 
 // atomicTake is an operation of an atomic batch, with its possible answers.
 type atomicTake struct {
-	op       operation
-	err      opError
-	own      result // if all takes pass; for a retry, the original result
-	ifDenied result // if this take or another one is denied
+	op        operation
+	err       opError
+	ifAllowed result // if all takes pass; for a retry, the original result
+	ifDenied  result // if this take or another one is denied
 }
 
 // applyAtomic applies all operations of a batch, or none.
@@ -56,7 +56,7 @@ func (m *Machine) applyAtomic(in *batch, reply *replyWriter) error {
 			notOwned = cmp.Or(notOwned, t.err)
 		case t.err.failed():
 			firstErr = cmp.Or(firstErr, t.err)
-		case t.own.Duplicate:
+		case t.ifAllowed.Duplicate:
 			retries++
 		}
 	}
@@ -96,7 +96,7 @@ func (a *atomicBatch) try(m *Machine, t *atomicTake) opError {
 		}
 		a.requestIDs[op.RequestID] = true
 	}
-	if e := m.replayOrAdmit(op, &t.own, &a.idBytes); e.failed() || t.own.Duplicate {
+	if e := m.replayOrAdmit(op, &t.ifAllowed, &a.idBytes); e.failed() || t.ifAllowed.Duplicate {
 		return e
 	}
 	c := a.copies.load(m, op)
@@ -105,10 +105,10 @@ func (a *atomicBatch) try(m *Machine, t *atomicTake) opError {
 	}
 	a.copies.joinPool(c)
 	c.describeUncharged(&t.ifDenied, op)
-	t.own.set, t.own.overflow = t.ifDenied.set, t.ifDenied.overflow
-	charged, e := c.take(&wire.Op{Cost: op.Cost, MaxWaitMS: op.MaxWaitMS}, &t.own, c.checkTotal(op.Cost))
-	if t.own.Status == wire.StatusDenied {
-		a.denied, a.retryAfterUS = true, max(a.retryAfterUS, t.own.Limits[t.own.BindingIndex].RetryAfterUS)
+	t.ifAllowed.set, t.ifAllowed.overflow = t.ifDenied.set, t.ifDenied.overflow
+	charged, e := c.take(&wire.Op{Cost: op.Cost, MaxWaitMS: op.MaxWaitMS}, &t.ifAllowed, c.checkTotal(op.Cost))
+	if t.ifAllowed.Status == wire.StatusDenied {
+		a.denied, a.retryAfterUS = true, max(a.retryAfterUS, t.ifAllowed.Limits[t.ifAllowed.BindingIndex].RetryAfterUS)
 		// Charge it anyway, so that the waits of later takes include it. The copy won't be stored.
 		c.charge(flat(op.Cost), c.wait(flat(op.Cost)))
 		charged = true
@@ -123,7 +123,7 @@ func (a *atomicBatch) try(m *Machine, t *atomicTake) opError {
 func (a *atomicBatch) answer(m *Machine, reply *replyWriter) {
 	for i := range a.takes {
 		t := &a.takes[i]
-		res := &t.own
+		res := &t.ifAllowed
 		if a.denied {
 			res = &t.ifDenied
 			res.Limits[res.BindingIndex].RetryAfterUS = a.retryAfterUS

@@ -83,7 +83,7 @@ func (cs *bucketCopies) store(m *Machine) {
 	for _, c := range cs.list {
 		if c.spent > 0 {
 			c.place = m.findRecord(c.set, c.key, c.place.Hash) // storing the others may have moved it
-			m.storeKeyAndWarn(&c.bucket)
+			m.storeKeyLevels(&c.bucket)
 		}
 	}
 	for _, pool := range cs.pools { // order-free: they have different buckets

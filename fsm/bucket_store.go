@@ -45,14 +45,14 @@ func (m *Machine) loadBucket(b *bucket, s *limitSet, key string, hash uint64) {
 
 // store writes a changed bucket to where loadBucket found it.
 func (m *Machine) store(b *bucket) {
-	m.storeKeyAndWarn(b)
+	m.storeKeyLevels(b)
 	if b.set.pooled {
 		m.storePool(b)
 	}
 }
 
-// storeKeyAndWarn stores the key's own levels, and emits any warnings that are due.
-func (m *Machine) storeKeyAndWarn(b *bucket) {
+// storeKeyLevels stores the key's own levels, and emits any warnings that are due.
+func (m *Machine) storeKeyLevels(b *bucket) {
 	if !b.place.Found {
 		m.effects.newBuckets++
 	}

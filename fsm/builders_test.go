@@ -67,7 +67,7 @@ func entryOf(stamp uint64, b *wire.Batch, sets ...*policy.Set) []byte {
 
 // ownAllSlots returns an entry that assigns every slot to the test shard.
 func ownAllSlots() []byte {
-	return EncodeOwn(0, 1, []api.SlotRange{{From: 0, To: api.Slots - 1, Shard: testShard}})
+	return EncodeSlots(0, 1, []api.SlotRange{{From: 0, To: api.Slots - 1, Shard: testShard}})
 }
 
 // The bounds of a limit, which are part of the format.

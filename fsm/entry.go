@@ -55,13 +55,13 @@ import (
 //	uvarint  id of the restore
 //	u8       1 replaces all buckets, 0 discards the chunks
 const (
-	kindOps     = 1
-	kindOwn     = 2
-	kindTick    = 3
-	kindClock   = 4
-	kindMemory  = 5
-	kindChunk   = 6
-	kindRestore = 7
+	kindOps         = 1
+	kindSlots       = 2
+	kindTick        = 3
+	kindClock       = 4
+	kindMemoryLimit = 5
+	kindChunk       = 6
+	kindRestore     = 7
 )
 
 // EntryWriter builds an entry of operations. Call Reset before you build another one. It is not
@@ -124,10 +124,10 @@ func (w *EntryWriter) Seal(stamp uint64) []byte {
 	return header.Seal(e, stamp)
 }
 
-// EncodeOwn returns an entry that sets which slots the shard owns. The shard ignores ranges that belong to
+// EncodeSlots returns an entry that sets which slots the shard owns. The shard ignores ranges that belong to
 // other shards. version is the slot map's version.
-func EncodeOwn(stamp, version uint64, ranges []api.SlotRange) []byte {
-	e := header.Begin(nil, kindOwn)
+func EncodeSlots(stamp, version uint64, ranges []api.SlotRange) []byte {
+	e := header.Begin(nil, kindSlots)
 	e = binary.AppendUvarint(e, version)
 	e = binary.AppendUvarint(e, uint64(len(ranges)))
 	for _, r := range ranges {
@@ -157,10 +157,10 @@ func EncodeClock(stamp uint64, wall int64) []byte {
 // maxMemoryLimit is the highest allowed limit on bucket memory: 1 TiB.
 const maxMemoryLimit = 1 << 40
 
-// EncodeMemory returns an entry that limits the cluster's bucket memory, in bytes. 0
+// EncodeMemoryLimit returns an entry that limits the cluster's bucket memory, in bytes. 0
 // means no limit.
-func EncodeMemory(stamp uint64, limit int64) []byte {
-	e := header.Begin(nil, kindMemory)
+func EncodeMemoryLimit(stamp uint64, limit int64) []byte {
+	e := header.Begin(nil, kindMemoryLimit)
 	e = binary.AppendUvarint(e, uint64(min(max(limit, 0), maxMemoryLimit)))
 	return header.Seal(e, stamp)
 }

@@ -99,8 +99,8 @@ func (in *batch) decodeNext(op *operation) (err error) {
 	return nil
 }
 
-// decodeOwn reads the body of an entry made by [EncodeOwn].
-func decodeOwn(body []byte, shard uint32) (o ownership, err error) {
+// decodeSlots reads the body of an entry made by [EncodeSlots].
+func decodeSlots(body []byte, shard uint32) (o ownership, err error) {
 	r := wire.NewReader(body)
 	o.version = r.Uvarint()
 	for n := r.Uvarint(); n > 0 && r.Err() == nil; n-- {
@@ -122,8 +122,8 @@ func decodeClock(body []byte) (offset int64, err error) {
 	return offset, r.End()
 }
 
-// decodeMemory reads the body of an entry made by [EncodeMemory].
-func decodeMemory(body []byte) (limit int64, err error) {
+// decodeMemoryLimit reads the body of an entry made by [EncodeMemoryLimit].
+func decodeMemoryLimit(body []byte) (limit int64, err error) {
 	r := wire.NewReader(body)
 	limit = int64(r.Uvarint())
 	if limit < 0 || limit > maxMemoryLimit {

@@ -54,9 +54,9 @@ func TestAnInvalidEntryStopsTheMachine(t *testing.T) {
 		{"an unknown operation", batch(func(b *wire.Batch) { b.Ops[0] = 15 }), "unknown operation"},
 		{"a session that acknowledges itself", batch(func(b *wire.Batch) { b.Session = wire.Session{Seq: 1, Acked: 1} }), "acknowledged"},
 		{"a tick with a body", bodyEntry(kindTick, []byte{1}), "must have no body"},
-		{"ranges cut short", bodyEntry(kindOwn, []byte{1, 1, 0}), "unexpected end"},
-		{"a slot that does not exist", EncodeOwn(7, 1, []api.SlotRange{{From: 0, To: api.Slots, Shard: 1}}), "slots 0 to 4096"},
-		{"a reversed range", EncodeOwn(7, 1, []api.SlotRange{{From: 2, To: 1, Shard: 1}}), "slots 2 to 1"},
+		{"ranges cut short", bodyEntry(kindSlots, []byte{1, 1, 0}), "unexpected end"},
+		{"a slot that does not exist", EncodeSlots(7, 1, []api.SlotRange{{From: 0, To: api.Slots, Shard: 1}}), "slots 0 to 4096"},
+		{"a reversed range", EncodeSlots(7, 1, []api.SlotRange{{From: 2, To: 1, Shard: 1}}), "slots 2 to 1"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			r := newRig(t)

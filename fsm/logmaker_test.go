@@ -56,14 +56,14 @@ func (l *logMaker) entry() []byte {
 	case 2:
 		return EncodeTick(l.now)
 	case 6:
-		return EncodeMemory(l.now, l.Int64N(4)*500)
+		return EncodeMemoryLimit(l.now, l.Int64N(4)*500)
 	case 3:
 		l.editPolicy()
 	case 5:
 		return EncodeClock(l.now, zoneRulesFrom.UnixNano()+int64(l.now)+l.Int64N(100*second))
 	case 4:
 		from := uint16(l.IntN(api.Slots))
-		return EncodeOwn(l.now, l.Uint64N(9), []api.SlotRange{
+		return EncodeSlots(l.now, l.Uint64N(9), []api.SlotRange{
 			{From: 0, To: from, Shard: testShard}, {From: min(from+100, api.Slots-1), To: api.Slots - 1, Shard: testShard}})
 	}
 	l.w.Reset()

@@ -53,7 +53,7 @@ type Applied struct {
 }
 
 // New returns the machine of a new shard. It owns no slots until it applies an entry made by
-// [EncodeOwn].
+// [EncodeSlots].
 func New(shard uint32) *Machine { return NewWithOptions(shard, Options{}) }
 
 // Options are for tests. The zero value is right for production.
@@ -110,14 +110,14 @@ func (m *Machine) apply(index uint64, entry []byte) (*Applied, error) {
 	switch kind {
 	case kindOps:
 		applied.Replies, err = m.applyOps(body)
-	case kindOwn:
-		m.owned, err = decodeOwn(body, m.shard)
+	case kindSlots:
+		m.owned, err = decodeSlots(body, m.shard)
 	case kindTick:
 		err = m.applyTick(body)
 	case kindClock:
 		m.wallOffset, err = decodeClock(body)
-	case kindMemory:
-		m.maxMemory, err = decodeMemory(body)
+	case kindMemoryLimit:
+		m.maxMemory, err = decodeMemoryLimit(body)
 	case kindChunk:
 		err = m.backup.addChunk(body)
 	case kindRestore:

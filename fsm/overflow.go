@@ -10,7 +10,7 @@ import (
 )
 
 // Two settings bound the memory for buckets: each policy's MaxKeys, and the cluster's bucket memory (see
-// [EncodeMemory]). A shard's share of each is proportional to the number of slots it owns. If there is no room for
+// [EncodeMemoryLimit]). A shard's share of each is proportional to the number of slots it owns. If there is no room for
 // a new key's bucket, the key shares an overflow bucket with others.
 //
 //   - A policy stops growing once it uses as much memory as remains free, so there is always room for

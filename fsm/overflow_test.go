@@ -45,7 +45,7 @@ func TestBucketsStayWithinTheirMemory(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(seed, 0))
 	const limit = 4 << 20
 	r := newRig(t)
-	r.apply(EncodeMemory(0, limit))
+	r.apply(EncodeMemoryLimit(0, limit))
 	for i := range 4 {
 		s := slowSet(fmt.Sprint("p", i), 0)
 		before := r.m.Stats()
@@ -75,7 +75,7 @@ func TestBucketsStayWithinTheirMemory(t *testing.T) {
 func TestInventedInlineLimitsLeaveRoomForPolicies(t *testing.T) {
 	const limit = 1 << 20
 	r := newRig(t)
-	r.apply(EncodeMemory(0, limit))
+	r.apply(EncodeMemoryLimit(0, limit))
 	for i := range 300 {
 		b := takesOf(300, 1, strconv.Itoa)
 		b.Atomic = i%2 == 0
@@ -90,7 +90,7 @@ func TestInventedInlineLimitsLeaveRoomForPolicies(t *testing.T) {
 func TestInventedLimitsForExistingKeysStayWithinTheMemory(t *testing.T) {
 	const limit, keys = 1 << 20, 4000
 	r := newRig(t)
-	r.apply(EncodeMemory(0, limit))
+	r.apply(EncodeMemoryLimit(0, limit))
 	withBurst := func(burst int) *policy.Set { return testSet(wire.RedisPolicy, 0, 1, day, int64(burst)) }
 	r.applyBatch(1, takesOf(keys, 1, strconv.Itoa), withBurst(5))
 	for i := range keys {

@@ -77,7 +77,7 @@ func (s *scenario) run(words []string, input string) string {
 			from, to, _ := strings.Cut(arg, "-")
 			ranges = append(ranges, api.SlotRange{From: uint16(number(from)), To: uint16(number(to)), Shard: testShard})
 		}
-		s.apply(EncodeOwn(uint64(s.now), uint64(number(args[0])), ranges))
+		s.apply(EncodeSlots(uint64(s.now), uint64(number(args[0])), ranges))
 	case "tick":
 		s.apply(EncodeTick(uint64(s.now)))
 	case "stats":

@@ -56,7 +56,7 @@ func (m *Machine) warn(w *warning, b *bucket) {
 		return
 	}
 	once.charge(flat(1), 0)
-	m.storeKeyAndWarn(&once)
+	m.storeKeyLevels(&once)
 	m.effects.events = append(m.effects.events, api.Event{
 		Type: api.EventWarning, Policy: b.set.name, Key: strings.Clone(shown),
 		LimitName: b.set.names[w.limit], Used: used, Limit: l.Burst, Unit: w.unit,

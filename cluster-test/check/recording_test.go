@@ -34,7 +34,7 @@ func record(t *testing.T) *recording {
 	r.History, r.Instances = &check.History{}, 2
 	slots := api.EvenSlotMap(1)
 	r.command(catalogfsm.Command{Init: &catalogfsm.Init{ClusterID: "c", SlotMap: slots}})
-	r.apply(fsm.EncodeOwn(r.tick(), slots.Version, slots.Ranges))
+	r.apply(fsm.EncodeSlots(r.tick(), slots.Version, slots.Ranges))
 	bucket := func(burst int64) api.Limit {
 		return api.Limit{Algorithm: "token_bucket", Rate: 1, Per: api.Duration(time.Hour), Burst: burst}
 	}

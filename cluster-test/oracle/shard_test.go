@@ -27,7 +27,7 @@ func newRig(t *testing.T) *rig {
 	model := oracle.NewShard(1)
 	r := &rig{t: t, machine: fsm.NewWithOptions(1, fsm.Options{Observer: model}), model: model}
 	slots := api.EvenSlotMap(1)
-	entry := fsm.EncodeOwn(0, slots.Version, slots.Ranges)
+	entry := fsm.EncodeSlots(0, slots.Version, slots.Ranges)
 	_, err := r.apply(entry, entry)
 	testutil.Must(t, err)
 	return r
@@ -116,7 +116,7 @@ func TestAWrongSweepIsRejected(t *testing.T) {
 // The log allows plenty of memory, but the machine has none.
 func TestANeedlessOverflowIsRejected(t *testing.T) {
 	r := newRig(t)
-	_, err := r.apply(fsm.EncodeMemory(0, 1<<20), fsm.EncodeMemory(0, 1))
+	_, err := r.apply(fsm.EncodeMemoryLimit(0, 1<<20), fsm.EncodeMemoryLimit(0, 1))
 	testutil.Must(t, err)
 	entry := takes{op: wire.Op{Kind: wire.Take, Key: "k", Cost: 1}}.encode()
 	if _, err := r.apply(entry, entry); err == nil {

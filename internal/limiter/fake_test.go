@@ -223,7 +223,7 @@ const stamp = 1e9
 
 func newMachine(shard uint32) *machine {
 	m := &machine{Machine: fsm.New(shard)}
-	m.entry(fsm.EncodeOwn(stamp, 1, api.EvenSlotMap(3).Ranges))
+	m.entry(fsm.EncodeSlots(stamp, 1, api.EvenSlotMap(3).Ranges))
 	return m
 }
 

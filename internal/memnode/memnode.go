@@ -51,10 +51,10 @@ func New(cfg Config) (*Node, error) {
 	for i := range cfg.Shards {
 		shard := fsm.New(i + 1)
 		n.shards = append(n.shards, shard)
-		n.apply(shard, fsm.EncodeOwn(n.CatalogTime(), slots.Version, slots.Ranges))
+		n.apply(shard, fsm.EncodeSlots(n.CatalogTime(), slots.Version, slots.Ranges))
 		n.apply(shard, fsm.EncodeClock(n.CatalogTime(), n.now().UnixNano()))
 		if cfg.BucketMemory > 0 {
-			n.apply(shard, fsm.EncodeMemory(n.CatalogTime(), cfg.BucketMemory))
+			n.apply(shard, fsm.EncodeMemoryLimit(n.CatalogTime(), cfg.BucketMemory))
 		}
 	}
 	return n, n.applyErr

@@ -53,7 +53,7 @@ func (s *Shard) FirstEntry(stamp uint64) ([]byte, error) {
 	}
 	others := func(r api.SlotRange) bool { return r.Shard != s.ID }
 	owned := slices.DeleteFunc(slices.Clone(view.SlotMap.Ranges), others)
-	return fsm.EncodeOwn(stamp, view.SlotMapVersion(), owned), nil
+	return fsm.EncodeSlots(stamp, view.SlotMapVersion(), owned), nil
 }
 
 // Serve accepts takes, and keeps the shard's settings in step with the catalog.
@@ -90,7 +90,7 @@ func (s *Shard) SetDiskLow(low bool) { s.coalescer.SetDiskLow(low) }
 func (s *Shard) syncMemoryLimit() {
 	current, limit := s.catalogCurrent(), int64(s.view().Settings.BucketMemory)
 	if current && limit != s.Buckets.Stats().ClusterMemoryLimit {
-		s.Replica.Propose(fsm.EncodeMemory(s.time.Now(), limit))
+		s.Replica.Propose(fsm.EncodeMemoryLimit(s.time.Now(), limit))
 	}
 }
 

@@ -89,14 +89,14 @@ func entry(t *testing.T, group uint32, index uint64) *raft.Log {
 	case group == 0 && index == 1:
 		l.Type = raft.LogConfiguration
 	case index == 1:
-		l.Data = fsm.EncodeMemory(index, 1<<30)
+		l.Data = fsm.EncodeMemoryLimit(index, 1<<30)
 	case group == 0 && index == 2:
 		l.Data, err = catalogfsm.Encode(index,
 			catalogfsm.Command{Init: &catalogfsm.Init{ClusterID: oldCluster, SlotMap: api.EvenSlotMap(2)}})
 	case group == 0:
 		l.Data, err = catalogfsm.Encode(index, catalogfsm.Command{PutPolicy: &catalogfsm.PutPolicy{Policy: doc}})
 	case index == 2:
-		l.Data = fsm.EncodeOwn(index, 1, []api.SlotRange{{From: 0, To: api.Slots - 1, Shard: group}})
+		l.Data = fsm.EncodeSlots(index, 1, []api.SlotRange{{From: 0, To: api.Slots - 1, Shard: group}})
 	default:
 		doc.Revision = 40 // newer than the catalog
 		b := &wire.Batch{}
