@@ -22,7 +22,7 @@ type plan struct {
 	overridden []*policy.Set // the sets that an override replaces for at least one operation
 
 	parts           []*batchPart // for the shards
-	whole           bool         // parts[0] is the entire batch, in order
+	singlePart      bool         // parts[0] is the entire batch, in order
 	memoryDecisions []membucket.Decision
 
 	smallEntries bool // see Options

@@ -54,7 +54,7 @@ func (r *resolver) resolveOps(pl *plan) {
 				pl.overridden, pl.needsRewrite = append(pl.overridden, set), true
 			}
 		}
-		po.problem = pl.problemOf(&op, po.set, po.set != set, policyErr)
+		po.problem = pl.checkOp(&op, po.set, po.set != set, policyErr)
 		if po.problem == nil {
 			slot := slotOf(&op, po.set)
 			po.shard = r.catalog.Route(slot)
@@ -73,7 +73,7 @@ func slotOf(op *wire.Op, s *policy.Set) uint16 {
 }
 
 // resolve returns the limits of a policy, or its problem. An unknown policy gets both a problem and an empty set;
-// [plan.problemOf] explains why.
+// [plan.checkOp] explains why.
 func (r *resolver) resolve(ref *wire.PolicyRef) (*policy.Set, *api.Problem) {
 	if wire.IsExternal(ref.Name) {
 		return parseCached(r.external, ref.Name, policy.ParseExternal)
@@ -111,13 +111,13 @@ func parseCached[T string | []byte](cache *lru.Cache[string, *policy.Set], text 
 	return s, nil
 }
 
-// problemOf returns why an operation must not reach a log, or nil. policyErr is the problem with its policy,
+// checkOp returns why an operation must not reach a log, or nil. policyErr is the problem with its policy,
 // if any. override means that set comes from an override.
 //
 // An operation with a request id or a session may be a retry. It must get its original result, even if the
 // policy has since been changed or deleted. Only the shard knows that result, so the shard checks the policy
 // of such operations.
-func (pl *plan) problemOf(op *wire.Op, set *policy.Set, override bool, policyErr *api.Problem) *api.Problem {
+func (pl *plan) checkOp(op *wire.Op, set *policy.Set, override bool, policyErr *api.Problem) *api.Problem {
 	b := pl.batch
 	maybeRetry := op.RequestID != "" || b.Session.Seq != 0
 	err := op.Check()

@@ -38,7 +38,7 @@ func (l *Limiter) sendPlan(ctx context.Context, pl *plan, o Options) ([]byte, er
 	l.applyFailureRules(pl)
 	if len(pl.parts) == 1 && len(pl.memoryDecisions) == 0 { // takes from memory must not be reported as failed
 		part := pl.parts[0]
-		if part.err == nil && pl.whole {
+		if part.err == nil && pl.singlePart {
 			return part.reply, nil
 		}
 		if part.err != nil && (!o.ErrorsAsResults || part.batch.Atomic || part.err.Code == api.NotLeader) {

@@ -41,8 +41,8 @@ func setSize(s *policy.Set) int { return len(s.Encoded) + 6 }
 // need, and fits in one log entry. Most batches need a single part and stay as they are.
 func (pl *plan) split(slotMapVersion uint64) error {
 	b := pl.batch
-	pl.whole = pl.isUniform()
-	if pl.whole {
+	pl.singlePart = pl.isUniform()
+	if pl.singlePart {
 		pl.parts = []*batchPart{{destination: pl.ops[0].destination, batch: b, sets: pl.sets}}
 		return nil
 	}
@@ -65,7 +65,7 @@ func (pl *plan) split(slotMapVersion uint64) error {
 		p.SlotMapVersion = slotMapVersion
 		return p
 	}
-	pl.whole = len(pl.parts) == 1 && pl.parts[0].batch.N == b.N
+	pl.singlePart = len(pl.parts) == 1 && pl.parts[0].batch.N == b.N
 	return nil
 }
 
