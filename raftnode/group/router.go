@@ -18,8 +18,8 @@ func (gs *Groups) Router() *Router { return &Router{gs} }
 // Submit proposes p to a shard. If this node is not the shard's leader, p is completed at once
 // as not applied.
 func (r *Router) Submit(shard uint32, p replica.Proposal) {
-	if g := r.groups.Shard(shard); g != nil {
-		g.coalescer.Submit(p)
+	if s := r.groups.Shard(shard); s != nil {
+		s.coalescer.Submit(p)
 	} else if p.Claim() {
 		p.Done(nil, replica.NotLeader(shard))
 	}
@@ -27,11 +27,11 @@ func (r *Router) Submit(shard uint32, p replica.Proposal) {
 
 // Waiting returns how many proposals are waiting to be written to a shard's log.
 func (r *Router) Waiting(shard uint32) int {
-	g := r.groups.Shard(shard)
-	if g == nil {
+	s := r.groups.Shard(shard)
+	if s == nil {
 		return 0
 	}
-	proposals, _ := g.coalescer.Depth()
+	proposals, _ := s.coalescer.Depth()
 	return proposals
 }
 
@@ -48,19 +48,19 @@ type Leader struct {
 
 // Leader returns the node to which a shard's takes should go.
 func (r *Router) Leader(shard uint32) Leader {
-	g := r.groups.Shard(shard)
-	if g == nil {
+	s := r.groups.Shard(shard)
+	if s == nil {
 		return Leader{}
 	}
-	id := g.findLeader()
-	local, ready := id == g.self, g.Serving()
+	id := s.findLeader()
+	local, ready := id == s.self, s.Serving()
 	if !local {
 		// Raft can take three times as long to give up on a silent leader. Takes sent there would time out.
-		ready = time.Since(g.Replica.LastContact()) <= g.cfg.ElectionTimeout || !g.getsHeartbeats()
+		ready = time.Since(s.Replica.LastContact()) <= s.cfg.ElectionTimeout || !s.getsHeartbeats()
 	}
-	m, known := g.peers.Member(id)
+	m, known := s.peers.Member(id)
 	if !known || !ready {
-		return Leader{LeaderlessFor: g.Replica.Leaderless()}
+		return Leader{LeaderlessFor: s.Replica.Leaderless()}
 	}
 	return Leader{ID: string(id), HTTP: m.HTTP, Local: local, Known: true}
 }
@@ -68,16 +68,16 @@ func (r *Router) Leader(shard uint32) Leader {
 // StalePeek reads a bucket from this node's replica. age is how long ago the replica last heard
 // from its leader; it is 0 on the leader.
 func (r *Router) StalePeek(shard uint32, op wire.Op, set *policy.Set) (_ []byte, age time.Duration, _ error) {
-	g := r.groups.Shard(shard)
-	if g == nil {
+	s := r.groups.Shard(shard)
+	if s == nil {
 		return nil, 0, api.NewProblem(api.NoLeader, "this node has no shard %d yet", shard)
 	}
-	if !g.serving.Load() {
-		heard := g.Replica.LastContact()
+	if !s.serving.Load() {
+		heard := s.Replica.LastContact()
 		if heard.IsZero() {
 			return nil, 0, api.NewProblem(api.NoLeader, "this node does not know of a leader for shard %d yet", shard)
 		}
 		age = time.Since(heard)
 	}
-	return g.Buckets.StalePeek(op, set), age, nil
+	return s.Buckets.StalePeek(op, set), age, nil
 }
