@@ -84,7 +84,7 @@ func (w *frameWriter) Write(body []byte) (int, error) {
 		return 0, w.err
 	}
 	seconds, _ := strconv.ParseUint(cmp.Or(w.header.Get("Retry-After"), "0"), 10, 16)
-	frame := wire.Frame{Length: uint32(len(body)), Status: uint16(w.status), RetryAfter: uint16(seconds)}.Begin()
+	frame := wire.Frame{Length: uint32(len(body)), Status: uint16(w.status), RetryAfter: uint16(seconds)}.EncodeHeader()
 	w.conn.SetWriteDeadline(time.Now().Add(writeTimeout))
 	if _, w.err = w.conn.Write(append(frame, body...)); w.err != nil {
 		return 0, w.err

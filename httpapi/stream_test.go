@@ -39,7 +39,7 @@ func (node *testNode) openStream(t *testing.T, header string) testStream {
 
 func (s testStream) send(batch []byte) {
 	s.t.Helper()
-	_, err := s.conn.Write(append(wire.Frame{Length: uint32(len(batch))}.Begin(), batch...))
+	_, err := s.conn.Write(append(wire.Frame{Length: uint32(len(batch))}.EncodeHeader(), batch...))
 	testutil.Must(s.t, err)
 }
 
@@ -103,7 +103,7 @@ func TestAStreamOutlivesErrors(t *testing.T) {
 func TestABatchThatIsCutOffIsNeitherAppliedNorAnswered(t *testing.T) {
 	node := newTestNode(t)
 	s := node.openStream(t, "Accept: */*")
-	_, err := s.conn.Write(append(wire.Frame{Length: uint32(len(takeBatch) + 1)}.Begin(), takeBatch...))
+	_, err := s.conn.Write(append(wire.Frame{Length: uint32(len(takeBatch) + 1)}.EncodeHeader(), takeBatch...))
 	testutil.Must(t, err)
 	testutil.Must(t, s.conn.(*net.TCPConn).CloseWrite())
 	s.wantClosed()

@@ -19,8 +19,8 @@ type Frame struct {
 
 const frameBytes = 8
 
-// Begin returns the encoded header, with room to append the body.
-func (f Frame) Begin() []byte {
+// EncodeHeader returns the encoded header, with room to append the body.
+func (f Frame) EncodeHeader() []byte {
 	b := binary.BigEndian.AppendUint32(make([]byte, 0, frameBytes+f.Length), f.Length)
 	b = binary.BigEndian.AppendUint16(b, f.Status)
 	return binary.BigEndian.AppendUint16(b, f.RetryAfter)

@@ -143,7 +143,7 @@ func (n *Node) exchange(ctx context.Context, s *stream, b sender.Request) (*wire
 		return nil, sender.ErrStopped
 	}
 	stop := context.AfterFunc(ctx, func() { s.conn.Close() })
-	frame := wire.Frame{Length: uint32(len(b.Body))}.Begin()
+	frame := wire.Frame{Length: uint32(len(b.Body))}.EncodeHeader()
 	if _, err := s.conn.Write(append(frame, b.Body...)); err != nil {
 		s.conn.Close()
 	}
