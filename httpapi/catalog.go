@@ -9,14 +9,14 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
-	"github.com/rlstore/rlstore/internal/auth"
+	"github.com/rlstore/rlstore/internal/guard"
 	"github.com/rlstore/rlstore/internal/policy"
 )
 
 // Node holds a copy of the catalog: policies with their overrides and history, tokens, settings and
 // cluster-wide enforcement.
 type Node interface {
-	auth.Node
+	guard.Node
 	// ChangeCatalog applies a command, and returns when all reachable nodes have it. Errors are problems.
 	ChangeCatalog(ctx context.Context, cmd catalogfsm.Command) (catalogfsm.Result, error)
 	// CheckLeader returns [api.NotLeader] unless this node leads the shard. Shard 0 is the catalog.

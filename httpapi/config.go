@@ -11,7 +11,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/activity"
-	"github.com/rlstore/rlstore/internal/auth"
+	"github.com/rlstore/rlstore/internal/guard"
 	"github.com/rlstore/rlstore/internal/health"
 	"github.com/rlstore/rlstore/internal/limiter"
 )
@@ -39,7 +39,7 @@ type Config struct {
 	Limiter  *limiter.Limiter
 	Recorder *activity.Recorder // counts the requests that quotas reject
 	Node     Node
-	Guard    *auth.Guard
+	Guard    *guard.Guard
 	Members  Members
 	Backups  Backups
 	Cluster  func() api.Cluster

@@ -16,7 +16,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/access"
 	"github.com/rlstore/rlstore/internal/activity"
-	"github.com/rlstore/rlstore/internal/auth"
+	"github.com/rlstore/rlstore/internal/guard"
 	"github.com/rlstore/rlstore/internal/health"
 	"github.com/rlstore/rlstore/internal/limiter"
 	"github.com/rlstore/rlstore/internal/memnode"
@@ -67,7 +67,7 @@ func newTestNode(t testing.TB, change ...func(*Config)) *testNode {
 	l := limiter.New(limiter.Config{Catalog: node, Shards: node, AllowInline: true, Logger: logger, Recorder: recorder})
 	t.Cleanup(l.Close)
 	c := Config{
-		Limiter: l, Recorder: recorder, Node: node, Guard: auth.NewGuard(node, new(access.Hash("rls_root"))),
+		Limiter: l, Recorder: recorder, Node: node, Guard: guard.New(node, new(access.Hash("rls_root"))),
 		Members: fakeMembers{node}, Backups: fakeBackups{},
 		Now:     func() time.Time { return time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC) },
 		Cluster: func() api.Cluster { return api.Cluster{ClusterID: "c", NodeID: "n1", SlotMap: api.EvenSlotMap(2)} },

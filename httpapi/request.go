@@ -5,7 +5,7 @@ import (
 	"net/http"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/auth"
+	"github.com/rlstore/rlstore/internal/guard"
 	"github.com/rlstore/rlstore/internal/limiter"
 	"github.com/rlstore/rlstore/internal/tracing"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -14,7 +14,7 @@ import (
 // request is an HTTP request with its caller's identity and the resources that it holds.
 type request struct {
 	*http.Request
-	auth.Identity
+	guard.Identity
 
 	service   *Service
 	route     *Route

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/internal/adapter"
-	"github.com/rlstore/rlstore/internal/auth"
+	"github.com/rlstore/rlstore/internal/guard"
 )
 
 // conn is a client's connection. Commands that arrive together are decided in one batch.
@@ -26,7 +26,7 @@ type conn struct {
 	authTimer *time.Timer // closes the connection unless a valid token stops it first
 
 	// The current batch.
-	identity *auth.Identity // nil until authorize has checked the secret
+	identity *guard.Identity // nil until authorize has checked the secret
 	deadline time.Time
 	requests []adapter.Request
 	replies  []any // in command order, with one pendingReply per request

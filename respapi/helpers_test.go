@@ -16,7 +16,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/adapter"
-	"github.com/rlstore/rlstore/internal/auth"
+	"github.com/rlstore/rlstore/internal/guard"
 	"github.com/rlstore/rlstore/internal/limiter"
 	"github.com/rlstore/rlstore/internal/memnode"
 	"github.com/rlstore/rlstore/internal/policy"
@@ -44,7 +44,7 @@ func startServer(t *testing.T, changes ...func(*respapi.Server)) (addr string, a
 		defer cancel()
 		return store.DecideFor(ctx, caller, calls)
 	}
-	s := &respapi.Server{Listener: l, Guard: auth.NewGuard(node, nil), Decide: decide, Logger: slog.New(slog.DiscardHandler)}
+	s := &respapi.Server{Listener: l, Guard: guard.New(node, nil), Decide: decide, Logger: slog.New(slog.DiscardHandler)}
 	for _, change := range changes {
 		change(s)
 	}

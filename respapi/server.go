@@ -13,7 +13,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/adapter"
-	"github.com/rlstore/rlstore/internal/auth"
+	"github.com/rlstore/rlstore/internal/guard"
 )
 
 const (
@@ -28,7 +28,7 @@ const (
 // Server is the Redis port of a node.
 type Server struct {
 	Listener net.Listener
-	Guard    *auth.Guard
+	Guard    *guard.Guard
 	// Decide is [adapter.Store.Decide] on behalf of a caller.
 	Decide func(context.Context, api.Caller, []adapter.Request) []adapter.Result
 	Logger *slog.Logger

@@ -36,7 +36,7 @@ import (
 	"github.com/rlstore/rlstore/httpapi"
 	"github.com/rlstore/rlstore/internal/access"
 	"github.com/rlstore/rlstore/internal/activity"
-	"github.com/rlstore/rlstore/internal/auth"
+	"github.com/rlstore/rlstore/internal/guard"
 	"github.com/rlstore/rlstore/internal/health"
 	"github.com/rlstore/rlstore/internal/limiter"
 	"github.com/rlstore/rlstore/internal/memnode"
@@ -94,7 +94,7 @@ func Open(policies string, opts ...Option) (*Store, error) {
 	s.limiter = limiter.New(limiter.Config{Catalog: n, Shards: n, AllowInline: true, Clock: s.clock, Recorder: recorder})
 	s.handler = httpapi.New(httpapi.Config{
 		Limiter: s.limiter, Node: n, Now: s.Now, Members: unsupported{}, Backups: unsupported{}, Cluster: n.Cluster,
-		Recorder: recorder, Guard: auth.NewGuard(n, nil),
+		Recorder: recorder, Guard: guard.New(n, nil),
 		Ready: func() []health.ReadinessCheck { return nil },
 		Top: func(_ context.Context, by string, count int, _ bool) api.Top {
 			return activity.MergeTop(by, count, map[string]activity.TopPart{memnode.ID: recorder.Top(by)})

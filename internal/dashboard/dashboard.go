@@ -13,7 +13,7 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/auth"
+	"github.com/rlstore/rlstore/internal/guard"
 )
 
 //go:embed static templates
@@ -21,7 +21,7 @@ var files embed.FS
 
 type dashboard struct {
 	api       http.Handler
-	guard     *auth.Guard
+	guard     *guard.Guard
 	templates *template.Template
 }
 
@@ -29,9 +29,9 @@ const maxFormBytes = 16 << 10
 
 // Wrap returns a handler that serves the dashboard alongside the API. If keyLength is not 0, pages show only
 // that many characters of a key.
-func Wrap(next http.Handler, guard *auth.Guard, keyLength int) http.Handler {
+func Wrap(next http.Handler, g *guard.Guard, keyLength int) http.Handler {
 	templates := template.Must(template.New("").Funcs(templateFuncs(keyLength)).ParseFS(files, "templates/*"))
-	d := &dashboard{api: next, guard: guard, templates: templates}
+	d := &dashboard{api: next, guard: g, templates: templates}
 	routes := http.NewServeMux()
 	routes.Handle("GET /{$}", http.RedirectHandler("/ui/", http.StatusFound))
 	routes.Handle("GET /ui/static/", http.StripPrefix("/ui", http.FileServerFS(files)))

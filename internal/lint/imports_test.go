@@ -21,7 +21,7 @@ var layers = []string{
 	"httpapi raftnode rlsapi respapi internal/dashboard internal/memnode internal/load client/rlgrpc client/rlotel",
 	"raftnode/backup raftnode/rescue raftnode/bootstrap",
 	"raftnode/group",
-	"raftnode/replica raftnode/peers internal/auth",
+	"raftnode/replica raftnode/peers internal/guard",
 	"raftnode/disk raftnode/mesh raftnode/clustertime fsm internal/limiter client",
 	"internal/sender internal/health internal/activity",
 	"raftnode/member internal/access internal/adapter internal/describe internal/membucket " +

@@ -23,9 +23,9 @@ import (
 	"github.com/rlstore/rlstore/httpapi/quota"
 	"github.com/rlstore/rlstore/internal/access"
 	"github.com/rlstore/rlstore/internal/activity"
-	"github.com/rlstore/rlstore/internal/auth"
 	"github.com/rlstore/rlstore/internal/certs"
 	"github.com/rlstore/rlstore/internal/dashboard"
+	"github.com/rlstore/rlstore/internal/guard"
 	"github.com/rlstore/rlstore/internal/limiter"
 	"github.com/rlstore/rlstore/internal/tracing/otlp"
 	"github.com/rlstore/rlstore/raftnode"
@@ -209,12 +209,12 @@ func (b *builder) addAPI() {
 	b.registry.MustRegister(b.node.Collectors()...)
 	b.registry.MustRegister(buildInfo(), collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	guard := auth.NewGuard(b.node, b.rootToken)
+	g := guard.New(b.node, b.rootToken)
 	handler := httpapi.New(httpapi.Config{
 		Limiter: b.limiter, Node: b.node, Members: members{b.node, b.limiter}, Backups: b.node.Backups,
 		Cluster: b.node.Cluster, Ready: b.node.ReadinessChecks, Events: b.feed, Version: Version(),
 		Recorder: b.recorder, Top: b.top, Traffic: b.clusterTraffic, Denials: b.clusterDenials,
-		Guard: guard, Audit: b.audit,
+		Guard: g, Audit: b.audit,
 		Metrics: b.registry, Registerer: b.registry, Tracer: b.tracer, Logger: b.log,
 	})
 	limit := quota.LimitConns(b.registry)
@@ -225,10 +225,10 @@ func (b *builder) addAPI() {
 		return limit(l)
 	}
 	b.listener = forClients(b.httpListener)
-	b.http = httpapi.NewServer(dashboard.Wrap(handler, guard, b.cfg.UIKeyLength), b.log)
+	b.http = httpapi.NewServer(dashboard.Wrap(handler, g, b.cfg.UIKeyLength), b.log)
 	if b.redisListener != nil {
 		b.redis = &respapi.Server{
-			Listener: forClients(b.redisListener), Guard: guard, Decide: b.limiter.DecideFor, Logger: b.log,
+			Listener: forClients(b.redisListener), Guard: g, Decide: b.limiter.DecideFor, Logger: b.log,
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package auth
+package guard
 
 import (
 	"testing"
@@ -52,7 +52,7 @@ func TestAStaleCatalogIsOnlyGoodForTakesWithKnownTokens(t *testing.T) {
 		{"the token may be new", "rls_new", api.RoleTake, api.NoLeader},
 		{"there is no token", "", api.RoleTake, api.Unauthorized},
 	} {
-		_, err := NewGuard(node, nil).AdmitToken(tc.secret, "192.0.2.1:1", tc.role)
+		_, err := New(node, nil).AdmitToken(tc.secret, "192.0.2.1:1", tc.role)
 		testutil.Equal(t, tc.name, codeOf(err), tc.want)
 	}
 }

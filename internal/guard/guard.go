@@ -1,9 +1,9 @@
-// Package auth finds out who made a request and decides whether to admit it. The HTTP API, the dashboard and
+// Package guard finds out who made a request and decides whether to admit it. The HTTP API, the dashboard and
 // the Redis port share one [Guard]. Package access has the rules for roles and namespaces.
 //
 // While auth is off, anyone can do anything. Access tokens are still checked, so that [Guard.Status] can show
 // who would be locked out.
-package auth
+package guard
 
 import (
 	"crypto/sha256"
@@ -34,8 +34,8 @@ type Guard struct {
 	rejections *rejections
 }
 
-// NewGuard returns a guard for a node. rootHash is the SHA-256 of a token with all permissions, or nil.
-func NewGuard(node Node, rootHash *[sha256.Size]byte) *Guard {
+// New returns a guard for a node. rootHash is the SHA-256 of a token with all permissions, or nil.
+func New(node Node, rootHash *[sha256.Size]byte) *Guard {
 	return &Guard{node: node, rootHash: rootHash, rejections: newRejections()}
 }
 

@@ -1,4 +1,4 @@
-package auth
+package guard
 
 import (
 	"context"
@@ -25,7 +25,7 @@ func TestDNSRebindingNeedsAValidToken(t *testing.T) {
 		if secret != "" {
 			r.Header.Set("Authorization", "Bearer "+secret)
 		}
-		_, err := NewGuard(node, nil).Admit(r, api.RoleAdmin, access.ClusterWide)
+		_, err := New(node, nil).Admit(r, api.RoleAdmin, access.ClusterWide)
 		return codeOf(err)
 	}
 	for _, loopback := range []bool{true, false} {
