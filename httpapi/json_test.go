@@ -3,12 +3,12 @@ package httpapi
 import (
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"runtime"
 	"strings"
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func TestMalformedJSONIsRejectedWithAReason(t *testing.T) {
@@ -75,14 +75,39 @@ func TestHostileBodiesNeedBoundedMemory(t *testing.T) {
 		"duplicate fields": fill(`{"requests":[{`, `"key":"",`, `"key":""}]}`),
 	} {
 		for _, path := range []string{"/v1/take", "/v1/take/batch"} {
-			var before, after runtime.MemStats
-			runtime.ReadMemStats(&before)
-			r := node.postFrom("192.0.2.1:1", path, body, jsonType)
-			runtime.ReadMemStats(&after)
-			testutil.Equal(t, name, r.StatusCode, http.StatusBadRequest)
-			if used := after.TotalAlloc - before.TotalAlloc; used > 12*api.MaxBody {
-				t.Errorf("%s to %s: allocated %d MiB, want at most %d", name, path, used>>20, 12*api.MaxBody>>20)
-			}
+			t.Run(name+path, func(t *testing.T) {
+				wantResponse(t, node.sendHostile(t, "POST", path, body), http.StatusBadRequest)
+			})
 		}
 	}
+	list := fill(`{"limits":[`, `1,`, `1]}`)
+	for _, route := range routesWithBodies() {
+		t.Run(route.Name, func(t *testing.T) { node.sendHostile(t, route.Method, route.Path, list) })
+	}
+}
+
+// sendHostile sends a large JSON body, and checks how much memory the node allocates for it.
+func (node *testNode) sendHostile(t *testing.T, method, path, body string) response {
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	r := node.serve(httptest.NewRequest(method, path, strings.NewReader(body)), jsonType)
+	runtime.ReadMemStats(&after)
+	if used := after.TotalAlloc - before.TotalAlloc; used > 12*api.MaxBody {
+		t.Errorf("allocated %d MiB, want at most %d", used>>20, 12*api.MaxBody>>20)
+	}
+	return r
+}
+
+// routesWithBodies returns the routes that may read JSON, with their paths filled in.
+func routesWithBodies() (routes []Route) {
+	id := strings.Repeat("0", 31) + "1"
+	fillIn := strings.NewReplacer("{name}", "api",
+		"reservations/{id}", "reservations/rsv_"+id, "permits/{id}", "permits/pmt_"+id, "{id}", "1")
+	for _, r := range boundedRoutes {
+		if r.Method == "POST" || r.Method == "PUT" {
+			r.Path = fillIn.Replace(r.Path)
+			routes = append(routes, r)
+		}
+	}
+	return routes
 }

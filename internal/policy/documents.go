@@ -9,7 +9,19 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/rlstore/rlstore/api"
 )
+
+// checkDocumentSize rejects a document that is too large. Parsing can take 100 times its size in memory.
+func checkDocumentSize(doc []byte) []api.FieldError {
+	if len(doc) <= maxDocumentBytes {
+		return nil
+	}
+	var c checker
+	c.errorf(firstLine, "", "the document is %d bytes; the maximum is %d", len(doc), maxDocumentBytes)
+	return c.errors()
+}
 
 // eachDocument calls fn with the root of each document that is not empty. It stops at the
 // first syntax error.

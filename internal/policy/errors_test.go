@@ -15,6 +15,8 @@ import (
 func TestOversizedTextsAreRejected(t *testing.T) {
 	_, errs := Parse(bytes.Repeat([]byte(" "), maxDocumentBytes+1), "")
 	testutil.Equal(t, "document", formatErrors(errs), "1 : the document is 65537 bytes; the maximum is 65536\n")
+	_, errs = ParseOverride(bytes.Repeat([]byte(" "), maxDocumentBytes+1))
+	testutil.Equal(t, "override", formatErrors(errs), "1 : the document is 65537 bytes; the maximum is 65536\n")
 	_, errs = ParseAll(make([]byte, maxFileBytes+1))
 	testutil.Equal(t, "file", formatErrors(errs), "1 : the file is 16777217 bytes; the maximum is 16777216\n")
 }
@@ -38,14 +40,12 @@ func TestMaliciousDocumentsAreRejectedQuickly(t *testing.T) {
 	for name, doc := range cases {
 		t.Run(name, func(t *testing.T) {
 			start := time.Now()
-			_, errs := Parse([]byte(doc), "")
-			if len(errs) == 0 {
-				t.Error("the document was accepted")
+			_, asPolicy := Parse([]byte(doc), "")
+			_, asOverride := ParseOverride([]byte(doc))
+			if p, o := len(asPolicy), len(asOverride); min(p, o) == 0 || max(p, o) > maxErrors+1 {
+				t.Errorf("got %d errors as a policy and %d as an override, want 1 to %d", p, o, maxErrors+1)
 			}
-			if len(errs) > maxErrors+1 {
-				t.Errorf("got %d errors, want at most %d", len(errs), maxErrors+1)
-			}
-			for _, e := range errs {
+			for _, e := range append(asPolicy, asOverride...) {
 				if len(e.Path)+len(e.Message) > 1000 {
 					t.Errorf("an error is %d bytes long, want at most 1000", len(e.Path)+len(e.Message))
 				}

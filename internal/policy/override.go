@@ -21,6 +21,9 @@ var overrideFields = []string{"key", "limits", "reason", "ttl", "expires_in_ms",
 // ParseOverride reads one override in YAML or JSON. It returns the normalized override,
 // without the fields that the server sets, or all errors.
 func ParseOverride(doc []byte) (api.Override, []api.FieldError) {
+	if errs := checkDocumentSize(doc); errs != nil {
+		return api.Override{}, errs
+	}
 	list, errs := ParseOverrides(doc)
 	if len(list) > 1 {
 		errs = []api.FieldError{{Line: firstLine.Line, Message: "only one override is allowed here"}}

@@ -58,11 +58,10 @@ const (
 // name is the policy's name in the URL, or "". If it is given, the document can omit the name,
 // but can't have a different one.
 func Parse(doc []byte, name string) (api.Policy, []api.FieldError) {
-	var c checker
-	if len(doc) > maxDocumentBytes {
-		c.errorf(firstLine, "", "the document is %d bytes; the maximum is %d", len(doc), maxDocumentBytes)
-		return api.Policy{}, c.errors()
+	if errs := checkDocumentSize(doc); errs != nil {
+		return api.Policy{}, errs
 	}
+	var c checker
 	var nodes []*yaml.Node
 	c.eachDocument(doc, func(n *yaml.Node) { nodes = append(nodes, n) })
 	if len(c.errs) > 0 {
