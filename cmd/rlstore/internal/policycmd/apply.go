@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -56,22 +55,16 @@ func runApply(cmd *cobra.Command, a *cli.App, o *applyOptions) error {
 	if err != nil {
 		return err
 	}
-	before, resets := make([]api.Policy, len(docs)), []string{}
+	before, after := make([]api.Policy, len(docs)), make([]api.Policy, len(docs))
 	for i, d := range docs {
+		after[i] = d.Policy
 		before[i], err = readBeforeEdit(cmd.Context(), c, d.Policy.Name)
 		if err != nil && !errors.Is(err, client.ErrUnknownPolicy) {
 			return cli.PrefixError("policy "+d.Policy.Name, err)
 		}
-		warnAboutRenamedLimits(a.Stderr, "policy "+d.Policy.Name, before[i].Limits, d.Policy.Limits)
-		if resetsBuckets(&before[i], &d.Policy) {
-			resets = append(resets, d.Policy.Name)
-		}
 	}
-	if len(resets) > 0 {
-		what := "This adds or removes a pool, so all buckets in these policies will start full again: " + strings.Join(resets, ", ")
-		if err := a.Confirm(&o.confirmation, what); err != nil {
-			return err
-		}
+	if err := confirmEdits(a, &o.confirmation, before, after); err != nil {
+		return err
 	}
 
 	var putErr error // the policies applied before it are still printed
@@ -102,43 +95,29 @@ func runApply(cmd *cobra.Command, a *cli.App, o *applyOptions) error {
 	}))
 }
 
+// confirmEdits warns about renamed limits, and asks before all buckets of a policy start full again.
+// after[i] is about to replace before[i].
+func confirmEdits(a *cli.App, confirmation *cli.Confirmation, before, after []api.Policy) error {
+	var resets []string
+	for i, p := range after {
+		warnAboutRenamedLimits(a.Stderr, "policy "+p.Name, before[i].Limits, p.Limits)
+		if resetsBuckets(&before[i], &p) {
+			resets = append(resets, p.Name)
+		}
+	}
+	if len(resets) == 0 {
+		return nil
+	}
+	return a.Confirm(confirmation,
+		"This adds or removes a pool, so all buckets in these policies will start full again: "+strings.Join(resets, ", "))
+}
+
 // resetsBuckets reports whether an edit adds or removes a pool. old has no limits if the policy is new.
 func resetsBuckets(old, new *api.Policy) bool {
 	if old == nil || new == nil || old.Limits == nil {
 		return false
 	}
 	return (old.Pool == nil) != (new.Pool == nil) || resetsBuckets(policy.Anonymous(old), policy.Anonymous(new))
-}
-
-func newRevert(a *cli.App) *cobra.Command {
-	var revision uint64
-	var o cli.EditOptions
-	cmd := &cobra.Command{
-		Use:   "revert NAME REVISION",
-		Short: "Restore an earlier revision of a policy",
-		Long: `Restore a policy as it was at an earlier revision, which 'policy history' lists. This creates a new
-revision and doesn't change overrides.`,
-		SuggestFor:  []string{"restore", "rollback", "undo"},
-		Example:     `  rlstore policy revert api 12`,
-		Annotations: cli.Needs(api.RoleWrite),
-		Args:        cli.ArgsBetween(2, 2),
-		PreRunE: func(_ *cobra.Command, args []string) (err error) {
-			revision, err = strconv.ParseUint(args[1], 10, 63)
-			if err != nil || revision == 0 {
-				return cli.Usagef("invalid REVISION %q; use a number from 'policy history'", args[1])
-			}
-			return nil
-		},
-		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
-			p, err := c.Revert(ctx, args[0], revision, o.Options()...)
-			if err != nil {
-				return err
-			}
-			return a.Print(p, func(w io.Writer) { writePolicies(w, []api.Policy{p}) })
-		}),
-	}
-	o.Register(cmd)
-	return cmd
 }
 
 // readBeforeEdit returns a policy that a command is about to change.

@@ -1,0 +1,72 @@
+package policycmd
+
+import (
+	"context"
+	"io"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+)
+
+func newRevert(a *cli.App) *cobra.Command {
+	var revision uint64
+	var o cli.EditOptions
+	var confirmation cli.Confirmation
+	cmd := &cobra.Command{
+		Use:   "revert NAME REVISION",
+		Short: "Restore an earlier revision of a policy",
+		Long: `Restore a policy as it was at an earlier revision, which 'policy history' lists. This creates a new
+revision and doesn't change overrides.
+
+If this adds or removes the policy's pool, its buckets start full again, so the command asks first.`,
+		SuggestFor:  []string{"restore", "rollback", "undo"},
+		Example:     `  rlstore policy revert api 12`,
+		Annotations: cli.Needs(api.RoleWrite),
+		Args:        cli.ArgsBetween(2, 2),
+		PreRunE: func(_ *cobra.Command, args []string) (err error) {
+			revision, err = strconv.ParseUint(args[1], 10, 63)
+			if err != nil || revision == 0 {
+				return cli.Usagef("invalid REVISION %q; use a number from 'policy history'", args[1])
+			}
+			return nil
+		},
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
+			if err := confirmRevert(ctx, a, c, &confirmation, args[0], revision); err != nil {
+				return err
+			}
+			p, err := c.Revert(ctx, args[0], revision, o.Options()...)
+			if err != nil {
+				return err
+			}
+			return a.Print(p, func(w io.Writer) { writePolicies(w, []api.Policy{p}) })
+		}),
+	}
+	o.Register(cmd)
+	confirmation.Register(cmd)
+	return cmd
+}
+
+// confirmRevert calls confirmEdits for the edit that a revert would make.
+func confirmRevert(ctx context.Context, a *cli.App, c *client.Client, confirmation *cli.Confirmation,
+	name string, revision uint64) error {
+	current, err := readBeforeEdit(ctx, c, name)
+	if err != nil {
+		return err
+	}
+	history, err := c.Revisions(ctx, name)
+	if err != nil {
+		return err
+	}
+	found := false
+	for _, r := range history.Revisions {
+		found = found || r.Revision == revision
+		if found && r.Document != nil { // a change of overrides has no document, so use the one before it
+			return confirmEdits(a, confirmation, []api.Policy{current}, []api.Policy{*r.Document})
+		}
+	}
+	return nil // the server rejects the revert, and says why
+}
