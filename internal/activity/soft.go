@@ -23,10 +23,10 @@ type softMetrics struct {
 }
 
 type softPolicy struct {
-	set         *policy.Set              // the newest limits
 	instances   map[uint64]time.Duration // when each process last synced
 	overshoot   int64                    // the highest in the last minute, in tokens
 	overshootAt time.Duration
+	set         *policy.Set // the limits of the key with that overshoot; they may be an override's
 }
 
 const (
@@ -54,16 +54,15 @@ func (s *softMetrics) observe(now time.Duration, b *wire.Batch, sets []*policy.S
 			if s.policies == nil {
 				s.policies = map[string]*softPolicy{}
 			}
-			p = &softPolicy{instances: map[uint64]time.Duration{}}
+			p = &softPolicy{set: set, instances: map[uint64]time.Duration{}}
 			s.policies[strings.Clone(set.Policy)] = p
 		}
-		p.set = set
 		if _, known := p.instances[res.Op.Instance]; known || len(p.instances) < maxInstances {
 			p.instances[res.Op.Instance] = now
 		}
 		for i, v := range res.Limits {
 			if d := debt(&res.LimitSet.Limits[i], v); d >= p.overshoot || now-p.overshootAt > softRetention {
-				p.overshoot, p.overshootAt = d, now
+				p.overshoot, p.overshootAt, p.set = d, now, set
 			}
 		}
 	}

@@ -52,6 +52,28 @@ func TestSoftMetricsCoverTheLastMinute(t *testing.T) {
 	}
 }
 
+func TestSoftBoundBelongsToTheKeyWithTheLargestOvershoot(t *testing.T) {
+	var s softMetrics
+	sync := func(instance uint64, rate string, retry time.Duration) {
+		p, errs := policy.Parse([]byte("{limits: [{rate: "+rate+", per: 1s}], mode: soft, sync_interval: 500ms}"), "s")
+		if errs != nil {
+			t.Fatal(errs)
+		}
+		set := policy.Resolve(&p)
+		var b wire.Batch
+		b.Ref("s")
+		b.Add(wire.Op{Kind: wire.Sync, Cost: 1, Key: "k" + rate, Instance: instance})
+		reply := wire.AppendResult(wire.BeginReply(nil, 1, api.Commit{}),
+			&wire.Result{Status: wire.StatusState, Limits: []wire.LimitValues{{RetryAfterUS: uint64(retry.Microseconds())}}})
+		s.observe(time.Second, &b, []*policy.Set{set}, wire.FinishReply(reply, 0, [][]byte{set.Encoded}))
+	}
+	sync(1, "1000", 501*time.Millisecond) // a key with an override, 500 below zero
+	sync(2, "10", 0)
+	if got, want := s.values(time.Second)["s"], (softValues{instances: 2, bound: 2000, overshoot: 500}); got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
 func TestDebtOfWindowsCountsWholeWindows(t *testing.T) {
 	l := wire.Limit{Algorithm: wire.FixedWindow, Rate: 7, PerNS: int64(time.Minute), Burst: 7}
 	for wait, want := range map[time.Duration]int64{0: 0, time.Second: 0, time.Minute: 0, 61 * time.Second: 7, 3 * time.Minute: 14} {
