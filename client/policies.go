@@ -114,12 +114,14 @@ func (req *jsonRequest) setCondition(revision uint64, mustBeNew bool) {
 	req.Header.Del("If-Match")
 	req.Header.Del("If-None-Match")
 	if revision != 0 {
-		req.Header.Set("If-Match", fmt.Sprintf(`"%d"`, revision))
+		req.Header.Set("If-Match", etag(revision))
 	}
 	if mustBeNew {
 		req.Header.Set("If-None-Match", "*")
 	}
 }
+
+func etag(revision uint64) string { return fmt.Sprintf(`"%d"`, revision) }
 
 // policyRequest returns a request for a policy, or for a path below it.
 func policyRequest(method, name, part string, opts ...PolicyOption) *jsonRequest {
@@ -179,8 +181,9 @@ func (c *Client) DeleteOverride(ctx context.Context, policy, key string, opts ..
 type PolicyOption func(*jsonRequest)
 
 // IfMatch makes a change fail with [ErrRevisionConflict] unless the policy is at this revision.
+// No policy is at revision 0.
 func IfMatch(revision uint64) PolicyOption {
-	return func(req *jsonRequest) { req.setCondition(revision, false) }
+	return func(req *jsonRequest) { req.Header.Set("If-Match", etag(revision)) }
 }
 
 // Author records who made the change in the policy's history.

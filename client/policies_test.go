@@ -56,6 +56,14 @@ func TestPoliciesCanBeCreatedEditedAndDeleted(t *testing.T) {
 	}
 }
 
+func TestIfMatchZeroMatchesNoPolicy(t *testing.T) {
+	c := rltest.New(t, apiPolicy).Client()
+	for _, name := range []string{"api", "new"} {
+		_, err := c.PutPolicyYAML(t.Context(), name, []byte("limits: [{rate: 1, per: 1h}]"), client.IfMatch(0))
+		expectError(t, name, err, client.ErrRevisionConflict)
+	}
+}
+
 func TestInvalidPolicyNamesAreRejected(t *testing.T) {
 	c := rltest.New(t, "").Client()
 	for _, name := range []string{"", "/", "a/", "../cluster", "a/b/c", "a/overrides", "a/revisions", "a/revert"} {
