@@ -104,7 +104,8 @@ func (r *Recorder) Answered(caller api.Caller, b *wire.Batch, encoded []byte) {
 	}
 	now := time.Now()
 	for i, c := range bySet {
-		name := displayName(reply.Sets[i].Policy)
+		// The name points into the reply, and a new series keeps its labels without copying them.
+		name := strings.Clone(displayName(reply.Sets[i].Policy))
 		sum := api.Counts{Denied: c.denied()}
 		for result, n := range c {
 			sum.Takes += uint64(n)
