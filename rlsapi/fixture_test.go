@@ -40,6 +40,7 @@ type fixture struct {
 	env  vars
 	dir  string
 	conn *grpc.ClientConn
+	stop func() // like a signal
 }
 
 const policies = `
@@ -70,7 +71,9 @@ func start(t *testing.T, descriptors string, env vars) *fixture {
 	s, err := ReadSettings(func(name string) string { return f.env[name] }, log)
 	testutil.Must(t, err)
 	ended := make(chan error)
-	go func() { ended <- Run(t.Context(), s, f.Client(client.WithTimeout(time.Minute)).Adapter()) }()
+	ctx, stop := context.WithCancel(t.Context())
+	f.stop = stop
+	go func() { ended <- Run(ctx, s, f.Client(client.WithTimeout(time.Minute)).Adapter()) }()
 	t.Cleanup(func() { testutil.Must(t, <-ended); log.Close() })
 	f.dial(s.grpcAddr, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if env["CONFIG_TYPE"] == "" {

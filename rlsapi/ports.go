@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"sync"
 	"time"
 
 	rls "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
@@ -52,12 +53,16 @@ func (s *service) serve(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
 	defer cancel()
 	context.AfterFunc(ctx, rpc.Stop)
-	rpc.GracefulStop()
+	var stopping sync.WaitGroup // all ports at once, so that none uses up the time of the others
+	stopping.Go(rpc.GracefulStop)
 	for _, server := range web {
-		if server.Shutdown(ctx) != nil {
-			server.Close()
-		}
+		stopping.Go(func() {
+			if server.Shutdown(ctx) != nil {
+				server.Close()
+			}
+		})
 	}
+	stopping.Wait()
 	return err
 }
 
