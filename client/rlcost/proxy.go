@@ -39,24 +39,41 @@ func newDenied(s client.State) *Denied {
 	return d
 }
 
-// Handler returns an [http.Handler] that passes requests to upstream and charges them. It answers denials with
-// 429. Replace its ErrorHandler to send other responses.
+// priceError is an error of [Transport.Price].
+type priceError struct{ error }
+
+func (e priceError) Unwrap() error { return e.error }
+
+// Handler returns an [http.Handler] that passes requests to upstream and charges them. It answers with 429 after
+// a denial, 400 if Price rejects the request or no limit can ever allow it, 503 if the store is unavailable, and 502
+// after any other error. Replace its ErrorHandler to send other responses.
 func (t *Transport) Handler(upstream *url.URL) *httputil.ReverseProxy {
 	return &httputil.ReverseProxy{
-		Transport: t,
-		Rewrite:   func(r *httputil.ProxyRequest) { r.SetURL(upstream) },
-		ErrorHandler: func(w http.ResponseWriter, r *http.Request, err error) {
-			if d, ok := errors.AsType[*Denied](err); ok {
-				w.Header().Set("Retry-After", middleware.Seconds(d.RetryAfter))
-				http.Error(w, d.Error(), http.StatusTooManyRequests)
-			} else if errors.Is(err, client.ErrCostExceedsBurst) {
-				http.Error(w, "the request costs more than a limit can ever allow", http.StatusBadRequest)
-			} else {
-				if r.Context().Err() == nil {
-					cmp.Or(t.Log, slog.Default()).Error("could not forward a request", "error", err)
-				}
-				w.WriteHeader(http.StatusBadGateway)
-			}
-		},
+		Transport:    t,
+		Rewrite:      func(r *httputil.ProxyRequest) { r.SetURL(upstream) },
+		ErrorHandler: t.respondError,
+	}
+}
+
+func (t *Transport) respondError(w http.ResponseWriter, r *http.Request, err error) {
+	switch d, isDenied := errors.AsType[*Denied](err); {
+	case isDenied:
+		w.Header().Set("Retry-After", middleware.Seconds(d.RetryAfter))
+		http.Error(w, d.Error(), http.StatusTooManyRequests)
+		return
+	case errors.Is(err, client.ErrCostExceedsBurst):
+		http.Error(w, "the request costs more than a limit can ever allow", http.StatusBadRequest)
+		return
+	case middleware.IsUndecided(err):
+		w.Header().Set("Retry-After", "1")
+		http.Error(w, "rate limiting is unavailable; retry later", http.StatusServiceUnavailable)
+	case errors.As(err, new(priceError)): // its text may not be meant for the caller
+		http.Error(w, "the request was rejected", http.StatusBadRequest)
+		return
+	default:
+		w.WriteHeader(http.StatusBadGateway)
+	}
+	if r.Context().Err() == nil {
+		cmp.Or(t.Log, slog.Default()).Error("could not forward a request", "error", err)
 	}
 }

@@ -81,7 +81,7 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 
 func (t *Transport) reserve(r *http.Request) (c Charge, reservation *client.Reservation, err error) {
 	if c, err = t.Price(r); err != nil {
-		return c, nil, err
+		return c, nil, priceError{err}
 	}
 	if len(c.Estimate) == 0 || c.Relay == nil {
 		return c, nil, errors.New("rlcost: a Charge needs Estimate and Relay")

@@ -108,6 +108,30 @@ func TestTheHandlerDeniesRequestsWithoutAFreeSlot(t *testing.T) {
 	}
 }
 
+func TestTheHandlerBlamesTheCallerIfPriceRejectsARequest(t *testing.T) {
+	transport, _ := newTransport(t, nil)
+	rejection := errors.New("unknown model")
+	transport.Price = func(*http.Request) (Charge, error) { return Charge{}, rejection }
+	if status, retryAfter := serve(transport); status != 400 || retryAfter != "" {
+		t.Errorf("got %d, Retry-After %q; want 400", status, retryAfter)
+	}
+	if _, err := transport.RoundTrip(httptest.NewRequest("GET", "/", nil)); !errors.Is(err, rejection) {
+		t.Errorf("RoundTrip: got %v, want the error of Price", err)
+	}
+}
+
+func TestTheHandlerAsksForARetryWhileTheStoreIsUnavailable(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		transport, _ := newTransport(t, nil)
+		store := rltest.New(t, "")
+		store.SetOutage(rltest.NoLeader)
+		transport.Client = store.Client()
+		if status, retryAfter := serve(transport); status != 503 || retryAfter != "1" {
+			t.Errorf("got %d, Retry-After %q; want 503 and 1", status, retryAfter)
+		}
+	})
+}
+
 func TestTheHandlerSendsAnErrorAfterADeadline(t *testing.T) {
 	transport, _ := newTransport(t, nil)
 	defer transport.Wait()
