@@ -15,6 +15,7 @@ type State struct {
 	Policy     string // "api", or "api:anonymous" with [Anonymous]; empty with inline limits
 	Key        string
 	LimitName  string
+	Unit       string        // what a token stands for; usually empty
 	Limit      int64         // the burst
 	Remaining  int64         // whole tokens left
 	RetryAfter time.Duration // the same take succeeds after this time if nobody else takes tokens; 0 if it succeeds now
@@ -114,7 +115,7 @@ func (cl *storeCall) receive(it *sender.Item, set *wire.LimitSet, r *wire.Result
 // fill sets all fields of s that describe the policy's limits and mode.
 func (s *State) fill(set *wire.LimitSet, r *wire.Result, peek bool) {
 	tightest := limitState(&set.Limits[r.BindingIndex], r.Limits[r.BindingIndex])
-	s.LimitName, s.Limit, s.Remaining = tightest.Name, tightest.Limit, tightest.Remaining
+	s.LimitName, s.Unit, s.Limit, s.Remaining = tightest.Name, tightest.Unit, tightest.Limit, tightest.Remaining
 	s.RetryAfter, s.ResetAfter, s.Window = tightest.RetryAfter, tightest.ResetAfter, tightest.Window
 	s.Mode, s.Source = set.ModeName(), api.SourceStore
 	if set.Source == wire.FromOverflow {

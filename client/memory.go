@@ -41,8 +41,8 @@ func (d *Decision) setFromMemory(it *sender.Item, local *membucket.Decision) boo
 	set, limits := local.State.Set, local.State.Derived.([]LimitState)
 	tightest := &limits[local.Binding]
 	d.Allowed, d.Policy, d.Key, d.Cost = local.Verdict == membucket.Allowed, it.Policy, it.Key, it.Cost
-	d.LimitName, d.Limit, d.Window, d.Remaining = tightest.Name, tightest.Limit, tightest.Window, local.Remaining
-	d.RetryAfter, d.ResetAfter, d.Wait = local.RetryAfter, local.ResetAfter, local.Delay
+	d.LimitName, d.Unit, d.Limit, d.Window = tightest.Name, tightest.Unit, tightest.Limit, tightest.Window
+	d.Remaining, d.RetryAfter, d.ResetAfter, d.Wait = local.Remaining, local.RetryAfter, local.ResetAfter, local.Delay
 	d.Mode, d.PolicyRevision = set.ModeName(), set.Revision
 	switch local.Source {
 	case wire.FromLease:

@@ -29,11 +29,11 @@ func apiState(s client.State) api.State {
 
 // writeState describes a bucket in one line, such as "allowed  199 of 200 left, full in 10ms".
 // If there are several limits, each gets another line. With verbose, it adds the policy's revision
-// and the log entry.
-func writeState(w io.Writer, verdict string, s api.State, verbose bool) {
+// and the log entry. unit is that of the tightest limit.
+func writeState(w io.Writer, verdict string, s api.State, unit string, verbose bool) {
 	fmt.Fprint(w, verdict)
 	if s.Limit > 0 { // 0 if on_unavailable is open: nothing was counted
-		fmt.Fprintf(w, "  %s", levelText(bindingUnit(s), s.Remaining, s.Limit, s.RetryAfterMS, s.ResetAfterMS))
+		fmt.Fprintf(w, "  %s", levelText(unit, s.Remaining, s.Limit, s.RetryAfterMS, s.ResetAfterMS))
 	}
 	if verbose {
 		fmt.Fprintf(w, " (policy %s, revision %d", s.Policy, s.PolicyRevision)
@@ -49,16 +49,6 @@ func writeState(w io.Writer, verdict string, s api.State, verbose bool) {
 	for _, l := range s.Limits {
 		cli.WriteRow(w, "  "+l.Name, levelText(l.Unit, l.Remaining, l.Limit, l.RetryAfterMS, l.ResetAfterMS))
 	}
-}
-
-// bindingUnit returns the unit of the limit that s summarizes, or "" if s lists no limits.
-func bindingUnit(s api.State) string {
-	for _, l := range s.Limits {
-		if l.Limit == s.Limit && l.Remaining == s.Remaining {
-			return l.Unit
-		}
-	}
-	return ""
 }
 
 // levelText says how full a bucket is, such as "0 of 5 left, retry in 1s, full in 5s".

@@ -16,7 +16,7 @@ func TestAStateShowsOnlyWhatIsKnown(t *testing.T) {
 		"allowed (policy p, revision 7)\n": {Policy: "p", PolicyRevision: 7}, // allowed by on_unavailable
 	} {
 		var out strings.Builder
-		writeState(&out, "allowed", s, true)
+		writeState(&out, "allowed", s, "", true)
 		if out.String() != want {
 			t.Errorf("got  %swant %s", out.String(), want)
 		}

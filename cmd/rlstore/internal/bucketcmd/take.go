@@ -77,7 +77,7 @@ func runTake(ctx context.Context, a *cli.App, c *client.Client, o *bucketOptions
 		Allowed: d.Allowed, State: apiState(d.State),
 		WaitMS: api.Millis(d.Wait), Shadowed: d.Shadowed, Duplicate: d.Duplicate,
 	}
-	err = a.Print(answer, func(w io.Writer) { writeState(w, verdictText(&answer), answer.State, o.verbose) })
+	err = a.Print(answer, func(w io.Writer) { writeState(w, verdictText(&answer), answer.State, d.Unit, o.verbose) })
 	if err != nil {
 		return fmt.Errorf("the take was decided, but the result could not be printed: %w", err)
 	}
