@@ -21,21 +21,23 @@ var jsonSeeds = []string{
 	`{"policy":"api","key":"k","cost":1,"request_id":"a","max_wait_ms":0}`,
 	`{"atomic":true,"requests":[{"policy":"api","key":"{a}b"},{"policy":"two","key":"{a}c","cost":3}]}`,
 	`{"limits":[{"name":"b","rate":1,"per":"1s"}],"key":"\ud83d\ude00"}`,
+	`{"key":"vip:*","limits":[{"rate":1,"per":"1s"}],"ttl":"1h"}`, `{"name":"ci","role":"take"}`, `{"revision":2}`, `{}`,
 	`{"policy":null}`, `[[[[`, `{"key":"\ud800`, `{"a":{"b":[1,2.5e3,true,null,"x"]}}`, "", `"`, `{"":1}`,
 	"{\"k\\u0065y\": \"k\" , \"limits\" : [ -0 , {\"\\u00e9\":[ ]} ]\r\n}",
 }
 
 func FuzzJSONBodies(f *testing.F) {
 	node := newTestNode(f)
-	targets := []string{
-		"/v1/take", "/v1/take/batch", "/v1/peek", "/v1/peek?consistency=stale", "/v1/refund", "/v1/reset",
-		"/v1/take?deny_status=429",
+	targets := append(routesWithBodies(),
+		Route{Method: "POST", Path: "/v1/peek?consistency=stale"}, Route{Method: "POST", Path: "/v1/take?deny_status=429"})
+	for i := range targets {
+		for _, s := range jsonSeeds {
+			f.Add(uint8(i), []byte(s))
+		}
 	}
-	for i, s := range jsonSeeds {
-		f.Add(uint8(i), []byte(s))
-	}
-	f.Fuzz(func(t *testing.T, path uint8, body []byte) {
-		node.checkResponse(t, "POST", targets[int(path)%len(targets)], body, jsonType)
+	f.Fuzz(func(t *testing.T, i uint8, body []byte) {
+		target := targets[int(i)%len(targets)]
+		node.checkResponse(t, target.Method, target.Path, body, jsonType)
 	})
 }
 

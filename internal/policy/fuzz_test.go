@@ -44,6 +44,37 @@ func FuzzParseAll(f *testing.F) {
 	})
 }
 
+func FuzzParseOverride(f *testing.F) {
+	f.Add([]byte("key: vip:*\nlimits: [{rate: 5, per: 1m}]\nreason: they pay\nttl: 720h\n"))
+	f.Add([]byte(`{"key":"a","limits":[{"algorithm":"concurrency","max":5}],"revision":4}`))
+	f.Add([]byte("key: &a [*a]\n---\nkey: '*a*'\n"))
+	f.Fuzz(func(t *testing.T, doc []byte) {
+		o, errs := ParseOverride(doc)
+		checkErrors(t, errs, doc)
+		if len(errs) == 0 && (api.CheckKey(o.Key) != nil || len(o.Limits) == 0 || SupportedOverride(&o) != nil) {
+			t.Errorf("accepted as %+v", o)
+		}
+	})
+}
+
+func FuzzParseExternal(f *testing.F) {
+	f.Add(wire.External(wire.RedisPolicy, wire.Limit{Rate: 3, PerNS: 1e9, Burst: 3}))
+	f.Add(wire.External(wire.EnvoyPolicy, wire.Limit{Algorithm: wire.FixedWindow, Rate: 5, PerNS: 7 * int64(day), Burst: 5}))
+	f.Add(wire.RedisPolicy + " 9 -1 0x10")
+	f.Fuzz(func(t *testing.T, name string) {
+		if !wire.IsExternal(name) {
+			return
+		}
+		set, err := ParseExternal(name)
+		if err != nil {
+			return
+		}
+		if _, rest, err := wire.CutLimitSet(set.Encoded); err != nil || len(rest) != 0 {
+			t.Errorf("accepted as %+v, which a shard can't decode: %v", set.LimitSet, err)
+		}
+	})
+}
+
 func FuzzParseInline(f *testing.F) {
 	f.Add([]byte(`[{"name":"b","rate":1,"per":"1s"}]`))
 	f.Add([]byte(`[{"rate":100,"per":"1m0s","burst":200},{"algorithm":"token_bucket","rate":5,"per":"24h"}]`))

@@ -1,6 +1,7 @@
 package group
 
 import (
+	"bytes"
 	"reflect"
 	"testing"
 
@@ -26,4 +27,14 @@ func TestAForwardedBatchThatIsCutOffIsRefused(t *testing.T) {
 			t.Errorf("%q was read as %+v", encoded, f)
 		}
 	}
+}
+
+func FuzzDecodeForwarded(f *testing.F) {
+	f.Add([]byte("\x03\x00\x00\x00batch"))
+	f.Add([]byte("\x03\x00\x00\x00\x00\x05tracebatch"))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		if got, ok := decodeForwarded(b); ok && !bytes.HasSuffix(b, append([]byte(got.TraceParents), got.Batch...)) {
+			t.Errorf("%q was read as %+v", b, got)
+		}
+	})
 }
