@@ -69,6 +69,11 @@ func withFake(t *testing.T, test func(*testing.T, *fake)) {
 	synctest.Test(t, func(t *testing.T) { test(t, newFake(t)) })
 }
 
+// runWithFake is like withFake, for one case of a table.
+func runWithFake(t *testing.T, name string, test func(*testing.T, *fake)) {
+	t.Run(name, func(t *testing.T) { withFake(t, test) })
+}
+
 // client returns a client of all nodes.
 func (f *fake) client(opts ...client.Option) *client.Client {
 	return newClient(f.t, f.urls[:], slices.Insert(opts, 0, withTransport(f))...)

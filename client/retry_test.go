@@ -30,11 +30,11 @@ func TestRetriedTakeIsChargedOnce(t *testing.T) {
 		faults[string(code)] = refusal(code, 0)
 	}
 	for name, ft := range faults {
-		withFake(t, func(t *testing.T, f *fake) {
+		runWithFake(t, name, func(t *testing.T, f *fake) {
 			f.next(ft, ft, ft)
 			expectAllowed(t, f.client(), "k")
-			testutil.Equal(t, name+": attempts", len(f.batches()), 4)
-			testutil.Equal(t, name+": charged", f.spent("k"), 1)
+			testutil.Equal(t, "attempts", len(f.batches()), 4)
+			testutil.Equal(t, "charged", f.spent("k"), 1)
 		})
 	}
 }

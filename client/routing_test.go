@@ -103,14 +103,20 @@ func TestTakesFollowSlotMapChanges(t *testing.T) {
 }
 
 func TestMovedBatchIsSentAgainUnlessItsOutcomeIsUnknown(t *testing.T) {
-	for first, want := range map[fault][]error{refusal(api.NotLeader, 0): nil, {loseReply: true}: {client.ErrOutcomeUnknown}} {
-		withFake(t, func(t *testing.T, f *fake) {
+	for name, tc := range map[string]struct {
+		first fault
+		want  []error
+	}{
+		"refused":    {refusal(api.NotLeader, 0), nil},
+		"lost reply": {fault{loseReply: true}, []error{client.ErrOutcomeUnknown}},
+	} {
+		runWithFake(t, name, func(t *testing.T, f *fake) {
 			f.slots = oldSlots
 			f.inject(func(int, *wire.Batch) fault {
 				f.slots, f.fault = storeSlots, nil
-				return first
+				return tc.first
 			})
-			expectError(t, "take", takeWithin(time.Minute, f.client(), "k"), want...)
+			expectError(t, "take", takeWithin(time.Minute, f.client(), "k"), tc.want...)
 			testutil.Equal(t, "charged", f.spent("k"), 1)
 		})
 	}

@@ -192,8 +192,10 @@ func TestAFailureRuleThatArrivesAfterTheTimeoutEndsTheWait(t *testing.T) {
 }
 
 func TestFailureRulesDoNotApplyToACallerOverItsQuota(t *testing.T) {
-	for _, overQuota := range []fault{refusal(api.TooManyRequests, time.Second), {refuseItems: api.TooManyRequests}} {
-		withFake(t, func(t *testing.T, f *fake) {
+	for name, overQuota := range map[string]fault{
+		"batch": refusal(api.TooManyRequests, time.Second), "item": {refuseItems: api.TooManyRequests},
+	} {
+		runWithFake(t, name, func(t *testing.T, f *fake) {
 			c := f.client(client.WithUnavailable(client.Open))
 			f.always(overQuota)
 			for range 10 { // long enough for the breaker to open
