@@ -27,9 +27,6 @@ func NewPeek(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if s.Source == api.SourceLocal { // this process's own bucket, which is always full
-				return client.ErrUnavailable
-			}
 			o.mentionAnonymousBucket(ctx, a, c)
 			answer := api.PeekResponse{State: apiState(s)}
 			return a.Print(answer, func(w io.Writer) { writeState(w, o.key, answer.State, s.Unit, o.verbose) })
