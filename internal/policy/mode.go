@@ -1,16 +1,12 @@
 package policy
 
 import (
-	"math"
-	"math/bits"
 	"slices"
 	"time"
 
 	"go.yaml.in/yaml/v3"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/util/tokenmath"
-	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Bounds of fields that belong to a mode or to on_unavailable.
@@ -111,31 +107,4 @@ func (c *checker) checkApplies(n *yaml.Node, path string, ok bool, to string) bo
 		c.errorf(n, path, "%s only works with %s; remove it", path, to)
 	}
 	return ok
-}
-
-// SoftBound returns how far this many instances can exceed a soft limit in any interval, in tokens.
-// An instance learns of the others' spending within two syncs. Until then, all instances but one may
-// overspend by the burst and, for a token bucket, by the refill. The result is capped at [math.MaxInt64].
-func SoftBound(l *wire.Limit, syncInterval time.Duration, instances int) int64 {
-	each := uint64(l.Burst)
-	if l.Algorithm == wire.TokenBucket {
-		per := uint64(l.PerNS)
-		tokens, _ := tokenmath.Inflow(uint64(l.Rate), per, 2*uint64(syncInterval), per-1) // rounded up
-		each += min(tokens, math.MaxInt64-api.MaxCost)
-	}
-	high, low := bits.Mul64(each, uint64(max(0, instances-1)))
-	if high != 0 || low > math.MaxInt64 {
-		return math.MaxInt64
-	}
-	return int64(low)
-}
-
-// Milder returns the milder of two enforcements. Unknown values count as [api.EnforcementEnforce].
-func Milder(a, b string) string {
-	for _, e := range []string{api.EnforcementOff, api.EnforcementShadow} {
-		if a == e || b == e {
-			return e
-		}
-	}
-	return api.EnforcementEnforce
 }

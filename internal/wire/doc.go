@@ -1,7 +1,7 @@
 // Package wire defines the binary form in which operations travel: from the Go client to a node, between nodes,
 // and into the log. Their results come back in it, too. See docs/decisions/0001.
 //
-//   - batch.go, op.go, hold.go: a batch and its operations.
+//   - batch.go, op.go, costs.go, hold.go: a batch and its operations.
 //   - reply.go: their results.
 //   - limitset.go, limitset_encoding.go: the limits that an operation was decided with.
 //   - external.go: the limits of Envoy rules and Redis commands, which are encoded in a policy name.

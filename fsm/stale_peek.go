@@ -1,0 +1,57 @@
+package fsm
+
+import (
+	"cmp"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// StalePeek answers a peek without the log. The answer is as of the last entry that this
+// replica has applied. ps is the caller's version of the limits. StalePeek may be called from any
+// goroutine, and returns a reply with one result. It ignores op.Cost and reports the wait for one token.
+func (m *Machine) StalePeek(op wire.Op, ps *policy.Set) []byte {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	var res result
+	var sets [][]byte
+	switch e := m.peek(&operation{Op: op}, ps, &res); {
+	case e.failed():
+		res.Result = e.result()
+	case res.overflow:
+		sets = [][]byte{res.set.overflowVariant().inReply}
+	default:
+		sets = [][]byte{res.set.inReply}
+	}
+	// Don't use a replyWriter: it modifies the sets, and we only hold the read lock.
+	reply := wire.BeginReply(nil, 1, m.commit(0))
+	reply = wire.AppendResult(reply, &res.Result)
+	return wire.FinishReply(reply, 0, sets)
+}
+
+// peek must not write to m, not even to its buffers, because it runs under the read lock.
+func (m *Machine) peek(op *operation, ps *policy.Set, res *result) opError {
+	s, err := newSet(string(ps.Encoded))
+	switch {
+	case err != nil:
+		return opError{api.InvalidRequest, err.Error()}
+	case op.Kind != wire.Peek:
+		return opError{api.InvalidRequest, "a " + op.Kind.String() + " needs the log"}
+	}
+	s.usage = cmp.Or(m.sets.usage[s.account()], &usage{})
+	op.locate(s)
+	if e := cmp.Or(m.checkOp(op), s.err); e.failed() {
+		return e
+	}
+	var b bucket
+	m.viewBucket(&b, s, op.Key, op.bucketHash)
+	if m.overflows(&b) {
+		key := s.overflowKey(op.keyHash)
+		m.viewBucket(&b, s, key, s.hashOf(key))
+		res.overflow = true
+	}
+	res.Status, res.set = wire.StatusState, b.set
+	b.describe(res, 1)
+	return opError{}
+}

@@ -1,0 +1,58 @@
+package limiter
+
+import (
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/breaker"
+	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// attachOverridden appends a policy's own limits to a reply that has an override's limits. The Go client needs them
+// to come last: in an outage, it uses the last limits that it saw for a policy as the default for new keys.
+func (pl *plan) attachOverridden(reply []byte) []byte {
+	if pl.batch.Session.Seq == 0 || len(pl.parts) == 0 || pl.parts[0].err != nil {
+		return reply
+	}
+	var sets [][]byte
+	for _, s := range pl.overridden {
+		if s.Mode == wire.ModeSoft || s.OnUnavailable != wire.FailClosed {
+			sets = append(sets, encodeSet(&s.LimitSet, wire.FromStore))
+		}
+	}
+	if sets == nil {
+		return reply
+	}
+	return wire.WithSets(reply, sets)
+}
+
+// maxPolicyBytes limits the size of the policies in an error. That is enough for a few hundred policies.
+const maxPolicyBytes = 16 << 10
+
+// AttachPolicies attaches a batch's policies to its error if the shard is unavailable or the batch was
+// misrouted. Clients need them to apply failure rules, and to route the keys of pools.
+func (l *Limiter) AttachPolicies(b *wire.Batch, forbidden Forbidden, err error) error {
+	if !breaker.IsOutage(err) {
+		return err
+	}
+	p := api.AsProblem(err)
+	misrouted := p.Code == api.NotLeader || p.Code == api.CrossShard
+	var encoded []byte
+	for i := range b.Policies {
+		// The client uses these limits for all keys, so overrides and hot keys don't matter here.
+		ref := &b.Policies[i]
+		s, ok := l.catalog.Policy(ref.Name)
+		if !ok && misrouted && !wire.IsExternal(ref.Name) { // the client may still route by the pool of a deleted policy
+			s, ok = policy.Unknown(ref.Name), true
+		}
+		if !ok || ref.Inline != nil || forbidden.Policies[ref.Name] != nil || len(encoded)+len(s.Encoded) > maxPolicyBytes {
+			continue
+		}
+		encoded = append(encoded, encodeSet(&s.LimitSet, wire.FromStore)...)
+	}
+	if encoded == nil {
+		return err
+	}
+	withPolicies := *p // other callers may share p
+	withPolicies.Policies = encoded
+	return &withPolicies
+}
