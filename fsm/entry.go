@@ -26,6 +26,8 @@ import (
 //	  uvarint  length in bytes of the operations, then the operations as in the binary
 //	           batch of package wire
 //
+// The size bounds next to [wire.MaxEntry] depend on this layout.
+//
 // Kind 2, own: the slots that the shard owns from now on.
 //
 //	uvarint  version of the slot map

@@ -29,13 +29,12 @@ type destination struct {
 	hasFailureRule bool // the policies' failure rules decide if the shard can't
 }
 
-// maxPartBytes is the size in bytes at which a part is full. The last operation can exceed it,
-// but with its limits it takes less than 8 KiB, so the part still fits in a log entry.
-const maxPartBytes = wire.MaxEntry - 8<<10
+// maxPartBytes is the size in bytes at which a part is full. The last operation can exceed it, and the
+// part still fits in a log entry.
+const maxPartBytes = wire.MaxEntry - wire.MaxOpBytes
 
-// setSize returns how many bytes a set needs in a log entry: its encoding, length and
-// index.
-func setSize(s *policy.Set) int { return len(s.Encoded) + 6 }
+// setSize returns how many bytes a set needs in a log entry.
+func setSize(s *policy.Set) int { return len(s.Encoded) + wire.SetOverhead }
 
 // split creates the parts for the shards. Each contains only the limits that its operations
 // need, and fits in one log entry. Most batches need a single part and stay as they are.
@@ -119,7 +118,7 @@ func (pl *plan) isUniform() bool {
 	if pl.needsRewrite || pl.smallEntries || slices.Contains(pl.sets, nil) {
 		return false
 	}
-	size := len(pl.batch.Ops) + 64 // for the entry's own fields
+	size := len(pl.batch.Ops) + wire.EntryOverhead
 	for _, s := range pl.sets {
 		size += setSize(s)
 	}

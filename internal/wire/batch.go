@@ -215,3 +215,12 @@ func decodeBatch(body []byte) (*Batch, error) {
 // entries gain nothing and delay the next one. Only atomic batches and session batches may exceed it, because
 // they can't be split.
 const MaxEntry = 256 << 10
+
+// Upper bounds in bytes, for keeping an entry within [MaxEntry] before it is encoded. They must cover the
+// layout in fsm/entry.go.
+const (
+	SetOverhead   = 6       // what a limit set adds to its encoding: its length and index
+	BatchOverhead = 56      // what a batch adds to its operations and sets
+	EntryOverhead = 64      // what an entry with a single batch adds to its operations and sets
+	MaxOpBytes    = 8 << 10 // one operation with its limit set
+)

@@ -29,10 +29,6 @@ type Proposal interface {
 }
 
 const (
-	// Upper bounds on the bytes that each proposal and each of its sets add to an entry, not counting
-	// operations and encoded limits.
-	proposalOverhead = 56
-	setOverhead      = 6
 	// maxInFlight is how many entries may be in progress. While one is written and replicated,
 	// the next one fills. With more, entries would only be smaller.
 	maxInFlight = 2
@@ -226,12 +222,12 @@ func (c *Coalescer) dequeue() []Proposal {
 	if !c.accepting || len(c.queue.waiting) == 0 || c.inFlight == maxInFlight || tooSmallToOverlap {
 		return nil
 	}
-	size := proposalOverhead // for the entry's own header
+	size := wire.BatchOverhead // for the entry's own header
 	var taken []Proposal
 	clear(c.sets)
 	for len(c.queue.waiting) > 0 {
 		p := c.queue.waiting[0].Proposal
-		size += proposalOverhead + len(p.Batch().Ops) + setOverhead*len(p.Sets())
+		size += wire.BatchOverhead + len(p.Batch().Ops) + wire.SetOverhead*len(p.Sets())
 		for _, s := range p.Sets() {
 			if !c.sets[s] { // the entry stores each set once
 				c.sets[s] = true
