@@ -28,7 +28,7 @@ import (
 //
 // The size bounds next to [wire.MaxEntry] depend on this layout.
 //
-// Kind 2, own: the slots that the shard owns from now on.
+// Kind 2, slots: the slots that the shard owns from now on.
 //
 //	uvarint  version of the slot map
 //	uvarint  number of ranges; each
@@ -42,7 +42,7 @@ import (
 //
 //	i64      time of day minus the stamp of the header, nanoseconds
 //
-// Kind 5, memory: limits the memory for the buckets of the cluster.
+// Kind 5, memory limit: limits the memory for the buckets of the cluster.
 //
 //	uvarint  bytes; 0 means no limit
 //
@@ -159,8 +159,8 @@ func EncodeClock(stamp uint64, wall int64) []byte {
 // maxMemoryLimit is the highest allowed limit on bucket memory: 1 TiB.
 const maxMemoryLimit = 1 << 40
 
-// EncodeMemoryLimit returns an entry that limits the cluster's bucket memory, in bytes. 0
-// means no limit.
+// EncodeMemoryLimit returns an entry that limits the cluster's bucket memory, in bytes.
+// 0 means no limit.
 func EncodeMemoryLimit(stamp uint64, limit int64) []byte {
 	e := header.Begin(nil, kindMemoryLimit)
 	e = binary.AppendUvarint(e, uint64(min(max(limit, 0), maxMemoryLimit)))
