@@ -100,8 +100,8 @@ func (a *atomicBatch) try(m *Machine, t *atomicTake) opError {
 		return e
 	}
 	c := a.copies.load(m, op)
-	if m.inlineIsFull(&c.bucket) {
-		return errInlineFull
+	if m.adHocIsFull(&c.bucket) {
+		return errAdHocFull
 	}
 	a.copies.joinPool(c)
 	c.describeUncharged(&t.ifDenied, op)

@@ -82,8 +82,8 @@ func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
 		m.loadOverflow(b, op)
 		res.overflow = true
 	}
-	if op.Kind.MovesTokens() && m.inlineIsFull(b) {
-		return errInlineFull
+	if op.Kind.MovesTokens() && m.adHocIsFull(b) {
+		return errAdHocFull
 	}
 	if e := m.applyOnBucket(op, b, res); e.failed() {
 		return e

@@ -96,8 +96,8 @@ func (m *Machine) freeMemory() int { return m.owned.share(m.maxMemory) - m.bucke
 
 // account returns the name under which the set's usage is counted.
 func (s *limitSet) account() string {
-	if strings.HasPrefix(s.keyspace, wire.InlinePrefix) {
-		return wire.InlinePrefix
+	if strings.HasPrefix(s.keyspace, wire.AdHocPrefix) {
+		return wire.AdHocPrefix
 	}
 	return s.keyspace
 }
@@ -105,13 +105,13 @@ func (s *limitSet) account() string {
 // bytesPerSet is roughly how much memory a set uses. It is part of the format.
 const bytesPerSet = 1 << 10
 
-var errInlineFull = opError{api.TooManyRequests,
+var errAdHocFull = opError{api.TooManyRequests,
 	"inline limits have used up their share of the bucket memory; use fewer different limits, or a policy"}
 
-// inlineIsFull reports whether b has inline limits, and there is no memory left for them.
-func (m *Machine) inlineIsFull(b *bucket) bool {
+// adHocIsFull reports whether b has inline or external limits, and there is no memory left for them.
+func (m *Machine) adHocIsFull(b *bucket) bool {
 	s := b.set
-	if m.maxMemory == 0 || s.account() != wire.InlinePrefix {
+	if m.maxMemory == 0 || s.account() != wire.AdHocPrefix {
 		return false
 	}
 	setBytes := s.usage.sets * bytesPerSet

@@ -98,7 +98,7 @@ func TestInventedLimitsForExistingKeysStayWithinTheMemory(t *testing.T) {
 		b.Atomic = i%2 == 0
 		r.applyBatch(1, b, withBurst(6+i))
 	}
-	if used := r.m.Stats().CountedBytes + r.m.sets.usage[wire.InlinePrefix].sets*bytesPerSet; used > limit+bytesPerSet {
+	if used := r.m.Stats().CountedBytes + r.m.sets.usage[wire.AdHocPrefix].sets*bytesPerSet; used > limit+bytesPerSet {
 		t.Errorf("buckets and their limits use %d of %d bytes", used, limit)
 	}
 	for _, key := range []string{strconv.Itoa(keys - 1), "new"} {

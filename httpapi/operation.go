@@ -68,7 +68,7 @@ func (b *keyBody) fill(op *operation) error {
 	case b.Key == nil:
 		return api.NewProblem(api.InvalidRequest, "key is required")
 	case b.Policy != nil && wire.IsExternal(*b.Policy): // such a name contains its own limit
-		return api.NewProblem(api.InvalidRequest, "policy names that begin with %s are reserved", wire.InlinePrefix)
+		return api.NewProblem(api.InvalidRequest, "policy names that begin with %s are reserved", wire.AdHocPrefix)
 	}
 	op.Key, op.policy = *b.Key, wire.PolicyRef{Name: valueOr(b.Policy, ""), Inline: b.Limits}
 	if b.Anonymous {

@@ -219,8 +219,8 @@ func isNewDecision(res *wire.Result) bool {
 
 // displayName returns a policy's name for metrics and rankings. All inline limits share one name.
 func displayName(name string) string {
-	if strings.HasPrefix(name, wire.InlinePrefix) {
-		return policy.InlineName
+	if strings.HasPrefix(name, wire.AdHocPrefix) {
+		return policy.AdHocLabel
 	}
 	return name
 }

@@ -52,7 +52,7 @@ func inlineName(limits []api.Limit) string {
 			parts[i] = fmt.Sprintf("%s=%s:%d/%s", l.Name, l.Algorithm, l.Rate, l.Per)
 		}
 	}
-	return wire.InlinePrefix + strings.Join(parts, ",")
+	return wire.AdHocPrefix + strings.Join(parts, ",")
 }
 
 // ParseExternal returns the limits for a name that [wire.External] made.

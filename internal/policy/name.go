@@ -8,8 +8,8 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// InlineName stands for all inline and external limits in metrics and rankings.
-const InlineName = "inline"
+// AdHocLabel stands for all inline and external limits in metrics and rankings.
+const AdHocLabel = "inline"
 
 const nameRule = "use 1 to 64 characters from a-z, 0-9, '.', '_' and '-', starting with a letter or digit"
 
@@ -31,10 +31,10 @@ func CheckName(name string) error {
 	return nil
 }
 
-// checkDocumentName is like [CheckName], but also rejects [InlineName]. CheckName must accept it: it is a valid
+// checkDocumentName is like [CheckName], but also rejects [AdHocLabel]. CheckName must accept it: it is a valid
 // namespace, and the catalog checks the namespaces in its log.
 func checkDocumentName(name string) error {
-	if name == InlineName {
+	if name == AdHocLabel {
 		return api.NewProblem(api.InvalidRequest, "the name %s is reserved for limits that come with a request", name)
 	}
 	return CheckName(name)

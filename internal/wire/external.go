@@ -6,13 +6,14 @@ import (
 	"strings"
 )
 
-// InlinePrefix is the name prefix for limits that come with a request rather than from the catalog.
-const InlinePrefix = "inline:"
+// AdHocPrefix is the name prefix for ad hoc limits, which come with a request rather than from the catalog.
+// Both inline and external limits are ad hoc.
+const AdHocPrefix = "inline:"
 
 // Envoy and Redis clients define their limits outside the catalog. Their buckets use these policy names.
 const (
-	EnvoyPolicy = InlinePrefix + "envoy"
-	RedisPolicy = InlinePrefix + "redis"
+	EnvoyPolicy = AdHocPrefix + "envoy"
+	RedisPolicy = AdHocPrefix + "redis"
 )
 
 // External returns a name that stands for [EnvoyPolicy] or [RedisPolicy] with the limit l. A batch carries it

@@ -75,7 +75,7 @@ func (c *PolicyCache) clear() {
 func (c *PolicyCache) isNew(set *wire.LimitSet) bool {
 	known := c.byName[set.Policy]
 	switch {
-	case set.Policy == "" || strings.HasPrefix(set.Policy, wire.InlinePrefix):
+	case set.Policy == "" || strings.HasPrefix(set.Policy, wire.AdHocPrefix):
 		return false
 	case known == nil:
 		return true
