@@ -1,0 +1,35 @@
+package policy
+
+import (
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// External limits belong to Envoy rules and Redis commands. They are not in the catalog: a batch carries each one in
+// the name of a policy. These places know about them:
+//
+//   - wire/external.go encodes the name, for rlsapi/rules and respapi.
+//   - limiter/resolve.go calls [ParseExternal] instead of asking the catalog, and caches the result.
+//   - fsm/overflow.go counts their memory together with that of inline limits.
+//   - Metrics and rankings show them as [AdHocLabel].
+//   - client/unavailable.go doesn't ask for their failure rule, because they have no policy.
+//   - httpapi/operation.go rejects their names in JSON. That is not a security boundary: a binary batch and
+//     RL.TAKE accept the same names.
+
+// ParseExternal returns the limits for a name that [wire.External] made.
+func ParseExternal(external string) (*Set, error) {
+	name, l, err := wire.ParseExternal(external)
+	amountsOK := min(l.Rate, l.Burst) >= 1 && max(l.Rate, l.Burst) <= api.MaxCost
+	periodOK := l.PerNS >= int64(minPer) && l.PerNS <= int64(maxPer)
+	if err != nil || l.Algorithm > wire.FixedWindow || !amountsOK || !periodOK {
+		return nil, api.NewProblem(api.InvalidRequest,
+			"the rate and the burst must be 1 to %d, and the period 1 ms to 366 days", api.MaxCost)
+	}
+	l.Name = "limit"
+	set := wire.LimitSet{Policy: name, Limits: []wire.Limit{l}}
+	if l.Algorithm == wire.FixedWindow && l.PerNS > int64(day) {
+		// Envoy counts windows from 1970-01-01, four days before the Monday where our calendar starts.
+		set.Zone = []api.ZoneShift{{0, 4 * 24 * 3600}}
+	}
+	return NewSet(set), nil
+}
