@@ -70,7 +70,11 @@ global flags can also be set in the environment, such as RLSTORE_ENDPOINTS for -
 	section("Manage a cluster:", clustercmd.NewCluster(a), clustercmd.NewNode(a), backupcmd.NewSnapshot(a), backupcmd.NewRecover(a))
 	section("Control access:", accesscmd.NewToken(a), accesscmd.NewAuth(a), accesscmd.NewCert(a))
 	root.AddCommand(newVersion(a))
-	a.Install(root)
+	var settings []string
+	for _, s := range server.Settings {
+		settings = append(settings, s.Name)
+	}
+	a.Install(root, settings)
 	return root
 }
 

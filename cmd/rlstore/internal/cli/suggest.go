@@ -13,7 +13,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/rlstore/rlstore/internal/describe"
-	"github.com/rlstore/rlstore/internal/server"
 	"github.com/rlstore/rlstore/internal/util/nearest"
 )
 
@@ -103,18 +102,16 @@ func unknownFlag(cmd *cobra.Command, err *pflag.NotExistError) error {
 
 // warnAboutTypos warns about environment variables that look like misspellings of ours. It ignores other unknown
 // RLSTORE_ variables, because Kubernetes sets some for a service named rlstore.
-func (a *App) warnAboutTypos(root *cobra.Command) {
+func (a *App) warnAboutTypos(root *cobra.Command, settings []string) {
 	known := []string{"token", "config", "standalone"}
 	root.PersistentFlags().VisitAll(func(f *pflag.Flag) { known = append(known, f.Name) })
-	for _, s := range server.Settings {
-		known = append(known, s.Name)
-	}
+	known = append(known, settings...)
 	for _, v := range os.Environ() {
 		name, _, _ := strings.Cut(v, "=")
 		rest, ours := strings.CutPrefix(name, "RLSTORE_")
-		meant := server.Setting{Name: nearest.Word(strings.ReplaceAll(rest, "_", "-"), known)}
-		if ours && meant.Name != "" && meant.Env() != name {
-			fmt.Fprintf(a.Stderr, "warning: ignoring %s; did you mean %s?\n", name, meant.Env())
+		meant := nearest.Word(strings.ReplaceAll(rest, "_", "-"), known)
+		if ours && meant != "" && envName(meant) != name {
+			fmt.Fprintf(a.Stderr, "warning: ignoring %s; did you mean %s?\n", name, envName(meant))
 		}
 	}
 }
