@@ -6,11 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"sync/atomic"
 
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/rlstore/rlstore/internal/certs"
 )
 
 // serverTLS returns a configuration that reloads the certificates for each connection. That is cheap enough,
@@ -80,13 +81,9 @@ func (e *env) certPool(name string) (*x509.CertPool, error) {
 	if e.get(name) == "" {
 		return nil, nil
 	}
-	pem, err := os.ReadFile(e.get(name))
+	pool, err := certs.LoadPool(e.get(name))
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
-	}
-	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("%s: no certificate in %s", name, e.get(name))
 	}
 	return pool, nil
 }

@@ -164,3 +164,16 @@ func expiry(chains [][]*x509.Certificate) (last time.Time) {
 	}
 	return last
 }
+
+// LoadPool reads a PEM file with the CAs to trust.
+func LoadPool(path string) (*x509.CertPool, error) {
+	data, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	pool := x509.NewCertPool()
+	if !pool.AppendCertsFromPEM(data) {
+		return nil, fmt.Errorf("no certificate in %s", path)
+	}
+	return pool, nil
+}

@@ -2,9 +2,7 @@ package cli
 
 import (
 	"crypto/tls"
-	"crypto/x509"
 	"fmt"
-	"os"
 	"strings"
 	"time"
 
@@ -12,6 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/internal/certs"
 )
 
 // DefaultEndpoint is where a node with default settings listens.
@@ -121,14 +120,11 @@ func (g *globals) NewClient(nodes []string, extra ...client.Option) (*client.Cli
 func (g *globals) TLSConfig() (*tls.Config, error) {
 	conf := &tls.Config{MinVersion: tls.VersionTLS12}
 	if g.tlsCA != "" {
-		pem, err := os.ReadFile(g.tlsCA)
+		pool, err := certs.LoadPool(g.tlsCA)
 		if err != nil {
 			return nil, fmt.Errorf("--tls-ca: %w", err)
 		}
-		conf.RootCAs = x509.NewCertPool()
-		if !conf.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, fmt.Errorf("--tls-ca: no certificate in %s", g.tlsCA)
-		}
+		conf.RootCAs = pool
 	}
 	if g.tlsCert != "" {
 		cert, err := tls.LoadX509KeyPair(g.tlsCert, g.tlsKey)
