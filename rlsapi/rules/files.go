@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/rlstore/rlstore/internal/util/backoff"
 )
 
 // pollEvery is how often files are checked. Unlike inotify, polling works on all file systems.
@@ -32,23 +34,13 @@ func (f *Files) Watch(ctx context.Context, log *slog.Logger, load Loader) {
 		_ = load(f.read()) // load reports its errors
 	}
 	last := loaded
-	for sleep(ctx, pollEvery) {
+	for backoff.Sleep(ctx, pollEvery) == nil {
 		now := f.fingerprint()
 		if now != loaded && now == last { // the writer seems to be done
 			loaded = now
 			_ = load(f.read())
 		}
 		last = now
-	}
-}
-
-// sleep returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
 	}
 }
 

@@ -17,6 +17,8 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/rlstore/rlstore/internal/util/backoff"
 )
 
 // TypeURL is the type of the xDS resources.
@@ -45,7 +47,7 @@ func (x *XDS) Watch(ctx context.Context, log *slog.Logger, load Loader) {
 		}
 		x.wait = min(max(2*x.wait, x.MinWait), x.MaxWait)
 		jittered := time.Duration(float64(x.wait) * (1 - x.Jitter*rand.Float64()))
-		sleep(ctx, max(pollEvery, jittered))
+		_ = backoff.Sleep(ctx, max(pollEvery, jittered))
 	}
 }
 
@@ -77,7 +79,7 @@ func (x *XDS) follow(ctx context.Context, load Loader) error {
 		x.wait = 0
 		content, rejection := sortedResources(resp), req.ErrorDetail
 		if rejection != nil && slices.EqualFunc(content, previous, bytes.Equal) {
-			sleep(ctx, time.Second) // control planes resend a rejected version immediately
+			_ = backoff.Sleep(ctx, time.Second) // control planes resend a rejected version immediately
 		} else if err := load(decodeDocuments(resp)); err != nil {
 			rejection = status.New(codes.InvalidArgument, err.Error()).Proto()
 		} else {
