@@ -48,7 +48,8 @@ func Inline(limits ...api.Limit) TakeOption {
 }
 
 // Anonymous marks the caller as unidentified; the key may be an IP address, for example. If the policy has limits
-// for anonymous takes, those apply. Either way, [State.Policy] is "api:anonymous" instead of "api".
+// for anonymous takes, those apply. Either way, [State.Policy] is the name that the client sent: "api:anonymous"
+// instead of "api". This differs from the JSON API, which answers "api" if the policy has no such limits.
 func Anonymous() TakeOption {
 	return func(it *sender.Item) { it.Policy = api.Anonymous(it.Policy) }
 }

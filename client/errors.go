@@ -56,7 +56,7 @@ var (
 // errClientClosed is the error of calls that start after [Client.Close].
 var errClientClosed error = newError(ErrUnavailable, nil, ErrClosed)
 
-// clientError is the type of all errors of this package.
+// clientError wraps one of the errors above, together with its causes.
 type clientError struct {
 	kind        error    // one of the errors above
 	lastErr     error    // what went wrong in the last attempt, such as an [*api.Problem]; may be nil

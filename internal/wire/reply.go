@@ -120,7 +120,8 @@ type Result struct {
 // Problem returns the error of a result with [StatusError].
 func (r *Result) Problem() *api.Problem { return api.NewProblem(r.Code, "%s", r.Detail) }
 
-// Allowed reports whether a take or hold was granted. For a peek, it reports whether a take would be.
+// Allowed reports whether a take, reservation or permit was granted. For a peek, it reports whether a take
+// would be.
 func (r *Result) Allowed(set *LimitSet) bool {
 	if r.Status == StatusState {
 		return r.Limits[r.BindingIndex].RetryAfterUS == 0 || set.Enforcement != Enforce

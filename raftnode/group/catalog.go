@@ -186,7 +186,8 @@ func (c *Catalog) awaitPeer(ctx context.Context, m member.Member, index uint64) 
 // catalog for the rest of peerApplyTimeout.
 func (c *Catalog) Current() bool { return c.Age() < peerApplyTimeout }
 
-// Age returns how long ago this node's copy of the catalog was last known to be up to date.
+// Age returns how long ago this node's copy of the catalog was last known to be up to date. It also records
+// any new proof of that, so the node must call it regularly; see startTasks in package raftnode.
 func (c *Catalog) Age() time.Duration {
 	if c.cfg.Identity.Get().Removed || c.view().SlotMapVersion() == 0 {
 		return replica.Never
