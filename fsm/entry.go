@@ -73,7 +73,7 @@ type EntryWriter struct {
 	batches []byte
 	ops     int
 
-	index map[string]int // of each set in the table, by its encoding
+	index map[string]int // each set's index in the table, by its encoding
 }
 
 // Reset removes everything that was added.

@@ -11,7 +11,7 @@ import (
 // batch is a decoded batch of an entry. Its operations are still encoded.
 type batch struct {
 	wire.Batch             // without Policies; Ops aliases the entry, and has the operations that are not decoded yet
-	sets       []*limitSet // of its policies
+	sets       []*limitSet // the limits of its policies
 	decoded    int         // how many operations decodeNext has returned
 	offset     uint32      // number of its first operation in the entry
 }

@@ -116,7 +116,7 @@ func (m *Machine) adHocIsFull(b *bucket) bool {
 	}
 	setBytes := s.usage.sets * bytesPerSet
 	if !b.place.Found {
-		// Keys stop at half of the memory that policies leave. Overflow buckets may go on to three quarters.
+		// Keys stop when they use as much memory as remains free. Overflow buckets may go on to three times as much.
 		return s.usage.bytes+setBytes > 3*m.freeMemory()
 	}
 	return setBytes > m.freeMemory() && m.table.Get(b.place).LimitsID() != s.id

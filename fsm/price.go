@@ -64,8 +64,9 @@ func (p price) checkBurst(s *limitSet) opError {
 	return opError{}
 }
 
-// checkNames catches typos. An unknown name is harmless if every limit has its own cost, for example because an
-// override has fewer limits than its policy. The names in checked have already been validated.
+// checkNames rejects a name that is not a limit, but only if some limit is left without a cost. Then the name is
+// probably a typo. Otherwise it is harmless: an override may have fewer limits than its policy. The names in
+// checked have already been validated.
 func (s *limitSet) checkNames(costs, checked wire.Costs) opError {
 	for name := range costs.All() {
 		if s.indexOf(name) >= 0 || checked.Of(name, -1) >= 0 {

@@ -67,7 +67,7 @@ func (m *Machine) commit(offset uint32) api.Commit {
 // replyWriter encodes one reply after another.
 type replyWriter struct {
 	buf    []byte
-	start  int      // of the current reply in buf
+	start  int      // offset of the current reply in buf
 	sets   [][]byte // of the current reply, in the order of their first use
 	serial uint64   // identifies the current reply; see limitSet.replySerial
 }

@@ -45,7 +45,7 @@ type limitSet struct {
 
 	keyLimits int    // limits[:keyLimits] apply per key; the rest belong to the pool
 	pooled    bool   // the policy has a pool
-	slot      uint16 // of all keys, if pooled
+	slot      uint16 // if pooled, the slot that all keys share
 	poolBurst int64  // the largest cost that can pass the pool
 
 	usage      *usage // of the policy

@@ -23,7 +23,7 @@ type request struct {
 	noForward bool   // fail instead of forwarding to a leader
 	change    change // for the audit log; empty if the request changes nothing
 
-	reservedBytes int    // of service.inFlight
+	reservedBytes int    // bytes taken from service.inFlight
 	returnTurn    func() // nil unless the request has a turn
 }
 

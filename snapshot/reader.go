@@ -27,7 +27,7 @@ type Reader struct {
 	r      *bufio.Reader
 	digest hash.Hash // of all bytes before off
 	header Header
-	off    int64        // of the next unread byte
+	off    int64        // offset of the next unread byte
 	count  uint64       // records returned
 	buf    bytes.Buffer // the current record with its head
 	err    error

@@ -17,7 +17,7 @@ var ErrMalformed = errors.New("unexpected end, or a number is out of range")
 // can check Err once, at the end. The slices and strings that it returns share the input's memory.
 type Reader struct {
 	b   []byte
-	off int // of the next field; advancing it is faster than reslicing b
+	off int // offset of the next field; advancing it is faster than reslicing b
 	err error
 }
 

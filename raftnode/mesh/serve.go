@@ -51,7 +51,7 @@ func (p *Port) serveCalls(c net.Conn, from Identity) {
 // readCalls starts a handler for each incoming call. It returns when the connection must be closed.
 func (p *Port) readCalls(ctx context.Context, c net.Conn, from Identity, out *frameWriter, tasks *sync.WaitGroup) {
 	serving := semaphore.NewWeighted(maxInFlightBytes)
-	var cancels sync.Map // of the calls in progress, by id
+	var cancels sync.Map // cancel functions of the calls in progress, by id
 	r := bufio.NewReaderSize(c, 64<<10)
 	for {
 		c.SetReadDeadline(time.Time{}) // an idle connection stays open

@@ -50,8 +50,8 @@ const (
 	spareLag = 8
 )
 
-// pauseIfSpare waits if the others have committed an entry before this follower stored it. The follower then
-// gets its next entries all at once, which saves a call and a disk sync for each. Its heartbeats don't wait.
+// pauseIfSpare waits up to sparePause if the majority committed these entries without this follower. Its next
+// call then carries more entries, which saves calls and disk syncs. Its heartbeats don't wait.
 // See docs/decisions/0022.
 func pauseIfSpare(stored uint64, committed func() uint64) {
 	for end := time.Now().Add(sparePause); time.Now().Before(end); time.Sleep(time.Millisecond) {
