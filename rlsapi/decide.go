@@ -22,13 +22,14 @@ const maxHits = 1 << 33
 // decide matches a request against the rules, charges the limits that apply, and builds the response.
 func (s *service) decide(ctx context.Context, req *rls.RateLimitRequest) (*rls.RateLimitResponse, error) {
 	descriptors, err := s.match(req)
-	checks := s.planChecks(descriptors)
-	if len(checks) > api.MaxBatch {
-		err = fmt.Errorf("the request matches %d limits; the maximum is %d", len(checks), api.MaxBatch)
-	}
 	if err != nil {
 		s.stats.Add(callStats, "service_error", 1)
 		return nil, err
+	}
+	checks := s.planChecks(descriptors)
+	if len(checks) > api.MaxBatch {
+		s.stats.Add(callStats, "service_error", 1)
+		return nil, fmt.Errorf("the request matches %d limits; the maximum is %d", len(checks), api.MaxBatch)
 	}
 	if s.freeDenials {
 		err = s.chargeIfAllowed(ctx, descriptors, checks)
