@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"slices"
 
@@ -26,8 +27,7 @@ type Node interface {
 // policy looks up a policy. A stale catalog is good enough to find one, but not to say that it doesn't exist.
 func (s *Service) policy(name string) (*catalogfsm.Policy, error) {
 	_, err := s.Node.FreshCatalog() // check this first: the copy may catch up during the lookup
-	removed := err != nil && api.AsProblem(err).Code == api.Draining
-	if p, ok := s.Node.Catalog().Policies[name]; ok && !removed {
+	if p, ok := s.Node.Catalog().Policies[name]; ok && !errors.Is(err, catalogfsm.ErrRemoved) {
 		return p, nil
 	}
 	if err != nil {

@@ -18,13 +18,11 @@ func (n *Node) CatalogCurrent() bool {
 	return err == nil && catalog.Current()
 }
 
-var errRemoved = api.NewProblem(api.Draining, "this node was removed from the cluster; use another node")
-
 // FreshCatalog returns this node's copy of the catalog, or a problem if it may be out of date.
 func (n *Node) FreshCatalog() (*catalogfsm.View, error) {
 	switch {
 	case n.removalBegun(n.self.ID):
-		return nil, errRemoved
+		return nil, catalogfsm.ErrRemoved
 	case !n.CatalogCurrent():
 		return nil, api.NewProblem(api.NoLeader,
 			"this node does not have all the policies and tokens yet, "+
@@ -50,7 +48,7 @@ func (n *Node) ChangeCatalog(ctx context.Context, c catalogfsm.Command) (catalog
 		return catalogfsm.Result{}, err
 	}
 	if n.removalBegun(n.self.ID) {
-		return catalogfsm.Result{}, errRemoved
+		return catalogfsm.Result{}, catalogfsm.ErrRemoved
 	}
 	if c.SetAuth != nil && !c.SetAuth.Enabled {
 		if err := n.checkNoRootToken(); err != nil {

@@ -9,6 +9,10 @@ import (
 	"github.com/rlstore/rlstore/internal/policy"
 )
 
+// ErrRemoved is what a node that was removed from the cluster answers if it is asked for a fresh catalog, or for a
+// change. Its copy will never catch up.
+var ErrRemoved = api.NewProblem(api.Draining, "this node was removed from the cluster; use another node")
+
 // View is the catalog as of one change. It is deeply immutable.
 type View struct {
 	ClusterID string

@@ -18,8 +18,8 @@ import (
 type Node interface {
 	// Catalog returns the copy, which may be out of date.
 	Catalog() *catalogfsm.View
-	// FreshCatalog returns the copy if it is up to date, and otherwise a problem. The problem's code is
-	// [api.Draining] if the node was removed from the cluster, in which case the copy will never catch up.
+	// FreshCatalog returns the copy if it is up to date, and otherwise a problem. That is
+	// [catalogfsm.ErrRemoved] if the node was removed from the cluster.
 	FreshCatalog() (*catalogfsm.View, error)
 	// CatalogTime returns the catalog's cluster time. It can lag slightly, but is never ahead.
 	CatalogTime() uint64
