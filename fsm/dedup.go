@@ -43,7 +43,7 @@ type dedupEntry struct {
 }
 
 func (e *dedupEntry) requestID() string {
-	const offset = 8 // of its length
+	const offset = 8 // where the id's length is in the record
 	return e.record[offset+1:][:e.record[offset]]
 }
 

@@ -27,7 +27,7 @@ type top struct {
 	adjustedAt time.Duration // when oneIn was last set
 
 	current, previous period
-	periodStart       time.Duration // of current
+	periodStart       time.Duration // when the current period began
 }
 
 // period holds the counts of one topPeriod.
