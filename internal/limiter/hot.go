@@ -111,7 +111,8 @@ func (h *hotKeys) count(now time.Duration, part *batchPart) {
 // learn marks the keys that are hot according to the leader's reply.
 func (h *hotKeys) learn(now time.Duration, part *batchPart, reply []byte) {
 	for res := range part.batch.Results(reply) {
-		if res.Op.Kind == wire.Take && res.LimitSet != nil && res.LimitSet.Mode == wire.ModeLeased && isAuto(part.sets[res.Op.PolicyIndex]) {
+		if res.Op.Kind == wire.Take && res.LimitSet != nil && res.LimitSet.Mode == wire.ModeLeased &&
+			isAuto(part.sets[res.Op.PolicyIndex]) {
 			h.mu.Lock()
 			h.mark(now, bucketID{res.LimitSet.Policy, res.Op.Key})
 			h.mu.Unlock()

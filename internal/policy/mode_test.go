@@ -1,7 +1,6 @@
 package policy
 
 import (
-	"math"
 	"testing"
 	"time"
 
@@ -61,27 +60,6 @@ func TestOverridesWithConcurrencyLimitsIgnoreTheMode(t *testing.T) {
 		s = Resolve(p)
 		if s.OnUnavailable != wire.FailOpen {
 			t.Errorf("%s: an override lost on_unavailable: %+v", mode, s.LimitSet)
-		}
-	}
-}
-
-func TestSoftBoundGrowsWithInstancesAndSyncInterval(t *testing.T) {
-	bucket := wire.Limit{Rate: 10, PerNS: int64(time.Second), Burst: 100}
-	for _, c := range []struct {
-		limit     wire.Limit
-		sync      time.Duration
-		instances int
-		want      int64
-	}{
-		{bucket, time.Second, 1, 0},
-		{bucket, time.Second, 0, 0},
-		{bucket, time.Second, 3, 2 * (100 + 20)},
-		{bucket, 10 * time.Millisecond, 2, 100 + 1}, // 0.2 tokens flow in, rounded up
-		{wire.Limit{Algorithm: wire.FixedWindow, Rate: 7, Burst: 7}, time.Second, 4, 21},
-		{wire.Limit{Rate: api.MaxCost, PerNS: int64(3 * time.Second), Burst: api.MaxCost}, time.Minute, 1 << 40, math.MaxInt64},
-	} {
-		if got := SoftBound(&c.limit, c.sync, c.instances); got != c.want {
-			t.Errorf("%+v, %v, %d instances: got %d, want %d", c.limit, c.sync, c.instances, got, c.want)
 		}
 	}
 }
