@@ -9,6 +9,7 @@ import (
 // No file may crash the service, and each error must name its file.
 func FuzzParse(f *testing.F) {
 	f.Add([]byte(matchRules))
+	f.Add([]byte("null"))
 	f.Add([]byte("{domain: d, descriptors: [{key: k, rate_limit: {unit: day, requests_per_unit: 5, replaces: [{name: x}]}}]}"))
 	f.Add([]byte("{domain: d, descriptors: [&a {key: k, rate_limits: [{unlimited: true}], metadata: {a: [1]}}, *a, null]}"))
 	f.Fuzz(func(t *testing.T, text []byte) {

@@ -15,7 +15,7 @@ var knownKeys = strings.Fields(`domain descriptors key value rate_limit unit req
 
 // Parse reads a file.
 func Parse(name string, text []byte) (Document, error) {
-	d := Document{Name: name}
+	var d Document
 	var tree map[any]any
 	err := yaml.Unmarshal(text, &tree)
 	if err == nil {
@@ -27,6 +27,7 @@ func Parse(name string, text []byte) (Document, error) {
 	if err != nil {
 		return d, fmt.Errorf("%s: error loading config file: %w", name, err)
 	}
+	d.Name = name // set last, because a null document clears d
 	return d, nil
 }
 
