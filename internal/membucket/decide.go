@@ -180,7 +180,10 @@ func (t *Table) Learn(policy string, op *wire.Op, set *wire.LimitSet, res *wire.
 	}
 	if e := t.entries.get(policy, op.Key); e != nil {
 		e.learn(t.now(), set, res)
-	} else if _, needed := t.modeOf(set); needed && op.Kind == wire.Take {
+		return
+	}
+	mode, needed := t.modeOf(set)
+	if needed && op.Kind == wire.Take && (mode != wire.ModeStrict || t.Len() < maxEntriesForOutages) {
 		t.add(t.now(), policy, op.Key, set, res)
 	}
 }

@@ -24,8 +24,14 @@ type Config struct {
 	Random func() uint64
 }
 
-// maxEntries limits the number of keys in a table. The store decides takes for any other keys.
-const maxEntries = 1 << 16
+const (
+	// maxEntries limits the number of keys in a table. The store decides takes for any other keys. In an outage they
+	// fail, even with the "local" failure rule.
+	maxEntries = 1 << 16
+	// maxEntriesForOutages is the size at which a table stops adding keys just in case their store fails. That leaves
+	// room for the keys that are actually used during an outage.
+	maxEntriesForOutages = maxEntries / 2
+)
 
 // Table holds the keys whose tokens are spent from memory. It is safe for concurrent use.
 type Table struct {

@@ -58,6 +58,16 @@ func TestAFullTableRejectsNewKeys(t *testing.T) {
 	testutil.Equal(t, "keys of a closed table", table.Len(), 0)
 }
 
+func TestKeysFromBeforeAnOutageLeaveRoomForOthers(t *testing.T) {
+	table, set := newTestTable(), softSet(10, 10)
+	set.Mode, set.OnUnavailable = wire.ModeStrict, wire.FailLocal
+	for i := range maxEntries {
+		op := wire.Op{Kind: wire.Take, Key: fmt.Sprint(i), Cost: 1}
+		table.Learn("p", &op, &set, &wire.Result{Limits: []wire.LimitValues{{Remaining: 9}}})
+	}
+	testutil.Equal(t, "verdict for a new key", table.ApplyFailureRule("p", takeOp(1), &set, 0).Verdict, Allowed)
+}
+
 // The store decides takes of strict policies, and of those that are not enforced.
 func TestStrictAndShadowPoliciesHaveNoEntry(t *testing.T) {
 	table := newTestTable()
