@@ -66,7 +66,7 @@ func (s *Service) Restore(ctx context.Context, r io.Reader, by *catalogfsm.Crede
 	}
 	begun, err := s.ChangeCatalog(ctx, catalogfsm.Command{By: by, BeginRestore: &catalogfsm.BeginRestore{}})
 	if err != nil {
-		return none, err
+		return none, notRestored(err)
 	}
 	id := begun.Revision
 	if err := s.load(ctx, id, file, saved.catalog, by); err != nil {
@@ -179,8 +179,8 @@ func retry(ctx context.Context, step func() error) (err error) {
 	return err
 }
 
-// notRestored is the error for a restore that failed while it loaded its chunks. Nothing was changed, whether or not
-// the last chunk arrived.
+// notRestored is the error for a restore that failed before its last step. Nothing was changed, whether or not
+// the failed step was applied.
 func notRestored(err error) error {
 	p := api.AsProblem(err)
 	if p.Outcome == api.Unknown {
