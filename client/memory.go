@@ -15,7 +15,7 @@ import (
 // needsStore reports whether a take needs more than the decision from memory. A take that must wait goes to
 // the store, which serves the callers of all processes in turn.
 func needsStore(it *sender.Item, local *membucket.Decision) bool {
-	return !local.Final() || local.Verdict == membucket.Denied && it.MaxWaitMS > 0
+	return !local.Decided() || local.Verdict == membucket.Denied && it.MaxWaitMS > 0
 }
 
 // awaitLease finishes a take whose verdict was Wait. start is when the take began waiting.
@@ -35,14 +35,14 @@ func (c *Client) awaitLease(ctx context.Context, start time.Time, it *sender.Ite
 
 // setFromMemory sets d to a bucket's decision. It returns false if there is none.
 func (d *Decision) setFromMemory(it *sender.Item, local *membucket.Decision) bool {
-	if !local.Final() {
+	if !local.Decided() {
 		return false
 	}
 	set, limits := local.State.Set, local.State.Derived.([]LimitState)
 	tightest := &limits[local.Binding]
 	d.Allowed, d.Policy, d.Key, d.Cost = local.Verdict == membucket.Allowed, it.Policy, it.Key, it.Cost
 	d.LimitName, d.Unit, d.Limit, d.Window = tightest.Name, tightest.Unit, tightest.Limit, tightest.Window
-	d.Remaining, d.RetryAfter, d.ResetAfter, d.Wait = local.Remaining, local.RetryAfter, local.ResetAfter, local.Delay
+	d.Remaining, d.RetryAfter, d.ResetAfter, d.Wait = local.Remaining, local.RetryAfter, local.ResetAfter, local.Wait
 	d.Mode, d.PolicyRevision = set.ModeName(), set.Revision
 	switch local.Source {
 	case wire.FromLease:

@@ -40,7 +40,7 @@ func (c *Client) Take(ctx context.Context, policy, key string, cost int64, opts 
 // rule decides it. The result goes into d.
 func (c *Client) finishTake(ctx context.Context, it *sender.Item, local *membucket.Decision, d *Decision) (err error) {
 	start := time.Now()
-	if local.Verdict == membucket.Wait {
+	if local.Verdict == membucket.AwaitLease {
 		err = c.awaitLease(ctx, start, it, local)
 	}
 	if err == nil && needsStore(it, local) {

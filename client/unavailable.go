@@ -73,7 +73,7 @@ func (c *Client) decideWithoutStore(ctx context.Context, start time.Time, it *se
 	if set.Mode == wire.ModeSoft {
 		local = c.memory.Decide(it.Policy, &it.Op, set)
 	}
-	if !local.Final() {
+	if !local.Decided() {
 		outage := c.senders.ForKey(it.Policy, it.Key).Breaker.Outage() // there are routes, because set came from a node
 		local = c.memory.ApplyFailureRule(it.Policy, &it.Op, set, outage)
 	}

@@ -21,9 +21,9 @@ func (l *Limiter) decideFromMemory(ctx context.Context, pl *plan) {
 		if !po.forShard() || op.MaxWaitMS > 0 {
 			continue
 		}
-		if d := l.memory.Decide(po.set.Policy, &op, &po.set.LimitSet); d.Final() {
+		if d := l.memory.Decide(po.set.Policy, &op, &po.set.LimitSet); d.Decided() {
 			pl.setDecision(po, d)
-		} else if d.Verdict == membucket.Wait {
+		} else if d.Verdict == membucket.AwaitLease {
 			waiting = append(waiting, waiter{po, d})
 		}
 	}
@@ -49,7 +49,7 @@ func (l *Limiter) awaitLeases(ctx context.Context, pl *plan, waiting []waiter) {
 		if shardBreaker.IsOpen() {
 			continue
 		}
-		if d, err := w.decision.Await(ctx); d.Final() {
+		if d, err := w.decision.Await(ctx); d.Decided() {
 			pl.setDecision(w.op, d)
 		} else if errors.Is(err, context.DeadlineExceeded) {
 			shardBreaker.RecordFailure(start, err)

@@ -99,7 +99,7 @@ func (rb *replyBuilder) fromMemory(set *policy.Set, d *membucket.Decision) *wire
 	state := d.State
 	rb.res = wire.Result{Status: wire.StatusDenied, BindingIndex: d.Binding, OwnCommit: true, Limits: rb.res.Limits[:0]}
 	if d.Verdict == membucket.Allowed {
-		rb.res.Status, rb.res.WaitUS = wire.StatusAllowed, wire.CeilMicros(uint64(d.Delay))
+		rb.res.Status, rb.res.WaitUS = wire.StatusAllowed, wire.CeilMicros(uint64(d.Wait))
 	}
 	if d.Source == wire.FromLocal {
 		rb.res.SetIndex = rb.setIndex(encodeSet(state.Set, wire.FromLocal))

@@ -63,7 +63,7 @@ func (l *Limiter) applyFailureRules(pl *plan) {
 	for i, op := range pl.batch.All() {
 		if po := &pl.ops[i]; po.forShard() && pl.parts[po.part].leftToRules {
 			outage := l.senders.ForShard(po.shard).Breaker.Outage()
-			if d := l.memory.ApplyFailureRule(po.set.Policy, &op, &po.set.LimitSet, outage); d.Final() {
+			if d := l.memory.ApplyFailureRule(po.set.Policy, &op, &po.set.LimitSet, outage); d.Decided() {
 				pl.setDecision(po, d)
 			}
 		}

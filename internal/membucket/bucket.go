@@ -24,7 +24,7 @@ type bucket struct {
 	levels     []level // one per limit in state.Set; they include the tokens in the allowance
 	spent      int64   // tokens that no sync has reported yet
 	used       bool    // there was a take since the last sync
-	ended      bool    // no more takes
+	stopped    bool    // no more takes
 }
 
 // allowanceLifetime bounds the time between two refills. That limits the error from refilling before charging.
@@ -46,7 +46,7 @@ func (b *bucket) take(now, cost int64) Decision {
 	if d, ok := b.fast.take(now, cost); ok {
 		return d
 	}
-	if b.ended || cost > b.state.minBurst {
+	if b.stopped || cost > b.state.minBurst {
 		return Decision{Verdict: Undecided} // the store explains why a cost is too high
 	}
 	b.used = true
@@ -65,7 +65,7 @@ func (b *bucket) waitIfDenied(now int64, op *wire.Op, d Decision) Decision {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.ended || op.Cost > b.state.minBurst {
+	if b.stopped || op.Cost > b.state.minBurst {
 		return d
 	}
 	b.advance(now)
@@ -80,7 +80,7 @@ func (b *bucket) waitIfDenied(now int64, op *wire.Op, d Decision) Decision {
 	l, v := &b.state.Set.Limits[binding], &b.levels[binding]
 	return Decision{
 		Verdict: Allowed, Source: b.source, Binding: binding, State: b.state, Remaining: max(0, v.tokens),
-		ResetAfter: time.Duration(v.timeUntil(l, now, l.Burst)), Delay: time.Duration(wait),
+		ResetAfter: time.Duration(v.timeUntil(l, now, l.Burst)), Wait: time.Duration(wait),
 	}
 }
 
@@ -89,7 +89,7 @@ func (b *bucket) peek(now, cost int64) Decision {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	cost = max(1, cost)
-	if b.ended || cost > b.state.minBurst {
+	if b.stopped || cost > b.state.minBurst {
 		return Decision{Verdict: Undecided}
 	}
 	b.advance(now)
@@ -152,8 +152,8 @@ func (b *bucket) newAllowance(now, cost int64) Decision {
 	for i := range b.levels {
 		v := &b.levels[i]
 		a.granted = min(a.granted, v.tokens)
-		if v.end != 0 {
-			a.until = min(a.until, v.end)
+		if v.windowEnd != 0 {
+			a.until = min(a.until, v.windowEnd)
 		}
 		if b.tighter(i, a.binding) {
 			a.binding = i
@@ -165,8 +165,8 @@ func (b *bucket) newAllowance(now, cost int64) Decision {
 	switch {
 	case !isWindow(l):
 		a.resetAt = now + v.timeUntil(l, now, l.Burst)
-	case v.end != 0:
-		a.resetAt = v.end
+	case v.windowEnd != 0:
+		a.resetAt = v.windowEnd
 	default:
 		a.resetAt = now + period(l)
 	}
@@ -258,10 +258,10 @@ func (b *bucket) restoreSpent(tokens int64) {
 	b.used = b.used || tokens > 0
 }
 
-// end makes sure that nothing more is spent.
-func (b *bucket) end(now int64) {
+// stop makes sure that nothing more is spent.
+func (b *bucket) stop(now int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.advance(now)
-	b.ended = true
+	b.stopped = true
 }

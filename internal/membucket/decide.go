@@ -14,10 +14,10 @@ type Verdict uint8
 
 // The verdicts.
 const (
-	Undecided Verdict = iota // only the store can decide, for example because a lease would not pay off
-	Allowed                  // the tokens were spent
-	Denied                   // there were too few tokens
-	Wait                     // a lease was requested; call [Decision.Await]
+	Undecided  Verdict = iota // only the store can decide, for example because a lease would not pay off
+	Allowed                   // the tokens were spent
+	Denied                    // there were too few tokens
+	AwaitLease                // a lease was requested; call [Decision.Await]
 )
 
 // Decision is the result of a take.
@@ -30,16 +30,16 @@ type Decision struct {
 	Remaining  int64         // whole tokens left in the bucket, as far as this process knows
 	RetryAfter time.Duration // 0 if allowed
 	ResetAfter time.Duration
-	Delay      time.Duration // how long an allowed take must wait; 0 without [wire.Op.MaxWaitMS]
+	Wait       time.Duration // how long an allowed take must wait; 0 without [wire.Op.MaxWaitMS]
 	State      *StoreState
 
-	// For Wait.
+	// For AwaitLease.
 	request *StoreRequest
 	cost    int64
 }
 
-// Final reports whether the take was allowed or denied.
-func (d *Decision) Final() bool { return d.Verdict == Allowed || d.Verdict == Denied }
+// Decided reports whether the take was allowed or denied.
+func (d *Decision) Decided() bool { return d.Verdict == Allowed || d.Verdict == Denied }
 
 // StoreState is what the store last said about a bucket. It never changes.
 type StoreState struct {
@@ -112,7 +112,7 @@ func (t *Table) Decide(policy string, op *wire.Op, set *wire.LimitSet) Decision 
 // take goes to the store.
 const maxWaits = 3
 
-// Await finishes a take whose verdict was Wait. If there is no lease, the verdict is Undecided. Await fails only
+// Await finishes a take whose verdict was AwaitLease. If there is no lease, the verdict is Undecided. Await fails only
 // if ctx ends.
 func (d Decision) Await(ctx context.Context) (Decision, error) {
 	for range maxWaits {
@@ -125,7 +125,7 @@ func (d Decision) Await(ctx context.Context) (Decision, error) {
 		if r.failed() {
 			break
 		}
-		if d = r.entry.take(r.entry.table.now(), d.cost); d.Verdict != Wait {
+		if d = r.entry.take(r.entry.table.now(), d.cost); d.Verdict != AwaitLease {
 			return d, nil
 		}
 	}

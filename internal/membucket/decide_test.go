@@ -82,7 +82,7 @@ func TestIdleEntryLivesUntilItsLocalBucketIsFull(t *testing.T) {
 		set.OnUnavailable = wire.FailLocal
 		table.ApplyFailureRule("p", takeOp(100), &set, 0)
 		if table.at(90 * second).tick(); table.Len() != 1 {
-			t.Errorf("%s: the entry ended before its bucket was full", mode)
+			t.Errorf("%s: the entry was removed before its bucket was full", mode)
 		}
 		if table.at(200 * second).tick(); table.Len() != 0 {
 			t.Errorf("%s: the entry remains although its bucket is full", mode)

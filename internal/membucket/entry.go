@@ -22,14 +22,14 @@ type entry struct {
 
 	fastPath // spends from the lease or the soft bucket
 
-	mu      sync.Mutex
-	ending  bool // the next check ends the entry; until then, only soft and local buckets still spend
-	ended   bool // removed from the table
-	state   *StoreState
-	usedAt  int64           // when a take was last noticed
-	pending *StoreRequest   // the current request for a lease or a sync
-	outbox  []*StoreRequest // sent by unlockAndSend
-	local   *bucket         // for the "local" failure rule; nil until it is needed
+	mu       sync.Mutex
+	retiring bool // the next check removes the entry; until then, only soft and local buckets still spend
+	removed  bool // no longer in the table
+	state    *StoreState
+	usedAt   int64           // when a take was last noticed
+	pending  *StoreRequest   // the current request for a lease or a sync
+	outbox   []*StoreRequest // sent by unlockAndSend
+	local    *bucket         // for the "local" failure rule; nil until it is needed
 
 	cancelCheck func() // stops the timer of the next check
 
@@ -99,12 +99,12 @@ func (e *entry) learn(now int64, set *wire.LimitSet, res *wire.Result) {
 	}
 }
 
-// retire makes the next check end the entry, because its policy's mode has changed.
+// retire makes the next check remove the entry, because its policy's mode has changed.
 func (e *entry) retire(now int64) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if !e.ending {
-		e.ending = true
+	if !e.retiring {
+		e.retiring = true
 		e.closeLease(now)
 		e.denial.Store(nil)
 		e.scheduleCheck(now, now)
@@ -132,26 +132,26 @@ func (e *entry) update(now int64, state *StoreState) {
 
 // scheduleCheck sets the time of the next check. e.mu is held.
 func (e *entry) scheduleCheck(now, at int64) {
-	if e.cancelCheck(); !e.ended {
+	if e.cancelCheck(); !e.removed {
 		e.cancelCheck = e.table.cfg.Clock.AfterFunc(time.Duration(max(1, at-now)), e.check)
 	}
 }
 
-// check is the entry's periodic maintenance: it renews or returns a lease, syncs a bucket, or ends an idle entry.
+// check is the entry's periodic maintenance: it renews or returns a lease, syncs a bucket, or removes an idle entry.
 func (e *entry) check() {
 	e.mu.Lock()
 	defer e.unlockAndSend()
 	now := e.table.now()
 	next := now + localInterval
 	switch {
-	case e.ending:
-		e.end(now)
+	case e.retiring:
+		e.remove(now)
 	case e.mode == wire.ModeLeased:
 		next = e.checkLeased(now)
 	case e.mode == wire.ModeSoft:
 		next = e.checkSoft(now)
 	case now-e.usedAt >= localInterval && e.localFullAt(now) <= now:
-		e.end(now)
+		e.remove(now)
 	}
 	e.scheduleCheck(now, next)
 }
@@ -165,18 +165,18 @@ func (e *entry) localFullAt(now int64) int64 {
 	return e.local.fullAt(now)
 }
 
-// end returns the lease or sends a final sync, and removes the entry from the table. e.mu is held.
-func (e *entry) end(now int64) {
-	if e.ended {
+// remove returns the lease or sends a final sync, and removes the entry from the table. e.mu is held.
+func (e *entry) remove(now int64) {
+	if e.removed {
 		return
 	}
-	e.ending, e.ended = true, true
+	e.retiring, e.removed = true, true
 	e.cancelCheck()
 	switch e.mode {
 	case wire.ModeLeased:
 		e.endLeased(now)
 	case wire.ModeSoft:
-		e.endSoft(now)
+		e.stopSoft(now)
 	}
 	e.table.remove(e)
 }

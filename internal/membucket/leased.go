@@ -57,7 +57,7 @@ func (e *entry) takeLeased(now, cost int64) Decision {
 	if d, ok := e.fastPath.take(now, cost); ok { // a new lease has arrived in the meantime
 		return d
 	}
-	if e.ending || cost > e.state.minBurst {
+	if e.retiring || cost > e.state.minBurst {
 		return Decision{Verdict: Undecided}
 	}
 	e.usedAt = now
@@ -69,7 +69,7 @@ func (e *entry) takeLeased(now, cost int64) Decision {
 		e.closeLease(now)
 		e.requestLease(now, cost)
 	}
-	return Decision{Verdict: Wait, request: e.pending, cost: cost}
+	return Decision{Verdict: AwaitLease, request: e.pending, cost: cost}
 }
 
 // renew requests the next lease when an allowance runs low, at most once per allowance.
@@ -79,7 +79,7 @@ func (e *entry) renew(now int64, a *allowance) {
 	}
 	e.mu.Lock()
 	defer e.unlockAndSend()
-	if e.ending || e.pending != nil || e.allowance.Load() != a {
+	if e.retiring || e.pending != nil || e.allowance.Load() != a {
 		return
 	}
 	if d := e.denial.Load(); d != nil && now < d.until {
@@ -151,7 +151,7 @@ func (e *entry) handleLeaseResult(now int64, r *StoreRequest) {
 	ttl := fromMillis(hold.TTLMS)
 	until := r.createdAt + ttl/4*3
 	failed := r.failed()
-	usable := r.granted > 0 && now < until && !e.ending && e.matchesPolicy(r.state.Set)
+	usable := r.granted > 0 && now < until && !e.retiring && e.matchesPolicy(r.state.Set)
 	if !usable && (r.granted > 0 || failed) {
 		// The store may have granted the lease; nothing was spent from it.
 		e.unreported = append(e.unreported, endedLease{hold.ID, 0, r.createdAt + 2*ttl})
@@ -160,7 +160,7 @@ func (e *entry) handleLeaseResult(now int64, r *StoreRequest) {
 	case failed:
 		return // a later request reports the lease
 	case r.rejected || !e.matchesPolicy(r.state.Set):
-		e.end(now)
+		e.remove(now)
 	default:
 		e.update(now, r.state)
 		if usable {
@@ -208,7 +208,7 @@ func (e *entry) checkLeased(now int64) int64 {
 	if a == nil {
 		allSettled := e.pending == nil && e.reporting == 0 && len(e.unreported) == 0
 		if allSettled && now-e.usedAt >= e.ttl()/2 && e.localFullAt(now) <= now {
-			e.end(now)
+			e.remove(now)
 		}
 		e.reportEnded(now)
 		return next

@@ -102,7 +102,7 @@ func grant(t *testing.T, set *wire.LimitSet, r *StoreRequest, limit int64) (gran
 		}
 		r.Result(i, set, res)
 	}
-	r.End()
+	r.Finish()
 	return granted
 }
 
@@ -139,7 +139,7 @@ func TestADenialIsRemembered(t *testing.T) {
 		r := table.at(now).sent[len(table.sent)-1]
 		r.Result(len(r.Ops)-1, &set,
 			&wire.Result{Status: wire.StatusDenied, Limits: []wire.LimitValues{{RetryAfterUS: retry, ResetAfterUS: retry}}})
-		r.End()
+		r.Finish()
 	}
 	e := table.add(1, "p", "k", &set, nil)
 	e.take(10, 5)
@@ -147,7 +147,7 @@ func TestADenialIsRemembered(t *testing.T) {
 	if d := e.take(second/10, 5); d.Verdict != Denied || int64(d.RetryAfter) != 300_000_000+20-second/10 {
 		t.Errorf("got %+v, want a denial until the store's retry time", d)
 	}
-	if d := e.take(second/10, 2); d.Verdict != Wait {
+	if d := e.take(second/10, 2); d.Verdict != AwaitLease {
 		t.Errorf("a smaller take was not sent to the store: %+v", d)
 	}
 	deny(second/10, 5_000_000)
@@ -157,12 +157,12 @@ func TestADenialIsRemembered(t *testing.T) {
 	if d := e.take(second, 11); d.Verdict != Undecided {
 		t.Errorf("the store should explain that this exceeds the burst: %+v", d)
 	}
-	if d := e.take(second+second/10, 2); d.Verdict != Wait {
-		t.Errorf("the denial is older than a second: got %+v, want Wait", d)
+	if d := e.take(second+second/10, 2); d.Verdict != AwaitLease {
+		t.Errorf("the denial is older than a second: got %+v, want AwaitLease", d)
 	}
 	deny(second+second/10, 5_000_000)
 	table.ForgetDenial("p", "k")
-	if d := e.take(second+second/10, 2); d.Verdict != Wait {
+	if d := e.take(second+second/10, 2); d.Verdict != AwaitLease {
 		t.Errorf("the denial was not forgotten: %+v", d)
 	}
 }

@@ -12,14 +12,14 @@ import (
 //
 // For a token bucket, tokens counts whole tokens, and frac the fraction, in units of 1/per
 // token, as in the store. For a window, tokens counts those left in the window that ends at
-// end. If end is 0, no window has begun, and the next take begins one. Negative tokens are a
+// windowEnd. If that is 0, no window has begun, and the next take begins one. Negative tokens are a
 // debt, which is paid by the refill or by later windows.
 //
 // Between responses from the store, a sliding window is treated as a fixed one.
 type level struct {
-	tokens int64
-	frac   uint64
-	end    int64
+	tokens    int64
+	frac      uint64
+	windowEnd int64
 }
 
 const (
@@ -46,14 +46,14 @@ func (v *level) advance(l *wire.Limit, from, to int64) {
 	switch {
 	case !isWindow(l):
 		v.refill(l, to-from)
-	case v.end != 0 && to >= v.end:
-		n := (to-v.end)/period(l) + 1 // windows that have begun since
+	case v.windowEnd != 0 && to >= v.windowEnd:
+		n := (to-v.windowEnd)/period(l) + 1 // windows that have begun since
 		if v.tokens >= 0 || n > (l.Burst-v.tokens)/l.Burst {
 			v.tokens = l.Burst
 		} else {
 			v.tokens = min(l.Burst, v.tokens+n*l.Burst)
 		}
-		v.end += n * period(l)
+		v.windowEnd += n * period(l)
 	}
 }
 
@@ -74,8 +74,8 @@ func (v level) less(w level) bool {
 
 // charge subtracts tokens. The result may be a debt.
 func (v *level) charge(l *wire.Limit, now, tokens int64) {
-	if tokens > 0 && v.end == 0 && isWindow(l) {
-		v.end = now + period(l)
+	if tokens > 0 && v.windowEnd == 0 && isWindow(l) {
+		v.windowEnd = now + period(l)
 	}
 	v.tokens = max(v.tokens-tokens, minTokens)
 }
@@ -84,8 +84,8 @@ func (v *level) charge(l *wire.Limit, now, tokens int64) {
 // ends, and tokens left in earlier windows are dropped.
 func (v *level) chargeAfter(l *wire.Limit, now, wait, tokens int64) {
 	if isWindow(l) {
-		v.end = cmp.Or(v.end, now+period(l))
-		if late := now + wait - v.end; late >= 0 {
+		v.windowEnd = cmp.Or(v.windowEnd, now+period(l))
+		if late := now + wait - v.windowEnd; late >= 0 {
 			skipped := min(late/period(l), -minTokens/l.Burst) // whole windows
 			v.tokens = min(v.tokens, -skipped*l.Burst)
 		}
@@ -117,7 +117,7 @@ func (v *level) timeUntil(l *wire.Limit, now, want int64) int64 {
 	if n > forever/period(l) {
 		return forever
 	}
-	return v.end - now + (n-1)*period(l)
+	return v.windowEnd - now + (n-1)*period(l)
 }
 
 // setTo sets v to the level in the store's response, as of now. It is never
@@ -134,13 +134,13 @@ func (v *level) setTo(l *wire.Limit, now int64, a wire.LimitValues) {
 	}
 	switch {
 	case a.Remaining >= l.Burst:
-		v.tokens = l.Burst // end stays as it is
+		v.tokens = l.Burst // windowEnd stays as it is
 	case a.Remaining > 0 || retry == 0:
-		v.tokens, v.end = a.Remaining, now+min(reset, period(l))
+		v.tokens, v.windowEnd = a.Remaining, now+min(reset, period(l))
 	case retry >= reset: // the next window will be full
-		v.tokens, v.end = 0, now+retry
+		v.tokens, v.windowEnd = 0, now+retry
 	default: // in debt: the next window will have at least one token
-		v.tokens, v.end = 1-l.Burst, now+retry
+		v.tokens, v.windowEnd = 1-l.Burst, now+retry
 	}
 }
 

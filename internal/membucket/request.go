@@ -9,16 +9,16 @@ import (
 // StoreRequest asks the store to apply operations on one key: in this order, in one batch.
 // Retry it only within a session, which makes sure that it is applied once.
 //
-// The caller passes each answer to Result, and then calls End once, even if some operations
+// The caller passes each answer to Result, and then calls Finish once, even if some operations
 // got no answer.
 type StoreRequest struct {
-	Policy string
-	Ops    []wire.Op
-	Final  bool // the key's entry has ended; if this request fails, no later one reports its tokens
+	Policy      string
+	Ops         []wire.Op
+	LastOfEntry bool // the key's entry was removed; if this request fails, no later one reports its tokens
 
 	entry       *entry
 	createdAt   int64
-	ended       []endedLease // reported by the first operations
+	reports     []endedLease // what the first operations report
 	leaseOrSync int          // index in Ops of the lease or the last sync; -1 if there is none
 	need        int64        // the smallest lease that helps
 	done        chan struct{}
@@ -34,8 +34,8 @@ type StoreRequest struct {
 func (e *entry) newRequest(now int64, ended []endedLease) *StoreRequest {
 	e.table.countRequests(1)
 	r := &StoreRequest{
-		Policy: e.policy, Final: e.ended,
-		entry: e, createdAt: now, leaseOrSync: -1, ended: ended, done: make(chan struct{}),
+		Policy: e.policy, LastOfEntry: e.removed,
+		entry: e, createdAt: now, leaseOrSync: -1, reports: ended, done: make(chan struct{}),
 	}
 	for _, l := range ended {
 		r.Ops = append(r.Ops, wire.Op{Kind: wire.CommitReservation, Cost: l.spent, Hold: &wire.Hold{ID: l.id}})
@@ -74,12 +74,12 @@ func (r *StoreRequest) Result(i int, set *wire.LimitSet, res *wire.Result) {
 // failed reports whether the lease or sync went unanswered.
 func (r *StoreRequest) failed() bool { return !r.answered[r.leaseOrSync] }
 
-// End ends the request. Operations without a result may or may not have been applied.
-func (r *StoreRequest) End() {
+// Finish completes the request. Operations without a result may or may not have been applied.
+func (r *StoreRequest) Finish() {
 	e := r.entry
 	now := e.table.now()
 	e.mu.Lock()
-	for i, l := range r.ended {
+	for i, l := range r.reports {
 		if !r.answered[i] {
 			e.unreported = append(e.unreported, l)
 		}

@@ -116,19 +116,19 @@ func (p *peer) lost() bool { return p.partitioned || p.lossy && p.w.rng.IntN(10)
 
 // send delivers a request and its answer. Either may get lost; then the request times out.
 func (p *peer) send(req *StoreRequest) {
-	ended := false
-	end := func(results []*wire.Result) {
-		if p.dead || ended {
+	finished := false
+	finish := func(results []*wire.Result) {
+		if p.dead || finished {
 			return
 		}
-		ended = true
+		finished = true
 		for i, r := range results {
 			req.Result(i, &p.w.store.set, r)
 		}
-		req.End()
+		req.Finish()
 		p.wake()
 	}
-	p.w.after(100_000_000, func() { end(nil) })
+	p.w.after(100_000_000, func() { finish(nil) })
 	if p.lost() {
 		return
 	}
@@ -138,7 +138,7 @@ func (p *peer) send(req *StoreRequest) {
 			results = append(results, p.w.store.apply(p.w.now, &req.Ops[i]))
 		}
 		if !p.lost() {
-			p.w.after(p.latency(), func() { end(results) })
+			p.w.after(p.latency(), func() { finish(results) })
 		}
 	})
 }
@@ -172,7 +172,7 @@ func (p *peer) try(w *waiter) {
 			return
 		case Denied:
 			return
-		case Wait:
+		case AwaitLease:
 			w.round++
 			w.request = d.request
 			p.waiting = append(p.waiting, w)

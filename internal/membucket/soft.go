@@ -16,7 +16,7 @@ const (
 	// twice this time loses some tokens at each sync.
 	minSyncInterval = int64(10 * time.Millisecond)
 
-	// idleSyncs is how many sync intervals of the policy may pass without a take. After that, the entry ends if its
+	// idleSyncs is how many sync intervals of the policy may pass without a take. After that, the entry is removed if its
 	// bucket is full. Otherwise it stays idle until the bucket is full or there is a take.
 	idleSyncs = 10
 )
@@ -70,7 +70,7 @@ func (e *entry) checkSoft(now int64) int64 {
 		if full := max(e.soft.fullAt(now), e.localFullAt(now)); full > now {
 			return full
 		}
-		e.end(now)
+		e.remove(now)
 	}
 	return now + e.syncInterval()
 }
@@ -100,27 +100,27 @@ func (e *entry) handleSyncResult(now int64, r *StoreRequest) {
 	}
 	e.soft.restoreSpent(failed)
 	switch {
-	case e.ended:
-		if !r.Final {
+	case e.removed:
+		if !r.LastOfEntry {
 			e.finalSync(now)
 		}
 	case r.rejected || r.state != nil && !e.matchesPolicy(r.state.Set):
-		e.end(now)
+		e.remove(now)
 	case r.state != nil:
 		e.update(now, r.state)
 		e.soft.update(now, r.createdAt, r.state)
 	}
 }
 
-// endSoft ends the bucket. If a sync is under way, handleSyncResult charges the rest. e.mu is held.
-func (e *entry) endSoft(now int64) {
-	e.soft.end(now)
+// stopSoft stops the bucket. If a sync is under way, handleSyncResult charges the rest. e.mu is held.
+func (e *entry) stopSoft(now int64) {
+	e.soft.stop(now)
 	if e.pending == nil {
 		e.finalSync(now)
 	}
 }
 
-// finalSync charges what an ended bucket has spent since the last sync. e.mu is held.
+// finalSync charges what a stopped bucket has spent since the last sync. e.mu is held.
 func (e *entry) finalSync(now int64) {
 	if spent, _ := e.soft.flushSpent(now); spent > 0 {
 		e.sync(now, spent)

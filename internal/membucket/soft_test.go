@@ -146,11 +146,11 @@ func TestClosingDuringASyncChargesEverything(t *testing.T) {
 			table.sent[0].Result(0, &set, &wire.Result{Status: wire.StatusState, Limits: make([]wire.LimitValues, 1)})
 			want = 50
 		}
-		table.sent[0].End()
+		table.sent[0].Finish()
 		if len(table.sent) != 2 || table.sent[1].Ops[0].Cost != want {
 			t.Fatalf("lost %v: %d requests; the last one charges %d, want %d", lost, len(table.sent), table.sent[len(table.sent)-1].Ops[0].Cost, want)
 		}
-		table.sent[1].End()
+		table.sent[1].Finish()
 		if len(table.sent) != 2 {
 			t.Error("a closed table repeats its last sync")
 		}

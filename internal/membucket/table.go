@@ -43,7 +43,7 @@ type Table struct {
 	mu         sync.Mutex
 	closed     bool
 	stats      Stats
-	requests   int           // created, but not ended
+	requests   int           // created, but not finished
 	noRequests chan struct{} // closed when requests drops to 0
 }
 
@@ -141,7 +141,7 @@ func (t *Table) StopLeasing(ctx context.Context) {
 		e.mu.Lock()
 		defer e.unlockAndSend()
 		if closed || e.mode != wire.ModeStrict {
-			e.end(t.now())
+			e.remove(t.now())
 		}
 	})
 	t.AwaitRequests(ctx)

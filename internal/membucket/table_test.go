@@ -90,7 +90,7 @@ func TestCloseWaitsForTheFinalSyncUntilItsDeadline(t *testing.T) {
 	for _, latency := range []time.Duration{time.Second, time.Hour} {
 		synctest.Test(t, func(t *testing.T) {
 			table := NewTable(Config{Clock: newTestTable(), Send: func(r *StoreRequest) {
-				time.AfterFunc(latency, r.End)
+				time.AfterFunc(latency, r.Finish)
 			}})
 			table.Decide("p", takeOp(1), new(softSet(10, 10)))
 			ctx, cancel := context.WithTimeout(t.Context(), timeout)

@@ -171,7 +171,7 @@ func (b *batch) deliver(r *wire.Reply, trusted bool) (delivered int, err error) 
 			if res.Status.HasLimits() {
 				set = &r.Sets[res.SetIndex]
 			} else if res.Status == wire.StatusError {
-				if problem := res.Problem(); !trusted || !isFinal(problem) || problem.Code == api.SessionStale {
+				if problem := res.Problem(); !trusted || !isPermanent(problem) || problem.Code == api.SessionStale {
 					err = worse(err, problem)
 					continue
 				}
@@ -187,7 +187,7 @@ func (b *batch) deliver(r *wire.Reply, trusted bool) (delivered int, err error) 
 // worse returns whichever error determines what happens to a batch that has both. An unknown outcome beats a final
 // refusal, which beats a temporary one.
 func worse(a error, b *api.Problem) error {
-	if a == nil || isRefusal(a) && (!isRefusal(b) || isFinal(b)) {
+	if a == nil || isRefusal(a) && (!isRefusal(b) || isPermanent(b)) {
 		return b
 	}
 	return a
@@ -199,5 +199,5 @@ func isRefusal(err error) bool {
 	return ok && p.Outcome == api.NotApplied
 }
 
-// isFinal reports whether err is a refusal that the same batch would get again.
-func isFinal(err error) bool { return isRefusal(err) && !api.AsProblem(err).Retryable }
+// isPermanent reports whether err is a refusal that the same batch would get again.
+func isPermanent(err error) bool { return isRefusal(err) && !api.AsProblem(err).Retryable }

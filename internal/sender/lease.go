@@ -13,10 +13,10 @@ import (
 // the new one, however short the callers' timeouts are.
 const backgroundTimeout = 5 * time.Second
 
-// SendLeaseRequest sends a lease request or a sync, without waiting for it. It is for [membucket.Config.Send].
-func (all *Senders) SendLeaseRequest(req *membucket.StoreRequest) {
+// SendStoreRequest sends a lease request or a sync, without waiting for it. It is for [membucket.Config.Send].
+func (all *Senders) SendStoreRequest(req *membucket.StoreRequest) {
 	c := &Call{Receive: func(it *Item, set *wire.LimitSet, res *wire.Result) { req.Result(it.Index, set, res) }}
-	c.ignoreBreaker = req.Final
+	c.ignoreBreaker = req.LastOfEntry
 	for i, op := range req.Ops {
 		c.Items = append(c.Items, Item{Op: op, Policy: req.Policy, Index: i})
 	}
@@ -36,7 +36,7 @@ func (all *Senders) SendLeaseRequest(req *membucket.StoreRequest) {
 				req.Result(i, nil, &wire.Result{Status: wire.StatusError})
 			}
 		}
-		req.End()
+		req.Finish()
 	})
 }
 

@@ -39,9 +39,9 @@ func (s *Sender) send(ctx context.Context, b *batch) (rejection *api.Problem, re
 		switch {
 		case err == nil, errors.Is(err, ErrStopped):
 			return nil, nil
-		case isFinal(err) && state == maybeApplied: // an earlier attempt may have been applied, so no new batch is safe
+		case isPermanent(err) && state == maybeApplied: // an earlier attempt may have been applied, so no new batch is safe
 			return api.AsProblem(err), nil
-		case isFinal(err) && !needsNewBatch(b, api.AsProblem(err)): // a new batch would be rejected, too
+		case isPermanent(err) && !needsNewBatch(b, api.AsProblem(err)): // a new batch would be rejected, too
 			return api.AsProblem(err), nil
 		case state == notApplied: // the calls submit their items again at once, so the pause must come first
 			s.pause(ctx, &s.refusals, err)
@@ -78,7 +78,7 @@ func (s *Sender) attempt(ctx context.Context, b *batch) (state, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	ended = true
-	refusedForNow := isRefusal(err) && !isFinal(err) // here, err still concerns the whole batch
+	refusedForNow := isRefusal(err) && !isPermanent(err) // here, err still concerns the whole batch
 	if err == nil {
 		var delivered int
 		if delivered, err = b.deliver(reply, fromShard || !inDoubt); delivered > 0 {
@@ -122,7 +122,7 @@ func (s *Sender) handleError(b *batch, err error) {
 		}
 	}
 	s.lastErr = err
-	if isFinal(err) { // a rejection concerns only this batch, so don't report it as the cause of a later outage
+	if isPermanent(err) { // a rejection concerns only this batch, so don't report it as the cause of a later outage
 		s.lastErr = nil
 	}
 	if isRefusal(err) && api.AsProblem(err).Code == api.SessionStale && s.session.ID == b.session.ID {
