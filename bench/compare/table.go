@@ -57,7 +57,7 @@ var comparisons = []struct{ what, ours, other, theirs string }{
 var peers = []struct{ what, name, caveat string }{
 	{"Redis, 1 connection", "redis 1", "one process, in memory only"},
 	{"Redis, 64 connections", "redis 64", "the same"},
-	{"Redis, pipelines of 1,000", "redis pipelined", "the same; callers have to collect their takes themselves"},
+	{"Redis, pipelines of 1,000", "redis pipelined", "the same; callers have to batch their takes themselves"},
 	{"Redis with fsync, 1 connection", "redis-fsync 1", "one disk, no replica"},
 	{"Redis with fsync, 64 connections", "redis-fsync 64", "the same"},
 	{"Redis with fsync, pipelines of 1,000", "redis-fsync pipelined", "the same"},
@@ -84,7 +84,7 @@ func (r *run) print(ctx context.Context, out io.Writer) error {
 		line(c.what, median(c.ours), c.other, median(c.theirs), ratio)
 	}
 	for _, p := range []string{"p99", "p99.9"} {
-		line("batches of 1,000 at half of the highest rate, "+p+" in ms", median("rlstore half "+p), "", "", "")
+		line("batches of 1,000 at half the peak rate, "+p+" in ms", median("rlstore half "+p), "", "", "")
 	}
 	fmt.Fprintln(w)
 	line("other stores", "takes/s", "p50 in ms", "p99 in ms", "what is different")
