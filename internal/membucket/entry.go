@@ -174,7 +174,7 @@ func (e *entry) remove(now int64) {
 	e.cancelCheck()
 	switch e.mode {
 	case wire.ModeLeased:
-		e.endLeased(now)
+		e.stopLeased(now)
 	case wire.ModeSoft:
 		e.stopSoft(now)
 	}

@@ -233,8 +233,8 @@ func (e *entry) checkLeased(now int64) int64 {
 	return next
 }
 
-// endLeased returns the lease. e.mu is held.
-func (e *entry) endLeased(now int64) {
+// stopLeased returns the lease. e.mu is held.
+func (e *entry) stopLeased(now int64) {
 	e.closeLease(now)
 	e.denial.Store(nil)
 	e.reportEnded(now)
