@@ -89,7 +89,7 @@ func (s *Service) listOverrides(w http.ResponseWriter, r *request) error {
 		return r.query.err
 	}
 	list := api.OverrideList{Policy: p.Doc.Name, Revision: p.Doc.Revision}
-	list.Overrides, list.Total = p.Overrides(after, limit+1, s.Node.CatalogTime())
+	list.Overrides, list.Total = p.OverridePage(after, limit+1, s.Node.CatalogTime())
 	if len(list.Overrides) > limit {
 		list.Overrides = list.Overrides[:limit]
 		list.After = list.Overrides[limit-1].Key

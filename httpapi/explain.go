@@ -52,7 +52,7 @@ func (s *Service) explain(w http.ResponseWriter, r *request) error {
 		Slot:        res.set.Slot(*req.Key), Shard: res.Commit.Shard,
 	}
 	out.Passes = out.RetryAfterMS == 0 && !exceedsBurst
-	if override, ok := p.Matching(*req.Key, s.Node.CatalogTime()); ok {
+	if override, ok := p.OverrideFor(*req.Key, s.Node.CatalogTime()); ok {
 		out.Override = &override
 	}
 	for _, shard := range s.Cluster().Shards {

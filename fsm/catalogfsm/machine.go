@@ -122,8 +122,8 @@ func (m *Machine) apply(index uint64, entry []byte) (*Result, error) {
 	return res, nil
 }
 
-// NewCluster describes the cluster that is recovered from the files of an old one.
-type NewCluster struct {
+// Recovery describes the cluster that is recovered from the files of an old one.
+type Recovery struct {
 	ID       string
 	Node     string // its only member, even if the old cluster had removed it
 	Revision uint64 // the newest in any shard, which may be ahead of the catalog
@@ -134,8 +134,8 @@ type NewCluster struct {
 	Settings api.Settings
 }
 
-// ResetCluster reassigns a loaded catalog to a new cluster. Call it before the catalog is used.
-func (m *Machine) ResetCluster(c NewCluster) error {
+// Recover reassigns a loaded catalog to a new cluster. Call it before the catalog is used.
+func (m *Machine) Recover(c Recovery) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	v := *m.view.Load()

@@ -176,11 +176,11 @@ func TestOldRemovedNodesAreForgotten(t *testing.T) {
 }
 
 // A recovered catalog keeps its policies, and the remaining node may be a member again.
-func TestResetClusterKeepsThePolicies(t *testing.T) {
+func TestRecoverKeepsThePolicies(t *testing.T) {
 	m, _ := sampleCatalog(t)
 	before := m.View()
 	removed := before.Removed[0]
-	testutil.Must(t, m.ResetCluster(NewCluster{ID: "new", Revision: before.Revision + 100, Node: removed}))
+	testutil.Must(t, m.Recover(Recovery{ID: "new", Revision: before.Revision + 100, Node: removed}))
 	v := restart(t, m).View()
 	testutil.Equal(t, "cluster id", v.ClusterID, "new")
 	testutil.Equal(t, "revision", v.Revision, before.Revision+100)

@@ -112,8 +112,8 @@ func TestOverridesAreBounded(t *testing.T) {
 
 func TestOverridesWithEqualLimitsShareMemory(t *testing.T) {
 	p := manyOverrides(t, 200)
-	a, b := p.Override("user:1"), p.Override("team:100:x")
-	if a == nil || a != b || a != p.Override("user:1") {
+	a, b := p.LimitsFor("user:1"), p.LimitsFor("team:100:x")
+	if a == nil || a != b || a != p.LimitsFor("user:1") {
 		t.Errorf("got the sets %p and %p, want one shared set", a, b)
 	}
 }
@@ -124,7 +124,7 @@ func TestAnOverrideStaysCachedForAPolicyAndItsAnonymousPart(t *testing.T) {
 	overrides := noOverrides.with(&override{doc: api.Override{Key: "k", Limits: doc.Limits}})
 	p := emptyView().resolve(doc, overrides, history{})
 	allocs := testing.AllocsPerRun(10, func() {
-		if p.Override("k") == p.anonymous.Override("k") {
+		if p.LimitsFor("k") == p.anonymous.LimitsFor("k") {
 			t.Fatal("the policy and its anonymous part got the same set")
 		}
 	})
@@ -156,11 +156,11 @@ func BenchmarkOverride(b *testing.B) {
 		keys := make([]string, 4096)
 		for i := range keys {
 			keys[i] = fmt.Sprintf(format, i*100%n)
-			p.Override(keys[i])
+			p.LimitsFor(keys[i])
 		}
 		b.Run(name, func(b *testing.B) {
 			for i := 0; b.Loop(); i++ {
-				if s := p.Override(keys[i%len(keys)]); (s == nil) != (name == "none") {
+				if s := p.LimitsFor(keys[i%len(keys)]); (s == nil) != (name == "none") {
 					b.Fatal(s)
 				}
 			}

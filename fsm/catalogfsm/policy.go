@@ -27,8 +27,8 @@ type Policy struct {
 // noPolicy stands in for the previous version of a new policy.
 var noPolicy = &Policy{overrides: noOverrides}
 
-// Override returns the limits of the override that matches key, or nil.
-func (p *Policy) Override(key string) *policy.Set {
+// LimitsFor returns the limits of the override that matches key, or nil.
+func (p *Policy) LimitsFor(key string) *policy.Set {
 	o := p.overrides.match(key)
 	if o == nil {
 		return nil
@@ -44,8 +44,8 @@ func (p *Policy) Override(key string) *policy.Set {
 	return shared.(*policy.Set)
 }
 
-// Matching returns the override that applies to key. now is the catalog's cluster time.
-func (p *Policy) Matching(key string, now uint64) (api.Override, bool) {
+// OverrideFor returns the override that applies to key. now is the catalog's cluster time.
+func (p *Policy) OverrideFor(key string, now uint64) (api.Override, bool) {
 	o := p.overrides.match(key)
 	if o == nil {
 		return api.Override{}, false
@@ -53,9 +53,9 @@ func (p *Policy) Matching(key string, now uint64) (api.Override, bool) {
 	return o.toAPI(now), true
 }
 
-// Overrides returns one page of overrides, sorted by key, and the total count. The page holds up to limit
+// OverridePage returns one page of overrides, sorted by key, and the total count. The page holds up to limit
 // overrides whose keys are greater than after.
-func (p *Policy) Overrides(after string, limit int, now uint64) (page []api.Override, total int) {
+func (p *Policy) OverridePage(after string, limit int, now uint64) (page []api.Override, total int) {
 	list := p.overrides.list()
 	i, found := slices.BinarySearchFunc(list, after, func(o *override, key string) int {
 		return strings.Compare(o.doc.Key, key)

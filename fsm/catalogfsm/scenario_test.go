@@ -197,7 +197,7 @@ func (s *scenario) listSets(name string, keys []datadriven.CmdArg) string {
 	for _, key := range keys {
 		set, _ := s.m.View().Policy(name)
 		if set.Overrides != nil {
-			if o := set.Overrides.Override(key.Key); o != nil {
+			if o := set.Overrides.LimitsFor(key.Key); o != nil {
 				set = o
 			}
 		}
@@ -210,9 +210,9 @@ func (s *scenario) listOverrides(name string) string {
 	var b strings.Builder
 	v := s.m.View()
 	now, _ := s.m.Last()
-	page, total := v.Policies[name].Overrides("", 3, now)
+	page, total := v.Policies[name].OverridePage("", 3, now)
 	if len(page) == 3 {
-		more, _ := v.Policies[name].Overrides(page[2].Key, 1000, now)
+		more, _ := v.Policies[name].OverridePage(page[2].Key, 1000, now)
 		page = append(page, more...)
 	}
 	for _, o := range page {

@@ -78,7 +78,7 @@ func TestOutdatedCatalogServesOnlyKnownPolicies(t *testing.T) {
 // fakeOverrides implements policy.Overrides with a map.
 type fakeOverrides map[string]*policy.Set
 
-func (o fakeOverrides) Override(key string) *policy.Set { return o[key] }
+func (o fakeOverrides) LimitsFor(key string) *policy.Set { return o[key] }
 
 // override gives keys a burst of 1,000 in the policy "small".
 func (c *fakeCluster) override(keys ...string) {

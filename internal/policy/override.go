@@ -78,8 +78,8 @@ func (c *checker) readOverride(n *yaml.Node) (o api.Override) {
 
 // Overrides holds the overrides of one policy.
 type Overrides interface {
-	// Override returns the set of the override that matches key, or nil.
-	Override(key string) *Set
+	// LimitsFor returns the set of the override that matches key, or nil.
+	LimitsFor(key string) *Set
 }
 
 // SupportedOverride is like [Supported], but for an override.

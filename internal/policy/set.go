@@ -32,7 +32,7 @@ type Set struct {
 // ForKey returns the key's override if it has one, and otherwise s, which may be nil.
 func (s *Set) ForKey(key string) *Set {
 	if s != nil && s.Overrides != nil {
-		if o := s.Overrides.Override(key); o != nil {
+		if o := s.Overrides.LimitsFor(key); o != nil {
 			return o
 		}
 	}

@@ -195,16 +195,16 @@ func (r *Report) write(sources []*source, path string) error {
 	if i := slices.IndexFunc(old.Members, func(m member.Member) bool { return m.ID == old.NodeID }); i >= 0 {
 		self = old.Members[i]
 	}
-	cluster := catalogfsm.NewCluster{
+	recovery := catalogfsm.Recovery{
 		ID: r.NewClusterID, Node: string(self.ID), Auth: old.Auth,
 		SlotMap: api.EvenSlotMap(uint32(old.Shards)),
 	}
 	err = r.read(sources, func(s *state) error {
 		if s.buckets != nil {
-			cluster.Revision = max(cluster.Revision, s.buckets.Revision())
+			recovery.Revision = max(recovery.Revision, s.buckets.Revision())
 			memory := api.Bytes(s.buckets.Stats().ClusterMemoryLimit)
-			cluster.Settings.BucketMemory = cmp.Or(memory, cluster.Settings.BucketMemory)
-		} else if err := s.catalog.ResetCluster(cluster); err != nil {
+			recovery.Settings.BucketMemory = cmp.Or(memory, recovery.Settings.BucketMemory)
+		} else if err := s.catalog.Recover(recovery); err != nil {
 			return err
 		}
 		if err := s.save(dir, self); err != nil {
