@@ -88,7 +88,7 @@ func (n *Node) findNewNode(ctx context.Context, want api.MemberRequest) (m membe
 
 // waitingNodes returns the nodes with this name that have recently asked to join.
 func (n *Node) waitingNodes(name string) []member.Member {
-	return slices.DeleteFunc(n.peers.NewNodes(), func(m member.Member) bool { return m.ID.Name() != name })
+	return slices.DeleteFunc(n.peers.Joiners(), func(m member.Member) bool { return m.ID.Name() != name })
 }
 
 // awaitJoinRequest waits until exactly one node with this name asks to join, and returns it.

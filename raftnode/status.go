@@ -76,7 +76,7 @@ func (n *Node) Cluster() api.Cluster {
 		if n.Removed() { // the entry that removes it from the catalog's group may never reach it
 			members = slices.DeleteFunc(members, func(m member.Member) bool { return m.ID == n.self.ID })
 		}
-		for _, m := range n.peers.NewNodes() {
+		for _, m := range n.peers.Joiners() {
 			if n.needsApproval(catalog, m) {
 				cluster.Waiting = append(cluster.Waiting, m.Request())
 			}

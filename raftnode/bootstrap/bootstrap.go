@@ -169,12 +169,12 @@ func (b *Bootstrap) hint(failures []string) string {
 // shared --join address is enough for all nodes to find each other. failures lists the addresses that don't
 // answer, each with its reason.
 func (b *Bootstrap) discover(ctx context.Context) (answers []peers.Status, failures []string) {
-	next := slices.Concat(b.cfg.Join, raftAddrs(b.peers.NewNodes()))
+	next := slices.Concat(b.cfg.Join, raftAddrs(b.peers.Joiners()))
 	if plan := b.identity.Get().Bootstrap; plan != nil {
 		next = append(next, raftAddrs(plan.Members)...)
 	}
 	asked := map[string]bool{b.cfg.Self.Raft: true}
-	for len(next) > 0 && len(asked) < peers.MaxNewNodes {
+	for len(next) > 0 && len(asked) < peers.MaxJoiners {
 		var wg sync.WaitGroup
 		var mu sync.Mutex // guards next and the results
 		round := next
@@ -192,7 +192,7 @@ func (b *Bootstrap) discover(ctx context.Context) (answers []peers.Status, failu
 					failures = append(failures, fmt.Sprintf("%s (%v)", addr, mesh.Cause(err)))
 					return
 				}
-				answers, next = append(answers, s), append(next, raftAddrs(s.NewNodes)...)
+				answers, next = append(answers, s), append(next, raftAddrs(s.Joiners)...)
 			})
 		}
 		wg.Wait()

@@ -87,7 +87,7 @@ func (t *Tracker) status() Status {
 	s := t.cfg.Status()
 	s.Member, s.Process = t.cfg.Self, t.process
 	if s.ClusterID == "" {
-		s.NewNodes = t.NewNodes()
+		s.Joiners = t.Joiners()
 	}
 	return s
 }
@@ -114,7 +114,7 @@ func (t *Tracker) record(ctx context.Context, s Status, cluster string) (firstAt
 	known, isMember := t.Member(s.ID)
 	switch {
 	case cluster == "" || !isMember:
-		t.addNewNode(s.Member)
+		t.addJoiner(s.Member)
 		return ""
 	case s.Raft == known.Raft:
 	case t.isDuplicate(ctx, known, s):

@@ -26,8 +26,8 @@ type Status struct {
 	RootTokenFingerprint string `json:"root_token,omitempty"`
 	// NewestFormat is the newest format that the node knows.
 	NewestFormat uint8 `json:"newest_format"`
-	// NewNodes are other nodes without a cluster that asked this one while it had none either.
-	NewNodes []member.Member `json:"new_nodes,omitempty"`
+	// Joiners are other nodes without a cluster that asked this one while it had none either.
+	Joiners []member.Member `json:"new_nodes,omitempty"`
 	// Process is random at each start. It distinguishes two processes with the same node id.
 	Process string `json:"process"`
 

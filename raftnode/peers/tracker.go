@@ -38,8 +38,8 @@ import (
 const (
 	// reachableFor is how long a peer counts as reachable after a successful status request.
 	reachableFor = 3 * time.Second
-	// MaxNewNodes is how many new nodes a node remembers.
-	MaxNewNodes = 128
+	// MaxJoiners is how many joiners a node remembers.
+	MaxJoiners = 128
 	// MaxLag is how many entries a replica may be behind and still count as caught up.
 	MaxLag = 16
 )
@@ -50,7 +50,7 @@ type Config struct {
 	Members []member.Member // the members saved by the previous run
 	Port    *mesh.Port
 	Clock   *clustertime.Steady
-	// Status returns the status of this node. The tracker adds Member, Process and NewNodes.
+	// Status returns the status of this node. The tracker adds Member, Process and Joiners.
 	Status func() Status
 	// RaftMembers returns the members of the cluster with the addresses at which they joined. It
 	// returns nil while this node does not know all of them.
@@ -71,9 +71,9 @@ type Tracker struct {
 	process          string // random at each start
 	duplicateWarning rate.Sometimes
 
-	mu       sync.Mutex                  // guards the rest
-	members  map[member.ID]*peer         // by id, this node included
-	newNodes map[member.Member]time.Time // when each last asked; see NewNodes
+	mu      sync.Mutex                  // guards the rest
+	members map[member.ID]*peer         // by id, this node included
+	joiners map[member.Member]time.Time // when each last asked; see Joiners
 }
 
 // peer is what a node knows about one other node.
@@ -92,7 +92,7 @@ func isRecent(t time.Time) bool { return time.Since(t) < reachableFor }
 func New(cfg Config) *Tracker {
 	t := &Tracker{
 		cfg: cfg, process: fmt.Sprintf("%016x", rand.Uint64()), duplicateWarning: rate.Sometimes{Interval: time.Minute},
-		members: map[member.ID]*peer{}, newNodes: map[member.Member]time.Time{},
+		members: map[member.ID]*peer{}, joiners: map[member.Member]time.Time{},
 	}
 	t.Track([]member.Member{cfg.Self}) // first, because its addresses on disk may be old
 	t.Track(cfg.Members)
@@ -160,32 +160,32 @@ func (t *Tracker) Others() []member.Member {
 	return slices.DeleteFunc(t.Members(), func(m member.Member) bool { return m.ID == t.cfg.Self.ID })
 }
 
-// NewNodes returns the nodes that have asked this node recently and are not members, sorted by id.
+// Joiners returns the nodes that have asked this node recently and are not members, sorted by id.
 // Until this node is in a cluster, these are other nodes without one. After that, they are nodes that want
 // to join.
-func (t *Tracker) NewNodes() []member.Member {
+func (t *Tracker) Joiners() []member.Member {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	maps.DeleteFunc(t.newNodes, func(m member.Member, asked time.Time) bool {
+	maps.DeleteFunc(t.joiners, func(m member.Member, asked time.Time) bool {
 		return !isRecent(asked) || t.members[m.ID] != nil
 	})
-	return slices.SortedFunc(maps.Keys(t.newNodes), func(x, y member.Member) int {
+	return slices.SortedFunc(maps.Keys(t.joiners), func(x, y member.Member) int {
 		return cmp.Or(cmp.Compare(x.ID, y.ID), strings.Compare(x.Raft, y.Raft))
 	})
 }
 
-// addNewNode remembers a new node, unless it could never join. If the list is full, addNewNode evicts another entry
+// addJoiner remembers a joiner, unless it could never join. If the list is full, addJoiner evicts another entry
 // at random. Each node asks again every second, so an attacker can't keep it off the list forever.
-func (t *Tracker) addNewNode(m member.Member) {
+func (t *Tracker) addJoiner(m member.Member) {
 	if r := m.Request(); m.Raft == "" || r.Check() != nil || t.cfg.IsRemoved(m.ID) {
 		return
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if _, known := t.newNodes[m]; !known && len(t.newNodes) == MaxNewNodes {
-		delete(t.newNodes, slices.Collect(maps.Keys(t.newNodes))[rand.IntN(MaxNewNodes)])
+	if _, known := t.joiners[m]; !known && len(t.joiners) == MaxJoiners {
+		delete(t.joiners, slices.Collect(maps.Keys(t.joiners))[rand.IntN(MaxJoiners)])
 	}
-	t.newNodes[m] = time.Now()
+	t.joiners[m] = time.Now()
 }
 
 // Status returns the last answer of another member. If the member is unreachable, ok is false and only

@@ -184,12 +184,12 @@ func TestStrangersCannotHideANewNode(t *testing.T) {
 	}
 	for range 10_000 {
 		ask("mine")
-		for i := range MaxNewNodes {
+		for i := range MaxJoiners {
 			ask(fmt.Sprint(i))
 		}
-		list := a.NewNodes()
-		if len(list) > MaxNewNodes {
-			t.Fatalf("got %d new nodes, want at most %d", len(list), MaxNewNodes)
+		list := a.Joiners()
+		if len(list) > MaxJoiners {
+			t.Fatalf("got %d joiners, want at most %d", len(list), MaxJoiners)
 		}
 		if slices.ContainsFunc(list, func(m member.Member) bool { return m.ID == "mine" }) {
 			return
@@ -206,7 +206,7 @@ func TestNodesWithTheSameIDAreBothListed(t *testing.T) {
 	} {
 		a.record(t.Context(), Status{ClusterID: "c1", Member: m}, "c1")
 	}
-	if list := a.NewNodes(); len(list) != 2 || list[0].Raft != "mine:1" || list[1].Raft != "other:1" {
+	if list := a.Joiners(); len(list) != 2 || list[0].Raft != "mine:1" || list[1].Raft != "other:1" {
 		t.Errorf("got %+v, want only the two nodes named n4", list)
 	}
 }
