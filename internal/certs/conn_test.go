@@ -16,29 +16,29 @@ func TestOnlyNodesOfTheClusterConnect(t *testing.T) {
 	testutil.Must(t, CreateNode(dir, "west", "west", nil))
 	foreign := newCA(t, "east", "n1")
 	server := open(t, dir+"/n1", "east")
-	old := open(t, dir+"/n2", "east").Node()
+	old := open(t, dir+"/n2", "east").NodeTLS()
 	old.MaxVersion, old.MinVersion = tls.VersionTLS12, tls.VersionTLS12
 	for name, c := range map[string]struct {
 		client func(string) (net.Conn, error)
 		ok     bool
 	}{
-		"another node":                  {dialTLS(open(t, dir+"/n2", "east").Node()), true},
-		"a node of another cluster":     {dialTLS(open(t, dir+"/west", "west").Node()), false},
-		"a certificate from another CA": {dialTLS(open(t, foreign+"/n1", "east").Node()), false},
+		"another node":                  {dialTLS(open(t, dir+"/n2", "east").NodeTLS()), true},
+		"a node of another cluster":     {dialTLS(open(t, dir+"/west", "west").NodeTLS()), false},
+		"a certificate from another CA": {dialTLS(open(t, foreign+"/n1", "east").NodeTLS()), false},
 		"no certificate":                {dialTLS(&tls.Config{InsecureSkipVerify: true}), false},
 		"TLS 1.2":                       {dialTLS(old), false},
 		"plaintext":                     {dialPlain, false},
 	} {
-		err := exchange(t, c.client, listenTLS(server.Node(), false))
+		err := exchange(t, c.client, listenTLS(server.NodeTLS(), false))
 		if (err == nil) != c.ok {
 			t.Errorf("%s: got error %v, want success = %t", name, err, c.ok)
 		}
 	}
 	// A node also checks the node that it dials.
 	for _, other := range []*Store{open(t, dir+"/west", "west"), open(t, foreign+"/n1", "east")} {
-		lenient := other.Node()
+		lenient := other.NodeTLS()
 		lenient.VerifyConnection = nil
-		err := exchange(t, dialTLS(server.Node()), listenTLS(lenient, false))
+		err := exchange(t, dialTLS(server.NodeTLS()), listenTLS(lenient, false))
 		if _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); !untrusted {
 			t.Errorf("dialing a node outside the cluster: got %v, want a verification error", err)
 		}
@@ -47,7 +47,7 @@ func TestOnlyNodesOfTheClusterConnect(t *testing.T) {
 
 func TestAMigratingNodeSpeaksTLSAndPlaintext(t *testing.T) {
 	dir := newCA(t, "c", "n1", "n2")
-	a, b := open(t, dir+"/n1", "c").Node(), open(t, dir+"/n2", "c").Node()
+	a, b := open(t, dir+"/n1", "c").NodeTLS(), open(t, dir+"/n2", "c").NodeTLS()
 	tcp := func(ctx context.Context, addr string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "tcp", addr)
 	}

@@ -144,8 +144,8 @@ func (s *Store) Warnings() (list []string) {
 	return list
 }
 
-// API returns the TLS configuration of the API, or nil if s is nil.
-func (s *Store) API() *tls.Config {
+// APITLS returns the TLS configuration of the API, or nil if s is nil.
+func (s *Store) APITLS() *tls.Config {
 	if s == nil {
 		return nil
 	}
@@ -158,9 +158,9 @@ func (s *Store) API() *tls.Config {
 	}
 }
 
-// Node returns the TLS configuration for connections between nodes, for both sides, or nil if the
+// NodeTLS returns the TLS configuration for connections between nodes, for both sides, or nil if the
 // node has no certificate for them.
-func (s *Store) Node() *tls.Config {
+func (s *Store) NodeTLS() *tls.Config {
 	if s == nil || s.current.Load().node == nil {
 		return nil
 	}

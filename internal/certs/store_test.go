@@ -35,7 +35,7 @@ func TestNewCertificatesAreUsedWithoutARestart(t *testing.T) {
 	testutil.Must(t, err)
 	connects := func(dir string) bool {
 		other := open(t, dir+"/n1", "c")
-		return exchange(t, dialTLS(other.Node()), listenTLS(s.Node(), false)) == nil
+		return exchange(t, dialTLS(other.NodeTLS()), listenTLS(s.NodeTLS(), false)) == nil
 	}
 	trustBoth := func(dir string) string {
 		node := t.TempDir()
@@ -113,7 +113,7 @@ func TestCertificatesFromCertManagerWork(t *testing.T) {
 	testutil.Must(t, writePEM(node+"/tls.key", 0o600, "RSA PRIVATE KEY", x509.MarshalPKCS1PrivateKey(key)))
 	testutil.Must(t, writePEM(node+"/ca.crt", 0o644, "CERTIFICATE", ca.Certificate[0]))
 	s := open(t, node, "c")
-	testutil.Must(t, exchange(t, dialTLS(s.Node()), listenTLS(s.Node(), false)))
+	testutil.Must(t, exchange(t, dialTLS(s.NodeTLS()), listenTLS(s.NodeTLS(), false)))
 }
 
 func TestUnusableFilesAreExplained(t *testing.T) {

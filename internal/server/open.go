@@ -146,7 +146,7 @@ func (b *builder) openNode() (err error) {
 		OnFatal:  b.Abort,
 		Health:   b.health,
 	}
-	if conf := b.certs.Node(); conf != nil {
+	if conf := b.certs.NodeTLS(); conf != nil {
 		nc.Listener = certs.Listen(b.raftListener, conf, cfg.TLSMigrate)
 		nc.Dial = certs.Dial(mesh.DialTCP, conf, cfg.TLSMigrate)
 		nc.AutoApprove = !cfg.TLSMigrate // only nodes with a certificate can connect
@@ -219,7 +219,7 @@ func (b *builder) addAPI() {
 	})
 	limit := quota.LimitConns(b.registry)
 	forClients := func(l net.Listener) net.Listener {
-		if conf := b.certs.API(); conf != nil {
+		if conf := b.certs.APITLS(); conf != nil {
 			return certs.Listen(limit(l), conf, b.cfg.TLSMigrate)
 		}
 		return limit(l)
