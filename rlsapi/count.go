@@ -16,7 +16,7 @@ func (s *service) count(d *descriptor) {
 	}
 	group := limitStats + d.Path
 	if d.Stat != d.Path { // the name contains values from the request
-		group = s.stats.AddGroup(limitStats+d.Stat, group)
+		group = s.stats.DynamicGroup(limitStats+d.Stat, group)
 	}
 	within := c.Allowed && !c.Shadowed
 	used := c.Limit - c.Remaining

@@ -157,7 +157,7 @@ func (s *service) setHealth(config rules.Config) {
 // ShouldRateLimit is the method that Envoy calls.
 func (s *service) ShouldRateLimit(ctx context.Context, req *rls.RateLimitRequest) (*rls.RateLimitResponse, error) {
 	s.stats.Add(grpcStats, "total_requests", 1)
-	defer s.stats.Time(time.Now())
+	defer s.stats.ObserveSince(time.Now())
 	return s.decideTraced(ctx, req, metadata.ValueFromIncomingContext(ctx, "traceparent"))
 }
 

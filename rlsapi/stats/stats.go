@@ -38,7 +38,7 @@ type Stats struct {
 
 	mu      sync.Mutex // guards the rest
 	groups  map[string]*group
-	dynamic map[string]time.Time // when AddGroup last returned a group
+	dynamic map[string]time.Time // when DynamicGroup last returned a group
 }
 
 type group struct {
@@ -51,9 +51,9 @@ func New(sink Sink) *Stats {
 	return &Stats{sink: sink, groups: map[string]*group{}, dynamic: map[string]time.Time{}}
 }
 
-// AddGroup registers a dynamic group and returns its name. It returns fallback instead if the name is too long
+// DynamicGroup registers a dynamic group and returns its name. It returns fallback instead if the name is too long
 // or there are too many dynamic groups.
-func (s *Stats) AddGroup(name, fallback string) string {
+func (s *Stats) DynamicGroup(name, fallback string) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if _, known := s.dynamic[name]; !known && (len(s.dynamic) >= maxDynamicGroups || len(name) > maxNameBytes) {
@@ -85,8 +85,8 @@ func sanitize(name string) string {
 	return ipv4.ReplaceAllString(separators.ReplaceAllString(name, "_"), "${1}_${2}_${3}_${4}")
 }
 
-// Time records the response time of a call.
-func (s *Stats) Time(began time.Time) {
+// ObserveSince records the response time of a call.
+func (s *Stats) ObserveSince(began time.Time) {
 	if s.sink != nil {
 		s.sink.observe(time.Since(began).Seconds() * 1000)
 	}

@@ -26,14 +26,14 @@ func TestIdleDynamicGroupsMakeRoomForNewOnes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New(nil)
 		for i := range maxDynamicGroups {
-			s.AddGroup(strconv.Itoa(i), "fallback")
+			s.DynamicGroup(strconv.Itoa(i), "fallback")
 		}
-		if got := s.AddGroup("new", "fallback"); got != "fallback" {
+		if got := s.DynamicGroup("new", "fallback"); got != "fallback" {
 			t.Errorf("at the limit, got the group %q, want fallback", got)
 		}
 		time.Sleep(2 * forgetAfter)
 		s.Flush()
-		if got := s.AddGroup("new", "fallback"); got != "new" {
+		if got := s.DynamicGroup("new", "fallback"); got != "new" {
 			t.Errorf("after the others expired, got the group %q, want new", got)
 		}
 	})
