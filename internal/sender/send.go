@@ -1,6 +1,7 @@
 package sender
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -70,27 +71,28 @@ func (s *Sender) attempt(ctx context.Context, b *batch) (state, error) {
 		defer s.mu.Unlock()
 		return !ended && b.begin()
 	}
-	reply, err := s.all.Cluster.Send(ctx, s.shard, Request{Body: b.body, Traces: b.traces, Begin: begin})
-	fromShard, replayed := err == nil && isFromShard(reply), err == nil && reply.Replayed
+	reply, batchErr := s.all.Cluster.Send(ctx, s.shard, Request{Body: b.body, Traces: b.traces, Begin: begin})
+	fromShard, replayed := batchErr == nil && isFromShard(reply), batchErr == nil && reply.Replayed
 	if fromShard {
 		s.Breaker.RecordSuccess()
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	ended = true
-	refusedForNow := isRefusal(err) && !isPermanent(err) // here, err still concerns the whole batch
-	if err == nil {
+	var itemErr error
+	if batchErr == nil {
 		var delivered int
-		if delivered, err = b.deliver(reply, fromShard || !inDoubt); delivered > 0 {
+		if delivered, itemErr = b.deliver(reply, fromShard || !inDoubt); delivered > 0 {
 			s.refusals = backoff.Backoff{}
 		}
 	}
+	err := cmp.Or(batchErr, itemErr)
 	switch {
 	case b.state == notApplied:
 		// A caller left before the first byte went out.
 	case inDoubt && !replayed:
 		// The outcome stays unknown. Only the shard's stored reply says what happened to the earlier attempt.
-	case refusedForNow:
+	case isRefusal(batchErr) && !isPermanent(batchErr):
 		// Repeat the batch with the same number, in case a proxy has also sent it to another node.
 		b.state = ready
 	case isRefusal(err):
