@@ -94,6 +94,14 @@ func TestTheCodeMapMatchesTheTree(t *testing.T) {
 			t.Errorf("ARCHITECTURE.md names %s: %v", m[1], err)
 		}
 	}
+	packages := goList(t, "./...")
+	_, diagram, _ := strings.Cut(page, "```")
+	diagram, _, _ = strings.Cut(diagram, "```")
+	for _, word := range findAll(`([a-z/]+)`, diagram) {
+		if !slices.ContainsFunc(packages, func(pkg string) bool { return strings.HasSuffix(pkg, "/"+word) }) {
+			t.Errorf("the diagram in ARCHITECTURE.md shows %s, which is not a package", word)
+		}
+	}
 	for _, parent := range []string{"client", "fsm", "internal", "raftnode"} {
 		files, err := filepath.Glob(filepath.Join(root, parent, "*", "*.go"))
 		testutil.Must(t, err)
