@@ -23,6 +23,7 @@ func MachineMemory() int64 {
 	} {
 		text, _ := os.ReadFile(f.file)
 		if words := bytes.Fields(bytes.TrimPrefix(text, []byte(f.prefix))); len(words) > 0 {
+			// Accept only 50 bits, because cgroup v1 reports "no limit" as a huge number.
 			if n, err := strconv.ParseInt(string(words[0]), 10, 50); err == nil && n > 0 {
 				least = min(least, n*f.unit)
 			}

@@ -15,7 +15,7 @@ import (
 const askEvery = time.Second
 
 // Run asks every other member for its status once a second, until ctx ends. While pollFaster returns
-// true, it asks five times a second.
+// true, it asks up to five times a second. A round ends when all have answered or timed out.
 func (t *Tracker) Run(ctx context.Context, pollFaster func() bool) {
 	for {
 		start := time.Now()

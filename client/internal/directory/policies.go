@@ -84,8 +84,8 @@ func (c *PolicyCache) isNew(set *wire.LimitSet) bool {
 	case set.OnUnavailable == wire.FailClosed && set.Mode != wire.ModeSoft:
 		return false // the client never decides by these limits
 	}
-	// The revision doesn't reflect the cluster's enforcement, or show whether the limits come from an override. The
-	// latest set wins, because nodes send the policy's own limits after those of its overrides.
+	// The revision doesn't reflect the cluster's enforcement, and a reply doesn't say whether limits come from an
+	// override. So nodes send the policy's own limits last (see attachOverridden in limiter), and the last set wins.
 	return set.Enforcement != known.Enforcement || !slices.Equal(set.Limits, known.Limits)
 }
 
