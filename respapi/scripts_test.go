@@ -11,7 +11,7 @@ import (
 	"github.com/go-redis/redis_rate/v10"
 	"github.com/redis/go-redis/v9"
 
-	"github.com/rlstore/rlstore/internal/server"
+	"github.com/rlstore/rlstore/internal/server/config"
 	"github.com/rlstore/rlstore/internal/server/servertest"
 	"github.com/rlstore/rlstore/internal/testutil"
 )
@@ -65,7 +65,7 @@ func TestRedisRateGetsTheSameResultsAsWithRedis(t *testing.T) {
 		_, err := os.Stat(socket)
 		return err == nil
 	})
-	node := servertest.Start(t, 3, server.Config{RedisAddr: "127.0.0.1:0"})[0]
+	node := servertest.Start(t, 3, config.Config{RedisAddr: "127.0.0.1:0"})[0]
 	ours := redis_rate.NewLimiter(connect(t, redis.Options{Addr: node.RedisAddr()}))
 	theirs := redis_rate.NewLimiter(connect(t, redis.Options{Network: "unix", Addr: socket}))
 	seed := testutil.Seed(t)

@@ -20,6 +20,7 @@ import (
 	"github.com/rlstore/rlstore/internal/adapter"
 	"github.com/rlstore/rlstore/internal/certs"
 	"github.com/rlstore/rlstore/internal/server"
+	"github.com/rlstore/rlstore/internal/server/config"
 	"github.com/rlstore/rlstore/internal/server/servertest"
 	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/respapi"
@@ -77,7 +78,7 @@ func TestThePortUsesTheAPIsCertificatesAndTokens(t *testing.T) {
 	testutil.Must(t, err)
 	conf := &tls.Config{RootCAs: x509.NewCertPool()}
 	conf.RootCAs.AppendCertsFromPEM(ca)
-	node := servertest.Start(t, 1, server.Config{RedisAddr: "127.0.0.1:0", CertsDir: dir + "/n", RootTokenFile: dir + "/root"})[0]
+	node := servertest.Start(t, 1, config.Config{RedisAddr: "127.0.0.1:0", CertsDir: dir + "/n", RootTokenFile: dir + "/root"})[0]
 	admin := servertest.Client(t, node, client.WithTLS(conf.Clone()), client.WithToken(root))
 	connectAs := func(t *testing.T, name string, namespaces ...string) *redis.Client {
 		token, err := admin.CreateToken(t.Context(), api.NewToken{Name: name, Role: api.RoleTake, Namespaces: namespaces})
@@ -129,7 +130,7 @@ func TestThePortUsesTheAPIsCertificatesAndTokens(t *testing.T) {
 }
 
 func TestAPublicPortNeedsACertificate(t *testing.T) {
-	_, err := server.New(server.Config{RedisAddr: "0.0.0.0:6379"})
+	_, err := server.New(config.Config{RedisAddr: "0.0.0.0:6379"})
 	if err == nil || !strings.Contains(err.Error(), "redis-addr: other machines") {
 		t.Errorf("got %v, want an error about redis-addr", err)
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/rlstore/rlstore/cluster-test/check"
 	"github.com/rlstore/rlstore/internal/server"
+	"github.com/rlstore/rlstore/internal/server/config"
 	"github.com/rlstore/rlstore/raftnode"
 	"github.com/rlstore/rlstore/raftnode/disk"
 )
@@ -77,7 +78,7 @@ func (n *node) start() error {
 		api.Close()
 		return err
 	}
-	p.srv, err = server.New(server.Config{
+	p.srv, err = server.New(config.Config{
 		NodeID: n.id, DataDir: "/" + n.id, HTTPAddr: n.http(), RaftAddr: n.raft(), DenialsSize: "off",
 		BootstrapExpect: n.expect, Join: n.join, Shards: n.w.shards, Insecure: true, // the network is simulated
 		Logger: slog.New(slog.NewTextHandler(n.w.log, nil)).With("on", n.id),

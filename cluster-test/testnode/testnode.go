@@ -22,6 +22,7 @@ import (
 	"github.com/rlstore/rlstore/cluster-test/process"
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/server"
+	"github.com/rlstore/rlstore/internal/server/config"
 	"github.com/rlstore/rlstore/raftnode"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
 )
@@ -73,7 +74,7 @@ func serve(options string, args []string) error {
 		name, value, _ := strings.Cut(strings.TrimPrefix(arg, "--"), "=")
 		flags[name] = value
 	}
-	cfg, err := server.Load(server.Sources{Flags: flags})
+	cfg, err := config.Load(config.Sources{Flags: flags})
 	if err != nil {
 		return err
 	}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/internal/doctest"
-	"github.com/rlstore/rlstore/internal/server"
+	"github.com/rlstore/rlstore/internal/server/config"
 )
 
 const commandsPage = "../../docs/commands.md"
@@ -18,7 +18,7 @@ const commandsPage = "../../docs/commands.md"
 func TestReferenceHasEverySetting(t *testing.T) {
 	var have, documented []string
 	defaults := map[string]string{}
-	for _, s := range server.Settings {
+	for _, s := range config.Settings {
 		have = append(have, fmt.Sprintf("`--%s` `%s` `%s`", s.Name, s.Env(), s.Name))
 		defaults["--"+s.Name] = s.Default()
 	}
@@ -56,7 +56,7 @@ func allCommands() (root *cobra.Command, leaves []*cobra.Command) {
 func TestReferenceHasEveryCommandAndFlag(t *testing.T) {
 	_, leaves := allCommands()
 	settings := map[string]bool{}
-	for _, s := range server.Settings {
+	for _, s := range config.Settings {
 		settings[s.Name] = true
 	}
 	rows := map[string]doctest.Row{}

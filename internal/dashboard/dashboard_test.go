@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/server"
+	"github.com/rlstore/rlstore/internal/server/config"
 	"github.com/rlstore/rlstore/internal/testutil"
 )
 
@@ -32,7 +32,7 @@ func wantEmptyConsole(t *testing.T, b *browser) {
 }
 
 func TestSupportUnblocksACustomerWithTheKeyboard(t *testing.T) {
-	f := newFixture(t, 3, server.Config{})
+	f := newFixture(t, 3, config.Config{})
 	b := f.browseAsWriter()
 	b.press("/user:42" + enter)
 	b.awaitText("would be denied, because the limit daily is used up")
@@ -59,7 +59,7 @@ func TestSupportUnblocksACustomerWithTheKeyboard(t *testing.T) {
 }
 
 func TestEveryPageFitsAPhone(t *testing.T) {
-	f := newFixture(t, 3, server.Config{})
+	f := newFixture(t, 3, config.Config{})
 	_, err := f.PutOverride(t.Context(), "shop/api", api.Override{Key: "user:42", Limits: []api.Limit{{Rate: 1, Per: 1e9}}})
 	testutil.Must(t, err)
 	b := f.browseAsWriter()
@@ -72,14 +72,14 @@ func TestEveryPageFitsAPhone(t *testing.T) {
 }
 
 func TestRevokingATokenLogsOutAnOpenPage(t *testing.T) {
-	f := newFixture(t, 1, server.Config{})
+	f := newFixture(t, 1, config.Config{})
 	b := f.browseAsWriter()
 	testutil.Must(t, f.RevokeToken(t.Context(), "write"))
 	b.awaitText("Access token") // after the next refresh
 }
 
 func TestFormsChangeAKeyWithoutJavaScript(t *testing.T) {
-	f := newFixture(t, 1, server.Config{})
+	f := newFixture(t, 1, config.Config{})
 	cookie := f.login(f.token(api.RoleWrite))
 	const page = "/ui/key?policy=shop/api&key=user:42"
 	for _, step := range []struct{ form, want string }{
@@ -95,7 +95,7 @@ func TestFormsChangeAKeyWithoutJavaScript(t *testing.T) {
 }
 
 func TestAFailedRefundKeepsItsRequestID(t *testing.T) {
-	f := newFixture(t, 1, server.Config{})
+	f := newFixture(t, 1, config.Config{})
 	cookie := f.login(f.token(api.RoleWrite))
 	_, body := f.send("POST /ui/key?policy=shop/api&key=user:42", "action=refund&cost=0&request_id=first", "Cookie", cookie)
 	if !strings.Contains(body, `name="request_id" value="first"`) {
@@ -104,7 +104,7 @@ func TestAFailedRefundKeepsItsRequestID(t *testing.T) {
 }
 
 func TestVisitorsSeeAndChangeOnlyWhatTheirTokenAllows(t *testing.T) {
-	f := newFixture(t, 1, server.Config{})
+	f := newFixture(t, 1, config.Config{})
 	reader, writer := f.login(f.token(api.RoleRead)), f.login(f.token(api.RoleWrite, "shop"))
 	for _, page := range append(pages, "/ui/key?key=secret:7", "/ui/denials?key=secret:7") {
 		if _, body := f.send("GET "+page, "", "Cookie", writer); strings.Contains(body, "bank") {
@@ -133,7 +133,7 @@ func TestVisitorsSeeAndChangeOnlyWhatTheirTokenAllows(t *testing.T) {
 }
 
 func TestLoginGivesReadersASecureCookieAndStaysOnTheSite(t *testing.T) {
-	f := newFixture(t, 1, server.Config{})
+	f := newFixture(t, 1, config.Config{})
 	if f.login("wrong") != "" || f.login(f.token(api.RoleTake)) != "" {
 		t.Error("a token that can't read got a cookie")
 	}
@@ -152,7 +152,7 @@ func TestLoginGivesReadersASecureCookieAndStaysOnTheSite(t *testing.T) {
 }
 
 func TestShortenedKeysAppearNowhere(t *testing.T) {
-	f := newFixture(t, 1, server.Config{UIKeyLength: 3})
+	f := newFixture(t, 1, config.Config{UIKeyLength: 3})
 	_, err := f.PutOverride(t.Context(), "shop/api", api.Override{Key: "user:42", Limits: []api.Limit{{Rate: 1, Per: 1e9}}})
 	testutil.Must(t, err)
 	testutil.Must(t, f.DeletePolicy(t.Context(), "bank/api")) // returns after the override's event

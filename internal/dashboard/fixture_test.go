@@ -12,6 +12,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/internal/server"
+	"github.com/rlstore/rlstore/internal/server/config"
 	"github.com/rlstore/rlstore/internal/server/servertest"
 	"github.com/rlstore/rlstore/internal/testutil"
 )
@@ -25,7 +26,7 @@ type fixture struct {
 	nodes []*server.Server
 }
 
-func newFixture(t *testing.T, nodes int, cfg server.Config) *fixture {
+func newFixture(t *testing.T, nodes int, cfg config.Config) *fixture {
 	t.Parallel()
 	cfg.RootTokenFile = filepath.Join(t.TempDir(), "token")
 	testutil.Must(t, os.WriteFile(cfg.RootTokenFile, []byte(rootToken), 0o600))

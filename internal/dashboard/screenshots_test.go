@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/client"
-	"github.com/rlstore/rlstore/internal/server"
+	"github.com/rlstore/rlstore/internal/server/config"
 	"github.com/rlstore/rlstore/internal/server/servertest"
 	"github.com/rlstore/rlstore/internal/testutil"
 )
@@ -23,7 +23,7 @@ func TestScreenshots(t *testing.T) {
 	if *screenshots == "" {
 		t.Skip("make screenshots runs this")
 	}
-	node := servertest.Start(t, 3, server.Config{})[0]
+	node := servertest.Start(t, 3, config.Config{})[0]
 	c := servertest.Client(t, node)
 	policies := []struct {
 		name, key string

@@ -19,6 +19,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/httpapi"
 	"github.com/rlstore/rlstore/internal/server"
+	"github.com/rlstore/rlstore/internal/server/config"
 	"github.com/rlstore/rlstore/internal/server/servertest"
 	"github.com/rlstore/rlstore/internal/testutil"
 )
@@ -53,7 +54,7 @@ func TestReferenceHasEveryProblemCode(t *testing.T) {
 
 // startNode starts a cluster of one node and waits until it serves.
 func startNode(t *testing.T) *server.Server {
-	return servertest.Start(t, 1, server.Config{Shards: 1, AllowInlineLimits: true})[0]
+	return servertest.Start(t, 1, config.Config{Shards: 1, AllowInlineLimits: true})[0]
 }
 
 // exchange is one example: a block with a request, and a block with its response.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/httpapi"
+	"github.com/rlstore/rlstore/internal/server/config"
 	"github.com/rlstore/rlstore/internal/testutil"
 )
 
@@ -26,7 +27,7 @@ func TestATokenIsShownOnlyOnce(t *testing.T) {
 	log, err := os.Create(filepath.Join(dir, "log"))
 	testutil.Must(t, err)
 	defer log.Close()
-	s, stop := start(t, Config{
+	s, stop := start(t, config.Config{
 		NodeID: "n1", DataDir: filepath.Join(dir, "data"), BootstrapExpect: 1,
 		RootTokenFile: rootFile, AuditLog: filepath.Join(dir, "audit.log"),
 		Logger: slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug})),
@@ -80,7 +81,7 @@ func TestATenantSeesOnlyItsOwnUnrecordedDenials(t *testing.T) {
 	const root = "rls_theRootTokenOfATest"
 	rootFile := filepath.Join(t.TempDir(), "root")
 	testutil.Must(t, os.WriteFile(rootFile, []byte(root), 0o600))
-	s, _ := start(t, Config{NodeID: "n1", DataDir: t.TempDir(), BootstrapExpect: 1, Shards: 1, RootTokenFile: rootFile})
+	s, _ := start(t, config.Config{NodeID: "n1", DataDir: t.TempDir(), BootstrapExpect: 1, Shards: 1, RootTokenFile: rootFile})
 	call := func(method, path, token, body string, answer any) {
 		t.Helper()
 		status, text := send(t, s, method, path, token, body)

@@ -1,4 +1,3 @@
-// Package server runs a node: it reads the configuration, connects the packages httpapi,
-// limiter and raftnode, and starts and stops them in order. `rlstore serve`, `rlstore dev`
-// and the tests all use it.
+// Package server runs a node: it connects the packages httpapi, limiter and raftnode, and starts
+// and stops them in order. `rlstore serve`, `rlstore dev` and the tests all use it.
 package server

@@ -12,6 +12,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/certs"
+	"github.com/rlstore/rlstore/internal/server/config"
 	"github.com/rlstore/rlstore/internal/testutil"
 )
 
@@ -52,7 +53,7 @@ func TestADrainBeginsAndEndsOnceEvenIfTheNodeIsUnreachableInBetween(t *testing.T
 }
 
 func TestEventStreamReportsPolicyChangesAndEndsWithTheNode(t *testing.T) {
-	s, stop := start(t, Config{NodeID: "n1", DataDir: t.TempDir(), BootstrapExpect: 1, Shards: 1})
+	s, stop := start(t, config.Config{NodeID: "n1", DataDir: t.TempDir(), BootstrapExpect: 1, Shards: 1})
 	stream, err := http.Get(s.HTTPURL() + "/v1/events")
 	testutil.Must(t, err)
 	defer stream.Body.Close()
@@ -104,7 +105,7 @@ func TestTheAuditLogHasNodesThatJoinByThemselves(t *testing.T) {
 	}
 	run := func(id string, expect int, join ...string) (s *Server, stop func() error) {
 		t.Helper()
-		return start(t, Config{
+		return start(t, config.Config{
 			NodeID: id, DataDir: filepath.Join(dir, id, "data"),
 			CertsDir: filepath.Join(dir, id), AuditLog: filepath.Join(dir, id+".log"),
 			BootstrapExpect: expect, Join: join, Shards: 1,

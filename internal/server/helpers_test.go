@@ -13,11 +13,12 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/rlstore/rlstore/internal/server/config"
 	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // start runs a node on free ports until stop is called or the test ends. It returns once the node is ready.
-func start(t *testing.T, cfg Config) (s *Server, stop func() error) {
+func start(t *testing.T, cfg config.Config) (s *Server, stop func() error) {
 	t.Helper()
 	cfg.HTTPAddr, cfg.RaftAddr = "127.0.0.1:0", "127.0.0.1:0"
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))

@@ -27,6 +27,7 @@ import (
 	"github.com/rlstore/rlstore/internal/dashboard"
 	"github.com/rlstore/rlstore/internal/guard"
 	"github.com/rlstore/rlstore/internal/limiter"
+	"github.com/rlstore/rlstore/internal/server/config"
 	"github.com/rlstore/rlstore/internal/tracing/otlp"
 	"github.com/rlstore/rlstore/raftnode"
 	"github.com/rlstore/rlstore/raftnode/disk"
@@ -60,7 +61,7 @@ func WithNode(change func(*raftnode.Config)) Option {
 }
 
 // New opens the node's listeners and its data directory. It doesn't wait for the cluster.
-func New(cfg Config, opts ...Option) (*Server, error) {
+func New(cfg config.Config, opts ...Option) (*Server, error) {
 	cfg = cfg.WithDefaults()
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -88,9 +89,9 @@ func New(cfg Config, opts ...Option) (*Server, error) {
 // openFiles opens the files that the configuration names.
 func (b *builder) openFiles() (err error) {
 	cfg := &b.cfg
-	if cfg.httpTLS() {
+	if cfg.HasHTTPTLS() {
 		files := certs.Files{
-			Dir: cfg.CertsDir, ClusterName: cfg.ClusterName, Host: cfg.httpHost(),
+			Dir: cfg.CertsDir, ClusterName: cfg.ClusterName, Host: cfg.HTTPHost(),
 			HTTPCert: cfg.HTTPTLSCert, HTTPKey: cfg.HTTPTLSKey,
 		}
 		if b.certs, err = certs.Open(files, b.log); err != nil {
@@ -128,7 +129,7 @@ func (b *builder) openPorts() (err error) {
 		}
 		cfg.RedisAddr = b.redisListener.Addr().String()
 	}
-	cfg.HTTPAdvertise = cmp.Or(cfg.HTTPAdvertise, cfg.scheme()+b.httpListener.Addr().String())
+	cfg.HTTPAdvertise = cmp.Or(cfg.HTTPAdvertise, cfg.Scheme()+b.httpListener.Addr().String())
 	cfg.RaftAdvertise = cmp.Or(cfg.RaftAdvertise, b.raftListener.Addr().String())
 	return nil
 }
@@ -192,7 +193,7 @@ func (b *builder) closeAll() {
 }
 
 func (b *builder) addLimiter() {
-	if size, _ := b.cfg.denialsSize(); size > 0 {
+	if size, _ := b.cfg.DenialsBytes(); size > 0 {
 		b.denials = activity.NewDenials(filepath.Join(b.cfg.DataDir, "denials"), int64(size))
 	}
 	b.recorder = activity.NewRecorder(activity.Config{
@@ -245,8 +246,8 @@ func (e *AddressInUseError) Error() string {
 
 // listen opens a TCP listener. name is the prefix of its flag, such as "http" for --http-addr.
 func listen(name, addr string, keepAlive net.KeepAliveConfig) (net.Listener, error) {
-	config := net.ListenConfig{KeepAliveConfig: keepAlive}
-	l, err := config.Listen(context.Background(), "tcp", addr)
+	lc := net.ListenConfig{KeepAliveConfig: keepAlive}
+	l, err := lc.Listen(context.Background(), "tcp", addr)
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
 		return nil, &AddressInUseError{name, addr}

@@ -22,6 +22,7 @@ import (
 	"github.com/rlstore/rlstore/internal/certs"
 	"github.com/rlstore/rlstore/internal/health"
 	"github.com/rlstore/rlstore/internal/limiter"
+	"github.com/rlstore/rlstore/internal/server/config"
 	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/raftnode"
 	"github.com/rlstore/rlstore/respapi"
@@ -46,7 +47,7 @@ const (
 
 // Server is one node.
 type Server struct {
-	cfg      Config
+	cfg      config.Config
 	log      *slog.Logger
 	node     *raftnode.Node
 	limiter  *limiter.Limiter

@@ -12,11 +12,12 @@ import (
 
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/internal/server"
+	"github.com/rlstore/rlstore/internal/server/config"
 )
 
 // Start runs a cluster of n nodes until the test ends. It returns them when they are ready. cfg holds their
 // settings, except for ids, directories and the addresses of the API and Raft.
-func Start(t testing.TB, n int, cfg server.Config) (nodes []*server.Server) {
+func Start(t testing.TB, n int, cfg config.Config) (nodes []*server.Server) {
 	t.Helper()
 	cfg.HTTPAddr, cfg.RaftAddr, cfg.BootstrapExpect = "127.0.0.1:0", "127.0.0.1:0", n
 	cfg.Logger = slog.New(slog.DiscardHandler)

@@ -22,6 +22,7 @@ import (
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/timerslack"
 	"github.com/rlstore/rlstore/internal/server"
+	"github.com/rlstore/rlstore/internal/server/config"
 )
 
 // devNodes is the smallest number of nodes that survives the loss of one.
@@ -123,16 +124,16 @@ func runDev(ctx context.Context, a *cli.App, o *devOptions) error {
 	return g.Wait()
 }
 
-func devConfigs(o *devOptions) []server.Config {
+func devConfigs(o *devOptions) []config.Config {
 	addr := func(port, i int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port+i)) }
 	var join []string
 	for i := range devNodes {
 		join = append(join, addr(o.raftPort, i))
 	}
-	var configs []server.Config
+	var configs []config.Config
 	for i := range devNodes {
 		id := fmt.Sprintf("n%d", i+1)
-		configs = append(configs, server.Config{
+		configs = append(configs, config.Config{
 			NodeID: id, DataDir: filepath.Join(o.dataDir, id),
 			HTTPAddr: addr(o.httpPort, i), RaftAddr: addr(o.raftPort, i),
 			BootstrapExpect: devNodes, Join: join,

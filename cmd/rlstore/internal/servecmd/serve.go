@@ -8,12 +8,13 @@ import (
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/timerslack"
 	"github.com/rlstore/rlstore/internal/server"
+	"github.com/rlstore/rlstore/internal/server/config"
 )
 
 // registerSettings registers a flag for each setting of a node.
 func registerSettings(flags *pflag.FlagSet) {
 	flags.String("config", "", "YAML `file` containing these settings, with flag names as keys")
-	for _, s := range server.Settings {
+	for _, s := range config.Settings {
 		if s.IsBool() {
 			flags.Bool(s.Name, false, s.About)
 			continue
@@ -24,14 +25,14 @@ func registerSettings(flags *pflag.FlagSet) {
 
 // loadConfig reads a node's settings. Flags take precedence over the environment, and the environment over
 // the file.
-func loadConfig(a *cli.App, flags *pflag.FlagSet) (server.Config, error) {
+func loadConfig(a *cli.App, flags *pflag.FlagSet) (config.Config, error) {
 	set := map[string]string{}
 	flags.Visit(func(f *pflag.Flag) { set[f.Name] = f.Value.String() })
 	file, ok := set["config"]
 	if !ok {
 		file = a.Getenv("RLSTORE_CONFIG")
 	}
-	cfg, err := server.Load(server.Sources{File: file, Env: a.LookupEnv, Flags: set})
+	cfg, err := config.Load(config.Sources{File: file, Env: a.LookupEnv, Flags: set})
 	if err != nil {
 		return cfg, cli.InvalidUsage(err)
 	}

@@ -1,4 +1,4 @@
-package server
+package config
 
 import (
 	"errors"
@@ -73,7 +73,7 @@ func (v *validator) checkAddresses() {
 	if errRaft == nil {
 		v.checkAdvertised("raft", v.RaftAddr, v.RaftAdvertise, checkRaftAddr)
 	}
-	if v.scheme() == "https://" && strings.HasPrefix(v.HTTPAdvertise, "http://") {
+	if v.Scheme() == "https://" && strings.HasPrefix(v.HTTPAdvertise, "http://") {
 		v.reportf("http-advertise", "%s cannot be used, because the API has a certificate and speaks only HTTPS; "+
 			"use https://", v.HTTPAdvertise)
 	}
@@ -85,7 +85,7 @@ func (v *validator) checkAdvertised(port, listen, advertised string, check func(
 	host, _, _ := net.SplitHostPort(listen)
 	switch {
 	case advertised == "": // the node doesn't know its port yet
-	case isUnspecified(host) && strings.TrimPrefix(advertised, v.scheme()) == listen:
+	case isUnspecified(host) && strings.TrimPrefix(advertised, v.Scheme()) == listen:
 		v.reportf(port+"-addr", "%s means all of this machine's addresses; "+
 			"set --%s-advertise to the one that others should use", listen, port)
 	default:
@@ -97,7 +97,7 @@ func (v *validator) checkTLS() {
 	if (v.HTTPTLSCert == "") != (v.HTTPTLSKey == "") {
 		v.reportf("http-tls-cert", "it must be used together with http-tls-key")
 	}
-	if v.TLSMigrate && !v.httpTLS() {
+	if v.TLSMigrate && !v.HasHTTPTLS() {
 		v.reportf("tls-migrate", "there are no certificates; set --certs-dir")
 	}
 	v.report("cluster-name", certs.CheckCluster(v.ClusterName))
@@ -117,7 +117,7 @@ func (v *validator) checkCluster() {
 }
 
 func (v *validator) checkReporting() {
-	_, err := v.denialsSize()
+	_, err := v.DenialsBytes()
 	v.report("denials-size", err)
 	if v.UIKeyLength < 0 {
 		v.reportf("ui-key-length", "%d is negative; use 0 to show whole keys", v.UIKeyLength)
@@ -139,7 +139,7 @@ func (v *validator) checkExposure() {
 		name, addr = "redis-addr", v.RedisAddr
 	}
 	switch {
-	case !isLoopback(addr) && !v.httpTLS():
+	case !isLoopback(addr) && !v.HasHTTPTLS():
 		v.reportf(name, exposed, addr)
 	case !isLoopback(addr) && v.RootTokenFile == "" && !disk.RequiresTokens(v.DataDir):
 		v.reportf(name, "other machines can reach %s, but requests don't need a token. "+

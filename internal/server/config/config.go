@@ -1,4 +1,5 @@
-package server
+// Package config reads and validates the configuration of a node: flags, environment variables and a YAML file.
+package config
 
 import (
 	"cmp"
@@ -117,7 +118,7 @@ func (c Config) derive() Config {
 		c.HTTPAdvertise = c.HTTPAddr
 	}
 	if c.HTTPAdvertise != "" && !strings.Contains(c.HTTPAdvertise, "://") {
-		c.HTTPAdvertise = c.scheme() + c.HTTPAdvertise
+		c.HTTPAdvertise = c.Scheme() + c.HTTPAdvertise
 	}
 	c.HTTPAdvertise = strings.TrimSuffix(c.HTTPAdvertise, "/")
 	if c.RaftAdvertise == "" && !hasPortZero(c.RaftAddr) {
@@ -129,17 +130,17 @@ func (c Config) derive() Config {
 	return c
 }
 
-// scheme returns the API's URL scheme. It stays http during a migration, because some clients don't
+// Scheme returns the API's URL scheme. It stays http during a migration, because some clients don't
 // trust the CA yet.
-func (c Config) scheme() string {
-	if c.httpTLS() && !c.TLSMigrate {
+func (c Config) Scheme() string {
+	if c.HasHTTPTLS() && !c.TLSMigrate {
 		return "https://"
 	}
 	return "http://"
 }
 
-// httpHost returns the host at which clients reach the API.
-func (c Config) httpHost() string {
+// HTTPHost returns the host at which clients reach the API.
+func (c Config) HTTPHost() string {
 	if u, err := url.Parse(c.HTTPAdvertise); err == nil && u.Host != "" {
 		return u.Hostname()
 	}
@@ -147,8 +148,8 @@ func (c Config) httpHost() string {
 	return host
 }
 
-// httpTLS reports whether the API has a certificate.
-func (c Config) httpTLS() bool { return c.CertsDir != "" || c.HTTPTLSCert != "" }
+// HasHTTPTLS reports whether the API has a certificate.
+func (c Config) HasHTTPTLS() bool { return c.CertsDir != "" || c.HTTPTLSCert != "" }
 
 // NewLogger returns a logger with the configured level and format. Invalid values count as the
 // defaults.
@@ -162,8 +163,8 @@ func (c Config) NewLogger(w io.Writer) *slog.Logger {
 	return slog.New(slog.NewTextHandler(w, o))
 }
 
-// denialsSize parses DenialsSize. It returns 0 for "off".
-func (c Config) denialsSize() (size api.Bytes, err error) {
+// DenialsBytes parses DenialsSize. It returns 0 for "off".
+func (c Config) DenialsBytes() (size api.Bytes, err error) {
 	if c.DenialsSize != "off" && (size.UnmarshalText([]byte(c.DenialsSize)) != nil || size < 16<<20) {
 		return 0, fmt.Errorf("%q is neither 'off' nor a size of at least 16MiB", c.DenialsSize)
 	}
