@@ -19,7 +19,7 @@ func TestReferenceHasEverySetting(t *testing.T) {
 	var have, documented []string
 	defaults := map[string]string{}
 	for _, s := range config.Settings {
-		have = append(have, fmt.Sprintf("`--%s` `%s` `%s`", s.Name, s.Env(), s.Name))
+		have = append(have, fmt.Sprintf("`--%s` `%s` `%s`", s.Name, config.EnvName(s.Name), s.Name))
 		defaults["--"+s.Name] = s.Default()
 	}
 	for _, row := range doctest.TableRows(t, commandsPage, "setting") {

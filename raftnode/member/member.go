@@ -14,7 +14,8 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// MaxShards is how many shards a cluster can have.
+// MaxShards is how many shards a cluster can have. Each shard is a Raft group on every node, with
+// timers and a log of its own. More shards would cost more than they gain.
 const MaxShards = 16
 
 const clusterIDBytes = 16

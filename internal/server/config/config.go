@@ -12,7 +12,6 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/raftnode/member"
 )
 
 // Config is the configuration of a node. The zero value of a field selects its default; see
@@ -46,8 +45,8 @@ type Config struct {
 	// Join lists raft addresses of nodes in the cluster. It may include the node's own, so
 	// all nodes can have the same list.
 	Join []string
-	// Shards is the number of shards of a new cluster, 1 to MaxShards. An existing cluster
-	// keeps its number. Default: 3, so that each of three nodes leads one.
+	// Shards is the number of shards of a new cluster, 1 to member.MaxShards. An existing
+	// cluster keeps its number. Default: 3, so that each of three nodes leads one.
 	Shards int
 
 	// CertsDir contains ca.crt, tls.crt and tls.key. With it, the API speaks only HTTPS, and nodes use
@@ -87,10 +86,6 @@ type Config struct {
 
 	origins map[string]origin // where Load found each setting, by name
 }
-
-// MaxShards bounds [Config.Shards]. Each shard is a Raft group on every node, with
-// timers and a log of its own. More shards would cost more than they gain.
-const MaxShards = member.MaxShards
 
 // The default addresses also serve as examples in error messages.
 const (

@@ -55,8 +55,8 @@ func Load(src Sources) (Config, error) {
 	}
 	for _, s := range c.settings() {
 		if src.Env != nil {
-			if v, _ := src.Env(s.Env()); v != "" {
-				errs = append(errs, c.set(s, v, origin{"env", s.Env()}))
+			if v, _ := src.Env(EnvName(s.Name)); v != "" {
+				errs = append(errs, c.set(s, v, origin{"env", EnvName(s.Name)}))
 			}
 		}
 		if v, ok := src.Flags[s.Name]; ok {

@@ -6,7 +6,7 @@ import (
 )
 
 // Setting is one setting of the configuration. Users set it with the flag --Name, the
-// environment variable [Setting.Env], or the key Name in a configuration file.
+// environment variable that [EnvName] returns, or the key Name in a configuration file.
 type Setting struct {
 	Name  string
 	field any    // points into a Config: *string, *int, *bool or *[]string
@@ -58,9 +58,9 @@ func (s Setting) IsBool() bool {
 	return ok
 }
 
-// Env returns the name of the setting's environment variable.
-func (s Setting) Env() string {
-	return "RLSTORE_" + strings.ToUpper(strings.ReplaceAll(s.Name, "-", "_"))
+// EnvName returns the environment variable for a setting, or for any other flag.
+func EnvName(flag string) string {
+	return "RLSTORE_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
 // Default returns the default for help. It is "" if there is none, or if it depends on another

@@ -13,6 +13,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/certs"
 	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/member"
 )
 
 // Validate returns all errors of a configuration, one line each. The defaults must have been
@@ -111,8 +112,8 @@ func (v *validator) checkCluster() {
 	for _, a := range v.Join {
 		v.report("join", checkRaftAddr(a))
 	}
-	if v.Shards < 1 || v.Shards > MaxShards {
-		v.reportf("shards", "%d is out of range; use 1 to %d", v.Shards, MaxShards)
+	if v.Shards < 1 || v.Shards > member.MaxShards {
+		v.reportf("shards", "%d is out of range; use 1 to %d", v.Shards, member.MaxShards)
 	}
 }
 

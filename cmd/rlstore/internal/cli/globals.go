@@ -11,6 +11,7 @@ import (
 
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/internal/certs"
+	"github.com/rlstore/rlstore/internal/server/config"
 )
 
 // DefaultEndpoint is where a node with default settings listens.
@@ -46,7 +47,7 @@ func (g *globals) register(flags *pflag.FlagSet) {
 func (g *globals) complete(cmd *cobra.Command, lookup func(string) (string, bool)) error {
 	var envErr error
 	cmd.Root().PersistentFlags().VisitAll(func(f *pflag.Flag) {
-		name := envName(f.Name)
+		name := config.EnvName(f.Name)
 		if v, _ := lookup(name); v != "" && !f.Changed && envErr == nil {
 			if err := f.Value.Set(v); err != nil {
 				envErr = invalidValue(name, v, f, fmt.Errorf("%s: %w", name, err))
@@ -78,11 +79,6 @@ func (g *globals) complete(cmd *cobra.Command, lookup func(string) (string, bool
 		return Usagef("--tls-cert and --tls-key must be used together")
 	}
 	return nil
-}
-
-// envName returns the environment variable for a flag. The settings of a node follow the same rule.
-func envName(flag string) string {
-	return "RLSTORE_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
 // HasToken reports whether the user has provided an access token.

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/server/config"
 	"github.com/rlstore/rlstore/internal/util/nearest"
 )
 
@@ -110,8 +111,8 @@ func (a *App) warnAboutTypos(root *cobra.Command, settings []string) {
 		name, _, _ := strings.Cut(v, "=")
 		rest, ours := strings.CutPrefix(name, "RLSTORE_")
 		meant := nearest.Word(strings.ReplaceAll(rest, "_", "-"), known)
-		if ours && meant != "" && envName(meant) != name {
-			fmt.Fprintf(a.Stderr, "warning: ignoring %s; did you mean %s?\n", name, envName(meant))
+		if ours && meant != "" && config.EnvName(meant) != name {
+			fmt.Fprintf(a.Stderr, "warning: ignoring %s; did you mean %s?\n", name, config.EnvName(meant))
 		}
 	}
 }
