@@ -201,3 +201,9 @@ func isRefusal(err error) bool {
 
 // isPermanent reports whether err is a refusal that the same batch would get again.
 func isPermanent(err error) bool { return isRefusal(err) && !api.AsProblem(err).Retryable }
+
+// IsAuthError reports whether a node has rejected the token, or the token doesn't allow the request.
+func IsAuthError(err error) bool {
+	p, ok := errors.AsType[*api.Problem](err)
+	return ok && (p.Code == api.Unauthorized || p.Code == api.Forbidden)
+}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -32,14 +31,11 @@ func (all *Senders) SendStoreRequest(req *membucket.StoreRequest) {
 			c.Stop(context.DeadlineExceeded)
 		}
 		for i, it := range c.Items {
-			if it.Failure != nil && it.Failure.tokenRejected() { // later takes must ask the store, and get this error
+			if f := it.Failure; f != nil && f.Rejection != nil && IsAuthError(f.Rejection) {
+				// Later takes must ask the store, and get this error.
 				req.Result(i, nil, &wire.Result{Status: wire.StatusError})
 			}
 		}
 		req.Finish()
 	})
-}
-
-func (f *Failure) tokenRejected() bool {
-	return f.Rejection != nil && (f.Rejection.Code == api.Unauthorized || f.Rejection.Code == api.Forbidden)
 }

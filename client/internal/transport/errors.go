@@ -160,12 +160,6 @@ func (f *Failures) Err() error {
 	return f.err
 }
 
-// IsAuthError reports whether a node has rejected the token.
-func IsAuthError(err error) bool {
-	var p *api.Problem
-	return errors.As(err, &p) && (p.Code == api.Unauthorized || p.Code == api.Forbidden)
-}
-
 // parseProblem returns the problem in an unsuccessful response. A response without a problem document comes from
 // an intermediary such as a proxy. Its outcome is unknown, unless the status blames the request.
 func parseProblem(resp *http.Response, body []byte) *api.Problem {
