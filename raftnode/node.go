@@ -171,9 +171,12 @@ const balanceEvery = 2 * time.Second
 // startTasks starts the background tasks of a node that is in a cluster. They run until ctx ends.
 func (n *Node) startTasks(ctx context.Context) {
 	catalog, _ := n.groups.Catalog()
-	// This node can't serve until it has compared its catalog with the leader's, so it polls faster until then.
-	catalogIsStale := func() bool { return catalog.Age() > time.Second }
-	n.tasks.Go(func() { n.peers.Run(ctx, catalogIsStale) })
+	afterRound := func() (pollFaster bool) {
+		catalog.RecordFreshness()
+		// This node can't serve until it has compared its catalog with the leader's, so it polls faster until then.
+		return catalog.Age() > time.Second
+	}
+	n.tasks.Go(func() { n.peers.Run(ctx, afterRound) })
 
 	every := func(interval time.Duration, f func(context.Context)) {
 		n.tasks.Go(func() { poll.Every(ctx, interval, f) })

@@ -184,21 +184,36 @@ func (c *Catalog) awaitPeer(ctx context.Context, m member.Member, index uint64) 
 //
 // The exception is a change whose deadline comes sooner. It returns on time, so a node that lags may use the old
 // catalog for the rest of peerApplyTimeout.
-func (c *Catalog) Current() bool { return c.Age() < peerApplyTimeout }
+func (c *Catalog) Current() bool {
+	c.RecordFreshness()
+	return c.Age() < peerApplyTimeout
+}
 
-// Age returns how long ago this node's copy of the catalog was last known to be up to date. It also records
-// any new proof of that, so the node must call it regularly; see startTasks in package raftnode.
-func (c *Catalog) Age() time.Duration {
-	if c.cfg.Identity.Get().Removed || c.view().SlotMapVersion() == 0 {
-		return replica.Never
+// RecordFreshness records any new proof that this node's copy of the catalog is up to date. Call it after each round
+// of status requests, because the next round replaces the leader's status.
+func (c *Catalog) RecordFreshness() {
+	if !c.hasCopy() {
+		return
 	}
 	if c.serving.Load() {
 		c.currentAt.Store(new(time.Now()))
-		return 0
+		return
 	}
 	s, _ := c.peers.Status(c.Replica.Leader())
 	if _, applied := c.cfg.Catalog.Last(); provesCurrent(&s, applied) {
 		c.currentAt.Store(&s.AskedAt)
+	}
+}
+
+// hasCopy reports whether this node is a member and has received the catalog.
+func (c *Catalog) hasCopy() bool {
+	return !c.cfg.Identity.Get().Removed && c.view().SlotMapVersion() > 0
+}
+
+// Age returns how long ago this node's copy of the catalog was up to date, according to [Catalog.RecordFreshness].
+func (c *Catalog) Age() time.Duration {
+	if !c.hasCopy() {
+		return replica.Never
 	}
 	if at := c.currentAt.Load(); at != nil {
 		return time.Since(*at)

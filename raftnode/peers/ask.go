@@ -14,14 +14,14 @@ import (
 // askEvery is how often a node requests each peer's status. It is also the request's timeout.
 const askEvery = time.Second
 
-// Run asks every other member for its status once a second, until ctx ends. While pollFaster returns
-// true, it asks up to five times a second. A round ends when all have answered or timed out.
-func (t *Tracker) Run(ctx context.Context, pollFaster func() bool) {
+// Run asks every other member for its status once a second, until ctx ends. A round ends when all have
+// answered or timed out, and then Run calls afterRound. While that returns true, it asks up to five times a second.
+func (t *Tracker) Run(ctx context.Context, afterRound func() (pollFaster bool)) {
 	for {
 		start := time.Now()
 		t.AskAll(ctx)
 		interval := askEvery
-		if pollFaster() {
+		if afterRound() {
 			interval /= 5
 		}
 		select {
