@@ -101,7 +101,9 @@ func TestRefusalsBackOff(t *testing.T) {
 func TestAProbeFailsUntilTheShardAnswers(t *testing.T) {
 	silentThenBack := script{{lost: true, wait: 2 * backgroundTimeout}, {items: api.NotFound}}
 	withCluster(t, silentThenBack, func(t *testing.T, f *fakeCluster) {
-		testutil.Equal(t, "the first probe fails", f.ForShard(1).probe() != nil, true)
+		if f.ForShard(1).probe() == nil {
+			t.Error("the first probe succeeded, want an error")
+		}
 		time.Sleep(time.Minute)
 		testutil.Must(t, f.ForShard(1).probe())
 	})

@@ -67,7 +67,9 @@ func TestTheCacheAlwaysHasRoomForANamedPolicy(t *testing.T) {
 		learn(d, fmt.Sprint("deleted-", i))
 	}
 	learn(d, "api")
-	testutil.Equal(t, "it knows the last policy", d.Policies.Get("api") != nil, true)
+	if d.Policies.Get("api") == nil {
+		t.Error("the directory doesn't know the last policy")
+	}
 	testutil.Equal(t, "size", len(d.Policies.byName), maxPolicies)
 }
 
