@@ -45,6 +45,8 @@ func TestInvalidSettingsAreRefused(t *testing.T) {
 		{"--shards=0", `--shards: 0 is out of range; use 1 to 16`},
 		{"--shards=six", `--shards: "six" is not a whole number`},
 		{"--allow-inline-limits=maybe", `--allow-inline-limits: "maybe" is not true or false`},
+		{"--denials-size=lots", `--denials-size: "lots" is neither 'off' nor a size`},
+		{"--denials-size=15MiB", `a size of at least 16MiB`},
 		{"--log-level=loud", `--log-level: "loud" is not debug, info, warn or error`},
 		{"--log-format=xml", `--log-format: "xml" is not text or json`},
 		{"--http-tls-cert=a.crt", `--http-tls-cert: it must be used together with http-tls-key`},
