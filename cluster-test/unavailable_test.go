@@ -11,7 +11,7 @@ import (
 	"github.com/rlstore/rlstore/internal/testutil"
 )
 
-// When a second node is back, the store decides again.
+// The subtests run in order, on one cluster.
 func TestFailureRulesDecideWhileTwoOfThreeNodesAreDown(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, nil)
@@ -22,76 +22,90 @@ func TestFailureRulesDecideWhileTwoOfThreeNodesAreDown(t *testing.T) {
 			t.Fatalf("%s: got %+v, want 4 tokens left in the store", rule, d)
 		}
 	}
-	// The "local" rule continues from the last answer to a take without a request id.
-	if err := retry(func() error {
-		_, err := survivor.take(api.TakeRequest{Policy: "local", Key: "k", Cost: new(int64(2))})
+	// The "local" rule continues from the last answer to a take without a request id. Repeating such a take could
+	// charge twice, so each attempt uses a new key.
+	localKey := "k"
+	testutil.Must(t, retry(func() error {
+		localKey += "k"
+		survivor.mustTake(t, api.TakeRequest{Policy: "local", Key: localKey})
+		_, err := survivor.take(api.TakeRequest{Policy: "local", Key: localKey, Cost: new(int64(2))})
 		return err
-	}); err != nil {
-		t.Fatal(err)
-	}
+	}))
 	for _, n := range c.others(survivor) {
 		n.kill()
 	}
-	take := func(policy string) (d api.Decision) {
+	take := func(t *testing.T, policy, key string) api.Decision {
 		t.Helper()
-		d, err := survivor.take(api.TakeRequest{Policy: policy, Key: "k"})
+		d, err := survivor.take(api.TakeRequest{Policy: policy, Key: key})
 		if err != nil {
 			t.Fatalf("%s: %v", policy, err)
 		}
 		return d
 	}
-	for i := range 20 {
-		if d := take("open"); !d.Allowed || d.Source == "store" && i > 0 {
-			t.Fatalf("take %d: got %+v, want it allowed without the store", i, d)
-		}
-	}
-	allowed := 0
-	for range 6 {
-		d := take("local")
-		if d.Source != "local" || d.Commit != (api.Commit{}) {
-			t.Errorf("got %+v, want a local decision without a commit", d)
-		}
-		if d.Allowed {
-			allowed++
-		}
-	}
-	if allowed != 2 {
-		t.Errorf("%d takes were allowed, want 2, because 3 of 5 tokens were taken before", allowed)
-	}
-	fresh, err := client.New([]string{survivor.URL()})
-	testutil.Must(t, err)
-	defer fresh.Close()
-	// From the second take on, the client doesn't wait for the shard. It must still learn the rules.
-	if d, err := fresh.Take(t.Context(), "closed", "k", 1); !errors.Is(err, client.ErrUnavailable) {
-		t.Errorf("closed: a new client got %+v, %v", d, err)
-	}
-	if d, err := fresh.Take(t.Context(), "open", "k", 1); err != nil || d.Source != "open" {
-		t.Errorf("open: a new client got %+v, %v", d, err)
-	}
-	if r, err := fresh.TakeBatch(t.Context(), []client.Request{{Policy: "local", Key: "k"}}); err != nil || r[0].Source != "local" {
-		t.Errorf("local: a new client got %+v, %v", r, err)
-	}
-	testutil.EventuallyOK(t, "takes of the policy closed fail at once", func() error {
-		began := time.Now()
-		_, err := survivor.take(api.TakeRequest{Policy: "closed", Key: "k"})
-		if p := api.AsProblem(err); err == nil || p.Code != api.NoLeader || p.Outcome != api.NotApplied {
-			t.Fatalf("closed: got %v, want %s", err, api.NoLeader)
-		}
-		if d := time.Since(began); d > 2*time.Second { // waiting for a leader would take 5 s
-			return fmt.Errorf("it took %v", d)
-		}
-		return nil
-	})
-	c.nodes[1].start(t)
-	testutil.EventuallyOK(t, "the store decides again", func() error {
-		for _, rule := range []string{"open", "local"} {
-			if d := take(rule); d.Source != "store" {
-				return fmt.Errorf("policy %s is decided by %s", rule, d.Source)
+
+	t.Run("open allows without the store", func(t *testing.T) {
+		for i := range 20 {
+			if d := take(t, "open", "k"); !d.Allowed || d.Source == "store" && i > 0 {
+				t.Fatalf("take %d: got %+v, want it allowed without the store", i, d)
 			}
 		}
-		return nil
 	})
-	if d := survivor.mustTake(t, api.TakeRequest{Policy: "closed", Key: "k"}); d.Source != "store" {
-		t.Errorf("got %+v, want a decision from the store", d)
-	}
+	t.Run("local continues from the store's last answer", func(t *testing.T) {
+		allowed := 0
+		for range 6 {
+			d := take(t, "local", localKey)
+			if d.Source != "local" || d.Commit != (api.Commit{}) {
+				t.Errorf("got %+v, want a local decision without a commit", d)
+			}
+			if d.Allowed {
+				allowed++
+			}
+		}
+		if allowed != 2 {
+			t.Errorf("%d takes were allowed, want 2, because 3 of 5 tokens were taken before", allowed)
+		}
+	})
+	t.Run("a new client learns the rules", func(t *testing.T) {
+		fresh, err := client.New([]string{survivor.URL()})
+		testutil.Must(t, err)
+		defer fresh.Close()
+		// From the second take on, the client doesn't wait for the shard. It must still learn the rules.
+		if d, err := fresh.Take(t.Context(), "closed", "k", 1); !errors.Is(err, client.ErrUnavailable) {
+			t.Errorf("closed: a new client got %+v, %v", d, err)
+		}
+		if d, err := fresh.Take(t.Context(), "open", "k", 1); err != nil || d.Source != "open" {
+			t.Errorf("open: a new client got %+v, %v", d, err)
+		}
+		if r, err := fresh.TakeBatch(t.Context(), []client.Request{{Policy: "local", Key: "k"}}); err != nil || r[0].Source != "local" {
+			t.Errorf("local: a new client got %+v, %v", r, err)
+		}
+	})
+	t.Run("closed fails at once", func(t *testing.T) {
+		testutil.EventuallyOK(t, "takes of the policy closed fail at once", func() error {
+			began := time.Now()
+			_, err := survivor.take(api.TakeRequest{Policy: "closed", Key: "k"})
+			if p := api.AsProblem(err); err == nil || p.Code != api.NoLeader || p.Outcome != api.NotApplied {
+				t.Fatalf("closed: got %v, want %s", err, api.NoLeader)
+			}
+			if d := time.Since(began); d > 2*time.Second { // waiting for a leader would take 5 s
+				return fmt.Errorf("it took %v", d)
+			}
+			return nil
+		})
+	})
+
+	c.nodes[1].start(t)
+	t.Run("the store decides again when a second node is back", func(t *testing.T) {
+		testutil.EventuallyOK(t, "the store decides again", func() error {
+			for rule, key := range map[string]string{"open": "k", "local": localKey} {
+				if d := take(t, rule, key); d.Source != "store" {
+					return fmt.Errorf("policy %s is decided by %s", rule, d.Source)
+				}
+			}
+			return nil
+		})
+		if d := survivor.mustTake(t, api.TakeRequest{Policy: "closed", Key: "k"}); d.Source != "store" {
+			t.Errorf("got %+v, want a decision from the store", d)
+		}
+	})
 }
