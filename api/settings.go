@@ -9,8 +9,8 @@ import (
 
 // Settings are the settings of a cluster. GET and PUT /v1/cluster/settings use them.
 type Settings struct {
-	// BucketMemory limits the memory for buckets on each node. 0 means no limit; you can't set
-	// that, but clusters that are older than this setting have it.
+	// BucketMemory limits the memory for buckets on each node. 0 means no limit. You can't set it to 0;
+	// only clusters that predate this setting have that value.
 	BucketMemory Bytes `json:"bucket_memory"`
 }
 

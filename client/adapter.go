@@ -8,8 +8,8 @@ import (
 	"github.com/rlstore/rlstore/internal/sender"
 )
 
-// Adapter is for rlstore's own use, and may change at any time. The command rlstore ratelimit reaches the cluster
-// through it.
+// Adapter is for rlstore's own use, and may change at any time. The `rlstore ratelimit` command uses it to reach
+// the cluster.
 func (c *Client) Adapter() adapter.Store { return adapterStore{c} }
 
 type adapterStore struct{ c *Client }

@@ -81,8 +81,8 @@ func (e *clientError) Error() string {
 	return "rlstore: " + e.kind.Error() + ": " + why
 }
 
-// reason returns the one cause that helps the reader most. If it is complete, the state of the cluster would add
-// nothing to it.
+// reason returns the cause that is most useful to the reader. complete means that there is no need to add the state
+// of the cluster.
 func (e *clientError) reason() (why string, complete bool) {
 	var problem *api.Problem
 	var noResponse *transport.NoResponseError

@@ -147,7 +147,8 @@ func (s *eventStream) follow(ctx context.Context, node *transport.Node) (opened 
 			return true, nil
 		}
 	}
-	alive := func() { s.wait = backoff.Backoff{} } // not earlier: a proxy may end each stream at once
+	// Reset the backoff only when data arrives, because a proxy may close each stream immediately.
+	alive := func() { s.wait = backoff.Backoff{} }
 	err = readEvents(body, alive, func(id string, ev api.Event) bool {
 		s.lastID = cmp.Or(id, s.lastID)
 		return s.emit(ev)

@@ -58,7 +58,7 @@ func (d *Decision) setFromMemory(it *sender.Item, local *membucket.Decision) boo
 	return true
 }
 
-// limitStates converts the limits of a bucket once, so that takes from memory need not allocate them.
+// limitStates converts the limits of a bucket once, so that takes from memory don't have to allocate them.
 func limitStates(state *membucket.StoreState) any {
 	limits := make([]LimitState, len(state.Set.Limits))
 	for i, l := range state.Set.Limits {

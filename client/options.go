@@ -30,7 +30,7 @@ type Option func(*config)
 // seconds. Such a call fails with an error that wraps [context.DeadlineExceeded].
 //
 // The timeout also applies to takes that a failure rule can decide, even if their context has a later deadline.
-// When it passes, the rule decides.
+// When the timeout expires, the rule decides.
 func WithTimeout(d time.Duration) Option { return func(c *config) { c.timeout = d } }
 
 // WithHTTPClient sets the HTTP client for all requests. Its transport should keep a few idle

@@ -47,8 +47,8 @@ func (c *Client) RestoreSnapshot(ctx context.Context, snapshot io.ReaderAt,
 	return restored, err
 }
 
-// tryEachNode calls try for one node after another, as long as it fails with [ErrUnavailable] and has not begun to
-// write its output.
+// tryEachNode calls try for each node in turn. It moves on only if try fails with [ErrUnavailable] before it has
+// written any output.
 func (c *Client) tryEachNode(ctx context.Context,
 	try func(context.Context, *transport.Node) (begun bool, err error)) (err error) {
 	if c.closed.Load() {

@@ -6,7 +6,7 @@
 // order of Go maps has no effect. It makes no difference whether a replica has loaded
 // a snapshot.
 //
-// Most constants in this package are therefore part of the format, even if they look like tuning. If two versions
+// Most constants in this package are therefore part of the format, even if they look tunable. If two versions
 // had different values, their replicas would diverge. docs/decisions/0021-formats.md says how to change one.
 //
 // The caller must:

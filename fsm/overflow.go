@@ -116,7 +116,8 @@ func (m *Machine) adHocIsFull(b *bucket) bool {
 	}
 	setBytes := s.usage.sets * bytesPerSet
 	if !b.place.Found {
-		// Keys stop when they use as much memory as remains free. Overflow buckets may go on to three times as much.
+		// New keys get no buckets once these limits use as much memory as remains free. For overflow buckets, the
+		// cutoff is three times as much.
 		return s.usage.bytes+setBytes > 3*m.freeMemory()
 	}
 	return setBytes > m.freeMemory() && m.table.Get(b.place).LimitsID() != s.id

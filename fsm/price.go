@@ -64,8 +64,8 @@ func (p price) checkBurst(s *limitSet) opError {
 	return opError{}
 }
 
-// checkNames rejects a name that is not a limit, but only if some limit is left without a cost. Then the name is
-// probably a typo. Otherwise it is harmless: an override may have fewer limits than its policy. The names in
+// checkNames rejects a name that matches no limit, but only if some limit is left without a cost. In that case, the
+// name is probably a typo. Otherwise it is harmless: an override may have fewer limits than its policy. The names in
 // checked have already been validated.
 func (s *limitSet) checkNames(costs, checked wire.Costs) opError {
 	for name := range costs.All() {

@@ -8,7 +8,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// StalePeek answers a peek without the log. The answer is as of the last entry that this
+// StalePeek answers a peek without the log. The answer reflects the last entry that this
 // replica has applied. ps is the caller's version of the limits. StalePeek may be called from any
 // goroutine, and returns a reply with one result. It ignores op.Cost and reports the wait for one token.
 func (m *Machine) StalePeek(op wire.Op, ps *policy.Set) []byte {

@@ -2,7 +2,7 @@ package fsm
 
 import "github.com/rlstore/rlstore/fsm/internal/table"
 
-// The pace of [Machine.expire] and [Machine.sweep]. These numbers are part of the format.
+// These numbers set the pace of [Machine.expire] and [Machine.sweep]. They are part of the format.
 const (
 	sweepPerEntry     = 4    // buckets checked for an entry of operations
 	sweepPerNewBucket = 4    // and for each bucket that it creates

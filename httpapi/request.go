@@ -69,7 +69,7 @@ func (r *request) release() {
 	r.service.inFlight.Return(wire.CallerID(r.Caller()), r.reservedBytes)
 }
 
-// forbiddenIn returns what the caller must not do in a batch.
+// forbiddenIn returns what the caller isn't allowed to do in a batch.
 func (r *request) forbiddenIn(b *wire.Batch) limiter.Forbidden {
 	f := limiter.Forbidden{Resets: !r.Has(api.RoleWrite)}
 	for _, p := range b.Policies {

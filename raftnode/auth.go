@@ -17,13 +17,13 @@ func (n *Node) AuthEnabled() bool {
 // needsTokens reports whether auth is on. While this node's copy of the catalog may be stale, for example right
 // after a start, the setting saved in node.json counts too.
 //
-// The order matters. If it read the catalog first, it could see a stale "off", then learn that the copy has just
-// caught up, and so ignore the saved "on".
+// The order matters. If needsTokens read the catalog first, it could see a stale "off", then learn that the copy
+// has just caught up, and so ignore the saved "on".
 func needsTokens(saved bool, isCurrent func() bool, catalog func() *catalogfsm.View) bool {
 	return saved && !isCurrent() || catalog().Auth
 }
 
-// enableAuthForRootToken enables auth if this node has a root token. Otherwise, anyone could create an admin token at
+// enableAuthForRootToken enables auth if this node has a root token. Otherwise, anyone could create an admin token on
 // a node without a root token, and use it here.
 func (n *Node) enableAuthForRootToken(ctx context.Context) {
 	if n.cfg.RootTokenFingerprint == "" || n.catalog.View().Auth {

@@ -43,7 +43,7 @@ type Node struct {
 	bootstrap *bootstrap.Bootstrap
 
 	unapproved atomic.Bool               // set once the members say that an operator has to approve this node
-	drains     atomic.Int32              // if above 0, this node must not lead; a failed Drain undoes its own count
+	drains     atomic.Int32              // if above 0, this node must not lead; a failed Drain undoes its own increment
 	space      atomic.Pointer[diskSpace] // never nil
 
 	failOnce sync.Once

@@ -38,7 +38,7 @@ func (c *check) record(kind wire.Kind, a adapter.Result) error {
 	c.charged = a.Allowed && !a.Shadowed && kind == wire.Take
 	if c.limit != nil && c.limit.IsCounter() {
 		// The store counts down from a huge limit, so only the difference matters. For example, with a rule of 10
-		// and 8 used, 2 remain. A peek for 3 hits makes that -1, as a take would have, and is denied.
+		// and 8 used, 2 remain. A peek for 3 hits makes that -1, just as a take would, so the peek is denied.
 		used := a.Limit - a.Remaining
 		c.Limit = int64(c.limit.Requests)
 		c.Remaining = c.Limit - used

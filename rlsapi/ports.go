@@ -53,7 +53,7 @@ func (s *service) serve(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
 	defer cancel()
 	context.AfterFunc(ctx, rpc.Stop)
-	var stopping sync.WaitGroup // all ports at once, so that none uses up the time of the others
+	var stopping sync.WaitGroup // stop all ports at once, so that a slow one doesn't use up the others' time
 	stopping.Go(rpc.GracefulStop)
 	for _, server := range web {
 		stopping.Go(func() {

@@ -39,7 +39,7 @@ func newDenied(s client.State) *Denied {
 	return d
 }
 
-// priceError is an error of [Transport.Price].
+// priceError is an error returned by [Transport.Price].
 type priceError struct{ error }
 
 func (e priceError) Unwrap() error { return e.error }

@@ -64,7 +64,7 @@ func (p *Policy) At(revision uint64) *api.Policy {
 	found := false
 	for _, r := range p.Revisions() {
 		found = found || r.Revision == revision
-		if found && r.Document != nil { // a change of overrides has no document, so use the one before it
+		if found && r.Document != nil { // an override change has no document, so use the previous one
 			return r.Document
 		}
 	}

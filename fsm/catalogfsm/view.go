@@ -9,8 +9,8 @@ import (
 	"github.com/rlstore/rlstore/internal/policy"
 )
 
-// ErrRemoved is what a node that was removed from the cluster answers if it is asked for a fresh catalog, or for a
-// change. Its copy will never catch up.
+// ErrRemoved means that this node was removed from the cluster, so its copy of the catalog will never catch up.
+// The node returns it when asked for a fresh catalog or for a change.
 var ErrRemoved = api.NewProblem(api.Draining, "this node was removed from the cluster; use another node")
 
 // View is the catalog as of one change. It is deeply immutable.

@@ -61,8 +61,8 @@ func (ds *Denials) resetPending() {
 	ds.records, ds.ops = fair.Share{Total: 2 * maxRecords}, fair.Share{Total: 2 * maxOps}
 }
 
-// admit reports whether there is time to look at each result of a caller's batch of ops operations. If so, pass
-// its denials to [Denials.add]. If not, pass their number to [Denials.addUnrecorded].
+// admit reports whether there is time to inspect every result in a caller's batch. If so, pass its denials to
+// [Denials.add]. If not, pass their count to [Denials.addUnrecorded]. ops is the size of the batch.
 func (ds *Denials) admit(caller uint64, ops int) bool {
 	if ops <= smallBatch {
 		return true

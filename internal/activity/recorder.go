@@ -23,8 +23,8 @@ type Config struct {
 	Denials    *Denials                              // if nil, none are recorded
 }
 
-// Recorder turns batches and their replies into metrics and into a node's activity. It retains neither. It is safe
-// for concurrent use.
+// Recorder updates a node's metrics and activity from batches and their replies. It doesn't retain the batches or
+// the replies. It is safe for concurrent use.
 type Recorder struct {
 	Traffic Traffic
 
@@ -74,7 +74,7 @@ type resultCounts [len(resultNames)]int
 
 func (c *resultCounts) denied() uint64 { return uint64(c[resultDenied] + c[resultShadowed]) }
 
-// Answered records the reply that a caller got from this node, whoever decided it.
+// Answered records the reply that a caller got from this node, no matter which node decided it.
 func (r *Recorder) Answered(caller api.Caller, b *wire.Batch, encoded []byte) {
 	reply, err := wire.DecodeReply(encoded)
 	if err != nil || reply.Replayed {
@@ -144,7 +144,8 @@ func (r *Recorder) Rejected(caller api.Caller) {
 	r.top.addCaller(r.clock.Now(), caller, counts{rejected: 1})
 }
 
-// Committed records the reply of a shard that this node leads, whoever asked. sets has the limits of b.Policies.
+// Committed records the reply of a shard that this node leads, no matter which node sent the batch. sets holds the
+// limits of b.Policies.
 func (r *Recorder) Committed(b *wire.Batch, sets []*policy.Set, reply []byte) {
 	now := r.clock.Now()
 	r.top.addKeys(now, b.N, decisions(b, reply))
@@ -217,7 +218,7 @@ func isNewDecision(res *wire.Result) bool {
 	return decides && !res.Duplicate
 }
 
-// displayName returns a policy's name for metrics and rankings. All inline limits share one name.
+// displayName returns a policy's name for metrics and rankings. All ad hoc limits share one name.
 func displayName(name string) string {
 	if strings.HasPrefix(name, wire.AdHocPrefix) {
 		return policy.AdHocLabel

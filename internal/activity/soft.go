@@ -26,7 +26,7 @@ type softPolicy struct {
 	instances   map[uint64]time.Duration // when each process last synced
 	overshoot   int64                    // the highest in the last minute, in tokens
 	overshootAt time.Duration
-	set         *policy.Set // the limits of the key with that overshoot; they may be an override's
+	set         *policy.Set // the limits of the key with that overshoot; they may come from an override
 }
 
 const (

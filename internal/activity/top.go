@@ -33,7 +33,7 @@ type top struct {
 // period holds the counts of one topPeriod.
 type period struct{ buckets, callers sketch }
 
-// newTop returns empty counts. Its methods take the time since the node started.
+// newTop returns an empty top. Its methods take the time since the node started.
 func newTop() *top { return &top{oneIn: 1} }
 
 // addKeys counts the decisions of a batch with ops operations, unless sampling skips it. Each decision has

@@ -18,7 +18,7 @@ import (
 type Node interface {
 	// Catalog returns the copy, which may be out of date.
 	Catalog() *catalogfsm.View
-	// FreshCatalog returns the copy if it is up to date, and otherwise a problem. That is
+	// FreshCatalog returns the copy if it is up to date, and otherwise a problem. The problem is
 	// [catalogfsm.ErrRemoved] if the node was removed from the cluster.
 	FreshCatalog() (*catalogfsm.View, error)
 	// CatalogTime returns the catalog's cluster time. It can lag slightly, but is never ahead.

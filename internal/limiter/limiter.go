@@ -42,7 +42,7 @@ type Config struct {
 	Logger      *slog.Logger          // default: slog.Default()
 	Registerer  prometheus.Registerer // for metrics; can be nil
 	Clock       membucket.Clock       // default: membucket.MachineClock()
-	Recorder    *activity.Recorder    // is told about every result; can be nil
+	Recorder    *activity.Recorder    // records every result; can be nil
 }
 
 // Limiter decides batches. It is safe for concurrent use.

@@ -41,7 +41,7 @@ rlstore_operations_forwarded_total 7
 	}
 }
 
-// Only a scrape forgets idle policies, and nobody may be scraping.
+// Idle policies are only forgotten during a scrape, and there may never be one.
 func TestADeletedPolicyLeavesNoSoftMetrics(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *fakeCluster) {
 		c.n1.run(take("soft", k1)).want("allowed 99 by soft")

@@ -22,7 +22,7 @@ func (l *Limiter) newSenders() *sender.Senders {
 // ownBatches implements [sender.Cluster]. It passes the node's own batches through its limiter.
 //
 // The sender sees the limiter's short retries as one attempt, just as the Go client does. So there are two
-// retry loops: the limiter's, for seconds, inside the sender's, for minutes.
+// retry loops: the limiter's loop runs for seconds, inside the sender's loop, which runs for minutes.
 type ownBatches struct{ l *Limiter }
 
 func (o ownBatches) Shard(policy string, op *wire.Op) uint32 {

@@ -54,7 +54,7 @@ func (pl *plan) split(slotMapVersion uint64) error {
 		po.part = uint16(n)
 		part := pl.parts[n]
 		part.add(&op, po.set, b.Policies)
-		// Takes with a failure rule get no small entries: the last ones would time out and pass unchecked.
+		// Don't split takes with a failure rule into small entries: the last ones would time out and pass unchecked.
 		smallEntryFull := pl.smallEntries && !part.hasFailureRule && part.batch.N == SmallEntryOps
 		entryFull := !pl.mustStayWhole() && len(part.batch.Ops)+part.setsSize >= maxPartBytes
 		part.full = smallEntryFull || entryFull

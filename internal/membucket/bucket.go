@@ -250,7 +250,7 @@ func (b *bucket) flushSpent(now int64) (spent int64, used bool) {
 	return spent, used
 }
 
-// restoreSpent takes back tokens from flushSpent that the store has not charged.
+// restoreSpent undoes flushSpent for tokens that the store has not charged.
 func (b *bucket) restoreSpent(tokens int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -18,7 +18,7 @@ type Config struct {
 	// Send sends a request to the store. It must not block. The table calls it without holding
 	// a lock, so it may call back into the table.
 	Send func(*StoreRequest)
-	// Derive computes [StoreState.Derived] once per state, so that decisions need not allocate it.
+	// Derive computes [StoreState.Derived] once per state, so that decisions don't have to allocate it.
 	Derive func(*StoreState) any
 	// Random returns 64 random bits. Only simulations set it.
 	Random func() uint64
@@ -28,8 +28,8 @@ const (
 	// maxEntries limits the number of keys in a table. The store decides takes for any other keys. In an outage they
 	// fail, even with the "local" failure rule.
 	maxEntries = 1 << 16
-	// maxEntriesForOutages is the size at which a table stops adding keys just in case their store fails. That leaves
-	// room for the keys that are actually used during an outage.
+	// maxEntriesForOutages is the size at which a table stops adding keys as a precaution against outages. That
+	// leaves room for the keys that are actually used during an outage.
 	maxEntriesForOutages = maxEntries / 2
 )
 

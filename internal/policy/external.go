@@ -6,7 +6,7 @@ import (
 )
 
 // External limits belong to Envoy rules and Redis commands. They are not in the catalog: a batch carries each one in
-// the name of a policy. These places know about them:
+// a policy name. These places know about them:
 //
 //   - wire/external.go encodes the name, for rlsapi/rules and respapi.
 //   - limiter/resolve.go calls [ParseExternal] instead of asking the catalog, and caches the result.
@@ -28,7 +28,7 @@ func ParseExternal(external string) (*Set, error) {
 	l.Name = "limit"
 	set := wire.LimitSet{Policy: name, Limits: []wire.Limit{l}}
 	if l.Algorithm == wire.FixedWindow && l.PerNS > int64(day) {
-		// Envoy counts windows from 1970-01-01, four days before the Monday where our calendar starts.
+		// Envoy counts windows from 1970-01-01, four days before the Monday on which our calendar starts.
 		set.Zone = []api.ZoneShift{{0, 4 * 24 * 3600}}
 	}
 	return NewSet(set), nil

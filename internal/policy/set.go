@@ -127,7 +127,7 @@ func resolveModes(p *api.Policy, set *wire.LimitSet) {
 	}
 }
 
-// SoftBound returns how far this many instances can exceed a soft limit in any interval, in tokens.
+// SoftBound returns how far the given number of instances can exceed a soft limit in any interval, in tokens.
 // An instance learns of the others' spending within two syncs. Until then, all instances but one may
 // overspend by the burst and, for a token bucket, by the refill. The result is capped at [math.MaxInt64].
 func SoftBound(l *wire.Limit, syncInterval time.Duration, instances int) int64 {

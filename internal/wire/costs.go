@@ -64,7 +64,7 @@ func (op *Op) checkCosts() error {
 	for name, cost := range op.Costs.All() {
 		n++
 		if n > maxCosts || name == "" || len(name) > 64 {
-			return invalidf("costs can have up to %d names of limits, each with 1 to 64 bytes", maxCosts)
+			return invalidf("costs can have up to %d limit names, each 1 to 64 bytes long", maxCosts)
 		}
 		if cost < 0 || cost > api.MaxCost {
 			return invalidf("the cost for %q is %d; it must be 0 to %d", name, cost, api.MaxCost)

@@ -15,7 +15,8 @@ import (
 const askEvery = time.Second
 
 // Run asks every other member for its status once a second, until ctx ends. A round ends when all have
-// answered or timed out, and then Run calls afterRound. While that returns true, it asks up to five times a second.
+// answered or timed out, and then Run calls afterRound. While afterRound returns true, Run asks up to five times
+// a second.
 func (t *Tracker) Run(ctx context.Context, afterRound func() (pollFaster bool)) {
 	for {
 		start := time.Now()

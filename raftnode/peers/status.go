@@ -26,7 +26,7 @@ type Status struct {
 	RootTokenFingerprint string `json:"root_token,omitempty"`
 	// NewestFormat is the newest format that the node knows.
 	NewestFormat uint8 `json:"newest_format"`
-	// Joiners are other nodes without a cluster that asked this one while it had none either.
+	// Joiners are other nodes that contacted this one while neither of them had a cluster.
 	Joiners []member.Member `json:"new_nodes,omitempty"`
 	// Process is random at each start. It distinguishes two processes with the same node id.
 	Process string `json:"process"`

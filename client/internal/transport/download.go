@@ -12,7 +12,7 @@ import (
 )
 
 var (
-	// ErrCutOff wraps the errors of reading a download.
+	// ErrCutOff wraps any error that occurs while reading a download.
 	ErrCutOff = errors.New("the download is incomplete")
 
 	errStalled = errors.New("timed out")

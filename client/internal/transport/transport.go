@@ -1,6 +1,6 @@
 // Package transport sends requests to single nodes: binary batches, JSON requests and downloads. It adds the
-// token, and explains connection errors. It doesn't choose a node. It repeats a request only after a node has
-// rejected its token, which applies nothing.
+// token, and explains connection errors. It doesn't choose a node. It repeats a request only if a node has
+// rejected its token, because then nothing was applied.
 //
 // If a node explains why a request has failed, the error is an [*api.Problem].
 package transport

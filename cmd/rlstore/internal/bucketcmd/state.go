@@ -29,7 +29,7 @@ func apiState(s client.State) api.State {
 
 // writeState describes a bucket in one line, such as "allowed  199 of 200 left, full in 10ms".
 // If there are several limits, each gets another line. With verbose, it adds the policy's revision
-// and the log entry. unit is that of the tightest limit.
+// and the log entry. unit is the tightest limit's unit.
 func writeState(w io.Writer, verdict string, s api.State, unit string, verbose bool) {
 	fmt.Fprint(w, verdict)
 	if s.Limit > 0 { // 0 if on_unavailable is open: nothing was counted

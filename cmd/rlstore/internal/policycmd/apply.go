@@ -95,7 +95,7 @@ func runApply(cmd *cobra.Command, a *cli.App, o *applyOptions) error {
 	}))
 }
 
-// confirmEdits warns about renamed limits, and asks before all buckets of a policy start full again.
+// confirmEdits warns about renamed limits, and asks for confirmation if an edit resets a policy's buckets.
 // after[i] is about to replace before[i].
 func confirmEdits(a *cli.App, confirmation *cli.Confirmation, before, after []api.Policy) error {
 	var resets []string

@@ -64,7 +64,7 @@ func confirmRevert(ctx context.Context, a *cli.App, c *client.Client, confirmati
 	found := false
 	for _, r := range history.Revisions {
 		found = found || r.Revision == revision
-		if found && r.Document != nil { // a change of overrides has no document, so use the one before it
+		if found && r.Document != nil { // an override change has no document, so use the previous one
 			return confirmEdits(a, confirmation, []api.Policy{current}, []api.Policy{*r.Document})
 		}
 	}
