@@ -61,7 +61,7 @@ func (h *hotKeys) touch(now time.Duration, id bucketID) bool {
 	case now < k.until:
 		k.takes++
 		return true
-	case k.takes >= stayHotTakes:
+	case k.takes >= stayHotTakes && now-k.until < time.Second: // unless it has been idle since
 		*k = hotKey{until: now + hotFor}
 		return true
 	}
