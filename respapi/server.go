@@ -11,6 +11,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/adapter"
 	"github.com/rlstore/rlstore/internal/guard"
@@ -39,10 +41,14 @@ func (s *Server) Serve(ctx context.Context) {
 	var open sync.WaitGroup
 	defer open.Wait()
 	context.AfterFunc(ctx, func() { s.Listener.Close() })
+	warning := rate.Sometimes{Interval: time.Minute}
 	for id := 1; ctx.Err() == nil; id++ {
 		socket, err := s.Listener.Accept()
-		if err != nil {
-			time.Sleep(10 * time.Millisecond) // there may be too many open files
+		if err != nil { // there may be too many open files
+			if ctx.Err() == nil {
+				warning.Do(func() { s.Logger.Warn("cannot accept Redis connections; trying again", "error", err) })
+			}
+			time.Sleep(10 * time.Millisecond)
 			continue
 		}
 		open.Go(func() { s.serveConn(ctx, socket, id) })
