@@ -109,6 +109,8 @@ func checkItem(it *sender.Item) error {
 		return invalidRequest("TTL and CancelOnExpiry are only for reservations and permits")
 	case err != nil:
 		return validationError(err)
+	case it.Inline != "" && it.Policy == api.Anonymous(""):
+		return invalidRequest("Anonymous needs a policy; it doesn't work with inline limits")
 	case !it.Kind.ActsOnHold() && (it.Policy == "") == (it.Inline == ""):
 		return invalidRequest("a request needs either a policy or limits")
 	case len(it.Policy) > maxPolicyName:

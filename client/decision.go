@@ -56,7 +56,7 @@ type Decision struct {
 	State
 	Cost      int64         // tokens requested, and charged if allowed
 	Wait      time.Duration // wait this long before you use the tokens; 0 without [MaxWait]
-	Shadowed  bool          // the take exceeds a limit that is not enforced; nothing was charged
+	Shadowed  bool          // the take exceeds a limit that is not enforced; only [Overdraw] charges it
 	Duplicate bool          // the request id was seen before, and this repeats the original response
 
 	inline string     // JSON of inline limits, for Refund

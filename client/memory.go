@@ -18,7 +18,7 @@ func needsStore(it *sender.Item, local *membucket.Decision) bool {
 	return !local.Decided() || local.Verdict == membucket.Denied && it.MaxWaitMS > 0
 }
 
-// awaitLease finishes a take whose verdict was Wait. start is when the take began waiting.
+// awaitLease finishes a take whose verdict was AwaitLease. start is when the take began waiting.
 func (c *Client) awaitLease(ctx context.Context, start time.Time, it *sender.Item,
 	local *membucket.Decision) (err error) {
 	ctx, cancel := c.withTimeoutSince(ctx, start, c.hasFailureRule(it))

@@ -72,8 +72,8 @@ func (c *Client) Explain(ctx context.Context, policy, key string, cost int64,
 	return fetchJSON[api.Explanation](ctx, c, req)
 }
 
-// Refund returns the tokens of an allowed take. For any other decision it does nothing. A
-// bucket never holds more than its burst.
+// Refund returns the tokens of an allowed take. For a denied or shadowed take, it does nothing. A
+// bucket never holds more than its burst. Don't pass it the decision of a reservation: use [Reservation.Cancel].
 //
 // If the store decided the take, a second refund has no effect for as long as the store remembers the first (see
 // [RequestID]). That includes refunds from other clients with the same access token or, without one, the same

@@ -45,7 +45,7 @@ func TestFailureRulesDecideWhileTwoOfThreeNodesAreDown(t *testing.T) {
 
 	t.Run("open allows without the store", func(t *testing.T) {
 		for i := range 20 {
-			if d := take(t, "open", "k"); !d.Allowed || d.Source == "store" && i > 0 {
+			if d := take(t, "open", "k"); !d.Allowed || d.Source != "open" {
 				t.Fatalf("take %d: got %+v, want it allowed without the store", i, d)
 			}
 		}

@@ -29,7 +29,7 @@ func (d *Denied) Error() string {
 func newDenied(s client.State) *Denied {
 	d := &Denied{Limits: middleware.Limits(&s)}
 	for _, l := range d.Limits {
-		if l.Window == 0 { // a slot is usually free long before its reservation would expire
+		if l.Window == 0 { // a permit is usually free long before its reservation would expire
 			l.RetryAfter = min(l.RetryAfter, time.Second)
 		}
 		if l.RetryAfter > d.RetryAfter {
