@@ -111,7 +111,7 @@ func (n *Node) warningsAbout(s *peers.Status) (list []string) {
 			fmt.Sprintf("its root token differs from the one on %s; use the same --root-token-file on all nodes", n.self.ID))
 	}
 	if s.Draining && s.Problem == "" { // a node with a full disk is draining too
-		list = append(list, "it is drained, so /readyz fails until it restarts")
+		list = append(list, "drained, so /readyz fails until a restart")
 	}
 	limit, memory := n.Catalog().Settings.BucketMemory, api.Bytes(s.Memory>>20<<20) // in whole MiB
 	if memory > 0 && limit > memory/2 {

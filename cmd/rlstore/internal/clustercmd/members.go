@@ -43,12 +43,16 @@ You rarely need this command: nodes with certificates add themselves, and for ot
 }
 
 func runJoin(ctx context.Context, a *cli.App, c *client.Client, m api.MemberRequest) error {
+	result := "has joined"
+	if before, err := c.Cluster(ctx); err == nil && hasNode(before.Nodes, m.ID) {
+		result = "was already a member"
+	}
 	s, err := c.AddMember(ctx, m)
 	if err != nil {
 		return err
 	}
 	return a.Print(s, func(w io.Writer) {
-		fmt.Fprintf(w, "%s has joined; %s\n", m.ID, membersText(&s))
+		fmt.Fprintf(w, "%s %s; %s\n", m.ID, result, membersText(&s))
 	})
 }
 

@@ -73,12 +73,14 @@ func runEnforcement(ctx context.Context, a *cli.App, c *client.Client, o *cli.Ed
 func newSet(a *cli.App) *cobra.Command {
 	var s api.Settings
 	return &cobra.Command{
-		Use:   "set [NAME VALUE]",
-		Short: "Show or change cluster settings",
+		Use:        "set [NAME VALUE]",
+		Short:      "Show or change cluster settings",
+		SuggestFor: []string{"config", "get", "settings"},
 		Long: `Show the cluster settings, or change one:
 
   bucket-memory  limits the memory for buckets on each node, such as 1GiB. Beyond that, new keys
-                 share overflow buckets`,
+                 share overflow buckets. A node needs four times this much memory;
+                 'rlstore status' warns if the setting is far too high`,
 		Example: "  rlstore cluster set bucket-memory 1GiB",
 		Args:    cli.ArgsBetween(0, 2),
 		PreRunE: func(_ *cobra.Command, args []string) error {
