@@ -14,14 +14,14 @@ func (c *Client) Adapter() adapter.Store { return adapterStore{c} }
 
 type adapterStore struct{ c *Client }
 
-func (s adapterStore) Decide(ctx context.Context, calls []adapter.Request) []adapter.Result {
-	cl := s.c.newCall(len(calls))
+func (s adapterStore) Decide(ctx context.Context, requests []adapter.Request) []adapter.Result {
+	cl := s.c.newCall(len(requests))
 	defer s.c.freeCall(cl)
-	for i, call := range calls {
-		cl.Items[i] = sender.Item{Op: call.Op, Policy: call.Policy}
+	for i, r := range requests {
+		cl.Items[i] = sender.Item{Op: r.Op, Policy: r.Policy}
 	}
 	results, err := s.c.decideEach(ctx, cl)
-	answers := slices.Repeat([]adapter.Result{{Err: err}}, len(calls))
+	answers := slices.Repeat([]adapter.Result{{Err: err}}, len(requests))
 	for i, r := range results {
 		answers[i] = adapter.Result{
 			Allowed: r.Allowed, Shadowed: r.Shadowed, Limit: r.Limit, Remaining: r.Remaining,

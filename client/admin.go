@@ -60,8 +60,8 @@ func (c *Client) Transfer(ctx context.Context, shard uint32, to string) (leader 
 	return answer.Leader, err
 }
 
-// Drain makes a node hand over every shard that it leads. The node won't lead again until it is restarted, but it
-// keeps serving requests. Drain returns the cluster as that node then sees it.
+// Drain makes a node hand over every shard that it leads. Until it is restarted, the node leads only if no other
+// node can, but it keeps serving requests. Drain returns the cluster as that node then sees it.
 func (c *Client) Drain(ctx context.Context, id string) (api.Cluster, error) {
 	before, err := c.Cluster(ctx)
 	if err != nil {

@@ -105,7 +105,7 @@ func (cl *storeCall) connect(ctx context.Context) error {
 	return newError(ErrUnavailable, c.dir.RefreshError(), c.stopReason(ctx))
 }
 
-// recheckInterval is how often a call that has outlasted the client's timeout checks whether the timeout now applies.
+// recheckInterval is how often wait checks for a failure rule, once the client's timeout has passed.
 const recheckInterval = 100 * time.Millisecond
 
 // wait waits for the call, and stops it when ctx ends or the client's timeout passes. If ctx has a later deadline,

@@ -48,8 +48,10 @@ type command interface {
 }
 
 // check returns an error if the catalog can't apply cmd. [Encode] rejects such a command, and [Machine.Apply]
-// stops at it. Old logs must pass, so a command's check must never become stricter. Whoever creates the command must
-// enforce the rules that may change, such as the bounds of a policy.
+// stops at it.
+//
+// Never make a check stricter, or old logs would no longer replay. Rules that may change, such as the bounds of a
+// policy, belong in the code that creates the command.
 func check(cmd command) error {
 	if c, ok := cmd.(interface{ check() error }); ok {
 		return c.check()

@@ -184,7 +184,7 @@ func (b *batch) deliver(r *wire.Reply, trusted bool) (delivered int, err error) 
 	return delivered, err
 }
 
-// worse returns whichever error determines what happens to a batch that has both. An unknown outcome beats a final
+// worse returns the more serious of two errors in one batch. An unknown outcome beats a permanent
 // refusal, which beats a temporary one.
 func worse(a error, b *api.Problem) error {
 	if a == nil || isRefusal(a) && (!isRefusal(b) || isPermanent(b)) {

@@ -21,15 +21,17 @@
 //	ready         maybeApplied  the first byte of an attempt goes out
 //	ready         notApplied    a caller leaves the encoded batch
 //	maybeApplied  ready         a node refuses the whole batch for now (*)
-//	maybeApplied  notApplied    a node refuses items, or rejects the batch for good (*)
+//	maybeApplied  notApplied    a node refuses items, or permanently rejects the batch (*)
 //	maybeApplied  notApplied    the shard replays its stored reply, which refuses items
 //
 //	(*) only if no earlier attempt has an unknown outcome
 //
 // Each part returns to its call once: when it has all its results, when its caller leaves, or when the sender stops
-// sending the batch. If the state is maybeApplied at that point, the items without a result fail with an unknown
-// outcome. They never join another batch. Otherwise, the call submits them again, unless they were rejected for good
-// or the caller has left.
+// sending the batch. What happens to items without a result depends on the state at that point:
+//
+//   - If it is maybeApplied, they fail with an unknown outcome. They never join another batch.
+//   - If a node has permanently rejected them, or the caller has left, they fail and are not applied.
+//   - Otherwise, the call submits them again.
 //
 // # Files
 //

@@ -137,7 +137,7 @@ func (s *Sender) handleError(b *batch, err error) {
 	s.startWorker()
 }
 
-// needsNewBatch reports whether a final refusal concerns only the batch, so that its items may succeed in a new one.
+// needsNewBatch reports whether a permanent refusal concerns only the batch. Its items may then succeed in a new one.
 func needsNewBatch(b *batch, p *api.Problem) bool {
 	return p.Code == api.SessionStale || p.Code == api.CrossShard && !b.atomic // CrossShard: the routes were outdated
 }
