@@ -2,11 +2,20 @@ package httpapi
 
 import (
 	"cmp"
+	"context"
 	"net/http"
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
 )
+
+// Activity says what the nodes have decided recently. [activity.Cluster] documents the methods.
+type Activity interface {
+	Top(ctx context.Context, by string, n int) api.Top
+	LocalTop(by string, n int) api.Top
+	Traffic(ctx context.Context, policy string, namespaces []string) api.Traffic
+	Denials(ctx context.Context, filter api.DenialQuery, namespaces []string) api.DenialList
+}
 
 const defaultDenials = 100
 
@@ -16,7 +25,7 @@ func (s *Service) traffic(w http.ResponseWriter, r *request) error {
 	if q.err != nil {
 		return q.err
 	}
-	return respondOK(w, s.Traffic(r.Context(), policy, r.Namespaces()))
+	return respondOK(w, s.Activity.Traffic(r.Context(), policy, r.Namespaces()))
 }
 
 func (s *Service) denials(w http.ResponseWriter, r *request) error {
@@ -28,7 +37,7 @@ func (s *Service) denials(w http.ResponseWriter, r *request) error {
 	if q.err != nil {
 		return q.err
 	}
-	return respondOK(w, s.Denials(r.Context(), filter, r.Namespaces()))
+	return respondOK(w, s.Activity.Denials(r.Context(), filter, r.Namespaces()))
 }
 
 const defaultTop = 20 // keys, and as many callers
@@ -45,7 +54,12 @@ func (s *Service) top(w http.ResponseWriter, r *request) error {
 	if !r.SeesAll() {
 		fetch = api.MaxTop
 	}
-	top := s.Top(r.Context(), by, fetch, node == "local")
+	var top api.Top
+	if node == "local" {
+		top = s.Activity.LocalTop(by, fetch)
+	} else {
+		top = s.Activity.Top(r.Context(), by, fetch)
+	}
 	if !r.SeesAll() {
 		top.Keys = slices.DeleteFunc(top.Keys, func(k api.TopKey) bool { return !r.Sees(k.Policy) })
 		top.Keys = top.Keys[:min(n, len(top.Keys))]

@@ -66,14 +66,20 @@ func TestInvalidActivityQueriesAreRejected(t *testing.T) {
 	}
 }
 
+// denialSpy reports the queries for denials.
+type denialSpy struct {
+	Activity
+	queries chan<- api.DenialQuery
+}
+
+func (s denialSpy) Denials(_ context.Context, q api.DenialQuery, _ []string) api.DenialList {
+	s.queries <- q
+	return api.DenialList{}
+}
+
 func TestDenialQueriesAcceptDurationsAndTimes(t *testing.T) {
 	queries := make(chan api.DenialQuery, 1)
-	node := newTestNode(t, func(c *Config) {
-		c.Denials = func(_ context.Context, q api.DenialQuery, _ []string) api.DenialList {
-			queries <- q
-			return api.DenialList{}
-		}
-	})
+	node := newTestNode(t, func(c *Config) { c.Activity = denialSpy{queries: queries} })
 	wantResponse(t, node.get("/v1/denials?policy=api&key=k&since=2h&until=2026-01-02T02:04:05Z"), 200)
 	now := node.service.Now()
 	testutil.Equal(t, "the query", <-queries, api.DenialQuery{

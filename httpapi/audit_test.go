@@ -6,15 +6,14 @@ import (
 	"strings"
 	"testing"
 
-	promtest "github.com/prometheus/client_golang/prometheus/testutil"
-
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/audit"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
 func newAuditedNode(t *testing.T) (*testNode, *bytes.Buffer) {
 	log := new(bytes.Buffer)
-	return newAuthNode(t, func(c *Config) { c.Audit = NewAuditLog(log, c.Registerer, c.Logger) }), log
+	return newAuthNode(t, func(c *Config) { c.Audit = audit.NewLog(log, c.Registerer, c.Logger) }), log
 }
 
 func TestTheAuditLogHasEveryChange(t *testing.T) {
@@ -97,7 +96,7 @@ type fullDisk struct{}
 func (fullDisk) Write([]byte) (int, error) { return 0, errors.New("no space left on device") }
 
 func TestAFailureOfTheAuditLogIsVisible(t *testing.T) {
-	node := newTestNode(t, func(c *Config) { c.Audit = NewAuditLog(fullDisk{}, c.Registerer, c.Logger) })
+	node := newTestNode(t, func(c *Config) { c.Audit = audit.NewLog(fullDisk{}, c.Registerer, c.Logger) })
 	node.do("DELETE", "/v1/policies/api", "")
-	testutil.Equal(t, "rlstore_audit_errors_total", promtest.ToFloat64(node.service.Audit.errors), 1)
+	wantResponse(t, node.get("/metrics"), 200, "rlstore_audit_errors_total 1\n")
 }

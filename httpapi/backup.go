@@ -9,6 +9,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/audit"
 )
 
 // Backups saves and restores the data of the cluster. In the user-facing API, a backup is called a snapshot.
@@ -59,7 +60,7 @@ func (s *Service) restoreBackup(w http.ResponseWriter, r *request) error {
 	if _, err := mediaType(r, api.MediaSnapshot); err != nil {
 		return err
 	}
-	if err := r.beginChange(change{Snapshot: "restored", Reason: note.Reason}); err != nil {
+	if err := r.beginChange(audit.Change{Snapshot: "restored", Reason: note.Reason}); err != nil {
 		return err
 	}
 	rc := http.NewResponseController(w)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/audit"
 	"github.com/rlstore/rlstore/internal/guard"
 	"github.com/rlstore/rlstore/internal/policy"
 )
@@ -100,7 +101,7 @@ func (s *Service) listOverrides(w http.ResponseWriter, r *request) error {
 
 // changeCatalog applies a command, and marks the request for the audit log. The catalog rechecks the caller's
 // access token as it applies the command.
-func (s *Service) changeCatalog(r *request, what change, cmd catalogfsm.Command) (catalogfsm.Result, error) {
+func (s *Service) changeCatalog(r *request, what audit.Change, cmd catalogfsm.Command) (catalogfsm.Result, error) {
 	r.change, cmd.By = what, &r.Credential
 	if err := s.checkForwarding(r, 0); err != nil {
 		return catalogfsm.Result{}, err

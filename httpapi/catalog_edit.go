@@ -7,6 +7,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/audit"
 	"github.com/rlstore/rlstore/internal/policy"
 )
 
@@ -53,7 +54,7 @@ func editing(h func(*Service, http.ResponseWriter, *request, edit) error) handle
 }
 
 // applyEdit applies a command. It responds with what was stored, or with 204 after a deletion.
-func (s *Service) applyEdit(w http.ResponseWriter, r *request, what change, cmd catalogfsm.Command) error {
+func (s *Service) applyEdit(w http.ResponseWriter, r *request, what audit.Change, cmd catalogfsm.Command) error {
 	res, err := s.changeCatalog(r, what, cmd)
 	if err != nil {
 		return err
@@ -129,12 +130,12 @@ func (s *Service) storePolicy(w http.ResponseWriter, r *request, e edit, put cat
 	}
 	put.IfMatch, put.AnyMatch, put.NoneMatch = e.revision, e.exists, e.isNew
 	put.Note = e.note
-	return s.applyEdit(w, r, change{Policy: doc.Name, Reason: e.note.Reason}, catalogfsm.Command{PutPolicy: &put})
+	return s.applyEdit(w, r, audit.Change{Policy: doc.Name, Reason: e.note.Reason}, catalogfsm.Command{PutPolicy: &put})
 }
 
 func (s *Service) deletePolicy(w http.ResponseWriter, r *request, e edit) error {
 	del := catalogfsm.DeletePolicy{Name: e.policy, IfMatch: e.revision, AnyMatch: e.exists}
-	return s.applyEdit(w, r, change{Policy: e.policy, Reason: e.note.Reason}, catalogfsm.Command{DeletePolicy: &del})
+	return s.applyEdit(w, r, audit.Change{Policy: e.policy, Reason: e.note.Reason}, catalogfsm.Command{DeletePolicy: &del})
 }
 
 func (s *Service) putOverride(w http.ResponseWriter, r *request, e edit) error {
@@ -147,7 +148,7 @@ func (s *Service) putOverride(w http.ResponseWriter, r *request, e edit) error {
 		return policy.Problem(errs)
 	}
 	put := catalogfsm.PutOverride{Policy: e.policy, Override: o, IfMatch: e.revision, AnyMatch: e.exists, Note: e.note}
-	what := change{Policy: e.policy, Override: o.Key, Reason: o.Reason}
+	what := audit.Change{Policy: e.policy, Override: o.Key, Reason: o.Reason}
 	return s.applyEdit(w, r, what, catalogfsm.Command{PutOverride: &put})
 }
 
@@ -160,6 +161,6 @@ func (s *Service) deleteOverride(w http.ResponseWriter, r *request, e edit) erro
 		return err
 	}
 	del := catalogfsm.DeleteOverride{Policy: e.policy, Key: key, IfMatch: e.revision, AnyMatch: e.exists, Note: e.note}
-	what := change{Policy: e.policy, Override: key, Reason: e.note.Reason}
+	what := audit.Change{Policy: e.policy, Override: key, Reason: e.note.Reason}
 	return s.applyEdit(w, r, what, catalogfsm.Command{DeleteOverride: &del})
 }

@@ -28,7 +28,15 @@ func (s *Service) events(w http.ResponseWriter, r *request) error {
 	defer r.release()
 	s.metrics.streams.Inc()
 	defer s.metrics.streams.Dec()
-	at, gap := s.Events.start(r.Header.Get("Last-Event-ID"), past)
+	from, hello := s.Events.Next(), []byte(": events of this node\n\n")
+	if lastID := r.Header.Get("Last-Event-ID"); lastID != "" {
+		var gap bool
+		if from, gap = s.Events.After(lastID); gap {
+			hello = streamEvent(api.EventGap)
+		}
+	} else if past {
+		from = s.Events.Oldest()
+	}
 	rc := http.NewResponseController(w)
 	rc.SetReadDeadline(time.Time{}) // the server's deadline would end the stream
 	setMedia(w, api.MediaEvents)
@@ -38,40 +46,42 @@ func (s *Service) events(w http.ResponseWriter, r *request) error {
 		_, err := w.Write(text)
 		return err == nil && rc.Flush() == nil
 	}
-	hello := []byte(": events of this node\n\n")
-	if gap {
-		hello = streamEvent(api.EventGap)
-	}
 	if r.Method != http.MethodHead && send(hello) {
-		s.sendEvents(r, at, follow, send)
+		s.sendEvents(r, from, follow, send)
 	}
 	return nil
 }
 
-// sendEvents sends events, starting with the one whose number is at. With follow, it keeps waiting for new ones.
-func (s *Service) sendEvents(r *request, at uint64, follow bool, send func([]byte) bool) {
+// sendEvents sends events, starting with number from. With follow, it keeps waiting for new ones.
+func (s *Service) sendEvents(r *request, from uint64, follow bool, send func([]byte) bool) {
 	beat := time.Tick(heartbeat)
 	for {
 		identity, err := s.Guard.Check(r.Request, r.route.Role, r.route.Scope)
 		if err != nil {
 			return // the access token has expired or was revoked, or auth was enabled
 		}
-		backlog := s.Events.since(at, identity.Sees)
-		if backlog.missed {
-			s.metrics.droppedEvents.Add(float64(backlog.next - at))
+		backlog := s.Events.Read(from)
+		if backlog.Missed {
+			s.metrics.droppedEvents.Add(float64(backlog.Next - from))
 			send(streamEvent(api.EventSlow))
 			return
 		}
-		if len(backlog.text) > 0 && !send(backlog.text) {
-			s.metrics.droppedEvents.Add(float64(backlog.next - at))
+		var text []byte
+		for _, e := range backlog.Entries {
+			if identity.Sees(e.Event.Policy) {
+				text = fmt.Appendf(text, "id: %s\nevent: %s\ndata: %s\n", e.ID, e.Event.Type, encode(e.Event))
+			}
+		}
+		if len(text) > 0 && !send(text) {
+			s.metrics.droppedEvents.Add(float64(backlog.Next - from))
 			return
 		}
-		if backlog.closed || !follow {
+		if backlog.Closed || !follow {
 			return
 		}
-		at = backlog.next
+		from = backlog.Next
 		select {
-		case <-backlog.more:
+		case <-backlog.More:
 		case <-r.Context().Done():
 			return
 		case <-beat:

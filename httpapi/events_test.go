@@ -14,6 +14,7 @@ import (
 	promtest "github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/events"
 	"github.com/rlstore/rlstore/internal/quota"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
@@ -43,12 +44,12 @@ func TestEventsResumeAfterTheLastOneSeen(t *testing.T) {
 	wantWithout(t, after(ids[1][1]), `"policy":"b"`, "event: gap")
 	wantResponse(t, after("elsewhere-2"), 200, "event: gap", `"policy":"a"`)
 
-	for range feedSize {
+	for range events.FeedSize {
 		node.service.Events.Add(api.Event{Type: api.EventDrain})
 	}
 	late := after(ids[0][1])
 	wantResponse(t, late, 200, "event: gap")
-	testutil.Equal(t, "events after a dropped one", strings.Count(late.body, "event: drain"), feedSize)
+	testutil.Equal(t, "events after a dropped one", strings.Count(late.body, "event: drain"), events.FeedSize)
 	wantProblem(t, node.get("/v1/events?follow=maybe"), api.InvalidRequest, "follow")
 	wantWithout(t, node.get("/v1/events?follow=false&past=false"), "event:")
 }
@@ -100,7 +101,7 @@ func (w *streamWriter) SetWriteDeadline(t time.Time) error { w.deadline = t; ret
 func inStream(t *testing.T, f func(s *Service, w *streamWriter, ended <-chan struct{})) {
 	s := newTestNode(t).service
 	synctest.Test(t, func(t *testing.T) {
-		s.Events = NewFeed()
+		s.Events = events.NewFeed()
 		w, ended := &streamWriter{ResponseRecorder: httptest.NewRecorder()}, make(chan struct{})
 		ctx, disconnect := context.WithCancel(t.Context())
 		go func() {
@@ -147,7 +148,7 @@ func TestSlowReaderGetsASlowEvent(t *testing.T) {
 		w.gate = make(chan struct{})
 		s.Events.Add(api.Event{Type: api.EventPolicy, Policy: "the last"})
 		synctest.Wait() // while this event is being sent, more arrive than the feed keeps
-		for range feedSize + 5 {
+		for range events.FeedSize + 5 {
 			s.Events.Add(api.Event{Type: api.EventDrain, Node: "n1"})
 		}
 		close(w.gate)
@@ -156,7 +157,7 @@ func TestSlowReaderGetsASlowEvent(t *testing.T) {
 		if got := w.Body.String(); !strings.HasSuffix(got, end) {
 			t.Errorf("the stream ends with %q, want the last event and then a slow event", got[max(0, len(got)-200):])
 		}
-		testutil.Equal(t, "dropped events", promtest.ToFloat64(s.metrics.droppedEvents), feedSize+5)
+		testutil.Equal(t, "dropped events", promtest.ToFloat64(s.metrics.droppedEvents), events.FeedSize+5)
 	})
 }
 

@@ -8,7 +8,26 @@ import (
 	"github.com/gorilla/mux"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/audit"
 )
+
+// Members changes the nodes and leaders of the cluster. Errors are problems.
+type Members interface {
+	// Transfer transfers the leadership of a shard to a node, or to the least loaded node if to
+	// is "". It returns once the new leader is serving.
+	Transfer(ctx context.Context, shard uint32, to string) (leader string, err error)
+	// AddMember adds a running node to the cluster. It is idempotent. The addresses are empty if the
+	// node is in api.Cluster.Waiting.
+	AddMember(ctx context.Context, id, raft, http string) error
+	// RemoveMember removes a node from the cluster. If it fails halfway, repeat it.
+	RemoveMember(ctx context.Context, id string) error
+	// ReplaceMember replaces a node that has lost its disk with the waiting node of the same id.
+	ReplaceMember(ctx context.Context, id string) error
+	// FinalizeUpgrade switches the cluster to the newest format that all members support.
+	FinalizeUpgrade(ctx context.Context) error
+	// Drain makes this node hand over the shards that it leads, and lead none until it restarts.
+	Drain(ctx context.Context) error
+}
 
 type transferBody struct {
 	To *string `json:"to"`
@@ -28,7 +47,7 @@ func (s *Service) transferLeader(w http.ResponseWriter, r *request) error {
 	if req.To != nil && to == "" {
 		return api.NewProblem(api.InvalidRequest, "the 'to' field is empty; set it to a node id or remove it")
 	}
-	if err := r.beginChange(change{Member: to, Shard: new(shard)}); err != nil {
+	if err := r.beginChange(audit.Change{Member: to, Shard: new(shard)}); err != nil {
 		return err
 	}
 	if err := s.checkForwarding(r, uint32(shard)); err != nil {
@@ -49,7 +68,7 @@ func (s *Service) addMember(w http.ResponseWriter, r *request) error {
 	if err := m.Check(); err != nil {
 		return err
 	}
-	return s.changeCluster(w, r, change{Member: m.ID}, func(ctx context.Context) error {
+	return s.changeCluster(w, r, audit.Change{Member: m.ID}, func(ctx context.Context) error {
 		return s.Members.AddMember(ctx, m.ID, m.Raft, m.HTTP)
 	})
 }
@@ -68,26 +87,26 @@ func (s *Service) changeMember(w http.ResponseWriter, r *request, apply func(con
 	if err := api.CheckNodeID(id); err != nil {
 		return err
 	}
-	return s.changeCluster(w, r, change{Member: id}, func(ctx context.Context) error { return apply(ctx, id) })
+	return s.changeCluster(w, r, audit.Change{Member: id}, func(ctx context.Context) error { return apply(ctx, id) })
 }
 
 func (s *Service) finalizeUpgrade(w http.ResponseWriter, r *request) error {
 	if err := readOptionalJSON(r, &emptyBody{}); err != nil {
 		return err
 	}
-	return s.changeCluster(w, r, change{Upgrade: "finalized"}, s.Members.FinalizeUpgrade)
+	return s.changeCluster(w, r, audit.Change{Upgrade: "finalized"}, s.Members.FinalizeUpgrade)
 }
 
 func (s *Service) drainNode(w http.ResponseWriter, r *request) error {
 	if err := readOptionalJSON(r, &emptyBody{}); err != nil {
 		return err
 	}
-	return s.changeCluster(w, r, change{Member: s.Cluster().NodeID}, s.Members.Drain)
+	return s.changeCluster(w, r, audit.Change{Member: s.Cluster().NodeID}, s.Members.Drain)
 }
 
 // changeCluster applies a change, and responds with the new state of the cluster.
 func (s *Service) changeCluster(
-	w http.ResponseWriter, r *request, what change, apply func(context.Context) error,
+	w http.ResponseWriter, r *request, what audit.Change, apply func(context.Context) error,
 ) error {
 	if err := r.beginChange(what); err != nil {
 		return err

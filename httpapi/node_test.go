@@ -3,6 +3,7 @@ package httpapi
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"log/slog"
 	"net"
 	"sync"
@@ -16,6 +17,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/access"
 	"github.com/rlstore/rlstore/internal/activity"
+	"github.com/rlstore/rlstore/internal/events"
 	"github.com/rlstore/rlstore/internal/guard"
 	"github.com/rlstore/rlstore/internal/health"
 	"github.com/rlstore/rlstore/internal/limiter"
@@ -69,21 +71,13 @@ func newTestNode(t testing.TB, change ...func(*Config)) *testNode {
 	c := Config{
 		Limiter: l, Recorder: recorder, Node: node, Guard: guard.New(node, new(access.Hash("rls_root"))),
 		Members: fakeMembers{node}, Backups: fakeBackups{},
-		Now:     func() time.Time { return time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC) },
-		Cluster: func() api.Cluster { return api.Cluster{ClusterID: "c", NodeID: "n1", SlotMap: api.EvenSlotMap(2)} },
-		Ready:   func() []health.ReadinessCheck { node.mu.Lock(); defer node.mu.Unlock(); return node.checks },
-		Top: func(_ context.Context, by string, n int, local bool) api.Top {
-			top := activity.MergeTop(by, n, map[string]activity.TopPart{"n1": recorder.Top(by)})
-			if !local {
-				top.Missing = append(top.Missing, "n2")
-			}
-			return top
-		},
-		Traffic: func(context.Context, string, []string) api.Traffic { return api.Traffic{} },
-		Denials: func(context.Context, api.DenialQuery, []string) api.DenialList { return api.DenialList{} },
-		Events:  NewFeed(),
-		Version: api.Version{Version: "v0.0.1", GoVersion: "go1"},
-		Logger:  logger, Registerer: registry, Metrics: registry,
+		Now:      func() time.Time { return time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC) },
+		Cluster:  func() api.Cluster { return api.Cluster{ClusterID: "c", NodeID: "n1", SlotMap: api.EvenSlotMap(2)} },
+		Ready:    func() []health.ReadinessCheck { node.mu.Lock(); defer node.mu.Unlock(); return node.checks },
+		Activity: &activity.Cluster{NodeID: "n1", Recorder: recorder, AskPeers: n2IsDown},
+		Events:   events.NewFeed(),
+		Version:  api.Version{Version: "v0.0.1", GoVersion: "go1"},
+		Logger:   logger, Registerer: registry, Metrics: registry,
 	}
 	for _, f := range change {
 		f(&c)
@@ -92,6 +86,10 @@ func newTestNode(t testing.TB, change ...func(*Config)) *testNode {
 	node.server = NewServer(node.service, logger)
 	node.addr = listen(t, node.server)
 	return node
+}
+
+func n2IsDown(context.Context, any) (map[string]json.RawMessage, []string) {
+	return nil, []string{"n2"}
 }
 
 // reset gives the node new state machines, which hold only testPolicies.

@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/audit"
 	"github.com/rlstore/rlstore/internal/guard"
 	"github.com/rlstore/rlstore/internal/limiter"
 	"github.com/rlstore/rlstore/internal/tracing"
@@ -19,9 +20,9 @@ type request struct {
 	service   *Service
 	route     *Route
 	query     query
-	id        string // X-Request-Id
-	noForward bool   // fail instead of forwarding to a leader
-	change    change // for the audit log; empty if the request changes nothing
+	id        string       // X-Request-Id
+	noForward bool         // fail instead of forwarding to a leader
+	change    audit.Change // for the audit log; empty if the request changes nothing
 
 	reservedBytes int    // bytes taken from service.inFlight
 	returnTurn    func() // nil unless the request has a turn

@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/events"
 	"github.com/rlstore/rlstore/internal/quota"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -75,7 +76,7 @@ func TestEachOperationOfABatchIsChecked(t *testing.T) {
 }
 
 func TestATenantSeesOnlyItsPolicies(t *testing.T) {
-	feed, registry := NewFeed(), prometheus.NewRegistry()
+	feed, registry := events.NewFeed(), prometheus.NewRegistry()
 	takes := prometheus.NewCounterVec(prometheus.CounterOpts{Name: "takes"}, []string{"policy"})
 	registry.MustRegister(takes)
 	node := newAuthNode(t, func(c *Config) { c.Events, c.Metrics = feed, registry })

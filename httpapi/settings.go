@@ -6,6 +6,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/audit"
 )
 
 func (s *Service) getSettings(w http.ResponseWriter, _ *request) error {
@@ -28,7 +29,7 @@ func (s *Service) putSettings(w http.ResponseWriter, r *request) error {
 	}
 	settings := api.Settings{BucketMemory: *req.BucketMemory}
 	cmd := catalogfsm.Command{SetSettings: &catalogfsm.SetSettings{Settings: settings}}
-	if _, err := s.changeCatalog(r, change{BucketMemory: settings.BucketMemory.String()}, cmd); err != nil {
+	if _, err := s.changeCatalog(r, audit.Change{BucketMemory: settings.BucketMemory.String()}, cmd); err != nil {
 		return err
 	}
 	return respondOK(w, settings)
@@ -58,7 +59,7 @@ func (s *Service) putEnforcement(w http.ResponseWriter, r *request) error {
 		return api.NewProblem(api.InvalidRequest, "enforcement is required; use enforce, shadow or off")
 	}
 	cmd := catalogfsm.Command{SetEnforcement: &catalogfsm.SetEnforcement{Enforcement: *req.Enforcement, Note: note}}
-	if _, err := s.changeCatalog(r, change{Enforcement: *req.Enforcement, Reason: note.Reason}, cmd); err != nil {
+	if _, err := s.changeCatalog(r, audit.Change{Enforcement: *req.Enforcement, Reason: note.Reason}, cmd); err != nil {
 		return err
 	}
 	return respondOK(w, s.Node.Catalog().Enforcement)

@@ -9,6 +9,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/access"
+	"github.com/rlstore/rlstore/internal/audit"
 	"github.com/rlstore/rlstore/internal/describe"
 )
 
@@ -47,7 +48,7 @@ func (s *Service) createToken(w http.ResponseWriter, r *request) error {
 		Name: *req.Name, Role: *req.Role, Namespaces: req.Namespaces, CreatedAt: s.Now().UTC().Format(time.RFC3339),
 	}}}
 	cmd.TTL = valueOr(req.TTL, 0)
-	res, err := s.changeCatalog(r, change{Token: *req.Name}, catalogfsm.Command{PutToken: &cmd})
+	res, err := s.changeCatalog(r, audit.Change{Token: *req.Name}, catalogfsm.Command{PutToken: &cmd})
 	if err != nil {
 		return err
 	}
@@ -61,7 +62,7 @@ func (s *Service) revokeToken(w http.ResponseWriter, r *request) error {
 		return err
 	}
 	cmd := catalogfsm.Command{RevokeToken: &catalogfsm.RevokeToken{Name: name}}
-	if _, err := s.changeCatalog(r, change{Token: name}, cmd); err != nil {
+	if _, err := s.changeCatalog(r, audit.Change{Token: name}, cmd); err != nil {
 		return err
 	}
 	w.WriteHeader(http.StatusNoContent)
@@ -90,7 +91,7 @@ func (s *Service) putAuth(w http.ResponseWriter, r *request) error {
 	if req.Enabled == nil {
 		return api.NewProblem(api.InvalidRequest, "enabled is required; use true or false")
 	}
-	what := change{Auth: "disabled"}
+	what := audit.Change{Auth: "disabled"}
 	if *req.Enabled {
 		what.Auth = "enabled"
 	}

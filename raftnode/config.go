@@ -41,9 +41,8 @@ type Config struct {
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 	// OpenDisk opens the node's data. The default is [disk.Open] of DataDir.
 	OpenDisk func() (disk.Disk, error)
-	// OnApply, if set, gets every command after this node has applied it, in the order of the
-	// group's log. It blocks the state machine. It must not keep the entry.
-	OnApply func(group uint32, l *raft.Log)
+	// OnCatalogChange, if set, runs after each command of the catalog. It blocks the state machine.
+	OnCatalogChange func()
 	// OnEvents, if set, gets the events of the shards. It must not block.
 	OnEvents func([]api.Event)
 	// Clock is the source of cluster time. The default is clustertime.MonotonicClock.
@@ -71,6 +70,9 @@ type Config struct {
 	// QuotaBytes is a shard's memory for sessions, holds and request ids. It must be the same on all nodes, so
 	// only simulations set it.
 	QuotaBytes int
+	// OnApply is for tests. It gets every command after this node has applied it, in the order of the
+	// group's log. It blocks the state machine. It must not keep the entry.
+	OnApply func(group uint32, l *raft.Log)
 }
 
 // Handlers answer the calls from other nodes that are meant for the rest of the process.
@@ -104,6 +106,9 @@ func (c *Config) setDefaults() {
 	}
 	if c.Health == nil {
 		c.Health = func() Health { return Health{} }
+	}
+	if c.OnCatalogChange == nil {
+		c.OnCatalogChange = func() {}
 	}
 	if c.OpenDisk == nil {
 		c.OpenDisk = func() (disk.Disk, error) { return disk.Open(c.DataDir) }

@@ -205,6 +205,7 @@ func (n *Node) takeDueSnapshots(ctx context.Context) {
 func (n *Node) onApply(id uint32, l *raft.Log, result any) {
 	if id == group.CatalogID {
 		n.saveIdentity()
+		n.cfg.OnCatalogChange()
 	}
 	if n.cfg.OnApply != nil {
 		n.cfg.OnApply(id, l)

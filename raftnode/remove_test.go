@@ -7,8 +7,6 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/test/testutil"
@@ -143,8 +141,8 @@ func TestARemovalThatFailsMidwayHasAnUnknownOutcome(t *testing.T) {
 	t.Parallel()
 	var shard atomic.Pointer[group.Shard]
 	n := startCluster(t, 1, func(cfg *Config) {
-		cfg.OnApply = func(id uint32, _ *raft.Log) {
-			if s := shard.Load(); s != nil && id == group.CatalogID {
+		cfg.OnCatalogChange = func() {
+			if s := shard.Load(); s != nil {
 				_ = s.Replica.Close()
 			}
 		}

@@ -36,6 +36,7 @@ import (
 	"github.com/rlstore/rlstore/httpapi"
 	"github.com/rlstore/rlstore/internal/access"
 	"github.com/rlstore/rlstore/internal/activity"
+	"github.com/rlstore/rlstore/internal/events"
 	"github.com/rlstore/rlstore/internal/guard"
 	"github.com/rlstore/rlstore/internal/health"
 	"github.com/rlstore/rlstore/internal/limiter"
@@ -97,13 +98,9 @@ func Open(policies string, opts ...Option) (*Store, error) {
 	s.handler = httpapi.New(httpapi.Config{
 		Limiter: s.limiter, Node: n, Now: s.Now, Members: unsupported{}, Backups: unsupported{}, Cluster: n.Cluster,
 		Recorder: recorder, Guard: guard.New(n, nil),
-		Ready: func() []health.ReadinessCheck { return nil },
-		Top: func(_ context.Context, by string, count int, _ bool) api.Top {
-			return activity.MergeTop(by, count, map[string]activity.TopPart{memnode.ID: recorder.Top(by)})
-		},
-		Traffic: func(context.Context, string, []string) api.Traffic { return api.Traffic{} },
-		Denials: func(context.Context, api.DenialQuery, []string) api.DenialList { return api.DenialList{} },
-		Events:  httpapi.NewFeed(), Metrics: prometheus.NewRegistry(),
+		Ready:    func() []health.ReadinessCheck { return nil },
+		Activity: &activity.Cluster{NodeID: memnode.ID, Recorder: recorder},
+		Events:   events.NewFeed(), Metrics: prometheus.NewRegistry(),
 	})
 	if policies == "" {
 		return s, nil

@@ -93,8 +93,8 @@ func (t *Traffic) Read(now time.Time, match func(policy string) bool) api.Traffi
 	return out
 }
 
-// MergeTraffic adds up the results of [Traffic.Read]. The points begin with the first take.
-func MergeTraffic(parts iter.Seq[api.Traffic]) api.Traffic {
+// mergeTraffic adds up the results of [Traffic.Read]. The points begin with the first take.
+func mergeTraffic(parts iter.Seq[api.Traffic]) api.Traffic {
 	out := emptyTraffic()
 	for part := range parts {
 		out.End = part.End

@@ -16,7 +16,7 @@ func TestTrafficComparesWithAnHourAgo(t *testing.T) {
 		traffic.add(noon.Add(time.Duration(second)*time.Second), api.Anonymous("api"), c)
 	}
 	node := traffic.Read(noon.Add(2*time.Hour), anyPolicy)
-	got := MergeTraffic(slices.Values([]api.Traffic{node, node}))
+	got := mergeTraffic(slices.Values([]api.Traffic{node, node}))
 	want := api.PolicyTraffic{Now: api.Counts{Takes: 1200, Denied: 120}, HourAgo: api.Counts{Takes: 1200}}
 	if got.Policies["api"] != want {
 		t.Errorf("got %+v, want %+v", got.Policies["api"], want)

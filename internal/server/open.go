@@ -1,13 +1,10 @@
 package server
 
 import (
-	"cmp"
-	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"net"
 	"os"
@@ -22,8 +19,10 @@ import (
 	"github.com/rlstore/rlstore/internal/access"
 	"github.com/rlstore/rlstore/internal/activity"
 	"github.com/rlstore/rlstore/internal/activity/denials"
+	"github.com/rlstore/rlstore/internal/audit"
 	"github.com/rlstore/rlstore/internal/certs"
 	"github.com/rlstore/rlstore/internal/dashboard"
+	"github.com/rlstore/rlstore/internal/events"
 	"github.com/rlstore/rlstore/internal/guard"
 	"github.com/rlstore/rlstore/internal/limiter"
 	"github.com/rlstore/rlstore/internal/quota"
@@ -46,6 +45,7 @@ type builder struct {
 	nodeChanges []func(*raftnode.Config)
 	rootToken   *[sha256.Size]byte
 	registry    *prometheus.Registry
+	activity    *activity.Cluster
 }
 
 // WithListeners replaces the listeners for the API and for other nodes. The server
@@ -67,9 +67,10 @@ func New(cfg config.Config, opts ...Option) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{
-		cfg: cfg, log: cfg.Logger, feed: httpapi.NewFeed(),
+		cfg: cfg, log: cfg.Logger, feed: events.NewFeed(),
 		ready: make(chan struct{}), fatal: make(chan error, 1),
 	}
+	s.watcher = events.NewWatcher(s.publish)
 	b := &builder{Server: s, registry: prometheus.NewRegistry()}
 	for _, opt := range opts {
 		opt(b)
@@ -82,7 +83,7 @@ func New(cfg config.Config, opts ...Option) (*Server, error) {
 	}
 	b.addLimiter()
 	b.addAPI()
-	s.node.Start(raftnode.Handlers{Forward: s.decideForwarded, Query: s.handleActivityQuery})
+	s.node.Start(raftnode.Handlers{Forward: s.decideForwarded, Query: b.activity.Answer})
 	return s, nil
 }
 
@@ -102,35 +103,11 @@ func (b *builder) openFiles() (err error) {
 	if b.rootToken, err = readRootToken(cfg.RootTokenFile); err != nil {
 		return err
 	}
-	auditFile, err := openAuditLog(cfg.AuditLog)
+	auditFile, err := audit.OpenFile(cfg.AuditLog)
 	if err != nil {
 		return err
 	}
-	b.audit = httpapi.NewAuditLog(auditFile, b.registry, b.log)
-	return nil
-}
-
-// openPorts listens on all ports, and puts their actual addresses into the configuration.
-func (b *builder) openPorts() (err error) {
-	cfg := &b.cfg
-	if b.httpListener == nil {
-		if b.httpListener, err = listen("http", cfg.HTTPAddr, net.KeepAliveConfig{}); err != nil {
-			return err
-		}
-	}
-	if b.raftListener == nil {
-		if b.raftListener, err = listen("raft", cfg.RaftAddr, mesh.KeepAlive); err != nil {
-			return err
-		}
-	}
-	if cfg.RedisAddr != "" {
-		if b.redisListener, err = listen("redis", cfg.RedisAddr, net.KeepAliveConfig{}); err != nil {
-			return err
-		}
-		cfg.RedisAddr = b.redisListener.Addr().String()
-	}
-	cfg.HTTPAdvertise = cmp.Or(cfg.HTTPAdvertise, cfg.Scheme()+b.httpListener.Addr().String())
-	cfg.RaftAdvertise = cmp.Or(cfg.RaftAdvertise, b.raftListener.Addr().String())
+	b.audit = audit.NewLog(auditFile, b.registry, b.log)
 	return nil
 }
 
@@ -142,10 +119,10 @@ func (b *builder) openNode() (err error) {
 		BootstrapExpect: cfg.BootstrapExpect, Join: cfg.Join, Shards: cfg.Shards,
 		Version: Version().Version, Listener: b.raftListener, Dial: mesh.DialTCP, Logger: b.log,
 
-		OnApply:  b.onApply,
-		OnEvents: b.reportIfReady,
-		OnFatal:  b.Abort,
-		Health:   b.health,
+		OnCatalogChange: b.watcher.CheckCatalog,
+		OnEvents:        b.watcher.Report,
+		OnFatal:         b.Abort,
+		Health:          b.health,
 	}
 	if conf := b.certs.NodeTLS(); conf != nil {
 		nc.Listener = certs.Listen(b.raftListener, conf, cfg.TLSMigrate)
@@ -161,7 +138,7 @@ func (b *builder) openNode() (err error) {
 	if b.node, err = raftnode.Open(nc); err != nil {
 		return dataDirError{err}
 	}
-	b.baseline = b.node.Cluster()
+	b.atStartup = b.node.Cluster()
 	b.log = b.log.With("node", b.node.Name())
 	return nil
 }
@@ -199,6 +176,7 @@ func (b *builder) addLimiter() {
 	b.recorder = activity.NewRecorder(activity.Config{
 		Policy: catalog{b.node}.Policy, Registerer: b.registry, Denials: b.denials,
 	})
+	b.activity = &activity.Cluster{NodeID: b.node.Name(), Recorder: b.recorder, AskPeers: b.node.AskPeers}
 	b.limiter = limiter.New(limiter.Config{
 		Catalog: catalog{b.node}, Shards: nodeShards{b.node.Router},
 		AllowInline: b.cfg.AllowInlineLimits, Logger: b.log, Registerer: b.registry, Recorder: b.recorder,
@@ -214,7 +192,7 @@ func (b *builder) addAPI() {
 	handler := httpapi.New(httpapi.Config{
 		Limiter: b.limiter, Node: b.node, Members: members{b.node, b.limiter}, Backups: b.node.Backups,
 		Cluster: b.node.Cluster, Ready: b.node.ReadinessChecks, Events: b.feed, Version: Version(),
-		Recorder: b.recorder, Top: b.top, Traffic: b.clusterTraffic, Denials: b.clusterDenials,
+		Recorder: b.recorder, Activity: b.activity,
 		Guard: g, Audit: b.audit,
 		Metrics: b.registry, Registerer: b.registry, Tracer: b.tracer, Logger: b.log,
 	})
@@ -234,29 +212,6 @@ func (b *builder) addAPI() {
 	}
 }
 
-// AddressInUseError means that another process listens on one of a node's addresses.
-type AddressInUseError struct {
-	Name string // "http", "raft" or "redis"
-	Addr string
-}
-
-func (e *AddressInUseError) Error() string {
-	return fmt.Sprintf("the %s address %s is in use by another process; stop it or set --%[1]s-addr", e.Name, e.Addr)
-}
-
-// listen opens a TCP listener. name is the prefix of its flag, such as "http" for --http-addr.
-func listen(name, addr string, keepAlive net.KeepAliveConfig) (net.Listener, error) {
-	lc := net.ListenConfig{KeepAliveConfig: keepAlive}
-	l, err := lc.Listen(context.Background(), "tcp", addr)
-	switch {
-	case errors.Is(err, syscall.EADDRINUSE):
-		return nil, &AddressInUseError{name, addr}
-	case err != nil:
-		return nil, fmt.Errorf("cannot listen on the %s address: %w", name, err)
-	}
-	return l, nil
-}
-
 // openTracer starts exporting spans, if the environment asks for it.
 func (b *builder) openTracer() error {
 	protocol, err := otlp.Protocol()
@@ -267,22 +222,6 @@ func (b *builder) openTracer() error {
 		b.tracer, b.stopTracer, err = otlp.Open(protocol, service, b.log)
 	}
 	return err
-}
-
-// openAuditLog opens the audit log for appending. It returns nil if path is "". The file stays open
-// until the process ends.
-func openAuditLog(path string) (io.Writer, error) {
-	switch path {
-	case "":
-		return nil, nil
-	case "-":
-		return os.Stdout, nil
-	}
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	if err != nil {
-		return nil, fmt.Errorf("cannot open the audit log: %w", err)
-	}
-	return f, nil
 }
 
 // minRootToken is the minimum length of a root token. Anyone who guesses it can do everything.

@@ -15,12 +15,13 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/httpapi"
 	"github.com/rlstore/rlstore/internal/activity"
 	"github.com/rlstore/rlstore/internal/activity/denials"
 	"github.com/rlstore/rlstore/internal/adapter"
+	"github.com/rlstore/rlstore/internal/audit"
 	"github.com/rlstore/rlstore/internal/certs"
+	"github.com/rlstore/rlstore/internal/events"
 	"github.com/rlstore/rlstore/internal/health"
 	"github.com/rlstore/rlstore/internal/limiter"
 	"github.com/rlstore/rlstore/internal/server/config"
@@ -55,17 +56,16 @@ type Server struct {
 	recorder *activity.Recorder
 	denials  *denials.Log // nil if none are recorded
 	http     *httpapi.Server
-	feed     *httpapi.Feed
-	listener net.Listener
+	listener net.Listener    // for http
 	redis    *respapi.Server // nil without --redis-addr
 	certs    *certs.Store    // nil without TLS
 	ready    chan struct{}
-	audit    *httpapi.AuditLog
-	baseline api.Cluster // the first events are relative to this; see awaitReady
-	fatal    chan error  // capacity 1
+	fatal    chan error // capacity 1
 
-	reportedMu sync.Mutex
-	reported   *catalogfsm.View // the catalog as of the last event; nil until the node is ready
+	watcher   *events.Watcher
+	atStartup api.Cluster // see [events.Watcher.Start]
+	feed      *events.Feed
+	audit     *audit.Log
 
 	tracer     trace.TracerProvider // nil if no spans are exported
 	stopTracer func()
@@ -123,8 +123,14 @@ func (s *Server) Run(ctx context.Context) error {
 	defer stop()
 	running, stopRunning := context.WithCancel(context.Background()) // includes the shutdown
 	defer stopRunning()
-	background.Go(func() { s.awaitReady(ctx) })
-	background.Go(func() { s.watchEvents(running) })
+	background.Go(func() {
+		if s.awaitReady(ctx) == nil {
+			s.watcher.Start(s.node, s.atStartup) // first, so that it sees the changes of callers who wait for Ready
+			close(s.ready)
+			s.log.Info("ready")
+			s.watcher.Run(running)
+		}
+	})
 	if s.certs != nil {
 		background.Go(func() { s.certs.Run(running) })
 	}
@@ -216,21 +222,19 @@ func closeWithin(d time.Duration, closeNode func() error) error {
 	}
 }
 
-// awaitReady closes ready when all checks pass. Events are reported from then on.
-func (s *Server) awaitReady(ctx context.Context) {
+// awaitReady waits until all the checks of /readyz pass.
+func (s *Server) awaitReady(ctx context.Context) error {
 	fails := func(c health.ReadinessCheck) bool { return !c.OK }
-	isReady := func() bool { return !slices.ContainsFunc(s.node.ReadinessChecks(), fails) }
-	if poll.Until(ctx, readyPollInterval, isReady) != nil {
-		return
+	return poll.Until(ctx, readyPollInterval, func() bool {
+		return !slices.ContainsFunc(s.node.ReadinessChecks(), fails)
+	})
+}
+
+// publish passes an event to the parts that need it.
+func (s *Server) publish(e api.Event) {
+	s.feed.Add(e)
+	s.audit.Event(e)
+	if e.Type == api.EventPolicy && e.Change == "deleted" {
+		s.recorder.ForgetPolicy(e.Policy)
 	}
-	now := s.node.Cluster()
-	if len(s.baseline.Shards) == 0 { // the node is new
-		s.baseline = now
-	}
-	s.baseline.Shards = now.Shards // keep the old members, so that changes during the downtime become events
-	s.reportedMu.Lock()
-	s.reported = s.node.Catalog()
-	s.reportedMu.Unlock()
-	close(s.ready)
-	s.log.Info("ready")
 }

@@ -11,6 +11,8 @@ import (
 	"github.com/rlstore/rlstore/raftnode/member"
 )
 
+// The packages of a node declare small interfaces instead of importing each other. These types implement them.
+
 // members implements httpapi.Members.
 type members struct {
 	*raftnode.Node

@@ -1,20 +1,19 @@
-package server
+package activity
 
 import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/activity"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
 // During an upgrade, nodes of two versions exchange these messages.
 func TestMessagesBetweenNodesNeverChange(t *testing.T) {
 	const at = `"2026-01-01T00:00:00Z"`
-	testutil.KeepsJSON[activityQuery](t, `{"top": "denied",
+	testutil.KeepsJSON[query](t, `{"top": "denied",
 		"denials": {"Key": "k", "Policy": "api", "Since": `+at+`, "Until": `+at+`, "Limit": 10},
 		"traffic": true, "policy": "api", "namespaces": ["shop"]}`)
-	testutil.KeepsJSON[activity.TopPart](t, `{"one_in": 2, "floor": 3,
+	testutil.KeepsJSON[TopPart](t, `{"one_in": 2, "floor": 3,
 		"keys": [{"policy": "api", "key": "k", "taken": 9, "denied": 4, "error_bound": 1, "unit": "tokens"}],
 		"callers": [{"token": "ci", "address": "10.0.0.1", "takes_per_second": 1.5, "denied": 4, "rejected": 5}]}`)
 	testutil.KeepsJSON[api.Traffic](t, `{"end": `+at+`, "points": [{"takes": 9, "denied": 4}],

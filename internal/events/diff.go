@@ -1,76 +1,12 @@
-package server
+package events
 
 import (
 	"cmp"
-	"context"
 	"slices"
-	"time"
-
-	"github.com/hashicorp/raft"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
-	"github.com/rlstore/rlstore/internal/util/poll"
 )
-
-// eventPollInterval is how often a node looks for new leaders and members. If a shard changes its leader
-// twice in that time, only the last change becomes an event. Changes to the catalog are never missed.
-const eventPollInterval = 200 * time.Millisecond
-
-// watchEvents waits until the node is ready, then sends changes to the feed until ctx ends.
-func (s *Server) watchEvents(ctx context.Context) {
-	select {
-	case <-s.ready:
-	case <-ctx.Done():
-		return
-	}
-	cluster := s.baseline
-	poll.Every(ctx, eventPollInterval, func(context.Context) {
-		s.report(updateCluster(&cluster, s.node.Cluster()))
-		s.reportCatalog() // a snapshot may have replaced the catalog without a call to onApply
-	})
-}
-
-// reportIfReady reports events only once the node is ready. Before that, they come from replaying old log
-// entries.
-func (s *Server) reportIfReady(events []api.Event) {
-	select {
-	case <-s.ready:
-		s.report(events)
-	default:
-	}
-}
-
-func (s *Server) report(events []api.Event) {
-	at := time.Now().UTC().Format("2006-01-02T15:04:05.000Z07:00")
-	for _, e := range events {
-		e.At = at
-		s.feed.Add(e)
-		s.audit.Event(e)
-		if e.Type == api.EventPolicy && e.Change == "deleted" {
-			s.recorder.ForgetPolicy(e.Policy)
-		}
-	}
-}
-
-func (s *Server) onApply(group uint32, _ *raft.Log) {
-	if group == 0 {
-		s.reportCatalog()
-	}
-}
-
-// reportCatalog reports what has changed in the catalog since the last call.
-func (s *Server) reportCatalog() {
-	s.reportedMu.Lock()
-	defer s.reportedMu.Unlock()
-	if s.reported == nil {
-		return
-	}
-	if next := s.node.Catalog(); next.Revision != s.reported.Revision {
-		s.report(catalogEvents(s.reported, next))
-		s.reported = next
-	}
-}
 
 // updateCluster replaces *known with next, and returns the differences.
 func updateCluster(known *api.Cluster, next api.Cluster) []api.Event {

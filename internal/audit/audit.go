@@ -1,0 +1,98 @@
+// Package audit writes the audit log, which says who changed what in a cluster.
+package audit
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// Change describes what a request changes.
+type Change struct {
+	Policy      string  `json:"policy,omitempty"`
+	Override    string  `json:"override,omitempty"` // key or pattern
+	Reason      string  `json:"reason,omitempty"`   // as given by the caller
+	Token       string  `json:"token,omitempty"`    // name
+	Member      string  `json:"member,omitempty"`   // node id
+	Shard       *uint64 `json:"shard,omitempty"`    // whose leadership is transferred
+	Enforcement string  `json:"enforcement,omitempty"`
+	Auth        string  `json:"auth,omitempty"` // enabled or disabled
+
+	BucketMemory string `json:"bucket_memory,omitempty"`
+	Snapshot     string `json:"snapshot,omitempty"` // restored
+	Upgrade      string `json:"upgrade,omitempty"`  // finalized
+}
+
+// Log writes one JSON line per administrative change.
+type Log struct {
+	w      io.Writer // gets each line in a single write; nil if the log is disabled
+	logger *slog.Logger
+	errors prometheus.Counter
+}
+
+// NewLog returns a log that writes to w, which must be safe for concurrent use. If w is nil, it
+// writes nothing.
+func NewLog(w io.Writer, r prometheus.Registerer, logger *slog.Logger) *Log {
+	return &Log{w, logger, promauto.With(r).NewCounter(prometheus.CounterOpts{
+		Name: "rlstore_audit_errors_total",
+		Help: "Changes that are missing from the audit log because writing to it failed. It should be 0.",
+	})}
+}
+
+// Line is one line of the log. Only requests have By, Address and RequestID.
+type Line struct {
+	Time    string `json:"time"`              // RFC 3339, when the change ended
+	By      string `json:"by,omitempty"`      // name of the token; empty if there was none
+	Address string `json:"address,omitempty"` // IP address
+	Action  string `json:"action"`            // name of the route, member-joined or member-removed
+	Change
+	Result    string `json:"result"` // done, not_applied or unknown
+	Error     string `json:"error,omitempty"`
+	RequestID string `json:"request_id,omitempty"`
+	TraceID   string `json:"trace_id,omitempty"`
+}
+
+// Write appends a line. If that fails, it logs and counts the error.
+func (l *Log) Write(line Line) {
+	if l.w == nil {
+		return
+	}
+	enc := json.NewEncoder(l.w)
+	enc.SetEscapeHTML(false)
+	if err := enc.Encode(line); err != nil {
+		l.errors.Inc()
+		l.logger.Error("could not write to the audit log, so this change is missing from it", "error", err,
+			"by", line.By, "action", line.Action, "request_id", line.RequestID)
+	}
+}
+
+// Event writes a line if e says that a node has joined or was removed. That can happen without a
+// request: nodes with a certificate join by themselves.
+func (l *Log) Event(e api.Event) {
+	if e.Type == api.EventMember {
+		l.Write(Line{Time: e.At, Action: "member-" + e.Change, Change: Change{Member: e.Node}, Result: "done"})
+	}
+}
+
+// OpenFile opens a file for [NewLog]. "-" means stdout, and "" means no file. The file stays open
+// until the process ends.
+func OpenFile(path string) (io.Writer, error) {
+	switch path {
+	case "":
+		return nil, nil
+	case "-":
+		return os.Stdout, nil
+	}
+	f, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	if err != nil {
+		return nil, fmt.Errorf("cannot open the audit log: %w", err)
+	}
+	return f, nil
+}
