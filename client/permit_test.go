@@ -47,6 +47,34 @@ func keepPermit(t *testing.T, c *client.Client) (_ *client.Permit, held context.
 	return p, held
 }
 
+// KeepAlive renews a permit. When the holder is gone, the permit expires.
+func TestAPermitLivesAsLongAsItsHolder(t *testing.T) {
+	withStore(t, workers, func(t *testing.T, store *rltest.Store) {
+		const ttl = time.Minute
+		c := store.Client()
+		acquire := func() *client.Permit {
+			p, err := c.Acquire(t.Context(), "workers", "k", client.TTL(ttl))
+			testutil.Must(t, err)
+			return p
+		}
+		first := acquire()
+		held, stop := first.KeepAlive(t.Context())
+		for range 100 {
+			time.Sleep(ttl / 10)
+			testutil.Equal(t, "a second permit while the first is kept alive", acquire().Allowed, false)
+		}
+		testutil.Must(t, held.Err())
+
+		stop()
+		time.Sleep(ttl + time.Second)
+		testutil.Equal(t, "a second permit after the first has expired", acquire().Allowed, true)
+		testutil.ErrorIs(t, "renewing an expired permit", first.Renew(t.Context(), ttl), client.ErrAlreadySettled)
+		held, _ = first.KeepAlive(t.Context())
+		<-held.Done()
+		testutil.ErrorIs(t, "the cause", context.Cause(held), client.ErrPermitLost)
+	})
+}
+
 func TestCloseEndsKeepAlive(t *testing.T) {
 	withStore(t, workers, func(t *testing.T, store *rltest.Store) {
 		c := store.Client()
