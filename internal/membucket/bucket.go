@@ -20,7 +20,7 @@ type bucket struct {
 
 	mu         sync.Mutex
 	state      *StoreState
-	refilledAt int64   // when levels were last refilled
+	refilledAt instant // when levels were last refilled
 	levels     []level // one per limit in state.Set; they include the tokens in the allowance
 	spent      int64   // tokens that no sync has reported yet
 	used       bool    // there was a take since the last sync
@@ -28,10 +28,10 @@ type bucket struct {
 }
 
 // allowanceLifetime bounds the time between two refills. That limits the error from refilling before charging.
-const allowanceLifetime = int64(10 * time.Millisecond)
+const allowanceLifetime = 10 * time.Millisecond
 
 // newBucket returns a full bucket.
-func newBucket(source wire.Source, fast *fastPath, state *StoreState, now int64) *bucket {
+func newBucket(source wire.Source, fast *fastPath, state *StoreState, now instant) *bucket {
 	levels := make([]level, len(state.Set.Limits))
 	b := &bucket{source: source, fast: fast, state: state, refilledAt: now, levels: levels}
 	for i := range b.levels {
@@ -41,7 +41,7 @@ func newBucket(source wire.Source, fast *fastPath, state *StoreState, now int64)
 }
 
 // take decides a take that the fast path could not.
-func (b *bucket) take(now, cost int64) Decision {
+func (b *bucket) take(now instant, cost int64) Decision {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if d, ok := b.fast.take(now, cost); ok {
@@ -60,7 +60,7 @@ func (b *bucket) take(now, cost int64) Decision {
 
 // waitIfDenied overturns the denial in d if the bucket will have the take's tokens within op.MaxWaitMS. It charges
 // them now, so later takes wait longer.
-func (b *bucket) waitIfDenied(now int64, op *wire.Op, d Decision) Decision {
+func (b *bucket) waitIfDenied(now instant, op *wire.Op, d Decision) Decision {
 	if d.Verdict != Denied || op.MaxWaitMS == 0 {
 		return d
 	}
@@ -81,12 +81,12 @@ func (b *bucket) waitIfDenied(now int64, op *wire.Op, d Decision) Decision {
 	l, v := &b.state.Set.Limits[binding], &b.levels[binding]
 	return Decision{
 		Verdict: Allowed, Source: b.source, Binding: binding, State: b.state, Remaining: max(0, v.tokens),
-		ResetAfter: time.Duration(v.timeUntil(l, now, l.Burst)), Wait: time.Duration(wait),
+		ResetAfter: v.timeUntil(l, now, l.Burst), Wait: wait,
 	}
 }
 
 // peek is like take, but spends nothing.
-func (b *bucket) peek(now, cost int64) Decision {
+func (b *bucket) peek(now instant, cost int64) Decision {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	cost = max(1, cost)
@@ -102,7 +102,7 @@ func (b *bucket) peek(now, cost int64) Decision {
 }
 
 // advance closes the allowance, refills the levels, and subtracts what was spent. b.mu is held.
-func (b *bucket) advance(now int64) {
+func (b *bucket) advance(now instant) {
 	now = max(now, b.refilledAt)
 	var spent int64
 	if a := b.fast.allowance.Swap(nil); a != nil {
@@ -119,8 +119,8 @@ func (b *bucket) advance(now int64) {
 	b.used = b.used || spent > 0
 }
 
-// timeUntil returns the nanoseconds until all levels have cost tokens, and the limit that needs the longest.
-func (b *bucket) timeUntil(now, cost int64) (wait int64, binding int) {
+// timeUntil returns the time until all levels have cost tokens, and the limit that needs the longest.
+func (b *bucket) timeUntil(now instant, cost int64) (wait time.Duration, binding int) {
 	for i := range b.levels {
 		if w := b.levels[i].timeUntil(&b.state.Set.Limits[i], now, cost); w > wait {
 			wait, binding = w, i
@@ -131,7 +131,7 @@ func (b *bucket) timeUntil(now, cost int64) (wait int64, binding int) {
 
 // deny remembers and returns the denial of a take. It returns nil if there are enough tokens.
 // Call advance first: there must be no allowance, so that the next allowed take ends the denial.
-func (b *bucket) deny(now, cost int64) *denial {
+func (b *bucket) deny(now instant, cost int64) *denial {
 	wait, binding := b.timeUntil(now, cost)
 	if wait == 0 {
 		return nil
@@ -148,7 +148,7 @@ func (b *bucket) deny(now, cost int64) *denial {
 
 // newAllowance puts the tokens of the levels into a new allowance, and spends cost tokens from it. Call advance
 // first. There must be enough tokens.
-func (b *bucket) newAllowance(now, cost int64) Decision {
+func (b *bucket) newAllowance(now instant, cost int64) Decision {
 	a := &allowance{source: b.source, state: b.state, granted: api.MaxCost, until: now + allowanceLifetime}
 	for i := range b.levels {
 		v := &b.levels[i]
@@ -162,14 +162,14 @@ func (b *bucket) newAllowance(now, cost int64) Decision {
 	}
 	l, v := &b.state.Set.Limits[a.binding], &b.levels[a.binding]
 	a.extra = v.tokens - a.granted
-	a.perToken = perToken(l)
+	a.perToken = timePerToken(l)
 	switch {
 	case !isWindow(l):
 		a.resetAt = now + v.timeUntil(l, now, l.Burst)
 	case v.windowEnd != 0:
 		a.resetAt = v.windowEnd
 	default:
-		a.resetAt = now + period(l)
+		a.resetAt = now + l.Window()
 	}
 	left := a.granted - cost
 	a.tokens.Store(left)
@@ -184,7 +184,7 @@ func (b *bucket) tighter(i, j int) bool {
 }
 
 // fullAt returns when the bucket will be full if nobody takes from it.
-func (b *bucket) fullAt(now int64) int64 {
+func (b *bucket) fullAt(now instant) instant {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.advance(now)
@@ -202,7 +202,7 @@ func (b *bucket) fullAt(now int64) int64 {
 // The true level is at least what the store said, and at most that plus the refill since
 // asked. If the local level is in that range, update keeps it: it is exact if nobody else spends,
 // however slow the store is.
-func (b *bucket) update(now, asked int64, state *StoreState) {
+func (b *bucket) update(now, asked instant, state *StoreState) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.advance(now)
@@ -226,7 +226,7 @@ func (b *bucket) update(now, asked int64, state *StoreState) {
 }
 
 // refund returns tokens that were spent here. It returns false if they were already reported to the store.
-func (b *bucket) refund(now, tokens int64) bool {
+func (b *bucket) refund(now instant, tokens int64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.advance(now)
@@ -242,7 +242,7 @@ func (b *bucket) refund(now, tokens int64) bool {
 
 // flushSpent returns the spent tokens, which the caller charges in the store, and whether
 // there was a take since the last call.
-func (b *bucket) flushSpent(now int64) (spent int64, used bool) {
+func (b *bucket) flushSpent(now instant) (spent int64, used bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.advance(now)
@@ -260,7 +260,7 @@ func (b *bucket) restoreSpent(tokens int64) {
 }
 
 // stop makes sure that nothing more is spent.
-func (b *bucket) stop(now int64) {
+func (b *bucket) stop(now instant) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.advance(now)

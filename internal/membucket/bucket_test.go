@@ -20,24 +20,24 @@ func TestALocalBucketIsExact(t *testing.T) {
 		table := newTestTable()
 		b := newBucket(wire.FromSoft, new(fastPath), table.newState(set, nil), 1)
 		m := meter{rate: rate, per: per, burst: burst, level: burst * per, at: 1}
-		now, denied := int64(1), 0
+		now, denied := instant(1), 0
 		for range 5000 {
-			now += rng.Int64N(2*per/rate + 1)
+			now += time.Duration(rng.Int64N(2*per/rate + 1))
 			cost := 1 + rng.Int64N(min(3, burst))
 			d := b.take(now, cost)
 			if d.Verdict == Allowed {
-				m.admit(now, cost)
+				m.admit(int64(now), cost)
 				continue
 			}
 			denied++
 			// The same take succeeds after RetryAfter.
 			if rng.IntN(10) == 0 {
-				now += int64(d.RetryAfter)
+				now += d.RetryAfter
 				d = b.take(now, cost)
 				if d.Verdict != Allowed {
 					t.Fatalf("rate %d per %d, burst %d: denied again after RetryAfter: %+v", rate, per, burst, d)
 				}
-				m.admit(now, cost)
+				m.admit(int64(now), cost)
 			}
 		}
 		if m.excess > 0 {
@@ -54,22 +54,23 @@ func TestALocalWindowFollowsTheFirstTakeOrTheStore(t *testing.T) {
 	set := &wire.LimitSet{Limits: []wire.Limit{{Algorithm: wire.FixedWindow, Rate: 10, PerNS: second, Burst: 10}}}
 	table := newTestTable()
 	b := newBucket(wire.FromSoft, new(fastPath), table.newState(set, nil), 1)
-	takeAll := func(now int64) (n int64) {
+	takeAll := func(now instant) (n int64) {
 		for b.take(now, 1).Verdict == Allowed {
 			n++
 		}
 		return n
 	}
-	updateFromStore := func(now int64, v wire.LimitValues) {
+	updateFromStore := func(now instant, v wire.LimitValues) {
 		state := table.newState(set, nil)
 		state.Values = []wire.LimitValues{v}
 		b.flushSpent(now)
 		b.update(now, now, state)
 	}
-	start := 5 * second
+	const start = 5 * second
 	for _, step := range []struct {
-		at, want int64
-		store    *wire.LimitValues
+		at    instant
+		want  int64
+		store *wire.LimitValues
 	}{
 		{at: start, want: 10},
 		{at: start + second - 1, want: 0},
@@ -89,7 +90,7 @@ func TestALocalWindowFollowsTheFirstTakeOrTheStore(t *testing.T) {
 			updateFromStore(step.at, *step.store)
 		}
 		if n := takeAll(step.at); n != step.want {
-			t.Errorf("at %v: %d pass, want %d", time.Duration(step.at), n, step.want)
+			t.Errorf("at %v: %d pass, want %d", step.at, n, step.want)
 		}
 	}
 }

@@ -5,6 +5,9 @@ import (
 	"time"
 )
 
+// instant is a point in time, as returned by [Table.now]. 0 stands for "not set".
+type instant = time.Duration
+
 // Clock measures the age of leases and local buckets. It never runs backward, and is safe for
 // concurrent use.
 type Clock interface {

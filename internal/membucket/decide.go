@@ -135,7 +135,7 @@ func (d Decision) Await(ctx context.Context) (Decision, error) {
 // ApplyFailureRule decides a take or a peek by the policy's on_unavailable. outage is how long the store has
 // been unresponsive. If the verdict is Undecided, the operation must fail.
 func (t *Table) ApplyFailureRule(policy string, op *wire.Op, set *wire.LimitSet, outage time.Duration) Decision {
-	expired := set.UnavailableForMS > 0 && int64(outage) >= fromMillis(set.UnavailableForMS)
+	expired := set.UnavailableForMS > 0 && outage >= fromMillis(set.UnavailableForMS)
 	switch {
 	case set.OnUnavailable == wire.FailClosed, expired, op.Kind != wire.Take && op.Kind != wire.Peek:
 		return Decision{Verdict: Undecided}

@@ -26,7 +26,7 @@ type entry struct {
 	retiring bool // the next check removes the entry; until then, only soft and local buckets still spend
 	removed  bool // no longer in the table
 	state    *StoreState
-	usedAt   int64           // when a take was last noticed
+	usedAt   instant         // when a take was last noticed
 	pending  *StoreRequest   // the current request for a lease or a sync
 	outbox   []*StoreRequest // sent by unlockAndSend
 	local    *bucket         // for the "local" failure rule; nil until it is needed
@@ -38,7 +38,7 @@ type entry struct {
 }
 
 // take decides a take from the lease or the soft bucket, if it can.
-func (e *entry) take(now, cost int64) Decision {
+func (e *entry) take(now instant, cost int64) Decision {
 	// This is fastPath.take, but it also renews a lease that runs low.
 	if a := e.allowance.Load(); a != nil && now < a.until {
 		if left, ok := a.spend(cost); ok {
@@ -62,7 +62,7 @@ func (e *entry) take(now, cost int64) Decision {
 
 // localBucket returns the bucket for the "local" failure rule. It starts at the level that the store last
 // reported, or full. The store never charges for tokens spent from it.
-func (e *entry) localBucket(now int64) *bucket {
+func (e *entry) localBucket(now instant) *bucket {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.local == nil {
@@ -74,7 +74,7 @@ func (e *entry) localBucket(now int64) *bucket {
 
 // refund returns tokens that were spent here to the lease or the soft bucket. It returns
 // false if it is too late; in that case, send the refund to the store.
-func (e *entry) refund(now, tokens int64) bool {
+func (e *entry) refund(now instant, tokens int64) bool {
 	switch e.mode {
 	case wire.ModeSoft:
 		return e.soft.refund(now, tokens)
@@ -86,7 +86,7 @@ func (e *entry) refund(now, tokens int64) bool {
 }
 
 // learn records the store's answer to a request that did not come from this entry.
-func (e *entry) learn(now int64, set *wire.LimitSet, res *wire.Result) {
+func (e *entry) learn(now instant, set *wire.LimitSet, res *wire.Result) {
 	if !e.matchesPolicy(set) {
 		e.retire(now)
 		return
@@ -100,7 +100,7 @@ func (e *entry) learn(now int64, set *wire.LimitSet, res *wire.Result) {
 }
 
 // retire makes the next check remove the entry, because its policy's mode has changed.
-func (e *entry) retire(now int64) {
+func (e *entry) retire(now instant) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if !e.retiring {
@@ -118,7 +118,7 @@ func (e *entry) matchesPolicy(set *wire.LimitSet) bool {
 }
 
 // update stores what the store said. e.mu is held.
-func (e *entry) update(now int64, state *StoreState) {
+func (e *entry) update(now instant, state *StoreState) {
 	e.state = state
 	if state.Set.OnUnavailable != wire.FailLocal {
 		return
@@ -131,9 +131,9 @@ func (e *entry) update(now int64, state *StoreState) {
 }
 
 // scheduleCheck sets the time of the next check. e.mu is held.
-func (e *entry) scheduleCheck(now, at int64) {
+func (e *entry) scheduleCheck(now, at instant) {
 	if e.cancelCheck(); !e.removed {
-		e.cancelCheck = e.table.cfg.Clock.AfterFunc(time.Duration(max(1, at-now)), e.check)
+		e.cancelCheck = e.table.cfg.Clock.AfterFunc(max(1, at-now), e.check)
 	}
 }
 
@@ -158,7 +158,7 @@ func (e *entry) check() {
 
 // localFullAt returns when the bucket for the "local" failure rule will be full. An idle entry must live
 // until then, because a new entry would start with a full bucket. e.mu is held.
-func (e *entry) localFullAt(now int64) int64 {
+func (e *entry) localFullAt(now instant) instant {
 	if e.local == nil {
 		return now
 	}
@@ -166,7 +166,7 @@ func (e *entry) localFullAt(now int64) int64 {
 }
 
 // remove returns the lease or sends a final sync, and removes the entry from the table. e.mu is held.
-func (e *entry) remove(now int64) {
+func (e *entry) remove(now instant) {
 	if e.removed {
 		return
 	}
@@ -193,4 +193,4 @@ func (e *entry) unlockAndSend() {
 }
 
 // localInterval is the time between two checks of an entry that exists only for the "local" failure rule.
-const localInterval = int64(10 * time.Second)
+const localInterval = 10 * time.Second

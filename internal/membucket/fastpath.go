@@ -14,7 +14,7 @@ type fastPath struct {
 }
 
 // take decides a take. If ok is false, the caller must use the slow path, which locks.
-func (f *fastPath) take(now, cost int64) (_ Decision, ok bool) {
+func (f *fastPath) take(now instant, cost int64) (_ Decision, ok bool) {
 	if a := f.allowance.Load(); a != nil && now < a.until {
 		if left, ok := a.spend(cost); ok {
 			return a.allowed(now, left), true
@@ -27,7 +27,7 @@ func (f *fastPath) take(now, cost int64) (_ Decision, ok bool) {
 }
 
 // denied returns the denial that applies to a take, or nil.
-func (f *fastPath) denied(now, cost int64) *denial {
+func (f *fastPath) denied(now instant, cost int64) *denial {
 	if d := f.denial.Load(); d != nil && now < d.until && cost >= d.minCost && cost <= d.maxCost {
 		return d
 	}
@@ -43,21 +43,22 @@ type allowance struct {
 
 	// These never change.
 	source     wire.Source
-	until      int64 // when the allowance expires
-	granted    int64 // tokens at the start
-	renewBelow int64 // with fewer tokens left, the next lease is requested
-	extra      int64 // tokens of the bucket that are not in the allowance
-	binding    int   // index in state.Set.Limits of the tightest limit
+	until      instant // when the allowance expires
+	granted    int64   // tokens at the start
+	renewBelow int64   // with fewer tokens left, the next lease is requested
+	extra      int64   // tokens of the bucket that are not in the allowance
+	binding    int     // index in state.Set.Limits of the tightest limit
 	state      *StoreState
 
 	// If nobody spends from the allowance, the bucket is full at resetAt. Each token spent adds
-	// perToken nanoseconds. For a lease, perToken is 0: the store has already charged all its
+	// perToken. For a lease, perToken is 0: the store has already charged all its
 	// tokens, so resetAt counts them as spent.
-	resetAt, perToken int64
+	resetAt  instant
+	perToken time.Duration
 
 	// Only for a lease.
 	id          wire.HoldID
-	requestedAt int64
+	requestedAt instant
 
 	counted int64 // spent tokens already added to the demand; guarded by entry.mu
 }
@@ -99,10 +100,10 @@ func (a *allowance) spent() int64 { return a.granted - a.tokens.Load() }
 func (a *allowance) close() (spent int64) { return a.granted - a.tokens.Swap(allowanceClosed) }
 
 // allowed returns the decision of an allowed take. left is what remains in the allowance.
-func (a *allowance) allowed(now, left int64) Decision {
+func (a *allowance) allowed(now instant, left int64) Decision {
 	return Decision{
 		Verdict: Allowed, Source: a.source, Binding: a.binding, State: a.state, Remaining: left + a.extra,
-		ResetAfter: time.Duration(max(0, a.resetAt-now) + (a.granted-left)*a.perToken),
+		ResetAfter: max(0, a.resetAt-now) + time.Duration(a.granted-left)*a.perToken,
 	}
 }
 
@@ -111,19 +112,19 @@ type denial struct {
 	minCost, maxCost int64
 
 	source   wire.Source
-	until    int64
-	retryAt  int64 // when a take of minCost may succeed
-	perToken int64 // how much longer to wait for each additional token
-	resetAt  int64 // when the bucket will be full
+	until    instant
+	retryAt  instant       // when a take of minCost may succeed
+	perToken time.Duration // how much longer to wait for each additional token
+	resetAt  instant       // when the bucket will be full
 	left     int64
 	binding  int
 	state    *StoreState
 }
 
-func (d *denial) decision(now, cost int64) Decision {
+func (d *denial) decision(now instant, cost int64) Decision {
 	return Decision{
 		Verdict: Denied, Source: d.source, Binding: d.binding, State: d.state, Remaining: d.left,
-		RetryAfter: time.Duration(max(1, d.retryAt-now) + (cost-d.minCost)*d.perToken),
-		ResetAfter: time.Duration(max(1, d.resetAt-now)),
+		RetryAfter: max(1, d.retryAt-now) + time.Duration(cost-d.minCost)*d.perToken,
+		ResetAfter: max(1, d.resetAt-now),
 	}
 }

@@ -37,21 +37,21 @@ type leasedState struct {
 type endedLease struct {
 	id      wire.HoldID
 	spent   int64
-	expires int64 // when to stop reporting it: after twice the TTL, because the store may have granted it late
+	expires instant // when to stop reporting it: after twice the TTL, because the store may have granted it late
 }
 
 // maxDenialAge bounds how long it takes denied callers to notice a refund, a reset or an edited
 // policy.
-const maxDenialAge = int64(time.Second)
+const maxDenialAge = time.Second
 
-// ttl returns the lifetime of a lease in nanoseconds.
-func (e *entry) ttl() int64 { return fromMillis(e.state.Set.LeaseTTLMS) }
+// ttl returns the lifetime of a lease.
+func (e *entry) ttl() time.Duration { return fromMillis(e.state.Set.LeaseTTLMS) }
 
 // quarterTTL returns a quarter of a lease's life. An entry is checked that often.
-func (e *entry) quarterTTL() int64 { return e.ttl() / 4 }
+func (e *entry) quarterTTL() time.Duration { return e.ttl() / 4 }
 
 // takeLeased decides a take that the fast path could not.
-func (e *entry) takeLeased(now, cost int64) Decision {
+func (e *entry) takeLeased(now instant, cost int64) Decision {
 	e.mu.Lock()
 	defer e.unlockAndSend()
 	if d, ok := e.fastPath.take(now, cost); ok { // a new lease has arrived in the meantime
@@ -73,7 +73,7 @@ func (e *entry) takeLeased(now, cost int64) Decision {
 }
 
 // renew requests the next lease when an allowance runs low, at most once per allowance.
-func (e *entry) renew(now int64, a *allowance) {
+func (e *entry) renew(now instant, a *allowance) {
 	if !a.renewed.CompareAndSwap(false, true) {
 		return
 	}
@@ -91,7 +91,7 @@ func (e *entry) renew(now int64, a *allowance) {
 }
 
 // countDemand adds wanted tokens to the demand, plus those spent since the last call. e.mu is held.
-func (e *entry) countDemand(now, wanted int64) {
+func (e *entry) countDemand(now instant, wanted int64) {
 	if a := e.allowance.Load(); a != nil {
 		spent := a.spent()
 		wanted += spent - a.counted
@@ -102,7 +102,7 @@ func (e *entry) countDemand(now, wanted int64) {
 
 // requestLease requests a lease of at least need tokens, and reports leases that have ended.
 // e.mu is held, and e.pending is nil.
-func (e *entry) requestLease(now, need int64) {
+func (e *entry) requestLease(now instant, need int64) {
 	want := min(max(need, e.demand.forecast(now, e.quarterTTL())), e.state.minBurst)
 	r := e.newRequest(now, e.flushUnreported(now))
 	r.need = need
@@ -115,7 +115,7 @@ func (e *entry) requestLease(now, need int64) {
 
 // flushUnreported returns the ended leases to report. It drops those that have expired in the
 // store. e.mu is held.
-func (e *entry) flushUnreported(now int64) []endedLease {
+func (e *entry) flushUnreported(now instant) []endedLease {
 	expired := func(l endedLease) bool { return now >= l.expires }
 	ended := slices.DeleteFunc(e.unreported, expired)
 	e.unreported = nil
@@ -123,7 +123,7 @@ func (e *entry) flushUnreported(now int64) []endedLease {
 }
 
 // reportEnded reports ended leases, if there are any. e.mu is held.
-func (e *entry) reportEnded(now int64) {
+func (e *entry) reportEnded(now instant) {
 	if ended := e.flushUnreported(now); len(ended) > 0 {
 		e.reporting++
 		e.outbox = append(e.outbox, e.newRequest(now, ended))
@@ -131,7 +131,7 @@ func (e *entry) reportEnded(now int64) {
 }
 
 // closeLease ends the current lease, if there is one. e.mu is held.
-func (e *entry) closeLease(now int64) {
+func (e *entry) closeLease(now instant) {
 	a := e.allowance.Load()
 	if a == nil || e.mode != wire.ModeLeased {
 		return
@@ -145,7 +145,7 @@ func (e *entry) closeLease(now int64) {
 }
 
 // handleLeaseResult starts the granted lease, or returns it if it can't be used. e.mu is held.
-func (e *entry) handleLeaseResult(now int64, r *StoreRequest) {
+func (e *entry) handleLeaseResult(now instant, r *StoreRequest) {
 	e.table.count(&e.table.stats.Granted, r.granted)
 	hold := r.Ops[r.leaseOrSync].Hold
 	ttl := fromMillis(hold.TTLMS)
@@ -173,7 +173,7 @@ func (e *entry) handleLeaseResult(now int64, r *StoreRequest) {
 }
 
 // startLease replaces the current lease with a new one. e.mu is held.
-func (e *entry) startLease(now int64, r *StoreRequest, until int64) {
+func (e *entry) startLease(now instant, r *StoreRequest, until instant) {
 	e.closeLease(now)
 	v := r.state.Values[r.state.Binding]
 	a := &allowance{
@@ -188,13 +188,13 @@ func (e *entry) startLease(now int64, r *StoreRequest, until int64) {
 }
 
 // cacheDenial caches the denial of a lease. It also applies to takes of at least the same size. e.mu is held.
-func (e *entry) cacheDenial(now int64, r *StoreRequest) {
+func (e *entry) cacheDenial(now instant, r *StoreRequest) {
 	v := r.state.Values[r.state.Binding]
 	retry := max(1, fromMicros(v.RetryAfterUS))
 	e.denial.Store(&denial{
 		source: wire.FromLease, minCost: r.need, maxCost: r.state.minBurst,
 		state: r.state, binding: r.state.Binding, left: v.Remaining,
-		perToken: perToken(&r.state.Set.Limits[r.state.Binding]),
+		perToken: timePerToken(&r.state.Set.Limits[r.state.Binding]),
 		retryAt:  now + retry, until: now + min(retry, maxDenialAge),
 		resetAt: now + fromMicros(v.ResetAfterUS),
 	})
@@ -202,7 +202,7 @@ func (e *entry) cacheDenial(now int64, r *StoreRequest) {
 
 // checkLeased renews or closes an aging lease, and ends an idle entry. It returns when to check again.
 // e.mu is held.
-func (e *entry) checkLeased(now int64) int64 {
+func (e *entry) checkLeased(now instant) instant {
 	next := now + e.quarterTTL()
 	a := e.allowance.Load()
 	if a == nil {
@@ -234,7 +234,7 @@ func (e *entry) checkLeased(now int64) int64 {
 }
 
 // stopLeased returns the lease. e.mu is held.
-func (e *entry) stopLeased(now int64) {
+func (e *entry) stopLeased(now instant) {
 	e.closeLease(now)
 	e.denial.Store(nil)
 	e.reportEnded(now)
@@ -251,12 +251,12 @@ func (t *Table) newID(key string) wire.HoldID {
 // demand estimates how many tokens callers will request within the next horizon, based on roughly the
 // previous horizon.
 type demand struct {
-	since  int64
+	since  instant
 	tokens int64 // requested since then, at most api.MaxCost
 }
 
 // add records requested tokens. A refund is negative.
-func (d *demand) add(now, horizon, tokens int64) {
+func (d *demand) add(now instant, horizon time.Duration, tokens int64) {
 	if d.since == 0 {
 		d.since = now
 	}
@@ -270,7 +270,7 @@ func (d *demand) add(now, horizon, tokens int64) {
 // forecast returns the tokens that callers will request within the next horizon if the rate
 // stays the same. A short sample is unreliable, so the result is at most maxGrowth times
 // what was measured.
-func (d *demand) forecast(now, horizon int64) int64 {
+func (d *demand) forecast(now instant, horizon time.Duration) int64 {
 	elapsed := max(1, now-d.since)
 	return min(scale(d.tokens, horizon, elapsed), maxGrowth*d.tokens)
 }
@@ -280,7 +280,7 @@ func (d *demand) forecast(now, horizon int64) int64 {
 const maxGrowth = 4
 
 // scale returns n*num/den, capped at [api.MaxCost].
-func scale(n, num, den int64) int64 {
+func scale(n int64, num, den time.Duration) int64 {
 	tokens, _ := tokenmath.Inflow(uint64(n), uint64(den), uint64(num), 0)
 	return int64(min(tokens, api.MaxCost))
 }

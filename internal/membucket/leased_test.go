@@ -113,7 +113,7 @@ func TestALateLeaseIsNotSpent(t *testing.T) {
 		set := leasedSet(1000, 1000)
 		e := table.add(1, "p", "k", &set, nil)
 		e.take(2, 1)
-		at := 2 * second * 3 / 4
+		at := instant(2 * second * 3 / 4)
 		if late {
 			at += 10
 		}
@@ -138,7 +138,7 @@ func TestALateLeaseIsNotSpent(t *testing.T) {
 func TestADenialIsRemembered(t *testing.T) {
 	table := newTestTable()
 	set := leasedSet(10, 10)
-	deny := func(now int64, retry uint64) {
+	deny := func(now instant, retry uint64) {
 		t.Helper()
 		r := table.at(now).sent[len(table.sent)-1]
 		limits := []wire.LimitValues{{RetryAfterUS: retry, ResetAfterUS: retry}}
@@ -148,14 +148,14 @@ func TestADenialIsRemembered(t *testing.T) {
 	e := table.add(1, "p", "k", &set, nil)
 	e.take(10, 5)
 	deny(20, 300_000)
-	if d := e.take(second/10, 5); d.Verdict != Denied || int64(d.RetryAfter) != 300_000_000+20-second/10 {
+	if d := e.take(second/10, 5); d.Verdict != Denied || d.RetryAfter != 300_000_000+20-second/10 {
 		t.Errorf("got %+v, want a denial until the store's retry time", d)
 	}
 	if d := e.take(second/10, 2); d.Verdict != AwaitLease {
 		t.Errorf("a smaller take was not sent to the store: %+v", d)
 	}
 	deny(second/10, 5_000_000)
-	if d := e.take(second, 2); d.Verdict != Denied || int64(d.RetryAfter) != 5*second+second/10-second {
+	if d := e.take(second, 2); d.Verdict != Denied || d.RetryAfter != 5*second+second/10-second {
 		t.Errorf("got %+v, want a denial until the store's retry time", d)
 	}
 	if d := e.take(second, 11); d.Verdict != Undecided {

@@ -19,47 +19,44 @@ import (
 type level struct {
 	tokens    int64
 	frac      uint64
-	windowEnd int64
+	windowEnd instant
 }
 
 const (
-	minTokens = -1 << 53       // largest debt
-	forever   = int64(1) << 61 // nanoseconds; small enough to be added to a time
+	minTokens = -1 << 53               // largest debt
+	forever   = time.Duration(1 << 61) // small enough to be added to an instant
 )
 
 func isWindow(l *wire.Limit) bool { return l.Algorithm != wire.TokenBucket }
 
-// period returns the length of a window in nanoseconds.
-func period(l *wire.Limit) int64 { return int64(l.Window()) }
-
-// perToken returns the nanoseconds until the next token, rounded up. It is 0 for a window,
+// timePerToken returns the time between two tokens, rounded up. It is 0 for a window,
 // whose tokens all return at once.
-func perToken(l *wire.Limit) int64 {
+func timePerToken(l *wire.Limit) time.Duration {
 	if isWindow(l) {
 		return 0
 	}
-	return min((l.PerNS+l.Rate-1)/l.Rate, forever/l.Burst)
+	return time.Duration(min((l.PerNS+l.Rate-1)/l.Rate, int64(forever)/l.Burst))
 }
 
 // advance moves v from one time to a later one.
-func (v *level) advance(l *wire.Limit, from, to int64) {
+func (v *level) advance(l *wire.Limit, from, to instant) {
 	switch {
 	case !isWindow(l):
 		v.refill(l, to-from)
 	case v.windowEnd != 0 && to >= v.windowEnd:
-		n := (to-v.windowEnd)/period(l) + 1 // windows that have begun since
+		n := int64((to-v.windowEnd)/l.Window()) + 1 // windows that have begun since
 		if v.tokens >= 0 || n > (l.Burst-v.tokens)/l.Burst {
 			v.tokens = l.Burst
 		} else {
 			v.tokens = min(l.Burst, v.tokens+n*l.Burst)
 		}
-		v.windowEnd += n * period(l)
+		v.windowEnd += time.Duration(n) * l.Window()
 	}
 }
 
-// refill adds the tokens that accrue in dt nanoseconds.
-func (v *level) refill(l *wire.Limit, dt int64) {
-	tokens, frac := tokenmath.Inflow(uint64(l.Rate), uint64(l.PerNS), uint64(max(0, dt)), v.frac)
+// refill adds the tokens that accrue in the elapsed time.
+func (v *level) refill(l *wire.Limit, elapsed time.Duration) {
+	tokens, frac := tokenmath.Inflow(uint64(l.Rate), uint64(l.PerNS), uint64(max(0, elapsed)), v.frac)
 	if v.tokens >= l.Burst || tokens >= uint64(l.Burst-v.tokens) {
 		*v = level{tokens: l.Burst}
 		return
@@ -73,20 +70,20 @@ func (v level) less(w level) bool {
 }
 
 // charge subtracts tokens. The result may be a debt.
-func (v *level) charge(l *wire.Limit, now, tokens int64) {
+func (v *level) charge(l *wire.Limit, now instant, tokens int64) {
 	if tokens > 0 && v.windowEnd == 0 && isWindow(l) {
-		v.windowEnd = now + period(l)
+		v.windowEnd = now + l.Window()
 	}
 	v.tokens = max(v.tokens-tokens, minTokens)
 }
 
 // chargeAfter charges a take that has to wait. With a window limit, the charge goes to the window in which the wait
 // ends, and tokens left in earlier windows are dropped.
-func (v *level) chargeAfter(l *wire.Limit, now, wait, tokens int64) {
+func (v *level) chargeAfter(l *wire.Limit, now instant, wait time.Duration, tokens int64) {
 	if isWindow(l) {
-		v.windowEnd = cmp.Or(v.windowEnd, now+period(l))
+		v.windowEnd = cmp.Or(v.windowEnd, now+l.Window())
 		if late := now + wait - v.windowEnd; late >= 0 {
-			skipped := min(late/period(l), -minTokens/l.Burst) // whole windows
+			skipped := min(int64(late/l.Window()), -minTokens/l.Burst) // whole windows
 			v.tokens = min(v.tokens, -skipped*l.Burst)
 		}
 	}
@@ -101,28 +98,28 @@ func (v *level) refund(l *wire.Limit, tokens int64) {
 	}
 }
 
-// timeUntil returns the nanoseconds until there are want tokens. want is at most the burst.
-func (v *level) timeUntil(l *wire.Limit, now, want int64) int64 {
+// timeUntil returns the time until there are want tokens. want is at most the burst.
+func (v *level) timeUntil(l *wire.Limit, now instant, want int64) time.Duration {
 	switch {
 	case v.tokens >= want:
 		return 0
 	case !isWindow(l):
 		nanos := tokenmath.InflowTime(uint64(l.Rate), uint64(l.PerNS), uint64(want-v.tokens), v.frac)
-		return int64(min(nanos, uint64(forever)))
+		return time.Duration(min(nanos, uint64(forever)))
 	}
 	n := int64(1) // windows to wait for
 	if v.tokens < 0 {
 		n = (want - v.tokens + l.Burst - 1) / l.Burst
 	}
-	if n > forever/period(l) {
+	if n > int64(forever/l.Window()) {
 		return forever
 	}
-	return v.windowEnd - now + (n-1)*period(l)
+	return v.windowEnd - now + time.Duration(n-1)*l.Window()
 }
 
 // setTo sets v to the level in the store's response, as of now. It is never
 // fuller than the store's bucket, because the store rounds against the caller.
-func (v *level) setTo(l *wire.Limit, now int64, a wire.LimitValues) {
+func (v *level) setTo(l *wire.Limit, now instant, a wire.LimitValues) {
 	retry, reset := fromMicros(a.RetryAfterUS), fromMicros(a.ResetAfterUS)
 	if !isWindow(l) {
 		*v = fullAfter(l, reset)
@@ -136,7 +133,7 @@ func (v *level) setTo(l *wire.Limit, now int64, a wire.LimitValues) {
 	case a.Remaining >= l.Burst:
 		v.tokens = l.Burst // windowEnd stays as it is
 	case a.Remaining > 0 || retry == 0:
-		v.tokens, v.windowEnd = a.Remaining, now+min(reset, period(l))
+		v.tokens, v.windowEnd = a.Remaining, now+min(reset, l.Window())
 	case retry >= reset: // the next window will be full
 		v.tokens, v.windowEnd = 0, now+retry
 	default: // in debt: the next window will have at least one token
@@ -144,8 +141,8 @@ func (v *level) setTo(l *wire.Limit, now int64, a wire.LimitValues) {
 	}
 }
 
-// fullAfter returns the level of a token bucket that will be full after reset nanoseconds.
-func fullAfter(l *wire.Limit, reset int64) level {
+// fullAfter returns the level of a token bucket that will be full after the given time.
+func fullAfter(l *wire.Limit, reset time.Duration) level {
 	tokens, frac := tokenmath.Inflow(uint64(l.Rate), uint64(l.PerNS), uint64(reset), 0)
 	if frac > 0 {
 		tokens, frac = tokens+1, uint64(l.PerNS)-frac
@@ -156,8 +153,7 @@ func fullAfter(l *wire.Limit, reset int64) level {
 	return level{tokens: l.Burst - int64(tokens), frac: frac}
 }
 
-// fromMillis converts milliseconds to nanoseconds.
-func fromMillis(ms int64) int64 { return ms * int64(time.Millisecond) }
+func fromMillis(ms int64) time.Duration { return time.Duration(ms) * time.Millisecond }
 
-// fromMicros converts microseconds to nanoseconds, at most forever.
-func fromMicros(us uint64) int64 { return int64(min(us, uint64(forever)/1000) * 1000) }
+// fromMicros is like [wire.FromMicros], but returns at most forever.
+func fromMicros(us uint64) time.Duration { return min(wire.FromMicros(us), forever) }

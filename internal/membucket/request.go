@@ -17,7 +17,7 @@ type StoreRequest struct {
 	LastOfEntry bool // the key's entry was removed; if this request fails, no later one reports its tokens
 
 	entry       *entry
-	createdAt   int64
+	createdAt   instant
 	reports     []endedLease // what the first operations report
 	leaseOrSync int          // index in Ops of the lease or the last sync; -1 if there is none
 	need        int64        // the smallest lease that helps
@@ -31,7 +31,7 @@ type StoreRequest struct {
 }
 
 // newRequest returns a request that reports leases that have ended. e.mu is held.
-func (e *entry) newRequest(now int64, ended []endedLease) *StoreRequest {
+func (e *entry) newRequest(now instant, ended []endedLease) *StoreRequest {
 	e.table.countRequests(1)
 	r := &StoreRequest{
 		Policy: e.policy, LastOfEntry: e.removed,

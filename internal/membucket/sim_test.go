@@ -11,7 +11,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-const second = int64(time.Second)
+const second = 1_000_000_000 // nanoseconds
 
 // world runs events in virtual time.
 type world struct {
@@ -87,7 +87,7 @@ func (w *world) newPeer() *peer {
 }
 
 // Now implements [Clock].
-func (p *peer) Now() time.Duration { return time.Duration(p.now() - 1) }
+func (p *peer) Now() time.Duration { return p.now() - 1 }
 
 // AfterFunc implements [Clock].
 func (p *peer) AfterFunc(d time.Duration, f func()) (stop func()) {
@@ -105,8 +105,8 @@ func (p *peer) AfterFunc(d time.Duration, f func()) (stop func()) {
 func (p *peer) createEntry() { p.table.add(p.now(), "p", "k", &p.w.store.set, nil) }
 
 // now returns the time of the peer's clock.
-func (p *peer) now() int64 {
-	return p.offset + p.w.now/1_000_000*p.clockRate + p.w.now%1_000_000*p.clockRate/1_000_000
+func (p *peer) now() instant {
+	return instant(p.offset + p.w.now/1_000_000*p.clockRate + p.w.now%1_000_000*p.clockRate/1_000_000)
 }
 
 // latency returns how long a message takes.

@@ -14,7 +14,7 @@ import (
 const (
 	// minSyncInterval bounds how often a small bucket syncs. A bucket that refills in less than
 	// twice this time loses some tokens at each sync.
-	minSyncInterval = int64(10 * time.Millisecond)
+	minSyncInterval = 10 * time.Millisecond
 
 	// idleSyncs is how many sync intervals of the policy may pass without a take. After that, the entry is
 	// removed if its bucket is full. Otherwise it stays idle until the bucket is full or there is a take.
@@ -27,23 +27,23 @@ type softState struct {
 	idle atomic.Bool // the bucket is unused, so the next check waits until it is full
 }
 
-// syncInterval returns the nanoseconds between two syncs. e.mu is held.
+// syncInterval returns the time between two syncs. e.mu is held.
 //
 // It is at most the time it takes to refill half the burst. The store learns about spent
 // tokens only at a sync. Until then its bucket may be full, and a full bucket gains no
 // tokens: callers would lose them at every sync if the interval were longer.
-func (e *entry) syncInterval() int64 {
+func (e *entry) syncInterval() time.Duration {
 	d := fromMillis(e.state.Set.SyncIntervalMS)
 	for i := range e.state.Set.Limits {
 		if l := &e.state.Set.Limits[i]; !isWindow(l) {
-			d = min(d, max(minSyncInterval, l.Burst*perToken(l)/2))
+			d = min(d, max(minSyncInterval, time.Duration(l.Burst)*timePerToken(l)/2))
 		}
 	}
 	return d
 }
 
 // takeSoft decides a take that the fast path could not.
-func (e *entry) takeSoft(now, cost int64) Decision {
+func (e *entry) takeSoft(now instant, cost int64) Decision {
 	d := e.soft.take(now, cost)
 	if e.idle.Load() && e.idle.CompareAndSwap(true, false) {
 		e.mu.Lock()
@@ -54,7 +54,7 @@ func (e *entry) takeSoft(now, cost int64) Decision {
 }
 
 // checkSoft syncs if there was a take since the last sync, and returns when to check again. e.mu is held.
-func (e *entry) checkSoft(now int64) int64 {
+func (e *entry) checkSoft(now instant) instant {
 	if e.pending != nil { // if that sync fails, its tokens are part of the next one
 		return now + e.syncInterval()/4
 	}
@@ -76,7 +76,7 @@ func (e *entry) checkSoft(now int64) int64 {
 }
 
 // sync charges spent tokens to the store's bucket. e.mu is held, and e.pending is nil.
-func (e *entry) sync(now, spent int64) {
+func (e *entry) sync(now instant, spent int64) {
 	r := e.newRequest(now, nil)
 	// An operation charges at most [api.MaxCost].
 	for {
@@ -91,7 +91,7 @@ func (e *entry) sync(now, spent int64) {
 }
 
 // handleSyncResult adopts the store's level, and keeps uncharged tokens for the next sync. e.mu is held.
-func (e *entry) handleSyncResult(now int64, r *StoreRequest) {
+func (e *entry) handleSyncResult(now instant, r *StoreRequest) {
 	var failed int64
 	for i := range r.Ops {
 		if !r.answered[i] {
@@ -113,7 +113,7 @@ func (e *entry) handleSyncResult(now int64, r *StoreRequest) {
 }
 
 // stopSoft stops the bucket. If a sync is under way, handleSyncResult charges the rest. e.mu is held.
-func (e *entry) stopSoft(now int64) {
+func (e *entry) stopSoft(now instant) {
 	e.soft.stop(now)
 	if e.pending == nil {
 		e.finalSync(now)
@@ -121,7 +121,7 @@ func (e *entry) stopSoft(now int64) {
 }
 
 // finalSync charges what a stopped bucket has spent since the last sync. e.mu is held.
-func (e *entry) finalSync(now int64) {
+func (e *entry) finalSync(now instant) {
 	if spent, _ := e.soft.flushSpent(now); spent > 0 {
 		e.sync(now, spent)
 	}

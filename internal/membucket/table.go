@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -62,8 +63,8 @@ func secureRandom() uint64 {
 	return binary.LittleEndian.Uint64(b[:])
 }
 
-// now returns the clock's time in nanoseconds. It is never 0.
-func (t *Table) now() int64 { return int64(t.cfg.Clock.Now()) + 1 }
+// now returns the clock's time. It is never 0.
+func (t *Table) now() instant { return t.cfg.Clock.Now() + 1 }
 
 // Len returns the number of keys.
 func (t *Table) Len() int { return int(t.entries.count.Load()) }
@@ -85,7 +86,7 @@ func (t *Table) modeOf(set *wire.LimitSet) (mode wire.Mode, ok bool) {
 // add returns the entry of a key, and creates it if needed. res is the store's last answer for the key. If it
 // is nil, a new bucket counts as full until the store answers. add returns nil if the policy needs no entry,
 // or if the table is full or closed.
-func (t *Table) add(now int64, policy, key string, set *wire.LimitSet, res *wire.Result) *entry {
+func (t *Table) add(now instant, policy, key string, set *wire.LimitSet, res *wire.Result) *entry {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if e := t.entries.get(policy, key); e != nil {
@@ -110,7 +111,7 @@ func (t *Table) add(now int64, policy, key string, set *wire.LimitSet, res *wire
 			e.soft.update(now, now, e.state)
 		}
 		// A random delay, so that entries created together do not sync together.
-		firstCheck = now + 1 + int64(t.cfg.Random()%uint64(e.syncInterval()))
+		firstCheck = now + 1 + time.Duration(t.cfg.Random()%uint64(e.syncInterval()))
 	}
 	if res != nil {
 		e.update(now, e.state)

@@ -14,7 +14,7 @@ import (
 // testTable is a table whose requests nobody answers. Its clock moves only with at, and has no timers.
 type testTable struct {
 	*Table
-	time int64
+	time instant
 	sent []*StoreRequest
 }
 
@@ -24,14 +24,14 @@ func newTestTable() *testTable {
 	return t
 }
 
-func (t *testTable) Now() time.Duration                     { return time.Duration(t.time - 1) }
+func (t *testTable) Now() time.Duration                     { return t.time - 1 }
 func (t *testTable) AfterFunc(time.Duration, func()) func() { return func() {} }
 
 // tick checks all entries, as their timers would.
 func (t *testTable) tick() { t.entries.each((*entry).check) }
 
 // at sets the clock.
-func (t *testTable) at(now int64) *testTable {
+func (t *testTable) at(now instant) *testTable {
 	t.time = now
 	return t
 }
