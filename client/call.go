@@ -174,7 +174,7 @@ func (cl *storeCall) receive(it *sender.Item, set *wire.LimitSet, r *wire.Result
 	cl.c.memory.Learn(it.Policy, &it.Op, set, r)
 	d.Allowed = r.Allowed(set) && (r.Status != wire.StatusState || it.Kind == wire.Peek)
 	d.Wait, d.Shadowed = wire.FromMicros(r.WaitUS), r.Shadowed
-	d.State.fill(set, r, it.Kind == wire.Peek)
+	d.State.fill(set, r, it.Kind)
 	if it.Kind == wire.Take {
 		d.Source = set.SourceName()
 	}

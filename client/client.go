@@ -65,9 +65,7 @@ func (c *Client) init(endpoints []string) (err error) {
 		return err
 	}
 	c.senders = &sender.Senders{Cluster: c.dir, Tasks: c.tasks, MaxInFlight: maxInFlight, RetryFor: time.Minute}
-	c.memory = membucket.NewTable(membucket.Config{
-		Clock: c.clock, Send: c.senders.SendStoreRequest, Derive: limitStates,
-	})
+	c.memory = membucket.NewTable(membucket.Config{Clock: c.clock, Send: c.senders.SendInBackground})
 	return nil
 }
 

@@ -78,7 +78,7 @@ type RefundResult struct {
 }
 
 // fill sets all fields of s that describe the policy's limits and mode.
-func (s *State) fill(set *wire.LimitSet, r *wire.Result, peek bool) {
+func (s *State) fill(set *wire.LimitSet, r *wire.Result, kind wire.Kind) {
 	tightest := limitState(&set.Limits[r.BindingIndex], r.Limits[r.BindingIndex])
 	s.LimitName, s.Unit = tightest.Name, tightest.Unit
 	s.Limit, s.Remaining = tightest.Limit, tightest.Remaining
@@ -88,13 +88,17 @@ func (s *State) fill(set *wire.LimitSet, r *wire.Result, peek bool) {
 		s.Source = api.SourceOverflow
 	}
 	s.PolicyRevision = set.Revision
-	if len(r.Limits) == 1 && !peek {
-		return
+	if len(r.Limits) > 1 || kind == wire.Peek {
+		s.Limits = limitStates(set, r.Limits)
 	}
-	s.Limits = make([]LimitState, len(r.Limits))
-	for i, v := range r.Limits {
-		s.Limits[i] = limitState(&set.Limits[i], v)
+}
+
+func limitStates(set *wire.LimitSet, values []wire.LimitValues) []LimitState {
+	limits := make([]LimitState, len(values))
+	for i, v := range values {
+		limits[i] = limitState(&set.Limits[i], v)
 	}
+	return limits
 }
 
 func limitState(l *wire.Limit, v wire.LimitValues) LimitState {

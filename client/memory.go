@@ -38,7 +38,7 @@ func (d *Decision) setFromMemory(it *sender.Item, mem *membucket.Decision) bool 
 	if !mem.Decided() {
 		return false
 	}
-	set, limits := mem.State.Set, mem.State.Derived.([]LimitState)
+	set, limits := mem.LastAnswer.Set, cachedLimitStates(mem.LastAnswer)
 	tightest := &limits[mem.Binding]
 	d.Allowed = mem.Verdict == membucket.Allowed
 	d.Policy, d.Key, d.Cost = it.Policy, it.Key, it.Cost
@@ -49,9 +49,9 @@ func (d *Decision) setFromMemory(it *sender.Item, mem *membucket.Decision) bool 
 	d.Mode, d.PolicyRevision = set.ModeName(), set.Revision
 	switch mem.Source {
 	case wire.FromLease:
-		d.Source, d.Commit = api.SourceLease, mem.State.Commit
+		d.Source, d.Commit = api.SourceLease, mem.LastAnswer.Commit
 	case wire.FromSoft:
-		d.Source, d.Commit = api.SourceSoft, mem.State.Commit
+		d.Source, d.Commit = api.SourceSoft, mem.LastAnswer.Commit
 	default:
 		d.Source = api.SourceLocal
 	}
@@ -61,11 +61,12 @@ func (d *Decision) setFromMemory(it *sender.Item, mem *membucket.Decision) bool 
 	return true
 }
 
-// limitStates converts the limits of a bucket once, so that takes from memory don't have to allocate them.
-func limitStates(state *membucket.StoreState) any {
-	limits := make([]LimitState, len(state.Set.Limits))
-	for i, l := range state.Set.Limits {
-		limits[i] = limitState(&l, state.Values[i])
+// cachedLimitStates converts the limits in an answer, but only once.
+func cachedLimitStates(answer *membucket.Answer) []LimitState {
+	limits, ok := answer.LimitStates.Load().([]LimitState)
+	if !ok {
+		limits = limitStates(answer.Set, answer.Values)
+		answer.LimitStates.Store(limits)
 	}
 	return limits
 }

@@ -8,7 +8,6 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client/internal/transport"
 	"github.com/rlstore/rlstore/internal/breaker"
-	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/sender"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -70,14 +69,8 @@ func (c *Client) decideWithoutStore(ctx context.Context, start time.Time, it *se
 		}
 		return d, err
 	}
-	var mem membucket.Decision
-	if set.Mode == wire.ModeSoft {
-		mem = c.memory.Decide(it.Policy, &it.Op, set)
-	}
-	if !mem.Decided() {
-		outage := c.senders.ForKey(it.Policy, it.Key).Breaker.Outage() // there are routes, because set came from a node
-		mem = c.memory.ApplyFailureRule(it.Policy, &it.Op, set, outage)
-	}
+	outage := c.senders.ForKey(it.Policy, it.Key).Breaker.Outage() // there are routes, because set came from a node
+	mem := c.memory.DecideInOutage(it.Policy, &it.Op, set, outage)
 	switch {
 	case mem.Source == wire.FromOpen:
 		open.Mode, open.PolicyRevision = set.ModeName(), set.Revision

@@ -72,9 +72,7 @@ func New(c Config) *Limiter {
 	}
 	l.tasks = background.NewGroup()
 	l.senders = l.newSenders()
-	l.memory = membucket.NewTable(membucket.Config{
-		Clock: l.clock, Send: l.senders.SendStoreRequest, Derive: encodeState,
-	})
+	l.memory = membucket.NewTable(membucket.Config{Clock: l.clock, Send: l.senders.SendInBackground})
 	if c.Registerer != nil {
 		c.Registerer.MustRegister(collector{l})
 	}

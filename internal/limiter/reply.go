@@ -96,17 +96,16 @@ func (rb *replyBuilder) fromMemory(set *policy.Set, d *membucket.Decision) *wire
 	if d.Source == wire.FromOpen {
 		return rb.uncharged(set, d.Source)
 	}
-	state := d.State
-	rb.res = wire.Result{Status: wire.StatusDenied, BindingIndex: d.Binding, OwnCommit: true, Limits: rb.res.Limits[:0]}
+	rb.res = wire.Result{
+		Status: wire.StatusDenied, SetIndex: rb.setIndex(encodeSet(d.LastAnswer.Set, d.Source)), BindingIndex: d.Binding,
+		OwnCommit: true, Limits: append(rb.res.Limits[:0], d.LastAnswer.Values...),
+	}
 	if d.Verdict == membucket.Allowed {
 		rb.res.Status, rb.res.WaitUS = wire.StatusAllowed, wire.CeilMicros(uint64(d.Wait))
 	}
-	if d.Source == wire.FromLocal {
-		rb.res.SetIndex = rb.setIndex(encodeSet(state.Set, wire.FromLocal))
-	} else {
-		rb.res.SetIndex, rb.res.Commit = rb.setIndex(state.Derived.([]byte)), state.Commit
+	if d.Source != wire.FromLocal {
+		rb.res.Commit = d.LastAnswer.Commit
 	}
-	rb.res.Limits = append(rb.res.Limits, state.Values...)
 	for i := range rb.res.Limits {
 		rb.res.Limits[i].RetryAfterUS = 0
 	}
@@ -144,15 +143,6 @@ func encodeSet(s *wire.LimitSet, source wire.Source) []byte {
 	set := *s
 	set.Zone, set.MaxKeys, set.Source = nil, 0, source
 	return wire.AppendLimitSet(nil, &set)
-}
-
-// encodeState encodes the set once for all decisions that a lease or a soft bucket will make.
-func encodeState(s *membucket.StoreState) any {
-	source := wire.FromLease
-	if s.Set.Mode == wire.ModeSoft {
-		source = wire.FromSoft
-	}
-	return encodeSet(s.Set, source)
 }
 
 // malformed returns the problem for a reply that can't be decoded. The shard may have applied its batch.

@@ -2,7 +2,6 @@ package membucket
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -26,47 +25,20 @@ type Decision struct {
 
 	// For Allowed and Denied.
 	Source     wire.Source   // with wire.FromOpen, the fields below are empty
-	Binding    int           // index in State.Set.Limits of the tightest limit
+	Binding    int           // index in LastAnswer.Set.Limits of the tightest limit
 	Remaining  int64         // whole tokens left in the bucket, as far as this process knows
 	RetryAfter time.Duration // 0 if allowed
 	ResetAfter time.Duration
 	Wait       time.Duration // how long an allowed take must wait; 0 without [wire.Op.MaxWaitMS]
-	State      *StoreState
+	LastAnswer *Answer
 
 	// For AwaitLease.
-	request *StoreRequest
+	request *Request
 	cost    int64
 }
 
 // Decided reports whether the take was allowed or denied.
 func (d *Decision) Decided() bool { return d.Verdict == Allowed || d.Verdict == Denied }
-
-// StoreState is what the store last said about a bucket. It never changes.
-type StoreState struct {
-	Set     *wire.LimitSet     // the policy
-	Values  []wire.LimitValues // one per limit
-	Binding int                // index of the tightest limit
-	Commit  api.Commit         // of the store's response; zero if there has been none
-	Derived any                // from [Config.Derive]: a []LimitState in the client, the encoded set in a node
-
-	minBurst int64
-}
-
-// newState copies a response from the store. If res is nil, the bucket is full.
-func (t *Table) newState(set *wire.LimitSet, res *wire.Result) *StoreState {
-	s := &StoreState{Set: set.Clone(), minBurst: api.MaxCost}
-	for _, l := range set.Limits {
-		s.minBurst = min(s.minBurst, l.Burst)
-		s.Values = append(s.Values, wire.LimitValues{Remaining: l.Burst})
-	}
-	if res != nil {
-		s.Values, s.Binding, s.Commit = slices.Clone(res.Limits), res.BindingIndex, res.Commit
-	}
-	if t.cfg.Derive != nil {
-		s.Derived = t.cfg.Derive(s)
-	}
-	return s
-}
 
 // CanDecide reports whether a lease or a soft bucket can decide op. Only the store handles request ids, Overdraw and
 // Costs.
@@ -85,7 +57,7 @@ func (t *Table) TakeIfKnown(policy, key string, cost int64) Decision {
 // Decide is like TakeIfKnown, but adds an unknown key with the given limits. A soft bucket also answers peeks,
 // and lets takes wait. For takes that must wait, ask the store first: only it can serve all processes in turn.
 func (t *Table) Decide(policy string, op *wire.Op, set *wire.LimitSet) Decision {
-	if mode, ok := t.modeOf(set); !ok || mode == wire.ModeStrict || !CanDecide(op) {
+	if mode, ok := t.entryMode(set); !ok || mode == wire.ModeStrict || !CanDecide(op) {
 		return Decision{Verdict: Undecided}
 	}
 	now, e := t.now(), t.entries.get(policy, op.Key)
@@ -108,14 +80,14 @@ func (t *Table) Decide(policy string, op *wire.Op, set *wire.LimitSet) Decision 
 	return Decision{Verdict: Undecided}
 }
 
-// maxWaits is how many times a take waits for a lease. If other callers spend it each time, the
+// maxLeaseWaits is how many times a take waits for a lease. If other callers spend it each time, the
 // take goes to the store.
-const maxWaits = 3
+const maxLeaseWaits = 3
 
 // Await finishes a take whose verdict was AwaitLease. If there is no lease, the verdict is Undecided. Await fails only
 // if ctx ends.
 func (d Decision) Await(ctx context.Context) (Decision, error) {
-	for range maxWaits {
+	for range maxLeaseWaits {
 		r := d.request
 		select {
 		case <-r.done:
@@ -130,6 +102,17 @@ func (d Decision) Await(ctx context.Context) (Decision, error) {
 		}
 	}
 	return Decision{Verdict: Undecided}, nil
+}
+
+// DecideInOutage decides an operation that the store has not answered: from the soft bucket if possible, and
+// otherwise by the failure rule. It is for callers that have not tried [Table.Decide] yet.
+func (t *Table) DecideInOutage(policy string, op *wire.Op, set *wire.LimitSet, outage time.Duration) Decision {
+	if set.Mode == wire.ModeSoft {
+		if d := t.Decide(policy, op, set); d.Decided() {
+			return d
+		}
+	}
+	return t.ApplyFailureRule(policy, op, set, outage)
 }
 
 // ApplyFailureRule decides a take or a peek by the policy's on_unavailable. outage is how long the store has
@@ -160,19 +143,22 @@ func (t *Table) ApplyFailureRule(policy string, op *wire.Op, set *wire.LimitSet,
 // has charged them, and must refund them.
 func (t *Table) Refund(policy, key, source string, tokens int64) bool {
 	now, e := t.now(), t.entries.get(policy, key)
-	switch source {
-	case api.SourceLease, api.SourceSoft:
-		return e != nil && e.refund(now, tokens)
-	case api.SourceLocal:
-		if e != nil {
-			e.localBucket(now).refund(now, tokens)
-		}
+	switch {
+	case source == api.SourceLocal && e != nil:
+		e.localBucket(now).refund(now, tokens)
 		return true
+	case source == api.SourceLocal, source == api.SourceOpen: // the store never charges these
+		return true
+	case source != api.SourceLease && source != api.SourceSoft, e == nil:
+		return false
+	case e.mode == wire.ModeSoft:
+		return e.soft.refund(now, tokens)
 	}
-	return source == api.SourceOpen
+	lease := e.allowance.Load()
+	return lease != nil && now < lease.until && lease.refund(tokens)
 }
 
-// Learn records the store's answer to an operation that was not part of a [StoreRequest]. That is how the table
+// Learn records the store's answer to an operation that was not part of a [Request]. That is how the table
 // finds new keys and edited policies. It doesn't retain set or res, and sends nothing.
 func (t *Table) Learn(policy string, op *wire.Op, set *wire.LimitSet, res *wire.Result) {
 	if res.Duplicate || op.Kind.ActsOnHold() {
@@ -182,8 +168,8 @@ func (t *Table) Learn(policy string, op *wire.Op, set *wire.LimitSet, res *wire.
 		e.learn(t.now(), set, res)
 		return
 	}
-	mode, needed := t.modeOf(set)
-	if needed && op.Kind == wire.Take && (mode != wire.ModeStrict || t.Len() < maxEntriesForOutages) {
+	mode, needed := t.entryMode(set)
+	if needed && op.Kind == wire.Take && (mode != wire.ModeStrict || t.Len() < maxEntriesBeforeOutage) {
 		t.add(t.now(), policy, op.Key, set, res)
 	}
 }

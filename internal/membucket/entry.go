@@ -23,15 +23,15 @@ type entry struct {
 	fastPath // spends from the lease or the soft bucket
 
 	mu       sync.Mutex
-	retiring bool // the next check removes the entry; until then, only soft and local buckets still spend
-	removed  bool // no longer in the table
-	state    *StoreState
-	usedAt   instant         // when a take was last noticed
-	pending  *StoreRequest   // the current request for a lease or a sync
-	outbox   []*StoreRequest // sent by unlockAndSend
-	local    *bucket         // for the "local" failure rule; nil until it is needed
+	retiring bool       // the next maintenance removes the entry; until then, only soft and local buckets still spend
+	removed  bool       // no longer in the table
+	answer   *Answer    // the latest
+	usedAt   instant    // when a take was last noticed
+	pending  *Request   // the current request for a lease or a sync
+	outbox   []*Request // sent by unlockAndSend
+	local    *bucket    // for the "local" failure rule; nil until it is needed
 
-	cancelCheck func() // stops the timer of the next check
+	stopTimer func() // stops the timer for the next maintenance
 
 	leasedState
 	softState
@@ -48,7 +48,7 @@ func (e *entry) take(now instant, cost int64) Decision {
 			return a.allowed(now, left)
 		}
 	}
-	if d := e.denied(now, cost); d != nil {
+	if d := e.cachedDenial(now, cost); d != nil {
 		return d.decision(now, cost)
 	}
 	switch e.mode {
@@ -66,23 +66,10 @@ func (e *entry) localBucket(now instant) *bucket {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.local == nil {
-		e.local = newBucket(wire.FromLocal, new(fastPath), e.state, now)
+		e.local = newBucket(wire.FromLocal, new(fastPath), e.answer, now)
 	}
 	e.usedAt = now
 	return e.local
-}
-
-// refund returns tokens that were spent here to the lease or the soft bucket. It returns
-// false if it is too late; in that case, send the refund to the store.
-func (e *entry) refund(now instant, tokens int64) bool {
-	switch e.mode {
-	case wire.ModeSoft:
-		return e.soft.refund(now, tokens)
-	case wire.ModeLeased:
-		a := e.allowance.Load()
-		return a != nil && now < a.until && a.refund(tokens)
-	}
-	return false
 }
 
 // learn records the store's answer to a request that did not come from this entry.
@@ -95,11 +82,11 @@ func (e *entry) learn(now instant, set *wire.LimitSet, res *wire.Result) {
 	defer e.mu.Unlock()
 	e.usedAt = now
 	if e.mode == wire.ModeStrict { // other modes learn from their own requests
-		e.update(now, e.table.newState(set, res))
+		e.update(now, newAnswer(set, res))
 	}
 }
 
-// retire makes the next check remove the entry, because its policy's mode has changed.
+// retire makes the next maintenance remove the entry, because its policy's mode has changed.
 func (e *entry) retire(now instant) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -107,53 +94,54 @@ func (e *entry) retire(now instant) {
 		e.retiring = true
 		e.closeLease(now)
 		e.denial.Store(nil)
-		e.scheduleCheck(now, now)
+		e.scheduleMaintenance(now, now)
 	}
 }
 
 // matchesPolicy reports whether the entry is still valid for the policy that set describes.
 func (e *entry) matchesPolicy(set *wire.LimitSet) bool {
-	mode, ok := e.table.modeOf(set)
+	mode, ok := e.table.entryMode(set)
 	return ok && mode == e.mode
 }
 
 // update stores what the store said. e.mu is held.
-func (e *entry) update(now instant, state *StoreState) {
-	e.state = state
-	if state.Set.OnUnavailable != wire.FailLocal {
+func (e *entry) update(now instant, answer *Answer) {
+	e.answer = answer
+	if answer.Set.OnUnavailable != wire.FailLocal {
 		return
 	}
 	if e.local == nil {
-		e.local = newBucket(wire.FromLocal, new(fastPath), state, now)
+		e.local = newBucket(wire.FromLocal, new(fastPath), answer, now)
 	}
 	e.local.flushSpent(now) // the store never charges it
-	e.local.update(now, now, state)
+	e.local.update(now, now, answer)
 }
 
-// scheduleCheck sets the time of the next check. e.mu is held.
-func (e *entry) scheduleCheck(now, at instant) {
-	if e.cancelCheck(); !e.removed {
-		e.cancelCheck = e.table.cfg.Clock.AfterFunc(max(1, at-now), e.check)
+// scheduleMaintenance sets the time of the next call of maintain. e.mu is held.
+func (e *entry) scheduleMaintenance(now, at instant) {
+	e.stopTimer()
+	if !e.removed {
+		e.stopTimer = e.table.cfg.Clock.AfterFunc(max(1, at-now), e.maintain)
 	}
 }
 
-// check is the entry's periodic maintenance: it renews or returns a lease, syncs a bucket, or removes an idle entry.
-func (e *entry) check() {
+// maintain runs periodically. It renews or returns a lease, syncs a bucket, or removes an idle entry.
+func (e *entry) maintain() {
 	e.mu.Lock()
 	defer e.unlockAndSend()
 	now := e.table.now()
-	next := now + localInterval
+	next := now + localMaintenanceInterval
 	switch {
 	case e.retiring:
 		e.remove(now)
 	case e.mode == wire.ModeLeased:
-		next = e.checkLeased(now)
+		next = e.maintainLeased(now)
 	case e.mode == wire.ModeSoft:
-		next = e.checkSoft(now)
-	case now-e.usedAt >= localInterval && e.localFullAt(now) <= now:
+		next = e.maintainSoft(now)
+	case now-e.usedAt >= localMaintenanceInterval && e.localFullAt(now) <= now:
 		e.remove(now)
 	}
-	e.scheduleCheck(now, next)
+	e.scheduleMaintenance(now, next)
 }
 
 // localFullAt returns when the bucket for the "local" failure rule will be full. An idle entry must live
@@ -171,7 +159,7 @@ func (e *entry) remove(now instant) {
 		return
 	}
 	e.retiring, e.removed = true, true
-	e.cancelCheck()
+	e.stopTimer()
 	switch e.mode {
 	case wire.ModeLeased:
 		e.stopLeased(now)
@@ -192,5 +180,5 @@ func (e *entry) unlockAndSend() {
 	}
 }
 
-// localInterval is the time between two checks of an entry that exists only for the "local" failure rule.
-const localInterval = 10 * time.Second
+// localMaintenanceInterval is for an entry that exists only for the "local" failure rule.
+const localMaintenanceInterval = 10 * time.Second

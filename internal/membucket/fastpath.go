@@ -20,14 +20,14 @@ func (f *fastPath) take(now instant, cost int64) (_ Decision, ok bool) {
 			return a.allowed(now, left), true
 		}
 	}
-	if d := f.denied(now, cost); d != nil {
+	if d := f.cachedDenial(now, cost); d != nil {
 		return d.decision(now, cost), true
 	}
 	return Decision{}, false
 }
 
-// denied returns the denial that applies to a take, or nil.
-func (f *fastPath) denied(now instant, cost int64) *denial {
+// cachedDenial returns the denial that applies to a take, or nil.
+func (f *fastPath) cachedDenial(now instant, cost int64) *denial {
 	if d := f.denial.Load(); d != nil && now < d.until && cost >= d.minCost && cost <= d.maxCost {
 		return d
 	}
@@ -42,13 +42,13 @@ type allowance struct {
 	renewed atomic.Bool  // the next lease was requested, because this one runs low
 
 	// These never change.
-	source     wire.Source
-	until      instant // when the allowance expires
-	granted    int64   // tokens at the start
-	renewBelow int64   // with fewer tokens left, the next lease is requested
-	extra      int64   // tokens of the bucket that are not in the allowance
-	binding    int     // index in state.Set.Limits of the tightest limit
-	state      *StoreState
+	source      wire.Source
+	until       instant // when the allowance expires
+	granted     int64   // tokens at the start
+	renewBelow  int64   // with fewer tokens left, the next lease is requested
+	otherTokens int64   // tokens of the bucket that are not in the allowance
+	binding     int     // index in answer.Set.Limits of the tightest limit
+	answer      *Answer
 
 	// If nobody spends from the allowance, the bucket is full at resetAt. Each token spent adds
 	// perToken. For a lease, perToken is 0: the store has already charged all its
@@ -102,7 +102,7 @@ func (a *allowance) close() (spent int64) { return a.granted - a.tokens.Swap(all
 // allowed returns the decision of an allowed take. left is what remains in the allowance.
 func (a *allowance) allowed(now instant, left int64) Decision {
 	return Decision{
-		Verdict: Allowed, Source: a.source, Binding: a.binding, State: a.state, Remaining: left + a.extra,
+		Verdict: Allowed, Source: a.source, Binding: a.binding, LastAnswer: a.answer, Remaining: left + a.otherTokens,
 		ResetAfter: max(0, a.resetAt-now) + time.Duration(a.granted-left)*a.perToken,
 	}
 }
@@ -118,12 +118,12 @@ type denial struct {
 	resetAt  instant       // when the bucket will be full
 	left     int64
 	binding  int
-	state    *StoreState
+	answer   *Answer
 }
 
 func (d *denial) decision(now instant, cost int64) Decision {
 	return Decision{
-		Verdict: Denied, Source: d.source, Binding: d.binding, State: d.state, Remaining: d.left,
+		Verdict: Denied, Source: d.source, Binding: d.binding, LastAnswer: d.answer, Remaining: d.left,
 		RetryAfter: max(1, d.retryAt-now) + time.Duration(cost-d.minCost)*d.perToken,
 		ResetAfter: max(1, d.resetAt-now),
 	}

@@ -28,7 +28,7 @@ import (
 // leasedState is the part of an [entry] that only leased mode uses. entry.mu guards it.
 type leasedState struct {
 	demand     demand
-	lastLeft   int64        // tokens left in the allowance at the last check
+	lastTokens int64        // tokens left in the allowance at the last maintenance
 	unreported []endedLease // leases whose spending the store doesn't know about yet
 	reporting  int          // requests under way that only report leases that have ended
 }
@@ -45,9 +45,9 @@ type endedLease struct {
 const maxDenialAge = time.Second
 
 // ttl returns the lifetime of a lease.
-func (e *entry) ttl() time.Duration { return fromMillis(e.state.Set.LeaseTTLMS) }
+func (e *entry) ttl() time.Duration { return fromMillis(e.answer.Set.LeaseTTLMS) }
 
-// quarterTTL returns a quarter of a lease's life. An entry is checked that often.
+// quarterTTL returns a quarter of a lease's life. An entry is maintained that often.
 func (e *entry) quarterTTL() time.Duration { return e.ttl() / 4 }
 
 // takeLeased decides a take that the fast path could not.
@@ -57,7 +57,7 @@ func (e *entry) takeLeased(now instant, cost int64) Decision {
 	if d, ok := e.fastPath.take(now, cost); ok { // a new lease has arrived in the meantime
 		return d
 	}
-	if e.retiring || cost > e.state.minBurst {
+	if e.retiring || cost > e.answer.minBurst {
 		return Decision{Verdict: Undecided}
 	}
 	e.usedAt = now
@@ -103,12 +103,12 @@ func (e *entry) countDemand(now instant, wanted int64) {
 // requestLease requests a lease of at least need tokens, and reports leases that have ended.
 // e.mu is held, and e.pending is nil.
 func (e *entry) requestLease(now instant, need int64) {
-	want := min(max(need, e.demand.forecast(now, e.quarterTTL())), e.state.minBurst)
+	want := min(max(need, e.demand.forecast(now, e.quarterTTL())), e.answer.minBurst)
 	r := e.newRequest(now, e.flushUnreported(now))
 	r.need = need
 	r.Ops = append(r.Ops, wire.Op{
 		Kind: wire.Lease, Key: e.key, Cost: want,
-		Hold: &wire.Hold{ID: e.table.newID(e.key), TTLMS: e.state.Set.LeaseTTLMS, Need: need},
+		Hold: &wire.Hold{ID: e.table.newLeaseID(e.key), TTLMS: e.answer.Set.LeaseTTLMS, Need: need},
 	})
 	e.queuePending(r)
 }
@@ -141,17 +141,17 @@ func (e *entry) closeLease(now instant) {
 	spent := a.close()
 	e.demand.add(now, e.quarterTTL(), spent-a.counted)
 	e.unreported = append(e.unreported, endedLease{a.id, spent, a.requestedAt + 2*e.ttl()})
-	e.table.count(&e.table.stats.Spent, spent)
+	e.table.addToStats(&e.table.stats.Spent, spent)
 }
 
 // handleLeaseResult starts the granted lease, or returns it if it can't be used. e.mu is held.
-func (e *entry) handleLeaseResult(now instant, r *StoreRequest) {
-	e.table.count(&e.table.stats.Granted, r.granted)
+func (e *entry) handleLeaseResult(now instant, r *Request) {
+	e.table.addToStats(&e.table.stats.Granted, r.granted)
 	hold := r.Ops[r.leaseOrSync].Hold
 	ttl := fromMillis(hold.TTLMS)
 	until := r.createdAt + ttl/4*3
 	failed := r.failed()
-	usable := r.granted > 0 && now < until && !e.retiring && e.matchesPolicy(r.state.Set)
+	usable := r.granted > 0 && now < until && !e.retiring && e.matchesPolicy(r.answer.Set)
 	if !usable && (r.granted > 0 || failed) {
 		// The store may have granted the lease; nothing was spent from it.
 		e.unreported = append(e.unreported, endedLease{hold.ID, 0, r.createdAt + 2*ttl})
@@ -159,10 +159,10 @@ func (e *entry) handleLeaseResult(now instant, r *StoreRequest) {
 	switch {
 	case failed:
 		return // a later request reports the lease
-	case r.rejected || !e.matchesPolicy(r.state.Set):
+	case r.rejected || !e.matchesPolicy(r.answer.Set):
 		e.remove(now)
 	default:
-		e.update(now, r.state)
+		e.update(now, r.answer)
 		if usable {
 			e.startLease(now, r, until)
 		} else if r.granted == 0 {
@@ -173,36 +173,36 @@ func (e *entry) handleLeaseResult(now instant, r *StoreRequest) {
 }
 
 // startLease replaces the current lease with a new one. e.mu is held.
-func (e *entry) startLease(now instant, r *StoreRequest, until instant) {
+func (e *entry) startLease(now instant, r *Request, until instant) {
 	e.closeLease(now)
-	v := r.state.Values[r.state.Binding]
+	v := r.answer.Values[r.answer.Binding]
 	a := &allowance{
 		source: wire.FromLease, id: r.Ops[r.leaseOrSync].Hold.ID, requestedAt: r.createdAt, until: until,
-		granted: r.granted, renewBelow: r.granted / 4, extra: v.Remaining,
-		state: r.state, binding: r.state.Binding, resetAt: now + fromMicros(v.ResetAfterUS),
+		granted: r.granted, renewBelow: r.granted / 4, otherTokens: v.Remaining,
+		answer: r.answer, binding: r.answer.Binding, resetAt: now + fromMicros(v.ResetAfterUS),
 	}
 	a.tokens.Store(r.granted)
-	e.lastLeft = r.granted
+	e.lastTokens = r.granted
 	e.denial.Store(nil)
 	e.allowance.Store(a)
 }
 
 // cacheDenial caches the denial of a lease. It also applies to takes of at least the same size. e.mu is held.
-func (e *entry) cacheDenial(now instant, r *StoreRequest) {
-	v := r.state.Values[r.state.Binding]
+func (e *entry) cacheDenial(now instant, r *Request) {
+	v := r.answer.Values[r.answer.Binding]
 	retry := max(1, fromMicros(v.RetryAfterUS))
 	e.denial.Store(&denial{
-		source: wire.FromLease, minCost: r.need, maxCost: r.state.minBurst,
-		state: r.state, binding: r.state.Binding, left: v.Remaining,
-		perToken: timePerToken(&r.state.Set.Limits[r.state.Binding]),
+		source: wire.FromLease, minCost: r.need, maxCost: r.answer.minBurst,
+		answer: r.answer, binding: r.answer.Binding, left: v.Remaining,
+		perToken: timePerToken(&r.answer.Set.Limits[r.answer.Binding]),
 		retryAt:  now + retry, until: now + min(retry, maxDenialAge),
 		resetAt: now + fromMicros(v.ResetAfterUS),
 	})
 }
 
-// checkLeased renews or closes an aging lease, and ends an idle entry. It returns when to check again.
+// maintainLeased renews or closes an aging lease, and ends an idle entry. It returns when to run again.
 // e.mu is held.
-func (e *entry) checkLeased(now instant) instant {
+func (e *entry) maintainLeased(now instant) instant {
 	next := now + e.quarterTTL()
 	a := e.allowance.Load()
 	if a == nil {
@@ -214,8 +214,8 @@ func (e *entry) checkLeased(now instant) instant {
 		return next
 	}
 	e.countDemand(now, 0)
-	if left := a.tokens.Load(); left != e.lastLeft {
-		e.lastLeft, e.usedAt = left, now
+	if left := a.tokens.Load(); left != e.lastTokens {
+		e.lastTokens, e.usedAt = left, now
 	}
 	half := a.requestedAt + e.ttl()/2
 	switch {
@@ -240,8 +240,8 @@ func (e *entry) stopLeased(now instant) {
 	e.reportEnded(now)
 }
 
-// newID returns a new id for a lease on key.
-func (t *Table) newID(key string) wire.HoldID {
+// newLeaseID returns a new id for a lease on key.
+func (t *Table) newLeaseID(key string) wire.HoldID {
 	var random [14]byte
 	binary.LittleEndian.PutUint64(random[:], t.cfg.Random())
 	binary.LittleEndian.PutUint64(random[6:], t.cfg.Random())

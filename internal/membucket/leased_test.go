@@ -88,7 +88,7 @@ func startWorkload(w *world, p *peer, rng *rand.Rand) {
 }
 
 // grant answers a request with a lease of up to limit tokens.
-func grant(t *testing.T, set *wire.LimitSet, r *StoreRequest, limit int64) (granted int64) {
+func grant(t *testing.T, set *wire.LimitSet, r *Request, limit int64) (granted int64) {
 	t.Helper()
 	for i := range r.Ops {
 		op := &r.Ops[i]
@@ -100,7 +100,7 @@ func grant(t *testing.T, set *wire.LimitSet, r *StoreRequest, limit int64) (gran
 				Hold: &wire.HoldOutcome{ID: op.Hold.ID, Granted: granted},
 			}
 		}
-		r.Result(i, set, res)
+		r.SetResult(i, set, res)
 	}
 	r.Finish()
 	return granted
@@ -142,7 +142,7 @@ func TestADenialIsRemembered(t *testing.T) {
 		t.Helper()
 		r := table.at(now).sent[len(table.sent)-1]
 		limits := []wire.LimitValues{{RetryAfterUS: retry, ResetAfterUS: retry}}
-		r.Result(len(r.Ops)-1, &set, &wire.Result{Status: wire.StatusDenied, Limits: limits})
+		r.SetResult(len(r.Ops)-1, &set, &wire.Result{Status: wire.StatusDenied, Limits: limits})
 		r.Finish()
 	}
 	e := table.add(1, "p", "k", &set, nil)

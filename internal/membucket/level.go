@@ -122,7 +122,7 @@ func (v *level) timeUntil(l *wire.Limit, now instant, want int64) time.Duration 
 func (v *level) setTo(l *wire.Limit, now instant, a wire.LimitValues) {
 	retry, reset := fromMicros(a.RetryAfterUS), fromMicros(a.ResetAfterUS)
 	if !isWindow(l) {
-		*v = fullAfter(l, reset)
+		*v = levelFullAfter(l, reset)
 		// If rounding moved the level across a whole token, trust the store's count.
 		if a.Remaining > 0 && v.tokens != a.Remaining || a.Remaining == 0 && v.tokens > 0 {
 			*v = level{tokens: a.Remaining}
@@ -141,8 +141,8 @@ func (v *level) setTo(l *wire.Limit, now instant, a wire.LimitValues) {
 	}
 }
 
-// fullAfter returns the level of a token bucket that will be full after the given time.
-func fullAfter(l *wire.Limit, reset time.Duration) level {
+// levelFullAfter returns the level of a token bucket that will be full after the given time.
+func levelFullAfter(l *wire.Limit, reset time.Duration) level {
 	tokens, frac := tokenmath.Inflow(uint64(l.Rate), uint64(l.PerNS), uint64(reset), 0)
 	if frac > 0 {
 		tokens, frac = tokens+1, uint64(l.PerNS)-frac

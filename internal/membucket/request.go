@@ -6,15 +6,15 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// StoreRequest asks the store to apply operations on one key: in this order, in one batch.
+// Request asks the store to apply operations on one key: in this order, in one batch.
 // Retry it only within a session, which makes sure that it is applied once.
 //
-// The caller passes each answer to Result, and then calls Finish once, even if some operations
+// The caller passes each answer to SetResult, and then calls Finish once, even if some operations
 // got no answer.
-type StoreRequest struct {
-	Policy      string
-	Ops         []wire.Op
-	LastOfEntry bool // the key's entry was removed; if this request fails, no later one reports its tokens
+type Request struct {
+	Policy string
+	Ops    []wire.Op
+	Final  bool // the key's entry was removed; if this request fails, no later one reports its tokens
 
 	entry       *entry
 	createdAt   instant
@@ -24,17 +24,17 @@ type StoreRequest struct {
 	done        chan struct{}
 
 	// The answers.
-	answered []bool      // per operation: the store applied it, or rejected it permanently
-	state    *StoreState // from the answer to leaseOrSync
-	granted  int64       // tokens of the new lease
-	rejected bool        // the store rejected leaseOrSync permanently
+	answered []bool  // per operation: the store applied it, or rejected it permanently
+	answer   *Answer // from the answer to leaseOrSync
+	granted  int64   // tokens of the new lease
+	rejected bool    // the store rejected leaseOrSync permanently
 }
 
 // newRequest returns a request that reports leases that have ended. e.mu is held.
-func (e *entry) newRequest(now instant, ended []endedLease) *StoreRequest {
+func (e *entry) newRequest(now instant, ended []endedLease) *Request {
 	e.table.countRequests(1)
-	r := &StoreRequest{
-		Policy: e.policy, LastOfEntry: e.removed,
+	r := &Request{
+		Policy: e.policy, Final: e.removed,
 		entry: e, createdAt: now, leaseOrSync: -1, reports: ended, done: make(chan struct{}),
 	}
 	for _, l := range ended {
@@ -45,26 +45,26 @@ func (e *entry) newRequest(now instant, ended []endedLease) *StoreRequest {
 
 // queuePending queues a request whose last operation is a lease or a sync. e.mu is held, and
 // e.pending is nil.
-func (e *entry) queuePending(r *StoreRequest) {
+func (e *entry) queuePending(r *Request) {
 	r.leaseOrSync = len(r.Ops) - 1
 	e.pending = r
 	e.outbox = append(e.outbox, r)
 }
 
-// Result records the final result of operation i: the store applied it, or rejected it in a
-// way that a retry would not change. set describes the policy and may be nil. Result doesn't retain set or res. Calls
-// must not overlap.
-func (r *StoreRequest) Result(i int, set *wire.LimitSet, res *wire.Result) {
+// SetResult records the final result of operation i: the store applied it, or rejected it in a
+// way that a retry would not change. set describes the policy and may be nil. SetResult doesn't retain set or res.
+// Calls must not overlap.
+func (r *Request) SetResult(i int, set *wire.LimitSet, res *wire.Result) {
 	r.answered[i] = true
 	switch {
 	case r.Ops[i].Kind == wire.CommitReservation:
 		if res.Hold != nil {
-			r.entry.table.count(&r.entry.table.stats.Returned, res.Hold.Refunded)
+			r.entry.table.addToStats(&r.entry.table.stats.Returned, res.Hold.Refunded)
 		}
 	case res.Status == wire.StatusError || set == nil || len(set.Limits) == 0:
 		r.rejected = true
 	default:
-		r.state = r.entry.table.newState(set, res)
+		r.answer = newAnswer(set, res)
 		if res.Status == wire.StatusLeased && res.Hold != nil {
 			r.granted = res.Hold.Granted
 		}
@@ -72,10 +72,10 @@ func (r *StoreRequest) Result(i int, set *wire.LimitSet, res *wire.Result) {
 }
 
 // failed reports whether the lease or sync went unanswered.
-func (r *StoreRequest) failed() bool { return !r.answered[r.leaseOrSync] }
+func (r *Request) failed() bool { return !r.answered[r.leaseOrSync] }
 
 // Finish completes the request. Operations without a result may or may not have been applied.
-func (r *StoreRequest) Finish() {
+func (r *Request) Finish() {
 	e := r.entry
 	now := e.table.now()
 	e.mu.Lock()

@@ -71,7 +71,7 @@ type peer struct {
 type waiter struct {
 	cost    int64
 	round   int
-	request *StoreRequest
+	request *Request
 }
 
 func (w *world) newPeer() *peer {
@@ -115,7 +115,7 @@ func (p *peer) latency() int64 { return 1 + p.w.rng.Int64N(p.delay) }
 func (p *peer) lost() bool { return p.partitioned || p.lossy && p.w.rng.IntN(10) == 0 }
 
 // send delivers a request and its answer. Either may get lost; then the request times out.
-func (p *peer) send(req *StoreRequest) {
+func (p *peer) send(req *Request) {
 	finished := false
 	finish := func(results []*wire.Result) {
 		if p.dead || finished {
@@ -123,7 +123,7 @@ func (p *peer) send(req *StoreRequest) {
 		}
 		finished = true
 		for i, r := range results {
-			req.Result(i, &p.w.store.set, r)
+			req.SetResult(i, &p.w.store.set, r)
 		}
 		req.Finish()
 		p.wake()
@@ -165,7 +165,7 @@ func (p *peer) take(cost int64) {
 
 func (p *peer) try(w *waiter) {
 	set := &p.w.store.set
-	if e := p.table.entries.get("p", "k"); e != nil && w.round < maxWaits {
+	if e := p.table.entries.get("p", "k"); e != nil && w.round < maxLeaseWaits {
 		switch d := e.take(p.now(), w.cost); d.Verdict {
 		case Allowed:
 			p.admit(d, w.cost)
@@ -207,7 +207,7 @@ func (p *peer) admit(d Decision, cost int64) {
 	if w.store.set.Mode != wire.ModeLeased {
 		return
 	}
-	l := w.store.byIndex[d.State.Commit.Index]
+	l := w.store.byIndex[d.LastAnswer.Commit.Index]
 	l.admitted += cost
 	if l.settled || l.admitted > l.granted {
 		w.store.t.Fatalf("spent %d from a lease of %d; settled: %v", l.admitted, l.granted, l.settled)

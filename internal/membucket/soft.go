@@ -24,7 +24,7 @@ const (
 // softState is the part of an [entry] that only soft mode uses.
 type softState struct {
 	soft *bucket     // never changes
-	idle atomic.Bool // the bucket is unused, so the next check waits until it is full
+	idle atomic.Bool // the bucket is unused, so the next maintenance waits until it is full
 }
 
 // syncInterval returns the time between two syncs. e.mu is held.
@@ -33,9 +33,9 @@ type softState struct {
 // tokens only at a sync. Until then its bucket may be full, and a full bucket gains no
 // tokens: callers would lose them at every sync if the interval were longer.
 func (e *entry) syncInterval() time.Duration {
-	d := fromMillis(e.state.Set.SyncIntervalMS)
-	for i := range e.state.Set.Limits {
-		if l := &e.state.Set.Limits[i]; !isWindow(l) {
+	d := fromMillis(e.answer.Set.SyncIntervalMS)
+	for i := range e.answer.Set.Limits {
+		if l := &e.answer.Set.Limits[i]; !isWindow(l) {
 			d = min(d, max(minSyncInterval, time.Duration(l.Burst)*timePerToken(l)/2))
 		}
 	}
@@ -48,18 +48,18 @@ func (e *entry) takeSoft(now instant, cost int64) Decision {
 	if e.idle.Load() && e.idle.CompareAndSwap(true, false) {
 		e.mu.Lock()
 		defer e.mu.Unlock()
-		e.scheduleCheck(now, now+e.syncInterval())
+		e.scheduleMaintenance(now, now+e.syncInterval())
 	}
 	return d
 }
 
-// checkSoft syncs if there was a take since the last sync, and returns when to check again. e.mu is held.
-func (e *entry) checkSoft(now instant) instant {
+// maintainSoft syncs if there was a take since the last sync, and returns when to run again. e.mu is held.
+func (e *entry) maintainSoft(now instant) instant {
 	if e.pending != nil { // if that sync fails, its tokens are part of the next one
 		return now + e.syncInterval()/4
 	}
-	idle := now-e.usedAt >= idleSyncs*fromMillis(e.state.Set.SyncIntervalMS)
-	e.idle.Store(idle) // before flushSpent, so that any later take schedules a check
+	idle := now-e.usedAt >= idleSyncs*fromMillis(e.answer.Set.SyncIntervalMS)
+	e.idle.Store(idle) // before flushSpent, so that any later take schedules maintenance
 	spent, used := e.soft.flushSpent(now)
 	switch {
 	case used:
@@ -91,7 +91,7 @@ func (e *entry) sync(now instant, spent int64) {
 }
 
 // handleSyncResult adopts the store's level, and keeps uncharged tokens for the next sync. e.mu is held.
-func (e *entry) handleSyncResult(now instant, r *StoreRequest) {
+func (e *entry) handleSyncResult(now instant, r *Request) {
 	var failed int64
 	for i := range r.Ops {
 		if !r.answered[i] {
@@ -101,14 +101,14 @@ func (e *entry) handleSyncResult(now instant, r *StoreRequest) {
 	e.soft.restoreSpent(failed)
 	switch {
 	case e.removed:
-		if !r.LastOfEntry {
+		if !r.Final {
 			e.finalSync(now)
 		}
-	case r.rejected || r.state != nil && !e.matchesPolicy(r.state.Set):
+	case r.rejected || r.answer != nil && !e.matchesPolicy(r.answer.Set):
 		e.remove(now)
-	case r.state != nil:
-		e.update(now, r.state)
-		e.soft.update(now, r.createdAt, r.state)
+	case r.answer != nil:
+		e.update(now, r.answer)
+		e.soft.update(now, r.createdAt, r.answer)
 	}
 }
 

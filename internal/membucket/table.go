@@ -18,9 +18,7 @@ type Config struct {
 	Clock Clock
 	// Send sends a request to the store. It must not block. The table calls it without holding
 	// a lock, so it may call back into the table.
-	Send func(*StoreRequest)
-	// Derive computes [StoreState.Derived] once per state, so that decisions don't have to allocate it.
-	Derive func(*StoreState) any
+	Send func(*Request)
 	// Random returns 64 random bits. Only simulations set it.
 	Random func() uint64
 }
@@ -29,17 +27,17 @@ const (
 	// maxEntries limits the number of keys in a table. The store decides takes for any other keys. In an outage they
 	// fail, even with the "local" failure rule.
 	maxEntries = 1 << 16
-	// maxEntriesForOutages is the size at which a table stops adding keys as a precaution against outages. That
+	// maxEntriesBeforeOutage is the size at which a table stops adding keys as a precaution against outages. That
 	// leaves room for the keys that are actually used during an outage.
-	maxEntriesForOutages = maxEntries / 2
+	maxEntriesBeforeOutage = maxEntries / 2
 )
 
 // Table holds the keys whose tokens are spent from memory. It is safe for concurrent use.
 type Table struct {
-	cfg        Config
-	instance   uint64 // identifies this process among those that spend from the same soft buckets
-	entries    index
-	strictOnly atomic.Bool // StopLeasing was called; set with mu held
+	cfg            Config
+	instance       uint64 // identifies this process among those that spend from the same soft buckets
+	entries        index
+	leasingStopped atomic.Bool // StopLeasing was called; set with mu held
 
 	mu         sync.Mutex
 	closed     bool
@@ -69,15 +67,15 @@ func (t *Table) now() instant { return t.cfg.Clock.Now() + 1 }
 // Len returns the number of keys.
 func (t *Table) Len() int { return int(t.entries.count.Load()) }
 
-// modeOf returns the mode of a policy's entries, or false if it needs none. A strict policy needs them only
+// entryMode returns the mode of a policy's entries, or false if it needs none. A strict policy needs them only
 // for the "local" failure rule.
-func (t *Table) modeOf(set *wire.LimitSet) (mode wire.Mode, ok bool) {
+func (t *Table) entryMode(set *wire.LimitSet) (mode wire.Mode, ok bool) {
 	fromMemory := set.Mode == wire.ModeLeased && set.LeaseTTLMS > 0 ||
 		set.Mode == wire.ModeSoft && set.SyncIntervalMS > 0
 	switch {
 	case len(set.Limits) == 0 || set.Enforcement != wire.Enforce:
 		return 0, false
-	case fromMemory && !t.strictOnly.Load():
+	case fromMemory && !t.leasingStopped.Load():
 		return set.Mode, true
 	}
 	return wire.ModeStrict, set.OnUnavailable == wire.FailLocal
@@ -92,33 +90,33 @@ func (t *Table) add(now instant, policy, key string, set *wire.LimitSet, res *wi
 	if e := t.entries.get(policy, key); e != nil {
 		return e
 	}
-	mode, ok := t.modeOf(set)
+	mode, ok := t.entryMode(set)
 	if !ok || t.closed || t.Len() >= maxEntries {
 		return nil
 	}
 	e := &entry{
 		table: t, policy: strings.Clone(policy), key: strings.Clone(key), mode: mode,
-		usedAt: now, state: t.newState(set, res), cancelCheck: func() {},
+		usedAt: now, answer: newAnswer(set, res), stopTimer: func() {},
 	}
-	firstCheck := now + localInterval
+	firstMaintenance := now + localMaintenanceInterval
 	switch mode {
 	case wire.ModeLeased:
 		e.demand.add(now, e.quarterTTL(), 1)
-		firstCheck = now + e.quarterTTL()
+		firstMaintenance = now + e.quarterTTL()
 	case wire.ModeSoft:
-		e.soft = newBucket(wire.FromSoft, &e.fastPath, e.state, now)
+		e.soft = newBucket(wire.FromSoft, &e.fastPath, e.answer, now)
 		if res != nil {
-			e.soft.update(now, now, e.state)
+			e.soft.update(now, now, e.answer)
 		}
 		// A random delay, so that entries created together do not sync together.
-		firstCheck = now + 1 + time.Duration(t.cfg.Random()%uint64(e.syncInterval()))
+		firstMaintenance = now + 1 + time.Duration(t.cfg.Random()%uint64(e.syncInterval()))
 	}
 	if res != nil {
-		e.update(now, e.state)
+		e.update(now, e.answer)
 	}
 	e.mu.Lock() // it is not shared yet, so the lock order doesn't matter
 	defer e.mu.Unlock()
-	e.scheduleCheck(now, firstCheck)
+	e.scheduleMaintenance(now, firstMaintenance)
 	t.entries.add(e)
 	return e
 }
@@ -136,7 +134,7 @@ func (t *Table) remove(e *entry) {
 // StopLeasing waits until the store has answered. If ctx ends first, the remaining leases expire.
 func (t *Table) StopLeasing(ctx context.Context) {
 	t.mu.Lock()
-	t.strictOnly.Store(true)
+	t.leasingStopped.Store(true)
 	closed := t.closed
 	t.mu.Unlock()
 	t.entries.each(func(e *entry) {
@@ -174,8 +172,8 @@ func (t *Table) Stats() Stats {
 	return stats
 }
 
-// count adds tokens to one of the totals in t.stats.
-func (t *Table) count(total *int64, tokens int64) {
+// addToStats adds tokens to one of the totals in t.stats.
+func (t *Table) addToStats(total *int64, tokens int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	*total += min(tokens, math.MaxInt64-*total)

@@ -15,20 +15,20 @@ import (
 type testTable struct {
 	*Table
 	time instant
-	sent []*StoreRequest
+	sent []*Request
 }
 
 func newTestTable() *testTable {
 	t := &testTable{time: 1}
-	t.Table = NewTable(Config{Clock: t, Send: func(r *StoreRequest) { t.sent = append(t.sent, r) }})
+	t.Table = NewTable(Config{Clock: t, Send: func(r *Request) { t.sent = append(t.sent, r) }})
 	return t
 }
 
 func (t *testTable) Now() time.Duration                     { return t.time - 1 }
 func (t *testTable) AfterFunc(time.Duration, func()) func() { return func() {} }
 
-// tick checks all entries, as their timers would.
-func (t *testTable) tick() { t.entries.each((*entry).check) }
+// tick maintains all entries, as their timers would.
+func (t *testTable) tick() { t.entries.each((*entry).maintain) }
 
 // at sets the clock.
 func (t *testTable) at(now instant) *testTable {
@@ -89,7 +89,7 @@ func TestCloseWaitsForTheFinalSyncUntilItsDeadline(t *testing.T) {
 	const timeout = time.Minute
 	for _, latency := range []time.Duration{time.Second, time.Hour} {
 		synctest.Test(t, func(t *testing.T) {
-			table := NewTable(Config{Clock: newTestTable(), Send: func(r *StoreRequest) {
+			table := NewTable(Config{Clock: newTestTable(), Send: func(r *Request) {
 				time.AfterFunc(latency, r.Finish)
 			}})
 			table.Decide("p", takeOp(1), new(softSet(10, 10)))

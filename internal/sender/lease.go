@@ -12,10 +12,10 @@ import (
 // the new one, however short the callers' timeouts are.
 const backgroundTimeout = 5 * time.Second
 
-// SendStoreRequest sends a lease request or a sync, without waiting for it. It is for [membucket.Config.Send].
-func (all *Senders) SendStoreRequest(req *membucket.StoreRequest) {
-	c := &Call{Receive: func(it *Item, set *wire.LimitSet, res *wire.Result) { req.Result(it.Index, set, res) }}
-	c.ignoreBreaker = req.LastOfEntry
+// SendInBackground sends a lease request or a sync, without waiting for it. It is for [membucket.Config.Send].
+func (all *Senders) SendInBackground(req *membucket.Request) {
+	c := &Call{Receive: func(it *Item, set *wire.LimitSet, res *wire.Result) { req.SetResult(it.Index, set, res) }}
+	c.ignoreBreaker = req.Final
 	for i, op := range req.Ops {
 		c.Items = append(c.Items, Item{Op: op, Policy: req.Policy, Index: i})
 	}
@@ -33,7 +33,7 @@ func (all *Senders) SendStoreRequest(req *membucket.StoreRequest) {
 		for i, it := range c.Items {
 			if f := it.Failure; f != nil && f.Permanent != nil && IsAuthError(f.Permanent) {
 				// Later takes must ask the store, and get this error.
-				req.Result(i, nil, &wire.Result{Status: wire.StatusError})
+				req.SetResult(i, nil, &wire.Result{Status: wire.StatusError})
 			}
 		}
 		req.Finish()
