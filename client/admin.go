@@ -129,7 +129,7 @@ func (c *Client) CreateToken(ctx context.Context, t api.NewToken) (created api.C
 	req := newJSONRequest(http.MethodPost, "/v1/tokens")
 	req.JSON, req.Result, req.err = t, &created, validationError(t.Check())
 	maybeApplied, err := c.doJSON(ctx, req)
-	return created, orUnknown(maybeApplied, err, ErrConflict)
+	return created, errorAfterRetries(maybeApplied, err, ErrConflict)
 }
 
 // RevokeToken revokes a token. Requests with it then fail with [ErrUnauthorized].
@@ -137,7 +137,7 @@ func (c *Client) RevokeToken(ctx context.Context, name string) error {
 	req := newJSONRequest(http.MethodDelete, "/v1/tokens/"+escapeDots(name))
 	req.err = validationError(api.CheckTokenName(name))
 	maybeApplied, err := c.doJSON(ctx, req)
-	return orUnknown(maybeApplied, err, ErrNotFound)
+	return errorAfterRetries(maybeApplied, err, ErrNotFound)
 }
 
 // Auth reports whether requests need a token, and which callers a node has rejected or would reject.
@@ -163,7 +163,7 @@ func (c *Client) Enforcement(ctx context.Context) (api.Enforcement, error) {
 func (c *Client) SetEnforcement(ctx context.Context, value string, opts ...PolicyOption) (api.Enforcement, error) {
 	req := newJSONRequest(http.MethodPut, "/v1/cluster/enforcement", opts...)
 	req.JSON = api.Enforcement{Enforcement: value}
-	req.setCondition(0, false)
+	req.Header.Del("If-Match")
 	return fetchJSON[api.Enforcement](ctx, c, req)
 }
 

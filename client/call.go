@@ -18,7 +18,10 @@ type storeCall struct {
 	c       *Client
 	start   time.Time     // the client's timeout counts from here
 	results []BatchResult // by Item.Index
-	extra   extraResults
+
+	// Only for a call with one item.
+	refunded int64
+	hold     wire.HoldOutcome
 
 	itemBuffer   []sender.Item  // backing array for Items
 	singleResult [1]BatchResult // the results of sendItem
@@ -26,7 +29,7 @@ type storeCall struct {
 
 // newCall returns a call with n items, which the caller must set. Pass it to freeCall afterwards.
 func (c *Client) newCall(n int) *storeCall {
-	cl, _ := c.freeCalls.Get().(*storeCall)
+	cl, _ := c.callPool.Get().(*storeCall)
 	if cl == nil {
 		cl = &storeCall{c: c}
 		cl.Receive = cl.receive
@@ -40,29 +43,33 @@ func (c *Client) newCall(n int) *storeCall {
 func (c *Client) freeCall(cl *storeCall) {
 	cl.Atomic = false
 	cl.results, cl.singleResult = nil, [1]BatchResult{}
-	cl.extra = extraResults{}
-	c.freeCalls.Put(cl)
+	cl.refunded, cl.hold = 0, wire.HoldOutcome{}
+	c.callPool.Put(cl)
 }
 
-// sendOne applies options to an operation, sends it to the store, and waits for the answer.
-func (c *Client) sendOne(ctx context.Context, policy string, op wire.Op,
-	opts []TakeOption) (d Decision, extra extraResults, err error) {
+// opResult is the result of a single operation.
+type opResult struct {
+	Decision
+	refunded int64            // by a refund
+	hold     wire.HoldOutcome // of a reservation or a permit
+}
+
+// send applies options to an operation, sends it to the store, and waits for the result.
+func (c *Client) send(ctx context.Context, policy string, op wire.Op, opts ...TakeOption) (opResult, error) {
 	it := newItem(policy, op, opts)
-	extra, err = c.sendItem(ctx, time.Now(), &it, &d)
-	return d, extra, err
+	return c.sendItem(ctx, time.Now(), &it)
 }
 
-// sendItem sends an item to the store, and sets d to the answer. start is when the caller began to wait.
-func (c *Client) sendItem(ctx context.Context, start time.Time, it *sender.Item, d *Decision) (extraResults, error) {
+// sendItem is like send. start is when the caller began to wait.
+func (c *Client) sendItem(ctx context.Context, start time.Time, it *sender.Item) (opResult, error) {
 	if err := checkItem(it); err != nil {
-		return extraResults{}, err
+		return opResult{}, err
 	}
 	cl := c.newCall(1)
 	defer c.freeCall(cl)
 	cl.start, cl.Items[0], cl.results = start, *it, cl.singleResult[:]
 	cl.run(ctx, it.Kind.String())
-	*d = cl.results[0].Decision
-	return cl.extra, cl.results[0].Err
+	return opResult{cl.results[0].Decision, cl.refunded, cl.hold}, cl.results[0].Err
 }
 
 // run gets a result or an error for each item. operation is for the tracer.
@@ -101,7 +108,7 @@ func (cl *storeCall) connect(ctx context.Context) error {
 	ctx, cancel := c.untilClosed(c.withTimeoutSince(ctx, cl.start, cl.hasFailureRule()))
 	defer cancel()
 	if err := c.dir.Connect(ctx); ctx.Err() == nil {
-		return requestError(false, err)
+		return transportError(err)
 	}
 	c.dir.Breaker.RecordFailure(cl.start, c.dir.RefreshError())
 	return newError(ErrUnavailable, c.dir.RefreshError(), c.stopReason(ctx))
@@ -143,12 +150,6 @@ func (cl *storeCall) firstError() error {
 	return nil
 }
 
-// extraResults are results of single operations that are not part of a [Decision].
-type extraResults struct {
-	refunded int64
-	hold     wire.HoldOutcome
-}
-
 // receive records an item's result. Senders call it concurrently, but for different items.
 func (cl *storeCall) receive(it *sender.Item, set *wire.LimitSet, r *wire.Result) {
 	if r.Status == wire.StatusError {
@@ -160,9 +161,9 @@ func (cl *storeCall) receive(it *sender.Item, set *wire.LimitSet, r *wire.Result
 	d.inline, d.costs = it.Inline, it.Costs
 	d.Commit, d.Duplicate = r.Commit, r.Duplicate
 	if len(cl.results) == 1 {
-		cl.extra.refunded = r.Refunded
+		cl.refunded = r.Refunded
 		if r.Hold != nil {
-			cl.extra.hold = *r.Hold
+			cl.hold = *r.Hold
 		}
 	}
 	if it.Kind == wire.Refund || it.Kind == wire.Reset {

@@ -57,13 +57,13 @@ func Anonymous() TakeOption {
 // TTL sets how long a reservation or a permit is valid: 1ms to 24h, rounded up to
 // milliseconds. The default is 30 seconds.
 func TTL(d time.Duration) TakeOption {
-	return func(it *sender.Item) { holdOf(it).TTLMS = api.Millis(d) }
+	return func(it *sender.Item) { ensureHold(it).TTLMS = api.Millis(d) }
 }
 
 // CancelOnExpiry returns the tokens of a reservation that expires before it is settled. By
 // default, they stay charged.
 func CancelOnExpiry() TakeOption {
-	return func(it *sender.Item) { holdOf(it).CancelOnExpiry = true }
+	return func(it *sender.Item) { ensureHold(it).CancelOnExpiry = true }
 }
 
 // BatchOption is an option for [Client.TakeBatch].
@@ -87,8 +87,8 @@ func newItem(policy string, op wire.Op, opts []TakeOption) sender.Item {
 	return *it
 }
 
-// holdOf returns an item's hold. If there is none, holdOf adds one, so that checkItem notices the misplaced option.
-func holdOf(it *sender.Item) *wire.Hold {
+// ensureHold returns an item's hold. It adds a missing one, so that checkItem notices the misplaced option.
+func ensureHold(it *sender.Item) *wire.Hold {
 	if it.Hold == nil {
 		it.Hold = new(wire.Hold)
 	}

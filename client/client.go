@@ -25,7 +25,7 @@ type Client struct {
 	memory  *membucket.Table // leases, soft buckets and local buckets
 	closed  atomic.Bool      // Close has begun, so no more calls may start
 
-	freeCalls sync.Pool // of *storeCall; docs/performance.md says what that saves
+	callPool sync.Pool // of *storeCall; docs/performance.md says what that saves
 }
 
 // New returns a client for a cluster. endpoints are the base URLs of some of its nodes, such
@@ -69,8 +69,8 @@ func (c *Client) init(endpoints []string) (err error) {
 	return nil
 }
 
-// returnTimeout is how long Close waits for leases to be returned.
-const returnTimeout = time.Second
+// closeTimeout is how long Close waits for leases to be returned.
+const closeTimeout = time.Second
 
 // Close closes the client. It first returns leases and charges what soft buckets have spent,
 // which takes at most a second. Calls that are still waiting return [ErrClosed], together with
@@ -80,7 +80,7 @@ func (c *Client) Close() error {
 	if c.closed.Swap(true) {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), min(returnTimeout, c.timeout))
+	ctx, cancel := context.WithTimeout(context.Background(), min(closeTimeout, c.timeout))
 	c.memory.Close(ctx)
 	cancel()
 	c.tasks.Close()

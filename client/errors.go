@@ -146,18 +146,28 @@ func (c *Client) outageError(kind, lastErr, stopErr error) error {
 
 // requestError converts the results of [transport.Node.Do]. It returns nil if err is nil.
 func requestError(maybeApplied bool, err error) error {
-	switch p, explained := errors.AsType[*api.Problem](err); {
+	if maybeApplied && err != nil && !isProblem(err) {
+		return newError(ErrOutcomeUnknown, err, nil)
+	}
+	return transportError(err)
+}
+
+// transportError converts the error of a request that has changed nothing, unless the node's problem says otherwise.
+// It returns nil if err is nil.
+func transportError(err error) error {
+	switch {
 	case err == nil:
 		return nil
-	case explained:
-		return problemError(p)
-	case maybeApplied:
-		return newError(ErrOutcomeUnknown, err, nil)
+	case isProblem(err):
+		return problemError(api.AsProblem(err))
 	case errors.As(err, new(*transport.NotANodeError)): // the endpoint is wrong
 		return newError(ErrInvalidRequest, err, nil)
 	}
 	return newError(ErrUnavailable, err, nil)
 }
+
+// isProblem reports whether err includes an explanation from a node.
+func isProblem(err error) bool { return errors.As(err, new(*api.Problem)) }
 
 // problemError returns the error for a problem.
 func problemError(p *api.Problem) error {

@@ -63,7 +63,7 @@ func (c *Client) doJSON(ctx context.Context, req *jsonRequest) (maybeApplied boo
 			maybeAppliedNow, err := c.tryJSON(ctx, node, req)
 			maybeApplied = maybeApplied || maybeAppliedNow
 			if err == nil || isProblem(err) && transport.IsPermanent(err) {
-				return maybeApplied, requestError(false, err)
+				return maybeApplied, transportError(err)
 			}
 			// If time ran out during this attempt, an earlier explanation from a node is more useful than the timeout.
 			if ctx.Err() == nil || !isProblem(failures.Err()) {
@@ -74,7 +74,7 @@ func (c *Client) doJSON(ctx context.Context, req *jsonRequest) (maybeApplied boo
 			}
 		}
 		if req.ChangesNothing() && transport.IsPermanent(failures.Err()) { // retrying won't help on any node
-			return false, requestError(false, failures.Err())
+			return false, transportError(failures.Err())
 		}
 		if req.outOfTime(ctx) || backoff.Sleep(ctx, wait.Next(0)) != nil || req.outOfTime(ctx) {
 			break
@@ -87,9 +87,6 @@ func (c *Client) doJSON(ctx context.Context, req *jsonRequest) (maybeApplied boo
 	}
 	return maybeApplied, timeout
 }
-
-// isProblem reports whether err includes an explanation from a node.
-func isProblem(err error) bool { return errors.As(err, new(*api.Problem)) }
 
 // tryJSON makes one attempt of doJSON.
 func (c *Client) tryJSON(ctx context.Context, node *transport.Node, req *jsonRequest) (maybeApplied bool, err error) {
@@ -115,9 +112,9 @@ func (req *jsonRequest) outOfTime(ctx context.Context) bool {
 	return ctx.Err() != nil || ok && !req.ChangesNothing() && time.Until(deadline) < minAttemptTime
 }
 
-// orUnknown returns [ErrOutcomeUnknown] if an earlier attempt may have been applied and err is
+// errorAfterRetries returns [ErrOutcomeUnknown] if an earlier attempt may have been applied and err is
 // [ErrUnavailable] or one of kinds. For example, a repeated delete finds nothing.
-func orUnknown(maybeApplied bool, err error, kinds ...error) error {
+func errorAfterRetries(maybeApplied bool, err error, kinds ...error) error {
 	if !maybeApplied {
 		return err
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/sender"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -20,24 +19,23 @@ func needsStore(it *sender.Item, mem *membucket.Decision) bool {
 
 // awaitLease finishes a take whose verdict was AwaitLease. start is when the take began waiting.
 func (c *Client) awaitLease(ctx context.Context, start time.Time, it *sender.Item,
-	mem *membucket.Decision) (err error) {
+	mem membucket.Decision) (membucket.Decision, error) {
+	shard := c.senders.ForKey(it.Policy, it.Key)
+	if shard.Breaker.IsOpen() {
+		return membucket.Decision{Verdict: membucket.Undecided}, nil
+	}
 	ctx, cancel := c.withTimeoutSince(ctx, start, c.hasFailureRule(it))
 	defer cancel()
-	s := c.senders.ForKey(it.Policy, it.Key)
-	if s.Breaker.IsOpen() {
-		*mem = membucket.Decision{Verdict: membucket.Undecided}
-	} else if *mem, err = mem.Await(ctx); err != nil {
-		s.Breaker.RecordFailure(start, err)
-		return c.outageError(ErrUnavailable, s.LastError(), err)
+	mem, err := mem.Await(ctx)
+	if err != nil {
+		shard.Breaker.RecordFailure(start, err)
+		return mem, c.outageError(ErrUnavailable, shard.LastError(), err)
 	}
-	return nil
+	return mem, nil
 }
 
-// setFromMemory sets d to a bucket's decision. It returns false if there is none.
-func (d *Decision) setFromMemory(it *sender.Item, mem *membucket.Decision) bool {
-	if !mem.Decided() {
-		return false
-	}
+// setFromMemory sets d to the decision of a lease or a bucket.
+func (d *Decision) setFromMemory(it *sender.Item, mem *membucket.Decision) {
 	set, limits := mem.LastAnswer.Set, cachedLimitStates(mem.LastAnswer)
 	tightest := &limits[mem.Binding]
 	d.Allowed = mem.Verdict == membucket.Allowed
@@ -47,18 +45,13 @@ func (d *Decision) setFromMemory(it *sender.Item, mem *membucket.Decision) bool 
 	d.Remaining = mem.Remaining
 	d.RetryAfter, d.ResetAfter, d.Wait = mem.RetryAfter, mem.ResetAfter, mem.Wait
 	d.Mode, d.PolicyRevision = set.ModeName(), set.Revision
-	switch mem.Source {
-	case wire.FromLease:
-		d.Source, d.Commit = api.SourceLease, mem.LastAnswer.Commit
-	case wire.FromSoft:
-		d.Source, d.Commit = api.SourceSoft, mem.LastAnswer.Commit
-	default:
-		d.Source = api.SourceLocal
+	d.Source = mem.Source.String()
+	if mem.Source != wire.FromLocal {
+		d.Commit = mem.LastAnswer.Commit
 	}
 	if len(limits) > 1 {
 		d.Limits = limits
 	}
-	return true
 }
 
 // cachedLimitStates converts the limits in an answer, but only once.

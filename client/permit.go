@@ -39,16 +39,16 @@ type Permit struct {
 func (c *Client) Acquire(ctx context.Context, policy, key string, opts ...TakeOption) (*Permit, error) {
 	hold := newHold(key)
 	began := time.Now()
-	d, extra, err := c.sendOne(ctx, policy, wire.Op{Kind: wire.Acquire, Key: key, Cost: 1, Hold: hold}, opts)
+	res, err := c.send(ctx, policy, wire.Op{Kind: wire.Acquire, Key: key, Cost: 1, Hold: hold}, opts...)
 	if err != nil {
 		return nil, err
 	}
-	p := &Permit{Decision: d, c: c, id: extra.hold.ID, ttl: time.Duration(hold.TTLMS) * time.Millisecond}
+	p := &Permit{Decision: res.Decision, c: c, id: res.hold.ID, ttl: time.Duration(hold.TTLMS) * time.Millisecond}
 	p.validUntil, p.renewing = began.Add(p.ttl), make(chan struct{}, 1)
-	if d.Allowed {
+	if p.Allowed {
 		p.ID = p.id.Permit()
 	}
-	if d.Allowed && d.Duplicate { // the earlier call's permit may be about to expire, so extend it
+	if p.Allowed && p.Duplicate { // the earlier call's permit may be about to expire, so extend it
 		if err := p.Renew(ctx, p.ttl); err != nil {
 			return nil, err
 		}
@@ -81,7 +81,7 @@ func (p *Permit) Renew(ctx context.Context, ttl time.Duration) error {
 		p.setValidUntil(until)
 	}
 	p.mu.Unlock()
-	_, _, err := p.c.sendOne(ctx, "", op, nil)
+	_, err := p.c.send(ctx, "", op)
 	if err == nil {
 		p.mu.Lock()
 		defer p.mu.Unlock()
@@ -105,7 +105,7 @@ func (p *Permit) Release(ctx context.Context) error {
 	if !p.Allowed {
 		return deniedPermitError()
 	}
-	_, _, err := p.c.sendOne(ctx, "", wire.Op{Kind: wire.ReleasePermit, Hold: &wire.Hold{ID: p.id}}, nil)
+	_, err := p.c.send(ctx, "", wire.Op{Kind: wire.ReleasePermit, Hold: &wire.Hold{ID: p.id}})
 	if err == nil { // only now, because this cancels ctx if it came from KeepAlive
 		p.mu.Lock()
 		defer p.mu.Unlock()

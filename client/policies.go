@@ -31,7 +31,7 @@ func (c *Client) PutPolicy(ctx context.Context, p api.Policy, opts ...PolicyOpti
 	p.Revision = 0 // set by the server
 	req := policyRequest(http.MethodPut, p.Name, "", opts...)
 	req.JSON = p
-	return c.editPolicy(ctx, req, true)
+	return edit[api.Policy](ctx, c, req)
 }
 
 // PutPolicyYAML is like [Client.PutPolicy], for a YAML document. If it is invalid,
@@ -39,13 +39,13 @@ func (c *Client) PutPolicy(ctx context.Context, p api.Policy, opts ...PolicyOpti
 func (c *Client) PutPolicyYAML(ctx context.Context, name string, doc []byte, opts ...PolicyOption) (api.Policy, error) {
 	req := policyRequest(http.MethodPut, name, "", opts...)
 	req.YAML = append([]byte{}, doc...) // not nil
-	return c.editPolicy(ctx, req, true)
+	return edit[api.Policy](ctx, c, req)
 }
 
 // DeletePolicy deletes a policy. Later takes that use it fail with [ErrUnknownPolicy].
 func (c *Client) DeletePolicy(ctx context.Context, name string, opts ...PolicyOption) error {
 	req := policyRequest(http.MethodDelete, name, "", opts...)
-	return c.edit(ctx, req, false, ErrUnknownPolicy, ErrNotFound, ErrRevisionConflict)
+	return c.doEdit(ctx, req)
 }
 
 // Revisions returns the latest changes to a policy and its overrides, newest first.
@@ -58,74 +58,69 @@ func (c *Client) Revisions(ctx context.Context, name string) (api.RevisionList, 
 func (c *Client) Revert(ctx context.Context, name string, revision uint64, opts ...PolicyOption) (api.Policy, error) {
 	req := policyRequest(http.MethodPost, name, "/revert", opts...)
 	req.JSON = api.RevertRequest{Revision: revision}
-	return c.editPolicy(ctx, req, false)
+	return edit[api.Policy](ctx, c, req)
 }
 
-// editPolicy is like edit, for a request whose answer is the policy.
-func (c *Client) editPolicy(ctx context.Context, req *jsonRequest, creates bool) (stored api.Policy, err error) {
+// edit is like [Client.doEdit], and returns an answer of type T.
+func edit[T any](ctx context.Context, c *Client, req *jsonRequest) (stored T, err error) {
 	req.Result = &stored
-	err = c.edit(ctx, req, creates, ErrRevisionConflict)
+	err = c.doEdit(ctx, req)
 	return stored, err
 }
 
-// edit sends a change to a policy.
+// doEdit sends a change to a policy.
 //
 // A node that was frozen may apply a request long after the client has given up and
-// retried elsewhere. That must not undo later edits. So edit reads the policy's revision first,
+// retried elsewhere. That must not undo later edits. So doEdit reads the policy's revision first,
 // unless the caller gave one, and the change applies only to that revision. If another change gets there
-// first, edit starts over.
-//
-// creates says whether the change may create the policy. ambiguous lists the errors that an earlier attempt
-// of the same change may have caused.
-func (c *Client) edit(ctx context.Context, req *jsonRequest, creates bool, ambiguous ...error) error {
+// first, doEdit starts over.
+func (c *Client) doEdit(ctx context.Context, req *jsonRequest) error {
+	ambiguous := []error{ErrRevisionConflict} // an earlier attempt of the same change may cause these
+	if req.Method == http.MethodDelete {
+		ambiguous = append(ambiguous, ErrUnknownPolicy, ErrNotFound)
+	}
 	if req.Header.Get("If-Match") != "" || req.err != nil {
 		maybeApplied, err := c.doJSON(ctx, req)
-		return orUnknown(maybeApplied, err, ambiguous...)
+		return errorAfterRetries(maybeApplied, err, ambiguous...)
 	}
 	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
 	var wait backoff.Backoff
 	for maybeApplied := false; ; {
+		req.Header.Del("If-Match")
+		req.Header.Del("If-None-Match")
 		current, err := getJSON[api.Policy](ctx, c, req.policyPath)
 		switch {
 		case err == nil:
-			req.setCondition(current.Revision, false)
+			if current.Revision != 0 {
+				req.Header.Set("If-Match", etag(current.Revision))
+			}
 		case errors.Is(err, ErrUnknownPolicy):
-			req.setCondition(0, creates)
+			if req.Method == http.MethodPut && req.Path == req.policyPath { // it creates the policy
+				req.Header.Set("If-None-Match", "*")
+			}
 		case errors.Is(err, ErrUnauthorized):
 			// Send the change anyway, because its error names the role that it needs. No policy has
 			// this revision.
-			req.setCondition(math.MaxUint64, false)
+			req.Header.Set("If-Match", etag(math.MaxUint64))
 		default:
-			return orUnknown(maybeApplied, err)
+			return errorAfterRetries(maybeApplied, err)
 		}
 		maybeAppliedNow, err := c.doJSON(ctx, req)
 		maybeApplied = maybeApplied || maybeAppliedNow
 		switch {
 		case !errors.Is(err, ErrRevisionConflict):
-			return orUnknown(maybeApplied, err, ambiguous...)
+			return errorAfterRetries(maybeApplied, err, ambiguous...)
 		case backoff.Sleep(ctx, wait.Next(0)) != nil:
-			return orUnknown(maybeApplied, newError(ErrUnavailable, api.AsProblem(err), c.stopReason(ctx)))
+			return errorAfterRetries(maybeApplied, newError(ErrUnavailable, api.AsProblem(err), c.stopReason(ctx)))
 		}
-	}
-}
-
-// setCondition makes a change apply only to a revision, unless that is 0, or only if the policy doesn't exist.
-func (req *jsonRequest) setCondition(revision uint64, mustBeNew bool) {
-	req.Header.Del("If-Match")
-	req.Header.Del("If-None-Match")
-	if revision != 0 {
-		req.Header.Set("If-Match", etag(revision))
-	}
-	if mustBeNew {
-		req.Header.Set("If-None-Match", "*")
 	}
 }
 
 func etag(revision uint64) string { return fmt.Sprintf(`"%d"`, revision) }
 
 // policyRequest returns a request for a policy, or for a path below it.
-func policyRequest(method, name, part string, opts ...PolicyOption) *jsonRequest {
+func policyRequest(method, name, subpath string, opts ...PolicyOption) *jsonRequest {
 	req := newJSONRequest(method, "", opts...)
 	parts := strings.Split(name, "/")
 	for i, p := range parts {
@@ -136,7 +131,7 @@ func policyRequest(method, name, part string, opts ...PolicyOption) *jsonRequest
 		parts[i] = url.PathEscape(p)
 	}
 	req.policyPath = "/v1/policies/" + strings.Join(parts, "/")
-	req.Path = req.policyPath + part
+	req.Path = req.policyPath + subpath
 	return req
 }
 
@@ -164,16 +159,14 @@ func (c *Client) Overrides(ctx context.Context, policy string) ([]api.Override, 
 // o.ExpiresInMS to 0.
 func (c *Client) PutOverride(ctx context.Context, policy string, o api.Override,
 	opts ...PolicyOption) (api.Override, error) {
-	var stored api.Override
 	req := policyRequest(http.MethodPut, policy, "/overrides", opts...)
 	if o.TTL == 0 && o.ExpiresInMS > 0 {
 		o.TTL = api.Duration(max(time.Duration(o.ExpiresInMS)*time.Millisecond, time.Second)) // the shortest valid TTL
 	}
 	o.ExpiresInMS, o.Reason = 0, cmp.Or(req.Query.Get("reason"), o.Reason)
 	req.Query.Del("reason")
-	req.JSON, req.Result = o, &stored
-	err := c.edit(ctx, req, false, ErrRevisionConflict)
-	return stored, err
+	req.JSON = o
+	return edit[api.Override](ctx, c, req)
 }
 
 // DeleteOverride deletes the override with exactly this key or pattern. If there is none, it
@@ -181,7 +174,7 @@ func (c *Client) PutOverride(ctx context.Context, policy string, o api.Override,
 func (c *Client) DeleteOverride(ctx context.Context, policy, key string, opts ...PolicyOption) error {
 	req := policyRequest(http.MethodDelete, policy, "/overrides", opts...)
 	req.Query.Set("key", key)
-	return c.edit(ctx, req, false, ErrUnknownPolicy, ErrNotFound, ErrRevisionConflict)
+	return c.doEdit(ctx, req)
 }
 
 // PolicyOption is an option for changing a policy.

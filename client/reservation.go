@@ -34,13 +34,13 @@ type Settlement struct {
 func (c *Client) Reserve(ctx context.Context, policy, key string, cost int64,
 	opts ...TakeOption) (*Reservation, error) {
 	op := wire.Op{Kind: wire.Reserve, Key: key, Cost: cost, Hold: newHold(key)}
-	d, extra, err := c.sendOne(ctx, policy, op, opts)
+	res, err := c.send(ctx, policy, op, opts...)
 	if err != nil {
 		return nil, err
 	}
-	r := &Reservation{Decision: d, c: c, id: extra.hold.ID}
+	r := &Reservation{Decision: res.Decision, c: c, id: res.hold.ID}
 	r.reserved = true
-	if d.Allowed {
+	if r.Allowed {
 		r.ID = r.id.Reservation()
 	}
 	return r, nil
@@ -79,7 +79,7 @@ func (r *Reservation) Renew(ctx context.Context, ttl time.Duration) error {
 		return invalidRequest("the reservation was denied, so there is nothing to renew")
 	}
 	op := wire.Op{Kind: wire.RenewReservation, Hold: &wire.Hold{ID: r.id, TTLMS: api.Millis(ttl)}}
-	_, _, err := r.c.sendOne(ctx, "", op, nil)
+	_, err := r.c.send(ctx, "", op)
 	return err
 }
 
@@ -93,13 +93,13 @@ func (r *Reservation) settle(ctx context.Context, op wire.Op) (Settlement, error
 		return Settlement{}, invalidRequest("the reservation was denied, so there is nothing to commit or cancel")
 	}
 	op.Hold = &wire.Hold{ID: r.id}
-	d, extra, err := r.c.sendOne(ctx, "", op, nil)
+	res, err := r.c.send(ctx, "", op)
 	if err != nil {
 		return Settlement{}, err
 	}
 	return Settlement{
-		Committed: extra.hold.Committed, Refunded: extra.hold.Refunded, Charged: extra.hold.Charged,
-		Duplicate: d.Duplicate, Commit: d.Commit,
+		Committed: res.hold.Committed, Refunded: res.hold.Refunded, Charged: res.hold.Charged,
+		Duplicate: res.Duplicate, Commit: res.Commit,
 	}, nil
 }
 

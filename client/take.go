@@ -30,29 +30,30 @@ func (c *Client) Take(ctx context.Context, policy, key string, cost int64, opts 
 		mem = c.memory.TakeIfKnown(it.Policy, key, cost)
 	}
 	if needsStore(&it, &mem) {
-		err = c.finishTake(ctx, &it, &mem, &d)
-	} else {
-		d.setFromMemory(&it, &mem)
+		return c.takeFromStore(ctx, &it, mem)
 	}
-	return d, err
+	d.setFromMemory(&it, &mem)
+	return d, nil
 }
 
-// finishTake handles a take that could not be decided from memory right away. A new lease, the store or the failure
-// rule decides it. The result goes into d.
-func (c *Client) finishTake(ctx context.Context, it *sender.Item, mem *membucket.Decision, d *Decision) (err error) {
+// takeFromStore waits for a new lease if one was requested, and otherwise sends the take. If the store doesn't
+// respond, the failure rule decides.
+func (c *Client) takeFromStore(ctx context.Context, it *sender.Item, mem membucket.Decision) (d Decision, err error) {
 	start := time.Now()
 	if mem.Verdict == membucket.AwaitLease {
-		err = c.awaitLease(ctx, start, it, mem)
+		if mem, err = c.awaitLease(ctx, start, it, mem); err != nil {
+			return c.decideWithoutStore(ctx, start, it, err)
+		}
+		if !needsStore(it, &mem) {
+			d.setFromMemory(it, &mem)
+			return d, nil
+		}
 	}
-	if err == nil && needsStore(it, mem) {
-		_, err = c.sendItem(ctx, start, it, d)
-	} else if err == nil {
-		d.setFromMemory(it, mem)
-	}
+	res, err := c.sendItem(ctx, start, it)
 	if err != nil {
-		*d, err = c.decideWithoutStore(ctx, start, it, err)
+		return c.decideWithoutStore(ctx, start, it, err)
 	}
-	return err
+	return res.Decision, nil
 }
 
 // TakeOnNode sends a take to the JSON API, so that a node, not this client, applies the failure rule. It is for
@@ -74,8 +75,8 @@ func (c *Client) TakeOnNode(ctx context.Context, take api.TakeRequest) (d api.De
 // Peek returns the state of a bucket without changing it. It includes every take that was
 // decided before the call.
 func (c *Client) Peek(ctx context.Context, policy, key string, opts ...TakeOption) (State, error) {
-	d, _, err := c.sendOne(ctx, policy, wire.Op{Kind: wire.Peek, Key: key}, opts)
-	return d.State, err
+	res, err := c.send(ctx, policy, wire.Op{Kind: wire.Peek, Key: key}, opts...)
+	return res.State, err
 }
 
 // Explain reports whether a take would be allowed now, and why. It changes nothing. The only valid option is
@@ -112,19 +113,19 @@ func (c *Client) Refund(ctx context.Context, d Decision) error {
 		id = "" // many takes share this commit
 	}
 	refund := wire.Op{Kind: wire.Refund, Key: d.Key, Cost: d.Cost, Costs: d.costs, RequestID: id}
-	_, err := c.sendItem(ctx, time.Now(), &sender.Item{Op: refund, Policy: d.Policy, Inline: d.inline}, new(Decision))
+	_, err := c.sendItem(ctx, time.Now(), &sender.Item{Op: refund, Policy: d.Policy, Inline: d.inline})
 	return err
 }
 
 // RefundN returns cost tokens to key. Two calls refund twice, unless they share a [RequestID].
 func (c *Client) RefundN(ctx context.Context, policy, key string, cost int64,
 	opts ...TakeOption) (RefundResult, error) {
-	d, extra, err := c.sendOne(ctx, policy, wire.Op{Kind: wire.Refund, Key: key, Cost: cost}, opts)
-	return RefundResult{State: d.State, Refunded: extra.refunded, Duplicate: d.Duplicate}, err
+	res, err := c.send(ctx, policy, wire.Op{Kind: wire.Refund, Key: key, Cost: cost}, opts...)
+	return RefundResult{State: res.State, Refunded: res.refunded, Duplicate: res.Duplicate}, err
 }
 
 // Reset makes a bucket full again.
 func (c *Client) Reset(ctx context.Context, policy, key string, opts ...TakeOption) error {
-	_, _, err := c.sendOne(ctx, policy, wire.Op{Kind: wire.Reset, Key: key}, opts)
+	_, err := c.send(ctx, policy, wire.Op{Kind: wire.Reset, Key: key}, opts...)
 	return err
 }

@@ -103,7 +103,8 @@ func (c *Client) decideWithoutSending(items []sender.Item, results []BatchResult
 	for i := range items {
 		it, r := &items[i], &results[i]
 		if onlyTakes && isPlainTake(it) && it.MaxWaitMS == 0 {
-			if mem := c.memory.TakeIfKnown(it.Policy, it.Key, it.Cost); r.setFromMemory(it, &mem) {
+			if mem := c.memory.TakeIfKnown(it.Policy, it.Key, it.Cost); mem.Decided() {
+				r.setFromMemory(it, &mem)
 				continue
 			}
 		}

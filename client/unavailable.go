@@ -75,7 +75,8 @@ func (c *Client) decideWithoutStore(ctx context.Context, start time.Time, it *se
 	case mem.Source == wire.FromOpen:
 		open.Mode, open.PolicyRevision = set.ModeName(), set.Revision
 		return open, nil
-	case d.setFromMemory(it, &mem):
+	case mem.Decided():
+		d.setFromMemory(it, &mem)
 		return d, nil
 	}
 	return d, err

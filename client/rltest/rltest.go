@@ -212,7 +212,11 @@ func (s *Store) RoundTrip(r *http.Request) (*http.Response, error) {
 	s.mu.Lock()
 	outage := s.outage
 	s.mu.Unlock()
-	resp, err := s.exchange(r, outage == NoLeader)
+	var handler http.Handler = s
+	if outage == NoLeader {
+		handler = http.HandlerFunc(respondNoLeader)
+	}
+	resp, err := roundTrip(handler, r)
 	if err == nil && outage == NoAnswer {
 		return nil, errLost
 	}
@@ -225,9 +229,14 @@ func (s *Store) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.handler.ServeHTTP(w, r)
 }
 
-// exchange passes a request to the handler and returns the response. With refuse, the response says
-// that there is no leader.
-func (s *Store) exchange(r *http.Request, refuse bool) (*http.Response, error) {
+func respondNoLeader(w http.ResponseWriter, _ *http.Request) {
+	w.Header().Set("Content-Type", api.MediaProblem)
+	w.WriteHeader(http.StatusServiceUnavailable)
+	json.NewEncoder(w).Encode(api.NewProblem(api.NoLeader, "rltest is simulating an outage"))
+}
+
+// roundTrip passes a request to a handler and returns the response.
+func roundTrip(handler http.Handler, r *http.Request) (*http.Response, error) {
 	if r.Body != nil {
 		defer r.Body.Close()
 	}
@@ -235,21 +244,11 @@ func (s *Store) exchange(r *http.Request, refuse bool) (*http.Response, error) {
 		return nil, err
 	}
 	w := httptest.NewRecorder()
-	if refuse {
-		body, err := json.Marshal(api.NewProblem(api.NoLeader, "rltest is simulating an outage"))
-		if err != nil {
-			return nil, err
-		}
-		w.Header().Set("Content-Type", api.MediaProblem)
-		w.WriteHeader(http.StatusServiceUnavailable)
-		w.Write(body)
-	} else {
-		in := r.Clone(r.Context()) // a transport must not change its request
-		if in.Body == nil {
-			in.Body = http.NoBody
-		}
-		s.ServeHTTP(w, in)
+	in := r.Clone(r.Context()) // a transport must not change its request
+	if in.Body == nil {
+		in.Body = http.NoBody
 	}
+	handler.ServeHTTP(w, in)
 	resp := w.Result()
 	resp.Request, resp.ContentLength = r, int64(w.Body.Len())
 	header := http.Header{} // in canonical form, as from the network

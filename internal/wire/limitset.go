@@ -72,6 +72,9 @@ var (
 	}
 )
 
+// String returns the value of [api.State.Source].
+func (s Source) String() string { return sourceNames[s] }
+
 // Limit is a limit as plain numbers.
 type Limit struct {
 	Name      string
@@ -158,10 +161,10 @@ func (s *LimitSet) UsageLimit() *Limit {
 // ModeName returns the value of [api.State.Mode].
 func (s *LimitSet) ModeName() string { return modeNames[s.Mode] }
 
-// SourceName returns the value of [api.State.Source].
+// SourceName returns the name of s.Source, or "off" if the policy is not enforced.
 func (s *LimitSet) SourceName() string {
 	if s.Enforcement == Off {
 		return api.SourceOff
 	}
-	return sourceNames[s.Source]
+	return s.Source.String()
 }

@@ -33,12 +33,12 @@ type Directory struct {
 	Breaker  *breaker.Breaker
 	Policies PolicyCache
 
-	cfg     Config
-	seeds   []*transport.Node      // as given to New
-	secure  bool                   // use https for all advertised addresses
-	routes  atomic.Pointer[routes] // nil until a node has answered; replaced with mu held
-	first   atomic.Uint32          // selects the node to try first, to spread the load
-	fetches sync.Map               // policy name to policyFetch
+	cfg      Config
+	seeds    []*transport.Node      // as given to New
+	useTLS   bool                   // use https for all advertised addresses
+	routes   atomic.Pointer[routes] // nil until a node has answered; replaced with mu held
+	nextNode atomic.Uint32          // selects the node to try first, to spread the load
+	fetches  sync.Map               // policy name to policyFetch
 
 	mu         sync.Mutex
 	nodes      []*transport.Node // the seeds and the members of the cluster; replaced, never changed
@@ -54,17 +54,17 @@ func New(cfg Config, seeds []string) (*Directory, error) {
 	d := &Directory{cfg: cfg, Policies: PolicyCache{byName: map[string]*wire.LimitSet{}}}
 	d.Breaker = d.newBreaker("the cluster", cfg.Logger, d.probe)
 	for _, s := range seeds {
-		n, err := d.node(s)
+		n, err := d.findOrAddNode(s)
 		if err != nil {
 			return nil, err
 		}
 		if n.TokenErr != nil {
 			return nil, n.TokenErr
 		}
-		d.secure = d.secure || n.UsesTLS()
+		d.useTLS = d.useTLS || n.UsesTLS()
 	}
 	d.seeds = d.nodes
-	d.first.Store(rand.Uint32()) // so that not all processes start with the same node
+	d.nextNode.Store(rand.Uint32()) // so that not all processes start with the same node
 	return d, nil
 }
 
@@ -90,8 +90,8 @@ func (d *Directory) newBreaker(subject string, logger *slog.Logger, probe func()
 	})
 }
 
-// node returns the node with a base URL, and adds it if it is new. d.mu is held, or d is not shared yet.
-func (d *Directory) node(address string) (*transport.Node, error) {
+// findOrAddNode returns the node with a base URL. d.mu is held, or d is not shared yet.
+func (d *Directory) findOrAddNode(address string) (*transport.Node, error) {
 	n, err := d.cfg.Transport.NewNode(address)
 	if err != nil {
 		return nil, err
@@ -113,10 +113,10 @@ func (d *Directory) Member(address string) (*transport.Node, error) {
 // member is like Member, with d.mu held. While a running cluster moves to TLS, an address may say http although
 // the node already speaks TLS.
 func (d *Directory) member(address string) (*transport.Node, error) {
-	if rest, plain := strings.CutPrefix(address, "http://"); plain && d.secure {
+	if rest, plain := strings.CutPrefix(address, "http://"); plain && d.useTLS {
 		address = "https://" + rest
 	}
-	return d.node(address)
+	return d.findOrAddNode(address)
 }
 
 // Nodes returns all nodes that may get requests, the healthy ones first. Each call starts with a different node.
@@ -124,7 +124,7 @@ func (d *Directory) Nodes() []*transport.Node {
 	d.mu.Lock()
 	nodes := d.nodes
 	d.mu.Unlock()
-	first := int(d.first.Add(1) % uint32(len(nodes)))
+	first := int(d.nextNode.Add(1) % uint32(len(nodes)))
 	healthy, unhealthy := make([]*transport.Node, 0, len(nodes)), []*transport.Node(nil)
 	for i := range nodes {
 		switch n := nodes[(first+i)%len(nodes)]; {

@@ -85,7 +85,7 @@ func (c *PolicyCache) isNew(set *wire.LimitSet) bool {
 		return false // the client never decides by these limits
 	}
 	// The revision doesn't reflect the cluster's enforcement, and a reply doesn't say whether limits come from an
-	// override. So nodes send the policy's own limits last (see attachOverridden in limiter), and the last set wins.
+	// override. So nodes send the policy's own limits last (see attachPolicyLimits in limiter), and the last set wins.
 	return set.Enforcement != known.Enforcement || !slices.Equal(set.Limits, known.Limits)
 }
 
@@ -143,7 +143,7 @@ func (d *Directory) askForPolicy(policy, key string) {
 	var asking sync.WaitGroup
 	for _, n := range d.Nodes() {
 		asking.Go(func() {
-			if d.Policies.Learn(policiesIn(n.Send(ctx, request, false))) {
+			if d.Policies.Learn(policiesIn(n.Send(ctx, request, transport.NoForward))) {
 				cancel() // one answer is enough
 			}
 		})

@@ -49,12 +49,15 @@ func (d *Directory) Shard(policy string, op *wire.Op) uint32 {
 // Usually it must not. If the node is not the leader, it immediately names the leader or says that there is none. A
 // node that forwards may instead wait for a leader until the client gives up, and then the client would not know
 // whether the batch was applied. So a node forwards only if the client can't reach the leader itself.
-func (d *Directory) target(shard uint32) (_ *transport.Node, forward bool) {
+func (d *Directory) target(shard uint32) (*transport.Node, transport.Forwarding) {
 	leader := d.routes.Load().leaders[shard].node
-	if leader != nil && leader.Healthy() {
-		return leader, false
+	switch {
+	case leader == nil:
+		return d.Nodes()[0], transport.NoForward
+	case leader.Healthy():
+		return leader, transport.NoForward
 	}
-	return d.Nodes()[0], leader != nil
+	return d.Nodes()[0], transport.MayForward
 }
 
 var errAttemptTimeout = fmt.Errorf("no response within %v", transport.AttemptTimeout)

@@ -12,21 +12,29 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Send sends a batch over a stream if it can, and otherwise as an HTTP request. With forward, the node may pass
-// it on to the leader. Send waits for at most [AttemptTimeout].
-func (n *Node) Send(ctx context.Context, b sender.Request, forward bool) (*wire.Reply, error) {
+// Forwarding says whether a node may pass a batch on to the leader.
+type Forwarding int
+
+// The values of [Forwarding].
+const (
+	NoForward Forwarding = iota
+	MayForward
+)
+
+// Send sends a batch over a stream if it can, and otherwise as an HTTP request. It waits for at most [AttemptTimeout].
+func (n *Node) Send(ctx context.Context, batch sender.Request, forward Forwarding) (*wire.Reply, error) {
 	ctx, cancel := context.WithTimeout(ctx, AttemptTimeout)
 	defer cancel()
-	canStream := n.t.ownsHTTP() && !forward && len(b.Traces) == 0 // a frame has no headers
+	canStream := n.transport.ownsHTTP() && forward == NoForward && len(batch.Traces) == 0 // a frame has no headers
 	if canStream {
 		if s := n.streams.get(); s != nil {
 			// A stream keeps the token that it was opened with. A request can use a newer one.
-			if reply, err := n.exchange(ctx, s, b); !tokenRejected(err) {
+			if reply, err := n.exchange(ctx, s, batch); !tokenRejected(err) {
 				return reply, err
 			}
 		}
 	}
-	resp, err := n.post(ctx, b, forward)
+	resp, err := n.post(ctx, batch, forward)
 	if err != nil {
 		return nil, err
 	}
@@ -51,29 +59,31 @@ func tokenRejected(err error) bool {
 }
 
 // post sends a batch as an HTTP request.
-func (n *Node) post(ctx context.Context, b sender.Request, forward bool) (*http.Response, error) {
+func (n *Node) post(ctx context.Context, batch sender.Request, forward Forwarding) (*http.Response, error) {
 	req, err := n.newBatchRequest(ctx, forward)
 	if err != nil {
 		return nil, err
 	}
-	req.GetBody = func() (io.ReadCloser, error) { return io.NopCloser(&batchBody{begin: b.Begin, rest: b.Body}), nil }
-	req.Body, _ = req.GetBody()
-	req.ContentLength = int64(len(b.Body))
-	if len(b.Traces) > 0 {
-		req.Header.Set(api.HeaderTrace, b.Traces[0])
-		req.Header.Set(api.HeaderTraces, strings.Join(b.Traces[1:], ","))
+	req.GetBody = func() (io.ReadCloser, error) {
+		return io.NopCloser(&batchBody{begin: batch.Begin, rest: batch.Body}), nil
 	}
-	return n.t.roundTrip(req)
+	req.Body, _ = req.GetBody()
+	req.ContentLength = int64(len(batch.Body))
+	if len(batch.Traces) > 0 {
+		req.Header.Set(api.HeaderTrace, batch.Traces[0])
+		req.Header.Set(api.HeaderTraces, strings.Join(batch.Traces[1:], ","))
+	}
+	return n.transport.roundTrip(req)
 }
 
 // newBatchRequest returns a request without a body for the route that takes binary batches.
-func (n *Node) newBatchRequest(ctx context.Context, forward bool) (*http.Request, error) {
+func (n *Node) newBatchRequest(ctx context.Context, forward Forwarding) (*http.Request, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, n.base.JoinPath("/v1/take/batch").String(), nil)
 	if err != nil {
 		return nil, err
 	}
 	req.Header = http.Header{"Content-Type": {api.MediaBatch}, "Accept": {api.MediaBatch}}
-	if !forward {
+	if forward == NoForward {
 		req.Header.Set(api.HeaderForward, "never")
 	}
 	return req, nil

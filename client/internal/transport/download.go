@@ -39,7 +39,7 @@ func (n *Node) open(ctx context.Context, r *Request, media string) (io.ReadClose
 		return nil, err
 	}
 	req.Header.Set("Accept", media)
-	resp, err := n.t.roundTrip(req)
+	resp, err := n.transport.roundTrip(req)
 	if err != nil {
 		return nil, err
 	}

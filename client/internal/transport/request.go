@@ -47,13 +47,13 @@ func (n *Node) Do(ctx context.Context, r *Request) (maybeApplied bool, err error
 	}
 	// Without a connection, nothing was sent. But a custom transport may not report its connections.
 	var traced, connected atomic.Bool
-	resp, err := n.t.roundTrip(req.WithContext(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+	resp, err := n.transport.roundTrip(req.WithContext(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		GetConn: func(string) { traced.Store(true) },
 		GotConn: func(httptrace.GotConnInfo) { connected.Store(true) },
 	})))
 	writes := !r.ChangesNothing()
 	if err != nil {
-		return writes && (connected.Load() || !n.t.ownsHTTP() && !traced.Load()), err
+		return writes && (connected.Load() || !n.transport.ownsHTTP() && !traced.Load()), err
 	}
 	defer resp.Body.Close()
 	body, err := readBody(resp)

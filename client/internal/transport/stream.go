@@ -80,33 +80,33 @@ func (n *Node) addStream() {
 	if n.streams.opening.Swap(true) {
 		return
 	}
-	n.t.tasks.Go(func() {
+	n.transport.tasks.Go(func() {
 		conn, err := n.upgrade()
 		if err != nil {
-			n.t.cfg.Logger.Debug("rlstore: a node has not opened a stream", "node", n.String(), "error", err)
-			backoff.Sleep(n.t.tasks.Context(), streamRetryTime)
+			n.transport.cfg.Logger.Debug("rlstore: a node has not opened a stream", "node", n.String(), "error", err)
+			backoff.Sleep(n.transport.tasks.Context(), streamRetryTime)
 			n.streams.opening.Store(false)
 			return
 		}
 		s := &stream{conn: conn, responses: make(chan response, 1)}
 		n.streams.put(s)
 		n.streams.opening.Store(false)
-		defer context.AfterFunc(n.t.tasks.Context(), func() { conn.Close() })()
+		defer context.AfterFunc(n.transport.tasks.Context(), func() { conn.Close() })()
 		s.readResponses()
 	})
 }
 
 // upgrade asks the node for a stream.
 func (n *Node) upgrade() (io.ReadWriteCloser, error) {
-	ctx, cancel := context.WithTimeout(n.t.tasks.Context(), AttemptTimeout)
+	ctx, cancel := context.WithTimeout(n.transport.tasks.Context(), AttemptTimeout)
 	defer cancel()
-	req, err := n.newBatchRequest(ctx, false)
+	req, err := n.newBatchRequest(ctx, NoForward)
 	if err != nil {
 		return nil, err
 	}
 	req.Header.Set("Connection", "Upgrade")
 	req.Header.Set("Upgrade", wire.StreamProtocol)
-	resp, err := n.t.roundTrip(req)
+	resp, err := n.transport.roundTrip(req)
 	if err != nil {
 		return nil, err
 	}
@@ -137,14 +137,14 @@ func (s *stream) readResponses() {
 }
 
 // exchange sends a batch and waits for the response. It returns the stream to the pool, or closes it.
-func (n *Node) exchange(ctx context.Context, s *stream, b sender.Request) (*wire.Reply, error) {
-	if !b.Begin() {
+func (n *Node) exchange(ctx context.Context, s *stream, batch sender.Request) (*wire.Reply, error) {
+	if !batch.Begin() {
 		n.streams.put(s)
 		return nil, sender.ErrStopped
 	}
 	stop := context.AfterFunc(ctx, func() { s.conn.Close() })
-	frame := wire.Frame{Length: uint32(len(b.Body))}.EncodeHeader()
-	if _, err := s.conn.Write(append(frame, b.Body...)); err != nil {
+	frame := wire.Frame{Length: uint32(len(batch.Body))}.EncodeHeader()
+	if _, err := s.conn.Write(append(frame, batch.Body...)); err != nil {
 		s.conn.Close()
 	}
 	r, ok := <-s.responses

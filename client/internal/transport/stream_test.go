@@ -88,7 +88,7 @@ func takeBatch() []byte {
 func take(ctx context.Context, n *transport.Node, begin bool) (_ *wire.Reply, begun bool, _ error) {
 	var asked atomic.Bool
 	request := sender.Request{Body: takeBatch(), Begin: func() bool { asked.Store(true); return begin }}
-	r, err := n.Send(ctx, request, false)
+	r, err := n.Send(ctx, request, transport.NoForward)
 	return r, asked.Load(), err
 }
 

@@ -137,10 +137,10 @@ type Node struct {
 	// TokenErr, if not nil, says why the token must not go to this node. Don't send it any requests.
 	TokenErr error
 
-	t        *Transport
-	base     *url.URL // without a trailing slash
-	streams  streamPool
-	failedAt atomic.Pointer[time.Time] // when it last failed to respond, or nil
+	transport *Transport
+	base      *url.URL // without a trailing slash
+	streams   streamPool
+	failedAt  atomic.Pointer[time.Time] // when it last failed to respond, or nil
 }
 
 // NewNode returns the node with a base URL. Without a scheme, it is https if TLS is configured, or else http.
@@ -164,7 +164,7 @@ func (t *Transport) NewNode(address string) (*Node, error) {
 		return nil, fmt.Errorf("endpoint %q is not a base URL such as http://127.0.0.1:8101", address)
 	}
 	idle := make(chan *stream, maxIdleConns)
-	return &Node{TokenErr: t.checkToken(u), t: t, base: u, streams: streamPool{idle: idle}}, nil
+	return &Node{TokenErr: t.checkToken(u), transport: t, base: u, streams: streamPool{idle: idle}}, nil
 }
 
 // String returns the base URL without a password.
@@ -185,7 +185,7 @@ func (n *Node) Healthy() bool {
 // MarkUnhealthy makes the client prefer other nodes for a while.
 func (n *Node) MarkUnhealthy(why error) {
 	if n.Healthy() {
-		n.t.cfg.Logger.Warn("rlstore: a node is not responding", "node", n.String(), "error", why)
+		n.transport.cfg.Logger.Warn("rlstore: a node is not responding", "node", n.String(), "error", why)
 	}
 	n.failedAt.Store(new(time.Now()))
 }
