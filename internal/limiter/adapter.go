@@ -30,17 +30,17 @@ func (l *Limiter) Decide(ctx context.Context, caller api.Caller, requests []adap
 	for i := range results {
 		switch _, err := reply.Next(&res); {
 		case err != nil:
-			results[i].Err = malformed(err)
+			results[i].Err = malformedReply(err)
 		case res.Status == wire.StatusError:
 			results[i].Err = res.Problem()
 		case res.Status.HasLimits():
-			results[i] = resultOf(&res, &reply.Sets[res.SetIndex])
+			results[i] = adapterResult(&res, &reply.Sets[res.SetIndex])
 		}
 	}
 	return results
 }
 
-func resultOf(res *wire.Result, set *wire.LimitSet) adapter.Result {
+func adapterResult(res *wire.Result, set *wire.LimitSet) adapter.Result {
 	limit, v := &set.Limits[res.BindingIndex], res.Limits[res.BindingIndex]
 	return adapter.Result{
 		Allowed: res.Allowed(set), Shadowed: res.Shadowed, Limit: limit.Burst, Remaining: v.Remaining,

@@ -7,9 +7,9 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// attachOverridden appends a policy's own limits to a reply that has an override's limits. The Go client needs them
+// attachPolicyLimits appends a policy's own limits to a reply that has an override's limits. The Go client needs them
 // to come last: in an outage, it uses the last limits that it saw for a policy as the default for new keys.
-func (pl *plan) attachOverridden(reply []byte) []byte {
+func (pl *plan) attachPolicyLimits(reply []byte) []byte {
 	if len(pl.parts) == 0 || pl.parts[0].err != nil {
 		return reply
 	}

@@ -11,18 +11,18 @@ import (
 )
 
 const (
-	// If at least busyQueue batches wait for a shard, its log is the bottleneck. The value is well above the
+	// If at least busyQueueLength batches wait for a shard, its log is the bottleneck. The value is well above the
 	// queue's length under moderate load, and well below its capacity.
-	busyQueue = 32
-	// While the log is the bottleneck, a key with hotTakes takes in a second becomes hot.
-	hotTakes = 100
-	// A key is hot for hotFor. If it gets at least stayHotTakes takes in that time, it stays hot.
-	hotFor       = 30 * time.Second
-	stayHotTakes = 900
-	// maxHot is how many keys can be hot at the same time.
-	maxHot = 1024
-	// maxCounted is how many keys are counted each second. A busy key is almost certainly among the first.
-	maxCounted = 8192
+	busyQueueLength = 32
+	// While the log is the bottleneck, a key with takesToGetHot takes in a second becomes hot.
+	takesToGetHot = 100
+	// A key is hot for hotDuration. If it gets at least takesToStayHot takes in that time, it stays hot.
+	hotDuration    = 30 * time.Second
+	takesToStayHot = 900
+	// maxHotKeys is how many keys can be hot at the same time.
+	maxHotKeys = 1024
+	// maxCountedKeys is how many keys are counted each second. A busy key is almost certainly among the first.
+	maxCountedKeys = 8192
 )
 
 // hotKeys tracks the hot keys of policies in auto mode. Takes of hot keys are leased. A shard's leader detects hot
@@ -61,8 +61,8 @@ func (h *hotKeys) countIfHot(now time.Duration, id bucketID) bool {
 	case now < k.until:
 		k.takes++
 		return true
-	case k.takes >= stayHotTakes && now-k.until < time.Second: // unless it has been idle since
-		*k = hotKey{until: now + hotFor}
+	case k.takes >= takesToStayHot && now-k.until < time.Second: // unless it has been idle since
+		*k = hotKey{until: now + hotDuration}
 		return true
 	}
 	delete(h.keys, id)
@@ -71,17 +71,17 @@ func (h *hotKeys) countIfHot(now time.Duration, id bucketID) bool {
 
 // mark makes a key hot. It doesn't retain id. The caller must hold h.mu.
 func (h *hotKeys) mark(now time.Duration, id bucketID) {
-	if now-h.sweptAt >= hotFor { // keys that have gone silent must not fill the table
+	if now-h.sweptAt >= hotDuration { // keys that have gone silent must not fill the table
 		maps.DeleteFunc(h.keys, func(_ bucketID, k *hotKey) bool { return now-k.until >= time.Second })
 		h.sweptAt = now
 	}
-	if h.keys[id] != nil || len(h.keys) >= maxHot {
+	if h.keys[id] != nil || len(h.keys) >= maxHotKeys {
 		return
 	}
 	if h.keys == nil {
 		h.keys = map[bucketID]*hotKey{}
 	}
-	h.keys[id.clone()] = &hotKey{until: now + hotFor}
+	h.keys[id.clone()] = &hotKey{until: now + hotDuration}
 }
 
 // count counts the takes of each key, and makes those with many takes hot. The leader of a
@@ -99,10 +99,10 @@ func (h *hotKeys) count(now time.Duration, part *batchPart) {
 		id := bucketID{part.sets[op.PolicyIndex].Policy, op.Key}
 		if n := h.counts[id]; n != nil {
 			*n++
-			if *n >= hotTakes {
+			if *n >= takesToGetHot {
 				h.mark(now, id)
 			}
-		} else if len(h.counts) < maxCounted {
+		} else if len(h.counts) < maxCountedKeys {
 			h.counts[id.clone()] = new(1)
 		}
 	}

@@ -23,9 +23,9 @@ func TestHotKeysAreLeasedUntilTheyCoolDown(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *fakeCluster) {
 		c.putPolicy("auto", autoPolicy)
 		leader, follower := c.n1, c.n2
-		leader.wantFrom("store", k1, 2*hotTakes, 2*hotTakes) // the queue is empty
-		c.waiting = busyQueue
-		leader.sources(take("auto", k1), hotTakes+10, time.Millisecond)
+		leader.wantFrom("store", k1, 2*takesToGetHot, 2*takesToGetHot) // the queue is empty
+		c.waiting = busyQueueLength
+		leader.sources(take("auto", k1), takesToGetHot+10, time.Millisecond)
 		leader.wantFrom("lease", k1, 90, 100)
 
 		// Another node learns it from the leader's answers.
@@ -35,12 +35,12 @@ func TestHotKeysAreLeasedUntilTheyCoolDown(t *testing.T) {
 
 		// The key stays hot while it is busy, and cools down when it is idle.
 		const pause = 10 * time.Millisecond
-		const takes = int(3 * hotFor / pause)
+		const takes = int(3 * hotDuration / pause)
 		allowed := leader.sources(take("auto", k1), takes, pause)
 		testutil.Between(t, "takes from leases", allowed["lease"], takes-30, takes)
 		// These takes would keep the key hot for another period, if that period began right away.
-		leader.wantFrom("lease", k1, stayHotTakes, stayHotTakes+100)
-		time.Sleep(2 * hotFor)
+		leader.wantFrom("lease", k1, takesToStayHot, takesToStayHot+100)
+		time.Sleep(2 * hotDuration)
 		for _, n := range []*fakeNode{leader, follower} {
 			n.run(take("auto", k1))
 			n.wantFrom("store", k1, 50, 50)
@@ -63,13 +63,13 @@ func TestKeysNamedByPolicyAreHotAtOnce(t *testing.T) {
 
 func TestNumberOfHotKeysIsLimited(t *testing.T) {
 	var h hotKeys
-	for i := range 2 * maxHot {
+	for i := range 2 * maxHotKeys {
 		h.mark(1, bucketID{"p", string(rune('a' + i))})
 	}
-	if n := len(h.keys); n != maxHot {
-		t.Errorf("%d keys are hot, want %d", n, maxHot)
+	if n := len(h.keys); n != maxHotKeys {
+		t.Errorf("%d keys are hot, want %d", n, maxHotKeys)
 	}
-	later, next := 2*hotFor, bucketID{"p", "next"}
+	later, next := 2*hotDuration, bucketID{"p", "next"}
 	h.mark(later, next)
 	if !h.countIfHot(later, next) {
 		t.Error("keys that have gone silent leave no room for new ones")

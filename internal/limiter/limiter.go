@@ -140,14 +140,14 @@ const (
 // entry.
 //
 // Without a deadline in ctx, Do gives up after [defaultTimeout].
-func (l *Limiter) Do(ctx context.Context, b *wire.Batch, o Options) ([]byte, error) {
-	reply, err := l.planAndSend(ctx, b, o)
+func (l *Limiter) Do(ctx context.Context, b *wire.Batch, opts Options) ([]byte, error) {
+	reply, err := l.planAndSend(ctx, b, opts)
 	switch {
 	case l.recorder == nil:
 	case err != nil:
-		l.recorder.Failed(o.Caller, b, err)
+		l.recorder.Failed(opts.Caller, b, err)
 	default:
-		l.recorder.Answered(o.Caller, b, reply)
+		l.recorder.Answered(opts.Caller, b, reply)
 	}
 	return reply, err
 }
@@ -165,30 +165,30 @@ func (l *Limiter) DoForwarded(ctx context.Context, shard uint32, batch []byte) (
 }
 
 // planAndSend decides a batch of any origin.
-func (l *Limiter) planAndSend(ctx context.Context, b *wire.Batch, o Options) ([]byte, error) {
+func (l *Limiter) planAndSend(ctx context.Context, b *wire.Batch, opts Options) ([]byte, error) {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, defaultTimeout)
 		defer cancel()
 	}
-	if o.origin != fromSelf { // even a removed node should report the tokens that it has spent
-		if err := l.awaitCatalog(ctx, b, o); err != nil {
+	if opts.origin != fromSelf { // even a removed node should report the tokens that it has spent
+		if err := l.awaitCatalog(ctx, b, opts); err != nil {
 			return nil, err
 		}
 	}
-	pl, err := l.makePlan(ctx, b, o)
+	pl, err := l.makePlan(ctx, b, opts)
 	if err != nil {
 		return nil, err
 	}
-	otherShard := func(part *batchPart) bool { return part.shard != o.shard }
-	if o.origin == fromPeer && (!l.shards.Leader(o.shard).Local || slices.ContainsFunc(pl.parts, otherShard)) {
-		return nil, l.notLeader(o.shard)
+	otherShard := func(part *batchPart) bool { return part.shard != opts.shard }
+	if opts.origin == fromPeer && (!l.shards.Leader(opts.shard).Local || slices.ContainsFunc(pl.parts, otherShard)) {
+		return nil, l.notLeader(opts.shard)
 	}
-	reply, err := l.sendPlan(ctx, pl, o)
+	reply, err := l.sendPlan(ctx, pl, opts)
 	if err != nil {
 		return nil, err
 	}
-	return pl.attachOverridden(reply), nil
+	return pl.attachPolicyLimits(reply), nil
 }
 
 // StalePeek answers a batch of one peek from this node's own replica. It needs no leader.
@@ -197,15 +197,15 @@ func (l *Limiter) StalePeek(b *wire.Batch, forbidden Forbidden) (reply []byte, a
 	if err != nil || b.N != 1 || op.Kind != wire.Peek {
 		return nil, 0, api.NewProblem(api.InvalidRequest, "only a single peek can be stale")
 	}
-	o := Options{NoForward: true, Forbidden: forbidden} // so awaitCatalog doesn't wait
-	if err := l.awaitCatalog(context.Background(), b, o); err != nil {
+	opts := Options{NoForward: true, Forbidden: forbidden} // so awaitCatalog doesn't wait
+	if err := l.awaitCatalog(context.Background(), b, opts); err != nil {
 		return nil, 0, err
 	}
-	pl := newPlan(b, o)
+	pl := newPlan(b, opts)
 	l.resolver.resolveOps(pl)
-	po := &pl.ops[0]
-	if po.problem != nil {
-		return nil, 0, po.problem
+	planned := &pl.ops[0]
+	if planned.problem != nil {
+		return nil, 0, planned.problem
 	}
-	return l.shards.StalePeek(po.shard, op, po.set)
+	return l.shards.StalePeek(planned.shard, op, planned.set)
 }

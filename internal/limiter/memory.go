@@ -17,14 +17,14 @@ func (l *Limiter) StopLeasing(ctx context.Context) { l.memory.StopLeasing(ctx) }
 func (l *Limiter) decideFromMemory(ctx context.Context, pl *plan) {
 	var waiting []waiter
 	for i, op := range pl.batch.All() {
-		po := &pl.ops[i]
-		if !po.forShard() || op.MaxWaitMS > 0 {
+		planned := &pl.ops[i]
+		if !planned.needsShard() || op.MaxWaitMS > 0 {
 			continue
 		}
-		if d := l.memory.Decide(po.set.Policy, &op, &po.set.LimitSet); d.Decided() {
-			pl.setDecision(po, d)
+		if d := l.memory.Decide(planned.set.Policy, &op, &planned.set.LimitSet); d.Decided() {
+			pl.setDecision(planned, d)
 		} else if d.Verdict == membucket.AwaitLease {
-			waiting = append(waiting, waiter{po, d})
+			waiting = append(waiting, waiter{planned, d})
 		}
 	}
 	if len(waiting) > 0 {
@@ -58,13 +58,13 @@ func (l *Limiter) awaitLeases(ctx context.Context, pl *plan, waiting []waiter) {
 }
 
 // setDecision stores a decision made from memory.
-func (pl *plan) setDecision(po *plannedOp, d membucket.Decision) {
-	po.fromMemory, po.decision = true, uint16(len(pl.memoryDecisions))
+func (pl *plan) setDecision(planned *plannedOp, d membucket.Decision) {
+	planned.fromMemory, planned.decision = true, uint16(len(pl.memoryDecisions))
 	pl.memoryDecisions = append(pl.memoryDecisions, d)
 }
 
-// learn updates this node's buckets from a shard's reply.
-func (l *Limiter) learn(b *wire.Batch, reply []byte) {
+// updateLocalBuckets sets this node's buckets from a shard's reply.
+func (l *Limiter) updateLocalBuckets(b *wire.Batch, reply []byte) {
 	for res := range b.Results(reply) {
 		if res.LimitSet != nil {
 			l.memory.Learn(res.LimitSet.Policy, &res.Op, res.LimitSet, &res.Result)
@@ -78,8 +78,8 @@ func (l *Limiter) forgetDenials(pl *plan) {
 		return
 	}
 	for i, op := range pl.batch.All() {
-		if po := &pl.ops[i]; po.forShard() && (op.Kind == wire.Refund || op.Kind == wire.Reset) {
-			l.memory.ForgetDenial(po.set.Policy, op.Key)
+		if planned := &pl.ops[i]; planned.needsShard() && (op.Kind == wire.Refund || op.Kind == wire.Reset) {
+			l.memory.ForgetDenial(planned.set.Policy, op.Key)
 		}
 	}
 }

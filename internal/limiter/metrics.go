@@ -31,12 +31,12 @@ func newMetrics(r prometheus.Registerer) *metrics {
 
 // Metrics that are computed when Prometheus reads them.
 var (
-	descKeys = prometheus.NewDesc("rlstore_spent_from_memory_keys",
+	memoryKeysDesc = prometheus.NewDesc("rlstore_spent_from_memory_keys",
 		"Keys whose takes this node decides from memory. The maximum is 65536.", nil, nil)
-	descTokens = prometheus.NewDesc("rlstore_lease_tokens_total",
+	leaseTokensDesc = prometheus.NewDesc("rlstore_lease_tokens_total",
 		"Tokens in this node's leases: granted, spent or returned. The last two are counted when a lease ends.",
 		[]string{"what"}, nil)
-	descBreaker = prometheus.NewDesc("rlstore_shard_breaker_open",
+	breakerOpenDesc = prometheus.NewDesc("rlstore_shard_breaker_open",
 		"1 while this node considers the shard unavailable and on_unavailable applies. "+
 			"Investigate if it stays at 1 for 10 s.",
 		[]string{"shard"}, nil)
@@ -46,22 +46,22 @@ var (
 type collector struct{ l *Limiter }
 
 func (collector) Describe(ch chan<- *prometheus.Desc) {
-	ch <- descKeys
-	ch <- descTokens
-	ch <- descBreaker
+	ch <- memoryKeysDesc
+	ch <- leaseTokensDesc
+	ch <- breakerOpenDesc
 }
 
 func (c collector) Collect(ch chan<- prometheus.Metric) {
 	stats := c.l.memory.Stats()
-	ch <- prometheus.MustNewConstMetric(descKeys, prometheus.GaugeValue, float64(stats.Entries))
+	ch <- prometheus.MustNewConstMetric(memoryKeysDesc, prometheus.GaugeValue, float64(stats.Entries))
 	for what, n := range map[string]int64{"granted": stats.Granted, "spent": stats.Spent, "returned": stats.Returned} {
-		ch <- prometheus.MustNewConstMetric(descTokens, prometheus.CounterValue, float64(n), what)
+		ch <- prometheus.MustNewConstMetric(leaseTokensDesc, prometheus.CounterValue, float64(n), what)
 	}
 	for shard, s := range c.l.senders.All() {
 		open := 0.0
 		if s.Breaker.IsOpen() {
 			open = 1
 		}
-		ch <- prometheus.MustNewConstMetric(descBreaker, prometheus.GaugeValue, open, fmt.Sprint(shard))
+		ch <- prometheus.MustNewConstMetric(breakerOpenDesc, prometheus.GaugeValue, open, fmt.Sprint(shard))
 	}
 }

@@ -30,13 +30,13 @@ type plan struct {
 	needsRewrite bool // the batch can't be sent as it is: some limits or hold ids have changed
 }
 
-func newPlan(b *wire.Batch, o Options) *plan {
-	pl := &plan{batch: b, forbidden: o.Forbidden, ops: make([]plannedOp, b.N), onlyTakes: true}
-	pl.smallEntries = o.SmallEntries && !pl.mustStayWhole()
+func newPlan(b *wire.Batch, opts Options) *plan {
+	pl := &plan{batch: b, forbidden: opts.Forbidden, ops: make([]plannedOp, b.N), onlyTakes: true}
+	pl.smallEntries = opts.SmallEntries && !pl.mustStayWhole()
 	return pl
 }
 
-// plannedOp is one operation of a plan. If none of problem, off and fromMemory is set, a shard decides.
+// plannedOp is one operation of a plan. If none of problem, unenforced and fromMemory is set, a shard decides.
 type plannedOp struct {
 	set     *policy.Set  // its limits; nil if it acts on a hold
 	problem *api.Problem // if it is invalid
@@ -44,11 +44,13 @@ type plannedOp struct {
 	part       uint16 // index in plan.parts, if a shard decides
 	decision   uint16 // index in plan.memoryDecisions, if fromMemory
 	kind       wire.Kind
-	off        bool // it passes, because its policy's enforcement is off
+	unenforced bool // it passes, because its policy's enforcement is off
 	fromMemory bool // a lease, a soft bucket or a failure rule has decided it
 }
 
-func (po *plannedOp) forShard() bool { return po.problem == nil && !po.off && !po.fromMemory }
+func (planned *plannedOp) needsShard() bool {
+	return planned.problem == nil && !planned.unenforced && !planned.fromMemory
+}
 
 // makePlan checks b, decides what it can from memory, and splits the rest by shard. It charges the takes from memory,
 // unless it returns an error.
@@ -62,8 +64,8 @@ func (po *plannedOp) forShard() bool { return po.problem == nil && !po.off && !p
 //	only takes               yes     yes
 //	mixed, fromAdapter       no      yes            Envoy peeks before it takes, and Redis pipelines mix both
 //	mixed, fromAPI           no      no             a peek or a refund must see the takes before it
-func (l *Limiter) makePlan(ctx context.Context, b *wire.Batch, o Options) (*plan, error) {
-	pl := newPlan(b, o)
+func (l *Limiter) makePlan(ctx context.Context, b *wire.Batch, opts Options) (*plan, error) {
+	pl := newPlan(b, opts)
 	l.resolver.resolveOps(pl)
 	if err := pl.checkAtomic(); err != nil {
 		return nil, err
@@ -72,11 +74,11 @@ func (l *Limiter) makePlan(ctx context.Context, b *wire.Batch, o Options) (*plan
 	if slices.ContainsFunc(pl.sets, mayDecideWithoutShard) {
 		l.leaseHotKeys(pl)
 		switch {
-		case o.origin == fromPeer, o.origin == fromSelf, pl.mustStayWhole():
+		case opts.origin == fromPeer, opts.origin == fromSelf, pl.mustStayWhole():
 		case pl.onlyTakes:
 			pl.markFailureRules()
 			l.decideFromMemory(ctx, pl)
-		case o.origin == fromAdapter:
+		case opts.origin == fromAdapter:
 			pl.markFailureRules()
 		}
 	}
@@ -101,25 +103,25 @@ func (pl *plan) checkAtomic() error {
 // allowUnenforced lets takes pass if their policy is off. If the batch must stay whole, either all
 // of it passes or all of it goes to its shard.
 func (pl *plan) allowUnenforced() {
-	off := func(po plannedOp) bool {
-		return po.kind == wire.Take && po.problem == nil && po.set.Enforcement == wire.Off
+	off := func(planned plannedOp) bool {
+		return planned.kind == wire.Take && planned.problem == nil && planned.set.Enforcement == wire.Off
 	}
 	if !slices.ContainsFunc(pl.sets, isOff) {
 		return
 	}
-	if pl.mustStayWhole() && slices.ContainsFunc(pl.ops, func(po plannedOp) bool { return !off(po) }) {
+	if pl.mustStayWhole() && slices.ContainsFunc(pl.ops, func(planned plannedOp) bool { return !off(planned) }) {
 		return
 	}
 	for i := range pl.ops {
-		pl.ops[i].off = off(pl.ops[i])
+		pl.ops[i].unenforced = off(pl.ops[i])
 	}
 }
 
 // markFailureRules marks the operations whose policies have a failure rule.
 func (pl *plan) markFailureRules() {
 	for i := range pl.ops {
-		po := &pl.ops[i]
-		po.hasFailureRule = po.set != nil && po.set.OnUnavailable != wire.FailClosed
+		planned := &pl.ops[i]
+		planned.hasFailureRule = planned.set != nil && planned.set.OnUnavailable != wire.FailClosed
 	}
 }
 
@@ -130,9 +132,9 @@ func (l *Limiter) leaseHotKeys(pl *plan) {
 		return
 	}
 	for i, op := range pl.batch.All() {
-		po := &pl.ops[i]
-		if po.forShard() && isAuto(po.set) && (op.Kind == wire.Lease || l.isHot(po.set, op.Key)) {
-			po.set, pl.needsRewrite = po.set.Hot, true
+		planned := &pl.ops[i]
+		if planned.needsShard() && isAuto(planned.set) && (op.Kind == wire.Lease || l.isHot(planned.set, op.Key)) {
+			planned.set, pl.needsRewrite = planned.set.Hot, true
 		}
 	}
 }

@@ -7,9 +7,9 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// merge builds the reply of a batch from the results of its shards and of this node, in
+// mergeReplies builds the reply of a batch from the results of its shards and of this node, in
 // the order of the operations.
-func merge(pl *plan) []byte {
+func mergeReplies(pl *plan) []byte {
 	replies := make([]*wire.Reply, len(pl.parts))
 	renumbered := make([][]int, len(pl.parts)) // for each reply, the new indexes of its sets
 	var rb replyBuilder
@@ -20,7 +20,7 @@ func merge(pl *plan) []byte {
 		}
 		r, err := wire.DecodeReply(part.reply)
 		if err != nil {
-			part.err = malformed(err)
+			part.err = malformedReply(err)
 			continue
 		}
 		replies[n] = r
@@ -33,20 +33,20 @@ func merge(pl *plan) []byte {
 	// Each result now has its own commit, which nearly always fits in 24 bytes.
 	dst := wire.BeginReply(make([]byte, 0, size+24*pl.batch.N+64), pl.batch.N, api.Commit{})
 	for i := range pl.ops {
-		po := &pl.ops[i]
+		planned := &pl.ops[i]
 		switch {
-		case po.problem != nil:
-			dst = appendError(dst, po.problem)
-		case po.off:
-			dst = wire.AppendResult(dst, rb.uncharged(po.set, wire.FromStore))
-		case po.fromMemory:
-			res := rb.fromMemory(po.set, &pl.memoryDecisions[po.decision])
-			if po.kind == wire.Peek {
+		case planned.problem != nil:
+			dst = appendError(dst, planned.problem)
+		case planned.unenforced:
+			dst = wire.AppendResult(dst, rb.uncharged(planned.set, wire.FromStore))
+		case planned.fromMemory:
+			res := rb.fromMemory(planned.set, &pl.memoryDecisions[planned.decision])
+			if planned.kind == wire.Peek {
 				res.Status = wire.StatusState
 			}
 			dst = wire.AppendResult(dst, res)
 		default:
-			dst = rb.appendNext(dst, pl.parts[po.part], replies[po.part], renumbered[po.part])
+			dst = rb.appendNext(dst, pl.parts[planned.part], replies[planned.part], renumbered[planned.part])
 		}
 	}
 	dst = wire.FinishReply(dst, 0, rb.sets)
@@ -97,8 +97,8 @@ func (rb *replyBuilder) fromMemory(set *policy.Set, d *membucket.Decision) *wire
 		return rb.uncharged(set, d.Source)
 	}
 	rb.res = wire.Result{
-		Status: wire.StatusDenied, SetIndex: rb.setIndex(encodeSet(d.LastAnswer.Set, d.Source)), BindingIndex: d.Binding,
-		OwnCommit: true, Limits: append(rb.res.Limits[:0], d.LastAnswer.Values...),
+		Status: wire.StatusDenied, SetIndex: rb.setIndex(encodeSet(d.LastAnswer.Set, d.Source)),
+		BindingIndex: d.Binding, OwnCommit: true, Limits: append(rb.res.Limits[:0], d.LastAnswer.Values...),
 	}
 	if d.Verdict == membucket.Allowed {
 		rb.res.Status, rb.res.WaitUS = wire.StatusAllowed, wire.CeilMicros(uint64(d.Wait))
@@ -124,7 +124,7 @@ func (rb *replyBuilder) appendNext(dst []byte, part *batchPart, r *wire.Reply, r
 		return appendError(dst, part.err)
 	}
 	if _, err := r.Next(&rb.res); err != nil {
-		part.err = malformed(err)
+		part.err = malformedReply(err)
 		return appendError(dst, part.err)
 	}
 	rb.res.OwnCommit = true
@@ -145,5 +145,5 @@ func encodeSet(s *wire.LimitSet, source wire.Source) []byte {
 	return wire.AppendLimitSet(nil, &set)
 }
 
-// malformed returns the problem for a reply that can't be decoded. The shard may have applied its batch.
-func malformed(err error) *api.Problem { return api.NewProblem(api.OutcomeUnknown, "%v", err) }
+// malformedReply returns the problem for a reply that can't be decoded. The shard may have applied its batch.
+func malformedReply(err error) *api.Problem { return api.NewProblem(api.OutcomeUnknown, "%v", err) }

@@ -14,7 +14,7 @@ import (
 
 // The cache of parsed inline limits.
 const (
-	cacheEntries   = 4096
+	maxCachedSets  = 4096
 	maxCachedBytes = 2048 // bytes of JSON; longer limits are not cached
 )
 
@@ -27,8 +27,8 @@ type resolver struct {
 }
 
 func newResolver(catalog Catalog, allowInline bool) resolver {
-	inline, _ := lru.New[string, *policy.Set](cacheEntries) // fails only for a size of 0
-	external, _ := lru.New[string, *policy.Set](cacheEntries)
+	inline, _ := lru.New[string, *policy.Set](maxCachedSets) // fails only for a size of 0
+	external, _ := lru.New[string, *policy.Set](maxCachedSets)
 	return resolver{catalog, allowInline, inline, external}
 }
 
@@ -43,21 +43,21 @@ func (r *resolver) resolveOps(pl *plan) {
 		}
 	}
 	for i, op := range b.All() {
-		po := &pl.ops[i]
-		po.kind = op.Kind
+		planned := &pl.ops[i]
+		planned.kind = op.Kind
 		var set *policy.Set
 		var policyErr *api.Problem
 		if !op.Kind.ActsOnHold() {
 			set, policyErr = pl.sets[op.PolicyIndex], problems[op.PolicyIndex]
-			po.set = set.ForKey(op.Key)
-			if po.set != set && !slices.Contains(pl.overridden, set) {
+			planned.set = set.ForKey(op.Key)
+			if planned.set != set && !slices.Contains(pl.overridden, set) {
 				pl.overridden, pl.needsRewrite = append(pl.overridden, set), true
 			}
 		}
-		po.problem = pl.checkOp(&op, po.set, po.set != set, policyErr)
-		if po.problem == nil {
-			slot := slotOf(&op, po.set)
-			po.shard = r.catalog.Route(slot)
+		planned.problem = pl.checkOp(&op, planned.set, policyErr)
+		if planned.problem == nil {
+			slot := slotOf(&op, planned.set)
+			planned.shard = r.catalog.Route(slot)
 			pl.needsRewrite = pl.needsRewrite || op.Kind.MakesHold() && op.Hold.ID.Slot() != slot
 		}
 		pl.onlyTakes = pl.onlyTakes && op.Kind == wire.Take
@@ -111,13 +111,12 @@ func parseCached[T string | []byte](cache *lru.Cache[string, *policy.Set], text 
 	return s, nil
 }
 
-// checkOp returns why an operation must not reach a log, or nil. policyErr is the problem with its policy,
-// if any. override means that set comes from an override.
+// checkOp returns why an operation must not reach a log, or nil. policyErr is its policy's problem, if any.
 //
 // An operation with a request id or a session may be a retry. It must get its original result, even if the
 // policy has since been changed or deleted. Only the shard knows that result, so the shard checks the policy
 // of such operations.
-func (pl *plan) checkOp(op *wire.Op, set *policy.Set, override bool, policyErr *api.Problem) *api.Problem {
+func (pl *plan) checkOp(op *wire.Op, set *policy.Set, policyErr *api.Problem) *api.Problem {
 	b := pl.batch
 	maybeRetry := op.RequestID != "" || b.Session.Seq != 0
 	err := op.Check()
@@ -140,7 +139,7 @@ func (pl *plan) checkOp(op *wire.Op, set *policy.Set, override bool, policyErr *
 		return policyErr
 	case !maybeRetry && exceedsBurst(op, set):
 		source := "the policy"
-		if override {
+		if policySet := pl.sets[op.PolicyIndex]; set != policySet {
 			source = "the key's override"
 		}
 		return api.NewProblem(api.CostExceedsBurst,
@@ -159,14 +158,14 @@ func exceedsBurst(op *wire.Op, set *policy.Set) bool {
 // awaitCatalog waits for the catalog to catch up if b names an unknown policy. A node that has just started
 // or was cut off must not claim that a policy doesn't exist. With NoForward it fails at once, because the
 // caller can ask another node.
-func (l *Limiter) awaitCatalog(ctx context.Context, b *wire.Batch, o Options) error {
+func (l *Limiter) awaitCatalog(ctx context.Context, b *wire.Batch, opts Options) error {
 	if l.catalog.Removed() {
 		return api.NewProblem(api.Draining, "this node was removed from the cluster; use another node")
 	}
-	if l.knowsPolicies(b, o.Forbidden) || l.catalog.CatalogCurrent() {
+	if l.knowsPolicies(b, opts.Forbidden) || l.catalog.CatalogCurrent() {
 		return nil
 	}
-	for !o.NoForward && pause(ctx, minRetryWait) {
+	for !opts.NoForward && sleepBeforeRetry(ctx, minRetryWait) {
 		if l.catalog.CatalogCurrent() {
 			return nil
 		}

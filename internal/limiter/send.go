@@ -33,27 +33,27 @@ const (
 )
 
 // sendPlan sends the plan's parts to their shards and merges the answers.
-func (l *Limiter) sendPlan(ctx context.Context, pl *plan, o Options) ([]byte, error) {
+func (l *Limiter) sendPlan(ctx context.Context, pl *plan, opts Options) ([]byte, error) {
 	defer l.forgetDenials(pl)
-	l.sendParts(ctx, pl.parts, o)
+	l.sendParts(ctx, pl.parts, opts)
 	l.applyFailureRules(pl)
 	if len(pl.parts) == 1 && len(pl.memoryDecisions) == 0 { // takes from memory must not be reported as failed
 		part := pl.parts[0]
 		if part.err == nil && pl.singlePart {
 			return part.reply, nil
 		}
-		if part.err != nil && (!o.ErrorsAsResults || part.batch.Atomic || part.err.Code == api.NotLeader) {
+		if part.err != nil && (!opts.ErrorsAsResults || part.batch.Atomic || part.err.Code == api.NotLeader) {
 			return nil, part.err
 		}
 	}
-	return merge(pl), nil
+	return mergeReplies(pl), nil
 }
 
 // sendParts sends parts to all shards at the same time. Parts with the same destination go one after the other, so
 // that the operations on a key keep their order.
-func (l *Limiter) sendParts(ctx context.Context, parts []*batchPart, o Options) {
+func (l *Limiter) sendParts(ctx context.Context, parts []*batchPart, opts Options) {
 	if len(parts) == 1 {
-		l.sendPart(ctx, parts[0], o)
+		l.sendPart(ctx, parts[0], opts)
 		return
 	}
 	queues := map[destination][]*batchPart{}
@@ -64,7 +64,7 @@ func (l *Limiter) sendParts(ctx context.Context, parts []*batchPart, o Options) 
 	for _, queue := range queues {
 		wg.Go(func() {
 			for _, part := range queue {
-				l.sendPart(ctx, part, o)
+				l.sendPart(ctx, part, opts)
 			}
 		})
 	}
@@ -72,12 +72,12 @@ func (l *Limiter) sendParts(ctx context.Context, parts []*batchPart, o Options) 
 }
 
 // sendPart sends a part to its shard and stores the outcome in it.
-func (l *Limiter) sendPart(ctx context.Context, part *batchPart, o Options) {
+func (l *Limiter) sendPart(ctx context.Context, part *batchPart, opts Options) {
 	var err error
 	if part.hasFailureRule {
-		part.reply, err = l.sendWithBreaker(ctx, part, o)
+		part.reply, err = l.sendWithBreaker(ctx, part, opts)
 	} else {
-		part.reply, err = l.sendWithRetries(ctx, part, o)
+		part.reply, err = l.sendWithRetries(ctx, part, opts)
 	}
 	if err == nil && part.batch.Atomic {
 		err = atomicError(part.reply)
@@ -97,7 +97,7 @@ func atomicError(reply []byte) error {
 	}
 	switch {
 	case err != nil:
-		return malformed(err)
+		return malformedReply(err)
 	case res.Status == wire.StatusError:
 		return res.Problem()
 	}
@@ -106,30 +106,30 @@ func atomicError(reply []byte) error {
 
 // sendWithRetries sends a part to its shard's leader. If that fails, it tries again until the deadline, as
 // long as a retry is safe.
-func (l *Limiter) sendWithRetries(ctx context.Context, part *batchPart, o Options) ([]byte, error) {
+func (l *Limiter) sendWithRetries(ctx context.Context, part *batchPart, opts Options) ([]byte, error) {
 	var unknown *api.Problem // the last attempt that may have been applied
 	for wait := minRetryWait; ; wait = min(2*wait, maxRetryWait) {
-		reply, p := l.sendOnce(ctx, part, o)
+		reply, p := l.sendOnce(ctx, part, opts)
 		if p != nil && p.Code == api.OutcomeUnknown {
 			unknown = p
 		}
 		switch {
 		case p == nil && (unknown == nil || !refusesRetry(part.batch, reply)):
 			return reply, nil
-		case p != nil && l.shouldRetry(part, p, o) && pause(ctx, wait):
+		case p != nil && l.shouldRetry(part, p, opts) && sleepBeforeRetry(ctx, wait):
 			l.metrics.retried.WithLabelValues(string(p.Code)).Inc()
 		case unknown != nil:
 			return nil, unknown
 		default:
-			return nil, l.finalProblem(part.shard, p, o)
+			return nil, l.finalProblem(part.shard, p, opts)
 		}
 	}
 }
 
 // finalProblem returns what to tell the caller after the last attempt has failed with p.
-func (l *Limiter) finalProblem(shard uint32, p *api.Problem, o Options) *api.Problem {
+func (l *Limiter) finalProblem(shard uint32, p *api.Problem, opts Options) *api.Problem {
 	switch {
-	case p.Code == api.NotLeader && o.NoForward:
+	case p.Code == api.NotLeader && opts.NoForward:
 		return l.notLeader(shard)
 	case p.Code == api.NotLeader:
 		return tryLater(api.NoLeader, "shard %d lost its leader, and did not get a new one in time", shard)
@@ -148,22 +148,22 @@ func tryLater(code api.Code, format string, args ...any) *api.Problem {
 }
 
 // shouldRetry reports whether another attempt is safe and may succeed after one failed with p.
-func (l *Limiter) shouldRetry(part *batchPart, p *api.Problem, o Options) bool {
+func (l *Limiter) shouldRetry(part *batchPart, p *api.Problem, opts Options) bool {
 	switch p.Code {
 	case api.NotLeader, api.NoLeader:
 		leader := l.shards.Leader(part.shard)
-		reachable := leader.Local || !o.NoForward // with NoForward, the caller looks for the leader itself
+		reachable := leader.Local || !opts.NoForward // with NoForward, the caller looks for the leader itself
 		return p.Outcome == api.NotApplied && reachable && leader.LeaderlessFor < defaultTimeout
 	case api.Draining:
 		return p.Outcome == api.NotApplied
 	case api.OutcomeUnknown:
-		return p.Retryable && repeatable(part.batch)
+		return p.Retryable && isRepeatable(part.batch)
 	}
 	return false
 }
 
 // sendOnce sends a part once, to the node that seems to lead its shard.
-func (l *Limiter) sendOnce(ctx context.Context, part *batchPart, o Options) (reply []byte, p *api.Problem) {
+func (l *Limiter) sendOnce(ctx context.Context, part *batchPart, opts Options) (reply []byte, p *api.Problem) {
 	leader := l.shards.Leader(part.shard)
 	switch {
 	case leader.LeaderlessFor >= defaultTimeout:
@@ -175,7 +175,7 @@ func (l *Limiter) sendOnce(ctx context.Context, part *batchPart, o Options) (rep
 			"shard %d has no leader at the moment; if this continues, run 'rlstore status'", part.shard)
 	case leader.Local:
 		reply, p = l.sendToOwnLog(ctx, part)
-	case o.NoForward:
+	case opts.NoForward:
 		return nil, l.notLeader(part.shard)
 	default:
 		reply, p = l.forward(ctx, leader.MemberID, part)
@@ -193,20 +193,20 @@ func (l *Limiter) sendToOwnLog(ctx context.Context, part *batchPart) (_ []byte, 
 	if spans := tracing.From(ctx).Start("commit"); spans != nil {
 		defer func() { endCommitSpans(spans, part, p) }()
 	}
-	proposal := &Proposal{batch: part.batch, sets: part.sets, signal: make(chan struct{}, 1)}
+	proposal := &Proposal{batch: part.batch, sets: part.sets, done: make(chan struct{}, 1)}
 	l.shards.Submit(part.shard, proposal)
-	if slices.ContainsFunc(part.sets, isAuto) && l.shards.Waiting(part.shard) >= busyQueue {
+	if slices.ContainsFunc(part.sets, isAuto) && l.shards.Waiting(part.shard) >= busyQueueLength {
 		l.hot.count(l.clock.Now(), part)
 	}
 	select {
-	case <-proposal.signal:
+	case <-proposal.done:
 	case <-ctx.Done():
 		if proposal.withdraw() {
 			return nil, tryLater(api.Overloaded,
 				"the deadline passed while the batch was waiting for shard %d", part.shard)
 		}
 		select {
-		case <-proposal.signal: // the answer came at the last moment
+		case <-proposal.done: // the answer came at the last moment
 		default:
 			return nil, api.NewProblem(api.OutcomeUnknown,
 				"the deadline passed while shard %d was committing the batch", part.shard)
@@ -252,13 +252,13 @@ func problemFromLog(err error) *api.Problem {
 	return api.AsProblem(err)
 }
 
-// repeatable reports whether b can be sent again after an unknown outcome: either the shard
+// isRepeatable reports whether b can be sent again after an unknown outcome: either the shard
 // recognizes the retry, or applying it twice is harmless.
 //
 // Resets are not repeatable: a second one would also undo the takes after the first.
 // Neither are leases: a shard recognizes a lease only until it ends, and then a retry would
 // create another one that nobody uses.
-func repeatable(b *wire.Batch) bool {
+func isRepeatable(b *wire.Batch) bool {
 	if b.Session.Seq != 0 {
 		return true
 	}
@@ -287,8 +287,8 @@ func refusesRetry(b *wire.Batch, reply []byte) bool {
 	return false
 }
 
-// pause waits for d. It returns false if ctx leaves no time for another attempt.
-func pause(ctx context.Context, d time.Duration) bool {
+// sleepBeforeRetry waits for d. It returns false if ctx leaves no time for another attempt.
+func sleepBeforeRetry(ctx context.Context, d time.Duration) bool {
 	if end, ok := ctx.Deadline(); ok && time.Until(end) < d+answerMargin {
 		return false
 	}

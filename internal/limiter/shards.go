@@ -45,15 +45,15 @@ type Shards interface {
 // The log calls Claim right before it puts the batch into an entry or refuses it. If Claim returns true, the
 // log must call Done once.
 type Proposal struct {
-	batch *wire.Batch
-	sets  []*policy.Set
-	taken atomic.Bool // by Claim or withdraw, whichever came first
+	batch   *wire.Batch
+	sets    []*policy.Set
+	claimed atomic.Bool // by Claim or withdraw, whichever came first
 
 	// Done sets these before it signals.
 	reply []byte
 	err   error
 
-	signal chan struct{} // capacity 1, so Done never blocks
+	done chan struct{} // capacity 1, so Done never blocks
 }
 
 // Batch returns the operations; their PolicyIndex fields are indexes into Sets.
@@ -64,17 +64,17 @@ func (p *Proposal) Sets() []*policy.Set { return p.sets }
 
 // Claim reports whether the log may put the batch into an entry. If it returns false, the
 // caller has given up.
-func (p *Proposal) Claim() bool { return !p.taken.Swap(true) }
+func (p *Proposal) Claim() bool { return !p.claimed.Swap(true) }
 
 // Done delivers the answer.
 func (p *Proposal) Done(reply []byte, err error) {
 	p.reply, p.err = reply, err
-	p.signal <- struct{}{}
+	p.done <- struct{}{}
 }
 
 // withdraw takes the proposal back. If it returns false, the log has claimed it, and the
 // operations may be applied.
-func (p *Proposal) withdraw() bool { return !p.taken.Swap(true) }
+func (p *Proposal) withdraw() bool { return !p.claimed.Swap(true) }
 
 // NotLeaderForKey returns the error for a key whose shard this node doesn't lead. Unlike a result in a reply, it
 // includes the leader's address.

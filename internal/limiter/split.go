@@ -18,9 +18,9 @@ type batchPart struct {
 	full     bool // further operations go to another entry
 
 	// The outcome, once known.
-	reply       []byte
-	err         *api.Problem
-	leftToRules bool // err is an outage, so failure rules apply
+	reply    []byte
+	err      *api.Problem
+	inOutage bool // err is an outage, so failure rules apply
 }
 
 // destination is what the operations of a part have in common.
@@ -40,20 +40,20 @@ func setSize(s *policy.Set) int { return len(s.Encoded) + wire.SetOverhead }
 // need, and fits in one log entry. Most batches need a single part and stay as they are.
 func (pl *plan) split(slotMapVersion uint64) error {
 	b := pl.batch
-	pl.singlePart = pl.isUniform()
+	pl.singlePart = pl.canSendUnchanged()
 	if pl.singlePart {
 		pl.parts = []*batchPart{{destination: pl.ops[0].destination, batch: b, sets: pl.sets}}
 		return nil
 	}
 	for i, op := range b.All() {
-		po := &pl.ops[i]
-		if !po.forShard() {
+		planned := &pl.ops[i]
+		if !planned.needsShard() {
 			continue
 		}
-		n := pl.partFor(po)
-		po.part = uint16(n)
+		n := pl.partFor(planned)
+		planned.part = uint16(n)
 		part := pl.parts[n]
-		part.add(&op, po.set, b.Policies)
+		part.add(&op, planned.set, b.Policies)
 		// Don't split takes with a failure rule into small entries: the last ones would time out and pass unchecked.
 		smallEntryFull := pl.smallEntries && !part.hasFailureRule && part.batch.N == SmallEntryOps
 		entryFull := !pl.mustStayWhole() && len(part.batch.Ops)+part.setsSize >= maxPartBytes
@@ -69,14 +69,14 @@ func (pl *plan) split(slotMapVersion uint64) error {
 }
 
 // partFor returns the index of a part with room for an operation. It adds a part if there is none.
-func (pl *plan) partFor(po *plannedOp) int {
+func (pl *plan) partFor(planned *plannedOp) int {
 	for n, part := range pl.parts {
-		if part.destination == po.destination && !part.full {
+		if part.destination == planned.destination && !part.full {
 			return n
 		}
 	}
 	b, n := pl.batch, len(pl.parts)
-	pl.parts = append(pl.parts, &batchPart{destination: po.destination, batch: &wire.Batch{
+	pl.parts = append(pl.parts, &batchPart{destination: planned.destination, batch: &wire.Batch{
 		Atomic: b.Atomic, Session: b.Session, CallerID: b.CallerID, Ops: make([]byte, 0, len(b.Ops)/(n+1)+64),
 	}})
 	return n
@@ -107,11 +107,11 @@ func (part *batchPart) firstOp() *wire.Op {
 // mustStayWhole reports whether the batch must be in a single log entry.
 func (pl *plan) mustStayWhole() bool { return pl.batch.Atomic || pl.batch.Session.Seq != 0 }
 
-// isUniform reports whether the batch can be sent unchanged, as a single part.
-func (pl *plan) isUniform() bool {
+// canSendUnchanged reports whether the batch fits in a single part, exactly as it is.
+func (pl *plan) canSendUnchanged() bool {
 	first := &pl.ops[0]
 	for i := range pl.ops {
-		if po := &pl.ops[i]; !po.forShard() || po.destination != first.destination {
+		if planned := &pl.ops[i]; !planned.needsShard() || planned.destination != first.destination {
 			return false
 		}
 	}

@@ -17,30 +17,30 @@ const shardTimeout = 2 * time.Second
 
 // sendWithBreaker sends a part that has failure rules. If the shard is down or doesn't answer in time, it leaves
 // the part to those rules.
-func (l *Limiter) sendWithBreaker(ctx context.Context, part *batchPart, o Options) ([]byte, error) {
+func (l *Limiter) sendWithBreaker(ctx context.Context, part *batchPart, opts Options) ([]byte, error) {
 	shardBreaker, timeout := l.senders.ForShard(part.shard).Breaker, shardTimeoutWithin(ctx)
 	if timeout <= 0 { // the caller is too late for any answer
-		return l.sendWithRetries(ctx, part, o)
+		return l.sendWithRetries(ctx, part, opts)
 	}
 	if shardBreaker.IsOpen() {
-		part.leftToRules = true
+		part.inOutage = true
 		return nil, tryLater(api.NoLeader, "shard %d has not responded for %v; this node will try it again soon",
 			part.shard, shardBreaker.Outage().Round(time.Millisecond))
 	}
 	start := time.Now()
 	sendCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	reply, err := l.sendWithRetries(sendCtx, part, o)
+	reply, err := l.sendWithRetries(sendCtx, part, opts)
 	switch {
 	case err == nil:
 		shardBreaker.RecordSuccess()
 		if slices.ContainsFunc(part.sets, func(s *policy.Set) bool { return s.OnUnavailable == wire.FailLocal }) {
-			l.learn(part.batch, reply) // local buckets start from the last known state
+			l.updateLocalBuckets(part.batch, reply) // local buckets start from the last known state
 		}
 	case api.AsProblem(err).Code == api.NotLeader: // with NoForward, the caller asks the leader itself
 	case breaker.IsOutage(err) && !errors.Is(ctx.Err(), context.Canceled):
 		shardBreaker.RecordFailure(start, err)
-		part.leftToRules = true
+		part.inOutage = true
 	}
 	return reply, err
 }
@@ -57,14 +57,14 @@ func shardTimeoutWithin(ctx context.Context) time.Duration {
 // applyFailureRules decides the operations that were left to their failure rules. If no rule decides an operation, it
 // keeps its part's error.
 func (l *Limiter) applyFailureRules(pl *plan) {
-	if !slices.ContainsFunc(pl.parts, func(part *batchPart) bool { return part.leftToRules }) {
+	if !slices.ContainsFunc(pl.parts, func(part *batchPart) bool { return part.inOutage }) {
 		return
 	}
 	for i, op := range pl.batch.All() {
-		if po := &pl.ops[i]; po.forShard() && pl.parts[po.part].leftToRules {
-			outage := l.senders.ForShard(po.shard).Breaker.Outage()
-			if d := l.memory.ApplyFailureRule(po.set.Policy, &op, &po.set.LimitSet, outage); d.Decided() {
-				pl.setDecision(po, d)
+		if planned := &pl.ops[i]; planned.needsShard() && pl.parts[planned.part].inOutage {
+			outage := l.senders.ForShard(planned.shard).Breaker.Outage()
+			if d := l.memory.ApplyFailureRule(planned.set.Policy, &op, &planned.set.LimitSet, outage); d.Decided() {
+				pl.setDecision(planned, d)
 			}
 		}
 	}

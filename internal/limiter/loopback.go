@@ -12,27 +12,27 @@ import (
 // newSenders returns the senders for the node's own lease requests, syncs and probes.
 func (l *Limiter) newSenders() *sender.Senders {
 	return &sender.Senders{
-		Cluster: ownBatches{l}, Tasks: l.tasks, MaxInFlight: 1,
+		Cluster: loopback{l}, Tasks: l.tasks, MaxInFlight: 1,
 		// If a sender gives up, any leases that the batch obtained expire, and the tokens that it reported as
 		// spent may be charged twice.
 		RetryFor: 2 * time.Minute,
 	}
 }
 
-// ownBatches implements [sender.Cluster]. It passes the node's own batches through its limiter.
+// loopback implements [sender.Cluster]. It passes the node's own batches through its limiter.
 //
 // The sender sees the limiter's short retries as one attempt, just as the Go client does. So there are two
 // retry loops: the limiter's loop runs for seconds, inside the sender's loop, which runs for minutes.
-type ownBatches struct{ l *Limiter }
+type loopback struct{ limiter *Limiter }
 
-func (o ownBatches) Shard(policy string, op *wire.Op) uint32 {
+func (lb loopback) Shard(policy string, op *wire.Op) uint32 {
 	if op.Kind.ActsOnHold() {
-		return o.l.catalog.Route(op.Hold.ID.Slot())
+		return lb.limiter.catalog.Route(op.Hold.ID.Slot())
 	}
-	return o.l.shardOf(policy, op.Key)
+	return lb.limiter.shardOf(policy, op.Key)
 }
 
-func (o ownBatches) Send(ctx context.Context, shard uint32, r sender.Request) (*wire.Reply, error) {
+func (lb loopback) Send(ctx context.Context, shard uint32, r sender.Request) (*wire.Reply, error) {
 	b, err := wire.DecodeBatch(r.Body)
 	if err != nil {
 		return nil, err
@@ -46,24 +46,24 @@ func (o ownBatches) Send(ctx context.Context, shard uint32, r sender.Request) (*
 	}
 	attempt, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	reply, err := o.l.planAndSend(attempt, b, Options{origin: fromSelf})
+	reply, err := lb.limiter.planAndSend(attempt, b, Options{origin: fromSelf})
 	if err == nil {
 		return wire.DecodeReply(reply)
 	}
 	if breaker.IsOutage(err) && ctx.Err() == nil {
-		o.l.senders.ForShard(shard).Breaker.RecordFailure(start, err)
+		lb.limiter.senders.ForShard(shard).Breaker.RecordFailure(start, err)
 	}
 	return nil, err
 }
 
 // Reroute does nothing, because each attempt goes to the current leader.
-func (ownBatches) Reroute(context.Context, uint32, error) {}
+func (loopback) Reroute(context.Context, uint32, error) {}
 
-func (o ownBatches) NewBreaker(shard uint32, probe func() error) *breaker.Breaker {
-	logger := o.l.logger.With("shard", shard)
-	return breaker.New(o.l.tasks, breaker.Config{
+func (lb loopback) NewBreaker(shard uint32, probe func() error) *breaker.Breaker {
+	logger := lb.limiter.logger.With("shard", shard)
+	return breaker.New(lb.limiter.tasks, breaker.Config{
 		Delay: shardTimeout / 2,
-		Now:   o.l.clock.Now,
+		Now:   lb.limiter.clock.Now,
 		Probe: probe,
 		OnOpen: func(cause error) {
 			logger.Warn("a shard is not responding; each policy's on_unavailable decides its takes", "error", cause)
