@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// maxItems limits the number of items in a batch shared by several calls.
-	maxItems = 4096
+	// maxBatchItems limits the number of items in a batch shared by several calls.
+	maxBatchItems = 4096
 	// MaxBatchBytes limits the size of the items in a shared batch. It leaves room for the limits, so that
 	// the batch fits in one log entry.
 	MaxBatchBytes = wire.MaxEntry / 4 * 3
@@ -35,18 +35,18 @@ type batch struct {
 	traces  []string
 	cancel  context.CancelFunc // stops the worker's retries
 
-	state          state
+	state          batchState
 	stalled        bool // an attempt has failed or all callers have left, so the next batch doesn't wait
 	refusedByShard bool // the shard itself has refused items, so it is not down
 }
 
-// state says whether the shard may have applied the items that have no result yet. See the tables in doc.go.
-type state int
+// batchState says whether the shard may have applied the items that have no result yet. See the tables in doc.go.
+type batchState int
 
 const (
-	sendable     state = iota // not sent yet, or refused for now
-	maybeApplied              // sent, and the outcome is unknown
-	abandoned                 // not applied; callers may already know that, so it must never go out again
+	sendable     batchState = iota // not sent yet, or refused for now
+	maybeApplied                   // sent, and the outcome is unknown
+	abandoned                      // not applied; callers may already know that, so it must never go out again
 )
 
 // begin reports whether the batch may go out. If so, its state becomes maybeApplied.
@@ -60,7 +60,7 @@ func (b *batch) begin() bool {
 func (b *batch) queued() bool { return b.body == nil }
 
 func (b *batch) hasRoom(items, bytes int) bool {
-	return !b.exclusive && b.items+items <= maxItems && b.bytes+bytes <= MaxBatchBytes
+	return !b.exclusive && b.items+items <= maxBatchItems && b.bytes+bytes <= MaxBatchBytes
 }
 
 func (b *batch) add(p *part, bytes int) {
@@ -152,9 +152,9 @@ var errWrongReply = errors.New("the reply does not match the batch")
 // deliver passes the final results of a reply to their calls, and returns how many there were. err is the worst
 // error of the other items, or nil if there are none.
 //
-// If trusted is false, deliver passes on no errors. This applies when a node answers a retry without asking the
+// Without errorsAreFinal, deliver passes on no errors. This applies when a node answers a retry without asking the
 // shard: the node doesn't know whether an earlier attempt was applied.
-func (b *batch) deliver(r *wire.Reply, trusted bool) (delivered int, err error) {
+func (b *batch) deliver(r *wire.Reply, errorsAreFinal bool) (delivered int, err error) {
 	if r.N != b.items {
 		return 0, errWrongReply
 	}
@@ -171,8 +171,9 @@ func (b *batch) deliver(r *wire.Reply, trusted bool) (delivered int, err error) 
 			if res.Status.HasLimits() {
 				set = &r.Sets[res.SetIndex]
 			} else if res.Status == wire.StatusError {
-				if problem := res.Problem(); !trusted || !isPermanent(problem) || problem.Code == api.SessionStale {
-					err = worse(err, problem)
+				problem := res.Problem()
+				if !errorsAreFinal || !isPermanent(problem) || problem.Code == api.SessionStale {
+					err = worseError(err, problem)
 					continue
 				}
 			}

@@ -60,14 +60,14 @@ type Call struct {
 
 	ignoreBreaker bool // send even if the breaker is open, because this is a key's last sync or returned lease
 
-	senders  *Senders
-	began    time.Time
-	items    []*Item     // pointers to Items
-	only     part        // saves an allocation if the call is not split
-	pending  []*part     // parts that senders still have
-	returned chan *part  // senders hand parts back here; it has room for all, so they never block
-	timer    *time.Timer // for Wait
-	stopped  error       // if not nil, items are no longer submitted again
+	senders    *Senders
+	began      time.Time
+	items      []*Item     // pointers to Items
+	singlePart part        // saves an allocation if the call is not split
+	pending    []*part     // parts that senders still have
+	returned   chan *part  // senders hand parts back here; it has room for all, so they never block
+	timer      *time.Timer // for Wait
+	stopped    error       // if not nil, items are no longer submitted again
 }
 
 // part holds a call's items for one shard. Its sender hands it back exactly once, on
@@ -83,8 +83,8 @@ type part struct {
 
 // Start starts a call. Items fail at once if the breaker of their shard is open. began is when the caller began
 // to wait.
-func (all *Senders) Start(c *Call, began time.Time) {
-	c.senders, c.began, c.stopped = all, began, nil
+func (senders *Senders) Start(c *Call, began time.Time) {
+	c.senders, c.began, c.stopped = senders, began, nil
 	if cap(c.returned) < len(c.Items) {
 		c.returned = make(chan *part, len(c.Items))
 	}
@@ -107,8 +107,8 @@ func (c *Call) addParts(items []*Item) []*part {
 	old := len(c.pending)
 	if c.Atomic || len(c.Items) == 1 {
 		shard := c.senders.Cluster.Shard(items[0].Policy, &items[0].Op)
-		c.only = part{call: c, sender: c.senders.ForShard(shard), items: items}
-		c.pending = append(c.pending, &c.only)
+		c.singlePart = part{call: c, sender: c.senders.ForShard(shard), items: items}
+		c.pending = append(c.pending, &c.singlePart)
 		return c.pending
 	}
 	for _, it := range items {
@@ -137,7 +137,7 @@ func (c *Call) Wait(ctx context.Context, d time.Duration) (ended bool) {
 	for len(c.pending) > 0 {
 		select {
 		case p := <-c.returned:
-			c.takeBack(p)
+			c.handleReturned(p)
 		case <-timeout:
 			return false
 		case <-ctx.Done():
@@ -152,19 +152,19 @@ func (c *Call) Stop(reason error) {
 	for _, p := range c.pending {
 		p.sender.withdraw(p, reason)
 	}
-	c.finish(reason)
+	c.awaitParts(reason)
 }
 
-// finish waits until the senders have handed back all parts. It doesn't submit any items again.
-func (c *Call) finish(reason error) {
+// awaitParts waits until the senders have handed back all parts. It doesn't submit any items again.
+func (c *Call) awaitParts(reason error) {
 	c.stopped = reason
 	for len(c.pending) > 0 {
-		c.takeBack(<-c.returned)
+		c.handleReturned(<-c.returned)
 	}
 }
 
-// takeBack handles a part that has returned. Items without a result fail, or are submitted again.
-func (c *Call) takeBack(p *part) {
+// handleReturned handles a part that has returned. Items without a result fail, or are submitted again.
+func (c *Call) handleReturned(p *part) {
 	c.pending = slices.DeleteFunc(c.pending, func(q *part) bool { return q == p })
 	if !slices.ContainsFunc(p.items, isUnanswered) {
 		return

@@ -41,5 +41,5 @@
 //   - sender.go queues them, and decides when to send the next batch.
 //   - batch.go tracks whether a batch may have been applied, encodes it, and hands out its results.
 //   - send.go sends a batch, and retries it. errors.go classifies the errors of its attempts.
-//   - lease.go sends the requests of package membucket, and probe.go those of the breaker.
+//   - background.go sends the requests of package membucket, and probe.go those of the breaker.
 package sender

@@ -15,9 +15,9 @@ func isRefusal(err error) bool {
 // isPermanent reports whether err is a refusal that the same batch would get again.
 func isPermanent(err error) bool { return isRefusal(err) && !api.AsProblem(err).Retryable }
 
-// worse returns the more serious of two errors in one batch. An unknown outcome beats a permanent
+// worseError returns the more serious of two errors in one batch. An unknown outcome beats a permanent
 // refusal, which beats a temporary one.
-func worse(a error, b *api.Problem) error {
+func worseError(a error, b *api.Problem) error {
 	if a == nil || isRefusal(a) && (!isRefusal(b) || isPermanent(b)) {
 		return b
 	}

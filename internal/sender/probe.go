@@ -16,13 +16,13 @@ import (
 func (s *Sender) probe() error {
 	op := wire.Op{Kind: wire.RenewPermit, Hold: &wire.Hold{ID: wire.RandomHoldID(""), TTLMS: 1}}
 	for slot := range uint16(api.Slots) {
-		if op.Hold.ID = op.Hold.ID.WithSlot(slot); s.all.Cluster.Shard("", &op) == s.shard {
+		if op.Hold.ID = op.Hold.ID.WithSlot(slot); s.senders.Cluster.Shard("", &op) == s.shard {
 			break
 		}
 	}
 	it := &Item{Op: op}
 	p := &part{call: &Call{Receive: func(*Item, *wire.LimitSet, *wire.Result) {}}, items: []*Item{it}}
-	ctx, cancel := context.WithTimeout(s.all.Tasks.Context(), backgroundTimeout)
+	ctx, cancel := context.WithTimeout(s.senders.Tasks.Context(), backgroundTimeout)
 	defer cancel()
 	b := &batch{cancel: cancel}
 	b.add(p, it.Size())

@@ -49,14 +49,14 @@ func (s *Sender) send(ctx context.Context, b *batch) (permanent *api.Problem, re
 		case isPermanent(err) && !needsNewBatch(b, api.AsProblem(err)): // a new batch would be refused, too
 			return api.AsProblem(err), nil
 		case state == abandoned: // the calls submit their items again at once, so the pause must come first
-			s.pause(ctx, &s.refusals, err)
+			s.prepareRetry(ctx, &s.refusalBackoff, err)
 			return nil, nil
 		}
-		s.pause(ctx, &retries, err)
+		s.prepareRetry(ctx, &retries, err)
 		if s.hasMoved(b) {
 			return nil, errMoved
 		}
-		if state == sendable && time.Since(start) > s.all.RetryFor/2 {
+		if state == sendable && time.Since(start) > s.senders.RetryFor/2 {
 			return nil, nil // use a new batch, because this one would have little time left to recover a lost reply
 		}
 	}
@@ -65,9 +65,9 @@ func (s *Sender) send(ctx context.Context, b *batch) (permanent *api.Problem, re
 
 // attempt sends a batch once, delivers the results, and returns the batch's new state. If some items still have no
 // result, the error says why.
-func (s *Sender) attempt(ctx context.Context, b *batch) (state, error) {
+func (s *Sender) attempt(ctx context.Context, b *batch) (batchState, error) {
 	s.mu.Lock()
-	inDoubt := b.state == maybeApplied // an earlier attempt has an unknown outcome
+	earlierUnknown := b.state == maybeApplied // an earlier attempt has an unknown outcome
 	s.mu.Unlock()
 	ended := false // net/http may read the body after the request has failed; guarded by s.mu
 	begin := func() bool {
@@ -75,7 +75,7 @@ func (s *Sender) attempt(ctx context.Context, b *batch) (state, error) {
 		defer s.mu.Unlock()
 		return !ended && b.begin()
 	}
-	reply, batchErr := s.all.Cluster.Send(ctx, s.shard, Request{Body: b.body, Traces: b.traces, Begin: begin})
+	reply, batchErr := s.senders.Cluster.Send(ctx, s.shard, Request{Body: b.body, Traces: b.traces, Begin: begin})
 	fromShard, replayed := batchErr == nil && isFromShard(reply), batchErr == nil && reply.Replayed
 	if fromShard {
 		s.Breaker.RecordSuccess()
@@ -86,15 +86,15 @@ func (s *Sender) attempt(ctx context.Context, b *batch) (state, error) {
 	var itemErr error
 	if batchErr == nil {
 		var delivered int
-		if delivered, itemErr = b.deliver(reply, fromShard || !inDoubt); delivered > 0 {
-			s.refusals = backoff.Backoff{}
+		if delivered, itemErr = b.deliver(reply, fromShard || !earlierUnknown); delivered > 0 {
+			s.refusalBackoff = backoff.Backoff{}
 		}
 	}
 	err := cmp.Or(batchErr, itemErr)
 	switch {
 	case b.state == abandoned:
 		// A caller left before the first byte went out.
-	case inDoubt && !replayed:
+	case earlierUnknown && !replayed:
 		// The outcome stays unknown. Only the shard's stored reply says what happened to the earlier attempt.
 	case isRefusal(batchErr) && !isPermanent(batchErr):
 		// Repeat the batch with the same number, in case a proxy has also sent it to another node.
@@ -141,9 +141,9 @@ func (s *Sender) handleError(b *batch, err error) {
 	s.startWorker()
 }
 
-// pause waits after an attempt has failed with err. If the node was merely busy, it obeys Retry-After.
+// prepareRetry waits after an attempt has failed with err. If the node was merely busy, it obeys Retry-After.
 // Otherwise it looks for the leader after a short wait, because there is often a new one within a second.
-func (s *Sender) pause(ctx context.Context, wait *backoff.Backoff, err error) {
+func (s *Sender) prepareRetry(ctx context.Context, wait *backoff.Backoff, err error) {
 	p := api.AsProblem(err)
 	busy := isRefusal(err) && p.Retryable && p.Code != api.NotLeader && p.Code != api.NoLeader && p.Code != api.Draining
 	var atLeast time.Duration
@@ -155,7 +155,7 @@ func (s *Sender) pause(ctx context.Context, wait *backoff.Backoff, err error) {
 	s.mu.Unlock()
 	backoff.Sleep(ctx, d)
 	if !busy {
-		s.all.Cluster.Reroute(ctx, s.shard, err)
+		s.senders.Cluster.Reroute(ctx, s.shard, err)
 	}
 }
 
@@ -164,7 +164,7 @@ func (s *Sender) pause(ctx context.Context, wait *backoff.Backoff, err error) {
 func (s *Sender) hasMoved(b *batch) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	moved := func(it *Item) bool { return !it.answered && s.all.Cluster.Shard(it.Policy, &it.Op) != s.shard }
+	moved := func(it *Item) bool { return !it.answered && s.senders.Cluster.Shard(it.Policy, &it.Op) != s.shard }
 	for p := range b.waitingParts {
 		if b.atomic && moved(p.items[0]) || !b.atomic && slices.ContainsFunc(p.items, moved) {
 			return true

@@ -39,26 +39,26 @@ type Senders struct {
 }
 
 // ForShard returns the sender of a shard.
-func (all *Senders) ForShard(shard uint32) *Sender {
-	stored, ok := all.byShard.Load(shard)
+func (senders *Senders) ForShard(shard uint32) *Sender {
+	stored, ok := senders.byShard.Load(shard)
 	if !ok {
-		s := &Sender{all: all, shard: shard}
-		s.Breaker = all.Cluster.NewBreaker(shard, s.probe)
+		s := &Sender{senders: senders, shard: shard}
+		s.Breaker = senders.Cluster.NewBreaker(shard, s.probe)
 		s.newSession()
-		stored, _ = all.byShard.LoadOrStore(shard, s)
+		stored, _ = senders.byShard.LoadOrStore(shard, s)
 	}
 	return stored.(*Sender)
 }
 
 // ForKey returns the sender of a key's shard.
-func (all *Senders) ForKey(policy, key string) *Sender {
-	return all.ForShard(all.Cluster.Shard(policy, &wire.Op{Key: key}))
+func (senders *Senders) ForKey(policy, key string) *Sender {
+	return senders.ForShard(senders.Cluster.Shard(policy, &wire.Op{Key: key}))
 }
 
 // All iterates over the shards that have a sender.
-func (all *Senders) All() iter.Seq2[uint32, *Sender] {
+func (senders *Senders) All() iter.Seq2[uint32, *Sender] {
 	return func(yield func(uint32, *Sender) bool) {
-		all.byShard.Range(func(shard, s any) bool { return yield(shard.(uint32), s.(*Sender)) })
+		senders.byShard.Range(func(shard, s any) bool { return yield(shard.(uint32), s.(*Sender)) })
 	}
 }
 
@@ -68,16 +68,16 @@ func (all *Senders) All() iter.Seq2[uint32, *Sender] {
 type Sender struct {
 	Breaker *breaker.Breaker // says whether the shard responds
 
-	all   *Senders
-	shard uint32
+	senders *Senders
+	shard   uint32
 
-	mu       sync.Mutex // also guards the batches
-	queue    []*batch   // oldest first; calls may still add to the last one
-	inFlight []*batch   // workers are sending these
-	starting int        // workers that have not taken their first batch yet
-	session  wire.Session
-	refusals backoff.Backoff // the pause before refused items are submitted again; any result resets it
-	lastErr  error
+	mu             sync.Mutex // also guards the batches
+	queue          []*batch   // oldest first; calls may still add to the last one
+	inFlight       []*batch   // workers are sending these
+	starting       int        // workers that have not taken their first batch yet
+	session        wire.Session
+	refusalBackoff backoff.Backoff // the pause before refused items are submitted again; any result resets it
+	lastErr        error
 }
 
 // LastError returns the error of the last attempt, or nil.
@@ -112,7 +112,7 @@ const largeQueue = 512
 // benchmarks with a busy store show this. So there is a second batch in flight only if it is large,
 // or if all others have stalled.
 func (s *Sender) startWorker() {
-	if len(s.queue) <= s.starting || s.starting+len(s.inFlight) >= s.all.MaxInFlight {
+	if len(s.queue) <= s.starting || s.starting+len(s.inFlight) >= s.senders.MaxInFlight {
 		return
 	}
 	queued := 0
@@ -123,7 +123,7 @@ func (s *Sender) startWorker() {
 		return
 	}
 	s.starting++
-	s.all.Tasks.Go(s.work)
+	s.senders.Tasks.Go(s.work)
 }
 
 // work sends batches until the queue is empty.
@@ -135,7 +135,7 @@ func (s *Sender) work() {
 		b := s.queue[0]
 		s.queue = slices.Delete(s.queue, 0, 1)
 		var ctx context.Context
-		ctx, b.cancel = context.WithTimeout(s.all.Tasks.Context(), s.all.RetryFor)
+		ctx, b.cancel = context.WithTimeout(s.senders.Tasks.Context(), s.senders.RetryFor)
 		b.encode(s.nextInSession())
 		s.inFlight = append(s.inFlight, b)
 		s.startWorker() // for the rest of the queue
@@ -154,9 +154,9 @@ func (s *Sender) work() {
 	s.mu.Unlock()
 }
 
-// unwantedDelay is how long a request may continue after all its callers have left. Canceling it at once would close
+// cancelDelay is how long a request may continue after all its callers have left. Canceling it at once would close
 // its connection.
-const unwantedDelay = 100 * time.Millisecond
+const cancelDelay = 100 * time.Millisecond
 
 // withdraw immediately hands a part back to its call, unless the call already has it. cause is why the caller has
 // stopped waiting.
@@ -172,7 +172,7 @@ func (s *Sender) withdraw(p *part, cause error) {
 	}
 	b.remove(p)
 	if b.waiting == 0 {
-		s.dropUnwanted(b)
+		s.cancelBatch(b)
 	}
 	shardResponds := b.refusedByShard
 	s.mu.Unlock()
@@ -182,13 +182,13 @@ func (s *Sender) withdraw(p *part, cause error) {
 	p.call.returned <- p
 }
 
-// dropUnwanted ends a batch whose last part was withdrawn. s.mu is held.
-func (s *Sender) dropUnwanted(b *batch) {
+// cancelBatch ends a batch whose last part was withdrawn. s.mu is held.
+func (s *Sender) cancelBatch(b *batch) {
 	switch {
 	case b.queued():
 		s.queue = slices.DeleteFunc(s.queue, func(q *batch) bool { return q == b })
 	case b.state == maybeApplied && !b.stalled: // its reply is probably on the way
-		time.AfterFunc(unwantedDelay, b.cancel)
+		time.AfterFunc(cancelDelay, b.cancel)
 	default:
 		b.cancel()
 	}

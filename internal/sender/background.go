@@ -13,20 +13,20 @@ import (
 const backgroundTimeout = 5 * time.Second
 
 // SendInBackground sends a lease request or a sync, without waiting for it. It is for [membucket.Config.Send].
-func (all *Senders) SendInBackground(req *membucket.Request) {
+func (senders *Senders) SendInBackground(req *membucket.Request) {
 	c := &Call{Receive: func(it *Item, set *wire.LimitSet, res *wire.Result) { req.SetResult(it.Index, set, res) }}
 	c.ignoreBreaker = req.Final
 	for i, op := range req.Ops {
 		c.Items = append(c.Items, Item{Op: op, Policy: req.Policy, Index: i})
 	}
-	all.Start(c, time.Now()) // not in the goroutine, so that requests keep their order
-	all.Tasks.Go(func() {
+	senders.Start(c, time.Now()) // not in the goroutine, so that requests keep their order
+	senders.Tasks.Go(func() {
 		switch {
 		case c.Wait(context.Background(), backgroundTimeout):
 		case req.Ops[len(req.Ops)-1].Kind == wire.Sync:
 			// Wait for as long as the batch is being retried. If its outcome stayed unknown, the next sync would
 			// charge the same tokens again.
-			c.finish(context.DeadlineExceeded)
+			c.awaitParts(context.DeadlineExceeded)
 		default:
 			c.Stop(context.DeadlineExceeded)
 		}
