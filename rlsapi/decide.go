@@ -31,7 +31,7 @@ func (s *service) decide(ctx context.Context, req *rls.RateLimitRequest) (*rls.R
 		s.stats.Add(callStats, "service_error", 1)
 		return nil, fmt.Errorf("the request matches %d limits; the maximum is %d", len(checks), api.MaxBatch)
 	}
-	if s.freeDenials {
+	if s.chargeOnlyIfAllowed {
 		err = s.chargeIfAllowed(ctx, descriptors, checks)
 	} else {
 		err = s.askStore(ctx, wire.Take, checks)
@@ -42,14 +42,14 @@ func (s *service) decide(ctx context.Context, req *rls.RateLimitRequest) (*rls.R
 		return nil, err
 	}
 	for i := range descriptors {
-		s.count(&descriptors[i])
+		s.addRuleStats(&descriptors[i])
 	}
-	over := s.denies(descriptors)
-	if over && s.shadowMode {
+	overall := responseCode(s.isOverLimit(descriptors))
+	if overall == rls.RateLimitResponse_OVER_LIMIT && s.shadowMode {
 		s.stats.Add(serviceStats, "global_shadow_mode", 1)
-		over = false
+		overall = rls.RateLimitResponse_OK
 	}
-	return s.respond(req, descriptors, over)
+	return s.respond(req, descriptors, overall)
 }
 
 // match finds the rule and the number of hits for each descriptor.
@@ -99,13 +99,13 @@ func (s *service) planChecks(descriptors []descriptor) (checks []check) {
 			continue
 		}
 		if d.Policy != "" {
-			add(d, nil, d.Policy, d.Bucket)
+			add(d, nil, d.Policy, d.BucketKey)
 		}
 		for _, l := range d.Limits {
 			if l.Unlimited {
 				d.unlimited = true
 			} else if !slices.Contains(replaced, l.Name) {
-				add(d, l, l.Policy, d.Bucket+l.Suffix)
+				add(d, l, l.Policy, d.BucketKey+l.KeySuffix)
 			}
 		}
 	}
@@ -139,7 +139,7 @@ func (s *service) askStore(ctx context.Context, kind wire.Kind, checks []check) 
 		c.descriptor.tightest = nil // record picks it again
 		requests[i] = c.request
 		if c.request.Cost > 0 && kind == wire.Take {
-			requests[i].Kind, requests[i].Overdraw = wire.Take, !s.freeDenials
+			requests[i].Kind, requests[i].Overdraw = wire.Take, !s.chargeOnlyIfAllowed
 		}
 	}
 	for i, a := range s.store.Decide(ctx, api.Caller{}, requests) {
@@ -148,8 +148,8 @@ func (s *service) askStore(ctx context.Context, kind wire.Kind, checks []check) 
 	return err
 }
 
-// denies reports whether any ordinary descriptor is over its limit, or all quotas are.
-func (s *service) denies(descriptors []descriptor) bool {
+// isOverLimit reports whether any ordinary descriptor is over its limit, or all quotas are.
+func (s *service) isOverLimit(descriptors []descriptor) bool {
 	var quotaOver, quotaLeft bool
 	for _, d := range descriptors {
 		switch {
@@ -170,12 +170,12 @@ const refundTimeout = 100 * time.Millisecond
 // chargeIfAllowed charges all checks or none. Their keys may be in different shards, so it peeks first. If
 // another request then wins the race, it gives the hits back. If that fails, they stay charged.
 func (s *service) chargeIfAllowed(ctx context.Context, descriptors []descriptor, checks []check) error {
-	if err := s.askStore(ctx, wire.Peek, checks); err != nil || s.denies(descriptors) {
+	if err := s.askStore(ctx, wire.Peek, checks); err != nil || s.isOverLimit(descriptors) {
 		return err
 	}
 	began := time.Now()
 	err := s.askStore(ctx, wire.Take, checks)
-	if err == nil && !s.denies(descriptors) {
+	if err == nil && !s.isOverLimit(descriptors) {
 		return nil
 	}
 	var refunds []adapter.Request

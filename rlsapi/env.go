@@ -17,8 +17,8 @@ type env struct {
 
 func (e *env) failf(format string, args ...any) { e.errs = append(e.errs, fmt.Errorf(format, args...)) }
 
-// parse converts the variable name, or fallback if it is not set. want describes a valid value for the error.
-func parse[T any](e *env, name, fallback, want string, convert func(string) (T, error)) T {
+// parseVar converts the variable name, or fallback if it is not set. want describes a valid value for the error.
+func parseVar[T any](e *env, name, fallback, want string, convert func(string) (T, error)) T {
 	v, err := convert(e.text(name, fallback))
 	if err != nil {
 		e.failf("%s: %q is not %s", name, e.get(name), want)
@@ -29,19 +29,19 @@ func parse[T any](e *env, name, fallback, want string, convert func(string) (T, 
 func (e *env) text(name, fallback string) string { return cmp.Or(e.get(name), fallback) }
 
 func (e *env) bool(name string, fallback bool) bool {
-	return parse(e, name, strconv.FormatBool(fallback), "true or false", strconv.ParseBool)
+	return parseVar(e, name, strconv.FormatBool(fallback), "true or false", strconv.ParseBool)
 }
 
 func (e *env) int(name, fallback string) int {
-	return parse(e, name, fallback, "a whole number", strconv.Atoi)
+	return parseVar(e, name, fallback, "a whole number", strconv.Atoi)
 }
 
 func (e *env) float(name, fallback string) float64 {
-	return parse(e, name, fallback, "a number", func(s string) (float64, error) { return strconv.ParseFloat(s, 64) })
+	return parseVar(e, name, fallback, "a number", func(s string) (float64, error) { return strconv.ParseFloat(s, 64) })
 }
 
 func (e *env) duration(name, fallback string) time.Duration {
-	return parse(e, name, fallback, "a duration such as 10s", time.ParseDuration)
+	return parseVar(e, name, fallback, "a duration such as 10s", time.ParseDuration)
 }
 
 // addr reads the variables HOST and PORT with a prefix.

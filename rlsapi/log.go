@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-var levels = map[string]slog.Level{
+var logLevels = map[string]slog.Level{
 	"trace": slog.LevelDebug, "debug": slog.LevelDebug, "info": slog.LevelInfo,
 	"warn": slog.LevelWarn, "warning": slog.LevelWarn,
 	"error": slog.LevelError, "fatal": slog.LevelError + 1, "panic": slog.LevelError + 1,
@@ -14,7 +14,7 @@ var levels = map[string]slog.Level{
 
 // logger returns a logger that names levels and fields as envoyproxy/ratelimit does.
 func (e *env) logger(w io.Writer) *slog.Logger {
-	level, ok := levels[strings.ToLower(e.text("LOG_LEVEL", "warn"))]
+	level, ok := logLevels[strings.ToLower(e.text("LOG_LEVEL", "warn"))]
 	if !ok {
 		e.failf("LOG_LEVEL: %q is not debug, info, warn or error", e.get("LOG_LEVEL"))
 	}

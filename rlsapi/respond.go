@@ -14,9 +14,9 @@ import (
 )
 
 func (s *service) respond(
-	req *rls.RateLimitRequest, descriptors []descriptor, over bool,
+	req *rls.RateLimitRequest, descriptors []descriptor, overall rls.RateLimitResponse_Code,
 ) (*rls.RateLimitResponse, error) {
-	resp := &rls.RateLimitResponse{OverallCode: code(over)}
+	resp := &rls.RateLimitResponse{OverallCode: overall}
 	var shown *rls.RateLimitResponse_DescriptorStatus // the status that the headers describe
 	for _, d := range descriptors {
 		status := d.status()
@@ -43,7 +43,7 @@ func header(name string, n int64) *core.HeaderValue {
 	return &core.HeaderValue{Key: name, Value: strconv.FormatInt(n, 10)}
 }
 
-func code(over bool) rls.RateLimitResponse_Code {
+func responseCode(over bool) rls.RateLimitResponse_Code {
 	if over {
 		return rls.RateLimitResponse_OVER_LIMIT
 	}
@@ -51,7 +51,7 @@ func code(over bool) rls.RateLimitResponse_Code {
 }
 
 func (d *descriptor) status() *rls.RateLimitResponse_DescriptorStatus {
-	status := &rls.RateLimitResponse_DescriptorStatus{Code: code(d.isOver())}
+	status := &rls.RateLimitResponse_DescriptorStatus{Code: responseCode(d.isOver())}
 	c := d.tightest
 	switch {
 	case c == nil && d.unlimited:
@@ -60,7 +60,7 @@ func (d *descriptor) status() *rls.RateLimitResponse_DescriptorStatus {
 	case c == nil:
 		return status
 	case c.limit != nil:
-		status.CurrentLimit = c.limit.Current
+		status.CurrentLimit = c.limit.Reported
 	default:
 		status.CurrentLimit = &rls.RateLimitResponse_RateLimit{
 			Name: d.Policy, RequestsPerUnit: uint32(min(c.Limit, math.MaxUint32)), Unit: rules.UnitOf(c.Window),

@@ -30,26 +30,26 @@ import (
 
 type service struct {
 	*Settings
-	store       adapter.Store
-	config      atomic.Pointer[rules.Config] // nil until a valid configuration is loaded
-	loaded      chan struct{}                // signals that checkPolicies has not seen config yet
-	stats       *stats.Stats
-	health      *health.Server
-	tracer      trace.TracerProvider // may be nil
-	logThrottle rate.Sometimes       // throttles errors that every request would log
+	store         adapter.Store
+	config        atomic.Pointer[rules.Config] // nil until a valid configuration is loaded
+	configChanged chan struct{}                // signals that checkPolicies has not seen config yet
+	stats         *stats.Stats
+	health        *health.Server
+	tracer        trace.TracerProvider // may be nil
+	logThrottle   rate.Sometimes       // throttles errors that every request would log
 }
 
 // Run serves until ctx ends and the calls in progress have finished.
 func Run(ctx context.Context, settings *Settings, store adapter.Store) error {
-	tracer, stopTracer, err := otlp.Open(settings.traceProtocol, settings.traceService, settings.Log,
-		sdk.WithSampler(sdk.ParentBased(sdk.TraceIDRatioBased(settings.traceRate))))
+	tracer, stopTracer, err := otlp.Open(settings.traceProtocol, settings.traceAttributes, settings.Log,
+		sdk.WithSampler(sdk.ParentBased(sdk.TraceIDRatioBased(settings.traceSampleRate))))
 	if err != nil {
 		return err
 	}
 	defer stopTracer()
 	s := &service{
 		Settings: settings, store: store, stats: stats.New(settings.sink), health: health.NewServer(), tracer: tracer,
-		loaded: make(chan struct{}, 1), logThrottle: rate.Sometimes{Interval: 10 * time.Second},
+		configChanged: make(chan struct{}, 1), logThrottle: rate.Sometimes{Interval: 10 * time.Second},
 	}
 	s.setHealth(nil)
 	// Create these counters now, or an alert would miss their first increase.
@@ -61,13 +61,13 @@ func Run(ctx context.Context, settings *Settings, store adapter.Store) error {
 	defer background.Wait()
 	running, stop := context.WithCancel(context.Background()) // outlives ctx, so the last calls are counted
 	defer stop()
-	background.Go(func() { s.stats.Run(running, s.flushEvery, s.Log) })
+	background.Go(func() { s.stats.Run(running, s.flushInterval, s.Log) })
 	firstConfig, configArrived := context.WithCancel(ctx)
 	defer configArrived()
 	background.Go(func() {
 		s.source.Watch(running, s.Log, func(docs []rules.Document, err error) error {
 			defer configArrived()
-			return s.load(docs, err)
+			return s.loadConfig(docs, err)
 		})
 	})
 	if !s.startWithoutConfig {
@@ -104,7 +104,7 @@ func (s *service) checkPolicies(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-s.loaded:
+		case <-s.configChanged:
 		}
 		for _, r := range s.config.Load().Rules() {
 			if r.Policy == "" {
@@ -124,8 +124,8 @@ func (s *service) probe(ctx context.Context, policy string) error {
 	return s.store.Decide(ctx, api.Caller{}, []adapter.Request{peek})[0].Err
 }
 
-// load activates a new configuration, or keeps the old one if it is invalid. It is a [rules.Loader].
-func (s *service) load(docs []rules.Document, err error) error {
+// loadConfig activates a new configuration, or keeps the old one if it is invalid. It is a [rules.Loader].
+func (s *service) loadConfig(docs []rules.Document, err error) error {
 	var config rules.Config
 	if err == nil {
 		config, err = rules.Build(docs, s.mergeDomains)
@@ -137,7 +137,7 @@ func (s *service) load(docs []rules.Document, err error) error {
 	}
 	s.config.Store(&config)
 	select {
-	case s.loaded <- struct{}{}:
+	case s.configChanged <- struct{}{}:
 	default:
 	}
 	s.setHealth(config)
@@ -148,7 +148,7 @@ func (s *service) load(docs []rules.Document, err error) error {
 
 func (s *service) setHealth(config rules.Config) {
 	status := healthpb.HealthCheckResponse_SERVING
-	if s.needsDomain && len(config) == 0 {
+	if s.healthNeedsDomain && len(config) == 0 {
 		status = healthpb.HealthCheckResponse_NOT_SERVING
 	}
 	s.health.SetServingStatus("", status)

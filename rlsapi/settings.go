@@ -15,6 +15,8 @@ import (
 
 	core "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/protobuf/types/known/structpb"
 
@@ -36,26 +38,26 @@ type Settings struct {
 	source             rules.Source
 	mergeDomains       bool // several documents may define the same domain
 	startWithoutConfig bool
-	needsDomain        bool // the service is unhealthy until a domain is configured
+	healthNeedsDomain  bool // the service is unhealthy until a domain is configured
 
 	// Decisions and responses.
 	shadowMode                                bool // count hits, but allow every request
 	quotaMode                                 bool // deny a request only if all its descriptors are over their limits
-	freeDenials                               bool // don't charge denied requests
+	chargeOnlyIfAllowed                       bool // don't charge denied requests
 	sendHeaders, sendMetadata                 bool
 	limitHeader, remainingHeader, resetHeader string
 
 	// Stats.
 	sink                     stats.Sink // nil if stats are disabled
-	flushEvery               time.Duration
-	nearRatio                float64      // hits above this fraction of a limit count as near_limit
+	flushInterval            time.Duration
+	nearLimitRatio           float64      // hits above this fraction of a limit count as near_limit
 	metrics                  http.Handler // nil without Prometheus
 	metricsAddr, metricsPath string
 
 	// Tracing.
-	traceProtocol string // "" means off
-	traceService  map[string]string
-	traceRate     float64
+	traceProtocol   string // "" means off
+	traceAttributes map[string]string
+	traceSampleRate float64
 }
 
 // ReadSettings reads the environment variables of envoyproxy/ratelimit, and reports all their errors.
@@ -73,21 +75,21 @@ func ReadSettings(getenv func(string) string, stderr io.Writer) (*Settings, erro
 			MaxConnectionAgeGrace: e.duration("GRPC_MAX_CONNECTION_AGE_GRACE", "1h"),
 		},
 
-		mergeDomains:    e.bool("MERGE_DOMAIN_CONFIG", false),
-		needsDomain:     e.bool("HEALTHY_WITH_AT_LEAST_ONE_CONFIG_LOADED", false),
-		shadowMode:      e.bool("SHADOW_MODE", false),
-		quotaMode:       e.bool("QUOTA_MODE", false),
-		freeDenials:     e.bool("STOP_CACHE_KEY_INCREMENT_WHEN_OVERLIMIT", false),
-		sendMetadata:    e.bool("RESPONSE_DYNAMIC_METADATA", false),
-		sendHeaders:     e.bool("LIMIT_RESPONSE_HEADERS_ENABLED", false),
-		limitHeader:     e.text("LIMIT_LIMIT_HEADER", "RateLimit-Limit"),
-		remainingHeader: e.text("LIMIT_REMAINING_HEADER", "RateLimit-Remaining"),
-		resetHeader:     e.text("LIMIT_RESET_HEADER", "RateLimit-Reset"),
+		mergeDomains:        e.bool("MERGE_DOMAIN_CONFIG", false),
+		healthNeedsDomain:   e.bool("HEALTHY_WITH_AT_LEAST_ONE_CONFIG_LOADED", false),
+		shadowMode:          e.bool("SHADOW_MODE", false),
+		quotaMode:           e.bool("QUOTA_MODE", false),
+		chargeOnlyIfAllowed: e.bool("STOP_CACHE_KEY_INCREMENT_WHEN_OVERLIMIT", false),
+		sendMetadata:        e.bool("RESPONSE_DYNAMIC_METADATA", false),
+		sendHeaders:         e.bool("LIMIT_RESPONSE_HEADERS_ENABLED", false),
+		limitHeader:         e.text("LIMIT_LIMIT_HEADER", "RateLimit-Limit"),
+		remainingHeader:     e.text("LIMIT_REMAINING_HEADER", "RateLimit-Remaining"),
+		resetHeader:         e.text("LIMIT_RESET_HEADER", "RateLimit-Reset"),
 
-		flushEvery: e.duration("STATS_FLUSH_INTERVAL", "10s"),
-		nearRatio:  e.float("NEAR_LIMIT_RATIO", "0.8"),
-		traceRate:  e.float("TRACING_SAMPLING_RATE", "1"),
-		traceService: map[string]string{
+		flushInterval:   e.duration("STATS_FLUSH_INTERVAL", "10s"),
+		nearLimitRatio:  e.float("NEAR_LIMIT_RATIO", "0.8"),
+		traceSampleRate: e.float("TRACING_SAMPLING_RATE", "1"),
+		traceAttributes: map[string]string{
 			"service.name":        e.text("TRACING_SERVICE_NAME", "RateLimit"),
 			"service.namespace":   e.get("TRACING_SERVICE_NAMESPACE"),
 			"service.instance.id": e.text("TRACING_SERVICE_INSTANCE_ID", rand.Text()),
@@ -127,7 +129,10 @@ func (e *env) xdsSource() *rules.XDS {
 	for key, value := range e.pairs("CONFIG_GRPC_XDS_NODE_METADATA", "=") {
 		fields[key] = structpb.NewStringValue(value)
 	}
-	useTLS := e.bool("CONFIG_GRPC_XDS_SERVER_USE_TLS", false)
+	readCredentials := func() (credentials.TransportCredentials, error) { return insecure.NewCredentials(), nil }
+	if e.bool("CONFIG_GRPC_XDS_SERVER_USE_TLS", false) {
+		readCredentials = e.readXDSCredentials
+	}
 	maxSize := grpc.MaxCallRecvMsgSize(cmp.Or(e.int("XDS_CLIENT_MAX_MSG_SIZE_IN_BYTES", "0"), 4<<20))
 	x := &rules.XDS{
 		URL: e.text("CONFIG_GRPC_XDS_SERVER_URL", "localhost:18000"),
@@ -140,7 +145,7 @@ func (e *env) xdsSource() *rules.XDS {
 			e.duration("XDS_CLIENT_BACKOFF_INITIAL_INTERVAL", "10s")),
 		MaxWait: e.duration("XDS_CLIENT_BACKOFF_MAX_INTERVAL", "60s"),
 		DialOptions: func() ([]grpc.DialOption, error) {
-			creds, err := e.xdsCredentials(useTLS)
+			creds, err := readCredentials()
 			return []grpc.DialOption{grpc.WithTransportCredentials(creds), grpc.WithDefaultCallOptions(maxSize)}, err
 		},
 	}
@@ -160,7 +165,7 @@ func (s *Settings) readSink(e *env, stderr io.Writer) {
 	prometheus := e.bool("USE_PROMETHEUS", false)
 	addr, tags := e.addr("STATSD_", "localhost", "8125"), e.pairs("EXTRA_TAGS", ":")
 	switch {
-	case s.flushEvery <= 0:
+	case s.flushInterval <= 0:
 		e.failf("STATS_FLUSH_INTERVAL must be above 0")
 	case e.bool("DISABLE_STATS", false):
 	case statsd && (dog || prometheus) || dog && prometheus:
@@ -190,7 +195,7 @@ func (e *env) mogrifiers() (mappings []stats.Mapping) {
 		if e.get(prefix+"_PATTERN") == "" || e.get(prefix+"_NAME") == "" {
 			e.failf("%s_PATTERN and %[1]s_NAME must be set", prefix)
 		}
-		pattern := parse(e, prefix+"_PATTERN", "", "a regular expression", regexp.Compile)
+		pattern := parseVar(e, prefix+"_PATTERN", "", "a regular expression", regexp.Compile)
 		mappings = append(mappings,
 			stats.Mapping{Pattern: pattern, Name: e.get(prefix + "_NAME"), Labels: e.pairs(prefix+"_TAGS", ":")})
 	}

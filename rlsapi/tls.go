@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 
 	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/rlstore/rlstore/internal/certs"
 )
@@ -53,10 +52,7 @@ func (e *env) readServerTLS() (*tls.Config, error) {
 	return conf, nil
 }
 
-func (e *env) xdsCredentials(useTLS bool) (_ credentials.TransportCredentials, err error) {
-	if !useTLS {
-		return insecure.NewCredentials(), nil
-	}
+func (e *env) readXDSCredentials() (_ credentials.TransportCredentials, err error) {
 	conf := &tls.Config{}
 	if e.get("CONFIG_GRPC_XDS_CLIENT_TLS_CERT") != "" {
 		if conf, err = e.keyPair("CONFIG_GRPC_XDS_CLIENT_TLS"); err != nil {

@@ -143,7 +143,8 @@ func TestClosingDuringASyncChargesEverything(t *testing.T) {
 		}
 		want := int64(51)
 		if !lost {
-			table.sent[0].SetResult(0, &set, &wire.Result{Status: wire.StatusState, Limits: make([]wire.LimitValues, 1)})
+			res := &wire.Result{Status: wire.StatusState, Limits: make([]wire.LimitValues, 1)}
+			table.sent[0].SetResult(0, &set, res)
 			want = 50
 		}
 		table.sent[0].Finish()

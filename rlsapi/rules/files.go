@@ -14,8 +14,8 @@ import (
 	"github.com/rlstore/rlstore/internal/util/backoff"
 )
 
-// pollEvery is how often files are checked. Unlike inotify, polling works on all file systems.
-const pollEvery = 100 * time.Millisecond
+// pollInterval is how often files are checked. Unlike inotify, polling works on all file systems.
+const pollInterval = 100 * time.Millisecond
 
 // Files is a [Source] that reads a directory.
 type Files struct {
@@ -34,7 +34,7 @@ func (f *Files) Watch(ctx context.Context, log *slog.Logger, load Loader) {
 		_ = load(f.read()) // load reports its errors
 	}
 	last := loaded
-	for backoff.Sleep(ctx, pollEvery) == nil {
+	for backoff.Sleep(ctx, pollInterval) == nil {
 		now := f.fingerprint()
 		if now != loaded && now == last { // the writer seems to be done
 			loaded = now

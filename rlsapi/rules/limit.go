@@ -47,9 +47,9 @@ type Limit struct {
 	Replaces              []struct{ Name string }
 
 	// Prepare sets these.
-	Current *rls.RateLimitResponse_RateLimit `yaml:"-"` // the limit as responses report it
-	Policy  string                           `yaml:"-"` // the name that the store knows the limit by
-	Suffix  string                           `yaml:"-"` // appended to keys, so that each limit gets its own bucket
+	Reported  *rls.RateLimitResponse_RateLimit `yaml:"-"` // the limit as responses report it
+	Policy    string                           `yaml:"-"` // the name that the store knows the limit by
+	KeySuffix string                           `yaml:"-"` // appended to keys, so that each limit gets its own bucket
 }
 
 // IsCounter reports whether l is a fixed window. The store only counts the hits of such a limit, down from
@@ -60,20 +60,20 @@ func (l *Limit) IsCounter() bool { return l.Algorithm != api.AlgorithmTokenBucke
 // Prepare checks l and sets its remaining fields.
 func (l *Limit) Prepare() error {
 	unit := Unit(rls.RateLimitResponse_RateLimit_Unit_value[strings.ToUpper(l.Unit)])
-	info := wire.Limit{
+	stored := wire.Limit{
 		Algorithm: wire.FixedWindow, Rate: api.MaxCost, Burst: api.MaxCost, PerNS: int64(unitLengths[unit]),
 	}
-	l.Suffix = " " + strings.ToLower(l.Unit)
+	l.KeySuffix = " " + strings.ToLower(l.Unit)
 	switch {
-	case l.Unlimited && info.PerNS != 0:
+	case l.Unlimited && stored.PerNS != 0:
 		return errors.New("should not specify rate limit unit when unlimited")
-	case !l.Unlimited && info.PerNS == 0:
+	case !l.Unlimited && stored.PerNS == 0:
 		return fmt.Errorf("invalid rate limit unit '%s'", l.Unit)
 	case !l.IsCounter() && l.Requests == 0:
 		return errors.New("a token_bucket needs requests_per_unit above 0")
 	case !l.IsCounter():
-		l.Burst, l.Suffix = cmp.Or(l.Burst, l.Requests), l.Suffix+" bucket"
-		info.Algorithm, info.Rate, info.Burst = wire.TokenBucket, int64(l.Requests), int64(l.Burst)
+		l.Burst, l.KeySuffix = cmp.Or(l.Burst, l.Requests), l.KeySuffix+" bucket"
+		stored.Algorithm, stored.Rate, stored.Burst = wire.TokenBucket, int64(l.Requests), int64(l.Burst)
 	case l.Algorithm != "" && l.Algorithm != api.AlgorithmFixedWindow:
 		return fmt.Errorf("invalid algorithm '%s'; use fixed_window or token_bucket", l.Algorithm)
 	case l.Burst != 0:
@@ -87,14 +87,14 @@ func (l *Limit) Prepare() error {
 			return errors.New("replaces should not contain name of same descriptor")
 		}
 	}
-	l.Policy = wire.External(wire.EnvoyPolicy, info)
-	l.Current = &rls.RateLimitResponse_RateLimit{Name: l.Name, RequestsPerUnit: l.Requests, Unit: unit}
+	l.Policy = wire.External(wire.EnvoyPolicy, stored)
+	l.Reported = &rls.RateLimitResponse_RateLimit{Name: l.Name, RequestsPerUnit: l.Requests, Unit: unit}
 	return nil
 }
 
 // String returns the text for /rlconfig.
 func (l *Limit) String() string {
-	text := fmt.Sprintf("unit=%s requests_per_unit=%d", l.Current.Unit, l.Requests)
+	text := fmt.Sprintf("unit=%s requests_per_unit=%d", l.Reported.Unit, l.Requests)
 	if !l.IsCounter() {
 		text += fmt.Sprintf(" burst=%d", l.Burst)
 	}

@@ -8,9 +8,9 @@ import (
 
 // Match is the rule that applies to a descriptor.
 type Match struct {
-	*Rule         // nil if there is none
-	Bucket string // identifies what is counted
-	Stat   string // Path, with the request's values where the rules ask for them
+	*Rule            // nil if there is none
+	BucketKey string // identifies what is counted
+	StatName  string // Path, with the request's values where the rules ask for them
 }
 
 // Match finds the rule for a descriptor. r is the root of a domain.
@@ -56,7 +56,7 @@ func (r *Rule) Match(d *common.RateLimitDescriptor) (Match, error) {
 	if rule.Policy != "" { // only the values, as other callers of the policy would send them
 		bucket = bucket[1:]
 	}
-	return Match{Rule: rule, Bucket: strings.Join(bucket, " "), Stat: strings.Join(stat, ".")}, nil
+	return Match{Rule: rule, BucketKey: strings.Join(bucket, " "), StatName: strings.Join(stat, ".")}, nil
 }
 
 // escape encodes the separators in a bucket's name, so that a crafted value can't reach another bucket.

@@ -51,6 +51,6 @@ func TestADescriptorMatchesTheMostSpecificRule(t *testing.T) {
 			rule = got.Path
 		}
 		testutil.Equal(t, tt.name+": rule", rule, tt.wantRule)
-		testutil.Equal(t, tt.name+": bucket", got.Bucket, tt.wantBucket)
+		testutil.Equal(t, tt.name+": bucket", got.BucketKey, tt.wantBucket)
 	}
 }

@@ -117,10 +117,10 @@ func (r *Rule) prepare() (err error) {
 		if err := l.Prepare(); err != nil {
 			return err
 		}
-		for taken[l.Suffix] { // two limits of the same kind must not charge one bucket twice
-			l.Suffix += "+"
+		for taken[l.KeySuffix] { // two limits of the same kind must not charge one bucket twice
+			l.KeySuffix += "+"
 		}
-		taken[l.Suffix] = true
+		taken[l.KeySuffix] = true
 	}
 	return r.add(r.Descriptors)
 }

@@ -47,7 +47,7 @@ func (x *XDS) Watch(ctx context.Context, log *slog.Logger, load Loader) {
 		}
 		x.wait = min(max(2*x.wait, x.MinWait), x.MaxWait)
 		jittered := time.Duration(float64(x.wait) * (1 - x.Jitter*rand.Float64()))
-		_ = backoff.Sleep(ctx, max(pollEvery, jittered))
+		_ = backoff.Sleep(ctx, max(pollInterval, jittered))
 	}
 }
 

@@ -65,14 +65,14 @@ func (l *lineSink) flush(growth map[string]int64) error {
 // Statsd returns a sink for statsd over TCP.
 func Statsd(addr string, tags map[string]string) Sink {
 	suffix := formatTags(tags, ".__", "=")
-	return &lineSink{send: sender("tcp", addr), format: func(name, value, kind string) string {
+	return &lineSink{send: dialAndSend("tcp", addr), format: func(name, value, kind string) string {
 		return name + suffix + ":" + value + "|" + kind + "\n"
 	}}
 }
 
 // DogStatsd returns a sink for DogStatsD over UDP.
 func DogStatsd(addr string, tags map[string]string, mappings []Mapping) Sink {
-	return &lineSink{send: sender("udp", addr), format: func(name, value, kind string) string {
+	return &lineSink{send: dialAndSend("udp", addr), format: func(name, value, kind string) string {
 		m := applyMappings(mappings, name, tags)
 		labels := strings.Replace(formatTags(m.Labels, ",", ":"), ",", "|#", 1) // as in |#a:1,b:2
 		return m.Name + ":" + value + "|" + kind + labels + "\n"
@@ -108,8 +108,8 @@ func formatTags(tags map[string]string, prefix, equals string) (text string) {
 	return text
 }
 
-// sender returns a function that reconnects for each flush, in case the receiver has restarted or moved.
-func sender(network, addr string) func([]string) error {
+// dialAndSend returns a function that reconnects for each flush, in case the receiver has restarted or moved.
+func dialAndSend(network, addr string) func([]string) error {
 	return func(lines []string) error {
 		conn, err := net.DialTimeout(network, addr, sendTimeout)
 		if err != nil {

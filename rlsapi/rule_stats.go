@@ -8,15 +8,15 @@ const (
 	grpcStats    = "ratelimit_server.ShouldRateLimit"
 )
 
-// count adds a descriptor's hits to the stats of its rule.
-func (s *service) count(d *descriptor) {
+// addRuleStats adds a descriptor's hits to the stats of its rule.
+func (s *service) addRuleStats(d *descriptor) {
 	c := d.tightest
 	if c == nil {
 		return
 	}
 	group := limitStats + d.Path
-	if d.Stat != d.Path { // the name contains values from the request
-		group = s.stats.DynamicGroup(limitStats+d.Stat, group)
+	if d.StatName != d.Path { // the name contains values from the request
+		group = s.stats.DynamicGroup(limitStats+d.StatName, group)
 	}
 	within := c.Allowed && !c.Shadowed
 	used := c.Limit - c.Remaining
@@ -26,7 +26,7 @@ func (s *service) count(d *descriptor) {
 	hitsAbove := func(level int64) int64 { return min(d.hits, max(0, used-level)) }
 	over := hitsAbove(c.Limit)
 	// envoyproxy/ratelimit computes this threshold in float32, and our counts must round the same way.
-	nearLimit := int64(float32(c.Limit) * float32(s.nearRatio))
+	nearLimit := int64(float32(c.Limit) * float32(s.nearLimitRatio))
 	add := func(suffix string, n int64) {
 		if n > 0 {
 			s.stats.Add(group, suffix, n)
