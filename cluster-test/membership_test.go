@@ -164,7 +164,7 @@ func wantRemoved(t *testing.T, gone *node, p api.Policy, key string) {
 // remembers reports whether the node has stored the address of the node with this name.
 func (n *node) remembers(t testing.TB, name string) bool {
 	t.Helper()
-	var id disk.Identity
+	var id disk.NodeState
 	testutil.Must(t, json.Unmarshal([]byte(testutil.ReadFile(t, filepath.Join(n.Dir, "node.json"))), &id))
 	return slices.ContainsFunc(id.Members, func(m member.Member) bool { return m.ID.Name() == name })
 }

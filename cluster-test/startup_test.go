@@ -24,19 +24,19 @@ func TestAFailedStartSaysWhyInOneSentence(t *testing.T) {
 	used.terminate(t)
 	newer := filepath.Join(root, "newer")
 	testutil.Must(t, os.CopyFS(newer, os.DirFS(used.Dir)))
-	identity, err := os.ReadFile(filepath.Join(newer, "node.json"))
+	nodeFile, err := os.ReadFile(filepath.Join(newer, "node.json"))
 	testutil.Must(t, err)
 	// The checksum is wrong now, but the error must still name the format.
-	later := strings.Replace(string(identity), `"format": `, `"format": 99`, 1)
-	if later == string(identity) {
-		t.Fatalf("no format in %s", identity)
+	later := strings.Replace(string(nodeFile), `"format": `, `"format": 99`, 1)
+	if later == string(nodeFile) {
+		t.Fatalf("no format in %s", nodeFile)
 	}
 	torn := filepath.Join(root, "torn")
 	config := filepath.Join(root, "rlstore.yaml")
 	plainFile := filepath.Join(root, "file")
 	for path, content := range map[string]string{
 		filepath.Join(newer, "node.json"): later,
-		filepath.Join(torn, "node.json"):  string(identity[:len(identity)/2]),
+		filepath.Join(torn, "node.json"):  string(nodeFile[:len(nodeFile)/2]),
 		config:                            "# a node\nnode-id: n9\nraft_address: 127.0.0.1:1\n",
 		plainFile:                         "",
 	} {

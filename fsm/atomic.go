@@ -43,7 +43,7 @@ type atomicTake struct {
 // applyAtomic applies all operations of a batch, or none.
 func (m *Machine) applyAtomic(in *batch, reply *replyWriter) error {
 	a := atomicBatch{takes: make([]atomicTake, in.N), copies: newBucketCopies(), requestIDs: map[string]bool{}}
-	defer a.copies.uncount(m)
+	defer a.copies.releaseRoom(m)
 	var firstErr, notOwned opError
 	retries := 0
 	for i := range a.takes {
@@ -110,7 +110,7 @@ func (a *atomicBatch) try(m *Machine, t *atomicTake) opError {
 	if t.ifAllowed.Status == wire.StatusDenied {
 		a.denied, a.retryAfterUS = true, max(a.retryAfterUS, t.ifAllowed.Limits[t.ifAllowed.BindingIndex].RetryAfterUS)
 		// Charge it anyway, so that the waits of later takes include it. The copy won't be stored.
-		c.charge(flat(op.Cost), c.wait(flat(op.Cost)))
+		c.charge(uniformPrice(op.Cost), c.wait(uniformPrice(op.Cost)))
 		charged = true
 	}
 	if charged {
@@ -134,7 +134,7 @@ func (a *atomicBatch) answer(m *Machine, reply *replyWriter) {
 			m.effects.newBuckets++
 		}
 		if t.op.RequestID != "" && !res.Duplicate {
-			m.dedup.add(&t.op, res, m.commit(t.op.offset))
+			m.requestIDs.add(&t.op, res, m.commit(t.op.offset))
 		}
 		reply.add(res)
 	}

@@ -40,7 +40,7 @@ func (cs *bucketCopies) load(m *Machine, op *operation) *bucketCopy {
 	}
 	c := new(bucketCopy)
 	m.loadBucket(&c.bucket, op.set, op.Key, op.bucketHash)
-	if m.overflows(&c.bucket) {
+	if m.needsOverflowBucket(&c.bucket) {
 		m.loadOverflow(&c.bucket, op)
 		if shared := cs.find(op.set, c.key); shared != nil {
 			return shared
@@ -93,8 +93,8 @@ func (cs *bucketCopies) store(m *Machine) {
 	}
 }
 
-// uncount releases the room that load reserved for new buckets. Storing a bucket counts it separately.
-func (cs *bucketCopies) uncount(m *Machine) {
+// releaseRoom releases the room that load reserved for new buckets. Storing a bucket counts it separately.
+func (cs *bucketCopies) releaseRoom(m *Machine) {
 	for _, c := range cs.list {
 		if c.countedAs != nil {
 			m.countBucket(c.countedAs, c.key, -1)
@@ -107,7 +107,7 @@ func (c *bucketCopy) checkTotal(cost int64) opError {
 	if c.pool != nil && c.pool.spent+cost > c.set.poolBurst {
 		return errExceedsBurst(c.pool.spent+cost, c.set.poolBurst, c.set)
 	}
-	return flat(c.spent + cost).checkBurst(c.set)
+	return uniformPrice(c.spent + cost).checkBurst(c.set)
 }
 
 // addSpent records that c was charged.
@@ -123,7 +123,7 @@ func (c *bucketCopy) addSpent(cost int64) {
 // other values are from before the batch.
 func (c *bucketCopy) fillUncharged(res *result, op *operation) {
 	res.Status, res.set, res.overflow = wire.StatusDenied, c.set, isOverflowKey(c.key)
-	c.fillDenialOfAnyCost(res, flat(op.Cost), op.MaxWaitMS)
+	c.fillDenialOfAnyCost(res, uniformPrice(op.Cost), op.MaxWaitMS)
 	b := &c.before
 	for i := range b.set.limits {
 		res.Limits[i].Remaining = max(0, b.set.limits[i].Left(b.levels[i], b.at.Now))

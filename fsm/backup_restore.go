@@ -10,65 +10,65 @@ import (
 	"github.com/rlstore/rlstore/snapshot"
 )
 
-// EncodeChunk returns an entry that carries one chunk of a restore; see [Machine.Split]. Chunk 0 is empty and begins
-// the restore. The entry has no effect if the shard has the chunk already, or lacks an earlier one; see
+// EncodeRestoreChunk returns an entry that carries one chunk of a restore; see [Machine.Split]. Chunk 0 is empty and
+// begins the restore. The entry has no effect if the shard has the chunk already, or lacks an earlier one; see
 // Stats.RestoreChunks.
 //
 // Restoring a backup takes two steps. First, its chunks are appended to each shard's log, where they have no
-// effect yet. Then one entry, made by [EncodeRestore], replaces all buckets. They resume from that entry's stamp, so
+// effect yet. Then one entry, made by [EncodeRestoreEnd], replaces all buckets. They resume from that entry's stamp, so
 // they don't refill during the upload. Restore ids increase, and a newer restore discards the chunks of an older one.
-func EncodeChunk(stamp, id uint64, number int, chunk []byte) []byte {
-	e := header.Begin(make([]byte, 0, header.Size+16+len(chunk)), kindChunk)
+func EncodeRestoreChunk(stamp, id uint64, number int, chunk []byte) []byte {
+	e := header.Begin(make([]byte, 0, header.Size+16+len(chunk)), kindRestoreChunk)
 	e = binary.AppendUvarint(e, id)
 	e = binary.AppendUvarint(e, uint64(number))
 	e = append(e, chunk...)
 	return header.Seal(e, stamp)
 }
 
-// EncodeRestore returns an entry that ends a restore. If replace is true, its chunks become the state of the
+// EncodeRestoreEnd returns an entry that ends a restore. If replace is true, its chunks become the state of the
 // shard.
-func EncodeRestore(stamp, id uint64, replace bool) []byte {
-	e := header.Begin(nil, kindRestore)
+func EncodeRestoreEnd(stamp, id uint64, replace bool) []byte {
+	e := header.Begin(nil, kindRestoreEnd)
 	e = binary.AppendUvarint(e, id)
 	e = append(e, wire.FlagIf(replace, 1))
 	return header.Seal(e, stamp)
 }
 
-// backupRestore tracks restores from a backup.
-type backupRestore struct {
-	restored uint64 // id of the last restore that replaced the buckets
-	id       uint64 // of the restore in progress, or 0
-	chunks   [][]byte
+// restoreState tracks restores from a backup.
+type restoreState struct {
+	lastCompleted uint64 // id of the last restore that replaced the buckets
+	id            uint64 // of the restore in progress, or 0
+	chunks        [][]byte
 }
 
-// addChunk applies an entry made by [EncodeChunk].
-func (br *backupRestore) addChunk(body []byte) error {
+// addChunk applies an entry made by [EncodeRestoreChunk].
+func (rs *restoreState) addChunk(body []byte) error {
 	r := wire.NewReader(body)
 	id, number := r.Uvarint(), r.Uvarint()
 	switch {
 	case r.Err() != nil:
 		return wire.ErrMalformed
-	case number == 0 && id > max(br.id, br.restored):
-		br.id, br.chunks = id, nil
-	case number == uint64(len(br.chunks))+1 && id == br.id:
-		br.chunks = append(br.chunks, bytes.Clone(r.Rest()))
+	case number == 0 && id > max(rs.id, rs.lastCompleted):
+		rs.id, rs.chunks = id, nil
+	case number == uint64(len(rs.chunks))+1 && id == rs.id:
+		rs.chunks = append(rs.chunks, bytes.Clone(r.Rest()))
 	}
 	return nil
 }
 
-// finishRestore applies an entry made by [EncodeRestore].
+// finishRestore applies an entry made by [EncodeRestoreEnd].
 func (m *Machine) finishRestore(body []byte) error {
 	r := wire.NewReader(body)
 	id, replace := r.Uvarint(), r.Byte() != 0
-	if err := r.End(); err != nil || id != m.backup.id || id == 0 {
+	if err := r.End(); err != nil || id != m.restore.id || id == 0 {
 		return err
 	}
-	chunks := m.backup.chunks
-	m.backup.id, m.backup.chunks = 0, nil
+	chunks := m.restore.chunks
+	m.restore.id, m.restore.chunks = 0, nil
 	if !replace {
 		return nil
 	}
-	m.backup.restored = id
+	m.restore.lastCompleted = id
 	sr := snapshotReader{state: m.newState()}
 	sr.state.stamp = m.stamp
 	for _, chunk := range chunks {
@@ -120,13 +120,13 @@ func (st *state) mergeOverflow(b *bucket) {
 	}
 }
 
-func (c *Capture) writeBackupRestore(w *snapshot.Writer) {
-	br := &c.backup
-	if br.id == 0 && br.restored == 0 {
+func (c *Capture) writeRestore(w *snapshot.Writer) {
+	rs := &c.restore
+	if rs.id == 0 && rs.lastCompleted == 0 {
 		return
 	}
-	w.Record(recRestore, binary.AppendUvarint(binary.AppendUvarint(nil, br.restored), br.id))
-	for _, chunk := range br.chunks {
+	w.Record(recRestore, binary.AppendUvarint(binary.AppendUvarint(nil, rs.lastCompleted), rs.id))
+	for _, chunk := range rs.chunks {
 		w.Record(recChunk, chunk)
 	}
 }

@@ -12,8 +12,8 @@ import (
 // ForBackup removes what a backup must not contain: request ids, sessions, settled holds and
 // unfinished restores. Call it before [Capture.WriteTo]. It returns c.
 func (c *Capture) ForBackup() *Capture {
-	c.requestIDs, c.settled = expiryQueue[dedupEntry]{}, expiryQueue[settledHold]{}
-	c.sessions, c.backup = nil, backupRestore{}
+	c.requestIDs, c.settled = expiryQueue[savedResult]{}, expiryQueue[settledHold]{}
+	c.sessions, c.restore = nil, restoreState{}
 	return c
 }
 
@@ -36,7 +36,7 @@ func (m *Machine) CountKeys() map[string]int {
 const chunkBytes = 256 << 10
 
 // Split distributes the buckets and holds of a backed-up shard among the shards of another cluster. It
-// passes them to send in chunks for [EncodeChunk]. routes maps each slot to its new shard.
+// passes them to send in chunks for [EncodeRestoreChunk]. routes maps each slot to its new shard.
 //
 // The shards of the other cluster have their own cluster times. So Split advances every bucket to the last
 // entry, and the restore resumes from there:
@@ -90,9 +90,9 @@ type splitter struct {
 
 // newChunk returns an empty machine with the same format and time as the source.
 func (s *splitter) newChunk() *Machine {
-	p := New(0, Options{})
-	p.format, p.stamp, p.wallOffset = s.from.format, s.from.stamp, s.from.wallOffset
-	return p
+	chunk := New(0, Options{})
+	chunk.format, chunk.stamp, chunk.wallOffset = s.from.format, s.from.stamp, s.from.wallOffset
+	return chunk
 }
 
 // addBucket copies a bucket to the chunk for its new shard.
@@ -124,18 +124,18 @@ func (s *splitter) addBucket(routes *[api.Slots]uint32, rec table.Record) error 
 }
 
 func (s *splitter) put(shard uint32, b bucket) (err error) {
-	p := s.chunks[shard]
-	if b.set, err = p.sets.intern(string(b.set.encoded)); err != nil {
+	chunk := s.chunks[shard]
+	if b.set, err = chunk.sets.intern(string(b.set.encoded)); err != nil {
 		return err
 	}
-	p.putRecord(&b)
+	chunk.putRecord(&b)
 	return s.flushIfFull(shard)
 }
 
 // addHold copies a reservation or permit to the chunk for a shard.
 func (s *splitter) addHold(shard uint32, old *hold) (err error) {
-	p, h := s.chunks[shard], *old
-	if h.set, err = p.sets.intern(string(old.set.encoded)); err != nil {
+	chunk, h := s.chunks[shard], *old
+	if h.set, err = chunk.sets.intern(string(old.set.encoded)); err != nil {
 		return err
 	}
 	h.expires = max(h.expires, s.from.stamp)
@@ -148,12 +148,12 @@ func (s *splitter) addHold(shard uint32, old *hold) (err error) {
 		}
 	}
 	h.createdAt = s.from.stamp - age // may be before cluster time began
-	p.holds.add(&h)
+	chunk.holds.add(&h)
 	return s.flushIfFull(shard)
 }
 
 func (s *splitter) flushIfFull(shard uint32) error {
-	if p := s.chunks[shard]; p.table.Bytes()+p.quota.Used() < chunkBytes {
+	if chunk := s.chunks[shard]; chunk.table.Bytes()+chunk.callerMemory.Used() < chunkBytes {
 		return nil
 	}
 	return s.flush(shard)
@@ -161,13 +161,13 @@ func (s *splitter) flushIfFull(shard uint32) error {
 
 // flush sends what has been collected for a shard.
 func (s *splitter) flush(shard uint32) error {
-	p := s.chunks[shard]
-	if p.table.Len() == 0 && len(p.holds.byExpiry) == 0 {
+	chunk := s.chunks[shard]
+	if chunk.table.Len() == 0 && len(chunk.holds.byExpiry) == 0 {
 		return nil
 	}
 	s.chunks[shard] = s.newChunk()
 	var file bytes.Buffer
-	c := p.Capture()
+	c := chunk.Capture()
 	defer c.Release()
 	if _, err := c.WriteTo(&file); err != nil {
 		return err

@@ -26,14 +26,14 @@ func restoreBackup(t testing.TB, r *rand.Rand, m *Machine, shards int, stamp uin
 		rigs[i] = &rig{t: t, m: New(uint32(i), Options{})}
 		rigs[i].apply(EncodeSlots(stamp, 1, slots.Ranges))
 		rigs[i].applyOp(stamp, testSet("old", 1, 1, maxPer, 5), take(keyIn(table, i), 1)) // to be replaced
-		rigs[i].apply(EncodeChunk(stamp, id, 0, nil))
+		rigs[i].apply(EncodeRestoreChunk(stamp, id, 0, nil))
 	}
 	chunks := make([]int, shards+1)
 	err := m.Split(table, func(shard uint32, chunk []byte) error {
 		chunks[shard]++
 		for range 1 + r.IntN(2) {
 			stamp += r.Uint64N(100 * second)
-			rigs[shard].apply(EncodeChunk(stamp, id, chunks[shard], chunk))
+			rigs[shard].apply(EncodeRestoreChunk(stamp, id, chunks[shard], chunk))
 		}
 		if r.IntN(2) == 0 {
 			rigs[shard].m = cloneMachine(t, rigs[shard].m)
@@ -45,7 +45,7 @@ func restoreBackup(t testing.TB, r *rand.Rand, m *Machine, shards int, stamp uin
 		if got := r.m.Stats().RestoreChunks; got != chunks[i+1] {
 			t.Fatalf("shard %d has %d of %d chunks", i+1, got, chunks[i+1])
 		}
-		for _, entry := range [][]byte{EncodeClock(stamp, wall), EncodeRestore(stamp, id, true)} {
+		for _, entry := range [][]byte{EncodeClock(stamp, wall), EncodeRestoreEnd(stamp, id, true)} {
 			r.apply(entry)
 			if got := r.m.Revision(); got < id {
 				t.Fatalf("got revision %d, so a recovered catalog could reuse the restore id %d", got, id)
@@ -100,7 +100,7 @@ func TestARestoredBucketDecidesLikeTheOriginal(t *testing.T) {
 
 // compareBucket checks that a key has the same state in both machines. It returns false if it skipped the key.
 func compareBucket(t *testing.T, original, restored *Machine, s *policy.Set, key string) bool {
-	decoded := must(newSet(string(s.Encoded)))
+	decoded := must(decodeLimitSet(string(s.Encoded)))
 	hash := decoded.bucketHash(api.Hash(key))
 	where := original.findRecord(decoded, key, hash)
 	var b bucket

@@ -39,7 +39,7 @@ type bucket struct {
 	// The live permits, sorted by expiry, if the set has a concurrency limit. Aliases Machine.holds.
 	permits []*hold
 
-	// The live leases, sorted by expiry. Usually there are none. See lease_math.go.
+	// The live leases, sorted by expiry. Usually there are none. See lease_bucket.go.
 	//
 	// Invariant between operations: clamp would change nothing.
 	leases       []*hold
@@ -100,8 +100,8 @@ func (b *bucket) convertedLevel(s *limitSet, i int) algorithm.Level {
 	return s.limits[i].Fresh(b.at)
 }
 
-// passes reports whether every limit has cost tokens.
-func (b *bucket) passes(cost price) bool {
+// allows reports whether every limit has cost tokens.
+func (b *bucket) allows(cost price) bool {
 	for i := range b.set.limits {
 		if n := cost.needs(b.set, i); n > 0 && b.set.limits[i].Left(b.levels[i], b.at.Now) < n {
 			return false

@@ -17,7 +17,7 @@ func (b *bucket) take(op *wire.Op, res *result, tooHigh opError) (changed bool, 
 		return false, opError{}
 	case b.set.concurrency:
 		return false, errPermitRequired(b.set)
-	case op.Overdraw && !b.passes(cost):
+	case op.Overdraw && !b.allows(cost):
 		for i := range b.set.limits {
 			b.set.limits[i].Overdraw(&b.levels[i], b.at, cost.forLimit(b.set, i))
 		}
@@ -31,7 +31,7 @@ func (b *bucket) take(op *wire.Op, res *result, tooHigh opError) (changed bool, 
 		return false, opError{}
 	}
 	// A take that passes borrows nothing, so its charge succeeds.
-	wait, ok := uint64(0), b.passes(cost) && b.charge(cost, 0)
+	wait, ok := uint64(0), b.allows(cost) && b.charge(cost, 0)
 	if !ok && op.MaxWaitMS != 0 {
 		wait, ok = b.borrow(cost, op.MaxWaitMS)
 	}
@@ -61,8 +61,8 @@ func (b *bucket) peek(op *operation, res *result) opError {
 		return errExceedsBurst(op.Cost, b.set.minBurst, b.set)
 	case op.Cost > b.set.minBurst: // the take would pass
 		b.fillResult(res, 0)
-	case op.Cost > 0 && !b.passes(flat(op.Cost)):
-		b.fillDenial(res, flat(op.Cost), 0)
+	case op.Cost > 0 && !b.allows(uniformPrice(op.Cost)):
+		b.fillDenial(res, uniformPrice(op.Cost), 0)
 	default:
 		b.fillResult(res, max(1, op.Cost))
 	}

@@ -44,8 +44,8 @@
 //     once. A bucket never has more permits than its concurrency limit allows.
 //     Together, a bucket's takes and the tokens spent from its leases stay within the limits.
 //  8. All memory is bounded by constants, except for the buckets and the backup that a restore is loading.
-//     A full bucket without holds is deleted, because it is equivalent to a new one. The work for an entry depends on its
-//     size, not on the size of the state. There are two exceptions: a reset removes all holds of its
+//     A full bucket without holds is deleted, because it is equivalent to a new one. The work for an entry
+//     depends on its size, not on the size of the state. There are two exceptions: a reset removes all holds of its
 //     bucket, and the entry that ends a restore rebuilds the whole shard.
 //  9. If the machine finds a corrupt bucket, it replaces it with a new one, and [Stats]
 //     counts the replacements by kind of [Corruption].
@@ -58,10 +58,10 @@
 //	bucket.go          what an edit of the policy does to a bucket
 //	atomic.go          atomic batches
 //	hold_store.go      reservations and permits
-//	lease_ops.go       leases; lease_math.go says why they stay within the limits
+//	lease_ops.go       leases; lease_bucket.go says why they stay within the limits
 //	pool.go            limits that all keys of a policy share
 //	warning.go         warn_at
-//	quota.go           the answers that retries get, and the memory for them
+//	caller_memory.go   the answers that retries get, and the memory for them
 //	overflow.go        the memory for buckets, and what happens when it is full
 //	sweep.go           when buckets are deleted
 //	backup_split.go    what a backup keeps; backup_restore.go says how it is restored

@@ -57,13 +57,13 @@ import (
 //	uvarint  id of the restore
 //	u8       1 replaces all buckets, 0 discards the chunks
 const (
-	kindOps         = 1
-	kindSlots       = 2
-	kindTick        = 3
-	kindClock       = 4
-	kindMemoryLimit = 5
-	kindChunk       = 6
-	kindRestore     = 7
+	kindOps          = 1
+	kindSlots        = 2
+	kindTick         = 3
+	kindClock        = 4
+	kindMemoryLimit  = 5
+	kindRestoreChunk = 6
+	kindRestoreEnd   = 7
 )
 
 // EntryWriter builds an entry of operations. Call Reset before you build another one. It is not
@@ -145,14 +145,14 @@ func EncodeTick(stamp uint64) []byte {
 	return header.Seal(header.Begin(nil, kindTick), stamp)
 }
 
-const maxOffset = 1<<62 - 1 // so that its sum with a stamp fits in 64 bits
+const maxWallOffset = 1<<62 - 1 // so that its sum with a stamp fits in 64 bits
 
 // EncodeClock returns an entry that sets the time of day to wall, in nanoseconds since
 // 1970.
 func EncodeClock(stamp uint64, wall int64) []byte {
 	offset := algorithm.ClampWall(wall) - int64(min(stamp, calendar.MaxTime))
 	e := header.Begin(nil, kindClock)
-	e = binary.LittleEndian.AppendUint64(e, uint64(min(max(offset, -maxOffset), maxOffset)))
+	e = binary.LittleEndian.AppendUint64(e, uint64(min(max(offset, -maxWallOffset), maxWallOffset)))
 	return header.Seal(e, stamp)
 }
 

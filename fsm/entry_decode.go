@@ -101,7 +101,7 @@ func (in *batch) decodeNext(op *operation) (err error) {
 }
 
 // decodeSlots reads the body of an entry made by [EncodeSlots].
-func decodeSlots(body []byte, shard uint32) (o ownership, err error) {
+func decodeSlots(body []byte, shard uint32) (o ownedSlots, err error) {
 	r := wire.NewReader(body)
 	o.version = r.Uvarint()
 	for n := r.Uvarint(); n > 0 && r.Err() == nil; n-- {
@@ -117,7 +117,7 @@ func decodeSlots(body []byte, shard uint32) (o ownership, err error) {
 func decodeClock(body []byte) (offset int64, err error) {
 	r := wire.NewReader(body)
 	offset = int64(r.Fixed(8))
-	if offset < -maxOffset || offset > maxOffset {
+	if offset < -maxWallOffset || offset > maxWallOffset {
 		return 0, errors.New("the clock offset is out of range")
 	}
 	return offset, r.End()

@@ -63,7 +63,7 @@ func TestTheRecordedLogsHaveEveryKindOfEntryAndRecord(t *testing.T) {
 			}
 		}
 	}
-	testutil.Equal(t, "kinds of entries", len(kinds), kindRestore)
+	testutil.Equal(t, "kinds of entries", len(kinds), kindRestoreEnd)
 	testutil.Equal(t, "types of snapshot records", len(types), recChunk)
 }
 
@@ -218,19 +218,19 @@ func recordRestores(r *recorder) {
 	}
 	l.now += 100 * second
 	chunk := func(id uint64, number int) []byte {
-		return EncodeChunk(l.now, id, number, [][]byte{nil, chunks[0], chunks[1]}[number])
+		return EncodeRestoreChunk(l.now, id, number, [][]byte{nil, chunks[0], chunks[1]}[number])
 	}
 
 	r.add(EncodeClock(l.now, saved+day), batch(), batch())
-	r.add(chunk(3, 0), chunk(3, 1), EncodeRestore(l.now, 3, false)) // abandoned
+	r.add(chunk(3, 0), chunk(3, 1), EncodeRestoreEnd(l.now, 3, false)) // abandoned
 	r.addSnapshot()
-	r.add(chunk(4, 0), chunk(4, 1), chunk(5, 0))                   // replaced by a newer one
-	r.add(chunk(5, 2), chunk(5, 1), chunk(5, 1), chunk(5, 0))      // out of order, and repeated
-	r.add(chunk(4, 0), chunk(4, 2), EncodeRestore(l.now, 4, true)) // too late
+	r.add(chunk(4, 0), chunk(4, 1), chunk(5, 0))                      // replaced by a newer one
+	r.add(chunk(5, 2), chunk(5, 1), chunk(5, 1), chunk(5, 0))         // out of order, and repeated
+	r.add(chunk(4, 0), chunk(4, 2), EncodeRestoreEnd(l.now, 4, true)) // too late
 	r.addSnapshot()
-	r.add(batch(), chunk(5, 2), EncodeRestore(l.now, 5, true))
+	r.add(batch(), chunk(5, 2), EncodeRestoreEnd(l.now, 5, true))
 	r.addSnapshot()
-	r.add(chunk(5, 0), EncodeRestore(l.now, 5, true)) // already finished
+	r.add(chunk(5, 0), EncodeRestoreEnd(l.now, 5, true)) // already finished
 	r.add(entryOf(l.now, batchOf(take("k0", 1), take("overflows", 1)), windows))
 	r.add(entryOf(l.now, batchOf(holdOp(wire.CancelReservation, "k0", 1, 0), peek("k0")), windows))
 	for range 20 {

@@ -27,19 +27,19 @@ func (m *Machine) makeHold(op *operation, b *bucket, res *result) opError {
 		return opErrorf(api.InvalidRequest, "policy %q has no concurrency limit, so it has no permits", b.set.name)
 	case b.set.enforced() && tooHigh.failed():
 		return tooHigh
-	case b.set.enforced() && !b.passes(cost):
+	case b.set.enforced() && !b.allows(cost):
 		res.Status = wire.StatusDenied
 		b.fillDenial(res, cost, 0)
 		return opError{}
-	case !m.quota.Fits(op.caller, holdBytes+len(b.key)+len(op.Costs)):
+	case !m.callerMemory.Fits(op.caller, holdBytes+len(b.key)+len(op.Costs)):
 		return errOverQuota
 	default:
 		h := m.newHold(op, b)
-		h.uncharged = b.set.off || !b.passes(cost)
+		h.uncharged = b.set.off || !b.allows(cost)
 		m.holds.add(h)
 		if !h.uncharged {
 			b.charge(cost, 0)
-			m.store(b)
+			m.storeBucket(b)
 			m.holds.attachPermits(b)
 		} else if b.set.shadow {
 			res.Shadowed = true
@@ -144,7 +144,7 @@ func (m *Machine) applyOnSettled(op *operation, res *result) opError {
 	switch {
 	case ended == nil || ended.isPermit() != actsOnPermit(op.Kind):
 		return errUnknownHold(op)
-	case ended.by != op.Kind || op.Kind == wire.CommitReservation && ended.finalPrice != priceOf(&op.Op).id():
+	case ended.endedBy != op.Kind || op.Kind == wire.CommitReservation && ended.finalPrice != priceOf(&op.Op).id():
 		return opError{api.AlreadySettled, ended.String()}
 	}
 	res.reportSettled(ended)
@@ -172,7 +172,8 @@ func (res *result) reportSettled(ended *settledHold) {
 // settle ends a hold and returns its record. cost is the final cost if by is wire.CommitReservation.
 func (m *Machine) settle(live *hold, by wire.Kind, cost price) *settledHold {
 	ended := settledHold{
-		id: live.id, by: by, fingerprint: live.fingerprint(), finalPrice: cost.id(), at: m.stamp, caller: live.caller,
+		id: live.id, endedBy: by, fingerprint: live.fingerprint(), finalPrice: cost.id(),
+		endedAt: m.stamp, caller: live.caller,
 	}
 	m.holds.remove(live, &m.sets)
 	if live.kind == wire.Reserve && !live.uncharged {
@@ -221,7 +222,7 @@ func (m *Machine) settleReservation(h *hold, final price, ended *settledHold) {
 		}
 	}
 	if changed || mayWarn {
-		m.store(b)
+		m.storeBucket(b)
 	}
 }
 

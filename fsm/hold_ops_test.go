@@ -27,6 +27,6 @@ func TestLaterEntriesSettleExpiredHolds(t *testing.T) {
 	testutil.Equal(t, "commit of an expired reservation", late.Code, api.AlreadySettled)
 	r.apply(EncodeTick(second))
 	testutil.Equal(t, "live holds after a tick", r.m.Stats().Holds, 1)
-	testutil.Equal(t, "settled holds after a tick", r.m.Stats().Settled, 200)
+	testutil.Equal(t, "settled holds after a tick", r.m.Stats().SettledHolds, 200)
 	testutil.Equal(t, "tokens after a tick", stalePeek(r.m, tokens, "k").Limits[0].Remaining, 1000)
 }

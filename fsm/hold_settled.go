@@ -13,28 +13,28 @@ const settledWindow = 5 * 60 * 1_000_000_000
 // settledHold records how a hold ended, so that a retry gets the same result.
 type settledHold struct {
 	id          wire.HoldID
-	by          wire.Kind // a commit, cancel or release, even if it expired
+	endedBy     wire.Kind // a commit, cancel or release, even if it expired
 	expired     bool
 	fingerprint uint64  // fingerprint of the operation that made it
 	finalPrice  priceID // the price that the commit asked for
-	at          uint64  // stamp
+	endedAt     uint64  // stamp
 	caller      uint64  // who made it
 
 	committed, refunded, charged int64 // see wire.HoldOutcome
 }
 
-func (h *settledHold) isPermit() bool { return h.by == wire.ReleasePermit }
+func (h *settledHold) isPermit() bool { return h.endedBy == wire.ReleasePermit }
 
 // settledHolds remembers recently settled holds.
 type settledHolds struct {
 	expiryQueue[settledHold]
-	byID  map[wire.HoldID]uint64 // numbers in the queue
-	quota *fair.Share
+	byID         map[wire.HoldID]uint64 // numbers in the queue
+	callerMemory *fair.Share
 }
 
 // find returns how a hold ended, or nil if that is not remembered.
 func (q *settledHolds) find(id wire.HoldID, now uint64) *settledHold {
-	if n, ok := q.byID[id]; ok && !expired(q.get(n).at, now, settledWindow) {
+	if n, ok := q.byID[id]; ok && !expired(q.get(n).endedAt, now, settledWindow) {
 		return q.get(n)
 	}
 	return nil
@@ -42,7 +42,7 @@ func (q *settledHolds) find(id wire.HoldID, now uint64) *settledHold {
 
 // add returns the stored copy of h.
 func (q *settledHolds) add(h settledHold) *settledHold {
-	q.quota.Add(h.caller, settledBytes)
+	q.callerMemory.Add(h.caller, settledBytes)
 	n := q.push(h)
 	q.byID[h.id] = n
 	return q.get(n)
@@ -50,12 +50,12 @@ func (q *settledHolds) add(h settledHold) *settledHold {
 
 // expire forgets at most budget settled holds that are older than [settledWindow].
 func (q *settledHolds) expire(now uint64, budget int) {
-	for ; budget > 0 && q.len() > 0 && expired(q.oldest().at, now, settledWindow); budget-- {
+	for ; budget > 0 && q.len() > 0 && expired(q.oldest().endedAt, now, settledWindow); budget-- {
 		h := q.oldest()
 		if q.byID[h.id] == q.head { // otherwise, the id was used again
 			delete(q.byID, h.id)
 		}
-		q.quota.Add(h.caller, -settledBytes)
+		q.callerMemory.Add(h.caller, -settledBytes)
 		q.pop()
 	}
 }
@@ -67,9 +67,9 @@ func (h *settledHold) String() string {
 		return "the permit has expired"
 	case h.isPermit():
 		return "the permit was released"
-	case h.by == wire.CancelReservation && h.expired:
+	case h.endedBy == wire.CancelReservation && h.expired:
 		return "the reservation has expired and was cancelled"
-	case h.by == wire.CancelReservation:
+	case h.endedBy == wire.CancelReservation:
 		return "the reservation was cancelled"
 	case h.finalPrice.isHash() && h.expired:
 		return "the reservation has expired and was committed with its costs"

@@ -73,10 +73,10 @@ func (c *Capture) writeHolds(numberOfSet []uint32, out *itemWriter) {
 
 func (c *Capture) writeSettledHolds(out *itemWriter) {
 	for h := range c.settled.all {
-		how := byte(h.by) | wire.FlagIf(h.expired, settledByExpiry) | wire.FlagIf(h.caller != 0, settledHasCaller)
+		how := byte(h.endedBy) | wire.FlagIf(h.expired, settledByExpiry) | wire.FlagIf(h.caller != 0, settledHasCaller)
 		out.buf = append(append(out.buf, h.id[:]...), how)
 		out.buf = binary.LittleEndian.AppendUint64(out.buf, h.fingerprint)
-		out.buf = binary.AppendUvarint(out.buf, c.stamp-h.at)
+		out.buf = binary.AppendUvarint(out.buf, c.stamp-h.endedAt)
 		for _, v := range [...]int64{int64(h.finalPrice), h.committed, h.refunded, h.charged} {
 			out.buf = binary.AppendUvarint(out.buf, uint64(v))
 		}
@@ -124,9 +124,9 @@ func (sr *snapshotReader) readSettledHold(r *wire.Reader) {
 	h := settledHold{}
 	copy(h.id[:], r.Bytes(16))
 	how := r.Byte()
-	h.by, h.expired = wire.Kind(how&^(settledByExpiry|settledHasCaller)), how&settledByExpiry != 0
+	h.endedBy, h.expired = wire.Kind(how&^(settledByExpiry|settledHasCaller)), how&settledByExpiry != 0
 	h.fingerprint = r.Fixed(8)
-	h.at = sr.state.stamp - r.Uvarint()
+	h.endedAt = sr.state.stamp - r.Uvarint()
 	h.finalPrice = priceID(r.Uvarint())
 	h.committed, h.refunded, h.charged = int64(r.Uvarint()), int64(r.Uvarint()), int64(r.Uvarint())
 	if how&settledHasCaller != 0 {

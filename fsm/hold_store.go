@@ -120,19 +120,19 @@ type holdStore struct {
 	byExpiry expiryHeap
 	settled  settledHolds
 
-	allLeases    int    // number of leases, including uncharged ones
+	leaseCount   int    // number of leases, including uncharged ones
 	leasedTokens uint64 // of all leases that were charged
 
 	estimates map[estimateKey]int64 // sums of open reservations, for limits with a warning
 
-	quota *fair.Share
+	callerMemory *fair.Share
 }
 
-func newHolds(quota *fair.Share) holdStore {
+func newHoldStore(callerMemory *fair.Share) holdStore {
 	return holdStore{
-		quota: quota, estimates: map[estimateKey]int64{},
+		callerMemory: callerMemory, estimates: map[estimateKey]int64{},
 		byID: map[wire.HoldID]*hold{}, byBucket: map[bucketName]*bucketHolds{},
-		settled: settledHolds{byID: map[wire.HoldID]uint64{}, quota: quota},
+		settled: settledHolds{byID: map[wire.HoldID]uint64{}, callerMemory: callerMemory},
 	}
 }
 
@@ -171,7 +171,7 @@ func (hs *holdStore) add(h *hold) {
 	b.add(h)
 	hs.byID[h.id] = h
 	heap.Push(&hs.byExpiry, h)
-	hs.count(h, b, 1)
+	hs.updateCounters(h, b, 1)
 	h.set.refs++
 }
 
@@ -184,18 +184,18 @@ func (hs *holdStore) remove(h *hold, sets *internedSets) {
 	}
 	delete(hs.byID, h.id)
 	heap.Remove(&hs.byExpiry, h.heapIndex)
-	hs.count(h, b, -1)
+	hs.updateCounters(h, b, -1)
 	sets.unref(h.set)
 }
 
-// count updates the counters when h is added to b (delta 1) or removed from it (delta -1).
-func (hs *holdStore) count(h *hold, b *bucketHolds, delta int) {
-	hs.quota.Add(h.caller, delta*(holdBytes+len(h.key)+len(h.costs)))
+// updateCounters updates the counters when h is added to b (delta 1) or removed from it (delta -1).
+func (hs *holdStore) updateCounters(h *hold, b *bucketHolds, delta int) {
+	hs.callerMemory.Add(h.caller, delta*(holdBytes+len(h.key)+len(h.costs)))
 	hs.countEstimates(h, int64(delta))
 	if h.kind != wire.Lease {
 		return
 	}
-	hs.allLeases += delta
+	hs.leaseCount += delta
 	if !h.uncharged {
 		hs.leasedTokens += uint64(int64(delta) * h.cost)
 		b.leasedTokens += int64(delta) * h.cost
@@ -210,8 +210,8 @@ func (hs *holdStore) renew(h *hold, expires uint64, sets *internedSets) {
 	hs.add(&renewed)
 }
 
-// drop removes all holds of a bucket.
-func (hs *holdStore) drop(keyspace, key string, sets *internedSets) {
+// removeAll removes all holds of a bucket.
+func (hs *holdStore) removeAll(keyspace, key string, sets *internedSets) {
 	b := hs.byBucket[bucketName{keyspace, key}]
 	if b == nil {
 		return

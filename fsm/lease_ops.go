@@ -5,7 +5,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// A lease is a hold whose holder spends the tokens from its own memory. lease_math.go explains how
+// A lease is a hold whose holder spends the tokens from its own memory. lease_bucket.go explains how
 // this stays within the limits. Leases differ from other holds (see [hold]):
 //
 //   - The caller says how many tokens it wants and how many it needs. It gets what it wants, but
@@ -42,9 +42,9 @@ func (m *Machine) makeLease(op *operation, b *bucket, res *result) opError {
 		return errExceedsBurst(need, b.set.minBurst, b.set)
 	case b.set.enforced() && need > available:
 		res.Status = wire.StatusDenied
-		b.fillDenial(res, flat(need), 0)
+		b.fillDenial(res, uniformPrice(need), 0)
 		return opError{}
-	case !m.quota.Fits(op.caller, holdBytes+len(b.key)):
+	case !m.callerMemory.Fits(op.caller, holdBytes+len(b.key)):
 		return errOverQuota
 	case len(b.leases) >= maxLeases:
 		return opError{api.Overloaded, "the bucket has as many leases as it can store"}
@@ -61,9 +61,9 @@ func (m *Machine) makeLease(op *operation, b *bucket, res *result) opError {
 		m.holds.add(h)
 		res.outcome.Granted = h.cost
 		if !h.uncharged {
-			b.charge(flat(h.cost), 0)
+			b.charge(uniformPrice(h.cost), 0)
 			m.holds.refreshLeases(b)
-			m.store(b)
+			m.storeBucket(b)
 		} else if b.set.shadow {
 			res.Shadowed = true
 		}
@@ -71,7 +71,7 @@ func (m *Machine) makeLease(op *operation, b *bucket, res *result) opError {
 	res.Status = wire.StatusLeased
 	res.outcome.ID = op.Hold.ID
 	if res.Shadowed {
-		b.fillDenial(res, flat(need), 0)
+		b.fillDenial(res, uniformPrice(need), 0)
 	} else {
 		b.fillResult(res, 0)
 	}
@@ -80,7 +80,7 @@ func (m *Machine) makeLease(op *operation, b *bucket, res *result) opError {
 
 // settleLease ends a lease that is not expired. spent is how many of its tokens were spent.
 func (m *Machine) settleLease(h *hold, spent int64) *settledHold {
-	ended := &settledHold{by: wire.CommitReservation}
+	ended := &settledHold{endedBy: wire.CommitReservation}
 	if h.uncharged {
 		m.holds.remove(h, &m.sets)
 		return ended
@@ -93,10 +93,10 @@ func (m *Machine) settleLease(h *hold, spent int64) *settledHold {
 		ended.refunded = h.cost - spent
 		b.returnLeased(ended.refunded)
 	} else if ended.charged = min(spent-h.cost, b.credit()); ended.charged > 0 {
-		b.charge(flat(ended.charged), 0)
+		b.charge(uniformPrice(ended.charged), 0)
 	}
 	ended.committed = h.cost + ended.charged - ended.refunded
-	m.store(b)
+	m.storeBucket(b)
 	return ended
 }
 
@@ -108,7 +108,7 @@ func (m *Machine) expireLease(h *hold) {
 		b := &bucket{key: h.key, place: m.findRecord(h.set, h.key, h.bucketHash())}
 		if b.place.Found && b.unpack(m.table.Get(b.place), &m.sets, m.stamp) == Intact {
 			m.advanceThroughExpiries(b)
-			m.store(b)
+			m.storeBucket(b)
 		}
 	}
 	m.holds.remove(h, &m.sets)
@@ -117,7 +117,7 @@ func (m *Machine) expireLease(h *hold) {
 // attachLeases sets b's leases to those that are live at b.at.
 func (hs *holdStore) attachLeases(b *bucket) {
 	b.leases, b.leasedTokens = nil, 0
-	if hs.allLeases == 0 {
+	if hs.leaseCount == 0 {
 		return
 	}
 	if holds := hs.byBucket[bucketName{b.set.keyspace, b.key}]; holds != nil {

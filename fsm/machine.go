@@ -54,9 +54,9 @@ type Applied struct {
 
 // Options are for tests. The zero value is right for production.
 type Options struct {
-	// QuotaBytes, if not 0, replaces [quotaBytes]. It must be the same on all replicas.
-	QuotaBytes int
-	Observer   Observer // may be nil
+	// CallerMemory, if not 0, replaces [maxCallerMemory]. It must be the same on all replicas.
+	CallerMemory int
+	Observer     Observer // may be nil
 }
 
 // Observer receives reports from Apply on how a shard manages its memory. The replies don't show this.
@@ -71,7 +71,7 @@ type Observer interface {
 func New(shard uint32, o Options) *Machine {
 	m := &Machine{shard: shard, options: o}
 	m.state = m.newState()
-	m.publish()
+	m.publishStats()
 	return m
 }
 
@@ -88,7 +88,7 @@ func (m *Machine) Apply(index uint64, entry []byte) (*Applied, error) {
 		m.broken = fmt.Errorf("shard %d, log index %d: %w", m.shard, index, err)
 		return nil, m.broken
 	}
-	m.publish()
+	m.publishStats()
 	return applied, nil
 }
 
@@ -113,10 +113,10 @@ func (m *Machine) apply(index uint64, entry []byte) (*Applied, error) {
 	case kindClock:
 		m.wallOffset, err = decodeClock(body)
 	case kindMemoryLimit:
-		m.maxMemory, err = decodeMemoryLimit(body)
-	case kindChunk:
-		err = m.backup.addChunk(body)
-	case kindRestore:
+		m.memoryLimit, err = decodeMemoryLimit(body)
+	case kindRestoreChunk:
+		err = m.restore.addChunk(body)
+	case kindRestoreEnd:
 		err = m.finishRestore(body)
 	default:
 		return nil, fmt.Errorf("fsm: unknown entry kind %d: a newer rlstore wrote the entry", kind)
@@ -125,7 +125,7 @@ func (m *Machine) apply(index uint64, entry []byte) (*Applied, error) {
 		return nil, fmt.Errorf("fsm: the entry is malformed: %w", err)
 	}
 	applied.Events = m.effects.events
-	m.sets.collect()
+	m.sets.removeUnused()
 	return applied, nil
 }
 
@@ -204,7 +204,7 @@ func (m *Machine) Last() (stamp, index uint64) {
 func (m *Machine) Revision() (newest uint64) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	newest = max(m.backup.restored, m.backup.id)
+	newest = max(m.restore.lastCompleted, m.restore.id)
 	for _, s := range m.sets.byBytes { // order-free: a maximum
 		newest = max(newest, s.revision)
 	}

@@ -23,7 +23,7 @@ func TestReplicasAgree(t *testing.T) {
 
 func compareReplicas(t *testing.T, log *logMaker) {
 	const minEntries, maxEntries = 1500, 100_000
-	options := Options{QuotaBytes: 30_000} // low enough for the log to exhaust it
+	options := Options{CallerMemory: 30_000} // low enough for the log to exhaust it
 	steady, restarting := newRigWithOptions(t, options), newRigWithOptions(t, options)
 	var writers sync.WaitGroup
 	defer writers.Wait()
@@ -76,10 +76,10 @@ type coverage struct {
 }
 
 func (c *coverage) observe(st Stats, events []api.Event) {
-	c.ids, c.holds = max(c.ids, st.DedupIDs), max(c.holds, st.Holds)
-	c.settled, c.leases = max(c.settled, st.Settled), max(c.leases, st.Leases)
+	c.ids, c.holds = max(c.ids, st.RequestIDs), max(c.holds, st.Holds)
+	c.settled, c.leases = max(c.settled, st.SettledHolds), max(c.leases, st.Leases)
 	c.warnings += len(events)
-	c.dropped, c.expired, c.overflowed = st.Dropped, st.ExpiredLeaseTokens, st.Overflowed
+	c.dropped, c.expired, c.overflowed = st.Swept, st.ExpiredLeaseTokens, st.Overflowed
 }
 
 func (c *coverage) complete() bool {

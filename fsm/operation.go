@@ -74,11 +74,11 @@ func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
 	m.loadBucket(b, op.set, op.Key, op.bucketHash)
 	if op.Kind == wire.Reset {
 		m.deleteRecord(b)
-		m.holds.drop(op.set.keyspace, op.Key, &m.sets)
+		m.holds.removeAll(op.set.keyspace, op.Key, &m.sets)
 		res.Status = wire.StatusReset
 		return opError{}
 	}
-	if m.overflows(b) {
+	if m.needsOverflowBucket(b) {
 		m.loadOverflow(b, op)
 		res.overflow = true
 	}
@@ -90,7 +90,7 @@ func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
 	}
 	res.set = b.set
 	if op.RequestID != "" {
-		m.dedup.add(op, res, m.commit(op.offset))
+		m.requestIDs.add(op, res, m.commit(op.offset))
 	}
 	return opError{}
 }
@@ -102,11 +102,11 @@ func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
 // the caller's quota along with those, and replayOrAdmit adds its size to *idBytes.
 func (m *Machine) replayOrAdmit(op *operation, res *result, idBytes *int) opError {
 	if op.RequestID != "" {
-		if first := m.dedup.find(op, m.stamp); first != nil {
+		if first := m.requestIDs.find(op, m.stamp); first != nil {
 			return first.replay(op, res)
 		}
 		*idBytes += requestIDBytes + len(op.RequestID)
-		if !m.quota.Fits(op.caller, *idBytes) {
+		if !m.callerMemory.Fits(op.caller, *idBytes) {
 			return errOverQuota
 		}
 	}
@@ -131,7 +131,7 @@ func (m *Machine) applyOnBucket(op *operation, b *bucket, res *result) (e opErro
 		return m.makeLease(op, b, res)
 	}
 	if changed {
-		m.store(b)
+		m.storeBucket(b)
 	}
 	return e
 }

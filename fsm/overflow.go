@@ -53,7 +53,7 @@ const indexBytes = 16
 // bucketBytes returns the memory accounted to a key's bucket. Unlike actual memory use, it is the same on
 // all replicas.
 func (s *limitSet) bucketBytes(key string) int {
-	return table.RecordSize(len(key), s.words) + indexBytes
+	return table.RecordSize(len(key), s.levelWords) + indexBytes
 }
 
 // countBucket updates the counters when a bucket is added (delta 1) or removed (delta -1).
@@ -68,16 +68,18 @@ func (st *state) countBucket(s *limitSet, key string, delta int) {
 }
 
 // share returns the shard's share of a cluster-wide limit, rounded up.
-func (o *ownership) share(limit int64) int {
-	return int((uint64(limit)*uint64(o.n) + api.Slots - 1) / api.Slots)
+func (o *ownedSlots) share(limit int64) int {
+	return int((uint64(limit)*uint64(o.count) + api.Slots - 1) / api.Slots)
 }
 
-// overflows reports whether a loaded bucket is new, and there is no room to store it.
-func (m *Machine) overflows(b *bucket) bool { return !b.place.Found && !m.hasRoom(b.set, b.key) }
+// needsOverflowBucket reports whether a loaded bucket is new, and there is no room to store it.
+func (m *Machine) needsOverflowBucket(b *bucket) bool {
+	return !b.place.Found && !m.hasRoom(b.set, b.key)
+}
 
 // hasRoom reports whether a key may get a new bucket.
 func (m *Machine) hasRoom(s *limitSet, key string) bool {
-	if s.maxKeys == 0 && m.maxMemory == 0 || s.off {
+	if s.maxKeys == 0 && m.memoryLimit == 0 || s.off {
 		return true
 	}
 	keys := int(s.maxKeys)
@@ -88,14 +90,14 @@ func (m *Machine) hasRoom(s *limitSet, key string) bool {
 		return false
 	}
 	size := s.bucketBytes(key)
-	return m.maxMemory == 0 || s.usage.bytes+size <= m.freeMemory()-size
+	return m.memoryLimit == 0 || s.usage.bytes+size <= m.freeMemory()-size
 }
 
 // freeMemory returns the unused part of the shard's share of the bucket memory.
-func (m *Machine) freeMemory() int { return m.owned.share(m.maxMemory) - m.bucketMemory }
+func (m *Machine) freeMemory() int { return m.owned.share(m.memoryLimit) - m.bucketMemory }
 
-// account returns the name under which the set's usage is counted.
-func (s *limitSet) account() string {
+// usageKey returns the name under which the set's usage is counted.
+func (s *limitSet) usageKey() string {
 	if strings.HasPrefix(s.keyspace, wire.AdHocPrefix) {
 		return wire.AdHocPrefix
 	}
@@ -111,7 +113,7 @@ var errAdHocFull = opError{api.TooManyRequests,
 // adHocIsFull reports whether b has inline or external limits, and there is no memory left for them.
 func (m *Machine) adHocIsFull(b *bucket) bool {
 	s := b.set
-	if m.maxMemory == 0 || s.account() != wire.AdHocPrefix {
+	if m.memoryLimit == 0 || s.usageKey() != wire.AdHocPrefix {
 		return false
 	}
 	setBytes := s.usage.sets * bytesPerSet
@@ -140,7 +142,7 @@ func (s *limitSet) overflowKey(keyHash uint64) string {
 // overflowVariant returns a stand-in for s that tells the caller that an overflow bucket made the decision.
 // It is only good for replies.
 func (s *limitSet) overflowVariant() *limitSet {
-	set, _, _ := wire.CutLimitSet(s.inReply)
+	set, _, _ := wire.CutLimitSet(s.encodedForReply)
 	set.Source = wire.FromOverflow
-	return &limitSet{inReply: wire.AppendLimitSet(nil, &set)}
+	return &limitSet{encodedForReply: wire.AppendLimitSet(nil, &set)}
 }

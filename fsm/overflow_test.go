@@ -63,12 +63,12 @@ func TestBucketsStayWithinTheirMemory(t *testing.T) {
 		if st.Overflowed == before.Overflowed {
 			t.Fatalf("100,000 keys of policy %d fit into %d bytes", i, limit)
 		}
-		free, overflow := limit-before.CountedBytes, 1024*(table.RecordSize(11, 2)+indexBytes)
-		if own := st.CountedBytes - before.CountedBytes; own < free/2-overflow || own > free/2+overflow {
+		free, overflow := limit-before.BucketMemory, 1024*(table.RecordSize(11, 2)+indexBytes)
+		if own := st.BucketMemory - before.BucketMemory; own < free/2-overflow || own > free/2+overflow {
 			t.Errorf("policy %d uses %d of %d free bytes, want half", i, own, free)
 		}
 	}
-	if got := r.m.Stats().CountedBytes; got > limit {
+	if got := r.m.Stats().BucketMemory; got > limit {
 		t.Errorf("the buckets use %d bytes; the limit is %d", got, limit)
 	}
 }
@@ -82,8 +82,8 @@ func TestInventedInlineLimitsLeaveRoomForPolicies(t *testing.T) {
 		b.Atomic = i%2 == 0
 		r.applyBatch(1, b, slowSet(fmt.Sprint("inline:", i), 0))
 	}
-	if own := r.hasOwnBucket(slowSet("p", 0), "k"); !own || r.m.Stats().CountedBytes > limit {
-		t.Errorf("a policy found room: %t; buckets use %d of %d bytes", own, r.m.Stats().CountedBytes, limit)
+	if own := r.hasOwnBucket(slowSet("p", 0), "k"); !own || r.m.Stats().BucketMemory > limit {
+		t.Errorf("a policy found room: %t; buckets use %d of %d bytes", own, r.m.Stats().BucketMemory, limit)
 	}
 }
 
@@ -99,7 +99,7 @@ func TestInventedLimitsForExistingKeysStayWithinTheMemory(t *testing.T) {
 		b.Atomic = i%2 == 0
 		r.applyBatch(1, b, withBurst(6+i))
 	}
-	if used := r.m.Stats().CountedBytes + r.m.sets.usage[wire.AdHocPrefix].sets*bytesPerSet; used > limit+bytesPerSet {
+	if used := r.m.Stats().BucketMemory + r.m.sets.usage[wire.AdHocPrefix].sets*bytesPerSet; used > limit+bytesPerSet {
 		t.Errorf("buckets and their limits use %d of %d bytes", used, limit)
 	}
 	for _, key := range []string{strconv.Itoa(keys - 1), "new"} {

@@ -10,7 +10,7 @@ import (
 //   - All keys live in the shard that the policy's name hashes to.
 //   - The pool's levels are stored separately. The key's record and the pool's record both
 //     have a level for every limit, but each stores only its own levels and leaves the rest fresh. viewBucket joins
-//     the levels, and store separates them.
+//     the levels, and storeBucket separates them.
 //   - The newest limits of the pool stay with its bucket. If an operation uses older ones, they apply only
 //     to that operation. This happens when a reservation from before an edit is settled.
 //   - A reset doesn't change the pool.

@@ -15,8 +15,8 @@ type price struct {
 
 func priceOf(op *wire.Op) price { return price{op.Cost, op.Costs} }
 
-// flat returns the same cost for all limits.
-func flat(cost int64) price { return price{defaultCost: cost} }
+// uniformPrice returns the same cost for all limits.
+func uniformPrice(cost int64) price { return price{defaultCost: cost} }
 
 // forLimit returns the cost for limit i.
 func (p price) forLimit(s *limitSet, i int) int64 {

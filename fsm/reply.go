@@ -51,7 +51,7 @@ func estimateReplyBytes(batches []batch) (size int) {
 	for i := range batches {
 		perOp := 0
 		for _, s := range batches[i].sets {
-			size += len(s.inReply)
+			size += len(s.encodedForReply)
 			perOp = max(perOp, perResult+perLimit*len(s.limits))
 		}
 		size += perReply + batches[i].N*perOp
@@ -112,7 +112,7 @@ func (w *replyWriter) indexOfSet(s *limitSet, overflow bool) int {
 	}
 	if s.replySerial != w.serial {
 		s.replySerial, s.replyIndex = w.serial, len(w.sets)
-		w.sets = append(w.sets, s.inReply)
+		w.sets = append(w.sets, s.encodedForReply)
 	}
 	return s.replyIndex
 }

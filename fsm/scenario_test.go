@@ -243,7 +243,7 @@ func formatLimits(r *wire.Result, set *wire.LimitSet) string {
 func formatStats(st Stats) string {
 	out := fmt.Sprint("time ", time.Duration(st.Stamp))
 	names := []string{"buckets", "sets", "ids", "sessions", "holds", "settled", "leases", "leased tokens"}
-	counts := []int{st.Buckets, st.Sets, st.DedupIDs, st.Sessions, st.Holds, st.Settled, st.Leases}
+	counts := []int{st.Buckets, st.Sets, st.RequestIDs, st.Sessions, st.Holds, st.SettledHolds, st.Leases}
 	for i, n := range append(counts, int(st.LeasedTokens)) {
 		out += textIf(n != 0, fmt.Sprintf(", %s %d", names[i], n))
 	}

@@ -42,9 +42,9 @@ type storedReply struct {
 
 // sessionStore holds the sessions of a shard, ordered by last use.
 type sessionStore struct {
-	byID  map[[16]byte]*list.Element
-	byUse *list.List // of *session, the least recently used first
-	quota *fair.Share
+	byID         map[[16]byte]*list.Element
+	byUse        *list.List // of *session, the least recently used first
+	callerMemory *fair.Share
 }
 
 // begin finds or creates a batch's session. It returns one of three things: the stored answer to a retried
@@ -55,7 +55,7 @@ func (ss *sessionStore) begin(req *wire.Session, caller, now uint64) (*session, 
 	}
 	elem := ss.byID[req.ID]
 	if elem == nil || ss.dropIfExpired(elem, now) {
-		if !ss.quota.Fits(caller, sessionBytes) {
+		if !ss.callerMemory.Fits(caller, sessionBytes) {
 			return nil, nil, errOverQuota
 		}
 		elem = ss.add(&session{id: req.ID, caller: caller})
@@ -75,7 +75,7 @@ func (ss *sessionStore) begin(req *wire.Session, caller, now uint64) (*session, 
 		return nil, nil, opError{api.TooManyRequests,
 			"the client has not acknowledged the results of too many earlier batches"}
 	}
-	if !ss.quota.Fits(s.caller, replyBytes) { // the reply's size isn't known yet, so it may exceed the quota
+	if !ss.callerMemory.Fits(s.caller, replyBytes) { // the reply's size isn't known yet, so it may exceed the quota
 		return nil, nil, errOverQuota
 	}
 	return s, nil, opError{}
@@ -85,7 +85,7 @@ func (ss *sessionStore) begin(req *wire.Session, caller, now uint64) (*session, 
 func (ss *sessionStore) add(s *session) *list.Element {
 	elem := ss.byUse.PushBack(s)
 	ss.byID[s.id] = elem
-	ss.quota.Add(s.caller, sessionBytes)
+	ss.callerMemory.Add(s.caller, sessionBytes)
 	return elem
 }
 
@@ -93,7 +93,7 @@ func (ss *sessionStore) add(s *session) *list.Element {
 func (ss *sessionStore) store(s *session, seq uint64, reply []byte) {
 	i, _ := s.search(seq)
 	s.replies = slices.Insert(s.replies, i, storedReply{seq, bytes.Clone(reply)})
-	ss.quota.Add(s.caller, replyBytes+len(reply))
+	ss.callerMemory.Add(s.caller, replyBytes+len(reply))
 }
 
 func (s *session) search(seq uint64) (int, bool) {
@@ -107,7 +107,7 @@ func (ss *sessionStore) ack(s *session, acked uint64) {
 	s.acked = max(s.acked, acked)
 	n := 0
 	for n < len(s.replies) && s.replies[n].seq <= s.acked {
-		ss.quota.Add(s.caller, -replyBytes-len(s.replies[n].reply))
+		ss.callerMemory.Add(s.caller, -replyBytes-len(s.replies[n].reply))
 		n++
 	}
 	s.replies = slices.Delete(s.replies, 0, n)
@@ -127,9 +127,9 @@ func (ss *sessionStore) dropIfExpired(elem *list.Element, now uint64) (dropped b
 	}
 	ss.byUse.Remove(elem)
 	delete(ss.byID, s.id)
-	ss.quota.Add(s.caller, -sessionBytes)
+	ss.callerMemory.Add(s.caller, -sessionBytes)
 	for _, r := range s.replies {
-		ss.quota.Add(s.caller, -replyBytes-len(r.reply))
+		ss.callerMemory.Add(s.caller, -replyBytes-len(r.reply))
 	}
 	return true
 }

@@ -31,12 +31,12 @@ func (m *Machine) LoadSnapshot(r io.Reader) error {
 	if err := in.Each(sr.readRecord); err != nil {
 		return err
 	}
-	sr.state.sets.collect()
+	sr.state.sets.removeUnused()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.state = sr.state
 	m.broken = nil
-	m.publish()
+	m.publishStats()
 	return nil
 }
 
@@ -75,14 +75,14 @@ func (sr *snapshotReader) readRecord(typ uint8, payload []byte) error {
 		}
 		return nil
 	case recRestore:
-		sr.state.backup.restored, sr.state.backup.id = r.Uvarint(), r.Uvarint()
+		sr.state.restore.lastCompleted, sr.state.restore.id = r.Uvarint(), r.Uvarint()
 		return r.End()
 	case recChunk:
-		sr.state.backup.chunks = append(sr.state.backup.chunks, bytes.Clone(payload))
+		sr.state.restore.chunks = append(sr.state.restore.chunks, bytes.Clone(payload))
 		return nil
 	case recBuckets:
 		item = sr.readBucket
-	case recDedup:
+	case recRequestIDs:
 		item = sr.readRequestID
 	case recHolds:
 		item = sr.readHold
@@ -107,7 +107,7 @@ func (sr *snapshotReader) readMeta(r *wire.Reader) error {
 	}
 	st.wallOffset = r.Varint()
 	if r.Len() > 0 {
-		st.maxMemory = int64(r.Uvarint())
+		st.memoryLimit = int64(r.Uvarint())
 	}
 	return r.End()
 }
@@ -155,11 +155,11 @@ func (sr *snapshotReader) readBucket(r *wire.Reader) {
 
 func (sr *snapshotReader) readRequestID(r *wire.Reader) {
 	set, rest := sr.set(r.Fixed(4)), r.Rest()
-	_, caller := readDedupRecord(r, &sr.res)
+	_, caller := readSavedResult(r, &sr.res)
 	if r.Err() != nil || set == nil {
 		r.Fail(wire.ErrMalformed)
 		return
 	}
 	record := string(rest[:len(rest)-r.Len()])
-	sr.state.dedup.insert(dedupEntry{record, set, caller, sr.res.Commit.TimeNS})
+	sr.state.requestIDs.insert(savedResult{record, set, caller, sr.res.Commit.TimeNS})
 }

@@ -28,7 +28,7 @@ import (
 //	    uvarint number of the set; uvarint age: the stamp of the header minus
 //	    the bucket's stamp; uvarint length, key; for each limit: varint tokens,
 //	    uvarint extra, and for a sliding window uvarint next, see algorithm.Level
-//	4 request ids, many per record, oldest first: see dedup.go
+//	4 request ids, many per record, oldest first: see request_ids.go
 //	5 sessions, one per record, least recently used first:
 //	    16 bytes id; uvarint stamp of the last use; uvarint acked;
 //	    u64 caller, if there is one
@@ -40,18 +40,18 @@ import (
 //	    uvarint id of the one in progress, or 0
 //	10 a chunk of the restore in progress
 const (
-	recMeta    = 1
-	recSet     = 2
-	recBuckets = 3
-	recDedup   = 4
-	recSession = 5
-	recReply   = 6
-	recHolds   = 7
-	recSettled = 8
-	recRestore = 9
-	recChunk   = 10
+	recMeta       = 1
+	recSet        = 2
+	recBuckets    = 3
+	recRequestIDs = 4
+	recSession    = 5
+	recReply      = 6
+	recHolds      = 7
+	recSettled    = 8
+	recRestore    = 9
+	recChunk      = 10
 
-	recordFill = 32 << 10 // size at which a multi-item record is flushed
+	flushRecordAt = 32 << 10 // size at which a multi-item record is flushed
 )
 
 // Capture is the state as of one entry. It shares memory with the machine. Until Release, the
@@ -63,7 +63,7 @@ type Capture struct {
 
 	sets       []*limitSet
 	buckets    *table.Capture
-	requestIDs expiryQueue[dedupEntry]
+	requestIDs expiryQueue[savedResult]
 	sessions   []*session
 	holds      []*hold
 	settled    expiryQueue[settledHold]
@@ -80,7 +80,7 @@ func (m *Machine) Capture() *Capture {
 		broken:     m.broken,
 		sets:       slices.Clone(m.sets.byID),
 		buckets:    m.table.Capture(),
-		requestIDs: m.dedup.capture(),
+		requestIDs: m.requestIDs.capture(),
 		sessions:   m.sessions.capture(),
 		holds:      slices.Clone(m.holds.byExpiry),
 		settled:    m.holds.settled.capture(),
@@ -124,11 +124,11 @@ func (c *Capture) write(w *snapshot.Writer) error {
 	if err := c.writeBuckets(numberOfSet, &itemWriter{typ: recBuckets, w: w}); err != nil {
 		return err
 	}
-	c.writeRequestIDs(numberOfSet, &itemWriter{typ: recDedup, w: w})
+	c.writeRequestIDs(numberOfSet, &itemWriter{typ: recRequestIDs, w: w})
 	c.writeSessions(w)
 	c.writeHolds(numberOfSet, &itemWriter{typ: recHolds, w: w})
 	c.writeSettledHolds(&itemWriter{typ: recSettled, w: w})
-	c.writeBackupRestore(w)
+	c.writeRestore(w)
 	return w.Close()
 }
 
@@ -142,8 +142,8 @@ func (c *Capture) writeMeta(w *snapshot.Writer) {
 		meta = binary.LittleEndian.AppendUint16(meta, r.To)
 	}
 	meta = binary.AppendVarint(meta, c.wallOffset)
-	if c.maxMemory != 0 {
-		meta = binary.AppendUvarint(meta, uint64(c.maxMemory))
+	if c.memoryLimit != 0 {
+		meta = binary.AppendUvarint(meta, uint64(c.memoryLimit))
 	}
 	w.Record(recMeta, meta)
 }
@@ -156,7 +156,7 @@ type itemWriter struct {
 }
 
 func (out *itemWriter) endItem() {
-	if len(out.buf) >= recordFill {
+	if len(out.buf) >= flushRecordAt {
 		out.flush()
 	}
 }

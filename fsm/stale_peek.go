@@ -20,9 +20,9 @@ func (m *Machine) StalePeek(op wire.Op, ps *policy.Set) []byte {
 	case e.failed():
 		res.Result = e.result()
 	case res.overflow:
-		sets = [][]byte{res.set.overflowVariant().inReply}
+		sets = [][]byte{res.set.overflowVariant().encodedForReply}
 	default:
-		sets = [][]byte{res.set.inReply}
+		sets = [][]byte{res.set.encodedForReply}
 	}
 	// Don't use a replyWriter: it modifies the sets, and we only hold the read lock.
 	reply := wire.BeginReply(nil, 1, m.commit(0))
@@ -32,21 +32,21 @@ func (m *Machine) StalePeek(op wire.Op, ps *policy.Set) []byte {
 
 // peek must not write to m, not even to its buffers, because it runs under the read lock.
 func (m *Machine) peek(op *operation, ps *policy.Set, res *result) opError {
-	s, err := newSet(string(ps.Encoded))
+	s, err := decodeLimitSet(string(ps.Encoded))
 	switch {
 	case err != nil:
 		return opError{api.InvalidRequest, err.Error()}
 	case op.Kind != wire.Peek:
 		return opError{api.InvalidRequest, "a " + op.Kind.String() + " needs the log"}
 	}
-	s.usage = cmp.Or(m.sets.usage[s.account()], &usage{})
+	s.usage = cmp.Or(m.sets.usage[s.usageKey()], &usage{})
 	op.locate(s)
 	if e := cmp.Or(m.checkOp(op), s.err); e.failed() {
 		return e
 	}
 	var b bucket
 	m.viewBucket(&b, s, op.Key, op.bucketHash)
-	if m.overflows(&b) {
+	if m.needsOverflowBucket(&b) {
 		key := s.overflowKey(op.keyHash)
 		m.viewBucket(&b, s, key, s.hashOf(key))
 		res.overflow = true

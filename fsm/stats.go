@@ -27,16 +27,16 @@ type Stats struct {
 	Buckets            int
 	OverflowBuckets    int   // how many of Buckets are overflow buckets
 	TableBytes         int   // size of the buckets, without their index
-	CountedBytes       int   // size of the buckets, as counted against ShardMemoryLimit
+	BucketMemory       int   // size of the buckets, as counted against ShardMemoryLimit
 	ClusterMemoryLimit int64 // limit for the buckets of all shards; 0 if there is none
 	ShardMemoryLimit   int   // the shard's share of ClusterMemoryLimit
 	Sets               int   // distinct sets of limits
-	DedupIDs           int   // remembered request ids
+	RequestIDs         int   // remembered request ids
 	Sessions           int
 	Holds              int    // live reservations, permits and leases
-	Settled            int    // remembered reservations and permits that have ended
-	RecordBytes        int    // for sessions, holds and request ids; may exceed MaxRecordBytes by one answer
-	MaxRecordBytes     int    // the limit for RecordBytes; see Options.QuotaBytes
+	SettledHolds       int    // remembered reservations and permits that have ended
+	CallerMemory       int    // for sessions, holds and request ids; may exceed MaxCallerMemory by one answer
+	MaxCallerMemory    int    // the limit for CallerMemory; see Options.CallerMemory
 	Leases             int    // how many of Holds are leases
 	LeasedTokens       uint64 // tokens of the live leases
 	Restored           uint64 // id of the last completed restore from a backup
@@ -50,15 +50,15 @@ type Stats struct {
 
 // Counters are totals since the process started. They are not part of the state.
 type Counters struct {
-	Dropped            uint64                  // full buckets that were deleted
+	Swept              uint64                  // full buckets that were deleted
 	ExpiredLeaseTokens uint64                  // tokens of expired leases
 	Overflowed         uint64                  // operations that used an overflow bucket
 	OverflowPolicy     string                  // policy of the last of these
 	Corrupt            [CorruptionKinds]uint64 // corrupt buckets that were replaced
 }
 
-// publish makes the state after an entry available to Stats.
-func (m *Machine) publish() {
+// publishStats makes the state after an entry available to Stats.
+func (m *Machine) publishStats() {
 	m.stats.Store(&Stats{
 		Format:             m.format,
 		Index:              m.index,
@@ -66,21 +66,21 @@ func (m *Machine) publish() {
 		Buckets:            m.table.Len(),
 		OverflowBuckets:    m.overflowBuckets,
 		TableBytes:         m.table.Bytes(),
-		CountedBytes:       m.bucketMemory,
-		ClusterMemoryLimit: m.maxMemory,
-		ShardMemoryLimit:   m.owned.share(m.maxMemory),
+		BucketMemory:       m.bucketMemory,
+		ClusterMemoryLimit: m.memoryLimit,
+		ShardMemoryLimit:   m.owned.share(m.memoryLimit),
 		Sets:               len(m.sets.byBytes),
-		DedupIDs:           m.dedup.len(),
+		RequestIDs:         m.requestIDs.len(),
 		Sessions:           len(m.sessions.byID),
 		Holds:              len(m.holds.byID),
-		Settled:            m.holds.settled.len(),
-		RecordBytes:        m.quota.Used(),
-		MaxRecordBytes:     m.quota.Total,
-		Leases:             m.holds.allLeases,
+		SettledHolds:       m.holds.settled.len(),
+		CallerMemory:       m.callerMemory.Used(),
+		MaxCallerMemory:    m.callerMemory.Total,
+		Leases:             m.holds.leaseCount,
 		LeasedTokens:       m.holds.leasedTokens,
-		Restored:           m.backup.restored,
-		Restoring:          m.backup.id,
-		RestoreChunks:      len(m.backup.chunks),
+		Restored:           m.restore.lastCompleted,
+		Restoring:          m.restore.id,
+		RestoreChunks:      len(m.restore.chunks),
 		SlotMapVersion:     m.owned.version,
 		WallOffset:         m.wallOffset,
 		Counters:           m.counters,

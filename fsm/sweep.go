@@ -21,7 +21,7 @@ const (
 func (m *Machine) expire(budget int) {
 	m.expireHolds(budget)
 	budget += forgetPerEntry
-	m.dedup.expire(m.stamp, budget, &m.sets)
+	m.requestIDs.expire(m.stamp, budget, &m.sets)
 	m.sessions.expire(m.stamp, budget)
 	m.holds.settled.expire(m.stamp, budget)
 }
@@ -44,7 +44,7 @@ func (m *Machine) sweep(budget int) {
 		case reason != Intact:
 			m.counters.Corrupt[reason]++
 		case b.isFresh(m.moment()) && !m.holds.has(b.set.keyspace, r.Key()):
-			m.counters.Dropped++
+			m.counters.Swept++
 			if o := m.options.Observer; o != nil {
 				o.Swept(b.set.encoded, r.Key())
 			}

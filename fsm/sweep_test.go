@@ -35,7 +35,7 @@ func TestTicksDeleteAllBucketsOfAnIdleShard(t *testing.T) {
 		}
 		r.apply(EncodeTick(second))
 	}
-	if st := r.m.Stats(); st.Dropped != keys || st.Sets != 0 || st.TableBytes > 512<<10 {
+	if st := r.m.Stats(); st.Swept != keys || st.Sets != 0 || st.TableBytes > 512<<10 {
 		t.Fatalf("got %+v, want %d dropped, no sets and at most 512 KiB", st, keys)
 	}
 	if ticks < keys/sweepPerTick {

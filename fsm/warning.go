@@ -52,10 +52,10 @@ func (m *Machine) warn(w *warning, b *bucket) {
 	s, _ := m.sets.intern(w.encodedSet) // made from a valid set
 	var once bucket
 	m.loadBucket(&once, s, key, s.hashOf(key))
-	if !once.passes(flat(1)) || m.overflows(&once) {
+	if !once.allows(uniformPrice(1)) || m.needsOverflowBucket(&once) {
 		return
 	}
-	once.charge(flat(1), 0)
+	once.charge(uniformPrice(1), 0)
 	m.storeKeyLevels(&once)
 	m.effects.events = append(m.effects.events, api.Event{
 		Type: api.EventWarning, Policy: b.set.name, Key: strings.Clone(shown),

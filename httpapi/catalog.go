@@ -37,8 +37,8 @@ func (s *Service) policy(name string) (*catalogfsm.Policy, error) {
 	return nil, api.NewProblem(api.UnknownPolicy, "there is no policy %.140q", name)
 }
 
-// policyOf returns the policy in the URL.
-func (s *Service) policyOf(r *request) (*catalogfsm.Policy, error) {
+// policyInURL returns the policy in the URL.
+func (s *Service) policyInURL(r *request) (*catalogfsm.Policy, error) {
 	name, err := policyName(r)
 	if err != nil {
 		return nil, err
@@ -60,7 +60,7 @@ func (s *Service) listPolicies(w http.ResponseWriter, r *request) error {
 }
 
 func (s *Service) getPolicy(w http.ResponseWriter, r *request) error {
-	p, err := s.policyOf(r)
+	p, err := s.policyInURL(r)
 	if err != nil {
 		return err
 	}
@@ -68,7 +68,7 @@ func (s *Service) getPolicy(w http.ResponseWriter, r *request) error {
 }
 
 func (s *Service) getRevisions(w http.ResponseWriter, r *request) error {
-	p, err := s.policyOf(r)
+	p, err := s.policyInURL(r)
 	if err != nil {
 		return err
 	}
@@ -81,7 +81,7 @@ func (s *Service) getRevisions(w http.ResponseWriter, r *request) error {
 const maxPage = 1000
 
 func (s *Service) listOverrides(w http.ResponseWriter, r *request) error {
-	p, err := s.policyOf(r)
+	p, err := s.policyInURL(r)
 	if err != nil {
 		return err
 	}

@@ -11,14 +11,14 @@ import (
 	"github.com/rlstore/rlstore/internal/policy"
 )
 
-// edit holds the fields common to all changes to a policy or its overrides.
-type edit struct {
+// editRequest holds the fields common to all changes to a policy or its overrides.
+type editRequest struct {
 	policy string // from the URL; "" if it has none
 	note   catalogfsm.Note
 	condition
 }
 
-func (s *Service) readEdit(r *request) (e edit, err error) {
+func (s *Service) readEdit(r *request) (e editRequest, err error) {
 	if e.policy, err = policyName(r); err != nil {
 		return e, err
 	}
@@ -39,8 +39,8 @@ func (s *Service) readNote(r *request) (n catalogfsm.Note, err error) {
 	return n, cmp.Or(api.CheckNote(api.HeaderAuthor, n.Author), api.CheckNote("reason", n.Reason))
 }
 
-// editing returns a handler for a change that can't create a policy.
-func editing(h func(*Service, http.ResponseWriter, *request, edit) error) handler {
+// serveEdit returns a handler for a change that can't create a policy.
+func serveEdit(h func(*Service, http.ResponseWriter, *request, editRequest) error) handler {
 	return func(s *Service, w http.ResponseWriter, r *request) error {
 		e, err := s.readEdit(r)
 		if err != nil {
@@ -102,7 +102,7 @@ func (s *Service) putPolicy(w http.ResponseWriter, r *request) error {
 
 // revertPolicy restores the document of an earlier revision. Reading it from this node's copy is fine,
 // because the document of a revision never changes.
-func (s *Service) revertPolicy(w http.ResponseWriter, r *request, e edit) error {
+func (s *Service) revertPolicy(w http.ResponseWriter, r *request, e editRequest) error {
 	var req api.RevertRequest
 	if err := readJSON(r, &req); err != nil {
 		return err
@@ -123,7 +123,7 @@ func (s *Service) revertPolicy(w http.ResponseWriter, r *request, e edit) error 
 }
 
 // storePolicy completes a command that has a policy, and applies it.
-func (s *Service) storePolicy(w http.ResponseWriter, r *request, e edit, put catalogfsm.PutPolicy) (err error) {
+func (s *Service) storePolicy(w http.ResponseWriter, r *request, e editRequest, put catalogfsm.PutPolicy) (err error) {
 	doc := &put.Policy
 	if doc.ZoneRules, err = policy.ZoneRules(doc.TimeZone, s.Now()); err != nil {
 		return err
@@ -133,12 +133,13 @@ func (s *Service) storePolicy(w http.ResponseWriter, r *request, e edit, put cat
 	return s.applyEdit(w, r, audit.Change{Policy: doc.Name, Reason: e.note.Reason}, catalogfsm.Command{PutPolicy: &put})
 }
 
-func (s *Service) deletePolicy(w http.ResponseWriter, r *request, e edit) error {
+func (s *Service) deletePolicy(w http.ResponseWriter, r *request, e editRequest) error {
 	del := catalogfsm.DeletePolicy{Name: e.policy, IfMatch: e.revision, AnyMatch: e.exists}
-	return s.applyEdit(w, r, audit.Change{Policy: e.policy, Reason: e.note.Reason}, catalogfsm.Command{DeletePolicy: &del})
+	what := audit.Change{Policy: e.policy, Reason: e.note.Reason}
+	return s.applyEdit(w, r, what, catalogfsm.Command{DeletePolicy: &del})
 }
 
-func (s *Service) putOverride(w http.ResponseWriter, r *request, e edit) error {
+func (s *Service) putOverride(w http.ResponseWriter, r *request, e editRequest) error {
 	body, err := readDocument(r)
 	if err != nil {
 		return err
@@ -152,7 +153,7 @@ func (s *Service) putOverride(w http.ResponseWriter, r *request, e edit) error {
 	return s.applyEdit(w, r, what, catalogfsm.Command{PutOverride: &put})
 }
 
-func (s *Service) deleteOverride(w http.ResponseWriter, r *request, e edit) error {
+func (s *Service) deleteOverride(w http.ResponseWriter, r *request, e editRequest) error {
 	key := r.query.Get("key")
 	if key == "" {
 		return api.NewProblem(api.InvalidRequest, "key is required: the override to delete, as in ?key=vip:*")

@@ -12,8 +12,8 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// operate returns the handler for a single operation, such as a take or a refund.
-func operate(kind wire.Kind) handler {
+// serveOp returns the handler for a single operation, such as a take or a refund.
+func serveOp(kind wire.Kind) handler {
 	return func(s *Service, w http.ResponseWriter, r *request) error {
 		q := &r.query // it has only the parameters of this route
 		denyStatus := q.choice("deny_status", "429", "403")

@@ -71,8 +71,8 @@ func (s *Service) serve(w *statusRecorder, r *request, h handler) (err error) {
 	return h(s, w, r)
 }
 
-// bounded gives h a deadline, and charges its requests to the caller's memory quota.
-func bounded(h handler) handler {
+// withQuota gives h a deadline, and charges its requests to the caller's memory quota.
+func withQuota(h handler) handler {
 	return func(s *Service, w http.ResponseWriter, r *request) error {
 		if err := r.reserve(quota.RequestBytes); err != nil {
 			return err

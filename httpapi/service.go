@@ -32,7 +32,7 @@ func New(c Config) *Service {
 	}
 	s.metrics = newMetrics(c.Registerer, s.inFlight)
 	for _, r := range boundedRoutes {
-		s.addRoute(&r, bounded(r.handler))
+		s.addRoute(&r, withQuota(r.handler))
 	}
 	for _, r := range unboundedRoutes {
 		s.addRoute(&r, r.handler)

@@ -117,7 +117,7 @@ func (n *Node) awaitNodeAt(ctx context.Context, addr string) (member.Member, err
 	var err error
 	poll.Within(ctx, newNodeTimeout, 50*time.Millisecond, func() bool {
 		s, err = n.peers.Ask(ctx, member.Member{Raft: addr})
-		if err == nil && s.ClusterID != n.identity.Get().ClusterID {
+		if err == nil && s.ClusterID != n.nodeFile.Get().ClusterID {
 			err = errors.New("it has not found this cluster")
 		}
 		return err == nil

@@ -30,7 +30,7 @@ func TestAddMemberChecksTheNode(t *testing.T) {
 	}
 	mustSucceed(t, addThird)
 	testutil.Eventually(t, "another node has saved its addresses", func() bool {
-		return slices.Contains(c.nodes[1].identity.Get().Members, third.self)
+		return slices.Contains(c.nodes[1].nodeFile.Get().Members, third.self)
 	})
 	mismatch := "it is n3 at " + c.addrs[2] + " and " + url
 	wantRefused(t, api.InvalidRequest, mismatch, add("n9", c.addrs[2], url))

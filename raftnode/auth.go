@@ -11,7 +11,7 @@ import (
 // AuthEnabled reports whether requests need a token.
 func (n *Node) AuthEnabled() bool {
 	return n.cfg.RootTokenFingerprint != "" || n.Catalog().Auth ||
-		needsTokens(n.identity.Get().Auth, n.CatalogCurrent, n.Catalog)
+		needsTokens(n.nodeFile.Get().Auth, n.CatalogCurrent, n.Catalog)
 }
 
 // needsTokens reports whether auth is on. While this node's copy of the catalog may be stale, for example right

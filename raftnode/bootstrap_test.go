@@ -55,7 +55,7 @@ func TestANodeStartsAfterAnInterruptedStartOfItsCluster(t *testing.T) {
 func TestANodeWhoseOwnPlanWasTooLateJoinsTheOthers(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1)
-	writeIdentity(t, c.dataDir(1), disk.Identity{MemberID: "n2", Bootstrap: &member.Plan{
+	writeNodeFile(t, c.dataDir(1), disk.NodeState{MemberID: "n2", Plan: &member.Plan{
 		ClusterID: member.NewClusterID(), Shards: 2,
 		Members: []member.Member{{ID: "n2", Raft: c.addrs[1]}, {ID: "n9", Raft: "127.0.0.1:1"}},
 	}})

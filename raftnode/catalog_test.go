@@ -109,7 +109,7 @@ func TestARestartedNodeStillRequiresTokens(t *testing.T) {
 		t.Fatal("a new cluster requires tokens")
 	}
 	c.mustChange(catalogfsm.Command{SetAuth: &catalogfsm.SetAuth{Enabled: true}})
-	testutil.Eventually(t, "the setting is saved in node.json", func() bool { return c.nodes[0].identity.Get().Auth })
+	testutil.Eventually(t, "the setting is saved in node.json", func() bool { return c.nodes[0].nodeFile.Get().Auth })
 	c.closeAll()
 	if n := c.open(0); n.Catalog().Auth || !n.AuthEnabled() {
 		t.Errorf("auth is %v in the catalog and %v on the node, want false and true", n.Catalog().Auth, n.AuthEnabled())

@@ -1,15 +1,11 @@
 package raftnode
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
 	"log/slog"
-	"math"
 	"net"
-	"os"
-	"strconv"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -67,9 +63,9 @@ type Config struct {
 	// TrailingBytes is how much log a group keeps behind a snapshot, for followers that were briefly
 	// unreachable. The default is 16 MiB.
 	TrailingBytes uint64
-	// QuotaBytes is a shard's memory for sessions, holds and request ids. It must be the same on all nodes, so
+	// CallerMemory is a shard's memory for sessions, holds and request ids. It must be the same on all nodes, so
 	// only simulations set it.
-	QuotaBytes int
+	CallerMemory int
 	// OnApply is for tests. It gets every command after this node has applied it, in the order of the
 	// group's log. It blocks the state machine. It must not keep the entry.
 	OnApply func(group uint32, l *raft.Log)
@@ -116,30 +112,4 @@ func (c *Config) setDefaults() {
 	c.ElectionTimeout = cmp.Or(c.ElectionTimeout, time.Second)
 	c.SnapshotBytes = cmp.Or(c.SnapshotBytes, 64<<20)
 	c.TrailingBytes = cmp.Or(c.TrailingBytes, 16<<20)
-}
-
-// machineMemory returns the machine's memory or the container's limit in bytes, whichever is less. It returns
-// 0 if both are unknown, as on systems other than Linux.
-func machineMemory() int64 {
-	least := int64(math.MaxInt64)
-	for _, f := range []struct {
-		file, prefix string
-		unit         int64
-	}{
-		{"/proc/meminfo", "MemTotal:", 1 << 10},
-		{"/sys/fs/cgroup/memory.max", "", 1},
-		{"/sys/fs/cgroup/memory/memory.limit_in_bytes", "", 1},
-	} {
-		text, _ := os.ReadFile(f.file)
-		if words := bytes.Fields(bytes.TrimPrefix(text, []byte(f.prefix))); len(words) > 0 {
-			// Accept only 50 bits, because cgroup v1 reports "no limit" as a huge number.
-			if n, err := strconv.ParseInt(string(words[0]), 10, 50); err == nil && n > 0 {
-				least = min(least, n*f.unit)
-			}
-		}
-	}
-	if least == math.MaxInt64 {
-		return 0
-	}
-	return least
 }

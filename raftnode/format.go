@@ -38,11 +38,11 @@ func (n *Node) FinalizeUpgrade(ctx context.Context) error {
 }
 
 // checkFormat returns an error if this build is too old for a data directory.
-func checkFormat(id disk.Identity, dir string) error {
-	if id.ClusterFormat > header.Newest {
+func checkFormat(state disk.NodeState, dir string) error {
+	if state.ClusterFormat > header.Newest {
 		return fmt.Errorf("data directory %s belongs to a cluster that was upgraded to format %d, "+
 			"but this version of rlstore only supports formats up to %d; run a newer version",
-			dir, id.ClusterFormat, header.Newest)
+			dir, state.ClusterFormat, header.Newest)
 	}
 	return nil
 }

@@ -87,8 +87,8 @@ func TestABackupInANewerFormatIsRefused(t *testing.T) {
 	plan := &member.Plan{ClusterID: member.NewClusterID(), Shards: 1, Members: []member.Member{
 		{ID: "n1", Raft: c.addrs[0]}, {ID: "n2", Raft: "127.0.0.1:1"},
 	}}
-	writeIdentity(t, c.dataDir(0), disk.Identity{
-		MemberID: "n1", ClusterID: plan.ClusterID, Shards: 1, Members: plan.Members, Bootstrap: plan,
+	writeNodeFile(t, c.dataDir(0), disk.NodeState{
+		MemberID: "n1", ClusterID: plan.ClusterID, Shards: 1, Members: plan.Members, Plan: plan,
 	})
 	c.open(0)
 	wantRefused(t, api.Conflict, "the snapshot has format 2, but this cluster still uses 1", func() error {

@@ -98,12 +98,12 @@ func hasTimeouts(g *group.Group, d time.Duration) bool {
 	return heartbeat == d && election == d
 }
 
-// writeIdentity prepares the data directory of a node that has not run yet.
-func writeIdentity(t *testing.T, dir string, id disk.Identity) {
+// writeNodeFile prepares the data directory of a node that has not run yet.
+func writeNodeFile(t *testing.T, dir string, state disk.NodeState) {
 	t.Helper()
 	d, err := disk.Open(dir)
 	testutil.Must(t, err)
-	testutil.Must(t, errors.Join(id.Save(d), d.Close()))
+	testutil.Must(t, errors.Join(state.Save(d), d.Close()))
 }
 
 // hookedDisk is a real disk with hooks, all optional. If one returns an error, the operation fails.

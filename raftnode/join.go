@@ -29,8 +29,8 @@ func (n *Node) handleClusterInfo(context.Context, member.Member) (any, error) {
 	if len(members) == 0 {
 		return nil, api.NewProblem(api.NoLeader, "node %s has just joined and does not know the members yet", n.self.ID)
 	}
-	id := n.identity.Get()
-	return bootstrap.ClusterInfo{ClusterID: id.ClusterID, Shards: id.Shards, Members: members}, nil
+	state := n.nodeFile.Get()
+	return bootstrap.ClusterInfo{ClusterID: state.ClusterID, Shards: state.Shards, Members: members}, nil
 }
 
 // joinGroups asks the other members to add this node to their groups. It returns true if there is

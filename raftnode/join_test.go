@@ -13,11 +13,11 @@ import (
 func TestANodeCanJoinThroughOneThatHasJustJoined(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1)
-	first := c.nodes[0].identity.Get()
+	first := c.nodes[0].nodeFile.Get()
 	c.close(0)
 	// The second node is in the cluster, but no leader has added it yet.
-	second := disk.Identity{MemberID: "n2", ClusterID: first.ClusterID, Shards: 2, Members: first.Members}
-	writeIdentity(t, c.dataDir(1), second)
+	second := disk.NodeState{MemberID: "n2", ClusterID: first.ClusterID, Shards: 2, Members: first.Members}
+	writeNodeFile(t, c.dataDir(1), second)
 	c.open(1)
 	third := c.open(2, joining(c.addrs[1]))
 	testutil.Eventually(t, "the third node has to wait", func() bool {
@@ -47,8 +47,8 @@ func TestANodeJoinsAShardWhoseLeaderItHasNeverMet(t *testing.T) {
 	c.mustTransfer(1, "n2")
 	// The third node found the cluster before n2 joined, and was stopped right away.
 	first := c.nodes[0]
-	writeIdentity(t, c.dataDir(2), disk.Identity{
-		MemberID: "n3", ClusterID: first.identity.Get().ClusterID, Shards: 2, Members: []member.Member{first.self},
+	writeNodeFile(t, c.dataDir(2), disk.NodeState{
+		MemberID: "n3", ClusterID: first.nodeFile.Get().ClusterID, Shards: 2, Members: []member.Member{first.self},
 	})
 	c.open(2)
 	c.awaitVoters(2, "n1, n2, n3")

@@ -27,7 +27,7 @@ func (collector) Describe(ch chan<- *prometheus.Desc) {
 }
 
 func (c collector) Collect(ch chan<- prometheus.Metric) {
-	ch <- prometheus.MustNewConstMetric(descJumps, prometheus.CounterValue, float64(c.node.steady.Jumps()))
+	ch <- prometheus.MustNewConstMetric(descJumps, prometheus.CounterValue, float64(c.node.clock.Jumps()))
 	if free, size, err := c.node.disk.Space(); err == nil {
 		ch <- prometheus.MustNewConstMetric(descDiskFree, prometheus.GaugeValue, float64(free))
 		ch <- prometheus.MustNewConstMetric(descDiskSize, prometheus.GaugeValue, float64(size))

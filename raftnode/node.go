@@ -34,16 +34,16 @@ type Node struct {
 	self      member.Member
 	logger    *slog.Logger
 	disk      disk.Disk
-	identity  *disk.IdentityFile
-	steady    *clustertime.Steady
+	nodeFile  *disk.NodeFile
+	clock     *clustertime.SteadyClock
 	catalog   *catalogfsm.Machine // this node's copy
 	port      *mesh.Port
 	peers     *peers.Tracker
 	groups    *group.Groups
 	bootstrap *bootstrap.Bootstrap
 
-	unapproved atomic.Bool               // set once the members say that an operator has to approve this node
-	drains     atomic.Int32              // if above 0, this node must not lead; a failed Drain undoes its own increment
+	unapproved atomic.Bool               // the members have said that an operator must approve this node
+	drains     atomic.Int32              // if above 0, this node must not lead; a failed Drain takes its 1 back
 	space      atomic.Pointer[diskSpace] // never nil
 
 	failOnce sync.Once
@@ -75,17 +75,17 @@ func Open(cfg Config) (_ *Node, err error) {
 		Name: cfg.Name, Self: member.Member{Raft: cfg.RaftAdvertise, HTTP: cfg.HTTPAdvertise}, DataDir: cfg.DataDir,
 		Expect: cfg.BootstrapExpect, Join: cfg.Join, Shards: cfg.Shards, Memory: cfg.Memory,
 	}
-	id, err := bootstrap.Load(data, boot)
+	nodeFile, err := bootstrap.Load(data, boot)
 	if err != nil {
 		return nil, err
 	}
-	if err := checkFormat(id.Get(), cfg.DataDir); err != nil {
+	if err := checkFormat(nodeFile.Get(), cfg.DataDir); err != nil {
 		return nil, err
 	}
-	boot.Self.ID = id.Get().MemberID
-	n := newNode(cfg, boot, data, id)
-	n.tasks.Go(func() { n.steady.Run(n.ctx) })
-	if id.Get().ClusterID != "" {
+	boot.Self.ID = nodeFile.Get().MemberID
+	n := newNode(cfg, boot, data, nodeFile)
+	n.tasks.Go(func() { n.clock.Run(n.ctx) })
+	if nodeFile.Get().ClusterID != "" {
 		if err := n.groups.Open(); err != nil {
 			n.stop()
 			n.port.Close()
@@ -97,10 +97,10 @@ func Open(cfg Config) (_ *Node, err error) {
 
 // newNode wires up the parts of a node. The constructors start nothing and run no callbacks, so a callback may use
 // a part that is created later.
-func newNode(cfg Config, boot bootstrap.Config, data disk.Disk, id *disk.IdentityFile) *Node {
+func newNode(cfg Config, boot bootstrap.Config, data disk.Disk, nodeFile *disk.NodeFile) *Node {
 	n := &Node{
-		cfg: cfg, self: boot.Self, logger: cfg.Logger.With("node", boot.Self.ID), disk: data, identity: id,
-		steady: clustertime.NewSteady(cfg.Clock), catalog: catalogfsm.New(),
+		cfg: cfg, self: boot.Self, logger: cfg.Logger.With("node", boot.Self.ID), disk: data, nodeFile: nodeFile,
+		clock: clustertime.NewSteadyClock(cfg.Clock), catalog: catalogfsm.New(),
 	}
 	n.ctx, n.stop = context.WithCancel(context.Background())
 	n.space.Store(&diskSpace{})
@@ -109,14 +109,15 @@ func newNode(cfg Config, boot bootstrap.Config, data disk.Disk, id *disk.Identit
 		Self: n.meshIdentity, OnDisconnect: n.onDisconnect,
 	})
 	n.peers = peers.New(peers.Config{
-		Self: n.self, Members: id.Get().Members, Port: n.port, Clock: n.steady, Logger: n.logger,
+		Self: n.self, Members: nodeFile.Get().Members, Port: n.port, Clock: n.clock, Logger: n.logger,
 		Status: n.status, RaftMembers: n.raftMembers, RemovalBegun: n.removalBegun,
-		OnChange: n.saveIdentity, OnFatal: n.fail,
+		OnChange: n.updateNodeFile, OnFatal: n.fail,
 	})
 	n.groups = group.New(group.Config{
-		Self: n.self, DataDir: cfg.DataDir, Disk: data, Identity: id, Port: n.port, Peers: n.peers, Catalog: n.catalog,
-		Steady: n.steady, WallClock: cfg.WallClock, Logger: n.logger,
-		QuotaBytes: cfg.QuotaBytes, ElectionTimeout: cfg.ElectionTimeout,
+		Self: n.self, DataDir: cfg.DataDir, Disk: data, NodeFile: nodeFile, Port: n.port, Peers: n.peers,
+		Catalog: n.catalog,
+		Clock:   n.clock, WallClock: cfg.WallClock, Logger: n.logger,
+		CallerMemory: cfg.CallerMemory, ElectionTimeout: cfg.ElectionTimeout,
 		DiskFull: n.diskFull, OnApply: n.onApply, OnFatal: n.fail,
 	})
 	n.Router = n.groups.Router()
@@ -124,15 +125,15 @@ func newNode(cfg Config, boot bootstrap.Config, data disk.Disk, id *disk.Identit
 		Groups: n.groups, Catalog: n.catalog, ChangeCatalog: n.ChangeCatalog, DiskLow: n.DiskLow,
 		WallClock: cfg.WallClock, TempDir: cfg.DataDir, Logger: n.logger,
 	}
-	n.bootstrap = bootstrap.New(boot, id, n.peers, n.logger)
+	n.bootstrap = bootstrap.New(boot, nodeFile, n.peers, n.logger)
 	return n
 }
 
 // meshIdentity describes this node in handshakes.
 func (n *Node) meshIdentity() mesh.Identity {
-	id := n.identity.Get()
+	state := n.nodeFile.Get()
 	return mesh.Identity{
-		MemberID: string(id.MemberID), ClusterID: id.ClusterID,
+		MemberID: string(state.MemberID), ClusterID: state.ClusterID,
 		Format: n.groups.ActiveFormat(), NewestFormat: header.Newest,
 	}
 }
@@ -173,7 +174,7 @@ const balanceEvery = 2 * time.Second
 func (n *Node) startTasks(ctx context.Context) {
 	catalog, _ := n.groups.Catalog()
 	// This node can't serve until it has compared its catalog with the leader's, so it polls faster until then.
-	afterRound := func() (pollFaster bool) { return catalog.UpdateAge() > time.Second }
+	afterRound := func() (pollFaster bool) { return catalog.RefreshAge() > time.Second }
 	n.tasks.Go(func() { n.peers.Run(ctx, afterRound) })
 
 	every := func(interval time.Duration, f func(context.Context)) {
@@ -204,7 +205,7 @@ func (n *Node) takeDueSnapshots(ctx context.Context) {
 // onApply runs after a group has applied a command.
 func (n *Node) onApply(id uint32, l *raft.Log, result any) {
 	if id == group.CatalogID {
-		n.saveIdentity()
+		n.updateNodeFile()
 		n.cfg.OnCatalogChange()
 	}
 	if n.cfg.OnApply != nil {
@@ -215,21 +216,21 @@ func (n *Node) onApply(id uint32, l *raft.Log, result any) {
 	}
 }
 
-// saveIdentity keeps node.json up to date with what the node needs at its next start, before it has a catalog:
+// updateNodeFile keeps node.json up to date with what the node needs at its next start, before it has a catalog:
 //
 //   - The members. A node that restarts at a new address can find its peers only through the saved addresses.
 //   - The cluster's format, so that an older version stops before it opens anything else.
 //   - Whether requests need a token. See [Node.AuthEnabled].
 //
 // It runs after each catalog command, and as [peers.Config.OnChange], so a failed write is soon tried again.
-func (n *Node) saveIdentity() {
-	err := n.identity.Update(func(id *disk.Identity) error {
-		id.Members = n.peers.Members()
+func (n *Node) updateNodeFile() {
+	err := n.nodeFile.Update(func(state *disk.NodeState) error {
+		state.Members = n.peers.Members()
 		if format := n.groups.ActiveFormat(); format > 1 { // 1 is stored as 0
-			id.ClusterFormat = format
+			state.ClusterFormat = format
 		}
 		if n.CatalogCurrent() {
-			id.Auth = n.Catalog().Auth
+			state.Auth = n.Catalog().Auth
 		}
 		return nil
 	})

@@ -127,7 +127,8 @@ func (n *Node) leaveServiceIfRemoved(context.Context) {
 	saysRemoved := func(m member.Member) bool { s, _ := n.peers.Status(m.ID); return s.YouAreRemoved }
 	if !n.Removed() && (n.removalBegun(n.self.ID) || slices.ContainsFunc(n.peers.Members(), saysRemoved)) {
 		n.logger.Error(removedMessage)
-		if err := n.identity.Update(func(id *disk.Identity) error { id.Removed = true; return nil }); err != nil {
+		err := n.nodeFile.Update(func(state *disk.NodeState) error { state.Removed = true; return nil })
+		if err != nil {
 			n.logger.Warn("could not record the removal in node.json; trying again", "error", err)
 		}
 	}
@@ -145,4 +146,4 @@ func (n *Node) removalBegun(id member.ID) bool {
 }
 
 // Removed reports whether this node has stopped working for the cluster because it was removed.
-func (n *Node) Removed() bool { return n.identity.Get().Removed }
+func (n *Node) Removed() bool { return n.nodeFile.Get().Removed }

@@ -19,7 +19,7 @@ import (
 func (c *testCluster) awaitForgotten(i int, name string) {
 	c.t.Helper()
 	testutil.Eventually(c.t, name+" is forgotten", func() bool {
-		known := slices.Concat(c.nodes[i].peers.Members(), c.nodes[i].identity.Get().Members)
+		known := slices.Concat(c.nodes[i].peers.Members(), c.nodes[i].nodeFile.Get().Members)
 		return !slices.ContainsFunc(known, func(m member.Member) bool { return m.ID.Name() == name })
 	})
 }
@@ -41,11 +41,11 @@ func TestALeaderThatRemovesItselfStandsAside(t *testing.T) {
 		_, next := c.leader(1)
 		return n.Router.Leader(1).MemberID == string(next.self.ID)
 	})
-	c.awaitGroups(at, "it asks for no votes", func(g *group.Group) bool { return hasTimeouts(g, replica.Never) })
+	c.awaitGroups(at, "it asks for no votes", func(g *group.Group) bool { return hasTimeouts(g, replica.NoTimeout) })
 	ended, end := context.WithCancel(t.Context())
 	end()
 	g := n.groups.All()[1]
-	if g.Replica.ElectSooner(ended, g.Replica.Leader()); !hasTimeouts(g, replica.Never) {
+	if g.Replica.ElectSooner(ended, g.Replica.Leader()); !hasTimeouts(g, replica.NoTimeout) {
 		t.Error("after a failover, the removed node has election timeouts again")
 	}
 }

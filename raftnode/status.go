@@ -24,11 +24,11 @@ func (n *Node) status() peers.Status {
 		replicas = append(replicas, g.ReplicaStatus())
 	}
 	return peers.Status{
-		ClusterID:            n.identity.Get().ClusterID,
+		ClusterID:            n.nodeFile.Get().ClusterID,
 		Version:              n.cfg.Version,
-		Clock:                n.cfg.WallClock(),
+		WallClock:            n.cfg.WallClock(),
 		Draining:             n.mustNotLead(),
-		Expect:               n.cfg.BootstrapExpect,
+		BootstrapExpect:      n.cfg.BootstrapExpect,
 		Shards:               n.cfg.Shards,
 		Memory:               n.cfg.Memory,
 		Replicas:             replicas,
@@ -55,7 +55,7 @@ func (n *Node) statusOf(id member.ID) (s peers.Status, ok bool) {
 func (n *Node) Cluster() api.Cluster {
 	view := n.catalog.View()
 	cluster := api.Cluster{
-		ClusterID: n.identity.Get().ClusterID, NodeID: n.self.ID.Name(),
+		ClusterID: n.nodeFile.Get().ClusterID, NodeID: n.self.ID.Name(),
 		Nodes: []api.ClusterNode{}, Shards: []api.ShardStatus{}, SlotMap: view.SlotMap,
 		Enforcement: view.Enforcement.Enforcement, Removed: n.removalBegun(n.self.ID),
 	}

@@ -17,8 +17,8 @@ type Input struct {
 	// Instances is how many processes of nodes and callers may have spent soft buckets. Each of them may have
 	// been cut off from the store for the whole run.
 	Instances int
-	// QuotaBytes is what the nodes had in their [fsm.Options].
-	QuotaBytes int
+	// CallerMemory is what the nodes had in their [fsm.Options].
+	CallerMemory int
 }
 
 // checker is one run of [Check].

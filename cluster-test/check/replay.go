@@ -45,7 +45,7 @@ func (c *checker) replayAll() (shards [][]*place, ok bool) {
 func (c *checker) replay(shard uint32, log []Entry) (places []*place, err error) {
 	model := oracle.NewShard(shard)
 	model.TrustQuota = true
-	machine := fsm.New(shard, fsm.Options{QuotaBytes: c.QuotaBytes, Observer: model})
+	machine := fsm.New(shard, fsm.Options{CallerMemory: c.CallerMemory, Observer: model})
 	for _, e := range log {
 		var decided []*oracle.Place
 		applied, err := machine.Apply(e.Index, e.Data)

@@ -26,7 +26,7 @@ type drive struct {
 	rng *rand.Rand // under mu
 
 	mu       sync.Mutex
-	identity []byte
+	nodeFile []byte
 	logs     map[uint32]*raft.InmemStore
 	snaps    map[uint32][]*snapshotFile // oldest first
 	full     bool                       // all writes fail
@@ -144,11 +144,11 @@ func (m *mount) write(apply func()) error {
 	return nil
 }
 
-// ReadIdentity implements disk.Disk.
-func (m *mount) ReadIdentity() ([]byte, error) {
+// ReadNodeFile implements disk.Disk.
+func (m *mount) ReadNodeFile() ([]byte, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return bytes.Clone(m.identity), nil
+	return bytes.Clone(m.nodeFile), nil
 }
 
 // writeAtOnce is like write, but takes no time. A node holds a lock during such a change, and virtual time doesn't
@@ -166,9 +166,9 @@ func (m *mount) writeAtOnce(apply func()) error {
 	return nil
 }
 
-// WriteIdentity implements disk.Disk.
-func (m *mount) WriteIdentity(b []byte) error {
-	return m.writeAtOnce(func() { m.identity = bytes.Clone(b) })
+// WriteNodeFile implements disk.Disk.
+func (m *mount) WriteNodeFile(b []byte) error {
+	return m.writeAtOnce(func() { m.nodeFile = bytes.Clone(b) })
 }
 
 // Space implements disk.Disk. A disk is either full or has plenty of space.

@@ -89,7 +89,7 @@ func (n *node) start() error {
 		c.Dial = n.w.net.dialer(n.id, p.alive.Load)
 		c.OpenDisk = func() (disk.Disk, error) { return p.mount, nil }
 		c.SnapshotBytes, c.TrailingBytes = n.w.snapshotBytes, n.w.snapshotBytes/4
-		c.QuotaBytes = quotaBytes
+		c.CallerMemory = callerMemory
 		c.OnApply = p.record
 	}))
 	if err != nil {

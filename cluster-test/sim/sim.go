@@ -15,9 +15,9 @@ import (
 	"github.com/rlstore/rlstore/cluster-test/check"
 )
 
-// quotaBytes is how much memory a shard has for the records of callers. It is so small that greedy
+// callerMemory is how much memory a shard has for the records of callers. It is so small that greedy
 // callers can use up their share, and ten times what another caller needs.
-const quotaBytes = 1 << 20
+const callerMemory = 1 << 20
 
 // Summary describes a simulation.
 type Summary struct {
@@ -43,8 +43,8 @@ func Run(t *testing.T, seed uint64) (s Summary, log []byte) {
 	}()
 	in := check.Input{
 		History: w.load.Journal.History(), Replicas: w.replicas, Instances: w.callers + len(w.replicas),
-		QuotaBytes: quotaBytes,
-		Slack:      s.Virtual * maxDrift / 1_000_000, // the lead of the fastest clock
+		CallerMemory: callerMemory,
+		Slack:        s.Virtual * maxDrift / 1_000_000, // the lead of the fastest clock
 	}
 	if err := check.Check(in).Err(); err != nil {
 		t.Error(err)

@@ -38,7 +38,7 @@ func newMachine(group uint32) replica.StateMachine {
 	if group == 0 {
 		return replica.Adapt(catalogfsm.New())
 	}
-	return replica.Adapt(fsm.New(group, fsm.Options{QuotaBytes: quotaBytes}))
+	return replica.Adapt(fsm.New(group, fsm.Options{CallerMemory: callerMemory}))
 }
 
 // encodeSnapshot returns the snapshot, or the error as text.

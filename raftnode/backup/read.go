@@ -15,7 +15,7 @@ import (
 
 // contents summarizes a backup.
 type contents struct {
-	written int64 // time of day in nanoseconds since 1970
+	savedAt int64 // time of day in nanoseconds since 1970
 	catalog *catalogfsm.Machine
 	keys    map[string]int // number of buckets by policy
 	shards  int
@@ -24,7 +24,7 @@ type contents struct {
 // read checks a whole backup, and passes every shard's state to the callback.
 func read(r io.Reader, each func(*fsm.Machine) error) (saved contents, err error) {
 	saved.keys = map[string]int{}
-	saved.written, err = snapshot.ReadArchive(r, func(id uint32, file io.Reader) error {
+	saved.savedAt, err = snapshot.ReadArchive(r, func(id uint32, file io.Reader) error {
 		if id == group.CatalogID {
 			saved.catalog = catalogfsm.New()
 			if err := saved.catalog.LoadSnapshot(file); err != nil {
@@ -33,14 +33,14 @@ func read(r io.Reader, each func(*fsm.Machine) error) (saved contents, err error
 			return checkHistories(saved.catalog.View())
 		}
 		saved.shards++
-		b := fsm.New(id, fsm.Options{})
-		if err := b.LoadSnapshot(file); err != nil {
+		shard := fsm.New(id, fsm.Options{})
+		if err := shard.LoadSnapshot(file); err != nil {
 			return err
 		}
-		for policy, n := range b.CountKeys() {
+		for policy, n := range shard.CountKeys() {
 			saved.keys[policy] += n
 		}
-		return each(b)
+		return each(shard)
 	})
 	if err == nil && saved.catalog == nil {
 		err = errors.New("the snapshot has no catalog")
@@ -65,7 +65,7 @@ func checkHistories(catalog *catalogfsm.View) error {
 func (c *contents) describe() api.Snapshot {
 	view := c.catalog.View()
 	s := api.Snapshot{
-		ClusterID: view.ClusterID, SavedAt: time.Unix(0, c.written).UTC().Truncate(time.Second),
+		ClusterID: view.ClusterID, SavedAt: time.Unix(0, c.savedAt).UTC().Truncate(time.Second),
 		Shards: c.shards, Policies: []api.SnapshotPolicy{},
 	}
 	for _, p := range view.List() {

@@ -76,7 +76,7 @@ func (s *Service) Restore(ctx context.Context, r io.Reader, by *catalogfsm.Crede
 	if err := s.retryChange(ctx, catalogfsm.Command{By: by, FinishRestore: &finish}); err != nil {
 		return none, err
 	}
-	s.Logger.Info("a snapshot is replacing all policies and buckets", "saved", time.Unix(0, saved.written).UTC())
+	s.Logger.Info("a snapshot is replacing all policies and buckets", "saved", time.Unix(0, saved.savedAt).UTC())
 	isBehind := func(shard *group.Shard) bool { return shard.Buckets.Stats().Restored < id }
 	allDone := func() bool { return !slices.ContainsFunc(s.Groups.Shards(), isBehind) }
 	if !poll.Within(ctx, stepTimeout, 10*time.Millisecond, allDone) {
@@ -150,7 +150,7 @@ func (s *Service) load(ctx context.Context, id uint64, file *os.File, catalog *c
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
-	if _, err := read(file, func(b *fsm.Machine) error { return b.Split(table, send) }); err != nil {
+	if _, err := read(file, func(shard *fsm.Machine) error { return shard.Split(table, send) }); err != nil {
 		return err
 	}
 	var policies bytes.Buffer

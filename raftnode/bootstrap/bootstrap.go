@@ -39,48 +39,48 @@ type Config struct {
 }
 
 // Load reads node.json and checks it against cfg. On the first start it writes the file.
-func Load(data disk.Disk, cfg Config) (*disk.IdentityFile, error) {
-	file, err := disk.OpenIdentity(data, cfg.DataDir)
+func Load(data disk.Disk, cfg Config) (*disk.NodeFile, error) {
+	file, err := disk.OpenNodeFile(data, cfg.DataDir)
 	if err != nil {
 		return nil, err
 	}
-	id, name := file.Get(), cfg.Name
+	state, name := file.Get(), cfg.Name
 	switch {
-	case id.MemberID != "" && name != "" && id.MemberID.Name() != name:
+	case state.MemberID != "" && name != "" && state.MemberID.Name() != name:
 		return nil, fmt.Errorf("data directory %s belongs to node %s, but --node-id is %s; "+
 			"use --node-id %[2]s or an empty directory",
-			cfg.DataDir, id.MemberID, name)
-	case id.Removed:
-		return nil, fmt.Errorf("node %s was removed from its cluster; %s", id.MemberID, member.ReuseHint)
-	case id.ClusterID == "" && cfg.Expect == 0 && len(cfg.Join) == 0:
+			cfg.DataDir, state.MemberID, name)
+	case state.Removed:
+		return nil, fmt.Errorf("node %s was removed from its cluster; %s", state.MemberID, member.ReuseHint)
+	case state.ClusterID == "" && cfg.Expect == 0 && len(cfg.Join) == 0:
 		return nil, errors.New("this node is not in a cluster yet; to join one, use --join; " +
 			"to start an N-node cluster, use --bootstrap-expect N, plus --join if N is more than 1")
-	case id.MemberID != "":
+	case state.MemberID != "":
 		return file, nil
 	case name == "":
 		name = fmt.Sprintf("node-%08x", rand.Uint32())
 	}
-	return file, file.Update(func(id *disk.Identity) error { id.MemberID = member.NewID(name); return nil })
+	return file, file.Update(func(state *disk.NodeState) error { state.MemberID = member.NewID(name); return nil })
 }
 
 // Bootstrap finds or starts the cluster of a new node.
 type Bootstrap struct {
 	cfg      Config
-	identity *disk.IdentityFile
+	nodeFile *disk.NodeFile
 	peers    *peers.Tracker
 	logger   *slog.Logger
 	reason   atomic.Pointer[string] // see WhyNoCluster
 }
 
 // New returns the bootstrap of a node.
-func New(cfg Config, id *disk.IdentityFile, tracker *peers.Tracker, logger *slog.Logger) *Bootstrap {
-	return &Bootstrap{cfg: cfg, identity: id, peers: tracker, logger: logger}
+func New(cfg Config, nodeFile *disk.NodeFile, tracker *peers.Tracker, logger *slog.Logger) *Bootstrap {
+	return &Bootstrap{cfg: cfg, nodeFile: nodeFile, peers: tracker, logger: logger}
 }
 
 // Handlers returns the handler that receives the coordinator's plan.
 func (b *Bootstrap) Handlers() mesh.Handlers {
-	prepare := func(_ context.Context, p member.Plan) (any, error) { return nil, b.prepare(&p) }
-	return mesh.Handlers{peers.MethodPrepare: peers.JSONHandler(prepare)}
+	prepare := func(_ context.Context, p member.Plan) (any, error) { return nil, b.acceptPlan(&p) }
+	return mesh.Handlers{peers.MethodAcceptPlan: peers.JSONHandler(prepare)}
 }
 
 // WhyNoCluster returns why the node is not in a cluster yet, or "" if it has just started.
@@ -106,7 +106,7 @@ func (b *Bootstrap) Run(ctx context.Context) error {
 				b.logger.Warn("not in a cluster yet; trying again", "reason", err)
 			}
 		}
-		return fatal != nil || b.identity.Get().ClusterID != ""
+		return fatal != nil || b.nodeFile.Get().ClusterID != ""
 	})
 	return cmp.Or(fatal, err)
 }
@@ -120,7 +120,7 @@ const ownIDHint = "give each node its own --node-id"
 // new nodes answer. A nil error doesn't mean that the cluster exists: another node may be the one to start it.
 func (b *Bootstrap) joinOrStart(ctx context.Context) error {
 	answers, failures := b.discover(ctx)
-	self := peers.Status{Member: b.cfg.Self, Expect: b.cfg.Expect, Shards: b.cfg.Shards, Memory: b.cfg.Memory}
+	self := peers.Status{Member: b.cfg.Self, BootstrapExpect: b.cfg.Expect, Shards: b.cfg.Shards, Memory: b.cfg.Memory}
 	nodes := map[string]peers.Status{self.ID.Name(): self}
 	var inCluster []peers.Status
 	for _, s := range answers {
@@ -165,7 +165,7 @@ func (b *Bootstrap) hint(failures []string) string {
 // answer, each with its reason.
 func (b *Bootstrap) discover(ctx context.Context) (answers []peers.Status, failures []string) {
 	next := slices.Concat(b.cfg.Join, raftAddrs(b.peers.Joiners()))
-	if plan := b.identity.Get().Bootstrap; plan != nil {
+	if plan := b.nodeFile.Get().Plan; plan != nil {
 		next = append(next, raftAddrs(plan.Members)...)
 	}
 	asked := map[string]bool{b.cfg.Self.Raft: true}

@@ -44,7 +44,7 @@ func TestNodesThatDisagreeStartNoCluster(t *testing.T) {
 				return nil
 			})
 			wantNoCluster(t, b, err, tt.says, tt.fatal)
-			testutil.Equal(t, "the plan", b.identity.Get().Bootstrap, nil)
+			testutil.Equal(t, "the plan", b.nodeFile.Get().Plan, nil)
 		})
 	}
 }
@@ -52,7 +52,7 @@ func TestNodesThatDisagreeStartNoCluster(t *testing.T) {
 // The coordinator may have started the planned cluster, and may count on this node's vote.
 func TestANodeThatHasAcceptedAPlanJoinsNoOtherCluster(t *testing.T) {
 	b := listeningNode(t, Config{Name: "n2", Expect: 2, Shards: 4})
-	testutil.Must(t, b.prepare(&member.Plan{
+	testutil.Must(t, b.acceptPlan(&member.Plan{
 		ClusterID: member.NewClusterID(), Shards: 4, Members: []member.Member{{ID: "n1", Raft: "n1:9101"}, b.cfg.Self},
 	}))
 	stranger := peers.Status{Member: member.Member{ID: "n3", Raft: "127.0.0.1:1"}, ClusterID: member.NewClusterID()}
@@ -63,7 +63,7 @@ func wantNoCluster(t *testing.T, b *Bootstrap, err error, says string, fatal boo
 	t.Helper()
 	testutil.Contains(t, "the error", fmt.Sprint(err), says)
 	testutil.Equal(t, "the error is fatal", errors.As(err, new(*fatalError)), fatal)
-	testutil.Equal(t, "the cluster", b.identity.Get().ClusterID, "")
+	testutil.Equal(t, "the cluster", b.nodeFile.Get().ClusterID, "")
 }
 
 // listeningNode returns a new node that answers requests for its status, but does nothing on its own.
@@ -72,11 +72,11 @@ func listeningNode(t *testing.T, cfg Config) *Bootstrap {
 	data, err := disk.Open(t.TempDir())
 	testutil.Must(t, err)
 	t.Cleanup(func() { data.Close() })
-	identity, err := Load(data, cfg)
+	nodeFile, err := Load(data, cfg)
 	testutil.Must(t, err)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	testutil.Must(t, err)
-	cfg.Self = member.Member{ID: identity.Get().MemberID, Raft: l.Addr().String()}
+	cfg.Self = member.Member{ID: nodeFile.Get().MemberID, Raft: l.Addr().String()}
 
 	logger := slog.New(slog.DiscardHandler)
 	port := mesh.New(mesh.Config{
@@ -84,11 +84,11 @@ func listeningNode(t *testing.T, cfg Config) *Bootstrap {
 		Self: func() mesh.Identity { return mesh.Identity{MemberID: string(cfg.Self.ID)} },
 	})
 	tracker := peers.New(peers.Config{
-		Self: cfg.Self, Port: port, Clock: clustertime.NewSteady(clustertime.MonotonicClock), Logger: logger,
-		Status:       func() peers.Status { return peers.Status{Expect: cfg.Expect, Shards: cfg.Shards} },
+		Self: cfg.Self, Port: port, Clock: clustertime.NewSteadyClock(clustertime.MonotonicClock), Logger: logger,
+		Status:       func() peers.Status { return peers.Status{BootstrapExpect: cfg.Expect, Shards: cfg.Shards} },
 		RemovalBegun: func(member.ID) bool { return false },
 	})
 	port.Start(tracker.Handlers())
 	t.Cleanup(func() { port.Close() })
-	return New(cfg, identity, tracker, logger)
+	return New(cfg, nodeFile, tracker, logger)
 }

@@ -27,7 +27,7 @@ func (b *Bootstrap) join(ctx context.Context, nodes []peers.Status) error {
 				"use addresses from only one cluster", first.Raft, first.ClusterID, s.Raft, s.ClusterID)}
 		}
 	}
-	plan := b.identity.Get().Bootstrap
+	plan := b.nodeFile.Get().Plan
 	switch {
 	case plan == nil:
 	case plan.ClusterID == first.ClusterID:
@@ -50,12 +50,12 @@ func (b *Bootstrap) join(ctx context.Context, nodes []peers.Status) error {
 		}
 	}
 	b.peers.Track(cluster.Members)
-	return b.identity.Update(func(id *disk.Identity) error {
-		if id.Bootstrap != plan {
+	return b.nodeFile.Update(func(state *disk.NodeState) error {
+		if state.Plan != plan {
 			return errors.New("another node has just asked this one to start a cluster; trying again")
 		}
-		id.ClusterID, id.Shards, id.Members = cluster.ClusterID, cluster.Shards, b.peers.Members()
-		id.Bootstrap = nil
+		state.ClusterID, state.Shards, state.Members = cluster.ClusterID, cluster.Shards, b.peers.Members()
+		state.Plan = nil
 		return nil
 	})
 }
@@ -91,7 +91,7 @@ func (b *Bootstrap) WarnAboutJoinAddrs(ctx context.Context) {
 		if _, err := b.peers.Ask(ctx, member.Member{Raft: addr}); errors.As(err, &refused) && !refused.Retryable {
 			b.logger.Warn("a --join address points to another cluster; "+
 				"this node stays in its own. To move it, start it with an empty data directory",
-				"cluster", b.identity.Get().ClusterID, "error", err)
+				"cluster", b.nodeFile.Get().ClusterID, "error", err)
 		}
 	}
 }

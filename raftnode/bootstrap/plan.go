@@ -15,18 +15,18 @@ import (
 // startCluster plans and starts a new cluster if this node is the coordinator. nodes is keyed by name.
 func (b *Bootstrap) startCluster(ctx context.Context, nodes map[string]peers.Status) error {
 	names := slices.Sorted(maps.Keys(nodes))
-	onlyJoins := func(name string) bool { return nodes[name].Expect == 0 }
+	onlyJoins := func(name string) bool { return nodes[name].BootstrapExpect == 0 }
 	if founders := slices.DeleteFunc(slices.Clone(names), onlyJoins); len(founders) >= b.cfg.Expect {
 		names = founders // otherwise a node may have forgotten the flag, and the error below says so
 	}
 	names = names[:b.cfg.Expect]
 	for _, name := range names {
-		if s := nodes[name]; s.Expect != b.cfg.Expect || s.Shards != b.cfg.Shards {
+		if s := nodes[name]; s.BootstrapExpect != b.cfg.Expect || s.Shards != b.cfg.Shards {
 			return fmt.Errorf("node %s has --bootstrap-expect %d and --shards %d, but this node has %d and %d; "+
-				"use the same values on all nodes", name, s.Expect, s.Shards, b.cfg.Expect, b.cfg.Shards)
+				"use the same values on all nodes", name, s.BootstrapExpect, s.Shards, b.cfg.Expect, b.cfg.Shards)
 		}
 	}
-	plan := b.identity.Get().Bootstrap
+	plan := b.nodeFile.Get().Plan
 	coordinator := nodes[names[0]].ID
 	if plan != nil {
 		coordinator = plan.Members[0].ID
@@ -48,12 +48,12 @@ func (b *Bootstrap) startCluster(ctx context.Context, nodes map[string]peers.Sta
 
 // coordinate gets all members to accept a plan, and then starts the cluster. It is safe to retry.
 func (b *Bootstrap) coordinate(ctx context.Context, p *member.Plan) error {
-	if err := b.prepare(p); err != nil {
+	if err := b.acceptPlan(p); err != nil {
 		return err
 	}
 	for _, m := range p.Members[1:] { // the first is this node
 		ctx, cancel := context.WithTimeout(ctx, peers.CallTimeout)
-		err := b.peers.Call(ctx, m, peers.MethodPrepare, p, nil)
+		err := b.peers.Call(ctx, m, peers.MethodAcceptPlan, p, nil)
 		cancel()
 		if err != nil {
 			return fmt.Errorf("start the cluster with node %s: %w", m.ID, err)
@@ -62,26 +62,26 @@ func (b *Bootstrap) coordinate(ctx context.Context, p *member.Plan) error {
 	return b.start(p)
 }
 
-// prepare accepts a plan and writes it to disk.
-func (b *Bootstrap) prepare(p *member.Plan) error {
+// acceptPlan accepts a plan and writes it to disk.
+func (b *Bootstrap) acceptPlan(p *member.Plan) error {
 	if err := p.Check(); err != nil {
 		return api.NewProblem(api.InvalidRequest, "the plan for the new cluster is invalid: %v", err)
 	}
 	if !p.Has(b.cfg.Self.ID) {
 		return api.NewProblem(api.InvalidRequest, "node %s is not in the plan for the new cluster", b.cfg.Self.ID)
 	}
-	return b.identity.Update(func(id *disk.Identity) error {
+	return b.nodeFile.Update(func(state *disk.NodeState) error {
 		switch {
-		case id.ClusterID != "":
+		case state.ClusterID != "":
 			return api.NewProblem(api.InvalidRequest,
 				"node %s is already in a cluster; to use it in a new one, start it with an empty data directory",
 				b.cfg.Self.ID)
-		case id.Bootstrap != nil && id.Bootstrap.ClusterID != p.ClusterID:
+		case state.Plan != nil && state.Plan.ClusterID != p.ClusterID:
 			return api.NewProblem(api.InvalidRequest,
 				"node %s has agreed to start another cluster; "+
 					"if that one will never start, empty the node's data directory", b.cfg.Self.ID)
 		}
-		id.Bootstrap = p
+		state.Plan = p
 		return nil
 	})
 }
@@ -89,8 +89,8 @@ func (b *Bootstrap) prepare(p *member.Plan) error {
 // start makes this node a member of the cluster described by the accepted plan.
 func (b *Bootstrap) start(p *member.Plan) error {
 	b.peers.Track(p.Members)
-	return b.identity.Update(func(id *disk.Identity) error {
-		id.ClusterID, id.Shards, id.Members = p.ClusterID, p.Shards, p.Members
+	return b.nodeFile.Update(func(state *disk.NodeState) error {
+		state.ClusterID, state.Shards, state.Members = p.ClusterID, p.Shards, p.Members
 		return nil
 	})
 }

@@ -18,9 +18,9 @@ func TestANodeAcceptsOnlyOnePlan(t *testing.T) {
 	data, err := disk.Open(cfg.DataDir)
 	testutil.Must(t, err)
 	defer data.Close()
-	identity, err := Load(data, cfg)
+	nodeFile, err := Load(data, cfg)
 	testutil.Must(t, err)
-	cfg.Self = member.Member{ID: identity.Get().MemberID, Raft: "n1:9101"}
+	cfg.Self = member.Member{ID: nodeFile.Get().MemberID, Raft: "n1:9101"}
 
 	planOf := func(members ...member.Member) *member.Plan {
 		return &member.Plan{ClusterID: member.NewClusterID(), Shards: 2, Members: members}
@@ -28,26 +28,26 @@ func TestANodeAcceptsOnlyOnePlan(t *testing.T) {
 	first, second := planOf(cfg.Self), planOf(cfg.Self)
 	oldDisk := member.Member{ID: "n1#old", Raft: cfg.Self.Raft}
 	restart := func() *Bootstrap {
-		identity, err := Load(data, cfg)
+		nodeFile, err := Load(data, cfg)
 		testutil.Must(t, err)
-		return New(cfg, identity, peers.New(peers.Config{Self: cfg.Self}), nil)
+		return New(cfg, nodeFile, peers.New(peers.Config{Self: cfg.Self}), nil)
 	}
 	wantRefused := func(p *member.Plan, says string) {
 		t.Helper()
-		if err := restart().prepare(p); err == nil || !strings.Contains(err.Error(), says) {
+		if err := restart().acceptPlan(p); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("got the error %v, want %q", err, says)
 		}
 	}
 	wantRefused(planOf(), "is invalid")
 	wantRefused(planOf(oldDisk), "is not in the plan")
-	testutil.Must(t, restart().prepare(first))
-	testutil.Must(t, restart().prepare(first))
+	testutil.Must(t, restart().acceptPlan(first))
+	testutil.Must(t, restart().acceptPlan(first))
 	wantRefused(second, "has agreed to start another")
-	testutil.Equal(t, "the cluster before the start", restart().identity.Get().ClusterID, "")
+	testutil.Equal(t, "the cluster before the start", restart().nodeFile.Get().ClusterID, "")
 
 	testutil.Must(t, restart().start(first))
 	wantRefused(second, "is already in a cluster")
-	got := restart().identity.Get()
+	got := restart().nodeFile.Get()
 	testutil.Equal(t, "the cluster", got.ClusterID, first.ClusterID)
 	testutil.Equal(t, "the shards", got.Shards, first.Shards)
 	testutil.Equal(t, "it has the plan's members", slices.Equal(got.Members, first.Members), true)

@@ -2,7 +2,7 @@
 // time, even if another node becomes the leader. The exceptions are clock drift and
 // forward jumps of up to a second.
 //
-// [Steady] measures time on one node and ignores jumps of its clock. A [Timekeeper]
+// [SteadyClock] measures time on one node and ignores jumps of its clock. A [Timekeeper]
 // continues the time of one shard from one leader to the next.
 //
 // Calendar windows need the time of day, which can also move backward. [MajorityTime] determines it.

@@ -12,7 +12,7 @@ import (
 type Clock func() int64
 
 // MonotonicClock reads the machine's monotonic clock. It may stand still while the
-// machine is suspended, which is fine: [Steady] would ignore that time anyway.
+// machine is suspended, which is fine: [SteadyClock] would ignore that time anyway.
 func MonotonicClock() int64 { return int64(time.Since(processStart)) }
 
 var processStart = time.Now()
@@ -29,17 +29,17 @@ const (
 	readEvery = 100 * time.Millisecond
 )
 
-// Steady measures time with a [Clock] and ignores its jumps. It adds up the steps between
+// SteadyClock measures time with a [Clock] and ignores its jumps. It adds up the steps between
 // readings, except those longer than a second. So the clock must be read often, which
-// [Steady.Run] does. If the clock goes back by less than a second, time stands still until
+// [SteadyClock.Run] does. If the clock goes back by less than a second, time stands still until
 // the clock has caught up.
 //
 // Even a monotonic clock can jump, for example when a virtual machine moves to another
 // host. The process can't tell this from a pause, so a pause doesn't count either. Buckets
 // then fill later, but never too early. A jump forward by less than a second does count.
 //
-// A Steady is safe for concurrent use.
-type Steady struct {
+// A SteadyClock is safe for concurrent use.
+type SteadyClock struct {
 	clock Clock
 
 	mu    sync.Mutex // also held while the clock is read, so that readings keep their order
@@ -48,13 +48,13 @@ type Steady struct {
 	jumps uint64     // steps of more than maxStep, in either direction
 }
 
-// NewSteady returns a Steady that starts at 0.
-func NewSteady(c Clock) *Steady {
-	return &Steady{clock: c, last: c()}
+// NewSteadyClock returns a SteadyClock that starts at 0.
+func NewSteadyClock(c Clock) *SteadyClock {
+	return &SteadyClock{clock: c, last: c()}
 }
 
-// Now returns the nanoseconds measured since the Steady was made. It never goes back.
-func (s *Steady) Now() int64 {
+// Now returns the nanoseconds measured since the SteadyClock was made. It never goes back.
+func (s *SteadyClock) Now() int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := s.clock()
@@ -70,13 +70,13 @@ func (s *Steady) Now() int64 {
 }
 
 // Jumps returns how many jumps of the clock were ignored.
-func (s *Steady) Jumps() uint64 {
+func (s *SteadyClock) Jumps() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.jumps
 }
 
 // Run reads the clock ten times a second until ctx ends.
-func (s *Steady) Run(ctx context.Context) {
+func (s *SteadyClock) Run(ctx context.Context) {
 	poll.Every(ctx, readEvery, func(context.Context) { s.Now() })
 }

@@ -33,7 +33,7 @@ func TestSteadyIgnoresJumps(t *testing.T) {
 	} {
 		clock := new(fakeClock)
 		clock.advance(time.Hour)
-		s := NewSteady(clock.read)
+		s := NewSteadyClock(clock.read)
 		var last int64
 		for _, d := range c.steps {
 			clock.advance(d)
@@ -51,7 +51,7 @@ func TestSteadyIgnoresJumps(t *testing.T) {
 
 func TestSteadyIsNeverFasterThanItsClock(t *testing.T) {
 	begin := MonotonicClock()
-	s := NewSteady(MonotonicClock)
+	s := NewSteadyClock(MonotonicClock)
 	var wg sync.WaitGroup
 	for range 4 {
 		wg.Go(func() {
@@ -73,7 +73,7 @@ func TestSteadyIsNeverFasterThanItsClock(t *testing.T) {
 
 func TestSteadyLosesNoTimeWhileRunReadsTheClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := NewSteady(WallClock)
+		s := NewSteadyClock(WallClock)
 		ctx, cancel := context.WithCancel(t.Context())
 		var wg sync.WaitGroup
 		wg.Go(func() { s.Run(ctx) })

@@ -15,7 +15,7 @@ import "sync"
 //
 // A Timekeeper is safe for concurrent use.
 type Timekeeper struct {
-	steady *Steady
+	steady *SteadyClock
 
 	mu      sync.Mutex // guards the rest
 	arrived int64      // when the newest stamp arrived, or a later reading of steady
@@ -27,7 +27,7 @@ type Timekeeper struct {
 
 // NewTimekeeper returns the timekeeper of a shard on a node that has just started. Call it
 // before the log is opened: all entries on disk arrived earlier.
-func NewTimekeeper(s *Steady) *Timekeeper {
+func NewTimekeeper(s *SteadyClock) *Timekeeper {
 	return &Timekeeper{steady: s, arrived: s.Now()}
 }
 

@@ -10,7 +10,7 @@ import (
 
 func TestANewLeaderContinuesTheTime(t *testing.T) {
 	clock := new(fakeClock)
-	k := NewTimekeeper(NewSteady(clock.read))
+	k := NewTimekeeper(NewSteadyClock(clock.read))
 	sleep := func() {
 		clock.advance(time.Second)
 		k.steady.Now()
@@ -43,7 +43,7 @@ type simNode struct {
 	stamps int  // how many of the log's stamps it has
 }
 
-func (n *simNode) restart() { n.time = NewTimekeeper(NewSteady(n.clock.read)) }
+func (n *simNode) restart() { n.time = NewTimekeeper(NewSteadyClock(n.clock.read)) }
 
 // pass lets real time pass. The clock follows it, and sometimes jumps.
 func (n *simNode) pass(rng *rand.Rand, d time.Duration) {

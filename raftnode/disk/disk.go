@@ -15,10 +15,10 @@ import (
 // Disk is where a node keeps its data. [Open] returns the real one; tests use their own
 // to simulate slow, full and failing disks.
 type Disk interface {
-	// ReadIdentity returns what WriteIdentity last wrote, or nil.
-	ReadIdentity() ([]byte, error)
-	// WriteIdentity replaces the identity atomically.
-	WriteIdentity([]byte) error
+	// ReadNodeFile returns what WriteNodeFile last wrote, or nil.
+	ReadNodeFile() ([]byte, error)
+	// WriteNodeFile replaces node.json atomically.
+	WriteNodeFile([]byte) error
 	// OpenLog opens the log of a group. If there is none, it creates one, or fails with
 	// [ErrDamaged] if create is false.
 	OpenLog(group uint32, create bool) (Log, error)
@@ -82,10 +82,10 @@ func Open(path string) (*Dir, error) {
 // Close unlocks the directory. Close the logs first.
 func (d *Dir) Close() error { return d.lock.Close() }
 
-func (d *Dir) identityFile() string { return filepath.Join(d.path, "node.json") }
+func (d *Dir) nodeFilePath() string { return filepath.Join(d.path, "node.json") }
 
-func (d *Dir) ReadIdentity() ([]byte, error) {
-	b, err := os.ReadFile(d.identityFile())
+func (d *Dir) ReadNodeFile() ([]byte, error) {
+	b, err := os.ReadFile(d.nodeFilePath())
 	if !errors.Is(err, os.ErrNotExist) {
 		return b, err
 	}
@@ -97,7 +97,7 @@ func (d *Dir) ReadIdentity() ([]byte, error) {
 	return nil, nil
 }
 
-func (d *Dir) WriteIdentity(b []byte) error { return replaceFile(d.identityFile(), b) }
+func (d *Dir) WriteNodeFile(b []byte) error { return replaceFile(d.nodeFilePath(), b) }
 
 func (d *Dir) Space() (free, total uint64, err error) {
 	var s unix.Statfs_t
@@ -142,11 +142,11 @@ func (d *Dir) OpenLog(group uint32, create bool) (Log, error) {
 }
 
 type groupLog struct {
-	*entries
-	*votes
+	*walStore
+	*voteStore
 }
 
-func (l *groupLog) Close() error { return errors.Join(l.entries.Close(), l.votes.Close()) }
+func (l *groupLog) Close() error { return errors.Join(l.walStore.Close(), l.voteStore.Close()) }
 
 // SetAside moves the group's directory, if it exists, to the same place below damaged/<time>/. An operator may
 // delete it once the cluster is healthy.

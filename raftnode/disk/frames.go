@@ -14,8 +14,8 @@ import (
 //	2  the index of a file that is full; the number is its length
 //	3  the end of a batch; the number is the CRC-32C of everything since the previous batch
 const (
-	fileHeader  = 32
-	frameHeader = 8
+	fileHeaderSize  = 32
+	frameHeaderSize = 8
 
 	frameEntry = 1
 	frameIndex = 2
@@ -23,15 +23,16 @@ const (
 )
 
 type frame struct {
-	kind   byte // 0 if there is no frame
-	number uint32
-	at     int // where its payload begins in the file
-	next   int // where the next frame begins
+	kind    byte // 0 if there is no frame
+	number  uint32
+	payload int // where its payload begins in the file
+	next    int // where the next frame begins
 }
 
 // frameAt reads the header of a frame.
 func frameAt(b []byte, at int) frame {
-	f := frame{kind: b[at], number: binary.LittleEndian.Uint32(b[at+4:]), at: at + frameHeader, next: at + frameHeader}
+	f := frame{kind: b[at], number: binary.LittleEndian.Uint32(b[at+4:]), payload: at + frameHeaderSize}
+	f.next = f.payload
 	if b[at+1]|b[at+2]|b[at+3] != 0 || f.kind > frameEnd {
 		f.kind = 0
 	}
@@ -44,7 +45,7 @@ func frameAt(b []byte, at int) frame {
 // frames yields the frames of a log file, and stops at the first invalid one.
 func frames(b []byte) iter.Seq[frame] {
 	return func(yield func(frame) bool) {
-		for at := fileHeader; at+frameHeader <= len(b); {
+		for at := fileHeaderSize; at+frameHeaderSize <= len(b); {
 			f := frameAt(b, at)
 			if f.kind == 0 || f.next > len(b) || !yield(f) {
 				return
@@ -68,9 +69,9 @@ func readIntactPrefix(b []byte) (intact intactPrefix) {
 		case frameEntry:
 			next.entries++
 		case frameIndex:
-			next.indexOffset = uint64(f.at)
+			next.indexOffset = uint64(f.payload)
 		case frameEnd:
-			if crc32.Checksum(b[intact.end:f.at-frameHeader], castagnoli) != f.number {
+			if crc32.Checksum(b[intact.end:f.payload-frameHeaderSize], castagnoli) != f.number {
 				return intact
 			}
 			next.end = f.next
@@ -100,7 +101,7 @@ func readIntactPrefix(b []byte) (intact intactPrefix) {
 func isTorn(rest []byte, offset int) bool {
 	const sector = 512
 	last := 0 // offset just past the last end frame
-	for at := 0; at+frameHeader <= len(rest); at += frameHeader {
+	for at := 0; at+frameHeaderSize <= len(rest); at += frameHeaderSize {
 		if f := frameAt(rest, at); f.kind == frameEnd {
 			if last > 0 && crc32.Checksum(rest[last:at], castagnoli) == f.number {
 				return false

@@ -13,7 +13,7 @@ func TestAWriteIsTornOnlyIfItCannotHaveBeenConfirmed(t *testing.T) {
 	header := func(kind byte, number uint32) []byte {
 		return binary.LittleEndian.AppendUint32([]byte{kind, 0, 0, 0}, number)
 	}
-	const payload = 3*sector - 2*frameHeader
+	const payload = 3*sector - 2*frameHeaderSize
 	entry := slices.Concat(header(frameEntry, payload), bytes.Repeat([]byte{0xAA}, payload))
 	batch := slices.Concat(entry, header(frameEnd, crc32.Checksum(entry, castagnoli))) // three sectors
 	with := func(b []byte, at int, change []byte) []byte { return slices.Concat(b[:at], change, b[at+len(change):]) }
@@ -31,7 +31,7 @@ func TestAWriteIsTornOnlyIfItCannotHaveBeenConfirmed(t *testing.T) {
 		{"a damaged length hides the end frame", with(batch, 0, header(frameEntry, 4*sector)), false},
 		// This is a torn write, but it looks just like the previous case.
 		{"the write stops at data that looks like an end frame",
-			with(batch, 2*sector-frameHeader, append(header(frameEnd, 7), zeros...)), false},
+			with(batch, 2*sector-frameHeaderSize, append(header(frameEnd, 7), zeros...)), false},
 	} {
 		if got := isTorn(slices.Concat(c.rest, zeros, zeros), 0); got != c.torn {
 			t.Errorf("%s: isTorn = %v, want %v", c.name, got, c.torn)

@@ -50,7 +50,7 @@ var (
 )
 
 // NewLogStore returns a store over l, which it owns. It reads all entries, so that damage
-// is found now. The name appears in errors.
+// is found now. name is the name of the group, for errors.
 func NewLogStore(name string, l Log, o LogStoreOptions) (*LogStore, error) {
 	s := &LogStore{Log: &cachedLog{Log: l}, watchdog: watchdog{name: name, onFatal: o.OnFatal}, opts: o}
 	s.writeQueue = writeQueue{write: s.append, failed: s.Err, written: make(chan struct{})}
@@ -63,7 +63,7 @@ func NewLogStore(name string, l Log, o LogStoreOptions) (*LogStore, error) {
 		s.appended.Add(uint64(entrySize(&e)))
 	}
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("read the log %s: %w", name, err), l.Close())
+		return nil, errors.Join(fmt.Errorf("read the log of %s: %w", name, err), l.Close())
 	}
 	return s, nil
 }
@@ -112,10 +112,10 @@ func (s *LogStore) StoreLogs(logs []*raft.Log) error {
 	async := s.opts.Leads != nil && s.opts.Leads() && !slices.ContainsFunc(logs, isNotCommand)
 	s.add(logs)
 	if async {
-		go s.run()
+		go s.writePending()
 		return goexitOnError(s.Err())
 	}
-	s.run()
+	s.writePending()
 	return goexitOnError(s.WaitFor(logs[len(logs)-1].Index))
 }
 

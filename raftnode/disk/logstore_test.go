@@ -37,7 +37,7 @@ func newTestStore(t *testing.T, o LogStoreOptions) (*LogStore, *fakeLog) {
 		o.OnFatal = func(err error) { t.Error(err) }
 	}
 	f := &fakeLog{raft.NewInmemStore(), func() error { return nil }}
-	s, err := NewLogStore("/data/wal", f, o)
+	s, err := NewLogStore("shard 1", f, o)
 	if err == nil {
 		err = errors.Join(s.StoreLogs(commands(1, 3, 8)), s.Flush(context.Background()))
 	}
@@ -80,7 +80,7 @@ func TestAFailedWriteIsFatalAndStopsRaft(t *testing.T) {
 				t.Errorf("%s: the write returned to Raft, want its goroutine ended", name)
 			}
 		}
-		if len(fatal) != 1 || !errors.Is(fatal[0], disk) || !strings.Contains(fatal[0].Error(), "/data/wal") {
+		if len(fatal) != 1 || !errors.Is(fatal[0], disk) || !strings.Contains(fatal[0].Error(), "shard 1") {
 			t.Errorf("%s: OnFatal got %v, want the disk's error once, with the log's name", name, fatal)
 		}
 		if s.AppendedBytes() != before {
@@ -95,7 +95,7 @@ func TestAStuckWriteIsFatal(t *testing.T) {
 		s, f := newTestStore(t, LogStoreOptions{OnFatal: func(err error) { fatal <- err }})
 		f.write = func() error { time.Sleep(11 * time.Second); return nil }
 		testutil.Must(t, s.StoreLogs(commands(4, 1, 8)))
-		testutil.Equal(t, "the error", fmt.Sprint(<-fatal), "append to the log /data/wal: stuck for 10s")
+		testutil.Equal(t, "the error", fmt.Sprint(<-fatal), "append to the log of shard 1: stuck for 10s")
 	})
 }
 

@@ -69,14 +69,14 @@ func (d *Dir) Entries(group uint32, after uint64) (logs []*raft.Log, err error) 
 // is damaged, and the offset where it stopped.
 func readSegment(b []byte, info types.SegmentInfo, from uint64) (logs []*raft.Log, end int) {
 	index := info.BaseIndex
-	end = min(fileHeader, len(b))
+	end = min(fileHeaderSize, len(b))
 	for f := range frames(b) {
 		if f.kind == frameEntry {
 			if index > info.MaxIndex {
 				break // deleted
 			}
 			if index >= from {
-				l, err := decodeEntry(b[f.at:f.at+int(f.number)], index)
+				l, err := decodeEntry(b[f.payload:f.payload+int(f.number)], index)
 				if err != nil {
 					break
 				}

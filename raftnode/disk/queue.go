@@ -9,8 +9,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// maxWrite is how many entries are written at once: as many as Raft sends to a follower.
-const maxWrite = 16
+// maxEntriesPerWrite is how many entries are written at once: as many as Raft sends to a follower.
+const maxEntriesPerWrite = 16
 
 // writeQueue holds entries on their way to the disk.
 type writeQueue struct {
@@ -19,20 +19,20 @@ type writeQueue struct {
 
 	mu      sync.Mutex    // guards the rest
 	pending []*raft.Log   // consecutive, and not on disk yet; the group bounds their number
-	running bool          // a goroutine is in run
+	running bool          // a goroutine is in writePending
 	written chan struct{} // closed after the next write
 }
 
-// add adds entries. The caller must call run afterwards.
+// add adds entries. The caller must call writePending afterwards.
 func (q *writeQueue) add(logs []*raft.Log) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.pending = append(q.pending, logs...)
 }
 
-// run writes until nothing is pending, or until the disk fails. If another goroutine is already writing,
-// run returns at once.
-func (q *writeQueue) run() {
+// writePending writes until nothing is pending, or until the disk fails. If another goroutine is already writing,
+// it returns at once.
+func (q *writeQueue) writePending() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.running {
@@ -40,7 +40,7 @@ func (q *writeQueue) run() {
 	}
 	q.running = true
 	for len(q.pending) > 0 && q.failed() == nil {
-		logs := q.pending[:min(len(q.pending), maxWrite)]
+		logs := q.pending[:min(len(q.pending), maxEntriesPerWrite)]
 		q.mu.Unlock()
 		err := q.write(logs)
 		q.mu.Lock()

@@ -22,7 +22,7 @@ import (
 	"github.com/rlstore/rlstore/snapshot"
 )
 
-// snapshots is Raft's snapshot store with a checksum of each snapshot's meta.json. Raft checksums only the
+// snapshotStore is Raft's snapshot store with a checksum of each snapshot's meta.json. Raft checksums only the
 // state, but meta.json says which entry the state belongs to and who the members are.
 //
 //	snapshots/<id>/meta.json   Raft's
@@ -30,7 +30,7 @@ import (
 //	snapshots/<id>/meta.sum    CRC-32C of meta.json, big-endian
 //
 // After a crash, meta.sum may be missing; then meta.json has to match the snapshot's name.
-type snapshots struct {
+type snapshotStore struct {
 	raft.SnapshotStore
 	path string
 
@@ -63,10 +63,10 @@ func (d *Dir) OpenSnapshots(group uint32, log hclog.Logger) (Snapshots, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &snapshots{SnapshotStore: store, path: path, damaged: map[string]bool{}}, nil
+	return &snapshotStore{SnapshotStore: store, path: path, damaged: map[string]bool{}}, nil
 }
 
-func (s *snapshots) Create(
+func (s *snapshotStore) Create(
 	v raft.SnapshotVersion, index, term uint64, c raft.Configuration, ci uint64, t raft.Transport,
 ) (raft.SnapshotSink, error) {
 	sink, err := s.SnapshotStore.Create(v, index, term, c, ci, t)
@@ -99,7 +99,7 @@ func metaSum(meta []byte) []byte {
 
 // List returns only the newest snapshot, and fails if its metadata is damaged. Raft would skip it and
 // use an older one, although the entries in between are usually gone.
-func (s *snapshots) List() ([]*raft.SnapshotMeta, error) {
+func (s *snapshotStore) List() ([]*raft.SnapshotMeta, error) {
 	files, err := listSnapshots(s.path)
 	if err != nil || len(files) == 0 {
 		return nil, err
@@ -112,7 +112,7 @@ func (s *snapshots) List() ([]*raft.SnapshotMeta, error) {
 }
 
 // Open fails if the snapshot's state is damaged.
-func (s *snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
+func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	meta, state, err := s.SnapshotStore.Open(id) // verifies the checksum
 	if err != nil {
 		return nil, nil, s.noteDamage(id, err)
@@ -121,7 +121,7 @@ func (s *snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 }
 
 // noteDamage returns the error for a snapshot that can't be read, and counts it if it is damaged.
-func (s *snapshots) noteDamage(id string, err error) error {
+func (s *snapshotStore) noteDamage(id string, err error) error {
 	if err = asDamage(err); errors.Is(err, ErrDamaged) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -130,7 +130,7 @@ func (s *snapshots) noteDamage(id string, err error) error {
 	return fmt.Errorf("snapshot %s: %w", id, err)
 }
 
-func (s *snapshots) DamagedCount() uint64 {
+func (s *snapshotStore) DamagedCount() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return uint64(len(s.damaged))

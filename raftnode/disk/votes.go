@@ -15,7 +15,7 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// votes is what Raft keeps besides the log: the current term, and the last vote. It is a
+// voteStore is what Raft keeps besides the log: the current term, and the last vote. It is a
 // raft.StableStore in a bbolt file.
 //
 // Workaround "silent bbolt": a node that forgets a vote may vote twice in a term, so damage must be detected:
@@ -24,7 +24,7 @@ import (
 //     missing.
 //   - Each record is written in two transactions. A bbolt file has two roots, and if the newer
 //     one is damaged, bbolt silently uses the older one. After two writes, both lead to the same record.
-type votes struct {
+type voteStore struct {
 	db *raftboltdb.BoltStore
 
 	mu     sync.Mutex
@@ -54,7 +54,7 @@ func createVotes(path string) error {
 //
 // bbolt panics on some damaged files, or reads memory that isn't there, and then never
 // unlocks the file. That does no harm, because the node moves a damaged file aside.
-func openVotes(path string) (v *votes, err error) {
+func openVotes(path string) (v *voteStore, err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer panicAsDamage(&err)
 	if v, err = openVotesFile(path); err != nil {
@@ -66,15 +66,15 @@ func openVotes(path string) (v *votes, err error) {
 	return v, nil
 }
 
-func openVotesFile(path string) (*votes, error) {
+func openVotesFile(path string) (*voteStore, error) {
 	db, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: &bbolt.Options{Timeout: time.Second}})
 	if err != nil {
 		return nil, err
 	}
-	return &votes{db: db, values: map[string][]byte{}}, nil
+	return &voteStore{db: db, values: map[string][]byte{}}, nil
 }
 
-func (v *votes) read() error {
+func (v *voteStore) read() error {
 	b, err := v.db.Get(votesKey)
 	if err != nil {
 		return fmt.Errorf("no votes in the file: %w", err)
@@ -85,7 +85,7 @@ func (v *votes) read() error {
 	return json.Unmarshal(b[4:], &v.values)
 }
 
-func (v *votes) write() error {
+func (v *voteStore) write() error {
 	b, err := json.Marshal(v.values)
 	if err != nil {
 		return err
@@ -98,7 +98,7 @@ func (v *votes) write() error {
 }
 
 // Set stores a value. After an error, the process has to end.
-func (v *votes) Set(key, val []byte) error {
+func (v *voteStore) Set(key, val []byte) error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.values[string(key)] = val
@@ -106,7 +106,7 @@ func (v *votes) Set(key, val []byte) error {
 }
 
 // Get returns raft-boltdb's error for a missing key, because Raft recognizes it by its text.
-func (v *votes) Get(key []byte) ([]byte, error) {
+func (v *voteStore) Get(key []byte) ([]byte, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if val, ok := v.values[string(key)]; ok {
@@ -115,11 +115,11 @@ func (v *votes) Get(key []byte) ([]byte, error) {
 	return nil, raftboltdb.ErrKeyNotFound
 }
 
-func (v *votes) SetUint64(key []byte, val uint64) error {
+func (v *voteStore) SetUint64(key []byte, val uint64) error {
 	return v.Set(key, binary.BigEndian.AppendUint64(nil, val))
 }
 
-func (v *votes) GetUint64(key []byte) (uint64, error) {
+func (v *voteStore) GetUint64(key []byte) (uint64, error) {
 	b, err := v.Get(key)
 	if err != nil {
 		return 0, err
@@ -130,4 +130,4 @@ func (v *votes) GetUint64(key []byte) (uint64, error) {
 	return binary.BigEndian.Uint64(b), nil
 }
 
-func (v *votes) Close() error { return v.db.Close() }
+func (v *voteStore) Close() error { return v.db.Close() }

@@ -15,7 +15,7 @@ const (
 
 // watchdog tells the node when its disk fails or hangs, so that it can end the process.
 type watchdog struct {
-	name    string // of the log, in errors
+	name    string // of the group, for errors
 	onFatal func(error)
 	failure atomic.Pointer[error] // the first failure, as passed to onFatal
 }
@@ -52,7 +52,7 @@ func (w *watchdog) watch(verb string, done <-chan struct{}) {
 
 // fail returns err with a description, and reports it if it is the first.
 func (w *watchdog) fail(verb string, err error) error {
-	err = fmt.Errorf("%s the log %s: %w", verb, w.name, err)
+	err = fmt.Errorf("%s the log of %s: %w", verb, w.name, err)
 	if w.failure.CompareAndSwap(nil, &err) {
 		w.onFatal(err)
 	}

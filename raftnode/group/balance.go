@@ -46,7 +46,7 @@ func preferredLeader(group uint32, voters []member.ID, canLead func(member.ID) b
 
 // canLead reports whether a voter, which may be this node, is able to lead.
 func (g *Group) canLead(id member.ID) bool {
-	return id == g.self && !g.cfg.Identity.Get().Removed || g.peers.CanLead(id)
+	return id == g.self && !g.cfg.NodeFile.Get().Removed || g.peers.CanLead(id)
 }
 
 // Successors returns the peers that can take over the leadership of g, least loaded first.

@@ -38,7 +38,7 @@ const (
 type Catalog struct {
 	*Group
 	changes   *semaphore.Weighted       // each change in progress holds one unit; Pause takes them all
-	currentAt atomic.Pointer[time.Time] // see UpdateAge; never nil
+	currentAt atomic.Pointer[time.Time] // see RefreshAge; never nil
 }
 
 func startCatalog(g *Group) *Catalog {
@@ -53,12 +53,13 @@ func (c *Catalog) FirstEntry(stamp uint64) ([]byte, error) {
 	if c.view().SlotMapVersion() > 0 {
 		return nil, nil
 	}
-	id := c.cfg.Identity.Get()
+	state := c.cfg.NodeFile.Get()
 	init := &catalogfsm.Init{
-		ClusterID: id.ClusterID, SlotMap: api.EvenSlotMap(uint32(id.Shards)), Format: c.cfg.newestFormat(c.Members()),
+		ClusterID: state.ClusterID, SlotMap: api.EvenSlotMap(uint32(state.Shards)),
+		Format: c.cfg.newestFormat(c.Members()),
 	}
-	if id.Bootstrap != nil {
-		init.BucketMemory = id.Bootstrap.BucketMemory
+	if state.Plan != nil {
+		init.BucketMemory = state.Plan.BucketMemory
 	}
 	return catalogfsm.Encode(stamp, catalogfsm.Command{Init: init})
 }
@@ -81,7 +82,7 @@ func (c *Catalog) Pause(ctx context.Context) (resume func(), err error) {
 // Time returns an estimate of the catalog's cluster time. It is never ahead.
 func (c *Catalog) Time() uint64 {
 	stamp, _ := c.cfg.Catalog.Last()
-	return c.time.Estimate(stamp)
+	return c.clusterTime.Estimate(stamp)
 }
 
 // expire removes expired overrides, tokens and restores. It runs on the catalog's leader.
@@ -90,7 +91,7 @@ func (c *Catalog) expire(ctx context.Context) {
 	if next == math.MaxUint64 {
 		return
 	}
-	now := c.time.Now()
+	now := c.clusterTime.Now()
 	if stamp, _ := c.cfg.Catalog.Last(); now < next && now < stamp+catalogTick {
 		return
 	}
@@ -130,7 +131,7 @@ func (c *Catalog) change(ctx context.Context, cmd catalogfsm.Command) (changeRep
 	if !c.Serving() {
 		return changeReply{}, replica.NotLeader(CatalogID)
 	}
-	entry, err := catalogfsm.Encode(c.time.Now(), cmd)
+	entry, err := catalogfsm.Encode(c.clusterTime.Now(), cmd)
 	if err != nil {
 		if p, ok := errors.AsType[*api.Problem](err); ok {
 			return changeReply{}, p
@@ -185,13 +186,13 @@ func (c *Catalog) awaitPeer(ctx context.Context, m member.Member, index uint64) 
 //
 // The exception is a change whose deadline comes sooner. It returns on time, so a node that lags may use the old
 // catalog for the rest of peerApplyTimeout.
-func (c *Catalog) Current() bool { return c.UpdateAge() < peerApplyTimeout }
+func (c *Catalog) Current() bool { return c.RefreshAge() < peerApplyTimeout }
 
-// UpdateAge records what the leader's status proves about this node's copy of the catalog, and returns how long ago
+// RefreshAge records what the leader's status proves about this node's copy of the catalog, and returns how long ago
 // the copy was last known to be up to date. Call it after each round of status requests, because the next round
 // replaces that status.
-func (c *Catalog) UpdateAge() time.Duration {
-	if c.cfg.Identity.Get().Removed || c.view().SlotMapVersion() == 0 {
+func (c *Catalog) RefreshAge() time.Duration {
+	if c.cfg.NodeFile.Get().Removed || c.view().SlotMapVersion() == 0 {
 		return math.MaxInt64
 	}
 	if c.Serving() {

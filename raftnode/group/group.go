@@ -27,7 +27,7 @@ type Group struct {
 	self             member.ID
 	peers            *peers.Tracker
 	logger           *slog.Logger
-	time             *clustertime.Timekeeper
+	clusterTime      *clustertime.Timekeeper
 	countLeaderships func(member.ID) int // returns how many groups a node leads
 
 	wasDamaged bool // the group needed a repair when it was opened

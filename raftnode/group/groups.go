@@ -27,17 +27,17 @@ import (
 
 // Config is what the groups need from their node.
 type Config struct {
-	Self       member.Member
-	DataDir    string // for errors
-	Disk       disk.Disk
-	Identity   *disk.IdentityFile
-	Port       *mesh.Port
-	Peers      *peers.Tracker
-	Catalog    *catalogfsm.Machine
-	Steady     *clustertime.Steady
-	WallClock  clustertime.Clock
-	Logger     *slog.Logger
-	QuotaBytes int // see [fsm.Options]
+	Self         member.Member
+	DataDir      string // for errors
+	Disk         disk.Disk
+	NodeFile     *disk.NodeFile
+	Port         *mesh.Port
+	Peers        *peers.Tracker
+	Catalog      *catalogfsm.Machine
+	Clock        *clustertime.SteadyClock
+	WallClock    clustertime.Clock
+	Logger       *slog.Logger
+	CallerMemory int // see [fsm.Options]
 
 	// See [replica.Config] for the rest.
 	ElectionTimeout time.Duration
@@ -48,7 +48,7 @@ type Config struct {
 
 // activeFormat returns the format that the cluster has agreed on. At startup, node.json is ahead of the catalog.
 func (c *Config) activeFormat() uint8 {
-	return max(c.Catalog.View().Format, c.Identity.Get().ClusterFormat)
+	return max(c.Catalog.View().Format, c.NodeFile.Get().ClusterFormat)
 }
 
 // newestFormat returns the newest format that all these members are known to support.
@@ -85,30 +85,26 @@ func New(cfg Config) *Groups {
 
 // Open opens and starts the catalog and every shard of the cluster that node.json names.
 func (gs *Groups) Open() error {
-	id := gs.cfg.Identity.Get()
-	var founders []member.Member
-	if !id.GroupsCreated && id.Bootstrap != nil && id.Bootstrap.ClusterID == id.ClusterID {
-		founders = id.Bootstrap.Members
-	}
+	state := gs.cfg.NodeFile.Get()
 	// Most of the work is reading snapshots and logs, so open as many groups at once as there are
 	// processors.
-	all, buckets := make([]*Group, id.Shards+1), make([]*fsm.Machine, id.Shards+1)
+	all, buckets := make([]*Group, state.Shards+1), make([]*fsm.Machine, state.Shards+1)
 	var opening errgroup.Group
 	opening.SetLimit(runtime.GOMAXPROCS(0))
 	for i := range uint32(len(all)) {
 		opening.Go(func() (err error) {
-			all[i], buckets[i], err = gs.openGroup(i, founders, id.GroupsCreated)
+			all[i], buckets[i], err = gs.openGroup(i)
 			if errors.Is(err, disk.ErrDamaged) {
 				if err = gs.setAside(i, err); err == nil {
-					all[i], buckets[i], err = gs.openGroup(i, nil, true)
+					all[i], buckets[i], err = gs.openGroup(i)
 				}
 			}
 			return err
 		})
 	}
 	err := opening.Wait()
-	if err == nil && !id.GroupsCreated {
-		err = gs.cfg.Identity.Update(func(id *disk.Identity) error { id.GroupsCreated = true; return nil })
+	if err == nil && !state.GroupsCreated {
+		err = gs.cfg.NodeFile.Update(func(state *disk.NodeState) error { state.GroupsCreated = true; return nil })
 	}
 	if err != nil {
 		_ = closeAll(all)
@@ -119,35 +115,42 @@ func (gs *Groups) Open() error {
 		open.shards = append(open.shards, startShard(g, buckets[g.ID], open.catalog))
 	}
 	gs.open.Store(open)
-	gs.cfg.Logger.Info("found the cluster", "cluster", id.ClusterID, "shards", id.Shards)
+	gs.cfg.Logger.Info("found the cluster", "cluster", state.ClusterID, "shards", state.Shards)
 	return nil
 }
 
-// openGroup opens a group without starting it. It also returns a shard's buckets. See [replica.Open] for the
-// parameters.
-func (gs *Groups) openGroup(id uint32, founders []member.Member, groupsCreated bool) (*Group, *fsm.Machine, error) {
+// openGroup opens a group without starting it. It also returns a shard's buckets.
+func (gs *Groups) openGroup(id uint32) (*Group, *fsm.Machine, error) {
 	cfg := gs.cfg
 	var buckets *fsm.Machine
 	machine := replica.Adapt(cfg.Catalog)
 	if id != CatalogID {
-		buckets = fsm.New(id, fsm.Options{QuotaBytes: cfg.QuotaBytes})
+		buckets = fsm.New(id, fsm.Options{CallerMemory: cfg.CallerMemory})
 		machine = replica.Adapt(buckets)
 	}
 	g := &Group{
 		ID: id, cfg: cfg, self: cfg.Self.ID, peers: cfg.Peers, logger: cfg.Logger.With("shard", describe.ShardID(id)),
-		time: clustertime.NewTimekeeper(cfg.Steady), countLeaderships: gs.countLeaderships,
+		clusterTime: clustertime.NewTimekeeper(cfg.Clock), countLeaderships: gs.countLeaderships,
 		membersLock: semaphore.NewWeighted(1),
 	}
 	g.wasDamaged = g.repairState() != nil
 	g.repairing.Store(g.wasDamaged)
+	node := cfg.NodeFile.Get()
+	firstStart := !node.GroupsCreated && !g.wasDamaged
+	var founders []member.Member
+	if firstStart && node.Plan != nil && node.Plan.ClusterID == node.ClusterID {
+		founders = node.Plan.Members
+	}
 	var err error
 	g.Replica, err = replica.Open(replica.Config{
-		ID: id, MemberID: g.self, Machine: machine, Time: g.time, Disk: cfg.Disk, Port: cfg.Port, Addresses: cfg.Peers,
+		ID: id, MemberID: g.self, Machine: machine, Time: g.clusterTime,
+		Disk: cfg.Disk, Port: cfg.Port, Addresses: cfg.Peers,
+		FirstStart: firstStart, Founders: founders,
 		Format: cfg.activeFormat, RepairState: g.repairState, DiskFull: cfg.DiskFull,
 		OnApply:         cfg.OnApply,
 		OnFatal:         func(err error) { cfg.OnFatal(fmt.Errorf("%s: %w", cfg.DataDir, err)) },
 		ElectionTimeout: cfg.ElectionTimeout, Logger: g.logger,
-	}, founders, groupsCreated)
+	})
 	if err != nil {
 		return nil, nil, err
 	}

@@ -32,19 +32,19 @@ func startAlone(t *testing.T) (*Catalog, *Shard) {
 	testutil.Must(t, err)
 	t.Cleanup(func() { dir.Close() })
 	plan := &member.Plan{ClusterID: member.NewClusterID(), Shards: 1, Members: []member.Member{self}}
-	testutil.Must(t, disk.Identity{MemberID: self.ID, ClusterID: plan.ClusterID, Shards: 1, Bootstrap: plan}.Save(dir))
-	identity, err := disk.OpenIdentity(dir, "")
+	testutil.Must(t, disk.NodeState{MemberID: self.ID, ClusterID: plan.ClusterID, Shards: 1, Plan: plan}.Save(dir))
+	nodeFile, err := disk.OpenNodeFile(dir, "")
 	testutil.Must(t, err)
 
 	var clock atomic.Int64
 	port, machine := unconnectedPort(t, syscall.ECONNREFUSED), catalogfsm.New()
 	gs := New(Config{
-		Self: self, Disk: dir, Identity: identity, Port: port, Catalog: machine, Logger: logger,
+		Self: self, Disk: dir, NodeFile: nodeFile, Port: port, Catalog: machine, Logger: logger,
 		Peers: peers.New(peers.Config{
 			Self: self, Port: port,
 			RemovalBegun: func(id member.ID) bool { return machine.View().IsRemoved(string(id)) },
 		}),
-		Steady:    clustertime.NewSteady(func() int64 { return clock.Add(int64(100 * time.Millisecond)) }),
+		Clock:     clustertime.NewSteadyClock(func() int64 { return clock.Add(int64(100 * time.Millisecond)) }),
 		WallClock: clustertime.WallClock, ElectionTimeout: 50 * time.Millisecond,
 		DiskFull: func() bool { return false },
 		OnApply:  func(uint32, *raft.Log, any) {},

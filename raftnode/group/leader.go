@@ -31,7 +31,7 @@ func (g *Group) findLeader() member.ID {
 // getsHeartbeats reports whether the leader talks to this replica. It doesn't if the replica was removed or has just
 // lost its data.
 func (g *Group) getsHeartbeats() bool {
-	return !g.cfg.Identity.Get().Removed && !g.repairState().AwaitsDemotion()
+	return !g.cfg.NodeFile.Get().Removed && !g.repairState().AwaitsDemotion()
 }
 
 // groupCall is a request about one group.

@@ -69,23 +69,23 @@ func (s *Shard) collect(ch chan<- prometheus.Metric) {
 	st := s.Buckets.Stats()
 	report("buckets", float64(st.Buckets), "Live buckets.")
 	report("bucket_bytes", float64(st.TableBytes), "Memory used by the bucket tables, in bytes.")
-	report("bucket_memory_bytes", float64(st.CountedBytes),
+	report("bucket_memory_bytes", float64(st.BucketMemory),
 		"Bucket memory that counts toward bucket-memory. One policy can use half of the limit.")
 	report("bucket_memory_limit_bytes", float64(st.ShardMemoryLimit),
 		"The shard's share of bucket-memory; 0 if there is no limit.")
 	report("overflow_operations_total", float64(st.Overflowed),
 		"Operations that used an overflow bucket. Any increase means too many keys.")
-	report("dedup_ids", float64(st.DedupIDs), "Request ids in the de-duplication window.")
+	report("dedup_ids", float64(st.RequestIDs), "Request ids in the de-duplication window.")
 	report("sessions", float64(st.Sessions), "Client sessions.")
 	report("holds", float64(st.Holds), "Open reservations, permits and leases.")
-	report("settled_holds", float64(st.Settled), "Finished reservations and permits that are still remembered.")
-	report("record_bytes", float64(st.RecordBytes),
+	report("settled_holds", float64(st.SettledHolds), "Finished reservations and permits that are still remembered.")
+	report("record_bytes", float64(st.CallerMemory),
 		"Estimated memory for sessions, holds and request ids. At 128 MiB or more, callers may be rejected.")
 	report("leases", float64(st.Leases), "Open leases.")
 	report("leased_tokens", float64(st.LeasedTokens), "Tokens in open leases.")
 	report("leased_tokens_expired_total", float64(st.ExpiredLeaseTokens),
 		"Tokens lost in leases that expired. An increase means that clients are crashing or losing their connections.")
-	report("buckets_dropped_total", float64(st.Dropped), "Buckets deleted because they were full again.")
+	report("buckets_dropped_total", float64(st.Swept), "Buckets deleted because they were full again.")
 	for reason := fsm.Intact + 1; reason < fsm.CorruptionKinds; reason++ {
 		ch <- prometheus.MustNewConstMetric(descResets, prometheus.CounterValue, float64(st.Corrupt[reason]), shard,
 			reason.String())

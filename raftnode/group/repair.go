@@ -42,7 +42,7 @@ func (gs *Groups) setAside(group uint32, cause error) error {
 			"or salvage what can be read with 'rlstore recover --data-dir %[2]s'",
 			cause, gs.cfg.DataDir)
 	}
-	if err := gs.cfg.Identity.SetRepairState(group, &disk.RepairState{Group: group}); err != nil {
+	if err := gs.cfg.NodeFile.SetRepairState(group, &disk.RepairState{Group: group}); err != nil {
 		return err
 	}
 	if err := gs.cfg.Disk.SetAside(group); err != nil {
@@ -55,7 +55,7 @@ func (gs *Groups) setAside(group uint32, cause error) error {
 }
 
 // repairState returns the progress of the repair, or nil if the replica has all its data.
-func (g *Group) repairState() *disk.RepairState { return g.cfg.Identity.RepairState(g.ID) }
+func (g *Group) repairState() *disk.RepairState { return g.cfg.NodeFile.RepairState(g.ID) }
 
 // repairProgress puts repairState into words. It returns "" if the replica has all its data.
 func (g *Group) repairProgress() string {
@@ -99,7 +99,7 @@ func (g *Group) Repair(ctx context.Context) {
 				g.logger.Debug("the leader has not accepted this node yet", "error", err)
 			}
 		case g.Replica.Applied() >= state.Index:
-			if err := g.cfg.Identity.SetRepairState(g.ID, nil); err != nil {
+			if err := g.cfg.NodeFile.SetRepairState(g.ID, nil); err != nil {
 				g.logger.Warn("could not record that the shard is repaired; trying again", "error", err)
 			} else {
 				g.Replica.AllowElections()
@@ -118,7 +118,7 @@ func (g *Group) requestDemotion(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return g.cfg.Identity.SetRepairState(g.ID, &state)
+	return g.cfg.NodeFile.SetRepairState(g.ID, &state)
 }
 
 // demote runs on the leader. It takes the vote away from a node that has lost its replica

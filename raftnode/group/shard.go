@@ -90,13 +90,13 @@ func (s *Shard) SetDiskLow(low bool) { s.coalescer.SetDiskLow(low) }
 func (s *Shard) syncMemoryLimit() {
 	current, limit := s.catalogCurrent(), int64(s.view().Settings.BucketMemory)
 	if current && limit != s.Buckets.Stats().ClusterMemoryLimit {
-		s.Replica.Propose(fsm.EncodeMemoryLimit(s.time.Now(), limit))
+		s.Replica.Propose(fsm.EncodeMemoryLimit(s.clusterTime.Now(), limit))
 	}
 }
 
 // tick proposes an entry with only the time, if an idle shard needs one.
 func (s *Shard) tick() {
-	if now := s.time.Now(); needsTick(s.Buckets.Stats(), now, s.cfg.activeFormat()) {
+	if now := s.clusterTime.Now(); needsTick(s.Buckets.Stats(), now, s.cfg.activeFormat()) {
 		s.Replica.Propose(fsm.EncodeTick(now))
 	}
 }
@@ -104,7 +104,7 @@ func (s *Shard) tick() {
 // needsTick reports whether a shard needs an entry even though there are no takes. Any entry lets the replicas delete
 // what has expired, and switches them to the cluster's format.
 func needsTick(s fsm.Stats, now uint64, format uint8) bool {
-	mayExpire := s.Buckets > 0 || s.DedupIDs > 0 || s.Sessions > 0 || s.Holds > 0 || s.Settled > 0
+	mayExpire := s.Buckets > 0 || s.RequestIDs > 0 || s.Sessions > 0 || s.Holds > 0 || s.SettledHolds > 0
 	return s.Format < format || mayExpire && now >= s.Stamp+tickAfter
 }
 
@@ -112,7 +112,7 @@ func needsTick(s fsm.Stats, now uint64, format uint8) bool {
 // clocks agree with it. There is no need to wait for the entry, because later takes come after
 // it in the log.
 func (s *Shard) correctTimeOfDay() {
-	now := s.cfg.Steady.Now()
+	now := s.cfg.Clock.Now()
 	var clocks []int64
 	voters := s.Replica.Voters()
 	for _, id := range voters {
@@ -122,7 +122,7 @@ func (s *Shard) correctTimeOfDay() {
 			clocks = append(clocks, now+peer.ClockAhead)
 		}
 	}
-	offset, stamp := s.Buckets.Stats().WallOffset, s.time.Now()
+	offset, stamp := s.Buckets.Stats().WallOffset, s.clusterTime.Now()
 	members := len(voters)
 	if offset == 0 { // never set, so any clock is better than none
 		members = len(clocks)
@@ -143,10 +143,10 @@ func (s *Shard) finishRestore() {
 	if id == 0 || catalogIsBehind || id == view.Restoring() {
 		return
 	}
-	s.Replica.Propose(fsm.EncodeRestore(s.time.Now(), id, id == view.Restored))
+	s.Replica.Propose(fsm.EncodeRestoreEnd(s.clusterTime.Now(), id, id == view.Restored))
 }
 
-// restoreChunk is one log entry's worth of restored buckets. See [fsm.EncodeChunk].
+// restoreChunk is one log entry's worth of restored buckets. See [fsm.EncodeRestoreChunk].
 type restoreChunk struct {
 	ID     uint64 `json:"id"`
 	Number int    `json:"number"`
@@ -172,7 +172,7 @@ func (s *Shard) loadChunk(ctx context.Context, p restoreChunk) (none struct{}, e
 	if s.cfg.DiskFull() {
 		return none, api.NewProblem(api.DiskFull, "node %s does not have enough disk space for the snapshot", s.self)
 	}
-	entry := fsm.EncodeChunk(s.time.Now(), p.ID, p.Number, p.Data)
+	entry := fsm.EncodeRestoreChunk(s.clusterTime.Now(), p.ID, p.Number, p.Data)
 	if _, _, err := s.Replica.Apply(ctx, entry); err != nil {
 		return none, err
 	}

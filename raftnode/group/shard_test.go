@@ -22,10 +22,10 @@ func TestAnIdleShardTicksOnlyIfThatChangesSomething(t *testing.T) {
 		"in an older format": {fsm.Stats{Format: format - 1, Stamp: now}, true},
 		"not idle for long":  {fsm.Stats{Format: format, Stamp: 1, Buckets: 1}, false},
 		"with a bucket":      {fsm.Stats{Format: format, Buckets: 1}, true},
-		"with a request id":  {fsm.Stats{Format: format, DedupIDs: 1}, true},
+		"with a request id":  {fsm.Stats{Format: format, RequestIDs: 1}, true},
 		"with a session":     {fsm.Stats{Format: format, Sessions: 1}, true},
 		"with a hold":        {fsm.Stats{Format: format, Holds: 1}, true},
-		"with a settled one": {fsm.Stats{Format: format, Settled: 1}, true},
+		"with a settled one": {fsm.Stats{Format: format, SettledHolds: 1}, true},
 	} {
 		testutil.Equal(t, name, needsTick(tt.stats, now, format), tt.want)
 	}
@@ -42,11 +42,11 @@ func TestAnIdleShardDeletesABucketThatIsFullAgain(t *testing.T) {
 	var entry fsm.EntryWriter
 	entry.Reset()
 	entry.Add(&batch, []*policy.Set{set})
-	_, _, err := s.Replica.Apply(t.Context(), entry.Seal(s.time.Now()))
+	_, _, err := s.Replica.Apply(t.Context(), entry.Seal(s.clusterTime.Now()))
 	testutil.Must(t, err)
 	testutil.Eventually(t, "the bucket is deleted", func() bool {
-		s.time.Now() // lets time pass
-		return s.Buckets.Stats().Dropped == 1
+		s.clusterTime.Now() // lets time pass
+		return s.Buckets.Stats().Swept == 1
 	})
 }
 

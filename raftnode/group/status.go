@@ -77,7 +77,7 @@ func (gs *Groups) Warnings() (list []string) {
 		}
 		stats := shard.Buckets.Stats()
 		// A caller reaches its quota when it uses as much memory as remains free, so at least half is in use by then.
-		if stats.RecordBytes > stats.MaxRecordBytes/2-largeRecord {
+		if stats.CallerMemory > stats.MaxCallerMemory/2-largeRecord {
 			list = append(list, fmt.Sprintf("shard %d is rejecting new sessions, "+
 				"reservations and request ids from a caller that has too many; "+
 				"see \"Greedy callers\" in docs/production.md", shard.ID))

@@ -88,7 +88,7 @@ func (p *Port) serve(h *handshake) {
 }
 
 // acceptHandshake is the accepting side of the handshake. g is nil if the connection is for calls.
-func (p *Port) acceptHandshake(c net.Conn) (from Identity, g *group, err error) {
+func (p *Port) acceptHandshake(c net.Conn) (from Identity, g *streamLayer, err error) {
 	c.SetDeadline(time.Now().Add(p.handshakeTimeout))
 	hello, err := readHello(c)
 	if err == nil {
@@ -127,7 +127,7 @@ func (p *Port) refuse(c net.Conn, from Identity, err error) {
 
 // admit decides whether to accept a connection. It returns the group of a Raft stream, or nil for calls. Its error
 // is a *RefusedError.
-func (p *Port) admit(h hello) (*group, error) {
+func (p *Port) admit(h hello) (*streamLayer, error) {
 	self := p.cfg.Self()
 	switch {
 	case inDifferentClusters(self, h.From):

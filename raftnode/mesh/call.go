@@ -32,16 +32,16 @@ const pingTimeout = 3 * time.Second
 // The error is an *api.Problem from the handler or an overloaded peer, or it wraps
 // ErrNotSent or ErrNoReply together with the cause, such as ctx's error.
 func (p *Port) Call(ctx context.Context, addr string, method uint8, payload []byte) ([]byte, error) {
-	return p.call(ctx, clientKey{addr: addr}, method, payload)
+	return p.call(ctx, connKey{addr: addr}, method, payload)
 }
 
 // CallUrgent is Call over a second connection, for short messages that must not wait behind
 // forwarded batches.
 func (p *Port) CallUrgent(ctx context.Context, addr string, method uint8, payload []byte) ([]byte, error) {
-	return p.call(ctx, clientKey{addr: addr, urgent: true}, method, payload)
+	return p.call(ctx, connKey{addr: addr, urgent: true}, method, payload)
 }
 
-func (p *Port) call(ctx context.Context, key clientKey, method uint8, payload []byte) ([]byte, error) {
+func (p *Port) call(ctx context.Context, key connKey, method uint8, payload []byte) ([]byte, error) {
 	fail := func(kind, cause error) ([]byte, error) {
 		return nil, fmt.Errorf("call to the node at %s: %w: %w", key.addr, kind, cause)
 	}
@@ -52,7 +52,7 @@ func (p *Port) call(ctx context.Context, key clientKey, method uint8, payload []
 	if err := ctx.Err(); err != nil {
 		return fail(ErrNotSent, err)
 	}
-	c, err := p.client(ctx, key)
+	c, err := p.connTo(ctx, key)
 	if err != nil {
 		return fail(ErrNotSent, err)
 	}
@@ -78,8 +78,8 @@ func (p *Port) call(ctx context.Context, key clientKey, method uint8, payload []
 	}
 }
 
-// clientKey identifies a connection to a peer.
-type clientKey struct {
+// connKey identifies a connection to a peer.
+type connKey struct {
 	addr   string
 	urgent bool
 	// self is this node's identity in the handshake. After the node has joined a cluster,
@@ -88,8 +88,8 @@ type clientKey struct {
 	self Identity
 }
 
-// client is the calling side of a connection.
-type client struct {
+// callConn is the calling side of a connection.
+type callConn struct {
 	ready chan struct{} // closed when connected or failed
 	out   *frameWriter
 
@@ -99,14 +99,14 @@ type client struct {
 	calls  map[uint64]chan frame // calls without a reply yet, by id; closed if the connection ends
 }
 
-// client returns the connection for key. If there is none, it connects.
-func (p *Port) client(ctx context.Context, key clientKey) (*client, error) {
+// connTo returns the connection for key. If there is none, it connects.
+func (p *Port) connTo(ctx context.Context, key connKey) (*callConn, error) {
 	key.self = p.cfg.Self()
 	p.mu.Lock()
-	c := p.clients[key]
+	c := p.conns[key]
 	if c == nil && p.ctx.Err() == nil {
-		c = &client{ready: make(chan struct{}), calls: map[uint64]chan frame{}}
-		p.clients[key] = c
+		c = &callConn{ready: make(chan struct{}), calls: map[uint64]chan frame{}}
+		p.conns[key] = c
 		p.tasks.Go(func() { p.connect(c, key) })
 	}
 	p.mu.Unlock()
@@ -122,11 +122,11 @@ func (p *Port) client(ctx context.Context, key clientKey) (*client, error) {
 }
 
 // connect dials, then reads replies until the connection ends.
-func (p *Port) connect(c *client, key clientKey) {
+func (p *Port) connect(c *callConn, key connKey) {
 	forget := func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		delete(p.clients, key)
+		delete(p.conns, key)
 	}
 	conn, err := p.dial(p.ctx, key.addr, hello{protocol: protocolCalls, From: key.self})
 	if err != nil {
@@ -153,7 +153,7 @@ func (p *Port) connect(c *client, key clientKey) {
 }
 
 // start sends a call. Its reply will come through the channel.
-func (c *client) start(method uint8, payload []byte, reply chan frame) (id uint64, err error) {
+func (c *callConn) start(method uint8, payload []byte, reply chan frame) (id uint64, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.err != nil {
@@ -168,7 +168,7 @@ func (c *client) start(method uint8, payload []byte, reply chan frame) (id uint6
 }
 
 // removeCall forgets a call and returns its reply channel, or nil if the caller has given up.
-func (c *client) removeCall(id uint64) chan frame {
+func (c *callConn) removeCall(id uint64) chan frame {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	reply := c.calls[id]
@@ -176,14 +176,14 @@ func (c *client) removeCall(id uint64) chan frame {
 	return reply
 }
 
-func (c *client) busy() bool {
+func (c *callConn) busy() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return len(c.calls) > 0
 }
 
 // readReplies delivers replies to their callers until the connection fails or the peer ignores a ping.
-func (c *client) readReplies(conn net.Conn, timeout time.Duration) error {
+func (c *callConn) readReplies(conn net.Conn, timeout time.Duration) error {
 	r := bufio.NewReaderSize(conn, 64<<10)
 	pinged := false
 	for {

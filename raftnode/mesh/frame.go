@@ -22,10 +22,10 @@ import (
 // Replies come in any order. Method 126 cancels the call with the same id, and has no reply. Method
 // 127 is a ping, which is answered at once.
 const (
-	frameHeader = 4 + frameRest
-	frameRest   = 8 + 1 + 1
-	maxFrame    = 16 << 20 // bytes, header included
-	maxPayload  = maxFrame - frameHeader
+	frameHeaderSize = 4 + sizeAfterLength
+	sizeAfterLength = 8 + 1 + 1
+	maxFrame        = 16 << 20 // bytes, header included
+	maxPayload      = maxFrame - frameHeaderSize
 
 	methodCancel = 126
 	methodPing   = 127
@@ -48,7 +48,7 @@ type frame struct {
 
 // append adds the frame's encoding to b.
 func (f frame) append(b []byte) []byte {
-	b = binary.BigEndian.AppendUint32(b, uint32(frameRest+len(f.payload)))
+	b = binary.BigEndian.AppendUint32(b, uint32(sizeAfterLength+len(f.payload)))
 	b = binary.BigEndian.AppendUint64(b, f.id)
 	b = append(b, f.method, f.status)
 	return append(b, f.payload...)
@@ -57,13 +57,14 @@ func (f frame) append(b []byte) []byte {
 // readFrame reads one frame. The caller may keep its payload. It allocates memory as bytes
 // arrive, so a peer that only claims a large frame costs nothing.
 func readFrame(r *bufio.Reader) (frame, error) {
-	var h [frameHeader]byte
+	var h [frameHeaderSize]byte
 	if _, err := io.ReadFull(r, h[:]); err != nil {
 		return frame{}, err
 	}
-	n := int64(binary.BigEndian.Uint32(h[:])) - frameRest
+	n := int64(binary.BigEndian.Uint32(h[:])) - sizeAfterLength
 	if n < 0 || n > maxPayload {
-		return frame{}, fmt.Errorf("a frame is %d bytes; it must be %d to %d", n+frameHeader, frameHeader, maxFrame)
+		return frame{}, fmt.Errorf("a frame is %d bytes; it must be %d to %d",
+			n+frameHeaderSize, frameHeaderSize, maxFrame)
 	}
 	b := make([]byte, 0, min(n, 64<<10))
 	for int64(len(b)) < n {

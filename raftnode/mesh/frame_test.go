@@ -9,7 +9,7 @@ import (
 )
 
 func TestAPeerThatOnlyClaimsALargeFrameCostsNoMemory(t *testing.T) {
-	claim := append(binary.BigEndian.AppendUint32(nil, maxFrame-4), make([]byte, frameRest)...)
+	claim := append(binary.BigEndian.AppendUint32(nil, maxFrame-4), make([]byte, sizeAfterLength)...)
 	r := bufio.NewReader(nil)
 	const reads = 100
 	var before, after runtime.MemStats

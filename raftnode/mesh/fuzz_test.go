@@ -45,7 +45,7 @@ func FuzzHello(f *testing.F) {
 		if len(b) > maxHello {
 			return
 		}
-		whole := binary.BigEndian.AppendUint16([]byte{protocolRaft, version}, uint16(len(b)))
+		whole := binary.BigEndian.AppendUint16([]byte{protocolRaft, protocolVersion}, uint16(len(b)))
 		whole = append(whole, b...)
 		h, err := readHello(bytes.NewReader(binary.BigEndian.AppendUint32(whole, crc32.Checksum(whole, castagnoli))))
 		if err != nil {

@@ -1,18 +1,13 @@
 package mesh
 
 import (
-	"cmp"
-	"crypto/tls"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"hash/crc32"
 	"io"
-	"net"
-	"os"
 	"strings"
-	"syscall"
 
 	"github.com/rlstore/rlstore/api"
 )
@@ -36,7 +31,7 @@ const (
 	protocolRaft  = 'R'
 	protocolCalls = 'C'
 
-	version = 4
+	protocolVersion = 4
 	// maxHello is the maximum size of a hello's JSON. Two member ids need most of it if JSON has to
 	// escape every byte.
 	maxHello = 2048
@@ -58,7 +53,7 @@ func (h hello) encode() []byte {
 		panic(err) // strings and numbers always marshal
 	}
 	body = append(body, '\n') // makes an HTTP server respond, so that readAnswer can recognize it
-	b := binary.BigEndian.AppendUint16([]byte{h.protocol, version}, uint16(len(body)))
+	b := binary.BigEndian.AppendUint16([]byte{h.protocol, protocolVersion}, uint16(len(body)))
 	b = append(b, body...)
 	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 }
@@ -83,9 +78,9 @@ func readHello(r io.Reader) (h hello, err error) {
 	}
 	body, sum := b[:4+size], b[4+size:]
 	switch {
-	case b[1] != version:
+	case b[1] != protocolVersion:
 		return h, &RefusedError{Reason: fmt.Sprintf("uses version %d of the node-to-node protocol, not %d",
-			version, b[1])}
+			protocolVersion, b[1])}
 	case crc32.Checksum(body, castagnoli) != binary.BigEndian.Uint32(sum):
 		return h, errors.New("its handshake has a bad checksum")
 	}
@@ -120,50 +115,6 @@ func checkProtocol(b []byte) error {
 	}
 	return fmt.Errorf("it is not an rlstore node: it began with 0x%x", b)
 }
-
-// CertificateError returns the part of an error that says which certificate was rejected, or nil. In the
-// message, "it" refers to the other node.
-func CertificateError(err error) error {
-	var theirs *tls.CertificateVerificationError
-	var op *net.OpError
-	switch {
-	case errors.As(err, &theirs):
-		return fmt.Errorf("its certificate %w", theirs.Err)
-	case errors.As(err, &op) && op.Op == "remote error":
-		return fmt.Errorf("it rejected this node's certificate (%w)", op.Err)
-	}
-	return nil
-}
-
-// Cause returns the part of a call's error that an operator needs, such as "connection refused".
-func Cause(err error) error {
-	if refused, ok := errors.AsType[*RefusedError](err); ok {
-		return refused
-	}
-	if errno, ok := errors.AsType[syscall.Errno](err); ok {
-		return errno
-	}
-	return cmp.Or(CertificateError(err), err)
-}
-
-// explainReadError rewords certificate errors and timeouts during a handshake.
-func explainReadError(err error) error {
-	if cause := CertificateError(err); cause != nil {
-		return cause
-	}
-	if errors.Is(err, os.ErrDeadlineExceeded) {
-		return errors.New("it did not finish the handshake in time")
-	}
-	return err
-}
-
-// RefusedError says why a node refused a connection.
-type RefusedError struct {
-	Reason    string // about the node that refused, such as "belongs to another cluster"
-	Retryable bool   // it may accept later, for example after it has joined a cluster
-}
-
-func (e *RefusedError) Error() string { return "it " + e.Reason }
 
 // The first byte of the answer to a hello.
 const (

@@ -71,7 +71,7 @@ func TestTheLogSaysWhatConnectsInsteadOfANode(t *testing.T) {
 	flipped := bytes.Clone(good)
 	flipped[len(flipped)-6] ^= 1
 	other := bytes.Clone(good)
-	other[1] = version + 1
+	other[1] = protocolVersion + 1
 	for name, c := range map[string]struct {
 		bytes string
 		hangs bool // it sends no more and stays open
@@ -82,9 +82,9 @@ func TestTheLogSaysWhatConnectsInsteadOfANode(t *testing.T) {
 		"random":        {"\xde\xad\xbe\xef", false, "it began with 0xdeadbeef"},
 		"a flipped bit": {string(flipped), false, "a bad checksum"},
 		"cut short":     {string(good[:12]), false, "unexpected EOF"},
-		"too long":      {string([]byte{'C', version, 0xff, 0xff}), false, "its handshake is 65535 bytes"},
+		"too long":      {string([]byte{'C', protocolVersion, 0xff, 0xff}), false, "its handshake is 65535 bytes"},
 		"another version": {string(other), false,
-			fmt.Sprintf("uses version %d of the node-to-node protocol, not %d", version, version+1)},
+			fmt.Sprintf("uses version %d of the node-to-node protocol, not %d", protocolVersion, protocolVersion+1)},
 		"silent": {"", true, "did not finish the handshake in time"},
 		"stuck":  {string(good[:12]), true, "did not finish the handshake in time"},
 	} {

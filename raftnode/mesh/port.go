@@ -54,8 +54,8 @@ type Port struct {
 
 	mu         sync.Mutex   // guards the rest
 	handshakes []*handshake // oldest first
-	groups     map[uint32]*group
-	clients    map[clientKey]*client
+	groups     map[uint32]*streamLayer
+	conns      map[connKey]*callConn
 }
 
 // New returns a port that can call other nodes. It accepts no connections until Start.
@@ -67,8 +67,8 @@ func New(cfg Config) *Port {
 		handshakeTimeout: handshakeTimeout,
 		pingTimeout:      pingTimeout,
 		handlers:         Handlers{},
-		groups:           map[uint32]*group{},
-		clients:          map[clientKey]*client{},
+		groups:           map[uint32]*streamLayer{},
+		conns:            map[connKey]*callConn{},
 	}
 }
 

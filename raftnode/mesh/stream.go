@@ -8,11 +8,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// group is the stream layer of one Raft group.
+// streamLayer is the stream layer of one Raft group.
 //
 // Workaround "open connections": Close also closes the group's connections, because the Raft
 // library's transport closes neither those that it accepted nor those in its pool.
-type group struct {
+type streamLayer struct {
 	port     *Port
 	id       uint32
 	accepted chan net.Conn
@@ -22,7 +22,7 @@ type group struct {
 
 // Group adds a Raft group and returns its stream layer. Close the layer to remove the group.
 func (p *Port) Group(id uint32) raft.StreamLayer {
-	g := &group{port: p, id: id, accepted: make(chan net.Conn)}
+	g := &streamLayer{port: p, id: id, accepted: make(chan net.Conn)}
 	g.ctx, g.cancel = context.WithCancel(p.ctx)
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -30,7 +30,7 @@ func (p *Port) Group(id uint32) raft.StreamLayer {
 	return g
 }
 
-func (g *group) Accept() (net.Conn, error) {
+func (g *streamLayer) Accept() (net.Conn, error) {
 	select {
 	case c := <-g.accepted:
 		return c, nil
@@ -40,7 +40,7 @@ func (g *group) Accept() (net.Conn, error) {
 }
 
 // offer gives a connection to Accept.
-func (g *group) offer(c net.Conn) {
+func (g *streamLayer) offer(c net.Conn) {
 	c = closeWith(g.ctx, c)
 	select {
 	case g.accepted <- c:
@@ -49,13 +49,13 @@ func (g *group) offer(c net.Conn) {
 }
 
 // Dial ignores its timeout, because a handshake has its own.
-func (g *group) Dial(address raft.ServerAddress, _ time.Duration) (net.Conn, error) {
+func (g *streamLayer) Dial(address raft.ServerAddress, _ time.Duration) (net.Conn, error) {
 	return g.port.dial(g.ctx, string(address), hello{protocol: protocolRaft, Group: g.id, From: g.port.cfg.Self()})
 }
 
-func (g *group) Addr() net.Addr { return addr(g.port.cfg.Advertise) }
+func (g *streamLayer) Addr() net.Addr { return addr(g.port.cfg.Advertise) }
 
-func (g *group) Close() error {
+func (g *streamLayer) Close() error {
 	g.cancel()
 	return nil
 }

@@ -56,7 +56,7 @@ func (t *Tracker) Ask(ctx context.Context, to member.Member) (s Status, err erro
 	if err != nil {
 		return s, err
 	}
-	s.AskedAt, s.ClockAhead = asked, s.Clock-(before+t.cfg.Clock.Now())/2
+	s.AskedAt, s.ClockAhead = asked, s.WallClock-(before+t.cfg.Clock.Now())/2
 	for _, r := range own.Replicas {
 		if theirs, ok := s.Replica(r.Group); ok && !theirs.AwaitsDemotion && theirs.Applied+MaxLag >= r.Commit {
 			s.caughtUp = append(s.caughtUp, r.Group)
@@ -86,7 +86,7 @@ func (t *Tracker) recordCertificateProblem(id member.ID, err error) {
 // status returns the status of this node.
 func (t *Tracker) status() Status {
 	s := t.cfg.Status()
-	s.Member, s.Process = t.cfg.Self, t.process
+	s.Member, s.ProcessID = t.cfg.Self, t.processID
 	if s.ClusterID == "" {
 		s.Joiners = t.Joiners()
 	}
@@ -141,7 +141,7 @@ func (t *Tracker) isDuplicate(ctx context.Context, known member.Member, s Status
 	defer cancel()
 	var old Status
 	err := t.Call(ctx, known, methodStatus, nil, &old)
-	return err == nil && old.ClusterID == s.ClusterID && old.Process != s.Process
+	return err == nil && old.ClusterID == s.ClusterID && old.ProcessID != s.ProcessID
 }
 
 // update stores the status of a member. If the status is outdated, or if the

@@ -15,7 +15,7 @@ import (
 const (
 	methodStatus       uint8 = 1 // Status -> Status
 	MethodForward      uint8 = 2 // group.Forwarded -> binary reply
-	MethodPrepare      uint8 = 3 // member.Plan -> nothing
+	MethodAcceptPlan   uint8 = 3 // member.Plan -> nothing
 	MethodClusterInfo  uint8 = 5 // member.Member -> bootstrap.ClusterInfo; changes nothing
 	MethodAwaitCatalog uint8 = 7 // index of the catalog's log -> nothing, once it is applied
 	MethodJoin         uint8 = 8 // member.Member -> all members if it needs approval, else nothing

@@ -10,7 +10,7 @@ import (
 // During an upgrade, nodes of two versions exchange these messages.
 func TestMessagesBetweenNodesNeverChange(t *testing.T) {
 	testutil.Equal(t, "the numbers of the methods", fmt.Sprint([]uint8{
-		methodStatus, MethodForward, MethodPrepare, MethodClusterInfo, MethodChangeCatalog, MethodAwaitCatalog,
+		methodStatus, MethodForward, MethodAcceptPlan, MethodClusterInfo, MethodChangeCatalog, MethodAwaitCatalog,
 		MethodJoin, MethodQuery, MethodTransfer, MethodPin, MethodAddMember, MethodCheckRemoval, MethodRemoveMember,
 		MethodDemote, MethodLastCommand, MethodLoadChunk,
 	}), "[1 2 3 5 6 7 8 9 10 11 12 13 14 15 16 17]")

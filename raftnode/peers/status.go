@@ -12,24 +12,24 @@ import (
 type Status struct {
 	member.Member
 	api.Host
-	ClusterID string    `json:"cluster_id,omitempty"` // hex; empty until the node is in a cluster
-	Version   string    `json:"version"`
-	Clock     int64     `json:"clock"` // its wall clock, nanoseconds since 1970
-	Draining  bool      `json:"draining,omitempty"`
-	Warnings  []string  `json:"warnings,omitempty"` // see api.ClusterNode
-	Problem   string    `json:"problem,omitempty"`  // see api.ClusterNode
-	Expect    int       `json:"expect,omitempty"`   // --bootstrap-expect
-	Shards    int       `json:"shards,omitempty"`   // --shards
-	Memory    int64     `json:"memory,omitempty"`   // bytes that it may use; 0 if unknown
-	Replicas  []Replica `json:"groups,omitempty"`
+	ClusterID       string    `json:"cluster_id,omitempty"` // hex; empty until the node is in a cluster
+	Version         string    `json:"version"`
+	WallClock       int64     `json:"clock"` // its wall clock, nanoseconds since 1970
+	Draining        bool      `json:"draining,omitempty"`
+	Warnings        []string  `json:"warnings,omitempty"` // see api.ClusterNode
+	Problem         string    `json:"problem,omitempty"`  // see api.ClusterNode
+	BootstrapExpect int       `json:"expect,omitempty"`   // --bootstrap-expect
+	Shards          int       `json:"shards,omitempty"`   // --shards
+	Memory          int64     `json:"memory,omitempty"`   // bytes that it may use; 0 if unknown
+	Replicas        []Replica `json:"groups,omitempty"`
 	// RootTokenFingerprint is empty if the node has no root token.
 	RootTokenFingerprint string `json:"root_token,omitempty"`
 	// NewestFormat is the newest format that the node knows.
 	NewestFormat uint8 `json:"newest_format"`
 	// Joiners are other nodes that contacted this one while neither of them had a cluster.
 	Joiners []member.Member `json:"new_nodes,omitempty"`
-	// Process is random at each start. It distinguishes two processes with the same member id.
-	Process string `json:"process"`
+	// ProcessID is random at each start. It distinguishes two processes with the same member id.
+	ProcessID string `json:"process"`
 
 	// YouAreRemoved tells the caller that the cluster has removed it.
 	YouAreRemoved bool `json:"you_are_removed,omitempty"`

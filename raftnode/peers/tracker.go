@@ -49,7 +49,7 @@ type Config struct {
 	Self    member.Member   // this node
 	Members []member.Member // the members saved by the previous run
 	Port    *mesh.Port
-	Clock   *clustertime.Steady
+	Clock   *clustertime.SteadyClock
 	// Status returns the status of this node. The tracker adds Member, Process and Joiners.
 	Status func() Status
 	// RaftMembers returns the members of the cluster with the addresses at which they joined. It
@@ -68,7 +68,7 @@ type Config struct {
 // Tracker holds what a node knows about the others. See the package comment.
 type Tracker struct {
 	cfg              Config
-	process          string // random at each start
+	processID        string // random at each start
 	duplicateWarning rate.Sometimes
 
 	mu      sync.Mutex                  // guards the rest
@@ -91,8 +91,9 @@ func isRecent(t time.Time) bool { return time.Since(t) < ReachableFor }
 // New returns the tracker of a node.
 func New(cfg Config) *Tracker {
 	t := &Tracker{
-		cfg: cfg, process: fmt.Sprintf("%016x", rand.Uint64()), duplicateWarning: rate.Sometimes{Interval: time.Minute},
-		members: map[member.ID]*peer{}, joiners: map[member.Member]time.Time{},
+		cfg: cfg, processID: fmt.Sprintf("%016x", rand.Uint64()),
+		duplicateWarning: rate.Sometimes{Interval: time.Minute},
+		members:          map[member.ID]*peer{}, joiners: map[member.Member]time.Time{},
 	}
 	t.Track([]member.Member{cfg.Self}) // first, because its addresses on disk may be old
 	t.Track(cfg.Members)

@@ -129,7 +129,7 @@ func (c *Coalescer) SetLeading(leading bool) {
 	c.leading, c.accepting = leading, leading
 	c.mu.Unlock()
 	if !leading {
-		c.stopAccepting()
+		c.rejectQueued()
 	}
 }
 
@@ -140,8 +140,8 @@ func (c *Coalescer) SetDiskLow(low bool) {
 	c.diskLow = low
 }
 
-// stopAccepting stops accepting proposals, and rejects those already queued.
-func (c *Coalescer) stopAccepting() {
+// rejectQueued stops accepting proposals, and rejects those already queued.
+func (c *Coalescer) rejectQueued() {
 	c.mu.Lock()
 	c.accepting = false
 	refused := c.queue.waiting
@@ -157,7 +157,7 @@ func (c *Coalescer) stopAccepting() {
 // Pause stops accepting proposals and waits until no entry is in progress. Otherwise, a
 // leadership transfer could leave outcomes unknown. resume is nil if Pause fails.
 func (c *Coalescer) Pause(ctx context.Context) (resume func(), err error) {
-	c.stopAccepting()
+	c.rejectQueued()
 	err = poll.Until(ctx, time.Millisecond, func() bool {
 		c.mu.Lock()
 		defer c.mu.Unlock()

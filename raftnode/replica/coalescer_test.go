@@ -85,7 +85,7 @@ type testCoalescer struct {
 // withCoalescer runs f with the coalescer of a leader. Its first entry is in progress, so small proposals wait.
 func withCoalescer(t *testing.T, f func(c testCoalescer, first *fakeFuture)) {
 	synctest.Test(t, func(t *testing.T) {
-		log, clock := make(fakeLog, 100), clustertime.NewTimekeeper(clustertime.NewSteady(clustertime.WallClock))
+		log, clock := make(fakeLog, 100), clustertime.NewTimekeeper(clustertime.NewSteadyClock(clustertime.WallClock))
 		c := testCoalescer{newCoalescer(1, log, clock, newMetrics(1)), t, log}
 		defer c.Close()
 		c.wantResults("before the node leads", c.submit(1), api.NotLeader)

@@ -10,6 +10,6 @@
 //   - coalescer.go, queue.go: takes, on their way into the log and back.
 //   - snapshots.go: when it takes a snapshot.
 //   - pacing.go: slows down traffic to followers that no commit waits for.
-//   - machine.go: connects the state machine to the library.
+//   - fsm.go: connects the state machine to the library.
 //   - transport.go, incoming.go: workarounds for the library (docs/raft.md).
 package replica

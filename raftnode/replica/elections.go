@@ -10,8 +10,8 @@ import (
 	"github.com/rlstore/rlstore/raftnode/member"
 )
 
-// Never is an election timeout that is too long to ever expire.
-const Never = 10_000 * time.Hour
+// NoTimeout is an election timeout that is too long to ever expire.
+const NoTimeout = 10_000 * time.Hour
 
 // electSoonerFor is the number of election timeouts after which a group returns to its
 // normal timeouts, even if it still has no leader.
@@ -32,14 +32,14 @@ func (r *Replica) ElectSooner(ctx context.Context, dead member.ID) {
 }
 
 // AllowElections lets a repaired replica stand for election.
-func (r *Replica) AllowElections() { r.swapTimeouts(Never, r.cfg.ElectionTimeout) }
+func (r *Replica) AllowElections() { r.swapTimeouts(NoTimeout, r.cfg.ElectionTimeout) }
 
 // StopElections keeps the replica from asking for votes.
 func (r *Replica) StopElections() {
 	if r.IsLeader() {
 		return // it needs the timeout for its heartbeats, and hands over soon
 	}
-	err := r.reload(func(rc *raft.ReloadableConfig) { rc.HeartbeatTimeout, rc.ElectionTimeout = Never, Never })
+	err := r.reload(func(rc *raft.ReloadableConfig) { rc.HeartbeatTimeout, rc.ElectionTimeout = NoTimeout, NoTimeout })
 	if err != nil {
 		r.cfg.Logger.Warn("this removed node is still requesting votes", "error", err)
 	}

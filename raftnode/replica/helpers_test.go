@@ -51,7 +51,7 @@ func (l memoryLog) StoreLogs(logs []*raft.Log) error {
 // emptyLog returns the log of a follower.
 func emptyLog(t *testing.T) *disk.LogStore {
 	options := disk.LogStoreOptions{OnFatal: func(err error) { t.Error(err) }}
-	s, err := disk.NewLogStore("of a test", memoryLog{InmemStore: raft.NewInmemStore()}, options)
+	s, err := disk.NewLogStore("a test", memoryLog{InmemStore: raft.NewInmemStore()}, options)
 	testutil.Must(t, err)
 	return s
 }
@@ -60,7 +60,7 @@ func emptyLog(t *testing.T) *disk.LogStore {
 func heldLog(t *testing.T) (*disk.LogStore, memoryLog) {
 	l := memoryLog{raft.NewInmemStore(), make(chan bool), make(chan error)}
 	options := disk.LogStoreOptions{Leads: func() bool { return true }, OnFatal: func(error) {}}
-	s, err := disk.NewLogStore("of a test", l, options)
+	s, err := disk.NewLogStore("a test", l, options)
 	testutil.Must(t, err)
 	return s, l
 }

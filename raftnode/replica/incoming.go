@@ -40,7 +40,8 @@ func (t *transport) receive(rpc raft.RPC, servers func() []raft.Server) {
 	}
 	switch args := rpc.Command.(type) {
 	case *raft.InstallSnapshotRequest:
-		if t.waitIdle() && !isStaleTerm(t.store, args.Term) && covers(t.store, args.LastLogIndex, args.LastLogTerm) {
+		if t.waitIdle() && !isStaleTerm(t.store, args.Term) &&
+			hasEntriesThrough(t.store, args.LastLogIndex, args.LastLogTerm) {
 			go skipSnapshot(rpc, args)
 			return
 		}
@@ -92,10 +93,10 @@ func isStaleTerm(log storedLog, term uint64) bool {
 	return err == nil && term < current
 }
 
-// covers reports whether a replica has all entries of a snapshot that ends with the given
+// hasEntriesThrough reports whether a replica has all entries of a snapshot that ends with the given
 // entry. If the entry is in the log, so are the ones before it, or they are in an older
 // snapshot.
-func covers(log storedLog, index, term uint64) bool {
+func hasEntriesThrough(log storedLog, index, term uint64) bool {
 	first, err := log.FirstIndex()
 	if err != nil || first == 0 {
 		return false
@@ -136,15 +137,15 @@ func (t *transport) substituteKnownVoter(h *raft.RPCHeader, lastIndex, lastTerm 
 }
 
 var (
-	errLost     = errors.New("this replica has lost its data and can't answer yet")
-	errDiskFull = errors.New("this node's disk is almost full")
+	errUnderRepair = errors.New("this replica has lost its data and can't answer yet")
+	errDiskFull    = errors.New("this node's disk is almost full")
 )
 
 // refuse returns why the replica must not answer a call from another node, or nil.
 func (r *Replica) refuse(command any) error {
 	switch {
 	case mustIgnore(r.cfg.RepairState(), command): // workarounds "votes without a log" and "old members"
-		return errLost
+		return errUnderRepair
 	case r.cfg.DiskFull() && needsSpace(command):
 		return errDiskFull
 	}

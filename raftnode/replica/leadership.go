@@ -50,7 +50,7 @@ func (r *Replica) watchLeadership(ctx context.Context) {
 		case lead := <-r.raft.LeaderCh():
 			stop()
 			stop = func() {}
-			r.metrics.leaderships.Inc()
+			r.metrics.leadershipChanges.Inc()
 			if lead {
 				stop = spawn(ctx, r.lead)
 			}

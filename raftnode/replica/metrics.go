@@ -9,7 +9,7 @@ import (
 // metrics are what a replica records. In the "shard" label, 0 is the catalog.
 type metrics struct {
 	commit, logWrite, apply, entryBytes, entryOps prometheus.Histogram
-	leaderships, failures                         prometheus.Counter
+	leadershipChanges, failures                   prometheus.Counter
 }
 
 func newMetrics(group uint32) *metrics {
@@ -35,7 +35,7 @@ func newMetrics(group uint32) *metrics {
 			"Size of proposed entries."),
 		entryOps: histogram("rlstore_entry_operations", prometheus.ExponentialBuckets(1, 4, 8),
 			"Operations in proposed entries."),
-		leaderships: counter("rlstore_leadership_changes_total",
+		leadershipChanges: counter("rlstore_leadership_changes_total",
 			"Times this node gained or lost leadership. Investigate if there are several per minute."),
 		failures: counter("rlstore_entries_failed_total",
 			"Entries that this node proposed without learning that they were committed. "+
@@ -46,5 +46,5 @@ func newMetrics(group uint32) *metrics {
 // Metrics returns the replica's metrics.
 func (r *Replica) Metrics() []prometheus.Metric {
 	m := r.metrics
-	return []prometheus.Metric{m.commit, m.logWrite, m.apply, m.entryBytes, m.entryOps, m.leaderships, m.failures}
+	return []prometheus.Metric{m.commit, m.logWrite, m.apply, m.entryBytes, m.entryOps, m.leadershipChanges, m.failures}
 }

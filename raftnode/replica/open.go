@@ -20,16 +20,13 @@ import (
 )
 
 // Open opens a replica's files and starts its Raft. Call Start next.
-//
-// founders lists the members of a new group; it is nil if the node joins an existing one. groupsCreated means
-// that the node has opened all groups before, so a missing log counts as damage.
-func Open(cfg Config, founders []member.Member, groupsCreated bool) (_ *Replica, err error) {
+func Open(cfg Config) (_ *Replica, err error) {
 	r := &Replica{
 		cfg: cfg, metrics: newMetrics(cfg.ID), transferring: semaphore.NewWeighted(1),
 		failedTransfers: map[member.ID]time.Time{},
 	}
 	hlog := libraryLogger(r.cfg.Logger)
-	if err := r.openFiles(!groupsCreated || r.cfg.RepairState().AwaitsDemotion(), hlog); err != nil {
+	if err := r.openFiles(hlog); err != nil {
 		return nil, err
 	}
 	r.transport = r.openTransport(hlog)
@@ -37,7 +34,7 @@ func Open(cfg Config, founders []member.Member, groupsCreated bool) (_ *Replica,
 	// A failed write ends the goroutine that made it (see disk.LogStore), so startRaft needs its own goroutine.
 	var start sync.WaitGroup
 	err = errors.New("a write failed")
-	start.Go(func() { err = r.startRaft(founders, hlog) })
+	start.Go(func() { err = r.startRaft(hlog) })
 	start.Wait()
 	if err != nil {
 		err = fmt.Errorf("start %s: %w", r, cmp.Or(r.log.Err(), err))
@@ -49,13 +46,14 @@ func Open(cfg Config, founders []member.Member, groupsCreated bool) (_ *Replica,
 	return r, nil
 }
 
-// openFiles opens the group's log and snapshots. Unless create is set, a missing log is damage.
-func (r *Replica) openFiles(create bool, hlog hclog.Logger) error {
+// openFiles opens the group's log and snapshots.
+func (r *Replica) openFiles(hlog hclog.Logger) error {
+	create := r.cfg.FirstStart || r.cfg.RepairState().AwaitsDemotion() // otherwise, a missing log is damage
 	log, err := r.cfg.Disk.OpenLog(r.cfg.ID, create)
 	if err != nil {
 		return fmt.Errorf("open the log of %s: %w", r, err)
 	}
-	r.log, err = disk.NewLogStore("of "+r.String(), log, disk.LogStoreOptions{
+	r.log, err = disk.NewLogStore(r.String(), log, disk.LogStoreOptions{
 		Leads: func() bool {
 			started := r.started.Load()
 			return started != nil && started.State() == raft.Leader
@@ -104,16 +102,16 @@ func (r *Replica) openTransport(hlog hclog.Logger) *transport {
 }
 
 // startRaft writes the initial members of a new group, and starts the group's Raft.
-func (r *Replica) startRaft(founders []member.Member, hlog hclog.Logger) error {
+func (r *Replica) startRaft(hlog hclog.Logger) error {
 	if err := alignLogWithSnapshot(r.log, r.snapshots); err != nil {
 		return err
 	}
-	if founders != nil {
+	if r.cfg.Founders != nil {
 		if err := undoPartialBootstrap(r.log, r.snapshots); err != nil {
 			return fmt.Errorf("read the log: %w", err)
 		}
 		var first raft.Configuration
-		for _, m := range founders {
+		for _, m := range r.cfg.Founders {
 			first.Servers = append(first.Servers, raft.Server{
 				Suffrage: raft.Voter, ID: raft.ServerID(m.ID), Address: raft.ServerAddress(m.Raft),
 			})
@@ -124,7 +122,7 @@ func (r *Replica) startRaft(founders []member.Member, hlog hclog.Logger) error {
 		}
 	}
 	var err error
-	r.raft, err = raft.NewRaft(r.raftConfig(hlog), newMachine(r), r.log, r.log, r.snapshots, r.transport)
+	r.raft, err = raft.NewRaft(r.raftConfig(hlog), newRaftFSM(r), r.log, r.log, r.snapshots, r.transport)
 	if err != nil {
 		return err
 	}
@@ -196,7 +194,7 @@ func (r *Replica) raftConfig(hlog hclog.Logger) *raft.Config {
 	c.ShutdownOnRemove = false
 	c.NoLegacyTelemetry = true
 	if r.cfg.RepairState() != nil {
-		c.HeartbeatTimeout, c.ElectionTimeout = Never, Never // it must not stand for election
+		c.HeartbeatTimeout, c.ElectionTimeout = NoTimeout, NoTimeout // it must not stand for election
 	}
 	return c
 }

@@ -21,7 +21,7 @@ type fairQueue struct {
 	turn     int            // the turn of the last proposal popped
 	lastTurn map[uint64]int // by caller: the turn of its newest proposal
 	bytes    int            // total size of the queued operations
-	room     fair.Share
+	memory   fair.Share
 }
 
 // queued is a proposal in the queue. Its turn is a virtual finish time: its size, plus the turn of the
@@ -33,7 +33,7 @@ type queued struct {
 }
 
 func newQueue() fairQueue {
-	return fairQueue{lastTurn: map[uint64]int{}, room: fair.Share{Total: maxQueueBytes}}
+	return fairQueue{lastTurn: map[uint64]int{}, memory: fair.Share{Total: maxQueueBytes}}
 }
 
 // push adds p. It returns false if the caller already uses as much of the queue as is still free.
@@ -43,7 +43,7 @@ func (q *fairQueue) push(p Proposal) bool {
 	for _, s := range p.Sets() { // they go into the log even if no operation uses them
 		size += len(s.Encoded)
 	}
-	if !q.room.Take(b.CallerID, size) {
+	if !q.memory.Take(b.CallerID, size) {
 		return false
 	}
 	q.bytes += len(b.Ops)
@@ -62,7 +62,7 @@ func (q *fairQueue) pop() {
 	b := first.Batch()
 	q.turn = first.turn
 	q.bytes -= len(b.Ops)
-	q.room.Add(b.CallerID, -first.size)
+	q.memory.Add(b.CallerID, -first.size)
 	if q.lastTurn[b.CallerID] == first.turn {
 		delete(q.lastTurn, b.CallerID)
 	}

@@ -26,6 +26,11 @@ type Config struct {
 	Disk      disk.Disk
 	Port      *mesh.Port
 	Addresses raft.ServerAddressProvider // current addresses of the members
+	// FirstStart means that the node has never opened all its groups, so the log may not exist yet.
+	FirstStart bool
+	// Founders lists the members of a new group. It is nil if the group exists already.
+	Founders []member.Member
+
 	// Format returns the format that the cluster has agreed on.
 	Format func() uint8
 	// RepairState returns the progress of the replica's repair, or nil if it has all its data.

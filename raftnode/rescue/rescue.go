@@ -75,9 +75,9 @@ func Recover(o Options) (*Report, error) {
 	if err != nil {
 		return nil, err
 	}
-	id := sources[0].id
-	r := &Report{DataDir: o.DataDir, NodeID: id.MemberID.Name(), ClusterID: id.ClusterID}
-	for _, m := range id.Members {
+	node := sources[0].node
+	r := &Report{DataDir: o.DataDir, NodeID: node.MemberID.Name(), ClusterID: node.ClusterID}
+	for _, m := range node.Members {
 		r.Members = append(r.Members, m.ID.Name())
 	}
 	if !o.Write {
@@ -100,7 +100,7 @@ func Recover(o Options) (*Report, error) {
 type source struct {
 	*disk.Dir
 	path string
-	id   disk.Identity
+	node disk.NodeState
 }
 
 // openSources locks the directories, which must belong to nodes of one cluster.
@@ -119,17 +119,17 @@ func openSources(dataDir string, from []string) (all []*source, err error) {
 		}
 		s := &source{Dir: dir, path: path}
 		all = append(all, s)
-		identity, err := disk.OpenIdentity(dir, path)
+		nodeFile, err := disk.OpenNodeFile(dir, path)
 		if err != nil {
 			return all, err
 		}
-		if s.id = identity.Get(); s.id.ClusterID == "" {
+		if s.node = nodeFile.Get(); s.node.ClusterID == "" {
 			return all, fmt.Errorf("%s is not the data directory of a cluster member; use the node's own --data-dir",
 				path)
 		}
-		if own := all[0].id.ClusterID; s.id.ClusterID != own {
+		if own := all[0].node.ClusterID; s.node.ClusterID != own {
 			return all, fmt.Errorf("the data directories belong to different clusters: %s to %s, %s to %s",
-				all[0].path, own, path, s.id.ClusterID)
+				all[0].path, own, path, s.node.ClusterID)
 		}
 	}
 	return all, nil
@@ -138,7 +138,7 @@ func openSources(dataDir string, from []string) (all []*source, err error) {
 // read finds the state of each group and passes it to use. The catalog comes last, because [Report.write] needs the
 // shards' revisions for it. The state of a shard may be large, so at most two are in memory at a time.
 func (r *Report) read(sources []*source, use func(*state) error) error {
-	shards := sources[0].id.Shards
+	shards := sources[0].node.Shards
 	r.Groups = make([]Group, shards+1)
 	found := false
 	for i := range r.Groups {
@@ -190,7 +190,7 @@ func (r *Report) write(sources []*source, path string) error {
 	}
 	defer dir.Close()
 
-	old := sources[0].id
+	old := sources[0].node
 	self := member.Member{ID: old.MemberID, Raft: "127.0.0.1:9101"} // it announces its address when it starts
 	if i := slices.IndexFunc(old.Members, func(m member.Member) bool { return m.ID == old.MemberID }); i >= 0 {
 		self = old.Members[i]
@@ -216,7 +216,7 @@ func (r *Report) write(sources []*source, path string) error {
 		return err
 	}
 	syscall.Sync() // make the new directory entries durable
-	return disk.Identity{
+	return disk.NodeState{
 		MemberID: self.ID, ClusterID: r.NewClusterID, Shards: old.Shards, Members: []member.Member{self},
 		GroupsCreated: true, Auth: old.Auth, ClusterFormat: old.ClusterFormat,
 	}.Save(dir)

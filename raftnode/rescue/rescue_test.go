@@ -69,11 +69,11 @@ func writeNode(t *testing.T, name, cluster string, shards ...shardLog) string {
 		testutil.Must(t, err)
 		testutil.Must(t, errors.Join(log.StoreLogs(logged), log.Close()))
 	}
-	id := disk.Identity{
+	node := disk.NodeState{
 		MemberID: member.ID(name), ClusterID: cluster, Shards: len(shards),
 		Members: []member.Member{self, {ID: "other", Raft: "127.0.0.1:9102"}}, GroupsCreated: true, Auth: true,
 	}
-	testutil.Must(t, errors.Join(id.Save(d), d.Close()))
+	testutil.Must(t, errors.Join(node.Save(d), d.Close()))
 	return path
 }
 

@@ -13,7 +13,7 @@ import (
 )
 
 // encode returns v as JSON, with its checksum.
-func encode(t testing.TB, v Identity) []byte {
+func encode(t testing.TB, v NodeState) []byte {
 	v.Sum = v.sum()
 	b, err := json.MarshalIndent(v, "", "  ")
 	testutil.Must(t, err)
@@ -24,14 +24,14 @@ func encode(t testing.TB, v Identity) []byte {
 // because of the checksum.
 func TestNodeJSONNeverChanges(t *testing.T) {
 	recorded := testutil.ReadFile(t, "testdata/node.json")
-	testutil.KeepsJSON[Identity](t, recorded)
-	_, err := OpenIdentity(&Dir{path: "testdata"}, "testdata")
+	testutil.KeepsJSON[NodeState](t, recorded)
+	_, err := OpenNodeFile(&Dir{path: "testdata"}, "testdata")
 	testutil.Must(t, err)
 }
 
 func TestAFlippedBitInNodeJSONIsFoundAtTheStart(t *testing.T) {
 	rng := newRand(t)
-	v := Identity{
+	v := NodeState{
 		Layout: layout, MemberID: "n1", ClusterID: strings.Repeat("0a", 16), Shards: 3, GroupsCreated: true,
 		Members: []member.Member{{ID: "n1", Raft: "127.0.0.1:9101", HTTP: "http://127.0.0.1:8101"}},
 	}
@@ -40,32 +40,32 @@ func TestAFlippedBitInNodeJSONIsFoundAtTheStart(t *testing.T) {
 	for range 500 {
 		damaged, at := flipBit(rng, content)
 		// Some flips are harmless, because JSON ignores white space and the case of field names.
-		if got, err := decodeIdentity(damaged); err == nil && !reflect.DeepEqual(got, v) {
+		if got, err := decodeNodeState(damaged); err == nil && !reflect.DeepEqual(got, v) {
 			t.Errorf("byte %d: it is read as %+v", at, got)
 		}
 	}
 }
 
-// FuzzIdentity checks that any accepted node.json survives being written and read again.
-func FuzzIdentity(f *testing.F) {
+// FuzzNodeFile checks that any accepted node.json survives being written and read again.
+func FuzzNodeFile(f *testing.F) {
 	id := strings.Repeat("0a", 16)
 	m := []member.Member{{ID: "n1", Raft: "127.0.0.1:9101", HTTP: "http://127.0.0.1:8101"}, {ID: "n2", Raft: "h:1"}}
-	for _, v := range []Identity{
+	for _, v := range []NodeState{
 		{Layout: layout, MemberID: "n1"},
 		{Layout: layout, MemberID: "n1", ClusterID: id, Shards: 3, Members: m,
-			Bootstrap: &member.Plan{ClusterID: id, Shards: 3, Members: m}, GroupsCreated: true},
+			Plan: &member.Plan{ClusterID: id, Shards: 3, Members: m}, GroupsCreated: true},
 		{Layout: layout + 1, MemberID: "n1"},
 	} {
 		f.Add(encode(f, v))
 	}
 	f.Add([]byte(`{"format":1,"node_id":"n1","bootstrap":{}}`))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		var v Identity
+		var v NodeState
 		if json.Unmarshal(b, &v) != nil {
 			return
 		}
 		once := encode(t, v) // with the right checksum, so that the input reaches the other checks
-		if read, err := decodeIdentity(once); err == nil && !bytes.Equal(encode(t, read), once) {
+		if read, err := decodeNodeState(once); err == nil && !bytes.Equal(encode(t, read), once) {
 			t.Fatalf("%s came back as %+v", once, read)
 		}
 	})
@@ -73,9 +73,9 @@ func FuzzIdentity(f *testing.F) {
 
 func TestAFailedUpdateIsWrittenByTheNextOneAndOnlyOnce(t *testing.T) {
 	dir := &Dir{path: t.TempDir()}
-	file, err := OpenIdentity(dir, dir.path)
+	file, err := OpenNodeFile(dir, dir.path)
 	testutil.Must(t, err)
-	enableAuth := func() error { return file.Update(func(id *Identity) error { id.Auth = true; return nil }) }
+	enableAuth := func() error { return file.Update(func(state *NodeState) error { state.Auth = true; return nil }) }
 
 	testutil.Must(t, os.Remove(dir.path))
 	if enableAuth() == nil || file.Get().Auth {

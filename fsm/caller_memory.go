@@ -6,7 +6,7 @@ import (
 
 // A shard keeps records for its callers: live holds, and three kinds of answers for retries.
 //
-//   - [dedup] stores the result of one operation, by its request id.
+//   - [requestIDStore] stores the result of one operation, by its request id.
 //   - [settledHold] stores how a hold ended, by its id. It may have ended without an operation.
 //   - [session] stores the reply to a whole batch, until the client acknowledges it.
 //
@@ -23,8 +23,8 @@ const (
 	requestIDBytes = 128 // without the id
 )
 
-// quotaBytes limits the memory for the records of a shard. It is part of the format.
-const quotaBytes = 256 << 20
+// maxCallerMemory limits the memory for the records of a shard. It is part of the format.
+const maxCallerMemory = 256 << 20
 
 var errOverQuota = opError{api.TooManyRequests, "your sessions, reservations, " +
 	"permits and request ids have used up your share of this shard's memory; wait until some have expired"}

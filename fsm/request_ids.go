@@ -12,7 +12,7 @@ import (
 // DedupWindow is how long a request id is remembered: 5 minutes of cluster time, in nanoseconds.
 const DedupWindow = 5 * 60 * 1_000_000_000
 
-// dedup remembers the results of operations with a request id, in the order in which they were
+// requestIDStore remembers the results of operations with a request id, in the order in which they were
 // applied. It doesn't remember errors, because a failed operation applies nothing. Each caller has its own ids.
 //
 // To save memory, results stay encoded. A snapshot has the same records, each after the u32 number of its set:
@@ -28,27 +28,27 @@ const DedupWindow = 5 * 60 * 1_000_000_000
 //	uvarint  wait, in microseconds, if it has one
 //	         for each limit: uvarint remaining, retry-after, reset-after
 //	16 bytes id of the hold, if the operation made one
-type dedup struct {
-	expiryQueue[dedupEntry]
-	index hashindex.Index // see indexTag and indexValue
-	quota *fair.Share
+type requestIDStore struct {
+	expiryQueue[savedResult]
+	index        hashindex.Index // see indexTag and indexValue
+	callerMemory *fair.Share
 }
 
-// dedupEntry is a record, with the fields that find and expire need.
-type dedupEntry struct {
+// savedResult is a record, with the fields that find and expire need.
+type savedResult struct {
 	record string
 	set    *limitSet
 	caller uint64
 	stamp  uint64
 }
 
-func (e *dedupEntry) requestID() string {
+func (e *savedResult) requestID() string {
 	const offset = 8 // where the id's length is in the record
 	return e.record[offset+1:][:e.record[offset]]
 }
 
 // bytes returns how much of its caller's quota e uses.
-func (e *dedupEntry) bytes() int { return requestIDBytes + len(e.requestID()) }
+func (e *savedResult) bytes() int { return requestIDBytes + len(e.requestID()) }
 
 // The index maps a hash of the caller and the id to the low bits of a number in the queue. The quota keeps the
 // queue much shorter than 2³¹.
@@ -78,7 +78,7 @@ func (op *operation) fingerprint() uint64 {
 }
 
 // find returns the entry for op's request id, or nil if there is none or it has expired.
-func (d *dedup) find(op *operation, now uint64) (found *dedupEntry) {
+func (d *requestIDStore) find(op *operation, now uint64) (found *savedResult) {
 	d.index.Find(indexTag(op.caller, op.RequestID), func(value uint32) bool {
 		position := indexValue(uint64(value) - d.head)
 		e := d.get(d.head + uint64(position))
@@ -91,7 +91,7 @@ func (d *dedup) find(op *operation, now uint64) (found *dedupEntry) {
 }
 
 // add remembers a result. find must have returned nil for its id.
-func (d *dedup) add(op *operation, res *result, commit api.Commit) {
+func (d *requestIDStore) add(op *operation, res *result, commit api.Commit) {
 	rec := make([]byte, 0, 256) // on the stack
 	rec = binary.LittleEndian.AppendUint64(rec, op.fingerprint())
 	rec = append(rec, byte(len(op.RequestID)))
@@ -117,29 +117,29 @@ func (d *dedup) add(op *operation, res *result, commit api.Commit) {
 	if res.Status == wire.StatusHeld {
 		rec = append(rec, res.outcome.ID[:]...)
 	}
-	d.insert(dedupEntry{string(rec), res.set, op.caller, commit.TimeNS})
+	d.insert(savedResult{string(rec), res.set, op.caller, commit.TimeNS})
 }
 
-func (d *dedup) insert(e dedupEntry) {
+func (d *requestIDStore) insert(e savedResult) {
 	e.set.refs++
-	d.quota.Add(e.caller, e.bytes())
+	d.callerMemory.Add(e.caller, e.bytes())
 	d.index.Add(indexTag(e.caller, e.requestID()), indexValue(d.push(e)))
 }
 
 // expire forgets at most budget records that have expired.
-func (d *dedup) expire(now uint64, budget int, sets *internedSets) {
+func (d *requestIDStore) expire(now uint64, budget int, sets *internedSets) {
 	for ; budget > 0 && d.len() > 0 && expired(d.oldest().stamp, now, DedupWindow); budget-- {
 		e := d.oldest()
 		sets.unref(e.set)
-		d.quota.Add(e.caller, -e.bytes())
+		d.callerMemory.Add(e.caller, -e.bytes())
 		d.index.Remove(indexTag(e.caller, e.requestID()), indexValue(d.head))
 		d.pop()
 	}
 }
 
 // replay answers op with the result remembered in e. They have the same request id.
-func (e *dedupEntry) replay(op *operation, res *result) opError {
-	if fingerprint, _ := readDedupRecord(wire.NewReader([]byte(e.record)), res); fingerprint != op.fingerprint() {
+func (e *savedResult) replay(op *operation, res *result) opError {
+	if fingerprint, _ := readSavedResult(wire.NewReader([]byte(e.record)), res); fingerprint != op.fingerprint() {
 		return opError{api.RequestIDReused,
 			"the request_id " + op.RequestID + " was used for another operation, policy, key or cost"}
 	}
@@ -147,8 +147,8 @@ func (e *dedupEntry) replay(op *operation, res *result) opError {
 	return opError{}
 }
 
-// readDedupRecord reads a record, and puts its result into res.
-func readDedupRecord(r *wire.Reader, res *result) (fingerprint, caller uint64) {
+// readSavedResult reads a record, and puts its result into res.
+func readSavedResult(r *wire.Reader, res *result) (fingerprint, caller uint64) {
 	fingerprint = r.Fixed(8)
 	r.Bytes(r.Fixed(1)) // the id
 	status, binding, limits := r.Byte(), r.Byte(), r.Byte()

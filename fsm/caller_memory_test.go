@@ -42,7 +42,7 @@ func TestACallerOverItsQuotaDoesNotAffectOthers(t *testing.T) {
 	const total = 100_000
 	for name, batch := range quotaFillers {
 		t.Run(name, func(t *testing.T) {
-			r := newRigWithOptions(t, Options{QuotaBytes: total})
+			r := newRigWithOptions(t, Options{CallerMemory: total})
 			send := func(caller uint64, stamp uint64, b *wire.Batch) wire.Result {
 				b.CallerID = caller
 				res, _ := r.applyBatch(stamp, b, set)
@@ -59,7 +59,7 @@ func TestACallerOverItsQuotaDoesNotAffectOthers(t *testing.T) {
 			if res := send(1, 0, batch(n)); res.Code != api.TooManyRequests {
 				t.Errorf("beyond the limit: got %s (%s), want %s", res.Code, res.Detail, api.TooManyRequests)
 			}
-			if used := r.m.quota.Used(); used < total*2/5 || used > total*3/5 {
+			if used := r.m.callerMemory.Used(); used < total*2/5 || used > total*3/5 {
 				t.Errorf("one caller made the shard use %d of %d bytes, want about half", used, total)
 			}
 			if res := send(2, 0, first); !res.Duplicate {
@@ -73,7 +73,7 @@ func TestACallerOverItsQuotaDoesNotAffectOthers(t *testing.T) {
 			for range 2 { // the first tick settles the reservations, and the second forgets them
 				r.apply(EncodeTick(r.m.stamp + SessionWindow))
 			}
-			if used := r.m.quota.Used(); used != 0 {
+			if used := r.m.callerMemory.Used(); used != 0 {
 				t.Errorf("%d bytes are still used after everything has expired", used)
 			}
 			if res := send(1, 2*SessionWindow, batch(n)); res.Status == wire.StatusError {

@@ -16,15 +16,15 @@ import (
 // layout is the version of the data directory's layout.
 const layout = 4
 
-// Identity is the content of node.json: who this node is, and which cluster it belongs to.
-type Identity struct {
+// NodeState is the content of node.json: who this node is, and which cluster it belongs to.
+type NodeState struct {
 	Layout    int             `json:"format"`
 	MemberID  member.ID       `json:"node_id"`
 	ClusterID string          `json:"cluster_id,omitempty"` // hex; empty before the node belongs to a cluster
 	Shards    int             `json:"shards,omitempty"`
 	Members   []member.Member `json:"members,omitempty"` // their addresses, for the next start
-	// Bootstrap is the new cluster that this node has agreed to start.
-	Bootstrap *member.Plan `json:"bootstrap,omitempty"`
+	// Plan is the new cluster that this node has agreed to start.
+	Plan *member.Plan `json:"bootstrap,omitempty"`
 	// GroupsCreated says that the first configuration of every group is on disk. From then on, a missing log means
 	// that it was lost.
 	GroupsCreated bool `json:"complete,omitempty"`
@@ -52,53 +52,53 @@ type RepairState struct {
 // AwaitsDemotion reports whether the leader has yet to take the replica's vote away. r may be nil.
 func (r *RepairState) AwaitsDemotion() bool { return r != nil && r.Index == 0 }
 
-func (id Identity) sum() string {
-	id.Sum = ""
-	b, err := json.Marshal(id)
+func (state NodeState) sum() string {
+	state.Sum = ""
+	b, err := json.Marshal(state)
 	if err != nil {
 		panic(err) // strings and numbers always marshal
 	}
 	return fmt.Sprintf("%08x", crc32.Checksum(b, castagnoli))
 }
 
-// IdentityFile is node.json, with a copy in memory. It is safe for concurrent use.
-type IdentityFile struct {
+// NodeFile is node.json, with a copy in memory. It is safe for concurrent use.
+type NodeFile struct {
 	disk Disk
 
-	mu      sync.Mutex               // held by Update
-	current atomic.Pointer[Identity] // replaced, never changed
+	mu      sync.Mutex                // held by Update
+	current atomic.Pointer[NodeState] // replaced, never changed
 }
 
-// OpenIdentity reads node.json. If there is none, the identity is zero. path names the data directory in errors.
-func OpenIdentity(d Disk, path string) (*IdentityFile, error) {
-	b, err := d.ReadIdentity()
+// OpenNodeFile reads node.json. If there is none, the state is zero. path names the data directory in errors.
+func OpenNodeFile(d Disk, path string) (*NodeFile, error) {
+	b, err := d.ReadNodeFile()
 	if err != nil {
 		return nil, err
 	}
-	var id Identity
+	var state NodeState
 	if b != nil {
-		id, err = decodeIdentity(b)
+		state, err = decodeNodeState(b)
 	}
 	switch {
-	case err != nil && id.Layout > 0 && id.Layout != layout:
+	case err != nil && state.Layout > 0 && state.Layout != layout:
 		return nil, fmt.Errorf("data directory %s has format %d, but this version of rlstore uses format %d; "+
 			"run the version that wrote it, or start with an empty directory and lose the policies and buckets",
-			path, id.Layout, layout)
+			path, state.Layout, layout)
 	case err != nil:
 		return nil, fmt.Errorf("%s is damaged: %w; restore it, or start with an empty directory",
 			filepath.Join(path, "node.json"), err)
 	}
-	f := &IdentityFile{disk: d}
-	f.current.Store(&id)
+	f := &NodeFile{disk: d}
+	f.current.Store(&state)
 	return f, nil
 }
 
-// Get returns the identity.
-func (f *IdentityFile) Get() Identity { return *f.current.Load() }
+// Get returns the state.
+func (f *NodeFile) Get() NodeState { return *f.current.Load() }
 
-// Update changes the identity on disk and then in memory. If change or the write fails, the
-// identity stays as it was. If nothing has changed, it writes nothing.
-func (f *IdentityFile) Update(change func(*Identity) error) error {
+// Update changes the state on disk and then in memory. If change or the write fails, the
+// state stays as it was. If nothing has changed, it writes nothing.
+func (f *NodeFile) Update(change func(*NodeState) error) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	next := f.Get()
@@ -113,7 +113,7 @@ func (f *IdentityFile) Update(change func(*Identity) error) error {
 }
 
 // RepairState returns the progress of a group's repair, or nil if it has all its data.
-func (f *IdentityFile) RepairState(group uint32) *RepairState {
+func (f *NodeFile) RepairState(group uint32) *RepairState {
 	for _, r := range f.current.Load().Repairs {
 		if r.Group == group {
 			return &r
@@ -123,11 +123,12 @@ func (f *IdentityFile) RepairState(group uint32) *RepairState {
 }
 
 // SetRepairState records the progress of a group's repair; nil means that it is repaired.
-func (f *IdentityFile) SetRepairState(group uint32, state *RepairState) error {
-	return f.Update(func(id *Identity) error {
-		id.Repairs = slices.DeleteFunc(slices.Clone(id.Repairs), func(r RepairState) bool { return r.Group == group })
+func (f *NodeFile) SetRepairState(group uint32, state *RepairState) error {
+	return f.Update(func(node *NodeState) error {
+		ofGroup := func(r RepairState) bool { return r.Group == group }
+		node.Repairs = slices.DeleteFunc(slices.Clone(node.Repairs), ofGroup)
 		if state != nil {
-			id.Repairs = append(id.Repairs, *state)
+			node.Repairs = append(node.Repairs, *state)
 		}
 		return nil
 	})
@@ -136,33 +137,33 @@ func (f *IdentityFile) SetRepairState(group uint32, state *RepairState) error {
 // RequiresTokens reports whether the cluster of a data directory requires tokens, as far as its node
 // knows. It doesn't lock the directory.
 func RequiresTokens(path string) bool {
-	f, err := OpenIdentity(&Dir{path: path}, path)
+	f, err := OpenNodeFile(&Dir{path: path}, path)
 	return err == nil && f.Get().Auth
 }
 
-// Save replaces node.json. A running node uses [IdentityFile.Update] instead.
-func (id Identity) Save(d Disk) error {
-	id.Layout = layout
-	id.Sum = id.sum()
-	b, err := json.MarshalIndent(id, "", "  ")
+// Save replaces node.json. A running node uses [NodeFile.Update] instead.
+func (state NodeState) Save(d Disk) error {
+	state.Layout = layout
+	state.Sum = state.sum()
+	b, err := json.MarshalIndent(state, "", "  ")
 	if err != nil {
 		return err
 	}
-	if err := d.WriteIdentity(append(b, '\n')); err != nil {
+	if err := d.WriteNodeFile(append(b, '\n')); err != nil {
 		return fmt.Errorf("write node.json: %w", err)
 	}
 	return nil
 }
 
-// decodeIdentity checks only the layout and the checksum. The node validated the rest before writing it.
-func decodeIdentity(b []byte) (id Identity, err error) {
-	switch err := json.Unmarshal(b, &id); {
+// decodeNodeState checks only the layout and the checksum. The node validated the rest before writing it.
+func decodeNodeState(b []byte) (state NodeState, err error) {
+	switch err := json.Unmarshal(b, &state); {
 	case err != nil:
-		return id, err
-	case id.Layout != layout:
-		return id, fmt.Errorf("format %d", id.Layout)
-	case id.Sum != id.sum():
-		return id, errChecksum
+		return state, err
+	case state.Layout != layout:
+		return state, fmt.Errorf("format %d", state.Layout)
+	case state.Sum != state.sum():
+		return state, errChecksum
 	}
-	return id, nil
+	return state, nil
 }

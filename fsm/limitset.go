@@ -23,23 +23,23 @@ const maxLimits = 20
 // replica keeps running.
 type limitSet struct {
 	// These never change. A capture reads them while Apply runs.
-	id         uint32 // local to this replica; never appears in replies or snapshots
-	name       string // of the policy
-	keyspace   string // name, plus [poolMark] if pooled
-	revision   uint64
-	names      []string // parallel to limits
-	limits     []algorithm.Limit
-	warnings   []warning
-	words      int // size of the levels in a record
-	encoded    []byte
-	inReply    []byte  // like encoded, but without the zone and MaxKeys
-	minBurst   int64   // the largest cost that can pass
-	nameHash   uint64  // of name; see bucketHash
-	err        opError // why the set is invalid, if it is
-	shadow     bool    // a take passes even if it would be denied
-	off        bool    // a take passes, and nothing is charged
-	maxKeys    int64   // across all shards; 0 means no limit
-	leaseTTLMS int64   // maximum lifetime of a lease; 0 means no limit
+	id              uint32 // local to this replica; never appears in replies or snapshots
+	name            string // of the policy
+	keyspace        string // name, plus [poolMark] if pooled
+	revision        uint64
+	names           []string // parallel to limits
+	limits          []algorithm.Limit
+	warnings        []warning
+	levelWords      int // size of the levels in a record
+	encoded         []byte
+	encodedForReply []byte  // like encoded, but without the zone and MaxKeys
+	minBurst        int64   // the largest cost that can pass
+	nameHash        uint64  // of name; see bucketHash
+	err             opError // why the set is invalid, if it is
+	shadow          bool    // a take passes even if it would be denied
+	off             bool    // a take passes, and nothing is charged
+	maxKeys         int64   // across all shards; 0 means no limit
+	leaseTTLMS      int64   // maximum lifetime of a lease; 0 means no limit
 
 	concurrency bool // it has a concurrency limit, so it must be used through permits
 
@@ -60,8 +60,8 @@ type limitSet struct {
 	overflow *limitSet // caches overflowVariant
 }
 
-// newSet decodes what wire.AppendLimitSet wrote. It copies encoded.
-func newSet(encoded string) (*limitSet, error) {
+// decodeLimitSet decodes what wire.AppendLimitSet wrote. It copies encoded.
+func decodeLimitSet(encoded string) (*limitSet, error) {
 	own := []byte(encoded)
 	set, rest, err := wire.CutLimitSet(own)
 	if err != nil {
@@ -72,7 +72,7 @@ func newSet(encoded string) (*limitSet, error) {
 	}
 	s := &limitSet{
 		name: set.Policy, keyspace: set.Policy, keyLimits: len(set.Limits) - set.PoolLimits, revision: set.Revision,
-		encoded: own, inReply: own, err: checkSet(&set),
+		encoded: own, encodedForReply: own, err: checkSet(&set),
 		shadow: set.Enforcement == wire.Shadow, off: set.Enforcement == wire.Off,
 		leaseTTLMS: set.LeaseTTLMS, maxKeys: set.MaxKeys,
 	}
@@ -80,7 +80,7 @@ func newSet(encoded string) (*limitSet, error) {
 	z := calendar.NewZone(set.Zone)
 	if z != nil || s.maxKeys != 0 {
 		set.Zone, set.MaxKeys = nil, 0
-		s.inReply = wire.AppendLimitSet(nil, &set)
+		s.encodedForReply = wire.AppendLimitSet(nil, &set)
 	}
 	s.limitsHash = api.Hash(string(wire.AppendLimitSet(nil, &wire.LimitSet{Limits: set.Limits})))
 	s.nameHash = bits.RotateLeft64(api.Hash(set.Policy), 31) * 0x9e3779b97f4a7c15
@@ -95,7 +95,7 @@ func newSet(encoded string) (*limitSet, error) {
 			lim.Zone = z
 		}
 		s.limits = append(s.limits, lim)
-		s.words += lim.Words()
+		s.levelWords += lim.Words()
 		if l.Algorithm == wire.Concurrency {
 			s.concurrency = true
 		} else {
@@ -166,73 +166,4 @@ func (s *limitSet) hashAndSlot(key string) (hash uint64, slot uint16) {
 		return hash, api.Slot(key)
 	}
 	return hash, uint16(hash % api.Slots)
-}
-
-// internedSets has one limitSet for each encoding. Between entries, it contains exactly the sets with refs > 0.
-type internedSets struct {
-	byID    []*limitSet // nil if the id is free
-	byBytes map[string]*limitSet
-	free    []uint32
-	usage   map[string]*usage // by limitSet.account
-	idle    []*limitSet       // may have no references; collect checks them at the end of an entry
-}
-
-// intern returns the set with this encoding. A new set survives the next collect only if something refers
-// to it.
-func (ss *internedSets) intern(encoded string) (*limitSet, error) {
-	if s := ss.byBytes[encoded]; s != nil {
-		return s, nil
-	}
-	s, err := newSet(encoded)
-	if err != nil {
-		return nil, err
-	}
-	if n := len(ss.free); n > 0 {
-		s.id, ss.free = ss.free[n-1], ss.free[:n-1]
-		ss.byID[s.id] = s
-	} else {
-		s.id = uint32(len(ss.byID))
-		ss.byID = append(ss.byID, s)
-	}
-	ss.byBytes[string(s.encoded)] = s
-	s.usage = ss.usage[s.account()]
-	if s.usage == nil {
-		s.usage = &usage{}
-		ss.usage[s.account()] = s.usage
-	}
-	s.usage.sets++
-	ss.idle = append(ss.idle, s)
-	return s, nil
-}
-
-// get returns the set with an id, or nil if there is none.
-func (ss *internedSets) get(id uint32) *limitSet {
-	if uint64(id) >= uint64(len(ss.byID)) {
-		return nil
-	}
-	return ss.byID[id]
-}
-
-func (ss *internedSets) unref(s *limitSet) {
-	s.refs--
-	if s.refs == 0 {
-		ss.idle = append(ss.idle, s)
-	}
-}
-
-// collect removes the sets without references.
-func (ss *internedSets) collect() {
-	for _, s := range ss.idle {
-		if s.refs == 0 && ss.byID[s.id] == s {
-			delete(ss.byBytes, string(s.encoded))
-			ss.byID[s.id] = nil
-			ss.free = append(ss.free, s.id)
-			s.usage.sets--
-			if s.usage.sets == 0 {
-				delete(ss.usage, s.account())
-			}
-		}
-	}
-	clear(ss.idle)
-	ss.idle = ss.idle[:0]
 }

@@ -34,8 +34,8 @@ func Adapt[R any, S snapshot.State](m interface {
 	}
 }
 
-// machine connects a state machine to the Raft library.
-type machine struct {
+// raftFSM connects a state machine to the Raft library.
+type raftFSM struct {
 	StateMachine
 	replica *Replica
 	// waitStored blocks until an entry is on this node's disk; see [disk.LogStore.WaitFor].
@@ -45,12 +45,12 @@ type machine struct {
 	broken error
 }
 
-func newMachine(r *Replica) *machine {
-	return &machine{StateMachine: r.cfg.Machine, replica: r, waitStored: r.log.WaitFor}
+func newRaftFSM(r *Replica) *raftFSM {
+	return &raftFSM{StateMachine: r.cfg.Machine, replica: r, waitStored: r.log.WaitFor}
 }
 
 // Apply returns the state machine's result, or an error if the entry was not applied.
-func (m *machine) Apply(l *raft.Log) any {
+func (m *raftFSM) Apply(l *raft.Log) any {
 	if m.broken == nil {
 		m.broken = m.waitStored(l.Index)
 	}
@@ -71,14 +71,14 @@ func (m *machine) Apply(l *raft.Log) any {
 	return res
 }
 
-func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
+func (m *raftFSM) Snapshot() (raft.FSMSnapshot, error) {
 	if m.broken != nil {
 		return nil, m.broken
 	}
 	return fsmSnapshot{m.Capture()}, nil
 }
 
-func (m *machine) Restore(r io.ReadCloser) error {
+func (m *raftFSM) Restore(r io.ReadCloser) error {
 	defer r.Close()
 	m.replica.cfg.Time.RecordArrival()
 	if err := m.StateMachine.LoadSnapshot(r); err != nil {

@@ -18,9 +18,9 @@ import (
 // new leader, so its default of 64 MiB could fill a disk.
 const segmentSize = 4 << 20
 
-// entries is the log of one group in raft-wal. It adds a checksum to each entry, because raft-wal doesn't
+// walStore is the log of one group in raft-wal. It adds a checksum to each entry, because raft-wal doesn't
 // verify its own checksums on reads.
-type entries struct {
+type walStore struct {
 	raft.LogStore // the WAL
 	io.Closer
 }
@@ -34,17 +34,17 @@ func createEntries(dir string) error {
 }
 
 // openEntries opens the log in the directory dir.
-func openEntries(dir string, segmentSize int) (_ *entries, err error) {
+func openEntries(dir string, segmentSize int) (_ *walStore, err error) {
 	defer panicAsDamage(&err)
 	w, err := wal.Open(dir, wal.WithMetaStore(segmentList{dir}), wal.WithSegmentSize(segmentSize),
 		wal.WithLogger(hclog.NewNullLogger()))
 	if err != nil {
 		return nil, asDamage(err)
 	}
-	return &entries{w, w}, nil
+	return &walStore{w, w}, nil
 }
 
-func (e *entries) GetLog(index uint64, l *raft.Log) (err error) {
+func (e *walStore) GetLog(index uint64, l *raft.Log) (err error) {
 	defer panicAsDamage(&err)
 	first, err := e.LogStore.FirstIndex()
 	if err == nil && index < first { // raft-wal may still find an entry that was deleted
@@ -80,10 +80,10 @@ func verify(l *raft.Log, index uint64) error {
 	return nil
 }
 
-func (e *entries) StoreLog(l *raft.Log) error { return e.StoreLogs([]*raft.Log{l}) }
+func (e *walStore) StoreLog(l *raft.Log) error { return e.StoreLogs([]*raft.Log{l}) }
 
 // StoreLogs puts the checksum of each entry in front of its extensions.
-func (e *entries) StoreLogs(logs []*raft.Log) error {
+func (e *walStore) StoreLogs(logs []*raft.Log) error {
 	summed := make([]raft.Log, len(logs))
 	list := make([]*raft.Log, len(logs))
 	for i, l := range logs {

@@ -205,7 +205,7 @@ func TestAFlippedBitIsFoundWhenALogIsOpened(t *testing.T) {
 				t.Errorf("%s, byte %d: %v", file, at, err)
 			case gotTerm != term || gotVote != vote:
 				t.Errorf("%s, byte %d: got term %d and vote %q, want %d and %q", file, at, gotTerm, gotVote, term, vote)
-			case !reflect.DeepEqual(got, want) && at < len(bytes.TrimRight(content, "\x00"))-frameHeader:
+			case !reflect.DeepEqual(got, want) && at < len(bytes.TrimRight(content, "\x00"))-frameHeaderSize:
 				t.Errorf("%s, byte %d: the entries changed without an error; got %d", file, at, len(got))
 			}
 		}

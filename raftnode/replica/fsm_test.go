@@ -21,7 +21,7 @@ func TestNothingIsAppliedAfterAFailure(t *testing.T) {
 		}
 		var lastApplied uint64
 		onApply := func(_ uint32, l *raft.Log, _ any) { lastApplied = l.Index }
-		m := &machine{
+		m := &raftFSM{
 			waitStored: func(index uint64) error { return run("write", index) },
 			StateMachine: StateMachine{
 				Apply: func(index uint64, _ []byte) (any, error) { return nil, run("apply", index) },
