@@ -39,8 +39,8 @@ type Stats struct {
 	MaxCallerMemory    int    // the limit for CallerMemory; see Options.CallerMemory
 	Leases             int    // how many of Holds are leases
 	LeasedTokens       uint64 // tokens of the live leases
-	Restored           uint64 // id of the last completed restore from a backup
-	Restoring          uint64 // id of the restore in progress, or 0
+	LastRestoreID      uint64 // id of the last completed restore from a backup
+	PendingRestoreID   uint64 // id of the restore in progress, or 0
 	RestoreChunks      int    // chunks of that restore received so far
 	SlotMapVersion     uint64 // version of the slot map, or 0 if the shard owns no slots yet
 	WallOffset         int64  // time of day minus Stamp, nanoseconds; 0 if it was never set
@@ -78,8 +78,8 @@ func (m *Machine) publishStats() {
 		MaxCallerMemory:    m.callerMemory.Total,
 		Leases:             m.holds.leaseCount,
 		LeasedTokens:       m.holds.leasedTokens,
-		Restored:           m.restore.lastCompleted,
-		Restoring:          m.restore.id,
+		LastRestoreID:      m.restore.lastCompleted,
+		PendingRestoreID:   m.restore.id,
 		RestoreChunks:      len(m.restore.chunks),
 		SlotMapVersion:     m.owned.version,
 		WallOffset:         m.wallOffset,

@@ -122,6 +122,6 @@ func (s *Service) runBatch(r *request, b *wire.Batch, o limiter.Options) ([]byte
 	}
 	o.Forbidden = r.forbiddenIn(b)
 	b.CallerID, o.Caller, o.NoForward = wire.CallerID(r.Caller()), r.Caller(), r.noForward
-	o.SmallEntries = b.N > limiter.SmallEntryOps && s.turns.Shared()
+	o.SmallEntries = b.N > limiter.SmallEntryOps && s.turns.HasSeveralCallers()
 	return s.Limiter.Do(r.Context(), b, o)
 }

@@ -13,9 +13,9 @@ import (
 
 // editRequest holds the fields common to all changes to a policy or its overrides.
 type editRequest struct {
-	policy string // from the URL; "" if it has none
-	note   catalogfsm.Note
-	condition
+	policy    string // from the URL; "" if it has none
+	note      catalogfsm.Note
+	condition catalogfsm.Condition
 }
 
 func (s *Service) readEdit(r *request) (e editRequest, err error) {
@@ -46,7 +46,7 @@ func serveEdit(h func(*Service, http.ResponseWriter, *request, editRequest) erro
 		if err != nil {
 			return err
 		}
-		if e.isNew {
+		if e.condition.IfMissing {
 			return api.NewProblem(api.InvalidRequest, "If-None-Match does not work for this change; use If-Match")
 		}
 		return h(s, w, r, e)
@@ -114,11 +114,11 @@ func (s *Service) revertPolicy(w http.ResponseWriter, r *request, e editRequest)
 	if err != nil {
 		return err
 	}
-	doc := p.At(req.Revision)
+	doc := p.DocumentAt(req.Revision)
 	if doc == nil {
 		return api.NewProblem(api.NotFound, "policy %q has no revision %d in its history", e.policy, req.Revision)
 	}
-	e.exists = true // a revert must not recreate a deleted policy
+	e.condition.IfExists = true // a revert must not recreate a deleted policy
 	return s.storePolicy(w, r, e, catalogfsm.PutPolicy{Policy: *doc, RevertedTo: doc.Revision})
 }
 
@@ -128,13 +128,12 @@ func (s *Service) storePolicy(w http.ResponseWriter, r *request, e editRequest, 
 	if doc.ZoneRules, err = policy.ZoneRules(doc.TimeZone, s.Now()); err != nil {
 		return err
 	}
-	put.IfMatch, put.AnyMatch, put.NoneMatch = e.revision, e.exists, e.isNew
-	put.Note = e.note
+	put.Condition, put.Note = e.condition, e.note
 	return s.applyEdit(w, r, audit.Change{Policy: doc.Name, Reason: e.note.Reason}, catalogfsm.Command{PutPolicy: &put})
 }
 
 func (s *Service) deletePolicy(w http.ResponseWriter, r *request, e editRequest) error {
-	del := catalogfsm.DeletePolicy{Name: e.policy, IfMatch: e.revision, AnyMatch: e.exists}
+	del := catalogfsm.DeletePolicy{Name: e.policy, Condition: e.condition}
 	what := audit.Change{Policy: e.policy, Reason: e.note.Reason}
 	return s.applyEdit(w, r, what, catalogfsm.Command{DeletePolicy: &del})
 }
@@ -148,7 +147,7 @@ func (s *Service) putOverride(w http.ResponseWriter, r *request, e editRequest) 
 	if len(errs) > 0 {
 		return policy.Problem(errs)
 	}
-	put := catalogfsm.PutOverride{Policy: e.policy, Override: o, IfMatch: e.revision, AnyMatch: e.exists, Note: e.note}
+	put := catalogfsm.PutOverride{Policy: e.policy, Override: o, Condition: e.condition, Note: e.note}
 	what := audit.Change{Policy: e.policy, Override: o.Key, Reason: o.Reason}
 	return s.applyEdit(w, r, what, catalogfsm.Command{PutOverride: &put})
 }
@@ -161,7 +160,7 @@ func (s *Service) deleteOverride(w http.ResponseWriter, r *request, e editReques
 	if err := api.CheckKey(key); err != nil {
 		return err
 	}
-	del := catalogfsm.DeleteOverride{Policy: e.policy, Key: key, IfMatch: e.revision, AnyMatch: e.exists, Note: e.note}
+	del := catalogfsm.DeleteOverride{Policy: e.policy, Key: key, Condition: e.condition, Note: e.note}
 	what := audit.Change{Policy: e.policy, Override: key, Reason: e.note.Reason}
 	return s.applyEdit(w, r, what, catalogfsm.Command{DeleteOverride: &del})
 }

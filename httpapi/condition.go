@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
 )
 
 // etag returns the ETag of a revision.
@@ -29,36 +30,29 @@ func respondIfChanged(w http.ResponseWriter, r *request, revision uint64, v any)
 	return respondOK(w, v)
 }
 
-// condition must be true for an edit to take effect. The zero value is always true.
-type condition struct {
-	revision *uint64 // If-Match: "7"
-	exists   bool    // If-Match: *
-	isNew    bool    // If-None-Match: *
-}
-
 var entityTag = regexp.MustCompile(`^(W/)?"[^" \t]*"$`)
 
 // readCondition reads an edit's If-Match and If-None-Match headers. Unlike RFC 9110, it accepts no lists, because a
 // command can name only one revision.
-func readCondition(r *request) (condition, error) {
+func readCondition(r *request) (none catalogfsm.Condition, err error) {
 	match, noneMatch := r.Header.Values("If-Match"), r.Header.Values("If-None-Match")
 	tag := strings.Join(slices.Concat(match, noneMatch), ",")
 	switch {
 	case match == nil && noneMatch == nil:
-		return condition{}, nil
+		return none, nil
 	case match != nil && noneMatch != nil:
-		return condition{}, api.NewProblem(api.InvalidRequest, "use either If-Match or If-None-Match, not both")
+		return none, api.NewProblem(api.InvalidRequest, "use either If-Match or If-None-Match, not both")
 	case tag == "*":
-		return condition{exists: match != nil, isNew: noneMatch != nil}, nil
+		return catalogfsm.Condition{IfExists: match != nil, IfMissing: noneMatch != nil}, nil
 	case noneMatch != nil:
-		return condition{}, api.NewProblem(api.InvalidRequest, "for a change, If-None-Match must be *")
+		return none, api.NewProblem(api.InvalidRequest, "for a change, If-None-Match must be *")
 	case !entityTag.MatchString(tag):
-		return condition{}, api.NewProblem(api.InvalidRequest,
+		return none, api.NewProblem(api.InvalidRequest,
 			`invalid If-Match; use one revision in quotes, such as "7", or *`)
 	}
 	revision, err := strconv.ParseUint(strings.Trim(tag, `"`), 10, 64)
 	if err != nil || etag(revision) != tag { // weak tags never match in If-Match
-		return condition{}, api.NewProblem(api.RevisionConflict, "no policy has revision %.80s", tag)
+		return none, api.NewProblem(api.RevisionConflict, "no policy has revision %.80s", tag)
 	}
-	return condition{revision: &revision}, nil
+	return catalogfsm.Condition{IfRevision: &revision}, nil
 }

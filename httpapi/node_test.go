@@ -122,7 +122,7 @@ func (node *testNode) FreshCatalog() (*catalogfsm.View, error) {
 	return node.Catalog(), nil
 }
 
-func (node *testNode) AuthEnabled() bool { return node.Catalog().Auth }
+func (node *testNode) AuthEnabled() bool { return node.Catalog().AuthEnabled }
 
 func (node *testNode) Leader(shard uint32) limiter.Leader {
 	node.mu.Lock()

@@ -72,7 +72,7 @@ func (r *request) release() {
 
 // forbiddenIn returns what the caller isn't allowed to do in a batch.
 func (r *request) forbiddenIn(b *wire.Batch) limiter.Forbidden {
-	f := limiter.Forbidden{Resets: !r.Has(api.RoleWrite)}
+	f := limiter.Forbidden{Resets: !r.HasRole(api.RoleWrite)}
 	for _, p := range b.Policies {
 		if err := r.CheckPolicy(p.Name); err != nil {
 			if f.Policies == nil {

@@ -77,7 +77,7 @@ func TestEveryRouteChecksTheRole(t *testing.T) {
 		token := node.createToken("caller", role)
 		for _, r := range Routes {
 			what, got := r.Name+" with the role "+string(role), node.callRoute(r, "api", token)
-			if r.Role == api.RoleNone || access.Has(&api.Token{Role: role}, r.Role) {
+			if r.Role == api.RoleNone || access.HasRole(&api.Token{Role: role}, r.Role) {
 				testutil.Equal(t, what, got.access(), "accepted")
 			} else {
 				testutil.Equal(t, what, got.access(), "Forbidden")

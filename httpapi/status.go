@@ -82,7 +82,7 @@ func (s *Service) cluster(w http.ResponseWriter, r *request) error {
 	if cluster.Shards == nil {
 		cluster.Shards = []api.ShardStatus{}
 	}
-	if !r.SeesAll() || !r.Has(api.RoleRead) {
+	if !r.SeesAll() || !r.HasRole(api.RoleRead) {
 		cluster = routingInfo(&cluster)
 	}
 	return respondOK(w, cluster)

@@ -107,7 +107,7 @@ func TestARestoreReplacesEverythingOrNothing(t *testing.T) {
 	awaitChunk := func(after uint64) {
 		testutil.Eventually(t, "a chunk is loaded", func() bool {
 			s := buckets.Stats()
-			return s.Restoring > after && s.RestoreChunks > 0
+			return s.PendingRestoreID > after && s.RestoreChunks > 0
 		})
 	}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -117,7 +117,7 @@ func TestARestoreReplacesEverythingOrNothing(t *testing.T) {
 	wg.Wait()
 
 	// The next restore succeeds although a leader dies.
-	before := buckets.Stats().Restoring
+	before := buckets.Stats().PendingRestoreID
 	wg.Go(func() {
 		awaitChunk(before)
 		for shard := uint32(1); shard <= 2; shard++ {
@@ -135,7 +135,7 @@ func TestARestoreReplacesEverythingOrNothing(t *testing.T) {
 		t.Errorf("got the policies %v, want only the restored one, with a new revision", view.List())
 	}
 	c.wantTokens(keys, 7)
-	if s := buckets.Stats(); s.Restoring != 0 || s.RestoreChunks != 0 {
+	if s := buckets.Stats(); s.PendingRestoreID != 0 || s.RestoreChunks != 0 {
 		t.Errorf("%d chunks are left, want none", s.RestoreChunks)
 	}
 }

@@ -109,16 +109,18 @@ func TestARestartedNodeStillRequiresTokens(t *testing.T) {
 		t.Fatal("a new cluster requires tokens")
 	}
 	c.mustChange(catalogfsm.Command{SetAuth: &catalogfsm.SetAuth{Enabled: true}})
-	testutil.Eventually(t, "the setting is saved in node.json", func() bool { return c.nodes[0].nodeFile.Get().Auth })
+	testutil.Eventually(t, "the setting is saved in node.json",
+		func() bool { return c.nodes[0].nodeFile.Get().AuthEnabled })
 	c.closeAll()
-	if n := c.open(0); n.Catalog().Auth || !n.AuthEnabled() {
-		t.Errorf("auth is %v in the catalog and %v on the node, want false and true", n.Catalog().Auth, n.AuthEnabled())
+	if n := c.open(0); n.Catalog().AuthEnabled || !n.AuthEnabled() {
+		t.Errorf("auth is %v in the catalog and %v on the node, want false and true",
+			n.Catalog().AuthEnabled, n.AuthEnabled())
 	}
 }
 
 func TestAuthStaysEnabledWhileTheCatalogCatchesUp(t *testing.T) {
 	view := &catalogfsm.View{}
-	catchUp := func() bool { view = &catalogfsm.View{Auth: true}; return true }
+	catchUp := func() bool { view = &catalogfsm.View{AuthEnabled: true}; return true }
 	if !needsTokens(true, catchUp, func() *catalogfsm.View { return view }) {
 		t.Error("auth was disabled for a moment")
 	}

@@ -230,7 +230,7 @@ func (n *Node) updateNodeFile() {
 			state.ClusterFormat = format
 		}
 		if n.CatalogCurrent() {
-			state.Auth = n.Catalog().Auth
+			state.AuthEnabled = n.Catalog().AuthEnabled
 		}
 		return nil
 	})

@@ -45,7 +45,8 @@ func (n *Node) remove(ctx context.Context, name string, expected member.ID) erro
 		id = cmp.Or(found, id)
 	}
 	if id == "" {
-		if slices.ContainsFunc(n.catalog.View().Removed, func(id string) bool { return member.ID(id).Name() == name }) {
+		hasName := func(id string) bool { return member.ID(id).Name() == name }
+		if slices.ContainsFunc(n.Catalog().RemovedMembers, hasName) {
 			return nil
 		}
 		return api.NewProblem(api.NotFound, "there is no node %s in this cluster", name)

@@ -65,7 +65,7 @@ func (s *Server) serveConn(ctx context.Context, socket net.Conn, id int) {
 	stop := context.AfterFunc(ctx, func() { socket.SetReadDeadline(time.Now()) }) // interrupts Read
 	defer stop()
 	c.authTimer = time.AfterFunc(authTimeout, func() {
-		if s.Guard.Enabled() {
+		if s.Guard.AuthEnabled() {
 			socket.Close()
 		}
 	})

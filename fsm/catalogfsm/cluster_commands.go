@@ -70,8 +70,8 @@ func (cmd *RemoveMember) apply(v *View, _ uint64) *Result {
 	if v.IsRemoved(cmd.ID) {
 		return &Result{Unchanged: true}
 	}
-	v.Removed = append(slices.Clone(v.Removed), cmd.ID)
-	v.Removed = v.Removed[max(0, len(v.Removed)-maxRemoved):]
+	v.RemovedMembers = append(slices.Clone(v.RemovedMembers), cmd.ID)
+	v.RemovedMembers = v.RemovedMembers[max(0, len(v.RemovedMembers)-maxRemoved):]
 	return &Result{}
 }
 

@@ -20,29 +20,29 @@ type Command struct {
 	// By identifies who requested the command through the API. It is nil if a node issued the command itself.
 	By *Credential `json:"by,omitempty"`
 
-	Init           *Init           `json:"init,omitempty"`
-	PutPolicy      *PutPolicy      `json:"put_policy,omitempty"`
-	DeletePolicy   *DeletePolicy   `json:"delete_policy,omitempty"`
-	RemoveMember   *RemoveMember   `json:"remove_member,omitempty"`
-	PutOverride    *PutOverride    `json:"put_override,omitempty"`
-	DeleteOverride *DeleteOverride `json:"delete_override,omitempty"`
-	Expire         *Expire         `json:"expire,omitempty"`
-	SetEnforcement *SetEnforcement `json:"set_enforcement,omitempty"`
-	PutToken       *PutToken       `json:"put_token,omitempty"`
-	RevokeToken    *RevokeToken    `json:"revoke_token,omitempty"`
-	SetAuth        *SetAuth        `json:"set_auth,omitempty"`
-	SetSettings    *SetSettings    `json:"set_settings,omitempty"`
-	SetFormat      *SetFormat      `json:"set_format,omitempty"`
-	BeginRestore   *BeginRestore   `json:"begin_restore,omitempty"`
-	LoadRestore    *LoadRestore    `json:"load_restore,omitempty"`
-	FinishRestore  *FinishRestore  `json:"finish_restore,omitempty"`
+	Init            *Init            `json:"init,omitempty"`
+	PutPolicy       *PutPolicy       `json:"put_policy,omitempty"`
+	DeletePolicy    *DeletePolicy    `json:"delete_policy,omitempty"`
+	RemoveMember    *RemoveMember    `json:"remove_member,omitempty"`
+	PutOverride     *PutOverride     `json:"put_override,omitempty"`
+	DeleteOverride  *DeleteOverride  `json:"delete_override,omitempty"`
+	Expire          *Expire          `json:"expire,omitempty"`
+	SetEnforcement  *SetEnforcement  `json:"set_enforcement,omitempty"`
+	PutToken        *PutToken        `json:"put_token,omitempty"`
+	RevokeToken     *RevokeToken     `json:"revoke_token,omitempty"`
+	SetAuth         *SetAuth         `json:"set_auth,omitempty"`
+	SetSettings     *SetSettings     `json:"set_settings,omitempty"`
+	SetFormat       *SetFormat       `json:"set_format,omitempty"`
+	BeginRestore    *BeginRestore    `json:"begin_restore,omitempty"`
+	AddRestoreChunk *AddRestoreChunk `json:"load_restore,omitempty"`
+	FinishRestore   *FinishRestore   `json:"finish_restore,omitempty"`
 }
 
 // entryKind is the kind in the header of every catalog entry.
 const entryKind = 64
 
 type command interface {
-	// apply changes v, which comes from [View.next]. now is cluster time. If the command fails or changes
+	// apply changes v, which comes from [View.cloneForEntry]. now is cluster time. If the command fails or changes
 	// nothing, v is discarded.
 	apply(v *View, now uint64) *Result
 }
@@ -122,20 +122,20 @@ func decodeStrict(b []byte, into any) error {
 
 // Credential is what the sender of a command presented to the API.
 type Credential struct {
-	Root  bool   `json:"root,omitempty"`  // has the root token of a node
-	Token []byte `json:"token,omitempty"` // SHA-256 of the caller's token, valid or not; empty if there is none
+	Root      bool   `json:"root,omitempty"`  // has the root token of a node
+	TokenHash []byte `json:"token,omitempty"` // SHA-256 of the caller's token, valid or not; empty if there is none
 }
 
 // authorize returns a problem if the caller isn't allowed to make a change. The node that got the request has
 // checked this, too. But its copy of the catalog may be old, and only the log determines whether auth was
 // enabled, or a token revoked, before this change.
 func (v *View) authorize(c *Command, now uint64) *api.Problem {
-	if !v.Auth || c.By == nil || c.By.Root {
+	if !v.AuthEnabled || c.By == nil || c.By.Root {
 		return nil
 	}
 	var t *Token
-	if len(c.By.Token) == 32 {
-		t = v.Token([32]byte(c.By.Token))
+	if len(c.By.TokenHash) == 32 {
+		t = v.Token([32]byte(c.By.TokenHash))
 	}
 	if t == nil || t.Expired(now) {
 		return api.NewProblem(api.Unauthorized,

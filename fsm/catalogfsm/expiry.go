@@ -42,7 +42,7 @@ func earlier(a, b uint64) uint64 {
 // NextExpiry returns the cluster time at which the first override, token or restore expires, or
 // [math.MaxUint64] if none does.
 func (v *View) NextExpiry() uint64 {
-	next := v.restoring.expires
+	next := v.pendingRestore.expires
 	for _, p := range v.Policies { // order-free: a minimum
 		next = earlier(next, p.overrides.nextExpiry)
 	}
@@ -60,8 +60,8 @@ func (*Expire) apply(v *View, now uint64) *Result {
 	if v.NextExpiry() > now {
 		return &Result{Unchanged: true}
 	}
-	if hasExpired(v.restoring.expires, now) {
-		v.restoring = pendingRestore{}
+	if hasExpired(v.pendingRestore.expires, now) {
+		v.pendingRestore = pendingRestore{}
 	}
 	maps.DeleteFunc(v.tokens, func(_ [32]byte, t *Token) bool { return t.Expired(now) })
 	for _, old := range v.Policies { // order-free: entries are independent, and none is added

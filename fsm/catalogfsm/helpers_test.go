@@ -80,9 +80,9 @@ func sampleCatalog(t testing.TB) (*Machine, [][]byte) {
 	var entries [][]byte
 	for i, cmd := range []Command{
 		{Init: &Init{ClusterID: "c", SlotMap: api.EvenSlotMap(3)}},
-		{PutPolicy: &PutPolicy{Policy: testPolicy(t, "b", 1), NoneMatch: true}},
+		{PutPolicy: &PutPolicy{Policy: testPolicy(t, "b", 1), Condition: Condition{IfMissing: true}}},
 		{PutPolicy: &PutPolicy{Policy: testPolicy(t, "ns/a", 2)}},
-		{DeletePolicy: &DeletePolicy{Name: "ns/a", IfMatch: new(uint64(3))}},
+		{DeletePolicy: &DeletePolicy{Name: "ns/a", Condition: Condition{IfRevision: new(uint64(3))}}},
 		{PutPolicy: &PutPolicy{Policy: testPolicy(t, "a", 3)}},
 		{RemoveMember: &RemoveMember{ID: "n3"}},
 		{PutOverride: &PutOverride{Policy: "a", Override: api.Override{Key: "k", Limits: limits}}},

@@ -58,9 +58,9 @@ func (p *Policy) Revisions() []api.PolicyRevision {
 	return list
 }
 
-// At returns the document as of a revision, or nil if the policy never had that revision or if
+// DocumentAt returns the document as of a revision, or nil if the policy never had that revision or if
 // it is no longer kept.
-func (p *Policy) At(revision uint64) *api.Policy {
+func (p *Policy) DocumentAt(revision uint64) *api.Policy {
 	found := false
 	for _, r := range p.Revisions() {
 		found = found || r.Revision == revision

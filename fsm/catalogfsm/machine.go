@@ -101,7 +101,7 @@ func (m *Machine) apply(index uint64, entry []byte) (*Result, error) {
 		return nil, err
 	}
 	now := max(m.stamp, stamp)
-	next := m.view.Load().next(index)
+	next := m.view.Load().cloneForEntry(index)
 	res := &Result{Err: next.authorize(&c, now)}
 	if res.Err == nil {
 		if err := check(cmd); err != nil {
@@ -119,10 +119,10 @@ func (m *Machine) apply(index uint64, entry []byte) (*Result, error) {
 
 // Recovery describes a new cluster that starts from the files of an old one.
 type Recovery struct {
-	ID       string
-	MemberID string // of its only member, even if the old cluster had removed it
-	Revision uint64 // the newest in any shard, which may be ahead of the catalog
-	Auth     bool   // from node.json, because the catalog may have lost the entry that enabled it
+	ClusterID   string
+	MemberID    string // of its only member, even if the old cluster had removed it
+	Revision    uint64 // the newest in any shard, which may be ahead of the catalog
+	AuthEnabled bool   // from node.json, because the catalog may have lost the entry that enabled it
 
 	// These only apply if the whole catalog was lost.
 	SlotMap  api.SlotMap
@@ -141,8 +141,9 @@ func (m *Machine) Recover(c Recovery) error {
 		}
 		v.SlotMap, v.routes, v.Settings = c.SlotMap, routes, c.Settings
 	}
-	v.ClusterID, v.Revision, v.Auth = c.ID, max(v.Revision, c.Revision), v.Auth || c.Auth
-	v.Removed = slices.DeleteFunc(slices.Clone(v.Removed), func(id string) bool { return id == c.MemberID })
+	v.ClusterID, v.Revision, v.AuthEnabled = c.ClusterID, max(v.Revision, c.Revision), v.AuthEnabled || c.AuthEnabled
+	isOnlyMember := func(id string) bool { return id == c.MemberID }
+	v.RemovedMembers = slices.DeleteFunc(slices.Clone(v.RemovedMembers), isOnlyMember)
 	m.view.Store(&v)
 	return nil
 }

@@ -36,7 +36,8 @@ func randomCommand(t testing.TB, rng *rand.Rand) Command {
 		if rng.IntN(2) == 0 {
 			o.TTL = api.Duration(time.Second)
 		}
-		return Command{PutOverride: &PutOverride{Policy: name, Override: o, IfMatch: match, Note: Note{Author: "a"}}}
+		return Command{PutOverride: &PutOverride{Policy: name, Override: o,
+			Condition: Condition{IfRevision: match}, Note: Note{Author: "a"}}}
 	case 14, 15, 16:
 		return Command{DeleteOverride: &DeleteOverride{Policy: name, Key: randomPattern(rng)}}
 	case 17, 18:
@@ -48,11 +49,12 @@ func randomCommand(t testing.TB, rng *rand.Rand) Command {
 	case 0:
 		return Command{Init: &Init{ClusterID: name, SlotMap: api.EvenSlotMap(1 + rng.Uint32N(6))}}
 	case 1, 2:
-		return Command{DeletePolicy: &DeletePolicy{Name: name, IfMatch: match, AnyMatch: rng.IntN(4) == 0}}
+		condition := Condition{IfRevision: match, IfExists: rng.IntN(4) == 0}
+		return Command{DeletePolicy: &DeletePolicy{Name: name, Condition: condition}}
 	default:
 		return Command{PutPolicy: &PutPolicy{
-			Policy:  testPolicy(t, name, 1+rng.IntN(2)),
-			IfMatch: match, AnyMatch: rng.IntN(6) == 0, NoneMatch: rng.IntN(6) == 0,
+			Policy:    testPolicy(t, name, 1+rng.IntN(2)),
+			Condition: Condition{IfRevision: match, IfExists: rng.IntN(6) == 0, IfMissing: rng.IntN(6) == 0},
 		}}
 	}
 }
@@ -164,7 +166,7 @@ func TestOldRemovedNodesAreForgotten(t *testing.T) {
 		applyNext(t, m, 1, Command{RemoveMember: &RemoveMember{ID: fmt.Sprintf("n%d", i)}})
 	}
 	v := restart(t, m).View()
-	testutil.Equal(t, "removed nodes", len(v.Removed), maxRemoved)
+	testutil.Equal(t, "removed nodes", len(v.RemovedMembers), maxRemoved)
 	testutil.Equal(t, "n1 is removed", v.IsRemoved("n1"), false)
 	testutil.Equal(t, "n2 is removed", v.IsRemoved("n2"), true)
 	testutil.Equal(t, "the last node is removed", v.IsRemoved(fmt.Sprintf("n%d", maxRemoved+1)), true)
@@ -174,8 +176,8 @@ func TestOldRemovedNodesAreForgotten(t *testing.T) {
 func TestRecoverKeepsThePolicies(t *testing.T) {
 	m, _ := sampleCatalog(t)
 	before := m.View()
-	removed := before.Removed[0]
-	testutil.Must(t, m.Recover(Recovery{ID: "new", Revision: before.Revision + 100, MemberID: removed}))
+	removed := before.RemovedMembers[0]
+	testutil.Must(t, m.Recover(Recovery{ClusterID: "new", Revision: before.Revision + 100, MemberID: removed}))
 	v := restart(t, m).View()
 	testutil.Equal(t, "cluster id", v.ClusterID, "new")
 	testutil.Equal(t, "revision", v.Revision, before.Revision+100)

@@ -10,17 +10,16 @@ import (
 // PutOverride adds an override to a policy, or replaces the one with the same key.
 type PutOverride struct {
 	Policy   string       `json:"name"`
-	Override api.Override `json:"override"`            // normalized, without the fields that the server sets
-	IfMatch  *uint64      `json:"if_match,omitempty"`  // only if the policy exists at this revision
-	AnyMatch bool         `json:"any_match,omitempty"` // only if the policy exists
-	Note                  // its Reason is ignored in favor of Override.Reason
+	Override api.Override `json:"override"` // normalized, without the fields that the server sets
+	Condition
+	Note // its Reason is ignored in favor of Override.Reason
 }
 
 func (cmd *PutOverride) check() error { return policy.SupportedOverride(&cmd.Override) }
 
 func (cmd *PutOverride) apply(v *View, now uint64) *Result {
 	o := &override{doc: cmd.Override}
-	old, problem := v.existingPolicy(cmd.Policy, cmd.IfMatch, cmd.AnyMatch)
+	old, problem := v.existingPolicy(cmd.Policy, cmd.Condition)
 	if problem != nil {
 		return &Result{Err: problem}
 	}
@@ -51,15 +50,14 @@ func (cmd *PutOverride) apply(v *View, now uint64) *Result {
 
 // DeleteOverride removes an override from a policy.
 type DeleteOverride struct {
-	Policy   string  `json:"name"`
-	Key      string  `json:"key"`
-	IfMatch  *uint64 `json:"if_match,omitempty"`  // only if the policy exists at this revision
-	AnyMatch bool    `json:"any_match,omitempty"` // only if the policy exists
+	Policy string `json:"name"`
+	Key    string `json:"key"`
+	Condition
 	Note
 }
 
 func (cmd *DeleteOverride) apply(v *View, now uint64) *Result {
-	old, problem := v.existingPolicy(cmd.Policy, cmd.IfMatch, cmd.AnyMatch)
+	old, problem := v.existingPolicy(cmd.Policy, cmd.Condition)
 	if problem != nil {
 		return &Result{Err: problem}
 	}

@@ -31,13 +31,13 @@ type override struct {
 // overrideTable holds the overrides of one policy. It is immutable: an edit returns a new table that shares
 // the unchanged partitions.
 type overrideTable struct {
-	n          int
+	count      int
 	partitions [2 * overridePartitions]overridePartition // see partitionOf
 	lengths    []prefixLength                            // of the patterns, the longest first
 	nextExpiry uint64                                    // when the first override expires; 0 if none does
 
-	sort   sync.Once
-	sorted []*override // by key, once sort has run
+	sortOnce sync.Once
+	sorted   []*override // by key, once sort has run
 }
 
 // overridePartition is one partition of an overrideTable.
@@ -96,7 +96,7 @@ func (t *overrideTable) without(list ...*override) *overrideTable {
 // edit returns a copy of t after calling change for each override in list. change gets the override's map and its key
 // in that map.
 func (t *overrideTable) edit(list []*override, change func(map[string]*override, string, *override)) *overrideTable {
-	next := &overrideTable{n: t.n, partitions: t.partitions, lengths: slices.Clone(t.lengths)}
+	next := &overrideTable{count: t.count, partitions: t.partitions, lengths: slices.Clone(t.lengths)}
 	copied := map[*overridePartition]bool{}
 	for _, o := range list {
 		text, pattern := api.CutPattern(o.doc.Key)
@@ -109,7 +109,7 @@ func (t *overrideTable) edit(list []*override, change func(map[string]*override,
 		}
 		before := len(p.byText)
 		change(p.byText, text, o)
-		next.n += len(p.byText) - before
+		next.count += len(p.byText) - before
 		if pattern {
 			next.countLength(len(text), len(p.byText)-before)
 		}
@@ -151,8 +151,8 @@ func (t *overrideTable) hasRoom(key string) bool {
 
 // list returns all overrides, sorted by key. The caller must not change the slice.
 func (t *overrideTable) list() []*override {
-	t.sort.Do(func() {
-		t.sorted = make([]*override, 0, t.n)
+	t.sortOnce.Do(func() {
+		t.sorted = make([]*override, 0, t.count)
 		for i := range t.partitions {
 			t.sorted = slices.AppendSeq(t.sorted, maps.Values(t.partitions[i].byText)) // order-free: sorted below
 		}

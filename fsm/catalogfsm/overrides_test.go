@@ -57,9 +57,9 @@ func TestTheLongestMatchDecides(t *testing.T) {
 				next = min(next, o.expires)
 			}
 		}
-		if all.n != len(list) || len(all.list()) != len(list) || cmp.Or(all.nextExpiry, math.MaxUint64) != next {
+		if all.count != len(list) || len(all.list()) != len(list) || cmp.Or(all.nextExpiry, math.MaxUint64) != next {
 			t.Fatalf("step %d: got %d overrides, want %d; the next expiry is %d, want %d",
-				step, all.n, len(list), all.nextExpiry, next)
+				step, all.count, len(list), all.nextExpiry, next)
 		}
 		for range 20 {
 			key := randomText(rng)
@@ -175,7 +175,7 @@ func BenchmarkEditOverride(b *testing.B) {
 	v := *m.View()
 	p := manyOverrides(b, n)
 	v.Policies = map[string]*Policy{"api": p}
-	v.overrideCount = p.overrides.n
+	v.overrideCount = p.overrides.count
 	m.view.Store(&v)
 	var entries [][]byte
 	for i := range 1000 {

@@ -22,37 +22,37 @@ type pendingRestore struct {
 var ErrRestoreEnded = api.NewProblem(api.Conflict,
 	"this restore was stopped, because another one began or it took more than an hour; nothing was changed")
 
-// ErrInUse is the error for a restore that would replace something without [FinishRestore.Replace].
-var ErrInUse = api.NewProblem(api.Conflict,
+// ErrNotEmpty is the error for a restore that would replace something without [FinishRestore.Replace].
+var ErrNotEmpty = api.NewProblem(api.Conflict,
 	"the cluster already has policies or buckets, so nothing was changed; to replace all of them, use --force")
 
 // BeginRestore starts a restore and abandons any unfinished one. [Result.Revision] is the new restore's id.
 //
 // A restore replaces the policies and all buckets. The catalog and the shards first stage the backup's data
 // alongside their live state; see package fsm. Then [FinishRestore] switches the cluster to it: each shard
-// replaces its buckets when its leader sees the new [View.Restored]. A restore that doesn't finish has no effect.
+// replaces its buckets when its leader sees the new [View.LastRestoreID]. A restore that doesn't finish has no effect.
 type BeginRestore struct{}
 
 func (*BeginRestore) apply(v *View, now uint64) *Result {
-	v.restoring = pendingRestore{id: v.Revision, expires: now + restoreTimeout}
+	v.pendingRestore = pendingRestore{id: v.Revision, expires: now + restoreTimeout}
 	return &Result{}
 }
 
-// LoadRestore stages one chunk of the backup's catalog snapshot. Sending a chunk twice is harmless.
-type LoadRestore struct {
+// AddRestoreChunk stages one chunk of the backup's catalog snapshot. Sending a chunk twice is harmless.
+type AddRestoreChunk struct {
 	ID     uint64 `json:"id"`
 	Number int    `json:"number"` // from 0
 	Data   []byte `json:"data"`
 }
 
-func (cmd *LoadRestore) apply(v *View, _ uint64) *Result {
-	switch n := len(v.restoring.chunks); {
-	case cmd.ID != v.restoring.id || cmd.Number > n:
+func (cmd *AddRestoreChunk) apply(v *View, _ uint64) *Result {
+	switch n := len(v.pendingRestore.chunks); {
+	case cmd.ID != v.pendingRestore.id || cmd.Number > n:
 		return &Result{Err: ErrRestoreEnded}
 	case cmd.Number < n:
 		return &Result{Unchanged: true}
 	}
-	v.restoring.chunks = append(slices.Clip(v.restoring.chunks), cmd.Data)
+	v.pendingRestore.chunks = append(slices.Clip(v.pendingRestore.chunks), cmd.Data)
 	return &Result{}
 }
 
@@ -67,15 +67,15 @@ type FinishRestore struct {
 
 func (cmd *FinishRestore) apply(v *View, now uint64) *Result {
 	switch {
-	case cmd.ID == v.Restored:
+	case cmd.ID == v.LastRestoreID:
 		return &Result{Unchanged: true}
-	case cmd.ID != v.restoring.id:
+	case cmd.ID != v.pendingRestore.id:
 		return &Result{Err: ErrRestoreEnded}
 	case len(v.Policies) > 0 && !cmd.Replace:
-		return &Result{Err: ErrInUse}
+		return &Result{Err: ErrNotEmpty}
 	}
 	var chunks []io.Reader
-	for _, p := range v.restoring.chunks {
+	for _, p := range v.pendingRestore.chunks {
 		chunks = append(chunks, bytes.NewReader(p))
 	}
 	h, saved, err := readSnapshot(io.MultiReader(chunks...))
@@ -83,7 +83,7 @@ func (cmd *FinishRestore) apply(v *View, now uint64) *Result {
 		return rejected(api.InvalidRequest, "the catalog of the snapshot is damaged; nothing was changed: %v", err)
 	}
 	v.Revision = max(v.Revision, saved.Revision+1)
-	v.Restored, v.restoring = cmd.ID, pendingRestore{}
+	v.LastRestoreID, v.pendingRestore = cmd.ID, pendingRestore{}
 	v.Policies, v.overrideCount = map[string]*Policy{}, 0
 	for _, p := range saved.Policies { // order-free: entries are independent
 		doc := p.Doc
@@ -109,5 +109,5 @@ func restoredOverrides(p *Policy, savedAt, now uint64) (list []*override) {
 	return list
 }
 
-// Restoring returns the id of the restore in progress, or 0.
-func (v *View) Restoring() uint64 { return v.restoring.id }
+// PendingRestoreID returns the id of the restore in progress, or 0.
+func (v *View) PendingRestoreID() uint64 { return v.pendingRestore.id }

@@ -35,19 +35,19 @@ func TestARestoreReplacesPoliciesAndNothingElse(t *testing.T) {
 
 	abandoned := r.apply(1, Command{BeginRestore: &BeginRestore{}}).Revision
 	id := r.apply(1, Command{BeginRestore: &BeginRestore{}}).Revision
-	if res := r.apply(1, Command{LoadRestore: &LoadRestore{ID: abandoned}}); res.Err == nil {
+	if res := r.apply(1, Command{AddRestoreChunk: &AddRestoreChunk{ID: abandoned}}); res.Err == nil {
 		t.Error("an abandoned restore continues")
 	}
 	number := 0
 	for chunk := range slices.Chunk(file, 1000) {
 		for range 2 { // each chunk twice
-			load := &LoadRestore{ID: id, Number: number, Data: chunk}
-			testutil.Equal(t, "the error of a chunk", r.apply(1, Command{LoadRestore: load}).Err, nil)
+			load := &AddRestoreChunk{ID: id, Number: number, Data: chunk}
+			testutil.Equal(t, "the error of a chunk", r.apply(1, Command{AddRestoreChunk: load}).Err, nil)
 		}
 		number++
 	}
 	unforced := Command{FinishRestore: &FinishRestore{ID: id}}
-	testutil.Equal(t, "the error without Replace", r.apply(1, unforced).Err, ErrInUse)
+	testutil.Equal(t, "the error without Replace", r.apply(1, unforced).Err, ErrNotEmpty)
 	testutil.Equal(t, "the backup's policy without Replace", r.m.View().Policies["b"], nil)
 	before := r.m.View().Revision
 	hour := uint64(time.Hour) // of this catalog's own time
@@ -62,9 +62,9 @@ func TestARestoreReplacesPoliciesAndNothingElse(t *testing.T) {
 	v := r.m.View()
 	testutil.Equal(t, "cluster id", v.ClusterID, "new")
 	testutil.Equal(t, "tokens", len(v.tokens), 1)
-	testutil.Equal(t, "auth", v.Auth, false)
+	testutil.Equal(t, "auth", v.AuthEnabled, false)
 	testutil.Equal(t, "enforcement", v.Enforcement.Enforcement, api.EnforcementEnforce)
-	testutil.Equal(t, "restore id", v.Restored, id)
+	testutil.Equal(t, "restore id", v.LastRestoreID, id)
 	if len(v.Policies) != 2 {
 		t.Fatalf("got the policies %v, want a and b", v.List())
 	}
@@ -86,13 +86,13 @@ func TestARestoreReplacesPoliciesAndNothingElse(t *testing.T) {
 func TestAnUnfinishedRestoreExpires(t *testing.T) {
 	r := &restartingCatalog{t: t, m: New()}
 	id := r.apply(1, Command{BeginRestore: &BeginRestore{}}).Revision
-	r.apply(1, Command{LoadRestore: &LoadRestore{ID: id, Data: []byte("x")}})
+	r.apply(1, Command{AddRestoreChunk: &AddRestoreChunk{ID: id, Data: []byte("x")}})
 	r.apply(restoreTimeout, Command{Expire: &Expire{}})
-	if r.m.View().Restoring() != id {
+	if r.m.View().PendingRestoreID() != id {
 		t.Error("the restore has expired early")
 	}
 	r.apply(restoreTimeout+1, Command{Expire: &Expire{}})
-	if v := r.m.View(); v.Restoring() != 0 || v.restoring.chunks != nil {
+	if v := r.m.View(); v.PendingRestoreID() != 0 || v.pendingRestore.chunks != nil {
 		t.Error("the restore has not expired")
 	}
 	if res := r.apply(restoreTimeout+1, Command{FinishRestore: &FinishRestore{ID: id, Replace: true}}); res.Err == nil {

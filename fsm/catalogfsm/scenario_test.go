@@ -62,11 +62,11 @@ type scenario struct {
 
 func (s *scenario) run(d *datadriven.TestData) string {
 	arg := func(i int) string { return d.CmdArgs[i].Key }
-	var match *uint64
-	var condition string
-	d.MaybeScanArgs(s.t, "match", &condition)
-	if n, err := strconv.ParseUint(condition, 10, 64); err == nil {
-		match = &n
+	var match string
+	d.MaybeScanArgs(s.t, "match", &match)
+	condition := Condition{IfExists: match == "any", IfMissing: match == "none"}
+	if n, err := strconv.ParseUint(match, 10, 64); err == nil {
+		condition.IfRevision = &n
 	}
 	var ttl api.Duration
 	d.MaybeScanArgs(s.t, "ttl", (*time.Duration)(&ttl))
@@ -83,20 +83,19 @@ func (s *scenario) run(d *datadriven.TestData) string {
 		return s.apply(Command{Init: &Init{ClusterID: arg(0), SlotMap: m}})
 	case "put":
 		return s.apply(Command{PutPolicy: &PutPolicy{
-			Policy: testPolicy(s.t, arg(0), int(s.number(arg(1)))), IfMatch: match,
-			AnyMatch: condition == "any", NoneMatch: condition == "none", Note: note,
+			Policy: testPolicy(s.t, arg(0), int(s.number(arg(1)))), Condition: condition, Note: note,
 		}})
 	case "delete":
-		return s.apply(Command{DeletePolicy: &DeletePolicy{Name: arg(0), IfMatch: match, AnyMatch: condition == "any"}})
+		return s.apply(Command{DeletePolicy: &DeletePolicy{Name: arg(0), Condition: condition}})
 	case "remove":
 		return s.apply(Command{RemoveMember: &RemoveMember{ID: arg(0)}})
 	case "override":
 		o := api.Override{Key: arg(1), Limits: testPolicy(s.t, "p", int(s.number(arg(2)))).Limits, TTL: ttl}
 		return s.apply(Command{PutOverride: &PutOverride{
-			Policy: arg(0), Override: o, IfMatch: match, AnyMatch: condition == "any", Note: note,
+			Policy: arg(0), Override: o, Condition: condition, Note: note,
 		}})
 	case "clear":
-		cmd := &DeleteOverride{Policy: arg(0), Key: arg(1), IfMatch: match, Note: note}
+		cmd := &DeleteOverride{Policy: arg(0), Key: arg(1), Condition: condition, Note: note}
 		return s.apply(Command{DeleteOverride: cmd})
 	case "token":
 		t := testToken(arg(0), api.Role(arg(1)), arg(2))
@@ -111,7 +110,7 @@ func (s *scenario) run(d *datadriven.TestData) string {
 		case "nobody":
 			s.by = &Credential{}
 		default:
-			s.by = &Credential{Token: testToken("", "", arg(0)).Hash}
+			s.by = &Credential{TokenHash: testToken("", "", arg(0)).Hash}
 		}
 		return ""
 	case "revoke":
@@ -139,7 +138,7 @@ func (s *scenario) query(d *datadriven.TestData) string {
 	case "history":
 		return s.listHistory(arg(0))
 	case "at":
-		doc := s.m.View().Policies[arg(0)].At(s.number(arg(1)))
+		doc := s.m.View().Policies[arg(0)].DocumentAt(s.number(arg(1)))
 		if doc == nil {
 			return "nothing is remembered\n"
 		}
@@ -186,7 +185,7 @@ func (s *scenario) listTokens() string {
 	v := s.m.View()
 	now, _ := s.m.Last()
 	var b strings.Builder
-	fmt.Fprintf(&b, "auth: %v\n", v.Auth)
+	fmt.Fprintf(&b, "auth: %v\n", v.AuthEnabled)
 	for _, t := range v.Tokens(now) {
 		fmt.Fprintf(&b, "%s: %s for %d ms\n", t.Name, t.Role, t.ExpiresInMS)
 	}
@@ -258,8 +257,8 @@ func (s *scenario) listCatalog() string {
 		set, _ := v.Policy(p.Name)
 		fmt.Fprintf(&b, "%s@%d: %d/s\n", set.Policy, set.Revision, set.Limits[0].Rate)
 	}
-	if len(v.Removed) > 0 {
-		fmt.Fprintf(&b, "removed: %s\n", strings.Join(v.Removed, ", "))
+	if len(v.RemovedMembers) > 0 {
+		fmt.Fprintf(&b, "removed: %s\n", strings.Join(v.RemovedMembers, ", "))
 	}
 	return b.String()
 }

@@ -80,7 +80,7 @@ func (sr *snapshotReader) readRecord(typ uint8, payload []byte) error {
 		sr.view.tokens[[32]byte(t.Hash)] = t
 		return nil
 	case recChunk:
-		sr.view.restoring.chunks = append(sr.view.restoring.chunks, bytes.Clone(payload))
+		sr.view.pendingRestore.chunks = append(sr.view.pendingRestore.chunks, bytes.Clone(payload))
 		return nil
 	case recPolicy:
 		p := new(loadedPolicy)
@@ -101,9 +101,9 @@ func (sr *snapshotReader) readHead(payload []byte) (err error) {
 	}
 	v.ClusterID = head.ClusterID
 	v.Revision, v.Index = head.Revision, head.Index
-	v.Removed = head.Removed
-	v.SlotMap, v.Auth, v.Settings.BucketMemory = head.SlotMap, head.Auth, head.BucketMemory
-	v.Restored, v.restoring = head.Restored, pendingRestore{id: head.Restoring, expires: head.RestoreExpires}
+	v.RemovedMembers = head.Removed
+	v.SlotMap, v.AuthEnabled, v.Settings.BucketMemory = head.SlotMap, head.Auth, head.BucketMemory
+	v.LastRestoreID, v.pendingRestore = head.Restored, pendingRestore{id: head.Restoring, expires: head.RestoreExpires}
 	if v.SlotMap.Version != 0 {
 		v.routes, err = v.SlotMap.Table()
 	}

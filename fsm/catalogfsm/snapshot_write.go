@@ -70,7 +70,7 @@ func (m *Machine) Capture() *Capture {
 // [Capture.WriteTo]. It returns c.
 func (c *Capture) ForBackup() *Capture {
 	v := *c.view
-	v.tokens, v.restoring = nil, pendingRestore{}
+	v.tokens, v.pendingRestore = nil, pendingRestore{}
 	c.view = &v
 	return c
 }
@@ -88,9 +88,9 @@ func (c *Capture) WriteTo(out io.Writer) (int64, error) {
 	}
 	v := c.view
 	head := storedHead{
-		ClusterID: v.ClusterID, Revision: v.Revision, Index: v.Index, SlotMap: v.SlotMap, Removed: v.Removed,
-		Auth: v.Auth, BucketMemory: v.Settings.BucketMemory,
-		Restored: v.Restored, Restoring: v.restoring.id, RestoreExpires: v.restoring.expires,
+		ClusterID: v.ClusterID, Revision: v.Revision, Index: v.Index, SlotMap: v.SlotMap, Removed: v.RemovedMembers,
+		Auth: v.AuthEnabled, BucketMemory: v.Settings.BucketMemory,
+		Restored: v.LastRestoreID, Restoring: v.pendingRestore.id, RestoreExpires: v.pendingRestore.expires,
 	}
 	if v.Enforcement.Revision != 0 {
 		head.Enforcement = &v.Enforcement
@@ -99,7 +99,7 @@ func (c *Capture) WriteTo(out io.Writer) (int64, error) {
 	for _, t := range v.tokenList() {
 		record(recToken, t)
 	}
-	for _, chunk := range v.restoring.chunks {
+	for _, chunk := range v.pendingRestore.chunks {
 		_ = w.Record(recChunk, chunk)
 	}
 	for _, name := range slices.Sorted(maps.Keys(v.Policies)) {

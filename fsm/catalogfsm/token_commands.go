@@ -128,9 +128,9 @@ type SetAuth struct {
 }
 
 func (cmd *SetAuth) apply(v *View, _ uint64) *Result {
-	if v.Auth == cmd.Enabled {
+	if v.AuthEnabled == cmd.Enabled {
 		return &Result{Unchanged: true}
 	}
-	v.Auth = cmd.Enabled
+	v.AuthEnabled = cmd.Enabled
 	return &Result{}
 }

@@ -15,23 +15,23 @@ var ErrRemoved = api.NewProblem(api.Draining, "this node was removed from the cl
 
 // View is the catalog as of one change. It is deeply immutable.
 type View struct {
-	ClusterID string
-	Format    uint8  // the format that all nodes write; see [header.Newest]
-	Revision  uint64 // increases with every change
-	Index     uint64 // Raft index of the last entry that changed something
-	Policies  map[string]*Policy
-	SlotMap   api.SlotMap // Version is 0 if there is none yet
-	Removed   []string    // member ids of removed nodes, oldest first
+	ClusterID      string
+	Format         uint8  // the format that all nodes write; see [header.Newest]
+	Revision       uint64 // increases with every change
+	Index          uint64 // Raft index of the last entry that changed something
+	Policies       map[string]*Policy
+	SlotMap        api.SlotMap // Version is 0 if there is none yet
+	RemovedMembers []string    // member ids of removed nodes, oldest first
 
-	Enforcement api.Enforcement // of the whole cluster
-	Auth        bool            // requests need a token
-	Settings    api.Settings
-	Restored    uint64 // id of the last restore, or 0
+	Enforcement   api.Enforcement // of the whole cluster
+	AuthEnabled   bool            // requests need a token
+	Settings      api.Settings
+	LastRestoreID uint64 // id of the last restore, or 0
 
-	restoring     pendingRestore
-	tokens        map[[32]byte]*Token // by SHA-256 of the secret
-	routes        *[api.Slots]uint32  // table of SlotMap; nil if there is none yet
-	overrideCount int                 // total across all policies
+	pendingRestore pendingRestore
+	tokens         map[[32]byte]*Token // by SHA-256 of the secret
+	routes         *[api.Slots]uint32  // table of SlotMap; nil if there is none yet
+	overrideCount  int                 // total across all policies
 }
 
 func emptyView() *View {
@@ -41,8 +41,8 @@ func emptyView() *View {
 	}
 }
 
-// next returns a copy of v that the entry with this index may change.
-func (v *View) next(index uint64) *View {
+// cloneForEntry returns a copy of v that the entry with this index may change.
+func (v *View) cloneForEntry(index uint64) *View {
 	next := *v
 	next.Revision, next.Index = v.Revision+1, index
 	next.Policies, next.tokens = maps.Clone(v.Policies), maps.Clone(v.tokens)
@@ -70,7 +70,7 @@ func (v *View) Route(slot uint16) uint32 {
 }
 
 // IsRemoved reports whether a node was removed from the cluster.
-func (v *View) IsRemoved(id string) bool { return slices.Contains(v.Removed, id) }
+func (v *View) IsRemoved(id string) bool { return slices.Contains(v.RemovedMembers, id) }
 
 // SlotMapVersion returns the version of the slot map, or 0 if there is none yet.
 func (v *View) SlotMapVersion() uint64 { return v.SlotMap.Version }
@@ -87,7 +87,7 @@ func (v *View) List() []api.Policy {
 // storePolicy adds or replaces a policy, and gives it v's revision.
 func (v *View) storePolicy(doc api.Policy, o *overrideTable, h history) {
 	doc.Revision = v.Revision
-	v.overrideCount += o.n - cmp.Or(v.Policies[doc.Name], noPolicy).overrides.n
+	v.overrideCount += o.count - cmp.Or(v.Policies[doc.Name], noPolicy).overrides.count
 	v.Policies[doc.Name] = v.resolve(doc, o, h)
 }
 
@@ -100,7 +100,7 @@ func (v *View) resolve(doc api.Policy, o *overrideTable, h history) *Policy {
 	p.enforcement = policy.Milder(doc.Enforcement, v.Enforcement.Enforcement)
 	doc.Enforcement = p.enforcement
 	p.Set = policy.Resolve(&doc)
-	if o.n > 0 {
+	if o.count > 0 {
 		p.overrides, p.Set.Overrides = o, p
 	}
 	return p

@@ -24,8 +24,8 @@ var includes = map[api.Role][]api.Role{
 	api.RoleAdmin: {api.RoleTakeOrRead, api.RoleMetrics, api.RoleTake, api.RoleRead, api.RoleWrite},
 }
 
-// Has reports whether t has a role, or one that includes it.
-func Has(t *api.Token, role api.Role) bool {
+// HasRole reports whether t has a role, or one that includes it.
+func HasRole(t *api.Token, role api.Role) bool {
 	return t.Role == role || slices.Contains(includes[t.Role], role)
 }
 
@@ -41,7 +41,7 @@ const (
 // CheckRole returns an [api.Forbidden] problem if t must not make a request that needs this role and has this scope.
 func CheckRole(t *api.Token, role api.Role, scope Scope) *api.Problem {
 	switch {
-	case !Has(t, role):
+	case !HasRole(t, role):
 		return api.NewProblem(api.Forbidden,
 			"this needs the %s role, but token %q has the %s role", role, t.Name, t.Role)
 	case scope == ClusterWide && len(t.Namespaces) > 0:

@@ -26,7 +26,7 @@ type visit struct {
 }
 
 // CanWrite reports whether the visitor may reset buckets and add overrides.
-func (v *visit) CanWrite() bool { return v.Token == nil || access.Has(v.Token, api.RoleWrite) }
+func (v *visit) CanWrite() bool { return v.Token == nil || access.HasRole(v.Token, api.RoleWrite) }
 
 // SeesCluster reports whether the visitor may see the state of the nodes.
 func (v *visit) SeesCluster() bool { return v.Token == nil || len(v.Token.Namespaces) == 0 }
@@ -34,7 +34,7 @@ func (v *visit) SeesCluster() bool { return v.Token == nil || len(v.Token.Namesp
 // authorize sets v.Token, or returns why the visitor can't use the dashboard.
 func (d *dashboard) authorize(v *visit) error {
 	identity, err := d.guard.Check(v.apiRequest(), api.RoleRead, access.Namespaced)
-	if d.guard.Enabled() {
+	if d.guard.AuthEnabled() {
 		v.Token = identity.Token
 	}
 	return err

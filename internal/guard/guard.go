@@ -39,12 +39,12 @@ func New(node Node, rootHash *[sha256.Size]byte) *Guard {
 	return &Guard{node: node, rootHash: rootHash, rejections: newRejections()}
 }
 
-// Enabled reports whether auth is on.
-func (g *Guard) Enabled() bool { return g.node.AuthEnabled() }
+// AuthEnabled reports whether auth is on.
+func (g *Guard) AuthEnabled() bool { return g.node.AuthEnabled() }
 
 // Status returns the response to GET /v1/auth.
 func (g *Guard) Status() api.Auth {
-	return api.Auth{Enabled: g.Enabled(), RootToken: g.rootHash != nil, Rejected: g.rejections.recent()}
+	return api.Auth{Enabled: g.AuthEnabled(), RootToken: g.rootHash != nil, Rejected: g.rejections.recent()}
 }
 
 // AdmitToken is like [Guard.Admit], for protocols other than HTTP. secret is "" if there is no token.
@@ -66,7 +66,7 @@ func (g *Guard) checkToken(id *Identity, secret string) (denied error) {
 	if secret != "" {
 		id.rejectReason, denied = g.identify(id, secret)
 	}
-	if !g.Enabled() {
+	if !g.AuthEnabled() {
 		return nil
 	}
 	id.permissions = id.Token
@@ -92,7 +92,7 @@ func (g *Guard) identify(id *Identity, secret string) (rejectReason string, deni
 		id.Token, id.Credential.Root = rootToken, true
 		return "", nil
 	}
-	id.Credential.Token = hash[:]
+	id.Credential.TokenHash = hash[:]
 	t := g.node.Catalog().Token(hash)
 	if t == nil {
 		view, err := g.node.FreshCatalog()

@@ -47,8 +47,8 @@ func (id *Identity) Caller() api.Caller {
 	return api.Caller{Address: id.network}
 }
 
-// Has reports whether the caller has a role, or one that includes it.
-func (id *Identity) Has(role api.Role) bool { return access.Has(id.permissions, role) }
+// HasRole reports whether the caller has a role, or one that includes it.
+func (id *Identity) HasRole(role api.Role) bool { return access.HasRole(id.permissions, role) }
 
 // Namespaces returns the namespaces that the caller is limited to, if any.
 func (id *Identity) Namespaces() []string { return id.permissions.Namespaces }

@@ -161,7 +161,7 @@ func (n *Node) CatalogTime() uint64 { return uint64(time.Hour + n.now().Sub(n.st
 func (n *Node) Catalog() *catalogfsm.View               { return n.catalog.View() }
 func (n *Node) CatalogCurrent() bool                    { return true }
 func (n *Node) CheckLeader(uint32) error                { return nil }
-func (n *Node) AuthEnabled() bool                       { return n.Catalog().Auth }
+func (n *Node) AuthEnabled() bool                       { return n.Catalog().AuthEnabled }
 func (n *Node) Removed() bool                           { return false }
 func (n *Node) FreshCatalog() (*catalogfsm.View, error) { return n.Catalog(), nil }
 func (n *Node) Policy(name string) (*policy.Set, bool)  { return n.Catalog().Policy(name) }

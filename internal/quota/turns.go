@@ -93,8 +93,8 @@ func (c *callerTurns) wait(ctx context.Context, n int64) error {
 	return c.work.Acquire(ctx, n)
 }
 
-// Shared reports whether the node has several callers.
-func (t *Turns) Shared() bool {
+// HasSeveralCallers reports whether the node has several callers.
+func (t *Turns) HasSeveralCallers() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return time.Since(t.changedAt) <= aloneAfter

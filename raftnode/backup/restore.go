@@ -77,7 +77,7 @@ func (s *Service) Restore(ctx context.Context, r io.Reader, by *catalogfsm.Crede
 		return none, err
 	}
 	s.Logger.Info("a snapshot is replacing all policies and buckets", "saved", time.Unix(0, saved.savedAt).UTC())
-	isBehind := func(shard *group.Shard) bool { return shard.Buckets.Stats().Restored < id }
+	isBehind := func(shard *group.Shard) bool { return shard.Buckets.Stats().LastRestoreID < id }
 	allDone := func() bool { return !slices.ContainsFunc(s.Groups.Shards(), isBehind) }
 	if !poll.Within(ctx, stepTimeout, 10*time.Millisecond, allDone) {
 		return none, api.NewProblem(api.OutcomeUnknown,
@@ -123,7 +123,7 @@ func (s *Service) checkEmpty(ctx context.Context) error {
 		shard := s.Groups.Shard(g.ID)
 		hasBuckets := shard != nil && shard.Buckets.Stats().Buckets > 0
 		if hasBuckets || len(s.Catalog.View().Policies) > 0 {
-			return catalogfsm.ErrInUse
+			return catalogfsm.ErrNotEmpty
 		}
 	}
 	return nil
@@ -158,8 +158,8 @@ func (s *Service) load(ctx context.Context, id uint64, file *os.File, catalog *c
 		return err
 	}
 	for number := 0; policies.Len() > 0; number++ {
-		chunk := &catalogfsm.LoadRestore{ID: id, Number: number, Data: policies.Next(catalogChunkBytes)}
-		if err := s.retryChange(ctx, catalogfsm.Command{By: by, LoadRestore: chunk}); err != nil {
+		chunk := &catalogfsm.AddRestoreChunk{ID: id, Number: number, Data: policies.Next(catalogChunkBytes)}
+		if err := s.retryChange(ctx, catalogfsm.Command{By: by, AddRestoreChunk: chunk}); err != nil {
 			return err
 		}
 	}

@@ -40,12 +40,12 @@ func (s *Service) Save(ctx context.Context, w io.Writer) error {
 	if err := catalog.CatchUp(ctx); err != nil {
 		return err
 	}
-	restored := s.Catalog.View().Restored
+	restored := s.Catalog.View().LastRestoreID
 	for _, shard := range s.Groups.Shards() {
 		if err := shard.CatchUp(ctx); err != nil {
 			return err
 		}
-		if restored != 0 && shard.Buckets.Stats().Restoring == restored {
+		if restored != 0 && shard.Buckets.Stats().PendingRestoreID == restored {
 			return errRestoring
 		}
 	}
@@ -63,7 +63,7 @@ func (s *Service) Save(ctx context.Context, w io.Writer) error {
 		return err
 	}
 	policies := s.Catalog.Capture().ForBackup()
-	if s.Catalog.View().Restored != restored { // some shards may be from before the restore
+	if s.Catalog.View().LastRestoreID != restored { // some shards may be from before the restore
 		return errRestoring
 	}
 	if err := a.Add(group.CatalogID, policies); err != nil {

@@ -32,9 +32,9 @@ type NodeState struct {
 	Repairs []RepairState `json:"lost,omitempty"`
 	// Removed says that the cluster has removed this node, which must not start again.
 	Removed bool `json:"removed,omitempty"`
-	// Auth says that the cluster requires tokens. After a start, the node relies on it until it has
+	// AuthEnabled says that the cluster requires tokens. After a start, the node relies on it until it has
 	// the current catalog.
-	Auth bool `json:"auth,omitempty"`
+	AuthEnabled bool `json:"auth,omitempty"`
 	// ClusterFormat is the format that the cluster has agreed on; 0 means 1.
 	ClusterFormat uint8 `json:"cluster_format,omitempty"`
 	// Sum is the CRC-32C, in hex, of the same document without it.
@@ -138,7 +138,7 @@ func (f *NodeFile) SetRepairState(group uint32, state *RepairState) error {
 // knows. It doesn't lock the directory.
 func RequiresTokens(path string) bool {
 	f, err := OpenNodeFile(&Dir{path: path}, path)
-	return err == nil && f.Get().Auth
+	return err == nil && f.Get().AuthEnabled
 }
 
 // Save replaces node.json. A running node uses [NodeFile.Update] instead.

@@ -75,10 +75,12 @@ func TestAFailedUpdateIsWrittenByTheNextOneAndOnlyOnce(t *testing.T) {
 	dir := &Dir{path: t.TempDir()}
 	file, err := OpenNodeFile(dir, dir.path)
 	testutil.Must(t, err)
-	enableAuth := func() error { return file.Update(func(state *NodeState) error { state.Auth = true; return nil }) }
+	enableAuth := func() error {
+		return file.Update(func(state *NodeState) error { state.AuthEnabled = true; return nil })
+	}
 
 	testutil.Must(t, os.Remove(dir.path))
-	if enableAuth() == nil || file.Get().Auth {
+	if enableAuth() == nil || file.Get().AuthEnabled {
 		t.Fatal("an update has succeeded without a directory")
 	}
 	testutil.Must(t, os.Mkdir(dir.path, 0o700))

@@ -138,12 +138,12 @@ func (s *Shard) correctTimeOfDay() {
 // finishRestore proposes an entry that activates or discards the loaded chunks, once the catalog has finished
 // or abandoned the restore.
 func (s *Shard) finishRestore() {
-	view, id := s.view(), s.Buckets.Stats().Restoring
+	view, id := s.view(), s.Buckets.Stats().PendingRestoreID
 	catalogIsBehind := id > view.Revision
-	if id == 0 || catalogIsBehind || id == view.Restoring() {
+	if id == 0 || catalogIsBehind || id == view.PendingRestoreID() {
 		return
 	}
-	s.Replica.Propose(fsm.EncodeRestoreEnd(s.clusterTime.Now(), id, id == view.Restored))
+	s.Replica.Propose(fsm.EncodeRestoreEnd(s.clusterTime.Now(), id, id == view.LastRestoreID))
 }
 
 // restoreChunk is one log entry's worth of restored buckets. See [fsm.EncodeRestoreChunk].
@@ -165,7 +165,7 @@ func (s *Shard) loadChunk(ctx context.Context, p restoreChunk) (none struct{}, e
 	}
 	view := s.view()
 	catalogIsBehind := view.Revision < p.ID
-	finishingLastRestore := view.Restored != 0 && s.Buckets.Stats().Restoring == view.Restored
+	finishingLastRestore := view.LastRestoreID != 0 && s.Buckets.Stats().PendingRestoreID == view.LastRestoreID
 	if catalogIsBehind || finishingLastRestore {
 		return none, api.NewProblem(api.NoLeader, "%s is not ready for a restore yet", s)
 	}
@@ -176,7 +176,7 @@ func (s *Shard) loadChunk(ctx context.Context, p restoreChunk) (none struct{}, e
 	if _, _, err := s.Replica.Apply(ctx, entry); err != nil {
 		return none, err
 	}
-	if stats := s.Buckets.Stats(); stats.Restoring != p.ID || stats.RestoreChunks < p.Number {
+	if stats := s.Buckets.Stats(); stats.PendingRestoreID != p.ID || stats.RestoreChunks < p.Number {
 		return none, catalogfsm.ErrRestoreEnded
 	}
 	return none, nil

@@ -196,7 +196,7 @@ func (r *Report) write(sources []*source, path string) error {
 		self = old.Members[i]
 	}
 	recovery := catalogfsm.Recovery{
-		ID: r.NewClusterID, MemberID: string(self.ID), Auth: old.Auth,
+		ClusterID: r.NewClusterID, MemberID: string(self.ID), AuthEnabled: old.AuthEnabled,
 		SlotMap: api.EvenSlotMap(uint32(old.Shards)),
 	}
 	err = r.read(sources, func(s *state) error {
@@ -218,6 +218,6 @@ func (r *Report) write(sources []*source, path string) error {
 	syscall.Sync() // make the new directory entries durable
 	return disk.NodeState{
 		MemberID: self.ID, ClusterID: r.NewClusterID, Shards: old.Shards, Members: []member.Member{self},
-		GroupsCreated: true, Auth: old.Auth, ClusterFormat: old.ClusterFormat,
+		GroupsCreated: true, AuthEnabled: old.AuthEnabled, ClusterFormat: old.ClusterFormat,
 	}.Save(dir)
 }

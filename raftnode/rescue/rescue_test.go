@@ -71,7 +71,7 @@ func writeNode(t *testing.T, name, cluster string, shards ...shardLog) string {
 	}
 	node := disk.NodeState{
 		MemberID: member.ID(name), ClusterID: cluster, Shards: len(shards),
-		Members: []member.Member{self, {ID: "other", Raft: "127.0.0.1:9102"}}, GroupsCreated: true, Auth: true,
+		Members: []member.Member{self, {ID: "other", Raft: "127.0.0.1:9102"}}, GroupsCreated: true, AuthEnabled: true,
 	}
 	testutil.Must(t, errors.Join(node.Save(d), d.Close()))
 	return path
@@ -239,8 +239,8 @@ func TestALostCatalogKeepsAuthTheMemoryLimitAndItsRevision(t *testing.T) {
 	if _, err := s.load(&source{Dir: d}); err != nil {
 		t.Fatal(err)
 	}
-	if v := s.catalog.View(); v.Revision < 40 || !v.Auth || v.Settings.BucketMemory != 1<<30 {
+	if v := s.catalog.View(); v.Revision < 40 || !v.AuthEnabled || v.Settings.BucketMemory != 1<<30 {
 		t.Errorf("the catalog has revision %d, auth %v and a memory limit of %d; want at least 40, true and 1 GiB",
-			v.Revision, v.Auth, v.Settings.BucketMemory)
+			v.Revision, v.AuthEnabled, v.Settings.BucketMemory)
 	}
 }

@@ -103,12 +103,12 @@ func (c Config) WithDefaults() Config {
 	c.DenialsSize = cmp.Or(c.DenialsSize, "256MiB")
 	c.LogLevel = cmp.Or(c.LogLevel, "info")
 	c.LogFormat = cmp.Or(c.LogFormat, "text")
-	return c.derive()
+	return c.withDerivedDefaults()
 }
 
-// derive sets the fields whose defaults depend on other fields. If an address has port 0, its
+// withDerivedDefaults sets the fields whose defaults depend on other fields. If an address has port 0, its
 // advertised address stays empty until the node knows the port.
-func (c Config) derive() Config {
+func (c Config) withDerivedDefaults() Config {
 	if c.HTTPAdvertise == "" && !hasPortZero(c.HTTPAddr) {
 		c.HTTPAdvertise = c.HTTPAddr
 	}

@@ -34,14 +34,14 @@ func FuzzConfigFile(f *testing.F) {
 				t.Fatalf("the error %q doesn't name the file", err)
 			}
 		}
-		c = c.derive()
+		c = c.withDerivedDefaults()
 		if err := errors.Join(append(errs, c.Validate())...); err != nil {
 			return
 		}
 		var out bytes.Buffer
 		testutil.Must(t, c.WriteYAML(&out))
 		again, errs := read(out.Bytes())
-		again = again.derive()
+		again = again.withDerivedDefaults()
 		if err := errors.Join(append(errs, again.Validate())...); err != nil {
 			t.Fatalf("%q is valid, but its printed form is not: %v\n%s", text, err, out.String())
 		}

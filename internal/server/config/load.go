@@ -65,7 +65,7 @@ func Load(src Sources) (Config, error) {
 	if err := errors.Join(errs...); err != nil {
 		return c, err
 	}
-	c = c.derive()
+	c = c.withDerivedDefaults()
 	return c, c.Validate()
 }
 

@@ -10,7 +10,7 @@ import (
 type Setting struct {
 	Name  string
 	field any    // points into a Config: *string, *int, *bool or *[]string
-	About string // help text; the word in backquotes stands for the value
+	Help  string // help text; the word in backquotes stands for the value
 }
 
 // Settings lists all settings, in the order of the help text.

@@ -67,7 +67,7 @@ func TestAddressesForOtherMachinesNeedCertificatesAndTokens(t *testing.T) {
 	dirWithAuth := t.TempDir()
 	d, err := disk.Open(dirWithAuth)
 	testutil.Must(t, err)
-	testutil.Must(t, disk.NodeState{MemberID: "n1", Auth: true}.Save(d))
+	testutil.Must(t, disk.NodeState{MemberID: "n1", AuthEnabled: true}.Save(d))
 	testutil.Must(t, d.Close())
 	const public = "--http-addr=10.0.0.1:1 --raft-addr=10.0.0.1:2 "
 	for _, tt := range []struct{ flags, want string }{ // want is "" if it is allowed

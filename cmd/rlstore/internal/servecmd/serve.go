@@ -17,13 +17,13 @@ func registerSettings(flags *pflag.FlagSet) {
 	for _, s := range config.Settings {
 		switch value := s.Value().(type) {
 		case bool:
-			flags.Bool(s.Name, value, s.About)
+			flags.Bool(s.Name, value, s.Help)
 		case int:
-			flags.Int(s.Name, value, s.About)
+			flags.Int(s.Name, value, s.Help)
 		case string:
-			flags.String(s.Name, value, s.About)
+			flags.String(s.Name, value, s.Help)
 		default: // a comma-separated list
-			flags.String(s.Name, "", s.About)
+			flags.String(s.Name, "", s.Help)
 		}
 	}
 }
