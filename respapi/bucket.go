@@ -44,11 +44,11 @@ func (b redisBucket) request(cost int64) adapter.Request {
 	return adapter.Request{Policy: b.policy, Op: wire.Op{Kind: wire.Take, Key: b.key, Cost: cost}}
 }
 
-// result interprets the result of b.request(cost). wait is the number of seconds until the cost would fit,
+// interpret interprets the result of b.request(cost). wait is the number of seconds until the cost would fit,
 // even if it exceeds the burst.
-func (b redisBucket) result(cost int64, a adapter.Result) (allowed bool, left int64, wait float64) {
+func (b redisBucket) interpret(cost int64, res adapter.Result) (allowed bool, left int64, wait float64) {
 	if cost > b.burst {
-		return false, min(a.Remaining, b.burst), a.ResetAfter.Seconds() + float64(cost-b.burst)*b.interval
+		return false, min(res.Remaining, b.burst), res.ResetAfter.Seconds() + float64(cost-b.burst)*b.interval
 	}
-	return a.Allowed || cost == 0, min(a.Remaining, b.burst), a.RetryAfter.Seconds()
+	return res.Allowed || cost == 0, min(res.Remaining, b.burst), res.RetryAfter.Seconds()
 }

@@ -39,8 +39,8 @@ var commands = map[string]struct {
 	"PING":    {takeToken, 0, 1, (*conn).ping},
 	"ECHO":    {takeToken, 1, 1, (*conn).ping},
 	"SELECT":  {takeToken, 1, 1, (*conn).selectDB},
-	"CLIENT":  {takeToken, 1, maxWords, (*conn).client},
-	"COMMAND": {takeToken, 0, maxWords, (*conn).command},
+	"CLIENT":  {takeToken, 1, maxWords, (*conn).clientCommand},
+	"COMMAND": {takeToken, 0, maxWords, (*conn).listCommands},
 	"INFO":    {takeToken, 0, maxWords, (*conn).info},
 }
 

@@ -65,7 +65,7 @@ func (c *conn) hello(args []string) any {
 
 func (*conn) ping(args []string) any {
 	if len(args) == 0 {
-		return status("PONG")
+		return simpleString("PONG")
 	}
 	return args[0]
 }
@@ -77,7 +77,7 @@ func (*conn) selectDB(args []string) any {
 	return replyOK
 }
 
-func (c *conn) client(args []string) any {
+func (c *conn) clientCommand(args []string) any {
 	switch sub := strings.ToUpper(args[0]); {
 	case sub == "SETNAME" && len(args) == 2:
 		c.name = fmt.Sprintf("%.128s", args[1])
@@ -94,8 +94,8 @@ func (c *conn) client(args []string) any {
 	return errors.New("ERR unknown subcommand; rlstore supports CLIENT SETNAME, GETNAME, SETINFO and ID")
 }
 
-// command answers COMMAND without listing any commands. Clients only ask in order to offer hints.
-func (*conn) command(args []string) any {
+// listCommands answers COMMAND without listing any commands. Clients only ask in order to offer hints.
+func (*conn) listCommands(args []string) any {
 	if len(args) > 0 && strings.EqualFold(args[0], "DOCS") {
 		return pairs{}
 	}

@@ -67,12 +67,12 @@ func readLength(r *bufio.Reader, prefix byte, limit int) (int, error) {
 
 // A reply is one of these types, an error, an integer, a string or nil. A bool is sent as 1 or 0.
 type (
-	status string
-	array  []any
-	pairs  []any // a map, as alternating keys and values
+	simpleString string
+	array        []any
+	pairs        []any // a map, as alternating keys and values
 )
 
-const replyOK = status("OK")
+const replyOK = simpleString("OK")
 
 var oneLine = strings.NewReplacer("\r", " ", "\n", " ")
 
@@ -85,7 +85,7 @@ func appendReply(b []byte, reply any, resp3 bool) []byte {
 			return append(b, "_\r\n"...)
 		}
 		return append(b, "$-1\r\n"...)
-	case status:
+	case simpleString:
 		return fmt.Appendf(b, "+%s\r\n", v)
 	case error:
 		return fmt.Appendf(b, "-%s\r\n", oneLine.Replace(errorText(v)))
@@ -131,7 +131,7 @@ func errorText(err error) string {
 // argParser parses numeric arguments. It keeps the last error, so callers need to check only once.
 type argParser struct{ err error }
 
-func (p *argParser) whole(name, text string) int64 {
+func (p *argParser) wholeNumber(name, text string) int64 {
 	n, err := strconv.ParseInt(text, 10, 64)
 	if err != nil || n < 0 {
 		p.err = api.NewProblem(api.InvalidRequest, "%s must be a non-negative whole number, not %.40q", name, text)
@@ -139,7 +139,7 @@ func (p *argParser) whole(name, text string) int64 {
 	return n
 }
 
-func (p *argParser) positive(name, text string) float64 {
+func (p *argParser) positiveNumber(name, text string) float64 {
 	n, err := strconv.ParseFloat(text, 64)
 	if err != nil || n <= 0 || math.IsNaN(n) || math.IsInf(n, 0) {
 		p.err = api.NewProblem(api.InvalidRequest, "%s must be a number above 0, not %.40q", name, text)

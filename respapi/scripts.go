@@ -20,13 +20,13 @@ var scripts = map[string]struct {
 }{
 	"f52a5b566060d79fd321d695df55bc918339c4aa": {1, 4, (*conn).allowN},
 	"054143318f521948424aa25df61d7f7ba835a9d7": {1, 4, (*conn).allowAtMost},
-	"0ad5736ed1c04aae6ec194376c784b89b8c08a7a": {2, 4, (*conn).spring},  // 4.3.0 to 5.0.3
-	"775635cca91092477cbcee85fd800accb6adc4b2": {2, 4, (*conn).spring},  // from 4.0.1
-	"76a566c51f92d8f643d16e0ef0101663d5380dba": {2, 4, (*conn).spring},  // from 3.0.6
-	"9d491aea731237273f4274f9ed9660b432b23791": {2, 4, (*conn).spring},  // from 2.2.3
-	"eec77786d43c65f7fd568900b5d2b63b692318dc": {2, 4, (*conn).spring},  // from 2.0.0.M3
-	"3d93177e9b9a18f241edddc8d7e7fa1c47ae4eb6": {1, 5, (*conn).traefik}, // from 3.6.22 and 3.7.6
-	"a82138cfb0cc9aa6e05d666c1f912744aefbe711": {1, 5, (*conn).traefik}, // from 3.4.0
+	"0ad5736ed1c04aae6ec194376c784b89b8c08a7a": {2, 4, (*conn).springScript},  // 4.3.0 to 5.0.3
+	"775635cca91092477cbcee85fd800accb6adc4b2": {2, 4, (*conn).springScript},  // from 4.0.1
+	"76a566c51f92d8f643d16e0ef0101663d5380dba": {2, 4, (*conn).springScript},  // from 3.0.6
+	"9d491aea731237273f4274f9ed9660b432b23791": {2, 4, (*conn).springScript},  // from 2.2.3
+	"eec77786d43c65f7fd568900b5d2b63b692318dc": {2, 4, (*conn).springScript},  // from 2.0.0.M3
+	"3d93177e9b9a18f241edddc8d7e7fa1c47ae4eb6": {1, 5, (*conn).traefikScript}, // from 3.6.22 and 3.7.6
+	"a82138cfb0cc9aa6e05d666c1f912744aefbe711": {1, 5, (*conn).traefikScript}, // from 3.4.0
 }
 
 var errUnknownScript = errors.New("ERR rlstore doesn't run Lua. It only knows scripts from " +
@@ -83,19 +83,20 @@ func formatFloat(n float64) string { return strconv.FormatFloat(n, 'f', -1, 64) 
 // parseRedisRate parses the arguments that both redis_rate scripts take: burst, rate, period and cost.
 func parseRedisRate(key string, args []string) (b redisBucket, cost int64, err error) {
 	var p argParser
-	b = newRedisBucket(key, p.whole("burst", args[0]), p.positive("rate", args[1]), p.positive("period", args[2]))
-	cost = p.whole("cost", args[3])
+	b = newRedisBucket(key, p.wholeNumber("burst", args[0]),
+		p.positiveNumber("rate", args[1]), p.positiveNumber("period", args[2]))
+	cost = p.wholeNumber("cost", args[3])
 	return b, cost, p.err
 }
 
 // redisRateReply returns the tokens granted, the tokens left, and the seconds until a retry and until a
 // reset.
-func redisRateReply(b redisBucket, cost int64, a adapter.Result) any {
-	allowed, left, wait := b.result(cost, a)
+func redisRateReply(b redisBucket, cost int64, res adapter.Result) any {
+	allowed, left, wait := b.interpret(cost, res)
 	if !allowed {
-		return array{0, 0, formatFloat(wait), formatFloat(a.ResetAfter.Seconds())}
+		return array{0, 0, formatFloat(wait), formatFloat(res.ResetAfter.Seconds())}
 	}
-	return array{cost, left, "-1", formatFloat(a.ResetAfter.Seconds())}
+	return array{cost, left, "-1", formatFloat(res.ResetAfter.Seconds())}
 }
 
 // allowN imitates redis_rate's AllowN, which takes the whole cost or nothing.
@@ -104,7 +105,7 @@ func (c *conn) allowN(key string, args []string) any {
 	if err != nil {
 		return err
 	}
-	return c.queue(b.request(cost), func(a adapter.Result) any { return redisRateReply(b, cost, a) })
+	return c.queue(b.request(cost), func(res adapter.Result) any { return redisRateReply(b, cost, res) })
 }
 
 // allowAtMost imitates redis_rate's AllowAtMost. After a denial, which charges nothing, it retries with the
@@ -117,41 +118,41 @@ func (c *conn) allowAtMost(key string, args []string) any {
 	c.finishBatch()
 	cost = min(cost, max(1, b.burst))
 	for {
-		switch a := c.decide(b.request(cost))[0]; {
-		case a.Err != nil:
-			return a.Err
-		case a.Allowed:
-			return redisRateReply(b, cost, a)
+		switch res := c.decide(b.request(cost))[0]; {
+		case res.Err != nil:
+			return res.Err
+		case res.Allowed:
+			return redisRateReply(b, cost, res)
 		case cost <= 1:
-			return redisRateReply(b, 1, a)
+			return redisRateReply(b, 1, res)
 		default:
-			cost = max(1, a.Remaining)
+			cost = max(1, res.Remaining)
 		}
 	}
 }
 
-// spring imitates Spring Cloud Gateway's script. Its arguments are the rate per second, the capacity, the
+// springScript imitates Spring Cloud Gateway's script. Its arguments are the rate per second, the capacity, the
 // caller's clock (ignored) and the cost.
-func (c *conn) spring(key string, args []string) any {
+func (c *conn) springScript(key string, args []string) any {
 	var p argParser
-	b := newRedisBucket(key, p.whole("capacity", args[1]), p.positive("rate", args[0]), 1)
-	cost := p.whole("cost", args[3])
+	b := newRedisBucket(key, p.wholeNumber("capacity", args[1]), p.positiveNumber("rate", args[0]), 1)
+	cost := p.wholeNumber("cost", args[3])
 	if p.err != nil {
 		return p.err
 	}
-	return c.queue(b.request(cost), func(a adapter.Result) any {
-		allowed, left, _ := b.result(cost, a)
+	return c.queue(b.request(cost), func(res adapter.Result) any {
+		allowed, left, _ := b.interpret(cost, res)
 		return array{allowed, left}
 	})
 }
 
-// traefik imitates Traefik's script, which measures time in microseconds. Its arguments are the rate, the
+// traefikScript imitates Traefik's script, which measures time in microseconds. Its arguments are the rate, the
 // burst, a TTL (ignored), the caller's clock (ignored) and the longest wait. It replies with the wait and the
 // tokens left.
-func (c *conn) traefik(key string, args []string) any {
+func (c *conn) traefikScript(key string, args []string) any {
 	var p argParser
-	rate, maxWait := p.positive("rate", args[0]), p.whole("the longest wait", args[4])
-	b := newRedisBucket(key, p.whole("burst", args[1]), rate, 1e-6)
+	rate, maxWait := p.positiveNumber("rate", args[0]), p.wholeNumber("the longest wait", args[4])
+	b := newRedisBucket(key, p.wholeNumber("burst", args[1]), rate, 1e-6)
 	if p.err != nil {
 		return p.err
 	}
@@ -162,15 +163,15 @@ func (c *conn) traefik(key string, args []string) any {
 	if req.Kind == wire.Take {
 		req.MaxWaitMS = min(maxWait/1000, api.MaxWait)
 	}
-	return c.queue(req, func(a adapter.Result) any {
-		wait := float64(a.Wait.Microseconds())
-		if allowed, _, retry := b.result(1, a); !allowed {
+	return c.queue(req, func(res adapter.Result) any {
+		wait := float64(res.Wait.Microseconds())
+		if allowed, _, retry := b.interpret(1, res); !allowed {
 			// Traefik denies only if the wait exceeds maxWait, which we rounded down to milliseconds.
 			wait = max(math.Round(retry*1e6)+float64(req.MaxWaitMS*1000), float64(maxWait)+1)
 		}
-		left := float64(b.burst) - a.ResetAfter.Seconds()/b.interval
+		left := float64(b.burst) - res.ResetAfter.Seconds()/b.interval
 		if wait == 0 {
-			left = max(left, float64(a.Remaining)) // ResetAfter is rounded up
+			left = max(left, float64(res.Remaining)) // ResetAfter is rounded up
 		}
 		return array{"true", formatFloat(wait), formatFloat(left)}
 	})

@@ -19,7 +19,7 @@ func (c *conn) take(args []string) any {
 	var p argParser
 	req := adapter.Request{Policy: args[0], Op: wire.Op{Kind: wire.Take, Key: args[1], Cost: 1}}
 	if len(args) > 2 {
-		req.Cost = p.whole("cost", args[2])
+		req.Cost = p.wholeNumber("cost", args[2])
 		if p.err != nil {
 			return p.err
 		}
@@ -27,32 +27,32 @@ func (c *conn) take(args []string) any {
 	if len(args) > 3 {
 		req.RequestID = args[3]
 	}
-	return c.queue(req, func(a adapter.Result) any {
-		if a.Allowed {
-			a.RetryAfter = 0 // a shadowed denial is allowed, but still carries a wait
+	return c.queue(req, func(res adapter.Result) any {
+		if res.Allowed {
+			res.RetryAfter = 0 // a shadowed denial is allowed, but still carries a wait
 		}
-		return array{a.Allowed, a.Limit, a.Remaining, api.Millis(a.RetryAfter), api.Millis(a.ResetAfter)}
+		return array{res.Allowed, res.Limit, res.Remaining, api.Millis(res.RetryAfter), api.Millis(res.ResetAfter)}
 	})
 }
 
 // throttle handles redis-cell's CL.THROTTLE key max_burst count period [quantity].
 func (c *conn) throttle(args []string) any {
 	var p argParser
-	burst := min(p.whole("max_burst", args[1]), api.MaxCost) + 1 // max_burst doesn't count the first token
-	b := newRedisBucket(args[0], burst, p.positive("count", args[2]), p.positive("period", args[3]))
+	burst := min(p.wholeNumber("max_burst", args[1]), api.MaxCost) + 1 // max_burst doesn't count the first token
+	b := newRedisBucket(args[0], burst, p.positiveNumber("count", args[2]), p.positiveNumber("period", args[3]))
 	cost := int64(1)
 	if len(args) > 4 {
-		cost = p.whole("quantity", args[4])
+		cost = p.wholeNumber("quantity", args[4])
 	}
 	if p.err != nil {
 		return p.err
 	}
-	return c.queue(b.request(cost), func(a adapter.Result) any {
-		allowed, left, wait := b.result(cost, a)
+	return c.queue(b.request(cost), func(res adapter.Result) any {
+		allowed, left, wait := b.interpret(cost, res)
 		if allowed || cost > b.burst {
 			wait = -1 // there is nothing to wait for
 		}
-		return array{!allowed, b.burst, left, int64(math.Ceil(wait)), int64(math.Ceil(a.ResetAfter.Seconds()))}
+		return array{!allowed, b.burst, left, int64(math.Ceil(wait)), int64(math.Ceil(res.ResetAfter.Seconds()))}
 	})
 }
 
@@ -70,13 +70,13 @@ func (c *conn) del(keys []string) any {
 	}
 	c.finishBatch()
 	used := 0
-	for _, a := range c.decide(requests...) {
+	for _, res := range c.decide(requests...) {
 		switch {
-		case a.Err != nil && len(keys) > 1:
-			return api.NewProblem(api.OutcomeUnknown, "some keys may have been reset: %v", a.Err)
-		case a.Err != nil:
-			return a.Err
-		case a.ResetAfter > 0:
+		case res.Err != nil && len(keys) > 1:
+			return api.NewProblem(api.OutcomeUnknown, "some keys may have been reset: %v", res.Err)
+		case res.Err != nil:
+			return res.Err
+		case res.ResetAfter > 0:
 			used++
 		}
 	}

@@ -61,7 +61,7 @@ func ReadArchive(r io.Reader, visit func(group uint32, file io.Reader) error) (w
 	f := fileReader{in: in}
 	for f.skip(); f.err == nil; f.skip() {
 		if len(f.rest) != 4 {
-			return 0, corrupt(in.off, "a file in the archive has no number")
+			return 0, corrupt(in.offset, "a file in the archive has no number")
 		}
 		group := binary.LittleEndian.Uint32(f.rest)
 		f.rest, f.ended = nil, false

@@ -16,9 +16,9 @@ import (
 // before that.
 type Reader struct {
 	r      *bufio.Reader
-	digest hash.Hash // of all bytes before off
+	digest hash.Hash // of all bytes before offset
 	header Header
-	off    int64        // offset of the next unread byte
+	offset int64        // offset of the next unread byte
 	count  uint64       // records returned
 	buf    bytes.Buffer // the current record with its head
 	err    error
@@ -39,7 +39,7 @@ func (r *Reader) readHeader() error {
 		return r.readError(err, int64(n))
 	}
 	r.digest.Write(b[:])
-	r.off = headerSize
+	r.offset = headerSize
 
 	le := binary.LittleEndian
 	if string(b[:8]) != magic {
@@ -102,7 +102,7 @@ func (r *Reader) next() (uint8, []byte, error) {
 	word := binary.LittleEndian.Uint32(r.buf.Bytes())
 	typ, size := uint8(word), int(word>>8)
 	if typ == footerType && size != footerSize {
-		return 0, nil, corrupt(r.off, "the footer has %d bytes, not %d", size, footerSize)
+		return 0, nil, corrupt(r.offset, "the footer has %d bytes, not %d", size, footerSize)
 	}
 	if err := r.fill(size); err != nil {
 		return 0, nil, err
@@ -110,13 +110,13 @@ func (r *Reader) next() (uint8, []byte, error) {
 	record := r.buf.Bytes()
 	payload := record[recordHeadSize:]
 	if got, want := binary.LittleEndian.Uint32(record[4:]), recordCRC(record[:4], payload); got != want {
-		return 0, nil, corrupt(r.off, "the record's checksum is %08x, its bytes give %08x", got, want)
+		return 0, nil, corrupt(r.offset, "the record's checksum is %08x, its bytes give %08x", got, want)
 	}
 	if typ == footerType {
 		return 0, nil, r.checkFooter(payload)
 	}
 	r.digest.Write(record)
-	r.off += int64(len(record))
+	r.offset += int64(len(record))
 	r.count++
 	return typ, payload, nil
 }
@@ -124,7 +124,7 @@ func (r *Reader) next() (uint8, []byte, error) {
 // fill appends the next n bytes to buf. buf grows only as they arrive, so a wrong length costs little memory.
 func (r *Reader) fill(n int) error {
 	if _, err := io.CopyN(&r.buf, r.r, int64(n)); err != nil {
-		return r.readError(err, r.off+int64(r.buf.Len()))
+		return r.readError(err, r.offset+int64(r.buf.Len()))
 	}
 	return nil
 }
@@ -132,26 +132,26 @@ func (r *Reader) fill(n int) error {
 // checkFooter returns io.EOF if the footer matches the file and nothing follows it.
 func (r *Reader) checkFooter(footer []byte) error {
 	if n := binary.LittleEndian.Uint64(footer); n != r.count {
-		return corrupt(r.off, "the footer counts %d records; the file has %d", n, r.count)
+		return corrupt(r.offset, "the footer counts %d records; the file has %d", n, r.count)
 	}
 	if sum := r.digest.Sum(nil); !bytes.Equal(sum, footer[8:]) {
-		return corrupt(r.off, "the footer's digest is %x, the file's bytes give %x", footer[8:], sum)
+		return corrupt(r.offset, "the footer's digest is %x, the file's bytes give %x", footer[8:], sum)
 	}
-	r.off += recordHeadSize + footerSize
+	r.offset += recordHeadSize + footerSize
 	switch _, err := r.r.ReadByte(); err {
 	case io.EOF:
 		return io.EOF
 	case nil:
-		return corrupt(r.off, "there are bytes after the footer")
+		return corrupt(r.offset, "there are bytes after the footer")
 	default:
-		return fmt.Errorf("snapshot: read at byte %d: %w", r.off, err)
+		return fmt.Errorf("snapshot: read at byte %d: %w", r.offset, err)
 	}
 }
 
 // readError wraps an error that occurred at byte end. A premature end of file counts as corruption.
 func (r *Reader) readError(err error, end int64) error {
 	if err == io.EOF || err == io.ErrUnexpectedEOF {
-		return corrupt(r.off, "the file ends too early, at byte %d", end)
+		return corrupt(r.offset, "the file ends too early, at byte %d", end)
 	}
 	return fmt.Errorf("snapshot: read at byte %d: %w", end, err)
 }

@@ -122,7 +122,7 @@ func (r *Recorder) Answered(caller api.Caller, b *wire.Batch, encoded []byte) {
 	r.top.addCaller(r.clock.Now(), caller, total)
 	switch {
 	case total[denied] == 0 || r.denials == nil:
-	case r.denials.Admit(wire.CallerID(caller), b.N):
+	case r.denials.CanInspect(wire.CallerID(caller), b.N):
 		r.denials.Add(now, denialsIn(b, encoded))
 	default: // during a flood, record only how many there were
 		for i, c := range bySet {

@@ -11,34 +11,34 @@ import (
 )
 
 // changeKey handles a form submitted from a key's page.
-func changeKey(v *visit) (any, error) {
-	name, key := v.FormValue("policy"), v.FormValue("key")
-	anonymous := v.FormValue("anonymous") == "true"
+func changeKey(req *pageRequest) (any, error) {
+	name, key := req.FormValue("policy"), req.FormValue("key")
+	anonymous := req.FormValue("anonymous") == "true"
 	var err error
-	action := v.FormValue("action")
+	action := req.FormValue("action")
 	switch action {
 	case "reset":
-		_, err = v.send(http.MethodPost, "/v1/reset", api.KeyRequest{Policy: name, Key: key, Anonymous: anonymous})
+		_, err = req.send(http.MethodPost, "/v1/reset", api.KeyRequest{Policy: name, Key: key, Anonymous: anonymous})
 	case "refund":
 		refund := api.RefundRequest{
 			Policy: name, Key: key, Anonymous: anonymous,
-			Cost: new(v.formInt("cost")), RequestID: v.FormValue("request_id"),
+			Cost: new(req.formInt("cost")), RequestID: req.FormValue("request_id"),
 		}
-		_, err = v.send(http.MethodPost, "/v1/refund", refund)
+		_, err = req.send(http.MethodPost, "/v1/refund", refund)
 	case "override":
-		err = saveOverride(v, name, key)
+		err = saveOverride(req, name, key)
 	default:
 		err = api.NewProblem(api.InvalidRequest, "the form has no action; reload the page")
 	}
 	if err != nil {
-		v.Problem = api.AsProblem(err)
-		return keyPage(v)
+		req.Problem = api.AsProblem(err)
+		return keyPage(req)
 	}
 	return redirect("/ui/key?" + url.Values{"key": {key}, "policy": {name}, "done": {action}}.Encode()), nil
 }
 
 // saveOverride gives a key the limits shown in its form, with the numbers the visitor entered.
-func saveOverride(v *visit, policy, key string) error {
+func saveOverride(req *pageRequest, policy, key string) error {
 	if strings.Contains(policy, "?") { // send would treat the rest as a query
 		return api.NewProblem(api.UnknownPolicy, "there is no policy %.140q", policy)
 	}
@@ -46,21 +46,21 @@ func saveOverride(v *visit, policy, key string) error {
 		return api.NewProblem(api.InvalidRequest,
 			"an override for a key that ends in * would apply to other keys, too; use 'rlstore policy override set'")
 	}
-	o := api.Override{Key: key, Reason: v.FormValue("reason")}
-	if expires := v.FormValue("expires"); expires != "" {
+	o := api.Override{Key: key, Reason: req.FormValue("reason")}
+	if expires := req.FormValue("expires"); expires != "" {
 		day, err := time.Parse(time.DateOnly, expires)
 		o.TTL = api.Duration(time.Until(day.AddDate(0, 0, 1)).Round(time.Second))
 		if err != nil || o.TTL <= 0 {
 			return api.NewProblem(api.InvalidRequest, "the last day of the override must be today or later")
 		}
 	}
-	if err := json.Unmarshal([]byte(v.FormValue("limits")), &o.Limits); err != nil {
+	if err := json.Unmarshal([]byte(req.FormValue("limits")), &o.Limits); err != nil {
 		return api.NewProblem(api.InvalidRequest, "the form has no limits; reload the page")
 	}
 	for i := range o.Limits {
 		l := &o.Limits[i]
-		l.Rate, l.Burst, l.Max = v.formInt("rate."+l.Name), v.formInt("burst."+l.Name), v.formInt("max."+l.Name)
+		l.Rate, l.Burst, l.Max = req.formInt("rate."+l.Name), req.formInt("burst."+l.Name), req.formInt("max."+l.Name)
 	}
-	_, err := v.send(http.MethodPut, "/v1/policies/"+policy+"/overrides", o)
+	_, err := req.send(http.MethodPut, "/v1/policies/"+policy+"/overrides", o)
 	return err
 }

@@ -69,27 +69,27 @@ func wantsDashboard(r *http.Request) bool {
 type redirect string
 
 // page serves a template with the data from load.
-func (d *dashboard) page(name string, load func(*visit) (any, error)) http.HandlerFunc {
+func (d *dashboard) page(name string, load func(*pageRequest) (any, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		v := &visit{Request: r, Page: name, api: d.api}
+		req := &pageRequest{Request: r, Page: name, api: d.api}
 		if c, err := r.Cookie(cookieName); err == nil {
-			v.secret, _ = url.QueryUnescape(c.Value)
+			req.secret, _ = url.QueryUnescape(c.Value)
 		}
-		err := d.authorize(v)
+		err := d.authorize(req)
 		if err == nil {
-			v.Data, err = load(v)
+			req.Data, err = load(req)
 		}
-		to, redirected := v.Data.(redirect)
+		to, redirected := req.Data.(redirect)
 		switch {
 		case err != nil && api.AsProblem(err).Code == api.Unauthorized:
 			seeOther(w, r, "/ui/login?next="+url.QueryEscape(r.URL.RequestURI()))
 		case err != nil:
-			v.Page, v.Problem = "error", api.AsProblem(err)
-			d.render(w, v)
+			req.Page, req.Problem = "error", api.AsProblem(err)
+			d.render(w, req)
 		case redirected:
 			seeOther(w, r, string(to))
 		default:
-			d.render(w, v)
+			d.render(w, req)
 		}
 	}
 }
@@ -102,16 +102,16 @@ func seeOther(w http.ResponseWriter, r *http.Request, to string) {
 	http.Redirect(w, r, to, http.StatusSeeOther)
 }
 
-func (d *dashboard) render(w http.ResponseWriter, v *visit) {
+func (d *dashboard) render(w http.ResponseWriter, req *pageRequest) {
 	var page bytes.Buffer
-	if err := d.templates.ExecuteTemplate(&page, v.Page+".html", v); err != nil {
+	if err := d.templates.ExecuteTemplate(&page, req.Page+".html", req); err != nil {
 		http.Error(w, "a bug in the dashboard: "+err.Error(), http.StatusInternalServerError)
 		return
 	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.Header().Set("Cache-Control", "no-store")
-	if v.Problem != nil {
-		w.WriteHeader(v.Problem.Status)
+	if req.Problem != nil {
+		w.WriteHeader(req.Problem.Status)
 	}
 	page.WriteTo(w) // fails only if the visitor has disconnected
 }

@@ -27,15 +27,15 @@ type bucket struct {
 
 // explain asks the API for the key's state. An error goes into b.Problem, so the other buckets are still
 // shown.
-func (b *bucket) explain(v *visit, key string) {
-	req := api.ExplainRequest{Policy: b.Name, Key: key, Anonymous: b.Anonymous}
-	if err := v.call(http.MethodPost, "/v1/explain", req, &b.Explanation); err != nil {
+func (b *bucket) explain(req *pageRequest, key string) {
+	body := api.ExplainRequest{Policy: b.Name, Key: key, Anonymous: b.Anonymous}
+	if err := req.sendJSON(http.MethodPost, "/v1/explain", body, &b.Explanation); err != nil {
 		b.Problem = api.AsProblem(err)
 	} else if b.Override != nil {
 		b.OwnLimits = b.Override.Limits
 	}
 	b.RequestID = rand.Text()
-	if id := v.PostFormValue("request_id"); id != "" && b.Name == v.FormValue("policy") {
+	if id := req.PostFormValue("request_id"); id != "" && b.Name == req.FormValue("policy") {
 		b.RequestID = id // the refund that has just failed may have been applied
 	}
 }
@@ -72,16 +72,16 @@ type keyData struct {
 }
 
 // keyPage looks a key up in every policy.
-func keyPage(v *visit) (any, error) {
-	data := keyData{Key: v.FormValue("key")}
+func keyPage(req *pageRequest) (any, error) {
+	data := keyData{Key: req.FormValue("key")}
 	if err := api.CheckKey(data.Key); err != nil {
 		return nil, err
 	}
 	var list api.PolicyList
-	if err := v.get("/v1/policies", &list); err != nil {
+	if err := req.get("/v1/policies", &list); err != nil {
 		return nil, err
 	}
-	chosen := v.FormValue("policy")
+	chosen := req.FormValue("policy")
 	var buckets []*bucket
 	buckets, data.Unchecked = bucketsToCheck(list.Policies, chosen)
 
@@ -89,12 +89,12 @@ func keyPage(v *visit) (any, error) {
 	calls.SetLimit(16)
 	for _, b := range buckets {
 		calls.Go(func() error {
-			b.explain(v, data.Key)
+			b.explain(req, data.Key)
 			return nil
 		})
 	}
 	calls.Go(func() error {
-		return v.get("/v1/denials?since=168h&limit=20&key="+url.QueryEscape(data.Key), &data.Denials)
+		return req.get("/v1/denials?since=168h&limit=20&key="+url.QueryEscape(data.Key), &data.Denials)
 	})
 	err := calls.Wait()
 

@@ -20,21 +20,21 @@ func newCookie(r *http.Request, secret string) *http.Cookie {
 }
 
 func (d *dashboard) login(w http.ResponseWriter, r *http.Request) {
-	v := &visit{Request: r, Page: "login", api: d.api, secret: strings.TrimSpace(r.PostFormValue("token"))}
+	req := &pageRequest{Request: r, Page: "login", api: d.api, secret: strings.TrimSpace(r.PostFormValue("token"))}
 	if r.Method != http.MethodPost {
-		d.render(w, v)
+		d.render(w, req)
 		return
 	}
-	if err := d.authorize(v); err != nil {
-		v.Problem = api.AsProblem(err)
-		d.render(w, v)
+	if err := d.authorize(req); err != nil {
+		req.Problem = api.AsProblem(err)
+		d.render(w, req)
 		return
 	}
 	next := url.URL{Path: "/ui/"} // built from parts, so that it can't lead to another site
 	if u, err := url.Parse(r.FormValue("next")); err == nil && strings.HasPrefix(path.Clean(u.Path), "/ui/") {
 		next.Path, next.RawQuery = path.Clean(u.Path), u.RawQuery
 	}
-	http.SetCookie(w, newCookie(r, v.secret))
+	http.SetCookie(w, newCookie(r, req.secret))
 	seeOther(w, r, next.String())
 }
 

@@ -16,7 +16,7 @@ import (
 // maxRows is the maximum number of rows shown in a long list.
 const maxRows = 10
 
-func overviewPage(v *visit) (any, error) {
+func overviewPage(req *pageRequest) (any, error) {
 	var data struct {
 		Health  *health.Report
 		Traffic api.Traffic
@@ -24,50 +24,50 @@ func overviewPage(v *visit) (any, error) {
 		api.PolicyList
 	}
 	var c api.Cluster
-	err := cmp.Or(v.get("/v1/cluster", &c), v.get("/v1/traffic", &data.Traffic), v.get("/v1/top", &data.Top))
+	err := cmp.Or(req.get("/v1/cluster", &c), req.get("/v1/traffic", &data.Traffic), req.get("/v1/top", &data.Top))
 	if err != nil {
 		return nil, err
 	}
-	if v.SeesCluster() {
+	if req.SeesCluster() {
 		data.Health = health.Assess(&c)
 	}
 	// Listing policies needs a majority. Show the page without them if the cluster is unhealthy, because
 	// that is when it matters most.
-	if err := v.get("/v1/policies", &data.PolicyList); err != nil && (data.Health == nil || data.Health.Healthy) {
+	if err := req.get("/v1/policies", &data.PolicyList); err != nil && (data.Health == nil || data.Health.Healthy) {
 		return nil, err
 	}
 	data.Top.Keys = data.Top.Keys[:min(maxRows, len(data.Top.Keys))]
 	return data, nil
 }
 
-func policyPage(v *visit) (any, error) {
+func policyPage(req *pageRequest) (any, error) {
 	var data struct {
 		api.Policy
 		Traffic   api.Traffic
 		Overrides api.OverrideList
 		Top       api.Top
 	}
-	name := v.PathValue("name")
+	name := req.PathValue("name")
 	err := cmp.Or(
-		v.get("/v1/policies/"+name, &data.Policy),
-		v.get("/v1/policies/"+name+"/overrides?limit=20", &data.Overrides),
-		v.get("/v1/traffic?policy="+url.QueryEscape(name), &data.Traffic),
-		v.get("/v1/top?by=taken&n=1000", &data.Top),
+		req.get("/v1/policies/"+name, &data.Policy),
+		req.get("/v1/policies/"+name+"/overrides?limit=20", &data.Overrides),
+		req.get("/v1/traffic?policy="+url.QueryEscape(name), &data.Traffic),
+		req.get("/v1/top?by=taken&n=1000", &data.Top),
 	)
 	data.Top.Keys = slices.DeleteFunc(data.Top.Keys, func(k api.TopKey) bool { return policyOf(k.Policy) != name })
 	data.Top.Keys = data.Top.Keys[:min(maxRows, len(data.Top.Keys))]
 	return data, err
 }
 
-func denialsPage(v *visit) (any, error) {
-	query := url.Values{"key": {v.FormValue("key")}, "policy": {v.FormValue("policy")}}
+func denialsPage(req *pageRequest) (any, error) {
+	query := url.Values{"key": {req.FormValue("key")}, "policy": {req.FormValue("policy")}}
 	for _, name := range []string{"since", "until"} {
-		if minute := v.FormValue(name); minute != "" {
+		if minute := req.FormValue(name); minute != "" {
 			query.Set(name, minute+":00Z") // the form's times have no seconds or zone
 		}
 	}
 	var list api.DenialList
-	err := v.get("/v1/denials?"+query.Encode(), &list)
+	err := req.get("/v1/denials?"+query.Encode(), &list)
 	return list, err
 }
 
@@ -78,13 +78,13 @@ type nodeRow struct {
 	Lag   uint64   // of the replica that is furthest behind
 }
 
-func clusterPage(v *visit) (any, error) {
-	if !v.SeesCluster() {
+func clusterPage(req *pageRequest) (any, error) {
+	if !req.SeesCluster() {
 		return nil, api.NewProblem(api.Forbidden, "this page needs an access token without namespaces")
 	}
 	var c api.Cluster
-	stream, err := v.send(http.MethodGet, "/v1/events?follow=false", nil)
-	if err := cmp.Or(err, v.get("/v1/cluster", &c)); err != nil {
+	stream, err := req.send(http.MethodGet, "/v1/events?follow=false", nil)
+	if err := cmp.Or(err, req.get("/v1/cluster", &c)); err != nil {
 		return nil, err
 	}
 	data := struct {

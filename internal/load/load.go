@@ -70,7 +70,7 @@ func Run(ctx context.Context, s Store, c Config, progress func(Progress)) (*Resu
 	}
 	names, pick := makeKeys(c.Keys), newDistribution(c.Distribution, c.Keys)
 	newPhase := func(length time.Duration) *phase {
-		return &phase{Config: c, store: s, names: names, pick: pick, length: length, recorder: newRecorder()}
+		return &phase{Config: c, store: s, keys: names, pick: pick, length: length, recorder: newRecorder()}
 	}
 	if c.Warmup > 0 {
 		if _, err := newPhase(c.Warmup).run(ctx, 0); err != nil {

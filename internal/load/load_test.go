@@ -247,8 +247,8 @@ func TestCheckNamesTheWrongField(t *testing.T) {
 
 func TestATakeAllocatesNothing(t *testing.T) {
 	for _, kind := range []string{Uniform, Zipf, One} {
-		p := &phase{store: new(fakeStore), names: makeKeys(100), pick: newDistribution(kind, 100)}
-		c := &caller{phase: p, random: rand.New(rand.NewPCG(1, 0)), results: newRecorder().part(0)}
+		p := &phase{store: new(fakeStore), keys: makeKeys(100), pick: newDistribution(kind, 100)}
+		c := &caller{phase: p, random: rand.New(rand.NewPCG(1, 0)), results: newRecorder().stripeOf(0)}
 		take := func() { c.call(t.Context(), time.Now()) }
 		testutil.Equal(t, kind+": allocations", testing.AllocsPerRun(100, take), 0)
 	}

@@ -15,7 +15,7 @@ import (
 type phase struct {
 	Config
 	store    Store
-	names    keySet
+	keys     keySet
 	pick     distribution
 	length   time.Duration
 	recorder *recorder
@@ -32,7 +32,8 @@ func (p *phase) run(ctx context.Context, id uint64) (time.Duration, error) {
 	callers, callersCtx := errgroup.WithContext(ctx)
 	for i := range p.Concurrency {
 		callers.Go(func() error {
-			c := &caller{phase: p, random: rand.New(rand.NewPCG(p.Seed, id<<32|uint64(i))), results: p.recorder.part(i)}
+			random := rand.New(rand.NewPCG(p.Seed, id<<32|uint64(i)))
+			c := &caller{phase: p, random: random, results: p.recorder.stripeOf(i)}
 			if p.Batch > 1 {
 				c.requests = make([]client.Request, p.Batch)
 				for j := range c.requests {
@@ -66,7 +67,7 @@ func (p *phase) unsent() int64 {
 type caller struct {
 	*phase
 	random   *rand.Rand
-	results  *part
+	results  *stripe
 	requests []client.Request // reused for each batch; nil if Batch is 1
 	touched  byte             // keeps the compiler from removing the loads in takeBatch
 }
@@ -78,7 +79,7 @@ func (c *caller) run(ctx context.Context) error {
 	wake := time.NewTimer(0)
 	defer wake.Stop()
 	for {
-		intended, ok := c.waitForTurn(ctx, wake)
+		intended, ok := c.waitUntilDue(ctx, wake)
 		if !ok {
 			return nil
 		}
@@ -88,8 +89,8 @@ func (c *caller) run(ctx context.Context) error {
 	}
 }
 
-// waitForTurn waits until the next call is due, and returns its scheduled time. ok is false at the end of the phase.
-func (c *caller) waitForTurn(ctx context.Context, wake *time.Timer) (intended time.Time, ok bool) {
+// waitUntilDue waits until the next call is due, and returns its scheduled time. ok is false at the end of the phase.
+func (c *caller) waitUntilDue(ctx context.Context, wake *time.Timer) (intended time.Time, ok bool) {
 	if c.Rate == 0 {
 		now := time.Now()
 		return now, now.Sub(c.start) < c.length && ctx.Err() == nil
@@ -117,7 +118,7 @@ func (c *caller) waitForTurn(ctx context.Context, wake *time.Timer) (intended ti
 func (c *caller) call(ctx context.Context, intended time.Time) (err error) {
 	var n tally
 	if c.requests == nil {
-		d, takeErr := c.store.Take(ctx, c.Policy, c.names.at(c.pick(c.random)), c.Cost)
+		d, takeErr := c.store.Take(ctx, c.Policy, c.keys.at(c.pick(c.random)), c.Cost)
 		err = n.count(d.Allowed, takeErr)
 	} else {
 		err = c.takeBatch(ctx, &n)
@@ -129,7 +130,7 @@ func (c *caller) call(ctx context.Context, intended time.Time) (err error) {
 // takeBatch sends a batch and counts its outcomes in n. It returns the first permanent error.
 func (c *caller) takeBatch(ctx context.Context, n *tally) (permanent error) {
 	for i := range c.requests {
-		c.requests[i].Key = c.names.at(c.pick(c.random))
+		c.requests[i].Key = c.keys.at(c.pick(c.random))
 	}
 	// Load the keys into the CPU cache. A real caller would have them there, having just read them.
 	for i := range c.requests {

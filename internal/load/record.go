@@ -64,15 +64,15 @@ func (n *tally) decided() int64 { return n.allowed + n.denied }
 // failed returns the number of takes without a decision.
 func (n *tally) failed() int64 { return n.notApplied + n.unknown }
 
-// part holds the results of a subset of the callers.
-type part struct {
+// stripe holds the results of a subset of the callers.
+type stripe struct {
 	mu      sync.Mutex // guards the fields below
 	counts  tally
 	latency *hdrhistogram.Histogram
 }
 
 // add records a call.
-func (p *part) add(n *tally, latency time.Duration) {
+func (p *stripe) add(n *tally, latency time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.counts.add(n)
@@ -82,26 +82,26 @@ func (p *part) add(n *tally, latency time.Duration) {
 	}
 }
 
-// recorder collects the results of a phase. It is split into parts, so that callers rarely contend for a
+// recorder collects the results of a phase. It is split into stripes, so that callers rarely contend for a
 // lock.
 type recorder struct {
-	parts []*part
+	stripes []*stripe
 }
 
 func newRecorder() *recorder {
 	r := &recorder{}
 	for range 4 * runtime.GOMAXPROCS(0) {
-		r.parts = append(r.parts, &part{latency: newHistogram()})
+		r.stripes = append(r.stripes, &stripe{latency: newHistogram()})
 	}
 	return r
 }
 
-// part returns the part of the i-th caller.
-func (r *recorder) part(i int) *part { return r.parts[i%len(r.parts)] }
+// stripeOf returns the stripe of the i-th caller.
+func (r *recorder) stripeOf(i int) *stripe { return r.stripes[i%len(r.stripes)] }
 
 func (r *recorder) sum() (n tally, latency *hdrhistogram.Histogram) {
 	latency = newHistogram()
-	for _, p := range r.parts {
+	for _, p := range r.stripes {
 		p.mu.Lock()
 		n.add(&p.counts)
 		latency.Merge(p.latency)

@@ -34,10 +34,10 @@ type Log struct {
 
 	flushMu sync.Mutex // held while pending records move to a file
 
-	mu      sync.Mutex // guards the rest
-	pending map[subject]*api.Denial
-	records fair.Share // divides the room in pending among policies
-	ops     fair.Share // divides the operations until the next flush among callers
+	mu           sync.Mutex // guards the rest
+	pending      map[subject]*api.Denial
+	recordShares fair.Share // divides the room in pending among policies
+	opShares     fair.Share // divides the operations until the next flush among callers
 }
 
 // subject is what repeated denials have in common.
@@ -58,18 +58,18 @@ func NewLog(dir string, maxBytes int64) *Log {
 // resetPending starts a new period between two flushes. One policy or caller can use half of a [fair.Share].
 func (l *Log) resetPending() {
 	l.pending = map[subject]*api.Denial{}
-	l.records, l.ops = fair.Share{Total: 2 * maxRecords}, fair.Share{Total: 2 * maxOps}
+	l.recordShares, l.opShares = fair.Share{Total: 2 * maxRecords}, fair.Share{Total: 2 * maxOps}
 }
 
-// Admit reports whether there is time to inspect every result in a caller's batch. If so, pass its denials to
+// CanInspect reports whether there is time to inspect every result in a caller's batch. If so, pass its denials to
 // [Log.Add]. If not, pass their count to [Log.AddUnrecorded]. ops is the size of the batch.
-func (l *Log) Admit(caller uint64, ops int) bool {
+func (l *Log) CanInspect(caller uint64, ops int) bool {
 	if ops <= smallBatch {
 		return true
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.ops.Take(caller, ops)
+	return l.opShares.Take(caller, ops)
 }
 
 // Add records denials. It does not retain references to the caller's memory.
@@ -78,7 +78,7 @@ func (l *Log) Add(now time.Time, denials iter.Seq[*api.Denial]) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for d := range denials {
-		if l.pending[subjectOf(d)] == nil && !l.records.Take(api.Hash(d.Policy), 1) {
+		if l.pending[subjectOf(d)] == nil && !l.recordShares.Take(api.Hash(d.Policy), 1) {
 			d = &api.Denial{Policy: d.Policy}
 		}
 		l.addPending(d, 1, now, now)

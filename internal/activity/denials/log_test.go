@@ -147,8 +147,8 @@ func TestAFullPageCountsRunsThatBeganInOlderFiles(t *testing.T) {
 func TestOneCallerCannotUseUpTheTimeForLargeBatches(t *testing.T) {
 	const noisy, quiet = 1, 2
 	l := NewLog(t.TempDir(), 1<<20)
-	testutil.Equal(t, "the first batch is admitted", l.Admit(noisy, maxOps), true)
-	testutil.Equal(t, "another large batch is admitted", l.Admit(noisy, 1000), false)
-	testutil.Equal(t, "a small batch is admitted", l.Admit(noisy, smallBatch), true)
-	testutil.Equal(t, "another caller's batch is admitted", l.Admit(quiet, 1000), true)
+	testutil.Equal(t, "the first batch is admitted", l.CanInspect(noisy, maxOps), true)
+	testutil.Equal(t, "another large batch is admitted", l.CanInspect(noisy, 1000), false)
+	testutil.Equal(t, "a small batch is admitted", l.CanInspect(noisy, smallBatch), true)
+	testutil.Equal(t, "another caller's batch is admitted", l.CanInspect(quiet, 1000), true)
 }

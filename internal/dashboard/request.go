@@ -13,8 +13,8 @@ import (
 	"github.com/rlstore/rlstore/internal/access"
 )
 
-// visit is one request for a page. Templates read its exported fields.
-type visit struct {
+// pageRequest is one request for a page. Templates read its exported fields.
+type pageRequest struct {
 	*http.Request
 	Page    string     // name of the template
 	Token   *api.Token // nil while auth is off
@@ -26,43 +26,45 @@ type visit struct {
 }
 
 // CanWrite reports whether the visitor may reset buckets and add overrides.
-func (v *visit) CanWrite() bool { return v.Token == nil || access.HasRole(v.Token, api.RoleWrite) }
+func (req *pageRequest) CanWrite() bool {
+	return req.Token == nil || access.HasRole(req.Token, api.RoleWrite)
+}
 
 // SeesCluster reports whether the visitor may see the state of the nodes.
-func (v *visit) SeesCluster() bool { return v.Token == nil || len(v.Token.Namespaces) == 0 }
+func (req *pageRequest) SeesCluster() bool { return req.Token == nil || len(req.Token.Namespaces) == 0 }
 
-// authorize sets v.Token, or returns why the visitor can't use the dashboard.
-func (d *dashboard) authorize(v *visit) error {
-	identity, err := d.guard.Check(v.apiRequest(), api.RoleRead, access.Namespaced)
+// authorize sets req.Token, or returns why the visitor can't use the dashboard.
+func (d *dashboard) authorize(req *pageRequest) error {
+	identity, err := d.guard.Check(req.apiRequest(), api.RoleRead, access.Namespaced)
 	if d.guard.AuthEnabled() {
-		v.Token = identity.Token
+		req.Token = identity.Token
 	}
 	return err
 }
 
 // apiRequest returns a request to the API with the visitor's address, host and token.
-func (v *visit) apiRequest() *http.Request {
-	r := v.WithContext(v.Context()) // a shallow copy
+func (req *pageRequest) apiRequest() *http.Request {
+	r := req.WithContext(req.Context()) // a shallow copy
 	r.Header = http.Header{
-		"Content-Type": {api.MediaJSON}, "Origin": v.Header["Origin"], "Sec-Fetch-Site": {"same-origin"},
+		"Content-Type": {api.MediaJSON}, "Origin": req.Header["Origin"], "Sec-Fetch-Site": {"same-origin"},
 	}
-	if v.secret != "" {
-		r.Header.Set("Authorization", "Bearer "+v.secret)
+	if req.secret != "" {
+		r.Header.Set("Authorization", "Bearer "+req.secret)
 	}
 	return r
 }
 
 // send calls the API's handler in this process, and returns the response body or the problem.
-func (v *visit) send(method, target string, body any) ([]byte, error) {
+func (req *pageRequest) send(method, target string, body any) ([]byte, error) {
 	text, err := json.Marshal(body)
 	if err != nil {
 		return nil, err
 	}
-	r, w := v.apiRequest(), &responseBuffer{header: http.Header{}}
+	r, w := req.apiRequest(), &responseBuffer{header: http.Header{}}
 	path, query, _ := strings.Cut(target, "?")
 	r.Method, r.URL = method, &url.URL{Path: path, RawQuery: query}
 	r.Body, r.ContentLength = io.NopCloser(bytes.NewReader(text)), int64(len(text))
-	v.api.ServeHTTP(w, r)
+	req.api.ServeHTTP(w, r)
 	if w.status < 300 {
 		return w.Bytes(), nil
 	}
@@ -84,21 +86,21 @@ func (w *responseBuffer) Header() http.Header    { return w.header }
 func (w *responseBuffer) WriteHeader(status int) { w.status = status }
 func (w *responseBuffer) Flush()                 {} // the stream of events ends if it can't flush
 
-// call is like send, but decodes the response into answer.
-func (v *visit) call(method, target string, body, answer any) error {
-	text, err := v.send(method, target, body)
+// sendJSON is like send, but decodes the response into answer.
+func (req *pageRequest) sendJSON(method, target string, body, answer any) error {
+	text, err := req.send(method, target, body)
 	if err != nil {
 		return err
 	}
 	return json.Unmarshal(text, answer)
 }
 
-func (v *visit) get(target string, answer any) error {
-	return v.call(http.MethodGet, target, nil, answer)
+func (req *pageRequest) get(target string, answer any) error {
+	return req.sendJSON(http.MethodGet, target, nil, answer)
 }
 
 // formInt returns a field of the form, or 0.
-func (v *visit) formInt(field string) int64 {
-	n, _ := strconv.ParseInt(v.FormValue(field), 10, 64)
+func (req *pageRequest) formInt(field string) int64 {
+	n, _ := strconv.ParseInt(req.FormValue(field), 10, 64)
 	return n
 }
