@@ -62,7 +62,7 @@
 //	pool.go            limits that all keys of a policy share
 //	warning.go         warn_at
 //	caller_memory.go   the answers that retries get, and the memory for them
-//	overflow.go        the memory for buckets, and what happens when it is full
+//	overflow.go        what happens when the memory for buckets is full; bucket_memory.go counts it
 //	sweep.go           when buckets are deleted
 //	backup_split.go    what a backup keeps; backup_restore.go says how it is restored
 //

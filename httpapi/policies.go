@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"context"
 	"errors"
 	"net/http"
 	"slices"
@@ -10,20 +9,8 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
-	"github.com/rlstore/rlstore/internal/audit"
-	"github.com/rlstore/rlstore/internal/guard"
 	"github.com/rlstore/rlstore/internal/policy"
 )
-
-// Node holds a copy of the catalog: policies with their overrides and history, tokens, settings and
-// cluster-wide enforcement.
-type Node interface {
-	guard.Node
-	// ChangeCatalog applies a command, and returns when all reachable nodes have it. Errors are problems.
-	ChangeCatalog(ctx context.Context, cmd catalogfsm.Command) (catalogfsm.Result, error)
-	// CheckLeader returns [api.NotLeader] unless this node leads the shard. Shard 0 is the catalog.
-	CheckLeader(shard uint32) error
-}
 
 // policy looks up a policy. A stale catalog is good enough to find one, but not to say that it doesn't exist.
 func (s *Service) policy(name string) (*catalogfsm.Policy, error) {
@@ -97,24 +84,6 @@ func (s *Service) listOverrides(w http.ResponseWriter, r *request) error {
 	}
 	setETag(w, p.Doc.Revision)
 	return respondOK(w, list)
-}
-
-// changeCatalog applies a command, and marks the request for the audit log. The catalog rechecks the caller's
-// access token as it applies the command.
-func (s *Service) changeCatalog(r *request, what audit.Change, cmd catalogfsm.Command) (catalogfsm.Result, error) {
-	r.change, cmd.By = what, &r.Credential
-	if err := s.checkForwarding(r, 0); err != nil {
-		return catalogfsm.Result{}, err
-	}
-	return s.Node.ChangeCatalog(r.Context(), cmd)
-}
-
-// checkForwarding returns an error if another node leads the shard, and the caller forbids forwarding.
-func (s *Service) checkForwarding(r *request, shard uint32) error {
-	if !r.noForward {
-		return nil
-	}
-	return s.Node.CheckLeader(shard)
 }
 
 // policyName returns the policy name in the URL, or "" if the route has none. It fails if the caller isn't allowed

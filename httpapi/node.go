@@ -1,0 +1,37 @@
+package httpapi
+
+import (
+	"context"
+
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/audit"
+	"github.com/rlstore/rlstore/internal/guard"
+)
+
+// Node holds a copy of the catalog: policies with their overrides and history, tokens, settings and
+// cluster-wide enforcement.
+type Node interface {
+	guard.Node
+	// ChangeCatalog applies a command, and returns when all reachable nodes have it. Errors are problems.
+	ChangeCatalog(ctx context.Context, cmd catalogfsm.Command) (catalogfsm.Result, error)
+	// CheckLeader returns [api.NotLeader] unless this node leads the shard. Shard 0 is the catalog.
+	CheckLeader(shard uint32) error
+}
+
+// changeCatalog applies a command, and marks the request for the audit log. The catalog rechecks the caller's
+// access token as it applies the command.
+func (s *Service) changeCatalog(r *request, what audit.Change, cmd catalogfsm.Command) (catalogfsm.Result, error) {
+	r.change, cmd.By = what, &r.Credential
+	if err := s.checkForwarding(r, 0); err != nil {
+		return catalogfsm.Result{}, err
+	}
+	return s.Node.ChangeCatalog(r.Context(), cmd)
+}
+
+// checkForwarding returns an error if another node leads the shard, and the caller forbids forwarding.
+func (s *Service) checkForwarding(r *request, shard uint32) error {
+	if !r.noForward {
+		return nil
+	}
+	return s.Node.CheckLeader(shard)
+}
