@@ -3,7 +3,6 @@ package wire
 import (
 	"encoding/binary"
 	"errors"
-	"math/bits"
 	"unsafe"
 )
 
@@ -16,24 +15,23 @@ var ErrMalformed = errors.New("unexpected end, or a number is out of range")
 // Reader decodes fields in order. After the first error it has no bytes left and returns zeros, so callers
 // can check Err once, at the end. The slices and strings that it returns share the input's memory.
 type Reader struct {
-	b   []byte
-	off int // offset of the next field; advancing it is faster than reslicing b
-	err error
+	rest []byte
+	err  error
 }
 
 // NewReader returns a reader of b.
-func NewReader(b []byte) *Reader { return &Reader{b: b} }
+func NewReader(b []byte) *Reader { return &Reader{rest: b} }
 
 // Len returns the number of unread bytes.
-func (r *Reader) Len() int { return len(r.b) - r.off }
+func (r *Reader) Len() int { return len(r.rest) }
 
 // Rest returns the unread bytes, without consuming them.
-func (r *Reader) Rest() []byte { return r.b[r.off:] }
+func (r *Reader) Rest() []byte { return r.rest }
 
 // Fail stops the reader with err, unless it has failed already.
 func (r *Reader) Fail(err error) {
 	if r.err == nil {
-		r.err, r.off = err, len(r.b)
+		r.err, r.rest = err, nil
 	}
 }
 
@@ -54,8 +52,7 @@ func (r *Reader) Byte() byte {
 		r.Fail(ErrMalformed)
 		return 0
 	}
-	r.off++
-	return r.b[r.off-1]
+	return r.Bytes(1)[0]
 }
 
 // Bytes reads n bytes.
@@ -64,9 +61,9 @@ func (r *Reader) Bytes(n uint64) []byte {
 		r.Fail(ErrMalformed)
 		return nil
 	}
-	start := r.off
-	r.off += int(n)
-	return r.b[start:r.off]
+	b := r.rest[:n]
+	r.rest = r.rest[n:]
+	return b
 }
 
 // Text reads what [AppendString] or [AppendBytes] wrote.
@@ -93,35 +90,13 @@ func (r *Reader) Varint() int64 {
 
 // Number reads a uvarint between low and high, inclusive.
 func (r *Reader) Number(low, high uint64) int64 {
-	var v uint64
-	var size int
-	switch {
-	case r.Len() > 0 && r.b[r.off] < 0x80:
-		v, size = uint64(r.b[r.off]), 1
-	case r.Len() >= 8 && ^binary.LittleEndian.Uint64(r.Rest())&highBits != 0:
-		v, size = uvarintInWord(binary.LittleEndian.Uint64(r.Rest()))
-	default:
-		v, size = binary.Uvarint(r.Rest())
-	}
+	v, size := binary.Uvarint(r.rest)
 	if size <= 0 || v < low || v > high {
 		r.Fail(ErrMalformed)
 		return 0
 	}
-	r.off += size
+	r.rest = r.rest[size:]
 	return int64(v)
-}
-
-const highBits = 0x8080808080808080
-
-// uvarintInWord is a faster [binary.Uvarint] for a number that ends within the 8 bytes of x. The first byte
-// whose highest bit is 0 ends the number. Three shifts then join the lower 7 bits of each byte.
-func uvarintInWord(x uint64) (v uint64, size int) {
-	stop := ^x & highBits
-	x &= (stop ^ (stop - 1)) &^ highBits
-	x = x&0x007f007f007f007f | x&0x7f007f007f007f00>>1
-	x = x&0x00003fff00003fff | x&0x3fff00003fff0000>>2
-	x = x&0x000000000fffffff | x&0x0fffffff00000000>>4
-	return x, bits.TrailingZeros64(stop)/8 + 1
 }
 
 // AppendString appends the length of s as a uvarint, then s.
