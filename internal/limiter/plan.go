@@ -106,9 +106,6 @@ func (pl *plan) allowUnenforced() {
 	off := func(planned plannedOp) bool {
 		return planned.kind == wire.Take && planned.problem == nil && planned.set.Enforcement == wire.Off
 	}
-	if !slices.ContainsFunc(pl.sets, isOff) {
-		return
-	}
 	if pl.mustStayWhole() && slices.ContainsFunc(pl.ops, func(planned plannedOp) bool { return !off(planned) }) {
 		return
 	}
@@ -143,8 +140,6 @@ func (l *Limiter) leaseHotKeys(pl *plan) {
 func mayDecideWithoutShard(s *policy.Set) bool {
 	return s != nil && (s.Mode != wire.ModeStrict || s.OnUnavailable != wire.FailClosed || isAuto(s))
 }
-
-func isOff(s *policy.Set) bool { return s != nil && s.Enforcement == wire.Off }
 
 // isAuto reports whether the policy's keys can become hot.
 func isAuto(s *policy.Set) bool { return s != nil && s.Hot != nil }

@@ -100,19 +100,15 @@ func (b *batch) encode(session wire.Session) {
 	out := wire.Batch{Atomic: b.atomic, Session: session, Ops: make([]byte, 0, b.bytes)}
 	type policy struct{ name, inline string }
 	indexes := map[policy]int{} // into out.Policies
-	var last policy             // most items have the same policy as the previous one
-	var index int
 	for _, p := range b.parts {
 		for _, it := range p.items {
 			op := it.Op
 			if !op.Kind.ActsOnHold() {
-				if next := (policy{it.Policy, it.Inline}); next != last {
-					if _, known := indexes[next]; !known {
-						indexes[next], out.Policies = len(out.Policies), append(out.Policies, it.policyRef())
-					}
-					last, index = next, indexes[next]
+				ref := policy{it.Policy, it.Inline}
+				if _, known := indexes[ref]; !known {
+					indexes[ref], out.Policies = len(out.Policies), append(out.Policies, it.policyRef())
 				}
-				op.PolicyIndex = index
+				op.PolicyIndex = indexes[ref]
 			}
 			out.Add(op)
 		}

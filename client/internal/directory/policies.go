@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -21,9 +20,8 @@ const maxPolicies = 20_000
 // PolicyCache holds the newest known revision of each policy, for routing and failure rules. It is safe
 // for concurrent use.
 type PolicyCache struct {
-	mu       sync.RWMutex
-	byName   map[string]*wire.LimitSet
-	hasPools atomic.Bool // some policy has had a pool
+	mu     sync.RWMutex
+	byName map[string]*wire.LimitSet
 }
 
 // policiesIn returns the policies that came with a node's reply or error.
@@ -48,7 +46,6 @@ func (c *PolicyCache) Learn(sets []wire.LimitSet) (changed bool) {
 			c.makeRoomFor(set.Policy)
 			set = set.Clone()
 			c.byName[set.Policy], changed = set, true
-			c.hasPools.Store(c.hasPools.Load() || set.PoolLimits > 0)
 		}
 	}
 	return changed
