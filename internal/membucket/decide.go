@@ -47,7 +47,7 @@ func CanDecide(op *wire.Op) bool { return op.RequestID == "" && !op.Overdraw && 
 // TakeIfKnown decides a take from a lease or a soft bucket, if [Table.Learn] has seen the key. Tokens are
 // spent only if the verdict is Allowed.
 func (t *Table) TakeIfKnown(policy, key string, cost int64) Decision {
-	e := t.entries.get(policy, key)
+	e := t.find(policy, key)
 	if e == nil {
 		return Decision{Verdict: Undecided}
 	}
@@ -60,7 +60,7 @@ func (t *Table) Decide(policy string, op *wire.Op, set *wire.LimitSet) Decision 
 	if mode, ok := t.entryMode(set); !ok || mode == wire.ModeStrict || !CanDecide(op) {
 		return Decision{Verdict: Undecided}
 	}
-	now, e := t.now(), t.entries.get(policy, op.Key)
+	now, e := t.now(), t.find(policy, op.Key)
 	if e == nil {
 		e = t.add(now, policy, op.Key, set, nil)
 		if e == nil || e.mode == wire.ModeLeased { // a key's first take needs no lease; there may be no second one
@@ -125,7 +125,7 @@ func (t *Table) ApplyFailureRule(policy string, op *wire.Op, set *wire.LimitSet,
 	case set.OnUnavailable == wire.FailOpen || set.Enforcement != wire.Enforce:
 		return Decision{Verdict: Allowed, Source: wire.FromOpen}
 	}
-	now, e := t.now(), t.entries.get(policy, op.Key)
+	now, e := t.now(), t.find(policy, op.Key)
 	if e == nil {
 		e = t.add(now, policy, op.Key, set, nil)
 	}
@@ -142,7 +142,7 @@ func (t *Table) ApplyFailureRule(policy string, op *wire.Op, set *wire.LimitSet,
 // Refund returns tokens to the [api.State.Source] that they were taken from. If it returns false, the store
 // has charged them, and must refund them.
 func (t *Table) Refund(policy, key, source string, tokens int64) bool {
-	now, e := t.now(), t.entries.get(policy, key)
+	now, e := t.now(), t.find(policy, key)
 	switch {
 	case source == api.SourceLocal && e != nil:
 		e.localBucket(now).refund(now, tokens)
@@ -164,7 +164,7 @@ func (t *Table) Learn(policy string, op *wire.Op, set *wire.LimitSet, res *wire.
 	if res.Duplicate || op.Kind.ActsOnHold() {
 		return
 	}
-	if e := t.entries.get(policy, op.Key); e != nil {
+	if e := t.find(policy, op.Key); e != nil {
 		e.learn(t.now(), set, res)
 		return
 	}
@@ -177,7 +177,7 @@ func (t *Table) Learn(policy string, op *wire.Op, set *wire.LimitSet, res *wire.
 // ForgetDenial makes the next take ask the store again. Call it after this process has refunded tokens or
 // reset the bucket in the store.
 func (t *Table) ForgetDenial(policy, key string) {
-	if e := t.entries.get(policy, key); e != nil {
+	if e := t.find(policy, key); e != nil {
 		e.denial.Store(nil)
 	}
 }

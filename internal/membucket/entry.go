@@ -2,11 +2,12 @@ package membucket
 
 import (
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/rlstore/rlstore/internal/wire"
 )
+
+type entryID struct{ policy, key string }
 
 // entry is one key of one policy. It is safe for concurrent use.
 //
@@ -15,10 +16,9 @@ import (
 //
 // Lock order: entry.mu, then Table.mu.
 type entry struct {
-	table       *Table
-	next        atomic.Pointer[entry] // in the same chain of the index
-	policy, key string
-	mode        wire.Mode // never changes; if the policy's mode does, the key gets a new entry
+	table *Table
+	entryID
+	mode wire.Mode // never changes; if the policy's mode does, the key gets a new entry
 
 	fastPath // spends from the lease or the soft bucket
 
@@ -166,7 +166,8 @@ func (e *entry) remove(now instant) {
 	case wire.ModeSoft:
 		e.stopSoft(now)
 	}
-	e.table.remove(e)
+	e.table.entries.Delete(e.entryID)
+	e.table.size.Add(-1)
 }
 
 // unlockAndSend releases e.mu and sends the waiting requests.

@@ -165,7 +165,7 @@ func (p *peer) take(cost int64) {
 
 func (p *peer) try(w *waiter) {
 	set := &p.w.store.set
-	if e := p.table.entries.get("p", "k"); e != nil && w.round < maxLeaseWaits {
+	if e := p.table.find("p", "k"); e != nil && w.round < maxLeaseWaits {
 		switch d := e.take(p.now(), w.cost); d.Verdict {
 		case Allowed:
 			p.admit(d, w.cost)

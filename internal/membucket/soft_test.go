@@ -85,7 +85,7 @@ func TestTheSoftBoundIsReached(t *testing.T) {
 		p.createEntry()
 		var work func()
 		work = func() {
-			for e := p.table.entries.get("p", "k"); ; {
+			for e := p.table.find("p", "k"); ; {
 				d := e.take(p.now(), 1)
 				if d.Verdict != Allowed {
 					break

@@ -35,9 +35,10 @@ const (
 // Table holds the keys whose tokens are spent from memory. It is safe for concurrent use.
 type Table struct {
 	cfg            Config
-	instance       uint64 // identifies this process among those that spend from the same soft buckets
-	entries        index
-	leasingStopped atomic.Bool // StopLeasing was called; set with mu held
+	instance       uint64       // identifies this process among those that spend from the same soft buckets
+	entries        sync.Map     // entryID to *entry; entries are added with mu held
+	size           atomic.Int64 // number of entries
+	leasingStopped atomic.Bool  // StopLeasing was called; set with mu held
 
 	mu         sync.Mutex
 	closed     bool
@@ -65,7 +66,7 @@ func secureRandom() uint64 {
 func (t *Table) now() instant { return t.cfg.Clock.Now() + 1 }
 
 // Len returns the number of keys.
-func (t *Table) Len() int { return int(t.entries.count.Load()) }
+func (t *Table) Len() int { return int(t.size.Load()) }
 
 // entryMode returns the mode of a policy's entries, or false if it needs none. A strict policy needs them only
 // for the "local" failure rule.
@@ -81,13 +82,20 @@ func (t *Table) entryMode(set *wire.LimitSet) (mode wire.Mode, ok bool) {
 	return wire.ModeStrict, set.OnUnavailable == wire.FailLocal
 }
 
+// find returns the entry of a key, or nil.
+func (t *Table) find(policy, key string) *entry {
+	stored, _ := t.entries.Load(entryID{policy, key})
+	e, _ := stored.(*entry)
+	return e
+}
+
 // add returns the entry of a key, and creates it if needed. res is the store's last answer for the key. If it
 // is nil, a new bucket counts as full until the store answers. add returns nil if the policy needs no entry,
 // or if the table is full or closed.
 func (t *Table) add(now instant, policy, key string, set *wire.LimitSet, res *wire.Result) *entry {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if e := t.entries.get(policy, key); e != nil {
+	if e := t.find(policy, key); e != nil {
 		return e
 	}
 	mode, ok := t.entryMode(set)
@@ -95,7 +103,7 @@ func (t *Table) add(now instant, policy, key string, set *wire.LimitSet, res *wi
 		return nil
 	}
 	e := &entry{
-		table: t, policy: strings.Clone(policy), key: strings.Clone(key), mode: mode,
+		table: t, entryID: entryID{strings.Clone(policy), strings.Clone(key)}, mode: mode,
 		usedAt: now, answer: newAnswer(set, res), stopTimer: func() {},
 	}
 	firstMaintenance := now + localMaintenanceInterval
@@ -117,15 +125,9 @@ func (t *Table) add(now instant, policy, key string, set *wire.LimitSet, res *wi
 	e.mu.Lock() // it is not shared yet, so the lock order doesn't matter
 	defer e.mu.Unlock()
 	e.scheduleMaintenance(now, firstMaintenance)
-	t.entries.add(e)
+	t.entries.Store(e.entryID, e)
+	t.size.Add(1)
 	return e
-}
-
-// remove removes an entry. e.mu is held.
-func (t *Table) remove(e *entry) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.entries.remove(e)
 }
 
 // StopLeasing returns every lease, and charges spent tokens that the store does not know about. From then on,
@@ -137,13 +139,13 @@ func (t *Table) StopLeasing(ctx context.Context) {
 	t.leasingStopped.Store(true)
 	closed := t.closed
 	t.mu.Unlock()
-	t.entries.each(func(e *entry) {
-		e.mu.Lock()
-		defer e.unlockAndSend()
-		if closed || e.mode != wire.ModeStrict {
+	for _, stored := range t.entries.Range {
+		if e := stored.(*entry); closed || e.mode != wire.ModeStrict {
+			e.mu.Lock()
 			e.remove(t.now())
+			e.unlockAndSend()
 		}
-	})
+	}
 	t.AwaitRequests(ctx)
 }
 

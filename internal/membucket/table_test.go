@@ -28,7 +28,11 @@ func (t *testTable) Now() time.Duration                     { return t.time - 1 
 func (t *testTable) AfterFunc(time.Duration, func()) func() { return func() {} }
 
 // tick maintains all entries, as their timers would.
-func (t *testTable) tick() { t.entries.each((*entry).maintain) }
+func (t *testTable) tick() {
+	for _, e := range t.entries.Range {
+		e.(*entry).maintain()
+	}
+}
 
 // at sets the clock.
 func (t *testTable) at(now instant) *testTable {
