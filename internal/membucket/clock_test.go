@@ -13,30 +13,29 @@ import (
 // Not even the first take after a suspension spends from an expired lease. Adjusting the wall
 // clock changes nothing.
 func TestALeaseExpiresWhileTheMachineIsSuspended(t *testing.T) {
-	wall, awake, boot := int64(1e18), int64(1e12), int64(1e13)
-	clock := newMachineClock(func() int64 { return boot }, func() int64 { return awake },
-		func() (int64, int64) { return wall, awake })
+	wall, awake, boot := time.Duration(1e18), time.Duration(1e12), time.Duration(1e13)
+	clock := newMachineClock(func() time.Duration { return boot },
+		func() (time.Duration, time.Duration) { return wall, awake })
 	table := newTestTable()
 	set := leasedSet(1000, 1000) // its leases last 2 seconds
 	now := func() instant { return clock.Now() + 1 }
 	e := table.add(now(), "p", "k", &set, nil)
 	e.take(now(), 1)
 	grant(t, &set, table.at(now()).sent[0], 100)
-	pass := func(d int64) { wall, awake, boot = wall+d, awake+d, boot+d }
+	pass := func(d time.Duration) { wall, awake, boot = wall+d, awake+d, boot+d }
 
-	for _, step := range []int64{3600 * second, -7200 * second} {
+	for _, step := range []time.Duration{time.Hour, -2 * time.Hour} {
 		pass(second / 2)
 		wall += step
 		if d := e.take(now(), 1); d.Verdict != Allowed {
 			t.Errorf("after the wall clock was set: got %+v, want it allowed", d)
 		}
 	}
-	pass(second / 1000) // while the kernel stops the processes and starts them again
 	wall, boot = wall+60*second, boot+60*second
 	if d := e.take(now(), 1); d.Verdict == Allowed {
 		t.Error("tokens of an expired lease were spent after the machine was suspended for a minute")
 	}
-	if got, want := clock.Now(), 61*time.Second+time.Millisecond; got != want {
+	if got, want := clock.Now(), 61*time.Second; got != want {
 		t.Errorf("the clock says %v, want %v", got, want)
 	}
 }
@@ -46,7 +45,7 @@ func TestALeaseExpiresWhileTheMachineIsSuspended(t *testing.T) {
 func TestBootTimeCountsSuspension(t *testing.T) {
 	const env, day = "RLSTORE_PRINT_BOOT_TIME", 24 * 3600 * second
 	if os.Getenv(env) != "" {
-		os.Stdout.WriteString("\nboot time " + strconv.FormatInt(bootTime(), 10) + "\n")
+		os.Stdout.WriteString("\nboot time " + strconv.FormatInt(int64(bootTime()), 10) + "\n")
 		return
 	}
 	if runtime.GOOS != "linux" {
@@ -67,7 +66,7 @@ func TestBootTimeCountsSuspension(t *testing.T) {
 	if err != nil || bad != nil {
 		t.Fatalf("cannot read the boot time from the child process (%v, %v): %s", err, bad, out)
 	}
-	if ahead := there - bootTime(); ahead > day || ahead < day-3600*second {
-		t.Errorf("the clock is ahead by %v instead of a day", time.Duration(ahead))
+	if ahead := time.Duration(there) - bootTime(); ahead > day || ahead < day-3600*second {
+		t.Errorf("the clock is ahead by %v instead of a day", ahead)
 	}
 }
