@@ -16,12 +16,12 @@ func (c *Client) Adapter() adapter.Store { return adapterStore{c} }
 type adapterStore struct{ c *Client }
 
 func (s adapterStore) Decide(ctx context.Context, _ api.Caller, requests []adapter.Request) []adapter.Result {
-	cl := s.c.newCall(len(requests))
-	defer s.c.freeCall(cl)
+	call := s.c.newCall(len(requests))
+	defer s.c.freeCall(call)
 	for i, r := range requests {
-		cl.Items[i] = sender.Item{Op: r.Op, Policy: r.Policy}
+		call.Items[i] = sender.Item{Op: r.Op, Policy: r.Policy}
 	}
-	results, err := s.c.decideEach(ctx, cl)
+	results, err := s.c.decideEach(ctx, call)
 	answers := slices.Repeat([]adapter.Result{{Err: err}}, len(requests))
 	for i, r := range results {
 		answers[i] = adapter.Result{

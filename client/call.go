@@ -15,7 +15,7 @@ import (
 // adds the client's timeout, tracing and errors.
 type storeCall struct {
 	sender.Call
-	c       *Client
+	client  *Client
 	start   time.Time     // the client's timeout counts from here
 	results []BatchResult // by Item.Index
 
@@ -29,22 +29,22 @@ type storeCall struct {
 
 // newCall returns a call with n items, which the caller must set. Pass it to freeCall afterwards.
 func (c *Client) newCall(n int) *storeCall {
-	cl, _ := c.callPool.Get().(*storeCall)
-	if cl == nil {
-		cl = &storeCall{c: c}
-		cl.Receive = cl.receive
+	call, _ := c.callPool.Get().(*storeCall)
+	if call == nil {
+		call = &storeCall{client: c}
+		call.Receive = call.receive
 	}
-	cl.itemBuffer = slices.Grow(cl.itemBuffer[:0], n)[:n]
-	cl.Items = cl.itemBuffer
-	return cl
+	call.itemBuffer = slices.Grow(call.itemBuffer[:0], n)[:n]
+	call.Items = call.itemBuffer
+	return call
 }
 
 // freeCall lets another caller reuse the memory of a call.
-func (c *Client) freeCall(cl *storeCall) {
-	cl.Atomic = false
-	cl.results, cl.singleResult = nil, [1]BatchResult{}
-	cl.refunded, cl.hold = 0, wire.HoldOutcome{}
-	c.callPool.Put(cl)
+func (c *Client) freeCall(call *storeCall) {
+	call.Atomic = false
+	call.results, call.singleResult = nil, [1]BatchResult{}
+	call.refunded, call.hold = 0, wire.HoldOutcome{}
+	c.callPool.Put(call)
 }
 
 // opResult is the result of a single operation.
@@ -56,40 +56,40 @@ type opResult struct {
 
 // send applies options to an operation, sends it to the store, and waits for the result.
 func (c *Client) send(ctx context.Context, policy string, op wire.Op, opts ...TakeOption) (opResult, error) {
-	it := newItem(policy, op, opts)
-	return c.sendItem(ctx, time.Now(), &it)
+	item := newItem(policy, op, opts)
+	return c.sendItem(ctx, time.Now(), &item)
 }
 
 // sendItem is like send. start is when the caller began to wait.
-func (c *Client) sendItem(ctx context.Context, start time.Time, it *sender.Item) (opResult, error) {
-	if err := checkItem(it); err != nil {
+func (c *Client) sendItem(ctx context.Context, start time.Time, item *sender.Item) (opResult, error) {
+	if err := checkItem(item); err != nil {
 		return opResult{}, err
 	}
-	cl := c.newCall(1)
-	defer c.freeCall(cl)
-	cl.start, cl.Items[0], cl.results = start, *it, cl.singleResult[:]
-	cl.run(ctx, it.Kind.String())
-	return opResult{cl.results[0].Decision, cl.refunded, cl.hold}, cl.results[0].Err
+	call := c.newCall(1)
+	defer c.freeCall(call)
+	call.start, call.Items[0], call.results = start, *item, call.singleResult[:]
+	call.run(ctx, item.Kind.String())
+	return opResult{call.results[0].Decision, call.refunded, call.hold}, call.results[0].Err
 }
 
 // run gets a result or an error for each item. operation is for the tracer.
-func (cl *storeCall) run(ctx context.Context, operation string) {
-	if tracer := cl.c.tracer; tracer != nil {
+func (call *storeCall) run(ctx context.Context, operation string) {
+	if tracer := call.client.tracer; tracer != nil {
 		var end func(error)
-		cl.Trace, end = tracer(ctx, operation, cl.Items[0].Policy)
-		defer func() { end(cl.firstError()) }()
+		call.Trace, end = tracer(ctx, operation, call.Items[0].Policy)
+		defer func() { end(call.firstError()) }()
 	}
-	if err := cl.connect(ctx); err != nil {
-		for _, it := range cl.Items {
-			cl.results[it.Index].Err = err
+	if err := call.connect(ctx); err != nil {
+		for _, item := range call.Items {
+			call.results[item.Index].Err = err
 		}
 		return
 	}
-	cl.c.senders.Start(&cl.Call, cl.start)
-	cl.wait(ctx)
-	for i := range cl.Items {
-		if it := &cl.Items[i]; it.Failure != nil {
-			cl.results[it.Index].Err = cl.c.failureError(it.Failure)
+	call.client.senders.Start(&call.Call, call.start)
+	call.wait(ctx)
+	for i := range call.Items {
+		if item := &call.Items[i]; item.Failure != nil {
+			call.results[item.Index].Err = call.client.failureError(item.Failure)
 		}
 	}
 }
@@ -97,20 +97,20 @@ func (cl *storeCall) run(ctx context.Context, operation string) {
 var errNoNode = errors.New("no node is responding; calls fail immediately until one does")
 
 // connect waits until the client knows the cluster.
-func (cl *storeCall) connect(ctx context.Context) error {
-	c := cl.c
+func (call *storeCall) connect(ctx context.Context) error {
+	c := call.client
 	if err := c.checkOpen(ctx); err != nil || c.dir.Connected() {
 		return err
 	}
 	if c.dir.Breaker.IsOpen() {
 		return newError(ErrUnavailable, c.dir.RefreshError(), errNoNode)
 	}
-	ctx, cancel := c.untilClosed(c.withTimeoutSince(ctx, cl.start, cl.hasFailureRule()))
+	ctx, cancel := c.untilClosed(c.withTimeoutSince(ctx, call.start, call.hasFailureRule()))
 	defer cancel()
 	if err := c.dir.Connect(ctx); ctx.Err() == nil {
 		return transportError(err)
 	}
-	c.dir.Breaker.RecordFailure(cl.start, c.dir.RefreshError())
+	c.dir.Breaker.RecordFailure(call.start, c.dir.RefreshError())
 	return newError(ErrUnavailable, c.dir.RefreshError(), c.stopReason(ctx))
 }
 
@@ -120,20 +120,20 @@ const recheckInterval = 100 * time.Millisecond
 // wait waits for the call, and stops it when ctx ends or the client's timeout passes. If ctx has a later deadline,
 // the timeout applies only to takes with a failure rule. The client may learn that rule later, from the response to
 // any call, so wait keeps checking.
-func (cl *storeCall) wait(ctx context.Context) {
-	for d := cl.c.timeout - time.Since(cl.start); !cl.Wait(ctx, d); d = recheckInterval {
+func (call *storeCall) wait(ctx context.Context) {
+	for d := call.client.timeout - time.Since(call.start); !call.Wait(ctx, d); d = recheckInterval {
 		if ctx.Err() != nil {
-			cl.Stop(ctx.Err())
-		} else if timeoutApplies(ctx, cl.hasFailureRule()) {
-			cl.Stop(fmt.Errorf("no response within the client's timeout of %v: %w",
-				cl.c.timeout, context.DeadlineExceeded))
+			call.Stop(ctx.Err())
+		} else if timeoutApplies(ctx, call.hasFailureRule()) {
+			call.Stop(fmt.Errorf("no response within the client's timeout of %v: %w",
+				call.client.timeout, context.DeadlineExceeded))
 		}
 	}
 }
 
-func (cl *storeCall) hasFailureRule() bool {
-	for i := range cl.Items {
-		if !cl.Atomic && cl.c.hasFailureRule(&cl.Items[i]) {
+func (call *storeCall) hasFailureRule() bool {
+	for i := range call.Items {
+		if !call.Atomic && call.client.hasFailureRule(&call.Items[i]) {
 			return true
 		}
 	}
@@ -141,9 +141,9 @@ func (cl *storeCall) hasFailureRule() bool {
 }
 
 // firstError returns the first error among the results, or nil.
-func (cl *storeCall) firstError() error {
-	for i := range cl.results {
-		if err := cl.results[i].Err; err != nil {
+func (call *storeCall) firstError() error {
+	for i := range call.results {
+		if err := call.results[i].Err; err != nil {
 			return err
 		}
 	}
@@ -151,32 +151,32 @@ func (cl *storeCall) firstError() error {
 }
 
 // receive records an item's result. Senders call it concurrently, but for different items.
-func (cl *storeCall) receive(it *sender.Item, set *wire.LimitSet, r *wire.Result) {
+func (call *storeCall) receive(item *sender.Item, set *wire.LimitSet, r *wire.Result) {
 	if r.Status == wire.StatusError {
-		cl.results[it.Index].Err = problemError(r.Problem())
+		call.results[item.Index].Err = problemError(r.Problem())
 		return
 	}
-	d := &cl.results[it.Index].Decision
-	d.Policy, d.Key, d.Cost = it.Policy, it.Key, it.Cost
-	d.inline, d.costs = it.Inline, it.Costs
+	d := &call.results[item.Index].Decision
+	d.Policy, d.Key, d.Cost = item.Policy, item.Key, item.Cost
+	d.inline, d.costs = item.Inline, item.Costs
 	d.Commit, d.Duplicate = r.Commit, r.Duplicate
-	if len(cl.results) == 1 {
-		cl.refunded = r.Refunded
+	if len(call.results) == 1 {
+		call.refunded = r.Refunded
 		if r.Hold != nil {
-			cl.hold = *r.Hold
+			call.hold = *r.Hold
 		}
 	}
-	if it.Kind == wire.Refund || it.Kind == wire.Reset {
-		cl.c.memory.ForgetDenial(it.Policy, it.Key)
+	if item.Kind == wire.Refund || item.Kind == wire.Reset {
+		call.client.memory.ForgetDenial(item.Policy, item.Key)
 	}
 	if set == nil {
 		return
 	}
-	cl.c.memory.Learn(it.Policy, &it.Op, set, r)
-	d.Allowed = r.Allowed(set) && (r.Status != wire.StatusState || it.Kind == wire.Peek)
+	call.client.memory.Learn(item.Policy, &item.Op, set, r)
+	d.Allowed = r.Allowed(set) && (r.Status != wire.StatusState || item.Kind == wire.Peek)
 	d.Wait, d.Shadowed = wire.FromMicros(r.WaitUS), r.Shadowed
-	d.State.fill(set, r, it.Kind)
-	if it.Kind == wire.Take {
+	d.State.fill(set, r, item.Kind)
+	if item.Kind == wire.Take {
 		d.Source = set.SourceName()
 	}
 }

@@ -18,12 +18,12 @@ import (
 // Client talks to an rlstore cluster. It is safe for concurrent use; create one per process.
 type Client struct {
 	config
-	tasks   *background.Group // its context ends with Close
-	conns   *transport.Transport
-	dir     *directory.Directory
-	senders *sender.Senders
-	memory  *membucket.Table // leases, soft buckets and local buckets
-	closed  atomic.Bool      // Close has begun, so no more calls may start
+	tasks     *background.Group // its context ends with Close
+	transport *transport.Transport
+	dir       *directory.Directory
+	senders   *sender.Senders
+	memory    *membucket.Table // leases, soft buckets and local buckets
+	closed    atomic.Bool      // Close has begun, so no more calls may start
 
 	callPool sync.Pool // of *storeCall; docs/performance.md says what that saves
 }
@@ -56,11 +56,13 @@ func (c *Client) init(endpoints []string) (err error) {
 	if c.logger == nil {
 		c.logger = slog.New(slog.DiscardHandler)
 	}
-	c.transport.Logger = c.logger
-	if c.conns, err = transport.New(c.transport, c.tasks); err != nil {
+	c.transportConfig.Logger = c.logger
+	if c.transport, err = transport.New(c.transportConfig, c.tasks); err != nil {
 		return err
 	}
-	cfg := directory.Config{Transport: c.conns, Tasks: c.tasks, Logger: c.logger, Timeout: c.timeout, Now: c.clock.Now}
+	cfg := directory.Config{
+		Transport: c.transport, Tasks: c.tasks, Logger: c.logger, Timeout: c.timeout, Now: c.clock.Now,
+	}
 	if c.dir, err = directory.New(cfg, endpoints); err != nil {
 		return err
 	}
@@ -85,7 +87,7 @@ func (c *Client) Close() error {
 	cancel()
 	c.tasks.Close()
 	c.memory.AwaitRequests(context.Background()) // they fail at once now
-	c.conns.Close()
+	c.transport.Close()
 	return nil
 }
 

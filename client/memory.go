@@ -13,18 +13,18 @@ import (
 
 // needsStore reports whether a take needs more than the decision from memory. A take that must wait goes to
 // the store, which serves the callers of all processes in turn.
-func needsStore(it *sender.Item, mem *membucket.Decision) bool {
-	return !mem.Decided() || mem.Verdict == membucket.Denied && it.MaxWaitMS > 0
+func needsStore(item *sender.Item, mem *membucket.Decision) bool {
+	return !mem.Decided() || mem.Verdict == membucket.Denied && item.MaxWaitMS > 0
 }
 
 // awaitLease finishes a take whose verdict was AwaitLease. start is when the take began waiting.
-func (c *Client) awaitLease(ctx context.Context, start time.Time, it *sender.Item,
+func (c *Client) awaitLease(ctx context.Context, start time.Time, item *sender.Item,
 	mem membucket.Decision) (membucket.Decision, error) {
-	shard := c.senders.ForKey(it.Policy, it.Key)
+	shard := c.senders.ForKey(item.Policy, item.Key)
 	if shard.Breaker.IsOpen() {
 		return membucket.Decision{Verdict: membucket.Undecided}, nil
 	}
-	ctx, cancel := c.withTimeoutSince(ctx, start, c.hasFailureRule(it))
+	ctx, cancel := c.withTimeoutSince(ctx, start, c.hasFailureRule(item))
 	defer cancel()
 	mem, err := mem.Await(ctx)
 	if err != nil {
@@ -35,11 +35,11 @@ func (c *Client) awaitLease(ctx context.Context, start time.Time, it *sender.Ite
 }
 
 // setFromMemory sets d to the decision of a lease or a bucket.
-func (d *Decision) setFromMemory(it *sender.Item, mem *membucket.Decision) {
+func (d *Decision) setFromMemory(item *sender.Item, mem *membucket.Decision) {
 	set, limits := mem.LastAnswer.Set, cachedLimitStates(mem.LastAnswer)
 	tightest := &limits[mem.Binding]
 	d.Allowed = mem.Verdict == membucket.Allowed
-	d.Policy, d.Key, d.Cost = it.Policy, it.Key, it.Cost
+	d.Policy, d.Key, d.Cost = item.Policy, item.Key, item.Cost
 	d.LimitName, d.Unit = tightest.Name, tightest.Unit
 	d.Limit, d.Window = tightest.Limit, tightest.Window
 	d.Remaining = mem.Remaining

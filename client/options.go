@@ -14,12 +14,12 @@ const defaultTimeout = 5 * time.Second
 
 // config is set by options.
 type config struct {
-	timeout     time.Duration
-	transport   transport.Config
-	logger      *slog.Logger
-	clock       Clock
-	tracer      Tracer
-	defaultRule Rule // for policies that the client does not know yet
+	timeout         time.Duration
+	transportConfig transport.Config
+	logger          *slog.Logger
+	clock           Clock
+	tracer          Tracer
+	defaultRule     Rule // for policies that the client does not know yet
 }
 
 // Option configures a [Client].
@@ -35,22 +35,22 @@ func WithTimeout(d time.Duration) Option { return func(c *config) { c.timeout = 
 // WithHTTPClient sets the HTTP client for all requests. Its transport should keep a few idle
 // connections per node. [Client.Close] does not close them. Redirects are never followed. Every
 // batch is then an HTTP request, which is a little slower. It can't be combined with [WithTLS].
-func WithHTTPClient(h *http.Client) Option { return func(c *config) { c.transport.HTTP = h } }
+func WithHTTPClient(h *http.Client) Option { return func(c *config) { c.transportConfig.HTTP = h } }
 
 // WithTLS sets the TLS configuration for https endpoints. It also makes https the default scheme.
-func WithTLS(t *tls.Config) Option { return func(c *config) { c.transport.TLS = t } }
+func WithTLS(t *tls.Config) Option { return func(c *config) { c.transportConfig.TLS = t } }
 
 // WithToken sends a token with every request, to the endpoints of [New] and to the other nodes
 // of the cluster. It is only sent over TLS or to this machine; see [WithPlainToken].
-func WithToken(token string) Option { return func(c *config) { c.transport.Token = token } }
+func WithToken(token string) Option { return func(c *config) { c.transportConfig.Token = token } }
 
 // WithTokenFile is like [WithToken], but reads the token from a file. If a node rejects the token, the
 // client reads the file again, so you can replace the token without a restart.
-func WithTokenFile(path string) Option { return func(c *config) { c.transport.TokenFile = path } }
+func WithTokenFile(path string) Option { return func(c *config) { c.transportConfig.TokenFile = path } }
 
 // WithPlainToken also sends the token without TLS. Use it only if something else encrypts the
 // connections, such as a service mesh. Otherwise, anyone on the network can read the token.
-func WithPlainToken() Option { return func(c *config) { c.transport.PlainToken = true } }
+func WithPlainToken() Option { return func(c *config) { c.transportConfig.PlainToken = true } }
 
 // WithLogger sets the logger for problems with the cluster. By default, nothing is logged.
 func WithLogger(l *slog.Logger) Option { return func(c *config) { c.logger = l } }

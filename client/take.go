@@ -21,37 +21,37 @@ import (
 // takes are decided from memory. If the store does not respond, the policy's on_unavailable decides; see
 // [WithUnavailable]. [State.Source] says who decided.
 func (c *Client) Take(ctx context.Context, policy, key string, cost int64, opts ...TakeOption) (d Decision, err error) {
-	it := newItem(policy, wire.Op{Kind: wire.Take, Key: key, Cost: cost}, opts)
+	item := newItem(policy, wire.Op{Kind: wire.Take, Key: key, Cost: cost}, opts)
 	if err := c.checkOpen(ctx); err != nil {
-		return d, cmp.Or(checkItem(&it), err)
+		return d, cmp.Or(checkItem(&item), err)
 	}
 	var mem membucket.Decision
-	if isPlainTake(&it) {
-		mem = c.memory.TakeIfKnown(it.Policy, key, cost)
+	if isPlainTake(&item) {
+		mem = c.memory.TakeIfKnown(item.Policy, key, cost)
 	}
-	if needsStore(&it, &mem) {
-		return c.takeFromStore(ctx, &it, mem)
+	if needsStore(&item, &mem) {
+		return c.takeFromStore(ctx, &item, mem)
 	}
-	d.setFromMemory(&it, &mem)
+	d.setFromMemory(&item, &mem)
 	return d, nil
 }
 
 // takeFromStore waits for a new lease if one was requested, and otherwise sends the take. If the store doesn't
 // respond, the failure rule decides.
-func (c *Client) takeFromStore(ctx context.Context, it *sender.Item, mem membucket.Decision) (d Decision, err error) {
+func (c *Client) takeFromStore(ctx context.Context, item *sender.Item, mem membucket.Decision) (d Decision, err error) {
 	start := time.Now()
 	if mem.Verdict == membucket.AwaitLease {
-		if mem, err = c.awaitLease(ctx, start, it, mem); err != nil {
-			return c.decideWithoutStore(ctx, start, it, err)
+		if mem, err = c.awaitLease(ctx, start, item, mem); err != nil {
+			return c.decideInOutage(ctx, start, item, err)
 		}
-		if !needsStore(it, &mem) {
-			d.setFromMemory(it, &mem)
+		if !needsStore(item, &mem) {
+			d.setFromMemory(item, &mem)
 			return d, nil
 		}
 	}
-	res, err := c.sendItem(ctx, start, it)
+	res, err := c.sendItem(ctx, start, item)
 	if err != nil {
-		return c.decideWithoutStore(ctx, start, it, err)
+		return c.decideInOutage(ctx, start, item, err)
 	}
 	return res.Decision, nil
 }
@@ -84,11 +84,11 @@ func (c *Client) Peek(ctx context.Context, policy, key string, opts ...TakeOptio
 func (c *Client) Explain(ctx context.Context, policy, key string, cost int64,
 	opts ...TakeOption) (api.Explanation, error) {
 	req := newJSONRequest(http.MethodPost, "/v1/explain")
-	it := newItem(policy, wire.Op{}, opts)
-	if it != (sender.Item{Policy: it.Policy}) {
+	item := newItem(policy, wire.Op{}, opts)
+	if item != (sender.Item{Policy: item.Policy}) {
 		return api.Explanation{}, invalidRequest("Explain accepts no option except Anonymous")
 	}
-	name, anonymous := api.CutAnonymous(it.Policy)
+	name, anonymous := api.CutAnonymous(item.Policy)
 	req.JSON, req.ReadOnly = api.ExplainRequest{Policy: name, Key: key, Cost: &cost, Anonymous: anonymous}, true
 	req.err = validationError(cmp.Or(api.CheckKey(key), api.CheckCost(cost)))
 	return fetchJSON[api.Explanation](ctx, c, req)

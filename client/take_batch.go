@@ -27,17 +27,17 @@ type Request struct {
 }
 
 func (r *Request) item() sender.Item {
-	it := sender.Item{Policy: r.Policy, Op: wire.Op{
+	item := sender.Item{Policy: r.Policy, Op: wire.Op{
 		Kind: wire.Take, Key: r.Key, Cost: cmp.Or(r.Cost, 1), Costs: wire.NewCosts(r.Costs),
 		RequestID: r.RequestID, MaxWaitMS: wholeMillis(r.MaxWait), Overdraw: r.Overdraw,
 	}}
 	if r.Anonymous {
-		it.Policy = api.Anonymous(r.Policy)
+		item.Policy = api.Anonymous(r.Policy)
 	}
 	if r.Limits != nil {
-		it.Inline = encodeLimits(r.Limits)
+		item.Inline = encodeLimits(r.Limits)
 	}
-	return it
+	return item
 }
 
 // TakeBatch decides many takes and returns their results in order. Requests for the same shard
@@ -52,36 +52,36 @@ func (c *Client) TakeBatch(ctx context.Context, requests []Request, opts ...Batc
 	for _, o := range opts {
 		o(&cfg)
 	}
-	cl := c.newCall(len(requests))
-	defer c.freeCall(cl)
+	call := c.newCall(len(requests))
+	defer c.freeCall(call)
 	for i := range requests {
-		cl.Items[i] = requests[i].item()
+		call.Items[i] = requests[i].item()
 	}
 	if cfg.atomic && len(requests) > 0 {
-		return c.takeAtomically(ctx, cl)
+		return c.takeAtomically(ctx, call)
 	}
-	return c.decideEach(ctx, cl)
+	return c.decideEach(ctx, call)
 }
 
 // decideEach decides the items of a call independently of each other.
-func (c *Client) decideEach(ctx context.Context, cl *storeCall) ([]BatchResult, error) {
-	if len(cl.Items) == 0 {
+func (c *Client) decideEach(ctx context.Context, call *storeCall) ([]BatchResult, error) {
+	if len(call.Items) == 0 {
 		return nil, nil
 	}
 	if err := c.checkOpen(ctx); err != nil {
 		return nil, err
 	}
-	start, results := time.Now(), make([]BatchResult, len(cl.Items))
-	items := c.decideWithoutSending(cl.Items, results)
+	start, results := time.Now(), make([]BatchResult, len(call.Items))
+	items := c.decideWithoutSending(call.Items, results)
 	for rest := items; len(rest) > 0; {
-		cl.Items, cl.results = rest[:countFitting(rest)], results
-		cl.start = time.Now() // see timeout.go
-		cl.run(ctx, "batch")
-		rest = rest[len(cl.Items):]
+		call.Items, call.results = rest[:itemsThatFit(rest)], results
+		call.start = time.Now() // see timeout.go
+		call.run(ctx, "batch")
+		rest = rest[len(call.Items):]
 	}
 	for i := range items {
 		if r := &results[items[i].Index]; r.Err != nil {
-			r.Decision, r.Err = c.decideWithoutStore(ctx, start, &items[i], r.Err)
+			r.Decision, r.Err = c.decideInOutage(ctx, start, &items[i], r.Err)
 		}
 	}
 	isDecided := func(r BatchResult) bool { return r.Err == nil }
@@ -101,22 +101,22 @@ func (c *Client) decideWithoutSending(items []sender.Item, results []BatchResult
 	}
 	rest := items[:0]
 	for i := range items {
-		it, r := &items[i], &results[i]
-		if onlyTakes && isPlainTake(it) && it.MaxWaitMS == 0 {
-			if mem := c.memory.TakeIfKnown(it.Policy, it.Key, it.Cost); mem.Decided() {
-				r.setFromMemory(it, &mem)
+		item, r := &items[i], &results[i]
+		if onlyTakes && isPlainTake(item) && item.MaxWaitMS == 0 {
+			if mem := c.memory.TakeIfKnown(item.Policy, item.Key, item.Cost); mem.Decided() {
+				r.setFromMemory(item, &mem)
 				continue
 			}
 		}
-		if r.Err = checkItem(it); r.Err == nil {
-			rest = append(rest, *it)
+		if r.Err = checkItem(item); r.Err == nil {
+			rest = append(rest, *item)
 		}
 	}
 	return rest
 }
 
-// countFitting returns how many of the items fit in one batch.
-func countFitting(items []sender.Item) int {
+// itemsThatFit returns how many of the items fit in one batch.
+func itemsThatFit(items []sender.Item) int {
 	size := 0
 	for i := range items {
 		if size += items[i].Size(); i == api.MaxBatch || i > 0 && size > sender.MaxBatchBytes {
@@ -130,8 +130,8 @@ func countFitting(items []sender.Item) int {
 const maxAtomicBytes = 2 << 20
 
 // takeAtomically is TakeBatch with [Atomic].
-func (c *Client) takeAtomically(ctx context.Context, cl *storeCall) ([]BatchResult, error) {
-	items := cl.Items
+func (c *Client) takeAtomically(ctx context.Context, call *storeCall) ([]BatchResult, error) {
+	items := call.Items
 	if err := c.checkOpen(ctx); err != nil {
 		return nil, err
 	}
@@ -150,8 +150,8 @@ func (c *Client) takeAtomically(ctx context.Context, cl *storeCall) ([]BatchResu
 			"the atomic batch is too large: %d bytes; the limit is %d", size, maxAtomicBytes))
 	}
 	results := make([]BatchResult, len(items))
-	cl.start, cl.results, cl.Atomic = time.Now(), results, true
-	cl.run(ctx, "batch")
+	call.start, call.results, call.Atomic = time.Now(), results, true
+	call.run(ctx, "batch")
 	if err := results[0].Err; !c.dir.Connected() || errors.Is(err, ErrCrossShard) { // it concerns the whole batch
 		return nil, err
 	}

@@ -35,48 +35,49 @@ func stillWantsDecision(err error) bool {
 }
 
 // hasFailureRule reports whether a failure rule may decide a take.
-func (c *Client) hasFailureRule(it *sender.Item) bool {
-	if it.Kind != wire.Take || it.Inline != "" {
+func (c *Client) hasFailureRule(item *sender.Item) bool {
+	if item.Kind != wire.Take || item.Inline != "" {
 		return false
 	}
-	if set := c.dir.Policies.Get(it.Policy); set != nil {
+	if set := c.dir.Policies.Get(item.Policy); set != nil {
 		return set.OnUnavailable != wire.FailClosed
 	}
 	return c.defaultRule == Open
 }
 
-// decideWithoutStore decides a take or peek that began at start and failed with err. If it can't, it returns err.
-func (c *Client) decideWithoutStore(ctx context.Context, start time.Time, it *sender.Item,
+// decideInOutage decides a take or peek that began at start and failed with err. If it can't, it returns err.
+func (c *Client) decideInOutage(ctx context.Context, start time.Time, item *sender.Item,
 	err error) (Decision, error) {
 	var d Decision
-	mayHaveRule := it.Inline == "" && (it.Kind == wire.Take || it.Kind == wire.Peek)
+	mayHaveRule := item.Inline == "" && (item.Kind == wire.Take || item.Kind == wire.Peek)
 	if !mayHaveRule || !stillWantsDecision(err) || !breaker.IsOutage(err) {
 		return d, err
 	}
 	// An open breaker fails a take without asking any node, so ask now for the rule of an unknown policy.
 	// External limits have no policy to ask for.
-	unknown := c.dir.Policies.Get(it.Policy) == nil && !wire.IsExternal(it.Policy)
+	unknown := c.dir.Policies.Get(item.Policy) == nil && !wire.IsExternal(item.Policy)
 	if unknown && errors.Is(err, sender.ErrBreakerOpen) {
 		ctx, cancel := context.WithDeadline(ctx, start.Add(c.timeout))
 		defer cancel()
-		c.dir.FetchPolicy(ctx, it.Policy, it.Key)
+		c.dir.FetchPolicy(ctx, item.Policy, item.Key)
 	}
-	open := Decision{Allowed: true, Cost: it.Cost, State: State{Policy: it.Policy, Key: it.Key, Source: api.SourceOpen}}
-	set := c.dir.Policies.Get(it.Policy)
+	open := Decision{Allowed: true, Cost: item.Cost}
+	open.Policy, open.Key, open.Source = item.Policy, item.Key, api.SourceOpen
+	set := c.dir.Policies.Get(item.Policy)
 	if set == nil {
 		if c.defaultRule == Open && !transport.IsPermanent(err) { // failing open would hide a wrong CA
 			return open, nil
 		}
 		return d, err
 	}
-	outage := c.senders.ForKey(it.Policy, it.Key).Breaker.Outage() // there are routes, because set came from a node
-	mem := c.memory.DecideInOutage(it.Policy, &it.Op, set, outage)
+	outage := c.senders.ForKey(item.Policy, item.Key).Breaker.Outage() // there are routes, because set came from a node
+	mem := c.memory.DecideInOutage(item.Policy, &item.Op, set, outage)
 	switch {
 	case mem.Source == wire.FromOpen:
 		open.Mode, open.PolicyRevision = set.ModeName(), set.Revision
 		return open, nil
 	case mem.Decided():
-		d.setFromMemory(it, &mem)
+		d.setFromMemory(item, &mem)
 		return d, nil
 	}
 	return d, err

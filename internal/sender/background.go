@@ -14,7 +14,7 @@ const backgroundTimeout = 5 * time.Second
 
 // SendInBackground sends a lease request or a sync, without waiting for it. It is for [membucket.Config.Send].
 func (senders *Senders) SendInBackground(req *membucket.Request) {
-	c := &Call{Receive: func(it *Item, set *wire.LimitSet, res *wire.Result) { req.SetResult(it.Index, set, res) }}
+	c := &Call{Receive: func(item *Item, set *wire.LimitSet, res *wire.Result) { req.SetResult(item.Index, set, res) }}
 	c.ignoreBreaker = req.Final
 	for i, op := range req.Ops {
 		c.Items = append(c.Items, Item{Op: op, Policy: req.Policy, Index: i})
@@ -30,8 +30,8 @@ func (senders *Senders) SendInBackground(req *membucket.Request) {
 		default:
 			c.Stop(context.DeadlineExceeded)
 		}
-		for i, it := range c.Items {
-			if f := it.Failure; f != nil && f.Permanent != nil && IsAuthError(f.Permanent) {
+		for i, item := range c.Items {
+			if f := item.Failure; f != nil && f.Permanent != nil && IsAuthError(f.Permanent) {
 				// Later takes must ask the store, and get this error.
 				req.SetResult(i, nil, &wire.Result{Status: wire.StatusError})
 			}

@@ -101,12 +101,12 @@ func (b *batch) encode(session wire.Session) {
 	type policy struct{ name, inline string }
 	indexes := map[policy]int{} // into out.Policies
 	for _, p := range b.parts {
-		for _, it := range p.items {
-			op := it.Op
+		for _, item := range p.items {
+			op := item.Op
 			if !op.Kind.ActsOnHold() {
-				ref := policy{it.Policy, it.Inline}
+				ref := policy{item.Policy, item.Inline}
 				if _, known := indexes[ref]; !known {
-					indexes[ref], out.Policies = len(out.Policies), append(out.Policies, it.policyRef())
+					indexes[ref], out.Policies = len(out.Policies), append(out.Policies, item.policyRef())
 				}
 				op.PolicyIndex = indexes[ref]
 			}
@@ -117,11 +117,11 @@ func (b *batch) encode(session wire.Session) {
 	b.body = wire.AppendBatch(make([]byte, 0, len(out.Ops)+64+32*len(out.Policies)), &out)
 }
 
-func (it *Item) policyRef() wire.PolicyRef {
-	if it.Inline != "" {
-		return wire.PolicyRef{Inline: []byte(it.Inline)}
+func (item *Item) policyRef() wire.PolicyRef {
+	if item.Inline != "" {
+		return wire.PolicyRef{Inline: []byte(item.Inline)}
 	}
-	return wire.PolicyRef{Name: it.Policy}
+	return wire.PolicyRef{Name: item.Policy}
 }
 
 // tracesOf returns the traceparents of the sampled parts. If none is sampled, it returns an unsampled one,
@@ -156,11 +156,11 @@ func (b *batch) deliver(r *wire.Reply, errorsAreFinal bool) (delivered int, err 
 	}
 	var res wire.Result
 	for _, p := range b.parts {
-		for _, it := range p.items {
+		for _, item := range p.items {
 			if _, err := r.Next(&res); err != nil {
 				return delivered, err
 			}
-			if isPlaceholder(p) || it.answered {
+			if isPlaceholder(p) || item.answered {
 				continue
 			}
 			var set *wire.LimitSet
@@ -173,9 +173,9 @@ func (b *batch) deliver(r *wire.Reply, errorsAreFinal bool) (delivered int, err 
 					continue
 				}
 			}
-			it.answered = true
+			item.answered = true
 			delivered++
-			p.call.Receive(it, set, &res)
+			p.call.Receive(item, set, &res)
 		}
 	}
 	return delivered, err

@@ -23,10 +23,10 @@ type Item struct {
 }
 
 // Size estimates the item's size in a batch, without the name of its policy.
-func (it *Item) Size() int {
+func (item *Item) Size() int {
 	const opBytes, holdBytes = 16, 32
-	n := opBytes + len(it.Key) + len(it.RequestID) + len(it.Costs) + len(it.Inline)
-	if it.Hold != nil {
+	n := opBytes + len(item.Key) + len(item.RequestID) + len(item.Costs) + len(item.Inline)
+	if item.Hold != nil {
 		n += holdBytes
 	}
 	return n
@@ -56,7 +56,7 @@ type Call struct {
 	// Receive gets each item's final result, which may be an error. set is nil if the result has no limits. Senders
 	// call it concurrently for different items, with their lock held, so it must not block or call back into a
 	// sender. It must not retain set or res.
-	Receive func(it *Item, set *wire.LimitSet, res *wire.Result)
+	Receive func(item *Item, set *wire.LimitSet, res *wire.Result)
 
 	ignoreBreaker bool // send even if the breaker is open, because this is a key's last sync or returned lease
 
@@ -111,13 +111,13 @@ func (c *Call) addParts(items []*Item) []*part {
 		c.pending = append(c.pending, &c.singlePart)
 		return c.pending
 	}
-	for _, it := range items {
-		shard := c.senders.Cluster.Shard(it.Policy, &it.Op)
+	for _, item := range items {
+		shard := c.senders.Cluster.Shard(item.Policy, &item.Op)
 		if n := slices.IndexFunc(c.pending[old:], func(p *part) bool { return p.sender.shard == shard }); n >= 0 {
 			p := c.pending[old+n]
-			p.items = append(p.items, it)
+			p.items = append(p.items, item)
 		} else {
-			c.pending = append(c.pending, &part{call: c, sender: c.senders.ForShard(shard), items: []*Item{it}})
+			c.pending = append(c.pending, &part{call: c, sender: c.senders.ForShard(shard), items: []*Item{item}})
 		}
 	}
 	return c.pending[old:]
@@ -169,12 +169,12 @@ func (c *Call) handleReturned(p *part) {
 	if !slices.ContainsFunc(p.items, isUnanswered) {
 		return
 	}
-	rest := slices.DeleteFunc(slices.Clone(p.items), func(it *Item) bool { return it.answered })
+	rest := slices.DeleteFunc(slices.Clone(p.items), func(item *Item) bool { return item.answered })
 	f := p.failure
 	f.Reason = cmp.Or(f.Reason, c.stopped, c.senders.Tasks.Context().Err())
 	if f.MaybeApplied || f.Permanent != nil || f.Reason != nil {
-		for _, it := range rest {
-			it.Failure = &f
+		for _, item := range rest {
+			item.Failure = &f
 		}
 		return
 	}
@@ -184,4 +184,4 @@ func (c *Call) handleReturned(p *part) {
 	}
 }
 
-func isUnanswered(it *Item) bool { return !it.answered }
+func isUnanswered(item *Item) bool { return !item.answered }

@@ -20,14 +20,14 @@ func (s *Sender) probe() error {
 			break
 		}
 	}
-	it := &Item{Op: op}
-	p := &part{call: &Call{Receive: func(*Item, *wire.LimitSet, *wire.Result) {}}, items: []*Item{it}}
+	item := &Item{Op: op}
+	p := &part{call: &Call{Receive: func(*Item, *wire.LimitSet, *wire.Result) {}}, items: []*Item{item}}
 	ctx, cancel := context.WithTimeout(s.senders.Tasks.Context(), backgroundTimeout)
 	defer cancel()
 	b := &batch{cancel: cancel}
-	b.add(p, it.Size())
+	b.add(p, item.Size())
 	b.encode(wire.Session{})
-	if permanent, reason := s.send(ctx, b); it.answered || permanent != nil || errors.Is(reason, errMoved) {
+	if permanent, reason := s.send(ctx, b); item.answered || permanent != nil || errors.Is(reason, errMoved) {
 		return nil
 	}
 	return cmp.Or(p.failure.LastErr, context.DeadlineExceeded)

@@ -164,7 +164,9 @@ func (s *Sender) prepareRetry(ctx context.Context, wait *backoff.Backoff, err er
 func (s *Sender) hasMoved(b *batch) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	moved := func(it *Item) bool { return !it.answered && s.senders.Cluster.Shard(it.Policy, &it.Op) != s.shard }
+	moved := func(item *Item) bool {
+		return !item.answered && s.senders.Cluster.Shard(item.Policy, &item.Op) != s.shard
+	}
 	for p := range b.waitingParts {
 		if b.atomic && moved(p.items[0]) || !b.atomic && slices.ContainsFunc(p.items, moved) {
 			return true

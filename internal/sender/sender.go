@@ -91,8 +91,8 @@ func (s *Sender) LastError() error {
 func (s *Sender) enqueue(p *part) {
 	// Atomic items and inline limits can make a node refuse the whole batch, so they don't share one.
 	exclusive, bytes := p.call.Atomic, 0
-	for _, it := range p.items {
-		exclusive, bytes = exclusive || it.Inline != "", bytes+it.Size()
+	for _, item := range p.items {
+		exclusive, bytes = exclusive || item.Inline != "", bytes+item.Size()
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
