@@ -6,7 +6,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/adapter"
-	"github.com/rlstore/rlstore/internal/sender"
+	"github.com/rlstore/rlstore/internal/batcher"
 )
 
 // Adapter is for rlstore's own use, and may change at any time. The `rlstore ratelimit` command uses it to reach
@@ -19,7 +19,7 @@ func (s adapterStore) Decide(ctx context.Context, _ api.Caller, requests []adapt
 	call := s.c.newCall(len(requests))
 	defer s.c.freeCall(call)
 	for i, r := range requests {
-		call.Items[i] = sender.Item{Op: r.Op, Policy: r.Policy}
+		call.Items[i] = batcher.Item{Op: r.Op, Policy: r.Policy}
 	}
 	results, err := s.c.decideEach(ctx, call)
 	answers := slices.Repeat([]adapter.Result{{Err: err}}, len(requests))

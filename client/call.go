@@ -7,14 +7,14 @@ import (
 	"slices"
 	"time"
 
-	"github.com/rlstore/rlstore/internal/sender"
+	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// storeCall gets results from the store for one caller. Package sender batches and retries its items. This file
+// storeCall gets results from the store for one caller. Package batcher batches and retries its items. This file
 // adds the client's timeout, tracing and errors.
 type storeCall struct {
-	sender.Call
+	batcher.Call
 	client  *Client
 	start   time.Time     // the client's timeout counts from here
 	results []BatchResult // by Item.Index
@@ -23,7 +23,7 @@ type storeCall struct {
 	refunded int64
 	hold     wire.HoldOutcome
 
-	itemBuffer   []sender.Item  // backing array for Items
+	itemBuffer   []batcher.Item // backing array for Items
 	singleResult [1]BatchResult // the results of sendItem
 }
 
@@ -61,7 +61,7 @@ func (c *Client) send(ctx context.Context, policy string, op wire.Op, opts ...Ta
 }
 
 // sendItem is like send. start is when the caller began to wait.
-func (c *Client) sendItem(ctx context.Context, start time.Time, item *sender.Item) (opResult, error) {
+func (c *Client) sendItem(ctx context.Context, start time.Time, item *batcher.Item) (opResult, error) {
 	if err := checkItem(item); err != nil {
 		return opResult{}, err
 	}
@@ -151,7 +151,7 @@ func (call *storeCall) firstError() error {
 }
 
 // receive records an item's result. Senders call it concurrently, but for different items.
-func (call *storeCall) receive(item *sender.Item, set *wire.LimitSet, r *wire.Result) {
+func (call *storeCall) receive(item *batcher.Item, set *wire.LimitSet, r *wire.Result) {
 	if r.Status == wire.StatusError {
 		call.results[item.Index].Err = problemError(r.Problem())
 		return

@@ -5,18 +5,18 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/membucket"
-	"github.com/rlstore/rlstore/internal/sender"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // TakeOption is an option for a single call.
-type TakeOption func(*sender.Item)
+type TakeOption func(*batcher.Item)
 
 // RequestID makes a call safe to repeat from another process: the store applies it once, and
 // returns the first response again for the same id. It remembers an id for five minutes. The client's
 // own retries don't need it.
-func RequestID(id string) TakeOption { return func(item *sender.Item) { item.RequestID = id } }
+func RequestID(id string) TakeOption { return func(item *batcher.Item) { item.RequestID = id } }
 
 // MaxWait allows a take to reserve tokens that the bucket will have within d. They are charged
 // now, and [Decision.Wait] says how long to wait before using them. This way, callers are served in turn, and
@@ -25,17 +25,17 @@ func RequestID(id string) TakeOption { return func(item *sender.Item) { item.Req
 // If the tokens are not there yet, the store decides, even if the policy is soft. The store may not yet know
 // what clients have spent since their last sync, so the limit can be exceeded by that amount.
 func MaxWait(d time.Duration) TakeOption {
-	return func(item *sender.Item) { item.MaxWaitMS = wholeMillis(d) }
+	return func(item *batcher.Item) { item.MaxWaitMS = wholeMillis(d) }
 }
 
 // Overdraw charges a take even if it is denied, for example because the work has already been done. The
 // bucket may go below zero, by at most its burst. The store decides such takes, whatever the policy's mode.
-func Overdraw() TakeOption { return func(item *sender.Item) { item.Overdraw = true } }
+func Overdraw() TakeOption { return func(item *batcher.Item) { item.Overdraw = true } }
 
 // Costs sets a separate cost for each named limit. The call's own cost applies to the other limits. The store
 // decides such calls, whatever the policy's mode.
 func Costs(costs map[string]int64) TakeOption {
-	return func(item *sender.Item) { item.Costs = wire.NewCosts(costs) }
+	return func(item *batcher.Item) { item.Costs = wire.NewCosts(costs) }
 }
 
 // wholeMillis returns d in milliseconds, rounded down.
@@ -44,26 +44,26 @@ func wholeMillis(d time.Duration) int64 { return max(0, int64(d/time.Millisecond
 // Inline sends limits with the call instead of naming a policy. The policy argument must be empty, and the
 // server must allow inline limits.
 func Inline(limits ...api.Limit) TakeOption {
-	return func(item *sender.Item) { item.Inline = encodeLimits(limits) }
+	return func(item *batcher.Item) { item.Inline = encodeLimits(limits) }
 }
 
 // Anonymous marks the caller as unidentified; the key may be an IP address, for example. If the policy has limits
 // for anonymous takes, those apply. Either way, [State.Policy] is the name that the client sent: "api:anonymous"
 // instead of "api". This differs from the JSON API, which answers "api" if the policy has no such limits.
 func Anonymous() TakeOption {
-	return func(item *sender.Item) { item.Policy = api.Anonymous(item.Policy) }
+	return func(item *batcher.Item) { item.Policy = api.Anonymous(item.Policy) }
 }
 
 // TTL sets how long a reservation or a permit is valid: 1ms to 24h, rounded up to
 // milliseconds. The default is 30 seconds.
 func TTL(d time.Duration) TakeOption {
-	return func(item *sender.Item) { ensureHold(item).TTLMS = api.Millis(d) }
+	return func(item *batcher.Item) { ensureHold(item).TTLMS = api.Millis(d) }
 }
 
 // CancelOnExpiry returns the tokens of a reservation that expires before it is settled. By
 // default, they stay charged.
 func CancelOnExpiry() TakeOption {
-	return func(item *sender.Item) { ensureHold(item).CancelOnExpiry = true }
+	return func(item *batcher.Item) { ensureHold(item).CancelOnExpiry = true }
 }
 
 // BatchOption is an option for [Client.TakeBatch].
@@ -76,11 +76,11 @@ type batchConfig struct{ atomic bool }
 func Atomic() BatchOption { return func(c *batchConfig) { c.atomic = true } }
 
 // newItem returns the item for an operation, with options applied.
-func newItem(policy string, op wire.Op, opts []TakeOption) sender.Item {
+func newItem(policy string, op wire.Op, opts []TakeOption) batcher.Item {
 	if len(opts) == 0 { // passing an item to an option moves it to the heap
-		return sender.Item{Op: op, Policy: policy}
+		return batcher.Item{Op: op, Policy: policy}
 	}
-	item := &sender.Item{Op: op, Policy: policy}
+	item := &batcher.Item{Op: op, Policy: policy}
 	for _, o := range opts {
 		o(item)
 	}
@@ -88,7 +88,7 @@ func newItem(policy string, op wire.Op, opts []TakeOption) sender.Item {
 }
 
 // ensureHold returns an item's hold. It adds a missing one, so that checkItem notices the misplaced option.
-func ensureHold(item *sender.Item) *wire.Hold {
+func ensureHold(item *batcher.Item) *wire.Hold {
 	if item.Hold == nil {
 		item.Hold = new(wire.Hold)
 	}
@@ -101,7 +101,7 @@ const maxPolicyName = 139
 
 // checkItem returns an error if the store would reject an item as invalid. Without this check, one
 // caller's mistake could make the store refuse a batch shared by many callers.
-func checkItem(item *sender.Item) error {
+func checkItem(item *batcher.Item) error {
 	switch err := item.Check(); {
 	case item.MaxWaitMS != 0 && item.Kind != wire.Take:
 		return invalidRequest("MaxWait is only for takes")
@@ -122,7 +122,7 @@ func checkItem(item *sender.Item) error {
 }
 
 // isPlainTake reports whether the item is a take with no options except [MaxWait] and [Anonymous].
-func isPlainTake(item *sender.Item) bool {
+func isPlainTake(item *batcher.Item) bool {
 	return item.Kind == wire.Take && item.Cost > 0 && membucket.CanDecide(&item.Op) &&
 		item.Inline == "" && item.Hold == nil
 }

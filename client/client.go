@@ -10,8 +10,8 @@ import (
 
 	"github.com/rlstore/rlstore/client/internal/directory"
 	"github.com/rlstore/rlstore/client/internal/transport"
+	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/membucket"
-	"github.com/rlstore/rlstore/internal/sender"
 	"github.com/rlstore/rlstore/internal/util/background"
 )
 
@@ -21,7 +21,7 @@ type Client struct {
 	tasks     *background.Group // its context ends with Close
 	transport *transport.Transport
 	dir       *directory.Directory
-	senders   *sender.Senders
+	senders   *batcher.Senders
 	memory    *membucket.Table // leases, soft buckets and local buckets
 	closed    atomic.Bool      // Close has begun, so no more calls may start
 
@@ -66,7 +66,7 @@ func (c *Client) init(endpoints []string) (err error) {
 	if c.dir, err = directory.New(cfg, endpoints); err != nil {
 		return err
 	}
-	c.senders = &sender.Senders{Cluster: c.dir, Tasks: c.tasks, MaxInFlight: maxInFlight, RetryFor: time.Minute}
+	c.senders = &batcher.Senders{Cluster: c.dir, Tasks: c.tasks, MaxInFlight: maxInFlight, RetryFor: time.Minute}
 	c.memory = membucket.NewTable(membucket.Config{Clock: c.clock, Send: c.senders.SendInBackground})
 	return nil
 }

@@ -10,7 +10,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client/internal/transport"
-	"github.com/rlstore/rlstore/internal/sender"
+	"github.com/rlstore/rlstore/internal/batcher"
 )
 
 // Test for these errors with errors.Is. errors.As with an [*api.Problem] returns
@@ -113,7 +113,7 @@ func withKind(kind, err error) *clientError {
 }
 
 // failureError returns the error for an item that has no result.
-func (c *Client) failureError(f *sender.Failure) error {
+func (c *Client) failureError(f *batcher.Failure) error {
 	reason := f.Reason
 	if reason != nil && c.tasks.Context().Err() != nil {
 		reason = ErrClosed

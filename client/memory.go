@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/membucket"
-	"github.com/rlstore/rlstore/internal/sender"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -13,12 +13,12 @@ import (
 
 // needsStore reports whether a take needs more than the decision from memory. A take that must wait goes to
 // the store, which serves the callers of all processes in turn.
-func needsStore(item *sender.Item, mem *membucket.Decision) bool {
+func needsStore(item *batcher.Item, mem *membucket.Decision) bool {
 	return !mem.Decided() || mem.Verdict == membucket.Denied && item.MaxWaitMS > 0
 }
 
 // awaitLease finishes a take whose verdict was AwaitLease. start is when the take began waiting.
-func (c *Client) awaitLease(ctx context.Context, start time.Time, item *sender.Item,
+func (c *Client) awaitLease(ctx context.Context, start time.Time, item *batcher.Item,
 	mem membucket.Decision) (membucket.Decision, error) {
 	shard := c.senders.ForKey(item.Policy, item.Key)
 	if shard.Breaker.IsOpen() {
@@ -35,7 +35,7 @@ func (c *Client) awaitLease(ctx context.Context, start time.Time, item *sender.I
 }
 
 // setFromMemory sets d to the decision of a lease or a bucket.
-func (d *Decision) setFromMemory(item *sender.Item, mem *membucket.Decision) {
+func (d *Decision) setFromMemory(item *batcher.Item, mem *membucket.Decision) {
 	set, limits := mem.LastAnswer.Set, cachedLimitStates(mem.LastAnswer)
 	tightest := &limits[mem.Binding]
 	d.Allowed = mem.Verdict == membucket.Allowed

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/membucket"
-	"github.com/rlstore/rlstore/internal/sender"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -38,7 +38,8 @@ func (c *Client) Take(ctx context.Context, policy, key string, cost int64, opts 
 
 // takeFromStore waits for a new lease if one was requested, and otherwise sends the take. If the store doesn't
 // respond, the failure rule decides.
-func (c *Client) takeFromStore(ctx context.Context, item *sender.Item, mem membucket.Decision) (d Decision, err error) {
+func (c *Client) takeFromStore(ctx context.Context, item *batcher.Item,
+	mem membucket.Decision) (d Decision, err error) {
 	start := time.Now()
 	if mem.Verdict == membucket.AwaitLease {
 		if mem, err = c.awaitLease(ctx, start, item, mem); err != nil {
@@ -85,7 +86,7 @@ func (c *Client) Explain(ctx context.Context, policy, key string, cost int64,
 	opts ...TakeOption) (api.Explanation, error) {
 	req := newJSONRequest(http.MethodPost, "/v1/explain")
 	item := newItem(policy, wire.Op{}, opts)
-	if item != (sender.Item{Policy: item.Policy}) {
+	if item != (batcher.Item{Policy: item.Policy}) {
 		return api.Explanation{}, invalidRequest("Explain accepts no option except Anonymous")
 	}
 	name, anonymous := api.CutAnonymous(item.Policy)
@@ -113,7 +114,7 @@ func (c *Client) Refund(ctx context.Context, d Decision) error {
 		id = "" // many takes share this commit
 	}
 	refund := wire.Op{Kind: wire.Refund, Key: d.Key, Cost: d.Cost, Costs: d.costs, RequestID: id}
-	_, err := c.sendItem(ctx, time.Now(), &sender.Item{Op: refund, Policy: d.Policy, Inline: d.inline})
+	_, err := c.sendItem(ctx, time.Now(), &batcher.Item{Op: refund, Policy: d.Policy, Inline: d.inline})
 	return err
 }
 

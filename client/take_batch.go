@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/sender"
+	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -26,8 +26,8 @@ type Request struct {
 	Costs     map[string]int64 // see [Costs]
 }
 
-func (r *Request) item() sender.Item {
-	item := sender.Item{Policy: r.Policy, Op: wire.Op{
+func (r *Request) item() batcher.Item {
+	item := batcher.Item{Policy: r.Policy, Op: wire.Op{
 		Kind: wire.Take, Key: r.Key, Cost: cmp.Or(r.Cost, 1), Costs: wire.NewCosts(r.Costs),
 		RequestID: r.RequestID, MaxWaitMS: wholeMillis(r.MaxWait), Overdraw: r.Overdraw,
 	}}
@@ -94,7 +94,7 @@ func (c *Client) decideEach(ctx context.Context, call *storeCall) ([]BatchResult
 // decideWithoutSending answers the items that are invalid or can be decided from memory, and returns the others.
 //
 // Like a node, it uses memory only if all items are takes. Otherwise, a take could overtake a peek or a refund.
-func (c *Client) decideWithoutSending(items []sender.Item, results []BatchResult) []sender.Item {
+func (c *Client) decideWithoutSending(items []batcher.Item, results []BatchResult) []batcher.Item {
 	onlyTakes := true
 	for i := range items {
 		items[i].Index, onlyTakes = i, onlyTakes && items[i].Kind == wire.Take
@@ -116,10 +116,10 @@ func (c *Client) decideWithoutSending(items []sender.Item, results []BatchResult
 }
 
 // itemsThatFit returns how many of the items fit in one batch.
-func itemsThatFit(items []sender.Item) int {
+func itemsThatFit(items []batcher.Item) int {
 	size := 0
 	for i := range items {
-		if size += items[i].Size(); i == api.MaxBatch || i > 0 && size > sender.MaxBatchBytes {
+		if size += items[i].Size(); i == api.MaxBatch || i > 0 && size > batcher.MaxBatchBytes {
 			return i
 		}
 	}

@@ -7,8 +7,8 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client/internal/transport"
+	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/breaker"
-	"github.com/rlstore/rlstore/internal/sender"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -35,7 +35,7 @@ func stillWantsDecision(err error) bool {
 }
 
 // hasFailureRule reports whether a failure rule may decide a take.
-func (c *Client) hasFailureRule(item *sender.Item) bool {
+func (c *Client) hasFailureRule(item *batcher.Item) bool {
 	if item.Kind != wire.Take || item.Inline != "" {
 		return false
 	}
@@ -46,7 +46,7 @@ func (c *Client) hasFailureRule(item *sender.Item) bool {
 }
 
 // decideInOutage decides a take or peek that began at start and failed with err. If it can't, it returns err.
-func (c *Client) decideInOutage(ctx context.Context, start time.Time, item *sender.Item,
+func (c *Client) decideInOutage(ctx context.Context, start time.Time, item *batcher.Item,
 	err error) (Decision, error) {
 	var d Decision
 	mayHaveRule := item.Inline == "" && (item.Kind == wire.Take || item.Kind == wire.Peek)
@@ -56,7 +56,7 @@ func (c *Client) decideInOutage(ctx context.Context, start time.Time, item *send
 	// An open breaker fails a take without asking any node, so ask now for the rule of an unknown policy.
 	// External limits have no policy to ask for.
 	unknown := c.dir.Policies.Get(item.Policy) == nil && !wire.IsExternal(item.Policy)
-	if unknown && errors.Is(err, sender.ErrBreakerOpen) {
+	if unknown && errors.Is(err, batcher.ErrBreakerOpen) {
 		ctx, cancel := context.WithDeadline(ctx, start.Add(c.timeout))
 		defer cancel()
 		c.dir.FetchPolicy(ctx, item.Policy, item.Key)

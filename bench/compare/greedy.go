@@ -19,7 +19,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
-	"github.com/rlstore/rlstore/internal/load"
+	"github.com/rlstore/rlstore/internal/loadgen"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -151,7 +151,7 @@ func (r *run) measureGreedy(ctx context.Context, out io.Writer) error {
 
 // victim measures a caller that sends 500 takes a second. The result's p99 is the median of those of each
 // second, because this machine's own hiccups would decide a single one.
-func (r *run) victim(ctx context.Context, urls []string) (*load.Result, error) {
+func (r *run) victim(ctx context.Context, urls []string) (*loadgen.Result, error) {
 	c, err := client.New(urls, client.WithHTTPClient(from("127.0.0.2")))
 	if err != nil {
 		return nil, err
@@ -165,7 +165,7 @@ func (r *run) victim(ctx context.Context, urls []string) (*load.Result, error) {
 	l := r.load(16, 1)
 	l.Rate, l.Warmup, l.Duration = 500, 2*time.Second, max(l.Duration, 2*time.Second)
 	var p99 []time.Duration // of each second
-	res, err := load.Run(ctx, c, l, func(p load.Progress) { p99 = append(p99, p.P99) })
+	res, err := loadgen.Run(ctx, c, l, func(p loadgen.Progress) { p99 = append(p99, p.P99) })
 	if err != nil {
 		return nil, err
 	}

@@ -26,7 +26,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/client"
-	"github.com/rlstore/rlstore/internal/load"
+	"github.com/rlstore/rlstore/internal/loadgen"
 )
 
 func main() {
@@ -143,9 +143,9 @@ func (r *run) all(dir string, rounds int) (err error) {
 }
 
 // load returns the load for all stores.
-func (r *run) load(callers, batch int) load.Config {
-	return load.Config{
-		Policy: defaultPolicy, Keys: r.keys, Distribution: load.Uniform, Concurrency: callers, Batch: batch, Cost: 1,
+func (r *run) load(callers, batch int) loadgen.Config {
+	return loadgen.Config{
+		Policy: defaultPolicy, Keys: r.keys, Distribution: loadgen.Uniform, Concurrency: callers, Batch: batch, Cost: 1,
 		Warmup: r.duration / 5, Duration: r.duration, Seed: 1,
 	}
 }
@@ -163,8 +163,8 @@ func (single) TakeBatch(context.Context, []client.Request, ...client.BatchOption
 }
 
 // drive measures a store and keeps the result as name.
-func (r *run) drive(ctx context.Context, name string, s load.Store, c load.Config) error {
-	result, err := load.Run(ctx, s, c, nil)
+func (r *run) drive(ctx context.Context, name string, s loadgen.Store, c loadgen.Config) error {
+	result, err := loadgen.Run(ctx, s, c, nil)
 	if err != nil {
 		return err
 	}
@@ -172,7 +172,7 @@ func (r *run) drive(ctx context.Context, name string, s load.Store, c load.Confi
 }
 
 // keep adds the figures of a result. It returns an error if takes failed or were denied.
-func (r *run) keep(name string, result *load.Result) error {
+func (r *run) keep(name string, result *loadgen.Result) error {
 	if result.Errors > 0 || result.Denied > 0 {
 		return fmt.Errorf("%s: %d takes failed and %d were denied", name, result.Errors, result.Denied)
 	}

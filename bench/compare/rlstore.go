@@ -15,7 +15,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cluster-test/process"
-	"github.com/rlstore/rlstore/internal/load"
+	"github.com/rlstore/rlstore/internal/loadgen"
 )
 
 // cluster starts three nodes with default settings except flags, and returns their URLs.
@@ -49,7 +49,7 @@ func (r *run) ours(ctx context.Context) error {
 		return err
 	}
 	hot := r.load(hotCallers, batch)
-	hot.Distribution = load.One
+	hot.Distribution = loadgen.One
 	if err := r.bench(ctx, urls, "rlstore hot", hot); err != nil {
 		return err
 	}
@@ -92,7 +92,7 @@ func (r *run) secure(ctx context.Context) error {
 func (r *run) strict(ctx context.Context, urls []string) error {
 	for _, m := range []struct {
 		name string
-		load load.Config
+		load loadgen.Config
 	}{
 		{"rlstore batches", r.load(batchCallers, batch)},
 		{"rlstore many", r.load(manyCallers, 1)},
@@ -117,7 +117,7 @@ func (r *run) modes(ctx context.Context, urls []string) error {
 		spread := r.load(callers, 1)
 		spread.Policy = defaultPolicy + "-" + mode
 		hot := spread
-		hot.Distribution = load.One
+		hot.Distribution = loadgen.One
 		policy := api.Policy{
 			Name: spread.Policy, Mode: mode,
 			Limits: []api.Limit{{Rate: perMinute, Per: api.Duration(time.Minute), Burst: burst}},
@@ -136,7 +136,7 @@ func (r *run) modes(ctx context.Context, urls []string) error {
 }
 
 // bench runs rlstore bench and keeps its result.
-func (r *run) bench(ctx context.Context, urls []string, name string, c load.Config, flags ...string) error {
+func (r *run) bench(ctx context.Context, urls []string, name string, c loadgen.Config, flags ...string) error {
 	if c.Policy != defaultPolicy { // rlstore bench creates that one itself
 		flags = append(flags, "--policy", c.Policy)
 	}
@@ -148,7 +148,7 @@ func (r *run) bench(ctx context.Context, urls []string, name string, c load.Conf
 	if err != nil {
 		return err
 	}
-	var result load.Result
+	var result loadgen.Result
 	if err := json.Unmarshal([]byte(out), &result); err != nil {
 		return err
 	}

@@ -27,7 +27,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cluster-test/process"
-	"github.com/rlstore/rlstore/internal/load"
+	"github.com/rlstore/rlstore/internal/loadgen"
 )
 
 var (
@@ -108,7 +108,7 @@ func fill(ctx context.Context, c *client.Client) error {
 		g.Go(func() error {
 			requests := make([]client.Request, min(batch, *buckets-from))
 			for i := range requests {
-				requests[i] = client.Request{Policy: policy.Name, Key: load.Key(from + i), Cost: 1}
+				requests[i] = client.Request{Policy: policy.Name, Key: loadgen.Key(from + i), Cost: 1}
 			}
 			results, err := c.TakeBatch(ctx, requests)
 			for _, r := range results {
@@ -122,8 +122,8 @@ func fill(ctx context.Context, c *client.Client) error {
 
 // measureLoad takes from random buckets as fast as it can, which makes the nodes write snapshots.
 func measureLoad(ctx context.Context, c *client.Client) error {
-	r, err := load.Run(ctx, c, load.Config{
-		Policy: policy.Name, Keys: *buckets, Distribution: load.Uniform,
+	r, err := loadgen.Run(ctx, c, loadgen.Config{
+		Policy: policy.Name, Keys: *buckets, Distribution: loadgen.Uniform,
 		Concurrency: callers, Batch: batch, Cost: 1, Duration: *duration,
 	}, nil)
 	if err != nil {

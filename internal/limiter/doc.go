@@ -11,14 +11,14 @@
 //	    sendPlan                                                                  send.go
 //	        sendPart             for each part; shards work in parallel
 //	            sendWithBreaker  only if the part has failure rules               unavailable.go
-//	            sendWithRetries
-//	                sendOnce     to this node's own log, or to the leader
+//	            sendWithRetries                                                   retry.go
+//	                sendOnce     to this node's own log, or to the leader         send.go
 //	        applyFailureRules    for parts whose shard is down                    unavailable.go
 //	        mergeReplies         puts the results in order                        reply.go
 //
 // The other files:
 //
-//   - loopback.go connects the limiter to package sender, which fetches tokens for memory.go and probes shards
+//   - loopback.go connects the limiter to package batcher, which fetches tokens for memory.go and probes shards
 //     that are down.
 //   - shards.go declares what the limiter needs from the logs, and adapter.go serves Envoy and Redis clients.
 //   - client_hints.go adds policies to replies and errors, for the Go client's routes and failure rules.

@@ -299,7 +299,7 @@ func (c *fakeCluster) removeLeaders() {
 
 func repeat(f fault, n int) []fault { return slices.Repeat([]fault{f}, n) }
 
-func (n *fakeNode) Waiting(uint32) int { return n.waiting }
+func (n *fakeNode) QueueLength(uint32) int { return n.waiting }
 
 func (n *fakeNode) StalePeek(shard uint32, op wire.Op, set *policy.Set) ([]byte, time.Duration, error) {
 	n.mu.Lock()

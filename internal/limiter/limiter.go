@@ -11,9 +11,9 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/activity"
+	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/policy"
-	"github.com/rlstore/rlstore/internal/sender"
 	"github.com/rlstore/rlstore/internal/util/background"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -55,7 +55,7 @@ type Limiter struct {
 	// For decisions without a shard.
 	memory  *membucket.Table // leases and buckets for callers without a session; the Go client has its own
 	hot     hotKeys
-	senders *sender.Senders // for lease requests and syncs; they also own the breakers
+	senders *batcher.Senders // for lease requests and syncs; they also own the breakers
 	tasks   *background.Group
 
 	logger   *slog.Logger
@@ -105,8 +105,8 @@ type Options struct {
 	// Forbidden is what the caller must not do.
 	Forbidden Forbidden
 
-	origin origin
-	shard  uint32 // for a forwarded batch: the shard that the other node expects this one to lead
+	origin        origin
+	expectedShard uint32 // for a forwarded batch: the shard that the other node expects this one to lead
 }
 
 // Forbidden describes the operations that fail for lack of permission. The rest of their batch proceeds. The zero
@@ -161,7 +161,7 @@ func (l *Limiter) DoForwarded(ctx context.Context, shard uint32, batch []byte) (
 	if err != nil {
 		return nil, err
 	}
-	return l.planAndSend(ctx, b, Options{NoForward: true, origin: fromPeer, shard: shard})
+	return l.planAndSend(ctx, b, Options{NoForward: true, origin: fromPeer, expectedShard: shard})
 }
 
 // planAndSend decides a batch of any origin.
@@ -180,9 +180,10 @@ func (l *Limiter) planAndSend(ctx context.Context, b *wire.Batch, opts Options) 
 	if err != nil {
 		return nil, err
 	}
-	otherShard := func(part *batchPart) bool { return part.shard != opts.shard }
-	if opts.origin == fromPeer && (!l.shards.Leader(opts.shard).Local || slices.ContainsFunc(pl.parts, otherShard)) {
-		return nil, l.notLeader(opts.shard)
+	expected := opts.expectedShard
+	otherShard := func(part *batchPart) bool { return part.shard != expected }
+	if opts.origin == fromPeer && (!l.shards.Leader(expected).Local || slices.ContainsFunc(pl.parts, otherShard)) {
+		return nil, l.notLeader(expected)
 	}
 	reply, err := l.sendPlan(ctx, pl, opts)
 	if err != nil {

@@ -4,14 +4,14 @@ import (
 	"context"
 	"time"
 
+	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/breaker"
-	"github.com/rlstore/rlstore/internal/sender"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // newSenders returns the senders for the node's own lease requests, syncs and probes.
-func (l *Limiter) newSenders() *sender.Senders {
-	return &sender.Senders{
+func (l *Limiter) newSenders() *batcher.Senders {
+	return &batcher.Senders{
 		Cluster: loopback{l}, Tasks: l.tasks, MaxInFlight: 1,
 		// If a sender gives up, any leases that the batch obtained expire, and the tokens that it reported as
 		// spent may be charged twice.
@@ -19,7 +19,7 @@ func (l *Limiter) newSenders() *sender.Senders {
 	}
 }
 
-// loopback implements [sender.Cluster]. It passes the node's own batches through its limiter.
+// loopback implements [batcher.Cluster]. It passes the node's own batches through its limiter.
 //
 // The sender sees the limiter's short retries as one attempt, just as the Go client does. So there are two
 // retry loops: the limiter's loop runs for seconds, inside the sender's loop, which runs for minutes.
@@ -32,13 +32,13 @@ func (lb loopback) Shard(policy string, op *wire.Op) uint32 {
 	return lb.limiter.shardOf(policy, op.Key)
 }
 
-func (lb loopback) Send(ctx context.Context, shard uint32, r sender.Request) (*wire.Reply, error) {
+func (lb loopback) Send(ctx context.Context, shard uint32, r batcher.Request) (*wire.Reply, error) {
 	b, err := wire.DecodeBatch(r.Body)
 	if err != nil {
 		return nil, err
 	}
 	if !r.Begin() {
-		return nil, sender.ErrStopped
+		return nil, batcher.ErrStopped
 	}
 	start, timeout := time.Now(), defaultTimeout // a sync needs its reply even if commits are slow
 	if b.Session.Seq == 0 {                      // a probe asks whether takes would get an answer in time

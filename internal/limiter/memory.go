@@ -59,12 +59,12 @@ func (l *Limiter) awaitLeases(ctx context.Context, pl *plan, waiting []waiter) {
 
 // setDecision stores a decision made from memory.
 func (pl *plan) setDecision(planned *plannedOp, d membucket.Decision) {
-	planned.fromMemory, planned.decision = true, uint16(len(pl.memoryDecisions))
+	planned.fromMemory, planned.decisionIndex = true, uint16(len(pl.memoryDecisions))
 	pl.memoryDecisions = append(pl.memoryDecisions, d)
 }
 
-// updateLocalBuckets sets this node's buckets from a shard's reply.
-func (l *Limiter) updateLocalBuckets(b *wire.Batch, reply []byte) {
+// learnLevels sets this node's buckets from a shard's reply.
+func (l *Limiter) learnLevels(b *wire.Batch, reply []byte) {
 	for res := range b.Results(reply) {
 		if res.LimitSet != nil {
 			l.memory.Learn(res.LimitSet.Policy, &res.Op, res.LimitSet, &res.Result)

@@ -41,11 +41,11 @@ type plannedOp struct {
 	set     *policy.Set  // its limits; nil if it acts on a hold
 	problem *api.Problem // if it is invalid
 	destination
-	part       uint16 // index in plan.parts, if a shard decides
-	decision   uint16 // index in plan.memoryDecisions, if fromMemory
-	kind       wire.Kind
-	unenforced bool // it passes, because its policy's enforcement is off
-	fromMemory bool // a lease, a soft bucket or a failure rule has decided it
+	partIndex     uint16 // index in plan.parts, if a shard decides
+	decisionIndex uint16 // index in plan.memoryDecisions, if fromMemory
+	kind          wire.Kind
+	unenforced    bool // it passes, because its policy's enforcement is off
+	fromMemory    bool // a lease, a soft bucket or a failure rule has decided it
 }
 
 func (planned *plannedOp) needsShard() bool {

@@ -40,13 +40,14 @@ func mergeReplies(pl *plan) []byte {
 		case planned.unenforced:
 			dst = wire.AppendResult(dst, rb.uncharged(planned.set, wire.FromStore))
 		case planned.fromMemory:
-			res := rb.fromMemory(planned.set, &pl.memoryDecisions[planned.decision])
+			res := rb.fromMemory(planned.set, &pl.memoryDecisions[planned.decisionIndex])
 			if planned.kind == wire.Peek {
 				res.Status = wire.StatusState
 			}
 			dst = wire.AppendResult(dst, res)
 		default:
-			dst = rb.appendNext(dst, pl.parts[planned.part], replies[planned.part], renumbered[planned.part])
+			n := planned.partIndex
+			dst = rb.appendNext(dst, pl.parts[n], replies[n], renumbered[n])
 		}
 	}
 	dst = wire.FinishReply(dst, 0, rb.sets)

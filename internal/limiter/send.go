@@ -11,26 +11,12 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/tracing"
-	"github.com/rlstore/rlstore/internal/util/backoff"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-const (
-	// defaultTimeout is for callers whose context has no deadline. It is long enough for a few elections. If a shard
-	// has had no leader for that long, requests fail at once.
-	defaultTimeout = 5 * time.Second
-
-	// The wait between attempts starts short, because the leader may have just changed. It
-	// grows, because thousands of callers may be waiting.
-	minRetryWait = 5 * time.Millisecond
-	maxRetryWait = 100 * time.Millisecond
-
-	// answerMargin is reserved before the caller's deadline, to send the response.
-	answerMargin = 20 * time.Millisecond
-
-	// retryAfter is how long callers are advised to wait. An election is usually over by then.
-	retryAfter = time.Second
-)
+// defaultTimeout is for callers whose context has no deadline. It is long enough for a few elections. If a shard
+// has had no leader for that long, requests fail at once.
+const defaultTimeout = 5 * time.Second
 
 // sendPlan sends the plan's parts to their shards and merges the answers.
 func (l *Limiter) sendPlan(ctx context.Context, pl *plan, opts Options) ([]byte, error) {
@@ -104,64 +90,6 @@ func atomicError(reply []byte) error {
 	return nil
 }
 
-// sendWithRetries sends a part to its shard's leader. If that fails, it tries again until the deadline, as
-// long as a retry is safe.
-func (l *Limiter) sendWithRetries(ctx context.Context, part *batchPart, opts Options) ([]byte, error) {
-	var unknown *api.Problem // the last attempt that may have been applied
-	for wait := minRetryWait; ; wait = min(2*wait, maxRetryWait) {
-		reply, p := l.sendOnce(ctx, part, opts)
-		if p != nil && p.Code == api.OutcomeUnknown {
-			unknown = p
-		}
-		switch {
-		case p == nil && (unknown == nil || !refusesRetry(part.batch, reply)):
-			return reply, nil
-		case p != nil && l.shouldRetry(part, p, opts) && sleepBeforeRetry(ctx, wait):
-			l.metrics.retried.WithLabelValues(string(p.Code)).Inc()
-		case unknown != nil:
-			return nil, unknown
-		default:
-			return nil, l.finalProblem(part.shard, p, opts)
-		}
-	}
-}
-
-// finalProblem returns what to tell the caller after the last attempt has failed with p.
-func (l *Limiter) finalProblem(shard uint32, p *api.Problem, opts Options) *api.Problem {
-	switch {
-	case p.Code == api.NotLeader && opts.NoForward:
-		return l.notLeader(shard)
-	case p.Code == api.NotLeader:
-		return tryLater(api.NoLeader, "shard %d lost its leader, and did not get a new one in time", shard)
-	case p.Code == api.NoLeader && p.RetryAfter == 0:
-		p = new(*p) // all proposals of an entry share their error
-		p.RetryAfter = retryAfter
-	}
-	return p
-}
-
-// tryLater returns a problem that advises the caller to wait for retryAfter.
-func tryLater(code api.Code, format string, args ...any) *api.Problem {
-	p := api.NewProblem(code, format, args...)
-	p.RetryAfter = retryAfter
-	return p
-}
-
-// shouldRetry reports whether another attempt is safe and may succeed after one failed with p.
-func (l *Limiter) shouldRetry(part *batchPart, p *api.Problem, opts Options) bool {
-	switch p.Code {
-	case api.NotLeader, api.NoLeader:
-		leader := l.shards.Leader(part.shard)
-		reachable := leader.Local || !opts.NoForward // with NoForward, the caller looks for the leader itself
-		return p.Outcome == api.NotApplied && reachable && leader.LeaderlessFor < defaultTimeout
-	case api.Draining:
-		return p.Outcome == api.NotApplied
-	case api.OutcomeUnknown:
-		return p.Retryable && isRepeatable(part.batch)
-	}
-	return false
-}
-
 // sendOnce sends a part once, to the node that seems to lead its shard.
 func (l *Limiter) sendOnce(ctx context.Context, part *batchPart, opts Options) (reply []byte, p *api.Problem) {
 	leader := l.shards.Leader(part.shard)
@@ -195,7 +123,7 @@ func (l *Limiter) sendToOwnLog(ctx context.Context, part *batchPart) (_ []byte, 
 	}
 	proposal := &Proposal{batch: part.batch, sets: part.sets, done: make(chan struct{}, 1)}
 	l.shards.Submit(part.shard, proposal)
-	if slices.ContainsFunc(part.sets, isAuto) && l.shards.Waiting(part.shard) >= busyQueueLength {
+	if slices.ContainsFunc(part.sets, isAuto) && l.shards.QueueLength(part.shard) >= busyQueueLength {
 		l.hot.count(l.clock.Now(), part)
 	}
 	select {
@@ -250,47 +178,4 @@ func problemFromLog(err error) *api.Problem {
 		return api.NewProblem(api.OutcomeUnknown, "the deadline passed before the response arrived")
 	}
 	return api.AsProblem(err)
-}
-
-// isRepeatable reports whether b can be sent again after an unknown outcome: either the shard
-// recognizes the retry, or applying it twice is harmless.
-//
-// Resets are not repeatable: a second one would also undo the takes after the first.
-// Neither are leases: a shard recognizes a lease only until it ends, and then a retry would
-// create another one that nobody uses.
-func isRepeatable(b *wire.Batch) bool {
-	if b.Session.Seq != 0 {
-		return true
-	}
-	for _, op := range b.All() {
-		knownByHoldID := op.Kind.ActsOnHold() || op.Kind.MakesHold() && op.Kind != wire.Lease
-		if op.Kind != wire.Peek && op.RequestID == "" && !knownByHoldID {
-			return false
-		}
-	}
-	return true
-}
-
-// refusesRetry reports whether the reply refuses an operation that an earlier attempt may
-// have applied. This happens to operations on holds: between the attempts, the policy may
-// have been deleted, or the hold may have ended. With a request id or a session, the shard
-// returns the first answer before it checks anything else.
-func refusesRetry(b *wire.Batch, reply []byte) bool {
-	if b.Session.Seq != 0 {
-		return false
-	}
-	for res := range b.Results(reply) {
-		if res.Status == wire.StatusError && res.Op.RequestID == "" && res.Op.Hold != nil {
-			return true
-		}
-	}
-	return false
-}
-
-// sleepBeforeRetry waits for d. It returns false if ctx leaves no time for another attempt.
-func sleepBeforeRetry(ctx context.Context, d time.Duration) bool {
-	if end, ok := ctx.Deadline(); ok && time.Until(end) < d+answerMargin {
-		return false
-	}
-	return backoff.Sleep(ctx, d) == nil
 }

@@ -14,7 +14,7 @@ type batchPart struct {
 	batch *wire.Batch
 	sets  []*policy.Set
 
-	setsSize int  // bytes of its sets in a log entry
+	setBytes int  // bytes of its sets in a log entry
 	full     bool // further operations go to another entry
 
 	// The outcome, once known.
@@ -51,12 +51,12 @@ func (pl *plan) split(slotMapVersion uint64) error {
 			continue
 		}
 		n := pl.partFor(planned)
-		planned.part = uint16(n)
+		planned.partIndex = uint16(n)
 		part := pl.parts[n]
 		part.add(&op, planned.set, b.Policies)
 		// Don't split takes with a failure rule into small entries: the last ones would time out and pass unchecked.
 		smallEntryFull := pl.smallEntries && !part.hasFailureRule && part.batch.N == SmallEntryOps
-		entryFull := !pl.mustStayWhole() && len(part.batch.Ops)+part.setsSize >= maxPartBytes
+		entryFull := !pl.mustStayWhole() && len(part.batch.Ops)+part.setBytes >= maxPartBytes
 		part.full = smallEntryFull || entryFull
 	}
 	if len(pl.parts) > 1 && pl.mustStayWhole() {
@@ -90,7 +90,7 @@ func (part *batchPart) add(op *wire.Op, set *policy.Set, refs []wire.PolicyRef) 
 		if op.PolicyIndex < 0 {
 			op.PolicyIndex = len(part.sets)
 			part.sets, part.batch.Policies = append(part.sets, set), append(part.batch.Policies, ref)
-			part.setsSize += setSize(set)
+			part.setBytes += setSize(set)
 		}
 	}
 	if op.Kind.MakesHold() {

@@ -35,7 +35,7 @@ func (l *Limiter) sendWithBreaker(ctx context.Context, part *batchPart, opts Opt
 	case err == nil:
 		shardBreaker.RecordSuccess()
 		if slices.ContainsFunc(part.sets, func(s *policy.Set) bool { return s.OnUnavailable == wire.FailLocal }) {
-			l.updateLocalBuckets(part.batch, reply) // local buckets start from the last known state
+			l.learnLevels(part.batch, reply) // local buckets start from the last known state
 		}
 	case api.AsProblem(err).Code == api.NotLeader: // with NoForward, the caller asks the leader itself
 	case breaker.IsOutage(err) && !errors.Is(ctx.Err(), context.Canceled):
@@ -61,7 +61,7 @@ func (l *Limiter) applyFailureRules(pl *plan) {
 		return
 	}
 	for i, op := range pl.batch.All() {
-		if planned := &pl.ops[i]; planned.needsShard() && pl.parts[planned.part].inOutage {
+		if planned := &pl.ops[i]; planned.needsShard() && pl.parts[planned.partIndex].inOutage {
 			outage := l.senders.ForShard(planned.shard).Breaker.Outage()
 			if d := l.memory.ApplyFailureRule(planned.set.Policy, &op, &planned.set.LimitSet, outage); d.Decided() {
 				pl.setDecision(planned, d)

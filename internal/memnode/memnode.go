@@ -145,7 +145,7 @@ func (n *Node) Forward(context.Context, string, uint32, []byte) ([]byte, error) 
 	return nil, errors.ErrUnsupported // this node leads all shards
 }
 
-func (n *Node) Waiting(uint32) int { return 0 }
+func (n *Node) QueueLength(uint32) int { return 0 }
 
 func (n *Node) StalePeek(shard uint32, op wire.Op, set *policy.Set) ([]byte, time.Duration, error) {
 	return n.shards[shard-1].StalePeek(op, set), 0, nil

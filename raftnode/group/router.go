@@ -25,8 +25,8 @@ func (r *Router) Submit(shard uint32, p replica.Proposal) {
 	}
 }
 
-// Waiting returns how many proposals are waiting to be written to a shard's log.
-func (r *Router) Waiting(shard uint32) int {
+// QueueLength returns how many proposals are waiting to be written to a shard's log.
+func (r *Router) QueueLength(shard uint32) int {
 	s := r.groups.Shard(shard)
 	if s == nil {
 		return 0

@@ -1,5 +1,5 @@
 // Package directory knows the cluster: its nodes, the shard of each key, the leader of each shard, and the
-// policies. It implements [sender.Cluster]: it sends each batch to the right node, and learns from the response.
+// policies. It implements [batcher.Cluster]: it sends each batch to the right node, and learns from the response.
 package directory
 
 import (

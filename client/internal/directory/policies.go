@@ -9,7 +9,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client/internal/transport"
-	"github.com/rlstore/rlstore/internal/sender"
+	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -136,7 +136,7 @@ func (d *Directory) askForPolicy(policy, key string) {
 	defer cancel()
 	var peek wire.Batch
 	peek.Add(wire.Op{Kind: wire.Peek, PolicyIndex: peek.Ref(policy), Key: key})
-	request := sender.Request{Body: wire.AppendBatch(nil, &peek), Begin: func() bool { return true }}
+	request := batcher.Request{Body: wire.AppendBatch(nil, &peek), Begin: func() bool { return true }}
 	var asking sync.WaitGroup
 	for _, n := range d.Nodes() {
 		asking.Go(func() {

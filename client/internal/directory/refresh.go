@@ -10,7 +10,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client/internal/transport"
-	"github.com/rlstore/rlstore/internal/sender"
+	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/util/backoff"
 )
 
@@ -67,7 +67,7 @@ func (d *Directory) askNodes(ctx context.Context) error {
 		if err == nil {
 			err = d.update(&cluster, node.String())
 		}
-		if err == nil || sender.IsAuthError(err) {
+		if err == nil || batcher.IsAuthError(err) {
 			return err
 		}
 		if ctx.Err() != nil {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client/internal/transport"
-	"github.com/rlstore/rlstore/internal/sender"
+	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -61,11 +61,11 @@ func (d *Directory) target(shard uint32) (*transport.Node, transport.Forwarding)
 var errAttemptTimeout = fmt.Errorf("no response within %v", transport.AttemptTimeout)
 
 // Send sends a batch once, if possible to the leader of its shard.
-func (d *Directory) Send(ctx context.Context, shard uint32, r sender.Request) (*wire.Reply, error) {
+func (d *Directory) Send(ctx context.Context, shard uint32, r batcher.Request) (*wire.Reply, error) {
 	node, forward := d.target(shard)
 	reply, err := node.Send(ctx, r, forward)
 	d.Policies.Learn(policiesIn(reply, err))
-	if err == nil || errors.As(err, new(*api.Problem)) || errors.Is(err, sender.ErrStopped) || ctx.Err() != nil {
+	if err == nil || errors.As(err, new(*api.Problem)) || errors.Is(err, batcher.ErrStopped) || ctx.Err() != nil {
 		return reply, err
 	}
 	node.MarkUnhealthy(err)

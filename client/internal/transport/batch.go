@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/sender"
+	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -22,7 +22,7 @@ const (
 )
 
 // Send sends a batch over a stream if it can, and otherwise as an HTTP request. It waits for at most [AttemptTimeout].
-func (n *Node) Send(ctx context.Context, batch sender.Request, forward Forwarding) (*wire.Reply, error) {
+func (n *Node) Send(ctx context.Context, batch batcher.Request, forward Forwarding) (*wire.Reply, error) {
 	ctx, cancel := context.WithTimeout(ctx, AttemptTimeout)
 	defer cancel()
 	canStream := n.transport.ownsHTTP() && forward == NoForward && len(batch.Traces) == 0 // a frame has no headers
@@ -59,7 +59,7 @@ func tokenRejected(err error) bool {
 }
 
 // post sends a batch as an HTTP request.
-func (n *Node) post(ctx context.Context, batch sender.Request, forward Forwarding) (*http.Response, error) {
+func (n *Node) post(ctx context.Context, batch batcher.Request, forward Forwarding) (*http.Response, error) {
 	req, err := n.newBatchRequest(ctx, forward)
 	if err != nil {
 		return nil, err
@@ -89,7 +89,7 @@ func (n *Node) newBatchRequest(ctx context.Context, forward Forwarding) (*http.R
 	return req, nil
 }
 
-// batchBody is the body of a request. It calls [sender.Request.Begin] on the first read.
+// batchBody is the body of a request. It calls [batcher.Request.Begin] on the first read.
 type batchBody struct {
 	begin func() bool
 	begun bool
@@ -98,7 +98,7 @@ type batchBody struct {
 
 func (b *batchBody) Read(p []byte) (int, error) {
 	if b.begun = b.begun || b.begin(); !b.begun {
-		return 0, sender.ErrStopped
+		return 0, batcher.ErrStopped
 	}
 	if len(b.rest) == 0 {
 		return 0, io.EOF

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/sender"
+	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/util/backoff"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -137,10 +137,10 @@ func (s *stream) readResponses() {
 }
 
 // exchange sends a batch and waits for the response. It returns the stream to the pool, or closes it.
-func (n *Node) exchange(ctx context.Context, s *stream, batch sender.Request) (*wire.Reply, error) {
+func (n *Node) exchange(ctx context.Context, s *stream, batch batcher.Request) (*wire.Reply, error) {
 	if !batch.Begin() {
 		n.streams.put(s)
-		return nil, sender.ErrStopped
+		return nil, batcher.ErrStopped
 	}
 	stop := context.AfterFunc(ctx, func() { s.conn.Close() })
 	frame := wire.Frame{Length: uint32(len(batch.Body))}.EncodeHeader()

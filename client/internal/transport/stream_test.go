@@ -18,7 +18,7 @@ import (
 	"github.com/rlstore/rlstore/client/internal/transport"
 	"github.com/rlstore/rlstore/client/rltest"
 	"github.com/rlstore/rlstore/httpapi"
-	"github.com/rlstore/rlstore/internal/sender"
+	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/util/background"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -84,10 +84,10 @@ func takeBatch() []byte {
 	return wire.AppendBatch(nil, &b)
 }
 
-// take sends a batch with one take. begin is the result of [sender.Request.Begin].
+// take sends a batch with one take. begin is the result of [batcher.Request.Begin].
 func take(ctx context.Context, n *transport.Node, begin bool) (_ *wire.Reply, begun bool, _ error) {
 	var asked atomic.Bool
-	request := sender.Request{Body: takeBatch(), Begin: func() bool { asked.Store(true); return begin }}
+	request := batcher.Request{Body: takeBatch(), Begin: func() bool { asked.Store(true); return begin }}
 	r, err := n.Send(ctx, request, transport.NoForward)
 	return r, asked.Load(), err
 }
@@ -111,7 +111,7 @@ func TestBatchesReuseAStreamAndAreSentOnlyIfTheyMayBegin(t *testing.T) {
 	s := startServer(t)
 	n := newNode(t, s.addr, transport.Config{})
 	for range 5 { // first as a request, then on the stream
-		if _, _, err := take(t.Context(), n, false); !errors.Is(err, sender.ErrStopped) {
+		if _, _, err := take(t.Context(), n, false); !errors.Is(err, batcher.ErrStopped) {
 			t.Errorf("got %v, want ErrStopped", err)
 		}
 		mustTake(t, n)

@@ -18,12 +18,12 @@ var layers = []string{
 	"bench cluster-test deploy examples",
 	"cmd client/rltest cluster-test/process",
 	"internal/server",
-	"httpapi raftnode rlsapi respapi internal/dashboard internal/memnode internal/load client/rlgrpc client/rlotel",
+	"httpapi raftnode rlsapi respapi internal/dashboard internal/memnode internal/loadgen client/rlgrpc client/rlotel",
 	"raftnode/backup raftnode/rescue raftnode/bootstrap",
 	"raftnode/group",
 	"raftnode/replica raftnode/peers internal/guard internal/events",
 	"raftnode/disk raftnode/mesh raftnode/clustertime fsm internal/limiter client",
-	"internal/sender internal/health internal/activity internal/audit",
+	"internal/batcher internal/health internal/activity internal/audit",
 	"raftnode/member internal/access internal/adapter internal/describe internal/membucket " +
 		"internal/policy internal/tracing",
 	"cluster-test/oracle", // so low that it can't share code with fsm

@@ -14,7 +14,7 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/internal/describe"
-	"github.com/rlstore/rlstore/internal/load"
+	"github.com/rlstore/rlstore/internal/loadgen"
 )
 
 // benchPolicy is the policy that bench creates. It allows everything. Each take keeps its bucket in memory
@@ -25,7 +25,7 @@ var benchPolicy = api.Policy{
 }
 
 type benchOptions struct {
-	load.Config
+	loadgen.Config
 	hdr      string
 	progress bool
 }
@@ -63,7 +63,7 @@ even if all were denied.`,
 	flags.StringVar(&o.Policy, "policy", "",
 		"`name` of an existing policy (default: bench, which allows everything and is created if needed)")
 	flags.IntVar(&o.Keys, "keys", 100_000, "`number` of distinct keys, 20 bytes each")
-	flags.StringVar(&o.Distribution, "distribution", load.Uniform,
+	flags.StringVar(&o.Distribution, "distribution", loadgen.Uniform,
 		"`distribution` of takes across keys: uniform, zipf (exponent 0.99) or one")
 	flags.IntVar(&o.Concurrency, "concurrency", 64, "`number` of concurrent callers")
 	flags.IntVar(&o.Batch, "batch", 1, "`number` of takes in each call")
@@ -95,11 +95,11 @@ func runBench(ctx context.Context, a *cli.App, o *benchOptions) error {
 	if o.Policy, err = findBenchPolicy(ctx, a, c, o.Policy); err != nil {
 		return err
 	}
-	var progress func(load.Progress)
+	var progress func(loadgen.Progress)
 	if o.progress {
-		progress = func(p load.Progress) { writeProgress(a.Stderr, p) }
+		progress = func(p loadgen.Progress) { writeProgress(a.Stderr, p) }
 	}
-	r, err := load.Run(ctx, c, o.Config, progress)
+	r, err := loadgen.Run(ctx, c, o.Config, progress)
 	if err != nil {
 		return err
 	}
@@ -131,7 +131,7 @@ func findBenchPolicy(ctx context.Context, a *cli.App, c *client.Client, name str
 	return name, err
 }
 
-func writeProgress(w io.Writer, p load.Progress) {
+func writeProgress(w io.Writer, p loadgen.Progress) {
 	p99 := "-"
 	if p.P99 > 0 {
 		p99 = p.P99.String()
@@ -140,7 +140,7 @@ func writeProgress(w io.Writer, p load.Progress) {
 		p.Elapsed.Seconds(), p.TakesPerSecond, p99, p.Denied, p.Errors)
 }
 
-func writeBench(w io.Writer, r *load.Result) {
+func writeBench(w io.Writer, r *loadgen.Result) {
 	how := "as fast as possible"
 	if r.Rate > 0 {
 		how = fmt.Sprintf("%d takes per second", r.Rate)

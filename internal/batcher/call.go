@@ -1,4 +1,4 @@
-package sender
+package batcher
 
 import (
 	"cmp"
@@ -60,14 +60,14 @@ type Call struct {
 
 	ignoreBreaker bool // send even if the breaker is open, because this is a key's last sync or returned lease
 
-	senders    *Senders
-	began      time.Time
-	items      []*Item     // pointers to Items
-	singlePart part        // saves an allocation if the call is not split
-	pending    []*part     // parts that senders still have
-	returned   chan *part  // senders hand parts back here; it has room for all, so they never block
-	timer      *time.Timer // for Wait
-	stopped    error       // if not nil, items are no longer submitted again
+	senders      *Senders
+	began        time.Time
+	itemPointers []*Item     // pointers to Items
+	singlePart   part        // saves an allocation if the call is not split
+	pending      []*part     // parts that senders still have
+	returned     chan *part  // senders hand parts back here; it has room for all, so they never block
+	timer        *time.Timer // for Wait
+	stopReason   error       // if not nil, items are no longer submitted again
 }
 
 // part holds a call's items for one shard. Its sender hands it back exactly once, on
@@ -84,15 +84,15 @@ type part struct {
 // Start starts a call. Items fail at once if the breaker of their shard is open. began is when the caller began
 // to wait.
 func (senders *Senders) Start(c *Call, began time.Time) {
-	c.senders, c.began, c.stopped = senders, began, nil
+	c.senders, c.began, c.stopReason = senders, began, nil
 	if cap(c.returned) < len(c.Items) {
 		c.returned = make(chan *part, len(c.Items))
 	}
-	c.items = slices.Grow(c.items[:0], len(c.Items))
+	c.itemPointers = slices.Grow(c.itemPointers[:0], len(c.Items))
 	for i := range c.Items {
-		c.items = append(c.items, &c.Items[i])
+		c.itemPointers = append(c.itemPointers, &c.Items[i])
 	}
-	for _, p := range c.addParts(c.items) {
+	for _, p := range c.addParts(c.itemPointers) {
 		if p.sender.Breaker.IsOpen() && !c.ignoreBreaker {
 			p.failure = Failure{LastErr: p.sender.LastError(), Reason: ErrBreakerOpen}
 			c.returned <- p
@@ -157,7 +157,7 @@ func (c *Call) Stop(reason error) {
 
 // awaitParts waits until the senders have handed back all parts. It doesn't submit any items again.
 func (c *Call) awaitParts(reason error) {
-	c.stopped = reason
+	c.stopReason = reason
 	for len(c.pending) > 0 {
 		c.handleReturned(<-c.returned)
 	}
@@ -171,7 +171,7 @@ func (c *Call) handleReturned(p *part) {
 	}
 	rest := slices.DeleteFunc(slices.Clone(p.items), func(item *Item) bool { return item.answered })
 	f := p.failure
-	f.Reason = cmp.Or(f.Reason, c.stopped, c.senders.Tasks.Context().Err())
+	f.Reason = cmp.Or(f.Reason, c.stopReason, c.senders.Tasks.Context().Err())
 	if f.MaybeApplied || f.Permanent != nil || f.Reason != nil {
 		for _, item := range rest {
 			item.Failure = &f

@@ -1,4 +1,4 @@
-// Package load sends takes to a store and measures them, for rlstore bench.
+// Package loadgen sends takes to a store and measures them, for rlstore bench.
 //
 // A call is one take or one batch. There are two ways to send them:
 //
@@ -9,4 +9,4 @@
 //
 // Latencies include only calls with a decision. Warm-up results are discarded. The run ends with
 // the last answer.
-package load
+package loadgen

@@ -1,4 +1,4 @@
-package sender
+package batcher
 
 import (
 	"context"
@@ -24,10 +24,10 @@ type batch struct {
 	atomic    bool
 	exclusive bool // other calls can't add parts
 
-	parts   []*part // a placeholder replaces each part that returns early
-	waiting int     // number of parts that have not returned to their calls
-	items   int     // number of items in all parts
-	bytes   int     // size of those items
+	parts     []*part // a placeholder replaces each part that returns early
+	partsLeft int     // number of parts that have not returned to their calls
+	itemCount int     // number of items in all parts
+	bytes     int     // size of those items
 
 	// These are set when the batch leaves the queue, and never change afterwards.
 	session wire.Session
@@ -49,8 +49,8 @@ const (
 	abandoned                      // not applied; callers may already know that, so it must never go out again
 )
 
-// begin reports whether the batch may go out. If so, its state becomes maybeApplied.
-func (b *batch) begin() bool {
+// beginAttempt reports whether the batch may go out. If so, its state becomes maybeApplied.
+func (b *batch) beginAttempt() bool {
 	if b.state == sendable {
 		b.state = maybeApplied
 	}
@@ -60,20 +60,20 @@ func (b *batch) begin() bool {
 func (b *batch) queued() bool { return b.body == nil }
 
 func (b *batch) hasRoom(items, bytes int) bool {
-	return !b.exclusive && b.items+items <= maxBatchItems && b.bytes+bytes <= MaxBatchBytes
+	return !b.exclusive && b.itemCount+items <= maxBatchItems && b.bytes+bytes <= MaxBatchBytes
 }
 
 func (b *batch) add(p *part, bytes int) {
 	p.batch, b.parts = b, append(b.parts, p)
-	b.waiting++
-	b.items += len(p.items)
+	b.partsLeft++
+	b.itemCount += len(p.items)
 	b.bytes += bytes
 }
 
 // detach records that a part is leaving the batch, and whether it may have been applied.
 func (b *batch) detach(p *part) {
 	p.batch, p.failure.MaybeApplied = nil, b.state == maybeApplied
-	b.waiting--
+	b.partsLeft--
 }
 
 // remove detaches a part that returns before the others. The reply will still have results for its items, so a
@@ -113,7 +113,7 @@ func (b *batch) encode(session wire.Session) {
 			out.Add(op)
 		}
 	}
-	b.session, b.items, b.traces = session, out.N, tracesOf(b.parts)
+	b.session, b.itemCount, b.traces = session, out.N, tracesOf(b.parts)
 	b.body = wire.AppendBatch(make([]byte, 0, len(out.Ops)+64+32*len(out.Policies)), &out)
 }
 
@@ -151,7 +151,7 @@ var errWrongReply = errors.New("the reply does not match the batch")
 // Without errorsAreFinal, deliver passes on no errors. This applies when a node answers a retry without asking the
 // shard: the node doesn't know whether an earlier attempt was applied.
 func (b *batch) deliver(r *wire.Reply, errorsAreFinal bool) (delivered int, err error) {
-	if r.N != b.items {
+	if r.N != b.itemCount {
 		return 0, errWrongReply
 	}
 	var res wire.Result

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net/http"
 	"net/url"
+	"strings"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -125,3 +126,10 @@ func errorAfterRetries(maybeApplied bool, err error, kinds ...error) error {
 	}
 	return err
 }
+
+// slowAttemptTimeout limits one attempt at a slow request, such as a membership change. It exceeds the 5 s that a
+// node may take, because starting over would take even longer.
+const slowAttemptTimeout = 6 * time.Second
+
+// escapeDots keeps the names "." and ".." from being cleaned out of a URL path.
+func escapeDots(name string) string { return strings.ReplaceAll(name, ".", "%2E") }

@@ -1,4 +1,4 @@
-package sender
+package batcher
 
 import (
 	"cmp"
@@ -71,13 +71,13 @@ type Sender struct {
 	senders *Senders
 	shard   uint32
 
-	mu             sync.Mutex // also guards the batches
-	queue          []*batch   // oldest first; calls may still add to the last one
-	inFlight       []*batch   // workers are sending these
-	starting       int        // workers that have not taken their first batch yet
-	session        wire.Session
-	refusalBackoff backoff.Backoff // the pause before refused items are submitted again; any result resets it
-	lastErr        error
+	mu              sync.Mutex // also guards the batches
+	queue           []*batch   // oldest first; calls may still add to the last one
+	inFlight        []*batch   // workers are sending these
+	startingWorkers int        // workers that have not taken their first batch yet
+	session         wire.Session
+	refusalBackoff  backoff.Backoff // the pause before refused items are submitted again; any result resets it
+	lastErr         error
 }
 
 // LastError returns the error of the last attempt, or nil.
@@ -112,17 +112,17 @@ const largeQueue = 512
 // benchmarks with a busy store show this. So there is a second batch in flight only if it is large,
 // or if all others have stalled.
 func (s *Sender) startWorker() {
-	if len(s.queue) <= s.starting || s.starting+len(s.inFlight) >= s.senders.MaxInFlight {
+	if len(s.queue) <= s.startingWorkers || s.startingWorkers+len(s.inFlight) >= s.senders.MaxInFlight {
 		return
 	}
 	queued := 0
 	for _, b := range s.queue {
-		queued += b.items
+		queued += b.itemCount
 	}
 	if queued < largeQueue && slices.ContainsFunc(s.inFlight, func(b *batch) bool { return !b.stalled }) {
 		return
 	}
-	s.starting++
+	s.startingWorkers++
 	s.senders.Tasks.Go(s.work)
 }
 
@@ -130,7 +130,7 @@ func (s *Sender) startWorker() {
 func (s *Sender) work() {
 	runtime.Gosched() // let concurrent callers join the first batch
 	s.mu.Lock()
-	s.starting--
+	s.startingWorkers--
 	for len(s.queue) > 0 {
 		b := s.queue[0]
 		s.queue = slices.Delete(s.queue, 0, 1)
@@ -171,7 +171,7 @@ func (s *Sender) withdraw(p *part, cause error) {
 		b.state = abandoned
 	}
 	b.remove(p)
-	if b.waiting == 0 {
+	if b.partsLeft == 0 {
 		s.cancelBatch(b)
 	}
 	shardResponds := b.refusedByShard
@@ -209,7 +209,7 @@ func (s *Sender) nextInSession() wire.Session {
 	s.session.Acked = s.session.Seq
 	s.session.Seq++
 	for _, b := range s.inFlight {
-		if b.session.ID == s.session.ID && b.waiting > 0 {
+		if b.session.ID == s.session.ID && b.partsLeft > 0 {
 			s.session.Acked = min(s.session.Acked, b.session.Seq-1)
 		}
 	}

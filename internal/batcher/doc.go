@@ -1,4 +1,4 @@
-// Package sender delivers operations to their shards, and ensures that each is applied at most once. The Go client
+// Package batcher delivers operations to their shards, and ensures that each is applied at most once. The Go client
 // sends all its operations through it. A node uses it for lease requests, syncs and probes.
 //
 // There is one [Sender] per shard. It collects the operations of concurrent calls in batches, and numbers the
@@ -42,4 +42,4 @@
 //   - batch.go tracks whether a batch may have been applied, encodes it, and hands out its results.
 //   - send.go sends a batch, and retries it. errors.go classifies the errors of its attempts.
 //   - background.go sends the requests of package membucket, and probe.go those of the breaker.
-package sender
+package batcher

@@ -1,4 +1,4 @@
-package sender
+package batcher
 
 import (
 	"cmp"
@@ -73,7 +73,7 @@ func (s *Sender) attempt(ctx context.Context, b *batch) (batchState, error) {
 	begin := func() bool {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		return !ended && b.begin()
+		return !ended && b.beginAttempt()
 	}
 	reply, batchErr := s.senders.Cluster.Send(ctx, s.shard, Request{Body: b.body, Traces: b.traces, Begin: begin})
 	fromShard, replayed := batchErr == nil && isFromShard(reply), batchErr == nil && reply.Replayed
@@ -134,7 +134,7 @@ func (s *Sender) handleError(b *batch, err error) {
 	if isRefusal(err) && api.AsProblem(err).Code == api.SessionStale && s.session.ID == b.session.ID {
 		s.newSession()
 	}
-	if b.waiting == 0 { // nobody wants a retry
+	if b.partsLeft == 0 { // nobody wants a retry
 		b.cancel()
 	}
 	b.stalled = true

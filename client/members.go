@@ -1,0 +1,77 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client/internal/transport"
+)
+
+// Transfer moves the leadership of a shard to the given node. If to is empty, it picks the least loaded node.
+// Shard 0 is the catalog. Transfer returns the new leader once that node is ready.
+func (c *Client) Transfer(ctx context.Context, shard uint32, to string) (leader string, err error) {
+	req := newJSONRequest(http.MethodPost, fmt.Sprintf("/v1/cluster/shards/%d/transfer", shard))
+	req.JSON, req.timeout = api.TransferRequest{To: to}, slowAttemptTimeout
+	answer, err := fetchJSON[api.TransferResponse](ctx, c, req)
+	return answer.Leader, err
+}
+
+// Drain makes a node hand over every shard that it leads. Until it is restarted, the node leads only if no other
+// node can, but it keeps serving requests. Drain returns the cluster as that node then sees it.
+func (c *Client) Drain(ctx context.Context, id string) (api.Cluster, error) {
+	before, err := c.Cluster(ctx)
+	if err != nil {
+		return before, err
+	}
+	at := slices.IndexFunc(before.Nodes, func(n api.ClusterNode) bool { return n.ID == id })
+	if at < 0 {
+		return before, problemError(api.NewProblem(api.NotFound, "there is no node %.64q in this cluster", id))
+	}
+	node, err := c.dir.Member(before.Nodes[at].HTTP)
+	if err == nil {
+		err = node.TokenErr
+	}
+	if err != nil {
+		return before, newError(ErrInvalidRequest, err, nil)
+	}
+	ctx, cancel := c.withTimeout(ctx)
+	defer cancel()
+	var after api.Cluster
+	drain := &transport.Request{Method: http.MethodPost, Path: "/v1/node/drain", Result: &after}
+	err = requestError(node.Do(ctx, drain))
+	return after, err
+}
+
+// AddMember adds a running node to the cluster. It returns the cluster with the new node, which
+// gets a vote once it has caught up.
+func (c *Client) AddMember(ctx context.Context, m api.MemberRequest) (api.Cluster, error) {
+	req := newJSONRequest(http.MethodPost, "/v1/cluster/members")
+	req.JSON, req.timeout, req.err = m, slowAttemptTimeout, validationError(m.Check())
+	return fetchJSON[api.Cluster](ctx, c, req)
+}
+
+// RemoveMember removes a node from the cluster permanently. It returns the remaining cluster.
+func (c *Client) RemoveMember(ctx context.Context, id string) (api.Cluster, error) {
+	req := newJSONRequest(http.MethodDelete, "/v1/cluster/members/"+escapeDots(id))
+	req.timeout, req.err = slowAttemptTimeout, validationError(api.CheckNodeID(id))
+	return fetchJSON[api.Cluster](ctx, c, req)
+}
+
+// ReplaceMember replaces a node that has lost its data with a new node, which must be running with the same id and an
+// empty data directory. It returns the cluster.
+func (c *Client) ReplaceMember(ctx context.Context, id string) (api.Cluster, error) {
+	req := newJSONRequest(http.MethodPost, "/v1/cluster/members/"+escapeDots(id)+"/replace")
+	req.timeout, req.err = slowAttemptTimeout, validationError(api.CheckNodeID(id))
+	return fetchJSON[api.Cluster](ctx, c, req)
+}
+
+// FinalizeUpgrade switches the cluster to the newest format that all nodes support. Versions of rlstore that
+// don't support it can't run in the cluster afterwards. It returns the cluster.
+func (c *Client) FinalizeUpgrade(ctx context.Context) (api.Cluster, error) {
+	req := newJSONRequest(http.MethodPost, "/v1/cluster/finalize-upgrade")
+	req.timeout = slowAttemptTimeout
+	return fetchJSON[api.Cluster](ctx, c, req)
+}

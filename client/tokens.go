@@ -1,0 +1,43 @@
+package client
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// Tokens returns all tokens, sorted by name, without their secrets.
+func (c *Client) Tokens(ctx context.Context) ([]api.Token, error) {
+	list, err := getJSON[api.TokenList](ctx, c, "/v1/tokens")
+	return list.Tokens, err
+}
+
+// CreateToken creates a token. Its secret is returned only this once. After [ErrOutcomeUnknown], revoke the
+// token before you create it again.
+func (c *Client) CreateToken(ctx context.Context, t api.NewToken) (created api.CreatedToken, err error) {
+	req := newJSONRequest(http.MethodPost, "/v1/tokens")
+	req.JSON, req.Result, req.err = t, &created, validationError(t.Check())
+	maybeApplied, err := c.doJSON(ctx, req)
+	return created, errorAfterRetries(maybeApplied, err, ErrConflict)
+}
+
+// RevokeToken revokes a token. Requests with it then fail with [ErrUnauthorized].
+func (c *Client) RevokeToken(ctx context.Context, name string) error {
+	req := newJSONRequest(http.MethodDelete, "/v1/tokens/"+escapeDots(name))
+	req.err = validationError(api.CheckTokenName(name))
+	maybeApplied, err := c.doJSON(ctx, req)
+	return errorAfterRetries(maybeApplied, err, ErrNotFound)
+}
+
+// Auth reports whether requests need a token, and which callers a node has rejected or would reject.
+func (c *Client) Auth(ctx context.Context) (api.Auth, error) {
+	return getJSON[api.Auth](ctx, c, "/v1/auth")
+}
+
+// SetAuth sets whether requests need a token.
+func (c *Client) SetAuth(ctx context.Context, enabled bool) (api.Auth, error) {
+	req := newJSONRequest(http.MethodPut, "/v1/auth")
+	req.JSON = map[string]bool{"enabled": enabled}
+	return fetchJSON[api.Auth](ctx, c, req)
+}
