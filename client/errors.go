@@ -11,6 +11,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client/internal/transport"
 	"github.com/rlstore/rlstore/internal/batcher"
+	"github.com/rlstore/rlstore/internal/connerr"
 )
 
 // Test for these errors with errors.Is. errors.As with an [*api.Problem] returns
@@ -71,7 +72,8 @@ func newError(kind, lastErr, stopErr error) *clientError {
 func (e *clientError) Error() string {
 	why, complete := e.reason()
 	switch {
-	case e.kind != ErrUnavailable && e.kind != ErrOutcomeUnknown:
+	case e.kind != ErrUnavailable && e.kind != ErrOutcomeUnknown,
+		e.kind == ErrUnavailable && errors.As(e, new(*connerr.TLSError)): // the cluster may be fine
 		return "rlstore: " + why
 	case e.kind == ErrUnavailable && complete:
 		return "rlstore: " + why + ", so nothing was applied"
@@ -85,7 +87,7 @@ func (e *clientError) Error() string {
 // of the cluster.
 func (e *clientError) reason() (why string, complete bool) {
 	var problem *api.Problem
-	var noResponse *transport.NoResponseError
+	var noResponse *connerr.NoResponseError
 	switch {
 	case errors.Is(e, ErrClosed):
 		return ErrClosed.Error(), true
@@ -129,9 +131,9 @@ func (c *Client) failureError(f *batcher.Failure) error {
 
 // outageError is like newError for a shard, but also names the nodes that don't respond.
 func (c *Client) outageError(kind, lastErr, stopErr error) error {
-	if leader, ok := errors.AsType[*transport.NoResponseError](lastErr); ok {
+	if leader, ok := errors.AsType[*connerr.NoResponseError](lastErr); ok {
 		refreshErr := c.dir.RefreshError()
-		if all, ok := errors.AsType[*transport.NoResponseError](refreshErr); ok {
+		if all, ok := errors.AsType[*connerr.NoResponseError](refreshErr); ok {
 			return newError(kind, all, stopErr)
 		}
 		if refreshErr == nil { // other nodes respond

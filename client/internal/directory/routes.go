@@ -9,6 +9,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client/internal/transport"
 	"github.com/rlstore/rlstore/internal/batcher"
+	"github.com/rlstore/rlstore/internal/connerr"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -71,7 +72,7 @@ func (d *Directory) Send(ctx context.Context, shard uint32, r batcher.Request) (
 	node.MarkUnhealthy(err)
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
 		// Callers must not mistake this for the end of their own context.
-		err = &transport.NoResponseError{Nodes: []string{node.String()}, Err: errAttemptTimeout}
+		err = &connerr.NoResponseError{Nodes: []string{node.String()}, Err: errAttemptTimeout}
 	}
 	return nil, err
 }

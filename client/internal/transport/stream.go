@@ -12,6 +12,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/batcher"
+	"github.com/rlstore/rlstore/internal/connerr"
 	"github.com/rlstore/rlstore/internal/util/backoff"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -160,7 +161,7 @@ func (n *Node) exchange(ctx context.Context, s *stream, batch batcher.Request) (
 	}
 	switch {
 	case !ok:
-		return nil, connectionError(n.base, cmp.Or(ctx.Err(), io.ErrUnexpectedEOF))
+		return nil, connerr.Explain(n.base, cmp.Or(ctx.Err(), io.ErrUnexpectedEOF))
 	case problem != nil:
 		problem.RetryAfter = time.Duration(r.RetryAfter) * time.Second
 		return nil, problem

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/connerr"
 	"github.com/rlstore/rlstore/internal/util/background"
 )
 
@@ -101,7 +102,7 @@ func (t *Transport) roundTrip(req *http.Request) (*http.Response, error) {
 	}
 	resp, err := t.http.Do(req)
 	if err != nil {
-		return nil, connectionError(req.URL, err)
+		return nil, connerr.Explain(req.URL, err)
 	}
 	if resp.StatusCode != http.StatusUnauthorized || !t.tokenChanged(token) {
 		return resp, nil

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/url"
 	"path/filepath"
 	"time"
 
@@ -61,11 +60,9 @@ func (a *App) withAdvice(err error) error {
 	if _, responded := errors.AsType[*api.Problem](err); responded || !errors.Is(err, context.DeadlineExceeded) {
 		return err
 	}
-	advice := "Start the cluster, or specify its nodes with --endpoints"
+	advice := "Start the cluster, or set --endpoints to its HTTP addresses (default port: 8101)"
 	if a.Endpoints[0] == DefaultEndpoint {
 		advice += ". To try rlstore, run 'rlstore dev'"
-	} else if u, err := url.Parse(a.Endpoints[0]); err == nil && u.Port() == "" {
-		advice = "Is the port missing? The default is 8101"
 	}
 	return fmt.Errorf("%w. %s", err, advice)
 }

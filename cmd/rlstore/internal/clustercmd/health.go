@@ -1,21 +1,17 @@
 package clustercmd
 
 import (
-	"cmp"
-	"context"
-	"crypto/x509"
-	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"net/url"
 	"strings"
-	"syscall"
 
 	"github.com/spf13/cobra"
 
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/internal/connerr"
 )
 
 func newHealth(a *cli.App) *cobra.Command {
@@ -58,7 +54,7 @@ func runHealth(a *cli.App) error {
 		resp, err = c.Get(endpoint.String() + "/readyz?verbose")
 	}
 	if err != nil {
-		return fmt.Errorf("cannot check the node at %s: %s", a.Endpoints[0], whyUnreachable(err))
+		return connerr.Explain(endpoint, err)
 	}
 	defer resp.Body.Close()
 	if _, err := io.Copy(a.Stdout, resp.Body); err != nil {
@@ -68,20 +64,4 @@ func runHealth(a *cli.App) error {
 		return fmt.Errorf("the node at %s is not ready", a.Endpoints[0])
 	}
 	return nil
-}
-
-// whyUnreachable explains the error of an HTTP request, without the URL and the names of Go functions.
-func whyUnreachable(err error) string {
-	if errno, ok := errors.AsType[syscall.Errno](err); ok {
-		return errno.Error() + ". Check that the node is running"
-	}
-	switch {
-	case errors.Is(err, context.DeadlineExceeded):
-		return "timed out"
-	case errors.Is(err, http.ErrSchemeMismatch):
-		return "it speaks http, not https"
-	case errors.As(err, new(x509.UnknownAuthorityError)):
-		return "its certificate is from a CA that is not trusted here. Pass the cluster's ca.crt with --tls-ca"
-	}
-	return cmp.Or(errors.Unwrap(err), err).Error()
 }

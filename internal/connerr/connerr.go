@@ -1,0 +1,98 @@
+// Package connerr explains why a connection to a node's API failed, for the Go client and the command line.
+package connerr
+
+import (
+	"context"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+)
+
+// TLSError explains why there is no TLS connection to a node.
+type TLSError struct {
+	text string
+	err  error
+}
+
+func (e *TLSError) Error() string { return e.text }
+
+func (e *TLSError) Unwrap() error { return e.err }
+
+// Explain returns a [TLSError] for the usual mistakes with certificates, and a [NoResponseError] if the node
+// doesn't respond.
+func Explain(u *url.URL, err error) error {
+	var (
+		unknown x509.UnknownAuthorityError
+		name    x509.HostnameError
+		invalid x509.CertificateInvalidError
+		text    string
+	)
+	switch {
+	case errors.Is(err, http.ErrSchemeMismatch):
+		text = "speaks http, not https. Correct the endpoint, or give the node a certificate"
+	case errors.As(err, &unknown):
+		text = "has a certificate from a CA that is not trusted here. " +
+			"Pass the cluster's ca.crt with --tls-ca (in Go: client.WithTLS)"
+	case errors.As(err, &name):
+		text = fmt.Sprintf("has a certificate for %s, not for %s. "+
+			"Use a name from the certificate, or create one for this name",
+			namesOf(name.Certificate), u.Hostname())
+	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
+		text = fmt.Sprintf("has a certificate that is valid from %s to %s, but it is now %s. "+
+			"Renew the certificate, or correct this machine's clock",
+			formatUTC(invalid.Cert.NotBefore), formatUTC(invalid.Cert.NotAfter), formatUTC(time.Now()))
+	case errors.Is(err, context.Canceled):
+		return err // the node may be fine
+	default:
+		return &NoResponseError{[]string{u.Scheme + "://" + u.Host}, err}
+	}
+	return &TLSError{u.Scheme + "://" + u.Host + " " + text, err}
+}
+
+func formatUTC(t time.Time) string { return t.UTC().Format(time.DateTime) + " UTC" }
+
+// namesOf lists the names and addresses that a certificate is for.
+func namesOf(c *x509.Certificate) string {
+	names := c.DNSNames
+	for _, ip := range c.IPAddresses {
+		names = append(names, ip.String())
+	}
+	if len(names) == 0 {
+		return "no name"
+	}
+	return strings.Join(names, ", ")
+}
+
+// NoResponseError means that nodes did not respond.
+type NoResponseError struct {
+	Nodes []string // base URLs
+	Err   error    // from one of the nodes
+}
+
+// Error gives the cause in plain words, because errors from package net repeat the address and include function names.
+func (e *NoResponseError) Error() string {
+	why := e.Err
+	var dns *net.DNSError
+	var errno syscall.Errno
+	var request *url.Error
+	switch {
+	case errors.Is(why, context.DeadlineExceeded):
+		why = errors.New("timed out")
+	case errors.As(why, &dns):
+		why = fmt.Errorf("looking up %s: %s", dns.Name, dns.Err)
+	case errors.As(why, &errno):
+		why = errno
+	case errors.As(why, &request):
+		why = request.Err
+	}
+	return fmt.Sprintf("no response from %s (%v)", strings.Join(slices.Sorted(slices.Values(e.Nodes)), ", "), why)
+}
+
+func (e *NoResponseError) Unwrap() error { return e.Err }
