@@ -33,7 +33,7 @@ func (n *Node) status() peers.Status {
 		Memory:               n.cfg.Memory,
 		Replicas:             replicas,
 		Warnings:             append(process.Warnings, n.groups.Warnings()...),
-		Problem:              cmp.Or(process.Problem, space.warning()),
+		Problem:              cmp.Or(space.warning(), process.Problem),
 		RootTokenFingerprint: n.cfg.RootTokenFingerprint,
 		NewestFormat:         header.Newest,
 		Host: api.Host{

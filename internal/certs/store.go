@@ -100,17 +100,22 @@ func (s *Store) checkReplacement(next *bundle) error {
 	if old.node != nil && time.Now().Before(old.node.expires) {
 		if _, err := verify(next.node.chain(), old.roots, s.files.ClusterName); err != nil {
 			return fmt.Errorf("%s is from a different CA than before, so the other nodes would reject it. "+
-				"To change the CA, first add the new one to %s on all nodes", next.node.file, caFile)
+				"To change the CA, list both in %s on all nodes, then restart this node", next.node.file, caFile)
 		}
 	}
-	if old.api.Leaf.VerifyHostname(s.files.Host) == nil && next.api.Leaf.VerifyHostname(s.files.Host) != nil {
-		return s.wrongHostError(next)
+	if s.checkHost(old) != nil {
+		return nil // next can't be worse
 	}
-	return nil
+	return s.checkHost(next)
 }
 
-func (s *Store) wrongHostError(c *bundle) error {
-	return fmt.Errorf("%s is not valid for %s (--http-advertise), so clients would reject it", c.api.file, s.files.Host)
+// checkHost returns an error if the API's certificate lacks the name at which clients reach the node.
+func (s *Store) checkHost(c *bundle) error {
+	if c.api.Leaf.VerifyHostname(s.files.Host) == nil {
+		return nil
+	}
+	return fmt.Errorf("%s is not valid for %s, so clients would reject it. Replace it, or correct --http-advertise",
+		c.api.file, s.files.Host)
 }
 
 // Problem says why other nodes and clients reject the certificates, or returns "".
@@ -122,6 +127,9 @@ func (s *Store) Problem() string {
 				c.file, formatTime(c.expires))
 		}
 	}
+	if err := s.checkHost(current); err != nil {
+		return err.Error()
+	}
 	return ""
 }
 
@@ -132,9 +140,6 @@ func (s *Store) Warnings() (list []string) {
 			fmt.Sprintf("the new certificate files cannot be used, so the old certificates stay in use: %v", *err))
 	}
 	current := s.current.Load()
-	if current.api.Leaf.VerifyHostname(s.files.Host) != nil {
-		list = append(list, s.wrongHostError(current).Error())
-	}
 	for _, c := range slices.Compact([]*certificate{current.node, current.api}) {
 		if c != nil && time.Now().Before(c.expires) && time.Until(c.expires) < warnBefore {
 			list = append(list, fmt.Sprintf("%s or its CA expires at %s; replace it before then",
