@@ -1764,7 +1764,7 @@ components:
           type: array
           items: {type: string}
         problem:
-          description: "what is wrong with the node and what to do, if the reason is a certificate or a full disk"
+          description: "what is wrong with the node and what to do, for example about a certificate or a full disk"
           type: string
     Shard:
       description: "A shard"

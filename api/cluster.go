@@ -50,7 +50,7 @@ type ClusterNode struct {
 	Version   string `json:"version"`
 	// Warnings say what an operator must do soon, for example renew a certificate.
 	Warnings []string `json:"warnings,omitempty"`
-	// Problem says what is wrong with the node, and what to do, if the reason is a certificate or a full disk.
+	// Problem says what is wrong with the node, and what to do, for example about a certificate or a full disk.
 	Problem string `json:"problem,omitempty"`
 	Host
 }

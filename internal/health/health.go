@@ -52,7 +52,7 @@ func Problems(c *api.Cluster) []string {
 		case n.Reachable:
 			list = append(list, fmt.Sprintf("%s needs attention: %s.", n.ID, n.Problem))
 		default:
-			list = append(list, fmt.Sprintf("other nodes can't connect to %s: %s.", n.ID, n.Problem))
+			list = append(list, fmt.Sprintf("%s can't connect to %s: %s.", c.NodeID, n.ID, n.Problem))
 		}
 	}
 	if shards := LeaderlessShards(c); len(shards) > 0 {

@@ -51,7 +51,7 @@ func TestAssessNamesWhatIsWrong(t *testing.T) {
 		c    *api.Cluster
 		want string // prefix of the status and the problems; a blank line ends them
 	}{
-		{rejected, "degraded: other nodes can't connect to n2: its certificate is wrong.\n"},
+		{rejected, "degraded: n1 can't connect to n2: its certificate is wrong.\n"},
 		{expired, "degraded: n2 needs attention: tls.crt has expired.\n"},
 		{repairing, "degraded: n2 had damaged files and is copying them from the other nodes. Check its disk.\n" +
 			"n3 had damaged files"},

@@ -104,7 +104,7 @@ func (p *Port) acceptHandshake(c net.Conn) (from Identity, g *streamLayer, err e
 	return hello.From, g, c.SetDeadline(time.Time{})
 }
 
-// refuse logs why a handshake has failed, and tells the other side if it is a node or an HTTP client.
+// refuse logs why a handshake has failed, and tells the other side if it is a node, or an HTTP or TLS client.
 func (p *Port) refuse(c net.Conn, from Identity, err error) {
 	remote := slog.String("remote", c.RemoteAddr().String())
 	var refused *RefusedError
@@ -118,7 +118,7 @@ func (p *Port) refuse(c net.Conn, from Identity, err error) {
 		log("refused a connection from a node", remote, "peer", printable(from.MemberID), "reason", refused.Reason)
 		c.Write(refused.answer())
 	default:
-		if errors.Is(err, errHTTP) {
+		if errors.Is(err, errHTTP) || errors.Is(err, errTLS) {
 			answerHTTP(c)
 		}
 		p.warn("closed a connection during the handshake", remote, "reason", err)

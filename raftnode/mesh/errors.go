@@ -10,14 +10,16 @@ import (
 	"syscall"
 )
 
-// CertificateError returns the part of an error that says which certificate was rejected, or nil. In the
-// message, "it" refers to the other node.
+// CertificateError returns the part of an error that says which certificate was rejected or is missing, or nil.
+// In the message, "it" refers to the other node.
 func CertificateError(err error) error {
 	var theirs *tls.CertificateVerificationError
 	var op *net.OpError
 	switch {
 	case errors.As(err, &theirs):
 		return fmt.Errorf("its certificate %w", theirs.Err)
+	case errors.As(err, new(tls.RecordHeaderError)):
+		return errors.New("it doesn't use TLS")
 	case errors.As(err, &op) && op.Op == "remote error":
 		return fmt.Errorf("it rejected this node's certificate (%w)", op.Err)
 	}

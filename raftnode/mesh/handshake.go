@@ -94,9 +94,12 @@ func readHello(r io.Reader) (h hello, err error) {
 	return h, nil
 }
 
-var errHTTP = errors.New("it sent an HTTP request, but this port is for nodes only")
+var (
+	errHTTP = errors.New("it sent an HTTP request, but this port is for nodes only")
+	errTLS  = errors.New("it began a TLS handshake, but this node has no certificates; set --certs-dir")
+)
 
-// answerHTTP points an HTTP client to the right port.
+// answerHTTP points an HTTP client to the right port. It also shows a TLS client that this port doesn't use TLS.
 func answerHTTP(c io.ReadWriter) {
 	c.Read(make([]byte, 64<<10)) // if bytes are left, Close resets the connection, and the answer is lost
 	io.WriteString(c, "HTTP/1.1 400 Bad Request\r\nConnection: close\r\nContent-Type: text/plain\r\n\r\n"+
@@ -109,7 +112,7 @@ func checkProtocol(b []byte) error {
 	case (b[0] == protocolRaft || b[0] == protocolCalls) && b[1] < ' ':
 		return nil
 	case prefix == "\x16\x03":
-		return errors.New("it began a TLS handshake, but this node has no certificates; set --certs-dir")
+		return errTLS
 	case strings.Contains("GET POST PUT HEAD DELETE OPTIONS PATCH PRI CONNECT", prefix):
 		return errHTTP
 	}

@@ -3,6 +3,7 @@ package peers
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -52,7 +53,7 @@ func (t *Tracker) Ask(ctx context.Context, to member.Member) (s Status, err erro
 	own := t.status()
 	asked, before := time.Now(), t.cfg.Clock.Now()
 	err = t.Call(callCtx, to, methodStatus, own, &s)
-	t.recordCertificateProblem(to.ID, err)
+	t.recordRefusal(to.ID, err)
 	if err != nil {
 		return s, err
 	}
@@ -71,14 +72,16 @@ func (t *Tracker) Ask(ctx context.Context, to member.Member) (s Status, err erro
 	return s, nil
 }
 
-// recordCertificateProblem remembers whether a request to a member failed because of a certificate.
-func (t *Tracker) recordCertificateProblem(id member.ID, err error) {
+// recordRefusal remembers why a request to a member failed, if the member is running but misconfigured.
+func (t *Tracker) recordRefusal(id member.ID, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if p := t.members[id]; p != nil {
-		p.certificateProblem = ""
+		p.refusal = ""
 		if cause := mesh.CertificateError(err); cause != nil {
-			p.certificateProblem = cause.Error() + ". Replace the files in its --certs-dir"
+			p.refusal = cause.Error() + ". Check its --certs-dir"
+		} else if refused, ok := errors.AsType[*mesh.RefusedError](err); ok && !refused.Retryable {
+			p.refusal = refused.Error()
 		}
 	}
 }

@@ -82,8 +82,7 @@ type peer struct {
 	Status
 	lastHeard    time.Time // when its last message arrived; initially, when this node learned of it
 	ignoreBefore time.Time // answers to earlier requests are ignored
-	// certificateProblem is set if the last request failed because a certificate was rejected.
-	certificateProblem string
+	refusal      string    // why the last request failed; see recordRefusal
 }
 
 func isRecent(t time.Time) bool { return time.Since(t) < ReachableFor }
@@ -199,7 +198,7 @@ func (t *Tracker) Status(id member.ID) (s Status, ok bool) {
 	case p == nil:
 		return s, false
 	case !isRecent(p.AskedAt):
-		return Status{Problem: p.certificateProblem}, false
+		return Status{Problem: p.refusal}, false
 	default:
 		return p.Status, true
 	}
