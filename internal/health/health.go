@@ -64,7 +64,9 @@ func Problems(c *api.Cluster) []string {
 			list = append(list, n.ID+" had damaged files and is copying them from the other nodes. Check its disk.")
 		}
 	}
-	if len(list) > 0 && servesTakes(c) && !SurvivesFailure(c, "") {
+	if LostMajority(c) {
+		list = append(list, "Changes fail. So do takes, unless their policy's on_unavailable allows them.")
+	} else if len(list) > 0 && servesTakes(c) && !SurvivesFailure(c, "") {
 		list = append(list, "The cluster still works, but will stop if it loses another node.")
 	}
 	return list
@@ -99,16 +101,15 @@ func outages(c *api.Cluster) (list []string) {
 
 // adviseOnLostMajority says why a cluster has no majority, and how to get it back.
 func adviseOnLostMajority(c *api.Cluster, down, silent []string) string {
-	const failing = ", so takes and changes are failing."
 	allWiped := len(silent) > 0 && !slices.ContainsFunc(silent, func(id string) bool { return !AwaitsApproval(c, id) })
 	switch {
 	case allWiped:
-		return describe.And(silent) + " restarted without any data" + failing +
-			" Bring back the old data, or stop all nodes and run 'rlstore recover' on " + c.NodeID + "."
+		return describe.And(silent) + " restarted without any data. " +
+			"Bring back the old data, or stop all nodes and run 'rlstore recover' on " + c.NodeID + "."
 	case len(silent) < len(down): // Problems gives the reason
-		return notResponding(down) + failing
+		return notResponding(down) + "."
 	}
-	return notResponding(down) + failing + describe.Plural(len(silent), " Restart it.", " Restart them.") +
+	return notResponding(down) + describe.Plural(len(silent), ". Restart it.", ". Restart them.") +
 		" If you can't, see 'rlstore recover --help'."
 }
 
@@ -120,15 +121,15 @@ func adviseOnSilentNodes(c *api.Cluster, silent []string) (list []string) {
 			stopped = append(stopped, id)
 			continue
 		}
-		list = append(list, fmt.Sprintf("%s has lost its data. "+
-			"To let it copy the data from the others, run 'rlstore cluster replace %[1]s'.", id))
+		list = append(list, fmt.Sprintf("%s restarted without any data. "+
+			"Check its --data-dir. If the data is lost, run 'rlstore cluster replace %[1]s'.", id))
 	}
 	if len(stopped) == 0 {
 		return list
 	}
-	restart, id := "Restart it. If the machine", stopped[0]
+	restart, id := "Check its log and restart it. If the machine", stopped[0]
 	if len(stopped) > 1 {
-		restart, id = "Restart them. If a machine", "NODE"
+		restart, id = "Check their logs and restart them. If a machine", "NODE"
 	}
 	return append(list, fmt.Sprintf("%s. %s is lost, start a node with the same --node-id "+
 		"and an empty data directory, then run 'rlstore cluster replace %s'.",

@@ -59,22 +59,22 @@ func TestAssessNamesWhatIsWrong(t *testing.T) {
 		{followersFull, "unhealthy: n2 needs attention: its disk is full.\nn3 needs attention"},
 		{followerFull, "degraded: n2 needs attention: its disk is full.\n"},
 		{wiped, "unhealthy: the cluster has lost its majority: n2 and n3 restarted without any data"},
-		{oneWiped, "degraded: n2 has lost its data. To let it copy the data from the others, " +
+		{oneWiped, "degraded: n2 restarted without any data. Check its --data-dir. If the data is lost, " +
 			"run 'rlstore cluster replace n2'.\nn3 is not"},
 		{needed, "degraded: n3 has just joined"},
 		{joining, "degraded: n4 has just joined and is copying the data. Wait until it can vote.\n\n"},
 		{fakeCluster(3, withLeader), "healthy: 3 nodes are up"},
 		{fakeCluster(3, withLeader, "n2"),
-			"degraded: n2 is not responding. Restart it. If the machine is lost, start a node with " +
+			"degraded: n2 is not responding. Check its log and restart it. If the machine is lost, start a node with " +
 				"the same --node-id and an empty data directory, then run 'rlstore cluster replace n2'.\n"},
 		{fakeCluster(5, withLeader, "n2", "n3"),
-			"degraded: n2 and n3 are not responding. Restart them. If a machine is lost, "},
+			"degraded: n2 and n3 are not responding. Check their logs and restart them. If a machine is lost, "},
 		{fakeCluster(5, withLeader), "healthy: 5 nodes are up, and the cluster can lose any 2 of them"},
 		{fakeCluster(2, withLeader), "healthy: 2 nodes are up, with no redundancy"},
 		{fakeCluster(2, leaderless, "n2"), "unhealthy: the cluster has lost its majority: " +
-			"n2 is not responding, so takes and changes are failing. Restart it."},
+			"n2 is not responding. Restart it."},
 		{fakeCluster(3, leaderless, "n2", "n3"), "unhealthy: the cluster has lost its majority: " +
-			"n2 and n3 are not responding, so takes and changes are failing. Restart them."},
+			"n2 and n3 are not responding. Restart them."},
 		{fakeCluster(3, leaderless), "unhealthy: no leader for the catalog and shard 1."},
 		{&api.Cluster{NodeID: "n9"}, "unhealthy: n9 is not in a cluster yet"},
 	} {
