@@ -85,12 +85,8 @@ You don't need this command to stop a node: SIGTERM does the same.`,
 }
 
 func runDrain(ctx context.Context, a *cli.App, c *client.Client, o *cli.Confirmation, id string) error {
-	cluster, err := c.Cluster(ctx)
-	if err != nil {
+	if err := checkNodeExists(ctx, c, id); err != nil {
 		return err
-	}
-	if !hasNode(cluster.Nodes, id) {
-		return fmt.Errorf("there is no node %q in this cluster", id)
 	}
 	what := fmt.Sprintf("This drains %s: until it restarts, it leads only if no other node can, and /readyz fails.", id)
 	if err := a.Confirm(o, what); err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/discover"
 	"github.com/rlstore/rlstore/internal/health"
 	"github.com/rlstore/rlstore/raftnode/peers"
 )
@@ -108,7 +109,7 @@ failure, this command needs --force.`,
 }
 
 func runRemove(ctx context.Context, a *cli.App, c *client.Client, o *removeOptions, id string) error {
-	before, err := c.Cluster(ctx)
+	before, err := readCluster(ctx, c, api.RoleAdmin)
 	if err == nil && !o.force && hasNode(before.Nodes, id) && health.SurvivesFailure(&before, id) {
 		// The cluster notices at once if a process ends, but not if it hangs or its machine loses power.
 		fmt.Fprintln(a.Stderr, "checking that the other nodes are up")
@@ -154,10 +155,10 @@ func unsafeRemovalError(c *api.Cluster, id string) error {
 				"try again when 'rlstore status' no longer shows 'no vote yet'", n.ID)
 		}
 		if n.ID != id && !n.Reachable {
-			return cli.Usagef("nothing was changed: %s is down; restart or replace it before you remove %s", n.ID, id)
+			return fmt.Errorf("nothing was changed: %s is down; restart or replace it before you remove %s", n.ID, id)
 		}
 	}
-	return cli.Usagef("nothing was changed: without %s, the cluster would stop if it lost another node. "+
+	return fmt.Errorf("nothing was changed: without %s, the cluster would stop if it lost another node. "+
 		"Add a node first, or use --force", id)
 }
 
@@ -178,6 +179,9 @@ If the command is interrupted, run it again.`,
 		PreRunE:     cli.CheckNodeArg,
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
 			id := args[0]
+			if err := checkNodeExists(ctx, c, id); err != nil {
+				return err
+			}
 			what := fmt.Sprintf("This replaces %s with the node that is waiting under the same id. "+
 				"The old data directory of %[1]s can't be used again.", id)
 			if err := a.Confirm(&o, what); err != nil {
@@ -203,6 +207,25 @@ func membersText(c *api.Cluster) string {
 		ids = append(ids, n.ID)
 	}
 	return "the nodes are now " + strings.Join(ids, ", ")
+}
+
+// readCluster returns the cluster's state. role is what the command needs, in case the token can't see the state.
+func readCluster(ctx context.Context, c *client.Client, role api.Role) (api.Cluster, error) {
+	cluster, err := c.Cluster(ctx)
+	if err == nil && discover.IsRedacted(&cluster) {
+		err = fmt.Errorf("this needs a token with the %s role and no namespaces", role)
+	}
+	return cluster, err
+}
+
+// checkNodeExists catches a wrong name before a command asks for confirmation. A waiting node counts, because an
+// interrupted replacement may have removed the old one already.
+func checkNodeExists(ctx context.Context, c *client.Client, id string) error {
+	cluster, err := readCluster(ctx, c, api.RoleAdmin)
+	if err == nil && !hasNode(cluster.Nodes, id) && !health.AwaitsApproval(&cluster, id) {
+		err = fmt.Errorf("there is no node %s in this cluster", id)
+	}
+	return err
 }
 
 func hasNode(nodes []api.ClusterNode, id string) bool {

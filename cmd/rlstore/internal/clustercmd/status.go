@@ -3,7 +3,6 @@ package clustercmd
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -14,7 +13,6 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
-	"github.com/rlstore/rlstore/cmd/rlstore/internal/discover"
 	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/internal/health"
 )
@@ -53,11 +51,8 @@ func runStatus(ctx context.Context, a *cli.App, c *client.Client, verbose bool) 
 	var cluster api.Cluster
 	var err error
 	for began := time.Now(); ; time.Sleep(100 * time.Millisecond) {
-		if cluster, err = c.Cluster(ctx); err != nil {
+		if cluster, err = readCluster(ctx, c, api.RoleRead); err != nil {
 			return err
-		}
-		if discover.IsRedacted(&cluster) {
-			return errors.New("your token can't see the cluster's state; use one with the read role and no namespaces")
 		}
 		if health.Settled(&cluster) || time.Since(began) > settleTime {
 			break
