@@ -37,7 +37,7 @@ contains open reservations and permits, but no access tokens.
 FILE is created or replaced only after the whole snapshot has arrived and passed a check. If FILE is -,
 the snapshot goes to stdout and isn't checked.`,
 		Example:     "  rlstore snapshot save backup.snap",
-		Annotations: cli.Needs(api.RoleAdmin),
+		Annotations: cli.AdminReads,
 		Args:        cli.ArgsBetween(1, 1),
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
 			if args[0] == "-" {

@@ -15,6 +15,7 @@ import (
 const (
 	keyRole    = "role"
 	keyOffline = "offline"
+	keyReads   = "reads"
 )
 
 // Offline marks a command that doesn't connect to a cluster.
@@ -23,10 +24,13 @@ var Offline = map[string]string{keyOffline: "true"}
 // Needs marks a command that needs a token with this role.
 func Needs(role api.Role) map[string]string { return map[string]string{keyRole: string(role)} }
 
-// onlyReads reports whether a command changes nothing, judging by the role that it needs.
+// AdminReads marks a command that needs the admin role, but changes nothing.
+var AdminReads = map[string]string{keyRole: string(api.RoleAdmin), keyReads: "true"}
+
+// onlyReads reports whether a command changes nothing.
 func onlyReads(cmd *cobra.Command) bool {
 	role := api.Role(cmd.Annotations[keyRole])
-	return role == api.RoleRead || role == api.RoleTakeOrRead
+	return role == api.RoleRead || role == api.RoleTakeOrRead || cmd.Annotations[keyReads] != ""
 }
 
 // isOffline reports whether a command or its group is marked as offline.

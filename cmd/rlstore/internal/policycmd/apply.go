@@ -30,7 +30,8 @@ func newApply(a *cli.App) *cobra.Command {
 		Long: `Create or replace the policies in YAML or JSON files. Separate several policies with "---".
 If any of them has errors, nothing changes. Otherwise, they are applied in order until one fails.
 
-If you add or remove a policy's pool, its buckets start full again, so the command asks first.`,
+For a dry run, use 'rlstore policy diff'. Both commands warn if you rename a limit, because it starts full.
+If you add or remove a pool, all of the policy's buckets start full, so this command asks first.`,
 		Example: `  rlstore policy apply -f api.yaml
   rlstore policy apply -f policies/
   echo '{name: api, limits: [{rate: 100, per: 1s}]}' | rlstore policy apply -f -`,
