@@ -32,8 +32,11 @@ func Millis(d time.Duration) int64 {
 
 // CheckKey checks a key.
 func CheckKey(key string) error {
-	if len(key) == 0 || len(key) > MaxKey {
-		return NewProblem(InvalidRequest, "key has %d bytes; it must have 1 to %d", len(key), MaxKey)
+	if key == "" {
+		return NewProblem(InvalidRequest, "key must not be empty")
+	}
+	if len(key) > MaxKey {
+		return NewProblem(InvalidRequest, "key has %d bytes; the maximum is %d", len(key), MaxKey)
 	}
 	return checkText("key", key)
 }
@@ -48,8 +51,11 @@ func CheckRequestID(id string) error {
 
 // CheckCost checks the cost of a take.
 func CheckCost(cost int64) error {
-	if cost < 1 || cost > MaxCost {
-		return NewProblem(InvalidRequest, "cost is %d; it must be 1 to %d", cost, MaxCost)
+	if cost < 1 {
+		return NewProblem(InvalidRequest, "cost is %d; it must be at least 1", cost)
+	}
+	if cost > MaxCost {
+		return NewProblem(InvalidRequest, "cost is %d; the maximum is %d", cost, MaxCost)
 	}
 	return nil
 }

@@ -126,9 +126,9 @@ func TestRefundWorksWithInlineLimits(t *testing.T) {
 func TestEmptyKeyAndLowCostAreExplained(t *testing.T) {
 	c := rltest.New(t, apiPolicy).Client()
 	for want, r := range map[string]client.Request{
-		"key has 0 bytes; it must have 1 to": {Cost: 1},
-		"cost is 0; it must be 1 to":         {Key: "k"},
-		"cost is -2; it must be 1 to":        {Key: "k", Cost: -2},
+		"key must not be empty":             {Cost: 1},
+		"cost is 0; it must be at least 1":  {Key: "k"},
+		"cost is -2; it must be at least 1": {Key: "k", Cost: -2},
 	} {
 		errs := map[string]error{}
 		_, errs["Take"] = c.Take(t.Context(), "api", r.Key, r.Cost)

@@ -26,7 +26,7 @@ func TestInvalidTakesAreRejectedWithAReason(t *testing.T) {
 		{"negative cost", `{"policy":"api","key":"k","cost":-1}`, "cost is -1"},
 		{"cost over the bound", `{"policy":"api","key":"k","cost":9007199254740992}`, "9007199254740992"},
 		{"no key", `{"policy":"api"}`, "key is required"},
-		{"empty key", `{"policy":"api","key":""}`, "0 bytes"},
+		{"empty key", `{"policy":"api","key":""}`, "must not be empty"},
 		{"key of 513 bytes", `{"policy":"api","key":"` + long + `"}`, "513 bytes"},
 		{"key with a control character", `{"policy":"api","key":"a\u0000b"}`, "control character"},
 		{"key with DEL", "{\"policy\":\"api\",\"key\":\"a\x7fb\"}", "control character"},

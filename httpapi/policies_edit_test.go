@@ -94,7 +94,7 @@ func TestInvalidOverridesAndRevertsChangeNothing(t *testing.T) {
 		{"PUT", "api/overrides", ``, api.InvalidPolicy, "empty"},
 		{"PUT", "api/overrides", `[]`, api.InvalidPolicy, "mapping"},
 		{"PUT", "api/overrides", `{` + limits + `}`, api.InvalidPolicy, "key"},
-		{"PUT", "api/overrides", `{"key":"",` + limits + `}`, api.InvalidPolicy, "0 bytes"},
+		{"PUT", "api/overrides", `{"key":"",` + limits + `}`, api.InvalidPolicy, "must not be empty"},
 		{"PUT", "api/overrides", `{"key":7,` + limits + `}`, api.InvalidPolicy, "text"},
 		{"PUT", "api/overrides", `{"key":"a\u0001",` + limits + `}`, api.InvalidPolicy, ""},
 		{"PUT", "api/overrides", `{"key":"` + strings.Repeat("k", 513) + `",` + limits + `}`, api.InvalidPolicy, "513"},

@@ -138,9 +138,13 @@ func DenialGaps(l api.DenialList) (list []string) {
 }
 
 // Amounts returns a text such as "5 tokens" or "5 of 20 tokens". Costs are whole numbers, so people count
-// money in millionths. Those are converted: 1500000 microdollars become "1.50 dollars".
+// money in millionths. Those are converted: 1500000 microdollars become "1.50 dollars". Units are plural,
+// so they are left out after a 1.
 func Amounts(unit string, amounts ...int64) string {
 	whole, micro := strings.CutPrefix(unit, "micro")
+	if !micro && amounts[len(amounts)-1] == 1 {
+		whole = ""
+	}
 	var numbers []string
 	for _, n := range amounts {
 		text := fmt.Sprint(n)

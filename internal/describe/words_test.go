@@ -26,6 +26,8 @@ func TestAmountsConvertMillionthsWithoutRounding(t *testing.T) {
 		want    string
 	}{
 		{"", []int64{5}, "5"},
+		{"tokens", []int64{1}, "1"},
+		{"tokens", []int64{1, 20}, "1 of 20 tokens"},
 		{"tokens", []int64{5, 20}, "5 of 20 tokens"},
 		{"microdollars", []int64{0, 1_500_000}, "0.00 of 1.50 dollars"},
 		{"microdollars", []int64{1}, "0.000001 dollars"},

@@ -9,6 +9,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/internal/util/nearest"
 )
 
@@ -101,7 +102,7 @@ func (c *checker) readMapping(n *yaml.Node, path, example string, known []string
 		case !slices.Contains(known, name):
 			meant := nearest.Word(clip(name), known)
 			if meant == "" {
-				c.errorf(key, at, "unknown field %s; use %s", quote(name), strings.Join(known, ", "))
+				c.errorf(key, at, "unknown field %s; use %s", quote(name), describe.Or(known))
 				continue
 			}
 			c.errorf(key, at, "unknown field %s; did you mean %s?", quote(name), meant)

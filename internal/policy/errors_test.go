@@ -71,7 +71,7 @@ func TestProblemSummarizesErrors(t *testing.T) {
 	if p.Code != api.InvalidPolicy || p.Status != 422 || !reflect.DeepEqual(p.Errors, errs) {
 		t.Errorf("got %+v, want invalid-policy with status 422 and all errors", p)
 	}
-	const first = "line 2, limits[0].rate: must be 1 to 9007199254740991, not 0"
+	const first = "line 2, limits[0].rate: must be at least 1, not 0"
 	testutil.Equal(t, "the detail of two errors", p.Detail, "2 errors, starting with "+first)
 	testutil.Equal(t, "the detail of one error", Problem(errs[:1]).Detail, first)
 	if p := Problem([]api.FieldError{{Message: "the file is empty"}}); p.Detail != "the file is empty" {

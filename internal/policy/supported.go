@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -57,7 +57,7 @@ func SupportedOverride(o *api.Override) error {
 
 func (ch choice) check(field, value string) error {
 	if !slices.Contains(ch, value) {
-		return fmt.Errorf("unsupported %s %q; this version knows %s", field, value, strings.Join(ch, ", "))
+		return fmt.Errorf("unsupported %s %q; this version knows %s", field, value, describe.And(ch))
 	}
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/describe"
 )
 
 // readText returns the string in n.
@@ -51,10 +52,13 @@ func (c *checker) readWholeNumber(n *yaml.Node, path string, limit int64) (int64
 		c.errorf(n, path, "must be a whole number such as 100, not %s", quote(n.Value))
 	default:
 		v, err := strconv.ParseInt(n.Value, 10, 64)
-		if err == nil && v >= 1 && v <= limit {
+		if v < 1 {
+			c.errorf(n, path, "must be at least 1, not %s", clip(n.Value))
+		} else if err != nil || v > limit {
+			c.errorf(n, path, "must be at most %d, not %s", limit, clip(n.Value))
+		} else {
 			return v, true
 		}
-		c.errorf(n, path, "must be 1 to %d, not %s", limit, clip(n.Value))
 	}
 	return 0, false
 }
@@ -136,7 +140,7 @@ func (c *checker) readChoice(n *yaml.Node, path string, ch choice) string {
 		return s
 	default:
 		c.errorf(n, path, "invalid %s %s; use %s",
-			path[strings.LastIndexByte(path, '.')+1:], quote(s), strings.Join(ch, ", "))
+			path[strings.LastIndexByte(path, '.')+1:], quote(s), describe.Or(ch))
 	}
 	return ch[0]
 }

@@ -24,10 +24,9 @@ var layers = []string{
 	"raftnode/replica raftnode/peers internal/guard internal/events",
 	"raftnode/disk raftnode/mesh raftnode/clustertime fsm internal/limiter client",
 	"internal/batcher internal/health internal/activity internal/audit",
-	"raftnode/member internal/access internal/adapter internal/describe internal/membucket " +
-		"internal/policy internal/tracing",
+	"raftnode/member internal/access internal/adapter internal/membucket internal/policy internal/tracing",
 	"cluster-test/oracle", // so low that it can't share code with fsm
-	"internal/breaker internal/quota internal/wire",
+	"internal/breaker internal/describe internal/quota internal/wire",
 	"api snapshot",
 	"internal",
 	".",

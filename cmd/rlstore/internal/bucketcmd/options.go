@@ -40,9 +40,6 @@ func (o *bucketOptions) registerRequestID(cmd *cobra.Command) {
 // parseArgs reads POLICY KEY [COST].
 func (o *bucketOptions) parseArgs(_ *cobra.Command, args []string) error {
 	o.policy, o.key, o.cost = args[0], args[1], 1
-	if o.key == "" {
-		return cli.Usagef("KEY must not be empty")
-	}
 	if err := api.CheckKey(o.key); err != nil {
 		return cli.InvalidUsage(err)
 	}
@@ -50,22 +47,10 @@ func (o *bucketOptions) parseArgs(_ *cobra.Command, args []string) error {
 		return nil
 	}
 	var err error
-	o.cost, err = parseCost(args[2])
-	return err
-}
-
-func parseCost(s string) (int64, error) {
-	cost, err := strconv.ParseInt(s, 10, 64)
-	if err != nil {
-		return 0, cli.Usagef("invalid COST %q; use a whole number", s)
+	if o.cost, err = strconv.ParseInt(args[2], 10, 64); err != nil {
+		return cli.Usagef("invalid COST %q; use a whole number", args[2])
 	}
-	if cost < 1 {
-		return 0, cli.Usagef("COST must be at least 1, not %d", cost)
-	}
-	if cost > api.MaxCost {
-		return 0, cli.Usagef("COST must be at most %d", api.MaxCost)
-	}
-	return cost, nil
+	return cli.InvalidUsage(api.CheckCost(o.cost))
 }
 
 func (o *bucketOptions) options() []client.TakeOption {
