@@ -67,7 +67,7 @@ func namesOf(c *x509.Certificate) string {
 	if len(names) == 0 {
 		return "no name"
 	}
-	return strings.Join(names, ", ")
+	return strings.Join(slices.Compact(names), ", ")
 }
 
 // NoResponseError means that nodes did not respond.

@@ -149,7 +149,7 @@ func readAnswer(r io.Reader) error {
 	}
 	switch {
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-		return errors.New("it closed the connection during the handshake; " +
+		return refuseForNow("closed the connection during the handshake; " +
 			"if it uses TLS, set --certs-dir on this node, too")
 	case err != nil:
 		return fmt.Errorf("it did not finish the handshake: %w", err)
