@@ -158,7 +158,8 @@ func runScript(t *testing.T, script, env string) string {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "bash", "-c", script)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, out, out
-	cmd.Env = append(os.Environ(), env, "HOME="+dir, "TZ=UTC")
+	isUsersSetting := func(v string) bool { return strings.HasPrefix(v, "RLSTORE_") } // such as a token
+	cmd.Env = append(slices.DeleteFunc(os.Environ(), isUsersSetting), env, "HOME="+dir, "TZ=UTC")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	testutil.Must(t, cmd.Start())
 	err = cmd.Wait()
