@@ -16,6 +16,7 @@ import (
 	"github.com/rlstore/rlstore/internal/limiter"
 	"github.com/rlstore/rlstore/internal/memnode"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/policydoc"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -84,7 +85,7 @@ func (n refusingNode) Submit(_ uint32, p *limiter.Proposal) {
 
 // sourceInNode returns who decides a take in a [refusingNode], or "" if the take fails.
 func sourceInNode(t *testing.T, rule string, problem *api.Problem) string {
-	doc, errs := policy.Parse([]byte("{limits: [{rate: 10, per: 1s}], on_unavailable: "+rule+"}"), rule)
+	doc, errs := policydoc.Parse([]byte("{limits: [{rate: 10, per: 1s}], on_unavailable: "+rule+"}"), rule)
 	if errs != nil {
 		t.Fatal(errs)
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/policydoc"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -100,7 +101,7 @@ func parseSet(args []string, limits string) *policy.Set {
 		case "lease_ttl":
 			info.Mode, info.LeaseTTLMS = wire.ModeLeased, duration(value).Milliseconds()
 		case "zone":
-			info.Zone = must(policy.ZoneRules(value, zoneRulesFrom))
+			info.Zone = must(policydoc.ZoneRules(value, zoneRulesFrom))
 		default:
 			info.Enforcement = map[string]wire.Enforcement{"shadow": wire.Shadow, "off": wire.Off}[name]
 		}

@@ -22,7 +22,7 @@ import (
 	"github.com/rlstore/rlstore/internal/health"
 	"github.com/rlstore/rlstore/internal/limiter"
 	"github.com/rlstore/rlstore/internal/memnode"
-	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/policydoc"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
@@ -164,7 +164,7 @@ func replyWith(reply []byte) func(uint32, *limiter.Proposal) {
 // addPolicies adds the policies in a YAML stream.
 func (node *testNode) addPolicies(documents string) {
 	node.t.Helper()
-	docs, errs := policy.ParseAll([]byte(documents))
+	docs, errs := policydoc.ParseAll([]byte(documents))
 	if errs != nil {
 		node.t.Fatal(errs)
 	}

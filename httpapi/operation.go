@@ -24,7 +24,7 @@ func (op *operation) parse(body opBody) error {
 
 // opBody is the JSON body of an operation. The types below declare each field once, and a test compares them with
 // the request types in package api. The api types aren't suitable for decoding: they can't tell a missing field
-// from an empty one, and package policy needs the raw text of the limits to report their errors.
+// from an empty one, and package policydoc needs the raw text of the limits to report their errors.
 type opBody interface {
 	// fill copies the fields to op, which already has its kind and the hold in the URL.
 	fill(op *operation) error

@@ -8,7 +8,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/audit"
-	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/policydoc"
 )
 
 // editRequest holds the fields common to all changes to a policy or its overrides.
@@ -90,9 +90,9 @@ func (s *Service) putPolicy(w http.ResponseWriter, r *request) error {
 	if err != nil {
 		return err
 	}
-	doc, errs := policy.Parse(body, e.policy)
+	doc, errs := policydoc.Parse(body, e.policy)
 	if len(errs) > 0 {
-		return policy.Problem(errs)
+		return policydoc.Problem(errs)
 	}
 	if err := r.CheckPolicy(doc.Name); err != nil { // the URL may have no name
 		return err
@@ -125,7 +125,7 @@ func (s *Service) revertPolicy(w http.ResponseWriter, r *request, e editRequest)
 // storePolicy completes a command that has a policy, and applies it.
 func (s *Service) storePolicy(w http.ResponseWriter, r *request, e editRequest, put catalogfsm.PutPolicy) (err error) {
 	doc := &put.Policy
-	if doc.ZoneRules, err = policy.ZoneRules(doc.TimeZone, s.Now()); err != nil {
+	if doc.ZoneRules, err = policydoc.ZoneRules(doc.TimeZone, s.Now()); err != nil {
 		return err
 	}
 	put.Condition, put.Note = e.condition, e.note
@@ -143,9 +143,9 @@ func (s *Service) putOverride(w http.ResponseWriter, r *request, e editRequest) 
 	if err != nil {
 		return err
 	}
-	o, errs := policy.ParseOverride(body)
+	o, errs := policydoc.ParseOverride(body)
 	if len(errs) > 0 {
-		return policy.Problem(errs)
+		return policydoc.Problem(errs)
 	}
 	put := catalogfsm.PutOverride{Policy: e.policy, Override: o, Condition: e.condition, Note: e.note}
 	what := audit.Change{Policy: e.policy, Override: o.Key, Reason: o.Reason}

@@ -6,7 +6,7 @@ import (
 	"net/http"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/policydoc"
 	"github.com/rlstore/rlstore/internal/util/limitheader"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -25,7 +25,7 @@ func (res *result) decodeNext(reply *wire.Reply) error {
 		return cmp.Or(err, fmt.Errorf("the reply has only %d results", reply.N))
 	}
 	if res.Code == api.InvalidPolicy && res.op.policy.Inline != nil { // the reply has only the first error
-		if _, err := policy.ParseInline(res.op.policy.Inline); err != nil {
+		if _, err := policydoc.ParseInline(res.op.policy.Inline); err != nil {
 			return err
 		}
 	}

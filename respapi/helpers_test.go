@@ -19,7 +19,7 @@ import (
 	"github.com/rlstore/rlstore/internal/guard"
 	"github.com/rlstore/rlstore/internal/limiter"
 	"github.com/rlstore/rlstore/internal/memnode"
-	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/policydoc"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/respapi"
 )
@@ -35,7 +35,7 @@ func startServer(t *testing.T, changes ...func(*respapi.Server)) (addr string, a
 	var elapsed atomic.Int64
 	node, err := memnode.New(memnode.Config{Shards: 3, Now: func() time.Time { return time.Unix(0, elapsed.Load()) }})
 	testutil.Must(t, err)
-	doc, errs := policy.Parse([]byte("limits: [{rate: 10, per: 1s}]"), "api")
+	doc, errs := policydoc.Parse([]byte("limits: [{rate: 10, per: 1s}]"), "api")
 	testutil.Equal(t, "errors in the policy", len(errs), 0)
 	_, err = node.Change(catalogfsm.Command{PutPolicy: &catalogfsm.PutPolicy{Policy: doc}})
 	testutil.Must(t, err)

@@ -41,7 +41,7 @@ import (
 	"github.com/rlstore/rlstore/internal/health"
 	"github.com/rlstore/rlstore/internal/limiter"
 	"github.com/rlstore/rlstore/internal/memnode"
-	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/policydoc"
 )
 
 // Store is an in-memory rlstore. It is safe for concurrent use.
@@ -105,12 +105,12 @@ func Open(policies string, opts ...Option) (*Store, error) {
 	if policies == "" {
 		return s, nil
 	}
-	docs, errs := policy.ParseAll([]byte(policies))
+	docs, errs := policydoc.ParseAll([]byte(policies))
 	if errs != nil {
-		return nil, policy.Problem(errs)
+		return nil, policydoc.Problem(errs)
 	}
 	for _, d := range docs {
-		if d.Policy.ZoneRules, err = policy.ZoneRules(d.Policy.TimeZone, s.Now()); err != nil {
+		if d.Policy.ZoneRules, err = policydoc.ZoneRules(d.Policy.TimeZone, s.Now()); err != nil {
 			return nil, err
 		}
 		put := catalogfsm.Command{PutPolicy: &catalogfsm.PutPolicy{Policy: d.Policy}}

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/policydoc"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
@@ -50,7 +50,7 @@ func TestWindowsMatchPackageTime(t *testing.T) {
 	for _, name := range zones {
 		loc, err := time.LoadLocation(name)
 		testutil.Must(t, err)
-		rules, err := policy.ZoneRules(name, zoneRulesFrom)
+		rules, err := policydoc.ZoneRules(name, zoneRulesFrom)
 		testutil.Must(t, err)
 		local := func(ns int64) time.Time { return time.Unix(0, ns).In(loc) }
 		for _, per := range []int64{60 * second, 3600 * second, 7 * 3600 * second, 24 * 3600 * second, 0} {
@@ -104,7 +104,7 @@ func TestWindowsAroundClockChanges(t *testing.T) {
 		{"Europe/Berlin", "2026-03-15T00:00:00Z", 0, "2026-02-28T23:00:00Z", 31*Day - hour},
 		{"UTC", "2028-02-10T00:00:00Z", 0, "2028-02-01T00:00:00Z", 29 * Day},
 	} {
-		rules, err := policy.ZoneRules(tt.zone, zoneRulesFrom)
+		rules, err := policydoc.ZoneRules(tt.zone, zoneRulesFrom)
 		testutil.Must(t, err)
 		at, _ := time.Parse(time.RFC3339, tt.at)
 		c := Calendar{tt.per, NewZone(rules)}

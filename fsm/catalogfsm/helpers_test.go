@@ -9,16 +9,16 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/header"
-	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/policydoc"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
 // testPolicy returns a normalized policy with one limit.
 func testPolicy(t testing.TB, name string, rate int) api.Policy {
 	t.Helper()
-	p, errs := policy.Parse(fmt.Appendf(nil, "limits: [{rate: %d, per: 1s}]", rate), name)
+	p, errs := policydoc.Parse(fmt.Appendf(nil, "limits: [{rate: %d, per: 1s}]", rate), name)
 	if len(errs) > 0 {
-		t.Fatal(policy.Problem(errs))
+		t.Fatal(policydoc.Problem(errs))
 	}
 	return p
 }

@@ -7,12 +7,13 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/policydoc"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
 func TestMetricsDoNotRetainTheReply(t *testing.T) {
-	p, errs := policy.Parse([]byte("limits: [{rate: 1, per: 1s}]"), "web")
+	p, errs := policydoc.Parse([]byte("limits: [{rate: 1, per: 1s}]"), "web")
 	if errs != nil {
 		t.Fatal(errs)
 	}

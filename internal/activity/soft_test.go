@@ -7,6 +7,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/policydoc"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -16,7 +17,7 @@ func stateWithWait(retry time.Duration) *wire.Result {
 }
 
 func TestSoftMetricsCoverTheLastMinute(t *testing.T) {
-	p, errs := policy.Parse([]byte("{limits: [{rate: 100, per: 1s}], mode: soft, sync_interval: 500ms}"), "s")
+	p, errs := policydoc.Parse([]byte("{limits: [{rate: 100, per: 1s}], mode: soft, sync_interval: 500ms}"), "s")
 	if errs != nil {
 		t.Fatal(errs)
 	}
@@ -59,7 +60,8 @@ func TestSoftMetricsCoverTheLastMinute(t *testing.T) {
 func TestSoftBoundBelongsToTheKeyWithTheLargestOvershoot(t *testing.T) {
 	var s softMetrics
 	sync := func(instance uint64, rate string, retry time.Duration) {
-		p, errs := policy.Parse([]byte("{limits: [{rate: "+rate+", per: 1s}], mode: soft, sync_interval: 500ms}"), "s")
+		doc := "{limits: [{rate: " + rate + ", per: 1s}], mode: soft, sync_interval: 500ms}"
+		p, errs := policydoc.Parse([]byte(doc), "s")
 		if errs != nil {
 			t.Fatal(errs)
 		}

@@ -18,6 +18,7 @@ import (
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/internal/activity"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/policydoc"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -121,7 +122,7 @@ func runInBubble(t *testing.T, name string, test func(*testing.T, *fakeCluster))
 }
 
 func (c *fakeCluster) putPolicy(name, doc string) {
-	p, errs := policy.Parse([]byte(doc), name)
+	p, errs := policydoc.Parse([]byte(doc), name)
 	if errs != nil {
 		c.t.Fatal(errs)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/policydoc"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -93,7 +94,7 @@ func (r *resolver) resolve(ref *wire.PolicyRef) (*policy.Set, *api.Problem) {
 		return nil, api.NewProblem(api.InvalidRequest, "this server does not allow limits in requests; "+
 			"use a policy, or start the server with --allow-inline-limits")
 	}
-	return parseCached(r.inline, ref.Inline, policy.ParseInline)
+	return parseCached(r.inline, ref.Inline, policydoc.ParseInline)
 }
 
 func parseCached[T string | []byte](cache *lru.Cache[string, *policy.Set], text T,

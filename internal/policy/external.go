@@ -20,7 +20,7 @@ import (
 func ParseExternal(external string) (*Set, error) {
 	name, l, err := wire.ParseExternal(external)
 	amountsOK := min(l.Rate, l.Burst) >= 1 && max(l.Rate, l.Burst) <= api.MaxCost
-	periodOK := l.PerNS >= int64(minPer) && l.PerNS <= int64(maxPer)
+	periodOK := l.PerNS >= int64(MinPer) && l.PerNS <= int64(MaxPer)
 	if err != nil || l.Algorithm > wire.FixedWindow || !amountsOK || !periodOK {
 		return nil, api.NewProblem(api.InvalidRequest,
 			"the rate and the burst must be 1 to %d, and the period 1 ms to 366 days", api.MaxCost)

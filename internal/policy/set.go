@@ -45,17 +45,6 @@ func (s *Set) ForKey(key string) *Set {
 	return s
 }
 
-// Anonymous returns the policy for p's anonymous takes, or nil if they have no limits of their own.
-func Anonymous(p *api.Policy) *api.Policy {
-	if p.Anonymous == nil {
-		return nil
-	}
-	anon := *p
-	anon.Name, anon.Anonymous = api.Anonymous(p.Name), nil
-	anon.Limits, anon.Pool, anon.MaxKeys = p.Anonymous.Limits, p.Anonymous.Pool, p.Anonymous.MaxKeys
-	return &anon
-}
-
 // NewSet adds the derived values to set.
 func NewSet(set wire.LimitSet) *Set {
 	s := &Set{LimitSet: set, Encoded: wire.AppendLimitSet(nil, &set)}
@@ -77,12 +66,12 @@ func Unknown(name string) *Set { return NewSet(wire.LimitSet{Policy: name}) }
 func Resolve(p *api.Policy) *Set {
 	set := wire.LimitSet{
 		Policy: p.Name, Revision: p.Revision, MaxKeys: p.MaxKeys, PoolLimits: len(p.Pool),
-		Enforcement: wire.Enforcement(enforcements.number(p.Enforcement)),
+		Enforcement: wire.Enforcement(Enforcements.number(p.Enforcement)),
 	}
 	for _, l := range slices.Concat(p.Limits, p.Pool) {
 		n := wire.Limit{
-			Name: l.Name, Algorithm: wire.Algorithm(algorithms.number(l.Algorithm)),
-			Rate: l.Rate, PerNS: int64(l.Per), Burst: l.Burst, Unit: l.Unit, WarnAt: parsePercent(l.WarnAt),
+			Name: l.Name, Algorithm: wire.Algorithm(Algorithms.number(l.Algorithm)),
+			Rate: l.Rate, PerNS: int64(l.Per), Burst: l.Burst, Unit: l.Unit, WarnAt: ParsePercent(l.WarnAt),
 		}
 		switch n.Algorithm {
 		case wire.FixedWindow:
@@ -125,7 +114,7 @@ func resolveModes(p *api.Policy, set *wire.LimitSet) {
 	case api.ModeSoft:
 		set.Mode, set.SyncIntervalMS = wire.ModeSoft, millis(p.SyncInterval)
 	}
-	set.OnUnavailable = wire.FailureRule(failureRules.number(p.OnUnavailable))
+	set.OnUnavailable = wire.FailureRule(FailureRules.number(p.OnUnavailable))
 	if set.OnUnavailable != wire.FailClosed {
 		set.UnavailableForMS = millis(p.OnUnavailableFor)
 	}
@@ -146,9 +135,4 @@ func SoftBound(l *wire.Limit, syncInterval time.Duration, instances int) int64 {
 		return math.MaxInt64
 	}
 	return int64(low)
-}
-
-// Milder returns the milder of two enforcements. Unknown values count as [api.EnforcementEnforce].
-func Milder(a, b string) string {
-	return enforcements[max(enforcements.number(a), enforcements.number(b))]
 }

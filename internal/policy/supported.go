@@ -12,24 +12,24 @@ import (
 )
 
 // Supported returns an error if this version can't apply a normalized policy. Replicas check
-// policies from the log with it. Unlike [Parse], it checks only what the state
+// policies from the log with it. Unlike package policydoc, it checks only what the state
 // machines rely on, so that old logs still work after a bound changes.
 func Supported(p *api.Policy) error {
 	if p.Name == "" || len(p.Limits) == 0 {
 		return fmt.Errorf("policy %q has no name or no limits", p.Name)
 	}
-	if len(p.Limits) > MaxLimits || len(p.Pool) > maxPoolLimits { // a shard has no room for more
+	if len(p.Limits) > MaxLimits || len(p.Pool) > MaxPoolLimits { // a shard has no room for more
 		return fmt.Errorf("policy %q has too many limits", p.Name)
 	}
 	err := cmp.Or(
-		modes.check("mode", p.Mode),
-		failureRules.check("on_unavailable", p.OnUnavailable),
-		enforcements.check("enforcement", p.Enforcement),
+		Modes.check("mode", p.Mode),
+		FailureRules.check("on_unavailable", p.OnUnavailable),
+		Enforcements.check("enforcement", p.Enforcement),
 		supportedModes(p),
 		wire.CheckZone(p.ZoneRules),
 	)
 	for _, h := range p.Headers {
-		err = cmp.Or(err, headers.check("header", h))
+		err = cmp.Or(err, Headers.check("header", h))
 	}
 	if err != nil {
 		return fmt.Errorf("policy %q: %w", p.Name, err)
@@ -38,7 +38,7 @@ func Supported(p *api.Policy) error {
 		return fmt.Errorf("policy %q: invalid max_keys %d", p.Name, p.MaxKeys)
 	}
 	for i, l := range slices.Concat(p.Limits, p.Pool) {
-		if err := cmp.Or(algorithms.check("algorithm", l.Algorithm), supportedLimit(l)); err != nil {
+		if err := cmp.Or(Algorithms.check("algorithm", l.Algorithm), supportedLimit(l)); err != nil {
 			return fmt.Errorf("policy %q: limits[%d]: %w", p.Name, i, err)
 		}
 	}
@@ -50,12 +50,12 @@ func Supported(p *api.Policy) error {
 
 // SupportedOverride is like [Supported], but for an override.
 func SupportedOverride(o *api.Override) error {
-	p := defaultPolicy(o.Key)
+	p := New(o.Key)
 	p.Limits = o.Limits
 	return Supported(&p)
 }
 
-func (ch choice) check(field, value string) error {
+func (ch Choices) check(field, value string) error {
 	if !slices.Contains(ch, value) {
 		return fmt.Errorf("unsupported %s %q; this version knows %s", field, value, describe.And(ch))
 	}
@@ -84,7 +84,7 @@ func supportedModes(p *api.Policy) error {
 	valid := func(d api.Duration, needed bool) bool {
 		return needed && d >= api.Duration(time.Millisecond) || !needed && d == 0
 	}
-	needsStore := usesAlgorithm(p, api.AlgorithmConcurrency) || len(p.Pool) > 0
+	needsStore := UsesAlgorithm(p, api.AlgorithmConcurrency) || len(p.Pool) > 0
 	switch {
 	case needsStore && (p.Mode != api.ModeStrict || p.OnUnavailable != api.FailClosed):
 		return fmt.Errorf("concurrency limits and pools don't work with mode %q and on_unavailable %q",

@@ -6,14 +6,14 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
-	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/policydoc"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/raftnode/group"
 	"github.com/rlstore/rlstore/snapshot"
 )
 
 func TestAHistoryWithAnotherPolicysNameIsRejected(t *testing.T) {
-	doc, _ := policy.Parse([]byte("limits: [{rate: 1, per: 1s}]"), "shop/api")
+	doc, _ := policydoc.Parse([]byte("limits: [{rate: 1, per: 1s}]"), "shop/api")
 	entry, err := catalogfsm.Encode(1, catalogfsm.Command{PutPolicy: &catalogfsm.PutPolicy{Policy: doc}})
 	testutil.Must(t, err)
 	catalog := catalogfsm.New()

@@ -16,6 +16,7 @@ import (
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/policydoc"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/raftnode/disk"
@@ -80,7 +81,7 @@ func writeNode(t *testing.T, name, cluster string, shards ...shardLog) string {
 func entry(t *testing.T, group uint32, index uint64) *raft.Log {
 	t.Helper()
 	l := &raft.Log{Index: index, Term: 1, Type: raft.LogCommand, AppendedAt: time.Unix(int64(index), 0).UTC()}
-	doc, errs := policy.Parse([]byte("limits: [{rate: 10, per: 1h}]"), "p")
+	doc, errs := policydoc.Parse([]byte("limits: [{rate: 10, per: 1h}]"), "p")
 	if errs != nil {
 		t.Fatal(errs)
 	}

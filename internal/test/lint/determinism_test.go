@@ -19,7 +19,7 @@ import (
 )
 
 // The test checks all of fsm, and what fsm uses from other packages of this module, directly or not. The rest of those
-// packages, such as the parser of policies, doesn't run in Apply.
+// packages doesn't run in Apply.
 func TestStateMachinesAreDeterministic(t *testing.T) {
 	c := newChecker(t)
 	const format = `{{if not .Standard}}{{.ImportPath}}:{{join .GoFiles " "}}:{{.Dir}}{{end}}`

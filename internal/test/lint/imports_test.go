@@ -23,7 +23,7 @@ var layers = []string{
 	"raftnode/group",
 	"raftnode/replica raftnode/peers internal/guard internal/events",
 	"raftnode/disk raftnode/mesh raftnode/clustertime fsm internal/limiter client",
-	"internal/batcher internal/health internal/activity internal/audit",
+	"internal/batcher internal/health internal/activity internal/audit internal/policydoc",
 	"raftnode/member internal/access internal/adapter internal/membucket internal/policy internal/tracing",
 	"cluster-test/oracle", // so low that it can't share code with fsm
 	"internal/breaker internal/describe internal/quota internal/wire",

@@ -13,7 +13,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
-	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/policydoc"
 )
 
 // policyFiles is the -f flag for commands that read policies.
@@ -56,11 +56,11 @@ func (p *policyFiles) parseArgs(_ *cobra.Command, args []string) error {
 
 // parseFile returns the policies in a file, and prints and returns its errors. To detect duplicates, it
 // records the file of each policy in fileOf.
-func parseFile(a *cli.App, path string, fileOf map[string]string) (docs []policy.Doc, errs []api.FieldError) {
+func parseFile(a *cli.App, path string, fileOf map[string]string) (docs []policydoc.Doc, errs []api.FieldError) {
 	if text, err := readFile(a, path); err != nil {
 		errs = []api.FieldError{{Message: "can't read the file: " + cmp.Or(errors.Unwrap(err), err).Error()}}
 	} else {
-		docs, errs = policy.ParseAll(text)
+		docs, errs = policydoc.ParseAll(text)
 	}
 	for _, d := range docs {
 		if other, ok := fileOf[d.Policy.Name]; ok && other != path {
@@ -74,7 +74,7 @@ func parseFile(a *cli.App, path string, fileOf map[string]string) (docs []policy
 }
 
 // parseFiles returns the policies of all files. If ok is false, it has printed errors.
-func parseFiles(a *cli.App, paths []string) (all []policy.Doc, ok bool) {
+func parseFiles(a *cli.App, paths []string) (all []policydoc.Doc, ok bool) {
 	fileOf, ok := map[string]string{}, true
 	for _, path := range paths {
 		docs, errs := parseFile(a, path, fileOf)

@@ -14,7 +14,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/internal/describe"
-	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/policydoc"
 )
 
 type overrideSetOptions struct {
@@ -60,7 +60,7 @@ func (o *overrideSetOptions) overrides(a *cli.App, args []string) ([]api.Overrid
 	if err != nil {
 		return nil, err
 	}
-	list, errs := policy.ParseOverrides(text)
+	list, errs := policydoc.ParseOverrides(text)
 	if len(errs) > 0 {
 		printFieldErrors(a, o.file, errs)
 		return nil, errors.New("nothing was changed, because the file has errors")
@@ -92,7 +92,7 @@ func (o *overrideSetOptions) fromFlags(args []string) ([]api.Override, error) {
 		doc["ttl"] = cli.DaysToHours(o.ttl)
 	}
 	encoded, _ := json.Marshal(doc) // only strings and numbers
-	override, errs := policy.ParseOverride(encoded)
+	override, errs := policydoc.ParseOverride(encoded)
 	if len(errs) > 0 {
 		var text []string
 		for _, e := range errs {

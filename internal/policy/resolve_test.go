@@ -1,4 +1,4 @@
-package policy
+package policy_test
 
 import (
 	"fmt"
@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/policydoc"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -14,9 +16,9 @@ const minute = api.Duration(time.Minute)
 
 func mustParse(t *testing.T, doc string) *api.Policy {
 	t.Helper()
-	p, errs := Parse([]byte(doc), "")
+	p, errs := policydoc.Parse([]byte(doc), "")
 	if len(errs) > 0 {
-		t.Fatal(formatErrors(errs))
+		t.Fatal(errs)
 	}
 	return &p
 }
@@ -39,7 +41,7 @@ func TestResolveTurnsModesIntoNumbers(t *testing.T) {
 		},
 		limits + "mode: auto\nlease_ttl: 2s\nhot_keys: [x]": {hot: true},
 	} {
-		s := Resolve(mustParse(t, doc))
+		s := policy.Resolve(mustParse(t, doc))
 		got := numbers{s.Mode, s.OnUnavailable, s.LeaseTTLMS, s.SyncIntervalMS, s.UnavailableForMS, s.Hot != nil}
 		if got != want {
 			t.Errorf("%s\ngot  %+v\nwant %+v", doc, got, want)
@@ -56,12 +58,12 @@ func TestOverridesWithConcurrencyLimitsIgnoreTheMode(t *testing.T) {
 	for _, mode := range []string{"leased", "soft", "auto"} {
 		p := mustParse(t, "name: a\nlimits: [{rate: 5, per: 1m}]\non_unavailable: open\nmode: "+mode)
 		p.Limits = []api.Limit{{Name: "c", Algorithm: api.AlgorithmConcurrency, Max: 3}}
-		s := Resolve(p)
+		s := policy.Resolve(p)
 		if s.Mode != wire.ModeStrict || s.OnUnavailable != wire.FailClosed || s.Hot != nil {
 			t.Errorf("%s: got %+v, want strict and closed", mode, s.LimitSet)
 		}
 		p.Limits = []api.Limit{{Name: "d", Algorithm: api.AlgorithmTokenBucket, Rate: 1, Per: minute, Burst: 1}}
-		s = Resolve(p)
+		s = policy.Resolve(p)
 		if s.OnUnavailable != wire.FailOpen {
 			t.Errorf("%s: an override lost on_unavailable: %+v", mode, s.LimitSet)
 		}

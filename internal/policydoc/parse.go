@@ -1,4 +1,4 @@
-package policy
+package policydoc
 
 import (
 	"fmt"
@@ -9,18 +9,14 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
 )
 
 // Bounds on documents and their values.
 const (
-	maxDocumentBytes = 64 << 10 // parsing can take 100 times as much memory
-	maxFileBytes     = 16 << 20 // a file may contain several documents
-	MaxLimits        = 16       // per key
-	maxPoolLimits    = 4
+	maxDocumentBytes = 64 << 10  // parsing can take 100 times as much memory
+	maxFileBytes     = 16 << 20  // a file may contain several documents
 	maxKeyCount      = 1<<31 - 1 // the highest max_keys
-
-	minPer = api.Duration(time.Millisecond)
-	maxPer = year
 
 	day  = api.Duration(24 * time.Hour)
 	year = 366 * day
@@ -33,20 +29,7 @@ var (
 	}
 	anonymousFields = []string{"limits", "pool", "max_keys"}
 	limitFields     = []string{"name", "algorithm", "rate", "per", "burst", "max", "unit", "warn_at"}
-
-	headers = choice{XRateLimit}
-
-	// A value's index is its number in package wire. Mode auto has no number there.
-	modes        = choice{api.ModeStrict, api.ModeLeased, api.ModeSoft, api.ModeAuto}
-	failureRules = choice{api.FailClosed, api.FailOpen, api.FailLocal}
-	enforcements = choice{api.EnforcementEnforce, api.EnforcementShadow, api.EnforcementOff} // strictest first
-	algorithms   = choice{
-		api.AlgorithmTokenBucket, api.AlgorithmFixedWindow, api.AlgorithmSlidingWindow, api.AlgorithmConcurrency,
-	}
 )
-
-// XRateLimit in a policy's headers adds X-RateLimit-Limit, -Remaining and -Reset to responses.
-const XRateLimit = "x-ratelimit"
 
 // Parse reads one policy in YAML or JSON. It returns the normalized policy, without revision
 // and time zone rules, or all errors.
@@ -107,15 +90,9 @@ func Problem(errs []api.FieldError) *api.Problem {
 	return p
 }
 
-func defaultPolicy(name string) api.Policy {
-	return api.Policy{
-		Name: name, Mode: api.ModeStrict, OnUnavailable: api.FailClosed, Enforcement: api.EnforcementEnforce,
-	}
-}
-
 // readPolicy reads a whole document. The result is valid only if there were no errors.
 func (c *checker) readPolicy(n *yaml.Node, name string) api.Policy {
-	p := defaultPolicy(name)
+	p, earlierErrs := policy.New(name), len(c.errs)
 	fields, ok := c.readMapping(n, "", "{name: api, limits: [{rate: 100, per: 1s}]}", policyFields)
 	if !ok {
 		return p
@@ -131,14 +108,17 @@ func (c *checker) readPolicy(n *yaml.Node, name string) api.Policy {
 	c.readMode(fields, &p)
 	c.readOnUnavailable(fields, &p)
 	if v := fields["enforcement"]; v != nil {
-		p.Enforcement = c.readChoice(v, "enforcement", enforcements)
+		p.Enforcement = c.readChoice(v, "enforcement", policy.Enforcements)
 	}
 	if v := fields["time_zone"]; v != nil {
-		p.TimeZone = c.readTimeZone(v, "time_zone", &p)
+		p.TimeZone = c.readTimeZone(v, "time_zone")
+		if len(c.errs) == earlierErrs { // otherwise, the algorithm may be misspelled
+			c.checkApplies(v, "time_zone", policy.UsesAlgorithm(&p, api.AlgorithmFixedWindow), "fixed_window limits")
+		}
 	}
 	if v := fields["headers"]; v != nil {
-		p.Headers = c.readList(v, "headers", XRateLimit, func(n *yaml.Node, path string) string {
-			return c.readChoice(n, path, headers)
+		p.Headers = c.readList(v, "headers", policy.XRateLimit, func(n *yaml.Node, path string) string {
+			return c.readChoice(n, path, policy.Headers)
 		})
 	}
 	if v := fields["revision"]; v != nil {
@@ -172,4 +152,13 @@ func (c *checker) readName(n *yaml.Node, fields fieldMap, p *api.Policy) {
 		return
 	}
 	c.addProblem(v, "name", checkDocumentName(p.Name))
+}
+
+// checkDocumentName is like [policy.CheckName], but also rejects the name that metrics use for inline limits.
+// CheckName can't do that: old logs may have a token with that word as its namespace.
+func checkDocumentName(name string) error {
+	if name == policy.AdHocLabel {
+		return api.NewProblem(api.InvalidRequest, "the name %s is reserved for limits that come with a request", name)
+	}
+	return policy.CheckName(name)
 }

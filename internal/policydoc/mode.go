@@ -1,12 +1,12 @@
-package policy
+package policydoc
 
 import (
-	"slices"
 	"time"
 
 	"go.yaml.in/yaml/v3"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
 )
 
 // Bounds of fields that belong to a mode or to on_unavailable.
@@ -32,7 +32,7 @@ const (
 // readMode reads mode and the fields that only some modes have.
 func (c *checker) readMode(fields fieldMap, p *api.Policy) {
 	if v := fields["mode"]; v != nil {
-		p.Mode = c.readChoice(v, "mode", modes)
+		p.Mode = c.readChoice(v, "mode", policy.Modes)
 		if p.Mode != api.ModeStrict {
 			c.checkLocalDecisions(v, "mode", p)
 		}
@@ -63,7 +63,7 @@ func (c *checker) readMode(fields fieldMap, p *api.Policy) {
 // readOnUnavailable reads on_unavailable and on_unavailable_for.
 func (c *checker) readOnUnavailable(fields fieldMap, p *api.Policy) {
 	if v := fields["on_unavailable"]; v != nil {
-		p.OnUnavailable = c.readChoice(v, "on_unavailable", failureRules)
+		p.OnUnavailable = c.readChoice(v, "on_unavailable", policy.FailureRules)
 		if p.OnUnavailable != api.FailClosed {
 			c.checkLocalDecisions(v, "on_unavailable", p)
 		}
@@ -78,19 +78,12 @@ func (c *checker) readOnUnavailable(fields fieldMap, p *api.Policy) {
 // a pool. Only the store knows how many permits are held, and what other keys have used.
 func (c *checker) checkLocalDecisions(n *yaml.Node, path string, p *api.Policy) {
 	switch {
-	case usesAlgorithm(p, api.AlgorithmConcurrency):
+	case policy.UsesAlgorithm(p, api.AlgorithmConcurrency):
 		c.errorf(n, path, "%s does not work with concurrency limits; remove the field", quote(n.Value))
 	case len(p.Pool) > 0 || p.Anonymous != nil && len(p.Anonymous.Pool) > 0:
 		c.errorf(n, path, "%s does not work with a pool, which only the store can charge; remove the field",
 			quote(n.Value))
 	}
-}
-
-// usesAlgorithm reports whether any limit in p uses the algorithm, including its pool and anonymous part.
-func usesAlgorithm(p *api.Policy, algorithm string) bool {
-	is := func(l api.Limit) bool { return l.Algorithm == algorithm }
-	part := Anonymous(p)
-	return slices.ContainsFunc(slices.Concat(p.Limits, p.Pool), is) || part != nil && usesAlgorithm(part, algorithm)
 }
 
 // checkApplies returns ok. If ok is false, it reports that the field works only with another setting.

@@ -1,4 +1,4 @@
-package policy
+package policydoc
 
 import (
 	"fmt"
@@ -12,6 +12,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/policy"
 )
 
 // readText returns the string in n.
@@ -122,14 +123,8 @@ func (c *checker) readKey(n *yaml.Node, path string) string {
 	return key
 }
 
-// choice lists the values of a field. The first is the default.
-type choice []string
-
-// number returns the index of a value. An unknown value counts as the default.
-func (ch choice) number(value string) int { return max(0, slices.Index(ch, value)) }
-
 // readChoice returns the value in n, or the default if it is invalid.
-func (c *checker) readChoice(n *yaml.Node, path string, ch choice) string {
+func (c *checker) readChoice(n *yaml.Node, path string, ch policy.Choices) string {
 	s, ok := n.Value, true // skip readText for numbers and booleans: its advice to add quotes would not help
 	if n.Kind != yaml.ScalarNode || n.ShortTag() == "!!null" {
 		s, ok = c.readText(n, path)

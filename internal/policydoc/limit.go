@@ -1,4 +1,4 @@
-package policy
+package policydoc
 
 import (
 	"fmt"
@@ -8,6 +8,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
 )
 
 // readAllLimits reads limits, pool and max_keys from a policy or its anonymous part.
@@ -37,9 +38,9 @@ const poolName = "pool"
 
 // readLimits reads the limits of a key or of a pool.
 func (c *checker) readLimits(n *yaml.Node, path string, pool bool) []api.Limit {
-	maxCount, soleName, namePrefix := MaxLimits, "default", "limit-"
+	maxCount, soleName, namePrefix := policy.MaxLimits, "default", "limit-"
 	if pool {
-		maxCount, soleName, namePrefix = maxPoolLimits, poolName, poolName+"-"
+		maxCount, soleName, namePrefix = policy.MaxPoolLimits, poolName, poolName+"-"
 	}
 	switch {
 	case n.Kind != yaml.SequenceNode:
@@ -87,23 +88,23 @@ func (c *checker) readLimit(n *yaml.Node, path string) api.Limit {
 		return l
 	}
 	if v := fields["name"]; v != nil {
-		if s, ok := c.readText(v, path+".name"); ok && !validNamePart(s) {
-			c.errorf(v, path+".name", "invalid name %s: %s", quote(s), nameRule)
+		if s, ok := c.readText(v, path+".name"); ok && !policy.IsNamePart(s) {
+			c.errorf(v, path+".name", "invalid name %s: %s", quote(s), policy.NameRule)
 		} else {
 			l.Name = s
 		}
 	}
 	if v := fields["algorithm"]; v != nil {
-		l.Algorithm = c.readChoice(v, path+".algorithm", algorithms)
+		l.Algorithm = c.readChoice(v, path+".algorithm", policy.Algorithms)
 	}
 	if v := fields["unit"]; v != nil {
-		if l.Unit, ok = c.readText(v, path+".unit"); ok && !validNamePart(strings.ToLower(l.Unit)) {
+		if l.Unit, ok = c.readText(v, path+".unit"); ok && !policy.IsNamePart(strings.ToLower(l.Unit)) {
 			c.errorf(v, path+".unit", "invalid unit %s; use one word, such as tokens or microdollars", quote(l.Unit))
 		}
 	}
 	if v := fields["warn_at"]; v != nil {
 		l.WarnAt = v.Value
-		if parsePercent(l.WarnAt) == 0 {
+		if policy.ParsePercent(l.WarnAt) == 0 {
 			c.errorf(v, path+".warn_at", "must be a whole percentage from 1%% to 100%%, such as 80%%")
 		}
 	}
@@ -113,15 +114,6 @@ func (c *checker) readLimit(n *yaml.Node, path string) api.Limit {
 		c.readRate(n, path, fields, &l)
 	}
 	return l
-}
-
-// parsePercent parses a text such as "80%". It returns 0 if the text is invalid.
-func parsePercent(text string) uint8 {
-	digits, ok := strings.CutSuffix(text, "%")
-	if n, err := strconv.ParseUint(digits, 10, 8); ok && err == nil && n <= 100 {
-		return uint8(n)
-	}
-	return 0
 }
 
 // readMax reads the max of a concurrency limit, and rejects the other algorithms' fields.
@@ -156,7 +148,7 @@ func (c *checker) readRate(n *yaml.Node, path string, fields fieldMap, l *api.Li
 		if l.Algorithm == api.AlgorithmFixedWindow && v.Value == "month" {
 			l.Per = api.Month
 		} else {
-			l.Per, perOK = c.readDuration(v, path+".per", minPer, maxPer)
+			l.Per, perOK = c.readDuration(v, path+".per", policy.MinPer, policy.MaxPer)
 		}
 	}
 	if perOK && l.Algorithm == api.AlgorithmFixedWindow && day%l.Per != 0 && l.Per%(7*day) != 0 {

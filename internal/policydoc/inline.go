@@ -1,4 +1,4 @@
-package policy
+package policydoc
 
 import (
 	"encoding/json"
@@ -8,6 +8,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -16,7 +17,7 @@ import (
 //
 // The set has revision 0. Its policy is "inline:" and the normalized limits, so two requests
 // share a bucket only if their limits are equivalent. No policy can have such a name.
-func ParseInline(jsonLimits []byte) (*Set, error) {
+func ParseInline(jsonLimits []byte) (*policy.Set, error) {
 	var c checker
 	var limits []api.Limit
 	switch {
@@ -34,7 +35,7 @@ func ParseInline(jsonLimits []byte) (*Set, error) {
 		return nil, Problem(errs)
 	}
 	p := api.Policy{Name: inlineName(limits), Limits: limits}
-	return Resolve(&p), nil
+	return policy.Resolve(&p), nil
 }
 
 // inlineName returns "inline:" and the limits, separated by commas. A token bucket is

@@ -1,4 +1,4 @@
-package policy
+package policydoc
 
 import (
 	"encoding/json"

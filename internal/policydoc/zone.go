@@ -1,4 +1,4 @@
-package policy
+package policydoc
 
 import (
 	"errors"
@@ -17,7 +17,7 @@ import (
 const zoneYears = 20
 
 // readTimeZone reads the name of a time zone.
-func (c *checker) readTimeZone(n *yaml.Node, path string, p *api.Policy) string {
+func (c *checker) readTimeZone(n *yaml.Node, path string) string {
 	name, ok := c.readText(n, path)
 	if !ok {
 		return ""
@@ -26,13 +26,7 @@ func (c *checker) readTimeZone(n *yaml.Node, path string, p *api.Policy) string 
 		c.errorf(n, path, "unknown time zone %s; use an IANA name such as UTC or Europe/Berlin", quote(name))
 		return ""
 	}
-	if usesAlgorithm(p, api.AlgorithmFixedWindow) {
-		return name
-	}
-	if len(c.errs) == 0 {
-		c.errorf(n, path, "time_zone only works with fixed_window limits; remove it")
-	}
-	return ""
+	return name
 }
 
 // loadLocation is like [time.LoadLocation], but rejects "Local", which depends on the machine.

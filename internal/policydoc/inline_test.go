@@ -1,7 +1,9 @@
-package policy
+package policydoc
 
 import (
 	"testing"
+
+	"github.com/rlstore/rlstore/internal/policy"
 )
 
 func TestEqualInlineLimitsShareBuckets(t *testing.T) {
@@ -26,7 +28,7 @@ func TestEqualInlineLimitsShareBuckets(t *testing.T) {
 			if err != nil {
 				t.Fatalf("%s: %v", text, err)
 			}
-			if set.Revision != 0 || CheckName(set.Policy) == nil {
+			if set.Revision != 0 || policy.CheckName(set.Policy) == nil {
 				t.Errorf("%s: a stored policy could have the name %q and revision %d", text, set.Policy, set.Revision)
 			}
 			if j, ok := owner[string(set.Encoded)]; ok && j != i {

@@ -1,10 +1,11 @@
-package policy
+package policydoc
 
 import (
 	"bytes"
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -51,27 +52,8 @@ func FuzzParseOverride(f *testing.F) {
 	f.Fuzz(func(t *testing.T, doc []byte) {
 		o, errs := ParseOverride(doc)
 		checkErrors(t, errs, doc)
-		if len(errs) == 0 && (api.CheckKey(o.Key) != nil || len(o.Limits) == 0 || SupportedOverride(&o) != nil) {
+		if len(errs) == 0 && (api.CheckKey(o.Key) != nil || len(o.Limits) == 0 || policy.SupportedOverride(&o) != nil) {
 			t.Errorf("accepted as %+v", o)
-		}
-	})
-}
-
-func FuzzParseExternal(f *testing.F) {
-	f.Add(wire.External(wire.RedisPolicy, wire.Limit{Rate: 3, PerNS: 1e9, Burst: 3}))
-	weekly := wire.Limit{Algorithm: wire.FixedWindow, Rate: 5, PerNS: 7 * int64(day), Burst: 5}
-	f.Add(wire.External(wire.EnvoyPolicy, weekly))
-	f.Add(wire.RedisPolicy + " 9 -1 0x10")
-	f.Fuzz(func(t *testing.T, name string) {
-		if !wire.IsExternal(name) {
-			return
-		}
-		set, err := ParseExternal(name)
-		if err != nil {
-			return
-		}
-		if _, rest, err := wire.CutLimitSet(set.Encoded); err != nil || len(rest) != 0 {
-			t.Errorf("accepted as %+v, which a shard can't decode: %v", set.LimitSet, err)
 		}
 	})
 }
@@ -95,12 +77,12 @@ func FuzzParseInline(f *testing.F) {
 		if err != nil || len(rest) != 0 || !bytes.Equal(wire.AppendLimitSet(nil, &again), set.Encoded) {
 			t.Fatalf("the encoding %x does not decode to the same limits: %v", set.Encoded, err)
 		}
-		if CheckName(set.Policy) == nil || set.Revision != 0 || len(set.Limits) == 0 {
+		if policy.CheckName(set.Policy) == nil || set.Revision != 0 || len(set.Limits) == 0 {
 			t.Fatalf("accepted as %+v", set.LimitSet)
 		}
 		for _, l := range set.Limits {
 			isMonthly := l.Algorithm == wire.FixedWindow && l.PerNS == 0
-			hasPeriod := isMonthly || l.PerNS >= int64(minPer) && l.PerNS <= int64(maxPer)
+			hasPeriod := isMonthly || l.PerNS >= int64(policy.MinPer) && l.PerNS <= int64(policy.MaxPer)
 			hasRate := hasPeriod && l.Rate >= 1 && l.Rate <= api.MaxCost
 			hasBurst := l.Burst >= 1 && l.Burst <= api.MaxCost
 			if hasRate == (l.Algorithm == wire.Concurrency) || !hasBurst || l.Algorithm > wire.Concurrency {
@@ -121,7 +103,7 @@ func checkErrors(t *testing.T, errs []api.FieldError, doc []byte) {
 
 // checkAccepted checks what must be true of every parsed policy.
 func checkAccepted(t *testing.T, p api.Policy) {
-	if CheckName(p.Name) != nil || len(p.Limits) == 0 || p.Revision != 0 || Supported(&p) != nil {
+	if policy.CheckName(p.Name) != nil || len(p.Limits) == 0 || p.Revision != 0 || policy.Supported(&p) != nil {
 		t.Errorf("accepted as %+v", p)
 	}
 	checkReparses(t, p)

@@ -1,0 +1,85 @@
+// Package policy turns a normalized policy into a [Set], the plain numbers that state machines use. Package policydoc
+// parses and normalizes what users write.
+//
+// Replicas call this package while they apply the log, so its checks and results are part of the format.
+package policy
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// Bounds of a policy's limits.
+const (
+	MaxLimits     = 16 // per key
+	MaxPoolLimits = 4
+
+	MinPer = api.Duration(time.Millisecond)
+	MaxPer = 366 * day
+
+	day = api.Duration(24 * time.Hour)
+)
+
+// XRateLimit in a policy's headers adds X-RateLimit-Limit, -Remaining and -Reset to responses.
+const XRateLimit = "x-ratelimit"
+
+// Choices lists the values of a field. The first is the default.
+type Choices []string
+
+// The fields with a fixed list of values. Except for Headers and mode auto, a value's index is its number in package
+// wire.
+var (
+	Headers      = Choices{XRateLimit}
+	Modes        = Choices{api.ModeStrict, api.ModeLeased, api.ModeSoft, api.ModeAuto}
+	FailureRules = Choices{api.FailClosed, api.FailOpen, api.FailLocal}
+	Enforcements = Choices{api.EnforcementEnforce, api.EnforcementShadow, api.EnforcementOff} // strictest first
+	Algorithms   = Choices{
+		api.AlgorithmTokenBucket, api.AlgorithmFixedWindow, api.AlgorithmSlidingWindow, api.AlgorithmConcurrency,
+	}
+)
+
+// number returns the index of a value. An unknown value counts as the default.
+func (ch Choices) number(value string) int { return max(0, slices.Index(ch, value)) }
+
+// New returns a policy with default settings, and no limits yet.
+func New(name string) api.Policy {
+	return api.Policy{
+		Name: name, Mode: api.ModeStrict, OnUnavailable: api.FailClosed, Enforcement: api.EnforcementEnforce,
+	}
+}
+
+// UsesAlgorithm reports whether any limit in p uses the algorithm, including its pool and anonymous part.
+func UsesAlgorithm(p *api.Policy, algorithm string) bool {
+	is := func(l api.Limit) bool { return l.Algorithm == algorithm }
+	part := Anonymous(p)
+	return slices.ContainsFunc(slices.Concat(p.Limits, p.Pool), is) || part != nil && UsesAlgorithm(part, algorithm)
+}
+
+// ParsePercent parses a text such as "80%". It returns 0 if the text is invalid.
+func ParsePercent(text string) uint8 {
+	digits, ok := strings.CutSuffix(text, "%")
+	if n, err := strconv.ParseUint(digits, 10, 8); ok && err == nil && n <= 100 {
+		return uint8(n)
+	}
+	return 0
+}
+
+// Anonymous returns the policy for p's anonymous takes, or nil if they have no limits of their own.
+func Anonymous(p *api.Policy) *api.Policy {
+	if p.Anonymous == nil {
+		return nil
+	}
+	anon := *p
+	anon.Name, anon.Anonymous = api.Anonymous(p.Name), nil
+	anon.Limits, anon.Pool, anon.MaxKeys = p.Anonymous.Limits, p.Anonymous.Pool, p.Anonymous.MaxKeys
+	return &anon
+}
+
+// Milder returns the milder of two enforcements. Unknown values count as [api.EnforcementEnforce].
+func Milder(a, b string) string {
+	return Enforcements[max(Enforcements.number(a), Enforcements.number(b))]
+}
