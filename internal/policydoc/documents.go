@@ -2,11 +2,14 @@ package policydoc
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"regexp"
 	"strconv"
 	"strings"
+	"unicode/utf16"
 
 	"go.yaml.in/yaml/v3"
 )
@@ -14,7 +17,7 @@ import (
 // eachDocument calls fn with the root of each document that is not empty. It stops at the
 // first syntax error.
 func (c *checker) eachDocument(text []byte, fn func(*yaml.Node)) {
-	dec := yaml.NewDecoder(bytes.NewReader(text))
+	dec := yaml.NewDecoder(bytes.NewReader(joinSurrogates(text)))
 	for {
 		var doc yaml.Node
 		err := dec.Decode(&doc)
@@ -33,6 +36,23 @@ func (c *checker) eachDocument(text []byte, fn func(*yaml.Node)) {
 			fn(doc.Content[0])
 		}
 	}
+}
+
+// jsonEscape matches a surrogate pair, or an escaped backslash, which may come before a "u".
+var jsonEscape = regexp.MustCompile(`\\\\|\\u[dD][89abAB]..\\u[dD][c-fC-F]..`)
+
+// joinSurrogates makes JSON valid YAML. JSON escapes characters such as emoji as surrogate pairs, which YAML rejects.
+func joinSurrogates(text []byte) []byte {
+	if !json.Valid(text) {
+		return text
+	}
+	return jsonEscape.ReplaceAllFunc(text, func(escape []byte) []byte {
+		var high, low rune
+		if _, err := fmt.Sscanf(string(escape), `\u%4x\u%4x`, &high, &low); err != nil {
+			return escape
+		}
+		return fmt.Appendf(nil, `\U%08x`, utf16.DecodeRune(high, low))
+	})
 }
 
 // readSingle calls read with the only document in text. kind is "policy" or "override".
