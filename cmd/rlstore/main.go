@@ -81,7 +81,7 @@ func newVersion(a *cli.App) *cobra.Command {
 		Use:         "version",
 		Short:       "Print the version",
 		Example:     `  rlstore version`,
-		Annotations: cli.Offline,
+		Annotations: cli.Traits(cli.Offline),
 		Args:        cli.ArgsBetween(0, 0),
 		RunE:        func(*cobra.Command, []string) error { return runVersion(a) },
 	}

@@ -26,7 +26,7 @@ func newCertCA(a *cli.App) *cobra.Command {
 
 Nodes and clients only need ca.crt. Anyone who has ca.key can add nodes, so keep it off the nodes.`,
 		Example:     `  rlstore cert ca`,
-		Annotations: cli.Offline,
+		Annotations: cli.Traits(cli.Offline),
 		Args:        cli.ArgsBetween(0, 0),
 		RunE: func(*cobra.Command, []string) error {
 			if err := certs.CreateCA(dir); err != nil {
@@ -52,7 +52,7 @@ The certificate is valid for two years. To renew it, move the directory aside, r
 and replace the files on the node. A running node picks them up within 10 s.`,
 		Example: `  rlstore cert ca
   rlstore cert node n1 --host 10.0.0.1 --host n1.example.com`,
-		Annotations: cli.Offline,
+		Annotations: cli.Traits(cli.Offline),
 		Args:        cli.ArgsBetween(1, 1),
 		PreRunE:     cli.CheckNodeArg,
 		RunE: func(_ *cobra.Command, args []string) error {

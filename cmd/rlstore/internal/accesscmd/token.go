@@ -78,7 +78,7 @@ func newTokenList(a *cli.App) *cobra.Command {
 		Short:       "List all access tokens, without their secrets",
 		Aliases:     []string{"ls"},
 		Example:     `  rlstore token list`,
-		Annotations: cli.AdminReads,
+		Annotations: cli.Needs(api.RoleAdmin, cli.ReadOnly),
 		Args:        cli.ArgsBetween(0, 0),
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
 			tokens, err := c.Tokens(ctx)

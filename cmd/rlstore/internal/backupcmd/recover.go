@@ -31,7 +31,7 @@ The old directory is never changed. For the full procedure, see
 https://github.com/rlstore/rlstore/blob/main/docs/production.md#lost-majority`,
 		Example: `  rlstore recover --data-dir data
   rlstore recover --data-dir data --yes`,
-		Annotations: cli.Offline,
+		Annotations: cli.Traits(cli.Offline),
 		Args:        cli.ArgsBetween(0, 0),
 		RunE: func(*cobra.Command, []string) error {
 			if o.DataDir == "" {

@@ -37,7 +37,7 @@ contains open reservations and permits, but no access tokens.
 FILE is created or replaced only after the whole snapshot has arrived and passed a check. If FILE is -,
 the snapshot goes to stdout and isn't checked.`,
 		Example:     "  rlstore snapshot save backup.snap",
-		Annotations: cli.AdminReads,
+		Annotations: cli.Needs(api.RoleAdmin, cli.ReadOnly),
 		Args:        cli.ArgsBetween(1, 1),
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
 			if args[0] == "-" {
@@ -105,7 +105,7 @@ func newInspect(a *cli.App) *cobra.Command {
 		Short:       "Check a snapshot and list its policies and bucket counts",
 		SuggestFor:  []string{"check", "list", "show", "verify"},
 		Example:     "  rlstore snapshot inspect backup.snap",
-		Annotations: cli.Offline,
+		Annotations: cli.Traits(cli.Offline),
 		Args:        cli.ArgsBetween(1, 1),
 		RunE:        func(_ *cobra.Command, args []string) error { return runInspect(a, args[0]) },
 	}

@@ -40,7 +40,7 @@ func (a *App) Install(root *cobra.Command) {
 	a.globals.register(root.PersistentFlags())
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
 		a.warnAboutTypos(root)
-		return a.globals.complete(cmd, a.LookupEnv)
+		return a.globals.load(cmd, a.LookupEnv)
 	}
 	root.SilenceErrors, root.SilenceUsage = true, true // Run prints errors
 	root.Args = noSuchCommand

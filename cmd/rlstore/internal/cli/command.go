@@ -11,31 +11,42 @@ import (
 	"github.com/rlstore/rlstore/internal/describe"
 )
 
-// Annotations tell the help and the error messages what kind of command this is.
+// Trait tells the help, the global flags and the error messages what kind of command this is. Traits are stored as
+// cobra's annotations.
+type Trait = string
+
+// The traits.
 const (
-	keyRole    = "role"
-	keyOffline = "offline"
-	keyReads   = "reads"
+	Offline       Trait = "offline"        // it doesn't connect to a cluster
+	ReadOnly      Trait = "read-only"      // it changes nothing; the roles for reading imply this
+	PrintsYAML    Trait = "prints-yaml"    // it also accepts --output yaml
+	PrintsNothing Trait = "prints-nothing" // it ignores --output
 )
 
-// Offline marks a command that doesn't connect to a cluster.
-var Offline = map[string]string{keyOffline: "true"}
+const keyRole = "role"
 
-// Needs marks a command that needs a token with this role.
-func Needs(role api.Role) map[string]string { return map[string]string{keyRole: string(role)} }
-
-// AdminReads marks a command that needs the admin role, but changes nothing.
-var AdminReads = map[string]string{keyRole: string(api.RoleAdmin), keyReads: "true"}
-
-// onlyReads reports whether a command changes nothing.
-func onlyReads(cmd *cobra.Command) bool {
-	role := api.Role(cmd.Annotations[keyRole])
-	return role == api.RoleRead || role == api.RoleTakeOrRead || cmd.Annotations[keyReads] != ""
+// Traits returns the annotations for a command with these traits.
+func Traits(traits ...Trait) map[string]string {
+	annotations := map[string]string{}
+	for _, t := range traits {
+		annotations[t] = "true"
+	}
+	return annotations
 }
 
-// isOffline reports whether a command or its group is marked as offline.
-func isOffline(cmd *cobra.Command) bool {
-	return cmd.Annotations[keyOffline] != "" || cmd.HasParent() && isOffline(cmd.Parent())
+// Needs is like [Traits], for a command that needs a token with this role.
+func Needs(role api.Role, traits ...Trait) map[string]string {
+	if role == api.RoleRead || role == api.RoleTakeOrRead {
+		traits = append(traits, ReadOnly)
+	}
+	annotations := Traits(traits...)
+	annotations[keyRole] = string(role)
+	return annotations
+}
+
+// has reports whether a command or its group has a trait.
+func has(cmd *cobra.Command, t Trait) bool {
+	return cmd.Annotations[t] != "" || cmd.HasParent() && has(cmd.Parent(), t)
 }
 
 // ArgsBetween checks the number of arguments. The command's Use must name all of them, the required ones
@@ -62,8 +73,8 @@ func NewGroup(use, short string, subcommands ...*cobra.Command) *cobra.Command {
 	g := &cobra.Command{Use: use, Short: short}
 	requireSubcommand(g, subcommands)
 	g.AddCommand(subcommands...)
-	if !slices.ContainsFunc(subcommands, func(c *cobra.Command) bool { return !isOffline(c) }) {
-		g.Annotations = Offline
+	if !slices.ContainsFunc(subcommands, func(c *cobra.Command) bool { return !has(c, Offline) }) {
+		g.Annotations = Traits(Offline)
 	}
 	return g
 }
@@ -85,9 +96,9 @@ func init() { cobra.EnableCommandSorting = false } // the most useful commands c
 // hideUnusedFlags hides global flags from a command's help if the command doesn't use them.
 func hideUnusedFlags(show func(*cobra.Command) error) func(*cobra.Command) error {
 	return func(cmd *cobra.Command) error {
-		if isOffline(cmd) {
+		if has(cmd, Offline) {
 			cmd.Root().PersistentFlags().VisitAll(func(f *pflag.Flag) {
-				f.Hidden = f.Name != "output" || cmd.Name() == "serve"
+				f.Hidden = f.Name != "output" || has(cmd, PrintsNothing)
 			})
 		}
 		return show(cmd)

@@ -14,7 +14,7 @@ func addCompletion(root *cobra.Command) {
 	if err != nil {
 		panic(err) // cobra has just added it
 	}
-	c.Annotations = Offline
+	c.Annotations = Traits(Offline)
 	shells := c.Commands()
 	for _, shell := range shells {
 		shell.Args = ArgsBetween(0, 0)

@@ -48,8 +48,8 @@ func (a *App) Connect(ctx context.Context) (*client.Client, error) {
 	if err != nil {
 		return nil, a.withAdvice(err)
 	}
-	if found.WhyOthers != "" {
-		fmt.Fprintf(a.Stderr, "%s; using %s in the same cluster\n", found.WhyOthers, found.URLs[0])
+	if found.FallbackReason != "" {
+		fmt.Fprintf(a.Stderr, "%s; using %s in the same cluster\n", found.FallbackReason, found.URLs[0])
 	}
 	a.client, err = a.NewClient(found.URLs)
 	return a.client, err

@@ -30,7 +30,7 @@ func (e *subjectError) Unwrap() error { return e.err }
 // printError tells the user why a command has failed.
 func (a *App) printError(cmd *cobra.Command, err error) {
 	for line := range strings.SplitSeq(a.explain(cmd, err), "\n") {
-		if onlyReads(cmd) {
+		if has(cmd, ReadOnly) {
 			line = strings.Replace(line, ", so nothing was applied", "", 1)
 		}
 		fmt.Fprintln(a.Stderr, errorPrefix+strings.TrimPrefix(line, errorPrefix))
@@ -47,7 +47,7 @@ func (a *App) explain(cmd *cobra.Command, err error) string {
 	case code == ExitUsage && !strings.HasSuffix(text, "?"): // a suggestion is enough help
 		return fmt.Sprintf("%s; see '%s --help'", text, strings.TrimSuffix(cmd.CommandPath(), " help"))
 	case outcomes[code] != nil:
-		if why := a.lostMajority(); why != "" && onlyReads(cmd) { // more useful than the errors of individual nodes
+		if why := a.lostMajority(); why != "" && has(cmd, ReadOnly) { // more useful than the errors of individual nodes
 			return why
 		} else if why != "" {
 			return outcomes[code].Error() + "\n" + why

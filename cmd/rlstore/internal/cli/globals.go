@@ -43,8 +43,8 @@ func (g *globals) register(flags *pflag.FlagSet) {
 	flags.StringVar(&g.tlsKey, "tls-key", "", "PEM `file` containing the key for --tls-cert")
 }
 
-// complete fills in flags from the environment, and checks all of them.
-func (g *globals) complete(cmd *cobra.Command, lookup func(string) (string, bool)) error {
+// load fills in flags from the environment, and checks all of them.
+func (g *globals) load(cmd *cobra.Command, lookup func(string) (string, bool)) error {
 	var envErr error
 	cmd.Root().PersistentFlags().VisitAll(func(f *pflag.Flag) {
 		name := config.EnvName(f.Name)
@@ -65,8 +65,7 @@ func (g *globals) complete(cmd *cobra.Command, lookup func(string) (string, bool
 			g.Endpoints[i] = scheme + g.Endpoints[i]
 		}
 	}
-	validOutput := g.output == "table" || g.WantsJSON() ||
-		g.output == "yaml" && cmd.CommandPath() == "rlstore policy get"
+	validOutput := g.output == "table" || g.WantsJSON() || g.output == "yaml" && has(cmd, PrintsYAML)
 	switch {
 	case envErr != nil:
 		return envErr

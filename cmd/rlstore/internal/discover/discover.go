@@ -20,9 +20,9 @@ import (
 )
 
 const (
-	// firstWait is how long the endpoints have to respond before we also ask other nodes. We also keep trying a
+	// quickTimeout is how long the endpoints have to respond before we also ask other nodes. We also keep trying a
 	// node that refuses connections for this long, because it may be starting.
-	firstWait = 500 * time.Millisecond
+	quickTimeout = 500 * time.Millisecond
 	// stragglerWait is how long we wait for more nodes once one has responded.
 	stragglerWait = 100 * time.Millisecond
 )
@@ -36,14 +36,14 @@ type Finder struct {
 
 // Found is the result of [Finder.Find].
 type Found struct {
-	URLs      []string    // of the members that have responded
-	Cluster   api.Cluster // as the first of them sees it
-	WhyOthers string      // why URLs lists nodes other than the endpoints, or ""
+	URLs           []string    // of the members that have responded
+	Cluster        api.Cluster // as the first of them sees it
+	FallbackReason string      // why URLs lists nodes other than the endpoints, or ""
 }
 
-// with adds a node's answer to f, which may be nil. The first answer decides which cluster we use, unless it came
+// withAnswer adds a node's answer to f, which may be nil. The first answer decides which cluster we use, unless it came
 // from a node that is starting: that node may turn out not to be a member.
-func (f *Found) with(url string, c api.Cluster) *Found {
+func (f *Found) withAnswer(url string, c api.Cluster) *Found {
 	if f == nil || isStarting(&f.Cluster) && !isStarting(&c) {
 		return &Found{URLs: []string{url}, Cluster: c}
 	}
@@ -59,9 +59,9 @@ func isStarting(c *api.Cluster) bool { return c.SlotMap.Version == 0 }
 // Find asks the endpoints. If none responds quickly, it asks them again until ctx ends, together with the other
 // known nodes of their cluster. If that fails too, the error says what is wrong with the endpoints.
 func (f *Finder) Find(ctx context.Context) (*Found, error) {
-	quick, cancel := context.WithTimeout(ctx, firstWait)
+	quick, cancel := context.WithTimeout(ctx, quickTimeout)
 	defer cancel()
-	found, err := f.ask(quick, members{})
+	found, err := f.probeAll(quick, members{})
 	if errors.Is(err, client.ErrUnavailable) && ctx.Err() == nil {
 		others, why := f.Cache.load(f.Endpoints), "no response from "+strings.Join(f.Endpoints, ", ")
 		if outsider, ok := errors.AsType[*notMemberError](err); ok {
@@ -69,8 +69,8 @@ func (f *Finder) Find(ctx context.Context) (*Found, error) {
 		} else if bad, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 			why = "an endpoint's certificate was rejected: " + strings.TrimPrefix(bad.Err.Error(), "x509: ")
 		}
-		if found, err = f.ask(ctx, others); err == nil && !slices.Contains(f.Endpoints, found.URLs[0]) {
-			found.WhyOthers = why
+		if found, err = f.probeAll(ctx, others); err == nil && !slices.Contains(f.Endpoints, found.URLs[0]) {
+			found.FallbackReason = why
 			return found, nil
 		}
 	}
@@ -80,8 +80,8 @@ func (f *Finder) Find(ctx context.Context) (*Found, error) {
 	return found, err
 }
 
-// ask probes the endpoints and others concurrently.
-func (f *Finder) ask(ctx context.Context, others members) (*Found, error) {
+// probeAll probes the endpoints and others concurrently.
+func (f *Finder) probeAll(ctx context.Context, others members) (*Found, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type answer struct {
@@ -111,10 +111,10 @@ func (f *Finder) ask(ctx context.Context, others members) (*Found, error) {
 			errs[endpoint] = a.err
 		case a.err != nil:
 		case isStarting(&a.cluster):
-			found = found.with(a.url, a.cluster)
-			time.AfterFunc(firstWait, cancel) // wait longer, because we would rather use a member
+			found = found.withAnswer(a.url, a.cluster)
+			time.AfterFunc(quickTimeout, cancel) // wait longer, because we would rather use a member
 		default:
-			found = found.with(a.url, a.cluster)
+			found = found.withAnswer(a.url, a.cluster)
 			time.AfterFunc(stragglerWait, cancel)
 		}
 	}
@@ -139,7 +139,7 @@ func (f *Finder) belongsTo(ctx context.Context, url, clusterID string) bool {
 		return false
 	}
 	defer c.Close()
-	v, err := unlessRefused(ctx, c.Version)
+	v, err := retryIfSlow(ctx, c.Version)
 	return err == nil && v.ClusterID == clusterID
 }
 
@@ -150,16 +150,16 @@ func (f *Finder) probe(ctx context.Context, url string) (api.Cluster, error) {
 		return api.Cluster{}, err
 	}
 	defer c.Close()
-	cluster, err := unlessRefused(ctx, c.Cluster)
+	cluster, err := retryIfSlow(ctx, c.Cluster)
 	if cluster.Removed || health.AwaitsApproval(&cluster, cluster.NodeID) {
 		return cluster, &notMemberError{cluster}
 	}
 	return cluster, err
 }
 
-// unlessRefused waits for a slow node until ctx ends, but gives up early on one that refuses connections.
-func unlessRefused[T any](ctx context.Context, ask func(context.Context) (T, error)) (T, error) {
-	quick, cancel := context.WithTimeout(ctx, firstWait)
+// retryIfSlow waits for a slow node until ctx ends, but gives up early on one that refuses connections.
+func retryIfSlow[T any](ctx context.Context, ask func(context.Context) (T, error)) (T, error) {
+	quick, cancel := context.WithTimeout(ctx, quickTimeout)
 	defer cancel()
 	answer, err := ask(quick)
 	if errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, syscall.ECONNREFUSED) && ctx.Err() == nil {
@@ -172,11 +172,12 @@ func (f *Finder) membersOf(c *api.Cluster) members {
 	return members{ClusterID: c.ClusterID, URLs: NodeURLs(c, f.Endpoints)}
 }
 
-// NodeURLs returns the base URLs of all nodes. Like the client, it uses https for all of them if the
-// endpoints do.
+// NodeURLs returns the base URLs of all nodes. Like the client, it uses https for all of them if any
+// endpoint does.
 func NodeURLs(c *api.Cluster, endpoints []string) (urls []string) {
+	https := slices.ContainsFunc(endpoints, func(e string) bool { return strings.HasPrefix(e, "https://") })
 	for _, n := range c.Nodes {
-		if rest, plain := strings.CutPrefix(n.HTTP, "http://"); plain && strings.HasPrefix(endpoints[0], "https://") {
+		if rest, plain := strings.CutPrefix(n.HTTP, "http://"); plain && https {
 			n.HTTP = "https://" + rest
 		}
 		urls = append(urls, n.HTTP)

@@ -45,8 +45,8 @@ func wantFound(t *testing.T, cache Cache, endpoint, want string) {
 	f := Finder{Endpoints: []string{endpoint}, NewClient: newClient, Cache: cache}
 	found, err := f.Find(t.Context())
 	testutil.Must(t, err)
-	if !slices.Equal(found.URLs, []string{want}) || (found.WhyOthers == "") != (endpoint == want) {
-		t.Errorf("with endpoint %s, found %q because %q, want %s", endpoint, found.URLs, found.WhyOthers, want)
+	if !slices.Equal(found.URLs, []string{want}) || (found.FallbackReason == "") != (endpoint == want) {
+		t.Errorf("with endpoint %s, found %q because %q, want %s", endpoint, found.URLs, found.FallbackReason, want)
 	}
 }
 
@@ -63,14 +63,14 @@ func TestCachedAddressesHelpWithAnyEndpointOfTheCluster(t *testing.T) {
 func TestAStartingNodeDoesNotHideTheMembers(t *testing.T) {
 	starting, member := api.Cluster{}, api.Cluster{ClusterID: "c", SlotMap: api.SlotMap{Version: 1}}
 	var found *Found
-	found = found.with("n3", starting)
+	found = found.withAnswer("n3", starting)
 	testutil.Equal(t, "without a better answer", strings.Join(found.URLs, " "), "n3")
-	found = found.with("n1", member).with("n2", member)
+	found = found.withAnswer("n1", member).withAnswer("n2", member)
 	testutil.Equal(t, "once members have answered", strings.Join(found.URLs, " "), "n1 n2")
 }
 
 func TestASlowEndpointGetsMoreTime(t *testing.T) {
-	slow := startNode(t, firstWait+firstWait/5, "c")
+	slow := startNode(t, quickTimeout+quickTimeout/5, "c")
 	wantFound(t, "", slow, slow)
 }
 

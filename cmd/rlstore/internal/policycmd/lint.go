@@ -22,7 +22,7 @@ func newLint(a *cli.App) *cobra.Command {
 		SuggestFor: []string{"check", "test", "validate", "verify"},
 		Example: `  rlstore policy lint api.yaml
   rlstore policy lint policies/*.yaml`,
-		Annotations: cli.Offline,
+		Annotations: cli.Traits(cli.Offline),
 		PreRunE:     input.parseArgs,
 		RunE:        func(*cobra.Command, []string) error { return runLint(a, input.paths) },
 	}

@@ -63,7 +63,7 @@ func newGet(a *cli.App) *cobra.Command {
 		Short:       "Print a policy as YAML, ready for 'policy apply'",
 		SuggestFor:  []string{"cat", "describe", "export", "show"},
 		Example:     `  rlstore policy get api > api.yaml`,
-		Annotations: cli.Needs(api.RoleRead),
+		Annotations: cli.Needs(api.RoleRead, cli.PrintsYAML),
 		Args:        cli.ArgsBetween(1, 1),
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
 			p, err := c.Policy(ctx, args[0])

@@ -49,7 +49,7 @@ exit.`,
 		SuggestFor: []string{"demo", "quickstart", "try"},
 		Example: `  rlstore dev
   rlstore dev --data-dir data`,
-		Annotations: cli.Offline,
+		Annotations: cli.Traits(cli.Offline),
 		Args:        cli.ArgsBetween(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			for _, port := range []int{o.httpPort, o.raftPort} {

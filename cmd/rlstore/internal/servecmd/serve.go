@@ -60,7 +60,7 @@ To see the result, run 'rlstore config print' with the same flags.`,
     --certs-dir certs/n1 --root-token-file root.token \
     --http-addr 10.0.0.1:8101 --raft-addr 10.0.0.1:9101 --join 10.0.0.1:9101,10.0.0.2:9101`,
 		SuggestFor:  []string{"agent", "run", "server", "start"},
-		Annotations: cli.Offline,
+		Annotations: cli.Traits(cli.Offline, cli.PrintsNothing),
 		Args:        cli.ArgsBetween(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			timerslack.Raise() // first, because it may restart the program
@@ -91,7 +91,7 @@ func newConfigPrint(a *cli.App) *cobra.Command {
 		Use:         "print",
 		Short:       "Show the settings that 'serve' would use and where each comes from",
 		Example:     `  rlstore config print --config node.yaml`,
-		Annotations: cli.Offline,
+		Annotations: cli.Traits(cli.Offline),
 		Args:        cli.ArgsBetween(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			cfg, err := loadConfig(a, cmd.Flags())
