@@ -46,7 +46,7 @@ https://github.com/rlstore/rlstore/blob/main/docs/production.md#lost-majority`,
 		"data `directory` of another stopped node; each shard comes from the directory with the most data; "+
 			"can be repeated")
 	cmd.Flags().StringVar(&o.To, "to", "", "new `directory` to create (default: --data-dir with -recovered appended)")
-	cmd.Flags().BoolVarP(&o.Write, "yes", "y", false, "create the new cluster, instead of only reporting what was found")
+	cmd.Flags().BoolVarP(&o.Write, "yes", "y", false, "create the new cluster, instead of only showing a report")
 	return cmd
 }
 

@@ -155,10 +155,10 @@ func unsafeRemovalError(c *api.Cluster, id string) error {
 				"try again when 'rlstore status' no longer shows 'no vote yet'", n.ID)
 		}
 		if n.ID != id && !n.Reachable {
-			return fmt.Errorf("nothing was changed: %s is down; restart or replace it before you remove %s", n.ID, id)
+			return cli.Usagef("nothing was changed: %s is down; restart or replace it before you remove %s", n.ID, id)
 		}
 	}
-	return fmt.Errorf("nothing was changed: without %s, the cluster would stop if it lost another node. "+
+	return cli.Usagef("nothing was changed: without %s, the cluster would stop if it lost another node. "+
 		"Add a node first, or use --force", id)
 }
 
