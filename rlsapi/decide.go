@@ -105,7 +105,7 @@ func (s *service) planChecks(descriptors []descriptor) (checks []check) {
 			if l.Unlimited {
 				d.unlimited = true
 			} else if !slices.Contains(replaced, l.Name) {
-				add(d, l, l.Policy, d.BucketKey+l.KeySuffix)
+				add(d, l, l.Encoded, d.BucketKey+l.KeySuffix)
 			}
 		}
 	}

@@ -48,7 +48,7 @@ type Limit struct {
 
 	// Prepare sets these.
 	Reported  *rls.RateLimitResponse_RateLimit `yaml:"-"` // the limit as responses report it
-	Policy    string                           `yaml:"-"` // the name that the store knows the limit by
+	Encoded   string                           `yaml:"-"` // the limit as a policy name for the store; see [wire.External]
 	KeySuffix string                           `yaml:"-"` // appended to keys, so that each limit gets its own bucket
 }
 
@@ -87,7 +87,7 @@ func (l *Limit) Prepare() error {
 			return errors.New("replaces should not contain name of same descriptor")
 		}
 	}
-	l.Policy = wire.External(wire.EnvoyPolicy, stored)
+	l.Encoded = wire.External(wire.EnvoyPolicy, stored)
 	l.Reported = &rls.RateLimitResponse_RateLimit{Name: l.Name, RequestsPerUnit: l.Requests, Unit: unit}
 	return nil
 }
