@@ -1,38 +1,63 @@
 package rlsapi
 
 import (
-	"encoding/json"
+	"cmp"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/datadriven"
+
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
-func TestDecisionsMatchTheTranscript(t *testing.T) {
-	for _, scenario := range strings.Split(testutil.ReadFile(t, "testdata/decisions.txt"), "\n== ")[1:] {
-		name, body, _ := strings.Cut(strings.TrimSpace(scenario), "\n")
-		var rules, steps []string
-		env := vars{}
-		for line := range strings.SplitSeq(body, "\n") {
-			switch word, rest, _ := strings.Cut(line, " "); word {
-			case "rule":
-				rules = append(rules, rest)
-			case "set":
-				env[rest] = "true"
-			default:
-				steps = append(steps, line)
+// TestDecisions runs the transcripts in testdata. Commands:
+//
+//	start [VARIABLE[=VALUE]…]   starts a new service, with a rule for each line of the input
+//	ask DESCRIPTOR…             sends a request; see [fixture.ask] and [formatResponse]
+//	advance DURATION            moves the store's clock
+//
+// -rewrite updates the results in testdata/own. It leaves testdata/original alone: envoyproxy/ratelimit
+// defines those responses, so a difference is a bug.
+func TestDecisions(t *testing.T) {
+	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
+		var f *fixture
+		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) (out string) {
+			var args []string
+			for _, arg := range d.CmdArgs {
+				args = append(args, arg.String())
 			}
-		}
-		t.Run(name, func(t *testing.T) { start(t, strings.Join(rules, ","), env).play(steps...) })
-	}
+			switch d.Cmd {
+			case "start":
+				env := vars{}
+				for _, arg := range args {
+					name, value, _ := strings.Cut(arg, "=")
+					env[name] = cmp.Or(value, "true")
+				}
+				f = start(t, strings.ReplaceAll(d.Input, "\n", ","), env)
+			case "ask":
+				out = formatResponse(f.ask(strings.Join(args, " "))) + "\n"
+			case "advance":
+				duration, err := time.ParseDuration(args[0])
+				testutil.Must(t, err)
+				f.Advance(duration)
+			default:
+				d.Fatalf(t, "unknown command %q", d.Cmd)
+			}
+			if d.Rewrite && strings.HasPrefix(path, "testdata/original/") {
+				testutil.Equal(t, d.Pos, out, d.Expected)
+				return d.Expected
+			}
+			return out
+		})
+	})
 }
 
 func TestValuesNeedNotBeValidKeys(t *testing.T) {
 	f := start(t, "{key: a, "+hourly(2)+"}", nil)
-	f.play("a=\x00 a=\x00 a= a=" + strings.Repeat("x", 900) + " -> OK 1/2 0/2 1/2 1/2")
+	f.wantResponse("a=\x00 a=\x00 a= a="+strings.Repeat("x", 900), "OK 1/2 0/2 1/2 1/2")
 }
 
 func TestAPolicySharesItsKeysAndOverridesWithOtherCallers(t *testing.T) {
@@ -42,7 +67,7 @@ func TestAPolicySharesItsKeysAndOverridesWithOtherCallers(t *testing.T) {
 	testutil.Must(t, err)
 	_, err = f.Client().Take(t.Context(), "plan", "ann", 2)
 	testutil.Must(t, err)
-	f.play("user=vip user=ann -> OVER_LIMIT 8/9 !0/2")
+	f.wantResponse("user=vip user=ann", "OVER_LIMIT 8/9 !0/2")
 }
 
 func TestWindowsAreCountedFrom1970(t *testing.T) {
@@ -57,39 +82,9 @@ func TestWindowsAreCountedFrom1970(t *testing.T) {
 			t.Errorf("the %s ends in %d s, want %d", unit, got, left)
 		}
 		f.Advance(time.Duration(left-1) * time.Second)
-		f.play("a=1 -> OVER_LIMIT !0/1")
+		f.wantResponse("a=1", "OVER_LIMIT !0/1")
 		f.Advance(time.Second)
-		f.play("a=1 -> OK 0/1")
-	}
-}
-
-func TestResponsesCarryHeadersAndMetadata(t *testing.T) {
-	a := "{key: a, detailed_metric: true, metadata: {m: {x: 1}}, " + hourly(9) + "}"
-	b := "{key: b, metadata: {m: {x: 2, z: [3]}}, " + hourly(5) + "}"
-	f := start(t, a+", "+b,
-		vars{"LIMIT_RESPONSE_HEADERS_ENABLED": "1", "LIMIT_LIMIT_HEADER": "L", "RESPONSE_DYNAMIC_METADATA": "1"})
-	for _, c := range []struct{ request, headers, metadataSuffix string }{
-		{"a=1 b=1", "L=5 RateLimit-Remaining=4 RateLimit-Reset=3590 ",
-			`{"descriptors":[{"entries":["a=1"]},{"entries":["b=1"]}],` +
-				`"domain":"shop","metadata":{"m":{"x":1,"z":[3]}}}`},
-		{"a=1,+8 b=1,+9", "L=5 RateLimit-Remaining=0 RateLimit-Reset=3590 ",
-			`"hitsAddend":9}],"domain":"shop","metadata":{"m":{"x":1}}}`},
-		{"z=1", "", `"domain":"shop"}`},
-	} {
-		resp, err := f.ask(c.request)
-		testutil.Must(t, err)
-		headers := ""
-		for _, h := range resp.ResponseHeadersToAdd {
-			headers += h.Key + "=" + h.Value + " "
-		}
-		if headers != c.headers {
-			t.Errorf("%s: got headers %q, want %q", c.request, headers, c.headers)
-		}
-		metadata, err := json.Marshal(resp.DynamicMetadata.AsMap())
-		testutil.Must(t, err)
-		if !strings.HasSuffix(string(metadata), c.metadataSuffix) {
-			t.Errorf("%s: got metadata %s, want it to end in %s", c.request, metadata, c.metadataSuffix)
-		}
+		f.wantResponse("a=1", "OK 0/1")
 	}
 }
 

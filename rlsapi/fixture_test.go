@@ -2,6 +2,7 @@ package rlsapi
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -155,27 +156,29 @@ func (f *fixture) ask(descriptors string) (*rls.RateLimitResponse, error) {
 	return rls.NewRateLimitServiceClient(f.conn).ShouldRateLimit(f.Context(), req)
 }
 
-// play runs steps such as "a=1 b=2 -> OVER_LIMIT 4/5 !0/1". testdata/decisions.txt explains the notation.
-func (f *fixture) play(steps ...string) {
+func (f *fixture) wantResponse(descriptors, want string) {
 	f.Helper()
-	for _, step := range steps {
-		request, want, _ := strings.Cut(step, "-> ")
-		if d, err := time.ParseDuration(request); err == nil {
-			f.Advance(d)
-			continue
-		}
-		resp, err := f.ask(request)
-		got := resp.GetOverallCode().String()
-		for _, s := range resp.GetStatuses() {
-			got += fmt.Sprintf(" %s%d/%d", codeMarks[s.Code], s.LimitRemaining, s.CurrentLimit.GetRequestsPerUnit())
-		}
-		if err != nil {
-			got = strings.TrimPrefix(err.Error(), "rpc error: code = Unknown desc = ")
-		}
-		if got != want {
-			f.Errorf("%.200s, but got %s", step, got)
-		}
+	testutil.Equal(f.T, fmt.Sprintf("the response to %.200q", descriptors), formatResponse(f.ask(descriptors)), want)
+}
+
+// formatResponse returns the overall code and each descriptor's status, such as "OVER_LIMIT 4/5 !0/1". 4/5 means that
+// 4 of 5 hits remain, and ! marks a descriptor that is over its limit. Headers and metadata follow on their own lines.
+func formatResponse(resp *rls.RateLimitResponse, err error) string {
+	if err != nil {
+		return strings.TrimPrefix(err.Error(), "rpc error: code = Unknown desc = ")
 	}
+	text := resp.OverallCode.String()
+	for _, s := range resp.Statuses {
+		text += fmt.Sprintf(" %s%d/%d", codeMarks[s.Code], s.LimitRemaining, s.CurrentLimit.GetRequestsPerUnit())
+	}
+	for _, h := range resp.ResponseHeadersToAdd {
+		text += "\n" + h.Key + ": " + h.Value
+	}
+	if resp.DynamicMetadata != nil {
+		metadata, _ := json.Marshal(resp.DynamicMetadata.AsMap())
+		text += "\n" + string(metadata)
+	}
+	return text
 }
 
 var codeMarks = map[rls.RateLimitResponse_Code]string{

@@ -17,7 +17,7 @@ func TestPrometheusCountsHitsUnderTheOriginalNames(t *testing.T) {
 	f := start(t, rule+", {key: p, policy: missing}", vars{
 		"USE_PROMETHEUS": "1",
 	})
-	f.play("a=v1,b=10.0.0.1:80,+9 a=v1,b=10.0.0.1:80,+4 z=1,5/DAY -> OK 1/10 0/10 4/5")
+	f.wantResponse("a=v1,b=10.0.0.1:80,+9 a=v1,b=10.0.0.1:80,+4 z=1,5/DAY", "OK 1/10 0/10 4/5")
 	f.ask("")    // a service_error
 	f.ask("p=1") // a redis_error, because the policy doesn't exist
 	const labels = `{domain="shop",key1="a_v*",key2="b_10_0_0_1_80"} `
@@ -95,7 +95,7 @@ func TestStatsAreSentAsLines(t *testing.T) {
 			"DOG_STATSD_MOGRIFIER_M_NAME":    "limit.$2",
 			"DOG_STATSD_MOGRIFIER_M_TAGS":    "rule:$1",
 		})
-		f.play("a=1,+3 -> OK 6/9")
+		f.wantResponse("a=1,+3", "OK 6/9")
 		f.await(func() string { text, _ := os.ReadFile(file.Name()); return string(text) + f.log() }, c.want...)
 	}
 }

@@ -30,7 +30,7 @@ func TestAConfigMapIsReloadedAndCountsSurvive(t *testing.T) {
 	f := start(t, "{}", vars{"LOG_FORMAT": "json", "MERGE_DOMAIN_CONFIG": "true", "RUNTIME_IGNOREDOTFILES": "false"})
 	f.await(f.log, `"level":"error","@message":"Error loading new configuration: shop.yaml: descriptor has empty key"`)
 	f.await(f.fetcher(httpPort+"/healthcheck"), "200 OK")
-	f.play("a=1 -> no rate limit configuration loaded")
+	f.wantResponse("a=1", "no rate limit configuration loaded")
 
 	// Kubernetes mounts a ConfigMap as links into ..data, which links to the current version.
 	f.write("v1/config/sub/more", shopConfig("b", 7))
@@ -39,7 +39,7 @@ func TestAConfigMapIsReloadedAndCountsSurvive(t *testing.T) {
 	f.link("..data/shop.yaml", "v1/config/shop.yaml")
 	f.await(f.fetcher(debugPort+"/rlconfig"),
 		"shop.a: unit=HOUR requests_per_unit=1, shadow_mode: false, quota_mode: false\nshop.b: ")
-	f.play("a=1,+5 -> OVER_LIMIT !0/1")
+	f.wantResponse("a=1,+5", "OVER_LIMIT !0/1")
 
 	f.write("v1/config/..2/shop.yaml", shopConfig("a", 9))
 	f.link("..2", "v1/config/..data")
@@ -48,7 +48,7 @@ func TestAConfigMapIsReloadedAndCountsSurvive(t *testing.T) {
 	// An invalid file leaves the old rules in force.
 	f.write("v1/config/.bad", "")
 	f.await(f.log, ".bad: config file cannot have empty domain")
-	f.play("a=1 -> OK 3/9")
+	f.wantResponse("a=1", "OK 3/9")
 }
 
 func TestAMissingPolicyIsReportedWhenItsRuleIsLoaded(t *testing.T) {
@@ -80,7 +80,7 @@ func TestANewRootIsLoadedAndHealthFollows(t *testing.T) {
 	f.link("v2", "current")
 	f.await(health, "is NOT_SERVING")
 	f.await(f.fetcher(httpPort+"/healthcheck"), "500")
-	f.play("a=1 -> OK 0/0")
+	f.wantResponse("a=1", "OK 0/0")
 }
 
 // controlPlane is an xDS server, built from the same library as Envoy Gateway's.
@@ -142,7 +142,7 @@ func TestRulesFollowTheXDSServer(t *testing.T) {
 	const year = 6 // the unit's number on the wire
 	plane.publish(5, year)
 	f.await(f.fetcher(debugPort+"/rlconfig"), "unit=YEAR requests_per_unit=5, shadow_mode: false, quota_mode: true")
-	f.play("a=1 -> OK 4/5")
+	f.wantResponse("a=1", "OK 4/5")
 
 	// An invalid configuration is rejected, without a busy loop.
 	began := time.Now()
@@ -158,11 +158,11 @@ func TestRulesFollowTheXDSServer(t *testing.T) {
 	// The configuration survives an outage of the control plane.
 	stop()
 	f.await(f.log, "no connection to the xDS server")
-	f.play("a=1 -> OK 5/7")
+	f.wantResponse("a=1", "OK 5/7")
 	plane.publish(8, year)
 	defer plane.serve(dir+"xds", mutual("gateway", ""))()
 	f.await(plane.lastAck, "version 8")
-	f.play("a=1 -> OK 5/8")
+	f.wantResponse("a=1", "OK 5/8")
 }
 
 func TestAForcedStartDoesNotWaitForXDS(t *testing.T) {
