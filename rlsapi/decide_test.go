@@ -97,7 +97,7 @@ func TestTheJSONEndpointMapsDecisionsToStatuses(t *testing.T) {
 		{"other", "200 {"},
 		{"", "400 Bad Request"},
 	} {
-		if got := f.fetcher(httpPort+"/json", fmt.Sprintf(request, c.domain))(); !strings.HasPrefix(got, c.want) {
+		if got := f.fetcher(f.http+"/json", fmt.Sprintf(request, c.domain))(); !strings.HasPrefix(got, c.want) {
 			t.Errorf("domain %q got %s, want %s", c.domain, got, c.want)
 		}
 	}

@@ -7,12 +7,12 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"net"
 	"net/http"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -25,11 +25,10 @@ import (
 
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rltest"
+	"github.com/rlstore/rlstore/cluster-test/process"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/util/poll"
 )
-
-const httpPort, grpcPort, debugPort, metricsPort = "18080", "18081", "16070", "19090"
 
 // vars are environment variables.
 type vars = map[string]string
@@ -38,10 +37,11 @@ type vars = map[string]string
 type fixture struct {
 	*testing.T
 	*rltest.Store
-	env  vars
 	dir  string
 	conn *grpc.ClientConn
 	stop func() // like a signal
+
+	http, grpc, debug, metrics string // the addresses of the ports
 }
 
 const policies = `
@@ -52,24 +52,20 @@ const policies = `
 // start runs a service with these descriptors in the domain shop.
 func start(t *testing.T, descriptors string, env vars) *fixture {
 	f := &fixture{T: t, dir: t.TempDir(), Store: rltest.New(t, policies, rltest.At(time.Unix(1_800_000_010, 5e8)))}
-	// The service gets its own address, so no other test can take its ports before it starts.
-	host := fmt.Sprintf("127.%d.%d.1", 1+os.Getpid()%250, fixtureCount.Add(1)%250)
-	f.env = vars{
-		"HOST":            host,
-		"GRPC_HOST":       host,
-		"DEBUG_HOST":      host,
-		"PORT":            httpPort,
-		"GRPC_PORT":       grpcPort,
-		"DEBUG_PORT":      debugPort,
-		"PROMETHEUS_ADDR": host + ":" + metricsPort,
+	f.http, f.grpc, f.debug, f.metrics = process.FreeAddr(), process.FreeAddr(), process.FreeAddr(), process.FreeAddr()
+	all := vars{
+		"PROMETHEUS_ADDR": f.metrics,
 		"RUNTIME_ROOT":    f.dir + "/current", "RUNTIME_WATCH_ROOT": "false", "USE_STATSD": "false",
 	}
-	maps.Copy(f.env, env)
+	for prefix, addr := range (vars{"": f.http, "GRPC_": f.grpc, "DEBUG_": f.debug}) {
+		all[prefix+"HOST"], all[prefix+"PORT"], _ = net.SplitHostPort(addr)
+	}
+	maps.Copy(all, env)
 	f.write("v1/config/shop.yaml", "{domain: shop, descriptors: ["+descriptors+"]}")
 	f.link("v1", "current")
 	log, err := os.Create(f.dir + "/log")
 	testutil.Must(t, err)
-	s, err := ReadSettings(func(name string) string { return f.env[name] }, log)
+	s, err := ReadSettings(func(name string) string { return all[name] }, log)
 	testutil.Must(t, err)
 	ended := make(chan error)
 	ctx, stop := context.WithCancel(t.Context())
@@ -78,12 +74,10 @@ func start(t *testing.T, descriptors string, env vars) *fixture {
 	t.Cleanup(func() { testutil.Must(t, <-ended); log.Close() })
 	f.dial(s.grpcAddr, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if env["CONFIG_TYPE"] == "" {
-		f.await(f.fetcher(debugPort+"/"), "/rlconfig")
+		f.await(f.fetcher(f.debug+"/"), "/rlconfig")
 	}
 	return f
 }
-
-var fixtureCount atomic.Int32
 
 func (f *fixture) dial(addr string, opt grpc.DialOption) {
 	conn, err := grpc.NewClient(addr, opt)
@@ -108,10 +102,10 @@ func (f *fixture) log() string {
 	return string(text)
 }
 
-// fetcher returns a function that requests "port/path" and returns "status body".
-func (f *fixture) fetcher(path string, body ...string) func() string {
+// fetcher returns a function that requests "host:port/path" and returns "status body".
+func (f *fixture) fetcher(url string, body ...string) func() string {
 	return func() string {
-		resp, err := http.Post("http://"+f.env["HOST"]+":"+path, "", strings.NewReader(strings.Join(body, "")))
+		resp, err := http.Post("http://"+url, "", strings.NewReader(strings.Join(body, "")))
 		if err != nil {
 			return err.Error()
 		}

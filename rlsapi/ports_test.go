@@ -21,7 +21,7 @@ func TestAJSONCallFinishesAtShutdownDespiteAHealthWatch(t *testing.T) {
 	_, err = watch.Recv()
 	testutil.Must(t, err)
 
-	conn, err := net.Dial("tcp", f.env["HOST"]+":"+httpPort)
+	conn, err := net.Dial("tcp", f.http)
 	testutil.Must(t, err)
 	defer conn.Close()
 	responses := bufio.NewReader(conn)
@@ -36,7 +36,7 @@ func TestAJSONCallFinishesAtShutdownDespiteAHealthWatch(t *testing.T) {
 	wantStatus(http.StatusContinue) // the call is in progress
 
 	f.stop()
-	f.await(f.fetcher(httpPort+"/healthcheck"), "connection refused")
+	f.await(f.fetcher(f.http+"/healthcheck"), "connection refused")
 	io.WriteString(conn, body)
 	wantStatus(http.StatusOK)
 }

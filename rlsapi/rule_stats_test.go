@@ -21,7 +21,7 @@ func TestPrometheusCountsHitsUnderTheOriginalNames(t *testing.T) {
 	f.ask("")    // a service_error
 	f.ask("p=1") // a redis_error, because the policy doesn't exist
 	const labels = `{domain="shop",key1="a_v*",key2="b_10_0_0_1_80"} `
-	f.await(f.fetcher(metricsPort+"/metrics"),
+	f.await(f.fetcher(f.metrics+"/metrics"),
 		"\nratelimit_service_rate_limit_total_hits"+labels+"13\n",
 		"_within_limit"+labels+"9\n",
 		"_near_limit"+labels+"2\n",
@@ -48,7 +48,7 @@ func TestCallersCannotCreateUnboundedStats(t *testing.T) {
 	for i := range 700 {
 		f.ask(fmt.Sprint("a=", i))
 	}
-	text := f.fetcher(metricsPort + "/metrics")()
+	text := f.fetcher(f.metrics + "/metrics")()
 	if strings.Count(text, "shop_hits{") != 501 || !strings.Contains(text, `shop_hits{rule="a"} 200`) ||
 		strings.Contains(text, "within") {
 		t.Errorf("want 500 detailed series, 200 hits under the plain rule, and nothing else; got:\n%s", text)

@@ -29,7 +29,7 @@ func shopConfig(key string, limit int) string {
 func TestAConfigMapIsReloadedAndCountsSurvive(t *testing.T) {
 	f := start(t, "{}", vars{"LOG_FORMAT": "json", "MERGE_DOMAIN_CONFIG": "true", "RUNTIME_IGNOREDOTFILES": "false"})
 	f.await(f.log, `"level":"error","@message":"Error loading new configuration: shop.yaml: descriptor has empty key"`)
-	f.await(f.fetcher(httpPort+"/healthcheck"), "200 OK")
+	f.await(f.fetcher(f.http+"/healthcheck"), "200 OK")
 	f.wantResponse("a=1", "no rate limit configuration loaded")
 
 	// Kubernetes mounts a ConfigMap as links into ..data, which links to the current version.
@@ -37,13 +37,13 @@ func TestAConfigMapIsReloadedAndCountsSurvive(t *testing.T) {
 	f.write("v1/config/..1/shop.yaml", shopConfig("a", 1))
 	f.link("..1", "v1/config/..data")
 	f.link("..data/shop.yaml", "v1/config/shop.yaml")
-	f.await(f.fetcher(debugPort+"/rlconfig"),
+	f.await(f.fetcher(f.debug+"/rlconfig"),
 		"shop.a: unit=HOUR requests_per_unit=1, shadow_mode: false, quota_mode: false\nshop.b: ")
 	f.wantResponse("a=1,+5", "OVER_LIMIT !0/1")
 
 	f.write("v1/config/..2/shop.yaml", shopConfig("a", 9))
 	f.link("..2", "v1/config/..data")
-	f.await(f.fetcher(debugPort+"/rlconfig"), "requests_per_unit=9")
+	f.await(f.fetcher(f.debug+"/rlconfig"), "requests_per_unit=9")
 
 	// An invalid file leaves the old rules in force.
 	f.write("v1/config/.bad", "")
@@ -79,7 +79,7 @@ func TestANewRootIsLoadedAndHealthFollows(t *testing.T) {
 	f.write("v2/config/.hidden", "")
 	f.link("v2", "current")
 	f.await(health, "is NOT_SERVING")
-	f.await(f.fetcher(httpPort+"/healthcheck"), "500")
+	f.await(f.fetcher(f.http+"/healthcheck"), "500")
 	f.wantResponse("a=1", "OK 0/0")
 }
 
@@ -136,12 +136,12 @@ func TestRulesFollowTheXDSServer(t *testing.T) {
 		"CONFIG_GRPC_XDS_NODE_METADATA":     "zone=west", "XDS_CLIENT_BACKOFF_MAX_INTERVAL": "100ms",
 	})
 	f.await(func() string { return plane.last.Load().GetNode().String() }, "west")
-	f.await(f.fetcher(httpPort+"/healthcheck"), "connection refused")
+	f.await(f.fetcher(f.http+"/healthcheck"), "connection refused")
 
 	// The ports open with the first configuration.
 	const year = 6 // the unit's number on the wire
 	plane.publish(5, year)
-	f.await(f.fetcher(debugPort+"/rlconfig"), "unit=YEAR requests_per_unit=5, shadow_mode: false, quota_mode: true")
+	f.await(f.fetcher(f.debug+"/rlconfig"), "unit=YEAR requests_per_unit=5, shadow_mode: false, quota_mode: true")
 	f.wantResponse("a=1", "OK 4/5")
 
 	// An invalid configuration is rejected, without a busy loop.
@@ -167,5 +167,5 @@ func TestRulesFollowTheXDSServer(t *testing.T) {
 
 func TestAForcedStartDoesNotWaitForXDS(t *testing.T) {
 	f := start(t, "", vars{"CONFIG_TYPE": "GRPC_XDS_SOTW", "FORCE_START_WITHOUT_INITIAL_CONFIG": "true"})
-	f.await(f.fetcher(httpPort+"/healthcheck"), "200 OK")
+	f.await(f.fetcher(f.http+"/healthcheck"), "200 OK")
 }

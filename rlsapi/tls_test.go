@@ -44,7 +44,7 @@ func TestTLSChecksClientsAndReloads(t *testing.T) {
 		"GRPC_CLIENT_TLS_CACERT": dir + "ca/ca.crt", "GRPC_CLIENT_TLS_SAN": "envoy",
 	})
 	call := func(own, peer string) error {
-		f.dial(f.env["HOST"]+":"+grpcPort, grpc.WithTransportCredentials(mutual(own, peer)))
+		f.dial(f.grpc, grpc.WithTransportCredentials(mutual(own, peer)))
 		_, err := f.ask("a=1")
 		return err
 	}
