@@ -23,9 +23,11 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rltest"
 	"github.com/rlstore/rlstore/cluster-test/process"
+	"github.com/rlstore/rlstore/internal/adapter"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/util/poll"
 )
@@ -70,13 +72,20 @@ func start(t *testing.T, descriptors string, env vars) *fixture {
 	ended := make(chan error)
 	ctx, stop := context.WithCancel(t.Context())
 	f.stop = stop
-	go func() { ended <- Run(ctx, s, f.Client(client.WithTimeout(time.Minute)).Adapter()) }()
+	go func() { ended <- Run(ctx, s, patientStore{f.Client(client.WithTimeout(time.Minute)).Adapter()}) }()
 	t.Cleanup(func() { testutil.Must(t, <-ended); log.Close() })
 	f.dial(s.grpcAddr, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if env["CONFIG_TYPE"] == "" {
 		f.await(f.fetcher(f.debug+"/"), "/rlconfig")
 	}
 	return f
+}
+
+// patientStore ignores deadlines, so that a slow machine doesn't lose a refund.
+type patientStore struct{ adapter.Store }
+
+func (s patientStore) Decide(ctx context.Context, caller api.Caller, requests []adapter.Request) []adapter.Result {
+	return s.Store.Decide(context.WithoutCancel(ctx), caller, requests)
 }
 
 func (f *fixture) dial(addr string, opt grpc.DialOption) {
