@@ -8,6 +8,9 @@ import (
 	"time"
 
 	"github.com/cockroachdb/datadriven"
+	common "github.com/envoyproxy/go-control-plane/envoy/extensions/common/ratelimit/v3"
+	rls "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
+	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/test/testutil"
@@ -101,4 +104,24 @@ func TestTheJSONEndpointMapsDecisionsToStatuses(t *testing.T) {
 			t.Errorf("domain %q got %s, want %s", c.domain, got, c.want)
 		}
 	}
+}
+
+func TestADescriptorsAddendOverridesTheRequestsAndNegativeHitsAreFree(t *testing.T) {
+	f := start(t, "{key: a, "+hourly(9)+"}", nil)
+	entries := []*common.RateLimitDescriptor_Entry{{Key: "a"}}
+	resp, err := rls.NewRateLimitServiceClient(f.conn).ShouldRateLimit(t.Context(), &rls.RateLimitRequest{
+		Domain: "shop", HitsAddend: 3, Descriptors: []*common.RateLimitDescriptor{
+			{Entries: entries},
+			{Entries: entries, HitsAddend: wrapperspb.UInt64(1)},
+			{Entries: entries, HitsAddend: wrapperspb.UInt64(2), IsNegativeHits: true},
+		},
+	})
+	testutil.Equal(t, "the response", formatResponse(resp, err), "OK 6/9 5/9 5/9")
+}
+
+func TestARequestThatMatchesTooManyLimitsChargesNothing(t *testing.T) {
+	f := start(t, "{key: a, "+hourly(2)+"}", nil)
+	f.wantResponse(strings.Repeat("a=1 ", api.MaxBatch+1),
+		fmt.Sprintf("the request matches %d limits; the maximum is %d", api.MaxBatch+1, api.MaxBatch))
+	f.wantResponse("a=1", "OK 1/2")
 }

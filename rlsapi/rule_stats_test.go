@@ -33,6 +33,7 @@ func TestPrometheusCountsHitsUnderTheOriginalNames(t *testing.T) {
 		"ratelimit_service_config_load_success 1",
 		`ratelimit_service_total_requests{grpc_method="ShouldRateLimit"} 3`,
 		`ratelimit_service_response_time_seconds_count{grpc_method="ShouldRateLimit"} 3`)
+	f.await(f.fetcher(f.debug+"/stats"), "\nratelimit.service.rate_limit.shop.z_1.total_hits: 1\n")
 }
 
 func TestCallersCannotCreateUnboundedStats(t *testing.T) {

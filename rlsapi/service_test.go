@@ -51,6 +51,12 @@ func TestAConfigMapIsReloadedAndCountsSurvive(t *testing.T) {
 	f.wantResponse("a=1", "OK 3/9")
 }
 
+func TestAMissingDirectoryIsReportedAndAllowsEverything(t *testing.T) {
+	f := start(t, "{key: a, "+hourly(0)+"}", vars{"RUNTIME_SUBDIRECTORY": "typo"})
+	f.await(f.log, "the configuration directory doesn't exist")
+	f.wantResponse("a=1", "OK 0/0")
+}
+
 func TestAMissingPolicyIsReportedWhenItsRuleIsLoaded(t *testing.T) {
 	f := start(t, "{key: a, policy: plan}, {key: b, descriptors: [{key: c, policy: typo}]}", nil)
 	f.await(f.log, "rule=shop.b.c policy=typo")
@@ -63,6 +69,10 @@ func TestAMissingPolicyIsReportedWhenItsRuleIsLoaded(t *testing.T) {
 
 func TestANewRootIsLoadedAndHealthFollows(t *testing.T) {
 	socket := t.TempDir() + "/s"
+	crashed, err := net.ListenUnix("unix", &net.UnixAddr{Name: socket}) // its file must not block the next start
+	testutil.Must(t, err)
+	crashed.SetUnlinkOnClose(false)
+	crashed.Close()
 	f := start(t, "{key: a, "+hourly(0)+"}", vars{
 		"RUNTIME_WATCH_ROOT":                      "",
 		"RUNTIME_IGNOREDOTFILES":                  "1",

@@ -4,6 +4,8 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"fmt"
+	"io"
 	"os"
 	"testing"
 
@@ -55,4 +57,14 @@ func TestTLSChecksClientsAndReloads(t *testing.T) {
 	testutil.Must(t, call("envoy", "old"))
 	testutil.Must(t, os.Rename(dir+"new", dir+"old"))
 	testutil.Must(t, call("envoy", "new"))
+}
+
+func TestAClientNameWithoutACAIsRejected(t *testing.T) {
+	dir, _ := createCerts(t, "n")
+	env := vars{
+		"GRPC_SERVER_USE_TLS": "1", "GRPC_CLIENT_TLS_SAN": "envoy",
+		"GRPC_SERVER_TLS_CERT": dir + "n/tls.crt", "GRPC_SERVER_TLS_KEY": dir + "n/tls.key",
+	}
+	_, err := ReadSettings(func(name string) string { return env[name] }, io.Discard)
+	testutil.Contains(t, "the error", fmt.Sprint(err), "GRPC_CLIENT_TLS_SAN needs GRPC_CLIENT_TLS_CACERT")
 }

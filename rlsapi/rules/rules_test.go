@@ -24,7 +24,13 @@ func TestErrorsMatchEnvoyproxyRatelimit(t *testing.T) {
 		limit("unit: day, name: x, replaces: [{name: x}]"): "replaces should not contain name of same descriptor",
 		rule("{key: k, share_threshold: true}"): "share_threshold " +
 			"can only be used with wildcard values (containing '*'), but found key 'k'",
-		limit("unit: day, burst: 3"): "burst needs",
+
+		// These are about keys that only rlstore has.
+		limit("unit: day, burst: 3"):                         "burst needs",
+		limit("unit: day, algorithm: leaky"):                 "invalid algorithm 'leaky'",
+		limit("unit: day, algorithm: token_bucket"):          "a token_bucket needs requests_per_unit",
+		rule("{key: k, policy: p, rate_limit: {unit: day}}"): "'d.k' has both a policy and a rate limit",
+		rule("{key: k, policy: 'inline:x'}"):                 "invalid policy name",
 	} {
 		d, err := Parse("f.yaml", []byte(text))
 		if err == nil {
