@@ -44,13 +44,16 @@ func TestTraefikScriptBorrowsOnlyWithinTheLongestWait(t *testing.T) {
 		TRAEFIK m 0.000000016666666666666667 1 2 0 500000 -> ["true","0","0"]
 		TRAEFIK m 0.000000016666666666666667 1 2 0 500000 -> ["true","60000000","0"]
 		TRAEFIK m 0.000000016666666666666667 1 2 0 60000000 -> ["true","60000000","-1"]
+		TRAEFIK unlimited 1.7e302 5 2 0 0 -> ["true","0","5"]
 	`)
 }
 
-func TestUnknownScriptsAreRejected(t *testing.T) {
+func TestUnknownScriptsAndWrongArgumentsAreRejected(t *testing.T) {
 	playInBothProtocols(t, `
 		EVALSHA abc 0 -> NOSCRIPT
 		EVAL return 0 -> ERR rlstore doesn't run Lua
+		SCRIPT LOAD return -> ERR rlstore doesn't run Lua
+		ALLOW a 10 -> ERR invalid-request wrong number of keys or arguments
 		SCRIPT EXISTS abc eec77786d43c65f7fd568900b5d2b63b692318dc -> [0,1]
 	`)
 }

@@ -35,6 +35,37 @@ func TestUnsupportedCommandsLeaveTheConnectionUsable(t *testing.T) {
 	`)
 }
 
+// Client libraries send these when they connect.
+func TestConnectionCommandsReplyLikeRedis(t *testing.T) {
+	playInBothProtocols(t, `
+		SELECT 0 -> "OK"
+		PING hi -> "hi"
+		INFO -> "# Server\r\nredis_version:7.
+		COMMAND -> []
+		CLIENT ID -> 1
+	`)
+	addr, _ := startServer(t)
+	for _, protocol := range []int{2, 3} { // each has its own null
+		play(t, connect(t, redis.Options{Addr: addr, Protocol: protocol}), "CLIENT GETNAME -> redis: nil")
+	}
+}
+
+func TestErrorsSayWhetherARetryIsSafe(t *testing.T) {
+	addr, _ := startServer(t, func(s *respapi.Server) {
+		s.Store = storeFunc(func(_ context.Context, _ api.Caller, requests []adapter.Request) (failed []adapter.Result) {
+			for _, r := range requests {
+				failed = append(failed, adapter.Result{Err: api.NewProblem(api.Code(r.Key), "a test")})
+			}
+			return failed
+		})
+	})
+	play(t, connect(t, redis.Options{Addr: addr, MaxRetries: -1}), `
+		RL.TAKE api no-leader -> TRYAGAIN no-leader
+		RL.TAKE api outcome-unknown -> ERR outcome-unknown
+		DEL no-leader -> TRYAGAIN no-leader
+		DEL no-leader no-leader -> ERR outcome-unknown some keys may have been reset`)
+}
+
 func TestBadInputEndsTheConnection(t *testing.T) {
 	addr, _ := startServer(t)
 	for sent, want := range map[string]string{
@@ -95,6 +126,7 @@ func TestThePortUsesTheAPIsCertificatesAndTokens(t *testing.T) {
 		play(t, connect(t, redis.Options{Addr: node.RedisAddr(), TLSConfig: conf}), `
 			PING -> NOAUTH
 			AUTH x -> WRONGPASS
+			HELLO 3 AUTH me x -> WRONGPASS
 			AUTH me `+root+` -> "OK"
 			DEL k -> 0`)
 	})
