@@ -24,6 +24,15 @@ func TestMaxWaitBooksFutureTokens(t *testing.T) {
 	testutil.Equal(t, "in a batch", outcomes(t, r), "allowed denied")
 }
 
+func TestADenialCanHaveStatus403(t *testing.T) {
+	node := newTestNode(t)
+	take := func() response { return node.post("/v1/take?deny_status=403", `{"policy":"slow","key":"k","cost":2}`) }
+	wantFields(t, take(), 200, `{"allowed":true}`)
+	r := take()
+	wantFields(t, r, 403, `{"allowed":false}`)
+	wantHeader(t, r, "Retry-After", "3600")
+}
+
 func TestShadowAllowsButReportsDenials(t *testing.T) {
 	node := newTestNode(t)
 	node.addPolicies("name: dark\nenforcement: shadow\nlimits: [{name: hourly, rate: 2, per: 1h}]")

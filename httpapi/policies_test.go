@@ -59,3 +59,15 @@ func TestATenantsPolicyListIgnoresTheFullListsETag(t *testing.T) {
 	wantResponse(t, node.get("/v1/policies", rootAuth, tag), http.StatusNotModified)
 	wantResponse(t, node.get("/v1/policies", tenant, tag), 200)
 }
+
+func TestOverridesAreListedInPages(t *testing.T) {
+	node := newTestNode(t)
+	for _, key := range []string{"c", "a", "b"} {
+		node.put("/v1/policies/api/overrides", `{"key":"`+key+`","limits":[{"rate":1,"per":"1s"}]}`)
+	}
+	const list = "/v1/policies/api/overrides?limit=2"
+	wantFields(t, node.get(list), 200, `{"total":3,"overrides":[{"key":"a"},{"key":"b"}],"after":"b"}`)
+	last := node.get(list + "&after=b")
+	wantFields(t, last, 200, `{"total":3,"overrides":[{"key":"c"}]}`)
+	wantWithout(t, last, `"after"`)
+}

@@ -37,3 +37,11 @@ func TestRejectionsAreCountedWhileAuthIsOff(t *testing.T) {
 		{"token":"tenant","address":"127.0.0.1","needs":"take","reason":"outside its namespaces","requests":2},
 		{"token":null,"address":"127.0.0.1","needs":"take","reason":"no token","requests":2}]}`)
 }
+
+func TestIncompleteTokenAndAuthRequestsAreRejected(t *testing.T) {
+	node := newTestNode(t)
+	admin := node.createToken("boss", api.RoleAdmin)
+	wantProblem(t, node.post("/v1/tokens", `{"name":"a"}`, admin), api.InvalidRequest, "role is required")
+	wantProblem(t, node.post("/v1/tokens", `{"name":"a","role":"take","ttl":"0s"}`, admin), api.InvalidRequest, "ttl")
+	wantProblem(t, node.put("/v1/auth", `{}`, admin), api.InvalidRequest, "enabled is required")
+}

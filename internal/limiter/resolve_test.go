@@ -30,8 +30,12 @@ func TestInvalidOperationFailsAlone(t *testing.T) {
 	}
 }
 
-func TestAtomicBatchAcceptsOnlyTakes(t *testing.T) {
-	newFakeCluster(t).n1.ask(atomically(batchOf(take("api", k1), peek("api", k1)))).want("failed: invalid-request")
+func TestAtomicBatchAcceptsOnlyPlainTakes(t *testing.T) {
+	c := newFakeCluster(t)
+	c.n1.ask(atomically(batchOf(take("api", k1), peek("api", k1)))).want("failed: invalid-request")
+	overdraw := take("api", k1)
+	overdraw.Overdraw = true
+	c.n1.ask(atomically(batchOf(take("api", k1), overdraw))).want("failed: invalid-request")
 }
 
 // The take may have been under an older revision with a larger burst.
