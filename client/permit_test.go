@@ -3,6 +3,7 @@ package client_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -135,5 +136,15 @@ func TestRenewalsOfAPermitTakeTurns(t *testing.T) {
 			t.Errorf("got %v, want a timeout before the renewal is sent", err)
 		}
 		testutil.Equal(t, "wait", time.Since(start), time.Second)
+	})
+}
+
+func TestWorkUnderADeniedPermitIsCanceledAtOnce(t *testing.T) {
+	withStore(t, workers, func(t *testing.T, store *rltest.Store) {
+		c := store.Client()
+		keepPermit(t, c)
+		denied, held := keepPermit(t, c)
+		wantError(t, "KeepAlive", context.Cause(held), client.ErrPermitLost, client.ErrInvalidRequest)
+		testutil.Contains(t, "Release", fmt.Sprint(denied.Release(t.Context())), "the permit was denied")
 	})
 }

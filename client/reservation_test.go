@@ -3,6 +3,7 @@ package client_test
 import (
 	"errors"
 	"testing"
+	"time"
 
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rltest"
@@ -32,4 +33,15 @@ func TestRefundRefusesAReservation(t *testing.T) {
 		t.Errorf("got %v, want ErrInvalidRequest", err)
 	}
 	testutil.Equal(t, "tokens left", remaining(t, c, "api", "k"), 900)
+}
+
+func TestAnExpiredReservationIsRefundedOnlyWithCancelOnExpiry(t *testing.T) {
+	store := rltest.New(t, "{name: daily, limits: [{rate: 10, per: 24h}]}")
+	c := store.Client()
+	_, err := c.Reserve(t.Context(), "daily", "k", 1, client.TTL(time.Second))
+	testutil.Must(t, err)
+	_, err = c.Reserve(t.Context(), "daily", "k", 5, client.TTL(time.Second), client.CancelOnExpiry())
+	testutil.Must(t, err)
+	store.Advance(time.Minute)
+	testutil.Equal(t, "tokens left", remaining(t, c, "daily", "k"), 9)
 }

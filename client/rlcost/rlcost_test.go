@@ -122,6 +122,13 @@ func TestTheHandlerBlamesTheCallerIfPriceRejectsARequest(t *testing.T) {
 	}
 }
 
+func TestTheHandlerBlamesTheCallerIfTheEstimateCanNeverFit(t *testing.T) {
+	transport, _ := newTransport(t, nil)
+	transport.Client = rltest.New(t, "{name: p, limits: [{name: tokens, rate: 100, per: 1h}]}").Client()
+	status, _ := serve(transport)
+	testutil.Equal(t, "status", status, 400)
+}
+
 func TestTheHandlerAsksForARetryWhileTheStoreIsUnavailable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		transport, _ := newTransport(t, nil)
