@@ -67,6 +67,7 @@ func TestANodeWaitsUntilItIsApproved(t *testing.T) {
 	c.close(1) // perhaps before it has its vote
 	c.open(1)
 	c.awaitVoters(0, "n1, n2")
+	mustSucceed(t, func() error { return c.nodes[0].AddMember(t.Context(), "n2", "", "") }) // it is safe to repeat
 
 	// Any node can approve another one, even if it has joined later.
 	mustSucceed(t, func() error { return c.nodes[1].AddMember(t.Context(), "n3", "", "") })
@@ -74,6 +75,18 @@ func TestANodeWaitsUntilItIsApproved(t *testing.T) {
 	if listsAsWaiting(0, "n3") || listsAsWaiting(2, "n3") {
 		t.Error("n3 is a member, but is still listed as waiting")
 	}
+}
+
+// Otherwise a stranger could get in under the name of the node that the operator expects.
+func TestNobodyIsApprovedIfTwoWaitingNodesHaveTheSameName(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 1, needsApproval)
+	c.open(1, joining(c.addrs[0]))
+	c.open(2, joining(c.addrs[0]), func(cfg *Config) { cfg.Name = "n2" })
+	first := c.nodes[0]
+	testutil.Eventually(t, "both wait", func() bool { return len(first.waitingNodes("n2")) == 2 })
+	wantRefused(t, api.Conflict, "several nodes with the id n2",
+		func() error { return first.AddMember(t.Context(), "n2", "", "") })
 }
 
 // A node can ask to join although nobody can connect to it, for example with a wrong --raft-advertise.
