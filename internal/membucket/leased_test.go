@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"testing"
+	"testing/synctest"
 
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -22,42 +23,47 @@ func TestNothingIsSpentTwice(t *testing.T) {
 	first := testutil.Seed(t)
 	for seed := first; seed < first+2; seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			rng := rand.New(rand.NewPCG(seed, 0))
-			w := newWorld(t, seed, leasedSet(200+rng.Int64N(20_000), 100+rng.Int64N(5000)))
-			var peers []*peer
-			for range 200 {
-				p := w.newPeer()
-				p.clockRate += rng.Int64N(20_001) - 10_000 // up to 1% off
-				p.offset += rng.Int64N(1e15)
-				p.delay = 1 + rng.Int64N(20_000_000)
-				p.lossy = rng.IntN(3) == 0
-				peers = append(peers, p)
-				startWorkload(w, p, rng)
-			}
-			w.run(8 * second)
-			for _, p := range peers {
-				if !p.dead {
-					p.partitioned, p.lossy = false, false
-					p.table.Close(noWait())
-				}
-			}
-			w.run(16 * second)
-			w.store.advance(w.now)
-			w.store.checkBalance()
-			if w.store.outstanding != 0 {
-				t.Errorf("%d tokens are still outstanding at the end", w.store.outstanding)
-			}
-			if w.meter.excess > 0 {
-				t.Errorf("%d tokens more than burst and rate allow", w.meter.excess)
-			}
-			if w.meter.total == 0 || w.store.returned == 0 || w.store.expired == 0 {
-				t.Errorf("admitted %d, returned %d, expired %d: some cases did not happen",
-					w.meter.total, w.store.returned, w.store.expired)
-			}
-			t.Logf("admitted %d of %d; leases: charged %d, spent %d, returned %d, expired %d", w.meter.total,
-				w.store.burst+w.store.rate*8, w.store.charged, w.store.spent, w.store.returned, w.store.expired)
+			synctest.Test(t, func(t *testing.T) { simulateLeases(t, seed) })
 		})
 	}
+}
+
+func simulateLeases(t *testing.T, seed uint64) {
+	rng := rand.New(rand.NewPCG(seed, 0))
+	w := newWorld(t, seed, leasedSet(200+rng.Int64N(20_000), 100+rng.Int64N(5000)))
+	var peers []*peer
+	for range 200 {
+		p := w.newPeer()
+		p.clockRate += rng.Int64N(20_001) - 10_000 // up to 1% off
+		p.offset += rng.Int64N(1e15)
+		p.delay = 1 + rng.Int64N(20_000_000)
+		p.lossy = rng.IntN(3) == 0
+		p.isClient = rng.IntN(2) == 0
+		peers = append(peers, p)
+		startWorkload(w, p, rng)
+	}
+	w.run(8 * second)
+	for _, p := range peers {
+		if !p.dead {
+			p.partitioned, p.lossy = false, false
+			p.table.Close(noWait())
+		}
+	}
+	w.run(16 * second)
+	w.store.advance(w.now)
+	w.store.checkBalance()
+	if w.store.outstanding != 0 {
+		t.Errorf("%d tokens are still outstanding at the end", w.store.outstanding)
+	}
+	if w.meter.excess > 0 {
+		t.Errorf("%d tokens more than burst and rate allow", w.meter.excess)
+	}
+	if w.meter.total == 0 || w.store.returned == 0 || w.store.expired == 0 {
+		t.Errorf("admitted %d, returned %d, expired %d: some cases did not happen",
+			w.meter.total, w.store.returned, w.store.expired)
+	}
+	t.Logf("admitted %d of %d; leases: charged %d, spent %d, returned %d, expired %d", w.meter.total,
+		w.store.burst+w.store.rate*8, w.store.charged, w.store.spent, w.store.returned, w.store.expired)
 }
 
 // startWorkload makes p take tokens for 8 seconds. Now and then it idles, loses its connection or crashes.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sort"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/rlstore/rlstore/internal/wire"
@@ -52,10 +53,11 @@ func (w *world) run(end int64) {
 	w.now = end
 }
 
-// peer is a process that takes tokens.
+// peer is a process that takes tokens. It uses only the exported methods of its table.
 type peer struct {
 	w           *world
 	table       *Table
+	isClient    bool  // unlike a node, it learns the policy from the store's answers
 	clockRate   int64 // microseconds on its clock per real second
 	offset      int64
 	delay       int64 // one way, at most
@@ -65,17 +67,11 @@ type peer struct {
 	syncsLate   bool // its first sync comes as late as possible
 	wakes       int
 	spent       int64
-	waiting     []*waiter
-}
-
-type waiter struct {
-	cost    int64
-	round   int
-	request *Request
+	lastWaiter  chan struct{} // closed when the last take that waited for a lease is done
 }
 
 func (w *world) newPeer() *peer {
-	p := &peer{w: w, clockRate: 1_000_000, delay: 3_000_000, offset: 1}
+	p := &peer{w: w, clockRate: 1_000_000, delay: 3_000_000}
 	random := func() uint64 {
 		if p.syncsLate {
 			return math.MaxUint64 - math.MaxUint64%uint64(w.store.set.SyncIntervalMS*1_000_000) - 1
@@ -87,7 +83,9 @@ func (w *world) newPeer() *peer {
 }
 
 // Now implements [Clock].
-func (p *peer) Now() time.Duration { return p.now() - 1 }
+func (p *peer) Now() time.Duration {
+	return time.Duration(p.offset + p.w.now/1_000_000*p.clockRate + p.w.now%1_000_000*p.clockRate/1_000_000)
+}
 
 // AfterFunc implements [Clock].
 func (p *peer) AfterFunc(d time.Duration, f func()) (stop func()) {
@@ -99,14 +97,6 @@ func (p *peer) AfterFunc(d time.Duration, f func()) (stop func()) {
 		}
 	})
 	return func() { stopped = true }
-}
-
-// createEntry creates the entry without asking the store.
-func (p *peer) createEntry() { p.table.add(p.now(), "p", "k", &p.w.store.set, nil) }
-
-// now returns the time of the peer's clock.
-func (p *peer) now() instant {
-	return instant(p.offset + p.w.now/1_000_000*p.clockRate + p.w.now%1_000_000*p.clockRate/1_000_000)
 }
 
 // latency returns how long a message takes.
@@ -126,7 +116,9 @@ func (p *peer) send(req *Request) {
 			req.SetResult(i, &p.w.store.set, r)
 		}
 		req.Finish()
-		p.wake()
+		if p.lastWaiter != nil {
+			synctest.Wait()
+		}
 	}
 	p.w.after(100_000_000, func() { finish(nil) })
 	if p.lost() {
@@ -143,57 +135,61 @@ func (p *peer) send(req *Request) {
 	})
 }
 
-// wake continues the takes that waited for a request.
-func (p *peer) wake() {
-	waiting := p.waiting
-	p.waiting = nil
-	for _, w := range waiting {
-		select {
-		case <-w.request.done:
-			if !w.request.failed() {
-				p.try(w)
+// take starts a take, and returns the table's first verdict.
+func (p *peer) take(cost int64) Verdict {
+	var d Decision
+	if p.isClient {
+		d = p.table.TakeIfKnown("p", "k", cost)
+	} else {
+		d = p.table.Decide("p", takeOp(cost), &p.w.store.set)
+	}
+	p.handle(d, cost)
+	return d.Verdict
+}
+
+// handle does what the verdict says.
+func (p *peer) handle(d Decision, cost int64) {
+	switch d.Verdict {
+	case Allowed:
+		p.admit(d, cost)
+	case AwaitLease:
+		p.await(d, cost)
+	case Undecided:
+		p.askStore(takeOp(cost))
+	}
+}
+
+// await waits for a lease in a goroutine, so the test must run in a synctest bubble. The takes of a peer wait one
+// after the other, like those of a batch on a node. That way, a seed always gives the same run.
+func (p *peer) await(d Decision, cost int64) {
+	previous, done := p.lastWaiter, make(chan struct{})
+	p.lastWaiter = done
+	go func() {
+		defer close(done)
+		if previous != nil {
+			<-previous
+		}
+		if ctx := p.w.store.t.Context(); ctx.Err() == nil { // a dead peer waits until the test ends
+			if d, err := d.Await(ctx); err == nil {
+				p.w.after(0, func() { p.handle(d, cost) })
 			}
-		default:
-			p.waiting = append(p.waiting, w)
 		}
-	}
+	}()
 }
 
-func (p *peer) take(cost int64) {
-	p.try(&waiter{cost: cost})
-}
-
-func (p *peer) try(w *waiter) {
-	set := &p.w.store.set
-	if e := p.table.find("p", "k"); e != nil && w.round < maxLeaseWaits {
-		switch d := e.take(p.now(), w.cost); d.Verdict {
-		case Allowed:
-			p.admit(d, w.cost)
-			return
-		case Denied:
-			return
-		case AwaitLease:
-			w.round++
-			w.request = d.request
-			p.waiting = append(p.waiting, w)
-			return
-		}
-	}
+// askStore lets the store decide a take.
+func (p *peer) askStore(op *wire.Op) {
 	if p.lost() {
 		return
 	}
-	op := &wire.Op{Kind: wire.Take, Key: "k", Cost: w.cost}
 	p.w.after(p.latency(), func() {
 		res := p.w.store.apply(p.w.now, op)
 		if res.Status == wire.StatusAllowed {
 			p.w.meter.admit(p.w.now, op.Cost)
 		}
 		p.w.after(p.latency(), func() {
-			if p.dead {
-				return
-			}
-			if e := p.table.add(p.now(), "p", "k", set, res); e != nil {
-				e.learn(p.now(), set, res)
+			if !p.dead {
+				p.table.Learn("p", op, &p.w.store.set, res)
 			}
 		})
 	})

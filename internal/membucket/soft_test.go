@@ -38,7 +38,6 @@ func TestSoftStaysWithinItsBound(t *testing.T) {
 				p := w.newPeer()
 				p.offset += rng.Int64N(1e15)
 				p.delay = 1 + rng.Int64N(40_000_000)
-				p.createEntry()
 				peers = append(peers, p)
 				pause := 1 + rng.Int64N(second/20)
 				var work func()
@@ -82,15 +81,9 @@ func TestTheSoftBoundIsReached(t *testing.T) {
 		p := w.newPeer()
 		p.syncsLate = true
 		p.delay = 49_000_000
-		p.createEntry()
 		var work func()
 		work = func() {
-			for e := p.table.find("p", "k"); ; {
-				d := e.take(p.now(), 1)
-				if d.Verdict != Allowed {
-					break
-				}
-				p.admit(d, 1)
+			for p.take(1) == Allowed {
 			}
 			if w.now < 5*second {
 				w.after(5_000_000, work)
@@ -110,7 +103,6 @@ func TestTheSoftBoundIsReached(t *testing.T) {
 func TestADebtIsPaidBeforeAnythingIsAdmitted(t *testing.T) {
 	w := newWorld(t, 1, softSet(10, 20))
 	p := w.newPeer()
-	p.createEntry()
 	w.store.apply(0, &wire.Op{Kind: wire.Sync, Key: "k", Cost: 70}) // by others; the level is now -50
 	w.after(0, func() { p.take(1) })
 	w.run(2 * second)
@@ -179,7 +171,6 @@ func TestASingleSoftInstanceAdmitsAlmostTheLimit(t *testing.T) {
 			w := newWorld(t, 1, softSet(rate, tc.burst))
 			p := w.newPeer()
 			p.delay = int64(tc.delay)
-			p.createEntry()
 			for ; w.now < duration; w.run(w.now + int64(300*time.Microsecond)) {
 				p.take(1)
 			}
@@ -202,8 +193,7 @@ func TestAnIdleSoftBucketIsRemembered(t *testing.T) {
 	p := w.newPeer()
 	passed := 0
 	for range 12 { // each time, take all tokens
-		e := p.table.add(p.now(), "p", "k", &set, nil)
-		for e.take(p.now(), 1).Verdict == Allowed {
+		for p.take(1) == Allowed {
 			passed++
 		}
 		w.run(w.now + 15*second)
@@ -224,10 +214,9 @@ func TestAnIdleSoftBucketRests(t *testing.T) {
 	set.Limits[0].PerNS = 180 * second // full again after an hour
 	w := newWorld(t, 1, set)
 	p := w.newPeer()
-	e := p.table.add(p.now(), "p", "k", &set, nil)
 	for range 20 {
-		if d := e.take(p.now(), 1); d.Verdict != Allowed {
-			t.Fatalf("the take was not allowed: %v", d.Verdict)
+		if v := p.take(1); v != Allowed {
+			t.Fatalf("the take was not allowed: %v", v)
 		}
 	}
 	w.run(w.now + 10*second)
@@ -237,8 +226,8 @@ func TestAnIdleSoftBucketRests(t *testing.T) {
 		if n := p.wakes - before; n > 20 {
 			t.Errorf("the entry was checked %d times in ten minutes, want at most 20", n)
 		}
-		if d := e.take(p.now(), 1); d.Verdict != Allowed {
-			t.Fatalf("after ten minutes the take was not allowed: %v", d.Verdict)
+		if v := p.take(1); v != Allowed {
+			t.Fatalf("after ten minutes the take was not allowed: %v", v)
 		}
 		w.run(w.now + syncEvery)
 		if n := w.store.synced - charged; n != 1 {
