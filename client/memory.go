@@ -36,7 +36,7 @@ func (c *Client) awaitLease(ctx context.Context, start time.Time, item *batcher.
 
 // setFromMemory sets d to the decision of a lease or a bucket.
 func (d *Decision) setFromMemory(item *batcher.Item, mem *membucket.Decision) {
-	set, limits := mem.LastAnswer.Set, cachedLimitStates(mem.LastAnswer)
+	set, limits := mem.LastState.Set, membucket.Convert(mem.LastState, limitStates)
 	tightest := &limits[mem.Binding]
 	d.Allowed = mem.Verdict == membucket.Allowed
 	d.Policy, d.Key, d.Cost = item.Policy, item.Key, item.Cost
@@ -47,19 +47,9 @@ func (d *Decision) setFromMemory(item *batcher.Item, mem *membucket.Decision) {
 	d.Mode, d.PolicyRevision = set.ModeName(), set.Revision
 	d.Source = mem.Source.String()
 	if mem.Source != wire.FromLocal {
-		d.Commit = mem.LastAnswer.Commit
+		d.Commit = mem.LastState.Commit
 	}
 	if len(limits) > 1 {
 		d.Limits = limits
 	}
-}
-
-// cachedLimitStates converts the limits in an answer, but only once.
-func cachedLimitStates(answer *membucket.Answer) []LimitState {
-	limits, ok := answer.LimitStates.Load().([]LimitState)
-	if !ok {
-		limits = limitStates(answer.Set, answer.Values)
-		answer.LimitStates.Store(limits)
-	}
-	return limits
 }

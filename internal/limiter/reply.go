@@ -98,14 +98,14 @@ func (rb *replyBuilder) fromMemory(set *policy.Set, d *membucket.Decision) *wire
 		return rb.uncharged(set, d.Source)
 	}
 	rb.res = wire.Result{
-		Status: wire.StatusDenied, SetIndex: rb.setIndex(encodeSet(d.LastAnswer.Set, d.Source)),
-		BindingIndex: d.Binding, OwnCommit: true, Limits: append(rb.res.Limits[:0], d.LastAnswer.Values...),
+		Status: wire.StatusDenied, SetIndex: rb.setIndex(encodeSet(d.LastState.Set, d.Source)),
+		BindingIndex: d.Binding, OwnCommit: true, Limits: append(rb.res.Limits[:0], d.LastState.Values...),
 	}
 	if d.Verdict == membucket.Allowed {
 		rb.res.Status, rb.res.WaitUS = wire.StatusAllowed, wire.CeilMicros(uint64(d.Wait))
 	}
 	if d.Source != wire.FromLocal {
-		rb.res.Commit = d.LastAnswer.Commit
+		rb.res.Commit = d.LastState.Commit
 	}
 	for i := range rb.res.Limits {
 		rb.res.Limits[i].RetryAfterUS = 0

@@ -19,9 +19,9 @@ type bucket struct {
 	fast   *fastPath
 
 	mu         sync.Mutex
-	answer     *Answer
+	state      *BucketState
 	refilledAt instant // when levels were last refilled
-	levels     []level // one per limit in answer.Set; they include the tokens in the allowance
+	levels     []level // one per limit in state.Set; they include the tokens in the allowance
 	spent      int64   // tokens that no sync has reported yet
 	used       bool    // there was a take since the last sync
 	stopped    bool    // no more takes
@@ -31,11 +31,11 @@ type bucket struct {
 const allowanceLifetime = 10 * time.Millisecond
 
 // newBucket returns a full bucket.
-func newBucket(source wire.Source, fast *fastPath, answer *Answer, now instant) *bucket {
-	levels := make([]level, len(answer.Set.Limits))
-	b := &bucket{source: source, fast: fast, answer: answer, refilledAt: now, levels: levels}
+func newBucket(source wire.Source, fast *fastPath, state *BucketState, now instant) *bucket {
+	levels := make([]level, len(state.Set.Limits))
+	b := &bucket{source: source, fast: fast, state: state, refilledAt: now, levels: levels}
 	for i := range b.levels {
-		b.levels[i] = level{tokens: answer.Set.Limits[i].Burst}
+		b.levels[i] = level{tokens: state.Set.Limits[i].Burst}
 	}
 	return b
 }
@@ -47,7 +47,7 @@ func (b *bucket) take(now instant, cost int64) Decision {
 	if d, ok := b.fast.take(now, cost); ok {
 		return d
 	}
-	if b.stopped || cost > b.answer.minBurst {
+	if b.stopped || cost > b.state.minBurst {
 		return Decision{Verdict: Undecided} // the store explains why a cost is too high
 	}
 	b.used = true
@@ -66,7 +66,7 @@ func (b *bucket) waitIfDenied(now instant, op *wire.Op, d Decision) Decision {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.stopped || op.Cost > b.answer.minBurst {
+	if b.stopped || op.Cost > b.state.minBurst {
 		return d
 	}
 	b.advance(now)
@@ -75,12 +75,12 @@ func (b *bucket) waitIfDenied(now instant, op *wire.Op, d Decision) Decision {
 		return d
 	}
 	for i := range b.levels {
-		b.levels[i].chargeAfter(&b.answer.Set.Limits[i], now, wait, op.Cost)
+		b.levels[i].chargeAfter(&b.state.Set.Limits[i], now, wait, op.Cost)
 	}
 	b.spent, b.used = b.spent+op.Cost, true
-	l, v := &b.answer.Set.Limits[binding], &b.levels[binding]
+	l, v := &b.state.Set.Limits[binding], &b.levels[binding]
 	return Decision{
-		Verdict: Allowed, Source: b.source, Binding: binding, LastAnswer: b.answer, Remaining: max(0, v.tokens),
+		Verdict: Allowed, Source: b.source, Binding: binding, LastState: b.state, Remaining: max(0, v.tokens),
 		ResetAfter: v.timeUntil(l, now, l.Burst), Wait: wait,
 	}
 }
@@ -90,7 +90,7 @@ func (b *bucket) peek(now instant, cost int64) Decision {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	cost = max(1, cost)
-	if b.stopped || cost > b.answer.minBurst {
+	if b.stopped || cost > b.state.minBurst {
 		return Decision{Verdict: Undecided}
 	}
 	b.advance(now)
@@ -110,7 +110,7 @@ func (b *bucket) advance(now instant) {
 	}
 	b.fast.denial.Store(nil)
 	for i := range b.levels {
-		l := &b.answer.Set.Limits[i]
+		l := &b.state.Set.Limits[i]
 		b.levels[i].advance(l, b.refilledAt, now)
 		b.levels[i].charge(l, now, spent)
 	}
@@ -122,7 +122,7 @@ func (b *bucket) advance(now instant) {
 // timeUntil returns the time until all levels have cost tokens, and the limit that needs the longest.
 func (b *bucket) timeUntil(now instant, cost int64) (wait time.Duration, binding int) {
 	for i := range b.levels {
-		if w := b.levels[i].timeUntil(&b.answer.Set.Limits[i], now, cost); w > wait {
+		if w := b.levels[i].timeUntil(&b.state.Set.Limits[i], now, cost); w > wait {
 			wait, binding = w, i
 		}
 	}
@@ -136,9 +136,9 @@ func (b *bucket) deny(now instant, cost int64) *denial {
 	if wait == 0 {
 		return nil
 	}
-	l, v := &b.answer.Set.Limits[binding], &b.levels[binding]
+	l, v := &b.state.Set.Limits[binding], &b.levels[binding]
 	d := &denial{
-		source: b.source, minCost: cost, maxCost: cost, binding: binding, answer: b.answer, left: max(0, v.tokens),
+		source: b.source, minCost: cost, maxCost: cost, binding: binding, state: b.state, left: max(0, v.tokens),
 		retryAt: now + wait, resetAt: now + v.timeUntil(l, now, l.Burst),
 		until: now + min(wait, allowanceLifetime), // not longer, so that the next sync notices the demand
 	}
@@ -149,7 +149,7 @@ func (b *bucket) deny(now instant, cost int64) *denial {
 // newAllowance puts the tokens of the levels into a new allowance, and spends cost tokens from it. Call advance
 // first. There must be enough tokens.
 func (b *bucket) newAllowance(now instant, cost int64) Decision {
-	a := &allowance{source: b.source, answer: b.answer, granted: api.MaxCost, until: now + allowanceLifetime}
+	a := &allowance{source: b.source, state: b.state, granted: api.MaxCost, until: now + allowanceLifetime}
 	for i := range b.levels {
 		v := &b.levels[i]
 		a.granted = min(a.granted, v.tokens)
@@ -160,7 +160,7 @@ func (b *bucket) newAllowance(now instant, cost int64) Decision {
 			a.binding = i
 		}
 	}
-	l, v := &b.answer.Set.Limits[a.binding], &b.levels[a.binding]
+	l, v := &b.state.Set.Limits[a.binding], &b.levels[a.binding]
 	a.otherTokens = v.tokens - a.granted
 	a.perToken = timePerToken(l)
 	switch {
@@ -179,7 +179,7 @@ func (b *bucket) newAllowance(now instant, cost int64) Decision {
 
 // tighter reports whether limit i has fewer tokens than limit j, each relative to its burst.
 func (b *bucket) tighter(i, j int) bool {
-	l := b.answer.Set.Limits
+	l := b.state.Set.Limits
 	return tokenmath.Tighter(b.levels[i].tokens, l[i].Burst, b.levels[j].tokens, l[j].Burst)
 }
 
@@ -190,7 +190,7 @@ func (b *bucket) fullAt(now instant) instant {
 	b.advance(now)
 	at := now
 	for i := range b.levels {
-		l := &b.answer.Set.Limits[i]
+		l := &b.state.Set.Limits[i]
 		at = max(at, now+b.levels[i].timeUntil(l, now, l.Burst))
 	}
 	return at
@@ -202,19 +202,19 @@ func (b *bucket) fullAt(now instant) instant {
 // The true level is at least what the store said, and at most that plus the refill since
 // asked. If the local level is in that range, update keeps it: it is exact if nobody else spends,
 // however slow the store is.
-func (b *bucket) update(now, asked instant, answer *Answer) {
+func (b *bucket) update(now, asked instant, state *BucketState) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.advance(now)
-	edited := b.answer.Set.Revision != answer.Set.Revision || len(b.levels) != len(answer.Set.Limits)
+	edited := b.state.Set.Revision != state.Set.Revision || len(b.levels) != len(state.Set.Limits)
 	if edited {
-		b.levels = make([]level, len(answer.Set.Limits))
+		b.levels = make([]level, len(state.Set.Limits))
 	}
-	b.answer = answer
+	b.state = state
 	for i := range b.levels {
-		l, v := &answer.Set.Limits[i], &b.levels[i]
+		l, v := &state.Set.Limits[i], &b.levels[i]
 		local := *v
-		v.setTo(l, now, answer.Values[i])
+		v.setTo(l, now, state.Values[i])
 		v.charge(l, now, b.spent)
 		if !edited && !isWindow(l) && v.less(local) {
 			v.refill(l, now-asked)
@@ -235,7 +235,7 @@ func (b *bucket) refund(now instant, tokens int64) bool {
 	}
 	b.spent -= tokens
 	for i := range b.levels {
-		b.levels[i].refund(&b.answer.Set.Limits[i], tokens)
+		b.levels[i].refund(&b.state.Set.Limits[i], tokens)
 	}
 	return true
 }

@@ -17,7 +17,7 @@ func TestALocalBucketIsExact(t *testing.T) {
 	for range 50 {
 		rate, per, burst := 1+rng.Int64N(1000), 1+rng.Int64N(10*second), 1+rng.Int64N(1000)
 		set := &wire.LimitSet{Limits: []wire.Limit{{Rate: rate, PerNS: per, Burst: burst}}}
-		b := newBucket(wire.FromSoft, new(fastPath), newAnswer(set, nil), 1)
+		b := newBucket(wire.FromSoft, new(fastPath), newBucketState(set, nil), 1)
 		m := meter{rate: rate, per: per, burst: burst, level: burst * per, at: 1}
 		now, denied := instant(1), 0
 		for range 5000 {
@@ -51,7 +51,7 @@ func TestALocalBucketIsExact(t *testing.T) {
 // A local window begins with the first take, or ends when the store says.
 func TestALocalWindowFollowsTheFirstTakeOrTheStore(t *testing.T) {
 	set := &wire.LimitSet{Limits: []wire.Limit{{Algorithm: wire.FixedWindow, Rate: 10, PerNS: second, Burst: 10}}}
-	b := newBucket(wire.FromSoft, new(fastPath), newAnswer(set, nil), 1)
+	b := newBucket(wire.FromSoft, new(fastPath), newBucketState(set, nil), 1)
 	takeAll := func(now instant) (n int64) {
 		for b.take(now, 1).Verdict == Allowed {
 			n++
@@ -59,10 +59,10 @@ func TestALocalWindowFollowsTheFirstTakeOrTheStore(t *testing.T) {
 		return n
 	}
 	updateFromStore := func(now instant, v wire.LimitValues) {
-		answer := newAnswer(set, nil)
-		answer.Values = []wire.LimitValues{v}
+		state := newBucketState(set, nil)
+		state.Values = []wire.LimitValues{v}
 		b.flushSpent(now)
-		b.update(now, now, answer)
+		b.update(now, now, state)
 	}
 	const start = 5 * second
 	for _, step := range []struct {

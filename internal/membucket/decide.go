@@ -25,12 +25,12 @@ type Decision struct {
 
 	// For Allowed and Denied.
 	Source     wire.Source   // with wire.FromOpen, the fields below are empty
-	Binding    int           // index in LastAnswer.Set.Limits of the tightest limit
+	Binding    int           // index in LastState.Set.Limits of the tightest limit
 	Remaining  int64         // whole tokens left in the bucket, as far as this process knows
 	RetryAfter time.Duration // 0 if allowed
 	ResetAfter time.Duration
 	Wait       time.Duration // how long an allowed take must wait; 0 without [wire.Op.MaxWaitMS]
-	LastAnswer *Answer
+	LastState  *BucketState
 
 	// For AwaitLease.
 	request *Request

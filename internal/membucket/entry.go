@@ -23,13 +23,13 @@ type entry struct {
 	fastPath // spends from the lease or the soft bucket
 
 	mu       sync.Mutex
-	retiring bool       // the next maintenance removes the entry; until then, only soft and local buckets still spend
-	removed  bool       // no longer in the table
-	answer   *Answer    // the latest
-	usedAt   instant    // when a take was last noticed
-	pending  *Request   // the current request for a lease or a sync
-	outbox   []*Request // sent by unlockAndSend
-	local    *bucket    // for the "local" failure rule; nil until it is needed
+	retiring bool         // the next maintenance removes the entry; until then, only soft and local buckets still spend
+	removed  bool         // no longer in the table
+	state    *BucketState // the latest that the store has reported
+	usedAt   instant      // when a take was last noticed
+	pending  *Request     // the current request for a lease or a sync
+	outbox   []*Request   // sent by unlockAndSend
+	local    *bucket      // for the "local" failure rule; nil until it is needed
 
 	stopTimer func() // stops the timer for the next maintenance
 
@@ -66,7 +66,7 @@ func (e *entry) localBucket(now instant) *bucket {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.local == nil {
-		e.local = newBucket(wire.FromLocal, new(fastPath), e.answer, now)
+		e.local = newBucket(wire.FromLocal, new(fastPath), e.state, now)
 	}
 	e.usedAt = now
 	return e.local
@@ -82,7 +82,7 @@ func (e *entry) learn(now instant, set *wire.LimitSet, res *wire.Result) {
 	defer e.mu.Unlock()
 	e.usedAt = now
 	if e.mode == wire.ModeStrict { // other modes learn from their own requests
-		e.update(now, newAnswer(set, res))
+		e.update(now, newBucketState(set, res))
 	}
 }
 
@@ -105,16 +105,16 @@ func (e *entry) matchesPolicy(set *wire.LimitSet) bool {
 }
 
 // update stores what the store said. e.mu is held.
-func (e *entry) update(now instant, answer *Answer) {
-	e.answer = answer
-	if answer.Set.OnUnavailable != wire.FailLocal {
+func (e *entry) update(now instant, state *BucketState) {
+	e.state = state
+	if state.Set.OnUnavailable != wire.FailLocal {
 		return
 	}
 	if e.local == nil {
-		e.local = newBucket(wire.FromLocal, new(fastPath), answer, now)
+		e.local = newBucket(wire.FromLocal, new(fastPath), state, now)
 	}
 	e.local.flushSpent(now) // the store never charges it
-	e.local.update(now, now, answer)
+	e.local.update(now, now, state)
 }
 
 // scheduleMaintenance sets the time of the next call of maintain. e.mu is held.

@@ -47,8 +47,8 @@ type allowance struct {
 	granted     int64   // tokens at the start
 	renewBelow  int64   // with fewer tokens left, the next lease is requested
 	otherTokens int64   // tokens of the bucket that are not in the allowance
-	binding     int     // index in answer.Set.Limits of the tightest limit
-	answer      *Answer
+	binding     int     // index in state.Set.Limits of the tightest limit
+	state       *BucketState
 
 	// If nobody spends from the allowance, the bucket is full at resetAt. Each token spent adds
 	// perToken. For a lease, perToken is 0: the store has already charged all its
@@ -102,7 +102,7 @@ func (a *allowance) close() (spent int64) { return a.granted - a.tokens.Swap(all
 // allowed returns the decision of an allowed take. left is what remains in the allowance.
 func (a *allowance) allowed(now instant, left int64) Decision {
 	return Decision{
-		Verdict: Allowed, Source: a.source, Binding: a.binding, LastAnswer: a.answer, Remaining: left + a.otherTokens,
+		Verdict: Allowed, Source: a.source, Binding: a.binding, LastState: a.state, Remaining: left + a.otherTokens,
 		ResetAfter: max(0, a.resetAt-now) + time.Duration(a.granted-left)*a.perToken,
 	}
 }
@@ -118,12 +118,12 @@ type denial struct {
 	resetAt  instant       // when the bucket will be full
 	left     int64
 	binding  int
-	answer   *Answer
+	state    *BucketState
 }
 
 func (d *denial) decision(now instant, cost int64) Decision {
 	return Decision{
-		Verdict: Denied, Source: d.source, Binding: d.binding, LastAnswer: d.answer, Remaining: d.left,
+		Verdict: Denied, Source: d.source, Binding: d.binding, LastState: d.state, Remaining: d.left,
 		RetryAfter: max(1, d.retryAt-now) + time.Duration(cost-d.minCost)*d.perToken,
 		ResetAfter: max(1, d.resetAt-now),
 	}

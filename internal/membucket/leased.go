@@ -45,7 +45,7 @@ type endedLease struct {
 const maxDenialAge = time.Second
 
 // ttl returns the lifetime of a lease.
-func (e *entry) ttl() time.Duration { return fromMillis(e.answer.Set.LeaseTTLMS) }
+func (e *entry) ttl() time.Duration { return fromMillis(e.state.Set.LeaseTTLMS) }
 
 // quarterTTL returns a quarter of a lease's life. An entry is maintained that often.
 func (e *entry) quarterTTL() time.Duration { return e.ttl() / 4 }
@@ -57,7 +57,7 @@ func (e *entry) takeLeased(now instant, cost int64) Decision {
 	if d, ok := e.fastPath.take(now, cost); ok { // a new lease has arrived in the meantime
 		return d
 	}
-	if e.retiring || cost > e.answer.minBurst {
+	if e.retiring || cost > e.state.minBurst {
 		return Decision{Verdict: Undecided}
 	}
 	e.usedAt = now
@@ -103,12 +103,12 @@ func (e *entry) countDemand(now instant, wanted int64) {
 // requestLease requests a lease of at least need tokens, and reports leases that have ended.
 // e.mu is held, and e.pending is nil.
 func (e *entry) requestLease(now instant, need int64) {
-	want := min(max(need, e.demand.forecast(now, e.quarterTTL())), e.answer.minBurst)
+	want := min(max(need, e.demand.forecast(now, e.quarterTTL())), e.state.minBurst)
 	r := e.newRequest(now, e.flushUnreported(now))
 	r.need = need
 	r.Ops = append(r.Ops, wire.Op{
 		Kind: wire.Lease, Key: e.key, Cost: want,
-		Hold: &wire.Hold{ID: e.table.newLeaseID(e.key), TTLMS: e.answer.Set.LeaseTTLMS, Need: need},
+		Hold: &wire.Hold{ID: e.table.newLeaseID(e.key), TTLMS: e.state.Set.LeaseTTLMS, Need: need},
 	})
 	e.queuePending(r)
 }
@@ -151,7 +151,7 @@ func (e *entry) handleLeaseResult(now instant, r *Request) {
 	ttl := fromMillis(hold.TTLMS)
 	until := r.createdAt + ttl/4*3
 	failed := r.failed()
-	usable := r.granted > 0 && now < until && !e.retiring && e.matchesPolicy(r.answer.Set)
+	usable := r.granted > 0 && now < until && !e.retiring && e.matchesPolicy(r.state.Set)
 	if !usable && (r.granted > 0 || failed) {
 		// The store may have granted the lease; nothing was spent from it.
 		e.unreported = append(e.unreported, endedLease{hold.ID, 0, r.createdAt + 2*ttl})
@@ -159,10 +159,10 @@ func (e *entry) handleLeaseResult(now instant, r *Request) {
 	switch {
 	case failed:
 		return // a later request reports the lease
-	case r.rejected || !e.matchesPolicy(r.answer.Set):
+	case r.rejected || !e.matchesPolicy(r.state.Set):
 		e.remove(now)
 	default:
-		e.update(now, r.answer)
+		e.update(now, r.state)
 		if usable {
 			e.startLease(now, r, until)
 		} else if r.granted == 0 {
@@ -175,11 +175,11 @@ func (e *entry) handleLeaseResult(now instant, r *Request) {
 // startLease replaces the current lease with a new one. e.mu is held.
 func (e *entry) startLease(now instant, r *Request, until instant) {
 	e.closeLease(now)
-	v := r.answer.Values[r.answer.Binding]
+	v := r.state.Values[r.state.Binding]
 	a := &allowance{
 		source: wire.FromLease, id: r.Ops[r.leaseOrSync].Hold.ID, requestedAt: r.createdAt, until: until,
 		granted: r.granted, renewBelow: r.granted / 4, otherTokens: v.Remaining,
-		answer: r.answer, binding: r.answer.Binding, resetAt: now + fromMicros(v.ResetAfterUS),
+		state: r.state, binding: r.state.Binding, resetAt: now + fromMicros(v.ResetAfterUS),
 	}
 	a.tokens.Store(r.granted)
 	e.lastTokens = r.granted
@@ -189,12 +189,12 @@ func (e *entry) startLease(now instant, r *Request, until instant) {
 
 // cacheDenial caches the denial of a lease. It also applies to takes of at least the same size. e.mu is held.
 func (e *entry) cacheDenial(now instant, r *Request) {
-	v := r.answer.Values[r.answer.Binding]
+	v := r.state.Values[r.state.Binding]
 	retry := max(1, fromMicros(v.RetryAfterUS))
 	e.denial.Store(&denial{
-		source: wire.FromLease, minCost: r.need, maxCost: r.answer.minBurst,
-		answer: r.answer, binding: r.answer.Binding, left: v.Remaining,
-		perToken: timePerToken(&r.answer.Set.Limits[r.answer.Binding]),
+		source: wire.FromLease, minCost: r.need, maxCost: r.state.minBurst,
+		state: r.state, binding: r.state.Binding, left: v.Remaining,
+		perToken: timePerToken(&r.state.Set.Limits[r.state.Binding]),
 		retryAt:  now + retry, until: now + min(retry, maxDenialAge),
 		resetAt: now + fromMicros(v.ResetAfterUS),
 	})

@@ -24,10 +24,10 @@ type Request struct {
 	done        chan struct{}
 
 	// The answers.
-	answered []bool  // per operation: the store applied it, or rejected it permanently
-	answer   *Answer // from the answer to leaseOrSync
-	granted  int64   // tokens of the new lease
-	rejected bool    // the store rejected leaseOrSync permanently
+	answered []bool       // per operation: the store applied it, or rejected it permanently
+	state    *BucketState // from the answer to leaseOrSync
+	granted  int64        // tokens of the new lease
+	rejected bool         // the store rejected leaseOrSync permanently
 }
 
 // newRequest returns a request that reports leases that have ended. e.mu is held.
@@ -64,7 +64,7 @@ func (r *Request) SetResult(i int, set *wire.LimitSet, res *wire.Result) {
 	case res.Status == wire.StatusError || set == nil || len(set.Limits) == 0:
 		r.rejected = true
 	default:
-		r.answer = newAnswer(set, res)
+		r.state = newBucketState(set, res)
 		if res.Status == wire.StatusLeased && res.Hold != nil {
 			r.granted = res.Hold.Granted
 		}

@@ -203,7 +203,7 @@ func (p *peer) admit(d Decision, cost int64) {
 	if w.store.set.Mode != wire.ModeLeased {
 		return
 	}
-	l := w.store.byIndex[d.LastAnswer.Commit.Index]
+	l := w.store.byIndex[d.LastState.Commit.Index]
 	l.admitted += cost
 	if l.settled || l.admitted > l.granted {
 		w.store.t.Fatalf("spent %d from a lease of %d; settled: %v", l.admitted, l.granted, l.settled)

@@ -33,9 +33,9 @@ type softState struct {
 // tokens only at a sync. Until then its bucket may be full, and a full bucket gains no
 // tokens: callers would lose them at every sync if the interval were longer.
 func (e *entry) syncInterval() time.Duration {
-	d := fromMillis(e.answer.Set.SyncIntervalMS)
-	for i := range e.answer.Set.Limits {
-		if l := &e.answer.Set.Limits[i]; !isWindow(l) {
+	d := fromMillis(e.state.Set.SyncIntervalMS)
+	for i := range e.state.Set.Limits {
+		if l := &e.state.Set.Limits[i]; !isWindow(l) {
 			d = min(d, max(minSyncInterval, time.Duration(l.Burst)*timePerToken(l)/2))
 		}
 	}
@@ -58,7 +58,7 @@ func (e *entry) maintainSoft(now instant) instant {
 	if e.pending != nil { // if that sync fails, its tokens are part of the next one
 		return now + e.syncInterval()/4
 	}
-	idle := now-e.usedAt >= idleSyncs*fromMillis(e.answer.Set.SyncIntervalMS)
+	idle := now-e.usedAt >= idleSyncs*fromMillis(e.state.Set.SyncIntervalMS)
 	e.idle.Store(idle) // before flushSpent, so that any later take schedules maintenance
 	spent, used := e.soft.flushSpent(now)
 	switch {
@@ -104,11 +104,11 @@ func (e *entry) handleSyncResult(now instant, r *Request) {
 		if !r.Final {
 			e.finalSync(now)
 		}
-	case r.rejected || r.answer != nil && !e.matchesPolicy(r.answer.Set):
+	case r.rejected || r.state != nil && !e.matchesPolicy(r.state.Set):
 		e.remove(now)
-	case r.answer != nil:
-		e.update(now, r.answer)
-		e.soft.update(now, r.createdAt, r.answer)
+	case r.state != nil:
+		e.update(now, r.state)
+		e.soft.update(now, r.createdAt, r.state)
 	}
 }
 

@@ -104,7 +104,7 @@ func (t *Table) add(now instant, policy, key string, set *wire.LimitSet, res *wi
 	}
 	e := &entry{
 		table: t, entryID: entryID{strings.Clone(policy), strings.Clone(key)}, mode: mode,
-		usedAt: now, answer: newAnswer(set, res), stopTimer: func() {},
+		usedAt: now, state: newBucketState(set, res), stopTimer: func() {},
 	}
 	firstMaintenance := now + localMaintenanceInterval
 	switch mode {
@@ -112,15 +112,15 @@ func (t *Table) add(now instant, policy, key string, set *wire.LimitSet, res *wi
 		e.demand.add(now, e.quarterTTL(), 1)
 		firstMaintenance = now + e.quarterTTL()
 	case wire.ModeSoft:
-		e.soft = newBucket(wire.FromSoft, &e.fastPath, e.answer, now)
+		e.soft = newBucket(wire.FromSoft, &e.fastPath, e.state, now)
 		if res != nil {
-			e.soft.update(now, now, e.answer)
+			e.soft.update(now, now, e.state)
 		}
 		// A random delay, so that entries created together do not sync together.
 		firstMaintenance = now + 1 + time.Duration(t.cfg.Random()%uint64(e.syncInterval()))
 	}
 	if res != nil {
-		e.update(now, e.answer)
+		e.update(now, e.state)
 	}
 	e.mu.Lock() // it is not shared yet, so the lock order doesn't matter
 	defer e.mu.Unlock()

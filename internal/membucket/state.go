@@ -1,0 +1,44 @@
+package membucket
+
+import (
+	"slices"
+	"sync/atomic"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// BucketState is a bucket as the store last reported it. It never changes.
+type BucketState struct {
+	Set      *wire.LimitSet     // the policy
+	Values   []wire.LimitValues // one per limit
+	Binding  int                // index of the tightest limit
+	Commit   api.Commit         // zero if the store has not answered yet
+	minBurst int64
+
+	converted atomic.Value // the result of Convert
+}
+
+// newBucketState copies a result. If res is nil, it describes a full bucket.
+func newBucketState(set *wire.LimitSet, res *wire.Result) *BucketState {
+	s := &BucketState{Set: set.Clone(), minBurst: api.MaxCost}
+	for _, l := range set.Limits {
+		s.minBurst = min(s.minBurst, l.Burst)
+		s.Values = append(s.Values, wire.LimitValues{Remaining: l.Burst})
+	}
+	if res != nil {
+		s.Values, s.Binding, s.Commit = slices.Clone(res.Limits), res.BindingIndex, res.Commit
+	}
+	return s
+}
+
+// Convert returns convert(s.Set, s.Values). It keeps the result, so that takes from memory don't allocate. All calls
+// for a state must pass the same function.
+func Convert[T any](s *BucketState, convert func(*wire.LimitSet, []wire.LimitValues) T) T {
+	result, ok := s.converted.Load().(T)
+	if !ok {
+		result = convert(s.Set, s.Values)
+		s.converted.Store(result)
+	}
+	return result
+}
