@@ -27,7 +27,7 @@ func (c *Client) Take(ctx context.Context, policy, key string, cost int64, opts 
 	}
 	var mem membucket.Decision
 	if isPlainTake(&item) {
-		mem = c.memory.TakeIfKnown(item.Policy, key, cost)
+		mem = c.memory.DecideByModeIfKnown(item.Policy, key, cost)
 	}
 	if needsStore(&item, &mem) {
 		return c.takeFromStore(ctx, &item, mem)

@@ -103,7 +103,7 @@ func (c *Client) decideWithoutSending(items []batcher.Item, results []BatchResul
 	for i := range items {
 		item, r := &items[i], &results[i]
 		if onlyTakes && isPlainTake(item) && item.MaxWaitMS == 0 {
-			if mem := c.memory.TakeIfKnown(item.Policy, item.Key, item.Cost); mem.Decided() {
+			if mem := c.memory.DecideByModeIfKnown(item.Policy, item.Key, item.Cost); mem.Decided() {
 				r.setFromMemory(item, &mem)
 				continue
 			}

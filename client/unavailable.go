@@ -9,6 +9,7 @@ import (
 	"github.com/rlstore/rlstore/client/internal/transport"
 	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/breaker"
+	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -71,7 +72,13 @@ func (c *Client) decideInOutage(ctx context.Context, start time.Time, item *batc
 		return d, err
 	}
 	outage := c.senders.ForKey(item.Policy, item.Key).Breaker.Outage() // there are routes, because set came from a node
-	mem := c.memory.DecideInOutage(item.Policy, &item.Op, set, outage)
+	var mem membucket.Decision
+	if set.Mode == wire.ModeSoft { // the bucket has not been tried for a new key, a peek or a wait
+		mem = c.memory.DecideByMode(item.Policy, &item.Op, set)
+	}
+	if !mem.Decided() {
+		mem = c.memory.DecideByFailureRule(item.Policy, &item.Op, set, outage)
+	}
 	switch {
 	case mem.Source == wire.FromOpen:
 		open.Mode, open.PolicyRevision = set.ModeName(), set.Revision

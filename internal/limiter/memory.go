@@ -21,7 +21,7 @@ func (l *Limiter) decideFromMemory(ctx context.Context, pl *plan) {
 		if !planned.needsShard() || op.MaxWaitMS > 0 {
 			continue
 		}
-		if d := l.memory.Decide(planned.set.Policy, &op, &planned.set.LimitSet); d.Decided() {
+		if d := l.memory.DecideByMode(planned.set.Policy, &op, &planned.set.LimitSet); d.Decided() {
 			pl.setDecision(planned, d)
 		} else if d.Verdict == membucket.AwaitLease {
 			waiting = append(waiting, waiter{planned, d})

@@ -63,7 +63,7 @@ func (l *Limiter) applyFailureRules(pl *plan) {
 	for i, op := range pl.batch.All() {
 		if planned := &pl.ops[i]; planned.needsShard() && pl.parts[planned.partIndex].inOutage {
 			outage := l.senders.ForShard(planned.shard).Breaker.Outage()
-			if d := l.memory.ApplyFailureRule(planned.set.Policy, &op, &planned.set.LimitSet, outage); d.Decided() {
+			if d := l.memory.DecideByFailureRule(planned.set.Policy, &op, &planned.set.LimitSet, outage); d.Decided() {
 				pl.setDecision(planned, d)
 			}
 		}

@@ -44,9 +44,9 @@ func (d *Decision) Decided() bool { return d.Verdict == Allowed || d.Verdict == 
 // Costs.
 func CanDecide(op *wire.Op) bool { return op.RequestID == "" && !op.Overdraw && op.Costs == "" }
 
-// TakeIfKnown decides a take from a lease or a soft bucket, if [Table.Learn] has seen the key. Tokens are
-// spent only if the verdict is Allowed.
-func (t *Table) TakeIfKnown(policy, key string, cost int64) Decision {
+// DecideByModeIfKnown is [Table.DecideByMode] for a take whose policy the caller has not looked up. It decides only
+// keys that are in the table already, usually because of [Table.Learn].
+func (t *Table) DecideByModeIfKnown(policy, key string, cost int64) Decision {
 	e := t.find(policy, key)
 	if e == nil {
 		return Decision{Verdict: Undecided}
@@ -54,9 +54,10 @@ func (t *Table) TakeIfKnown(policy, key string, cost int64) Decision {
 	return e.take(t.now(), cost)
 }
 
-// Decide is like TakeIfKnown, but adds an unknown key with the given limits. A soft bucket also answers peeks,
-// and lets takes wait. For takes that must wait, ask the store first: only it can serve all processes in turn.
-func (t *Table) Decide(policy string, op *wire.Op, set *wire.LimitSet) Decision {
+// DecideByMode decides a take as the policy's mode says: from a lease or a soft bucket. It adds an unknown key. Tokens
+// are spent only if the verdict is Allowed. A soft bucket also answers peeks, and lets takes wait. For takes that
+// must wait, ask the store first: only it can serve all processes in turn.
+func (t *Table) DecideByMode(policy string, op *wire.Op, set *wire.LimitSet) Decision {
 	if mode, ok := t.entryMode(set); !ok || mode == wire.ModeStrict || !CanDecide(op) {
 		return Decision{Verdict: Undecided}
 	}
@@ -104,20 +105,9 @@ func (d Decision) Await(ctx context.Context) (Decision, error) {
 	return Decision{Verdict: Undecided}, nil
 }
 
-// DecideInOutage decides an operation that the store has not answered: from the soft bucket if possible, and
-// otherwise by the failure rule. It is for callers that have not tried [Table.Decide] yet.
-func (t *Table) DecideInOutage(policy string, op *wire.Op, set *wire.LimitSet, outage time.Duration) Decision {
-	if set.Mode == wire.ModeSoft {
-		if d := t.Decide(policy, op, set); d.Decided() {
-			return d
-		}
-	}
-	return t.ApplyFailureRule(policy, op, set, outage)
-}
-
-// ApplyFailureRule decides a take or a peek by the policy's on_unavailable. outage is how long the store has
-// been unresponsive. If the verdict is Undecided, the operation must fail.
-func (t *Table) ApplyFailureRule(policy string, op *wire.Op, set *wire.LimitSet, outage time.Duration) Decision {
+// DecideByFailureRule decides a take or a peek as the policy's on_unavailable says, whatever its mode. outage is how
+// long the store has been unresponsive. If the verdict is Undecided, the operation must fail.
+func (t *Table) DecideByFailureRule(policy string, op *wire.Op, set *wire.LimitSet, outage time.Duration) Decision {
 	expired := set.UnavailableForMS > 0 && outage >= fromMillis(set.UnavailableForMS)
 	switch {
 	case set.OnUnavailable == wire.FailClosed, expired, op.Kind != wire.Take && op.Kind != wire.Peek:

@@ -38,7 +38,7 @@ func TestFailureRules(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			set := localSet()
 			set.OnUnavailable, set.Enforcement, set.UnavailableForMS = c.rule, c.enforcement, 60_000
-			d := newTestTable().ApplyFailureRule("p", &wire.Op{Kind: c.kind, Key: "k", Cost: 1}, set, c.outage)
+			d := newTestTable().DecideByFailureRule("p", &wire.Op{Kind: c.kind, Key: "k", Cost: 1}, set, c.outage)
 			testutil.Equal(t, "source", d.Source, c.want)
 			testutil.Equal(t, "allowed", d.Verdict == Allowed, c.want != decidedByNobody)
 		})
@@ -47,11 +47,11 @@ func TestFailureRules(t *testing.T) {
 
 func TestLocalBucketLimitsTakesAndAcceptsRefunds(t *testing.T) {
 	table, set := newTestTable(), localSet()
-	take := func(cost int64) Verdict { return table.ApplyFailureRule("p", takeOp(cost), set, 0).Verdict }
+	take := func(cost int64) Verdict { return table.DecideByFailureRule("p", takeOp(cost), set, 0).Verdict }
 	testutil.Equal(t, "the burst", take(10), Allowed)
 	testutil.Equal(t, "one more", take(1), Denied)
 	table.Refund("p", "k", api.SourceLocal, 2)
-	testutil.Equal(t, "without an outage", table.TakeIfKnown("p", "k", 1).Verdict, Undecided)
+	testutil.Equal(t, "without an outage", table.DecideByModeIfKnown("p", "k", 1).Verdict, Undecided)
 	testutil.Equal(t, "the refunded tokens", take(2), Allowed)
 }
 
@@ -62,16 +62,16 @@ func TestLocalPeekChecksEveryLimit(t *testing.T) {
 	levels := []wire.LimitValues{{Remaining: 5, ResetAfterUS: 500_000}, {Remaining: 100, ResetAfterUS: 900_000}}
 	table.Learn("p", takeOp(1), set, &wire.Result{Limits: levels})
 	for cost, want := range map[int64]Verdict{4: Allowed, 5: Allowed, 6: Denied} {
-		d := table.ApplyFailureRule("p", &wire.Op{Kind: wire.Peek, Key: "k", Cost: cost}, set, 0)
+		d := table.DecideByFailureRule("p", &wire.Op{Kind: wire.Peek, Key: "k", Cost: cost}, set, 0)
 		testutil.Equal(t, fmt.Sprint("verdict for ", cost), d.Verdict, want)
 	}
 }
 
 func TestStoreAnswerReplacesTheLocalLevel(t *testing.T) {
 	table, set := newTestTable(), localSet()
-	table.ApplyFailureRule("p", takeOp(10), set, 0)
+	table.DecideByFailureRule("p", takeOp(10), set, 0)
 	table.Learn("p", takeOp(1), set, &wire.Result{Limits: []wire.LimitValues{{Remaining: 3, ResetAfterUS: 700_000}}})
-	d := table.ApplyFailureRule("p", takeOp(4), set, 0)
+	d := table.DecideByFailureRule("p", takeOp(4), set, 0)
 	testutil.Equal(t, "verdict", d.Verdict, Denied)
 	testutil.Equal(t, "tokens left", d.Remaining, 3)
 	testutil.Equal(t, "wait", d.RetryAfter, 100*time.Millisecond)
@@ -81,7 +81,7 @@ func TestIdleEntryLivesUntilItsLocalBucketIsFull(t *testing.T) {
 	for mode, set := range map[string]wire.LimitSet{"leased": leasedSet(1, 100), "soft": softSet(1, 100)} {
 		table := newTestTable()
 		set.OnUnavailable = wire.FailLocal
-		table.ApplyFailureRule("p", takeOp(100), &set, 0)
+		table.DecideByFailureRule("p", takeOp(100), &set, 0)
 		if table.at(90 * second).tick(); table.Len() != 1 {
 			t.Errorf("%s: the entry was removed before its bucket was full", mode)
 		}

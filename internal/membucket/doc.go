@@ -5,9 +5,9 @@
 // To use it:
 //
 //  1. Create a [Table], with a function that sends each [Request] to the store.
-//  2. Call [Table.TakeIfKnown] or [Table.Decide] for each take, and do what the [Verdict] says.
+//  2. Call [Table.DecideByMode] or [Table.DecideByModeIfKnown] for each take, and do what the [Verdict] says.
 //  3. If the store decides a take, pass its answer to [Table.Learn]. If it does not answer, call
-//     [Table.ApplyFailureRule] or [Table.DecideInOutage].
+//     [Table.DecideByFailureRule].
 //  4. Call [Table.Close] to return all leases.
 //
 // # Guarantees

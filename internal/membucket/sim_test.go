@@ -139,9 +139,9 @@ func (p *peer) send(req *Request) {
 func (p *peer) take(cost int64) Verdict {
 	var d Decision
 	if p.isClient {
-		d = p.table.TakeIfKnown("p", "k", cost)
+		d = p.table.DecideByModeIfKnown("p", "k", cost)
 	} else {
-		d = p.table.Decide("p", takeOp(cost), &p.w.store.set)
+		d = p.table.DecideByMode("p", takeOp(cost), &p.w.store.set)
 	}
 	p.handle(d, cost)
 	return d.Verdict

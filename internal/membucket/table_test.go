@@ -54,11 +54,11 @@ func TestAFullTableRejectsNewKeys(t *testing.T) {
 	for i := range maxEntries {
 		table.add(1, "p", fmt.Sprint(i), &set, nil)
 	}
-	testutil.Equal(t, "verdict of a full table", table.Decide("p", takeOp(1), &set).Verdict, Undecided)
+	testutil.Equal(t, "verdict of a full table", table.DecideByMode("p", takeOp(1), &set).Verdict, Undecided)
 	table.at(60 * second).tick()
-	testutil.Equal(t, "verdict after idle keys have left", table.Decide("p", takeOp(1), &set).Verdict, Allowed)
+	testutil.Equal(t, "verdict after idle keys have left", table.DecideByMode("p", takeOp(1), &set).Verdict, Allowed)
 	table.Close(noWait())
-	testutil.Equal(t, "verdict of a closed table", table.Decide("p", takeOp(1), &set).Verdict, Undecided)
+	testutil.Equal(t, "verdict of a closed table", table.DecideByMode("p", takeOp(1), &set).Verdict, Undecided)
 	testutil.Equal(t, "keys of a closed table", table.Len(), 0)
 }
 
@@ -69,7 +69,7 @@ func TestKeysFromBeforeAnOutageLeaveRoomForOthers(t *testing.T) {
 		op := wire.Op{Kind: wire.Take, Key: fmt.Sprint(i), Cost: 1}
 		table.Learn("p", &op, &set, &wire.Result{Limits: []wire.LimitValues{{Remaining: 9}}})
 	}
-	testutil.Equal(t, "verdict for a new key", table.ApplyFailureRule("p", takeOp(1), &set, 0).Verdict, Allowed)
+	testutil.Equal(t, "verdict for a new key", table.DecideByFailureRule("p", takeOp(1), &set, 0).Verdict, Allowed)
 }
 
 // The store decides takes of strict policies, and of those that are not enforced.
@@ -96,7 +96,7 @@ func TestCloseWaitsForTheFinalSyncUntilItsDeadline(t *testing.T) {
 			table := NewTable(Config{Clock: newTestTable(), Send: func(r *Request) {
 				time.AfterFunc(latency, r.Finish)
 			}})
-			table.Decide("p", takeOp(1), new(softSet(10, 10)))
+			table.DecideByMode("p", takeOp(1), new(softSet(10, 10)))
 			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			defer cancel()
 			began := time.Now()
@@ -114,6 +114,6 @@ func TestStoppingTwiceDoesNotRefillLocalBuckets(t *testing.T) {
 	set.OnUnavailable = wire.FailLocal
 	for _, want := range []Verdict{Allowed, Denied} {
 		table.StopLeasing(noWait())
-		testutil.Equal(t, "verdict", table.ApplyFailureRule("p", takeOp(10), &set, 0).Verdict, want)
+		testutil.Equal(t, "verdict", table.DecideByFailureRule("p", takeOp(10), &set, 0).Verdict, want)
 	}
 }
