@@ -139,8 +139,8 @@ func (b *bucket) deny(now instant, cost int64) *denial {
 	l, v := &b.state.Set.Limits[binding], &b.levels[binding]
 	d := &denial{
 		source: b.source, minCost: cost, maxCost: cost, binding: binding, state: b.state, left: max(0, v.tokens),
-		retryAt: now + wait, resetAt: now + v.timeUntil(l, now, l.Burst),
-		until: now + min(wait, allowanceLifetime), // not longer, so that the next sync notices the demand
+		retryAt: now.add(wait), resetAt: now.add(v.timeUntil(l, now, l.Burst)),
+		until: now.add(min(wait, allowanceLifetime)), // not longer, so that the next sync notices the demand
 	}
 	b.fast.denial.Store(d)
 	return d
@@ -149,7 +149,7 @@ func (b *bucket) deny(now instant, cost int64) *denial {
 // newAllowance puts the tokens of the levels into a new allowance, and spends cost tokens from it. Call advance
 // first. There must be enough tokens.
 func (b *bucket) newAllowance(now instant, cost int64) Decision {
-	a := &allowance{source: b.source, state: b.state, granted: api.MaxCost, until: now + allowanceLifetime}
+	a := &allowance{source: b.source, state: b.state, granted: api.MaxCost, until: now.add(allowanceLifetime)}
 	for i := range b.levels {
 		v := &b.levels[i]
 		a.granted = min(a.granted, v.tokens)
@@ -165,11 +165,11 @@ func (b *bucket) newAllowance(now instant, cost int64) Decision {
 	a.perToken = timePerToken(l)
 	switch {
 	case !isWindow(l):
-		a.resetAt = now + v.timeUntil(l, now, l.Burst)
+		a.resetAt = now.add(v.timeUntil(l, now, l.Burst))
 	case v.windowEnd != 0:
 		a.resetAt = v.windowEnd
 	default:
-		a.resetAt = now + l.Window()
+		a.resetAt = now.add(l.Window())
 	}
 	left := a.granted - cost
 	a.tokens.Store(left)
@@ -191,7 +191,7 @@ func (b *bucket) fullAt(now instant) instant {
 	at := now
 	for i := range b.levels {
 		l := &b.state.Set.Limits[i]
-		at = max(at, now+b.levels[i].timeUntil(l, now, l.Burst))
+		at = max(at, now.add(b.levels[i].timeUntil(l, now, l.Burst)))
 	}
 	return at
 }
@@ -217,7 +217,7 @@ func (b *bucket) update(now, asked instant, state *BucketState) {
 		v.setTo(l, now, state.Values[i])
 		v.charge(l, now, b.spent)
 		if !edited && !isWindow(l) && v.less(local) {
-			v.refill(l, now-asked)
+			v.refill(l, now.sub(asked))
 			if local.less(*v) {
 				*v = local
 			}

@@ -21,7 +21,7 @@ func TestALocalBucketIsExact(t *testing.T) {
 		m := meter{rate: rate, per: per, burst: burst, level: burst * per, at: 1}
 		now, denied := instant(1), 0
 		for range 5000 {
-			now += time.Duration(rng.Int64N(2*per/rate + 1))
+			now = now.add(time.Duration(rng.Int64N(2*per/rate + 1)))
 			cost := 1 + rng.Int64N(min(3, burst))
 			d := b.take(now, cost)
 			if d.Verdict == Allowed {
@@ -31,7 +31,7 @@ func TestALocalBucketIsExact(t *testing.T) {
 			denied++
 			// The same take succeeds after RetryAfter.
 			if rng.IntN(10) == 0 {
-				now += d.RetryAfter
+				now = now.add(d.RetryAfter)
 				d = b.take(now, cost)
 				if d.Verdict != Allowed {
 					t.Fatalf("rate %d per %d, burst %d: denied again after RetryAfter: %+v", rate, per, burst, d)

@@ -6,7 +6,10 @@ import (
 )
 
 // instant is a point in time, as returned by [Table.now]. 0 stands for "not set".
-type instant = time.Duration
+type instant int64
+
+func (t instant) add(d time.Duration) instant { return t + instant(d) }
+func (t instant) sub(u instant) time.Duration { return time.Duration(t - u) }
 
 // Clock measures the age of leases and local buckets. It never runs backward, and is safe for
 // concurrent use.

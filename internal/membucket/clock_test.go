@@ -18,7 +18,7 @@ func TestALeaseExpiresWhileTheMachineIsSuspended(t *testing.T) {
 		func() (time.Duration, time.Duration) { return wall, awake })
 	table := newTestTable()
 	set := leasedSet(1000, 1000) // its leases last 2 seconds
-	now := func() instant { return clock.Now() + 1 }
+	now := func() instant { return instant(clock.Now()) + 1 }
 	e := table.add(now(), "p", "k", &set, nil)
 	e.take(now(), 1)
 	grant(t, &set, table.at(now()).sent[0], 100)

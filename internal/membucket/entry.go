@@ -121,7 +121,7 @@ func (e *entry) update(now instant, state *BucketState) {
 func (e *entry) scheduleMaintenance(now, at instant) {
 	e.stopTimer()
 	if !e.removed {
-		e.stopTimer = e.table.cfg.Clock.AfterFunc(max(1, at-now), e.maintain)
+		e.stopTimer = e.table.cfg.Clock.AfterFunc(max(1, at.sub(now)), e.maintain)
 	}
 }
 
@@ -130,7 +130,7 @@ func (e *entry) maintain() {
 	e.mu.Lock()
 	defer e.unlockAndSend()
 	now := e.table.now()
-	next := now + localMaintenanceInterval
+	next := now.add(localMaintenanceInterval)
 	switch {
 	case e.retiring:
 		e.remove(now)
@@ -138,7 +138,7 @@ func (e *entry) maintain() {
 		next = e.maintainLeased(now)
 	case e.mode == wire.ModeSoft:
 		next = e.maintainSoft(now)
-	case now-e.usedAt >= localMaintenanceInterval && e.localFullAt(now) <= now:
+	case now.sub(e.usedAt) >= localMaintenanceInterval && e.localFullAt(now) <= now:
 		e.remove(now)
 	}
 	e.scheduleMaintenance(now, next)

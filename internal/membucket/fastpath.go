@@ -103,7 +103,7 @@ func (a *allowance) close() (spent int64) { return a.granted - a.tokens.Swap(all
 func (a *allowance) allowed(now instant, left int64) Decision {
 	return Decision{
 		Verdict: Allowed, Source: a.source, Binding: a.binding, LastState: a.state, Remaining: left + a.otherTokens,
-		ResetAfter: max(0, a.resetAt-now) + time.Duration(a.granted-left)*a.perToken,
+		ResetAfter: max(0, a.resetAt.sub(now)) + time.Duration(a.granted-left)*a.perToken,
 	}
 }
 
@@ -124,7 +124,7 @@ type denial struct {
 func (d *denial) decision(now instant, cost int64) Decision {
 	return Decision{
 		Verdict: Denied, Source: d.source, Binding: d.binding, LastState: d.state, Remaining: d.left,
-		RetryAfter: max(1, d.retryAt-now) + time.Duration(cost-d.minCost)*d.perToken,
-		ResetAfter: max(1, d.resetAt-now),
+		RetryAfter: max(1, d.retryAt.sub(now)) + time.Duration(cost-d.minCost)*d.perToken,
+		ResetAfter: max(1, d.resetAt.sub(now)),
 	}
 }

@@ -140,7 +140,7 @@ func (e *entry) closeLease(now instant) {
 	e.allowance.Store(nil)
 	spent := a.close()
 	e.demand.add(now, e.quarterTTL(), spent-a.counted)
-	e.unreported = append(e.unreported, endedLease{a.id, spent, a.requestedAt + 2*e.ttl()})
+	e.unreported = append(e.unreported, endedLease{a.id, spent, a.requestedAt.add(2 * e.ttl())})
 	e.table.addToStats(&e.table.stats.Spent, spent)
 }
 
@@ -149,12 +149,12 @@ func (e *entry) handleLeaseResult(now instant, r *Request) {
 	e.table.addToStats(&e.table.stats.Granted, r.granted)
 	hold := r.Ops[r.leaseOrSync].Hold
 	ttl := fromMillis(hold.TTLMS)
-	until := r.createdAt + ttl/4*3
+	until := r.createdAt.add(ttl / 4 * 3)
 	failed := r.failed()
 	usable := r.granted > 0 && now < until && !e.retiring && e.matchesPolicy(r.state.Set)
 	if !usable && (r.granted > 0 || failed) {
 		// The store may have granted the lease; nothing was spent from it.
-		e.unreported = append(e.unreported, endedLease{hold.ID, 0, r.createdAt + 2*ttl})
+		e.unreported = append(e.unreported, endedLease{hold.ID, 0, r.createdAt.add(2 * ttl)})
 	}
 	switch {
 	case failed:
@@ -179,7 +179,7 @@ func (e *entry) startLease(now instant, r *Request, until instant) {
 	a := &allowance{
 		source: wire.FromLease, id: r.Ops[r.leaseOrSync].Hold.ID, requestedAt: r.createdAt, until: until,
 		granted: r.granted, renewBelow: r.granted / 4, otherTokens: v.Remaining,
-		state: r.state, binding: r.state.Binding, resetAt: now + fromMicros(v.ResetAfterUS),
+		state: r.state, binding: r.state.Binding, resetAt: now.add(fromMicros(v.ResetAfterUS)),
 	}
 	a.tokens.Store(r.granted)
 	e.lastTokens = r.granted
@@ -195,19 +195,19 @@ func (e *entry) cacheDenial(now instant, r *Request) {
 		source: wire.FromLease, minCost: r.need, maxCost: r.state.minBurst,
 		state: r.state, binding: r.state.Binding, left: v.Remaining,
 		perToken: timePerToken(&r.state.Set.Limits[r.state.Binding]),
-		retryAt:  now + retry, until: now + min(retry, maxDenialAge),
-		resetAt: now + fromMicros(v.ResetAfterUS),
+		retryAt:  now.add(retry), until: now.add(min(retry, maxDenialAge)),
+		resetAt: now.add(fromMicros(v.ResetAfterUS)),
 	})
 }
 
 // maintainLeased renews or closes an aging lease, and ends an idle entry. It returns when to run again.
 // e.mu is held.
 func (e *entry) maintainLeased(now instant) instant {
-	next := now + e.quarterTTL()
+	next := now.add(e.quarterTTL())
 	a := e.allowance.Load()
 	if a == nil {
 		allSettled := e.pending == nil && e.reporting == 0 && len(e.unreported) == 0
-		if allSettled && now-e.usedAt >= e.ttl()/2 && e.localFullAt(now) <= now {
+		if allSettled && now.sub(e.usedAt) >= e.ttl()/2 && e.localFullAt(now) <= now {
 			e.remove(now)
 		}
 		e.reportEnded(now)
@@ -217,9 +217,9 @@ func (e *entry) maintainLeased(now instant) instant {
 	if left := a.tokens.Load(); left != e.lastTokens {
 		e.lastTokens, e.usedAt = left, now
 	}
-	half := a.requestedAt + e.ttl()/2
+	half := a.requestedAt.add(e.ttl() / 2)
 	switch {
-	case now >= a.until || now-e.usedAt >= e.ttl()/2:
+	case now >= a.until || now.sub(e.usedAt) >= e.ttl()/2:
 		e.closeLease(now)
 	case now < half:
 		next = min(next, half)
@@ -260,9 +260,9 @@ func (d *demand) add(now instant, horizon time.Duration, tokens int64) {
 	if d.since == 0 {
 		d.since = now
 	}
-	if elapsed := now - d.since; elapsed > 2*horizon {
+	if elapsed := now.sub(d.since); elapsed > 2*horizon {
 		d.tokens = scale(d.tokens, horizon, elapsed)
-		d.since = now - horizon
+		d.since = now.add(-horizon)
 	}
 	d.tokens = min(max(0, d.tokens+tokens), api.MaxCost)
 }
@@ -271,7 +271,7 @@ func (d *demand) add(now instant, horizon time.Duration, tokens int64) {
 // stays the same. A short sample is unreliable, so the result is at most maxGrowth times
 // what was measured.
 func (d *demand) forecast(now instant, horizon time.Duration) int64 {
-	elapsed := max(1, now-d.since)
+	elapsed := max(1, now.sub(d.since))
 	return min(scale(d.tokens, horizon, elapsed), maxGrowth*d.tokens)
 }
 

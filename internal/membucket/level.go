@@ -42,15 +42,15 @@ func timePerToken(l *wire.Limit) time.Duration {
 func (v *level) advance(l *wire.Limit, from, to instant) {
 	switch {
 	case !isWindow(l):
-		v.refill(l, to-from)
+		v.refill(l, to.sub(from))
 	case v.windowEnd != 0 && to >= v.windowEnd:
-		n := int64((to-v.windowEnd)/l.Window()) + 1 // windows that have begun since
+		n := int64(to.sub(v.windowEnd)/l.Window()) + 1 // windows that have begun since
 		if v.tokens >= 0 || n > (l.Burst-v.tokens)/l.Burst {
 			v.tokens = l.Burst
 		} else {
 			v.tokens = min(l.Burst, v.tokens+n*l.Burst)
 		}
-		v.windowEnd += time.Duration(n) * l.Window()
+		v.windowEnd = v.windowEnd.add(time.Duration(n) * l.Window())
 	}
 }
 
@@ -72,7 +72,7 @@ func (v level) less(w level) bool {
 // charge subtracts tokens. The result may be a debt.
 func (v *level) charge(l *wire.Limit, now instant, tokens int64) {
 	if tokens > 0 && v.windowEnd == 0 && isWindow(l) {
-		v.windowEnd = now + l.Window()
+		v.windowEnd = now.add(l.Window())
 	}
 	v.tokens = max(v.tokens-tokens, minTokens)
 }
@@ -81,8 +81,8 @@ func (v *level) charge(l *wire.Limit, now instant, tokens int64) {
 // ends, and tokens left in earlier windows are dropped.
 func (v *level) chargeAfter(l *wire.Limit, now instant, wait time.Duration, tokens int64) {
 	if isWindow(l) {
-		v.windowEnd = cmp.Or(v.windowEnd, now+l.Window())
-		if late := now + wait - v.windowEnd; late >= 0 {
+		v.windowEnd = cmp.Or(v.windowEnd, now.add(l.Window()))
+		if late := now.add(wait).sub(v.windowEnd); late >= 0 {
 			skipped := min(int64(late/l.Window()), -minTokens/l.Burst) // whole windows
 			v.tokens = min(v.tokens, -skipped*l.Burst)
 		}
@@ -114,7 +114,7 @@ func (v *level) timeUntil(l *wire.Limit, now instant, want int64) time.Duration 
 	if n > int64(forever/l.Window()) {
 		return forever
 	}
-	return v.windowEnd - now + time.Duration(n-1)*l.Window()
+	return v.windowEnd.sub(now) + time.Duration(n-1)*l.Window()
 }
 
 // setTo sets v to the level in the store's response, as of now. It is never
@@ -133,11 +133,11 @@ func (v *level) setTo(l *wire.Limit, now instant, a wire.LimitValues) {
 	case a.Remaining >= l.Burst:
 		v.tokens = l.Burst // windowEnd stays as it is
 	case a.Remaining > 0 || retry == 0:
-		v.tokens, v.windowEnd = a.Remaining, now+min(reset, l.Window())
+		v.tokens, v.windowEnd = a.Remaining, now.add(min(reset, l.Window()))
 	case retry >= reset: // the next window will be full
-		v.tokens, v.windowEnd = 0, now+retry
+		v.tokens, v.windowEnd = 0, now.add(retry)
 	default: // in debt: the next window will have at least one token
-		v.tokens, v.windowEnd = 1-l.Burst, now+retry
+		v.tokens, v.windowEnd = 1-l.Burst, now.add(retry)
 	}
 }
 

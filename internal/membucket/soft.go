@@ -48,7 +48,7 @@ func (e *entry) takeSoft(now instant, cost int64) Decision {
 	if e.idle.Load() && e.idle.CompareAndSwap(true, false) {
 		e.mu.Lock()
 		defer e.mu.Unlock()
-		e.scheduleMaintenance(now, now+e.syncInterval())
+		e.scheduleMaintenance(now, now.add(e.syncInterval()))
 	}
 	return d
 }
@@ -56,9 +56,9 @@ func (e *entry) takeSoft(now instant, cost int64) Decision {
 // maintainSoft syncs if there was a take since the last sync, and returns when to run again. e.mu is held.
 func (e *entry) maintainSoft(now instant) instant {
 	if e.pending != nil { // if that sync fails, its tokens are part of the next one
-		return now + e.syncInterval()/4
+		return now.add(e.syncInterval() / 4)
 	}
-	idle := now-e.usedAt >= idleSyncs*fromMillis(e.state.Set.SyncIntervalMS)
+	idle := now.sub(e.usedAt) >= idleSyncs*fromMillis(e.state.Set.SyncIntervalMS)
 	e.idle.Store(idle) // before flushSpent, so that any later take schedules maintenance
 	spent, used := e.soft.flushSpent(now)
 	switch {
@@ -72,7 +72,7 @@ func (e *entry) maintainSoft(now instant) instant {
 		}
 		e.remove(now)
 	}
-	return now + e.syncInterval()
+	return now.add(e.syncInterval())
 }
 
 // sync charges spent tokens to the store's bucket. e.mu is held, and e.pending is nil.

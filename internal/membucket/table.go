@@ -63,7 +63,7 @@ func secureRandom() uint64 {
 }
 
 // now returns the clock's time. It is never 0.
-func (t *Table) now() instant { return t.cfg.Clock.Now() + 1 }
+func (t *Table) now() instant { return instant(t.cfg.Clock.Now()) + 1 }
 
 // Len returns the number of keys.
 func (t *Table) Len() int { return int(t.size.Load()) }
@@ -106,18 +106,18 @@ func (t *Table) add(now instant, policy, key string, set *wire.LimitSet, res *wi
 		table: t, entryID: entryID{strings.Clone(policy), strings.Clone(key)}, mode: mode,
 		usedAt: now, state: newBucketState(set, res), stopTimer: func() {},
 	}
-	firstMaintenance := now + localMaintenanceInterval
+	firstMaintenance := now.add(localMaintenanceInterval)
 	switch mode {
 	case wire.ModeLeased:
 		e.demand.add(now, e.quarterTTL(), 1)
-		firstMaintenance = now + e.quarterTTL()
+		firstMaintenance = now.add(e.quarterTTL())
 	case wire.ModeSoft:
 		e.soft = newBucket(wire.FromSoft, &e.fastPath, e.state, now)
 		if res != nil {
 			e.soft.update(now, now, e.state)
 		}
 		// A random delay, so that entries created together do not sync together.
-		firstMaintenance = now + 1 + time.Duration(t.cfg.Random()%uint64(e.syncInterval()))
+		firstMaintenance = now.add(1 + time.Duration(t.cfg.Random()%uint64(e.syncInterval())))
 	}
 	if res != nil {
 		e.update(now, e.state)

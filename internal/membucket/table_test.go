@@ -24,7 +24,7 @@ func newTestTable() *testTable {
 	return t
 }
 
-func (t *testTable) Now() time.Duration                     { return t.time - 1 }
+func (t *testTable) Now() time.Duration                     { return time.Duration(t.time - 1) }
 func (t *testTable) AfterFunc(time.Duration, func()) func() { return func() {} }
 
 // tick maintains all entries, as their timers would.
