@@ -41,10 +41,10 @@ func newBucket(source wire.Source, fast *fastPath, state *BucketState, now insta
 }
 
 // take decides a take that the fast path could not.
-func (b *bucket) take(now instant, cost int64) Decision {
+func (b *bucket) take(now instant, cost int64) (d Decision) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if d, ok := b.fast.take(now, cost); ok {
+	if b.fast.take(now, cost, &d) {
 		return d
 	}
 	if b.stopped || cost > b.state.minBurst {
@@ -52,8 +52,8 @@ func (b *bucket) take(now instant, cost int64) Decision {
 	}
 	b.used = true
 	b.advance(now)
-	if d := b.deny(now, cost); d != nil {
-		return d.decision(now, cost)
+	if denial := b.deny(now, cost); denial != nil {
+		return denial.decision(now, cost)
 	}
 	return b.newAllowance(now, cost)
 }
@@ -148,7 +148,7 @@ func (b *bucket) deny(now instant, cost int64) *denial {
 
 // newAllowance puts the tokens of the levels into a new allowance, and spends cost tokens from it. Call advance
 // first. There must be enough tokens.
-func (b *bucket) newAllowance(now instant, cost int64) Decision {
+func (b *bucket) newAllowance(now instant, cost int64) (d Decision) {
 	a := &allowance{source: b.source, state: b.state, granted: api.MaxCost, until: now.add(allowanceLifetime)}
 	for i := range b.levels {
 		v := &b.levels[i]
@@ -174,7 +174,8 @@ func (b *bucket) newAllowance(now instant, cost int64) Decision {
 	left := a.granted - cost
 	a.tokens.Store(left)
 	b.fast.allowance.Store(a)
-	return a.allowed(now, left)
+	a.allow(now, left, &d)
+	return d
 }
 
 // tighter reports whether limit i has fewer tokens than limit j, each relative to its burst.

@@ -51,7 +51,7 @@ func (t *Table) DecideByModeIfKnown(policy, key string, cost int64) Decision {
 	if e == nil {
 		return Decision{Verdict: Undecided}
 	}
-	return e.take(t.now(), cost)
+	return e.decider.take(t.now(), cost)
 }
 
 // DecideByMode decides a take as the policy's mode says: from a lease or a soft bucket. It adds an unknown key. Tokens
@@ -68,15 +68,15 @@ func (t *Table) DecideByMode(policy string, op *wire.Op, set *wire.LimitSet) Dec
 			return Decision{Verdict: Undecided}
 		}
 	}
-	switch {
+	switch s, isSoft := e.decider.(*soft); {
 	case e.mode != set.Mode:
 		e.retire(now)
-	case op.Kind == wire.Take && e.mode == wire.ModeSoft:
-		return e.soft.waitIfDenied(now, op, e.take(now, op.Cost))
+	case op.Kind == wire.Take && isSoft:
+		return s.bucket.waitIfDenied(now, op, s.take(now, op.Cost))
 	case op.Kind == wire.Take:
-		return e.take(now, op.Cost)
-	case op.Kind == wire.Peek && e.mode == wire.ModeSoft:
-		return e.soft.peek(now, op.Cost)
+		return e.decider.take(now, op.Cost)
+	case op.Kind == wire.Peek && isSoft:
+		return s.bucket.peek(now, op.Cost)
 	}
 	return Decision{Verdict: Undecided}
 }
@@ -98,7 +98,7 @@ func (d Decision) Await(ctx context.Context) (Decision, error) {
 		if r.failed() {
 			break
 		}
-		if d = r.entry.take(r.entry.table.now(), d.cost); d.Verdict != AwaitLease {
+		if d = r.entry.decider.take(r.entry.table.now(), d.cost); d.Verdict != AwaitLease {
 			return d, nil
 		}
 	}
@@ -139,13 +139,8 @@ func (t *Table) Refund(policy, key, source string, tokens int64) bool {
 		return true
 	case source == api.SourceLocal, source == api.SourceOpen: // the store never charges these
 		return true
-	case source != api.SourceLease && source != api.SourceSoft, e == nil:
-		return false
-	case e.mode == wire.ModeSoft:
-		return e.soft.refund(now, tokens)
 	}
-	lease := e.allowance.Load()
-	return lease != nil && now < lease.until && lease.refund(tokens)
+	return (source == api.SourceLease || source == api.SourceSoft) && e != nil && e.decider.refund(now, tokens)
 }
 
 // Learn records the store's answer to an operation that was not part of a [Request]. That is how the table
@@ -168,6 +163,6 @@ func (t *Table) Learn(policy string, op *wire.Op, set *wire.LimitSet, res *wire.
 // reset the bucket in the store.
 func (t *Table) ForgetDenial(policy, key string) {
 	if e := t.find(policy, key); e != nil {
-		e.denial.Store(nil)
+		e.fast.denial.Store(nil)
 	}
 }

@@ -2,25 +2,21 @@ package membucket
 
 import (
 	"sync"
-	"time"
 
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
 type entryID struct{ policy, key string }
 
-// entry is one key of one policy. It is safe for concurrent use.
-//
-// Most takes spend from an allowance, without a lock. In leased mode, it holds the tokens of a lease (leased.go).
-// In soft mode, it is filled from a bucket in this process, which is synced with the store (soft.go).
+// entry is one key of one policy. It holds what all modes share, and is safe for concurrent use.
 //
 // Lock order: entry.mu, then Table.mu.
 type entry struct {
 	table *Table
 	entryID
-	mode wire.Mode // never changes; if the policy's mode does, the key gets a new entry
-
-	fastPath // spends from the lease or the soft bucket
+	mode    wire.Mode // never changes; if the policy's mode does, the key gets a new entry
+	decider decider   // for that mode
+	fast    fastPath  // spends from the lease or the soft bucket
 
 	mu       sync.Mutex
 	retiring bool         // the next maintenance removes the entry; until then, only soft and local buckets still spend
@@ -32,32 +28,17 @@ type entry struct {
 	local    *bucket      // for the "local" failure rule; nil until it is needed
 
 	stopTimer func() // stops the timer for the next maintenance
-
-	leasedState
-	softState
 }
 
-// take decides a take from the lease or the soft bucket, if it can.
-func (e *entry) take(now instant, cost int64) Decision {
-	// This is fastPath.take, but it also renews a lease that runs low.
-	if a := e.allowance.Load(); a != nil && now < a.until {
-		if left, ok := a.spend(cost); ok {
-			if left < a.renewBelow && !a.renewed.Load() {
-				e.renew(now, a)
-			}
-			return a.allowed(now, left)
-		}
-	}
-	if d := e.cachedDenial(now, cost); d != nil {
-		return d.decision(now, cost)
-	}
-	switch e.mode {
-	case wire.ModeSoft:
-		return e.takeSoft(now, cost)
-	case wire.ModeLeased:
-		return e.takeLeased(now, cost)
-	}
-	return Decision{Verdict: Undecided}
+// decider is the part of an entry that depends on its mode: [leased], [soft] or [strict].
+type decider interface {
+	take(now instant, cost int64) Decision
+	refund(now instant, tokens int64) bool // false if the store must refund them
+
+	// These are called with entry.mu held.
+	maintain(now instant) (next instant)
+	handleResult(now instant, r *Request)
+	stop(now instant) // ends all spending, and tells the store what was spent
 }
 
 // localBucket returns the bucket for the "local" failure rule. It starts at the level that the store last
@@ -92,8 +73,10 @@ func (e *entry) retire(now instant) {
 	defer e.mu.Unlock()
 	if !e.retiring {
 		e.retiring = true
-		e.closeLease(now)
-		e.denial.Store(nil)
+		if l, ok := e.decider.(*leased); ok {
+			l.closeLease(now)
+		}
+		e.fast.denial.Store(nil)
 		e.scheduleMaintenance(now, now)
 	}
 }
@@ -117,31 +100,23 @@ func (e *entry) update(now instant, state *BucketState) {
 	e.local.update(now, now, state)
 }
 
-// scheduleMaintenance sets the time of the next call of maintain. e.mu is held.
+// scheduleMaintenance sets the time of the next call of runMaintenance. e.mu is held.
 func (e *entry) scheduleMaintenance(now, at instant) {
 	e.stopTimer()
 	if !e.removed {
-		e.stopTimer = e.table.cfg.Clock.AfterFunc(max(1, at.sub(now)), e.maintain)
+		e.stopTimer = e.table.cfg.Clock.AfterFunc(max(1, at.sub(now)), e.runMaintenance)
 	}
 }
 
-// maintain runs periodically. It renews or returns a lease, syncs a bucket, or removes an idle entry.
-func (e *entry) maintain() {
+// runMaintenance runs periodically. It renews or returns a lease, syncs a bucket, or removes an idle entry.
+func (e *entry) runMaintenance() {
 	e.mu.Lock()
 	defer e.unlockAndSend()
-	now := e.table.now()
-	next := now.add(localMaintenanceInterval)
-	switch {
-	case e.retiring:
+	if now := e.table.now(); e.retiring {
 		e.remove(now)
-	case e.mode == wire.ModeLeased:
-		next = e.maintainLeased(now)
-	case e.mode == wire.ModeSoft:
-		next = e.maintainSoft(now)
-	case now.sub(e.usedAt) >= localMaintenanceInterval && e.localFullAt(now) <= now:
-		e.remove(now)
+	} else {
+		e.scheduleMaintenance(now, e.decider.maintain(now))
 	}
-	e.scheduleMaintenance(now, next)
 }
 
 // localFullAt returns when the bucket for the "local" failure rule will be full. An idle entry must live
@@ -160,12 +135,7 @@ func (e *entry) remove(now instant) {
 	}
 	e.retiring, e.removed = true, true
 	e.stopTimer()
-	switch e.mode {
-	case wire.ModeLeased:
-		e.stopLeased(now)
-	case wire.ModeSoft:
-		e.stopSoft(now)
-	}
+	e.decider.stop(now)
 	e.table.entries.Delete(e.entryID)
 	e.table.size.Add(-1)
 }
@@ -180,6 +150,3 @@ func (e *entry) unlockAndSend() {
 		e.table.cfg.Send(r)
 	}
 }
-
-// localMaintenanceInterval is for an entry that exists only for the "local" failure rule.
-const localMaintenanceInterval = 10 * time.Second

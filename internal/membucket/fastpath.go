@@ -13,25 +13,20 @@ type fastPath struct {
 	denial    atomic.Pointer[denial]
 }
 
-// take decides a take. If ok is false, the caller must use the slow path, which locks.
-func (f *fastPath) take(now instant, cost int64) (_ Decision, ok bool) {
+// take decides a take and sets d, because returning a Decision would cost a slow copy. If take returns false, the
+// caller must use the slow path, which locks.
+func (f *fastPath) take(now instant, cost int64, d *Decision) bool {
 	if a := f.allowance.Load(); a != nil && now < a.until {
 		if left, ok := a.spend(cost); ok {
-			return a.allowed(now, left), true
+			a.allow(now, left, d)
+			return true
 		}
 	}
-	if d := f.cachedDenial(now, cost); d != nil {
-		return d.decision(now, cost), true
+	if n := f.denial.Load(); n != nil && now < n.until && cost >= n.minCost && cost <= n.maxCost {
+		*d = n.decision(now, cost)
+		return true
 	}
-	return Decision{}, false
-}
-
-// cachedDenial returns the denial that applies to a take, or nil.
-func (f *fastPath) cachedDenial(now instant, cost int64) *denial {
-	if d := f.denial.Load(); d != nil && now < d.until && cost >= d.minCost && cost <= d.maxCost {
-		return d
-	}
-	return nil
+	return false
 }
 
 // allowance holds tokens that may be spent from memory until a certain time. They are already
@@ -55,12 +50,6 @@ type allowance struct {
 	// tokens, so resetAt counts them as spent.
 	resetAt  instant
 	perToken time.Duration
-
-	// Only for a lease.
-	id          wire.HoldID
-	requestedAt instant
-
-	counted int64 // spent tokens already added to the demand; guarded by entry.mu
 }
 
 // allowanceClosed is the value of allowance.tokens once nothing more may be spent.
@@ -99,12 +88,10 @@ func (a *allowance) spent() int64 { return a.granted - a.tokens.Load() }
 // close closes the allowance and returns the tokens that were spent from it. Call it only once.
 func (a *allowance) close() (spent int64) { return a.granted - a.tokens.Swap(allowanceClosed) }
 
-// allowed returns the decision of an allowed take. left is what remains in the allowance.
-func (a *allowance) allowed(now instant, left int64) Decision {
-	return Decision{
-		Verdict: Allowed, Source: a.source, Binding: a.binding, LastState: a.state, Remaining: left + a.otherTokens,
-		ResetAfter: max(0, a.resetAt.sub(now)) + time.Duration(a.granted-left)*a.perToken,
-	}
+// allow sets d to the decision of an allowed take. left is what remains in the allowance.
+func (a *allowance) allow(now instant, left int64, d *Decision) {
+	d.Verdict, d.Source, d.Binding, d.LastState, d.Remaining = Allowed, a.source, a.binding, a.state, left+a.otherTokens
+	d.ResetAfter = max(0, a.resetAt.sub(now)) + time.Duration(a.granted-left)*a.perToken
 }
 
 // denial is a cached denial. Until it expires, it applies to all takes of minCost to maxCost tokens.

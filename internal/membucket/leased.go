@@ -10,7 +10,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// In leased mode, the allowance of the entry's fast path holds the tokens of a lease.
+// leased decides takes from a lease. The allowance of the entry's fast path holds its tokens.
 //
 // When the allowance runs low, the entry requests the next lease. It replaces the old one, whose
 // unspent tokens are returned. If a take needs more than the allowance has, it waits for a new
@@ -24,11 +24,16 @@ import (
 //	1/2  it replaces the lease, or returns it
 //	3/4  it stops spending from the lease, even if the next one is late
 //	1    the lease expires in the store
+type leased struct {
+	*entry // its mu guards the other fields
 
-// leasedState is the part of an [entry] that only leased mode uses. entry.mu guards it.
-type leasedState struct {
+	// The current lease, if there is an allowance.
+	id          wire.HoldID
+	requestedAt instant
+	counted     int64 // spent tokens already added to the demand
+	lastTokens  int64 // tokens left at the last maintenance
+
 	demand     demand
-	lastTokens int64        // tokens left in the allowance at the last maintenance
 	unreported []endedLease // leases whose spending the store doesn't know about yet
 	reporting  int          // requests under way that only report leases that have ended
 }
@@ -44,155 +49,193 @@ type endedLease struct {
 // policy.
 const maxDenialAge = time.Second
 
+func newLeased(e *entry, now instant) (_ *leased, firstMaintenance instant) {
+	l := &leased{entry: e}
+	l.demand.add(now, l.quarterTTL(), 1)
+	return l, now.add(l.quarterTTL())
+}
+
 // ttl returns the lifetime of a lease.
-func (e *entry) ttl() time.Duration { return fromMillis(e.state.Set.LeaseTTLMS) }
+func (l *leased) ttl() time.Duration { return fromMillis(l.state.Set.LeaseTTLMS) }
 
 // quarterTTL returns a quarter of a lease's life. An entry is maintained that often.
-func (e *entry) quarterTTL() time.Duration { return e.ttl() / 4 }
+func (l *leased) quarterTTL() time.Duration { return l.ttl() / 4 }
 
-// takeLeased decides a take that the fast path could not.
-func (e *entry) takeLeased(now instant, cost int64) Decision {
-	e.mu.Lock()
-	defer e.unlockAndSend()
-	if d, ok := e.fastPath.take(now, cost); ok { // a new lease has arrived in the meantime
+// take decides a take, and renews a lease that runs low.
+func (l *leased) take(now instant, cost int64) (d Decision) {
+	if !l.fast.take(now, cost, &d) {
+		return l.takeOrRequest(now, cost)
+	}
+	a := l.fast.allowance.Load()
+	if d.Verdict == Allowed && a != nil && a.tokens.Load() < a.renewBelow && !a.renewed.Load() {
+		l.renew(now, a)
+	}
+	return d
+}
+
+// takeOrRequest decides a take that the fast path could not.
+func (l *leased) takeOrRequest(now instant, cost int64) (d Decision) {
+	l.mu.Lock()
+	defer l.unlockAndSend()
+	if l.fast.take(now, cost, &d) { // a new lease has arrived in the meantime
 		return d
 	}
-	if e.retiring || cost > e.state.minBurst {
+	if l.retiring || cost > l.state.minBurst {
 		return Decision{Verdict: Undecided}
 	}
-	e.usedAt = now
-	e.countDemand(now, cost)
-	if e.pending == nil {
-		if e.allowance.Load() == nil && e.demand.forecast(now, e.quarterTTL()) < 2*cost {
+	l.usedAt = now
+	l.countDemand(now, cost)
+	if l.pending == nil {
+		if l.fast.allowance.Load() == nil && l.demand.forecast(now, l.quarterTTL()) < 2*cost {
 			return Decision{Verdict: Undecided} // a lease is unlikely to serve a second take
 		}
-		e.closeLease(now)
-		e.requestLease(now, cost)
+		l.closeLease(now)
+		l.requestLease(now, cost)
 	}
-	return Decision{Verdict: AwaitLease, request: e.pending, cost: cost}
+	return Decision{Verdict: AwaitLease, request: l.pending, cost: cost}
+}
+
+func (l *leased) refund(now instant, tokens int64) bool {
+	a := l.fast.allowance.Load()
+	return a != nil && now < a.until && a.refund(tokens)
 }
 
 // renew requests the next lease when an allowance runs low, at most once per allowance.
-func (e *entry) renew(now instant, a *allowance) {
+func (l *leased) renew(now instant, a *allowance) {
 	if !a.renewed.CompareAndSwap(false, true) {
 		return
 	}
-	e.mu.Lock()
-	defer e.unlockAndSend()
-	if e.retiring || e.pending != nil || e.allowance.Load() != a {
+	l.mu.Lock()
+	defer l.unlockAndSend()
+	if l.retiring || l.pending != nil || l.fast.allowance.Load() != a {
 		return
 	}
-	if d := e.denial.Load(); d != nil && now < d.until {
+	if d := l.fast.denial.Load(); d != nil && now < d.until {
 		return
 	}
-	e.usedAt = now
-	e.countDemand(now, 0)
-	e.requestLease(now, 1)
+	l.usedAt = now
+	l.countDemand(now, 0)
+	l.requestLease(now, 1)
 }
 
-// countDemand adds wanted tokens to the demand, plus those spent since the last call. e.mu is held.
-func (e *entry) countDemand(now instant, wanted int64) {
-	if a := e.allowance.Load(); a != nil {
+// countDemand adds wanted tokens to the demand, plus those spent since the last call. l.mu is held.
+func (l *leased) countDemand(now instant, wanted int64) {
+	if a := l.fast.allowance.Load(); a != nil {
 		spent := a.spent()
-		wanted += spent - a.counted
-		a.counted = spent
+		wanted += spent - l.counted
+		l.counted = spent
 	}
-	e.demand.add(now, e.quarterTTL(), wanted)
+	l.demand.add(now, l.quarterTTL(), wanted)
 }
 
 // requestLease requests a lease of at least need tokens, and reports leases that have ended.
-// e.mu is held, and e.pending is nil.
-func (e *entry) requestLease(now instant, need int64) {
-	want := min(max(need, e.demand.forecast(now, e.quarterTTL())), e.state.minBurst)
-	r := e.newRequest(now, e.flushUnreported(now))
-	r.need = need
+// l.mu is held, and l.pending is nil.
+func (l *leased) requestLease(now instant, need int64) {
+	want := min(max(need, l.demand.forecast(now, l.quarterTTL())), l.state.minBurst)
+	r := l.newReport(now)
 	r.Ops = append(r.Ops, wire.Op{
-		Kind: wire.Lease, Key: e.key, Cost: want,
-		Hold: &wire.Hold{ID: e.table.newLeaseID(e.key), TTLMS: e.state.Set.LeaseTTLMS, Need: need},
+		Kind: wire.Lease, Key: l.key, Cost: want,
+		Hold: &wire.Hold{ID: l.table.newLeaseID(l.key), TTLMS: l.state.Set.LeaseTTLMS, Need: need},
 	})
-	e.queuePending(r)
+	l.pending = r
 }
 
-// flushUnreported returns the ended leases to report. It drops those that have expired in the
-// store. e.mu is held.
-func (e *entry) flushUnreported(now instant) []endedLease {
-	expired := func(l endedLease) bool { return now >= l.expires }
-	ended := slices.DeleteFunc(e.unreported, expired)
-	e.unreported = nil
-	return ended
+// newReport starts a request that reports the leases that have ended. l.mu is held.
+func (l *leased) newReport(now instant) *Request {
+	r := l.newRequest(now)
+	l.dropExpired(now)
+	r.reports, l.unreported = l.unreported, nil
+	for _, e := range r.reports {
+		r.Ops = append(r.Ops, wire.Op{Kind: wire.CommitReservation, Cost: e.spent, Hold: &wire.Hold{ID: e.id}})
+	}
+	return r
 }
 
-// reportEnded reports ended leases, if there are any. e.mu is held.
-func (e *entry) reportEnded(now instant) {
-	if ended := e.flushUnreported(now); len(ended) > 0 {
-		e.reporting++
-		e.outbox = append(e.outbox, e.newRequest(now, ended))
+// dropExpired forgets the unreported leases that have expired in the store. l.mu is held.
+func (l *leased) dropExpired(now instant) {
+	l.unreported = slices.DeleteFunc(l.unreported, func(e endedLease) bool { return now >= e.expires })
+}
+
+// reportEnded reports ended leases, if there are any. l.mu is held.
+func (l *leased) reportEnded(now instant) {
+	if l.dropExpired(now); len(l.unreported) > 0 {
+		l.reporting++
+		l.newReport(now)
 	}
 }
 
-// closeLease ends the current lease, if there is one. e.mu is held.
-func (e *entry) closeLease(now instant) {
-	a := e.allowance.Load()
-	if a == nil || e.mode != wire.ModeLeased {
+// closeLease ends the current lease, if there is one. l.mu is held.
+func (l *leased) closeLease(now instant) {
+	a := l.fast.allowance.Load()
+	if a == nil {
 		return
 	}
-	e.countDemand(now, 0)
-	e.allowance.Store(nil)
+	l.countDemand(now, 0)
+	l.fast.allowance.Store(nil)
 	spent := a.close()
-	e.demand.add(now, e.quarterTTL(), spent-a.counted)
-	e.unreported = append(e.unreported, endedLease{a.id, spent, a.requestedAt.add(2 * e.ttl())})
-	e.table.addToStats(&e.table.stats.Spent, spent)
+	l.demand.add(now, l.quarterTTL(), spent-l.counted)
+	l.unreported = append(l.unreported, endedLease{l.id, spent, l.requestedAt.add(2 * l.ttl())})
+	l.table.addToStats(&l.table.stats.Spent, spent)
 }
 
-// handleLeaseResult starts the granted lease, or returns it if it can't be used. e.mu is held.
-func (e *entry) handleLeaseResult(now instant, r *Request) {
-	e.table.addToStats(&e.table.stats.Granted, r.granted)
-	hold := r.Ops[r.leaseOrSync].Hold
+// handleResult keeps unanswered reports for later. It starts a granted lease, or returns it if it can't be used.
+func (l *leased) handleResult(now instant, r *Request) {
+	for i, ended := range r.reports {
+		if !r.answered[i] {
+			l.unreported = append(l.unreported, ended)
+		}
+	}
+	if len(r.Ops) == len(r.reports) { // no lease was requested
+		l.reporting--
+		return
+	}
+	l.table.addToStats(&l.table.stats.Granted, r.granted)
+	hold := r.Ops[len(r.Ops)-1].Hold
 	ttl := fromMillis(hold.TTLMS)
 	until := r.createdAt.add(ttl / 4 * 3)
 	failed := r.failed()
-	usable := r.granted > 0 && now < until && !e.retiring && e.matchesPolicy(r.state.Set)
+	usable := r.granted > 0 && now < until && !l.retiring && l.matchesPolicy(r.state.Set)
 	if !usable && (r.granted > 0 || failed) {
 		// The store may have granted the lease; nothing was spent from it.
-		e.unreported = append(e.unreported, endedLease{hold.ID, 0, r.createdAt.add(2 * ttl)})
+		l.unreported = append(l.unreported, endedLease{hold.ID, 0, r.createdAt.add(2 * ttl)})
 	}
 	switch {
 	case failed:
 		return // a later request reports the lease
-	case r.rejected || !e.matchesPolicy(r.state.Set):
-		e.remove(now)
+	case r.rejected || !l.matchesPolicy(r.state.Set):
+		l.remove(now)
 	default:
-		e.update(now, r.state)
+		l.update(now, r.state)
 		if usable {
-			e.startLease(now, r, until)
+			l.startLease(now, r, hold.ID, until)
 		} else if r.granted == 0 {
-			e.cacheDenial(now, r)
+			l.cacheDenial(now, r, hold.Need)
 		}
 	}
-	e.reportEnded(now)
+	l.reportEnded(now)
 }
 
-// startLease replaces the current lease with a new one. e.mu is held.
-func (e *entry) startLease(now instant, r *Request, until instant) {
-	e.closeLease(now)
+// startLease replaces the current lease with a new one. l.mu is held.
+func (l *leased) startLease(now instant, r *Request, id wire.HoldID, until instant) {
+	l.closeLease(now)
 	v := r.state.Values[r.state.Binding]
 	a := &allowance{
-		source: wire.FromLease, id: r.Ops[r.leaseOrSync].Hold.ID, requestedAt: r.createdAt, until: until,
+		source: wire.FromLease, until: until,
 		granted: r.granted, renewBelow: r.granted / 4, otherTokens: v.Remaining,
 		state: r.state, binding: r.state.Binding, resetAt: now.add(fromMicros(v.ResetAfterUS)),
 	}
 	a.tokens.Store(r.granted)
-	e.lastTokens = r.granted
-	e.denial.Store(nil)
-	e.allowance.Store(a)
+	l.id, l.requestedAt, l.counted, l.lastTokens = id, r.createdAt, 0, r.granted
+	l.fast.denial.Store(nil)
+	l.fast.allowance.Store(a)
 }
 
-// cacheDenial caches the denial of a lease. It also applies to takes of at least the same size. e.mu is held.
-func (e *entry) cacheDenial(now instant, r *Request) {
+// cacheDenial caches the denial of a lease. It also applies to takes of at least the same size. l.mu is held.
+func (l *leased) cacheDenial(now instant, r *Request, need int64) {
 	v := r.state.Values[r.state.Binding]
 	retry := max(1, fromMicros(v.RetryAfterUS))
-	e.denial.Store(&denial{
-		source: wire.FromLease, minCost: r.need, maxCost: r.state.minBurst,
+	l.fast.denial.Store(&denial{
+		source: wire.FromLease, minCost: need, maxCost: r.state.minBurst,
 		state: r.state, binding: r.state.Binding, left: v.Remaining,
 		perToken: timePerToken(&r.state.Set.Limits[r.state.Binding]),
 		retryAt:  now.add(retry), until: now.add(min(retry, maxDenialAge)),
@@ -200,44 +243,43 @@ func (e *entry) cacheDenial(now instant, r *Request) {
 	})
 }
 
-// maintainLeased renews or closes an aging lease, and ends an idle entry. It returns when to run again.
-// e.mu is held.
-func (e *entry) maintainLeased(now instant) instant {
-	next := now.add(e.quarterTTL())
-	a := e.allowance.Load()
+// maintain renews or closes an aging lease, and ends an idle entry.
+func (l *leased) maintain(now instant) instant {
+	next := now.add(l.quarterTTL())
+	a := l.fast.allowance.Load()
 	if a == nil {
-		allSettled := e.pending == nil && e.reporting == 0 && len(e.unreported) == 0
-		if allSettled && now.sub(e.usedAt) >= e.ttl()/2 && e.localFullAt(now) <= now {
-			e.remove(now)
+		allSettled := l.pending == nil && l.reporting == 0 && len(l.unreported) == 0
+		if allSettled && now.sub(l.usedAt) >= l.ttl()/2 && l.localFullAt(now) <= now {
+			l.remove(now)
 		}
-		e.reportEnded(now)
+		l.reportEnded(now)
 		return next
 	}
-	e.countDemand(now, 0)
-	if left := a.tokens.Load(); left != e.lastTokens {
-		e.lastTokens, e.usedAt = left, now
+	l.countDemand(now, 0)
+	if left := a.tokens.Load(); left != l.lastTokens {
+		l.lastTokens, l.usedAt = left, now
 	}
-	half := a.requestedAt.add(e.ttl() / 2)
+	half := l.requestedAt.add(l.ttl() / 2)
 	switch {
-	case now >= a.until || now.sub(e.usedAt) >= e.ttl()/2:
-		e.closeLease(now)
+	case now >= a.until || now.sub(l.usedAt) >= l.ttl()/2:
+		l.closeLease(now)
 	case now < half:
 		next = min(next, half)
-	case e.pending != nil: // the next lease is on its way
-	case e.demand.forecast(now, e.quarterTTL()) > 1:
-		e.requestLease(now, 1)
+	case l.pending != nil: // the next lease is on its way
+	case l.demand.forecast(now, l.quarterTTL()) > 1:
+		l.requestLease(now, 1)
 	default:
-		e.closeLease(now)
+		l.closeLease(now)
 	}
-	e.reportEnded(now)
+	l.reportEnded(now)
 	return next
 }
 
-// stopLeased returns the lease. e.mu is held.
-func (e *entry) stopLeased(now instant) {
-	e.closeLease(now)
-	e.denial.Store(nil)
-	e.reportEnded(now)
+// stop returns the lease.
+func (l *leased) stop(now instant) {
+	l.closeLease(now)
+	l.fast.denial.Store(nil)
+	l.reportEnded(now)
 }
 
 // newLeaseID returns a new id for a lease on key.

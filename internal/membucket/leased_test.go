@@ -118,7 +118,7 @@ func TestALateLeaseIsNotSpent(t *testing.T) {
 		table := newTestTable()
 		set := leasedSet(1000, 1000)
 		e := table.add(1, "p", "k", &set, nil)
-		e.take(2, 1)
+		e.decider.take(2, 1)
 		at := instant(2 * second * 3 / 4)
 		if late {
 			at += 10
@@ -126,7 +126,7 @@ func TestALateLeaseIsNotSpent(t *testing.T) {
 		if want := grant(t, &set, table.at(at).sent[0], 100); table.Stats().Granted != want {
 			t.Errorf("late=%v: got %+v, want %d granted", late, table.Stats(), want)
 		}
-		if got := e.take(at, 1).Verdict == Allowed; got == late {
+		if got := e.decider.take(at, 1).Verdict == Allowed; got == late {
 			t.Errorf("late=%v, allowed=%v; want only a timely lease to be spent", late, got)
 		}
 		if late {
@@ -152,27 +152,27 @@ func TestADenialIsRemembered(t *testing.T) {
 		r.Finish()
 	}
 	e := table.add(1, "p", "k", &set, nil)
-	e.take(10, 5)
+	e.decider.take(10, 5)
 	deny(20, 300_000)
-	if d := e.take(second/10, 5); d.Verdict != Denied || d.RetryAfter != 300_000_000+20-second/10 {
+	if d := e.decider.take(second/10, 5); d.Verdict != Denied || d.RetryAfter != 300_000_000+20-second/10 {
 		t.Errorf("got %+v, want a denial until the store's retry time", d)
 	}
-	if d := e.take(second/10, 2); d.Verdict != AwaitLease {
+	if d := e.decider.take(second/10, 2); d.Verdict != AwaitLease {
 		t.Errorf("a smaller take was not sent to the store: %+v", d)
 	}
 	deny(second/10, 5_000_000)
-	if d := e.take(second, 2); d.Verdict != Denied || d.RetryAfter != 5*second+second/10-second {
+	if d := e.decider.take(second, 2); d.Verdict != Denied || d.RetryAfter != 5*second+second/10-second {
 		t.Errorf("got %+v, want a denial until the store's retry time", d)
 	}
-	if d := e.take(second, 11); d.Verdict != Undecided {
+	if d := e.decider.take(second, 11); d.Verdict != Undecided {
 		t.Errorf("the store should explain that this exceeds the burst: %+v", d)
 	}
-	if d := e.take(second+second/10, 2); d.Verdict != AwaitLease {
+	if d := e.decider.take(second+second/10, 2); d.Verdict != AwaitLease {
 		t.Errorf("the denial is older than a second: got %+v, want AwaitLease", d)
 	}
 	deny(second+second/10, 5_000_000)
 	table.ForgetDenial("p", "k")
-	if d := e.take(second+second/10, 2); d.Verdict != AwaitLease {
+	if d := e.decider.take(second+second/10, 2); d.Verdict != AwaitLease {
 		t.Errorf("the denial was not forgotten: %+v", d)
 	}
 }

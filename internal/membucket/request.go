@@ -16,39 +16,24 @@ type Request struct {
 	Ops    []wire.Op
 	Final  bool // the key's entry was removed; if this request fails, no later one reports its tokens
 
-	entry       *entry
-	createdAt   instant
-	reports     []endedLease // what the first operations report
-	leaseOrSync int          // index in Ops of the lease or the last sync; -1 if there is none
-	need        int64        // the smallest lease that helps
-	done        chan struct{}
+	entry     *entry
+	createdAt instant
+	reports   []endedLease // what the first operations report
+	done      chan struct{}
 
 	// The answers.
 	answered []bool       // per operation: the store applied it, or rejected it permanently
-	state    *BucketState // from the answer to leaseOrSync
+	state    *BucketState // from the answer to the lease or the last sync
 	granted  int64        // tokens of the new lease
-	rejected bool         // the store rejected leaseOrSync permanently
+	rejected bool         // the store rejected the lease or a sync permanently
 }
 
-// newRequest returns a request that reports leases that have ended. e.mu is held.
-func (e *entry) newRequest(now instant, ended []endedLease) *Request {
+// newRequest puts a request into the outbox. The caller adds the operations. e.mu is held.
+func (e *entry) newRequest(now instant) *Request {
 	e.table.countRequests(1)
-	r := &Request{
-		Policy: e.policy, Final: e.removed,
-		entry: e, createdAt: now, leaseOrSync: -1, reports: ended, done: make(chan struct{}),
-	}
-	for _, l := range ended {
-		r.Ops = append(r.Ops, wire.Op{Kind: wire.CommitReservation, Cost: l.spent, Hold: &wire.Hold{ID: l.id}})
-	}
-	return r
-}
-
-// queuePending queues a request whose last operation is a lease or a sync. e.mu is held, and
-// e.pending is nil.
-func (e *entry) queuePending(r *Request) {
-	r.leaseOrSync = len(r.Ops) - 1
-	e.pending = r
+	r := &Request{Policy: e.policy, Final: e.removed, entry: e, createdAt: now, done: make(chan struct{})}
 	e.outbox = append(e.outbox, r)
+	return r
 }
 
 // SetResult records the final result of operation i: the store applied it, or rejected it in a
@@ -71,29 +56,18 @@ func (r *Request) SetResult(i int, set *wire.LimitSet, res *wire.Result) {
 	}
 }
 
-// failed reports whether the lease or sync went unanswered.
-func (r *Request) failed() bool { return !r.answered[r.leaseOrSync] }
+// failed reports whether the last operation, which is the lease or a sync, went unanswered.
+func (r *Request) failed() bool { return !r.answered[len(r.Ops)-1] }
 
 // Finish completes the request. Operations without a result may or may not have been applied.
 func (r *Request) Finish() {
 	e := r.entry
 	now := e.table.now()
 	e.mu.Lock()
-	for i, l := range r.reports {
-		if !r.answered[i] {
-			e.unreported = append(e.unreported, l)
-		}
-	}
-	switch {
-	case r.leaseOrSync < 0:
-		e.reporting--
-	case r.Ops[r.leaseOrSync].Kind == wire.Sync:
+	if e.pending == r {
 		e.pending = nil
-		e.handleSyncResult(now, r)
-	default:
-		e.pending = nil
-		e.handleLeaseResult(now, r)
 	}
+	e.decider.handleResult(now, r)
 	e.unlockAndSend()
 	close(r.done)
 	e.table.countRequests(-1)

@@ -8,9 +8,6 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// In soft mode, a bucket in this process decides takes. A periodic sync charges the spent tokens to the
-// store's bucket, and brings back the level of that bucket.
-
 const (
 	// minSyncInterval bounds how often a small bucket syncs. A bucket that refills in less than
 	// twice this time loses some tokens at each sync.
@@ -21,108 +18,124 @@ const (
 	idleSyncs = 10
 )
 
-// softState is the part of an [entry] that only soft mode uses.
-type softState struct {
-	soft *bucket     // never changes
-	idle atomic.Bool // the bucket is unused, so the next maintenance waits until it is full
+// soft decides takes from a bucket in this process. A periodic sync charges the spent tokens to the
+// store's bucket, and brings back the level of that bucket.
+type soft struct {
+	*entry
+	bucket *bucket     // never changes
+	idle   atomic.Bool // the bucket is unused, so the next maintenance waits until it is full
 }
 
-// syncInterval returns the time between two syncs. e.mu is held.
+// newSoft starts with a full bucket, unless e.state came from the store.
+func newSoft(e *entry, now instant, fromStore bool) (_ *soft, firstMaintenance instant) {
+	s := &soft{entry: e, bucket: newBucket(wire.FromSoft, &e.fast, e.state, now)}
+	if fromStore {
+		s.bucket.update(now, now, e.state)
+	}
+	// A random delay, so that entries created together do not sync together.
+	return s, now.add(1 + time.Duration(e.table.cfg.Random()%uint64(s.syncInterval())))
+}
+
+// syncInterval returns the time between two syncs. s.mu is held.
 //
 // It is at most the time it takes to refill half the burst. The store learns about spent
 // tokens only at a sync. Until then its bucket may be full, and a full bucket gains no
 // tokens: callers would lose them at every sync if the interval were longer.
-func (e *entry) syncInterval() time.Duration {
-	d := fromMillis(e.state.Set.SyncIntervalMS)
-	for i := range e.state.Set.Limits {
-		if l := &e.state.Set.Limits[i]; !isWindow(l) {
+func (s *soft) syncInterval() time.Duration {
+	d := fromMillis(s.state.Set.SyncIntervalMS)
+	for i := range s.state.Set.Limits {
+		if l := &s.state.Set.Limits[i]; !isWindow(l) {
 			d = min(d, max(minSyncInterval, time.Duration(l.Burst)*timePerToken(l)/2))
 		}
 	}
 	return d
 }
 
-// takeSoft decides a take that the fast path could not.
-func (e *entry) takeSoft(now instant, cost int64) Decision {
-	d := e.soft.take(now, cost)
-	if e.idle.Load() && e.idle.CompareAndSwap(true, false) {
-		e.mu.Lock()
-		defer e.mu.Unlock()
-		e.scheduleMaintenance(now, now.add(e.syncInterval()))
+func (s *soft) take(now instant, cost int64) (d Decision) {
+	if s.fast.take(now, cost, &d) {
+		return d
+	}
+	d = s.bucket.take(now, cost)
+	if s.idle.Load() && s.idle.CompareAndSwap(true, false) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.scheduleMaintenance(now, now.add(s.syncInterval()))
 	}
 	return d
 }
 
-// maintainSoft syncs if there was a take since the last sync, and returns when to run again. e.mu is held.
-func (e *entry) maintainSoft(now instant) instant {
-	if e.pending != nil { // if that sync fails, its tokens are part of the next one
-		return now.add(e.syncInterval() / 4)
+func (s *soft) refund(now instant, tokens int64) bool { return s.bucket.refund(now, tokens) }
+
+// maintain syncs if there was a take since the last sync.
+func (s *soft) maintain(now instant) instant {
+	if s.pending != nil { // if that sync fails, its tokens are part of the next one
+		return now.add(s.syncInterval() / 4)
 	}
-	idle := now.sub(e.usedAt) >= idleSyncs*fromMillis(e.state.Set.SyncIntervalMS)
-	e.idle.Store(idle) // before flushSpent, so that any later take schedules maintenance
-	spent, used := e.soft.flushSpent(now)
+	idle := now.sub(s.usedAt) >= idleSyncs*fromMillis(s.state.Set.SyncIntervalMS)
+	s.idle.Store(idle) // before flushSpent, so that any later take schedules maintenance
+	spent, used := s.bucket.flushSpent(now)
 	switch {
 	case used:
-		e.idle.Store(false)
-		e.usedAt = now
-		e.sync(now, spent)
+		s.idle.Store(false)
+		s.usedAt = now
+		s.sync(now, spent)
 	case idle:
-		if full := max(e.soft.fullAt(now), e.localFullAt(now)); full > now {
+		if full := max(s.bucket.fullAt(now), s.localFullAt(now)); full > now {
 			return full
 		}
-		e.remove(now)
+		s.remove(now)
 	}
-	return now.add(e.syncInterval())
+	return now.add(s.syncInterval())
 }
 
-// sync charges spent tokens to the store's bucket. e.mu is held, and e.pending is nil.
-func (e *entry) sync(now instant, spent int64) {
-	r := e.newRequest(now, nil)
+// sync charges spent tokens to the store's bucket. s.mu is held, and s.pending is nil.
+func (s *soft) sync(now instant, spent int64) {
+	r := s.newRequest(now)
+	s.pending = r
 	// An operation charges at most [api.MaxCost].
 	for {
 		n := min(spent, api.MaxCost)
-		r.Ops = append(r.Ops, wire.Op{Kind: wire.Sync, Key: e.key, Cost: n, Instance: e.table.instance})
+		r.Ops = append(r.Ops, wire.Op{Kind: wire.Sync, Key: s.key, Cost: n, Instance: s.table.instance})
 		spent -= n
 		if spent == 0 {
 			break
 		}
 	}
-	e.queuePending(r)
 }
 
-// handleSyncResult adopts the store's level, and keeps uncharged tokens for the next sync. e.mu is held.
-func (e *entry) handleSyncResult(now instant, r *Request) {
+// handleResult adopts the store's level, and keeps uncharged tokens for the next sync.
+func (s *soft) handleResult(now instant, r *Request) {
 	var failed int64
 	for i := range r.Ops {
 		if !r.answered[i] {
 			failed += r.Ops[i].Cost
 		}
 	}
-	e.soft.restoreSpent(failed)
+	s.bucket.restoreSpent(failed)
 	switch {
-	case e.removed:
+	case s.removed:
 		if !r.Final {
-			e.finalSync(now)
+			s.finalSync(now)
 		}
-	case r.rejected || r.state != nil && !e.matchesPolicy(r.state.Set):
-		e.remove(now)
+	case r.rejected || r.state != nil && !s.matchesPolicy(r.state.Set):
+		s.remove(now)
 	case r.state != nil:
-		e.update(now, r.state)
-		e.soft.update(now, r.createdAt, r.state)
+		s.update(now, r.state)
+		s.bucket.update(now, r.createdAt, r.state)
 	}
 }
 
-// stopSoft stops the bucket. If a sync is under way, handleSyncResult charges the rest. e.mu is held.
-func (e *entry) stopSoft(now instant) {
-	e.soft.stop(now)
-	if e.pending == nil {
-		e.finalSync(now)
+// stop stops the bucket. If a sync is under way, handleResult charges the rest.
+func (s *soft) stop(now instant) {
+	s.bucket.stop(now)
+	if s.pending == nil {
+		s.finalSync(now)
 	}
 }
 
-// finalSync charges what a stopped bucket has spent since the last sync. e.mu is held.
-func (e *entry) finalSync(now instant) {
-	if spent, _ := e.soft.flushSpent(now); spent > 0 {
-		e.sync(now, spent)
+// finalSync charges what a stopped bucket has spent since the last sync. s.mu is held.
+func (s *soft) finalSync(now instant) {
+	if spent, _ := s.bucket.flushSpent(now); spent > 0 {
+		s.sync(now, spent)
 	}
 }

@@ -124,13 +124,13 @@ func TestClosingDuringASyncChargesEverything(t *testing.T) {
 		table := newTestTable()
 		set := softSet(100, 100)
 		e := table.add(1, "p", "k", &set, nil)
-		e.take(2, 1)
+		e.decider.take(2, 1)
 		table.at(second).tick()
 		for range 50 {
-			e.take(second, 1)
+			e.decider.take(second, 1)
 		}
 		table.Close(noWait())
-		if len(table.sent) != 1 || table.sent[0].Ops[0].Cost != 1 || e.take(second, 1).Verdict == Allowed {
+		if len(table.sent) != 1 || table.sent[0].Ops[0].Cost != 1 || e.decider.take(second, 1).Verdict == Allowed {
 			t.Fatalf("got %d requests; want one sync of 1 token, and no takes after Close", len(table.sent))
 		}
 		want := int64(51)

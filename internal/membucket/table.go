@@ -8,7 +8,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -106,18 +105,14 @@ func (t *Table) add(now instant, policy, key string, set *wire.LimitSet, res *wi
 		table: t, entryID: entryID{strings.Clone(policy), strings.Clone(key)}, mode: mode,
 		usedAt: now, state: newBucketState(set, res), stopTimer: func() {},
 	}
-	firstMaintenance := now.add(localMaintenanceInterval)
+	var firstMaintenance instant
 	switch mode {
 	case wire.ModeLeased:
-		e.demand.add(now, e.quarterTTL(), 1)
-		firstMaintenance = now.add(e.quarterTTL())
+		e.decider, firstMaintenance = newLeased(e, now)
 	case wire.ModeSoft:
-		e.soft = newBucket(wire.FromSoft, &e.fastPath, e.state, now)
-		if res != nil {
-			e.soft.update(now, now, e.state)
-		}
-		// A random delay, so that entries created together do not sync together.
-		firstMaintenance = now.add(1 + time.Duration(t.cfg.Random()%uint64(e.syncInterval())))
+		e.decider, firstMaintenance = newSoft(e, now, res != nil)
+	default:
+		e.decider, firstMaintenance = strict{e}, now.add(strictMaintenanceInterval)
 	}
 	if res != nil {
 		e.update(now, e.state)

@@ -30,7 +30,7 @@ func (t *testTable) AfterFunc(time.Duration, func()) func() { return func() {} }
 // tick maintains all entries, as their timers would.
 func (t *testTable) tick() {
 	for _, e := range t.entries.Range {
-		e.(*entry).maintain()
+		e.(*entry).runMaintenance()
 	}
 }
 
