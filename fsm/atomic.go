@@ -71,6 +71,7 @@ func (m *Machine) applyAtomic(in *batch, reply *replyWriter) error {
 		reply.addErrors(errPartialRetry, in.N)
 	default:
 		a.answer(m, reply)
+		a.copies.storeEdits(m)
 		if !a.denied {
 			a.copies.store(m)
 		}
@@ -130,7 +131,7 @@ func (a *atomicBatch) answer(m *Machine, reply *replyWriter) {
 		}
 		if res.overflow && !res.Duplicate {
 			// loadOverflow has counted this already. Counting it twice was an accident, but it decides which
-			// buckets the sweep deletes, so logs in format 1 replay differently without it.
+			// buckets the sweep deletes, so existing logs replay differently without it.
 			m.effects.newBuckets++
 		}
 		if t.op.RequestID != "" && !res.Duplicate {

@@ -78,6 +78,13 @@ func (cs *bucketCopies) joinPool(c *bucketCopy) {
 	c.joinPool(&c.pool.bucket)
 }
 
+// storeEdits stores the buckets that have switched to other limits, without the batch's charges.
+func (cs *bucketCopies) storeEdits(m *Machine) {
+	for _, c := range cs.list {
+		m.storeEdit(&c.before)
+	}
+}
+
 // store writes the charged copies back to the table.
 func (cs *bucketCopies) store(m *Machine) {
 	for _, c := range cs.list {

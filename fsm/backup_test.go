@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -76,7 +77,7 @@ func TestARestoredBucketDecidesLikeTheOriginal(t *testing.T) {
 		for r.index < 2000 {
 			r.apply(log.entry())
 		}
-		r.apply(ownAllSlots())
+		r.apply(ownAllSlots(header.Newest))
 
 		for _, shards := range []int{1, 2, 5} {
 			t.Run(fmt.Sprintf("round %d, %d shards", round, shards), func(t *testing.T) {

@@ -26,13 +26,14 @@ const millisecond = 1_000_000 // in nanoseconds
 //     of a token is converted to the new period and rounded down. A window continues if its
 //     algorithm, period and zone are the same.
 //   - A new limit starts fresh. A removed one is forgotten.
-//   - The result is stored only if the operation changes the bucket. Peeks, denied takes without Overdraw,
-//     and refunds to a full bucket don't change it.
+//   - The result is stored even if the operation is denied, but not after a peek or an error; see
+//     [Machine.storeEdit].
 type bucket struct {
 	key   string      // may alias the entry
 	place table.Place // of its record; storing or deleting any bucket makes it invalid
 
 	set    *limitSet
+	edited bool                       // the bucket or its pool has switched to set, and that isn't stored yet
 	at     algorithm.Moment           // when the levels apply; a record stores only at.Now
 	levels [maxLimits]algorithm.Level // only the first len(set.limits) are used
 
@@ -86,7 +87,7 @@ func (b *bucket) adopt(s *limitSet) {
 	for i := range s.limits {
 		b.levels[i] = old.convertedLevel(s, i)
 	}
-	b.set = s
+	b.set, b.edited = s, true
 	if b.leasedTokens != 0 {
 		b.clamp()
 	}

@@ -3,7 +3,7 @@ package fsm
 // viewBucket unpacks a bucket into b, advanced to now and with the limits that apply; see [bucket]. hash is
 // s.hashOf(key). If the bucket is missing or corrupt, b starts fresh. viewBucket changes nothing in m.
 func (m *Machine) viewBucket(b *bucket, s *limitSet, key string, hash uint64) (reason Corruption) {
-	b.key, b.place = key, m.findRecord(s, key, hash)
+	b.key, b.place, b.edited = key, m.findRecord(s, key, hash), false
 	if b.place.Found {
 		reason = b.unpack(m.table.Get(b.place), &m.sets, m.stamp)
 	}
@@ -22,6 +22,7 @@ func (m *Machine) viewBucket(b *bucket, s *limitSet, key string, hash uint64) (r
 		var pool bucket
 		m.viewBucket(&pool, b.set, poolKey, b.set.poolHash())
 		b.joinPool(&pool)
+		b.edited = b.edited || pool.edited
 	}
 	return reason
 }
@@ -36,7 +37,23 @@ func (m *Machine) loadBucket(b *bucket, s *limitSet, key string, hash uint64) {
 
 // storeBucket writes a changed bucket to where loadBucket found it.
 func (m *Machine) storeBucket(b *bucket) {
+	b.edited = false
 	m.storeKeyLevels(b)
+	if b.set.pooled {
+		m.storePool(b)
+	}
+}
+
+// storeEdit stores a bucket that has switched to other limits but is otherwise unchanged. Without this, an empty
+// bucket would keep refilling at its old rate, while denials promise the wait of the new one. Format 1 has that bug.
+func (m *Machine) storeEdit(b *bucket) {
+	if !b.edited || b.set.off || m.format < 2 {
+		return
+	}
+	b.place = m.findRecord(b.set, b.key, b.place.Hash) // an atomic batch may have moved it
+	if b.place.Found {
+		m.storeKeyLevels(b)
+	}
 	if b.set.pooled {
 		m.storePool(b)
 	}

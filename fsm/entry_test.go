@@ -39,7 +39,7 @@ func TestAnInvalidEntryStopsTheMachine(t *testing.T) {
 	}{
 		{"empty", nil, "fewer than a header"},
 		{"a flipped bit", flipped, "checksum"},
-		{"a newer version", withByte(0, 2), "format 2"},
+		{"a newer version", withByte(0, 99), "format 99"},
 		{"an unknown kind", withByte(1, 63), "unknown entry kind 63"},
 		{"a catalog's kind", withByte(1, 64), "unknown entry kind 64"},
 		{"no batches", bodyEntry(kindOps, []byte{0}), "no batches"},

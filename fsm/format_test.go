@@ -27,22 +27,26 @@ const (
 )
 
 // recordedLogs lists the files in testdata, with the functions that made them. Never record a file again.
-var recordedLogs = map[string]func(*recorder){
-	"format1.bin":         recordRandomEntries,
-	"format1_budgets.bin": recordRandomEntries,
-	"format1_restore.bin": recordRestores,
+var recordedLogs = map[string]struct {
+	format uint8
+	fill   func(*recorder)
+}{
+	"format1.bin":         {1, recordRandomEntries},
+	"format1_budgets.bin": {1, recordRandomEntries},
+	"format1_restore.bin": {1, recordRestores},
+	"format2.bin":         {2, recordRandomEntries},
 }
 
 // During an upgrade, two versions apply the same log. They must return the same bytes, and read each other's
 // snapshots.
-func TestFormat1NeverChanges(t *testing.T) {
-	for name, fill := range recordedLogs {
+func TestFormatsNeverChange(t *testing.T) {
+	for name, log := range recordedLogs {
 		t.Run(name, func(t *testing.T) {
 			path := "testdata/" + name
 			if _, err := os.Stat(path); *recordFormat && errors.Is(err, os.ErrNotExist) {
-				recordLog(t, path, fill)
+				recordLog(t, path, log.fill)
 			}
-			replayLog(t, path)
+			replayLog(t, path, log.format)
 		})
 	}
 }
@@ -67,8 +71,9 @@ func TestTheRecordedLogsHaveEveryKindOfEntryAndRecord(t *testing.T) {
 	testutil.Equal(t, "types of snapshot records", len(types), recChunk)
 }
 
-func replayLog(t *testing.T, path string) {
-	r := newRig(t)
+func replayLog(t *testing.T, path string, format uint8) {
+	r := &rig{t: t, m: New(testShard, Options{})}
+	r.apply(ownAllSlots(format))
 	for _, rec := range readRecords(must(os.ReadFile(path))) {
 		switch rec.typ {
 		case recordedEntry:

@@ -20,7 +20,7 @@ func FuzzEntry(f *testing.F) {
 		e := log.entry()
 		f.Add(e[1], uint64(second), e[header.Size:])
 	}
-	own := ownAllSlots()
+	own := ownAllSlots(header.Newest)
 	in := bufio.NewReaderSize(nil, 256<<10) // reused; otherwise, most of the time goes into allocating it
 	f.Fuzz(func(t *testing.T, kind uint8, later uint64, body []byte) {
 		one, two := New(testShard, Options{}), New(testShard, Options{})

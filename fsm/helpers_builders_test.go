@@ -6,6 +6,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/calendar"
+	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -65,9 +66,11 @@ func entryOf(stamp uint64, b *wire.Batch, sets ...*policy.Set) []byte {
 	return w.Seal(stamp)
 }
 
-// ownAllSlots returns an entry that assigns every slot to the test shard.
-func ownAllSlots() []byte {
-	return EncodeSlots(0, 1, []api.SlotRange{{From: 0, To: api.Slots - 1, Shard: testShard}})
+// ownAllSlots returns an entry that assigns every slot to the test shard, and raises its format.
+func ownAllSlots(format uint8) []byte {
+	entry := EncodeSlots(0, 1, []api.SlotRange{{From: 0, To: api.Slots - 1, Shard: testShard}})
+	header.SetFormat(entry, format)
+	return entry
 }
 
 // The bounds of a limit, which are part of the format.

@@ -5,6 +5,7 @@ import (
 	"io"
 	"testing"
 
+	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -25,7 +26,7 @@ func newRig(t testing.TB) *rig { return newRigWithOptions(t, Options{}) }
 
 func newRigWithOptions(t testing.TB, o Options) *rig {
 	r := &rig{t: t, m: New(testShard, o)}
-	r.apply(ownAllSlots())
+	r.apply(ownAllSlots(header.Newest))
 	return r
 }
 

@@ -88,6 +88,9 @@ func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
 	if e := m.applyOnBucket(op, b, res); e.failed() {
 		return e
 	}
+	if op.Kind != wire.Peek {
+		m.storeEdit(b)
+	}
 	res.set = b.set
 	if op.RequestID != "" {
 		m.requestIDs.add(op, res, m.commit(op.offset))

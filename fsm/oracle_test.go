@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/cluster-test/oracle"
+	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -18,7 +19,10 @@ func TestTheOracleAgrees(t *testing.T) {
 		log.large = round%4 == 3
 		model := oracle.NewShard(testShard)
 		r := &rig{t: t, m: New(testShard, Options{Observer: model})}
-		entry := ownAllSlots()
+		entry := ownAllSlots(header.Newest)
+		if round%5 == 4 {
+			entry = ownAllSlots(1)
+		}
 		for range 1000 {
 			if _, err := model.Apply(r.index+1, entry, r.apply(entry)); err != nil {
 				t.Fatalf("round %d: %v", round, err)
@@ -32,7 +36,7 @@ func TestTheOracleAgrees(t *testing.T) {
 }
 
 // A denied take passes after RetryAfter, but not a microsecond earlier, if nobody else takes
-// tokens. Policies with a pool are left out, because the test needs syncs.
+// tokens.
 func TestADeniedTakePassesAtItsRetryAfter(t *testing.T) {
 	seed := testutil.Seed(t)
 	denials := 0
@@ -45,19 +49,18 @@ func TestADeniedTakePassesAtItsRetryAfter(t *testing.T) {
 				r.apply(entry)
 			}
 			now := max(log.now, r.m.stamp)
-			set, op := log.sets[log.IntN(pooledSet)], take(fmt.Sprint("key", log.IntN(3)), 1+log.Int64N(8))
+			set, op := log.sets[log.IntN(len(log.sets))], take(fmt.Sprint("key", log.IntN(3)), 1+log.Int64N(8))
 			if log.IntN(2) == 0 {
 				op.MaxWaitMS = log.Int64N(5000)
 			}
-			r.applyOp(now, set, wire.Op{Kind: wire.Sync, Key: op.Key, Cost: 1}) // a denied take does not store an edit
+			denied := r.applyOp(now, set, op)
+			if denied.Status != wire.StatusDenied {
+				continue
+			}
 			file := takeSnapshot(t, r.m)
 			at := func(now uint64) wire.Result {
 				c := &rig{t: t, m: loadSnapshot(t, r.m, file), index: r.index}
 				return c.applyOp(now, set, op)
-			}
-			denied := at(now)
-			if denied.Status != wire.StatusDenied {
-				continue
 			}
 			denials++
 			wait := denied.Limits[denied.BindingIndex].RetryAfterUS * 1000

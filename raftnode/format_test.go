@@ -72,8 +72,6 @@ func tokensLeft(t *testing.T, n *Node, policy, key string) string {
 
 // This test changes header.Newest, so it doesn't run in parallel with others.
 func TestABackupInANewerFormatIsRefused(t *testing.T) {
-	defer func(newest uint8) { header.Newest = newest }(header.Newest)
-	header.Newest = 2
 	upgraded := catalogfsm.New()
 	applyTo(t, upgraded, catalogfsm.Command{SetFormat: &catalogfsm.SetFormat{Format: 2}})
 	var file bytes.Buffer
@@ -96,6 +94,7 @@ func TestABackupInANewerFormatIsRefused(t *testing.T) {
 	})
 	c.closeAll()
 
+	defer func(newest uint8) { header.Newest = newest }(header.Newest)
 	header.Newest = 1
 	_, err := backup.Inspect(&file)
 	testutil.Contains(t, "the error of an older version", fmt.Sprint(err), "reads only versions up to 1")

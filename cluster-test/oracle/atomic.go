@@ -37,12 +37,14 @@ func (m *model) applyAtomic(ops []Op) []outcome {
 	case 0 < retries && retries < len(ops):
 		return failAll(len(ops), api.RequestIDReused)
 	case t.denied:
+		t.storeEdits()
 		for i, d := range t.denials {
 			d.answer.Limits[d.binding].RetryAfterMS = millis(t.longestWait)
 			d.answer.bind(d.binding)
 			outcomes[i] = d.outcome
 		}
 	default:
+		t.storeEdits()
 		t.store()
 	}
 	return outcomes
@@ -56,6 +58,7 @@ type trial struct {
 	m       *model
 	buckets map[BucketName]*bucket // with the charges so far
 	before  map[BucketName]*bucket // without them
+	order   []BucketName           // of their first use
 	pools   map[string]*bucket     // the bucket that was charged last, for each policy with a pool
 	spent   map[BucketName]int64   // of buckets and pools
 	ids     map[string]bool
@@ -95,6 +98,7 @@ func (t *trial) load(op *Op) *bucket {
 	name := t.m.bucketFor(op, t.buckets)
 	if t.buckets[name] == nil {
 		t.buckets[name], t.before[name] = t.m.load(name, op.Set), t.m.load(name, op.Set)
+		t.order = append(t.order, name)
 	}
 	b := t.buckets[name]
 	b.adopt(op.Set)
@@ -166,6 +170,12 @@ func (t *trial) deny(op *Op, b *bucket) denial {
 		a.Limits[i].ResetAfterMS = millis(before.untilFresh(i))
 	}
 	return denial{outcome{verdict: Denied, answer: a}.from(b), binding}
+}
+
+func (t *trial) storeEdits() {
+	for _, name := range t.order {
+		t.m.storeEdit(t.before[name])
+	}
 }
 
 // store stores the buckets and pools that were charged.

@@ -20,6 +20,8 @@ type bucket struct {
 	// [model.current] sets these. A stored bucket doesn't have them.
 	name  BucketName
 	holds []*hold // including expired ones that are not settled yet
+
+	edited bool // it or its pool has adopted other limits since it was stored
 }
 
 // fresh returns a full bucket.
@@ -59,8 +61,9 @@ func (b *bucket) advanceTo(at instant) {
 
 // adopt changes the bucket to the limits of an operation, unless its own are newer.
 func (b *bucket) adopt(s *LimitSet) {
-	if b.set.Revision <= s.Revision {
+	if b.set != s && b.set.Revision <= s.Revision {
 		b.convert(s)
+		b.edited = true
 	}
 }
 

@@ -25,6 +25,7 @@ const slotCount = 4096
 
 // logEntry is a decoded entry. Its kind decides which of the last fields are set.
 type logEntry struct {
+	format  byte
 	kind    byte
 	stamp   uint64
 	batches []logBatch
@@ -78,8 +79,7 @@ type slotRange struct {
 // decode reads an entry. sets caches the limits of earlier entries, by their encoding.
 func decode(data []byte, sets map[string]*LimitSet) (*logEntry, error) {
 	r := wire.NewReader(bytes.Clone(data)) // the result shares its memory
-	r.Byte()                               // the format
-	e := &logEntry{kind: r.Byte()}
+	e := &logEntry{format: r.Byte(), kind: r.Byte()}
 	r.Bytes(6) // reserved bytes and the checksum
 	e.stamp = r.Fixed(8)
 	switch e.kind {

@@ -14,6 +14,7 @@ import (
 // model is the state of a shard.
 type model struct {
 	shard    uint32
+	format   byte   // the highest so far
 	now      uint64 // cluster time: the highest stamp so far
 	offset   int64  // wall time minus cluster time; only fixed windows use it
 	owned    [slotCount]bool
@@ -45,7 +46,7 @@ type Verdict uint8
 // The verdicts.
 const (
 	Failed      Verdict = iota // nothing changed
-	Denied                     // nothing changed
+	Denied                     // nothing was charged
 	Allowed                    // a take or a new hold
 	Peeked                     // a peek
 	Refunded                   // a refund
@@ -94,7 +95,7 @@ func (m *model) own(ranges []slotRange) {
 
 // begin does what the store does before the operations of an entry.
 func (m *model) begin(e *logEntry) {
-	m.now = max(m.now, e.stamp)
+	m.format, m.now = max(m.format, e.format), max(m.now, e.stamp)
 	switch e.kind {
 	case entryOwn:
 		m.own(e.own)
@@ -195,6 +196,8 @@ func (m *model) apply(op *Op) (out outcome) {
 	}
 	if changed {
 		m.store(b)
+	} else if op.Kind != wire.Peek && out.verdict != Failed {
+		m.storeEdit(b)
 	}
 	return out.from(b)
 }

@@ -123,7 +123,10 @@ func (m *model) load(name BucketName, s *LimitSet) *bucket {
 	b := m.current(name, s)
 	b.adopt(s)
 	if b.set.Pool > 0 {
-		b.copyPoolLevels(m.current(name.Pool(), b.set))
+		pool := m.current(name.Pool(), b.set)
+		pool.adopt(b.set)
+		b.copyPoolLevels(pool)
+		b.edited = b.edited || pool.edited
 	}
 	return b
 }
@@ -138,6 +141,19 @@ func (b *bucket) copyPoolLevels(from *bucket) {
 // store is the inverse of load.
 func (m *model) store(b *bucket) {
 	m.storeWithoutPool(b)
+	if b.set.Pool > 0 {
+		m.storePool(b)
+	}
+}
+
+// storeEdit stores a bucket that has only adopted other limits. It never adds a key.
+func (m *model) storeEdit(b *bucket) {
+	if m.format == 1 || !b.edited || b.set.Off {
+		return
+	}
+	if m.buckets[b.name] != nil {
+		m.storeWithoutPool(b)
+	}
 	if b.set.Pool > 0 {
 		m.storePool(b)
 	}

@@ -102,7 +102,7 @@ func TestAnUnknownEntryFailsAndChangesNothing(t *testing.T) {
 		entry []byte
 		says  string
 	}{
-		"a newer version":    {rawEntry(2, 64, `{"delete_policy":{"name":"a"}}`), "format 2"},
+		"a newer version":    {rawEntry(99, 64, `{"delete_policy":{"name":"a"}}`), "format 99"},
 		"a newer kind":       {rawEntry(1, 75, `{}`), "kind 75"},
 		"a shard's entry":    {rawEntry(1, 3, ""), "kind 3"},
 		"a newer field":      {command(`{"delete_policy":{"name":"a","if_unused":true}}`), "if_unused"},

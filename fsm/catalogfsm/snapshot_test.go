@@ -46,7 +46,7 @@ func TestABadCatalogSnapshotChangesNothing(t *testing.T) {
 		"truncated":           good[:len(good)-1],
 		"wrong kind":          file(other(func(h *snapshot.Header) { h.Kind = snapshot.KindBuckets }), head),
 		"wrong shard":         file(other(func(h *snapshot.Header) { h.Shard = 1 }), head),
-		"a newer version":     file(other(func(h *snapshot.Header) { h.Version++ }), head),
+		"a newer version":     file(other(func(h *snapshot.Header) { h.Version = 99 }), head),
 		"empty":               file(h),
 		"no head":             file(h, pol("a", 1)),
 		"two heads":           file(h, head, head),

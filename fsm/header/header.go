@@ -24,11 +24,11 @@ const Size = 16
 // Newest is the latest format that this build knows for entries, snapshots and messages between nodes. The
 // build also reads all older formats. docs/decisions/0021-formats.md says how to add one. Only tests change
 // this variable.
-var Newest uint8 = 1
+var Newest uint8 = 2
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Begin appends a header to dst, which must be empty. Call [Seal] when the entry is complete.
+// Begin appends a header in format 1 to dst, which must be empty. Call [Seal] when the entry is complete.
 func Begin(dst []byte, kind uint8) []byte {
 	return append(dst, 1, kind, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/adapter"
 	"github.com/rlstore/rlstore/internal/limiter"
 	"github.com/rlstore/rlstore/internal/policy"
@@ -45,8 +46,8 @@ type Node struct {
 func New(cfg Config) (*Node, error) {
 	n := &Node{now: cfg.Now, start: cfg.Now(), catalog: catalogfsm.New()}
 	slots := api.EvenSlotMap(cfg.Shards)
-	first := catalogfsm.Command{Init: &catalogfsm.Init{ClusterID: cmp.Or(cfg.ClusterID, "memory"), SlotMap: slots}}
-	if _, err := n.Change(first); err != nil {
+	first := &catalogfsm.Init{ClusterID: cmp.Or(cfg.ClusterID, "memory"), SlotMap: slots, Format: header.Newest}
+	if _, err := n.Change(catalogfsm.Command{Init: first}); err != nil {
 		return nil, err
 	}
 	for i := range cfg.Shards {
@@ -64,6 +65,7 @@ func New(cfg Config) (*Node, error) {
 // apply applies an entry to a shard. n.mu is held, or n is not shared yet.
 func (n *Node) apply(shard *fsm.Machine, entry []byte) *fsm.Applied {
 	n.index++
+	header.SetFormat(entry, header.Newest)
 	applied, err := shard.Apply(n.index, entry)
 	n.applyErr = cmp.Or(n.applyErr, err)
 	return applied
