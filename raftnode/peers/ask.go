@@ -29,6 +29,7 @@ func (t *Tracker) Run(ctx context.Context, afterRound func() (pollFaster bool)) 
 		select {
 		case <-ctx.Done():
 			return
+		case <-t.peerIsBack:
 		case <-time.After(time.Until(start.Add(interval))):
 		}
 	}
@@ -158,6 +159,12 @@ func (t *Tracker) update(known member.Member, s Status) bool {
 		return false
 	case s.AskedAt.IsZero(): // the peer's own request, which may be arbitrarily old
 		p.Member, p.Draining = s.Member, s.Draining
+		if !isRecent(p.AskedAt) {
+			select {
+			case t.peerIsBack <- struct{}{}:
+			default:
+			}
+		}
 	case s.AskedAt.Before(p.ignoreBefore):
 		return false
 	default:

@@ -50,6 +50,17 @@ func startTracker(t *testing.T, id, cluster string, l net.Listener, cfg Config) 
 	return b
 }
 
+func TestAPeerThatIsBackIsAskedAtOnce(t *testing.T) {
+	t.Parallel()
+	b := startTracker(t, "b", "c1", listen(t), Config{})
+	a := startTracker(t, "a", "c1", listen(t), Config{Members: []member.Member{b.cfg.Self}})
+	testutil.EventuallyOK(t, "b reaches a", func() error {
+		_, err := b.Ask(t.Context(), a.cfg.Self)
+		return err
+	})
+	testutil.Equal(t, "a's pending wake-ups", len(a.peerIsBack), 1)
+}
+
 func TestANodeCanMoveWhateverUsesItsOldAddress(t *testing.T) {
 	for name, take := range map[string]func(net.Listener){
 		"nobody":                    func(l net.Listener) { l.Close() },
