@@ -26,6 +26,9 @@ func TestAnUpgradeCanBeRolledBackUntilItIsFinalized(t *testing.T) {
 	c := startCluster(t, nil)
 	p := c.putTokens(t, 100_000_000)
 	h, cl := newHistory(p), c.client(t)
+	status, err := cl.Cluster(t.Context())
+	testutil.Must(t, err)
+	testutil.Equal(t, "the format of a new cluster", status.Format.Active, old)
 	keys := keyPerShard("k")
 	l := startLoad(t, cl, h, p.Name, keys, 6)
 	roll := func(build func(*node), nodes ...*node) {

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/member"
@@ -120,7 +121,10 @@ const ownIDHint = "give each node its own --node-id"
 // new nodes answer. A nil error doesn't mean that the cluster exists: another node may be the one to start it.
 func (b *Bootstrap) joinOrStart(ctx context.Context) error {
 	answers, failures := b.discover(ctx)
-	self := peers.Status{Member: b.cfg.Self, BootstrapExpect: b.cfg.Expect, Shards: b.cfg.Shards, Memory: b.cfg.Memory}
+	self := peers.Status{
+		Member: b.cfg.Self, NewestFormat: header.Newest,
+		BootstrapExpect: b.cfg.Expect, Shards: b.cfg.Shards, Memory: b.cfg.Memory,
+	}
 	nodes := map[string]peers.Status{self.ID.Name(): self}
 	var inCluster []peers.Status
 	for _, s := range answers {

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/peers"
@@ -35,10 +36,11 @@ func (b *Bootstrap) startCluster(ctx context.Context, nodes map[string]peers.Sta
 		return nil
 	}
 	if plan == nil {
-		plan = &member.Plan{ClusterID: member.NewClusterID(), Shards: b.cfg.Shards}
+		plan = &member.Plan{ClusterID: member.NewClusterID(), Shards: b.cfg.Shards, Format: header.Newest}
 		var memory []int64
 		for _, name := range names {
 			plan.Members = append(plan.Members, nodes[name].Member)
+			plan.Format = min(plan.Format, nodes[name].NewestFormat)
 			memory = append(memory, nodes[name].Memory)
 		}
 		plan.BucketMemory = defaultBucketMemory(memory)

@@ -54,12 +54,9 @@ func (c *Catalog) FirstEntry(stamp uint64) ([]byte, error) {
 		return nil, nil
 	}
 	state := c.cfg.NodeFile.Get()
-	init := &catalogfsm.Init{
-		ClusterID: state.ClusterID, SlotMap: api.EvenSlotMap(uint32(state.Shards)),
-		Format: c.cfg.newestFormat(c.Members()),
-	}
+	init := &catalogfsm.Init{ClusterID: state.ClusterID, SlotMap: api.EvenSlotMap(uint32(state.Shards))}
 	if state.Plan != nil {
-		init.BucketMemory = state.Plan.BucketMemory
+		init.BucketMemory, init.Format = state.Plan.BucketMemory, state.Plan.Format
 	}
 	return catalogfsm.Encode(stamp, catalogfsm.Command{Init: init})
 }

@@ -51,19 +51,6 @@ func (c *Config) activeFormat() uint8 {
 	return max(c.Catalog.View().Format, c.NodeFile.Get().ClusterFormat)
 }
 
-// newestFormat returns the newest format that all these members are known to support.
-func (c *Config) newestFormat(members []member.Member) uint8 {
-	newest := header.Newest
-	for _, m := range members {
-		if status, ok := c.Peers.Status(m.ID); ok {
-			newest = min(newest, status.NewestFormat)
-		} else if m.ID != c.Self.ID {
-			newest = 0
-		}
-	}
-	return max(newest, c.activeFormat())
-}
-
 // Groups holds the groups of a node. It is empty until the node is in a cluster and has called [Groups.Open].
 type Groups struct {
 	cfg  *Config
@@ -200,7 +187,17 @@ func (gs *Groups) Find(id uint32) (*Group, error) {
 func (gs *Groups) ActiveFormat() uint8 { return gs.cfg.activeFormat() }
 
 // NewestFormat returns the newest format that all these members are known to support.
-func (gs *Groups) NewestFormat(members []member.Member) uint8 { return gs.cfg.newestFormat(members) }
+func (gs *Groups) NewestFormat(members []member.Member) uint8 {
+	newest := header.Newest
+	for _, m := range members {
+		if status, ok := gs.cfg.Peers.Status(m.ID); ok {
+			newest = min(newest, status.NewestFormat)
+		} else if m.ID != gs.cfg.Self.ID {
+			newest = 0
+		}
+	}
+	return max(newest, gs.ActiveFormat())
+}
 
 // Close closes all groups.
 func (gs *Groups) Close() error {
