@@ -116,7 +116,8 @@ func (s *Service) revertPolicy(w http.ResponseWriter, r *request, e editRequest)
 	}
 	doc := p.DocumentAt(req.Revision)
 	if doc == nil {
-		return api.NewProblem(api.NotFound, "policy %q has no revision %d in its history", e.policy, req.Revision)
+		return api.NewProblem(api.NotFound,
+			"policy %q has no revision %d in its history; see 'rlstore policy history %[1]s'", e.policy, req.Revision)
 	}
 	e.condition.IfExists = true // a revert must not recreate a deleted policy
 	return s.storePolicy(w, r, e, catalogfsm.PutPolicy{Policy: *doc, RevertedTo: doc.Revision})

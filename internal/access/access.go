@@ -68,7 +68,7 @@ func CheckPolicy(t *api.Token, policy string) *api.Problem {
 	if Sees(t, policy) {
 		return nil
 	}
-	return api.NewProblem(api.Forbidden, "token %q can only use policies of these namespaces: %s",
+	return api.NewProblem(api.Forbidden, "token %q can only use policies in these namespaces: %s",
 		t.Name, strings.Join(t.Namespaces, ", "))
 }
 

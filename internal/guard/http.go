@@ -42,6 +42,9 @@ func (g *Guard) Check(r *http.Request, role api.Role, scope access.Scope) (Ident
 	return id, nil
 }
 
+// malformedHeader stands in for the secret if the Authorization header has the wrong form. Real tokens have no spaces.
+const malformedHeader = "not a token"
+
 // bearerToken returns the secret in a request's Authorization header, or "" if there is no such header.
 func bearerToken(r *http.Request) string {
 	h := r.Header["Authorization"]
@@ -50,7 +53,7 @@ func bearerToken(r *http.Request) string {
 	}
 	scheme, secret, _ := strings.Cut(h[0], " ")
 	if len(h) > 1 || !strings.EqualFold(scheme, "Bearer") || secret == "" {
-		return "not a token" // real ones have no spaces
+		return malformedHeader
 	}
 	return secret
 }

@@ -213,7 +213,7 @@ func membersText(c *api.Cluster) string {
 func readCluster(ctx context.Context, c *client.Client, role api.Role) (api.Cluster, error) {
 	cluster, err := c.Cluster(ctx)
 	if err == nil && discover.IsRedacted(&cluster) {
-		err = fmt.Errorf("this needs a token with the %s role and no namespaces", role)
+		err = fmt.Errorf("this needs a token with the %s role that is not limited to namespaces", role)
 	}
 	return cluster, err
 }
