@@ -100,7 +100,7 @@ func (s *Store) checkReplacement(next *bundle) error {
 	if old.node != nil && time.Now().Before(old.node.expires) {
 		if _, err := verify(next.node.chain(), old.roots, s.files.ClusterName); err != nil {
 			return fmt.Errorf("%s is from a different CA than before, so the other nodes would reject it. "+
-				"To change the CA, list both in %s on all nodes, then restart this node", next.node.file, caFile)
+				"To change the CA, list both CAs in %s on all nodes, then restart this node", next.node.file, caFile)
 		}
 	}
 	if s.checkHost(old) != nil {
@@ -109,7 +109,7 @@ func (s *Store) checkReplacement(next *bundle) error {
 	return s.checkHost(next)
 }
 
-// checkHost returns an error if the API's certificate lacks the name at which clients reach the node.
+// checkHost returns an error if the API's certificate lacks the name that clients use to reach the node.
 func (s *Store) checkHost(c *bundle) error {
 	if c.api.Leaf.VerifyHostname(s.files.Host) == nil {
 		return nil

@@ -65,7 +65,7 @@ func Problems(c *api.Cluster) []string {
 		}
 	}
 	if LostMajority(c) {
-		list = append(list, "Changes fail. So do takes, unless their policy's on_unavailable allows them.")
+		list = append(list, "Changes will fail. Takes will also fail, unless their policy's on_unavailable allows them.")
 	} else if len(list) > 0 && servesTakes(c) && !SurvivesFailure(c, "") {
 		list = append(list, "The cluster still works, but will stop if it loses another node.")
 	}

@@ -209,11 +209,12 @@ func membersText(c *api.Cluster) string {
 	return "the nodes are now " + strings.Join(ids, ", ")
 }
 
-// readCluster returns the cluster's state. role is what the command needs, in case the token can't see the state.
+// readCluster returns the cluster's state. If the token can't see it, the error names role, which is the role
+// that the command needs.
 func readCluster(ctx context.Context, c *client.Client, role api.Role) (api.Cluster, error) {
 	cluster, err := c.Cluster(ctx)
 	if err == nil && discover.IsRedacted(&cluster) {
-		err = fmt.Errorf("this needs a token with the %s role that is not limited to namespaces", role)
+		err = fmt.Errorf("this needs a token that has the %s role and is not limited to namespaces", role)
 	}
 	return cluster, err
 }

@@ -30,7 +30,7 @@ func newApply(a *cli.App) *cobra.Command {
 		Long: `Create or replace the policies in YAML or JSON files. Separate several policies with "---".
 If any of them has errors, nothing changes. Otherwise, they are applied in order until one fails.
 
-For a dry run, use 'rlstore policy diff'. Both commands warn if you rename a limit, because it starts full.
+For a dry run, use 'rlstore policy diff'. Both commands warn if you rename a limit, because a renamed limit starts full.
 If you add or remove a pool, all of the policy's buckets start full, so this command asks first.`,
 		Example: `  rlstore policy apply -f api.yaml
   rlstore policy apply -f policies/
