@@ -50,8 +50,8 @@ func (c *Client) freeCall(call *storeCall) {
 // opResult is the result of a single operation.
 type opResult struct {
 	Decision
-	refunded int64            // by a refund
-	hold     wire.HoldOutcome // of a reservation or a permit
+	refunded int64            // tokens that a refund gave back
+	hold     wire.HoldOutcome // the outcome of a reservation or a permit
 }
 
 // send applies options to an operation, sends it to the store, and waits for the result.

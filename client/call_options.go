@@ -87,7 +87,7 @@ func newItem(policy string, op wire.Op, opts []TakeOption) batcher.Item {
 	return *item
 }
 
-// ensureHold returns an item's hold. It adds a missing one, so that checkItem notices the misplaced option.
+// ensureHold returns an item's hold. It adds one if needed, so that checkItem can notice a misplaced option.
 func ensureHold(item *batcher.Item) *wire.Hold {
 	if item.Hold == nil {
 		item.Hold = new(wire.Hold)

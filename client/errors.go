@@ -154,8 +154,8 @@ func requestError(maybeApplied bool, err error) error {
 	return transportError(err)
 }
 
-// transportError converts the error of a request that has changed nothing, unless the node's problem says otherwise.
-// It returns nil if err is nil.
+// transportError converts a request's error. It assumes that the request changed nothing, unless the node's problem
+// says otherwise. It returns nil if err is nil.
 func transportError(err error) error {
 	switch {
 	case err == nil:

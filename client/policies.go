@@ -61,7 +61,7 @@ func (c *Client) Revert(ctx context.Context, name string, revision uint64, opts 
 	return edit[api.Policy](ctx, c, req)
 }
 
-// edit is like [Client.doEdit], and returns an answer of type T.
+// edit is like [Client.doEdit], but also returns an answer of type T.
 func edit[T any](ctx context.Context, c *Client, req *jsonRequest) (stored T, err error) {
 	req.Result = &stored
 	err = c.doEdit(ctx, req)

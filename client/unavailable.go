@@ -73,7 +73,7 @@ func (c *Client) decideInOutage(ctx context.Context, start time.Time, item *batc
 	}
 	outage := c.senders.ForKey(item.Policy, item.Key).Breaker.Outage() // there are routes, because set came from a node
 	var mem membucket.Decision
-	if set.Mode == wire.ModeSoft { // the bucket has not been tried for a new key, a peek or a wait
+	if set.Mode == wire.ModeSoft { // new keys, peeks and waits haven't tried the bucket yet
 		mem = c.memory.DecideByMode(item.Policy, &item.Op, set)
 	}
 	if !mem.Decided() {

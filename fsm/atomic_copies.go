@@ -78,7 +78,7 @@ func (cs *bucketCopies) joinPool(c *bucketCopy) {
 	c.joinPool(&c.pool.bucket)
 }
 
-// storeEdits stores the buckets that have switched to other limits, without the batch's charges.
+// storeEdits stores the buckets that have switched to new limits, without the batch's charges.
 func (cs *bucketCopies) storeEdits(m *Machine) {
 	for _, c := range cs.list {
 		m.storeEdit(&c.before)

@@ -44,8 +44,9 @@ func (m *Machine) storeBucket(b *bucket) {
 	}
 }
 
-// storeEdit stores a bucket that has switched to other limits but is otherwise unchanged. Without this, an empty
-// bucket would keep refilling at its old rate, while denials promise the wait of the new one. Format 1 has that bug.
+// storeEdit stores a bucket that has switched to new limits but is otherwise unchanged. Without this, an empty
+// bucket would keep refilling at its old rate, while denials report a wait based on the new rate.
+// Format 1 has that bug.
 func (m *Machine) storeEdit(b *bucket) {
 	if !b.edited || b.set.off || m.format < 2 {
 		return

@@ -66,7 +66,7 @@ func TestInvalidActivityQueriesAreRejected(t *testing.T) {
 	}
 }
 
-// denialSpy reports the queries for denials.
+// denialSpy sends each denial query to a channel.
 type denialSpy struct {
 	Activity
 	queries chan<- api.DenialQuery

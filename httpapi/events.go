@@ -52,7 +52,7 @@ func (s *Service) events(w http.ResponseWriter, r *request) error {
 	return nil
 }
 
-// sendEvents sends events, starting with number from. With follow, it keeps waiting for new ones.
+// sendEvents sends events, starting at event number from. If follow is set, it keeps waiting for new ones.
 func (s *Service) sendEvents(r *request, from uint64, follow bool, send func([]byte) bool) {
 	beat := time.Tick(heartbeat)
 	for {

@@ -37,7 +37,7 @@ type Config struct {
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 	// OpenDisk opens the node's data. The default is [disk.Open] of DataDir.
 	OpenDisk func() (disk.Disk, error)
-	// OnCatalogChange, if set, runs after each command of the catalog. It blocks the state machine.
+	// OnCatalogChange, if set, runs after each catalog command. It blocks the state machine.
 	OnCatalogChange func()
 	// OnEvents, if set, gets the events of the shards. It must not block.
 	OnEvents func([]api.Event)

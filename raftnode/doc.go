@@ -14,7 +14,7 @@
 // This package connects them (node.go), and handles what concerns the node as a whole:
 //
 //   - join.go, approve.go, remove.go: how a node joins and leaves all groups.
-//   - handover.go, failover.go, disk_space.go: giving up the leadership, and replacing a dead leader.
+//   - handover.go, failover.go, disk_space.go: giving up leadership, and replacing a dead leader.
 //   - catalog.go, auth.go, format.go: its copy of the catalog, whether tokens are required, and upgrades.
 //   - status.go, metrics.go, query.go: what operators see.
 //

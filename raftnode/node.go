@@ -43,7 +43,7 @@ type Node struct {
 	bootstrap *bootstrap.Bootstrap
 
 	unapproved atomic.Bool               // the members have said that an operator must approve this node
-	drains     atomic.Int32              // if above 0, this node must not lead; a failed Drain takes its 1 back
+	drains     atomic.Int32              // if above 0, this node must not lead; a failed Drain undoes its increment
 	space      atomic.Pointer[diskSpace] // never nil
 
 	failOnce sync.Once

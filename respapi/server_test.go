@@ -45,7 +45,7 @@ func TestConnectionCommandsReplyLikeRedis(t *testing.T) {
 		CLIENT ID -> 1
 	`)
 	addr, _ := startServer(t)
-	for _, protocol := range []int{2, 3} { // each has its own null
+	for _, protocol := range []int{2, 3} { // each protocol encodes null differently
 		play(t, connect(t, redis.Options{Addr: addr, Protocol: protocol}), "CLIENT GETNAME -> redis: nil")
 	}
 }

@@ -16,7 +16,7 @@ import (
 // before that.
 type Reader struct {
 	r      *bufio.Reader
-	digest hash.Hash // of all bytes before offset
+	digest hash.Hash // covers all bytes before offset
 	header Header
 	offset int64        // offset of the next unread byte
 	count  uint64       // records returned

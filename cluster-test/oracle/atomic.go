@@ -58,7 +58,7 @@ type trial struct {
 	m       *model
 	buckets map[BucketName]*bucket // with the charges so far
 	before  map[BucketName]*bucket // without them
-	order   []BucketName           // of their first use
+	order   []BucketName           // in order of first use
 	pools   map[string]*bucket     // the bucket that was charged last, for each policy with a pool
 	spent   map[BucketName]int64   // of buckets and pools
 	ids     map[string]bool

@@ -21,7 +21,7 @@ type bucket struct {
 	name  BucketName
 	holds []*hold // including expired ones that are not settled yet
 
-	edited bool // it or its pool has adopted other limits since it was stored
+	edited bool // it or its pool has adopted new limits since it was stored
 }
 
 // fresh returns a full bucket.

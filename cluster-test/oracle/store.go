@@ -146,7 +146,7 @@ func (m *model) store(b *bucket) {
 	}
 }
 
-// storeEdit stores a bucket that has only adopted other limits. It never adds a key.
+// storeEdit stores a bucket that has adopted new limits but is otherwise unchanged. It never adds a key.
 func (m *model) storeEdit(b *bucket) {
 	if m.format == 1 || !b.edited || b.set.Off {
 		return

@@ -2,14 +2,14 @@ package catalogfsm
 
 import "github.com/rlstore/rlstore/api"
 
-// Condition must hold for a policy, or a command doesn't change it. The zero value always holds.
+// Condition is what must hold for a command to change a policy. The zero value always holds.
 type Condition struct {
 	IfRevision *uint64 `json:"if_match,omitempty"`   // the policy exists at this revision
 	IfExists   bool    `json:"any_match,omitempty"`  // the policy exists
 	IfMissing  bool    `json:"none_match,omitempty"` // the policy does not exist; only for [PutPolicy]
 }
 
-// problem returns nil if the condition holds for p, which is nil if there is no policy with this name.
+// problem returns nil if the condition holds for p. p is nil if there is no policy with this name.
 func (c Condition) problem(name string, p *Policy) *api.Problem {
 	switch {
 	case p == nil && c.IfRevision != nil:

@@ -12,7 +12,7 @@ import (
 	"github.com/rlstore/rlstore/internal/activity/denials"
 )
 
-// How long to wait for each node's answer. Denials take longer, because they are searched on disk.
+// How long to wait for each node's answer. Denials take longer, because the node searches its disk.
 const (
 	queryTimeout   = time.Second
 	denialsTimeout = 3 * time.Second
@@ -49,7 +49,7 @@ func (c *Cluster) Traffic(ctx context.Context, policy string, namespaces []strin
 	return traffic
 }
 
-// Denials returns the newest denials that match filter. namespaces restrict the result, unless there are none.
+// Denials returns the newest denials that match filter. If namespaces is not empty, it restricts the result.
 func (c *Cluster) Denials(ctx context.Context, filter api.DenialQuery, namespaces []string) api.DenialList {
 	q := query{Denials: &filter, Policy: filter.Policy, Namespaces: namespaces}
 	parts, missing := askAll[api.DenialList](ctx, c, denialsTimeout, q)

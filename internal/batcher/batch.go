@@ -148,8 +148,8 @@ var errWrongReply = errors.New("the reply does not match the batch")
 // deliver passes the final results of a reply to their calls, and returns how many there were. err is the worst
 // error of the other items, or nil if there are none.
 //
-// Without errorsAreFinal, deliver passes on no errors. This applies when a node answers a retry without asking the
-// shard: the node doesn't know whether an earlier attempt was applied.
+// If errorsAreFinal is false, deliver doesn't pass on errors. That is the case when a node answers a retry without
+// asking the shard: the node doesn't know whether an earlier attempt was applied.
 func (b *batch) deliver(r *wire.Reply, errorsAreFinal bool) (delivered int, err error) {
 	if r.N != b.itemCount {
 		return 0, errWrongReply

@@ -26,7 +26,7 @@ type Node interface {
 type Watcher struct {
 	report func(api.Event)
 
-	started atomic.Bool // the fields below are set
+	started atomic.Bool // true once the fields below are set
 	node    Node
 	cluster api.Cluster // as of the last event; only Run uses it
 
@@ -37,8 +37,8 @@ type Watcher struct {
 // NewWatcher returns a watcher that passes each event to report, which must be safe for concurrent use.
 func NewWatcher(report func(api.Event)) *Watcher { return &Watcher{report: report} }
 
-// Start begins to watch a node that has caught up. atStartup is the cluster as the node knew it before that, so that
-// members who joined or left while it was down become events.
+// Start begins watching a node that has caught up. atStartup is the cluster as the node knew it before catching up.
+// The watcher uses it to report members that joined or left while the node was down.
 func (w *Watcher) Start(node Node, atStartup api.Cluster) {
 	w.node, w.cluster, w.catalog = node, node.Cluster(), node.Catalog()
 	if isNew := len(atStartup.Shards) == 0; !isNew {
@@ -68,7 +68,7 @@ func (w *Watcher) CheckCatalog() {
 	}
 }
 
-// Report adds the time to events, and reports them.
+// Report timestamps events and reports them.
 func (w *Watcher) Report(events []api.Event) {
 	if !w.started.Load() {
 		return

@@ -112,7 +112,7 @@ func parseCached[T string | []byte](cache *lru.Cache[string, *policy.Set], text 
 	return s, nil
 }
 
-// checkOp returns why an operation must not reach a log, or nil. policyErr is its policy's problem, if any.
+// checkOp returns an error if an operation must not reach a log. policyErr is its policy's problem, if any.
 //
 // An operation with a request id or a session may be a retry. It must get its original result, even if the
 // policy has since been changed or deleted. Only the shard knows that result, so the shard checks the policy

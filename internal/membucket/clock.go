@@ -68,7 +68,7 @@ func (c *machineClock) Now() time.Duration {
 		for old := c.suspended.Load(); old < suspended && !c.suspended.CompareAndSwap(old, suspended); {
 			old = c.suspended.Load()
 		}
-		c.wallOffset.Store(int64(wall - awake)) // last, because callers that see no jump rely on suspended
+		c.wallOffset.Store(int64(wall - awake)) // store this last: callers that see no jump rely on c.suspended
 	}
 	return elapsed + time.Duration(c.suspended.Load())
 }

@@ -21,7 +21,7 @@ type entry struct {
 	mu       sync.Mutex
 	retiring bool         // the next maintenance removes the entry; until then, only soft and local buckets still spend
 	removed  bool         // no longer in the table
-	state    *BucketState // the latest that the store has reported
+	state    *BucketState // as the store last reported it
 	usedAt   instant      // when a take was last noticed
 	pending  *Request     // the current request for a lease or a sync
 	outbox   []*Request   // sent by unlockAndSend
@@ -100,7 +100,7 @@ func (e *entry) update(now instant, state *BucketState) {
 	e.local.update(now, now, state)
 }
 
-// scheduleMaintenance sets the time of the next call of runMaintenance. e.mu is held.
+// scheduleMaintenance sets when runMaintenance runs next. e.mu is held.
 func (e *entry) scheduleMaintenance(now, at instant) {
 	e.stopTimer()
 	if !e.removed {

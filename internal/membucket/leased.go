@@ -10,7 +10,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// leased decides takes from a lease. The allowance of the entry's fast path holds its tokens.
+// leased decides takes from a lease. The lease's tokens are in the allowance of the entry's fast path.
 //
 // When the allowance runs low, the entry requests the next lease. It replaces the old one, whose
 // unspent tokens are returned. If a take needs more than the allowance has, it waits for a new
@@ -58,10 +58,10 @@ func newLeased(e *entry, now instant) (_ *leased, firstMaintenance instant) {
 // ttl returns the lifetime of a lease.
 func (l *leased) ttl() time.Duration { return fromMillis(l.state.Set.LeaseTTLMS) }
 
-// quarterTTL returns a quarter of a lease's life. An entry is maintained that often.
+// quarterTTL returns a quarter of a lease's lifetime, which is how often maintenance runs.
 func (l *leased) quarterTTL() time.Duration { return l.ttl() / 4 }
 
-// take decides a take, and renews a lease that runs low.
+// take decides a take, and renews the lease if it is running low.
 func (l *leased) take(now instant, cost int64) (d Decision) {
 	if !l.fast.take(now, cost, &d) {
 		return l.takeOrRequest(now, cost)
@@ -178,7 +178,7 @@ func (l *leased) closeLease(now instant) {
 	l.table.addToStats(&l.table.stats.Spent, spent)
 }
 
-// handleResult keeps unanswered reports for later. It starts a granted lease, or returns it if it can't be used.
+// handleResult keeps unanswered reports for later. It starts a granted lease, or gives it back if it is unusable.
 func (l *leased) handleResult(now instant, r *Request) {
 	for i, ended := range r.reports {
 		if !r.answered[i] {
@@ -230,7 +230,7 @@ func (l *leased) startLease(now instant, r *Request, id wire.HoldID, until insta
 	l.fast.allowance.Store(a)
 }
 
-// cacheDenial caches the denial of a lease. It also applies to takes of at least the same size. l.mu is held.
+// cacheDenial caches the denial of a lease. The denial also applies to takes at least as large. l.mu is held.
 func (l *leased) cacheDenial(now instant, r *Request, need int64) {
 	v := r.state.Values[r.state.Binding]
 	retry := max(1, fromMicros(v.RetryAfterUS))
@@ -275,7 +275,7 @@ func (l *leased) maintain(now instant) instant {
 	return next
 }
 
-// stop returns the lease.
+// stop gives the lease back.
 func (l *leased) stop(now instant) {
 	l.closeLease(now)
 	l.fast.denial.Store(nil)

@@ -56,7 +56,7 @@ func (r *Request) SetResult(i int, set *wire.LimitSet, res *wire.Result) {
 	}
 }
 
-// failed reports whether the last operation, which is the lease or a sync, went unanswered.
+// failed reports whether the last operation (the lease or a sync) went unanswered.
 func (r *Request) failed() bool { return !r.answered[len(r.Ops)-1] }
 
 // Finish completes the request. Operations without a result may or may not have been applied.

@@ -159,8 +159,8 @@ func (p *peer) handle(d Decision, cost int64) {
 	}
 }
 
-// await waits for a lease in a goroutine, so the test must run in a synctest bubble. The takes of a peer wait one
-// after the other, like those of a batch on a node. That way, a seed always gives the same run.
+// await waits for a lease in a goroutine, so the test must run in a synctest bubble. A peer's takes wait one
+// at a time, like those of a batch on a node. That way, a seed always gives the same run.
 func (p *peer) await(d Decision, cost int64) {
 	previous, done := p.lastWaiter, make(chan struct{})
 	p.lastWaiter = done

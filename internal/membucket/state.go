@@ -32,7 +32,7 @@ func newBucketState(set *wire.LimitSet, res *wire.Result) *BucketState {
 	return s
 }
 
-// Convert returns convert(s.Set, s.Values). It keeps the result, so that takes from memory don't allocate. All calls
+// Convert returns convert(s.Set, s.Values). It caches the result, so that takes from memory don't allocate. All calls
 // for a state must pass the same function.
 func Convert[T any](s *BucketState, convert func(*wire.LimitSet, []wire.LimitValues) T) T {
 	result, ok := s.converted.Load().(T)

@@ -1,4 +1,4 @@
-// Package policydoc reads the documents of policies and overrides. It checks them and fills in defaults.
+// Package policydoc reads policy and override documents. It checks them and fills in defaults.
 // docs/policies.md lists the fields, with their defaults and bounds. Only the node that receives a document parses it,
 // so these rules may change without a new format.
 //

@@ -41,7 +41,8 @@ func (c *checker) eachDocument(text []byte, fn func(*yaml.Node)) {
 // jsonEscape matches a surrogate pair, or an escaped backslash, which may come before a "u".
 var jsonEscape = regexp.MustCompile(`\\\\|\\u[dD][89abAB]..\\u[dD][c-fC-F]..`)
 
-// joinSurrogates makes JSON valid YAML. JSON escapes characters such as emoji as surrogate pairs, which YAML rejects.
+// joinSurrogates turns JSON into valid YAML. JSON uses surrogate pairs to escape characters such as emoji, and YAML
+// rejects them.
 func joinSurrogates(text []byte) []byte {
 	if !json.Valid(text) {
 		return text

@@ -125,7 +125,7 @@ func (s *Server) Run(ctx context.Context) error {
 	defer stopRunning()
 	background.Go(func() {
 		if s.awaitReady(ctx) == nil {
-			s.watcher.Start(s.node, s.atStartup) // first, so that it sees the changes of callers who wait for Ready
+			s.watcher.Start(s.node, s.atStartup) // before Ready, so that it sees the changes that callers make next
 			close(s.ready)
 			s.log.Info("ready")
 			s.watcher.Run(running)

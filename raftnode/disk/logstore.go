@@ -50,7 +50,7 @@ var (
 )
 
 // NewLogStore returns a store over l, which it owns. It reads all entries, so that damage
-// is found now. name is the name of the group, for errors.
+// is found now. name identifies the group in errors.
 func NewLogStore(name string, l Log, o LogStoreOptions) (*LogStore, error) {
 	s := &LogStore{Log: &cachedLog{Log: l}, watchdog: watchdog{name: name, onFatal: o.OnFatal}, opts: o}
 	s.writeQueue = writeQueue{write: s.append, failed: s.Err, written: make(chan struct{})}

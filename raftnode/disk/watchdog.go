@@ -15,7 +15,7 @@ const (
 
 // watchdog tells the node when its disk fails or hangs, so that it can end the process.
 type watchdog struct {
-	name    string // of the group, for errors
+	name    string // identifies the group in errors
 	onFatal func(error)
 	failure atomic.Pointer[error] // the first failure, as passed to onFatal
 }

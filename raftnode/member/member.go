@@ -80,7 +80,7 @@ type Plan struct {
 	Members   []Member `json:"members"` // sorted by name; the first is the coordinator
 
 	BucketMemory api.Bytes `json:"bucket_memory,omitempty"`
-	Format       uint8     `json:"format,omitempty"` // the newest that all members know; 0 means 1
+	Format       uint8     `json:"format,omitempty"` // the newest format that all members know; 0 means 1
 }
 
 // Has reports whether a node is a member.

@@ -104,7 +104,7 @@ func (p *Port) acceptHandshake(c net.Conn) (from Identity, g *streamLayer, err e
 	return hello.From, g, c.SetDeadline(time.Time{})
 }
 
-// refuse logs why a handshake has failed, and tells the other side if it is a node, or an HTTP or TLS client.
+// refuse logs why a handshake failed. If the other side is a node or an HTTP or TLS client, refuse also answers it.
 func (p *Port) refuse(c net.Conn, from Identity, err error) {
 	remote := slog.String("remote", c.RemoteAddr().String())
 	var refused *RefusedError

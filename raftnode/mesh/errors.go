@@ -10,8 +10,8 @@ import (
 	"syscall"
 )
 
-// CertificateError returns the part of an error that says which certificate was rejected or is missing, or nil.
-// In the message, "it" refers to the other node.
+// CertificateError returns the part of an error that says which certificate was rejected or is missing.
+// It returns nil if there is no such part. In the message, "it" refers to the other node.
 func CertificateError(err error) error {
 	var theirs *tls.CertificateVerificationError
 	var op *net.OpError

@@ -48,7 +48,7 @@ func Open(cfg Config) (_ *Replica, err error) {
 
 // openFiles opens the group's log and snapshots.
 func (r *Replica) openFiles(hlog hclog.Logger) error {
-	create := r.cfg.FirstStart || r.cfg.RepairState().AwaitsDemotion() // otherwise, a missing log is damage
+	create := r.cfg.FirstStart || r.cfg.RepairState().AwaitsDemotion() // otherwise, a missing log counts as damage
 	log, err := r.cfg.Disk.OpenLog(r.cfg.ID, create)
 	if err != nil {
 		return fmt.Errorf("open the log of %s: %w", r, err)

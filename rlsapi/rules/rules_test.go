@@ -25,7 +25,7 @@ func TestErrorsMatchEnvoyproxyRatelimit(t *testing.T) {
 		rule("{key: k, share_threshold: true}"): "share_threshold " +
 			"can only be used with wildcard values (containing '*'), but found key 'k'",
 
-		// These are about keys that only rlstore has.
+		// These cases use keys that only rlstore supports.
 		limit("unit: day, burst: 3"):                         "burst needs",
 		limit("unit: day, algorithm: leaky"):                 "invalid algorithm 'leaky'",
 		limit("unit: day, algorithm: token_bucket"):          "a token_bucket needs requests_per_unit",

@@ -90,7 +90,7 @@ func (d *Directory) newBreaker(subject string, logger *slog.Logger, probe func()
 	})
 }
 
-// findOrAddNode returns the node with a base URL. d.mu is held, or d is not shared yet.
+// findOrAddNode returns the node with this base URL. d.mu is held, or d is not shared yet.
 func (d *Directory) findOrAddNode(address string) (*transport.Node, error) {
 	n, err := d.cfg.Transport.NewNode(address)
 	if err != nil {

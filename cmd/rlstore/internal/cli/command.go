@@ -12,13 +12,13 @@ import (
 )
 
 // Trait tells the help, the global flags and the error messages what kind of command this is. Traits are stored as
-// cobra's annotations.
+// cobra annotations.
 type Trait = string
 
 // The traits.
 const (
 	Offline       Trait = "offline"        // it doesn't connect to a cluster
-	ReadOnly      Trait = "read-only"      // it changes nothing; the roles for reading imply this
+	ReadOnly      Trait = "read-only"      // it changes nothing; implied by RoleRead and RoleTakeOrRead
 	PrintsYAML    Trait = "prints-yaml"    // it also accepts --output yaml
 	PrintsNothing Trait = "prints-nothing" // it ignores --output
 )
