@@ -25,7 +25,8 @@ type Members interface {
 	ReplaceMember(ctx context.Context, id string) error
 	// FinalizeUpgrade switches the cluster to the newest format that all members support.
 	FinalizeUpgrade(ctx context.Context) error
-	// Drain makes this node hand over the shards that it leads, and lead none until it restarts.
+	// Drain makes this node hand over the shards that it leads. Until it restarts, it leads a shard
+	// only if no other node can.
 	Drain(ctx context.Context) error
 }
 
