@@ -23,10 +23,15 @@ func (d *descriptor) isOver() bool { return d.tightest != nil && !d.tightest.All
 // check is one limit that applies to a descriptor, with the store's answer.
 type check struct {
 	descriptor     *descriptor
-	limit          *rules.Limit    // nil for a policy
-	request        adapter.Request // always a peek; askStore turns a copy into a take
-	adapter.Result                 // Remaining is negative if a counter is over its limit
-	charged        bool            // the store has taken the hits
+	limit          *rules.Limit // nil for a policy
+	policy, key    string       // the bucket in the store
+	adapter.Result              // Remaining is negative if a counter is over its limit
+	charged        bool         // the store has taken the hits
+}
+
+// request returns a peek, take or refund of the descriptor's hits.
+func (c *check) request(kind wire.Kind) adapter.Request {
+	return adapter.Request{Policy: c.policy, Op: wire.Op{Kind: kind, Key: c.key, Cost: c.descriptor.hits}}
 }
 
 // record translates the store's answer into Envoy's terms, and updates the descriptor's tightest check.

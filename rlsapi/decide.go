@@ -89,8 +89,7 @@ func (s *service) match(req *rls.RateLimitRequest) (descriptors []descriptor, er
 // planChecks returns one check for each limit that applies.
 func (s *service) planChecks(descriptors []descriptor) (checks []check) {
 	add := func(d *descriptor, l *rules.Limit, policy, key string) {
-		peek := adapter.Request{Policy: policy, Op: wire.Op{Kind: wire.Peek, Key: adapter.FitKey(key), Cost: d.hits}}
-		checks = append(checks, check{descriptor: d, limit: l, request: peek})
+		checks = append(checks, check{descriptor: d, limit: l, policy: policy, key: adapter.FitKey(key)})
 	}
 	replaced := replacedNames(descriptors)
 	for i := range descriptors {
@@ -137,9 +136,11 @@ func (s *service) askStore(ctx context.Context, kind wire.Kind, checks []check) 
 	requests := make([]adapter.Request, len(checks))
 	for i, c := range checks {
 		c.descriptor.tightest = nil // record picks it again
-		requests[i] = c.request
-		if c.request.Cost > 0 && kind == wire.Take {
-			requests[i].Kind, requests[i].Overdraw = wire.Take, !s.chargeOnlyIfAllowed
+		if kind == wire.Take && c.descriptor.hits > 0 {
+			requests[i] = c.request(wire.Take)
+			requests[i].Overdraw = !s.chargeOnlyIfAllowed
+		} else {
+			requests[i] = c.request(wire.Peek)
 		}
 	}
 	for i, a := range s.store.Decide(ctx, api.Caller{}, requests) {
@@ -183,8 +184,7 @@ func (s *service) chargeIfAllowed(ctx context.Context, descriptors []descriptor,
 		isBucket := c.limit != nil && !c.limit.IsCounter()
 		inSameWindow := c.ResetAfter-time.Since(began) > refundTimeout
 		if c.charged && (isBucket || inSameWindow) {
-			c.request.Kind = wire.Refund
-			refunds = append(refunds, c.request)
+			refunds = append(refunds, c.request(wire.Refund))
 		}
 	}
 	if len(refunds) > 0 {
