@@ -13,6 +13,15 @@ const (
 	EventSlow = "slow" // the stream ends because the reader was too slow
 )
 
+// Values of [Event.Change], in addition to those of [PolicyRevision.Change].
+const (
+	PolicyDeleted = "deleted"
+	MemberJoined  = "joined"
+	MemberRemoved = "removed"
+	DrainBegun    = "begun"
+	DrainEnded    = "ended"
+)
+
 // Event is one event in the stream of GET /v1/events, as the responding node saw it.
 type Event struct {
 	Type string `json:"type"`

@@ -105,7 +105,7 @@ func Event(e api.Event) (what string) {
 		what = fmt.Sprintf("%s for the whole cluster, revision %d", e.Change, e.Revision)
 	case api.EventDrain:
 		what = e.Node + " is draining"
-		if e.Change == "ended" {
+		if e.Change == api.DrainEnded {
 			what = e.Node + " is no longer draining"
 		}
 	case api.EventMember:

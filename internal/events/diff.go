@@ -31,17 +31,17 @@ func memberEvents(before, after api.Cluster) (events []api.Event) {
 		old, ok := unmatched[n.ID]
 		delete(unmatched, n.ID)
 		if !ok {
-			events = append(events, api.Event{Type: api.EventMember, Node: n.ID, Change: "joined"})
+			events = append(events, api.Event{Type: api.EventMember, Node: n.ID, Change: api.MemberJoined})
 		}
 		if n.Draining && !old.Draining {
-			events = append(events, api.Event{Type: api.EventDrain, Node: n.ID, Change: "begun"})
+			events = append(events, api.Event{Type: api.EventDrain, Node: n.ID, Change: api.DrainBegun})
 		} else if old.Draining && !n.Draining {
-			events = append(events, api.Event{Type: api.EventDrain, Node: n.ID, Change: "ended"})
+			events = append(events, api.Event{Type: api.EventDrain, Node: n.ID, Change: api.DrainEnded})
 		}
 	}
 	for _, n := range before.Nodes {
 		if _, gone := unmatched[n.ID]; gone {
-			events = append(events, api.Event{Type: api.EventMember, Node: n.ID, Change: "removed"})
+			events = append(events, api.Event{Type: api.EventMember, Node: n.ID, Change: api.MemberRemoved})
 		}
 	}
 	return events
@@ -88,7 +88,7 @@ func catalogEvents(before, after *catalogfsm.View) (events []api.Event) {
 	for name := range before.Policies {
 		if after.Policies[name] == nil {
 			events = append(events, api.Event{
-				Type: api.EventPolicy, Policy: name, Change: "deleted", Revision: after.Revision,
+				Type: api.EventPolicy, Policy: name, Change: api.PolicyDeleted, Revision: after.Revision,
 			})
 		}
 	}

@@ -234,7 +234,7 @@ func (s *Server) awaitReady(ctx context.Context) error {
 func (s *Server) publish(e api.Event) {
 	s.feed.Add(e)
 	s.audit.Event(e)
-	if e.Type == api.EventPolicy && e.Change == "deleted" {
+	if e.Type == api.EventPolicy && e.Change == api.PolicyDeleted {
 		s.recorder.ForgetPolicy(e.Policy)
 	}
 }
