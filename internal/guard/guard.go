@@ -87,10 +87,6 @@ var errInvalidToken = api.NewProblem(api.Unauthorized,
 // identify sets id.Token and id.Credential. If the token is invalid or insufficient, it returns a short reason for
 // [Guard.Status], and the error to send if auth is on.
 func (g *Guard) identify(id *Identity, secret string) (rejectReason string, denied error) {
-	if secret == malformedHeader {
-		return "unknown token", api.NewProblem(api.Unauthorized,
-			`the Authorization header has the wrong form; send it as "Authorization: Bearer rls_…"`)
-	}
 	hash := access.Hash(secret)
 	if g.rootHash != nil && subtle.ConstantTimeCompare(hash[:], g.rootHash[:]) == 1 {
 		id.Token, id.Credential.Root = rootToken, true

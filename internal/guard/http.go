@@ -31,7 +31,15 @@ func (g *Guard) Check(r *http.Request, role api.Role, scope access.Scope) (Ident
 	if role == api.RoleNone {
 		return id, nil
 	}
-	if err := g.checkToken(&id, bearerToken(r)); err != nil {
+	secret, ok := bearerToken(r)
+	err := g.checkToken(&id, secret)
+	if !ok {
+		id.rejectReason = "unknown token"
+		if err != nil {
+			err = errMalformedHeader
+		}
+	}
+	if err != nil {
 		return id, err
 	}
 	if id.Token == nil && !trustedHost(r) {
@@ -42,20 +50,21 @@ func (g *Guard) Check(r *http.Request, role api.Role, scope access.Scope) (Ident
 	return id, nil
 }
 
-// malformedHeader stands in for the secret if the Authorization header has the wrong form. Real tokens have no spaces.
-const malformedHeader = "not a token"
+var errMalformedHeader = api.NewProblem(api.Unauthorized,
+	`the Authorization header has the wrong form; send it as "Authorization: Bearer rls_…"`)
 
 // bearerToken returns the secret in a request's Authorization header, or "" if there is no such header.
-func bearerToken(r *http.Request) string {
+// ok is false if the header has the wrong form.
+func bearerToken(r *http.Request) (secret string, ok bool) {
 	h := r.Header["Authorization"]
 	if h == nil {
-		return ""
+		return "", true
 	}
 	scheme, secret, _ := strings.Cut(h[0], " ")
 	if len(h) > 1 || !strings.EqualFold(scheme, "Bearer") || secret == "" {
-		return malformedHeader
+		return "", false
 	}
-	return secret
+	return secret, true
 }
 
 // trustedHost guards against DNS rebinding, in which a web page points its own host name at this machine so

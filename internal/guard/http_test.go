@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
@@ -42,4 +43,22 @@ func TestDNSRebindingNeedsAValidToken(t *testing.T) {
 	node.authEnabled = true
 	testutil.Equal(t, "an invalid token behind a local proxy", check("rl.example.com", "rls_expired", true),
 		api.Unauthorized)
+}
+
+func TestAMalformedAuthorizationHeaderIsExplained(t *testing.T) {
+	node := newTestNode(t)
+	for _, header := range [][]string{{"rls_admin"}, {"Basic rls_admin"}, {"Bearer"}, {"Bearer rls_admin", "Bearer x"}} {
+		r := httptest.NewRequest("GET", "/", nil)
+		r.Header["Authorization"] = header
+		node.authEnabled = false
+		id, err := New(node, nil).Admit(r, api.RoleRead, access.ClusterWide)
+		testutil.Must(t, err)
+		testutil.Equal(t, "the reason while auth is off", id.rejectReason, "unknown token")
+
+		node.authEnabled = true
+		_, err = New(node, nil).Admit(r, api.RoleRead, access.ClusterWide)
+		if codeOf(err) != api.Unauthorized || !strings.Contains(err.Error(), "header has the wrong form") {
+			t.Errorf("%q: got %v", header, err)
+		}
+	}
 }
