@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -87,16 +86,10 @@ func unknownFlag(cmd *cobra.Command, err *pflag.NotExistError) error {
 	if letters := err.GetSpecifiedShortnames(); letters != "" {
 		dashes, name = "-", letters
 	}
-	if _, err := strconv.ParseFloat(name, 64); err == nil && strings.Contains(cmd.Use, "COST") {
-		return Usagef("COST must be at least 1, not -%s", name)
-	}
 	var known []string
 	cmd.Flags().VisitAll(func(f *pflag.Flag) { known = append(known, f.Name) })
 	if meant := nearest.Word(cmp.Or(flagSynonyms[name], name), known); meant != "" {
 		return Usagef("unknown flag %s%s; did you mean --%s?", dashes, name, meant)
-	}
-	if strings.Contains(cmd.Use, "["+strings.ToUpper(name)+"]") { // an optional argument, such as COST
-		return Usagef("unknown flag %s%s; write '%s'", dashes, name, strings.TrimSuffix(cmd.UseLine(), " [flags]"))
 	}
 	return Usagef("unknown flag %s%s", dashes, name)
 }

@@ -156,14 +156,6 @@ func createDemo(ctx context.Context, nodes []*server.Server) error {
 	return err
 }
 
-// commandName returns the command that runs this program, which may not be installed.
-func commandName() string {
-	if path, err := os.Executable(); err == nil && strings.Contains(path, "go-build") {
-		return "go run ./cmd/rlstore"
-	}
-	return "rlstore"
-}
-
 // printWelcome prints the address and commands to paste.
 func printWelcome(a *cli.App, o *devOptions, nodes []*server.Server) error {
 	var urls []string
@@ -176,7 +168,7 @@ func printWelcome(a *cli.App, o *devOptions, nodes []*server.Server) error {
 	if urls[0] != cli.DefaultEndpoint {
 		endpoints = " --endpoints " + strings.Join(urls, ",")
 	}
-	take := commandName() + " take demo user:42" + endpoints
+	take := "rlstore take demo user:42" + endpoints
 	answer := struct {
 		Endpoints []string `json:"endpoints"`
 		DataDir   string   `json:"data_dir"`
@@ -188,6 +180,6 @@ func printWelcome(a *cli.App, o *devOptions, nodes []*server.Server) error {
 		"Take a token in another terminal, then explore the other commands:\n\n",
 		strings.Join(urls, ", "), o.dataDir, urls[0])
 	return a.Print(answer, func(w io.Writer) {
-		fmt.Fprintf(w, "%s\n%s\n%s status%s\n%[3]s --help\n", curl, take, commandName(), endpoints)
+		fmt.Fprintf(w, "%s\n%s\nrlstore status%s\nrlstore --help\n", curl, take, endpoints)
 	})
 }
