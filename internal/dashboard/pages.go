@@ -100,10 +100,10 @@ func clusterPage(req *pageRequest) (any, error) {
 
 func newNodeRow(c *api.Cluster, member api.ClusterNode) nodeRow {
 	n := nodeRow{ClusterNode: member}
+	for _, shard := range health.ShardsLedBy(c, n.ID) {
+		n.Leads = append(n.Leads, describe.ShardName(shard))
+	}
 	for _, s := range c.Shards {
-		if s.Leader != nil && *s.Leader == n.ID {
-			n.Leads = append(n.Leads, describe.ShardName(s.ID))
-		}
 		for _, m := range s.Members {
 			if m.ID == n.ID {
 				n.Lag = max(n.Lag, m.Lag)

@@ -21,6 +21,16 @@ func Leader(c *api.Cluster, s *api.ShardStatus) string {
 	return *s.Leader
 }
 
+// ShardsLedBy returns the ids of the shards whose [Leader] is this node.
+func ShardsLedBy(c *api.Cluster, id string) (shards []uint32) {
+	for _, s := range c.Shards {
+		if Leader(c, &s) == id {
+			shards = append(shards, s.ID)
+		}
+	}
+	return shards
+}
+
 // AwaitsApproval reports whether a node with this id is waiting for approval.
 func AwaitsApproval(c *api.Cluster, id string) bool {
 	return slices.ContainsFunc(c.Waiting, func(m api.MemberRequest) bool { return m.ID == id })

@@ -105,10 +105,8 @@ func writeNode(w io.Writer, c *api.Cluster, n *api.ClusterNode) {
 		state += ", draining until restarted"
 	}
 	var leads []string
-	for _, s := range c.Shards {
-		if health.Leader(c, &s) == n.ID {
-			leads = append(leads, describe.ShardID(s.ID))
-		}
+	for _, shard := range health.ShardsLedBy(c, n.ID) {
+		leads = append(leads, describe.ShardID(shard))
 	}
 	switch {
 	case health.Repairing(c, n.ID):
