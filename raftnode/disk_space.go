@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/health"
+	"github.com/rlstore/rlstore/internal/diskspace"
 	"github.com/rlstore/rlstore/raftnode/group"
 )
 
@@ -23,9 +23,9 @@ import (
 type diskSpace struct{ free, size uint64 }
 
 // reserve returns how much space must stay free.
-func (s *diskSpace) reserve() uint64 { return health.DiskReserve(s.size) }
-func (s *diskSpace) isLow() bool     { return s.free < s.reserve() }
-func (s *diskSpace) isFull() bool    { return health.DiskFull(s.free, s.size) }
+func (s *diskSpace) reserve() uint64 { return diskspace.Reserve(s.size) }
+func (s *diskSpace) isLow() bool     { return diskspace.Low(s.free, s.size) }
+func (s *diskSpace) isFull() bool    { return diskspace.Full(s.free, s.size) }
 
 // warning returns "" unless space is low.
 func (s *diskSpace) warning() string {
@@ -66,7 +66,7 @@ func (n *Node) peerDisksFull(s *group.Shard) bool {
 			up = append(up, peer.Host)
 		}
 	}
-	return health.TooManyDisksFull(len(voters), up)
+	return diskspace.TooManyFull(len(voters), up)
 }
 
 // startHandOver starts to hand over this node's groups. It waits for them for at most a second, because

@@ -5,6 +5,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/diskspace"
 )
 
 // Reachable reports whether a node responds.
@@ -84,7 +85,7 @@ func followerDisksFull(c *api.Cluster) bool {
 			}
 		}
 		voters, _ := countVoters(c, &s, "")
-		return TooManyDisksFull(voters, up)
+		return diskspace.TooManyFull(voters, up)
 	})
 }
 

@@ -26,7 +26,7 @@ var layers = []string{
 	"internal/batcher internal/health internal/activity internal/audit internal/policydoc",
 	"raftnode/member internal/access internal/adapter internal/membucket internal/policy internal/tracing",
 	"cluster-test/oracle", // so low that it can't share code with fsm
-	"internal/breaker internal/describe internal/quota internal/wire",
+	"internal/breaker internal/describe internal/diskspace internal/quota internal/wire",
 	"api snapshot",
 	"internal",
 	".",

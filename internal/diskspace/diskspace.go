@@ -1,0 +1,26 @@
+// Package diskspace defines when a disk is too full. A node acts on these rules, and package health reports the result.
+// A disk of unknown size counts as empty.
+package diskspace
+
+import "github.com/rlstore/rlstore/api"
+
+// Reserve returns how many bytes of a disk must stay free.
+func Reserve(size uint64) uint64 { return min(size/10, 512<<20) }
+
+// Low reports whether a node has so little space that it hands over its shards, and rejects takes until it can.
+func Low(free, size uint64) bool { return free < Reserve(size) }
+
+// Full reports whether a node has so little space that it accepts no log entries.
+func Full(free, size uint64) bool { return free < Reserve(size)/2 }
+
+// TooManyFull reports whether most of a shard's voters are up, but too few have the disk space to commit.
+// up describes the voters that respond.
+func TooManyFull(voters int, up []api.Host) bool {
+	writable := 0
+	for _, m := range up {
+		if !Full(m.DiskFree, m.DiskSize) {
+			writable++
+		}
+	}
+	return len(up) > voters/2 && writable <= voters/2
+}
