@@ -82,6 +82,13 @@ type MemberStatus struct {
 	Repairing bool `json:"repairing,omitempty"`
 }
 
+// ReadinessCheck is one of the conditions that GET /readyz reports, each on a line of text.
+type ReadinessCheck struct {
+	Name   string
+	OK     bool
+	Detail string // why it failed
+}
+
 // MemberRequest is the body of POST /v1/cluster/members. It describes the node to add. If the node is
 // in [Cluster.Waiting], the id is enough.
 type MemberRequest struct {

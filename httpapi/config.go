@@ -13,7 +13,6 @@ import (
 	"github.com/rlstore/rlstore/internal/audit"
 	"github.com/rlstore/rlstore/internal/events"
 	"github.com/rlstore/rlstore/internal/guard"
-	"github.com/rlstore/rlstore/internal/health"
 	"github.com/rlstore/rlstore/internal/limiter"
 )
 
@@ -27,7 +26,7 @@ type Config struct {
 	Backups  Backups
 	Activity Activity
 	Cluster  func() api.Cluster
-	Ready    func() []health.ReadinessCheck
+	Ready    func() []api.ReadinessCheck
 	// Now returns the time that is recorded with changes. Nil means [time.Now].
 	Now func() time.Time
 

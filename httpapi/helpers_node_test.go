@@ -19,7 +19,6 @@ import (
 	"github.com/rlstore/rlstore/internal/activity"
 	"github.com/rlstore/rlstore/internal/events"
 	"github.com/rlstore/rlstore/internal/guard"
-	"github.com/rlstore/rlstore/internal/health"
 	"github.com/rlstore/rlstore/internal/limiter"
 	"github.com/rlstore/rlstore/internal/memnode"
 	"github.com/rlstore/rlstore/internal/policydoc"
@@ -40,7 +39,7 @@ type testNode struct {
 	leader    limiter.Leader                          // of shard 1 and the catalog; shard 2 is always local
 	fail      error                                   // if not nil, all batches fail with it
 	intercept func(shard uint32, p *limiter.Proposal) // if not nil, it gets all batches
-	checks    []health.ReadinessCheck
+	checks    []api.ReadinessCheck
 	staleView *catalogfsm.View // if not nil, this node's copy of the catalog, which is out of date
 	changeErr error            // if not nil, changes of the catalog fail with it
 }
@@ -61,7 +60,7 @@ func newTestNode(t testing.TB, change ...func(*Config)) *testNode {
 	node := &testNode{
 		t:      t,
 		leader: limiter.Leader{MemberID: "n1", HTTP: "http://n1", Local: true, Known: true},
-		checks: []health.ReadinessCheck{{Name: "catalog", OK: true}, {Name: "shards", OK: true}},
+		checks: []api.ReadinessCheck{{Name: "catalog", OK: true}, {Name: "shards", OK: true}},
 	}
 	node.reset()
 	logger, registry := slog.New(slog.DiscardHandler), prometheus.NewRegistry()
@@ -73,7 +72,7 @@ func newTestNode(t testing.TB, change ...func(*Config)) *testNode {
 		Members: fakeMembers{node}, Backups: fakeBackups{},
 		Now:      func() time.Time { return time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC) },
 		Cluster:  func() api.Cluster { return api.Cluster{ClusterID: "c", NodeID: "n1", SlotMap: api.EvenSlotMap(2)} },
-		Ready:    func() []health.ReadinessCheck { node.mu.Lock(); defer node.mu.Unlock(); return node.checks },
+		Ready:    func() []api.ReadinessCheck { node.mu.Lock(); defer node.mu.Unlock(); return node.checks },
 		Activity: &activity.Cluster{NodeID: "n1", Recorder: recorder, AskPeers: n2IsDown},
 		Events:   events.NewFeed(),
 		Version:  api.Version{Version: "v0.0.1", GoVersion: "go1"},

@@ -6,7 +6,6 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
-	"github.com/rlstore/rlstore/internal/health"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
@@ -27,7 +26,7 @@ func TestFailedCheckAffectsReadinessButNotLiveness(t *testing.T) {
 		{"/livez", false, 200, "ok\n"},
 	} {
 		node.set(func() {
-			node.checks[1] = health.ReadinessCheck{Name: "shards", OK: tc.ready, Detail: "shard 3 has no leader"}
+			node.checks[1] = api.ReadinessCheck{Name: "shards", OK: tc.ready, Detail: "shard 3 has no leader"}
 		})
 		r := node.get(tc.path)
 		wantResponse(t, r, tc.status)

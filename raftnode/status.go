@@ -10,7 +10,6 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/describe"
-	"github.com/rlstore/rlstore/internal/health"
 	"github.com/rlstore/rlstore/raftnode/group"
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/peers"
@@ -122,7 +121,7 @@ func (n *Node) warningsAbout(s *peers.Status) (list []string) {
 }
 
 // ReadinessChecks returns the checks for /readyz. The node can serve if all of them are OK.
-func (n *Node) ReadinessChecks() []health.ReadinessCheck {
+func (n *Node) ReadinessChecks() []api.ReadinessCheck {
 	notMember := ""
 	if n.Removed() {
 		notMember = removedMessage
@@ -130,7 +129,7 @@ func (n *Node) ReadinessChecks() []health.ReadinessCheck {
 		notMember = n.approvalMessage()
 	}
 	groups, lowSpace := n.groups.All(), n.space.Load().warning()
-	checks := []health.ReadinessCheck{
+	checks := []api.ReadinessCheck{
 		{Name: "cluster", OK: len(groups) > 0, Detail: group.ErrNoCluster.Detail},
 		{Name: "member", OK: notMember == "", Detail: notMember},
 		{Name: "draining", OK: n.drains.Load() == 0, Detail: "this node is drained or shutting down"},
@@ -145,7 +144,7 @@ func (n *Node) ReadinessChecks() []health.ReadinessCheck {
 		if detail == "" && g.ID == group.CatalogID && !n.CatalogCurrent() {
 			detail = "this node has not caught up yet"
 		}
-		checks = append(checks, health.ReadinessCheck{Name: name, OK: detail == "", Detail: detail})
+		checks = append(checks, api.ReadinessCheck{Name: name, OK: detail == "", Detail: detail})
 	}
 	return checks
 }

@@ -38,7 +38,6 @@ import (
 	"github.com/rlstore/rlstore/internal/activity"
 	"github.com/rlstore/rlstore/internal/events"
 	"github.com/rlstore/rlstore/internal/guard"
-	"github.com/rlstore/rlstore/internal/health"
 	"github.com/rlstore/rlstore/internal/limiter"
 	"github.com/rlstore/rlstore/internal/memnode"
 	"github.com/rlstore/rlstore/internal/policydoc"
@@ -98,7 +97,7 @@ func Open(policies string, opts ...Option) (*Store, error) {
 	s.handler = httpapi.New(httpapi.Config{
 		Limiter: s.limiter, Node: n, Now: s.Now, Members: unsupported{}, Backups: unsupported{}, Cluster: n.Cluster,
 		Recorder: recorder, Guard: guard.New(n, nil),
-		Ready:    func() []health.ReadinessCheck { return nil },
+		Ready:    func() []api.ReadinessCheck { return nil },
 		Activity: &activity.Cluster{NodeID: memnode.ID, Recorder: recorder},
 		Events:   events.NewFeed(), Metrics: prometheus.NewRegistry(),
 	})

@@ -11,13 +11,6 @@ import (
 	"github.com/rlstore/rlstore/internal/describe"
 )
 
-// ReadinessCheck is one of the conditions that /readyz reports.
-type ReadinessCheck struct {
-	Name   string
-	OK     bool
-	Detail string // why it failed
-}
-
 // Report is a cluster as one of its nodes sees it, and its health.
 type Report struct {
 	api.Cluster

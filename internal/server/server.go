@@ -22,7 +22,6 @@ import (
 	"github.com/rlstore/rlstore/internal/audit"
 	"github.com/rlstore/rlstore/internal/certs"
 	"github.com/rlstore/rlstore/internal/events"
-	"github.com/rlstore/rlstore/internal/health"
 	"github.com/rlstore/rlstore/internal/limiter"
 	"github.com/rlstore/rlstore/internal/server/config"
 	"github.com/rlstore/rlstore/internal/util/poll"
@@ -224,7 +223,7 @@ func closeWithin(d time.Duration, closeNode func() error) error {
 
 // awaitReady waits until all the checks of /readyz pass.
 func (s *Server) awaitReady(ctx context.Context) error {
-	fails := func(c health.ReadinessCheck) bool { return !c.OK }
+	fails := func(c api.ReadinessCheck) bool { return !c.OK }
 	return poll.Until(ctx, readyPollInterval, func() bool {
 		return !slices.ContainsFunc(s.node.ReadinessChecks(), fails)
 	})
