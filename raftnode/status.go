@@ -10,6 +10,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/diskspace"
 	"github.com/rlstore/rlstore/raftnode/group"
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/peers"
@@ -109,7 +110,7 @@ func (n *Node) warningsAbout(s *peers.Status) (list []string) {
 		list = append(list, fmt.Sprintf("its root token differs from the one on %s; "+
 			"use the same --root-token-file on all nodes", n.self.ID))
 	}
-	if s.Draining && s.Problem == "" { // a node with a full disk is draining too
+	if s.Draining && !diskspace.Low(s.DiskFree, s.DiskSize) { // a node with a full disk is draining too
 		list = append(list, "drained, so /readyz fails until a restart")
 	}
 	limit, memory := n.Catalog().Settings.BucketMemory, api.Bytes(s.Memory>>20<<20) // in whole MiB

@@ -39,6 +39,10 @@ func TestAssessNamesWhatIsWrong(t *testing.T) {
 	repairing, diskFull := fakeCluster(5, withLeader), fakeCluster(1, withLeader)
 	repairing.Shards[0].Members[1].Repairing, repairing.Shards[1].Members[2].Repairing = true, true
 	diskFull.Nodes[0].Draining, diskFull.Nodes[0].Problem = true, "its disk is full"
+	diskFull.Nodes[0].Host = api.Host{DiskFree: 400 << 20, DiskSize: 10 << 30}
+	drained := fakeCluster(1, withLeader)
+	drained.Nodes[0].Draining, drained.Nodes[0].Problem = true, "tls.crt has expired"
+	drained.Nodes[0].Host = api.Host{DiskFree: 5 << 30, DiskSize: 10 << 30}
 	followersFull, followerFull := fakeCluster(3, withLeader), fakeCluster(3, withLeader)
 	for _, n := range []*api.ClusterNode{&followersFull.Nodes[1], &followersFull.Nodes[2], &followerFull.Nodes[1]} {
 		n.Draining, n.Problem, n.DiskSize = true, "its disk is full", 10<<30
@@ -56,6 +60,7 @@ func TestAssessNamesWhatIsWrong(t *testing.T) {
 		{repairing, "degraded: n2 had damaged files and is copying them from the other nodes. Check its disk.\n" +
 			"n3 had damaged files"},
 		{diskFull, "unhealthy: n1 needs attention: its disk is full.\n\n"},
+		{drained, "degraded: n1 needs attention: tls.crt has expired.\n"},
 		{followersFull, "unhealthy: n2 needs attention: its disk is full.\nn3 needs attention"},
 		{followerFull, "degraded: n2 needs attention: its disk is full.\n"},
 		{wiped, "unhealthy: the cluster has lost its majority: n2 and n3 restarted without any data"},

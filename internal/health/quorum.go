@@ -93,7 +93,7 @@ func followerDisksFull(c *api.Cluster) bool {
 func leaderDiskFull(c *api.Cluster) bool {
 	return slices.ContainsFunc(c.Nodes, func(n api.ClusterNode) bool {
 		leads := func(s api.ShardStatus) bool { return s.ID != 0 && Leader(c, &s) == n.ID }
-		return n.Draining && n.Problem != "" && slices.ContainsFunc(c.Shards, leads)
+		return diskspace.Low(n.DiskFree, n.DiskSize) && slices.ContainsFunc(c.Shards, leads)
 	})
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/diskspace"
 	"github.com/rlstore/rlstore/internal/health"
 )
 
@@ -99,7 +100,7 @@ func writeNode(w io.Writer, c *api.Cluster, n *api.ClusterNode) {
 	if n.Reachable {
 		state = "reachable"
 	}
-	if n.Draining && n.Problem != "" { // a node with a full disk needs no restart
+	if n.Draining && diskspace.Low(n.DiskFree, n.DiskSize) { // a node with a full disk needs no restart
 		state += ", draining"
 	} else if n.Draining {
 		state += ", draining until restarted"

@@ -47,6 +47,7 @@ func TestStatusShowsNoNumbersForUnreachableReplicas(t *testing.T) {
 func TestStatusDoesNotSayThatAFullDiskNeedsARestart(t *testing.T) {
 	var out strings.Builder
 	full := &api.ClusterNode{ID: "n1", Reachable: true, Draining: true, Problem: "its disk is full"}
+	full.DiskSize = 10 << 30
 	writeNode(&out, &api.Cluster{}, full)
 	if strings.Contains(out.String(), "restart") {
 		t.Errorf("got %q", out.String())
