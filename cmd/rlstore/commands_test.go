@@ -75,6 +75,35 @@ data: {"type":"member","at":"T","node":"n4","change":"joined"}
 	testutil.Equal(t, "output", out.String(), "gap  events may be missing here\nT  member  n4 joined\n")
 }
 
+func TestAPartlyAppliedFileIsNotReportedAsNothingApplied(t *testing.T) {
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		switch {
+		case r.Method != http.MethodPut:
+			io.WriteString(w, `{"node_id":"n1"}`)
+		case strings.Contains(string(body), "first"):
+			w.Write(body)
+		default:
+			w.Header().Set("Content-Type", api.MediaProblem)
+			w.WriteHeader(http.StatusServiceUnavailable)
+			json.NewEncoder(w).Encode(api.NewProblem(api.NoLeader, "the catalog has no leader"))
+		}
+	}))
+	defer s.Close()
+	for command, field := range map[string]string{"policy apply": "name", "policy override set api": "key"} {
+		a, stdout, stderr := newTestApp(map[string]string{"RLSTORE_ENDPOINTS": s.URL, "RLSTORE_TIMEOUT": "2s"})
+		const doc = "%s: %s\nlimits: [{rate: 1, per: 1s}]\n"
+		a.Stdin = strings.NewReader(fmt.Sprintf(doc+"---\n"+doc, field, "first", field, "second"))
+		code := a.Run(newRoot(a), strings.Fields(command+" -f -"))
+		if code != cli.ExitFailed || !strings.Contains(stdout.String(), "first") ||
+			!strings.Contains(stderr.String(), "second: the cluster is unavailable") ||
+			!strings.Contains(stderr.String(), "stopped after applying 1 of 2 changes") ||
+			strings.Contains(stderr.String(), "nothing") {
+			t.Errorf("%s: got exit code %d and this output:\n%s%s", command, code, stdout, stderr)
+		}
+	}
+}
+
 // Until auth is on, anyone can create tokens.
 func TestAuthEnableShowsAdminTokensThatWereCreatedMeanwhile(t *testing.T) {
 	tokens := `{"name":"boss","role":"admin"}`

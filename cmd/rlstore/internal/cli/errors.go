@@ -27,11 +27,31 @@ type subjectError struct {
 func (e *subjectError) Error() string { return e.subject + ": " + ErrorText(e.err) }
 func (e *subjectError) Unwrap() error { return e.err }
 
+// StoppedAfter marks err as the failure of a command that has already applied some of its changes. It returns err
+// itself if there were none.
+func StoppedAfter(applied, total int, err error) error {
+	if applied == 0 {
+		return err
+	}
+	return &partialError{applied, total, err}
+}
+
+type partialError struct {
+	applied, total int
+	err            error
+}
+
+func (e *partialError) Error() string { return e.err.Error() }
+func (e *partialError) Unwrap() error { return e.err }
+
+// nothingApplied is what the client's errors say about a single request that was refused.
+const nothingApplied = ", so nothing was applied"
+
 // printError tells the user why a command has failed.
 func (a *App) printError(cmd *cobra.Command, err error) {
 	for line := range strings.SplitSeq(a.explain(cmd, err), "\n") {
 		if has(cmd, ReadOnly) {
-			line = strings.Replace(line, ", so nothing was applied", "", 1)
+			line = strings.Replace(line, nothingApplied, "", 1)
 		}
 		fmt.Fprintln(a.Stderr, errorPrefix+strings.TrimPrefix(line, errorPrefix))
 	}
@@ -39,6 +59,10 @@ func (a *App) printError(cmd *cobra.Command, err error) {
 
 // explain is like ErrorText, but adds advice based on the command, its flags and the state of the cluster.
 func (a *App) explain(cmd *cobra.Command, err error) string {
+	if e, ok := errors.AsType[*partialError](err); ok {
+		return fmt.Sprintf("%s\nstopped after applying %d of %d changes",
+			strings.ReplaceAll(a.explain(cmd, e.err), nothingApplied, ""), e.applied, e.total)
+	}
 	if e, ok := errors.AsType[*subjectError](err); ok {
 		return e.subject + ": " + a.explain(cmd, e.err)
 	}

@@ -49,7 +49,7 @@ func exitCode(err error) int {
 		return ExitUsage
 	case errors.Is(err, client.ErrOutcomeUnknown): // takes precedence if err wraps both
 		return ExitUnknown
-	case errors.Is(err, client.ErrUnavailable):
+	case errors.Is(err, client.ErrUnavailable) && !errors.As(err, new(*partialError)):
 		return ExitUnavailable
 	}
 	return ExitFailed

@@ -73,7 +73,7 @@ func runApply(cmd *cobra.Command, a *cli.App, o *applyOptions) error {
 	for i, d := range docs {
 		p, err := c.PutPolicy(cmd.Context(), d.Policy, o.edit.Options()...)
 		if err != nil {
-			putErr = cli.PrefixError("policy "+d.Policy.Name, err)
+			putErr = cli.StoppedAfter(i, len(docs), cli.PrefixError("policy "+d.Policy.Name, err))
 			break
 		}
 		change := "changed"

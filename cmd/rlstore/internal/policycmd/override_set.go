@@ -136,7 +136,7 @@ func runOverrideSet(cmd *cobra.Command, a *cli.App, o *overrideSetOptions, args 
 	for _, override := range list {
 		s, err := c.PutOverride(cmd.Context(), args[0], override, o.Options()...)
 		if err != nil {
-			putErr = cli.PrefixError("override "+override.Key, err)
+			putErr = cli.StoppedAfter(len(stored), len(list), cli.PrefixError("override "+override.Key, err))
 			break
 		}
 		stored = append(stored, s)
