@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"net/http"
@@ -122,4 +123,35 @@ func TestAnEditedOverrideStillExpires(t *testing.T) {
 	edited, err := c.PutOverride(ctx, "api", list[0])
 	testutil.Must(t, err)
 	testutil.Between(t, "ms until it expires", edited.ExpiresInMS, 1, 3_600_000)
+}
+
+// If the response to a change is lost, the retry may fail because the change was applied, or because the token was
+// revoked in the meantime.
+func TestAMembershipChangeWithALostResponseHasAnUnknownOutcome(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for code, rejection := range map[api.Code]error{
+			api.Conflict: client.ErrConflict, api.Unauthorized: client.ErrUnauthorized,
+		} {
+			loseResponse := false
+			c := newClient(t, []string{"n0"}, withTransport(roundTripper(func(r *http.Request) (*http.Response, error) {
+				if r.Method != http.MethodGet && loseResponse {
+					loseResponse = false
+					return nil, io.ErrUnexpectedEOF
+				}
+				return respond(api.NewProblem(code, "scripted"))
+			})))
+			for name, change := range map[string]func(context.Context, string) (api.Cluster, error){
+				"remove": c.RemoveMember, "replace": c.ReplaceMember,
+				"add": func(ctx context.Context, id string) (api.Cluster, error) {
+					return c.AddMember(ctx, api.MemberRequest{ID: id})
+				},
+			} {
+				_, err := change(t.Context(), "n3")
+				wantError(t, name, err, rejection)
+				loseResponse = true
+				_, err = change(t.Context(), "n3")
+				wantError(t, name+" with a lost response", err, client.ErrOutcomeUnknown, &api.Problem{Code: code})
+			}
+		}
+	})
 }

@@ -114,6 +114,16 @@ func withKind(kind, err error) *clientError {
 	return newError(kind, err, nil)
 }
 
+// unknownIfMaybeApplied turns the error of a JSON request into [ErrOutcomeUnknown] if one of its attempts may have
+// been applied. A rejected retry says nothing about that attempt, which may even be the cause: for example, a repeated
+// delete finds nothing. Only an invalid policy is rejected in every attempt.
+func unknownIfMaybeApplied(maybeApplied bool, err error) error {
+	if err == nil || !maybeApplied || errors.Is(err, ErrInvalidPolicy) {
+		return err
+	}
+	return withKind(ErrOutcomeUnknown, err)
+}
+
 // failureError returns the error for an item that has no result.
 func (c *Client) failureError(f *batcher.Failure) error {
 	reason := f.Reason
@@ -148,10 +158,7 @@ func (c *Client) outageError(kind, lastErr, stopErr error) error {
 
 // requestError converts the results of [transport.Node.Do]. It returns nil if err is nil.
 func requestError(maybeApplied bool, err error) error {
-	if maybeApplied && err != nil && !isProblem(err) {
-		return newError(ErrOutcomeUnknown, err, nil)
-	}
-	return transportError(err)
+	return unknownIfMaybeApplied(maybeApplied, transportError(err))
 }
 
 // transportError converts a request's error. It assumes that the request changed nothing, unless the node's problem

@@ -18,8 +18,10 @@ import (
 type jsonRequest struct {
 	transport.Request
 	timeout    time.Duration // of one attempt
-	policyPath string        // path of the policy to change, or ""
+	policyPath string        // path of the policy that the request is about, or ""
 	err        error         // an invalid argument; fail with this error instead of sending
+
+	maybeApplied bool // one of the attempts so far may have been applied
 }
 
 func newJSONRequest(method, path string, opts ...PolicyOption) *jsonRequest {
@@ -40,31 +42,37 @@ func getJSON[T any](ctx context.Context, c *Client, path string) (T, error) {
 // fetchJSON is like [Client.doJSON], and returns an answer of type T.
 func fetchJSON[T any](ctx context.Context, c *Client, req *jsonRequest) (answer T, err error) {
 	req.Result = &answer
-	_, err = c.doJSON(ctx, req)
+	err = c.doJSON(ctx, req)
 	return answer, err
 }
 
-// doJSON sends req to the nodes in turn until one gives a final answer or ctx ends.
-//
-// All requests are safe to repeat, but a repeated one may fail because an earlier attempt was
-// applied. maybeApplied says that this is possible.
-func (c *Client) doJSON(ctx context.Context, req *jsonRequest) (maybeApplied bool, err error) {
+// doJSON sends req, and retries until it gets a final answer or ctx ends. All requests are safe to repeat.
+func (c *Client) doJSON(ctx context.Context, req *jsonRequest) (err error) {
 	if c.closed.Load() {
-		return false, errClientClosed
+		return errClientClosed
 	}
 	if req.err != nil {
-		return false, req.err
+		return req.err
 	}
 	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
+	if req.policyPath != "" && !req.ChangesNothing() && req.Header.Get("If-Match") == "" {
+		err = c.retryOnConflict(ctx, req)
+	} else {
+		err = c.retryOnNodes(ctx, req)
+	}
+	return unknownIfMaybeApplied(req.maybeApplied, err)
+}
+
+// retryOnNodes sends req to the nodes in turn until one gives a final answer or ctx ends.
+func (c *Client) retryOnNodes(ctx context.Context, req *jsonRequest) error {
 	var failures transport.Failures
 	var wait backoff.Backoff
 	for {
 		for _, node := range c.dir.Nodes() {
-			maybeAppliedNow, err := c.tryJSON(ctx, node, req)
-			maybeApplied = maybeApplied || maybeAppliedNow
+			err := c.tryJSON(ctx, node, req)
 			if err == nil || isProblem(err) && transport.IsPermanent(err) {
-				return maybeApplied, transportError(err)
+				return transportError(err)
 			}
 			// If time ran out during this attempt, an earlier explanation from a node is more useful than the timeout.
 			if ctx.Err() == nil || !isProblem(failures.Err()) {
@@ -75,7 +83,7 @@ func (c *Client) doJSON(ctx context.Context, req *jsonRequest) (maybeApplied boo
 			}
 		}
 		if req.ChangesNothing() && transport.IsPermanent(failures.Err()) { // retrying won't help on any node
-			return false, transportError(failures.Err())
+			return transportError(failures.Err())
 		}
 		if req.outOfTime(ctx) || backoff.Sleep(ctx, wait.Next(0)) != nil || req.outOfTime(ctx) {
 			break
@@ -83,24 +91,22 @@ func (c *Client) doJSON(ctx context.Context, req *jsonRequest) (maybeApplied boo
 	}
 	timeout := newError(ErrUnavailable, failures.Err(), cmp.Or(c.stopReason(ctx), context.DeadlineExceeded))
 	timeout.unreachable = failures.Silent
-	if maybeApplied {
-		timeout.kind = ErrOutcomeUnknown
-	}
-	return maybeApplied, timeout
+	return timeout
 }
 
-// tryJSON makes one attempt of doJSON.
-func (c *Client) tryJSON(ctx context.Context, node *transport.Node, req *jsonRequest) (maybeApplied bool, err error) {
+// tryJSON makes one attempt, and updates req.maybeApplied.
+func (c *Client) tryJSON(ctx context.Context, node *transport.Node, req *jsonRequest) error {
 	attempt, cancel := context.WithTimeout(ctx, req.timeout)
 	defer cancel()
-	maybeApplied, err = node.Do(attempt, &req.Request)
+	maybeApplied, err := node.Do(attempt, &req.Request)
+	req.maybeApplied = req.maybeApplied || maybeApplied
 	switch p, responded := errors.AsType[*api.Problem](err); {
 	case responded && p.Code == api.Draining:
 		c.dir.RefreshSoon() // the node is stopping or was removed, but may know others
 	case err != nil && !responded && ctx.Err() == nil:
 		node.MarkUnhealthy(err)
 	}
-	return maybeApplied, err
+	return err
 }
 
 // minAttemptTime is the time that must be left to retry a write. With less, the attempt would be cut off, and
@@ -111,20 +117,6 @@ const minAttemptTime = 100 * time.Millisecond
 func (req *jsonRequest) outOfTime(ctx context.Context) bool {
 	deadline, ok := ctx.Deadline()
 	return ctx.Err() != nil || ok && !req.ChangesNothing() && time.Until(deadline) < minAttemptTime
-}
-
-// errorAfterRetries returns [ErrOutcomeUnknown] if an earlier attempt may have been applied and err is
-// [ErrUnavailable] or one of kinds. For example, a repeated delete finds nothing.
-func errorAfterRetries(maybeApplied bool, err error, kinds ...error) error {
-	if !maybeApplied {
-		return err
-	}
-	for _, kind := range append(kinds, ErrUnavailable) {
-		if errors.Is(err, kind) {
-			return withKind(ErrOutcomeUnknown, err)
-		}
-	}
-	return err
 }
 
 // slowAttemptTimeout limits one attempt at a slow request, such as a membership change. It exceeds the 5 s that a

@@ -31,7 +31,7 @@ func (c *Client) PutPolicy(ctx context.Context, p api.Policy, opts ...PolicyOpti
 	p.Revision = 0 // set by the server
 	req := policyRequest(http.MethodPut, p.Name, "", opts...)
 	req.JSON = p
-	return edit[api.Policy](ctx, c, req)
+	return fetchJSON[api.Policy](ctx, c, req)
 }
 
 // PutPolicyYAML is like [Client.PutPolicy], for a YAML document. If it is invalid,
@@ -39,13 +39,12 @@ func (c *Client) PutPolicy(ctx context.Context, p api.Policy, opts ...PolicyOpti
 func (c *Client) PutPolicyYAML(ctx context.Context, name string, doc []byte, opts ...PolicyOption) (api.Policy, error) {
 	req := policyRequest(http.MethodPut, name, "", opts...)
 	req.YAML = append([]byte{}, doc...) // not nil
-	return edit[api.Policy](ctx, c, req)
+	return fetchJSON[api.Policy](ctx, c, req)
 }
 
 // DeletePolicy deletes a policy. Later takes that use it fail with [ErrUnknownPolicy].
 func (c *Client) DeletePolicy(ctx context.Context, name string, opts ...PolicyOption) error {
-	req := policyRequest(http.MethodDelete, name, "", opts...)
-	return c.doEdit(ctx, req)
+	return c.doJSON(ctx, policyRequest(http.MethodDelete, name, "", opts...))
 }
 
 // Revisions returns the latest changes to a policy and its overrides, newest first.
@@ -58,35 +57,17 @@ func (c *Client) Revisions(ctx context.Context, name string) (api.RevisionList, 
 func (c *Client) Revert(ctx context.Context, name string, revision uint64, opts ...PolicyOption) (api.Policy, error) {
 	req := policyRequest(http.MethodPost, name, "/revert", opts...)
 	req.JSON = api.RevertRequest{Revision: revision}
-	return edit[api.Policy](ctx, c, req)
+	return fetchJSON[api.Policy](ctx, c, req)
 }
 
-// edit is like [Client.doEdit], but also returns an answer of type T.
-func edit[T any](ctx context.Context, c *Client, req *jsonRequest) (stored T, err error) {
-	req.Result = &stored
-	err = c.doEdit(ctx, req)
-	return stored, err
-}
-
-// doEdit sends a change to a policy.
+// retryOnConflict sends a change to a policy for which the caller gave no revision.
 //
-// A node that was frozen may apply a request long after the client has given up and
-// retried elsewhere. That must not undo later edits. So doEdit reads the policy's revision first,
-// unless the caller gave one, and the change applies only to that revision. If another change gets there
-// first, doEdit starts over.
-func (c *Client) doEdit(ctx context.Context, req *jsonRequest) error {
-	ambiguous := []error{ErrRevisionConflict} // an earlier attempt of the same change may cause these
-	if req.Method == http.MethodDelete {
-		ambiguous = append(ambiguous, ErrUnknownPolicy, ErrNotFound)
-	}
-	if req.Header.Get("If-Match") != "" || req.err != nil {
-		maybeApplied, err := c.doJSON(ctx, req)
-		return errorAfterRetries(maybeApplied, err, ambiguous...)
-	}
-	ctx, cancel := c.withTimeout(ctx)
-	defer cancel()
+// A node that was frozen may apply a request long after the client has given up and retried elsewhere. That must not
+// undo later edits. So retryOnConflict reads the policy's revision first, and the change applies only to that
+// revision. If another change gets there first, it starts over.
+func (c *Client) retryOnConflict(ctx context.Context, req *jsonRequest) error {
 	var wait backoff.Backoff
-	for maybeApplied := false; ; {
+	for {
 		req.Header.Del("If-Match")
 		req.Header.Del("If-None-Match")
 		current, err := getJSON[api.Policy](ctx, c, req.policyPath)
@@ -104,15 +85,13 @@ func (c *Client) doEdit(ctx context.Context, req *jsonRequest) error {
 			// this revision.
 			req.Header.Set("If-Match", etag(math.MaxUint64))
 		default:
-			return errorAfterRetries(maybeApplied, err)
+			return err
 		}
-		maybeAppliedNow, err := c.doJSON(ctx, req)
-		maybeApplied = maybeApplied || maybeAppliedNow
-		switch {
-		case !errors.Is(err, ErrRevisionConflict):
-			return errorAfterRetries(maybeApplied, err, ambiguous...)
-		case backoff.Sleep(ctx, wait.Next(0)) != nil:
-			return errorAfterRetries(maybeApplied, newError(ErrUnavailable, api.AsProblem(err), c.stopReason(ctx)))
+		if err = c.retryOnNodes(ctx, req); !errors.Is(err, ErrRevisionConflict) {
+			return err
+		}
+		if backoff.Sleep(ctx, wait.Next(0)) != nil {
+			return newError(ErrUnavailable, api.AsProblem(err), c.stopReason(ctx))
 		}
 	}
 }
@@ -166,7 +145,7 @@ func (c *Client) PutOverride(ctx context.Context, policy string, o api.Override,
 	o.ExpiresInMS, o.Reason = 0, cmp.Or(req.Query.Get("reason"), o.Reason)
 	req.Query.Del("reason")
 	req.JSON = o
-	return edit[api.Override](ctx, c, req)
+	return fetchJSON[api.Override](ctx, c, req)
 }
 
 // DeleteOverride deletes the override with exactly this key or pattern. If there is none, it
@@ -174,7 +153,7 @@ func (c *Client) PutOverride(ctx context.Context, policy string, o api.Override,
 func (c *Client) DeleteOverride(ctx context.Context, policy, key string, opts ...PolicyOption) error {
 	req := policyRequest(http.MethodDelete, policy, "/overrides", opts...)
 	req.Query.Set("key", key)
-	return c.doEdit(ctx, req)
+	return c.doJSON(ctx, req)
 }
 
 // PolicyOption is an option for changing a policy.

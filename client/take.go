@@ -60,15 +60,12 @@ func (c *Client) takeFromStore(ctx context.Context, item *batcher.Item,
 // TakeOnNode sends a take to the JSON API, so that a node, not this client, applies the failure rule. It is for
 // programs that exit after one take, such as `rlstore take`, whose local bucket would start full on every run.
 // Long-running programs should use [Client.Take].
-func (c *Client) TakeOnNode(ctx context.Context, take api.TakeRequest) (d api.Decision, err error) {
+func (c *Client) TakeOnNode(ctx context.Context, take api.TakeRequest) (api.Decision, error) {
 	hadID := take.RequestID != ""
 	take.RequestID = cmp.Or(take.RequestID, rand.Text()) // so that retries charge once
 	req := newJSONRequest(http.MethodPost, "/v1/take")
-	req.JSON, req.Result = take, &d
-	maybeApplied, err := c.doJSON(ctx, req)
-	if err != nil && maybeApplied {
-		err = withKind(ErrOutcomeUnknown, err)
-	}
+	req.JSON = take
+	d, err := fetchJSON[api.Decision](ctx, c, req)
 	d.Duplicate = d.Duplicate && hadID // the caller doesn't know about our own retries
 	return d, err
 }

@@ -15,19 +15,17 @@ func (c *Client) Tokens(ctx context.Context) ([]api.Token, error) {
 
 // CreateToken creates a token. Its secret is returned only this once. After [ErrOutcomeUnknown], revoke the
 // token before you create it again.
-func (c *Client) CreateToken(ctx context.Context, t api.NewToken) (created api.CreatedToken, err error) {
+func (c *Client) CreateToken(ctx context.Context, t api.NewToken) (api.CreatedToken, error) {
 	req := newJSONRequest(http.MethodPost, "/v1/tokens")
-	req.JSON, req.Result, req.err = t, &created, validationError(t.Check())
-	maybeApplied, err := c.doJSON(ctx, req)
-	return created, errorAfterRetries(maybeApplied, err, ErrConflict)
+	req.JSON, req.err = t, validationError(t.Check())
+	return fetchJSON[api.CreatedToken](ctx, c, req)
 }
 
 // RevokeToken revokes a token. Requests with it then fail with [ErrUnauthorized].
 func (c *Client) RevokeToken(ctx context.Context, name string) error {
 	req := newJSONRequest(http.MethodDelete, "/v1/tokens/"+escapeDots(name))
 	req.err = validationError(api.CheckTokenName(name))
-	maybeApplied, err := c.doJSON(ctx, req)
-	return errorAfterRetries(maybeApplied, err, ErrNotFound)
+	return c.doJSON(ctx, req)
 }
 
 // Auth reports whether requests need a token, and which callers a node has rejected or would reject.
