@@ -12,12 +12,12 @@ import (
 
 // Cluster returns the nodes, shards, leaders and slot map of the cluster, as seen by one node.
 func (c *Client) Cluster(ctx context.Context) (api.Cluster, error) {
-	return getJSON[api.Cluster](ctx, c, "/v1/cluster")
+	return getAndDecode[api.Cluster](ctx, c, "/v1/cluster")
 }
 
 // Version returns the version of a node.
 func (c *Client) Version(ctx context.Context) (api.Version, error) {
-	return getJSON[api.Version](ctx, c, "/v1/version")
+	return getAndDecode[api.Version](ctx, c, "/v1/version")
 }
 
 // Top returns the n busiest keys and the n busiest callers, sorted by [api.TopDenied] or
@@ -26,7 +26,7 @@ func (c *Client) Top(ctx context.Context, by string, n int) (api.Top, error) {
 	req := newJSONRequest(http.MethodGet, "/v1/top")
 	req.Query.Set("by", by)
 	req.Query.Set("n", strconv.Itoa(n))
-	return fetchJSON[api.Top](ctx, c, req)
+	return sendAndDecode[api.Top](ctx, c, req)
 }
 
 // Denials searches the denials that all nodes have recorded.
@@ -40,12 +40,12 @@ func (c *Client) Denials(ctx context.Context, q api.DenialQuery) (api.DenialList
 	if q.Limit != 0 {
 		req.Query.Set("limit", strconv.Itoa(q.Limit))
 	}
-	return fetchJSON[api.DenialList](ctx, c, req)
+	return sendAndDecode[api.DenialList](ctx, c, req)
 }
 
 // Enforcement returns the cluster-wide enforcement.
 func (c *Client) Enforcement(ctx context.Context) (api.Enforcement, error) {
-	return getJSON[api.Enforcement](ctx, c, "/v1/cluster/enforcement")
+	return getAndDecode[api.Enforcement](ctx, c, "/v1/cluster/enforcement")
 }
 
 // SetEnforcement sets the cluster-wide enforcement. [api.EnforcementShadow] and
@@ -55,17 +55,17 @@ func (c *Client) SetEnforcement(ctx context.Context, value string, opts ...Polic
 	req := newJSONRequest(http.MethodPut, "/v1/cluster/enforcement", opts...)
 	req.JSON = api.Enforcement{Enforcement: value}
 	req.Header.Del("If-Match")
-	return fetchJSON[api.Enforcement](ctx, c, req)
+	return sendAndDecode[api.Enforcement](ctx, c, req)
 }
 
 // Settings returns the settings of the cluster.
 func (c *Client) Settings(ctx context.Context) (api.Settings, error) {
-	return getJSON[api.Settings](ctx, c, "/v1/cluster/settings")
+	return getAndDecode[api.Settings](ctx, c, "/v1/cluster/settings")
 }
 
 // SetSettings changes the settings of the cluster. Nodes apply them within seconds.
 func (c *Client) SetSettings(ctx context.Context, s api.Settings) (api.Settings, error) {
 	req := newJSONRequest(http.MethodPut, "/v1/cluster/settings")
-	req.JSON, req.err = s, validationError(s.Check())
-	return fetchJSON[api.Settings](ctx, c, req)
+	req.JSON, req.err = s, errorFromCheck(s.Check())
+	return sendAndDecode[api.Settings](ctx, c, req)
 }

@@ -24,7 +24,7 @@ type storeCall struct {
 	hold     wire.HoldOutcome
 
 	itemBuffer   []batcher.Item // backing array for Items
-	singleResult [1]BatchResult // the results of sendItem
+	singleResult [1]BatchResult // the results of submitItem
 }
 
 // newCall returns a call with n items, which the caller must set. Pass it to freeCall afterwards.
@@ -54,14 +54,14 @@ type opResult struct {
 	hold     wire.HoldOutcome // the outcome of a reservation or a permit
 }
 
-// send applies options to an operation, sends it to the store, and waits for the result.
-func (c *Client) send(ctx context.Context, policy string, op wire.Op, opts ...TakeOption) (opResult, error) {
+// submitOp applies options to an operation, and waits for the batcher to get its result from the store.
+func (c *Client) submitOp(ctx context.Context, policy string, op wire.Op, opts ...TakeOption) (opResult, error) {
 	item := newItem(policy, op, opts)
-	return c.sendItem(ctx, time.Now(), &item)
+	return c.submitItem(ctx, time.Now(), &item)
 }
 
-// sendItem is like send. start is when the caller began to wait.
-func (c *Client) sendItem(ctx context.Context, start time.Time, item *batcher.Item) (opResult, error) {
+// submitItem is like submitOp. start is when the caller began to wait.
+func (c *Client) submitItem(ctx context.Context, start time.Time, item *batcher.Item) (opResult, error) {
 	if err := checkItem(item); err != nil {
 		return opResult{}, err
 	}
@@ -89,7 +89,7 @@ func (call *storeCall) run(ctx context.Context, operation string) {
 	call.wait(ctx)
 	for i := range call.Items {
 		if item := &call.Items[i]; item.Failure != nil {
-			call.results[item.Index].Err = call.client.failureError(item.Failure)
+			call.results[item.Index].Err = call.client.errorFromBatcher(item.Failure)
 		}
 	}
 }
@@ -108,7 +108,7 @@ func (call *storeCall) connect(ctx context.Context) error {
 	ctx, cancel := c.untilClosed(c.withTimeoutSince(ctx, call.start, call.hasFailureRule()))
 	defer cancel()
 	if err := c.dir.Connect(ctx); ctx.Err() == nil {
-		return transportError(err)
+		return errorFromTransport(err)
 	}
 	c.dir.Breaker.RecordFailure(call.start, c.dir.RefreshError())
 	return newError(ErrUnavailable, c.dir.RefreshError(), c.stopReason(ctx))
@@ -153,7 +153,7 @@ func (call *storeCall) firstError() error {
 // receive records an item's result. Senders call it concurrently, but for different items.
 func (call *storeCall) receive(item *batcher.Item, set *wire.LimitSet, r *wire.Result) {
 	if r.Status == wire.StatusError {
-		call.results[item.Index].Err = problemError(r.Problem())
+		call.results[item.Index].Err = errorFromProblem(r.Problem())
 		return
 	}
 	d := &call.results[item.Index].Decision

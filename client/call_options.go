@@ -108,7 +108,7 @@ func checkItem(item *batcher.Item) error {
 	case item.Hold != nil && !item.Kind.MakesHold() && !item.Kind.ActsOnHold():
 		return invalidRequest("TTL and CancelOnExpiry are only for reservations and permits")
 	case err != nil:
-		return validationError(err)
+		return errorFromCheck(err)
 	case item.Inline != "" && item.Policy == api.Anonymous(""):
 		return invalidRequest("Anonymous needs a policy; it doesn't work with inline limits")
 	case item.Inline != "" && item.Policy != "":
@@ -116,7 +116,7 @@ func checkItem(item *batcher.Item) error {
 	case item.Inline == "" && item.Policy == "" && !item.Kind.ActsOnHold():
 		return invalidRequest("the policy name is empty")
 	case len(item.Policy) > maxPolicyName:
-		return problemError(api.NewProblem(api.UnknownPolicy, "there is no policy %.140q", item.Policy))
+		return errorFromProblem(api.NewProblem(api.UnknownPolicy, "there is no policy %.140q", item.Policy))
 	}
 	return nil
 }

@@ -124,23 +124,23 @@ func unknownIfMaybeApplied(maybeApplied bool, err error) error {
 	return withKind(ErrOutcomeUnknown, err)
 }
 
-// failureError returns the error for an item that has no result.
-func (c *Client) failureError(f *batcher.Failure) error {
+// errorFromBatcher returns the error for an item that has no result.
+func (c *Client) errorFromBatcher(f *batcher.Failure) error {
 	reason := f.Reason
 	if reason != nil && c.tasks.Context().Err() != nil {
 		reason = ErrClosed
 	}
 	switch {
 	case f.MaybeApplied:
-		return c.outageError(ErrOutcomeUnknown, f.LastErr, reason)
+		return c.explainOutage(ErrOutcomeUnknown, f.LastErr, reason)
 	case f.Permanent != nil:
-		return problemError(f.Permanent)
+		return errorFromProblem(f.Permanent)
 	}
-	return c.outageError(ErrUnavailable, f.LastErr, reason)
+	return c.explainOutage(ErrUnavailable, f.LastErr, reason)
 }
 
-// outageError is like newError for a shard, but also names the nodes that don't respond.
-func (c *Client) outageError(kind, lastErr, stopErr error) error {
+// explainOutage is like newError for a shard, but also names the nodes that don't respond.
+func (c *Client) explainOutage(kind, lastErr, stopErr error) error {
 	if leader, ok := errors.AsType[*connerr.NoResponseError](lastErr); ok {
 		refreshErr := c.dir.RefreshError()
 		if all, ok := errors.AsType[*connerr.NoResponseError](refreshErr); ok {
@@ -156,19 +156,19 @@ func (c *Client) outageError(kind, lastErr, stopErr error) error {
 	return e
 }
 
-// requestError converts the results of [transport.Node.Do]. It returns nil if err is nil.
-func requestError(maybeApplied bool, err error) error {
-	return unknownIfMaybeApplied(maybeApplied, transportError(err))
+// errorFromAttempt converts the results of a [transport.Node.Do] that is not retried. It returns nil if err is nil.
+func errorFromAttempt(maybeApplied bool, err error) error {
+	return unknownIfMaybeApplied(maybeApplied, errorFromTransport(err))
 }
 
-// transportError converts a request's error. It assumes that the request changed nothing, unless the node's problem
+// errorFromTransport converts a request's error. It assumes that the request changed nothing, unless the node's problem
 // says otherwise. It returns nil if err is nil.
-func transportError(err error) error {
+func errorFromTransport(err error) error {
 	switch {
 	case err == nil:
 		return nil
 	case isProblem(err):
-		return problemError(api.AsProblem(err))
+		return errorFromProblem(api.AsProblem(err))
 	case errors.As(err, new(*transport.NotANodeError)): // the endpoint is wrong
 		return newError(ErrInvalidRequest, err, nil)
 	}
@@ -178,8 +178,8 @@ func transportError(err error) error {
 // isProblem reports whether err includes an explanation from a node.
 func isProblem(err error) bool { return errors.As(err, new(*api.Problem)) }
 
-// problemError returns the error for a problem.
-func problemError(p *api.Problem) error {
+// errorFromProblem returns the error for a problem.
+func errorFromProblem(p *api.Problem) error {
 	kind := errorsByCode[p.Code]
 	switch {
 	case kind != nil:
@@ -193,15 +193,15 @@ func problemError(p *api.Problem) error {
 
 // invalidRequest returns an [ErrInvalidRequest] with a problem, as if the store had rejected the call.
 func invalidRequest(format string, args ...any) error {
-	return problemError(api.NewProblem(api.InvalidRequest, format, args...))
+	return errorFromProblem(api.NewProblem(api.InvalidRequest, format, args...))
 }
 
-// validationError converts an error from one of package api's Check functions. It returns nil for nil.
-func validationError(err error) error {
+// errorFromCheck converts an error from one of package api's Check functions. It returns nil for nil.
+func errorFromCheck(err error) error {
 	if err == nil {
 		return nil
 	}
-	return problemError(api.AsProblem(err))
+	return errorFromProblem(api.AsProblem(err))
 }
 
 // errorsByCode maps problem codes to errors. Other codes only say whether the call was applied.

@@ -35,19 +35,20 @@ func newJSONRequest(method, path string, opts ...PolicyOption) *jsonRequest {
 	return req
 }
 
-func getJSON[T any](ctx context.Context, c *Client, path string) (T, error) {
-	return fetchJSON[T](ctx, c, newJSONRequest(http.MethodGet, path))
+// getAndDecode is like [sendAndDecode], for a GET request without parameters.
+func getAndDecode[T any](ctx context.Context, c *Client, path string) (T, error) {
+	return sendAndDecode[T](ctx, c, newJSONRequest(http.MethodGet, path))
 }
 
-// fetchJSON is like [Client.doJSON], and returns an answer of type T.
-func fetchJSON[T any](ctx context.Context, c *Client, req *jsonRequest) (answer T, err error) {
+// sendAndDecode is like [Client.sendWithRetries], and decodes the answer as a T.
+func sendAndDecode[T any](ctx context.Context, c *Client, req *jsonRequest) (answer T, err error) {
 	req.Result = &answer
-	err = c.doJSON(ctx, req)
+	err = c.sendWithRetries(ctx, req)
 	return answer, err
 }
 
-// doJSON sends req, and retries until it gets a final answer or ctx ends. All requests are safe to repeat.
-func (c *Client) doJSON(ctx context.Context, req *jsonRequest) (err error) {
+// sendWithRetries sends req, and retries until it gets a final answer or ctx ends. All requests are safe to repeat.
+func (c *Client) sendWithRetries(ctx context.Context, req *jsonRequest) (err error) {
 	if c.closed.Load() {
 		return errClientClosed
 	}
@@ -70,9 +71,9 @@ func (c *Client) retryOnNodes(ctx context.Context, req *jsonRequest) error {
 	var wait backoff.Backoff
 	for {
 		for _, node := range c.dir.Nodes() {
-			err := c.tryJSON(ctx, node, req)
+			err := c.sendOnce(ctx, node, req)
 			if err == nil || isProblem(err) && transport.IsPermanent(err) {
-				return transportError(err)
+				return errorFromTransport(err)
 			}
 			// If time ran out during this attempt, an earlier explanation from a node is more useful than the timeout.
 			if ctx.Err() == nil || !isProblem(failures.Err()) {
@@ -83,7 +84,7 @@ func (c *Client) retryOnNodes(ctx context.Context, req *jsonRequest) error {
 			}
 		}
 		if req.ChangesNothing() && transport.IsPermanent(failures.Err()) { // retrying won't help on any node
-			return transportError(failures.Err())
+			return errorFromTransport(failures.Err())
 		}
 		if req.outOfTime(ctx) || backoff.Sleep(ctx, wait.Next(0)) != nil || req.outOfTime(ctx) {
 			break
@@ -94,8 +95,8 @@ func (c *Client) retryOnNodes(ctx context.Context, req *jsonRequest) error {
 	return timeout
 }
 
-// tryJSON makes one attempt, and updates req.maybeApplied.
-func (c *Client) tryJSON(ctx context.Context, node *transport.Node, req *jsonRequest) error {
+// sendOnce makes one attempt, and updates req.maybeApplied.
+func (c *Client) sendOnce(ctx context.Context, node *transport.Node, req *jsonRequest) error {
 	attempt, cancel := context.WithTimeout(ctx, req.timeout)
 	defer cancel()
 	maybeApplied, err := node.Do(attempt, &req.Request)

@@ -15,7 +15,7 @@ import (
 func (c *Client) Transfer(ctx context.Context, shard uint32, to string) (leader string, err error) {
 	req := newJSONRequest(http.MethodPost, fmt.Sprintf("/v1/cluster/shards/%d/transfer", shard))
 	req.JSON, req.timeout = api.TransferRequest{To: to}, slowAttemptTimeout
-	answer, err := fetchJSON[api.TransferResponse](ctx, c, req)
+	answer, err := sendAndDecode[api.TransferResponse](ctx, c, req)
 	return answer.Leader, err
 }
 
@@ -28,7 +28,7 @@ func (c *Client) Drain(ctx context.Context, id string) (api.Cluster, error) {
 	}
 	at := slices.IndexFunc(before.Nodes, func(n api.ClusterNode) bool { return n.ID == id })
 	if at < 0 {
-		return before, problemError(api.NewProblem(api.NotFound, "there is no node %.64q in this cluster", id))
+		return before, errorFromProblem(api.NewProblem(api.NotFound, "there is no node %.64q in this cluster", id))
 	}
 	node, err := c.dir.Member(before.Nodes[at].HTTP)
 	if err == nil {
@@ -41,7 +41,7 @@ func (c *Client) Drain(ctx context.Context, id string) (api.Cluster, error) {
 	defer cancel()
 	var after api.Cluster
 	drain := &transport.Request{Method: http.MethodPost, Path: "/v1/node/drain", Result: &after}
-	err = requestError(node.Do(ctx, drain))
+	err = errorFromAttempt(node.Do(ctx, drain))
 	return after, err
 }
 
@@ -49,23 +49,23 @@ func (c *Client) Drain(ctx context.Context, id string) (api.Cluster, error) {
 // gets a vote once it has caught up.
 func (c *Client) AddMember(ctx context.Context, m api.MemberRequest) (api.Cluster, error) {
 	req := newJSONRequest(http.MethodPost, "/v1/cluster/members")
-	req.JSON, req.timeout, req.err = m, slowAttemptTimeout, validationError(m.Check())
-	return fetchJSON[api.Cluster](ctx, c, req)
+	req.JSON, req.timeout, req.err = m, slowAttemptTimeout, errorFromCheck(m.Check())
+	return sendAndDecode[api.Cluster](ctx, c, req)
 }
 
 // RemoveMember removes a node from the cluster permanently. It returns the remaining cluster.
 func (c *Client) RemoveMember(ctx context.Context, id string) (api.Cluster, error) {
 	req := newJSONRequest(http.MethodDelete, "/v1/cluster/members/"+escapeDots(id))
-	req.timeout, req.err = slowAttemptTimeout, validationError(api.CheckNodeID(id))
-	return fetchJSON[api.Cluster](ctx, c, req)
+	req.timeout, req.err = slowAttemptTimeout, errorFromCheck(api.CheckNodeID(id))
+	return sendAndDecode[api.Cluster](ctx, c, req)
 }
 
 // ReplaceMember replaces a node that has lost its data with a new node, which must be running with the same id and an
 // empty data directory. It returns the cluster.
 func (c *Client) ReplaceMember(ctx context.Context, id string) (api.Cluster, error) {
 	req := newJSONRequest(http.MethodPost, "/v1/cluster/members/"+escapeDots(id)+"/replace")
-	req.timeout, req.err = slowAttemptTimeout, validationError(api.CheckNodeID(id))
-	return fetchJSON[api.Cluster](ctx, c, req)
+	req.timeout, req.err = slowAttemptTimeout, errorFromCheck(api.CheckNodeID(id))
+	return sendAndDecode[api.Cluster](ctx, c, req)
 }
 
 // FinalizeUpgrade switches the cluster to the newest format that all nodes support. Versions of rlstore that
@@ -73,5 +73,5 @@ func (c *Client) ReplaceMember(ctx context.Context, id string) (api.Cluster, err
 func (c *Client) FinalizeUpgrade(ctx context.Context) (api.Cluster, error) {
 	req := newJSONRequest(http.MethodPost, "/v1/cluster/finalize-upgrade")
 	req.timeout = slowAttemptTimeout
-	return fetchJSON[api.Cluster](ctx, c, req)
+	return sendAndDecode[api.Cluster](ctx, c, req)
 }

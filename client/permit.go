@@ -39,7 +39,7 @@ type Permit struct {
 func (c *Client) Acquire(ctx context.Context, policy, key string, opts ...TakeOption) (*Permit, error) {
 	hold := newHold(key)
 	began := time.Now()
-	res, err := c.send(ctx, policy, wire.Op{Kind: wire.Acquire, Key: key, Cost: 1, Hold: hold}, opts...)
+	res, err := c.submitOp(ctx, policy, wire.Op{Kind: wire.Acquire, Key: key, Cost: 1, Hold: hold}, opts...)
 	if err != nil {
 		return nil, err
 	}
@@ -64,7 +64,7 @@ func (p *Permit) Renew(ctx context.Context, ttl time.Duration) error {
 	}
 	op := wire.Op{Kind: wire.RenewPermit, Hold: &wire.Hold{ID: p.id, TTLMS: api.Millis(ttl)}}
 	if err := op.Check(); err != nil {
-		return validationError(err)
+		return errorFromCheck(err)
 	}
 	waiting, cancel := p.c.withTimeout(ctx)
 	defer cancel()
@@ -81,7 +81,7 @@ func (p *Permit) Renew(ctx context.Context, ttl time.Duration) error {
 		p.setValidUntil(until)
 	}
 	p.mu.Unlock()
-	_, err := p.c.send(ctx, "", op)
+	_, err := p.c.submitOp(ctx, "", op)
 	if err == nil {
 		p.mu.Lock()
 		defer p.mu.Unlock()
@@ -105,7 +105,7 @@ func (p *Permit) Release(ctx context.Context) error {
 	if !p.Allowed {
 		return deniedPermitError()
 	}
-	_, err := p.c.send(ctx, "", wire.Op{Kind: wire.ReleasePermit, Hold: &wire.Hold{ID: p.id}})
+	_, err := p.c.submitOp(ctx, "", wire.Op{Kind: wire.ReleasePermit, Hold: &wire.Hold{ID: p.id}})
 	if err == nil { // only now, because this cancels ctx if it came from KeepAlive
 		p.mu.Lock()
 		defer p.mu.Unlock()

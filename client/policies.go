@@ -17,12 +17,12 @@ import (
 
 // Policies returns all policies, sorted by name.
 func (c *Client) Policies(ctx context.Context) (api.PolicyList, error) {
-	return getJSON[api.PolicyList](ctx, c, "/v1/policies")
+	return getAndDecode[api.PolicyList](ctx, c, "/v1/policies")
 }
 
 // Policy returns a policy.
 func (c *Client) Policy(ctx context.Context, name string) (api.Policy, error) {
-	return fetchJSON[api.Policy](ctx, c, policyRequest(http.MethodGet, name, ""))
+	return sendAndDecode[api.Policy](ctx, c, policyRequest(http.MethodGet, name, ""))
 }
 
 // PutPolicy creates or replaces a policy, and returns it with all defaults and its revision. It
@@ -31,7 +31,7 @@ func (c *Client) PutPolicy(ctx context.Context, p api.Policy, opts ...PolicyOpti
 	p.Revision = 0 // set by the server
 	req := policyRequest(http.MethodPut, p.Name, "", opts...)
 	req.JSON = p
-	return fetchJSON[api.Policy](ctx, c, req)
+	return sendAndDecode[api.Policy](ctx, c, req)
 }
 
 // PutPolicyYAML is like [Client.PutPolicy], for a YAML document. If it is invalid,
@@ -39,17 +39,17 @@ func (c *Client) PutPolicy(ctx context.Context, p api.Policy, opts ...PolicyOpti
 func (c *Client) PutPolicyYAML(ctx context.Context, name string, doc []byte, opts ...PolicyOption) (api.Policy, error) {
 	req := policyRequest(http.MethodPut, name, "", opts...)
 	req.YAML = append([]byte{}, doc...) // not nil
-	return fetchJSON[api.Policy](ctx, c, req)
+	return sendAndDecode[api.Policy](ctx, c, req)
 }
 
 // DeletePolicy deletes a policy. Later takes that use it fail with [ErrUnknownPolicy].
 func (c *Client) DeletePolicy(ctx context.Context, name string, opts ...PolicyOption) error {
-	return c.doJSON(ctx, policyRequest(http.MethodDelete, name, "", opts...))
+	return c.sendWithRetries(ctx, policyRequest(http.MethodDelete, name, "", opts...))
 }
 
 // Revisions returns the latest changes to a policy and its overrides, newest first.
 func (c *Client) Revisions(ctx context.Context, name string) (api.RevisionList, error) {
-	return fetchJSON[api.RevisionList](ctx, c, policyRequest(http.MethodGet, name, "/revisions"))
+	return sendAndDecode[api.RevisionList](ctx, c, policyRequest(http.MethodGet, name, "/revisions"))
 }
 
 // Revert restores a policy as it was at an earlier revision. This creates a new revision.
@@ -57,7 +57,7 @@ func (c *Client) Revisions(ctx context.Context, name string) (api.RevisionList, 
 func (c *Client) Revert(ctx context.Context, name string, revision uint64, opts ...PolicyOption) (api.Policy, error) {
 	req := policyRequest(http.MethodPost, name, "/revert", opts...)
 	req.JSON = api.RevertRequest{Revision: revision}
-	return fetchJSON[api.Policy](ctx, c, req)
+	return sendAndDecode[api.Policy](ctx, c, req)
 }
 
 // retryOnConflict sends a change to a policy for which the caller gave no revision.
@@ -70,7 +70,7 @@ func (c *Client) retryOnConflict(ctx context.Context, req *jsonRequest) error {
 	for {
 		req.Header.Del("If-Match")
 		req.Header.Del("If-None-Match")
-		current, err := getJSON[api.Policy](ctx, c, req.policyPath)
+		current, err := getAndDecode[api.Policy](ctx, c, req.policyPath)
 		switch {
 		case err == nil:
 			if current.Revision != 0 {
@@ -119,7 +119,7 @@ func policyRequest(method, name, subpath string, opts ...PolicyOption) *jsonRequ
 func (c *Client) Overrides(ctx context.Context, policy string) ([]api.Override, error) {
 	all := []api.Override{}
 	for req := policyRequest(http.MethodGet, policy, "/overrides"); ; {
-		page, err := fetchJSON[api.OverrideList](ctx, c, req)
+		page, err := sendAndDecode[api.OverrideList](ctx, c, req)
 		if err != nil {
 			return nil, err
 		}
@@ -145,7 +145,7 @@ func (c *Client) PutOverride(ctx context.Context, policy string, o api.Override,
 	o.ExpiresInMS, o.Reason = 0, cmp.Or(req.Query.Get("reason"), o.Reason)
 	req.Query.Del("reason")
 	req.JSON = o
-	return fetchJSON[api.Override](ctx, c, req)
+	return sendAndDecode[api.Override](ctx, c, req)
 }
 
 // DeleteOverride deletes the override with exactly this key or pattern. If there is none, it
@@ -153,7 +153,7 @@ func (c *Client) PutOverride(ctx context.Context, policy string, o api.Override,
 func (c *Client) DeleteOverride(ctx context.Context, policy, key string, opts ...PolicyOption) error {
 	req := policyRequest(http.MethodDelete, policy, "/overrides", opts...)
 	req.Query.Set("key", key)
-	return c.doJSON(ctx, req)
+	return c.sendWithRetries(ctx, req)
 }
 
 // PolicyOption is an option for changing a policy.

@@ -34,7 +34,7 @@ type Settlement struct {
 func (c *Client) Reserve(ctx context.Context, policy, key string, cost int64,
 	opts ...TakeOption) (*Reservation, error) {
 	op := wire.Op{Kind: wire.Reserve, Key: key, Cost: cost, Hold: newHold(key)}
-	res, err := c.send(ctx, policy, op, opts...)
+	res, err := c.submitOp(ctx, policy, op, opts...)
 	if err != nil {
 		return nil, err
 	}
@@ -51,7 +51,7 @@ func (c *Client) Reserve(ctx context.Context, policy, key string, cost int64,
 func (c *Client) Reservation(id string) (*Reservation, error) {
 	parsed, err := wire.ParseReservation(id)
 	if err != nil {
-		return nil, validationError(err)
+		return nil, errorFromCheck(err)
 	}
 	return &Reservation{Decision: Decision{Allowed: true, reserved: true}, ID: id, c: c, id: parsed}, nil
 }
@@ -79,7 +79,7 @@ func (r *Reservation) Renew(ctx context.Context, ttl time.Duration) error {
 		return invalidRequest("the reservation was denied, so there is nothing to renew")
 	}
 	op := wire.Op{Kind: wire.RenewReservation, Hold: &wire.Hold{ID: r.id, TTLMS: api.Millis(ttl)}}
-	_, err := r.c.send(ctx, "", op)
+	_, err := r.c.submitOp(ctx, "", op)
 	return err
 }
 
@@ -93,7 +93,7 @@ func (r *Reservation) settle(ctx context.Context, op wire.Op) (Settlement, error
 		return Settlement{}, invalidRequest("the reservation was denied, so there is nothing to commit or cancel")
 	}
 	op.Hold = &wire.Hold{ID: r.id}
-	res, err := r.c.send(ctx, "", op)
+	res, err := r.c.submitOp(ctx, "", op)
 	if err != nil {
 		return Settlement{}, err
 	}

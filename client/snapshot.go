@@ -21,7 +21,7 @@ func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer) error {
 	return c.tryEachNode(ctx, func(ctx context.Context, node *transport.Node) (begun bool, err error) {
 		body, err := node.Download(ctx, req, api.MediaSnapshot, snapshotIdleTimeout, snapshotIdleTimeout)
 		if err != nil {
-			return false, transportError(err)
+			return false, errorFromTransport(err)
 		}
 		defer body.Close()
 		if _, err = io.Copy(w, body); errors.Is(err, transport.ErrCutOff) {
@@ -42,7 +42,7 @@ func (c *Client) RestoreSnapshot(ctx context.Context, snapshot io.ReaderAt,
 		req.Query.Set("force", "true")
 	}
 	err = c.tryEachNode(ctx, func(ctx context.Context, node *transport.Node) (bool, error) {
-		return false, requestError(node.Do(ctx, &req.Request))
+		return false, errorFromAttempt(node.Do(ctx, &req.Request))
 	})
 	return restored, err
 }

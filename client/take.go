@@ -50,7 +50,7 @@ func (c *Client) takeFromStore(ctx context.Context, item *batcher.Item,
 			return d, nil
 		}
 	}
-	res, err := c.sendItem(ctx, start, item)
+	res, err := c.submitItem(ctx, start, item)
 	if err != nil {
 		return c.decideInOutage(ctx, start, item, err)
 	}
@@ -65,7 +65,7 @@ func (c *Client) TakeOnNode(ctx context.Context, take api.TakeRequest) (api.Deci
 	take.RequestID = cmp.Or(take.RequestID, rand.Text()) // so that retries charge once
 	req := newJSONRequest(http.MethodPost, "/v1/take")
 	req.JSON = take
-	d, err := fetchJSON[api.Decision](ctx, c, req)
+	d, err := sendAndDecode[api.Decision](ctx, c, req)
 	d.Duplicate = d.Duplicate && hadID // the caller doesn't know about our own retries
 	return d, err
 }
@@ -73,7 +73,7 @@ func (c *Client) TakeOnNode(ctx context.Context, take api.TakeRequest) (api.Deci
 // Peek returns the state of a bucket without changing it. It includes every take that was
 // decided before the call.
 func (c *Client) Peek(ctx context.Context, policy, key string, opts ...TakeOption) (State, error) {
-	res, err := c.send(ctx, policy, wire.Op{Kind: wire.Peek, Key: key}, opts...)
+	res, err := c.submitOp(ctx, policy, wire.Op{Kind: wire.Peek, Key: key}, opts...)
 	return res.State, err
 }
 
@@ -88,8 +88,8 @@ func (c *Client) Explain(ctx context.Context, policy, key string, cost int64,
 	}
 	name, anonymous := api.CutAnonymous(item.Policy)
 	req.JSON, req.ReadOnly = api.ExplainRequest{Policy: name, Key: key, Cost: &cost, Anonymous: anonymous}, true
-	req.err = validationError(cmp.Or(api.CheckKey(key), api.CheckCost(cost)))
-	return fetchJSON[api.Explanation](ctx, c, req)
+	req.err = errorFromCheck(cmp.Or(api.CheckKey(key), api.CheckCost(cost)))
+	return sendAndDecode[api.Explanation](ctx, c, req)
 }
 
 // Refund returns the tokens of an allowed take. A bucket never holds more than its burst. For a denied or shadowed
@@ -111,19 +111,19 @@ func (c *Client) Refund(ctx context.Context, d Decision) error {
 		id = "" // many takes share this commit
 	}
 	refund := wire.Op{Kind: wire.Refund, Key: d.Key, Cost: d.Cost, Costs: d.costs, RequestID: id}
-	_, err := c.sendItem(ctx, time.Now(), &batcher.Item{Op: refund, Policy: d.Policy, Inline: d.inline})
+	_, err := c.submitItem(ctx, time.Now(), &batcher.Item{Op: refund, Policy: d.Policy, Inline: d.inline})
 	return err
 }
 
 // RefundN returns cost tokens to key. Two calls refund twice, unless they share a [RequestID].
 func (c *Client) RefundN(ctx context.Context, policy, key string, cost int64,
 	opts ...TakeOption) (RefundResult, error) {
-	res, err := c.send(ctx, policy, wire.Op{Kind: wire.Refund, Key: key, Cost: cost}, opts...)
+	res, err := c.submitOp(ctx, policy, wire.Op{Kind: wire.Refund, Key: key, Cost: cost}, opts...)
 	return RefundResult{State: res.State, Refunded: res.refunded, Duplicate: res.Duplicate}, err
 }
 
 // Reset makes a bucket full again.
 func (c *Client) Reset(ctx context.Context, policy, key string, opts ...TakeOption) error {
-	_, err := c.send(ctx, policy, wire.Op{Kind: wire.Reset, Key: key}, opts...)
+	_, err := c.submitOp(ctx, policy, wire.Op{Kind: wire.Reset, Key: key}, opts...)
 	return err
 }

@@ -146,7 +146,7 @@ func (c *Client) takeAtomically(ctx context.Context, call *storeCall) ([]BatchRe
 		items[i].Index, size = i, size+items[i].Size()
 	}
 	if size > maxAtomicBytes {
-		return nil, problemError(api.NewProblem(api.PayloadTooLarge,
+		return nil, errorFromProblem(api.NewProblem(api.PayloadTooLarge,
 			"the atomic batch is too large: %d bytes; the limit is %d", size, maxAtomicBytes))
 	}
 	results := make([]BatchResult, len(items))

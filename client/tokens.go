@@ -9,7 +9,7 @@ import (
 
 // Tokens returns all tokens, sorted by name, without their secrets.
 func (c *Client) Tokens(ctx context.Context) ([]api.Token, error) {
-	list, err := getJSON[api.TokenList](ctx, c, "/v1/tokens")
+	list, err := getAndDecode[api.TokenList](ctx, c, "/v1/tokens")
 	return list.Tokens, err
 }
 
@@ -17,25 +17,25 @@ func (c *Client) Tokens(ctx context.Context) ([]api.Token, error) {
 // token before you create it again.
 func (c *Client) CreateToken(ctx context.Context, t api.NewToken) (api.CreatedToken, error) {
 	req := newJSONRequest(http.MethodPost, "/v1/tokens")
-	req.JSON, req.err = t, validationError(t.Check())
-	return fetchJSON[api.CreatedToken](ctx, c, req)
+	req.JSON, req.err = t, errorFromCheck(t.Check())
+	return sendAndDecode[api.CreatedToken](ctx, c, req)
 }
 
 // RevokeToken revokes a token. Requests with it then fail with [ErrUnauthorized].
 func (c *Client) RevokeToken(ctx context.Context, name string) error {
 	req := newJSONRequest(http.MethodDelete, "/v1/tokens/"+escapeDots(name))
-	req.err = validationError(api.CheckTokenName(name))
-	return c.doJSON(ctx, req)
+	req.err = errorFromCheck(api.CheckTokenName(name))
+	return c.sendWithRetries(ctx, req)
 }
 
 // Auth reports whether requests need a token, and which callers a node has rejected or would reject.
 func (c *Client) Auth(ctx context.Context) (api.Auth, error) {
-	return getJSON[api.Auth](ctx, c, "/v1/auth")
+	return getAndDecode[api.Auth](ctx, c, "/v1/auth")
 }
 
 // SetAuth sets whether requests need a token.
 func (c *Client) SetAuth(ctx context.Context, enabled bool) (api.Auth, error) {
 	req := newJSONRequest(http.MethodPut, "/v1/auth")
 	req.JSON = map[string]bool{"enabled": enabled}
-	return fetchJSON[api.Auth](ctx, c, req)
+	return sendAndDecode[api.Auth](ctx, c, req)
 }
