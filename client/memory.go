@@ -17,6 +17,27 @@ func needsStore(item *batcher.Item, mem *membucket.Decision) bool {
 	return !mem.Decided() || mem.Verdict == membucket.Denied && item.MaxWaitMS > 0
 }
 
+// takeFromStore waits for a new lease if one was requested, and otherwise sends the take. If the store doesn't
+// respond, the failure rule decides.
+func (c *Client) takeFromStore(ctx context.Context, item *batcher.Item,
+	mem membucket.Decision) (d Decision, err error) {
+	start := time.Now()
+	if mem.Verdict == membucket.AwaitLease {
+		if mem, err = c.awaitLease(ctx, start, item, mem); err != nil {
+			return c.decideInOutage(ctx, start, item, err)
+		}
+		if !needsStore(item, &mem) {
+			d.setFromMemory(item, &mem)
+			return d, nil
+		}
+	}
+	res, err := c.submitItem(ctx, start, item)
+	if err != nil {
+		return c.decideInOutage(ctx, start, item, err)
+	}
+	return res.Decision, nil
+}
+
 // awaitLease finishes a take whose verdict was AwaitLease. start is when the take began waiting.
 func (c *Client) awaitLease(ctx context.Context, start time.Time, item *batcher.Item,
 	mem membucket.Decision) (membucket.Decision, error) {

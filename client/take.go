@@ -36,27 +36,6 @@ func (c *Client) Take(ctx context.Context, policy, key string, cost int64, opts 
 	return d, nil
 }
 
-// takeFromStore waits for a new lease if one was requested, and otherwise sends the take. If the store doesn't
-// respond, the failure rule decides.
-func (c *Client) takeFromStore(ctx context.Context, item *batcher.Item,
-	mem membucket.Decision) (d Decision, err error) {
-	start := time.Now()
-	if mem.Verdict == membucket.AwaitLease {
-		if mem, err = c.awaitLease(ctx, start, item, mem); err != nil {
-			return c.decideInOutage(ctx, start, item, err)
-		}
-		if !needsStore(item, &mem) {
-			d.setFromMemory(item, &mem)
-			return d, nil
-		}
-	}
-	res, err := c.submitItem(ctx, start, item)
-	if err != nil {
-		return c.decideInOutage(ctx, start, item, err)
-	}
-	return res.Decision, nil
-}
-
 // TakeOnNode sends a take to the JSON API, so that a node, not this client, applies the failure rule. It is for
 // programs that exit after one take, such as `rlstore take`, whose local bucket would start full on every run.
 // Long-running programs should use [Client.Take].
