@@ -1,7 +1,6 @@
 package activity
 
 import (
-	"cmp"
 	"iter"
 	"strings"
 	"time"
@@ -11,7 +10,6 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/activity/denials"
-	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -20,7 +18,7 @@ import (
 type Config struct {
 	Policy     func(name string) (*policy.Set, bool) // looks up a policy in the catalog
 	Registerer prometheus.Registerer                 // for metrics; can be nil
-	Clock      membucket.Clock                       // default: membucket.MachineClock()
+	Elapsed    func() time.Duration                  // time since a fixed moment; default: since NewRecorder
 	Denials    *denials.Log                          // if nil, none are recorded
 }
 
@@ -30,7 +28,7 @@ type Recorder struct {
 	Traffic Traffic
 
 	policy  func(name string) (*policy.Set, bool)
-	clock   membucket.Clock
+	elapsed func() time.Duration
 	top     *top
 	denials *denials.Log
 
@@ -42,9 +40,13 @@ type Recorder struct {
 
 // NewRecorder returns a recorder, and registers its metrics.
 func NewRecorder(c Config) *Recorder {
+	if c.Elapsed == nil {
+		start := time.Now()
+		c.Elapsed = func() time.Duration { return time.Since(start) }
+	}
 	auto := promauto.With(c.Registerer)
 	r := &Recorder{
-		policy: c.Policy, clock: cmp.Or(c.Clock, membucket.MachineClock()), top: newTop(), denials: c.Denials,
+		policy: c.Policy, elapsed: c.Elapsed, top: newTop(), denials: c.Denials,
 		decisions: auto.NewCounterVec(prometheus.CounterOpts{
 			Name: "rlstore_decisions_total",
 			Help: "Takes, reservations and permits requested by this node's callers, " +
@@ -119,7 +121,7 @@ func (r *Recorder) Answered(caller api.Caller, b *wire.Batch, encoded []byte) {
 		total[taken], total[denied] = total[taken]+sum.Takes, total[denied]+sum.Denied
 		r.Traffic.add(now, name, sum)
 	}
-	r.top.addCaller(r.clock.Now(), caller, total)
+	r.top.addCaller(r.elapsed(), caller, total)
 	switch {
 	case total[denied] == 0 || r.denials == nil:
 	case r.denials.CanInspect(wire.CallerID(caller), b.N):
@@ -144,20 +146,20 @@ func (r *Recorder) Failed(caller api.Caller, b *wire.Batch, err error) {
 
 // Rejected records that the node rejected a request because its caller is over quota.
 func (r *Recorder) Rejected(caller api.Caller) {
-	r.top.addCaller(r.clock.Now(), caller, counts{rejected: 1})
+	r.top.addCaller(r.elapsed(), caller, counts{rejected: 1})
 }
 
 // Committed records the reply of a shard that this node leads, no matter which node sent the batch. sets holds the
 // limits of b.Policies.
 func (r *Recorder) Committed(b *wire.Batch, sets []*policy.Set, reply []byte) {
-	now := r.clock.Now()
+	now := r.elapsed()
 	r.top.addKeys(now, b.N, decisionsIn(b, reply))
 	r.soft.observe(now, b, sets, reply)
 }
 
 // Top returns this node's busiest keys and callers. by is [api.TopDenied] or [api.TopTaken].
 func (r *Recorder) Top(by string) TopPart {
-	p := r.top.read(r.clock.Now(), by)
+	p := r.top.read(r.elapsed(), by)
 	for i, k := range p.Keys {
 		if set, ok := r.policy(k.Policy); ok {
 			p.Keys[i].Unit = set.ForKey(k.Key).UsageLimit().Unit

@@ -138,7 +138,7 @@ func (softCollector) Describe(ch chan<- *prometheus.Desc) {
 }
 
 func (c softCollector) Collect(ch chan<- prometheus.Metric) {
-	for name, values := range c.r.soft.values(c.r.clock.Now()) {
+	for name, values := range c.r.soft.values(c.r.elapsed()) {
 		ch <- prometheus.MustNewConstMetric(descSoftInstances, prometheus.GaugeValue, float64(values.instances), name)
 		ch <- prometheus.MustNewConstMetric(descSoftBound, prometheus.GaugeValue, float64(values.bound), name)
 		ch <- prometheus.MustNewConstMetric(descSoftOvershoot, prometheus.GaugeValue, float64(values.overshoot), name)
