@@ -83,10 +83,7 @@ func (s *State) fill(set *wire.LimitSet, r *wire.Result, kind wire.Kind) {
 	s.LimitName, s.Unit = tightest.Name, tightest.Unit
 	s.Limit, s.Remaining = tightest.Limit, tightest.Remaining
 	s.RetryAfter, s.ResetAfter, s.Window = tightest.RetryAfter, tightest.ResetAfter, tightest.Window
-	s.Mode, s.Source = set.ModeName(), api.SourceStore
-	if set.Source == wire.FromOverflow {
-		s.Source = api.SourceOverflow
-	}
+	s.Mode, s.Source = set.ModeName(), set.StoreSourceName()
 	s.PolicyRevision = set.Revision
 	if len(r.Limits) > 1 || kind == wire.Peek {
 		s.Limits = limitStates(set, r.Limits)

@@ -75,11 +75,8 @@ func (res *result) state(listLimits bool) api.State {
 		Policy: res.set.Policy, Key: res.op.Key,
 		Limit: limit.Burst, Remaining: binding.Remaining, Unit: limit.Unit,
 		RetryAfterMS: ceilDiv(binding.RetryAfterUS, 1e3), ResetAfterMS: ceilDiv(binding.ResetAfterUS, 1e3),
-		Mode: res.set.ModeName(), Source: api.SourceStore, PolicyRevision: res.set.Revision,
+		Mode: res.set.ModeName(), Source: res.set.StoreSourceName(), PolicyRevision: res.set.Revision,
 		Commit: res.Commit,
-	}
-	if res.set.Source == wire.FromOverflow {
-		s.Source = api.SourceOverflow
 	}
 	if listLimits || len(res.set.Limits) > 1 {
 		for i, l := range res.Limits {

@@ -161,6 +161,14 @@ func (s *LimitSet) UsageLimit() *Limit {
 // ModeName returns the value of [api.State.Mode].
 func (s *LimitSet) ModeName() string { return modeNames[s.Mode] }
 
+// StoreSourceName returns the source of a bucket's state, as opposed to a decision: "overflow" or "store".
+func (s *LimitSet) StoreSourceName() string {
+	if s.Source == FromOverflow {
+		return api.SourceOverflow
+	}
+	return api.SourceStore
+}
+
 // SourceName returns the name of s.Source, or "off" if the policy is not enforced.
 func (s *LimitSet) SourceName() string {
 	if s.Enforcement == Off {
