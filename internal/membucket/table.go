@@ -125,8 +125,9 @@ func (t *Table) add(now instant, policy, key string, set *wire.LimitSet, res *wi
 	return e
 }
 
-// StopLeasing returns every lease, and charges spent tokens that the store does not know about. From then on,
-// the table treats all policies as strict. Their entries stay, because a new one would have a full local bucket.
+// StopLeasing returns every lease, charges spent tokens that the store does not know about, and removes the leased
+// and soft entries. From then on, the table treats all policies as strict. Entries that are already strict stay,
+// because a new one would start with a full local bucket.
 //
 // StopLeasing waits until the store has answered. If ctx ends first, the remaining leases expire.
 func (t *Table) StopLeasing(ctx context.Context) {
