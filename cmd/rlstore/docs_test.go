@@ -11,16 +11,21 @@ import (
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/internal/server/config"
 	"github.com/rlstore/rlstore/internal/test/doctest"
+	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
 const commandsPage = "../../docs/commands.md"
 
 func TestReferenceHasEverySetting(t *testing.T) {
 	var have, documented []string
+	root, _ := allCommands()
+	serve, _, err := root.Find([]string{"serve"})
+	testutil.Must(t, err)
 	defaults := map[string]string{}
 	for _, s := range config.Settings {
-		have = append(have, fmt.Sprintf("`--%s` `%s` `%s`", s.Name, config.EnvName(s.Name), s.Name))
-		defaults["--"+s.Name] = strings.Trim(fmt.Sprint(s.Value()), "[]")
+		flag := flagSyntax(serve.Flag(s.Name))
+		have = append(have, fmt.Sprintf("`%s` `%s` `%s`", flag, config.EnvName(s.Name), s.Name))
+		defaults[flag] = strings.Trim(fmt.Sprint(s.Value()), "[]")
 	}
 	for _, row := range doctest.TableRows(t, commandsPage, "setting") {
 		documented = append(documented, strings.Join(row[:3], " "))
@@ -77,32 +82,43 @@ func TestReferenceHasEveryCommandAndFlag(t *testing.T) {
 		hasSettings := c.Flags().Lookup("config") != nil // settings have their own table
 		c.LocalNonPersistentFlags().VisitAll(func(f *pflag.Flag) {
 			if f.Name != "help" && (!settings[f.Name] || !hasSettings) {
-				flags = append(flags, flagNames(f)...)
+				flags = append(flags, flagSyntax(f))
 			}
 		})
-		doctest.CheckDocumented(t, commandsPage, "flag of "+c.CommandPath(), flags, row.Code(1))
+		listed := row.Code(2)
+		if c.Name() == "bench" { // its flags have their own table
+			listed = flagsInTable(t, "flag of bench")
+		}
+		doctest.CheckDocumented(t, commandsPage, "flag of "+c.CommandPath(), flags, listed)
 	}
 	doctest.CheckDocumented(t, commandsPage, "command", have, documented)
 }
 
 func TestReferenceHasEveryGlobalFlag(t *testing.T) {
 	root, _ := allCommands()
-	var global, documented []string
+	var global []string
 	root.PersistentFlags().VisitAll(func(f *pflag.Flag) {
-		global = append(global, flagNames(f)...)
+		global = append(global, flagSyntax(f))
 	})
-	for _, row := range doctest.TableRows(t, commandsPage, "global flag") {
-		documented = append(documented, row.Code(0)...)
-	}
-	doctest.CheckDocumented(t, commandsPage, "global flag", global, documented)
+	doctest.CheckDocumented(t, commandsPage, "global flag", global, flagsInTable(t, "global flag"))
 }
 
-// flagNames returns the long name of a flag and its shorthand, if any.
-func flagNames(f *pflag.Flag) []string {
-	if f.Shorthand == "" {
-		return []string{"--" + f.Name}
+// flagsInTable returns the flags in the first column of the table that begins with head.
+func flagsInTable(t *testing.T, head string) (flags []string) {
+	for _, row := range doctest.TableRows(t, commandsPage, head) {
+		flags = append(flags, row.Code(0)...)
 	}
-	return []string{"--" + f.Name, "-" + f.Shorthand}
+	return flags
+}
+
+// flagSyntax returns a flag as the help shows it, but with its value in capitals: "-f, --file FILE".
+func flagSyntax(f *pflag.Flag) string {
+	value, _ := pflag.UnquoteUsage(f)
+	syntax := strings.TrimSpace("--" + f.Name + " " + strings.ToUpper(value))
+	if f.Shorthand != "" {
+		return "-" + f.Shorthand + ", " + syntax
+	}
+	return syntax
 }
 
 // The completion commands are exempt, because their help comes from cobra.
