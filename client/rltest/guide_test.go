@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rlrate"
 	"github.com/rlstore/rlstore/client/rltest"
@@ -56,7 +57,7 @@ func Example_outcomes() {
 	d, err := c.Take(ctx, "api", "user:42", 1)
 	switch {
 	case errors.Is(err, client.ErrUnavailable):
-		fmt.Println("no node could decide; nothing was charged")
+		fmt.Println("the cluster is unavailable; nothing was charged")
 	case errors.Is(err, client.ErrOutcomeUnknown):
 		fmt.Println("it may have been charged")
 	case err != nil:
@@ -67,6 +68,90 @@ func Example_outcomes() {
 		fmt.Println("denied, try again in", d.RetryAfter)
 	}
 	// Output: 199 of 200 left
+}
+
+func Example_policies() {
+	store, c := guide()
+	defer store.Close()
+	ctx := context.Background()
+
+	_, err := c.PutPolicy(ctx, api.Policy{
+		Name:   "api",
+		Limits: []api.Limit{{Rate: 100, Per: api.Duration(time.Second), Burst: 200}},
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+
+	p, err := c.Policy(ctx, "api")
+	if err != nil {
+		log.Fatal(err)
+	}
+	p.Limits[0].Burst = 300
+	_, err = c.PutPolicy(ctx, p, client.IfMatch(p.Revision))
+	if errors.Is(err, client.ErrRevisionConflict) {
+		fmt.Println("someone else has edited the policy; read it again")
+	} else if err != nil {
+		log.Fatal(err)
+	}
+
+	stored, err := c.Policy(ctx, "api")
+	fmt.Println(stored.Limits[0].Name, stored.Limits[0].Burst, err)
+	// Output: default 300 <nil>
+}
+
+func Example_batch() {
+	store, c := guide()
+	defer store.Close()
+	ctx := context.Background()
+
+	results, err := c.TakeBatch(ctx, []client.Request{
+		{Policy: "api", Key: "user:42", Cost: 5},
+		{Policy: "slow", Key: "user:42"}, // costs 1
+	})
+	if err != nil {
+		log.Fatal(err) // nothing was charged
+	}
+	for _, r := range results {
+		if r.Err != nil {
+			log.Print(r.Err) // only this take failed
+			continue
+		}
+		fmt.Println(r.Policy, r.Allowed, r.Remaining)
+	}
+	// Output:
+	// api true 195
+	// slow true 0
+}
+
+func Example_peekAndRefund() {
+	store, c := guide()
+	defer store.Close()
+	ctx := context.Background()
+
+	sendReport := func() error {
+		fmt.Println("sending fails")
+		return errors.New("no connection")
+	}
+
+	d, err := c.Take(ctx, "api", "user:42", 10)
+	if err != nil {
+		log.Fatal(err)
+	}
+	if d.Allowed && sendReport() != nil {
+		if err := c.Refund(ctx, d); err != nil {
+			log.Print(err)
+		}
+	}
+
+	state, err := c.Peek(ctx, "api", "user:42")
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Printf("%d of %d left\n", state.Remaining, state.Limit)
+	// Output:
+	// sending fails
+	// 200 of 200 left
 }
 
 func Example_waiting() {
