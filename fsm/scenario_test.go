@@ -92,6 +92,15 @@ func (s *scenario) run(words []string, input string) string {
 func number(s string) int64           { return must(strconv.ParseInt(s, 10, 64)) }
 func duration(s string) time.Duration { return must(time.ParseDuration(s)) }
 
+// lookUp panics on a typo, which -rewrite would otherwise record.
+func lookUp[T any](options map[string]T, name string) T {
+	v, ok := options[name]
+	if !ok {
+		panic("unknown option " + name)
+	}
+	return v
+}
+
 func parseSet(args []string, limits string) *policy.Set {
 	info := wire.LimitSet{Policy: args[0], Revision: uint64(number(args[1]))}
 	for _, option := range args[2:] {
@@ -103,7 +112,7 @@ func parseSet(args []string, limits string) *policy.Set {
 		case "zone":
 			info.Zone = must(policydoc.ZoneRules(value, zoneRulesFrom))
 		default:
-			info.Enforcement = map[string]wire.Enforcement{"shadow": wire.Shadow, "off": wire.Off}[name]
+			info.Enforcement = lookUp(map[string]wire.Enforcement{"shadow": wire.Shadow, "off": wire.Off}, name)
 		}
 	}
 	algorithms := map[string]wire.Algorithm{
@@ -116,7 +125,7 @@ func parseSet(args []string, limits string) *policy.Set {
 			if percent, ok := strings.CutPrefix(option, "warn="); ok {
 				l.WarnAt = uint8(number(percent))
 			} else {
-				l.Algorithm = algorithms[option]
+				l.Algorithm = lookUp(algorithms, option)
 			}
 		}
 		info.Limits = append(info.Limits, l)
@@ -179,6 +188,8 @@ func (s *scenario) batch(options []string, lines string) string {
 		case "session":
 			f := strings.Split(value, ":")
 			b.Session = wire.Session{ID: [16]byte{f[0][0]}, Seq: uint64(number(f[1])), Acked: uint64(number(f[2]))}
+		default:
+			s.t.Fatalf("unknown option %s", name)
 		}
 	}
 	var sets []*policy.Set
