@@ -122,6 +122,7 @@ type Recovery struct {
 	ClusterID   string
 	MemberID    string // of its only member, even if the old cluster had removed it
 	Revision    uint64 // the newest in any shard, which may be ahead of the catalog
+	Format      uint8  // the newest in any shard or in node.json
 	AuthEnabled bool   // from node.json, because the catalog may have lost the entry that enabled it
 
 	// These only apply if the whole catalog was lost.
@@ -142,6 +143,7 @@ func (m *Machine) Recover(c Recovery) error {
 		v.SlotMap, v.routes, v.Settings = c.SlotMap, routes, c.Settings
 	}
 	v.ClusterID, v.Revision, v.AuthEnabled = c.ClusterID, max(v.Revision, c.Revision), v.AuthEnabled || c.AuthEnabled
+	v.Format = max(v.Format, c.Format)
 	isOnlyMember := func(id string) bool { return id == c.MemberID }
 	v.RemovedMembers = slices.DeleteFunc(slices.Clone(v.RemovedMembers), isOnlyMember)
 	m.view.Store(&v)

@@ -49,12 +49,16 @@ func (s *Service) Restore(ctx context.Context, r io.Reader, by *catalogfsm.Crede
 		return none, err
 	}
 	defer file.Close()
-	saved, err := read(file, func(*fsm.Machine) error { return nil })
+	var shardFormat uint8 // newer than the catalog's if an upgrade was finalized during the backup
+	saved, err := read(file, func(m *fsm.Machine) error {
+		shardFormat = max(shardFormat, m.Stats().Format)
+		return nil
+	})
 	if err != nil {
 		return none, api.NewProblem(api.InvalidRequest,
 			"this snapshot can't be restored, so nothing was changed: %v", err)
 	}
-	if format, active := saved.catalog.View().Format, s.Groups.ActiveFormat(); format > active {
+	if format, active := max(saved.catalog.View().Format, shardFormat), s.Groups.ActiveFormat(); format > active {
 		return none, api.NewProblem(api.Conflict,
 			"the snapshot has format %d, but this cluster still uses %d, so nothing was changed; "+
 				"upgrade all nodes and run 'rlstore cluster finalize-upgrade' first", format, active)

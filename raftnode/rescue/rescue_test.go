@@ -72,7 +72,8 @@ func writeNode(t *testing.T, name, cluster string, shards ...shardLog) string {
 	}
 	node := disk.NodeState{
 		MemberID: member.ID(name), ClusterID: cluster, Shards: len(shards),
-		Members: []member.Member{self, {ID: "other", Raft: "127.0.0.1:9102"}}, GroupsCreated: true, AuthEnabled: true,
+		Members: []member.Member{self, {ID: "other", Raft: "127.0.0.1:9102"}}, GroupsCreated: true,
+		AuthEnabled: true, ClusterFormat: 2,
 	}
 	testutil.Must(t, errors.Join(node.Save(d), d.Close()))
 	return path
@@ -226,7 +227,7 @@ func TestDirectoriesOfDifferentClustersAreRefused(t *testing.T) {
 	}
 }
 
-func TestALostCatalogKeepsAuthTheMemoryLimitAndItsRevision(t *testing.T) {
+func TestALostCatalogKeepsTheSettingsThatOtherFilesKnow(t *testing.T) {
 	dir := writeNode(t, "n1", oldCluster, shardLog{first: 1, last: 5, term: 1})
 	flipBit(t, filepath.Join(dir, "groups/000/wal/segments.json"), "BaseIndex")
 	report, err := Recover(Options{DataDir: dir, Write: true})
@@ -244,4 +245,5 @@ func TestALostCatalogKeepsAuthTheMemoryLimitAndItsRevision(t *testing.T) {
 		t.Errorf("the catalog has revision %d, auth %v and a memory limit of %d; want at least 40, true and 1 GiB",
 			v.Revision, v.AuthEnabled, v.Settings.BucketMemory)
 	}
+	testutil.Equal(t, "the format", s.catalog.View().Format, 2)
 }
