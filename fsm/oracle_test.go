@@ -53,8 +53,10 @@ func TestADeniedTakePassesAtItsRetryAfter(t *testing.T) {
 			if log.IntN(2) == 0 {
 				op.MaxWaitMS = log.Int64N(5000)
 			}
-			denied := r.applyOp(now, set, op)
-			if denied.Status != wire.StatusDenied {
+			results, reply := r.applyBatch(now, batchOf(op), set)
+			denied := results[0]
+			stalePool := set.PoolLimits > 0 && set.Revision < r.m.Revision() // it may refill at a newer rate
+			if denied.Status != wire.StatusDenied || stalePool {
 				continue
 			}
 			file := takeSnapshot(t, r.m)
@@ -68,9 +70,10 @@ func TestADeniedTakePassesAtItsRetryAfter(t *testing.T) {
 				t.Fatalf("round %d: a take of %d that may wait %d ms is denied for %d ns, and then gets %+v",
 					round, op.Cost, op.MaxWaitMS, wait, res)
 			}
-			// RetryAfter is only an upper bound if an expiring reservation can give tokens back, or if the take may
-			// wait.
-			if st := r.m.Stats(); op.MaxWaitMS == 0 && st.Holds == st.Leases {
+			// RetryAfter is only an upper bound if an expiring reservation can give tokens back, if the take may
+			// wait, or if the key may leave its overflow bucket.
+			overflow := reply.Sets[denied.SetIndex].Source == wire.FromOverflow
+			if st := r.m.Stats(); op.MaxWaitMS == 0 && st.Holds == st.Leases && !overflow {
 				if res := at(now + wait - 1000); res.Status != wire.StatusDenied {
 					t.Fatalf("round %d: a take of %d that may wait %d ms is denied for %d ns, but passes earlier",
 						round, op.Cost, op.MaxWaitMS, wait)
