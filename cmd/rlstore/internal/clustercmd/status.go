@@ -132,7 +132,7 @@ func writeAdvice(w io.Writer, h *health.Report) {
 	for _, warning := range h.Warnings() {
 		fmt.Fprintf(w, "\n%s\n", warning)
 	}
-	if h.Format.Newest > h.Format.Active {
+	if h.Healthy && h.Format.Newest > h.Format.Active {
 		fmt.Fprintln(w, "\nAll nodes are upgraded. "+
 			"Once you no longer need to roll back, run 'rlstore cluster finalize-upgrade'.")
 	}
