@@ -21,7 +21,7 @@ type storeCall struct {
 
 	// Only for a call with one item.
 	refunded int64
-	hold     wire.HoldOutcome
+	hold     wire.HoldResult
 
 	itemBuffer   []batcher.Item // backing array for Items
 	singleResult [1]BatchResult // the results of submitItem
@@ -43,15 +43,15 @@ func (c *Client) newCall(n int) *storeCall {
 func (c *Client) freeCall(call *storeCall) {
 	call.Atomic = false
 	call.results, call.singleResult = nil, [1]BatchResult{}
-	call.refunded, call.hold = 0, wire.HoldOutcome{}
+	call.refunded, call.hold = 0, wire.HoldResult{}
 	c.callPool.Put(call)
 }
 
 // opResult is the result of a single operation.
 type opResult struct {
 	Decision
-	refunded int64            // tokens that a refund gave back
-	hold     wire.HoldOutcome // the outcome of a reservation or a permit
+	refunded int64           // tokens that a refund gave back
+	hold     wire.HoldResult // the outcome of a reservation or a permit
 }
 
 // submitOp applies options to an operation, and waits for the batcher to get its result from the store.

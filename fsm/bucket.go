@@ -101,23 +101,23 @@ func (b *bucket) convertedLevel(s *limitSet, i int) algorithm.Level {
 	return s.limits[i].Fresh(b.at)
 }
 
-// allows reports whether every limit has cost tokens.
-func (b *bucket) allows(cost price) bool {
+// allows reports whether every limit can pay p.
+func (b *bucket) allows(p price) bool {
 	for i := range b.set.limits {
-		if n := cost.needs(b.set, i); n > 0 && b.set.limits[i].Left(b.levels[i], b.at.Now) < n {
+		if n := p.needs(b.set, i); n > 0 && b.set.limits[i].Left(b.levels[i], b.at.Now) < n {
 			return false
 		}
 	}
 	return true
 }
 
-// charge takes cost tokens from every limit, for a caller that acts after wait. It returns
+// charge takes p from the limits, for a caller that acts after wait. It returns
 // false if a limit can't lend that much, in which case b is invalid.
-func (b *bucket) charge(cost price, wait uint64) bool {
+func (b *bucket) charge(p price, wait uint64) bool {
 	ok := true
 	for i := range b.set.limits {
 		l, v := &b.set.limits[i], &b.levels[i]
-		if n := cost.forLimit(b.set, i); n > 0 {
+		if n := p.forLimit(b.set, i); n > 0 {
 			ok = l.Charge(v, b.at, n, wait) && ok
 		}
 	}
@@ -127,35 +127,35 @@ func (b *bucket) charge(cost price, wait uint64) bool {
 // borrow charges a take that may wait for up to maxWaitMS, going into debt if necessary.
 // It returns how long the take must wait, in nanoseconds. If ok is false, the take is denied,
 // and b is unchanged.
-func (b *bucket) borrow(cost price, maxWaitMS int64) (wait uint64, ok bool) {
-	wait = b.wait(cost)
-	if wait > uint64(maxWaitMS)*millisecond || wait > 0 && !b.canLend(cost) {
+func (b *bucket) borrow(p price, maxWaitMS int64) (wait uint64, ok bool) {
+	wait = b.wait(p)
+	if wait > uint64(maxWaitMS)*millisecond || wait > 0 && !b.canLend(p) {
 		return wait, false
 	}
 	before := b.levels
-	if ok = b.charge(cost, wait); !ok {
+	if ok = b.charge(p, wait); !ok {
 		b.levels = before
 	}
 	return wait, ok
 }
 
-// wait returns the nanoseconds until a take of cost passes.
-func (b *bucket) wait(cost price) (longest uint64) {
+// wait returns the nanoseconds until a take at the price p passes.
+func (b *bucket) wait(p price) (longest uint64) {
 	for i := range b.set.limits {
-		longest = max(longest, b.limitWait(i, cost.forLimit(b.set, i)))
+		longest = max(longest, b.limitWait(i, p.forLimit(b.set, i)))
 	}
 	return longest
 }
 
-// retryAfter returns the nanoseconds after which a denied take passes, possibly with a wait. wait is b.wait(cost).
+// retryAfter returns the nanoseconds after which a denied take passes, possibly with a wait. wait is b.wait(p).
 //
 // If the tokens arrive in 23s and the take may wait for 20s, it can retry in 3s. But that needs a loan, which a
 // limit may refuse. A sliding window lends only from the next window: if windows last 10s and it is 2s into the
 // first, the tokens belong to the third, so the take must retry in 8s, when the second begins. If no loan is
 // possible, the result is the whole wait.
-func (b *bucket) retryAfter(wait uint64, cost price, maxWaitMS int64) uint64 {
+func (b *bucket) retryAfter(wait uint64, p price, maxWaitMS int64) uint64 {
 	passesAt := b.at.Now + wait
-	if maxWaitMS == 0 || wait > calendar.MaxTime || passesAt < wait || !b.canLend(cost) {
+	if maxWaitMS == 0 || wait > calendar.MaxTime || passesAt < wait || !b.canLend(p) {
 		return wait
 	}
 	retry := wait - min(wait, uint64(maxWaitMS)*millisecond)
@@ -173,7 +173,7 @@ func (b *bucket) retryAfter(wait uint64, cost price, maxWaitMS int64) uint64 {
 	}
 	later := *b // try it, because the debt may still be too large
 	later.advance(b.at.ShiftTo(b.at.Now + retry))
-	if _, ok := later.borrow(cost, maxWaitMS); !ok {
+	if _, ok := later.borrow(p, maxWaitMS); !ok {
 		return wait
 	}
 	return retry

@@ -86,5 +86,5 @@ func (m *Machine) adHocIsFull(b *bucket) bool {
 		// cutoff is three times as much.
 		return s.usage.bytes+setBytes > 3*m.freeMemory()
 	}
-	return setBytes > m.freeMemory() && m.table.Get(b.place).LimitsID() != s.id
+	return setBytes > m.freeMemory() && m.table.Get(b.place).SetID() != s.id
 }

@@ -10,16 +10,16 @@ import (
 // a cost that exceeds a burst. The caller checks that, because an atomic batch adds up its costs.
 func (b *bucket) take(op *wire.Op, res *result, tooHigh opError) (changed bool, e opError) {
 	res.Status = wire.StatusAllowed
-	cost := priceOf(op)
+	p := priceOf(op)
 	switch {
 	case b.set.off:
 		b.fillResult(res, 0)
 		return false, opError{}
 	case b.set.concurrency:
 		return false, errPermitRequired(b.set)
-	case op.Overdraw && !b.allows(cost):
+	case op.Overdraw && !b.allows(p):
 		for i := range b.set.limits {
-			b.set.limits[i].Overdraw(&b.levels[i], b.at, cost.forLimit(b.set, i))
+			b.set.limits[i].Overdraw(&b.levels[i], b.at, p.forLimit(b.set, i))
 		}
 		b.deny(res, price{min(op.Cost, b.set.minBurst), op.Costs}, 0)
 		return true, opError{}
@@ -27,30 +27,30 @@ func (b *bucket) take(op *wire.Op, res *result, tooHigh opError) (changed bool, 
 		return false, tooHigh
 	case tooHigh.failed():
 		res.Shadowed = true
-		b.fillDenialOfAnyCost(res, cost, op.MaxWaitMS)
+		b.fillDenialOfAnyCost(res, p, op.MaxWaitMS)
 		return false, opError{}
 	}
 	// A take that passes borrows nothing, so its charge succeeds.
-	wait, ok := uint64(0), b.allows(cost) && b.charge(cost, 0)
+	wait, ok := uint64(0), b.allows(p) && b.charge(p, 0)
 	if !ok && op.MaxWaitMS != 0 {
-		wait, ok = b.borrow(cost, op.MaxWaitMS)
+		wait, ok = b.borrow(p, op.MaxWaitMS)
 	}
 	if ok {
 		res.WaitUS = wire.CeilMicros(wait)
 		b.fillResult(res, 0)
 		return true, opError{}
 	}
-	b.deny(res, cost, op.MaxWaitMS)
+	b.deny(res, p, op.MaxWaitMS)
 	return false, opError{}
 }
 
 // deny marks res as denied, or as shadowed in shadow mode.
-func (b *bucket) deny(res *result, cost price, maxWaitMS int64) {
+func (b *bucket) deny(res *result, p price, maxWaitMS int64) {
 	res.Shadowed = b.set.shadow
 	if !res.Shadowed {
 		res.Status = wire.StatusDenied
 	}
-	b.fillDenial(res, cost, maxWaitMS)
+	b.fillDenial(res, p, maxWaitMS)
 }
 
 // peek describes the bucket in res, for a take of op.Cost.
@@ -69,14 +69,14 @@ func (b *bucket) peek(op *operation, res *result) opError {
 	return opError{}
 }
 
-// refund gives cost tokens back to every limit, and describes the bucket in res. It returns
+// refund gives p back to the limits, and describes the bucket in res. It returns
 // false if every limit was full.
-func (b *bucket) refund(res *result, cost price) (changed bool) {
+func (b *bucket) refund(res *result, p price) (changed bool) {
 	res.Status = wire.StatusRefunded
 	var given [maxLimits]int64
 	for i := range b.set.limits {
 		l, v := &b.set.limits[i], &b.levels[i]
-		given[i] = l.Refund(v, cost.forLimit(b.set, i))
+		given[i] = l.Refund(v, p.forLimit(b.set, i))
 		if b.leasedTokens != 0 {
 			given[i] -= l.Clamp(v, b.leasedTokens)
 		}
@@ -128,23 +128,23 @@ func (b *bucket) fillResult(res *result, nextCost int64) {
 	}
 }
 
-// fillDenialOfAnyCost is like fillDenial, but cost may exceed a burst, which can happen if the limits are
+// fillDenialOfAnyCost is like fillDenial, but p may exceed a burst, which can happen if the limits are
 // not enforced. No wait would help then, so it reports none.
-func (b *bucket) fillDenialOfAnyCost(res *result, cost price, maxWaitMS int64) {
-	if cost.checkBurst(b.set).failed() {
+func (b *bucket) fillDenialOfAnyCost(res *result, p price, maxWaitMS int64) {
+	if p.checkBurst(b.set).failed() {
 		b.fillResult(res, 0)
 	} else {
-		b.fillDenial(res, cost, maxWaitMS)
+		b.fillDenial(res, p, maxWaitMS)
 	}
 }
 
-// fillDenial describes the bucket for a denied take with the given cost and maximum wait.
+// fillDenial describes the bucket for a denied take with the given price and maximum wait.
 // The binding limit is the one with the longest wait.
-func (b *bucket) fillDenial(res *result, cost price, maxWaitMS int64) {
+func (b *bucket) fillDenial(res *result, p price, maxWaitMS int64) {
 	b.fillResult(res, 0)
 	var longest uint64
 	for i := range b.set.limits {
-		w := b.limitWait(i, min(cost.needs(b.set, i), b.set.limits[i].Burst))
+		w := b.limitWait(i, min(p.needs(b.set, i), b.set.limits[i].Burst))
 		if w > longest {
 			longest, res.BindingIndex = w, i
 		}
@@ -154,6 +154,6 @@ func (b *bucket) fillDenial(res *result, cost price, maxWaitMS int64) {
 		res.Limits[i].RetryAfterUS = wire.CeilMicros(w)
 	}
 	if maxWaitMS != 0 {
-		res.Limits[res.BindingIndex].RetryAfterUS = wire.CeilMicros(b.retryAfter(longest, cost, maxWaitMS))
+		res.Limits[res.BindingIndex].RetryAfterUS = wire.CeilMicros(b.retryAfter(longest, p, maxWaitMS))
 	}
 }

@@ -18,7 +18,7 @@ const _ = uint(table.MaxPayload - (api.MaxKey + maxLimits*3*wordSize))
 
 // unpack reads b's set, stamp and levels from a record. If the record is corrupt, it returns why, and b is invalid.
 func (b *bucket) unpack(rec table.Record, sets *internedSets, now uint64) Corruption {
-	s, words := sets.get(rec.LimitsID()), rec.Words()
+	s, words := sets.get(rec.SetID()), rec.Words()
 	if s == nil || s.err.failed() || len(words) != s.levelWords*wordSize {
 		return badSet
 	}
@@ -67,8 +67,8 @@ func (b *bucket) pack(rec table.Record) {
 // findRecord looks up the bucket of a key under the policy of s. A record with an unknown set matches on its
 // key alone, so that unpack can report the corruption.
 func (st *state) findRecord(s *limitSet, key string, hash uint64) table.Place {
-	return st.table.Find(hash, key, func(limitsID uint32) bool {
-		stored := st.sets.get(limitsID)
+	return st.table.Find(hash, key, func(setID uint32) bool {
+		stored := st.sets.get(setID)
 		return stored == s || stored == nil || stored.keyspace == s.keyspace
 	})
 }
@@ -78,7 +78,7 @@ func (st *state) putRecord(b *bucket) {
 	b.set.refs++
 	if b.place.Found {
 		rec := st.table.Edit(b.place)
-		if old := st.sets.get(rec.LimitsID()); old.levelWords == b.set.levelWords {
+		if old := st.sets.get(rec.SetID()); old.levelWords == b.set.levelWords {
 			st.sets.unref(old)
 			b.pack(rec)
 			return
@@ -100,7 +100,7 @@ func (st *state) deleteRecord(b *bucket) {
 
 // releaseRecord updates the counters for a record that is about to be deleted. It may be corrupt.
 func (st *state) releaseRecord(rec table.Record) {
-	if s := st.sets.get(rec.LimitsID()); s != nil {
+	if s := st.sets.get(rec.SetID()); s != nil {
 		st.countBucket(s, rec.Key(), -1)
 		st.sets.unref(s)
 	}

@@ -37,7 +37,7 @@
 //     unless it sets Overdraw. A peek and a failed operation change nothing.
 //  4. An atomic batch is charged as a whole, or not at all.
 //  5. An operation fails if the shard doesn't own its slot.
-//  6. An operation with a request id is applied only once per caller within [DedupWindow]. A batch in a
+//  6. An operation with a request id is applied only once per caller within [RequestIDWindow]. A batch in a
 //     session is applied only once within [SessionWindow] of the session's last use. A retry gets the
 //     original answer.
 //  7. A hold is a reservation, a permit or a lease. It is created once under its id and settled
@@ -48,7 +48,8 @@
 //     depends on its size, not on the size of the state. There are two exceptions: a reset removes all holds of its
 //     bucket, and the entry that ends a restore rebuilds the whole shard.
 //  9. If the machine finds a corrupt bucket, it replaces it with a new one, and [Stats]
-//     counts the replacements by kind of [Corruption].
+//     counts the replacements by kind of [Corruption]. The damage is local, so this replica then differs from
+//     the others for that bucket.
 //
 // # Reading the code
 //

@@ -13,8 +13,8 @@ import (
 // The caller chooses the hold's id, so the same operation with the same id is a retry, even if the hold
 // has ended. It is answered as a duplicate, with the current state of the bucket.
 func (m *Machine) makeHold(op *operation, b *bucket, res *result) opError {
-	cost := priceOf(&op.Op)
-	tooHigh := cost.checkBurst(b.set)
+	p := priceOf(&op.Op)
+	tooHigh := p.checkBurst(b.set)
 	known, e := m.holds.isRetry(op, m.stamp)
 	switch {
 	case e.failed():
@@ -27,18 +27,18 @@ func (m *Machine) makeHold(op *operation, b *bucket, res *result) opError {
 		return opErrorf(api.InvalidRequest, "policy %q has no concurrency limit, so it has no permits", b.set.name)
 	case b.set.enforced() && tooHigh.failed():
 		return tooHigh
-	case b.set.enforced() && !b.allows(cost):
+	case b.set.enforced() && !b.allows(p):
 		res.Status = wire.StatusDenied
-		b.fillDenial(res, cost, 0)
+		b.fillDenial(res, p, 0)
 		return opError{}
 	case !m.callerMemory.Fits(op.caller, holdBytes+len(b.key)+len(op.Costs)):
 		return errOverQuota
 	default:
 		h := m.newHold(op, b)
-		h.uncharged = b.set.off || !b.allows(cost)
+		h.uncharged = b.set.off || !b.allows(p)
 		m.holds.add(h)
 		if !h.uncharged {
-			b.charge(cost, 0)
+			b.charge(p, 0)
 			m.storeBucket(b)
 			m.holds.attachPermits(b)
 		} else if b.set.shadow {
@@ -46,9 +46,9 @@ func (m *Machine) makeHold(op *operation, b *bucket, res *result) opError {
 		}
 	}
 	res.Status = wire.StatusHeld
-	res.outcome.ID = op.Hold.ID
+	res.holdResult.ID = op.Hold.ID
 	if res.Shadowed {
-		b.fillDenialOfAnyCost(res, cost, 0)
+		b.fillDenialOfAnyCost(res, p, 0)
 	} else {
 		b.fillResult(res, 0)
 	}
@@ -166,18 +166,18 @@ func (res *result) reportSettled(ended *settledHold) {
 		return
 	}
 	res.Status = wire.StatusSettled
-	res.outcome = wire.HoldOutcome{Committed: ended.committed, Refunded: ended.refunded, Charged: ended.charged}
+	res.holdResult = wire.HoldResult{Committed: ended.committed, Refunded: ended.refunded, Charged: ended.charged}
 }
 
 // settle ends a hold and returns its record. cost is the final cost if by is wire.CommitReservation.
-func (m *Machine) settle(live *hold, by wire.Kind, cost price) *settledHold {
+func (m *Machine) settle(live *hold, by wire.Kind, p price) *settledHold {
 	ended := settledHold{
-		id: live.id, endedBy: by, fingerprint: live.fingerprint(), finalPrice: cost.id(),
+		id: live.id, endedBy: by, fingerprint: live.fingerprint(), finalPrice: p.id(),
 		endedAt: m.stamp, caller: live.caller,
 	}
 	m.holds.remove(live, &m.sets)
 	if live.kind == wire.Reserve && !live.uncharged {
-		m.settleReservation(live, cost, &ended)
+		m.settleReservation(live, p, &ended)
 	}
 	return m.holds.settled.add(ended)
 }
@@ -232,15 +232,15 @@ func (m *Machine) expireHold(live *hold) {
 		m.expireLease(live)
 		return
 	}
-	by, cost := wire.ReleasePermit, price{}
+	by, p := wire.ReleasePermit, price{}
 	switch {
 	case live.kind == wire.Acquire:
 	case live.cancelOnExpiry:
 		by = wire.CancelReservation
 	default:
-		by, cost = wire.CommitReservation, live.price()
+		by, p = wire.CommitReservation, live.price()
 	}
-	m.settle(live, by, cost).expired = true
+	m.settle(live, by, p).expired = true
 }
 
 // expireHolds settles at most budget expired holds, the oldest first.

@@ -20,7 +20,7 @@ type settledHold struct {
 	endedAt     uint64  // stamp
 	caller      uint64  // who made it
 
-	committed, refunded, charged int64 // see wire.HoldOutcome
+	committed, refunded, charged int64 // see wire.HoldResult
 }
 
 func (h *settledHold) isPermit() bool { return h.endedBy == wire.ReleasePermit }

@@ -35,12 +35,12 @@ func (b *bucket) clamp() {
 }
 
 // canLend reports whether a take of cost may wait for its tokens.
-func (b *bucket) canLend(cost price) bool {
+func (b *bucket) canLend(p price) bool {
 	if b.leasedTokens == 0 {
 		return true
 	}
 	for i := range b.set.limits {
-		if l := &b.set.limits[i]; l.Algorithm != wire.TokenBucket || cost.forLimit(b.set, i) > l.Burst-b.leasedTokens {
+		if l := &b.set.limits[i]; l.Algorithm != wire.TokenBucket || p.forLimit(b.set, i) > l.Burst-b.leasedTokens {
 			return false
 		}
 	}
@@ -136,4 +136,34 @@ func (f *forecast) since(start algorithm.Moment, wait uint64) uint64 {
 		return wait
 	}
 	return f.at.Now - start.Now + wait
+}
+
+// attachLeases sets b's leases to those that are live at b.at.
+func (hs *holdStore) attachLeases(b *bucket) {
+	b.leases, b.leasedTokens = nil, 0
+	if hs.leaseCount == 0 {
+		return
+	}
+	if holds := hs.byBucket[bucketName{b.set.keyspace, b.key}]; holds != nil {
+		b.leases, b.leasedTokens = holds.leases, holds.leasedTokens
+		b.dropExpiredLeases()
+	}
+}
+
+// refreshLeases attaches b's leases after they have changed, or after b was initialized, and clamps its levels.
+func (hs *holdStore) refreshLeases(b *bucket) {
+	if hs.attachLeases(b); b.leasedTokens != 0 {
+		b.clamp()
+	}
+}
+
+// advanceThroughExpiries advances a stored bucket to the last entry, stopping at each lease's expiry.
+func (m *Machine) advanceThroughExpiries(b *bucket) {
+	now := m.moment()
+	m.holds.attachLeases(b)
+	for b.leasedTokens != 0 && b.leases[0].expires <= now.Now {
+		b.advance(now.ShiftTo(b.leases[0].expires))
+		b.dropExpiredLeases()
+	}
+	b.advance(now)
 }

@@ -35,7 +35,7 @@ func (m *Machine) makeLease(op *operation, b *bucket, res *result) opError {
 	switch available := b.available(); {
 	case known:
 		res.Duplicate = true
-		res.outcome.Granted = m.holds.byID[op.Hold.ID].cost
+		res.holdResult.Granted = m.holds.byID[op.Hold.ID].cost
 	case !b.set.off && (b.set.concurrency || b.set.pooled):
 		return errNotFromMemory(b.set)
 	case !b.set.off && need > b.set.minBurst:
@@ -59,7 +59,7 @@ func (m *Machine) makeLease(op *operation, b *bucket, res *result) opError {
 			h.expires = min(h.expires, m.expiry(b.set.leaseTTLMS))
 		}
 		m.holds.add(h)
-		res.outcome.Granted = h.cost
+		res.holdResult.Granted = h.cost
 		if !h.uncharged {
 			b.charge(uniformPrice(h.cost), 0)
 			m.holds.refreshLeases(b)
@@ -69,7 +69,7 @@ func (m *Machine) makeLease(op *operation, b *bucket, res *result) opError {
 		}
 	}
 	res.Status = wire.StatusLeased
-	res.outcome.ID = op.Hold.ID
+	res.holdResult.ID = op.Hold.ID
 	if res.Shadowed {
 		b.fillDenial(res, uniformPrice(need), 0)
 	} else {
@@ -112,34 +112,4 @@ func (m *Machine) expireLease(h *hold) {
 		}
 	}
 	m.holds.remove(h, &m.sets)
-}
-
-// attachLeases sets b's leases to those that are live at b.at.
-func (hs *holdStore) attachLeases(b *bucket) {
-	b.leases, b.leasedTokens = nil, 0
-	if hs.leaseCount == 0 {
-		return
-	}
-	if holds := hs.byBucket[bucketName{b.set.keyspace, b.key}]; holds != nil {
-		b.leases, b.leasedTokens = holds.leases, holds.leasedTokens
-		b.dropExpiredLeases()
-	}
-}
-
-// refreshLeases attaches b's leases after they have changed, or after b was initialized, and clamps its levels.
-func (hs *holdStore) refreshLeases(b *bucket) {
-	if hs.attachLeases(b); b.leasedTokens != 0 {
-		b.clamp()
-	}
-}
-
-// advanceThroughExpiries advances a stored bucket to the last entry, stopping at each lease's expiry.
-func (m *Machine) advanceThroughExpiries(b *bucket) {
-	now := m.moment()
-	m.holds.attachLeases(b)
-	for b.leasedTokens != 0 && b.leases[0].expires <= now.Now {
-		b.advance(now.ShiftTo(b.leases[0].expires))
-		b.dropExpiredLeases()
-	}
-	b.advance(now)
 }

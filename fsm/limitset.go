@@ -24,7 +24,7 @@ const maxLimits = 20
 type limitSet struct {
 	// These never change. A capture reads them while Apply runs.
 	id              uint32 // local to this replica; never appears in replies or snapshots
-	name            string // of the policy
+	name            string // the policy's name
 	keyspace        string // name, plus [poolMark] if pooled
 	revision        uint64
 	names           []string // parallel to limits
@@ -34,7 +34,7 @@ type limitSet struct {
 	encoded         []byte
 	encodedForReply []byte  // like encoded, but without the zone and MaxKeys
 	minBurst        int64   // the largest cost that can pass
-	nameHash        uint64  // of name; see bucketHash
+	nameHash        uint64  // the hash of name, which is part of each bucket's hash
 	err             opError // why the set is invalid, if it is
 	shadow          bool    // a take passes even if it would be denied
 	off             bool    // a take passes, and nothing is charged
@@ -48,8 +48,8 @@ type limitSet struct {
 	slot      uint16 // if pooled, the slot that all keys share
 	poolBurst int64  // the largest cost that can pass the pool
 
-	usage      *usage // of the policy
-	limitsHash uint64 // for overflowKey
+	usage      *usage // all sets of a policy share one
+	limitsHash uint64 // sets with equal limits share their overflow buckets
 
 	refs int // the buckets, remembered request ids and live holds that use it
 

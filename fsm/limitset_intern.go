@@ -5,7 +5,7 @@ type internedSets struct {
 	byID        []*limitSet // nil if the id is free
 	byBytes     map[string]*limitSet
 	free        []uint32
-	usage       map[string]*usage // by limitSet.account
+	usage       map[string]*usage // by limitSet.usageKey
 	maybeUnused []*limitSet       // may have no references; removeUnused checks them at the end of an entry
 }
 

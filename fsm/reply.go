@@ -35,7 +35,7 @@ type result struct {
 	wire.Result           // replyWriter fills in SetIndex and Hold
 	set         *limitSet // what Limits describes; nil if there are none
 	overflow    bool      // an overflow bucket made the decision
-	outcome     wire.HoldOutcome
+	holdResult  wire.HoldResult
 }
 
 // reset clears res, but keeps its memory.
@@ -90,7 +90,7 @@ func (w *replyWriter) add(res *result) {
 	if res.set != nil {
 		res.SetIndex = w.indexOfSet(res.set, res.overflow)
 	}
-	res.Hold = &res.outcome
+	res.Hold = &res.holdResult
 	w.buf = wire.AppendResult(w.buf, &res.Result)
 }
 

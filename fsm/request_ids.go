@@ -9,8 +9,8 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// DedupWindow is how long a request id is remembered: 5 minutes of cluster time, in nanoseconds.
-const DedupWindow = 5 * 60 * 1_000_000_000
+// RequestIDWindow is how long a request id is remembered: 5 minutes of cluster time, in nanoseconds.
+const RequestIDWindow = 5 * 60 * 1_000_000_000
 
 // requestIDStore remembers the results of operations with a request id, in the order in which they were
 // applied. It doesn't remember errors, because a failed operation applies nothing. Each caller has its own ids.
@@ -42,13 +42,13 @@ type savedResult struct {
 	stamp  uint64
 }
 
-func (e *savedResult) requestID() string {
+func (saved *savedResult) requestID() string {
 	const offset = 8 // where the id's length is in the record
-	return e.record[offset+1:][:e.record[offset]]
+	return saved.record[offset+1:][:saved.record[offset]]
 }
 
-// bytes returns how much of its caller's quota e uses.
-func (e *savedResult) bytes() int { return requestIDBytes + len(e.requestID()) }
+// bytes returns how much of its caller's quota the result uses.
+func (saved *savedResult) bytes() int { return requestIDBytes + len(saved.requestID()) }
 
 // The index maps a hash of the caller and the id to the low bits of a number in the queue. The quota keeps the
 // queue much shorter than 2³¹.
@@ -57,33 +57,34 @@ func indexValue(number uint64) uint32          { return uint32(number % (1 << 31
 
 // Flags in a record.
 const (
-	dedupOverflow  = 1 << 5
-	dedupHasWait   = 1 << 6
-	dedupShadowed  = 1 << 7
-	dedupHasCaller = 1 << 7
+	savedOverflow  = 1 << 5
+	savedHasWait   = 1 << 6
+	savedShadowed  = 1 << 7
+	savedHasCaller = 1 << 7
 )
 
 // fingerprint identifies an operation. A retry has the same fingerprint, even if the policy was edited in
 // between.
-func fingerprint(kind wire.Kind, s *limitSet, keyHash uint64, cost price) uint64 {
+func fingerprint(kind wire.Kind, s *limitSet, keyHash uint64, p price) uint64 {
 	if kind == wire.Lease { // its hold doesn't record how much it asked for
-		cost.defaultCost = 0
+		p.defaultCost = 0
 	}
 	kindAndPolicy := mix(s.nameHash + uint64(kind))
-	return mix(mix(kindAndPolicy^keyHash) ^ uint64(cost.id()))
+	return mix(mix(kindAndPolicy^keyHash) ^ uint64(p.id()))
 }
 
 func (op *operation) fingerprint() uint64 {
 	return fingerprint(op.Kind, op.set, op.keyHash, priceOf(&op.Op))
 }
 
-// find returns the entry for op's request id, or nil if there is none or it has expired.
-func (d *requestIDStore) find(op *operation, now uint64) (found *savedResult) {
-	d.index.Find(indexTag(op.caller, op.RequestID), func(value uint32) bool {
-		position := indexValue(uint64(value) - d.head)
-		e := d.get(d.head + uint64(position))
-		if e.caller == op.caller && e.requestID() == op.RequestID && !expired(e.stamp, now, DedupWindow) {
-			found = e
+// find returns the saved result for op's request id, or nil if there is none or it has expired.
+func (ids *requestIDStore) find(op *operation, now uint64) (found *savedResult) {
+	ids.index.Find(indexTag(op.caller, op.RequestID), func(value uint32) bool {
+		position := indexValue(uint64(value) - ids.head)
+		saved := ids.get(ids.head + uint64(position))
+		same := saved.caller == op.caller && saved.requestID() == op.RequestID
+		if same && !expired(saved.stamp, now, RequestIDWindow) {
+			found = saved
 		}
 		return found != nil
 	})
@@ -91,15 +92,15 @@ func (d *requestIDStore) find(op *operation, now uint64) (found *savedResult) {
 }
 
 // add remembers a result. find must have returned nil for its id.
-func (d *requestIDStore) add(op *operation, res *result, commit api.Commit) {
+func (ids *requestIDStore) add(op *operation, res *result, commit api.Commit) {
 	rec := make([]byte, 0, 256) // on the stack
 	rec = binary.LittleEndian.AppendUint64(rec, op.fingerprint())
 	rec = append(rec, byte(len(op.RequestID)))
 	rec = append(rec, op.RequestID...)
-	flags := wire.FlagIf(res.overflow, dedupOverflow) | wire.FlagIf(res.WaitUS != 0, dedupHasWait) |
-		wire.FlagIf(res.Shadowed, dedupShadowed)
+	flags := wire.FlagIf(res.overflow, savedOverflow) | wire.FlagIf(res.WaitUS != 0, savedHasWait) |
+		wire.FlagIf(res.Shadowed, savedShadowed)
 	rec = append(rec, byte(res.Status)|flags, byte(res.BindingIndex))
-	rec = append(rec, byte(len(res.Limits))|wire.FlagIf(op.caller != 0, dedupHasCaller))
+	rec = append(rec, byte(len(res.Limits))|wire.FlagIf(op.caller != 0, savedHasCaller))
 	rec = appendCaller(rec, op.caller)
 	rec = binary.LittleEndian.AppendUint32(rec, commit.Shard)
 	rec = binary.LittleEndian.AppendUint64(rec, commit.Index)
@@ -115,35 +116,35 @@ func (d *requestIDStore) add(op *operation, res *result, commit api.Commit) {
 		rec = binary.AppendUvarint(rec, v.ResetAfterUS)
 	}
 	if res.Status == wire.StatusHeld {
-		rec = append(rec, res.outcome.ID[:]...)
+		rec = append(rec, res.holdResult.ID[:]...)
 	}
-	d.insert(savedResult{string(rec), res.set, op.caller, commit.TimeNS})
+	ids.insert(savedResult{string(rec), res.set, op.caller, commit.TimeNS})
 }
 
-func (d *requestIDStore) insert(e savedResult) {
-	e.set.refs++
-	d.callerMemory.Add(e.caller, e.bytes())
-	d.index.Add(indexTag(e.caller, e.requestID()), indexValue(d.push(e)))
+func (ids *requestIDStore) insert(saved savedResult) {
+	saved.set.refs++
+	ids.callerMemory.Add(saved.caller, saved.bytes())
+	ids.index.Add(indexTag(saved.caller, saved.requestID()), indexValue(ids.push(saved)))
 }
 
 // expire forgets at most budget records that have expired.
-func (d *requestIDStore) expire(now uint64, budget int, sets *internedSets) {
-	for ; budget > 0 && d.len() > 0 && expired(d.oldest().stamp, now, DedupWindow); budget-- {
-		e := d.oldest()
-		sets.unref(e.set)
-		d.callerMemory.Add(e.caller, -e.bytes())
-		d.index.Remove(indexTag(e.caller, e.requestID()), indexValue(d.head))
-		d.pop()
+func (ids *requestIDStore) expire(now uint64, budget int, sets *internedSets) {
+	for ; budget > 0 && ids.len() > 0 && expired(ids.oldest().stamp, now, RequestIDWindow); budget-- {
+		saved := ids.oldest()
+		sets.unref(saved.set)
+		ids.callerMemory.Add(saved.caller, -saved.bytes())
+		ids.index.Remove(indexTag(saved.caller, saved.requestID()), indexValue(ids.head))
+		ids.pop()
 	}
 }
 
-// replay answers op with the result remembered in e. They have the same request id.
-func (e *savedResult) replay(op *operation, res *result) opError {
-	if fingerprint, _ := readSavedResult(wire.NewReader([]byte(e.record)), res); fingerprint != op.fingerprint() {
+// replay answers op with the saved result. They have the same request id.
+func (saved *savedResult) replay(op *operation, res *result) opError {
+	if fingerprint, _ := readSavedResult(wire.NewReader([]byte(saved.record)), res); fingerprint != op.fingerprint() {
 		return opError{api.RequestIDReused,
 			"the request_id " + op.RequestID + " was used for another operation, policy, key or cost"}
 	}
-	res.set = e.set
+	res.set = saved.set
 	return opError{}
 }
 
@@ -152,26 +153,26 @@ func readSavedResult(r *wire.Reader, res *result) (fingerprint, caller uint64) {
 	fingerprint = r.Fixed(8)
 	r.Bytes(r.Fixed(1)) // the id
 	status, binding, limits := r.Byte(), r.Byte(), r.Byte()
-	if limits&dedupHasCaller != 0 {
+	if limits&savedHasCaller != 0 {
 		caller = r.Fixed(8)
 	}
 	res.reset()
-	res.Status, res.BindingIndex = wire.Status(status&^(dedupOverflow|dedupHasWait|dedupShadowed)), int(binding)
-	res.overflow, res.Shadowed = status&dedupOverflow != 0, status&dedupShadowed != 0
+	res.Status, res.BindingIndex = wire.Status(status&^(savedOverflow|savedHasWait|savedShadowed)), int(binding)
+	res.overflow, res.Shadowed = status&savedOverflow != 0, status&savedShadowed != 0
 	res.Duplicate, res.OwnCommit = true, true
 	res.Commit = api.Commit{
 		Shard: uint32(r.Fixed(4)), Index: r.Fixed(8), Offset: uint32(r.Fixed(4)), TimeNS: r.Fixed(8),
 	}
 	res.Refunded = int64(r.Uvarint())
-	if status&dedupHasWait != 0 {
+	if status&savedHasWait != 0 {
 		res.WaitUS = r.Uvarint()
 	}
-	for range limits &^ dedupHasCaller {
+	for range limits &^ savedHasCaller {
 		values := wire.LimitValues{Remaining: int64(r.Uvarint()), RetryAfterUS: r.Uvarint(), ResetAfterUS: r.Uvarint()}
 		res.Limits = append(res.Limits, values)
 	}
 	if res.Status == wire.StatusHeld {
-		copy(res.outcome.ID[:], r.Bytes(16))
+		copy(res.holdResult.ID[:], r.Bytes(16))
 	}
 	return fingerprint, caller
 }

@@ -23,7 +23,7 @@ type state struct {
 	holds        holdStore
 	callerMemory *fair.Share // memory used by request ids, sessions and holds; see caller_memory.go
 
-	bucketMemory    int // of all buckets; see bucketBytes
+	bucketMemory    int // the sum of bucketBytes over all buckets
 	overflowBuckets int
 }
 

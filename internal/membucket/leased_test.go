@@ -98,12 +98,12 @@ func grant(t *testing.T, set *wire.LimitSet, r *Request, limit int64) (granted i
 	t.Helper()
 	for i := range r.Ops {
 		op := &r.Ops[i]
-		res := &wire.Result{Status: wire.StatusSettled, Hold: &wire.HoldOutcome{}}
+		res := &wire.Result{Status: wire.StatusSettled, Hold: &wire.HoldResult{}}
 		if op.Kind == wire.Lease {
 			granted = max(op.Hold.Need, min(op.Cost, limit))
 			res = &wire.Result{
 				Status: wire.StatusLeased, Limits: []wire.LimitValues{{Remaining: 50, ResetAfterUS: 1000}},
-				Hold: &wire.HoldOutcome{ID: op.Hold.ID, Granted: granted},
+				Hold: &wire.HoldResult{ID: op.Hold.ID, Granted: granted},
 			}
 		}
 		r.SetResult(i, set, res)

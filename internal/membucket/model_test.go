@@ -98,7 +98,7 @@ func (s *modelStore) apply(now int64, op *wire.Op) *wire.Result {
 			s.level -= granted * s.per
 			s.charged += granted
 			s.outstanding += granted
-			res.Status, res.Hold = wire.StatusLeased, &wire.HoldOutcome{ID: op.Hold.ID, Granted: granted}
+			res.Status, res.Hold = wire.StatusLeased, &wire.HoldResult{ID: op.Hold.ID, Granted: granted}
 			cost = 0
 		}
 	case wire.CommitReservation:
@@ -116,7 +116,7 @@ func (s *modelStore) apply(now int64, op *wire.Op) *wire.Result {
 		s.spent += op.Cost
 		s.returned += l.granted - op.Cost
 		s.level = min(s.level+(l.granted-op.Cost)*s.per, (s.burst-s.outstanding)*s.per)
-		res.Status, res.Hold = wire.StatusSettled, &wire.HoldOutcome{Committed: op.Cost, Refunded: l.granted - op.Cost}
+		res.Status, res.Hold = wire.StatusSettled, &wire.HoldResult{Committed: op.Cost, Refunded: l.granted - op.Cost}
 		return res
 	case wire.Sync:
 		res.Status = wire.StatusState

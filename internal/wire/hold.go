@@ -154,8 +154,8 @@ func (op *Op) checkOnHold() error {
 	return op.checkHold()
 }
 
-// HoldOutcome is the result of creating or settling a hold.
-type HoldOutcome struct {
+// HoldResult is the result of creating or settling a hold.
+type HoldResult struct {
 	ID HoldID // for StatusHeld and StatusLeased
 
 	Granted int64 // for StatusLeased: tokens that the holder can spend
@@ -165,10 +165,10 @@ type HoldOutcome struct {
 	Committed, Refunded, Charged int64
 }
 
-func appendHoldOutcome(dst []byte, r *Result) []byte {
+func appendHoldResult(dst []byte, r *Result) []byte {
 	o := r.Hold
 	if o == nil {
-		o = new(HoldOutcome)
+		o = new(HoldResult)
 	}
 	switch r.Status {
 	case StatusHeld:
@@ -182,9 +182,9 @@ func appendHoldOutcome(dst []byte, r *Result) []byte {
 	return dst
 }
 
-// readHoldOutcome decodes what appendHoldOutcome wrote for a result with status s.
-func readHoldOutcome(r *Reader, s Status) *HoldOutcome {
-	o := new(HoldOutcome)
+// readHoldResult decodes what appendHoldResult wrote for a result with status s.
+func readHoldResult(r *Reader, s Status) *HoldResult {
+	o := new(HoldResult)
 	if s == StatusSettled {
 		o.Committed, o.Refunded, o.Charged = r.Number(0, maxNumber), r.Number(0, maxNumber), r.Number(0, maxNumber)
 		return o

@@ -72,7 +72,7 @@ const (
 	StatusSettled  // a reservation or lease was committed or cancelled
 	StatusReleased // a permit was released
 	StatusRenewed  // a permit was renewed, or a reservation extended
-	StatusLeased   // a lease of HoldOutcome.Granted tokens was granted
+	StatusLeased   // a lease of HoldResult.Granted tokens was granted
 )
 
 // HasLimits reports whether results with this status describe the limits of a bucket.
@@ -112,10 +112,10 @@ type Result struct {
 	BindingIndex int        // index into Limits of the binding limit
 	Limits       []LimitValues
 	Refunded     int64
-	WaitUS       uint64       // how long an allowed take must wait, rounded up
-	Hold         *HoldOutcome // only for StatusHeld, StatusLeased and StatusSettled
-	Code         api.Code     // only for StatusError
-	Detail       string       // only for StatusError
+	WaitUS       uint64      // how long an allowed take must wait, rounded up
+	Hold         *HoldResult // only for StatusHeld, StatusLeased and StatusSettled
+	Code         api.Code    // only for StatusError
+	Detail       string      // only for StatusError
 }
 
 // Problem returns the error of a result with [StatusError].
@@ -172,7 +172,7 @@ func AppendResult(dst []byte, r *Result) []byte {
 	case StatusReset, StatusReleased, StatusRenewed:
 		return dst
 	case StatusSettled:
-		return appendHoldOutcome(dst, r)
+		return appendHoldResult(dst, r)
 	}
 	dst = binary.AppendUvarint(dst, uint64(r.SetIndex))
 	dst = binary.AppendUvarint(dst, uint64(r.BindingIndex))
@@ -185,7 +185,7 @@ func AppendResult(dst []byte, r *Result) []byte {
 	case StatusRefunded:
 		dst = binary.AppendUvarint(dst, uint64(r.Refunded))
 	case StatusHeld, StatusLeased:
-		dst = appendHoldOutcome(dst, r)
+		dst = appendHoldResult(dst, r)
 	}
 	if r.WaitUS != 0 {
 		dst = binary.AppendUvarint(dst, r.WaitUS)
@@ -330,7 +330,7 @@ func (r *Reply) decodeResult(res *Result) error {
 	case StatusRefunded:
 		res.Refunded = in.Number(0, maxNumber)
 	case StatusHeld, StatusLeased, StatusSettled:
-		res.Hold = readHoldOutcome(in, status)
+		res.Hold = readHoldResult(in, status)
 	}
 	if head&resultWait != 0 {
 		if res.WaitUS = in.Uvarint(); res.WaitUS == 0 {

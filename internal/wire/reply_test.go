@@ -26,11 +26,11 @@ var (
 		{Status: StatusError, Code: api.CostExceedsBurst, Detail: "too much"},
 		{Status: StatusAllowed, Limits: oneLimit, WaitUS: 1 << 40},
 		{Status: StatusAllowed, Limits: oneLimit, Shadowed: true, OwnCommit: true, Commit: ownCommit},
-		{Status: StatusHeld, Limits: oneLimit, Hold: &HoldOutcome{ID: HoldID{1, 2}}, Shadowed: true},
-		{Status: StatusSettled, Hold: &HoldOutcome{Committed: 70, Refunded: 30}},
+		{Status: StatusHeld, Limits: oneLimit, Hold: &HoldResult{ID: HoldID{1, 2}}, Shadowed: true},
+		{Status: StatusSettled, Hold: &HoldResult{Committed: 70, Refunded: 30}},
 		{Status: StatusReleased, Duplicate: true},
 		{Status: StatusRenewed},
-		{Status: StatusLeased, Limits: oneLimit, Hold: &HoldOutcome{ID: HoldID{1, 15: 2}, Granted: 300}},
+		{Status: StatusLeased, Limits: oneLimit, Hold: &HoldResult{ID: HoldID{1, 15: 2}, Granted: 300}},
 		{Status: StatusState, Limits: oneLimit},
 	}
 )

@@ -109,12 +109,12 @@ func (d *Dir) groupDir(id uint32) string {
 	return filepath.Join(d.path, "groups", fmt.Sprintf("%03d", id))
 }
 
-func (d *Dir) entriesDir(group uint32) string   { return filepath.Join(d.groupDir(group), "wal") }
+func (d *Dir) walDir(group uint32) string       { return filepath.Join(d.groupDir(group), "wal") }
 func (d *Dir) snapshotsDir(group uint32) string { return filepath.Join(d.groupDir(group), "snapshots") }
 
 // OpenLog creates the votes last, so a log that has them is complete.
 func (d *Dir) OpenLog(group uint32, create bool) (Log, error) {
-	entriesDir, votesFile := d.entriesDir(group), filepath.Join(d.groupDir(group), "votes.db")
+	walDir, votesFile := d.walDir(group), filepath.Join(d.groupDir(group), "votes.db")
 	complete, err := exists(votesFile)
 	if err != nil {
 		return nil, err
@@ -123,16 +123,16 @@ func (d *Dir) OpenLog(group uint32, create bool) (Log, error) {
 		if !create {
 			return nil, damageError{fmt.Errorf("%s is missing", votesFile)}
 		}
-		if err := createEntries(entriesDir); err != nil {
+		if err := createWAL(walDir); err != nil {
 			return nil, fmt.Errorf("create the log: %w", err)
 		}
 		if err := createVotes(votesFile); err != nil {
 			return nil, fmt.Errorf("create %s: %w", votesFile, err)
 		}
 	}
-	e, err := openEntries(entriesDir, d.segmentSize)
+	e, err := openWAL(walDir, d.segmentSize)
 	if err != nil {
-		return nil, fmt.Errorf("open the log %s: %w", entriesDir, err)
+		return nil, fmt.Errorf("open the log %s: %w", walDir, err)
 	}
 	v, err := openVotes(votesFile)
 	if err != nil {

@@ -19,7 +19,7 @@ import (
 // Until they are, the caller
 //
 //   - applies an entry only after WaitFor,
-//   - tells followers about commits only up to Durable, and
+//   - tells followers about commits only up to CapAtDurable, and
 //   - calls Flush before it passes a call from another node to Raft.
 //
 // Everything else is on disk when StoreLogs returns.

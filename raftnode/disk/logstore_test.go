@@ -113,8 +113,8 @@ func TestALeaderDoesNotWaitForItsOwnDisk(t *testing.T) {
 	if all, err := readAll(s); len(all) != 7 || err != nil {
 		t.Errorf("got %d entries and error %v, want 7", len(all), err)
 	}
-	if got := s.Durable(6); got != 3 {
-		t.Errorf("Durable(6) = %d, want 3", got)
+	if got := s.CapAtDurable(6); got != 3 {
+		t.Errorf("CapAtDurable(6) = %d, want 3", got)
 	}
 	canceled, cancel := context.WithCancel(context.Background())
 	cancel()
@@ -134,12 +134,12 @@ func TestALeaderDoesNotWaitForItsOwnDisk(t *testing.T) {
 		t.Error("Flush returned during a write")
 	case <-time.After(10 * time.Millisecond):
 	}
-	if got := s.Durable(6); got != 5 {
-		t.Errorf("Durable(6) = %d, want 5", got)
+	if got := s.CapAtDurable(6); got != 5 {
+		t.Errorf("CapAtDurable(6) = %d, want 5", got)
 	}
 	end <- nil
-	if err := <-waited; err != nil || s.Durable(6) != 6 {
-		t.Errorf("after all writes: %v, durable %d", err, s.Durable(6))
+	if err := <-waited; err != nil || s.CapAtDurable(6) != 6 {
+		t.Errorf("after all writes: %v, durable %d", err, s.CapAtDurable(6))
 	}
 }
 
@@ -220,8 +220,8 @@ func TestALeadersFailedWriteIsNeverConfirmed(t *testing.T) {
 	if returns(func() error { return s.StoreLogs(commands(5, 1, 8)) }) {
 		t.Error("another entry was accepted")
 	}
-	if err := s.Flush(context.Background()); !errors.Is(err, full) || s.Durable(4) != 3 {
-		t.Errorf("Flush returned %v; entry %d counts as durable", err, s.Durable(4))
+	if err := s.Flush(context.Background()); !errors.Is(err, full) || s.CapAtDurable(4) != 3 {
+		t.Errorf("Flush returned %v; entry %d counts as durable", err, s.CapAtDurable(4))
 	}
 }
 

@@ -29,7 +29,7 @@ func (d *Dir) SnapshotFiles(group uint32) ([]SnapshotFile, error) {
 // Entries returns the log entries of a group that follow index after. If one of them is
 // damaged or missing, it returns those before it and an error.
 func (d *Dir) Entries(group uint32, after uint64) (logs []*raft.Log, err error) {
-	list := segmentList{d.entriesDir(group)}
+	list := segmentList{d.walDir(group)}
 	state, err := list.read()
 	if err != nil {
 		return nil, err

@@ -70,8 +70,8 @@ func (q *writeQueue) last() uint64 {
 	return 0
 }
 
-// Durable caps a commit index at the last entry on disk. Followers must not be told a higher one.
-func (q *writeQueue) Durable(index uint64) uint64 {
+// CapAtDurable caps a commit index at the last entry on disk. Followers must not be told a higher one.
+func (q *writeQueue) CapAtDurable(index uint64) uint64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if len(q.pending) > 0 {

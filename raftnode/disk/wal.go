@@ -25,16 +25,16 @@ type walStore struct {
 	io.Closer
 }
 
-// createEntries creates an empty log in the directory dir.
-func createEntries(dir string) error {
+// createWAL creates an empty log in the directory dir.
+func createWAL(dir string) error {
 	if err := makeDir(dir); err != nil {
 		return err
 	}
 	return segmentList{dir}.CommitState(types.PersistentState{})
 }
 
-// openEntries opens the log in the directory dir.
-func openEntries(dir string, segmentSize int) (_ *walStore, err error) {
+// openWAL opens the log in the directory dir.
+func openWAL(dir string, segmentSize int) (_ *walStore, err error) {
 	defer panicAsDamage(&err)
 	w, err := wal.Open(dir, wal.WithMetaStore(segmentList{dir}), wal.WithSegmentSize(segmentSize),
 		wal.WithLogger(hclog.NewNullLogger()))
@@ -44,14 +44,14 @@ func openEntries(dir string, segmentSize int) (_ *walStore, err error) {
 	return &walStore{w, w}, nil
 }
 
-func (e *walStore) GetLog(index uint64, l *raft.Log) (err error) {
+func (w *walStore) GetLog(index uint64, l *raft.Log) (err error) {
 	defer panicAsDamage(&err)
-	first, err := e.LogStore.FirstIndex()
+	first, err := w.LogStore.FirstIndex()
 	if err == nil && index < first { // raft-wal may still find an entry that was deleted
 		err = raft.ErrLogNotFound
 	}
 	if err == nil {
-		err = e.LogStore.GetLog(index, l)
+		err = w.LogStore.GetLog(index, l)
 	}
 	if errors.Is(err, raft.ErrLogNotFound) {
 		return raft.ErrLogNotFound
@@ -80,10 +80,10 @@ func verify(l *raft.Log, index uint64) error {
 	return nil
 }
 
-func (e *walStore) StoreLog(l *raft.Log) error { return e.StoreLogs([]*raft.Log{l}) }
+func (w *walStore) StoreLog(l *raft.Log) error { return w.StoreLogs([]*raft.Log{l}) }
 
 // StoreLogs puts the checksum of each entry in front of its extensions.
-func (e *walStore) StoreLogs(logs []*raft.Log) error {
+func (w *walStore) StoreLogs(logs []*raft.Log) error {
 	summed := make([]raft.Log, len(logs))
 	list := make([]*raft.Log, len(logs))
 	for i, l := range logs {
@@ -91,7 +91,7 @@ func (e *walStore) StoreLogs(logs []*raft.Log) error {
 		summed[i].Extensions = append(binary.BigEndian.AppendUint32(nil, checksum(l)), l.Extensions...)
 		list[i] = &summed[i]
 	}
-	return e.LogStore.StoreLogs(list)
+	return w.LogStore.StoreLogs(list)
 }
 
 func checksum(l *raft.Log) uint32 {

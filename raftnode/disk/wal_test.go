@@ -89,7 +89,7 @@ func TestALogKeepsItsEntries(t *testing.T) {
 // appendUntilKilled is the child process of the test below. It prints each index that is
 // on disk.
 func appendUntilKilled(dir string) error {
-	e, err := openEntries(dir, smallSegment)
+	e, err := openWAL(dir, smallSegment)
 	if err != nil {
 		return err
 	}
@@ -113,7 +113,7 @@ func appendUntilKilled(dir string) error {
 func TestKillsLoseNoEntry(t *testing.T) {
 	const kills = 200
 	rng, dir := newRand(t), filepath.Join(t.TempDir(), "wal")
-	testutil.Must(t, createEntries(dir))
+	testutil.Must(t, createWAL(dir))
 	confirmed := uint64(0)
 	for kill := range kills {
 		cmd := exec.Command(os.Args[0])
@@ -141,7 +141,7 @@ func TestKillsLoseNoEntry(t *testing.T) {
 		}
 		confirmed = next + uint64(len(lines)) - 2 // the last line is empty, or was cut off
 	}
-	e, err := openEntries(dir, smallSegment)
+	e, err := openWAL(dir, smallSegment)
 	testutil.Must(t, err)
 	defer e.Close()
 	all, err := readAll(e)

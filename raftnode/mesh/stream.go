@@ -30,33 +30,33 @@ func (p *Port) Group(id uint32) raft.StreamLayer {
 	return g
 }
 
-func (g *streamLayer) Accept() (net.Conn, error) {
+func (s *streamLayer) Accept() (net.Conn, error) {
 	select {
-	case c := <-g.accepted:
+	case c := <-s.accepted:
 		return c, nil
-	case <-g.ctx.Done():
+	case <-s.ctx.Done():
 		return nil, net.ErrClosed
 	}
 }
 
 // offer gives a connection to Accept.
-func (g *streamLayer) offer(c net.Conn) {
-	c = closeWith(g.ctx, c)
+func (s *streamLayer) offer(c net.Conn) {
+	c = closeWith(s.ctx, c)
 	select {
-	case g.accepted <- c:
-	case <-g.ctx.Done():
+	case s.accepted <- c:
+	case <-s.ctx.Done():
 	}
 }
 
 // Dial ignores its timeout, because a handshake has its own.
-func (g *streamLayer) Dial(address raft.ServerAddress, _ time.Duration) (net.Conn, error) {
-	return g.port.dial(g.ctx, string(address), hello{protocol: protocolRaft, Group: g.id, From: g.port.cfg.Self()})
+func (s *streamLayer) Dial(address raft.ServerAddress, _ time.Duration) (net.Conn, error) {
+	return s.port.dial(s.ctx, string(address), hello{protocol: protocolRaft, Group: s.id, From: s.port.cfg.Self()})
 }
 
-func (g *streamLayer) Addr() net.Addr { return addr(g.port.cfg.Advertise) }
+func (s *streamLayer) Addr() net.Addr { return addr(s.port.cfg.Advertise) }
 
-func (g *streamLayer) Close() error {
-	g.cancel()
+func (s *streamLayer) Close() error {
+	s.cancel()
 	return nil
 }
 

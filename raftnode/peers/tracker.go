@@ -50,7 +50,7 @@ type Config struct {
 	Members []member.Member // the members saved by the previous run
 	Port    *mesh.Port
 	Clock   *clustertime.SteadyClock
-	// Status returns the status of this node. The tracker adds Member, Process and Joiners.
+	// Status returns the status of this node. The tracker adds Member, ProcessID and Joiners.
 	Status func() Status
 	// RaftMembers returns the members of the cluster with the addresses at which they joined. It
 	// returns nil while this node does not know all of them.

@@ -1,5 +1,5 @@
-// Package replica runs one Raft group on this node. The packages above it never call the Raft library
-// themselves. A replica knows nothing about other groups or the health of other nodes: package group decides
+// Package replica runs one Raft group on this node. No other package holds a [raft.Raft].
+// A replica knows nothing about other groups or the health of other nodes: package group decides
 // who is a member and who leads.
 //
 // Call [Open], then [Replica.Start] with the group's [LeaderHooks], and [Replica.Close] at the end.

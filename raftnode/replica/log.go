@@ -48,7 +48,7 @@ func (r *Replica) ConfirmLeadership(ctx context.Context) bool {
 func (r *Replica) LastIndex() uint64 { return r.raft.LastIndex() }
 
 // Committed returns the index up to which the log is committed, as far as this replica knows.
-func (r *Replica) Committed() uint64 { return r.log.Durable(r.raft.CommitIndex()) }
+func (r *Replica) Committed() uint64 { return r.log.CapAtDurable(r.raft.CommitIndex()) }
 
 // Applied returns the index of the last entry that the state machine was given. It may still be applying it.
 func (r *Replica) Applied() uint64 { return r.raft.AppliedIndex() }

@@ -75,7 +75,8 @@ func (t *transport) SetHeartbeatHandler(func(raft.RPC)) {}
 // So the follower only learns of commits up to the last entry of the call.
 func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress,
 	args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	args.LeaderCommitIndex = min(t.store.Durable(args.LeaderCommitIndex), args.PrevLogEntry+uint64(len(args.Entries)))
+	lastSent := args.PrevLogEntry + uint64(len(args.Entries))
+	args.LeaderCommitIndex = min(t.store.CapAtDurable(args.LeaderCommitIndex), lastSent)
 	err := t.NetworkTransport.AppendEntries(id, addressWithID(id, target), args, resp)
 	if n := len(args.Entries); err == nil && resp.Success && n > 0 && t.committed != nil {
 		pauseIfSpare(args.Entries[n-1].Index, t.committed)
@@ -143,6 +144,6 @@ type storedLog interface {
 	LastIndex() (uint64, error)
 	GetLog(index uint64, entry *raft.Log) error
 	GetUint64(key []byte) (uint64, error)
-	Durable(index uint64) uint64
+	CapAtDurable(index uint64) uint64
 	Flush(ctx context.Context) error
 }

@@ -39,15 +39,15 @@ func (r Record) head() *[offKey]byte { return (*[offKey]byte)(r) }
 func (r Record) keyLen() int { return int(binary.LittleEndian.Uint16(r.head()[offKeyLen:])) }
 func (r Record) size() int   { return RecordSize(r.keyLen(), int(r[offWords]&^dead)) }
 
-// LimitsID returns the id of the bucket's limits.
-func (r Record) LimitsID() uint32 { return binary.LittleEndian.Uint32(r.head()[:]) }
+// SetID returns the id of the bucket's limits.
+func (r Record) SetID() uint32 { return binary.LittleEndian.Uint32(r.head()[:]) }
 
 // Stamp returns the time of the last change.
 func (r Record) Stamp() uint64 { return binary.LittleEndian.Uint64(r.head()[offStamp:]) }
 
-// PutHeader changes what LimitsID and Stamp return.
-func (r Record) PutHeader(limitsID uint32, stamp uint64) {
-	binary.LittleEndian.PutUint32(r.head()[:], limitsID)
+// PutHeader changes what SetID and Stamp return.
+func (r Record) PutHeader(setID uint32, stamp uint64) {
+	binary.LittleEndian.PutUint32(r.head()[:], setID)
 	binary.LittleEndian.PutUint64(r.head()[offStamp:], stamp)
 }
 

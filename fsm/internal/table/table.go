@@ -75,11 +75,11 @@ func (t *Table) Len() int { return t.records }
 func (t *Table) Bytes() int { return t.bytes }
 
 // Find looks for a record that has this hash and key, and a set that matches.
-func (t *Table) Find(hash uint64, key string, matches func(limitsID uint32) bool) Place {
+func (t *Table) Find(hash uint64, key string, matches func(setID uint32) bool) Place {
 	s := t.stripeOf(hash)
 	e := s.index.Find(tagOf(hash), func(addr uint32) bool {
 		r := s.record(addr)
-		return r.Key() == key && matches(r.LimitsID())
+		return r.Key() == key && matches(r.SetID())
 	})
 	return Place{hash, e != 0, e.Value()}
 }

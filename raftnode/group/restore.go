@@ -1,0 +1,58 @@
+package group
+
+import (
+	"context"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm"
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/raftnode/peers"
+	"github.com/rlstore/rlstore/raftnode/replica"
+)
+
+// finishRestore proposes an entry that activates or discards the loaded chunks, once the catalog has finished
+// or abandoned the restore.
+func (s *Shard) finishRestore() {
+	view, id := s.view(), s.Buckets.Stats().PendingRestoreID
+	catalogIsBehind := id > view.Revision
+	if id == 0 || catalogIsBehind || id == view.PendingRestoreID() {
+		return
+	}
+	s.Replica.Propose(fsm.EncodeRestoreEnd(s.clusterTime.Now(), id, id == view.LastRestoreID))
+}
+
+// restoreChunk is one log entry's worth of restored buckets. See [fsm.EncodeRestoreChunk].
+type restoreChunk struct {
+	ID     uint64 `json:"id"`
+	Number int    `json:"number"`
+	Data   []byte `json:"data"`
+}
+
+// LoadChunk appends a chunk of a backup to the log. It has no effect until the catalog has finished the restore.
+func (s *Shard) LoadChunk(ctx context.Context, restoreID uint64, number int, data []byte) error {
+	_, err := onLeader(ctx, s.Group, peers.MethodLoadChunk, restoreChunk{restoreID, number, data}, s.loadChunk)
+	return err
+}
+
+func (s *Shard) loadChunk(ctx context.Context, p restoreChunk) (none struct{}, err error) {
+	if !s.Serving() {
+		return none, replica.NotLeader(s.ID)
+	}
+	view := s.view()
+	catalogIsBehind := view.Revision < p.ID
+	finishingLastRestore := view.LastRestoreID != 0 && s.Buckets.Stats().PendingRestoreID == view.LastRestoreID
+	if catalogIsBehind || finishingLastRestore {
+		return none, api.NewProblem(api.NoLeader, "%s is not ready for a restore yet", s)
+	}
+	if s.cfg.DiskFull() {
+		return none, api.NewProblem(api.DiskFull, "node %s does not have enough disk space for the snapshot", s.self)
+	}
+	entry := fsm.EncodeRestoreChunk(s.clusterTime.Now(), p.ID, p.Number, p.Data)
+	if _, _, err := s.Replica.Apply(ctx, entry); err != nil {
+		return none, err
+	}
+	if stats := s.Buckets.Stats(); stats.PendingRestoreID != p.ID || stats.RestoreChunks < p.Number {
+		return none, catalogfsm.ErrRestoreEnded
+	}
+	return none, nil
+}
