@@ -6,7 +6,7 @@ import (
 	"errors"
 
 	"github.com/rlstore/rlstore/fsm/header"
-	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/internal/codec"
 	"github.com/rlstore/rlstore/snapshot"
 )
 
@@ -30,7 +30,7 @@ func EncodeRestoreChunk(stamp, id uint64, number int, chunk []byte) []byte {
 func EncodeRestoreEnd(stamp, id uint64, replace bool) []byte {
 	e := header.Begin(nil, kindRestoreEnd)
 	e = binary.AppendUvarint(e, id)
-	e = append(e, wire.FlagIf(replace, 1))
+	e = append(e, codec.FlagIf(replace, 1))
 	return header.Seal(e, stamp)
 }
 
@@ -43,11 +43,11 @@ type restoreState struct {
 
 // addChunk applies an entry made by [EncodeRestoreChunk].
 func (rs *restoreState) addChunk(body []byte) error {
-	r := wire.NewReader(body)
+	r := codec.NewReader(body)
 	id, number := r.Uvarint(), r.Uvarint()
 	switch {
 	case r.Err() != nil:
-		return wire.ErrMalformed
+		return codec.ErrMalformed
 	case number == 0 && id > max(rs.id, rs.lastCompleted):
 		rs.id, rs.chunks = id, nil
 	case number == uint64(len(rs.chunks))+1 && id == rs.id:
@@ -58,7 +58,7 @@ func (rs *restoreState) addChunk(body []byte) error {
 
 // finishRestore applies an entry made by [EncodeRestoreEnd].
 func (m *Machine) finishRestore(body []byte) error {
-	r := wire.NewReader(body)
+	r := codec.NewReader(body)
 	id, replace := r.Uvarint(), r.Byte() != 0
 	if err := r.End(); err != nil || id != m.restore.id || id == 0 {
 		return err

@@ -7,6 +7,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/fsm/calendar"
 	"github.com/rlstore/rlstore/fsm/header"
+	"github.com/rlstore/rlstore/internal/codec"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -92,7 +93,7 @@ func (w *EntryWriter) Add(b *wire.Batch, sets []*policy.Set) {
 		w.batches = binary.AppendUvarint(w.batches, uint64(w.indexOfSet(s)))
 	}
 	w.batches = binary.AppendUvarint(w.batches, uint64(b.N))
-	w.batches = wire.AppendBytes(w.batches, b.Ops)
+	w.batches = codec.AppendBytes(w.batches, b.Ops)
 	w.ops += b.N
 }
 
@@ -105,7 +106,7 @@ func (w *EntryWriter) indexOfSet(s *policy.Set) int {
 	if !ok {
 		i = len(w.index)
 		w.index[string(s.Encoded)] = i
-		w.sets = wire.AppendBytes(w.sets, s.Encoded)
+		w.sets = codec.AppendBytes(w.sets, s.Encoded)
 	}
 	return i
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/codec"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -27,13 +28,13 @@ type opsEntry struct {
 // decode reads the body of an entry, except the operations of the batches. It interns the sets.
 // It allocates no more than a constant times len(body).
 func (e *opsEntry) decode(body []byte, sets *internedSets) error {
-	r := wire.NewReader(body)
+	r := codec.NewReader(body)
 	e.sets, e.batchSets, e.batches = e.sets[:0], e.batchSets[:0], e.batches[:0]
 	e.ops = 0
 	for n := r.Uvarint(); uint64(len(e.sets)) < n; {
 		encoded := r.Text()
 		if r.Err() != nil {
-			return wire.ErrMalformed
+			return codec.ErrMalformed
 		}
 		s, err := sets.intern(encoded)
 		if err != nil {
@@ -55,7 +56,7 @@ func (e *opsEntry) decode(body []byte, sets *internedSets) error {
 	return nil
 }
 
-func (e *opsEntry) decodeBatch(r *wire.Reader) (in batch, err error) {
+func (e *opsEntry) decodeBatch(r *codec.Reader) (in batch, err error) {
 	in.ReadHeader(r)
 	if r.Err() != nil {
 		return in, r.Err()
@@ -76,7 +77,7 @@ func (e *opsEntry) decodeBatch(r *wire.Reader) (in batch, err error) {
 	}
 	in.N, in.Ops = int(n), r.Bytes(r.Uvarint())
 	if r.Err() != nil || in.N > len(in.Ops)/3 { // the shortest operation has 3 bytes
-		return in, wire.ErrMalformed
+		return in, codec.ErrMalformed
 	}
 	return in, nil
 }
@@ -102,7 +103,7 @@ func (in *batch) decodeNext(op *operation) (err error) {
 
 // decodeSlots reads the body of an entry made by [EncodeSlots].
 func decodeSlots(body []byte, shard uint32) (o ownedSlots, err error) {
-	r := wire.NewReader(body)
+	r := codec.NewReader(body)
 	o.version = r.Uvarint()
 	for n := r.Uvarint(); n > 0 && r.Err() == nil; n-- {
 		from, to, owner := r.Fixed(2), r.Fixed(2), r.Fixed(4)
@@ -115,7 +116,7 @@ func decodeSlots(body []byte, shard uint32) (o ownedSlots, err error) {
 
 // decodeClock reads the body of an entry made by [EncodeClock].
 func decodeClock(body []byte) (offset int64, err error) {
-	r := wire.NewReader(body)
+	r := codec.NewReader(body)
 	offset = int64(r.Fixed(8))
 	if offset < -maxWallOffset || offset > maxWallOffset {
 		return 0, errors.New("the clock offset is out of range")
@@ -125,7 +126,7 @@ func decodeClock(body []byte) (offset int64, err error) {
 
 // decodeMemoryLimit reads the body of an entry made by [EncodeMemoryLimit].
 func decodeMemoryLimit(body []byte) (limit int64, err error) {
-	r := wire.NewReader(body)
+	r := codec.NewReader(body)
 	limit = int64(r.Uvarint())
 	if limit < 0 || limit > maxMemoryLimit {
 		return 0, errors.New("the memory limit is out of range")

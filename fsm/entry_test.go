@@ -7,6 +7,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/header"
+	"github.com/rlstore/rlstore/internal/codec"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -31,7 +32,7 @@ func TestAnInvalidEntryStopsTheMachine(t *testing.T) {
 	}
 	flipped := bytes.Clone(good)
 	flipped[len(flipped)-1] ^= 1
-	notCanonical := wire.AppendBytes([]byte{1}, append(bytes.Clone(set.Encoded), 0))
+	notCanonical := codec.AppendBytes([]byte{1}, append(bytes.Clone(set.Encoded), 0))
 	for _, tt := range []struct {
 		name  string
 		entry []byte

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/codec"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -49,16 +50,16 @@ const (
 func (c *Capture) writeHolds(numberOfSet []uint32, out *itemWriter) {
 	slices.SortFunc(c.holds, func(a, b *hold) int { return bytes.Compare(a.id[:], b.id[:]) })
 	for _, h := range c.holds {
-		flags := wire.FlagIf(h.kind == wire.Acquire, holdPermit) | wire.FlagIf(h.kind == wire.Lease, holdLease) |
-			wire.FlagIf(h.cancelOnExpiry, holdCancel) | wire.FlagIf(h.uncharged, holdUncharged) |
-			wire.FlagIf(isOverflowKey(h.key), holdOverflow) | wire.FlagIf(h.caller != 0, holdCaller) |
-			wire.FlagIf(h.costs != "", holdCosts)
+		flags := codec.FlagIf(h.kind == wire.Acquire, holdPermit) | codec.FlagIf(h.kind == wire.Lease, holdLease) |
+			codec.FlagIf(h.cancelOnExpiry, holdCancel) | codec.FlagIf(h.uncharged, holdUncharged) |
+			codec.FlagIf(isOverflowKey(h.key), holdOverflow) | codec.FlagIf(h.caller != 0, holdCaller) |
+			codec.FlagIf(h.costs != "", holdCosts)
 		out.buf = append(append(out.buf, h.id[:]...), flags)
 		if h.costs != "" {
-			out.buf = wire.AppendString(out.buf, string(h.costs))
+			out.buf = codec.AppendString(out.buf, string(h.costs))
 		}
 		out.buf = binary.AppendUvarint(out.buf, uint64(numberOfSet[h.set.id]))
-		out.buf = wire.AppendString(out.buf, h.key)
+		out.buf = codec.AppendString(out.buf, h.key)
 		if isOverflowKey(h.key) {
 			out.buf = binary.LittleEndian.AppendUint64(out.buf, h.keyHash)
 		}
@@ -73,7 +74,8 @@ func (c *Capture) writeHolds(numberOfSet []uint32, out *itemWriter) {
 
 func (c *Capture) writeSettledHolds(out *itemWriter) {
 	for h := range c.settled.all {
-		how := byte(h.endedBy) | wire.FlagIf(h.expired, settledByExpiry) | wire.FlagIf(h.caller != 0, settledHasCaller)
+		how := byte(h.endedBy) | codec.FlagIf(h.expired, settledByExpiry) |
+			codec.FlagIf(h.caller != 0, settledHasCaller)
 		out.buf = append(append(out.buf, h.id[:]...), how)
 		out.buf = binary.LittleEndian.AppendUint64(out.buf, h.fingerprint)
 		out.buf = binary.AppendUvarint(out.buf, c.stamp-h.endedAt)
@@ -86,7 +88,7 @@ func (c *Capture) writeSettledHolds(out *itemWriter) {
 	out.flush()
 }
 
-func (sr *snapshotReader) readHold(r *wire.Reader) {
+func (sr *snapshotReader) readHold(r *codec.Reader) {
 	h := &hold{kind: wire.Reserve}
 	copy(h.id[:], r.Bytes(16))
 	flags := r.Byte()
@@ -114,13 +116,13 @@ func (sr *snapshotReader) readHold(r *wire.Reader) {
 		h.caller = r.Fixed(8)
 	}
 	if r.Err() != nil || !storable(h.set, h.key) || h.id.Slot() >= api.Slots {
-		r.Fail(wire.ErrMalformed)
+		r.Fail(codec.ErrMalformed)
 		return
 	}
 	sr.state.holds.add(h)
 }
 
-func (sr *snapshotReader) readSettledHold(r *wire.Reader) {
+func (sr *snapshotReader) readSettledHold(r *codec.Reader) {
 	h := settledHold{}
 	copy(h.id[:], r.Bytes(16))
 	how := r.Byte()

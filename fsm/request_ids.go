@@ -5,6 +5,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/internal/hashindex"
+	"github.com/rlstore/rlstore/internal/codec"
 	"github.com/rlstore/rlstore/internal/fair"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -97,10 +98,10 @@ func (ids *requestIDStore) add(op *operation, res *result, commit api.Commit) {
 	rec = binary.LittleEndian.AppendUint64(rec, op.fingerprint())
 	rec = append(rec, byte(len(op.RequestID)))
 	rec = append(rec, op.RequestID...)
-	flags := wire.FlagIf(res.overflow, savedOverflow) | wire.FlagIf(res.WaitUS != 0, savedHasWait) |
-		wire.FlagIf(res.Shadowed, savedShadowed)
+	flags := codec.FlagIf(res.overflow, savedOverflow) | codec.FlagIf(res.WaitUS != 0, savedHasWait) |
+		codec.FlagIf(res.Shadowed, savedShadowed)
 	rec = append(rec, byte(res.Status)|flags, byte(res.BindingIndex))
-	rec = append(rec, byte(len(res.Limits))|wire.FlagIf(op.caller != 0, savedHasCaller))
+	rec = append(rec, byte(len(res.Limits))|codec.FlagIf(op.caller != 0, savedHasCaller))
 	rec = appendCaller(rec, op.caller)
 	rec = binary.LittleEndian.AppendUint32(rec, commit.Shard)
 	rec = binary.LittleEndian.AppendUint64(rec, commit.Index)
@@ -140,7 +141,7 @@ func (ids *requestIDStore) expire(now uint64, budget int, sets *internedSets) {
 
 // replay answers op with the saved result. They have the same request id.
 func (saved *savedResult) replay(op *operation, res *result) opError {
-	if fingerprint, _ := readSavedResult(wire.NewReader([]byte(saved.record)), res); fingerprint != op.fingerprint() {
+	if fingerprint, _ := readSavedResult(codec.NewReader([]byte(saved.record)), res); fingerprint != op.fingerprint() {
 		return opError{api.RequestIDReused,
 			"the request_id " + op.RequestID + " was used for another operation, policy, key or cost"}
 	}
@@ -149,7 +150,7 @@ func (saved *savedResult) replay(op *operation, res *result) opError {
 }
 
 // readSavedResult reads a record, and puts its result into res.
-func readSavedResult(r *wire.Reader, res *result) (fingerprint, caller uint64) {
+func readSavedResult(r *codec.Reader, res *result) (fingerprint, caller uint64) {
 	fingerprint = r.Fixed(8)
 	r.Bytes(r.Fixed(1)) // the id
 	status, binding, limits := r.Byte(), r.Byte(), r.Byte()

@@ -8,6 +8,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/fsm/header"
+	"github.com/rlstore/rlstore/internal/codec"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/snapshot"
 )
@@ -50,8 +51,8 @@ type snapshotReader struct {
 }
 
 func (sr *snapshotReader) readRecord(typ uint8, payload []byte) error {
-	r := wire.NewReader(payload)
-	var item func(*wire.Reader)
+	r := codec.NewReader(payload)
+	var item func(*codec.Reader)
 	switch typ {
 	case recMeta:
 		return sr.readMeta(r)
@@ -97,7 +98,7 @@ func (sr *snapshotReader) readRecord(typ uint8, payload []byte) error {
 	return r.End()
 }
 
-func (sr *snapshotReader) readMeta(r *wire.Reader) error {
+func (sr *snapshotReader) readMeta(r *codec.Reader) error {
 	st := &sr.state
 	st.sweepCursor, st.owned.version = r.Uvarint(), r.Uvarint()
 	for n := r.Uvarint(); n > 0 && r.Err() == nil; n-- {
@@ -130,12 +131,12 @@ func storable(s *limitSet, key string) bool {
 
 func validKeyLen(key string) bool { return 1 <= len(key) && len(key) <= api.MaxKey }
 
-func (sr *snapshotReader) readBucket(r *wire.Reader) {
+func (sr *snapshotReader) readBucket(r *codec.Reader) {
 	b := bucket{set: sr.set(r.Uvarint())}
 	b.at.Now = sr.state.stamp - r.Uvarint()
 	b.key = r.Text()
 	if !storable(b.set, b.key) {
-		r.Fail(wire.ErrMalformed)
+		r.Fail(codec.ErrMalformed)
 		return
 	}
 	for i := range b.set.limits {
@@ -153,11 +154,11 @@ func (sr *snapshotReader) readBucket(r *wire.Reader) {
 	}
 }
 
-func (sr *snapshotReader) readRequestID(r *wire.Reader) {
+func (sr *snapshotReader) readRequestID(r *codec.Reader) {
 	set, rest := sr.set(r.Fixed(4)), r.Rest()
 	_, caller := readSavedResult(r, &sr.res)
 	if r.Err() != nil || set == nil {
-		r.Fail(wire.ErrMalformed)
+		r.Fail(codec.ErrMalformed)
 		return
 	}
 	record := string(rest[:len(rest)-r.Len()])

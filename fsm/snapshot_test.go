@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/codec"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/snapshot"
@@ -59,8 +60,8 @@ func craftSnapshot(t testing.TB, set []byte, typ uint8, payload []byte) io.Reade
 func craftItems(key string, limits int) map[uint8][]byte {
 	const set, age, cost, ttl = 0, 0, 1, 1
 	return map[uint8][]byte{
-		recBuckets: append(wire.AppendString([]byte{set, age}, key), make([]byte, 2*limits)...),
-		recHolds:   append(wire.AppendString(append(make([]byte, 16), holdCancel, set), key), cost, age, ttl),
+		recBuckets: append(codec.AppendString([]byte{set, age}, key), make([]byte, 2*limits)...),
+		recHolds:   append(codec.AppendString(append(make([]byte, 16), holdCancel, set), key), cost, age, ttl),
 	}
 }
 

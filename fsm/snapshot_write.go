@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/fsm/internal/table"
+	"github.com/rlstore/rlstore/internal/codec"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/snapshot"
 )
@@ -196,7 +197,7 @@ func (c *Capture) writeBuckets(numberOfSet []uint32, out *itemWriter) error {
 			b.unpack(it.rec, &view, c.stamp)
 			out.buf = binary.AppendUvarint(out.buf, uint64(numberOfSet[it.set.id]))
 			out.buf = binary.AppendUvarint(out.buf, c.stamp-b.at.Now)
-			out.buf = wire.AppendString(out.buf, it.rec.Key())
+			out.buf = codec.AppendString(out.buf, it.rec.Key())
 			for i := range it.set.limits {
 				out.buf = binary.AppendVarint(out.buf, b.levels[i].Tokens)
 				out.buf = binary.AppendUvarint(out.buf, b.levels[i].Extra)

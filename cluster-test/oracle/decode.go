@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 
+	"github.com/rlstore/rlstore/internal/codec"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -78,7 +79,7 @@ type slotRange struct {
 
 // decode reads an entry. sets caches the limits of earlier entries, by their encoding.
 func decode(data []byte, sets map[string]*LimitSet) (*logEntry, error) {
-	r := wire.NewReader(bytes.Clone(data)) // the result shares its memory
+	r := codec.NewReader(bytes.Clone(data)) // the result shares its memory
 	e := &logEntry{format: r.Byte(), kind: r.Byte()}
 	r.Bytes(6) // reserved bytes and the checksum
 	e.stamp = r.Fixed(8)
@@ -104,7 +105,7 @@ func decode(data []byte, sets map[string]*LimitSet) (*logEntry, error) {
 	return e, r.End()
 }
 
-func readBatches(r *wire.Reader, cache map[string]*LimitSet) (batches []logBatch) {
+func readBatches(r *codec.Reader, cache map[string]*LimitSet) (batches []logBatch) {
 	table := make([]*LimitSet, r.Number(0, uint64(r.Len())))
 	for i := range table {
 		encoded := r.Text()

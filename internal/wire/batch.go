@@ -6,6 +6,7 @@ import (
 	"iter"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/codec"
 )
 
 // The binary batch, version 1. Clients send it with the content type [api.MediaBatch], and nodes
@@ -106,8 +107,8 @@ func (b *Batch) All() iter.Seq2[int, Op] {
 
 // AppendHeader appends the flags, the session and the caller. Log entries store them in the same way.
 func (b *Batch) AppendHeader(dst []byte) []byte {
-	flags := FlagIf(b.Atomic, flagAtomic) | FlagIf(b.Session.Seq != 0, flagSession) |
-		FlagIf(b.CallerID != 0, flagCaller)
+	flags := codec.FlagIf(b.Atomic, flagAtomic) | codec.FlagIf(b.Session.Seq != 0, flagSession) |
+		codec.FlagIf(b.CallerID != 0, flagCaller)
 	dst = append(dst, flags)
 	if b.Session.Seq != 0 {
 		dst = append(dst, b.Session.ID[:]...)
@@ -121,7 +122,7 @@ func (b *Batch) AppendHeader(dst []byte) []byte {
 }
 
 // ReadHeader reads what [Batch.AppendHeader] wrote into an empty batch.
-func (b *Batch) ReadHeader(r *Reader) {
+func (b *Batch) ReadHeader(r *codec.Reader) {
 	flags := r.Byte()
 	if flags&^(flagAtomic|flagSession|flagCaller) != 0 {
 		r.Fail(fmt.Errorf("unknown flags %#02x", flags))
@@ -146,10 +147,10 @@ func AppendBatch(dst []byte, b *Batch) []byte {
 	for _, p := range b.Policies {
 		if p.Inline != nil {
 			dst = append(dst, 1)
-			dst = AppendBytes(dst, p.Inline)
+			dst = codec.AppendBytes(dst, p.Inline)
 		} else {
 			dst = append(dst, 0)
-			dst = AppendString(dst, p.Name)
+			dst = codec.AppendString(dst, p.Name)
 		}
 	}
 	dst = binary.AppendUvarint(dst, uint64(b.N))
@@ -168,7 +169,7 @@ func DecodeBatch(body []byte) (*Batch, error) {
 }
 
 func decodeBatch(body []byte) (*Batch, error) {
-	r := NewReader(body)
+	r := codec.NewReader(body)
 	if v := r.Byte(); v != batchVersion && r.Err() == nil {
 		return nil, fmt.Errorf("unsupported version %d; this node uses version %d", v, batchVersion)
 	}
@@ -181,7 +182,7 @@ func decodeBatch(body []byte) (*Batch, error) {
 		s := r.Text()
 		switch {
 		case r.Err() != nil || inline > 1:
-			return nil, ErrMalformed
+			return nil, codec.ErrMalformed
 		case inline == 1:
 			b.Policies = append(b.Policies, PolicyRef{Inline: []byte(s)})
 		default:

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/codec"
 )
 
 // Costs gives each limit a cost. For each limit, sorted by name, it holds the name's length, the name and the
@@ -23,7 +24,7 @@ func NewCosts(costs map[string]int64) Costs {
 	}
 	var b []byte
 	for _, name := range slices.Sorted(maps.Keys(costs)) {
-		b = binary.AppendUvarint(AppendString(b, name), uint64(costs[name]))
+		b = binary.AppendUvarint(codec.AppendString(b, name), uint64(costs[name]))
 	}
 	return Costs(b)
 }

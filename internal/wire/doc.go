@@ -6,7 +6,6 @@
 //   - limitset.go, limitset_encoding.go: the limits that an operation was decided with.
 //   - external.go: the limits of Envoy rules and Redis commands, which are encoded in a policy name.
 //   - frame.go: how the Go client's streams carry batches and replies.
-//   - field.go: how single fields are encoded in all of these, and in log entries and snapshots.
 //
 // A change to a released layout needs a new version number. The client imports this package, so it must
 // not depend on other modules.

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/codec"
 )
 
 // HoldID identifies a hold: a reservation, a permit or a lease. The node or client that sends the
@@ -100,7 +101,7 @@ func appendHold(dst []byte, op *Op) []byte {
 	}
 	switch op.Kind {
 	case Reserve:
-		dst = append(dst, FlagIf(h.CancelOnExpiry, holdCancelOnExpiry)|FlagIf(!h.NoPermit, holdIsPermit))
+		dst = append(dst, codec.FlagIf(h.CancelOnExpiry, holdCancelOnExpiry)|codec.FlagIf(!h.NoPermit, holdIsPermit))
 	case Lease:
 		dst = binary.AppendUvarint(dst, uint64(h.Need))
 	}
@@ -108,7 +109,7 @@ func appendHold(dst []byte, op *Op) []byte {
 }
 
 // readHold decodes what appendHold wrote.
-func readHold(r *Reader, kind Kind) *Hold {
+func readHold(r *codec.Reader, kind Kind) *Hold {
 	h := new(Hold)
 	copy(h.ID[:], r.Bytes(16))
 	if kind.setsTTL() {
@@ -183,7 +184,7 @@ func appendHoldResult(dst []byte, r *Result) []byte {
 }
 
 // readHoldResult decodes what appendHoldResult wrote for a result with status s.
-func readHoldResult(r *Reader, s Status) *HoldResult {
+func readHoldResult(r *codec.Reader, s Status) *HoldResult {
 	o := new(HoldResult)
 	if s == StatusSettled {
 		o.Committed, o.Refunded, o.Charged = r.Number(0, maxNumber), r.Number(0, maxNumber), r.Number(0, maxNumber)

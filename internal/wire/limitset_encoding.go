@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/codec"
 )
 
 // The encoding of a LimitSet:
@@ -51,17 +52,18 @@ const (
 
 // AppendLimitSet appends the encoding of s.
 func AppendLimitSet(dst []byte, s *LimitSet) []byte {
-	dst = AppendString(dst, s.Policy)
+	dst = codec.AppendString(dst, s.Policy)
 	dst = binary.AppendUvarint(dst, s.Revision)
 	hasModes := s.Mode != ModeStrict || s.OnUnavailable != FailClosed
 	hasUnits := slices.ContainsFunc(s.Limits, func(l Limit) bool { return l.Unit != "" || l.WarnAt != 0 })
-	flags := FlagIf(s.Enforcement == Shadow, setShadow) | FlagIf(s.Enforcement == Off, setOff) |
-		FlagIf(len(s.Zone) > 0, setZone) | FlagIf(hasModes, setModes) | FlagIf(s.Source != FromStore, setSource) |
-		FlagIf(s.MaxKeys != 0, setKeys) | FlagIf(s.PoolLimits != 0, setPool) | FlagIf(hasUnits, setUnits)
+	flags := codec.FlagIf(s.Enforcement == Shadow, setShadow) | codec.FlagIf(s.Enforcement == Off, setOff) |
+		codec.FlagIf(len(s.Zone) > 0, setZone) | codec.FlagIf(hasModes, setModes) |
+		codec.FlagIf(s.Source != FromStore, setSource) | codec.FlagIf(s.MaxKeys != 0, setKeys) |
+		codec.FlagIf(s.PoolLimits != 0, setPool) | codec.FlagIf(hasUnits, setUnits)
 	dst = binary.AppendUvarint(dst, uint64(flags)<<setCountBits|uint64(len(s.Limits)))
 	for i := range s.Limits {
 		l := &s.Limits[i]
-		dst = AppendString(dst, l.Name)
+		dst = codec.AppendString(dst, l.Name)
 		dst = append(dst, byte(l.Algorithm))
 		dst = binary.AppendUvarint(dst, uint64(l.Rate))
 		dst = binary.AppendUvarint(dst, uint64(l.PerNS))
@@ -84,7 +86,7 @@ func AppendLimitSet(dst []byte, s *LimitSet) []byte {
 	}
 	if flags&setUnits != 0 {
 		for _, l := range s.Limits {
-			dst = append(AppendString(dst, l.Unit), l.WarnAt)
+			dst = append(codec.AppendString(dst, l.Unit), l.WarnAt)
 		}
 	}
 	return dst
@@ -107,12 +109,12 @@ func appendModes(dst []byte, s *LimitSet) []byte {
 // CutLimitSet decodes the set at the start of b, encoded by [AppendLimitSet]. The result shares b's
 // memory.
 func CutLimitSet(b []byte) (s LimitSet, rest []byte, err error) {
-	r := NewReader(b)
+	r := codec.NewReader(b)
 	s = readLimitSet(r)
 	return s, r.Rest(), r.Err()
 }
 
-func readLimitSet(r *Reader) (s LimitSet) {
+func readLimitSet(r *codec.Reader) (s LimitSet) {
 	s.Policy, s.Revision = r.Text(), r.Uvarint()
 	n := r.Uvarint()
 	flags, n := n>>setCountBits, n%(1<<setCountBits)
@@ -145,7 +147,7 @@ func readLimitSet(r *Reader) (s LimitSet) {
 	if flags&setSource != 0 {
 		s.Source = Source(r.Byte())
 		if s.Source == FromStore || s.Source > FromOverflow {
-			r.Fail(ErrMalformed)
+			r.Fail(codec.ErrMalformed)
 		}
 	}
 	if flags&setKeys != 0 {
@@ -154,7 +156,7 @@ func readLimitSet(r *Reader) (s LimitSet) {
 	if flags&setPool != 0 {
 		s.PoolLimits = int(r.Byte())
 		if s.PoolLimits < 1 || s.PoolLimits >= len(s.Limits) {
-			r.Fail(ErrMalformed)
+			r.Fail(codec.ErrMalformed)
 		}
 	}
 	if flags&setUnits != 0 {
@@ -165,7 +167,7 @@ func readLimitSet(r *Reader) (s LimitSet) {
 	return s
 }
 
-func readModes(r *Reader, s *LimitSet) {
+func readModes(r *codec.Reader, s *LimitSet) {
 	b := r.Byte()
 	s.Mode, s.OnUnavailable = Mode(b&0x0f), FailureRule(b>>4)
 	if s.Mode > ModeSoft || s.OnUnavailable > FailLocal || s.Mode == ModeStrict && s.OnUnavailable == FailClosed {
@@ -227,7 +229,7 @@ func appendZone(dst []byte, zone []api.ZoneShift) []byte {
 	return dst
 }
 
-func readZone(r *Reader) []api.ZoneShift {
+func readZone(r *codec.Reader) []api.ZoneShift {
 	zone := make([]api.ZoneShift, r.Number(1, MaxZoneShifts))
 	at := int64(0)
 	for i := range zone {

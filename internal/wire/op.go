@@ -6,7 +6,11 @@ import (
 	"fmt"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/codec"
 )
+
+// maxNumber is the largest number that is decoded into an int64.
+const maxNumber = 1 << 62
 
 // Kind is what an operation does.
 type Kind uint8
@@ -130,11 +134,12 @@ const (
 func AppendOp(dst []byte, op Op) []byte {
 	onHold := op.Kind.ActsOnHold()
 	peekCost := op.Kind == Peek && op.Cost != 0
-	head := byte(op.Kind) | FlagIf(op.RequestID != "" && !onHold, opRequestID) | FlagIf(op.MaxWaitMS != 0, opMaxWait) |
-		FlagIf(peekCost || op.Costs != "", opCost) | FlagIf(op.Overdraw, opOverdraw)
+	head := byte(op.Kind) | codec.FlagIf(op.RequestID != "" && !onHold, opRequestID) |
+		codec.FlagIf(op.MaxWaitMS != 0, opMaxWait) | codec.FlagIf(peekCost || op.Costs != "", opCost) |
+		codec.FlagIf(op.Overdraw, opOverdraw)
 	dst = append(dst, head)
 	if op.Costs != "" {
-		dst = AppendString(dst, string(op.Costs))
+		dst = codec.AppendString(dst, string(op.Costs))
 	}
 	if !onHold {
 		dst = binary.AppendUvarint(dst, uint64(op.PolicyIndex))
@@ -146,10 +151,10 @@ func AppendOp(dst []byte, op Op) []byte {
 		dst = binary.AppendUvarint(dst, uint64(op.MaxWaitMS))
 	}
 	if !onHold {
-		dst = AppendString(dst, op.Key)
+		dst = codec.AppendString(dst, op.Key)
 	}
 	if head&opRequestID != 0 {
-		dst = AppendString(dst, op.RequestID)
+		dst = codec.AppendString(dst, op.RequestID)
 	}
 	if op.Kind == Sync {
 		return binary.LittleEndian.AppendUint64(dst, op.Instance)
@@ -163,13 +168,13 @@ func AppendOp(dst []byte, op Op) []byte {
 // DecodeOp decodes the first operation in b and returns the bytes after it. Key and RequestID
 // share b's memory. DecodeOp checks only the encoding; use [Op.Check] to check the values.
 func DecodeOp(b []byte) (op Op, rest []byte, err error) {
-	r := NewReader(b)
+	r := codec.NewReader(b)
 	head := r.Byte()
 	op.Kind, op.Overdraw = Kind(head&0x0f), head&opOverdraw != 0
 	if head&opCost != 0 && op.Kind.allowsCosts() {
 		op.Costs, head = Costs(r.Text()), head&^opCost
 		if op.Costs == "" {
-			return op, nil, ErrMalformed
+			return op, nil, codec.ErrMalformed
 		}
 	}
 	onlyForTake, onlyForPeek := head&(opMaxWait|opOverdraw) != 0, head&opCost != 0

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/codec"
 )
 
 // The binary reply, version 1, answers a binary batch. The state machine writes it, and usually
@@ -137,8 +138,8 @@ type Reply struct {
 	Commit   api.Commit // of the first result
 	Sets     []LimitSet
 
-	results Reader // the rest, still encoded
-	next    int    // index of the first result in results
+	results codec.Reader // the rest, still encoded
+	next    int          // index of the first result in results
 }
 
 // BeginReply appends the header of a reply with n results to dst. Then call [AppendResult] for each
@@ -156,8 +157,8 @@ func BeginReply(dst []byte, n int, c api.Commit) []byte {
 
 // AppendResult appends one result.
 func AppendResult(dst []byte, r *Result) []byte {
-	head := byte(r.Status) | FlagIf(r.Duplicate, resultDup) | FlagIf(r.OwnCommit, resultCommit) |
-		FlagIf(r.Shadowed, resultShadow) | FlagIf(r.WaitUS != 0, resultWait)
+	head := byte(r.Status) | codec.FlagIf(r.Duplicate, resultDup) | codec.FlagIf(r.OwnCommit, resultCommit) |
+		codec.FlagIf(r.Shadowed, resultShadow) | codec.FlagIf(r.WaitUS != 0, resultWait)
 	dst = append(dst, head)
 	if r.OwnCommit {
 		dst = binary.AppendUvarint(dst, uint64(r.Commit.Shard))
@@ -168,7 +169,7 @@ func AppendResult(dst []byte, r *Result) []byte {
 	switch r.Status {
 	case StatusError:
 		dst = append(dst, r.Code.Info().Number)
-		return AppendString(dst, r.Detail)
+		return codec.AppendString(dst, r.Detail)
 	case StatusReset, StatusReleased, StatusRenewed:
 		return dst
 	case StatusSettled:
@@ -240,14 +241,14 @@ func DecodeReply(b []byte) (*Reply, error) {
 
 func decodeReply(b []byte) (*Reply, error) {
 	if len(b) < replyHeaderSize {
-		return nil, ErrMalformed
+		return nil, codec.ErrMalformed
 	}
 	if b[0] != replyVersion {
 		return nil, fmt.Errorf("unsupported version %d; this client uses version %d", b[0], replyVersion)
 	}
 	size := uint64(binary.LittleEndian.Uint32(b[8:]))
 	if size > uint64(len(b)-replyHeaderSize) {
-		return nil, ErrMalformed
+		return nil, codec.ErrMalformed
 	}
 	r := &Reply{
 		Replayed: b[1]&flagReplayed != 0,
@@ -258,12 +259,12 @@ func decodeReply(b []byte) (*Reply, error) {
 			TimeNS: binary.LittleEndian.Uint64(b[24:]),
 			Offset: binary.LittleEndian.Uint32(b[32:]),
 		},
-		results: *NewReader(b[replyHeaderSize : replyHeaderSize+size]),
+		results: *codec.NewReader(b[replyHeaderSize : replyHeaderSize+size]),
 	}
 	if r.N > api.MaxBatch {
 		return nil, fmt.Errorf("too many results: %d", r.N)
 	}
-	rest := NewReader(b[replyHeaderSize+size:])
+	rest := codec.NewReader(b[replyHeaderSize+size:])
 	for range rest.Number(0, api.MaxBatch) {
 		r.Sets = append(r.Sets, readLimitSet(rest))
 		if rest.Err() != nil {
@@ -334,7 +335,7 @@ func (r *Reply) decodeResult(res *Result) error {
 	}
 	if head&resultWait != 0 {
 		if res.WaitUS = in.Uvarint(); res.WaitUS == 0 {
-			in.Fail(ErrMalformed)
+			in.Fail(codec.ErrMalformed)
 		}
 	}
 	return in.Err()

@@ -6,7 +6,7 @@ import (
 	"encoding/binary"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/internal/codec"
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/mesh"
 	"github.com/rlstore/rlstore/raftnode/peers"
@@ -30,7 +30,7 @@ const tracedMark = 0
 func (f Forwarded) encode() []byte {
 	b := binary.LittleEndian.AppendUint32(make([]byte, 0, 4+len(f.Batch)), f.Shard)
 	if f.TraceParents != "" {
-		b = wire.AppendString(append(b, tracedMark), f.TraceParents)
+		b = codec.AppendString(append(b, tracedMark), f.TraceParents)
 	}
 	return append(b, f.Batch...)
 }
@@ -41,7 +41,7 @@ func decodeForwarded(b []byte) (f Forwarded, ok bool) {
 	}
 	f.Shard = binary.LittleEndian.Uint32(b)
 	rest, traced := bytes.CutPrefix(b[4:], []byte{tracedMark})
-	r := wire.NewReader(rest)
+	r := codec.NewReader(rest)
 	if traced {
 		f.TraceParents = r.Text()
 	}

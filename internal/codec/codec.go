@@ -1,13 +1,11 @@
-package wire
+// Package codec reads and writes the fields that batches, log entries and snapshots are made of.
+package codec
 
 import (
 	"encoding/binary"
 	"errors"
 	"unsafe"
 )
-
-// maxNumber is the largest number that is decoded into an int64.
-const maxNumber = 1 << 62
 
 // ErrMalformed is the error for a field that can't be decoded.
 var ErrMalformed = errors.New("unexpected end, or a number is out of range")
