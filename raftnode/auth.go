@@ -5,7 +5,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
-	"github.com/rlstore/rlstore/raftnode/peers"
+	"github.com/rlstore/rlstore/raftnode/rpc"
 )
 
 // AuthEnabled reports whether requests need a token.
@@ -29,7 +29,7 @@ func (n *Node) enableAuthForRootToken(ctx context.Context) {
 	if n.cfg.RootTokenFingerprint == "" || n.catalog.View().AuthEnabled {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, peers.CallTimeout)
+	ctx, cancel := context.WithTimeout(ctx, rpc.Timeout)
 	defer cancel()
 	if _, err := n.ChangeCatalog(ctx, catalogfsm.Command{SetAuth: &catalogfsm.SetAuth{Enabled: true}}); err != nil {
 		n.logger.Debug("could not enable auth; trying again", "error", err)

@@ -8,7 +8,7 @@ import (
 	"github.com/rlstore/rlstore/raftnode/bootstrap"
 	"github.com/rlstore/rlstore/raftnode/group"
 	"github.com/rlstore/rlstore/raftnode/member"
-	"github.com/rlstore/rlstore/raftnode/peers"
+	"github.com/rlstore/rlstore/raftnode/rpc"
 )
 
 // How a node joins a running cluster:
@@ -41,9 +41,9 @@ func (n *Node) joinGroups(ctx context.Context) bool {
 		return true
 	}
 	for _, m := range n.peers.Others() {
-		callCtx, cancel := context.WithTimeout(ctx, peers.CallTimeout)
+		callCtx, cancel := context.WithTimeout(ctx, rpc.Timeout)
 		var members []member.Member
-		if err := n.peers.Call(callCtx, m, peers.MethodJoin, n.self, &members); err != nil {
+		if err := rpc.Call(callCtx, n.port, m, rpc.MethodJoin, n.self, &members); err != nil {
 			n.logger.Debug("could not ask to be added", "peer", m.ID, "error", err)
 		} else if n.raftMembers() == nil {
 			n.askForMembers(callCtx, m)
@@ -61,7 +61,7 @@ func (n *Node) joinGroups(ctx context.Context) bool {
 // own log. Without the list, it may not know the leader that it has to ask.
 func (n *Node) askForMembers(ctx context.Context, m member.Member) {
 	var cluster bootstrap.ClusterInfo
-	if n.peers.Call(ctx, m, peers.MethodClusterInfo, n.self, &cluster) == nil {
+	if rpc.Call(ctx, n.port, m, rpc.MethodClusterInfo, n.self, &cluster) == nil {
 		n.peers.Track(cluster.Members)
 	}
 }

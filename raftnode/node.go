@@ -23,6 +23,7 @@ import (
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/mesh"
 	"github.com/rlstore/rlstore/raftnode/peers"
+	"github.com/rlstore/rlstore/raftnode/rpc"
 )
 
 // Node is the running node of this process: its Raft groups, raft port and background tasks.
@@ -125,7 +126,7 @@ func newNode(cfg Config, boot bootstrap.Config, data disk.Disk, nodeFile *disk.N
 		Groups: n.groups, Catalog: n.catalog, ChangeCatalog: n.ChangeCatalog, DiskLow: n.DiskLow,
 		WallClock: cfg.WallClock, TempDir: cfg.DataDir, Logger: n.logger,
 	}
-	n.bootstrap = bootstrap.New(boot, nodeFile, n.peers, n.logger)
+	n.bootstrap = bootstrap.New(boot, nodeFile, n.port, n.peers, n.logger)
 	return n
 }
 
@@ -142,10 +143,10 @@ func (n *Node) meshIdentity() mesh.Identity {
 // cluster: poll [Node.ReadinessChecks].
 func (n *Node) Start(h Handlers) {
 	n.port.Start(n.peers.Handlers(), n.bootstrap.Handlers(), n.groups.Handlers(), mesh.Handlers{
-		peers.MethodClusterInfo: peers.JSONHandler(n.handleClusterInfo),
-		peers.MethodJoin:        peers.JSONHandler(n.handleJoin),
-		peers.MethodForward:     group.ForwardHandler(h.Forward),
-		peers.MethodQuery:       n.queryHandler(h.Query),
+		rpc.MethodClusterInfo: rpc.Handler(n.handleClusterInfo),
+		rpc.MethodJoin:        rpc.Handler(n.handleJoin),
+		rpc.MethodForward:     group.ForwardHandler(h.Forward),
+		rpc.MethodQuery:       n.queryHandler(h.Query),
 	})
 	n.starting.Go(func() { n.enterCluster(n.ctx) })
 }

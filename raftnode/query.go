@@ -9,7 +9,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/mesh"
-	"github.com/rlstore/rlstore/raftnode/peers"
+	"github.com/rlstore/rlstore/raftnode/rpc"
 )
 
 // AskPeers sends a query to Handlers.Query on every other member. It returns the answers by node name, and
@@ -21,7 +21,7 @@ func (n *Node) AskPeers(ctx context.Context, query any) (answers map[string]json
 	for _, m := range n.peers.Others() {
 		wg.Go(func() {
 			var answer json.RawMessage
-			err := n.peers.Call(ctx, m, peers.MethodQuery, query, &answer)
+			err := rpc.Call(ctx, n.port, m, rpc.MethodQuery, query, &answer)
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
@@ -38,7 +38,7 @@ func (n *Node) AskPeers(ctx context.Context, query any) (answers map[string]json
 
 // queryHandler returns the receiving side of [Node.AskPeers].
 func (n *Node) queryHandler(answer func(context.Context, json.RawMessage) (any, error)) mesh.Handler {
-	handle := peers.JSONHandler(answer)
+	handle := rpc.Handler(answer)
 	return func(ctx context.Context, from mesh.Identity, req []byte) ([]byte, error) {
 		if _, ok := n.peers.Member(member.ID(from.MemberID)); !ok {
 			return nil, api.NewProblem(api.Conflict, "node %s is not a member of this cluster", from.MemberID)

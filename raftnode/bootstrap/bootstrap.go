@@ -19,6 +19,7 @@ import (
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/mesh"
 	"github.com/rlstore/rlstore/raftnode/peers"
+	"github.com/rlstore/rlstore/raftnode/rpc"
 )
 
 const (
@@ -68,20 +69,21 @@ func Load(data disk.Disk, cfg Config) (*disk.NodeFile, error) {
 type Bootstrap struct {
 	cfg      Config
 	nodeFile *disk.NodeFile
+	port     *mesh.Port
 	peers    *peers.Tracker
 	logger   *slog.Logger
 	reason   atomic.Pointer[string] // see WhyNoCluster
 }
 
 // New returns the bootstrap of a node.
-func New(cfg Config, nodeFile *disk.NodeFile, tracker *peers.Tracker, logger *slog.Logger) *Bootstrap {
-	return &Bootstrap{cfg: cfg, nodeFile: nodeFile, peers: tracker, logger: logger}
+func New(cfg Config, nodeFile *disk.NodeFile, port *mesh.Port, tracker *peers.Tracker, logger *slog.Logger) *Bootstrap {
+	return &Bootstrap{cfg: cfg, nodeFile: nodeFile, port: port, peers: tracker, logger: logger}
 }
 
 // Handlers returns the handler that receives the coordinator's plan.
 func (b *Bootstrap) Handlers() mesh.Handlers {
 	prepare := func(_ context.Context, p member.Plan) (any, error) { return nil, b.acceptPlan(&p) }
-	return mesh.Handlers{peers.MethodAcceptPlan: peers.JSONHandler(prepare)}
+	return mesh.Handlers{rpc.MethodAcceptPlan: rpc.Handler(prepare)}
 }
 
 // WhyNoCluster returns why the node is not in a cluster yet, or "" if it has just started.

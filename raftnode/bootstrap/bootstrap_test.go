@@ -90,5 +90,5 @@ func listeningNode(t *testing.T, cfg Config) *Bootstrap {
 	})
 	port.Start(tracker.Handlers())
 	t.Cleanup(func() { port.Close() })
-	return New(cfg, nodeFile, tracker, logger)
+	return New(cfg, nodeFile, port, tracker, logger)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/mesh"
 	"github.com/rlstore/rlstore/raftnode/peers"
+	"github.com/rlstore/rlstore/raftnode/rpc"
 )
 
 // ClusterInfo describes the cluster that a new node is about to join.
@@ -63,11 +64,11 @@ func (b *Bootstrap) join(ctx context.Context, nodes []peers.Status) error {
 // fetchClusterInfo asks the nodes about their cluster, and fails only if none answers. It combines their lists of
 // members, because a node that has just joined may not know all of them yet.
 func (b *Bootstrap) fetchClusterInfo(ctx context.Context, nodes []peers.Status) (cluster ClusterInfo, err error) {
-	ctx, cancel := context.WithTimeout(ctx, peers.CallTimeout)
+	ctx, cancel := context.WithTimeout(ctx, rpc.Timeout)
 	defer cancel()
 	for _, s := range nodes {
 		var r ClusterInfo
-		if err = b.peers.Call(ctx, member.Member{Raft: s.Raft}, peers.MethodClusterInfo, b.cfg.Self, &r); err != nil {
+		if err = rpc.Call(ctx, b.port, member.Member{Raft: s.Raft}, rpc.MethodClusterInfo, b.cfg.Self, &r); err != nil {
 			continue
 		}
 		if err = member.CheckCluster(r.ClusterID, r.Shards, r.Members); err == nil {

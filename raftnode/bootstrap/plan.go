@@ -11,6 +11,7 @@ import (
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/peers"
+	"github.com/rlstore/rlstore/raftnode/rpc"
 )
 
 // startCluster plans and starts a new cluster if this node is the coordinator. nodes is keyed by name.
@@ -54,8 +55,8 @@ func (b *Bootstrap) coordinate(ctx context.Context, p *member.Plan) error {
 		return err
 	}
 	for _, m := range p.Members[1:] { // the first is this node
-		ctx, cancel := context.WithTimeout(ctx, peers.CallTimeout)
-		err := b.peers.Call(ctx, m, peers.MethodAcceptPlan, p, nil)
+		ctx, cancel := context.WithTimeout(ctx, rpc.Timeout)
+		err := rpc.Call(ctx, b.port, m, rpc.MethodAcceptPlan, p, nil)
 		cancel()
 		if err != nil {
 			return fmt.Errorf("start the cluster with node %s: %w", m.ID, err)

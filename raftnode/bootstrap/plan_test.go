@@ -30,7 +30,7 @@ func TestANodeAcceptsOnlyOnePlan(t *testing.T) {
 	restart := func() *Bootstrap {
 		nodeFile, err := Load(data, cfg)
 		testutil.Must(t, err)
-		return New(cfg, nodeFile, peers.New(peers.Config{Self: cfg.Self}), nil)
+		return New(cfg, nodeFile, nil, peers.New(peers.Config{Self: cfg.Self}), nil)
 	}
 	wantRefused := func(p *member.Plan, says string) {
 		t.Helper()

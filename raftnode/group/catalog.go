@@ -17,6 +17,7 @@ import (
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/peers"
 	"github.com/rlstore/rlstore/raftnode/replica"
+	"github.com/rlstore/rlstore/raftnode/rpc"
 )
 
 // peerApplyTimeout is how long a catalog change waits for peers to apply it. Slower peers count as
@@ -92,7 +93,7 @@ func (c *Catalog) expire(ctx context.Context) {
 	if stamp, _ := c.cfg.Catalog.Last(); now < next && now < stamp+catalogTick {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, peers.CallTimeout)
+	ctx, cancel := context.WithTimeout(ctx, rpc.Timeout)
 	defer cancel()
 	if _, err := c.change(ctx, catalogfsm.Command{Expire: &catalogfsm.Expire{}}); err != nil {
 		c.logger.Debug("could not remove expired overrides and tokens; trying again", "error", err)
@@ -101,7 +102,7 @@ func (c *Catalog) expire(ctx context.Context) {
 
 // Change applies a command, and returns when every reachable node has applied it.
 func (c *Catalog) Change(ctx context.Context, cmd catalogfsm.Command) (catalogfsm.Result, error) {
-	answer, err := onLeader(ctx, c.Group, peers.MethodChangeCatalog, cmd, c.change)
+	answer, err := onLeader(ctx, c.Group, rpc.MethodChangeCatalog, cmd, c.change)
 	switch {
 	case err != nil:
 		return catalogfsm.Result{}, err
@@ -169,7 +170,7 @@ func (c *Catalog) awaitApplied(ctx context.Context, members []member.Member, ind
 // may still trust its copy (see Current). It gives up if the peer's process has ended or the peer has gone silent.
 func (c *Catalog) awaitPeer(ctx context.Context, m member.Member, index uint64) (err error) {
 	_ = poll.Until(ctx, 20*time.Millisecond, func() bool {
-		err = c.peers.Call(ctx, m, peers.MethodAwaitCatalog, index, nil)
+		err = rpc.Call(ctx, c.cfg.Port, m, rpc.MethodAwaitCatalog, index, nil)
 		return err == nil || errors.Is(err, syscall.ECONNREFUSED) || c.peers.IsSilent(m.ID)
 	})
 	return err

@@ -9,7 +9,7 @@ import (
 	"github.com/rlstore/rlstore/internal/codec"
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/mesh"
-	"github.com/rlstore/rlstore/raftnode/peers"
+	"github.com/rlstore/rlstore/raftnode/rpc"
 )
 
 // Forwarded is a batch on its way to the leader of its shard. Its encoding is:
@@ -57,7 +57,7 @@ func (r *Router) Forward(ctx context.Context, leader member.ID, f Forwarded) ([]
 	if !ok {
 		return nil, api.NewProblem(api.NoLeader, "the address of node %s is unknown", leader)
 	}
-	reply, err := cfg.Port.Call(ctx, mesh.AddrOf(string(m.ID), m.Raft), peers.MethodForward, f.encode())
+	reply, err := cfg.Port.Call(ctx, mesh.AddrOf(string(m.ID), m.Raft), rpc.MethodForward, f.encode())
 	return reply, callProblem(f.Shard, leader, err)
 }
 

@@ -11,8 +11,8 @@ import (
 	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/mesh"
-	"github.com/rlstore/rlstore/raftnode/peers"
 	"github.com/rlstore/rlstore/raftnode/replica"
+	"github.com/rlstore/rlstore/raftnode/rpc"
 )
 
 // findLeaderTimeout is how long to look for a leader that accepts a change. That is enough for an
@@ -50,16 +50,16 @@ func (gs *Groups) Handlers() mesh.Handlers {
 		return nil, replica.NotLeader(id)
 	}
 	return mesh.Handlers{
-		peers.MethodTransfer:      handler(gs.Find, (*Group).transfer),
-		peers.MethodPin:           handler(gs.Find, (*Group).pinLeader),
-		peers.MethodAddMember:     handler(gs.Find, (*Group).addMember),
-		peers.MethodCheckRemoval:  handler(gs.Find, (*Group).checkRemoval),
-		peers.MethodRemoveMember:  handler(gs.Find, (*Group).removeMember),
-		peers.MethodDemote:        handler(gs.Find, (*Group).demote),
-		peers.MethodLastCommand:   handler(gs.Find, (*Group).lastCommand),
-		peers.MethodChangeCatalog: handler(findCatalog, (*Catalog).change),
-		peers.MethodLoadChunk:     handler(findShard, (*Shard).loadChunk),
-		peers.MethodAwaitCatalog: peers.JSONHandler(func(ctx context.Context, index uint64) (any, error) {
+		rpc.MethodTransfer:      handler(gs.Find, (*Group).transfer),
+		rpc.MethodPin:           handler(gs.Find, (*Group).pinLeader),
+		rpc.MethodAddMember:     handler(gs.Find, (*Group).addMember),
+		rpc.MethodCheckRemoval:  handler(gs.Find, (*Group).checkRemoval),
+		rpc.MethodRemoveMember:  handler(gs.Find, (*Group).removeMember),
+		rpc.MethodDemote:        handler(gs.Find, (*Group).demote),
+		rpc.MethodLastCommand:   handler(gs.Find, (*Group).lastCommand),
+		rpc.MethodChangeCatalog: handler(findCatalog, (*Catalog).change),
+		rpc.MethodLoadChunk:     handler(findShard, (*Shard).loadChunk),
+		rpc.MethodAwaitCatalog: rpc.Handler(func(ctx context.Context, index uint64) (any, error) {
 			return nil, awaitIndex(ctx, gs.cfg.Catalog.Last, index)
 		}),
 	}
@@ -68,7 +68,7 @@ func (gs *Groups) Handlers() mesh.Handlers {
 // handler answers a call from onLeader by running f on the group that the call is about.
 func handler[G, Req, Resp any](find func(uint32) (G, error),
 	f func(G, context.Context, Req) (Resp, error)) mesh.Handler {
-	return peers.JSONHandler(func(ctx context.Context, c groupCall[Req]) (any, error) {
+	return rpc.Handler(func(ctx context.Context, c groupCall[Req]) (any, error) {
 		g, err := find(c.Group)
 		if err != nil {
 			return nil, err
@@ -91,7 +91,7 @@ func onLeader[Req, Resp any](ctx context.Context, g *Group, method uint8, req Re
 		case leader == g.self:
 			resp, err = f(ctx, req)
 		case known:
-			err = callProblem(g.ID, leader, g.peers.Call(ctx, m, method, groupCall[Req]{g.ID, req}, &resp))
+			err = callProblem(g.ID, leader, rpc.Call(ctx, g.cfg.Port, m, method, groupCall[Req]{g.ID, req}, &resp))
 		default:
 			err = api.NewProblem(api.NoLeader, "%s has no leader at the moment", g)
 		}
@@ -145,7 +145,7 @@ const catchUpTimeout = 10 * time.Second
 
 // CatchUp waits until this node's replica has applied every command that was confirmed before the call.
 func (g *Group) CatchUp(ctx context.Context) error {
-	index, err := onLeader(ctx, g, peers.MethodLastCommand, struct{}{}, g.lastCommand)
+	index, err := onLeader(ctx, g, rpc.MethodLastCommand, struct{}{}, g.lastCommand)
 	if err != nil {
 		return err
 	}

@@ -7,8 +7,8 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/raftnode/member"
-	"github.com/rlstore/rlstore/raftnode/peers"
 	"github.com/rlstore/rlstore/raftnode/replica"
+	"github.com/rlstore/rlstore/raftnode/rpc"
 )
 
 // Members returns the group's members with their current addresses, sorted by id. If those are unknown, it
@@ -50,7 +50,7 @@ func (g *Group) lockMembers(ctx context.Context) (unlock func(), err error) {
 
 // AddMember adds a node as a nonvoter, unless it is a member already.
 func (g *Group) AddMember(ctx context.Context, m member.Member) error {
-	_, err := onLeader(ctx, g, peers.MethodAddMember, m, g.addMember)
+	_, err := onLeader(ctx, g, rpc.MethodAddMember, m, g.addMember)
 	return err
 }
 
@@ -112,7 +112,7 @@ func (gs *Groups) isCaughtUp(id member.ID) bool {
 // CheckRemoval fails unless a majority of the voters would respond without the named node. It returns the
 // node's member id, or "" if the node is not a member.
 func (g *Group) CheckRemoval(ctx context.Context, name string) (member.ID, error) {
-	return onLeader(ctx, g, peers.MethodCheckRemoval, name, g.checkRemoval)
+	return onLeader(ctx, g, rpc.MethodCheckRemoval, name, g.checkRemoval)
 }
 
 func (g *Group) checkRemoval(ctx context.Context, name string) (id member.ID, err error) {
@@ -152,7 +152,7 @@ func (g *Group) checkRemoval(ctx context.Context, name string) (id member.ID, er
 
 // RemoveMember removes a node from the group. If that node is the leader, it hands over first.
 func (g *Group) RemoveMember(ctx context.Context, id member.ID) error {
-	_, err := onLeader(ctx, g, peers.MethodRemoveMember, id, g.removeMember)
+	_, err := onLeader(ctx, g, rpc.MethodRemoveMember, id, g.removeMember)
 	return err
 }
 

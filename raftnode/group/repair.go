@@ -10,8 +10,8 @@ import (
 	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/member"
-	"github.com/rlstore/rlstore/raftnode/peers"
 	"github.com/rlstore/rlstore/raftnode/replica"
+	"github.com/rlstore/rlstore/raftnode/rpc"
 )
 
 // How a replica with damaged files is repaired. docs/repair.md explains why this is safe.
@@ -112,9 +112,9 @@ func (g *Group) Repair(ctx context.Context) {
 
 // requestDemotion asks the leader to take this node's vote away, after which the replica accepts entries.
 func (g *Group) requestDemotion(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, peers.CallTimeout)
+	ctx, cancel := context.WithTimeout(ctx, rpc.Timeout)
 	defer cancel()
-	state, err := onLeader(ctx, g, peers.MethodDemote, g.self, g.demote)
+	state, err := onLeader(ctx, g, rpc.MethodDemote, g.self, g.demote)
 	if err != nil {
 		return err
 	}

@@ -6,8 +6,8 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
-	"github.com/rlstore/rlstore/raftnode/peers"
 	"github.com/rlstore/rlstore/raftnode/replica"
+	"github.com/rlstore/rlstore/raftnode/rpc"
 )
 
 // finishRestore proposes an entry that activates or discards the loaded chunks, once the catalog has finished
@@ -30,7 +30,7 @@ type restoreChunk struct {
 
 // LoadChunk appends a chunk of a backup to the log. It has no effect until the catalog has finished the restore.
 func (s *Shard) LoadChunk(ctx context.Context, restoreID uint64, number int, data []byte) error {
-	_, err := onLeader(ctx, s.Group, peers.MethodLoadChunk, restoreChunk{restoreID, number, data}, s.loadChunk)
+	_, err := onLeader(ctx, s.Group, rpc.MethodLoadChunk, restoreChunk{restoreID, number, data}, s.loadChunk)
 	return err
 }
 

@@ -7,8 +7,8 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/raftnode/member"
-	"github.com/rlstore/rlstore/raftnode/peers"
 	"github.com/rlstore/rlstore/raftnode/replica"
+	"github.com/rlstore/rlstore/raftnode/rpc"
 )
 
 const (
@@ -22,11 +22,11 @@ const (
 // Transfer makes the named node the leader. If to is "", it picks the least loaded voter that can lead. It
 // returns once the new leader is serving. That node keeps the leadership for pinTime, unless it fails.
 func (g *Group) Transfer(ctx context.Context, to string) (leader string, err error) {
-	id, err := onLeader(ctx, g, peers.MethodTransfer, to, g.transfer)
+	id, err := onLeader(ctx, g, rpc.MethodTransfer, to, g.transfer)
 	if err != nil {
 		return "", err
 	}
-	if _, err := onLeader(ctx, g, peers.MethodPin, id, g.pinLeader); err != nil {
+	if _, err := onLeader(ctx, g, rpc.MethodPin, id, g.pinLeader); err != nil {
 		return id.Name(), api.NewProblem(api.OutcomeUnknown,
 			"node %s was asked to lead %s, but is not serving yet", id, g)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/mesh"
+	"github.com/rlstore/rlstore/raftnode/rpc"
 )
 
 // askEvery is how often a node requests each peer's status. It is also the request's timeout.
@@ -53,7 +54,7 @@ func (t *Tracker) Ask(ctx context.Context, to member.Member) (s Status, err erro
 	defer cancel()
 	own := t.status()
 	asked, before := time.Now(), t.cfg.Clock.Now()
-	err = t.Call(callCtx, to, methodStatus, own, &s)
+	err = rpc.Call(callCtx, t.cfg.Port, to, rpc.MethodStatus, own, &s)
 	t.recordRefusal(to.ID, err)
 	if err != nil {
 		return s, err
@@ -98,7 +99,7 @@ func (t *Tracker) status() Status {
 }
 
 // Handlers returns the handler for other nodes' calls of [Tracker.Ask].
-func (t *Tracker) Handlers() mesh.Handlers { return mesh.Handlers{methodStatus: t.handleStatus} }
+func (t *Tracker) Handlers() mesh.Handlers { return mesh.Handlers{rpc.MethodStatus: t.handleStatus} }
 
 func (t *Tracker) handleStatus(ctx context.Context, from mesh.Identity, req []byte) ([]byte, error) {
 	own := t.status()
@@ -144,7 +145,7 @@ func (t *Tracker) isDuplicate(ctx context.Context, known member.Member, s Status
 	ctx, cancel := context.WithTimeout(ctx, askEvery*3/4) // ctx may end after askEvery, see Ask
 	defer cancel()
 	var old Status
-	err := t.Call(ctx, known, methodStatus, nil, &old)
+	err := rpc.Call(ctx, t.cfg.Port, known, rpc.MethodStatus, nil, &old)
 	return err == nil && old.ClusterID == s.ClusterID && old.ProcessID != s.ProcessID
 }
 

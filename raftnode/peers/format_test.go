@@ -1,7 +1,6 @@
 package peers
 
 import (
-	"fmt"
 	"testing"
 
 	"github.com/rlstore/rlstore/internal/test/testutil"
@@ -9,12 +8,6 @@ import (
 
 // During an upgrade, nodes of two versions exchange these messages.
 func TestMessagesBetweenNodesNeverChange(t *testing.T) {
-	testutil.Equal(t, "the numbers of the methods", fmt.Sprint([]uint8{
-		methodStatus, MethodForward, MethodAcceptPlan, MethodClusterInfo, MethodChangeCatalog, MethodAwaitCatalog,
-		MethodJoin, MethodQuery, MethodTransfer, MethodPin, MethodAddMember, MethodCheckRemoval, MethodRemoveMember,
-		MethodDemote, MethodLastCommand, MethodLoadChunk,
-	}), "[1 2 3 5 6 7 8 9 10 11 12 13 14 15 16 17]")
-
 	const replica = `{"id": 1, "term": 2, "leader": "n2#5123421f", "commit": 9, "applied": 8, "command": 7,
 		"serving": true, "lost": true, "repairing": true}`
 	testutil.KeepsJSON[Replica](t, replica)

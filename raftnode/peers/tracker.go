@@ -1,11 +1,10 @@
-// Package peers knows the other nodes of a cluster, and calls them. It tracks their addresses and their state: every
+// Package peers knows the other nodes of a cluster. It tracks their addresses and their state: every
 // second, each node asks all others for their [Status].
 //
 // To use it:
 //
 //  1. Create a [Tracker] with [New], and start its port with [Tracker.Handlers].
 //  2. Once the node is in a cluster, call [Tracker.Run]. Before that, find a cluster with [Tracker.Ask].
-//  3. Call other nodes with [Tracker.Call], and answer them with [JSONHandler].
 //
 // The package promises:
 //

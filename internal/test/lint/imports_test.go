@@ -22,6 +22,7 @@ var layers = []string{
 	"raftnode/backup raftnode/rescue raftnode/bootstrap",
 	"raftnode/group",
 	"raftnode/replica raftnode/peers internal/guard internal/events",
+	"raftnode/rpc",
 	"raftnode/disk raftnode/mesh raftnode/clustertime fsm internal/limiter client",
 	"internal/batcher internal/health internal/activity internal/audit internal/policydoc",
 	"raftnode/member internal/access internal/adapter internal/membucket internal/policy internal/tracing",

@@ -1,4 +1,5 @@
-package peers
+// Package rpc lists the calls between nodes, and sends them as JSON over the raft port.
+package rpc
 
 import (
 	"context"
@@ -13,7 +14,7 @@ import (
 // The methods for calls between nodes, with their request and reply types. All but MethodForward use JSON.
 // Don't reuse number 4: older nodes send it when they start a cluster, though they don't need an answer.
 const (
-	methodStatus       uint8 = 1 // Status -> Status
+	MethodStatus       uint8 = 1 // peers.Status -> peers.Status
 	MethodForward      uint8 = 2 // group.Forwarded -> binary reply
 	MethodAcceptPlan   uint8 = 3 // member.Plan -> nothing
 	MethodClusterInfo  uint8 = 5 // member.Member -> bootstrap.ClusterInfo; changes nothing
@@ -33,12 +34,12 @@ const (
 	MethodLoadChunk     uint8 = 17 // a chunk of a backup -> nothing
 )
 
-// CallTimeout bounds the calls that background tasks make.
-const CallTimeout = 5 * time.Second
+// Timeout bounds the calls that background tasks make.
+const Timeout = 5 * time.Second
 
 // Call sends req to a node as JSON, and decodes the answer into resp; either may be nil. If to has
 // no ID, any node at the address may answer. The errors are those of [mesh.Port.Call].
-func (t *Tracker) Call(ctx context.Context, to member.Member, method uint8, req, resp any) error {
+func Call(ctx context.Context, port *mesh.Port, to member.Member, method uint8, req, resp any) error {
 	var body []byte
 	if req != nil {
 		var err error
@@ -50,9 +51,9 @@ func (t *Tracker) Call(ctx context.Context, to member.Member, method uint8, req,
 	if to.ID != "" {
 		addr = mesh.AddrOf(string(to.ID), to.Raft)
 	}
-	send := t.cfg.Port.Call
-	if method == methodStatus {
-		send = t.cfg.Port.CallUrgent // a busy node must not look unreachable
+	send := port.Call
+	if method == MethodStatus {
+		send = port.CallUrgent // a busy node must not look unreachable
 	}
 	answer, err := send(ctx, addr, method, body)
 	if err != nil || resp == nil {
@@ -61,8 +62,8 @@ func (t *Tracker) Call(ctx context.Context, to member.Member, method uint8, req,
 	return json.Unmarshal(answer, resp)
 }
 
-// JSONHandler returns a handler that answers [Tracker.Call] with f.
-func JSONHandler[Req any](f func(context.Context, Req) (any, error)) mesh.Handler {
+// Handler returns a handler that answers [Call] with f.
+func Handler[Req any](f func(context.Context, Req) (any, error)) mesh.Handler {
 	return func(ctx context.Context, _ mesh.Identity, body []byte) ([]byte, error) {
 		var req Req
 		if err := json.Unmarshal(body, &req); err != nil {

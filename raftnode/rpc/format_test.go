@@ -1,0 +1,17 @@
+package rpc
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/rlstore/rlstore/internal/test/testutil"
+)
+
+// During an upgrade, nodes of two versions call each other.
+func TestTheNumbersOfTheMethodsNeverChange(t *testing.T) {
+	testutil.Equal(t, "the numbers of the methods", fmt.Sprint([]uint8{
+		MethodStatus, MethodForward, MethodAcceptPlan, MethodClusterInfo, MethodChangeCatalog, MethodAwaitCatalog,
+		MethodJoin, MethodQuery, MethodTransfer, MethodPin, MethodAddMember, MethodCheckRemoval, MethodRemoveMember,
+		MethodDemote, MethodLastCommand, MethodLoadChunk,
+	}), "[1 2 3 5 6 7 8 9 10 11 12 13 14 15 16 17]")
+}
