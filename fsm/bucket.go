@@ -11,23 +11,6 @@ import (
 const millisecond = 1_000_000 // in nanoseconds
 
 // bucket is the unpacked state of one key under one policy.
-//
-// If an operation's limits differ from the bucket's, the policy has been edited. Then:
-//
-//   - The set with the higher revision wins, and appears in the reply. So a node with an old
-//     copy of the catalog can't bring back old limits.
-//   - Limits are matched by name. The old limit is first advanced to now. Then the new limit
-//     starts fresh, minus the tokens that count as used. For a token bucket and a fixed
-//     window, that is the burst minus the tokens left. For a sliding window, it is what was
-//     used in the current window and charged to the next one, plus the weight of the previous
-//     window, rounded up.
-//   - This may leave a debt, which is paid at the new rate before anything passes. The debt
-//     is not limited, so nobody gains tokens by editing a policy back and forth. The fraction
-//     of a token is converted to the new period and rounded down. A window continues if its
-//     algorithm, period and zone are the same.
-//   - A new limit starts fresh. A removed one is forgotten.
-//   - The result is stored even if the operation is denied, but not after a peek or an error; see
-//     [Machine.storeEdit].
 type bucket struct {
 	key   string      // may alias the entry
 	place table.Place // of its record; storing or deleting any bucket makes it invalid
@@ -78,7 +61,24 @@ func (b *bucket) isFresh(at algorithm.Moment) bool {
 	return true
 }
 
-// adopt switches b to the limits in s, following the rules in [bucket]. b must already be advanced.
+// adopt switches b to the limits in s. b must already be advanced.
+//
+// If an operation's limits differ from the bucket's, the policy has been edited. Then:
+//
+//   - The set with the higher revision wins, and appears in the reply. So a node with an old
+//     copy of the catalog can't bring back old limits.
+//   - Limits are matched by name. The old limit is first advanced to now. Then the new limit
+//     starts fresh, minus the tokens that count as used. For a token bucket and a fixed
+//     window, that is the burst minus the tokens left. For a sliding window, it is what was
+//     used in the current window and charged to the next one, plus the weight of the previous
+//     window, rounded up.
+//   - This may leave a debt, which is paid at the new rate before anything passes. The debt
+//     is not limited, so nobody gains tokens by editing a policy back and forth. The fraction
+//     of a token is converted to the new period and rounded down. A window continues if its
+//     algorithm, period and zone are the same.
+//   - A new limit starts fresh. A removed one is forgotten.
+//   - The result is stored even if the operation is denied, but not after a peek or an error; see
+//     [Machine.storeEdit].
 func (b *bucket) adopt(s *limitSet) {
 	if b.set == s || b.set.revision > s.revision {
 		return
@@ -213,4 +213,22 @@ func (b *bucket) credit() int64 {
 		}
 	}
 	return least
+}
+
+// available returns the largest cost that a take can have now.
+func (b *bucket) available() int64 {
+	least := int64(algorithm.MaxBurst)
+	for i := range b.set.limits {
+		if l := &b.set.limits[i]; l.Algorithm != wire.Concurrency {
+			least = min(least, l.Left(b.levels[i], b.at.Now))
+		}
+	}
+	return least
+}
+
+// chargeSpent charges every limit for tokens that were already spent.
+func (b *bucket) chargeSpent(cost int64) {
+	for i := range b.set.limits {
+		b.set.limits[i].ChargeSpent(&b.levels[i], cost)
+	}
 }

@@ -6,9 +6,9 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// take applies a take and describes the bucket in res. It reports whether b has changed. tooHigh is the error for
+// take applies a take and describes the bucket in res. It reports whether b has changed. burstErr is the error for
 // a cost that exceeds a burst. The caller checks that, because an atomic batch adds up its costs.
-func (b *bucket) take(op *wire.Op, res *result, tooHigh opError) (changed bool, e opError) {
+func (b *bucket) take(op *wire.Op, res *result, burstErr opError) (changed bool, e opError) {
 	res.Status = wire.StatusAllowed
 	p := priceOf(op)
 	switch {
@@ -23,9 +23,9 @@ func (b *bucket) take(op *wire.Op, res *result, tooHigh opError) (changed bool, 
 		}
 		b.deny(res, price{min(op.Cost, b.set.minBurst), op.Costs}, 0)
 		return true, opError{}
-	case tooHigh.failed() && !b.set.shadow:
-		return false, tooHigh
-	case tooHigh.failed():
+	case burstErr.failed() && !b.set.shadow:
+		return false, burstErr
+	case burstErr.failed():
 		res.Shadowed = true
 		b.fillDenialOfAnyCost(res, p, op.MaxWaitMS)
 		return false, opError{}

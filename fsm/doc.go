@@ -24,8 +24,8 @@
 //  5. To load a snapshot, call [Machine.LoadSnapshot]. It replaces the whole state, or nothing
 //     if it fails.
 //  6. [Machine.StalePeek] and [Machine.Stats] may be called from any goroutine.
-//  7. Propose a tick periodically while the shard is idle and Stats still shows buckets, request
-//     ids, sessions or holds. Ticks remove what has expired.
+//  7. Propose a tick periodically while the shard is idle and Stats shows anything that can expire, or an old
+//     format. Ticks remove what has expired.
 //
 // The machine guarantees the following:
 //
@@ -53,8 +53,9 @@
 //
 // # Reading the code
 //
-// To follow a take, read machine.go, operation.go, bucket_ops.go, bucket.go and package algorithm, in that order.
-// The transcripts in testdata/scenarios show each feature at work. These files explain the rules of a feature:
+// To follow a take, read machine.go, operation.go, bucket_ops.go, bucket.go, bucket_forecast.go and package algorithm,
+// in that order. The transcripts in testdata/scenarios show each feature at work. These files explain the rules of a
+// feature:
 //
 //	bucket.go          what an edit of the policy does to a bucket
 //	atomic.go          atomic batches

@@ -14,7 +14,7 @@ import (
 // has ended. It is answered as a duplicate, with the current state of the bucket.
 func (m *Machine) makeHold(op *operation, b *bucket, res *result) opError {
 	p := priceOf(&op.Op)
-	tooHigh := p.checkBurst(b.set)
+	burstErr := p.checkBurst(b.set)
 	known, e := m.holds.isRetry(op, m.stamp)
 	switch {
 	case e.failed():
@@ -25,8 +25,8 @@ func (m *Machine) makeHold(op *operation, b *bucket, res *result) opError {
 		return errPermitRequired(b.set)
 	case op.Kind == wire.Acquire && !b.set.concurrency:
 		return opErrorf(api.InvalidRequest, "policy %q has no concurrency limit, so it has no permits", b.set.name)
-	case b.set.enforced() && tooHigh.failed():
-		return tooHigh
+	case b.set.enforced() && burstErr.failed():
+		return burstErr
 	case b.set.enforced() && !b.allows(p):
 		res.Status = wire.StatusDenied
 		b.fillDenial(res, p, 0)
@@ -169,7 +169,7 @@ func (res *result) reportSettled(ended *settledHold) {
 	res.holdResult = wire.HoldResult{Committed: ended.committed, Refunded: ended.refunded, Charged: ended.charged}
 }
 
-// settle ends a hold and returns its record. cost is the final cost if by is wire.CommitReservation.
+// settle ends a hold and returns its record. p is the final price if by is wire.CommitReservation.
 func (m *Machine) settle(live *hold, by wire.Kind, p price) *settledHold {
 	ended := settledHold{
 		id: live.id, endedBy: by, fingerprint: live.fingerprint(), finalPrice: p.id(),

@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -34,7 +33,7 @@ func (b *bucket) clamp() {
 	}
 }
 
-// canLend reports whether a take of cost may wait for its tokens.
+// canLend reports whether a take at the price p may wait for its tokens.
 func (b *bucket) canLend(p price) bool {
 	if b.leasedTokens == 0 {
 		return true
@@ -45,24 +44,6 @@ func (b *bucket) canLend(p price) bool {
 		}
 	}
 	return true
-}
-
-// available returns the largest cost that a take can have now.
-func (b *bucket) available() int64 {
-	least := int64(algorithm.MaxBurst)
-	for i := range b.set.limits {
-		if l := &b.set.limits[i]; l.Algorithm != wire.Concurrency {
-			least = min(least, l.Left(b.levels[i], b.at.Now))
-		}
-	}
-	return least
-}
-
-// chargeSpent charges every limit for tokens that were already spent.
-func (b *bucket) chargeSpent(cost int64) {
-	for i := range b.set.limits {
-		b.set.limits[i].ChargeSpent(&b.levels[i], cost)
-	}
 }
 
 // returnLeased gives back the unspent tokens of a lease that has just been removed.
@@ -80,62 +61,6 @@ func (b *bucket) dropExpiredLeases() {
 		b.leasedTokens -= dead.cost
 	}
 	b.leases = b.leases[n:]
-}
-
-// forecast predicts one level, assuming that nobody takes tokens and all leases run until they
-// expire.
-type forecast struct {
-	limit        *algorithm.Limit
-	level        algorithm.Level
-	at           algorithm.Moment
-	leasedTokens int64
-}
-
-func (b *bucket) forecast(i int) forecast {
-	return forecast{&b.set.limits[i], b.levels[i], b.at, b.leasedTokens}
-}
-
-// expire advances the level to the expiry of the next lease, and removes that lease.
-func (f *forecast) expire(lease *hold) {
-	at := f.at.ShiftTo(lease.expires)
-	f.limit.Advance(&f.level, f.at.Now, at, f.leasedTokens)
-	f.limit.Clamp(&f.level, f.leasedTokens)
-	f.at = at
-	f.leasedTokens -= lease.cost
-}
-
-// limitWait returns how long a take of cost has to wait for limit i; see algorithm.Limit.Wait. It assumes
-// that all leases run until they expire.
-func (b *bucket) limitWait(i int, cost int64) uint64 {
-	f := b.forecast(i)
-	for _, lease := range b.leases {
-		if w := f.limit.Wait(f.level, f.at, cost, f.leasedTokens); w < lease.expires-f.at.Now {
-			return f.since(b.at, w)
-		}
-		f.expire(lease)
-	}
-	return f.since(b.at, f.limit.Wait(f.level, f.at, cost, 0))
-}
-
-// untilFresh returns the nanoseconds until limit i is fresh, if nobody takes tokens and all leases run until they
-// expire. For a concurrency limit, see [bucket.fillPermits].
-func (b *bucket) untilFresh(i int) uint64 {
-	if len(b.leases) == 0 { // every take gets here, so skip the forecast
-		return b.set.limits[i].UntilFresh(b.levels[i], b.at)
-	}
-	f := b.forecast(i)
-	for _, lease := range b.leases {
-		f.expire(lease)
-	}
-	return f.since(b.at, f.limit.UntilFresh(f.level, f.at))
-}
-
-// since converts a wait that begins at f.at to one that begins at start.
-func (f *forecast) since(start algorithm.Moment, wait uint64) uint64 {
-	if wait == algorithm.Never {
-		return wait
-	}
-	return f.at.Now - start.Now + wait
 }
 
 // attachLeases sets b's leases to those that are live at b.at.

@@ -178,7 +178,7 @@ func (m *Machine) applyBatch(dst []byte, in *batch) (_ []byte, err error) {
 		return dst, nil
 	}
 	reply := &m.buffers.reply
-	reply.begin(dst, in.N, m.commit(in.offset))
+	reply.begin(dst, in.N, m.position(in.offset))
 	switch {
 	case rejection.failed():
 		reply.addErrors(rejection, in.N)
@@ -209,4 +209,9 @@ func (m *Machine) Revision() (newest uint64) {
 		newest = max(newest, s.revision)
 	}
 	return newest
+}
+
+// position returns where an operation is in the log. offset is its number in the entry.
+func (m *Machine) position(offset uint32) api.Commit {
+	return api.Commit{Shard: m.shard, Index: m.index, Offset: offset, TimeNS: m.stamp}
 }

@@ -93,7 +93,7 @@ func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
 	}
 	res.set = b.set
 	if op.RequestID != "" {
-		m.requestIDs.add(op, res, m.commit(op.offset))
+		m.requestIDs.add(op, res, m.position(op.offset))
 	}
 	return opError{}
 }

@@ -59,11 +59,6 @@ func estimateReplyBytes(batches []batch) (size int) {
 	return min(size, 1<<20)
 }
 
-// commit returns the position of an operation in the log. offset is its number in the entry.
-func (m *Machine) commit(offset uint32) api.Commit {
-	return api.Commit{Shard: m.shard, Index: m.index, Offset: offset, TimeNS: m.stamp}
-}
-
 // replyWriter encodes one reply after another.
 type replyWriter struct {
 	buf    []byte

@@ -25,7 +25,7 @@ func (m *Machine) StalePeek(op wire.Op, ps *policy.Set) []byte {
 		sets = [][]byte{res.set.encodedForReply}
 	}
 	// Don't use a replyWriter: it modifies the sets, and we only hold the read lock.
-	reply := wire.BeginReply(nil, 1, m.commit(0))
+	reply := wire.BeginReply(nil, 1, m.position(0))
 	reply = wire.AppendResult(reply, &res.Result)
 	return wire.FinishReply(reply, 0, sets)
 }
