@@ -78,8 +78,8 @@ func (gs *Groups) Warnings() (list []string) {
 		stats := shard.Buckets.Stats()
 		// A caller reaches its quota when it uses as much memory as remains free, so at least half is in use by then.
 		if stats.CallerMemory > stats.MaxCallerMemory/2-largeRecord {
-			list = append(list, fmt.Sprintf("shard %d is rejecting new sessions, "+
-				"reservations and request ids from a caller that has too many; "+
+			list = append(list, fmt.Sprintf("shard %d has used half of its memory for sessions, "+
+				"reservations and request ids, and rejects new ones from any caller that has too many; "+
 				"see \"Greedy callers\" in docs/production.md", shard.ID))
 		}
 		if stats.OverflowBuckets > 0 {

@@ -88,7 +88,8 @@ func (g *Group) checkSuccessor(ctx context.Context, id member.ID) error {
 	case !ok:
 		return api.NewProblem(api.Conflict, "node %s is not responding, so it can't lead %s", id, g)
 	case s.Draining:
-		return api.NewProblem(api.Conflict, "node %s is draining, so it can't lead %s", id, g)
+		return api.NewProblem(api.Conflict,
+			"node %s is draining or low on disk space, so it can't lead %s", id, g)
 	}
 	if !g.peers.IsCaughtUp(id, g.ID) {
 		_, _ = g.peers.Ask(ctx, s.Member) // it may have caught up since its last status
