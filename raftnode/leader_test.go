@@ -114,7 +114,7 @@ func TestAnEntryIsDoneOnceItsLeaderHasItOnDisk(t *testing.T) {
 	held.Lock()
 	first := leader.LastIndex() + 1
 	result := submit(n, wire.Op{Kind: wire.Take, Cost: 1, Key: keyOf(n, 1)})
-	testutil.Eventually(t, "the library counts it as committed", func() bool { return leader.Applied() >= first })
+	testutil.Eventually(t, "the library counts it as committed", func() bool { return leader.Dispatched() >= first })
 	// The next entry would carry the new commit index to the followers.
 	second := leader.LastIndex() + 1
 	stamp, _ := leader.LastCommand()

@@ -19,7 +19,7 @@ import (
 // status returns what this node tells the others about itself.
 func (n *Node) status() peers.Status {
 	process, space := n.cfg.Health(), n.space.Load()
-	var replicas []peers.Replica
+	var replicas []peers.ReplicaStatus
 	for _, g := range n.groups.All() {
 		replicas = append(replicas, g.ReplicaStatus())
 	}
@@ -27,7 +27,7 @@ func (n *Node) status() peers.Status {
 		ClusterID:            n.nodeFile.Get().ClusterID,
 		Version:              n.cfg.Version,
 		WallClock:            n.cfg.WallClock(),
-		Draining:             n.mustNotLead(),
+		MustNotLead:          n.mustNotLead(),
 		BootstrapExpect:      n.cfg.BootstrapExpect,
 		Shards:               n.cfg.Shards,
 		Memory:               n.cfg.Memory,
@@ -99,7 +99,7 @@ func (n *Node) describeMember(m member.Member) api.ClusterNode {
 		s.Warnings = slices.Concat(s.Warnings, n.warningsAbout(&s))
 	}
 	return api.ClusterNode{
-		ID: m.ID.Name(), HTTP: m.HTTP, Raft: m.Raft, Reachable: ok, Draining: s.Draining,
+		ID: m.ID.Name(), HTTP: m.HTTP, Raft: m.Raft, Reachable: ok, Draining: s.MustNotLead,
 		Version: s.Version, Warnings: s.Warnings, Problem: s.Problem, Host: s.Host,
 	}
 }
@@ -110,7 +110,7 @@ func (n *Node) warningsAbout(s *peers.Status) (list []string) {
 		list = append(list, fmt.Sprintf("its root token differs from the one on %s; "+
 			"use the same --root-token-file on all nodes", n.self.ID))
 	}
-	if s.Draining && !diskspace.Low(s.DiskFree, s.DiskSize) { // a node with a full disk is draining too
+	if s.MustNotLead && !diskspace.Low(s.DiskFree, s.DiskSize) { // a node with a full disk must not lead either
 		list = append(list, "drained, so /readyz fails until a restart")
 	}
 	limit, memory := n.Catalog().Settings.BucketMemory, api.Bytes(s.Memory>>20<<20) // in whole MiB

@@ -98,7 +98,7 @@ func (g *Group) Repair(ctx context.Context) {
 			default:
 				g.logger.Debug("the leader has not accepted this node yet", "error", err)
 			}
-		case g.Replica.Applied() >= state.Index:
+		case g.Replica.Dispatched() >= state.Index:
 			if err := g.cfg.NodeFile.SetRepairState(g.ID, nil); err != nil {
 				g.logger.Warn("could not record that the shard is repaired; trying again", "error", err)
 			} else {

@@ -10,13 +10,13 @@ import (
 )
 
 // ReplicaStatus returns the state of this node's replica.
-func (g *Group) ReplicaStatus() peers.Replica {
+func (g *Group) ReplicaStatus() peers.ReplicaStatus {
 	serving := g.Serving() // read this first, so that command includes the entries of earlier leaders
 	_, command := g.Replica.LastCommand()
 	commit := g.Replica.Committed()
-	return peers.Replica{
+	return peers.ReplicaStatus{
 		Group: g.ID, Term: g.Replica.Term(), Leader: g.Replica.Leader(),
-		Commit: commit, Applied: min(g.Replica.Applied(), commit),
+		Commit: commit, Applied: min(g.Replica.Dispatched(), commit),
 		LastCommand: command, Serving: serving,
 		AwaitsDemotion: g.repairState().AwaitsDemotion(), Repairing: g.repairing.Load(),
 	}
@@ -31,15 +31,15 @@ func (g *Group) ShardStatus() api.ShardStatus {
 	own := g.ReplicaStatus()
 	var commit uint64
 	for _, server := range g.Replica.Servers() {
-		replica, ok := own, true
+		reported, ok := own, true
 		if server.ID != g.self {
 			peer, _ := g.peers.Status(server.ID)
-			replica, ok = peer.Replica(g.ID)
+			reported, ok = peer.Replica(g.ID)
 		}
 		m := api.MemberStatus{ID: server.ID.Name(), Voter: server.Voter}
 		if ok {
-			m.CommitIndex, m.AppliedIndex, m.Repairing = replica.Commit, replica.Applied, replica.Repairing
-			commit = max(commit, replica.Commit)
+			m.CommitIndex, m.AppliedIndex, m.Repairing = reported.Commit, reported.Applied, reported.Repairing
+			commit = max(commit, reported.Commit)
 		}
 		s.Members = append(s.Members, m)
 	}
@@ -54,7 +54,7 @@ func (g *Group) WhyNotReady() string {
 	if detail := g.repairProgress(); detail != "" {
 		return detail
 	}
-	applied, committed := g.Replica.Applied(), g.Replica.Committed()
+	applied, committed := g.Replica.Dispatched(), g.Replica.Committed()
 	switch leader := g.Replica.Leader(); {
 	case leader == "":
 		return "no leader is known"

@@ -87,7 +87,7 @@ func (g *Group) checkSuccessor(ctx context.Context, id member.ID) error {
 		return api.NewProblem(api.Conflict, "node %s is being removed from the cluster, so it can't lead %s", id, g)
 	case !ok:
 		return api.NewProblem(api.Conflict, "node %s is not responding, so it can't lead %s", id, g)
-	case s.Draining:
+	case s.MustNotLead:
 		return api.NewProblem(api.Conflict,
 			"node %s is draining or low on disk space, so it can't lead %s", id, g)
 	}

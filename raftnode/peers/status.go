@@ -12,16 +12,16 @@ import (
 type Status struct {
 	member.Member
 	api.Host
-	ClusterID       string    `json:"cluster_id,omitempty"` // hex; empty until the node is in a cluster
-	Version         string    `json:"version"`
-	WallClock       int64     `json:"clock"` // its wall clock, nanoseconds since 1970
-	Draining        bool      `json:"draining,omitempty"`
-	Warnings        []string  `json:"warnings,omitempty"` // see api.ClusterNode
-	Problem         string    `json:"problem,omitempty"`  // see api.ClusterNode
-	BootstrapExpect int       `json:"expect,omitempty"`   // --bootstrap-expect
-	Shards          int       `json:"shards,omitempty"`   // --shards
-	Memory          int64     `json:"memory,omitempty"`   // bytes that it may use; 0 if unknown
-	Replicas        []Replica `json:"groups,omitempty"`
+	ClusterID       string          `json:"cluster_id,omitempty"` // hex; empty until the node is in a cluster
+	Version         string          `json:"version"`
+	WallClock       int64           `json:"clock"` // its wall clock, nanoseconds since 1970
+	MustNotLead     bool            `json:"draining,omitempty"`
+	Warnings        []string        `json:"warnings,omitempty"` // see api.ClusterNode
+	Problem         string          `json:"problem,omitempty"`  // see api.ClusterNode
+	BootstrapExpect int             `json:"expect,omitempty"`   // --bootstrap-expect
+	Shards          int             `json:"shards,omitempty"`   // --shards
+	Memory          int64           `json:"memory,omitempty"`   // bytes that it may use; 0 if unknown
+	Replicas        []ReplicaStatus `json:"groups,omitempty"`
 	// RootTokenFingerprint is empty if the node has no root token.
 	RootTokenFingerprint string `json:"root_token,omitempty"`
 	// NewestFormat is the newest format that the node knows.
@@ -46,8 +46,8 @@ type Status struct {
 	caughtUp   []uint32 // the groups in which the peer was at most MaxLag entries behind this node
 }
 
-// Replica is the state of a node's replica of a group.
-type Replica struct {
+// ReplicaStatus is the state of a node's replica of a group.
+type ReplicaStatus struct {
 	Group   uint32    `json:"id"`
 	Term    uint64    `json:"term"`
 	Leader  member.ID `json:"leader,omitempty"` // as far as this replica knows
@@ -63,8 +63,8 @@ type Replica struct {
 }
 
 // Replica returns the state of the node's replica of a group.
-func (s *Status) Replica(group uint32) (r Replica, ok bool) {
-	if i := slices.IndexFunc(s.Replicas, func(r Replica) bool { return r.Group == group }); i >= 0 {
+func (s *Status) Replica(group uint32) (r ReplicaStatus, ok bool) {
+	if i := slices.IndexFunc(s.Replicas, func(r ReplicaStatus) bool { return r.Group == group }); i >= 0 {
 		return s.Replicas[i], true
 	}
 	return r, false

@@ -78,7 +78,7 @@ type Tracker struct {
 
 // peer is what a node knows about one other node.
 type peer struct {
-	// Status is the last answer. Its Member and Draining are newer if the peer has asked since.
+	// Status is the last answer. Its Member and MustNotLead are newer if the peer has asked since.
 	Status
 	lastHeard    time.Time // when its last message arrived; initially, when this node learned of it
 	ignoreBefore time.Time // answers to earlier requests are ignored
@@ -210,7 +210,7 @@ func (t *Tracker) RemovalBegun(id member.ID) bool { return t.cfg.RemovalBegun(id
 // CanLead reports whether another member is reachable, and neither draining nor removed.
 func (t *Tracker) CanLead(id member.ID) bool {
 	s, ok := t.Status(id)
-	return ok && !s.Draining && !t.cfg.RemovalBegun(id)
+	return ok && !s.MustNotLead && !t.cfg.RemovalBegun(id)
 }
 
 // IsCaughtUp reports whether another member was recently close behind this node in a group.

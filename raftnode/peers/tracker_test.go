@@ -117,13 +117,13 @@ func TestAStatusIsDatedByItsRequest(t *testing.T) {
 	var answered time.Time
 	b := startTracker(t, "b", "c1", listen(t), Config{Status: func() Status {
 		answered = time.Now()
-		replicas := []Replica{{Group: 0, Applied: 9}, {Group: 1, Applied: 990}, {Group: 2, Applied: 900}}
+		replicas := []ReplicaStatus{{Group: 0, Applied: 9}, {Group: 1, Applied: 990}, {Group: 2, Applied: 900}}
 		return Status{ClusterID: "c1", Replicas: replicas}
 	}})
 	a := startTracker(t, "a", "c1", listen(t), Config{Members: []member.Member{b.cfg.Self}, Status: func() Status {
 		return Status{
 			ClusterID: "c1",
-			Replicas:  []Replica{{Group: 0, Commit: 5}, {Group: 1, Commit: 1000}, {Group: 2, Commit: 1000}, {Group: 3}},
+			Replicas:  []ReplicaStatus{{Group: 0, Commit: 5}, {Group: 1, Commit: 1000}, {Group: 2, Commit: 1000}, {Group: 3}},
 		}
 	}})
 	if _, ok := a.Status("b"); ok {

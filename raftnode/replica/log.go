@@ -50,8 +50,8 @@ func (r *Replica) LastIndex() uint64 { return r.raft.LastIndex() }
 // Committed returns the index up to which the log is committed, as far as this replica knows.
 func (r *Replica) Committed() uint64 { return r.log.CapAtDurable(r.raft.CommitIndex()) }
 
-// Applied returns the index of the last entry that the state machine was given. It may still be applying it.
-func (r *Replica) Applied() uint64 { return r.raft.AppliedIndex() }
+// Dispatched returns the index of the last entry that the state machine was given. It may still be applying it.
+func (r *Replica) Dispatched() uint64 { return r.raft.AppliedIndex() }
 
 // LastCommand returns the stamp and index of the last command that the state machine has applied.
 func (r *Replica) LastCommand() (stamp, index uint64) { return r.cfg.Machine.Last() }
