@@ -19,30 +19,30 @@ type Activity interface {
 
 const defaultDenials = 100
 
-func (s *Service) traffic(w http.ResponseWriter, r *request) error {
+func (h *Handler) traffic(w http.ResponseWriter, r *request) error {
 	q := &r.query
 	policy := q.policy(r)
 	if q.err != nil {
 		return q.err
 	}
-	return respondOK(w, s.Activity.Traffic(r.Context(), policy, r.Namespaces()))
+	return respondOK(w, h.Activity.Traffic(r.Context(), policy, r.Namespaces()))
 }
 
-func (s *Service) denials(w http.ResponseWriter, r *request) error {
+func (h *Handler) denials(w http.ResponseWriter, r *request) error {
 	q := &r.query
 	filter := api.DenialQuery{
-		Key: q.Get("key"), Policy: q.policy(r), Since: q.time("since", s.Now()), Until: q.time("until", s.Now()),
+		Key: q.Get("key"), Policy: q.policy(r), Since: q.time("since", h.Now()), Until: q.time("until", h.Now()),
 		Limit: q.count("limit", defaultDenials, api.MaxDenials),
 	}
 	if q.err != nil {
 		return q.err
 	}
-	return respondOK(w, s.Activity.Denials(r.Context(), filter, r.Namespaces()))
+	return respondOK(w, h.Activity.Denials(r.Context(), filter, r.Namespaces()))
 }
 
 const defaultTop = 20 // keys, and as many callers
 
-func (s *Service) top(w http.ResponseWriter, r *request) error {
+func (h *Handler) top(w http.ResponseWriter, r *request) error {
 	q := &r.query
 	by := cmp.Or(q.choice("by", api.TopDenied, api.TopTaken), api.TopDenied)
 	n, node := q.count("n", defaultTop, api.MaxTop), q.choice("node", "local")
@@ -56,9 +56,9 @@ func (s *Service) top(w http.ResponseWriter, r *request) error {
 	}
 	var top api.Top
 	if node == "local" {
-		top = s.Activity.LocalTop(by, fetch)
+		top = h.Activity.LocalTop(by, fetch)
 	} else {
-		top = s.Activity.Top(r.Context(), by, fetch)
+		top = h.Activity.Top(r.Context(), by, fetch)
 	}
 	if !r.SeesAll() {
 		top.Keys = slices.DeleteFunc(top.Keys, func(k api.TopKey) bool { return !r.Sees(k.Policy) })

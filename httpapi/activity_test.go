@@ -81,7 +81,7 @@ func TestDenialQueriesAcceptDurationsAndTimes(t *testing.T) {
 	queries := make(chan api.DenialQuery, 1)
 	node := newTestNode(t, func(c *Config) { c.Activity = denialSpy{queries: queries} })
 	wantResponse(t, node.get("/v1/denials?policy=api&key=k&since=2h&until=2026-01-02T02:04:05Z"), 200)
-	now := node.service.Now()
+	now := node.handler.Now()
 	testutil.Equal(t, "the query", <-queries, api.DenialQuery{
 		Policy: "api", Key: "k", Since: now.Add(-2 * time.Hour), Until: now.Add(-time.Hour), Limit: defaultDenials,
 	})

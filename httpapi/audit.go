@@ -20,12 +20,12 @@ func (r *request) beginChange(what audit.Change) error {
 }
 
 // audit writes a line about a request that changes something. err is the result of the request.
-func (s *Service) audit(r *request, err error) {
-	if s.Audit == nil || r.change == (audit.Change{}) {
+func (h *Handler) audit(r *request, err error) {
+	if h.Audit == nil || r.change == (audit.Change{}) {
 		return
 	}
 	line := audit.Line{
-		Time: s.Now().UTC().Format(time.RFC3339Nano), Address: r.Address, Action: r.route.Name, Change: r.change,
+		Time: h.Now().UTC().Format(time.RFC3339Nano), Address: r.Address, Action: r.route.Name, Change: r.change,
 		Result: "done", RequestID: r.id, TraceID: tracing.From(r.Context()).TraceID(),
 	}
 	if r.Token != nil {
@@ -35,5 +35,5 @@ func (s *Service) audit(r *request, err error) {
 		p := api.AsProblem(err)
 		line.Result, line.Error = string(p.Outcome), cmp.Or(p.Detail, p.Title)
 	}
-	s.Audit.Write(line)
+	h.Audit.Write(line)
 }

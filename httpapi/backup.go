@@ -27,7 +27,7 @@ type Backups interface {
 // stallTimeout is how long a read or a write may take. The backup as a whole may take as long as it needs.
 const stallTimeout = time.Minute
 
-func (s *Service) saveBackup(w http.ResponseWriter, r *request) error {
+func (h *Handler) saveBackup(w http.ResponseWriter, r *request) error {
 	if err := r.reauthorize(); err != nil {
 		return err
 	}
@@ -37,7 +37,7 @@ func (s *Service) saveBackup(w http.ResponseWriter, r *request) error {
 	}
 	rc := http.NewResponseController(w)
 	rc.SetReadDeadline(time.Time{}) // the server's deadline would end the response
-	return s.Backups.Save(r.Context(), stallWriter{w, rc})
+	return h.Backups.Save(r.Context(), stallWriter{w, rc})
 }
 
 // stallWriter gives each write its own deadline.
@@ -51,9 +51,9 @@ func (s stallWriter) Write(p []byte) (int, error) {
 	return s.w.Write(p)
 }
 
-func (s *Service) restoreBackup(w http.ResponseWriter, r *request) error {
+func (h *Handler) restoreBackup(w http.ResponseWriter, r *request) error {
 	force := r.query.flag("force", false)
-	note, err := s.readNote(r)
+	note, err := h.readNote(r)
 	if err := cmp.Or(r.query.err, err); err != nil {
 		return err
 	}
@@ -66,7 +66,7 @@ func (s *Service) restoreBackup(w http.ResponseWriter, r *request) error {
 	rc := http.NewResponseController(w)
 	rc.SetWriteDeadline(time.Time{})
 	by, finish := &r.Credential, catalogfsm.FinishRestore{Replace: force, Note: note}
-	restored, err := s.Backups.Restore(r.Context(), stallReader{r.Body, rc}, by, finish)
+	restored, err := h.Backups.Restore(r.Context(), stallReader{r.Body, rc}, by, finish)
 	if err != nil {
 		return err
 	}

@@ -14,18 +14,18 @@ type batchBody struct {
 	Requests []takeBody `json:"requests"`
 }
 
-func (s *Service) takeBatch(w http.ResponseWriter, r *request) error {
+func (h *Handler) takeBatch(w http.ResponseWriter, r *request) error {
 	var body batchBody
 	binary, err := readOperations(r, &body, false)
 	if err != nil {
 		return err
 	}
 	if binary != nil {
-		return s.serveBinary(w, r, binary)
+		return h.serveBinary(w, r, binary)
 	}
 	b, results, err := body.parse()
 	if err == nil && b.N > 0 {
-		err = s.fillResults(r, b, results)
+		err = h.fillResults(r, b, results)
 	}
 	if err != nil {
 		return err
@@ -70,8 +70,8 @@ func (body *batchBody) parse() (*wire.Batch, []api.BatchResult, error) {
 }
 
 // fillResults runs a batch from [batchBody.parse], and fills in the results that have no error yet.
-func (s *Service) fillResults(r *request, b *wire.Batch, results []api.BatchResult) error {
-	encoded, err := s.runBatch(r, b, limiter.Options{ErrorsAsResults: true})
+func (h *Handler) fillResults(r *request, b *wire.Batch, results []api.BatchResult) error {
+	encoded, err := h.runBatch(r, b, limiter.Options{ErrorsAsResults: true})
 	if err != nil {
 		return err
 	}
@@ -89,7 +89,7 @@ func (s *Service) fillResults(r *request, b *wire.Batch, results []api.BatchResu
 		case err == nil:
 			results[i].Decision = new(res.decision())
 		case res.Code == api.NotLeader:
-			results[i].Error = s.Limiter.NotLeaderForKey(res.op.policy.Name, res.op.Key)
+			results[i].Error = h.Limiter.NotLeaderForKey(res.op.policy.Name, res.op.Key)
 		case res.Status == wire.StatusError:
 			results[i].Error = api.AsProblem(err)
 		default:
@@ -101,11 +101,11 @@ func (s *Service) fillResults(r *request, b *wire.Batch, results []api.BatchResu
 }
 
 // serveBinary runs a binary batch and sends a binary reply.
-func (s *Service) serveBinary(w http.ResponseWriter, r *request, b *wire.Batch) error {
-	w.Header().Set(api.HeaderSlotMap, strconv.FormatUint(s.Node.Catalog().SlotMapVersion(), 10))
-	reply, err := s.runBatch(r, b, limiter.Options{})
+func (h *Handler) serveBinary(w http.ResponseWriter, r *request, b *wire.Batch) error {
+	w.Header().Set(api.HeaderSlotMap, strconv.FormatUint(h.Node.Catalog().SlotMapVersion(), 10))
+	reply, err := h.runBatch(r, b, limiter.Options{})
 	if err != nil {
-		return s.Limiter.AttachPolicies(b, r.forbiddenIn(b), err)
+		return h.Limiter.AttachPolicies(b, r.forbiddenIn(b), err)
 	}
 	respondBytes(w, http.StatusOK, api.MediaBatch, reply)
 	return nil
@@ -113,7 +113,7 @@ func (s *Service) serveBinary(w http.ResponseWriter, r *request, b *wire.Batch) 
 
 // runBatch runs a batch with the caller's permissions. It ends the caller's turn, so that reading one response
 // slowly doesn't hold up the caller's other requests.
-func (s *Service) runBatch(r *request, b *wire.Batch, o limiter.Options) ([]byte, error) {
+func (h *Handler) runBatch(r *request, b *wire.Batch, o limiter.Options) ([]byte, error) {
 	defer r.endTurn()
 	if b.Has(wire.Reset) {
 		if err := r.reauthorize(); err != nil {
@@ -122,6 +122,6 @@ func (s *Service) runBatch(r *request, b *wire.Batch, o limiter.Options) ([]byte
 	}
 	o.Forbidden = r.forbiddenIn(b)
 	b.CallerID, o.Caller, o.NoForward = wire.CallerID(r.Caller()), r.Caller(), r.noForward
-	o.SmallEntries = b.N > limiter.SmallEntryOps && s.turns.HasSeveralCallers()
-	return s.Limiter.Do(r.Context(), b, o)
+	o.SmallEntries = b.N > limiter.SmallEntryOps && h.turns.HasSeveralCallers()
+	return h.Limiter.Do(r.Context(), b, o)
 }

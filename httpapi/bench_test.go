@@ -36,7 +36,7 @@ func BenchmarkTake(b *testing.B) {
 				for b.Loop() {
 					clear(w.h)
 					r.Body = io.NopCloser(strings.NewReader(req.body))
-					node.service.ServeHTTP(w, r)
+					node.handler.ServeHTTP(w, r)
 				}
 			})
 		}

@@ -12,9 +12,9 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// serveOp returns the handler for a single operation, such as a take or a refund.
-func serveOp(kind wire.Kind) handler {
-	return func(s *Service, w http.ResponseWriter, r *request) error {
+// serveOp returns the routeFunc for a single operation, such as a take or a refund.
+func serveOp(kind wire.Kind) routeFunc {
+	return func(h *Handler, w http.ResponseWriter, r *request) error {
 		q := &r.query // it has only the parameters of this route
 		denyStatus := q.choice("deny_status", "429", "403")
 		stale := q.choice("consistency", "linearizable", "stale") == "stale"
@@ -33,15 +33,15 @@ func serveOp(kind wire.Kind) handler {
 			if err := checkRoute(binary, kind, hold); err != nil {
 				return err
 			}
-			return s.serveBinary(w, r, binary)
+			return h.serveBinary(w, r, binary)
 		}
 
-		res, err := s.runOne(r, wire.Op{Kind: kind, Hold: hold}, body, stale)
+		res, err := h.runOne(r, wire.Op{Kind: kind, Hold: hold}, body, stale)
 		if err != nil {
 			return err
 		}
 		if kind == wire.Take || kind.MakesHold() {
-			s.setRateLimitHeaders(w.Header(), res)
+			h.setRateLimitHeaders(w.Header(), res)
 		}
 		if res.Status == wire.StatusDenied && denyStatus != "" {
 			res.respondDenied(w, r, denyStatus)
@@ -79,7 +79,7 @@ func checkRoute(b *wire.Batch, kind wire.Kind, hold *wire.Hold) error {
 }
 
 // runOne completes op from body and runs it. A stale peek reads this node's own replica.
-func (s *Service) runOne(r *request, op wire.Op, body opBody, stale bool) (*result, error) {
+func (h *Handler) runOne(r *request, op wire.Op, body opBody, stale bool) (*result, error) {
 	res := &result{op: operation{Op: op}}
 	err := res.op.parse(body)
 	if err != nil {
@@ -94,10 +94,10 @@ func (s *Service) runOne(r *request, op wire.Op, body opBody, stale bool) (*resu
 	var encoded []byte
 	if stale {
 		var age time.Duration
-		encoded, age, err = s.Limiter.StalePeek(&b, r.forbiddenIn(&b))
+		encoded, age, err = h.Limiter.StalePeek(&b, r.forbiddenIn(&b))
 		res.ageMS = new(api.Millis(max(age, 0)))
 	} else {
-		encoded, err = s.runBatch(r, &b, limiter.Options{})
+		encoded, err = h.runBatch(r, &b, limiter.Options{})
 	}
 	if err != nil {
 		return nil, err

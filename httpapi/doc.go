@@ -15,8 +15,9 @@
 //  4. A denied take has status 200, unless the caller asks for another one.
 //  5. The size of bodies, the number of requests in flight and their duration are limited.
 //
-// A request passes through handler.go and middleware.go. Package guard admits it, and package quota limits what
-// it may use. Its handler parses it with query.go, body.go and json.go, and replies with respond.go. Takes and
-// other operations are parsed in operation.go, run in decide.go or batch.go, and turned into JSON in result.go.
-// Other handlers are grouped by resource; routes.go lists them all. server.go and stream.go manage connections.
+// A [Server] manages connections (server.go and stream.go), and passes each request to the [Handler] (handler.go
+// and middleware.go). Package guard admits the request, and package quota limits what it may use. Its route's
+// function parses it with query.go, body.go and json.go, and replies with respond.go. Takes and other operations
+// are parsed in operation.go, run in decide.go or batch.go, and turned into JSON in result.go. The other routes are
+// grouped by resource; routes.go lists them all.
 package httpapi

@@ -15,7 +15,7 @@ const (
 )
 
 // events streams server-sent events until the caller disconnects or is too slow, or the node stops.
-func (s *Service) events(w http.ResponseWriter, r *request) error {
+func (h *Handler) events(w http.ResponseWriter, r *request) error {
 	q := &r.query
 	follow := q.flag("follow", true)
 	past := q.flag("past", !follow)
@@ -26,16 +26,16 @@ func (s *Service) events(w http.ResponseWriter, r *request) error {
 		return err
 	}
 	defer r.release()
-	s.metrics.streams.Inc()
-	defer s.metrics.streams.Dec()
-	from, hello := s.Events.Next(), []byte(": events of this node\n\n")
+	h.metrics.streams.Inc()
+	defer h.metrics.streams.Dec()
+	from, hello := h.Events.Next(), []byte(": events of this node\n\n")
 	if lastID := r.Header.Get("Last-Event-ID"); lastID != "" {
 		var gap bool
-		if from, gap = s.Events.After(lastID); gap {
+		if from, gap = h.Events.After(lastID); gap {
 			hello = streamEvent(api.EventGap)
 		}
 	} else if past {
-		from = s.Events.Oldest()
+		from = h.Events.Oldest()
 	}
 	rc := http.NewResponseController(w)
 	rc.SetReadDeadline(time.Time{}) // the server's deadline would end the stream
@@ -47,22 +47,22 @@ func (s *Service) events(w http.ResponseWriter, r *request) error {
 		return err == nil && rc.Flush() == nil
 	}
 	if r.Method != http.MethodHead && send(hello) {
-		s.sendEvents(r, from, follow, send)
+		h.sendEvents(r, from, follow, send)
 	}
 	return nil
 }
 
 // sendEvents sends events, starting at event number from. If follow is set, it keeps waiting for new ones.
-func (s *Service) sendEvents(r *request, from uint64, follow bool, send func([]byte) bool) {
+func (h *Handler) sendEvents(r *request, from uint64, follow bool, send func([]byte) bool) {
 	beat := time.Tick(heartbeat)
 	for {
-		identity, err := s.Guard.Check(r.Request, r.route.Role, r.route.Scope)
+		identity, err := h.Guard.Check(r.Request, r.route.Role, r.route.Scope)
 		if err != nil {
 			return // the access token has expired or was revoked, or auth was enabled
 		}
-		backlog := s.Events.Read(from)
+		backlog := h.Events.Read(from)
 		if backlog.Missed {
-			s.metrics.droppedEvents.Add(float64(backlog.Next - from))
+			h.metrics.droppedEvents.Add(float64(backlog.Next - from))
 			send(streamEvent(api.EventSlow))
 			return
 		}
@@ -73,7 +73,7 @@ func (s *Service) sendEvents(r *request, from uint64, follow bool, send func([]b
 			}
 		}
 		if len(text) > 0 && !send(text) {
-			s.metrics.droppedEvents.Add(float64(backlog.Next - from))
+			h.metrics.droppedEvents.Add(float64(backlog.Next - from))
 			return
 		}
 		if backlog.Closed || !follow {

@@ -26,14 +26,14 @@ func (node *testNode) follow(headers ...string) <-chan response {
 	ended := make(chan response, 1)
 	go func() { ended <- node.get("/v1/events?past", headers...) }()
 	testutil.Eventually(node.t, "an event stream is open",
-		func() bool { return promtest.ToFloat64(node.service.metrics.streams) > 0 })
+		func() bool { return promtest.ToFloat64(node.handler.metrics.streams) > 0 })
 	return ended
 }
 
 func TestEventsResumeAfterTheLastOneSeen(t *testing.T) {
 	node := newTestNode(t)
 	for _, p := range []string{"a", "b", "c"} {
-		node.service.Events.Add(api.Event{Type: api.EventPolicy, Policy: p})
+		node.handler.Events.Add(api.Event{Type: api.EventPolicy, Policy: p})
 	}
 	after := func(id string) response { return node.get("/v1/events?follow=false", "Last-Event-ID: "+id) }
 	all := after("")
@@ -45,7 +45,7 @@ func TestEventsResumeAfterTheLastOneSeen(t *testing.T) {
 	wantResponse(t, after("elsewhere-2"), 200, "event: gap", `"policy":"a"`)
 
 	for range events.FeedSize {
-		node.service.Events.Add(api.Event{Type: api.EventDrain})
+		node.handler.Events.Add(api.Event{Type: api.EventDrain})
 	}
 	late := after(ids[0][1])
 	wantResponse(t, late, 200, "event: gap")
@@ -56,7 +56,7 @@ func TestEventsResumeAfterTheLastOneSeen(t *testing.T) {
 
 func TestStreamEndsWhenTheFeedCloses(t *testing.T) {
 	node := newTestNode(t)
-	feed, ended := node.service.Events, node.follow()
+	feed, ended := node.handler.Events, node.follow()
 	feed.Add(api.Event{Type: api.EventDrain, Node: "n1", Change: "begun"})
 	feed.Close()
 	feed.Add(api.Event{Type: api.EventDrain, Node: "n2"})
@@ -68,10 +68,10 @@ func TestStreamEndsWhenTheFeedCloses(t *testing.T) {
 func TestAStreamOfEventsIsOneRejectedRequest(t *testing.T) {
 	node := newTestNode(t)
 	ended := node.follow()
-	node.service.Events.Add(api.Event{Type: api.EventDrain})
-	node.service.Events.Close()
+	node.handler.Events.Add(api.Event{Type: api.EventDrain})
+	node.handler.Events.Close()
 	<-ended
-	if list := node.service.Guard.Status().Rejected; len(list) != 1 || list[0].Requests != 1 {
+	if list := node.handler.Guard.Status().Rejected; len(list) != 1 || list[0].Requests != 1 {
 		t.Errorf("got the rejections %+v, want a single request", list)
 	}
 }
@@ -98,30 +98,30 @@ func (w *streamWriter) SetReadDeadline(time.Time) error    { return nil }
 func (w *streamWriter) SetWriteDeadline(t time.Time) error { w.deadline = t; return nil }
 
 // inStream runs f in a [synctest] bubble with an open stream. ended is closed when the stream ends.
-func inStream(t *testing.T, f func(s *Service, w *streamWriter, ended <-chan struct{})) {
-	s := newTestNode(t).service
+func inStream(t *testing.T, f func(h *Handler, w *streamWriter, ended <-chan struct{})) {
+	h := newTestNode(t).handler
 	synctest.Test(t, func(t *testing.T) {
-		s.Events = events.NewFeed()
+		h.Events = events.NewFeed()
 		w, ended := &streamWriter{ResponseRecorder: httptest.NewRecorder()}, make(chan struct{})
 		ctx, disconnect := context.WithCancel(t.Context())
 		go func() {
 			defer close(ended)
-			s.ServeHTTP(w, httptest.NewRequest("GET", "/v1/events", nil).WithContext(ctx))
+			h.ServeHTTP(w, httptest.NewRequest("GET", "/v1/events", nil).WithContext(ctx))
 		}()
 		synctest.Wait()
-		testutil.Equal(t, "open streams", promtest.ToFloat64(s.metrics.streams), 1)
-		f(s, w, ended)
+		testutil.Equal(t, "open streams", promtest.ToFloat64(h.metrics.streams), 1)
+		f(h, w, ended)
 		disconnect()
 		<-ended
-		testutil.Equal(t, "open streams at the end", promtest.ToFloat64(s.metrics.streams), 0)
-		testutil.Equal(t, "bytes in flight", s.inFlight.Used(), 0)
+		testutil.Equal(t, "open streams at the end", promtest.ToFloat64(h.metrics.streams), 0)
+		testutil.Equal(t, "bytes in flight", h.inFlight.Used(), 0)
 	})
 }
 
 func TestIdleStreamSendsHeartbeats(t *testing.T) {
-	inStream(t, func(s *Service, w *streamWriter, ended <-chan struct{}) {
+	inStream(t, func(h *Handler, w *streamWriter, ended <-chan struct{}) {
 		time.Sleep(3*heartbeat + time.Second)
-		s.Events.Add(api.Event{Type: api.EventDrain, Node: "n1", Change: "begun"})
+		h.Events.Add(api.Event{Type: api.EventDrain, Node: "n1", Change: "begun"})
 		synctest.Wait()
 		got := w.Body.String()
 		testutil.Equal(t, "heartbeats", strings.Count(got, ":\n\n"), 3)
@@ -133,23 +133,23 @@ func TestIdleStreamSendsHeartbeats(t *testing.T) {
 }
 
 func TestStuckReaderIsDisconnected(t *testing.T) {
-	inStream(t, func(s *Service, w *streamWriter, ended <-chan struct{}) {
+	inStream(t, func(h *Handler, w *streamWriter, ended <-chan struct{}) {
 		w.stuck = true
 		start := time.Now()
-		s.Events.Add(api.Event{Type: api.EventDrain, Node: "n1"})
+		h.Events.Add(api.Event{Type: api.EventDrain, Node: "n1"})
 		<-ended
 		testutil.Equal(t, "the time until the disconnect", time.Since(start), eventTimeout)
-		testutil.Equal(t, "dropped events", promtest.ToFloat64(s.metrics.droppedEvents), 1)
+		testutil.Equal(t, "dropped events", promtest.ToFloat64(h.metrics.droppedEvents), 1)
 	})
 }
 
 func TestSlowReaderGetsASlowEvent(t *testing.T) {
-	inStream(t, func(s *Service, w *streamWriter, ended <-chan struct{}) {
+	inStream(t, func(h *Handler, w *streamWriter, ended <-chan struct{}) {
 		w.gate = make(chan struct{})
-		s.Events.Add(api.Event{Type: api.EventPolicy, Policy: "the last"})
+		h.Events.Add(api.Event{Type: api.EventPolicy, Policy: "the last"})
 		synctest.Wait() // while this event is being sent, more arrive than the feed keeps
 		for range events.FeedSize + 5 {
-			s.Events.Add(api.Event{Type: api.EventDrain, Node: "n1"})
+			h.Events.Add(api.Event{Type: api.EventDrain, Node: "n1"})
 		}
 		close(w.gate)
 		<-ended
@@ -157,13 +157,13 @@ func TestSlowReaderGetsASlowEvent(t *testing.T) {
 		if got := w.Body.String(); !strings.HasSuffix(got, end) {
 			t.Errorf("the stream ends with %q, want the last event and then a slow event", got[max(0, len(got)-200):])
 		}
-		testutil.Equal(t, "dropped events", promtest.ToFloat64(s.metrics.droppedEvents), events.FeedSize+5)
+		testutil.Equal(t, "dropped events", promtest.ToFloat64(h.metrics.droppedEvents), events.FeedSize+5)
 	})
 }
 
 func TestStreamsCountAgainstTheMemoryQuota(t *testing.T) {
 	node := newTestNode(t)
-	node.service.inFlight = quota.NewBudget(quota.RequestBytes)
+	node.handler.inFlight = quota.NewBudget(quota.RequestBytes)
 	wantProblem(t, node.get("/v1/events"), api.TooManyRequests, "wait")
 }
 
@@ -171,6 +171,6 @@ func TestAStreamOfEventsEndsWithItsToken(t *testing.T) {
 	node := newAuthNode(t)
 	ended := node.follow(node.createToken("reader", api.RoleRead))
 	wantResponse(t, node.do("DELETE", "/v1/tokens/reader", "", rootAuth), http.StatusNoContent)
-	node.service.Events.Add(api.Event{Type: api.EventMember, Node: "secret"})
+	node.handler.Events.Add(api.Event{Type: api.EventMember, Node: "secret"})
 	wantWithout(t, <-ended, "secret")
 }

@@ -17,7 +17,7 @@ type explainBody struct {
 
 // explain says why a take would be allowed or denied. It peeks at the bucket, and adds what the
 // catalog knows about the key.
-func (s *Service) explain(w http.ResponseWriter, r *request) error {
+func (h *Handler) explain(w http.ResponseWriter, r *request) error {
 	var req explainBody
 	if err := readJSON(r, &req); err != nil {
 		return err
@@ -30,15 +30,15 @@ func (s *Service) explain(w http.ResponseWriter, r *request) error {
 		return err
 	}
 	key := &keyBody{Policy: req.Policy, Key: req.Key, Anonymous: req.Anonymous}
-	res, err := s.runOne(r, wire.Op{Kind: wire.Peek, Cost: cost}, key, false)
+	res, err := h.runOne(r, wire.Op{Kind: wire.Peek, Cost: cost}, key, false)
 	if err != nil {
 		return err
 	}
-	p, err := s.policy(*req.Policy)
+	p, err := h.policy(*req.Policy)
 	if err != nil {
 		return err
 	}
-	clusterEnforcement := s.Node.Catalog().Enforcement.Enforcement
+	clusterEnforcement := h.Node.Catalog().Enforcement.Enforcement
 	tightest := res.set.SmallestBurstIndex()
 	// A cost above the burst only gets here if the policy is not enforced.
 	exceedsBurst := tightest >= 0 && cost > res.set.Limits[tightest].Burst
@@ -52,10 +52,10 @@ func (s *Service) explain(w http.ResponseWriter, r *request) error {
 		Slot:        res.set.Slot(*req.Key), Shard: res.Commit.Shard,
 	}
 	out.Passes = out.RetryAfterMS == 0 && !exceedsBurst
-	if override, ok := p.OverrideFor(*req.Key, s.Node.CatalogTime()); ok {
+	if override, ok := p.OverrideFor(*req.Key, h.Node.CatalogTime()); ok {
 		out.Override = &override
 	}
-	for _, shard := range s.Cluster().Shards {
+	for _, shard := range h.Cluster().Shards {
 		if shard.ID == out.Shard {
 			out.Leader = shard.Leader
 		}

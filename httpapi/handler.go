@@ -10,8 +10,8 @@ import (
 	"github.com/rlstore/rlstore/internal/quota"
 )
 
-// Service is the [http.Handler] that serves the API.
-type Service struct {
+// Handler routes and answers the requests of the API. A [Server] manages the connections that they arrive on.
+type Handler struct {
 	Config
 	metrics  *metrics
 	router   *mux.Router
@@ -22,49 +22,49 @@ type Service struct {
 // noRoute is a placeholder for requests that match no route.
 var noRoute = &Route{Name: "none", Role: api.RoleNone}
 
-// New returns a service with all routes in [Routes].
-func New(c Config) *Service {
-	s := &Service{
+// New returns a handler with all routes in [Routes].
+func New(c Config) *Handler {
+	h := &Handler{
 		Config:   c.withDefaults(),
 		router:   mux.NewRouter().SkipClean(true), // cleaning a path would answer a POST with a redirect
 		inFlight: quota.NewBudget(quota.TotalBytes),
 		turns:    quota.NewTurns(),
 	}
-	s.metrics = newMetrics(c.Registerer, s.inFlight)
+	h.metrics = newMetrics(c.Registerer, h.inFlight)
 	for _, r := range boundedRoutes {
-		s.addRoute(&r, withQuota(r.handler))
+		h.addRoute(&r, withQuota(r.serve))
 	}
 	for _, r := range unboundedRoutes {
-		s.addRoute(&r, r.handler)
+		h.addRoute(&r, r.serve)
 	}
-	s.router.NotFoundHandler = s.wrap(noRoute, (*Service).notFound)
-	s.router.MethodNotAllowedHandler = s.wrap(noRoute, (*Service).methodNotAllowed)
-	return s
+	h.router.NotFoundHandler = h.wrap(noRoute, (*Handler).notFound)
+	h.router.MethodNotAllowedHandler = h.wrap(noRoute, (*Handler).methodNotAllowed)
+	return h
 }
 
-func (s *Service) addRoute(r *Route, h handler) {
+func (h *Handler) addRoute(r *Route, f routeFunc) {
 	methods := []string{r.Method}
 	if r.Method == http.MethodGet {
 		methods = append(methods, http.MethodHead)
 	}
 	// The name of a policy in a namespace contains a slash.
 	path := strings.Replace(r.Path, "/policies/{name}", "/policies/{name:[^/]+(?:/[^/]+)?}", 1)
-	s.router.Handle(path, s.wrap(r, h)).Methods(methods...)
+	h.router.Handle(path, h.wrap(r, f)).Methods(methods...)
 }
 
-func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) { s.router.ServeHTTP(w, r) }
+func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) { h.router.ServeHTTP(w, r) }
 
-func (s *Service) notFound(_ http.ResponseWriter, r *request) error {
+func (h *Handler) notFound(_ http.ResponseWriter, r *request) error {
 	return api.NewProblem(api.NotFound,
 		"there is no route %.200q; the API is at /v1/, the health check at /readyz, and the dashboard at /ui/",
 		r.URL.Path)
 }
 
-func (s *Service) methodNotAllowed(w http.ResponseWriter, r *request) error {
+func (h *Handler) methodNotAllowed(w http.ResponseWriter, r *request) error {
 	var allowed []string
 	for _, m := range []string{http.MethodGet, http.MethodHead, http.MethodPost, http.MethodPut, http.MethodDelete} {
 		var match mux.RouteMatch
-		if s.router.Match(&http.Request{Method: m, URL: r.URL}, &match) && match.MatchErr == nil {
+		if h.router.Match(&http.Request{Method: m, URL: r.URL}, &match) && match.MatchErr == nil {
 			allowed = append(allowed, m)
 		}
 	}

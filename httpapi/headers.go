@@ -13,22 +13,22 @@ import (
 )
 
 // setRateLimitHeaders sets the standard headers, and the older ones if the policy asks for them.
-func (s *Service) setRateLimitHeaders(h http.Header, res *result) {
-	res.setRateLimit(h)
+func (h *Handler) setRateLimitHeaders(header http.Header, res *result) {
+	res.setRateLimit(header)
 	name, _ := api.CutAnonymous(res.set.Policy)
-	if p, ok := s.Node.Catalog().Policies[name]; ok && slices.Contains(p.Doc.Headers, policy.XRateLimit) {
-		res.setXRateLimit(h)
+	if p, ok := h.Node.Catalog().Policies[name]; ok && slices.Contains(p.Doc.Headers, policy.XRateLimit) {
+		res.setXRateLimit(header)
 	}
 }
 
 // setRateLimit sets the standard headers, which list every limit.
-func (res *result) setRateLimit(h http.Header) {
+func (res *result) setRateLimit(header http.Header) {
 	var fields limitheader.Fields
 	for i, l := range res.Limits {
 		limit := &res.set.Limits[i]
 		fields.Add(limit.Name, limit.Burst, l.Remaining, limit.Window(), res.waitSeconds(i))
 	}
-	fields.Set(h)
+	fields.Set(header)
 }
 
 // waitSeconds returns the time until a limit is full, or after a denial, until the same take would
@@ -42,12 +42,12 @@ func (res *result) waitSeconds(limit int) int64 {
 }
 
 // setXRateLimit sets the older X-RateLimit headers for the binding limit.
-func (res *result) setXRateLimit(h http.Header) {
+func (res *result) setXRateLimit(header http.Header) {
 	l, limit := &res.Limits[res.BindingIndex], &res.set.Limits[res.BindingIndex]
 	// Header.Set would canonicalize the prefix to "X-Ratelimit".
-	h["X-RateLimit-Limit"] = []string{decimal(limit.Burst)}
-	h["X-RateLimit-Remaining"] = []string{decimal(l.Remaining)}
-	h["X-RateLimit-Reset"] = []string{decimal(res.waitSeconds(res.BindingIndex))}
+	header["X-RateLimit-Limit"] = []string{decimal(limit.Burst)}
+	header["X-RateLimit-Remaining"] = []string{decimal(l.Remaining)}
+	header["X-RateLimit-Reset"] = []string{decimal(res.waitSeconds(res.BindingIndex))}
 }
 
 func decimal(n int64) string { return strconv.FormatInt(n, 10) }

@@ -25,12 +25,12 @@ import (
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
-// testNode is a [memnode.Node] with two shards and faults, behind the real limiter and a Service. Cluster time
+// testNode is a [memnode.Node] with two shards and faults, behind the real limiter and a Handler. Cluster time
 // only changes if a test changes it.
 type testNode struct {
 	*memnode.Node
 	t       testing.TB
-	service *Service
+	handler *Handler
 	server  *Server
 	addr    string       // of server
 	elapsed atomic.Int64 // nanoseconds; see advance
@@ -81,8 +81,8 @@ func newTestNode(t testing.TB, change ...func(*Config)) *testNode {
 	for _, f := range change {
 		f(&c)
 	}
-	node.service = New(c)
-	node.server = NewServer(node.service, logger)
+	node.handler = New(c)
+	node.server = NewServer(node.handler, logger)
 	node.addr = listen(t, node.server)
 	return node
 }

@@ -72,10 +72,10 @@ func (node *testNode) put(path, body string, headers ...string) response {
 	return node.do("PUT", path, body, append(headers, jsonType)...)
 }
 
-// serve passes a request to the service without a connection.
+// serve passes a request to the handler without a connection.
 func (node *testNode) serve(r *http.Request, headers ...string) response {
 	rec := httptest.NewRecorder()
-	node.service.ServeHTTP(rec, addHeaders(r, headers))
+	node.handler.ServeHTTP(rec, addHeaders(r, headers))
 	return response{rec.Result(), rec.Body.String()}
 }
 

@@ -34,7 +34,7 @@ type transferBody struct {
 	To *string `json:"to"`
 }
 
-func (s *Service) transferLeader(w http.ResponseWriter, r *request) error {
+func (h *Handler) transferLeader(w http.ResponseWriter, r *request) error {
 	id := mux.Vars(r.Request)["id"]
 	shard, err := strconv.ParseUint(id, 10, 32)
 	if err != nil {
@@ -51,17 +51,17 @@ func (s *Service) transferLeader(w http.ResponseWriter, r *request) error {
 	if err := r.beginChange(audit.Change{Member: to, Shard: new(shard)}); err != nil {
 		return err
 	}
-	if err := s.checkForwarding(r, uint32(shard)); err != nil {
+	if err := h.checkForwarding(r, uint32(shard)); err != nil {
 		return err
 	}
-	leader, err := s.Members.Transfer(r.Context(), uint32(shard), to)
+	leader, err := h.Members.Transfer(r.Context(), uint32(shard), to)
 	if err != nil {
 		return err
 	}
 	return respondOK(w, api.TransferResponse{Shard: uint32(shard), Leader: leader})
 }
 
-func (s *Service) addMember(w http.ResponseWriter, r *request) error {
+func (h *Handler) addMember(w http.ResponseWriter, r *request) error {
 	var m api.MemberRequest
 	if err := readJSON(r, &m); err != nil {
 		return err
@@ -69,44 +69,44 @@ func (s *Service) addMember(w http.ResponseWriter, r *request) error {
 	if err := m.Check(); err != nil {
 		return err
 	}
-	return s.changeCluster(w, r, audit.Change{Member: m.ID}, func(ctx context.Context) error {
-		return s.Members.AddMember(ctx, m.ID, m.Raft, m.HTTP)
+	return h.changeCluster(w, r, audit.Change{Member: m.ID}, func(ctx context.Context) error {
+		return h.Members.AddMember(ctx, m.ID, m.Raft, m.HTTP)
 	})
 }
 
-func (s *Service) removeMember(w http.ResponseWriter, r *request) error {
-	return s.changeMember(w, r, s.Members.RemoveMember)
+func (h *Handler) removeMember(w http.ResponseWriter, r *request) error {
+	return h.changeMember(w, r, h.Members.RemoveMember)
 }
 
-func (s *Service) replaceMember(w http.ResponseWriter, r *request) error {
-	return s.changeMember(w, r, s.Members.ReplaceMember)
+func (h *Handler) replaceMember(w http.ResponseWriter, r *request) error {
+	return h.changeMember(w, r, h.Members.ReplaceMember)
 }
 
 // changeMember changes the node in the URL.
-func (s *Service) changeMember(w http.ResponseWriter, r *request, apply func(context.Context, string) error) error {
+func (h *Handler) changeMember(w http.ResponseWriter, r *request, apply func(context.Context, string) error) error {
 	id := mux.Vars(r.Request)["id"]
 	if err := api.CheckNodeID(id); err != nil {
 		return err
 	}
-	return s.changeCluster(w, r, audit.Change{Member: id}, func(ctx context.Context) error { return apply(ctx, id) })
+	return h.changeCluster(w, r, audit.Change{Member: id}, func(ctx context.Context) error { return apply(ctx, id) })
 }
 
-func (s *Service) finalizeUpgrade(w http.ResponseWriter, r *request) error {
+func (h *Handler) finalizeUpgrade(w http.ResponseWriter, r *request) error {
 	if err := readOptionalJSON(r, &emptyBody{}); err != nil {
 		return err
 	}
-	return s.changeCluster(w, r, audit.Change{Upgrade: "finalized"}, s.Members.FinalizeUpgrade)
+	return h.changeCluster(w, r, audit.Change{Upgrade: "finalized"}, h.Members.FinalizeUpgrade)
 }
 
-func (s *Service) drainNode(w http.ResponseWriter, r *request) error {
+func (h *Handler) drainNode(w http.ResponseWriter, r *request) error {
 	if err := readOptionalJSON(r, &emptyBody{}); err != nil {
 		return err
 	}
-	return s.changeCluster(w, r, audit.Change{Member: s.Cluster().NodeID}, s.Members.Drain)
+	return h.changeCluster(w, r, audit.Change{Member: h.Cluster().NodeID}, h.Members.Drain)
 }
 
 // changeCluster applies a change, and responds with the new state of the cluster.
-func (s *Service) changeCluster(
+func (h *Handler) changeCluster(
 	w http.ResponseWriter, r *request, what audit.Change, apply func(context.Context) error,
 ) error {
 	if err := r.beginChange(what); err != nil {
@@ -115,5 +115,5 @@ func (s *Service) changeCluster(
 	if err := apply(r.Context()); err != nil {
 		return err
 	}
-	return s.cluster(w, r)
+	return h.cluster(w, r)
 }

@@ -19,38 +19,38 @@ import (
 )
 
 // wrap adds what all routes share: tracing, authorization, metrics, logging, auditing and error responses.
-func (s *Service) wrap(route *Route, h handler) http.Handler {
-	s.metrics.addRoute(route.Name)
+func (h *Handler) wrap(route *Route, f routeFunc) http.Handler {
+	h.metrics.addRoute(route.Name)
 	return http.HandlerFunc(func(rw http.ResponseWriter, raw *http.Request) {
 		w := &statusRecorder{ResponseWriter: rw}
 		start := time.Now()
-		raw, spans := s.startSpans(raw, route)
-		identity, err := s.Guard.Admit(raw, route.Role, route.Scope)
-		r := &request{Request: raw, Identity: identity, service: s, route: route, id: requestID(raw)}
+		raw, spans := h.startSpans(raw, route)
+		identity, err := h.Guard.Admit(raw, route.Role, route.Scope)
+		r := &request{Request: raw, Identity: identity, handler: h, route: route, id: requestID(raw)}
 		w.Header()[api.HeaderRequestID] = []string{r.id}
 		defer func() {
 			if spans != nil {
 				endSpans(spans, route, w.status, err)
 			}
 			took := time.Since(start)
-			s.metrics.observe(route.Name, w.status, took)
-			if s.Logger.Enabled(r.Context(), slog.LevelDebug) {
+			h.metrics.observe(route.Name, w.status, took)
+			if h.Logger.Enabled(r.Context(), slog.LevelDebug) {
 				r.logger().Debug("request", "route", route.Name, "method", r.Method, "status", w.status, "took", took,
 					"remote", r.RemoteAddr)
 			}
 		}()
 		if err == nil {
-			err = s.serve(w, r, h)
+			err = h.runRoute(w, r, f)
 		}
-		s.audit(r, err)
+		h.audit(r, err)
 		if err != nil {
-			s.respondError(w, r, err)
+			h.respondError(w, r, err)
 		}
 	})
 }
 
-// serve parses the query and runs h. It turns panics into errors, except [http.ErrAbortHandler].
-func (s *Service) serve(w *statusRecorder, r *request, h handler) (err error) {
+// runRoute parses the query and calls f. It turns panics into errors, except [http.ErrAbortHandler].
+func (h *Handler) runRoute(w *statusRecorder, r *request, f routeFunc) (err error) {
 	defer func() {
 		p := recover()
 		switch {
@@ -68,12 +68,12 @@ func (s *Service) serve(w *statusRecorder, r *request, h handler) (err error) {
 			return err
 		}
 	}
-	return h(s, w, r)
+	return f(h, w, r)
 }
 
-// withQuota gives h a deadline, and charges its requests to the caller's memory quota.
-func withQuota(h handler) handler {
-	return func(s *Service, w http.ResponseWriter, r *request) error {
+// withQuota gives f a deadline, and charges its requests to the caller's memory quota.
+func withQuota(f routeFunc) routeFunc {
+	return func(h *Handler, w http.ResponseWriter, r *request) error {
 		if err := r.reserve(quota.RequestBytes); err != nil {
 			return err
 		}
@@ -83,14 +83,14 @@ func withQuota(h handler) handler {
 			return api.NewProblem(api.InvalidRequest,
 				"%s is %.80q; the only valid value is never", api.HeaderForward, forward)
 		}
-		timeout, err := timeoutOf(r.Request, s.RequestTimeout)
+		timeout, err := timeoutOf(r.Request, h.RequestTimeout)
 		if err != nil {
 			return err
 		}
 		ctx, cancel := context.WithTimeout(r.Context(), timeout)
 		defer cancel()
 		r.Request, r.noForward = r.WithContext(ctx), forward == "never"
-		return h(s, w, r)
+		return f(h, w, r)
 	}
 }
 
@@ -141,15 +141,15 @@ func timeoutOf(r *http.Request, limit time.Duration) (time.Duration, error) {
 }
 
 // startSpans starts the spans of a request. Probes and scrapes have none.
-func (s *Service) startSpans(r *http.Request, route *Route) (*http.Request, tracing.Spans) {
+func (h *Handler) startSpans(r *http.Request, route *Route) (*http.Request, tracing.Spans) {
 	parents := r.Header.Get(api.HeaderTrace)
-	if s.Tracer == nil && parents == "" || !strings.HasPrefix(route.Path, "/v1/") {
+	if h.Tracer == nil && parents == "" || !strings.HasPrefix(route.Path, "/v1/") {
 		return r, nil
 	}
 	if more := r.Header.Get(api.HeaderTraces); more != "" {
 		parents += "," + more
 	}
-	ctx, spans := tracing.Serve(r.Context(), s.Tracer, route.Method+" "+route.Path, parents)
+	ctx, spans := tracing.Serve(r.Context(), h.Tracer, route.Method+" "+route.Path, parents)
 	return r.WithContext(ctx), spans
 }
 

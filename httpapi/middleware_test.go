@@ -22,7 +22,7 @@ func TestBugsAre500sAndDoNotBlockOtherRequests(t *testing.T) {
 		t.Log(name)
 		node := newTestNode(t)
 		node.onSubmit(shard)
-		node.service.inFlight = quota.NewBudget(2 * quota.RequestBytes)
+		node.handler.inFlight = quota.NewBudget(2 * quota.RequestBytes)
 		for range 2 {
 			wantProblem(t, node.post("/v1/take", `{"policy":"api","key":"k"}`), api.Internal, "")
 			wantProblem(t, node.post("/v1/take/batch", `{"requests":[{"policy":"api","key":"k"}]}`), api.Internal, "")

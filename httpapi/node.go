@@ -20,18 +20,18 @@ type Node interface {
 
 // changeCatalog applies a command, and marks the request for the audit log. The catalog rechecks the caller's
 // access token as it applies the command.
-func (s *Service) changeCatalog(r *request, what audit.Change, cmd catalogfsm.Command) (catalogfsm.Result, error) {
+func (h *Handler) changeCatalog(r *request, what audit.Change, cmd catalogfsm.Command) (catalogfsm.Result, error) {
 	r.change, cmd.By = what, &r.Credential
-	if err := s.checkForwarding(r, 0); err != nil {
+	if err := h.checkForwarding(r, 0); err != nil {
 		return catalogfsm.Result{}, err
 	}
-	return s.Node.ChangeCatalog(r.Context(), cmd)
+	return h.Node.ChangeCatalog(r.Context(), cmd)
 }
 
 // checkForwarding returns an error if another node leads the shard, and the caller forbids forwarding.
-func (s *Service) checkForwarding(r *request, shard uint32) error {
+func (h *Handler) checkForwarding(r *request, shard uint32) error {
 	if !r.noForward {
 		return nil
 	}
-	return s.Node.CheckLeader(shard)
+	return h.Node.CheckLeader(shard)
 }

@@ -13,9 +13,9 @@ import (
 )
 
 // policy looks up a policy. A stale catalog is good enough to find one, but not to say that it doesn't exist.
-func (s *Service) policy(name string) (*catalogfsm.Policy, error) {
-	_, err := s.Node.FreshCatalog() // check this first: the copy may catch up during the lookup
-	if p, ok := s.Node.Catalog().Policies[name]; ok && !errors.Is(err, catalogfsm.ErrRemoved) {
+func (h *Handler) policy(name string) (*catalogfsm.Policy, error) {
+	_, err := h.Node.FreshCatalog() // check this first: the copy may catch up during the lookup
+	if p, ok := h.Node.Catalog().Policies[name]; ok && !errors.Is(err, catalogfsm.ErrRemoved) {
 		return p, nil
 	}
 	if err != nil {
@@ -25,16 +25,16 @@ func (s *Service) policy(name string) (*catalogfsm.Policy, error) {
 }
 
 // policyInURL returns the policy in the URL.
-func (s *Service) policyInURL(r *request) (*catalogfsm.Policy, error) {
+func (h *Handler) policyInURL(r *request) (*catalogfsm.Policy, error) {
 	name, err := policyName(r)
 	if err != nil {
 		return nil, err
 	}
-	return s.policy(name)
+	return h.policy(name)
 }
 
-func (s *Service) listPolicies(w http.ResponseWriter, r *request) error {
-	view, err := s.Node.FreshCatalog()
+func (h *Handler) listPolicies(w http.ResponseWriter, r *request) error {
+	view, err := h.Node.FreshCatalog()
 	if err != nil {
 		return err
 	}
@@ -46,16 +46,16 @@ func (s *Service) listPolicies(w http.ResponseWriter, r *request) error {
 	return respondIfChanged(w, r, view.Revision, list)
 }
 
-func (s *Service) getPolicy(w http.ResponseWriter, r *request) error {
-	p, err := s.policyInURL(r)
+func (h *Handler) getPolicy(w http.ResponseWriter, r *request) error {
+	p, err := h.policyInURL(r)
 	if err != nil {
 		return err
 	}
 	return respondIfChanged(w, r, p.Doc.Revision, p.Doc)
 }
 
-func (s *Service) getRevisions(w http.ResponseWriter, r *request) error {
-	p, err := s.policyInURL(r)
+func (h *Handler) getRevisions(w http.ResponseWriter, r *request) error {
+	p, err := h.policyInURL(r)
 	if err != nil {
 		return err
 	}
@@ -67,8 +67,8 @@ func (s *Service) getRevisions(w http.ResponseWriter, r *request) error {
 // maxPage is the maximum number of overrides in a response.
 const maxPage = 1000
 
-func (s *Service) listOverrides(w http.ResponseWriter, r *request) error {
-	p, err := s.policyInURL(r)
+func (h *Handler) listOverrides(w http.ResponseWriter, r *request) error {
+	p, err := h.policyInURL(r)
 	if err != nil {
 		return err
 	}
@@ -77,7 +77,7 @@ func (s *Service) listOverrides(w http.ResponseWriter, r *request) error {
 		return r.query.err
 	}
 	list := api.OverrideList{Policy: p.Doc.Name, Revision: p.Doc.Revision}
-	list.Overrides, list.Total = p.OverridePage(after, limit+1, s.Node.CatalogTime())
+	list.Overrides, list.Total = p.OverridePage(after, limit+1, h.Node.CatalogTime())
 	if len(list.Overrides) > limit {
 		list.Overrides = list.Overrides[:limit]
 		list.After = list.Overrides[limit-1].Key

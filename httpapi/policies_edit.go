@@ -18,20 +18,20 @@ type editRequest struct {
 	condition catalogfsm.Condition
 }
 
-func (s *Service) readEdit(r *request) (e editRequest, err error) {
+func (h *Handler) readEdit(r *request) (e editRequest, err error) {
 	if e.policy, err = policyName(r); err != nil {
 		return e, err
 	}
 	if e.condition, err = readCondition(r); err != nil {
 		return e, err
 	}
-	e.note, err = s.readNote(r)
+	e.note, err = h.readNote(r)
 	return e, err
 }
 
 // readNote reads the author and the reason for a change.
-func (s *Service) readNote(r *request) (n catalogfsm.Note, err error) {
-	n.Author, n.At = r.Header.Get(api.HeaderAuthor), s.Now().UTC().Format(time.RFC3339)
+func (h *Handler) readNote(r *request) (n catalogfsm.Note, err error) {
+	n.Author, n.At = r.Header.Get(api.HeaderAuthor), h.Now().UTC().Format(time.RFC3339)
 	if r.Token != nil {
 		n.Author = r.Token.Name
 	}
@@ -39,23 +39,23 @@ func (s *Service) readNote(r *request) (n catalogfsm.Note, err error) {
 	return n, cmp.Or(api.CheckNote(api.HeaderAuthor, n.Author), api.CheckNote("reason", n.Reason))
 }
 
-// serveEdit returns a handler for a change that can't create a policy.
-func serveEdit(h func(*Service, http.ResponseWriter, *request, editRequest) error) handler {
-	return func(s *Service, w http.ResponseWriter, r *request) error {
-		e, err := s.readEdit(r)
+// serveEdit returns a routeFunc for a change that can't create a policy.
+func serveEdit(f func(*Handler, http.ResponseWriter, *request, editRequest) error) routeFunc {
+	return func(h *Handler, w http.ResponseWriter, r *request) error {
+		e, err := h.readEdit(r)
 		if err != nil {
 			return err
 		}
 		if e.condition.IfMissing {
 			return api.NewProblem(api.InvalidRequest, "If-None-Match does not work for this change; use If-Match")
 		}
-		return h(s, w, r, e)
+		return f(h, w, r, e)
 	}
 }
 
 // applyEdit applies a command. It responds with what was stored, or with 204 after a deletion.
-func (s *Service) applyEdit(w http.ResponseWriter, r *request, what audit.Change, cmd catalogfsm.Command) error {
-	res, err := s.changeCatalog(r, what, cmd)
+func (h *Handler) applyEdit(w http.ResponseWriter, r *request, what audit.Change, cmd catalogfsm.Command) error {
+	res, err := h.changeCatalog(r, what, cmd)
 	if err != nil {
 		return err
 	}
@@ -81,8 +81,8 @@ func (s *Service) applyEdit(w http.ResponseWriter, r *request, what audit.Change
 	return nil
 }
 
-func (s *Service) putPolicy(w http.ResponseWriter, r *request) error {
-	e, err := s.readEdit(r)
+func (h *Handler) putPolicy(w http.ResponseWriter, r *request) error {
+	e, err := h.readEdit(r)
 	if err != nil {
 		return err
 	}
@@ -97,12 +97,12 @@ func (s *Service) putPolicy(w http.ResponseWriter, r *request) error {
 	if err := r.CheckPolicy(doc.Name); err != nil { // the URL may have no name
 		return err
 	}
-	return s.storePolicy(w, r, e, catalogfsm.PutPolicy{Policy: doc})
+	return h.storePolicy(w, r, e, catalogfsm.PutPolicy{Policy: doc})
 }
 
 // revertPolicy restores the document of an earlier revision. Reading it from this node's copy is fine,
 // because the document of a revision never changes.
-func (s *Service) revertPolicy(w http.ResponseWriter, r *request, e editRequest) error {
+func (h *Handler) revertPolicy(w http.ResponseWriter, r *request, e editRequest) error {
 	var req api.RevertRequest
 	if err := readJSON(r, &req); err != nil {
 		return err
@@ -110,7 +110,7 @@ func (s *Service) revertPolicy(w http.ResponseWriter, r *request, e editRequest)
 	if req.Revision == 0 {
 		return api.NewProblem(api.InvalidRequest, "revision is required, and must be 1 or more")
 	}
-	p, err := s.policy(e.policy)
+	p, err := h.policy(e.policy)
 	if err != nil {
 		return err
 	}
@@ -120,26 +120,26 @@ func (s *Service) revertPolicy(w http.ResponseWriter, r *request, e editRequest)
 			"policy %q has no revision %d in its history; see 'rlstore policy history %[1]s'", e.policy, req.Revision)
 	}
 	e.condition.IfExists = true // a revert must not recreate a deleted policy
-	return s.storePolicy(w, r, e, catalogfsm.PutPolicy{Policy: *doc, RevertedTo: doc.Revision})
+	return h.storePolicy(w, r, e, catalogfsm.PutPolicy{Policy: *doc, RevertedTo: doc.Revision})
 }
 
 // storePolicy completes a command that has a policy, and applies it.
-func (s *Service) storePolicy(w http.ResponseWriter, r *request, e editRequest, put catalogfsm.PutPolicy) (err error) {
+func (h *Handler) storePolicy(w http.ResponseWriter, r *request, e editRequest, put catalogfsm.PutPolicy) (err error) {
 	doc := &put.Policy
-	if doc.ZoneRules, err = policydoc.ZoneRules(doc.TimeZone, s.Now()); err != nil {
+	if doc.ZoneRules, err = policydoc.ZoneRules(doc.TimeZone, h.Now()); err != nil {
 		return err
 	}
 	put.Condition, put.Note = e.condition, e.note
-	return s.applyEdit(w, r, audit.Change{Policy: doc.Name, Reason: e.note.Reason}, catalogfsm.Command{PutPolicy: &put})
+	return h.applyEdit(w, r, audit.Change{Policy: doc.Name, Reason: e.note.Reason}, catalogfsm.Command{PutPolicy: &put})
 }
 
-func (s *Service) deletePolicy(w http.ResponseWriter, r *request, e editRequest) error {
+func (h *Handler) deletePolicy(w http.ResponseWriter, r *request, e editRequest) error {
 	del := catalogfsm.DeletePolicy{Name: e.policy, Condition: e.condition}
 	what := audit.Change{Policy: e.policy, Reason: e.note.Reason}
-	return s.applyEdit(w, r, what, catalogfsm.Command{DeletePolicy: &del})
+	return h.applyEdit(w, r, what, catalogfsm.Command{DeletePolicy: &del})
 }
 
-func (s *Service) putOverride(w http.ResponseWriter, r *request, e editRequest) error {
+func (h *Handler) putOverride(w http.ResponseWriter, r *request, e editRequest) error {
 	body, err := readDocument(r)
 	if err != nil {
 		return err
@@ -150,10 +150,10 @@ func (s *Service) putOverride(w http.ResponseWriter, r *request, e editRequest) 
 	}
 	put := catalogfsm.PutOverride{Policy: e.policy, Override: o, Condition: e.condition, Note: e.note}
 	what := audit.Change{Policy: e.policy, Override: o.Key, Reason: o.Reason}
-	return s.applyEdit(w, r, what, catalogfsm.Command{PutOverride: &put})
+	return h.applyEdit(w, r, what, catalogfsm.Command{PutOverride: &put})
 }
 
-func (s *Service) deleteOverride(w http.ResponseWriter, r *request, e editRequest) error {
+func (h *Handler) deleteOverride(w http.ResponseWriter, r *request, e editRequest) error {
 	key := r.query.Get("key")
 	if key == "" {
 		return api.NewProblem(api.InvalidRequest, "key is required: the override to delete, as in ?key=vip:*")
@@ -163,5 +163,5 @@ func (s *Service) deleteOverride(w http.ResponseWriter, r *request, e editReques
 	}
 	del := catalogfsm.DeleteOverride{Policy: e.policy, Key: key, Condition: e.condition, Note: e.note}
 	what := audit.Change{Policy: e.policy, Override: key, Reason: e.note.Reason}
-	return s.applyEdit(w, r, what, catalogfsm.Command{DeleteOverride: &del})
+	return h.applyEdit(w, r, what, catalogfsm.Command{DeleteOverride: &del})
 }

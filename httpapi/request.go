@@ -17,31 +17,31 @@ type request struct {
 	*http.Request
 	guard.Identity
 
-	service   *Service
+	handler   *Handler
 	route     *Route
 	query     query
 	id        string       // X-Request-Id
 	noForward bool         // fail instead of forwarding to a leader
 	change    audit.Change // for the audit log; empty if the request changes nothing
 
-	reservedBytes int    // bytes taken from service.inFlight
+	reservedBytes int    // bytes taken from handler.inFlight
 	returnTurn    func() // nil unless the request has a turn
 }
 
 // reauthorize checks the caller again, because its access token may have been revoked while the body was being
 // read. Call it before a backup, and before any change outside the catalog. The catalog checks its own changes.
 func (r *request) reauthorize() error {
-	if _, err := r.service.Node.FreshCatalog(); err != nil {
+	if _, err := r.handler.Node.FreshCatalog(); err != nil {
 		return err
 	}
-	_, err := r.service.Guard.Check(r.Request, r.route.Role, r.route.Scope)
+	_, err := r.handler.Guard.Check(r.Request, r.route.Role, r.route.Scope)
 	return err
 }
 
 // reserve charges n more bytes to the caller's memory quota, or fails if it is used up.
 func (r *request) reserve(n int) error {
-	if !r.service.inFlight.Take(wire.CallerID(r.Caller()), n) {
-		r.service.Recorder.Rejected(r.Caller())
+	if !r.handler.inFlight.Take(wire.CallerID(r.Caller()), n) {
+		r.handler.Recorder.Rejected(r.Caller())
 		return api.NewProblem(api.TooManyRequests,
 			"your requests have used up your share of this node's memory; wait for some responses, or use another node")
 	}
@@ -51,8 +51,8 @@ func (r *request) reserve(n int) error {
 
 // awaitTurn waits until the caller may run another batch.
 func (r *request) awaitTurn() (err error) {
-	if r.returnTurn, err = r.service.turns.Begin(r.Context(), wire.CallerID(r.Caller()), r.reservedBytes); err != nil {
-		r.service.Recorder.Rejected(r.Caller())
+	if r.returnTurn, err = r.handler.turns.Begin(r.Context(), wire.CallerID(r.Caller()), r.reservedBytes); err != nil {
+		r.handler.Recorder.Rejected(r.Caller())
 	}
 	return err
 }
@@ -67,7 +67,7 @@ func (r *request) endTurn() {
 // release frees the request's turn and memory.
 func (r *request) release() {
 	r.endTurn()
-	r.service.inFlight.Return(wire.CallerID(r.Caller()), r.reservedBytes)
+	r.handler.inFlight.Return(wire.CallerID(r.Caller()), r.reservedBytes)
 }
 
 // forbiddenIn returns what the caller isn't allowed to do in a batch.
@@ -91,7 +91,7 @@ func (r *request) addIDs(p *api.Problem) {
 
 // logger returns a logger with the ids of a request.
 func (r *request) logger() *slog.Logger {
-	log := r.service.Logger.With("request_id", r.id)
+	log := r.handler.Logger.With("request_id", r.id)
 	if id := tracing.From(r.Context()).TraceID(); id != "" {
 		log = log.With("trace_id", id)
 	}

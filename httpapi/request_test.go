@@ -151,7 +151,7 @@ func TestStalledRequestsDoNotBlockOtherCallers(t *testing.T) {
 		return node.postFrom(fmt.Sprintf("192.0.2.%d:1", host), "/v1/take", `{"policy":"api","key":"k"}`, jsonType)
 	}
 	testutil.Eventually(t, "the attacker has used up its share", func() bool {
-		return node.service.inFlight.Used() >= quota.TotalBytes/2
+		return node.handler.inFlight.Used() >= quota.TotalBytes/2
 	})
 	wantProblem(t, take(1), api.TooManyRequests, "memory")
 	top := node.get("/v1/top")
@@ -165,7 +165,7 @@ func TestStalledRequestsDoNotBlockOtherCallers(t *testing.T) {
 func TestRequestsForBucketsNeedATurn(t *testing.T) {
 	node := newTestNode(t)
 	for _, address := range []string{"192.0.2.1", "127.0.0.1"} { // a lone caller would need no turn
-		_, err := node.service.turns.Begin(t.Context(), wire.CallerID(api.Caller{Address: address}), quota.TotalBytes)
+		_, err := node.handler.turns.Begin(t.Context(), wire.CallerID(api.Caller{Address: address}), quota.TotalBytes)
 		testutil.Must(t, err)
 	}
 	for _, tc := range []struct{ name, path, body string }{

@@ -12,20 +12,20 @@ import (
 )
 
 // respondError answers with err as a problem document.
-func (s *Service) respondError(w *statusRecorder, r *request, err error) {
+func (h *Handler) respondError(w *statusRecorder, r *request, err error) {
 	if w.status != 0 {
 		// The response has begun, so closing the connection is the only way to report the error.
 		panic(http.ErrAbortHandler)
 	}
 	p := *api.AsProblem(err)
 	if p.Code == api.TooManyRequests {
-		s.metrics.rejected.Inc()
+		h.metrics.rejected.Inc()
 	}
 	if p.Code == api.Internal {
 		r.logger().Error("request failed", "path", r.URL.Path, "error", err)
 	}
-	if p.Code == api.NoLeader && s.Node.Catalog().SlotMapVersion() == 0 {
-		if c := s.Cluster(); c.ClusterID == "" {
+	if p.Code == api.NoLeader && h.Node.Catalog().SlotMapVersion() == 0 {
+		if c := h.Cluster(); c.ClusterID == "" {
 			p.Detail = c.NodeID + " is not in a cluster yet; 'rlstore status' says why"
 		}
 	}

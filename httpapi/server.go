@@ -40,7 +40,7 @@ func NewServer(handler http.Handler, logger *slog.Logger) *Server {
 	s := &Server{handler: handler, cancelRequests: cancel}
 	s.stopping, s.beginStop = context.WithCancel(base)
 	s.http = &http.Server{
-		Handler:           http.HandlerFunc(s.serveHTTP),
+		Handler:           http.HandlerFunc(s.serveOrUpgrade),
 		BaseContext:       func(net.Listener) context.Context { return base },
 		ReadHeaderTimeout: 5 * time.Second, // headers fit into one or two packets
 		ReadTimeout:       readTimeout,

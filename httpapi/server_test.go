@@ -16,7 +16,7 @@ import (
 
 func TestHalfOpenConnectionsAreClosed(t *testing.T) {
 	node := newTestNode(t)
-	server := NewServer(node.service, node.service.Logger)
+	server := NewServer(node.handler, node.handler.Logger)
 	srv := server.http
 	if min(srv.ReadHeaderTimeout, srv.ReadTimeout, srv.WriteTimeout, srv.IdleTimeout) == 0 || srv.MaxHeaderBytes == 0 {
 		t.Fatal("a limit is not set")
@@ -44,7 +44,7 @@ func TestHalfOpenConnectionsAreClosed(t *testing.T) {
 			}
 		})
 	}
-	if node.service.inFlight.Used() != 0 {
+	if node.handler.inFlight.Used() != 0 {
 		t.Error("a request still counts as in flight")
 	}
 }

@@ -9,15 +9,15 @@ import (
 	"github.com/rlstore/rlstore/internal/audit"
 )
 
-func (s *Service) getSettings(w http.ResponseWriter, _ *request) error {
-	view, err := s.Node.FreshCatalog()
+func (h *Handler) getSettings(w http.ResponseWriter, _ *request) error {
+	view, err := h.Node.FreshCatalog()
 	if err != nil {
 		return err
 	}
 	return respondOK(w, view.Settings)
 }
 
-func (s *Service) putSettings(w http.ResponseWriter, r *request) error {
+func (h *Handler) putSettings(w http.ResponseWriter, r *request) error {
 	var req struct {
 		BucketMemory *api.Bytes `json:"bucket_memory"`
 	}
@@ -29,21 +29,21 @@ func (s *Service) putSettings(w http.ResponseWriter, r *request) error {
 	}
 	settings := api.Settings{BucketMemory: *req.BucketMemory}
 	cmd := catalogfsm.Command{SetSettings: &catalogfsm.SetSettings{Settings: settings}}
-	if _, err := s.changeCatalog(r, audit.Change{BucketMemory: settings.BucketMemory.String()}, cmd); err != nil {
+	if _, err := h.changeCatalog(r, audit.Change{BucketMemory: settings.BucketMemory.String()}, cmd); err != nil {
 		return err
 	}
 	return respondOK(w, settings)
 }
 
-func (s *Service) getEnforcement(w http.ResponseWriter, _ *request) error {
-	view, err := s.Node.FreshCatalog()
+func (h *Handler) getEnforcement(w http.ResponseWriter, _ *request) error {
+	view, err := h.Node.FreshCatalog()
 	if err != nil {
 		return err
 	}
 	return respondOK(w, view.Enforcement)
 }
 
-func (s *Service) putEnforcement(w http.ResponseWriter, r *request) error {
+func (h *Handler) putEnforcement(w http.ResponseWriter, r *request) error {
 	if r.Header["If-Match"] != nil || r.Header["If-None-Match"] != nil {
 		return api.NewProblem(api.InvalidRequest,
 			"If-Match and If-None-Match only work for policies; remove the header")
@@ -51,7 +51,7 @@ func (s *Service) putEnforcement(w http.ResponseWriter, r *request) error {
 	var req struct {
 		Enforcement *string `json:"enforcement"`
 	}
-	note, err := s.readNote(r)
+	note, err := h.readNote(r)
 	if err := cmp.Or(err, readJSON(r, &req)); err != nil {
 		return err
 	}
@@ -59,8 +59,8 @@ func (s *Service) putEnforcement(w http.ResponseWriter, r *request) error {
 		return api.NewProblem(api.InvalidRequest, "enforcement is required; use enforce, shadow or off")
 	}
 	cmd := catalogfsm.Command{SetEnforcement: &catalogfsm.SetEnforcement{Enforcement: *req.Enforcement, Note: note}}
-	if _, err := s.changeCatalog(r, audit.Change{Enforcement: *req.Enforcement, Reason: note.Reason}, cmd); err != nil {
+	if _, err := h.changeCatalog(r, audit.Change{Enforcement: *req.Enforcement, Reason: note.Reason}, cmd); err != nil {
 		return err
 	}
-	return respondOK(w, s.Node.Catalog().Enforcement)
+	return respondOK(w, h.Node.Catalog().Enforcement)
 }

@@ -18,16 +18,16 @@ const mediaText = "text/plain; charset=utf-8"
 
 // livez only shows that the process serves HTTP. It ignores the cluster, because restarting a node
 // does not restore a lost quorum.
-func (s *Service) livez(w http.ResponseWriter, _ *request) error {
+func (h *Handler) livez(w http.ResponseWriter, _ *request) error {
 	respondBytes(w, http.StatusOK, mediaText, []byte("ok\n"))
 	return nil
 }
 
 // readyz reports whether this node can serve. It lists all checks if one fails, or with ?verbose.
-func (s *Service) readyz(w http.ResponseWriter, r *request) error {
+func (h *Handler) readyz(w http.ResponseWriter, r *request) error {
 	status, verdict := http.StatusOK, "readyz check passed"
 	var b strings.Builder
-	for _, c := range s.Ready() {
+	for _, c := range h.Ready() {
 		if c.OK {
 			b.WriteString("[+]" + c.Name + " ok\n")
 			continue
@@ -46,10 +46,10 @@ func (s *Service) readyz(w http.ResponseWriter, r *request) error {
 	return nil
 }
 
-func (s *Service) serveMetrics(w http.ResponseWriter, r *request) error {
-	metrics := s.Metrics
+func (h *Handler) serveMetrics(w http.ResponseWriter, r *request) error {
+	metrics := h.Metrics
 	if !r.SeesAll() {
-		metrics = prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) { return r.visibleMetrics(s.Metrics) })
+		metrics = prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) { return r.visibleMetrics(h.Metrics) })
 	}
 	promhttp.HandlerFor(metrics, promhttp.HandlerOpts{}).ServeHTTP(w, r.Request)
 	return nil
@@ -67,14 +67,14 @@ func (r *request) visibleMetrics(all prometheus.Gatherer) ([]*dto.MetricFamily, 
 	return slices.DeleteFunc(families, func(f *dto.MetricFamily) bool { return len(f.Metric) == 0 }), err
 }
 
-func (s *Service) version(w http.ResponseWriter, _ *request) error {
-	v := s.Version
-	v.ClusterID = s.Cluster().ClusterID
+func (h *Handler) version(w http.ResponseWriter, _ *request) error {
+	v := h.Version
+	v.ClusterID = h.Cluster().ClusterID
 	return respondOK(w, v)
 }
 
-func (s *Service) cluster(w http.ResponseWriter, r *request) error {
-	cluster := s.Cluster()
+func (h *Handler) cluster(w http.ResponseWriter, r *request) error {
+	cluster := h.Cluster()
 	// Encode empty lists as [], not null.
 	if cluster.Nodes == nil {
 		cluster.Nodes = []api.ClusterNode{}
@@ -104,7 +104,7 @@ func routingInfo(c *api.Cluster) api.Cluster {
 	return part
 }
 
-func (s *Service) openAPI(w http.ResponseWriter, _ *request) error {
+func (h *Handler) openAPI(w http.ResponseWriter, _ *request) error {
 	respondBytes(w, http.StatusOK, api.MediaYAML, rlstore.OpenAPI)
 	return nil
 }

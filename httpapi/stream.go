@@ -13,9 +13,9 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// serveHTTP passes a request to the handler, unless it opens a stream. A stream carries frames instead of HTTP
+// serveOrUpgrade passes a request to the handler, unless it opens a stream. A stream carries frames instead of HTTP
 // requests; see [wire.StreamProtocol].
-func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
+func (s *Server) serveOrUpgrade(w http.ResponseWriter, r *http.Request) {
 	isBatch := r.Method == http.MethodPost && r.URL.Path == "/v1/take/batch"
 	if isBatch && r.ProtoMajor == 1 && r.Header.Get("Content-Type") == api.MediaBatch {
 		// Offer a stream. Proxies remove this header, so they keep getting requests that they can inspect.

@@ -13,12 +13,12 @@ import (
 	"github.com/rlstore/rlstore/internal/describe"
 )
 
-func (s *Service) listTokens(w http.ResponseWriter, _ *request) error {
-	view, err := s.Node.FreshCatalog()
+func (h *Handler) listTokens(w http.ResponseWriter, _ *request) error {
+	view, err := h.Node.FreshCatalog()
 	if err != nil {
 		return err
 	}
-	return respondOK(w, api.TokenList{Tokens: view.Tokens(s.Node.CatalogTime())})
+	return respondOK(w, api.TokenList{Tokens: view.Tokens(h.Node.CatalogTime())})
 }
 
 type tokenBody struct {
@@ -29,7 +29,7 @@ type tokenBody struct {
 }
 
 // createToken sends the new token's secret in its response. Only the hash is stored.
-func (s *Service) createToken(w http.ResponseWriter, r *request) error {
+func (h *Handler) createToken(w http.ResponseWriter, r *request) error {
 	var req tokenBody
 	if err := readJSON(r, &req); err != nil {
 		return err
@@ -45,10 +45,10 @@ func (s *Service) createToken(w http.ResponseWriter, r *request) error {
 	secret := access.NewSecret()
 	hash := access.Hash(secret)
 	cmd := catalogfsm.PutToken{Token: catalogfsm.Token{Hash: hash[:], Token: api.Token{
-		Name: *req.Name, Role: *req.Role, Namespaces: req.Namespaces, CreatedAt: s.Now().UTC().Format(time.RFC3339),
+		Name: *req.Name, Role: *req.Role, Namespaces: req.Namespaces, CreatedAt: h.Now().UTC().Format(time.RFC3339),
 	}}}
 	cmd.TTL = valueOr(req.TTL, 0)
-	res, err := s.changeCatalog(r, audit.Change{Token: *req.Name}, catalogfsm.Command{PutToken: &cmd})
+	res, err := h.changeCatalog(r, audit.Change{Token: *req.Name}, catalogfsm.Command{PutToken: &cmd})
 	if err != nil {
 		return err
 	}
@@ -56,24 +56,24 @@ func (s *Service) createToken(w http.ResponseWriter, r *request) error {
 	return nil
 }
 
-func (s *Service) revokeToken(w http.ResponseWriter, r *request) error {
+func (h *Handler) revokeToken(w http.ResponseWriter, r *request) error {
 	name := mux.Vars(r.Request)["name"]
 	if err := api.CheckTokenName(name); err != nil {
 		return err
 	}
 	cmd := catalogfsm.Command{RevokeToken: &catalogfsm.RevokeToken{Name: name}}
-	if _, err := s.changeCatalog(r, audit.Change{Token: name}, cmd); err != nil {
+	if _, err := h.changeCatalog(r, audit.Change{Token: name}, cmd); err != nil {
 		return err
 	}
 	w.WriteHeader(http.StatusNoContent)
 	return nil
 }
 
-func (s *Service) getAuth(w http.ResponseWriter, _ *request) error {
-	return respondOK(w, s.Guard.Status())
+func (h *Handler) getAuth(w http.ResponseWriter, _ *request) error {
+	return respondOK(w, h.Guard.Status())
 }
 
-func (s *Service) putAuth(w http.ResponseWriter, r *request) error {
+func (h *Handler) putAuth(w http.ResponseWriter, r *request) error {
 	var req struct {
 		Enabled *bool `json:"enabled"`
 	}
@@ -96,8 +96,8 @@ func (s *Service) putAuth(w http.ResponseWriter, r *request) error {
 		what.Auth = "enabled"
 	}
 	cmd := catalogfsm.Command{SetAuth: &catalogfsm.SetAuth{Enabled: *req.Enabled}}
-	if _, err := s.changeCatalog(r, what, cmd); err != nil {
+	if _, err := h.changeCatalog(r, what, cmd); err != nil {
 		return err
 	}
-	return s.getAuth(w, r)
+	return h.getAuth(w, r)
 }
