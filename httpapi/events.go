@@ -22,10 +22,10 @@ func (h *Handler) events(w http.ResponseWriter, r *request) error {
 	if q.err != nil {
 		return q.err
 	}
-	if err := r.reserve(quota.RequestBytes); err != nil {
+	if err := r.takeMemory(quota.RequestBytes); err != nil {
 		return err
 	}
-	defer r.release()
+	defer r.returnQuota()
 	h.metrics.streams.Inc()
 	defer h.metrics.streams.Dec()
 	from, hello := h.Events.Next(), []byte(": events of this node\n\n")

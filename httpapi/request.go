@@ -24,8 +24,8 @@ type request struct {
 	noForward bool         // fail instead of forwarding to a leader
 	change    audit.Change // for the audit log; empty if the request changes nothing
 
-	reservedBytes int    // bytes taken from handler.inFlight
-	returnTurn    func() // nil unless the request has a turn
+	memoryBytes int    // bytes taken from handler.inFlight
+	giveBack    func() // returns the request's turn; nil unless it has one
 }
 
 // reauthorize checks the caller again, because its access token may have been revoked while the body was being
@@ -38,36 +38,36 @@ func (r *request) reauthorize() error {
 	return err
 }
 
-// reserve charges n more bytes to the caller's memory quota, or fails if it is used up.
-func (r *request) reserve(n int) error {
+// takeMemory charges n more bytes to the caller's memory quota, or fails if it is used up.
+func (r *request) takeMemory(n int) error {
 	if !r.handler.inFlight.Take(wire.CallerID(r.Caller()), n) {
 		r.handler.Recorder.Rejected(r.Caller())
 		return api.NewProblem(api.TooManyRequests,
 			"your requests have used up your share of this node's memory; wait for some responses, or use another node")
 	}
-	r.reservedBytes += n
+	r.memoryBytes += n
 	return nil
 }
 
-// awaitTurn waits until the caller may run another batch.
-func (r *request) awaitTurn() (err error) {
-	if r.returnTurn, err = r.handler.turns.Begin(r.Context(), wire.CallerID(r.Caller()), r.reservedBytes); err != nil {
+// takeTurn waits until the caller may run another batch.
+func (r *request) takeTurn() (err error) {
+	if r.giveBack, err = r.handler.turns.Take(r.Context(), wire.CallerID(r.Caller()), r.memoryBytes); err != nil {
 		r.handler.Recorder.Rejected(r.Caller())
 	}
 	return err
 }
 
-func (r *request) endTurn() {
-	if r.returnTurn != nil {
-		r.returnTurn()
-		r.returnTurn = nil
+func (r *request) returnTurn() {
+	if r.giveBack != nil {
+		r.giveBack()
+		r.giveBack = nil
 	}
 }
 
-// release frees the request's turn and memory.
-func (r *request) release() {
-	r.endTurn()
-	r.handler.inFlight.Return(wire.CallerID(r.Caller()), r.reservedBytes)
+// returnQuota returns the request's turn and memory.
+func (r *request) returnQuota() {
+	r.returnTurn()
+	r.handler.inFlight.Return(wire.CallerID(r.Caller()), r.memoryBytes)
 }
 
 // forbiddenIn returns what the caller isn't allowed to do in a batch.

@@ -12,51 +12,51 @@ import (
 
 const busyCaller, otherCaller = 1, 2
 
-func mustBegin(t *testing.T, turns *Turns, caller uint64) (end func()) {
+func mustTake(t *testing.T, turns *Turns, caller uint64) (giveBack func()) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
-	end, err := turns.Begin(ctx, caller, RequestBytes)
+	giveBack, err := turns.Take(ctx, caller, RequestBytes)
 	if err != nil {
 		t.Fatalf("caller %d got no turn: %v", caller, err)
 	}
-	return end
+	return giveBack
 }
 
 // sharedTurns returns the turns of a node that has just served otherCaller. Each caller has two.
 func sharedTurns(t *testing.T) *Turns {
 	turns := NewTurns()
 	turns.perCaller = 2
-	mustBegin(t, turns, otherCaller)()
+	mustTake(t, turns, otherCaller)()
 	return turns
 }
 
 func TestOnlyTheBusyCallerWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		turns := sharedTurns(t)
-		mustBegin(t, turns, busyCaller)
-		endSecond := mustBegin(t, turns, busyCaller)
+		mustTake(t, turns, busyCaller)
+		returnSecond := mustTake(t, turns, busyCaller)
 		third := make(chan func(), 1)
-		go func() { third <- mustBegin(t, turns, busyCaller) }()
-		mustBegin(t, turns, otherCaller)()
+		go func() { third <- mustTake(t, turns, busyCaller) }()
+		mustTake(t, turns, otherCaller)()
 		synctest.Wait()
 		if len(third) > 0 {
 			t.Error("the busy caller did not wait for its turn")
 		}
-		endSecond()
+		returnSecond()
 		<-third
 	})
 }
 
 func TestFinishedAndRejectedRequestsLeaveNoCallerBehind(t *testing.T) {
 	turns := sharedTurns(t)
-	endFirst, endSecond := mustBegin(t, turns, busyCaller), mustBegin(t, turns, busyCaller)
+	returnFirst, returnSecond := mustTake(t, turns, busyCaller), mustTake(t, turns, busyCaller)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 	defer cancel()
-	_, err := turns.Begin(ctx, busyCaller, RequestBytes)
+	_, err := turns.Take(ctx, busyCaller, RequestBytes)
 	testutil.Equal(t, "the third request's problem at its deadline", api.AsProblem(err).Code, api.TooManyRequests)
-	endFirst()
-	endSecond()
+	returnFirst()
+	returnSecond()
 	if n := len(turns.callers); n != 0 {
 		t.Errorf("the node still knows %d callers without requests", n)
 	}
@@ -65,10 +65,10 @@ func TestFinishedAndRejectedRequestsLeaveNoCallerBehind(t *testing.T) {
 func TestALoneCallerNeverWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		turns := sharedTurns(t)
-		mustBegin(t, turns, busyCaller)()
+		mustTake(t, turns, busyCaller)()
 		time.Sleep(2 * aloneAfter)
 		for range 10 {
-			mustBegin(t, turns, busyCaller) // never ends
+			mustTake(t, turns, busyCaller) // never returned
 		}
 	})
 }
