@@ -12,8 +12,8 @@ var logLevels = map[string]slog.Level{
 	"error": slog.LevelError, "fatal": slog.LevelError + 1, "panic": slog.LevelError + 1,
 }
 
-// logger returns a logger that names levels and fields as envoyproxy/ratelimit does.
-func (e *env) logger(w io.Writer) *slog.Logger {
+// newLogger returns a logger that names levels and fields as envoyproxy/ratelimit does.
+func newLogger(e *env, w io.Writer) *slog.Logger {
 	level, ok := logLevels[strings.ToLower(e.text("LOG_LEVEL", "warn"))]
 	if !ok {
 		e.failf("LOG_LEVEL: %q is not debug, info, warn or error", e.get("LOG_LEVEL"))

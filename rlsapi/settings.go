@@ -64,7 +64,7 @@ type Settings struct {
 func ReadSettings(getenv func(string) string, stderr io.Writer) (*Settings, error) {
 	e := &env{get: getenv}
 	s := &Settings{
-		Log: e.logger(stderr),
+		Log: newLogger(e, stderr),
 
 		httpAddr:   e.addr("", "0.0.0.0", "8080"),
 		grpcAddr:   e.addr("GRPC_", "0.0.0.0", "8081"),
@@ -99,14 +99,14 @@ func ReadSettings(getenv func(string) string, stderr io.Writer) (*Settings, erro
 		s.traceProtocol = e.text("TRACING_EXPORTER_PROTOCOL", "http")
 	}
 	if e.bool("GRPC_SERVER_USE_TLS", false) {
-		s.tls = e.serverTLS(s.Log)
+		s.tls = reloadingServerTLS(e, s.Log)
 	}
 	force := e.bool("FORCE_START_WITHOUT_INITIAL_CONFIG", false)
 	switch kind := e.text("CONFIG_TYPE", "FILE"); kind {
 	case "FILE":
-		s.source = e.fileSource()
+		s.source = readFileSource(e)
 	case "GRPC_XDS_SOTW":
-		s.source, s.startWithoutConfig = e.xdsSource(), force
+		s.source, s.startWithoutConfig = readXDSSource(e), force
 	default:
 		e.failf("CONFIG_TYPE: %q is not FILE or GRPC_XDS_SOTW", kind)
 	}
@@ -114,7 +114,7 @@ func ReadSettings(getenv func(string) string, stderr io.Writer) (*Settings, erro
 	return s, errors.Join(e.errs...)
 }
 
-func (e *env) fileSource() *rules.Files {
+func readFileSource(e *env) *rules.Files {
 	root := e.text("RUNTIME_ROOT", "/srv/runtime_data/current")
 	return &rules.Files{
 		Root:           root,
@@ -124,14 +124,14 @@ func (e *env) fileSource() *rules.Files {
 	}
 }
 
-func (e *env) xdsSource() *rules.XDS {
+func readXDSSource(e *env) *rules.XDS {
 	fields := map[string]*structpb.Value{}
 	for key, value := range e.pairs("CONFIG_GRPC_XDS_NODE_METADATA", "=") {
 		fields[key] = structpb.NewStringValue(value)
 	}
-	readCredentials := func() (credentials.TransportCredentials, error) { return insecure.NewCredentials(), nil }
+	loadCredentials := func(*env) (credentials.TransportCredentials, error) { return insecure.NewCredentials(), nil }
 	if e.bool("CONFIG_GRPC_XDS_SERVER_USE_TLS", false) {
-		readCredentials = e.readXDSCredentials
+		loadCredentials = loadXDSCredentials
 	}
 	maxSize := grpc.MaxCallRecvMsgSize(cmp.Or(e.int("XDS_CLIENT_MAX_MSG_SIZE_IN_BYTES", "0"), 4<<20))
 	x := &rules.XDS{
@@ -145,7 +145,7 @@ func (e *env) xdsSource() *rules.XDS {
 			e.duration("XDS_CLIENT_BACKOFF_INITIAL_INTERVAL", "10s")),
 		MaxWait: e.duration("XDS_CLIENT_BACKOFF_MAX_INTERVAL", "60s"),
 		DialOptions: func() ([]grpc.DialOption, error) {
-			creds, err := readCredentials()
+			creds, err := loadCredentials(e)
 			return []grpc.DialOption{grpc.WithTransportCredentials(creds), grpc.WithDefaultCallOptions(maxSize)}, err
 		},
 	}
@@ -174,7 +174,7 @@ func (s *Settings) readSink(e *env, stderr io.Writer) {
 	case statsd:
 		s.sink = stats.Statsd(addr, tags)
 	case dog:
-		s.sink = stats.DogStatsd(addr, tags, e.mogrifiers())
+		s.sink = stats.DogStatsd(addr, tags, readMogrifiers(e))
 	case prometheus:
 		milliseconds := e.bool("PROMETHEUS_RESPONSE_TIME_AS_MILLISECONDS", false)
 		p, err := stats.NewPrometheus(e.get("PROMETHEUS_MAPPER_YAML"), tags, milliseconds)
@@ -188,8 +188,8 @@ func (s *Settings) readSink(e *env, stderr io.Writer) {
 	}
 }
 
-// mogrifiers reads the rules that rename and tag stats for DogStatsD.
-func (e *env) mogrifiers() (mappings []stats.Mapping) {
+// readMogrifiers reads the rules that rename and tag stats for DogStatsD.
+func readMogrifiers(e *env) (mappings []stats.Mapping) {
 	for _, name := range e.list("USE_DOG_STATSD_MOGRIFIERS") {
 		prefix := "DOG_STATSD_MOGRIFIER_" + strings.ToUpper(name)
 		if e.get(prefix+"_PATTERN") == "" || e.get(prefix+"_NAME") == "" {

@@ -13,17 +13,17 @@ import (
 	"github.com/rlstore/rlstore/internal/certs"
 )
 
-// serverTLS returns a configuration that reloads the certificates for each connection. That is cheap enough,
-// because Envoy opens few connections.
-func (e *env) serverTLS(log *slog.Logger) *tls.Config {
+// reloadingServerTLS returns a configuration that reloads the certificates for each connection. That is cheap
+// enough, because Envoy opens few connections.
+func reloadingServerTLS(e *env, log *slog.Logger) *tls.Config {
 	var current atomic.Pointer[tls.Config]
-	first, err := e.readServerTLS()
+	first, err := loadServerTLS(e)
 	if err != nil {
 		e.failf("cannot use the certificates for gRPC: %w", err)
 	}
 	current.Store(first)
 	return &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
-		if conf, err := e.readServerTLS(); err != nil {
+		if conf, err := loadServerTLS(e); err != nil {
 			log.Warn("cannot use the new certificates; keeping the old ones", "error", err)
 		} else {
 			current.Store(conf)
@@ -32,12 +32,12 @@ func (e *env) serverTLS(log *slog.Logger) *tls.Config {
 	}}
 }
 
-func (e *env) readServerTLS() (*tls.Config, error) {
-	conf, err := e.keyPair("GRPC_SERVER_TLS")
+func loadServerTLS(e *env) (*tls.Config, error) {
+	conf, err := loadKeyPair(e, "GRPC_SERVER_TLS")
 	if err != nil {
 		return nil, err
 	}
-	if conf.ClientCAs, err = e.certPool("GRPC_CLIENT_TLS_CACERT"); err != nil {
+	if conf.ClientCAs, err = loadCertPool(e, "GRPC_CLIENT_TLS_CACERT"); err != nil {
 		return nil, err
 	}
 	name := e.get("GRPC_CLIENT_TLS_SAN")
@@ -52,19 +52,19 @@ func (e *env) readServerTLS() (*tls.Config, error) {
 	return conf, nil
 }
 
-func (e *env) readXDSCredentials() (_ credentials.TransportCredentials, err error) {
+func loadXDSCredentials(e *env) (_ credentials.TransportCredentials, err error) {
 	conf := &tls.Config{}
 	if e.get("CONFIG_GRPC_XDS_CLIENT_TLS_CERT") != "" {
-		if conf, err = e.keyPair("CONFIG_GRPC_XDS_CLIENT_TLS"); err != nil {
+		if conf, err = loadKeyPair(e, "CONFIG_GRPC_XDS_CLIENT_TLS"); err != nil {
 			return nil, err
 		}
 	}
 	conf.ServerName = e.get("CONFIG_GRPC_XDS_SERVER_TLS_SAN")
-	conf.RootCAs, err = e.certPool("CONFIG_GRPC_XDS_SERVER_TLS_CACERT")
+	conf.RootCAs, err = loadCertPool(e, "CONFIG_GRPC_XDS_SERVER_TLS_CACERT")
 	return credentials.NewTLS(conf), err
 }
 
-func (e *env) keyPair(prefix string) (*tls.Config, error) {
+func loadKeyPair(e *env, prefix string) (*tls.Config, error) {
 	cert, err := tls.LoadX509KeyPair(e.get(prefix+"_CERT"), e.get(prefix+"_KEY"))
 	if err != nil {
 		return nil, fmt.Errorf("%s_CERT and %s_KEY: %w", prefix, prefix, err)
@@ -72,8 +72,8 @@ func (e *env) keyPair(prefix string) (*tls.Config, error) {
 	return &tls.Config{Certificates: []tls.Certificate{cert}}, nil
 }
 
-// certPool loads the CA file that a variable names. It returns nil if the variable is not set.
-func (e *env) certPool(name string) (*x509.CertPool, error) {
+// loadCertPool loads the CA file that a variable names. It returns nil if the variable is not set.
+func loadCertPool(e *env, name string) (*x509.CertPool, error) {
 	if e.get(name) == "" {
 		return nil, nil
 	}
