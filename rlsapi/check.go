@@ -51,7 +51,9 @@ func (c *check) record(kind wire.Kind, a adapter.Result) error {
 			c.Remaining -= c.descriptor.hits
 		}
 		c.Allowed = c.Remaining >= 0
-		if c.ResetAfter == 0 && a.Window > 0 { // the store has no bucket yet, so work out when the window ends
+		if c.ResetAfter == 0 && a.Window > 0 {
+			// The store reports no reset time for an unused counter, so work out when the window ends. The local
+			// clock is good enough: the result is only shown to the caller, and no decision depends on it.
 			c.ResetAfter = a.Window - time.Duration(time.Now().UnixNano())%a.Window
 		}
 	} else if !c.Allowed {
