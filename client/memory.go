@@ -57,7 +57,7 @@ func (c *Client) awaitLease(ctx context.Context, start time.Time, item *batcher.
 
 // setFromMemory sets d to the decision of a lease or a bucket.
 func (d *Decision) setFromMemory(item *batcher.Item, mem *membucket.Decision) {
-	set, limits := mem.LastState.Set, membucket.Convert(mem.LastState, limitStates)
+	set, limits := mem.LastState.Set, membucket.Cached(mem.LastState, limitStates)
 	tightest := &limits[mem.Binding]
 	d.Allowed = mem.Verdict == membucket.Allowed
 	d.Policy, d.Key, d.Cost = item.Policy, item.Key, item.Cost

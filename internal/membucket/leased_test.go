@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -36,7 +37,7 @@ func simulateLeases(t *testing.T, seed uint64) {
 		p := w.newPeer()
 		p.clockRate += rng.Int64N(20_001) - 10_000 // up to 1% off
 		p.offset += rng.Int64N(1e15)
-		p.delay = 1 + rng.Int64N(20_000_000)
+		p.delay = 1 + rng.Int64N(int64(20*time.Millisecond))
 		p.lossy = rng.IntN(3) == 0
 		p.isClient = rng.IntN(2) == 0
 		peers = append(peers, p)
@@ -119,7 +120,7 @@ func TestALateLeaseIsNotSpent(t *testing.T) {
 		set := leasedSet(1000, 1000)
 		e := table.add(1, "p", "k", &set, nil)
 		e.decider.take(2, 1)
-		at := instant(2 * second * 3 / 4)
+		at := instant(1500 * time.Millisecond) // three quarters of the lease's TTL
 		if late {
 			at += 10
 		}
@@ -144,35 +145,37 @@ func TestALateLeaseIsNotSpent(t *testing.T) {
 func TestADenialIsRemembered(t *testing.T) {
 	table := newTestTable()
 	set := leasedSet(10, 10)
-	deny := func(now instant, retry uint64) {
-		t.Helper()
-		r := table.at(now).sent[len(table.sent)-1]
-		limits := []wire.LimitValues{{RetryAfterUS: retry, ResetAfterUS: retry}}
+	e := table.add(1, "p", "k", &set, nil)
+	take := func(now time.Duration, cost int64) Decision { return e.decider.take(instant(now), cost) }
+	deny := func(now, retryAfter time.Duration) {
+		r := table.at(instant(now)).sent[len(table.sent)-1]
+		us := uint64(retryAfter.Microseconds())
+		limits := []wire.LimitValues{{RetryAfterUS: us, ResetAfterUS: us}}
 		r.SetResult(len(r.Ops)-1, &set, &wire.Result{Status: wire.StatusDenied, Limits: limits})
 		r.Finish()
 	}
-	e := table.add(1, "p", "k", &set, nil)
-	e.decider.take(10, 5)
-	deny(20, 300_000)
-	if d := e.decider.take(second/10, 5); d.Verdict != Denied || d.RetryAfter != 300_000_000+20-second/10 {
+	const ms = time.Millisecond
+	take(10*ms, 5)
+	deny(20*ms, 300*ms) // until 320 ms
+	if d := take(100*ms, 5); d.Verdict != Denied || d.RetryAfter != 220*ms {
 		t.Errorf("got %+v, want a denial until the store's retry time", d)
 	}
-	if d := e.decider.take(second/10, 2); d.Verdict != AwaitLease {
+	if d := take(100*ms, 2); d.Verdict != AwaitLease {
 		t.Errorf("a smaller take was not sent to the store: %+v", d)
 	}
-	deny(second/10, 5_000_000)
-	if d := e.decider.take(second, 2); d.Verdict != Denied || d.RetryAfter != 5*second+second/10-second {
+	deny(100*ms, 5*time.Second) // until 5100 ms
+	if d := take(time.Second, 2); d.Verdict != Denied || d.RetryAfter != 4100*ms {
 		t.Errorf("got %+v, want a denial until the store's retry time", d)
 	}
-	if d := e.decider.take(second, 11); d.Verdict != Undecided {
+	if d := take(time.Second, 11); d.Verdict != Undecided {
 		t.Errorf("the store should explain that this exceeds the burst: %+v", d)
 	}
-	if d := e.decider.take(second+second/10, 2); d.Verdict != AwaitLease {
+	if d := take(1100*ms, 2); d.Verdict != AwaitLease {
 		t.Errorf("the denial is older than a second: got %+v, want AwaitLease", d)
 	}
-	deny(second+second/10, 5_000_000)
+	deny(1100*ms, 5*time.Second)
 	table.ForgetDenial("p", "k")
-	if d := e.decider.take(second+second/10, 2); d.Verdict != AwaitLease {
+	if d := take(1100*ms, 2); d.Verdict != AwaitLease {
 		t.Errorf("the denial was not forgotten: %+v", d)
 	}
 }

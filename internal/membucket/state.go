@@ -16,7 +16,7 @@ type BucketState struct {
 	Commit   api.Commit         // zero if the store has not answered yet
 	minBurst int64
 
-	converted atomic.Value // the result of Convert
+	cache atomic.Value // see Cached
 }
 
 // newBucketState copies a result. If res is nil, it describes a full bucket.
@@ -32,13 +32,13 @@ func newBucketState(set *wire.LimitSet, res *wire.Result) *BucketState {
 	return s
 }
 
-// Convert returns convert(s.Set, s.Values). It caches the result, so that takes from memory don't allocate. All calls
-// for a state must pass the same function.
-func Convert[T any](s *BucketState, convert func(*wire.LimitSet, []wire.LimitValues) T) T {
-	result, ok := s.converted.Load().(T)
+// Cached returns build(s.Set, s.Values), and keeps the result so that later takes from memory don't allocate. All
+// calls for a state must pass the same function.
+func Cached[T any](s *BucketState, build func(*wire.LimitSet, []wire.LimitValues) T) T {
+	result, ok := s.cache.Load().(T)
 	if !ok {
-		result = convert(s.Set, s.Values)
-		s.converted.Store(result)
+		result = build(s.Set, s.Values)
+		s.cache.Store(result)
 	}
 	return result
 }
