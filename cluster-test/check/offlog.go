@@ -47,6 +47,7 @@ func (c *checker) checkOffLog(shards [][]*place) {
 			continue
 		}
 		a := op.Answer
+		overflowed := a.Overflowed() // such a take doesn't count against the key's own bucket
 		if op.offLog() {
 			hasOffLogTake[name] = true
 			if !c.mayDecide(op) {
@@ -55,11 +56,13 @@ func (c *checker) checkOffLog(shards [][]*place) {
 			}
 			// The commit of a denied take refers to a denial, or to a lease that was too small.
 			if a.Source == api.SourceLease && a.Allowed {
-				c.spend(leases[op.position()], op)
+				l := leases[op.position()]
+				c.spend(l, op)
+				overflowed = l != nil && l.Answer.Overflowed()
 			}
 		}
 		byRule := a.Source == api.SourceOpen || a.Source == api.SourceLocal
-		if a.Allowed && !a.Shadowed && !byRule && !a.Overflowed() {
+		if a.Allowed && !a.Shadowed && !byRule && !overflowed {
 			b := bucket{name, a.Revision}
 			takes[b] = append(takes[b], op)
 		}
