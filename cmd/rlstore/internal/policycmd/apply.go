@@ -85,13 +85,13 @@ func runApply(cmd *cobra.Command, a *cli.App, o *applyOptions) error {
 		}
 		applied, changes = append(applied, p), append(changes, change)
 	}
+	if len(applied) > 0 {
+		warnAboutEnforcement(cmd.Context(), a, c)
+	}
 	answer := map[string]any{"policies": applied}
 	return errors.Join(putErr, a.Print(answer, func(w io.Writer) {
 		for i, p := range applied {
 			cli.WriteRow(w, p.Name, changes[i], policySummary(&p))
-		}
-		if len(applied) > 0 {
-			warnAboutEnforcement(cmd.Context(), a, c)
 		}
 	}))
 }

@@ -30,6 +30,7 @@ func newList(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			warnAboutEnforcement(ctx, a, c)
 			return a.Print(list, func(w io.Writer) {
 				if len(list.Policies) == 0 {
 					fmt.Fprintln(a.Stderr,
@@ -37,7 +38,6 @@ func newList(a *cli.App) *cobra.Command {
 				} else {
 					writePolicies(w, list.Policies)
 				}
-				warnAboutEnforcement(ctx, a, c)
 			})
 		}),
 	}
