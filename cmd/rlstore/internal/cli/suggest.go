@@ -91,6 +91,9 @@ func unknownFlag(cmd *cobra.Command, err *pflag.NotExistError) error {
 	if meant := nearest.Word(cmp.Or(flagSynonyms[name], name), known); meant != "" {
 		return Usagef("unknown flag %s%s; did you mean --%s?", dashes, name, meant)
 	}
+	if strings.Contains(cmd.Use, "["+strings.ToUpper(name)+"]") { // an optional argument, such as COST
+		return Usagef("unknown flag %s%s; write '%s'", dashes, name, strings.TrimSuffix(cmd.UseLine(), " [flags]"))
+	}
 	return Usagef("unknown flag %s%s", dashes, name)
 }
 
