@@ -19,7 +19,7 @@ import (
 // [context.Canceled] or [context.DeadlineExceeded].
 var (
 	// ErrUnavailable means that the store did not decide in time. Nothing was applied.
-	ErrUnavailable = errors.New("the cluster is unavailable, so nothing was applied")
+	ErrUnavailable = errors.New("the cluster is unavailable" + connerr.NothingApplied)
 	// ErrOutcomeUnknown means that the store may have applied the call, or may still do so.
 	ErrOutcomeUnknown = errors.New("the outcome is unknown, so the request may have been applied")
 	// ErrUnknownPolicy means that there is no policy with this name.
@@ -76,7 +76,7 @@ func (e *clientError) Error() string {
 		e.kind == ErrUnavailable && errors.As(e, new(*connerr.TLSError)): // the cluster may be fine
 		return "rlstore: " + why
 	case e.kind == ErrUnavailable && complete:
-		return "rlstore: " + why + ", so nothing was applied"
+		return "rlstore: " + why + connerr.NothingApplied
 	case len(e.unreachable) > 0 && !complete:
 		why += "; no response from " + strings.Join(e.unreachable, ", ")
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/internal/connerr"
 )
 
 // errorPrefix starts each line of an error message. The client's errors already have it.
@@ -44,14 +45,11 @@ type partialError struct {
 func (e *partialError) Error() string { return e.err.Error() }
 func (e *partialError) Unwrap() error { return e.err }
 
-// nothingApplied is what the client's errors say about a single request that was refused.
-const nothingApplied = ", so nothing was applied"
-
 // printError tells the user why a command has failed.
 func (a *App) printError(cmd *cobra.Command, err error) {
 	for line := range strings.SplitSeq(a.explain(cmd, err), "\n") {
 		if has(cmd, ReadOnly) {
-			line = strings.Replace(line, nothingApplied, "", 1)
+			line = strings.Replace(line, connerr.NothingApplied, "", 1)
 		}
 		fmt.Fprintln(a.Stderr, errorPrefix+strings.TrimPrefix(line, errorPrefix))
 	}
@@ -61,7 +59,7 @@ func (a *App) printError(cmd *cobra.Command, err error) {
 func (a *App) explain(cmd *cobra.Command, err error) string {
 	if e, ok := errors.AsType[*partialError](err); ok {
 		return fmt.Sprintf("%s\nstopped after applying %d of %d changes",
-			strings.ReplaceAll(a.explain(cmd, e.err), nothingApplied, ""), e.applied, e.total)
+			strings.ReplaceAll(a.explain(cmd, e.err), connerr.NothingApplied, ""), e.applied, e.total)
 	}
 	if e, ok := errors.AsType[*subjectError](err); ok {
 		return e.subject + ": " + a.explain(cmd, e.err)
