@@ -196,7 +196,7 @@ type notMemberError struct{ cluster api.Cluster }
 
 func (e *notMemberError) Error() string {
 	if !e.cluster.Removed {
-		return e.cluster.NodeID + " is waiting for approval to join the cluster"
+		return e.cluster.NodeID + " is waiting to join the cluster ('rlstore status' shows the next step)"
 	}
 	return e.cluster.NodeID + " was removed from the cluster and should be stopped"
 }
