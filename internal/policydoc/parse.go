@@ -39,7 +39,7 @@ var (
 func Parse(doc []byte, name string) (api.Policy, []api.FieldError) {
 	var c checker
 	var p api.Policy
-	c.readSingle(doc, "policy", func(n *yaml.Node) { p = c.readPolicy(n, name) })
+	c.readSingle(doc, "policy", func(n *yaml.Node) { p = c.readPolicy(n, name).Policy })
 	if len(c.errs) > 0 {
 		return api.Policy{}, c.errors()
 	}
@@ -48,8 +48,9 @@ func Parse(doc []byte, name string) (api.Policy, []api.FieldError) {
 
 // Doc is one policy in a file.
 type Doc struct {
-	Policy api.Policy
-	Line   int // where it begins
+	Policy   api.Policy
+	Line     int    // where it begins
+	Revision uint64 // the revision that the file names, or 0; it is not part of Policy
 }
 
 // ParseAll reads a file of policies, separated by "---". It returns all policies or all
@@ -58,9 +59,9 @@ func ParseAll(file []byte) ([]Doc, []api.FieldError) {
 	var c checker
 	var docs []Doc
 	c.readFile(file, "name", func(n *yaml.Node) string {
-		p := c.readPolicy(n, "")
-		docs = append(docs, Doc{Policy: p, Line: n.Line})
-		return p.Name
+		d := c.readPolicy(n, "")
+		docs = append(docs, d)
+		return d.Policy.Name
 	})
 	if len(c.errs) > 0 {
 		return nil, c.errors()
@@ -91,11 +92,11 @@ func Problem(errs []api.FieldError) *api.Problem {
 }
 
 // readPolicy reads a whole document. The result is valid only if there were no errors.
-func (c *checker) readPolicy(n *yaml.Node, name string) api.Policy {
+func (c *checker) readPolicy(n *yaml.Node, name string) Doc {
 	p, earlierErrs := policy.New(name), len(c.errs)
 	fields, ok := c.readMapping(n, "", "{name: api, limits: [{rate: 100, per: 1s}]}", policyFields)
 	if !ok {
-		return p
+		return Doc{Policy: p}
 	}
 	c.readName(n, fields, &p)
 	p.Limits, p.Pool, p.MaxKeys = c.readAllLimits(n, "", fields)
@@ -121,13 +122,15 @@ func (c *checker) readPolicy(n *yaml.Node, name string) api.Policy {
 			return c.readChoice(n, path, policy.Headers)
 		})
 	}
+	var revision uint64
 	if v := fields["revision"]; v != nil {
-		_, err := strconv.ParseUint(v.Value, 10, 64)
+		var err error
+		revision, err = strconv.ParseUint(v.Value, 10, 64)
 		if v.Kind != yaml.ScalarNode || v.Style&quotedStyle != 0 || err != nil {
 			c.errorf(v, "revision", "must be a whole number; the server sets it, so you can remove the field")
 		}
 	}
-	return p
+	return Doc{Policy: p, Line: n.Line, Revision: revision}
 }
 
 // readName reads the name into p.Name, which holds the name from the URL, if any.

@@ -5,15 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
-	"github.com/rlstore/rlstore/internal/policy"
 )
 
 type applyOptions struct {
@@ -31,6 +28,7 @@ func newApply(a *cli.App) *cobra.Command {
 If any of them has errors, nothing changes. Otherwise, they are applied in order until one fails.
 
 For a dry run, use 'rlstore policy diff'. Both commands warn if you rename a limit, because a renamed limit starts full.
+They also warn if the file's revision is out of date, because the file may undo someone else's edit.
 If you add or remove a pool, all of the policy's buckets start full, so this command asks first.`,
 		Example: `  rlstore policy apply -f api.yaml
   rlstore policy apply -f policies/
@@ -56,15 +54,14 @@ func runApply(cmd *cobra.Command, a *cli.App, o *applyOptions) error {
 	if err != nil {
 		return err
 	}
-	before, after := make([]api.Policy, len(docs)), make([]api.Policy, len(docs))
+	before := make([]api.Policy, len(docs))
 	for i, d := range docs {
-		after[i] = d.Policy
 		before[i], err = readBeforeEdit(cmd.Context(), c, d.Policy.Name)
 		if err != nil && !errors.Is(err, client.ErrUnknownPolicy) {
 			return cli.PrefixError("policy "+d.Policy.Name, err)
 		}
 	}
-	if err := confirmEdits(a, &o.confirmation, before, after); err != nil {
+	if err := confirmEdits(a, &o.confirmation, before, docs); err != nil {
 		return err
 	}
 
@@ -96,31 +93,6 @@ func runApply(cmd *cobra.Command, a *cli.App, o *applyOptions) error {
 	}))
 }
 
-// confirmEdits warns about renamed limits, and asks for confirmation if an edit resets a policy's buckets.
-// after[i] is about to replace before[i].
-func confirmEdits(a *cli.App, confirmation *cli.Confirmation, before, after []api.Policy) error {
-	var resets []string
-	for i, p := range after {
-		warnAboutRenamedLimits(a.Stderr, "policy "+p.Name, before[i].Limits, p.Limits)
-		if resetsBuckets(&before[i], &p) {
-			resets = append(resets, p.Name)
-		}
-	}
-	if len(resets) == 0 {
-		return nil
-	}
-	return a.Confirm(confirmation, "This adds or removes a pool, "+
-		"so all buckets in these policies will start full again: "+strings.Join(resets, ", "))
-}
-
-// resetsBuckets reports whether an edit adds or removes a pool. old has no limits if the policy is new.
-func resetsBuckets(old, new *api.Policy) bool {
-	if old == nil || new == nil || old.Limits == nil {
-		return false
-	}
-	return (old.Pool == nil) != (new.Pool == nil) || resetsBuckets(policy.Anonymous(old), policy.Anonymous(new))
-}
-
 // readBeforeEdit returns a policy that a command is about to change.
 func readBeforeEdit(ctx context.Context, c *client.Client, name string) (api.Policy, error) {
 	p, err := c.Policy(ctx, name)
@@ -128,23 +100,4 @@ func readBeforeEdit(ctx context.Context, c *client.Client, name string) (api.Pol
 		err = fmt.Errorf("%s; to change the policy, you need the write role", cli.ErrorText(err))
 	}
 	return p, err
-}
-
-// warnAboutRenamedLimits warns if an edit drops one name and adds another. Such a rename refills every bucket. It
-// can happen by accident when a second limit is added next to an unnamed one.
-func warnAboutRenamedLimits(w io.Writer, subject string, old, new []api.Limit) {
-	if dropped, added := missingLimits(old, new), missingLimits(new, old); len(dropped) > 0 && len(added) > 0 {
-		fmt.Fprintf(w, "warning: %s: limit %q starts full, because counts are tied to a limit's name; "+
-			"to keep the counts, name it %q\n", subject, added[0], dropped[0])
-	}
-}
-
-// missingLimits returns the names that are in a but not in b.
-func missingLimits(a, b []api.Limit) (names []string) {
-	for _, l := range a {
-		if !slices.ContainsFunc(b, func(other api.Limit) bool { return other.Name == l.Name }) {
-			names = append(names, l.Name)
-		}
-	}
-	return names
 }

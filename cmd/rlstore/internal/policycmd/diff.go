@@ -59,6 +59,7 @@ func runDiff(cmd *cobra.Command, a *cli.App, files []string) error {
 	if err != nil {
 		return err
 	}
+	var before []api.Policy
 	diffs := []policyDiff{}
 	differs := false
 	for _, d := range docs {
@@ -66,10 +67,12 @@ func runDiff(cmd *cobra.Command, a *cli.App, files []string) error {
 		if err != nil && !errors.Is(err, client.ErrUnknownPolicy) {
 			return cli.PrefixError("policy "+d.Policy.Name, err)
 		}
-		warnAboutRenamedLimits(a.Stderr, "policy "+old.Name, old.Limits, d.Policy.Limits)
 		diff := policyDiff{Policy: d.Policy.Name, Created: err != nil, Changes: changedFields(old, d.Policy)}
 		differs = differs || len(diff.Changes) > 0
-		diffs = append(diffs, diff)
+		before, diffs = append(before, old), append(diffs, diff)
+	}
+	if resetWarning := warnAboutEdits(a.Stderr, before, docs); resetWarning != "" {
+		fmt.Fprintln(a.Stderr, resetWarning)
 	}
 	err = a.Print(map[string]any{"policies": diffs}, func(w io.Writer) {
 		for _, d := range diffs {

@@ -10,6 +10,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/internal/policydoc"
 )
 
 func newRevert(a *cli.App) *cobra.Command {
@@ -65,7 +66,7 @@ func confirmRevert(ctx context.Context, a *cli.App, c *client.Client, confirmati
 	for _, r := range history.Revisions {
 		found = found || r.Revision == revision
 		if found && r.Document != nil { // an override change has no document, so use the previous one
-			return confirmEdits(a, confirmation, []api.Policy{current}, []api.Policy{*r.Document})
+			return confirmEdits(a, confirmation, []api.Policy{current}, []policydoc.Doc{{Policy: *r.Document}})
 		}
 	}
 	return nil // the server rejects the revert, and says why

@@ -1,0 +1,72 @@
+package policycmd
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/policydoc"
+)
+
+// confirmEdits calls warnAboutEdits, and asks for confirmation if an edit resets a policy's buckets.
+func confirmEdits(a *cli.App, confirmation *cli.Confirmation, before []api.Policy, after []policydoc.Doc) error {
+	if resetWarning := warnAboutEdits(a.Stderr, before, after); resetWarning != "" {
+		return a.Confirm(confirmation, resetWarning)
+	}
+	return nil
+}
+
+// warnAboutEdits warns about the side effects of replacing each before[i] with after[i]. If an edit resets a policy's
+// buckets, it returns that warning instead of printing it, so that the caller can ask for confirmation.
+func warnAboutEdits(w io.Writer, before []api.Policy, after []policydoc.Doc) (resetWarning string) {
+	var resets []string
+	for i, d := range after {
+		old := &before[i]
+		if old.Revision == 0 { // the policy is new
+			continue
+		}
+		if d.Revision != 0 && d.Revision != old.Revision && len(changedFields(*old, d.Policy)) > 0 {
+			fmt.Fprintf(w, "warning: policy %s: the file is from revision %d, but the cluster has revision %d, "+
+				"so this may undo newer edits; to get them back, run 'rlstore policy revert %[1]s %[3]d'\n",
+				old.Name, d.Revision, old.Revision)
+		}
+		reset := false
+		// Compare the policies, and then their anonymous parts.
+		for a, b := old, &d.Policy; a != nil && b != nil; a, b = policy.Anonymous(a), policy.Anonymous(b) {
+			warnAboutRenamedLimits(w, "policy "+a.Name, a.Limits, b.Limits)
+			warnAboutRenamedLimits(w, "policy "+a.Name, a.Pool, b.Pool)
+			reset = reset || (a.Pool == nil) != (b.Pool == nil)
+		}
+		if reset {
+			resets = append(resets, old.Name)
+		}
+	}
+	if len(resets) == 0 {
+		return ""
+	}
+	return "This adds or removes a pool, so all buckets in these policies will start full again: " +
+		strings.Join(resets, ", ")
+}
+
+// warnAboutRenamedLimits warns if an edit drops one name and adds another. Such a rename refills every bucket. It
+// can happen by accident when a second limit is added next to an unnamed one.
+func warnAboutRenamedLimits(w io.Writer, subject string, old, new []api.Limit) {
+	if dropped, added := missingLimits(old, new), missingLimits(new, old); len(dropped) > 0 && len(added) > 0 {
+		fmt.Fprintf(w, "warning: %s: limit %q starts full, because counts are tied to a limit's name; "+
+			"to keep the counts, name it %q\n", subject, added[0], dropped[0])
+	}
+}
+
+// missingLimits returns the names that are in a but not in b.
+func missingLimits(a, b []api.Limit) (names []string) {
+	for _, l := range a {
+		if !slices.ContainsFunc(b, func(other api.Limit) bool { return other.Name == l.Name }) {
+			names = append(names, l.Name)
+		}
+	}
+	return names
+}
