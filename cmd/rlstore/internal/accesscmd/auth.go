@@ -35,7 +35,7 @@ To see who would be rejected, run 'rlstore auth status' first.
 Until you run this command, anyone can create tokens, so the command lists all admin tokens. Revoke any that
 you don't recognize, and check the others with 'rlstore token list'.`,
 		Example:     `  rlstore auth enable`,
-		Annotations: cli.Needs(api.RoleAdmin),
+		Annotations: cli.NeedsRole(api.RoleAdmin),
 		Args:        cli.ArgsBetween(0, 0),
 		PreRunE: func(*cobra.Command, []string) error {
 			if !a.HasToken() {
@@ -91,7 +91,7 @@ func newAuthDisable(a *cli.App) *cobra.Command {
 		Use:         "disable",
 		Short:       "Accept all requests, with or without an access token",
 		Example:     `  rlstore auth disable`,
-		Annotations: cli.Needs(api.RoleAdmin),
+		Annotations: cli.NeedsRole(api.RoleAdmin),
 		Args:        cli.ArgsBetween(0, 0),
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
 			what := "Anyone who can reach a node will be able to read and change everything."
@@ -127,7 +127,7 @@ func newAuthStatus(a *cli.App) *cobra.Command {
 		Long: `Show whether requests need a token, and whose requests were rejected in the last hour. Before
 'rlstore auth enable', these are the requests that would have been rejected.`,
 		Example:     `  rlstore auth status`,
-		Annotations: cli.Needs(api.RoleRead),
+		Annotations: cli.NeedsRole(api.RoleRead),
 		Args:        cli.ArgsBetween(0, 0),
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
 			return runAuthStatus(ctx, a, c)

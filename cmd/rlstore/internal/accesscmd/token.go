@@ -41,7 +41,7 @@ With --namespace, the token can only use and see policies whose names begin with
 		Example: `  rlstore token create checkout --role take --namespace shop > checkout.token
   rlstore token create me --role admin > me.token`,
 		SuggestFor:  []string{"add", "new"},
-		Annotations: cli.Needs(api.RoleAdmin),
+		Annotations: cli.NeedsRole(api.RoleAdmin),
 		Args:        cli.ArgsBetween(1, 1),
 		PreRunE: func(cmd *cobra.Command, args []string) error {
 			if t.Role == "" {
@@ -78,7 +78,7 @@ func newTokenList(a *cli.App) *cobra.Command {
 		Short:       "List all access tokens, without their secrets",
 		Aliases:     []string{"ls"},
 		Example:     `  rlstore token list`,
-		Annotations: cli.Needs(api.RoleAdmin, cli.ReadOnly),
+		Annotations: cli.NeedsRole(api.RoleAdmin, cli.ReadOnly),
 		Args:        cli.ArgsBetween(0, 0),
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
 			tokens, err := c.Tokens(ctx)
@@ -111,7 +111,7 @@ func newTokenRevoke(a *cli.App) *cobra.Command {
 		Short:       "Revoke an access token; requests with it will fail",
 		SuggestFor:  []string{"delete", "remove", "rm"},
 		Example:     `  rlstore token revoke checkout`,
-		Annotations: cli.Needs(api.RoleAdmin),
+		Annotations: cli.NeedsRole(api.RoleAdmin),
 		Args:        cli.ArgsBetween(1, 1),
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
 			return runTokenRevoke(ctx, a, c, &o, args[0])

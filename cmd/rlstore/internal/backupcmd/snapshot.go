@@ -37,7 +37,7 @@ contains open reservations and permits, but no access tokens.
 FILE is created or replaced only after the whole snapshot has arrived and passed a check. If FILE is -,
 the snapshot goes to stdout and isn't checked.`,
 		Example:     "  rlstore snapshot save backup.snap",
-		Annotations: cli.Needs(api.RoleAdmin, cli.ReadOnly),
+		Annotations: cli.NeedsRole(api.RoleAdmin, cli.ReadOnly),
 		Args:        cli.ArgsBetween(1, 1),
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
 			if args[0] == "-" {
@@ -166,7 +166,7 @@ With --force, this replaces all policies and buckets in a cluster already in use
 stay as they are. If the command fails, nothing has changed, unless it says that the outcome is unknown.`,
 		Example: `  rlstore snapshot restore backup.snap
   rlstore snapshot restore backup.snap --force`,
-		Annotations: cli.Needs(api.RoleAdmin),
+		Annotations: cli.NeedsRole(api.RoleAdmin),
 		Args:        cli.ArgsBetween(1, 1),
 		RunE:        func(cmd *cobra.Command, args []string) error { return runRestore(cmd, a, &o, args[0]) },
 	}

@@ -19,7 +19,7 @@ func NewPeek(a *cli.App) *cobra.Command {
 		Use:         "peek POLICY KEY",
 		Short:       "Show a key's tokens without taking any",
 		Example:     `  rlstore peek demo user:42`,
-		Annotations: cli.Needs(api.RoleTakeOrRead),
+		Annotations: cli.NeedsRole(api.RoleTakeOrRead),
 		Args:        cli.ArgsBetween(2, 2),
 		PreRunE:     o.parseArgs,
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
@@ -45,7 +45,7 @@ func NewRefund(a *cli.App) *cobra.Command {
 		Short: "Give tokens back",
 		Example: `  rlstore refund demo user:42
   rlstore refund demo user:42 5 --request-id order-1234`,
-		Annotations: cli.Needs(api.RoleTake),
+		Annotations: cli.NeedsRole(api.RoleTake),
 		Args:        cli.ArgsBetween(2, 3),
 		PreRunE:     o.parseArgs,
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
@@ -76,7 +76,7 @@ func NewReset(a *cli.App) *cobra.Command {
 		Use:         "reset POLICY KEY",
 		Short:       "Give a key all its tokens back",
 		Example:     `  rlstore reset demo user:42`,
-		Annotations: cli.Needs(api.RoleWrite),
+		Annotations: cli.NeedsRole(api.RoleWrite),
 		Args:        cli.ArgsBetween(2, 2),
 		PreRunE:     o.parseArgs,
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {

@@ -21,7 +21,7 @@ func NewExplain(a *cli.App) *cobra.Command {
 		Short: "Show why a take would be allowed or denied, without taking tokens",
 		Example: `  rlstore explain demo user:42
   rlstore explain demo user:42 15`,
-		Annotations: cli.Needs(api.RoleTakeOrRead),
+		Annotations: cli.NeedsRole(api.RoleTakeOrRead),
 		Args:        cli.ArgsBetween(2, 3),
 		PreRunE:     o.parseArgs,
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {

@@ -32,7 +32,7 @@ Exit code 11 means that nothing was taken, and 12 that tokens may have been take
   rlstore take demo user:42 && ./send-mail.sh
   rlstore take demo user:42 --wait 1m && ./send-mail.sh   # waits for its turn`,
 		SuggestFor:  []string{"acquire", "allow", "check", "hit", "limit"},
-		Annotations: cli.Needs(api.RoleTake),
+		Annotations: cli.NeedsRole(api.RoleTake),
 		Args:        cli.ArgsBetween(2, 3),
 		PreRunE: func(cmd *cobra.Command, args []string) error {
 			flag := "--max-wait"

@@ -34,8 +34,8 @@ func Traits(traits ...Trait) map[string]string {
 	return annotations
 }
 
-// Needs is like [Traits], for a command that needs a token with this role.
-func Needs(role api.Role, traits ...Trait) map[string]string {
+// NeedsRole is like [Traits], for a command that needs a token with this role.
+func NeedsRole(role api.Role, traits ...Trait) map[string]string {
 	if role == api.RoleRead || role == api.RoleTakeOrRead {
 		traits = append(traits, ReadOnly)
 	}

@@ -17,8 +17,8 @@ import (
 // errorPrefix starts each line of an error message. The client's errors already have it.
 const errorPrefix = "rlstore: "
 
-// PrefixError says which of several things an error is about, such as "policy api".
-func PrefixError(subject string, err error) error { return &subjectError{subject, err} }
+// WithSubject says which of several things an error is about, such as "policy api".
+func WithSubject(subject string, err error) error { return &subjectError{subject, err} }
 
 type subjectError struct {
 	subject string

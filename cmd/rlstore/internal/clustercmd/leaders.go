@@ -26,7 +26,7 @@ spread the load.`,
 		SuggestFor: []string{"leader", "move", "move-leader"},
 		Example: `  rlstore cluster transfer 2
   rlstore cluster transfer catalog n3`,
-		Annotations: cli.Needs(api.RoleAdmin),
+		Annotations: cli.NeedsRole(api.RoleAdmin),
 		Args:        cli.ArgsBetween(1, 2),
 		PreRunE: func(_ *cobra.Command, args []string) (err error) {
 			if len(args) == 2 {
@@ -73,7 +73,7 @@ node can take over.
 
 You don't need this command to stop a node: SIGTERM does the same.`,
 		Example:     `  rlstore node drain n2`,
-		Annotations: cli.Needs(api.RoleAdmin),
+		Annotations: cli.NeedsRole(api.RoleAdmin),
 		Args:        cli.ArgsBetween(1, 1),
 		PreRunE:     cli.CheckNodeArg,
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {

@@ -29,7 +29,7 @@ func newJoin(a *cli.App) *cobra.Command {
 You rarely need this command: nodes with certificates add themselves, and for others,
 'rlstore cluster approve NODE' is shorter. The new node gets a vote once it has copied all data.`,
 		Example:     `  rlstore cluster join n4 10.0.0.4:9101 http://10.0.0.4:8101`,
-		Annotations: cli.Needs(api.RoleAdmin),
+		Annotations: cli.NeedsRole(api.RoleAdmin),
 		Args:        cli.ArgsBetween(3, 3),
 		PreRunE: func(_ *cobra.Command, args []string) error {
 			m = api.MemberRequest{ID: args[0], Raft: args[1], HTTP: args[2]}
@@ -65,7 +65,7 @@ that the address belongs to your node, because a member can read and change ever
 
 Nodes don't need approval if they have certificates (--certs-dir), or if they started the cluster.`,
 		Example:     `  rlstore cluster approve n4`,
-		Annotations: cli.Needs(api.RoleAdmin),
+		Annotations: cli.NeedsRole(api.RoleAdmin),
 		Args:        cli.ArgsBetween(1, 1),
 		PreRunE:     cli.CheckNodeArg,
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
@@ -95,7 +95,7 @@ empty data directory.
 To replace a node, add the new one first. If the remaining cluster can't survive another
 failure, this command needs --force.`,
 		Example:     `  rlstore cluster remove n3`,
-		Annotations: cli.Needs(api.RoleAdmin),
+		Annotations: cli.NeedsRole(api.RoleAdmin),
 		Args:        cli.ArgsBetween(1, 1),
 		PreRunE:     cli.CheckNodeArg,
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
@@ -174,7 +174,7 @@ one with an empty data directory. It copies all data from the other nodes.
 The old node can't come back, even if its disk reappears. The command fails if that node is still running.
 If the command is interrupted, run it again.`,
 		Example:     `  rlstore cluster replace n3`,
-		Annotations: cli.Needs(api.RoleAdmin),
+		Annotations: cli.NeedsRole(api.RoleAdmin),
 		Args:        cli.ArgsBetween(1, 1),
 		PreRunE:     cli.CheckNodeArg,
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {

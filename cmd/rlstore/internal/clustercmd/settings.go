@@ -129,7 +129,7 @@ func newFinalize(a *cli.App) *cobra.Command {
 Until you run this command, upgraded nodes write the old format, so you can roll them back. Afterwards,
 versions that don't support the new format refuse to start.`,
 		Example:     `  rlstore cluster finalize-upgrade`,
-		Annotations: cli.Needs(api.RoleAdmin),
+		Annotations: cli.NeedsRole(api.RoleAdmin),
 		Args:        cli.ArgsBetween(0, 0),
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
 			return runFinalize(ctx, a, c, &o)

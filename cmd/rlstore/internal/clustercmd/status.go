@@ -35,7 +35,7 @@ is unhealthy if it can't decide takes.
 Exit codes: 0 healthy, 1 degraded or unhealthy, 11 no node responds.`,
 		Example: `  rlstore status
   rlstore status -o json`,
-		Annotations: cli.Needs(api.RoleRead),
+		Annotations: cli.NeedsRole(api.RoleRead),
 		Args:        cli.ArgsBetween(0, 0),
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
 			return runStatus(ctx, a, c, verbose)

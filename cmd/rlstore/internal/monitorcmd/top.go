@@ -40,7 +40,7 @@ On a terminal, the tables update until you press q. Otherwise, and with -o json,
 printed once.`,
 		Example: `  rlstore top
   rlstore top --by taken -n 5`,
-		Annotations: cli.Needs(api.RoleRead),
+		Annotations: cli.NeedsRole(api.RoleRead),
 		Args:        cli.ArgsBetween(0, 0),
 		PreRunE: func(*cobra.Command, []string) error {
 			switch {

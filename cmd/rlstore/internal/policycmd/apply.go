@@ -34,7 +34,7 @@ If you add or remove a pool, all of the policy's buckets start full, so this com
   rlstore policy apply -f policies/
   echo '{name: api, limits: [{rate: 100, per: 1s}]}' | rlstore policy apply -f -`,
 		SuggestFor:  []string{"add", "create", "edit", "put", "set", "update"},
-		Annotations: cli.Needs(api.RoleWrite),
+		Annotations: cli.NeedsRole(api.RoleWrite),
 		Args:        cobra.ArbitraryArgs,
 		PreRunE:     o.files.parseArgs,
 		RunE:        func(cmd *cobra.Command, _ []string) error { return runApply(cmd, a, &o) },
@@ -58,7 +58,7 @@ func runApply(cmd *cobra.Command, a *cli.App, o *applyOptions) error {
 	for i, d := range docs {
 		before[i], err = readBeforeEdit(cmd.Context(), c, d.Policy.Name)
 		if err != nil && !errors.Is(err, client.ErrUnknownPolicy) {
-			return cli.PrefixError("policy "+d.Policy.Name, err)
+			return cli.WithSubject("policy "+d.Policy.Name, err)
 		}
 	}
 	if err := confirmEdits(a, &o.confirmation, before, docs); err != nil {
@@ -70,7 +70,7 @@ func runApply(cmd *cobra.Command, a *cli.App, o *applyOptions) error {
 	for i, d := range docs {
 		p, err := c.PutPolicy(cmd.Context(), d.Policy, o.edit.Options()...)
 		if err != nil {
-			putErr = cli.StoppedAfter(i, len(docs), cli.PrefixError("policy "+d.Policy.Name, err))
+			putErr = cli.StoppedAfter(i, len(docs), cli.WithSubject("policy "+d.Policy.Name, err))
 			break
 		}
 		change := "changed"

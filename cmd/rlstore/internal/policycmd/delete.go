@@ -19,7 +19,7 @@ func newDelete(a *cli.App) *cobra.Command {
 		Short:       "Delete a policy; later takes that use it will fail",
 		Aliases:     []string{"remove", "rm"},
 		Example:     `  rlstore policy delete api`,
-		Annotations: cli.Needs(api.RoleWrite),
+		Annotations: cli.NeedsRole(api.RoleWrite),
 		Args:        cli.ArgsBetween(1, 1),
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
 			return runDelete(ctx, a, c, &o, args[0])

@@ -27,7 +27,7 @@ func newDiff(a *cli.App) *cobra.Command {
 Exit codes: 0 no differences, 1 there are differences, 2 a file has errors.`,
 		SuggestFor:  []string{"plan"},
 		Example:     `  rlstore policy diff -f api.yaml`,
-		Annotations: cli.Needs(api.RoleRead),
+		Annotations: cli.NeedsRole(api.RoleRead),
 		Args:        cobra.ArbitraryArgs,
 		PreRunE:     input.parseArgs,
 		RunE:        func(cmd *cobra.Command, _ []string) error { return runDiff(cmd, a, input.paths) },
@@ -65,7 +65,7 @@ func runDiff(cmd *cobra.Command, a *cli.App, files []string) error {
 	for _, d := range docs {
 		old, err := c.Policy(cmd.Context(), d.Policy.Name)
 		if err != nil && !errors.Is(err, client.ErrUnknownPolicy) {
-			return cli.PrefixError("policy "+d.Policy.Name, err)
+			return cli.WithSubject("policy "+d.Policy.Name, err)
 		}
 		diff := policyDiff{Policy: d.Policy.Name, Created: err != nil, Changes: changedFields(old, d.Policy)}
 		differs = differs || len(diff.Changes) > 0

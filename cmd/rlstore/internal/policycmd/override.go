@@ -19,7 +19,7 @@ func newOverrideList(a *cli.App) *cobra.Command {
 		Short:       "List a policy's overrides",
 		Aliases:     []string{"ls"},
 		Example:     `  rlstore policy override list api`,
-		Annotations: cli.Needs(api.RoleRead),
+		Annotations: cli.NeedsRole(api.RoleRead),
 		Args:        cli.ArgsBetween(1, 1),
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
 			name := args[0]
@@ -52,7 +52,7 @@ func newOverrideRemove(a *cli.App) *cobra.Command {
 		Aliases:     []string{"delete", "remove"},
 		SuggestFor:  []string{"unset"},
 		Example:     `  rlstore policy override rm api 'vip:*'`,
-		Annotations: cli.Needs(api.RoleWrite),
+		Annotations: cli.NeedsRole(api.RoleWrite),
 		Args:        cli.ArgsBetween(2, 2),
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
 			name, key := args[0], args[1]

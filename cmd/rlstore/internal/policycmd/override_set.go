@@ -37,7 +37,7 @@ With -f, the overrides come from a YAML file with the fields key, limits, reason
 Separate several overrides with "---".`,
 		Example:     `  rlstore policy override set api 'vip:*' --limit rate=1000,per=1s --ttl 24h`,
 		SuggestFor:  []string{"add", "apply", "create", "put"},
-		Annotations: cli.Needs(api.RoleWrite),
+		Annotations: cli.NeedsRole(api.RoleWrite),
 		Args:        cli.ArgsBetween(1, 2),
 		RunE:        func(cmd *cobra.Command, args []string) error { return runOverrideSet(cmd, a, &o, args) },
 	}
@@ -136,7 +136,7 @@ func runOverrideSet(cmd *cobra.Command, a *cli.App, o *overrideSetOptions, args 
 	for _, override := range list {
 		s, err := c.PutOverride(cmd.Context(), args[0], override, o.Options()...)
 		if err != nil {
-			putErr = cli.StoppedAfter(len(stored), len(list), cli.PrefixError("override "+override.Key, err))
+			putErr = cli.StoppedAfter(len(stored), len(list), cli.WithSubject("override "+override.Key, err))
 			break
 		}
 		stored = append(stored, s)

@@ -26,7 +26,7 @@ revision and doesn't change overrides.
 If this adds or removes the policy's pool, its buckets start full again, so the command asks first.`,
 		SuggestFor:  []string{"restore", "rollback", "undo"},
 		Example:     `  rlstore policy revert api 12`,
-		Annotations: cli.Needs(api.RoleWrite),
+		Annotations: cli.NeedsRole(api.RoleWrite),
 		Args:        cli.ArgsBetween(2, 2),
 		PreRunE: func(_ *cobra.Command, args []string) (err error) {
 			revision, err = strconv.ParseUint(args[1], 10, 63)

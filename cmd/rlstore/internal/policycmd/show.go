@@ -23,7 +23,7 @@ func newList(a *cli.App) *cobra.Command {
 		Aliases: []string{"ls"},
 		Example: `  rlstore policy list
   rlstore policy list -o json`,
-		Annotations: cli.Needs(api.RoleRead),
+		Annotations: cli.NeedsRole(api.RoleRead),
 		Args:        cli.ArgsBetween(0, 0),
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
 			list, err := c.Policies(ctx)
@@ -63,7 +63,7 @@ func newGet(a *cli.App) *cobra.Command {
 		Short:       "Print a policy as YAML, ready for 'policy apply'",
 		SuggestFor:  []string{"cat", "describe", "export", "show"},
 		Example:     `  rlstore policy get api > api.yaml`,
-		Annotations: cli.Needs(api.RoleRead, cli.PrintsYAML),
+		Annotations: cli.NeedsRole(api.RoleRead, cli.PrintsYAML),
 		Args:        cli.ArgsBetween(1, 1),
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
 			p, err := c.Policy(ctx, args[0])
@@ -116,7 +116,7 @@ func newHistory(a *cli.App) *cobra.Command {
 		Use:         "history NAME",
 		Short:       "Show recent changes to a policy and its overrides",
 		Example:     `  rlstore policy history api`,
-		Annotations: cli.Needs(api.RoleRead),
+		Annotations: cli.NeedsRole(api.RoleRead),
 		Args:        cli.ArgsBetween(1, 1),
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
 			list, err := c.Revisions(ctx, args[0])
