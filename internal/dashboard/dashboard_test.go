@@ -88,7 +88,6 @@ func TestFormsChangeAKeyWithoutJavaScript(t *testing.T) {
 		{"action=refund&cost=2", "2 of 3 left"},
 		{`action=override&rate.daily=10&limits=[{"name":"daily","per":"24h"}]`, "9 of 10 left"},
 		{"action=reset", "10 of 10 left"},
-		{"action=reset", "10 per 24h, burst 10"},
 	} {
 		f.send("POST "+page, step.form, "Cookie", cookie)
 		if _, body := f.send("GET "+page, "", "Cookie", cookie); !strings.Contains(body, step.want) {

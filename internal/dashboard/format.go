@@ -22,9 +22,9 @@ func templateFuncs(keyLength int) template.FuncMap {
 	}
 	return template.FuncMap{
 		"short": short, "number": formatNumber, "perSecond": perSecond, "share": deniedShare, "total": totalTakes,
-		"limit": describe.Limit, "period": periodName, "policyOf": policyOf, "capital": capitalize,
+		"limit": describeLimit, "period": periodName, "policyOf": policyOf, "capital": capitalize,
 		"amounts": describe.Amounts, "millis": describe.Millis, "list": describe.And[string],
-		"gaps": describe.DenialGaps, "limits": describe.Limits,
+		"gaps": describe.DenialGaps,
 		"event": func(e api.Event) string {
 			e.Override, e.Key = short(e.Override), short(e.Key)
 			return describe.Event(e)
@@ -85,3 +85,22 @@ func totalTakes(t api.Traffic) (sum api.Counts) {
 var periods = map[string]string{"1s": "second", "1m": "minute", "1h": "hour", "24h": "day", "168h": "week"}
 
 func periodName(d api.Duration) string { return cmp.Or(periods[d.String()], d.String()) }
+
+// describeLimit says what a limit allows.
+func describeLimit(l api.Limit) string {
+	rate := formatNumber(l.Rate)
+	if l.Unit != "" {
+		rate = describe.Amounts(l.Unit, l.Rate)
+	}
+	switch {
+	case l.Algorithm == api.AlgorithmConcurrency:
+		return formatNumber(l.Max) + " at a time"
+	case l.Algorithm == api.AlgorithmFixedWindow:
+		return rate + " per calendar " + periodName(l.Per)
+	case l.Algorithm == api.AlgorithmSlidingWindow:
+		return rate + " in any " + periodName(l.Per)
+	case l.Burst != l.Rate:
+		return fmt.Sprintf("%s per %s, in bursts of up to %s", rate, periodName(l.Per), formatNumber(l.Burst))
+	}
+	return rate + " per " + periodName(l.Per)
+}

@@ -7,22 +7,18 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// Limit says what a limit allows, without its name.
-func Limit(l api.Limit) string {
-	switch l.Algorithm {
-	case api.AlgorithmTokenBucket:
-		return fmt.Sprintf("%s per %s, burst %d", Amounts(l.Unit, l.Rate), l.Per, l.Burst)
-	case api.AlgorithmConcurrency:
-		return fmt.Sprintf("%d at a time", l.Max)
-	}
-	return fmt.Sprintf("%s per %s, %s", Amounts(l.Unit, l.Rate), l.Per, l.Algorithm)
-}
-
-// Limits describes limits in one line, with their names.
+// Limits describes limits in one line.
 func Limits(limits []api.Limit) string {
 	var list []string
 	for _, l := range limits {
-		list = append(list, l.Name+": "+Limit(l))
+		switch l.Algorithm {
+		case api.AlgorithmTokenBucket:
+			list = append(list, fmt.Sprintf("%s: %s per %s, burst %d", l.Name, Amounts(l.Unit, l.Rate), l.Per, l.Burst))
+		case api.AlgorithmConcurrency:
+			list = append(list, fmt.Sprintf("%s: %d at a time", l.Name, l.Max))
+		default:
+			list = append(list, fmt.Sprintf("%s: %s per %s, %s", l.Name, Amounts(l.Unit, l.Rate), l.Per, l.Algorithm))
+		}
 	}
 	return strings.Join(list, "; ")
 }
