@@ -100,15 +100,19 @@ func (b *batch) encode(session wire.Session) {
 	out := wire.Batch{Atomic: b.atomic, Session: session, Ops: make([]byte, 0, b.bytes)}
 	type policy struct{ name, inline string }
 	indexes := map[policy]int{} // into out.Policies
+	var last policy             // most items have the same policy as the previous one
+	var index int
 	for _, p := range b.parts {
 		for _, item := range p.items {
 			op := item.Op
 			if !op.Kind.ActsOnHold() {
-				ref := policy{item.Policy, item.Inline}
-				if _, known := indexes[ref]; !known {
-					indexes[ref], out.Policies = len(out.Policies), append(out.Policies, item.policyRef())
+				if next := (policy{item.Policy, item.Inline}); next != last {
+					if _, known := indexes[next]; !known {
+						indexes[next], out.Policies = len(out.Policies), append(out.Policies, item.policyRef())
+					}
+					last, index = next, indexes[next]
 				}
-				op.PolicyIndex = indexes[ref]
+				op.PolicyIndex = index
 			}
 			out.Add(op)
 		}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -20,8 +21,9 @@ const maxPolicies = 20_000
 // PolicyCache holds the newest known revision of each policy, for routing and failure rules. It is safe
 // for concurrent use.
 type PolicyCache struct {
-	mu     sync.RWMutex
-	byName map[string]*wire.LimitSet
+	mu       sync.RWMutex
+	byName   map[string]*wire.LimitSet
+	hasPools atomic.Bool // some policy has had a pool
 }
 
 // policiesIn returns the policies that came with a node's reply or error.
@@ -46,6 +48,7 @@ func (c *PolicyCache) Learn(sets []wire.LimitSet) (changed bool) {
 			c.makeRoomFor(set.Policy)
 			set = set.Clone()
 			c.byName[set.Policy], changed = set, true
+			c.hasPools.Store(c.hasPools.Load() || set.PoolLimits > 0)
 		}
 	}
 	return changed

@@ -37,8 +37,10 @@ func (d *Directory) Shard(policy string, op *wire.Op) uint32 {
 	if op.Kind.ActsOnHold() {
 		return shards[op.Hold.ID.Slot()]
 	}
-	if set := d.Policies.Get(policy); set != nil {
-		return shards[set.Slot(op.Key)]
+	if d.Policies.hasPools.Load() {
+		if set := d.Policies.Get(policy); set != nil {
+			return shards[set.Slot(op.Key)]
+		}
 	}
 	return shards[api.Slot(op.Key)]
 }
