@@ -101,7 +101,7 @@ func (s *splitter) addBucket(routes *[api.Slots]uint32, rec table.Record) error 
 	if b.unpack(rec, &m.sets, m.stamp) != Intact {
 		return nil // corrupt, so the key gets a fresh bucket
 	}
-	keyHash, slot := b.set.hashAndSlot(b.key)
+	keyHash, slot := b.set.keyHashAndSlot(b.key)
 	if policy, _, isWarning := strings.Cut(b.set.name, warningMark); isWarning && m.sets.usage[policy+poolMark] != nil {
 		slot = api.Slot(poolWarningKey(policy)) // a key's warnings follow it to the pool's shard
 	}

@@ -1,7 +1,7 @@
 package fsm
 
 // viewBucket unpacks a bucket into b, advanced to now and with the limits that apply; see [bucket.adopt]. hash is
-// s.hashOf(key). If the bucket is missing or corrupt, b starts fresh. viewBucket changes nothing in m.
+// s.bucketHashOf(key). If the bucket is missing or corrupt, b starts fresh. viewBucket changes nothing in m.
 func (m *Machine) viewBucket(b *bucket, s *limitSet, key string, hash uint64) (reason Corruption) {
 	b.key, b.place, b.edited = key, m.findRecord(s, key, hash), false
 	if b.place.Found {

@@ -34,7 +34,7 @@ func TestACorruptBucketIsReplaced(t *testing.T) {
 				r := newRig(t)
 				r.applyOp(1, set, take(key, 3))
 				stored := r.m.sets.get(0)
-				tt.damage(r.m.table.Edit(r.m.findRecord(stored, key, stored.hashOf(key))))
+				tt.damage(r.m.table.Edit(r.m.findRecord(stored, key, stored.bucketHashOf(key))))
 				wantNoSnapshot(t, r.m)
 				want := map[string]uint64{tt.want: 1}
 				switch found {

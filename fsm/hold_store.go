@@ -60,7 +60,7 @@ func (h *hold) fingerprint() uint64 {
 }
 
 // bucketHash returns the hash of the bucket; see limitSet.bucketHash.
-func (h *hold) bucketHash() uint64 { return h.set.hashOf(h.key) }
+func (h *hold) bucketHash() uint64 { return h.set.bucketHashOf(h.key) }
 
 // compareExpiry orders holds by expiry, and then by id.
 func compareExpiry(a, b *hold) int {

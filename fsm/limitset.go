@@ -144,8 +144,8 @@ func (s *limitSet) bucketHash(keyHash uint64) uint64 {
 	return mix(keyHash^s.nameHash) >> (64 - table.HashBits)
 }
 
-// hashOf returns the bucketHash of a key.
-func (s *limitSet) hashOf(key string) uint64 { return s.bucketHash(api.Hash(key)) }
+// bucketHashOf returns the bucketHash of a key.
+func (s *limitSet) bucketHashOf(key string) uint64 { return s.bucketHash(api.Hash(key)) }
 
 // mix is the last step of MurmurHash3. It is a bijection, so it adds no collisions.
 func mix(x uint64) uint64 {
@@ -156,8 +156,8 @@ func mix(x uint64) uint64 {
 	return x ^ x>>33
 }
 
-// hashAndSlot returns the hash and the slot of a key.
-func (s *limitSet) hashAndSlot(key string) (hash uint64, slot uint16) {
+// keyHashAndSlot returns the hash and the slot of a key.
+func (s *limitSet) keyHashAndSlot(key string) (hash uint64, slot uint16) {
 	hash = api.Hash(key)
 	if s.pooled {
 		return hash, s.slot

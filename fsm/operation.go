@@ -21,7 +21,7 @@ type operation struct {
 
 // locate finds the slot and the bucket of op's key under the limits in s.
 func (op *operation) locate(s *limitSet) {
-	op.keyHash, op.slot = s.hashAndSlot(op.Key)
+	op.keyHash, op.slot = s.keyHashAndSlot(op.Key)
 	op.set, op.bucketHash = s, s.bucketHash(op.keyHash)
 }
 

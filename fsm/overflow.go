@@ -28,7 +28,7 @@ import (
 // loadOverflow loads the bucket that op must use if there is no room for a new one.
 func (m *Machine) loadOverflow(b *bucket, op *operation) {
 	key := op.set.overflowKey(op.keyHash)
-	m.loadBucket(b, op.set, key, op.set.hashOf(key))
+	m.loadBucket(b, op.set, key, op.set.bucketHashOf(key))
 	m.counters.Overflowed++
 	m.counters.OverflowPolicy = op.set.name
 	m.effects.newBuckets++ // so that the sweep makes room

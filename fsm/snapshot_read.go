@@ -146,7 +146,7 @@ func (sr *snapshotReader) readBucket(r *codec.Reader) {
 		}
 	}
 	if r.Err() == nil {
-		b.place.Hash = b.set.hashOf(b.key)
+		b.place.Hash = b.set.bucketHashOf(b.key)
 		if isOverflowKey(b.key) {
 			sr.state.mergeOverflow(&b)
 		}

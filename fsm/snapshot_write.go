@@ -183,7 +183,7 @@ func (c *Capture) writeBuckets(numberOfSet []uint32, out *itemWriter) error {
 		items = items[:0]
 		for rec := range stripe.Records {
 			if b.unpack(rec, &view, c.stamp) == Intact {
-				items = append(items, item{b.set.hashOf(rec.Key()), b.set, rec})
+				items = append(items, item{b.set.bucketHashOf(rec.Key()), b.set, rec})
 			}
 		}
 		slices.SortFunc(items, func(x, y item) int {

@@ -48,7 +48,7 @@ func (m *Machine) peek(op *operation, ps *policy.Set, res *result) opError {
 	m.viewBucket(&b, s, op.Key, op.bucketHash)
 	if m.needsOverflowBucket(&b) {
 		key := s.overflowKey(op.keyHash)
-		m.viewBucket(&b, s, key, s.hashOf(key))
+		m.viewBucket(&b, s, key, s.bucketHashOf(key))
 		res.overflow = true
 	}
 	res.Status, res.set = wire.StatusState, b.set

@@ -51,7 +51,7 @@ func (m *Machine) warn(w *warning, b *bucket) {
 	}
 	s, _ := m.sets.intern(w.encodedSet) // made from a valid set
 	var once bucket
-	m.loadBucket(&once, s, key, s.hashOf(key))
+	m.loadBucket(&once, s, key, s.bucketHashOf(key))
 	if !once.allows(uniformPrice(1)) || m.needsOverflowBucket(&once) {
 		return
 	}

@@ -56,7 +56,7 @@ func (c *testCluster) wantTokens(keys int, tokens int64) {
 	c.t.Helper()
 	for k := range keys {
 		peek := wire.Op{Kind: wire.Peek, Key: fmt.Sprint("k", k)}
-		buckets := c.nodes[0].groups.Shard(c.nodes[0].Catalog().Route(api.Slot(peek.Key))).Buckets
+		buckets := c.nodes[0].groups.Shard(c.nodes[0].Catalog().Route(api.Slot(peek.Key))).Machine
 		var res wire.Result
 		testutil.Eventually(c.t, "the replica knows its slots", func() bool {
 			r, err := wire.DecodeReply(buckets.StalePeek(peek, testSet))
@@ -102,7 +102,7 @@ func TestARestoreReplacesEverythingOrNothing(t *testing.T) {
 		t.Errorf("rejected files have changed the catalog's revision from %d to %d", revision, got)
 	}
 
-	buckets := c.nodes[0].groups.Shard(1).Buckets
+	buckets := c.nodes[0].groups.Shard(1).Machine
 	// awaitChunk waits until the first node has loaded a chunk of a restore with a higher id.
 	awaitChunk := func(after uint64) {
 		testutil.Eventually(t, "a chunk is loaded", func() bool {

@@ -7,7 +7,7 @@
 //   - group runs the catalog and the shards: their leaders, members and repairs. It also routes takes.
 //   - replica runs one Raft group with the Raft library.
 //   - bootstrap finds or starts the cluster of a new node.
-//   - peers knows the other nodes, and mesh connects to them.
+//   - peers knows the other nodes, mesh connects to them, and rpc lists the calls between them.
 //   - disk holds the node's files, and clustertime its clock.
 //   - member defines the ids and addresses of nodes.
 //

@@ -44,7 +44,7 @@ func TestARecordedBackupCanBeRestored(t *testing.T) {
 	} {
 		testutil.Equal(t, "the tokens of "+tt.key+" in "+tt.policy, tokensLeft(t, n, tt.policy, tt.key), tt.want)
 	}
-	holds := n.groups.Shard(1).Buckets.Stats().Holds + n.groups.Shard(2).Buckets.Stats().Holds
+	holds := n.groups.Shard(1).Machine.Stats().Holds + n.groups.Shard(2).Machine.Stats().Holds
 	testutil.Equal(t, "the holds", holds, 2)
 	testutil.Equal(t, "the burst in the history", n.Catalog().Policies["api"].DocumentAt(4).Limits[0].Burst, 5)
 }
@@ -58,7 +58,7 @@ func tokensLeft(t *testing.T, n *Node, policy, key string) string {
 	}
 	set = set.ForKey(key)
 	shard := n.groups.Shard(n.Catalog().Route(set.Slot(key)))
-	reply, err := wire.DecodeReply(shard.Buckets.StalePeek(wire.Op{Kind: wire.Peek, Key: key}, set))
+	reply, err := wire.DecodeReply(shard.Machine.StalePeek(wire.Op{Kind: wire.Peek, Key: key}, set))
 	testutil.Must(t, err)
 	var res wire.Result
 	_, err = reply.Next(&res)

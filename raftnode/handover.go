@@ -31,7 +31,7 @@ func (n *Node) Transfer(ctx context.Context, shard uint32, to string) (leader st
 // lead again, and forwards new takes to the new leaders. HandOver returns when this node has handed over
 // all that it can, or when ctx ends. If it is a group's only voter, it serves that group until Close.
 func (n *Node) HandOver(ctx context.Context) error {
-	n.drains.Add(1)
+	n.leadershipBlocks.Add(1)
 	n.peers.AskAll(ctx) // so that no peer transfers leadership to this node
 	var led, stuck int
 	err := poll.Until(ctx, 20*time.Millisecond, func() bool {
@@ -62,7 +62,7 @@ func (n *Node) Drain(ctx context.Context) error {
 		}
 	}
 	if err := n.HandOver(ctx); err != nil {
-		n.drains.Add(-1) // moveLeaders takes back what was handed over
+		n.leadershipBlocks.Add(-1) // moveLeaders takes back what was handed over
 		return api.NewProblem(api.Conflict, "node %s is not drained: %v", n.self.ID, err)
 	}
 	n.logger.Info("this node is drained; until it restarts, it leads only if no other node can")
@@ -70,7 +70,7 @@ func (n *Node) Drain(ctx context.Context) error {
 }
 
 // mustNotLead reports whether this node should lead nothing.
-func (n *Node) mustNotLead() bool { return n.drains.Load() > 0 || n.DiskLow() }
+func (n *Node) mustNotLead() bool { return n.leadershipBlocks.Load() > 0 || n.DiskLow() }
 
 // moveLeaders spreads the leaders over the nodes, or hands over what this node must not lead.
 func (n *Node) moveLeaders(ctx context.Context) {

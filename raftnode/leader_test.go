@@ -88,7 +88,7 @@ func TestALeaderWithAWrongClockDoesNotChangeTheTimeOfDay(t *testing.T) {
 		c.mustTake(1) // after the new leader has checked the time
 		for _, n := range c.nodes {
 			testutil.Eventually(t, "the shard has the time of the majority", func() bool {
-				s := n.groups.Shard(1).Buckets.Stats()
+				s := n.groups.Shard(1).Machine.Stats()
 				off := time.Duration(int64(s.Stamp) + s.WallOffset - time.Now().UnixNano())
 				return off.Abs() < time.Hour
 			})

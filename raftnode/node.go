@@ -43,9 +43,9 @@ type Node struct {
 	groups    *group.Groups
 	bootstrap *bootstrap.Bootstrap
 
-	unapproved atomic.Bool               // the members have said that an operator must approve this node
-	drains     atomic.Int32              // if above 0, this node must not lead; a failed Drain undoes its increment
-	space      atomic.Pointer[diskSpace] // never nil
+	unapproved       atomic.Bool               // the members have said that an operator must approve this node
+	leadershipBlocks atomic.Int32              // if above 0, this node must not lead; a failed Drain undoes its own
+	space            atomic.Pointer[diskSpace] // never nil
 
 	failOnce sync.Once
 	ctx      context.Context // ends with Close
@@ -258,7 +258,7 @@ func (n *Node) fail(err error) {
 // Workaround "stuck shutdown": Raft's Shutdown waits for a stuck disk, and so does Close. The caller
 // must be able to give up and end the process.
 func (n *Node) Close() error {
-	n.drains.Add(1)
+	n.leadershipBlocks.Add(1)
 	n.stop()
 	n.starting.Wait() // it may be opening the groups
 	errs := []error{n.groups.Close()}

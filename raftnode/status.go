@@ -133,7 +133,7 @@ func (n *Node) ReadinessChecks() []api.ReadinessCheck {
 	checks := []api.ReadinessCheck{
 		{Name: "cluster", OK: len(groups) > 0, Detail: group.ErrNoCluster.Detail},
 		{Name: "member", OK: notMember == "", Detail: notMember},
-		{Name: "draining", OK: n.drains.Load() == 0, Detail: "this node is drained or shutting down"},
+		{Name: "draining", OK: n.leadershipBlocks.Load() == 0, Detail: "this node is drained or shutting down"},
 		{Name: "disk", OK: lowSpace == "", Detail: lowSpace},
 	}
 	for _, g := range groups {

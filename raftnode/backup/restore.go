@@ -81,7 +81,7 @@ func (s *Service) Restore(ctx context.Context, r io.Reader, by *catalogfsm.Crede
 		return none, err
 	}
 	s.Logger.Info("a snapshot is replacing all policies and buckets", "saved", time.Unix(0, saved.savedAt).UTC())
-	isBehind := func(shard *group.Shard) bool { return shard.Buckets.Stats().LastRestoreID < id }
+	isBehind := func(shard *group.Shard) bool { return shard.Machine.Stats().LastRestoreID < id }
 	allDone := func() bool { return !slices.ContainsFunc(s.Groups.Shards(), isBehind) }
 	if !poll.Within(ctx, stepTimeout, 10*time.Millisecond, allDone) {
 		return none, api.NewProblem(api.OutcomeUnknown,
@@ -125,7 +125,7 @@ func (s *Service) checkEmpty(ctx context.Context) error {
 			return err
 		}
 		shard := s.Groups.Shard(g.ID)
-		hasBuckets := shard != nil && shard.Buckets.Stats().Buckets > 0
+		hasBuckets := shard != nil && shard.Machine.Stats().Buckets > 0
 		if hasBuckets || len(s.Catalog.View().Policies) > 0 {
 			return catalogfsm.ErrNotEmpty
 		}

@@ -45,13 +45,13 @@ func (s *Service) Save(ctx context.Context, w io.Writer) error {
 		if err := shard.CatchUp(ctx); err != nil {
 			return err
 		}
-		if restored != 0 && shard.Buckets.Stats().PendingRestoreID == restored {
+		if restored != 0 && shard.Machine.Stats().PendingRestoreID == restored {
 			return errRestoring
 		}
 	}
 	a := snapshot.NewArchiveWriter(w, s.WallClock())
 	for _, shard := range s.Groups.Shards() {
-		c := shard.Buckets.Capture().ForBackup()
+		c := shard.Machine.Capture().ForBackup()
 		err := a.Add(shard.ID, c)
 		c.Release()
 		if err != nil {

@@ -95,14 +95,14 @@ func (c *Catalog) expire(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, rpc.Timeout)
 	defer cancel()
-	if _, err := c.change(ctx, catalogfsm.Command{Expire: &catalogfsm.Expire{}}); err != nil {
+	if _, err := c.changeAsLeader(ctx, catalogfsm.Command{Expire: &catalogfsm.Expire{}}); err != nil {
 		c.logger.Debug("could not remove expired overrides and tokens; trying again", "error", err)
 	}
 }
 
 // Change applies a command, and returns when every reachable node has applied it.
 func (c *Catalog) Change(ctx context.Context, cmd catalogfsm.Command) (catalogfsm.Result, error) {
-	answer, err := onLeader(ctx, c.Group, rpc.MethodChangeCatalog, cmd, c.change)
+	answer, err := onLeader(ctx, c.Group, rpc.MethodChangeCatalog, cmd, c.changeAsLeader)
 	switch {
 	case err != nil:
 		return catalogfsm.Result{}, err
@@ -119,8 +119,8 @@ type changeReply struct {
 	Result catalogfsm.Result `json:"result"`
 }
 
-// change is Change on the leader. It does not wait for other nodes.
-func (c *Catalog) change(ctx context.Context, cmd catalogfsm.Command) (changeReply, error) {
+// changeAsLeader is Change on the leader. It does not wait for other nodes.
+func (c *Catalog) changeAsLeader(ctx context.Context, cmd catalogfsm.Command) (changeReply, error) {
 	if err := c.changes.Acquire(ctx, 1); err != nil {
 		return changeReply{}, api.NewProblem(api.NoLeader,
 			"leadership of the catalog is being handed over; try again")

@@ -14,14 +14,14 @@ func TestMessagesBetweenNodesNeverChange(t *testing.T) {
 	testutil.KeepsJSON[groupCall[string]](t, `{"group": 1, "request": "n2"}`)
 
 	const id = `"n2#5123421f"`
-	wantCall(t, (*Group).transfer, `"n2"`, id)
+	wantCall(t, (*Group).transferAsLeader, `"n2"`, id)
 	wantCall(t, (*Group).pinLeader, id, `{}`)
-	wantCall(t, (*Group).addMember, `{"id": `+id+`, "raft": "n2:9101", "http": "http://n2:8101"}`, `{}`)
-	wantCall(t, (*Group).checkRemoval, `"n2"`, id)
-	wantCall(t, (*Group).removeMember, id, `{}`)
+	wantCall(t, (*Group).addMemberAsLeader, `{"id": `+id+`, "raft": "n2:9101", "http": "http://n2:8101"}`, `{}`)
+	wantCall(t, (*Group).checkRemovalAsLeader, `"n2"`, id)
+	wantCall(t, (*Group).removeMemberAsLeader, id, `{}`)
 	wantCall(t, (*Group).demote, id, `{"group": 1, "term": 2, "index": 3}`)
 	wantCall(t, (*Group).lastCommand, `{}`, `7`)
-	wantCall(t, (*Shard).loadChunk, `{"id": 5, "number": 1, "data": "AQI="}`, `{}`)
+	wantCall(t, (*Shard).loadChunkAsLeader, `{"id": 5, "number": 1, "data": "AQI="}`, `{}`)
 
 	const limits = `"limits": [{"name": "l", "algorithm": "token_bucket", "rate": 1, "per": "1s", "burst": 2}]`
 	const result = `{"revision": 5,

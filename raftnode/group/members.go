@@ -50,11 +50,11 @@ func (g *Group) lockMembers(ctx context.Context) (unlock func(), err error) {
 
 // AddMember adds a node as a nonvoter, unless it is a member already.
 func (g *Group) AddMember(ctx context.Context, m member.Member) error {
-	_, err := onLeader(ctx, g, rpc.MethodAddMember, m, g.addMember)
+	_, err := onLeader(ctx, g, rpc.MethodAddMember, m, g.addMemberAsLeader)
 	return err
 }
 
-func (g *Group) addMember(ctx context.Context, m member.Member) (none struct{}, err error) {
+func (g *Group) addMemberAsLeader(ctx context.Context, m member.Member) (none struct{}, err error) {
 	unlock, err := g.lockMembers(ctx)
 	if err != nil {
 		return none, err
@@ -112,10 +112,10 @@ func (gs *Groups) isCaughtUp(id member.ID) bool {
 // CheckRemoval fails unless a majority of the voters would respond without the named node. It returns the
 // node's member id, or "" if the node is not a member.
 func (g *Group) CheckRemoval(ctx context.Context, name string) (member.ID, error) {
-	return onLeader(ctx, g, rpc.MethodCheckRemoval, name, g.checkRemoval)
+	return onLeader(ctx, g, rpc.MethodCheckRemoval, name, g.checkRemovalAsLeader)
 }
 
-func (g *Group) checkRemoval(ctx context.Context, name string) (id member.ID, err error) {
+func (g *Group) checkRemovalAsLeader(ctx context.Context, name string) (id member.ID, err error) {
 	if !g.Serving() {
 		return "", replica.NotLeader(g.ID)
 	}
@@ -152,21 +152,21 @@ func (g *Group) checkRemoval(ctx context.Context, name string) (id member.ID, er
 
 // RemoveMember removes a node from the group. If that node is the leader, it hands over first.
 func (g *Group) RemoveMember(ctx context.Context, id member.ID) error {
-	_, err := onLeader(ctx, g, rpc.MethodRemoveMember, id, g.removeMember)
+	_, err := onLeader(ctx, g, rpc.MethodRemoveMember, id, g.removeMemberAsLeader)
 	return err
 }
 
-func (g *Group) removeMember(ctx context.Context, id member.ID) (none struct{}, err error) {
+func (g *Group) removeMemberAsLeader(ctx context.Context, id member.ID) (none struct{}, err error) {
 	unlock, err := g.lockMembers(ctx)
 	if err != nil {
 		return none, err
 	}
 	defer unlock()
-	if found, err := g.checkRemoval(ctx, id.Name()); err != nil || found != id {
+	if found, err := g.checkRemovalAsLeader(ctx, id.Name()); err != nil || found != id {
 		return none, err
 	}
 	if id == g.self {
-		if _, err := g.transfer(ctx, ""); err != nil {
+		if _, err := g.transferAsLeader(ctx, ""); err != nil {
 			return none, err
 		}
 		return none, replica.NotLeader(g.ID) // so that the caller asks the next leader

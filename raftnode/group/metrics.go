@@ -66,7 +66,7 @@ func (s *Shard) collect(ch chan<- prometheus.Metric) {
 	report("queue_proposals", float64(proposals), "Callers' batches waiting to be written to the log.")
 	report("queue_bytes", float64(bytes),
 		"Bytes of operations waiting to be written to the log. Above 8 MiB, the shard is overloaded.")
-	st := s.Buckets.Stats()
+	st := s.Machine.Stats()
 	report("buckets", float64(st.Buckets), "Live buckets.")
 	report("bucket_bytes", float64(st.TableBytes), "Memory used by the bucket tables, in bytes.")
 	report("bucket_memory_bytes", float64(st.BucketMemory),

@@ -13,7 +13,7 @@ import (
 // finishRestore proposes an entry that activates or discards the loaded chunks, once the catalog has finished
 // or abandoned the restore.
 func (s *Shard) finishRestore() {
-	view, id := s.view(), s.Buckets.Stats().PendingRestoreID
+	view, id := s.view(), s.Machine.Stats().PendingRestoreID
 	catalogIsBehind := id > view.Revision
 	if id == 0 || catalogIsBehind || id == view.PendingRestoreID() {
 		return
@@ -30,17 +30,17 @@ type restoreChunk struct {
 
 // LoadChunk appends a chunk of a backup to the log. It has no effect until the catalog has finished the restore.
 func (s *Shard) LoadChunk(ctx context.Context, restoreID uint64, number int, data []byte) error {
-	_, err := onLeader(ctx, s.Group, rpc.MethodLoadChunk, restoreChunk{restoreID, number, data}, s.loadChunk)
+	_, err := onLeader(ctx, s.Group, rpc.MethodLoadChunk, restoreChunk{restoreID, number, data}, s.loadChunkAsLeader)
 	return err
 }
 
-func (s *Shard) loadChunk(ctx context.Context, p restoreChunk) (none struct{}, err error) {
+func (s *Shard) loadChunkAsLeader(ctx context.Context, p restoreChunk) (none struct{}, err error) {
 	if !s.Serving() {
 		return none, replica.NotLeader(s.ID)
 	}
 	view := s.view()
 	catalogIsBehind := view.Revision < p.ID
-	finishingLastRestore := view.LastRestoreID != 0 && s.Buckets.Stats().PendingRestoreID == view.LastRestoreID
+	finishingLastRestore := view.LastRestoreID != 0 && s.Machine.Stats().PendingRestoreID == view.LastRestoreID
 	if catalogIsBehind || finishingLastRestore {
 		return none, api.NewProblem(api.NoLeader, "%s is not ready for a restore yet", s)
 	}
@@ -51,7 +51,7 @@ func (s *Shard) loadChunk(ctx context.Context, p restoreChunk) (none struct{}, e
 	if _, _, err := s.Replica.Apply(ctx, entry); err != nil {
 		return none, err
 	}
-	if stats := s.Buckets.Stats(); stats.PendingRestoreID != p.ID || stats.RestoreChunks < p.Number {
+	if stats := s.Machine.Stats(); stats.PendingRestoreID != p.ID || stats.RestoreChunks < p.Number {
 		return none, catalogfsm.ErrRestoreEnded
 	}
 	return none, nil

@@ -79,5 +79,5 @@ func (r *Router) StalePeek(shard uint32, op wire.Op, set *policy.Set) (_ []byte,
 		}
 		age = time.Since(heard)
 	}
-	return s.Buckets.StalePeek(op, set), age, nil
+	return s.Machine.StalePeek(op, set), age, nil
 }

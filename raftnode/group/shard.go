@@ -15,14 +15,14 @@ import (
 // Shard is one of the groups 1 to N, which replicate buckets.
 type Shard struct {
 	*Group
-	Buckets *fsm.Machine
+	Machine *fsm.Machine
 
 	coalescer      *replica.Coalescer
 	catalogCurrent func() bool // see [Catalog.Current]
 }
 
 func startShard(g *Group, buckets *fsm.Machine, catalog *Catalog) *Shard {
-	s := &Shard{Group: g, Buckets: buckets, catalogCurrent: catalog.Current, coalescer: g.Replica.NewCoalescer()}
+	s := &Shard{Group: g, Machine: buckets, catalogCurrent: catalog.Current, coalescer: g.Replica.NewCoalescer()}
 	g.Replica.Start(s)
 	return s
 }
@@ -42,7 +42,7 @@ const (
 
 // FirstEntry returns the entry that assigns the shard its slots.
 func (s *Shard) FirstEntry(stamp uint64) ([]byte, error) {
-	if s.Buckets.Stats().SlotMapVersion > 0 {
+	if s.Machine.Stats().SlotMapVersion > 0 {
 		return nil, nil
 	}
 	view := s.view()
@@ -87,14 +87,14 @@ func (s *Shard) SetDiskLow(low bool) { s.coalescer.SetDiskLow(low) }
 // syncMemoryLimit proposes the cluster's bucket memory limit if the shard's limit differs.
 func (s *Shard) syncMemoryLimit() {
 	current, limit := s.catalogCurrent(), int64(s.view().Settings.BucketMemory)
-	if current && limit != s.Buckets.Stats().ClusterMemoryLimit {
+	if current && limit != s.Machine.Stats().ClusterMemoryLimit {
 		s.Replica.Propose(fsm.EncodeMemoryLimit(s.clusterTime.Now(), limit))
 	}
 }
 
 // tick proposes an entry with only the time, if an idle shard needs one.
 func (s *Shard) tick() {
-	if now := s.clusterTime.Now(); needsTick(s.Buckets.Stats(), now, s.cfg.activeFormat()) {
+	if now := s.clusterTime.Now(); needsTick(s.Machine.Stats(), now, s.cfg.activeFormat()) {
 		s.Replica.Propose(fsm.EncodeTick(now))
 	}
 }
@@ -120,7 +120,7 @@ func (s *Shard) correctTimeOfDay() {
 			clocks = append(clocks, now+peer.ClockAhead)
 		}
 	}
-	offset, stamp := s.Buckets.Stats().WallOffset, s.clusterTime.Now()
+	offset, stamp := s.Machine.Stats().WallOffset, s.clusterTime.Now()
 	members := len(voters)
 	if offset == 0 { // never set, so any clock is better than none
 		members = len(clocks)

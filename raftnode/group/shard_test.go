@@ -46,7 +46,7 @@ func TestAnIdleShardDeletesABucketThatIsFullAgain(t *testing.T) {
 	testutil.Must(t, err)
 	testutil.Eventually(t, "the bucket is deleted", func() bool {
 		s.clusterTime.Now() // lets time pass
-		return s.Buckets.Stats().Swept == 1
+		return s.Machine.Stats().Swept == 1
 	})
 }
 
@@ -61,6 +61,6 @@ func TestAShardLoadsOnlyTheChunksOfTheCurrentRestore(t *testing.T) {
 	}
 	first, second := begin(), begin()
 	wantCode(t, "an earlier restore", s.LoadChunk(t.Context(), first, 1, nil), api.Conflict)
-	_, err := s.loadChunk(t.Context(), restoreChunk{ID: second + 1})
+	_, err := s.loadChunkAsLeader(t.Context(), restoreChunk{ID: second + 1})
 	wantCode(t, "a restore that the catalog doesn't know yet", err, api.NoLeader)
 }

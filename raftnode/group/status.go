@@ -75,7 +75,7 @@ func (gs *Groups) Warnings() (list []string) {
 		if !shard.Serving() {
 			continue
 		}
-		stats := shard.Buckets.Stats()
+		stats := shard.Machine.Stats()
 		// A caller reaches its quota when it uses as much memory as remains free, so at least half is in use by then.
 		if stats.CallerMemory > stats.MaxCallerMemory/2-largeRecord {
 			list = append(list, fmt.Sprintf("shard %d has used half of its memory for sessions, "+

@@ -22,7 +22,7 @@ const (
 // Transfer makes the named node the leader. If to is "", it picks the least loaded voter that can lead. It
 // returns once the new leader is serving. That node keeps the leadership for pinTime, unless it fails.
 func (g *Group) Transfer(ctx context.Context, to string) (leader string, err error) {
-	id, err := onLeader(ctx, g, rpc.MethodTransfer, to, g.transfer)
+	id, err := onLeader(ctx, g, rpc.MethodTransfer, to, g.transferAsLeader)
 	if err != nil {
 		return "", err
 	}
@@ -33,8 +33,8 @@ func (g *Group) Transfer(ctx context.Context, to string) (leader string, err err
 	return id.Name(), nil
 }
 
-// transfer is Transfer on the leader. It does not wait until the new leader is serving.
-func (g *Group) transfer(ctx context.Context, to string) (leader member.ID, err error) {
+// transferAsLeader is Transfer on the leader. It does not wait until the new leader is serving.
+func (g *Group) transferAsLeader(ctx context.Context, to string) (leader member.ID, err error) {
 	if !g.Serving() {
 		return "", replica.NotLeader(g.ID)
 	}
