@@ -51,7 +51,7 @@ func (c *Client) freeCall(call *storeCall) {
 type opResult struct {
 	Decision
 	refunded int64           // tokens that a refund gave back
-	hold     wire.HoldResult // the outcome of a reservation or a permit
+	hold     wire.HoldResult // set for a reservation or a permit
 }
 
 // submitOp applies options to an operation, and waits for the batcher to get its result from the store.

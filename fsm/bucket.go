@@ -16,7 +16,7 @@ type bucket struct {
 	place table.Place // of its record; storing or deleting any bucket makes it invalid
 
 	set    *limitSet
-	edited bool                       // the bucket or its pool has switched to set, and that isn't stored yet
+	edited bool                       // the bucket or its pool has new limits that aren't stored yet
 	at     algorithm.Moment           // when the levels apply; a record stores only at.Now
 	levels [maxLimits]algorithm.Level // only the first len(set.limits) are used
 
@@ -111,7 +111,7 @@ func (b *bucket) allows(p price) bool {
 	return true
 }
 
-// charge takes p from the limits, for a caller that acts after wait. It returns
+// charge makes the limits pay the price p, for a caller that acts after wait. It returns
 // false if a limit can't lend that much, in which case b is invalid.
 func (b *bucket) charge(p price, wait uint64) bool {
 	ok := true

@@ -69,7 +69,7 @@ func (b *bucket) peek(op *operation, res *result) opError {
 	return opError{}
 }
 
-// refund gives p back to the limits, and describes the bucket in res. It returns
+// refund returns the price p to the limits, and describes the bucket in res. It returns
 // false if every limit was full.
 func (b *bucket) refund(res *result, p price) (changed bool) {
 	res.Status = wire.StatusRefunded

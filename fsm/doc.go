@@ -24,8 +24,8 @@
 //  5. To load a snapshot, call [Machine.LoadSnapshot]. It replaces the whole state, or nothing
 //     if it fails.
 //  6. [Machine.StalePeek] and [Machine.Stats] may be called from any goroutine.
-//  7. Propose a tick periodically while the shard is idle and Stats shows anything that can expire, or an old
-//     format. Ticks remove what has expired.
+//  7. Propose a tick periodically while the shard is idle. Ticks remove what has expired, and switch the shard to a
+//     new format. No tick is needed if Stats shows that there is nothing to do.
 //
 // The machine guarantees the following:
 //

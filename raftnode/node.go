@@ -44,7 +44,7 @@ type Node struct {
 	bootstrap *bootstrap.Bootstrap
 
 	unapproved       atomic.Bool               // the members have said that an operator must approve this node
-	leadershipBlocks atomic.Int32              // if above 0, this node must not lead; a failed Drain undoes its own
+	leadershipBlocks atomic.Int32              // counts drains and shutdowns; if above 0, this node must not lead
 	space            atomic.Pointer[diskSpace] // never nil
 
 	failOnce sync.Once

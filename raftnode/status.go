@@ -110,7 +110,7 @@ func (n *Node) warningsAbout(s *peers.Status) (list []string) {
 		list = append(list, fmt.Sprintf("its root token differs from the one on %s; "+
 			"use the same --root-token-file on all nodes", n.self.ID))
 	}
-	if s.MustNotLead && !diskspace.Low(s.DiskFree, s.DiskSize) { // a node with a full disk must not lead either
+	if s.MustNotLead && !diskspace.Low(s.DiskFree, s.DiskSize) { // a full disk also sets MustNotLead
 		list = append(list, "drained, so /readyz fails until a restart")
 	}
 	limit, memory := n.Catalog().Settings.BucketMemory, api.Bytes(s.Memory>>20<<20) // in whole MiB

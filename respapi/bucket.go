@@ -44,7 +44,7 @@ func (b redisBucket) request(cost int64) adapter.Request {
 	return adapter.Request{Policy: b.policy, Op: wire.Op{Kind: wire.Take, Key: b.key, Cost: cost}}
 }
 
-// interpret interprets the result of b.request(cost). wait is the number of seconds until the cost would fit,
+// interpret reads the result of b.request(cost). wait is the number of seconds until the cost would fit,
 // even if it exceeds the burst.
 func (b redisBucket) interpret(cost int64, res adapter.Result) (allowed bool, left int64, wait float64) {
 	if cost > b.burst {

@@ -93,7 +93,7 @@ func (c *callerTurns) wait(ctx context.Context, n int64) error {
 	return c.work.Acquire(ctx, n)
 }
 
-// HasSeveralCallers reports whether the node has several callers.
+// HasSeveralCallers reports whether different callers have taken turns within aloneAfter.
 func (t *Turns) HasSeveralCallers() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -62,7 +62,7 @@ func Call(ctx context.Context, port *mesh.Port, to member.Member, method uint8, 
 	return json.Unmarshal(answer, resp)
 }
 
-// Handler returns a handler that answers [Call] with f.
+// Handler is the receiving side of [Call]: it decodes the request for f, and encodes the answer.
 func Handler[Req any](f func(context.Context, Req) (any, error)) mesh.Handler {
 	return func(ctx context.Context, _ mesh.Identity, body []byte) ([]byte, error) {
 		var req Req
