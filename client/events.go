@@ -69,7 +69,7 @@ type eventStream struct {
 
 	wait    backoff.Backoff // before the next stream
 	node    *transport.Node // the node of the last stream; nil before the first
-	lastID  string          // id of the last event from that node; "" if there was none
+	lastID  string          // the last id from that node; "" if there was none
 	stopped bool            // the caller has left the loop
 }
 
@@ -147,12 +147,7 @@ func (s *eventStream) follow(ctx context.Context, node *transport.Node) (opened 
 			return true, nil
 		}
 	}
-	// Reset the backoff only when data arrives, because a proxy may close each stream immediately.
-	alive := func() { s.wait = backoff.Backoff{} }
-	err = readEvents(body, alive, func(id string, ev api.Event) bool {
-		s.lastID = cmp.Or(id, s.lastID)
-		return s.emit(ev)
-	})
+	err = s.read(body)
 	s.c.logger.Debug("rlstore: an event stream has ended", "node", node.String(), "error", err)
 	return true, nil
 }
@@ -174,14 +169,14 @@ func (s *eventStream) open(ctx context.Context, node *transport.Node) (io.ReadCl
 	return node.Download(ctx, &req.Request, api.MediaEvents, transport.AttemptTimeout, streamIdleTimeout)
 }
 
-// readEvents reads server-sent events until the stream ends or yield returns false. It calls
-// alive for each line.
-func readEvents(r io.Reader, alive func(), yield func(id string, e api.Event) bool) error {
+// read yields server-sent events until the stream ends or the caller leaves the loop.
+func (s *eventStream) read(r io.Reader) error {
 	in := bufio.NewScanner(r)
 	in.Buffer(nil, maxEventLine)
 	var id, data string
 	for in.Scan() {
-		alive()
+		// Reset the backoff only when data arrives, because a proxy may close each stream immediately.
+		s.wait = backoff.Backoff{}
 		switch name, value, _ := strings.Cut(in.Text(), ":"); {
 		case in.Text() == "":
 			var e api.Event
@@ -189,10 +184,11 @@ func readEvents(r io.Reader, alive func(), yield func(id string, e api.Event) bo
 				if err := json.Unmarshal([]byte(data), &e); err != nil {
 					return err
 				}
-				if !yield(id, e) {
+				if !s.emit(e) {
 					return nil
 				}
 			}
+			s.lastID = cmp.Or(id, s.lastID) // a stream starts with an id that has no data
 			id, data = "", ""
 		case name == "id":
 			id = strings.TrimPrefix(value, " ")

@@ -133,6 +133,19 @@ func TestEventsResumeAtTheSameNode(t *testing.T) {
 	})
 }
 
+func TestEventsResumeIfTheStreamBreaksBeforeTheFirstOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		src := newEventSource(t)
+		got, stop := src.watch()
+		<-src.requests
+		src.send(": hello\n\nid: x-7\n\n:\n\n")
+		src.hangUp()
+		testutil.Equal(t, "Last-Event-ID", (<-src.requests).Header.Get("Last-Event-ID"), "x-7")
+		stop()
+		src.wantNext(got, "the end")
+	})
+}
+
 func TestEventsOfAnotherNodeStartWithGap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		src := newEventSource(t)

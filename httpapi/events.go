@@ -37,6 +37,8 @@ func (h *Handler) events(w http.ResponseWriter, r *request) error {
 	} else if past {
 		from = h.Events.Oldest()
 	}
+	// An id without an event lets the caller resume even if the stream breaks before the first event.
+	hello = fmt.Appendf(hello, "id: %s\n\n", h.Events.ID(from-1))
 	rc := http.NewResponseController(w)
 	rc.SetReadDeadline(time.Time{}) // the server's deadline would end the stream
 	setMedia(w, api.MediaEvents)

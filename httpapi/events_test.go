@@ -19,7 +19,7 @@ import (
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
-var eventID = regexp.MustCompile(`id: (\S+)\n`)
+var eventID = regexp.MustCompile(`id: (\S+)\nevent: `)
 
 // follow opens an event stream. The channel delivers the response once the stream has ended.
 func (node *testNode) follow(headers ...string) <-chan response {
@@ -52,6 +52,17 @@ func TestEventsResumeAfterTheLastOneSeen(t *testing.T) {
 	testutil.Equal(t, "events after a dropped one", strings.Count(late.body, "event: drain"), events.FeedSize)
 	wantProblem(t, node.get("/v1/events?follow=maybe"), api.InvalidRequest, "follow")
 	wantWithout(t, node.get("/v1/events?follow=false&past=false"), "event:")
+}
+
+func TestAStreamWithoutEventsCanBeResumed(t *testing.T) {
+	node := newTestNode(t)
+	for _, p := range []string{"first", "second"} { // the feed is empty only the first time
+		_, id, _ := strings.Cut(node.get("/v1/events?follow=false&past=false").body, "id: ")
+		node.handler.Events.Add(api.Event{Type: api.EventPolicy, Policy: p})
+		resumed := node.get("/v1/events?follow=false&past=false", "Last-Event-ID: "+strings.TrimSpace(id))
+		wantResponse(t, resumed, 200, `"policy":"`+p+`"`)
+		testutil.Equal(t, "events", strings.Count(resumed.body, "event: "), 1)
+	}
 }
 
 func TestStreamEndsWhenTheFeedCloses(t *testing.T) {

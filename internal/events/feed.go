@@ -48,7 +48,7 @@ func (f *Feed) Add(e api.Event) {
 	if f.closed {
 		return
 	}
-	f.ring[f.next%FeedSize] = &Entry{f.idPrefix + strconv.FormatUint(f.next, 10), e}
+	f.ring[f.next%FeedSize] = &Entry{f.ID(f.next), e}
 	f.next++
 	close(f.more)
 	f.more = make(chan struct{})
@@ -70,6 +70,9 @@ func (f *Feed) Next() uint64 {
 	defer f.mu.Unlock()
 	return f.next
 }
+
+// ID returns the id of the event with this number. The number 0 gives an id that comes before the first event.
+func (f *Feed) ID(number uint64) string { return f.idPrefix + strconv.FormatUint(number, 10) }
 
 // Oldest returns the number of the oldest event that the feed still has.
 func (f *Feed) Oldest() uint64 { return max(f.Next(), FeedSize+1) - FeedSize }
