@@ -38,6 +38,7 @@ func TestADescriptorMatchesTheMostSpecificRule(t *testing.T) {
 		{"a value can't imitate two entries", "a=x b=%", "d.a", "d a=x%20b%3D%25"},
 		{"a policy gets one value unchanged", "user=x y", "d.user", "x y"},
 		{"a policy gets several values escaped", "user=x y,b=z", "d.user.b", "x%20y z"},
+		{"so two values get the same key as one with a space", "user=x,b=y", "d.user.b", "x y"},
 	} {
 		var d common.RateLimitDescriptor
 		for entry := range strings.SplitSeq(tt.entries, ",") {
