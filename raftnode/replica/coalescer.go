@@ -49,13 +49,13 @@ type Coalescer struct {
 	clusterTime *clustertime.Timekeeper
 	metrics     *metrics
 
-	mu        sync.Mutex // guards the fields in this block
-	leading   bool       // this node is the leader and is serving
-	accepting bool       // leading, and not paused
-	diskLow   bool       // reject all proposals
-	queue     fairQueue
-	sets      map[*policy.Set]bool // the sets in the entry that dequeue is filling
-	inFlight  int                  // entries in progress
+	mu       sync.Mutex // guards the fields in this block
+	leading  bool       // this node is the leader and is serving
+	paused   bool       // see Pause; a pause can begin before leading is set
+	diskLow  bool       // reject all proposals
+	queue    fairQueue
+	sets     map[*policy.Set]bool // the sets in the entry that dequeue is filling
+	inFlight int                  // entries in progress
 
 	wake     chan struct{}      // capacity 1: the queue is not empty, or an entry is done
 	proposed chan proposedEntry // capacity maxInFlight
@@ -97,7 +97,7 @@ func (c *Coalescer) Submit(p Proposal) {
 	c.mu.Lock()
 	var refused *api.Problem
 	switch {
-	case !c.accepting:
+	case !c.accepting():
 		refused = NotLeader(c.group)
 	case c.diskLow:
 		refused = api.NewProblem(api.DiskFull,
@@ -123,10 +123,13 @@ func (c *Coalescer) signal() {
 	}
 }
 
-// SetLeading starts or stops accepting proposals.
+// accepting reports whether proposals may go into the log. c.mu is held.
+func (c *Coalescer) accepting() bool { return c.leading && !c.paused }
+
+// SetLeading starts or stops accepting proposals. It does not end a pause.
 func (c *Coalescer) SetLeading(leading bool) {
 	c.mu.Lock()
-	c.leading, c.accepting = leading, leading
+	c.leading = leading
 	c.mu.Unlock()
 	if !leading {
 		c.rejectQueued()
@@ -140,10 +143,9 @@ func (c *Coalescer) SetDiskLow(low bool) {
 	c.diskLow = low
 }
 
-// rejectQueued stops accepting proposals, and rejects those already queued.
+// rejectQueued rejects the proposals in the queue.
 func (c *Coalescer) rejectQueued() {
 	c.mu.Lock()
-	c.accepting = false
 	refused := c.queue.waiting
 	c.queue = newQueue()
 	c.mu.Unlock()
@@ -157,6 +159,9 @@ func (c *Coalescer) rejectQueued() {
 // Pause stops accepting proposals and waits until no entry is in progress. Otherwise, a
 // leadership transfer could leave outcomes unknown. resume is nil if Pause fails.
 func (c *Coalescer) Pause(ctx context.Context) (resume func(), err error) {
+	c.mu.Lock()
+	c.paused = true
+	c.mu.Unlock()
 	c.rejectQueued()
 	err = poll.Until(ctx, time.Millisecond, func() bool {
 		c.mu.Lock()
@@ -170,11 +175,11 @@ func (c *Coalescer) Pause(ctx context.Context) (resume func(), err error) {
 	return c.resume, nil
 }
 
-// resume accepts proposals again after Pause, if this node is still the leader.
+// resume ends a pause.
 func (c *Coalescer) resume() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.accepting = c.leading
+	c.paused = false
 }
 
 // Depth returns how many proposals and bytes are queued.
@@ -219,7 +224,7 @@ func (c *Coalescer) dequeue() []Proposal {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	tooSmallToOverlap := c.inFlight > 0 && c.queue.bytes < overlapBytes
-	if !c.accepting || len(c.queue.waiting) == 0 || c.inFlight == maxInFlight || tooSmallToOverlap {
+	if !c.accepting() || len(c.queue.waiting) == 0 || c.inFlight == maxInFlight || tooSmallToOverlap {
 		return nil
 	}
 	size := wire.BatchOverhead // for the entry's own header

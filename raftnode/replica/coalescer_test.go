@@ -202,6 +202,22 @@ func TestPauseWaitsForEntriesInProgress(t *testing.T) {
 	})
 }
 
+// A transfer can begin as soon as Raft has elected this node, which is before the shard calls SetLeading.
+func TestAPauseLastsWhenTheNodeStartsToServe(t *testing.T) {
+	withCoalescer(t, func(c testCoalescer, first *fakeFuture) {
+		first.commit()
+		c.SetLeading(false)
+		resume, err := c.Pause(c.t.Context())
+		testutil.Must(c.t, err)
+		c.SetLeading(true)
+		c.wantResults("during the pause", c.submit(1), api.NotLeader)
+		resume()
+		next := c.submit(1)
+		(<-c.log).commit()
+		c.wantResults("after the pause", next, 0)
+	})
+}
+
 func TestACallerCantFillTheQueue(t *testing.T) {
 	withCoalescer(t, func(c testCoalescer, first *fakeFuture) {
 		c.submit(overlapBytes) // the second entry
