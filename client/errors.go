@@ -47,8 +47,9 @@ var (
 	ErrAlreadySettled = errors.New("already settled differently")
 	// ErrPermitRequired means that the policy limits concurrency: use [Client.Acquire].
 	ErrPermitRequired = errors.New("the policy limits concurrency and needs a permit")
-	// ErrPermitLost means that the permit may have expired. [Permit.KeepAlive] cancels its context with this cause.
-	ErrPermitLost = errors.New("the permit was not renewed in time")
+	// ErrPermitLost means that the permit was released or may have expired. [Permit.KeepAlive] cancels its context
+	// with this cause.
+	ErrPermitLost = errors.New("the permit can no longer be used")
 	// ErrClosed means that the client is closed. If [Client.Close] interrupted the call, the
 	// error also wraps ErrUnavailable or ErrOutcomeUnknown.
 	ErrClosed = errors.New("the client is closed")

@@ -27,6 +27,7 @@ type Permit struct {
 
 	mu         sync.Mutex
 	validUntil time.Time            // the permit is valid at least until then, by the local clock
+	released   bool                 // Release has succeeded
 	wakeups    []context.CancelFunc // tell renewLoop that validUntil has changed
 }
 
@@ -109,6 +110,7 @@ func (p *Permit) Release(ctx context.Context) error {
 	if err == nil { // only now, because this cancels ctx if it came from KeepAlive
 		p.mu.Lock()
 		defer p.mu.Unlock()
+		p.released = true
 		p.setValidUntil(time.Now())
 	}
 	return err
@@ -140,11 +142,11 @@ func (p *Permit) KeepAlive(ctx context.Context) (held context.Context, stop cont
 	return held, func() { cancel(context.Canceled) }
 }
 
-// renewLoop renews the permit until ctx ends or the permit may have expired. It returns the reason.
+// renewLoop renews the permit until ctx ends, or the permit is released or may have expired. It returns the reason.
 func (p *Permit) renewLoop(ctx context.Context) (why error) {
 	for ctx.Err() == nil {
 		p.mu.Lock()
-		left := time.Until(p.validUntil)
+		left, released := time.Until(p.validUntil), p.released
 		round, cancel := context.WithDeadline(ctx, p.validUntil)
 		p.wakeups = append(p.wakeups, cancel)
 		p.mu.Unlock()
@@ -153,8 +155,13 @@ func (p *Permit) renewLoop(ctx context.Context) (why error) {
 			why = p.Renew(round, p.ttl)
 		}
 		cancel()
-		if left <= 0 || errors.Is(why, ErrAlreadySettled) || errors.Is(why, ErrNotFound) {
-			return cmp.Or(why, context.DeadlineExceeded)
+		switch {
+		case released:
+			return errors.New("it was released")
+		case errors.Is(why, ErrAlreadySettled), errors.Is(why, ErrNotFound):
+			return why
+		case left <= 0:
+			return fmt.Errorf("it was not renewed in time: %w", cmp.Or(why, context.DeadlineExceeded))
 		}
 	}
 	return ctx.Err()

@@ -93,6 +93,7 @@ func TestReleaseEndsKeepAlive(t *testing.T) {
 		testutil.Must(t, p.Release(held))
 		synctest.Wait()
 		testutil.ErrorIs(t, "the cause", context.Cause(held), client.ErrPermitLost)
+		testutil.Equal(t, "its text", context.Cause(held).Error(), "the permit can no longer be used: it was released")
 	})
 }
 
