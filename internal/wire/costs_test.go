@@ -15,3 +15,12 @@ func TestCostsFallBackOnlyForUnnamedLimits(t *testing.T) {
 		}
 	}
 }
+
+// A log may contain such costs, so rejecting them would need a new format.
+func TestCostsMayBeUnsortedAndTheFirstOfARepeatedNameCounts(t *testing.T) {
+	one := func(name string, cost int64) Costs { return NewCosts(map[string]int64{name: cost}) }
+	op := Op{Kind: Take, Key: "k", Cost: 1, Costs: one("b", 2) + one("a", 3) + one("b", 4)}
+	if err, a, b := op.Check(), op.Costs.Of("a", 0), op.Costs.Of("b", 0); err != nil || a != 3 || b != 2 {
+		t.Errorf("got the error %v and the costs a=%d b=%d, want no error and a=3 b=2", err, a, b)
+	}
+}
