@@ -33,6 +33,33 @@ func TestAPoolIsNotHeldToOldLimits(t *testing.T) {
 	testutil.Must(t, check.Check(r.Input).Err())
 }
 
+// A key's own bucket starts full, whatever the key has leased from an overflow bucket before.
+func TestALeaseFromAnOverflowBucketDoesNotCountAgainstTheKey(t *testing.T) {
+	r := record(t)
+	r.putPolicy(api.Policy{
+		Name: "small", Mode: "leased", LeaseTTL: api.Duration(time.Second), MaxKeys: 1,
+		OnUnavailable: "closed", Enforcement: "enforce",
+		Limits: []api.Limit{{Name: "only", Algorithm: "token_bucket", Rate: 1, Per: api.Duration(time.Hour), Burst: 10}},
+	})
+	leaseAndSpend := func(name string, id byte) (overflowed bool) {
+		hold := wire.NewHoldID("k", [14]byte{id})
+		lease := &check.Op{Kind: wire.Lease, Policy: "small", Key: "k", Cost: 10, Need: 10, Hold: hold[:], TTLMS: 1000}
+		r.decide(lease)
+		take := &check.Op{Kind: wire.Take, Policy: "small", Key: "k", Cost: 10}
+		r.fromMemory(name, take, api.SourceLease, lease.Answer.Commit)
+		return lease.Answer.Overflowed()
+	}
+	r.send("fill", &check.Op{Kind: wire.Take, Policy: "small", Key: "other", Cost: 1})
+	testutil.Equal(t, "the first lease is from an overflow bucket", leaseAndSpend("shared", 5), true)
+	r.send("make room", &check.Op{Kind: wire.Reset, Policy: "small", Key: "other"})
+	testutil.Equal(t, "the second lease is from an overflow bucket", leaseAndSpend("own", 6), false)
+	r.Replicas = []*check.Replica{{Entries: r.log}}
+	testutil.Must(t, check.Check(r.Input).Err())
+
+	r.repeat("own")
+	wantFound(t, check.OverAdmitted, check.Check(r.Input))
+}
+
 // mistakes has at least one change of a correct recording for each kind of violation.
 var mistakes = map[check.Kind]map[string]func(r *recording){
 	check.ReplicasDiffer: {

@@ -119,7 +119,11 @@ func (r *recording) put(name, mode string, l api.Limit, pool ...api.Limit) {
 	case "soft":
 		p.SyncInterval = api.Duration(time.Second)
 	}
-	e := &check.Edit{Name: name, Call: int64(r.tick()), Outcome: check.Done}
+	r.putPolicy(p)
+}
+
+func (r *recording) putPolicy(p api.Policy) {
+	e := &check.Edit{Name: p.Name, Call: int64(r.tick()), Outcome: check.Done}
 	e.Policy = r.command(catalogfsm.Command{PutPolicy: &catalogfsm.PutPolicy{Policy: p}}).Policy
 	e.Return, r.view = r.now, r.catalog.View()
 	r.History.Edits = append(r.History.Edits, e)
