@@ -1691,6 +1691,7 @@ components:
         format: {$ref: "#/components/schemas/Format"}
         no_cluster: {type: string, description: "why this node is not in a cluster yet"}
         removed: {type: boolean, description: "the cluster has removed this node; ask another one"}
+        redacted: {type: boolean, description: "the access token may only see what a client needs to find the leaders"}
     DenialList:
       description: "Denial records"
       type: object

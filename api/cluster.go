@@ -8,9 +8,7 @@ import (
 	"time"
 )
 
-// Cluster is the response to GET /v1/cluster: the cluster as the responding node sees it. A token with
-// namespaces or the take role gets only what a client needs to find the leaders: the ids and HTTP addresses
-// of the nodes, whether they are reachable, the leaders and the slot map. The other fields are empty.
+// Cluster is the response to GET /v1/cluster: the cluster as the responding node sees it.
 type Cluster struct {
 	ClusterID string        `json:"cluster_id"`
 	NodeID    string        `json:"node_id"` // the responding node
@@ -32,6 +30,10 @@ type Cluster struct {
 	// Removed is true if the cluster has removed the responding node. The other fields may then be out of
 	// date, so ask another node.
 	Removed bool `json:"removed,omitempty"`
+
+	// Redacted is true if the access token has namespaces or the take role. It gets only what a client needs to find
+	// the leaders: the ids and HTTP addresses of the nodes, whether they are reachable, the leaders and the slot map.
+	Redacted bool `json:"redacted,omitempty"`
 }
 
 // Format is the version of a cluster's log entries, snapshots and messages between nodes.

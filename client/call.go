@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -125,8 +124,7 @@ func (call *storeCall) wait(ctx context.Context) {
 		if ctx.Err() != nil {
 			call.Stop(ctx.Err())
 		} else if timeoutApplies(ctx, call.hasFailureRule()) {
-			call.Stop(fmt.Errorf("no response within the client's timeout of %v: %w",
-				call.client.timeout, context.DeadlineExceeded))
+			call.Stop(timeoutError(call.client.timeout))
 		}
 	}
 }

@@ -19,7 +19,7 @@ import (
 // [context.Canceled] or [context.DeadlineExceeded].
 var (
 	// ErrUnavailable means that the store did not decide in time. Nothing was applied.
-	ErrUnavailable = errors.New("the cluster is unavailable" + connerr.NothingApplied)
+	ErrUnavailable = errors.New("the cluster is unavailable, so nothing was applied")
 	// ErrOutcomeUnknown means that the store may have applied the call, or may still do so.
 	ErrOutcomeUnknown = errors.New("the outcome is unknown, so the request may have been applied")
 	// ErrUnknownPolicy means that there is no policy with this name.
@@ -77,29 +77,43 @@ func (e *clientError) Error() string {
 		e.kind == ErrUnavailable && errors.As(e, new(*connerr.TLSError)): // the cluster may be fine
 		return "rlstore: " + why
 	case e.kind == ErrUnavailable && complete:
-		return "rlstore: " + why + connerr.NothingApplied
-	case len(e.unreachable) > 0 && !complete:
-		why += "; no response from " + strings.Join(e.unreachable, ", ")
+		return "rlstore: " + why + ", so nothing was applied"
 	}
 	return "rlstore: " + e.kind.Error() + ": " + why
 }
 
-// reason returns the cause that is most useful to the reader. complete means that there is no need to add the state
-// of the cluster.
+// Reason says what went wrong, but not whether the call was applied. It is for the command line, which reports
+// the outcome of a whole command.
+func (e *clientError) Reason() string {
+	why, _ := e.reason()
+	return why
+}
+
+// reason returns the cause that is most useful to the reader. complete means that there is no need to add that the
+// cluster is unavailable.
 func (e *clientError) reason() (why string, complete bool) {
 	var problem *api.Problem
 	var noResponse *connerr.NoResponseError
-	switch {
+	switch cause := cmp.Or(e.lastErr, e.stopErr, e.kind); {
 	case errors.Is(e, ErrClosed):
 		return ErrClosed.Error(), true
 	case errors.Is(e, context.Canceled):
 		return "the call was canceled", true
 	case errors.As(e, &noResponse):
 		return noResponse.Error(), true
+	case errors.As(e, new(*connerr.TLSError)):
+		return cause.Error(), true
 	case errors.As(e, &problem):
-		return cmp.Or(problem.Detail, problem.Title), false
+		why = cmp.Or(problem.Detail, problem.Title)
+	case cause == context.DeadlineExceeded:
+		why = "timed out"
+	default:
+		why = cause.Error()
 	}
-	return cmp.Or(e.lastErr, e.stopErr, e.kind).Error(), false
+	if len(e.unreachable) > 0 {
+		why += "; no response from " + strings.Join(e.unreachable, ", ")
+	}
+	return why, false
 }
 
 // Unwrap returns the parts of the error for errors.Is and errors.As.

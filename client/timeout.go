@@ -16,6 +16,15 @@ import (
 // part gets the whole timeout; otherwise, a large batch would look like an outage. After a real timeout, the shard's
 // breaker fails the remaining parts at once.
 
+// timeoutError means that the client's own timeout has ended a call.
+type timeoutError time.Duration
+
+func (e timeoutError) Error() string {
+	return "no response within the client's timeout of " + time.Duration(e).String()
+}
+
+func (timeoutError) Unwrap() error { return context.DeadlineExceeded }
+
 // timeoutApplies reports whether the client's timeout limits a call.
 func timeoutApplies(ctx context.Context, hasRule bool) bool {
 	_, hasDeadline := ctx.Deadline()

@@ -92,7 +92,7 @@ func (h *Handler) cluster(w http.ResponseWriter, r *request) error {
 func routingInfo(c *api.Cluster) api.Cluster {
 	part := api.Cluster{
 		ClusterID: c.ClusterID, NodeID: c.NodeID, Nodes: []api.ClusterNode{}, Shards: []api.ShardStatus{},
-		SlotMap: c.SlotMap, NoCluster: c.NoCluster, Removed: c.Removed,
+		SlotMap: c.SlotMap, NoCluster: c.NoCluster, Removed: c.Removed, Redacted: true,
 	}
 	for _, n := range c.Nodes {
 		part.Nodes = append(part.Nodes, api.ClusterNode{ID: n.ID, HTTP: n.HTTP, Reachable: n.Reachable})

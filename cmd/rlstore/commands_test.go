@@ -96,7 +96,7 @@ func TestAPartlyAppliedFileIsNotReportedAsNothingApplied(t *testing.T) {
 		a.Stdin = strings.NewReader(fmt.Sprintf(doc+"---\n"+doc, field, "first", field, "second"))
 		code := a.Run(newRoot(a), strings.Fields(command+" -f -"))
 		if code != cli.ExitFailed || !strings.Contains(stdout.String(), "first") ||
-			!strings.Contains(stderr.String(), "second: the cluster is unavailable") ||
+			!strings.Contains(stderr.String(), "second: the catalog has no leader") ||
 			!strings.Contains(stderr.String(), "stopped after applying 1 of 2 changes") ||
 			strings.Contains(stderr.String(), "nothing") {
 			t.Errorf("%s: got exit code %d and this output:\n%s%s", command, code, stdout, stderr)

@@ -15,10 +15,6 @@ import (
 	"time"
 )
 
-// NothingApplied follows the cause in the client's errors if a request had no effect. The command line removes it if a
-// command only reads, or has already applied other changes.
-const NothingApplied = ", so nothing was applied"
-
 // TLSError explains why there is no TLS connection to a node.
 type TLSError struct {
 	text string

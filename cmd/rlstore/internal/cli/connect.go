@@ -60,11 +60,11 @@ func (a *App) withAdvice(err error) error {
 	if _, responded := errors.AsType[*api.Problem](err); responded || !errors.Is(err, context.DeadlineExceeded) {
 		return err
 	}
-	advice := "Start the cluster, or set --endpoints to its HTTP addresses (default port: 8101)"
+	advice := "start the cluster, or set --endpoints to its HTTP addresses (default port: 8101)"
 	if a.Endpoints[0] == DefaultEndpoint {
-		advice += ". To try rlstore, run 'rlstore dev'"
+		advice += "; to try rlstore, run 'rlstore dev'"
 	}
-	return fmt.Errorf("%w. %s", err, advice)
+	return errors.Join(err, errors.New(advice))
 }
 
 // lostMajority says which nodes are missing, if the cluster has no majority right now. Otherwise, it returns "".
@@ -75,7 +75,7 @@ func (a *App) lostMajority() string {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
 	c, err := a.client.Cluster(ctx)
-	if err != nil || discover.IsRedacted(&c) || !health.LostMajority(&c) {
+	if err != nil || c.Redacted || !health.LostMajority(&c) {
 		return ""
 	}
 	return health.Problems(&c)[0]

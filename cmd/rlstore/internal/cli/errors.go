@@ -2,7 +2,6 @@ package cli
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -10,12 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/client"
-	"github.com/rlstore/rlstore/internal/connerr"
 )
-
-// errorPrefix starts each line of an error message. The client's errors already have it.
-const errorPrefix = "rlstore: "
 
 // WithSubject says which of several things an error is about, such as "policy api".
 func WithSubject(subject string, err error) error { return &subjectError{subject, err} }
@@ -42,25 +36,39 @@ type partialError struct {
 	err            error
 }
 
-func (e *partialError) Error() string { return e.err.Error() }
+func (e *partialError) Error() string { return ErrorText(e.err) }
 func (e *partialError) Unwrap() error { return e.err }
 
-// printError tells the user why a command has failed.
+// printError tells the user why a command has failed, and then what it has changed.
 func (a *App) printError(cmd *cobra.Command, err error) {
-	for line := range strings.SplitSeq(a.explain(cmd, err), "\n") {
-		if has(cmd, ReadOnly) {
-			line = strings.Replace(line, connerr.NothingApplied, "", 1)
-		}
-		fmt.Fprintln(a.Stderr, errorPrefix+strings.TrimPrefix(line, errorPrefix))
+	text := a.explain(cmd, err)
+	if outcome := outcomeText(err); outcome != "" && !has(cmd, ReadOnly) {
+		text += "\n" + outcome
 	}
+	for line := range strings.SplitSeq(text, "\n") {
+		fmt.Fprintln(a.Stderr, "rlstore:", line)
+	}
+}
+
+// outcomeText says what a failed command has changed. It returns "" if the error itself makes that clear.
+func outcomeText(err error) string {
+	partial, isPartial := errors.AsType[*partialError](err)
+	switch code := exitCode(err); {
+	case isPartial && code == ExitUnknown:
+		return fmt.Sprintf("stopped after applying %d of %d changes; the outcome of the next one is unknown",
+			partial.applied, partial.total)
+	case isPartial:
+		return fmt.Sprintf("stopped after applying %d of %d changes", partial.applied, partial.total)
+	case code == ExitUnknown:
+		return "the outcome is unknown, so the request may have been applied"
+	case code == ExitUnavailable:
+		return "nothing was applied"
+	}
+	return ""
 }
 
 // explain is like ErrorText, but adds advice based on the command, its flags and the state of the cluster.
 func (a *App) explain(cmd *cobra.Command, err error) string {
-	if e, ok := errors.AsType[*partialError](err); ok {
-		return fmt.Sprintf("%s\nstopped after applying %d of %d changes",
-			strings.ReplaceAll(a.explain(cmd, e.err), connerr.NothingApplied, ""), e.applied, e.total)
-	}
 	if e, ok := errors.AsType[*subjectError](err); ok {
 		return e.subject + ": " + a.explain(cmd, e.err)
 	}
@@ -68,12 +76,8 @@ func (a *App) explain(cmd *cobra.Command, err error) string {
 	switch code := exitCode(err); {
 	case code == ExitUsage && !strings.HasSuffix(text, "?"): // a suggestion is enough help
 		return fmt.Sprintf("%s; see '%s --help'", text, strings.TrimSuffix(cmd.CommandPath(), " help"))
-	case outcomes[code] != nil:
-		if why := a.lostMajority(); why != "" && has(cmd, ReadOnly) { // more useful than the errors of individual nodes
-			return why
-		} else if why != "" {
-			return outcomes[code].Error() + "\n" + why
-		}
+	case code == ExitUnavailable || code == ExitUnknown:
+		return cmp.Or(a.lostMajority(), text) // more useful than the errors of individual nodes
 	case errors.Is(err, &api.Problem{Code: api.Unauthorized}):
 		if a.HasToken() {
 			return text + "; check " + cmp.Or(a.tokenFile, "RLSTORE_TOKEN")
@@ -89,23 +93,34 @@ func (a *App) explain(cmd *cobra.Command, err error) string {
 	return text
 }
 
-// outcomes maps exit codes to the errors for requests that the cluster did not decide.
-var outcomes = map[int]error{ExitUnavailable: client.ErrUnavailable, ExitUnknown: client.ErrOutcomeUnknown}
-
-// ErrorText returns the message to show for an error. If the server rejected the request, that is the
-// server's explanation.
+// ErrorText says what went wrong, but not whether a request was applied. It has a line for each joined error.
 func ErrorText(err error) string {
-	p, rejected := errors.AsType[*api.Problem](err)
-	if !rejected || outcomes[exitCode(err)] != nil {
-		text := strings.TrimPrefix(err.Error(), errorPrefix)
-		return strings.ReplaceAll(text, context.DeadlineExceeded.Error(), "timed out")
+	switch e := err.(type) {
+	case interface{ Reason() string }: // from the client
+		return e.Reason() + problemHints(err)
+	case *api.Problem:
+		return cmp.Or(e.Detail, e.Title) + problemHints(err)
+	case interface{ Unwrap() []error }:
+		var lines []string
+		for _, joined := range e.Unwrap() {
+			lines = append(lines, ErrorText(joined))
+		}
+		return strings.Join(lines, "\n")
 	}
-	text := cmp.Or(p.Detail, p.Title)
+	return err.Error()
+}
+
+// problemHints returns the text that follows the server's explanation, if err has one.
+func problemHints(err error) (text string) {
+	p, ok := errors.AsType[*api.Problem](err)
+	if !ok {
+		return ""
+	}
 	switch p.Code {
 	case api.UnknownPolicy:
-		text += "; 'rlstore policy list' shows all policies"
+		text = "; 'rlstore policy list' shows all policies"
 	case api.PermitRequired:
-		text += "; get one with POST /v1/permits, or with Acquire in Go"
+		text = "; get one with POST /v1/permits, or with Acquire in Go"
 	}
 	for _, e := range p.Errors {
 		text += fmt.Sprintf("\nline %d: %s: %s", e.Line, e.Path, e.Message)

@@ -25,7 +25,7 @@ var (
 
 type usageError struct{ err error }
 
-func (e *usageError) Error() string { return e.err.Error() }
+func (e *usageError) Error() string { return ErrorText(e.err) }
 func (e *usageError) Unwrap() error { return e.err }
 
 // InvalidUsage marks err as a mistake in the command line or in the configuration. It returns nil for nil.
@@ -38,6 +38,12 @@ func InvalidUsage(err error) error {
 
 // Usagef is like InvalidUsage, for a formatted message.
 func Usagef(format string, args ...any) error { return InvalidUsage(fmt.Errorf(format, args...)) }
+
+// Unavailable is an error with the exit code [ExitUnavailable]. Its text is the reason.
+type Unavailable string
+
+func (e Unavailable) Error() string { return string(e) }
+func (e Unavailable) Unwrap() error { return client.ErrUnavailable }
 
 func exitCode(err error) int {
 	switch {

@@ -1,9 +1,8 @@
 package cli
 
 import (
-	"context"
 	"errors"
-	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/spf13/cobra"
@@ -21,22 +20,17 @@ func TestEachKindOfFailureHasItsExitCode(t *testing.T) {
 		code    int
 		message string
 	}{
-		{"done", nil, 0, ""},
 		{"denied", ErrDenied, 10, "denied"},
-		{"unavailable", fmt.Errorf("%w: %w", client.ErrUnavailable, context.DeadlineExceeded),
-			11, "the cluster is unavailable, so nothing was applied: timed out"},
-		{"unknown", fmt.Errorf("%w: %w", client.ErrOutcomeUnknown, context.Canceled),
-			12, "the outcome is unknown, so the request may have been applied: context canceled"},
-		{"some unknown, some not applied", errors.Join(client.ErrUnavailable, client.ErrOutcomeUnknown),
-			12, "the cluster is unavailable, so nothing was applied\n" +
-				"the outcome is unknown, so the request may have been applied"},
+		{"unavailable", Unavailable("no leader"), 11, "no leader\nnothing was applied"},
+		{"some unknown, some not applied", errors.Join(Unavailable("no leader"), lostReply{}),
+			12, "no leader\nno reply\nthe outcome is unknown, so the request may have been applied"},
+		{"unavailable after some changes", StoppedAfter(1, 3, Unavailable("no leader")),
+			1, "no leader\nstopped after applying 1 of 3 changes"},
+		{"unknown after some changes", StoppedAfter(1, 3, lostReply{}),
+			12, "no reply\nstopped after applying 1 of 3 changes; the outcome of the next one is unknown"},
 		{"usage", Usagef("no"), 2, "no; see 'rlstore --help'"},
-		{"refused", fmt.Errorf("%w: %w", client.ErrUnknownPolicy, refused),
-			1, `there is no policy "x"; 'rlstore policy list' shows all policies`},
 		{"refused one of several", WithSubject("policy x", refused), 1,
 			`policy x: there is no policy "x"; 'rlstore policy list' shows all policies`},
-		{"unavailable for one of several", WithSubject("policy x", client.ErrUnavailable),
-			11, "policy x: the cluster is unavailable, so nothing was applied"},
 		{"without details", api.NewProblem(api.NotFound, ""), 1, "Not found"},
 		{"with field errors",
 			&api.Problem{Detail: "2 errors", Errors: []api.FieldError{{Line: 3, Path: "mode", Message: "no"}}},
@@ -47,9 +41,16 @@ func TestEachKindOfFailureHasItsExitCode(t *testing.T) {
 			if got := exitCode(tt.err); got != tt.code {
 				t.Errorf("exit code %d, want %d", got, tt.code)
 			}
-			if tt.err != nil {
-				testutil.Equal(t, "message", new(App).explain(&cobra.Command{Use: "rlstore"}, tt.err), tt.message)
-			}
+			var stderr strings.Builder
+			(&App{Stderr: &stderr}).printError(&cobra.Command{Use: "rlstore"}, tt.err)
+			testutil.Equal(t, "message", strings.ReplaceAll(stderr.String(), "rlstore: ", ""), tt.message+"\n")
 		})
 	}
 }
+
+// lostReply is like the client's error for an unknown outcome.
+type lostReply struct{}
+
+func (lostReply) Error() string  { return "the outcome is unknown: no reply" }
+func (lostReply) Reason() string { return "no reply" }
+func (lostReply) Unwrap() error  { return client.ErrOutcomeUnknown }

@@ -50,7 +50,7 @@ func (g *globals) load(cmd *cobra.Command, lookup func(string) (string, bool)) e
 		name := config.EnvName(f.Name)
 		if v, _ := lookup(name); v != "" && !f.Changed && envErr == nil {
 			if err := f.Value.Set(v); err != nil {
-				envErr = invalidValue(name, v, f, fmt.Errorf("%s: %w", name, err))
+				envErr = invalidValue(name, v, f, err)
 			}
 		}
 	})

@@ -69,7 +69,7 @@ func flagError(cmd *cobra.Command, err error) error {
 		return unknownFlag(cmd, unknown)
 	}
 	if invalid, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
-		return invalidValue("--"+invalid.GetFlag().Name, invalid.GetValue(), invalid.GetFlag(), err)
+		return invalidValue("--"+invalid.GetFlag().Name, invalid.GetValue(), invalid.GetFlag(), invalid.Unwrap())
 	}
 	return InvalidUsage(err)
 }
@@ -123,5 +123,5 @@ func invalidValue(source, value string, f *pflag.Flag, err error) error {
 	if want := wanted[f.Value.Type()]; want != "" {
 		return Usagef("invalid %s %q; use %s", source, value, want)
 	}
-	return InvalidUsage(err)
+	return Usagef("invalid %s %q: %s", source, value, ErrorText(err))
 }

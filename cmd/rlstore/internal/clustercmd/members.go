@@ -13,7 +13,6 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
-	"github.com/rlstore/rlstore/cmd/rlstore/internal/discover"
 	"github.com/rlstore/rlstore/internal/health"
 	"github.com/rlstore/rlstore/raftnode/peers"
 )
@@ -120,7 +119,7 @@ func runRemove(ctx context.Context, a *cli.App, c *client.Client, o *removeOptio
 		return err
 	}
 	if health.LostMajority(&before) {
-		return client.ErrUnavailable // package cli adds which nodes are missing
+		return cli.Unavailable(health.Problems(&before)[0])
 	}
 	// Removing a node that is already gone changes nothing.
 	if hasNode(before.Nodes, id) {
@@ -213,7 +212,7 @@ func membersText(c *api.Cluster) string {
 // that the command needs.
 func readCluster(ctx context.Context, c *client.Client, role api.Role) (api.Cluster, error) {
 	cluster, err := c.Cluster(ctx)
-	if err == nil && discover.IsRedacted(&cluster) {
+	if err == nil && cluster.Redacted {
 		err = fmt.Errorf("this needs a token that has the %s role and is not limited to namespaces", role)
 	}
 	return cluster, err

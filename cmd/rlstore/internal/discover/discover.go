@@ -185,12 +185,6 @@ func NodeURLs(c *api.Cluster, endpoints []string) (urls []string) {
 	return urls
 }
 
-// IsRedacted reports whether the response was reduced to addresses because the token isn't allowed to see more. A
-// full response includes at least the version of the node that sent it.
-func IsRedacted(c *api.Cluster) bool {
-	return !slices.ContainsFunc(c.Nodes, func(n api.ClusterNode) bool { return n.Version != "" })
-}
-
 // notMemberError means that a node responds, but is not a member of its cluster.
 type notMemberError struct{ cluster api.Cluster }
 

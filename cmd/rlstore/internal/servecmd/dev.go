@@ -119,7 +119,7 @@ func runDev(ctx context.Context, a *cli.App, o *devOptions) error {
 			if ctx.Err() != nil {
 				return nil // the user stopped the cluster
 			}
-			return fmt.Errorf("cannot create policy %s: %w", demoPolicy.Name, err)
+			return cli.WithSubject("cannot create policy "+demoPolicy.Name, err)
 		}
 		return printWelcome(a, o, nodes)
 	})
