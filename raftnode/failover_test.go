@@ -67,13 +67,13 @@ func TestFollowersSendNoTakesToASilentLeader(t *testing.T) {
 	silent, n := c.awaitPreferredLeader(1), c.nodes[0]
 	g := n.groups.All()[1]
 	testutil.Eventually(t, "the follower hears from its leader", func() bool {
-		return n.Router.Leader(1).MemberID == string(silent.self.ID)
+		return n.groups.Leader(1).MemberID == string(silent.self.ID)
 	})
 	testutil.Must(t, silent.groups.All()[1].Replica.Close()) // its port stays open
 	testutil.Eventually(t, "the follower misses its leader", func() bool {
 		return time.Since(g.Replica.LastContact()) > slowTimeout || g.Replica.Leader() != silent.self.ID
 	})
-	if n.Router.Leader(1).MemberID == string(silent.self.ID) {
+	if n.groups.Leader(1).MemberID == string(silent.self.ID) {
 		t.Errorf("takes still go to %s", silent.Name())
 	}
 }

@@ -61,7 +61,7 @@ func submit(n *Node, ops ...wire.Op) <-chan error {
 		op.PolicyIndex = p.batch.Ref("p")
 		p.batch.Add(op)
 	}
-	n.Router.Submit(n.Catalog().Route(api.Slot(ops[0].Key)), p)
+	n.groups.Submit(n.Catalog().Route(api.Slot(ops[0].Key)), p)
 	return p.done
 }
 

@@ -28,7 +28,6 @@ import (
 
 // Node is the running node of this process: its Raft groups, raft port and background tasks.
 type Node struct {
-	Router  *group.Router
 	Backups *backup.Service
 
 	cfg       Config
@@ -121,7 +120,6 @@ func newNode(cfg Config, boot bootstrap.Config, data disk.Disk, nodeFile *disk.N
 		CallerMemory: cfg.CallerMemory, ElectionTimeout: cfg.ElectionTimeout,
 		DiskFull: n.diskFull, OnApply: n.onApply, OnFatal: n.fail,
 	})
-	n.Router = n.groups.Router()
 	n.Backups = &backup.Service{
 		Groups: n.groups, Catalog: n.catalog, ChangeCatalog: n.ChangeCatalog, DiskLow: n.DiskLow,
 		WallClock: cfg.WallClock, TempDir: cfg.DataDir, Logger: n.logger,
@@ -239,6 +237,9 @@ func (n *Node) updateNodeFile() {
 		n.logger.Warn("could not update node.json; trying again", "error", err)
 	}
 }
+
+// Groups returns this node's Raft groups.
+func (n *Node) Groups() *group.Groups { return n.groups }
 
 // Name returns this node's name.
 func (n *Node) Name() string { return n.self.ID.Name() }

@@ -39,7 +39,7 @@ func TestALeaderThatRemovesItselfStandsAside(t *testing.T) {
 	}
 	testutil.Eventually(t, "the removed node knows the new leader", func() bool {
 		_, next := c.leader(1)
-		return n.Router.Leader(1).MemberID == string(next.self.ID)
+		return n.groups.Leader(1).MemberID == string(next.self.ID)
 	})
 	c.awaitGroups(at, "it asks for no votes", func(g *group.Group) bool { return hasTimeouts(g, replica.NoTimeout) })
 	ended, end := context.WithCancel(t.Context())

@@ -178,7 +178,7 @@ func (b *builder) addLimiter() {
 	})
 	b.activity = &activity.Cluster{NodeID: b.node.Name(), Recorder: b.recorder, AskPeers: b.node.AskPeers}
 	b.limiter = limiter.New(limiter.Config{
-		Catalog: catalog{b.node}, Shards: nodeShards{b.node.Router},
+		Catalog: catalog{b.node}, Shards: nodeShards{b.node.Groups()},
 		AllowInline: b.cfg.AllowInlineLimits, Logger: b.log, Registerer: b.registry, Recorder: b.recorder,
 	})
 }

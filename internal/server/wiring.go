@@ -32,18 +32,18 @@ func (m members) Drain(ctx context.Context) error {
 }
 
 // nodeShards implements limiter.Shards.
-type nodeShards struct{ *group.Router }
+type nodeShards struct{ *group.Groups }
 
 func (s nodeShards) Leader(shard uint32) limiter.Leader {
-	return limiter.Leader(s.Router.Leader(shard))
+	return limiter.Leader(s.Groups.Leader(shard))
 }
 
 func (s nodeShards) Forward(ctx context.Context, memberID string, shard uint32, batch []byte) ([]byte, error) {
 	f := group.Forwarded{Shard: shard, TraceParents: tracing.From(ctx).Parents(), Batch: batch}
-	return s.Router.Forward(ctx, member.ID(memberID), f)
+	return s.Groups.Forward(ctx, member.ID(memberID), f)
 }
 
-func (s nodeShards) Submit(shard uint32, p *limiter.Proposal) { s.Router.Submit(shard, p) }
+func (s nodeShards) Submit(shard uint32, p *limiter.Proposal) { s.Groups.Submit(shard, p) }
 
 // catalog implements limiter.Catalog.
 type catalog struct{ *raftnode.Node }

@@ -4,7 +4,7 @@
 // members, and repairs itself. It has no access to the other groups. [Groups] holds them all, and does the
 // work that compares them, such as spreading the leaders over the nodes.
 //
-// Takes reach a shard through the [Router], which forwards them if another node leads it (forward.go).
+// Takes reach a shard through [Groups.Submit] (takes.go), or through [Groups.Forward] if another node leads it.
 //
 // A change works on any node. Its exported method, such as [Group.AddMember], finds the leader and calls the
 // unexported method of the same name there (leader.go). Errors are *api.Problem.

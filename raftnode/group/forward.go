@@ -51,17 +51,16 @@ func decodeForwarded(b []byte) (f Forwarded, ok bool) {
 
 // Forward sends a batch to the leader of its shard. Its errors are *api.Problem: NoLeader if the batch did not
 // arrive, OutcomeUnknown if it may have arrived.
-func (r *Router) Forward(ctx context.Context, leader member.ID, f Forwarded) ([]byte, error) {
-	cfg := r.groups.cfg
-	m, ok := cfg.Peers.Member(leader)
+func (gs *Groups) Forward(ctx context.Context, leader member.ID, f Forwarded) ([]byte, error) {
+	m, ok := gs.cfg.Peers.Member(leader)
 	if !ok {
 		return nil, api.NewProblem(api.NoLeader, "the address of node %s is unknown", leader)
 	}
-	reply, err := cfg.Port.Call(ctx, mesh.AddrOf(string(m.ID), m.Raft), rpc.MethodForward, f.encode())
+	reply, err := gs.cfg.Port.Call(ctx, mesh.AddrOf(string(m.ID), m.Raft), rpc.MethodForward, f.encode())
 	return reply, callProblem(f.Shard, leader, err)
 }
 
-// ForwardHandler returns the receiving side of [Router.Forward]. It answers any node: nodes trust each other,
+// ForwardHandler returns the receiving side of [Groups.Forward]. It answers any node: nodes trust each other,
 // and the first node has checked the caller's token.
 func ForwardHandler(decide func(context.Context, Forwarded) ([]byte, error)) mesh.Handler {
 	return func(ctx context.Context, _ mesh.Identity, req []byte) ([]byte, error) {

@@ -9,16 +9,10 @@ import (
 	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
-// Router routes takes to the leader of their shard, on this node or another.
-type Router struct{ groups *Groups }
-
-// Router returns the router for these groups.
-func (gs *Groups) Router() *Router { return &Router{gs} }
-
 // Submit proposes p to a shard. If this node is not the shard's leader, p is completed at once
 // as not applied.
-func (r *Router) Submit(shard uint32, p replica.Proposal) {
-	if s := r.groups.Shard(shard); s != nil {
+func (gs *Groups) Submit(shard uint32, p replica.Proposal) {
+	if s := gs.Shard(shard); s != nil {
 		s.coalescer.Submit(p)
 	} else if p.Claim() {
 		p.Done(nil, replica.NotLeader(shard))
@@ -26,8 +20,8 @@ func (r *Router) Submit(shard uint32, p replica.Proposal) {
 }
 
 // QueueLength returns how many proposals are waiting to be written to a shard's log.
-func (r *Router) QueueLength(shard uint32) int {
-	s := r.groups.Shard(shard)
+func (gs *Groups) QueueLength(shard uint32) int {
+	s := gs.Shard(shard)
 	if s == nil {
 		return 0
 	}
@@ -47,8 +41,8 @@ type Leader struct {
 }
 
 // Leader returns the node to which a shard's takes should go.
-func (r *Router) Leader(shard uint32) Leader {
-	s := r.groups.Shard(shard)
+func (gs *Groups) Leader(shard uint32) Leader {
+	s := gs.Shard(shard)
 	if s == nil {
 		return Leader{}
 	}
@@ -67,8 +61,8 @@ func (r *Router) Leader(shard uint32) Leader {
 
 // StalePeek reads a bucket from this node's replica. age is how long ago the replica last heard
 // from its leader; it is 0 on the leader.
-func (r *Router) StalePeek(shard uint32, op wire.Op, set *policy.Set) (_ []byte, age time.Duration, _ error) {
-	s := r.groups.Shard(shard)
+func (gs *Groups) StalePeek(shard uint32, op wire.Op, set *policy.Set) (_ []byte, age time.Duration, _ error) {
+	s := gs.Shard(shard)
 	if s == nil {
 		return nil, 0, api.NewProblem(api.NoLeader, "this node has no shard %d yet", shard)
 	}
