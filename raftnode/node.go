@@ -173,7 +173,10 @@ const balanceEvery = 2 * time.Second
 func (n *Node) startTasks(ctx context.Context) {
 	catalog, _ := n.groups.Catalog()
 	// This node can't serve until it has compared its catalog with the leader's, so it polls faster until then.
-	afterRound := func() (pollFaster bool) { return catalog.RefreshAge() > time.Second }
+	afterRound := func() (pollFaster bool) {
+		catalog.Verify()
+		return catalog.Age() > time.Second
+	}
 	n.tasks.Go(func() { n.peers.Run(ctx, afterRound) })
 
 	every := func(interval time.Duration, f func(context.Context)) {

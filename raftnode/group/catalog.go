@@ -38,13 +38,13 @@ const (
 // Catalog is group 0, which replicates the catalog.
 type Catalog struct {
 	*Group
-	changes   *semaphore.Weighted       // each change in progress holds one unit; Pause takes them all
-	currentAt atomic.Pointer[time.Time] // see RefreshAge; never nil
+	changes    *semaphore.Weighted       // each change in progress holds one unit; Pause takes them all
+	verifiedAt atomic.Pointer[time.Time] // see Verify; never nil
 }
 
 func startCatalog(g *Group) *Catalog {
 	c := &Catalog{Group: g, changes: semaphore.NewWeighted(maxChanges)}
-	c.currentAt.Store(&time.Time{})
+	c.verifiedAt.Store(&time.Time{})
 	g.Replica.Start(c)
 	return c
 }
@@ -184,24 +184,30 @@ func (c *Catalog) awaitPeer(ctx context.Context, m member.Member, index uint64) 
 //
 // The exception is a change whose deadline comes sooner. It returns on time, so a node that lags may use the old
 // catalog for the rest of peerApplyTimeout.
-func (c *Catalog) Current() bool { return c.RefreshAge() < peerApplyTimeout }
+func (c *Catalog) Current() bool {
+	c.Verify()
+	return c.Age() < peerApplyTimeout
+}
 
-// RefreshAge records what the leader's status proves about this node's copy of the catalog, and returns how long ago
-// the copy was last known to be up to date. Call it after each round of status requests, because the next round
-// replaces that status.
-func (c *Catalog) RefreshAge() time.Duration {
-	if c.cfg.NodeFile.Get().Removed || c.view().SlotMapVersion() == 0 {
-		return math.MaxInt64
-	}
+// Verify compares this node's copy of the catalog with the leader's last status, and resets its age if the copy was
+// up to date. Call it after each round of status requests, because the next round replaces that status.
+func (c *Catalog) Verify() {
 	if c.Serving() {
-		c.currentAt.Store(new(time.Now()))
-		return 0
+		c.verifiedAt.Store(new(time.Now()))
+		return
 	}
 	leader, _ := c.peers.Status(c.Replica.Leader())
 	if _, applied := c.cfg.Catalog.Last(); provesCurrent(&leader, applied) {
-		c.currentAt.Store(new(leader.AskedAt))
+		c.verifiedAt.Store(new(leader.AskedAt))
 	}
-	return time.Since(*c.currentAt.Load())
+}
+
+// Age returns how long ago this node's copy of the catalog was last known to be up to date.
+func (c *Catalog) Age() time.Duration {
+	if c.cfg.NodeFile.Get().Removed || c.view().SlotMapVersion() == 0 {
+		return math.MaxInt64
+	}
+	return time.Since(*c.verifiedAt.Load())
 }
 
 // provesCurrent reports whether this node has applied everything that the leader had when it sent its status. The
