@@ -26,7 +26,7 @@ type atomicBatch struct {
 	copies bucketCopies
 
 	requestIDs map[string]bool
-	idBytes    int // see Machine.replayOrAdmit
+	idBytes    int // of the new ids, which must fit in the caller's quota together
 
 	denied       bool
 	retryAfterUS uint64 // the longest among the denied takes
@@ -34,10 +34,10 @@ type atomicBatch struct {
 
 // atomicTake is an operation of an atomic batch, with its possible answers.
 type atomicTake struct {
-	op        operation
-	err       opError
-	ifAllowed result // if all takes pass; for a retry, the original result
-	ifDenied  result // if this take or another one is denied
+	op       operation
+	err      opError
+	res      result // the take's own result, allowed or denied; for a retry, the original one
+	ifDenied result // replaces res if any take of the batch is denied
 }
 
 // applyAtomic applies all operations of a batch, or none.
@@ -56,7 +56,7 @@ func (m *Machine) applyAtomic(in *batch, reply *replyWriter) error {
 			notOwned = cmp.Or(notOwned, t.err)
 		case t.err.failed():
 			firstErr = cmp.Or(firstErr, t.err)
-		case t.ifAllowed.Duplicate:
+		case t.res.Duplicate:
 			retries++
 		}
 	}
@@ -96,9 +96,16 @@ func (a *atomicBatch) try(m *Machine, t *atomicTake) opError {
 			return opError{api.RequestIDReused, "the atomic batch has the request_id " + op.RequestID + " twice"}
 		}
 		a.requestIDs[op.RequestID] = true
+		if saved := m.requestIDs.find(op, m.stamp); saved != nil {
+			return saved.replay(op, &t.res)
+		}
+		a.idBytes += requestIDBytes + len(op.RequestID)
+		if !m.callerMemory.Fits(op.caller, a.idBytes) {
+			return errOverQuota
+		}
 	}
-	if e := m.replayOrAdmit(op, &t.ifAllowed, &a.idBytes); e.failed() || t.ifAllowed.Duplicate {
-		return e
+	if op.set.err.failed() {
+		return op.set.err
 	}
 	c := a.copies.load(m, op)
 	if m.adHocIsFull(&c.bucket) {
@@ -106,10 +113,10 @@ func (a *atomicBatch) try(m *Machine, t *atomicTake) opError {
 	}
 	a.copies.joinPool(c)
 	c.fillUncharged(&t.ifDenied, op)
-	t.ifAllowed.set, t.ifAllowed.overflow = t.ifDenied.set, t.ifDenied.overflow
-	charged, e := c.take(&wire.Op{Cost: op.Cost, MaxWaitMS: op.MaxWaitMS}, &t.ifAllowed, c.checkTotal(op.Cost))
-	if t.ifAllowed.Status == wire.StatusDenied {
-		a.denied, a.retryAfterUS = true, max(a.retryAfterUS, t.ifAllowed.Limits[t.ifAllowed.BindingIndex].RetryAfterUS)
+	t.res.set, t.res.overflow = t.ifDenied.set, t.ifDenied.overflow
+	charged, e := c.take(&wire.Op{Cost: op.Cost, MaxWaitMS: op.MaxWaitMS}, &t.res, c.checkTotal(op.Cost))
+	if t.res.Status == wire.StatusDenied {
+		a.denied, a.retryAfterUS = true, max(a.retryAfterUS, t.res.Limits[t.res.BindingIndex].RetryAfterUS)
 		// Charge it anyway, so that the waits of later takes include it. The copy won't be stored.
 		c.charge(uniformPrice(op.Cost), c.wait(uniformPrice(op.Cost)))
 		charged = true
@@ -124,7 +131,7 @@ func (a *atomicBatch) try(m *Machine, t *atomicTake) opError {
 func (a *atomicBatch) answer(m *Machine, reply *replyWriter) {
 	for i := range a.takes {
 		t := &a.takes[i]
-		res := &t.ifAllowed
+		res := &t.res
 		if a.denied {
 			res = &t.ifDenied
 			res.Limits[res.BindingIndex].RetryAfterUS = a.retryAfterUS

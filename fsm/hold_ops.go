@@ -15,11 +15,11 @@ import (
 func (m *Machine) makeHold(op *operation, b *bucket, res *result) opError {
 	p := priceOf(&op.Op)
 	burstErr := p.checkBurst(b.set)
-	known, e := m.holds.isRetry(op, m.stamp)
+	isRetry, e := m.holds.isRetry(op, m.stamp)
 	switch {
 	case e.failed():
 		return e
-	case known: // even if the policy has changed
+	case isRetry: // even if the policy has changed
 		res.Duplicate = true
 	case op.Kind == wire.Reserve && op.Hold.NoPermit && b.set.concurrency && !b.set.off:
 		return errPermitRequired(b.set)

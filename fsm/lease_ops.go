@@ -27,13 +27,13 @@ func (m *Machine) makeLease(op *operation, b *bucket, res *result) opError {
 		m.expireLease(live)
 		m.loadBucket(b, op.set, b.key, b.place.Hash)
 	}
-	known, e := m.holds.isRetry(op, m.stamp)
+	isRetry, e := m.holds.isRetry(op, m.stamp)
 	if e.failed() {
 		return e
 	}
 	need, want := op.Hold.Need, op.Cost
 	switch available := b.available(); {
-	case known:
+	case isRetry:
 		res.Duplicate = true
 		res.holdResult.Granted = m.holds.byID[op.Hold.ID].cost
 	case !b.set.off && (b.set.concurrency || b.set.pooled):

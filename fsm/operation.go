@@ -62,9 +62,16 @@ func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
 	if e := m.checkOp(op); e.failed() {
 		return e
 	}
-	var idBytes int
-	if e := m.replayOrAdmit(op, res, &idBytes); e.failed() || res.Duplicate {
-		return e
+	if op.RequestID != "" {
+		if saved := m.requestIDs.find(op, m.stamp); saved != nil {
+			return saved.replay(op, res)
+		}
+		if !m.callerMemory.Fits(op.caller, requestIDBytes+len(op.RequestID)) {
+			return errOverQuota
+		}
+	}
+	if op.set.err.failed() { // only now, because a retry gets its original answer even if the policy is gone
+		return op.set.err
 	}
 	if op.Costs != "" && !op.set.off {
 		if e := op.set.checkNames(op.Costs, ""); e.failed() {
@@ -96,24 +103,6 @@ func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
 		m.requestIDs.add(op, res, m.position(op.offset))
 	}
 	return opError{}
-}
-
-// replayOrAdmit decides whether a valid operation goes on to its bucket. A retry stops here: its original result goes
-// into res, marked as a duplicate.
-//
-// *idBytes is the size of the ids that an atomic batch has admitted but not stored yet. A new request id must fit in
-// the caller's quota along with those, and replayOrAdmit adds its size to *idBytes.
-func (m *Machine) replayOrAdmit(op *operation, res *result, idBytes *int) opError {
-	if op.RequestID != "" {
-		if first := m.requestIDs.find(op, m.stamp); first != nil {
-			return first.replay(op, res)
-		}
-		*idBytes += requestIDBytes + len(op.RequestID)
-		if !m.callerMemory.Fits(op.caller, *idBytes) {
-			return errOverQuota
-		}
-	}
-	return op.set.err // last, because a retry gets its original answer even if the policy is gone
 }
 
 // applyOnBucket applies an operation to its loaded bucket, and stores the bucket if it has changed.

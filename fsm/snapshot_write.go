@@ -216,9 +216,9 @@ func (c *Capture) writeBuckets(numberOfSet []uint32, out *itemWriter) error {
 }
 
 func (c *Capture) writeRequestIDs(numberOfSet []uint32, out *itemWriter) {
-	for e := range c.requestIDs.all {
-		out.buf = binary.LittleEndian.AppendUint32(out.buf, numberOfSet[e.set.id])
-		out.buf = append(out.buf, e.record...)
+	for saved := range c.requestIDs.all {
+		out.buf = binary.LittleEndian.AppendUint32(out.buf, numberOfSet[saved.set.id])
+		out.buf = append(out.buf, saved.record...)
 		out.endItem()
 	}
 	out.flush()
