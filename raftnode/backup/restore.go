@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"math"
 	"os"
 	"slices"
 	"time"
@@ -21,7 +22,7 @@ import (
 //
 //  1. It stores the backup in a temporary file, and checks all of it.
 //  2. It begins a restore in the catalog, which gives it an id.
-//  3. It divides the buckets among the shards, and loads them into the logs, in chunks. They have no
+//  3. It divides the buckets among the shards, and writes them to the logs, in chunks. They have no
 //     effect yet. Then it does the same with the policies in the catalog's log.
 //  4. A single catalog entry switches to the new data. Before this entry, nothing has changed, and
 //     after it, the restore can't fail any more.
@@ -44,13 +45,13 @@ func (s *Service) Restore(ctx context.Context, r io.Reader, by *catalogfsm.Crede
 	if _, err := s.Groups.Catalog(); err != nil {
 		return none, err
 	}
-	file, err := s.spoolToFile(r)
+	file, err := s.storeUpload(r)
 	if err != nil {
 		return none, err
 	}
 	defer file.Close()
 	var shardFormat uint8 // newer than the catalog's if an upgrade was finalized during the backup
-	saved, err := read(file, func(m *fsm.Machine) error {
+	saved, err := read(fromStart(file), func(m *fsm.Machine) error {
 		shardFormat = max(shardFormat, m.Stats().Format)
 		return nil
 	})
@@ -73,7 +74,7 @@ func (s *Service) Restore(ctx context.Context, r io.Reader, by *catalogfsm.Crede
 		return none, notRestored(err)
 	}
 	id := begun.Revision
-	if err := s.load(ctx, id, file, saved.catalog, by); err != nil {
+	if err := s.sendChunks(ctx, id, fromStart(file), saved.catalog, by); err != nil {
 		return none, notRestored(err)
 	}
 	finish.ID = id
@@ -91,32 +92,31 @@ func (s *Service) Restore(ctx context.Context, r io.Reader, by *catalogfsm.Crede
 	return saved.describe(), nil
 }
 
-// spoolToFile returns a temporary file with the contents of r. The file has no name, so it vanishes with the process.
-func (s *Service) spoolToFile(r io.Reader) (*os.File, error) {
+// storeUpload copies r to a temporary file. The file has no name, so it vanishes with the process.
+func (s *Service) storeUpload(r io.Reader) (*os.File, error) {
 	file, err := os.CreateTemp(s.TempDir, "restore-*")
 	if err == nil {
 		err = os.Remove(file.Name())
 	}
 	for err == nil && !s.DiskLow() {
-		_, err = io.CopyN(file, r, 1<<20)
-	}
-	if err == io.EOF {
-		_, err = file.Seek(0, io.SeekStart)
-		if err == nil {
+		if _, err = io.CopyN(file, r, 1<<20); err == io.EOF {
 			return file, nil
 		}
 	}
 	file.Close()
-	if err == nil {
+	switch {
+	case err == nil: // the disk is almost full
 		return nil, api.NewProblem(api.DiskFull,
 			"this node does not have enough disk space for the snapshot, so nothing was changed")
+	case errors.As(err, new(*os.PathError)): // the error is from the file, not from r
+		return nil, api.NewProblem(api.Overloaded,
+			"this node could not store the snapshot, so nothing was changed: %v", err)
 	}
-	if !errors.As(err, new(*os.PathError)) { // the error is from r, not from the file
-		return nil, api.NewProblem(api.InvalidRequest, "the snapshot upload failed, so nothing was changed: %v", err)
-	}
-	return nil, api.NewProblem(api.Overloaded,
-		"this node could not store the snapshot, so nothing was changed: %v", err)
+	return nil, api.NewProblem(api.InvalidRequest, "the snapshot upload failed, so nothing was changed: %v", err)
 }
+
+// fromStart returns a reader for the whole file.
+func fromStart(file *os.File) io.Reader { return io.NewSectionReader(file, 0, math.MaxInt64) }
 
 // checkEmpty returns an error if the cluster has policies or buckets.
 func (s *Service) checkEmpty(ctx context.Context) error {
@@ -133,8 +133,8 @@ func (s *Service) checkEmpty(ctx context.Context) error {
 	return nil
 }
 
-// load writes the backup in file to the logs of all groups.
-func (s *Service) load(ctx context.Context, id uint64, file *os.File, catalog *catalogfsm.Machine,
+// sendChunks writes the backup in file to the logs of all groups.
+func (s *Service) sendChunks(ctx context.Context, id uint64, file io.Reader, catalog *catalogfsm.Machine,
 	by *catalogfsm.Credential) error {
 	table, err := s.Catalog.View().SlotMap.Table()
 	if err != nil {
@@ -144,15 +144,12 @@ func (s *Service) load(ctx context.Context, id uint64, file *os.File, catalog *c
 	send := func(shard uint32, data []byte) error {
 		number := next[shard]
 		next[shard]++
-		return retry(ctx, func() error { return s.Groups.Shard(shard).LoadChunk(ctx, id, number, data) })
+		return retry(ctx, func() error { return s.Groups.Shard(shard).AddRestoreChunk(ctx, id, number, data) })
 	}
 	for _, shard := range s.Groups.Shards() { // chunk 0 is empty, and starts the restore
 		if err := send(shard.ID, nil); err != nil {
 			return err
 		}
-	}
-	if _, err := file.Seek(0, io.SeekStart); err != nil {
-		return err
 	}
 	if _, err := read(file, func(shard *fsm.Machine) error { return shard.Split(table, send) }); err != nil {
 		return err

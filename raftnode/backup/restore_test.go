@@ -36,7 +36,7 @@ func TestAChunkWithAnUnknownOutcomeHasChangedNothing(t *testing.T) {
 func TestAnUploadNeverFillsTheDisk(t *testing.T) {
 	checks := 0
 	s := &Service{TempDir: t.TempDir(), DiskLow: func() bool { checks++; return checks > 2 }}
-	if _, err := s.spoolToFile(rand.Reader); api.AsProblem(err).Code != api.DiskFull {
+	if _, err := s.storeUpload(rand.Reader); api.AsProblem(err).Code != api.DiskFull {
 		t.Errorf("got %v, want disk-full", err)
 	}
 	if left, err := os.ReadDir(s.TempDir); err != nil || len(left) > 0 {
@@ -46,7 +46,7 @@ func TestAnUploadNeverFillsTheDisk(t *testing.T) {
 
 func TestABrokenUploadIsAnInvalidRequest(t *testing.T) {
 	s := &Service{TempDir: t.TempDir(), DiskLow: func() bool { return false }}
-	if _, err := s.spoolToFile(iotest.ErrReader(io.ErrUnexpectedEOF)); api.AsProblem(err).Code != api.InvalidRequest {
+	if _, err := s.storeUpload(iotest.ErrReader(io.ErrUnexpectedEOF)); api.AsProblem(err).Code != api.InvalidRequest {
 		t.Errorf("got %v, want invalid-request", err)
 	}
 }

@@ -50,15 +50,15 @@ func (gs *Groups) Handlers() mesh.Handlers {
 		return nil, replica.NotLeader(id)
 	}
 	return mesh.Handlers{
-		rpc.MethodTransfer:      handler(gs.Find, (*Group).transferAsLeader),
-		rpc.MethodPin:           handler(gs.Find, (*Group).pinLeader),
-		rpc.MethodAddMember:     handler(gs.Find, (*Group).addMemberAsLeader),
-		rpc.MethodCheckRemoval:  handler(gs.Find, (*Group).checkRemovalAsLeader),
-		rpc.MethodRemoveMember:  handler(gs.Find, (*Group).removeMemberAsLeader),
-		rpc.MethodDemote:        handler(gs.Find, (*Group).demote),
-		rpc.MethodLastCommand:   handler(gs.Find, (*Group).lastCommand),
-		rpc.MethodChangeCatalog: handler(findCatalog, (*Catalog).changeAsLeader),
-		rpc.MethodLoadChunk:     handler(findShard, (*Shard).loadChunkAsLeader),
+		rpc.MethodTransfer:        handler(gs.Find, (*Group).transferAsLeader),
+		rpc.MethodPin:             handler(gs.Find, (*Group).pinLeader),
+		rpc.MethodAddMember:       handler(gs.Find, (*Group).addMemberAsLeader),
+		rpc.MethodCheckRemoval:    handler(gs.Find, (*Group).checkRemovalAsLeader),
+		rpc.MethodRemoveMember:    handler(gs.Find, (*Group).removeMemberAsLeader),
+		rpc.MethodDemote:          handler(gs.Find, (*Group).demote),
+		rpc.MethodLastCommand:     handler(gs.Find, (*Group).lastCommand),
+		rpc.MethodChangeCatalog:   handler(findCatalog, (*Catalog).changeAsLeader),
+		rpc.MethodAddRestoreChunk: handler(findShard, (*Shard).addChunkAsLeader),
 		rpc.MethodAwaitCatalog: rpc.Handler(func(ctx context.Context, index uint64) (any, error) {
 			return nil, awaitIndex(ctx, gs.cfg.Catalog.Last, index)
 		}),

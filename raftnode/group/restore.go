@@ -10,7 +10,7 @@ import (
 	"github.com/rlstore/rlstore/raftnode/rpc"
 )
 
-// finishRestore proposes an entry that activates or discards the loaded chunks, once the catalog has finished
+// finishRestore proposes an entry that activates or discards the chunks, once the catalog has finished
 // or abandoned the restore.
 func (s *Shard) finishRestore() {
 	view, id := s.view(), s.Machine.Stats().PendingRestoreID
@@ -28,18 +28,19 @@ type restoreChunk struct {
 	Data   []byte `json:"data"`
 }
 
-// LoadChunk appends a chunk of a backup to the log. It has no effect until the catalog has finished the restore.
-func (s *Shard) LoadChunk(ctx context.Context, restoreID uint64, number int, data []byte) error {
-	_, err := onLeader(ctx, s.Group, rpc.MethodLoadChunk, restoreChunk{restoreID, number, data}, s.loadChunkAsLeader)
+// AddRestoreChunk appends a chunk of a backup to the log. It has no effect until the catalog has finished the restore.
+func (s *Shard) AddRestoreChunk(ctx context.Context, restoreID uint64, number int, data []byte) error {
+	chunk := restoreChunk{restoreID, number, data}
+	_, err := onLeader(ctx, s.Group, rpc.MethodAddRestoreChunk, chunk, s.addChunkAsLeader)
 	return err
 }
 
-func (s *Shard) loadChunkAsLeader(ctx context.Context, p restoreChunk) (none struct{}, err error) {
+func (s *Shard) addChunkAsLeader(ctx context.Context, chunk restoreChunk) (none struct{}, err error) {
 	if !s.Serving() {
 		return none, replica.NotLeader(s.ID)
 	}
 	view := s.view()
-	catalogIsBehind := view.Revision < p.ID
+	catalogIsBehind := view.Revision < chunk.ID
 	finishingLastRestore := view.LastRestoreID != 0 && s.Machine.Stats().PendingRestoreID == view.LastRestoreID
 	if catalogIsBehind || finishingLastRestore {
 		return none, api.NewProblem(api.NoLeader, "%s is not ready for a restore yet", s)
@@ -47,11 +48,11 @@ func (s *Shard) loadChunkAsLeader(ctx context.Context, p restoreChunk) (none str
 	if s.cfg.DiskFull() {
 		return none, api.NewProblem(api.DiskFull, "node %s does not have enough disk space for the snapshot", s.self)
 	}
-	entry := fsm.EncodeRestoreChunk(s.clusterTime.Now(), p.ID, p.Number, p.Data)
+	entry := fsm.EncodeRestoreChunk(s.clusterTime.Now(), chunk.ID, chunk.Number, chunk.Data)
 	if _, _, err := s.Replica.Apply(ctx, entry); err != nil {
 		return none, err
 	}
-	if stats := s.Machine.Stats(); stats.PendingRestoreID != p.ID || stats.RestoreChunks < p.Number {
+	if stats := s.Machine.Stats(); stats.PendingRestoreID != chunk.ID || stats.RestoreChunks < chunk.Number {
 		return none, catalogfsm.ErrRestoreEnded
 	}
 	return none, nil
