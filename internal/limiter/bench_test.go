@@ -27,7 +27,7 @@ func BenchmarkPlan(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
 				pl, err := c.n1.makePlan(b.Context(), &batch, Options{})
-				if err != nil || !pl.singlePart {
+				if err != nil || !pl.wholeInOnePart {
 					b.Fatal(pl, err)
 				}
 			}

@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -43,11 +42,6 @@ func (id bucketID) clone() bucketID { return bucketID{strings.Clone(id.policy), 
 type hotKey struct {
 	until time.Duration
 	takes int // since the last change of until
-}
-
-// isHot reports whether takes of a key should be leased. The policy must be in auto mode.
-func (l *Limiter) isHot(set *policy.Set, key string) bool {
-	return set.HotKeys[key] || l.hot.countIfHot(l.clock.Now(), bucketID{set.Policy, key})
 }
 
 // countIfHot reports whether a key is hot. If it is, the take counts toward keeping it hot.

@@ -22,7 +22,7 @@ type plan struct {
 	overridden []*policy.Set // the sets that an override replaces for at least one operation
 
 	parts           []*batchPart // for the shards
-	singlePart      bool         // parts[0] is the entire batch, in order
+	wholeInOnePart  bool         // parts[0] is the entire batch, in order
 	memoryDecisions []membucket.Decision
 
 	smallEntries bool // see Options
@@ -130,8 +130,13 @@ func (l *Limiter) leaseHotKeys(pl *plan) {
 	}
 	for i, op := range pl.batch.All() {
 		planned := &pl.ops[i]
-		if planned.needsShard() && isAuto(planned.set) && (op.Kind == wire.Lease || l.isHot(planned.set, op.Key)) {
-			planned.set, pl.needsRewrite = planned.set.Hot, true
+		set := planned.set
+		if !planned.needsShard() || !isAuto(set) {
+			continue
+		}
+		if op.Kind == wire.Lease || set.HotKeys[op.Key] ||
+			l.hot.countIfHot(l.clock.Now(), bucketID{set.Policy, op.Key}) {
+			planned.set, pl.needsRewrite = set.Hot, true
 		}
 	}
 }

@@ -13,10 +13,10 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// The cache of parsed inline limits.
+// Bounds for each cache of parsed ad hoc limits.
 const (
-	maxCachedSets  = 4096
-	maxCachedBytes = 2048 // bytes of JSON; longer limits are not cached
+	maxCachedSets = 4096
+	maxCachedText = 2048 // bytes; longer limits are not cached
 )
 
 // resolver looks up the limits of a batch and checks its operations.
@@ -106,7 +106,7 @@ func parseCached[T string | []byte](cache *lru.Cache[string, *policy.Set], text 
 	if err != nil {
 		return nil, api.AsProblem(err)
 	}
-	if len(text) <= maxCachedBytes {
+	if len(text) <= maxCachedText {
 		cache.Add(strings.Clone(string(text)), s)
 	}
 	return s, nil
@@ -158,12 +158,12 @@ func exceedsBurst(op *wire.Op, set *policy.Set) bool {
 
 // awaitCatalog waits for the catalog to catch up if b names an unknown policy. A node that has just started
 // or was cut off must not claim that a policy doesn't exist. With NoForward it fails at once, because the
-// caller can ask another node.
+// caller can ask another node. On a removed node it always fails.
 func (l *Limiter) awaitCatalog(ctx context.Context, b *wire.Batch, opts Options) error {
 	if l.catalog.Removed() {
 		return api.NewProblem(api.Draining, "this node was removed from the cluster; use another node")
 	}
-	if l.knowsPolicies(b, opts.Forbidden) || l.catalog.CatalogCurrent() {
+	if l.canResolve(b, opts.Forbidden) || l.catalog.CatalogCurrent() {
 		return nil
 	}
 	for !opts.NoForward && sleepBeforeRetry(ctx, minRetryWait) {
@@ -175,7 +175,8 @@ func (l *Limiter) awaitCatalog(ctx context.Context, b *wire.Batch, opts Options)
 		"because it is starting or has lost contact with the catalog's leader")
 }
 
-func (l *Limiter) knowsPolicies(b *wire.Batch, forbidden Forbidden) bool {
+// canResolve reports whether the catalog has a slot map, and all the policies that b needs.
+func (l *Limiter) canResolve(b *wire.Batch, forbidden Forbidden) bool {
 	for i := range b.Policies {
 		if p := &b.Policies[i]; p.Inline == nil && forbidden.Policies[p.Name] == nil && !wire.IsExternal(p.Name) {
 			if _, ok := l.catalog.Policy(p.Name); !ok {

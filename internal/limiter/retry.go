@@ -49,8 +49,8 @@ func (l *Limiter) shouldRetry(part *batchPart, p *api.Problem, opts Options) boo
 	switch p.Code {
 	case api.NotLeader, api.NoLeader:
 		leader := l.shards.Leader(part.shard)
-		reachable := leader.Local || !opts.NoForward // with NoForward, the caller looks for the leader itself
-		return p.Outcome == api.NotApplied && reachable && leader.LeaderlessFor < defaultTimeout
+		canSend := leader.Local || !opts.NoForward // with NoForward, the caller looks for the leader itself
+		return p.Outcome == api.NotApplied && canSend && leader.LeaderlessFor < defaultTimeout
 	case api.Draining:
 		return p.Outcome == api.NotApplied
 	case api.OutcomeUnknown:

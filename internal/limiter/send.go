@@ -23,9 +23,10 @@ func (l *Limiter) sendPlan(ctx context.Context, pl *plan, opts Options) ([]byte,
 	defer l.forgetDenials(pl)
 	l.sendParts(ctx, pl.parts, opts)
 	l.applyFailureRules(pl)
-	if len(pl.parts) == 1 && len(pl.memoryDecisions) == 0 { // takes from memory must not be reported as failed
+	// A single part can answer for the batch, unless its error would hide takes that were charged from memory.
+	if len(pl.parts) == 1 && len(pl.memoryDecisions) == 0 {
 		part := pl.parts[0]
-		if part.err == nil && pl.singlePart {
+		if part.err == nil && pl.wholeInOnePart {
 			return part.reply, nil
 		}
 		if part.err != nil && (!opts.ErrorsAsResults || part.batch.Atomic || part.err.Code == api.NotLeader) {
@@ -141,7 +142,7 @@ func (l *Limiter) sendToOwnLog(ctx context.Context, part *batchPart) (_ []byte, 
 		}
 	}
 	if proposal.err != nil {
-		return nil, problemFromLog(proposal.err)
+		return nil, problemFromShard(proposal.err)
 	}
 	if l.recorder != nil {
 		l.recorder.Committed(part.batch, part.sets, proposal.reply)
@@ -163,7 +164,7 @@ func (l *Limiter) forward(ctx context.Context, memberID string, part *batchPart)
 	body := wire.AppendBatch(make([]byte, 0, len(part.batch.Ops)+128), part.batch)
 	reply, err := l.shards.Forward(ctx, memberID, part.shard, body)
 	if err != nil {
-		return nil, problemFromLog(err)
+		return nil, problemFromShard(err)
 	}
 	if slices.ContainsFunc(part.sets, isAuto) {
 		l.hot.learn(l.clock.Now(), part, reply)
@@ -171,10 +172,11 @@ func (l *Limiter) forward(ctx context.Context, memberID string, part *batchPart)
 	return reply, nil
 }
 
-// problemFromLog converts an error from the log. If a context ended, the operations may have been applied.
-func problemFromLog(err error) *api.Problem {
-	var p *api.Problem
-	if !errors.As(err, &p) && (errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)) {
+// problemFromShard converts an error from this node's log or from the leader. If a context ended, the operations
+// may have been applied.
+func problemFromShard(err error) *api.Problem {
+	_, isProblem := errors.AsType[*api.Problem](err)
+	if !isProblem && (errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)) {
 		return api.NewProblem(api.OutcomeUnknown, "the deadline passed before the response arrived")
 	}
 	return api.AsProblem(err)

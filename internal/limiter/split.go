@@ -40,8 +40,8 @@ func setSize(s *policy.Set) int { return len(s.Encoded) + wire.SetOverhead }
 // need, and fits in one log entry. Most batches need a single part and stay as they are.
 func (pl *plan) split(slotMapVersion uint64) error {
 	b := pl.batch
-	pl.singlePart = pl.canSendUnchanged()
-	if pl.singlePart {
+	pl.wholeInOnePart = pl.canSendUnchanged()
+	if pl.wholeInOnePart {
 		pl.parts = []*batchPart{{destination: pl.ops[0].destination, batch: b, sets: pl.sets}}
 		return nil
 	}
@@ -64,7 +64,7 @@ func (pl *plan) split(slotMapVersion uint64) error {
 		p.SlotMapVersion = slotMapVersion
 		return p
 	}
-	pl.singlePart = len(pl.parts) == 1 && pl.parts[0].batch.N == b.N
+	pl.wholeInOnePart = len(pl.parts) == 1 && pl.parts[0].batch.N == b.N
 	return nil
 }
 
