@@ -80,7 +80,7 @@ func TestALostReplicaAnswersNothingUntilItsVoteIsTakenAway(t *testing.T) {
 		t.Helper()
 		port := mesh.New(mesh.Config{Dial: mesh.DialTCP, Self: c.nodes[0].meshIdentity})
 		for _, g := range c.nodes[0].groups.All() {
-			n1 := raft.NewNetworkTransport(port.Group(g.ID), 1, time.Minute, io.Discard)
+			n1 := raft.NewNetworkTransport(port.AddGroup(g.ID), 1, time.Minute, io.Discard)
 			defer n1.Close()
 			id, at := raft.ServerID(lost.ID), raft.ServerAddress(lost.Raft)
 			head := raft.RPCHeader{

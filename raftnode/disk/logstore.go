@@ -85,7 +85,7 @@ func goexitOnError(err error) error {
 func (s *LogStore) IsMonotonic() bool { return true }
 
 func (s *LogStore) LastIndex() (uint64, error) {
-	if last := s.last(); last > 0 {
+	if last := s.lastPending(); last > 0 {
 		return last, nil
 	}
 	return s.Log.LastIndex()
@@ -93,7 +93,7 @@ func (s *LogStore) LastIndex() (uint64, error) {
 
 // GetLog ends the process if an entry exists but can't be read, because this node may have confirmed it.
 func (s *LogStore) GetLog(index uint64, l *raft.Log) error {
-	if pending := s.get(index); pending != nil {
+	if pending := s.pendingAt(index); pending != nil {
 		*l = *pending
 		return nil
 	}
@@ -110,7 +110,7 @@ func (s *LogStore) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{
 func (s *LogStore) StoreLogs(logs []*raft.Log) error {
 	isNotCommand := func(l *raft.Log) bool { return l.Type != raft.LogCommand }
 	async := s.opts.Leads != nil && s.opts.Leads() && !slices.ContainsFunc(logs, isNotCommand)
-	s.add(logs)
+	s.enqueue(logs)
 	if async {
 		go s.writePending()
 		return goexitOnError(s.Err())

@@ -134,9 +134,9 @@ func (f *NodeFile) SetRepairState(group uint32, state *RepairState) error {
 	})
 }
 
-// RequiresTokens reports whether the cluster of a data directory requires tokens, as far as its node
+// AuthEnabled reports whether the cluster of a data directory requires tokens, as far as its node
 // knows. It doesn't lock the directory.
-func RequiresTokens(path string) bool {
+func AuthEnabled(path string) bool {
 	f, err := OpenNodeFile(&Dir{path: path}, path)
 	return err == nil && f.Get().AuthEnabled
 }

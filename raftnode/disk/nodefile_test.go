@@ -85,7 +85,7 @@ func TestAFailedUpdateIsWrittenByTheNextOneAndOnlyOnce(t *testing.T) {
 	}
 	testutil.Must(t, os.Mkdir(dir.path, 0o700))
 	testutil.Must(t, enableAuth())
-	testutil.Equal(t, "auth is on disk", RequiresTokens(dir.path), true)
+	testutil.Equal(t, "auth is on disk", AuthEnabled(dir.path), true)
 
 	testutil.Must(t, os.RemoveAll(dir.path))
 	testutil.Must(t, enableAuth()) // it has nothing to write

@@ -95,5 +95,5 @@ func decodeEntry(b []byte, index uint64) (l *raft.Log, err error) {
 	if err := new(wal.BinaryCodec).Decode(b, l); err != nil {
 		return nil, err
 	}
-	return l, verify(l, index)
+	return l, stripChecksum(l, index)
 }

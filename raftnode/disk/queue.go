@@ -9,8 +9,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// maxEntriesPerWrite is how many entries are written at once: as many as Raft sends to a follower.
-const maxEntriesPerWrite = 16
+// MaxEntriesPerWrite is how many entries a node writes at once. Raft sends a follower the same number.
+const MaxEntriesPerWrite = 16
 
 // writeQueue holds entries on their way to the disk.
 type writeQueue struct {
@@ -18,13 +18,13 @@ type writeQueue struct {
 	failed func() error            // why the disk can't be used any more, or nil
 
 	mu      sync.Mutex    // guards the rest
-	pending []*raft.Log   // consecutive, and not on disk yet; the group bounds their number
+	pending []*raft.Log   // consecutive, and not on disk yet; the queue's users limit their number
 	running bool          // a goroutine is in writePending
 	written chan struct{} // closed after the next write
 }
 
-// add adds entries. The caller must call writePending afterwards.
-func (q *writeQueue) add(logs []*raft.Log) {
+// enqueue adds entries. The caller must call writePending afterwards.
+func (q *writeQueue) enqueue(logs []*raft.Log) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.pending = append(q.pending, logs...)
@@ -40,7 +40,7 @@ func (q *writeQueue) writePending() {
 	}
 	q.running = true
 	for len(q.pending) > 0 && q.failed() == nil {
-		logs := q.pending[:min(len(q.pending), maxEntriesPerWrite)]
+		logs := q.pending[:min(len(q.pending), MaxEntriesPerWrite)]
 		q.mu.Unlock()
 		err := q.write(logs)
 		q.mu.Lock()
@@ -53,15 +53,15 @@ func (q *writeQueue) writePending() {
 	q.running = false
 }
 
-// get returns a pending entry, or nil.
-func (q *writeQueue) get(index uint64) *raft.Log {
+// pendingAt returns a pending entry, or nil.
+func (q *writeQueue) pendingAt(index uint64) *raft.Log {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return entryAt(q.pending, index)
 }
 
-// last returns the last index that is pending, or 0.
-func (q *writeQueue) last() uint64 {
+// lastPending returns the last index that is pending, or 0.
+func (q *writeQueue) lastPending() uint64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if n := len(q.pending); n > 0 {
@@ -84,7 +84,7 @@ func (q *writeQueue) CapAtDurable(index uint64) uint64 {
 func (q *writeQueue) WaitFor(index uint64) error { return q.wait(context.Background(), index) }
 
 // Flush returns when everything accepted so far is on disk.
-func (q *writeQueue) Flush(ctx context.Context) error { return q.wait(ctx, q.last()) }
+func (q *writeQueue) Flush(ctx context.Context) error { return q.wait(ctx, q.lastPending()) }
 
 func (q *writeQueue) wait(ctx context.Context, index uint64) error {
 	q.mu.Lock()

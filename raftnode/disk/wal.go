@@ -59,11 +59,11 @@ func (w *walStore) GetLog(index uint64, l *raft.Log) (err error) {
 	if err != nil {
 		return asDamage(err)
 	}
-	return verify(l, index)
+	return stripChecksum(l, index)
 }
 
-// verify checks an entry that was read at an index, and removes its checksum.
-func verify(l *raft.Log, index uint64) error {
+// stripChecksum removes the checksum from an entry that was read at an index. It fails if the entry is damaged.
+func stripChecksum(l *raft.Log, index uint64) error {
 	// Keep only the part of the time that the checksum covers.
 	l.AppendedAt = time.Unix(l.AppendedAt.Unix(), int64(l.AppendedAt.Nanosecond())).UTC()
 	ext := l.Extensions

@@ -107,7 +107,7 @@ func (p *Port) connTo(ctx context.Context, key connKey) (*callConn, error) {
 	if c == nil && p.ctx.Err() == nil {
 		c = &callConn{ready: make(chan struct{}), calls: map[uint64]chan frame{}}
 		p.conns[key] = c
-		p.tasks.Go(func() { p.connect(c, key) })
+		p.tasks.Go(func() { p.runConn(c, key) })
 	}
 	p.mu.Unlock()
 	if c == nil {
@@ -121,8 +121,8 @@ func (p *Port) connTo(ctx context.Context, key connKey) (*callConn, error) {
 	}
 }
 
-// connect dials, then reads replies until the connection ends.
-func (p *Port) connect(c *callConn, key connKey) {
+// runConn dials, then reads replies until the connection ends.
+func (p *Port) runConn(c *callConn, key connKey) {
 	forget := func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()

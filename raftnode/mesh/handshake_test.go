@@ -41,14 +41,14 @@ func TestANodeRefusesConnectionsThatAreNotForIt(t *testing.T) {
 		{from: 0, to: 1, group: 1, stream: stream, says: "is in a cluster, but the connecting node is not"},
 	} {
 		a, b := newTestPort(t, c.from, nil), newTestPort(t, c.to, func(p *Port) { p.handle(1, echo) })
-		b.Group(1)
+		b.AddGroup(1)
 		addr := b.addr
 		if c.node != "" {
 			addr = AddrOf(c.node, addr)
 		}
 		var err error
 		if c.stream {
-			_, err = a.Group(c.group).Dial(raft.ServerAddress(addr), time.Minute)
+			_, err = a.AddGroup(c.group).Dial(raft.ServerAddress(addr), time.Minute)
 		} else if _, err = a.Call(t.Context(), addr, 1, nil); err != nil && !errors.Is(err, ErrNotSent) {
 			t.Errorf("%+v: %v; want not sent", c, err)
 		}

@@ -118,7 +118,7 @@ func newTestPort(t testing.TB, cluster int, before func(*Port)) *testPort {
 
 func TestAClosedGroupLeavesNoConnection(t *testing.T) {
 	a, b := newTestPort(t, 1, nil), newTestPort(t, 1, nil)
-	ga, gb := a.Group(1), b.Group(1)
+	ga, gb := a.AddGroup(1), b.AddGroup(1)
 	out, err := ga.Dial(raft.ServerAddress(b.addr), time.Minute)
 	testutil.Must(t, err)
 	in, err := gb.Accept()
@@ -140,5 +140,5 @@ func TestAClosedGroupLeavesNoConnection(t *testing.T) {
 	if _, err := ga.Dial(raft.ServerAddress(b.addr), time.Minute); err == nil {
 		t.Error("a closed group dials")
 	}
-	b.Group(1) // the group can be opened again
+	b.AddGroup(1) // the group can be opened again
 }

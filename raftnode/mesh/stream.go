@@ -20,8 +20,8 @@ type streamLayer struct {
 	cancel   context.CancelFunc
 }
 
-// Group adds a Raft group and returns its stream layer. Close the layer to remove the group.
-func (p *Port) Group(id uint32) raft.StreamLayer {
+// AddGroup adds a Raft group and returns its stream layer. Close the layer to remove the group.
+func (p *Port) AddGroup(id uint32) raft.StreamLayer {
 	g := &streamLayer{port: p, id: id, accepted: make(chan net.Conn)}
 	g.ctx, g.cancel = context.WithCancel(p.ctx)
 	p.mu.Lock()

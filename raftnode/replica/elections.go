@@ -17,10 +17,10 @@ const NoTimeout = 10_000 * time.Hour
 // normal timeouts, even if it still has no leader.
 const electSoonerFor = 10
 
-// ElectSooner halves the election timeouts until the group has a leader in another term. It does nothing
-// unless dead, a node whose process has exited, is the leader.
+// ElectSooner reacts to a node whose process has exited. If that node is the leader, ElectSooner halves the election
+// timeouts until the group has a leader in another term. It blocks until then.
 func (r *Replica) ElectSooner(ctx context.Context, dead member.ID) {
-	term := r.Term() // before the leader, so that it can't be the term of a later one
+	term := r.Term() // read this first, or it could be the term of the next leader
 	if r.Leader() != dead || r.deadLeaderTerm.Swap(term) == term {
 		return
 	}
@@ -46,6 +46,7 @@ func (r *Replica) StopElections() {
 }
 
 // Timeouts returns how long the replica now waits for its leader, and for the result of an election.
+// Only tests need it.
 func (r *Replica) Timeouts() (heartbeat, election time.Duration) {
 	rc := r.raft.ReloadableConfig()
 	return rc.HeartbeatTimeout, rc.ElectionTimeout

@@ -81,10 +81,10 @@ func openTransport(t *testing.T, id string, log storedLog) *testTransport {
 		Self: func() mesh.Identity { return mesh.Identity{ClusterID: "c1", MemberID: id} },
 	})
 	cfg := transportConfig{
-		store: log, refuse: func(any) error { return nil }, isNonvoter: func(raft.ServerID) bool { return false },
+		store: log, checkCall: func(any) error { return nil }, isNonvoter: func(raft.ServerID) bool { return false },
 	}
 	tr.transport = newTransport(cfg, raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: spiedStream{port.Group(1), tr}, MaxPool: 1, Timeout: time.Minute, Logger: hclog.NewNullLogger(),
+		Stream: spiedStream{port.AddGroup(1), tr}, MaxPool: 1, Timeout: time.Minute, Logger: hclog.NewNullLogger(),
 	}))
 	port.Start()
 	t.Cleanup(func() { testutil.Must(t, errors.Join(tr.Close(), port.Close())) })

@@ -30,7 +30,7 @@ func (t *transport) Consumer() <-chan raft.RPC { return t.rpcs }
 
 // receive passes a call on to the group's Raft, unless a workaround answers it.
 func (t *transport) receive(rpc raft.RPC, servers func() []raft.Server) {
-	if err := t.refuse(rpc.Command); err != nil {
+	if err := t.checkCall(rpc.Command); err != nil {
 		respondError(rpc, err)
 		return
 	}
@@ -141,8 +141,8 @@ var (
 	errDiskFull    = errors.New("this node's disk is almost full")
 )
 
-// refuse returns why the replica must not answer a call from another node, or nil.
-func (r *Replica) refuse(command any) error {
+// checkCall returns why the replica must not answer a call from another node, or nil.
+func (r *Replica) checkCall(command any) error {
 	switch {
 	case mustIgnore(r.cfg.RepairState(), command): // workarounds "votes without a log" and "old members"
 		return errUnderRepair

@@ -44,7 +44,7 @@ func (r *Replica) ConfirmLeadership(ctx context.Context) bool {
 	return await(ctx, r.raft.VerifyLeader()) == nil
 }
 
-// LastIndex returns the index of the log's last entry.
+// LastIndex returns the index of the log's last entry. Only tests need it.
 func (r *Replica) LastIndex() uint64 { return r.raft.LastIndex() }
 
 // Committed returns the index up to which the log is committed, as far as this replica knows.

@@ -17,14 +17,14 @@ type Server struct {
 
 // Servers returns the group's members, as far as this node knows.
 func (r *Replica) Servers() (list []Server) {
-	for _, s := range r.servers() {
+	for _, s := range r.raftServers() {
 		m := member.Member{ID: member.ID(s.ID), Raft: string(s.Address)}
 		list = append(list, Server{m, s.Suffrage == raft.Voter})
 	}
 	return list
 }
 
-func (r *Replica) servers() []raft.Server {
+func (r *Replica) raftServers() []raft.Server {
 	f := r.raft.GetConfiguration()
 	if f.Error() != nil {
 		return nil

@@ -42,7 +42,7 @@ func Open(cfg Config) (_ *Replica, err error) {
 		r.log.Close()
 		return nil, err
 	}
-	r.transport.serve(r.servers)
+	r.transport.serve(r.raftServers)
 	return r, nil
 }
 
@@ -80,7 +80,7 @@ func (r *Replica) openFiles(hlog hclog.Logger) error {
 func (r *Replica) openTransport(hlog hclog.Logger) *transport {
 	cfg := transportConfig{
 		store:      r.log,
-		refuse:     r.refuse,
+		checkCall:  r.checkCall,
 		isNonvoter: func(id raft.ServerID) bool { return r.started.Load() != nil && !r.IsVoter(member.ID(id)) },
 	}
 	if r.cfg.ID != 0 { // the catalog has no spare followers, because its changes wait for all nodes
@@ -94,7 +94,7 @@ func (r *Replica) openTransport(hlog hclog.Logger) *transport {
 	return newTransport(cfg, raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		ServerAddressProvider: r.cfg.Addresses,
 		Logger:                hlog.Named("transport"),
-		Stream:                r.cfg.Port.Group(r.cfg.ID),
+		Stream:                r.cfg.Port.AddGroup(r.cfg.ID),
 		MaxPool:               pooledConns,
 		MaxRPCsInFlight:       1, // no pipelining, because it can get stuck while heartbeats work
 		Timeout:               transportTimeout,
@@ -127,7 +127,7 @@ func (r *Replica) startRaft(hlog hclog.Logger) error {
 		return err
 	}
 	r.started.Store(r.raft)
-	r.watchLeader()
+	r.trackLeaderless()
 	return nil
 }
 
@@ -188,7 +188,7 @@ func (r *Replica) raftConfig(hlog hclog.Logger) *raft.Config {
 	c.Logger = hlog
 	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = timeout, timeout, timeout/2
 	c.CommitTimeout = 200 * time.Millisecond
-	c.MaxAppendEntries = 16
+	c.MaxAppendEntries = disk.MaxEntriesPerWrite
 	c.SnapshotThreshold, c.SnapshotInterval = math.MaxUint64, time.Hour // see SnapshotIfDue
 	c.TrailingLogs = trailingMax
 	c.ShutdownOnRemove = false

@@ -86,8 +86,8 @@ func (r *Replica) Term() uint64 { return r.raft.CurrentTerm() }
 // LastContact returns when a leader last sent this replica a message, or zero.
 func (r *Replica) LastContact() time.Time { return r.raft.LastContact() }
 
-// watchLeader keeps leaderlessSince up to date.
-func (r *Replica) watchLeader() {
+// trackLeaderless keeps leaderlessSince up to date.
+func (r *Replica) trackLeaderless() {
 	lost := func() { r.leaderlessSince.Store(new(time.Now())) }
 	lost()
 	r.raft.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {

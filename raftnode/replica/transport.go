@@ -30,7 +30,7 @@ type transport struct {
 // transportConfig is what a transport needs from its replica.
 type transportConfig struct {
 	store      storedLog
-	refuse     func(command any) error  // returns why the replica must not answer a call, or nil
+	checkCall  func(command any) error  // returns why the replica must not answer a call, or nil
 	isNonvoter func(raft.ServerID) bool // snapshots for such nodes are throttled
 	committed  func() uint64            // the commit index, for [pauseIfSpare]; if nil, no follower pauses
 }

@@ -142,7 +142,7 @@ func (v *validator) checkExposure() {
 	switch {
 	case !isLoopback(addr) && !v.HasHTTPTLS():
 		v.reportf(name, exposed, addr)
-	case !isLoopback(addr) && v.RootTokenFile == "" && !disk.RequiresTokens(v.DataDir):
+	case !isLoopback(addr) && v.RootTokenFile == "" && !disk.AuthEnabled(v.DataDir):
 		v.reportf(name, "other machines can reach %s, but requests don't need a token. "+
 			"Write a random admin token to a file and set --root-token-file, "+
 			"or set --insecure if only trusted machines can connect", addr)
