@@ -51,7 +51,7 @@ func (n *Node) AddMember(ctx context.Context, name, raftAddr, httpURL string) er
 	if err == nil {
 		return n.approve(ctx, catalog, m)
 	}
-	if _, isMember := catalog.MemberNamed(name); isMember && raftAddr == "" && len(n.waitingNodes(name)) == 0 {
+	if _, isMember := catalog.MemberNamed(name); isMember && raftAddr == "" && len(n.joinersNamed(name)) == 0 {
 		return nil // it was approved before
 	}
 	return err
@@ -86,8 +86,8 @@ func (n *Node) findNewNode(ctx context.Context, want api.MemberRequest) (m membe
 	return m, err
 }
 
-// waitingNodes returns the nodes with this name that have recently asked to join.
-func (n *Node) waitingNodes(name string) []member.Member {
+// joinersNamed returns the nodes with this name that have recently asked to join.
+func (n *Node) joinersNamed(name string) []member.Member {
 	return slices.DeleteFunc(n.peers.Joiners(), func(m member.Member) bool { return m.ID.Name() != name })
 }
 
@@ -95,7 +95,7 @@ func (n *Node) waitingNodes(name string) []member.Member {
 func (n *Node) awaitJoinRequest(ctx context.Context, name string) (member.Member, error) {
 	var found []member.Member
 	poll.Within(ctx, newNodeTimeout, 50*time.Millisecond, func() bool {
-		found = n.waitingNodes(name)
+		found = n.joinersNamed(name)
 		return len(found) == 1
 	})
 	switch len(found) {

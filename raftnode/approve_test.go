@@ -84,7 +84,7 @@ func TestNobodyIsApprovedIfTwoWaitingNodesHaveTheSameName(t *testing.T) {
 	c.open(1, joining(c.addrs[0]))
 	c.open(2, joining(c.addrs[0]), func(cfg *Config) { cfg.Name = "n2" })
 	first := c.nodes[0]
-	testutil.Eventually(t, "both wait", func() bool { return len(first.waitingNodes("n2")) == 2 })
+	testutil.Eventually(t, "both wait", func() bool { return len(first.joinersNamed("n2")) == 2 })
 	wantRefused(t, api.Conflict, "several nodes with the id n2",
 		func() error { return first.AddMember(t.Context(), "n2", "", "") })
 }

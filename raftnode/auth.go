@@ -11,22 +11,22 @@ import (
 // AuthEnabled reports whether requests need a token.
 func (n *Node) AuthEnabled() bool {
 	return n.cfg.RootTokenFingerprint != "" || n.Catalog().AuthEnabled ||
-		needsTokens(n.nodeFile.Get().AuthEnabled, n.CatalogCurrent, n.Catalog)
+		authEnabledInCluster(n.nodeFile.Get().AuthEnabled, n.CatalogCurrent, n.Catalog)
 }
 
-// needsTokens reports whether auth is on. While this node's copy of the catalog may be stale, for example right
+// authEnabledInCluster returns the catalog's setting. While this node's copy may be stale, for example right
 // after a start, the setting saved in node.json counts too.
 //
-// The order matters. If needsTokens read the catalog first, it could see a stale "off", then learn that the copy
-// has just caught up, and so ignore the saved "on".
-func needsTokens(saved bool, isCurrent func() bool, catalog func() *catalogfsm.View) bool {
+// It must call isCurrent first. Otherwise, it could read a stale "off", then learn that the copy has just caught up,
+// and so ignore the saved "on". The parameters are functions so that a test can check this order.
+func authEnabledInCluster(saved bool, isCurrent func() bool, catalog func() *catalogfsm.View) bool {
 	return saved && !isCurrent() || catalog().AuthEnabled
 }
 
 // enableAuthForRootToken enables auth if this node has a root token. Otherwise, anyone could create an admin token on
 // a node without a root token, and use it here.
 func (n *Node) enableAuthForRootToken(ctx context.Context) {
-	if n.cfg.RootTokenFingerprint == "" || n.catalog.View().AuthEnabled {
+	if n.cfg.RootTokenFingerprint == "" || n.Catalog().AuthEnabled {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, rpc.Timeout)

@@ -121,7 +121,7 @@ func TestARestartedNodeStillRequiresTokens(t *testing.T) {
 func TestAuthStaysEnabledWhileTheCatalogCatchesUp(t *testing.T) {
 	view := &catalogfsm.View{}
 	catchUp := func() bool { view = &catalogfsm.View{AuthEnabled: true}; return true }
-	if !needsTokens(true, catchUp, func() *catalogfsm.View { return view }) {
+	if !authEnabledInCluster(true, catchUp, func() *catalogfsm.View { return view }) {
 		t.Error("auth was disabled for a moment")
 	}
 }

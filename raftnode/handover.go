@@ -62,7 +62,7 @@ func (n *Node) Drain(ctx context.Context) error {
 		}
 	}
 	if err := n.HandOver(ctx); err != nil {
-		n.leadershipBlocks.Add(-1) // moveLeaders takes back what was handed over
+		n.leadershipBlocks.Add(-1) // balancing will bring the groups back
 		return api.NewProblem(api.Conflict, "node %s is not drained: %v", n.self.ID, err)
 	}
 	n.logger.Info("this node is drained; until it restarts, it leads only if no other node can")

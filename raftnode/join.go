@@ -33,9 +33,9 @@ func (n *Node) handleClusterInfo(context.Context, member.Member) (any, error) {
 	return bootstrap.ClusterInfo{ClusterID: state.ClusterID, Shards: state.Shards, Members: members}, nil
 }
 
-// joinGroups asks the other members to add this node to their groups. It returns true if there is
-// nothing to ask for: the node is a voter in all groups, or was removed.
-func (n *Node) joinGroups(ctx context.Context) bool {
+// joinGroups asks the other members to add this node to their groups. It is done once the node is a voter in
+// all groups, or was removed.
+func (n *Node) joinGroups(ctx context.Context) (done bool) {
 	lacksVote := func(g *group.Group) bool { return !g.Replica.IsVoter(n.self.ID) }
 	if n.Removed() || !slices.ContainsFunc(n.groups.All(), lacksVote) {
 		return true

@@ -75,7 +75,7 @@ func Open(cfg Config) (_ *Node, err error) {
 		Name: cfg.Name, Self: member.Member{Raft: cfg.RaftAdvertise, HTTP: cfg.HTTPAdvertise}, DataDir: cfg.DataDir,
 		Expect: cfg.BootstrapExpect, Join: cfg.Join, Shards: cfg.Shards, Memory: cfg.Memory,
 	}
-	nodeFile, err := bootstrap.Load(data, boot)
+	nodeFile, err := bootstrap.LoadOrCreate(data, boot)
 	if err != nil {
 		return nil, err
 	}
@@ -110,7 +110,7 @@ func newNode(cfg Config, boot bootstrap.Config, data disk.Disk, nodeFile *disk.N
 	})
 	n.peers = peers.New(peers.Config{
 		Self: n.self, Members: nodeFile.Get().Members, Port: n.port, Clock: n.clock, Logger: n.logger,
-		Status: n.status, RaftMembers: n.raftMembers, RemovalBegun: n.removalBegun,
+		Status: n.ownStatus, RaftMembers: n.raftMembers, RemovalBegun: n.removalBegun,
 		OnChange: n.updateNodeFile, OnFatal: n.fail,
 	})
 	n.groups = group.New(group.Config{
@@ -166,7 +166,7 @@ func (n *Node) enterCluster(ctx context.Context) {
 	n.startTasks(ctx)
 }
 
-// balanceEvery is how often a node moves a leadership, and promotes the nodes that have caught up.
+// balanceEvery is how often a node balances the leaders, and promotes the nodes that have caught up.
 const balanceEvery = 2 * time.Second
 
 // startTasks starts the background tasks of a node that is in a cluster. They run until ctx ends.

@@ -106,7 +106,7 @@ func (n *Node) stillRunningProblem(running member.Member) error {
 	advice := "if you have already replaced it, there is nothing left to do. " +
 		"Otherwise, stop it and start the new node first"
 	isReplacement := func(m member.Member) bool { return m.ID != running.ID }
-	if slices.ContainsFunc(n.waitingNodes(running.ID.Name()), isReplacement) {
+	if slices.ContainsFunc(n.joinersNamed(running.ID.Name()), isReplacement) {
 		advice = "to replace it, stop it first"
 	}
 	return api.NewProblem(api.Conflict,

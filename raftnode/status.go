@@ -16,8 +16,8 @@ import (
 	"github.com/rlstore/rlstore/raftnode/peers"
 )
 
-// status returns what this node tells the others about itself.
-func (n *Node) status() peers.Status {
+// ownStatus returns what this node tells the others about itself.
+func (n *Node) ownStatus() peers.Status {
 	process, space := n.cfg.Health(), n.space.Load()
 	var replicas []peers.ReplicaStatus
 	for _, g := range n.groups.All() {
@@ -45,7 +45,7 @@ func (n *Node) status() peers.Status {
 // statusOf returns the last status of a member, which may be this node. ok is false if it is unreachable.
 func (n *Node) statusOf(id member.ID) (s peers.Status, ok bool) {
 	if id == n.self.ID {
-		return n.status(), true
+		return n.ownStatus(), true
 	}
 	return n.peers.Status(id)
 }
@@ -53,7 +53,7 @@ func (n *Node) statusOf(id member.ID) (s peers.Status, ok bool) {
 // Cluster describes the whole cluster as far as this node knows: the current state of its own
 // replicas, and the last status of its peers.
 func (n *Node) Cluster() api.Cluster {
-	view := n.catalog.View()
+	view := n.Catalog()
 	cluster := api.Cluster{
 		ClusterID: n.nodeFile.Get().ClusterID, NodeID: n.self.ID.Name(),
 		Nodes: []api.ClusterNode{}, Shards: []api.ShardStatus{}, SlotMap: view.SlotMap,
@@ -155,13 +155,14 @@ const leaderlessAfter = 5 * time.Second
 
 // warnIfLeaderless logs which groups can't elect a leader.
 func (n *Node) warnIfLeaderless(context.Context) {
-	var lost []string
+	var leaderless []string
 	for _, g := range n.groups.All() {
 		if g.Replica.IsMember(n.self.ID) && g.Replica.LeaderlessFor() > leaderlessAfter {
-			lost = append(lost, describe.ShardID(g.ID))
+			leaderless = append(leaderless, describe.ShardID(g.ID))
 		}
 	}
-	if lost != nil && !n.removalBegun(n.self.ID) {
-		n.logger.Warn("shards have no leader, so their requests are failing; 'rlstore status' says why", "shards", lost)
+	if leaderless != nil && !n.removalBegun(n.self.ID) {
+		n.logger.Warn("shards have no leader, so their requests are failing; 'rlstore status' says why",
+			"shards", leaderless)
 	}
 }

@@ -32,7 +32,7 @@ const (
 // Config holds the flags that say how to find or start a cluster.
 type Config struct {
 	Name    string        // --node-id; if empty, the name on disk, or a random one
-	Self    member.Member // this node; [Load] doesn't need its id
+	Self    member.Member // this node; [LoadOrCreate] doesn't need its id
 	DataDir string        // for errors
 	Expect  int           // how many nodes start a new cluster; 0 joins one
 	Join    []string      // raft addresses
@@ -40,8 +40,9 @@ type Config struct {
 	Memory  int64         // bytes that the node may use; 0 if unknown
 }
 
-// Load reads node.json and checks it against cfg. On the first start it writes the file.
-func Load(data disk.Disk, cfg Config) (*disk.NodeFile, error) {
+// LoadOrCreate reads node.json and checks it against cfg. On the first start it creates the file,
+// with a new member id.
+func LoadOrCreate(data disk.Disk, cfg Config) (*disk.NodeFile, error) {
 	file, err := disk.OpenNodeFile(data, cfg.DataDir)
 	if err != nil {
 		return nil, err
@@ -82,8 +83,8 @@ func New(cfg Config, nodeFile *disk.NodeFile, port *mesh.Port, tracker *peers.Tr
 
 // Handlers returns the handler that receives the coordinator's plan.
 func (b *Bootstrap) Handlers() mesh.Handlers {
-	prepare := func(_ context.Context, p member.Plan) (any, error) { return nil, b.acceptPlan(&p) }
-	return mesh.Handlers{rpc.MethodAcceptPlan: rpc.Handler(prepare)}
+	accept := func(_ context.Context, p member.Plan) (any, error) { return nil, b.acceptPlan(&p) }
+	return mesh.Handlers{rpc.MethodAcceptPlan: rpc.Handler(accept)}
 }
 
 // WhyNoCluster returns why the node is not in a cluster yet, or "" if it has just started.
@@ -151,7 +152,7 @@ func (b *Bootstrap) joinOrStart(ctx context.Context) error {
 	case len(nodes) < b.cfg.Expect:
 		return fmt.Errorf("found only %d of %d nodes%s", len(nodes), b.cfg.Expect, b.hint(failures))
 	}
-	return b.startCluster(ctx, nodes)
+	return b.startIfCoordinator(ctx, nodes)
 }
 
 // hint returns the end of a message about missing nodes: which addresses failed, and what to do.

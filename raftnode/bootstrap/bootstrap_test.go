@@ -72,7 +72,7 @@ func listeningNode(t *testing.T, cfg Config) *Bootstrap {
 	data, err := disk.Open(t.TempDir())
 	testutil.Must(t, err)
 	t.Cleanup(func() { data.Close() })
-	nodeFile, err := Load(data, cfg)
+	nodeFile, err := LoadOrCreate(data, cfg)
 	testutil.Must(t, err)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	testutil.Must(t, err)

@@ -1,6 +1,6 @@
 // Package bootstrap finds or starts the cluster of a new node.
 //
-// Call [Load] first. If the node is not in a cluster, call [Bootstrap.Run].
+// Call [LoadOrCreate] first. If the node is not in a cluster, call [Bootstrap.Run].
 //
 // # How a new node finds its cluster
 //

@@ -32,7 +32,7 @@ func (b *Bootstrap) join(ctx context.Context, nodes []peers.Status) error {
 	switch {
 	case plan == nil:
 	case plan.ClusterID == first.ClusterID:
-		return b.start(plan)
+		return b.enterPlannedCluster(plan)
 	case plan.Members[0].ID == b.cfg.Self.ID:
 		// This node made a plan, but the others formed a cluster first. The plan is safe to drop,
 		// because no member starts before the coordinator.

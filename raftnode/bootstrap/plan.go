@@ -14,8 +14,8 @@ import (
 	"github.com/rlstore/rlstore/raftnode/rpc"
 )
 
-// startCluster plans and starts a new cluster if this node is the coordinator. nodes is keyed by name.
-func (b *Bootstrap) startCluster(ctx context.Context, nodes map[string]peers.Status) error {
+// startIfCoordinator plans and starts a new cluster if this node is the coordinator. nodes is keyed by name.
+func (b *Bootstrap) startIfCoordinator(ctx context.Context, nodes map[string]peers.Status) error {
 	names := slices.Sorted(maps.Keys(nodes))
 	onlyJoins := func(name string) bool { return nodes[name].BootstrapExpect == 0 }
 	if founders := slices.DeleteFunc(slices.Clone(names), onlyJoins); len(founders) >= b.cfg.Expect {
@@ -62,7 +62,7 @@ func (b *Bootstrap) coordinate(ctx context.Context, p *member.Plan) error {
 			return fmt.Errorf("start the cluster with node %s: %w", m.ID, err)
 		}
 	}
-	return b.start(p)
+	return b.enterPlannedCluster(p)
 }
 
 // acceptPlan accepts a plan and writes it to disk.
@@ -89,8 +89,8 @@ func (b *Bootstrap) acceptPlan(p *member.Plan) error {
 	})
 }
 
-// start makes this node a member of the cluster described by the accepted plan.
-func (b *Bootstrap) start(p *member.Plan) error {
+// enterPlannedCluster makes this node a member of the cluster described by the accepted plan.
+func (b *Bootstrap) enterPlannedCluster(p *member.Plan) error {
 	b.peers.Track(p.Members)
 	return b.nodeFile.Update(func(state *disk.NodeState) error {
 		state.ClusterID, state.Shards, state.Members = p.ClusterID, p.Shards, p.Members

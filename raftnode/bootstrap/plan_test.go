@@ -18,7 +18,7 @@ func TestANodeAcceptsOnlyOnePlan(t *testing.T) {
 	data, err := disk.Open(cfg.DataDir)
 	testutil.Must(t, err)
 	defer data.Close()
-	nodeFile, err := Load(data, cfg)
+	nodeFile, err := LoadOrCreate(data, cfg)
 	testutil.Must(t, err)
 	cfg.Self = member.Member{ID: nodeFile.Get().MemberID, Raft: "n1:9101"}
 
@@ -28,7 +28,7 @@ func TestANodeAcceptsOnlyOnePlan(t *testing.T) {
 	first, second := planOf(cfg.Self), planOf(cfg.Self)
 	oldDisk := member.Member{ID: "n1#old", Raft: cfg.Self.Raft}
 	restart := func() *Bootstrap {
-		nodeFile, err := Load(data, cfg)
+		nodeFile, err := LoadOrCreate(data, cfg)
 		testutil.Must(t, err)
 		return New(cfg, nodeFile, nil, peers.New(peers.Config{Self: cfg.Self}), nil)
 	}
@@ -45,7 +45,7 @@ func TestANodeAcceptsOnlyOnePlan(t *testing.T) {
 	wantRefused(second, "has agreed to start another")
 	testutil.Equal(t, "the cluster before the start", restart().nodeFile.Get().ClusterID, "")
 
-	testutil.Must(t, restart().start(first))
+	testutil.Must(t, restart().enterPlannedCluster(first))
 	wantRefused(second, "is already in a cluster")
 	got := restart().nodeFile.Get()
 	testutil.Equal(t, "the cluster", got.ClusterID, first.ClusterID)

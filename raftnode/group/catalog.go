@@ -51,7 +51,7 @@ func startCatalog(g *Group) *Catalog {
 
 // FirstEntry returns the entry that sets the cluster's id, slot map and format.
 func (c *Catalog) FirstEntry(stamp uint64) ([]byte, error) {
-	if c.view().SlotMapVersion() > 0 {
+	if c.catalogView().SlotMapVersion() > 0 {
 		return nil, nil
 	}
 	state := c.cfg.NodeFile.Get()
@@ -85,7 +85,7 @@ func (c *Catalog) Time() uint64 {
 
 // expire removes expired overrides, tokens and restores. It runs on the catalog's leader.
 func (c *Catalog) expire(ctx context.Context) {
-	next := c.view().NextExpiry()
+	next := c.catalogView().NextExpiry()
 	if next == math.MaxUint64 {
 		return
 	}
@@ -204,7 +204,7 @@ func (c *Catalog) Verify() {
 
 // Age returns how long ago this node's copy of the catalog was last known to be up to date.
 func (c *Catalog) Age() time.Duration {
-	if c.cfg.NodeFile.Get().Removed || c.view().SlotMapVersion() == 0 {
+	if c.cfg.NodeFile.Get().Removed || c.catalogView().SlotMapVersion() == 0 {
 		return math.MaxInt64
 	}
 	return time.Since(*c.verifiedAt.Load())

@@ -6,6 +6,6 @@
 //
 // Takes reach a shard through [Groups.Submit] (takes.go), or through [Groups.Forward] if another node leads it.
 //
-// A change works on any node. Its exported method, such as [Group.AddMember], finds the leader and calls the
-// unexported method of the same name there (leader.go). Errors are *api.Problem.
+// A change works on any node. For example, [Group.AddMember] finds the leader and runs addMemberAsLeader there
+// (leader.go). Errors are *api.Problem.
 package group

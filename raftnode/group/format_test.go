@@ -15,12 +15,12 @@ func TestMessagesBetweenNodesNeverChange(t *testing.T) {
 
 	const id = `"n2#5123421f"`
 	wantCall(t, (*Group).transferAsLeader, `"n2"`, id)
-	wantCall(t, (*Group).pinLeader, id, `{}`)
+	wantCall(t, (*Group).pinAsLeader, id, `{}`)
 	wantCall(t, (*Group).addMemberAsLeader, `{"id": `+id+`, "raft": "n2:9101", "http": "http://n2:8101"}`, `{}`)
 	wantCall(t, (*Group).checkRemovalAsLeader, `"n2"`, id)
 	wantCall(t, (*Group).removeMemberAsLeader, id, `{}`)
-	wantCall(t, (*Group).demote, id, `{"group": 1, "term": 2, "index": 3}`)
-	wantCall(t, (*Group).lastCommand, `{}`, `7`)
+	wantCall(t, (*Group).demoteAsLeader, id, `{"group": 1, "term": 2, "index": 3}`)
+	wantCall(t, (*Group).lastCommandAsLeader, `{}`, `7`)
 	wantCall(t, (*Shard).addChunkAsLeader, `{"id": 5, "number": 1, "data": "AQI="}`, `{}`)
 
 	const limits = `"limits": [{"name": "l", "algorithm": "token_bucket", "rate": 1, "per": "1s", "burst": 2}]`

@@ -42,8 +42,8 @@ type Group struct {
 // String returns the group's name for logs and errors.
 func (g *Group) String() string { return describe.ShardName(g.ID) }
 
-// view returns this node's copy of the catalog.
-func (g *Group) view() *catalogfsm.View { return g.cfg.Catalog.View() }
+// catalogView returns this node's copy of the catalog.
+func (g *Group) catalogView() *catalogfsm.View { return g.cfg.Catalog.View() }
 
 // Serving reports whether this node is the leader, and has applied all entries of earlier leaders.
 func (g *Group) Serving() bool { return g.serving.Load() }

@@ -51,12 +51,12 @@ func (gs *Groups) Handlers() mesh.Handlers {
 	}
 	return mesh.Handlers{
 		rpc.MethodTransfer:        handler(gs.Find, (*Group).transferAsLeader),
-		rpc.MethodPin:             handler(gs.Find, (*Group).pinLeader),
+		rpc.MethodPin:             handler(gs.Find, (*Group).pinAsLeader),
 		rpc.MethodAddMember:       handler(gs.Find, (*Group).addMemberAsLeader),
 		rpc.MethodCheckRemoval:    handler(gs.Find, (*Group).checkRemovalAsLeader),
 		rpc.MethodRemoveMember:    handler(gs.Find, (*Group).removeMemberAsLeader),
-		rpc.MethodDemote:          handler(gs.Find, (*Group).demote),
-		rpc.MethodLastCommand:     handler(gs.Find, (*Group).lastCommand),
+		rpc.MethodDemote:          handler(gs.Find, (*Group).demoteAsLeader),
+		rpc.MethodLastCommand:     handler(gs.Find, (*Group).lastCommandAsLeader),
 		rpc.MethodChangeCatalog:   handler(findCatalog, (*Catalog).changeAsLeader),
 		rpc.MethodAddRestoreChunk: handler(findShard, (*Shard).addChunkAsLeader),
 		rpc.MethodAwaitCatalog: rpc.Handler(func(ctx context.Context, index uint64) (any, error) {
@@ -85,7 +85,7 @@ func onLeader[Req, Resp any](ctx context.Context, g *Group, method uint8, req Re
 	if d, ok := ctx.Deadline(); ok { // leave time to tell the caller that nothing was applied
 		timeout = min(timeout, time.Until(d)*3/4)
 	}
-	final := poll.Within(ctx, timeout, 20*time.Millisecond, func() bool {
+	done := poll.Within(ctx, timeout, 20*time.Millisecond, func() bool {
 		leader := g.findLeader()
 		switch m, known := g.peers.Member(leader); {
 		case leader == g.self:
@@ -101,7 +101,7 @@ func onLeader[Req, Resp any](ctx context.Context, g *Group, method uint8, req Re
 		return resp, nil
 	}
 	p := api.AsProblem(err)
-	if !final {
+	if !done { // the time ran out
 		if p.Code != api.DiskFull && p.Code != api.Overloaded { // these come from a leader that responds
 			p = api.NewProblem(api.NoLeader, "%s has no responsive leader; last error: %s", g, p.Detail)
 		}
@@ -116,7 +116,7 @@ func (g *Group) CheckLeader() error {
 		return nil
 	}
 	p := replica.NotLeader(g.ID)
-	p.SlotMapVersion = g.view().SlotMapVersion()
+	p.SlotMapVersion = g.catalogView().SlotMapVersion()
 	if m, ok := g.peers.Member(g.findLeader()); ok {
 		p.Leader = m.HTTP
 	}
@@ -145,7 +145,7 @@ const catchUpTimeout = 10 * time.Second
 
 // CatchUp waits until this node's replica has applied every command that was confirmed before the call.
 func (g *Group) CatchUp(ctx context.Context) error {
-	index, err := onLeader(ctx, g, rpc.MethodLastCommand, struct{}{}, g.lastCommand)
+	index, err := onLeader(ctx, g, rpc.MethodLastCommand, struct{}{}, g.lastCommandAsLeader)
 	if err != nil {
 		return err
 	}
@@ -157,8 +157,8 @@ func (g *Group) CatchUp(ctx context.Context) error {
 	return nil
 }
 
-// lastCommand runs on the leader, and returns the index of the last command that it has applied.
-func (g *Group) lastCommand(ctx context.Context, _ struct{}) (index uint64, err error) {
+// lastCommandAsLeader returns the index of the last command that the leader has applied.
+func (g *Group) lastCommandAsLeader(ctx context.Context, _ struct{}) (index uint64, err error) {
 	if !g.Serving() {
 		return 0, replica.NotLeader(g.ID)
 	}

@@ -87,11 +87,11 @@ func (gs *Groups) PromoteNonvoters(ctx context.Context) {
 			if server.Voter || !gs.isCaughtUp(id) || g.peers.RemovalBegun(id) {
 				continue
 			}
-			// Ask again, because a voter that is down makes every majority harder to reach.
 			m, ok := g.peers.Member(id)
 			if !ok {
 				continue
 			}
+			// Its status may be 3 s old, and a voter that is down makes every majority harder to reach.
 			if _, err := g.peers.Ask(ctx, m); err != nil || !gs.isCaughtUp(id) {
 				continue
 			}

@@ -36,6 +36,6 @@ func TestARemovedNodeCanNeitherJoinNorBeRepaired(t *testing.T) {
 	_, err := catalog.Change(t.Context(), catalogfsm.Command{RemoveMember: &catalogfsm.RemoveMember{ID: "n2#1"}})
 	testutil.Must(t, err)
 	wantCode(t, "joining", g.AddMember(t.Context(), member.Member{ID: "n2#1", Raft: "n2:1"}), api.Conflict)
-	_, err = g.demote(t.Context(), "n2#1")
+	_, err = g.demoteAsLeader(t.Context(), "n2#1")
 	wantCode(t, "a repair", err, api.Conflict)
 }

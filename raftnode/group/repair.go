@@ -114,16 +114,16 @@ func (g *Group) Repair(ctx context.Context) {
 func (g *Group) requestDemotion(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, rpc.Timeout)
 	defer cancel()
-	state, err := onLeader(ctx, g, rpc.MethodDemote, g.self, g.demote)
+	state, err := onLeader(ctx, g, rpc.MethodDemote, g.self, g.demoteAsLeader)
 	if err != nil {
 		return err
 	}
 	return g.cfg.NodeFile.SetRepairState(g.ID, &state)
 }
 
-// demote runs on the leader. It takes the vote away from a node that has lost its replica
-// of g. It returns the current term, and an index that covers everything that the node ever confirmed.
-func (g *Group) demote(ctx context.Context, id member.ID) (state disk.RepairState, err error) {
+// demoteAsLeader takes the vote away from a node that has lost its replica of g. It returns the current term,
+// and an index that covers everything that the node ever confirmed.
+func (g *Group) demoteAsLeader(ctx context.Context, id member.ID) (state disk.RepairState, err error) {
 	unlock, err := g.lockMembers(ctx)
 	if err != nil {
 		return state, err

@@ -13,7 +13,7 @@ import (
 // finishRestore proposes an entry that activates or discards the chunks, once the catalog has finished
 // or abandoned the restore.
 func (s *Shard) finishRestore() {
-	view, id := s.view(), s.Machine.Stats().PendingRestoreID
+	view, id := s.catalogView(), s.Machine.Stats().PendingRestoreID
 	catalogIsBehind := id > view.Revision
 	if id == 0 || catalogIsBehind || id == view.PendingRestoreID() {
 		return
@@ -39,7 +39,7 @@ func (s *Shard) addChunkAsLeader(ctx context.Context, chunk restoreChunk) (none 
 	if !s.Serving() {
 		return none, replica.NotLeader(s.ID)
 	}
-	view := s.view()
+	view := s.catalogView()
 	catalogIsBehind := view.Revision < chunk.ID
 	finishingLastRestore := view.LastRestoreID != 0 && s.Machine.Stats().PendingRestoreID == view.LastRestoreID
 	if catalogIsBehind || finishingLastRestore {

@@ -45,7 +45,7 @@ func (s *Shard) FirstEntry(stamp uint64) ([]byte, error) {
 	if s.Machine.Stats().SlotMapVersion > 0 {
 		return nil, nil
 	}
-	view := s.view()
+	view := s.catalogView()
 	if view.SlotMapVersion() == 0 {
 		return nil, errors.New("the catalog has no slot map yet")
 	}
@@ -86,7 +86,7 @@ func (s *Shard) SetDiskLow(low bool) { s.coalescer.SetDiskLow(low) }
 
 // syncMemoryLimit proposes the cluster's bucket memory limit if the shard's limit differs.
 func (s *Shard) syncMemoryLimit() {
-	current, limit := s.catalogCurrent(), int64(s.view().Settings.BucketMemory)
+	current, limit := s.catalogCurrent(), int64(s.catalogView().Settings.BucketMemory)
 	if current && limit != s.Machine.Stats().ClusterMemoryLimit {
 		s.Replica.Propose(fsm.EncodeMemoryLimit(s.clusterTime.Now(), limit))
 	}

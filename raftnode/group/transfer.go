@@ -26,7 +26,7 @@ func (g *Group) Transfer(ctx context.Context, to string) (leader string, err err
 	if err != nil {
 		return "", err
 	}
-	if _, err := onLeader(ctx, g, rpc.MethodPin, id, g.pinLeader); err != nil {
+	if _, err := onLeader(ctx, g, rpc.MethodPin, id, g.pinAsLeader); err != nil {
 		return id.Name(), api.NewProblem(api.OutcomeUnknown,
 			"node %s was asked to lead %s, but is not serving yet", id, g)
 	}
@@ -101,8 +101,9 @@ func (g *Group) checkSuccessor(ctx context.Context, id member.ID) error {
 	return nil
 }
 
-// pinLeader keeps the leadership of g on this node for pinTime, if this node is the new leader and is serving.
-func (g *Group) pinLeader(_ context.Context, leader member.ID) (struct{}, error) {
+// pinAsLeader keeps the leadership of g on this node for pinTime. It fails unless this node is the new leader
+// and is serving.
+func (g *Group) pinAsLeader(_ context.Context, leader member.ID) (struct{}, error) {
 	if leader != g.self || !g.Serving() {
 		return struct{}{}, replica.NotLeader(g.ID)
 	}

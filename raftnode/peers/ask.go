@@ -36,7 +36,7 @@ func (t *Tracker) Run(ctx context.Context, afterRound func() (pollFaster bool)) 
 	}
 }
 
-// AskAll asks every other member for its status once.
+// AskAll updates the list of members, and then asks every other member for its status once.
 func (t *Tracker) AskAll(ctx context.Context) {
 	t.syncMembers()
 	t.cfg.OnChange()
@@ -47,15 +47,15 @@ func (t *Tracker) AskAll(ctx context.Context) {
 	wg.Wait()
 }
 
-// Ask sends this node's status to another node, and returns the other's. If to has no ID, any node
-// at the address may answer.
+// Ask sends this node's status to another node, and records and returns the other's. If to has no ID,
+// any node at the address may answer.
 func (t *Tracker) Ask(ctx context.Context, to member.Member) (s Status, err error) {
 	callCtx, cancel := context.WithTimeout(ctx, askEvery)
 	defer cancel()
-	own := t.status()
+	own := t.ownStatus()
 	asked, before := time.Now(), t.cfg.Clock.Now()
 	err = rpc.Call(callCtx, t.cfg.Port, to, rpc.MethodStatus, own, &s)
-	t.recordRefusal(to.ID, err)
+	t.recordConfigProblem(to.ID, err)
 	if err != nil {
 		return s, err
 	}
@@ -74,22 +74,22 @@ func (t *Tracker) Ask(ctx context.Context, to member.Member) (s Status, err erro
 	return s, nil
 }
 
-// recordRefusal remembers why a request to a member failed, if the member is running but misconfigured.
-func (t *Tracker) recordRefusal(id member.ID, err error) {
+// recordConfigProblem remembers why a request to a member failed, if the member is running but misconfigured.
+func (t *Tracker) recordConfigProblem(id member.ID, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if p := t.members[id]; p != nil {
-		p.refusal = ""
+		p.configProblem = ""
 		if cause := mesh.CertificateError(err); cause != nil {
-			p.refusal = cause.Error() + ". Check its --certs-dir"
+			p.configProblem = cause.Error() + ". Check its --certs-dir"
 		} else if refused, ok := errors.AsType[*mesh.RefusedError](err); ok && !refused.Retryable {
-			p.refusal = refused.Error()
+			p.configProblem = refused.Error()
 		}
 	}
 }
 
-// status returns the status of this node.
-func (t *Tracker) status() Status {
+// ownStatus returns the status of this node.
+func (t *Tracker) ownStatus() Status {
 	s := t.cfg.Status()
 	s.Member, s.ProcessID = t.cfg.Self, t.processID
 	if s.ClusterID == "" {
@@ -102,7 +102,7 @@ func (t *Tracker) status() Status {
 func (t *Tracker) Handlers() mesh.Handlers { return mesh.Handlers{rpc.MethodStatus: t.handleStatus} }
 
 func (t *Tracker) handleStatus(ctx context.Context, from mesh.Identity, req []byte) ([]byte, error) {
-	own := t.status()
+	own := t.ownStatus()
 	var s Status
 	if json.Unmarshal(req, &s) == nil { // isDuplicate sends no status
 		own.DuplicateAt = t.record(ctx, s, own.ClusterID)
@@ -175,9 +175,9 @@ func (t *Tracker) update(known member.Member, s Status) bool {
 	return true
 }
 
-// duplicateNodeError is the error if another process, at addr, runs as the same node. Neither can
-// replace the other, because its disk may lack entries that the other one has confirmed.
-func duplicateNodeError(id member.ID, addr, refused string) error {
+// duplicateNodeError is the error if an older process, at addr, runs as the same node. The newer one can't
+// replace it, because its disk may lack entries that the older one has confirmed.
+func duplicateNodeError(id member.ID, addr, newer string) error {
 	return fmt.Errorf("two processes are running as node %s: the other one is responding at %s and will keep running; "+
-		"leave %s stopped, or start it with an empty data directory", id, addr, refused)
+		"leave %s stopped, or start it with an empty data directory", id, addr, newer)
 }

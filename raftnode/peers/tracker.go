@@ -8,8 +8,8 @@
 //
 // The package promises:
 //
-//   - A status is dated by when this node asked for it. So if a policy existed at that time, the
-//     status includes it.
+//   - A status is dated by when this node asked for it. So it reflects everything that the peer
+//     had applied by then.
 //   - If another node has taken over a member's address, calls to the member never reach it.
 //   - A node may move to a new address, but if two processes run as the same node, the older one
 //     stays the member. The other one gets an error, because a voter must have only one disk.
@@ -80,9 +80,9 @@ type Tracker struct {
 type peer struct {
 	// Status is the last answer. Its Member and MustNotLead are newer if the peer has asked since.
 	Status
-	lastHeard    time.Time // when its last message arrived; initially, when this node learned of it
-	ignoreBefore time.Time // answers to earlier requests are ignored
-	refusal      string    // why the last request failed; see recordRefusal
+	lastHeard     time.Time // when its last message arrived; initially, when this node learned of it
+	ignoreBefore  time.Time // answers to earlier requests are ignored
+	configProblem string    // why the last request failed; see recordConfigProblem
 }
 
 func isRecent(t time.Time) bool { return time.Since(t) < ReachableFor }
@@ -198,7 +198,7 @@ func (t *Tracker) Status(id member.ID) (s Status, ok bool) {
 	case p == nil:
 		return s, false
 	case !isRecent(p.AskedAt):
-		return Status{Problem: p.refusal}, false
+		return Status{Problem: p.configProblem}, false
 	default:
 		return p.Status, true
 	}
