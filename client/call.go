@@ -120,7 +120,9 @@ const recheckInterval = 100 * time.Millisecond
 // the timeout applies only to takes with a failure rule. The client may learn that rule later, from the response to
 // any call, so wait keeps checking.
 func (call *storeCall) wait(ctx context.Context) {
-	for d := call.client.timeout - time.Since(call.start); !call.Wait(ctx, d); d = recheckInterval {
+	nextCheck := call.client.timeout - time.Since(call.start)
+	for !call.Wait(ctx, nextCheck) {
+		nextCheck = recheckInterval
 		if ctx.Err() != nil {
 			call.Stop(ctx.Err())
 		} else if timeoutApplies(ctx, call.hasFailureRule()) {

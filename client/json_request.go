@@ -86,7 +86,10 @@ func (c *Client) retryOnNodes(ctx context.Context, req *jsonRequest) error {
 		if req.ChangesNothing() && transport.IsPermanent(failures.Err()) { // retrying won't help on any node
 			return errorFromTransport(failures.Err())
 		}
-		if req.outOfTime(ctx) || backoff.Sleep(ctx, wait.Next(0)) != nil || req.outOfTime(ctx) {
+		if !req.outOfTime(ctx) {
+			_ = backoff.Sleep(ctx, wait.Next(0)) // outOfTime notices if ctx ends
+		}
+		if req.outOfTime(ctx) {
 			break
 		}
 	}

@@ -97,7 +97,8 @@ func (c *Client) decideEach(ctx context.Context, call *storeCall) ([]BatchResult
 func (c *Client) decideWithoutSending(items []batcher.Item, results []BatchResult) []batcher.Item {
 	onlyTakes := true
 	for i := range items {
-		items[i].Index, onlyTakes = i, onlyTakes && items[i].Kind == wire.Take
+		items[i].Index = i
+		onlyTakes = onlyTakes && items[i].Kind == wire.Take
 	}
 	rest := items[:0]
 	for i := range items {
@@ -119,7 +120,8 @@ func (c *Client) decideWithoutSending(items []batcher.Item, results []BatchResul
 func itemsThatFit(items []batcher.Item) int {
 	size := 0
 	for i := range items {
-		if size += items[i].Size(); i == api.MaxBatch || i > 0 && size > batcher.MaxBatchBytes {
+		size += items[i].Size()
+		if i == api.MaxBatch || i > 0 && size > batcher.MaxBatchBytes {
 			return i
 		}
 	}
@@ -143,7 +145,8 @@ func (c *Client) takeAtomically(ctx context.Context, call *storeCall) ([]BatchRe
 		if err := checkItem(&items[i]); err != nil {
 			return nil, fmt.Errorf("request %d: %w", i, err)
 		}
-		items[i].Index, size = i, size+items[i].Size()
+		items[i].Index = i
+		size += items[i].Size()
 	}
 	if size > maxAtomicBytes {
 		return nil, errorFromProblem(api.NewProblem(api.PayloadTooLarge,

@@ -116,7 +116,8 @@ func (a *atomicBatch) try(m *Machine, t *atomicTake) opError {
 	t.res.set, t.res.overflow = t.ifDenied.set, t.ifDenied.overflow
 	charged, e := c.take(&wire.Op{Cost: op.Cost, MaxWaitMS: op.MaxWaitMS}, &t.res, c.checkTotal(op.Cost))
 	if t.res.Status == wire.StatusDenied {
-		a.denied, a.retryAfterUS = true, max(a.retryAfterUS, t.res.Limits[t.res.BindingIndex].RetryAfterUS)
+		a.denied = true
+		a.retryAfterUS = max(a.retryAfterUS, t.res.Limits[t.res.BindingIndex].RetryAfterUS)
 		// Charge it anyway, so that the waits of later takes include it. The copy won't be stored.
 		c.charge(uniformPrice(op.Cost), c.wait(uniformPrice(op.Cost)))
 		charged = true

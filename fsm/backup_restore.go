@@ -59,7 +59,8 @@ func (rs *restoreState) addChunk(body []byte) error {
 // finishRestore applies an entry made by [EncodeRestoreEnd].
 func (m *Machine) finishRestore(body []byte) error {
 	r := codec.NewReader(body)
-	id, replace := r.Uvarint(), r.Byte() != 0
+	id := r.Uvarint()
+	replace := r.Byte() != 0
 	if err := r.End(); err != nil || id != m.restore.id || id == 0 {
 		return err
 	}
@@ -101,7 +102,8 @@ func (sr *snapshotReader) readChunk(chunk []byte, wall int64) error {
 	}
 	// A reservation must not give back tokens to a window that began after the backup was saved.
 	saved := momentAt(h.TimeNS, sr.state.wallOffset)
-	sr.backupAge, sr.sets = uint64(max(0, wall-saved.Wall)), nil
+	sr.backupAge = uint64(max(0, wall-saved.Wall))
+	sr.sets = nil
 	return in.Each(sr.readRecord)
 }
 

@@ -31,7 +31,8 @@ func (b *bucket) take(op *wire.Op, res *result, burstErr opError) (changed bool,
 		return false, opError{}
 	}
 	// A take that passes borrows nothing, so its charge succeeds.
-	wait, ok := uint64(0), b.allows(p) && b.charge(p, 0)
+	wait := uint64(0)
+	ok := b.allows(p) && b.charge(p, 0)
 	if !ok && op.MaxWaitMS != 0 {
 		wait, ok = b.borrow(p, op.MaxWaitMS)
 	}

@@ -87,7 +87,8 @@ func (in *batch) decodeNext(op *operation) (err error) {
 	if op.Op, in.Ops, err = wire.DecodeOp(in.Ops); err != nil {
 		return fmt.Errorf("operation %d: %w", in.decoded, err)
 	}
-	op.caller, op.offset = in.CallerID, in.offset+uint32(in.decoded)
+	op.caller = in.CallerID
+	op.offset = in.offset + uint32(in.decoded)
 	if !op.Kind.ActsOnHold() {
 		if op.PolicyIndex >= len(in.sets) {
 			return fmt.Errorf("operation %d: policy %d of %d", in.decoded, op.PolicyIndex, len(in.sets))

@@ -218,7 +218,9 @@ func (m *Machine) settleReservation(h *hold, final price, ended *settledHold) {
 		changed = changed || refunded+charged > 0
 		if estimate > highest || estimate == highest && refunded+charged > ended.refunded+ended.charged {
 			highest = estimate
-			ended.refunded, ended.charged, ended.committed = refunded, charged, estimate+charged-refunded
+			ended.refunded = refunded
+			ended.charged = charged
+			ended.committed = estimate + charged - refunded
 		}
 	}
 	if changed || mayWarn {

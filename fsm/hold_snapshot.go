@@ -98,7 +98,8 @@ func (sr *snapshotReader) readHold(r *codec.Reader) {
 	case flags&holdLease != 0:
 		h.kind = wire.Lease
 	}
-	h.cancelOnExpiry, h.uncharged = flags&holdCancel != 0, flags&holdUncharged != 0
+	h.cancelOnExpiry = flags&holdCancel != 0
+	h.uncharged = flags&holdUncharged != 0
 	if flags&holdCosts != 0 {
 		h.costs = wire.Costs(strings.Clone(r.Text()))
 	}
@@ -126,7 +127,8 @@ func (sr *snapshotReader) readSettledHold(r *codec.Reader) {
 	h := settledHold{}
 	copy(h.id[:], r.Bytes(16))
 	how := r.Byte()
-	h.endedBy, h.expired = wire.Kind(how&^(settledByExpiry|settledHasCaller)), how&settledByExpiry != 0
+	h.endedBy = wire.Kind(how &^ (settledByExpiry | settledHasCaller))
+	h.expired = how&settledByExpiry != 0
 	h.fingerprint = r.Fixed(8)
 	h.endedAt = sr.state.stamp - r.Uvarint()
 	h.finalPrice = priceID(r.Uvarint())

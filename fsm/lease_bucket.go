@@ -77,7 +77,8 @@ func (hs *holdStore) attachLeases(b *bucket) {
 
 // refreshLeases attaches b's leases after they have changed, or after b was initialized, and clamps its levels.
 func (hs *holdStore) refreshLeases(b *bucket) {
-	if hs.attachLeases(b); b.leasedTokens != 0 {
+	hs.attachLeases(b)
+	if b.leasedTokens != 0 {
 		b.clamp()
 	}
 }

@@ -92,8 +92,9 @@ func (m *Machine) settleLease(h *hold, spent int64) *settledHold {
 	if spent < h.cost {
 		ended.refunded = h.cost - spent
 		b.returnLeased(ended.refunded)
-	} else if ended.charged = min(spent-h.cost, b.credit()); ended.charged > 0 {
-		b.charge(uniformPrice(ended.charged), 0)
+	} else if excess := min(spent-h.cost, b.credit()); excess > 0 {
+		ended.charged = excess
+		b.charge(uniformPrice(excess), 0)
 	}
 	ended.committed = h.cost + ended.charged - ended.refunded
 	m.storeBucket(b)

@@ -85,7 +85,9 @@ func decodeLimitSet(encoded string) (*limitSet, error) {
 	s.limitsHash = api.Hash(string(wire.AppendLimitSet(nil, &wire.LimitSet{Limits: set.Limits})))
 	s.nameHash = bits.RotateLeft64(api.Hash(set.Policy), 31) * 0x9e3779b97f4a7c15
 	if set.PoolLimits > 0 {
-		s.pooled, s.slot, s.keyspace = true, set.Slot(""), set.Policy+poolMark
+		s.pooled = true
+		s.slot = set.Slot("")
+		s.keyspace = set.Policy + poolMark
 	}
 	s.minBurst, s.poolBurst = api.MaxCost, api.MaxCost
 	for i, l := range set.Limits {

@@ -100,7 +100,9 @@ func (m *Machine) apply(index uint64, entry []byte) (*Applied, error) {
 	if err != nil {
 		return nil, err
 	}
-	m.format, m.index, m.stamp = max(m.format, header.Format(entry)), index, max(m.stamp, stamp)
+	m.format = max(m.format, header.Format(entry))
+	m.index = index
+	m.stamp = max(m.stamp, stamp)
 	m.effects = effects{}
 	applied := &Applied{}
 	switch kind {

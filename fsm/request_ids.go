@@ -158,8 +158,10 @@ func readSavedResult(r *codec.Reader, res *result) (fingerprint, caller uint64) 
 		caller = r.Fixed(8)
 	}
 	res.reset()
-	res.Status, res.BindingIndex = wire.Status(status&^(savedOverflow|savedHasWait|savedShadowed)), int(binding)
-	res.overflow, res.Shadowed = status&savedOverflow != 0, status&savedShadowed != 0
+	res.Status = wire.Status(status &^ (savedOverflow | savedHasWait | savedShadowed))
+	res.BindingIndex = int(binding)
+	res.overflow = status&savedOverflow != 0
+	res.Shadowed = status&savedShadowed != 0
 	res.Duplicate, res.OwnCommit = true, true
 	res.Commit = api.Commit{
 		Shard: uint32(r.Fixed(4)), Index: r.Fixed(8), Offset: uint32(r.Fixed(4)), TimeNS: r.Fixed(8),

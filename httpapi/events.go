@@ -31,7 +31,8 @@ func (h *Handler) events(w http.ResponseWriter, r *request) error {
 	from, hello := h.Events.Next(), []byte(": events of this node\n\n")
 	if lastID := r.Header.Get("Last-Event-ID"); lastID != "" {
 		var gap bool
-		if from, gap = h.Events.After(lastID); gap {
+		from, gap = h.Events.After(lastID)
+		if gap {
 			hello = streamEvent(api.EventGap)
 		}
 	} else if past {

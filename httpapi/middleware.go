@@ -89,7 +89,8 @@ func withQuota(f routeFunc) routeFunc {
 		}
 		ctx, cancel := context.WithTimeout(r.Context(), timeout)
 		defer cancel()
-		r.Request, r.noForward = r.WithContext(ctx), forward == "never"
+		r.Request = r.WithContext(ctx)
+		r.noForward = forward == "never"
 		return f(h, w, r)
 	}
 }

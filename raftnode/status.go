@@ -113,7 +113,8 @@ func (n *Node) warningsAbout(s *peers.Status) (list []string) {
 	if s.MustNotLead && !diskspace.Low(s.DiskFree, s.DiskSize) { // a full disk also sets MustNotLead
 		list = append(list, "drained, so /readyz fails until a restart")
 	}
-	limit, memory := n.Catalog().Settings.BucketMemory, api.Bytes(s.Memory>>20<<20) // in whole MiB
+	limit := n.Catalog().Settings.BucketMemory
+	memory := api.Bytes(s.Memory >> 20 << 20) // in whole MiB
 	if memory > 0 && limit > memory/2 {
 		list = append(list, fmt.Sprintf("bucket-memory is %s, but the node has only %s of memory; "+
 			"lower the setting to a quarter of that with 'rlstore cluster set'", limit, memory))

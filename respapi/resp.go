@@ -47,7 +47,8 @@ func readCommand(r *bufio.Reader) ([]string, error) {
 		if string(word[size:]) != "\r\n" {
 			return nil, errProtocol
 		}
-		words[i], room = string(word[:size]), room-size
+		words[i] = string(word[:size])
+		room -= size
 	}
 	return words, nil
 }
@@ -102,7 +103,8 @@ func appendReply(b []byte, reply any, resp3 bool) []byte {
 		if !resp3 {
 			return appendReply(b, array(v), false)
 		}
-		b, items = fmt.Appendf(b, "%%%d\r\n", len(v)/2), v
+		b = fmt.Appendf(b, "%%%d\r\n", len(v)/2)
+		items = v
 	default:
 		return fmt.Appendf(b, ":%d\r\n", v)
 	}

@@ -156,7 +156,8 @@ func (s *service) isOverLimit(descriptors []descriptor) bool {
 		switch {
 		case d.tightest == nil:
 		case d.QuotaMode || s.quotaMode:
-			quotaOver, quotaLeft = quotaOver || d.isOver(), quotaLeft || !d.isOver()
+			quotaOver = quotaOver || d.isOver()
+			quotaLeft = quotaLeft || !d.isOver()
 		case d.isOver():
 			return true
 		}

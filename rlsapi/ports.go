@@ -37,10 +37,12 @@ func (s *service) serve(ctx context.Context) error {
 		}
 		defer listeners[i].Close()
 	}
-	rpc, failed := s.grpcServer(), make(chan error, 1+len(web))
+	rpc := s.grpcServer()
+	failed := make(chan error, 1+len(web))
 	go func() { failed <- rpc.Serve(rpcListener) }()
 	for i, server := range web {
-		server.ReadTimeout, server.IdleTimeout = time.Minute, 5*time.Minute
+		server.ReadTimeout = time.Minute
+		server.IdleTimeout = 5 * time.Minute
 		go func() { failed <- server.Serve(listeners[i]) }()
 	}
 	s.Log.Info("serving", "grpc", rpcListener.Addr().String(), "http", s.httpAddr, "debug", s.debugAddr)

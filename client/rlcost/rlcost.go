@@ -137,9 +137,12 @@ func (x *exchange) run(r *http.Request) {
 
 // watch renews the reservation until ctx ends. It calls stop if the caller has been gone for too long.
 func (x *exchange) watch(ctx context.Context, stop func()) {
-	for renew, gone := time.Tick(ttl/3), x.caller.Done(); ctx.Err() == nil; {
+	renew := time.Tick(ttl / 3)
+	gone := x.caller.Done()
+	for {
 		select {
 		case <-ctx.Done():
+			return
 		case <-renew:
 			_ = x.reservation.Renew(ctx, ttl) // if it fails, the next tick still comes before the reservation expires
 		case <-gone:

@@ -55,7 +55,8 @@ func ByIP(trusted ...netip.Prefix) KeyFunc {
 			if !from.IsValid() {
 				break
 			}
-			ip, hops = from, hops[:max(i, 0)]
+			ip = from
+			hops = hops[:max(i, 0)]
 		}
 		return clientip.Key(ip) // "" without an IP address, as on a Unix socket
 	}

@@ -73,7 +73,9 @@ func (l *Limit) earliestPass(previous, current, cost uint64) (elapsed uint64, ok
 
 func (l *Limit) slidingWait(v Level, now uint64, cost, leasedTokens int64) uint64 {
 	previous, current, next := v.windows()
-	elapsed, c, leased := now%l.Per, uint64(cost), uint64(leasedTokens)
+	elapsed := now % l.Per
+	c := uint64(cost)
+	leased := uint64(leasedTokens)
 	if next == 0 {
 		if first, ok := l.earliestPass(previous, current, c); ok {
 			return max(first, elapsed) - elapsed

@@ -193,7 +193,8 @@ func daysUntil(year, month int64) int64 {
 		year--
 	}
 	era := floorDiv(year, 400)
-	yearOfEra, monthsSinceMarch := year-era*400, (month+9)%12
+	yearOfEra := year - era*400
+	monthsSinceMarch := (month + 9) % 12
 	dayOfEra := yearOfEra*365 + yearOfEra/4 - yearOfEra/100 + (153*monthsSinceMarch+2)/5
 	return era*daysPerEra + dayOfEra - 719_468
 }

@@ -34,7 +34,8 @@ func (cmd *Init) apply(v *View, _ uint64) *Result {
 	}
 	v.ClusterID, v.SlotMap = cmd.ClusterID, cmd.SlotMap
 	v.routes, _ = cmd.SlotMap.Table() // check has already validated it
-	v.Settings.BucketMemory, v.Format = cmd.BucketMemory, max(1, cmd.Format)
+	v.Settings.BucketMemory = cmd.BucketMemory
+	v.Format = max(1, cmd.Format)
 	return &Result{}
 }
 

@@ -36,7 +36,8 @@ func (h history) with(r *api.PolicyRevision) history {
 		return h
 	}
 	docs := append(slices.Clone(h.documents), r)
-	past, first := 0, len(docs)-1
+	past := 0
+	first := len(docs) - 1
 	for first > 0 && len(docs)-first < maxRevisions {
 		past += len(docs[first-1].Document.Limits)
 		if past > maxPastLimits {

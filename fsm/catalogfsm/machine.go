@@ -142,7 +142,9 @@ func (m *Machine) Recover(c Recovery) error {
 		}
 		v.SlotMap, v.routes, v.Settings = c.SlotMap, routes, c.Settings
 	}
-	v.ClusterID, v.Revision, v.AuthEnabled = c.ClusterID, max(v.Revision, c.Revision), v.AuthEnabled || c.AuthEnabled
+	v.ClusterID = c.ClusterID
+	v.Revision = max(v.Revision, c.Revision)
+	v.AuthEnabled = v.AuthEnabled || c.AuthEnabled
 	v.Format = max(v.Format, c.Format)
 	isOnlyMember := func(id string) bool { return id == c.MemberID }
 	v.RemovedMembers = slices.DeleteFunc(slices.Clone(v.RemovedMembers), isOnlyMember)

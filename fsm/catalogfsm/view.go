@@ -44,7 +44,8 @@ func emptyView() *View {
 // cloneForEntry returns a copy of v that the entry with this index may change.
 func (v *View) cloneForEntry(index uint64) *View {
 	next := *v
-	next.Revision, next.Index = v.Revision+1, index
+	next.Revision = v.Revision + 1
+	next.Index = index
 	next.Policies, next.tokens = maps.Clone(v.Policies), maps.Clone(v.tokens)
 	return &next
 }

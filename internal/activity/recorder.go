@@ -118,7 +118,8 @@ func (r *Recorder) Answered(caller api.Caller, b *wire.Batch, encoded []byte) {
 				r.decisions.WithLabelValues(name, reply.Sets[i].SourceName(), resultNames[result]).Add(float64(n))
 			}
 		}
-		total[taken], total[denied] = total[taken]+sum.Takes, total[denied]+sum.Denied
+		total[taken] += sum.Takes
+		total[denied] += sum.Denied
 		r.Traffic.add(now, name, sum)
 	}
 	r.top.addCaller(r.elapsed(), caller, total)

@@ -108,7 +108,8 @@ func (s *softMetrics) values(now time.Duration) map[string]softValues {
 		if now-p.overshootAt > softRetention {
 			p.overshoot = 0
 		}
-		bound, interval := int64(0), time.Duration(p.set.SyncIntervalMS)*time.Millisecond
+		bound := int64(0)
+		interval := time.Duration(p.set.SyncIntervalMS) * time.Millisecond
 		for i := range p.set.Limits {
 			bound = max(bound, policy.SoftBound(&p.set.Limits[i], interval, len(p.instances)))
 		}

@@ -104,7 +104,8 @@ func (t *top) read(now time.Duration, by string) TopPart {
 	for _, k := range p.Keys[n:] {
 		p.Floor = max(p.Floor, rank(k, by)+k.ErrorBound)
 	}
-	p.Keys, p.Callers = p.Keys[:n], p.Callers[:min(len(p.Callers), topKeys)]
+	p.Keys = p.Keys[:n]
+	p.Callers = p.Callers[:min(len(p.Callers), topKeys)]
 	return p
 }
 

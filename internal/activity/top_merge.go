@@ -40,7 +40,8 @@ func addParts(by string, parts ...TopPart) TopPart {
 			if !seen {
 				before.ErrorBound = sum.Floor // any part that doesn't list the key may have up to its floor
 			}
-			k.Taken, k.Denied = min(before.Taken+k.Taken, maxCount), min(before.Denied+k.Denied, maxCount)
+			k.Taken = min(before.Taken+k.Taken, maxCount)
+			k.Denied = min(before.Denied+k.Denied, maxCount)
 			k.ErrorBound += before.ErrorBound - p.Floor
 			keys[id] = k
 		}

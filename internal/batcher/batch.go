@@ -64,7 +64,8 @@ func (b *batch) hasRoom(items, bytes int) bool {
 }
 
 func (b *batch) add(p *part, bytes int) {
-	p.batch, b.parts = b, append(b.parts, p)
+	p.batch = b
+	b.parts = append(b.parts, p)
 	b.partsLeft++
 	b.itemCount += len(p.items)
 	b.bytes += bytes
@@ -72,7 +73,8 @@ func (b *batch) add(p *part, bytes int) {
 
 // detach records that a part is leaving the batch, and whether it may have been applied.
 func (b *batch) detach(p *part) {
-	p.batch, p.failure.MaybeApplied = nil, b.state == maybeApplied
+	p.batch = nil
+	p.failure.MaybeApplied = b.state == maybeApplied
 	b.partsLeft--
 }
 
@@ -108,7 +110,8 @@ func (b *batch) encode(session wire.Session) {
 			if !op.Kind.ActsOnHold() {
 				if next := (policy{item.Policy, item.Inline}); next != last {
 					if _, known := indexes[next]; !known {
-						indexes[next], out.Policies = len(out.Policies), append(out.Policies, item.policyRef())
+						indexes[next] = len(out.Policies)
+						out.Policies = append(out.Policies, item.policyRef())
 					}
 					last, index = next, indexes[next]
 				}

@@ -16,7 +16,8 @@ import (
 func (s *Sender) probe() error {
 	op := wire.Op{Kind: wire.RenewPermit, Hold: &wire.Hold{ID: wire.RandomHoldID(""), TTLMS: 1}}
 	for slot := range uint16(api.Slots) {
-		if op.Hold.ID = op.Hold.ID.WithSlot(slot); s.senders.Cluster.Shard("", &op) == s.shard {
+		op.Hold.ID = op.Hold.ID.WithSlot(slot)
+		if s.senders.Cluster.Shard("", &op) == s.shard {
 			break
 		}
 	}

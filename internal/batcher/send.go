@@ -76,7 +76,8 @@ func (s *Sender) attempt(ctx context.Context, b *batch) (batchState, error) {
 		return !ended && b.beginAttempt()
 	}
 	reply, batchErr := s.senders.Cluster.Send(ctx, s.shard, Request{Body: b.body, Traces: b.traces, Begin: begin})
-	fromShard, replayed := batchErr == nil && isFromShard(reply), batchErr == nil && reply.Replayed
+	fromShard := batchErr == nil && isFromShard(reply)
+	replayed := batchErr == nil && reply.Replayed
 	if fromShard {
 		s.Breaker.RecordSuccess()
 	}

@@ -92,7 +92,8 @@ func (s *Sender) enqueue(p *part) {
 	// Atomic items and inline limits can make a node refuse the whole batch, so they don't share one.
 	exclusive, bytes := p.call.Atomic, 0
 	for _, item := range p.items {
-		exclusive, bytes = exclusive || item.Inline != "", bytes+item.Size()
+		exclusive = exclusive || item.Inline != ""
+		bytes += item.Size()
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

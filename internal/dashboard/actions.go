@@ -59,7 +59,9 @@ func saveOverride(req *pageRequest, policy, key string) error {
 	}
 	for i := range o.Limits {
 		l := &o.Limits[i]
-		l.Rate, l.Burst, l.Max = req.formInt("rate."+l.Name), req.formInt("burst."+l.Name), req.formInt("max."+l.Name)
+		l.Rate = req.formInt("rate." + l.Name)
+		l.Burst = req.formInt("burst." + l.Name)
+		l.Max = req.formInt("max." + l.Name)
 	}
 	_, err := req.send(http.MethodPut, "/v1/policies/"+policy+"/overrides", o)
 	return err

@@ -78,7 +78,8 @@ func outages(c *api.Cluster) (list []string) {
 		case AwaitsVote(c, n.ID):
 			joining = append(joining, n.ID) // the others have not heard from it yet
 		default:
-			down, silent = append(down, n.ID), append(silent, n.ID)
+			down = append(down, n.ID)
+			silent = append(silent, n.ID)
 		}
 	}
 	if LostMajority(c) {

@@ -39,7 +39,8 @@ func (r *resolver) resolveOps(pl *plan) {
 	pl.sets = make([]*policy.Set, len(b.Policies))
 	problems := make([]*api.Problem, len(b.Policies))
 	for i := range b.Policies {
-		if problems[i] = pl.forbidden.Policies[b.Policies[i].Name]; problems[i] == nil {
+		problems[i] = pl.forbidden.Policies[b.Policies[i].Name]
+		if problems[i] == nil {
 			pl.sets[i], problems[i] = r.resolve(&b.Policies[i])
 		}
 	}
@@ -52,7 +53,8 @@ func (r *resolver) resolveOps(pl *plan) {
 			set, policyErr = pl.sets[op.PolicyIndex], problems[op.PolicyIndex]
 			planned.set = set.ForKey(op.Key)
 			if planned.set != set && !slices.Contains(pl.overridden, set) {
-				pl.overridden, pl.needsRewrite = append(pl.overridden, set), true
+				pl.overridden = append(pl.overridden, set)
+				pl.needsRewrite = true
 			}
 		}
 		planned.problem = pl.checkOp(&op, planned.set, policyErr)

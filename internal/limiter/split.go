@@ -89,7 +89,8 @@ func (part *batchPart) add(op *wire.Op, set *policy.Set, refs []wire.PolicyRef) 
 		op.PolicyIndex = slices.Index(part.sets, set)
 		if op.PolicyIndex < 0 {
 			op.PolicyIndex = len(part.sets)
-			part.sets, part.batch.Policies = append(part.sets, set), append(part.batch.Policies, ref)
+			part.sets = append(part.sets, set)
+			part.batch.Policies = append(part.batch.Policies, ref)
 			part.setBytes += setSize(set)
 		}
 	}

@@ -56,7 +56,9 @@ const theta = 0.99
 // newZipf picks keys in constant time; key 0 is the most likely. See Gray et al., "Quickly generating
 // billion-record synthetic databases", 1994.
 func newZipf(keys int) distribution {
-	n, zetaN, zeta2 := float64(keys), 0.0, 1+math.Pow(0.5, theta)
+	n := float64(keys)
+	zetaN := 0.0
+	zeta2 := 1 + math.Pow(0.5, theta)
 	for i := range keys {
 		zetaN += math.Pow(float64(i+1), -theta)
 	}

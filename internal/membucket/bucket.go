@@ -77,7 +77,8 @@ func (b *bucket) waitIfDenied(now instant, op *wire.Op, d Decision) Decision {
 	for i := range b.levels {
 		b.levels[i].chargeAfter(&b.state.Set.Limits[i], now, wait, op.Cost)
 	}
-	b.spent, b.used = b.spent+op.Cost, true
+	b.spent += op.Cost
+	b.used = true
 	l, v := &b.state.Set.Limits[binding], &b.levels[binding]
 	return Decision{
 		Verdict: Allowed, Source: b.source, Binding: binding, LastState: b.state, Remaining: max(0, v.tokens),

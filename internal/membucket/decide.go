@@ -98,7 +98,8 @@ func (d Decision) Await(ctx context.Context) (Decision, error) {
 		if r.failed() {
 			break
 		}
-		if d = r.entry.decider.take(r.entry.table.now(), d.cost); d.Verdict != AwaitLease {
+		d = r.entry.decider.take(r.entry.table.now(), d.cost)
+		if d.Verdict != AwaitLease {
 			return d, nil
 		}
 	}

@@ -90,7 +90,11 @@ func (a *allowance) close() (spent int64) { return a.granted - a.tokens.Swap(all
 
 // allow sets d to the decision of an allowed take. left is what remains in the allowance.
 func (a *allowance) allow(now instant, left int64, d *Decision) {
-	d.Verdict, d.Source, d.Binding, d.LastState, d.Remaining = Allowed, a.source, a.binding, a.state, left+a.otherTokens
+	d.Verdict = Allowed
+	d.Source = a.source
+	d.Binding = a.binding
+	d.LastState = a.state
+	d.Remaining = left + a.otherTokens
 	d.ResetAfter = max(0, a.resetAt.sub(now)) + time.Duration(a.granted-left)*a.perToken
 }
 

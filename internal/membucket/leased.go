@@ -158,7 +158,8 @@ func (l *leased) dropExpired(now instant) {
 
 // reportEnded reports ended leases, if there are any. l.mu is held.
 func (l *leased) reportEnded(now instant) {
-	if l.dropExpired(now); len(l.unreported) > 0 {
+	l.dropExpired(now)
+	if len(l.unreported) > 0 {
 		l.reporting++
 		l.newReport(now)
 	}
@@ -225,7 +226,10 @@ func (l *leased) startLease(now instant, r *Request, id wire.HoldID, until insta
 		state: r.state, binding: r.state.Binding, resetAt: now.add(fromMicros(v.ResetAfterUS)),
 	}
 	a.tokens.Store(r.granted)
-	l.id, l.requestedAt, l.counted, l.lastTokens = id, r.createdAt, 0, r.granted
+	l.id = id
+	l.requestedAt = r.createdAt
+	l.counted = 0
+	l.lastTokens = r.granted
 	l.fast.denial.Store(nil)
 	l.fast.allowance.Store(a)
 }

@@ -61,7 +61,8 @@ func (v *level) refill(l *wire.Limit, elapsed time.Duration) {
 		*v = level{tokens: l.Burst}
 		return
 	}
-	v.tokens, v.frac = v.tokens+int64(tokens), frac
+	v.tokens += int64(tokens)
+	v.frac = frac
 }
 
 // less reports whether v has fewer tokens than w. Both describe the same token bucket.
@@ -123,8 +124,8 @@ func (v *level) setTo(l *wire.Limit, now instant, a wire.LimitValues) {
 	retry, reset := fromMicros(a.RetryAfterUS), fromMicros(a.ResetAfterUS)
 	if !isWindow(l) {
 		*v = levelFullAfter(l, reset)
-		// If rounding moved the level across a whole token, trust the store's count.
-		if a.Remaining > 0 && v.tokens != a.Remaining || a.Remaining == 0 && v.tokens > 0 {
+		// If rounding moved the level across a whole token, trust the store's count. That count shows a debt as 0.
+		if max(v.tokens, 0) != a.Remaining {
 			*v = level{tokens: a.Remaining}
 		}
 		return
@@ -133,11 +134,13 @@ func (v *level) setTo(l *wire.Limit, now instant, a wire.LimitValues) {
 	case a.Remaining >= l.Burst:
 		v.tokens = l.Burst // windowEnd stays as it is
 	case a.Remaining > 0 || retry == 0:
-		v.tokens, v.windowEnd = a.Remaining, now.add(min(reset, l.Window()))
+		v.tokens = a.Remaining
+		v.windowEnd = now.add(min(reset, l.Window()))
 	case retry >= reset: // the next window will be full
 		v.tokens, v.windowEnd = 0, now.add(retry)
 	default: // in debt: the next window will have at least one token
-		v.tokens, v.windowEnd = 1-l.Burst, now.add(retry)
+		v.tokens = 1 - l.Burst
+		v.windowEnd = now.add(retry)
 	}
 }
 
@@ -145,7 +148,8 @@ func (v *level) setTo(l *wire.Limit, now instant, a wire.LimitValues) {
 func levelFullAfter(l *wire.Limit, reset time.Duration) level {
 	tokens, frac := tokenmath.Inflow(uint64(l.Rate), uint64(l.PerNS), uint64(reset), 0)
 	if frac > 0 {
-		tokens, frac = tokens+1, uint64(l.PerNS)-frac
+		tokens++
+		frac = uint64(l.PerNS) - frac
 	}
 	if tokens > uint64(l.Burst-minTokens) {
 		return level{tokens: minTokens}

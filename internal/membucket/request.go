@@ -80,7 +80,8 @@ func (t *Table) countRequests(n int) {
 	if t.requests == 0 {
 		t.noRequests = make(chan struct{})
 	}
-	if t.requests += n; t.requests == 0 {
+	t.requests += n
+	if t.requests == 0 {
 		close(t.noRequests)
 	}
 }

@@ -68,7 +68,8 @@ func (c *checker) readOnUnavailable(fields fieldMap, p *api.Policy) {
 			c.checkLocalDecisions(v, "on_unavailable", p)
 		}
 	}
-	v, allows := fields["on_unavailable_for"], p.OnUnavailable != api.FailClosed
+	v := fields["on_unavailable_for"]
+	allows := p.OnUnavailable != api.FailClosed
 	if v != nil && c.checkApplies(v, "on_unavailable_for", allows, "on_unavailable open or local") {
 		p.OnUnavailableFor = c.readMillis(v, "on_unavailable_for", minUnavailableFor, maxUnavailableFor)
 	}

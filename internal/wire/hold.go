@@ -118,7 +118,8 @@ func readHold(r *codec.Reader, kind Kind) *Hold {
 	switch kind {
 	case Reserve:
 		flags := r.Number(0, holdCancelOnExpiry|holdIsPermit)
-		h.CancelOnExpiry, h.NoPermit = flags&holdCancelOnExpiry != 0, flags&holdIsPermit == 0
+		h.CancelOnExpiry = flags&holdCancelOnExpiry != 0
+		h.NoPermit = flags&holdIsPermit == 0
 	case Lease:
 		h.Need = r.Number(0, maxNumber)
 	}

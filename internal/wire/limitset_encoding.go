@@ -117,7 +117,8 @@ func CutLimitSet(b []byte) (s LimitSet, rest []byte, err error) {
 func readLimitSet(r *codec.Reader) (s LimitSet) {
 	s.Policy, s.Revision = r.Text(), r.Uvarint()
 	n := r.Uvarint()
-	flags, n := n>>setCountBits, n%(1<<setCountBits)
+	flags := n >> setCountBits
+	n %= 1 << setCountBits
 	switch flags &^ (setZone | setModes | setSource | setKeys | setPool | setUnits) {
 	case 0:
 	case setShadow:
@@ -169,7 +170,8 @@ func readLimitSet(r *codec.Reader) (s LimitSet) {
 
 func readModes(r *codec.Reader, s *LimitSet) {
 	b := r.Byte()
-	s.Mode, s.OnUnavailable = Mode(b&0x0f), FailureRule(b>>4)
+	s.Mode = Mode(b & 0x0f)
+	s.OnUnavailable = FailureRule(b >> 4)
 	if s.Mode > ModeSoft || s.OnUnavailable > FailLocal || s.Mode == ModeStrict && s.OnUnavailable == FailClosed {
 		r.Fail(fmt.Errorf("invalid mode %d with on_unavailable %d", s.Mode, s.OnUnavailable))
 	}
@@ -192,7 +194,8 @@ func SetsOf(p *api.Problem) (sets []LimitSet) {
 		if err != nil {
 			break
 		}
-		sets, rest = append(sets, set), after
+		sets = append(sets, set)
+		rest = after
 	}
 	return sets
 }

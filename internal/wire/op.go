@@ -170,14 +170,17 @@ func AppendOp(dst []byte, op Op) []byte {
 func DecodeOp(b []byte) (op Op, rest []byte, err error) {
 	r := codec.NewReader(b)
 	head := r.Byte()
-	op.Kind, op.Overdraw = Kind(head&0x0f), head&opOverdraw != 0
+	op.Kind = Kind(head & 0x0f)
+	op.Overdraw = head&opOverdraw != 0
 	if head&opCost != 0 && op.Kind.allowsCosts() {
-		op.Costs, head = Costs(r.Text()), head&^opCost
+		op.Costs = Costs(r.Text())
+		head &^= opCost
 		if op.Costs == "" {
 			return op, nil, codec.ErrMalformed
 		}
 	}
-	onlyForTake, onlyForPeek := head&(opMaxWait|opOverdraw) != 0, head&opCost != 0
+	onlyForTake := head&(opMaxWait|opOverdraw) != 0
+	onlyForPeek := head&opCost != 0
 	if op.Kind > RenewReservation || onlyForTake && op.Kind != Take || onlyForPeek && op.Kind != Peek {
 		return op, nil, fmt.Errorf("unknown operation %#02x", head)
 	}
@@ -201,7 +204,8 @@ func DecodeOp(b []byte) (op Op, rest []byte, err error) {
 		op.Key = r.Text()
 	}
 	if head&opRequestID != 0 {
-		if op.RequestID = r.Text(); op.RequestID == "" {
+		op.RequestID = r.Text()
+		if op.RequestID == "" {
 			r.Fail(errors.New("empty request id"))
 		}
 	}

@@ -334,7 +334,8 @@ func (r *Reply) decodeResult(res *Result) error {
 		res.Hold = readHoldResult(in, status)
 	}
 	if head&resultWait != 0 {
-		if res.WaitUS = in.Uvarint(); res.WaitUS == 0 {
+		res.WaitUS = in.Uvarint()
+		if res.WaitUS == 0 {
 			in.Fail(codec.ErrMalformed)
 		}
 	}

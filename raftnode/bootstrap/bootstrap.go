@@ -194,7 +194,8 @@ func (b *Bootstrap) discover(ctx context.Context) (answers []peers.Status, failu
 					failures = append(failures, fmt.Sprintf("%s (%v)", addr, mesh.Cause(err)))
 					return
 				}
-				answers, next = append(answers, s), append(next, raftAddrs(s.Joiners)...)
+				answers = append(answers, s)
+				next = append(next, raftAddrs(s.Joiners)...)
 			})
 		}
 		wg.Wait()

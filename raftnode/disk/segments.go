@@ -66,7 +66,9 @@ func (s segmentList) Load(string) (types.PersistentState, error) {
 	if err != nil || intact.indexOffset == 0 {
 		return state, err
 	}
-	last.SealTime, last.MaxIndex, last.IndexStart = time.Now(), last.BaseIndex+intact.entries-1, intact.indexOffset
+	last.SealTime = time.Now()
+	last.MaxIndex = last.BaseIndex + intact.entries - 1
+	last.IndexStart = intact.indexOffset
 	next := types.SegmentInfo{
 		ID: state.NextSegmentID, BaseIndex: last.MaxIndex + 1, MinIndex: last.MaxIndex + 1,
 		Codec: last.Codec, SizeLimit: last.SizeLimit, CreateTime: time.Now(),

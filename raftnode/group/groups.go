@@ -75,7 +75,8 @@ func (gs *Groups) Open() error {
 	state := gs.cfg.NodeFile.Get()
 	// Most of the work is reading snapshots and logs, so open as many groups at once as there are
 	// processors.
-	all, buckets := make([]*Group, state.Shards+1), make([]*fsm.Machine, state.Shards+1)
+	all := make([]*Group, state.Shards+1)
+	buckets := make([]*fsm.Machine, state.Shards+1)
 	var opening errgroup.Group
 	opening.SetLimit(runtime.GOMAXPROCS(0))
 	for i := range uint32(len(all)) {

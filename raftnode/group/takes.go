@@ -47,7 +47,8 @@ func (gs *Groups) Leader(shard uint32) Leader {
 		return Leader{}
 	}
 	id := s.findLeader()
-	local, ready := id == s.self, s.Serving()
+	local := id == s.self
+	ready := s.Serving()
 	if !local {
 		// Raft can take three times as long to give up on a silent leader. Takes sent there would time out.
 		ready = time.Since(s.Replica.LastContact()) <= s.cfg.ElectionTimeout || !s.getsHeartbeats()

@@ -59,7 +59,8 @@ func (t *Tracker) Ask(ctx context.Context, to member.Member) (s Status, err erro
 	if err != nil {
 		return s, err
 	}
-	s.AskedAt, s.ClockAhead = asked, s.WallClock-(before+t.cfg.Clock.Now())/2
+	s.AskedAt = asked
+	s.ClockAhead = s.WallClock - (before+t.cfg.Clock.Now())/2
 	for _, r := range own.Replicas {
 		if theirs, ok := s.Replica(r.Group); ok && !theirs.AwaitsDemotion && theirs.Applied+MaxLag >= r.Commit {
 			s.caughtUp = append(s.caughtUp, r.Group)

@@ -186,7 +186,9 @@ func (r *Replica) raftConfig(hlog hclog.Logger) *raft.Config {
 	c := raft.DefaultConfig()
 	c.LocalID = raft.ServerID(r.cfg.MemberID)
 	c.Logger = hlog
-	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = timeout, timeout, timeout/2
+	c.HeartbeatTimeout = timeout
+	c.ElectionTimeout = timeout
+	c.LeaderLeaseTimeout = timeout / 2
 	c.CommitTimeout = 200 * time.Millisecond
 	c.MaxAppendEntries = disk.MaxEntriesPerWrite
 	c.SnapshotThreshold, c.SnapshotInterval = math.MaxUint64, time.Hour // see SnapshotIfDue

@@ -123,7 +123,8 @@ func openSources(dataDir string, from []string) (all []*source, err error) {
 		if err != nil {
 			return all, err
 		}
-		if s.node = nodeFile.Get(); s.node.ClusterID == "" {
+		s.node = nodeFile.Get()
+		if s.node.ClusterID == "" {
 			return all, fmt.Errorf("%s is not the data directory of a cluster member; use the node's own --data-dir",
 				path)
 		}

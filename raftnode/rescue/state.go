@@ -51,7 +51,8 @@ func (s *state) load(src *source) (damage []error, err error) {
 	}
 	logs, err := src.Entries(s.Shard, s.Index)
 	if err != nil {
-		damage, s.CutOff = append(damage, err), true
+		damage = append(damage, err)
+		s.CutOff = true
 	}
 	for _, l := range logs {
 		if l.Term < s.Term {

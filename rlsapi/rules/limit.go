@@ -72,7 +72,8 @@ func (l *Limit) Prepare() error {
 	case !l.IsCounter() && l.Requests == 0:
 		return errors.New("a token_bucket needs requests_per_unit above 0")
 	case !l.IsCounter():
-		l.Burst, l.KeySuffix = cmp.Or(l.Burst, l.Requests), l.KeySuffix+" bucket"
+		l.Burst = cmp.Or(l.Burst, l.Requests)
+		l.KeySuffix += " bucket"
 		stored.Algorithm, stored.Rate, stored.Burst = wire.TokenBucket, int64(l.Requests), int64(l.Burst)
 	case l.Algorithm != "" && l.Algorithm != api.AlgorithmFixedWindow:
 		return fmt.Errorf("invalid algorithm '%s'; use fixed_window or token_bucket", l.Algorithm)

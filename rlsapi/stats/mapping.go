@@ -66,7 +66,8 @@ func parseMappings(text []byte) (_ []Mapping, err error) {
 		}
 		list := &expressions
 		if cmp.Or(m.MatchType, file.Defaults.MatchType) != "regex" {
-			list, m.Match = &globs, "^"+strings.ReplaceAll(regexp.QuoteMeta(m.Match), `\*`, `([^.]*)`)+"$"
+			list = &globs
+			m.Match = "^" + strings.ReplaceAll(regexp.QuoteMeta(m.Match), `\*`, `([^.]*)`) + "$"
 		}
 		if m.Pattern, err = regexp.Compile(m.Match); err != nil {
 			return nil, err

@@ -97,9 +97,10 @@ type batchBody struct {
 }
 
 func (b *batchBody) Read(p []byte) (int, error) {
-	if b.begun = b.begun || b.begin(); !b.begun {
+	if !b.begun && !b.begin() {
 		return 0, batcher.ErrStopped
 	}
+	b.begun = true
 	if len(b.rest) == 0 {
 		return 0, io.EOF
 	}

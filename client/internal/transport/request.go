@@ -45,7 +45,6 @@ func (n *Node) Do(ctx context.Context, r *Request) (maybeApplied bool, err error
 		// This makes the node stop looking for a leader in time to tell us that nothing was applied.
 		req.Header.Set(api.HeaderTimeout, max(time.Until(d), time.Millisecond).Round(time.Millisecond).String())
 	}
-	// Without a connection, nothing was sent. But a custom transport may not report its connections.
 	var traced, connected atomic.Bool
 	resp, err := n.transport.roundTrip(req.WithContext(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		GetConn: func(string) { traced.Store(true) },
@@ -53,7 +52,10 @@ func (n *Node) Do(ctx context.Context, r *Request) (maybeApplied bool, err error
 	})))
 	writes := !r.ChangesNothing()
 	if err != nil {
-		return writes && (connected.Load() || !n.transport.ownsHTTP() && !traced.Load()), err
+		// Without a connection, nothing was sent. But a custom transport may not report its connections.
+		reportsConnections := n.transport.ownsHTTP() || traced.Load()
+		maybeSent := connected.Load() || !reportsConnections
+		return writes && maybeSent, err
 	}
 	defer resp.Body.Close()
 	body, err := readBody(resp)

@@ -148,19 +148,21 @@ func (n *Node) exchange(ctx context.Context, s *stream, batch batcher.Request) (
 	if _, err := s.conn.Write(append(frame, batch.Body...)); err != nil {
 		s.conn.Close()
 	}
-	r, ok := <-s.responses
+	r, received := <-s.responses
+	canceled := !stop()
 	var problem *api.Problem
-	if ok && r.Status != http.StatusOK {
+	if received && r.Status != http.StatusOK {
 		problem = decodeProblem(r.body)
-		ok = problem != nil
 	}
-	if stop() && ok && (problem == nil || problem.Code != api.Unauthorized) {
-		n.streams.put(s)
-	} else {
+	broken := !received || r.Status != http.StatusOK && problem == nil
+	tokenRejected := problem != nil && problem.Code == api.Unauthorized
+	if canceled || broken || tokenRejected {
 		s.conn.Close()
+	} else {
+		n.streams.put(s)
 	}
 	switch {
-	case !ok:
+	case broken:
 		return nil, connerr.Explain(n.base, cmp.Or(ctx.Err(), io.ErrUnexpectedEOF))
 	case problem != nil:
 		problem.RetryAfter = time.Duration(r.RetryAfter) * time.Second

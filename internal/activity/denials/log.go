@@ -58,7 +58,8 @@ func NewLog(dir string, maxBytes int64) *Log {
 // resetPending starts a new period between two flushes. One policy or caller can use half of a [fair.Share].
 func (l *Log) resetPending() {
 	l.pending = map[subject]*api.Denial{}
-	l.recordShares, l.opShares = fair.Share{Total: 2 * maxRecords}, fair.Share{Total: 2 * maxOps}
+	l.recordShares = fair.Share{Total: 2 * maxRecords}
+	l.opShares = fair.Share{Total: 2 * maxOps}
 }
 
 // CanInspect reports whether there is time to inspect every result in a caller's batch. If so, pass its denials to

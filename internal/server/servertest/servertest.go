@@ -36,7 +36,8 @@ func Start(t testing.TB, n int, cfg config.Config) (nodes []*server.Server) {
 				t.Errorf("%s ended with %v", s.Name(), err)
 			}
 		})
-		nodes, cfg.Join = append(nodes, s), append(slices.Clip(cfg.Join), s.RaftAddr())
+		nodes = append(nodes, s)
+		cfg.Join = append(slices.Clip(cfg.Join), s.RaftAddr())
 	}
 	for _, s := range nodes {
 		select {

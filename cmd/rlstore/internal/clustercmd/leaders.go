@@ -30,7 +30,8 @@ spread the load.`,
 		Args:        cli.ArgsBetween(1, 2),
 		PreRunE: func(_ *cobra.Command, args []string) (err error) {
 			if len(args) == 2 {
-				if to = args[1]; to == "" {
+				to = args[1]
+				if to == "" {
 					return cli.Usagef("NODE is empty; use a node's id, or leave it out")
 				}
 			}

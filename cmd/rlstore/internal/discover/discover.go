@@ -63,7 +63,8 @@ func (f *Finder) Find(ctx context.Context) (*Found, error) {
 	defer cancel()
 	found, err := f.probeAll(quick, members{})
 	if errors.Is(err, client.ErrUnavailable) && ctx.Err() == nil {
-		others, why := f.Cache.load(f.Endpoints), "no response from "+strings.Join(f.Endpoints, ", ")
+		others := f.Cache.load(f.Endpoints)
+		why := "no response from " + strings.Join(f.Endpoints, ", ")
 		if outsider, ok := errors.AsType[*notMemberError](err); ok {
 			others, why = f.membersOf(&outsider.cluster), outsider.Error()
 		} else if bad, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {

@@ -80,7 +80,8 @@ func runApply(cmd *cobra.Command, a *cli.App, o *applyOptions) error {
 		case p.Revision:
 			change = "unchanged"
 		}
-		applied, changes = append(applied, p), append(changes, change)
+		applied = append(applied, p)
+		changes = append(changes, change)
 	}
 	if len(applied) > 0 {
 		warnAboutEnforcement(cmd.Context(), a, c)

@@ -69,7 +69,8 @@ func runDiff(cmd *cobra.Command, a *cli.App, files []string) error {
 		}
 		diff := policyDiff{Policy: d.Policy.Name, Created: err != nil, Changes: changedFields(old, d.Policy)}
 		differs = differs || len(diff.Changes) > 0
-		before, diffs = append(before, old), append(diffs, diff)
+		before = append(before, old)
+		diffs = append(diffs, diff)
 	}
 	if resetWarning := warnAboutEdits(a.Stderr, before, docs); resetWarning != "" {
 		fmt.Fprintln(a.Stderr, resetWarning)

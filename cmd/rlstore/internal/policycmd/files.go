@@ -78,7 +78,8 @@ func parseFiles(a *cli.App, paths []string) (all []policydoc.Doc, ok bool) {
 	fileOf, ok := map[string]string{}, true
 	for _, path := range paths {
 		docs, errs := parseFile(a, path, fileOf)
-		all, ok = append(all, docs...), ok && len(errs) == 0
+		all = append(all, docs...)
+		ok = ok && len(errs) == 0
 	}
 	return all, ok
 }
