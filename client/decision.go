@@ -79,10 +79,10 @@ type RefundResult struct {
 
 // fill sets all fields of s that describe the policy's limits and mode.
 func (s *State) fill(set *wire.LimitSet, r *wire.Result, kind wire.Kind) {
-	tightest := limitState(&set.Limits[r.BindingIndex], r.Limits[r.BindingIndex])
-	s.LimitName, s.Unit = tightest.Name, tightest.Unit
-	s.Limit, s.Remaining = tightest.Limit, tightest.Remaining
-	s.RetryAfter, s.ResetAfter, s.Window = tightest.RetryAfter, tightest.ResetAfter, tightest.Window
+	binding := limitState(&set.Limits[r.BindingIndex], r.Limits[r.BindingIndex])
+	s.LimitName, s.Unit = binding.Name, binding.Unit
+	s.Limit, s.Remaining = binding.Limit, binding.Remaining
+	s.RetryAfter, s.ResetAfter, s.Window = binding.RetryAfter, binding.ResetAfter, binding.Window
 	s.Mode, s.Source = set.ModeName(), set.StoreSourceName()
 	s.PolicyRevision = set.Revision
 	if len(r.Limits) > 1 || kind == wire.Peek {

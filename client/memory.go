@@ -58,11 +58,11 @@ func (c *Client) awaitLease(ctx context.Context, start time.Time, item *batcher.
 // setFromMemory sets d to the decision of a lease or a bucket.
 func (d *Decision) setFromMemory(item *batcher.Item, mem *membucket.Decision) {
 	set, limits := mem.LastState.Set, membucket.Cached(mem.LastState, limitStates)
-	tightest := &limits[mem.Binding]
+	binding := &limits[mem.Binding]
 	d.Allowed = mem.Verdict == membucket.Allowed
 	d.Policy, d.Key, d.Cost = item.Policy, item.Key, item.Cost
-	d.LimitName, d.Unit = tightest.Name, tightest.Unit
-	d.Limit, d.Window = tightest.Limit, tightest.Window
+	d.LimitName, d.Unit = binding.Name, binding.Unit
+	d.Limit, d.Window = binding.Limit, binding.Window
 	d.Remaining = mem.Remaining
 	d.RetryAfter, d.ResetAfter, d.Wait = mem.RetryAfter, mem.ResetAfter, mem.Wait
 	d.Mode, d.PolicyRevision = set.ModeName(), set.Revision

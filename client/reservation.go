@@ -61,7 +61,7 @@ func (c *Client) Reservation(id string) (*Reservation, error) {
 // repeat. It fails with [ErrAlreadySettled] if the reservation was settled at another cost,
 // and with [ErrNotFound] if the store has no record of it.
 func (r *Reservation) Commit(ctx context.Context, cost int64) (Settlement, error) {
-	return r.settle(ctx, wire.Op{Kind: wire.CommitReservation, Cost: cost})
+	return r.settle(ctx, wire.Op{Kind: wire.CommitHold, Cost: cost})
 }
 
 // CommitCosts is like [Reservation.Commit], with a cost per limit. Limits that it doesn't name keep their
@@ -70,7 +70,7 @@ func (r *Reservation) CommitCosts(ctx context.Context, costs map[string]int64) (
 	if len(costs) == 0 {
 		return Settlement{}, invalidRequest("costs must name at least one limit")
 	}
-	return r.settle(ctx, wire.Op{Kind: wire.CommitReservation, Costs: wire.NewCosts(costs)})
+	return r.settle(ctx, wire.Op{Kind: wire.CommitHold, Costs: wire.NewCosts(costs)})
 }
 
 // Renew extends the reservation to ttl from now. It fails like [Permit.Renew].

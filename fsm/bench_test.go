@@ -73,8 +73,8 @@ func BenchmarkApplyKinds(b *testing.B) {
 		{"sliding window", setOf(sliding), []wire.Kind{wire.Take}},
 		{"all three", setOf(token, fixed, sliding), []wire.Kind{wire.Take}},
 		{"sync", setOf(token), []wire.Kind{wire.Sync}},
-		{"reservation", setOf(token), []wire.Kind{wire.Reserve, wire.CommitReservation}},
-		{"lease", setOf(token), []wire.Kind{wire.Lease, wire.CommitReservation}},
+		{"reservation", setOf(token), []wire.Kind{wire.Reserve, wire.CommitHold}},
+		{"lease", setOf(token), []wire.Kind{wire.Lease, wire.CommitHold}},
 		{"permit", setOf(limit(wire.Concurrency)), []wire.Kind{wire.Acquire, wire.ReleasePermit}},
 	} {
 		b.Run(bench.name, func(b *testing.B) {

@@ -84,7 +84,7 @@ func (e *opsEntry) decodeBatch(r *codec.Reader) (in batch, err error) {
 
 // decodeNext decodes the batch's next operation into op.
 func (in *batch) decodeNext(op *operation) (err error) {
-	if op.Op, in.Ops, err = wire.DecodeOp(in.Ops); err != nil {
+	if op.Op, in.Ops, err = wire.CutOp(in.Ops); err != nil {
 		return fmt.Errorf("operation %d: %w", in.decoded, err)
 	}
 	op.caller = in.CallerID

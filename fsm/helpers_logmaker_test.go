@@ -187,7 +187,7 @@ func (l *logMaker) op(atomic bool) wire.Op {
 	if !atomic {
 		kinds := []wire.Kind{
 			wire.Take, wire.Take, wire.Take, wire.Peek, wire.Refund, wire.Reset,
-			wire.Reserve, wire.CommitReservation, wire.CancelReservation,
+			wire.Reserve, wire.CommitHold, wire.CancelReservation,
 			wire.Acquire, wire.RenewPermit, wire.ReleasePermit, wire.Lease, wire.Lease, wire.Sync,
 		}
 		op.Kind = kinds[l.IntN(len(kinds))]
@@ -206,7 +206,7 @@ func (l *logMaker) op(atomic bool) wire.Op {
 	if op.Kind.ActsOnHold() {
 		op.PolicyIndex, op.Key = 0, ""
 	}
-	if op.Kind == wire.CommitReservation {
+	if op.Kind == wire.CommitHold {
 		op.Cost = l.cost() * l.Int64N(3)
 	}
 	if op.Kind.MovesTokens() {
@@ -233,7 +233,7 @@ func (l *logMaker) addOptions(op *wire.Op) {
 	switch op.Kind {
 	case wire.RenewPermit:
 		op.Kind = wire.RenewReservation
-	case wire.Take, wire.Refund, wire.Reserve, wire.Acquire, wire.CommitReservation:
+	case wire.Take, wire.Refund, wire.Reserve, wire.Acquire, wire.CommitHold:
 		costs := map[string]int64{}
 		for _, limit := range l.sets[op.PolicyIndex].Limits {
 			if l.IntN(3) > 0 {
@@ -241,7 +241,7 @@ func (l *logMaker) addOptions(op *wire.Op) {
 			}
 		}
 		op.Costs = wire.NewCosts(costs)
-		if op.Kind == wire.CommitReservation && l.IntN(10) > 0 { // a commit with both is invalid
+		if op.Kind == wire.CommitHold && l.IntN(10) > 0 { // a commit with both is invalid
 			op.Cost = 0
 		}
 		op.Overdraw = op.Kind == wire.Take && op.MaxWaitMS == 0 && l.IntN(2) == 0

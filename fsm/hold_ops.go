@@ -144,7 +144,7 @@ func (m *Machine) applyOnSettled(op *operation, res *result) opError {
 	switch {
 	case ended == nil || ended.isPermit() != actsOnPermit(op.Kind):
 		return errUnknownHold(op)
-	case ended.endedBy != op.Kind || op.Kind == wire.CommitReservation && ended.finalPrice != priceOf(&op.Op).id():
+	case ended.endedBy != op.Kind || op.Kind == wire.CommitHold && ended.finalPrice != priceOf(&op.Op).id():
 		return opError{api.AlreadySettled, ended.String()}
 	}
 	res.reportSettled(ended)
@@ -169,7 +169,7 @@ func (res *result) reportSettled(ended *settledHold) {
 	res.holdResult = wire.HoldResult{Committed: ended.committed, Refunded: ended.refunded, Charged: ended.charged}
 }
 
-// settle ends a hold and returns its record. p is the final price if by is wire.CommitReservation.
+// settle ends a hold and returns its record. p is the final price if by is wire.CommitHold.
 func (m *Machine) settle(live *hold, by wire.Kind, p price) *settledHold {
 	ended := settledHold{
 		id: live.id, endedBy: by, fingerprint: live.fingerprint(), finalPrice: p.id(),
@@ -240,7 +240,7 @@ func (m *Machine) expireHold(live *hold) {
 	case live.cancelOnExpiry:
 		by = wire.CancelReservation
 	default:
-		by, p = wire.CommitReservation, live.price()
+		by, p = wire.CommitHold, live.price()
 	}
 	m.settle(live, by, p).expired = true
 }

@@ -23,7 +23,7 @@ func TestLaterEntriesSettleExpiredHolds(t *testing.T) {
 	testutil.Equal(t, "acquire before the expiry", r.applyOp(second-1, permits, oneMore).Status, wire.StatusDenied)
 	testutil.Equal(t, "permits left at the expiry", r.applyOp(second, permits, oneMore).Limits[0].Remaining, 99)
 	testutil.Equal(t, "holds after one operation", r.m.Stats().Holds, 201-expirePerEntry-expirePerOp)
-	late := r.applyOp(second, tokens, holdOp(wire.CommitReservation, "k", 99, 1))
+	late := r.applyOp(second, tokens, holdOp(wire.CommitHold, "k", 99, 1))
 	testutil.Equal(t, "commit of an expired reservation", late.Code, api.AlreadySettled)
 	r.apply(EncodeTick(second))
 	testutil.Equal(t, "live holds after a tick", r.m.Stats().Holds, 1)

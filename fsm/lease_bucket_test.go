@@ -74,7 +74,7 @@ func (h *holders) requestLease(want, need, ttlMS int64) {
 
 func (h *holders) settle(i int) {
 	l := h.live[i]
-	res := h.r.applyOp(h.now, h.s, wire.Op{Kind: wire.CommitReservation, Cost: l.spent, Hold: &wire.Hold{ID: l.id}})
+	res := h.r.applyOp(h.now, h.s, wire.Op{Kind: wire.CommitHold, Cost: l.spent, Hold: &wire.Hold{ID: l.id}})
 	if res.Status != wire.StatusSettled || res.Hold.Committed != l.spent || res.Hold.Refunded != l.granted-l.spent {
 		h.t.Fatalf("a lease of %d, of which %d are spent: %+v, %+v", l.granted, l.spent, res, res.Hold)
 	}

@@ -80,7 +80,7 @@ func (m *Machine) makeLease(op *operation, b *bucket, res *result) opError {
 
 // settleLease ends a lease that is not expired. spent is how many of its tokens were spent.
 func (m *Machine) settleLease(h *hold, spent int64) *settledHold {
-	ended := &settledHold{endedBy: wire.CommitReservation}
+	ended := &settledHold{endedBy: wire.CommitHold}
 	if h.uncharged {
 		m.holds.remove(h, &m.sets)
 		return ended

@@ -12,7 +12,7 @@ func TestALeaseIsNotARetryOfAReservation(t *testing.T) {
 	r := newRig(t)
 	s := testSet("p", 1, 1, maxPer, 10)
 	r.applyOp(0, s, holdOp(wire.Reserve, "k", 1, 1))
-	r.applyOp(0, s, holdOp(wire.CommitReservation, "k", 1, 1))
+	r.applyOp(0, s, holdOp(wire.CommitHold, "k", 1, 1))
 	for _, set := range r.m.sets.byBytes {
 		r.m.holds.settled.get(0).fingerprint = fingerprint(wire.Lease, set, api.Hash("k"), price{})
 	}

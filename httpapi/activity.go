@@ -19,7 +19,7 @@ type Activity interface {
 
 const defaultDenials = 100
 
-func (h *Handler) traffic(w http.ResponseWriter, r *request) error {
+func (h *Handler) getTraffic(w http.ResponseWriter, r *request) error {
 	q := &r.query
 	policy := q.policy(r)
 	if q.err != nil {
@@ -28,7 +28,7 @@ func (h *Handler) traffic(w http.ResponseWriter, r *request) error {
 	return respondOK(w, h.Activity.Traffic(r.Context(), policy, r.Namespaces()))
 }
 
-func (h *Handler) denials(w http.ResponseWriter, r *request) error {
+func (h *Handler) searchDenials(w http.ResponseWriter, r *request) error {
 	q := &r.query
 	filter := api.DenialQuery{
 		Key: q.Get("key"), Policy: q.policy(r), Since: q.time("since", h.Now()), Until: q.time("until", h.Now()),
@@ -42,7 +42,7 @@ func (h *Handler) denials(w http.ResponseWriter, r *request) error {
 
 const defaultTop = 20 // keys, and as many callers
 
-func (h *Handler) top(w http.ResponseWriter, r *request) error {
+func (h *Handler) getTop(w http.ResponseWriter, r *request) error {
 	q := &r.query
 	by := cmp.Or(q.choice("by", api.TopDenied, api.TopTaken), api.TopDenied)
 	n, node := q.count("n", defaultTop, api.MaxTop), q.choice("node", "local")

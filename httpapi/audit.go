@@ -19,8 +19,8 @@ func (r *request) beginChange(what audit.Change) error {
 	return err
 }
 
-// audit writes a line about a request that changes something. err is the result of the request.
-func (h *Handler) audit(r *request, err error) {
+// writeAudit writes a line about a request that changes something. err is the result of the request.
+func (h *Handler) writeAudit(r *request, err error) {
 	if h.Audit == nil || r.change == (audit.Change{}) {
 		return
 	}

@@ -96,7 +96,7 @@ func TestBinaryBatchesMustMatchTheirRoute(t *testing.T) {
 
 	id, other := wire.RandomHoldID("k"), wire.RandomHoldID("user:3")
 	reserve := wire.Op{Kind: wire.Reserve, Key: "k", Cost: 100, Hold: &wire.Hold{ID: id, TTLMS: 1000}}
-	settle := wire.Op{Kind: wire.CommitReservation, Cost: 40, Hold: &wire.Hold{ID: id}}
+	settle := wire.Op{Kind: wire.CommitHold, Cost: 40, Hold: &wire.Hold{ID: id}}
 	want(send("/v1/reservations", reserve), wire.StatusHeld)
 	path, otherPath := "/v1/reservations/"+id.Reservation(), "/v1/reservations/"+other.Reservation()
 	wantProblem(t, send(otherPath+"/commit", settle), api.InvalidRequest, "a different id")

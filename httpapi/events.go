@@ -14,8 +14,8 @@ const (
 	eventTimeout = 10 * time.Second // for each write to a stream
 )
 
-// events streams server-sent events until the caller disconnects or is too slow, or the node stops.
-func (h *Handler) events(w http.ResponseWriter, r *request) error {
+// streamEvents streams server-sent events until the caller disconnects or is too slow, or the node stops.
+func (h *Handler) streamEvents(w http.ResponseWriter, r *request) error {
 	q := &r.query
 	follow := q.flag("follow", true)
 	past := q.flag("past", !follow)
@@ -26,8 +26,8 @@ func (h *Handler) events(w http.ResponseWriter, r *request) error {
 		return err
 	}
 	defer r.returnQuota()
-	h.metrics.streams.Inc()
-	defer h.metrics.streams.Dec()
+	h.httpMetrics.streams.Inc()
+	defer h.httpMetrics.streams.Dec()
 	from, hello := h.Events.Next(), []byte(": events of this node\n\n")
 	if lastID := r.Header.Get("Last-Event-ID"); lastID != "" {
 		var gap bool
@@ -65,7 +65,7 @@ func (h *Handler) sendEvents(r *request, from uint64, follow bool, send func([]b
 		}
 		backlog := h.Events.Read(from)
 		if backlog.Missed {
-			h.metrics.droppedEvents.Add(float64(backlog.Next - from))
+			h.httpMetrics.droppedEvents.Add(float64(backlog.Next - from))
 			send(streamEvent(api.EventSlow))
 			return
 		}
@@ -76,7 +76,7 @@ func (h *Handler) sendEvents(r *request, from uint64, follow bool, send func([]b
 			}
 		}
 		if len(text) > 0 && !send(text) {
-			h.metrics.droppedEvents.Add(float64(backlog.Next - from))
+			h.httpMetrics.droppedEvents.Add(float64(backlog.Next - from))
 			return
 		}
 		if backlog.Closed || !follow {

@@ -26,7 +26,7 @@ func (node *testNode) follow(headers ...string) <-chan response {
 	ended := make(chan response, 1)
 	go func() { ended <- node.get("/v1/events?past", headers...) }()
 	testutil.Eventually(node.t, "an event stream is open",
-		func() bool { return promtest.ToFloat64(node.handler.metrics.streams) > 0 })
+		func() bool { return promtest.ToFloat64(node.handler.httpMetrics.streams) > 0 })
 	return ended
 }
 
@@ -120,11 +120,11 @@ func inStream(t *testing.T, f func(h *Handler, w *streamWriter, ended <-chan str
 			h.ServeHTTP(w, httptest.NewRequest("GET", "/v1/events", nil).WithContext(ctx))
 		}()
 		synctest.Wait()
-		testutil.Equal(t, "open streams", promtest.ToFloat64(h.metrics.streams), 1)
+		testutil.Equal(t, "open streams", promtest.ToFloat64(h.httpMetrics.streams), 1)
 		f(h, w, ended)
 		disconnect()
 		<-ended
-		testutil.Equal(t, "open streams at the end", promtest.ToFloat64(h.metrics.streams), 0)
+		testutil.Equal(t, "open streams at the end", promtest.ToFloat64(h.httpMetrics.streams), 0)
 		testutil.Equal(t, "bytes in flight", h.inFlight.Used(), 0)
 	})
 }
@@ -150,7 +150,7 @@ func TestStuckReaderIsDisconnected(t *testing.T) {
 		h.Events.Add(api.Event{Type: api.EventDrain, Node: "n1"})
 		<-ended
 		testutil.Equal(t, "the time until the disconnect", time.Since(start), eventTimeout)
-		testutil.Equal(t, "dropped events", promtest.ToFloat64(h.metrics.droppedEvents), 1)
+		testutil.Equal(t, "dropped events", promtest.ToFloat64(h.httpMetrics.droppedEvents), 1)
 	})
 }
 
@@ -168,7 +168,7 @@ func TestSlowReaderGetsASlowEvent(t *testing.T) {
 		if got := w.Body.String(); !strings.HasSuffix(got, end) {
 			t.Errorf("the stream ends with %q, want the last event and then a slow event", got[max(0, len(got)-200):])
 		}
-		testutil.Equal(t, "dropped events", promtest.ToFloat64(h.metrics.droppedEvents), events.FeedSize+5)
+		testutil.Equal(t, "dropped events", promtest.ToFloat64(h.httpMetrics.droppedEvents), events.FeedSize+5)
 	})
 }
 

@@ -39,11 +39,11 @@ func (h *Handler) explain(w http.ResponseWriter, r *request) error {
 		return err
 	}
 	clusterEnforcement := h.Node.Catalog().Enforcement.Enforcement
-	tightest := res.set.SmallestBurstIndex()
+	smallestBurst := res.set.SmallestBurstIndex()
 	// A cost above the burst only gets here if the policy is not enforced.
-	exceedsBurst := tightest >= 0 && cost > res.set.Limits[tightest].Burst
+	exceedsBurst := smallestBurst >= 0 && cost > res.set.Limits[smallestBurst].Burst
 	if exceedsBurst {
-		res.BindingIndex = tightest
+		res.BindingIndex = smallestBurst
 	}
 	out := api.Explanation{
 		State: res.state(true), Cost: cost, Binding: res.set.Limits[res.BindingIndex].Name,

@@ -13,10 +13,10 @@ import (
 // Handler routes and answers the requests of the API. A [Server] manages the connections that they arrive on.
 type Handler struct {
 	Config
-	metrics  *metrics
-	router   *mux.Router
-	inFlight *quota.Budget // bytes for requests in flight
-	turns    *quota.Turns
+	httpMetrics *metrics
+	router      *mux.Router
+	inFlight    *quota.Budget // bytes for requests in flight
+	turns       *quota.Turns
 }
 
 // noRoute is a placeholder for requests that match no route.
@@ -30,7 +30,7 @@ func New(c Config) *Handler {
 		inFlight: quota.NewBudget(quota.TotalBytes),
 		turns:    quota.NewTurns(),
 	}
-	h.metrics = newMetrics(c.Registerer, h.inFlight)
+	h.httpMetrics = newMetrics(c.Registerer, h.inFlight)
 	for _, r := range boundedRoutes {
 		h.addRoute(&r, withQuota(r.serve))
 	}

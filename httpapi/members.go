@@ -115,5 +115,5 @@ func (h *Handler) changeCluster(
 	if err := apply(r.Context()); err != nil {
 		return err
 	}
-	return h.cluster(w, r)
+	return h.getCluster(w, r)
 }

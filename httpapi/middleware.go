@@ -20,7 +20,7 @@ import (
 
 // wrap adds what all routes share: tracing, authorization, metrics, logging, auditing and error responses.
 func (h *Handler) wrap(route *Route, f routeFunc) http.Handler {
-	h.metrics.addRoute(route.Name)
+	h.httpMetrics.addRoute(route.Name)
 	return http.HandlerFunc(func(rw http.ResponseWriter, raw *http.Request) {
 		w := &statusRecorder{ResponseWriter: rw}
 		start := time.Now()
@@ -33,7 +33,7 @@ func (h *Handler) wrap(route *Route, f routeFunc) http.Handler {
 				endSpans(spans, route, w.status, err)
 			}
 			took := time.Since(start)
-			h.metrics.observe(route.Name, w.status, took)
+			h.httpMetrics.observe(route.Name, w.status, took)
 			if h.Logger.Enabled(r.Context(), slog.LevelDebug) {
 				r.logger().Debug("request", "route", route.Name, "method", r.Method, "status", w.status, "took", took,
 					"remote", r.RemoteAddr)
@@ -42,7 +42,7 @@ func (h *Handler) wrap(route *Route, f routeFunc) http.Handler {
 		if err == nil {
 			err = h.runRoute(w, r, f)
 		}
-		h.audit(r, err)
+		h.writeAudit(r, err)
 		if err != nil {
 			h.respondError(w, r, err)
 		}

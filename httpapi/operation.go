@@ -42,7 +42,7 @@ func newOpBody(kind wire.Kind) opBody {
 		return new(permitBody)
 	case wire.Reserve:
 		return new(reservationBody)
-	case wire.CommitReservation:
+	case wire.CommitHold:
 		return new(commitBody)
 	case wire.RenewPermit, wire.RenewReservation:
 		return new(renewBody)

@@ -19,7 +19,7 @@ func (h *Handler) respondError(w *statusRecorder, r *request, err error) {
 	}
 	p := *api.AsProblem(err)
 	if p.Code == api.TooManyRequests {
-		h.metrics.rejected.Inc()
+		h.httpMetrics.rejected.Inc()
 	}
 	if p.Code == api.Internal {
 		r.logger().Error("request failed", "path", r.URL.Path, "error", err)

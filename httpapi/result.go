@@ -55,7 +55,7 @@ func (res *result) response() any {
 		if res.Hold != nil {
 			return api.PermitResponse{Decision: res.decision(), PermitID: res.Hold.ID.Permit()}
 		}
-	case wire.CommitReservation, wire.CancelReservation:
+	case wire.CommitHold, wire.CancelReservation:
 		return api.SettleResponse{
 			Committed: res.Hold.Committed, Refunded: res.Hold.Refunded, Charged: res.Hold.Charged,
 			Duplicate: res.Duplicate, Commit: res.Commit,

@@ -22,7 +22,7 @@ type Route struct {
 }
 
 // routeFunc is like [http.HandlerFunc], but returns an error instead of writing it.
-type routeFunc func(s *Handler, w http.ResponseWriter, r *request) error
+type routeFunc func(h *Handler, w http.ResponseWriter, r *request) error
 
 // route returns a route for a pattern such as "GET /v1/top?by&n".
 func route(name, pattern string, role api.Role, scope access.Scope, f routeFunc) Route {
@@ -50,7 +50,7 @@ var boundedRoutes = []Route{
 	route("reset", "POST /v1/reset", write, namespaced, serveOp(wire.Reset)),
 	route("explain", "POST /v1/explain", takeOrRead, namespaced, (*Handler).explain),
 	route("reserve", "POST /v1/reservations?deny_status", take, namespaced, serveOp(wire.Reserve)),
-	route("reservation-commit", "POST /v1/reservations/{id}/commit", take, namespaced, serveOp(wire.CommitReservation)),
+	route("reservation-commit", "POST /v1/reservations/{id}/commit", take, namespaced, serveOp(wire.CommitHold)),
 	route("reservation-cancel", "POST /v1/reservations/{id}/cancel", take, namespaced, serveOp(wire.CancelReservation)),
 	route("reservation-renew", "POST /v1/reservations/{id}/renew", take, namespaced, serveOp(wire.RenewReservation)),
 	route("acquire", "POST /v1/permits?deny_status", take, namespaced, serveOp(wire.Acquire)),
@@ -71,7 +71,7 @@ var boundedRoutes = []Route{
 	route("policy-put", "PUT /v1/policies/{name}?reason", write, namespaced, (*Handler).putPolicy),
 	route("policy-delete", "DELETE /v1/policies/{name}?reason", write, namespaced, serveEdit((*Handler).deletePolicy)),
 
-	route("cluster", "GET /v1/cluster", takeOrRead, namespaced, (*Handler).cluster),
+	route("cluster", "GET /v1/cluster", takeOrRead, namespaced, (*Handler).getCluster),
 	route("enforcement-get", "GET /v1/cluster/enforcement", read, clusterWide, (*Handler).getEnforcement),
 	route("enforcement-put", "PUT /v1/cluster/enforcement?reason", admin, clusterWide, (*Handler).putEnforcement),
 	route("settings-get", "GET /v1/cluster/settings", read, clusterWide, (*Handler).getSettings),
@@ -89,19 +89,19 @@ var boundedRoutes = []Route{
 	route("auth-get", "GET /v1/auth", read, clusterWide, (*Handler).getAuth),
 	route("auth-put", "PUT /v1/auth", admin, clusterWide, (*Handler).putAuth),
 
-	route("top", "GET /v1/top?by&n&node", read, namespaced, (*Handler).top),
-	route("traffic", "GET /v1/traffic?policy", read, namespaced, (*Handler).traffic),
-	route("denials", "GET /v1/denials?key&policy&since&until&limit", read, namespaced, (*Handler).denials),
+	route("top", "GET /v1/top?by&n&node", read, namespaced, (*Handler).getTop),
+	route("traffic", "GET /v1/traffic?policy", read, namespaced, (*Handler).getTraffic),
+	route("denials", "GET /v1/denials?key&policy&since&until&limit", read, namespaced, (*Handler).searchDenials),
 }
 
 // unboundedRoutes are the others. Probes must work under overload, and streams have no deadline.
 var unboundedRoutes = []Route{
 	route("snapshot-save", "GET /v1/snapshot", admin, clusterWide, (*Handler).saveBackup),
 	route("snapshot-restore", "PUT /v1/snapshot?force&reason", admin, clusterWide, (*Handler).restoreBackup),
-	route("events", "GET /v1/events?follow&past", read, namespaced, (*Handler).events),
+	route("events", "GET /v1/events?follow&past", read, namespaced, (*Handler).streamEvents),
 	route("livez", "GET /livez?verbose", public, clusterWide, (*Handler).livez),
 	route("readyz", "GET /readyz?verbose", public, clusterWide, (*Handler).readyz),
 	route("metrics", "GET /metrics", api.RoleMetrics, namespaced, (*Handler).serveMetrics),
-	route("version", "GET /v1/version", public, clusterWide, (*Handler).version),
-	route("openapi", "GET /openapi.yaml", takeOrRead, namespaced, (*Handler).openAPI),
+	route("version", "GET /v1/version", public, clusterWide, (*Handler).getVersion),
+	route("openapi", "GET /openapi.yaml", takeOrRead, namespaced, (*Handler).getOpenAPI),
 }

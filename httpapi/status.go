@@ -67,13 +67,13 @@ func (r *request) visibleMetrics(all prometheus.Gatherer) ([]*dto.MetricFamily, 
 	return slices.DeleteFunc(families, func(f *dto.MetricFamily) bool { return len(f.Metric) == 0 }), err
 }
 
-func (h *Handler) version(w http.ResponseWriter, _ *request) error {
+func (h *Handler) getVersion(w http.ResponseWriter, _ *request) error {
 	v := h.Version
 	v.ClusterID = h.Cluster().ClusterID
 	return respondOK(w, v)
 }
 
-func (h *Handler) cluster(w http.ResponseWriter, r *request) error {
+func (h *Handler) getCluster(w http.ResponseWriter, r *request) error {
 	cluster := h.Cluster()
 	// Encode empty lists as [], not null.
 	if cluster.Nodes == nil {
@@ -104,7 +104,7 @@ func routingInfo(c *api.Cluster) api.Cluster {
 	return part
 }
 
-func (h *Handler) openAPI(w http.ResponseWriter, _ *request) error {
+func (h *Handler) getOpenAPI(w http.ResponseWriter, _ *request) error {
 	respondBytes(w, http.StatusOK, api.MediaYAML, rlstore.OpenAPI)
 	return nil
 }

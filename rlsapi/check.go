@@ -14,11 +14,11 @@ type descriptor struct {
 	rules.Match
 	hits      int64
 	unlimited bool
-	tightest  *check // nil if no limit applies
+	binding   *check // nil if no limit applies
 }
 
 // isOver reports whether the descriptor's code is OVER_LIMIT.
-func (d *descriptor) isOver() bool { return d.tightest != nil && !d.tightest.Allowed && !d.ShadowMode }
+func (d *descriptor) isOver() bool { return d.binding != nil && !d.binding.Allowed && !d.ShadowMode }
 
 // check is one limit that applies to a descriptor, with the store's answer.
 type check struct {
@@ -34,7 +34,7 @@ func (c *check) request(kind wire.Kind) adapter.Request {
 	return adapter.Request{Policy: c.policy, Op: wire.Op{Kind: kind, Key: c.key, Cost: c.descriptor.hits}}
 }
 
-// record translates the store's answer into Envoy's terms, and updates the descriptor's tightest check.
+// record translates the store's answer into Envoy's terms, and updates the descriptor's binding check.
 func (c *check) record(kind wire.Kind, a adapter.Result) error {
 	if a.Err != nil && api.AsProblem(a.Err).Code != api.CostExceedsBurst { // which counts as a denial
 		return a.Err
@@ -59,8 +59,8 @@ func (c *check) record(kind wire.Kind, a adapter.Result) error {
 	} else if !c.Allowed {
 		c.ResetAfter = a.RetryAfter
 	}
-	if c.descriptor.tightest == nil || c.tighterThan(c.descriptor.tightest) {
-		c.descriptor.tightest = c
+	if c.descriptor.binding == nil || c.tighterThan(c.descriptor.binding) {
+		c.descriptor.binding = c
 	}
 	return nil
 }

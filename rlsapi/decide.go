@@ -135,7 +135,7 @@ func (s *service) askStore(ctx context.Context, kind wire.Kind, checks []check) 
 	}
 	requests := make([]adapter.Request, len(checks))
 	for i, c := range checks {
-		c.descriptor.tightest = nil // record picks it again
+		c.descriptor.binding = nil // record picks it again
 		if kind == wire.Take && c.descriptor.hits > 0 {
 			requests[i] = c.request(wire.Take)
 			requests[i].Overdraw = !s.chargeOnlyIfAllowed
@@ -154,7 +154,7 @@ func (s *service) isOverLimit(descriptors []descriptor) bool {
 	var quotaOver, quotaLeft bool
 	for _, d := range descriptors {
 		switch {
-		case d.tightest == nil:
+		case d.binding == nil:
 		case d.QuotaMode || s.quotaMode:
 			quotaOver = quotaOver || d.isOver()
 			quotaLeft = quotaLeft || !d.isOver()

@@ -21,7 +21,7 @@ func (s *service) respond(
 	for _, d := range descriptors {
 		status := d.status()
 		resp.Statuses = append(resp.Statuses, status)
-		if d.tightest != nil && (shown == nil || d.isOver() || status.LimitRemaining < shown.LimitRemaining) {
+		if d.binding != nil && (shown == nil || d.isOver() || status.LimitRemaining < shown.LimitRemaining) {
 			shown = status
 		}
 	}
@@ -52,7 +52,7 @@ func responseCode(over bool) rls.RateLimitResponse_Code {
 
 func (d *descriptor) status() *rls.RateLimitResponse_DescriptorStatus {
 	status := &rls.RateLimitResponse_DescriptorStatus{Code: responseCode(d.isOver())}
-	c := d.tightest
+	c := d.binding
 	switch {
 	case c == nil && d.unlimited:
 		status.LimitRemaining = math.MaxUint32
@@ -91,7 +91,7 @@ func dynamicMetadata(req *rls.RateLimitRequest, descriptors []descriptor) map[st
 			fields["hitsAddend"] = sent.HitsAddend.Value
 		}
 		list = append(list, fields)
-		if d := &descriptors[i]; d.tightest != nil && !d.isOver() {
+		if d := &descriptors[i]; d.binding != nil && !d.isOver() {
 			metadata = mergeObjects(metadata, d.Metadata)
 		}
 	}

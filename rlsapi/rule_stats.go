@@ -10,7 +10,7 @@ const (
 
 // addRuleStats adds a descriptor's hits to the stats of its rule.
 func (s *service) addRuleStats(d *descriptor) {
-	c := d.tightest
+	c := d.binding
 	if c == nil {
 		return
 	}

@@ -145,7 +145,7 @@ func (op *Op) cost() int64 {
 	switch op.Kind {
 	case wire.Take, wire.Refund, wire.Reserve, wire.Acquire:
 		return max(op.Cost, 1)
-	case wire.Lease, wire.Sync, wire.CommitReservation:
+	case wire.Lease, wire.Sync, wire.CommitHold:
 		return op.Cost
 	}
 	return 0

@@ -68,7 +68,7 @@ func record(t *testing.T) *recording {
 	r.send("window", take("window", "k", 1))
 	r.send("full window", take("window", "k", 1))
 	r.send("reserve", hold(wire.Reserve, "bucket", 1, 5, 1000))
-	r.send("commit", hold(wire.CommitReservation, "bucket", 1, 2, 0))
+	r.send("commit", hold(wire.CommitHold, "bucket", 1, 2, 0))
 	r.send("permit", hold(wire.Acquire, "jobs", 2, 1, 1000))
 	r.send("no permit", hold(wire.Acquire, "jobs", 3, 1, 1000))
 	r.send("release", hold(wire.ReleasePermit, "jobs", 2, 0, 0))
@@ -79,7 +79,7 @@ func record(t *testing.T) *recording {
 	lease.Need = 1
 	r.decide(lease)
 	r.fromMemory("from lease", take("leased", "held", 2), api.SourceLease, lease.Answer.Commit)
-	r.decide(hold(wire.CommitReservation, "leased", 4, 2, 0))
+	r.decide(hold(wire.CommitHold, "leased", 4, 2, 0))
 	r.fromMemory("soft", take("soft", "k", 10), api.SourceSoft, &api.Commit{})
 	r.now += 1e9
 	r.send("last", take("bucket", "k", 1))

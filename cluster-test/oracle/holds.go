@@ -251,7 +251,7 @@ func (m *model) expireHold(h *hold) (back int64) {
 	case h.op.CancelOnExpiry:
 		return m.settle(h, wire.CancelReservation, Price{}).given
 	default:
-		m.settle(h, wire.CommitReservation, h.price())
+		m.settle(h, wire.CommitHold, h.price())
 	}
 	return 0
 }

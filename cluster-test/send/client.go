@@ -57,7 +57,7 @@ func (c *Client) Send(ctx context.Context, op *check.Op) (*oracle.Answer, error)
 		a := fromDecision(&r.Decision)
 		a.Hold = holdID(r.ID)
 		return a, nil
-	case wire.CommitReservation, wire.CancelReservation, wire.RenewReservation:
+	case wire.CommitHold, wire.CancelReservation, wire.RenewReservation:
 		return c.useReservation(ctx, op)
 	case wire.Acquire:
 		p, err := c.Acquire(ctx, op.Policy, op.Key, options(op)...)

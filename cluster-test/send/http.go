@@ -163,7 +163,7 @@ func request(op *check.Op) (path string, body any) {
 			r.OnExpiry = api.ExpiryCancels
 		}
 		return "/v1/reservations", r
-	case wire.CommitReservation:
+	case wire.CommitHold:
 		return "/v1/reservations/" + wire.HoldID(op.Hold).Reservation() + "/commit", api.SettleRequest{Cost: op.Cost}
 	case wire.CancelReservation:
 		return "/v1/reservations/" + wire.HoldID(op.Hold).Reservation() + "/cancel", struct{}{}
@@ -198,7 +198,7 @@ type response struct {
 }
 
 func (r *response) answer(op *check.Op) *oracle.Answer {
-	if op.Kind == wire.CommitReservation || op.Kind == wire.CancelReservation {
+	if op.Kind == wire.CommitHold || op.Kind == wire.CancelReservation {
 		return &oracle.Answer{
 			Committed: r.Committed, Given: r.Refunded, Charged: r.Charged, Duplicate: r.Duplicate, Commit: &r.Commit,
 		}

@@ -70,7 +70,7 @@ func (c *Caller) holdByBatch(op *check.Op) {
 // act settles or extends a reservation, or renews or releases a permit.
 func (c *Caller) act(h held) {
 	op := &check.Op{Policy: h.policy, Key: h.key, Hold: h.id}
-	op.Kind, op.Cost = wire.CommitReservation, c.rng.Int64N(2*h.cost+2)
+	op.Kind, op.Cost = wire.CommitHold, c.rng.Int64N(2*h.cost+2)
 	k := c.rng.IntN(4)
 	switch {
 	case h.kind == wire.Acquire && k < 2:
@@ -103,7 +103,7 @@ func (c *Caller) lease() {
 		l := c.leases[0]
 		c.leases = c.leases[1:]
 		op.Policy, op.Key, op.Hold = l.policy, l.key, l.id
-		op.Kind, op.Cost = wire.CommitReservation, c.rng.Int64N(l.cost+2)
+		op.Kind, op.Cost = wire.CommitHold, c.rng.Int64N(l.cost+2)
 		if k == 0 {
 			op.Kind, op.Cost = wire.CancelReservation, 0
 		}

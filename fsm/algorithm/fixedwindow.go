@@ -5,11 +5,11 @@ import "github.com/rlstore/rlstore/fsm/calendar"
 // windowStart returns the time of day at which the window of v started. It may be before 1970.
 func (v Level) windowStart() int64 { return int64(v.Extra) }
 
-func (l *Limit) freshWindow(at Moment) Level {
+func (l *Limit) freshFixed(at Moment) Level {
 	return Level{Tokens: l.Burst, Extra: uint64(l.calendar().Start(at.Wall))}
 }
 
-func (l *Limit) checkWindow(v Level) error {
+func (l *Limit) checkFixed(v Level) error {
 	switch start := v.windowStart(); {
 	case v.Tokens > l.Burst || v.Tokens < l.Burst-MaxBurst:
 		return ErrTokens
@@ -30,9 +30,9 @@ func (l *Limit) lastWindow(v Level, wall int64) int64 {
 	return v.windowStart()
 }
 
-// advanceWindow refills v once for each window that has begun since cluster time from, according to the
+// advanceFixed refills v once for each window that has begun since cluster time from, according to the
 // current clock. A refill excludes leased tokens, so a debt doesn't shrink while all tokens are leased.
-func (l *Limit) advanceWindow(v *Level, from uint64, at Moment, leasedTokens int64) {
+func (l *Limit) advanceFixed(v *Level, from uint64, at Moment, leasedTokens int64) {
 	last, start := l.lastWindow(*v, at.ShiftTo(from).Wall), l.calendar().Start(at.Wall)
 	if start <= last {
 		return
@@ -47,9 +47,9 @@ func (l *Limit) advanceWindow(v *Level, from uint64, at Moment, leasedTokens int
 	v.Extra = uint64(start)
 }
 
-// isFreshWindow reports whether v is certain to be full after idle nanoseconds of cluster time, regardless of
+// isFreshFixed reports whether v is certain to be full after idle nanoseconds of cluster time, regardless of
 // clock corrections. It allows one extra window, because the next window may already have refilled v.
-func (l *Limit) isFreshWindow(v Level, idle uint64) bool {
+func (l *Limit) isFreshFixed(v Level, idle uint64) bool {
 	per := l.Per
 	if per == 0 { // a month
 		per = 31 * calendar.Day
@@ -58,8 +58,8 @@ func (l *Limit) isFreshWindow(v Level, idle uint64) bool {
 	return int64(idle/per) >= windows
 }
 
-// windowWait returns the nanoseconds until a window begins in which cost tokens are available.
-func (l *Limit) windowWait(v Level, wall, cost, leasedTokens int64) uint64 {
+// waitFixed returns the nanoseconds until a window begins in which cost tokens are available.
+func (l *Limit) waitFixed(v Level, wall, cost, leasedTokens int64) uint64 {
 	if v.Tokens >= cost {
 		return 0
 	}
@@ -75,11 +75,11 @@ func (l *Limit) windowWait(v Level, wall, cost, leasedTokens int64) uint64 {
 	return uint64(start - wall)
 }
 
-// chargeWindow charges cost to the window in which wait ends; see [Limit.Charge].
+// chargeFixed charges cost to the window in which wait ends; see [Limit.Charge].
 //
 // For example, 3 of 10 tokens are left, and a take of 5 waits for the next window. The 3 are forfeited and the
 // level becomes -5, so the next window begins with 5.
-func (l *Limit) chargeWindow(v *Level, wall, cost int64, wait uint64) bool {
+func (l *Limit) chargeFixed(v *Level, wall, cost int64, wait uint64) bool {
 	if wait > calendar.MaxTime-uint64(wall) {
 		return false
 	}

@@ -56,7 +56,7 @@ const Never = math.MaxUint64
 func (l *Limit) Fresh(at Moment) Level {
 	switch l.Algorithm {
 	case wire.FixedWindow:
-		return l.freshWindow(at)
+		return l.freshFixed(at)
 	case wire.SlidingWindow:
 		return Level{}
 	}
@@ -75,7 +75,7 @@ func (l *Limit) Check(v Level) error {
 	case wire.TokenBucket:
 		return l.checkBucket(v)
 	case wire.FixedWindow:
-		return l.checkWindow(v)
+		return l.checkFixed(v)
 	case wire.SlidingWindow:
 		return l.checkSliding(v)
 	}
@@ -92,16 +92,16 @@ func (l *Limit) Advance(v *Level, from uint64, at Moment, leasedTokens int64) {
 	case wire.TokenBucket:
 		l.refill(v, at.Now-from)
 	case wire.FixedWindow:
-		l.advanceWindow(v, from, at, leasedTokens)
+		l.advanceFixed(v, from, at, leasedTokens)
 	case wire.SlidingWindow:
-		l.slide(v, from, at.Now, leasedTokens)
+		l.advanceSliding(v, from, at.Now, leasedTokens)
 	}
 }
 
 // IsFresh reports whether a level has fully recovered by the given moment. from is the cluster time of its last update.
 func (l *Limit) IsFresh(v Level, from uint64, at Moment) bool {
 	if l.Algorithm == wire.FixedWindow {
-		return l.isFreshWindow(v, at.Now-from)
+		return l.isFreshFixed(v, at.Now-from)
 	}
 	l.Advance(&v, from, at, 0)
 	if l.Algorithm == wire.SlidingWindow {
@@ -113,7 +113,7 @@ func (l *Limit) IsFresh(v Level, from uint64, at Moment) bool {
 // Left returns how many whole tokens are left. A negative result is a debt.
 func (l *Limit) Left(v Level, now uint64) int64 {
 	if l.Algorithm == wire.SlidingWindow {
-		return l.slidingLeft(v, now)
+		return l.leftSliding(v, now)
 	}
 	return v.Tokens
 }
@@ -132,9 +132,9 @@ func (l *Limit) Wait(v Level, at Moment, cost, leasedTokens int64) uint64 {
 		}
 		return l.untilTokens(v, cost)
 	case wire.FixedWindow:
-		return l.windowWait(v, at.Wall, cost, leasedTokens)
+		return l.waitFixed(v, at.Wall, cost, leasedTokens)
 	case wire.SlidingWindow:
-		return l.slidingWait(v, at.Now, cost, leasedTokens)
+		return l.waitSliding(v, at.Now, cost, leasedTokens)
 	}
 	if v.Tokens >= 1 { // a permit is available
 		return 0
@@ -149,9 +149,9 @@ func (l *Limit) UntilFresh(v Level, at Moment) uint64 {
 	case wire.TokenBucket:
 		return l.untilTokens(v, l.Burst)
 	case wire.FixedWindow:
-		return l.windowWait(v, at.Wall, l.Burst, 0)
+		return l.waitFixed(v, at.Wall, l.Burst, 0)
 	case wire.SlidingWindow:
-		return l.slidingReset(v, at.Now)
+		return l.untilFreshSliding(v, at.Now)
 	}
 	return 0
 }
@@ -161,7 +161,7 @@ func (l *Limit) UntilFresh(v Level, at Moment) uint64 {
 func (l *Limit) Charge(v *Level, at Moment, cost int64, wait uint64) bool {
 	switch l.Algorithm {
 	case wire.FixedWindow:
-		return l.chargeWindow(v, at.Wall, cost, wait)
+		return l.chargeFixed(v, at.Wall, cost, wait)
 	case wire.SlidingWindow:
 		return l.chargeSliding(v, at.Now, cost, wait)
 	case wire.Concurrency:
@@ -211,7 +211,7 @@ func (l *Limit) UndoCharge(v *Level, at Moment, tokens int64, oldLimit *Limit, c
 			return 0
 		}
 	case wire.SlidingWindow:
-		return l.undoSlidingCharge(v, at.Now, tokens, chargedAt)
+		return l.undoChargeSliding(v, at.Now, tokens, chargedAt)
 	}
 	return l.Refund(v, tokens)
 }
@@ -243,7 +243,7 @@ func (l *Limit) Convert(v Level, at Moment, to *Limit) Level {
 	}
 	used := l.Burst - v.Tokens
 	if l.Algorithm == wire.SlidingWindow {
-		used = l.slidingUsed(v, at.Now)
+		used = l.usedSliding(v, at.Now)
 	}
 	used = min(max(used, 0), MaxBurst)
 	v = to.Fresh(at)

@@ -2,8 +2,8 @@ package algorithm
 
 import "math/bits"
 
-// windows returns the tokens that are charged to each window. The current window contains the bucket's stamp.
-func (v Level) windows() (previous, current, next uint64) {
+// slidingCounts returns the tokens that are charged to each window. The current window contains the bucket's stamp.
+func (v Level) slidingCounts() (previous, current, next uint64) {
 	return v.Extra, uint64(v.Tokens), v.Next
 }
 
@@ -13,7 +13,7 @@ func slidingLevel(previous, current, next uint64) Level {
 }
 
 func (l *Limit) checkSliding(v Level) error {
-	switch previous, _, next := v.windows(); {
+	switch previous, _, next := v.slidingCounts(); {
 	case v.Tokens < 0 || v.Tokens > MaxBurst:
 		return ErrTokens
 	case previous > MaxBurst || next > MaxBurst:
@@ -22,9 +22,9 @@ func (l *Limit) checkSliding(v Level) error {
 	return nil
 }
 
-// slide advances a level between two stamps. Leased tokens move along to the current window.
-func (l *Limit) slide(v *Level, from, now uint64, leasedTokens int64) {
-	_, current, next := v.windows()
+// advanceSliding advances a level between two stamps. Leased tokens move along to the current window.
+func (l *Limit) advanceSliding(v *Level, from, now uint64, leasedTokens int64) {
+	_, current, next := v.slidingCounts()
 	leased := uint64(leasedTokens)
 	switch now/l.Per - from/l.Per {
 	case 0:
@@ -37,9 +37,9 @@ func (l *Limit) slide(v *Level, from, now uint64, leasedTokens int64) {
 	}
 }
 
-// slidingUsed returns how many tokens count as used, rounded up.
-func (l *Limit) slidingUsed(v Level, now uint64) int64 {
-	previous, current, next := v.windows()
+// usedSliding returns how many tokens count as used, rounded up.
+func (l *Limit) usedSliding(v Level, now uint64) int64 {
+	previous, current, next := v.slidingCounts()
 	hi, lo := bits.Mul64(previous, l.Per-now%l.Per)
 	weighted, rest := bits.Div64(hi, lo, l.Per)
 	if rest > 0 {
@@ -48,9 +48,9 @@ func (l *Limit) slidingUsed(v Level, now uint64) int64 {
 	return int64(weighted + current + next)
 }
 
-func (l *Limit) slidingLeft(v Level, now uint64) int64 {
-	left := l.Burst - l.slidingUsed(v, now)
-	if _, _, next := v.windows(); next > 0 {
+func (l *Limit) leftSliding(v Level, now uint64) int64 {
+	left := l.Burst - l.usedSliding(v, now)
+	if _, _, next := v.slidingCounts(); next > 0 {
 		return min(left, 0)
 	}
 	return left
@@ -71,8 +71,8 @@ func (l *Limit) earliestPass(previous, current, cost uint64) (elapsed uint64, ok
 	return l.Per - covered, covered > 0
 }
 
-func (l *Limit) slidingWait(v Level, now uint64, cost, leasedTokens int64) uint64 {
-	previous, current, next := v.windows()
+func (l *Limit) waitSliding(v Level, now uint64, cost, leasedTokens int64) uint64 {
+	previous, current, next := v.slidingCounts()
 	elapsed := now % l.Per
 	c := uint64(cost)
 	leased := uint64(leasedTokens)
@@ -96,9 +96,9 @@ func (l *Limit) slidingWait(v Level, now uint64, cost, leasedTokens int64) uint6
 	return wait + l.Per
 }
 
-// slidingReset returns the nanoseconds until no tokens count as used.
-func (l *Limit) slidingReset(v Level, now uint64) uint64 {
-	previous, current, next := v.windows()
+// untilFreshSliding returns the nanoseconds until no tokens count as used.
+func (l *Limit) untilFreshSliding(v Level, now uint64) uint64 {
+	previous, current, next := v.slidingCounts()
 	left := l.Per - now%l.Per // of the current window
 	switch {
 	case next > 0:
@@ -115,7 +115,7 @@ func (l *Limit) chargeSliding(v *Level, now uint64, cost int64, wait uint64) boo
 	if wait >= 2*l.Per {
 		return false
 	}
-	previous, current, next := v.windows()
+	previous, current, next := v.slidingCounts()
 	switch (now%l.Per + wait) / l.Per {
 	case 0:
 		current += uint64(cost)
@@ -133,7 +133,7 @@ func (l *Limit) chargeSliding(v *Level, now uint64, cost int64, wait uint64) boo
 
 // refundSliding gives tokens back, starting with the latest window.
 func (l *Limit) refundSliding(v *Level, tokens int64) (given int64) {
-	previous, current, next := v.windows()
+	previous, current, next := v.slidingCounts()
 	for _, w := range []*uint64{&next, &current, &previous} {
 		n := min(tokens-given, int64(*w))
 		*w -= uint64(n)
@@ -143,9 +143,9 @@ func (l *Limit) refundSliding(v *Level, tokens int64) (given int64) {
 	return given
 }
 
-// undoSlidingCharge gives back tokens that were charged to the window that contains chargedAt.
-func (l *Limit) undoSlidingCharge(v *Level, now uint64, tokens int64, chargedAt uint64) (given int64) {
-	previous, current, next := v.windows()
+// undoChargeSliding gives back tokens that were charged to the window that contains chargedAt.
+func (l *Limit) undoChargeSliding(v *Level, now uint64, tokens int64, chargedAt uint64) (given int64) {
+	previous, current, next := v.slidingCounts()
 	switch now/l.Per - chargedAt/l.Per {
 	case 0:
 		given = min(tokens, int64(current))
@@ -158,7 +158,7 @@ func (l *Limit) undoSlidingCharge(v *Level, now uint64, tokens int64, chargedAt 
 	return given
 }
 
-// MergeWindows moves the tokens that still count from a sliding limit's previous window to the current one.
-func (l *Limit) MergeWindows(v *Level, now uint64) {
-	*v = slidingLevel(0, uint64(min(l.slidingUsed(*v, now)-int64(v.Next), MaxBurst)), v.Next)
+// MergeSliding moves the tokens that still count from a sliding limit's previous window to the current one.
+func (l *Limit) MergeSliding(v *Level, now uint64) {
+	*v = slidingLevel(0, uint64(min(l.usedSliding(*v, now)-int64(v.Next), MaxBurst)), v.Next)
 }

@@ -95,7 +95,7 @@ func (v *View) storePolicy(doc api.Policy, o *overrideTable, h history) {
 // resolve builds a Policy from its document, applying the cluster's enforcement.
 func (v *View) resolve(doc api.Policy, o *overrideTable, h history) *Policy {
 	p := &Policy{Doc: doc, overrides: noOverrides, history: h}
-	if part := policy.Anonymous(&doc); part != nil {
+	if part := policy.AnonymousPart(&doc); part != nil {
 		p.anonymous = v.resolve(*part, o, history{})
 	}
 	p.enforcement = policy.Milder(doc.Enforcement, v.Enforcement.Enforcement)

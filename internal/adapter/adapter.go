@@ -28,7 +28,7 @@ type Request struct {
 	wire.Op        // Op.PolicyIndex is ignored
 }
 
-// Result describes the tightest limit after a [Request]. If Err is not nil, ignore the rest.
+// Result describes the binding limit after a [Request]. If Err is not nil, ignore the rest.
 type Result struct {
 	Allowed          bool // for a peek: whether a take would be allowed
 	Shadowed         bool // allowed only because the limit is not enforced

@@ -23,7 +23,7 @@ func templateFuncs(keyLength int) template.FuncMap {
 	return template.FuncMap{
 		"short": short, "number": formatNumber, "perSecond": perSecond, "share": deniedShare, "total": totalTakes,
 		"limit": describeLimit, "period": periodName, "policyOf": policyOf, "capital": capitalize,
-		"amounts": describe.Amounts, "millis": describe.Millis, "list": describe.And[string],
+		"amounts": describe.Amounts, "millis": describe.DurationMS, "list": describe.And[string],
 		"gaps": describe.DenialGaps,
 		"event": func(e api.Event) string {
 			e.Override, e.Key = short(e.Override), short(e.Key)

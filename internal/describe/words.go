@@ -46,9 +46,9 @@ func ShardID(id uint32) string {
 	return fmt.Sprint(id)
 }
 
-// Millis formats a duration with at most two units, such as "14d 9h". Below a minute it is exact, such as
+// DurationMS formats a duration with at most two units, such as "14d 9h". Below a minute it is exact, such as
 // "1.5s".
-func Millis(ms int64) string {
+func DurationMS(ms int64) string {
 	d := time.Duration(ms) * time.Millisecond
 	switch {
 	case d < time.Minute:

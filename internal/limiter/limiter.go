@@ -194,7 +194,7 @@ func (l *Limiter) planAndSend(ctx context.Context, b *wire.Batch, opts Options) 
 
 // StalePeek answers a batch of one peek from this node's own replica. It needs no leader.
 func (l *Limiter) StalePeek(b *wire.Batch, forbidden Forbidden) (reply []byte, age time.Duration, err error) {
-	op, _, err := wire.DecodeOp(b.Ops)
+	op, _, err := wire.CutOp(b.Ops)
 	if err != nil || b.N != 1 || op.Kind != wire.Peek {
 		return nil, 0, api.NewProblem(api.InvalidRequest, "only a single peek can be stale")
 	}

@@ -101,7 +101,7 @@ func (part *batchPart) add(op *wire.Op, set *policy.Set, refs []wire.PolicyRef) 
 }
 
 func (part *batchPart) firstOp() *wire.Op {
-	op, _, _ := wire.DecodeOp(part.batch.Ops) // it has been checked
+	op, _, _ := wire.CutOp(part.batch.Ops) // it has been checked
 	return &op
 }
 

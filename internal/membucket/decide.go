@@ -25,7 +25,7 @@ type Decision struct {
 
 	// For Allowed and Denied.
 	Source     wire.Source   // with wire.FromOpen, the fields below are empty
-	Binding    int           // index of the tightest limit in LastState.Set.Limits
+	Binding    int           // index in LastState.Set.Limits of the limit that this describes
 	Remaining  int64         // whole tokens left in the bucket, as far as this process knows
 	RetryAfter time.Duration // 0 if allowed
 	ResetAfter time.Duration

@@ -42,7 +42,7 @@ type allowance struct {
 	granted     int64   // tokens at the start
 	renewBelow  int64   // with fewer tokens left, the next lease is requested
 	otherTokens int64   // tokens of the bucket that are not in the allowance
-	binding     int     // index in state.Set.Limits of the tightest limit
+	binding     int     // index in state.Set.Limits of the binding limit
 	state       *BucketState
 
 	// If nobody spends from the allowance, the bucket is full at resetAt. Each token spent adds

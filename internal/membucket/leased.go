@@ -146,7 +146,7 @@ func (l *leased) newReport(now instant) *Request {
 	l.dropExpired(now)
 	r.reports, l.unreported = l.unreported, nil
 	for _, e := range r.reports {
-		r.Ops = append(r.Ops, wire.Op{Kind: wire.CommitReservation, Cost: e.spent, Hold: &wire.Hold{ID: e.id}})
+		r.Ops = append(r.Ops, wire.Op{Kind: wire.CommitHold, Cost: e.spent, Hold: &wire.Hold{ID: e.id}})
 	}
 	return r
 }

@@ -134,7 +134,7 @@ func TestALateLeaseIsNotSpent(t *testing.T) {
 			if len(table.sent) < 2 {
 				t.Fatal("the late lease was not returned")
 			}
-			testutil.Equal(t, "what follows a late lease", table.sent[1].Ops[0].Kind, wire.CommitReservation)
+			testutil.Equal(t, "what follows a late lease", table.sent[1].Ops[0].Kind, wire.CommitHold)
 			testutil.Equal(t, "its cost", table.sent[1].Ops[0].Cost, 0)
 		}
 	}

@@ -101,7 +101,7 @@ func (s *modelStore) apply(now int64, op *wire.Op) *wire.Result {
 			res.Status, res.Hold = wire.StatusLeased, &wire.HoldResult{ID: op.Hold.ID, Granted: granted}
 			cost = 0
 		}
-	case wire.CommitReservation:
+	case wire.CommitHold:
 		l := s.leases[op.Hold.ID]
 		if l == nil {
 			res.Status, res.Code = wire.StatusError, api.NotFound

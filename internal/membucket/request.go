@@ -42,7 +42,7 @@ func (e *entry) newRequest(now instant) *Request {
 func (r *Request) SetResult(i int, set *wire.LimitSet, res *wire.Result) {
 	r.answered[i] = true
 	switch {
-	case r.Ops[i].Kind == wire.CommitReservation:
+	case r.Ops[i].Kind == wire.CommitHold:
 		if res.Hold != nil {
 			r.entry.table.addToStats(&r.entry.table.stats.Returned, res.Hold.Refunded)
 		}

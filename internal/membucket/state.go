@@ -12,7 +12,7 @@ import (
 type BucketState struct {
 	Set      *wire.LimitSet     // the policy
 	Values   []wire.LimitValues // one per limit
-	Binding  int                // index of the tightest limit
+	Binding  int                // index of the binding limit
 	Commit   api.Commit         // zero if the store has not answered yet
 	minBurst int64
 

@@ -55,7 +55,7 @@ func New(name string) api.Policy {
 // UsesAlgorithm reports whether any limit in p uses the algorithm, including its pool and anonymous part.
 func UsesAlgorithm(p *api.Policy, algorithm string) bool {
 	is := func(l api.Limit) bool { return l.Algorithm == algorithm }
-	part := Anonymous(p)
+	part := AnonymousPart(p)
 	return slices.ContainsFunc(slices.Concat(p.Limits, p.Pool), is) || part != nil && UsesAlgorithm(part, algorithm)
 }
 
@@ -68,8 +68,8 @@ func ParsePercent(text string) uint8 {
 	return 0
 }
 
-// Anonymous returns the policy for p's anonymous takes, or nil if they have no limits of their own.
-func Anonymous(p *api.Policy) *api.Policy {
+// AnonymousPart returns the policy for p's anonymous takes, or nil if they have no limits of their own.
+func AnonymousPart(p *api.Policy) *api.Policy {
 	if p.Anonymous == nil {
 		return nil
 	}

@@ -42,7 +42,7 @@ func Supported(p *api.Policy) error {
 			return fmt.Errorf("policy %q: limits[%d]: %w", p.Name, i, err)
 		}
 	}
-	if part := Anonymous(p); part != nil {
+	if part := AnonymousPart(p); part != nil {
 		return Supported(part)
 	}
 	return nil

@@ -93,7 +93,7 @@ func (b *Batch) All() iter.Seq2[int, Op] {
 	return func(yield func(int, Op) bool) {
 		rest := b.Ops
 		for i := range b.N {
-			op, after, err := DecodeOp(rest)
+			op, after, err := CutOp(rest)
 			if err != nil {
 				panic(err)
 			}
@@ -198,7 +198,7 @@ func decodeBatch(body []byte) (*Batch, error) {
 	for i := range b.N {
 		var op Op
 		var err error
-		if op, rest, err = DecodeOp(rest); err != nil {
+		if op, rest, err = CutOp(rest); err != nil {
 			return nil, fmt.Errorf("operation %d: %w", i, err)
 		}
 		if op.PolicyIndex >= len(b.Policies) && !op.Kind.ActsOnHold() {

@@ -24,7 +24,7 @@ func FuzzDecodeBatch(f *testing.F) {
 			return
 		}
 		for i, op := range b.All() {
-			again, rest, err := DecodeOp(AppendOp(nil, op))
+			again, rest, err := CutOp(AppendOp(nil, op))
 			if err != nil || !reflect.DeepEqual(again, op) || len(rest) != 0 {
 				t.Fatalf("operation %d, %+v, came back as %+v, %v", i, op, again, err)
 			}

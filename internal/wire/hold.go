@@ -150,7 +150,7 @@ func (op *Op) checkOnHold() error {
 		return invalidf("a %s can't have a key or a request_id", op.Kind)
 	case op.Costs != "" && op.Cost != 0:
 		return invalidf("a commit has either cost or costs, not both")
-	case op.Kind == CommitReservation && (op.Cost < 0 || op.Cost > api.MaxCost):
+	case op.Kind == CommitHold && (op.Cost < 0 || op.Cost > api.MaxCost):
 		return invalidf("cost is %d; it must be 0 to %d", op.Cost, api.MaxCost)
 	}
 	return op.checkHold()

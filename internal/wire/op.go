@@ -22,9 +22,9 @@ const (
 	Refund Kind = 2
 	Reset  Kind = 3
 
-	// Reservations charge an estimate first, and commit the actual cost later.
+	// Reservations charge an estimate first, and commit the actual cost later. CommitHold also settles leases.
 	Reserve           Kind = 4
-	CommitReservation Kind = 5
+	CommitHold        Kind = 5
 	CancelReservation Kind = 6
 	RenewReservation  Kind = 12
 
@@ -34,7 +34,7 @@ const (
 	ReleasePermit Kind = 9
 
 	// Clients and nodes that spend tokens from memory use these, only in binary batches.
-	// A Lease charges tokens before they are spent; CommitReservation returns the rest. A Sync charges
+	// A Lease charges tokens before they are spent; CommitHold returns the rest. A Sync charges
 	// tokens that were spent already, even if the bucket goes into debt.
 	Lease Kind = 10
 	Sync  Kind = 11
@@ -56,7 +56,7 @@ func (k Kind) String() string {
 
 // hasCost reports whether operations of this kind always have a cost.
 func (k Kind) hasCost() bool {
-	return k == CommitReservation || k.MovesTokens()
+	return k == CommitHold || k.MovesTokens()
 }
 
 // MovesTokens reports whether operations of this kind take tokens from a key's bucket or return
@@ -70,7 +70,7 @@ func (k Kind) MakesHold() bool { return k == Reserve || k == Acquire || k == Lea
 // ActsOnHold reports whether operations of this kind act on an existing hold. They have its id instead
 // of a policy and a key.
 func (k Kind) ActsOnHold() bool {
-	return k == CommitReservation || k == CancelReservation || k == RenewReservation ||
+	return k == CommitHold || k == CancelReservation || k == RenewReservation ||
 		k == RenewPermit || k == ReleasePermit
 }
 
@@ -78,7 +78,7 @@ func (k Kind) setsTTL() bool { return k.MakesHold() || k == RenewPermit || k == 
 
 // allowsCosts reports whether operations of this kind can have [Costs].
 func (k Kind) allowsCosts() bool {
-	return k == Take || k == Refund || k == Reserve || k == Acquire || k == CommitReservation
+	return k == Take || k == Refund || k == Reserve || k == Acquire || k == CommitHold
 }
 
 // Op is one operation of a batch.
@@ -165,9 +165,9 @@ func AppendOp(dst []byte, op Op) []byte {
 	return dst
 }
 
-// DecodeOp decodes the first operation in b and returns the bytes after it. Key and RequestID
-// share b's memory. DecodeOp checks only the encoding; use [Op.Check] to check the values.
-func DecodeOp(b []byte) (op Op, rest []byte, err error) {
+// CutOp decodes the first operation in b and returns the bytes after it. Key and RequestID
+// share b's memory. CutOp checks only the encoding; use [Op.Check] to check the values.
+func CutOp(b []byte) (op Op, rest []byte, err error) {
 	r := codec.NewReader(b)
 	head := r.Byte()
 	op.Kind = Kind(head & 0x0f)
@@ -265,7 +265,7 @@ func invalidf(format string, args ...any) error {
 // Subject identifies op in messages: it returns op's key, or the id of the hold that op acts on.
 func (op *Op) Subject() string {
 	switch op.Kind {
-	case CommitReservation, CancelReservation, RenewReservation:
+	case CommitHold, CancelReservation, RenewReservation:
 		return op.Hold.ID.Reservation()
 	case RenewPermit, ReleasePermit:
 		return op.Hold.ID.Permit()

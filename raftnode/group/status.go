@@ -16,7 +16,7 @@ func (g *Group) ReplicaStatus() peers.ReplicaStatus {
 	commit := g.Replica.Committed()
 	return peers.ReplicaStatus{
 		Group: g.ID, Term: g.Replica.Term(), Leader: g.Replica.Leader(),
-		Commit: commit, Applied: min(g.Replica.Dispatched(), commit),
+		Commit: commit, Dispatched: min(g.Replica.Dispatched(), commit),
 		LastCommand: command, Serving: serving,
 		AwaitsDemotion: g.repairState().AwaitsDemotion(), Repairing: g.repairing.Load(),
 	}
@@ -38,7 +38,7 @@ func (g *Group) ShardStatus() api.ShardStatus {
 		}
 		m := api.MemberStatus{ID: server.ID.Name(), Voter: server.Voter}
 		if ok {
-			m.CommitIndex, m.AppliedIndex, m.Repairing = reported.Commit, reported.Applied, reported.Repairing
+			m.CommitIndex, m.AppliedIndex, m.Repairing = reported.Commit, reported.Dispatched, reported.Repairing
 			commit = max(commit, reported.Commit)
 		}
 		s.Members = append(s.Members, m)
@@ -54,14 +54,14 @@ func (g *Group) WhyNotReady() string {
 	if detail := g.repairProgress(); detail != "" {
 		return detail
 	}
-	applied, committed := g.Replica.Dispatched(), g.Replica.Committed()
+	dispatched, committed := g.Replica.Dispatched(), g.Replica.Committed()
 	switch leader := g.Replica.Leader(); {
 	case leader == "":
 		return "no leader is known"
 	case leader == g.self && !g.Serving():
 		return "this node is the new leader and is not serving yet"
-	case applied+peers.MaxLag < committed:
-		return fmt.Sprintf("this node is %d entries behind", committed-applied)
+	case dispatched+peers.MaxLag < committed:
+		return fmt.Sprintf("this node is %d entries behind", committed-dispatched)
 	case !g.Replica.IsVoter(g.self): // a rolling restart must wait for the vote
 		return "this node has no vote yet"
 	}

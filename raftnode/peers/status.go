@@ -48,11 +48,11 @@ type Status struct {
 
 // ReplicaStatus is the state of a node's replica of a group.
 type ReplicaStatus struct {
-	Group   uint32    `json:"id"`
-	Term    uint64    `json:"term"`
-	Leader  member.ID `json:"leader,omitempty"` // as far as this replica knows
-	Commit  uint64    `json:"commit"`
-	Applied uint64    `json:"applied"` // handed to the state machine, which may still be applying it
+	Group      uint32    `json:"id"`
+	Term       uint64    `json:"term"`
+	Leader     member.ID `json:"leader,omitempty"` // as far as this replica knows
+	Commit     uint64    `json:"commit"`
+	Dispatched uint64    `json:"applied"` // handed to the state machine, which may still be applying it
 	// LastCommand is the index of the last command that the state machine has applied.
 	LastCommand uint64 `json:"command"`
 	Serving     bool   `json:"serving,omitempty"` // it is the leader and is serving

@@ -62,7 +62,7 @@ func MayFailOpen(err error) bool {
 	return IsUnanswered(err) && breaker.IsOutage(err) || errors.Is(err, client.ErrUnknownPolicy)
 }
 
-// Limits returns the state of each limit, even if there is only one. The tightest limit has its current
+// Limits returns the state of each limit, even if there is only one. The binding limit has its current
 // values, which s.Limits lacks after a decision from memory.
 func Limits(s *client.State) []client.LimitState {
 	limits := slices.Clone(s.Limits)

@@ -98,7 +98,7 @@ func writeTokens(w io.Writer, tokens []api.Token) {
 			namespaces = strings.Join(t.Namespaces, ", ")
 		}
 		if t.ExpiresInMS > 0 {
-			expires = describe.Millis(t.ExpiresInMS)
+			expires = describe.DurationMS(t.ExpiresInMS)
 		}
 		cli.WriteRow(w, t.Name, t.Role, namespaces, t.CreatedAt, expires)
 	}

@@ -50,7 +50,7 @@ func writeExplanation(w io.Writer, x *api.Explanation) {
 		fmt.Fprintf(w, "allowed: enforcement is shadow; otherwise it would be denied, because %s\n", why)
 	default:
 		fmt.Fprintf(w, "denied: %s\n", why)
-		next = fmt.Sprintf("in %s, unless others take tokens first", describe.Millis(x.RetryAfterMS))
+		next = fmt.Sprintf("in %s, unless others take tokens first", describe.DurationMS(x.RetryAfterMS))
 	}
 	cli.WriteRow(w, "next success", next)
 	if x.Source == api.SourceOverflow {

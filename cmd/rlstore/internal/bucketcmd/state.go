@@ -56,10 +56,10 @@ func writeState(w io.Writer, verdict string, s api.State, verbose bool) {
 func levelText(unit string, remaining, limit, retryMS, resetMS int64) string {
 	text := describe.Amounts(unit, remaining, limit) + " left"
 	if retryMS > 0 {
-		text += ", retry in " + describe.Millis(retryMS)
+		text += ", retry in " + describe.DurationMS(retryMS)
 	}
 	if resetMS > 0 {
-		return text + ", full in " + describe.Millis(resetMS)
+		return text + ", full in " + describe.DurationMS(resetMS)
 	}
 	return text + ", full"
 }

@@ -99,7 +99,7 @@ func verdictText(d *api.Decision) string {
 		notes = append(notes, note)
 	}
 	if d.WaitMS > 0 {
-		notes = append(notes, "wait "+describe.Millis(d.WaitMS)+" first")
+		notes = append(notes, "wait "+describe.DurationMS(d.WaitMS)+" first")
 	}
 	if notes != nil {
 		verdict += " (" + strings.Join(notes, "; ") + ")"

@@ -39,11 +39,11 @@ func InvalidUsage(err error) error {
 // Usagef is like InvalidUsage, for a formatted message.
 func Usagef(format string, args ...any) error { return InvalidUsage(fmt.Errorf(format, args...)) }
 
-// Unavailable is an error with the exit code [ExitUnavailable]. Its text is the reason.
-type Unavailable string
+// UnavailableError is an error with the exit code [ExitUnavailable]. Its text is the reason.
+type UnavailableError string
 
-func (e Unavailable) Error() string { return string(e) }
-func (e Unavailable) Unwrap() error { return client.ErrUnavailable }
+func (e UnavailableError) Error() string { return string(e) }
+func (e UnavailableError) Unwrap() error { return client.ErrUnavailable }
 
 func exitCode(err error) int {
 	switch {

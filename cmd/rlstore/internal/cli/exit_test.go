@@ -21,10 +21,10 @@ func TestEachKindOfFailureHasItsExitCode(t *testing.T) {
 		message string
 	}{
 		{"denied", ErrDenied, 10, "denied"},
-		{"unavailable", Unavailable("no leader"), 11, "no leader\nnothing was applied"},
-		{"some unknown, some not applied", errors.Join(Unavailable("no leader"), lostReply{}),
+		{"unavailable", UnavailableError("no leader"), 11, "no leader\nnothing was applied"},
+		{"some unknown, some not applied", errors.Join(UnavailableError("no leader"), lostReply{}),
 			12, "no leader\nno reply\nthe outcome is unknown, so the request may have been applied"},
-		{"unavailable after some changes", StoppedAfter(1, 3, Unavailable("no leader")),
+		{"unavailable after some changes", StoppedAfter(1, 3, UnavailableError("no leader")),
 			1, "no leader\nstopped after applying 1 of 3 changes"},
 		{"unknown after some changes", StoppedAfter(1, 3, lostReply{}),
 			12, "no reply\nstopped after applying 1 of 3 changes; the outcome of the next one is unknown"},

@@ -119,7 +119,7 @@ func runRemove(ctx context.Context, a *cli.App, c *client.Client, o *removeOptio
 		return err
 	}
 	if health.LostMajority(&before) {
-		return cli.Unavailable(health.Problems(&before)[0])
+		return cli.UnavailableError(health.Problems(&before)[0])
 	}
 	// Removing a node that is already gone changes nothing.
 	if hasNode(before.Nodes, id) {

@@ -107,5 +107,5 @@ func (n *lintNote) String() string {
 			"%d with 3 processes, %d with 10", n.ExceededBy, 2*n.ExceededBy, 9*n.ExceededBy)
 	}
 	return place + fmt.Sprintf("exact, but if processes crash, up to %d tokens are unavailable for up to %s",
-		n.Stranded, describe.Millis(n.StrandedForMS))
+		n.Stranded, describe.DurationMS(n.StrandedForMS))
 }

@@ -38,7 +38,7 @@ func writeOverrides(w io.Writer, list []api.Override) {
 	for _, o := range list {
 		expires := "never"
 		if o.ExpiresInMS > 0 {
-			expires = describe.Millis(o.ExpiresInMS)
+			expires = describe.DurationMS(o.ExpiresInMS)
 		}
 		cli.WriteRow(w, o.Key, describe.Limits(o.Limits), expires, o.Author, o.Reason)
 	}

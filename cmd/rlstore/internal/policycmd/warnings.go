@@ -36,7 +36,7 @@ func warnAboutEdits(w io.Writer, before []api.Policy, after []policydoc.Doc) (re
 		}
 		reset := false
 		// Compare the policies, and then their anonymous parts.
-		for a, b := old, &d.Policy; a != nil && b != nil; a, b = policy.Anonymous(a), policy.Anonymous(b) {
+		for a, b := old, &d.Policy; a != nil && b != nil; a, b = policy.AnonymousPart(a), policy.AnonymousPart(b) {
 			warnAboutRenamedLimits(w, "policy "+a.Name, a.Limits, b.Limits)
 			warnAboutRenamedLimits(w, "policy "+a.Name, a.Pool, b.Pool)
 			reset = reset || (a.Pool == nil) != (b.Pool == nil)
