@@ -47,7 +47,8 @@ func sendAndDecode[T any](ctx context.Context, c *Client, req *jsonRequest) (ans
 	return answer, err
 }
 
-// sendWithRetries sends req, and retries until it gets a final answer or ctx ends. All requests are safe to repeat.
+// sendWithRetries sends req, and retries until it gets a final answer or ctx ends. No request takes effect
+// twice, but a retry may be rejected because an earlier attempt was applied; see unknownIfMaybeApplied.
 func (c *Client) sendWithRetries(ctx context.Context, req *jsonRequest) (err error) {
 	if c.closed.Load() {
 		return errClientClosed

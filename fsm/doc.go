@@ -34,14 +34,15 @@
 //  2. An operation carries its limits, as a [policy.Set]. The machine doesn't store policies. A policy name
 //     and a key together identify a bucket.
 //  3. A take is charged to all limits of its bucket, or to none. A denied take charges nothing,
-//     unless it sets Overdraw. A peek and a failed operation change nothing.
+//     unless it sets Overdraw. A peek changes nothing. Neither does a failed operation, except that it settles
+//     its hold if that has expired.
 //  4. An atomic batch is charged as a whole, or not at all.
 //  5. An operation fails if the shard doesn't own its slot.
 //  6. An operation with a request id is applied only once per caller within [RequestIDWindow]. A batch in a
 //     session is applied only once within [SessionWindow] of the session's last use. A retry gets the
 //     original answer.
 //  7. A hold is a reservation, a permit or a lease. It is created once under its id and settled
-//     once. A bucket never has more permits than its concurrency limit allows.
+//     once. No permit is granted beyond the concurrency limit, but an edit may lower the limit below those in use.
 //     Together, a bucket's takes and the tokens spent from its leases stay within the limits.
 //  8. All memory is bounded by constants, except for the buckets and the backup that a restore is loading.
 //     A full bucket without holds is deleted, because it is equivalent to a new one. The work for an entry

@@ -24,6 +24,7 @@
 //     means "not applied", or an error that means "outcome unknown".
 //  2. A new leader serves only after it has applied all entries of earlier leaders.
 //  3. Cluster time never runs faster than real time and never goes back (package clustertime).
-//  4. If a write to disk fails or hangs, the process ends.
+//  4. If a write to a log or to the votes fails or hangs, the process ends. If a snapshot or node.json can't
+//     be written, the old file stays valid.
 //  5. A node that has lost its disk never votes again under its old member id (package bootstrap).
 package raftnode

@@ -18,8 +18,8 @@ var scripts = map[string]struct {
 	keys, args int // how many the script expects
 	run        func(c *conn, key string, args []string) any
 }{
-	"f52a5b566060d79fd321d695df55bc918339c4aa": {1, 4, (*conn).allowN},
-	"054143318f521948424aa25df61d7f7ba835a9d7": {1, 4, (*conn).allowAtMost},
+	"f52a5b566060d79fd321d695df55bc918339c4aa": {1, 4, (*conn).allowN},        // redis_rate v9.1.2 and v10
+	"054143318f521948424aa25df61d7f7ba835a9d7": {1, 4, (*conn).allowAtMost},   // the same
 	"0ad5736ed1c04aae6ec194376c784b89b8c08a7a": {2, 4, (*conn).springScript},  // 4.3.0 to 5.0.3
 	"775635cca91092477cbcee85fd800accb6adc4b2": {2, 4, (*conn).springScript},  // from 4.0.1
 	"76a566c51f92d8f643d16e0ef0101663d5380dba": {2, 4, (*conn).springScript},  // from 3.0.6

@@ -219,7 +219,8 @@ func WithSets(reply []byte, sets [][]byte) []byte {
 	return FinishReply(reply[:end:end], 0, append(all, sets...))
 }
 
-// ReplyLen returns the number of results in an encoded reply, or -1 if it is malformed or empty.
+// ReplyLen returns the number of results in an encoded reply, or -1 if it has none or is in another version.
+// It reads only the header.
 func ReplyLen(reply []byte) int {
 	if len(reply) <= replyHeaderSize || reply[0] != replyVersion {
 		return -1

@@ -1,8 +1,9 @@
 // Package group runs the Raft groups of one node: the [Catalog], which is group 0, and each [Shard].
 //
 // A [Group] adds to its replica what depends on the other nodes: it finds and moves its leader, changes its
-// members, and repairs itself. It has no access to the other groups. [Groups] holds them all, and does the
-// work that compares them, such as spreading the leaders over the nodes.
+// members, and repairs itself. It never changes another group; it only reads the catalog, and how many groups each
+// node leads. [Groups] holds them all, and does the work that compares them, such as spreading the leaders over
+// the nodes.
 //
 // Takes reach a shard through [Groups.Submit] (takes.go), or through [Groups.Forward] if another node leads it.
 //
