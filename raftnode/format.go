@@ -2,12 +2,10 @@ package raftnode
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/fsm/header"
-	"github.com/rlstore/rlstore/raftnode/disk"
 )
 
 // FinalizeUpgrade switches the cluster to the newest format that all members know. A single catalog entry
@@ -35,14 +33,4 @@ func (n *Node) FinalizeUpgrade(ctx context.Context) error {
 	}
 	_, err = n.ChangeCatalog(ctx, catalogfsm.Command{SetFormat: &catalogfsm.SetFormat{Format: newest}})
 	return err
-}
-
-// checkFormat returns an error if this build is too old for a data directory.
-func checkFormat(state disk.NodeState, dir string) error {
-	if state.ClusterFormat > header.Newest {
-		return fmt.Errorf("data directory %s belongs to a cluster that was upgraded to format %d, "+
-			"but this version of rlstore only supports formats up to %d; run a newer version",
-			dir, state.ClusterFormat, header.Newest)
-	}
-	return nil
 }

@@ -79,7 +79,7 @@ func Open(cfg Config) (_ *Node, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := checkFormat(nodeFile.Get(), cfg.DataDir); err != nil {
+	if err := nodeFile.Get().CheckFormat(cfg.DataDir); err != nil {
 		return nil, err
 	}
 	boot.Self.ID = nodeFile.Get().MemberID

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/raftnode/member"
 )
 
@@ -39,6 +40,16 @@ type NodeState struct {
 	ClusterFormat uint8 `json:"cluster_format,omitempty"`
 	// Sum is the CRC-32C, in hex, of the same document without it.
 	Sum string `json:"crc32c,omitempty"`
+}
+
+// CheckFormat returns an error if this build is too old for the data directory.
+func (state NodeState) CheckFormat(dir string) error {
+	if state.ClusterFormat > header.Newest {
+		return fmt.Errorf("data directory %s belongs to a cluster that was upgraded to format %d, "+
+			"but this version of rlstore only supports formats up to %d; run a newer version",
+			dir, state.ClusterFormat, header.Newest)
+	}
+	return nil
 }
 
 // RepairState is the progress of a repair. A group needs one if its files on this node were damaged.

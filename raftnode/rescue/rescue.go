@@ -124,6 +124,9 @@ func openSources(dataDir string, from []string) (all []*source, err error) {
 			return all, err
 		}
 		s.node = nodeFile.Get()
+		if err := s.node.CheckFormat(path); err != nil {
+			return all, err
+		}
 		if s.node.ClusterID == "" {
 			return all, fmt.Errorf("%s is not the data directory of a cluster member; use the node's own --data-dir",
 				path)

@@ -15,6 +15,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/policydoc"
 	"github.com/rlstore/rlstore/internal/test/testutil"
@@ -224,6 +225,17 @@ func TestDirectoriesOfDifferentClustersAreRefused(t *testing.T) {
 	_, err := Recover(Options{DataDir: n1, From: []string{foreign}})
 	if err == nil || !strings.Contains(err.Error(), "different clusters") {
 		t.Errorf("got %v, want an error about different clusters", err)
+	}
+}
+
+// Otherwise, an old build would report the files as damaged.
+func TestADirectoryInANewerFormatIsRefused(t *testing.T) {
+	n1 := writeNode(t, "n1", oldCluster, shardLog{first: 1, last: 5, term: 1})
+	defer func(newest uint8) { header.Newest = newest }(header.Newest)
+	header.Newest = 1
+	_, err := Recover(Options{DataDir: n1})
+	if err == nil || !strings.Contains(err.Error(), "run a newer version") {
+		t.Errorf("got %v, want an error that asks for a newer version", err)
 	}
 }
 

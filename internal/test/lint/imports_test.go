@@ -28,7 +28,7 @@ var layers = []string{
 	"raftnode/member internal/access internal/adapter internal/membucket internal/policy internal/tracing",
 	"cluster-test/oracle", // so low that it can't share code with fsm
 	"internal/breaker internal/describe internal/diskspace internal/quota internal/wire",
-	"api snapshot",
+	"api snapshot fsm/header",
 	"internal",
 	".",
 }
