@@ -15,7 +15,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"strings"
+	"regexp"
 	"time"
 )
 
@@ -24,9 +24,11 @@ const (
 	nodeLifetime = 2 * 365 * 24 * time.Hour
 )
 
+var dnsLabel = regexp.MustCompile(`^[\w-]+$`)
+
 // CheckClusterName returns an error if a cluster can't have this name.
 func CheckClusterName(name string) error {
-	if name == "" || strings.ContainsAny(name, ". /:*") {
+	if !dnsLabel.MatchString(name) {
 		return fmt.Errorf("%q cannot be part of a DNS name; use letters, digits and hyphens", name)
 	}
 	return nil
@@ -85,16 +87,6 @@ func newTemplate(name string, lifetime time.Duration) *x509.Certificate {
 
 // create writes base.key and base.crt to a new directory. Without a CA, the certificate signs itself.
 func create(dir, base string, t *x509.Certificate, ca *tls.Certificate) error {
-	if err := os.MkdirAll(filepath.Dir(dir), 0o755); err != nil {
-		return err
-	}
-	err := os.Mkdir(dir, 0o755)
-	if errors.Is(err, fs.ErrExist) {
-		return fmt.Errorf("%s already exists, so nothing was changed. To replace it, move it aside first", dir)
-	}
-	if err != nil {
-		return err
-	}
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return err
@@ -108,6 +100,16 @@ func create(dir, base string, t *x509.Certificate, ca *tls.Certificate) error {
 		return err
 	}
 	private, err := x509.MarshalPKCS8PrivateKey(key)
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(filepath.Dir(dir), 0o755); err != nil {
+		return err
+	}
+	err = os.Mkdir(dir, 0o755)
+	if errors.Is(err, fs.ErrExist) {
+		return fmt.Errorf("%s already exists, so nothing was changed. To replace it, move it aside first", dir)
+	}
 	if err != nil {
 		return err
 	}

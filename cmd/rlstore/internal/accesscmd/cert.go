@@ -4,6 +4,7 @@ import (
 	"io"
 	"net"
 	"path/filepath"
+	"regexp"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -64,7 +65,7 @@ and replace the files on the node. A running node picks them up within 10 s.`,
 				return cli.Usagef("missing --host; use the name or IP address at which clients reach the node")
 			}
 			for _, h := range hosts {
-				if net.ParseIP(h) == nil && (h == "" || strings.ContainsAny(h, " :/")) {
+				if net.ParseIP(h) == nil && !hostName.MatchString(h) {
 					return cli.Usagef("invalid --host %q; use a name or an IP address, without a port", h)
 				}
 			}
@@ -83,6 +84,9 @@ and replace the files on the node. A running node picks them up within 10 s.`,
 	cmd.Flags().StringVar(&cluster, "cluster-name", "rlstore", "the same `name` as for 'rlstore serve'")
 	return cmd
 }
+
+// hostName matches the DNS names that a certificate can have, including wildcards.
+var hostName = regexp.MustCompile(`^[\w.*-]+$`)
 
 func registerCertDir(cmd *cobra.Command, dir *string) {
 	cmd.Flags().StringVar(dir, "dir", "certs", "`directory` for the CA and all node certificates")
