@@ -19,6 +19,7 @@ type Trait = string
 const (
 	Offline       Trait = "offline"        // it doesn't connect to a cluster
 	ReadOnly      Trait = "read-only"      // it changes nothing; implied by RoleRead and RoleTakeOrRead
+	ShowsOrSets   Trait = "shows-or-sets"  // without arguments, it changes nothing
 	PrintsYAML    Trait = "prints-yaml"    // it also accepts --output yaml
 	PrintsNothing Trait = "prints-nothing" // it ignores --output
 )
@@ -47,6 +48,11 @@ func NeedsRole(role api.Role, traits ...Trait) map[string]string {
 // has reports whether a command or its group has a trait.
 func has(cmd *cobra.Command, t Trait) bool {
 	return cmd.Annotations[t] != "" || cmd.HasParent() && has(cmd.Parent(), t)
+}
+
+// onlyReads reports whether this run of a command changes nothing.
+func onlyReads(cmd *cobra.Command) bool {
+	return has(cmd, ReadOnly) || has(cmd, ShowsOrSets) && cmd.Flags().NArg() == 0
 }
 
 // ArgsBetween checks the number of arguments. The command's Use must name all of them, the required ones

@@ -42,7 +42,7 @@ func (e *partialError) Unwrap() error { return e.err }
 // printError tells the user why a command has failed, and then what it has changed.
 func (a *App) printError(cmd *cobra.Command, err error) {
 	text := a.explain(cmd, err)
-	if outcome := outcomeText(err); outcome != "" && !has(cmd, ReadOnly) {
+	if outcome := outcomeText(err); outcome != "" && !onlyReads(cmd) {
 		text += "\n" + outcome
 	}
 	for line := range strings.SplitSeq(text, "\n") {

@@ -30,8 +30,9 @@ func newEnforcement(a *cli.App) *cobra.Command {
 This has no effect on policies that are already more relaxed.`,
 		Example: `  rlstore cluster enforcement
   rlstore cluster enforcement shadow --reason "investigating wrong denials"`,
-		ValidArgs: values,
-		Args:      cli.ArgsBetween(0, 1),
+		Annotations: cli.Traits(cli.ShowsOrSets),
+		ValidArgs:   values,
+		Args:        cli.ArgsBetween(0, 1),
 		PreRunE: func(_ *cobra.Command, args []string) error {
 			if len(args) == 1 && !slices.Contains(values, args[0]) {
 				return cli.Usagef("invalid VALUE %q; use %s", args[0], describe.Or(values))
@@ -81,8 +82,9 @@ func newSet(a *cli.App) *cobra.Command {
 
   bucket-memory  limits the memory for buckets on each node, such as 1GiB. Beyond that, new keys
                  share overflow buckets. A node needs four times this much memory`,
-		Example: "  rlstore cluster set bucket-memory 1GiB",
-		Args:    cli.ArgsBetween(0, 2),
+		Example:     "  rlstore cluster set bucket-memory 1GiB",
+		Annotations: cli.Traits(cli.ShowsOrSets),
+		Args:        cli.ArgsBetween(0, 2),
 		PreRunE: func(_ *cobra.Command, args []string) error {
 			if len(args) == 0 {
 				return nil
