@@ -70,6 +70,18 @@ func TestSearchFiltersStoredAndPendingRecords(t *testing.T) {
 	}
 }
 
+func TestAnonymousDenialsAreFoundUnderBothNames(t *testing.T) {
+	l := NewLog(t.TempDir(), 1<<20)
+	l.Add(noon, slices.Values([]*api.Denial{{Policy: "api", Key: "a"}, {Policy: "api:anonymous", Key: "b"}}))
+	testutil.Must(t, l.flush())
+	for name, want := range map[string]int{"api": 2, "api:anonymous": 1} {
+		list, err := l.Search(t.Context(), api.DenialQuery{Policy: name, Limit: 9},
+			func(policy string) bool { return policy == name })
+		testutil.Must(t, err)
+		testutil.Equal(t, "denials of "+name, len(list.Denials), want)
+	}
+}
+
 func TestSearchFailsIfAFileIsUnreadable(t *testing.T) {
 	l := NewLog(t.TempDir(), 1<<20)
 	testutil.Must(t, os.Mkdir(l.path(file{}), 0o700))

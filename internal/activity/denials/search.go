@@ -30,7 +30,7 @@ func (l *Log) Search(
 	consider := func(d *api.Denial) {
 		switch policy, _ := api.CutAnonymous(d.Policy); {
 		case d.Last.Before(q.Since), !q.Until.IsZero() && d.First.After(q.Until): // outside the time range
-		case !match(policy):
+		case !match(policy) && !match(d.Policy): // "api" includes "api:anonymous", but not the reverse
 		case d.Key == "":
 			out.Unrecorded += d.Count
 		case q.Key == "" || d.Key == q.Key:
