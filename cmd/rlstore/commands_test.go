@@ -200,7 +200,7 @@ func TestRemoveWaitsForTheClusterToNoticeAFrozenNode(t *testing.T) {
 	a, _, stderr := newTestApp(nil)
 	url := startClusterServer(t, "uuuu", "uuuu", "uudu")
 	code := a.Run(newRoot(a), []string{"cluster", "remove", "n4", "--yes", "--endpoints", url})
-	if code != cli.ExitUsage || !strings.Contains(stderr.String(), "n3 is down") {
+	if code != cli.ExitFailed || !strings.Contains(stderr.String(), "n3 is down") {
 		t.Errorf("got exit code %d, want a refusal because of n3:\n%s", code, stderr)
 	}
 }

@@ -128,6 +128,17 @@ func countVoters(c *api.Cluster, s *api.ShardStatus, without string) (voters, up
 // node, it assumes that this node has been removed.
 func SurvivesFailure(c *api.Cluster, without string) bool { return spareNodes(c, without) > 0 }
 
+// CanStop reports whether every shard keeps its majority while this node is stopped.
+func CanStop(c *api.Cluster, id string) bool {
+	for _, s := range c.Shards {
+		voters, _ := countVoters(c, &s, "")
+		if _, up := countVoters(c, &s, id); up <= voters/2 {
+			return false
+		}
+	}
+	return true
+}
+
 // spareNodes returns how many nodes can fail before a shard loses its majority.
 func spareNodes(c *api.Cluster, without string) int {
 	spare := len(c.Nodes)

@@ -12,6 +12,7 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/health"
 )
 
 func newTransfer(a *cli.App) *cobra.Command {
@@ -86,8 +87,13 @@ You don't need this command to stop a node: SIGTERM does the same.`,
 }
 
 func runDrain(ctx context.Context, a *cli.App, c *client.Client, o *cli.Confirmation, id string) error {
-	if err := checkNodeExists(ctx, c, id); err != nil {
+	before, err := readClusterWithNode(ctx, c, id)
+	if err != nil {
 		return err
+	}
+	if !health.CanStop(&before, id) {
+		fmt.Fprintf(a.Stderr, "warning: the cluster has no majority without %s, "+
+			"so stopping or restarting it now would cause an outage\n", id)
 	}
 	what := fmt.Sprintf("This drains %s: until it restarts, it leads only if no other node can, and /readyz fails.", id)
 	if err := a.Confirm(o, what); err != nil {

@@ -154,7 +154,7 @@ func unsafeRemovalError(c *api.Cluster, id string) error {
 				"try again when 'rlstore status' no longer shows 'no vote yet'", n.ID)
 		}
 		if n.ID != id && !n.Reachable {
-			return cli.Usagef("nothing was changed: %s is down; restart or replace it before you remove %s", n.ID, id)
+			return fmt.Errorf("nothing was changed: %s is down; restart or replace it before you remove %s", n.ID, id)
 		}
 	}
 	return cli.Usagef("nothing was changed: without %s, the cluster would stop if it lost another node. "+
@@ -178,7 +178,7 @@ If the command is interrupted, run it again.`,
 		PreRunE:     cli.CheckNodeArg,
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
 			id := args[0]
-			if err := checkNodeExists(ctx, c, id); err != nil {
+			if _, err := readClusterWithNode(ctx, c, id); err != nil {
 				return err
 			}
 			what := fmt.Sprintf("This replaces %s with the node that is waiting under the same id. "+
@@ -218,14 +218,15 @@ func readCluster(ctx context.Context, c *client.Client, role api.Role) (api.Clus
 	return cluster, err
 }
 
-// checkNodeExists catches a wrong name before a command asks for confirmation. A waiting node counts, because an
-// interrupted replacement may have removed the old one already.
-func checkNodeExists(ctx context.Context, c *client.Client, id string) error {
+// readClusterWithNode is like readCluster, but fails if there is no such node. This catches a wrong name before a
+// command asks for confirmation. A waiting node counts, because an interrupted replacement may have removed the old
+// one already.
+func readClusterWithNode(ctx context.Context, c *client.Client, id string) (api.Cluster, error) {
 	cluster, err := readCluster(ctx, c, api.RoleAdmin)
 	if err == nil && !hasNode(cluster.Nodes, id) && !health.AwaitsApproval(&cluster, id) {
 		err = fmt.Errorf("there is no node %s in this cluster", id)
 	}
-	return err
+	return cluster, err
 }
 
 func hasNode(nodes []api.ClusterNode, id string) bool {
