@@ -57,7 +57,7 @@ func (a *App) Confirm(c *Confirmation, what string) error {
 		return nil
 	}
 	fmt.Fprintln(a.Stderr, what)
-	if !IsTerminal(a.Stdin) || !IsTerminal(a.Stderr) {
+	if !a.CanAsk() {
 		return Usagef("not a terminal, so nothing was changed; add --yes to confirm")
 	}
 	fmt.Fprint(a.Stderr, "Continue? [y/N] ")
@@ -68,6 +68,9 @@ func (a *App) Confirm(c *Confirmation, what string) error {
 	}
 	return errors.New("canceled; nothing was changed")
 }
+
+// CanAsk reports whether a user can see a question and answer it.
+func (a *App) CanAsk() bool { return IsTerminal(a.Stdin) && IsTerminal(a.Stderr) }
 
 // IsTerminal reports whether a reader or writer is a terminal.
 func IsTerminal(stream any) bool {

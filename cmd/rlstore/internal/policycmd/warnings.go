@@ -12,12 +12,24 @@ import (
 	"github.com/rlstore/rlstore/internal/policydoc"
 )
 
-// confirmEdits calls warnAboutEdits, and asks for confirmation if an edit resets a policy's buckets.
+// confirmEdits calls warnAboutEdits, and asks for confirmation if an edit resets a policy's buckets or may undo
+// another. In a script, an old revision is only a warning, because it is normal for a file that is applied repeatedly.
 func confirmEdits(a *cli.App, confirmation *cli.Confirmation, before []api.Policy, after []policydoc.Doc) error {
 	if resetWarning := warnAboutEdits(a.Stderr, before, after); resetWarning != "" {
 		return a.Confirm(confirmation, resetWarning)
 	}
+	for i := range after {
+		if mayUndoEdits(&before[i], &after[i]) && a.CanAsk() {
+			return a.Confirm(confirmation, "To see what would change, run 'rlstore policy diff'.")
+		}
+	}
 	return nil
+}
+
+// mayUndoEdits reports whether d would change a policy that has been edited since d was saved.
+func mayUndoEdits(current *api.Policy, d *policydoc.Doc) bool {
+	isOld := d.Revision != 0 && current.Revision != 0 && d.Revision != current.Revision
+	return isOld && len(changedFields(*current, d.Policy)) > 0
 }
 
 // warnAboutEdits warns about the side effects of replacing each before[i] with after[i]. If an edit resets a policy's
@@ -29,7 +41,7 @@ func warnAboutEdits(w io.Writer, before []api.Policy, after []policydoc.Doc) (re
 		if old.Revision == 0 { // the policy is new
 			continue
 		}
-		if d.Revision != 0 && d.Revision != old.Revision && len(changedFields(*old, d.Policy)) > 0 {
+		if mayUndoEdits(old, &d) {
 			fmt.Fprintf(w, "warning: policy %s: the file is from revision %d, but the cluster has revision %d, "+
 				"so this may undo newer edits; to get them back, run 'rlstore policy revert %[1]s %[3]d'\n",
 				old.Name, d.Revision, old.Revision)
