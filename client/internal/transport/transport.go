@@ -147,6 +147,8 @@ type Node struct {
 // NewNode returns the node with a base URL. Without a scheme, it is https if TLS is configured, or else http.
 func (t *Transport) NewNode(address string) (*Node, error) {
 	switch {
+	case address == "":
+		return nil, errors.New("an endpoint is empty; use a base URL such as http://127.0.0.1:8101")
 	case strings.Contains(address, "://"):
 	case t.cfg.TLS != nil:
 		address = "https://" + address

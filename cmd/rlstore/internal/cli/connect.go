@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -59,6 +60,9 @@ func (a *App) Connect(ctx context.Context) (*client.Client, error) {
 func (a *App) withAdvice(err error) error {
 	if _, responded := errors.AsType[*api.Problem](err); responded || !errors.Is(err, context.DeadlineExceeded) {
 		return err
+	}
+	if !errors.Is(err, syscall.ECONNREFUSED) {
+		return errors.Join(err, errors.New("check --endpoints, the network, and whether the nodes are running"))
 	}
 	advice := "start the cluster, or set --endpoints to its HTTP addresses (default port: 8101)"
 	if a.Endpoints[0] == DefaultEndpoint {

@@ -78,7 +78,14 @@ func runDenials(ctx context.Context, a *cli.App, c *client.Client, q api.DenialQ
 		return err
 	}
 	return a.Print(list, func(w io.Writer) {
-		cli.WriteRow(w, "FIRST", "LAST", "COUNT", "POLICY", "KEY", "LIMIT", "LEFT", "COST", "SHARD", "ENTRY")
+		switch {
+		case len(list.Denials) > 0:
+			cli.WriteRow(w, "FIRST", "LAST", "COUNT", "POLICY", "KEY", "LIMIT", "LEFT", "COST", "SHARD", "ENTRY")
+		case q.Key == "" && q.Policy == "":
+			fmt.Fprintln(w, "No denials were found.")
+		default:
+			fmt.Fprintln(w, "No denials were found. Keys and policies must match exactly.")
+		}
 		for _, d := range list.Denials {
 			if d.Shadowed {
 				d.Policy += " (shadow)"
@@ -86,11 +93,6 @@ func runDenials(ctx context.Context, a *cli.App, c *client.Client, q api.DenialQ
 			first, last := d.First.Local().Format(time.RFC3339), d.Last.Local().Format(time.RFC3339)
 			cli.WriteRow(w, first, last, d.Count, d.Policy, d.Key,
 				d.LimitName, fmt.Sprintf("%d of %d", d.Remaining, d.Limit), d.Cost, d.Commit.Shard, d.Commit.Index)
-		}
-		if len(list.Denials) == 0 && q.Key+q.Policy == "" {
-			fmt.Fprintln(w, "\nNothing was found.")
-		} else if len(list.Denials) == 0 {
-			fmt.Fprintln(w, "\nNothing was found. Keys and policies must match exactly.")
 		}
 		if len(list.Denials) == q.Limit {
 			fmt.Fprintln(w, "\nThere may be more. Raise --limit, or narrow the search.")

@@ -71,7 +71,7 @@ func recentUseText(ctx context.Context, c *client.Client, p *api.Policy) string 
 	case n == 0:
 		return "It seems unused: none of the busiest keys of the last two minutes belong to it."
 	case n == 1:
-		return fmt.Sprintf("It is in use: %s took tokens in the last two minutes.", busiest)
+		return fmt.Sprintf("It is in use: key %q took tokens in the last two minutes.", busiest)
 	}
-	return fmt.Sprintf("It is in use: at least %d keys, such as %s, took tokens in the last two minutes.", n, busiest)
+	return fmt.Sprintf("It is in use: at least %d keys, such as %q, took tokens in the last two minutes.", n, busiest)
 }
