@@ -31,8 +31,9 @@ type Cluster struct {
 	// date, so ask another node.
 	Removed bool `json:"removed,omitempty"`
 
-	// Redacted is true if the access token has namespaces or the take role. It gets only what a client needs to find
-	// the leaders: the ids and HTTP addresses of the nodes, whether they are reachable, the leaders and the slot map.
+	// Redacted is true if the access token is limited to namespaces or has the take role. Such a token sees only what a
+	// client needs to find the leaders: the ids and HTTP addresses of the nodes, whether they are reachable, the
+	// leaders and the slot map.
 	Redacted bool `json:"redacted,omitempty"`
 }
 

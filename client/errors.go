@@ -82,8 +82,8 @@ func (e *clientError) Error() string {
 	return "rlstore: " + e.kind.Error() + ": " + why
 }
 
-// Reason says what went wrong, but not whether the call was applied. It is for the command line, which reports
-// the outcome of a whole command.
+// Reason says what went wrong, but not whether the call was applied. It is for the command line, which reports the
+// outcome of a whole command.
 func (e *clientError) Reason() string {
 	why, _ := e.reason()
 	return why
@@ -131,7 +131,7 @@ func withKind(kind, err error) *clientError {
 
 // unknownIfMaybeApplied turns the error of a JSON request into [ErrOutcomeUnknown] if one of its attempts may have
 // been applied. A rejected retry says nothing about that attempt, which may even be the cause: for example, a repeated
-// delete finds nothing. Only an invalid policy is rejected in every attempt.
+// delete finds nothing. The exception is an invalid policy, which is rejected on every attempt.
 func unknownIfMaybeApplied(maybeApplied bool, err error) error {
 	if err == nil || !maybeApplied || errors.Is(err, ErrInvalidPolicy) {
 		return err

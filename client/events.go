@@ -188,7 +188,7 @@ func (s *eventStream) read(r io.Reader) error {
 					return nil
 				}
 			}
-			s.lastID = cmp.Or(id, s.lastID) // a stream starts with an id that has no data
+			s.lastID = cmp.Or(id, s.lastID) // a stream starts with an id but no data
 			id, data = "", ""
 		case name == "id":
 			id = strings.TrimPrefix(value, " ")

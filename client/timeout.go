@@ -16,7 +16,7 @@ import (
 // part gets the whole timeout; otherwise, a large batch would look like an outage. After a real timeout, the shard's
 // breaker fails the remaining parts at once.
 
-// timeoutError means that the client's own timeout has ended a call.
+// timeoutError means that the client's own timeout ended a call.
 type timeoutError time.Duration
 
 func (e timeoutError) Error() string {

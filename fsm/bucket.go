@@ -111,7 +111,7 @@ func (b *bucket) allows(p price) bool {
 	return true
 }
 
-// charge makes the limits pay the price p, for a caller that acts after wait. It returns
+// charge deducts price p from the limits, for a caller that acts after wait. It returns
 // false if a limit can't lend that much, in which case b is invalid.
 func (b *bucket) charge(p price, wait uint64) bool {
 	ok := true
@@ -139,7 +139,7 @@ func (b *bucket) borrow(p price, maxWaitMS int64) (wait uint64, ok bool) {
 	return wait, ok
 }
 
-// wait returns the nanoseconds until a take at the price p passes.
+// wait returns the nanoseconds until a take at price p passes.
 func (b *bucket) wait(p price) (longest uint64) {
 	for i := range b.set.limits {
 		longest = max(longest, b.limitWait(i, p.forLimit(b.set, i)))

@@ -70,7 +70,7 @@ func (b *bucket) peek(op *operation, res *result) opError {
 	return opError{}
 }
 
-// refund returns the price p to the limits, and describes the bucket in res. It returns
+// refund gives price p back to the limits, and describes the bucket in res. It returns
 // false if every limit was full.
 func (b *bucket) refund(res *result, p price) (changed bool) {
 	res.Status = wire.StatusRefunded

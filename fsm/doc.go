@@ -42,7 +42,7 @@
 //     session is applied only once within [SessionWindow] of the session's last use. A retry gets the
 //     original answer.
 //  7. A hold is a reservation, a permit or a lease. It is created once under its id and settled
-//     once. No permit is granted beyond the concurrency limit, but an edit may lower the limit below those in use.
+//     once. No permit is granted beyond the concurrency limit, but an edit may lower the limit below the number in use.
 //     Together, a bucket's takes and the tokens spent from its leases stay within the limits.
 //  8. All memory is bounded by constants, except for the buckets and the backup that a restore is loading.
 //     A full bucket without holds is deleted, because it is equivalent to a new one. The work for an entry

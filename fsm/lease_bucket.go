@@ -33,7 +33,7 @@ func (b *bucket) clamp() {
 	}
 }
 
-// canLend reports whether a take at the price p may wait for its tokens.
+// canLend reports whether a take at price p may wait for its tokens.
 func (b *bucket) canLend(p price) bool {
 	if b.leasedTokens == 0 {
 		return true

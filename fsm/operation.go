@@ -70,7 +70,7 @@ func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
 			return errOverQuota
 		}
 	}
-	if op.set.err.failed() { // only now, because a retry gets its original answer even if the policy is gone
+	if op.set.err.failed() { // checked late, so a retry gets its original answer even if the policy is gone
 		return op.set.err
 	}
 	if op.Costs != "" && !op.set.off {

@@ -139,7 +139,7 @@ func (ids *requestIDStore) expire(now uint64, budget int, sets *internedSets) {
 	}
 }
 
-// replay answers op with the saved result. They have the same request id.
+// replay answers op with the saved result, which has the same request id.
 func (saved *savedResult) replay(op *operation, res *result) opError {
 	if fingerprint, _ := readSavedResult(codec.NewReader([]byte(saved.record)), res); fingerprint != op.fingerprint() {
 		return opError{api.RequestIDReused,

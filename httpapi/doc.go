@@ -16,8 +16,8 @@
 //  5. The size of bodies, the number of requests in flight and their duration are limited.
 //
 // A [Server] manages connections (server.go and stream.go), and passes each request to the [Handler] (handler.go
-// and middleware.go). Package guard admits the request, and package quota limits what it may use. Its route's
-// function parses it with query.go, body.go and json.go, and replies with respond.go. Takes and other operations
-// are parsed in operation.go, run in decide.go or batch.go, and turned into JSON in result.go. The other routes are
-// grouped by resource; routes.go lists them all.
+// and middleware.go). Package guard admits the request, and package quota limits what it may use. The route's function
+// parses the request with query.go, body.go and json.go, and replies with respond.go. Takes and other operations are
+// parsed in operation.go, run in decide.go or batch.go, and turned into JSON in result.go. The other routes are grouped
+// by resource; routes.go lists them all.
 package httpapi

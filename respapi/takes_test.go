@@ -54,7 +54,8 @@ func TestTakeChargesAPolicyOncePerRequestID(t *testing.T) {
 	`)
 }
 
-// RL.TAKE is for policies, and such a name is not one. This is not a security boundary; see policy/external.go.
+// RL.TAKE is for policies, and external limits aren't policies. This is not a security boundary; see
+// policy/external.go.
 func TestTakeRejectsTheNamesOfExternalLimits(t *testing.T) {
 	addr, _ := startServer(t)
 	name := wire.External(wire.EnvoyPolicy, wire.Limit{Rate: 1, PerNS: int64(time.Second), Burst: 1})

@@ -33,7 +33,7 @@ func TestAPoolIsNotHeldToOldLimits(t *testing.T) {
 	testutil.Must(t, check.Check(r.Input).Err())
 }
 
-// A key's own bucket starts full, whatever the key has leased from an overflow bucket before.
+// A key's own bucket starts full, no matter what the key leased from an overflow bucket earlier.
 func TestALeaseFromAnOverflowBucketDoesNotCountAgainstTheKey(t *testing.T) {
 	r := record(t)
 	r.putPolicy(api.Policy{

@@ -22,7 +22,7 @@ func (l *Limit) checkSliding(v Level) error {
 	return nil
 }
 
-// advanceSliding advances a level between two stamps. Leased tokens move along to the current window.
+// advanceSliding advances a level between two stamps. Leased tokens carry over to the current window.
 func (l *Limit) advanceSliding(v *Level, from, now uint64, leasedTokens int64) {
 	_, current, next := v.slidingCounts()
 	leased := uint64(leasedTokens)

@@ -49,7 +49,8 @@ func (c *Cluster) Traffic(ctx context.Context, policy string, namespaces []strin
 	return traffic
 }
 
-// Denials returns the newest denials that match filter. If namespaces is not empty, it restricts the result.
+// Denials returns the newest denials that match filter. If namespaces is not empty, the result is limited to those
+// namespaces.
 func (c *Cluster) Denials(ctx context.Context, filter api.DenialQuery, namespaces []string) api.DenialList {
 	q := query{Denials: &filter, Policy: filter.Policy, Namespaces: namespaces}
 	parts, missing := askAll[api.DenialList](ctx, c, denialsTimeout, q)

@@ -7,7 +7,7 @@ import "github.com/rlstore/rlstore/api"
 // Reserve returns how many bytes of a disk must stay free.
 func Reserve(size uint64) uint64 { return min(size/10, 512<<20) }
 
-// Low reports whether a node has so little space that it hands over its shards, and rejects takes until it can.
+// Low reports whether a node has so little space that it hands over its shards, and rejects takes until it has done so.
 func Low(free, size uint64) bool { return free < Reserve(size) }
 
 // Full reports whether a node has so little space that it accepts no log entries.

@@ -68,7 +68,7 @@ func (w *Watcher) CheckCatalog() {
 	}
 }
 
-// Report timestamps events and reports them.
+// Report adds a timestamp to each event and reports it.
 func (w *Watcher) Report(events []api.Event) {
 	if !w.started.Load() {
 		return

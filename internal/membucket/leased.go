@@ -234,7 +234,7 @@ func (l *leased) startLease(now instant, r *Request, id wire.HoldID, until insta
 	l.fast.allowance.Store(a)
 }
 
-// cacheDenial caches the denial of a lease. The denial also applies to takes at least as large. l.mu is held.
+// cacheDenial caches the denial of a lease. The denial also applies to takes that are at least as large. l.mu is held.
 func (l *leased) cacheDenial(now instant, r *Request, need int64) {
 	v := r.state.Values[r.state.Binding]
 	retry := max(1, fromMicros(v.RetryAfterUS))

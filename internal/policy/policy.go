@@ -30,8 +30,8 @@ const XRateLimit = "x-ratelimit"
 // Choices lists the values of a field. The first is the default.
 type Choices []string
 
-// The allowed values of each field that has a fixed list. A value's index is its number in package wire, except for
-// Headers and mode auto.
+// The allowed values of each field that has a fixed set of choices. A value's index is its number in package wire,
+// except for Headers and mode auto.
 var (
 	Headers      = Choices{XRateLimit}
 	Modes        = Choices{api.ModeStrict, api.ModeLeased, api.ModeSoft, api.ModeAuto}

@@ -13,7 +13,7 @@ import (
 // Costs gives each limit a cost. For each limit, sorted by name, it holds the name's length, the name and the
 // cost, with both numbers as uvarints. As a result, equal costs are equal strings, and decoding allocates nothing.
 //
-// [Op.Check] doesn't enforce the order, and can't start to without a new format. If a name is repeated, its first
+// [Op.Check] doesn't enforce the order, and enforcing it would need a new format. If a name is repeated, its first
 // cost counts.
 type Costs string
 

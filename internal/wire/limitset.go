@@ -161,7 +161,7 @@ func (s *LimitSet) UsageLimit() *Limit {
 // ModeName returns the value of [api.State.Mode].
 func (s *LimitSet) ModeName() string { return modeNames[s.Mode] }
 
-// StoreSourceName returns the source of a bucket's state, as opposed to a decision: "overflow" or "store".
+// StoreSourceName returns the source of a bucket's state, rather than of a decision: "overflow" or "store".
 func (s *LimitSet) StoreSourceName() string {
 	if s.Source == FromOverflow {
 		return api.SourceOverflow

@@ -22,7 +22,7 @@ import (
 //
 //  1. It stores the backup in a temporary file, and checks all of it.
 //  2. It begins a restore in the catalog, which gives it an id.
-//  3. It divides the buckets among the shards, and writes them to the logs, in chunks. They have no
+//  3. It divides the buckets among the shards, and writes them to the logs in chunks. They have no
 //     effect yet. Then it does the same with the policies in the catalog's log.
 //  4. A single catalog entry switches to the new data. Before this entry, nothing has changed, and
 //     after it, the restore can't fail any more.

@@ -62,7 +62,7 @@ func (w *walStore) GetLog(index uint64, l *raft.Log) (err error) {
 	return stripChecksum(l, index)
 }
 
-// stripChecksum removes the checksum from an entry that was read at an index. It fails if the entry is damaged.
+// stripChecksum removes the checksum from an entry that was read at the given index. It fails if the entry is damaged.
 func stripChecksum(l *raft.Log, index uint64) error {
 	// Keep only the part of the time that the checksum covers.
 	l.AppendedAt = time.Unix(l.AppendedAt.Unix(), int64(l.AppendedAt.Nanosecond())).UTC()

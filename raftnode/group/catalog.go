@@ -189,8 +189,8 @@ func (c *Catalog) Current() bool {
 	return c.Age() < peerApplyTimeout
 }
 
-// Verify compares this node's copy of the catalog with the leader's last status, and resets its age if the copy was
-// up to date. Call it after each round of status requests, because the next round replaces that status.
+// Verify compares this node's copy of the catalog with the leader's last status, and resets the copy's age if it was up
+// to date. Call it after each round of status requests, because the next round replaces that status.
 func (c *Catalog) Verify() {
 	if c.Serving() {
 		c.verifiedAt.Store(new(time.Now()))

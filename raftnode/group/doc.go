@@ -1,12 +1,12 @@
 // Package group runs the Raft groups of one node: the [Catalog], which is group 0, and each [Shard].
 //
-// A [Group] adds to its replica what depends on the other nodes: it finds and moves its leader, changes its
-// members, and repairs itself. It never changes another group; it only reads the catalog, and how many groups each
-// node leads. [Groups] holds them all, and does the work that compares them, such as spreading the leaders over
+// A [Group] wraps a replica and does the work that involves other nodes: it finds and moves its leader, changes its
+// members, and repairs itself. It never changes another group; it only reads the catalog and the number of groups that
+// each node leads. [Groups] holds them all, and does the work that compares them, such as spreading the leaders over
 // the nodes.
 //
 // Takes reach a shard through [Groups.Submit] (takes.go), or through [Groups.Forward] if another node leads it.
 //
-// A change works on any node. For example, [Group.AddMember] finds the leader and runs addMemberAsLeader there
-// (leader.go). Errors are *api.Problem.
+// You can request a change on any node. For example, [Group.AddMember] finds the leader and runs addMemberAsLeader
+// there (leader.go). Errors are *api.Problem.
 package group

@@ -176,8 +176,8 @@ func (t *Tracker) update(known member.Member, s Status) bool {
 	return true
 }
 
-// duplicateNodeError is the error if an older process, at addr, runs as the same node. The newer one can't
-// replace it, because its disk may lack entries that the older one has confirmed.
+// duplicateNodeError returns the error for when an older process at addr is running as the same node. The newer one
+// can't replace it, because its disk may lack entries that the older one has confirmed.
 func duplicateNodeError(id member.ID, addr, newer string) error {
 	return fmt.Errorf("two processes are running as node %s: the other one is responding at %s and will keep running; "+
 		"leave %s stopped, or start it with an empty data directory", id, addr, newer)

@@ -8,7 +8,7 @@
 //
 // The package promises:
 //
-//   - A status is dated by when this node asked for it. So it reflects everything that the peer
+//   - A status carries the time when this node asked for it, so it reflects everything that the peer
 //     had applied by then.
 //   - If another node has taken over a member's address, calls to the member never reach it.
 //   - A node may move to a new address, but if two processes run as the same node, the older one
@@ -78,7 +78,7 @@ type Tracker struct {
 
 // peer is what a node knows about one other node.
 type peer struct {
-	// Status is the last answer. Its Member and MustNotLead are newer if the peer has asked since.
+	// Status is the last answer. Its Member and MustNotLead are newer if the peer has sent a request since then.
 	Status
 	lastHeard     time.Time // when its last message arrived; initially, when this node learned of it
 	ignoreBefore  time.Time // answers to earlier requests are ignored

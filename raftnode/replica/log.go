@@ -50,7 +50,7 @@ func (r *Replica) LastIndex() uint64 { return r.raft.LastIndex() }
 // Committed returns the index up to which the log is committed, as far as this replica knows.
 func (r *Replica) Committed() uint64 { return r.log.CapAtDurable(r.raft.CommitIndex()) }
 
-// Dispatched returns the index of the last entry that the state machine was given. It may still be applying it.
+// Dispatched returns the index of the last entry handed to the state machine, which may still be applying it.
 func (r *Replica) Dispatched() uint64 { return r.raft.AppliedIndex() }
 
 // LastCommand returns the stamp and index of the last command that the state machine has applied.

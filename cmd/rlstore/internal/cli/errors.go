@@ -39,7 +39,7 @@ type partialError struct {
 func (e *partialError) Error() string { return ErrorText(e.err) }
 func (e *partialError) Unwrap() error { return e.err }
 
-// printError tells the user why a command has failed, and then what it has changed.
+// printError tells the user why a command failed, and then what it changed.
 func (a *App) printError(cmd *cobra.Command, err error) {
 	text := a.explain(cmd, err)
 	if outcome := outcomeText(err); outcome != "" && !onlyReads(cmd) {
@@ -50,7 +50,7 @@ func (a *App) printError(cmd *cobra.Command, err error) {
 	}
 }
 
-// outcomeText says what a failed command has changed. It returns "" if the error itself makes that clear.
+// outcomeText says what a failed command changed. It returns "" if the error itself makes that clear.
 func outcomeText(err error) string {
 	partial, isPartial := errors.AsType[*partialError](err)
 	switch code := exitCode(err); {

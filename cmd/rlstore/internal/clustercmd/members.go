@@ -208,8 +208,7 @@ func membersText(c *api.Cluster) string {
 	return "the nodes are now " + strings.Join(ids, ", ")
 }
 
-// readCluster returns the cluster's state. If the token can't see it, the error names role, which is the role
-// that the command needs.
+// readCluster returns the cluster's state. If the token can't see it, the error asks for the given role.
 func readCluster(ctx context.Context, c *client.Client, role api.Role) (api.Cluster, error) {
 	cluster, err := c.Cluster(ctx)
 	if err == nil && cluster.Redacted {

@@ -12,8 +12,8 @@ import (
 	"github.com/rlstore/rlstore/internal/policydoc"
 )
 
-// confirmEdits calls warnAboutEdits, and asks for confirmation if an edit resets a policy's buckets or may undo
-// another. In a script, an old revision is only a warning, because it is normal for a file that is applied repeatedly.
+// confirmEdits calls warnAboutEdits, and asks for confirmation if an edit resets a policy's buckets or may undo another
+// edit. In a script, an old revision is only a warning, because it is normal for a file that is applied repeatedly.
 func confirmEdits(a *cli.App, confirmation *cli.Confirmation, before []api.Policy, after []policydoc.Doc) error {
 	if resetWarning := warnAboutEdits(a.Stderr, before, after); resetWarning != "" {
 		return a.Confirm(confirmation, resetWarning)
