@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"bytes"
 	"cmp"
 	"container/list"
 	"slices"
@@ -89,11 +88,15 @@ func (ss *sessionStore) add(s *session) *list.Element {
 	return elem
 }
 
-// store keeps a copy of the answer to seq.
+// store keeps a copy of the answer to seq. A snapshot's reader may pass a long answer in several pieces.
 func (ss *sessionStore) store(s *session, seq uint64, reply []byte) {
-	i, _ := s.search(seq)
-	s.replies = slices.Insert(s.replies, i, storedReply{seq, bytes.Clone(reply)})
-	ss.callerMemory.Add(s.caller, replyBytes+len(reply))
+	i, found := s.search(seq)
+	if !found {
+		s.replies = slices.Insert(s.replies, i, storedReply{seq: seq})
+		ss.callerMemory.Add(s.caller, replyBytes)
+	}
+	s.replies[i].reply = append(s.replies[i].reply, reply...)
+	ss.callerMemory.Add(s.caller, len(reply))
 }
 
 func (s *session) search(seq uint64) (int, bool) {

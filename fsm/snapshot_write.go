@@ -34,7 +34,7 @@ import (
 //	    16 bytes id; uvarint stamp of the last use; uvarint acked;
 //	    u64 caller, if there is one
 //	6 replies, one per record, after their session, sorted by sequence number:
-//	    uvarint sequence number; the reply
+//	    uvarint sequence number; the reply, which continues in the next record if it doesn't fit
 //	7 holds, many per record, sorted by id: see hold_snapshot.go
 //	8 settled holds, many per record, oldest first: see hold_snapshot.go
 //	9 restores, at most once: uvarint id of the last one that replaced the buckets;
@@ -234,8 +234,11 @@ func (c *Capture) writeSessions(w *snapshot.Writer) {
 		w.Record(recSession, buf)
 		for _, r := range s.replies {
 			buf = binary.AppendUvarint(buf[:0], r.seq)
-			buf = append(buf, r.reply...)
-			w.Record(recReply, buf)
+			seqLen := len(buf)
+			for piece := range slices.Chunk(r.reply, snapshot.MaxRecord-seqLen) {
+				buf = append(buf[:seqLen], piece...)
+				w.Record(recReply, buf)
+			}
 		}
 	}
 }

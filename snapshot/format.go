@@ -19,8 +19,8 @@ const (
 	bufferSize = 256 << 10
 )
 
-// maxRecord is the largest payload of a record, in bytes.
-const maxRecord = 1<<24 - 1
+// MaxRecord is the largest payload of a record, in bytes.
+const MaxRecord = 1<<24 - 1
 
 // Kinds of state in a file.
 const (

@@ -60,7 +60,7 @@ func TestRecordsSurviveARoundTrip(t *testing.T) {
 		"an empty payload":       {{1, ""}},
 		"several":                {{1, "a"}, {255, "bb"}, {1, strings.Repeat("c", 1000)}},
 		"larger than the buffer": {{1, strings.Repeat("x", 3*bufferSize+1)}, {2, "y"}},
-		"the largest":            {{7, strings.Repeat("z", maxRecord)}},
+		"the largest":            {{7, strings.Repeat("z", MaxRecord)}},
 	}
 	for name, want := range cases {
 		t.Run(name, func(t *testing.T) {

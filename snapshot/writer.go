@@ -40,15 +40,15 @@ func NewWriter(w io.Writer, h Header) *Writer {
 	return sw
 }
 
-// Record writes one record. typ is 1 to 255, and payload has at most [maxRecord] bytes. Record
+// Record writes one record. typ is 1 to 255, and payload has at most [MaxRecord] bytes. Record
 // doesn't keep payload.
 func (w *Writer) Record(typ uint8, payload []byte) error {
 	switch {
 	case w.err != nil:
 	case typ == footerType:
 		w.err = errors.New("snapshot: record type 0 is reserved for the footer")
-	case len(payload) > maxRecord:
-		w.err = fmt.Errorf("snapshot: a record has %d bytes, but may have only %d", len(payload), maxRecord)
+	case len(payload) > MaxRecord:
+		w.err = fmt.Errorf("snapshot: a record has %d bytes, but may have only %d", len(payload), MaxRecord)
 	default:
 		w.err = w.write(typ, payload)
 		w.count++

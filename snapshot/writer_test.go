@@ -11,7 +11,7 @@ import (
 func TestWriterRejectsInvalidRecords(t *testing.T) {
 	for name, write := range map[string]func(*Writer) error{
 		"footer's type": func(w *Writer) error { return w.Record(0, nil) },
-		"too large":     func(w *Writer) error { return w.Record(1, make([]byte, maxRecord+1)) },
+		"too large":     func(w *Writer) error { return w.Record(1, make([]byte, MaxRecord+1)) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := NewWriter(io.Discard, testHeader)
