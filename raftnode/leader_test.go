@@ -112,6 +112,8 @@ func TestAnEntryIsDoneOnceItsLeaderHasItOnDisk(t *testing.T) {
 	c.mustTake(1)
 
 	held.Lock()
+	release := sync.OnceFunc(held.Unlock)
+	defer release() // or a failure would block the cleanup
 	first := leader.LastIndex() + 1
 	result := submit(n, wire.Op{Kind: wire.Take, Cost: 1, Key: keyOf(n, 1)})
 	testutil.Eventually(t, "the library counts it as committed", func() bool { return leader.Dispatched() >= first })
@@ -133,7 +135,7 @@ func TestAnEntryIsDoneOnceItsLeaderHasItOnDisk(t *testing.T) {
 		t.Error("the take returned before the leader stored it")
 	}
 
-	held.Unlock()
+	release()
 	testutil.Must(t, <-result)
 	for _, n := range c.nodes {
 		testutil.Eventually(t, "every node has applied it", func() bool {

@@ -11,38 +11,56 @@ func TestInvalidOperationsAreRejected(t *testing.T) {
 	id := NewHoldID("k", [14]byte{1})
 	costs := NewCosts(map[string]int64{"x": 1})
 	lease := &Hold{ID: id, TTLMS: 1, Need: 1}
-	for name, op := range map[string]Op{
-		"reserve without a hold":     {Kind: Reserve, Key: "k", Cost: 1},
-		"reserve of nothing":         {Kind: Reserve, Key: "k", Cost: 0, Hold: &Hold{ID: id, TTLMS: 1}},
-		"reserve without a key":      {Kind: Reserve, Key: "", Cost: 1, Hold: &Hold{ID: id, TTLMS: 1}},
-		"reserve without a TTL":      {Kind: Reserve, Key: "k", Cost: 1, Hold: &Hold{ID: id, TTLMS: 0}},
-		"acquire for too long":       {Kind: Acquire, Key: "k", Cost: 1, Hold: &Hold{ID: id, TTLMS: api.MaxTTL + 1}},
-		"acquire of too much":        {Kind: Acquire, Key: "k", Cost: api.MaxCost + 1, Hold: &Hold{ID: id, TTLMS: 1}},
-		"lease without a need":       {Kind: Lease, Key: "k", Cost: 5, Hold: &Hold{ID: id, TTLMS: 1}},
-		"lease below its need":       {Kind: Lease, Key: "k", Cost: 5, Hold: &Hold{ID: id, TTLMS: 1, Need: 6}},
-		"lease without a TTL":        {Kind: Lease, Key: "k", Cost: 5, Hold: &Hold{ID: id, TTLMS: 0, Need: 1}},
-		"lease with a request id":    {Kind: Lease, Key: "k", Cost: 5, RequestID: "r", Hold: lease},
-		"lease of too much":          {Kind: Lease, Key: "k", Cost: api.MaxCost + 1, Hold: lease},
-		"negative sync":              {Kind: Sync, Key: "k", Cost: -1},
-		"sync of too much":           {Kind: Sync, Key: "k", Cost: api.MaxCost + 1},
-		"sync without a key":         {Kind: Sync, Cost: 1},
-		"negative commit":            {Kind: CommitHold, Cost: -1, Hold: &Hold{ID: id}},
-		"commit of too much":         {Kind: CommitHold, Cost: api.MaxCost + 1, Hold: &Hold{ID: id}},
-		"commit with a key":          {Kind: CommitHold, Cost: 1, Key: "k", Hold: &Hold{ID: id}},
-		"cancel without a hold":      {Kind: CancelReservation},
-		"cancel with a request id":   {Kind: CancelReservation, RequestID: "r", Hold: &Hold{ID: id}},
-		"renew without a TTL":        {Kind: RenewPermit, Hold: &Hold{ID: id}},
-		"release in an invalid slot": {Kind: ReleasePermit, Hold: &Hold{ID: HoldID{0xff, 0xff}}},
-		"extend without a TTL":       {Kind: RenewReservation, Hold: &Hold{ID: id}},
-		"overdraw with a wait":       {Kind: Take, Key: "k", Cost: 1, Overdraw: true, MaxWaitMS: 1},
-		"overdraw on a refund":       {Kind: Refund, Key: "k", Cost: 1, Overdraw: true},
-		"peek with costs":            {Kind: Peek, Key: "k", Costs: costs},
-		"commit with cost and costs": {Kind: CommitHold, Cost: 1, Costs: costs, Hold: &Hold{ID: id}},
-		"truncated costs":            {Kind: Take, Key: "k", Cost: 1, Costs: costs[:2]},
-		"negative costs":             {Kind: Take, Key: "k", Cost: 1, Costs: NewCosts(map[string]int64{"x": -1})},
+	// The messages end up in stored replies, so they are part of the format.
+	for _, tt := range []struct {
+		op   Op
+		want string
+	}{
+		{Op{Kind: Reserve, Key: "k", Cost: 1}, "a reserve must have a hold id"},
+		{Op{Kind: Reserve, Key: "k", Cost: 0, Hold: &Hold{ID: id, TTLMS: 1}}, "cost is 0; it must be at least 1"},
+		{Op{Kind: Reserve, Key: "", Cost: 1, Hold: &Hold{ID: id, TTLMS: 1}}, "key must not be empty"},
+		{Op{Kind: Reserve, Key: "k", Cost: 1, Hold: &Hold{ID: id, TTLMS: 0}}, "ttl is 0 ms; it must be 1ms to 24h"},
+		{Op{Kind: Acquire, Key: "k", Cost: 1, Hold: &Hold{ID: id, TTLMS: api.MaxTTL + 1}},
+			"ttl is 86400001 ms; it must be 1ms to 24h"},
+		{Op{Kind: Acquire, Key: "k", Cost: api.MaxCost + 1, Hold: &Hold{ID: id, TTLMS: 1}},
+			"cost is 9007199254740992; the maximum is 9007199254740991"},
+		{Op{Kind: Lease, Key: "k", Cost: 5, Hold: &Hold{ID: id, TTLMS: 1}},
+			"a lease of up to 5 tokens needs 0; it must need 1 to 5"},
+		{Op{Kind: Lease, Key: "k", Cost: 5, Hold: &Hold{ID: id, TTLMS: 1, Need: 6}},
+			"a lease of up to 5 tokens needs 6; it must need 1 to 5"},
+		{Op{Kind: Lease, Key: "k", Cost: 5, Hold: &Hold{ID: id, TTLMS: 0, Need: 1}},
+			"ttl is 0 ms; it must be 1ms to 24h"},
+		{Op{Kind: Lease, Key: "k", Cost: 5, RequestID: "r", Hold: lease},
+			"a lease can't have a request_id; retry it with the same hold id"},
+		{Op{Kind: Lease, Key: "k", Cost: api.MaxCost + 1, Hold: lease},
+			"cost is 9007199254740992; the maximum is 9007199254740991"},
+		{Op{Kind: Sync, Key: "k", Cost: -1}, "cost is -1; the cost of a sync must be 0 to 9007199254740991"},
+		{Op{Kind: Sync, Key: "k", Cost: api.MaxCost + 1},
+			"cost is 9007199254740992; the cost of a sync must be 0 to 9007199254740991"},
+		{Op{Kind: Sync, Cost: 1}, "key must not be empty"},
+		{Op{Kind: CommitHold, Cost: -1, Hold: &Hold{ID: id}}, "cost is -1; it must be 0 to 9007199254740991"},
+		{Op{Kind: CommitHold, Cost: api.MaxCost + 1, Hold: &Hold{ID: id}},
+			"cost is 9007199254740992; it must be 0 to 9007199254740991"},
+		{Op{Kind: CommitHold, Cost: 1, Key: "k", Hold: &Hold{ID: id}}, "a commit can't have a key or a request_id"},
+		{Op{Kind: CancelReservation}, "a cancel must have a hold id"},
+		{Op{Kind: CancelReservation, RequestID: "r", Hold: &Hold{ID: id}}, "a cancel can't have a key or a request_id"},
+		{Op{Kind: RenewPermit, Hold: &Hold{ID: id}}, "ttl is 0 ms; it must be 1ms to 24h"},
+		{Op{Kind: ReleasePermit, Hold: &Hold{ID: HoldID{0xff, 0xff}}},
+			"the hold id has slot 65535; the highest slot is 4095"},
+		{Op{Kind: RenewReservation, Hold: &Hold{ID: id}}, "ttl is 0 ms; it must be 1ms to 24h"},
+		{Op{Kind: Take, Key: "k", Cost: 1, Overdraw: true, MaxWaitMS: 1}, "overdraw is only for takes that don't wait"},
+		{Op{Kind: Refund, Key: "k", Cost: 1, Overdraw: true}, "overdraw is only for takes that don't wait"},
+		{Op{Kind: Peek, Key: "k", Costs: costs}, "a peek can't have costs"},
+		{Op{Kind: CommitHold, Cost: 1, Costs: costs, Hold: &Hold{ID: id}},
+			"a commit has either cost or costs, not both"},
+		{Op{Kind: Take, Key: "k", Cost: 1, Costs: costs[:2]},
+			"costs can have up to 32 limit names, each 1 to 64 bytes long"},
+		{Op{Kind: Take, Key: "k", Cost: 1, Costs: NewCosts(map[string]int64{"x": -1})},
+			"the cost for \"x\" is -1; it must be 0 to 9007199254740991"},
 	} {
-		if err := op.Check(); !errors.Is(err, &api.Problem{Code: api.InvalidRequest}) {
-			t.Errorf("%s: got %v, want an invalid-request problem", name, err)
+		err := tt.op.Check()
+		if !errors.Is(err, &api.Problem{Code: api.InvalidRequest}) || api.AsProblem(err).Detail != tt.want {
+			t.Errorf("%+v: got %v, want an invalid request: %s", tt.op, err, tt.want)
 		}
 	}
 }

@@ -1,7 +1,6 @@
 package disk
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,11 +21,21 @@ type fakeLog struct {
 	write func() error
 }
 
-func (f *fakeLog) Close() error                  { return nil }
-func (f *fakeLog) StoreLogs(l []*raft.Log) error { return cmp.Or(f.write(), f.InmemStore.StoreLogs(l)) }
-func (f *fakeLog) DeleteRange(a, b uint64) error {
-	return cmp.Or(f.write(), f.InmemStore.DeleteRange(a, b))
+func (f *fakeLog) StoreLogs(l []*raft.Log) error {
+	if err := f.write(); err != nil {
+		return err
+	}
+	return f.InmemStore.StoreLogs(l)
 }
+
+func (f *fakeLog) DeleteRange(a, b uint64) error {
+	if err := f.write(); err != nil {
+		return err
+	}
+	return f.InmemStore.DeleteRange(a, b)
+}
+
+func (f *fakeLog) Close() error                   { return nil }
 func (f *fakeLog) Set([]byte, []byte) error       { return f.write() }
 func (f *fakeLog) SetUint64([]byte, uint64) error { return f.write() }
 
@@ -101,46 +110,51 @@ func TestAStuckWriteIsFatal(t *testing.T) {
 
 // A leader's commands are readable at once, but WaitFor and Flush block until they are on disk.
 func TestALeaderDoesNotWaitForItsOwnDisk(t *testing.T) {
-	s, f := newTestStore(t, LogStoreOptions{Leads: leads})
-	begun, end := f.hold()
-	store := func(first uint64, n int) {
-		t.Helper()
-		testutil.Must(t, s.StoreLogs(commands(first, n, 8)))
-	}
-	store(4, 2)
-	<-begun
-	store(6, 2) // while the first write is in progress
-	if all, err := readAll(s); len(all) != 7 || err != nil {
-		t.Errorf("got %d entries and error %v, want 7", len(all), err)
-	}
-	if got := s.CapAtDurable(6); got != 3 {
-		t.Errorf("CapAtDurable(6) = %d, want 3", got)
-	}
-	canceled, cancel := context.WithCancel(context.Background())
-	cancel()
-	if err := s.Flush(canceled); !errors.Is(err, context.Canceled) {
-		t.Errorf("Flush returned %v before anything was on disk", err)
-	}
-	waited := make(chan error)
-	go func() { waited <- s.WaitFor(5) }()
-	end <- nil
-	if err := <-waited; err != nil {
-		t.Error(err)
-	}
-	<-begun
-	go func() { waited <- s.Flush(context.Background()) }()
-	select {
-	case <-waited:
-		t.Error("Flush returned during a write")
-	case <-time.After(10 * time.Millisecond):
-	}
-	if got := s.CapAtDurable(6); got != 5 {
-		t.Errorf("CapAtDurable(6) = %d, want 5", got)
-	}
-	end <- nil
-	if err := <-waited; err != nil || s.CapAtDurable(6) != 6 {
-		t.Errorf("after all writes: %v, durable %d", err, s.CapAtDurable(6))
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s, f := newTestStore(t, LogStoreOptions{Leads: leads})
+		begun, end := f.hold()
+		store := func(first uint64, n int) {
+			t.Helper()
+			testutil.Must(t, s.StoreLogs(commands(first, n, 8)))
+		}
+		store(4, 2)
+		<-begun
+		store(6, 2) // while the first write is in progress
+		if all, err := readAll(s); len(all) != 7 || err != nil {
+			t.Errorf("got %d entries and error %v, want 7", len(all), err)
+		}
+		if got := s.CapAtDurable(6); got != 3 {
+			t.Errorf("CapAtDurable(6) = %d, want 3", got)
+		}
+		canceled, cancel := context.WithCancel(context.Background())
+		cancel()
+		if err := s.Flush(canceled); !errors.Is(err, context.Canceled) {
+			t.Errorf("Flush returned %v before anything was on disk", err)
+		}
+		waited := make(chan error, 1)
+		go func() { waited <- s.WaitFor(5) }()
+		synctest.Wait()
+		if len(waited) > 0 {
+			t.Error("WaitFor returned during a write")
+		}
+		end <- nil
+		if err := <-waited; err != nil {
+			t.Error(err)
+		}
+		<-begun
+		go func() { waited <- s.Flush(context.Background()) }()
+		synctest.Wait()
+		if len(waited) > 0 {
+			t.Error("Flush returned during a write")
+		}
+		if got := s.CapAtDurable(6); got != 5 {
+			t.Errorf("CapAtDurable(6) = %d, want 5", got)
+		}
+		end <- nil
+		if err := <-waited; err != nil || s.CapAtDurable(6) != 6 {
+			t.Errorf("after all writes: %v, durable %d", err, s.CapAtDurable(6))
+		}
+	})
 }
 
 // Any other write returns only when it and all earlier writes are on disk.
@@ -158,28 +172,29 @@ func TestOnlyALeadersCommandsReturnEarly(t *testing.T) {
 		}},
 		"removing the end": {false, func(s *LogStore) error { return s.DeleteRange(2, 4) }},
 	} {
-		leads := true
-		s, f := newTestStore(t, LogStoreOptions{Leads: func() bool { return leads }})
-		begun, end := f.hold()
-		testutil.Must(t, s.StoreLogs(commands(4, 1, 8)))
-		<-begun
-		leads = c.leads
-		done := make(chan error, 1)
-		go func() { done <- c.write(s) }()
-		for i := range 2 {
-			if i > 0 {
-				<-begun
+		synctest.Test(t, func(t *testing.T) {
+			leads := true
+			s, f := newTestStore(t, LogStoreOptions{Leads: func() bool { return leads }})
+			begun, end := f.hold()
+			testutil.Must(t, s.StoreLogs(commands(4, 1, 8)))
+			<-begun
+			leads = c.leads
+			done := make(chan error, 1)
+			go func() { done <- c.write(s) }()
+			for i := range 2 {
+				if i > 0 {
+					<-begun
+				}
+				synctest.Wait()
+				if len(done) > 0 {
+					t.Errorf("%s: it returned before write %d", name, i+1)
+				}
+				end <- nil
 			}
-			select {
-			case <-done:
-				t.Errorf("%s: it returned before write %d", name, i+1)
-			default:
+			if err := <-done; err != nil || len(s.pending) != 0 {
+				t.Errorf("%s: %v, %d entries are pending", name, err, len(s.pending))
 			}
-			end <- nil
-		}
-		if err := <-done; err != nil || len(s.pending) != 0 {
-			t.Errorf("%s: %v, %d entries are pending", name, err, len(s.pending))
-		}
+		})
 	}
 }
 

@@ -1,0 +1,109 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
+	"golang.org/x/sync/semaphore"
+
+	"github.com/rlstore/rlstore/internal/test/testutil"
+	"github.com/rlstore/rlstore/raftnode/member"
+)
+
+func TestAFailedTransferIsNotRepeatedTooSoon(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := leaderWithStuckTransfers(t)
+		testutil.Equal(t, "the first attempt", fmt.Sprint(r.TransferTo(t.Context(), "b")), "leadership transfer timeout")
+		time.Sleep(retryTransferAfter - time.Second)
+		if err := r.TransferTo(t.Context(), "b"); !errors.Is(err, ErrCantLead) {
+			t.Errorf("too soon: got %v, want %v", err, ErrCantLead)
+		}
+		time.Sleep(time.Second)
+		testutil.Equal(t, "a later attempt", fmt.Sprint(r.TransferTo(t.Context(), "b")), "leadership transfer timeout")
+	})
+}
+
+func TestOnlyOneTransferRunsAtATime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := leaderWithStuckTransfers(t)
+		go r.TransferTo(t.Context(), "b")
+		synctest.Wait()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		defer cancel()
+		if err := r.TransferTo(ctx, "b"); !errors.Is(err, ErrBusy) {
+			t.Errorf("got %v, want %v", err, ErrBusy)
+		}
+	})
+}
+
+func TestANewLeaderWithAStuckTransferEndsTheProcess(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := leaderWithStuckTransfers(t)
+		var fatal error
+		r.cfg.OnFatal = func(err error) { fatal = err }
+		r.cfg.ElectionTimeout = time.Millisecond // so that the replica gives up before the library does
+		r.raft.LeadershipTransferToServer("b", "b")
+		synctest.Wait()
+		r.lead(t.Context())
+		if fatal == nil || !strings.Contains(fatal.Error(), "an earlier transfer is stuck") {
+			t.Errorf("OnFatal got %v, want an error about the transfer", fatal)
+		}
+	})
+}
+
+// leaderWithStuckTransfers returns the leader of a group in memory. Its follower b ignores transfers.
+func leaderWithStuckTransfers(t *testing.T) *Replica {
+	_, a := raft.NewInmemTransport("a")
+	_, b := raft.NewInmemTransport("b")
+	a.Connect("b", b)
+	b.Connect("a", a)
+	start := func(id raft.ServerID, transport raft.Transport, heartbeat time.Duration) *raft.Raft {
+		c := raft.DefaultConfig()
+		c.LocalID, c.Logger = id, hclog.NewNullLogger()
+		c.HeartbeatTimeout, c.ElectionTimeout = heartbeat, heartbeat
+		store := raft.NewInmemStore()
+		node, err := raft.NewRaft(c, &raft.MockFSM{}, store, store, raft.NewInmemSnapshotStore(), transport)
+		testutil.Must(t, err)
+		members := raft.Configuration{Servers: []raft.Server{{ID: "a", Address: "a"}, {ID: "b", Address: "b"}}}
+		testutil.Must(t, node.BootstrapCluster(members).Error())
+		t.Cleanup(func() {
+			node.Shutdown().Error()
+			time.Sleep(time.Minute) // until the library's timers have fired
+		})
+		return node
+	}
+	leader := start("a", ignoredTransfers{a}, time.Second)
+	start("b", b, time.Hour)
+	<-leader.LeaderCh()
+	testutil.Must(t, leader.Barrier(0).Error())
+	return &Replica{
+		cfg:  Config{Addresses: idsAsAddresses{}, Logger: slog.New(slog.DiscardHandler)},
+		raft: leader, hooks: nothingToPause{},
+		transferring: semaphore.NewWeighted(1), failedTransfers: map[member.ID]time.Time{},
+	}
+}
+
+type ignoredTransfers struct{ raft.Transport }
+
+func (ignoredTransfers) TimeoutNow(raft.ServerID, raft.ServerAddress, *raft.TimeoutNowRequest,
+	*raft.TimeoutNowResponse) error {
+	return nil
+}
+
+type idsAsAddresses struct{}
+
+func (idsAsAddresses) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
+	return raft.ServerAddress(id), nil
+}
+
+type nothingToPause struct{ LeaderHooks }
+
+func (nothingToPause) Pause(context.Context) (func(), error) { return func() {}, nil }
