@@ -96,7 +96,7 @@ func sourceInNode(t *testing.T, rule string, problem *api.Problem) string {
 	defer l.Close()
 
 	var b wire.Batch
-	b.Add(wire.Op{Kind: wire.Take, PolicyIndex: b.Ref(rule), Key: "k", Cost: 1})
+	b.Add(wire.Op{Kind: wire.Take, PolicyIndex: b.AddPolicy(rule), Key: "k", Cost: 1})
 	encoded, err := l.Do(t.Context(), &b, limiter.Options{})
 	if err != nil {
 		return ""

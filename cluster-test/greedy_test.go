@@ -51,7 +51,7 @@ func TestACallerCannotReserveEverything(t *testing.T) {
 			made++
 			id := wire.NewHoldID("k", [14]byte{byte(made), byte(made >> 8), byte(made >> 16)})
 			hold := &wire.Hold{ID: id, TTLMS: api.MaxTTL}
-			b.Add(wire.Op{Kind: wire.Reserve, PolicyIndex: b.Ref(p.Name), Key: "k", Cost: 1, Hold: hold})
+			b.Add(wire.Op{Kind: wire.Reserve, PolicyIndex: b.AddPolicy(p.Name), Key: "k", Cost: 1, Hold: hold})
 		}
 		body, err := n.sendAs(secret, b)
 		testutil.Must(t, err)

@@ -100,8 +100,8 @@ func (hs *holdStore) isRetry(op *operation, now uint64) (bool, opError) {
 	return true, opError{}
 }
 
-// applyOnHold applies an operation on an existing hold.
-func (m *Machine) applyOnHold(op *operation, res *result) opError {
+// applyToHold applies an operation on an existing hold.
+func (m *Machine) applyToHold(op *operation, res *result) opError {
 	if err := op.Check(); err != nil {
 		return opErrorOf(err)
 	}

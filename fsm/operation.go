@@ -57,7 +57,7 @@ func (m *Machine) applyEach(in *batch, reply *replyWriter) error {
 // applyOp applies an operation that is not in an atomic batch. It loads the operation's bucket into b.
 func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
 	if op.Kind.ActsOnHold() {
-		return m.applyOnHold(op, res)
+		return m.applyToHold(op, res)
 	}
 	if e := m.checkOp(op); e.failed() {
 		return e

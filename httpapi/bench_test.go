@@ -17,7 +17,7 @@ func BenchmarkTake(b *testing.B) {
 	batch := &wire.Batch{}
 	for i := range 1000 {
 		key := fmt.Sprint("bench:key:", i)
-		batch.Add(wire.Op{Kind: wire.Take, PolicyIndex: batch.Ref("team/api"), Key: key, Cost: 1})
+		batch.Add(wire.Op{Kind: wire.Take, PolicyIndex: batch.AddPolicy("team/api"), Key: key, Cost: 1})
 	}
 	for _, req := range []struct{ name, path, media, body string }{
 		{"json", "/v1/take", jsonType, `{"policy":"team/api","key":"bench:key:000000042"}`},

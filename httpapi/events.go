@@ -33,7 +33,7 @@ func (h *Handler) streamEvents(w http.ResponseWriter, r *request) error {
 		var gap bool
 		from, gap = h.Events.After(lastID)
 		if gap {
-			hello = streamEvent(api.EventGap)
+			hello = controlEvent(api.EventGap)
 		}
 	} else if past {
 		from = h.Events.Oldest()
@@ -66,7 +66,7 @@ func (h *Handler) sendEvents(r *request, from uint64, follow bool, send func([]b
 		backlog := h.Events.Read(from)
 		if backlog.Missed {
 			h.httpMetrics.droppedEvents.Add(float64(backlog.Next - from))
-			send(streamEvent(api.EventSlow))
+			send(controlEvent(api.EventSlow))
 			return
 		}
 		var text []byte
@@ -95,7 +95,7 @@ func (h *Handler) sendEvents(r *request, from uint64, follow bool, send func([]b
 	}
 }
 
-// streamEvent returns an event about the stream itself. It has no id.
-func streamEvent(kind string) []byte {
+// controlEvent returns an event about the stream itself. It has no id.
+func controlEvent(kind string) []byte {
 	return fmt.Appendf(nil, "event: %s\ndata: %s\n", kind, encode(api.Event{Type: kind}))
 }

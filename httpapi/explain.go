@@ -38,7 +38,7 @@ func (h *Handler) explain(w http.ResponseWriter, r *request) error {
 	if err != nil {
 		return err
 	}
-	clusterEnforcement := h.Node.Catalog().Enforcement.Enforcement
+	clusterEnforcement := h.Node.CatalogView().Enforcement.Enforcement
 	smallestBurst := res.set.SmallestBurstIndex()
 	// A cost above the burst only gets here if the policy is not enforced.
 	exceedsBurst := smallestBurst >= 0 && cost > res.set.Limits[smallestBurst].Burst

@@ -49,7 +49,7 @@ func FuzzBinaryBodies(f *testing.F) {
 	b := &wire.Batch{Atomic: true, Session: wire.Session{ID: [16]byte{1}, Seq: 2, Acked: 1}}
 	b.Policies = append(b.Policies, wire.PolicyRef{Inline: []byte(`[{"name":"b","rate":1,"per":"1s"}]`)})
 	for _, k := range []wire.Kind{wire.Take, wire.Peek, wire.Refund, wire.Reset} {
-		op := wire.Op{Kind: k, PolicyIndex: b.Ref("two"), Cost: 1, Key: fmt.Sprint("k", k)}
+		op := wire.Op{Kind: k, PolicyIndex: b.AddPolicy("two"), Cost: 1, Key: fmt.Sprint("k", k)}
 		if k == wire.Take || k == wire.Refund {
 			op.RequestID = fmt.Sprint("id", k)
 		}

@@ -102,10 +102,10 @@ func (node *testNode) reset() {
 
 func (node *testNode) advance(d time.Duration) { node.elapsed.Add(int64(d)) }
 
-func (node *testNode) Catalog() *catalogfsm.View {
+func (node *testNode) CatalogView() *catalogfsm.View {
 	node.mu.Lock()
 	defer node.mu.Unlock()
-	return cmp.Or(node.staleView, node.Node.Catalog())
+	return cmp.Or(node.staleView, node.Node.CatalogView())
 }
 
 func (node *testNode) CatalogCurrent() bool {
@@ -118,10 +118,10 @@ func (node *testNode) FreshCatalog() (*catalogfsm.View, error) {
 	if !node.CatalogCurrent() {
 		return nil, api.NewProblem(api.NoLeader, "the catalog is stale")
 	}
-	return node.Catalog(), nil
+	return node.CatalogView(), nil
 }
 
-func (node *testNode) AuthEnabled() bool { return node.Catalog().AuthEnabled }
+func (node *testNode) AuthEnabled() bool { return node.CatalogView().AuthEnabled }
 
 func (node *testNode) Leader(shard uint32) limiter.Leader {
 	node.mu.Lock()

@@ -19,7 +19,7 @@ import (
 // decodeJSON decodes body into v, a pointer to a struct. It rejects unknown and duplicate fields, null and
 // invalid Unicode. Errors name the field.
 func decodeJSON(body []byte, v any) error {
-	err := checkTokens(body)
+	err := checkNullsAndLengths(body)
 	if err == nil {
 		err = json.Unmarshal(body, v, json.RejectUnknownMembers(true))
 	}
@@ -29,9 +29,9 @@ func decodeJSON(body []byte, v any) error {
 	return nil
 }
 
-// checkTokens rejects empty bodies, null and very long lists. Once decoded, a list of tiny values can take a
+// checkNullsAndLengths rejects empty bodies, null and very long lists. Once decoded, a list of tiny values can take a
 // hundred times as much memory as the body.
-func checkTokens(body []byte) error {
+func checkNullsAndLengths(body []byte) error {
 	if len(bytes.TrimSpace(body)) == 0 {
 		return errors.New("the body is empty; send a JSON object")
 	}

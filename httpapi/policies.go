@@ -15,7 +15,7 @@ import (
 // policy looks up a policy. A stale catalog is good enough to find one, but not to say that it doesn't exist.
 func (h *Handler) policy(name string) (*catalogfsm.Policy, error) {
 	_, err := h.Node.FreshCatalog() // check this first: the copy may catch up during the lookup
-	if p, ok := h.Node.Catalog().Policies[name]; ok && !errors.Is(err, catalogfsm.ErrRemoved) {
+	if p, ok := h.Node.CatalogView().Policies[name]; ok && !errors.Is(err, catalogfsm.ErrRemoved) {
 		return p, nil
 	}
 	if err != nil {

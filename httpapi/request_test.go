@@ -46,7 +46,7 @@ func TestACallerIsATokenOrAnAddress(t *testing.T) {
 func TestABatchCantPretendToBeFromAnotherCaller(t *testing.T) {
 	node := newTestNode(t)
 	b := &wire.Batch{CallerID: wire.CallerID(api.Caller{Address: "192.0.2.1"})}
-	b.Add(wire.Op{Kind: wire.Take, PolicyIndex: b.Ref("api"), Key: "k", Cost: 1, RequestID: "id"})
+	b.Add(wire.Op{Kind: wire.Take, PolicyIndex: b.AddPolicy("api"), Key: "k", Cost: 1, RequestID: "id"})
 	for _, address := range []string{"192.0.2.1:1", "192.0.2.2:1"} {
 		r := node.postFrom(address, "/v1/take/batch", string(wire.AppendBatch(nil, b)), binaryType)
 		testutil.Equal(t, "a duplicate from "+address, binaryResults(t, r)[0].Duplicate, false)
@@ -66,7 +66,7 @@ func TestEachOperationOfABatchIsChecked(t *testing.T) {
 	b := &wire.Batch{}
 	for _, kind := range []wire.Kind{wire.Take, wire.Reset} {
 		for _, policy := range []string{"team/api", "other/api"} {
-			b.Add(wire.Op{Kind: kind, PolicyIndex: b.Ref(policy), Key: "k", Cost: 1})
+			b.Add(wire.Op{Kind: kind, PolicyIndex: b.AddPolicy(policy), Key: "k", Cost: 1})
 		}
 	}
 	results := binaryResults(t, node.do("POST", "/v1/take/batch", string(wire.AppendBatch(nil, b)), binaryType, tenant))
@@ -111,7 +111,7 @@ func TestARestartedNodeChangesNothingForARevokedToken(t *testing.T) {
 	node := newTestNode(t)
 	boss := node.createToken("boss", api.RoleAdmin)
 	node.setAuth(true)
-	old := node.Catalog()
+	old := node.CatalogView()
 	node.do("DELETE", "/v1/tokens/boss", "", boss)
 	node.set(func() { node.staleView = old })
 	for _, c := range writeRequests {

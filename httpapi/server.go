@@ -24,9 +24,9 @@ const (
 // Server is an HTTP server that also manages streams (see stream.go). [http.Server] stops tracking a connection
 // once it is upgraded.
 type Server struct {
-	http        *http.Server
-	handler     http.Handler
-	openStreams atomic.Int64
+	http          *http.Server
+	handler       http.Handler
+	upgradedConns atomic.Int64
 
 	stopping       context.Context // ends with Shutdown or Close
 	beginStop      context.CancelFunc
@@ -66,7 +66,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	if err := s.http.Shutdown(ctx); err != nil {
 		return err
 	}
-	return poll.Until(ctx, time.Millisecond, func() bool { return s.openStreams.Load() == 0 })
+	return poll.Until(ctx, time.Millisecond, func() bool { return s.upgradedConns.Load() == 0 })
 }
 
 // Close closes all connections at once.

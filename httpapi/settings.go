@@ -62,5 +62,5 @@ func (h *Handler) putEnforcement(w http.ResponseWriter, r *request) error {
 	if _, err := h.changeCatalog(r, audit.Change{Enforcement: *req.Enforcement, Reason: note.Reason}, cmd); err != nil {
 		return err
 	}
-	return respondOK(w, h.Node.Catalog().Enforcement)
+	return respondOK(w, h.Node.CatalogView().Enforcement)
 }

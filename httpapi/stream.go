@@ -31,8 +31,8 @@ func (s *Server) serveOrUpgrade(w http.ResponseWriter, r *http.Request) {
 // serveStream upgrades a connection, and answers its batches until it closes. The handler gets each batch as the
 // body of a copy of r, so access tokens, quotas and metrics work just as they do without a stream.
 func (s *Server) serveStream(w http.ResponseWriter, r *http.Request) {
-	s.openStreams.Add(1)
-	defer s.openStreams.Add(-1)
+	s.upgradedConns.Add(1)
+	defer s.upgradedConns.Add(-1)
 	w.Header().Set("Connection", "Upgrade")
 	w.Header().Set(api.HeaderRequestID, requestID(r))
 	w.WriteHeader(http.StatusSwitchingProtocols)

@@ -10,8 +10,8 @@ import (
 
 // AuthEnabled reports whether requests need a token.
 func (n *Node) AuthEnabled() bool {
-	return n.cfg.RootTokenFingerprint != "" || n.Catalog().AuthEnabled ||
-		authEnabledInCluster(n.nodeFile.Get().AuthEnabled, n.CatalogCurrent, n.Catalog)
+	return n.cfg.RootTokenFingerprint != "" || n.CatalogView().AuthEnabled ||
+		authEnabledInCluster(n.nodeFile.Get().AuthEnabled, n.CatalogCurrent, n.CatalogView)
 }
 
 // authEnabledInCluster returns the catalog's setting. While this node's copy may be stale, for example right
@@ -26,7 +26,7 @@ func authEnabledInCluster(saved bool, isCurrent func() bool, catalog func() *cat
 // enableAuthForRootToken enables auth if this node has a root token. Otherwise, anyone could create an admin token on
 // a node without a root token, and use it here.
 func (n *Node) enableAuthForRootToken(ctx context.Context) {
-	if n.cfg.RootTokenFingerprint == "" || n.Catalog().AuthEnabled {
+	if n.cfg.RootTokenFingerprint == "" || n.CatalogView().AuthEnabled {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, rpc.Timeout)

@@ -56,7 +56,7 @@ func (c *testCluster) wantTokens(keys int, tokens int64) {
 	c.t.Helper()
 	for k := range keys {
 		peek := wire.Op{Kind: wire.Peek, Key: fmt.Sprint("k", k)}
-		buckets := c.nodes[0].groups.Shard(c.nodes[0].Catalog().Route(api.Slot(peek.Key))).Machine
+		buckets := c.nodes[0].groups.Shard(c.nodes[0].CatalogView().Route(api.Slot(peek.Key))).Machine
 		var res wire.Result
 		testutil.Eventually(c.t, "the replica knows its slots", func() bool {
 			r, err := wire.DecodeReply(buckets.StalePeek(peek, testSet))
@@ -82,13 +82,13 @@ func TestARestoreReplacesEverythingOrNothing(t *testing.T) {
 		if p := api.AsProblem(err); err == nil || p.Outcome != api.NotApplied {
 			t.Errorf("%s: %v, want an error that says that nothing was changed", after, err)
 		}
-		view := c.nodes[0].Catalog()
+		view := c.nodes[0].CatalogView()
 		if len(view.Policies) != 1 || view.Policies["old"] == nil {
 			t.Errorf("%s: got the policies %v, want only the old one", after, view.List())
 		}
 		c.wantTokens(10, 10)
 	}
-	revision := c.nodes[0].Catalog().Revision
+	revision := c.nodes[0].CatalogView().Revision
 	flipped := bytes.Clone(file)
 	flipped[len(file)/2] ^= 1
 	for name, bad := range map[string][]byte{
@@ -98,7 +98,7 @@ func TestARestoreReplacesEverythingOrNothing(t *testing.T) {
 		wantUnchanged(name, c.restore(t.Context(), bad, true))
 	}
 	wantUnchanged("without force", c.restore(t.Context(), file, false))
-	if got := c.nodes[0].Catalog().Revision; got != revision {
+	if got := c.nodes[0].CatalogView().Revision; got != revision {
 		t.Errorf("rejected files have changed the catalog's revision from %d to %d", revision, got)
 	}
 
@@ -130,7 +130,7 @@ func TestARestoreReplacesEverythingOrNothing(t *testing.T) {
 	})
 	testutil.Must(t, c.restore(t.Context(), file, true))
 	wg.Wait()
-	view := c.nodes[0].Catalog()
+	view := c.nodes[0].CatalogView()
 	if p := view.Policies["restored"]; len(view.Policies) != 1 || p == nil || p.Doc.Revision <= revision {
 		t.Errorf("got the policies %v, want only the restored one, with a new revision", view.List())
 	}
@@ -168,7 +168,7 @@ func TestABackupUnderLoadHasEveryConfirmedTake(t *testing.T) {
 			take := takeFrom(int(charged.Load()), 1)
 			take.RequestID = take.Key
 			mustSucceed(t, func() error {
-				_, n := c.leader(c.nodes[0].Catalog().Route(api.Slot(take.Key)))
+				_, n := c.leader(c.nodes[0].CatalogView().Route(api.Slot(take.Key)))
 				return <-submit(n, take)
 			})
 		}
@@ -193,7 +193,7 @@ func TestASaveDuringARestoreFails(t *testing.T) {
 	n.Backups.ChangeCatalog = func(ctx context.Context, cmd catalogfsm.Command) (catalogfsm.Result, error) {
 		if cmd.FinishRestore != nil {
 			var state bytes.Buffer
-			_, err := n.catalog.Capture().WriteTo(&state)
+			_, err := n.catalogMachine.Capture().WriteTo(&state)
 			early.Catalog = catalogfsm.New()
 			testutil.Must(t, errors.Join(err, early.Catalog.LoadSnapshot(&state)))
 			applyTo(t, early.Catalog, cmd)

@@ -7,8 +7,8 @@ import (
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 )
 
-// Catalog returns an immutable view of this node's copy of the catalog.
-func (n *Node) Catalog() *catalogfsm.View { return n.catalog.View() }
+// CatalogView returns an immutable view of this node's copy of the catalog.
+func (n *Node) CatalogView() *catalogfsm.View { return n.catalogMachine.View() }
 
 // CatalogCurrent reports whether this node's copy of the catalog is up to date. If not, the node
 // may lack recent policies, so it must not answer that a policy does not exist. Call it before
@@ -28,7 +28,7 @@ func (n *Node) FreshCatalog() (*catalogfsm.View, error) {
 			"this node does not have all the policies and tokens yet, "+
 				"because it is starting or has lost contact with the catalog's leader")
 	}
-	return n.Catalog(), nil
+	return n.CatalogView(), nil
 }
 
 // CatalogTime returns an estimate of the catalog's cluster time. It is never ahead.
@@ -36,7 +36,7 @@ func (n *Node) CatalogTime() uint64 {
 	if catalog, err := n.groups.Catalog(); err == nil {
 		return catalog.Time()
 	}
-	stamp, _ := n.catalog.Last()
+	stamp, _ := n.catalogMachine.Last()
 	return stamp
 }
 

@@ -59,7 +59,7 @@ func TestOnlyAnAnswerOfTheLeaderMakesTheCatalogCurrent(t *testing.T) {
 	c.mustTransfer(0, "n1")
 	c.close(2)
 	n := c.open(2, intercept(callsHandshake, func() error { return errors.New("no calls in this test") }))
-	testutil.Eventually(t, "the node follows the leader", func() bool { return n.Catalog().SlotMapVersion() > 0 })
+	testutil.Eventually(t, "the node follows the leader", func() bool { return n.CatalogView().SlotMapVersion() > 0 })
 	for _, other := range c.nodes[:2] {
 		testutil.Eventually(t, "another node sends its status", func() bool {
 			_, err := other.peers.Ask(t.Context(), n.self)
@@ -82,11 +82,11 @@ func TestAnOverrideExpiresOnEveryNodeAfterAChangeOfLeader(t *testing.T) {
 	put := c.nodes[0].CatalogTime()
 	c.mustTransfer(0, "")
 	for i, n := range c.nodes {
-		if next := n.Catalog().NextExpiry(); next != math.MaxUint64 && next > put+2e9 {
+		if next := n.CatalogView().NextExpiry(); next != math.MaxUint64 && next > put+2e9 {
 			t.Fatalf("node %d expects it to expire at %d, want at most %d", i+1, next, put+2e9)
 		}
-		testutil.Eventually(t, "it expires", func() bool { return n.Catalog().NextExpiry() == math.MaxUint64 })
-		if list, _ := n.Catalog().Policies["p"].OverridePage("", 10, 0); len(list) != 1 || list[0].Key != "k" {
+		testutil.Eventually(t, "it expires", func() bool { return n.CatalogView().NextExpiry() == math.MaxUint64 })
+		if list, _ := n.CatalogView().Policies["p"].OverridePage("", 10, 0); len(list) != 1 || list[0].Key != "k" {
 			t.Errorf("node %d has the overrides %+v, want only k", i+1, list)
 		}
 	}
@@ -112,9 +112,9 @@ func TestARestartedNodeStillRequiresTokens(t *testing.T) {
 	testutil.Eventually(t, "the setting is saved in node.json",
 		func() bool { return c.nodes[0].nodeFile.Get().AuthEnabled })
 	c.closeAll()
-	if n := c.open(0); n.Catalog().AuthEnabled || !n.AuthEnabled() {
+	if n := c.open(0); n.CatalogView().AuthEnabled || !n.AuthEnabled() {
 		t.Errorf("auth is %v in the catalog and %v on the node, want false and true",
-			n.Catalog().AuthEnabled, n.AuthEnabled())
+			n.CatalogView().AuthEnabled, n.AuthEnabled())
 	}
 }
 

@@ -46,18 +46,18 @@ func TestARecordedBackupCanBeRestored(t *testing.T) {
 	}
 	holds := n.groups.Shard(1).Machine.Stats().Holds + n.groups.Shard(2).Machine.Stats().Holds
 	testutil.Equal(t, "the holds", holds, 2)
-	testutil.Equal(t, "the burst in the history", n.Catalog().Policies["api"].DocumentAt(4).Limits[0].Burst, 5)
+	testutil.Equal(t, "the burst in the history", n.CatalogView().Policies["api"].DocumentAt(4).Limits[0].Burst, 5)
 }
 
 // tokensLeft returns "remaining/burst" for each limit of a key.
 func tokensLeft(t *testing.T, n *Node, policy, key string) string {
 	t.Helper()
-	set, ok := n.Catalog().Policy(policy)
+	set, ok := n.CatalogView().Policy(policy)
 	if !ok {
 		t.Fatalf("there is no policy %s", policy)
 	}
 	set = set.ForKey(key)
-	shard := n.groups.Shard(n.Catalog().Route(set.Slot(key)))
+	shard := n.groups.Shard(n.CatalogView().Route(set.Slot(key)))
 	reply, err := wire.DecodeReply(shard.Machine.StalePeek(wire.Op{Kind: wire.Peek, Key: key}, set))
 	testutil.Must(t, err)
 	var res wire.Result

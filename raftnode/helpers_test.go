@@ -25,7 +25,7 @@ import (
 // keyOf returns a key that shard owns.
 func keyOf(n *Node, shard uint32) string {
 	for i := 0; ; i++ {
-		if k := fmt.Sprintf("key-%d", i); n.Catalog().Route(api.Slot(k)) == shard {
+		if k := fmt.Sprintf("key-%d", i); n.CatalogView().Route(api.Slot(k)) == shard {
 			return k
 		}
 	}
@@ -58,10 +58,10 @@ func (p *proposal) Done(_ []byte, err error) { p.done <- err }
 func submit(n *Node, ops ...wire.Op) <-chan error {
 	p := &proposal{done: make(chan error, 1)}
 	for _, op := range ops {
-		op.PolicyIndex = p.batch.Ref("p")
+		op.PolicyIndex = p.batch.AddPolicy("p")
 		p.batch.Add(op)
 	}
-	n.groups.Submit(n.Catalog().Route(api.Slot(ops[0].Key)), p)
+	n.groups.Submit(n.CatalogView().Route(api.Slot(ops[0].Key)), p)
 	return p.done
 }
 

@@ -30,17 +30,17 @@ import (
 type Node struct {
 	Backups *backup.Service
 
-	cfg       Config
-	self      member.Member
-	logger    *slog.Logger
-	disk      disk.Disk
-	nodeFile  *disk.NodeFile
-	clock     *clustertime.SteadyClock
-	catalog   *catalogfsm.Machine // this node's copy
-	port      *mesh.Port
-	peers     *peers.Tracker
-	groups    *group.Groups
-	bootstrap *bootstrap.Bootstrap
+	cfg            Config
+	self           member.Member
+	logger         *slog.Logger
+	disk           disk.Disk
+	nodeFile       *disk.NodeFile
+	clock          *clustertime.SteadyClock
+	catalogMachine *catalogfsm.Machine // this node's copy
+	port           *mesh.Port
+	peers          *peers.Tracker
+	groups         *group.Groups
+	bootstrap      *bootstrap.Bootstrap
 
 	unapproved       atomic.Bool               // the members have said that an operator must approve this node
 	leadershipBlocks atomic.Int32              // counts drains and shutdowns; if above 0, this node must not lead
@@ -100,7 +100,7 @@ func Open(cfg Config) (_ *Node, err error) {
 func newNode(cfg Config, boot bootstrap.Config, data disk.Disk, nodeFile *disk.NodeFile) *Node {
 	n := &Node{
 		cfg: cfg, self: boot.Self, logger: cfg.Logger.With("node", boot.Self.ID), disk: data, nodeFile: nodeFile,
-		clock: clustertime.NewSteadyClock(cfg.Clock), catalog: catalogfsm.New(),
+		clock: clustertime.NewSteadyClock(cfg.Clock), catalogMachine: catalogfsm.New(),
 	}
 	n.ctx, n.stop = context.WithCancel(context.Background())
 	n.space.Store(&diskSpace{})
@@ -115,13 +115,13 @@ func newNode(cfg Config, boot bootstrap.Config, data disk.Disk, nodeFile *disk.N
 	})
 	n.groups = group.New(group.Config{
 		Self: n.self, DataDir: cfg.DataDir, Disk: data, NodeFile: nodeFile, Port: n.port, Peers: n.peers,
-		Catalog: n.catalog,
+		Catalog: n.catalogMachine,
 		Clock:   n.clock, WallClock: cfg.WallClock, Logger: n.logger,
 		CallerMemory: cfg.CallerMemory, ElectionTimeout: cfg.ElectionTimeout,
 		DiskFull: n.diskFull, OnApply: n.onApply, OnFatal: n.fail,
 	})
 	n.Backups = &backup.Service{
-		Groups: n.groups, Catalog: n.catalog, ChangeCatalog: n.ChangeCatalog, DiskLow: n.DiskLow,
+		Groups: n.groups, Catalog: n.catalogMachine, ChangeCatalog: n.ChangeCatalog, DiskLow: n.DiskLow,
 		WallClock: cfg.WallClock, TempDir: cfg.DataDir, Logger: n.logger,
 	}
 	n.bootstrap = bootstrap.New(boot, nodeFile, n.port, n.peers, n.logger)
@@ -174,7 +174,7 @@ func (n *Node) startTasks(ctx context.Context) {
 	catalog, _ := n.groups.Catalog()
 	// This node can't serve until it has compared its catalog with the leader's, so it polls faster until then.
 	afterRound := func() (pollFaster bool) {
-		catalog.Verify()
+		catalog.RefreshAge()
 		return catalog.Age() > time.Second
 	}
 	n.tasks.Go(func() { n.peers.Run(ctx, afterRound) })
@@ -232,7 +232,7 @@ func (n *Node) updateNodeFile() {
 			state.ClusterFormat = format
 		}
 		if n.CatalogCurrent() {
-			state.AuthEnabled = n.Catalog().AuthEnabled
+			state.AuthEnabled = n.CatalogView().AuthEnabled
 		}
 		return nil
 	})

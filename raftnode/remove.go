@@ -46,7 +46,7 @@ func (n *Node) remove(ctx context.Context, name string, expected member.ID) erro
 	}
 	if id == "" {
 		hasName := func(id string) bool { return member.ID(id).Name() == name }
-		if slices.ContainsFunc(n.Catalog().RemovedMembers, hasName) {
+		if slices.ContainsFunc(n.CatalogView().RemovedMembers, hasName) {
 			return nil
 		}
 		return api.NewProblem(api.NotFound, "there is no node %s in this cluster", name)
@@ -143,7 +143,7 @@ func (n *Node) leaveServiceIfRemoved(context.Context) {
 // removalBegun reports whether the cluster has removed a node, or has begun to. For this node, it also checks
 // node.json, because a removed node may never get the catalog entry.
 func (n *Node) removalBegun(id member.ID) bool {
-	return n.Catalog().IsRemoved(string(id)) || id == n.self.ID && n.Removed()
+	return n.CatalogView().IsRemoved(string(id)) || id == n.self.ID && n.Removed()
 }
 
 // Removed reports whether this node has stopped working for the cluster because it was removed.

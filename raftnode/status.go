@@ -53,7 +53,7 @@ func (n *Node) statusOf(id member.ID) (s peers.Status, ok bool) {
 // Cluster describes the whole cluster as far as this node knows: the current state of its own
 // replicas, and the last status of its peers.
 func (n *Node) Cluster() api.Cluster {
-	view := n.Catalog()
+	view := n.CatalogView()
 	cluster := api.Cluster{
 		ClusterID: n.nodeFile.Get().ClusterID, NodeID: n.self.ID.Name(),
 		Nodes: []api.ClusterNode{}, Shards: []api.ShardStatus{}, SlotMap: view.SlotMap,
@@ -113,7 +113,7 @@ func (n *Node) warningsAbout(s *peers.Status) (list []string) {
 	if s.MustNotLead && !diskspace.Low(s.DiskFree, s.DiskSize) { // a full disk also sets MustNotLead
 		list = append(list, "drained, so /readyz fails until a restart")
 	}
-	limit := n.Catalog().Settings.BucketMemory
+	limit := n.CatalogView().Settings.BucketMemory
 	memory := api.Bytes(s.Memory >> 20 << 20) // in whole MiB
 	if memory > 0 && limit > memory/2 {
 		list = append(list, fmt.Sprintf("bucket-memory is %s, but the node has only %s of memory; "+

@@ -13,9 +13,9 @@ import (
 type privilege int
 
 const (
-	noToken       privilege = iota
-	takeToken               // a token with the take role
-	unscopedToken           // a takeToken without namespaces: limits that a caller supplies belong to no namespace
+	noToken          privilege = iota
+	takeRole                   // a token with the take role
+	unscopedTakeRole           // the same, without namespaces: limits that a caller supplies belong to no namespace
 )
 
 // commands lists the supported commands. run returns a reply for [appendReply], or a [pendingReply].
@@ -25,23 +25,23 @@ var commands = map[string]struct {
 	run              func(c *conn, args []string) any
 }{
 	// Rate limiting.
-	"RL.TAKE":     {takeToken, 2, 4, (*conn).take},
-	"CL.THROTTLE": {unscopedToken, 4, 5, (*conn).throttle},
-	"EVALSHA":     {unscopedToken, 2, maxWords, (*conn).evalSHA},
-	"EVAL":        {unscopedToken, 2, maxWords, (*conn).eval},
-	"SCRIPT":      {takeToken, 1, maxWords, (*conn).script},
-	"DEL":         {unscopedToken, 1, maxWords, (*conn).del},
+	"RL.TAKE":     {takeRole, 2, 4, (*conn).take},
+	"CL.THROTTLE": {unscopedTakeRole, 4, 5, (*conn).throttle},
+	"EVALSHA":     {unscopedTakeRole, 2, maxWords, (*conn).evalSHA},
+	"EVAL":        {unscopedTakeRole, 2, maxWords, (*conn).eval},
+	"SCRIPT":      {takeRole, 1, maxWords, (*conn).script},
+	"DEL":         {unscopedTakeRole, 1, maxWords, (*conn).del},
 
 	// Client libraries send these to manage their connections.
 	"AUTH":    {noToken, 1, 2, (*conn).auth},
 	"HELLO":   {noToken, 0, 6, (*conn).hello},
 	"QUIT":    {noToken, 0, 0, (*conn).quit},
-	"PING":    {takeToken, 0, 1, (*conn).ping},
-	"ECHO":    {takeToken, 1, 1, (*conn).ping},
-	"SELECT":  {takeToken, 1, 1, (*conn).selectDB},
-	"CLIENT":  {takeToken, 1, maxWords, (*conn).clientCommand},
-	"COMMAND": {takeToken, 0, maxWords, (*conn).listCommands},
-	"INFO":    {takeToken, 0, maxWords, (*conn).info},
+	"PING":    {takeRole, 0, 1, (*conn).ping},
+	"ECHO":    {takeRole, 1, 1, (*conn).ping},
+	"SELECT":  {takeRole, 1, 1, (*conn).selectDB},
+	"CLIENT":  {takeRole, 1, maxWords, (*conn).clientCommand},
+	"COMMAND": {takeRole, 0, maxWords, (*conn).listCommands},
+	"INFO":    {takeRole, 0, maxWords, (*conn).info},
 }
 
 var commandNames = strings.Join(slices.Sorted(maps.Keys(commands)), ", ")
@@ -61,7 +61,7 @@ func (c *conn) run(words []string) any {
 		if err := c.authorize(); err != nil {
 			return err
 		}
-		if cmd.needs == unscopedToken && !c.identity.SeesAll() {
+		if cmd.needs == unscopedTakeRole && !c.identity.SeesAll() {
 			return api.NewProblem(api.Forbidden, "an access token with namespaces can only use RL.TAKE")
 		}
 	}

@@ -73,7 +73,7 @@ func takesOf(n int, change func(*wire.Batch, *wire.Op)) io.Reader {
 	b := new(wire.Batch)
 	key := rand.Text()[:2]
 	for range n {
-		op := wire.Op{Kind: wire.Take, PolicyIndex: b.Ref(defaultPolicy), Key: key, Cost: 1}
+		op := wire.Op{Kind: wire.Take, PolicyIndex: b.AddPolicy(defaultPolicy), Key: key, Cost: 1}
 		change(b, &op)
 		b.Add(op)
 	}

@@ -71,7 +71,7 @@ func Batch(ops ...*check.Op) *wire.Batch {
 	for _, op := range ops {
 		o := wire.Op{Kind: op.Kind, Cost: op.Cost, RequestID: op.RequestID}
 		if !op.Kind.ActsOnHold() {
-			o.PolicyIndex, o.Key = b.Ref(op.Policy), op.Key
+			o.PolicyIndex, o.Key = b.AddPolicy(op.Policy), op.Key
 		}
 		if op.Hold != nil {
 			id := wire.HoldID(op.Hold)

@@ -8,8 +8,8 @@ func (l *Limit) Clamp(v *Level, leasedTokens int64) int64 {
 	case wire.Concurrency:
 		return 0
 	case wire.SlidingWindow:
-		excess := max(0, leasedTokens-v.Tokens)
-		v.Tokens += excess
+		excess := max(0, leasedTokens-v.used())
+		v.setUsed(v.used() + excess)
 		return excess
 	}
 	excess := v.Tokens - (l.Burst - leasedTokens)
@@ -27,7 +27,7 @@ func (l *Limit) Clamp(v *Level, leasedTokens int64) int64 {
 func (l *Limit) ReturnLeased(v *Level, tokens int64) {
 	switch l.Algorithm {
 	case wire.SlidingWindow:
-		v.Tokens = max(0, v.Tokens-tokens)
+		v.setUsed(max(0, v.used()-tokens))
 	case wire.TokenBucket, wire.FixedWindow:
 		v.Tokens += tokens
 	}
@@ -37,7 +37,7 @@ func (l *Limit) ReturnLeased(v *Level, tokens int64) {
 func (l *Limit) ChargeSpent(v *Level, cost int64) {
 	switch l.Algorithm {
 	case wire.SlidingWindow:
-		v.Tokens = min(v.Tokens+cost, MaxBurst)
+		v.setUsed(min(v.used()+cost, MaxBurst))
 	case wire.TokenBucket, wire.FixedWindow:
 		v.Tokens = max(v.Tokens-cost, l.Burst-MaxBurst)
 	}

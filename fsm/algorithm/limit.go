@@ -73,7 +73,7 @@ var (
 func (l *Limit) Check(v Level) error {
 	switch l.Algorithm {
 	case wire.TokenBucket:
-		return l.checkBucket(v)
+		return l.checkTokenBucket(v)
 	case wire.FixedWindow:
 		return l.checkFixed(v)
 	case wire.SlidingWindow:
@@ -185,7 +185,7 @@ func (l *Limit) Overdraw(v *Level, at Moment, cost int64) {
 func (l *Limit) Refund(v *Level, tokens int64) int64 {
 	switch l.Algorithm {
 	case wire.TokenBucket:
-		return l.refundBucket(v, tokens)
+		return l.refundTokenBucket(v, tokens)
 	case wire.SlidingWindow:
 		return l.refundSliding(v, tokens)
 	case wire.Concurrency:
@@ -234,7 +234,7 @@ func (l *Limit) compatible(other *Limit) bool {
 func (l *Limit) Convert(v Level, at Moment, to *Limit) Level {
 	switch {
 	case l.Algorithm == wire.TokenBucket && l.compatible(to):
-		return l.convertBucket(v, to)
+		return l.convertTokenBucket(v, to)
 	case l.Algorithm == wire.SlidingWindow && l.compatible(to):
 		return v // the windows stay the same
 	case l.Algorithm == wire.FixedWindow && l.compatible(to):
@@ -248,7 +248,7 @@ func (l *Limit) Convert(v Level, at Moment, to *Limit) Level {
 	used = min(max(used, 0), MaxBurst)
 	v = to.Fresh(at)
 	if to.Algorithm == wire.SlidingWindow {
-		v.Tokens = used
+		v.setUsed(used)
 	} else {
 		v.Tokens -= used
 	}

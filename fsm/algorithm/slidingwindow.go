@@ -7,14 +7,19 @@ func (v Level) slidingCounts() (previous, current, next uint64) {
 	return v.Extra, uint64(v.Tokens), v.Next
 }
 
-// slidingLevel is the inverse of windows.
+// used returns the tokens that are charged to the current window. For all other algorithms, Tokens counts what is left.
+func (v Level) used() int64 { return v.Tokens }
+
+func (v *Level) setUsed(tokens int64) { v.Tokens = tokens }
+
+// slidingLevel is the inverse of slidingCounts.
 func slidingLevel(previous, current, next uint64) Level {
 	return Level{Tokens: int64(current), Extra: previous, Next: next}
 }
 
 func (l *Limit) checkSliding(v Level) error {
 	switch previous, _, next := v.slidingCounts(); {
-	case v.Tokens < 0 || v.Tokens > MaxBurst:
+	case v.used() < 0 || v.used() > MaxBurst:
 		return ErrTokens
 	case previous > MaxBurst || next > MaxBurst:
 		return ErrExtra
@@ -81,7 +86,7 @@ func (l *Limit) waitSliding(v Level, now uint64, cost, leasedTokens int64) uint6
 			return max(first, elapsed) - elapsed
 		}
 	}
-	// Try the next two windows, with the levels that slide would produce.
+	// Try the next two windows, with the levels that advanceSliding would produce.
 	wait := l.Per - elapsed
 	if first, ok := l.earliestPass(current-leased, next+leased, c); ok {
 		return wait + first

@@ -9,7 +9,7 @@ import (
 // fraction returns the fraction of a token, in units of 1/per.
 func (v Level) fraction() uint64 { return v.Extra }
 
-func (l *Limit) checkBucket(v Level) error {
+func (l *Limit) checkTokenBucket(v Level) error {
 	switch {
 	case v.Tokens > l.Burst || v.Tokens < l.Burst-MaxBurst:
 		return ErrTokens
@@ -41,8 +41,8 @@ func (l *Limit) untilTokens(v Level, want int64) uint64 {
 	return tokenmath.InflowTime(l.Rate, l.Per, uint64(want-v.Tokens), v.fraction())
 }
 
-// refundBucket adds tokens, up to the burst, and returns how many it added.
-func (l *Limit) refundBucket(v *Level, tokens int64) int64 {
+// refundTokenBucket adds tokens, up to the burst, and returns how many it added.
+func (l *Limit) refundTokenBucket(v *Level, tokens int64) int64 {
 	if room := l.Burst - v.Tokens; tokens >= room {
 		*v = Level{Tokens: l.Burst}
 		return room
@@ -51,8 +51,8 @@ func (l *Limit) refundBucket(v *Level, tokens int64) int64 {
 	return tokens
 }
 
-// convertBucket is [Limit.Convert] between two token buckets. The fraction is rounded down.
-func (l *Limit) convertBucket(v Level, to *Limit) Level {
+// convertTokenBucket is [Limit.Convert] between two token buckets. The fraction is rounded down.
+func (l *Limit) convertTokenBucket(v Level, to *Limit) Level {
 	consumed := l.Burst - v.Tokens
 	if consumed <= 0 {
 		return Level{Tokens: to.Burst}

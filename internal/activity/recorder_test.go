@@ -18,7 +18,7 @@ func TestMetricsDoNotRetainTheReply(t *testing.T) {
 		t.Fatal(errs)
 	}
 	var b wire.Batch
-	b.Ref("web")
+	b.AddPolicy("web")
 	b.Add(wire.Op{Kind: wire.Take, Cost: 1, Key: "a"})
 	b.Add(wire.Op{Kind: wire.Take, Cost: 1, Key: "b"})
 	reply := wire.BeginReply(nil, 2, api.Commit{})

@@ -25,7 +25,7 @@ func TestSoftMetricsCoverTheLastMinute(t *testing.T) {
 	var s softMetrics
 	sync := func(now time.Duration, instance uint64, retry time.Duration) {
 		var b wire.Batch
-		b.Ref("s")
+		b.AddPolicy("s")
 		b.Add(wire.Op{Kind: wire.Sync, Cost: 1, Key: "k", Instance: instance})
 		b.Add(wire.Op{Kind: wire.Take, Cost: 1, Key: "k"})
 		reply := wire.BeginReply(nil, 2, api.Commit{})
@@ -67,7 +67,7 @@ func TestSoftBoundBelongsToTheKeyWithTheLargestOvershoot(t *testing.T) {
 		}
 		set := policy.Resolve(&p)
 		var b wire.Batch
-		b.Ref("s")
+		b.AddPolicy("s")
 		b.Add(wire.Op{Kind: wire.Sync, Cost: 1, Key: "k" + rate, Instance: instance})
 		reply := wire.AppendResult(wire.BeginReply(nil, 1, api.Commit{}), stateWithWait(retry))
 		s.observe(time.Second, &b, []*policy.Set{set}, wire.FinishReply(reply, 0, [][]byte{set.Encoded}))

@@ -80,28 +80,28 @@ func (c content) add(paths ...string) (err error) {
 }
 
 // parse returns an error if the node could not use the files.
-func (f Files) parse(c content) (s *bundle, err error) {
-	s = &bundle{}
+func (f Files) parse(c content) (b *bundle, err error) {
+	b = &bundle{}
 	if f.Dir != "" {
-		if s.roots, err = parsePool(f.path(caFile), c[f.path(caFile)]); err != nil {
+		if b.roots, err = parsePool(f.path(caFile), c[f.path(caFile)]); err != nil {
 			return nil, err
 		}
-		if s.node, err = c.certificate(f.path(certFile), f.path(keyFile)); err != nil {
+		if b.node, err = c.certificate(f.path(certFile), f.path(keyFile)); err != nil {
 			return nil, err
 		}
-		chains, err := verify(s.node.chain(), s.roots, f.ClusterName)
+		chains, err := verify(b.node.chain(), b.roots, f.ClusterName)
 		if err != nil {
-			return nil, fmt.Errorf("%s %w", s.node.file, err)
+			return nil, fmt.Errorf("%s %w", b.node.file, err)
 		}
-		s.node.expires = expiry(chains)
-		s.api = s.node
+		b.node.expires = expiry(chains)
+		b.api = b.node
 	}
 	if f.HTTPCert != "" {
-		if s.api, err = c.certificate(f.HTTPCert, f.HTTPKey); err != nil {
+		if b.api, err = c.certificate(f.HTTPCert, f.HTTPKey); err != nil {
 			return nil, err
 		}
 	}
-	return s, nil
+	return b, nil
 }
 
 func (c content) certificate(file, key string) (*certificate, error) {

@@ -18,7 +18,7 @@ const pollInterval = 200 * time.Millisecond
 // Node is what a [Watcher] watches.
 type Node interface {
 	Cluster() api.Cluster
-	Catalog() *catalogfsm.View
+	CatalogView() *catalogfsm.View
 }
 
 // Watcher turns the changes that a node sees into events. It reports nothing until [Watcher.Start], because a node
@@ -40,7 +40,7 @@ func NewWatcher(report func(api.Event)) *Watcher { return &Watcher{report: repor
 // Start begins watching a node that has caught up. atStartup is the cluster as the node knew it before catching up.
 // The watcher uses it to report members that joined or left while the node was down.
 func (w *Watcher) Start(node Node, atStartup api.Cluster) {
-	w.node, w.cluster, w.catalog = node, node.Cluster(), node.Catalog()
+	w.node, w.cluster, w.catalog = node, node.Cluster(), node.CatalogView()
 	if isNew := len(atStartup.Shards) == 0; !isNew {
 		w.cluster.Nodes = atStartup.Nodes
 	}
@@ -62,7 +62,7 @@ func (w *Watcher) CheckCatalog() {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if next := w.node.Catalog(); next.Revision != w.catalog.Revision {
+	if next := w.node.CatalogView(); next.Revision != w.catalog.Revision {
 		w.Report(catalogEvents(w.catalog, next))
 		w.catalog = next
 	}

@@ -16,8 +16,8 @@ import (
 
 // Node holds a copy of the catalog, which has the tokens.
 type Node interface {
-	// Catalog returns the copy, which may be out of date.
-	Catalog() *catalogfsm.View
+	// CatalogView returns the copy, which may be out of date.
+	CatalogView() *catalogfsm.View
 	// FreshCatalog returns the copy if it is up to date, and otherwise a problem. The problem is
 	// [catalogfsm.ErrRemoved] if the node was removed from the cluster.
 	FreshCatalog() (*catalogfsm.View, error)
@@ -93,7 +93,7 @@ func (g *Guard) identify(id *Identity, secret string) (rejectReason string, deni
 		return "", nil
 	}
 	id.Credential.TokenHash = hash[:]
-	t := g.node.Catalog().Token(hash)
+	t := g.node.CatalogView().Token(hash)
 	if t == nil {
 		view, err := g.node.FreshCatalog()
 		if err != nil { // the token may be new

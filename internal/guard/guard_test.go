@@ -29,7 +29,7 @@ func newTestNode(t *testing.T) *testNode {
 }
 
 func (n *testNode) AuthEnabled() bool                       { return n.authEnabled }
-func (n *testNode) FreshCatalog() (*catalogfsm.View, error) { return n.Catalog(), n.stale }
+func (n *testNode) FreshCatalog() (*catalogfsm.View, error) { return n.CatalogView(), n.stale }
 
 // codeOf returns the problem code of an error, or "" for nil.
 func codeOf(err error) api.Code {

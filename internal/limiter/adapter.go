@@ -13,7 +13,7 @@ import (
 func (l *Limiter) Decide(ctx context.Context, caller api.Caller, requests []adapter.Request) []adapter.Result {
 	b := wire.Batch{CallerID: wire.CallerID(caller)}
 	for _, r := range requests {
-		r.PolicyIndex = b.Ref(r.Policy)
+		r.PolicyIndex = b.AddPolicy(r.Policy)
 		b.Add(r.Op)
 	}
 	opts := Options{ErrorsAsResults: true, SmallEntries: true, Caller: caller, origin: fromAdapter}

@@ -20,7 +20,7 @@ func BenchmarkPlan(b *testing.B) {
 	for _, policy := range []string{"api", "small"} {
 		b.Run(policy, func(b *testing.B) {
 			var batch wire.Batch
-			batch.Ref(policy)
+			batch.AddPolicy(policy)
 			for i := range 1000 {
 				batch.Add(wire.Op{Kind: wire.Take, Cost: 1, Key: fmt.Sprintf("user{1}:%d", i)})
 			}

@@ -53,7 +53,7 @@ func (o namedOp) lease() namedOp {
 func batchOf(ops ...namedOp) *wire.Batch {
 	b := &wire.Batch{}
 	for _, o := range ops {
-		o.PolicyIndex = b.Ref(o.policy)
+		o.PolicyIndex = b.AddPolicy(o.policy)
 		b.Add(o.Op)
 	}
 	return b

@@ -72,13 +72,13 @@ type stripe struct {
 }
 
 // add records a call.
-func (p *stripe) add(n *tally, latency time.Duration) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.counts.add(n)
+func (s *stripe) add(n *tally, latency time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.counts.add(n)
 	if n.decided() > 0 {
 		// This can't fail, because the value is in the histogram's range.
-		_ = p.latency.RecordValue(min(latency, maxLatency).Microseconds())
+		_ = s.latency.RecordValue(min(latency, maxLatency).Microseconds())
 	}
 }
 

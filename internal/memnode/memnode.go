@@ -73,7 +73,7 @@ func (n *Node) apply(shard *fsm.Machine, entry []byte) *fsm.Applied {
 
 // Tick does what a real node does regularly: it updates the time of all shards, and removes expired overrides.
 func (n *Node) Tick() {
-	if n.Catalog().NextExpiry() <= n.CatalogTime() {
+	if n.CatalogView().NextExpiry() <= n.CatalogTime() {
 		_, _ = n.Change(catalogfsm.Command{Expire: &catalogfsm.Expire{}}) // the next tick tries again
 	}
 	n.mu.Lock()
@@ -103,13 +103,13 @@ func (n *Node) Change(cmd catalogfsm.Command) (catalogfsm.Result, error) {
 }
 
 // URL returns the address that the node advertises. Nothing listens there.
-func (n *Node) URL() string { return "http://" + n.Catalog().ClusterID }
+func (n *Node) URL() string { return "http://" + n.CatalogView().ClusterID }
 
 // Cluster returns the response to GET /v1/cluster.
 func (n *Node) Cluster() api.Cluster {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	v := n.Catalog()
+	v := n.CatalogView()
 	c := api.Cluster{
 		ClusterID: v.ClusterID, NodeID: ID, SlotMap: v.SlotMap, Enforcement: v.Enforcement.Enforcement,
 		Nodes: []api.ClusterNode{{ID: ID, HTTP: n.URL(), Reachable: true}},
@@ -160,15 +160,15 @@ func (n *Node) ChangeCatalog(_ context.Context, cmd catalogfsm.Command) (catalog
 // CatalogTime returns the cluster time of all groups. It starts at one hour, because 0 means "never".
 func (n *Node) CatalogTime() uint64 { return uint64(time.Hour + n.now().Sub(n.start)) }
 
-func (n *Node) Catalog() *catalogfsm.View               { return n.catalog.View() }
+func (n *Node) CatalogView() *catalogfsm.View           { return n.catalog.View() }
 func (n *Node) CatalogCurrent() bool                    { return true }
 func (n *Node) CheckLeader(uint32) error                { return nil }
-func (n *Node) AuthEnabled() bool                       { return n.Catalog().AuthEnabled }
+func (n *Node) AuthEnabled() bool                       { return n.CatalogView().AuthEnabled }
 func (n *Node) Removed() bool                           { return false }
-func (n *Node) FreshCatalog() (*catalogfsm.View, error) { return n.Catalog(), nil }
-func (n *Node) Policy(name string) (*policy.Set, bool)  { return n.Catalog().Policy(name) }
-func (n *Node) Route(slot uint16) uint32                { return n.Catalog().Route(slot) }
-func (n *Node) SlotMapVersion() uint64                  { return n.Catalog().SlotMapVersion() }
+func (n *Node) FreshCatalog() (*catalogfsm.View, error) { return n.CatalogView(), nil }
+func (n *Node) Policy(name string) (*policy.Set, bool)  { return n.CatalogView().Policy(name) }
+func (n *Node) Route(slot uint16) uint32                { return n.CatalogView().Route(slot) }
+func (n *Node) SlotMapVersion() uint64                  { return n.CatalogView().SlotMapVersion() }
 
 // NewStore returns a store without a disk, other nodes or policies. It only knows [wire.External] limits.
 func NewStore() (adapter.Store, error) {

@@ -76,8 +76,8 @@ func (b *Batch) Add(op Op) {
 // Has reports whether [Batch.Add] or [DecodeBatch] has put an operation of this kind into the batch.
 func (b *Batch) Has(kind Kind) bool { return b.kinds&(1<<kind) != 0 }
 
-// Ref returns the index of a policy in b.Policies. It adds the policy if necessary.
-func (b *Batch) Ref(name string) int {
+// AddPolicy returns the index of a policy in b.Policies. It adds the policy if necessary.
+func (b *Batch) AddPolicy(name string) int {
 	for i := range b.Policies {
 		if b.Policies[i].Name == name && b.Policies[i].Inline == nil {
 			return i

@@ -92,9 +92,9 @@ func TestBatchRoundTrip(t *testing.T) {
 // This pins the layout described in batch.go.
 func TestBatchesKeepTheirLayout(t *testing.T) {
 	b := &Batch{Atomic: true, Session: Session{ID: [16]byte{0: 0xaa, 15: 0xbb}, Seq: 300, Acked: 2}}
-	b.Add(Op{Kind: Take, PolicyIndex: b.Ref("api"), Cost: 5, Key: "k1", RequestID: "r"})
-	b.Add(Op{Kind: Peek, PolicyIndex: b.Ref("api"), Key: "k2"})
-	b.Add(Op{Kind: Take, PolicyIndex: b.Ref("api"), Cost: 5, Key: "k3", MaxWaitMS: 300})
+	b.Add(Op{Kind: Take, PolicyIndex: b.AddPolicy("api"), Cost: 5, Key: "k1", RequestID: "r"})
+	b.Add(Op{Kind: Peek, PolicyIndex: b.AddPolicy("api"), Key: "k2"})
+	b.Add(Op{Kind: Take, PolicyIndex: b.AddPolicy("api"), Cost: 5, Key: "k3", MaxWaitMS: 300})
 	want := []byte{
 		1, 1 | 2,
 		0xaa, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xbb, 0xac, 2, 2,
@@ -112,7 +112,7 @@ func TestBatchesKeepTheirLayout(t *testing.T) {
 func BenchmarkDecodeBatch(b *testing.B) {
 	batch := &Batch{}
 	for range 1000 {
-		batch.Add(Op{Kind: Take, PolicyIndex: batch.Ref("api"), Cost: 1, Key: "bench:key:000012345"})
+		batch.Add(Op{Kind: Take, PolicyIndex: batch.AddPolicy("api"), Cost: 1, Key: "bench:key:000012345"})
 	}
 	body := AppendBatch(nil, batch)
 	b.ReportAllocs()

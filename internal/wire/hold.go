@@ -143,8 +143,8 @@ func (op *Op) checkHold() error {
 	return nil
 }
 
-// checkOnHold checks an operation that acts on an existing hold.
-func (op *Op) checkOnHold() error {
+// checkActionOnHold checks an operation that acts on an existing hold.
+func (op *Op) checkActionOnHold() error {
 	switch {
 	case op.Key != "" || op.RequestID != "":
 		return invalidf("a %s can't have a key or a request_id", op.Kind)

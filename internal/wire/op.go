@@ -132,16 +132,16 @@ const (
 //	flags                   u8: 1 cancel on expiry, 2 counts as a permit
 //	instance                u64, little-endian
 func AppendOp(dst []byte, op Op) []byte {
-	onHold := op.Kind.ActsOnHold()
+	actsOnHold := op.Kind.ActsOnHold()
 	peekCost := op.Kind == Peek && op.Cost != 0
-	head := byte(op.Kind) | codec.FlagIf(op.RequestID != "" && !onHold, opRequestID) |
+	head := byte(op.Kind) | codec.FlagIf(op.RequestID != "" && !actsOnHold, opRequestID) |
 		codec.FlagIf(op.MaxWaitMS != 0, opMaxWait) | codec.FlagIf(peekCost || op.Costs != "", opCost) |
 		codec.FlagIf(op.Overdraw, opOverdraw)
 	dst = append(dst, head)
 	if op.Costs != "" {
 		dst = codec.AppendString(dst, string(op.Costs))
 	}
-	if !onHold {
+	if !actsOnHold {
 		dst = binary.AppendUvarint(dst, uint64(op.PolicyIndex))
 	}
 	if op.Kind.hasCost() || peekCost {
@@ -150,7 +150,7 @@ func AppendOp(dst []byte, op Op) []byte {
 	if op.MaxWaitMS != 0 {
 		dst = binary.AppendUvarint(dst, uint64(op.MaxWaitMS))
 	}
-	if !onHold {
+	if !actsOnHold {
 		dst = codec.AppendString(dst, op.Key)
 	}
 	if head&opRequestID != 0 {
@@ -159,7 +159,7 @@ func AppendOp(dst []byte, op Op) []byte {
 	if op.Kind == Sync {
 		return binary.LittleEndian.AppendUint64(dst, op.Instance)
 	}
-	if onHold || op.Kind.MakesHold() {
+	if actsOnHold || op.Kind.MakesHold() {
 		dst = appendHold(dst, &op)
 	}
 	return dst
@@ -184,12 +184,12 @@ func CutOp(b []byte) (op Op, rest []byte, err error) {
 	if op.Kind > RenewReservation || onlyForTake && op.Kind != Take || onlyForPeek && op.Kind != Peek {
 		return op, nil, fmt.Errorf("unknown operation %#02x", head)
 	}
-	onHold := op.Kind.ActsOnHold()
-	if onHold && head != byte(op.Kind) {
+	actsOnHold := op.Kind.ActsOnHold()
+	if actsOnHold && head != byte(op.Kind) {
 		return op, nil, fmt.Errorf("invalid flags %#02x for a %s", head, op.Kind)
 	}
 
-	if !onHold {
+	if !actsOnHold {
 		op.PolicyIndex = int(r.Number(0, api.MaxBatch))
 	}
 	if op.Kind.hasCost() {
@@ -200,7 +200,7 @@ func CutOp(b []byte) (op Op, rest []byte, err error) {
 	if head&opMaxWait != 0 {
 		op.MaxWaitMS = r.Number(1, maxNumber)
 	}
-	if !onHold {
+	if !actsOnHold {
 		op.Key = r.Text()
 	}
 	if head&opRequestID != 0 {
@@ -209,7 +209,7 @@ func CutOp(b []byte) (op Op, rest []byte, err error) {
 			r.Fail(errors.New("empty request id"))
 		}
 	}
-	if onHold || op.Kind.MakesHold() {
+	if actsOnHold || op.Kind.MakesHold() {
 		op.Hold = readHold(r, op.Kind)
 	} else if op.Kind == Sync {
 		op.Instance = r.Fixed(8)
@@ -226,7 +226,7 @@ func (op *Op) Check() error {
 		}
 	}
 	if op.Kind.ActsOnHold() {
-		return op.checkOnHold()
+		return op.checkActionOnHold()
 	}
 	if err := api.CheckKey(op.Key); err != nil {
 		return err

@@ -185,13 +185,13 @@ func (c *Catalog) awaitPeer(ctx context.Context, m member.Member, index uint64) 
 // The exception is a change whose deadline comes sooner. It returns on time, so a node that lags may use the old
 // catalog for the rest of peerApplyTimeout.
 func (c *Catalog) Current() bool {
-	c.Verify()
+	c.RefreshAge()
 	return c.Age() < peerApplyTimeout
 }
 
-// Verify compares this node's copy of the catalog with the leader's last status, and resets the copy's age if it was up
-// to date. Call it after each round of status requests, because the next round replaces that status.
-func (c *Catalog) Verify() {
+// RefreshAge compares this node's copy of the catalog with the leader's last status, and resets the copy's age
+// if it was up to date. Call it after each round of status requests, because the next round replaces that status.
+func (c *Catalog) RefreshAge() {
 	if c.Serving() {
 		c.verifiedAt.Store(new(time.Now()))
 		return

@@ -38,7 +38,7 @@ func TestAnIdleShardDeletesABucketThatIsFullAgain(t *testing.T) {
 		Policy: "p", Revision: 1, Limits: []wire.Limit{{Name: "l", Rate: 1, PerNS: int64(time.Second), Burst: 1}},
 	})
 	var batch wire.Batch
-	batch.Add(wire.Op{Kind: wire.Take, PolicyIndex: batch.Ref("p"), Key: "k", Cost: 1})
+	batch.Add(wire.Op{Kind: wire.Take, PolicyIndex: batch.AddPolicy("p"), Key: "k", Cost: 1})
 	var entry fsm.EntryWriter
 	entry.Reset()
 	entry.Add(&batch, []*policy.Set{set})

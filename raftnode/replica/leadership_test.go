@@ -21,13 +21,14 @@ import (
 func TestAFailedTransferIsNotRepeatedTooSoon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := leaderWithStuckTransfers(t)
-		testutil.Equal(t, "the first attempt", fmt.Sprint(r.TransferTo(t.Context(), "b")), "leadership transfer timeout")
+		const timedOut = "leadership transfer timeout"
+		testutil.Equal(t, "the first attempt", fmt.Sprint(r.TransferTo(t.Context(), "b")), timedOut)
 		time.Sleep(retryTransferAfter - time.Second)
 		if err := r.TransferTo(t.Context(), "b"); !errors.Is(err, ErrCantLead) {
 			t.Errorf("too soon: got %v, want %v", err, ErrCantLead)
 		}
 		time.Sleep(time.Second)
-		testutil.Equal(t, "a later attempt", fmt.Sprint(r.TransferTo(t.Context(), "b")), "leadership transfer timeout")
+		testutil.Equal(t, "a later attempt", fmt.Sprint(r.TransferTo(t.Context(), "b")), timedOut)
 	})
 }
 

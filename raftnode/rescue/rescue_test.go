@@ -103,7 +103,7 @@ func entry(t *testing.T, group uint32, index uint64) *raft.Log {
 	default:
 		doc.Revision = 40 // newer than the catalog
 		b := &wire.Batch{}
-		b.Add(wire.Op{Kind: wire.Take, PolicyIndex: b.Ref("p"), Cost: 1, Key: fmt.Sprintf("key-%d.", index)})
+		b.Add(wire.Op{Kind: wire.Take, PolicyIndex: b.AddPolicy("p"), Cost: 1, Key: fmt.Sprintf("key-%d.", index)})
 		var w fsm.EntryWriter
 		w.Add(b, []*policy.Set{policy.Resolve(&doc)})
 		l.Data = w.Seal(index)

@@ -138,7 +138,7 @@ func (d *Directory) askForPolicy(policy, key string) {
 	ctx, cancel := context.WithTimeout(d.cfg.Tasks.Context(), d.cfg.Timeout)
 	defer cancel()
 	var peek wire.Batch
-	peek.Add(wire.Op{Kind: wire.Peek, PolicyIndex: peek.Ref(policy), Key: key})
+	peek.Add(wire.Op{Kind: wire.Peek, PolicyIndex: peek.AddPolicy(policy), Key: key})
 	request := batcher.Request{Body: wire.AppendBatch(nil, &peek), Begin: func() bool { return true }}
 	var asking sync.WaitGroup
 	for _, n := range d.Nodes() {

@@ -80,7 +80,7 @@ func newNode(t *testing.T, address string, cfg transport.Config) *transport.Node
 
 func takeBatch() []byte {
 	var b wire.Batch
-	b.Add(wire.Op{PolicyIndex: b.Ref("api"), Key: "k", Cost: 1})
+	b.Add(wire.Op{PolicyIndex: b.AddPolicy("api"), Key: "k", Cost: 1})
 	return wire.AppendBatch(nil, &b)
 }
 
