@@ -22,7 +22,7 @@ type Policy struct {
 	SyncInterval Duration `json:"sync_interval,omitempty"` // soft: how often tokens spent locally are charged
 	HotKeys      []string `json:"hot_keys,omitempty"`      // auto: keys to lease from the first take on
 
-	// OnUnavailableFor is how long open and local apply after the last contact with the store.
+	// OnUnavailableFor is how long open and local apply after calls to the store begin to fail.
 	// After that, closed applies. 0 means no limit.
 	OnUnavailableFor Duration `json:"on_unavailable_for,omitempty"`
 

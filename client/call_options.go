@@ -30,10 +30,12 @@ func MaxWait(d time.Duration) TakeOption {
 
 // Overdraw charges a take even if it is denied, for example because the work has already been done. The
 // bucket may go below zero, by at most its burst. The store decides such takes, whatever the policy's mode.
+// In an outage, the failure rule decides, and "local" ignores this option.
 func Overdraw() TakeOption { return func(item *batcher.Item) { item.Overdraw = true } }
 
 // Costs sets a separate cost for each named limit. The call's own cost applies to the other limits. The store
-// decides such calls, whatever the policy's mode.
+// decides such calls, whatever the policy's mode. In an outage, the failure rule decides a take, and "local" charges
+// the take's own cost to every limit.
 func Costs(costs map[string]int64) TakeOption {
 	return func(item *batcher.Item) { item.Costs = wire.NewCosts(costs) }
 }

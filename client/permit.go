@@ -38,7 +38,7 @@ type Permit struct {
 // With the [RequestID] of an earlier call, Acquire renews the permit of that call. It fails with
 // [ErrAlreadySettled] if the permit has ended.
 func (c *Client) Acquire(ctx context.Context, policy, key string, opts ...TakeOption) (*Permit, error) {
-	hold := newHold(key)
+	hold := newHold(key) // the TTL option changes it
 	began := time.Now()
 	res, err := c.submitOp(ctx, policy, wire.Op{Kind: wire.Acquire, Key: key, Cost: 1, Hold: hold}, opts...)
 	if err != nil {

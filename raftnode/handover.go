@@ -27,8 +27,8 @@ func (n *Node) Transfer(ctx context.Context, shard uint32, to string) (leader st
 	return g.Transfer(ctx, to)
 }
 
-// HandOver transfers leadership of all groups away from a node that is about to stop. The node will not
-// lead again, and forwards new takes to the new leaders. HandOver returns when this node has handed over
+// HandOver transfers leadership of all groups away from a node that is about to stop. From then on, it accepts
+// no transfers, and forwards new takes to the new leaders. HandOver returns when this node has handed over
 // all that it can, or when ctx ends. If it is a group's only voter, it serves that group until Close.
 func (n *Node) HandOver(ctx context.Context) error {
 	n.leadershipBlocks.Add(1)

@@ -40,8 +40,8 @@ type Decision struct {
 // Decided reports whether the take was allowed or denied.
 func (d *Decision) Decided() bool { return d.Verdict == Allowed || d.Verdict == Denied }
 
-// CanDecide reports whether a lease or a soft bucket can decide op. Only the store handles request ids, Overdraw and
-// Costs.
+// CanDecide reports whether a lease or a soft bucket can decide op. They don't handle request ids, Overdraw or Costs.
+// Such takes go to the store, or to the failure rule in an outage.
 func CanDecide(op *wire.Op) bool { return op.RequestID == "" && !op.Overdraw && op.Costs == "" }
 
 // DecideByModeIfKnown is [Table.DecideByMode] for a take whose policy the caller has not looked up. It decides only

@@ -25,4 +25,20 @@
 //     the time that a sync takes), they exceed the limit by at most (I-1)*(B+2rS) tokens over
 //     any period, as long as syncs succeed. For a window of rate R, they exceed it by at most
 //     (I-1)*R per window. A restarted process counts as a new one.
+//
+// # Structure
+//
+//	Table                 all keys of a process (table.go); decide.go has its entry points
+//	└ entry               one key of one policy, with its timer and its requests (entry.go, request.go)
+//	  ├ fastPath          decides without a lock (fastpath.go), from
+//	  │ ├ allowance       tokens that are already charged, in an atomic counter, or
+//	  │ └ denial          a recent denial
+//	  ├ decider           fills the fast path, and decides what it can't. It is one of:
+//	  │ ├ leased          gets its allowances from the store (leased.go)
+//	  │ ├ soft            gets them from a bucket, which it syncs with the store (soft.go)
+//	  │ └ strict          only keeps the entry alive for the failure rule (strict.go)
+//	  └ bucket            for the "local" failure rule
+//
+// A bucket (bucket.go) has a level for each limit (level.go). A soft bucket fills its entry's fast path. A local
+// bucket has a fast path of its own, so that its tokens are spent only in an outage.
 package membucket

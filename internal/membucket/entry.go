@@ -10,7 +10,7 @@ type entryID struct{ policy, key string }
 
 // entry is one key of one policy. It holds what all modes share, and is safe for concurrent use.
 //
-// Lock order: entry.mu, then Table.mu.
+// Lock order: entry.mu, then Table.mu, then bucket.mu.
 type entry struct {
 	table *Table
 	entryID

@@ -70,7 +70,7 @@ func (g *Group) WhyNotReady() string {
 
 // Warnings describes the memory limits that shards led by this node have reached.
 func (gs *Groups) Warnings() (list []string) {
-	const largeRecord = 1 << 10
+	const largeRecord = 1 << 10 // in bytes; a caller is refused if its next record would exceed its quota
 	for _, shard := range gs.Shards() {
 		if !shard.Serving() {
 			continue
