@@ -34,7 +34,8 @@ func (h *Handler) explain(w http.ResponseWriter, r *request) error {
 	if err != nil {
 		return err
 	}
-	p, err := h.policy(*req.Policy)
+	name, _ := api.CutAnonymous(*req.Policy)
+	p, err := h.policy(name)
 	if err != nil {
 		return err
 	}

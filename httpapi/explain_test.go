@@ -26,6 +26,12 @@ func TestExplainIgnoresTheCostForPermits(t *testing.T) {
 	wantFields(t, node.post("/v1/explain", `{"policy":"jobs","key":"k","cost":5}`), 200, `{"passes":true}`)
 }
 
+func TestExplainAcceptsTheNameThatAnonymousTakesReport(t *testing.T) {
+	node := newTestNode(t)
+	node.put("/v1/policies/web", `{"limits":[{"rate":10,"per":"1h"}],"anonymous":{"limits":[{"rate":2,"per":"1h"}]}}`)
+	wantFields(t, node.post("/v1/explain", `{"policy":"web:anonymous","key":"k"}`), 200, `{"passes":true,"limit":2}`)
+}
+
 func TestInvalidExplainRequestsAreRejected(t *testing.T) {
 	node := newTestNode(t)
 	for body, code := range map[string]api.Code{
