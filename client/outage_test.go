@@ -75,7 +75,7 @@ type refusingNode struct {
 	problem *api.Problem
 }
 
-func (n refusingNode) Policy(string) (*policy.Set, bool) { return n.set, true }
+func (n refusingNode) LimitSet(string) (*policy.Set, bool) { return n.set, true }
 
 func (n refusingNode) Submit(_ uint32, p *limiter.Proposal) {
 	if p.Claim() {

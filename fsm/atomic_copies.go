@@ -133,7 +133,7 @@ func (c *bucketCopy) fillUncharged(res *result, op *operation) {
 	c.fillDenialOfAnyCost(res, uniformPrice(op.Cost), op.MaxWaitMS)
 	b := &c.before
 	for i := range b.set.limits {
-		res.Limits[i].Remaining = max(0, b.set.limits[i].Left(b.levels[i], b.at.Now))
+		res.Limits[i].Remaining = max(0, b.set.limits[i].Left(b.levels[i], b.at.Stamp))
 		res.Limits[i].ResetAfterUS = wire.CeilMicros(b.untilFresh(i))
 	}
 	if b.set.concurrency {

@@ -116,7 +116,7 @@ func (st *state) mergeOverflow(b *bucket) {
 		return
 	}
 	for i := range b.set.limits {
-		if lim := &b.set.limits[i]; lim.Left(old.levels[i], b.at.Now) < lim.Left(b.levels[i], b.at.Now) {
+		if lim := &b.set.limits[i]; lim.Left(old.levels[i], b.at.Stamp) < lim.Left(b.levels[i], b.at.Stamp) {
 			b.levels[i] = old.levels[i]
 		}
 	}

@@ -109,7 +109,7 @@ func (s *splitter) addBucket(routes *[api.Slots]uint32, rec table.Record) error 
 	m.advanceThroughExpiries(&b)
 	for i := range b.set.limits {
 		if l, v := &b.set.limits[i], &b.levels[i]; l.Algorithm == wire.SlidingWindow {
-			l.MergeSliding(v, b.at.Now)
+			l.MergeSliding(v, b.at.Stamp)
 		}
 	}
 	if !isOverflowKey(b.key) || b.set.pooled {

@@ -43,7 +43,7 @@ func (b *bucket) init(s *limitSet, at algorithm.Moment) {
 // advance moves b forward to the given moment, which must not be before b.at.
 func (b *bucket) advance(at algorithm.Moment) {
 	for i := range b.set.limits {
-		b.set.limits[i].Advance(&b.levels[i], b.at.Now, at, b.leasedTokens)
+		b.set.limits[i].Advance(&b.levels[i], b.at.Stamp, at, b.leasedTokens)
 	}
 	b.at = at
 	if b.leasedTokens != 0 {
@@ -54,7 +54,7 @@ func (b *bucket) advance(at algorithm.Moment) {
 // isFresh reports whether b is equivalent to a new bucket at the given moment, ignoring its holds.
 func (b *bucket) isFresh(at algorithm.Moment) bool {
 	for i := range b.set.limits {
-		if !b.set.limits[i].IsFresh(b.levels[i], b.at.Now, at) {
+		if !b.set.limits[i].IsFresh(b.levels[i], b.at.Stamp, at) {
 			return false
 		}
 	}
@@ -104,7 +104,7 @@ func (b *bucket) convertedLevel(s *limitSet, i int) algorithm.Level {
 // allows reports whether every limit can pay p.
 func (b *bucket) allows(p price) bool {
 	for i := range b.set.limits {
-		if n := p.needs(b.set, i); n > 0 && b.set.limits[i].Left(b.levels[i], b.at.Now) < n {
+		if n := p.needs(b.set, i); n > 0 && b.set.limits[i].Left(b.levels[i], b.at.Stamp) < n {
 			return false
 		}
 	}
@@ -154,7 +154,7 @@ func (b *bucket) wait(p price) (longest uint64) {
 // first, the tokens belong to the third, so the take must retry in 8s, when the second begins. If no loan is
 // possible, the result is the whole wait.
 func (b *bucket) retryAfter(wait uint64, p price, maxWaitMS int64) uint64 {
-	passesAt := b.at.Now + wait
+	passesAt := b.at.Stamp + wait
 	if maxWaitMS == 0 || wait > calendar.MaxTime || passesAt < wait || !b.canLend(p) {
 		return wait
 	}
@@ -162,7 +162,7 @@ func (b *bucket) retryAfter(wait uint64, p price, maxWaitMS int64) uint64 {
 	for i := range b.set.limits {
 		if l := &b.set.limits[i]; l.Algorithm == wire.SlidingWindow && passesAt >= l.Per {
 			lendsFrom := (passesAt/l.Per - 1) * l.Per // the start of the window before passesAt
-			retry = max(retry, lendsFrom-min(lendsFrom, b.at.Now))
+			retry = max(retry, lendsFrom-min(lendsFrom, b.at.Stamp))
 		}
 	}
 	switch {
@@ -172,7 +172,7 @@ func (b *bucket) retryAfter(wait uint64, p price, maxWaitMS int64) uint64 {
 		return retry
 	}
 	later := *b // try it, because the debt may still be too large
-	later.advance(b.at.ShiftTo(b.at.Now + retry))
+	later.advance(b.at.ShiftTo(b.at.Stamp + retry))
 	if _, ok := later.borrow(p, maxWaitMS); !ok {
 		return wait
 	}
@@ -197,7 +197,7 @@ func (b *bucket) undoCharge(i int, tokens int64, h *hold) (given int64) {
 // concurrency limit has no tokens, so it accepts any number.
 func (b *bucket) chargeOnCredit(i int, tokens int64) (charged int64) {
 	if l := &b.set.limits[i]; l.Algorithm != wire.Concurrency {
-		tokens = min(tokens, l.Credit(b.levels[i], b.at.Now))
+		tokens = min(tokens, l.Credit(b.levels[i], b.at.Stamp))
 		l.Charge(&b.levels[i], b.at, tokens, 0)
 	}
 	return tokens
@@ -209,7 +209,7 @@ func (b *bucket) credit() int64 {
 	least := int64(api.MaxCost)
 	for i := range b.set.limits {
 		if l := &b.set.limits[i]; l.Algorithm != wire.Concurrency {
-			least = min(least, l.Credit(b.levels[i], b.at.Now))
+			least = min(least, l.Credit(b.levels[i], b.at.Stamp))
 		}
 	}
 	return least
@@ -220,7 +220,7 @@ func (b *bucket) available() int64 {
 	least := int64(algorithm.MaxBurst)
 	for i := range b.set.limits {
 		if l := &b.set.limits[i]; l.Algorithm != wire.Concurrency {
-			least = min(least, l.Left(b.levels[i], b.at.Now))
+			least = min(least, l.Left(b.levels[i], b.at.Stamp))
 		}
 	}
 	return least

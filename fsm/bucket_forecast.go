@@ -20,7 +20,7 @@ func (b *bucket) forecast(i int) forecast {
 // expire advances the level to the expiry of the next lease, and removes that lease.
 func (f *forecast) expire(lease *hold) {
 	at := f.at.ShiftTo(lease.expires)
-	f.limit.Advance(&f.level, f.at.Now, at, f.leasedTokens)
+	f.limit.Advance(&f.level, f.at.Stamp, at, f.leasedTokens)
 	f.limit.Clamp(&f.level, f.leasedTokens)
 	f.at = at
 	f.leasedTokens -= lease.cost
@@ -31,7 +31,7 @@ func (f *forecast) expire(lease *hold) {
 func (b *bucket) limitWait(i int, cost int64) uint64 {
 	f := b.forecast(i)
 	for _, lease := range b.leases {
-		if w := f.limit.Wait(f.level, f.at, cost, f.leasedTokens); w < lease.expires-f.at.Now {
+		if w := f.limit.Wait(f.level, f.at, cost, f.leasedTokens); w < lease.expires-f.at.Stamp {
 			return f.since(b.at, w)
 		}
 		f.expire(lease)
@@ -57,5 +57,5 @@ func (f *forecast) since(start algorithm.Moment, wait uint64) uint64 {
 	if wait == algorithm.Never {
 		return wait
 	}
-	return f.at.Now - start.Now + wait
+	return f.at.Stamp - start.Stamp + wait
 }

@@ -110,7 +110,7 @@ func (b *bucket) fillResult(res *result, nextCost int64) {
 	var least int64 // tokens left in the binding limit
 	for i := range b.set.limits {
 		l := &b.set.limits[i]
-		left := l.Left(b.levels[i], b.at.Now)
+		left := l.Left(b.levels[i], b.at.Stamp)
 		var retry uint64
 		if nextCost != 0 {
 			retry = b.limitWait(i, nextCost)

@@ -23,9 +23,9 @@ func (b *bucket) unpack(rec table.Record, sets *internedSets, now uint64) Corrup
 		return badSet
 	}
 	b.set = s
-	b.at.Now = rec.Stamp()
+	b.at.Stamp = rec.Stamp()
 	b.leases, b.leasedTokens = nil, 0
-	if b.at.Now > now {
+	if b.at.Stamp > now {
 		return futureStamp
 	}
 	for i := range s.limits {
@@ -49,7 +49,7 @@ func (b *bucket) unpack(rec table.Record, sets *internedSets, now uint64) Corrup
 
 // pack is the inverse of unpack.
 func (b *bucket) pack(rec table.Record) {
-	rec.PutHeader(b.set.id, b.at.Now)
+	rec.PutHeader(b.set.id, b.at.Stamp)
 	words := rec.Words()
 	for i := range b.set.limits {
 		v := &b.levels[i]

@@ -8,11 +8,11 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// makeHold applies a reserve or an acquire.
+// grantHold applies a reserve or an acquire.
 //
 // The caller chooses the hold's id, so the same operation with the same id is a retry, even if the hold
 // has ended. It is answered as a duplicate, with the current state of the bucket.
-func (m *Machine) makeHold(op *operation, b *bucket, res *result) opError {
+func (m *Machine) grantHold(op *operation, b *bucket, res *result) opError {
 	p := priceOf(&op.Op)
 	burstErr := p.checkBurst(b.set)
 	isRetry, e := m.holds.isRetry(op, m.stamp)
@@ -114,7 +114,7 @@ func (m *Machine) applyToHold(op *operation, res *result) opError {
 		live = nil
 	}
 	if live == nil {
-		return m.applyOnSettled(op, res)
+		return m.applyToSettled(op, res)
 	}
 	wrongKind := (live.kind == wire.Acquire) != actsOnPermit(op.Kind)
 	needsReservation := op.Kind == wire.RenewReservation || op.Costs != ""
@@ -137,9 +137,9 @@ func (m *Machine) applyToHold(op *operation, res *result) opError {
 	return opError{}
 }
 
-// applyOnSettled applies an operation to a hold that has ended. It succeeds only if it repeats the operation
+// applyToSettled applies an operation to a hold that has ended. It succeeds only if it repeats the operation
 // that ended the hold.
-func (m *Machine) applyOnSettled(op *operation, res *result) opError {
+func (m *Machine) applyToSettled(op *operation, res *result) opError {
 	ended := m.holds.settled.find(op.Hold.ID, m.stamp)
 	switch {
 	case ended == nil || ended.isPermit() != actsOnPermit(op.Kind):

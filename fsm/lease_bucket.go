@@ -56,7 +56,7 @@ func (b *bucket) returnLeased(tokens int64) {
 
 // dropExpiredLeases removes b's leases that have expired by b.at.
 func (b *bucket) dropExpiredLeases() {
-	n := countExpired(b.leases, b.at.Now)
+	n := countExpired(b.leases, b.at.Stamp)
 	for _, dead := range b.leases[:n] {
 		b.leasedTokens -= dead.cost
 	}
@@ -87,7 +87,7 @@ func (hs *holdStore) refreshLeases(b *bucket) {
 func (m *Machine) advanceThroughExpiries(b *bucket) {
 	now := m.moment()
 	m.holds.attachLeases(b)
-	for b.leasedTokens != 0 && b.leases[0].expires <= now.Now {
+	for b.leasedTokens != 0 && b.leases[0].expires <= now.Stamp {
 		b.advance(now.ShiftTo(b.leases[0].expires))
 		b.dropExpiredLeases()
 	}

@@ -21,8 +21,8 @@ import (
 // because describing a bucket visits each of its leases.
 const maxLeases = 4096
 
-// makeLease applies a lease operation.
-func (m *Machine) makeLease(op *operation, b *bucket, res *result) opError {
+// grantLease applies a lease operation.
+func (m *Machine) grantLease(op *operation, b *bucket, res *result) opError {
 	if live := m.holds.byID[op.Hold.ID]; live != nil && live.kind == wire.Lease && live.expires <= m.stamp {
 		m.expireLease(live)
 		m.loadBucket(b, op.set, b.key, b.place.Hash)

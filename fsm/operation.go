@@ -92,7 +92,7 @@ func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
 	if op.Kind.MovesTokens() && m.adHocIsFull(b) {
 		return errAdHocFull
 	}
-	if e := m.applyOnBucket(op, b, res); e.failed() {
+	if e := m.applyToBucket(op, b, res); e.failed() {
 		return e
 	}
 	if op.Kind != wire.Peek {
@@ -105,8 +105,8 @@ func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
 	return opError{}
 }
 
-// applyOnBucket applies an operation to its loaded bucket, and stores the bucket if it has changed.
-func (m *Machine) applyOnBucket(op *operation, b *bucket, res *result) (e opError) {
+// applyToBucket applies an operation to its loaded bucket, and stores the bucket if it has changed.
+func (m *Machine) applyToBucket(op *operation, b *bucket, res *result) (e opError) {
 	changed := false
 	switch op.Kind {
 	case wire.Take:
@@ -118,9 +118,9 @@ func (m *Machine) applyOnBucket(op *operation, b *bucket, res *result) (e opErro
 	case wire.Peek:
 		return b.peek(op, res)
 	case wire.Reserve, wire.Acquire:
-		return m.makeHold(op, b, res)
+		return m.grantHold(op, b, res)
 	case wire.Lease:
-		return m.makeLease(op, b, res)
+		return m.grantLease(op, b, res)
 	}
 	if changed {
 		m.storeBucket(b)

@@ -15,7 +15,7 @@ func (hs *holdStore) attachPermits(b *bucket) {
 	if !b.set.concurrency {
 		return
 	}
-	b.permits = hs.permits(b.set.keyspace, b.key, b.at.Now)
+	b.permits = hs.permits(b.set.keyspace, b.key, b.at.Stamp)
 	held := int64(len(b.permits))
 	for i := range b.set.limits {
 		l := &b.set.limits[i]
@@ -44,7 +44,7 @@ func (b *bucket) clearPermits() {
 func (b *bucket) fillPermits(res *result) {
 	var last uint64
 	if n := len(b.permits); n > 0 {
-		last = b.permits[n-1].expires - b.at.Now
+		last = b.permits[n-1].expires - b.at.Stamp
 	}
 	for i := range b.set.limits {
 		if b.set.limits[i].Algorithm == wire.Concurrency {

@@ -133,7 +133,7 @@ func validKeyLen(key string) bool { return 1 <= len(key) && len(key) <= api.MaxK
 
 func (sr *snapshotReader) readBucket(r *codec.Reader) {
 	b := bucket{set: sr.set(r.Uvarint())}
-	b.at.Now = sr.state.stamp - r.Uvarint()
+	b.at.Stamp = sr.state.stamp - r.Uvarint()
 	b.key = r.Text()
 	if !storable(b.set, b.key) {
 		r.Fail(codec.ErrMalformed)

@@ -196,7 +196,7 @@ func (c *Capture) writeBuckets(numberOfSet []uint32, out *itemWriter) error {
 		for _, it := range items {
 			b.unpack(it.rec, &view, c.stamp)
 			out.buf = binary.AppendUvarint(out.buf, uint64(numberOfSet[it.set.id]))
-			out.buf = binary.AppendUvarint(out.buf, c.stamp-b.at.Now)
+			out.buf = binary.AppendUvarint(out.buf, c.stamp-b.at.Stamp)
 			out.buf = codec.AppendString(out.buf, it.rec.Key())
 			for i := range it.set.limits {
 				out.buf = binary.AppendVarint(out.buf, b.levels[i].Tokens)

@@ -56,7 +56,7 @@ func (m *Machine) newState() state {
 func (s *state) moment() algorithm.Moment { return momentAt(s.stamp, s.wallOffset) }
 
 func momentAt(stamp uint64, wallOffset int64) algorithm.Moment {
-	return algorithm.Moment{Now: stamp, Wall: algorithm.ClampWall(int64(min(stamp, calendar.MaxTime)) + wallOffset)}
+	return algorithm.Moment{Stamp: stamp, Wall: algorithm.ClampWall(int64(min(stamp, calendar.MaxTime)) + wallOffset)}
 }
 
 // ownedSlots is the set of slots that the shard owns.

@@ -41,7 +41,7 @@ func warningsOf(set *wire.LimitSet) (list []warning) {
 // warn adds an event to the entry's result if b has reached the threshold of w.
 func (m *Machine) warn(w *warning, b *bucket) {
 	key, l := b.key, &b.set.limits[w.limit]
-	used := l.Burst - l.Left(b.levels[w.limit], b.at.Now) - m.holds.estimates[b.set.estimateKey(key, w.limit)]
+	used := l.Burst - l.Left(b.levels[w.limit], b.at.Stamp) - m.holds.estimates[b.set.estimateKey(key, w.limit)]
 	shown := key
 	if w.limit >= b.set.keyLimits {
 		key, shown = poolWarningKey(b.set.name), ""

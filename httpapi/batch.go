@@ -114,7 +114,7 @@ func (h *Handler) serveBinary(w http.ResponseWriter, r *request, b *wire.Batch) 
 // runBatch runs a batch with the caller's permissions. It ends the caller's turn, so that reading one response
 // slowly doesn't hold up the caller's other requests.
 func (h *Handler) runBatch(r *request, b *wire.Batch, o limiter.Options) ([]byte, error) {
-	defer r.returnTurn()
+	defer r.releaseTurn()
 	if b.Has(wire.Reset) {
 		if err := r.reauthorize(); err != nil {
 			return nil, err

@@ -53,7 +53,7 @@ func readBody(r *request) ([]byte, error) {
 	body := make([]byte, 0, initialSize)
 	for {
 		if len(body) == cap(body) {
-			if err := r.takeMemory(quota.BodyFactor * cap(body)); err != nil {
+			if err := r.acquireMemory(quota.BodyFactor * cap(body)); err != nil {
 				return nil, err
 			}
 			body = slices.Grow(body, cap(body))
@@ -120,7 +120,7 @@ func readDocument(r *request) ([]byte, error) {
 // decoded into v; a binary one is returned as a batch.
 func readOperations(r *request, v any, optional bool) (binary *wire.Batch, err error) {
 	if optional && r.ContentLength == 0 {
-		return nil, r.takeTurn()
+		return nil, r.acquireTurn()
 	}
 	media, err := mediaType(r, api.MediaJSON, api.MediaBatch)
 	if err != nil {
@@ -130,7 +130,7 @@ func readOperations(r *request, v any, optional bool) (binary *wire.Batch, err e
 	if err != nil {
 		return nil, err
 	}
-	if err := r.takeTurn(); err != nil {
+	if err := r.acquireTurn(); err != nil {
 		return nil, err
 	}
 	if media == api.MediaBatch {

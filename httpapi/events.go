@@ -22,10 +22,10 @@ func (h *Handler) streamEvents(w http.ResponseWriter, r *request) error {
 	if q.err != nil {
 		return q.err
 	}
-	if err := r.takeMemory(quota.RequestBytes); err != nil {
+	if err := r.acquireMemory(quota.RequestBytes); err != nil {
 		return err
 	}
-	defer r.returnQuota()
+	defer r.releaseQuota()
 	h.httpMetrics.streams.Inc()
 	defer h.httpMetrics.streams.Dec()
 	from, hello := h.Events.Next(), []byte(": events of this node\n\n")

@@ -26,7 +26,7 @@ func (h *Handler) explain(w http.ResponseWriter, r *request) error {
 	if err := api.CheckCost(cost); err != nil {
 		return err
 	}
-	if err := r.takeTurn(); err != nil {
+	if err := r.acquireTurn(); err != nil {
 		return err
 	}
 	key := &keyBody{Policy: req.Policy, Key: req.Key, Anonymous: req.Anonymous}

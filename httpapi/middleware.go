@@ -74,10 +74,10 @@ func (h *Handler) runRoute(w *statusRecorder, r *request, f routeFunc) (err erro
 // withQuota gives f a deadline, and charges its requests to the caller's memory quota.
 func withQuota(f routeFunc) routeFunc {
 	return func(h *Handler, w http.ResponseWriter, r *request) error {
-		if err := r.takeMemory(quota.RequestBytes); err != nil {
+		if err := r.acquireMemory(quota.RequestBytes); err != nil {
 			return err
 		}
-		defer r.returnQuota()
+		defer r.releaseQuota()
 		forward := r.Header.Get(api.HeaderForward)
 		if forward != "" && forward != "never" {
 			return api.NewProblem(api.InvalidRequest,

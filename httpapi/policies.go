@@ -38,7 +38,7 @@ func (h *Handler) listPolicies(w http.ResponseWriter, r *request) error {
 	if err != nil {
 		return err
 	}
-	list := api.PolicyList{Policies: view.List(), Revision: view.Revision}
+	list := api.PolicyList{Policies: view.Documents(), Revision: view.Revision}
 	if !r.SeesAll() {
 		list.Policies = slices.DeleteFunc(list.Policies, func(p api.Policy) bool { return !r.Sees(p.Name) })
 		return respondOK(w, list) // no ETag: other callers see a different list at the same revision

@@ -25,7 +25,7 @@ type request struct {
 	change    audit.Change // for the audit log; empty if the request changes nothing
 
 	memoryBytes int    // bytes taken from handler.inFlight
-	giveBack    func() // returns the request's turn; nil unless it has one
+	endTurn     func() // returns the request's turn; nil unless it has one
 }
 
 // reauthorize checks the caller again, because its access token may have been revoked while the body was being
@@ -38,9 +38,9 @@ func (r *request) reauthorize() error {
 	return err
 }
 
-// takeMemory charges n more bytes to the caller's memory quota, or fails if it is used up.
-func (r *request) takeMemory(n int) error {
-	if !r.handler.inFlight.Take(wire.CallerID(r.Caller()), n) {
+// acquireMemory charges n more bytes to the caller's memory quota, or fails if it is used up.
+func (r *request) acquireMemory(n int) error {
+	if !r.handler.inFlight.Acquire(wire.CallerID(r.Caller()), n) {
 		r.handler.Recorder.Rejected(r.Caller())
 		return api.NewProblem(api.TooManyRequests,
 			"your requests have used up your share of this node's memory; wait for some responses, or use another node")
@@ -49,25 +49,25 @@ func (r *request) takeMemory(n int) error {
 	return nil
 }
 
-// takeTurn waits until the caller may run another batch.
-func (r *request) takeTurn() (err error) {
-	if r.giveBack, err = r.handler.turns.Take(r.Context(), wire.CallerID(r.Caller()), r.memoryBytes); err != nil {
+// acquireTurn waits until the caller may run another batch.
+func (r *request) acquireTurn() (err error) {
+	if r.endTurn, err = r.handler.turns.Acquire(r.Context(), wire.CallerID(r.Caller()), r.memoryBytes); err != nil {
 		r.handler.Recorder.Rejected(r.Caller())
 	}
 	return err
 }
 
-func (r *request) returnTurn() {
-	if r.giveBack != nil {
-		r.giveBack()
-		r.giveBack = nil
+func (r *request) releaseTurn() {
+	if r.endTurn != nil {
+		r.endTurn()
+		r.endTurn = nil
 	}
 }
 
-// returnQuota returns the request's turn and memory.
-func (r *request) returnQuota() {
-	r.returnTurn()
-	r.handler.inFlight.Return(wire.CallerID(r.Caller()), r.memoryBytes)
+// releaseQuota returns the request's turn and memory.
+func (r *request) releaseQuota() {
+	r.releaseTurn()
+	r.handler.inFlight.Release(wire.CallerID(r.Caller()), r.memoryBytes)
 }
 
 // forbiddenIn returns what the caller isn't allowed to do in a batch.

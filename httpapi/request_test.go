@@ -165,7 +165,7 @@ func TestStalledRequestsDoNotBlockOtherCallers(t *testing.T) {
 func TestRequestsForBucketsNeedATurn(t *testing.T) {
 	node := newTestNode(t)
 	for _, address := range []string{"192.0.2.1", "127.0.0.1"} { // a lone caller would need no turn
-		_, err := node.handler.turns.Take(t.Context(), wire.CallerID(api.Caller{Address: address}), quota.TotalBytes)
+		_, err := node.handler.turns.Acquire(t.Context(), wire.CallerID(api.Caller{Address: address}), quota.TotalBytes)
 		testutil.Must(t, err)
 	}
 	for _, tc := range []struct{ name, path, body string }{

@@ -84,7 +84,7 @@ func TestARestoreReplacesEverythingOrNothing(t *testing.T) {
 		}
 		view := c.nodes[0].CatalogView()
 		if len(view.Policies) != 1 || view.Policies["old"] == nil {
-			t.Errorf("%s: got the policies %v, want only the old one", after, view.List())
+			t.Errorf("%s: got the policies %v, want only the old one", after, view.Documents())
 		}
 		c.wantTokens(10, 10)
 	}
@@ -132,7 +132,7 @@ func TestARestoreReplacesEverythingOrNothing(t *testing.T) {
 	wg.Wait()
 	view := c.nodes[0].CatalogView()
 	if p := view.Policies["restored"]; len(view.Policies) != 1 || p == nil || p.Doc.Revision <= revision {
-		t.Errorf("got the policies %v, want only the restored one, with a new revision", view.List())
+		t.Errorf("got the policies %v, want only the restored one, with a new revision", view.Documents())
 	}
 	c.wantTokens(keys, 7)
 	if s := buckets.Stats(); s.PendingRestoreID != 0 || s.RestoreChunks != 0 {

@@ -52,7 +52,7 @@ func TestARecordedBackupCanBeRestored(t *testing.T) {
 // tokensLeft returns "remaining/burst" for each limit of a key.
 func tokensLeft(t *testing.T, n *Node, policy, key string) string {
 	t.Helper()
-	set, ok := n.CatalogView().Policy(policy)
+	set, ok := n.CatalogView().LimitSet(policy)
 	if !ok {
 		t.Fatalf("there is no policy %s", policy)
 	}

@@ -9,18 +9,18 @@ import (
 	"github.com/rlstore/rlstore/internal/util/poll"
 )
 
-// CheckLeader returns a problem that names the leader of a shard, unless it is this node. Shard 0 is the catalog.
-func (n *Node) CheckLeader(shard uint32) error {
-	g, err := n.groups.Find(shard)
+// CheckLeader returns a problem that names the leader of a group, unless it is this node.
+func (n *Node) CheckLeader(groupID uint32) error {
+	g, err := n.groups.Group(groupID)
 	if err != nil {
 		return err
 	}
 	return g.CheckLeader()
 }
 
-// Transfer moves the leadership of a shard; shard 0 is the catalog. See [group.Group.Transfer].
-func (n *Node) Transfer(ctx context.Context, shard uint32, to string) (leader string, err error) {
-	g, err := n.groups.Find(shard)
+// Transfer moves the leadership of a group. See [group.Group.Transfer].
+func (n *Node) Transfer(ctx context.Context, groupID uint32, to string) (leader string, err error) {
+	g, err := n.groups.Group(groupID)
 	if err != nil {
 		return "", err
 	}

@@ -123,7 +123,7 @@ func (i *Interceptor) take(ctx context.Context, method string, setHeader func(me
 	if key == "" {
 		return status.Error(codes.InvalidArgument, "the call does not identify its sender")
 	}
-	d, err := i.taker.Take(middleware.ClientTimeout(ctx), i.policy, key, cost, opts...)
+	d, err := i.taker.Take(middleware.WithoutDeadline(ctx), i.policy, key, cost, opts...)
 	if err != nil && ctx.Err() != context.Canceled {
 		i.onError(ctx, method, err)
 	}

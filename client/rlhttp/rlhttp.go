@@ -129,7 +129,7 @@ func (c *config) allow(t Taker, w http.ResponseWriter, r *http.Request) bool {
 		respondProblem(w, r, http.StatusBadRequest, "", "The request does not identify its sender", nil)
 		return false
 	}
-	d, err := t.Take(middleware.ClientTimeout(r.Context()), c.policy(r), key, cost, opts...)
+	d, err := t.Take(middleware.WithoutDeadline(r.Context()), c.policy(r), key, cost, opts...)
 	if err != nil {
 		if r.Context().Err() != context.Canceled {
 			c.onError(r, err)

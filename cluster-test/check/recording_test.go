@@ -140,7 +140,7 @@ func (r *recording) decide(ops ...*check.Op) {
 	call, batch := r.now, send.Batch(ops...)
 	var sets []*policy.Set
 	for _, ref := range batch.Policies {
-		set, _ := r.view.Policy(ref.Name)
+		set, _ := r.view.LimitSet(ref.Name)
 		sets = append(sets, set)
 	}
 	var entry fsm.EntryWriter
@@ -164,7 +164,7 @@ func (r *recording) send(name string, ops ...*check.Op) {
 
 // fromMemory adds a take to the history that was allowed without the log.
 func (r *recording) fromMemory(name string, op *check.Op, source string, commit *api.Commit) {
-	set, _ := r.view.Policy(op.Policy)
+	set, _ := r.view.LimitSet(op.Policy)
 	op.Call, op.Return, op.Outcome = r.now, r.now, check.Done
 	op.Answer = &oracle.Answer{Allowed: true, Source: source, Revision: set.Revision, Commit: commit}
 	r.ops[name], r.History.Ops = op, append(r.History.Ops, op)

@@ -90,18 +90,18 @@ func (l *Limit) Check(v Level) error {
 func (l *Limit) Advance(v *Level, from uint64, at Moment, leasedTokens int64) {
 	switch l.Algorithm {
 	case wire.TokenBucket:
-		l.refill(v, at.Now-from)
+		l.refill(v, at.Stamp-from)
 	case wire.FixedWindow:
 		l.advanceFixed(v, from, at, leasedTokens)
 	case wire.SlidingWindow:
-		l.advanceSliding(v, from, at.Now, leasedTokens)
+		l.advanceSliding(v, from, at.Stamp, leasedTokens)
 	}
 }
 
 // IsFresh reports whether a level has fully recovered by the given moment. from is the cluster time of its last update.
 func (l *Limit) IsFresh(v Level, from uint64, at Moment) bool {
 	if l.Algorithm == wire.FixedWindow {
-		return l.isFreshFixed(v, at.Now-from)
+		return l.isFreshFixed(v, at.Stamp-from)
 	}
 	l.Advance(&v, from, at, 0)
 	if l.Algorithm == wire.SlidingWindow {
@@ -134,12 +134,12 @@ func (l *Limit) Wait(v Level, at Moment, cost, leasedTokens int64) uint64 {
 	case wire.FixedWindow:
 		return l.waitFixed(v, at.Wall, cost, leasedTokens)
 	case wire.SlidingWindow:
-		return l.waitSliding(v, at.Now, cost, leasedTokens)
+		return l.waitSliding(v, at.Stamp, cost, leasedTokens)
 	}
 	if v.Tokens >= 1 { // a permit is available
 		return 0
 	}
-	return v.Extra - at.Now
+	return v.Extra - at.Stamp
 }
 
 // UntilFresh returns the nanoseconds until the level is fresh, if nobody takes tokens. It is 0 for
@@ -151,7 +151,7 @@ func (l *Limit) UntilFresh(v Level, at Moment) uint64 {
 	case wire.FixedWindow:
 		return l.waitFixed(v, at.Wall, l.Burst, 0)
 	case wire.SlidingWindow:
-		return l.untilFreshSliding(v, at.Now)
+		return l.untilFreshSliding(v, at.Stamp)
 	}
 	return 0
 }
@@ -163,7 +163,7 @@ func (l *Limit) Charge(v *Level, at Moment, cost int64, wait uint64) bool {
 	case wire.FixedWindow:
 		return l.chargeFixed(v, at.Wall, cost, wait)
 	case wire.SlidingWindow:
-		return l.chargeSliding(v, at.Now, cost, wait)
+		return l.chargeSliding(v, at.Stamp, cost, wait)
 	case wire.Concurrency:
 		return true // counted by its permits
 	}
@@ -174,7 +174,7 @@ func (l *Limit) Charge(v *Level, at Moment, cost int64, wait uint64) bool {
 // Overdraw charges a denied take, up to a debt of one burst. A fixed window stops at zero, so that the next one
 // starts full.
 func (l *Limit) Overdraw(v *Level, at Moment, cost int64) {
-	most := l.Credit(*v, at.Now)
+	most := l.Credit(*v, at.Stamp)
 	if l.Algorithm == wire.FixedWindow {
 		most = max(0, v.Tokens)
 	}
@@ -211,7 +211,7 @@ func (l *Limit) UndoCharge(v *Level, at Moment, tokens int64, oldLimit *Limit, c
 			return 0
 		}
 	case wire.SlidingWindow:
-		return l.undoChargeSliding(v, at.Now, tokens, chargedAt)
+		return l.undoChargeSliding(v, at.Stamp, tokens, chargedAt)
 	}
 	return l.Refund(v, tokens)
 }
@@ -243,7 +243,7 @@ func (l *Limit) Convert(v Level, at Moment, to *Limit) Level {
 	}
 	used := l.Burst - v.Tokens
 	if l.Algorithm == wire.SlidingWindow {
-		used = l.usedSliding(v, at.Now)
+		used = l.usedSliding(v, at.Stamp)
 	}
 	used = min(max(used, 0), MaxBurst)
 	v = to.Fresh(at)
@@ -271,13 +271,13 @@ func InBounds(l wire.Limit) bool {
 // the time of day, which is cluster time plus an offset. The leader corrects the offset, in either
 // direction, when a majority of the members' clocks disagree with the time of day.
 type Moment struct {
-	Now  uint64
-	Wall int64 // from 0 to calendar.MaxTime
+	Stamp uint64
+	Wall  int64 // from 0 to calendar.MaxTime
 }
 
 // ShiftTo returns the moment at another cluster time, assuming no clock correction in between.
 func (m Moment) ShiftTo(now uint64) Moment {
-	return Moment{now, ClampWall(m.Wall + int64(now-m.Now))}
+	return Moment{now, ClampWall(m.Wall + int64(now-m.Stamp))}
 }
 
 // ClampWall limits a time of day to the range of the calendar.

@@ -84,10 +84,10 @@ func TestCatalogsWithTheSameLogAreEqual(t *testing.T) {
 		if rng.IntN(4) == 0 {
 			b = loadSnapshot(t, file)
 		}
-		views, lists = append(views, a.View()), append(lists, a.View().List())
+		views, lists = append(views, a.View()), append(lists, a.View().Documents())
 	}
 	for i := range views {
-		if !reflect.DeepEqual(views[i].List(), lists[i]) {
+		if !reflect.DeepEqual(views[i].Documents(), lists[i]) {
 			t.Fatalf("view %d has changed since it was published", i)
 		}
 	}

@@ -15,7 +15,7 @@ type PutOverride struct {
 	Note // its Reason is ignored in favor of Override.Reason
 }
 
-func (cmd *PutOverride) check() error { return policy.SupportedOverride(&cmd.Override) }
+func (cmd *PutOverride) check() error { return policy.CheckOverrideSupported(&cmd.Override) }
 
 func (cmd *PutOverride) apply(v *View, now uint64) *Result {
 	o := &override{doc: cmd.Override}

@@ -17,7 +17,7 @@ type PutPolicy struct {
 	RevertedTo uint64 `json:"reverted_to,omitempty"` // if not 0, the policy is a copy of this revision
 }
 
-func (cmd *PutPolicy) check() error { return policy.Supported(&cmd.Policy) }
+func (cmd *PutPolicy) check() error { return policy.CheckSupported(&cmd.Policy) }
 
 func (cmd *PutPolicy) apply(v *View, now uint64) *Result {
 	doc := cmd.Policy

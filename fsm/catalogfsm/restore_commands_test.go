@@ -66,7 +66,7 @@ func TestARestoreReplacesPoliciesAndNothingElse(t *testing.T) {
 	testutil.Equal(t, "enforcement", v.Enforcement.Enforcement, api.EnforcementEnforce)
 	testutil.Equal(t, "restore id", v.LastRestoreID, id)
 	if len(v.Policies) != 2 {
-		t.Fatalf("got the policies %v, want a and b", v.List())
+		t.Fatalf("got the policies %v, want a and b", v.Documents())
 	}
 	for name, p := range v.Policies {
 		if p.Doc.Revision <= max(before, saved.View().Revision) {

@@ -195,7 +195,7 @@ func (s *scenario) listTokens() string {
 func (s *scenario) listSets(name string, keys []datadriven.CmdArg) string {
 	var b strings.Builder
 	for _, key := range keys {
-		set, _ := s.m.View().Policy(name)
+		set, _ := s.m.View().LimitSet(name)
 		if set.Overrides != nil {
 			if o := set.Overrides.LimitsFor(key.Key); o != nil {
 				set = o
@@ -253,8 +253,8 @@ func (s *scenario) listCatalog() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "cluster %q, revision %d, changed at %d, slot map %d; last entry %d at %v\n",
 		v.ClusterID, v.Revision, v.Index, v.SlotMapVersion(), index, time.Duration(stamp))
-	for _, p := range v.List() {
-		set, _ := v.Policy(p.Name)
+	for _, p := range v.Documents() {
+		set, _ := v.LimitSet(p.Name)
 		fmt.Fprintf(&b, "%s@%d: %d/s\n", set.Policy, set.Revision, set.Limits[0].Rate)
 	}
 	if len(v.RemovedMembers) > 0 {

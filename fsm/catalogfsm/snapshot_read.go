@@ -85,7 +85,7 @@ func (sr *snapshotReader) readRecord(typ uint8, payload []byte) error {
 	case recPolicy:
 		p := new(loadedPolicy)
 		sr.policies = append(sr.policies, p)
-		return cmp.Or(decodeStrict(payload, &p.doc), policy.Supported(&p.doc))
+		return cmp.Or(decodeStrict(payload, &p.doc), policy.CheckSupported(&p.doc))
 	}
 	if len(sr.policies) == 0 {
 		return errors.New("it doesn't follow a policy")
@@ -122,7 +122,7 @@ func (p *loadedPolicy) readRecord(typ uint8, payload []byte) error {
 		var o storedOverride
 		err := decodeStrict(payload, &o)
 		p.overrides = append(p.overrides, &override{doc: o.Override, expires: o.Expires})
-		return cmp.Or(err, policy.SupportedOverride(&o.Override))
+		return cmp.Or(err, policy.CheckOverrideSupported(&o.Override))
 	}
 	return errors.New("the type is unknown")
 }

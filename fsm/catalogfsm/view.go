@@ -50,8 +50,8 @@ func (v *View) cloneForEntry(index uint64) *View {
 	return &next
 }
 
-// Policy returns the resolved limits of a policy, or of its anonymous part; see [api.Anonymous].
-func (v *View) Policy(name string) (*policy.Set, bool) {
+// LimitSet returns the resolved limits of a policy, or of its anonymous part; see [api.Anonymous].
+func (v *View) LimitSet(name string) (*policy.Set, bool) {
 	if p, ok := v.Policies[name]; ok {
 		return p.Set, true
 	}
@@ -76,8 +76,8 @@ func (v *View) IsRemoved(id string) bool { return slices.Contains(v.RemovedMembe
 // SlotMapVersion returns the version of the slot map, or 0 if there is none yet.
 func (v *View) SlotMapVersion() uint64 { return v.SlotMap.Version }
 
-// List returns every policy, sorted by name.
-func (v *View) List() []api.Policy {
+// Documents returns every policy, sorted by name.
+func (v *View) Documents() []api.Policy {
 	list := make([]api.Policy, 0, len(v.Policies))
 	for _, name := range slices.Sorted(maps.Keys(v.Policies)) {
 		list = append(list, v.Policies[name].Doc)

@@ -38,7 +38,7 @@ func Problems(c *api.Cluster) []string {
 		why := cmp.Or(c.NoCluster, "it has just started")
 		return []string{fmt.Sprintf("%s is not in a cluster yet: %s.", c.NodeID, why)}
 	}
-	list := append([]string{}, outages(c)...) // never null in JSON
+	list := append([]string{}, nodeProblems(c)...) // never null in JSON
 	for _, n := range c.Nodes {
 		switch {
 		case n.Problem == "":
@@ -59,18 +59,18 @@ func Problems(c *api.Cluster) []string {
 	}
 	if LostMajority(c) {
 		list = append(list, "Changes will fail. Takes will also fail, unless their policy's on_unavailable allows them.")
-	} else if len(list) > 0 && servesTakes(c) && !SurvivesFailure(c, "") {
+	} else if len(list) > 0 && servesTakes(c) && !HasSpareNode(c) {
 		list = append(list, "The cluster still works, but will stop if it loses another node.")
 	}
 	return list
 }
 
-// outages describes the nodes that don't respond.
-func outages(c *api.Cluster) (list []string) {
+// nodeProblems describes the nodes that don't respond.
+func nodeProblems(c *api.Cluster) (list []string) {
 	var down, silent, joining []string // silent nodes are down for an unknown reason
 	for _, n := range c.Nodes {
 		switch {
-		case n.Reachable && AwaitsVote(c, n.ID) && !SurvivesFailure(c, ""):
+		case n.Reachable && AwaitsVote(c, n.ID) && !HasSpareNode(c):
 			joining = append(joining, n.ID) // the cluster needs its vote
 		case n.Reachable:
 		case n.Problem != "":

@@ -97,8 +97,8 @@ func TestAssessNamesWhatIsWrong(t *testing.T) {
 func TestAClusterIsNotSettledUntilTheLeadersReachARestartedNode(t *testing.T) {
 	restarted, down := fakeCluster(3, withLeader), fakeCluster(3, withLeader, "n2")
 	restarted.Shards[1].Members[1].Lag, down.Shards[1].Members[1].Lag = 7, 7
-	testutil.Equal(t, "with a restarted node", Settled(restarted), false)
-	testutil.Equal(t, "with a node that is down", Settled(down), true)
+	testutil.Equal(t, "with a restarted node", Stable(restarted), false)
+	testutil.Equal(t, "with a node that is down", Stable(down), true)
 	restarted.Shards[1].Members[1].CommitIndex = 3
-	testutil.Equal(t, "once that node has heard from the leader", Settled(restarted), true)
+	testutil.Equal(t, "once that node has heard from the leader", Stable(restarted), true)
 }

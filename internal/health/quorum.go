@@ -46,9 +46,9 @@ func AwaitsVote(c *api.Cluster, id string) bool {
 	})
 }
 
-// Settled reports whether a status is worth judging. It isn't for a moment while a shard changes leaders, or after a
+// Stable reports whether a status is worth judging. It isn't for a moment while a shard changes leaders, or after a
 // node has joined or restarted.
-func Settled(c *api.Cluster) bool {
+func Stable(c *api.Cluster) bool {
 	for _, s := range c.Shards {
 		for _, m := range s.Members {
 			justJoined := !Reachable(c, m.ID) && AwaitsVote(c, m.ID)
@@ -124,9 +124,11 @@ func countVoters(c *api.Cluster, s *api.ShardStatus, without string) (voters, up
 	return voters, up
 }
 
-// SurvivesFailure reports whether every shard keeps a majority if any one node fails. If without names a
-// node, it assumes that this node has been removed.
-func SurvivesFailure(c *api.Cluster, without string) bool { return spareNodes(c, without) > 0 }
+// HasSpareNode reports whether every shard keeps a majority if any one node fails.
+func HasSpareNode(c *api.Cluster) bool { return spareNodes(c, "") > 0 }
+
+// HasSpareNodeWithout reports whether [HasSpareNode] would be true after the removal of a node.
+func HasSpareNodeWithout(c *api.Cluster, id string) bool { return spareNodes(c, id) > 0 }
 
 // CanStop reports whether every shard keeps its majority while this node is stopped.
 func CanStop(c *api.Cluster, id string) bool {

@@ -14,7 +14,7 @@ func TestOnlyAClusterWithASpareVoterSurvivesAFailure(t *testing.T) {
 		{name: "a node is removed", removed: "n3"},
 		{name: "the node that is down is removed", down: "n3", removed: "n3"},
 	} {
-		if got := SurvivesFailure(fakeCluster(3, withLeader, tt.down), tt.removed); got != tt.want {
+		if got := HasSpareNodeWithout(fakeCluster(3, withLeader, tt.down), tt.removed); got != tt.want {
 			t.Errorf("%s: got %v, want %v", tt.name, got, tt.want)
 		}
 	}

@@ -40,7 +40,7 @@ func (l *Limiter) AttachPolicies(b *wire.Batch, forbidden Forbidden, err error) 
 	for i := range b.Policies {
 		// The client uses these limits for all keys, so overrides and hot keys don't matter here.
 		ref := &b.Policies[i]
-		s, ok := l.catalog.Policy(ref.Name)
+		s, ok := l.catalog.LimitSet(ref.Name)
 		if !ok && misrouted && !wire.IsExternal(ref.Name) {
 			// The client may still route by the pool of a deleted policy.
 			s, ok = policy.Unknown(ref.Name), true

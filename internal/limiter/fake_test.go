@@ -102,7 +102,7 @@ func newFakeCluster(t testing.TB) *fakeCluster {
 		n.registry = prometheus.NewRegistry()
 		n.Limiter = New(Config{
 			Catalog: n, Shards: n, AllowInline: true, Logger: slog.New(slog.DiscardHandler), Registerer: n.registry,
-			Recorder: activity.NewRecorder(activity.Config{Policy: n.Policy, Registerer: n.registry}),
+			Recorder: activity.NewRecorder(activity.Config{Policy: n.LimitSet, Registerer: n.registry}),
 		})
 		t.Cleanup(n.Close)
 		c.nodes[n.id], c.leader[shard], c.machines[shard] = n, n.id, newMachine(shard)
@@ -133,7 +133,7 @@ func (c *fakeCluster) putPolicy(name, doc string) {
 	c.sets[name] = policy.Resolve(&p)
 }
 
-func (n *fakeNode) Policy(name string) (*policy.Set, bool) {
+func (n *fakeNode) LimitSet(name string) (*policy.Set, bool) {
 	if name == n.lacksPolicy {
 		return nil, false
 	}
@@ -288,7 +288,7 @@ func (c *fakeCluster) applied(shard uint32) int {
 
 func (c *fakeCluster) stopLeasing() {
 	for _, n := range c.nodes {
-		n.StopLeasing(within(c.t, time.Second))
+		n.StopSpending(within(c.t, time.Second))
 	}
 }
 

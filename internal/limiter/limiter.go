@@ -26,8 +26,8 @@ type Catalog interface {
 	// Removed reports whether the node was removed from its cluster. Then the copy is out of
 	// date, and the node must not decide anything.
 	Removed() bool
-	// Policy returns the limits of a policy.
-	Policy(name string) (*policy.Set, bool)
+	// LimitSet returns the limits of a policy.
+	LimitSet(name string) (*policy.Set, bool)
 	// Route returns the shard that owns a slot.
 	Route(slot uint16) (shard uint32)
 	// SlotMapVersion returns the version of the map that Route reads.
@@ -79,7 +79,7 @@ func New(c Config) *Limiter {
 	return l
 }
 
-// Close stops all background work at once. Leases expire, unless you call [Limiter.StopLeasing] first.
+// Close stops all background work at once. Leases expire, unless you call [Limiter.StopSpending] first.
 func (l *Limiter) Close() {
 	l.tasks.Close()
 	l.memory.Close(l.tasks.Context())

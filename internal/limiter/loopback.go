@@ -40,8 +40,8 @@ func (lb loopback) Send(ctx context.Context, shard uint32, r batcher.Request) (*
 	if !r.Begin() {
 		return nil, batcher.ErrStopped
 	}
-	start, timeout := time.Now(), defaultTimeout // a sync needs its reply even if commits are slow
-	if b.Session.Seq == 0 {                      // a probe asks whether takes would get an answer in time
+	start, timeout := time.Now(), syncTimeout
+	if b.Session.Seq == 0 { // a probe asks whether takes would get an answer in time
 		timeout = shardTimeout
 	}
 	attempt, cancel := context.WithTimeout(ctx, timeout)

@@ -9,9 +9,9 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// StopLeasing returns all leases and reports to the store what soft buckets have spent. From then on,
+// StopSpending returns all leases and reports to the store what soft buckets have spent. From then on,
 // all policies are strict. If ctx ends first, the remaining leases expire.
-func (l *Limiter) StopLeasing(ctx context.Context) { l.memory.StopLeasing(ctx) }
+func (l *Limiter) StopSpending(ctx context.Context) { l.memory.StopSpending(ctx) }
 
 // decideFromMemory decides takes from memory if their policies allow it, waiting for leases if necessary.
 func (l *Limiter) decideFromMemory(ctx context.Context, pl *plan) {

@@ -84,7 +84,7 @@ func TestTheLastSyncWaitsForANewLeader(t *testing.T) {
 		c.n1.run(take("open", k1)).want(allowedByRule) // opens the breaker
 		c.n1.sources(take("soft", k1), 30, 0)
 		time.AfterFunc(500*time.Millisecond, func() { c.setLeader(1, "n1") })
-		c.n1.StopLeasing(within(t, time.Second))
+		c.n1.StopSpending(within(t, time.Second))
 		c.n1.stalePeek("soft", k1).want("state 70")
 	})
 }

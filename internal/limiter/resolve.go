@@ -82,7 +82,7 @@ func (r *resolver) resolve(ref *wire.PolicyRef) (*policy.Set, *api.Problem) {
 		return parseCached(r.external, ref.Name, policy.ParseExternal)
 	}
 	if ref.Inline == nil {
-		if s, ok := r.catalog.Policy(ref.Name); ok {
+		if s, ok := r.catalog.LimitSet(ref.Name); ok {
 			return s, nil
 		}
 		name, _ := api.CutAnonymous(ref.Name)
@@ -181,7 +181,7 @@ func (l *Limiter) awaitCatalog(ctx context.Context, b *wire.Batch, opts Options)
 func (l *Limiter) canResolve(b *wire.Batch, forbidden Forbidden) bool {
 	for i := range b.Policies {
 		if p := &b.Policies[i]; p.Inline == nil && forbidden.Policies[p.Name] == nil && !wire.IsExternal(p.Name) {
-			if _, ok := l.catalog.Policy(p.Name); !ok {
+			if _, ok := l.catalog.LimitSet(p.Name); !ok {
 				return false
 			}
 		}

@@ -50,7 +50,7 @@ func (l *Limiter) shouldRetry(part *batchPart, p *api.Problem, opts Options) boo
 	case api.NotLeader, api.NoLeader:
 		leader := l.shards.Leader(part.shard)
 		canSend := leader.Local || !opts.NoForward // with NoForward, the caller looks for the leader itself
-		return p.Outcome == api.NotApplied && canSend && leader.LeaderlessFor < defaultTimeout
+		return p.Outcome == api.NotApplied && canSend && leader.LeaderlessFor < maxLeaderless
 	case api.Draining:
 		return p.Outcome == api.NotApplied
 	case api.OutcomeUnknown:

@@ -14,9 +14,14 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// defaultTimeout is for callers whose context has no deadline. It is long enough for a few elections. If a shard
-// has had no leader for that long, requests fail at once.
-const defaultTimeout = 5 * time.Second
+const (
+	// defaultTimeout is for callers whose context has no deadline. It is long enough for a few elections.
+	defaultTimeout = 5 * time.Second
+	// maxLeaderless is how long a shard can be without a leader before its requests fail at once.
+	maxLeaderless = 5 * time.Second
+	// syncTimeout is for lease requests and syncs. They need their replies even if commits are slow.
+	syncTimeout = 5 * time.Second
+)
 
 // sendPlan sends the plan's parts to their shards and merges the answers.
 func (l *Limiter) sendPlan(ctx context.Context, pl *plan, opts Options) ([]byte, error) {
@@ -95,7 +100,7 @@ func atomicError(reply []byte) error {
 func (l *Limiter) sendOnce(ctx context.Context, part *batchPart, opts Options) (reply []byte, p *api.Problem) {
 	leader := l.shards.Leader(part.shard)
 	switch {
-	case leader.LeaderlessFor >= defaultTimeout:
+	case leader.LeaderlessFor >= maxLeaderless:
 		return nil, api.NewProblem(api.NoLeader,
 			"shard %d has had no leader for %v, so most nodes may be down; 'rlstore status' says why",
 			part.shard, leader.LeaderlessFor.Round(time.Second))

@@ -83,7 +83,7 @@ func (l *Limiter) NotLeaderForKey(policy, key string) *api.Problem {
 }
 
 func (l *Limiter) shardOf(policy, key string) uint32 {
-	if s, ok := l.catalog.Policy(policy); ok {
+	if s, ok := l.catalog.LimitSet(policy); ok {
 		return l.catalog.Route(s.Slot(key))
 	}
 	return l.catalog.Route(api.Slot(key))

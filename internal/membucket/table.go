@@ -33,11 +33,11 @@ const (
 
 // Table holds the keys whose tokens are spent from memory. It is safe for concurrent use.
 type Table struct {
-	cfg            Config
-	instance       uint64       // identifies this process among those that spend from the same soft buckets
-	entries        sync.Map     // entryID to *entry; entries are added with mu held
-	size           atomic.Int64 // number of entries
-	leasingStopped atomic.Bool  // StopLeasing was called; set with mu held
+	cfg      Config
+	instance uint64       // identifies this process among those that spend from the same soft buckets
+	entries  sync.Map     // entryID to *entry; entries are added with mu held
+	size     atomic.Int64 // number of entries
+	stopped  atomic.Bool  // StopSpending was called; set with mu held
 
 	mu         sync.Mutex
 	closed     bool
@@ -75,7 +75,7 @@ func (t *Table) entryMode(set *wire.LimitSet) (mode wire.Mode, ok bool) {
 	switch {
 	case len(set.Limits) == 0 || set.Enforcement != wire.Enforce:
 		return 0, false
-	case fromMemory && !t.leasingStopped.Load():
+	case fromMemory && !t.stopped.Load():
 		return set.Mode, true
 	}
 	return wire.ModeStrict, set.OnUnavailable == wire.FailLocal
@@ -125,14 +125,14 @@ func (t *Table) add(now instant, policy, key string, set *wire.LimitSet, res *wi
 	return e
 }
 
-// StopLeasing returns every lease, charges spent tokens that the store does not know about, and removes the leased
+// StopSpending returns every lease, charges spent tokens that the store does not know about, and removes the leased
 // and soft entries. From then on, the table treats all policies as strict. Entries that are already strict stay,
 // because a new one would start with a full local bucket.
 //
-// StopLeasing waits until the store has answered. If ctx ends first, the remaining leases expire.
-func (t *Table) StopLeasing(ctx context.Context) {
+// StopSpending waits until the store has answered. If ctx ends first, the remaining leases expire.
+func (t *Table) StopSpending(ctx context.Context) {
 	t.mu.Lock()
-	t.leasingStopped.Store(true)
+	t.stopped.Store(true)
 	closed := t.closed
 	t.mu.Unlock()
 	for _, stored := range t.entries.Range {
@@ -145,12 +145,12 @@ func (t *Table) StopLeasing(ctx context.Context) {
 	t.AwaitRequests(ctx)
 }
 
-// Close is like StopLeasing, but also removes all entries. The table stays empty.
+// Close is like StopSpending, but also removes all entries. The table stays empty.
 func (t *Table) Close(ctx context.Context) {
 	t.mu.Lock()
 	t.closed = true
 	t.mu.Unlock()
-	t.StopLeasing(ctx)
+	t.StopSpending(ctx)
 }
 
 // Stats holds the current number of entries, and running totals of leased tokens. The totals stop at 2^63-1.

@@ -113,7 +113,7 @@ func TestStoppingTwiceDoesNotRefillLocalBuckets(t *testing.T) {
 	table, set := newTestTable(), softSet(10, 10)
 	set.OnUnavailable = wire.FailLocal
 	for _, want := range []Verdict{Allowed, Denied} {
-		table.StopLeasing(noWait())
+		table.StopSpending(noWait())
 		testutil.Equal(t, "verdict", table.DecideByFailureRule("p", takeOp(10), &set, 0).Verdict, want)
 	}
 }

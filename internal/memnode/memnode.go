@@ -160,15 +160,15 @@ func (n *Node) ChangeCatalog(_ context.Context, cmd catalogfsm.Command) (catalog
 // CatalogTime returns the cluster time of all groups. It starts at one hour, because 0 means "never".
 func (n *Node) CatalogTime() uint64 { return uint64(time.Hour + n.now().Sub(n.start)) }
 
-func (n *Node) CatalogView() *catalogfsm.View           { return n.catalog.View() }
-func (n *Node) CatalogCurrent() bool                    { return true }
-func (n *Node) CheckLeader(uint32) error                { return nil }
-func (n *Node) AuthEnabled() bool                       { return n.CatalogView().AuthEnabled }
-func (n *Node) Removed() bool                           { return false }
-func (n *Node) FreshCatalog() (*catalogfsm.View, error) { return n.CatalogView(), nil }
-func (n *Node) Policy(name string) (*policy.Set, bool)  { return n.CatalogView().Policy(name) }
-func (n *Node) Route(slot uint16) uint32                { return n.CatalogView().Route(slot) }
-func (n *Node) SlotMapVersion() uint64                  { return n.CatalogView().SlotMapVersion() }
+func (n *Node) CatalogView() *catalogfsm.View            { return n.catalog.View() }
+func (n *Node) CatalogCurrent() bool                     { return true }
+func (n *Node) CheckLeader(uint32) error                 { return nil }
+func (n *Node) AuthEnabled() bool                        { return n.CatalogView().AuthEnabled }
+func (n *Node) Removed() bool                            { return false }
+func (n *Node) FreshCatalog() (*catalogfsm.View, error)  { return n.CatalogView(), nil }
+func (n *Node) LimitSet(name string) (*policy.Set, bool) { return n.CatalogView().LimitSet(name) }
+func (n *Node) Route(slot uint16) uint32                 { return n.CatalogView().Route(slot) }
+func (n *Node) SlotMapVersion() uint64                   { return n.CatalogView().SlotMapVersion() }
 
 // NewStore returns a store without a disk, other nodes or policies. It only knows [wire.External] limits.
 func NewStore() (adapter.Store, error) {

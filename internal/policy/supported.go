@@ -11,10 +11,10 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Supported returns an error if this version can't apply a normalized policy. Replicas check
+// CheckSupported returns an error if this version can't apply a normalized policy. Replicas check
 // policies from the log with it. Unlike package policydoc, it checks only what the state
 // machines rely on, so that old logs still work after a bound changes.
-func Supported(p *api.Policy) error {
+func CheckSupported(p *api.Policy) error {
 	if p.Name == "" || len(p.Limits) == 0 {
 		return fmt.Errorf("policy %q has no name or no limits", p.Name)
 	}
@@ -43,16 +43,16 @@ func Supported(p *api.Policy) error {
 		}
 	}
 	if part := AnonymousPart(p); part != nil {
-		return Supported(part)
+		return CheckSupported(part)
 	}
 	return nil
 }
 
-// SupportedOverride is like [Supported], but for an override.
-func SupportedOverride(o *api.Override) error {
+// CheckOverrideSupported is like [CheckSupported], but for an override.
+func CheckOverrideSupported(o *api.Override) error {
 	p := New(o.Key)
 	p.Limits = o.Limits
-	return Supported(&p)
+	return CheckSupported(&p)
 }
 
 func (ch Choices) check(field, value string) error {
@@ -79,7 +79,7 @@ func supportedLimit(l api.Limit) error {
 	return nil
 }
 
-// supportedModes is the part of [Supported] about mode and on_unavailable.
+// supportedModes is the part of [CheckSupported] about mode and on_unavailable.
 func supportedModes(p *api.Policy) error {
 	valid := func(d api.Duration, needed bool) bool {
 		return needed && d >= api.Duration(time.Millisecond) || !needed && d == 0

@@ -10,7 +10,7 @@ import (
 
 func TestSupportedAcceptsOnlyWhatThisVersionKnows(t *testing.T) {
 	const valid = "name: a\nlimits: [{rate: 5, per: 1m}]"
-	if err := policy.Supported(mustParse(t, valid)); err != nil {
+	if err := policy.CheckSupported(mustParse(t, valid)); err != nil {
 		t.Errorf("a parsed policy is not supported: %v", err)
 	}
 	for name, change := range map[string]func(*api.Policy){
@@ -40,7 +40,7 @@ func TestSupportedAcceptsOnlyWhatThisVersionKnows(t *testing.T) {
 	} {
 		p := mustParse(t, valid)
 		change(p)
-		if policy.Supported(p) == nil {
+		if policy.CheckSupported(p) == nil {
 			t.Errorf("%s: %+v was accepted", name, p)
 		}
 	}

@@ -52,7 +52,8 @@ func FuzzParseOverride(f *testing.F) {
 	f.Fuzz(func(t *testing.T, doc []byte) {
 		o, errs := ParseOverride(doc)
 		checkErrors(t, errs, doc)
-		if len(errs) == 0 && (api.CheckKey(o.Key) != nil || len(o.Limits) == 0 || policy.SupportedOverride(&o) != nil) {
+		if len(errs) == 0 &&
+			(api.CheckKey(o.Key) != nil || len(o.Limits) == 0 || policy.CheckOverrideSupported(&o) != nil) {
 			t.Errorf("accepted as %+v", o)
 		}
 	})
@@ -103,7 +104,7 @@ func checkErrors(t *testing.T, errs []api.FieldError, doc []byte) {
 
 // checkAccepted checks what must be true of every parsed policy.
 func checkAccepted(t *testing.T, p api.Policy) {
-	if policy.CheckName(p.Name) != nil || len(p.Limits) == 0 || p.Revision != 0 || policy.Supported(&p) != nil {
+	if policy.CheckName(p.Name) != nil || len(p.Limits) == 0 || p.Revision != 0 || policy.CheckSupported(&p) != nil {
 		t.Errorf("accepted as %+v", p)
 	}
 	checkReparses(t, p)

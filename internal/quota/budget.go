@@ -29,15 +29,15 @@ type Budget struct {
 // NewBudget returns a budget of the given size.
 func NewBudget(total int) *Budget { return &Budget{share: fair.Share{Total: total}} }
 
-// Take gives a caller n more units, or returns false if that would exceed its share.
-func (b *Budget) Take(caller uint64, n int) bool {
+// Acquire gives a caller n more units, or returns false if that would exceed its share.
+func (b *Budget) Acquire(caller uint64, n int) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.share.Take(caller, n)
 }
 
-// Return undoes Take.
-func (b *Budget) Return(caller uint64, n int) {
+// Release undoes Take.
+func (b *Budget) Release(caller uint64, n int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.share.Add(caller, -n)

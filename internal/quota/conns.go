@@ -44,8 +44,8 @@ func (l *limitedListener) Accept() (net.Conn, error) {
 			return nil, err
 		}
 		caller := api.Hash(clientip.Key(clientip.Parse(c.RemoteAddr().String())))
-		if l.conns.Take(caller, 1) {
-			return &limitedConn{Conn: c, release: sync.OnceFunc(func() { l.conns.Return(caller, 1) })}, nil
+		if l.conns.Acquire(caller, 1) {
+			return &limitedConn{Conn: c, release: sync.OnceFunc(func() { l.conns.Release(caller, 1) })}, nil
 		}
 		c.Close()
 		l.refused.Inc()

@@ -43,9 +43,9 @@ func NewTurns() *Turns {
 	return &Turns{perCaller: int64(runtime.GOMAXPROCS(0)) * turnsPerCPU, callers: map[uint64]*callerTurns{}}
 }
 
-// Take waits until a request that needs the given number of bytes may start. ctx must have a deadline.
-// Call giveBack when the work is done.
-func (t *Turns) Take(ctx context.Context, caller uint64, bytes int) (giveBack func(), err error) {
+// Acquire waits until a request that needs the given number of bytes may start. ctx must have a deadline.
+// Call release when the work is done.
+func (t *Turns) Acquire(ctx context.Context, caller uint64, bytes int) (release func(), err error) {
 	t.mu.Lock()
 	now := time.Now()
 	if caller != t.lastCaller {

@@ -12,33 +12,33 @@ import (
 
 const busyCaller, otherCaller = 1, 2
 
-func mustTake(t *testing.T, turns *Turns, caller uint64) (giveBack func()) {
+func mustAcquire(t *testing.T, turns *Turns, caller uint64) (release func()) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
-	giveBack, err := turns.Take(ctx, caller, RequestBytes)
+	release, err := turns.Acquire(ctx, caller, RequestBytes)
 	if err != nil {
 		t.Fatalf("caller %d got no turn: %v", caller, err)
 	}
-	return giveBack
+	return release
 }
 
 // sharedTurns returns the turns of a node that has just served otherCaller. Each caller has two.
 func sharedTurns(t *testing.T) *Turns {
 	turns := NewTurns()
 	turns.perCaller = 2
-	mustTake(t, turns, otherCaller)()
+	mustAcquire(t, turns, otherCaller)()
 	return turns
 }
 
 func TestOnlyTheBusyCallerWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		turns := sharedTurns(t)
-		mustTake(t, turns, busyCaller)
-		returnSecond := mustTake(t, turns, busyCaller)
+		mustAcquire(t, turns, busyCaller)
+		returnSecond := mustAcquire(t, turns, busyCaller)
 		third := make(chan func(), 1)
-		go func() { third <- mustTake(t, turns, busyCaller) }()
-		mustTake(t, turns, otherCaller)()
+		go func() { third <- mustAcquire(t, turns, busyCaller) }()
+		mustAcquire(t, turns, otherCaller)()
 		synctest.Wait()
 		if len(third) > 0 {
 			t.Error("the busy caller did not wait for its turn")
@@ -50,10 +50,10 @@ func TestOnlyTheBusyCallerWaits(t *testing.T) {
 
 func TestFinishedAndRejectedRequestsLeaveNoCallerBehind(t *testing.T) {
 	turns := sharedTurns(t)
-	returnFirst, returnSecond := mustTake(t, turns, busyCaller), mustTake(t, turns, busyCaller)
+	returnFirst, returnSecond := mustAcquire(t, turns, busyCaller), mustAcquire(t, turns, busyCaller)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 	defer cancel()
-	_, err := turns.Take(ctx, busyCaller, RequestBytes)
+	_, err := turns.Acquire(ctx, busyCaller, RequestBytes)
 	testutil.Equal(t, "the third request's problem at its deadline", api.AsProblem(err).Code, api.TooManyRequests)
 	returnFirst()
 	returnSecond()
@@ -65,10 +65,10 @@ func TestFinishedAndRejectedRequestsLeaveNoCallerBehind(t *testing.T) {
 func TestALoneCallerNeverWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		turns := sharedTurns(t)
-		mustTake(t, turns, busyCaller)()
+		mustAcquire(t, turns, busyCaller)()
 		time.Sleep(2 * aloneAfter)
 		for range 10 {
-			mustTake(t, turns, busyCaller) // never returned
+			mustAcquire(t, turns, busyCaller) // never returned
 		}
 	})
 }

@@ -182,7 +182,7 @@ func (s *Server) Abort(err error) {
 // shutdown stops the node cleanly. The API still answers while leaderships are handed over.
 func (s *Server) shutdown() error {
 	ctx, cancel := context.WithTimeout(context.Background(), returnLeasesTimeout)
-	s.limiter.StopLeasing(ctx)
+	s.limiter.StopSpending(ctx)
 	cancel()
 	s.log.Info("stopping; handing over leadership")
 	drainCtx, cancel := context.WithTimeout(context.Background(), drainTimeout)

@@ -27,7 +27,7 @@ func (m members) Drain(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, returnLeasesTimeout)
 	defer cancel()
-	m.limiter.StopLeasing(ctx)
+	m.limiter.StopSpending(ctx)
 	return nil
 }
 
@@ -48,9 +48,9 @@ func (s nodeShards) Submit(shard uint32, p *limiter.Proposal) { s.Groups.Submit(
 // catalog implements limiter.Catalog.
 type catalog struct{ *raftnode.Node }
 
-func (c catalog) Policy(name string) (*policy.Set, bool) { return c.CatalogView().Policy(name) }
-func (c catalog) Route(slot uint16) uint32               { return c.CatalogView().Route(slot) }
-func (c catalog) SlotMapVersion() uint64                 { return c.CatalogView().SlotMapVersion() }
+func (c catalog) LimitSet(name string) (*policy.Set, bool) { return c.CatalogView().LimitSet(name) }
+func (c catalog) Route(slot uint16) uint32                 { return c.CatalogView().Route(slot) }
+func (c catalog) SlotMapVersion() uint64                   { return c.CatalogView().SlotMapVersion() }
 
 // decideForwarded decides a batch from another node, and continues its traces.
 func (s *Server) decideForwarded(ctx context.Context, f group.Forwarded) ([]byte, error) {

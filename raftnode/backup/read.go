@@ -68,7 +68,7 @@ func (c *contents) describe() api.Snapshot {
 		ClusterID: view.ClusterID, SavedAt: time.Unix(0, c.savedAt).UTC().Truncate(time.Second),
 		Shards: c.shards, Policies: []api.SnapshotPolicy{},
 	}
-	for _, p := range view.List() {
+	for _, p := range view.Documents() {
 		s.Policies = append(s.Policies, api.SnapshotPolicy{Name: p.Name, Buckets: c.keys[p.Name]})
 	}
 	for name, n := range c.keys {

@@ -171,8 +171,8 @@ func (gs *Groups) Shard(id uint32) *Shard {
 	return shards[id-1]
 }
 
-// Find returns a group, or an error for the caller if it doesn't exist.
-func (gs *Groups) Find(id uint32) (*Group, error) {
+// Group returns a group, or an error for the caller if it doesn't exist.
+func (gs *Groups) Group(id uint32) (*Group, error) {
 	switch all := gs.All(); {
 	case len(all) == 0:
 		return nil, ErrNoCluster

@@ -50,13 +50,13 @@ func (gs *Groups) Handlers() mesh.Handlers {
 		return nil, replica.NotLeader(id)
 	}
 	return mesh.Handlers{
-		rpc.MethodTransfer:        handler(gs.Find, (*Group).transferAsLeader),
-		rpc.MethodPin:             handler(gs.Find, (*Group).pinAsLeader),
-		rpc.MethodAddMember:       handler(gs.Find, (*Group).addMemberAsLeader),
-		rpc.MethodCheckRemoval:    handler(gs.Find, (*Group).checkRemovalAsLeader),
-		rpc.MethodRemoveMember:    handler(gs.Find, (*Group).removeMemberAsLeader),
-		rpc.MethodDemote:          handler(gs.Find, (*Group).demoteAsLeader),
-		rpc.MethodLastCommand:     handler(gs.Find, (*Group).lastCommandAsLeader),
+		rpc.MethodTransfer:        handler(gs.Group, (*Group).transferAsLeader),
+		rpc.MethodPin:             handler(gs.Group, (*Group).pinAsLeader),
+		rpc.MethodAddMember:       handler(gs.Group, (*Group).addMemberAsLeader),
+		rpc.MethodCheckRemoval:    handler(gs.Group, (*Group).checkRemovalAsLeader),
+		rpc.MethodRemoveMember:    handler(gs.Group, (*Group).removeMemberAsLeader),
+		rpc.MethodDemote:          handler(gs.Group, (*Group).demoteAsLeader),
+		rpc.MethodLastCommand:     handler(gs.Group, (*Group).lastCommandAsLeader),
 		rpc.MethodChangeCatalog:   handler(findCatalog, (*Catalog).changeAsLeader),
 		rpc.MethodAddRestoreChunk: handler(findShard, (*Shard).addChunkAsLeader),
 		rpc.MethodAwaitCatalog: rpc.Handler(func(ctx context.Context, index uint64) (any, error) {

@@ -117,7 +117,7 @@ func (s *Shard) correctTimeOfDay() {
 		if id == s.self {
 			clocks = append(clocks, s.cfg.WallClock())
 		} else if peer, ok := s.peers.Status(id); ok {
-			clocks = append(clocks, now+peer.ClockAhead)
+			clocks = append(clocks, now+peer.WallOffset)
 		}
 	}
 	offset, stamp := s.Machine.Stats().WallOffset, s.clusterTime.Now()

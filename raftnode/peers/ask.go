@@ -60,7 +60,7 @@ func (t *Tracker) Ask(ctx context.Context, to member.Member) (s Status, err erro
 		return s, err
 	}
 	s.AskedAt = asked
-	s.ClockAhead = s.WallClock - (before+t.cfg.Clock.Now())/2
+	s.WallOffset = s.WallClock - (before+t.cfg.Clock.Now())/2
 	for _, r := range own.Replicas {
 		if theirs, ok := s.Replica(r.Group); ok && !theirs.AwaitsDemotion && theirs.Dispatched+MaxLag >= r.Commit {
 			s.caughtUp = append(s.caughtUp, r.Group)

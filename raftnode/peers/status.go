@@ -41,8 +41,8 @@ type Status struct {
 	// AskedAt is when the request was sent. The answer may have arrived much later, for example if
 	// the process was frozen. It is zero in the status that comes with another node's request.
 	AskedAt time.Time `json:"-"`
-	// ClockAhead is WallClock minus the steady clock of the node that asked, at the same moment.
-	ClockAhead int64    `json:"-"`
+	// WallOffset is WallClock minus the steady clock of the node that asked, at the same moment.
+	WallOffset int64    `json:"-"`
 	caughtUp   []uint32 // the groups in which the peer was at most MaxLag entries behind this node
 }
 

@@ -17,9 +17,9 @@ import (
 	"github.com/rlstore/rlstore/internal/util/limitheader"
 )
 
-// ClientTimeout returns a context that ends with ctx, but hides its deadline. The client's timeout then
+// WithoutDeadline returns a context that ends with ctx, but hides its deadline. The client's timeout then
 // applies, too, so a take can't use up the time that a request needs for its work.
-func ClientTimeout(ctx context.Context) context.Context { return hiddenDeadline{ctx} }
+func WithoutDeadline(ctx context.Context) context.Context { return hiddenDeadline{ctx} }
 
 type hiddenDeadline struct{ context.Context }
 

@@ -109,7 +109,7 @@ failure, this command needs --force.`,
 
 func runRemove(ctx context.Context, a *cli.App, c *client.Client, o *removeOptions, id string) error {
 	before, err := readCluster(ctx, c, api.RoleAdmin)
-	if err == nil && !o.force && hasNode(before.Nodes, id) && health.SurvivesFailure(&before, id) {
+	if err == nil && !o.force && hasNode(before.Nodes, id) && health.HasSpareNodeWithout(&before, id) {
 		// The cluster notices at once if a process ends, but not if it hangs or its machine loses power.
 		fmt.Fprintln(a.Stderr, "checking that the other nodes are up")
 		time.Sleep(peers.ReachableFor)
@@ -124,7 +124,7 @@ func runRemove(ctx context.Context, a *cli.App, c *client.Client, o *removeOptio
 	// Removing a node that is already gone changes nothing.
 	if hasNode(before.Nodes, id) {
 		what := fmt.Sprintf("This removes %s from the cluster permanently.", id)
-		if !health.SurvivesFailure(&before, id) {
+		if !health.HasSpareNodeWithout(&before, id) {
 			what += " The remaining cluster will stop if it loses another node."
 			if !o.force {
 				return unsafeRemovalError(&before, id)

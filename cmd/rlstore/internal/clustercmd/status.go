@@ -55,7 +55,7 @@ func runStatus(ctx context.Context, a *cli.App, c *client.Client, verbose bool) 
 		if cluster, err = readCluster(ctx, c, api.RoleRead); err != nil {
 			return err
 		}
-		if health.Settled(&cluster) || time.Since(began) > settleTime {
+		if health.Stable(&cluster) || time.Since(began) > settleTime {
 			break
 		}
 	}
