@@ -66,6 +66,6 @@ func (c *Client) Settings(ctx context.Context) (api.Settings, error) {
 // SetSettings changes the settings of the cluster. Nodes apply them within seconds.
 func (c *Client) SetSettings(ctx context.Context, s api.Settings) (api.Settings, error) {
 	req := newJSONRequest(http.MethodPut, "/v1/cluster/settings")
-	req.JSON, req.err = s, errorFromCheck(s.Check())
+	req.JSON, req.err = s, toClientError(s.Check())
 	return sendAndDecode[api.Settings](ctx, c, req)
 }

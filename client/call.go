@@ -107,7 +107,7 @@ func (call *storeCall) connect(ctx context.Context) error {
 	ctx, cancel := c.untilClosed(c.withTimeoutSince(ctx, call.start, call.hasFailureRule()))
 	defer cancel()
 	if err := c.dir.Connect(ctx); ctx.Err() == nil {
-		return errorFromTransport(err)
+		return toClientError(err)
 	}
 	c.dir.Breaker.RecordFailure(call.start, c.dir.RefreshError())
 	return newError(ErrUnavailable, c.dir.RefreshError(), c.stopReason(ctx))

@@ -110,7 +110,7 @@ func checkItem(item *batcher.Item) error {
 	case item.Hold != nil && !item.Kind.MakesHold() && !item.Kind.ActsOnHold():
 		return invalidRequest("TTL and CancelOnExpiry are only for reservations and permits")
 	case err != nil:
-		return errorFromCheck(err)
+		return toClientError(err)
 	case item.Inline != "" && item.Policy == api.Anonymous(""):
 		return invalidRequest("Anonymous needs a policy; it doesn't work with inline limits")
 	case item.Inline != "" && item.Policy != "":

@@ -173,12 +173,12 @@ func (c *Client) explainOutage(kind, lastErr, stopErr error) error {
 
 // errorFromAttempt converts the results of a [transport.Node.Do] that is not retried. It returns nil if err is nil.
 func errorFromAttempt(maybeApplied bool, err error) error {
-	return unknownIfMaybeApplied(maybeApplied, errorFromTransport(err))
+	return unknownIfMaybeApplied(maybeApplied, toClientError(err))
 }
 
-// errorFromTransport converts a request's error. It assumes that the request changed nothing, unless the node's problem
-// says otherwise. It returns nil if err is nil.
-func errorFromTransport(err error) error {
+// toClientError converts the error of a request, or of one of package api's Check functions. It assumes that nothing
+// was applied, unless a node's problem says otherwise. It returns nil if err is nil.
+func toClientError(err error) error {
 	switch {
 	case err == nil:
 		return nil
@@ -209,14 +209,6 @@ func errorFromProblem(p *api.Problem) error {
 // invalidRequest returns an [ErrInvalidRequest] with a problem, as if the store had rejected the call.
 func invalidRequest(format string, args ...any) error {
 	return errorFromProblem(api.NewProblem(api.InvalidRequest, format, args...))
-}
-
-// errorFromCheck converts an error from one of package api's Check functions. It returns nil for nil.
-func errorFromCheck(err error) error {
-	if err == nil {
-		return nil
-	}
-	return errorFromProblem(api.AsProblem(err))
 }
 
 // errorsByCode maps problem codes to errors. Other codes only say whether the call was applied.

@@ -130,7 +130,7 @@ func (s *eventStream) follow(ctx context.Context, node *transport.Node) (opened 
 		if _, responded := errors.AsType[*api.Problem](err); !responded && ctx.Err() == nil {
 			node.MarkUnhealthy(err)
 		}
-		return false, errorFromTransport(err)
+		return false, toClientError(err)
 	}
 	defer body.Close()
 	if !s.c.dir.Connected() {

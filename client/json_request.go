@@ -74,7 +74,7 @@ func (c *Client) retryOnNodes(ctx context.Context, req *jsonRequest) error {
 		for _, node := range c.dir.Nodes() {
 			err := c.sendOnce(ctx, node, req)
 			if err == nil || isProblem(err) && transport.IsPermanent(err) {
-				return errorFromTransport(err)
+				return toClientError(err)
 			}
 			// If time ran out during this attempt, an earlier explanation from a node is more useful than the timeout.
 			if ctx.Err() == nil || !isProblem(failures.Err()) {
@@ -85,7 +85,7 @@ func (c *Client) retryOnNodes(ctx context.Context, req *jsonRequest) error {
 			}
 		}
 		if req.ChangesNothing() && transport.IsPermanent(failures.Err()) { // retrying won't help on any node
-			return errorFromTransport(failures.Err())
+			return toClientError(failures.Err())
 		}
 		if !req.outOfTime(ctx) {
 			_ = backoff.Sleep(ctx, wait.Next(0)) // outOfTime notices if ctx ends

@@ -49,14 +49,14 @@ func (c *Client) Drain(ctx context.Context, id string) (api.Cluster, error) {
 // gets a vote once it has caught up.
 func (c *Client) AddMember(ctx context.Context, m api.MemberRequest) (api.Cluster, error) {
 	req := newJSONRequest(http.MethodPost, "/v1/cluster/members")
-	req.JSON, req.timeout, req.err = m, slowAttemptTimeout, errorFromCheck(m.Check())
+	req.JSON, req.timeout, req.err = m, slowAttemptTimeout, toClientError(m.Check())
 	return sendAndDecode[api.Cluster](ctx, c, req)
 }
 
 // RemoveMember removes a node from the cluster permanently. It returns the remaining cluster.
 func (c *Client) RemoveMember(ctx context.Context, id string) (api.Cluster, error) {
 	req := newJSONRequest(http.MethodDelete, "/v1/cluster/members/"+escapeDots(id))
-	req.timeout, req.err = slowAttemptTimeout, errorFromCheck(api.CheckNodeID(id))
+	req.timeout, req.err = slowAttemptTimeout, toClientError(api.CheckNodeID(id))
 	return sendAndDecode[api.Cluster](ctx, c, req)
 }
 
@@ -64,7 +64,7 @@ func (c *Client) RemoveMember(ctx context.Context, id string) (api.Cluster, erro
 // empty data directory. It returns the cluster.
 func (c *Client) ReplaceMember(ctx context.Context, id string) (api.Cluster, error) {
 	req := newJSONRequest(http.MethodPost, "/v1/cluster/members/"+escapeDots(id)+"/replace")
-	req.timeout, req.err = slowAttemptTimeout, errorFromCheck(api.CheckNodeID(id))
+	req.timeout, req.err = slowAttemptTimeout, toClientError(api.CheckNodeID(id))
 	return sendAndDecode[api.Cluster](ctx, c, req)
 }
 

@@ -65,7 +65,7 @@ func (p *Permit) Renew(ctx context.Context, ttl time.Duration) error {
 	}
 	op := wire.Op{Kind: wire.RenewPermit, Hold: &wire.Hold{ID: p.id, TTLMS: api.Millis(ttl)}}
 	if err := op.Check(); err != nil {
-		return errorFromCheck(err)
+		return toClientError(err)
 	}
 	waiting, cancel := p.c.withTimeout(ctx)
 	defer cancel()

@@ -51,7 +51,7 @@ func (c *Client) Reserve(ctx context.Context, policy, key string, cost int64,
 func (c *Client) Reservation(id string) (*Reservation, error) {
 	parsed, err := wire.ParseReservation(id)
 	if err != nil {
-		return nil, errorFromCheck(err)
+		return nil, toClientError(err)
 	}
 	return &Reservation{Decision: Decision{Allowed: true, reserved: true}, ID: id, c: c, id: parsed}, nil
 }

@@ -21,7 +21,7 @@ func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer) error {
 	return c.tryEachNode(ctx, func(ctx context.Context, node *transport.Node) (begun bool, err error) {
 		body, err := node.Download(ctx, req, api.MediaSnapshot, snapshotIdleTimeout, snapshotIdleTimeout)
 		if err != nil {
-			return false, errorFromTransport(err)
+			return false, toClientError(err)
 		}
 		defer body.Close()
 		if _, err = io.Copy(w, body); errors.Is(err, transport.ErrCutOff) {

@@ -67,7 +67,7 @@ func (c *Client) Explain(ctx context.Context, policy, key string, cost int64,
 	}
 	name, anonymous := api.CutAnonymous(item.Policy)
 	req.JSON, req.ReadOnly = api.ExplainRequest{Policy: name, Key: key, Cost: &cost, Anonymous: anonymous}, true
-	req.err = errorFromCheck(cmp.Or(api.CheckKey(key), api.CheckCost(cost)))
+	req.err = toClientError(cmp.Or(api.CheckKey(key), api.CheckCost(cost)))
 	return sendAndDecode[api.Explanation](ctx, c, req)
 }
 

@@ -17,14 +17,14 @@ func (c *Client) Tokens(ctx context.Context) ([]api.Token, error) {
 // token before you create it again.
 func (c *Client) CreateToken(ctx context.Context, t api.NewToken) (api.CreatedToken, error) {
 	req := newJSONRequest(http.MethodPost, "/v1/tokens")
-	req.JSON, req.err = t, errorFromCheck(t.Check())
+	req.JSON, req.err = t, toClientError(t.Check())
 	return sendAndDecode[api.CreatedToken](ctx, c, req)
 }
 
 // RevokeToken revokes a token. Requests with it then fail with [ErrUnauthorized].
 func (c *Client) RevokeToken(ctx context.Context, name string) error {
 	req := newJSONRequest(http.MethodDelete, "/v1/tokens/"+escapeDots(name))
-	req.err = errorFromCheck(api.CheckTokenName(name))
+	req.err = toClientError(api.CheckTokenName(name))
 	return c.sendWithRetries(ctx, req)
 }
 

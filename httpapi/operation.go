@@ -67,8 +67,9 @@ func (b *keyBody) fill(op *operation) error {
 		return api.NewProblem(api.InvalidRequest, "anonymous only works with a policy, not with limits; remove it")
 	case b.Key == nil:
 		return api.NewProblem(api.InvalidRequest, "key is required")
-	case b.Policy != nil && wire.IsExternal(*b.Policy): // such a name contains its own limit
-		return api.NewProblem(api.InvalidRequest, "policy names that begin with %s are reserved", wire.AdHocPrefix)
+	}
+	if err := wire.CheckNotExternal(valueOr(b.Policy, "")); err != nil {
+		return err
 	}
 	op.Key, op.policy = *b.Key, wire.PolicyRef{Name: valueOr(b.Policy, ""), Inline: b.Limits}
 	if b.Anonymous {

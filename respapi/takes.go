@@ -1,6 +1,7 @@
 package respapi
 
 import (
+	"cmp"
 	"math"
 
 	"github.com/rlstore/rlstore/api"
@@ -10,11 +11,8 @@ import (
 
 // take handles RL.TAKE policy key [cost [request_id]].
 func (c *conn) take(args []string) any {
-	if err := c.identity.CheckPolicy(args[0]); err != nil {
+	if err := cmp.Or(c.identity.CheckPolicy(args[0]), wire.CheckNotExternal(args[0])); err != nil {
 		return err
-	}
-	if wire.IsExternal(args[0]) { // such a name contains its own limit
-		return api.NewProblem(api.InvalidRequest, "policy names that begin with %s are reserved", wire.AdHocPrefix)
 	}
 	var p argParser
 	req := adapter.Request{Policy: args[0], Op: wire.Op{Kind: wire.Take, Key: args[1], Cost: 1}}

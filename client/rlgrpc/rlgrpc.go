@@ -123,11 +123,8 @@ func (i *Interceptor) take(ctx context.Context, method string, setHeader func(me
 	if key == "" {
 		return status.Error(codes.InvalidArgument, "the call does not identify its sender")
 	}
-	d, err := i.taker.Take(middleware.WithoutDeadline(ctx), i.policy, key, cost, opts...)
-	if err != nil && ctx.Err() != context.Canceled {
-		i.onError(ctx, method, err)
-	}
-	if ctx.Err() != nil { // never fail open here, or a tiny deadline would bypass the limit
+	d, err := middleware.Take(ctx, i.taker, i.policy, key, cost, opts, func(err error) { i.onError(ctx, method, err) })
+	if err == middleware.ErrRequestEnded {
 		return status.FromContextError(ctx.Err()).Err()
 	}
 	if err != nil {

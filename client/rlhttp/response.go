@@ -48,9 +48,9 @@ func respondDenied(w http.ResponseWriter, r *http.Request, d client.Decision) {
 // answered the request.
 func (c *config) allowAfterError(w http.ResponseWriter, r *http.Request, err error) bool {
 	switch {
-	case c.failOpen && r.Context().Err() == nil && middleware.MayFailOpen(err):
+	case c.failOpen && middleware.MayFailOpen(err):
 		return true
-	case middleware.IsUnanswered(err):
+	case middleware.IsUnanswered(err), err == middleware.ErrRequestEnded:
 		respondUnavailable(w, r)
 	case errors.Is(err, client.ErrInvalidRequest):
 		respondProblem(w, r, http.StatusBadRequest, "", "The request has an invalid rate limit key or cost", nil)

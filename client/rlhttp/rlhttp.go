@@ -129,16 +129,9 @@ func (c *config) allow(t Taker, w http.ResponseWriter, r *http.Request) bool {
 		respondProblem(w, r, http.StatusBadRequest, "", "The request does not identify its sender", nil)
 		return false
 	}
-	d, err := t.Take(middleware.WithoutDeadline(r.Context()), c.policy(r), key, cost, opts...)
+	d, err := middleware.Take(r.Context(), t, c.policy(r), key, cost, opts, func(err error) { c.onError(r, err) })
 	if err != nil {
-		if r.Context().Err() != context.Canceled {
-			c.onError(r, err)
-		}
 		return c.allowAfterError(w, r, err)
-	}
-	if r.Context().Err() != nil { // otherwise, callers could bypass an "open" policy with a tiny deadline
-		respondUnavailable(w, r)
-		return false
 	}
 	setHeaders(w.Header(), &d)
 	if d.Allowed {

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+
+	"github.com/rlstore/rlstore/api"
 )
 
 // AdHocPrefix is the name prefix for ad hoc limits, which come with a request rather than from the catalog.
@@ -32,6 +34,15 @@ func External(policy string, l Limit) string {
 // IsExternal reports whether name has the prefix of a name returned by [External].
 func IsExternal(name string) bool {
 	return strings.HasPrefix(name, EnvoyPolicy+" ") || strings.HasPrefix(name, RedisPolicy+" ")
+}
+
+// CheckNotExternal returns a problem if a caller names external limits as a policy, which would let it choose its
+// own limit.
+func CheckNotExternal(name string) error {
+	if IsExternal(name) {
+		return api.NewProblem(api.InvalidRequest, "policy names that begin with %s are reserved", AdHocPrefix)
+	}
+	return nil
 }
 
 // ParseExternal is the inverse of [External]. It doesn't check the values.

@@ -3,12 +3,13 @@ package transport
 import (
 	"errors"
 	"fmt"
-	"net/netip"
 	"net/url"
 	"os"
 	"slices"
 	"strings"
 	"unicode"
+
+	"github.com/rlstore/rlstore/internal/util/clientip"
 )
 
 // loadToken loads the token for the Authorization header. It rejects a token that can't be sent in a header,
@@ -43,7 +44,7 @@ func (t *Transport) checkToken(to *url.URL) error {
 	if t.authorization.Load() == nil || t.cfg.PlainToken || to.Scheme == "https" {
 		return nil
 	}
-	if ip, err := netip.ParseAddr(to.Hostname()); err == nil && ip.IsLoopback() || to.Hostname() == "localhost" {
+	if clientip.IsLoopback(to.Hostname()) {
 		return nil
 	}
 	return fmt.Errorf("the token was not sent to %s, because others on the network could read it. Use https. "+

@@ -12,6 +12,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/certs"
+	"github.com/rlstore/rlstore/internal/util/clientip"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/member"
 )
@@ -205,8 +206,7 @@ func isUnspecified(host string) bool {
 // isLoopback reports whether only this machine can reach addr.
 func isLoopback(addr string) bool {
 	host, _, _ := net.SplitHostPort(addr)
-	ip, err := netip.ParseAddr(host)
-	return host == "localhost" || err == nil && ip.Unmap().IsLoopback()
+	return clientip.IsLoopback(host)
 }
 
 func hasPortZero(addr string) bool {

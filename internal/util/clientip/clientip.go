@@ -29,3 +29,9 @@ func Key(ip netip.Addr) string {
 	}
 	return ""
 }
+
+// IsLoopback reports whether a host name or an IP address, without a port, always means this machine.
+func IsLoopback(host string) bool {
+	ip, err := netip.ParseAddr(host)
+	return host == "localhost" || err == nil && ip.Unmap().IsLoopback()
+}

@@ -3,7 +3,6 @@ package clustercmd
 import (
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/url"
 	"strings"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/internal/connerr"
+	"github.com/rlstore/rlstore/internal/util/clientip"
 )
 
 func newHealth(a *cli.App) *cobra.Command {
@@ -43,8 +43,7 @@ func runHealth(a *cli.App) error {
 		return cli.InvalidUsage(err)
 	}
 	// The request carries no secrets, and loopback traffic can't be intercepted.
-	host := endpoint.Hostname()
-	tlsConfig.InsecureSkipVerify = tlsConfig.RootCAs == nil && (host == "localhost" || net.ParseIP(host).IsLoopback())
+	tlsConfig.InsecureSkipVerify = tlsConfig.RootCAs == nil && clientip.IsLoopback(endpoint.Hostname())
 	transport := &http.Transport{TLSClientConfig: tlsConfig, DisableKeepAlives: true}
 	c := http.Client{Timeout: a.Timeout, Transport: transport}
 	resp, err := c.Get(endpoint.String() + "/readyz?verbose")
