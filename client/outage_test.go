@@ -1,6 +1,8 @@
 package client_test
 
 import (
+	"io"
+	"log"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -52,6 +54,18 @@ func TestClientNodeAndMiddlewareAgreeOnOutages(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestFailOpenDoesNotHideAWrongCA(t *testing.T) {
+	node := httptest.NewUnstartedServer(nil)
+	node.Config.ErrorLog = log.New(io.Discard, "", 0)
+	node.StartTLS()
+	defer node.Close()
+	limit := rlhttp.New(newClient(t, []string{node.URL}), "api",
+		rlhttp.FailOpen(), rlhttp.OnError(func(*http.Request, error) {}))
+	w := httptest.NewRecorder()
+	limit(http.NotFoundHandler()).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/", nil))
+	testutil.Equal(t, "status", w.Code, http.StatusServiceUnavailable)
 }
 
 // refusedClient returns a client that has learned a policy, and whose further batches fail with problem.

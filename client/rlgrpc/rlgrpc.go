@@ -66,7 +66,7 @@ func WithCost(f func(ctx context.Context, method string) int64) Option {
 
 // FailOpen serves calls without a limit while the store is unavailable or the policy does not exist.
 // By default, these calls fail with Unavailable and Internal. A call still fails if the store turns it away
-// because this client is over its quota.
+// because this client is over its quota, or if the client can't verify the nodes' certificates.
 func FailOpen() Option { return func(i *Interceptor) { i.failOpen = true } }
 
 // OnError calls f for each call whose take failed, for example to count them. By default, one error

@@ -66,7 +66,8 @@ func WithSkip(f func(*http.Request) bool) Option { return func(c *config) { c.sk
 //
 // A cost above the burst is a 500 even with FailOpen. Otherwise, the most expensive requests would
 // have no limit. A request whose context has ended fails, too, because its sender can cause that.
-// So does a request that the store turns away because this client is over its quota.
+// So does a request that the store turns away because this client is over its quota, and any request while
+// the client can't verify the nodes' certificates.
 func FailOpen() Option { return func(c *config) { c.failOpen = true } }
 
 // OnError calls f for each request whose take failed, for example to count them. It ignores requests

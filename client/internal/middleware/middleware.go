@@ -14,6 +14,7 @@ import (
 
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/internal/breaker"
+	"github.com/rlstore/rlstore/internal/connerr"
 	"github.com/rlstore/rlstore/internal/util/limitheader"
 )
 
@@ -81,6 +82,9 @@ func IsUnanswered(err error) bool {
 
 // MayFailOpen reports whether the option FailOpen lets a request pass after its take has failed with err.
 func MayFailOpen(err error) bool {
+	if errors.As(err, new(*connerr.TLSError)) { // a wrong CA must not turn off the limits
+		return false
+	}
 	return IsUnanswered(err) && breaker.IsOutage(err) || errors.Is(err, client.ErrUnknownPolicy)
 }
 
