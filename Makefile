@@ -26,6 +26,7 @@ build: ## build bin/rlstore
 
 .PHONY: release
 release: ## build reproducible binaries for Linux and macOS in dist/
+	GOOS=windows $(GO) build ./client/... # nodes don't run there, but clients do
 	rm -rf dist
 	for platform in linux/amd64 linux/arm64 darwin/amd64 darwin/arm64; do \
 		CGO_ENABLED=0 GOOS=$${platform%/*} GOARCH=$${platform#*/} \

@@ -3,7 +3,6 @@ package quota
 import (
 	"net"
 	"sync"
-	"syscall"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
@@ -18,11 +17,7 @@ const maxConns = 16 << 10
 // LimitConns returns a function that wraps listeners so that they share one connection limit. A new
 // connection is closed if its address already holds as many connections as remain free.
 func LimitConns(r prometheus.Registerer) func(net.Listener) net.Listener {
-	total := maxConns
-	var files syscall.Rlimit
-	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files) == nil {
-		total = int(min(uint64(files.Cur)/2, maxConns)) // the log and the other nodes need file descriptors, too
-	}
+	total := min(maxConns, maxOpenFiles()/2) // the log and the other nodes need file descriptors, too
 	refused := promauto.With(r).NewCounter(prometheus.CounterOpts{
 		Name: "rlstore_http_connections_refused_total",
 		Help: "Connections closed immediately because their address had too many. Any increase means a greedy caller.",
