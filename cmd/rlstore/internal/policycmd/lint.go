@@ -39,6 +39,9 @@ func runLint(a *cli.App, files []string) error {
 		for _, d := range docs {
 			l.Policies = append(l.Policies, d.Policy.Name)
 			l.Notes = append(l.Notes, lintNotes(&d.Policy)...)
+			if anonymous := policy.AnonymousPart(&d.Policy); anonymous != nil {
+				l.Notes = append(l.Notes, lintNotes(anonymous)...)
+			}
 		}
 		l.Errors = append(l.Errors, errs...)
 		errorCount += len(errs)
