@@ -21,9 +21,8 @@ import (
 //   - Permits are counted when a bucket is read, not stored in it. So none is lost if the
 //     policy is edited.
 //   - Expired permits never count. Expired reservations are settled by later entries, the
-//     oldest first: 4 for each entry and 2 for each operation in it, or 4096 for a tick. An
-//     operation on an expired hold settles it first. Settling late never refunds more than
-//     settling on time would.
+//     oldest first and a few at a time (sweep.go). An operation on an expired hold settles it first.
+//     Settling late never refunds more than settling on time would.
 //   - A settled hold is remembered for [settledWindow], for retries of the operation that
 //     settled it.
 //   - A reset of the bucket removes its holds. They are not remembered.

@@ -28,6 +28,7 @@ import (
 	"github.com/rlstore/rlstore/rlsapi/stats"
 )
 
+// service answers the calls of Envoy, on all ports.
 type service struct {
 	*Settings
 	store         adapter.Store

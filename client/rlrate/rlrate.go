@@ -1,5 +1,5 @@
-// Package rlrate provides a Limiter that can replace the one in golang.org/x/time/rate. It has the same
-// methods, but many processes can share its bucket.
+// Package rlrate provides a Limiter that can replace the one in golang.org/x/time/rate. It has most of the
+// same methods, but many processes can share its bucket.
 //
 //	limiter := rlrate.New(c, "api", "user:42")
 //	err := limiter.Wait(ctx)

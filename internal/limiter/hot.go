@@ -44,7 +44,7 @@ type hotKey struct {
 	takes int // since the last change of until
 }
 
-// countIfHot reports whether a key is hot. If it is, the take counts toward keeping it hot.
+// countIfHot reports whether a key is hot. If it is, the operation counts toward keeping it hot.
 func (h *hotKeys) countIfHot(now time.Duration, id bucketID) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -31,7 +31,7 @@
 //	Table                 all keys of a process (table.go); decide.go has its entry points
 //	└ entry               one key of one policy, with its timer and its requests (entry.go, request.go)
 //	  ├ fastPath          decides without a lock (fastpath.go), from
-//	  │ ├ allowance       tokens that are already charged, in an atomic counter, or
+//	  │ ├ allowance       tokens that may be spent, in an atomic counter, or
 //	  │ └ denial          a recent denial
 //	  ├ decider           fills the fast path, and decides what it can't. It is one of:
 //	  │ ├ leased          gets its allowances from the store (leased.go)

@@ -29,9 +29,9 @@ func (f *fastPath) take(now instant, cost int64, d *Decision) bool {
 	return false
 }
 
-// allowance holds tokens that may be spent from memory until a certain time. They are already
-// charged, in the store or in a local bucket. Concurrent takes share only an atomic counter,
-// not a lock.
+// allowance holds tokens that may be spent from memory until a certain time. They come from a lease, which the store
+// has charged, or from a bucket, which subtracts what was spent afterwards. Concurrent takes share only an atomic
+// counter, not a lock.
 type allowance struct {
 	tokens  atomic.Int64 // tokens left, or allowanceClosed
 	renewed atomic.Bool  // the next lease was requested, because this one runs low

@@ -5,7 +5,7 @@
 // it, and writes the result to a new data directory. It applies every entry that it can read.
 // Some of the last ones may never have been committed, but leaving out a committed one would
 // undo a confirmed take. The new cluster has a new id, so its nodes and those of the old
-// cluster refuse each other. Recover never changes the old directories.
+// cluster refuse each other. Recover never changes the data in the old directories.
 package rescue
 
 import (
