@@ -26,15 +26,17 @@ const (
 	recordedSnapshot = 3 // after the previous entry
 )
 
-// recordedLogs lists the files in testdata, with the functions that made them. Never record a file again.
+// recordedLogs lists the files in testdata. Never record a file again. fill only creates a file that is missing; it
+// has changed over time, so it would not produce the older files.
 var recordedLogs = map[string]struct {
 	format uint8
 	fill   func(*recorder)
 }{
-	"format1.bin":         {1, recordRandomEntries},
-	"format1_budgets.bin": {1, recordRandomEntries},
+	"format1.bin":         {1, recordRandomEntries}, // takes, holds, leases, sessions and policy edits
+	"format1_budgets.bin": {1, recordRandomEntries}, // also costs per limit, warnings, overdrawing and renewals
 	"format1_restore.bin": {1, recordRestores},
 	"format2.bin":         {2, recordRandomEntries},
+	"format2_restore.bin": {2, recordRestores},
 }
 
 // During an upgrade, two versions apply the same log. They must return the same bytes, and read each other's

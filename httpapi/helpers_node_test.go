@@ -64,7 +64,7 @@ func newTestNode(t testing.TB, change ...func(*Config)) *testNode {
 	}
 	node.reset()
 	logger, registry := slog.New(slog.DiscardHandler), prometheus.NewRegistry()
-	recorder := activity.NewRecorder(activity.Config{Policy: node.LimitSet})
+	recorder := activity.NewRecorder(activity.Config{LimitSet: node.LimitSet})
 	l := limiter.New(limiter.Config{Catalog: node, Shards: node, AllowInline: true, Logger: logger, Recorder: recorder})
 	t.Cleanup(l.Close)
 	c := Config{

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -36,6 +37,7 @@ func TestMain(m *testing.M) {
 type testCluster struct {
 	t       *testing.T
 	dir     string
+	logger  *slog.Logger
 	addrs   []string // raft addresses, by node
 	nodes   []*Node  // nil if stopped
 	options []option // for all nodes
@@ -59,11 +61,21 @@ const slowTimeout = 3 * time.Second
 func slowElections(c *Config) { c.ElectionTimeout = slowTimeout }
 
 // newCluster returns a cluster without nodes, and with room for five. They are closed when the test ends.
+// If it fails, it prints their logs.
 func newCluster(t *testing.T, options ...option) *testCluster {
 	c := &testCluster{t: t, dir: t.TempDir(), options: options}
 	for range 5 {
 		c.addrs = append(c.addrs, process.FreeAddr())
 	}
+	logFile, err := os.Create(filepath.Join(t.TempDir(), "log"))
+	testutil.Must(t, err)
+	c.logger = slog.New(slog.NewTextHandler(logFile, nil))
+	t.Cleanup(func() {
+		logFile.Close()
+		if t.Failed() {
+			t.Logf("the nodes' logs:\n%s", testutil.ReadFile(t, logFile.Name()))
+		}
+	})
 	t.Cleanup(c.closeAll)
 	return c
 }
@@ -86,7 +98,7 @@ func (c *testCluster) tryOpen(i int, options ...option) (err error) {
 	cfg := Config{
 		Name: fmt.Sprintf("n%d", i+1), DataDir: c.dataDir(i),
 		RaftAdvertise: c.addrs[i], HTTPAdvertise: "http://127.0.0.1:1",
-		AutoApprove: true, Shards: 2, ElectionTimeout: 500 * time.Millisecond, Logger: slog.New(slog.DiscardHandler),
+		AutoApprove: true, Shards: 2, ElectionTimeout: 500 * time.Millisecond, Logger: c.logger.With("node", i+1),
 		OnFatal: func(err error) { c.t.Errorf("node %d: fatal: %v", i+1, err) },
 	}
 	for _, change := range slices.Concat(c.options, options) {

@@ -1,12 +1,14 @@
 package raftnode
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"runtime"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -22,7 +24,11 @@ func TestGroupsOpenConcurrently(t *testing.T) {
 	startCluster(t, 1, hookedDisk{beforeOpen: func(group uint32) error {
 		switch group {
 		case 0:
-			<-second
+			select {
+			case <-second:
+			case <-time.After(time.Minute):
+				return errors.New("shard 1 has not begun to open")
+			}
 		case 1:
 			close(second)
 		}

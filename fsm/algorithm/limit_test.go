@@ -132,3 +132,69 @@ func TestALimitLendsOnlyWhatALevelCanStore(t *testing.T) {
 		}
 	}
 }
+
+func TestUsedTokensStayUsedAfterAnEdit(t *testing.T) {
+	smallBucket := Limit{Algorithm: wire.TokenBucket, Rate: 5, Per: 5 * second, Burst: 5}
+	smallFixed := Limit{Algorithm: wire.FixedWindow, Rate: 5, Per: 10 * second, Burst: 5}
+	at := Moment{}.ShiftTo(5 * second) // halfway through the first window
+	for _, tt := range []struct {
+		name        string
+		from, to    Limit
+		level, want Level
+	}{
+		{"a lower burst causes a debt", bucket, smallBucket, Level{Tokens: 2}, Level{Tokens: -3}},
+		{"a full bucket stays full", smallBucket, bucket, Level{Tokens: 5}, Level{Tokens: 10}},
+		{"half a token stays half a token", bucket, smallBucket,
+			Level{Tokens: 8, Extra: 5 * second}, Level{Tokens: 3, Extra: 2.5 * second}},
+		{"a smaller window", fixed, smallFixed, Level{Tokens: 7}, Level{Tokens: 2}},
+		{"from a bucket to a sliding window", bucket, sliding, Level{Tokens: 7}, slidingLevel(0, 3, 0)},
+		{"half of the previous window counts", sliding, bucket, slidingLevel(4, 1, 0), Level{Tokens: 7}},
+	} {
+		testutil.Equal(t, tt.name, tt.from.Convert(tt.level, at, &tt.to), tt.want)
+	}
+}
+
+func TestAChargeIsUndoneOnlyWhereItStillCounts(t *testing.T) {
+	const chargedAt = second
+	for _, tt := range []struct {
+		name       string
+		limit, old Limit
+		now        uint64
+		level      Level
+		want       int64 // of 3
+	}{
+		{"a bucket, much later", bucket, bucket, 99 * second, Level{Tokens: 8}, 2},
+		{"the same fixed window", fixed, fixed, 9 * second, Level{Tokens: 5}, 3},
+		{"the next fixed window", fixed, fixed, 11 * second, Level{Tokens: 5, Extra: 10 * second}, 0},
+		{"the previous sliding window", sliding, sliding, 11 * second, slidingLevel(2, 5, 0), 2},
+		{"an older sliding window", sliding, sliding, 21 * second, slidingLevel(2, 5, 0), 0},
+		{"another algorithm", bucket, fixed, 2 * second, Level{Tokens: 5}, 0},
+	} {
+		got := tt.limit.UndoCharge(&tt.level, Moment{}.ShiftTo(tt.now), 3, &tt.old, chargedAt)
+		testutil.Equal(t, tt.name, got, tt.want)
+	}
+}
+
+func TestLeasedTokensAreNotAvailableAgain(t *testing.T) {
+	for _, tt := range []struct {
+		name        string
+		limit       Limit
+		level, want Level // before and after, with 4 leased tokens
+		wantRemoved int64
+	}{
+		{"a bucket above the cap", bucket, Level{Tokens: 9, Extra: 7}, Level{Tokens: 6}, 3},
+		{"a bucket at the cap loses its fraction", bucket, Level{Tokens: 6, Extra: 7}, Level{Tokens: 6}, 0},
+		{"a bucket below the cap", bucket, Level{Tokens: 5, Extra: 7}, Level{Tokens: 5, Extra: 7}, 0},
+		{"a fixed window keeps its start", fixed, Level{Tokens: 10, Extra: 7}, Level{Tokens: 6, Extra: 7}, 4},
+		{"a sliding window counts them as used", sliding, slidingLevel(9, 1, 0), slidingLevel(9, 4, 0), 3},
+	} {
+		testutil.Equal(t, tt.name+": removed", tt.limit.Clamp(&tt.level, 4), tt.wantRemoved)
+		testutil.Equal(t, tt.name, tt.level, tt.want)
+	}
+}
+
+func TestMergingSlidingWindowsRoundsUp(t *testing.T) {
+	level := slidingLevel(5, 1, 2)
+	sliding.MergeSliding(&level, 5*second) // half of the previous window counts
+	testutil.Equal(t, "level", level, slidingLevel(0, 4, 2))
+}

@@ -10,47 +10,59 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
 // randomCommand returns a random command. It uses few names, so that commands often collide.
-func randomCommand(t testing.TB, rng *rand.Rand) Command {
+func randomCommand(t testing.TB, rng *rand.Rand, restoreID uint64) Command {
 	name := fmt.Sprintf("p%d", rng.IntN(4))
 	var match *uint64
 	if rng.IntN(3) == 0 {
 		n := rng.Uint64N(12)
 		match = &n
 	}
-	switch rng.IntN(26) {
-	case 20, 21, 22:
-		return Command{PutToken: &PutToken{
-			Token: testToken(name, api.Roles[rng.IntN(len(api.Roles))], fmt.Sprint(rng.IntN(9))),
-			TTL:   api.Duration(rng.IntN(2)) * api.Duration(time.Second),
-		}}
-	case 23, 24:
-		return Command{RevokeToken: &RevokeToken{Name: name}}
-	case 25:
-		return Command{SetAuth: &SetAuth{Enabled: rng.IntN(2) == 0}}
-	case 9, 10, 11, 12, 13:
+	switch rng.IntN(32) {
+	case 0:
+		return Command{Init: &Init{ClusterID: name, SlotMap: api.EvenSlotMap(1 + rng.Uint32N(6))}}
+	case 1, 2:
+		condition := Condition{IfRevision: match, IfExists: rng.IntN(4) == 0}
+		return Command{DeletePolicy: &DeletePolicy{Name: name, Condition: condition}}
+	case 3:
+		return Command{RemoveMember: &RemoveMember{ID: name}}
+	case 4, 5, 6, 7, 8:
 		o := api.Override{Key: randomPattern(rng), Limits: testPolicy(t, "p", 1+rng.IntN(2)).Limits}
 		if rng.IntN(2) == 0 {
 			o.TTL = api.Duration(time.Second)
 		}
 		return Command{PutOverride: &PutOverride{Policy: name, Override: o,
 			Condition: Condition{IfRevision: match}, Note: Note{Author: "a"}}}
-	case 14, 15, 16:
+	case 9, 10, 11:
 		return Command{DeleteOverride: &DeleteOverride{Policy: name, Key: randomPattern(rng)}}
-	case 17, 18:
+	case 12, 13:
 		return Command{Expire: &Expire{}}
-	case 19:
+	case 14:
 		return Command{SetEnforcement: &SetEnforcement{Enforcement: enforcements[rng.IntN(len(enforcements))]}}
-	case 8:
-		return Command{RemoveMember: &RemoveMember{ID: name}}
-	case 0:
-		return Command{Init: &Init{ClusterID: name, SlotMap: api.EvenSlotMap(1 + rng.Uint32N(6))}}
-	case 1, 2:
-		condition := Condition{IfRevision: match, IfExists: rng.IntN(4) == 0}
-		return Command{DeletePolicy: &DeletePolicy{Name: name, Condition: condition}}
+	case 15, 16, 17:
+		return Command{PutToken: &PutToken{
+			Token: testToken(name, api.Roles[rng.IntN(len(api.Roles))], fmt.Sprint(rng.IntN(9))),
+			TTL:   api.Duration(rng.IntN(2)) * api.Duration(time.Second),
+		}}
+	case 18, 19:
+		return Command{RevokeToken: &RevokeToken{Name: name}}
+	case 20:
+		return Command{SetAuth: &SetAuth{Enabled: rng.IntN(2) == 0}}
+	case 21:
+		return Command{SetSettings: &SetSettings{api.Settings{BucketMemory: api.Bytes(1+rng.IntN(2)) << 30}}}
+	case 22:
+		return Command{SetFormat: &SetFormat{Format: uint8(1 + rng.IntN(int(header.Newest)))}}
+	case 23:
+		return Command{BeginRestore: &BeginRestore{}}
+	case 24, 25:
+		backup, _ := sampleCatalog(t)
+		return Command{AddRestoreChunk: &AddRestoreChunk{ID: restoreID, Data: takeSnapshot(t, backup)}}
+	case 26:
+		return Command{FinishRestore: &FinishRestore{ID: restoreID, Replace: rng.IntN(4) > 0}}
 	default:
 		return Command{PutPolicy: &PutPolicy{
 			Policy:    testPolicy(t, name, 1+rng.IntN(2)),
@@ -68,7 +80,11 @@ func TestCatalogsWithTheSameLogAreEqual(t *testing.T) {
 	index := uint64(0)
 	for range 400 {
 		index += 1 + rng.Uint64N(3)
-		entry := encode(t, rng.Uint64N(4_000_000_000), randomCommand(t, rng))
+		cmd := randomCommand(t, rng, a.View().pendingRestore.id)
+		if rng.IntN(4) == 0 {
+			cmd.By = &Credential{TokenHash: testToken("", "", fmt.Sprint(rng.IntN(9))).Hash}
+		}
+		entry := encode(t, rng.Uint64N(4_000_000_000), cmd)
 		ra, errA := a.Apply(index, entry)
 		rb, errB := b.Apply(index, bytes.Clone(entry))
 		if errA != nil || errB != nil {

@@ -16,7 +16,7 @@ import (
 
 // Config configures a [Recorder]. Policy is required.
 type Config struct {
-	Policy     func(name string) (*policy.Set, bool) // looks up a policy in the catalog
+	LimitSet   func(name string) (*policy.Set, bool) // looks up a policy in the catalog
 	Registerer prometheus.Registerer                 // for metrics; can be nil
 	Elapsed    func() time.Duration                  // time since a fixed moment; default: since NewRecorder
 	Denials    *denials.Log                          // if nil, none are recorded
@@ -46,7 +46,7 @@ func NewRecorder(c Config) *Recorder {
 	}
 	auto := promauto.With(c.Registerer)
 	r := &Recorder{
-		policy: c.Policy, elapsed: c.Elapsed, top: newTop(), denials: c.Denials,
+		policy: c.LimitSet, elapsed: c.Elapsed, top: newTop(), denials: c.Denials,
 		decisions: auto.NewCounterVec(prometheus.CounterOpts{
 			Name: "rlstore_decisions_total",
 			Help: "Takes, reservations and permits requested by this node's callers, " +

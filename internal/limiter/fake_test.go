@@ -102,7 +102,7 @@ func newFakeCluster(t testing.TB) *fakeCluster {
 		n.registry = prometheus.NewRegistry()
 		n.Limiter = New(Config{
 			Catalog: n, Shards: n, AllowInline: true, Logger: slog.New(slog.DiscardHandler), Registerer: n.registry,
-			Recorder: activity.NewRecorder(activity.Config{Policy: n.LimitSet, Registerer: n.registry}),
+			Recorder: activity.NewRecorder(activity.Config{LimitSet: n.LimitSet, Registerer: n.registry}),
 		})
 		t.Cleanup(n.Close)
 		c.nodes[n.id], c.leader[shard], c.machines[shard] = n, n.id, newMachine(shard)

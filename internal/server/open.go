@@ -174,7 +174,7 @@ func (b *builder) addLimiter() {
 		b.denials = denials.NewLog(filepath.Join(b.cfg.DataDir, "denials"), int64(size))
 	}
 	b.recorder = activity.NewRecorder(activity.Config{
-		Policy: catalog{b.node}.LimitSet, Registerer: b.registry, Denials: b.denials,
+		LimitSet: catalog{b.node}.LimitSet, Registerer: b.registry, Denials: b.denials,
 	})
 	b.activity = &activity.Cluster{NodeID: b.node.Name(), Recorder: b.recorder, AskPeers: b.node.AskPeers}
 	b.limiter = limiter.New(limiter.Config{
