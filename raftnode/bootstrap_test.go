@@ -101,3 +101,18 @@ func TestANodeStopsIfJoinLeadsToTwoClusters(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestNodesThatEachExpectOneNodeStartOnlyOneCluster(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, founding(1))
+	both := joining(c.addrs[:2]...)
+	second := c.open(0, both, func(cfg *Config) { cfg.Name = "z" }) // the other node's name sorts first
+	testutil.Eventually(t, "it waits for the other node", func() bool {
+		return strings.Contains(second.Cluster().NoCluster, "--join lists other nodes")
+	})
+	first := c.open(1, both)
+	testutil.Eventually(t, "they are in one cluster", func() bool {
+		id := first.Cluster().ClusterID
+		return id != "" && id == second.Cluster().ClusterID
+	})
+}

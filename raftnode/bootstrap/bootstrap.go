@@ -151,6 +151,9 @@ func (b *Bootstrap) joinOrStart(ctx context.Context) error {
 		return fmt.Errorf("found no cluster at the addresses in --join%s", b.hint(failures))
 	case len(nodes) < b.cfg.Expect:
 		return fmt.Errorf("found only %d of %d nodes%s", len(nodes), b.cfg.Expect, b.hint(failures))
+	case b.cfg.Expect == 1 && len(failures) > 0: // nodes that don't see each other would each start a cluster
+		return fmt.Errorf("--bootstrap-expect is 1, but --join lists other nodes, which may have a cluster%s",
+			b.hint(failures))
 	}
 	return b.startIfCoordinator(ctx, nodes)
 }
