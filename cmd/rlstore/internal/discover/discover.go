@@ -9,6 +9,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"syscall"
@@ -111,6 +112,9 @@ func (f *Finder) probeAll(ctx context.Context, others members) (*Found, error) {
 		case a.err != nil && endpoint >= 0:
 			errs[endpoint] = a.err
 		case a.err != nil:
+		case found != nil && endpoint >= 0 && f.endpointDisagrees(found, &a.cluster):
+			return nil, fmt.Errorf("%s and %s belong to different clusters, which count separately; "+
+				"correct --endpoints, or stop the nodes that are in the wrong cluster", found.URLs[0], a.url)
 		case isStarting(&a.cluster):
 			found = found.withAnswer(a.url, a.cluster)
 			time.AfterFunc(quickTimeout, cancel) // wait longer, because we would rather use a member
@@ -128,6 +132,12 @@ func (f *Finder) probeAll(ctx context.Context, others members) (*Found, error) {
 		}
 	}
 	return nil, errors.Join(errs...)
+}
+
+// endpointDisagrees reports whether found came from an endpoint that is a member of another cluster than c.
+func (f *Finder) endpointDisagrees(found *Found, c *api.Cluster) bool {
+	bothMembers := !isStarting(&found.Cluster) && !isStarting(c)
+	return bothMembers && slices.Contains(f.Endpoints, found.URLs[0]) && c.ClusterID != found.Cluster.ClusterID
 }
 
 var errOtherCluster = errors.New("no node from this cluster responds at this address")

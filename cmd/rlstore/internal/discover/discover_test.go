@@ -69,6 +69,14 @@ func TestAStartingNodeDoesNotHideTheMembers(t *testing.T) {
 	testutil.Equal(t, "once members have answered", strings.Join(found.URLs, " "), "n1 n2")
 }
 
+func TestEndpointsOfDifferentClustersAreAnError(t *testing.T) {
+	f := Finder{Endpoints: []string{startNode(t, 0, "a"), startNode(t, 0, "b")}, NewClient: newClient}
+	testutil.Eventually(t, "both answer in time, and Find fails", func() bool {
+		_, err := f.Find(t.Context())
+		return err != nil && strings.Contains(err.Error(), "belong to different clusters")
+	})
+}
+
 func TestASlowEndpointGetsMoreTime(t *testing.T) {
 	slow := startNode(t, quickTimeout+quickTimeout/5, "c")
 	wantFound(t, "", slow, slow)
