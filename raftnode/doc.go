@@ -20,7 +20,7 @@
 //
 // The package promises:
 //
-//  1. [replica.Proposal.Done] is called once for each claimed proposal, with a reply, an error that
+//  1. [coalescer.Proposal.Done] is called once for each claimed proposal, with a reply, an error that
 //     means "not applied", or an error that means "outcome unknown".
 //  2. A new leader serves only after it has applied all entries of earlier leaders.
 //  3. Cluster time never runs faster than real time and never goes back (package clustertime).

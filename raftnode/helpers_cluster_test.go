@@ -28,8 +28,8 @@ func TestMain(m *testing.M) {
 	if err := flag.Set("test.parallel", "6"); err != nil {
 		panic(err)
 	}
-	// Raft may never answer a call that it gets while it shuts down; see replica.await.
-	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/rlstore/rlstore/raftnode/replica.await.func1"))
+	// Raft may never answer a call that it gets while it shuts down; see replica.Await.
+	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/rlstore/rlstore/raftnode/replica.Await.func1"))
 }
 
 // testCluster runs nodes in this process, with real disks and connections. Its tests cover what needs a look

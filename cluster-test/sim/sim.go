@@ -69,7 +69,7 @@ func ignoreRaftLeaks() {
 	stacks = stacks[:runtime.Stack(stacks, true)]
 	for stack := range strings.SplitSeq(string(stacks), "\n\n") {
 		head, _, _ := strings.Cut(stack, "\n")
-		if strings.Contains(head, "synctest bubble") && !strings.Contains(stack, "raftnode/replica.await.func1") {
+		if strings.Contains(head, "synctest bubble") && !strings.Contains(stack, "raftnode/replica.Await.func1") {
 			panic(p)
 		}
 	}

@@ -61,6 +61,9 @@ func (g *Group) collect(ch chan<- prometheus.Metric) {
 }
 
 func (s *Shard) collect(ch chan<- prometheus.Metric) {
+	for _, m := range s.coalescer.Metrics() {
+		ch <- m
+	}
 	report, shard := reporter(ch, s.ID), strconv.Itoa(int(s.ID))
 	proposals, bytes := s.coalescer.Depth()
 	report("queue_proposals", float64(proposals), "Callers' batches waiting to be written to the log.")

@@ -9,7 +9,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
-	"github.com/rlstore/rlstore/raftnode/replica"
+	"github.com/rlstore/rlstore/raftnode/coalescer"
 )
 
 // Shard is one of the groups 1 to N, which replicate buckets.
@@ -17,12 +17,13 @@ type Shard struct {
 	*Group
 	Machine *fsm.Machine
 
-	coalescer      *replica.Coalescer
+	coalescer      *coalescer.Coalescer
 	catalogCurrent func() bool // see [Catalog.Current]
 }
 
 func startShard(g *Group, buckets *fsm.Machine, catalog *Catalog) *Shard {
-	s := &Shard{Group: g, Machine: buckets, catalogCurrent: catalog.Current, coalescer: g.Replica.NewCoalescer()}
+	s := &Shard{Group: g, Machine: buckets, catalogCurrent: catalog.Current}
+	s.coalescer = coalescer.New(g.ID, g.Replica, g.clusterTime)
 	g.Replica.Start(s)
 	return s
 }

@@ -6,12 +6,13 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/raftnode/coalescer"
 	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
 // Submit proposes p to a shard. If this node is not the shard's leader, p is completed at once
 // as not applied.
-func (gs *Groups) Submit(shard uint32, p replica.Proposal) {
+func (gs *Groups) Submit(shard uint32, p coalescer.Proposal) {
 	if s := gs.Shard(shard); s != nil {
 		s.coalescer.Submit(p)
 	} else if p.Claim() {

@@ -29,9 +29,8 @@ func TestNothingIsAppliedAfterAFailure(t *testing.T) {
 			replica: &Replica{cfg: Config{ID: 1, OnApply: onApply, OnFatal: func(error) {}}, metrics: newMetrics(1)},
 		}
 		for i, want := range []error{nil, failure, failure} {
-			committed := &fakeFuture{err: make(chan error), response: m.Apply(&raft.Log{Index: uint64(i + 1)})}
-			close(committed.err)
-			if err := await(t.Context(), committed); !errors.Is(err, want) {
+			committed := committedEntry{m.Apply(&raft.Log{Index: uint64(i + 1)})}
+			if err := Await(t.Context(), committed); !errors.Is(err, want) {
 				t.Fatalf("%s of entry %d: got %v, want %v", failingStep, i+1, err, want)
 			}
 		}
@@ -41,3 +40,10 @@ func TestNothingIsAppliedAfterAFailure(t *testing.T) {
 		}
 	}
 }
+
+// committedEntry is a [raft.ApplyFuture] with the state machine's response.
+type committedEntry struct{ response any }
+
+func (committedEntry) Error() error    { return nil }
+func (committedEntry) Index() uint64   { return 0 }
+func (e committedEntry) Response() any { return e.response }

@@ -18,8 +18,8 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	// Raft may never answer a call that it gets while it shuts down; see await.
-	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/rlstore/rlstore/raftnode/replica.await.func1"))
+	// Raft may never answer a call that it gets while it shuts down; see Await.
+	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/rlstore/rlstore/raftnode/replica.Await.func1"))
 }
 
 func commands(first, last uint64) (logs []*raft.Log) {

@@ -100,7 +100,7 @@ func (r *Replica) lead(ctx context.Context) {
 // prepare applies all entries of earlier leaders, continues cluster time, and writes the first
 // entry of a new group.
 func (r *Replica) prepare(ctx context.Context) error {
-	if err := await(ctx, r.raft.Barrier(enqueueTimeout)); err != nil {
+	if err := Await(ctx, r.raft.Barrier(enqueueTimeout)); err != nil {
 		return err
 	}
 	stamp, _ := r.cfg.Machine.Last()
@@ -109,7 +109,7 @@ func (r *Replica) prepare(ctx context.Context) error {
 	if err != nil || first == nil {
 		return err
 	}
-	return await(ctx, r.raft.Apply(first, enqueueTimeout)) // not Propose: every group begins in format 1
+	return Await(ctx, r.raft.Apply(first, enqueueTimeout)) // not Propose: every group begins in format 1
 }
 
 // retryTransferAfter is how long to wait after a failed transfer before another one to the same node.
@@ -146,7 +146,7 @@ func (r *Replica) TransferTo(ctx context.Context, target member.ID) error {
 		return fmt.Errorf("%w: %w", ErrBusy, err)
 	}
 	defer resume()
-	err = await(ctx, r.raft.LeadershipTransferToServer(raft.ServerID(target), addr))
+	err = Await(ctx, r.raft.LeadershipTransferToServer(raft.ServerID(target), addr))
 	if err != nil && ProblemFor(r.cfg.ID, err).Outcome == api.Unknown {
 		r.failedTransfers[target] = time.Now()
 	}

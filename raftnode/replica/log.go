@@ -41,7 +41,7 @@ func (r *Replica) AnnounceCommit() { r.raft.Barrier(enqueueTimeout) }
 
 // ConfirmLeadership reports whether a majority still follows this node.
 func (r *Replica) ConfirmLeadership(ctx context.Context) bool {
-	return await(ctx, r.raft.VerifyLeader()) == nil
+	return Await(ctx, r.raft.VerifyLeader()) == nil
 }
 
 // LastIndex returns the index of the log's last entry. Only tests need it.

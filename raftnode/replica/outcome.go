@@ -36,12 +36,12 @@ func NotLeader(group uint32) *api.Problem {
 	return p
 }
 
-// await returns f's error, or why ctx has ended. If the state machine failed to apply the entry, that counts
+// Await returns f's error, or why ctx has ended. If the state machine failed to apply the entry, that counts
 // as an error, too.
 //
 // Workaround "lost answers": after a shutdown, the library may never answer f. So the caller must be able to
 // give up, and the goroutine that waits for f may never exit.
-func await(ctx context.Context, f raft.Future) error {
+func Await(ctx context.Context, f raft.Future) error {
 	answer := make(chan error, 1)
 	go func() {
 		err := f.Error()
@@ -60,7 +60,7 @@ func await(ctx context.Context, f raft.Future) error {
 
 // awaitCommit waits for a proposed entry. Its error is a problem that says whether the entry may have been applied.
 func (r *Replica) awaitCommit(ctx context.Context, f raft.Future) error {
-	if err := await(ctx, f); err != nil {
+	if err := Await(ctx, f); err != nil {
 		return ProblemFor(r.cfg.ID, err)
 	}
 	return nil

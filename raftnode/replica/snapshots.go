@@ -58,7 +58,7 @@ func (r *Replica) Snapshot(ctx context.Context, trailing uint64) error {
 	if err != nil {
 		return err
 	}
-	if err := await(ctx, r.raft.Snapshot()); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
+	if err := Await(ctx, r.raft.Snapshot()); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
 		return err
 	}
 	return nil

@@ -21,6 +21,7 @@ var layers = []string{
 	"httpapi raftnode rlsapi respapi internal/dashboard internal/memnode internal/loadgen client/rlgrpc client/rlotel",
 	"raftnode/backup raftnode/rescue raftnode/bootstrap",
 	"raftnode/group",
+	"raftnode/coalescer",
 	"raftnode/replica raftnode/peers internal/guard internal/events",
 	"raftnode/rpc",
 	"raftnode/disk raftnode/mesh raftnode/clustertime fsm internal/limiter client",

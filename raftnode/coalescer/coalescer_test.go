@@ -1,4 +1,4 @@
-package replica
+package coalescer
 
 import (
 	"context"
@@ -86,7 +86,7 @@ type testCoalescer struct {
 func withCoalescer(t *testing.T, f func(c testCoalescer, first *fakeFuture)) {
 	synctest.Test(t, func(t *testing.T) {
 		log, clock := make(fakeLog, 100), clustertime.NewTimekeeper(clustertime.NewSteadyClock(clustertime.WallClock))
-		c := testCoalescer{newCoalescer(1, log, clock, newMetrics(1)), t, log}
+		c := testCoalescer{New(1, log, clock), t, log}
 		defer c.Close()
 		c.wantResults("before the node leads", c.submit(1), api.NotLeader)
 		c.SetLeading(true)

@@ -1,4 +1,6 @@
-package replica
+// Package coalescer gets the operations of a shard into its Raft log, and their results back to the callers. It
+// combines waiting proposals into large entries, and gives each caller a fair share of the log (queue.go).
+package coalescer
 
 import (
 	"context"
@@ -13,6 +15,7 @@ import (
 	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
+	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
 // Proposal is one caller's operations on one shard.
@@ -44,8 +47,8 @@ const (
 // an entry as soon as the log has room for one, so entries get larger if the disk gets slower.
 // Another goroutine returns the results in order.
 type Coalescer struct {
-	group       uint32
-	log         proposer
+	shard       uint32
+	log         Log
 	clusterTime *clustertime.Timekeeper
 	metrics     *metrics
 
@@ -63,8 +66,8 @@ type Coalescer struct {
 	loops    sync.WaitGroup
 }
 
-// proposer appends entries to a group's log.
-type proposer interface {
+// Log appends entries to a shard's log. A [replica.Replica] is one.
+type Log interface {
 	Propose(entry []byte) raft.ApplyFuture
 }
 
@@ -75,13 +78,11 @@ type proposedEntry struct {
 	start     time.Time
 }
 
-// NewCoalescer returns the coalescer of a shard. It rejects proposals until SetLeading.
-func (r *Replica) NewCoalescer() *Coalescer { return newCoalescer(r.cfg.ID, r, r.cfg.Time, r.metrics) }
-
-func newCoalescer(group uint32, log proposer, t *clustertime.Timekeeper, m *metrics) *Coalescer {
+// New returns the coalescer of a shard. It rejects proposals until SetLeading.
+func New(shard uint32, log Log, t *clustertime.Timekeeper) *Coalescer {
 	ctx, stop := context.WithCancelCause(context.Background())
 	c := &Coalescer{
-		group: group, log: log, clusterTime: t, metrics: m,
+		shard: shard, log: log, clusterTime: t, metrics: newMetrics(shard),
 		sets: map[*policy.Set]bool{}, queue: newQueue(),
 		wake:     make(chan struct{}, 1),
 		proposed: make(chan proposedEntry, maxInFlight),
@@ -98,13 +99,13 @@ func (c *Coalescer) Submit(p Proposal) {
 	var refused *api.Problem
 	switch {
 	case !c.accepting():
-		refused = NotLeader(c.group)
+		refused = replica.NotLeader(c.shard)
 	case c.diskLow:
 		refused = api.NewProblem(api.DiskFull,
-			"too many of shard %d's nodes have almost full disks; free some space", c.group)
+			"too many of shard %d's nodes have almost full disks; free some space", c.shard)
 	case !c.queue.push(p):
 		refused = api.NewProblem(api.TooManyRequests,
-			"your requests have used up your share of shard %d's queue; wait for some responses", c.group)
+			"your requests have used up your share of shard %d's queue; wait for some responses", c.shard)
 	}
 	c.mu.Unlock()
 	if refused != nil {
@@ -151,7 +152,7 @@ func (c *Coalescer) rejectQueued() {
 	c.mu.Unlock()
 	for _, p := range refused {
 		if p.Claim() {
-			p.Done(nil, NotLeader(c.group))
+			p.Done(nil, replica.NotLeader(c.shard))
 		}
 	}
 }
@@ -227,7 +228,7 @@ func (c *Coalescer) dequeue() []Proposal {
 	if !c.accepting() || len(c.queue.waiting) == 0 || c.inFlight == maxInFlight || tooSmallToOverlap {
 		return nil
 	}
-	size := wire.BatchOverhead // for the entry's own header
+	size := wire.EntryOverhead // more than enough for the entry's own header
 	var taken []Proposal
 	clear(c.sets)
 	for len(c.queue.waiting) > 0 {
@@ -287,9 +288,9 @@ func (c *Coalescer) proposeNext(w *fsm.EntryWriter) bool {
 // completeLoop is the goroutine that returns results, in the order of entries.
 func (c *Coalescer) completeLoop(ctx context.Context) {
 	for e := range c.proposed {
-		if err := await(ctx, e.future); err != nil {
+		if err := replica.Await(ctx, e.future); err != nil {
 			c.metrics.failures.Inc()
-			problem := ProblemFor(c.group, err)
+			problem := replica.ProblemFor(c.shard, err)
 			for _, p := range e.proposals {
 				p.Done(nil, problem)
 			}

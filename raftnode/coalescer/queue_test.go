@@ -1,4 +1,4 @@
-package replica
+package coalescer
 
 import (
 	"math/rand/v2"
