@@ -194,9 +194,9 @@ func TestASaveDuringARestoreFails(t *testing.T) {
 		if cmd.FinishRestore != nil {
 			var state bytes.Buffer
 			_, err := n.catalogMachine.Capture().WriteTo(&state)
-			early.Catalog = catalogfsm.New()
-			testutil.Must(t, errors.Join(err, early.Catalog.LoadSnapshot(&state)))
-			applyTo(t, early.Catalog, cmd)
+			early.CatalogMachine = catalogfsm.New()
+			testutil.Must(t, errors.Join(err, early.CatalogMachine.LoadSnapshot(&state)))
+			applyTo(t, early.CatalogMachine, cmd)
 			errEarly = early.Save(ctx, io.Discard)
 		}
 		return n.ChangeCatalog(ctx, cmd)

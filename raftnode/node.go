@@ -115,13 +115,13 @@ func newNode(cfg Config, boot bootstrap.Config, data disk.Disk, nodeFile *disk.N
 	})
 	n.groups = group.New(group.Config{
 		Self: n.self, DataDir: cfg.DataDir, Disk: data, NodeFile: nodeFile, Port: n.port, Peers: n.peers,
-		Catalog: n.catalogMachine,
-		Clock:   n.clock, WallClock: cfg.WallClock, Logger: n.logger,
+		CatalogMachine: n.catalogMachine, RemovalBegun: n.removalBegun,
+		Clock: n.clock, WallClock: cfg.WallClock, Logger: n.logger,
 		CallerMemory: cfg.CallerMemory, ElectionTimeout: cfg.ElectionTimeout,
 		DiskFull: n.diskFull, OnApply: n.onApply, OnFatal: n.fail,
 	})
 	n.Backups = &backup.Service{
-		Groups: n.groups, Catalog: n.catalogMachine, ChangeCatalog: n.ChangeCatalog, DiskLow: n.DiskLow,
+		Groups: n.groups, CatalogMachine: n.catalogMachine, ChangeCatalog: n.ChangeCatalog, DiskLow: n.DiskLow,
 		WallClock: cfg.WallClock, TempDir: cfg.DataDir, Logger: n.logger,
 	}
 	n.bootstrap = bootstrap.New(boot, nodeFile, n.port, n.peers, n.logger)

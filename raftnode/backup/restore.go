@@ -126,7 +126,7 @@ func (s *Service) checkEmpty(ctx context.Context) error {
 		}
 		shard := s.Groups.Shard(g.ID)
 		hasBuckets := shard != nil && shard.Machine.Stats().Buckets > 0
-		if hasBuckets || len(s.Catalog.View().Policies) > 0 {
+		if hasBuckets || len(s.CatalogMachine.View().Policies) > 0 {
 			return catalogfsm.ErrNotEmpty
 		}
 	}
@@ -136,7 +136,7 @@ func (s *Service) checkEmpty(ctx context.Context) error {
 // sendChunks writes the backup in file to the logs of all groups.
 func (s *Service) sendChunks(ctx context.Context, id uint64, file io.Reader, catalog *catalogfsm.Machine,
 	by *catalogfsm.Credential) error {
-	table, err := s.Catalog.View().SlotMap.Table()
+	table, err := s.CatalogMachine.View().SlotMap.Table()
 	if err != nil {
 		return err
 	}

@@ -16,8 +16,8 @@ import (
 
 // Service saves and restores the data of a cluster through one of its nodes.
 type Service struct {
-	Groups  *group.Groups
-	Catalog *catalogfsm.Machine // this node's copy
+	Groups         *group.Groups
+	CatalogMachine *catalogfsm.Machine // this node's copy
 	// ChangeCatalog and DiskLow are the node's methods of the same names.
 	ChangeCatalog func(ctx context.Context, cmd catalogfsm.Command) (catalogfsm.Result, error)
 	DiskLow       func() bool
@@ -40,7 +40,7 @@ func (s *Service) Save(ctx context.Context, w io.Writer) error {
 	if err := catalog.CatchUp(ctx); err != nil {
 		return err
 	}
-	restored := s.Catalog.View().LastRestoreID
+	restored := s.CatalogMachine.View().LastRestoreID
 	for _, shard := range s.Groups.Shards() {
 		if err := shard.CatchUp(ctx); err != nil {
 			return err
@@ -62,8 +62,8 @@ func (s *Service) Save(ctx context.Context, w io.Writer) error {
 	if err := catalog.CatchUp(ctx); err != nil {
 		return err
 	}
-	policies := s.Catalog.Capture().ForBackup()
-	if s.Catalog.View().LastRestoreID != restored { // some shards may be from before the restore
+	policies := s.CatalogMachine.Capture().ForBackup()
+	if s.CatalogMachine.View().LastRestoreID != restored { // some shards may be from before the restore
 		return errRestoring
 	}
 	if err := a.Add(group.CatalogID, policies); err != nil {

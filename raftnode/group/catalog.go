@@ -79,7 +79,7 @@ func (c *Catalog) Pause(ctx context.Context) (resume func(), err error) {
 
 // Time returns an estimate of the catalog's cluster time. It is never ahead.
 func (c *Catalog) Time() uint64 {
-	stamp, _ := c.cfg.Catalog.Last()
+	stamp, _ := c.cfg.CatalogMachine.Last()
 	return c.clusterTime.Estimate(stamp)
 }
 
@@ -90,7 +90,7 @@ func (c *Catalog) expire(ctx context.Context) {
 		return
 	}
 	now := c.clusterTime.Now()
-	if stamp, _ := c.cfg.Catalog.Last(); now < next && now < stamp+catalogTick {
+	if stamp, _ := c.cfg.CatalogMachine.Last(); now < next && now < stamp+catalogTick {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, rpc.Timeout)
@@ -155,7 +155,7 @@ func (c *Catalog) awaitApplied(ctx context.Context, members []member.Member, ind
 		}
 		wg.Go(func() {
 			if m.ID == c.self {
-				_ = awaitIndex(ctx, c.cfg.Catalog.Last, index)
+				_ = awaitIndex(ctx, c.cfg.CatalogMachine.Last, index)
 				return
 			}
 			if err := c.awaitPeer(ctx, m, index); err != nil {
@@ -198,7 +198,7 @@ func (c *Catalog) RefreshAge() {
 		return
 	}
 	leader, _ := c.peers.Status(c.Replica.Leader())
-	if _, applied := c.cfg.Catalog.Last(); provesCurrent(&leader, applied) {
+	if _, applied := c.cfg.CatalogMachine.Last(); provesCurrent(&leader, applied) {
 		c.verifiedAt.Store(new(leader.AskedAt))
 	}
 }

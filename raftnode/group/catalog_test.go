@@ -20,7 +20,7 @@ import (
 func testCatalog(t *testing.T, dialErr error) *Catalog {
 	port := unconnectedPort(t, dialErr)
 	g := &Group{
-		cfg: &Config{Catalog: catalogfsm.New(), Port: port}, self: "n1", logger: slog.New(slog.DiscardHandler),
+		cfg: &Config{CatalogMachine: catalogfsm.New(), Port: port}, self: "n1", logger: slog.New(slog.DiscardHandler),
 		peers: peers.New(peers.Config{Self: member.Member{ID: "n1"}, Members: []member.Member{{ID: "n2"}}, Port: port}),
 	}
 	return &Catalog{Group: g}

@@ -43,7 +43,7 @@ type Group struct {
 func (g *Group) String() string { return describe.ShardName(g.ID) }
 
 // catalogView returns this node's copy of the catalog.
-func (g *Group) catalogView() *catalogfsm.View { return g.cfg.Catalog.View() }
+func (g *Group) catalogView() *catalogfsm.View { return g.cfg.CatalogMachine.View() }
 
 // Serving reports whether this node is the leader, and has applied all entries of earlier leaders.
 func (g *Group) Serving() bool { return g.serving.Load() }

@@ -27,17 +27,19 @@ import (
 
 // Config is what the groups need from their node.
 type Config struct {
-	Self         member.Member
-	DataDir      string // for errors
-	Disk         disk.Disk
-	NodeFile     *disk.NodeFile
-	Port         *mesh.Port
-	Peers        *peers.Tracker
-	Catalog      *catalogfsm.Machine
-	Clock        *clustertime.SteadyClock
-	WallClock    clustertime.Clock
-	Logger       *slog.Logger
-	CallerMemory int // see [fsm.Options]
+	Self           member.Member
+	DataDir        string // for errors
+	Disk           disk.Disk
+	NodeFile       *disk.NodeFile
+	Port           *mesh.Port
+	Peers          *peers.Tracker
+	CatalogMachine *catalogfsm.Machine
+	Clock          *clustertime.SteadyClock
+	WallClock      clustertime.Clock
+	Logger         *slog.Logger
+	CallerMemory   int // see [fsm.Options]
+	// RemovalBegun reports whether the cluster has removed a node, or has begun to.
+	RemovalBegun func(id member.ID) bool
 
 	// See [replica.Config] for the rest.
 	ElectionTimeout time.Duration
@@ -48,7 +50,7 @@ type Config struct {
 
 // activeFormat returns the format that the cluster has agreed on. At startup, node.json is ahead of the catalog.
 func (c *Config) activeFormat() uint8 {
-	return max(c.Catalog.View().Format, c.NodeFile.Get().ClusterFormat)
+	return max(c.CatalogMachine.View().Format, c.NodeFile.Get().ClusterFormat)
 }
 
 // Groups holds the groups of a node. It is empty until the node is in a cluster and has called [Groups.Open].
@@ -111,7 +113,7 @@ func (gs *Groups) Open() error {
 func (gs *Groups) openGroup(id uint32) (*Group, *fsm.Machine, error) {
 	cfg := gs.cfg
 	var buckets *fsm.Machine
-	machine := replica.Adapt(cfg.Catalog)
+	machine := replica.Adapt(cfg.CatalogMachine)
 	if id != CatalogID {
 		buckets = fsm.New(id, fsm.Options{CallerMemory: cfg.CallerMemory})
 		machine = replica.Adapt(buckets)

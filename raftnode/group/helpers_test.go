@@ -38,12 +38,10 @@ func startAlone(t *testing.T) (*Catalog, *Shard) {
 
 	var clock atomic.Int64
 	port, machine := unconnectedPort(t, syscall.ECONNREFUSED), catalogfsm.New()
+	removed := func(id member.ID) bool { return machine.View().IsRemoved(string(id)) }
 	gs := New(Config{
-		Self: self, Disk: dir, NodeFile: nodeFile, Port: port, Catalog: machine, Logger: logger,
-		Peers: peers.New(peers.Config{
-			Self: self, Port: port,
-			RemovalBegun: func(id member.ID) bool { return machine.View().IsRemoved(string(id)) },
-		}),
+		Self: self, Disk: dir, NodeFile: nodeFile, Port: port, CatalogMachine: machine, Logger: logger,
+		Peers: peers.New(peers.Config{Self: self, Port: port, RemovalBegun: removed}), RemovalBegun: removed,
 		Clock:     clustertime.NewSteadyClock(func() int64 { return clock.Add(int64(100 * time.Millisecond)) }),
 		WallClock: clustertime.WallClock, ElectionTimeout: 50 * time.Millisecond,
 		DiskFull: func() bool { return false },

@@ -60,7 +60,7 @@ func (gs *Groups) Handlers() mesh.Handlers {
 		rpc.MethodChangeCatalog:   handler(findCatalog, (*Catalog).changeAsLeader),
 		rpc.MethodAddRestoreChunk: handler(findShard, (*Shard).addChunkAsLeader),
 		rpc.MethodAwaitCatalog: rpc.Handler(func(ctx context.Context, index uint64) (any, error) {
-			return nil, awaitIndex(ctx, gs.cfg.Catalog.Last, index)
+			return nil, awaitIndex(ctx, gs.cfg.CatalogMachine.Last, index)
 		}),
 	}
 }

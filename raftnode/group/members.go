@@ -63,7 +63,7 @@ func (g *Group) addMemberAsLeader(ctx context.Context, m member.Member) (none st
 	if g.Replica.IsMember(m.ID) {
 		return none, nil
 	}
-	if g.peers.RemovalBegun(m.ID) {
+	if g.cfg.RemovalBegun(m.ID) {
 		return none, RemovedProblem(m.ID)
 	}
 	if _, ok := g.MemberNamed(m.ID.Name()); ok {
@@ -84,7 +84,7 @@ func (gs *Groups) PromoteNonvoters(ctx context.Context) {
 		}
 		for _, server := range g.Replica.Servers() {
 			id := server.ID
-			if server.Voter || !gs.isCaughtUp(id) || g.peers.RemovalBegun(id) {
+			if server.Voter || !gs.isCaughtUp(id) || g.cfg.RemovalBegun(id) {
 				continue
 			}
 			m, ok := g.peers.Member(id)

@@ -130,7 +130,7 @@ func (g *Group) demoteAsLeader(ctx context.Context, id member.ID) (state disk.Re
 	}
 	defer unlock()
 	switch {
-	case g.peers.RemovalBegun(id):
+	case g.cfg.RemovalBegun(id):
 		return state, RemovedProblem(id)
 	case id == g.self:
 		return state, api.NewProblem(api.InvalidRequest,

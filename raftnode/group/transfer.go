@@ -83,7 +83,7 @@ func (g *Group) checkSuccessor(ctx context.Context, id member.ID) error {
 	case !g.Replica.IsVoter(id):
 		return api.NewProblem(api.Conflict,
 			"node %s has no vote in %s yet; it will get one after it has caught up with every shard", id, g)
-	case g.peers.RemovalBegun(id):
+	case g.cfg.RemovalBegun(id):
 		return api.NewProblem(api.Conflict, "node %s is being removed from the cluster, so it can't lead %s", id, g)
 	case !ok:
 		return api.NewProblem(api.Conflict, "node %s is not responding, so it can't lead %s", id, g)

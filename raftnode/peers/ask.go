@@ -159,7 +159,7 @@ func (t *Tracker) update(known member.Member, s Status) bool {
 	switch {
 	case p == nil || p.Member != known:
 		return false
-	case s.AskedAt.IsZero(): // the peer's own request, which may be arbitrarily old
+	case !s.isAnswer(): // it may be arbitrarily old
 		p.Member, p.MustNotLead = s.Member, s.MustNotLead
 		if !isRecent(p.AskedAt) {
 			select {

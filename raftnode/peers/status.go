@@ -31,20 +31,30 @@ type Status struct {
 	// ProcessID is random at each start. It distinguishes two processes with the same member id.
 	ProcessID string `json:"process"`
 
-	// YouAreRemoved tells the caller that the cluster has removed it.
+	Notices
+	Observation `json:"-"`
+}
+
+// Notices are what a node tells the sender of a status request about that sender. Only answers have them.
+type Notices struct {
+	// YouAreRemoved says that the cluster has removed it.
 	YouAreRemoved bool `json:"you_are_removed,omitempty"`
-	// DuplicateAt tells the caller that another process runs as the same node, and at which address.
+	// DuplicateAt says that another process runs as the same node, and at which address.
 	DuplicateAt string `json:"other_at,omitempty"`
+}
 
-	// The node that requested the status fills in the remaining fields.
-
+// Observation is what this node notes about a status that it has asked for. It is never sent.
+type Observation struct {
 	// AskedAt is when the request was sent. The answer may have arrived much later, for example if
-	// the process was frozen. It is zero in the status that comes with another node's request.
-	AskedAt time.Time `json:"-"`
-	// WallOffset is WallClock minus the steady clock of the node that asked, at the same moment.
-	WallOffset int64    `json:"-"`
+	// the process was frozen.
+	AskedAt time.Time
+	// WallOffset is the peer's wall clock minus this node's steady clock, at the same moment.
+	WallOffset int64
 	caughtUp   []uint32 // the groups in which the peer was at most MaxLag entries behind this node
 }
+
+// isAnswer reports whether this node has asked for the status. If not, it came with the peer's own request.
+func (s *Status) isAnswer() bool { return !s.AskedAt.IsZero() }
 
 // ReplicaStatus is the state of a node's replica of a group.
 type ReplicaStatus struct {

@@ -204,9 +204,6 @@ func (t *Tracker) Status(id member.ID) (s Status, ok bool) {
 	}
 }
 
-// RemovalBegun reports whether the cluster has removed a node, or has begun to.
-func (t *Tracker) RemovalBegun(id member.ID) bool { return t.cfg.RemovalBegun(id) }
-
 // CanLead reports whether another member is reachable, and neither draining nor removed.
 func (t *Tracker) CanLead(id member.ID) bool {
 	s, ok := t.Status(id)
