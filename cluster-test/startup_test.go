@@ -55,7 +55,7 @@ func TestAFailedStartSaysWhyInOneSentence(t *testing.T) {
 		{"directory of another node", "x1", "--data-dir=" + used.Dir, 1,
 			[]string{"belongs to node used", "--node-id is x1"}},
 		{"directory of a newer version", "used", "--data-dir=" + newer, 1,
-			[]string{"has format 99", "start with an empty directory"}},
+			[]string{"has file layout 99", "start with an empty directory"}},
 		{"damaged node.json", "x3", "--data-dir=" + torn, 1, []string{"node.json is damaged"}},
 		{"directory in use", "n1", "--data-dir=" + running.Dir, 1, []string{"in use by another process", "--data-dir"}},
 		{"directory is a file", "x5", "--data-dir=" + plainFile, 1, []string{plainFile}},

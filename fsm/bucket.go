@@ -17,7 +17,7 @@ type bucket struct {
 
 	set    *limitSet
 	edited bool                       // the bucket or its pool has new limits that aren't stored yet
-	at     algorithm.Moment           // when the levels apply; a record stores only at.Now
+	at     algorithm.Moment           // when the levels apply; a record stores only at.Stamp
 	levels [maxLimits]algorithm.Level // only the first len(set.limits) are used
 
 	// The live permits, sorted by expiry, if the set has a concurrency limit. Aliases Machine.holds.
@@ -66,7 +66,8 @@ func (b *bucket) isFresh(at algorithm.Moment) bool {
 // If an operation's limits differ from the bucket's, the policy has been edited. Then:
 //
 //   - The set with the higher revision wins, and appears in the reply. So a node with an old
-//     copy of the catalog can't bring back old limits.
+//     copy of the catalog can't bring back old limits. In a tie, the operation's set wins. Ties occur when
+//     the cluster's enforcement changes, which doesn't raise the policies' revisions.
 //   - Limits are matched by name. The old limit is first advanced to now. Then the new limit
 //     starts fresh, minus the tokens that count as used. For a token bucket and a fixed
 //     window, that is the burst minus the tokens left. For a sliding window, it is what was

@@ -41,7 +41,7 @@ func (b *bucket) unpack(rec table.Record, sets *internedSets, now uint64) Corrup
 		if err := l.Check(*v); err == algorithm.ErrTokens {
 			return badTokens
 		} else if err != nil {
-			return badFraction
+			return badExtra
 		}
 	}
 	return Intact

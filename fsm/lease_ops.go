@@ -38,7 +38,7 @@ func (m *Machine) grantLease(op *operation, b *bucket, res *result) opError {
 		res.holdResult.Granted = m.holds.byID[op.Hold.ID].cost
 	case !b.set.off && (b.set.concurrency || b.set.pooled):
 		return errNotFromMemory(b.set)
-	case !b.set.off && need > b.set.minBurst:
+	case !b.set.off && need > b.set.minBurst: // even in shadow mode; callers send such a cost as a take
 		return errExceedsBurst(need, b.set.minBurst, b.set)
 	case b.set.enforced() && need > available:
 		res.Status = wire.StatusDenied

@@ -7,8 +7,7 @@ import (
 
 // A concurrency limit allows at most burst live permits, whatever their cost. A reservation counts as a
 // permit; see [hold]. A stored level is always fresh, because the permits themselves are counted. In memory,
-// the tokens of a level are the permits that are still available. If there are none, Extra is the stamp at which
-// enough permits will have expired to allow a new one.
+// a level says how many permits are still available; see [algorithm.PermitLevel].
 
 // attachPermits sets b's live permits, and derives the levels of its concurrency limits from them.
 func (hs *holdStore) attachPermits(b *bucket) {
@@ -22,11 +21,11 @@ func (hs *holdStore) attachPermits(b *bucket) {
 		if l.Algorithm != wire.Concurrency {
 			continue
 		}
-		v := algorithm.Level{Tokens: l.Burst - held}
-		if v.Tokens < 1 {
-			v.Extra = b.permits[held-l.Burst].expires
+		var nextFree uint64
+		if held >= l.Burst {
+			nextFree = b.permits[held-l.Burst].expires
 		}
-		b.levels[i] = v
+		b.levels[i] = algorithm.PermitLevel(l.Burst-held, nextFree)
 	}
 }
 
@@ -34,7 +33,7 @@ func (hs *holdStore) attachPermits(b *bucket) {
 func (b *bucket) clearPermits() {
 	for i := range b.set.limits {
 		if l := &b.set.limits[i]; l.Algorithm == wire.Concurrency {
-			b.levels[i] = algorithm.Level{Tokens: l.Burst}
+			b.levels[i] = algorithm.PermitLevel(l.Burst, 0)
 		}
 	}
 }

@@ -15,7 +15,7 @@
 //
 //   - join.go, approve.go, remove.go: how a node joins and leaves all groups.
 //   - handover.go, failover.go, disk_space.go: giving up leadership, and replacing a dead leader.
-//   - catalog.go, auth.go, format.go: its copy of the catalog, whether tokens are required, and upgrades.
+//   - catalog.go, auth.go, upgrade.go: its copy of the catalog, whether tokens are required, and upgrades.
 //   - status.go, metrics.go, query.go: what operators see.
 //
 // The package promises:

@@ -48,7 +48,7 @@ func startServer(t *testing.T, changes ...func(*respapi.Server)) (addr string, a
 		// The port's own deadline is too short for a slow machine.
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		return store.Decide(ctx, caller, calls)
+		return store.Adapter().Decide(ctx, caller, calls)
 	}
 	logger := slog.New(slog.DiscardHandler)
 	s := &respapi.Server{Listener: l, Guard: guard.New(node, nil), Store: storeFunc(decide), Logger: logger}

@@ -5,6 +5,8 @@ import "github.com/rlstore/rlstore/fsm/calendar"
 // windowStart returns the time of day at which the window of v started. It may be before 1970.
 func (v Level) windowStart() int64 { return int64(v.Extra) }
 
+func (v *Level) setWindowStart(start int64) { v.Extra = uint64(start) }
+
 func (l *Limit) freshFixed(at Moment) Level {
 	return Level{Tokens: l.Burst, Extra: uint64(l.calendar().Start(at.Wall))}
 }
@@ -44,7 +46,7 @@ func (l *Limit) advanceFixed(v *Level, from uint64, at Moment, leasedTokens int6
 		v.Tokens += windows * refill
 	}
 	v.Tokens = min(v.Tokens, refill)
-	v.Extra = uint64(start)
+	v.setWindowStart(start)
 }
 
 // isFreshFixed reports whether v is certain to be full after idle nanoseconds of cluster time, regardless of

@@ -18,7 +18,7 @@ func (l *Limit) Clamp(v *Level, leasedTokens int64) int64 {
 	}
 	v.Tokens -= excess
 	if l.Algorithm == wire.TokenBucket {
-		v.Extra = 0 // the fraction of a token
+		v.setFraction(0)
 	}
 	return excess
 }

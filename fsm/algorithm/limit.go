@@ -85,8 +85,8 @@ func (l *Limit) Check(v Level) error {
 	return nil
 }
 
-// Advance moves a level forward to the given moment. from is the cluster time of its last update. A refill
-// leaves out leasedTokens.
+// Advance moves a level forward to the given moment. from is the cluster time of its last update. A new
+// window leaves out leasedTokens, but a token bucket's refill doesn't: with leases, call [Limit.Clamp] afterwards.
 func (l *Limit) Advance(v *Level, from uint64, at Moment, leasedTokens int64) {
 	switch l.Algorithm {
 	case wire.TokenBucket:
@@ -139,7 +139,7 @@ func (l *Limit) Wait(v Level, at Moment, cost, leasedTokens int64) uint64 {
 	if v.Tokens >= 1 { // a permit is available
 		return 0
 	}
-	return v.Extra - at.Stamp
+	return v.nextPermit() - at.Stamp
 }
 
 // UntilFresh returns the nanoseconds until the level is fresh, if nobody takes tokens. It is 0 for

@@ -9,6 +9,8 @@ import (
 // fraction returns the fraction of a token, in units of 1/per.
 func (v Level) fraction() uint64 { return v.Extra }
 
+func (v *Level) setFraction(fraction uint64) { v.Extra = fraction }
+
 func (l *Limit) checkTokenBucket(v Level) error {
 	switch {
 	case v.Tokens > l.Burst || v.Tokens < l.Burst-MaxBurst:
@@ -30,7 +32,7 @@ func (l *Limit) refill(v *Level, dt uint64) {
 		return
 	}
 	v.Tokens += int64(tokens)
-	v.Extra = fraction
+	v.setFraction(fraction)
 }
 
 // untilTokens returns the nanoseconds until there are want tokens. want must not exceed the burst.

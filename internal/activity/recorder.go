@@ -14,7 +14,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Config configures a [Recorder]. Policy is required.
+// Config configures a [Recorder]. LimitSet is required.
 type Config struct {
 	LimitSet   func(name string) (*policy.Set, bool) // looks up a policy in the catalog
 	Registerer prometheus.Registerer                 // for metrics; can be nil

@@ -9,15 +9,20 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Decide implements [adapter.Store], for 1 to [api.MaxBatch] requests.
-func (l *Limiter) Decide(ctx context.Context, caller api.Caller, requests []adapter.Request) []adapter.Result {
+// Adapter returns the limiter as a store for Envoy's and Redis's requests.
+func (l *Limiter) Adapter() adapter.Store { return adapterStore{l} }
+
+type adapterStore struct{ limiter *Limiter }
+
+// Decide passes 1 to [api.MaxBatch] requests to [Limiter.Do] as one batch.
+func (s adapterStore) Decide(ctx context.Context, caller api.Caller, requests []adapter.Request) []adapter.Result {
 	b := wire.Batch{CallerID: wire.CallerID(caller)}
 	for _, r := range requests {
 		r.PolicyIndex = b.AddPolicy(r.Policy)
 		b.Add(r.Op)
 	}
 	opts := Options{ErrorsAsResults: true, SmallEntries: true, Caller: caller, origin: fromAdapter}
-	encoded, err := l.Do(ctx, &b, opts)
+	encoded, err := s.limiter.Do(ctx, &b, opts)
 	var reply *wire.Reply
 	if err == nil {
 		reply, err = wire.DecodeReply(encoded)

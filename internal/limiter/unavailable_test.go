@@ -120,7 +120,7 @@ func TestFailureRulesApplyToPeeksAndTakesOfAdapters(t *testing.T) {
 			for _, kind := range []wire.Kind{wire.Peek, wire.Take, wire.Peek, wire.Take, wire.Refund} {
 				calls = append(calls, adapter.Request{Policy: policy, Op: wire.Op{Kind: kind, Key: "k", Cost: 3}})
 			}
-			answers := c.n1.Decide(t.Context(), api.Caller{}, calls)
+			answers := c.n1.Adapter().Decide(t.Context(), api.Caller{}, calls)
 			for i, allowed := range want {
 				if a := answers[i]; a.Err != nil || a.Allowed != allowed {
 					t.Errorf("%s, call %d: got %+v, want allowed=%v", policy, i, a, allowed)

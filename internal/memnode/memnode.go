@@ -176,5 +176,5 @@ func NewStore() (adapter.Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	return limiter.New(limiter.Config{Catalog: node, Shards: node}), nil
+	return limiter.New(limiter.Config{Catalog: node, Shards: node}).Adapter(), nil
 }

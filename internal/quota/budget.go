@@ -36,7 +36,7 @@ func (b *Budget) Acquire(caller uint64, n int) bool {
 	return b.share.Take(caller, n)
 }
 
-// Release undoes Take.
+// Release undoes Acquire.
 func (b *Budget) Release(caller uint64, n int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -207,7 +207,7 @@ func (b *builder) addAPI() {
 	b.http = httpapi.NewServer(dashboard.Wrap(handler, g, b.cfg.UIKeyLength), b.log)
 	if b.redisListener != nil {
 		b.redis = &respapi.Server{
-			Listener: forClients(b.redisListener), Guard: g, Store: b.limiter, Logger: b.log,
+			Listener: forClients(b.redisListener), Guard: g, Store: b.limiter.Adapter(), Logger: b.log,
 		}
 	}
 }

@@ -88,7 +88,7 @@ func (s *Server) health() raftnode.Health {
 func (s *Server) Ready() <-chan struct{} { return s.ready }
 
 // Store returns direct access to the buckets, bypassing authorization.
-func (s *Server) Store() adapter.Store { return s.limiter }
+func (s *Server) Store() adapter.Store { return s.limiter.Adapter() }
 
 // HTTPURL returns the URL of the node's API.
 func (s *Server) HTTPURL() string { return s.cfg.HTTPAdvertise }

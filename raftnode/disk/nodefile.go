@@ -92,7 +92,7 @@ func OpenNodeFile(d Disk, path string) (*NodeFile, error) {
 	}
 	switch {
 	case err != nil && state.Layout > 0 && state.Layout != layout:
-		return nil, fmt.Errorf("data directory %s has format %d, but this version of rlstore uses format %d; "+
+		return nil, fmt.Errorf("data directory %s has file layout %d, but this version of rlstore uses layout %d; "+
 			"run the version that wrote it, or start with an empty directory and lose the policies and buckets",
 			path, state.Layout, layout)
 	case err != nil:

@@ -39,7 +39,7 @@ const (
 type Catalog struct {
 	*Group
 	changes    *semaphore.Weighted       // each change in progress holds one unit; Pause takes them all
-	verifiedAt atomic.Pointer[time.Time] // see Verify; never nil
+	verifiedAt atomic.Pointer[time.Time] // see RefreshAge; never nil
 }
 
 func startCatalog(g *Group) *Catalog {

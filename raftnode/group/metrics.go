@@ -48,9 +48,9 @@ func (g *Group) collect(ch chan<- prometheus.Metric) {
 		"1 if this node leads the shard and is serving, otherwise 0. The sum over all nodes should be 1.")
 	report("term", float64(r.Term), "Raft term.")
 	report("commit_index", float64(r.Commit), "Index of the last entry that this node knows is committed.")
-	report("applied_index", float64(r.Dispatched), "Index of the last applied entry.")
+	report("applied_index", float64(r.Dispatched), "Index of the last entry given to the state machine.")
 	report("applied_lag_entries", float64(r.Commit-r.Dispatched),
-		"Committed entries not applied yet. Investigate if it stays above 16 for minutes.")
+		"Committed entries not given to the state machine yet. Investigate if it stays above 16 for minutes.")
 	report("log_appended_bytes_total", float64(g.Replica.AppendedBytes()), "Bytes appended to the log since startup.")
 	report("repairing", oneIf(g.repairing.Load()),
 		"1 while this node is repairing its replica's damaged files. Investigate if it lasts for many minutes.")

@@ -79,9 +79,10 @@ func TestANodeCanMoveWhateverUsesItsOldAddress(t *testing.T) {
 			})
 			take(old)
 			b := startTracker(t, "b", "c1", listen(t), Config{})
-			for !moved.Load() {
+			testutil.Eventually(t, "a learns the new address", func() bool {
 				_, _ = b.Ask(t.Context(), a.cfg.Self) // may end before a has checked the old address
-			}
+				return moved.Load()
+			})
 			if got := a.Members(); !slices.Equal(got, []member.Member{a.cfg.Self, b.cfg.Self}) {
 				t.Errorf("the members are %v, want b at %s", got, b.cfg.Self.Raft)
 			}
