@@ -58,6 +58,13 @@ var (
 // errClientClosed is the error of calls that start after [Client.Close].
 var errClientClosed error = newError(ErrUnavailable, nil, ErrClosed)
 
+// Errors reach the caller through these functions:
+//
+//	a batched call without a result   errorFromBatcher, which uses explainOutage
+//	a node's problem                  errorFromProblem
+//	a check, or a request that reads  toClientError
+//	a request that writes             the same, and then unknownIfMaybeApplied
+
 // clientError wraps one of the errors above, together with its causes.
 type clientError struct {
 	kind        error    // one of the errors above
@@ -82,8 +89,8 @@ func (e *clientError) Error() string {
 	return "rlstore: " + e.kind.Error() + ": " + why
 }
 
-// Reason says what went wrong, but not whether the call was applied. It is for the command line, which reports the
-// outcome of a whole command.
+var _ connerr.Reasoner = (*clientError)(nil)
+
 func (e *clientError) Reason() string {
 	why, _ := e.reason()
 	return why

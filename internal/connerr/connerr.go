@@ -15,6 +15,10 @@ import (
 	"time"
 )
 
+// Reasoner is implemented by the errors of the Go client. Reason says what went wrong, but not whether the call was
+// applied. It is for the command line, which reports the outcome of a whole command.
+type Reasoner interface{ Reason() string }
+
 // TLSError explains why there is no TLS connection to a node.
 type TLSError struct {
 	text string

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/connerr"
 )
 
 // WithSubject says which of several things an error is about, such as "policy api".
@@ -96,7 +97,7 @@ func (a *App) explain(cmd *cobra.Command, err error) string {
 // ErrorText says what went wrong, but not whether a request was applied. It has a line for each joined error.
 func ErrorText(err error) string {
 	switch e := err.(type) {
-	case interface{ Reason() string }: // from the client
+	case connerr.Reasoner:
 		return e.Reason() + problemHints(err)
 	case *api.Problem:
 		return cmp.Or(e.Detail, e.Title) + problemHints(err)

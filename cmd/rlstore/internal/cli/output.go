@@ -1,17 +1,10 @@
 package cli
 
 import (
-	"bufio"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
-	"os"
-	"strings"
 	"text/tabwriter"
-
-	"github.com/spf13/cobra"
-	"golang.org/x/term"
 )
 
 // Print writes v as a JSON object, or calls table, depending on --output.
@@ -40,40 +33,4 @@ func WriteRow(w io.Writer, cells ...any) {
 		fmt.Fprint(w, c)
 	}
 	fmt.Fprintln(w)
-}
-
-// Confirmation is the --yes flag of destructive commands.
-type Confirmation struct{ Yes bool }
-
-// Register adds the flag to cmd.
-func (c *Confirmation) Register(cmd *cobra.Command) {
-	cmd.Flags().BoolVarP(&c.Yes, "yes", "y", false, "don't ask for confirmation")
-}
-
-// Confirm says what will happen and asks whether to go on. Without a terminal, nobody could
-// answer, so it fails unless --yes is given.
-func (a *App) Confirm(c *Confirmation, what string) error {
-	if c.Yes {
-		return nil
-	}
-	fmt.Fprintln(a.Stderr, what)
-	if !a.CanAsk() {
-		return Usagef("not a terminal, so nothing was changed; add --yes to confirm")
-	}
-	fmt.Fprint(a.Stderr, "Continue? [y/N] ")
-	answer, _ := bufio.NewReader(a.Stdin).ReadString('\n')
-	switch strings.ToLower(strings.TrimSpace(answer)) {
-	case "y", "yes":
-		return nil
-	}
-	return errors.New("canceled; nothing was changed")
-}
-
-// CanAsk reports whether a user can see a question and answer it.
-func (a *App) CanAsk() bool { return IsTerminal(a.Stdin) && IsTerminal(a.Stderr) }
-
-// IsTerminal reports whether a reader or writer is a terminal.
-func IsTerminal(stream any) bool {
-	f, ok := stream.(*os.File)
-	return ok && term.IsTerminal(int(f.Fd()))
 }

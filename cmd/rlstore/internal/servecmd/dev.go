@@ -71,7 +71,7 @@ exit.`,
 }
 
 func runDev(ctx context.Context, a *cli.App, o *devOptions) error {
-	timerslack.Raise()
+	timerslack.RestartWithMoreSlack()
 	var hangup []os.Signal
 	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores it
 		hangup = []os.Signal{syscall.SIGHUP}

@@ -40,7 +40,7 @@ ports unless you choose addresses. Without --join or --bootstrap-expect, its cou
 }
 
 func runRatelimit(cmd *cobra.Command, a *cli.App) error {
-	timerslack.Raise() // first, because it may restart the program
+	timerslack.RestartWithMoreSlack() // first, because it may restart the program
 	s, err := rlsapi.ReadSettings(a.Getenv, a.Stderr)
 	if err != nil {
 		return cli.InvalidUsage(err)

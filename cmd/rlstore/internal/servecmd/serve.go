@@ -63,7 +63,7 @@ To see the result, run 'rlstore config print' with the same flags.`,
 		Annotations: cli.Traits(cli.Offline, cli.PrintsNothing),
 		Args:        cli.ArgsBetween(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			timerslack.Raise() // first, because it may restart the program
+			timerslack.RestartWithMoreSlack() // first, because it may restart the program
 			cfg, err := loadConfig(a, cmd.Flags())
 			if err != nil {
 				return err

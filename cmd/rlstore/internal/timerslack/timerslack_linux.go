@@ -17,10 +17,10 @@ const (
 	defaultSlack = 50 * time.Microsecond
 )
 
-// Raise restarts this program in the same process with a timer slack that suits a
+// RestartWithMoreSlack restarts this program in the same process with a timer slack that suits a
 // server. If the operator has set a slack, or the restart fails, it changes nothing. Call it
 // before reading or opening anything.
-func Raise() {
+func RestartWithMoreSlack() {
 	runtime.LockOSThread() // each thread has its own slack, and exec keeps the calling thread's
 	defer runtime.UnlockOSThread()
 	if currentSlack() != defaultSlack {

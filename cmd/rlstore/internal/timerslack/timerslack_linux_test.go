@@ -23,7 +23,7 @@ func TestMain(m *testing.M) {
 	if len(os.Args) > 1 {
 		os.Remove(os.Args[1])
 	}
-	Raise()
+	RestartWithMoreSlack()
 	name, _ := os.ReadFile("/proc/self/comm")
 	var files syscall.Rlimit
 	syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files)

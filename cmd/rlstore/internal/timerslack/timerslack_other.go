@@ -2,5 +2,5 @@
 
 package timerslack
 
-// Raise does nothing: only Linux has a timer slack.
-func Raise() {}
+// RestartWithMoreSlack does nothing: only Linux has a timer slack.
+func RestartWithMoreSlack() {}
