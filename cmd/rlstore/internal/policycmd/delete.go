@@ -31,12 +31,11 @@ func newDelete(a *cli.App) *cobra.Command {
 
 func runDelete(ctx context.Context, a *cli.App, c *client.Client, o *cli.Confirmation, name string) error {
 	if !o.Yes {
-		p, err := readBeforeEdit(ctx, c, name)
-		if err != nil {
+		if _, err := readBeforeEdit(ctx, c, name); err != nil {
 			return err
 		}
 		what := fmt.Sprintf("This deletes policy %s. %s Later takes that use it will fail.",
-			name, recentUseText(ctx, c, &p))
+			name, recentUseText(ctx, c, name))
 		if err := a.Confirm(o, what); err != nil {
 			return err
 		}
@@ -49,29 +48,19 @@ func runDelete(ctx context.Context, a *cli.App, c *client.Client, o *cli.Confirm
 	})
 }
 
-// recentUseText says which keys used a policy in the last few minutes. Only the busiest keys are known, so it never
-// claims that nobody uses the policy.
-func recentUseText(ctx context.Context, c *client.Client, p *api.Policy) string {
-	top, err := c.Top(ctx, api.TopTaken, api.MaxTop)
-	if err != nil {
-		return "It may be in use."
-	}
-	n, busiest := 0, ""
-	for _, k := range top.Keys {
-		if policy, _ := api.CutAnonymous(k.Policy); policy == p.Name {
-			n++
-			if n == 1 {
-				busiest = k.Key
+// recentUseText names a key that has recently used a policy. It never claims that nobody uses the policy: nodes count
+// only the busiest keys, they don't count every kind of take, and some of them may not respond.
+func recentUseText(ctx context.Context, c *client.Client, name string) string {
+	for _, by := range []string{api.TopTaken, api.TopDenied} {
+		top, err := c.Top(ctx, by, api.MaxTop)
+		if err != nil {
+			break
+		}
+		for _, k := range top.Keys {
+			if policy, _ := api.CutAnonymous(k.Policy); policy == name {
+				return fmt.Sprintf("It is in use: there were takes in the last two minutes, such as for key %q.", k.Key)
 			}
 		}
 	}
-	switch {
-	case n == 0 && p.Mode != api.ModeStrict:
-		return "It may be in use: rlstore doesn't track takes that are decided from memory."
-	case n == 0:
-		return "It seems unused: none of the busiest keys of the last two minutes belong to it."
-	case n == 1:
-		return fmt.Sprintf("It is in use: key %q took tokens in the last two minutes.", busiest)
-	}
-	return fmt.Sprintf("It is in use: at least %d keys, such as %q, took tokens in the last two minutes.", n, busiest)
+	return "It may be in use."
 }
