@@ -23,8 +23,9 @@
 //   - A lease that nobody uses for half its life is returned within the next quarter.
 //   - If I processes share a soft bucket with burst B and rate r, and sync every S (including
 //     the time that a sync takes), they exceed the limit by at most (I-1)*(B+2rS) tokens over
-//     any period, as long as syncs succeed. For a window of rate R, they exceed it by at most
-//     (I-1)*R per window. A restarted process counts as a new one.
+//     any period, as long as syncs succeed. A restarted process counts as a new one.
+//   - For a window of rate R, they exceed the limit by at most (2I-1)*R in each of the store's windows. A process
+//     admits R in each of its own windows, and two of those can overlap one of the store's.
 //
 // # Structure
 //

@@ -120,17 +120,22 @@ func resolveModes(p *api.Policy, set *wire.LimitSet) {
 	}
 }
 
-// SoftBound returns how far the given number of instances can exceed a soft limit in any interval, in tokens.
-// An instance learns of the others' spending within two syncs. Until then, all instances but one may
-// overspend by the burst and, for a token bucket, by the refill. The result is capped at [math.MaxInt64].
+// SoftBound returns how many tokens the given number of instances can take beyond a soft limit. The result is capped
+// at [math.MaxInt64].
+//
+// For a token bucket, the bound holds in any interval. An instance learns of the others' spending within two syncs.
+// Until then, all instances but one may overspend by the burst and the refill.
+//
+// For a window, the bound holds in each of the store's windows. Two of an instance's own windows can overlap it, so
+// each instance may spend twice the rate.
 func SoftBound(l *wire.Limit, syncInterval time.Duration, instances int) int64 {
-	each := uint64(l.Burst)
+	each, times := uint64(l.Burst), 2*instances-1
 	if l.Algorithm == wire.TokenBucket {
 		per := uint64(l.PerNS)
 		tokens, _ := tokenmath.Inflow(uint64(l.Rate), per, 2*uint64(syncInterval), per-1) // rounded up
-		each += min(tokens, math.MaxInt64-api.MaxCost)
+		each, times = each+min(tokens, math.MaxInt64-api.MaxCost), instances-1
 	}
-	high, low := bits.Mul64(each, uint64(max(0, instances-1)))
+	high, low := bits.Mul64(each, uint64(max(0, times)))
 	if high != 0 || low > math.MaxInt64 {
 		return math.MaxInt64
 	}

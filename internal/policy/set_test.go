@@ -21,7 +21,7 @@ func TestSoftBoundGrowsWithInstancesAndSyncInterval(t *testing.T) {
 		{bucket, time.Second, 0, 0},
 		{bucket, time.Second, 3, 2 * (100 + 20)},
 		{bucket, 10 * time.Millisecond, 2, 100 + 1}, // 0.2 tokens flow in, rounded up
-		{wire.Limit{Algorithm: wire.FixedWindow, Rate: 7, Burst: 7}, time.Second, 4, 21},
+		{wire.Limit{Algorithm: wire.FixedWindow, Rate: 7, Burst: 7}, time.Second, 4, 49},
 		{wire.Limit{Rate: api.MaxCost, PerNS: 3e9, Burst: api.MaxCost}, time.Minute, 1 << 40, math.MaxInt64},
 	} {
 		if got := SoftBound(&c.limit, c.sync, c.instances); got != c.want {

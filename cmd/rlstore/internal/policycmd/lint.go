@@ -77,9 +77,9 @@ type lintNote struct {
 	Mode   string `json:"mode"`
 	Limit  string `json:"limit"`
 
-	// For soft: by how many tokens each process after the first can exceed the limit, over any
-	// interval.
+	// For soft: by how many tokens two processes can exceed the limit. Each further process adds at most as many.
 	ExceededBy int64 `json:"exceeded_by,omitempty"`
+	by3, by10  int64 // the same for 3 and 10 processes
 	// For leased and auto: how many tokens can be unavailable after processes crash, and for how
 	// long.
 	Stranded      int64 `json:"stranded,omitempty"`
@@ -92,7 +92,8 @@ func lintNotes(p *api.Policy) (notes []lintNote) {
 		n := lintNote{Policy: p.Name, Mode: p.Mode, Limit: l.Name}
 		switch {
 		case p.SyncInterval > 0:
-			n.ExceededBy = policy.SoftBound(&l, time.Duration(p.SyncInterval), 2)
+			bound := func(processes int) int64 { return policy.SoftBound(&l, time.Duration(p.SyncInterval), processes) }
+			n.ExceededBy, n.by3, n.by10 = bound(2), bound(3), bound(10)
 		case p.LeaseTTL > 0:
 			n.Stranded, n.StrandedForMS = l.Burst, api.Millis(time.Duration(p.LeaseTTL))
 		default:
@@ -106,8 +107,8 @@ func lintNotes(p *api.Policy) (notes []lintNote) {
 func (n *lintNote) String() string {
 	place := fmt.Sprintf("  %s (%s), limit %s: ", n.Policy, n.Mode, n.Limit)
 	if n.ExceededBy > 0 {
-		return place + fmt.Sprintf("takes can exceed it by up to %d per additional process: "+
-			"%d with 3 processes, %d with 10", n.ExceededBy, 2*n.ExceededBy, 9*n.ExceededBy)
+		return place + fmt.Sprintf("takes can exceed it by up to %d with 2 processes, %d with 3, %d with 10",
+			n.ExceededBy, n.by3, n.by10)
 	}
 	return place + fmt.Sprintf("exact, but if processes crash, up to %d tokens are unavailable for up to %s",
 		n.Stranded, describe.DurationMS(n.StrandedForMS))
