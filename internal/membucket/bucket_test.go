@@ -18,7 +18,7 @@ func TestALocalBucketIsExact(t *testing.T) {
 		rate, per, burst := 1+rng.Int64N(1000), 1+rng.Int64N(10*second), 1+rng.Int64N(1000)
 		set := &wire.LimitSet{Limits: []wire.Limit{{Rate: rate, PerNS: per, Burst: burst}}}
 		b := newBucket(wire.FromSoft, new(fastPath), newBucketState(set, nil), 1)
-		m := meter{rate: rate, per: per, burst: burst, level: burst * per, at: 1}
+		m := meter{limit: set.Limits[0]}
 		now, denied := instant(1), 0
 		for range 5000 {
 			now = now.add(time.Duration(rng.Int64N(2*per/rate + 1)))

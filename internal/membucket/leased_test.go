@@ -1,7 +1,6 @@
 package membucket
 
 import (
-	"fmt"
 	"math/rand/v2"
 	"testing"
 	"testing/synctest"
@@ -19,19 +18,21 @@ func leasedSet(rate, burst int64) wire.LimitSet {
 // Hundreds of processes take leases on one bucket. Their clocks drift; they crash, lose their
 // connection, and lose messages. After every step of the store, charged = spent + returned +
 // expired + outstanding. Each lease is settled for exactly what was spent, and nothing is
-// spent from it afterwards. No period admits more than burst and rate allow.
+// spent from it afterwards. No period or window admits more than the limit allows.
 func TestNothingIsSpentTwice(t *testing.T) {
-	first := testutil.Seed(t)
-	for seed := first; seed < first+2; seed++ {
-		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { simulateLeases(t, seed) })
-		})
-	}
+	simulate(t, 2, func(t *testing.T, seed uint64, algorithm wire.Algorithm) {
+		synctest.Test(t, func(t *testing.T) { simulateLeases(t, seed, algorithm) })
+	})
 }
 
-func simulateLeases(t *testing.T, seed uint64) {
+func simulateLeases(t *testing.T, seed uint64, algorithm wire.Algorithm) {
 	rng := rand.New(rand.NewPCG(seed, 0))
-	w := newWorld(t, seed, leasedSet(200+rng.Int64N(20_000), 100+rng.Int64N(5000)))
+	set := leasedSet(200+rng.Int64N(20_000), 100+rng.Int64N(5000))
+	if algorithm != wire.TokenBucket {
+		// With fewer tokens, there may be so few leases that none expires.
+		set = asWindow(leasedSet(1, 1000+rng.Int64N(2000)), algorithm, second/5<<rng.IntN(3))
+	}
+	w := newWorld(t, seed, set)
 	var peers []*peer
 	for range 200 {
 		p := w.newPeer()
@@ -57,14 +58,14 @@ func simulateLeases(t *testing.T, seed uint64) {
 		t.Errorf("%d tokens are still outstanding at the end", w.store.outstanding)
 	}
 	if w.meter.excess > 0 {
-		t.Errorf("%d tokens more than burst and rate allow", w.meter.excess)
+		t.Errorf("%d tokens more than the limit allows", w.meter.excess)
 	}
 	if w.meter.total == 0 || w.store.returned == 0 || w.store.expired == 0 {
 		t.Errorf("admitted %d, returned %d, expired %d: some cases did not happen",
 			w.meter.total, w.store.returned, w.store.expired)
 	}
-	t.Logf("admitted %d of %d; leases: charged %d, spent %d, returned %d, expired %d", w.meter.total,
-		w.store.burst+w.store.rate*8, w.store.charged, w.store.spent, w.store.returned, w.store.expired)
+	t.Logf("admitted %d; leases: charged %d, spent %d, returned %d, expired %d", w.meter.total,
+		w.store.charged, w.store.spent, w.store.returned, w.store.expired)
 }
 
 // startWorkload makes p take tokens for 8 seconds. Now and then it idles, loses its connection or crashes.

@@ -4,6 +4,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -18,11 +19,8 @@ func TestALevelFromTheStoreIsNeverTooFull(t *testing.T) {
 		l := wire.Limit{Rate: 1 + rng.Int64N(million), Burst: 1 + rng.Int64N(million)}
 		l.PerNS = million + rng.Int64N(1000*second)
 		s := newModelStore(t, wire.LimitSet{Limits: []wire.Limit{l}})
-		s.level -= rng.Int64N(2*l.Burst+1)*l.PerNS + rng.Int64N(l.PerNS)
-		full := s.level
-		v := wire.LimitValues{
-			Remaining: max(0, s.level/s.per), RetryAfterUS: s.microsUntil(1), ResetAfterUS: s.microsUntil(l.Burst),
-		}
+		s.level = algorithm.Level{Tokens: l.Burst - 1 - rng.Int64N(2*l.Burst+1), Extra: rng.Uint64N(s.limit.Per)}
+		full, v := s.level.Tokens*l.PerNS+int64(s.level.Extra), s.values(1)
 		var got level
 		got.setTo(&l, 1, v)
 		units := got.tokens*l.PerNS + int64(got.frac)

@@ -6,17 +6,17 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// modelStore is a model of the store with one key and one token bucket. Its level is exact: it
-// counts tokens times per.
+// modelStore is a model of the store with one key and one limit. It uses the store's own arithmetic.
 type modelStore struct {
 	t           *testing.T
 	set         wire.LimitSet
-	rate, per   int64
-	burst       int64
-	at, level   int64 // syncs can make level negative
+	limit       algorithm.Limit
+	level       algorithm.Level
+	at          algorithm.Moment
 	index       uint64
 	leases      map[wire.HoldID]*modelLease
 	byIndex     map[uint64]*modelLease
@@ -38,8 +38,9 @@ type modelLease struct {
 
 func newModelStore(t *testing.T, set wire.LimitSet) *modelStore {
 	l := set.Limits[0]
+	limit := algorithm.Limit{Algorithm: l.Algorithm, Rate: uint64(l.Rate), Per: uint64(l.PerNS), Burst: l.Burst}
 	return &modelStore{
-		t: t, set: set, rate: l.Rate, per: l.PerNS, burst: l.Burst, level: l.Burst * l.PerNS,
+		t: t, set: set, limit: limit, level: limit.Fresh(algorithm.Moment{}),
 		leases: map[wire.HoldID]*modelLease{}, byIndex: map[uint64]*modelLease{},
 	}
 }
@@ -66,8 +67,10 @@ func (s *modelStore) advance(now int64) {
 }
 
 func (s *modelStore) refill(now int64) {
-	s.level = min(s.level+s.rate*(now-s.at), (s.burst-s.outstanding)*s.per)
-	s.at = now
+	at := algorithm.Moment{Stamp: uint64(now), Wall: now}
+	s.limit.Advance(&s.level, s.at.Stamp, at, s.outstanding)
+	s.limit.Clamp(&s.level, s.outstanding)
+	s.at = at
 }
 
 // apply applies one operation and returns the answer.
@@ -75,16 +78,13 @@ func (s *modelStore) apply(now int64, op *wire.Op) *wire.Result {
 	s.index++
 	s.advance(now)
 	res := &wire.Result{Commit: api.Commit{Index: s.index}}
-	cost, have := op.Cost, s.level/s.per
-	if s.level < 0 {
-		have = 0
-	}
+	cost, have := op.Cost, s.limit.Left(s.level, s.at.Stamp)
 	switch op.Kind {
 	case wire.Take:
 		res.Status = wire.StatusDenied
 		if have >= cost {
 			res.Status = wire.StatusAllowed
-			s.level -= cost * s.per
+			s.limit.ChargeSpent(&s.level, cost)
 			cost = 0
 		}
 	case wire.Lease:
@@ -95,7 +95,7 @@ func (s *modelStore) apply(now int64, op *wire.Op) *wire.Result {
 			l := &modelLease{granted: granted, expires: now + op.Hold.TTLMS*1_000_000}
 			s.nextExpiry = min(s.nextExpiry, l.expires)
 			s.leases[op.Hold.ID], s.byIndex[s.index] = l, l
-			s.level -= granted * s.per
+			s.limit.ChargeSpent(&s.level, granted)
 			s.charged += granted
 			s.outstanding += granted
 			res.Status, res.Hold = wire.StatusLeased, &wire.HoldResult{ID: op.Hold.ID, Granted: granted}
@@ -115,32 +115,32 @@ func (s *modelStore) apply(now int64, op *wire.Op) *wire.Result {
 		s.outstanding -= l.granted
 		s.spent += op.Cost
 		s.returned += l.granted - op.Cost
-		s.level = min(s.level+(l.granted-op.Cost)*s.per, (s.burst-s.outstanding)*s.per)
+		s.limit.ReturnLeased(&s.level, l.granted-op.Cost)
+		s.limit.Clamp(&s.level, s.outstanding)
 		res.Status, res.Hold = wire.StatusSettled, &wire.HoldResult{Committed: op.Cost, Refunded: l.granted - op.Cost}
 		return res
 	case wire.Sync:
 		res.Status = wire.StatusState
 		s.synced += cost
-		s.level -= cost * s.per
+		s.limit.ChargeSpent(&s.level, cost)
 		cost = 1
 	}
 	s.checkBalance()
-	res.Limits = []wire.LimitValues{{
-		Remaining: max(0, s.level/s.per), ResetAfterUS: s.microsUntil(s.burst),
-	}}
-	if cost > 0 {
-		res.Limits[0].RetryAfterUS = s.microsUntil(cost)
-		if op.Kind != wire.Sync && cost > s.burst-s.outstanding {
-			res.Limits[0].RetryAfterUS = uint64(second / 1000) // leases have to end first
-		}
-	}
+	res.Limits = []wire.LimitValues{s.values(cost)}
 	return res
 }
 
-// microsUntil returns the microseconds until there are that many tokens, ignoring leases.
-func (s *modelStore) microsUntil(tokens int64) uint64 {
-	ns := max(0, (tokens*s.per-s.level+s.rate-1)/s.rate)
-	return uint64(ns+999) / 1000
+// values describes the level to a caller that wants cost tokens next.
+func (s *modelStore) values(cost int64) wire.LimitValues {
+	retry := s.limit.Wait(s.level, s.at, cost, s.outstanding)
+	if retry == algorithm.Never {
+		retry = second / 1000 // leases have to end first
+	}
+	return wire.LimitValues{
+		Remaining:    max(0, s.limit.Left(s.level, s.at.Stamp)),
+		RetryAfterUS: wire.CeilMicros(retry),
+		ResetAfterUS: wire.CeilMicros(s.limit.UntilFresh(s.level, s.at)),
+	}
 }
 
 // checkBalance checks that no token was lost or created.
@@ -151,20 +151,26 @@ func (s *modelStore) checkBalance() {
 	}
 }
 
-// meter measures by how much the admitted takes exceed a token bucket, over any period.
+// meter measures by how much the admitted takes exceed a token bucket over any period, or a window limit in any
+// of the store's windows.
 type meter struct {
-	rate, per, burst int64
-	at, level        int64
-	excess, total    int64
+	limit         wire.Limit
+	at, used      int64 // used is in units of 1/per token
+	excess, total int64
 }
 
 func (m *meter) admit(now, cost int64) {
 	if now < m.at {
 		panic("admissions out of order")
 	}
-	m.level = min(m.level+m.rate*(now-m.at), m.burst*m.per)
+	l := &m.limit
+	if !isWindow(l) {
+		m.used = max(0, m.used-l.Rate*(now-m.at))
+	} else if now/l.PerNS != m.at/l.PerNS {
+		m.used = 0
+	}
 	m.at = now
-	m.level -= cost * m.per
+	m.used += cost * l.PerNS
 	m.total += cost
-	m.excess = max(m.excess, (-m.level+m.per-1)/m.per)
+	m.excess = max(m.excess, (m.used+l.PerNS-1)/l.PerNS-l.Burst)
 }

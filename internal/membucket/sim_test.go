@@ -1,6 +1,7 @@
 package membucket
 
 import (
+	"fmt"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -29,11 +31,27 @@ type event struct {
 }
 
 func newWorld(t *testing.T, seed uint64, set wire.LimitSet) *world {
-	l := set.Limits[0]
-	return &world{
-		rng: rand.New(rand.NewPCG(seed, 1)), store: newModelStore(t, set),
-		meter: meter{rate: l.Rate, per: l.PerNS, burst: l.Burst, level: l.Burst * l.PerNS},
+	return &world{rng: rand.New(rand.NewPCG(seed, 1)), store: newModelStore(t, set), meter: meter{limit: set.Limits[0]}}
+}
+
+// simulate runs f with several seeds for each algorithm.
+func simulate(t *testing.T, seeds uint64, f func(t *testing.T, seed uint64, algorithm wire.Algorithm)) {
+	first := testutil.Seed(t)
+	for name, algorithm := range map[string]wire.Algorithm{
+		"token_bucket": wire.TokenBucket, "fixed_window": wire.FixedWindow, "sliding_window": wire.SlidingWindow,
+	} {
+		for seed := first; seed < first+seeds; seed++ {
+			t.Run(fmt.Sprint(name, "/seed=", seed), func(t *testing.T) { f(t, seed, algorithm) })
+		}
 	}
+}
+
+// asWindow returns set with a window limit that admits the burst of its token bucket. Windows start at multiples
+// of per, which must divide a day.
+func asWindow(set wire.LimitSet, algorithm wire.Algorithm, per int64) wire.LimitSet {
+	l := &set.Limits[0]
+	l.Algorithm, l.Rate, l.PerNS = algorithm, l.Burst, per
+	return set
 }
 
 func (w *world) after(d int64, f func()) {
@@ -66,12 +84,12 @@ type peer struct {
 	dead        bool
 	syncsLate   bool // its first sync comes as late as possible
 	wakes       int
-	spent       int64
+	meter       meter         // what it has spent from memory
 	lastWaiter  chan struct{} // closed when the last take that waited for a lease is done
 }
 
 func (w *world) newPeer() *peer {
-	p := &peer{w: w, clockRate: 1_000_000, delay: 3_000_000}
+	p := &peer{w: w, clockRate: 1_000_000, delay: 3_000_000, meter: meter{limit: w.meter.limit}}
 	random := func() uint64 {
 		if p.syncsLate {
 			return math.MaxUint64 - math.MaxUint64%uint64(w.store.set.SyncIntervalMS*1_000_000) - 1
@@ -199,7 +217,7 @@ func (p *peer) askStore(op *wire.Op) {
 func (p *peer) admit(d Decision, cost int64) {
 	w := p.w
 	w.meter.admit(w.now, cost)
-	p.spent += cost
+	p.meter.admit(w.now, cost)
 	if w.store.set.Mode != wire.ModeLeased {
 		return
 	}

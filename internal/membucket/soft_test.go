@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -19,57 +20,54 @@ func softSet(rate, burst int64) wire.LimitSet {
 		Limits:         []wire.Limit{{Name: "l", Rate: rate, PerNS: second, Burst: burst}}}
 }
 
-// maxExcess returns by how much the instances may exceed a limit.
-func maxExcess(instances, rate, burst int64) int64 {
-	return (instances - 1) * (burst + 2*rate*syncEvery/second)
-}
-
 // Instances start and stop at random. They never exceed the limit by
 // more than the bound, and every token that they spend is charged.
 func TestSoftStaysWithinItsBound(t *testing.T) {
-	first := testutil.Seed(t)
-	for seed := first; seed < first+8; seed++ {
-		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			rng := rand.New(rand.NewPCG(seed, 0))
-			rate, burst, n := 1+rng.Int64N(500), 1+rng.Int64N(1000), 2+rng.Int64N(9)
-			w := newWorld(t, seed, softSet(rate, burst))
-			var peers []*peer
-			for range n {
-				p := w.newPeer()
-				p.offset += rng.Int64N(1e15)
-				p.delay = 1 + rng.Int64N(40_000_000)
-				peers = append(peers, p)
-				pause := 1 + rng.Int64N(second/20)
-				var work func()
-				work = func() {
-					if w.now > 21*second {
-						return
-					}
-					p.take(1 + rng.Int64N(3))
-					d := rng.Int64N(2 * pause)
-					if rng.IntN(100) == 0 {
-						d = rng.Int64N(3 * second) // the others go on
-					}
-					w.after(d, work)
+	simulate(t, 100, func(t *testing.T, seed uint64, algorithm wire.Algorithm) {
+		rng := rand.New(rand.NewPCG(seed, 0))
+		set, n := softSet(1+rng.Int64N(500), 1+rng.Int64N(1000)), 2+rng.IntN(9)
+		if algorithm != wire.TokenBucket {
+			set = asWindow(softSet(1, 3+rng.Int64N(100)), algorithm, second/10<<rng.IntN(7))
+		}
+		w, l := newWorld(t, seed, set), &set.Limits[0]
+		var peers []*peer
+		for range n {
+			p := w.newPeer()
+			p.offset += rng.Int64N(1e15)
+			p.delay = 1 + rng.Int64N(40_000_000)
+			peers = append(peers, p)
+			pause := 1 + rng.Int64N(second/20)
+			var work func()
+			work = func() {
+				if w.now > 21*second {
+					return
 				}
-				w.after(rng.Int64N(second), work)
+				p.take(1 + rng.Int64N(3))
+				d := rng.Int64N(2 * pause)
+				if rng.IntN(100) == 0 {
+					d = rng.Int64N(3 * second) // the others go on
+				}
+				w.after(d, work)
 			}
-			w.run(21 * second)
-			var spent int64
-			for _, p := range peers {
-				p.table.Close(noWait())
-				spent += p.spent
+			w.after(rng.Int64N(second), work)
+		}
+		w.run(21 * second)
+		var spent int64
+		for _, p := range peers {
+			p.table.Close(noWait())
+			spent += p.meter.total
+			if most := policy.SoftBound(l, syncEvery, 1); p.meter.excess > most {
+				t.Errorf("%+v: one instance is %d over the limit, bound %d", *l, p.meter.excess, most)
 			}
-			w.run(22 * second)
-			if w.meter.excess > maxExcess(n, rate, burst) {
-				t.Errorf("%d instances, rate %d, burst %d: %d over the limit, bound %d",
-					n, rate, burst, w.meter.excess, maxExcess(n, rate, burst))
-			}
-			if spent == 0 || w.store.synced != spent {
-				t.Errorf("spent %d, charged %d", spent, w.store.synced)
-			}
-		})
-	}
+		}
+		w.run(22 * second)
+		if most := policy.SoftBound(l, syncEvery, n); w.meter.excess > most {
+			t.Errorf("%d instances, %+v: %d over the limit, bound %d", n, *l, w.meter.excess, most)
+		}
+		if spent == 0 || w.store.synced != spent {
+			t.Errorf("spent %d, charged %d", spent, w.store.synced)
+		}
+	})
 }
 
 // Instances that each spend all they can before they learn about the others come close to the
@@ -92,28 +90,58 @@ func TestTheSoftBoundIsReached(t *testing.T) {
 		w.after(0, work)
 	}
 	w.run(6 * second)
-	most := maxExcess(n, rate, burst)
+	most := policy.SoftBound(&w.meter.limit, syncEvery, n)
 	t.Logf("%d over the limit; the bound is %d", w.meter.excess, most)
 	if w.meter.excess > most || 10*w.meter.excess < 6*most {
 		t.Errorf("%d over the limit; the bound is %d, want 60%% to 100%% of it", w.meter.excess, most)
 	}
 }
 
+// An instance's windows need not match the store's. It can spend all of one and all of the next within a moment.
+func TestTheSoftBoundOfAWindowIsReached(t *testing.T) {
+	const n, rate, per = 10, 100, second / 5
+	for _, algorithm := range []wire.Algorithm{wire.FixedWindow, wire.SlidingWindow} {
+		w := newWorld(t, 1, asWindow(softSet(rate, rate), algorithm, per))
+		for range n {
+			p := w.newPeer()
+			p.syncsLate = true
+			takeAll := func() {
+				for p.take(1) == Allowed {
+				}
+			}
+			w.after(per/2, func() { p.take(1); p.take(rate) }) // the denied take starts its first window
+			w.after(per, takeAll)
+			w.after(2*per-1, takeAll)
+		}
+		w.run(second)
+		testutil.Equal(t, "the excess", w.meter.excess, policy.SoftBound(&w.meter.limit, syncEvery, n)-n)
+	}
+}
+
 // An instance that learns of a debt admits nothing until it is paid.
 func TestADebtIsPaidBeforeAnythingIsAdmitted(t *testing.T) {
-	w := newWorld(t, 1, softSet(10, 20))
-	p := w.newPeer()
-	w.store.apply(0, &wire.Op{Kind: wire.Sync, Key: "k", Cost: 70}) // by others; the level is now -50
-	w.after(0, func() { p.take(1) })
-	w.run(2 * second)
-	for ; w.now < 10*second; w.run(w.now + second/10) {
-		p.take(1)
-		if p.spent > 1 {
-			break
+	for _, tc := range []struct {
+		set  wire.LimitSet
+		paid int64
+	}{
+		{softSet(10, 20), 52 * second / 10},
+		{asWindow(softSet(10, 20), wire.FixedWindow, 2*second), 6 * second},
+		{asWindow(softSet(10, 20), wire.SlidingWindow, 2*second), 35 * second / 10}, // 71 tokens count as 18
+	} {
+		w := newWorld(t, 1, tc.set)
+		p := w.newPeer()
+		w.store.apply(0, &wire.Op{Kind: wire.Sync, Key: "k", Cost: 70}) // by others
+		p.take(1)                                                       // the debt is now 51
+		for w.run(2 * second); w.now < 10*second && p.take(1) != Allowed; {
+			w.run(w.now + second/10)
 		}
-	}
-	if w.now < 5*second || w.now > 5*second+3*second/2 {
-		t.Errorf("the debt should be paid after 5 seconds, but took %v", time.Duration(w.now))
+		if w.now < tc.paid || w.now > tc.paid+second/10 {
+			t.Errorf("%+v: the debt should be paid after %v, but took %v",
+				w.meter.limit, time.Duration(tc.paid), time.Duration(w.now))
+		}
+		if p.take(10) == Allowed {
+			t.Errorf("%+v: the instance has more tokens than the store", w.meter.limit)
+		}
 	}
 }
 
@@ -177,8 +205,8 @@ func TestASingleSoftInstanceAdmitsAlmostTheLimit(t *testing.T) {
 			if w.meter.excess > 0 {
 				t.Errorf("allowed %d takes over the limit", w.meter.excess)
 			}
-			if p.spent < tc.minAllowed {
-				t.Errorf("allowed %d takes, want at least %d", p.spent, tc.minAllowed)
+			if p.meter.total < tc.minAllowed {
+				t.Errorf("allowed %d takes, want at least %d", p.meter.total, tc.minAllowed)
 			}
 		})
 	}
