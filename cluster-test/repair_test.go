@@ -81,6 +81,7 @@ func TestFlippedBitsOnOneNodeAreRepaired(t *testing.T) {
 			if !damaged.hasSetAside(name) {
 				t.Errorf("the damaged %s was not moved to damaged/", name)
 			}
+			damaged.waitForWarning(t, "delete damaged/")
 			take()
 			damaged.waitForOwnCopy(t, p.Name, key, p.Limits[0].Burst-spent)
 		})

@@ -129,6 +129,7 @@ func TestANodeOfAnotherClusterIsRefused(t *testing.T) {
 	stranger.startAndWait(t)
 	c.nodes[0].waitForLog(t, from, "another cluster")
 	c.nodes[0].waitForLog(t, from, "stranger")
+	c.nodes[0].waitForWarning(t, "a node of another cluster has tried to connect")
 	stranger.waitForLog(t, strangerFrom, "another cluster")
 
 	if d := c.nodes[1].mustTake(t, api.TakeRequest{Policy: p.Name, Key: "k"}); d.Remaining != 99 {

@@ -19,8 +19,12 @@ import (
 //
 // It checks the disk every second, and goes back to normal as soon as there is space.
 
-// diskSpace is the state of this node's disk, in bytes.
-type diskSpace struct{ free, size uint64 }
+// diskSpace is the state of this node's disk. It is checked in the background, so that a stuck disk can't block a
+// status request.
+type diskSpace struct {
+	free, size      uint64 // in bytes
+	hasDamagedFiles bool
+}
 
 // reserve returns how much space must stay free.
 func (s *diskSpace) reserve() uint64 { return diskspace.Reserve(s.size) }
@@ -42,7 +46,7 @@ func (n *Node) checkSpace(ctx context.Context) {
 		n.logger.Warn("can't determine how full the disk is", "error", err)
 		return
 	}
-	space := &diskSpace{free, size}
+	space := &diskSpace{free, size, n.disk.HasDamagedFiles()}
 	switch wasLow := n.space.Swap(space).isLow(); {
 	case wasLow && !space.isLow():
 		n.logger.Info("the disk has enough space again")

@@ -32,7 +32,7 @@ func (n *Node) ownStatus() peers.Status {
 		Shards:               n.cfg.Shards,
 		Memory:               n.cfg.Memory,
 		Replicas:             replicas,
-		Warnings:             append(process.Warnings, n.groups.Warnings()...),
+		Warnings:             slices.Concat(process.Warnings, n.groups.Warnings(), n.ownWarnings()),
 		Problem:              cmp.Or(space.warning(), process.Problem),
 		RootTokenFingerprint: n.cfg.RootTokenFingerprint,
 		NewestFormat:         header.Newest,
@@ -40,6 +40,19 @@ func (n *Node) ownStatus() peers.Status {
 			DiskFree: space.free, DiskSize: space.size, CertificateExpiry: process.CertificateExpiry,
 		},
 	}
+}
+
+// ownWarnings returns the warnings about this node's disk and port.
+func (n *Node) ownWarnings() (list []string) {
+	if n.space.Load().hasDamagedFiles {
+		list = append(list, "it has found damaged files; check its disk, "+
+			"and delete damaged/ in its data directory once the cluster is healthy")
+	}
+	if host := n.port.RecentStranger(); host != "" {
+		list = append(list, fmt.Sprintf("a node of another cluster has tried to connect from %s; "+
+			"if it is left over from before a recovery, stop it, or clients may count there", host))
+	}
+	return list
 }
 
 // statusOf returns the last status of a member, which may be this node. ok is false if it is unreachable.

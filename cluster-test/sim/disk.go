@@ -350,3 +350,6 @@ func (d *drive) snapshots() map[uint32][]*snapshotFile {
 	defer d.mu.Unlock()
 	return maps.Clone(d.snaps)
 }
+
+// HasDamagedFiles returns false, because SetAside keeps nothing.
+func (m *mount) HasDamagedFiles() bool { return false }

@@ -28,6 +28,8 @@ type Disk interface {
 	Space() (free, total uint64, err error)
 	// SetAside moves all files of a group to damaged/. The group must not be open.
 	SetAside(group uint32) error
+	// HasDamagedFiles reports whether damaged/ exists.
+	HasDamagedFiles() bool
 	Close() error
 }
 
@@ -160,4 +162,10 @@ func (d *Dir) SetAside(group uint32) error {
 		return err
 	}
 	return rename(from, filepath.Join(to, filepath.Base(from)))
+}
+
+// HasDamagedFiles reports whether an operator has yet to delete what SetAside has moved.
+func (d *Dir) HasDamagedFiles() bool {
+	found, _ := exists(filepath.Join(d.path, "damaged"))
+	return found
 }

@@ -111,6 +111,12 @@ func (p *Port) refuse(c net.Conn, from Identity, err error) {
 	switch {
 	case errors.Is(err, io.EOF), errors.Is(err, net.ErrClosed): // a port scan or health check, or it was evicted
 	case errors.As(err, &refused):
+		if refused == errOtherCluster {
+			p.mu.Lock()
+			p.stranger, _, _ = net.SplitHostPort(c.RemoteAddr().String())
+			p.strangerAt = time.Now()
+			p.mu.Unlock()
+		}
 		log := p.warn
 		if refused.Retryable {
 			log = p.cfg.Logger.Debug
@@ -125,13 +131,26 @@ func (p *Port) refuse(c net.Conn, from Identity, err error) {
 	}
 }
 
+var errOtherCluster = &RefusedError{Reason: "belongs to another cluster"}
+
+// RecentStranger returns the IP address of a node of another cluster that has called in the last 10 seconds, or "".
+// Such a node calls every second, as long as it takes this one for a peer.
+func (p *Port) RecentStranger() string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if time.Since(p.strangerAt) > 10*time.Second {
+		return ""
+	}
+	return p.stranger
+}
+
 // admit decides whether to accept a connection. It returns the group of a Raft stream, or nil for calls. Its error
 // is a *RefusedError.
 func (p *Port) admit(h hello) (*streamLayer, error) {
 	self := p.cfg.Self()
 	switch {
 	case inDifferentClusters(self, h.From):
-		return nil, &RefusedError{Reason: "belongs to another cluster"}
+		return nil, errOtherCluster
 	case self.Format > max(1, h.From.NewestFormat):
 		return nil, refuseForNow("uses format %d, which needs a newer version of rlstore on this node", self.Format)
 	case h.From.Format > self.NewestFormat:

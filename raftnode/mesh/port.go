@@ -56,6 +56,8 @@ type Port struct {
 	handshakes []*handshake // oldest first
 	groups     map[uint32]*streamLayer
 	conns      map[connKey]*callConn
+	stranger   string // see RecentStranger
+	strangerAt time.Time
 }
 
 // New returns a port that can call other nodes. It accepts no connections until Start.
