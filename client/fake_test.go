@@ -151,7 +151,7 @@ func (f *fake) cluster(node int) api.Cluster {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.refreshes++
-	c := api.Cluster{NodeID: strconv.Itoa(node), SlotMap: f.slots}
+	c := api.Cluster{ClusterID: "rltest", NodeID: strconv.Itoa(node), SlotMap: f.slots}
 	for n, address := range f.advertised {
 		c.Nodes = append(c.Nodes, api.ClusterNode{ID: strconv.Itoa(n), HTTP: address, Reachable: true})
 	}

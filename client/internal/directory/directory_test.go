@@ -1,11 +1,16 @@
 package directory
 
 import (
+	"bufio"
 	"encoding/json"
 	"fmt"
+	"io"
 	"log/slog"
+	"net/http"
+	"net/http/httptest"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client/internal/transport"
@@ -101,4 +106,24 @@ func FuzzCluster(f *testing.F) {
 		testutil.Equal(t, "it has its seed", slices.Contains(d.Nodes(), d.seeds[0]), true)
 		testutil.Must(t, d.update(&cluster, "n1"))
 	})
+}
+
+func TestSeedsOfAnotherClusterAreLogged(t *testing.T) {
+	d := newDirectory(t, "n1")
+	logged, log := io.Pipe()
+	defer time.AfterFunc(time.Minute, func() { log.Close() }).Stop()
+	d.cfg.Logger, d.seeds = slog.New(slog.NewTextHandler(log, nil)), nil
+	for _, clusterID := range []string{"ours", "", "staging"} { // the second node is still starting
+		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			json.NewEncoder(w).Encode(api.Version{ClusterID: clusterID})
+		}))
+		defer s.Close()
+		seed, err := d.Member(s.URL)
+		testutil.Must(t, err)
+		d.seeds = append(d.seeds, seed)
+	}
+	testutil.Must(t, d.update(cluster("ours", "n1", 1), "n1"))
+	first, err := bufio.NewReader(logged).ReadString('\n')
+	testutil.Must(t, err)
+	testutil.Contains(t, "the first log line", first, "level=ERROR", "different clusters", "its_cluster=staging")
 }

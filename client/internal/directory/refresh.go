@@ -99,6 +99,7 @@ func (d *Directory) update(cluster *api.Cluster, from string) error {
 		maps.Copy(r.leaders, old.leaders)
 	} else {
 		d.Policies.clear() // a restored cluster may have lower terms and revisions
+		d.cfg.Tasks.Go(func() { d.checkSeeds(r.clusterID) })
 	}
 	for _, s := range cluster.Shards {
 		old := r.leaders[s.ID]

@@ -1,0 +1,29 @@
+package directory
+
+import (
+	"context"
+	"log/slog"
+	"net/http"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client/internal/transport"
+)
+
+// checkSeeds logs an error for each seed that is in another cluster. Clients use whichever cluster answers first, so
+// each cluster would allow the whole limit.
+func (d *Directory) checkSeeds(clusterID string) {
+	ctx := d.cfg.Tasks.Context()
+	if len(d.seeds) < 2 || !d.cfg.Logger.Enabled(ctx, slog.LevelError) {
+		return
+	}
+	for _, seed := range d.seeds {
+		var v api.Version
+		attempt, cancel := context.WithTimeout(ctx, refreshTimeout)
+		_, err := seed.Do(attempt, &transport.Request{Method: http.MethodGet, Path: "/v1/version", Result: &v})
+		cancel()
+		if err == nil && v.ClusterID != "" && v.ClusterID != clusterID {
+			d.cfg.Logger.Error("rlstore: the endpoints belong to different clusters, which count separately",
+				"endpoint", seed.String(), "its_cluster", v.ClusterID, "cluster_in_use", clusterID)
+		}
+	}
+}
