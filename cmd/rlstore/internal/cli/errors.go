@@ -87,7 +87,7 @@ func (a *App) explain(cmd *cobra.Command, err error) string {
 		// not the role that this command needs.
 		text = "this needs an access token"
 		if role := cmd.Annotations[keyRole]; role != "" {
-			text = fmt.Sprintf("this needs a token with the %s role", role)
+			text = fmt.Sprintf("this needs an access token with the %s role", role)
 		}
 		return text + "; set RLSTORE_TOKEN or use --token-file"
 	}
