@@ -33,7 +33,7 @@ func MaxWait(d time.Duration) TakeOption {
 func Overdraw() TakeOption { return func(item *batcher.Item) { item.Overdraw = true } }
 
 // Costs sets a separate cost for each named limit. The call's own cost applies to the other limits. The store
-// decides such calls, whatever the policy's mode. In an outage, the failure rule decides a take, and "local" charges
+// decides such calls, whatever the policy's mode. In an outage, the failure rule decides takes, and "local" charges
 // the take's own cost to every limit.
 func Costs(costs map[string]int64) TakeOption {
 	return func(item *batcher.Item) { item.Costs = wire.NewCosts(costs) }

@@ -41,9 +41,8 @@ func New(endpoints []string, opts ...Option) (*Client, error) {
 	return c, nil
 }
 
-// maxInFlight is how many batches per shard may wait for a response. The second is sent only under heavy load,
-// so that the leader has work while an answer travels back, or if the first has stalled. More would only make batches
-// smaller.
+// maxInFlight is how many batches per shard may wait for a response. The second is sent only if the first has stalled,
+// or under heavy load, so that the leader has work while an answer travels back. More would only make batches smaller.
 const maxInFlight = 2
 
 // init checks the configuration, and creates the parts of the client.

@@ -21,8 +21,8 @@ import (
 // takes are decided from memory. If the store does not respond, the policy's on_unavailable decides; see
 // [WithUnavailable]. [State.Source] says who decided.
 //
-// on_unavailable also decides if ctx's deadline passes. If someone you don't trust can set that deadline, pass
-// [context.WithoutCancel] of ctx, so that they can't bypass the limit.
+// on_unavailable also decides if ctx's deadline passes. If someone you don't trust can set that deadline, wrap ctx in
+// [context.WithoutCancel] so that they can't bypass the limit.
 func (c *Client) Take(ctx context.Context, policy, key string, cost int64, opts ...TakeOption) (d Decision, err error) {
 	item := newItem(policy, wire.Op{Kind: wire.Take, Key: key, Cost: cost}, opts)
 	if err := c.checkOpen(ctx); err != nil {

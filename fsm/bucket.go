@@ -17,7 +17,7 @@ type bucket struct {
 
 	set    *limitSet
 	edited bool                       // the bucket or its pool has new limits that aren't stored yet
-	at     algorithm.Moment           // when the levels apply; a record stores only at.Stamp
+	at     algorithm.Moment           // the time of the levels; a record stores only at.Stamp
 	levels [maxLimits]algorithm.Level // only the first len(set.limits) are used
 
 	// The live permits, sorted by expiry, if the set has a concurrency limit. Aliases Machine.holds.

@@ -50,8 +50,9 @@
 //     bucket, and the entry that ends a restore rebuilds the whole shard.
 //  9. If the machine finds a corrupt bucket, it replaces it with a new one, and [Stats]
 //     counts the replacements by kind of [Corruption]. The damage is local, so this replica then differs from
-//     the others for that bucket. If the damage hides which policy the bucket had, its key count and memory stay
-//     too high until the replica loads a snapshot. [Capture.WriteTo] fails rather than write a corrupt bucket.
+//     the others for that bucket. If the damage hides which policy the bucket had, that policy's key count and
+//     memory usage stay too high until the replica loads a snapshot. [Capture.WriteTo] fails rather than write a
+//     corrupt bucket.
 //
 // # Reading the code
 //

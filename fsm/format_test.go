@@ -26,8 +26,8 @@ const (
 	recordedSnapshot = 3 // after the previous entry
 )
 
-// recordedLogs lists the files in testdata. Never record a file again. fill only creates a file that is missing; it
-// has changed over time, so it would not produce the older files.
+// recordedLogs lists the files in testdata. Never re-record a file. fill is used only to create a missing file; it has
+// changed over time, so it would not reproduce the older ones.
 var recordedLogs = map[string]struct {
 	format uint8
 	fill   func(*recorder)

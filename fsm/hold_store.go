@@ -30,7 +30,7 @@ import (
 //     nothing and does not count as a permit.
 //   - A bucket with holds is not deleted, so that it keeps its newest limits.
 //
-// A capture shares the hold, so only heapIndex and element may change.
+// Captures share holds with the machine, so only heapIndex and element may change.
 type hold struct {
 	id             wire.HoldID
 	kind           wire.Kind  // of the operation that made it: Reserve, Acquire, or Lease

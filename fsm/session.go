@@ -88,7 +88,7 @@ func (ss *sessionStore) add(s *session) *list.Element {
 	return elem
 }
 
-// store keeps a copy of the answer to seq. A snapshot's reader may pass a long answer in several pieces.
+// store keeps a copy of the answer to seq. When a snapshot is loaded, a long answer may arrive in several pieces.
 func (ss *sessionStore) store(s *session, seq uint64, reply []byte) {
 	i, found := s.search(seq)
 	if !found {

@@ -25,7 +25,7 @@ type request struct {
 	change    audit.Change // for the audit log; empty if the request changes nothing
 
 	memoryBytes int    // bytes taken from handler.inFlight
-	endTurn     func() // returns the request's turn; nil unless it has one
+	endTurn     func() // releases the request's turn; nil if it has none
 }
 
 // reauthorize checks the caller again, because its access token may have been revoked while the body was being
@@ -38,7 +38,7 @@ func (r *request) reauthorize() error {
 	return err
 }
 
-// acquireMemory charges n more bytes to the caller's memory quota, or fails if it is used up.
+// acquireMemory charges n more bytes to the caller's memory quota, or fails if the quota is used up.
 func (r *request) acquireMemory(n int) error {
 	if !r.handler.inFlight.Acquire(wire.CallerID(r.Caller()), n) {
 		r.handler.Recorder.Rejected(r.Caller())
@@ -64,7 +64,7 @@ func (r *request) releaseTurn() {
 	}
 }
 
-// releaseQuota returns the request's turn and memory.
+// releaseQuota gives back the request's turn and memory.
 func (r *request) releaseQuota() {
 	r.releaseTurn()
 	r.handler.inFlight.Release(wire.CallerID(r.Caller()), r.memoryBytes)

@@ -5,6 +5,7 @@
 //
 //   - backup saves and restores the whole cluster, and rescue creates a new one from a stopped node's files.
 //   - group runs the catalog and the shards: their leaders, members and repairs. It also routes takes.
+//   - coalescer combines the waiting takes of a shard into log entries.
 //   - replica runs one Raft group with the Raft library.
 //   - bootstrap finds or starts the cluster of a new node.
 //   - peers knows the other nodes, mesh connects to them, and rpc lists the calls between them.

@@ -9,7 +9,7 @@ import (
 	"github.com/rlstore/rlstore/internal/util/poll"
 )
 
-// CheckLeader returns a problem that names the leader of a group, unless it is this node.
+// CheckLeader returns nil if this node leads the group. Otherwise, it returns a problem that names the leader.
 func (n *Node) CheckLeader(groupID uint32) error {
 	g, err := n.groups.Group(groupID)
 	if err != nil {

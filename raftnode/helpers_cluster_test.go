@@ -28,7 +28,7 @@ func TestMain(m *testing.M) {
 	if err := flag.Set("test.parallel", "6"); err != nil {
 		panic(err)
 	}
-	// Raft may never answer a call that it gets while it shuts down; see replica.Await.
+	// Raft may never answer a call that arrives while it is shutting down; see replica.Await.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/rlstore/rlstore/raftnode/replica.Await.func1"))
 }
 
@@ -60,8 +60,8 @@ const slowTimeout = 3 * time.Second
 
 func slowElections(c *Config) { c.ElectionTimeout = slowTimeout }
 
-// newCluster returns a cluster without nodes, and with room for five. They are closed when the test ends.
-// If it fails, it prints their logs.
+// newCluster returns an empty cluster with room for five nodes. The nodes are closed when the test ends, and their logs
+// are printed if it fails.
 func newCluster(t *testing.T, options ...option) *testCluster {
 	c := &testCluster{t: t, dir: t.TempDir(), options: options}
 	for range 5 {

@@ -113,7 +113,7 @@ func TestAnEntryIsDoneOnceItsLeaderHasItOnDisk(t *testing.T) {
 
 	held.Lock()
 	release := sync.OnceFunc(held.Unlock)
-	defer release() // or a failure would block the cleanup
+	defer release() // otherwise, a failure would block the cleanup
 	first := leader.LastIndex() + 1
 	result := submit(n, wire.Op{Kind: wire.Take, Cost: 1, Key: keyOf(n, 1)})
 	testutil.Eventually(t, "the library counts it as committed", func() bool { return leader.Dispatched() >= first })

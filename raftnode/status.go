@@ -50,7 +50,7 @@ func (n *Node) ownWarnings() (list []string) {
 	}
 	if host := n.port.RecentStranger(); host != "" {
 		list = append(list, fmt.Sprintf("a node of another cluster has tried to connect from %s; "+
-			"if it is left over from before a recovery, stop it, or clients may count there", host))
+			"if it is left over from before a recovery, stop it, or clients may use it", host))
 	}
 	return list
 }

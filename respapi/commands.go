@@ -15,7 +15,7 @@ type privilege int
 const (
 	noToken          privilege = iota
 	takeRole                   // a token with the take role
-	unscopedTakeRole           // the same, without namespaces: limits that a caller supplies belong to no namespace
+	unscopedTakeRole           // the same, but not limited to namespaces: a caller's own limits have no namespace
 )
 
 // commands lists the supported commands. run returns a reply for [appendReply], or a [pendingReply].

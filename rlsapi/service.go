@@ -28,7 +28,7 @@ import (
 	"github.com/rlstore/rlstore/rlsapi/stats"
 )
 
-// service answers the calls of Envoy, on all ports.
+// service answers Envoy's calls on all ports.
 type service struct {
 	*Settings
 	store         adapter.Store

@@ -60,9 +60,8 @@ func WithPolicy(f func(*http.Request) string) Option { return func(c *config) { 
 // WithSkip lets some requests pass without a take, for example health checks.
 func WithSkip(f func(*http.Request) bool) Option { return func(c *config) { c.skip = f } }
 
-// FailOpen serves requests without a limit while the store is unavailable or the policy does not
-// exist, for example because someone deleted it. By default, these
-// requests fail with 503 and 500.
+// FailOpen serves requests without a limit while the store is unavailable or the policy does not exist, for example
+// because someone deleted it. By default, these requests fail with 503 and 500.
 //
 // A cost above the burst is a 500 even with FailOpen. Otherwise, the most expensive requests would
 // have no limit. A request whose context has ended fails, too, because its sender can cause that.

@@ -85,8 +85,8 @@ func (l *Limit) Check(v Level) error {
 	return nil
 }
 
-// Advance moves a level forward to the given moment. from is the cluster time of its last update. A new
-// window leaves out leasedTokens, but a token bucket's refill doesn't: with leases, call [Limit.Clamp] afterwards.
+// Advance moves a level forward to the given moment. from is the cluster time of its last update. A new window
+// subtracts leasedTokens, but a token bucket's refill doesn't, so call [Limit.Clamp] afterwards if there are leases.
 func (l *Limit) Advance(v *Level, from uint64, at Moment, leasedTokens int64) {
 	switch l.Algorithm {
 	case wire.TokenBucket:

@@ -46,8 +46,8 @@ func AwaitsVote(c *api.Cluster, id string) bool {
 	})
 }
 
-// Stable reports whether a status is worth judging. It isn't for a moment while a shard changes leaders, or after a
-// node has joined or restarted.
+// Stable reports whether a status is steady enough to judge. It is briefly unstable while a shard changes leaders, and
+// after a node has joined or restarted.
 func Stable(c *api.Cluster) bool {
 	for _, s := range c.Shards {
 		for _, m := range s.Members {
@@ -127,7 +127,7 @@ func countVoters(c *api.Cluster, s *api.ShardStatus, without string) (voters, up
 // HasSpareNode reports whether every shard keeps a majority if any one node fails.
 func HasSpareNode(c *api.Cluster) bool { return spareNodes(c, "") > 0 }
 
-// HasSpareNodeWithout reports whether [HasSpareNode] would be true after the removal of a node.
+// HasSpareNodeWithout reports whether [HasSpareNode] would be true after removing a node.
 func HasSpareNodeWithout(c *api.Cluster, id string) bool { return spareNodes(c, id) > 0 }
 
 // CanStop reports whether every shard keeps its majority while this node is stopped.

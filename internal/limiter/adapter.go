@@ -9,7 +9,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Adapter returns the limiter as a store for Envoy's and Redis's requests.
+// Adapter returns the limiter as a store for Envoy and Redis requests.
 func (l *Limiter) Adapter() adapter.Store { return adapterStore{l} }
 
 type adapterStore struct{ limiter *Limiter }

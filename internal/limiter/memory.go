@@ -9,7 +9,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// StopSpending returns all leases and reports to the store what soft buckets have spent. From then on,
+// StopSpending returns all leases and tells the store what soft buckets have spent. From then on,
 // all policies are strict. If ctx ends first, the remaining leases expire.
 func (l *Limiter) StopSpending(ctx context.Context) { l.memory.StopSpending(ctx) }
 

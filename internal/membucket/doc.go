@@ -24,7 +24,7 @@
 //   - If I processes share a soft bucket with burst B and rate r, and sync every S (including
 //     the time that a sync takes), they exceed the limit by at most (I-1)*(B+2rS) tokens over
 //     any period, as long as syncs succeed. A restarted process counts as a new one.
-//   - For a window of rate R, they exceed the limit by at most (2I-1)*R in each of the store's windows. A process
+//   - For a window with rate R, they exceed the limit by at most (2I-1)*R in each of the store's windows. A process
 //     admits R in each of its own windows, and two of those can overlap one of the store's.
 //
 // # Structure
@@ -34,7 +34,7 @@
 //	  ├ fastPath          decides without a lock (fastpath.go), from
 //	  │ ├ allowance       tokens that may be spent, in an atomic counter, or
 //	  │ └ denial          a recent denial
-//	  ├ decider           fills the fast path, and decides what it can't. It is one of:
+//	  ├ decider           fills the fast path, and decides the takes that the fast path can't. It is one of:
 //	  │ ├ leased          gets its allowances from the store (leased.go)
 //	  │ ├ soft            gets them from a bucket, which it syncs with the store (soft.go)
 //	  │ └ strict          only keeps the entry alive for the failure rule (strict.go)

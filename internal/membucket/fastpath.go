@@ -30,7 +30,7 @@ func (f *fastPath) take(now instant, cost int64, d *Decision) bool {
 }
 
 // allowance holds tokens that may be spent from memory until a certain time. They come from a lease, which the store
-// has charged, or from a bucket, which subtracts what was spent afterwards. Concurrent takes share only an atomic
+// has already charged, or from a bucket, which later subtracts what was spent. Concurrent takes share only an atomic
 // counter, not a lock.
 type allowance struct {
 	tokens  atomic.Int64 // tokens left, or allowanceClosed

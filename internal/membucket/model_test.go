@@ -151,7 +151,7 @@ func (s *modelStore) checkBalance() {
 	}
 }
 
-// meter measures by how much the admitted takes exceed a token bucket over any period, or a window limit in any
+// meter measures how far the admitted takes exceed a token bucket over any period, or a window limit in any
 // of the store's windows.
 type meter struct {
 	limit         wire.Limit

@@ -97,7 +97,7 @@ func TestTheSoftBoundIsReached(t *testing.T) {
 	}
 }
 
-// An instance's windows need not match the store's. It can spend all of one and all of the next within a moment.
+// An instance's windows need not match the store's. It can use up two consecutive windows almost at once.
 func TestTheSoftBoundOfAWindowIsReached(t *testing.T) {
 	const n, rate, per = 10, 100, second / 5
 	for _, algorithm := range []wire.Algorithm{wire.FixedWindow, wire.SlidingWindow} {

@@ -68,7 +68,7 @@ func TestALoneCallerNeverWaits(t *testing.T) {
 		mustAcquire(t, turns, busyCaller)()
 		time.Sleep(2 * aloneAfter)
 		for range 10 {
-			mustAcquire(t, turns, busyCaller) // never returned
+			mustAcquire(t, turns, busyCaller) // never released
 		}
 	})
 }

@@ -36,8 +36,8 @@ func IsExternal(name string) bool {
 	return strings.HasPrefix(name, EnvoyPolicy+" ") || strings.HasPrefix(name, RedisPolicy+" ")
 }
 
-// CheckNotExternal returns a problem if a caller names external limits as a policy, which would let it choose its
-// own limit.
+// CheckNotExternal returns a problem if a policy name refers to external limits. Such a name would let the caller
+// choose its own limit.
 func CheckNotExternal(name string) error {
 	if IsExternal(name) {
 		return api.NewProblem(api.InvalidRequest, "policy names that begin with %s are reserved", AdHocPrefix)

@@ -152,7 +152,7 @@ func (b *Bootstrap) joinOrStart(ctx context.Context) error {
 	case len(nodes) < b.cfg.Expect:
 		return fmt.Errorf("found only %d of %d nodes%s", len(nodes), b.cfg.Expect, b.hint(failures))
 	case b.cfg.Expect == 1 && len(failures) > 0: // nodes that don't see each other would each start a cluster
-		return fmt.Errorf("--bootstrap-expect is 1, but --join lists other nodes, which may have a cluster%s",
+		return fmt.Errorf("--bootstrap-expect is 1, but --join lists other nodes, which may be in a cluster%s",
 			b.hint(failures))
 	}
 	return b.startIfCoordinator(ctx, nodes)

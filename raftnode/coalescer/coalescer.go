@@ -66,7 +66,7 @@ type Coalescer struct {
 	loops    sync.WaitGroup
 }
 
-// Log appends entries to a shard's log. A [replica.Replica] is one.
+// Log appends entries to a shard's log. [replica.Replica] implements it.
 type Log interface {
 	Propose(entry []byte) raft.ApplyFuture
 }
@@ -78,7 +78,7 @@ type proposedEntry struct {
 	start     time.Time
 }
 
-// New returns the coalescer of a shard. It rejects proposals until SetLeading.
+// New returns the coalescer of a shard. It rejects proposals until SetLeading is called.
 func New(shard uint32, log Log, t *clustertime.Timekeeper) *Coalescer {
 	ctx, stop := context.WithCancelCause(context.Background())
 	c := &Coalescer{

@@ -168,7 +168,7 @@ func TestCloseDoesNotWaitForAnEntryThatRaftNeverAnswers(t *testing.T) {
 		entry := <-c.log
 		c.t.Cleanup(func() { // after Close
 			c.wantResults("the result", p, api.OutcomeUnknown)
-			entry.err <- raft.ErrRaftShutdown // releases await's goroutine
+			entry.err <- raft.ErrRaftShutdown // releases replica.Await's goroutine
 		})
 	})
 }

@@ -164,7 +164,7 @@ func (d *Dir) SetAside(group uint32) error {
 	return rename(from, filepath.Join(to, filepath.Base(from)))
 }
 
-// HasDamagedFiles reports whether an operator has yet to delete what SetAside has moved.
+// HasDamagedFiles reports whether the files that SetAside moved are still there. An operator must delete them.
 func (d *Dir) HasDamagedFiles() bool {
 	found, _ := exists(filepath.Join(d.path, "damaged"))
 	return found

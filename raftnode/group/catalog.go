@@ -182,9 +182,9 @@ func (c *Catalog) awaitPeer(ctx context.Context, m member.Member, index uint64) 
 // that has been heard from recently. So by the time the change returns, a node either has it, or knows that its copy
 // may be stale.
 //
-// There are two exceptions. A change whose deadline comes sooner returns on time, so a node that lags may use the old
-// catalog for the rest of peerApplyTimeout. And a leader that is cut off or frozen keeps verifying its own copy until
-// it notices, so it trusts that copy for longer. This is why the log authorizes each change again.
+// There are two exceptions. If a change's deadline comes sooner, the change returns by that deadline, so a node that
+// lags may use the old catalog for the rest of peerApplyTimeout. And a leader that is cut off or frozen keeps verifying
+// its own copy until it notices, so it trusts that copy for longer. This is why the log authorizes each change again.
 func (c *Catalog) Current() bool {
 	c.RefreshAge()
 	return c.Age() < peerApplyTimeout

@@ -50,7 +50,7 @@ func (g *Group) collect(ch chan<- prometheus.Metric) {
 	report("commit_index", float64(r.Commit), "Index of the last entry that this node knows is committed.")
 	report("applied_index", float64(r.Dispatched), "Index of the last entry given to the state machine.")
 	report("applied_lag_entries", float64(r.Commit-r.Dispatched),
-		"Committed entries not given to the state machine yet. Investigate if it stays above 16 for minutes.")
+		"Committed entries not yet given to the state machine. Investigate if it stays above 16 for minutes.")
 	report("log_appended_bytes_total", float64(g.Replica.AppendedBytes()), "Bytes appended to the log since startup.")
 	report("repairing", oneIf(g.repairing.Load()),
 		"1 while this node is repairing its replica's damaged files. Investigate if it lasts for many minutes.")

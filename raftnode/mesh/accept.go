@@ -134,7 +134,7 @@ func (p *Port) refuse(c net.Conn, from Identity, err error) {
 var errOtherCluster = &RefusedError{Reason: "belongs to another cluster"}
 
 // RecentStranger returns the IP address of a node of another cluster that has called in the last 10 seconds, or "".
-// Such a node calls every second, as long as it takes this one for a peer.
+// Such a node calls every second, for as long as it mistakes this one for a peer.
 func (p *Port) RecentStranger() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()

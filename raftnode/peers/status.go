@@ -35,15 +35,15 @@ type Status struct {
 	Observation `json:"-"`
 }
 
-// Notices are what a node tells the sender of a status request about that sender. Only answers have them.
+// Notices tell the sender of a status request about itself. They appear only in answers.
 type Notices struct {
-	// YouAreRemoved says that the cluster has removed it.
+	// YouAreRemoved says that the cluster has removed the sender.
 	YouAreRemoved bool `json:"you_are_removed,omitempty"`
-	// DuplicateAt says that another process runs as the same node, and at which address.
+	// DuplicateAt is the address of another process that is running as the same node.
 	DuplicateAt string `json:"other_at,omitempty"`
 }
 
-// Observation is what this node notes about a status that it has asked for. It is never sent.
+// Observation is what this node records about a status that it asked for. It is never sent.
 type Observation struct {
 	// AskedAt is when the request was sent. The answer may have arrived much later, for example if
 	// the process was frozen.
@@ -53,7 +53,7 @@ type Observation struct {
 	caughtUp   []uint32 // the groups in which the peer was at most MaxLag entries behind this node
 }
 
-// isAnswer reports whether this node has asked for the status. If not, it came with the peer's own request.
+// isAnswer reports whether this node asked for the status. If not, the status came with the peer's own request.
 func (s *Status) isAnswer() bool { return !s.AskedAt.IsZero() }
 
 // ReplicaStatus is the state of a node's replica of a group.

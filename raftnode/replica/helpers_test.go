@@ -18,7 +18,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	// Raft may never answer a call that it gets while it shuts down; see Await.
+	// Raft may never answer a call that arrives while it is shutting down; see Await.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/rlstore/rlstore/raftnode/replica.Await.func1"))
 }
 

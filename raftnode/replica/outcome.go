@@ -36,7 +36,7 @@ func NotLeader(group uint32) *api.Problem {
 	return p
 }
 
-// Await returns f's error, or why ctx has ended. If the state machine failed to apply the entry, that counts
+// Await returns f's error, or the reason that ctx ended. If the state machine failed to apply the entry, that counts
 // as an error, too.
 //
 // Workaround "lost answers": after a shutdown, the library may never answer f. So the caller must be able to

@@ -22,7 +22,7 @@ func (d *Directory) checkSeeds(clusterID string) {
 		_, err := seed.Do(attempt, &transport.Request{Method: http.MethodGet, Path: "/v1/version", Result: &v})
 		cancel()
 		if err == nil && v.ClusterID != "" && v.ClusterID != clusterID {
-			d.cfg.Logger.Error("rlstore: the endpoints belong to different clusters, which count separately",
+			d.cfg.Logger.Error("rlstore: the endpoints belong to different clusters, which don't share their counts",
 				"endpoint", seed.String(), "its_cluster", v.ClusterID, "cluster_in_use", clusterID)
 		}
 	}

@@ -23,15 +23,15 @@ type Taker interface {
 	Take(ctx context.Context, policy, key string, cost int64, opts ...client.TakeOption) (client.Decision, error)
 }
 
-// ErrRequestEnded means that a request was canceled or has passed its deadline. It must not be served, whatever the
-// policy or FailOpen say. Otherwise, callers could bypass the limit with a tiny deadline.
+// ErrRequestEnded means that a request was canceled or has passed its deadline. It must not be served, regardless of
+// the policy or FailOpen. Otherwise, callers could bypass the limit with a tiny deadline.
 var ErrRequestEnded = errors.New("the request has ended")
 
 // Take charges an incoming request, whose context is ctx. It passes the client's errors to onError, unless the
 // sender has disconnected.
 //
-// The client doesn't see the request's deadline. So its own timeout applies, too, and a take can't use up the time
-// that the request needs for its work.
+// The client doesn't see the request's deadline, so the client's own timeout also applies, and a take can't use up the
+// time that the request needs for its work.
 func Take(ctx context.Context, t Taker, policy, key string, cost int64, opts []client.TakeOption,
 	onError func(error)) (client.Decision, error) {
 	d, err := t.Take(hiddenDeadline{ctx}, policy, key, cost, opts...)

@@ -70,7 +70,7 @@ func TestASweepDoesNotDependOnTheLayout(t *testing.T) {
 	var cursors [2]uint64
 	for step := 0; tables[0].Len() > 0; step++ {
 		if step > 100*len(hashes) {
-			t.Fatal("the sweeps have missed some records")
+			t.Fatal("the sweeps missed some records")
 		}
 		budget := 1 + rng.IntN(20)
 		var visited [2][]string
@@ -82,7 +82,7 @@ func TestASweepDoesNotDependOnTheLayout(t *testing.T) {
 			slices.Sort(visited[i])
 		}
 		if cursors[0] != cursors[1] || !slices.Equal(visited[0], visited[1]) {
-			t.Fatalf("sweep %d has visited %q and ended at %x", step, visited, cursors)
+			t.Fatalf("sweep %d visited %q and ended at %x", step, visited, cursors)
 		}
 	}
 }

@@ -113,7 +113,7 @@ func (f *Finder) probeAll(ctx context.Context, others members) (*Found, error) {
 			errs[endpoint] = a.err
 		case a.err != nil:
 		case found != nil && endpoint >= 0 && f.endpointDisagrees(found, &a.cluster):
-			return nil, fmt.Errorf("%s and %s belong to different clusters, which count separately; "+
+			return nil, fmt.Errorf("%s and %s belong to different clusters, which don't share their counts; "+
 				"correct --endpoints, or stop the nodes that are in the wrong cluster", found.URLs[0], a.url)
 		case isStarting(&a.cluster):
 			found = found.withAnswer(a.url, a.cluster)
@@ -134,7 +134,7 @@ func (f *Finder) probeAll(ctx context.Context, others members) (*Found, error) {
 	return nil, errors.Join(errs...)
 }
 
-// endpointDisagrees reports whether found came from an endpoint that is a member of another cluster than c.
+// endpointDisagrees reports whether found came from an endpoint that belongs to a different cluster from c.
 func (f *Finder) endpointDisagrees(found *Found, c *api.Cluster) bool {
 	bothMembers := !isStarting(&found.Cluster) && !isStarting(c)
 	return bothMembers && slices.Contains(f.Endpoints, found.URLs[0]) && c.ClusterID != found.Cluster.ClusterID

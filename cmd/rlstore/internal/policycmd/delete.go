@@ -58,7 +58,8 @@ func recentUseText(ctx context.Context, c *client.Client, name string) string {
 		}
 		for _, k := range top.Keys {
 			if policy, _ := api.CutAnonymous(k.Policy); policy == name {
-				return fmt.Sprintf("It is in use: there were takes in the last two minutes, such as for key %q.", k.Key)
+				return fmt.Sprintf("It is in use: there were takes in the last two minutes, including for key %q.",
+					k.Key)
 			}
 		}
 	}

@@ -77,7 +77,8 @@ type lintNote struct {
 	Mode   string `json:"mode"`
 	Limit  string `json:"limit"`
 
-	// For soft: by how many tokens two processes can exceed the limit. Each further process adds at most as many.
+	// For soft: by how many tokens two processes can exceed the limit. Each additional process adds at most that many
+	// again.
 	ExceededBy int64 `json:"exceeded_by,omitempty"`
 	by3, by10  int64 // the same for 3 and 10 processes
 	// For leased and auto: how many tokens can be unavailable after processes crash, and for how
