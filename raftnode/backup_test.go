@@ -112,6 +112,13 @@ func TestARestoreReplacesEverythingOrNothing(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
+	// The catalog's chunks come last. They wait for the fault, so that it can't come too late on a slow machine.
+	c.nodes[0].Backups.ChangeCatalog = func(ctx context.Context, cmd catalogfsm.Command) (catalogfsm.Result, error) {
+		if cmd.AddRestoreChunk != nil {
+			wg.Wait()
+		}
+		return c.nodes[0].ChangeCatalog(ctx, cmd)
+	}
 	wg.Go(func() { awaitChunk(0); cancel() })
 	wantUnchanged("a caller who left", c.restore(ctx, file, true))
 	wg.Wait()
