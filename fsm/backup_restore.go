@@ -107,7 +107,6 @@ func (sr *snapshotReader) readChunk(chunk []byte, wall int64) error {
 	return in.Each(sr.readRecord)
 }
 
-// mergeOverflow handles an overflow bucket that an earlier chunk has already stored. b replaces it and keeps the
 // lower of the two levels for each limit.
 func (st *state) mergeOverflow(b *bucket) {
 	b.place = st.findRecord(b.set, b.key, b.place.Hash)
@@ -119,16 +118,5 @@ func (st *state) mergeOverflow(b *bucket) {
 		if lim := &b.set.limits[i]; lim.Left(old.levels[i], b.at.Stamp) < lim.Left(b.levels[i], b.at.Stamp) {
 			b.levels[i] = old.levels[i]
 		}
-	}
-}
-
-func (c *Capture) writeRestore(w *snapshot.Writer) {
-	rs := &c.restore
-	if rs.id == 0 && rs.lastCompleted == 0 {
-		return
-	}
-	w.Record(recRestore, binary.AppendUvarint(binary.AppendUvarint(nil, rs.lastCompleted), rs.id))
-	for _, chunk := range rs.chunks {
-		w.Record(recChunk, chunk)
 	}
 }

@@ -9,28 +9,6 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// ForBackup removes what a backup must not contain: request ids, sessions, settled holds and
-// unfinished restores. Call it before [Capture.WriteTo]. It returns c.
-func (c *Capture) ForBackup() *Capture {
-	c.requestIDs, c.settled = expiryQueue[savedResult]{}, expiryQueue[settledHold]{}
-	c.sessions, c.restore = nil, restoreState{}
-	return c
-}
-
-// CountKeys returns how many buckets each policy has, excluding overflow, pool and warning buckets.
-func (m *Machine) CountKeys() map[string]int {
-	m.mu.RLock()
-	defer m.mu.RUnlock()
-	keys := map[string]int{}
-	for keyspace, u := range m.sets.usage { // order-free: sums
-		if !strings.Contains(keyspace, warningMark) {
-			policy, _ := api.CutAnonymous(strings.TrimSuffix(keyspace, poolMark))
-			keys[policy] += u.keys
-		}
-	}
-	return keys
-}
-
 // chunkBytes is the size at which a chunk is sent; its last item may exceed it. Each chunk becomes one log
 // entry.
 const chunkBytes = 256 << 10

@@ -23,7 +23,7 @@ type bucket struct {
 	// The live permits, sorted by expiry, if the set has a concurrency limit. Aliases Machine.holds.
 	permits []*hold
 
-	// The live leases, sorted by expiry. Usually there are none. See lease_bucket.go.
+	// The live leases, sorted by expiry. Usually there are none. See lease.go.
 	//
 	// Invariant between operations: clamp would change nothing.
 	leases       []*hold

@@ -88,3 +88,17 @@ func (m *Machine) adHocIsFull(b *bucket) bool {
 	}
 	return setBytes > m.freeMemory() && m.table.Get(b.place).SetID() != s.id
 }
+
+// CountKeys returns how many buckets each policy has, excluding overflow, pool and warning buckets.
+func (m *Machine) CountKeys() map[string]int {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	keys := map[string]int{}
+	for keyspace, u := range m.sets.usage { // order-free: sums
+		if !strings.Contains(keyspace, warningMark) {
+			policy, _ := api.CutAnonymous(strings.TrimSuffix(keyspace, poolMark))
+			keys[policy] += u.keys
+		}
+	}
+	return keys
+}

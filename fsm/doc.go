@@ -12,7 +12,8 @@
 // The caller must:
 //
 //  1. Make entries with [EntryWriter] for operations, or with an Encode function for the other
-//     kinds in entry.go. Stamp them with cluster time, and have Raft commit them.
+//     kinds in entry.go. Stamp them with cluster time, mark them with the cluster's format
+//     ([header.SetFormat]), and have Raft commit them.
 //  2. Pass each committed entry to [Machine.Apply] once, in the order of the log, from one
 //     goroutine. Apply keeps none of the entry's bytes. Applied.Replies has one encoded reply
 //     for each call of [EntryWriter.Add], in the same order. The caller owns the replies.
@@ -63,7 +64,7 @@
 //	bucket.go          what an edit of the policy does to a bucket
 //	atomic.go          atomic batches
 //	hold_store.go      reservations and permits
-//	lease_ops.go       leases; lease_bucket.go says why they stay within the limits
+//	lease.go           leases, and why they stay within the limits
 //	pool.go            limits that all keys of a policy share
 //	warning.go         warn_at
 //	caller_memory.go   the answers that retries get, and the memory for them

@@ -14,7 +14,7 @@ import (
 
 // A hold lasts until it is settled or expires. There are three kinds. A reservation has charged
 // tokens that may be given back. A permit counts once against every concurrency limit of its
-// bucket, and so does a reservation. For leases, see lease_ops.go.
+// bucket, and so does a reservation. For leases, see lease.go.
 //
 //   - A hold is settled once, by an operation or when it expires. An expired reservation counts
 //     as committed or as cancelled, as its creator chose. An expired permit counts as released.

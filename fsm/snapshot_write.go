@@ -251,3 +251,22 @@ func appendCaller(dst []byte, caller uint64) []byte {
 	}
 	return binary.LittleEndian.AppendUint64(dst, caller)
 }
+
+func (c *Capture) writeRestore(w *snapshot.Writer) {
+	rs := &c.restore
+	if rs.id == 0 && rs.lastCompleted == 0 {
+		return
+	}
+	w.Record(recRestore, binary.AppendUvarint(binary.AppendUvarint(nil, rs.lastCompleted), rs.id))
+	for _, chunk := range rs.chunks {
+		w.Record(recChunk, chunk)
+	}
+}
+
+// ForBackup removes what a backup must not contain: request ids, sessions, settled holds and
+// unfinished restores. Call it before [Capture.WriteTo]. It returns c.
+func (c *Capture) ForBackup() *Capture {
+	c.requestIDs, c.settled = expiryQueue[savedResult]{}, expiryQueue[settledHold]{}
+	c.sessions, c.restore = nil, restoreState{}
+	return c
+}

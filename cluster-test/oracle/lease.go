@@ -9,7 +9,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// This file models leases. The rules are in lease_ops.go and lease_bucket.go in package fsm.
+// This file models leases. The rules are in lease.go in package fsm.
 
 // leased returns how many tokens are in leases.
 func (b *bucket) leased() (sum int64) {

@@ -28,13 +28,16 @@ var Newest uint8 = 2
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Begin appends a header in format 1 to dst, which must be empty. Call [Seal] when the entry is complete.
+// Begin appends a header to dst, which must be empty. Call [Seal] when the entry is complete.
+//
+// Every entry starts in format 1, because its writer doesn't know which format the cluster uses. The replica that
+// proposes it does, and calls [SetFormat].
 func Begin(dst []byte, kind uint8) []byte {
 	return append(dst, 1, kind, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0)
 }
 
-// Seal writes the stamp and the checksum to the header, and returns the entry. The entry must not be
-// modified afterwards.
+// Seal writes the stamp and the checksum to the header, and returns the entry. From then on, only [SetFormat]
+// may change it.
 func Seal(entry []byte, stamp uint64) []byte {
 	binary.LittleEndian.PutUint64(entry[8:], stamp)
 	binary.LittleEndian.PutUint32(entry[4:], checksum(entry))

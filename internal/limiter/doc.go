@@ -1,6 +1,6 @@
 // Package limiter decides batches of operations. A batch may arrive at any node.
 //
-// Batches come in through [Limiter.Do] (HTTP), [Limiter.Decide] (Envoy and Redis clients) and [Limiter.DoForwarded]
+// Batches come in through [Limiter.Do] (HTTP), [Limiter.Adapter] (Envoy and Redis clients) and [Limiter.DoForwarded]
 // (other nodes). They all take the same path:
 //
 //	planAndSend                                                                   limiter.go
@@ -20,7 +20,9 @@
 //
 //   - loopback.go connects the limiter to package batcher, which fetches tokens for memory.go and probes shards
 //     that are down.
-//   - shards.go declares what the limiter needs from the logs, and adapter.go serves Envoy and Redis clients.
+//   - shards.go declares what the limiter needs from the logs. catalog.go does the same for the catalog, waits for it,
+//     and looks up routes.
+//   - adapter.go serves Envoy and Redis clients.
 //   - client_hints.go adds policies to replies and errors, for the Go client's routes and failure rules.
 //   - hot.go finds the keys that need leases in auto mode.
 //   - metrics.go has the metrics of the limiter's own work. Results go to an [activity.Recorder].

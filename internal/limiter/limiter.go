@@ -13,26 +13,9 @@ import (
 	"github.com/rlstore/rlstore/internal/activity"
 	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/membucket"
-	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/util/background"
 	"github.com/rlstore/rlstore/internal/wire"
 )
-
-// Catalog is this node's copy of the catalog: the policies and the slot map. It is safe for
-// concurrent use, and as fast as a map.
-type Catalog interface {
-	// CatalogCurrent reports whether the copy is up to date. If not, it may lack policies.
-	CatalogCurrent() bool
-	// Removed reports whether the node was removed from its cluster. Then the copy is out of
-	// date, and the node must not decide anything.
-	Removed() bool
-	// LimitSet returns the limits of a policy.
-	LimitSet(name string) (*policy.Set, bool)
-	// Route returns the shard that owns a slot.
-	Route(slot uint16) (shard uint32)
-	// SlotMapVersion returns the version of the map that Route reads.
-	SlotMapVersion() uint64
-}
 
 // Config configures a [Limiter]. Catalog and Shards are required.
 type Config struct {

@@ -1,7 +1,6 @@
 package limiter
 
 import (
-	"context"
 	"slices"
 	"strings"
 
@@ -156,35 +155,4 @@ func (pl *plan) checkOp(op *wire.Op, set *policy.Set, policyErr *api.Problem) *a
 func exceedsBurst(op *wire.Op, set *policy.Set) bool {
 	return (op.Kind == wire.Take || op.Kind == wire.Peek) && op.Cost > set.MinBurst &&
 		set.Enforcement == wire.Enforce && !op.Overdraw && op.Costs == ""
-}
-
-// awaitCatalog waits for the catalog to catch up if b names an unknown policy. A node that has just started
-// or was cut off must not claim that a policy doesn't exist. With NoForward it fails at once, because the
-// caller can ask another node. On a removed node it always fails.
-func (l *Limiter) awaitCatalog(ctx context.Context, b *wire.Batch, opts Options) error {
-	if l.catalog.Removed() {
-		return api.NewProblem(api.Draining, "this node was removed from the cluster; use another node")
-	}
-	if l.canResolve(b, opts.Forbidden) || l.catalog.CatalogCurrent() {
-		return nil
-	}
-	for !opts.NoForward && sleepBeforeRetry(ctx, minRetryWait) {
-		if l.catalog.CatalogCurrent() {
-			return nil
-		}
-	}
-	return tryLater(api.NoLeader, "this node does not have all the policies, "+
-		"because it is starting or has lost contact with the catalog's leader")
-}
-
-// canResolve reports whether the catalog has a slot map, and all the policies that b needs.
-func (l *Limiter) canResolve(b *wire.Batch, forbidden Forbidden) bool {
-	for i := range b.Policies {
-		if p := &b.Policies[i]; p.Inline == nil && forbidden.Policies[p.Name] == nil && !wire.IsExternal(p.Name) {
-			if _, ok := l.catalog.LimitSet(p.Name); !ok {
-				return false
-			}
-		}
-	}
-	return l.catalog.SlotMapVersion() > 0
 }

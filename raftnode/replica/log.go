@@ -15,7 +15,7 @@ import (
 // enqueueTimeout is how long Raft's main loop may take to accept an entry. It may be busy with a write to the log.
 const enqueueTimeout = 5 * time.Second
 
-// Propose marks an entry with the cluster's format and hands it to Raft. It doesn't wait for the outcome.
+// Propose writes the cluster's format into an entry, and hands the entry to Raft. It doesn't wait for the outcome.
 func (r *Replica) Propose(entry []byte) raft.ApplyFuture {
 	header.SetFormat(entry, r.cfg.Format())
 	return r.raft.Apply(entry, enqueueTimeout)

@@ -1,0 +1,80 @@
+package limiter
+
+import (
+	"context"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// Catalog is this node's copy of the catalog: the policies and the slot map. It is safe for
+// concurrent use, and as fast as a map.
+type Catalog interface {
+	// CatalogCurrent reports whether the copy is up to date. If not, it may lack policies.
+	CatalogCurrent() bool
+	// Removed reports whether the node was removed from its cluster. Then the copy is out of
+	// date, and the node must not decide anything.
+	Removed() bool
+	// LimitSet returns the limits of a policy.
+	LimitSet(name string) (*policy.Set, bool)
+	// Route returns the shard that owns a slot.
+	Route(slot uint16) (shard uint32)
+	// SlotMapVersion returns the version of the map that Route reads.
+	SlotMapVersion() uint64
+}
+
+// NotLeaderForKey returns the error for a key whose shard this node doesn't lead. Unlike a result in a reply, it
+// includes the leader's address.
+func (l *Limiter) NotLeaderForKey(policy, key string) *api.Problem {
+	return l.notLeader(l.shardOf(policy, key))
+}
+
+func (l *Limiter) shardOf(policy, key string) uint32 {
+	if s, ok := l.catalog.LimitSet(policy); ok {
+		return l.catalog.Route(s.Slot(key))
+	}
+	return l.catalog.Route(api.Slot(key))
+}
+
+func (l *Limiter) notLeader(shard uint32) *api.Problem {
+	leader := l.shards.Leader(shard)
+	p := api.NewProblem(api.NotLeader, "this node does not lead shard %d and does not know who does", shard)
+	if leader.Known {
+		p = api.NewProblem(api.NotLeader, "another node leads shard %d", shard)
+		p.Leader = leader.HTTP
+	}
+	p.Shard, p.SlotMapVersion = &shard, l.catalog.SlotMapVersion()
+	return p
+}
+
+// awaitCatalog waits for the catalog to catch up if b names an unknown policy. A node that has just started
+// or was cut off must not claim that a policy doesn't exist. With NoForward it fails at once, because the
+// caller can ask another node. On a removed node it always fails.
+func (l *Limiter) awaitCatalog(ctx context.Context, b *wire.Batch, opts Options) error {
+	if l.catalog.Removed() {
+		return api.NewProblem(api.Draining, "this node was removed from the cluster; use another node")
+	}
+	if l.canResolve(b, opts.Forbidden) || l.catalog.CatalogCurrent() {
+		return nil
+	}
+	for !opts.NoForward && sleepBeforeRetry(ctx, minRetryWait) {
+		if l.catalog.CatalogCurrent() {
+			return nil
+		}
+	}
+	return tryLater(api.NoLeader, "this node does not have all the policies, "+
+		"because it is starting or has lost contact with the catalog's leader")
+}
+
+// canResolve reports whether the catalog has a slot map, and all the policies that b needs.
+func (l *Limiter) canResolve(b *wire.Batch, forbidden Forbidden) bool {
+	for i := range b.Policies {
+		if p := &b.Policies[i]; p.Inline == nil && forbidden.Policies[p.Name] == nil && !wire.IsExternal(p.Name) {
+			if _, ok := l.catalog.LimitSet(p.Name); !ok {
+				return false
+			}
+		}
+	}
+	return l.catalog.SlotMapVersion() > 0
+}
