@@ -49,7 +49,7 @@ func TestBreakerFailsCallsWithNewPolicyAtOnce(t *testing.T) {
 		c := f.client()
 		f.always(silence)
 		c.Take(t.Context(), "api", "k", 1) // opens the breaker
-		external := wire.External(wire.EnvoyPolicy, wire.Limit{Rate: 1, PerNS: int64(time.Second), Burst: 1})
+		external := wire.ExternalName(wire.EnvoyPolicy, wire.Limit{Rate: 1, PerNS: int64(time.Second), Burst: 1})
 		// The client waits once to fetch a new policy. It doesn't wait for an external one, which no node would send.
 		for policy, wait := range map[string]time.Duration{"new": 2 * time.Second, external: 0} {
 			start := time.Now()

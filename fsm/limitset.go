@@ -73,7 +73,7 @@ func decodeLimitSet(encoded string) (*limitSet, error) {
 	s := &limitSet{
 		name: set.Policy, keyspace: set.Policy, keyLimits: len(set.Limits) - set.PoolLimits, revision: set.Revision,
 		encoded: own, encodedForReply: own, err: checkSet(&set),
-		shadow: set.Enforcement == wire.Shadow, off: set.Enforcement == wire.Off,
+		shadow: set.Enforcement == wire.EnforceShadow, off: set.Enforcement == wire.EnforceOff,
 		leaseTTLMS: set.LeaseTTLMS, maxKeys: set.MaxKeys,
 	}
 	s.warnings = warningsOf(&set)

@@ -112,7 +112,8 @@ func parseSet(args []string, limits string) *policy.Set {
 		case "zone":
 			info.Zone = must(policydoc.ZoneRules(value, zoneRulesFrom))
 		default:
-			info.Enforcement = lookUp(map[string]wire.Enforcement{"shadow": wire.Shadow, "off": wire.Off}, name)
+			byName := map[string]wire.Enforcement{"shadow": wire.EnforceShadow, "off": wire.EnforceOff}
+			info.Enforcement = lookUp(byName, name)
 		}
 	}
 	algorithms := map[string]wire.Algorithm{

@@ -23,7 +23,7 @@ func (m *Machine) LoadSnapshot(r io.Reader) error {
 		return err
 	}
 	h := in.Header()
-	want := snapshot.Header{Kind: snapshot.KindBuckets, Version: uint16(header.Newest), Shard: m.shard}
+	want := snapshot.Header{Kind: snapshot.KindBuckets, Version: uint16(header.Newest), Group: m.shard}
 	if err := h.Check(want); err != nil {
 		return err
 	}

@@ -50,7 +50,7 @@ func TestLoadSnapshotRejectsAnotherShardsSnapshot(t *testing.T) {
 func craftSnapshot(t testing.TB, set []byte, typ uint8, payload []byte) io.Reader {
 	t.Helper()
 	var file bytes.Buffer
-	h := snapshot.Header{Kind: snapshot.KindBuckets, Version: 1, Shard: testShard, TimeNS: day}
+	h := snapshot.Header{Kind: snapshot.KindBuckets, Version: 1, Group: testShard, TimeNS: day}
 	w := snapshot.NewWriter(&file, h)
 	testutil.Must(t, errors.Join(w.Record(recSet, set), w.Record(typ, payload), w.Close()))
 	return &file

@@ -100,7 +100,7 @@ func (c *Capture) Release() {
 func (c *Capture) WriteTo(w io.Writer) (int64, error) {
 	sw := snapshot.NewWriter(w, snapshot.Header{
 		Kind: snapshot.KindBuckets, Version: uint16(c.format),
-		Shard: c.m.shard, Index: c.index, TimeNS: c.stamp,
+		Group: c.m.shard, Index: c.index, TimeNS: c.stamp,
 	})
 	err := c.write(sw)
 	return sw.Size(), err

@@ -16,7 +16,7 @@ func (m *Machine) StalePeek(op wire.Op, ps *policy.Set) []byte {
 	defer m.mu.RUnlock()
 	var res result
 	var sets [][]byte
-	switch e := m.peek(&operation{Op: op}, ps, &res); {
+	switch e := m.stalePeek(&operation{Op: op}, ps, &res); {
 	case e.failed():
 		res.Result = e.result()
 	case res.overflow:
@@ -30,8 +30,8 @@ func (m *Machine) StalePeek(op wire.Op, ps *policy.Set) []byte {
 	return wire.FinishReply(reply, 0, sets)
 }
 
-// peek must not write to m, not even to its buffers, because it runs under the read lock.
-func (m *Machine) peek(op *operation, ps *policy.Set, res *result) opError {
+// stalePeek must not write to m, not even to its buffers, because it runs under the read lock.
+func (m *Machine) stalePeek(op *operation, ps *policy.Set, res *result) opError {
 	s, err := decodeLimitSet(string(ps.Encoded))
 	switch {
 	case err != nil:

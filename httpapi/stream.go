@@ -53,7 +53,7 @@ func (s *Server) serveStream(w http.ResponseWriter, r *http.Request) {
 		if s.stopping.Err() != nil { // the line above may have replaced Shutdown's deadline
 			return
 		}
-		frame, err := wire.ReadFrame(in)
+		frame, err := wire.ReadFrameHeader(in)
 		if err != nil {
 			return
 		}
@@ -84,7 +84,9 @@ func (w *frameWriter) Write(body []byte) (int, error) {
 		return 0, w.err
 	}
 	seconds, _ := strconv.ParseUint(cmp.Or(w.header.Get("Retry-After"), "0"), 10, 16)
-	frame := wire.Frame{Length: uint32(len(body)), Status: uint16(w.status), RetryAfter: uint16(seconds)}.EncodeHeader()
+	frame := wire.FrameHeader{
+		Length: uint32(len(body)), Status: uint16(w.status), RetryAfter: uint16(seconds),
+	}.Encode()
 	w.conn.SetWriteDeadline(time.Now().Add(writeTimeout))
 	if _, w.err = w.conn.Write(append(frame, body...)); w.err != nil {
 		return 0, w.err

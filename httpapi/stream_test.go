@@ -39,14 +39,14 @@ func (node *testNode) openStream(t *testing.T, header string) testStream {
 
 func (s testStream) send(batch []byte) {
 	s.t.Helper()
-	_, err := s.conn.Write(append(wire.Frame{Length: uint32(len(batch))}.EncodeHeader(), batch...))
+	_, err := s.conn.Write(append(wire.FrameHeader{Length: uint32(len(batch))}.Encode(), batch...))
 	testutil.Must(s.t, err)
 }
 
 // want reads a response with the given problem, or with a reply if code is empty.
-func (s testStream) want(code api.Code) wire.Frame {
+func (s testStream) want(code api.Code) wire.FrameHeader {
 	s.t.Helper()
-	frame, err := wire.ReadFrame(s.in)
+	frame, err := wire.ReadFrameHeader(s.in)
 	testutil.Must(s.t, err)
 	body := make([]byte, frame.Length)
 	_, err = io.ReadFull(s.in, body)
@@ -103,7 +103,7 @@ func TestAStreamOutlivesErrors(t *testing.T) {
 func TestABatchThatIsCutOffIsNeitherAppliedNorAnswered(t *testing.T) {
 	node := newTestNode(t)
 	s := node.openStream(t, "Accept: */*")
-	_, err := s.conn.Write(append(wire.Frame{Length: uint32(len(takeBatch) + 1)}.EncodeHeader(), takeBatch...))
+	_, err := s.conn.Write(append(wire.FrameHeader{Length: uint32(len(takeBatch) + 1)}.Encode(), takeBatch...))
 	testutil.Must(t, err)
 	testutil.Must(t, s.conn.(*net.TCPConn).CloseWrite())
 	s.wantClosed()
@@ -117,7 +117,7 @@ func TestAnUnreadReplyCountsAgainstTheMemoryQuota(t *testing.T) {
 	node.onSubmit(replyWith(huge))
 	s := node.openStream(t, "Accept: */*")
 	s.send(takeBatch)
-	_, err := wire.ReadFrame(s.in)
+	_, err := wire.ReadFrameHeader(s.in)
 	testutil.Must(t, err)
 	testutil.Equal(t, "the bytes in flight", node.handler.inFlight.Used(), quota.RequestBytes)
 }

@@ -77,9 +77,9 @@ func (n *Node) findNewNode(ctx context.Context, want api.MemberRequest) (m membe
 		if m, err = n.awaitJoinRequest(ctx, want.ID); err != nil {
 			return m, err
 		}
-		want = m.Request() // it can reach this node, but its own address may be wrong
+		want = m.ToAPI() // it can reach this node, but its own address may be wrong
 	}
-	if m, err = n.awaitNodeAt(ctx, want.Raft); err == nil && m.Request() != want {
+	if m, err = n.awaitNodeAt(ctx, want.Raft); err == nil && m.ToAPI() != want {
 		err = api.NewProblem(api.InvalidRequest,
 			"the node at %s has a different id or address: it is %s at %s and %s", want.Raft, m.ID, m.Raft, m.HTTP)
 	}

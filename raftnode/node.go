@@ -109,14 +109,14 @@ func newNode(cfg Config, boot bootstrap.Config, data disk.Disk, nodeFile *disk.N
 		Self: n.meshIdentity, OnDisconnect: n.onDisconnect,
 	})
 	n.peers = peers.New(peers.Config{
-		Self: n.self, Members: nodeFile.Get().Members, Port: n.port, Clock: n.clock, Logger: n.logger,
+		Self: n.self, Members: nodeFile.Get().Members, Port: n.port, SteadyClock: n.clock, Logger: n.logger,
 		Status: n.ownStatus, RaftMembers: n.raftMembers, RemovalBegun: n.removalBegun,
 		OnChange: n.updateNodeFile, OnFatal: n.fail,
 	})
 	n.groups = group.New(group.Config{
 		Self: n.self, DataDir: cfg.DataDir, Disk: data, NodeFile: nodeFile, Port: n.port, Peers: n.peers,
 		CatalogMachine: n.catalogMachine, RemovalBegun: n.removalBegun,
-		Clock: n.clock, WallClock: cfg.WallClock, Logger: n.logger,
+		SteadyClock: n.clock, WallClock: cfg.WallClock, Logger: n.logger,
 		CallerMemory: cfg.CallerMemory, ElectionTimeout: cfg.ElectionTimeout,
 		DiskFull: n.diskFull, OnApply: n.onApply, OnFatal: n.fail,
 	})

@@ -83,7 +83,7 @@ func (n *Node) Cluster() api.Cluster {
 	case err != nil:
 		members = []member.Member{n.self}
 	case n.awaitsApproval():
-		members, cluster.Waiting = n.peers.Others(), []api.MemberRequest{n.self.Request()}
+		members, cluster.Waiting = n.peers.Others(), []api.MemberRequest{n.self.ToAPI()}
 	default:
 		members = catalog.Members()
 		if n.Removed() { // the entry that removes it from the catalog's group may never reach it
@@ -91,7 +91,7 @@ func (n *Node) Cluster() api.Cluster {
 		}
 		for _, m := range n.peers.Joiners() {
 			if n.needsApproval(catalog, m) {
-				cluster.Waiting = append(cluster.Waiting, m.Request())
+				cluster.Waiting = append(cluster.Waiting, m.ToAPI())
 			}
 		}
 	}

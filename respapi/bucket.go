@@ -29,7 +29,7 @@ func newRedisBucket(key string, burst int64, rate, period float64) redisBucket {
 	burst = min(burst, api.MaxCost)
 	limit := wire.Limit{Rate: int64(rate), PerNS: int64(math.Round(period * 1e9)), Burst: max(1, burst)}
 	return redisBucket{
-		policy:   wire.External(wire.RedisPolicy, limit),
+		policy:   wire.ExternalName(wire.RedisPolicy, limit),
 		key:      adapter.FitKey(key),
 		burst:    burst,
 		interval: time.Duration(limit.PerNS).Seconds() / rate,

@@ -58,7 +58,7 @@ func TestTakeChargesAPolicyOncePerRequestID(t *testing.T) {
 // policy/external.go.
 func TestTakeRejectsTheNamesOfExternalLimits(t *testing.T) {
 	addr, _ := startServer(t)
-	name := wire.External(wire.EnvoyPolicy, wire.Limit{Rate: 1, PerNS: int64(time.Second), Burst: 1})
+	name := wire.ExternalName(wire.EnvoyPolicy, wire.Limit{Rate: 1, PerNS: int64(time.Second), Burst: 1})
 	err := connect(t, redis.Options{Addr: addr}).Do(t.Context(), "RL.TAKE", name, "k").Err()
 	testutil.Contains(t, "the error", fmt.Sprint(err), "reserved")
 }

@@ -85,7 +85,7 @@ func Run(ctx context.Context, settings *Settings, store adapter.Store) error {
 // awaitStore waits until the store responds. A wrong address or access token must stall the rollout, because Envoy
 // allows everything while it gets errors.
 func (s *service) awaitStore(ctx context.Context) {
-	policy := wire.External(wire.EnvoyPolicy, wire.Limit{Rate: 1, PerNS: int64(time.Second), Burst: 1})
+	policy := wire.ExternalName(wire.EnvoyPolicy, wire.Limit{Rate: 1, PerNS: int64(time.Second), Burst: 1})
 	_ = poll.Until(ctx, time.Second, func() bool {
 		err := s.probe(ctx, policy)
 		if err != nil && ctx.Err() == nil {

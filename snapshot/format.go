@@ -33,7 +33,7 @@ const (
 type Header struct {
 	Kind    uint8
 	Version uint16 // of the content; each kind has its own
-	Shard   uint32 // number of the Raft group
+	Group   uint32 // number of the Raft group
 	Index   uint64 // last Raft index in this state
 	TimeNS  uint64 // last cluster time in this state, nanoseconds
 }
@@ -46,8 +46,8 @@ func (h Header) Check(want Header) error {
 	case h.Version < 1 || h.Version > want.Version:
 		return fmt.Errorf("snapshot: kind %d has content version %d, and this build reads only versions up to %d",
 			h.Kind, h.Version, want.Version)
-	case h.Shard != want.Shard:
-		return fmt.Errorf("snapshot: the file has the state of shard %d, not %d", h.Shard, want.Shard)
+	case h.Group != want.Group:
+		return fmt.Errorf("snapshot: the file has the state of shard %d, not %d", h.Group, want.Group)
 	}
 	return nil
 }

@@ -57,7 +57,7 @@ func (r *Reader) readHeader() error {
 	r.header = Header{
 		Kind:    b[10],
 		Version: le.Uint16(b[12:]),
-		Shard:   le.Uint32(b[16:]),
+		Group:   le.Uint32(b[16:]),
 		Index:   le.Uint64(b[24:]),
 		TimeNS:  le.Uint64(b[32:]),
 	}
@@ -89,7 +89,7 @@ func (r *Reader) Each(fn func(typ uint8, payload []byte) error) error {
 			return err
 		}
 		if err := fn(typ, payload); err != nil {
-			return fmt.Errorf("snapshot of shard %d: record %d of type %d: %w", r.header.Shard, r.count, typ, err)
+			return fmt.Errorf("snapshot of shard %d: record %d of type %d: %w", r.header.Group, r.count, typ, err)
 		}
 	}
 }

@@ -17,7 +17,7 @@ type record struct {
 	payload string
 }
 
-var testHeader = Header{Kind: KindBuckets, Version: 3, Shard: 5, Index: 884213, TimeNS: 93200000000}
+var testHeader = Header{Kind: KindBuckets, Version: 3, Group: 5, Index: 884213, TimeNS: 93200000000}
 
 func encode(t testing.TB, h Header, records ...record) []byte {
 	t.Helper()
@@ -88,14 +88,14 @@ func smallFile(t testing.TB) []byte {
 }
 
 func TestCheckRejectsOtherStates(t *testing.T) {
-	want := Header{Kind: KindBuckets, Version: 3, Shard: 5}
+	want := Header{Kind: KindBuckets, Version: 3, Group: 5}
 	if err := testHeader.Check(want); err != nil {
 		t.Errorf("Check rejected a matching header: %v", err)
 	}
 	for _, h := range []Header{
-		{Kind: KindCatalog, Version: 3, Shard: 5},
-		{Kind: KindBuckets, Version: 4, Shard: 5},
-		{Kind: KindBuckets, Version: 3, Shard: 6},
+		{Kind: KindCatalog, Version: 3, Group: 5},
+		{Kind: KindBuckets, Version: 4, Group: 5},
+		{Kind: KindBuckets, Version: 3, Group: 6},
 	} {
 		if h.Check(want) == nil {
 			t.Errorf("Check accepted %+v as %+v", h, want)

@@ -29,7 +29,7 @@ func NewWriter(w io.Writer, h Header) *Writer {
 	binary.LittleEndian.PutUint16(b[8:], formatVersion)
 	b[10] = h.Kind
 	binary.LittleEndian.PutUint16(b[12:], h.Version)
-	binary.LittleEndian.PutUint32(b[16:], h.Shard)
+	binary.LittleEndian.PutUint32(b[16:], h.Group)
 	binary.LittleEndian.PutUint64(b[24:], h.Index)
 	binary.LittleEndian.PutUint64(b[32:], h.TimeNS)
 	binary.LittleEndian.PutUint32(b[20:], headerCRC(&b))

@@ -160,7 +160,7 @@ func newOp(in *wire.Op, sets []*LimitSet, caller uint64) Op {
 func newSet(info *wire.LimitSet) *LimitSet {
 	s := &LimitSet{
 		Policy: info.Policy, Revision: info.Revision, Pool: info.PoolLimits, maxKeys: info.MaxKeys,
-		shadow: info.Enforcement == wire.Shadow, Off: info.Enforcement == wire.Off,
+		shadow: info.Enforcement == wire.EnforceShadow, Off: info.Enforcement == wire.EnforceOff,
 		Mode: info.Mode, LeaseTTL: info.LeaseTTLMS,
 	}
 	for _, in := range info.Limits {

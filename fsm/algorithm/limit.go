@@ -276,8 +276,8 @@ type Moment struct {
 }
 
 // ShiftTo returns the moment at another cluster time, assuming no clock correction in between.
-func (m Moment) ShiftTo(now uint64) Moment {
-	return Moment{now, ClampWall(m.Wall + int64(now-m.Stamp))}
+func (m Moment) ShiftTo(stamp uint64) Moment {
+	return Moment{stamp, ClampWall(m.Wall + int64(stamp-m.Stamp))}
 }
 
 // ClampWall limits a time of day to the range of the calendar.

@@ -45,7 +45,7 @@ func TestABadCatalogSnapshotChangesNothing(t *testing.T) {
 	for name, bad := range map[string][]byte{
 		"truncated":           good[:len(good)-1],
 		"wrong kind":          file(other(func(h *snapshot.Header) { h.Kind = snapshot.KindBuckets }), head),
-		"wrong shard":         file(other(func(h *snapshot.Header) { h.Shard = 1 }), head),
+		"wrong shard":         file(other(func(h *snapshot.Header) { h.Group = 1 }), head),
 		"a newer version":     file(other(func(h *snapshot.Header) { h.Version = 99 }), head),
 		"empty":               file(h),
 		"no head":             file(h, pol("a", 1)),

@@ -101,7 +101,7 @@ func (r *Recorder) Answered(caller api.Caller, b *wire.Batch, encoded []byte) {
 			bySet[res.SetIndex][resultDenied]++
 		case res.Shadowed:
 			bySet[res.SetIndex][resultShadowed]++
-		case reply.Sets[res.SetIndex].Enforcement == wire.Off:
+		case reply.Sets[res.SetIndex].Enforcement == wire.EnforceOff:
 			bySet[res.SetIndex][resultOff]++
 		default:
 			bySet[res.SetIndex][resultAllowed]++

@@ -24,7 +24,7 @@ type Store interface {
 
 // Request is a take, peek, refund or reset.
 type Request struct {
-	Policy  string // a name, or the result of [wire.External]
+	Policy  string // a name, or the result of [wire.ExternalName]
 	wire.Op        // Op.PolicyIndex is ignored
 }
 

@@ -114,7 +114,7 @@ func (s *Sender) attempt(ctx context.Context, b *batch) (batchState, error) {
 // isFromShard reports whether a reply shows that the shard works. A node needs no shard to refuse an invalid
 // operation, or to allow a take whose policy is off.
 func isFromShard(r *wire.Reply) bool {
-	isCounted := func(s wire.LimitSet) bool { return s.Enforcement != wire.Off }
+	isCounted := func(s wire.LimitSet) bool { return s.Enforcement != wire.EnforceOff }
 	return r.Commit.Index != 0 || slices.ContainsFunc(r.Sets, isCounted)
 }
 

@@ -104,7 +104,7 @@ func (pl *plan) checkAtomic() error {
 // of it passes or all of it goes to its shard.
 func (pl *plan) allowUnenforced() {
 	off := func(planned plannedOp) bool {
-		return planned.kind == wire.Take && planned.problem == nil && planned.set.Enforcement == wire.Off
+		return planned.kind == wire.Take && planned.problem == nil && planned.set.Enforcement == wire.EnforceOff
 	}
 	if pl.mustStayWhole() && slices.ContainsFunc(pl.ops, func(planned plannedOp) bool { return !off(planned) }) {
 		return

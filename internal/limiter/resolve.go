@@ -23,7 +23,7 @@ type resolver struct {
 	catalog     Catalog
 	allowInline bool
 	inline      *lru.Cache[string, *policy.Set] // parsed limits by their JSON
-	external    *lru.Cache[string, *policy.Set] // parsed limits by their [wire.External] name
+	external    *lru.Cache[string, *policy.Set] // parsed limits by their [wire.ExternalName] name
 }
 
 func newResolver(catalog Catalog, allowInline bool) resolver {
@@ -154,5 +154,5 @@ func (pl *plan) checkOp(op *wire.Op, set *policy.Set, policyErr *api.Problem) *a
 // exceedsBurst reports whether a take or a peek costs more than its bucket can ever hold.
 func exceedsBurst(op *wire.Op, set *policy.Set) bool {
 	return (op.Kind == wire.Take || op.Kind == wire.Peek) && op.Cost > set.MinBurst &&
-		set.Enforcement == wire.Enforce && !op.Overdraw && op.Costs == ""
+		set.Enforcement == wire.EnforceFully && !op.Overdraw && op.Costs == ""
 }

@@ -139,7 +139,7 @@ func TestClientsGetPoliciesWithTheError(t *testing.T) {
 		b := inSession(batchOf(take("small", k1), take("open", k1), take("soft", k1), take("nowhere", k1)), 1)
 		err := c.n1.AttachPolicies(b, Forbidden{}, c.n1.ask(b).want("failed: no-leader").err)
 		var got []string
-		for _, s := range wire.SetsOf(api.AsProblem(err)) {
+		for _, s := range wire.ProblemPolicies(api.AsProblem(err)) {
 			isOpen := s.OnUnavailable == wire.FailOpen
 			got = append(got, fmt.Sprint(s.Policy, " ", s.ModeName(), " ", isOpen, s.Limits[0].Burst))
 		}

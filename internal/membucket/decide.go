@@ -113,7 +113,7 @@ func (t *Table) DecideByFailureRule(policy string, op *wire.Op, set *wire.LimitS
 	switch {
 	case set.OnUnavailable == wire.FailClosed, expired, op.Kind != wire.Take && op.Kind != wire.Peek:
 		return Decision{Verdict: Undecided}
-	case set.OnUnavailable == wire.FailOpen || set.Enforcement != wire.Enforce:
+	case set.OnUnavailable == wire.FailOpen || set.Enforcement != wire.EnforceFully:
 		return Decision{Verdict: Allowed, Source: wire.FromOpen}
 	}
 	now, e := t.now(), t.find(policy, op.Key)

@@ -29,7 +29,7 @@ func TestFailureRules(t *testing.T) {
 		"closed":            {rule: wire.FailClosed, want: decidedByNobody},
 		"open":              {rule: wire.FailOpen, want: wire.FromOpen},
 		"local":             {rule: wire.FailLocal, want: wire.FromLocal},
-		"local, but shadow": {rule: wire.FailLocal, enforcement: wire.Shadow, want: wire.FromOpen},
+		"local, but shadow": {rule: wire.FailLocal, enforcement: wire.EnforceShadow, want: wire.FromOpen},
 		"peek":              {rule: wire.FailLocal, kind: wire.Peek, want: wire.FromLocal},
 		"refund":            {rule: wire.FailOpen, kind: wire.Refund, want: decidedByNobody},
 		"about to expire":   {rule: wire.FailOpen, outage: time.Minute - 1, want: wire.FromOpen},

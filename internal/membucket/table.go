@@ -73,7 +73,7 @@ func (t *Table) entryMode(set *wire.LimitSet) (mode wire.Mode, ok bool) {
 	fromMemory := set.Mode == wire.ModeLeased && set.LeaseTTLMS > 0 ||
 		set.Mode == wire.ModeSoft && set.SyncIntervalMS > 0
 	switch {
-	case len(set.Limits) == 0 || set.Enforcement != wire.Enforce:
+	case len(set.Limits) == 0 || set.Enforcement != wire.EnforceFully:
 		return 0, false
 	case fromMemory && !t.stopped.Load():
 		return set.Mode, true

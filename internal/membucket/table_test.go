@@ -77,8 +77,8 @@ func TestStrictAndShadowPoliciesHaveNoEntry(t *testing.T) {
 	table := newTestTable()
 	for name, change := range map[string]func(*wire.LimitSet){
 		"strict": func(s *wire.LimitSet) { s.Mode = wire.ModeStrict },
-		"shadow": func(s *wire.LimitSet) { s.Enforcement = wire.Shadow },
-		"off":    func(s *wire.LimitSet) { s.Enforcement = wire.Off },
+		"shadow": func(s *wire.LimitSet) { s.Enforcement = wire.EnforceShadow },
+		"off":    func(s *wire.LimitSet) { s.Enforcement = wire.EnforceOff },
 		"empty":  func(s *wire.LimitSet) { s.Limits = nil },
 	} {
 		set := leasedSet(10, 10)

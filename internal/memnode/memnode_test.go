@@ -14,7 +14,7 @@ func TestAStoreEnforcesExternalLimits(t *testing.T) {
 	store, err := NewStore()
 	testutil.Must(t, err)
 	hourly := wire.Limit{Algorithm: wire.TokenBucket, Rate: 1, PerNS: int64(time.Hour), Burst: 1}
-	policy := wire.External(wire.EnvoyPolicy, hourly)
+	policy := wire.ExternalName(wire.EnvoyPolicy, hourly)
 	take := adapter.Request{Policy: policy, Op: wire.Op{Kind: wire.Take, Key: "k", Cost: 1}}
 	for i, want := range []bool{true, false} {
 		got := store.Decide(t.Context(), api.Caller{}, []adapter.Request{take})[0]

@@ -18,12 +18,12 @@ const (
 	RedisPolicy = AdHocPrefix + "redis"
 )
 
-// External returns a name that stands for [EnvoyPolicy] or [RedisPolicy] with the limit l. A batch carries it
+// ExternalName returns a name that stands for [EnvoyPolicy] or [RedisPolicy] with the limit l. A batch carries it
 // like the name of a policy, and the node reads the limit from it. A key keeps the same bucket whatever l is, so
 // changing the limit doesn't reset its usage.
 //
 // The name is the policy, followed by the algorithm, rate, period and burst: "inline:redis 0 3 1000000000 3".
-func External(policy string, l Limit) string {
+func ExternalName(policy string, l Limit) string {
 	name := append(make([]byte, 0, 80), policy...)
 	for _, n := range [...]int64{int64(l.Algorithm), l.Rate, l.PerNS, l.Burst} {
 		name = strconv.AppendInt(append(name, ' '), n, 10)
@@ -31,7 +31,7 @@ func External(policy string, l Limit) string {
 	return string(name)
 }
 
-// IsExternal reports whether name has the prefix of a name returned by [External].
+// IsExternal reports whether name has the prefix of a name returned by [ExternalName].
 func IsExternal(name string) bool {
 	return strings.HasPrefix(name, EnvoyPolicy+" ") || strings.HasPrefix(name, RedisPolicy+" ")
 }
@@ -45,7 +45,7 @@ func CheckNotExternal(name string) error {
 	return nil
 }
 
-// ParseExternal is the inverse of [External]. It doesn't check the values.
+// ParseExternal is the inverse of [ExternalName]. It doesn't check the values.
 func ParseExternal(name string) (policy string, l Limit, err error) {
 	_, err = fmt.Sscan(name, &policy, &l.Algorithm, &l.Rate, &l.PerNS, &l.Burst)
 	return policy, l, err

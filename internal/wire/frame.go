@@ -10,8 +10,8 @@ import (
 // client may send the next one.
 const StreamProtocol = "rlstore-batches"
 
-// Frame is the header of a message on a stream. The fields are big-endian, and the body follows them.
-type Frame struct {
+// FrameHeader is the header of a message on a stream. The fields are big-endian, and the body follows them.
+type FrameHeader struct {
 	Length     uint32 // of the body
 	Status     uint16 // 0 in requests
 	RetryAfter uint16 // in seconds; 0 if there is none
@@ -19,16 +19,17 @@ type Frame struct {
 
 const frameBytes = 8
 
-// EncodeHeader returns the encoded header, with room to append the body.
-func (f Frame) EncodeHeader() []byte {
+// Encode returns the encoded header, with room to append the body.
+func (f FrameHeader) Encode() []byte {
 	b := binary.BigEndian.AppendUint32(make([]byte, 0, frameBytes+f.Length), f.Length)
 	b = binary.BigEndian.AppendUint16(b, f.Status)
 	return binary.BigEndian.AppendUint16(b, f.RetryAfter)
 }
 
-// ReadFrame reads a header. The caller must read the body next.
-func ReadFrame(r io.Reader) (Frame, error) {
+// ReadFrameHeader reads a header. The caller must read the body next.
+func ReadFrameHeader(r io.Reader) (FrameHeader, error) {
 	var b [frameBytes]byte
 	_, err := io.ReadFull(r, b[:])
-	return Frame{binary.BigEndian.Uint32(b[:]), binary.BigEndian.Uint16(b[4:]), binary.BigEndian.Uint16(b[6:])}, err
+	order := binary.BigEndian
+	return FrameHeader{order.Uint32(b[:]), order.Uint16(b[4:]), order.Uint16(b[6:])}, err
 }

@@ -26,9 +26,9 @@ type Enforcement uint8
 
 // The values of [Enforcement].
 const (
-	Enforce Enforcement = 0
-	Shadow  Enforcement = 1 // tokens are counted, but no take is denied
-	Off     Enforcement = 2 // all takes are allowed, and nothing is counted
+	EnforceFully  Enforcement = 0
+	EnforceShadow Enforcement = 1 // tokens are counted, but no take is denied
+	EnforceOff    Enforcement = 2 // all takes are allowed, and nothing is counted
 )
 
 // Mode says who decides takes. With mode auto, each key is either strict or leased.
@@ -171,7 +171,7 @@ func (s *LimitSet) StoreSourceName() string {
 
 // SourceName returns the name of s.Source, or "off" if the policy is not enforced.
 func (s *LimitSet) SourceName() string {
-	if s.Enforcement == Off {
+	if s.Enforcement == EnforceOff {
 		return api.SourceOff
 	}
 	return s.Source.String()

@@ -56,7 +56,8 @@ func AppendLimitSet(dst []byte, s *LimitSet) []byte {
 	dst = binary.AppendUvarint(dst, s.Revision)
 	hasModes := s.Mode != ModeStrict || s.OnUnavailable != FailClosed
 	hasUnits := slices.ContainsFunc(s.Limits, func(l Limit) bool { return l.Unit != "" || l.WarnAt != 0 })
-	flags := codec.FlagIf(s.Enforcement == Shadow, setShadow) | codec.FlagIf(s.Enforcement == Off, setOff) |
+	flags := codec.FlagIf(s.Enforcement == EnforceShadow, setShadow) |
+		codec.FlagIf(s.Enforcement == EnforceOff, setOff) |
 		codec.FlagIf(len(s.Zone) > 0, setZone) | codec.FlagIf(hasModes, setModes) |
 		codec.FlagIf(s.Source != FromStore, setSource) | codec.FlagIf(s.MaxKeys != 0, setKeys) |
 		codec.FlagIf(s.PoolLimits != 0, setPool) | codec.FlagIf(hasUnits, setUnits)
@@ -122,9 +123,9 @@ func readLimitSet(r *codec.Reader) (s LimitSet) {
 	switch flags &^ (setZone | setModes | setSource | setKeys | setPool | setUnits) {
 	case 0:
 	case setShadow:
-		s.Enforcement = Shadow
+		s.Enforcement = EnforceShadow
 	case setOff:
-		s.Enforcement = Off
+		s.Enforcement = EnforceOff
 	default:
 		r.Fail(fmt.Errorf("unknown flags %#x", flags))
 	}
@@ -186,9 +187,10 @@ func readModes(r *codec.Reader, s *LimitSet) {
 	}
 }
 
-// SetsOf decodes the policies of a problem, a sequence of sets encoded by [AppendLimitSet]. A set without limits
-// means that the policy does not exist. SetsOf stops at the first malformed set. The sets share p's memory.
-func SetsOf(p *api.Problem) (sets []LimitSet) {
+// ProblemPolicies decodes the policies of a problem, a sequence of sets encoded by [AppendLimitSet]. A set without
+// limits means that the policy does not exist. ProblemPolicies stops at the first malformed set. The sets share p's
+// memory.
+func ProblemPolicies(p *api.Problem) (sets []LimitSet) {
 	for rest := p.Policies; len(rest) > 0; {
 		set, after, err := CutLimitSet(rest)
 		if err != nil {

@@ -126,7 +126,7 @@ func (r *Result) Problem() *api.Problem { return api.NewProblem(r.Code, "%s", r.
 // would be.
 func (r *Result) Allowed(set *LimitSet) bool {
 	if r.Status == StatusState {
-		return r.Limits[r.BindingIndex].RetryAfterUS == 0 || set.Enforcement != Enforce
+		return r.Limits[r.BindingIndex].RetryAfterUS == 0 || set.Enforcement != EnforceFully
 	}
 	return r.Status == StatusAllowed || r.Status == StatusHeld
 }

@@ -84,7 +84,7 @@ func listeningNode(t *testing.T, cfg Config) *Bootstrap {
 		Self: func() mesh.Identity { return mesh.Identity{MemberID: string(cfg.Self.ID)} },
 	})
 	tracker := peers.New(peers.Config{
-		Self: cfg.Self, Port: port, Clock: clustertime.NewSteadyClock(clustertime.MonotonicClock), Logger: logger,
+		Self: cfg.Self, Port: port, SteadyClock: clustertime.NewSteadyClock(clustertime.MonotonicClock), Logger: logger,
 		Status:       func() peers.Status { return peers.Status{BootstrapExpect: cfg.Expect, Shards: cfg.Shards} },
 		RemovalBegun: func(member.ID) bool { return false },
 	})

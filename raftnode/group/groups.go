@@ -34,7 +34,7 @@ type Config struct {
 	Port           *mesh.Port
 	Peers          *peers.Tracker
 	CatalogMachine *catalogfsm.Machine
-	Clock          *clustertime.SteadyClock
+	SteadyClock    *clustertime.SteadyClock
 	WallClock      clustertime.Clock
 	Logger         *slog.Logger
 	CallerMemory   int // see [fsm.Options]
@@ -120,7 +120,7 @@ func (gs *Groups) openGroup(id uint32) (*Group, *fsm.Machine, error) {
 	}
 	g := &Group{
 		ID: id, cfg: cfg, self: cfg.Self.ID, peers: cfg.Peers, logger: cfg.Logger.With("shard", describe.ShardID(id)),
-		clusterTime: clustertime.NewTimekeeper(cfg.Clock), countLeaderships: gs.countLeaderships,
+		clusterTime: clustertime.NewTimekeeper(cfg.SteadyClock), countLeaderships: gs.countLeaderships,
 		membersLock: semaphore.NewWeighted(1),
 	}
 	g.wasDamaged = g.repairState() != nil
@@ -133,7 +133,7 @@ func (gs *Groups) openGroup(id uint32) (*Group, *fsm.Machine, error) {
 	}
 	var err error
 	g.Replica, err = replica.Open(replica.Config{
-		ID: id, MemberID: g.self, Machine: machine, Time: g.clusterTime,
+		ID: id, MemberID: g.self, Machine: machine, ClusterTime: g.clusterTime,
 		Disk: cfg.Disk, Port: cfg.Port, Addresses: cfg.Peers,
 		FirstStart: firstStart, Founders: founders,
 		Format: cfg.activeFormat, RepairState: g.repairState, DiskFull: cfg.DiskFull,

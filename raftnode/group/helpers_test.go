@@ -42,8 +42,8 @@ func startAlone(t *testing.T) (*Catalog, *Shard) {
 	gs := New(Config{
 		Self: self, Disk: dir, NodeFile: nodeFile, Port: port, CatalogMachine: machine, Logger: logger,
 		Peers: peers.New(peers.Config{Self: self, Port: port, RemovalBegun: removed}), RemovalBegun: removed,
-		Clock:     clustertime.NewSteadyClock(func() int64 { return clock.Add(int64(100 * time.Millisecond)) }),
-		WallClock: clustertime.WallClock, ElectionTimeout: 50 * time.Millisecond,
+		SteadyClock: clustertime.NewSteadyClock(func() int64 { return clock.Add(int64(100 * time.Millisecond)) }),
+		WallClock:   clustertime.WallClock, ElectionTimeout: 50 * time.Millisecond,
 		DiskFull: func() bool { return false },
 		OnApply:  func(uint32, *raft.Log, any) {},
 		OnFatal:  func(err error) { t.Error(err) },

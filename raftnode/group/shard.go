@@ -111,7 +111,7 @@ func needsTick(s fsm.Stats, now uint64, format uint8) bool {
 // clocks agree with it. There is no need to wait for the entry, because later takes come after
 // it in the log.
 func (s *Shard) correctTimeOfDay() {
-	now := s.cfg.Clock.Now()
+	now := s.cfg.SteadyClock.Now()
 	var clocks []int64
 	voters := s.Replica.Voters()
 	for _, id := range voters {

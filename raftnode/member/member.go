@@ -68,8 +68,8 @@ type Member struct {
 	HTTP string `json:"http"` // base URL of the API
 }
 
-// Request returns the member's API representation, with its name instead of its member id.
-func (m Member) Request() api.MemberRequest {
+// ToAPI returns the member's API representation, with its name instead of its member id.
+func (m Member) ToAPI() api.MemberRequest {
 	return api.MemberRequest{ID: m.ID.Name(), Raft: m.Raft, HTTP: m.HTTP}
 }
 

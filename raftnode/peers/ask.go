@@ -53,14 +53,14 @@ func (t *Tracker) Ask(ctx context.Context, to member.Member) (s Status, err erro
 	callCtx, cancel := context.WithTimeout(ctx, askEvery)
 	defer cancel()
 	own := t.ownStatus()
-	asked, before := time.Now(), t.cfg.Clock.Now()
+	asked, before := time.Now(), t.cfg.SteadyClock.Now()
 	err = rpc.Call(callCtx, t.cfg.Port, to, rpc.MethodStatus, own, &s)
 	t.recordConfigProblem(to.ID, err)
 	if err != nil {
 		return s, err
 	}
 	s.AskedAt = asked
-	s.WallOffset = s.WallClock - (before+t.cfg.Clock.Now())/2
+	s.WallOffset = s.WallClock - (before+t.cfg.SteadyClock.Now())/2
 	for _, r := range own.Replicas {
 		if theirs, ok := s.Replica(r.Group); ok && !theirs.AwaitsDemotion && theirs.Dispatched+MaxLag >= r.Commit {
 			s.caughtUp = append(s.caughtUp, r.Group)

@@ -45,10 +45,10 @@ const (
 
 // Config configures a [Tracker].
 type Config struct {
-	Self    member.Member   // this node
-	Members []member.Member // the members saved by the previous run
-	Port    *mesh.Port
-	Clock   *clustertime.SteadyClock
+	Self        member.Member   // this node
+	Members     []member.Member // the members saved by the previous run
+	Port        *mesh.Port
+	SteadyClock *clustertime.SteadyClock
 	// Status returns the status of this node. The tracker adds Member, ProcessID and Joiners.
 	Status func() Status
 	// RaftMembers returns the members of the cluster with the addresses at which they joined. It
@@ -178,7 +178,7 @@ func (t *Tracker) Joiners() []member.Member {
 // addJoiner remembers a joiner, unless it could never join. If the list is full, addJoiner evicts another entry
 // at random. Each node asks again every second, so an attacker can't keep it off the list forever.
 func (t *Tracker) addJoiner(m member.Member) {
-	if r := m.Request(); m.Raft == "" || r.Check() != nil || t.cfg.RemovalBegun(m.ID) {
+	if r := m.ToAPI(); m.Raft == "" || r.Check() != nil || t.cfg.RemovalBegun(m.ID) {
 		return
 	}
 	t.mu.Lock()

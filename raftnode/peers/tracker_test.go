@@ -36,7 +36,7 @@ func startTracker(t *testing.T, id, cluster string, l net.Listener, cfg Config) 
 		Self: func() mesh.Identity { return mesh.Identity{MemberID: id, ClusterID: cluster} },
 	})
 	cfg.Port, cfg.Self = port, member.Member{ID: member.ID(id), Raft: l.Addr().String()}
-	cfg.Clock = clustertime.NewSteadyClock(clustertime.MonotonicClock)
+	cfg.SteadyClock = clustertime.NewSteadyClock(clustertime.MonotonicClock)
 	cfg.RemovalBegun = func(member.ID) bool { return false }
 	if cfg.OnChange == nil {
 		cfg.OnChange = func() {}

@@ -80,7 +80,7 @@ func (m *raftFSM) Snapshot() (raft.FSMSnapshot, error) {
 
 func (m *raftFSM) Restore(r io.ReadCloser) error {
 	defer r.Close()
-	m.replica.cfg.Time.RecordArrival()
+	m.replica.cfg.ClusterTime.RecordArrival()
 	if err := m.StateMachine.LoadSnapshot(r); err != nil {
 		return fmt.Errorf("load a snapshot of %s: %w", m.replica, err)
 	}

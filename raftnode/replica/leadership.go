@@ -104,8 +104,8 @@ func (r *Replica) prepare(ctx context.Context) error {
 		return err
 	}
 	stamp, _ := r.cfg.Machine.Last()
-	r.cfg.Time.BecomeLeader(stamp)
-	first, err := r.hooks.FirstEntry(r.cfg.Time.Now())
+	r.cfg.ClusterTime.BecomeLeader(stamp)
+	first, err := r.hooks.FirstEntry(r.cfg.ClusterTime.Now())
 	if err != nil || first == nil {
 		return err
 	}

@@ -61,7 +61,7 @@ func (r *Replica) openFiles(hlog hclog.Logger) error {
 		OnFatal: r.cfg.OnFatal,
 		OnStore: func(logs []*raft.Log, took time.Duration) {
 			if slices.ContainsFunc(logs, func(l *raft.Log) bool { return l.Type == raft.LogCommand }) {
-				r.cfg.Time.RecordArrival()
+				r.cfg.ClusterTime.RecordArrival()
 			}
 			r.metrics.logWrite.Observe(took.Seconds())
 		},

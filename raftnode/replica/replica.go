@@ -19,13 +19,13 @@ import (
 
 // Config is what a replica needs from its node.
 type Config struct {
-	ID        uint32 // of the group; 0 is the catalog
-	MemberID  member.ID
-	Machine   StateMachine
-	Time      *clustertime.Timekeeper // created before the log is opened
-	Disk      disk.Disk
-	Port      *mesh.Port
-	Addresses raft.ServerAddressProvider // current addresses of the members
+	ID          uint32 // of the group; 0 is the catalog
+	MemberID    member.ID
+	Machine     StateMachine
+	ClusterTime *clustertime.Timekeeper // created before the log is opened
+	Disk        disk.Disk
+	Port        *mesh.Port
+	Addresses   raft.ServerAddressProvider // current addresses of the members
 	// FirstStart means that the node has never opened all its groups, so the log may not exist yet.
 	FirstStart bool
 	// Founders lists the members of a new group. It is nil if the group exists already.

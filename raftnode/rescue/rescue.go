@@ -48,7 +48,7 @@ type Report struct {
 
 // Group is what [Recover] found for the catalog or a shard.
 type Group struct {
-	Shard uint32 `json:"shard"` // 0 is the catalog
+	ID uint32 `json:"shard"` // 0 is the catalog
 	// Lost says that nothing could be read, so the shard starts empty.
 	Lost bool `json:"lost,omitempty"`
 	// From is the data directory that has the newest entries of the shard.

@@ -23,7 +23,7 @@ type state struct {
 }
 
 func newState(group uint32) *state {
-	s := &state{Group: Group{Shard: group}}
+	s := &state{Group: Group{ID: group}}
 	if group == 0 {
 		s.catalog = catalogfsm.New()
 		s.machine = replica.Adapt(s.catalog)
@@ -37,7 +37,7 @@ func newState(group uint32) *state {
 // load loads the newest intact snapshot and applies the entries after it. It returns what it
 // could not read, and an error if this version of rlstore can't recover the state.
 func (s *state) load(src *source) (damage []error, err error) {
-	files, err := src.SnapshotFiles(s.Shard)
+	files, err := src.SnapshotFiles(s.ID)
 	if err != nil {
 		damage = append(damage, err)
 	}
@@ -49,7 +49,7 @@ func (s *state) load(src *source) (damage []error, err error) {
 		s.Index, s.Term = f.Index, f.Term
 		break
 	}
-	logs, err := src.Entries(s.Shard, s.Index)
+	logs, err := src.Entries(s.ID, s.Index)
 	if err != nil {
 		damage = append(damage, err)
 		s.CutOff = true
@@ -62,7 +62,7 @@ func (s *state) load(src *source) (damage []error, err error) {
 			if _, err := s.machine.Apply(l.Index, l.Data); err != nil {
 				return damage, fmt.Errorf("entry %d of shard %d in %s: %w; "+
 					"use the newest version of rlstore that ran in this cluster",
-					l.Index, s.Shard, src.path, err)
+					l.Index, s.ID, src.path, err)
 			}
 		}
 		s.Index, s.Term, s.Time = l.Index, l.Term, l.AppendedAt
@@ -84,7 +84,7 @@ func (s *state) loadSnapshot(path string) error {
 // completeReport counts the policies or buckets. A lost group starts over as a new one.
 func (s *state) completeReport() {
 	if s.Index == 0 {
-		s.Group = Group{Shard: s.Shard, Lost: true, Index: 1, Term: 1}
+		s.Group = Group{ID: s.ID, Lost: true, Index: 1, Term: 1}
 	}
 	if s.catalog != nil {
 		s.Policies = len(s.catalog.View().Policies)
@@ -95,7 +95,7 @@ func (s *state) completeReport() {
 
 // save writes the state as the snapshot of a group with one member and an empty log.
 func (s *state) save(dir *disk.Dir, self member.Member) error {
-	log, err := dir.OpenLog(s.Shard, true)
+	log, err := dir.OpenLog(s.ID, true)
 	if err != nil {
 		return err
 	}
@@ -103,7 +103,7 @@ func (s *state) save(dir *disk.Dir, self member.Member) error {
 	if err := log.SetUint64(disk.KeyTerm, s.Term); err != nil {
 		return err
 	}
-	snaps, err := dir.OpenSnapshots(s.Shard, hclog.NewNullLogger())
+	snaps, err := dir.OpenSnapshots(s.ID, hclog.NewNullLogger())
 	if err != nil {
 		return err
 	}

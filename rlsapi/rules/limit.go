@@ -48,7 +48,7 @@ type Limit struct {
 
 	// Prepare sets these.
 	Reported  *rls.RateLimitResponse_RateLimit `yaml:"-"` // the limit as responses report it
-	Encoded   string                           `yaml:"-"` // the limit as a policy name for the store; see [wire.External]
+	Encoded   string                           `yaml:"-"` // the result of [wire.ExternalName]
 	KeySuffix string                           `yaml:"-"` // appended to keys, so that each limit gets its own bucket
 }
 
@@ -88,7 +88,7 @@ func (l *Limit) Prepare() error {
 			return errors.New("replaces should not contain name of same descriptor")
 		}
 	}
-	l.Encoded = wire.External(wire.EnvoyPolicy, stored)
+	l.Encoded = wire.ExternalName(wire.EnvoyPolicy, stored)
 	l.Reported = &rls.RateLimitResponse_RateLimit{Name: l.Name, RequestsPerUnit: l.Requests, Unit: unit}
 	return nil
 }

@@ -29,7 +29,7 @@ type PolicyCache struct {
 // policiesIn returns the policies that came with a node's reply or error.
 func policiesIn(reply *wire.Reply, err error) []wire.LimitSet {
 	if err != nil {
-		return wire.SetsOf(api.AsProblem(err))
+		return wire.ProblemPolicies(api.AsProblem(err))
 	}
 	return reply.Sets
 }

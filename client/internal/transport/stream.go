@@ -30,7 +30,7 @@ type stream struct {
 
 // response is a frame from the node.
 type response struct {
-	wire.Frame
+	wire.FrameHeader
 	body []byte
 }
 
@@ -125,7 +125,7 @@ func (s *stream) readResponses() {
 	defer close(s.responses)
 	in := bufio.NewReaderSize(s.conn, 64<<10)
 	for {
-		frame, err := wire.ReadFrame(in)
+		frame, err := wire.ReadFrameHeader(in)
 		if err != nil || frame.Length > maxResponse || len(s.responses) > 0 { // nobody has asked for another response
 			return
 		}
@@ -144,7 +144,7 @@ func (n *Node) exchange(ctx context.Context, s *stream, batch batcher.Request) (
 		return nil, batcher.ErrStopped
 	}
 	stop := context.AfterFunc(ctx, func() { s.conn.Close() })
-	frame := wire.Frame{Length: uint32(len(batch.Body))}.EncodeHeader()
+	frame := wire.FrameHeader{Length: uint32(len(batch.Body))}.Encode()
 	if _, err := s.conn.Write(append(frame, batch.Body...)); err != nil {
 		s.conn.Close()
 	}

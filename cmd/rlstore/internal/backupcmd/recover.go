@@ -93,9 +93,9 @@ func runRecover(a *cli.App, o rescue.Options) error {
 }
 
 func writeRecovered(w io.Writer, g *rescue.Group) {
-	name := describe.ShardID(g.Shard)
+	name := describe.ShardID(g.ID)
 	holds := describe.Count(g.Policies, "policy", "policies")
-	if g.Shard > 0 {
+	if g.ID > 0 {
 		holds = describe.Count(g.Buckets, "bucket", "buckets")
 	}
 	if g.Lost {
