@@ -110,7 +110,7 @@ func (call *storeCall) connect(ctx context.Context) error {
 		return toClientError(err)
 	}
 	c.dir.Breaker.RecordFailure(call.start, c.dir.RefreshError())
-	return newError(ErrUnavailable, c.dir.RefreshError(), c.stopReason(ctx))
+	return newError(ErrUnavailable, c.dir.RefreshError(), c.stopErr(ctx))
 }
 
 // recheckInterval is how often wait checks for a failure rule, once the client's timeout has passed.

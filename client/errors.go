@@ -60,7 +60,7 @@ var errClientClosed error = newError(ErrUnavailable, nil, ErrClosed)
 
 // Errors reach the caller through these functions:
 //
-//	a batched call without a result   errorFromBatcher, which uses explainOutage
+//	a batched call without a result   errorFromBatcher, which uses outageError
 //	a node's problem                  errorFromProblem
 //	a check, or a request that reads  toClientError
 //	a request that writes             the same, and then unknownIfMaybeApplied
@@ -148,21 +148,21 @@ func unknownIfMaybeApplied(maybeApplied bool, err error) error {
 
 // errorFromBatcher returns the error for an item that has no result.
 func (c *Client) errorFromBatcher(f *batcher.Failure) error {
-	reason := f.Reason
-	if reason != nil && c.tasks.Context().Err() != nil {
-		reason = ErrClosed
+	stopErr := f.StopErr
+	if stopErr != nil && c.tasks.Context().Err() != nil {
+		stopErr = ErrClosed
 	}
 	switch {
 	case f.MaybeApplied:
-		return c.explainOutage(ErrOutcomeUnknown, f.LastErr, reason)
-	case f.Permanent != nil:
-		return errorFromProblem(f.Permanent)
+		return c.outageError(ErrOutcomeUnknown, f.LastErr, stopErr)
+	case f.Refusal != nil:
+		return errorFromProblem(f.Refusal)
 	}
-	return c.explainOutage(ErrUnavailable, f.LastErr, reason)
+	return c.outageError(ErrUnavailable, f.LastErr, stopErr)
 }
 
-// explainOutage is like newError for a shard, but also names the nodes that don't respond.
-func (c *Client) explainOutage(kind, lastErr, stopErr error) error {
+// outageError is like newError for a shard, but also names the nodes that don't respond.
+func (c *Client) outageError(kind, lastErr, stopErr error) error {
 	if leader, ok := errors.AsType[*connerr.NoResponseError](lastErr); ok {
 		refreshErr := c.dir.RefreshError()
 		if all, ok := errors.AsType[*connerr.NoResponseError](refreshErr); ok {

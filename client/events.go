@@ -94,7 +94,7 @@ func (s *eventStream) run(ctx context.Context) {
 				return
 			}
 			s.c.logger.Debug("rlstore: no event stream", "node", node.String(), "error", err)
-			allPermanent = allPermanent && transport.IsPermanent(err) && !errors.Is(err, ErrUnavailable)
+			allPermanent = allPermanent && transport.IsPermanentAtNode(err) && !errors.Is(err, ErrUnavailable)
 		}
 		switch {
 		case allPermanent:

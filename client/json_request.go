@@ -73,7 +73,7 @@ func (c *Client) retryOnNodes(ctx context.Context, req *jsonRequest) error {
 	for {
 		for _, node := range c.dir.Nodes() {
 			err := c.sendOnce(ctx, node, req)
-			if err == nil || isProblem(err) && transport.IsPermanent(err) {
+			if err == nil || isProblem(err) && transport.IsPermanentAtNode(err) {
 				return toClientError(err)
 			}
 			// If time ran out during this attempt, an earlier explanation from a node is more useful than the timeout.
@@ -84,7 +84,7 @@ func (c *Client) retryOnNodes(ctx context.Context, req *jsonRequest) error {
 				break
 			}
 		}
-		if req.ChangesNothing() && transport.IsPermanent(failures.Err()) { // retrying won't help on any node
+		if req.ChangesNothing() && transport.IsPermanentAtNode(failures.Err()) { // retrying won't help on any node
 			return toClientError(failures.Err())
 		}
 		if !req.outOfTime(ctx) {
@@ -94,7 +94,7 @@ func (c *Client) retryOnNodes(ctx context.Context, req *jsonRequest) error {
 			break
 		}
 	}
-	timeout := newError(ErrUnavailable, failures.Err(), cmp.Or(c.stopReason(ctx), context.DeadlineExceeded))
+	timeout := newError(ErrUnavailable, failures.Err(), cmp.Or(c.stopErr(ctx), context.DeadlineExceeded))
 	timeout.unreachable = failures.Silent
 	return timeout
 }

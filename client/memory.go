@@ -50,7 +50,7 @@ func (c *Client) awaitLease(ctx context.Context, start time.Time, item *batcher.
 	mem, err := mem.Await(ctx)
 	if err != nil {
 		shard.Breaker.RecordFailure(start, err)
-		return mem, c.explainOutage(ErrUnavailable, shard.LastError(), err)
+		return mem, c.outageError(ErrUnavailable, shard.LastError(), err)
 	}
 	return mem, nil
 }

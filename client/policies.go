@@ -91,7 +91,7 @@ func (c *Client) retryOnConflict(ctx context.Context, req *jsonRequest) error {
 			return err
 		}
 		if backoff.Sleep(ctx, wait.Next(0)) != nil {
-			return newError(ErrUnavailable, api.AsProblem(err), c.stopReason(ctx))
+			return newError(ErrUnavailable, api.AsProblem(err), c.stopErr(ctx))
 		}
 	}
 }

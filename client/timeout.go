@@ -52,8 +52,8 @@ func (c *Client) untilClosed(ctx context.Context, cancel context.CancelFunc) (co
 	return ctx, func() { stop(); cancel() }
 }
 
-// stopReason returns why a context from withTimeout has ended.
-func (c *Client) stopReason(ctx context.Context) error {
+// stopErr returns why a context from withTimeout has ended.
+func (c *Client) stopErr(ctx context.Context) error {
 	if c.closed.Load() {
 		return ErrClosed
 	}

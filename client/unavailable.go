@@ -66,7 +66,7 @@ func (c *Client) decideInOutage(ctx context.Context, start time.Time, item *batc
 	open.Policy, open.Key, open.Source = item.Policy, item.Key, api.SourceOpen
 	set := c.dir.Policies.Get(item.Policy)
 	if set == nil {
-		if c.defaultRule == Open && !transport.IsPermanent(err) { // failing open would hide a wrong CA
+		if c.defaultRule == Open && !transport.IsPermanentAtNode(err) { // failing open would hide a wrong CA
 			return open, nil
 		}
 		return d, err

@@ -43,7 +43,7 @@ func mediaType(r *request, allowed ...string) (string, error) {
 // much memory.
 func readBody(r *request) ([]byte, error) {
 	if r.ContentLength > api.MaxBody {
-		return nil, errTooLarge()
+		return nil, tooLargeError()
 	}
 	// Allocate little at first, so that a false Content-Length can't waste memory.
 	initialSize := int64(512)
@@ -62,7 +62,7 @@ func readBody(r *request) ([]byte, error) {
 		body = body[:len(body)+n]
 		switch {
 		case len(body) > api.MaxBody:
-			return nil, errTooLarge()
+			return nil, tooLargeError()
 		case errors.Is(err, io.EOF) && int64(len(body)) >= r.ContentLength: // a stream can end early
 			return body, nil
 		case err != nil:
@@ -84,7 +84,7 @@ func discardBody(r *request) {
 	}
 }
 
-func errTooLarge() error {
+func tooLargeError() error {
 	return api.NewProblem(api.PayloadTooLarge, "the body is larger than %d bytes; split the request", api.MaxBody)
 }
 

@@ -31,7 +31,7 @@ func (senders *Senders) SendInBackground(req *membucket.Request) {
 			c.Stop(context.DeadlineExceeded)
 		}
 		for i, item := range c.Items {
-			if f := item.Failure; f != nil && f.Permanent != nil && IsAuthError(f.Permanent) {
+			if f := item.Failure; f != nil && f.Refusal != nil && IsAuthError(f.Refusal) {
 				// Later takes must ask the store, and get this error.
 				req.SetResult(i, nil, &wire.Result{Status: wire.StatusError})
 			}

@@ -175,7 +175,7 @@ func (b *batch) deliver(r *wire.Reply, errorsAreFinal bool) (delivered int, err 
 				set = &r.Sets[res.SetIndex]
 			} else if res.Status == wire.StatusError {
 				problem := res.Problem()
-				if !errorsAreFinal || !isPermanent(problem) || problem.Code == api.SessionStale {
+				if !errorsAreFinal || !isPermanentRefusal(problem) || problem.Code == api.SessionStale {
 					err = worseError(err, problem)
 					continue
 				}

@@ -35,12 +35,12 @@ func (item *Item) Size() int {
 // Failure says why an item has no result.
 type Failure struct {
 	MaybeApplied bool         // the shard may have applied it, or may still do so
-	Permanent    *api.Problem // a refusal that a retry would also get; may be nil
+	Refusal      *api.Problem // a refusal that a retry would also get; may be nil
 	LastErr      error        // what went wrong in the last attempt; may be nil
-	Reason       error        // why there are no more attempts, if Permanent is nil
+	StopErr      error        // why there are no more attempts, if Refusal is nil
 }
 
-// ErrBreakerOpen is the [Failure.Reason] of items that were not sent because their shard is down.
+// ErrBreakerOpen is the [Failure.StopErr] of items that were not sent because their shard is down.
 var ErrBreakerOpen = errors.New("the shard is not responding; calls fail immediately until it is back")
 
 // Call is one caller's operations. Those for the same shard are sent in one batch, in order.
@@ -67,7 +67,7 @@ type Call struct {
 	pending      []*part     // parts that senders still have
 	returned     chan *part  // senders hand parts back here; it has room for all, so they never block
 	timer        *time.Timer // for Wait
-	stopReason   error       // if not nil, items are no longer submitted again
+	stopErr      error       // if not nil, items are no longer submitted again
 }
 
 // part holds a call's items for one shard. Its sender hands it back exactly once, on
@@ -84,7 +84,7 @@ type part struct {
 // Start starts a call. Items fail at once if the breaker of their shard is open. began is when the caller began
 // to wait.
 func (senders *Senders) Start(c *Call, began time.Time) {
-	c.senders, c.began, c.stopReason = senders, began, nil
+	c.senders, c.began, c.stopErr = senders, began, nil
 	if cap(c.returned) < len(c.Items) {
 		c.returned = make(chan *part, len(c.Items))
 	}
@@ -94,7 +94,7 @@ func (senders *Senders) Start(c *Call, began time.Time) {
 	}
 	for _, p := range c.addParts(c.itemPointers) {
 		if p.sender.Breaker.IsOpen() && !c.ignoreBreaker {
-			p.failure = Failure{LastErr: p.sender.LastError(), Reason: ErrBreakerOpen}
+			p.failure = Failure{LastErr: p.sender.LastError(), StopErr: ErrBreakerOpen}
 			c.returned <- p
 		} else {
 			p.sender.enqueue(p)
@@ -148,16 +148,16 @@ func (c *Call) Wait(ctx context.Context, d time.Duration) (ended bool) {
 }
 
 // Stop ends the call at once. Items that have not been sent never will be.
-func (c *Call) Stop(reason error) {
+func (c *Call) Stop(stopErr error) {
 	for _, p := range c.pending {
-		p.sender.withdraw(p, reason)
+		p.sender.withdraw(p, stopErr)
 	}
-	c.awaitParts(reason)
+	c.awaitParts(stopErr)
 }
 
 // awaitParts waits until the senders have handed back all parts. It doesn't submit any items again.
-func (c *Call) awaitParts(reason error) {
-	c.stopReason = reason
+func (c *Call) awaitParts(stopErr error) {
+	c.stopErr = stopErr
 	for len(c.pending) > 0 {
 		c.handleReturned(<-c.returned)
 	}
@@ -171,8 +171,8 @@ func (c *Call) handleReturned(p *part) {
 	}
 	rest := slices.DeleteFunc(slices.Clone(p.items), func(item *Item) bool { return item.answered })
 	f := p.failure
-	f.Reason = cmp.Or(f.Reason, c.stopReason, c.senders.Tasks.Context().Err())
-	if f.MaybeApplied || f.Permanent != nil || f.Reason != nil {
+	f.StopErr = cmp.Or(f.StopErr, c.stopErr, c.senders.Tasks.Context().Err())
+	if f.MaybeApplied || f.Refusal != nil || f.StopErr != nil {
 		for _, item := range rest {
 			item.Failure = &f
 		}

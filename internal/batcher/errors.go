@@ -12,13 +12,13 @@ func isRefusal(err error) bool {
 	return ok && p.Outcome == api.NotApplied
 }
 
-// isPermanent reports whether err is a refusal that the same batch would get again.
-func isPermanent(err error) bool { return isRefusal(err) && !api.AsProblem(err).Retryable }
+// isPermanentRefusal reports whether err is a refusal that the same batch would get again.
+func isPermanentRefusal(err error) bool { return isRefusal(err) && !api.AsProblem(err).Retryable }
 
 // worseError returns the more serious of two errors in one batch. An unknown outcome beats a permanent
 // refusal, which beats a temporary one.
 func worseError(a error, b *api.Problem) error {
-	if a == nil || isRefusal(a) && (!isRefusal(b) || isPermanent(b)) {
+	if a == nil || isRefusal(a) && (!isRefusal(b) || isPermanentRefusal(b)) {
 		return b
 	}
 	return a

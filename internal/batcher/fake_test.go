@@ -136,7 +136,7 @@ func (f *fakeCluster) take(key string) (outcome func(d time.Duration) string) {
 			return result
 		case failure.MaybeApplied:
 			return "unknown"
-		case failure.Permanent != nil:
+		case failure.Refusal != nil:
 			return "rejected"
 		}
 		return "not applied"

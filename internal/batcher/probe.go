@@ -28,7 +28,7 @@ func (s *Sender) probe() error {
 	b := &batch{cancel: cancel}
 	b.add(p, item.Size())
 	b.encode(wire.Session{})
-	if permanent, reason := s.send(ctx, b); item.answered || permanent != nil || errors.Is(reason, errMoved) {
+	if refusal, stopErr := s.send(ctx, b); item.answered || refusal != nil || errors.Is(stopErr, errMoved) {
 		return nil
 	}
 	return cmp.Or(p.failure.LastErr, context.DeadlineExceeded)

@@ -31,22 +31,22 @@ var (
 )
 
 // send sends a batch, and repeats it for as long as that is safe and may help. If items are left without a result,
-// permanent and reason go into their [Failure]. ctx ends if all callers have left, the senders are closed, or
+// refusal and stopErr go into their [Failure]. ctx ends if all callers have left, the senders are closed, or
 // RetryFor has passed.
 //
 // If both results are nil, either all items have their results, or the others were not applied and their calls may
 // submit them again.
-func (s *Sender) send(ctx context.Context, b *batch) (permanent *api.Problem, reason error) {
+func (s *Sender) send(ctx context.Context, b *batch) (refusal *api.Problem, stopErr error) {
 	var retries backoff.Backoff
 	for start := time.Now(); ctx.Err() == nil; {
 		state, err := s.attempt(ctx, b)
 		switch {
 		case err == nil, errors.Is(err, ErrStopped):
 			return nil, nil
-		case isPermanent(err) && state == maybeApplied:
+		case isPermanentRefusal(err) && state == maybeApplied:
 			// An earlier attempt may have been applied, so no new batch is safe.
 			return api.AsProblem(err), nil
-		case isPermanent(err) && !needsNewBatch(b, api.AsProblem(err)): // a new batch would be refused, too
+		case isPermanentRefusal(err) && !needsNewBatch(b, api.AsProblem(err)): // a new batch would be refused, too
 			return api.AsProblem(err), nil
 		case state == abandoned: // the calls submit their items again at once, so the pause must come first
 			s.prepareRetry(ctx, &s.refusalBackoff, err)
@@ -97,7 +97,7 @@ func (s *Sender) attempt(ctx context.Context, b *batch) (batchState, error) {
 		// A caller left before the first byte went out.
 	case earlierUnknown && !replayed:
 		// The outcome stays unknown. Only the shard's stored reply says what happened to the earlier attempt.
-	case isRefusal(batchErr) && !isPermanent(batchErr):
+	case isRefusal(batchErr) && !isPermanentRefusal(batchErr):
 		// Repeat the batch with the same number, in case a proxy has also sent it to another node.
 		b.state = sendable
 	case isRefusal(err):
@@ -129,7 +129,7 @@ func (s *Sender) handleError(b *batch, err error) {
 		}
 	}
 	s.lastErr = err
-	if isPermanent(err) { // it concerns only this batch, so don't report it as the cause of a later outage
+	if isPermanentRefusal(err) { // it concerns only this batch, so don't report it as the cause of a later outage
 		s.lastErr = nil
 	}
 	if isRefusal(err) && api.AsProblem(err).Code == api.SessionStale && s.session.ID == b.session.ID {
@@ -177,15 +177,15 @@ func (s *Sender) hasMoved(b *batch) bool {
 }
 
 // returnParts hands the remaining parts of a batch back to their calls.
-func (s *Sender) returnParts(b *batch, permanent *api.Problem, reason error) {
+func (s *Sender) returnParts(b *batch, refusal *api.Problem, stopErr error) {
 	s.mu.Lock()
 	parts := slices.DeleteFunc(b.parts, isPlaceholder)
 	b.parts = nil
 	if b.state != maybeApplied {
-		reason = nil // nothing was applied, so the calls can submit their items again
+		stopErr = nil // nothing was applied, so the calls can submit their items again
 	}
 	for _, p := range parts {
-		p.failure.Permanent, p.failure.Reason = permanent, reason
+		p.failure.Refusal, p.failure.StopErr = refusal, stopErr
 		b.detach(p)
 	}
 	s.mu.Unlock()

@@ -142,8 +142,8 @@ func (s *Sender) work() {
 		s.startWorker() // for the rest of the queue
 		s.mu.Unlock()
 
-		permanent, reason := s.send(ctx, b)
-		s.returnParts(b, permanent, reason)
+		refusal, stopErr := s.send(ctx, b)
+		s.returnParts(b, refusal, stopErr)
 
 		b.cancel()
 		// Let the callers that just received their results run first, so that their next takes get into the
@@ -159,9 +159,9 @@ func (s *Sender) work() {
 // its connection.
 const cancelDelay = 100 * time.Millisecond
 
-// withdraw immediately hands a part back to its call, unless the call already has it. cause is why the caller has
+// withdraw immediately hands a part back to its call, unless the call already has it. stopErr is why the caller has
 // stopped waiting.
-func (s *Sender) withdraw(p *part, cause error) {
+func (s *Sender) withdraw(p *part, stopErr error) {
 	s.mu.Lock()
 	b := p.batch
 	if b == nil {
@@ -178,7 +178,7 @@ func (s *Sender) withdraw(p *part, cause error) {
 	shardResponds := b.refusedByShard
 	s.mu.Unlock()
 	if !shardResponds {
-		s.Breaker.RecordFailure(p.call.began, cmp.Or(p.failure.LastErr, cause))
+		s.Breaker.RecordFailure(p.call.began, cmp.Or(p.failure.LastErr, stopErr))
 	}
 	p.call.returned <- p
 }

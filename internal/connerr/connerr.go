@@ -29,9 +29,9 @@ func (e *TLSError) Error() string { return e.text }
 
 func (e *TLSError) Unwrap() error { return e.err }
 
-// Explain returns a [TLSError] for the usual mistakes with certificates, and a [NoResponseError] if the node
+// Classify returns a [TLSError] for the usual mistakes with certificates, and a [NoResponseError] if the node
 // doesn't respond.
-func Explain(u *url.URL, err error) error {
+func Classify(u *url.URL, err error) error {
 	var (
 		unknown x509.UnknownAuthorityError
 		name    x509.HostnameError

@@ -147,7 +147,7 @@ func (d *Directory) Connect(ctx context.Context) error {
 	var wait backoff.Backoff
 	for {
 		err := d.Refresh(ctx)
-		if err == nil || transport.IsPermanent(err) || backoff.Sleep(ctx, wait.Next(0)) != nil {
+		if err == nil || transport.IsPermanentAtNode(err) || backoff.Sleep(ctx, wait.Next(0)) != nil {
 			return err
 		}
 	}

@@ -26,8 +26,8 @@ func (e *NotANodeError) Error() string {
 
 func (e *NotANodeError) Unwrap() error { return e.Err }
 
-// IsPermanent reports whether a retry at the same node would fail, too.
-func IsPermanent(err error) bool {
+// IsPermanentAtNode reports whether a retry at the same node would fail, too.
+func IsPermanentAtNode(err error) bool {
 	var p *api.Problem
 	if errors.As(err, &p) {
 		return p.Outcome == api.NotApplied && !p.Retryable
@@ -56,7 +56,7 @@ func (f *Failures) Add(node *Node, err error) {
 // that node, so it counts only if all nodes have one.
 func usefulness(err error) int {
 	switch {
-	case IsPermanent(err):
+	case IsPermanentAtNode(err):
 		return 0
 	case errors.As(err, new(*api.Problem)):
 		return 2

@@ -163,7 +163,7 @@ func (n *Node) exchange(ctx context.Context, s *stream, batch batcher.Request) (
 	}
 	switch {
 	case broken:
-		return nil, connerr.Explain(n.base, cmp.Or(ctx.Err(), io.ErrUnexpectedEOF))
+		return nil, connerr.Classify(n.base, cmp.Or(ctx.Err(), io.ErrUnexpectedEOF))
 	case problem != nil:
 		problem.RetryAfter = time.Duration(r.RetryAfter) * time.Second
 		return nil, problem

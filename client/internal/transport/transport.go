@@ -102,7 +102,7 @@ func (t *Transport) roundTrip(req *http.Request) (*http.Response, error) {
 	}
 	resp, err := t.http.Do(req)
 	if err != nil {
-		return nil, connerr.Explain(req.URL, err)
+		return nil, connerr.Classify(req.URL, err)
 	}
 	if resp.StatusCode != http.StatusUnauthorized || !t.tokenChanged(token) {
 		return resp, nil

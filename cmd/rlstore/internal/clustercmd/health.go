@@ -53,7 +53,7 @@ func runHealth(a *cli.App) error {
 		resp, err = c.Get(endpoint.String() + "/readyz?verbose")
 	}
 	if err != nil {
-		return connerr.Explain(endpoint, err)
+		return connerr.Classify(endpoint, err)
 	}
 	defer resp.Body.Close()
 	if _, err := io.Copy(a.Stdout, resp.Body); err != nil {
