@@ -47,8 +47,9 @@ func sendAndDecode[T any](ctx context.Context, c *Client, req *jsonRequest) (ans
 	return answer, err
 }
 
-// sendWithRetries sends req, and retries until it gets a final answer or ctx ends. No request takes effect
-// twice, but a retry may be rejected because an earlier attempt was applied; see unknownIfMaybeApplied.
+// sendWithRetries sends req, and retries until it gets a final answer or ctx ends. A retry may be rejected because
+// an earlier attempt was applied; see unknownIfMaybeApplied. Only a change to a policy can take effect twice; see
+// retryOnConflict.
 func (c *Client) sendWithRetries(ctx context.Context, req *jsonRequest) (err error) {
 	if c.closed.Load() {
 		return errClientClosed

@@ -65,6 +65,9 @@ func (c *Client) Revert(ctx context.Context, name string, revision uint64, opts 
 // A node that was frozen may apply a request long after the client has given up and retried elsewhere. That must not
 // undo later edits. So retryOnConflict reads the policy's revision first, and the change applies only to that
 // revision. If another change gets there first, retryOnConflict starts over.
+//
+// It also starts over if a reply was lost. So if someone else edits the policy between two attempts, the change may be
+// applied both before and after that edit. Callers who need to prevent that use [IfMatch].
 func (c *Client) retryOnConflict(ctx context.Context, req *jsonRequest) error {
 	var wait backoff.Backoff
 	for {

@@ -65,6 +65,7 @@ func encode(v any) []byte {
 	return b.Bytes()
 }
 
+// respondBytes sends a whole response. It must call Write exactly once, because on a stream, each call is a frame.
 func respondBytes(w http.ResponseWriter, status int, media string, body []byte) {
 	setMedia(w, media)
 	w.Header()["Content-Length"] = []string{strconv.Itoa(len(body))}

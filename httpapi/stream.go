@@ -41,8 +41,9 @@ func (s *Server) serveStream(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer conn.Close()
-	context.AfterFunc(r.Context(), func() { conn.Close() })                            // for Close
-	stop := context.AfterFunc(s.stopping, func() { conn.SetReadDeadline(time.Now()) }) // for Shutdown
+	context.AfterFunc(r.Context(), func() { conn.Close() }) // Server.Close ends the stream at once
+	// Server.Shutdown lets the current batch finish.
+	stop := context.AfterFunc(s.stopping, func() { conn.SetReadDeadline(time.Now()) })
 	defer stop()
 
 	out := &frameWriter{conn: conn, batch: io.LimitedReader{R: in}, header: http.Header{}}

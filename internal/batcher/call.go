@@ -66,7 +66,7 @@ type Call struct {
 	singlePart   part        // saves an allocation if the call is not split
 	pending      []*part     // parts that senders still have
 	returned     chan *part  // senders hand parts back here; it has room for all, so they never block
-	timer        *time.Timer // for Wait
+	timer        *time.Timer // reused by each call of Wait
 	stopErr      error       // if not nil, items are no longer submitted again
 }
 

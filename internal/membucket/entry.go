@@ -15,7 +15,7 @@ type entry struct {
 	table *Table
 	entryID
 	mode    wire.Mode // never changes; if the policy's mode does, the key gets a new entry
-	decider decider   // for that mode
+	decider decider   // implements that mode
 	fast    fastPath  // spends from the lease or the soft bucket
 
 	mu       sync.Mutex

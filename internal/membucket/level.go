@@ -8,7 +8,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// level is the state of one limit of a local bucket.
+// level is the state of one limit of a soft or local bucket.
 //
 // For a token bucket, tokens counts whole tokens, and frac the fraction, in units of 1/per
 // token, as in the store. For a window, tokens counts those left in the window that ends at

@@ -55,7 +55,7 @@ type Server struct {
 	recorder *activity.Recorder
 	denials  *denials.Log // nil if none are recorded
 	http     *httpapi.Server
-	listener net.Listener    // for http
+	listener net.Listener    // accepts HTTP connections
 	redis    *respapi.Server // nil without --redis-addr
 	certs    *certs.Store    // nil without TLS
 	ready    chan struct{}

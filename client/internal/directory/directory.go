@@ -23,7 +23,7 @@ type Config struct {
 	Transport *transport.Transport
 	Tasks     *background.Group
 	Logger    *slog.Logger
-	Timeout   time.Duration        // the client's
+	Timeout   time.Duration        // see client.WithTimeout
 	Now       func() time.Duration // measures outages
 }
 
