@@ -170,7 +170,10 @@ func IfMatch(revision uint64) PolicyOption {
 
 // Author records who made the change in the policy's history.
 func Author(name string) PolicyOption {
-	return func(req *jsonRequest) { req.Header.Set(api.HeaderAuthor, name) }
+	return func(req *jsonRequest) {
+		req.Header.Set(api.HeaderAuthor, name)
+		req.err = cmp.Or(req.err, toClientError(api.CheckNote("the author", name)))
+	}
 }
 
 // Reason records the reason for the change in the policy's history and in the audit log.

@@ -180,3 +180,9 @@ func TestEditWithoutLeaderIsNotApplied(t *testing.T) {
 		})
 	}
 }
+
+// net/http would reject the header, which looks like a node that doesn't respond.
+func TestAnAuthorWithALineBreakIsInvalid(t *testing.T) {
+	err := newClient(t, []string{"n0"}).DeletePolicy(t.Context(), "p", client.Author("a\nb"))
+	testutil.ErrorIs(t, "DeletePolicy", err, client.ErrInvalidRequest)
+}
