@@ -24,7 +24,8 @@ func newDiff(a *cli.App) *cobra.Command {
 		Short: "Show what 'policy apply' would change",
 		Long: `Compare the policies in files with those in the cluster. This changes nothing.
 
-Exit codes: 0 no differences, 1 there are differences, 2 a file has errors.`,
+Exit codes: 0 no differences, 1 there are differences, 2 a file has errors, 11 the cluster is unavailable.
+Other errors, such as a rejected token, also exit with 1, but print nothing to standard output.`,
 		SuggestFor:  []string{"plan"},
 		Example:     `  rlstore policy diff -f api.yaml`,
 		Annotations: cli.NeedsRole(api.RoleRead),

@@ -2,6 +2,7 @@ package policycmd
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"strconv"
 
@@ -36,12 +37,20 @@ If this adds or removes the policy's pool, its buckets start full again, so the 
 			return nil
 		},
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
-			if err := confirmRevert(ctx, a, c, &confirmation, args[0], revision); err != nil {
+			current, err := readBeforeEdit(ctx, c, args[0])
+			if err != nil {
+				return err
+			}
+			if err := confirmRevert(ctx, a, c, &confirmation, current, revision); err != nil {
 				return err
 			}
 			p, err := c.Revert(ctx, args[0], revision, o.Options()...)
 			if err != nil {
 				return err
+			}
+			if p.Revision == current.Revision {
+				fmt.Fprintf(a.Stderr, "nothing changed: the policy is already as it was at revision %d. "+
+					"To undo an override, use 'rlstore policy override'\n", revision)
 			}
 			return a.Print(p, func(w io.Writer) { writePolicies(w, []api.Policy{p}) })
 		}),
@@ -53,12 +62,8 @@ If this adds or removes the policy's pool, its buckets start full again, so the 
 
 // confirmRevert calls confirmEdits for the edit that a revert would make.
 func confirmRevert(ctx context.Context, a *cli.App, c *client.Client, confirmation *cli.Confirmation,
-	name string, revision uint64) error {
-	current, err := readBeforeEdit(ctx, c, name)
-	if err != nil {
-		return err
-	}
-	history, err := c.Revisions(ctx, name)
+	current api.Policy, revision uint64) error {
+	history, err := c.Revisions(ctx, current.Name)
 	if err != nil {
 		return err
 	}
