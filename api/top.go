@@ -34,7 +34,7 @@ type TopKey struct {
 	Taken      uint64 `json:"taken"`  // tokens
 	Denied     uint64 `json:"denied"` // takes
 	ErrorBound uint64 `json:"error_bound"`
-	Unit       string `json:"unit,omitempty"` // of Taken: the first unit among the key's limits
+	Unit       string `json:"unit,omitempty"` // what Taken counts: the first unit among the key's limits
 }
 
 // TopCaller is one caller. If there are very many callers, its numbers can be too low, but never too

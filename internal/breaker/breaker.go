@@ -57,7 +57,7 @@ type Breaker struct {
 	probing     bool
 	lastSuccess time.Time
 	failing     bool          // there was a failure since lastSuccess; if not, ignore the fields below
-	failedAt    time.Duration // of the first such failure, by Config.Now
+	failedAt    time.Duration // when the first such failure happened, according to Config.Now
 	silentSince time.Time     // the earliest start of a failed call
 }
 
