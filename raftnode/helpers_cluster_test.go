@@ -98,7 +98,7 @@ func (c *testCluster) tryOpen(i int, options ...option) (err error) {
 	cfg := Config{
 		Name: fmt.Sprintf("n%d", i+1), DataDir: c.dataDir(i),
 		RaftAdvertise: c.addrs[i], HTTPAdvertise: "http://127.0.0.1:1",
-		AutoApprove: true, Shards: 2, ElectionTimeout: 500 * time.Millisecond, Logger: c.logger.With("node", i+1),
+		AutoApprove: true, Shards: 2, ElectionTimeout: 500 * time.Millisecond, Logger: c.logger,
 		OnFatal: func(err error) { c.t.Errorf("node %d: fatal: %v", i+1, err) },
 	}
 	for _, change := range slices.Concat(c.options, options) {

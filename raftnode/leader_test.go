@@ -49,7 +49,7 @@ func TestTransferExplainsWhyItIsImpossible(t *testing.T) {
 	}
 
 	c.close(2)
-	testutil.Eventually(t, "the leader notices it", func() bool { return !leader.peers.CanLead(gone) })
+	testutil.Eventually(t, "the leader notices it", func() bool { _, up := leader.peers.Status(gone); return !up })
 	wantRefused(t, api.Conflict, "n3 is not responding", transfer(1, "n3"))
 	mustSucceed(t, transfer(1, "")) // it chooses a node that is up
 }
