@@ -58,7 +58,7 @@ var (
 // errClientClosed is the error of calls that start after [Client.Close].
 var errClientClosed error = newError(ErrUnavailable, nil, ErrClosed)
 
-// Errors reach the caller through these functions:
+// Each kind of failure has a function that turns it into the caller's error:
 //
 //	a batched call without a result   errorFromBatcher, which uses outageError
 //	a node's problem                  errorFromProblem

@@ -45,12 +45,12 @@ func (n *Node) ownStatus() peers.Status {
 // ownWarnings returns the warnings about this node's disk and port.
 func (n *Node) ownWarnings() (list []string) {
 	if n.space.Load().hasDamagedFiles {
-		list = append(list, "it has found damaged files; check its disk, "+
+		list = append(list, "some of its files were damaged; check its disk, "+
 			"and delete damaged/ in its data directory once the cluster is healthy")
 	}
 	if host := n.port.RecentStranger(); host != "" {
 		list = append(list, fmt.Sprintf("a node of another cluster has tried to connect from %s; "+
-			"if it is left over from before a recovery, stop it, or clients may use it", host))
+			"if that node is left over from before a recovery, stop it so that no client uses it", host))
 	}
 	return list
 }

@@ -31,7 +31,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // Begin appends a header to dst, which must be empty. Call [Seal] when the entry is complete.
 //
 // Every entry starts in format 1, because its writer doesn't know which format the cluster uses. The replica that
-// proposes it does, and calls [SetFormat].
+// proposes the entry sets the real format with [SetFormat].
 func Begin(dst []byte, kind uint8) []byte {
 	return append(dst, 1, kind, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0)
 }

@@ -20,8 +20,8 @@
 //
 //   - loopback.go connects the limiter to package batcher, which fetches tokens for memory.go and probes shards
 //     that are down.
-//   - shards.go declares what the limiter needs from the logs. catalog.go does the same for the catalog, waits for it,
-//     and looks up routes.
+//   - shards.go declares what the limiter needs from the logs.
+//   - catalog.go declares what it needs from the catalog. It also waits for the catalog, and looks up routes.
 //   - adapter.go serves Envoy and Redis clients.
 //   - client_hints.go adds policies to replies and errors, for the Go client's routes and failure rules.
 //   - hot.go finds the keys that need leases in auto mode.

@@ -113,7 +113,7 @@ func checkProtocol(b []byte) error {
 		return nil
 	case prefix == "\x16\x03":
 		return errTLS
-	case strings.Contains(" GET POST PUT HEAD DELETE OPTIONS PATCH PRI CONNECT", " "+prefix):
+	case strings.Contains(" GET POST PUT HEAD DELETE OPTIONS PATCH PRI CONNECT", " "+prefix): // the start of a method
 		return errHTTP
 	}
 	return fmt.Errorf("it is not an rlstore node: it began with 0x%x", b)

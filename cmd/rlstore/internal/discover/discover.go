@@ -134,7 +134,7 @@ func (f *Finder) probeAll(ctx context.Context, others members) (*Found, error) {
 	return nil, errors.Join(errs...)
 }
 
-// endpointDisagrees reports whether found came from an endpoint that belongs to a different cluster from c.
+// endpointDisagrees reports whether found came from one of the endpoints, and c describes a different cluster.
 func (f *Finder) endpointDisagrees(found *Found, c *api.Cluster) bool {
 	bothMembers := !isStarting(&found.Cluster) && !isStarting(c)
 	return bothMembers && slices.Contains(f.Endpoints, found.URLs[0]) && c.ClusterID != found.Cluster.ClusterID

@@ -49,7 +49,7 @@ If this adds or removes the policy's pool, its buckets start full again, so the 
 				return err
 			}
 			if p.Revision == current.Revision {
-				fmt.Fprintf(a.Stderr, "nothing changed: the policy is already as it was at revision %d. "+
+				fmt.Fprintf(a.Stderr, "nothing changed: the policy already matches revision %d. "+
 					"To undo an override, use 'rlstore policy override'\n", revision)
 			}
 			return a.Print(p, func(w io.Writer) { writePolicies(w, []api.Policy{p}) })
