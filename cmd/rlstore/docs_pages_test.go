@@ -159,7 +159,8 @@ func runScript(t *testing.T, script, env string) string {
 	cmd := exec.CommandContext(ctx, "bash", "-c", script)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, out, out
 	isUsersSetting := func(v string) bool { return strings.HasPrefix(v, "RLSTORE_") } // such as a token
-	cmd.Env = append(slices.DeleteFunc(os.Environ(), isUsersSetting), env, "HOME="+dir, "TZ=UTC")
+	cmd.Env = append(slices.DeleteFunc(os.Environ(), isUsersSetting), env, "HOME="+dir, "TZ=UTC",
+		"TMPDIR="+t.TempDir()) // a killed 'rlstore dev' can't delete its data
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	testutil.Must(t, cmd.Start())
 	err = cmd.Wait()
