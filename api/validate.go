@@ -82,9 +82,6 @@ func isPlainName(s string, maxLen int) bool {
 
 // checkText rejects invalid UTF-8 and control characters.
 func checkText(what, s string) error {
-	if printableASCII(s) {
-		return nil
-	}
 	for i, r := range s {
 		switch {
 		case r < 0x20 || r >= 0x7f && r <= 0x9f:
@@ -96,22 +93,4 @@ func checkText(what, s string) error {
 		}
 	}
 	return nil
-}
-
-// printableASCII reports whether all bytes of s are 0x20 to 0x7e. It checks eight at a time: adding
-// 1 or subtracting 0x20 sets the highest bit of a byte that is out of range. A carry or borrow can
-// spoil the next byte, but only if a byte is out of range anyway.
-func printableASCII(s string) bool {
-	const ones, high = 0x0101010101010101, 0x8080808080808080
-	for ; len(s) >= 8; s = s[8:] {
-		if x := le64(s); (x|(x+ones)|(x-0x20*ones))&high != 0 {
-			return false
-		}
-	}
-	for i := range len(s) {
-		if s[i] < 0x20 || s[i] > 0x7e {
-			return false
-		}
-	}
-	return true
 }

@@ -2,12 +2,9 @@ package api
 
 import (
 	"math"
-	"math/rand/v2"
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
 func TestMillisecondsAreRoundedUp(t *testing.T) {
@@ -16,26 +13,6 @@ func TestMillisecondsAreRoundedUp(t *testing.T) {
 	} {
 		if got := Millis(d); got != want {
 			t.Errorf("Millis(%d) = %d, want %d", d, got, want)
-		}
-	}
-}
-
-func TestPrintableASCIIMatchesASimpleLoop(t *testing.T) {
-	r := rand.New(rand.NewPCG(testutil.Seed(t), 0))
-	for range 50_000 {
-		b := make([]byte, r.IntN(20))
-		for i := range b {
-			b[i] = byte(0x20 + r.IntN(0x5f))
-		}
-		if len(b) > 0 && r.IntN(2) == 0 {
-			b[r.IntN(len(b))] = []byte{0, 0x1f, 0x20, 0x7e, 0x7f, 0x80, 0x9f, 0xa0, 0xff}[r.IntN(9)]
-		}
-		want := true
-		for _, c := range string(b) {
-			want = want && c >= 0x20 && c <= 0x7e
-		}
-		if got := printableASCII(string(b)); got != want {
-			t.Fatalf("printableASCII(%q) = %t, want %t", b, got, want)
 		}
 	}
 }
