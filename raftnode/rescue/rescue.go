@@ -209,8 +209,11 @@ func (r *Report) write(sources []*source, path string) error {
 			recovery.Format = max(recovery.Format, s.buckets.Stats().Format)
 			memory := api.Bytes(s.buckets.Stats().ClusterMemoryLimit)
 			recovery.Settings.BucketMemory = cmp.Or(memory, recovery.Settings.BucketMemory)
-		} else if err := s.catalog.Recover(recovery); err != nil {
-			return err
+		} else {
+			if err := s.catalog.Recover(recovery); err != nil {
+				return err
+			}
+			recovery.Format = s.catalog.View().Format // for node.json
 		}
 		if err := s.save(dir, self); err != nil {
 			return fmt.Errorf("write %s: %w", path, err)
@@ -223,6 +226,6 @@ func (r *Report) write(sources []*source, path string) error {
 	syscall.Sync() // make the new directory entries durable
 	return disk.NodeState{
 		MemberID: self.ID, ClusterID: r.NewClusterID, Shards: old.Shards, Members: []member.Member{self},
-		GroupsCreated: true, AuthEnabled: old.AuthEnabled, ClusterFormat: old.ClusterFormat,
+		GroupsCreated: true, AuthEnabled: old.AuthEnabled, ClusterFormat: recovery.Format,
 	}.Save(dir)
 }

@@ -94,8 +94,8 @@ func entry(t *testing.T, group uint32, index uint64) *raft.Log {
 	case index == 1:
 		l.Data = fsm.EncodeMemoryLimit(index, 1<<30)
 	case group == 0 && index == 2:
-		l.Data, err = catalogfsm.Encode(index,
-			catalogfsm.Command{Init: &catalogfsm.Init{ClusterID: oldCluster, SlotMap: api.EvenSlotMap(2)}})
+		first := &catalogfsm.Init{ClusterID: oldCluster, SlotMap: api.EvenSlotMap(2), Format: 2}
+		l.Data, err = catalogfsm.Encode(index, catalogfsm.Command{Init: first})
 	case group == 0:
 		l.Data, err = catalogfsm.Encode(index, catalogfsm.Command{PutPolicy: &catalogfsm.PutPolicy{Policy: doc}})
 	case index == 2:
@@ -237,6 +237,25 @@ func TestADirectoryInANewerFormatIsRefused(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "run a newer version") {
 		t.Errorf("got %v, want an error that asks for a newer version", err)
 	}
+}
+
+// A node may stop before it has saved the cluster's new format in node.json.
+func TestTheNewDirectoryRecordsTheFormatOfItsData(t *testing.T) {
+	editNodeFile := func(path string, edit func(*disk.NodeState)) {
+		d, err := disk.Open(path)
+		testutil.Must(t, err)
+		defer d.Close()
+		f, err := disk.OpenNodeFile(d, path)
+		testutil.Must(t, err)
+		state := f.Get()
+		edit(&state)
+		testutil.Must(t, state.Save(d))
+	}
+	n1 := writeNode(t, "n1", oldCluster, shardLog{first: 1, last: 5, term: 1})
+	editNodeFile(n1, func(s *disk.NodeState) { s.ClusterFormat = 0 })
+	report, err := Recover(Options{DataDir: n1, Write: true})
+	testutil.Must(t, err)
+	editNodeFile(report.NewDataDir, func(s *disk.NodeState) { testutil.Equal(t, "the format", s.ClusterFormat, 2) })
 }
 
 func TestALostCatalogKeepsTheSettingsThatOtherFilesKnow(t *testing.T) {
