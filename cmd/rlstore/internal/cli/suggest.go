@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -85,6 +86,10 @@ func unknownFlag(cmd *cobra.Command, err *pflag.NotExistError) error {
 	dashes, name := "--", err.GetSpecifiedName()
 	if letters := err.GetSpecifiedShortnames(); letters != "" {
 		dashes, name = "-", letters
+	}
+	if _, err := strconv.Atoi(name); err == nil {
+		return Usagef("invalid argument %s%s; numbers can't be negative, and a key that starts with a dash "+
+			"must come after --", dashes, name)
 	}
 	var known []string
 	cmd.Flags().VisitAll(func(f *pflag.Flag) { known = append(known, f.Name) })
