@@ -107,6 +107,7 @@ func (sr *snapshotReader) readChunk(chunk []byte, wall int64) error {
 	return in.Each(sr.readRecord)
 }
 
+// mergeOverflow handles an overflow bucket that an earlier chunk has already stored. b replaces it and keeps the
 // lower of the two levels for each limit.
 func (st *state) mergeOverflow(b *bucket) {
 	b.place = st.findRecord(b.set, b.key, b.place.Hash)

@@ -194,7 +194,9 @@ func (m *Machine) settle(live *hold, by wire.Kind, p price) *settledHold {
 func (m *Machine) settleReservation(h *hold, final price, ended *settledHold) {
 	ended.committed = h.cost
 	uniform := h.costs == "" && final.named == ""
-	mayWarn := h.set.warnings != nil // warnings have ignored the estimate so far; storing the bucket checks them
+	// Open reservations don't count toward warn_at. This one counts now, so store the bucket even if its cost is
+	// unchanged.
+	mayWarn := h.set.warnings != nil
 	if uniform && final.defaultCost == h.cost && !mayWarn {
 		return
 	}

@@ -5,8 +5,31 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// A lease is a hold whose holder spends the tokens from its own memory. The second half of this file
-// explains how this stays within the limits. Leases differ from other holds (see [hold]):
+// A lease is a hold whose holder spends the tokens from its own memory.
+//
+// A lease is charged like a take. Its tokens may be spent at any moment until it ends, so they
+// also count against the burst until then. Together, the bucket and its lease holders never admit more than
+// the burst at once, or more than the burst plus the refill over any interval. If leasedTokens is the sum
+// of the live leases:
+//
+//   - A token bucket fills up to burst-leasedTokens.
+//   - A new fixed window has burst-leasedTokens tokens, from which any debt is paid first.
+//   - In a sliding window, leased tokens count as used in the current window. When the next one
+//     begins, they move there.
+//
+// For example, a bucket with a burst of 100 leases 30 tokens. However long it is idle, it then has at most 70,
+// because the holder may spend all 30 just as another caller takes the rest.
+//
+// When a lease is settled, unspent tokens go back to the current window, because they counted
+// there. When it expires, nothing comes back.
+//
+// A lease stops counting the moment it expires, even if it is removed later. To achieve this, a bucket is
+// advanced from one expiry to the next.
+//
+// If a bucket has leases, a take can't wait for a later window, because nobody knows yet how much will be
+// leased by then. A token bucket still lends, but at most burst-leasedTokens per take.
+//
+// Leases also differ from other holds (see [hold]) in these ways:
 //
 //   - The caller says how many tokens it wants and how many it needs. It gets what it wants, but
 //     at most a fair share: the available tokens divided by (number of leases + 2). So some
@@ -114,28 +137,6 @@ func (m *Machine) expireLease(h *hold) {
 	}
 	m.holds.remove(h, &m.sets)
 }
-
-// A lease is charged like a take. Its tokens may be spent at any moment until it ends, so they
-// also count against the burst until then. Together, the bucket and its lease holders never admit more than
-// the burst at once, or more than the burst plus the refill over any interval. If leasedTokens is the sum
-// of the live leases:
-//
-//   - A token bucket fills up to burst-leasedTokens.
-//   - A new fixed window has burst-leasedTokens tokens, from which any debt is paid first.
-//   - In a sliding window, leased tokens count as used in the current window. When the next one
-//     begins, they move there.
-//
-// For example, a bucket with a burst of 100 leases 30 tokens. However long it is idle, it then has at most 70,
-// because the holder may spend all 30 just as another caller takes the rest.
-//
-// When a lease is settled, unspent tokens go back to the current window, because they counted
-// there. When it expires, nothing comes back.
-//
-// A lease stops counting the moment it expires, even if it is removed later. To achieve this, a bucket is
-// advanced from one expiry to the next.
-//
-// If a bucket has leases, a take can't wait for a later window, because nobody knows yet how much will be
-// leased by then. A token bucket still lends, but at most burst-leasedTokens per take.
 
 // clamp makes every limit leave room for b's leases.
 func (b *bucket) clamp() {

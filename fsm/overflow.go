@@ -63,5 +63,3 @@ func (s *limitSet) overflowVariant() *limitSet {
 func (m *Machine) needsOverflowBucket(b *bucket) bool {
 	return !b.place.Found && !m.hasRoom(b.set, b.key)
 }
-
-// mergeOverflow handles an overflow bucket that an earlier chunk has already stored. b replaces it and keeps the

@@ -53,7 +53,7 @@ func (m *Machine) newState() state {
 }
 
 // moment returns the moment of the last entry.
-func (s *state) moment() algorithm.Moment { return momentAt(s.stamp, s.wallOffset) }
+func (st *state) moment() algorithm.Moment { return momentAt(st.stamp, st.wallOffset) }
 
 func momentAt(stamp uint64, wallOffset int64) algorithm.Moment {
 	return algorithm.Moment{Stamp: stamp, Wall: algorithm.ClampWall(int64(min(stamp, calendar.MaxTime)) + wallOffset)}

@@ -41,7 +41,12 @@ func (a *ArchiveWriter) Close() error { return a.w.Close() }
 // byteRecords writes each piece of a file as a record.
 type byteRecords struct{ w *Writer }
 
-func (r byteRecords) Write(p []byte) (int, error) { return len(p), r.w.Record(recBytes, p) }
+func (r byteRecords) Write(p []byte) (int, error) {
+	if err := r.w.Record(recBytes, p); err != nil {
+		return 0, err
+	}
+	return len(p), nil
+}
 
 // ReadArchive calls visit for each file in an archive, in order. It returns the time of day
 // at which the archive was written. Don't use anything from the archive unless the error is nil, because

@@ -168,17 +168,17 @@ type HoldResult struct {
 }
 
 func appendHoldResult(dst []byte, r *Result) []byte {
-	o := r.Hold
-	if o == nil {
-		o = new(HoldResult)
+	h := r.Hold
+	if h == nil {
+		h = new(HoldResult)
 	}
 	switch r.Status {
 	case StatusHeld:
-		return append(dst, o.ID[:]...)
+		return append(dst, h.ID[:]...)
 	case StatusLeased:
-		return binary.AppendUvarint(append(dst, o.ID[:]...), uint64(o.Granted))
+		return binary.AppendUvarint(append(dst, h.ID[:]...), uint64(h.Granted))
 	}
-	for _, v := range [...]int64{o.Committed, o.Refunded, o.Charged} {
+	for _, v := range [...]int64{h.Committed, h.Refunded, h.Charged} {
 		dst = binary.AppendUvarint(dst, uint64(v))
 	}
 	return dst
@@ -186,14 +186,14 @@ func appendHoldResult(dst []byte, r *Result) []byte {
 
 // readHoldResult decodes what appendHoldResult wrote for a result with status s.
 func readHoldResult(r *codec.Reader, s Status) *HoldResult {
-	o := new(HoldResult)
+	h := new(HoldResult)
 	if s == StatusSettled {
-		o.Committed, o.Refunded, o.Charged = r.Number(0, maxNumber), r.Number(0, maxNumber), r.Number(0, maxNumber)
-		return o
+		h.Committed, h.Refunded, h.Charged = r.Number(0, maxNumber), r.Number(0, maxNumber), r.Number(0, maxNumber)
+		return h
 	}
-	copy(o.ID[:], r.Bytes(16))
+	copy(h.ID[:], r.Bytes(16))
 	if s == StatusLeased {
-		o.Granted = r.Number(0, maxNumber)
+		h.Granted = r.Number(0, maxNumber)
 	}
-	return o
+	return h
 }

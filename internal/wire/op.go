@@ -86,7 +86,7 @@ type Op struct {
 	Kind        Kind
 	Overdraw    bool   // for a Take: charge it even if it is denied
 	PolicyIndex int    // index into Batch.Policies; 0 if ActsOnHold
-	Cost        int64  // 1 to MaxCost; may be 0 for a commit, a sync, and a peek, where 0 means 1
+	Cost        int64  // 1 to MaxCost. A commit or a sync may cost 0. A peek treats 0 as 1
 	Costs       Costs  // overrides Cost for the named limits; a commit keeps the estimate for the rest
 	Key         string // "" if ActsOnHold
 	RequestID   string // "" if there is none

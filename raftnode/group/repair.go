@@ -70,13 +70,16 @@ func (g *Group) repairProgress() string {
 	return "its files on this node were damaged; asking the leader to send the data again"
 }
 
+// warnAboutRepairAfter is long enough for several elections.
+const warnAboutRepairAfter = 10 * time.Second
+
 // Repair repairs the replica if its files were damaged. It returns when this node has its vote again, or when
 // ctx ends.
 func (g *Group) Repair(ctx context.Context) {
 	if !g.repairing.Load() {
 		return
 	}
-	start, tries := time.Now(), 0
+	start, warned := time.Now(), false
 	_ = poll.Until(ctx, time.Second, func() bool {
 		switch state := g.repairState(); {
 		case state == nil && g.Replica.IsVoter(g.self):
@@ -90,7 +93,8 @@ func (g *Group) Repair(ctx context.Context) {
 			switch {
 			case err == nil:
 				g.logger.Info("the leader has accepted this node as a non-voter and is sending the data again")
-			case tries == 3 && ctx.Err() == nil: // after about 12 s; an election takes up to 3 s
+			case !warned && time.Since(start) > warnAboutRepairAfter && ctx.Err() == nil:
+				warned = true
 				g.logger.Warn("no leader is responding, so this node can't repair the shard. "+
 					"If this continues, too many replicas are damaged or down: "+
 					"start the undamaged ones, or see 'rlstore recover --help'",
@@ -105,7 +109,6 @@ func (g *Group) Repair(ctx context.Context) {
 				g.Replica.AllowElections()
 			}
 		}
-		tries++
 		return false
 	})
 }
