@@ -136,7 +136,7 @@ func (c *bucketCopy) fillUncharged(res *result, op *operation) {
 		res.Limits[i].Remaining = max(0, b.set.limits[i].Left(b.levels[i], b.at.Stamp))
 		res.Limits[i].ResetAfterUS = wire.CeilMicros(b.untilFresh(i))
 	}
-	if b.set.concurrency {
+	if b.set.needsPermit {
 		b.fillPermits(res)
 	}
 }

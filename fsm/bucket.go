@@ -194,23 +194,23 @@ func (b *bucket) undoCharge(i int, tokens int64, h *hold) (given int64) {
 	return given
 }
 
-// chargeOnCredit charges limit i up to a debt of one burst, and returns how many tokens it charged. A
+// chargeIntoDebt charges limit i up to a debt of one burst, and returns how many tokens it charged. A
 // concurrency limit has no tokens, so it accepts any number.
-func (b *bucket) chargeOnCredit(i int, tokens int64) (charged int64) {
+func (b *bucket) chargeIntoDebt(i int, tokens int64) (charged int64) {
 	if l := &b.set.limits[i]; l.Algorithm != wire.Concurrency {
-		tokens = min(tokens, l.Credit(b.levels[i], b.at.Stamp))
+		tokens = min(tokens, l.MaxCharge(b.levels[i], b.at.Stamp))
 		l.Charge(&b.levels[i], b.at, tokens, 0)
 	}
 	return tokens
 }
 
-// credit returns how many tokens can be charged to every limit, including as debt. Concurrency limits
+// maxCharge returns how many tokens can be charged to every limit, including as debt. Concurrency limits
 // don't count.
-func (b *bucket) credit() int64 {
+func (b *bucket) maxCharge() int64 {
 	least := int64(api.MaxCost)
 	for i := range b.set.limits {
 		if l := &b.set.limits[i]; l.Algorithm != wire.Concurrency {
-			least = min(least, l.Credit(b.levels[i], b.at.Stamp))
+			least = min(least, l.MaxCharge(b.levels[i], b.at.Stamp))
 		}
 	}
 	return least

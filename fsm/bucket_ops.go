@@ -15,7 +15,7 @@ func (b *bucket) take(op *wire.Op, res *result, burstErr opError) (changed bool,
 	case b.set.off:
 		b.fillResult(res, 0)
 		return false, opError{}
-	case b.set.concurrency:
+	case b.set.needsPermit:
 		return false, errPermitRequired(b.set)
 	case op.Overdraw && !b.allows(p):
 		for i := range b.set.limits {
@@ -90,7 +90,7 @@ func (b *bucket) refund(res *result, p price) (changed bool) {
 
 // sync charges tokens that a caller has already spent from memory, and describes the bucket in res.
 func (b *bucket) sync(op *operation, res *result) (changed bool, e opError) {
-	if (b.set.concurrency || b.set.pooled) && !b.set.off {
+	if (b.set.needsPermit || b.set.pooled) && !b.set.off {
 		return false, errNotFromMemory(b.set)
 	}
 	res.Status = wire.StatusState
@@ -124,7 +124,7 @@ func (b *bucket) fillResult(res *result, nextCost int64) {
 			res.BindingIndex, least = i, left
 		}
 	}
-	if b.set.concurrency {
+	if b.set.needsPermit {
 		b.fillPermits(res)
 	}
 }

@@ -32,7 +32,7 @@ func (b *bucket) unpack(rec table.Record, sets *internedSets, now uint64) Corrup
 		l, v := &s.limits[i], &b.levels[i]
 		pair := (*[2 * wordSize]byte)(words) // saves bounds checks
 		tokens, extra := binary.LittleEndian.Uint64(pair[:]), binary.LittleEndian.Uint64(pair[wordSize:])
-		*v = algorithm.Level{Tokens: int64(tokens), Extra: extra}
+		*v = algorithm.Level{Count: int64(tokens), Extra: extra}
 		words = words[2*wordSize:]
 		if l.Algorithm == wire.SlidingWindow {
 			v.Next = binary.LittleEndian.Uint64(words)
@@ -54,7 +54,7 @@ func (b *bucket) pack(rec table.Record) {
 	for i := range b.set.limits {
 		v := &b.levels[i]
 		pair := (*[2 * wordSize]byte)(words)
-		binary.LittleEndian.PutUint64(pair[:], uint64(v.Tokens))
+		binary.LittleEndian.PutUint64(pair[:], uint64(v.Count))
 		binary.LittleEndian.PutUint64(pair[wordSize:], v.Extra)
 		words = words[2*wordSize:]
 		if b.set.limits[i].Algorithm == wire.SlidingWindow {

@@ -65,7 +65,7 @@ func (m *Machine) storeKeyLevels(b *bucket) {
 	if !b.place.Found {
 		m.effects.newBuckets++
 	}
-	if b.set.concurrency {
+	if b.set.needsPermit {
 		b.clearPermits()
 	}
 	if !b.set.pooled {

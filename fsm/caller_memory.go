@@ -4,17 +4,17 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// A shard keeps records for its callers: live holds, and three kinds of answers for retries.
+// A shard keeps live holds for its callers, and three kinds of saved answers for their retries:
 //
 //   - [requestIDStore] stores the result of one operation, by its request id.
 //   - [settledHold] stores how a hold ended, by its id. It may have ended without an operation.
 //   - [session] stores the reply to a whole batch, until the client acknowledges it.
 //
-// Without its record, a retry could be charged twice, so no record is removed before it expires. Instead, the
-// shard rejects a caller's new records once that caller uses as much memory as remains free.
+// Without its saved answer, a retry could be charged twice, so no answer is removed before it expires. Instead, the
+// shard rejects a caller's new holds and answers once that caller uses as much memory as remains free.
 
-// Replicas must agree, so the memory of a record is estimated from what it contains. These numbers are part
-// of the format.
+// Replicas must agree, so memory is estimated from the contents of each hold or answer. These numbers are part of
+// the format.
 const (
 	sessionBytes   = 256 // without its answers
 	replyBytes     = 48  // without the reply
@@ -23,7 +23,7 @@ const (
 	requestIDBytes = 128 // without the id
 )
 
-// maxCallerMemory limits the memory for the records of a shard. It is part of the format.
+// maxCallerMemory limits the memory for a shard's holds and saved answers. It is part of the format.
 const maxCallerMemory = 256 << 20
 
 var errOverQuota = opError{api.TooManyRequests, "your sessions, reservations, " +

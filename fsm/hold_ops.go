@@ -21,9 +21,9 @@ func (m *Machine) grantHold(op *operation, b *bucket, res *result) opError {
 		return e
 	case isRetry: // even if the policy has changed
 		res.Duplicate = true
-	case op.Kind == wire.Reserve && op.Hold.NoPermit && b.set.concurrency && !b.set.off:
+	case op.Kind == wire.Reserve && op.Hold.NoPermit && b.set.needsPermit && !b.set.off:
 		return errPermitRequired(b.set)
-	case op.Kind == wire.Acquire && !b.set.concurrency:
+	case op.Kind == wire.Acquire && !b.set.needsPermit:
 		return opErrorf(api.InvalidRequest, "policy %q has no concurrency limit, so it has no permits", b.set.name)
 	case b.set.enforced() && burstErr.failed():
 		return burstErr
@@ -76,7 +76,7 @@ func errPermitRequired(s *limitSet) opError {
 
 // errNotFromMemory returns the error for a lease or sync on a policy with a pool or a concurrency limit.
 func errNotFromMemory(s *limitSet) opError {
-	if s.concurrency {
+	if s.needsPermit {
 		return errPermitRequired(s)
 	}
 	return opErrorf(api.InvalidRequest, "policy %q has a pool, so its tokens can't be spent from memory", s.name)
@@ -169,7 +169,7 @@ func (res *result) reportSettled(ended *settledHold) {
 	res.holdResult = wire.HoldResult{Committed: ended.committed, Refunded: ended.refunded, Charged: ended.charged}
 }
 
-// settle ends a hold and returns its record. p is the final price if by is wire.CommitHold.
+// settle ends a hold and returns how it ended. p is the final price if by is wire.CommitHold.
 func (m *Machine) settle(live *hold, by wire.Kind, p price) *settledHold {
 	ended := settledHold{
 		id: live.id, endedBy: by, fingerprint: live.fingerprint(), finalPrice: p.id(),
@@ -188,7 +188,7 @@ func (m *Machine) settle(live *hold, by wire.Kind, p price) *settledHold {
 // For example, a limit with a burst of 100 has 80 left after a reservation of 20. A final cost of 5 refunds 15. A
 // final cost of 500 charges only 180 more, which leaves a debt of 100, so 200 are committed.
 //
-// If all limits have the same cost, the one with the least credit caps the charge for all. With per-limit costs,
+// If all limits have the same cost, the one that can be charged least caps the charge for all. With per-limit costs,
 // each is capped separately, and ended describes the limit with the highest estimate. In a tie, it describes the one
 // that changed most.
 func (m *Machine) settleReservation(h *hold, final price, ended *settledHold) {
@@ -203,7 +203,7 @@ func (m *Machine) settleReservation(h *hold, final price, ended *settledHold) {
 	b := new(bucket)
 	m.loadBucket(b, h.set, h.key, h.bucketHash())
 	if uniform {
-		final.defaultCost = min(final.defaultCost, h.cost+b.credit())
+		final.defaultCost = min(final.defaultCost, h.cost+b.maxCharge())
 	}
 	changed, highest := false, int64(-1)
 	for i, name := range b.set.names {
@@ -215,7 +215,7 @@ func (m *Machine) settleReservation(h *hold, final price, ended *settledHold) {
 		if cost < estimate {
 			refunded = b.undoCharge(i, estimate-cost, h)
 		} else {
-			charged = b.chargeOnCredit(i, cost-estimate)
+			charged = b.chargeIntoDebt(i, cost-estimate)
 		}
 		changed = changed || refunded+charged > 0
 		if estimate > highest || estimate == highest && refunded+charged > ended.refunded+ended.charged {

@@ -82,7 +82,7 @@ type bucketHolds struct {
 func (b *bucketHolds) sortedList(h *hold) *[]*hold {
 	switch {
 	case h.uncharged:
-	case h.kind == wire.Acquire, h.kind == wire.Reserve && h.set.concurrency:
+	case h.kind == wire.Acquire, h.kind == wire.Reserve && h.set.needsPermit:
 		return &b.permits
 	case h.kind == wire.Lease:
 		return &b.leases

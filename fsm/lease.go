@@ -59,7 +59,7 @@ func (m *Machine) grantLease(op *operation, b *bucket, res *result) opError {
 	case isRetry:
 		res.Duplicate = true
 		res.holdResult.Granted = m.holds.byID[op.Hold.ID].cost
-	case !b.set.off && (b.set.concurrency || b.set.pooled):
+	case !b.set.off && (b.set.needsPermit || b.set.pooled):
 		return errNotFromMemory(b.set)
 	case !b.set.off && need > b.set.minBurst: // even in shadow mode; callers send such a cost as a take
 		return errExceedsBurst(need, b.set.minBurst, b.set)
@@ -115,7 +115,7 @@ func (m *Machine) settleLease(h *hold, spent int64) *settledHold {
 	if spent < h.cost {
 		ended.refunded = h.cost - spent
 		b.returnLeased(ended.refunded)
-	} else if excess := min(spent-h.cost, b.credit()); excess > 0 {
+	} else if excess := min(spent-h.cost, b.maxCharge()); excess > 0 {
 		ended.charged = excess
 		b.charge(uniformPrice(excess), 0)
 	}

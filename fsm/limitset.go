@@ -41,7 +41,7 @@ type limitSet struct {
 	maxKeys         int64   // across all shards; 0 means no limit
 	leaseTTLMS      int64   // maximum lifetime of a lease; 0 means no limit
 
-	concurrency bool // it has a concurrency limit, so it must be used through permits
+	needsPermit bool // it has a concurrency limit, so it must be used through permits
 
 	keyLimits int    // limits[:keyLimits] apply per key; the rest belong to the pool
 	pooled    bool   // the policy has a pool
@@ -99,7 +99,7 @@ func decodeLimitSet(encoded string) (*limitSet, error) {
 		s.limits = append(s.limits, lim)
 		s.levelWords += lim.Words()
 		if l.Algorithm == wire.Concurrency {
-			s.concurrency = true
+			s.needsPermit = true
 		} else {
 			s.minBurst = min(s.minBurst, l.Burst)
 		}

@@ -11,7 +11,7 @@ import (
 
 // attachPermits sets b's live permits, and derives the levels of its concurrency limits from them.
 func (hs *holdStore) attachPermits(b *bucket) {
-	if !b.set.concurrency {
+	if !b.set.needsPermit {
 		return
 	}
 	b.permits = hs.permits(b.set.keyspace, b.key, b.at.Stamp)

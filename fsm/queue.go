@@ -2,7 +2,7 @@ package fsm
 
 import "slices"
 
-// expiryQueue holds records that expire in the order in which they were added, and numbers them. It never moves or
+// expiryQueue holds items that expire in the order in which they were added, and numbers them. It never moves or
 // overwrites an item, so a capture can share its memory, and no push takes long.
 type expiryQueue[T any] struct {
 	chunks     []*[queueChunk]T // the first one contains head

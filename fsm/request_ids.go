@@ -10,13 +10,13 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// RequestIDWindow is how long a request id is remembered: 5 minutes of cluster time, in nanoseconds.
-const RequestIDWindow = 5 * 60 * 1_000_000_000
+// requestIDWindow is how long a request id is remembered: 5 minutes of cluster time, in nanoseconds.
+const requestIDWindow = 5 * 60 * 1_000_000_000
 
 // requestIDStore remembers the results of operations with a request id, in the order in which they were
 // applied. It doesn't remember errors, because a failed operation applies nothing. Each caller has its own ids.
 //
-// To save memory, results stay encoded. A snapshot has the same records, each after the u32 number of its set:
+// To save memory, results stay encoded. A snapshot has the same bytes, each result after the u32 number of its set:
 //
 //	u64      fingerprint
 //	u8       length of the request id, and its bytes
@@ -35,17 +35,17 @@ type requestIDStore struct {
 	callerMemory *fair.Share
 }
 
-// savedResult is a record, with the fields that find and expire need.
+// savedResult is an encoded result, with the fields that find and expire need.
 type savedResult struct {
-	record string
-	set    *limitSet
-	caller uint64
-	stamp  uint64
+	encoded string
+	set     *limitSet
+	caller  uint64
+	stamp   uint64
 }
 
 func (saved *savedResult) requestID() string {
-	const offset = 8 // where the id's length is in the record
-	return saved.record[offset+1:][:saved.record[offset]]
+	const offset = 8 // where the id's length is
+	return saved.encoded[offset+1:][:saved.encoded[offset]]
 }
 
 // bytes returns how much of its caller's quota the result uses.
@@ -56,7 +56,7 @@ func (saved *savedResult) bytes() int { return requestIDBytes + len(saved.reques
 func indexTag(caller uint64, id string) uint32 { return uint32((api.Hash(id) ^ caller) >> 32) }
 func indexValue(number uint64) uint32          { return uint32(number % (1 << 31)) }
 
-// Flags in a record.
+// Flags in an encoded result.
 const (
 	savedOverflow  = 1 << 5
 	savedHasWait   = 1 << 6
@@ -84,7 +84,7 @@ func (ids *requestIDStore) find(op *operation, now uint64) (found *savedResult) 
 		position := indexValue(uint64(value) - ids.head)
 		saved := ids.get(ids.head + uint64(position))
 		same := saved.caller == op.caller && saved.requestID() == op.RequestID
-		if same && !expired(saved.stamp, now, RequestIDWindow) {
+		if same && !expired(saved.stamp, now, requestIDWindow) {
 			found = saved
 		}
 		return found != nil
@@ -128,9 +128,9 @@ func (ids *requestIDStore) insert(saved savedResult) {
 	ids.index.Add(indexTag(saved.caller, saved.requestID()), indexValue(ids.push(saved)))
 }
 
-// expire forgets at most budget records that have expired.
+// expire forgets at most budget results that have expired.
 func (ids *requestIDStore) expire(now uint64, budget int, sets *internedSets) {
-	for ; budget > 0 && ids.len() > 0 && expired(ids.oldest().stamp, now, RequestIDWindow); budget-- {
+	for ; budget > 0 && ids.len() > 0 && expired(ids.oldest().stamp, now, requestIDWindow); budget-- {
 		saved := ids.oldest()
 		sets.unref(saved.set)
 		ids.callerMemory.Add(saved.caller, -saved.bytes())
@@ -141,7 +141,7 @@ func (ids *requestIDStore) expire(now uint64, budget int, sets *internedSets) {
 
 // replay answers op with the saved result, which has the same request id.
 func (saved *savedResult) replay(op *operation, res *result) opError {
-	if fingerprint, _ := readSavedResult(codec.NewReader([]byte(saved.record)), res); fingerprint != op.fingerprint() {
+	if fingerprint, _ := readSavedResult(codec.NewReader([]byte(saved.encoded)), res); fingerprint != op.fingerprint() {
 		return opError{api.RequestIDReused,
 			"the request_id " + op.RequestID + " was used for another operation, policy, key or cost"}
 	}
@@ -149,7 +149,7 @@ func (saved *savedResult) replay(op *operation, res *result) opError {
 	return opError{}
 }
 
-// readSavedResult reads a record, and puts its result into res.
+// readSavedResult decodes a result into res.
 func readSavedResult(r *codec.Reader, res *result) (fingerprint, caller uint64) {
 	fingerprint = r.Fixed(8)
 	r.Bytes(r.Fixed(1)) // the id

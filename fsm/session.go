@@ -12,12 +12,12 @@ import (
 
 // Per-shard limits on the memory used by client sessions.
 const (
-	// SessionWindow is how long a session is kept after its last use: 10 minutes of cluster
+	// sessionWindow is how long a session is kept after its last use: 10 minutes of cluster
 	// time, in nanoseconds. After that, a retry starts a new session.
-	SessionWindow = 10 * 60 * 1_000_000_000
-	// MaxSessionReplies is how many answers are kept per session. Beyond that, operations fail until
+	sessionWindow = 10 * 60 * 1_000_000_000
+	// maxSessionReplies is how many answers are kept per session. Beyond that, operations fail until
 	// the session acknowledges answers.
-	MaxSessionReplies = 1024
+	maxSessionReplies = 1024
 )
 
 // session remembers the answers to one client, as in section 6.3 of Ongaro's dissertation. Its id is a
@@ -70,7 +70,7 @@ func (ss *sessionStore) begin(req *wire.Session, caller, now uint64) (*session, 
 	if found {
 		return nil, s.replies[i].reply, opError{}
 	}
-	if len(s.replies) >= MaxSessionReplies {
+	if len(s.replies) >= maxSessionReplies {
 		return nil, nil, opError{api.TooManyRequests,
 			"the client has not acknowledged the results of too many earlier batches"}
 	}
@@ -125,7 +125,7 @@ func (ss *sessionStore) expire(now uint64, budget int) {
 
 func (ss *sessionStore) dropIfExpired(elem *list.Element, now uint64) (dropped bool) {
 	s := elem.Value.(*session)
-	if !expired(s.lastUsed, now, SessionWindow) {
+	if !expired(s.lastUsed, now, sessionWindow) {
 		return false
 	}
 	ss.byUse.Remove(elem)

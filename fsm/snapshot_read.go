@@ -140,7 +140,7 @@ func (sr *snapshotReader) readBucket(r *codec.Reader) {
 		return
 	}
 	for i := range b.set.limits {
-		b.levels[i] = algorithm.Level{Tokens: r.Varint(), Extra: r.Uvarint()}
+		b.levels[i] = algorithm.Level{Count: r.Varint(), Extra: r.Uvarint()}
 		if b.set.limits[i].Algorithm == wire.SlidingWindow {
 			b.levels[i].Next = r.Uvarint()
 		}

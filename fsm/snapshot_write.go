@@ -199,7 +199,7 @@ func (c *Capture) writeBuckets(numberOfSet []uint32, out *itemWriter) error {
 			out.buf = binary.AppendUvarint(out.buf, c.stamp-b.at.Stamp)
 			out.buf = codec.AppendString(out.buf, it.rec.Key())
 			for i := range it.set.limits {
-				out.buf = binary.AppendVarint(out.buf, b.levels[i].Tokens)
+				out.buf = binary.AppendVarint(out.buf, b.levels[i].Count)
 				out.buf = binary.AppendUvarint(out.buf, b.levels[i].Extra)
 				if it.set.limits[i].Algorithm == wire.SlidingWindow {
 					out.buf = binary.AppendUvarint(out.buf, b.levels[i].Next)
@@ -218,7 +218,7 @@ func (c *Capture) writeBuckets(numberOfSet []uint32, out *itemWriter) error {
 func (c *Capture) writeRequestIDs(numberOfSet []uint32, out *itemWriter) {
 	for saved := range c.requestIDs.all {
 		out.buf = binary.LittleEndian.AppendUint32(out.buf, numberOfSet[saved.set.id])
-		out.buf = append(out.buf, saved.record...)
+		out.buf = append(out.buf, saved.encoded...)
 		out.endItem()
 	}
 	out.flush()

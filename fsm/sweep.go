@@ -13,11 +13,11 @@ const (
 	expirePerOp    = 2    // and for each of its operations
 	expirePerTick  = 4096 // expired holds settled for a tick
 
-	// forgetPerEntry is how many expired records an entry removes beyond the number of records it can add.
+	// forgetPerEntry is how many expired answers an entry removes beyond the number that it can add.
 	forgetPerEntry = 1024
 )
 
-// expire settles at most budget expired holds, and removes expired records.
+// expire settles at most budget expired holds, and removes expired answers.
 func (m *Machine) expire(budget int) {
 	m.expireHolds(budget)
 	budget += forgetPerEntry
@@ -26,7 +26,7 @@ func (m *Machine) expire(budget int) {
 	m.holds.settled.expire(m.stamp, budget)
 }
 
-// expired reports whether a record made at stamp has outlived its window.
+// expired reports whether an answer saved at stamp has outlived its window.
 func expired(stamp, now, window uint64) bool { return now-stamp >= window }
 
 // sweep checks about budget buckets. It deletes those that are full again and have no holds, because they are

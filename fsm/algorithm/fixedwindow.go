@@ -8,12 +8,12 @@ func (v Level) windowStart() int64 { return int64(v.Extra) }
 func (v *Level) setWindowStart(start int64) { v.Extra = uint64(start) }
 
 func (l *Limit) freshFixed(at Moment) Level {
-	return Level{Tokens: l.Burst, Extra: uint64(l.calendar().Start(at.Wall))}
+	return Level{Count: l.Burst, Extra: uint64(l.calendar().Start(at.Wall))}
 }
 
 func (l *Limit) checkFixed(v Level) error {
 	switch start := v.windowStart(); {
-	case v.Tokens > l.Burst || v.Tokens < l.Burst-MaxBurst:
+	case v.Count > l.Burst || v.Count < l.Burst-MaxBurst:
 		return ErrTokens
 	case start < -2*maxPer || start > calendar.MaxTime:
 		return ErrExtra
@@ -41,11 +41,11 @@ func (l *Limit) advanceFixed(v *Level, from uint64, at Moment, leasedTokens int6
 	}
 	refill := l.Burst - leasedTokens
 	if refill > 0 {
-		missing := refill - v.Tokens
+		missing := refill - v.Count
 		windows := min(l.calendar().Count(last, start), missing/refill+1) // so that the product can't overflow
-		v.Tokens += windows * refill
+		v.Count += windows * refill
 	}
-	v.Tokens = min(v.Tokens, refill)
+	v.Count = min(v.Count, refill)
 	v.setWindowStart(start)
 }
 
@@ -56,20 +56,20 @@ func (l *Limit) isFreshFixed(v Level, idle uint64) bool {
 	if per == 0 { // a month
 		per = 31 * calendar.Day
 	}
-	windows := (l.Burst-v.Tokens+l.Burst-1)/l.Burst + 1
+	windows := (l.Burst-v.Count+l.Burst-1)/l.Burst + 1
 	return int64(idle/per) >= windows
 }
 
 // waitFixed returns the nanoseconds until a window begins in which cost tokens are available.
 func (l *Limit) waitFixed(v Level, wall, cost, leasedTokens int64) uint64 {
-	if v.Tokens >= cost {
+	if v.Count >= cost {
 		return 0
 	}
 	refill := l.Burst - leasedTokens
 	if cost > refill {
 		return Never
 	}
-	windows := (cost - v.Tokens + refill - 1) / refill
+	windows := (cost - v.Count + refill - 1) / refill
 	start, ok := l.calendar().NthStart(l.lastWindow(v, wall), windows)
 	if !ok {
 		return Never
@@ -90,10 +90,10 @@ func (l *Limit) chargeFixed(v *Level, wall, cost int64, wait uint64) bool {
 		if windows-1 > MaxBurst/l.Burst {
 			return false
 		}
-		v.Tokens = min(v.Tokens, 0, -(windows-1)*l.Burst)
+		v.Count = min(v.Count, 0, -(windows-1)*l.Burst)
 	}
-	v.Tokens -= cost
-	return v.Tokens >= l.Burst-MaxBurst
+	v.Count -= cost
+	return v.Count >= l.Burst-MaxBurst
 }
 
 func (l *Limit) calendar() calendar.Calendar {

@@ -12,11 +12,11 @@ func (l *Limit) Clamp(v *Level, leasedTokens int64) int64 {
 		v.setUsed(v.used() + excess)
 		return excess
 	}
-	excess := v.Tokens - (l.Burst - leasedTokens)
+	excess := v.Count - (l.Burst - leasedTokens)
 	if excess < 0 {
 		return 0
 	}
-	v.Tokens -= excess
+	v.Count -= excess
 	if l.Algorithm == wire.TokenBucket {
 		v.setFraction(0)
 	}
@@ -29,7 +29,7 @@ func (l *Limit) ReturnLeased(v *Level, tokens int64) {
 	case wire.SlidingWindow:
 		v.setUsed(max(0, v.used()-tokens))
 	case wire.TokenBucket, wire.FixedWindow:
-		v.Tokens += tokens
+		v.Count += tokens
 	}
 }
 
@@ -39,6 +39,6 @@ func (l *Limit) ChargeSpent(v *Level, cost int64) {
 	case wire.SlidingWindow:
 		v.setUsed(min(v.used()+cost, MaxBurst))
 	case wire.TokenBucket, wire.FixedWindow:
-		v.Tokens = max(v.Tokens-cost, l.Burst-MaxBurst)
+		v.Count = max(v.Count-cost, l.Burst-MaxBurst)
 	}
 }

@@ -28,17 +28,17 @@ type Limit struct {
 
 // Level is the state of one limit at some moment. Its fields depend on the algorithm:
 //
-//	                 tokens                       extra
-//	token bucket     left                         fraction of a token, in units of 1/per
-//	fixed window     left in its window           start of that window, see windowStart
-//	sliding window   used in the current window   used in the previous window
-//	concurrency      permits available            if there are none, when the next one is free
+//	                 Count                               Extra
+//	token bucket     tokens left                         fraction of a token, in units of 1/per
+//	fixed window     tokens left in its window           start of that window, see windowStart
+//	sliding window   tokens used in the current window   tokens used in the previous window
+//	concurrency      permits available                   if there are none, when the next one is free
 //
 // A negative number of tokens left is a debt, which never exceeds MaxBurst-burst.
 type Level struct {
-	Tokens int64
-	Extra  uint64
-	Next   uint64 // only for a sliding window: charged to the next window
+	Count int64
+	Extra uint64
+	Next  uint64 // only for a sliding window: charged to the next window
 }
 
 // Words returns how many 64-bit words a level occupies in a record.
@@ -60,7 +60,7 @@ func (l *Limit) Fresh(at Moment) Level {
 	case wire.SlidingWindow:
 		return Level{}
 	}
-	return Level{Tokens: l.Burst}
+	return Level{Count: l.Burst}
 }
 
 // Errors returned by [Limit.Check].
@@ -79,7 +79,7 @@ func (l *Limit) Check(v Level) error {
 	case wire.SlidingWindow:
 		return l.checkSliding(v)
 	}
-	if v != (Level{Tokens: l.Burst}) {
+	if v != (Level{Count: l.Burst}) {
 		return ErrTokens
 	}
 	return nil
@@ -107,7 +107,7 @@ func (l *Limit) IsFresh(v Level, from uint64, at Moment) bool {
 	if l.Algorithm == wire.SlidingWindow {
 		return v == Level{}
 	}
-	return v.Tokens == l.Burst
+	return v.Count == l.Burst
 }
 
 // Left returns how many whole tokens are left. A negative result is a debt.
@@ -115,7 +115,7 @@ func (l *Limit) Left(v Level, now uint64) int64 {
 	if l.Algorithm == wire.SlidingWindow {
 		return l.leftSliding(v, now)
 	}
-	return v.Tokens
+	return v.Count
 }
 
 // Wait returns the nanoseconds until a take of cost passes, if nobody else takes tokens and leasedTokens stay
@@ -136,7 +136,7 @@ func (l *Limit) Wait(v Level, at Moment, cost, leasedTokens int64) uint64 {
 	case wire.SlidingWindow:
 		return l.waitSliding(v, at.Stamp, cost, leasedTokens)
 	}
-	if v.Tokens >= 1 { // a permit is available
+	if v.Count >= 1 { // a permit is available
 		return 0
 	}
 	return v.nextPermit() - at.Stamp
@@ -167,16 +167,16 @@ func (l *Limit) Charge(v *Level, at Moment, cost int64, wait uint64) bool {
 	case wire.Concurrency:
 		return true // counted by its permits
 	}
-	v.Tokens -= cost
-	return v.Tokens >= l.Burst-MaxBurst
+	v.Count -= cost
+	return v.Count >= l.Burst-MaxBurst
 }
 
 // Overdraw charges a denied take, up to a debt of one burst. A fixed window stops at zero, so that the next one
 // starts full.
 func (l *Limit) Overdraw(v *Level, at Moment, cost int64) {
-	most := l.Credit(*v, at.Stamp)
+	most := l.MaxCharge(*v, at.Stamp)
 	if l.Algorithm == wire.FixedWindow {
-		most = max(0, v.Tokens)
+		most = max(0, v.Count)
 	}
 	l.Charge(v, at, min(cost, most), 0)
 }
@@ -191,8 +191,8 @@ func (l *Limit) Refund(v *Level, tokens int64) int64 {
 	case wire.Concurrency:
 		return 0
 	}
-	tokens = min(tokens, l.Burst-v.Tokens)
-	v.Tokens += tokens
+	tokens = min(tokens, l.Burst-v.Count)
+	v.Count += tokens
 	return tokens
 }
 
@@ -216,9 +216,9 @@ func (l *Limit) UndoCharge(v *Level, at Moment, tokens int64, oldLimit *Limit, c
 	return l.Refund(v, tokens)
 }
 
-// Credit returns how many tokens can be charged before the debt reaches one burst, or the most that a level
+// MaxCharge returns how many tokens can be charged before the debt reaches one burst, or the most that a level
 // can store.
-func (l *Limit) Credit(v Level, now uint64) int64 {
+func (l *Limit) MaxCharge(v Level, now uint64) int64 {
 	return max(0, l.Left(v, now)-max(-l.Burst, l.Burst-MaxBurst))
 }
 
@@ -238,21 +238,25 @@ func (l *Limit) Convert(v Level, at Moment, to *Limit) Level {
 	case l.Algorithm == wire.SlidingWindow && l.compatible(to):
 		return v // the windows stay the same
 	case l.Algorithm == wire.FixedWindow && l.compatible(to):
-		v.Tokens += to.Burst - l.Burst
+		v.Count += to.Burst - l.Burst
 		return v
 	}
-	used := l.Burst - v.Tokens
-	if l.Algorithm == wire.SlidingWindow {
-		used = l.usedSliding(v, at.Stamp)
-	}
-	used = min(max(used, 0), MaxBurst)
+	used := min(max(l.used(v, at.Stamp), 0), MaxBurst)
 	v = to.Fresh(at)
 	if to.Algorithm == wire.SlidingWindow {
 		v.setUsed(used)
 	} else {
-		v.Tokens -= used
+		v.Count -= used
 	}
 	return v
+}
+
+// used returns how many tokens count as used. For a concurrency limit, these are permits.
+func (l *Limit) used(v Level, now uint64) int64 {
+	if l.Algorithm == wire.SlidingWindow {
+		return l.usedSliding(v, now)
+	}
+	return l.Burst - v.Count
 }
 
 // InBounds reports whether the arithmetic of this package can handle l.

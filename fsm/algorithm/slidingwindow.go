@@ -4,17 +4,17 @@ import "math/bits"
 
 // slidingCounts returns the tokens that are charged to each window. The current window contains the bucket's stamp.
 func (v Level) slidingCounts() (previous, current, next uint64) {
-	return v.Extra, uint64(v.Tokens), v.Next
+	return v.Extra, uint64(v.Count), v.Next
 }
 
-// used returns the tokens that are charged to the current window. For all other algorithms, Tokens counts what is left.
-func (v Level) used() int64 { return v.Tokens }
+// used returns the tokens that are charged to the current window. For all other algorithms, Count is what is left.
+func (v Level) used() int64 { return v.Count }
 
-func (v *Level) setUsed(tokens int64) { v.Tokens = tokens }
+func (v *Level) setUsed(tokens int64) { v.Count = tokens }
 
 // slidingLevel is the inverse of slidingCounts.
 func slidingLevel(previous, current, next uint64) Level {
-	return Level{Tokens: int64(current), Extra: previous, Next: next}
+	return Level{Count: int64(current), Extra: previous, Next: next}
 }
 
 func (l *Limit) checkSliding(v Level) error {
