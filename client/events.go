@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	// streamIdleTimeout is how long a stream may be silent. Nodes send a comment every 15 s.
-	streamIdleTimeout = 45 * time.Second
+	// eventIdleTimeout is how long an event stream may be silent. Nodes send a comment every 15 s.
+	eventIdleTimeout = 45 * time.Second
 	// maxEventLine bounds a line of a stream. Events are much shorter.
 	maxEventLine = 64 << 10
 )
@@ -166,7 +166,7 @@ func (s *eventStream) open(ctx context.Context, node *transport.Node) (io.ReadCl
 	if s.node == node && s.lastID != "" {
 		req.Header.Set("Last-Event-ID", s.lastID)
 	}
-	return node.Download(ctx, &req.Request, api.MediaEvents, transport.AttemptTimeout, streamIdleTimeout)
+	return node.Download(ctx, &req.Request, api.MediaEvents, transport.AttemptTimeout, eventIdleTimeout)
 }
 
 // read yields server-sent events until the stream ends or the caller leaves the loop.

@@ -40,7 +40,7 @@
 //  4. An atomic batch is charged as a whole, or not at all.
 //  5. An operation fails if the shard doesn't own its slot.
 //  6. An operation with a request id is applied only once per caller within 5 minutes. A batch in a
-//     session is applied only once within [sessionWindow] of the session's last use. A retry gets the
+//     session is applied only once within 10 minutes of the session's last use. A retry gets the
 //     original answer.
 //  7. A hold is a reservation, a permit or a lease. It is created once under its id and settled
 //     once. No permit is granted beyond the concurrency limit, but an edit may lower the limit below the number in use.

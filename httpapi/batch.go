@@ -102,7 +102,7 @@ func (h *Handler) fillResults(r *request, b *wire.Batch, results []api.BatchResu
 
 // serveBinary runs a binary batch and sends a binary reply.
 func (h *Handler) serveBinary(w http.ResponseWriter, r *request, b *wire.Batch) error {
-	w.Header().Set(api.HeaderSlotMap, strconv.FormatUint(h.Node.CatalogView().SlotMapVersion(), 10))
+	w.Header().Set(api.HeaderSlotMap, strconv.FormatUint(h.Catalog.CatalogView().SlotMapVersion(), 10))
 	reply, err := h.runBatch(r, b, limiter.Options{})
 	if err != nil {
 		return h.Limiter.AttachPolicies(b, r.forbiddenIn(b), err)

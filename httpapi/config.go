@@ -20,7 +20,7 @@ import (
 type Config struct {
 	Limiter  *limiter.Limiter
 	Recorder *activity.Recorder // counts the requests that quotas reject
-	Node     Node
+	Catalog  Catalog
 	Guard    *guard.Guard
 	Members  Members
 	Backups  Backups

@@ -65,7 +65,7 @@ func TestInlineLimitsAreValidatedAndApplied(t *testing.T) {
 
 func TestInlineLimitsMustBeEnabled(t *testing.T) {
 	node := newTestNode(t, func(c *Config) {
-		c.Limiter = limiter.New(limiter.Config{Catalog: c.Node.(*testNode), Shards: c.Node.(*testNode)})
+		c.Limiter = limiter.New(limiter.Config{Catalog: c.Catalog.(*testNode), Shards: c.Catalog.(*testNode)})
 	})
 	wantProblem(t, node.post("/v1/take", `{"limits":[{"name":"b","rate":3,"per":"1s"}],"key":"k"}`),
 		api.InvalidRequest, "--allow-inline-limits")

@@ -26,8 +26,8 @@ func (h *Handler) streamEvents(w http.ResponseWriter, r *request) error {
 		return err
 	}
 	defer r.releaseQuota()
-	h.httpMetrics.streams.Inc()
-	defer h.httpMetrics.streams.Dec()
+	h.httpMetrics.eventStreams.Inc()
+	defer h.httpMetrics.eventStreams.Dec()
 	from, hello := h.Events.Next(), []byte(": events of this node\n\n")
 	if lastID := r.Header.Get("Last-Event-ID"); lastID != "" {
 		var gap bool

@@ -26,7 +26,7 @@ func (node *testNode) follow(headers ...string) <-chan response {
 	ended := make(chan response, 1)
 	go func() { ended <- node.get("/v1/events?past", headers...) }()
 	testutil.Eventually(node.t, "an event stream is open",
-		func() bool { return promtest.ToFloat64(node.handler.httpMetrics.streams) > 0 })
+		func() bool { return promtest.ToFloat64(node.handler.httpMetrics.eventStreams) > 0 })
 	return ended
 }
 
@@ -120,11 +120,11 @@ func inStream(t *testing.T, f func(h *Handler, w *streamWriter, ended <-chan str
 			h.ServeHTTP(w, httptest.NewRequest("GET", "/v1/events", nil).WithContext(ctx))
 		}()
 		synctest.Wait()
-		testutil.Equal(t, "open streams", promtest.ToFloat64(h.httpMetrics.streams), 1)
+		testutil.Equal(t, "open streams", promtest.ToFloat64(h.httpMetrics.eventStreams), 1)
 		f(h, w, ended)
 		disconnect()
 		<-ended
-		testutil.Equal(t, "open streams at the end", promtest.ToFloat64(h.httpMetrics.streams), 0)
+		testutil.Equal(t, "open streams at the end", promtest.ToFloat64(h.httpMetrics.eventStreams), 0)
 		testutil.Equal(t, "bytes in flight", h.inFlight.Used(), 0)
 	})
 }

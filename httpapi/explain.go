@@ -39,7 +39,7 @@ func (h *Handler) explain(w http.ResponseWriter, r *request) error {
 	if err != nil {
 		return err
 	}
-	clusterEnforcement := h.Node.CatalogView().Enforcement.Enforcement
+	clusterEnforcement := h.Catalog.CatalogView().Enforcement.Enforcement
 	smallestBurst := res.set.SmallestBurstIndex()
 	// A cost above the burst only gets here if the policy is not enforced.
 	exceedsBurst := smallestBurst >= 0 && cost > res.set.Limits[smallestBurst].Burst
@@ -53,7 +53,7 @@ func (h *Handler) explain(w http.ResponseWriter, r *request) error {
 		Slot:        res.set.Slot(*req.Key), Shard: res.Commit.Shard,
 	}
 	out.Passes = out.RetryAfterMS == 0 && !exceedsBurst
-	if override, ok := p.OverrideFor(*req.Key, h.Node.CatalogTime()); ok {
+	if override, ok := p.OverrideFor(*req.Key, h.Catalog.CatalogTime()); ok {
 		out.Override = &override
 	}
 	for _, shard := range h.Cluster().Shards {

@@ -32,7 +32,7 @@ func New(c Config) *Handler {
 	}
 	h.httpMetrics = newMetrics(c.Registerer, h.inFlight)
 	for _, r := range boundedRoutes {
-		h.addRoute(&r, withQuota(r.serve))
+		h.addRoute(&r, bounded(r.serve))
 	}
 	for _, r := range unboundedRoutes {
 		h.addRoute(&r, r.serve)

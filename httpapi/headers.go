@@ -16,7 +16,7 @@ import (
 func (h *Handler) setRateLimitHeaders(header http.Header, res *result) {
 	res.setRateLimit(header)
 	name, _ := api.CutAnonymous(res.set.Policy)
-	if p, ok := h.Node.CatalogView().Policies[name]; ok && slices.Contains(p.Doc.Headers, policy.XRateLimit) {
+	if p, ok := h.Catalog.CatalogView().Policies[name]; ok && slices.Contains(p.Doc.Headers, policy.XRateLimit) {
 		res.setXRateLimit(header)
 	}
 }

@@ -68,7 +68,7 @@ func newTestNode(t testing.TB, change ...func(*Config)) *testNode {
 	l := limiter.New(limiter.Config{Catalog: node, Shards: node, AllowInline: true, Logger: logger, Recorder: recorder})
 	t.Cleanup(l.Close)
 	c := Config{
-		Limiter: l, Recorder: recorder, Node: node, Guard: guard.New(node, new(access.Hash("rls_root"))),
+		Limiter: l, Recorder: recorder, Catalog: node, Guard: guard.New(node, new(access.Hash("rls_root"))),
 		Members: fakeMembers{node}, Backups: fakeBackups{},
 		Now:      func() time.Time { return time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC) },
 		Cluster:  func() api.Cluster { return api.Cluster{ClusterID: "c", NodeID: "n1", SlotMap: api.EvenSlotMap(2)} },

@@ -15,7 +15,7 @@ type metrics struct {
 	requests      *prometheus.CounterVec
 	seconds       *prometheus.HistogramVec
 	rejected      prometheus.Counter
-	streams       prometheus.Gauge
+	eventStreams  prometheus.Gauge
 	droppedEvents prometheus.Counter
 }
 
@@ -41,7 +41,7 @@ func newMetrics(r prometheus.Registerer, inFlight *quota.Budget) *metrics {
 			Name: "rlstore_http_requests_rejected_total",
 			Help: "Requests that got too-many-requests. Any increase means a greedy caller.",
 		}),
-		streams: auto.NewGauge(prometheus.GaugeOpts{
+		eventStreams: auto.NewGauge(prometheus.GaugeOpts{
 			Name: "rlstore_event_streams",
 			Help: "Open event streams.",
 		}),

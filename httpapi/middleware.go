@@ -71,8 +71,9 @@ func (h *Handler) runRoute(w *statusRecorder, r *request, f routeFunc) (err erro
 	return f(h, w, r)
 }
 
-// withQuota gives f a deadline, and charges its requests to the caller's memory quota.
-func withQuota(f routeFunc) routeFunc {
+// bounded wraps the handlers of boundedRoutes. It charges a request to the caller's memory quota, and applies the
+// headers that set its deadline and forbid forwarding.
+func bounded(f routeFunc) routeFunc {
 	return func(h *Handler, w http.ResponseWriter, r *request) error {
 		if err := r.acquireMemory(quota.RequestBytes); err != nil {
 			return err

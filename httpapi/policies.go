@@ -14,8 +14,8 @@ import (
 
 // policy looks up a policy. A stale catalog is good enough to find one, but not to say that it doesn't exist.
 func (h *Handler) policy(name string) (*catalogfsm.Policy, error) {
-	_, err := h.Node.FreshCatalog() // check this first: the copy may catch up during the lookup
-	if p, ok := h.Node.CatalogView().Policies[name]; ok && !errors.Is(err, catalogfsm.ErrRemoved) {
+	_, err := h.Catalog.FreshCatalog() // check this first: the copy may catch up during the lookup
+	if p, ok := h.Catalog.CatalogView().Policies[name]; ok && !errors.Is(err, catalogfsm.ErrRemoved) {
 		return p, nil
 	}
 	if err != nil {
@@ -34,7 +34,7 @@ func (h *Handler) policyInURL(r *request) (*catalogfsm.Policy, error) {
 }
 
 func (h *Handler) listPolicies(w http.ResponseWriter, r *request) error {
-	view, err := h.Node.FreshCatalog()
+	view, err := h.Catalog.FreshCatalog()
 	if err != nil {
 		return err
 	}
@@ -77,7 +77,7 @@ func (h *Handler) listOverrides(w http.ResponseWriter, r *request) error {
 		return r.query.err
 	}
 	list := api.OverrideList{Policy: p.Doc.Name, Revision: p.Doc.Revision}
-	list.Overrides, list.Total = p.OverridePage(after, limit+1, h.Node.CatalogTime())
+	list.Overrides, list.Total = p.OverridePage(after, limit+1, h.Catalog.CatalogTime())
 	if len(list.Overrides) > limit {
 		list.Overrides = list.Overrides[:limit]
 		list.After = list.Overrides[limit-1].Key
@@ -96,5 +96,5 @@ func policyName(r *request) (string, error) {
 	if err := policy.CheckName(name); err != nil {
 		return "", err
 	}
-	return name, r.CheckPolicy(name)
+	return name, r.AdmitPolicy(name)
 }

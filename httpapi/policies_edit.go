@@ -94,7 +94,7 @@ func (h *Handler) putPolicy(w http.ResponseWriter, r *request) error {
 	if len(errs) > 0 {
 		return policydoc.Problem(errs)
 	}
-	if err := r.CheckPolicy(doc.Name); err != nil { // the URL may have no name
+	if err := r.AdmitPolicy(doc.Name); err != nil { // the URL may have no name
 		return err
 	}
 	return h.storePolicy(w, r, e, catalogfsm.PutPolicy{Policy: doc})

@@ -73,7 +73,7 @@ func (q *query) flag(name string, fallback bool) bool {
 func (q *query) policy(r *request) string {
 	name := q.Get("policy")
 	if name != "" && q.err == nil {
-		q.err = r.CheckPolicy(name)
+		q.err = r.AdmitPolicy(name)
 	}
 	return name
 }

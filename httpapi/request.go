@@ -31,7 +31,7 @@ type request struct {
 // reauthorize checks the caller again, because its access token may have been revoked while the body was being
 // read. Call it before a backup, and before any change outside the catalog. The catalog checks its own changes.
 func (r *request) reauthorize() error {
-	if _, err := r.handler.Node.FreshCatalog(); err != nil {
+	if _, err := r.handler.Catalog.FreshCatalog(); err != nil {
 		return err
 	}
 	_, err := r.handler.Guard.Check(r.Request, r.route.Role, r.route.Scope)
@@ -74,7 +74,7 @@ func (r *request) releaseQuota() {
 func (r *request) forbiddenIn(b *wire.Batch) limiter.Forbidden {
 	f := limiter.Forbidden{Resets: !r.HasRole(api.RoleWrite)}
 	for _, p := range b.Policies {
-		if err := r.CheckPolicy(p.Name); err != nil {
+		if err := r.AdmitPolicy(p.Name); err != nil {
 			if f.Policies == nil {
 				f.Policies = map[string]*api.Problem{}
 			}

@@ -10,7 +10,7 @@ import (
 )
 
 func (h *Handler) getSettings(w http.ResponseWriter, _ *request) error {
-	view, err := h.Node.FreshCatalog()
+	view, err := h.Catalog.FreshCatalog()
 	if err != nil {
 		return err
 	}
@@ -36,7 +36,7 @@ func (h *Handler) putSettings(w http.ResponseWriter, r *request) error {
 }
 
 func (h *Handler) getEnforcement(w http.ResponseWriter, _ *request) error {
-	view, err := h.Node.FreshCatalog()
+	view, err := h.Catalog.FreshCatalog()
 	if err != nil {
 		return err
 	}
@@ -62,5 +62,5 @@ func (h *Handler) putEnforcement(w http.ResponseWriter, r *request) error {
 	if _, err := h.changeCatalog(r, audit.Change{Enforcement: *req.Enforcement, Reason: note.Reason}, cmd); err != nil {
 		return err
 	}
-	return respondOK(w, h.Node.CatalogView().Enforcement)
+	return respondOK(w, h.Catalog.CatalogView().Enforcement)
 }

@@ -14,11 +14,11 @@ import (
 )
 
 func (h *Handler) listTokens(w http.ResponseWriter, _ *request) error {
-	view, err := h.Node.FreshCatalog()
+	view, err := h.Catalog.FreshCatalog()
 	if err != nil {
 		return err
 	}
-	return respondOK(w, api.TokenList{Tokens: view.Tokens(h.Node.CatalogTime())})
+	return respondOK(w, api.TokenList{Tokens: view.Tokens(h.Catalog.CatalogTime())})
 }
 
 type tokenBody struct {

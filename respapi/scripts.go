@@ -20,12 +20,12 @@ var scripts = map[string]struct {
 }{
 	"f52a5b566060d79fd321d695df55bc918339c4aa": {1, 4, (*conn).allowN},        // redis_rate v9.1.2 and v10
 	"054143318f521948424aa25df61d7f7ba835a9d7": {1, 4, (*conn).allowAtMost},   // the same
-	"0ad5736ed1c04aae6ec194376c784b89b8c08a7a": {2, 4, (*conn).springScript},  // 4.3.0 to 5.0.3
+	"0ad5736ed1c04aae6ec194376c784b89b8c08a7a": {2, 4, (*conn).springScript},  // Spring Cloud Gateway 4.3.0 to 5.0.3
 	"775635cca91092477cbcee85fd800accb6adc4b2": {2, 4, (*conn).springScript},  // from 4.0.1
 	"76a566c51f92d8f643d16e0ef0101663d5380dba": {2, 4, (*conn).springScript},  // from 3.0.6
 	"9d491aea731237273f4274f9ed9660b432b23791": {2, 4, (*conn).springScript},  // from 2.2.3
 	"eec77786d43c65f7fd568900b5d2b63b692318dc": {2, 4, (*conn).springScript},  // from 2.0.0.M3
-	"3d93177e9b9a18f241edddc8d7e7fa1c47ae4eb6": {1, 5, (*conn).traefikScript}, // from 3.6.22 and 3.7.6
+	"3d93177e9b9a18f241edddc8d7e7fa1c47ae4eb6": {1, 5, (*conn).traefikScript}, // Traefik from 3.6.22 and 3.7.6
 	"a82138cfb0cc9aa6e05d666c1f912744aefbe711": {1, 5, (*conn).traefikScript}, // from 3.4.0
 }
 

@@ -11,7 +11,7 @@ import (
 
 // take handles RL.TAKE policy key [cost [request_id]].
 func (c *conn) take(args []string) any {
-	if err := cmp.Or(c.identity.CheckPolicy(args[0]), wire.CheckNotExternal(args[0])); err != nil {
+	if err := cmp.Or(c.identity.AdmitPolicy(args[0]), wire.CheckNotExternal(args[0])); err != nil {
 		return err
 	}
 	var p argParser

@@ -95,7 +95,7 @@ func Open(policies string, opts ...Option) (*Store, error) {
 		Catalog: n, Shards: n, AllowInline: true, Clock: s.clock, Recorder: recorder,
 	})
 	s.handler = httpapi.New(httpapi.Config{
-		Limiter: s.limiter, Node: n, Now: s.Now, Members: unsupported{}, Backups: unsupported{}, Cluster: n.Cluster,
+		Limiter: s.limiter, Catalog: n, Now: s.Now, Members: unsupported{}, Backups: unsupported{}, Cluster: n.Cluster,
 		Recorder: recorder, Guard: guard.New(n, nil),
 		Ready:    func() []api.ReadinessCheck { return nil },
 		Activity: &activity.Cluster{NodeID: memnode.ID, Recorder: recorder},

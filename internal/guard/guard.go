@@ -14,8 +14,8 @@ import (
 	"github.com/rlstore/rlstore/internal/access"
 )
 
-// Node holds a copy of the catalog, which has the tokens.
-type Node interface {
+// Catalog is this node's copy of the catalog, which has the tokens.
+type Catalog interface {
 	// CatalogView returns the copy, which may be out of date.
 	CatalogView() *catalogfsm.View
 	// FreshCatalog returns the copy if it is up to date, and otherwise a problem. The problem is
@@ -29,18 +29,18 @@ type Node interface {
 
 // Guard checks the callers of requests. It is safe for concurrent use.
 type Guard struct {
-	node       Node
+	catalog    Catalog
 	rootHash   *[sha256.Size]byte
 	rejections *rejections
 }
 
 // New returns a guard for a node. rootHash is the SHA-256 of a token with all permissions, or nil.
-func New(node Node, rootHash *[sha256.Size]byte) *Guard {
-	return &Guard{node: node, rootHash: rootHash, rejections: newRejections()}
+func New(catalog Catalog, rootHash *[sha256.Size]byte) *Guard {
+	return &Guard{catalog: catalog, rootHash: rootHash, rejections: newRejections()}
 }
 
 // AuthEnabled reports whether auth is on.
-func (g *Guard) AuthEnabled() bool { return g.node.AuthEnabled() }
+func (g *Guard) AuthEnabled() bool { return g.catalog.AuthEnabled() }
 
 // Status returns the response to GET /v1/auth.
 func (g *Guard) Status() api.Auth {
@@ -50,7 +50,7 @@ func (g *Guard) Status() api.Auth {
 // AdmitToken is like [Guard.Admit], for protocols other than HTTP. secret is "" if there is no token.
 func (g *Guard) AdmitToken(secret, remoteAddr string, role api.Role) (Identity, error) {
 	if role != api.RoleTake { // a stale catalog may still contain a revoked token
-		if _, err := g.node.FreshCatalog(); err != nil {
+		if _, err := g.catalog.FreshCatalog(); err != nil {
 			return Identity{}, err
 		}
 	}
@@ -93,9 +93,9 @@ func (g *Guard) identify(id *Identity, secret string) (rejectReason string, deni
 		return "", nil
 	}
 	id.Credential.TokenHash = hash[:]
-	t := g.node.CatalogView().Token(hash)
+	t := g.catalog.CatalogView().Token(hash)
 	if t == nil {
-		view, err := g.node.FreshCatalog()
+		view, err := g.catalog.FreshCatalog()
 		if err != nil { // the token may be new
 			return "", err
 		}
@@ -104,7 +104,7 @@ func (g *Guard) identify(id *Identity, secret string) (rejectReason string, deni
 	switch {
 	case t == nil:
 		return "unknown token", errInvalidToken
-	case t.Expired(g.node.CatalogTime()):
+	case t.Expired(g.catalog.CatalogTime()):
 		return "expired token", errInvalidToken
 	}
 	id.Token = &t.Token

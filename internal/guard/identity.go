@@ -59,9 +59,9 @@ func (id *Identity) SeesAll() bool { return len(id.permissions.Namespaces) == 0 
 // Sees reports whether the caller may see a policy.
 func (id *Identity) Sees(policy string) bool { return access.Sees(id.permissions, policy) }
 
-// CheckPolicy returns a problem if the caller isn't allowed to use a policy. Like [Guard.Admit], it counts the
+// AdmitPolicy returns a problem if the caller isn't allowed to use a policy. Like [Guard.Admit], it counts the
 // request.
-func (id *Identity) CheckPolicy(name string) error {
+func (id *Identity) AdmitPolicy(name string) error {
 	if id.Token != nil && id.rejectReason == "" && !access.Sees(id.Token, name) {
 		id.rejectReason = "outside its namespaces"
 		id.rejections.add(id)

@@ -190,7 +190,7 @@ func (b *builder) addAPI() {
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	g := guard.New(b.node, b.rootToken)
 	handler := httpapi.New(httpapi.Config{
-		Limiter: b.limiter, Node: b.node, Members: members{b.node, b.limiter}, Backups: b.node.Backups,
+		Limiter: b.limiter, Catalog: b.node, Members: members{b.node, b.limiter}, Backups: b.node.Backups,
 		Cluster: b.node.Cluster, Ready: b.node.ReadinessChecks, Events: b.feed, Version: Version(),
 		Recorder: b.recorder, Activity: b.activity,
 		Guard: g, Audit: b.audit,

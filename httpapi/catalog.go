@@ -8,10 +8,10 @@ import (
 	"github.com/rlstore/rlstore/internal/guard"
 )
 
-// Node holds a copy of the catalog: policies with their overrides and history, tokens, settings and
+// Catalog is this node's copy of the catalog: policies with their overrides and history, tokens, settings and
 // cluster-wide enforcement.
-type Node interface {
-	guard.Node
+type Catalog interface {
+	guard.Catalog
 	// ChangeCatalog applies a command, and returns when all reachable nodes have it. Errors are problems.
 	ChangeCatalog(ctx context.Context, cmd catalogfsm.Command) (catalogfsm.Result, error)
 	// CheckLeader returns [api.NotLeader] unless this node leads the shard. Shard 0 is the catalog.
@@ -25,7 +25,7 @@ func (h *Handler) changeCatalog(r *request, what audit.Change, cmd catalogfsm.Co
 	if err := h.checkForwarding(r, 0); err != nil {
 		return catalogfsm.Result{}, err
 	}
-	return h.Node.ChangeCatalog(r.Context(), cmd)
+	return h.Catalog.ChangeCatalog(r.Context(), cmd)
 }
 
 // checkForwarding returns an error if another node leads the shard, and the caller forbids forwarding.
@@ -33,5 +33,5 @@ func (h *Handler) checkForwarding(r *request, shard uint32) error {
 	if !r.noForward {
 		return nil
 	}
-	return h.Node.CheckLeader(shard)
+	return h.Catalog.CheckLeader(shard)
 }
