@@ -28,7 +28,7 @@ func (res *result) setRateLimit(header http.Header) {
 		limit := &res.set.Limits[i]
 		fields.Add(limit.Name, limit.Burst, l.Remaining, limit.Window(), res.waitSeconds(i))
 	}
-	fields.Set(header)
+	fields.AddTo(header)
 }
 
 // waitSeconds returns the time until a limit is full, or after a denial, until the same take would

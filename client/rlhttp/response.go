@@ -78,5 +78,5 @@ func setHeaders(h http.Header, d *client.Decision) {
 		}
 		fields.Add(l.Name, l.Limit, l.Remaining, l.Window, limitheader.Seconds(wait))
 	}
-	fields.Set(h)
+	fields.AddTo(h)
 }

@@ -74,7 +74,8 @@ func FailOpen() Option { return func(c *config) { c.failOpen = true } }
 func OnError(f func(*http.Request, error)) Option { return func(c *config) { c.onError = f } }
 
 // OnDenied sets the handler that responds to denied requests, instead of status 429 with a problem
-// document. The headers RateLimit, RateLimit-Policy and Retry-After are already set.
+// document. The headers RateLimit, RateLimit-Policy and Retry-After are already set. The first two keep that
+// spelling in the map, so read them as w.Header()["RateLimit"], not with Get.
 func OnDenied(f func(http.ResponseWriter, *http.Request, client.Decision)) Option {
 	return func(c *config) { c.onDenied = f }
 }

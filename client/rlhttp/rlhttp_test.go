@@ -99,6 +99,13 @@ func TestHeadersHaveAllLimits(t *testing.T) {
 	}
 }
 
+func TestNestedMiddlewareReportsBothPolicies(t *testing.T) {
+	c := rltest.New(t, policies).Client()
+	r := get(rlhttp.New(c, "api")(rlhttp.New(c, "two")(hello)))
+	testutil.Equal(t, "RateLimit", strings.Join(rawHeader(r.Header, "RateLimit"), ", "),
+		`"burst";r=1;t=1, "second";r=0;t=1, "day";r=99;t=864`)
+}
+
 func TestByHeaderNeedsExactlyOneValidValue(t *testing.T) {
 	h := rlhttp.New(rltest.New(t, policies).Client(), "two", rlhttp.WithKey(rlhttp.ByHeader("X-Api-Key")))(hello)
 	wantStatus(t, get(h, "X-Api-Key", "a"), 200)

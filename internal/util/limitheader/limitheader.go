@@ -30,10 +30,11 @@ func (f *Fields) Add(name string, quota, remaining int64, window time.Duration, 
 	f.states += `"` + name + `";r=` + integer(remaining) + ";t=" + integer(waitSeconds)
 }
 
-// Set sets the headers RateLimit-Policy and RateLimit.
-func (f *Fields) Set(h http.Header) {
-	// Header.Set would canonicalize the name to "Ratelimit".
-	h["RateLimit-Policy"], h["RateLimit"] = []string{f.policies}, []string{f.states}
+// AddTo adds the headers RateLimit-Policy and RateLimit. Both are lists, so those of other middleware stay.
+func (f *Fields) AddTo(h http.Header) {
+	// Header.Add would canonicalize the name to "Ratelimit".
+	h["RateLimit-Policy"] = append(h["RateLimit-Policy"], f.policies)
+	h["RateLimit"] = append(h["RateLimit"], f.states)
 }
 
 // Seconds returns d in whole seconds, rounded up.
