@@ -73,7 +73,7 @@ var scriptAliases = strings.NewReplacer(
 	"SPRING", "EVALSHA 775635cca91092477cbcee85fd800accb6adc4b2 2",
 	"TRAEFIK", "EVALSHA 3d93177e9b9a18f241edddc8d7e7fa1c47ae4eb6 1")
 
-// play sends lines of "command -> start of the reply" as one pipeline.
+// play sends lines of "command -> reply" as one pipeline. If the reply ends in "…", only its start must match.
 func play(t *testing.T, r *redis.Client, script string) {
 	t.Helper()
 	pipe, lines := r.Pipeline(), strings.Split(strings.TrimSpace(script), "\n")
@@ -92,7 +92,9 @@ func play(t *testing.T, r *redis.Client, script string) {
 		if err != nil {
 			got = []byte(err.Error())
 		}
-		if _, want, _ := strings.Cut(line, " -> "); !strings.HasPrefix(string(got), want) {
+		_, want, _ := strings.Cut(line, " -> ")
+		start, isStart := strings.CutSuffix(want, "…")
+		if string(got) != want && !(isStart && strings.HasPrefix(string(got), start)) {
 			t.Errorf("%s, but got %s", line, got)
 		}
 	}

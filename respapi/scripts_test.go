@@ -50,10 +50,10 @@ func TestTraefikScriptBorrowsOnlyWithinTheLongestWait(t *testing.T) {
 
 func TestUnknownScriptsAndWrongArgumentsAreRejected(t *testing.T) {
 	playInBothProtocols(t, `
-		EVALSHA abc 0 -> NOSCRIPT
-		EVAL return 0 -> ERR rlstore doesn't run Lua
-		SCRIPT LOAD return -> ERR rlstore doesn't run Lua
-		ALLOW a 10 -> ERR invalid-request wrong number of keys or arguments
+		EVALSHA abc 0 -> NOSCRIPT No matching script
+		EVAL return 0 -> ERR rlstore doesn't run Lua…
+		SCRIPT LOAD return -> ERR rlstore doesn't run Lua…
+		ALLOW a 10 -> ERR invalid-request wrong number of keys or arguments…
 		SCRIPT EXISTS abc eec77786d43c65f7fd568900b5d2b63b692318dc -> [0,1]
 	`)
 }

@@ -28,9 +28,9 @@ import (
 
 func TestUnsupportedCommandsLeaveTheConnectionUsable(t *testing.T) {
 	playInBothProtocols(t, `
-		HELLO 4 -> NOPROTO
-		SELECT 1 -> ERR
-		GET k -> ERR unknown command 'GET'; rlstore supports AUTH, CL.THROTTLE
+		HELLO 4 -> NOPROTO unsupported protocol version; use 2 or 3
+		SELECT 1 -> ERR DB index is out of range; rlstore only has database 0
+		GET k -> ERR unknown command 'GET'; rlstore supports AUTH, CL.THROTTLE…
 		CLIENT GETNAME -> "x"
 	`)
 }
@@ -40,7 +40,7 @@ func TestConnectionCommandsReplyLikeRedis(t *testing.T) {
 	playInBothProtocols(t, `
 		SELECT 0 -> "OK"
 		PING hi -> "hi"
-		INFO -> "# Server\r\nredis_version:7.
+		INFO -> "# Server\r\nredis_version:7.…
 		COMMAND -> []
 		CLIENT ID -> 1
 	`)
@@ -60,10 +60,10 @@ func TestErrorsSayWhetherARetryIsSafe(t *testing.T) {
 		})
 	})
 	play(t, connect(t, redis.Options{Addr: addr, MaxRetries: -1}), `
-		RL.TAKE api no-leader -> TRYAGAIN no-leader
-		RL.TAKE api outcome-unknown -> ERR outcome-unknown
-		DEL no-leader -> TRYAGAIN no-leader
-		DEL no-leader no-leader -> ERR outcome-unknown some keys may have been reset`)
+		RL.TAKE api no-leader -> TRYAGAIN no-leader a test
+		RL.TAKE api outcome-unknown -> ERR outcome-unknown a test
+		DEL no-leader -> TRYAGAIN no-leader a test
+		DEL no-leader no-leader -> ERR outcome-unknown some keys may have been reset…`)
 }
 
 func TestBadInputEndsTheConnection(t *testing.T) {
@@ -124,9 +124,9 @@ func TestThePortUsesTheAPIsCertificatesAndTokens(t *testing.T) {
 	}
 	t.Run("no token", func(t *testing.T) {
 		play(t, connect(t, redis.Options{Addr: node.RedisAddr(), TLSConfig: conf}), `
-			PING -> NOAUTH
-			AUTH x -> WRONGPASS
-			HELLO 3 AUTH me x -> WRONGPASS
+			PING -> NOAUTH…
+			AUTH x -> WRONGPASS the password must be a valid rlstore access token
+			HELLO 3 AUTH me x -> WRONGPASS…
 			AUTH me `+root+` -> "OK"
 			DEL k -> 0`)
 	})
@@ -153,17 +153,17 @@ func TestThePortUsesTheAPIsCertificatesAndTokens(t *testing.T) {
 	})
 	t.Run("token with a namespace", func(t *testing.T) {
 		play(t, connectAs(t, "team", "shop"), `
-			RL.TAKE shop/a k -> ERR unknown-policy
-			RL.TAKE bank/a k -> ERR forbidden
-			ALLOW a 1 1 1 1 -> ERR forbidden`)
+			RL.TAKE shop/a k -> ERR unknown-policy…
+			RL.TAKE bank/a k -> ERR forbidden…
+			ALLOW a 1 1 1 1 -> ERR forbidden…`)
 	})
 	t.Run("token that gets revoked", func(t *testing.T) {
 		app := connectAs(t, "app")
 		play(t, app, `
-			ALLOW a 1 1 1 1 -> [1
-			DEL a -> ERR forbidden`)
+			ALLOW a 1 1 1 1 -> [1…
+			DEL a -> ERR forbidden…`)
 		testutil.Must(t, admin.RevokeToken(t.Context(), "app"))
-		play(t, app, "ALLOW a 1 1 1 1 -> NOAUTH")
+		play(t, app, "ALLOW a 1 1 1 1 -> NOAUTH…")
 	})
 }
 

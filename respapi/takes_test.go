@@ -26,9 +26,9 @@ func TestThrottleRepliesLikeRedisCell(t *testing.T) {
 func TestThrottleRejectsInvalidNumbersInMidPipeline(t *testing.T) {
 	playInBothProtocols(t, `
 		CL.THROTTLE five 4 1 1 6 -> [1,5,5,-1,0]
-		CL.THROTTLE five 4 1 1 -1 -> ERR invalid-request quantity
-		CL.THROTTLE five 4 1 99999999999 -> ERR invalid-request
-		CL.THROTTLE five 4 NaN 1 -> ERR invalid-request count
+		CL.THROTTLE five 4 1 1 -1 -> ERR invalid-request quantity…
+		CL.THROTTLE five 4 1 99999999999 -> ERR invalid-request…
+		CL.THROTTLE five 4 NaN 1 -> ERR invalid-request count…
 		CL.THROTTLE five 4 1 1 5 -> [0,5,0,-1,5]
 	`)
 }
@@ -49,8 +49,8 @@ func TestTakeChargesAPolicyOncePerRequestID(t *testing.T) {
 		RL.TAKE api k 8 id -> [1,10,2,0,800]
 		RL.TAKE api k 8 id -> [1,10,2,0,800]
 		RL.TAKE api k 3 -> [0,10,2,100,800]
-		RL.TAKE nope k -> ERR unknown-policy
-		RL.TAKE api -> ERR wrong number
+		RL.TAKE nope k -> ERR unknown-policy…
+		RL.TAKE api -> ERR wrong number of arguments for 'rl.take' command
 	`)
 }
 

@@ -17,14 +17,16 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// fakeCluster has one shard, whose responses a test scripts.
+// fakeCluster gives the responses that a test scripts. Keys belong to shard 1, unless the test has moved them.
 type fakeCluster struct {
 	*Senders
 	t *testing.T
 
 	mu     sync.Mutex
-	script []response // for the next attempts; after that, they succeed
-	sent   []string   // for each batch that went out, its sequence number and keys, such as "1:a,b"
+	script []response        // for the next attempts; after that, they succeed
+	sent   []string          // for each batch that went out, its sequence number and keys, such as "1:a,b"
+	acked  []uint64          // for each of them, up to which number it acknowledges replies
+	shards map[string]uint32 // by key
 }
 
 // response says how an attempt ends. The zero value applies the batch.
@@ -42,14 +44,25 @@ type response struct {
 // withCluster runs test in virtual time.
 func withCluster(t *testing.T, script []response, test func(*testing.T, *fakeCluster)) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &fakeCluster{t: t, script: script}
+		f := &fakeCluster{t: t, script: script, shards: map[string]uint32{}}
 		f.Senders = &Senders{Cluster: f, Tasks: background.NewGroup(), MaxInFlight: 1, RetryFor: time.Minute}
 		defer f.Tasks.Close()
 		test(t, f)
 	})
 }
 
-func (f *fakeCluster) Shard(string, *wire.Op) uint32          { return 1 }
+func (f *fakeCluster) Shard(_ string, op *wire.Op) uint32 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return max(1, f.shards[op.Key])
+}
+
+func (f *fakeCluster) move(key string, shard uint32) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.shards[key] = shard
+}
+
 func (f *fakeCluster) Reroute(context.Context, uint32, error) {}
 
 // NewBreaker returns a breaker that neither opens nor probes during a test.
@@ -93,6 +106,7 @@ func (f *fakeCluster) record(b *wire.Batch) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.sent = append(f.sent, fmt.Sprintf("%d:%s", b.Session.Seq, strings.Join(keys, ",")))
+	f.acked = append(f.acked, b.Session.Acked)
 }
 
 // reply returns a reply to b. Each result that is not an error has the cost of its operation as its Remaining.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/test/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 type script = []response
@@ -86,6 +87,68 @@ func TestACallerLeavesItsBatch(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestASecondBatchGoesOutOnlyIfItIsLargeOrTheFirstHasStalled(t *testing.T) {
+	slow := response{wait: time.Second}
+	for name, c := range map[string]struct {
+		script script
+		queued int
+		acked  uint64 // by the second batch; 0 means that the first one still had a caller
+	}{
+		"small":   {script{slow}, largeQueue - 1, 1},
+		"large":   {script{slow}, largeQueue, 0},
+		"stalled": {script{lost}, 1, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withCluster(t, c.script, func(t *testing.T, f *fakeCluster) {
+				f.MaxInFlight = 2
+				first := f.take("first")
+				synctest.Wait()
+				for range c.queued {
+					f.take("k")
+				}
+				testutil.Equal(t, "outcome", first(time.Hour), "allowed")
+				time.Sleep(time.Hour)
+				testutil.Equal(t, "acknowledged by the second batch", f.acked[1], c.acked)
+			})
+		})
+	}
+}
+
+// The new shard would not recognize a repeated batch.
+func TestAnItemFollowsItsKeyOnlyIfItWasNotApplied(t *testing.T) {
+	for name, c := range map[string]struct {
+		first         response
+		sent, outcome string
+	}{
+		"refused":     {response{batch: api.NoLeader}, "1:k 1:k", "allowed"},
+		"no response": {lost, "1:k", "unknown"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withCluster(t, script{c.first}, func(t *testing.T, f *fakeCluster) {
+				outcome := f.take("k")
+				synctest.Wait()
+				f.move("k", 2)
+				testutil.Equal(t, "outcome", outcome(time.Hour), c.outcome)
+				f.wantSent(c.sent)
+			})
+		})
+	}
+}
+
+func TestACallSendsOneBatchToEachShard(t *testing.T) {
+	withCluster(t, nil, func(t *testing.T, f *fakeCluster) {
+		f.move("b", 2)
+		c := &Call{Receive: func(*Item, *wire.LimitSet, *wire.Result) {}}
+		for _, key := range []string{"a", "b", "c"} {
+			c.Items = append(c.Items, Item{Policy: "p", Op: wire.Op{Key: key, Cost: 1}})
+		}
+		f.Start(c, time.Now())
+		testutil.Equal(t, "the call has ended", c.Wait(t.Context(), time.Hour), true)
+		slices.Sort(f.sent)
+		f.wantSent("1:a,c 1:b")
+	})
 }
 
 // The pauses must grow, even if each refusal sends the items back to their calls.

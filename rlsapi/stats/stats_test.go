@@ -3,9 +3,12 @@ package stats
 import (
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
 func TestFlushSendsOnlyGrowthUnderASafeName(t *testing.T) {
@@ -19,6 +22,40 @@ func TestFlushSendsOnlyGrowthUnderASafeName(t *testing.T) {
 	}
 	if want := []string{"ip_10_0_0_1.hits:2|c\n", "ip_10_0_0_1.hits:3|c\n"}; !slices.Equal(got, want) {
 		t.Errorf("sent %q, want %q", got, want)
+	}
+}
+
+// The receiver divides by the sample rate, so it still counts every call.
+func TestResponseTimesAreSampledUnderLoad(t *testing.T) {
+	var got []string
+	sink := Statsd("", nil).(*lineSink)
+	sink.send = func(lines []string) error { got = lines; return nil }
+	for _, ms := range []float64{1, 2} {
+		for range 2 * maxSamples {
+			sink.observe(ms)
+		}
+	}
+	testutil.Must(t, sink.flush(nil))
+	testutil.Equal(t, "samples", len(got), maxSamples)
+	for _, want := range []string{":1.000|ms|@0.250000\n", ":2.000|ms|@0.250000\n"} {
+		testutil.Between(t, "samples with "+want, strings.Count(strings.Join(got, ""), want), 350, 650)
+	}
+}
+
+// packetSizes records the size of each write.
+type packetSizes []int
+
+func (sizes *packetSizes) Write(p []byte) (int, error) {
+	*sizes = append(*sizes, len(p))
+	return len(p), nil
+}
+
+func TestPacketsHoldWholeLines(t *testing.T) {
+	half, long := strings.Repeat("x", packetBytes/2), strings.Repeat("x", packetBytes+1)
+	var got packetSizes
+	testutil.Must(t, writePackets(&got, []string{half, half, "x", long, "x", "x"}))
+	if want := (packetSizes{packetBytes, 1, packetBytes + 1, 2}); !slices.Equal(got, want) {
+		t.Errorf("wrote packets of %d bytes, want %d", got, want)
 	}
 }
 

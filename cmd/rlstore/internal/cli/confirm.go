@@ -42,7 +42,12 @@ func (a *App) Confirm(c *Confirmation, what string) error {
 func (a *App) CanAsk() bool { return IsTerminal(a.Stdin) && IsTerminal(a.Stderr) }
 
 // IsTerminal reports whether a reader or writer is a terminal.
-func IsTerminal(stream any) bool {
-	f, ok := stream.(*os.File)
-	return ok && term.IsTerminal(int(f.Fd()))
+func IsTerminal(stream any) bool { return term.IsTerminal(Descriptor(stream)) }
+
+// Descriptor returns the file descriptor of a reader or writer, or -1 if it is not a file.
+func Descriptor(stream any) int {
+	if f, ok := stream.(*os.File); ok {
+		return int(f.Fd())
+	}
+	return -1
 }

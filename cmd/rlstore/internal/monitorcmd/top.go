@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 	"time"
 
@@ -79,7 +78,7 @@ func runTop(ctx context.Context, a *cli.App, c *client.Client, o *topOptions) er
 func watchTop(ctx context.Context, a *cli.App, c *client.Client, o *topOptions) error {
 	ctx, stop := cli.UntilSignal(ctx)
 	defer stop()
-	keyboard, screen := int(os.Stdin.Fd()), int(os.Stdout.Fd())
+	keyboard, screen := cli.Descriptor(a.Stdin), cli.Descriptor(a.Stdout)
 	if before, err := term.MakeRaw(keyboard); err == nil {
 		defer term.Restore(keyboard, before)
 		go func() { // ends with the process, because a read from a terminal can't be interrupted

@@ -1,0 +1,25 @@
+package testutil
+
+import (
+	"fmt"
+	"os"
+	"testing"
+
+	"golang.org/x/sys/unix"
+)
+
+// OpenTerminal returns both ends of a pseudoterminal: the one at which a user types and reads, and the program's.
+func OpenTerminal(t testing.TB) (user, terminal *os.File) {
+	user, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
+	if err != nil {
+		t.Skip("this machine has no pseudoterminals:", err)
+	}
+	t.Cleanup(func() { user.Close() })
+	Must(t, unix.IoctlSetPointerInt(int(user.Fd()), unix.TIOCSPTLCK, 0))
+	n, err := unix.IoctlGetInt(int(user.Fd()), unix.TIOCGPTN)
+	Must(t, err)
+	terminal, err = os.OpenFile(fmt.Sprint("/dev/pts/", n), os.O_RDWR|unix.O_NOCTTY, 0)
+	Must(t, err)
+	t.Cleanup(func() { terminal.Close() })
+	return user, terminal
+}
