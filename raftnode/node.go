@@ -228,9 +228,7 @@ func (n *Node) onApply(id uint32, l *raft.Log, result any) {
 func (n *Node) updateNodeFile() {
 	err := n.nodeFile.Update(func(state *disk.NodeState) error {
 		state.Members = n.peers.Members()
-		if format := n.groups.ActiveFormat(); format > 1 { // 1 is stored as 0
-			state.ClusterFormat = format
-		}
+		state.SetFormat(n.groups.ActiveFormat())
 		if n.CatalogCurrent() {
 			state.AuthEnabled = n.CatalogView().AuthEnabled
 		}

@@ -42,6 +42,13 @@ type NodeState struct {
 	Sum string `json:"crc32c,omitempty"`
 }
 
+// SetFormat sets ClusterFormat. It leaves format 1 out, because versions from before that field would reject the file.
+func (state *NodeState) SetFormat(format uint8) {
+	if format > 1 {
+		state.ClusterFormat = format
+	}
+}
+
 // CheckFormat returns an error if this build is too old for the data directory.
 func (state NodeState) CheckFormat(dir string) error {
 	if state.ClusterFormat > header.Newest {

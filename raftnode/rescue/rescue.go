@@ -224,8 +224,10 @@ func (r *Report) write(sources []*source, path string) error {
 		return err
 	}
 	syscall.Sync() // make the new directory entries durable
-	return disk.NodeState{
+	node := disk.NodeState{
 		MemberID: self.ID, ClusterID: r.NewClusterID, Shards: old.Shards, Members: []member.Member{self},
-		GroupsCreated: true, AuthEnabled: old.AuthEnabled, ClusterFormat: recovery.Format,
-	}.Save(dir)
+		GroupsCreated: true, AuthEnabled: old.AuthEnabled,
+	}
+	node.SetFormat(recovery.Format)
+	return node.Save(dir)
 }
