@@ -14,6 +14,12 @@ VERSION      = $(shell sed -n 's/^const release = "\(.*\)"/\1/p' internal/server
 NO_RACE = ./fsm/... ./internal/wire ./cmd/rlstore ./internal/test/doctest ./internal/test/lint
 CLUSTER = ./cluster-test/...
 
+# With the same settings everywhere, all targets share their compiled packages. Only the race detector needs cgo.
+export CGO_ENABLED = 0
+race: export CGO_ENABLED = 1
+# make lint runs go vet, so the tests don't repeat it.
+TEST = $(GO) test -vet=off
+
 .DEFAULT_GOAL := help
 
 .PHONY: help
@@ -22,14 +28,14 @@ help: ## list these targets
 
 .PHONY: build
 build: ## build bin/rlstore
-	CGO_ENABLED=0 $(GO) build -o bin/rlstore ./cmd/rlstore
+	$(GO) build -o bin/rlstore ./cmd/rlstore
 
 .PHONY: release
 release: ## build reproducible binaries for Linux and macOS in dist/
 	GOOS=windows $(GO) build ./client/... # nodes don't run there, but clients do
 	rm -rf dist
 	for platform in linux/amd64 linux/arm64 darwin/amd64 darwin/arm64; do \
-		CGO_ENABLED=0 GOOS=$${platform%/*} GOARCH=$${platform#*/} \
+		GOOS=$${platform%/*} GOARCH=$${platform#*/} \
 			$(GO) build -trimpath -ldflags=-s -o dist/rlstore-$${platform/\//-} ./cmd/rlstore || exit; \
 	done
 	cd dist && sha256sum rlstore-* >SHA256SUMS
@@ -50,24 +56,24 @@ lint: ## check the formatting, and run go vet and staticcheck
 
 .PHONY: unit
 unit: ## test the packages that need no race detector
-	$(GO) test $(NO_RACE)
+	$(TEST) $(NO_RACE)
 
 .PHONY: race
 race: ## test the other packages with the race detector
 	@# bbolt is built without checkptr, which would end the process when a test damages its file.
 	@# raftnode starts first, because it is the slowest.
-	$(GO) test -race -gcflags='go.etcd.io/bbolt/...=-d=checkptr=0' \
+	$(TEST) -race -gcflags='go.etcd.io/bbolt/...=-d=checkptr=0' \
 		$$($(GO) list ./raftnode ./... | grep -vxFf <($(GO) list $(NO_RACE) $(CLUSTER)))
 	@# Of the state machine's tests, only these write snapshots or peek while entries are applied.
-	$(GO) test -race -run 'TestReplicasAgree|TestAStalePeekNeverSeesHalfAnEntry' ./fsm
+	$(TEST) -race -run 'TestReplicasAgree|TestAStalePeekNeverSeesHalfAnEntry' ./fsm
 
 .PHONY: cluster
 cluster: ## test real and simulated clusters with faults
-	$(GO) test -timeout 20m $(CLUSTER)
+	$(TEST) -timeout 20m $(CLUSTER)
 
 .PHONY: deployment
 deployment: build ## test the Helm chart and the packages
-	cd deploy && $(GO) test -count 1 .
+	cd deploy && $(TEST) -count 1 .
 
 .PHONY: sim
 sim: ## simulate clusters with random faults; SIM_SEEDS=1-1000 sets how many
