@@ -110,6 +110,7 @@ func TestASecondBatchGoesOutOnlyIfItIsLargeOrTheFirstHasStalled(t *testing.T) {
 				}
 				testutil.Equal(t, "outcome", first(time.Hour), "allowed")
 				time.Sleep(time.Hour)
+				synctest.Wait()
 				testutil.Equal(t, "acknowledged by the second batch", f.acked[1], c.acked)
 			})
 		})
@@ -146,6 +147,7 @@ func TestACallSendsOneBatchToEachShard(t *testing.T) {
 		}
 		f.Start(c, time.Now())
 		testutil.Equal(t, "the call has ended", c.Wait(t.Context(), time.Hour), true)
+		synctest.Wait()
 		slices.Sort(f.sent)
 		f.wantSent("1:a,c 1:b")
 	})
