@@ -9,8 +9,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// In a [table.Record], each limit has two little-endian words: i64 tokens and u64 extra. A sliding window
-// has a third, u64 next. See [algorithm.Level].
+// In a [table.Record], each limit has the two or three fields of an [algorithm.Packed], as little-endian words.
 const wordSize = table.WordSize
 
 // The largest bucket must fit into a record. If it doesn't, this won't compile.
@@ -31,13 +30,16 @@ func (b *bucket) unpack(rec table.Record, sets *internedSets, now uint64) Corrup
 	for i := range s.limits {
 		l, v := &s.limits[i], &b.levels[i]
 		pair := (*[2 * wordSize]byte)(words) // saves bounds checks
-		tokens, extra := binary.LittleEndian.Uint64(pair[:]), binary.LittleEndian.Uint64(pair[wordSize:])
-		*v = algorithm.Level{Count: int64(tokens), Extra: extra}
+		p := algorithm.Packed{
+			First:  int64(binary.LittleEndian.Uint64(pair[:])),
+			Second: binary.LittleEndian.Uint64(pair[wordSize:]),
+		}
 		words = words[2*wordSize:]
 		if l.Algorithm == wire.SlidingWindow {
-			v.Next = binary.LittleEndian.Uint64(words)
+			p.Third = binary.LittleEndian.Uint64(words)
 			words = words[wordSize:]
 		}
+		*v = l.Unpack(p)
 		if err := l.Check(*v); err == algorithm.ErrTokens {
 			return badTokens
 		} else if err != nil {
@@ -52,13 +54,13 @@ func (b *bucket) pack(rec table.Record) {
 	rec.PutHeader(b.set.id, b.at.Stamp)
 	words := rec.Words()
 	for i := range b.set.limits {
-		v := &b.levels[i]
+		p := b.set.limits[i].Pack(&b.levels[i])
 		pair := (*[2 * wordSize]byte)(words)
-		binary.LittleEndian.PutUint64(pair[:], uint64(v.Count))
-		binary.LittleEndian.PutUint64(pair[wordSize:], v.Extra)
+		binary.LittleEndian.PutUint64(pair[:], uint64(p.First))
+		binary.LittleEndian.PutUint64(pair[wordSize:], p.Second)
 		words = words[2*wordSize:]
 		if b.set.limits[i].Algorithm == wire.SlidingWindow {
-			binary.LittleEndian.PutUint64(words, v.Next)
+			binary.LittleEndian.PutUint64(words, p.Third)
 			words = words[wordSize:]
 		}
 	}

@@ -25,7 +25,7 @@ func (hs *holdStore) attachPermits(b *bucket) {
 		if held >= l.Burst {
 			nextFree = b.permits[held-l.Burst].expires
 		}
-		b.levels[i] = algorithm.PermitLevel(l.Burst-held, nextFree)
+		b.levels[i] = algorithm.Level{Left: l.Burst - held, NextPermit: nextFree}
 	}
 }
 
@@ -33,7 +33,7 @@ func (hs *holdStore) attachPermits(b *bucket) {
 func (b *bucket) clearPermits() {
 	for i := range b.set.limits {
 		if l := &b.set.limits[i]; l.Algorithm == wire.Concurrency {
-			b.levels[i] = algorithm.PermitLevel(l.Burst, 0)
+			b.levels[i] = algorithm.Level{Left: l.Burst}
 		}
 	}
 }

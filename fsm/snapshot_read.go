@@ -140,10 +140,11 @@ func (sr *snapshotReader) readBucket(r *codec.Reader) {
 		return
 	}
 	for i := range b.set.limits {
-		b.levels[i] = algorithm.Level{Count: r.Varint(), Extra: r.Uvarint()}
+		p := algorithm.Packed{First: r.Varint(), Second: r.Uvarint()}
 		if b.set.limits[i].Algorithm == wire.SlidingWindow {
-			b.levels[i].Next = r.Uvarint()
+			p.Third = r.Uvarint()
 		}
+		b.levels[i] = b.set.limits[i].Unpack(p)
 	}
 	if r.Err() == nil {
 		b.place.Hash = b.set.bucketHashOf(b.key)

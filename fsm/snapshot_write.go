@@ -27,8 +27,8 @@ import (
 //	    the bytes of wire.AppendLimitSet
 //	3 buckets, many per record, sorted by hash, policy and key; each:
 //	    uvarint number of the set; uvarint age: the stamp of the header minus
-//	    the bucket's stamp; uvarint length, key; for each limit: varint tokens,
-//	    uvarint extra, and for a sliding window uvarint next, see algorithm.Level
+//	    the bucket's stamp; uvarint length, key; for each limit, an algorithm.Packed:
+//	    varint first, uvarint second, and for a sliding window uvarint third
 //	4 request ids, many per record, oldest first: see request_ids.go
 //	5 sessions, one per record, least recently used first:
 //	    16 bytes id; uvarint stamp of the last use; uvarint acked;
@@ -199,10 +199,11 @@ func (c *Capture) writeBuckets(numberOfSet []uint32, out *itemWriter) error {
 			out.buf = binary.AppendUvarint(out.buf, c.stamp-b.at.Stamp)
 			out.buf = codec.AppendString(out.buf, it.rec.Key())
 			for i := range it.set.limits {
-				out.buf = binary.AppendVarint(out.buf, b.levels[i].Count)
-				out.buf = binary.AppendUvarint(out.buf, b.levels[i].Extra)
+				p := it.set.limits[i].Pack(&b.levels[i])
+				out.buf = binary.AppendVarint(out.buf, p.First)
+				out.buf = binary.AppendUvarint(out.buf, p.Second)
 				if it.set.limits[i].Algorithm == wire.SlidingWindow {
-					out.buf = binary.AppendUvarint(out.buf, b.levels[i].Next)
+					out.buf = binary.AppendUvarint(out.buf, p.Third)
 				}
 			}
 			out.endItem()

@@ -2,18 +2,13 @@ package algorithm
 
 import "github.com/rlstore/rlstore/fsm/calendar"
 
-// windowStart returns the time of day at which the window of v started. It may be before 1970.
-func (v Level) windowStart() int64 { return int64(v.Extra) }
-
-func (v *Level) setWindowStart(start int64) { v.Extra = uint64(start) }
-
 func (l *Limit) freshFixed(at Moment) Level {
-	return Level{Count: l.Burst, Extra: uint64(l.calendar().Start(at.Wall))}
+	return Level{Left: l.Burst, WindowStart: l.calendar().Start(at.Wall)}
 }
 
 func (l *Limit) checkFixed(v Level) error {
-	switch start := v.windowStart(); {
-	case v.Count > l.Burst || v.Count < l.Burst-MaxBurst:
+	switch start := v.WindowStart; {
+	case v.Left > l.Burst || v.Left < l.Burst-MaxBurst:
 		return ErrTokens
 	case start < -2*maxPer || start > calendar.MaxTime:
 		return ErrExtra
@@ -24,12 +19,12 @@ func (l *Limit) checkFixed(v Level) error {
 // lastWindow returns the start of v's window, or of the current window if the clock was set back by more than
 // one window. wall is the time of day.
 func (l *Limit) lastWindow(v Level, wall int64) int64 {
-	if start := v.windowStart(); start > wall {
+	if start := v.WindowStart; start > wall {
 		if next, _ := l.calendar().NthStart(wall, 1); start > next {
 			return l.calendar().Start(wall)
 		}
 	}
-	return v.windowStart()
+	return v.WindowStart
 }
 
 // advanceFixed refills v once for each window that has begun since cluster time from, according to the
@@ -41,12 +36,12 @@ func (l *Limit) advanceFixed(v *Level, from uint64, at Moment, leasedTokens int6
 	}
 	refill := l.Burst - leasedTokens
 	if refill > 0 {
-		missing := refill - v.Count
+		missing := refill - v.Left
 		windows := min(l.calendar().Count(last, start), missing/refill+1) // so that the product can't overflow
-		v.Count += windows * refill
+		v.Left += windows * refill
 	}
-	v.Count = min(v.Count, refill)
-	v.setWindowStart(start)
+	v.Left = min(v.Left, refill)
+	v.WindowStart = start
 }
 
 // isFreshFixed reports whether v is certain to be full after idle nanoseconds of cluster time, regardless of
@@ -56,20 +51,20 @@ func (l *Limit) isFreshFixed(v Level, idle uint64) bool {
 	if per == 0 { // a month
 		per = 31 * calendar.Day
 	}
-	windows := (l.Burst-v.Count+l.Burst-1)/l.Burst + 1
+	windows := (l.Burst-v.Left+l.Burst-1)/l.Burst + 1
 	return int64(idle/per) >= windows
 }
 
 // waitFixed returns the nanoseconds until a window begins in which cost tokens are available.
 func (l *Limit) waitFixed(v Level, wall, cost, leasedTokens int64) uint64 {
-	if v.Count >= cost {
+	if v.Left >= cost {
 		return 0
 	}
 	refill := l.Burst - leasedTokens
 	if cost > refill {
 		return Never
 	}
-	windows := (cost - v.Count + refill - 1) / refill
+	windows := (cost - v.Left + refill - 1) / refill
 	start, ok := l.calendar().NthStart(l.lastWindow(v, wall), windows)
 	if !ok {
 		return Never
@@ -90,10 +85,10 @@ func (l *Limit) chargeFixed(v *Level, wall, cost int64, wait uint64) bool {
 		if windows-1 > MaxBurst/l.Burst {
 			return false
 		}
-		v.Count = min(v.Count, 0, -(windows-1)*l.Burst)
+		v.Left = min(v.Left, 0, -(windows-1)*l.Burst)
 	}
-	v.Count -= cost
-	return v.Count >= l.Burst-MaxBurst
+	v.Left -= cost
+	return v.Left >= l.Burst-MaxBurst
 }
 
 func (l *Limit) calendar() calendar.Calendar {

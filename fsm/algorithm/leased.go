@@ -8,17 +8,17 @@ func (l *Limit) Clamp(v *Level, leasedTokens int64) int64 {
 	case wire.Concurrency:
 		return 0
 	case wire.SlidingWindow:
-		excess := max(0, leasedTokens-v.used())
-		v.setUsed(v.used() + excess)
+		excess := max(0, leasedTokens-int64(v.Current))
+		v.Current += uint64(excess)
 		return excess
 	}
-	excess := v.Count - (l.Burst - leasedTokens)
+	excess := v.Left - (l.Burst - leasedTokens)
 	if excess < 0 {
 		return 0
 	}
-	v.Count -= excess
+	v.Left -= excess
 	if l.Algorithm == wire.TokenBucket {
-		v.setFraction(0)
+		v.Fraction = 0
 	}
 	return excess
 }
@@ -27,9 +27,9 @@ func (l *Limit) Clamp(v *Level, leasedTokens int64) int64 {
 func (l *Limit) ReturnLeased(v *Level, tokens int64) {
 	switch l.Algorithm {
 	case wire.SlidingWindow:
-		v.setUsed(max(0, v.used()-tokens))
+		v.Current -= min(v.Current, uint64(tokens))
 	case wire.TokenBucket, wire.FixedWindow:
-		v.Count += tokens
+		v.Left += tokens
 	}
 }
 
@@ -37,8 +37,8 @@ func (l *Limit) ReturnLeased(v *Level, tokens int64) {
 func (l *Limit) ChargeSpent(v *Level, cost int64) {
 	switch l.Algorithm {
 	case wire.SlidingWindow:
-		v.setUsed(min(v.used()+cost, MaxBurst))
+		v.Current = min(v.Current+uint64(cost), MaxBurst)
 	case wire.TokenBucket, wire.FixedWindow:
-		v.Count = max(v.Count-cost, l.Burst-MaxBurst)
+		v.Left = max(v.Left-cost, l.Burst-MaxBurst)
 	}
 }

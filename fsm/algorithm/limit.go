@@ -26,29 +26,6 @@ type Limit struct {
 	Zone      *calendar.Zone // only for a fixed window
 }
 
-// Level is the state of one limit at some moment. Its fields depend on the algorithm:
-//
-//	                 Count                               Extra
-//	token bucket     tokens left                         fraction of a token, in units of 1/per
-//	fixed window     tokens left in its window           start of that window, see windowStart
-//	sliding window   tokens used in the current window   tokens used in the previous window
-//	concurrency      permits available                   if there are none, when the next one is free
-//
-// A negative number of tokens left is a debt, which never exceeds MaxBurst-burst.
-type Level struct {
-	Count int64
-	Extra uint64
-	Next  uint64 // only for a sliding window: charged to the next window
-}
-
-// Words returns how many 64-bit words a level occupies in a record.
-func (l *Limit) Words() int {
-	if l.Algorithm == wire.SlidingWindow {
-		return 3
-	}
-	return 2
-}
-
 // Never is the wait for something that won't happen within 584 years.
 const Never = math.MaxUint64
 
@@ -60,7 +37,7 @@ func (l *Limit) Fresh(at Moment) Level {
 	case wire.SlidingWindow:
 		return Level{}
 	}
-	return Level{Count: l.Burst}
+	return Level{Left: l.Burst}
 }
 
 // Errors returned by [Limit.Check].
@@ -79,7 +56,7 @@ func (l *Limit) Check(v Level) error {
 	case wire.SlidingWindow:
 		return l.checkSliding(v)
 	}
-	if v != (Level{Count: l.Burst}) {
+	if v != (Level{Left: l.Burst}) {
 		return ErrTokens
 	}
 	return nil
@@ -107,7 +84,7 @@ func (l *Limit) IsFresh(v Level, from uint64, at Moment) bool {
 	if l.Algorithm == wire.SlidingWindow {
 		return v == Level{}
 	}
-	return v.Count == l.Burst
+	return v.Left == l.Burst
 }
 
 // Left returns how many whole tokens are left. A negative result is a debt.
@@ -115,7 +92,7 @@ func (l *Limit) Left(v Level, now uint64) int64 {
 	if l.Algorithm == wire.SlidingWindow {
 		return l.leftSliding(v, now)
 	}
-	return v.Count
+	return v.Left
 }
 
 // Wait returns the nanoseconds until a take of cost passes, if nobody else takes tokens and leasedTokens stay
@@ -136,10 +113,10 @@ func (l *Limit) Wait(v Level, at Moment, cost, leasedTokens int64) uint64 {
 	case wire.SlidingWindow:
 		return l.waitSliding(v, at.Stamp, cost, leasedTokens)
 	}
-	if v.Count >= 1 { // a permit is available
+	if v.Left >= 1 { // a permit is available
 		return 0
 	}
-	return v.nextPermit() - at.Stamp
+	return v.NextPermit - at.Stamp
 }
 
 // UntilFresh returns the nanoseconds until the level is fresh, if nobody takes tokens. It is 0 for
@@ -167,8 +144,8 @@ func (l *Limit) Charge(v *Level, at Moment, cost int64, wait uint64) bool {
 	case wire.Concurrency:
 		return true // counted by its permits
 	}
-	v.Count -= cost
-	return v.Count >= l.Burst-MaxBurst
+	v.Left -= cost
+	return v.Left >= l.Burst-MaxBurst
 }
 
 // Overdraw charges a denied take, up to a debt of one burst. A fixed window stops at zero, so that the next one
@@ -176,7 +153,7 @@ func (l *Limit) Charge(v *Level, at Moment, cost int64, wait uint64) bool {
 func (l *Limit) Overdraw(v *Level, at Moment, cost int64) {
 	most := l.MaxCharge(*v, at.Stamp)
 	if l.Algorithm == wire.FixedWindow {
-		most = max(0, v.Count)
+		most = max(0, v.Left)
 	}
 	l.Charge(v, at, min(cost, most), 0)
 }
@@ -191,8 +168,8 @@ func (l *Limit) Refund(v *Level, tokens int64) int64 {
 	case wire.Concurrency:
 		return 0
 	}
-	tokens = min(tokens, l.Burst-v.Count)
-	v.Count += tokens
+	tokens = min(tokens, l.Burst-v.Left)
+	v.Left += tokens
 	return tokens
 }
 
@@ -238,15 +215,15 @@ func (l *Limit) Convert(v Level, at Moment, to *Limit) Level {
 	case l.Algorithm == wire.SlidingWindow && l.compatible(to):
 		return v // the windows stay the same
 	case l.Algorithm == wire.FixedWindow && l.compatible(to):
-		v.Count += to.Burst - l.Burst
+		v.Left += to.Burst - l.Burst
 		return v
 	}
 	used := min(max(l.used(v, at.Stamp), 0), MaxBurst)
 	v = to.Fresh(at)
 	if to.Algorithm == wire.SlidingWindow {
-		v.setUsed(used)
+		v.Current = uint64(used)
 	} else {
-		v.Count -= used
+		v.Left -= used
 	}
 	return v
 }
@@ -256,7 +233,7 @@ func (l *Limit) used(v Level, now uint64) int64 {
 	if l.Algorithm == wire.SlidingWindow {
 		return l.usedSliding(v, now)
 	}
-	return l.Burst - v.Count
+	return l.Burst - v.Left
 }
 
 // InBounds reports whether the arithmetic of this package can handle l.

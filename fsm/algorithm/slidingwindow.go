@@ -2,26 +2,11 @@ package algorithm
 
 import "math/bits"
 
-// slidingCounts returns the tokens that are charged to each window. The current window contains the bucket's stamp.
-func (v Level) slidingCounts() (previous, current, next uint64) {
-	return v.Extra, uint64(v.Count), v.Next
-}
-
-// used returns the tokens that are charged to the current window. For all other algorithms, Count is what is left.
-func (v Level) used() int64 { return v.Count }
-
-func (v *Level) setUsed(tokens int64) { v.Count = tokens }
-
-// slidingLevel is the inverse of slidingCounts.
-func slidingLevel(previous, current, next uint64) Level {
-	return Level{Count: int64(current), Extra: previous, Next: next}
-}
-
 func (l *Limit) checkSliding(v Level) error {
-	switch previous, _, next := v.slidingCounts(); {
-	case v.used() < 0 || v.used() > MaxBurst:
+	switch {
+	case v.Current > MaxBurst:
 		return ErrTokens
-	case previous > MaxBurst || next > MaxBurst:
+	case v.Previous > MaxBurst || v.Next > MaxBurst:
 		return ErrExtra
 	}
 	return nil
@@ -29,33 +14,31 @@ func (l *Limit) checkSliding(v Level) error {
 
 // advanceSliding advances a level between two stamps. Leased tokens carry over to the current window.
 func (l *Limit) advanceSliding(v *Level, from, now uint64, leasedTokens int64) {
-	_, current, next := v.slidingCounts()
 	leased := uint64(leasedTokens)
 	switch now/l.Per - from/l.Per {
 	case 0:
 	case 1:
-		*v = slidingLevel(max(current, leased)-leased, min(next+leased, MaxBurst), 0)
+		*v = Level{Previous: max(v.Current, leased) - leased, Current: min(v.Next+leased, MaxBurst)}
 	case 2:
-		*v = slidingLevel(next, leased, 0)
+		*v = Level{Previous: v.Next, Current: leased}
 	default:
-		*v = slidingLevel(0, leased, 0)
+		*v = Level{Current: leased}
 	}
 }
 
 // usedSliding returns how many tokens count as used, rounded up.
 func (l *Limit) usedSliding(v Level, now uint64) int64 {
-	previous, current, next := v.slidingCounts()
-	hi, lo := bits.Mul64(previous, l.Per-now%l.Per)
+	hi, lo := bits.Mul64(v.Previous, l.Per-now%l.Per)
 	weighted, rest := bits.Div64(hi, lo, l.Per)
 	if rest > 0 {
 		weighted++
 	}
-	return int64(weighted + current + next)
+	return int64(weighted + v.Current + v.Next)
 }
 
 func (l *Limit) leftSliding(v Level, now uint64) int64 {
 	left := l.Burst - l.usedSliding(v, now)
-	if _, _, next := v.slidingCounts(); next > 0 {
+	if v.Next > 0 {
 		return min(left, 0)
 	}
 	return left
@@ -77,22 +60,21 @@ func (l *Limit) earliestPass(previous, current, cost uint64) (elapsed uint64, ok
 }
 
 func (l *Limit) waitSliding(v Level, now uint64, cost, leasedTokens int64) uint64 {
-	previous, current, next := v.slidingCounts()
 	elapsed := now % l.Per
 	c := uint64(cost)
 	leased := uint64(leasedTokens)
-	if next == 0 {
-		if first, ok := l.earliestPass(previous, current, c); ok {
+	if v.Next == 0 {
+		if first, ok := l.earliestPass(v.Previous, v.Current, c); ok {
 			return max(first, elapsed) - elapsed
 		}
 	}
 	// Try the next two windows, with the levels that advanceSliding would produce.
 	wait := l.Per - elapsed
-	if first, ok := l.earliestPass(current-leased, next+leased, c); ok {
+	if first, ok := l.earliestPass(v.Current-leased, v.Next+leased, c); ok {
 		return wait + first
 	}
 	wait += l.Per
-	if first, ok := l.earliestPass(next, leased, c); ok {
+	if first, ok := l.earliestPass(v.Next, leased, c); ok {
 		return wait + first
 	}
 	if c+leased > l.Rate {
@@ -103,14 +85,13 @@ func (l *Limit) waitSliding(v Level, now uint64, cost, leasedTokens int64) uint6
 
 // untilFreshSliding returns the nanoseconds until no tokens count as used.
 func (l *Limit) untilFreshSliding(v Level, now uint64) uint64 {
-	previous, current, next := v.slidingCounts()
 	left := l.Per - now%l.Per // of the current window
 	switch {
-	case next > 0:
+	case v.Next > 0:
 		return left + 2*l.Per
-	case current > 0:
+	case v.Current > 0:
 		return left + l.Per
-	case previous > 0:
+	case v.Previous > 0:
 		return left
 	}
 	return 0
@@ -120,50 +101,45 @@ func (l *Limit) chargeSliding(v *Level, now uint64, cost int64, wait uint64) boo
 	if wait >= 2*l.Per {
 		return false
 	}
-	previous, current, next := v.slidingCounts()
+	window := &v.Current
 	switch (now%l.Per + wait) / l.Per {
 	case 0:
-		current += uint64(cost)
 	case 1:
-		next += uint64(cost)
+		window = &v.Next
 	default:
 		return false
 	}
-	if current > MaxBurst || next > MaxBurst {
+	if *window+uint64(cost) > MaxBurst {
 		return false
 	}
-	*v = slidingLevel(previous, current, next)
+	*window += uint64(cost)
 	return true
 }
 
 // refundSliding gives tokens back, starting with the latest window.
 func (l *Limit) refundSliding(v *Level, tokens int64) (given int64) {
-	previous, current, next := v.slidingCounts()
-	for _, w := range []*uint64{&next, &current, &previous} {
+	for _, w := range []*uint64{&v.Next, &v.Current, &v.Previous} {
 		n := min(tokens-given, int64(*w))
 		*w -= uint64(n)
 		given += n
 	}
-	*v = slidingLevel(previous, current, next)
 	return given
 }
 
 // undoChargeSliding gives back tokens that were charged to the window that contains chargedAt.
 func (l *Limit) undoChargeSliding(v *Level, now uint64, tokens int64, chargedAt uint64) (given int64) {
-	previous, current, next := v.slidingCounts()
 	switch now/l.Per - chargedAt/l.Per {
 	case 0:
-		given = min(tokens, int64(current))
-		current -= uint64(given)
+		given = min(tokens, int64(v.Current))
+		v.Current -= uint64(given)
 	case 1:
-		given = min(tokens, int64(previous))
-		previous -= uint64(given)
+		given = min(tokens, int64(v.Previous))
+		v.Previous -= uint64(given)
 	}
-	*v = slidingLevel(previous, current, next)
 	return given
 }
 
 // MergeSliding moves the tokens that still count from a sliding limit's previous window to the current one.
 func (l *Limit) MergeSliding(v *Level, now uint64) {
-	*v = slidingLevel(0, uint64(min(l.usedSliding(*v, now)-int64(v.Next), MaxBurst)), v.Next)
+	v.Previous, v.Current = 0, min(uint64(l.usedSliding(*v, now))-v.Next, MaxBurst)
 }
