@@ -48,7 +48,7 @@ func restoreBackup(t testing.TB, r *rand.Rand, m *Machine, shards int, stamp uin
 		}
 		for _, entry := range [][]byte{EncodeClock(stamp, wall), EncodeRestoreEnd(stamp, id, true)} {
 			r.apply(entry)
-			if got := r.m.Revision(); got < id {
+			if got := r.m.NewestCatalogRevision(); got < id {
 				t.Fatalf("got revision %d, so a recovered catalog could reuse the restore id %d", got, id)
 			}
 		}

@@ -11,7 +11,7 @@ func (m *Machine) viewBucket(b *bucket, s *limitSet, key string, hash uint64) (r
 		m.advanceThroughExpiries(b)
 	} else {
 		b.init(s, m.moment())
-		m.holds.refreshLeases(b)
+		m.holds.attachLeasesAndClamp(b)
 	}
 	m.holds.attachPermits(b)
 	if b.set != s {

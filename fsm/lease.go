@@ -85,7 +85,7 @@ func (m *Machine) grantLease(op *operation, b *bucket, res *result) opError {
 		res.holdResult.Granted = h.cost
 		if !h.uncharged {
 			b.charge(uniformPrice(h.cost), 0)
-			m.holds.refreshLeases(b)
+			m.holds.attachLeasesAndClamp(b)
 			m.storeBucket(b)
 		} else if b.set.shadow {
 			res.Shadowed = true
@@ -111,7 +111,7 @@ func (m *Machine) settleLease(h *hold, spent int64) *settledHold {
 	b := new(bucket)
 	m.loadBucket(b, h.set, h.key, h.bucketHash())
 	m.holds.remove(h, &m.sets)
-	m.holds.refreshLeases(b)
+	m.holds.attachLeasesAndClamp(b)
 	if spent < h.cost {
 		ended.refunded = h.cost - spent
 		b.returnLeased(ended.refunded)
@@ -187,8 +187,8 @@ func (hs *holdStore) attachLeases(b *bucket) {
 	}
 }
 
-// refreshLeases attaches b's leases after they have changed, or after b was initialized, and clamps its levels.
-func (hs *holdStore) refreshLeases(b *bucket) {
+// attachLeasesAndClamp attaches b's leases after they have changed, or after b was initialized, and clamps its levels.
+func (hs *holdStore) attachLeasesAndClamp(b *bucket) {
 	hs.attachLeases(b)
 	if b.leasedTokens != 0 {
 		b.clamp()

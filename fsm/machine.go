@@ -202,8 +202,9 @@ func (m *Machine) Last() (stamp, index uint64) {
 	return s.Stamp, s.Index
 }
 
-// Revision returns the newest catalog revision that the shard still refers to, through a policy or a restore.
-func (m *Machine) Revision() (newest uint64) {
+// NewestCatalogRevision returns the newest catalog revision that the shard still refers to, through a policy or a
+// restore.
+func (m *Machine) NewestCatalogRevision() (newest uint64) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	newest = max(m.restore.lastCompleted, m.restore.id)

@@ -55,7 +55,7 @@ func TestADeniedTakePassesAtItsRetryAfter(t *testing.T) {
 			}
 			results, reply := r.applyBatch(now, batchOf(op), set)
 			denied := results[0]
-			stalePool := set.PoolLimits > 0 && set.Revision < r.m.Revision() // it may refill at a newer rate
+			stalePool := set.PoolLimits > 0 && set.Revision < r.m.NewestCatalogRevision() // it may refill at a newer rate
 			if denied.Status != wire.StatusDenied || stalePool {
 				continue
 			}

@@ -31,7 +31,7 @@ const requestIDWindow = 5 * 60 * 1_000_000_000
 //	16 bytes id of the hold, if the operation made one
 type requestIDStore struct {
 	expiryQueue[savedResult]
-	index        hashindex.Index // see indexTag and indexValue
+	index        hashindex.Index // see indexTag and low31
 	callerMemory *fair.Share
 }
 
@@ -54,15 +54,17 @@ func (saved *savedResult) bytes() int { return requestIDBytes + len(saved.reques
 // The index maps a hash of the caller and the id to the low bits of a number in the queue. The quota keeps the
 // queue much shorter than 2³¹.
 func indexTag(caller uint64, id string) uint32 { return uint32((api.Hash(id) ^ caller) >> 32) }
-func indexValue(number uint64) uint32          { return uint32(number % (1 << 31)) }
+func low31(number uint64) uint32               { return uint32(number % (1 << 31)) }
 
-// Flags in an encoded result.
+// Flags in the status byte of an encoded result.
 const (
-	savedOverflow  = 1 << 5
-	savedHasWait   = 1 << 6
-	savedShadowed  = 1 << 7
-	savedHasCaller = 1 << 7
+	savedOverflow = 1 << 5
+	savedHasWait  = 1 << 6
+	savedShadowed = 1 << 7
 )
+
+// savedHasCaller is a flag in the byte with the number of limits.
+const savedHasCaller = 1 << 7
 
 // fingerprint identifies an operation. A retry has the same fingerprint, even if the policy was edited in
 // between.
@@ -81,8 +83,8 @@ func (op *operation) fingerprint() uint64 {
 // find returns the saved result for op's request id, or nil if there is none or it has expired.
 func (ids *requestIDStore) find(op *operation, now uint64) (found *savedResult) {
 	ids.index.Find(indexTag(op.caller, op.RequestID), func(value uint32) bool {
-		position := indexValue(uint64(value) - ids.head)
-		saved := ids.get(ids.head + uint64(position))
+		fromHead := low31(uint64(value) - ids.head)
+		saved := ids.get(ids.head + uint64(fromHead))
 		same := saved.caller == op.caller && saved.requestID() == op.RequestID
 		if same && !expired(saved.stamp, now, requestIDWindow) {
 			found = saved
@@ -125,7 +127,7 @@ func (ids *requestIDStore) add(op *operation, res *result, commit api.Commit) {
 func (ids *requestIDStore) insert(saved savedResult) {
 	saved.set.refs++
 	ids.callerMemory.Add(saved.caller, saved.bytes())
-	ids.index.Add(indexTag(saved.caller, saved.requestID()), indexValue(ids.push(saved)))
+	ids.index.Add(indexTag(saved.caller, saved.requestID()), low31(ids.push(saved)))
 }
 
 // expire forgets at most budget results that have expired.
@@ -134,7 +136,7 @@ func (ids *requestIDStore) expire(now uint64, budget int, sets *internedSets) {
 		saved := ids.oldest()
 		sets.unref(saved.set)
 		ids.callerMemory.Add(saved.caller, -saved.bytes())
-		ids.index.Remove(indexTag(saved.caller, saved.requestID()), indexValue(ids.head))
+		ids.index.Remove(indexTag(saved.caller, saved.requestID()), low31(ids.head))
 		ids.pop()
 	}
 }

@@ -162,6 +162,6 @@ func (sr *snapshotReader) readRequestID(r *codec.Reader) {
 		r.Fail(codec.ErrMalformed)
 		return
 	}
-	record := string(rest[:len(rest)-r.Len()])
-	sr.state.requestIDs.insert(savedResult{record, set, caller, sr.res.Commit.TimeNS})
+	encoded := string(rest[:len(rest)-r.Len()])
+	sr.state.requestIDs.insert(savedResult{encoded, set, caller, sr.res.Commit.TimeNS})
 }

@@ -1,8 +1,8 @@
 // Package httpapi serves the HTTP API of a node.
 //
 // It turns JSON and binary requests into batches for the limiter, and also serves policies and the
-// state of the cluster. It has no rules about limits, shards or leaders; those belong in limiter
-// and raftnode.
+// state of the cluster. It decides no takes and chooses no shards or leaders; limiter and raftnode
+// do that.
 //
 // What callers can rely on:
 //

@@ -49,7 +49,7 @@ func (h *Handler) explain(w http.ResponseWriter, r *request) error {
 	out := api.Explanation{
 		State: res.state(true), Cost: cost, Binding: res.set.Limits[res.BindingIndex].Name,
 		PolicyEnforcement: p.Doc.Enforcement, ClusterEnforcement: clusterEnforcement,
-		Enforcement: policy.Milder(p.Doc.Enforcement, clusterEnforcement),
+		Enforcement: policy.MoreLenient(p.Doc.Enforcement, clusterEnforcement),
 		Slot:        res.set.Slot(*req.Key), Shard: res.Commit.Shard,
 	}
 	out.Passes = out.RetryAfterMS == 0 && !exceedsBurst

@@ -98,7 +98,7 @@ func (v *View) resolve(doc api.Policy, o *overrideTable, h history) *Policy {
 	if part := policy.AnonymousPart(&doc); part != nil {
 		p.anonymous = v.resolve(*part, o, history{})
 	}
-	p.enforcement = policy.Milder(doc.Enforcement, v.Enforcement.Enforcement)
+	p.enforcement = policy.MoreLenient(doc.Enforcement, v.Enforcement.Enforcement)
 	doc.Enforcement = p.enforcement
 	p.Set = policy.Resolve(&doc)
 	if o.count > 0 {

@@ -9,7 +9,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Leader is what this node knows about a shard's leader.
+// Leader is what this node knows about a shard's leader. Its fields must match those of group.Leader.
 type Leader struct {
 	MemberID string
 	HTTP     string // base URL of its API; may be empty

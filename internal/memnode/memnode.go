@@ -30,7 +30,7 @@ type Config struct {
 	Now          func() time.Time // must never go back
 }
 
-// Node implements [limiter.Catalog], [limiter.Shards] and httpapi.Node, which document its methods.
+// Node implements [limiter.Catalog], [limiter.Shards] and httpapi.Catalog, which document its methods.
 type Node struct {
 	now     func() time.Time
 	start   time.Time

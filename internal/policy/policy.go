@@ -79,7 +79,7 @@ func AnonymousPart(p *api.Policy) *api.Policy {
 	return &anon
 }
 
-// Milder returns the milder of two enforcements. Unknown values count as [api.EnforcementEnforce].
-func Milder(a, b string) string {
+// MoreLenient returns the more lenient of two enforcements. Unknown values count as [api.EnforcementEnforce].
+func MoreLenient(a, b string) string {
 	return Enforcements[max(Enforcements.number(a), Enforcements.number(b))]
 }

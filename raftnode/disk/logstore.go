@@ -79,6 +79,8 @@ func goexitOnError(err error) error {
 	return nil
 }
 
+// IsMonotonic tells Raft that the log can't have gaps.
+//
 // Workaround "snapshot loop": if the store is monotonic, Raft clears the log after it has installed
 // a snapshot. Otherwise, entries before the gap may conflict with the snapshot, and Raft would still
 // send them to others.

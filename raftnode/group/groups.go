@@ -78,15 +78,15 @@ func (gs *Groups) Open() error {
 	// Most of the work is reading snapshots and logs, so open as many groups at once as there are
 	// processors.
 	all := make([]*Group, state.Shards+1)
-	buckets := make([]*fsm.Machine, state.Shards+1)
+	shardMachines := make([]*fsm.Machine, state.Shards+1)
 	var opening errgroup.Group
 	opening.SetLimit(runtime.GOMAXPROCS(0))
 	for i := range uint32(len(all)) {
 		opening.Go(func() (err error) {
-			all[i], buckets[i], err = gs.openGroup(i)
+			all[i], shardMachines[i], err = gs.openGroup(i)
 			if errors.Is(err, disk.ErrDamaged) {
 				if err = gs.setAside(i, err); err == nil {
-					all[i], buckets[i], err = gs.openGroup(i)
+					all[i], shardMachines[i], err = gs.openGroup(i)
 				}
 			}
 			return err
@@ -102,7 +102,7 @@ func (gs *Groups) Open() error {
 	}
 	open := &openGroups{all: all, catalog: startCatalog(all[CatalogID])}
 	for _, g := range all[1:] {
-		open.shards = append(open.shards, startShard(g, buckets[g.ID], open.catalog))
+		open.shards = append(open.shards, startShard(g, shardMachines[g.ID], open.catalog))
 	}
 	gs.open.Store(open)
 	gs.cfg.Logger.Info("found the cluster", "cluster", state.ClusterID, "shards", state.Shards)
@@ -112,11 +112,11 @@ func (gs *Groups) Open() error {
 // openGroup opens a group without starting it. It also returns a shard's buckets.
 func (gs *Groups) openGroup(id uint32) (*Group, *fsm.Machine, error) {
 	cfg := gs.cfg
-	var buckets *fsm.Machine
+	var shardMachine *fsm.Machine
 	machine := replica.Adapt(cfg.CatalogMachine)
 	if id != CatalogID {
-		buckets = fsm.New(id, fsm.Options{CallerMemory: cfg.CallerMemory})
-		machine = replica.Adapt(buckets)
+		shardMachine = fsm.New(id, fsm.Options{CallerMemory: cfg.CallerMemory})
+		machine = replica.Adapt(shardMachine)
 	}
 	g := &Group{
 		ID: id, cfg: cfg, self: cfg.Self.ID, peers: cfg.Peers, logger: cfg.Logger.With("shard", describe.ShardID(id)),
@@ -144,7 +144,7 @@ func (gs *Groups) openGroup(id uint32) (*Group, *fsm.Machine, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	return g, buckets, nil
+	return g, shardMachine, nil
 }
 
 // ErrNoCluster is the error until the groups are open.

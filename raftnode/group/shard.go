@@ -21,8 +21,8 @@ type Shard struct {
 	catalogCurrent func() bool // see [Catalog.Current]
 }
 
-func startShard(g *Group, buckets *fsm.Machine, catalog *Catalog) *Shard {
-	s := &Shard{Group: g, Machine: buckets, catalogCurrent: catalog.Current}
+func startShard(g *Group, machine *fsm.Machine, catalog *Catalog) *Shard {
+	s := &Shard{Group: g, Machine: machine, catalogCurrent: catalog.Current}
 	s.coalescer = coalescer.New(g.ID, g.Replica, g.clusterTime)
 	g.Replica.Start(s)
 	return s

@@ -70,14 +70,14 @@ func (g *Group) WhyNotReady() string {
 
 // Warnings describes the memory limits that shards led by this node have reached.
 func (gs *Groups) Warnings() (list []string) {
-	const largeRecord = 1 << 10 // in bytes; a caller is refused if its next record would exceed its quota
+	const largeAnswer = 1 << 10 // in bytes; a caller is refused if its next saved answer would exceed its quota
 	for _, shard := range gs.Shards() {
 		if !shard.Serving() {
 			continue
 		}
 		stats := shard.Machine.Stats()
 		// A caller reaches its quota when it uses as much memory as remains free, so at least half is in use by then.
-		if stats.CallerMemory > stats.MaxCallerMemory/2-largeRecord {
+		if stats.CallerMemory > stats.MaxCallerMemory/2-largeAnswer {
 			list = append(list, fmt.Sprintf("shard %d has used half of its memory for sessions, "+
 				"reservations and request ids, and rejects new ones from any caller that has too many; "+
 				"see \"Greedy callers\" in docs/production.md", shard.ID))

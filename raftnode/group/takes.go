@@ -30,7 +30,8 @@ func (gs *Groups) QueueLength(shard uint32) int {
 	return proposals
 }
 
-// Leader is what a node knows about the leader of a shard.
+// Leader is what a node knows about the leader of a shard. Package server converts it to a limiter.Leader, so
+// the fields must match.
 type Leader struct {
 	MemberID string // see [member.ID]
 	HTTP     string // base URL of its API

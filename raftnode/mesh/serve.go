@@ -24,8 +24,9 @@ const (
 )
 
 // Handler answers one call. from is the calling node; its ClusterID is "" if that node is
-// not in a cluster yet, and then the handler decides whether to answer. ctx ends when the
-// caller gives up, the connection breaks or the port closes. The handler may keep payload.
+// not in a cluster yet. Most handlers answer such a node, too, because only certificates keep
+// strangers out. ctx ends when the caller gives up, the connection breaks or the port closes. The handler may keep
+// payload.
 //
 // A returned error reaches the caller as an [api.Problem] with the same code and outcome.
 type Handler func(ctx context.Context, from Identity, payload []byte) ([]byte, error)

@@ -61,15 +61,21 @@ func (t *transport) Close() error {
 	return t.NetworkTransport.Close()
 }
 
+// EncodePeer identifies a node by its member id.
+//
 // Workaround "votes by address": the library saves the result as the candidate that it voted
 // for. It must be the member id, because another node may take over the address.
 func (t *transport) EncodePeer(id raft.ServerID, _ raft.ServerAddress) []byte { return []byte(id) }
 
+// SetHeartbeatHandler ignores the handler.
+//
 // Workaround "late heartbeats": the library's handler runs concurrently with Raft's main
 // goroutine, and a late heartbeat could reset the node's term. Without the handler, the main
 // goroutine processes heartbeats.
 func (t *transport) SetHeartbeatHandler(func(raft.RPC)) {}
 
+// AppendEntries sends entries to a follower.
+//
 // Workaround "early commits": a follower treats all its entries up to the leader's commit index
 // as committed. Entries after those in this call may be from an older leader and never commit.
 // So the follower only learns of commits up to the last entry of the call.

@@ -204,10 +204,10 @@ func (r *Report) write(sources []*source, path string) error {
 		SlotMap: api.EvenSlotMap(uint32(old.Shards)), Format: old.ClusterFormat,
 	}
 	err = r.read(sources, func(s *state) error {
-		if s.buckets != nil {
-			recovery.Revision = max(recovery.Revision, s.buckets.Revision())
-			recovery.Format = max(recovery.Format, s.buckets.Stats().Format)
-			memory := api.Bytes(s.buckets.Stats().ClusterMemoryLimit)
+		if s.shard != nil {
+			recovery.Revision = max(recovery.Revision, s.shard.NewestCatalogRevision())
+			recovery.Format = max(recovery.Format, s.shard.Stats().Format)
+			memory := api.Bytes(s.shard.Stats().ClusterMemoryLimit)
 			recovery.Settings.BucketMemory = cmp.Or(memory, recovery.Settings.BucketMemory)
 		} else {
 			if err := s.catalog.Recover(recovery); err != nil {

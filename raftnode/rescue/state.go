@@ -19,7 +19,7 @@ type state struct {
 	Group
 	machine replica.StateMachine
 	catalog *catalogfsm.Machine // nil for a shard
-	buckets *fsm.Machine        // nil for the catalog
+	shard   *fsm.Machine        // nil for the catalog
 }
 
 func newState(group uint32) *state {
@@ -28,8 +28,8 @@ func newState(group uint32) *state {
 		s.catalog = catalogfsm.New()
 		s.machine = replica.Adapt(s.catalog)
 	} else {
-		s.buckets = fsm.New(group, fsm.Options{})
-		s.machine = replica.Adapt(s.buckets)
+		s.shard = fsm.New(group, fsm.Options{})
+		s.machine = replica.Adapt(s.shard)
 	}
 	return s
 }
@@ -89,7 +89,7 @@ func (s *state) completeReport() {
 	if s.catalog != nil {
 		s.Policies = len(s.catalog.View().Policies)
 	} else {
-		s.Buckets = s.buckets.Stats().Buckets
+		s.Buckets = s.shard.Stats().Buckets
 	}
 }
 

@@ -155,8 +155,7 @@ func (n *Node) exchange(ctx context.Context, s *stream, batch batcher.Request) (
 		problem = decodeProblem(r.body)
 	}
 	broken := !received || r.Status != http.StatusOK && problem == nil
-	tokenRejected := problem != nil && problem.Code == api.Unauthorized
-	if canceled || broken || tokenRejected {
+	if canceled || broken || problem != nil && tokenRejected(problem) {
 		s.conn.Close()
 	} else {
 		n.streams.put(s)

@@ -27,7 +27,7 @@ func newEnforcement(a *cli.App) *cobra.Command {
   shadow   no take is denied; responses say which ones would have been
   off      takes are always allowed and not counted
 
-This has no effect on policies that are already more relaxed.`,
+This has no effect on policies that are already more lenient.`,
 		Example: `  rlstore cluster enforcement
   rlstore cluster enforcement shadow --reason "investigating wrong denials"`,
 		Annotations: cli.Traits(cli.ShowsOrSets),

@@ -30,7 +30,7 @@ func TestMain(m *testing.M) {
 	fmt.Printf("then %v, many files: %v, name: %s", currentSlack(), files.Cur > 100, name)
 }
 
-func TestRaiseRestartsOnlyAProgramWithTheDefaultSlack(t *testing.T) {
+func TestOnlyAProgramWithTheDefaultSlackRestarts(t *testing.T) {
 	self, err := os.Executable()
 	testutil.Must(t, err)
 	for _, tt := range []struct {
