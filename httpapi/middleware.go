@@ -29,6 +29,7 @@ func (h *Handler) wrap(route *Route, f routeFunc) http.Handler {
 		r := &request{Request: raw, Identity: identity, handler: h, route: route, id: requestID(raw)}
 		w.Header()[api.HeaderRequestID] = []string{r.id}
 		defer func() {
+			w.status = cmp.Or(w.status, http.StatusOK) // net/http's default, if the handler wrote nothing
 			if spans != nil {
 				endSpans(spans, route, w.status, err)
 			}
