@@ -69,7 +69,6 @@ type caller struct {
 	random   *rand.Rand
 	results  *stripe
 	requests []client.Request // reused for each batch; nil if Batch is 1
-	touched  byte             // keeps the compiler from removing the loads in takeBatch
 }
 
 // run makes calls until the phase or ctx ends. It always waits for the last answer, because its outcome would be
@@ -131,10 +130,6 @@ func (c *caller) call(ctx context.Context, intended time.Time) (err error) {
 func (c *caller) takeBatch(ctx context.Context, n *tally) (permanent error) {
 	for i := range c.requests {
 		c.requests[i].Key = c.keys.at(c.pick(c.random))
-	}
-	// Load the keys into the CPU cache. A real caller would have them there, having just read them.
-	for i := range c.requests {
-		c.touched += c.requests[i].Key[0]
 	}
 	results, err := c.store.TakeBatch(ctx, c.requests)
 	if err != nil { // all takes failed
