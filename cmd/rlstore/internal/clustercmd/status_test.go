@@ -7,6 +7,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/internal/health"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
@@ -51,5 +52,31 @@ func TestStatusDoesNotSayThatAFullDiskNeedsARestart(t *testing.T) {
 	writeNode(&out, &api.Cluster{}, full)
 	if strings.Contains(out.String(), "restart") {
 		t.Errorf("got %q", out.String())
+	}
+}
+
+func TestStatusNamesTheNextStep(t *testing.T) {
+	for want, change := range map[string]func(*api.Cluster){
+		"let it join with 'rlstore cluster approve n2'": func(c *api.Cluster) {
+			c.Waiting = []api.MemberRequest{{ID: "n2"}}
+		},
+		"Two nodes are named n1": func(c *api.Cluster) { c.Waiting = []api.MemberRequest{{ID: "n1"}} },
+		"empty, waiting to replace the old n1": func(c *api.Cluster) {
+			c.Waiting, c.Nodes[0].Reachable = []api.MemberRequest{{ID: "n1"}}, false
+		},
+		"reachable, no vote yet":                 func(c *api.Cluster) { c.Shards[0].Members[0].Voter = false },
+		"run 'rlstore cluster finalize-upgrade'": func(c *api.Cluster) { c.Format.Newest++ },
+	} {
+		r := &health.Report{Healthy: true, Cluster: api.Cluster{
+			Nodes:  []api.ClusterNode{{ID: "n1", Reachable: true}},
+			Shards: []api.ShardStatus{{Members: []api.MemberStatus{{ID: "n1", Voter: true}}}},
+		}}
+		var before, after strings.Builder
+		writeStatus(&before, r)
+		change(&r.Cluster)
+		writeStatus(&after, r)
+		if strings.Contains(before.String(), want) || !strings.Contains(after.String(), want) {
+			t.Errorf("want %q only in the second status:\n%s\n%s", want, &before, &after)
+		}
 	}
 }
