@@ -94,6 +94,9 @@ func (f *fileReader) Read(p []byte) (int, error) {
 		var typ uint8
 		typ, f.rest, f.err = f.in.Next()
 		f.ended = typ == recFile
+		if f.err == nil && !f.ended && typ != recBytes {
+			f.err = corrupt(f.in.offset, "the archive has a record of an unknown type")
+		}
 	}
 	if f.err != nil {
 		return 0, f.err

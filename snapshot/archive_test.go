@@ -2,6 +2,7 @@ package snapshot
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -46,5 +47,15 @@ func TestAnArchiveHasAllItsFilesOrIsCorrupt(t *testing.T) {
 		if _, err := listFiles(bad); !isCorrupt(err) {
 			t.Errorf("byte %d flipped: got %v, want a CorruptError", n, err)
 		}
+	}
+}
+
+func TestAnArchiveWithAnUnknownRecordIsCorrupt(t *testing.T) {
+	var buf bytes.Buffer
+	w := NewArchiveWriter(&buf, 1)
+	testutil.Must(t, w.Add(0, strings.NewReader("first")))
+	testutil.Must(t, errors.Join(w.w.Record(recBytes+1, []byte("new")), w.Close()))
+	if _, err := listFiles(buf.Bytes()); !isCorrupt(err) {
+		t.Errorf("got %v, want a CorruptError", err)
 	}
 }
