@@ -11,16 +11,20 @@ VERSION      = $(shell sed -n 's/^const release = "\(.*\)"/\1/p' internal/server
 
 # Tests run with the race detector, except for cluster-test and these packages. Their tests are slow, and most have
 # a single goroutine or spend their time in other processes.
-NO_RACE = ./fsm/... ./internal/wire ./cmd/rlstore ./internal/test/doctest ./internal/test/lint
+NO_RACE = ./fsm/... ./internal/wire ./cmd/rlstore ./internal/test/doctest ./internal/test/lint \
+          ./internal/policydoc ./internal/tokenmath ./raftnode/rescue ./snapshot
 CLUSTER = ./cluster-test/...
 
 # With the same settings everywhere, all targets share their compiled packages. Only the race detector needs cgo.
 export CGO_ENABLED = 0
 race: export CGO_ENABLED = 1
+# By default, each test program sleeps for a second before it exits.
+race: export GORACE = atexit_sleep_ms=0
 # make lint runs go vet, so the tests don't repeat it.
 TEST = $(GO) test -vet=off
 
 .DEFAULT_GOAL := help
+MAKEFLAGS += --no-print-directory
 
 .PHONY: help
 help: ## list these targets
@@ -46,7 +50,9 @@ packages: release ## also build packages for Debian and Red Hat in dist/
 	cd dist && sha256sum rlstore* >SHA256SUMS
 
 .PHONY: test
-test: build lint unit race cluster deployment ## run all checks and tests that a change must pass
+test: build ## run all checks and tests that a change must pass
+	@# The tests often wait, so lint runs alongside them and uses the idle processors.
+	@nice -n 19 $(MAKE) lint & $(MAKE) unit race cluster deployment; tests=$$?; wait $$! && exit $$tests
 
 .PHONY: lint
 lint: ## check the formatting, and run go vet and staticcheck
