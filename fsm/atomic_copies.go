@@ -24,7 +24,7 @@ type bucketCopy struct {
 
 	// A new bucket is counted under these limits while the batch runs, so that a single batch can't exceed the key
 	// and memory limits.
-	countedAs *limitSet
+	countedUnder *limitSet
 }
 
 // poolCopy passes the levels of a pool from one take of the batch to the next.
@@ -47,7 +47,7 @@ func (cs *bucketCopies) load(m *Machine, op *operation) *bucketCopy {
 		}
 	}
 	if !c.place.Found {
-		c.countedAs = op.set
+		c.countedUnder = op.set
 		m.countBucket(op.set, c.key, 1)
 	}
 	c.before = c.bucket
@@ -103,8 +103,8 @@ func (cs *bucketCopies) store(m *Machine) {
 // releaseRoom releases the room that load reserved for new buckets. Storing a bucket counts it separately.
 func (cs *bucketCopies) releaseRoom(m *Machine) {
 	for _, c := range cs.list {
-		if c.countedAs != nil {
-			m.countBucket(c.countedAs, c.key, -1)
+		if c.countedUnder != nil {
+			m.countBucket(c.countedUnder, c.key, -1)
 		}
 	}
 }

@@ -74,7 +74,7 @@ func (b *bucket) isFresh(at algorithm.Moment) bool {
 //     used in the current window and charged to the next one, plus the weight of the previous
 //     window, rounded up.
 //   - This may leave a debt, which is paid at the new rate before anything passes. The debt
-//     is not limited, so nobody gains tokens by editing a policy back and forth. The fraction
+//     may exceed a burst, so nobody gains tokens by editing a policy back and forth. The fraction
 //     of a token is converted to the new period and rounded down. A window continues if its
 //     algorithm, period and zone are the same.
 //   - A new limit starts fresh. A removed one is forgotten.
@@ -96,7 +96,7 @@ func (b *bucket) adopt(s *limitSet) {
 
 // convertedLevel returns the level that limit i of s would have if b adopted s.
 func (b *bucket) convertedLevel(s *limitSet, i int) algorithm.Level {
-	if j := b.set.indexOf(s.names[i]); j >= 0 {
+	if j := b.set.indexOf(s.limitNames[i]); j >= 0 {
 		return b.set.limits[j].Convert(b.levels[j], b.at, &s.limits[i])
 	}
 	return s.limits[i].Fresh(b.at)
@@ -105,7 +105,7 @@ func (b *bucket) convertedLevel(s *limitSet, i int) algorithm.Level {
 // allows reports whether every limit can pay p.
 func (b *bucket) allows(p price) bool {
 	for i := range b.set.limits {
-		if n := p.needs(b.set, i); n > 0 && b.set.limits[i].Left(b.levels[i], b.at.Stamp) < n {
+		if n := p.required(b.set, i); n > 0 && b.set.limits[i].Left(b.levels[i], b.at.Stamp) < n {
 			return false
 		}
 	}
@@ -183,7 +183,7 @@ func (b *bucket) retryAfter(wait uint64, p price, maxWaitMS int64) uint64 {
 // undoCharge undoes part of h's charge to limit i, and returns how many tokens it gave back; see
 // [algorithm.Limit.UndoCharge].
 func (b *bucket) undoCharge(i int, tokens int64, h *hold) (given int64) {
-	l, j := &b.set.limits[i], h.set.indexOf(b.set.names[i])
+	l, j := &b.set.limits[i], h.set.indexOf(b.set.limitNames[i])
 	if j < 0 {
 		return 0
 	}
@@ -194,9 +194,9 @@ func (b *bucket) undoCharge(i int, tokens int64, h *hold) (given int64) {
 	return given
 }
 
-// chargeIntoDebt charges limit i up to a debt of one burst, and returns how many tokens it charged. A
+// chargeCapped charges limit i up to a debt of one burst, and returns how many tokens it charged. A
 // concurrency limit has no tokens, so it accepts any number.
-func (b *bucket) chargeIntoDebt(i int, tokens int64) (charged int64) {
+func (b *bucket) chargeCapped(i int, tokens int64) (charged int64) {
 	if l := &b.set.limits[i]; l.Algorithm != wire.Concurrency {
 		tokens = min(tokens, l.MaxCharge(b.levels[i], b.at.Stamp))
 		l.Charge(&b.levels[i], b.at, tokens, 0)

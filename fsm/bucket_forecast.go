@@ -32,11 +32,11 @@ func (b *bucket) limitWait(i int, cost int64) uint64 {
 	f := b.forecast(i)
 	for _, lease := range b.leases {
 		if w := f.limit.Wait(f.level, f.at, cost, f.leasedTokens); w < lease.expires-f.at.Stamp {
-			return f.since(b.at, w)
+			return f.waitFrom(b.at, w)
 		}
 		f.expire(lease)
 	}
-	return f.since(b.at, f.limit.Wait(f.level, f.at, cost, 0))
+	return f.waitFrom(b.at, f.limit.Wait(f.level, f.at, cost, 0))
 }
 
 // untilFresh returns the nanoseconds until limit i is fresh, if nobody takes tokens and all leases run until they
@@ -49,11 +49,11 @@ func (b *bucket) untilFresh(i int) uint64 {
 	for _, lease := range b.leases {
 		f.expire(lease)
 	}
-	return f.since(b.at, f.limit.UntilFresh(f.level, f.at))
+	return f.waitFrom(b.at, f.limit.UntilFresh(f.level, f.at))
 }
 
-// since converts a wait that begins at f.at to one that begins at start.
-func (f *forecast) since(start algorithm.Moment, wait uint64) uint64 {
+// waitFrom converts a wait that begins at f.at to one that begins at start.
+func (f *forecast) waitFrom(start algorithm.Moment, wait uint64) uint64 {
 	if wait == algorithm.Never {
 		return wait
 	}

@@ -145,7 +145,7 @@ func (b *bucket) fillDenial(res *result, p price, maxWaitMS int64) {
 	b.fillResult(res, 0)
 	var longest uint64
 	for i := range b.set.limits {
-		w := b.limitWait(i, min(p.needs(b.set, i), b.set.limits[i].Burst))
+		w := b.limitWait(i, min(p.required(b.set, i), b.set.limits[i].Burst))
 		if w > longest {
 			longest, res.BindingIndex = w, i
 		}

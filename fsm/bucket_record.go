@@ -6,7 +6,6 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/fsm/internal/table"
-	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // In a [table.Record], each limit has the two or three fields of an [algorithm.Packed], as little-endian words.
@@ -35,15 +34,15 @@ func (b *bucket) unpack(rec table.Record, sets *internedSets, now uint64) Corrup
 			Second: binary.LittleEndian.Uint64(pair[wordSize:]),
 		}
 		words = words[2*wordSize:]
-		if l.Algorithm == wire.SlidingWindow {
+		if l.Words() == 3 {
 			p.Third = binary.LittleEndian.Uint64(words)
 			words = words[wordSize:]
 		}
 		*v = l.Unpack(p)
-		if err := l.Check(*v); err == algorithm.ErrTokens {
+		if err := l.Check(*v); err == algorithm.ErrTokensOutOfRange {
 			return badTokens
 		} else if err != nil {
-			return badExtra
+			return badField
 		}
 	}
 	return Intact
@@ -59,7 +58,7 @@ func (b *bucket) pack(rec table.Record) {
 		binary.LittleEndian.PutUint64(pair[:], uint64(p.First))
 		binary.LittleEndian.PutUint64(pair[wordSize:], p.Second)
 		words = words[2*wordSize:]
-		if b.set.limits[i].Algorithm == wire.SlidingWindow {
+		if b.set.limits[i].Words() == 3 {
 			binary.LittleEndian.PutUint64(words, p.Third)
 			words = words[wordSize:]
 		}

@@ -72,13 +72,13 @@ func (m *Machine) storeKeyLevels(b *bucket) {
 		m.putRecord(b)
 	} else {
 		all := b.levels
-		for i := b.set.keyLimits; i < len(b.set.limits); i++ {
+		for i := b.set.numKeyLimits; i < len(b.set.limits); i++ {
 			b.levels[i] = b.set.limits[i].Fresh(b.at)
 		}
 		m.putRecord(b)
 		b.levels = all
 	}
 	for i := range b.set.warnings {
-		m.warn(&b.set.warnings[i], b)
+		m.warnIfReached(&b.set.warnings[i], b)
 	}
 }

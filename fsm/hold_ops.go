@@ -24,7 +24,7 @@ func (m *Machine) grantHold(op *operation, b *bucket, res *result) opError {
 	case op.Kind == wire.Reserve && op.Hold.NoPermit && b.set.needsPermit && !b.set.off:
 		return errPermitRequired(b.set)
 	case op.Kind == wire.Acquire && !b.set.needsPermit:
-		return opErrorf(api.InvalidRequest, "policy %q has no concurrency limit, so it has no permits", b.set.name)
+		return opErrorf(api.InvalidRequest, "policy %q has no concurrency limit, so it has no permits", b.set.policyName)
 	case b.set.enforced() && burstErr.failed():
 		return burstErr
 	case b.set.enforced() && !b.allows(p):
@@ -61,17 +61,17 @@ func (m *Machine) newHold(op *operation, b *bucket) *hold {
 		id: op.Hold.ID, kind: op.Kind, cancelOnExpiry: op.Hold.CancelOnExpiry,
 		set: b.set, key: strings.Clone(b.key), keyHash: op.keyHash,
 		cost: op.Cost, costs: wire.Costs(strings.Clone(string(op.Costs))),
-		createdAt: m.stamp, expires: m.expiry(op.Hold.TTLMS), caller: op.caller,
+		createdAt: m.stamp, expires: m.expiryAfter(op.Hold.TTLMS), caller: op.caller,
 	}
 }
 
-// expiry returns the stamp at which a hold that begins now expires.
-func (m *Machine) expiry(ttlMS int64) uint64 {
+// expiryAfter returns the stamp at which a hold that begins now expires.
+func (m *Machine) expiryAfter(ttlMS int64) uint64 {
 	return m.stamp + min(uint64(ttlMS)*millisecond, math.MaxUint64-m.stamp)
 }
 
 func errPermitRequired(s *limitSet) opError {
-	return opErrorf(api.PermitRequired, "policy %q limits concurrency, so it needs a permit", s.name)
+	return opErrorf(api.PermitRequired, "policy %q limits concurrency, so it needs a permit", s.policyName)
 }
 
 // errNotFromMemory returns the error for a lease or sync on a policy with a pool or a concurrency limit.
@@ -79,7 +79,7 @@ func errNotFromMemory(s *limitSet) opError {
 	if s.needsPermit {
 		return errPermitRequired(s)
 	}
-	return opErrorf(api.InvalidRequest, "policy %q has a pool, so its tokens can't be spent from memory", s.name)
+	return opErrorf(api.InvalidRequest, "policy %q has a pool, so its tokens can't be spent from memory", s.policyName)
 }
 
 // isRetry reports whether op repeats the operation that created the hold with its id. It fails if a different
@@ -122,7 +122,7 @@ func (m *Machine) applyToHold(op *operation, res *result) opError {
 	case wrongKind, live.kind == wire.Lease && needsReservation:
 		return errUnknownHold(op)
 	case op.Kind == wire.RenewPermit, op.Kind == wire.RenewReservation:
-		m.holds.renew(live, m.expiry(op.Hold.TTLMS), &m.sets)
+		m.holds.renew(live, m.expiryAfter(op.Hold.TTLMS), &m.sets)
 		res.Status = wire.StatusRenewed
 	case live.kind == wire.Lease:
 		res.reportSettled(m.settleLease(live, op.Cost))
@@ -206,7 +206,7 @@ func (m *Machine) settleReservation(h *hold, final price, ended *settledHold) {
 		final.defaultCost = min(final.defaultCost, h.cost+b.maxCharge())
 	}
 	changed, highest := false, int64(-1)
-	for i, name := range b.set.names {
+	for i, name := range b.set.limitNames {
 		estimate, cost := h.price().forLimit(b.set, i), final.defaultCost
 		if final.named != "" {
 			cost = final.named.Of(name, estimate)
@@ -215,7 +215,7 @@ func (m *Machine) settleReservation(h *hold, final price, ended *settledHold) {
 		if cost < estimate {
 			refunded = b.undoCharge(i, estimate-cost, h)
 		} else {
-			charged = b.chargeIntoDebt(i, cost-estimate)
+			charged = b.chargeCapped(i, cost-estimate)
 		}
 		changed = changed || refunded+charged > 0
 		if estimate > highest || estimate == highest && refunded+charged > ended.refunded+ended.charged {

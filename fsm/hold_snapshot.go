@@ -35,13 +35,13 @@ import (
 //	uvarint  age; uvarint priceID of the commit; uvarint committed, refunded, charged
 //	u64      caller, if it has one
 const (
-	holdPermit    = 1
-	holdCancel    = 2
-	holdUncharged = 4
-	holdLease     = 8
-	holdOverflow  = 16
-	holdCaller    = 32
-	holdCosts     = 64
+	flagPermit         = 1
+	flagCancelOnExpiry = 2
+	flagUncharged      = 4
+	flagLease          = 8
+	flagOverflow       = 16
+	flagHasCaller      = 32
+	flagHasCosts       = 64
 
 	settledByExpiry  = 1 << 4
 	settledHasCaller = 1 << 5
@@ -50,10 +50,10 @@ const (
 func (c *Capture) writeHolds(numberOfSet []uint32, out *itemWriter) {
 	slices.SortFunc(c.holds, func(a, b *hold) int { return bytes.Compare(a.id[:], b.id[:]) })
 	for _, h := range c.holds {
-		flags := codec.FlagIf(h.kind == wire.Acquire, holdPermit) | codec.FlagIf(h.kind == wire.Lease, holdLease) |
-			codec.FlagIf(h.cancelOnExpiry, holdCancel) | codec.FlagIf(h.uncharged, holdUncharged) |
-			codec.FlagIf(isOverflowKey(h.key), holdOverflow) | codec.FlagIf(h.caller != 0, holdCaller) |
-			codec.FlagIf(h.costs != "", holdCosts)
+		flags := codec.FlagIf(h.kind == wire.Acquire, flagPermit) | codec.FlagIf(h.kind == wire.Lease, flagLease) |
+			codec.FlagIf(h.cancelOnExpiry, flagCancelOnExpiry) | codec.FlagIf(h.uncharged, flagUncharged) |
+			codec.FlagIf(isOverflowKey(h.key), flagOverflow) | codec.FlagIf(h.caller != 0, flagHasCaller) |
+			codec.FlagIf(h.costs != "", flagHasCosts)
 		out.buf = append(append(out.buf, h.id[:]...), flags)
 		if h.costs != "" {
 			out.buf = codec.AppendString(out.buf, string(h.costs))
@@ -93,30 +93,30 @@ func (sr *snapshotReader) readHold(r *codec.Reader) {
 	copy(h.id[:], r.Bytes(16))
 	flags := r.Byte()
 	switch {
-	case flags&holdPermit != 0:
+	case flags&flagPermit != 0:
 		h.kind = wire.Acquire
-	case flags&holdLease != 0:
+	case flags&flagLease != 0:
 		h.kind = wire.Lease
 	}
-	h.cancelOnExpiry = flags&holdCancel != 0
-	h.uncharged = flags&holdUncharged != 0
-	if flags&holdCosts != 0 {
+	h.cancelOnExpiry = flags&flagCancelOnExpiry != 0
+	h.uncharged = flags&flagUncharged != 0
+	if flags&flagHasCosts != 0 {
 		h.costs = wire.Costs(strings.Clone(r.Text()))
 	}
 	h.set = sr.set(r.Uvarint())
 	h.key = strings.Clone(r.Text())
 	h.keyHash = api.Hash(h.key)
-	if flags&holdOverflow != 0 {
+	if flags&flagOverflow != 0 {
 		h.keyHash = r.Fixed(8)
 	}
 	h.cost = int64(r.Uvarint())
 	h.createdAt = sr.state.stamp - r.Uvarint()
 	h.expires = h.createdAt + r.Uvarint()
 	h.createdAt -= sr.backupAge
-	if flags&holdCaller != 0 {
+	if flags&flagHasCaller != 0 {
 		h.caller = r.Fixed(8)
 	}
-	if r.Err() != nil || !storable(h.set, h.key) || h.id.Slot() >= api.Slots {
+	if r.Err() != nil || !isStorable(h.set, h.key) || h.id.Slot() >= api.Slots {
 		r.Fail(codec.ErrMalformed)
 		return
 	}

@@ -79,7 +79,7 @@ func (m *Machine) grantLease(op *operation, b *bucket, res *result) opError {
 			h.cost = max(need, min(want, share))
 		}
 		if b.set.leaseTTLMS != 0 {
-			h.expires = min(h.expires, m.expiry(b.set.leaseTTLMS))
+			h.expires = min(h.expires, m.expiryAfter(b.set.leaseTTLMS))
 		}
 		m.holds.add(h)
 		res.holdResult.Granted = h.cost

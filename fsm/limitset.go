@@ -24,17 +24,17 @@ const maxLimits = 20
 type limitSet struct {
 	// These never change. A capture reads them while Apply runs.
 	id              uint32 // local to this replica; never appears in replies or snapshots
-	name            string // the policy's name
-	keyspace        string // name, plus [poolMark] if pooled
+	policyName      string
+	keyspace        string // policyName, plus [poolMark] if pooled
 	revision        uint64
-	names           []string // parallel to limits
+	limitNames      []string // parallel to limits
 	limits          []algorithm.Limit
 	warnings        []warning
 	levelWords      int // size of the levels in a record
 	encoded         []byte
 	encodedForReply []byte  // like encoded, but without the zone and MaxKeys
 	minBurst        int64   // the largest cost that can pass
-	nameHash        uint64  // the hash of name, which is part of each bucket's hash
+	nameHash        uint64  // the hash of policyName, which is part of each bucket's hash
 	err             opError // why the set is invalid, if it is
 	shadow          bool    // a take passes even if it would be denied
 	off             bool    // a take passes, and nothing is charged
@@ -43,10 +43,10 @@ type limitSet struct {
 
 	needsPermit bool // it has a concurrency limit, so it must be used through permits
 
-	keyLimits int    // limits[:keyLimits] apply per key; the rest belong to the pool
-	pooled    bool   // the policy has a pool
-	slot      uint16 // if pooled, the slot that all keys share
-	poolBurst int64  // the largest cost that can pass the pool
+	numKeyLimits int    // limits[:numKeyLimits] apply per key; the rest belong to the pool
+	pooled       bool   // the policy has a pool
+	slot         uint16 // if pooled, the slot that all keys share
+	poolBurst    int64  // the largest cost that can pass the pool
 
 	usage      *usage // all sets of a policy share one
 	limitsHash uint64 // sets with equal limits share their overflow buckets
@@ -57,7 +57,7 @@ type limitSet struct {
 	replySerial uint64
 	replyIndex  int
 
-	overflow *limitSet // caches overflowVariant
+	overflowSet *limitSet // caches overflowVariant
 }
 
 // decodeLimitSet decodes what wire.AppendLimitSet wrote. It copies encoded.
@@ -71,7 +71,7 @@ func decodeLimitSet(encoded string) (*limitSet, error) {
 		return nil, errors.New("it is not encoded in the canonical form")
 	}
 	s := &limitSet{
-		name: set.Policy, keyspace: set.Policy, keyLimits: len(set.Limits) - set.PoolLimits, revision: set.Revision,
+		policyName: set.Policy, keyspace: set.Policy, numKeyLimits: len(set.Limits) - set.PoolLimits, revision: set.Revision,
 		encoded: own, encodedForReply: own, err: checkSet(&set),
 		shadow: set.Enforcement == wire.EnforceShadow, off: set.Enforcement == wire.EnforceOff,
 		leaseTTLMS: set.LeaseTTLMS, maxKeys: set.MaxKeys,
@@ -91,7 +91,7 @@ func decodeLimitSet(encoded string) (*limitSet, error) {
 	}
 	s.minBurst, s.poolBurst = api.MaxCost, api.MaxCost
 	for i, l := range set.Limits {
-		s.names = append(s.names, l.Name)
+		s.limitNames = append(s.limitNames, l.Name)
 		lim := algorithm.Limit{Rate: uint64(l.Rate), Per: uint64(l.PerNS), Burst: l.Burst, Algorithm: l.Algorithm}
 		if l.Algorithm == wire.FixedWindow {
 			lim.Zone = z
@@ -103,7 +103,7 @@ func decodeLimitSet(encoded string) (*limitSet, error) {
 		} else {
 			s.minBurst = min(s.minBurst, l.Burst)
 		}
-		if i >= s.keyLimits {
+		if i >= s.numKeyLimits {
 			s.poolBurst = min(s.poolBurst, l.Burst)
 		}
 	}
@@ -137,7 +137,7 @@ func checkSet(set *wire.LimitSet) opError {
 func (s *limitSet) enforced() bool { return !s.off && !s.shadow }
 
 // indexOf returns the index of the limit with this name, or -1.
-func (s *limitSet) indexOf(name string) int { return slices.Index(s.names, name) }
+func (s *limitSet) indexOf(name string) int { return slices.Index(s.limitNames, name) }
 
 // bucketHash returns the hash of a bucket, which decides where the table stores it and when the
 // sweep looks at it. keyHash is api.Hash of the key. It needs mixing because its low bits select the slot,

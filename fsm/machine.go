@@ -191,7 +191,7 @@ func (m *Machine) applyBatch(dst []byte, in *batch) (_ []byte, err error) {
 	}
 	dst = reply.finish()
 	if session != nil && err == nil {
-		m.sessions.store(session, in.Session.Seq, dst[start:])
+		m.sessions.saveReply(session, in.Session.Seq, dst[start:])
 	}
 	return dst, err
 }

@@ -148,5 +148,5 @@ func (m *Machine) errNotOwned(slot uint16) opError {
 }
 
 func errExceedsBurst(cost, burst int64, s *limitSet) opError {
-	return opErrorf(api.CostExceedsBurst, "the cost is %d, but policy %q has a burst of %d", cost, s.name, burst)
+	return opErrorf(api.CostExceedsBurst, "the cost is %d, but policy %q has a burst of %d", cost, s.policyName, burst)
 }

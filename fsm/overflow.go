@@ -30,7 +30,7 @@ func (m *Machine) loadOverflow(b *bucket, op *operation) {
 	key := op.set.overflowKey(op.keyHash)
 	m.loadBucket(b, op.set, key, op.set.bucketHashOf(key))
 	m.counters.Overflowed++
-	m.counters.OverflowPolicy = op.set.name
+	m.counters.OverflowPolicy = op.set.policyName
 	m.effects.newBuckets++ // so that the sweep makes room
 	if o := m.options.Observer; o != nil {
 		o.Overflowed(op.offset)

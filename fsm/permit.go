@@ -7,7 +7,7 @@ import (
 
 // A concurrency limit allows at most burst live permits, whatever their cost. A reservation counts as a
 // permit; see [hold]. A stored level is always fresh, because the permits themselves are counted. In memory,
-// a level says how many permits are still available; see [algorithm.PermitLevel].
+// a level says how many permits are still available; see [algorithm.Level].
 
 // attachPermits sets b's live permits, and derives the levels of its concurrency limits from them.
 func (hs *holdStore) attachPermits(b *bucket) {
@@ -25,7 +25,7 @@ func (hs *holdStore) attachPermits(b *bucket) {
 		if held >= l.Burst {
 			nextFree = b.permits[held-l.Burst].expires
 		}
-		b.levels[i] = algorithm.Level{Left: l.Burst - held, NextPermit: nextFree}
+		b.levels[i] = algorithm.Level{Tokens: l.Burst - held, NextPermit: nextFree}
 	}
 }
 
@@ -33,7 +33,7 @@ func (hs *holdStore) attachPermits(b *bucket) {
 func (b *bucket) clearPermits() {
 	for i := range b.set.limits {
 		if l := &b.set.limits[i]; l.Algorithm == wire.Concurrency {
-			b.levels[i] = algorithm.Level{Left: l.Burst}
+			b.levels[i] = algorithm.Level{Tokens: l.Burst}
 		}
 	}
 }

@@ -30,10 +30,10 @@ func (s *limitSet) poolHash() uint64 { return s.bucketHash(poolKeyHash) }
 // joinPool copies the pool's levels into b from another bucket of the same policy and moment.
 func (b *bucket) joinPool(from *bucket) {
 	if b.set == from.set {
-		copy(b.levels[b.set.keyLimits:], from.levels[b.set.keyLimits:len(b.set.limits)])
+		copy(b.levels[b.set.numKeyLimits:], from.levels[b.set.numKeyLimits:len(b.set.limits)])
 		return
 	}
-	for i := b.set.keyLimits; i < len(b.set.limits); i++ {
+	for i := b.set.numKeyLimits; i < len(b.set.limits); i++ {
 		b.levels[i] = from.convertedLevel(b.set, i)
 	}
 }

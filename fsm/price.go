@@ -23,11 +23,11 @@ func (p price) forLimit(s *limitSet, i int) int64 {
 	if p.named == "" {
 		return p.defaultCost
 	}
-	return p.named.Of(s.names[i], p.defaultCost)
+	return p.named.Of(s.limitNames[i], p.defaultCost)
 }
 
-// needs is like forLimit, but a concurrency limit always needs one permit.
-func (p price) needs(s *limitSet, i int) int64 {
+// required is like forLimit, but a concurrency limit always needs one permit.
+func (p price) required(s *limitSet, i int) int64 {
 	if s.limits[i].Algorithm == wire.Concurrency {
 		return 1
 	}
@@ -56,9 +56,9 @@ func (p price) checkBurst(s *limitSet) opError {
 		return opError{}
 	}
 	for i, l := range s.limits {
-		if cost := p.needs(s, i); cost > l.Burst {
+		if cost := p.required(s, i); cost > l.Burst {
 			return opErrorf(api.CostExceedsBurst,
-				"the cost for %q is %d, but that limit allows at most %d at once", s.names[i], cost, l.Burst)
+				"the cost for %q is %d, but that limit allows at most %d at once", s.limitNames[i], cost, l.Burst)
 		}
 	}
 	return opError{}
@@ -72,10 +72,10 @@ func (s *limitSet) checkNames(costs, checked wire.Costs) opError {
 			continue
 		}
 		for i, l := range s.limits {
-			if l.Algorithm != wire.Concurrency && costs.Of(s.names[i], -1) < 0 {
+			if l.Algorithm != wire.Concurrency && costs.Of(s.limitNames[i], -1) < 0 {
 				return opErrorf(api.InvalidRequest,
 					"policy %q has no limit %q for this key; its limits are %s",
-					s.name, name, strings.Join(s.names, ", "))
+					s.policyName, name, strings.Join(s.limitNames, ", "))
 			}
 		}
 	}

@@ -100,10 +100,10 @@ func (w *replyWriter) addErrors(e opError, n int) {
 // indexOfSet returns the number of s, or of its overflow variant, in the reply. It adds the set on first use.
 func (w *replyWriter) indexOfSet(s *limitSet, overflow bool) int {
 	if overflow {
-		if s.overflow == nil {
-			s.overflow = s.overflowVariant()
+		if s.overflowSet == nil {
+			s.overflowSet = s.overflowVariant()
 		}
-		s = s.overflow
+		s = s.overflowSet
 	}
 	if s.replySerial != w.serial {
 		s.replySerial, s.replyIndex = w.serial, len(w.sets)

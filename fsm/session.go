@@ -10,7 +10,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Per-shard limits on the memory used by client sessions.
+// These limit the memory of one session.
 const (
 	// sessionWindow is how long a session is kept after its last use: 10 minutes of cluster
 	// time, in nanoseconds. After that, a retry starts a new session.
@@ -88,8 +88,8 @@ func (ss *sessionStore) add(s *session) *list.Element {
 	return elem
 }
 
-// store keeps a copy of the answer to seq. When a snapshot is loaded, a long answer may arrive in several pieces.
-func (ss *sessionStore) store(s *session, seq uint64, reply []byte) {
+// saveReply keeps a copy of the answer to seq. When a snapshot is loaded, a long answer may arrive in several pieces.
+func (ss *sessionStore) saveReply(s *session, seq uint64, reply []byte) {
 	i, found := s.search(seq)
 	if !found {
 		s.replies = slices.Insert(s.replies, i, storedReply{seq: seq})

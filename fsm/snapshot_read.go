@@ -9,7 +9,6 @@ import (
 	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/codec"
-	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/snapshot"
 )
 
@@ -72,7 +71,7 @@ func (sr *snapshotReader) readRecord(typ uint8, payload []byte) error {
 		return r.End()
 	case recReply:
 		if seq := r.Uvarint(); sr.session != nil {
-			sr.state.sessions.store(sr.session, seq, r.Rest())
+			sr.state.sessions.saveReply(sr.session, seq, r.Rest())
 		}
 		return nil
 	case recRestore:
@@ -121,12 +120,12 @@ func (sr *snapshotReader) set(n uint64) *limitSet {
 	return sr.sets[n]
 }
 
-// storable reports whether the table can store a bucket with this set and key.
-func storable(s *limitSet, key string) bool {
+// isStorable reports whether the table can store a bucket with this set and key.
+func isStorable(s *limitSet, key string) bool {
 	if s == nil || s.err.failed() || !validKeyLen(key) {
 		return false
 	}
-	return !s.pooled || s.warnings == nil || validKeyLen(poolWarningKey(s.name))
+	return !s.pooled || s.warnings == nil || validKeyLen(poolWarningKey(s.policyName))
 }
 
 func validKeyLen(key string) bool { return 1 <= len(key) && len(key) <= api.MaxKey }
@@ -135,13 +134,13 @@ func (sr *snapshotReader) readBucket(r *codec.Reader) {
 	b := bucket{set: sr.set(r.Uvarint())}
 	b.at.Stamp = sr.state.stamp - r.Uvarint()
 	b.key = r.Text()
-	if !storable(b.set, b.key) {
+	if !isStorable(b.set, b.key) {
 		r.Fail(codec.ErrMalformed)
 		return
 	}
 	for i := range b.set.limits {
 		p := algorithm.Packed{First: r.Varint(), Second: r.Uvarint()}
-		if b.set.limits[i].Algorithm == wire.SlidingWindow {
+		if b.set.limits[i].Words() == 3 {
 			p.Third = r.Uvarint()
 		}
 		b.levels[i] = b.set.limits[i].Unpack(p)

@@ -61,7 +61,7 @@ func craftItems(key string, limits int) map[uint8][]byte {
 	const set, age, cost, ttl = 0, 0, 1, 1
 	return map[uint8][]byte{
 		recBuckets: append(codec.AppendString([]byte{set, age}, key), make([]byte, 2*limits)...),
-		recHolds:   append(codec.AppendString(append(make([]byte, 16), holdCancel, set), key), cost, age, ttl),
+		recHolds:   append(codec.AppendString(append(make([]byte, 16), flagCancelOnExpiry, set), key), cost, age, ttl),
 	}
 }
 

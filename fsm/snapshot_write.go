@@ -10,7 +10,6 @@ import (
 
 	"github.com/rlstore/rlstore/fsm/internal/table"
 	"github.com/rlstore/rlstore/internal/codec"
-	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/snapshot"
 )
 
@@ -202,7 +201,7 @@ func (c *Capture) writeBuckets(numberOfSet []uint32, out *itemWriter) error {
 				p := it.set.limits[i].Pack(&b.levels[i])
 				out.buf = binary.AppendVarint(out.buf, p.First)
 				out.buf = binary.AppendUvarint(out.buf, p.Second)
-				if it.set.limits[i].Algorithm == wire.SlidingWindow {
+				if it.set.limits[i].Words() == 3 {
 					out.buf = binary.AppendUvarint(out.buf, p.Third)
 				}
 			}

@@ -9,7 +9,7 @@ const (
 	badSet                     // its limits are unknown, or don't match its size
 	futureStamp                // its stamp is later than the last entry
 	badTokens                  // more tokens than the burst, or too large a debt
-	badExtra                   // a part of a level other than its tokens is out of range
+	badField                   // a part of a level other than its tokens is out of range
 	CorruptionKinds            // the number of kinds, including Intact
 )
 

@@ -38,13 +38,13 @@ func warningsOf(set *wire.LimitSet) (list []warning) {
 	return list
 }
 
-// warn adds an event to the entry's result if b has reached the threshold of w.
-func (m *Machine) warn(w *warning, b *bucket) {
+// warnIfReached adds an event to the entry's result if b has reached the threshold of w.
+func (m *Machine) warnIfReached(w *warning, b *bucket) {
 	key, l := b.key, &b.set.limits[w.limit]
 	used := l.Burst - l.Left(b.levels[w.limit], b.at.Stamp) - m.holds.estimates[b.set.estimateKey(key, w.limit)]
 	shown := key
-	if w.limit >= b.set.keyLimits {
-		key, shown = poolWarningKey(b.set.name), ""
+	if w.limit >= b.set.numKeyLimits {
+		key, shown = poolWarningKey(b.set.policyName), ""
 	}
 	if used < w.threshold || isOverflowKey(key) {
 		return
@@ -58,8 +58,8 @@ func (m *Machine) warn(w *warning, b *bucket) {
 	once.charge(uniformPrice(1), 0)
 	m.storeKeyLevels(&once)
 	m.effects.events = append(m.effects.events, api.Event{
-		Type: api.EventWarning, Policy: b.set.name, Key: strings.Clone(shown),
-		LimitName: b.set.names[w.limit], Used: used, Limit: l.Burst, Unit: w.unit,
+		Type: api.EventWarning, Policy: b.set.policyName, Key: strings.Clone(shown),
+		LimitName: b.set.limitNames[w.limit], Used: used, Limit: l.Burst, Unit: w.unit,
 	})
 }
 
@@ -73,10 +73,10 @@ func poolWarningKey(policy string) string {
 type estimateKey struct{ keyspace, key, limit string }
 
 func (s *limitSet) estimateKey(key string, limit int) estimateKey {
-	if limit >= s.keyLimits {
+	if limit >= s.numKeyLimits {
 		key = poolKey
 	}
-	return estimateKey{s.keyspace, key, s.names[limit]}
+	return estimateKey{s.keyspace, key, s.limitNames[limit]}
 }
 
 // countEstimates adds a reservation to hs.estimates (sign 1) or subtracts it (sign -1). Warnings ignore

@@ -34,7 +34,7 @@ func (n *Node) approvalMessage() string {
 // awaitsApproval reports whether this node can't join its cluster until an operator approves it.
 func (n *Node) awaitsApproval() bool {
 	catalog, err := n.groups.Catalog()
-	return err == nil && n.unapproved.Load() && !catalog.Replica.IsMember(n.self.ID)
+	return err == nil && n.toldToAwaitApproval.Load() && !catalog.Replica.IsMember(n.self.ID)
 }
 
 // newNodeTimeout is how long to wait for each step of a node that is joining. It asks the members once a second.

@@ -26,8 +26,8 @@ type diskSpace struct {
 	hasDamagedFiles bool
 }
 
-// reserve returns how much space must stay free.
-func (s *diskSpace) reserve() uint64 { return diskspace.Reserve(s.size) }
+// minFree returns how much space must stay free.
+func (s *diskSpace) minFree() uint64 { return diskspace.Reserve(s.size) }
 func (s *diskSpace) isLow() bool     { return diskspace.Low(s.free, s.size) }
 func (s *diskSpace) isFull() bool    { return diskspace.Full(s.free, s.size) }
 
@@ -36,7 +36,7 @@ func (s *diskSpace) warning() string {
 	if !s.isLow() {
 		return ""
 	}
-	return fmt.Sprintf("its disk has only %d MiB left. Free at least %d MiB", s.free>>20, (s.reserve()-s.free)>>20+1)
+	return fmt.Sprintf("its disk has only %d MiB left. Free at least %d MiB", s.free>>20, (s.minFree()-s.free)>>20+1)
 }
 
 // checkSpace finds out how much space is left, and acts on it.
@@ -53,7 +53,7 @@ func (n *Node) checkSpace(ctx context.Context) {
 	case !wasLow && space.isLow():
 		n.logger.Error("the disk is almost full; "+
 			"until there is space, this node will hand over its shards or reject takes",
-			"free_mib", free>>20, "needed_mib", space.reserve()>>20)
+			"free_mib", free>>20, "needed_mib", space.minFree()>>20)
 		n.startHandOver(ctx)
 	}
 	for _, s := range n.groups.Shards() {

@@ -50,7 +50,7 @@ func (n *Node) joinGroups(ctx context.Context) (done bool) {
 		}
 		cancel()
 		n.peers.Track(members)
-		if len(members) > 0 && !n.unapproved.Swap(true) {
+		if len(members) > 0 && !n.toldToAwaitApproval.Swap(true) {
 			n.logger.Warn(n.approvalMessage())
 		}
 	}

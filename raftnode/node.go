@@ -42,9 +42,9 @@ type Node struct {
 	groups         *group.Groups
 	bootstrap      *bootstrap.Bootstrap
 
-	unapproved       atomic.Bool               // the members have said that an operator must approve this node
-	leadershipBlocks atomic.Int32              // counts drains and shutdowns; if above 0, this node must not lead
-	space            atomic.Pointer[diskSpace] // never nil
+	toldToAwaitApproval atomic.Bool               // the members have said that an operator must approve this node
+	leadershipBlocks    atomic.Int32              // counts drains and shutdowns; if above 0, this node must not lead
+	space               atomic.Pointer[diskSpace] // never nil
 
 	failOnce sync.Once
 	ctx      context.Context // ends with Close

@@ -48,7 +48,7 @@ func (n *Node) ownWarnings() (list []string) {
 		list = append(list, "some of its files were damaged; check its disk, "+
 			"and delete damaged/ in its data directory once the cluster is healthy")
 	}
-	if host := n.port.RecentStranger(); host != "" {
+	if host := n.port.RecentForeignNode(); host != "" {
 		list = append(list, fmt.Sprintf("a node of another cluster has tried to connect from %s; "+
 			"if that node is left over from before a recovery, stop it so that no client uses it", host))
 	}

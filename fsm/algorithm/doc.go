@@ -9,9 +9,9 @@
 //
 // # Token bucket
 //
-// A level has whole tokens and a fraction of one, in units of 1/per. Negative tokens are a debt,
-// left by a policy edit or a waiting take. Invariants: the fraction is less than per, and
-// it is 0 if the bucket is full.
+// A level has whole tokens and a fraction of one, in units of 1/per. Negative tokens are a debt. It can come from a
+// policy edit, a waiting take, an overdraw, a sync, or a commit above its estimate. Invariants: the fraction is less
+// than per, and it is 0 if the bucket is full.
 //
 // In dt nanoseconds, rate*dt of these units are added. Nothing is rounded: over any interval, a
 // bucket in constant use admits exactly burst + floor(rate*elapsed/per). Products use 128 bits.

@@ -3,15 +3,15 @@ package algorithm
 import "github.com/rlstore/rlstore/fsm/calendar"
 
 func (l *Limit) freshFixed(at Moment) Level {
-	return Level{Left: l.Burst, WindowStart: l.calendar().Start(at.Wall)}
+	return Level{Tokens: l.Burst, WindowStart: l.calendar().Start(at.Wall)}
 }
 
 func (l *Limit) checkFixed(v Level) error {
 	switch start := v.WindowStart; {
-	case v.Left > l.Burst || v.Left < l.Burst-MaxBurst:
-		return ErrTokens
+	case v.Tokens > l.Burst || v.Tokens < l.Burst-MaxBurst:
+		return ErrTokensOutOfRange
 	case start < -2*maxPer || start > calendar.MaxTime:
-		return ErrExtra
+		return ErrFieldOutOfRange
 	}
 	return nil
 }
@@ -36,11 +36,11 @@ func (l *Limit) advanceFixed(v *Level, from uint64, at Moment, leasedTokens int6
 	}
 	refill := l.Burst - leasedTokens
 	if refill > 0 {
-		missing := refill - v.Left
+		missing := refill - v.Tokens
 		windows := min(l.calendar().Count(last, start), missing/refill+1) // so that the product can't overflow
-		v.Left += windows * refill
+		v.Tokens += windows * refill
 	}
-	v.Left = min(v.Left, refill)
+	v.Tokens = min(v.Tokens, refill)
 	v.WindowStart = start
 }
 
@@ -51,20 +51,20 @@ func (l *Limit) isFreshFixed(v Level, idle uint64) bool {
 	if per == 0 { // a month
 		per = 31 * calendar.Day
 	}
-	windows := (l.Burst-v.Left+l.Burst-1)/l.Burst + 1
+	windows := (l.Burst-v.Tokens+l.Burst-1)/l.Burst + 1
 	return int64(idle/per) >= windows
 }
 
 // waitFixed returns the nanoseconds until a window begins in which cost tokens are available.
 func (l *Limit) waitFixed(v Level, wall, cost, leasedTokens int64) uint64 {
-	if v.Left >= cost {
+	if v.Tokens >= cost {
 		return 0
 	}
 	refill := l.Burst - leasedTokens
 	if cost > refill {
 		return Never
 	}
-	windows := (cost - v.Left + refill - 1) / refill
+	windows := (cost - v.Tokens + refill - 1) / refill
 	start, ok := l.calendar().NthStart(l.lastWindow(v, wall), windows)
 	if !ok {
 		return Never
@@ -85,10 +85,10 @@ func (l *Limit) chargeFixed(v *Level, wall, cost int64, wait uint64) bool {
 		if windows-1 > MaxBurst/l.Burst {
 			return false
 		}
-		v.Left = min(v.Left, 0, -(windows-1)*l.Burst)
+		v.Tokens = min(v.Tokens, 0, -(windows-1)*l.Burst)
 	}
-	v.Left -= cost
-	return v.Left >= l.Burst-MaxBurst
+	v.Tokens -= cost
+	return v.Tokens >= l.Burst-MaxBurst
 }
 
 func (l *Limit) calendar() calendar.Calendar {

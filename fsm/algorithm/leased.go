@@ -12,11 +12,11 @@ func (l *Limit) Clamp(v *Level, leasedTokens int64) int64 {
 		v.Current += uint64(excess)
 		return excess
 	}
-	excess := v.Left - (l.Burst - leasedTokens)
+	excess := v.Tokens - (l.Burst - leasedTokens)
 	if excess < 0 {
 		return 0
 	}
-	v.Left -= excess
+	v.Tokens -= excess
 	if l.Algorithm == wire.TokenBucket {
 		v.Fraction = 0
 	}
@@ -29,16 +29,6 @@ func (l *Limit) ReturnLeased(v *Level, tokens int64) {
 	case wire.SlidingWindow:
 		v.Current -= min(v.Current, uint64(tokens))
 	case wire.TokenBucket, wire.FixedWindow:
-		v.Left += tokens
-	}
-}
-
-// ChargeSpent charges tokens that were already spent. The debt may grow as large as a level can store.
-func (l *Limit) ChargeSpent(v *Level, cost int64) {
-	switch l.Algorithm {
-	case wire.SlidingWindow:
-		v.Current = min(v.Current+uint64(cost), MaxBurst)
-	case wire.TokenBucket, wire.FixedWindow:
-		v.Left = max(v.Left-cost, l.Burst-MaxBurst)
+		v.Tokens += tokens
 	}
 }

@@ -37,13 +37,13 @@ func (l *Limit) Fresh(at Moment) Level {
 	case wire.SlidingWindow:
 		return Level{}
 	}
-	return Level{Left: l.Burst}
+	return Level{Tokens: l.Burst}
 }
 
 // Errors returned by [Limit.Check].
 var (
-	ErrTokens = errors.New("more tokens than the burst, or too large a debt")
-	ErrExtra  = errors.New("a field other than the tokens is out of range")
+	ErrTokensOutOfRange = errors.New("more tokens than the burst, or too large a debt")
+	ErrFieldOutOfRange  = errors.New("a field other than the tokens is out of range")
 )
 
 // Check returns the invariant that v violates, or nil.
@@ -56,8 +56,8 @@ func (l *Limit) Check(v Level) error {
 	case wire.SlidingWindow:
 		return l.checkSliding(v)
 	}
-	if v != (Level{Left: l.Burst}) {
-		return ErrTokens
+	if v != (Level{Tokens: l.Burst}) {
+		return ErrTokensOutOfRange
 	}
 	return nil
 }
@@ -84,7 +84,7 @@ func (l *Limit) IsFresh(v Level, from uint64, at Moment) bool {
 	if l.Algorithm == wire.SlidingWindow {
 		return v == Level{}
 	}
-	return v.Left == l.Burst
+	return v.Tokens == l.Burst
 }
 
 // Left returns how many whole tokens are left. A negative result is a debt.
@@ -92,7 +92,7 @@ func (l *Limit) Left(v Level, now uint64) int64 {
 	if l.Algorithm == wire.SlidingWindow {
 		return l.leftSliding(v, now)
 	}
-	return v.Left
+	return v.Tokens
 }
 
 // Wait returns the nanoseconds until a take of cost passes, if nobody else takes tokens and leasedTokens stay
@@ -113,7 +113,7 @@ func (l *Limit) Wait(v Level, at Moment, cost, leasedTokens int64) uint64 {
 	case wire.SlidingWindow:
 		return l.waitSliding(v, at.Stamp, cost, leasedTokens)
 	}
-	if v.Left >= 1 { // a permit is available
+	if v.Tokens >= 1 { // a permit is available
 		return 0
 	}
 	return v.NextPermit - at.Stamp
@@ -144,8 +144,8 @@ func (l *Limit) Charge(v *Level, at Moment, cost int64, wait uint64) bool {
 	case wire.Concurrency:
 		return true // counted by its permits
 	}
-	v.Left -= cost
-	return v.Left >= l.Burst-MaxBurst
+	v.Tokens -= cost
+	return v.Tokens >= l.Burst-MaxBurst
 }
 
 // Overdraw charges a denied take, up to a debt of one burst. A fixed window stops at zero, so that the next one
@@ -153,9 +153,19 @@ func (l *Limit) Charge(v *Level, at Moment, cost int64, wait uint64) bool {
 func (l *Limit) Overdraw(v *Level, at Moment, cost int64) {
 	most := l.MaxCharge(*v, at.Stamp)
 	if l.Algorithm == wire.FixedWindow {
-		most = max(0, v.Left)
+		most = max(0, v.Tokens)
 	}
 	l.Charge(v, at, min(cost, most), 0)
+}
+
+// ChargeSpent charges tokens that were already spent. The debt may grow as large as a level can store.
+func (l *Limit) ChargeSpent(v *Level, cost int64) {
+	switch l.Algorithm {
+	case wire.SlidingWindow:
+		v.Current = min(v.Current+uint64(cost), MaxBurst)
+	case wire.TokenBucket, wire.FixedWindow:
+		v.Tokens = max(v.Tokens-cost, l.Burst-MaxBurst)
+	}
 }
 
 // Refund gives tokens back, stopping at a fresh level, and returns how many it gave back.
@@ -168,8 +178,8 @@ func (l *Limit) Refund(v *Level, tokens int64) int64 {
 	case wire.Concurrency:
 		return 0
 	}
-	tokens = min(tokens, l.Burst-v.Left)
-	v.Left += tokens
+	tokens = min(tokens, l.Burst-v.Tokens)
+	v.Tokens += tokens
 	return tokens
 }
 
@@ -215,7 +225,7 @@ func (l *Limit) Convert(v Level, at Moment, to *Limit) Level {
 	case l.Algorithm == wire.SlidingWindow && l.compatible(to):
 		return v // the windows stay the same
 	case l.Algorithm == wire.FixedWindow && l.compatible(to):
-		v.Left += to.Burst - l.Burst
+		v.Tokens += to.Burst - l.Burst
 		return v
 	}
 	used := min(max(l.used(v, at.Stamp), 0), MaxBurst)
@@ -223,7 +233,7 @@ func (l *Limit) Convert(v Level, at Moment, to *Limit) Level {
 	if to.Algorithm == wire.SlidingWindow {
 		v.Current = uint64(used)
 	} else {
-		v.Left -= used
+		v.Tokens -= used
 	}
 	return v
 }
@@ -233,7 +243,7 @@ func (l *Limit) used(v Level, now uint64) int64 {
 	if l.Algorithm == wire.SlidingWindow {
 		return l.usedSliding(v, now)
 	}
-	return l.Burst - v.Left
+	return l.Burst - v.Tokens
 }
 
 // InBounds reports whether the arithmetic of this package can handle l.

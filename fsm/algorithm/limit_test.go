@@ -92,10 +92,10 @@ func TestARefundStopsAtAFreshLevel(t *testing.T) {
 		level, want Level // before and after a refund of 5
 		wantGiven   int64
 	}{
-		{"a bucket keeps its fraction", bucket, Level{Left: -2, Fraction: 7}, Level{Left: 3, Fraction: 7}, 5},
-		{"a full bucket has no fraction", bucket, Level{Left: 5, Fraction: 7}, Level{Left: 10}, 5},
-		{"a bucket with room for 2", bucket, Level{Left: 8}, Level{Left: 10}, 2},
-		{"a window with room for 2", fixed, Level{Left: 8}, Level{Left: 10}, 2},
+		{"a bucket keeps its fraction", bucket, Level{Tokens: -2, Fraction: 7}, Level{Tokens: 3, Fraction: 7}, 5},
+		{"a full bucket has no fraction", bucket, Level{Tokens: 5, Fraction: 7}, Level{Tokens: 10}, 5},
+		{"a bucket with room for 2", bucket, Level{Tokens: 8}, Level{Tokens: 10}, 2},
+		{"a window with room for 2", fixed, Level{Tokens: 8}, Level{Tokens: 10}, 2},
 		{"the latest window comes first", sliding, slidingLevel(4, 4, 2), slidingLevel(4, 1, 0), 5},
 		{"all windows are emptied", sliding, slidingLevel(1, 1, 1), Level{}, 3},
 	} {
@@ -146,13 +146,13 @@ func TestUsedTokensStayUsedAfterAnEdit(t *testing.T) {
 		from, to    Limit
 		level, want Level
 	}{
-		{"a lower burst causes a debt", bucket, smallBucket, Level{Left: 2}, Level{Left: -3}},
-		{"a full bucket stays full", smallBucket, bucket, Level{Left: 5}, Level{Left: 10}},
+		{"a lower burst causes a debt", bucket, smallBucket, Level{Tokens: 2}, Level{Tokens: -3}},
+		{"a full bucket stays full", smallBucket, bucket, Level{Tokens: 5}, Level{Tokens: 10}},
 		{"half a token stays half a token", bucket, smallBucket,
-			Level{Left: 8, Fraction: 5 * second}, Level{Left: 3, Fraction: 2.5 * second}},
-		{"a smaller window", fixed, smallFixed, Level{Left: 7}, Level{Left: 2}},
-		{"from a bucket to a sliding window", bucket, sliding, Level{Left: 7}, slidingLevel(0, 3, 0)},
-		{"half of the previous window counts", sliding, bucket, slidingLevel(4, 1, 0), Level{Left: 7}},
+			Level{Tokens: 8, Fraction: 5 * second}, Level{Tokens: 3, Fraction: 2.5 * second}},
+		{"a smaller window", fixed, smallFixed, Level{Tokens: 7}, Level{Tokens: 2}},
+		{"from a bucket to a sliding window", bucket, sliding, Level{Tokens: 7}, slidingLevel(0, 3, 0)},
+		{"half of the previous window counts", sliding, bucket, slidingLevel(4, 1, 0), Level{Tokens: 7}},
 	} {
 		testutil.Equal(t, tt.name, tt.from.Convert(tt.level, at, &tt.to), tt.want)
 	}
@@ -167,12 +167,12 @@ func TestAChargeIsUndoneOnlyWhereItStillCounts(t *testing.T) {
 		level      Level
 		want       int64 // of 3
 	}{
-		{"a bucket, much later", bucket, bucket, 99 * second, Level{Left: 8}, 2},
-		{"the same fixed window", fixed, fixed, 9 * second, Level{Left: 5}, 3},
-		{"the next fixed window", fixed, fixed, 11 * second, Level{Left: 5, WindowStart: 10 * second}, 0},
+		{"a bucket, much later", bucket, bucket, 99 * second, Level{Tokens: 8}, 2},
+		{"the same fixed window", fixed, fixed, 9 * second, Level{Tokens: 5}, 3},
+		{"the next fixed window", fixed, fixed, 11 * second, Level{Tokens: 5, WindowStart: 10 * second}, 0},
 		{"the previous sliding window", sliding, sliding, 11 * second, slidingLevel(2, 5, 0), 2},
 		{"an older sliding window", sliding, sliding, 21 * second, slidingLevel(2, 5, 0), 0},
-		{"another algorithm", bucket, fixed, 2 * second, Level{Left: 5}, 0},
+		{"another algorithm", bucket, fixed, 2 * second, Level{Tokens: 5}, 0},
 	} {
 		got := tt.limit.UndoCharge(&tt.level, Moment{}.ShiftTo(tt.now), 3, &tt.old, chargedAt)
 		testutil.Equal(t, tt.name, got, tt.want)
@@ -186,10 +186,10 @@ func TestLeasedTokensAreNotAvailableAgain(t *testing.T) {
 		level, want Level // before and after, with 4 leased tokens
 		wantRemoved int64
 	}{
-		{"a bucket above the cap", bucket, Level{Left: 9, Fraction: 7}, Level{Left: 6}, 3},
-		{"a bucket at the cap loses its fraction", bucket, Level{Left: 6, Fraction: 7}, Level{Left: 6}, 0},
-		{"a bucket below the cap", bucket, Level{Left: 5, Fraction: 7}, Level{Left: 5, Fraction: 7}, 0},
-		{"a fixed window keeps its start", fixed, Level{Left: 10, WindowStart: 7}, Level{Left: 6, WindowStart: 7}, 4},
+		{"a bucket above the cap", bucket, Level{Tokens: 9, Fraction: 7}, Level{Tokens: 6}, 3},
+		{"a bucket at the cap loses its fraction", bucket, Level{Tokens: 6, Fraction: 7}, Level{Tokens: 6}, 0},
+		{"a bucket below the cap", bucket, Level{Tokens: 5, Fraction: 7}, Level{Tokens: 5, Fraction: 7}, 0},
+		{"a fixed window keeps its start", fixed, Level{Tokens: 10, WindowStart: 7}, Level{Tokens: 6, WindowStart: 7}, 4},
 		{"a sliding window counts them as used", sliding, slidingLevel(9, 1, 0), slidingLevel(9, 4, 0), 3},
 	} {
 		testutil.Equal(t, tt.name+": removed", tt.limit.Clamp(&tt.level, 4), tt.wantRemoved)

@@ -5,9 +5,9 @@ import "math/bits"
 func (l *Limit) checkSliding(v Level) error {
 	switch {
 	case v.Current > MaxBurst:
-		return ErrTokens
+		return ErrTokensOutOfRange
 	case v.Previous > MaxBurst || v.Next > MaxBurst:
-		return ErrExtra
+		return ErrFieldOutOfRange
 	}
 	return nil
 }

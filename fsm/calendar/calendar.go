@@ -81,7 +81,7 @@ func (z *Zone) span(i int) (offset, from, to int64) {
 // windowNumber returns the number of the window that contains a local time.
 func (c Calendar) windowNumber(local int64) int64 {
 	if c.Length != 0 {
-		return floorDiv(local-monday, c.Length)
+		return floorDiv(local-firstMonday, c.Length)
 	}
 	const averageMonth = daysPerEra * (Day / (400 * 12))
 	month := 1970*12 + floorDiv(local, averageMonth) + 1 // real months differ from average ones by a few days at most
@@ -94,10 +94,10 @@ func (c Calendar) windowNumber(local int64) int64 {
 // localStart returns the local time at which the window with this number begins.
 func (c Calendar) localStart(number int64) int64 {
 	if c.Length != 0 {
-		return monday + number*c.Length
+		return firstMonday + number*c.Length
 	}
 	year := floorDiv(number, 12)
-	return daysUntil(year, number-year*12+1) * Day
+	return daysBeforeMonth(year, number-year*12+1) * Day
 }
 
 // Start returns the start of the window that contains t.
@@ -168,9 +168,9 @@ func (c Calendar) NthStart(t, n int64) (start int64, ok bool) {
 
 // Times are in nanoseconds.
 const (
-	Day     = 24 * 3600 * 1_000_000_000
-	MaxTime = 1 << 62 // the year 2116, so that sums fit in 64 bits
-	monday  = 4 * Day // 1970-01-05
+	Day         = 24 * 3600 * 1_000_000_000
+	MaxTime     = 1 << 62 // the year 2116, so that sums fit in 64 bits
+	firstMonday = 4 * Day // 1970-01-05
 )
 
 func floorDiv(a, b int64) int64 {
@@ -184,11 +184,11 @@ func floorDiv(a, b int64) int64 {
 // An era is 400 years, after which the calendar repeats.
 const daysPerEra = 146_097
 
-// daysUntil returns the number of days from 1970-01-01 to the first of a month, 1 to 12.
+// daysBeforeMonth returns the number of days from 1970-01-01 to the first of a month, 1 to 12.
 //
 // It is from Howard Hinnant's https://howardhinnant.github.io/date_algorithms.html. There, a year begins in March,
 // so that the leap day comes last.
-func daysUntil(year, month int64) int64 {
+func daysBeforeMonth(year, month int64) int64 {
 	if month <= 2 {
 		year--
 	}

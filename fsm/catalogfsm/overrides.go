@@ -31,10 +31,10 @@ type override struct {
 // overrideTable holds the overrides of one policy. It is immutable: an edit returns a new table that shares
 // the unchanged partitions.
 type overrideTable struct {
-	count      int
-	partitions [2 * overridePartitions]overridePartition // see partitionOf
-	lengths    []prefixLength                            // of the patterns, the longest first
-	nextExpiry uint64                                    // when the first override expires; 0 if none does
+	count         int
+	partitions    [2 * overridePartitions]overridePartition // see partitionOf
+	prefixLengths []prefixLength                            // of the patterns, the longest first
+	nextExpiry    uint64                                    // when the first override expires; 0 if none does
 
 	sortOnce sync.Once
 	sorted   []*override // by key, once sort has run
@@ -65,7 +65,7 @@ func (t *overrideTable) match(key string) *override {
 	if o := t.partitionOf(key, false).byText[key]; o != nil {
 		return o
 	}
-	for _, l := range t.lengths {
+	for _, l := range t.prefixLengths {
 		if l.bytes > len(key) {
 			continue
 		}
@@ -96,7 +96,7 @@ func (t *overrideTable) without(list ...*override) *overrideTable {
 // edit returns a copy of t after calling change for each override in list. change gets the override's map and its key
 // in that map.
 func (t *overrideTable) edit(list []*override, change func(map[string]*override, string, *override)) *overrideTable {
-	next := &overrideTable{count: t.count, partitions: t.partitions, lengths: slices.Clone(t.lengths)}
+	next := &overrideTable{count: t.count, partitions: t.partitions, prefixLengths: slices.Clone(t.prefixLengths)}
 	copied := map[*overridePartition]bool{}
 	for _, o := range list {
 		text, pattern := api.CutPattern(o.doc.Key)
@@ -130,23 +130,23 @@ func (t *overrideTable) edit(list []*override, change func(map[string]*override,
 func (t *overrideTable) countLength(bytes, delta int) {
 	i, found := t.lengthAt(bytes)
 	if !found {
-		t.lengths = slices.Insert(t.lengths, i, prefixLength{bytes: bytes})
+		t.prefixLengths = slices.Insert(t.prefixLengths, i, prefixLength{bytes: bytes})
 	}
-	t.lengths[i].patterns += delta
-	if t.lengths[i].patterns == 0 {
-		t.lengths = slices.Delete(t.lengths, i, i+1)
+	t.prefixLengths[i].patterns += delta
+	if t.prefixLengths[i].patterns == 0 {
+		t.prefixLengths = slices.Delete(t.prefixLengths, i, i+1)
 	}
 }
 
 func (t *overrideTable) lengthAt(bytes int) (int, bool) {
-	return slices.BinarySearchFunc(t.lengths, bytes, func(l prefixLength, b int) int { return b - l.bytes })
+	return slices.BinarySearchFunc(t.prefixLengths, bytes, func(l prefixLength, b int) int { return b - l.bytes })
 }
 
 // hasRoom reports whether an override for key would stay within [maxPrefixes].
 func (t *overrideTable) hasRoom(key string) bool {
 	prefix, pattern := api.CutPattern(key)
 	_, found := t.lengthAt(len(prefix))
-	return !pattern || found || len(t.lengths) < maxPrefixes
+	return !pattern || found || len(t.prefixLengths) < maxPrefixes
 }
 
 // list returns all overrides, sorted by key. The caller must not change the slice.

@@ -78,9 +78,9 @@ func (h *hotKeys) mark(now time.Duration, id bucketID) {
 	h.keys[id.clone()] = &hotKey{until: now + hotDuration}
 }
 
-// count counts the takes of each key, and makes those with many takes hot. The leader of a
+// countTakes counts the takes of each key, and makes those with many takes hot. The leader of a
 // shard calls it while many batches wait.
-func (h *hotKeys) count(now time.Duration, part *batchPart) {
+func (h *hotKeys) countTakes(now time.Duration, part *batchPart) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.counts == nil || now-h.countingSince >= time.Second {
@@ -102,8 +102,8 @@ func (h *hotKeys) count(now time.Duration, part *batchPart) {
 	}
 }
 
-// learn marks the keys that are hot according to the leader's reply.
-func (h *hotKeys) learn(now time.Duration, part *batchPart, reply []byte) {
+// markFromReply marks the keys that are hot according to the leader's reply.
+func (h *hotKeys) markFromReply(now time.Duration, part *batchPart, reply []byte) {
 	for res := range part.batch.Results(reply) {
 		if res.Op.Kind == wire.Take && res.LimitSet != nil && res.LimitSet.Mode == wire.ModeLeased &&
 			isAuto(part.sets[res.Op.PolicyIndex]) {

@@ -15,7 +15,7 @@ func (l *Limiter) StopSpending(ctx context.Context) { l.memory.StopSpending(ctx)
 
 // decideFromMemory decides takes from memory if their policies allow it, waiting for leases if necessary.
 func (l *Limiter) decideFromMemory(ctx context.Context, pl *plan) {
-	var waiting []waiter
+	var waiting []waitingTake
 	for i, op := range pl.batch.All() {
 		planned := &pl.ops[i]
 		if !planned.needsShard() || op.MaxWaitMS > 0 {
@@ -24,7 +24,7 @@ func (l *Limiter) decideFromMemory(ctx context.Context, pl *plan) {
 		if d := l.memory.DecideByMode(planned.set.Policy, &op, &planned.set.LimitSet); d.Decided() {
 			pl.setDecision(planned, d)
 		} else if d.Verdict == membucket.AwaitLease {
-			waiting = append(waiting, waiter{planned, d})
+			waiting = append(waiting, waitingTake{planned, d})
 		}
 	}
 	if len(waiting) > 0 {
@@ -32,15 +32,15 @@ func (l *Limiter) decideFromMemory(ctx context.Context, pl *plan) {
 	}
 }
 
-// waiter is a take that waits for a lease.
-type waiter struct {
+// waitingTake is a take that waits for a lease.
+type waitingTake struct {
 	op       *plannedOp
 	decision membucket.Decision
 }
 
 // awaitLeases decides takes that wait for leases. All leases have been requested already. A take that gets
 // none goes to its shard.
-func (l *Limiter) awaitLeases(ctx context.Context, pl *plan, waiting []waiter) {
+func (l *Limiter) awaitLeases(ctx context.Context, pl *plan, waiting []waitingTake) {
 	start := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, shardTimeoutWithin(ctx))
 	defer cancel()

@@ -59,20 +59,20 @@ func mergeReplies(pl *plan) []byte {
 
 // replyBuilder encodes results, and collects the sets of limits that they refer to.
 type replyBuilder struct {
-	sets  [][]byte
-	known map[string]int // index in sets, by encoding
-	res   wire.Result    // reused for each result
+	sets       [][]byte
+	indexOfSet map[string]int // index in sets, by encoding
+	res        wire.Result    // reused for each result
 }
 
 // setIndex returns the index of an encoded set in the reply. It adds the set if it is new.
 func (rb *replyBuilder) setIndex(enc []byte) int {
-	i, ok := rb.known[string(enc)]
+	i, ok := rb.indexOfSet[string(enc)]
 	if !ok {
-		if rb.known == nil {
-			rb.known = map[string]int{}
+		if rb.indexOfSet == nil {
+			rb.indexOfSet = map[string]int{}
 		}
 		i = len(rb.sets)
-		rb.known[string(enc)] = i
+		rb.indexOfSet[string(enc)] = i
 		rb.sets = append(rb.sets, enc)
 	}
 	return i

@@ -130,7 +130,7 @@ func (l *Limiter) sendToOwnLog(ctx context.Context, part *batchPart) (_ []byte, 
 	proposal := &Proposal{batch: part.batch, sets: part.sets, done: make(chan struct{}, 1)}
 	l.shards.Submit(part.shard, proposal)
 	if slices.ContainsFunc(part.sets, isAuto) && l.shards.QueueLength(part.shard) >= busyQueueLength {
-		l.hot.count(l.clock.Now(), part)
+		l.hot.countTakes(l.clock.Now(), part)
 	}
 	select {
 	case <-proposal.done:
@@ -172,7 +172,7 @@ func (l *Limiter) forward(ctx context.Context, memberID string, part *batchPart)
 		return nil, problemFromShard(err)
 	}
 	if slices.ContainsFunc(part.sets, isAuto) {
-		l.hot.learn(l.clock.Now(), part, reply)
+		l.hot.markFromReply(l.clock.Now(), part, reply)
 	}
 	return reply, nil
 }

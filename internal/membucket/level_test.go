@@ -19,8 +19,8 @@ func TestALevelFromTheStoreIsNeverTooFull(t *testing.T) {
 		l := wire.Limit{Rate: 1 + rng.Int64N(million), Burst: 1 + rng.Int64N(million)}
 		l.PerNS = million + rng.Int64N(1000*second)
 		s := newModelStore(t, wire.LimitSet{Limits: []wire.Limit{l}})
-		s.level = algorithm.Level{Left: l.Burst - 1 - rng.Int64N(2*l.Burst+1), Fraction: rng.Uint64N(s.limit.Per)}
-		full, v := s.level.Left*l.PerNS+int64(s.level.Fraction), s.values(1)
+		s.level = algorithm.Level{Tokens: l.Burst - 1 - rng.Int64N(2*l.Burst+1), Fraction: rng.Uint64N(s.limit.Per)}
+		full, v := s.level.Tokens*l.PerNS+int64(s.level.Fraction), s.values(1)
 		var got level
 		got.setTo(&l, 1, v)
 		units := got.tokens*l.PerNS + int64(got.frac)

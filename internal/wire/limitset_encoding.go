@@ -34,20 +34,20 @@ import (
 //
 // Only log entries have a zone or a maximum number of keys, and only replies have a source.
 const (
-	setShadow = 1 << iota
-	setOff
-	setZone
-	setModes
-	setSource
-	setKeys
-	setPool
-	setUnits
+	setIsShadow = 1 << iota
+	setIsOff
+	setHasZone
+	setHasModes
+	setHasSource
+	setHasMaxKeys
+	setHasPool
+	setHasUnits
 )
 
 const (
-	setCountBits = 7 // low bits that hold the number of limits; the flags are above them
-	maxSetLimits = 64
-	maxSetMillis = 1 << 40
+	limitCountBits = 7 // low bits that hold the number of limits; the flags are above them
+	maxSetLimits   = 64
+	maxSetMillis   = 1 << 40
 )
 
 // AppendLimitSet appends the encoding of s.
@@ -56,12 +56,12 @@ func AppendLimitSet(dst []byte, s *LimitSet) []byte {
 	dst = binary.AppendUvarint(dst, s.Revision)
 	hasModes := s.Mode != ModeStrict || s.OnUnavailable != FailClosed
 	hasUnits := slices.ContainsFunc(s.Limits, func(l Limit) bool { return l.Unit != "" || l.WarnAt != 0 })
-	flags := codec.FlagIf(s.Enforcement == EnforceShadow, setShadow) |
-		codec.FlagIf(s.Enforcement == EnforceOff, setOff) |
-		codec.FlagIf(len(s.Zone) > 0, setZone) | codec.FlagIf(hasModes, setModes) |
-		codec.FlagIf(s.Source != FromStore, setSource) | codec.FlagIf(s.MaxKeys != 0, setKeys) |
-		codec.FlagIf(s.PoolLimits != 0, setPool) | codec.FlagIf(hasUnits, setUnits)
-	dst = binary.AppendUvarint(dst, uint64(flags)<<setCountBits|uint64(len(s.Limits)))
+	flags := codec.FlagIf(s.Enforcement == EnforceShadow, setIsShadow) |
+		codec.FlagIf(s.Enforcement == EnforceOff, setIsOff) |
+		codec.FlagIf(len(s.Zone) > 0, setHasZone) | codec.FlagIf(hasModes, setHasModes) |
+		codec.FlagIf(s.Source != FromStore, setHasSource) | codec.FlagIf(s.MaxKeys != 0, setHasMaxKeys) |
+		codec.FlagIf(s.PoolLimits != 0, setHasPool) | codec.FlagIf(hasUnits, setHasUnits)
+	dst = binary.AppendUvarint(dst, uint64(flags)<<limitCountBits|uint64(len(s.Limits)))
 	for i := range s.Limits {
 		l := &s.Limits[i]
 		dst = codec.AppendString(dst, l.Name)
@@ -70,22 +70,22 @@ func AppendLimitSet(dst []byte, s *LimitSet) []byte {
 		dst = binary.AppendUvarint(dst, uint64(l.PerNS))
 		dst = binary.AppendUvarint(dst, uint64(l.Burst))
 	}
-	if flags&setZone != 0 {
+	if flags&setHasZone != 0 {
 		dst = appendZone(dst, s.Zone)
 	}
-	if flags&setModes != 0 {
+	if flags&setHasModes != 0 {
 		dst = appendModes(dst, s)
 	}
-	if flags&setSource != 0 {
+	if flags&setHasSource != 0 {
 		dst = append(dst, byte(s.Source))
 	}
-	if flags&setKeys != 0 {
+	if flags&setHasMaxKeys != 0 {
 		dst = binary.AppendUvarint(dst, uint64(s.MaxKeys))
 	}
-	if flags&setPool != 0 {
+	if flags&setHasPool != 0 {
 		dst = append(dst, byte(s.PoolLimits))
 	}
-	if flags&setUnits != 0 {
+	if flags&setHasUnits != 0 {
 		for _, l := range s.Limits {
 			dst = append(codec.AppendString(dst, l.Unit), l.WarnAt)
 		}
@@ -118,13 +118,13 @@ func CutLimitSet(b []byte) (s LimitSet, rest []byte, err error) {
 func readLimitSet(r *codec.Reader) (s LimitSet) {
 	s.Policy, s.Revision = r.Text(), r.Uvarint()
 	n := r.Uvarint()
-	flags := n >> setCountBits
-	n %= 1 << setCountBits
-	switch flags &^ (setZone | setModes | setSource | setKeys | setPool | setUnits) {
+	flags := n >> limitCountBits
+	n %= 1 << limitCountBits
+	switch flags &^ (setHasZone | setHasModes | setHasSource | setHasMaxKeys | setHasPool | setHasUnits) {
 	case 0:
-	case setShadow:
+	case setIsShadow:
 		s.Enforcement = EnforceShadow
-	case setOff:
+	case setIsOff:
 		s.Enforcement = EnforceOff
 	default:
 		r.Fail(fmt.Errorf("unknown flags %#x", flags))
@@ -140,28 +140,28 @@ func readLimitSet(r *codec.Reader) (s LimitSet) {
 			Rate: r.Number(0, maxNumber), PerNS: r.Number(0, maxNumber), Burst: r.Number(0, maxNumber),
 		}
 	}
-	if flags&setZone != 0 {
+	if flags&setHasZone != 0 {
 		s.Zone = readZone(r)
 	}
-	if flags&setModes != 0 {
+	if flags&setHasModes != 0 {
 		readModes(r, &s)
 	}
-	if flags&setSource != 0 {
+	if flags&setHasSource != 0 {
 		s.Source = Source(r.Byte())
 		if s.Source == FromStore || s.Source > FromOverflow {
 			r.Fail(codec.ErrMalformed)
 		}
 	}
-	if flags&setKeys != 0 {
+	if flags&setHasMaxKeys != 0 {
 		s.MaxKeys = r.Number(1, maxNumber)
 	}
-	if flags&setPool != 0 {
+	if flags&setHasPool != 0 {
 		s.PoolLimits = int(r.Byte())
 		if s.PoolLimits < 1 || s.PoolLimits >= len(s.Limits) {
 			r.Fail(codec.ErrMalformed)
 		}
 	}
-	if flags&setUnits != 0 {
+	if flags&setHasUnits != 0 {
 		for i := range s.Limits {
 			s.Limits[i].Unit, s.Limits[i].WarnAt = r.Text(), r.Byte()
 		}

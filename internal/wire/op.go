@@ -97,10 +97,10 @@ type Op struct {
 
 // Flags in the first byte of an operation.
 const (
-	opRequestID = 1 << 4
-	opMaxWait   = 1 << 5
-	opCost      = 1 << 6
-	opOverdraw  = 1 << 7
+	opHasRequestID = 1 << 4
+	opHasMaxWait   = 1 << 5
+	opHasCost      = 1 << 6
+	opOverdraw     = 1 << 7
 )
 
 // AppendOp appends op's encoding to dst. The first byte has the kind in bits 0-3. Its other bits say which
@@ -134,8 +134,8 @@ const (
 func AppendOp(dst []byte, op Op) []byte {
 	actsOnHold := op.Kind.ActsOnHold()
 	peekCost := op.Kind == Peek && op.Cost != 0
-	head := byte(op.Kind) | codec.FlagIf(op.RequestID != "" && !actsOnHold, opRequestID) |
-		codec.FlagIf(op.MaxWaitMS != 0, opMaxWait) | codec.FlagIf(peekCost || op.Costs != "", opCost) |
+	head := byte(op.Kind) | codec.FlagIf(op.RequestID != "" && !actsOnHold, opHasRequestID) |
+		codec.FlagIf(op.MaxWaitMS != 0, opHasMaxWait) | codec.FlagIf(peekCost || op.Costs != "", opHasCost) |
 		codec.FlagIf(op.Overdraw, opOverdraw)
 	dst = append(dst, head)
 	if op.Costs != "" {
@@ -153,7 +153,7 @@ func AppendOp(dst []byte, op Op) []byte {
 	if !actsOnHold {
 		dst = codec.AppendString(dst, op.Key)
 	}
-	if head&opRequestID != 0 {
+	if head&opHasRequestID != 0 {
 		dst = codec.AppendString(dst, op.RequestID)
 	}
 	if op.Kind == Sync {
@@ -172,15 +172,15 @@ func CutOp(b []byte) (op Op, rest []byte, err error) {
 	head := r.Byte()
 	op.Kind = Kind(head & 0x0f)
 	op.Overdraw = head&opOverdraw != 0
-	if head&opCost != 0 && op.Kind.allowsCosts() {
+	if head&opHasCost != 0 && op.Kind.allowsCosts() {
 		op.Costs = Costs(r.Text())
-		head &^= opCost
+		head &^= opHasCost
 		if op.Costs == "" {
 			return op, nil, codec.ErrMalformed
 		}
 	}
-	onlyForTake := head&(opMaxWait|opOverdraw) != 0
-	onlyForPeek := head&opCost != 0
+	onlyForTake := head&(opHasMaxWait|opOverdraw) != 0
+	onlyForPeek := head&opHasCost != 0
 	if op.Kind > RenewReservation || onlyForTake && op.Kind != Take || onlyForPeek && op.Kind != Peek {
 		return op, nil, fmt.Errorf("unknown operation %#02x", head)
 	}
@@ -194,16 +194,16 @@ func CutOp(b []byte) (op Op, rest []byte, err error) {
 	}
 	if op.Kind.hasCost() {
 		op.Cost = r.Number(0, maxNumber)
-	} else if head&opCost != 0 {
+	} else if head&opHasCost != 0 {
 		op.Cost = r.Number(1, maxNumber)
 	}
-	if head&opMaxWait != 0 {
+	if head&opHasMaxWait != 0 {
 		op.MaxWaitMS = r.Number(1, maxNumber)
 	}
 	if !actsOnHold {
 		op.Key = r.Text()
 	}
-	if head&opRequestID != 0 {
+	if head&opHasRequestID != 0 {
 		op.RequestID = r.Text()
 		if op.RequestID == "" {
 			r.Fail(errors.New("empty request id"))

@@ -52,7 +52,7 @@ const (
 	replyHeaderSize = 40
 	flagReplayed    = 1
 	statusMask      = 0x0f
-	resultDup       = 1 << 4
+	resultDuplicate = 1 << 4
 	resultCommit    = 1 << 5
 	resultWait      = 1 << 6
 	resultShadow    = 1 << 7
@@ -157,7 +157,7 @@ func BeginReply(dst []byte, n int, c api.Commit) []byte {
 
 // AppendResult appends one result.
 func AppendResult(dst []byte, r *Result) []byte {
-	head := byte(r.Status) | codec.FlagIf(r.Duplicate, resultDup) | codec.FlagIf(r.OwnCommit, resultCommit) |
+	head := byte(r.Status) | codec.FlagIf(r.Duplicate, resultDuplicate) | codec.FlagIf(r.OwnCommit, resultCommit) |
 		codec.FlagIf(r.Shadowed, resultShadow) | codec.FlagIf(r.WaitUS != 0, resultWait)
 	dst = append(dst, head)
 	if r.OwnCommit {
@@ -305,7 +305,7 @@ func (r *Reply) decodeResult(res *Result) error {
 	}
 	*res = Result{
 		Status: status, Commit: r.Commit, Limits: res.Limits[:0],
-		Duplicate: head&resultDup != 0, Shadowed: head&resultShadow != 0, OwnCommit: head&resultCommit != 0,
+		Duplicate: head&resultDuplicate != 0, Shadowed: head&resultShadow != 0, OwnCommit: head&resultCommit != 0,
 	}
 	res.Commit.Offset += uint32(r.next)
 	if res.OwnCommit {

@@ -51,7 +51,7 @@ func (s *Service) Restore(ctx context.Context, r io.Reader, by *catalogfsm.Crede
 	}
 	defer file.Close()
 	var shardFormat uint8 // newer than the catalog's if an upgrade was finalized during the backup
-	saved, err := read(fromStart(file), func(m *fsm.Machine) error {
+	saved, err := read(wholeFile(file), func(m *fsm.Machine) error {
 		shardFormat = max(shardFormat, m.Stats().Format)
 		return nil
 	})
@@ -74,7 +74,7 @@ func (s *Service) Restore(ctx context.Context, r io.Reader, by *catalogfsm.Crede
 		return none, notRestored(err)
 	}
 	id := begun.Revision
-	if err := s.sendChunks(ctx, id, fromStart(file), saved.catalog, by); err != nil {
+	if err := s.sendChunks(ctx, id, wholeFile(file), saved.catalog, by); err != nil {
 		return none, notRestored(err)
 	}
 	finish.ID = id
@@ -115,8 +115,8 @@ func (s *Service) storeUpload(r io.Reader) (*os.File, error) {
 	return nil, api.NewProblem(api.InvalidRequest, "the snapshot upload failed, so nothing was changed: %v", err)
 }
 
-// fromStart returns a reader for the whole file.
-func fromStart(file *os.File) io.Reader { return io.NewSectionReader(file, 0, math.MaxInt64) }
+// wholeFile returns a reader for the whole file.
+func wholeFile(file *os.File) io.Reader { return io.NewSectionReader(file, 0, math.MaxInt64) }
 
 // checkEmpty returns an error if the cluster has policies or buckets.
 func (s *Service) checkEmpty(ctx context.Context) error {

@@ -68,12 +68,12 @@ func LoadOrCreate(data disk.Disk, cfg Config) (*disk.NodeFile, error) {
 
 // Bootstrap finds or starts the cluster of a new node.
 type Bootstrap struct {
-	cfg      Config
-	nodeFile *disk.NodeFile
-	port     *mesh.Port
-	peers    *peers.Tracker
-	logger   *slog.Logger
-	reason   atomic.Pointer[string] // see WhyNoCluster
+	cfg          Config
+	nodeFile     *disk.NodeFile
+	port         *mesh.Port
+	peers        *peers.Tracker
+	logger       *slog.Logger
+	whyNoCluster atomic.Pointer[string] // see WhyNoCluster
 }
 
 // New returns the bootstrap of a node.
@@ -89,7 +89,7 @@ func (b *Bootstrap) Handlers() mesh.Handlers {
 
 // WhyNoCluster returns why the node is not in a cluster yet, or "" if it has just started.
 func (b *Bootstrap) WhyNoCluster() string {
-	if r := b.reason.Load(); r != nil {
+	if r := b.whyNoCluster.Load(); r != nil {
 		return *r
 	}
 	return ""
@@ -104,7 +104,7 @@ func (b *Bootstrap) Run(ctx context.Context) error {
 		case errors.As(err, new(*fatalError)):
 			fatal = err
 		case err != nil && ctx.Err() == nil:
-			b.reason.Store(new(err.Error()))
+			b.whyNoCluster.Store(new(err.Error()))
 			if time.Since(warned) > warnEvery {
 				warned = time.Now()
 				b.logger.Warn("not in a cluster yet; trying again", "reason", err)
@@ -148,18 +148,18 @@ func (b *Bootstrap) joinOrStart(ctx context.Context) error {
 	case len(inCluster) > 0:
 		return b.join(ctx, inCluster)
 	case b.cfg.Expect == 0:
-		return fmt.Errorf("found no cluster at the addresses in --join%s", b.hint(failures))
+		return fmt.Errorf("found no cluster at the addresses in --join%s", b.missingNodesHint(failures))
 	case len(nodes) < b.cfg.Expect:
-		return fmt.Errorf("found only %d of %d nodes%s", len(nodes), b.cfg.Expect, b.hint(failures))
+		return fmt.Errorf("found only %d of %d nodes%s", len(nodes), b.cfg.Expect, b.missingNodesHint(failures))
 	case b.cfg.Expect == 1 && len(failures) > 0: // nodes that don't see each other would each start a cluster
 		return fmt.Errorf("--bootstrap-expect is 1, but --join lists other nodes, which may be in a cluster%s",
-			b.hint(failures))
+			b.missingNodesHint(failures))
 	}
 	return b.startIfCoordinator(ctx, nodes)
 }
 
-// hint returns the end of a message about missing nodes: which addresses failed, and what to do.
-func (b *Bootstrap) hint(failures []string) string {
+// missingNodesHint returns the end of a message about missing nodes: which addresses failed, and what to do.
+func (b *Bootstrap) missingNodesHint(failures []string) string {
 	switch {
 	case len(failures) > 0:
 		return "; can't reach " + strings.Join(failures, ", ") + ". Start the missing nodes, or correct --join"

@@ -42,15 +42,15 @@ const (
 type SteadyClock struct {
 	clock Clock
 
-	mu    sync.Mutex // also held while the clock is read, so that readings keep their order
-	last  int64      // the reading up to which time is counted
-	sum   int64      // the time measured so far
-	jumps uint64     // steps of more than maxStep, in either direction
+	mu          sync.Mutex // also held while the clock is read, so that readings keep their order
+	lastReading int64      // the reading up to which time is counted
+	elapsed     int64      // the time measured so far
+	jumps       uint64     // steps of more than maxStep, in either direction
 }
 
 // NewSteadyClock returns a SteadyClock that starts at 0.
 func NewSteadyClock(c Clock) *SteadyClock {
-	return &SteadyClock{clock: c, last: c()}
+	return &SteadyClock{clock: c, lastReading: c()}
 }
 
 // Now returns the nanoseconds measured since the SteadyClock was made. It never goes back.
@@ -58,15 +58,15 @@ func (s *SteadyClock) Now() int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := s.clock()
-	switch step := now - s.last; {
+	switch step := now - s.lastReading; {
 	case step > maxStep, step < -maxStep:
 		s.jumps++
-		s.last = now
+		s.lastReading = now
 	case step > 0:
-		s.sum += step
-		s.last = now
+		s.elapsed += step
+		s.lastReading = now
 	}
-	return s.sum
+	return s.elapsed
 }
 
 // Jumps returns how many jumps of the clock were ignored.

@@ -17,18 +17,18 @@ import "sync"
 type Timekeeper struct {
 	steady *SteadyClock
 
-	mu      sync.Mutex // guards the rest
-	arrived int64      // when the newest stamp arrived, or a later reading of steady
+	mu        sync.Mutex // guards the rest
+	arrivedAt int64      // when the newest stamp arrived, or a later reading of steady
 
-	// Cluster time was base when steady read anchor. Set when this node begins to lead.
+	// Cluster time was base when steady read baseAt. Set when this node begins to lead.
 	base   uint64
-	anchor int64
+	baseAt int64
 }
 
 // NewTimekeeper returns the timekeeper of a shard on a node that has just started. Call it
 // before the log is opened: all entries on disk arrived earlier.
 func NewTimekeeper(s *SteadyClock) *Timekeeper {
-	return &Timekeeper{steady: s, arrived: s.Now()}
+	return &Timekeeper{steady: s, arrivedAt: s.Now()}
 }
 
 // RecordArrival notes that this node got new stamps, in entries or in a snapshot. Call it before
@@ -37,7 +37,7 @@ func NewTimekeeper(s *SteadyClock) *Timekeeper {
 func (t *Timekeeper) RecordArrival() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.arrived = t.steady.Now()
+	t.arrivedAt = t.steady.Now()
 }
 
 // BecomeLeader starts cluster time on a new leader, after its Barrier. lastStamp is the last stamp
@@ -48,7 +48,7 @@ func (t *Timekeeper) RecordArrival() {
 func (t *Timekeeper) BecomeLeader(lastStamp uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.base, t.anchor = lastStamp, t.arrived
+	t.base, t.baseAt = lastStamp, t.arrivedAt
 }
 
 // Now returns the cluster time in nanoseconds. Only a leader may call it, after
@@ -56,7 +56,7 @@ func (t *Timekeeper) BecomeLeader(lastStamp uint64) {
 func (t *Timekeeper) Now() uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.base + uint64(t.steady.Now()-t.anchor)
+	return t.base + uint64(t.steady.Now()-t.baseAt)
 }
 
 // Estimate returns the approximate cluster time, on any node. lastStamp is the last stamp that the
@@ -65,5 +65,5 @@ func (t *Timekeeper) Now() uint64 {
 func (t *Timekeeper) Estimate(lastStamp uint64) uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return lastStamp + uint64(t.steady.Now()-t.arrived)
+	return lastStamp + uint64(t.steady.Now()-t.arrivedAt)
 }

@@ -183,8 +183,8 @@ func (c *Coalescer) resume() {
 	c.paused = false
 }
 
-// Depth returns how many proposals and bytes are queued.
-func (c *Coalescer) Depth() (proposals, bytes int) {
+// QueueSize returns how many proposals and bytes are queued.
+func (c *Coalescer) QueueSize() (proposals, bytes int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return len(c.queue.waiting), c.queue.bytes

@@ -6,11 +6,11 @@ import (
 	"time"
 )
 
-// A write is stuck after stuckTicks ticks. The watchdog counts ticks instead of elapsed time, so that a
+// A write is stuck after ticksUntilStuck ticks. The watchdog counts ticks instead of elapsed time, so that a
 // suspended process doesn't blame its disk when it resumes.
 const (
-	stuckTick  = time.Second
-	stuckTicks = 10
+	watchdogTick    = time.Second
+	ticksUntilStuck = 10
 )
 
 // watchdog tells the node when its disk fails or hangs, so that it can end the process.
@@ -26,7 +26,7 @@ func (w *watchdog) write(verb string, f func() error) error {
 		return err
 	}
 	done := make(chan struct{})
-	slow := time.AfterFunc(stuckTick, func() { w.watch(verb, done) }) // most writes need no goroutine
+	slow := time.AfterFunc(watchdogTick, func() { w.watch(verb, done) }) // most writes need no goroutine
 	err := f()
 	slow.Stop()
 	close(done)
@@ -38,16 +38,16 @@ func (w *watchdog) write(verb string, f func() error) error {
 
 // watch waits for a write that has already taken one tick.
 func (w *watchdog) watch(verb string, done <-chan struct{}) {
-	ticker := time.NewTicker(stuckTick)
+	ticker := time.NewTicker(watchdogTick)
 	defer ticker.Stop()
-	for range stuckTicks - 1 {
+	for range ticksUntilStuck - 1 {
 		select {
 		case <-done:
 			return
 		case <-ticker.C:
 		}
 	}
-	w.fail(verb, fmt.Errorf("stuck for %v", stuckTicks*stuckTick))
+	w.fail(verb, fmt.Errorf("stuck for %v", ticksUntilStuck*watchdogTick))
 }
 
 // fail returns err with a description, and reports it if it is the first.

@@ -135,7 +135,7 @@ func (gs *Groups) openGroup(id uint32) (*Group, *fsm.Machine, error) {
 	g.Replica, err = replica.Open(replica.Config{
 		ID: id, MemberID: g.self, Machine: machine, ClusterTime: g.clusterTime,
 		Disk: cfg.Disk, Port: cfg.Port, Addresses: cfg.Peers,
-		FirstStart: firstStart, Founders: founders,
+		FirstStart: firstStart, FirstMembers: founders,
 		Format: cfg.activeFormat, RepairState: g.repairState, DiskFull: cfg.DiskFull,
 		OnApply:         cfg.OnApply,
 		OnFatal:         func(err error) { cfg.OnFatal(fmt.Errorf("%s: %w", cfg.DataDir, err)) },

@@ -26,7 +26,7 @@ func (gs *Groups) QueueLength(shard uint32) int {
 	if s == nil {
 		return 0
 	}
-	proposals, _ := s.coalescer.Depth()
+	proposals, _ := s.coalescer.QueueSize()
 	return proposals
 }
 

@@ -75,24 +75,24 @@ func (p *Port) endHandshake(h *handshake) {
 // serve performs the handshake on an accepted connection. Then it hands the connection to its
 // Raft group, or answers its calls.
 func (p *Port) serve(h *handshake) {
-	from, g, err := p.acceptHandshake(h.conn)
+	from, layer, err := p.acceptHandshake(h.conn)
 	p.endHandshake(h)
 	switch {
 	case err != nil:
 		h.conn.Close()
-	case g != nil:
-		g.offer(h.conn)
+	case layer != nil:
+		layer.offer(h.conn)
 	default:
 		p.serveCalls(h.conn, from)
 	}
 }
 
-// acceptHandshake is the accepting side of the handshake. g is nil if the connection is for calls.
-func (p *Port) acceptHandshake(c net.Conn) (from Identity, g *streamLayer, err error) {
+// acceptHandshake is the accepting side of the handshake. layer is nil if the connection is for calls.
+func (p *Port) acceptHandshake(c net.Conn) (from Identity, layer *streamLayer, err error) {
 	c.SetDeadline(time.Now().Add(p.handshakeTimeout))
 	hello, err := readHello(c)
 	if err == nil {
-		g, err = p.admit(hello)
+		layer, err = p.admit(hello)
 	}
 	if err != nil {
 		p.refuse(c, hello.From, err)
@@ -101,7 +101,7 @@ func (p *Port) acceptHandshake(c net.Conn) (from Identity, g *streamLayer, err e
 	if _, err := c.Write(accepted); err != nil {
 		return from, nil, err
 	}
-	return hello.From, g, c.SetDeadline(time.Time{})
+	return hello.From, layer, c.SetDeadline(time.Time{})
 }
 
 // refuse logs why a handshake failed. If the other side is a node or an HTTP or TLS client, refuse also answers it.
@@ -113,8 +113,8 @@ func (p *Port) refuse(c net.Conn, from Identity, err error) {
 	case errors.As(err, &refused):
 		if refused == errOtherCluster {
 			p.mu.Lock()
-			p.stranger, _, _ = net.SplitHostPort(c.RemoteAddr().String())
-			p.strangerAt = time.Now()
+			p.foreignNode, _, _ = net.SplitHostPort(c.RemoteAddr().String())
+			p.foreignNodeAt = time.Now()
 			p.mu.Unlock()
 		}
 		log := p.warn
@@ -133,15 +133,15 @@ func (p *Port) refuse(c net.Conn, from Identity, err error) {
 
 var errOtherCluster = &RefusedError{Reason: "belongs to another cluster"}
 
-// RecentStranger returns the IP address of a node of another cluster that has called in the last 10 seconds, or "".
+// RecentForeignNode returns the IP address of a node of another cluster that has called in the last 10 seconds, or "".
 // Such a node calls every second, for as long as it mistakes this one for a peer.
-func (p *Port) RecentStranger() string {
+func (p *Port) RecentForeignNode() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if time.Since(p.strangerAt) > 10*time.Second {
+	if time.Since(p.foreignNodeAt) > 10*time.Second {
 		return ""
 	}
-	return p.stranger
+	return p.foreignNode
 }
 
 // admit decides whether to accept a connection. It returns the group of a Raft stream, or nil for calls. Its error
@@ -166,8 +166,8 @@ func (p *Port) admit(h hello) (*streamLayer, error) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if g := p.groups[h.Group]; g != nil && g.ctx.Err() == nil {
-		return g, nil
+	if layer := p.groups[h.Group]; layer != nil && layer.ctx.Err() == nil {
+		return layer, nil
 	}
 	return nil, refuseForNow("does not know about shard %d yet", h.Group)
 }

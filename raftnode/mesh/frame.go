@@ -91,8 +91,8 @@ const (
 	writeTimeout = 5 * time.Second
 	// frameTimeout is how long a frame may take from its first to its last byte.
 	frameTimeout = 30 * time.Second
-	// maxQueued is how many bytes of frames may wait to be written to one connection.
-	maxQueued = 64 << 20
+	// maxQueuedBytes is how many bytes of frames may wait to be written to one connection.
+	maxQueuedBytes = 64 << 20
 )
 
 // frameWriter writes frames in the background. All queued frames go out together.
@@ -112,7 +112,7 @@ func newFrameWriter(c net.Conn) *frameWriter {
 func (w *frameWriter) send(f frame) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if len(w.queue) > 0 && len(w.queue)+len(f.payload) > maxQueued {
+	if len(w.queue) > 0 && len(w.queue)+len(f.payload) > maxQueuedBytes {
 		return false
 	}
 	w.queue = f.append(w.queue)

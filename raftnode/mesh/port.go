@@ -52,12 +52,12 @@ type Port struct {
 
 	tasks sync.WaitGroup // tasks start under mu, and only while the port is open
 
-	mu         sync.Mutex   // guards the rest
-	handshakes []*handshake // oldest first
-	groups     map[uint32]*streamLayer
-	conns      map[connKey]*callConn
-	stranger   string // see RecentStranger
-	strangerAt time.Time
+	mu            sync.Mutex   // guards the rest
+	handshakes    []*handshake // oldest first
+	groups        map[uint32]*streamLayer
+	conns         map[connKey]*callConn
+	foreignNode   string // see RecentForeignNode
+	foreignNodeAt time.Time
 }
 
 // New returns a port that can call other nodes. It accepts no connections until Start.

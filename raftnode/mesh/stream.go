@@ -22,12 +22,12 @@ type streamLayer struct {
 
 // AddGroup adds a Raft group and returns its stream layer. Close the layer to remove the group.
 func (p *Port) AddGroup(id uint32) raft.StreamLayer {
-	g := &streamLayer{port: p, id: id, accepted: make(chan net.Conn)}
-	g.ctx, g.cancel = context.WithCancel(p.ctx)
+	layer := &streamLayer{port: p, id: id, accepted: make(chan net.Conn)}
+	layer.ctx, layer.cancel = context.WithCancel(p.ctx)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.groups[id] = g
-	return g
+	p.groups[id] = layer
+	return layer
 }
 
 func (s *streamLayer) Accept() (net.Conn, error) {

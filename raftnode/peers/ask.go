@@ -30,7 +30,7 @@ func (t *Tracker) Run(ctx context.Context, afterRound func() (pollFaster bool)) 
 		select {
 		case <-ctx.Done():
 			return
-		case <-t.peerIsBack:
+		case <-t.askNow:
 		case <-time.After(time.Until(start.Add(interval))):
 		}
 	}
@@ -163,7 +163,7 @@ func (t *Tracker) update(known member.Member, s Status) bool {
 		p.Member, p.MustNotLead = s.Member, s.MustNotLead
 		if !isRecent(p.AskedAt) {
 			select {
-			case t.peerIsBack <- struct{}{}:
+			case t.askNow <- struct{}{}:
 			default:
 			}
 		}

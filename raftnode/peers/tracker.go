@@ -69,7 +69,7 @@ type Tracker struct {
 	cfg              Config
 	processID        string // random at each start
 	duplicateWarning rate.Sometimes
-	peerIsBack       chan struct{} // makes Run ask at once, so that a restarted node isn't reported as down
+	askNow           chan struct{} // makes Run ask at once, so that a restarted node isn't reported as down
 
 	mu      sync.Mutex                  // guards the rest
 	members map[member.ID]*peer         // by id, this node included
@@ -91,7 +91,7 @@ func isRecent(t time.Time) bool { return time.Since(t) < ReachableFor }
 func New(cfg Config) *Tracker {
 	t := &Tracker{
 		cfg: cfg, processID: fmt.Sprintf("%016x", rand.Uint64()),
-		duplicateWarning: rate.Sometimes{Interval: time.Minute}, peerIsBack: make(chan struct{}, 1),
+		duplicateWarning: rate.Sometimes{Interval: time.Minute}, askNow: make(chan struct{}, 1),
 		members: map[member.ID]*peer{}, joiners: map[member.Member]time.Time{},
 	}
 	t.Track([]member.Member{cfg.Self}) // first, because its addresses on disk may be old

@@ -58,7 +58,7 @@ func TestAPeerThatIsBackIsAskedAtOnce(t *testing.T) {
 		_, err := b.Ask(t.Context(), a.cfg.Self)
 		return err
 	})
-	testutil.Equal(t, "a's pending wake-ups", len(a.peerIsBack), 1)
+	testutil.Equal(t, "a's pending wake-ups", len(a.askNow), 1)
 }
 
 func TestANodeCanMoveWhateverUsesItsOldAddress(t *testing.T) {

@@ -66,8 +66,8 @@ func (r *Replica) swapTimeouts(from, to time.Duration) {
 
 // reload changes settings of the library while it runs.
 func (r *Replica) reload(change func(*raft.ReloadableConfig)) error {
-	r.reloading.Lock()
-	defer r.reloading.Unlock()
+	r.reloadMu.Lock()
+	defer r.reloadMu.Unlock()
 	was := r.raft.ReloadableConfig()
 	rc := was
 	change(&rc)

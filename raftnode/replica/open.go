@@ -106,12 +106,12 @@ func (r *Replica) startRaft(hlog hclog.Logger) error {
 	if err := alignLogWithSnapshot(r.log, r.snapshots); err != nil {
 		return err
 	}
-	if r.cfg.Founders != nil {
+	if r.cfg.FirstMembers != nil {
 		if err := undoPartialBootstrap(r.log, r.snapshots); err != nil {
 			return fmt.Errorf("read the log: %w", err)
 		}
 		var first raft.Configuration
-		for _, m := range r.cfg.Founders {
+		for _, m := range r.cfg.FirstMembers {
 			first.Servers = append(first.Servers, raft.Server{
 				Suffrage: raft.Voter, ID: raft.ServerID(m.ID), Address: raft.ServerAddress(m.Raft),
 			})

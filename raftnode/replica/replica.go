@@ -28,8 +28,8 @@ type Config struct {
 	Addresses   raft.ServerAddressProvider // current addresses of the members
 	// FirstStart means that the node has never opened all its groups, so the log may not exist yet.
 	FirstStart bool
-	// Founders lists the members of a new group. It is nil if the group exists already.
-	Founders []member.Member
+	// FirstMembers lists the members of a new group. It is nil if the group exists already.
+	FirstMembers []member.Member
 
 	// Format returns the format that the cluster has agreed on.
 	Format func() uint8
@@ -60,7 +60,7 @@ type Replica struct {
 	stop            func()                    // ends watchLeadership; set by Start
 	leaderlessSince atomic.Pointer[time.Time] // when the leader was lost; nil while there is one
 	deadLeaderTerm  atomic.Uint64             // the last term in which the leader's process exited
-	reloading       sync.Mutex                // see reload
+	reloadMu        sync.Mutex                // see reload
 	closed          atomic.Bool
 	atLastSnapshot  snapshotCounters
 

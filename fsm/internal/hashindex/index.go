@@ -14,7 +14,7 @@ type Index struct {
 
 const minCells = 8 // all sizes are powers of two
 
-func (x *Index) home(tag uint32) int { return int(tag >> x.shift) }
+func (x *Index) firstCell(tag uint32) int { return int(tag >> x.shift) }
 
 // Entry is a tag with its value. Entries sort by tag.
 type Entry uint64
@@ -49,7 +49,7 @@ func (x *Index) Add(tag, value uint32) {
 
 func (x *Index) place(e Entry) {
 	mask := len(x.cells) - 1
-	i := x.home(e.Tag())
+	i := x.firstCell(e.Tag())
 	for x.cells[i] != 0 {
 		i = (i + 1) & mask
 	}
@@ -78,14 +78,14 @@ func (x *Index) UpdateAll(update func(value uint32) uint32) {
 
 // Remove removes an entry, which must exist.
 func (x *Index) Remove(tag, value uint32) {
-	gap, mask := x.home(tag), len(x.cells)-1
+	gap, mask := x.firstCell(tag), len(x.cells)-1
 	for ; x.cells[gap] != makeEntry(tag, value); gap = (gap + 1) & mask {
 		if x.cells[gap] == 0 {
 			panic("hashindex: no such entry")
 		}
 	}
 	for i := (gap + 1) & mask; x.cells[i] != 0; i = (i + 1) & mask {
-		home := x.home(x.cells[i].Tag())
+		home := x.firstCell(x.cells[i].Tag())
 		if (i-home)&mask >= (i-gap)&mask { // it may move to the gap
 			x.cells[gap] = x.cells[i]
 			gap = i
@@ -103,8 +103,8 @@ func (x *Index) AppendRange(dst []Entry, lo, hi uint32) []Entry {
 	if x.n == 0 {
 		return dst
 	}
-	mask, start := len(x.cells)-1, x.home(lo)
-	last := x.home(hi) - start
+	mask, start := len(x.cells)-1, x.firstCell(lo)
+	last := x.firstCell(hi) - start
 	for step := 0; step <= mask; step++ {
 		e := x.cells[(start+step)&mask]
 		switch tag := e.Tag(); {
@@ -119,10 +119,10 @@ func (x *Index) AppendRange(dst []Entry, lo, hi uint32) []Entry {
 	return dst
 }
 
-// Touch reads the first cell that a lookup of tag would read, to bring it into the processor's cache.
-func (x *Index) Touch(tag uint32) Entry {
+// Prefetch reads the first cell that a lookup of tag would read, to bring it into the processor's cache.
+func (x *Index) Prefetch(tag uint32) Entry {
 	if x.n == 0 {
 		return 0
 	}
-	return x.cells[x.home(tag)]
+	return x.cells[x.firstCell(tag)]
 }

@@ -21,7 +21,7 @@ const (
 	offWords  = 14
 	offKey    = 15
 
-	dead = 0x80
+	deadFlag = 0x80
 )
 
 // WordSize is the size of a word in bytes.
@@ -37,7 +37,7 @@ func RecordSize(keyLen, words int) int { return offKey + keyLen + words*WordSize
 func (r Record) head() *[offKey]byte { return (*[offKey]byte)(r) }
 
 func (r Record) keyLen() int { return int(binary.LittleEndian.Uint16(r.head()[offKeyLen:])) }
-func (r Record) size() int   { return RecordSize(r.keyLen(), int(r[offWords]&^dead)) }
+func (r Record) size() int   { return RecordSize(r.keyLen(), int(r[offWords]&^deadFlag)) }
 
 // SetID returns the id of the bucket's limits.
 func (r Record) SetID() uint32 { return binary.LittleEndian.Uint32(r.head()[:]) }

@@ -120,7 +120,7 @@ func (t *Table) markDead(s *stripe, tag, addr uint32) {
 	s.index.Remove(tag, addr)
 	t.unshare(s, int(addr>>pageShift))
 	r := s.record(addr)
-	r[offWords] |= dead
+	r[offWords] |= deadFlag
 	s.dead += r.size()
 	t.records--
 }
@@ -169,7 +169,7 @@ const MaxPrefetch = 32
 //go:noinline
 func (t *Table) Prefetch(hashes []uint64) (sum uint64) {
 	for _, hash := range hashes {
-		sum += uint64(t.stripeOf(hash).index.Touch(tagOf(hash)))
+		sum += uint64(t.stripeOf(hash).index.Prefetch(tagOf(hash)))
 	}
 	var entries [MaxPrefetch]hashindex.Entry
 	for i, hash := range hashes {
@@ -267,7 +267,7 @@ func (pages Pages) Records(yield func(Record) bool) {
 	for _, p := range pages {
 		// After a corrupt size, the start of the next record is unknown.
 		for r := Record(p.buf[:p.used]); len(r) > offKey && r.size() <= len(r); r = r[r.size():] {
-			if r[offWords]&dead == 0 && !yield(r) {
+			if r[offWords]&deadFlag == 0 && !yield(r) {
 				return
 			}
 		}
