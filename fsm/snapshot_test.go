@@ -24,6 +24,8 @@ func TestADamagedSnapshotChangesNothing(t *testing.T) {
 	}
 	m := r.m
 	file := takeSnapshot(t, m)
+	r.apply(log.entry()) // so that even a complete load would show
+	before := takeSnapshot(t, m)
 	for i := 0; i < len(file); i += 1 + len(file)/5 {
 		bad := bytes.Clone(file)
 		bad[i] ^= 0x10
@@ -34,7 +36,10 @@ func TestADamagedSnapshotChangesNothing(t *testing.T) {
 			t.Fatalf("LoadSnapshot accepted a snapshot with only %d of %d bytes", i, len(file))
 		}
 	}
-	if !bytes.Equal(file, takeSnapshot(t, m)) {
+	if err := m.LoadSnapshot(bytes.NewReader(file[:len(file)-1])); err == nil {
+		t.Fatal("LoadSnapshot accepted a snapshot without its last byte")
+	}
+	if !bytes.Equal(before, takeSnapshot(t, m)) {
 		t.Fatal("a failed load changed the state")
 	}
 }

@@ -142,13 +142,15 @@ func TestTheSizeOfAnEntryIncludesItsLimits(t *testing.T) {
 			}
 			c.Submit(p)
 		}
-		for first.commit(); len(c.log) > 0; {
+		entries := 0
+		for first.commit(); len(c.log) > 0; entries++ {
 			e := <-c.log
 			if len(e.entry) > wire.MaxEntry {
 				c.t.Errorf("an entry of %d bytes, want %d at most", len(e.entry), wire.MaxEntry)
 			}
 			e.commit()
 		}
+		testutil.Between(c.t, "entries", entries, 2, 20)
 	})
 }
 
