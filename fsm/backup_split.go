@@ -80,7 +80,8 @@ func (s *splitter) addBucket(routes *[api.Slots]uint32, rec table.Record) error 
 		return nil // corrupt, so the key gets a fresh bucket
 	}
 	keyHash, slot := b.set.keyHashAndSlot(b.key)
-	if policy, _, isWarning := strings.Cut(b.set.policyName, warningMark); isWarning && m.sets.usage[policy+poolMark] != nil {
+	policy, _, isWarning := strings.Cut(b.set.policyName, warningMark)
+	if isWarning && m.sets.usage[policy+poolMark] != nil {
 		slot = api.Slot(poolWarningKey(policy)) // a key's warnings follow it to the pool's shard
 	}
 	b.place.Hash = b.set.bucketHash(keyHash)

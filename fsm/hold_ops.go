@@ -24,7 +24,8 @@ func (m *Machine) grantHold(op *operation, b *bucket, res *result) opError {
 	case op.Kind == wire.Reserve && op.Hold.NoPermit && b.set.needsPermit && !b.set.off:
 		return errPermitRequired(b.set)
 	case op.Kind == wire.Acquire && !b.set.needsPermit:
-		return opErrorf(api.InvalidRequest, "policy %q has no concurrency limit, so it has no permits", b.set.policyName)
+		return opErrorf(api.InvalidRequest, "policy %q has no concurrency limit, so it has no permits",
+			b.set.policyName)
 	case b.set.enforced() && burstErr.failed():
 		return burstErr
 	case b.set.enforced() && !b.allows(p):

@@ -71,8 +71,8 @@ func decodeLimitSet(encoded string) (*limitSet, error) {
 		return nil, errors.New("it is not encoded in the canonical form")
 	}
 	s := &limitSet{
-		policyName: set.Policy, keyspace: set.Policy, numKeyLimits: len(set.Limits) - set.PoolLimits, revision: set.Revision,
-		encoded: own, encodedForReply: own, err: checkSet(&set),
+		policyName: set.Policy, keyspace: set.Policy, numKeyLimits: len(set.Limits) - set.PoolLimits,
+		revision: set.Revision, encoded: own, encodedForReply: own, err: checkSet(&set),
 		shadow: set.Enforcement == wire.EnforceShadow, off: set.Enforcement == wire.EnforceOff,
 		leaseTTLMS: set.LeaseTTLMS, maxKeys: set.MaxKeys,
 	}

@@ -148,3 +148,11 @@ func (n *Node) removalBegun(id member.ID) bool {
 
 // Removed reports whether this node has stopped working for the cluster because it was removed.
 func (n *Node) Removed() bool { return n.nodeFile.Get().Removed }
+
+// CheckMembership is like [Node.Removed], but returns the error for callers.
+func (n *Node) CheckMembership() error {
+	if n.Removed() {
+		return catalogfsm.ErrRemoved
+	}
+	return nil
+}

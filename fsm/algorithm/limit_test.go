@@ -189,7 +189,8 @@ func TestLeasedTokensAreNotAvailableAgain(t *testing.T) {
 		{"a bucket above the cap", bucket, Level{Tokens: 9, Fraction: 7}, Level{Tokens: 6}, 3},
 		{"a bucket at the cap loses its fraction", bucket, Level{Tokens: 6, Fraction: 7}, Level{Tokens: 6}, 0},
 		{"a bucket below the cap", bucket, Level{Tokens: 5, Fraction: 7}, Level{Tokens: 5, Fraction: 7}, 0},
-		{"a fixed window keeps its start", fixed, Level{Tokens: 10, WindowStart: 7}, Level{Tokens: 6, WindowStart: 7}, 4},
+		{"a fixed window keeps its start", fixed,
+			Level{Tokens: 10, WindowStart: 7}, Level{Tokens: 6, WindowStart: 7}, 4},
 		{"a sliding window counts them as used", sliding, slidingLevel(9, 1, 0), slidingLevel(9, 4, 0), 3},
 	} {
 		testutil.Equal(t, tt.name+": removed", tt.limit.Clamp(&tt.level, 4), tt.wantRemoved)

@@ -13,9 +13,9 @@ import (
 type Catalog interface {
 	// CatalogCurrent reports whether the copy is up to date. If not, it may lack policies.
 	CatalogCurrent() bool
-	// Removed reports whether the node was removed from its cluster. Then the copy is out of
+	// CheckMembership returns a problem if the node was removed from its cluster. Then the copy is out of
 	// date, and the node must not decide anything.
-	Removed() bool
+	CheckMembership() error
 	// LimitSet returns the limits of a policy.
 	LimitSet(name string) (*policy.Set, bool)
 	// Route returns the shard that owns a slot.
@@ -52,8 +52,8 @@ func (l *Limiter) notLeader(shard uint32) *api.Problem {
 // or was cut off must not claim that a policy doesn't exist. With NoForward it fails at once, because the
 // caller can ask another node. On a removed node it always fails.
 func (l *Limiter) awaitCatalog(ctx context.Context, b *wire.Batch, opts Options) error {
-	if l.catalog.Removed() {
-		return api.NewProblem(api.Draining, "this node was removed from the cluster; use another node")
+	if err := l.catalog.CheckMembership(); err != nil {
+		return err
 	}
 	if l.canResolve(b, opts.Forbidden) || l.catalog.CatalogCurrent() {
 		return nil

@@ -144,7 +144,6 @@ func (n *fakeNode) LimitSet(name string) (*policy.Set, bool) {
 func (n *fakeNode) Route(slot uint16) uint32 { return shardOf[slot] }
 func (n *fakeNode) SlotMapVersion() uint64   { return 42 }
 func (n *fakeNode) CatalogCurrent() bool     { return !n.outdated.Load() }
-func (n *fakeNode) Removed() bool            { return n.removed.Load() }
 
 func (c *fakeCluster) setLeader(shard uint32, id string) {
 	c.mu.Lock()
@@ -306,4 +305,11 @@ func (n *fakeNode) StalePeek(shard uint32, op wire.Op, set *policy.Set) ([]byte,
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.machines[shard].StalePeek(op, set), 0, nil
+}
+
+func (n *fakeNode) CheckMembership() error {
+	if n.removed.Load() {
+		return api.NewProblem(api.Draining, "removed")
+	}
+	return nil
 }

@@ -164,7 +164,7 @@ func (n *Node) CatalogView() *catalogfsm.View            { return n.catalog.View
 func (n *Node) CatalogCurrent() bool                     { return true }
 func (n *Node) CheckLeader(uint32) error                 { return nil }
 func (n *Node) AuthEnabled() bool                        { return n.CatalogView().AuthEnabled }
-func (n *Node) Removed() bool                            { return false }
+func (n *Node) CheckMembership() error                   { return nil }
 func (n *Node) FreshCatalog() (*catalogfsm.View, error)  { return n.CatalogView(), nil }
 func (n *Node) LimitSet(name string) (*policy.Set, bool) { return n.CatalogView().LimitSet(name) }
 func (n *Node) Route(slot uint16) uint32                 { return n.CatalogView().Route(slot) }

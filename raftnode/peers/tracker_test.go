@@ -124,7 +124,9 @@ func TestAStatusIsDatedByItsRequest(t *testing.T) {
 	a := startTracker(t, "a", "c1", listen(t), Config{Members: []member.Member{b.cfg.Self}, Status: func() Status {
 		return Status{
 			ClusterID: "c1",
-			Replicas:  []ReplicaStatus{{Group: 0, Commit: 5}, {Group: 1, Commit: 1000}, {Group: 2, Commit: 1000}, {Group: 3}},
+			Replicas: []ReplicaStatus{
+				{Group: 0, Commit: 5}, {Group: 1, Commit: 1000}, {Group: 2, Commit: 1000}, {Group: 3},
+			},
 		}
 	}})
 	if _, ok := a.Status("b"); ok {
