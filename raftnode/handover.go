@@ -58,12 +58,12 @@ func (n *Node) Drain(ctx context.Context) error {
 	for _, g := range n.groups.All() {
 		if len(g.Successors()) == 0 {
 			return api.NewProblem(api.Conflict,
-				"node %s must keep leading %s: no other healthy node can become leader", n.self.ID, g)
+				"node %s must keep leading %s: no other healthy node can become leader", n.self.ID.Name(), g)
 		}
 	}
 	if err := n.HandOver(ctx); err != nil {
 		n.leadershipBlocks.Add(-1) // balancing will bring the groups back
-		return api.NewProblem(api.Conflict, "node %s is not drained: %v", n.self.ID, err)
+		return api.NewProblem(api.Conflict, "node %s is not drained: %v", n.self.ID.Name(), err)
 	}
 	n.logger.Info("this node is drained; until it restarts, it leads only if no other node can")
 	return nil

@@ -23,11 +23,11 @@ import (
 func (n *Node) handleClusterInfo(context.Context, member.Member) (any, error) {
 	catalog, err := n.groups.Catalog()
 	if err != nil {
-		return nil, api.NewProblem(api.NoLeader, "node %s is still starting", n.self.ID)
+		return nil, api.NewProblem(api.NoLeader, "node %s is still starting", n.self.ID.Name())
 	}
 	members := catalog.Members()
 	if len(members) == 0 {
-		return nil, api.NewProblem(api.NoLeader, "node %s has just joined and does not know the members yet", n.self.ID)
+		return nil, api.NewProblem(api.NoLeader, "node %s has just joined and does not know the members yet", n.self.ID.Name())
 	}
 	state := n.nodeFile.Get()
 	return bootstrap.ClusterInfo{ClusterID: state.ClusterID, Shards: state.Shards, Members: members}, nil

@@ -110,13 +110,13 @@ func (n *Node) stillRunningProblem(running member.Member) error {
 		advice = "to replace it, stop it first"
 	}
 	return api.NewProblem(api.Conflict,
-		"node %s is a member and is responding at %s; %s", running.ID, running.Raft, advice)
+		"node %s is a member and is responding at %s; %s", running.ID.Name(), running.Raft, advice)
 }
 
 // unfinishedProblem is the error for a membership change that failed after some of its steps were applied.
 func unfinishedProblem(id member.ID, change string, cause error) error {
 	return api.NewProblem(api.OutcomeUnknown, "node %s is only partly %s; repeat the request to finish. Last error: %s",
-		id, change, api.AsProblem(cause).Detail)
+		id.Name(), change, api.AsProblem(cause).Detail)
 }
 
 // removedMessage is what a removed node logs, and reports in its readiness check.

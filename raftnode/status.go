@@ -121,7 +121,7 @@ func (n *Node) describeMember(m member.Member) api.ClusterNode {
 func (n *Node) warningsAbout(s *peers.Status) (list []string) {
 	if s.RootTokenFingerprint != n.cfg.RootTokenFingerprint {
 		list = append(list, fmt.Sprintf("its root token differs from the one on %s; "+
-			"use the same --root-token-file on all nodes", n.self.ID))
+			"use the same --root-token-file on all nodes", n.self.ID.Name()))
 	}
 	if s.MustNotLead && !diskspace.Low(s.DiskFree, s.DiskSize) { // a full disk also sets MustNotLead
 		list = append(list, "drained, so /readyz fails until a restart")

@@ -27,7 +27,7 @@ func (n *Node) FinalizeUpgrade(ctx context.Context) error {
 		if err != nil {
 			return api.NewProblem(api.Conflict,
 				"node %s is not responding and may still be running an old version, so nothing was changed; "+
-					"start or remove it first", m.ID)
+					"start or remove it first", m.ID.Name())
 		}
 		newest = min(newest, s.NewestFormat)
 	}

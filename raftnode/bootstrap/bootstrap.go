@@ -52,9 +52,9 @@ func LoadOrCreate(data disk.Disk, cfg Config) (*disk.NodeFile, error) {
 	case state.MemberID != "" && name != "" && state.MemberID.Name() != name:
 		return nil, fmt.Errorf("data directory %s belongs to node %s, but --node-id is %s; "+
 			"use --node-id %[2]s or an empty directory",
-			cfg.DataDir, state.MemberID, name)
+			cfg.DataDir, state.MemberID.Name(), name)
 	case state.Removed:
-		return nil, fmt.Errorf("node %s was removed from its cluster; %s", state.MemberID, member.ReuseHint)
+		return nil, fmt.Errorf("node %s was removed from its cluster; %s", state.MemberID.Name(), member.ReuseHint)
 	case state.ClusterID == "" && cfg.Expect == 0 && len(cfg.Join) == 0:
 		return nil, errors.New("this node is not in a cluster yet; to join one, use --join; " +
 			"to start an N-node cluster, use --bootstrap-expect N, plus --join if N is more than 1")

@@ -47,7 +47,7 @@ func (b *Bootstrap) join(ctx context.Context, nodes []peers.Status) error {
 	for _, m := range cluster.Members {
 		if m.Raft == b.cfg.Self.Raft && m.ID.Name() != b.cfg.Self.ID.Name() {
 			return fmt.Errorf("can't join the cluster: %s is the raft address of its member %s; "+
-				"remove that node first, or use another --raft-advertise", m.Raft, m.ID)
+				"remove that node first, or use another --raft-advertise", m.Raft, m.ID.Name())
 		}
 	}
 	b.peers.Track(cluster.Members)

@@ -59,7 +59,7 @@ func (b *Bootstrap) coordinate(ctx context.Context, p *member.Plan) error {
 		err := rpc.Call(ctx, b.port, m, rpc.MethodAcceptPlan, p, nil)
 		cancel()
 		if err != nil {
-			return fmt.Errorf("start the cluster with node %s: %w", m.ID, err)
+			return fmt.Errorf("start the cluster with node %s: %w", m.ID.Name(), err)
 		}
 	}
 	return b.enterPlannedCluster(p)
@@ -71,18 +71,18 @@ func (b *Bootstrap) acceptPlan(p *member.Plan) error {
 		return api.NewProblem(api.InvalidRequest, "the plan for the new cluster is invalid: %v", err)
 	}
 	if !p.Has(b.cfg.Self.ID) {
-		return api.NewProblem(api.InvalidRequest, "node %s is not in the plan for the new cluster", b.cfg.Self.ID)
+		return api.NewProblem(api.InvalidRequest, "node %s is not in the plan for the new cluster", b.cfg.Self.ID.Name())
 	}
 	return b.nodeFile.Update(func(state *disk.NodeState) error {
 		switch {
 		case state.ClusterID != "":
 			return api.NewProblem(api.InvalidRequest,
 				"node %s is already in a cluster; to use it in a new one, start it with an empty data directory",
-				b.cfg.Self.ID)
+				b.cfg.Self.ID.Name())
 		case state.Plan != nil && state.Plan.ClusterID != p.ClusterID:
 			return api.NewProblem(api.InvalidRequest,
 				"node %s has agreed to start another cluster; "+
-					"if that one will never start, empty the node's data directory", b.cfg.Self.ID)
+					"if that one will never start, empty the node's data directory", b.cfg.Self.ID.Name())
 		}
 		state.Plan = p
 		return nil

@@ -90,11 +90,11 @@ func callProblem(group uint32, leader member.ID, err error) error {
 		return p
 	case errors.Is(err, mesh.ErrNotSent):
 		return api.NewProblem(api.NoLeader,
-			"node %s, the leader of %s, is not responding: %v", leader, describe.ShardName(group), err)
+			"node %s, the leader of %s, is not responding: %v", leader.Name(), describe.ShardName(group), err)
 	}
 	return api.NewProblem(api.OutcomeUnknown,
 		"node %s, the leader of %s, may have applied the request but did not respond: %v",
-		leader, describe.ShardName(group), err)
+		leader.Name(), describe.ShardName(group), err)
 }
 
 // catchUpTimeout is how long CatchUp waits for this node's replica.

@@ -69,7 +69,7 @@ func (g *Group) addMemberAsLeader(ctx context.Context, m member.Member) (none st
 	if _, ok := g.MemberNamed(m.ID.Name()); ok {
 		return none, api.NewProblem(api.Conflict,
 			"there is already a node %s in this cluster; if it has lost its disk, run 'rlstore cluster replace %[1]s'",
-			m.ID)
+			m.ID.Name())
 	}
 	g.logger.Info("a new node is joining", "peer", m.ID, "raft", m.Raft)
 	return none, g.Replica.AddNonvoter(ctx, m)
@@ -141,11 +141,11 @@ func (g *Group) checkRemovalAsLeader(ctx context.Context, name string) (id membe
 	down := slices.DeleteFunc(slices.Clone(remaining), responds)
 	switch {
 	case len(remaining) == 0:
-		return id, api.NewProblem(api.Conflict, "node %s is the only voter in %s", id, g)
+		return id, api.NewProblem(api.Conflict, "node %s is the only voter in %s", id.Name(), g)
 	case len(remaining)-len(down) <= len(remaining)/2:
 		return id, api.NewProblem(api.Conflict, "without node %s, %s would lose its majority: "+
 			"of the other %d voters, these are not responding: %s; start or remove them first",
-			id, g, len(remaining), member.Names(down))
+			id.Name(), g, len(remaining), member.Names(down))
 	}
 	return id, nil
 }
@@ -180,5 +180,5 @@ func (g *Group) removeMemberAsLeader(ctx context.Context, id member.ID) (none st
 
 // RemovedProblem is the error for a change that would bring a removed node back.
 func RemovedProblem(id member.ID) error {
-	return api.NewProblem(api.Conflict, "node %s was removed from this cluster; %s", id, member.ReuseHint)
+	return api.NewProblem(api.Conflict, "node %s was removed from this cluster; %s", id.Name(), member.ReuseHint)
 }

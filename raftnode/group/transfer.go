@@ -28,7 +28,7 @@ func (g *Group) Transfer(ctx context.Context, to string) (leader string, err err
 	}
 	if _, err := onLeader(ctx, g, rpc.MethodPin, id, g.pinAsLeader); err != nil {
 		return id.Name(), api.NewProblem(api.OutcomeUnknown,
-			"node %s was asked to lead %s, but is not serving yet", id, g)
+			"node %s was asked to lead %s, but is not serving yet", id.Name(), g)
 	}
 	return id.Name(), nil
 }
@@ -71,7 +71,7 @@ func (g *Group) transferAsLeader(ctx context.Context, to string) (leader member.
 		if p := replica.ProblemFor(g.ID, err); p.Outcome != api.Unknown {
 			return "", p
 		}
-		return "", api.NewProblem(api.OutcomeUnknown, "node %s may or may not have become leader of %s: %v", id, g, err)
+		return "", api.NewProblem(api.OutcomeUnknown, "node %s may or may not have become leader of %s: %v", id.Name(), g, err)
 	}
 	return "", err
 }
@@ -82,21 +82,21 @@ func (g *Group) checkSuccessor(ctx context.Context, id member.ID) error {
 	switch {
 	case !g.Replica.IsVoter(id):
 		return api.NewProblem(api.Conflict,
-			"node %s has no vote in %s yet; it will get one after it has caught up with every shard", id, g)
+			"node %s has no vote in %s yet; it will get one after it has caught up with every shard", id.Name(), g)
 	case g.cfg.RemovalBegun(id):
-		return api.NewProblem(api.Conflict, "node %s is being removed from the cluster, so it can't lead %s", id, g)
+		return api.NewProblem(api.Conflict, "node %s is being removed from the cluster, so it can't lead %s", id.Name(), g)
 	case !ok:
-		return api.NewProblem(api.Conflict, "node %s is not responding, so it can't lead %s", id, g)
+		return api.NewProblem(api.Conflict, "node %s is not responding, so it can't lead %s", id.Name(), g)
 	case s.MustNotLead:
 		return api.NewProblem(api.Conflict,
-			"node %s is draining or low on disk space, so it can't lead %s", id, g)
+			"node %s is draining or low on disk space, so it can't lead %s", id.Name(), g)
 	}
 	if !g.peers.IsCaughtUp(id, g.ID) {
 		_, _ = g.peers.Ask(ctx, s.Member) // it may have caught up since its last status
 	}
 	if !g.peers.IsCaughtUp(id, g.ID) {
 		return api.NewProblem(api.Conflict,
-			"node %s has not caught up with %s yet; try again when its lag is small", id, g)
+			"node %s has not caught up with %s yet; try again when its lag is small", id.Name(), g)
 	}
 	return nil
 }

@@ -30,15 +30,13 @@ const maxIDLength = api.MaxNodeID + len("#01234567")
 func NewID(name string) ID { return ID(fmt.Sprintf("%s#%08x", name, mathrand.Uint32())) }
 
 // Name returns the node's name, which users know as its node id. A node that replaces another has the same
-// name, but a different member id.
+// name, but a different member id. Use the name in messages.
 func (id ID) Name() string {
 	name, _, _ := strings.Cut(string(id), "#")
 	return name
 }
 
-// String returns the name, which is all that people need. Use string(id) for the whole id.
-func (id ID) String() string { return id.Name() }
-
+// LogValue returns the name, because logs are for people.
 func (id ID) LogValue() slog.Value { return slog.StringValue(id.Name()) }
 
 // Check validates an id from another node.
@@ -118,10 +116,10 @@ func CheckCluster(id string, shards int, members []Member) error {
 			return err
 		}
 		if m.Raft == "" {
-			return fmt.Errorf("member %s has no address", m.ID)
+			return fmt.Errorf("member %s has no address", m.ID.Name())
 		}
 		if seen[m.ID] {
-			return fmt.Errorf("member %s appears twice", m.ID)
+			return fmt.Errorf("member %s appears twice", m.ID.Name())
 		}
 		seen[m.ID] = true
 	}

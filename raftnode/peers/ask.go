@@ -180,5 +180,5 @@ func (t *Tracker) update(known member.Member, s Status) bool {
 // can't replace it, because its disk may lack entries that the older one has confirmed.
 func duplicateNodeError(id member.ID, addr, newer string) error {
 	return fmt.Errorf("two processes are running as node %s: the other one is responding at %s and will keep running; "+
-		"leave %s stopped, or start it with an empty data directory", id, addr, newer)
+		"leave %s stopped, or start it with an empty data directory", id.Name(), addr, newer)
 }

@@ -133,11 +133,11 @@ func (r *Replica) TransferTo(ctx context.Context, target member.ID) error {
 	defer r.transferring.Release(1)
 	if failed, ok := r.failedTransfers[target]; ok && time.Since(failed) < retryTransferAfter {
 		return fmt.Errorf("node %s %w: the last attempt failed less than %v ago",
-			target, ErrCantLead, retryTransferAfter)
+			target.Name(), ErrCantLead, retryTransferAfter)
 	}
 	addr, err := r.cfg.Addresses.ServerAddr(raft.ServerID(target))
 	if err != nil {
-		return fmt.Errorf("node %s %w: it is no longer a member", target, ErrCantLead)
+		return fmt.Errorf("node %s %w: it is no longer a member", target.Name(), ErrCantLead)
 	}
 	pauseCtx, cancel := context.WithTimeout(ctx, pauseTimeout)
 	defer cancel()
