@@ -81,7 +81,7 @@ func (cs *bucketCopies) joinPool(c *bucketCopy) {
 // storeEdits stores the buckets that have switched to new limits, without the batch's charges.
 func (cs *bucketCopies) storeEdits(m *Machine) {
 	for _, c := range cs.list {
-		m.storeEdit(&c.before)
+		m.storeIfEdited(&c.before)
 	}
 }
 
@@ -90,7 +90,7 @@ func (cs *bucketCopies) store(m *Machine) {
 	for _, c := range cs.list {
 		if c.spent > 0 {
 			c.place = m.findRecord(c.set, c.key, c.place.Hash) // storing the others may have moved it
-			m.storeKeyLevels(&c.bucket)
+			m.storeKeyAndWarn(&c.bucket)
 		}
 	}
 	for _, pool := range cs.pools { // order-free: they have different buckets

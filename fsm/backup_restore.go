@@ -36,9 +36,9 @@ func EncodeRestoreEnd(stamp, id uint64, replace bool) []byte {
 
 // restoreState tracks restores from a backup.
 type restoreState struct {
-	lastCompleted uint64 // id of the last restore that replaced the buckets
-	id            uint64 // of the restore in progress, or 0
-	chunks        [][]byte
+	lastFinished uint64 // id of the last restore that replaced the buckets
+	id           uint64 // of the restore in progress, or 0
+	chunks       [][]byte
 }
 
 // addChunk applies an entry made by [EncodeRestoreChunk].
@@ -48,7 +48,7 @@ func (rs *restoreState) addChunk(body []byte) error {
 	switch {
 	case r.Err() != nil:
 		return codec.ErrMalformed
-	case number == 0 && id > max(rs.id, rs.lastCompleted):
+	case number == 0 && id > max(rs.id, rs.lastFinished):
 		rs.id, rs.chunks = id, nil
 	case number == uint64(len(rs.chunks))+1 && id == rs.id:
 		rs.chunks = append(rs.chunks, bytes.Clone(r.Rest()))
@@ -56,8 +56,8 @@ func (rs *restoreState) addChunk(body []byte) error {
 	return nil
 }
 
-// finishRestore applies an entry made by [EncodeRestoreEnd].
-func (m *Machine) finishRestore(body []byte) error {
+// applyRestoreEnd applies an entry made by [EncodeRestoreEnd].
+func (m *Machine) applyRestoreEnd(body []byte) error {
 	r := codec.NewReader(body)
 	id := r.Uvarint()
 	replace := r.Byte() != 0
@@ -69,7 +69,7 @@ func (m *Machine) finishRestore(body []byte) error {
 	if !replace {
 		return nil
 	}
-	m.restore.lastCompleted = id
+	m.restore.lastFinished = id
 	sr := snapshotReader{state: m.newState()}
 	sr.state.stamp = m.stamp
 	for _, chunk := range chunks {

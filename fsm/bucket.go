@@ -79,7 +79,7 @@ func (b *bucket) isFresh(at algorithm.Moment) bool {
 //     algorithm, period and zone are the same.
 //   - A new limit starts fresh. A removed one is forgotten.
 //   - The result is stored even if the operation is denied, but not after a peek or an error; see
-//     [Machine.storeEdit].
+//     [Machine.storeIfEdited].
 func (b *bucket) adopt(s *limitSet) {
 	if b.set == s || b.set.revision > s.revision {
 		return

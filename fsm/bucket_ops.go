@@ -13,7 +13,7 @@ func (b *bucket) take(op *wire.Op, res *result, burstErr opError) (changed bool,
 	p := priceOf(op)
 	switch {
 	case b.set.off:
-		b.fillResult(res, 0)
+		b.fillWithoutRetry(res)
 		return false, opError{}
 	case b.set.needsPermit:
 		return false, errPermitRequired(b.set)
@@ -38,7 +38,7 @@ func (b *bucket) take(op *wire.Op, res *result, burstErr opError) (changed bool,
 	}
 	if ok {
 		res.WaitUS = wire.CeilMicros(wait)
-		b.fillResult(res, 0)
+		b.fillWithoutRetry(res)
 		return true, opError{}
 	}
 	b.deny(res, p, op.MaxWaitMS)
@@ -61,11 +61,11 @@ func (b *bucket) peek(op *operation, res *result) opError {
 	case op.Cost > b.set.minBurst && b.set.enforced():
 		return errExceedsBurst(op.Cost, b.set.minBurst, b.set)
 	case op.Cost > b.set.minBurst: // the take would pass
-		b.fillResult(res, 0)
+		b.fillWithoutRetry(res)
 	case op.Cost > 0 && !b.allows(uniformPrice(op.Cost)):
 		b.fillDenial(res, uniformPrice(op.Cost), 0)
 	default:
-		b.fillResult(res, max(1, op.Cost))
+		b.fillForCost(res, max(1, op.Cost))
 	}
 	return opError{}
 }
@@ -83,7 +83,7 @@ func (b *bucket) refund(res *result, p price) (changed bool) {
 		}
 		changed = changed || given[i] > 0
 	}
-	b.fillResult(res, 1)
+	b.fillForCost(res, 1)
 	res.Refunded = given[res.BindingIndex]
 	return changed
 }
@@ -98,14 +98,14 @@ func (b *bucket) sync(op *operation, res *result) (changed bool, e opError) {
 	if changed {
 		b.chargeSpent(op.Cost)
 	}
-	b.fillResult(res, 1)
+	b.fillForCost(res, 1)
 	return changed, opError{}
 }
 
-// fillResult writes the values of every limit to res. The binding limit is the one with the
+// fillForCost writes the values of every limit to res. The binding limit is the one with the
 // fewest tokens relative to its burst; the first wins a tie. RetryAfter is the wait for a take of nextCost
-// tokens. Pass 0 after an allowed take, which needs no retry.
-func (b *bucket) fillResult(res *result, nextCost int64) {
+// tokens.
+func (b *bucket) fillForCost(res *result, nextCost int64) {
 	res.Limits = res.Limits[:0]
 	var least int64 // tokens left in the binding limit
 	for i := range b.set.limits {
@@ -129,11 +129,14 @@ func (b *bucket) fillResult(res *result, nextCost int64) {
 	}
 }
 
+// fillWithoutRetry is like fillForCost, but RetryAfter is 0, as after an allowed take.
+func (b *bucket) fillWithoutRetry(res *result) { b.fillForCost(res, 0) }
+
 // fillDenialOfAnyCost is like fillDenial, but p may exceed a burst, which can happen if the limits are
 // not enforced. No wait would help then, so it reports none.
 func (b *bucket) fillDenialOfAnyCost(res *result, p price, maxWaitMS int64) {
 	if p.checkBurst(b.set).failed() {
-		b.fillResult(res, 0)
+		b.fillWithoutRetry(res)
 	} else {
 		b.fillDenial(res, p, maxWaitMS)
 	}
@@ -142,7 +145,7 @@ func (b *bucket) fillDenialOfAnyCost(res *result, p price, maxWaitMS int64) {
 // fillDenial describes the bucket for a denied take with the given price and maximum wait.
 // The binding limit is the one with the longest wait.
 func (b *bucket) fillDenial(res *result, p price, maxWaitMS int64) {
-	b.fillResult(res, 0)
+	b.fillWithoutRetry(res)
 	var longest uint64
 	for i := range b.set.limits {
 		w := b.limitWait(i, min(p.required(b.set, i), b.set.limits[i].Burst))

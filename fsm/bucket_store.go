@@ -38,30 +38,30 @@ func (m *Machine) loadBucket(b *bucket, s *limitSet, key string, hash uint64) {
 // storeBucket writes a changed bucket to where loadBucket found it.
 func (m *Machine) storeBucket(b *bucket) {
 	b.edited = false
-	m.storeKeyLevels(b)
+	m.storeKeyAndWarn(b)
 	if b.set.pooled {
 		m.storePool(b)
 	}
 }
 
-// storeEdit stores a bucket that has switched to new limits but is otherwise unchanged. Without this, an empty
+// storeIfEdited stores a bucket that has switched to new limits but is otherwise unchanged. Without this, an empty
 // bucket would keep refilling at its old rate, while denials report a wait based on the new rate.
 // Format 1 has that bug.
-func (m *Machine) storeEdit(b *bucket) {
+func (m *Machine) storeIfEdited(b *bucket) {
 	if !b.edited || b.set.off || m.format < 2 {
 		return
 	}
 	b.place = m.findRecord(b.set, b.key, b.place.Hash) // an atomic batch may have moved it
 	if b.place.Found {
-		m.storeKeyLevels(b)
+		m.storeKeyAndWarn(b)
 	}
 	if b.set.pooled {
 		m.storePool(b)
 	}
 }
 
-// storeKeyLevels stores the key's own levels, and emits any warnings that are due.
-func (m *Machine) storeKeyLevels(b *bucket) {
+// storeKeyAndWarn stores the key's own levels, and emits any warnings that are due.
+func (m *Machine) storeKeyAndWarn(b *bucket) {
 	if !b.place.Found {
 		m.effects.newBuckets++
 	}

@@ -51,7 +51,7 @@ func (m *Machine) grantHold(op *operation, b *bucket, res *result) opError {
 	if res.Shadowed {
 		b.fillDenialOfAnyCost(res, p, 0)
 	} else {
-		b.fillResult(res, 0)
+		b.fillWithoutRetry(res)
 	}
 	return opError{}
 }

@@ -96,7 +96,7 @@ func (m *Machine) grantLease(op *operation, b *bucket, res *result) opError {
 	if res.Shadowed {
 		b.fillDenial(res, uniformPrice(need), 0)
 	} else {
-		b.fillResult(res, 0)
+		b.fillWithoutRetry(res)
 	}
 	return opError{}
 }

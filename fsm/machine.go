@@ -119,7 +119,7 @@ func (m *Machine) apply(index uint64, entry []byte) (*Applied, error) {
 	case kindRestoreChunk:
 		err = m.restore.addChunk(body)
 	case kindRestoreEnd:
-		err = m.finishRestore(body)
+		err = m.applyRestoreEnd(body)
 	default:
 		return nil, fmt.Errorf("fsm: unknown entry kind %d: a newer rlstore wrote the entry", kind)
 	}
@@ -207,7 +207,7 @@ func (m *Machine) Last() (stamp, index uint64) {
 func (m *Machine) NewestCatalogRevision() (newest uint64) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	newest = max(m.restore.lastCompleted, m.restore.id)
+	newest = max(m.restore.lastFinished, m.restore.id)
 	for _, s := range m.sets.byBytes { // order-free: a maximum
 		newest = max(newest, s.revision)
 	}

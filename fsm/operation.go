@@ -96,7 +96,7 @@ func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
 		return e
 	}
 	if op.Kind != wire.Peek {
-		m.storeEdit(b)
+		m.storeIfEdited(b)
 	}
 	res.set = b.set
 	if op.RequestID != "" {

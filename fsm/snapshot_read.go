@@ -75,7 +75,7 @@ func (sr *snapshotReader) readRecord(typ uint8, payload []byte) error {
 		}
 		return nil
 	case recRestore:
-		sr.state.restore.lastCompleted, sr.state.restore.id = r.Uvarint(), r.Uvarint()
+		sr.state.restore.lastFinished, sr.state.restore.id = r.Uvarint(), r.Uvarint()
 		return r.End()
 	case recChunk:
 		sr.state.restore.chunks = append(sr.state.restore.chunks, bytes.Clone(payload))

@@ -254,10 +254,10 @@ func appendCaller(dst []byte, caller uint64) []byte {
 
 func (c *Capture) writeRestore(w *snapshot.Writer) {
 	rs := &c.restore
-	if rs.id == 0 && rs.lastCompleted == 0 {
+	if rs.id == 0 && rs.lastFinished == 0 {
 		return
 	}
-	w.Record(recRestore, binary.AppendUvarint(binary.AppendUvarint(nil, rs.lastCompleted), rs.id))
+	w.Record(recRestore, binary.AppendUvarint(binary.AppendUvarint(nil, rs.lastFinished), rs.id))
 	for _, chunk := range rs.chunks {
 		w.Record(recChunk, chunk)
 	}

@@ -78,7 +78,7 @@ func (m *Machine) publishStats() {
 		MaxCallerMemory:    m.callerMemory.Total,
 		Leases:             m.holds.leaseCount,
 		LeasedTokens:       m.holds.leasedTokens,
-		LastRestoreID:      m.restore.lastCompleted,
+		LastRestoreID:      m.restore.lastFinished,
 		PendingRestoreID:   m.restore.id,
 		RestoreChunks:      len(m.restore.chunks),
 		SlotMapVersion:     m.owned.version,

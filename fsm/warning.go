@@ -56,7 +56,7 @@ func (m *Machine) warnIfReached(w *warning, b *bucket) {
 		return
 	}
 	once.charge(uniformPrice(1), 0)
-	m.storeKeyLevels(&once)
+	m.storeKeyAndWarn(&once)
 	m.effects.events = append(m.effects.events, api.Event{
 		Type: api.EventWarning, Policy: b.set.policyName, Key: strings.Clone(shown),
 		LimitName: b.set.limitNames[w.limit], Used: used, Limit: l.Burst, Unit: w.unit,

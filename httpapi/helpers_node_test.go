@@ -73,7 +73,7 @@ func newTestNode(t testing.TB, change ...func(*Config)) *testNode {
 		Now:      func() time.Time { return time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC) },
 		Cluster:  func() api.Cluster { return api.Cluster{ClusterID: "c", NodeID: "n1", SlotMap: api.EvenSlotMap(2)} },
 		Ready:    func() []api.ReadinessCheck { node.mu.Lock(); defer node.mu.Unlock(); return node.checks },
-		Activity: &activity.Cluster{NodeID: "n1", Recorder: recorder, AskPeers: n2IsDown},
+		Activity: &activity.Cluster{NodeID: "n1", Recorder: recorder, QueryPeers: n2IsDown},
 		Events:   events.NewFeed(),
 		Version:  api.Version{Version: "v0.0.1", GoVersion: "go1"},
 		Logger:   logger, Registerer: registry, Metrics: registry,

@@ -75,7 +75,7 @@ type Config struct {
 type Handlers struct {
 	// Forward decides a binary batch that a peer has forwarded to this node.
 	Forward func(context.Context, group.Forwarded) ([]byte, error)
-	// Query answers another node's [Node.AskPeers] call. The answer is sent as JSON.
+	// Query answers another node's [Node.QueryPeers] call. The answer is sent as JSON.
 	Query func(ctx context.Context, query json.RawMessage) (any, error)
 }
 

@@ -12,9 +12,9 @@ import (
 	"github.com/rlstore/rlstore/raftnode/rpc"
 )
 
-// AskPeers sends a query to Handlers.Query on every other member. It returns the answers by node name, and
+// QueryPeers sends a query to Handlers.Query on every other member. It returns the answers by node name, and
 // the sorted names of the nodes that did not answer before ctx ended.
-func (n *Node) AskPeers(ctx context.Context, query any) (answers map[string]json.RawMessage, missing []string) {
+func (n *Node) QueryPeers(ctx context.Context, query any) (answers map[string]json.RawMessage, missing []string) {
 	answers = map[string]json.RawMessage{}
 	var mu sync.Mutex // guards answers and missing
 	var wg sync.WaitGroup
@@ -36,7 +36,7 @@ func (n *Node) AskPeers(ctx context.Context, query any) (answers map[string]json
 	return answers, missing
 }
 
-// queryHandler returns the receiving side of [Node.AskPeers].
+// queryHandler returns the receiving side of [Node.QueryPeers].
 func (n *Node) queryHandler(answer func(context.Context, json.RawMessage) (any, error)) mesh.Handler {
 	handle := rpc.Handler(answer)
 	return func(ctx context.Context, from mesh.Identity, req []byte) ([]byte, error) {

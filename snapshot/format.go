@@ -38,7 +38,7 @@ type Header struct {
 	TimeNS  uint64 // last cluster time in this state, nanoseconds
 }
 
-// Check returns an error unless h matches want's kind and shard, and its version is no newer than want's.
+// Check returns an error unless h matches want's kind and group, and its version is no newer than want's.
 func (h Header) Check(want Header) error {
 	switch {
 	case h.Kind != want.Kind:

@@ -18,8 +18,8 @@ type pendingRestore struct {
 	chunks  [][]byte
 }
 
-// ErrRestoreEnded is the error for a restore that is no longer in progress.
-var ErrRestoreEnded = api.NewProblem(api.Conflict,
+// ErrRestoreAbandoned is the error for a restore that is no longer in progress.
+var ErrRestoreAbandoned = api.NewProblem(api.Conflict,
 	"this restore was stopped, because another one began or it took more than an hour; nothing was changed")
 
 // ErrNotEmpty is the error for a restore that would replace something without [FinishRestore.Replace].
@@ -48,7 +48,7 @@ type AddRestoreChunk struct {
 func (cmd *AddRestoreChunk) apply(v *View, _ uint64) *Result {
 	switch n := len(v.pendingRestore.chunks); {
 	case cmd.ID != v.pendingRestore.id || cmd.Number > n:
-		return &Result{Err: ErrRestoreEnded}
+		return &Result{Err: ErrRestoreAbandoned}
 	case cmd.Number < n:
 		return &Result{Unchanged: true}
 	}
@@ -70,7 +70,7 @@ func (cmd *FinishRestore) apply(v *View, now uint64) *Result {
 	case cmd.ID == v.LastRestoreID:
 		return &Result{Unchanged: true}
 	case cmd.ID != v.pendingRestore.id:
-		return &Result{Err: ErrRestoreEnded}
+		return &Result{Err: ErrRestoreAbandoned}
 	case len(v.Policies) > 0 && !cmd.Replace:
 		return &Result{Err: ErrNotEmpty}
 	}

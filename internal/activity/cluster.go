@@ -22,9 +22,9 @@ const (
 type Cluster struct {
 	NodeID   string    // of this node
 	Recorder *Recorder // of this node
-	// AskPeers passes a query to [Cluster.Answer] on all other nodes. It returns their answers by node id, and the
+	// QueryPeers passes a query to [Cluster.Answer] on all other nodes. It returns their answers by node id, and the
 	// nodes that didn't answer. It is nil if there are no other nodes.
-	AskPeers func(ctx context.Context, query any) (answers map[string]json.RawMessage, missing []string)
+	QueryPeers func(ctx context.Context, query any) (answers map[string]json.RawMessage, missing []string)
 }
 
 // Top returns the n busiest keys and callers. by is [api.TopDenied] or [api.TopTaken].
@@ -102,8 +102,8 @@ func askAll[T any](ctx context.Context, c *Cluster, timeout time.Duration, q que
 	var answers map[string]json.RawMessage
 	var unanswered []string
 	var peers sync.WaitGroup
-	if c.AskPeers != nil {
-		peers.Go(func() { answers, unanswered = c.AskPeers(ctx, q) })
+	if c.QueryPeers != nil {
+		peers.Go(func() { answers, unanswered = c.QueryPeers(ctx, q) })
 	}
 	parts, missing := map[string]T{}, []string{}
 	if own, err := c.Recorder.answer(ctx, q); err == nil {

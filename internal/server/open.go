@@ -176,7 +176,7 @@ func (b *builder) addLimiter() {
 	b.recorder = activity.NewRecorder(activity.Config{
 		LimitSet: catalog{b.node}.LimitSet, Registerer: b.registry, Denials: b.denials,
 	})
-	b.activity = &activity.Cluster{NodeID: b.node.Name(), Recorder: b.recorder, AskPeers: b.node.AskPeers}
+	b.activity = &activity.Cluster{NodeID: b.node.Name(), Recorder: b.recorder, QueryPeers: b.node.QueryPeers}
 	b.limiter = limiter.New(limiter.Config{
 		Catalog: catalog{b.node}, Shards: nodeShards{b.node.Groups()},
 		AllowInline: b.cfg.AllowInlineLimits, Logger: b.log, Registerer: b.registry, Recorder: b.recorder,

@@ -10,9 +10,9 @@ import (
 	"github.com/rlstore/rlstore/raftnode/rpc"
 )
 
-// finishRestore proposes an entry that activates or discards the chunks, once the catalog has finished
+// proposeRestoreEnd proposes an entry that activates or discards the chunks, once the catalog has finished
 // or abandoned the restore.
-func (s *Shard) finishRestore() {
+func (s *Shard) proposeRestoreEnd() {
 	view, id := s.catalogView(), s.Machine.Stats().PendingRestoreID
 	catalogIsBehind := id > view.Revision
 	if id == 0 || catalogIsBehind || id == view.PendingRestoreID() {
@@ -53,7 +53,7 @@ func (s *Shard) addChunkAsLeader(ctx context.Context, chunk restoreChunk) (none 
 		return none, err
 	}
 	if stats := s.Machine.Stats(); stats.PendingRestoreID != chunk.ID || stats.RestoreChunks < chunk.Number {
-		return none, catalogfsm.ErrRestoreEnded
+		return none, catalogfsm.ErrRestoreAbandoned
 	}
 	return none, nil
 }

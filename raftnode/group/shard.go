@@ -61,7 +61,7 @@ func (s *Shard) Serve(ctx context.Context) {
 	defer s.endServing()
 	s.correctTimeOfDay() // before the first take
 	s.syncMemoryLimit()
-	s.finishRestore()
+	s.proposeRestoreEnd()
 	s.coalescer.SetLeading(true)
 	defer s.coalescer.SetLeading(false)
 	timeOfDay, settings := time.Tick(timeOfDayEvery), time.Tick(settingsEvery)
@@ -73,7 +73,7 @@ func (s *Shard) Serve(ctx context.Context) {
 			s.correctTimeOfDay()
 		case <-settings:
 			s.syncMemoryLimit()
-			s.finishRestore()
+			s.proposeRestoreEnd()
 			s.tick()
 		}
 	}

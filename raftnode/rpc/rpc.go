@@ -20,7 +20,7 @@ const (
 	MethodClusterInfo  uint8 = 5 // member.Member -> bootstrap.ClusterInfo; changes nothing
 	MethodAwaitCatalog uint8 = 7 // index of the catalog's log -> nothing, once it is applied
 	MethodJoin         uint8 = 8 // member.Member -> all members if it needs approval, else nothing
-	MethodQuery        uint8 = 9 // see raftnode.Node.AskPeers
+	MethodQuery        uint8 = 9 // see raftnode.Node.QueryPeers
 
 	// Calls to the leader of a group. The request comes with the group's id.
 	MethodChangeCatalog   uint8 = 6  // catalogfsm.Command -> its index and result
