@@ -12,7 +12,7 @@ VERSION      = $(shell sed -n 's/^const release = "\(.*\)"/\1/p' internal/server
 # Tests run with the race detector, except for cluster-test and these packages. Their tests are slow, and most have
 # a single goroutine or spend their time in other processes.
 NO_RACE = ./fsm/... ./internal/wire ./cmd/rlstore ./internal/test/doctest ./internal/test/lint \
-          ./internal/policydoc ./internal/tokenmath ./raftnode/rescue ./snapshot
+          ./internal/policydoc ./internal/tokenmath ./raftnode/recovery ./snapshot
 CLUSTER = ./cluster-test/...
 
 # With the same settings everywhere, all targets share their compiled packages. Only the race detector needs cgo.

@@ -3,7 +3,7 @@
 //
 // The subpackages do most of the work. From the top down:
 //
-//   - backup saves and restores the whole cluster, and rescue creates a new one from a stopped node's files.
+//   - backup saves and restores the whole cluster, and recovery creates a new one from a stopped node's files.
 //   - group runs the catalog and the shards: their leaders, members and repairs. It also routes takes.
 //   - coalescer combines the waiting takes of a shard into log entries.
 //   - replica runs one Raft group with the Raft library.

@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 )
 
-// The functions in this file read the data of a stopped node, for package rescue. They
+// The functions in this file read the data of a stopped node, for package recovery. They
 // change nothing, and return everything up to the first damage.
 
 // SnapshotFiles lists the snapshots of a group, newest first.

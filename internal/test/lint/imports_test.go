@@ -19,7 +19,7 @@ var layers = []string{
 	"cmd client/rltest cluster-test/process",
 	"internal/server",
 	"httpapi raftnode rlsapi respapi internal/dashboard internal/memnode internal/loadgen client/rlgrpc client/rlotel",
-	"raftnode/backup raftnode/rescue raftnode/bootstrap",
+	"raftnode/backup raftnode/recovery raftnode/bootstrap",
 	"raftnode/group",
 	"raftnode/coalescer",
 	"raftnode/replica raftnode/peers internal/guard internal/events",

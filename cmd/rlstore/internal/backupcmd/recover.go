@@ -11,12 +11,12 @@ import (
 
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/internal/describe"
-	"github.com/rlstore/rlstore/raftnode/rescue"
+	"github.com/rlstore/rlstore/raftnode/recovery"
 )
 
 // NewRecover returns the recover command.
 func NewRecover(a *cli.App) *cobra.Command {
-	var o rescue.Options
+	var o recovery.Options
 	cmd := &cobra.Command{
 		Use:   "recover",
 		Short: "Create a new cluster from one node's data, if most nodes are permanently lost",
@@ -50,8 +50,8 @@ https://github.com/rlstore/rlstore/blob/main/docs/production.md#lost-majority`,
 	return cmd
 }
 
-func runRecover(a *cli.App, o rescue.Options) error {
-	r, err := rescue.Recover(o)
+func runRecover(a *cli.App, o recovery.Options) error {
+	r, err := recovery.Recover(o)
 	if err != nil {
 		return err
 	}
@@ -64,7 +64,7 @@ func runRecover(a *cli.App, o rescue.Options) error {
 	for _, d := range r.Damaged {
 		fmt.Fprintf(a.Stderr, "damaged: %s\n", d)
 	}
-	if slices.ContainsFunc(r.Groups, func(g rescue.Group) bool { return g.Lost }) {
+	if slices.ContainsFunc(r.Groups, func(g recovery.Group) bool { return g.Lost }) {
 		fmt.Fprintln(a.Stderr,
 			"If a shard has lost everything, look for it in the data directories of other nodes (--from), "+
 				"or in damaged/:\n"+
@@ -92,7 +92,7 @@ func runRecover(a *cli.App, o rescue.Options) error {
 	return err
 }
 
-func writeRecovered(w io.Writer, g *rescue.Group) {
+func writeRecovered(w io.Writer, g *recovery.Group) {
 	name := describe.ShardID(g.ID)
 	holds := describe.Count(g.Policies, "policy", "policies")
 	if g.ID > 0 {

@@ -1,4 +1,4 @@
-// Package rescue creates a new cluster from the files of stopped nodes, after a majority of the
+// Package recovery creates a new cluster from the files of stopped nodes, after a majority of the
 // old cluster was permanently lost.
 //
 // [Recover] loads the newest intact snapshot of each shard, applies the log entries after
@@ -6,7 +6,7 @@
 // Some of the last ones may never have been committed, but leaving out a committed one would
 // undo a confirmed take. The new cluster has a new id, so its nodes and those of the old
 // cluster refuse each other. Recover never changes the data in the old directories.
-package rescue
+package recovery
 
 import (
 	"cmp"
