@@ -91,7 +91,7 @@ func (s segmentList) repairLast(info types.SegmentInfo) (intact intactPrefix, er
 	intact = readIntactPrefix(b)
 	rest := b[intact.end:]
 	if isZero(rest) {
-		return intact, syncDir(s.dir) // the process may have crashed before it synced a new file's name
+		return intact, SyncDir(s.dir) // the process may have crashed before it synced a new file's name
 	}
 	if !isTorn(rest, intact.end) {
 		return intact, damageError{fmt.Errorf("%s: damaged after entry %d", path, info.BaseIndex+intact.entries-1)}

@@ -15,7 +15,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"syscall"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -144,9 +143,12 @@ func openSources(dataDir string, from []string) (all []*source, err error) {
 func (r *Report) read(sources []*source, use func(*state) error) error {
 	shards := sources[0].node.Shards
 	r.Groups = make([]Group, shards+1)
+	var order []int
+	for shard := 1; shard <= shards; shard++ {
+		order = append(order, shard)
+	}
 	found := false
-	for i := range r.Groups {
-		group := (i + 1) % len(r.Groups)
+	for _, group := range append(order, 0) {
 		s, err := r.newestState(sources, uint32(group))
 		if err != nil {
 			return err
@@ -223,7 +225,9 @@ func (r *Report) write(sources []*source, path string) error {
 	if err != nil {
 		return err
 	}
-	syscall.Sync() // make the new directory entries durable
+	if err := disk.SyncDir(filepath.Dir(filepath.Clean(path))); err != nil {
+		return err
+	}
 	node := disk.NodeState{
 		MemberID: self.ID, ClusterID: r.NewClusterID, Shards: old.Shards, Members: []member.Member{self},
 		GroupsCreated: true, AuthEnabled: old.AuthEnabled,
