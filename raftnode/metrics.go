@@ -28,9 +28,9 @@ func (collector) Describe(ch chan<- *prometheus.Desc) {
 
 func (c collector) Collect(ch chan<- prometheus.Metric) {
 	ch <- prometheus.MustNewConstMetric(descJumps, prometheus.CounterValue, float64(c.node.clock.Jumps()))
-	if free, size, err := c.node.disk.Space(); err == nil {
-		ch <- prometheus.MustNewConstMetric(descDiskFree, prometheus.GaugeValue, float64(free))
-		ch <- prometheus.MustNewConstMetric(descDiskSize, prometheus.GaugeValue, float64(size))
+	if space := c.node.space.Load(); space.size > 0 {
+		ch <- prometheus.MustNewConstMetric(descDiskFree, prometheus.GaugeValue, float64(space.free))
+		ch <- prometheus.MustNewConstMetric(descDiskSize, prometheus.GaugeValue, float64(space.size))
 	}
 	reachable := map[string]float64{} // by name, which a replaced node briefly shares with its successor
 	for _, p := range c.node.peers.Others() {
