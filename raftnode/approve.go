@@ -28,7 +28,8 @@ func (n *Node) approvalMessage() string {
 		return fmt.Sprintf("there is already a node %s in this cluster, and this node's data directory was empty; "+
 			"if this node replaces it, run 'rlstore cluster replace %[1]s'", n.self.ID.Name())
 	}
-	return fmt.Sprintf("this node is waiting for approval; to let it join, run 'rlstore cluster approve %s'", n.self.ID.Name())
+	return fmt.Sprintf("this node is waiting for approval; to let it join, run 'rlstore cluster approve %s'",
+		n.self.ID.Name())
 }
 
 // awaitsApproval reports whether this node can't join its cluster until an operator approves it.
@@ -81,7 +82,8 @@ func (n *Node) findNewNode(ctx context.Context, want api.MemberRequest) (m membe
 	}
 	if m, err = n.awaitNodeAt(ctx, want.Raft); err == nil && m.ToAPI() != want {
 		err = api.NewProblem(api.InvalidRequest,
-			"the node at %s has a different id or address: it is %s at %s and %s", want.Raft, m.ID.Name(), m.Raft, m.HTTP)
+			"the node at %s has a different id or address: it is %s at %s and %s",
+			want.Raft, m.ID.Name(), m.Raft, m.HTTP)
 	}
 	return m, err
 }

@@ -27,7 +27,8 @@ func (n *Node) handleClusterInfo(context.Context, member.Member) (any, error) {
 	}
 	members := catalog.Members()
 	if len(members) == 0 {
-		return nil, api.NewProblem(api.NoLeader, "node %s has just joined and does not know the members yet", n.self.ID.Name())
+		return nil, api.NewProblem(api.NoLeader,
+			"node %s has just joined and does not know the members yet", n.self.ID.Name())
 	}
 	state := n.nodeFile.Get()
 	return bootstrap.ClusterInfo{ClusterID: state.ClusterID, Shards: state.Shards, Members: members}, nil

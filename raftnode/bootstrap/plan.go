@@ -71,7 +71,8 @@ func (b *Bootstrap) acceptPlan(p *member.Plan) error {
 		return api.NewProblem(api.InvalidRequest, "the plan for the new cluster is invalid: %v", err)
 	}
 	if !p.Has(b.cfg.Self.ID) {
-		return api.NewProblem(api.InvalidRequest, "node %s is not in the plan for the new cluster", b.cfg.Self.ID.Name())
+		return api.NewProblem(api.InvalidRequest,
+			"node %s is not in the plan for the new cluster", b.cfg.Self.ID.Name())
 	}
 	return b.nodeFile.Update(func(state *disk.NodeState) error {
 		switch {

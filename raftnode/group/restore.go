@@ -46,7 +46,8 @@ func (s *Shard) addChunkAsLeader(ctx context.Context, chunk restoreChunk) (none 
 		return none, api.NewProblem(api.NoLeader, "%s is not ready for a restore yet", s)
 	}
 	if s.cfg.DiskFull() {
-		return none, api.NewProblem(api.DiskFull, "node %s does not have enough disk space for the snapshot", s.self.Name())
+		return none, api.NewProblem(api.DiskFull,
+			"node %s does not have enough disk space for the snapshot", s.self.Name())
 	}
 	entry := fsm.EncodeRestoreChunk(s.clusterTime.Now(), chunk.ID, chunk.Number, chunk.Data)
 	if _, _, err := s.Replica.Apply(ctx, entry); err != nil {

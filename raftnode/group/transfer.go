@@ -71,7 +71,8 @@ func (g *Group) transferAsLeader(ctx context.Context, to string) (leader member.
 		if p := replica.ProblemFor(g.ID, err); p.Outcome != api.Unknown {
 			return "", p
 		}
-		return "", api.NewProblem(api.OutcomeUnknown, "node %s may or may not have become leader of %s: %v", id.Name(), g, err)
+		return "", api.NewProblem(api.OutcomeUnknown,
+			"node %s may or may not have become leader of %s: %v", id.Name(), g, err)
 	}
 	return "", err
 }
@@ -84,7 +85,8 @@ func (g *Group) checkSuccessor(ctx context.Context, id member.ID) error {
 		return api.NewProblem(api.Conflict,
 			"node %s has no vote in %s yet; it will get one after it has caught up with every shard", id.Name(), g)
 	case g.cfg.RemovalBegun(id):
-		return api.NewProblem(api.Conflict, "node %s is being removed from the cluster, so it can't lead %s", id.Name(), g)
+		return api.NewProblem(api.Conflict,
+			"node %s is being removed from the cluster, so it can't lead %s", id.Name(), g)
 	case !ok:
 		return api.NewProblem(api.Conflict, "node %s is not responding, so it can't lead %s", id.Name(), g)
 	case s.MustNotLead:
