@@ -8,6 +8,9 @@ import "strings"
 func Word(typed string, known []string) (best string) {
 	least := (len(typed)+1)/3 + 1
 	for _, k := range known {
+		if len(typed) > 2*len(k) { // too long to match, and it may be a huge word from a request
+			continue
+		}
 		if d := distance(strings.ToLower(typed), strings.ToLower(k)); d < least {
 			best, least = k, d
 		}
@@ -15,23 +18,23 @@ func Word(typed string, known []string) (best string) {
 	return best
 }
 
-// distance returns how many bytes must be inserted, deleted or replaced to turn a into b.
+// distance returns how many edits turn a into b. An edit inserts, deletes or replaces a byte, or swaps two neighbors.
 func distance(a, b string) int {
-	row := make([]int, len(b)+1) // distances from the current prefix of a to each prefix of b
-	for j := range row {
-		row[j] = j
-	}
-	for i := range len(a) {
-		diagonal := row[0]
-		row[0] = i + 1
-		for j := range len(b) {
-			replaced := diagonal
-			if a[i] != b[j] {
-				replaced++
+	d := make([][]int, len(a)+1) // d[i][j] is the distance from a[:i] to b[:j]
+	for i := range d {
+		d[i] = make([]int, len(b)+1)
+		for j := range d[i] {
+			switch {
+			case i == 0 || j == 0:
+				d[i][j] = i + j
+			case a[i-1] == b[j-1]:
+				d[i][j] = d[i-1][j-1]
+			case i > 1 && j > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1]:
+				d[i][j] = 1 + min(d[i-2][j-2], d[i-1][j], d[i][j-1])
+			default:
+				d[i][j] = 1 + min(d[i-1][j-1], d[i-1][j], d[i][j-1])
 			}
-			diagonal = row[j+1]
-			row[j+1] = min(replaced, row[j]+1, diagonal+1)
 		}
 	}
-	return row[len(b)]
+	return d[len(a)][len(b)]
 }
