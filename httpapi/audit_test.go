@@ -32,7 +32,7 @@ func TestTheAuditLogHasEveryChange(t *testing.T) {
 		{"DELETE", "/v1/policies/p?reason=old", "",
 			`"action":"policy-delete","policy":"p","reason":"old","result":"done"`},
 		{"DELETE", "/v1/policies/p", "",
-			`"action":"policy-delete","policy":"p","result":"not_applied","error":"there is no policy p"`},
+			`"action":"policy-delete","policy":"p","result":"not_applied","error":"there is no policy \"p\""`},
 		{"PUT", "/v1/cluster/settings", `{"bucket_memory":"2GiB"}`,
 			`"action":"settings-put","bucket_memory":"2GiB","result":"done"`},
 		{"PUT", "/v1/cluster/enforcement", `{"enforcement":"shadow"}`,

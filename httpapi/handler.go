@@ -55,6 +55,9 @@ func (h *Handler) addRoute(r *Route, f routeFunc) {
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) { h.router.ServeHTTP(w, r) }
 
 func (h *Handler) notFound(_ http.ResponseWriter, r *request) error {
+	if strings.HasPrefix(r.URL.Path, "/v1/v1/") {
+		return api.NewProblem(api.NotFound, "there is no route %.200q; remove /v1 from the endpoint", r.URL.Path)
+	}
 	return api.NewProblem(api.NotFound,
 		"there is no route %.200q; the API is at /v1/, the health check at /readyz, and the dashboard at /ui/",
 		r.URL.Path)

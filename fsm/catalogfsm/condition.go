@@ -13,10 +13,10 @@ type Condition struct {
 func (c Condition) problem(name string, p *Policy) *api.Problem {
 	switch {
 	case p == nil && c.IfRevision != nil:
-		return api.NewProblem(api.RevisionConflict, "there is no policy %s, but the request expects revision %d",
+		return api.NewProblem(api.RevisionConflict, "there is no policy %q, but the request expects revision %d",
 			name, *c.IfRevision)
 	case p == nil && c.IfExists:
-		return api.NewProblem(api.RevisionConflict, "there is no policy %s, but the request expects it to exist", name)
+		return api.NewProblem(api.RevisionConflict, "there is no policy %q, but the request expects it to exist", name)
 	case p != nil && c.IfRevision != nil && p.Doc.Revision != *c.IfRevision:
 		return api.NewProblem(api.RevisionConflict, "the policy %s is at revision %d, not %d",
 			name, p.Doc.Revision, *c.IfRevision)
@@ -32,7 +32,7 @@ func (v *View) existingPolicy(name string, c Condition) (*Policy, *api.Problem) 
 	p := v.Policies[name]
 	problem := c.problem(name, p)
 	if problem == nil && p == nil {
-		problem = api.NewProblem(api.UnknownPolicy, "there is no policy %s", name)
+		problem = api.NewProblem(api.UnknownPolicy, "there is no policy %q", name)
 	}
 	return p, problem
 }

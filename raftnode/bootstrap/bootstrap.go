@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -159,10 +160,18 @@ func (b *Bootstrap) joinOrStart(ctx context.Context) error {
 }
 
 // missingNodesHint returns the end of a message about missing nodes: which addresses failed, and what to do.
-func (b *Bootstrap) missingNodesHint(failures []string) string {
+func (b *Bootstrap) missingNodesHint(failures map[string]error) string {
+	var list []string
+	advice := "Start the missing nodes, or correct --join"
+	for _, addr := range slices.Sorted(maps.Keys(failures)) {
+		list = append(list, fmt.Sprintf("%s (%v)", addr, mesh.Cause(failures[addr])))
+		if mesh.CertificateError(failures[addr]) != nil {
+			advice = "Check --certs-dir on all nodes"
+		}
+	}
 	switch {
 	case len(failures) > 0:
-		return "; can't reach " + strings.Join(failures, ", ") + ". Start the missing nodes, or correct --join"
+		return "; can't reach " + strings.Join(list, ", ") + ". " + advice
 	case len(b.cfg.Join) == 0:
 		return "; set --join to the raft addresses of the others, or add this node to theirs"
 	}
@@ -171,9 +180,10 @@ func (b *Bootstrap) missingNodesHint(failures []string) string {
 
 // discover asks every node that it can find for its status. It starts with the --join addresses, the members
 // of the plan and the new nodes that have called, and then follows the new nodes in each answer. So one
-// shared --join address is enough for all nodes to find each other. failures lists the addresses that don't
-// answer, each with its reason.
-func (b *Bootstrap) discover(ctx context.Context) (answers []peers.Status, failures []string) {
+// shared --join address is enough for all nodes to find each other. failures has the errors of the addresses that
+// don't answer.
+func (b *Bootstrap) discover(ctx context.Context) (answers []peers.Status, failures map[string]error) {
+	failures = map[string]error{}
 	next := slices.Concat(b.cfg.Join, raftAddrs(b.peers.Joiners()))
 	if plan := b.nodeFile.Get().Plan; plan != nil {
 		next = append(next, raftAddrs(plan.Members)...)
@@ -194,7 +204,7 @@ func (b *Bootstrap) discover(ctx context.Context) (answers []peers.Status, failu
 				mu.Lock()
 				defer mu.Unlock()
 				if err != nil {
-					failures = append(failures, fmt.Sprintf("%s (%v)", addr, mesh.Cause(err)))
+					failures[addr] = err
 					return
 				}
 				answers = append(answers, s)
@@ -203,7 +213,6 @@ func (b *Bootstrap) discover(ctx context.Context) (answers []peers.Status, failu
 		}
 		wg.Wait()
 	}
-	slices.Sort(failures)
 	return answers, failures
 }
 

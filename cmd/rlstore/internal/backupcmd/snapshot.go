@@ -126,8 +126,16 @@ func inspectSnapshot(f *os.File) (api.Snapshot, error) {
 	return s, fmt.Errorf("%s is damaged at byte %d; use another backup", f.Name(), damage.Offset)
 }
 
+// openSnapshot doesn't accept standard input, because a snapshot is read more than once.
+func openSnapshot(file string) (*os.File, error) {
+	if file == "-" {
+		return nil, cli.Usagef("can't read a snapshot from standard input; save it to a file first")
+	}
+	return os.Open(file)
+}
+
 func runInspect(a *cli.App, file string) error {
-	f, err := os.Open(file)
+	f, err := openSnapshot(file)
 	if err != nil {
 		return err
 	}
@@ -176,7 +184,7 @@ stay as they are. If the command fails, nothing has changed, unless it says that
 }
 
 func runRestore(cmd *cobra.Command, a *cli.App, o *restoreOptions, file string) error {
-	f, err := os.Open(file)
+	f, err := openSnapshot(file)
 	if err != nil {
 		return err
 	}

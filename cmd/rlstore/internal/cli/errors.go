@@ -80,8 +80,11 @@ func (a *App) explain(cmd *cobra.Command, err error) string {
 	case code == ExitUnavailable || code == ExitUnknown:
 		return cmp.Or(a.lostMajority(), text) // more useful than the errors of individual nodes
 	case errors.Is(err, &api.Problem{Code: api.Unauthorized}):
+		if a.tokenFile != "" {
+			return fmt.Sprintf("%s; check the token file %q", text, a.tokenFile)
+		}
 		if a.HasToken() {
-			return text + "; check " + cmp.Or(a.tokenFile, "RLSTORE_TOKEN")
+			return text + "; check RLSTORE_TOKEN"
 		}
 		// The server's explanation is meant for HTTP clients. It also names the role needed to find the nodes,
 		// not the role that this command needs.

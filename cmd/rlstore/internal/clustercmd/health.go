@@ -25,7 +25,7 @@ This also works if the node only speaks HTTPS. On the same machine, you don't ne
 		Example: `  rlstore node health --endpoints http://127.0.0.1:8102`,
 		RunE: func(_ *cobra.Command, args []string) error {
 			if len(args) > 0 || len(a.Endpoints) != 1 {
-				return cli.Usagef("choose a single node by its address, such as --endpoints http://127.0.0.1:8102")
+				return cli.Usagef("choose a single node by its address, such as --endpoints 127.0.0.1:8102")
 			}
 			return runHealth(a)
 		},
