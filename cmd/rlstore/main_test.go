@@ -49,15 +49,20 @@ func newTestApp(env map[string]string) (a *cli.App, stdout, stderr *strings.Buil
 	return &cli.App{Stdout: stdout, Stderr: stderr, LookupEnv: lookup}, stdout, stderr
 }
 
-// usedPorts holds the results of freePorts, so that parallel tests get different ports.
-var usedPorts sync.Map
+// reservations keeps the UDP sockets of freePorts reachable, so that the garbage collector doesn't close them.
+var reservations sync.Map
 
 // freePorts finds nine free ports in a row, such as 3451 to 3459, and returns the first,
 // which always ends in 1. They are below the kernel's ephemeral range, so other processes
-// are unlikely to take them.
+// are unlikely to take them. A UDP socket on the first port keeps other tests away, even in other processes.
 func freePorts(t interface{ Fatalf(string, ...any) }) int {
 	for first := 2001 + os.Getpid()%300*10; first < 8000; first += 10 {
-		if _, used := usedPorts.LoadOrStore(first, true); !used && portsAreFree(first) {
+		reservation, err := net.ListenPacket("udp", fmt.Sprint("127.0.0.1:", first))
+		if err != nil {
+			continue
+		}
+		reservations.Store(first, reservation)
+		if portsAreFree(first) {
 			return first
 		}
 	}
