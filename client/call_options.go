@@ -89,9 +89,9 @@ func newItem(policy string, op wire.Op, opts []TakeOption) batcher.Item {
 }
 
 // ensureHold returns an item's hold. It adds one if needed, so that checkItem can notice a misplaced option.
-func ensureHold(item *batcher.Item) *wire.Hold {
+func ensureHold(item *batcher.Item) *wire.HoldArgs {
 	if item.Hold == nil {
-		item.Hold = new(wire.Hold)
+		item.Hold = new(wire.HoldArgs)
 	}
 	return item.Hold
 }

@@ -63,7 +63,7 @@ func (p *Permit) Renew(ctx context.Context, ttl time.Duration) error {
 	if !p.Allowed {
 		return deniedPermitError()
 	}
-	op := wire.Op{Kind: wire.RenewPermit, Hold: &wire.Hold{ID: p.id, TTLMS: api.Millis(ttl)}}
+	op := wire.Op{Kind: wire.RenewPermit, Hold: &wire.HoldArgs{ID: p.id, TTLMS: api.Millis(ttl)}}
 	if err := op.Check(); err != nil {
 		return toClientError(err)
 	}
@@ -106,7 +106,7 @@ func (p *Permit) Release(ctx context.Context) error {
 	if !p.Allowed {
 		return deniedPermitError()
 	}
-	_, err := p.c.submitOp(ctx, "", wire.Op{Kind: wire.ReleasePermit, Hold: &wire.Hold{ID: p.id}})
+	_, err := p.c.submitOp(ctx, "", wire.Op{Kind: wire.ReleasePermit, Hold: &wire.HoldArgs{ID: p.id}})
 	if err == nil { // only now, because this cancels ctx if it came from KeepAlive
 		p.mu.Lock()
 		defer p.mu.Unlock()

@@ -78,7 +78,7 @@ func (r *Reservation) Renew(ctx context.Context, ttl time.Duration) error {
 	if !r.Allowed {
 		return invalidRequest("the reservation was denied, so there is nothing to renew")
 	}
-	op := wire.Op{Kind: wire.RenewReservation, Hold: &wire.Hold{ID: r.id, TTLMS: api.Millis(ttl)}}
+	op := wire.Op{Kind: wire.RenewReservation, Hold: &wire.HoldArgs{ID: r.id, TTLMS: api.Millis(ttl)}}
 	_, err := r.c.submitOp(ctx, "", op)
 	return err
 }
@@ -92,7 +92,7 @@ func (r *Reservation) settle(ctx context.Context, op wire.Op) (Settlement, error
 	if !r.Allowed {
 		return Settlement{}, invalidRequest("the reservation was denied, so there is nothing to commit or cancel")
 	}
-	op.Hold = &wire.Hold{ID: r.id}
+	op.Hold = &wire.HoldArgs{ID: r.id}
 	res, err := r.c.submitOp(ctx, "", op)
 	if err != nil {
 		return Settlement{}, err
@@ -104,6 +104,6 @@ func (r *Reservation) settle(ctx context.Context, op wire.Op) (Settlement, error
 }
 
 // newHold returns a hold with a random id and the default TTL.
-func newHold(key string) *wire.Hold {
-	return &wire.Hold{ID: wire.RandomHoldID(key), TTLMS: api.DefaultTTL}
+func newHold(key string) *wire.HoldArgs {
+	return &wire.HoldArgs{ID: wire.RandomHoldID(key), TTLMS: api.DefaultTTL}
 }

@@ -50,7 +50,7 @@ func TestACallerCannotReserveEverything(t *testing.T) {
 		for range count {
 			made++
 			id := wire.NewHoldID("k", [14]byte{byte(made), byte(made >> 8), byte(made >> 16)})
-			hold := &wire.Hold{ID: id, TTLMS: api.MaxTTL}
+			hold := &wire.HoldArgs{ID: id, TTLMS: api.MaxTTL}
 			b.Add(wire.Op{Kind: wire.Reserve, PolicyIndex: b.AddPolicy(p.Name), Key: "k", Cost: 1, Hold: hold})
 		}
 		body, err := n.sendAs(secret, b)

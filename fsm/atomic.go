@@ -111,8 +111,8 @@ func (a *atomicBatch) try(m *Machine, t *atomicTake) opError {
 	if m.adHocIsFull(&c.bucket) {
 		return errAdHocFull
 	}
-	a.copies.joinPool(c)
-	c.fillUncharged(&t.ifDenied, op)
+	a.copies.updateFromPool(c)
+	c.describeUncharged(&t.ifDenied, op)
 	t.res.set, t.res.overflow = t.ifDenied.set, t.ifDenied.overflow
 	charged, e := c.take(&wire.Op{Cost: op.Cost, MaxWaitMS: op.MaxWaitMS}, &t.res, c.checkTotal(op.Cost))
 	if t.res.Status == wire.StatusDenied {

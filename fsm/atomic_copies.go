@@ -66,8 +66,8 @@ func (cs *bucketCopies) find(s *limitSet, key string) *bucketCopy {
 	return c
 }
 
-// joinPool updates a copy with the current levels of its pool.
-func (cs *bucketCopies) joinPool(c *bucketCopy) {
+// updateFromPool updates a copy with the current levels of its pool.
+func (cs *bucketCopies) updateFromPool(c *bucketCopy) {
 	if !c.set.pooled {
 		return
 	}
@@ -126,17 +126,17 @@ func (c *bucketCopy) addSpent(cost int64) {
 	}
 }
 
-// fillUncharged writes op's result for a denied batch: the waits include the batch's earlier takes, but the
+// describeUncharged writes op's result for a denied batch: the waits include the batch's earlier takes, but the
 // other values are from before the batch.
-func (c *bucketCopy) fillUncharged(res *result, op *operation) {
+func (c *bucketCopy) describeUncharged(res *result, op *operation) {
 	res.Status, res.set, res.overflow = wire.StatusDenied, c.set, isOverflowKey(c.key)
-	c.fillDenialOfAnyCost(res, uniformPrice(op.Cost), op.MaxWaitMS)
+	c.describeDenialOfAnyCost(res, uniformPrice(op.Cost), op.MaxWaitMS)
 	b := &c.before
 	for i := range b.set.limits {
 		res.Limits[i].Remaining = max(0, b.set.limits[i].Left(b.levels[i], b.at.Stamp))
 		res.Limits[i].ResetAfterUS = wire.CeilMicros(b.untilFresh(i))
 	}
 	if b.set.needsPermit {
-		b.fillPermits(res)
+		b.describePermits(res)
 	}
 }

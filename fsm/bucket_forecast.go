@@ -40,7 +40,7 @@ func (b *bucket) limitWait(i int, cost int64) uint64 {
 }
 
 // untilFresh returns the nanoseconds until limit i is fresh, if nobody takes tokens and all leases run until they
-// expire. For a concurrency limit, see [bucket.fillPermits].
+// expire. For a concurrency limit, see [bucket.describePermits].
 func (b *bucket) untilFresh(i int) uint64 {
 	if len(b.leases) == 0 { // every take gets here, so skip the forecast
 		return b.set.limits[i].UntilFresh(b.levels[i], b.at)

@@ -82,8 +82,7 @@ func (m *Machine) adHocIsFull(b *bucket) bool {
 	}
 	setBytes := s.usage.sets * bytesPerSet
 	if !b.place.Found {
-		// New keys get no buckets once these limits use as much memory as remains free. For overflow buckets, the
-		// cutoff is three times as much.
+		// This is the cutoff for overflow buckets. It is three times the one that hasRoom applies to new keys.
 		return s.usage.bytes+setBytes > 3*m.freeMemory()
 	}
 	return setBytes > m.freeMemory() && m.table.Get(b.place).SetID() != s.id

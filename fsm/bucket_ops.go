@@ -13,7 +13,7 @@ func (b *bucket) take(op *wire.Op, res *result, burstErr opError) (changed bool,
 	p := priceOf(op)
 	switch {
 	case b.set.off:
-		b.fillWithoutRetry(res)
+		b.describeWithoutRetry(res)
 		return false, opError{}
 	case b.set.needsPermit:
 		return false, errPermitRequired(b.set)
@@ -27,7 +27,7 @@ func (b *bucket) take(op *wire.Op, res *result, burstErr opError) (changed bool,
 		return false, burstErr
 	case burstErr.failed():
 		res.Shadowed = true
-		b.fillDenialOfAnyCost(res, p, op.MaxWaitMS)
+		b.describeDenialOfAnyCost(res, p, op.MaxWaitMS)
 		return false, opError{}
 	}
 	// A take that passes borrows nothing, so its charge succeeds.
@@ -38,7 +38,7 @@ func (b *bucket) take(op *wire.Op, res *result, burstErr opError) (changed bool,
 	}
 	if ok {
 		res.WaitUS = wire.CeilMicros(wait)
-		b.fillWithoutRetry(res)
+		b.describeWithoutRetry(res)
 		return true, opError{}
 	}
 	b.deny(res, p, op.MaxWaitMS)
@@ -51,7 +51,7 @@ func (b *bucket) deny(res *result, p price, maxWaitMS int64) {
 	if !res.Shadowed {
 		res.Status = wire.StatusDenied
 	}
-	b.fillDenial(res, p, maxWaitMS)
+	b.describeDenial(res, p, maxWaitMS)
 }
 
 // peek describes the bucket in res, for a take of op.Cost.
@@ -61,11 +61,11 @@ func (b *bucket) peek(op *operation, res *result) opError {
 	case op.Cost > b.set.minBurst && b.set.enforced():
 		return errExceedsBurst(op.Cost, b.set.minBurst, b.set)
 	case op.Cost > b.set.minBurst: // the take would pass
-		b.fillWithoutRetry(res)
+		b.describeWithoutRetry(res)
 	case op.Cost > 0 && !b.allows(uniformPrice(op.Cost)):
-		b.fillDenial(res, uniformPrice(op.Cost), 0)
+		b.describeDenial(res, uniformPrice(op.Cost), 0)
 	default:
-		b.fillForCost(res, max(1, op.Cost))
+		b.describeForCost(res, max(1, op.Cost))
 	}
 	return opError{}
 }
@@ -83,7 +83,7 @@ func (b *bucket) refund(res *result, p price) (changed bool) {
 		}
 		changed = changed || given[i] > 0
 	}
-	b.fillForCost(res, 1)
+	b.describeForCost(res, 1)
 	res.Refunded = given[res.BindingIndex]
 	return changed
 }
@@ -98,14 +98,14 @@ func (b *bucket) sync(op *operation, res *result) (changed bool, e opError) {
 	if changed {
 		b.chargeSpent(op.Cost)
 	}
-	b.fillForCost(res, 1)
+	b.describeForCost(res, 1)
 	return changed, opError{}
 }
 
-// fillForCost writes the values of every limit to res. The binding limit is the one with the
+// describeForCost writes the values of every limit to res. The binding limit is the one with the
 // fewest tokens relative to its burst; the first wins a tie. RetryAfter is the wait for a take of nextCost
 // tokens.
-func (b *bucket) fillForCost(res *result, nextCost int64) {
+func (b *bucket) describeForCost(res *result, nextCost int64) {
 	res.Limits = res.Limits[:0]
 	var least int64 // tokens left in the binding limit
 	for i := range b.set.limits {
@@ -125,27 +125,27 @@ func (b *bucket) fillForCost(res *result, nextCost int64) {
 		}
 	}
 	if b.set.needsPermit {
-		b.fillPermits(res)
+		b.describePermits(res)
 	}
 }
 
-// fillWithoutRetry is like fillForCost, but RetryAfter is 0, as after an allowed take.
-func (b *bucket) fillWithoutRetry(res *result) { b.fillForCost(res, 0) }
+// describeWithoutRetry is like describeForCost, but RetryAfter is 0, as after an allowed take.
+func (b *bucket) describeWithoutRetry(res *result) { b.describeForCost(res, 0) }
 
-// fillDenialOfAnyCost is like fillDenial, but p may exceed a burst, which can happen if the limits are
+// describeDenialOfAnyCost is like describeDenial, but p may exceed a burst, which can happen if the limits are
 // not enforced. No wait would help then, so it reports none.
-func (b *bucket) fillDenialOfAnyCost(res *result, p price, maxWaitMS int64) {
+func (b *bucket) describeDenialOfAnyCost(res *result, p price, maxWaitMS int64) {
 	if p.checkBurst(b.set).failed() {
-		b.fillWithoutRetry(res)
+		b.describeWithoutRetry(res)
 	} else {
-		b.fillDenial(res, p, maxWaitMS)
+		b.describeDenial(res, p, maxWaitMS)
 	}
 }
 
-// fillDenial describes the bucket for a denied take with the given price and maximum wait.
+// describeDenial describes the bucket for a denied take with the given price and maximum wait.
 // The binding limit is the one with the longest wait.
-func (b *bucket) fillDenial(res *result, p price, maxWaitMS int64) {
-	b.fillWithoutRetry(res)
+func (b *bucket) describeDenial(res *result, p price, maxWaitMS int64) {
+	b.describeWithoutRetry(res)
 	var longest uint64
 	for i := range b.set.limits {
 		w := b.limitWait(i, min(p.required(b.set, i), b.set.limits[i].Burst))

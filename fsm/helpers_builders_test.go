@@ -48,7 +48,7 @@ func holdID(key string, n int) wire.HoldID {
 
 // holdOp returns an operation that makes a key's nth hold for a second, or acts on it.
 func holdOp(kind wire.Kind, key string, n int, cost int64) wire.Op {
-	return wire.Op{Kind: kind, Key: key, Cost: cost, Hold: &wire.Hold{ID: holdID(key, n), TTLMS: 1000, Need: 1}}
+	return wire.Op{Kind: kind, Key: key, Cost: cost, Hold: &wire.HoldArgs{ID: holdID(key, n), TTLMS: 1000, Need: 1}}
 }
 
 // takesOf returns a batch of n takes. key returns the key of each.

@@ -194,7 +194,7 @@ func (l *logMaker) op(atomic bool) wire.Op {
 	}
 	if op.Kind >= wire.Reserve && op.Kind != wire.Sync {
 		slot := l.sets[op.PolicyIndex].Slot(op.Key)
-		op.Hold = &wire.Hold{
+		op.Hold = &wire.HoldArgs{
 			ID:             wire.NewHoldID(op.Key, [14]byte{byte(l.IntN(20))}).WithSlot(slot),
 			CancelOnExpiry: op.Kind == wire.Reserve && l.IntN(2) == 0,
 			NoPermit:       op.Kind == wire.Reserve && l.IntN(10) == 0,

@@ -30,7 +30,7 @@ func (m *Machine) grantHold(op *operation, b *bucket, res *result) opError {
 		return burstErr
 	case b.set.enforced() && !b.allows(p):
 		res.Status = wire.StatusDenied
-		b.fillDenial(res, p, 0)
+		b.describeDenial(res, p, 0)
 		return opError{}
 	case !m.callerMemory.Fits(op.caller, holdBytes+len(b.key)+len(op.Costs)):
 		return errOverQuota
@@ -49,9 +49,9 @@ func (m *Machine) grantHold(op *operation, b *bucket, res *result) opError {
 	res.Status = wire.StatusHeld
 	res.holdResult.ID = op.Hold.ID
 	if res.Shadowed {
-		b.fillDenialOfAnyCost(res, p, 0)
+		b.describeDenialOfAnyCost(res, p, 0)
 	} else {
-		b.fillWithoutRetry(res)
+		b.describeWithoutRetry(res)
 	}
 	return opError{}
 }

@@ -65,7 +65,7 @@ func (m *Machine) grantLease(op *operation, b *bucket, res *result) opError {
 		return errExceedsBurst(need, b.set.minBurst, b.set)
 	case b.set.enforced() && need > available:
 		res.Status = wire.StatusDenied
-		b.fillDenial(res, uniformPrice(need), 0)
+		b.describeDenial(res, uniformPrice(need), 0)
 		return opError{}
 	case !m.callerMemory.Fits(op.caller, holdBytes+len(b.key)):
 		return errOverQuota
@@ -94,9 +94,9 @@ func (m *Machine) grantLease(op *operation, b *bucket, res *result) opError {
 	res.Status = wire.StatusLeased
 	res.holdResult.ID = op.Hold.ID
 	if res.Shadowed {
-		b.fillDenial(res, uniformPrice(need), 0)
+		b.describeDenial(res, uniformPrice(need), 0)
 	} else {
-		b.fillWithoutRetry(res)
+		b.describeWithoutRetry(res)
 	}
 	return opError{}
 }

@@ -58,7 +58,7 @@ func (h *holders) spend(l *holderLease, most int64) {
 func (h *holders) requestLease(want, need, ttlMS int64) {
 	h.next++
 	l := &holderLease{id: holdID("k", h.next)}
-	hold := &wire.Hold{ID: l.id, TTLMS: ttlMS, Need: need}
+	hold := &wire.HoldArgs{ID: l.id, TTLMS: ttlMS, Need: need}
 	res := h.r.applyOp(h.now, h.s, wire.Op{Kind: wire.Lease, Key: "k", Cost: want, Hold: hold})
 	if res.Status == wire.StatusLeased {
 		l.granted, l.expires = res.Hold.Granted, h.now+uint64(ttlMS)*millisecond
@@ -74,7 +74,7 @@ func (h *holders) requestLease(want, need, ttlMS int64) {
 
 func (h *holders) settle(i int) {
 	l := h.live[i]
-	res := h.r.applyOp(h.now, h.s, wire.Op{Kind: wire.CommitHold, Cost: l.spent, Hold: &wire.Hold{ID: l.id}})
+	res := h.r.applyOp(h.now, h.s, wire.Op{Kind: wire.CommitHold, Cost: l.spent, Hold: &wire.HoldArgs{ID: l.id}})
 	if res.Status != wire.StatusSettled || res.Hold.Committed != l.spent || res.Hold.Refunded != l.granted-l.spent {
 		h.t.Fatalf("a lease of %d, of which %d are spent: %+v, %+v", l.granted, l.spent, res, res.Hold)
 	}

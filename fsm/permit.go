@@ -38,9 +38,9 @@ func (b *bucket) clearPermits() {
 	}
 }
 
-// fillPermits sets ResetAfter for the concurrency limits, which are fully available again once the
+// describePermits sets ResetAfter for the concurrency limits, which are fully available again once the
 // last permit has expired.
-func (b *bucket) fillPermits(res *result) {
+func (b *bucket) describePermits(res *result) {
 	var last uint64
 	if n := len(b.permits); n > 0 {
 		last = b.permits[n-1].expires - b.at.Stamp

@@ -147,7 +147,7 @@ func (s *scenario) parseOp(words []string) (wire.Op, *policy.Set) {
 	if op.Kind.MovesTokens() {
 		op.Cost = 1
 	}
-	hold, holdNumber, costs := &wire.Hold{TTLMS: 60_000, Need: 1}, 0, map[string]int64{}
+	hold, holdNumber, costs := &wire.HoldArgs{TTLMS: 60_000, Need: 1}, 0, map[string]int64{}
 	for _, option := range words[3:] {
 		switch name, value, _ := strings.Cut(option, "="); name {
 		case "id":

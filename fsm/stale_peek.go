@@ -52,6 +52,6 @@ func (m *Machine) stalePeek(op *operation, ps *policy.Set, res *result) opError 
 		res.overflow = true
 	}
 	res.Status, res.set = wire.StatusState, b.set
-	b.fillForCost(res, 1)
+	b.describeForCost(res, 1)
 	return opError{}
 }

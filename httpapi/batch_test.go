@@ -95,8 +95,8 @@ func TestBinaryBatchesMustMatchTheirRoute(t *testing.T) {
 	wantProblem(t, node.do("POST", "/v1/take", "", binaryType), api.InvalidRequest, "binary batch")
 
 	id, other := wire.RandomHoldID("k"), wire.RandomHoldID("user:3")
-	reserve := wire.Op{Kind: wire.Reserve, Key: "k", Cost: 100, Hold: &wire.Hold{ID: id, TTLMS: 1000}}
-	settle := wire.Op{Kind: wire.CommitHold, Cost: 40, Hold: &wire.Hold{ID: id}}
+	reserve := wire.Op{Kind: wire.Reserve, Key: "k", Cost: 100, Hold: &wire.HoldArgs{ID: id, TTLMS: 1000}}
+	settle := wire.Op{Kind: wire.CommitHold, Cost: 40, Hold: &wire.HoldArgs{ID: id}}
 	want(send("/v1/reservations", reserve), wire.StatusHeld)
 	path, otherPath := "/v1/reservations/"+id.Reservation(), "/v1/reservations/"+other.Reservation()
 	wantProblem(t, send(otherPath+"/commit", settle), api.InvalidRequest, "a different id")
@@ -107,7 +107,7 @@ func TestBinaryBatchesMustMatchTheirRoute(t *testing.T) {
 	// The batch route accepts all kinds, in several shards.
 	reserve.Key, reserve.Hold.ID = "user:3", other
 	take.Key = "user:42"
-	cancel := wire.Op{Kind: wire.CancelReservation, Hold: &wire.Hold{ID: other}}
+	cancel := wire.Op{Kind: wire.CancelReservation, Hold: &wire.HoldArgs{ID: other}}
 	want(send("/v1/take/batch", reserve, settle, take, peek, refund, reset, cancel),
 		wire.StatusHeld, wire.StatusSettled, wire.StatusAllowed, wire.StatusState, wire.StatusRefunded,
 		wire.StatusReset, wire.StatusSettled)

@@ -52,7 +52,7 @@ func serveOp(kind wire.Kind) routeFunc {
 }
 
 // holdInPath returns the reservation or permit in the URL, or nil if this kind of operation has none.
-func holdInPath(r *request, kind wire.Kind) (*wire.Hold, error) {
+func holdInPath(r *request, kind wire.Kind) (*wire.HoldArgs, error) {
 	if !kind.ActsOnHold() {
 		return nil, nil
 	}
@@ -61,11 +61,11 @@ func holdInPath(r *request, kind wire.Kind) (*wire.Hold, error) {
 		parse = wire.ParsePermit
 	}
 	id, err := parse(mux.Vars(r.Request)["id"])
-	return &wire.Hold{ID: id}, err
+	return &wire.HoldArgs{ID: id}, err
 }
 
 // checkRoute checks that all operations of a binary batch match the URL. hold may be nil.
-func checkRoute(b *wire.Batch, kind wire.Kind, hold *wire.Hold) error {
+func checkRoute(b *wire.Batch, kind wire.Kind, hold *wire.HoldArgs) error {
 	for i, op := range b.All() {
 		if hold != nil && (op.Hold == nil || op.Hold.ID != hold.ID) {
 			return api.NewProblem(api.InvalidRequest, "operation %d has a different id than the URL", i)

@@ -113,7 +113,7 @@ func (b *permitBody) fill(op *operation) error {
 	if err := b.costBody.fill(op); err != nil {
 		return err
 	}
-	op.Hold = &wire.Hold{ID: wire.RandomHoldID(op.Key)}
+	op.Hold = &wire.HoldArgs{ID: wire.RandomHoldID(op.Key)}
 	return b.renewBody.fill(op)
 }
 

@@ -93,7 +93,7 @@ func (c *Config) setDefaults() {
 	if c.WallClock == nil {
 		c.WallClock = clustertime.WallClock
 	}
-	c.Memory = cmp.Or(c.Memory, machineMemory())
+	c.Memory = cmp.Or(c.Memory, hostMemory())
 	if c.Logger == nil {
 		c.Logger = slog.Default()
 	}

@@ -75,9 +75,9 @@ func TestABackupInANewerFormatIsRefused(t *testing.T) {
 	upgraded := catalogfsm.New()
 	applyTo(t, upgraded, catalogfsm.Command{SetFormat: &catalogfsm.SetFormat{Format: 2}})
 	var file bytes.Buffer
-	archive := snapshot.NewArchiveWriter(&file, 1)
-	testutil.Must(t, archive.Add(group.CatalogID, upgraded.Capture()))
-	testutil.Must(t, archive.Close())
+	w := snapshot.NewBackupWriter(&file, 1)
+	testutil.Must(t, w.Add(group.CatalogID, upgraded.Capture()))
+	testutil.Must(t, w.Close())
 
 	// This node knows format 2. Its cluster never gets a leader, so it stays at format 1.
 	c := newCluster(t)

@@ -21,7 +21,7 @@
 //	off  size  field
 //	  0     8  magic, "RLSNAP\r\n"
 //	  8     2  format version, 1
-//	 10     1  kind: 1 buckets, 2 catalog, 3 archive
+//	 10     1  kind: 1 buckets, 2 catalog, 3 backup
 //	 11     1  0
 //	 12     2  version of the content; for kinds 1 and 2, the cluster's format
 //	 14     2  0

@@ -26,7 +26,7 @@ const MaxRecord = 1<<24 - 1
 const (
 	KindBuckets uint8 = 1 // one shard's buckets
 	KindCatalog uint8 = 2 // policies and slot map
-	KindArchive uint8 = 3 // the snapshots of all groups, see [ReadArchive]
+	KindBackup  uint8 = 3 // the snapshots of all groups, see [ReadBackup]
 )
 
 // Header describes the state in a file.
@@ -63,9 +63,9 @@ func recordCRC(head, payload []byte) uint32 {
 	return crc32.Update(crc32.Checksum(head, castagnoli), castagnoli, payload)
 }
 
-// State is the state of a group at one index. It can be written while the group applies more
+// Capture is the state of a group at one index. It can be written while the group applies more
 // entries.
-type State interface {
+type Capture interface {
 	io.WriterTo
 	Release()
 }

@@ -45,7 +45,7 @@ var attacks = []attack{
 	}},
 	{"reservations for a day", 4, api.MediaBatch, func() io.Reader {
 		return takesOf(api.MaxBatch, func(_ *wire.Batch, op *wire.Op) {
-			op.Kind, op.Hold = wire.Reserve, &wire.Hold{ID: wire.RandomHoldID(op.Key), TTLMS: api.MaxTTL}
+			op.Kind, op.Hold = wire.Reserve, &wire.HoldArgs{ID: wire.RandomHoldID(op.Key), TTLMS: api.MaxTTL}
 		})
 	}},
 	{"new request ids", 4, api.MediaBatch, func() io.Reader {

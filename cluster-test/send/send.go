@@ -75,7 +75,7 @@ func Batch(ops ...*check.Op) *wire.Batch {
 		}
 		if op.Hold != nil {
 			id := wire.HoldID(op.Hold)
-			o.Hold = &wire.Hold{ID: id, TTLMS: op.TTLMS, Need: op.Need, CancelOnExpiry: op.CancelOnExpiry}
+			o.Hold = &wire.HoldArgs{ID: id, TTLMS: op.TTLMS, Need: op.Need, CancelOnExpiry: op.CancelOnExpiry}
 		}
 		if op.Kind == wire.Sync {
 			o.Instance = uint64(op.Client)

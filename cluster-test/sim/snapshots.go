@@ -42,7 +42,7 @@ func newMachine(group uint32) replica.StateMachine {
 }
 
 // encodeSnapshot returns the snapshot, or the error as text.
-func encodeSnapshot(c snapshot.State) []byte {
+func encodeSnapshot(c snapshot.Capture) []byte {
 	defer c.Release()
 	var b bytes.Buffer
 	if _, err := c.WriteTo(&b); err != nil {

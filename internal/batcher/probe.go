@@ -14,7 +14,7 @@ import (
 //
 // It bypasses the queue, because the batches there may be stuck for reasons of their own.
 func (s *Sender) probe() error {
-	op := wire.Op{Kind: wire.RenewPermit, Hold: &wire.Hold{ID: wire.RandomHoldID(""), TTLMS: 1}}
+	op := wire.Op{Kind: wire.RenewPermit, Hold: &wire.HoldArgs{ID: wire.RandomHoldID(""), TTLMS: 1}}
 	for slot := range uint16(api.Slots) {
 		op.Hold.ID = op.Hold.ID.WithSlot(slot)
 		if s.senders.Cluster.Shard("", &op) == s.shard {

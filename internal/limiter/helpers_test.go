@@ -46,7 +46,7 @@ func (o namedOp) id(id string) namedOp   { o.RequestID = id; return o }
 func (o namedOp) cost(c int64) namedOp   { o.Cost = c; return o }
 func (o namedOp) as(k wire.Kind) namedOp { o.Kind = k; return o }
 func (o namedOp) lease() namedOp {
-	o.Kind, o.Hold = wire.Lease, &wire.Hold{ID: wire.NewHoldID(o.Key, [14]byte{1}), TTLMS: 1000, Need: 1}
+	o.Kind, o.Hold = wire.Lease, &wire.HoldArgs{ID: wire.NewHoldID(o.Key, [14]byte{1}), TTLMS: 1000, Need: 1}
 	return o
 }
 

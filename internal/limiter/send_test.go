@@ -95,7 +95,7 @@ func TestUnknownOutcomeStaysUnknown(t *testing.T) {
 // If the first attempt to change a hold had an unknown outcome and the second one is refused,
 // the first one may still have been applied.
 func TestRefusedRetryOfAHoldIsUnknown(t *testing.T) {
-	hold := &wire.Hold{ID: wire.NewHoldID(k1, [14]byte{1}), TTLMS: 1000}
+	hold := &wire.HoldArgs{ID: wire.NewHoldID(k1, [14]byte{1}), TTLMS: 1000}
 	const unknown, refused = "failed: outcome-unknown", "request-id-reused"
 	held := func(o namedOp) namedOp { o.Hold = hold; return o }
 	renewal := &wire.Batch{N: 1, Ops: wire.AppendOp(nil, wire.Op{Kind: wire.RenewPermit, Hold: hold})}

@@ -135,7 +135,7 @@ func (l *leased) requestLease(now instant, need int64) {
 	r := l.newReport(now)
 	r.Ops = append(r.Ops, wire.Op{
 		Kind: wire.Lease, Key: l.key, Cost: want,
-		Hold: &wire.Hold{ID: l.table.newLeaseID(l.key), TTLMS: l.state.Set.LeaseTTLMS, Need: need},
+		Hold: &wire.HoldArgs{ID: l.table.newLeaseID(l.key), TTLMS: l.state.Set.LeaseTTLMS, Need: need},
 	})
 	l.pending = r
 }
@@ -146,7 +146,7 @@ func (l *leased) newReport(now instant) *Request {
 	l.dropExpired(now)
 	r.reports, l.unreported = l.unreported, nil
 	for _, e := range r.reports {
-		r.Ops = append(r.Ops, wire.Op{Kind: wire.CommitHold, Cost: e.spent, Hold: &wire.Hold{ID: e.id}})
+		r.Ops = append(r.Ops, wire.Op{Kind: wire.CommitHold, Cost: e.spent, Hold: &wire.HoldArgs{ID: e.id}})
 	}
 	return r
 }

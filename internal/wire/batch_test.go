@@ -40,7 +40,7 @@ func randomBatch(r *rand.Rand) (*Batch, []Op) {
 		if op.Kind == Sync {
 			op.Instance = r.Uint64()
 		} else if op.Kind >= Reserve {
-			op.Hold = &Hold{ID: NewHoldID(op.Key, [14]byte{byte(r.Uint32()), 13: byte(r.Uint32())})}
+			op.Hold = &HoldArgs{ID: NewHoldID(op.Key, [14]byte{byte(r.Uint32()), 13: byte(r.Uint32())})}
 			if op.Kind.setsTTL() {
 				op.Hold.TTLMS = 1 + r.Int64N(api.MaxTTL)
 			}

@@ -71,8 +71,8 @@ func parseHoldID(what, prefix, s string) (id HoldID, err error) {
 	return HoldID(raw), nil
 }
 
-// Hold contains the arguments of an operation that creates or changes a hold.
-type Hold struct {
+// HoldArgs contains the arguments of an operation that creates or changes a hold.
+type HoldArgs struct {
 	ID             HoldID
 	TTLMS          int64 // for a new or renewed hold: from now, 1 to [api.MaxTTL]
 	CancelOnExpiry bool  // for a Reserve: if it expires, return its tokens instead of keeping the charge
@@ -93,7 +93,7 @@ const (
 func appendHold(dst []byte, op *Op) []byte {
 	h := op.Hold
 	if h == nil { // Check rejects this
-		h = new(Hold)
+		h = new(HoldArgs)
 	}
 	dst = append(dst, h.ID[:]...)
 	if op.Kind.setsTTL() {
@@ -109,8 +109,8 @@ func appendHold(dst []byte, op *Op) []byte {
 }
 
 // readHold decodes what appendHold wrote.
-func readHold(r *codec.Reader, kind Kind) *Hold {
-	h := new(Hold)
+func readHold(r *codec.Reader, kind Kind) *HoldArgs {
+	h := new(HoldArgs)
 	copy(h.ID[:], r.Bytes(16))
 	if kind.setsTTL() {
 		h.TTLMS = r.Number(0, maxNumber)

@@ -84,15 +84,15 @@ func (k Kind) allowsCosts() bool {
 // Op is one operation of a batch.
 type Op struct {
 	Kind        Kind
-	Overdraw    bool   // for a Take: charge it even if it is denied
-	PolicyIndex int    // index into Batch.Policies; 0 if ActsOnHold
-	Cost        int64  // 1 to MaxCost. A commit or a sync may cost 0. A peek treats 0 as 1
-	Costs       Costs  // overrides Cost for the named limits; a commit keeps the estimate for the rest
-	Key         string // "" if ActsOnHold
-	RequestID   string // "" if there is none
-	MaxWaitMS   int64  // for a Take: longest wait, 0 to [api.MaxWait]
-	Hold        *Hold  // for the kinds that make a hold or act on one, else nil
-	Instance    uint64 // for a Sync: identifies the process that spent the tokens
+	Overdraw    bool      // for a Take: charge it even if it is denied
+	PolicyIndex int       // index into Batch.Policies; 0 if ActsOnHold
+	Cost        int64     // 1 to MaxCost. A commit or a sync may cost 0. A peek treats 0 as 1
+	Costs       Costs     // overrides Cost for the named limits; a commit keeps the estimate for the rest
+	Key         string    // "" if ActsOnHold
+	RequestID   string    // "" if there is none
+	MaxWaitMS   int64     // for a Take: longest wait, 0 to [api.MaxWait]
+	Hold        *HoldArgs // for the kinds that make a hold or act on one, else nil
+	Instance    uint64    // for a Sync: identifies the process that spent the tokens
 }
 
 // Flags in the first byte of an operation.

@@ -24,7 +24,7 @@ type contents struct {
 // read checks a whole backup, and passes every shard's state to the callback.
 func read(r io.Reader, each func(*fsm.Machine) error) (saved contents, err error) {
 	saved.keys = map[string]int{}
-	saved.savedAt, err = snapshot.ReadArchive(r, func(id uint32, file io.Reader) error {
+	saved.savedAt, err = snapshot.ReadBackup(r, func(id uint32, file io.Reader) error {
 		if id == group.CatalogID {
 			saved.catalog = catalogfsm.New()
 			if err := saved.catalog.LoadSnapshot(file); err != nil {

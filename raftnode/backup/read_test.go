@@ -21,9 +21,9 @@ func TestAHistoryWithAnotherPolicysNameIsRejected(t *testing.T) {
 	testutil.Must(t, err)
 	inspect := func() error {
 		var file bytes.Buffer
-		archive := snapshot.NewArchiveWriter(&file, 1)
-		testutil.Must(t, archive.Add(group.CatalogID, catalog.Capture()))
-		testutil.Must(t, archive.Close())
+		w := snapshot.NewBackupWriter(&file, 1)
+		testutil.Must(t, w.Add(group.CatalogID, catalog.Capture()))
+		testutil.Must(t, w.Close())
 		_, err := Inspect(&file)
 		return err
 	}

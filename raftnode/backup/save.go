@@ -49,7 +49,7 @@ func (s *Service) Save(ctx context.Context, w io.Writer) error {
 			return errRestoring
 		}
 	}
-	a := snapshot.NewArchiveWriter(w, s.WallClock())
+	a := snapshot.NewBackupWriter(w, s.WallClock())
 	for _, shard := range s.Groups.Shards() {
 		c := shard.Machine.Capture().ForBackup()
 		err := a.Add(shard.ID, c)

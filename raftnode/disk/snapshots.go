@@ -137,7 +137,7 @@ func (s *snapshotStore) DamagedCount() uint64 {
 }
 
 // WriteSnapshot writes a state to a new snapshot.
-func WriteSnapshot(sink raft.SnapshotSink, s snapshot.State) error {
+func WriteSnapshot(sink raft.SnapshotSink, s snapshot.Capture) error {
 	if _, err := s.WriteTo(sink); err != nil {
 		_ = sink.Cancel()
 		return err

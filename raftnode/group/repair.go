@@ -62,7 +62,7 @@ func (g *Group) repairProgress() string {
 	switch state := g.repairState(); {
 	case state == nil:
 		return ""
-	case state.Index > 0:
+	case !state.AwaitsDemotion():
 		return "its files on this node were damaged; the leader is sending the data again"
 	case g.findLeader() == "":
 		return "its files on this node were damaged, and there is no leader to send the data again"

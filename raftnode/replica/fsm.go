@@ -15,12 +15,12 @@ import (
 type StateMachine struct {
 	Apply        func(index uint64, entry []byte) (result any, err error)
 	Last         func() (stamp, index uint64) // of the last applied entry
-	Capture      func() snapshot.State
+	Capture      func() snapshot.Capture
 	LoadSnapshot func(io.Reader) error
 }
 
 // Adapt returns m as a [StateMachine]. An interface won't do, because the machines return different types.
-func Adapt[R any, S snapshot.State](m interface {
+func Adapt[R any, S snapshot.Capture](m interface {
 	Apply(index uint64, entry []byte) (R, error)
 	Last() (stamp, index uint64)
 	Capture() S
@@ -29,7 +29,7 @@ func Adapt[R any, S snapshot.State](m interface {
 	return StateMachine{
 		Apply:        func(i uint64, e []byte) (any, error) { return m.Apply(i, e) },
 		Last:         m.Last,
-		Capture:      func() snapshot.State { return m.Capture() },
+		Capture:      func() snapshot.Capture { return m.Capture() },
 		LoadSnapshot: m.LoadSnapshot,
 	}
 }
@@ -87,7 +87,7 @@ func (m *raftFSM) Restore(r io.ReadCloser) error {
 	return nil
 }
 
-type fsmSnapshot struct{ snapshot.State }
+type fsmSnapshot struct{ snapshot.Capture }
 
 func (s fsmSnapshot) Persist(sink raft.SnapshotSink) error {
 	return disk.WriteSnapshot(sink, s)

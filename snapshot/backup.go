@@ -6,28 +6,28 @@ import (
 	"io"
 )
 
-// An archive is a file of kind [KindArchive] that contains other files, one for each Raft group. Its own
+// A backup is a file of kind [KindBackup] that contains other files, one for each Raft group. Its own
 // header holds the time of day in nanoseconds since 1970. Its records are:
 //
 //	1 begins a file: u32 number of the group
 //	2 the next bytes of the file
 const (
-	archiveVersion = 1
+	backupVersion = 1
 
 	recFile  = 1
 	recBytes = 2
 )
 
-// ArchiveWriter writes an archive.
-type ArchiveWriter struct{ w *Writer }
+// BackupWriter writes a backup.
+type BackupWriter struct{ w *Writer }
 
-// NewArchiveWriter starts an archive. now is the time of day in nanoseconds since 1970.
-func NewArchiveWriter(w io.Writer, now int64) *ArchiveWriter {
-	return &ArchiveWriter{NewWriter(w, Header{Kind: KindArchive, Version: archiveVersion, TimeNS: uint64(now)})}
+// NewBackupWriter starts a backup. now is the time of day in nanoseconds since 1970.
+func NewBackupWriter(w io.Writer, now int64) *BackupWriter {
+	return &BackupWriter{NewWriter(w, Header{Kind: KindBackup, Version: backupVersion, TimeNS: uint64(now)})}
 }
 
 // Add writes the snapshot of a group.
-func (a *ArchiveWriter) Add(group uint32, file io.WriterTo) error {
+func (a *BackupWriter) Add(group uint32, file io.WriterTo) error {
 	if err := a.w.Record(recFile, binary.LittleEndian.AppendUint32(nil, group)); err != nil {
 		return err
 	}
@@ -35,8 +35,8 @@ func (a *ArchiveWriter) Add(group uint32, file io.WriterTo) error {
 	return err
 }
 
-// Close completes the archive. Without it, the archive is corrupt.
-func (a *ArchiveWriter) Close() error { return a.w.Close() }
+// Close completes the backup. Without it, the backup is corrupt.
+func (a *BackupWriter) Close() error { return a.w.Close() }
 
 // byteRecords writes each piece of a file as a record.
 type byteRecords struct{ w *Writer }
@@ -48,25 +48,25 @@ func (r byteRecords) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// ReadArchive calls visit for each file in an archive, in order. It returns the time of day
-// at which the archive was written. Don't use anything from the archive unless the error is nil, because
-// only the end of the archive shows that it is complete.
-func ReadArchive(r io.Reader, visit func(group uint32, file io.Reader) error) (written int64, err error) {
+// ReadBackup calls visit for each file in a backup, in order. It returns the time of day
+// at which the backup was written. Don't use anything from the backup unless the error is nil, because
+// only the end of the backup shows that it is complete.
+func ReadBackup(r io.Reader, visit func(group uint32, file io.Reader) error) (written int64, err error) {
 	in, err := NewReader(r)
 	if err != nil {
 		return 0, err
 	}
 	h := in.Header()
-	if h.Kind != KindArchive {
+	if h.Kind != KindBackup {
 		return 0, errors.New("snapshot: this is the snapshot of a single shard, not a backup")
 	}
-	if err := h.Check(Header{Kind: KindArchive, Version: archiveVersion}); err != nil {
+	if err := h.Check(Header{Kind: KindBackup, Version: backupVersion}); err != nil {
 		return 0, err
 	}
 	f := fileReader{in: in}
 	for f.skip(); f.err == nil; f.skip() {
 		if len(f.rest) != 4 {
-			return 0, corrupt(in.offset, "a file in the archive has no number")
+			return 0, corrupt(in.offset, "a file in the backup has no number")
 		}
 		group := binary.LittleEndian.Uint32(f.rest)
 		f.rest, f.ended = nil, false
@@ -80,7 +80,7 @@ func ReadArchive(r io.Reader, visit func(group uint32, file io.Reader) error) (w
 	return int64(h.TimeNS), nil
 }
 
-// fileReader reads the files of an archive in sequence.
+// fileReader reads the files of a backup in sequence.
 type fileReader struct {
 	in    *Reader
 	rest  []byte // unread bytes of the current record
@@ -95,7 +95,7 @@ func (f *fileReader) Read(p []byte) (int, error) {
 		typ, f.rest, f.err = f.in.Next()
 		f.ended = typ == recFile
 		if f.err == nil && !f.ended && typ != recBytes {
-			f.err = corrupt(f.in.offset, "the archive has a record of an unknown type")
+			f.err = corrupt(f.in.offset, "the backup has a record of an unknown type")
 		}
 	}
 	if f.err != nil {

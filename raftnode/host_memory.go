@@ -7,9 +7,9 @@ import (
 	"strconv"
 )
 
-// machineMemory returns the machine's memory or the container's limit in bytes, whichever is less. It returns
+// hostMemory returns the host's memory or the container's limit in bytes, whichever is less. It returns
 // 0 if both are unknown, as on systems other than Linux.
-func machineMemory() int64 {
+func hostMemory() int64 {
 	least := int64(math.MaxInt64)
 	for _, f := range []struct {
 		file, prefix string

@@ -11,10 +11,10 @@ import (
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
-// listFiles returns the group and size of each file in an archive. It stops reading a file that begins with
+// listFiles returns the group and size of each file in a backup. It stops reading a file that begins with
 // "skip".
-func listFiles(archive []byte) (list []string, err error) {
-	_, err = ReadArchive(bytes.NewReader(archive), func(group uint32, file io.Reader) error {
+func listFiles(backup []byte) (list []string, err error) {
+	_, err = ReadBackup(bytes.NewReader(backup), func(group uint32, file io.Reader) error {
 		first := make([]byte, 4)
 		n, err := io.ReadFull(file, first)
 		if err != nil && err != io.EOF || string(first) == "skip" {
@@ -28,9 +28,9 @@ func listFiles(archive []byte) (list []string, err error) {
 	return list, err
 }
 
-func TestAnArchiveHasAllItsFilesOrIsCorrupt(t *testing.T) {
+func TestABackupHasAllItsFilesOrIsCorrupt(t *testing.T) {
 	var buf bytes.Buffer
-	w := NewArchiveWriter(&buf, 1)
+	w := NewBackupWriter(&buf, 1)
 	for group, text := range []string{"first", "", "skipped", strings.Repeat("x", bufferSize+1)} {
 		testutil.Must(t, w.Add(uint32(group), strings.NewReader(text)))
 	}
@@ -50,9 +50,9 @@ func TestAnArchiveHasAllItsFilesOrIsCorrupt(t *testing.T) {
 	}
 }
 
-func TestAnArchiveWithAnUnknownRecordIsCorrupt(t *testing.T) {
+func TestABackupWithAnUnknownRecordIsCorrupt(t *testing.T) {
 	var buf bytes.Buffer
-	w := NewArchiveWriter(&buf, 1)
+	w := NewBackupWriter(&buf, 1)
 	testutil.Must(t, w.Add(0, strings.NewReader("first")))
 	testutil.Must(t, errors.Join(w.w.Record(recBytes+1, []byte("new")), w.Close()))
 	if _, err := listFiles(buf.Bytes()); !isCorrupt(err) {
