@@ -35,6 +35,7 @@ func (m *Machine) Split(routes *[api.Slots]uint32, send func(shard uint32, chunk
 			s.chunks = append(s.chunks, s.newChunk())
 		}
 	}
+	s.setBytes = make([]int, len(s.chunks))
 	buckets := m.table.Capture()
 	defer buckets.Release()
 	for _, stripe := range buckets.Stripes {
@@ -61,9 +62,10 @@ func (m *Machine) Split(routes *[api.Slots]uint32, send func(shard uint32, chunk
 
 // splitter holds the state of one call to [Machine.Split].
 type splitter struct {
-	from   *Machine
-	chunks []*Machine // by shard; the first is unused
-	send   func(shard uint32, chunk []byte) error
+	from     *Machine
+	chunks   []*Machine // by shard; the first is unused
+	setBytes []int      // by shard: the size of the limit sets in its chunk
+	send     func(shard uint32, chunk []byte) error
 }
 
 // newChunk returns an empty machine with the same format and time as the source.
@@ -104,7 +106,7 @@ func (s *splitter) addBucket(routes *[api.Slots]uint32, rec table.Record) error 
 
 func (s *splitter) put(shard uint32, b bucket) (err error) {
 	chunk := s.chunks[shard]
-	if b.set, err = chunk.sets.intern(string(b.set.encoded)); err != nil {
+	if b.set, err = s.intern(shard, b.set); err != nil {
 		return err
 	}
 	chunk.putRecord(&b)
@@ -114,7 +116,7 @@ func (s *splitter) put(shard uint32, b bucket) (err error) {
 // addHold copies a reservation or permit to the chunk for a shard.
 func (s *splitter) addHold(shard uint32, old *hold) (err error) {
 	chunk, h := s.chunks[shard], *old
-	if h.set, err = chunk.sets.intern(string(old.set.encoded)); err != nil {
+	if h.set, err = s.intern(shard, old.set); err != nil {
 		return err
 	}
 	h.expires = max(h.expires, s.from.stamp)
@@ -131,8 +133,17 @@ func (s *splitter) addHold(shard uint32, old *hold) (err error) {
 	return s.flushIfFull(shard)
 }
 
+// intern returns the copy of a set in the chunk for a shard.
+func (s *splitter) intern(shard uint32, set *limitSet) (*limitSet, error) {
+	sets := &s.chunks[shard].sets
+	if sets.byBytes[string(set.encoded)] == nil {
+		s.setBytes[shard] += len(set.encoded)
+	}
+	return sets.intern(string(set.encoded))
+}
+
 func (s *splitter) flushIfFull(shard uint32) error {
-	if chunk := s.chunks[shard]; chunk.table.Bytes()+chunk.callerMemory.Used() < chunkBytes {
+	if chunk := s.chunks[shard]; chunk.table.Bytes()+chunk.callerMemory.Used()+s.setBytes[shard] < chunkBytes {
 		return nil
 	}
 	return s.flush(shard)
@@ -144,7 +155,7 @@ func (s *splitter) flush(shard uint32) error {
 	if chunk.table.Len() == 0 && len(chunk.holds.byExpiry) == 0 {
 		return nil
 	}
-	s.chunks[shard] = s.newChunk()
+	s.chunks[shard], s.setBytes[shard] = s.newChunk(), 0
 	var file bytes.Buffer
 	c := chunk.Capture()
 	defer c.Release()

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"strings"
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
@@ -17,7 +18,7 @@ import (
 // restoreBackup restores m into a new cluster, and returns a rig for each shard, indexed by shard number. The
 // cluster's time starts at stamp, and its time of day is wall. To simulate failures, it randomly repeats
 // chunks and restarts replicas.
-func restoreBackup(t testing.TB, r *rand.Rand, m *Machine, shards int, stamp uint64, wall int64) []*rig {
+func restoreBackup(t testing.TB, rng *rand.Rand, m *Machine, shards int, stamp uint64, wall int64) []*rig {
 	t.Helper()
 	slots := api.EvenSlotMap(uint32(shards))
 	table := must(slots.Table())
@@ -32,11 +33,11 @@ func restoreBackup(t testing.TB, r *rand.Rand, m *Machine, shards int, stamp uin
 	chunks := make([]int, shards+1)
 	err := m.Split(table, func(shard uint32, chunk []byte) error {
 		chunks[shard]++
-		for range 1 + r.IntN(2) {
-			stamp += r.Uint64N(100 * second)
+		for range 1 + rng.IntN(2) {
+			stamp += rng.Uint64N(100 * second)
 			rigs[shard].apply(EncodeRestoreChunk(stamp, id, chunks[shard], chunk))
 		}
-		if r.IntN(2) == 0 {
+		if rng.IntN(2) == 0 {
 			rigs[shard].m = cloneMachine(t, rigs[shard].m)
 		}
 		return nil
@@ -97,6 +98,18 @@ func TestARestoredBucketDecidesLikeTheOriginal(t *testing.T) {
 	if compared < 1000 {
 		t.Errorf("compared %d buckets, want at least 1000", compared)
 	}
+}
+
+// Each override has its own limits, which can be much larger than its bucket.
+func TestTheSizeOfAChunkIncludesItsLimits(t *testing.T) {
+	r := newRig(t)
+	for i := range 5000 {
+		r.applyOp(1, testSet(strings.Repeat("p", 100), 1, 1, maxPer, int64(1+i)), take(fmt.Sprint(i), 1))
+	}
+	testutil.Must(t, r.m.Split(must(api.EvenSlotMap(1).Table()), func(_ uint32, chunk []byte) error {
+		testutil.Between(t, "bytes in a chunk", len(chunk), 1, chunkBytes)
+		return nil
+	}))
 }
 
 // compareBucket checks that a key has the same state in both machines. It returns false if it skipped the key.
