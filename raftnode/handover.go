@@ -58,7 +58,7 @@ func (n *Node) Drain(ctx context.Context) error {
 	for _, g := range n.groups.All() {
 		if len(g.Successors()) == 0 {
 			return api.NewProblem(api.Conflict,
-				"node %s must keep leading %s: no other healthy node can become leader", n.self.ID.Name(), g)
+				"node %s is not drained: no other healthy node can become leader of %s", n.self.ID.Name(), g)
 		}
 	}
 	if err := n.HandOver(ctx); err != nil {

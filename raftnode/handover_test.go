@@ -23,7 +23,7 @@ func TestTheLastNodeThatCanLeadDoesNotDrain(t *testing.T) {
 		}
 		testutil.Eventually(t, "the last node knows", func() bool { return !last.peers.CanLead(n.self.ID) })
 	}
-	wantRefused(t, api.Conflict, "must keep leading", func() error { return last.Drain(t.Context()) })
+	wantRefused(t, api.Conflict, "no other healthy node", func() error { return last.Drain(t.Context()) })
 	if last.mustNotLead() {
 		t.Error("the last node is draining after it was refused")
 	}
