@@ -27,16 +27,16 @@ func NewBackupWriter(w io.Writer, now int64) *BackupWriter {
 }
 
 // Add writes the snapshot of a group.
-func (a *BackupWriter) Add(group uint32, file io.WriterTo) error {
-	if err := a.w.Record(recFile, binary.LittleEndian.AppendUint32(nil, group)); err != nil {
+func (b *BackupWriter) Add(group uint32, file io.WriterTo) error {
+	if err := b.w.Record(recFile, binary.LittleEndian.AppendUint32(nil, group)); err != nil {
 		return err
 	}
-	_, err := file.WriteTo(byteRecords{a.w})
+	_, err := file.WriteTo(byteRecords{b.w})
 	return err
 }
 
 // Close completes the backup. Without it, the backup is corrupt.
-func (a *BackupWriter) Close() error { return a.w.Close() }
+func (b *BackupWriter) Close() error { return b.w.Close() }
 
 // byteRecords writes each piece of a file as a record.
 type byteRecords struct{ w *Writer }
