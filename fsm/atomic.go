@@ -13,9 +13,8 @@ import (
 //   - A batch may contain only takes. Their Costs and Overdraw are ignored; package limiter rejects them.
 //   - If several takes use the same bucket or pool, each sees the charges of the earlier ones.
 //     Together, they must not cost more than the burst.
-//   - If one take is denied, all are. The results show the limits' values from before the
-//     batch. The binding limit's RetryAfter is the batch's longest wait. After that wait, the batch passes if nobody
-//     else takes tokens.
+//   - If one take is denied, all are. The results show the limits' values from before the batch. The binding
+//     limit's RetryAfter is the batch's longest wait. After that wait, the batch passes if nobody else takes tokens.
 //   - If one operation fails, all do. An operation without an error of its own gets the batch's first
 //     error. If the shard doesn't own one of the slots, all get that error, so that the caller sends the
 //     whole batch elsewhere.

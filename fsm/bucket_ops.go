@@ -104,7 +104,7 @@ func (b *bucket) sync(op *operation, res *result) (changed bool, e opError) {
 
 // describeForCost writes the values of every limit to res. The binding limit is the one with the
 // fewest tokens relative to its burst; the first wins a tie. RetryAfter is the wait for a take of nextCost
-// tokens.
+// tokens, or 0 if nextCost is 0.
 func (b *bucket) describeForCost(res *result, nextCost int64) {
 	res.Limits = res.Limits[:0]
 	var least int64 // tokens left in the binding limit

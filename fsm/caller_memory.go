@@ -28,3 +28,6 @@ const maxCallerMemory = 256 << 20
 
 var errOverQuota = opError{api.TooManyRequests, "your sessions, reservations, " +
 	"permits and request ids have used up your share of this shard's memory; wait until some have expired"}
+
+// expired reports whether an answer saved at stamp has outlived its window.
+func expired(stamp, now, window uint64) bool { return now-stamp >= window }

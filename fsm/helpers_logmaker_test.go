@@ -209,7 +209,7 @@ func (l *logMaker) op(atomic bool) wire.Op {
 	if op.Kind == wire.CommitHold {
 		op.Cost = l.cost() * l.Int64N(3)
 	}
-	if op.Kind.MovesTokens() {
+	if op.Kind.MovesTokensOfKey() {
 		op.Cost = l.cost()
 		if op.Kind == wire.Lease {
 			op.Hold.Need = 1 + l.Int64N(op.Cost)

@@ -89,7 +89,7 @@ func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
 		m.loadOverflow(b, op)
 		res.overflow = true
 	}
-	if op.Kind.MovesTokens() && m.adHocIsFull(b) {
+	if op.Kind.MovesTokensOfKey() && m.adHocIsFull(b) {
 		return errAdHocFull
 	}
 	if e := m.applyToBucket(op, b, res); e.failed() {
@@ -135,7 +135,7 @@ func (m *Machine) checkOp(op *operation) opError {
 		return opErrorOf(err)
 	case op.Kind.MakesHold() && op.Hold.ID.Slot() != op.slot:
 		return opError{api.InvalidRequest, "the id of the hold has another slot than the key"}
-	case op.RequestID != "" && !op.Kind.MovesTokens():
+	case op.RequestID != "" && !op.Kind.MovesTokensOfKey():
 		return opError{api.InvalidRequest, "a " + op.Kind.String() + " takes no request_id"}
 	case !m.owned.has(op.slot):
 		return m.errNotOwned(op.slot)

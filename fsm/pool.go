@@ -27,7 +27,7 @@ var poolKeyHash = api.Hash(poolKey)
 
 func (s *limitSet) poolHash() uint64 { return s.bucketHash(poolKeyHash) }
 
-// updateFromPool copies the pool's levels into b from another bucket of the same policy and moment.
+// joinPool copies the pool's levels into b from another bucket of the same policy and moment.
 func (b *bucket) joinPool(from *bucket) {
 	if b.set == from.set {
 		copy(b.levels[b.set.numKeyLimits:], from.levels[b.set.numKeyLimits:len(b.set.limits)])

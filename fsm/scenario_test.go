@@ -144,7 +144,7 @@ func (s *scenario) parseOp(words []string) (wire.Op, *policy.Set) {
 			s.t.Fatalf("unknown command %s", words[0])
 		}
 	}
-	if op.Kind.MovesTokens() {
+	if op.Kind.MovesTokensOfKey() {
 		op.Cost = 1
 	}
 	hold, holdNumber, costs := &wire.HoldArgs{TTLMS: 60_000, Need: 1}, 0, map[string]int64{}

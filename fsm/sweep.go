@@ -26,9 +26,6 @@ func (m *Machine) expire(budget int) {
 	m.holds.settled.expire(m.stamp, budget)
 }
 
-// expired reports whether an answer saved at stamp has outlived its window.
-func expired(stamp, now, window uint64) bool { return now-stamp >= window }
-
 // sweep checks about budget buckets. It deletes those that are full again and have no holds, because they are
 // equivalent to new ones. It goes in the order of their hashes, and its position is part of the state. How far it
 // goes depends only on the entry and on the number of buckets, not on the layout in memory.

@@ -24,30 +24,6 @@ type Catalog interface {
 	SlotMapVersion() uint64
 }
 
-// NotLeaderForKey returns the error for a key whose shard this node doesn't lead. Unlike a result in a reply, it
-// includes the leader's address.
-func (l *Limiter) NotLeaderForKey(policy, key string) *api.Problem {
-	return l.notLeader(l.shardOf(policy, key))
-}
-
-func (l *Limiter) shardOf(policy, key string) uint32 {
-	if s, ok := l.catalog.LimitSet(policy); ok {
-		return l.catalog.Route(s.Slot(key))
-	}
-	return l.catalog.Route(api.Slot(key))
-}
-
-func (l *Limiter) notLeader(shard uint32) *api.Problem {
-	leader := l.shards.Leader(shard)
-	p := api.NewProblem(api.NotLeader, "this node does not lead shard %d and does not know who does", shard)
-	if leader.Known {
-		p = api.NewProblem(api.NotLeader, "another node leads shard %d", shard)
-		p.Leader = leader.HTTP
-	}
-	p.Shard, p.SlotMapVersion = &shard, l.catalog.SlotMapVersion()
-	return p
-}
-
 // awaitCatalog waits for the catalog to catch up if b names an unknown policy. A node that has just started
 // or was cut off must not claim that a policy doesn't exist. With NoForward it fails at once, because the
 // caller can ask another node. On a removed node it always fails.

@@ -125,7 +125,7 @@ func (pl *plan) checkOp(op *wire.Op, set *policy.Set, policyErr *api.Problem) *a
 	switch {
 	case err != nil:
 		return api.AsProblem(err)
-	case op.RequestID != "" && !op.Kind.MovesTokens():
+	case op.RequestID != "" && !op.Kind.MovesTokensOfKey():
 		return api.NewProblem(api.InvalidRequest, "%s operations can't have a request_id", op.Kind)
 	case b.Atomic && op.Kind != wire.Take:
 		return api.NewProblem(api.InvalidRequest, "an atomic batch can only contain takes, not %s operations", op.Kind)

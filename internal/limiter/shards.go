@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -74,3 +75,27 @@ func (p *Proposal) Done(reply []byte, err error) {
 // withdraw takes the proposal back. If it returns false, the log has claimed it, and the
 // operations may be applied.
 func (p *Proposal) withdraw() bool { return !p.claimed.Swap(true) }
+
+// NotLeaderForKey returns the error for a key whose shard this node doesn't lead. Unlike a result in a reply, it
+// includes the leader's address.
+func (l *Limiter) NotLeaderForKey(policy, key string) *api.Problem {
+	return l.notLeader(l.shardOf(policy, key))
+}
+
+func (l *Limiter) shardOf(policy, key string) uint32 {
+	if s, ok := l.catalog.LimitSet(policy); ok {
+		return l.catalog.Route(s.Slot(key))
+	}
+	return l.catalog.Route(api.Slot(key))
+}
+
+func (l *Limiter) notLeader(shard uint32) *api.Problem {
+	leader := l.shards.Leader(shard)
+	p := api.NewProblem(api.NotLeader, "this node does not lead shard %d and does not know who does", shard)
+	if leader.Known {
+		p = api.NewProblem(api.NotLeader, "another node leads shard %d", shard)
+		p.Leader = leader.HTTP
+	}
+	p.Shard, p.SlotMapVersion = &shard, l.catalog.SlotMapVersion()
+	return p
+}

@@ -56,12 +56,12 @@ func (k Kind) String() string {
 
 // hasCost reports whether operations of this kind always have a cost.
 func (k Kind) hasCost() bool {
-	return k == CommitHold || k.MovesTokens()
+	return k == CommitHold || k.MovesTokensOfKey()
 }
 
-// MovesTokens reports whether operations of this kind take tokens from a key's bucket or return
+// MovesTokensOfKey reports whether operations of this kind take tokens from a key's bucket or return
 // tokens to it. They have a cost, and all but a Lease can have a request id.
-func (k Kind) MovesTokens() bool { return k == Take || k == Refund || k == Sync || k.MakesHold() }
+func (k Kind) MovesTokensOfKey() bool { return k == Take || k == Refund || k == Sync || k.MakesHold() }
 
 // MakesHold reports whether operations of this kind create a hold. Like a take, they have a
 // policy and a key.

@@ -24,7 +24,7 @@ type Proposal interface {
 	Batch() *wire.Batch
 	// Sets returns the limits of each of Batch().Policies.
 	Sets() []*policy.Set
-	// Claim is called once, right before the proposal goes into an entry. It returns false if
+	// Claim is called once, right before the proposal goes into an entry or is refused. It returns false if
 	// the caller has given up. Then the proposal is dropped, and Done is not called.
 	Claim() bool
 	// Done is called once, with the encoded reply or an *api.Problem. It must not block.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/replica"
@@ -60,9 +61,9 @@ func (s *state) load(src *source) (damage []error, err error) {
 		}
 		if l.Type == raft.LogCommand {
 			if _, err := s.machine.Apply(l.Index, l.Data); err != nil {
-				return damage, fmt.Errorf("entry %d of shard %d in %s: %w; "+
+				return damage, fmt.Errorf("entry %d of %s in %s: %w; "+
 					"use the newest version of rlstore that ran in this cluster",
-					l.Index, s.ID, src.path, err)
+					l.Index, describe.ShardName(s.ID), src.path, err)
 			}
 		}
 		s.Index, s.Term, s.Time = l.Index, l.Term, l.AppendedAt
