@@ -37,14 +37,17 @@ func (r *Replica) SnapshotIfDue(ctx context.Context, every, trailing uint64) {
 	}
 	start := time.Now()
 	if err := r.Snapshot(ctx, trailing); err != nil {
-		r.cfg.Logger.Warn("could not take a snapshot; the log keeps growing until one succeeds", "error", err)
+		if ctx.Err() == nil {
+			r.cfg.Logger.Warn("could not take a snapshot; the log keeps growing until one succeeds", "error", err)
+		}
 		return
 	}
 	if damaged != r.atLastSnapshot.damaged {
 		r.cfg.Logger.Warn("a snapshot was damaged, so this node has replaced it; check the disk")
 	}
+	r.cfg.Logger.Info("snapshot taken",
+		"log_bytes", appended-r.atLastSnapshot.appended, "took", time.Since(start).Round(time.Millisecond))
 	r.atLastSnapshot = snapshotCounters{appended, damaged}
-	r.cfg.Logger.Info("snapshot taken", "log_bytes", appended, "took", time.Since(start).Round(time.Millisecond))
 }
 
 // DamagedSnapshots returns how many damaged snapshots were found while the replica was running.
