@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"log/slog"
 	"net"
+	"os"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -93,7 +94,7 @@ func (c *Config) setDefaults() {
 	if c.WallClock == nil {
 		c.WallClock = clustertime.WallClock
 	}
-	c.Memory = cmp.Or(c.Memory, hostMemory())
+	c.Memory = cmp.Or(c.Memory, hostMemory(os.DirFS("/")))
 	if c.Logger == nil {
 		c.Logger = slog.Default()
 	}

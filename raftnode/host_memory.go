@@ -1,34 +1,37 @@
 package raftnode
 
 import (
-	"bytes"
-	"math"
-	"os"
+	"cmp"
+	"io/fs"
+	"path"
 	"strconv"
+	"strings"
 )
 
-// hostMemory returns the host's memory or the container's limit in bytes, whichever is less. It returns
-// 0 if both are unknown, as on systems other than Linux.
-func hostMemory() int64 {
-	least := int64(math.MaxInt64)
+// hostMemory returns the host's memory in bytes, or the limit of this process's container or systemd unit if that is
+// less. It returns 0 if all are unknown, as on systems other than Linux. root is the root directory.
+func hostMemory(root fs.FS) (least int64) {
+	// valueIn returns the rest of the line that follows prefix in a file.
+	valueIn := func(file, prefix string) string {
+		text, _ := fs.ReadFile(root, file)
+		_, rest, _ := strings.Cut(string(text), prefix)
+		line, _, _ := strings.Cut(strings.TrimSpace(rest), "\n")
+		return strings.TrimSuffix(line, " kB")
+	}
+	ownCgroup := valueIn("proc/self/cgroup", "0::")
 	for _, f := range []struct {
 		file, prefix string
 		unit         int64
 	}{
-		{"/proc/meminfo", "MemTotal:", 1 << 10},
-		{"/sys/fs/cgroup/memory.max", "", 1},
-		{"/sys/fs/cgroup/memory/memory.limit_in_bytes", "", 1},
+		{"proc/meminfo", "MemTotal:", 1 << 10},
+		{"sys/fs/cgroup/memory.max", "", 1},
+		{path.Join("sys/fs/cgroup", ownCgroup, "memory.max"), "", 1},
+		{"sys/fs/cgroup/memory/memory.limit_in_bytes", "", 1},
 	} {
-		text, _ := os.ReadFile(f.file)
-		if words := bytes.Fields(bytes.TrimPrefix(text, []byte(f.prefix))); len(words) > 0 {
-			// Accept only 50 bits, because cgroup v1 reports "no limit" as a huge number.
-			if n, err := strconv.ParseInt(string(words[0]), 10, 50); err == nil && n > 0 {
-				least = min(least, n*f.unit)
-			}
+		// Accept only 50 bits, because cgroup v1 reports "no limit" as a huge number.
+		if n, err := strconv.ParseInt(valueIn(f.file, f.prefix), 10, 50); err == nil && n > 0 {
+			least = min(cmp.Or(least, n*f.unit), n*f.unit)
 		}
-	}
-	if least == math.MaxInt64 {
-		return 0
 	}
 	return least
 }
