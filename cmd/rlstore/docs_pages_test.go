@@ -24,7 +24,7 @@ import (
 // to bottom in one shell and an empty directory, as a reader would:
 //
 //   - A block of sh is run. "rlstore dev" runs in the background, until the page starts
-//     nodes of its own.
+//     nodes of its own. If the page starts no nodes at all, it runs from the beginning.
 //   - A block right after it, marked as json or not at all, is its output.
 //   - A block that begins with a comment like "# api.yaml" is saved as that file.
 //
@@ -34,7 +34,7 @@ func TestPagesShowWhatHappens(t *testing.T) {
 	for _, page := range []string{
 		"README.md", "docs/get-started.md", "docs/choose-a-policy.md", "docs/policies.md",
 		"docs/other-languages.md", "docs/production.md", "docs/security.md", "docs/runbooks.md", "docs/dashboard.md",
-		"docs/envoy.md", "docs/redis.md", "docs/llm-budgets.md",
+		"docs/envoy.md", "docs/redis.md", "docs/llm-budgets.md", "docs/practice.md",
 	} {
 		t.Run(filepath.Base(page), func(t *testing.T) {
 			t.Parallel()
@@ -143,6 +143,9 @@ func pageScript(t *testing.T, page string) (script string, commands []pageComman
 		}
 		script += strings.Replace(text, "rlstore dev\n", "start_dev\n", 1)
 		script += "printf '" + exitCodeMark + "%s" + exitCodeMark + "' $?\n"
+	}
+	if !strings.Contains(script, "start_dev") && !strings.Contains(script, "rlstore serve") {
+		script = "start_dev >/dev/null\n" + script
 	}
 	return script, commands
 }
