@@ -63,7 +63,7 @@ func (cmd *DeleteOverride) apply(v *View, now uint64) *Result {
 	}
 	o := old.overrides.get(cmd.Key)
 	if o == nil {
-		return rejected(api.NotFound, "the policy %s has no override for %.140q", cmd.Policy, cmd.Key)
+		return rejected(api.NotFound, "policy %q has no override for %.140q", cmd.Policy, cmd.Key)
 	}
 	v.storePolicy(old.Doc, old.overrides.without(o), old.history.with(&api.PolicyRevision{
 		Revision: v.Revision, Change: api.OverrideRemoved, TimeNS: now, Override: cmd.Key,

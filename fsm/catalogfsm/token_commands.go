@@ -98,7 +98,7 @@ func (cmd *PutToken) apply(v *View, now uint64) *Result {
 	case old != nil && bytes.Equal(old.Hash, t.Hash): // a retry
 		return &Result{Token: &doc, Unchanged: true}
 	case old != nil:
-		return rejected(api.Conflict, "there is already a token %s; revoke it first, or use another name", t.Name)
+		return rejected(api.Conflict, "there is already a token %q; revoke it first, or use another name", t.Name)
 	case v.tokens[[32]byte(t.Hash)] != nil:
 		return rejected(api.Conflict, "another token has the same secret")
 	case len(v.tokens) >= maxTokens:

@@ -103,7 +103,8 @@ func OpenNodeFile(d Disk, path string) (*NodeFile, error) {
 			"run the version that wrote it, or start with an empty directory and lose the policies and buckets",
 			path, state.Layout, layout)
 	case err != nil:
-		return nil, fmt.Errorf("%s is damaged: %w; restore it, or start with an empty directory",
+		return nil, fmt.Errorf("%s is damaged: %w; restore it from a backup, "+
+			"or start with an empty directory and run 'rlstore cluster replace'",
 			filepath.Join(path, "node.json"), err)
 	}
 	f := &NodeFile{disk: d}

@@ -212,7 +212,7 @@ func membersText(c *api.Cluster) string {
 func readCluster(ctx context.Context, c *client.Client, role api.Role) (api.Cluster, error) {
 	cluster, err := c.Cluster(ctx)
 	if err == nil && cluster.Redacted {
-		err = fmt.Errorf("this needs an access token that has the %s role and is not limited to namespaces", role)
+		err = fmt.Errorf("this needs an access token with the %s role for the whole cluster", role)
 	}
 	return cluster, err
 }

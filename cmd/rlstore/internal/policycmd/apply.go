@@ -27,10 +27,13 @@ func newApply(a *cli.App) *cobra.Command {
 		Long: `Create or replace the policies in YAML or JSON files. Separate several policies with "---".
 If any of them has errors, nothing changes. Otherwise, they are applied in order until one fails.
 
-For a dry run, use 'rlstore policy diff'. Both commands warn if you rename a limit, because a renamed limit starts full.
-They also warn if the file's revision is out of date, because the file may undo someone else's edit. In that case, this
-command asks for confirmation if it is running on a terminal. It always asks before it adds or removes a pool, because
-all of the policy's buckets then start full.`,
+For a dry run, use 'rlstore policy diff'. Both commands warn you if:
+
+  - You rename a limit. A renamed limit starts full.
+  - The file's revision is out of date, so it may undo someone else's edit. On a terminal,
+    this command then asks for confirmation.
+  - You add or remove a pool. All of the policy's buckets then start full, so this command
+    asks for confirmation.`,
 		Example: `  rlstore policy apply -f api.yaml
   rlstore policy apply -f policies/
   echo '{name: api, limits: [{rate: 100, per: 1s}]}' | rlstore policy apply -f -`,
