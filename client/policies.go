@@ -67,7 +67,7 @@ func (c *Client) Revert(ctx context.Context, name string, revision uint64, opts 
 // revision. If another change gets there first, retryOnConflict starts over.
 //
 // It also starts over if a reply was lost. So if someone else edits the policy between two attempts, the change may be
-// applied both before and after that edit. Callers who need to prevent that use [IfMatch].
+// applied both before and after that edit. To prevent that, use [IfMatch].
 func (c *Client) retryOnConflict(ctx context.Context, req *jsonRequest) error {
 	var wait backoff.Backoff
 	for {

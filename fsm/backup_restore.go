@@ -37,7 +37,7 @@ func EncodeRestoreEnd(stamp, id uint64, replace bool) []byte {
 // restoreState tracks restores from a backup.
 type restoreState struct {
 	lastFinished uint64 // id of the last restore that replaced the buckets
-	id           uint64 // of the restore in progress, or 0
+	id           uint64 // id of the restore in progress, or 0
 	chunks       [][]byte
 }
 

@@ -133,7 +133,7 @@ func (s *splitter) addHold(shard uint32, old *hold) (err error) {
 	return s.flushIfFull(shard)
 }
 
-// intern returns the copy of a set in the chunk for a shard.
+// intern returns the copy of set that belongs to the shard's chunk.
 func (s *splitter) intern(shard uint32, set *limitSet) (*limitSet, error) {
 	sets := &s.chunks[shard].sets
 	if sets.byBytes[string(set.encoded)] == nil {

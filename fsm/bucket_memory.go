@@ -82,7 +82,7 @@ func (m *Machine) adHocIsFull(b *bucket) bool {
 	}
 	setBytes := s.usage.sets * bytesPerSet
 	if !b.place.Found {
-		// This is the cutoff for overflow buckets. It is three times the one that hasRoom applies to new keys.
+		// This is the cutoff for overflow buckets. It is three times hasRoom's cutoff for new keys.
 		return s.usage.bytes+setBytes > 3*m.freeMemory()
 	}
 	return setBytes > m.freeMemory() && m.table.Get(b.place).SetID() != s.id

@@ -11,7 +11,7 @@ import (
 //   - [session] stores the reply to a whole batch, until the client acknowledges it.
 //
 // Without its saved answer, a retry could be charged twice, so no answer is removed before it expires. Instead, the
-// shard rejects a caller's new holds and answers once that caller uses as much memory as remains free.
+// shard rejects a caller's new holds and answers once that caller uses as much memory as is still free.
 
 // Replicas must agree, so memory is estimated from the contents of each hold or answer. These numbers are part of
 // the format.

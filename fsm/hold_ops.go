@@ -189,9 +189,9 @@ func (m *Machine) settle(live *hold, by wire.Kind, p price) *settledHold {
 // For example, a limit with a burst of 100 has 80 left after a reservation of 20. A final cost of 5 refunds 15. A
 // final cost of 500 charges only 180 more, which leaves a debt of 100, so 200 are committed.
 //
-// If all limits have the same cost, the one that can be charged least caps the charge for all. With per-limit costs,
-// each is capped separately, and ended describes the limit with the highest estimate. In a tie, it describes the one
-// that changed most.
+// If all limits have the same cost, the limit with the least room caps the charge for all of them. With per-limit
+// costs, each is capped separately, and ended describes the limit with the highest estimate. In a tie, it describes
+// the one that changed most.
 func (m *Machine) settleReservation(h *hold, final price, ended *settledHold) {
 	ended.committed = h.cost
 	uniform := h.costs == "" && final.named == ""

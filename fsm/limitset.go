@@ -46,7 +46,7 @@ type limitSet struct {
 	numKeyLimits int    // limits[:numKeyLimits] apply per key; the rest belong to the pool
 	pooled       bool   // the policy has a pool
 	slot         uint16 // if pooled, the slot that all keys share
-	poolBurst    int64  // the largest cost that can pass the pool
+	poolBurst    int64  // the largest cost that the pool can allow
 
 	usage      *usage // all sets of a policy share one
 	limitsHash uint64 // sets with equal limits share their overflow buckets

@@ -16,7 +16,7 @@ const requestIDWindow = 5 * 60 * 1_000_000_000
 // requestIDStore remembers the results of operations with a request id, in the order in which they were
 // applied. It doesn't remember errors, because a failed operation applies nothing. Each caller has its own ids.
 //
-// To save memory, results stay encoded. A snapshot has the same bytes, each result after the u32 number of its set:
+// To save memory, results stay encoded. A snapshot stores the same bytes, prefixed with the set's number as a u32:
 //
 //	u64      fingerprint
 //	u8       length of the request id, and its bytes
@@ -35,7 +35,7 @@ type requestIDStore struct {
 	callerMemory *fair.Share
 }
 
-// savedResult is an encoded result, with the fields that find and expire need.
+// savedResult is an encoded result, plus the fields needed to look it up and expire it.
 type savedResult struct {
 	encoded string
 	set     *limitSet
@@ -44,7 +44,7 @@ type savedResult struct {
 }
 
 func (saved *savedResult) requestID() string {
-	const offset = 8 // where the id's length is
+	const offset = 8 // position of the id's length byte
 	return saved.encoded[offset+1:][:saved.encoded[offset]]
 }
 
@@ -63,7 +63,7 @@ const (
 	savedShadowed = 1 << 7
 )
 
-// savedHasCaller is a flag in the byte with the number of limits.
+// savedHasCaller is a flag in the byte that holds the number of limits.
 const savedHasCaller = 1 << 7
 
 // fingerprint identifies an operation. A retry has the same fingerprint, even if the policy was edited in

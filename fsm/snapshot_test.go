@@ -24,7 +24,7 @@ func TestADamagedSnapshotChangesNothing(t *testing.T) {
 	}
 	m := r.m
 	file := takeSnapshot(t, m)
-	r.apply(log.entry()) // so that even a complete load would show
+	r.apply(log.entry()) // so that the test notices even if the whole snapshot is loaded
 	before := takeSnapshot(t, m)
 	for i := 0; i < len(file); i += 1 + len(file)/5 {
 		bad := bytes.Clone(file)

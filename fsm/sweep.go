@@ -13,7 +13,7 @@ const (
 	expirePerOp    = 2    // and for each of its operations
 	expirePerTick  = 4096 // expired holds settled for a tick
 
-	// forgetPerEntry is how many expired answers an entry removes beyond the number that it can add.
+	// forgetPerEntry is how many expired answers an entry removes, on top of one for each answer it can add.
 	forgetPerEntry = 1024
 )
 

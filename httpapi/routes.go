@@ -94,7 +94,7 @@ var boundedRoutes = []Route{
 	route("denials", "GET /v1/denials?key&policy&since&until&limit", read, namespaced, (*Handler).searchDenials),
 }
 
-// unboundedRoutes are the others. Probes must work under overload, and long-lived connections
+// unboundedRoutes are the remaining routes. Probes must work under overload, and long-lived connections
 // have no deadline.
 var unboundedRoutes = []Route{
 	route("snapshot-save", "GET /v1/snapshot", admin, clusterWide, (*Handler).saveBackup),

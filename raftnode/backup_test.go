@@ -112,7 +112,7 @@ func TestARestoreReplacesEverythingOrNothing(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
-	// The catalog's chunks come last. They wait for the fault, so that it can't come too late on a slow machine.
+	// The catalog's chunks come last. They wait for the fault, so that the fault isn't too late on a slow machine.
 	c.nodes[0].Backups.ChangeCatalog = func(ctx context.Context, cmd catalogfsm.Command) (catalogfsm.Result, error) {
 		if cmd.AddRestoreChunk != nil {
 			wg.Wait()

@@ -9,9 +9,9 @@ import (
 )
 
 // hostMemory returns the host's memory in bytes, or the limit of this process's container or systemd unit if that is
-// less. It returns 0 if all are unknown, as on systems other than Linux. root is the root directory.
+// less. It returns 0 if none is known, as on systems other than Linux. root is the root directory.
 func hostMemory(root fs.FS) (least int64) {
-	// valueIn returns the rest of the line that follows prefix in a file.
+	// valueIn finds prefix in a file and returns the rest of that line.
 	valueIn := func(file, prefix string) string {
 		text, _ := fs.ReadFile(root, file)
 		_, rest, _ := strings.Cut(string(text), prefix)

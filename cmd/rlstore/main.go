@@ -1,8 +1,8 @@
 // Command rlstore runs the nodes of a rate-limit store, and has commands to use and manage it.
 //
 // This package only arranges the commands. They are defined in the internal/*cmd packages, and their shared code is
-// in internal/cli. The transcripts in testdata/script test most of them. The others are run by the tests
-// of the docs, or in cluster-test.
+// in internal/cli. The transcripts in testdata/script test most of them. The documentation tests and
+// cluster-test cover the rest.
 package main
 
 import (

@@ -94,7 +94,7 @@ func startDev(ts *testscript.TestScript, _ bool, args []string) {
 	dev := []string{"dev", "--http-port", ts.Getenv("HTTP"), "--raft-port", ts.Getenv("RAFT")}
 	*cmd = *exec.Command("rlstore", append(dev, args...)...)
 	cmd.Dir, cmd.Stderr = ts.MkAbs("."), new(strings.Builder)
-	cmd.Env = append(os.Environ(), "TMPDIR="+ts.Getenv("TMPDIR")) // if it is killed, it can't delete its data
+	cmd.Env = append(os.Environ(), "TMPDIR="+ts.Getenv("TMPDIR")) // a killed process can't delete its data
 	stdout, err := cmd.StdoutPipe()
 	ts.Check(err)
 	ts.Check(cmd.Start())

@@ -203,8 +203,8 @@ func (l *Limit) UndoCharge(v *Level, at Moment, tokens int64, oldLimit *Limit, c
 	return l.Refund(v, tokens)
 }
 
-// MaxCharge returns how many tokens can be charged before the debt reaches one burst, or the most that a level
-// can store.
+// MaxCharge returns how many tokens can be charged before the debt reaches one burst or the largest debt that a
+// level can store, whichever is smaller.
 func (l *Limit) MaxCharge(v Level, now uint64) int64 {
 	return max(0, l.Left(v, now)-max(-l.Burst, l.Burst-MaxBurst))
 }

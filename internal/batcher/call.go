@@ -37,7 +37,7 @@ type Failure struct {
 	MaybeApplied bool         // the shard may have applied it, or may still do so
 	Refusal      *api.Problem // a refusal that a retry would also get; may be nil
 	LastErr      error        // what went wrong in the last attempt; may be nil
-	StopErr      error        // why there are no more attempts, if Refusal is nil
+	StopErr      error        // why the retries stopped, if Refusal is nil
 }
 
 // ErrBreakerOpen is the [Failure.StopErr] of items that were not sent because their shard is down.

@@ -17,7 +17,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// fakeCluster gives the responses that a test scripts. Keys belong to shard 1, unless the test has moved them.
+// fakeCluster responds according to a test's script. Keys belong to shard 1, unless the test has moved them.
 type fakeCluster struct {
 	*Senders
 	t *testing.T
@@ -25,7 +25,7 @@ type fakeCluster struct {
 	mu     sync.Mutex
 	script []response        // for the next attempts; after that, they succeed
 	sent   []string          // for each batch that went out, its sequence number and keys, such as "1:a,b"
-	acked  []uint64          // for each of them, up to which number it acknowledges replies
+	acked  []uint64          // for each of those batches, the highest sequence number it acknowledges
 	shards map[string]uint32 // by key
 }
 

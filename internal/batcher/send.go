@@ -30,7 +30,7 @@ var (
 	errRetriedTooLong = errors.New("the batch was retried for too long")
 )
 
-// send sends a batch, and repeats it for as long as that is safe and may help. If items are left without a result,
+// send sends a batch, and retries as long as that is safe and might help. If items are left without a result,
 // refusal and stopErr go into their [Failure]. ctx ends if all callers have left, the senders are closed, or
 // RetryFor has passed.
 //

@@ -159,7 +159,7 @@ func (s *Sender) work() {
 // its connection.
 const cancelDelay = 100 * time.Millisecond
 
-// withdraw immediately hands a part back to its call, unless the call already has it. stopErr is why the caller has
+// withdraw immediately hands a part back to its call, unless the call already has it. stopErr says why the caller
 // stopped waiting.
 func (s *Sender) withdraw(p *part, stopErr error) {
 	s.mu.Lock()

@@ -26,7 +26,7 @@ func nodeName(cluster string) string { return "node." + cluster }
 
 // Files names the certificates of a node. Dir or HTTPCert must be set.
 type Files struct {
-	Dir         string // has the certificates for both ports
+	Dir         string // contains the certificates for both ports
 	ClusterName string
 	// HTTPCert and HTTPKey, if set, replace the certificate in Dir for the API port.
 	HTTPCert, HTTPKey string

@@ -43,7 +43,7 @@ func Classify(u *url.URL, err error) error {
 		text = "speaks http, not https. Correct the endpoint, or give the node a certificate"
 	case errors.As(err, &unknown):
 		text = "has a certificate from a CA that is not trusted here. " +
-			"Check that --tls-ca (in Go: client.WithTLS) has this cluster's ca.crt"
+			"Check that --tls-ca (in Go: client.WithTLS) contains this cluster's ca.crt"
 	case errors.As(err, &name):
 		text = fmt.Sprintf("has a certificate for %s, not for %s. "+
 			"Use a name from the certificate, or create one for this name",

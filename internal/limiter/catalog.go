@@ -13,8 +13,8 @@ import (
 type Catalog interface {
 	// CatalogCurrent reports whether the copy is up to date. If not, it may lack policies.
 	CatalogCurrent() bool
-	// CheckMembership returns a problem if the node was removed from its cluster. Then the copy is out of
-	// date, and the node must not decide anything.
+	// CheckMembership returns a problem if the node was removed from its cluster. In that case, the copy is out
+	// of date, and the node must not decide anything.
 	CheckMembership() error
 	// LimitSet returns the limits of a policy.
 	LimitSet(name string) (*policy.Set, bool)

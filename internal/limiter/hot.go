@@ -78,8 +78,8 @@ func (h *hotKeys) mark(now time.Duration, id bucketID) {
 	h.keys[id.clone()] = &hotKey{until: now + hotDuration}
 }
 
-// countTakes counts the takes of each key, and makes those with many takes hot. The leader of a
-// shard calls it while many batches wait.
+// countTakes counts the takes for each key, and marks the busy keys as hot. A shard's leader calls it
+// while many batches are waiting.
 func (h *hotKeys) countTakes(now time.Duration, part *batchPart) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -32,7 +32,7 @@ func (l *Limiter) decideFromMemory(ctx context.Context, pl *plan) {
 	}
 }
 
-// waitingTake is a take that waits for a lease.
+// waitingTake is a take that is waiting for a lease.
 type waitingTake struct {
 	op       *plannedOp
 	decision membucket.Decision

@@ -23,7 +23,7 @@ type resolver struct {
 	catalog     Catalog
 	allowInline bool
 	inline      *lru.Cache[string, *policy.Set] // parsed limits by their JSON
-	external    *lru.Cache[string, *policy.Set] // parsed limits by their [wire.ExternalName] name
+	external    *lru.Cache[string, *policy.Set] // parsed limits, keyed by [wire.ExternalName]
 }
 
 func newResolver(catalog Catalog, allowInline bool) resolver {

@@ -170,7 +170,7 @@ func (n *Node) LimitSet(name string) (*policy.Set, bool) { return n.CatalogView(
 func (n *Node) Route(slot uint16) uint32                 { return n.CatalogView().Route(slot) }
 func (n *Node) SlotMapVersion() uint64                   { return n.CatalogView().SlotMapVersion() }
 
-// NewStore returns a store without a disk, other nodes or policies. It only knows external limits.
+// NewStore returns a store with no disk, no other nodes and no policies. It only knows external limits.
 func NewStore() (adapter.Store, error) {
 	node, err := New(Config{Shards: 1, BucketMemory: 256 << 20, Now: time.Now})
 	if err != nil {

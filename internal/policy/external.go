@@ -16,7 +16,7 @@ import (
 //   - httpapi/operation.go and respapi/takes.go reject their names. That is not a security boundary, because a
 //     binary batch accepts them.
 
-// ParseExternal returns the limits for a name that [wire.ExternalName] made.
+// ParseExternal returns the limits for a name created by [wire.ExternalName].
 func ParseExternal(external string) (*Set, error) {
 	name, l, err := wire.ParseExternal(external)
 	amountsOK := min(l.Rate, l.Burst) >= 1 && max(l.Rate, l.Burst) <= api.MaxCost

@@ -43,7 +43,7 @@ type SteadyClock struct {
 	clock Clock
 
 	mu          sync.Mutex // also held while the clock is read, so that readings keep their order
-	lastReading int64      // the reading up to which time is counted
+	lastReading int64      // time has been counted up to this reading
 	elapsed     int64      // the time measured so far
 	jumps       uint64     // steps of more than maxStep, in either direction
 }

@@ -42,7 +42,7 @@ type NodeState struct {
 	Sum string `json:"crc32c,omitempty"`
 }
 
-// SetFormat sets ClusterFormat. It leaves format 1 out, because versions from before that field would reject the file.
+// SetFormat sets ClusterFormat. It omits format 1, because versions that predate the field would reject the file.
 func (state *NodeState) SetFormat(format uint8) {
 	if format > 1 {
 		state.ClusterFormat = format

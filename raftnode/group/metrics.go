@@ -52,7 +52,7 @@ func (g *Group) collect(ch chan<- prometheus.Metric) {
 	report("applied_lag_entries", float64(r.Commit-r.Dispatched),
 		"Committed entries not yet given to the state machine. Investigate if it stays above 16 for minutes.")
 	report("log_appended_bytes_total", float64(g.Replica.AppendedBytes()),
-		"Bytes appended to the log. At startup, it begins with the size of the log.")
+		"Bytes appended to the log. The count starts at the log's size at startup.")
 	report("repairing", oneIf(g.repairing.Load()),
 		"1 while this node is repairing its replica's damaged files. Investigate if it lasts for many minutes.")
 	report("repairs_total", oneIf(g.wasDamaged),

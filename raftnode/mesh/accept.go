@@ -133,7 +133,8 @@ func (p *Port) refuse(c net.Conn, from Identity, err error) {
 
 var errOtherCluster = &RefusedError{Reason: "belongs to another cluster"}
 
-// RecentForeignNode returns the IP address of a node of another cluster that has called in the last 10 seconds, or "".
+// RecentForeignNode returns the IP address of a node from another cluster that connected in the last 10 seconds,
+// or "" if there is none.
 // Such a node calls every second, for as long as it mistakes this one for a peer.
 func (p *Port) RecentForeignNode() string {
 	p.mu.Lock()

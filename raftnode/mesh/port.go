@@ -50,7 +50,7 @@ type Port struct {
 	handshakeTimeout time.Duration // shorter in tests
 	pingTimeout      time.Duration // shorter in tests
 
-	tasks sync.WaitGroup // a task starts from another one, or under mu while the port is open
+	tasks sync.WaitGroup // start a task only from another task, or under mu while the port is open
 
 	mu            sync.Mutex   // guards the rest
 	handshakes    []*handshake // oldest first

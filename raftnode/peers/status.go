@@ -35,7 +35,7 @@ type Status struct {
 	Observation `json:"-"`
 }
 
-// Notices are about the node that sent a status request. They appear only in answers.
+// Notices concern the node that sent the status request. They appear only in answers.
 type Notices struct {
 	// YouAreRemoved says that the cluster has removed the sender.
 	YouAreRemoved bool `json:"you_are_removed,omitempty"`

@@ -56,5 +56,5 @@ func (r *Replica) Dispatched() uint64 { return r.raft.AppliedIndex() }
 // LastCommand returns the stamp and index of the last command that the state machine has applied.
 func (r *Replica) LastCommand() (stamp, index uint64) { return r.cfg.Machine.Last() }
 
-// AppendedBytes returns the size of the log when it was opened, plus all that was appended since.
+// AppendedBytes returns the size of the log when it was opened, plus everything appended since then.
 func (r *Replica) AppendedBytes() uint64 { return r.log.AppendedBytes() }

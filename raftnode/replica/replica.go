@@ -19,7 +19,7 @@ import (
 
 // Config is what a replica needs from its node.
 type Config struct {
-	ID          uint32 // of the group; 0 is the catalog
+	ID          uint32 // the group's id; 0 is the catalog
 	MemberID    member.ID
 	Machine     StateMachine
 	ClusterTime *clustertime.Timekeeper // created before the log is opened
@@ -28,7 +28,7 @@ type Config struct {
 	Addresses   raft.ServerAddressProvider // current addresses of the members
 	// FirstStart means that the node has never opened all its groups, so the log may not exist yet.
 	FirstStart bool
-	// FirstMembers lists the members of a new group. It is nil if the group exists already.
+	// FirstMembers lists the members of a new group. It is nil if the group already exists.
 	FirstMembers []member.Member
 
 	// Format returns the format that the cluster has agreed on.

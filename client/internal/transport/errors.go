@@ -26,7 +26,7 @@ func (e *NotANodeError) Error() string {
 
 func (e *NotANodeError) Unwrap() error { return e.Err }
 
-// IsPermanentAtNode reports whether a retry at the same node would fail, too.
+// IsPermanentAtNode reports whether a retry on the same node would also fail.
 func IsPermanentAtNode(err error) bool {
 	var p *api.Problem
 	if errors.As(err, &p) {

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// OpenTerminal returns both ends of a pseudoterminal: the one at which a user types and reads, and the program's.
+// OpenTerminal returns both ends of a pseudoterminal: the user's end and the program's end.
 func OpenTerminal(t testing.TB) (user, terminal *os.File) {
 	user, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
 	if err != nil {

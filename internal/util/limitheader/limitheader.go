@@ -30,7 +30,8 @@ func (f *Fields) Add(name string, quota, remaining int64, window time.Duration, 
 	f.states += `"` + name + `";r=` + integer(remaining) + ";t=" + integer(waitSeconds)
 }
 
-// AddTo adds the headers RateLimit-Policy and RateLimit. Both are lists, so those of other middleware stay.
+// AddTo adds the headers RateLimit-Policy and RateLimit. Both are lists, so it keeps any values that other
+// middleware has set.
 func (f *Fields) AddTo(h http.Header) {
 	// Header.Add would canonicalize the name to "Ratelimit".
 	h["RateLimit-Policy"] = append(h["RateLimit-Policy"], f.policies)

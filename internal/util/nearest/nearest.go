@@ -8,7 +8,7 @@ import "strings"
 func Word(typed string, known []string) (best string) {
 	least := (len(typed)+1)/3 + 1
 	for _, k := range known {
-		if len(typed) > 2*len(k) { // too long to match, and it may be a huge word from a request
+		if len(typed) > 2*len(k) { // too long to match; a word from a request can be huge
 			continue
 		}
 		if d := distance(strings.ToLower(typed), strings.ToLower(k)); d < least {
