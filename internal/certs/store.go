@@ -137,7 +137,8 @@ func (s *Store) Problem() string {
 func (s *Store) Warnings() (list []string) {
 	if err := s.broken.Load(); err != nil {
 		list = append(list,
-			fmt.Sprintf("the new certificate files cannot be used, so the old certificates stay in use: %v", *err))
+			fmt.Sprintf("the new certificate files cannot be used, so the old certificates stay in use: %v. "+
+				"Fix the files before you restart, or the node won't start", *err))
 	}
 	current := s.current.Load()
 	for _, c := range slices.Compact([]*certificate{current.node, current.api}) {

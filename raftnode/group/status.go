@@ -63,7 +63,7 @@ func (g *Group) WhyNotReady() string {
 	case dispatched+peers.MaxLag < committed:
 		return fmt.Sprintf("this node is %d entries behind", committed-dispatched)
 	case !g.Replica.IsVoter(g.self): // a rolling restart must wait for the vote
-		return "this node has no vote yet"
+		return "this node has no vote"
 	}
 	return ""
 }

@@ -30,7 +30,8 @@ func NewStatus(a *cli.App) *cobra.Command {
 		Long: `Show whether the cluster is healthy, what to do if it isn't, and a row for each node.
 
 A cluster is degraded if it works but needs attention, for example because a node is down. It
-is unhealthy if it can't decide takes.
+is unhealthy if it can't decide takes. If a node hangs or loses power, it takes about three
+seconds to show as unreachable.
 
 Exit codes: 0 healthy, 1 degraded or unhealthy, 11 no node responds.`,
 		Example: `  rlstore status
