@@ -18,7 +18,7 @@ CLUSTER = ./cluster-test/...
 # With the same settings everywhere, all targets share their compiled packages. Only the race detector needs cgo.
 export CGO_ENABLED = 0
 race: export CGO_ENABLED = 1
-# By default, each test program sleeps for a second before it exits.
+# The race detector would otherwise sleep for a second at the end of each test program.
 race: export GORACE = atexit_sleep_ms=0
 # make lint runs go vet, so the tests don't repeat it.
 TEST = $(GO) test -vet=off

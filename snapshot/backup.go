@@ -49,8 +49,8 @@ func (r byteRecords) Write(p []byte) (int, error) {
 }
 
 // ReadBackup calls visit for each file in a backup, in order. It returns the time of day
-// at which the backup was written. Don't use anything from the backup unless the error is nil, because
-// ReadBackup can't tell whether the backup is complete until it reaches the end.
+// at which the backup was written. A backup may turn out to be incomplete at its very end, so don't use what
+// visit has read until ReadBackup succeeds.
 func ReadBackup(r io.Reader, visit func(group uint32, file io.Reader) error) (written int64, err error) {
 	in, err := NewReader(r)
 	if err != nil {

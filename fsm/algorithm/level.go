@@ -9,7 +9,7 @@ type Level struct {
 	Tokens int64
 
 	Fraction    uint64 // token bucket: part of another token, in units of 1/per
-	WindowStart int64  // fixed window: the time of day at which the window for Tokens started; may be before 1970
+	WindowStart int64  // fixed window: the time of day at which its window started; may be before 1970
 	NextPermit  uint64 // concurrency: if no permit is left, the stamp at which the next one is free
 
 	// Sliding window: the tokens charged to each window. The current one contains the bucket's stamp.

@@ -53,7 +53,8 @@ func Classify(u *url.URL, err error) error {
 			"Renew the certificate, or correct this machine's clock",
 			formatUTC(invalid.Cert.NotBefore), formatUTC(invalid.Cert.NotAfter), formatUTC(time.Now()))
 	case strings.HasSuffix(err.Error(), "tls: certificate required"): // package tls exports no error for this
-		text = "requires a client certificate. If this is a node's raft port, use its HTTP port instead (default: 8101)"
+		text = "requires a client certificate. If this is a node's raft port, use its HTTP port (default: 8101). " +
+			"If it is a proxy, set --tls-cert and --tls-key"
 	case errors.Is(err, context.Canceled):
 		return err // the node may be fine
 	default:

@@ -115,7 +115,7 @@ func (s *Service) storeUpload(r io.Reader) (*os.File, error) {
 	return nil, api.NewProblem(api.InvalidRequest, "the snapshot upload failed, so nothing was changed: %v", err)
 }
 
-// wholeFile returns a reader for the whole file.
+// wholeFile reads a file from its start, whatever its current offset is.
 func wholeFile(file *os.File) io.Reader { return io.NewSectionReader(file, 0, math.MaxInt64) }
 
 // checkEmpty returns an error if the cluster has policies or buckets.

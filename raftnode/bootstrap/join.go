@@ -90,8 +90,8 @@ func (b *Bootstrap) WarnAboutJoinAddrs(ctx context.Context) {
 		}
 		var refused *mesh.RefusedError
 		if _, err := b.peers.Ask(ctx, member.Member{Raft: addr}); errors.As(err, &refused) && !refused.Retryable {
-			b.logger.Warn("the node at a --join address refuses this node, which stays in its own cluster. "+
-				"To move it to another cluster, start it with an empty data directory",
+			b.logger.Warn("a node listed in --join rejects this node, so this node stays in its own cluster. "+
+				"To move this node to another cluster, start it with an empty data directory",
 				"cluster", b.nodeFile.Get().ClusterID, "error", err)
 		}
 	}

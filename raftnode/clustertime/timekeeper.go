@@ -20,7 +20,7 @@ type Timekeeper struct {
 	mu        sync.Mutex // guards the rest
 	arrivedAt int64      // when the newest stamp arrived, or a later reading of steady
 
-	// Cluster time was base when steady read baseAt. Set when this node becomes leader.
+	// When steady showed baseAt, cluster time was base. BecomeLeader sets both.
 	base   uint64
 	baseAt int64
 }

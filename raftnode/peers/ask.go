@@ -84,7 +84,7 @@ func (t *Tracker) recordConfigProblem(id member.ID, err error) {
 		if cause := mesh.CertificateError(err); cause != nil {
 			p.configProblem = cause.Error() + ". Check its --certs-dir"
 		} else if refused, ok := errors.AsType[*mesh.RefusedError](err); ok && !refused.Retryable {
-			p.configProblem = refused.Error() + ". Check its --data-dir and its version, or replace it"
+			p.configProblem = refused.Error() + ". Check its --data-dir and its version, or replace the node"
 		}
 	}
 }
