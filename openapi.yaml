@@ -1758,6 +1758,7 @@ components:
         reachable: {type: boolean}
         draining: {type: boolean}
         disk_free_bytes: {type: integer}
+        fsync_interval_ms: {type: integer, description: "its --fsync-interval; absent if takes wait for the disk"}
         disk_size_bytes: {type: integer}
         certificate_expires_at: {type: string, format: date-time}
         version: {type: string}
@@ -1790,6 +1791,7 @@ components:
         applied_index: {type: integer, minimum: 0}
         lag: {type: integer, minimum: 0}
         repairing: {type: boolean, description: "its files were damaged; it doesn't vote until it has copied the data from the leader"}
+        may_have_lost_entries: {type: boolean, description: "its machine stopped with an unsynced log; it doesn't vote until it has caught up"}
     SlotMap:
       description: "The shard that owns each slot"
       type: object

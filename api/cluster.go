@@ -63,6 +63,7 @@ type Host struct {
 	DiskFree          uint64    `json:"disk_free_bytes,omitempty"`
 	DiskSize          uint64    `json:"disk_size_bytes,omitempty"`
 	CertificateExpiry time.Time `json:"certificate_expires_at,omitzero"`
+	FsyncIntervalMS   int64     `json:"fsync_interval_ms,omitempty"` // 0 if takes wait for the disk
 }
 
 // ShardStatus is the state of one shard.
@@ -83,6 +84,9 @@ type MemberStatus struct {
 	// Repairing is true if the replica's files were damaged. It can't vote until the leader has
 	// sent it a new copy.
 	Repairing bool `json:"repairing,omitempty"`
+	// MayHaveLostEntries is true if the replica's machine stopped before it had synced its log, which needs
+	// --fsync-interval. Until it has caught up, its vote counts only if all voters agree.
+	MayHaveLostEntries bool `json:"may_have_lost_entries,omitempty"`
 }
 
 // ReadinessCheck is one of the conditions that GET /readyz reports, each on a line of text.

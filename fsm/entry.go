@@ -67,6 +67,13 @@ const (
 	kindRestoreEnd   = 7
 )
 
+// MustSync reports whether an entry has to wait for the disk even with --fsync-interval. A shard may lose its last
+// takes and the time that has passed, but not a restore that the catalog counts as done.
+func MustSync(entry []byte) bool {
+	kind := header.Kind(entry)
+	return kind != kindOps && kind != kindTick && kind != kindClock
+}
+
 // EntryWriter builds an entry of operations. Call Reset before you build another one. It is not
 // safe for concurrent use.
 type EntryWriter struct {

@@ -27,8 +27,9 @@ type Config struct {
 	HTTPAdvertise   string // base URL of the API, for other nodes and clients
 	BootstrapExpect int    // how many nodes start a new cluster; 0 joins one
 	Join            []string
-	AutoApprove     bool // admits any node that can connect to Listener
-	Shards          int  // how many shards a new cluster gets
+	AutoApprove     bool          // admits any node that can connect to Listener
+	Shards          int           // how many shards a new cluster gets
+	FsyncInterval   time.Duration // if above 0, takes don't wait for the disk
 	Version         string
 	// RootTokenFingerprint is set if this node has a root token, which keeps auth on in the whole cluster.
 	RootTokenFingerprint string

@@ -117,7 +117,7 @@ func newNode(cfg Config, boot bootstrap.Config, data disk.Disk, nodeFile *disk.N
 		Self: n.self, DataDir: cfg.DataDir, Disk: data, NodeFile: nodeFile, Port: n.port, Peers: n.peers,
 		CatalogMachine: n.catalogMachine, RemovalBegun: n.removalBegun,
 		SteadyClock: n.clock, WallClock: cfg.WallClock, Logger: n.logger,
-		CallerMemory: cfg.CallerMemory, ElectionTimeout: cfg.ElectionTimeout,
+		CallerMemory: cfg.CallerMemory, ElectionTimeout: cfg.ElectionTimeout, SyncEvery: cfg.FsyncInterval,
 		DiskFull: n.diskFull, OnApply: n.onApply, OnFatal: n.fail,
 	})
 	n.Backups = &backup.Service{
@@ -195,6 +195,7 @@ func (n *Node) startTasks(ctx context.Context) {
 	n.tasks.Go(func() { _ = poll.Until(ctx, time.Second, func() bool { return n.joinGroups(ctx) }) })
 	for _, g := range n.groups.All() {
 		n.tasks.Go(func() { g.Repair(ctx) })
+		n.tasks.Go(func() { g.RegainVote(ctx) })
 	}
 }
 

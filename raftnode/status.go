@@ -38,6 +38,7 @@ func (n *Node) ownStatus() peers.Status {
 		NewestFormat:         header.Newest,
 		Host: api.Host{
 			DiskFree: space.free, DiskSize: space.size, CertificateExpiry: process.CertificateExpiry,
+			FsyncIntervalMS: n.cfg.FsyncInterval.Milliseconds(),
 		},
 	}
 }

@@ -116,7 +116,7 @@ func (b *builder) openNode() (err error) {
 	nc := raftnode.Config{
 		Name: cfg.NodeID, DataDir: cfg.DataDir,
 		RaftAdvertise: cfg.RaftAdvertise, HTTPAdvertise: cfg.HTTPAdvertise,
-		BootstrapExpect: cfg.BootstrapExpect, Join: cfg.Join, Shards: cfg.Shards,
+		BootstrapExpect: cfg.BootstrapExpect, Join: cfg.Join, Shards: cfg.Shards, FsyncInterval: cfg.FsyncInterval,
 		Version: Version().Version, Listener: b.raftListener, Dial: mesh.DialTCP, Logger: b.log,
 
 		OnCatalogChange: b.watcher.CheckCatalog,

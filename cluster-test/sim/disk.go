@@ -15,19 +15,22 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/rlstore/rlstore/internal/test/powerfs"
 	"github.com/rlstore/rlstore/raftnode/disk"
 )
 
 // drive is a node's disk. Each process has its own mount of it.
 //
-// When a write returns, it is on disk. If a process dies during a write, all of it or nothing is on
-// disk.
+// Log entries are in real files, on a file system that can lose power (log.go). Anything else is on disk when its
+// write returns. If a process dies during a write, all of it or nothing has happened.
 type drive struct {
 	rng *rand.Rand // under mu
 
 	mu       sync.Mutex
 	nodeFile []byte
-	logs     map[uint32]*raft.InmemStore
+	logs     map[uint32]*logFiles
+	boots    int                        // how often the machine has lost power
+	slowest  time.Duration              // of the writes since the machine started
 	snaps    map[uint32][]*snapshotFile // oldest first
 	full     bool                       // all writes fail
 	failing  int                        // how many of the next writes fail; they can still be on disk
@@ -57,7 +60,7 @@ var (
 
 func newDisk(rng *rand.Rand) *drive {
 	return &drive{
-		rng: rng, logs: map[uint32]*raft.InmemStore{}, snaps: map[uint32][]*snapshotFile{}, flipped: map[uint32]bool{},
+		rng: rng, logs: map[uint32]*logFiles{}, snaps: map[uint32][]*snapshotFile{}, flipped: map[uint32]bool{},
 	}
 }
 
@@ -83,12 +86,14 @@ func (d *drive) broken() bool {
 // mount is a process's access to the disk.
 type mount struct {
 	*drive
-	dead    bool           // under mu: the process can't write any more
-	pending map[int]func() // under mu: writes in progress, by number
-	last    int            // number of the last write
+	node    *node
+	dead    bool             // under mu: the process can't write any more
+	pending map[int]func()   // under mu: writes in progress, by number
+	last    int              // number of the last write
+	open    []*powerfs.Mount // under mu
 }
 
-func (d *drive) mount() *mount { return &mount{drive: d, pending: map[int]func(){}} }
+func (d *drive) mount(n *node) *mount { return &mount{drive: d, node: n, pending: map[int]func(){}} }
 
 // crash ends the process's access to the disk.
 func (m *mount) crash() {
@@ -104,6 +109,9 @@ func (m *mount) crash() {
 		}
 	}
 	clear(m.pending)
+	for _, files := range m.open {
+		files.Kill()
+	}
 }
 
 // write applies a change to the disk.
@@ -117,6 +125,7 @@ func (m *mount) write(apply func()) error {
 	id := m.last
 	m.pending[id] = apply
 	d := min(fsyncMax, fsyncMin+time.Duration(m.rng.ExpFloat64()*float64(300*time.Microsecond))) + m.slow
+	m.slowest = max(m.slowest, d+50*time.Millisecond)
 	m.mu.Unlock()
 	time.Sleep(d)
 	m.mu.Lock()
@@ -124,6 +133,8 @@ func (m *mount) write(apply func()) error {
 		m.mu.Unlock()
 		time.Sleep(50 * time.Millisecond)
 		m.mu.Lock()
+		d += 50 * time.Millisecond
+		m.slowest = max(m.slowest, d+50*time.Millisecond)
 	}
 	defer m.mu.Unlock()
 	if m.dead {
@@ -185,79 +196,6 @@ func (m *mount) SetAside(group uint32) error {
 		delete(m.flipped, group)
 	})
 }
-
-// OpenLog implements disk.Disk.
-func (m *mount) OpenLog(group uint32, create bool) (disk.Log, error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.flipped[group] || m.logs[group] == nil && !create {
-		return nil, disk.ErrDamaged
-	}
-	if m.logs[group] == nil {
-		m.logs[group] = raft.NewInmemStore()
-	}
-	return &openLog{m.logs[group], m}, nil
-}
-
-// Close implements disk.Disk.
-func (m *mount) Close() error { return nil }
-
-// openLog is a log that a process has opened. It reads at once, but its writes take time and can fail.
-type openLog struct {
-	*raft.InmemStore
-	m *mount
-}
-
-// GetLog implements raft.LogStore.
-func (l *openLog) GetLog(index uint64, log *raft.Log) error {
-	err := l.InmemStore.GetLog(index, log)
-	*log = *copyLog(log)
-	return err
-}
-
-// copyLog returns a deep copy.
-func copyLog(l *raft.Log) *raft.Log {
-	c := *l
-	c.Data, c.Extensions = bytes.Clone(l.Data), bytes.Clone(l.Extensions)
-	return &c
-}
-
-// StoreLog implements raft.LogStore.
-func (l *openLog) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.Log{log}) }
-
-// StoreLogs implements raft.LogStore.
-func (l *openLog) StoreLogs(logs []*raft.Log) error {
-	copies := make([]*raft.Log, len(logs))
-	for i := range logs {
-		copies[i] = copyLog(logs[i])
-	}
-	return l.m.write(func() { _ = l.InmemStore.StoreLogs(copies) })
-}
-
-// DeleteRange implements raft.LogStore.
-func (l *openLog) DeleteRange(from, to uint64) error {
-	return l.m.write(func() {
-		first, _ := l.FirstIndex()
-		last, _ := l.LastIndex()
-		if from, to := max(from, first), min(to, last); last > 0 && from <= to {
-			_ = l.InmemStore.DeleteRange(from, to)
-		}
-	})
-}
-
-// Set implements raft.StableStore.
-func (l *openLog) Set(key, val []byte) error {
-	val = bytes.Clone(val)
-	return l.m.write(func() { _ = l.InmemStore.Set(key, val) })
-}
-
-// SetUint64 implements raft.StableStore.
-func (l *openLog) SetUint64(key []byte, val uint64) error {
-	return l.m.write(func() { _ = l.InmemStore.SetUint64(key, val) })
-}
-
-// Close implements disk.Log.
-func (l *openLog) Close() error { return nil }
 
 // OpenSnapshots implements disk.Disk.
 func (m *mount) OpenSnapshots(group uint32, _ hclog.Logger) (disk.Snapshots, error) {

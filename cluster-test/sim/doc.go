@@ -4,10 +4,11 @@
 // simulated:
 //
 //   - the network (network.go);
-//   - the disks (disk.go);
+//   - the disks (disk.go, log.go);
 //   - the clocks that nodes read (clock.go);
 //   - all other time, by testing/synctest.
 //
 // nemesis.go lists the faults, and package workload the callers. At the end, package check compares what
 // callers saw with what the nodes applied, and snapshots.go compares each snapshot with a replay of the log.
+// power.go decides which entries a power failure may have lost.
 package sim

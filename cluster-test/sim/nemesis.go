@@ -33,7 +33,10 @@ type fault struct {
 var kinds = []fault{
 	{"kill", func(n *nemesis) func() { return n.down(n.anyNode(), false) }},
 	{"kill-leader", func(n *nemesis) func() { return n.down(n.leader(), false) }},
-	{"power-loss", func(n *nemesis) func() { return n.down(n.anyNode(), true) }},
+	{"power-loss", func(n *nemesis) func() { return n.cutPower(n.anyNode()) }},
+	{"power-loss-leader", func(n *nemesis) func() { return n.cutPower(n.leader()) }},
+	{"power-loss-two", func(n *nemesis) func() { return n.cutPower(n.leader(), n.anyNode()) }},
+	{"power-loss-all", func(n *nemesis) func() { return n.cutPower(n.w.members()...) }},
 	{"kill-all", (*nemesis).killAll},
 	{"restart", (*nemesis).restart},
 	{"split", (*nemesis).split},

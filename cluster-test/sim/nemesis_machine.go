@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"sync"
 	"time"
 )
@@ -31,11 +32,34 @@ func (n *nemesis) killAll() func() {
 	}
 }
 
-// restart stops a node cleanly and starts it again at once.
+// cutPower stops machines at the same moment. Each comes back at its own time, the last one when the fault ends.
+func (n *nemesis) cutPower(nodes ...*node) func() {
+	nodes = slices.Compact(nodes)
+	n.w.logf("%v lose power", ids(nodes))
+	var wg sync.WaitGroup
+	for _, node := range nodes {
+		node.held = true
+		wg.Go(func() { node.kill(true) })
+	}
+	wg.Wait()
+	for _, node := range nodes {
+		n.w.power.cut(node)
+	}
+	last := pick(n.rng, nodes)
+	for _, node := range nodes {
+		if node != last {
+			n.mend = append(n.mend, pendingRepair{time.Now().Add(upTo(n.rng, time.Second)), func() { n.begin(node) }})
+		}
+	}
+	return func() { n.begin(last) }
+}
+
+// restart stops a node cleanly and starts it again at once, perhaps with another --fsync-interval.
 func (n *nemesis) restart() func() {
 	node := n.anyNode()
 	n.w.logf("restart %s", node.id)
 	_ = node.terminate() // can fail because of a disk
+	node.fsyncInterval = pick(n.rng, n.w.intervals)
 	n.begin(node)
 	return nil
 }
@@ -75,10 +99,11 @@ func (n *nemesis) fullDisk() func() {
 // at a time, because it needs the data of the others.
 func (n *nemesis) bitFlip() func() {
 	node := n.anyNode()
-	if n.flipped != nil && !n.flipped.removed && !n.flipped.isHealthy(0) || !node.isHealthy(3) {
+	if n.repairing() || !node.isHealthy(3) || n.w.defersSyncs() && !n.allVote() {
 		return nil
 	}
 	n.flipped = node
+	n.w.power.damaged(node)
 	groups := []uint32{uint32(n.rng.IntN(n.w.shards + 1))}
 	if n.rng.IntN(2) == 0 {
 		groups = groups[:0]
@@ -92,6 +117,18 @@ func (n *nemesis) bitFlip() func() {
 		node.disk.flip(g)
 	}
 	return mend
+}
+
+func (n *nemesis) repairing() bool {
+	return n.flipped != nil && !n.flipped.removed && !n.flipped.isHealthy(0)
+}
+
+// allVote reports whether no node is joining or leaving. If one is, and a majority loses power while another node is
+// damaged, the cluster waits for an operator.
+func (n *nemesis) allVote() bool {
+	return !slices.ContainsFunc(n.w.nodes, func(node *node) bool {
+		return !node.removed && (node.gone || !node.isHealthy(0))
+	})
 }
 
 // isHealthy reports whether a node says that it is a voter of every group, that no repair is in

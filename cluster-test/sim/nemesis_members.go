@@ -14,7 +14,7 @@ const maxNodes = 6
 
 // newNode adds a node, up to maxNodes.
 func (n *nemesis) newNode() func() {
-	if len(n.w.nodes) >= maxNodes {
+	if len(n.w.nodes) >= maxNodes || n.w.defersSyncs() && n.repairing() { // see allVote
 		return nil
 	}
 	var join []string
@@ -35,6 +35,7 @@ func (n *nemesis) removeNode() func() {
 	}
 	node := n.anyNode()
 	node.gone = true
+	n.w.power.shrink()
 	n.remove(node)
 	return func() {
 		if node.removed {

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -28,6 +29,8 @@ type node struct {
 	wall   *clock   // the time of day, from 1970
 	join   []string // addresses of --join
 	expect int      // --bootstrap-expect
+
+	fsyncInterval time.Duration // of the next process
 
 	proc    *process // nil before the first start
 	held    bool     // a fault keeps it down
@@ -49,6 +52,9 @@ type process struct {
 
 	mu      sync.Mutex // guards applied
 	applied check.Replica
+
+	fsyncInterval time.Duration
+	stopped       time.Time // read it after ended is closed
 }
 
 // running reports whether the node has a process.
@@ -66,8 +72,10 @@ func (n *node) running() bool {
 
 // start starts a new process.
 func (n *node) start() error {
-	p := &process{mount: n.disk.mount(), ended: make(chan struct{}), applied: check.Replica{Node: n.id}}
+	p := &process{mount: n.disk.mount(n), ended: make(chan struct{}), applied: check.Replica{Node: n.id}}
 	n.w.replicas = append(n.w.replicas, &p.applied)
+	p.fsyncInterval = n.fsyncInterval
+	n.w.power.restarted(n)
 	p.alive.Store(true)
 	api, err := n.w.net.listen(n.http())
 	if err != nil {
@@ -80,8 +88,9 @@ func (n *node) start() error {
 	}
 	p.srv, err = server.New(config.Config{
 		NodeID: n.id, DataDir: "/" + n.id, HTTPAddr: n.http(), RaftAddr: n.raft(), DenialsSize: "off",
-		BootstrapExpect: n.expect, Join: n.join, Shards: n.w.shards, Insecure: true, // the network is simulated
-		Logger: slog.New(slog.NewTextHandler(n.w.log, nil)).With("on", n.id),
+		BootstrapExpect: n.expect, Join: n.join, Shards: n.w.shards, FsyncInterval: p.fsyncInterval,
+		Insecure: true, // the network is simulated
+		Logger:   slog.New(slog.NewTextHandler(n.w.log, nil)).With("on", n.id),
 	}, server.WithListeners(api, nodes), server.WithNode(func(c *raftnode.Config) {
 		c.Memory = 4 << 30
 		c.Clock, c.WallClock = n.clock.Now, n.wall.Now
@@ -90,7 +99,7 @@ func (n *node) start() error {
 		c.OpenDisk = func() (disk.Disk, error) { return p.mount, nil }
 		c.SnapshotBytes, c.TrailingBytes = n.w.snapshotBytes, n.w.snapshotBytes/4
 		c.CallerMemory = callerMemory
-		c.OnApply = p.record
+		c.OnApply = func(group uint32, l *raft.Log) { p.record(n.w, group, l) }
 	}))
 	if err != nil {
 		p.alive.Store(false)
@@ -105,6 +114,7 @@ func (n *node) start() error {
 		p.err = p.srv.Run(ctx)
 		// Leftover goroutines can't reach the disk or network.
 		p.alive.Store(false)
+		p.stopped = time.Now()
 		p.mount.crash()
 		n.w.net.crash(n.id, false)
 		stop()
@@ -114,7 +124,7 @@ func (n *node) start() error {
 
 // record records an applied entry. What a killed process applies doesn't count, because nobody can
 // see it.
-func (p *process) record(group uint32, l *raft.Log) {
+func (p *process) record(w *world, group uint32, l *raft.Log) {
 	if !p.alive.Load() {
 		return
 	}
@@ -122,12 +132,12 @@ func (p *process) record(group uint32, l *raft.Log) {
 	defer p.mu.Unlock()
 	entry := check.Entry{Group: group, Index: l.Index, Term: l.Term, Data: bytes.Clone(l.Data)}
 	p.applied.Entries = append(p.applied.Entries, entry)
+	w.power.applied(entry)
 }
 
 var errKilled = errors.New("killed")
 
-// kill ends the process at once. If silent, the machine loses power, so other nodes don't see their
-// connections close.
+// kill ends the process at once. If silent, other nodes don't see their connections close.
 func (n *node) kill(silent bool) {
 	p := n.proc
 	if !n.running() {

@@ -41,6 +41,7 @@ func Run(t *testing.T, seed uint64) (s Summary, log []byte) {
 			s.Virtual = time.Since(w.start)
 		})
 	}()
+	lost := w.forgetLostEntries()
 	in := check.Input{
 		History: w.load.Journal.History(), Replicas: w.replicas, Instances: w.callers + len(w.replicas),
 		CallerMemory: callerMemory,
@@ -51,6 +52,7 @@ func Run(t *testing.T, seed uint64) (s Summary, log []byte) {
 	}
 	w.checkSnapshots()
 	s.Faults, s.Ops, s.Digest = w.counts, in.History.Counts(), digest(in)
+	s.Ops["lost with the power"] = lost
 	return s, w.log.buf.Bytes()
 }
 

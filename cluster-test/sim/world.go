@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -24,6 +25,7 @@ type world struct {
 	start time.Time
 	net   *network
 	log   *logBuffer
+	power *powerRecord
 
 	load *workload.Workload
 
@@ -36,8 +38,9 @@ type world struct {
 	shards        int
 	snapshotBytes uint64
 	callers       int
-	greedy        int           // callers that take as much as they can
-	faults        time.Duration // how long faults happen
+	greedy        int             // callers that take as much as they can
+	faults        time.Duration   // how long faults happen
+	intervals     []time.Duration // the values of --fsync-interval that nodes choose from
 
 	counts   map[string]int   // faults by kind
 	replicas []*check.Replica // of all processes so far; only for the main goroutine
@@ -57,9 +60,21 @@ const (
 	ofPlan = iota
 	ofNetwork
 	ofPolicies
+	ofIntervals
 	ofDisks   = 100
 	ofCallers = 1000
 )
+
+// fsyncIntervals has the kinds of clusters: all nodes wait for the disk, none does, or they differ.
+var fsyncIntervals = [][]time.Duration{
+	{0},
+	{100 * time.Millisecond},
+	{2 * time.Second},
+	{0, 10 * time.Millisecond, 500 * time.Millisecond, 10 * time.Second},
+}
+
+// defersSyncs reports whether nodes may run with --fsync-interval.
+func (w *world) defersSyncs() bool { return slices.Max(w.intervals) > 0 }
 
 func newWorld(t *testing.T, seed uint64) *world {
 	w := &world{t: t, seed: seed, start: time.Now(), log: &logBuffer{}, counts: map[string]int{}}
@@ -78,6 +93,8 @@ func newWorld(t *testing.T, seed uint64) *world {
 	if w.rng.IntN(6) == 0 {
 		n = 5
 	}
+	w.intervals = pick(w.source(ofIntervals), fsyncIntervals)
+	w.power = newPowerRecord(n)
 	var join []string
 	for i := range n {
 		join = append(join, fmt.Sprintf("n%d:9101", i+1))
@@ -94,7 +111,7 @@ func (w *world) addNode(expect int, join []string) *node {
 	n := &node{
 		id: fmt.Sprintf("n%d", i+1), w: w, expect: expect, join: join,
 		disk: newDisk(w.source(ofDisks + uint64(i))), clock: newClock(upTo(w.rng, 1000*time.Hour)),
-		wall: newClock(time.Duration(time.Now().UnixNano())),
+		wall: newClock(time.Duration(time.Now().UnixNano())), fsyncInterval: pick(w.rng, w.intervals),
 	}
 	w.nodes = append(w.nodes, n)
 	w.addressMu.Lock()

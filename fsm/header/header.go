@@ -47,6 +47,14 @@ func Seal(entry []byte, stamp uint64) []byte {
 // Format returns the format of an entry.
 func Format(entry []byte) uint8 { return entry[0] }
 
+// Kind returns the kind of an entry without checking it, or 0 if the entry is too short.
+func Kind(entry []byte) uint8 {
+	if len(entry) < Size {
+		return 0
+	}
+	return entry[1]
+}
+
 // SetFormat changes the format of a sealed entry.
 func SetFormat(entry []byte, format uint8) {
 	if entry[0] != format {

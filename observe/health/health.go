@@ -55,6 +55,9 @@ func Problems(c *api.Cluster) []string {
 	for _, n := range c.Nodes {
 		if Repairing(c, n.ID) {
 			list = append(list, n.ID+" had damaged files and is copying them from the other nodes. Check its disk.")
+		} else if MayHaveLostEntries(c, n.ID) {
+			list = append(list, n.ID+" may have lost the end of its log when its machine stopped. "+
+				"It can't vote until it has caught up.")
 		}
 	}
 	if LostMajority(c) {
@@ -82,9 +85,18 @@ func nodeProblems(c *api.Cluster) (list []string) {
 			silent = append(silent, n.ID)
 		}
 	}
-	if LostMajority(c) {
+	switch awaited := awaitedNodes(c); {
+	case len(awaited) > 0:
+		list = []string{fmt.Sprintf("the cluster is waiting for %s, because the other nodes may lack the last takes. "+
+			"Start %s, and the cluster continues by itself. If you can't, stop all nodes and run 'rlstore recover'; "+
+			"see \"Lost majority\" in docs/production.md.",
+			describe.And(awaited), describe.Plural(len(awaited), "it", "them"))}
+	case LostMajority(c) && len(down) == 0:
+		list = []string{"the nodes are looking for the best log, because most of them may have lost the end of " +
+			"theirs. If this takes more than a minute, see 'rlstore recover --help'."}
+	case LostMajority(c):
 		list = []string{"the cluster has lost its majority: " + adviseOnLostMajority(c, down, silent)}
-	} else {
+	default:
 		list = adviseOnSilentNodes(c, silent)
 	}
 	for _, id := range joining {

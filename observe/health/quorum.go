@@ -53,7 +53,8 @@ func Stable(c *api.Cluster) bool {
 		for _, m := range s.Members {
 			justJoined := !Reachable(c, m.ID) && AwaitsVote(c, m.ID)
 			justStarted := Reachable(c, m.ID) && m.CommitIndex == 0 && m.Lag > 0 // no leader has reached it yet
-			if justJoined || justStarted {
+			catchingUp := m.MayHaveLostEntries && len(awaitedNodes(c)) == 0
+			if justJoined || justStarted || catchingUp {
 				return false
 			}
 		}
@@ -66,6 +67,34 @@ func Repairing(c *api.Cluster, id string) bool {
 	return slices.ContainsFunc(c.Shards, func(s api.ShardStatus) bool {
 		return slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool { return m.ID == id && m.Repairing })
 	})
+}
+
+// MayHaveLostEntries reports whether a node has yet to catch up after its machine stopped with an unsynced log.
+func MayHaveLostEntries(c *api.Cluster, id string) bool {
+	return slices.ContainsFunc(c.Shards, func(s api.ShardStatus) bool {
+		return slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool {
+			return m.ID == id && m.MayHaveLostEntries
+		})
+	})
+}
+
+// awaitedNodes lists the voters without which a shard can't elect a leader, because too many of the others may have
+// lost entries.
+func awaitedNodes(c *api.Cluster) (ids []string) {
+	for _, s := range c.Shards {
+		voters, sure := countVoters(c, &s, "")
+		unsure := func(m api.MemberStatus) bool { return m.Voter && m.MayHaveLostEntries }
+		if Leader(c, &s) != "" || sure > voters/2 || !slices.ContainsFunc(s.Members, unsure) {
+			continue
+		}
+		for _, m := range s.Members {
+			if m.Voter && !Reachable(c, m.ID) {
+				ids = append(ids, m.ID)
+			}
+		}
+	}
+	slices.Sort(ids)
+	return slices.Compact(ids)
 }
 
 // servesTakes reports whether all shards can decide takes.
@@ -110,14 +139,15 @@ func LeaderlessShards(c *api.Cluster) (shards []string) {
 	return shards
 }
 
-// countVoters counts a shard's voters, and how many of them respond. It ignores the node named by without.
+// countVoters counts a shard's voters, and how many of them respond and can vote. It ignores the node named by
+// without.
 func countVoters(c *api.Cluster, s *api.ShardStatus, without string) (voters, up int) {
 	for _, m := range s.Members {
 		if !m.Voter || m.ID == without {
 			continue
 		}
 		voters++
-		if Reachable(c, m.ID) {
+		if Reachable(c, m.ID) && !m.MayHaveLostEntries {
 			up++
 		}
 	}

@@ -1,6 +1,7 @@
 package disk
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -35,8 +36,21 @@ type Disk interface {
 
 // Log holds the entries, term and vote of one Raft group.
 type Log interface {
-	raft.LogStore
+	Entries
 	raft.StableStore
+}
+
+// Entries holds the entries of one Raft group.
+type Entries interface {
+	raft.LogStore
+	// DeferSyncs lets appends return as soon as the kernel has them. Call it before the first write.
+	DeferSyncs() error
+	// Sync returns when all earlier writes are on disk.
+	Sync() error
+	// Unsure reports whether the log may have lost entries at its end, because the kernel stopped while syncs were
+	// deferred. That stays so, also after a restart, until MarkCaughtUp.
+	Unsure() bool
+	MarkCaughtUp() error
 	Close() error
 }
 
@@ -117,6 +131,7 @@ func (d *Dir) snapshotsDir(group uint32) string { return filepath.Join(d.groupDi
 // OpenLog creates the votes last, so a log that has them is complete.
 func (d *Dir) OpenLog(group uint32, create bool) (Log, error) {
 	walDir, votesFile := d.walDir(group), filepath.Join(d.groupDir(group), "votes.db")
+	where := WALConfig{FS: newOSFiles(), Dir: walDir, SegmentSize: d.segmentSize, BootID: bootID()}
 	complete, err := exists(votesFile)
 	if err != nil {
 		return nil, err
@@ -125,14 +140,14 @@ func (d *Dir) OpenLog(group uint32, create bool) (Log, error) {
 		if !create {
 			return nil, damageError{fmt.Errorf("%s is missing", votesFile)}
 		}
-		if err := createWAL(walDir); err != nil {
+		if err := cmp.Or(makeDir(walDir), CreateWAL(where)); err != nil {
 			return nil, fmt.Errorf("create the log: %w", err)
 		}
 		if err := createVotes(votesFile); err != nil {
 			return nil, fmt.Errorf("create %s: %w", votesFile, err)
 		}
 	}
-	e, err := openWAL(walDir, d.segmentSize)
+	e, err := OpenWAL(where)
 	if err != nil {
 		return nil, fmt.Errorf("open the log %s: %w", walDir, err)
 	}
@@ -144,11 +159,11 @@ func (d *Dir) OpenLog(group uint32, create bool) (Log, error) {
 }
 
 type groupLog struct {
-	*walStore
+	*WAL
 	*voteStore
 }
 
-func (l *groupLog) Close() error { return errors.Join(l.walStore.Close(), l.voteStore.Close()) }
+func (l *groupLog) Close() error { return errors.Join(l.WAL.Close(), l.voteStore.Close()) }
 
 // SetAside moves the group's directory, if it exists, to the same place below damaged/<time>/. An operator may
 // delete it once the cluster is healthy.

@@ -4,9 +4,31 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+
+	walfs "github.com/hashicorp/raft-wal/fs"
+	"github.com/hashicorp/raft-wal/types"
 )
 
-// The functions in this file return when the change is on disk: they sync the directories
+// FS is the file system of a [WAL]. Tests use one that can lose power.
+type FS interface {
+	types.VFS
+	ReadFile(path string) ([]byte, error)
+	// ReplaceFile replaces a file atomically, and returns when it is on disk.
+	ReplaceFile(path string, b []byte) error
+	// Sync puts a file, or the names in a directory, on disk.
+	Sync(path string) error
+}
+
+// osFiles is the real [FS].
+type osFiles struct{ types.VFS }
+
+func newOSFiles() FS { return osFiles{walfs.New()} }
+
+func (osFiles) ReadFile(path string) ([]byte, error)    { return os.ReadFile(path) }
+func (osFiles) ReplaceFile(path string, b []byte) error { return replaceFile(path, b) }
+func (osFiles) Sync(path string) error                  { return SyncDir(path) } // works for files, too
+
+// The functions below return when the change is on disk: they sync the directories
 // that they change, too.
 
 // replaceFile replaces a file atomically.

@@ -92,29 +92,31 @@ func readIntactPrefix(b []byte) (intact intactPrefix) {
 //	entries | zeros   | end       unfinished
 //	entries | garbage | end       damage
 //
-// If an intact batch follows, it is always damage, because a write starts only when the one
-// before is on disk.
+// If an intact batch follows, it is damage, because a write starts only when the one before is on disk. With holes,
+// that wasn't so, and only the sector of zeros decides.
 //
 // A damaged length could hide an end frame, so isTorn looks for one everywhere, even inside entries. If an
 // unfinished write happens to stop at data that looks like one, it counts as damage. That is the safe
 // mistake: the node copies the shard from its leader.
-func isTorn(rest []byte, offset int) bool {
-	const sector = 512
+func isTorn(rest []byte, offset int, holes bool) bool {
 	last := 0 // offset just past the last end frame
 	for at := 0; at+frameHeaderSize <= len(rest); at += frameHeaderSize {
 		if f := frameAt(rest, at); f.kind == frameEnd {
 			if last > 0 && crc32.Checksum(rest[last:at], castagnoli) == f.number {
-				return false
+				return holes && hasZeroSector(rest[:last], offset)
 			}
 			last = f.next
 		}
 	}
-	if last == 0 || !isZero(rest[last:]) {
-		return true
-	}
-	for from := 0; from < last; {
-		to := min(from+sector-(offset+from)%sector, last)
-		if isZero(rest[from:to]) {
+	return last == 0 || !isZero(rest[last:]) || hasZeroSector(rest[:last], offset)
+}
+
+// hasZeroSector reports whether b, which starts at offset in its file, has only zeros in one of its sectors.
+func hasZeroSector(b []byte, offset int) bool {
+	const sector = 512
+	for from := 0; from < len(b); {
+		to := min(from+sector-(offset+from)%sector, len(b))
+		if isZero(b[from:to]) {
 			return true
 		}
 		from = to

@@ -33,7 +33,7 @@ func TestAWriteIsTornOnlyIfItCannotHaveBeenConfirmed(t *testing.T) {
 		{"the write stops at data that looks like an end frame",
 			with(batch, 2*sector-frameHeaderSize, append(header(frameEnd, 7), zeros...)), false},
 	} {
-		if got := isTorn(slices.Concat(c.rest, zeros, zeros), 0); got != c.torn {
+		if got := isTorn(slices.Concat(c.rest, zeros, zeros), 0, false); got != c.torn {
 			t.Errorf("%s: isTorn = %v, want %v", c.name, got, c.torn)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"runtime"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -22,7 +23,8 @@ import (
 //   - tells followers about commits only up to CapAtDurable, and
 //   - calls Flush before it passes a call from another node to Raft.
 //
-// Everything else is on disk when StoreLogs returns.
+// Everything else is on disk when StoreLogs returns. With [LogStoreOptions.SyncEvery], "on disk" may only mean that
+// the kernel has it, until the next Sync.
 //
 // A LogStore is safe for concurrent use.
 type LogStore struct {
@@ -31,11 +33,16 @@ type LogStore struct {
 	watchdog   watchdog // runs all writes to the log
 	opts       LogStoreOptions
 	appended   atomic.Uint64 // see AppendedBytes
+	stopSyncs  func()        // ends the periodic syncs, and waits for one in progress
 }
 
-// LogStoreOptions are the callbacks of a [LogStore]. Only OnFatal is required. None of
-// them may call the store.
+// LogStoreOptions configure a [LogStore]. Only OnFatal is required. No callback may call the store.
 type LogStoreOptions struct {
+	// SyncEvery, if above 0, is the interval of syncs. Appends then don't wait for one, unless MustSync says so.
+	SyncEvery time.Duration
+	MustSync  func(*raft.Log) bool
+	// OnSync is called after each of these syncs.
+	OnSync func(took time.Duration)
 	// Leads reports whether this node leads the group.
 	Leads func() bool
 	// OnStore is called after each write of entries, before WaitFor returns for them.
@@ -65,7 +72,50 @@ func NewLogStore(name string, l Log, o LogStoreOptions) (*LogStore, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("read the log of %s: %w", name, err), l.Close())
 	}
+	if err := s.startSyncs(); err != nil {
+		return nil, errors.Join(fmt.Errorf("mark the log of %s as unsynced: %w", name, err), l.Close())
+	}
 	return s, nil
+}
+
+func (s *LogStore) startSyncs() error {
+	ctx, cancel := context.WithCancel(context.Background())
+	var syncs sync.WaitGroup
+	s.stopSyncs = func() { cancel(); syncs.Wait() }
+	if !s.DefersSyncs() {
+		return nil
+	}
+	if err := s.DeferSyncs(); err != nil {
+		return err
+	}
+	syncs.Go(func() {
+		ticker := time.NewTicker(s.opts.SyncEvery)
+		defer ticker.Stop()
+		for s.Sync() == nil {
+			select {
+			case <-ticker.C:
+			case <-ctx.Done():
+				return
+			}
+		}
+	})
+	return nil
+}
+
+// DefersSyncs reports whether entries may be in the kernel only.
+func (s *LogStore) DefersSyncs() bool { return s.opts.SyncEvery > 0 }
+
+// Sync returns when the entries that the kernel has are on disk. If it fails, the process ends.
+func (s *LogStore) Sync() error {
+	if !s.DefersSyncs() {
+		return nil
+	}
+	start := time.Now()
+	err := s.watchdog.write("sync", s.Log.Sync)
+	if err == nil && s.opts.OnSync != nil {
+		s.opts.OnSync(time.Since(start))
+	}
+	return err
 }
 
 // goexitOnError ends the calling goroutine if err is not nil, so it only ever returns nil.
@@ -108,10 +158,10 @@ func (s *LogStore) GetLog(index uint64, l *raft.Log) error {
 
 func (s *LogStore) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 
-// StoreLogs waits for the disk, unless a leader appends commands.
+// StoreLogs waits for the write, unless a leader appends commands and the write includes a sync.
 func (s *LogStore) StoreLogs(logs []*raft.Log) error {
 	isNotCommand := func(l *raft.Log) bool { return l.Type != raft.LogCommand }
-	async := s.opts.Leads != nil && s.opts.Leads() && !slices.ContainsFunc(logs, isNotCommand)
+	async := !s.DefersSyncs() && s.opts.Leads != nil && s.opts.Leads() && !slices.ContainsFunc(logs, isNotCommand)
 	s.enqueue(logs)
 	if async {
 		go s.writePending()
@@ -126,6 +176,11 @@ func (s *LogStore) append(logs []*raft.Log) error {
 	start := time.Now()
 	if err := s.watchdog.write("append to", func() error { return s.Log.StoreLogs(logs) }); err != nil {
 		return err
+	}
+	if s.DefersSyncs() && slices.ContainsFunc(logs, s.opts.MustSync) {
+		if err := s.Sync(); err != nil {
+			return err
+		}
 	}
 	took := time.Since(start)
 	for _, l := range logs {
@@ -157,6 +212,7 @@ func (s *LogStore) SetUint64(key []byte, val uint64) error {
 // Close closes the log once pending entries are on disk. Stop Raft first.
 func (s *LogStore) Close() error {
 	_ = s.Flush(context.Background()) // any error was already passed to OnFatal
+	s.stopSyncs()
 	return s.Log.Close()
 }
 

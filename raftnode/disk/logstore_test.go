@@ -19,6 +19,7 @@ import (
 type fakeLog struct {
 	*raft.InmemStore
 	write func() error
+	sync  func() error
 }
 
 func (f *fakeLog) StoreLogs(l []*raft.Log) error {
@@ -35,6 +36,10 @@ func (f *fakeLog) DeleteRange(a, b uint64) error {
 	return f.InmemStore.DeleteRange(a, b)
 }
 
+func (f *fakeLog) DeferSyncs() error              { return nil }
+func (f *fakeLog) Sync() error                    { return f.sync() }
+func (f *fakeLog) Unsure() bool                   { return false }
+func (f *fakeLog) MarkCaughtUp() error            { return nil }
 func (f *fakeLog) Close() error                   { return nil }
 func (f *fakeLog) Set([]byte, []byte) error       { return f.write() }
 func (f *fakeLog) SetUint64([]byte, uint64) error { return f.write() }
@@ -45,7 +50,7 @@ func newTestStore(t *testing.T, o LogStoreOptions) (*LogStore, *fakeLog) {
 	if o.OnFatal == nil {
 		o.OnFatal = func(err error) { t.Error(err) }
 	}
-	f := &fakeLog{raft.NewInmemStore(), func() error { return nil }}
+	f := &fakeLog{InmemStore: raft.NewInmemStore(), write: func() error { return nil }}
 	s, err := NewLogStore("shard 1", f, o)
 	if err == nil {
 		err = errors.Join(s.StoreLogs(commands(1, 3, 8)), s.Flush(context.Background()))

@@ -46,8 +46,15 @@ func ReadNewestSnapshot(groupDir string) (meta *raft.SnapshotMeta, state []byte,
 // Entries returns the log entries of a group that follow index after. If one of them is
 // damaged or missing, it returns those before it and an error.
 func (d *Dir) Entries(group uint32, after uint64) (logs []*raft.Log, err error) {
-	list := segmentList{d.walDir(group)}
+	list := segmentList{files: newOSFiles(), dir: d.walDir(group)}
 	state, err := list.read()
+	if err != nil || len(state.Segments) == 0 {
+		return nil, err
+	}
+	_, holes, err := readMark(list.files, list.dir)
+	if err == nil {
+		err = list.extend(&state, func(types.SegmentInfo, []byte, intactPrefix) error { return nil })
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -73,7 +80,7 @@ func (d *Dir) Entries(group uint32, after uint64) (logs []*raft.Log, err error) 
 		found, end := readSegment(b, info, after+1)
 		logs = append(logs, found...)
 		after += uint64(len(found))
-		endsInGarbage := newest && !isTorn(b[end:], end)
+		endsInGarbage := newest && !isTorn(b[end:], end, holes)
 		endsTooEarly := !newest && after < info.MaxIndex
 		if endsInGarbage || endsTooEarly {
 			return logs, damageError{fmt.Errorf("%s: entry %d is damaged", path, after+1)}

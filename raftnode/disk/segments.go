@@ -28,7 +28,15 @@ const segmentsFile = "segments.json"
 //     remains are overwritten with zeros.
 //   - Damage in the last file, which raft-wal mistakes for a torn write: it would drop that
 //     batch and everything after it. It is reported instead; see [isTorn].
-type segmentList struct{ dir string }
+//
+// If syncs were deferred, the list may lack any number of files. Each is named after the one before it, so they are
+// added in the same way.
+type segmentList struct {
+	files    FS
+	dir      string
+	unsynced bool // the end of the log may be in the kernel only
+	holes    bool // any part of that end may be lost
+}
 
 func (s segmentList) path() string { return filepath.Join(s.dir, segmentsFile) }
 
@@ -37,12 +45,12 @@ func (s segmentList) CommitState(state types.PersistentState) error {
 	if err != nil {
 		return err
 	}
-	return replaceFile(s.path(), fmt.Appendf(nil, "%08x %s\n", crc32.Checksum(b, castagnoli), b))
+	return s.files.ReplaceFile(s.path(), fmt.Appendf(nil, "%08x %s\n", crc32.Checksum(b, castagnoli), b))
 }
 
 // read returns the list without repairing anything.
 func (s segmentList) read() (state types.PersistentState, err error) {
-	b, err := os.ReadFile(s.path())
+	b, err := s.files.ReadFile(s.path())
 	if err != nil {
 		return state, asDamage(err)
 	}
@@ -61,48 +69,64 @@ func (s segmentList) Load(string) (types.PersistentState, error) {
 	if err != nil || len(state.Segments) == 0 {
 		return state, err
 	}
-	last := &state.Segments[len(state.Segments)-1]
-	intact, err := s.repairLast(*last)
-	if err != nil || intact.indexOffset == 0 {
+	listed := len(state.Segments)
+	if err := s.extend(&state, s.repair); err != nil {
 		return state, err
 	}
-	last.SealTime = time.Now()
-	last.MaxIndex = last.BaseIndex + intact.entries - 1
-	last.IndexStart = intact.indexOffset
-	next := types.SegmentInfo{
-		ID: state.NextSegmentID, BaseIndex: last.MaxIndex + 1, MinIndex: last.MaxIndex + 1,
-		Codec: last.Codec, SizeLimit: last.SizeLimit, CreateTime: time.Now(),
+	if err := s.files.Sync(s.dir); err != nil { // the process may have crashed before it synced a new file's name
+		return state, err
 	}
-	state.NextSegmentID++
-	state.Segments = append(state.Segments, next)
+	if len(state.Segments) == listed {
+		return state, nil
+	}
 	return state, s.CommitState(state)
 }
 
-// repairLast reads the last file and overwrites what is left of a torn write.
-func (s segmentList) repairLast(info types.SegmentInfo) (intact intactPrefix, err error) {
-	path := filepath.Join(s.dir, segment.FileName(info))
-	b, err := os.ReadFile(path)
-	if errors.Is(err, os.ErrNotExist) {
-		return intact, nil // raft-wal creates it
+// extend adds the next file to a list for as long as the last one is full. visit gets each file that it reads.
+func (s segmentList) extend(
+	state *types.PersistentState, visit func(types.SegmentInfo, []byte, intactPrefix) error,
+) error {
+	for {
+		last := &state.Segments[len(state.Segments)-1]
+		b, err := s.files.ReadFile(filepath.Join(s.dir, segment.FileName(*last)))
+		if errors.Is(err, os.ErrNotExist) {
+			return nil // raft-wal creates it
+		}
+		if err != nil {
+			return err
+		}
+		intact := readIntactPrefix(b)
+		if err := visit(*last, b, intact); err != nil || intact.indexOffset == 0 {
+			return err
+		}
+		last.SealTime = time.Now()
+		last.MaxIndex = last.BaseIndex + intact.entries - 1
+		last.IndexStart = intact.indexOffset
+		state.Segments = append(state.Segments, types.SegmentInfo{
+			ID: state.NextSegmentID, BaseIndex: last.MaxIndex + 1, MinIndex: last.MaxIndex + 1,
+			Codec: last.Codec, SizeLimit: last.SizeLimit, CreateTime: time.Now(),
+		})
+		state.NextSegmentID++
 	}
+}
+
+// repair overwrites what is left of unfinished writes in a file with the content b, and puts the rest on disk.
+func (s segmentList) repair(info types.SegmentInfo, b []byte, intact intactPrefix) error {
+	name, rest := segment.FileName(info), b[intact.end:]
+	if isZero(rest) && !s.unsynced {
+		return nil
+	}
+	if !isTorn(rest, intact.end, s.holes) {
+		return damageError{fmt.Errorf("%s: damaged after entry %d",
+			filepath.Join(s.dir, name), info.BaseIndex+intact.entries-1)}
+	}
+	f, err := s.files.OpenWriter(s.dir, name)
 	if err != nil {
-		return intact, err
-	}
-	intact = readIntactPrefix(b)
-	rest := b[intact.end:]
-	if isZero(rest) {
-		return intact, SyncDir(s.dir) // the process may have crashed before it synced a new file's name
-	}
-	if !isTorn(rest, intact.end) {
-		return intact, damageError{fmt.Errorf("%s: damaged after entry %d", path, info.BaseIndex+intact.entries-1)}
-	}
-	f, err := os.OpenFile(path, os.O_WRONLY, 0)
-	if err != nil {
-		return intact, err
+		return err
 	}
 	clear(rest)
-	_, err = f.WriteAt(rest, int64(intact.end))
-	return intact, errors.Join(err, f.Sync(), f.Close())
+	_, err = f.WriteAt(b, 0) // all of it: after a failed sync, the kernel takes unwritten pages for written
+	return errors.Join(err, f.Sync(), f.Close())
 }
 
 // GetStable and SetStable are never called: terms and votes are elsewhere.

@@ -1,16 +1,19 @@
 package disk
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"io"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	wal "github.com/hashicorp/raft-wal"
+	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
 )
 
@@ -18,40 +21,81 @@ import (
 // new leader, so its default of 64 MiB could fill a disk.
 const segmentSize = 4 << 20
 
-// walStore is the log of one group in raft-wal. It adds a checksum to each entry, because raft-wal doesn't
+// WAL holds the entries of one group in raft-wal. It adds a checksum to each entry, because raft-wal doesn't
 // verify its own checksums on reads.
-type walStore struct {
-	raft.LogStore // the WAL
-	io.Closer
+type WAL struct {
+	wal    *wal.WAL
+	files  *deferredFiles
+	boot   string // see markFile
+	unsure atomic.Bool
+
+	syncing sync.Mutex // held during a sync, and while the mark changes
+	syncErr error      // of the first sync that failed
 }
 
-// createWAL creates an empty log in the directory dir.
-func createWAL(dir string) error {
-	if err := makeDir(dir); err != nil {
-		return err
-	}
-	return segmentList{dir}.CommitState(types.PersistentState{})
+// WALConfig says where a [WAL] is.
+type WALConfig struct {
+	FS          FS
+	Dir         string
+	SegmentSize int // bytes per file
+	// BootID changes whenever the kernel has lost its unsynced pages. If it is "", that may have happened at any time.
+	BootID string
 }
 
-// openWAL opens the log in the directory dir.
-func openWAL(dir string, segmentSize int) (_ *walStore, err error) {
+// CreateWAL creates an empty log in a directory, which must exist.
+func CreateWAL(c WALConfig) error {
+	return segmentList{files: c.FS, dir: c.Dir}.CommitState(types.PersistentState{})
+}
+
+// OpenWAL opens a log. When it returns, all entries are on disk, even those that an earlier process didn't sync.
+func OpenWAL(c WALConfig) (_ *WAL, err error) {
 	defer panicAsDamage(&err)
-	w, err := wal.Open(dir, wal.WithMetaStore(segmentList{dir}), wal.WithSegmentSize(segmentSize),
-		wal.WithLogger(hclog.NewNullLogger()))
+	writtenIn, marked, err := readMark(c.FS, c.Dir)
+	if err != nil {
+		return nil, err
+	}
+	unsure := marked && (c.BootID == "" || writtenIn != c.BootID)
+	list := segmentList{files: c.FS, dir: c.Dir, unsynced: marked, holes: unsure}
+	w := &WAL{files: &deferredFiles{FS: c.FS, segmentList: list}, boot: cmp.Or(c.BootID, noBoot)}
+	w.unsure.Store(unsure)
+	w.wal, err = wal.Open(c.Dir, wal.WithMetaStore(w.files), wal.WithSegmentFiler(segment.NewFiler(c.Dir, w.files)),
+		wal.WithSegmentSize(c.SegmentSize), wal.WithLogger(hclog.NewNullLogger()))
 	if err != nil {
 		return nil, asDamage(err)
 	}
-	return &walStore{w, w}, nil
+	if marked && !unsure {
+		if err := w.updateMark(false); err != nil {
+			return nil, errors.Join(err, w.wal.Close())
+		}
+	}
+	return w, nil
 }
 
-func (w *walStore) GetLog(index uint64, l *raft.Log) (err error) {
+func (w *WAL) FirstIndex() (uint64, error) { return w.wal.FirstIndex() }
+
+func (w *WAL) LastIndex() (uint64, error) { return w.wal.LastIndex() }
+
+// DeleteRange waits for the disk if it deletes the last entry, because the list of files then changes in a way that
+// a restart can't find out by itself.
+func (w *WAL) DeleteRange(first, last uint64) error {
+	end, err := w.LastIndex()
+	if err == nil {
+		err = w.wal.DeleteRange(first, last)
+	}
+	if err != nil || last < end {
+		return err
+	}
+	return w.Sync()
+}
+
+func (w *WAL) GetLog(index uint64, l *raft.Log) (err error) {
 	defer panicAsDamage(&err)
-	first, err := w.LogStore.FirstIndex()
+	first, err := w.wal.FirstIndex()
 	if err == nil && index < first { // raft-wal may still find an entry that was deleted
 		err = raft.ErrLogNotFound
 	}
 	if err == nil {
-		err = w.LogStore.GetLog(index, l)
+		err = w.wal.GetLog(index, l)
 	}
 	if errors.Is(err, raft.ErrLogNotFound) {
 		return raft.ErrLogNotFound
@@ -80,10 +124,10 @@ func stripChecksum(l *raft.Log, index uint64) error {
 	return nil
 }
 
-func (w *walStore) StoreLog(l *raft.Log) error { return w.StoreLogs([]*raft.Log{l}) }
+func (w *WAL) StoreLog(l *raft.Log) error { return w.StoreLogs([]*raft.Log{l}) }
 
 // StoreLogs puts the checksum of each entry in front of its extensions.
-func (w *walStore) StoreLogs(logs []*raft.Log) error {
+func (w *WAL) StoreLogs(logs []*raft.Log) error {
 	summed := make([]raft.Log, len(logs))
 	list := make([]*raft.Log, len(logs))
 	for i, l := range logs {
@@ -91,7 +135,14 @@ func (w *walStore) StoreLogs(logs []*raft.Log) error {
 		summed[i].Extensions = append(binary.BigEndian.AppendUint32(nil, checksum(l)), l.Extensions...)
 		list[i] = &summed[i]
 	}
-	return w.LogStore.StoreLogs(list)
+	end, err := w.LastIndex()
+	if err == nil {
+		err = w.wal.StoreLogs(list)
+	}
+	if err != nil || end > 0 {
+		return err
+	}
+	return w.Sync() // an empty log may have started a file at another index; see DeleteRange
 }
 
 func checksum(l *raft.Log) uint32 {

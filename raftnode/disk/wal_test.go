@@ -86,15 +86,24 @@ func TestALogKeepsItsEntries(t *testing.T) {
 	}
 }
 
+func walIn(dir string) WALConfig {
+	return WALConfig{FS: newOSFiles(), Dir: dir, SegmentSize: smallSegment, BootID: "the only boot"}
+}
+
 // appendUntilKilled is the child process of the test below. It prints each index that is
-// on disk.
+// stored.
 func appendUntilKilled(dir string) error {
-	e, err := openWAL(dir, smallSegment)
+	e, err := OpenWAL(walIn(dir))
 	if err != nil {
 		return err
 	}
 	first, _ := e.FirstIndex()
 	last, _ := e.LastIndex()
+	if last%2 == 1 { // then nothing is ever synced, not even the list of files
+		if err := e.DeferSyncs(); err != nil {
+			return err
+		}
+	}
 	if last > first+100 { // so that the next start does not take longer
 		if err := e.DeleteRange(first, last-50); err != nil {
 			return err
@@ -112,8 +121,8 @@ func appendUntilKilled(dir string) error {
 // than once in a hundred runs.
 func TestKillsLoseNoEntry(t *testing.T) {
 	const kills = 200
-	rng, dir := newRand(t), filepath.Join(t.TempDir(), "wal")
-	testutil.Must(t, createWAL(dir))
+	rng, dir := newRand(t), t.TempDir()
+	testutil.Must(t, CreateWAL(walIn(dir)))
 	confirmed := uint64(0)
 	for kill := range kills {
 		cmd := exec.Command(os.Args[0])
@@ -141,7 +150,7 @@ func TestKillsLoseNoEntry(t *testing.T) {
 		}
 		confirmed = next + uint64(len(lines)) - 2 // the last line is empty, or was cut off
 	}
-	e, err := openWAL(dir, smallSegment)
+	e, err := OpenWAL(walIn(dir))
 	testutil.Must(t, err)
 	defer e.Close()
 	all, err := readAll(e)

@@ -43,6 +43,7 @@ type Config struct {
 
 	// See [replica.Config] for the rest.
 	ElectionTimeout time.Duration
+	SyncEvery       time.Duration // only for shards: the catalog always waits for the disk
 	DiskFull        func() bool
 	OnApply         func(group uint32, l *raft.Log, result any)
 	OnFatal         func(error)
@@ -113,10 +114,11 @@ func (gs *Groups) Open() error {
 func (gs *Groups) openGroup(id uint32) (*Group, *fsm.Machine, error) {
 	cfg := gs.cfg
 	var shardMachine *fsm.Machine
+	var syncEvery time.Duration
 	machine := replica.Adapt(cfg.CatalogMachine)
 	if id != CatalogID {
 		shardMachine = fsm.New(id, fsm.Options{CallerMemory: cfg.CallerMemory})
-		machine = replica.Adapt(shardMachine)
+		machine, syncEvery = replica.Adapt(shardMachine), cfg.SyncEvery
 	}
 	g := &Group{
 		ID: id, cfg: cfg, self: cfg.Self.ID, peers: cfg.Peers, logger: cfg.Logger.With("shard", describe.ShardID(id)),
@@ -137,6 +139,7 @@ func (gs *Groups) openGroup(id uint32) (*Group, *fsm.Machine, error) {
 		Disk: cfg.Disk, Port: cfg.Port, Addresses: cfg.Peers,
 		FirstStart: firstStart, FirstMembers: founders,
 		Format: cfg.activeFormat, RepairState: g.repairState, DiskFull: cfg.DiskFull,
+		SyncEvery: syncEvery, MustSync: fsm.MustSync,
 		OnApply:         cfg.OnApply,
 		OnFatal:         func(err error) { cfg.OnFatal(fmt.Errorf("%s: %w", cfg.DataDir, err)) },
 		ElectionTimeout: cfg.ElectionTimeout, Logger: g.logger,

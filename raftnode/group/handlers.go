@@ -31,6 +31,7 @@ func (gs *Groups) Handlers() mesh.Handlers {
 		rpc.MethodRemoveMember:    handler(gs.Group, (*Group).removeMemberAsLeader),
 		rpc.MethodDemote:          handler(gs.Group, (*Group).demoteAsLeader),
 		rpc.MethodLastCommand:     handler(gs.Group, (*Group).lastCommandAsLeader),
+		rpc.MethodBarrier:         handler(gs.Group, (*Group).barrierAsLeader),
 		rpc.MethodChangeCatalog:   handler(findCatalog, (*Catalog).changeAsLeader),
 		rpc.MethodAddRestoreChunk: handler(findShard, (*Shard).addChunkAsLeader),
 		rpc.MethodAwaitCatalog: rpc.Handler(func(ctx context.Context, index uint64) (any, error) {

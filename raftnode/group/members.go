@@ -136,7 +136,7 @@ func (g *Group) checkRemovalAsLeader(ctx context.Context, name string) (id membe
 		}
 		s, err := g.peers.Ask(ctx, m) // its last status may be 3 s old
 		r, ok := s.Replica(g.ID)
-		return err == nil && ok && !r.AwaitsDemotion
+		return err == nil && ok && r.CanVote()
 	}
 	down := slices.DeleteFunc(slices.Clone(remaining), responds)
 	switch {

@@ -19,6 +19,7 @@ func (g *Group) ReplicaStatus() peers.ReplicaStatus {
 		Commit: commit, Dispatched: min(g.Replica.Dispatched(), commit),
 		LastCommand: command, Serving: serving,
 		AwaitsDemotion: g.repairState().AwaitsDemotion(), Repairing: g.repairing.Load(),
+		Unsure: g.Replica.Unsure(),
 	}
 }
 
@@ -39,6 +40,7 @@ func (g *Group) ShardStatus() api.ShardStatus {
 		m := api.MemberStatus{ID: server.ID.Name(), Voter: server.Voter}
 		if ok {
 			m.CommitIndex, m.AppliedIndex, m.Repairing = reported.Commit, reported.Dispatched, reported.Repairing
+			m.MayHaveLostEntries = reported.Unsure
 			commit = max(commit, reported.Commit)
 		}
 		s.Members = append(s.Members, m)
@@ -56,6 +58,8 @@ func (g *Group) WhyNotReady() string {
 	}
 	dispatched, committed := g.Replica.Dispatched(), g.Replica.Committed()
 	switch leader := g.Replica.Leader(); {
+	case g.Replica.Unsure():
+		return unsureDetail
 	case leader == "":
 		return "no leader is known"
 	case leader == g.self && !g.Serving():

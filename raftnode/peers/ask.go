@@ -62,7 +62,7 @@ func (t *Tracker) Ask(ctx context.Context, to member.Member) (s Status, err erro
 	s.AskedAt = asked
 	s.WallOffset = s.WallClock - (before+t.cfg.SteadyClock.Now())/2
 	for _, r := range own.Replicas {
-		if theirs, ok := s.Replica(r.Group); ok && !theirs.AwaitsDemotion && theirs.Dispatched+MaxLag >= r.Commit {
+		if theirs, ok := s.Replica(r.Group); ok && theirs.CanVote() && theirs.Dispatched+MaxLag >= r.Commit {
 			s.caughtUp = append(s.caughtUp, r.Group)
 		}
 	}

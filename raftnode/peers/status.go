@@ -70,7 +70,12 @@ type ReplicaStatus struct {
 	AwaitsDemotion bool `json:"lost,omitempty"`
 	// Repairing says that the replica has lost its data and has yet to get its vote back.
 	Repairing bool `json:"repairing,omitempty"`
+	// Unsure says that the replica may have lost the end of its log, and has yet to catch up.
+	Unsure bool `json:"unsure,omitempty"`
 }
+
+// CanVote reports whether the replica's vote would count, if it is a voter.
+func (r ReplicaStatus) CanVote() bool { return !r.AwaitsDemotion && !r.Unsure }
 
 // Replica returns the state of the node's replica of a group.
 func (s *Status) Replica(group uint32) (r ReplicaStatus, ok bool) {

@@ -7,6 +7,7 @@
 //   - replica.go, open.go: what the replica needs from its node, its files, and the library's settings.
 //   - log.go, members.go, outcome.go: entries and members, and what an error says about a change.
 //   - elections.go, leadership.go: standing for election, taking up the leadership, and handing it over.
+//   - unsure.go: elections after a power failure with --fsync-interval.
 //   - snapshots.go: when it takes a snapshot.
 //   - pacing.go: slows down traffic to followers that no commit waits for.
 //   - fsm.go: connects the state machine to the library.

@@ -75,7 +75,7 @@ func (m *raftFSM) Snapshot() (raft.FSMSnapshot, error) {
 	if m.broken != nil {
 		return nil, m.broken
 	}
-	return fsmSnapshot{m.Capture()}, nil
+	return fsmSnapshot{m.Capture(), m.replica.log}, nil
 }
 
 func (m *raftFSM) Restore(r io.ReadCloser) error {
@@ -87,8 +87,16 @@ func (m *raftFSM) Restore(r io.ReadCloser) error {
 	return nil
 }
 
-type fsmSnapshot struct{ snapshot.Capture }
+type fsmSnapshot struct {
+	snapshot.Capture
+	log *disk.LogStore
+}
 
+// Persist syncs the log first. A log that ends before its snapshot would have to be emptied at the next start, and
+// could no longer help a follower that is behind.
 func (s fsmSnapshot) Persist(sink raft.SnapshotSink) error {
+	if err := s.log.Sync(); err != nil {
+		return err
+	}
 	return disk.WriteSnapshot(sink, s)
 }

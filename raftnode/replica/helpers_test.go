@@ -34,9 +34,14 @@ type memoryLog struct {
 	*raft.InmemStore
 	begun  chan bool  // gets a value when a write begins
 	result chan error // ends the write
+	unsure bool
 }
 
-func (l memoryLog) Close() error { return nil }
+func (l memoryLog) Close() error        { return nil }
+func (l memoryLog) DeferSyncs() error   { return nil }
+func (l memoryLog) Sync() error         { return nil }
+func (l memoryLog) Unsure() bool        { return l.unsure }
+func (l memoryLog) MarkCaughtUp() error { return nil }
 
 func (l memoryLog) StoreLogs(logs []*raft.Log) error {
 	if l.begun != nil {
@@ -58,12 +63,14 @@ func emptyLog(t *testing.T) *disk.LogStore {
 
 // heldLog returns the log of a leader, and its disk, whose writes wait for the test.
 func heldLog(t *testing.T) (*disk.LogStore, memoryLog) {
-	l := memoryLog{raft.NewInmemStore(), make(chan bool), make(chan error)}
+	l := memoryLog{raft.NewInmemStore(), make(chan bool), make(chan error), false}
 	options := disk.LogStoreOptions{Leads: func() bool { return true }, OnFatal: func(error) {}}
 	s, err := disk.NewLogStore("a test", l, options)
 	testutil.Must(t, err)
 	return s, l
 }
+
+var voters = []raft.Server{{ID: "a"}, {ID: "b"}, {ID: "c"}}
 
 // testTransport is the transport of group 1 on a node of its own. It receives no calls until serve.
 type testTransport struct {
@@ -81,7 +88,7 @@ func openTransport(t *testing.T, id string, log storedLog) *testTransport {
 		Self: func() mesh.Identity { return mesh.Identity{ClusterID: "c1", MemberID: id} },
 	})
 	cfg := transportConfig{
-		store: log, checkCall: func(any) error { return nil }, isNonvoter: func(raft.ServerID) bool { return false },
+		store: log, checkCall: func(any) error { return nil }, servers: func() []raft.Server { return voters },
 	}
 	tr.transport = newTransport(cfg, raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: spiedStream{port.AddGroup(1), tr}, MaxPool: 1, Timeout: time.Minute, Logger: hclog.NewNullLogger(),
@@ -105,7 +112,7 @@ func (s spiedStream) Accept() (net.Conn, error) {
 // answer makes the transport answer all calls in place of Raft. It returns their requests.
 func (t *testTransport) answer() <-chan any {
 	requests := make(chan any, 100)
-	t.serve(func() []raft.Server { return nil })
+	t.serve()
 	t.incoming.Go(func() {
 		for {
 			select {

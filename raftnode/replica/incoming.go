@@ -12,13 +12,13 @@ import (
 
 var errUnwritten = errors.New("this node failed to write entries that it had accepted as a leader")
 
-// serve starts to receive calls. servers returns the group's members.
-func (t *transport) serve(servers func() []raft.Server) {
+// serve starts to receive calls.
+func (t *transport) serve() {
 	t.incoming.Go(func() {
 		for {
 			select {
 			case rpc := <-t.NetworkTransport.Consumer():
-				t.receive(rpc, servers)
+				t.receive(rpc)
 			case <-t.ctx.Done():
 				return
 			}
@@ -29,7 +29,7 @@ func (t *transport) serve(servers func() []raft.Server) {
 func (t *transport) Consumer() <-chan raft.RPC { return t.rpcs }
 
 // receive passes a call on to the group's Raft, unless a workaround answers it.
-func (t *transport) receive(rpc raft.RPC, servers func() []raft.Server) {
+func (t *transport) receive(rpc raft.RPC) {
 	if err := t.checkCall(rpc.Command); err != nil {
 		respondError(rpc, err)
 		return
@@ -46,9 +46,11 @@ func (t *transport) receive(rpc raft.RPC, servers func() []raft.Server) {
 			return
 		}
 	case *raft.RequestVoteRequest:
-		t.substituteKnownVoter(&args.RPCHeader, args.LastLogIndex, args.LastLogTerm, servers())
+		t.substituteKnownVoter(&args.RPCHeader, args.LastLogIndex, args.LastLogTerm, t.servers())
+		t.qualifyVote(&rpc)
 	case *raft.RequestPreVoteRequest:
-		t.substituteKnownVoter(&args.RPCHeader, args.LastLogIndex, args.LastLogTerm, servers())
+		t.substituteKnownVoter(&args.RPCHeader, args.LastLogIndex, args.LastLogTerm, t.servers())
+		t.qualifyVote(&rpc)
 	}
 	t.deliver(rpc)
 }
@@ -137,15 +139,20 @@ func (t *transport) substituteKnownVoter(h *raft.RPCHeader, lastIndex, lastTerm 
 }
 
 var (
+	// Candidates recognize errUnderRepair and errUnsure by their text, so it must not change.
+	errUnsure      = errors.New("this replica may have lost the end of its log")
 	errUnderRepair = errors.New("this replica has lost its data and can't answer yet")
 	errDiskFull    = errors.New("this node's disk is almost full")
 )
 
 // checkCall returns why the replica must not answer a call from another node, or nil.
 func (r *Replica) checkCall(command any) error {
+	_, isTransfer := command.(*raft.TimeoutNowRequest)
 	switch {
 	case mustIgnore(r.cfg.RepairState(), command): // workarounds "votes without a log" and "old members"
 		return errUnderRepair
+	case isTransfer && r.Unsure(): // it could win only with every vote
+		return errUnsure
 	case r.cfg.DiskFull() && needsSpace(command):
 		return errDiskFull
 	}

@@ -42,7 +42,8 @@ func startFollower(t *testing.T) *follower {
 	testutil.Must(t, err)
 	r, err := raft.NewRaft(c, f.machine, f.log, f.log, snaps, b)
 	testutil.Must(t, err)
-	b.serve(func() []raft.Server { return r.GetConfiguration().Configuration().Servers })
+	b.servers = func() []raft.Server { return r.GetConfiguration().Configuration().Servers }
+	b.serve()
 	t.Cleanup(func() { testutil.Must(t, r.Shutdown().Error()) })
 	return f
 }

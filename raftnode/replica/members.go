@@ -24,8 +24,13 @@ func (r *Replica) Servers() (list []Server) {
 	return list
 }
 
+// raftServers returns nil until Raft has started.
 func (r *Replica) raftServers() []raft.Server {
-	f := r.raft.GetConfiguration()
+	started := r.started.Load()
+	if started == nil {
+		return nil
+	}
+	f := started.GetConfiguration()
 	if f.Error() != nil {
 		return nil
 	}

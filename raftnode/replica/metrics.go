@@ -8,8 +8,8 @@ import (
 
 // metrics are what a replica records. In the "shard" label, 0 is the catalog.
 type metrics struct {
-	logWrite, apply   prometheus.Histogram
-	leadershipChanges prometheus.Counter
+	logWrite, logSync, apply prometheus.Histogram
+	leadershipChanges        prometheus.Counter
 }
 
 func newMetrics(group uint32) *metrics {
@@ -22,8 +22,10 @@ func newMetrics(group uint32) *metrics {
 	}
 	return &metrics{
 		logWrite: latency("rlstore_log_write_seconds",
-			"Time for one write to the shard's log, including fsync. "+
+			"Time for one write to the shard's log, including fsync unless --fsync-interval is set. "+
 				"If the 99th percentile is above 0.05, the disk is too slow."),
+		logSync: latency("rlstore_log_sync_seconds",
+			"Time for one sync of the shard's log with --fsync-interval. A power failure can lose that much more."),
 		apply: latency("rlstore_apply_seconds",
 			"Time to apply one entry to the state machine. Investigate if the 99th percentile is above 0.05."),
 		leadershipChanges: prometheus.NewCounter(prometheus.CounterOpts{
@@ -35,5 +37,6 @@ func newMetrics(group uint32) *metrics {
 
 // Metrics returns the replica's metrics.
 func (r *Replica) Metrics() []prometheus.Metric {
-	return []prometheus.Metric{r.metrics.logWrite, r.metrics.apply, r.metrics.leadershipChanges}
+	m := r.metrics
+	return []prometheus.Metric{m.logWrite, m.logSync, m.apply, m.leadershipChanges}
 }

@@ -42,7 +42,7 @@ func Open(cfg Config) (_ *Replica, err error) {
 		r.log.Close()
 		return nil, err
 	}
-	r.transport.serve(r.raftServers)
+	r.transport.serve()
 	return r, nil
 }
 
@@ -58,6 +58,8 @@ func (r *Replica) openFiles(hlog hclog.Logger) error {
 			started := r.started.Load()
 			return started != nil && started.State() == raft.Leader
 		},
+		SyncEvery: r.cfg.SyncEvery, MustSync: r.mustSync,
+		OnSync:  func(took time.Duration) { r.metrics.logSync.Observe(took.Seconds()) },
 		OnFatal: r.cfg.OnFatal,
 		OnStore: func(logs []*raft.Log, took time.Duration) {
 			if slices.ContainsFunc(logs, func(l *raft.Log) bool { return l.Type == raft.LogCommand }) {
@@ -76,12 +78,19 @@ func (r *Replica) openFiles(hlog hclog.Logger) error {
 	return nil
 }
 
+// mustSync reports whether an entry must be on disk before the replica confirms it, even if syncs are deferred.
+// Decision 0028 relies on that for membership changes, and for the empty entry that starts a term.
+func (r *Replica) mustSync(l *raft.Log) bool {
+	if l.Type == raft.LogCommand {
+		return r.cfg.MustSync(l.Data)
+	}
+	return l.Type != raft.LogBarrier
+}
+
 // openTransport connects the group to the node's port. Raft may use the transport before r.raft is set.
 func (r *Replica) openTransport(hlog hclog.Logger) *transport {
 	cfg := transportConfig{
-		store:      r.log,
-		checkCall:  r.checkCall,
-		isNonvoter: func(id raft.ServerID) bool { return r.started.Load() != nil && !r.IsVoter(member.ID(id)) },
+		store: r.log, checkCall: r.checkCall, servers: r.raftServers,
 	}
 	if r.cfg.ID != 0 { // the catalog has no spare followers, because its changes wait for all nodes
 		cfg.committed = func() uint64 {

@@ -41,6 +41,10 @@ type Config struct {
 	OnApply func(group uint32, l *raft.Log, result any)
 	// OnFatal gets an error after which the process must end.
 	OnFatal func(error)
+	// SyncEvery, if above 0, is how often the log is synced. Commands then don't wait for the disk, unless MustSync
+	// says so.
+	SyncEvery time.Duration
+	MustSync  func(command []byte) bool
 	// ElectionTimeout is how long a follower waits for its leader.
 	ElectionTimeout time.Duration
 	Logger          *slog.Logger

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -20,6 +21,7 @@ type transport struct {
 	*raft.NetworkTransport
 	transportConfig
 	copyingUntil atomic.Pointer[time.Time] // see copying
+	election     atomic.Pointer[election]  // the last one in which this replica was a candidate
 
 	rpcs     chan raft.RPC // incoming calls for the group's Raft
 	ctx      context.Context
@@ -29,10 +31,10 @@ type transport struct {
 
 // transportConfig is what a transport needs from its replica.
 type transportConfig struct {
-	store      storedLog
-	checkCall  func(command any) error  // returns why the replica must not answer a call, or nil
-	isNonvoter func(raft.ServerID) bool // snapshots for such nodes are throttled
-	committed  func() uint64            // the commit index, for [pauseIfSpare]; if nil, no follower pauses
+	store     storedLog
+	checkCall func(command any) error // returns why the replica must not answer a call, or nil
+	servers   func() []raft.Server    // the group's members
+	committed func() uint64           // the commit index, for [pauseIfSpare]; if nil, no follower pauses
 }
 
 var (
@@ -81,6 +83,12 @@ func (t *transport) SetHeartbeatHandler(func(raft.RPC)) {}
 // So the follower only learns of commits up to the last entry of the call.
 func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress,
 	args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	// A nonvoter has no say in elections, so it must not get an entry that all voters could lose.
+	if len(args.Entries) > 0 && t.store.DefersSyncs() && t.isNonvoter(id) {
+		if err := t.store.Sync(); err != nil {
+			return err
+		}
+	}
 	lastSent := args.PrevLogEntry + uint64(len(args.Entries))
 	args.LeaderCommitIndex = min(t.store.CapAtDurable(args.LeaderCommitIndex), lastSent)
 	err := t.NetworkTransport.AppendEntries(id, addressWithID(id, target), args, resp)
@@ -88,6 +96,10 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress,
 		pauseIfSpare(args.Entries[n-1].Index, t.committed)
 	}
 	return err
+}
+
+func (t *transport) isNonvoter(id raft.ServerID) bool {
+	return !slices.ContainsFunc(t.servers(), func(s raft.Server) bool { return s.ID == id && s.Suffrage == raft.Voter })
 }
 
 func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
@@ -101,13 +113,17 @@ func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress,
 	args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
 	target = addressWithID(id, target)
-	return retryIfClosed(func() error { return t.NetworkTransport.RequestVote(id, target, args, resp) })
+	return t.electionOf(args).ask(t.ctx, &resp.Granted, func() error {
+		return t.NetworkTransport.RequestVote(id, target, args, resp)
+	})
 }
 
 func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress,
 	args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
 	target = addressWithID(id, target)
-	return retryIfClosed(func() error { return t.NetworkTransport.RequestPreVote(id, target, args, resp) })
+	return t.electionOf(args).ask(t.ctx, &resp.Granted, func() error {
+		return t.NetworkTransport.RequestPreVote(id, target, args, resp)
+	})
 }
 
 func (t *transport) TimeoutNow(id raft.ServerID, target raft.ServerAddress,
@@ -152,4 +168,7 @@ type storedLog interface {
 	GetUint64(key []byte) (uint64, error)
 	CapAtDurable(index uint64) uint64
 	Flush(ctx context.Context) error
+	DefersSyncs() bool
+	Sync() error
+	Unsure() bool
 }

@@ -33,6 +33,7 @@ const (
 	MethodDemote          uint8 = 15 // member id -> disk.RepairState
 	MethodLastCommand     uint8 = 16 // nothing -> index of the last applied command
 	MethodAddRestoreChunk uint8 = 17 // a chunk of a backup -> nothing
+	MethodBarrier         uint8 = 19 // nothing -> index of an entry that was committed after the call began
 )
 
 // Timeout bounds the calls that background tasks make.

@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 )
@@ -50,6 +51,9 @@ type Config struct {
 	// Shards is the number of shards of a new cluster, 1 to member.MaxShards. An existing
 	// cluster keeps its number. Default: 3, so that each of three nodes leads one.
 	Shards int
+
+	// FsyncInterval, if not 0, is how often the node syncs its shards' logs. Takes then don't wait for the disk.
+	FsyncInterval time.Duration
 
 	// CertsDir contains ca.crt, tls.crt and tls.key. With it, the API speaks only HTTPS, and nodes use
 	// mutual TLS. Default: no TLS.

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"go.yaml.in/yaml/v3"
 
@@ -90,6 +91,12 @@ func (c *Config) set(s Setting, text string, o origin) error {
 			return fmt.Errorf("%s: %q is not true or false", o.label(s.Name), text)
 		}
 		*p = b
+	case *time.Duration:
+		d, err := time.ParseDuration(text)
+		if err != nil {
+			return fmt.Errorf("%s: %q is not a duration, such as 100ms", o.label(s.Name), text)
+		}
+		*p = d
 	case *[]string:
 		*p = nil
 		for v := range strings.SplitSeq(text, ",") {
@@ -167,6 +174,11 @@ func (c *Config) setYAML(s Setting, n *yaml.Node, o origin) error {
 		tag, want = "!!int", "a whole number"
 	case *bool:
 		tag, want = "!!bool", "true or false"
+	case *time.Duration:
+		want = "a duration, such as 100ms"
+		if n.Value == "0" {
+			tag = n.ShortTag()
+		}
 	case *[]string:
 		want = "a list of strings"
 		notString := func(e *yaml.Node) bool { return e.ShortTag() != "!!str" }
@@ -202,6 +214,9 @@ func (c Config) Effective() []Effective {
 		v := s.Value()
 		if list, ok := v.([]string); ok {
 			v = append([]string{}, list...) // never null in JSON
+		}
+		if d, ok := v.(time.Duration); ok {
+			v = d.String()
 		}
 		out = append(out, Effective{s.Name, v, origin})
 	}

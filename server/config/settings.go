@@ -9,9 +9,12 @@ import (
 // environment variable that [EnvName] returns, or the key Name in a configuration file.
 type Setting struct {
 	Name  string
-	field any    // points into a Config: *string, *int, *bool or *[]string
+	field any    // points into a Config: *string, *int, *bool, *time.Duration or *[]string
 	Help  string // help text; the word in backquotes stands for the value
 }
+
+// FsyncIntervalHelp is the help text of --fsync-interval, which 'rlstore dev' has, too.
+const FsyncIntervalHelp = "`duration` between disk syncs, 10ms to 10s; with 0, every take waits for the disk"
 
 // Settings lists all settings, in the order of the help text.
 var Settings = new(defaults()).settings()
@@ -32,6 +35,7 @@ func (c *Config) settings() []Setting {
 			"`number` of nodes to wait for before creating a cluster; with 0, only join an existing one"},
 		{"join", &c.Join, "comma-separated raft `addresses` of other nodes; can include this node's own"},
 		{"shards", &c.Shards, "`number` of shards in a new cluster, 1 to 16"},
+		{"fsync-interval", &c.FsyncInterval, FsyncIntervalHelp},
 		{"certs-dir", &c.CertsDir,
 			"`directory` with ca.crt, tls.crt and tls.key, to use TLS for the API and between nodes"},
 		{"http-tls-cert", &c.HTTPTLSCert,
@@ -78,8 +82,8 @@ func EnvName(flag string) string {
 	return "RLSTORE_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-// Value returns the setting's value: a string, an int, a bool or a []string. The entries of [Settings] hold their
-// defaults, except where a default depends on another setting.
+// Value returns the setting's value: a string, an int, a bool, a duration or a []string. The entries of [Settings]
+// hold their defaults, except where a default depends on another setting.
 func (s Setting) Value() any { return reflect.ValueOf(s.field).Elem().Interface() }
 
 // defaults returns the defaults that don't depend on other settings.

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/certs"
@@ -55,6 +56,9 @@ func (v *validator) checkNode() {
 	}
 	if v.DataDir == "" {
 		v.reportf("data-dir", "a node needs a directory for its data")
+	}
+	if d := v.FsyncInterval; d != 0 && (d < 10*time.Millisecond || d > 10*time.Second) {
+		v.reportf("fsync-interval", "%v is out of range; use 10ms to 10s, or 0 to wait for the disk at every take", d)
 	}
 }
 

@@ -113,8 +113,13 @@ func writeNode(w io.Writer, c *api.Cluster, n *api.ClusterNode) {
 	switch {
 	case health.Repairing(c, n.ID):
 		state += ", repairing"
+	case health.MayHaveLostEntries(c, n.ID):
+		state += ", catching up"
 	case health.AwaitsVote(c, n.ID):
 		state += ", no vote yet"
+	}
+	if n.FsyncIntervalMS > 0 {
+		state += fmt.Sprintf(", fsync every %v", time.Duration(n.FsyncIntervalMS)*time.Millisecond)
 	}
 	cli.WriteRow(w, n.ID, state, strings.Join(leads, ", "), n.HTTP, n.Raft, n.Version)
 }
@@ -156,6 +161,8 @@ func writeShards(w io.Writer, c *api.Cluster) {
 			switch {
 			case m.Repairing:
 				replica += " (no vote, repairing)"
+			case m.MayHaveLostEntries:
+				replica += " (no vote, catching up)"
 			case !m.Voter:
 				replica += " (no vote)"
 			}

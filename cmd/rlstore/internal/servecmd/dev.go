@@ -35,6 +35,7 @@ type devOptions struct {
 	dataDir            string
 	httpPort, raftPort int
 	logLevel           string
+	fsyncInterval      time.Duration
 }
 
 // NewDev returns the dev command.
@@ -66,6 +67,7 @@ exit.`,
 		"`directory` for the nodes' data (default: a temporary one, deleted on exit)")
 	flags.IntVar(&o.httpPort, "http-port", 8101, "API `port` for n1; n2 and n3 use the next two")
 	flags.IntVar(&o.raftPort, "raft-port", 9101, "Raft `port` for n1; n2 and n3 use the next two")
+	flags.DurationVar(&o.fsyncInterval, "fsync-interval", 0, config.FsyncIntervalHelp)
 	flags.StringVar(&o.logLevel, "log-level", "warn", "log `level`: debug, info, warn or error")
 	return cmd
 }
@@ -139,7 +141,7 @@ func devConfigs(o *devOptions) []config.Config {
 			NodeID: id, DataDir: filepath.Join(o.dataDir, id),
 			HTTPAddr: addr(o.httpPort, i), RaftAddr: addr(o.raftPort, i),
 			BootstrapExpect: devNodes, Join: join,
-			AllowInlineLimits: true, LogLevel: o.logLevel,
+			AllowInlineLimits: true, LogLevel: o.logLevel, FsyncInterval: o.fsyncInterval,
 		})
 	}
 	return configs

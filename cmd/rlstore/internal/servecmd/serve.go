@@ -2,6 +2,8 @@
 package servecmd
 
 import (
+	"time"
+
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
@@ -20,6 +22,8 @@ func registerSettings(flags *pflag.FlagSet) {
 			flags.Bool(s.Name, value, s.Help)
 		case int:
 			flags.Int(s.Name, value, s.Help)
+		case time.Duration:
+			flags.Duration(s.Name, value, s.Help)
 		case string:
 			flags.String(s.Name, value, s.Help)
 		default: // a comma-separated list

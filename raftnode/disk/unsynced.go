@@ -1,0 +1,102 @@
+package disk
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+)
+
+// markFile exists while the end of a log may not be on disk. It contains the id of the boot whose kernel has that end.
+// Any other content means that the end may be lost, so the file stays as it is until the replica has caught up.
+const markFile = "unsynced"
+
+// noBoot is a mark that matches no boot.
+const noBoot = "unknown"
+
+// bootID returns the id that the kernel chose when it started, or "" if there is none.
+func bootID() string {
+	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	return strings.TrimSpace(string(id))
+}
+
+// readMark returns the mark of the log in dir. found is false if the whole log is on disk.
+func readMark(files FS, dir string) (boot string, found bool, err error) {
+	b, err := files.ReadFile(filepath.Join(dir, markFile))
+	if errors.Is(err, os.ErrNotExist) {
+		return "", false, nil
+	}
+	return strings.TrimSpace(string(b)), err == nil, err
+}
+
+func (w *WAL) writeMark(boot string) error {
+	return w.files.ReplaceFile(filepath.Join(w.files.dir, markFile), fmt.Appendln(nil, boot))
+}
+
+// updateMark writes or removes the mark, depending on whether syncs are deferred. The caller holds w.syncing.
+func (w *WAL) updateMark(deferred bool) error {
+	switch {
+	case w.syncErr != nil:
+		return w.syncErr
+	case deferred:
+		return w.writeMark(w.boot)
+	}
+	if err := w.files.FS.Delete(w.files.dir, markFile); !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+// DeferSyncs implements [Entries].
+func (w *WAL) DeferSyncs() error {
+	w.syncing.Lock()
+	defer w.syncing.Unlock()
+	if !w.Unsure() {
+		if err := w.updateMark(true); err != nil {
+			return err
+		}
+	}
+	w.files.on.Store(true)
+	return nil
+}
+
+// Sync implements [Entries].
+func (w *WAL) Sync() error {
+	w.syncing.Lock()
+	defer w.syncing.Unlock()
+	if w.syncErr != nil || !w.files.on.Load() {
+		return w.syncErr
+	}
+	if w.syncErr = w.files.flush(); w.syncErr != nil {
+		_ = w.writeMark(noBoot) // the kernel may have dropped the pages that it couldn't write
+	}
+	return w.syncErr
+}
+
+// Unsure implements [Entries].
+func (w *WAL) Unsure() bool { return w.unsure.Load() }
+
+// MarkCaughtUp implements [Entries].
+func (w *WAL) MarkCaughtUp() error {
+	w.syncing.Lock()
+	defer w.syncing.Unlock()
+	if err := w.updateMark(w.files.on.Load()); err != nil {
+		return err
+	}
+	w.unsure.Store(false)
+	return nil
+}
+
+// Close closes the log. If it can put the whole log on disk, the next start can trust it, even after a reboot.
+func (w *WAL) Close() error {
+	if err := errors.Join(w.wal.Close(), w.Sync()); err != nil {
+		return err
+	}
+	w.syncing.Lock()
+	defer w.syncing.Unlock()
+	if !w.files.on.Swap(false) || w.Unsure() {
+		return nil
+	}
+	return w.updateMark(false)
+}
