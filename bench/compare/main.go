@@ -138,6 +138,7 @@ func (r *run) all(dir string, rounds int) (err error) {
 			{"the bare handler", r.bare},
 			{"the disk", r.disk},
 			{"rlstore", r.ours},
+			{"rlstore with --fsync-interval", r.deferred},
 			{"rlstore's modes", r.modes},
 			{"rlstore with certificates and tokens", r.secure},
 			{"envoy's service", r.envoy},

@@ -129,19 +129,39 @@ func (r *run) strict(ctx context.Context, urls []string) error {
 	}{
 		{"rlstore batches", r.load(batchCallers, batch)},
 		{"rlstore many", r.load(manyCallers, 1)},
-		{"rlstore 64", r.load(callers, 1)},
-		{"rlstore 1", r.load(1, 1)},
 	} {
 		if err := r.bench(ctx, urls, m.name, m.load); err != nil {
 			return err
 		}
 	}
-	port := &redisStore{addr: r.redisAddr}
-	defer port.Close()
-	if err := r.drive(ctx, "rlstore resp", port, r.load(callers, 1)); err != nil {
+	return r.singleTakes(ctx, urls, "rlstore")
+}
+
+// deferred measures three nodes that don't wait for the disk.
+func (r *run) deferred(ctx context.Context) error {
+	urls, err := r.cluster(ctx, "--fsync-interval", "100ms")
+	if err != nil {
 		return err
 	}
-	return r.wrk(ctx, "rlstore json", urls[0])
+	if err := r.putPolicy(ctx, urls, mainPolicy, "strict", perSecond); err != nil {
+		return err
+	}
+	return r.singleTakes(ctx, urls, "rlstore deferred")
+}
+
+// singleTakes measures single takes through each way in. The names of the figures begin with name.
+func (r *run) singleTakes(ctx context.Context, urls []string, name string) error {
+	for _, n := range []int{callers, 1} {
+		if err := r.bench(ctx, urls, fmt.Sprint(name, " ", n), r.load(n, 1)); err != nil {
+			return err
+		}
+	}
+	port := &redisStore{addr: r.redisAddr}
+	defer port.Close()
+	if err := r.drive(ctx, name+" resp", port, r.load(callers, 1)); err != nil {
+		return err
+	}
+	return r.wrk(ctx, name+" json", urls[0])
 }
 
 // modes measures each mode with quiet keys, and with one key that the Go client decides from memory.

@@ -52,6 +52,13 @@ var comparisons = []struct{ what, ours, other, theirs string }{
 	{"one caller through examples/llm-gateway, p50 in ms", "gateway p50",
 		"calling the fake provider directly", "provider p50"},
 
+	{"takes/s with --fsync-interval 100ms, 64 callers", "rlstore deferred 64", "Redis, 64 connections", "redis 64"},
+	{"takes/s with --fsync-interval 100ms, over HTTP and JSON", "rlstore deferred json",
+		"an HTTP handler that only parses the request", "bare"},
+	{"takes/s with --fsync-interval 100ms, over the Redis port", "rlstore deferred resp",
+		"Redis with replicas", "redis-replicas 64"},
+	{"one caller with --fsync-interval 100ms, p50 in ms", "rlstore deferred 1 p50", "without it", "rlstore 1 p50"},
+
 	{"takes/s, mode leased, quiet keys, 64 callers", "rlstore leased", "mode strict", "rlstore strict"},
 	{"takes/s, mode soft, quiet keys, 64 callers", "rlstore soft", "mode strict", "rlstore strict"},
 	{"takes/s, mode leased, one hot key, 64 callers", "rlstore leased hot", "mode strict", "rlstore strict hot"},

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"strconv"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -86,6 +87,20 @@ func TestSeeds(t *testing.T) {
 			t.Errorf("the fault %s never happened", f.name)
 		}
 	}
+}
+
+// The rule is in raftnode/replica/unsure.go.
+func TestTheSimulationFailsWithoutTheVotingRule(t *testing.T) {
+	t.Setenv(noVotingRuleEnv, "1")
+	t.Setenv("RLSTORE_SIM_LOG", os.DevNull)
+	for seed := uint64(1); seed <= 150; seed++ {
+		_, err := runInChild(t.Context(), seed)
+		if err != nil && (strings.Contains(err.Error(), "replicas differ") || strings.Contains(err.Error(), "is lost")) {
+			t.Logf("seed %d: %.300v", seed, err)
+			return
+		}
+	}
+	t.Error("no simulation found replicas that differ, or a loss that is not allowed")
 }
 
 // hangTimeout is the real time after which a simulation is stopped. One takes about a second, so

@@ -12,4 +12,7 @@ data-dir: /var/lib/rlstore
 #certs-dir: /etc/rlstore/certs
 #root-token-file: /etc/rlstore/root-token
 
+# Takes don't wait for the disk. If most machines lose power at once, the last 100 ms are lost.
+#fsync-interval: 100ms
+
 #audit-log: /var/log/rlstore/audit.log

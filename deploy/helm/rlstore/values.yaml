@@ -6,6 +6,10 @@ image:
 replicas: 3 # three nodes can survive losing one; five can survive losing two
 shards: 3   # only for a new cluster
 
+# With a value such as 100ms, takes don't wait for the disk. If most machines lose power at once, the
+# takes of that interval are lost.
+fsyncInterval: 0
+
 # A secret with the key "token": a random admin token of at least 32 characters.
 rootTokenSecret: rlstore-root
 

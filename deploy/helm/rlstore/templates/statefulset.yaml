@@ -64,6 +64,9 @@ spec:
             - --bootstrap-expect={{ .Values.replicas }}
             - --join={{ range $i := until (int .Values.replicas) }}{{ if $i }},{{ end }}{{ $name }}-{{ $i }}.{{ $domain }}:9101{{ end }}
             - --shards={{ .Values.shards }}
+            {{- with .Values.fsyncInterval }}
+            - --fsync-interval={{ . }}
+            {{- end }}
             - --log-format=json
             {{- if .Values.insecure }}
             - --insecure
