@@ -62,7 +62,9 @@ func TestWithFsyncIntervalOnlyAMajorityWithoutPowerLosesTakes(t *testing.T) {
 		return before
 	}
 	warned := func() bool {
-		return slices.ContainsFunc(c.nodes, func(n *node) bool { return strings.Contains(n.Log.Since(0), "takes may be lost") })
+		return slices.ContainsFunc(c.nodes, func(n *node) bool {
+			return strings.Contains(n.Log.Since(0), "takes may be lost")
+		})
 	}
 
 	t.Log("all processes are killed, and two come back")

@@ -157,7 +157,8 @@ func (w *world) forgetLostEntries() (answers int) {
 	var times []int64 // on the journal's clock
 	for id, at := range lost {
 		if id.group == 0 || !w.power.mayLose(at) {
-			w.t.Errorf("%+v was applied at %s and is lost, but no majority lost power then", id, at.Format("15:04:05.000"))
+			w.t.Errorf("%+v was applied at %s and is lost, but no majority lost power then",
+				id, at.Format("15:04:05.000"))
 			return 0
 		}
 		times = append(times, int64(at.Sub(w.start)))

@@ -95,7 +95,7 @@ func TestTheSimulationFailsWithoutTheVotingRule(t *testing.T) {
 	t.Setenv("RLSTORE_SIM_LOG", os.DevNull)
 	for seed := uint64(1); seed <= 150; seed++ {
 		_, err := runInChild(t.Context(), seed)
-		if err != nil && (strings.Contains(err.Error(), "replicas differ") || strings.Contains(err.Error(), "is lost")) {
+		if text := fmt.Sprint(err); strings.Contains(text, "replicas differ") || strings.Contains(text, "is lost") {
 			t.Logf("seed %d: %.300v", seed, err)
 			return
 		}
