@@ -57,6 +57,7 @@ func testPage(t *testing.T, file string) {
 	script := fmt.Sprintf(`
 export PORT=%[1]s9 GRPC_PORT=0 DEBUG_PORT=0
 start_dev() {
+	: >dev.log # or grep could run before the file exists
 	rlstore dev --http-port %[1]s1 --raft-port %[2]s1 >dev.log 2>&1 &
 	dev=$!
 	until grep -q http dev.log; do sleep 0.1; done

@@ -48,6 +48,7 @@ func TestOnlyOneTransferRunsAtATime(t *testing.T) {
 func TestANewLeaderWithAStuckTransferEndsTheProcess(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := leaderWithStuckTransfers(t)
+		r.log, r.transport = emptyLog(t), &transport{}
 		var fatal error
 		r.cfg.OnFatal = func(err error) { fatal = err }
 		r.cfg.ElectionTimeout = time.Millisecond // so that the replica gives up before the library does
