@@ -118,10 +118,14 @@ func (r *Replica) Close() error {
 	if r.closed.Swap(true) {
 		return nil
 	}
+	shutdown := sync.OnceValue(r.raft.Shutdown)
+	if r.log.Err() != nil { // Raft's main goroutine may be gone, and each proposal of the hooks would wait for it
+		shutdown()
+	}
 	if r.stop != nil {
 		r.stop()
 	}
-	stopped := r.raft.Shutdown()
+	stopped := shutdown()
 	err := r.transport.Close() // aborts any calls to peers that Raft is waiting on
 	return errors.Join(err, stopped.Error(), r.log.Close())
 }
