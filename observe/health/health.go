@@ -86,7 +86,7 @@ func nodeProblems(c *api.Cluster) (list []string) {
 		}
 	}
 	switch awaited := awaitedNodes(c); {
-	case len(awaited) > 0:
+	case len(awaited) > 0 && !slices.ContainsFunc(awaited, func(id string) bool { return AwaitsApproval(c, id) }):
 		list = []string{fmt.Sprintf("the cluster is waiting for %s, because the other nodes may lack the last takes. "+
 			"Start %s, and the cluster continues by itself. If you can't, stop all nodes and run 'rlstore recover'; "+
 			"see \"Lost majority\" in docs/production.md.",
@@ -110,8 +110,13 @@ func adviseOnLostMajority(c *api.Cluster, down, silent []string) string {
 	allWiped := len(silent) > 0 && !slices.ContainsFunc(silent, func(id string) bool { return !AwaitsApproval(c, id) })
 	switch {
 	case allWiped:
+		survivor := c.NodeID
+		if i := slices.IndexFunc(c.Nodes, func(n api.ClusterNode) bool { return n.Reachable }); i >= 0 &&
+			AwaitsApproval(c, survivor) {
+			survivor = c.Nodes[i].ID // this node is one of the empty ones
+		}
 		return describe.And(silent) + " restarted without any data. " +
-			"Bring back the old data, or stop all nodes and run 'rlstore recover' on " + c.NodeID + "."
+			"Bring back the old data, or stop all nodes and run 'rlstore recover' on " + survivor + "."
 	case len(silent) < len(down): // Problems gives the reason
 		return notResponding(down) + "."
 	}

@@ -51,10 +51,16 @@ func TestAssessNamesWhatIsWrong(t *testing.T) {
 	wiped.Waiting = []api.MemberRequest{{ID: "n2"}, {ID: "n3"}}
 	oneWiped := fakeCluster(5, withLeader, "n2", "n3")
 	oneWiped.Waiting = []api.MemberRequest{{ID: "n2"}}
+	awaiting, awaitingEmpty := fakeCluster(3, leaderless, "n3"), fakeCluster(3, leaderless, "n3")
+	awaiting.Shards[1].Members[0].MayHaveLostEntries, awaitingEmpty.Shards[1].Members[0].MayHaveLostEntries = true, true
+	awaitingEmpty.NodeID, awaitingEmpty.Waiting = "n3", []api.MemberRequest{{ID: "n3"}}
 	for _, tt := range []struct {
 		c    *api.Cluster
 		want string // prefix of the status and the problems; a blank line ends them
 	}{
+		{awaiting, "unhealthy: the cluster is waiting for n3, because the other nodes may lack the last takes."},
+		{awaitingEmpty, "unhealthy: the cluster has lost its majority: n3 restarted without any data. " +
+			"Bring back the old data, or stop all nodes and run 'rlstore recover' on n1.\n"},
 		{rejected, "degraded: n1 can't connect to n2: its certificate is wrong.\n"},
 		{expired, "degraded: n2 needs attention: tls.crt has expired.\n"},
 		{repairing, "degraded: n2 had damaged files and is copying them from the other nodes. Check its disk.\n" +

@@ -30,17 +30,13 @@ func readMark(files FS, dir string) (boot string, found bool, err error) {
 	return strings.TrimSpace(string(b)), err == nil, err
 }
 
-func (w *WAL) writeMark(boot string) error {
-	return w.files.ReplaceFile(filepath.Join(w.files.dir, markFile), fmt.Appendln(nil, boot))
-}
-
 // updateMark writes or removes the mark, depending on whether syncs are deferred. The caller holds w.syncing.
 func (w *WAL) updateMark(deferred bool) error {
 	switch {
 	case w.syncErr != nil:
 		return w.syncErr
 	case deferred:
-		return w.writeMark(w.boot)
+		return w.files.ReplaceFile(filepath.Join(w.files.dir, markFile), fmt.Appendln(nil, w.boot))
 	}
 	if err := w.files.FS.Delete(w.files.dir, markFile); !errors.Is(err, os.ErrNotExist) {
 		return err
@@ -69,9 +65,18 @@ func (w *WAL) Sync() error {
 		return w.syncErr
 	}
 	if w.syncErr = w.files.flush(); w.syncErr != nil {
-		_ = w.writeMark(noBoot) // the kernel may have dropped the pages that it couldn't write
+		w.spoilMark()
 	}
 	return w.syncErr
+}
+
+// spoilMark makes the next start unsure, because the kernel may drop the pages that it failed to write. It needs no
+// sync, which would fail again: in another boot, the old mark has the same effect.
+func (w *WAL) spoilMark() {
+	if f, err := w.files.FS.OpenWriter(w.files.dir, markFile); err == nil {
+		_, _ = f.WriteAt([]byte(noBoot), 0)
+		_ = f.Close()
+	}
 }
 
 // Unsure implements [Entries].

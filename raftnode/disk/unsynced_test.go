@@ -2,6 +2,7 @@ package disk
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -132,6 +133,34 @@ func TestALogStaysUnsureUntilItHasCaughtUp(t *testing.T) {
 	testutil.Must(t, errors.Join(w.MarkCaughtUp(), w.Close()))
 	if m.open(t).Unsure() {
 		t.Fatal("it is unsure after it has caught up")
+	}
+}
+
+// failingSyncs is a disk that takes writes, but fails to sync them.
+type failingSyncs struct {
+	FS
+	err *error
+}
+
+func (f failingSyncs) Sync(path string) error { return cmp.Or(*f.err, f.FS.Sync(path)) }
+
+func (f failingSyncs) ReplaceFile(path string, b []byte) error {
+	if *f.err != nil {
+		return *f.err
+	}
+	return f.FS.ReplaceFile(path, b)
+}
+
+func TestAFailedSyncMakesTheNextStartUnsure(t *testing.T) {
+	m := &machine{}
+	c, failure := m.config(), new(error)
+	c.FS = failingSyncs{c.FS, failure}
+	testutil.Must(t, CreateWAL(c))
+	w, err := OpenWAL(c)
+	testutil.Must(t, errors.Join(err, w.DeferSyncs(), w.StoreLogs(commands(1, 1, 8)), w.StoreLogs(commands(2, 1, 8))))
+	*failure = errors.New("input/output error")
+	if w.Close() == nil || !m.open(t).Unsure() {
+		t.Error("the failure was forgotten")
 	}
 }
 
