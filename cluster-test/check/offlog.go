@@ -112,8 +112,8 @@ func (c *checker) mayDecide(op *Op) bool {
 	case api.SourceOpen:
 		unenforcedLocal := doc.OnUnavailable == "local" && doc.Enforcement != "enforce"
 		return op.Answer.Allowed && (doc.OnUnavailable == "open" || unenforcedLocal)
-	case api.SourceLocal:
-		return doc.OnUnavailable == "local"
+	case api.SourceLocal: // the answer has the revision of the key's last known state, which may be older than the rule
+		return doc.OnUnavailable == "local" || c.catalog.HadRuleSince(op.Policy, op.Answer.Revision, "local")
 	case api.SourceOff:
 		return op.Answer.Allowed
 	}

@@ -53,6 +53,16 @@ func (c *Catalog) Policy(name string, revision uint64) *api.Policy {
 	return nil
 }
 
+// HadRuleSince reports whether a policy had this on_unavailable at a revision or later.
+func (c *Catalog) HadRuleSince(name string, revision uint64, rule string) bool {
+	for ; revision <= c.revision; revision++ {
+		if doc := c.Policy(name, revision); doc != nil && doc.OnUnavailable == rule {
+			return true
+		}
+	}
+	return false
+}
+
 // Set returns the limits of a key at a revision of its policy, or nil if the policy never had that revision.
 func (c *Catalog) Set(policy, key string, revision uint64) *LimitSet {
 	if r := c.revisions[policyRevision{policy, revision}]; r != nil {
