@@ -4,6 +4,7 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"strings"
 	"testing"
 )
 
@@ -28,6 +29,20 @@ func run(t *testing.T, program string, args ...string) string {
 		t.Fatalf("%s %s: %v\n%s", program, args, err, out)
 	}
 	return string(out)
+}
+
+func TestSystemdRestartsANodeHoweverItEnds(t *testing.T) {
+	unit, err := os.ReadFile("package/rlstore.service")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for line, want := range map[string]bool{
+		"\nRestart=always\n": true, "\nStartLimitIntervalSec=0\n": true, "\nRestartPreventExitStatus": false,
+	} {
+		if strings.Contains(string(unit), line) != want {
+			t.Errorf("want %q in the unit: %v", line, want)
+		}
+	}
 }
 
 // inOverlay runs the script $2 on a copy of this machine's files that disappears afterwards. The directory

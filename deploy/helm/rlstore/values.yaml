@@ -10,6 +10,9 @@ shards: 3   # only for a new cluster
 # takes of that interval are lost.
 fsyncInterval: 0
 
+# An upgrade is refused while it could stop the cluster. Its error says what to set here to upgrade anyway, once.
+forceRevision: 0
+
 # A secret with the key "token": a random admin token of at least 32 characters.
 rootTokenSecret: rlstore-root
 

@@ -10,7 +10,7 @@ metadata:
 spec:
   serviceName: {{ $name }}-nodes
   replicas: {{ .Values.replicas }}
-  podManagementPolicy: Parallel # no pod is ready without the others; updates still go one by one
+  podManagementPolicy: Parallel # no pod is ready without the others; see upgrade-check.yaml
   minReadySeconds: 10
   selector:
     matchLabels: {{ include "rlstore.labels" . }}

@@ -1,0 +1,106 @@
+package deploy
+
+import (
+	"crypto/rand"
+	"crypto/rsa"
+	"crypto/x509"
+	"encoding/pem"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+)
+
+func freePort(t *testing.T) int {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	return l.Addr().(*net.TCPAddr).Port
+}
+
+func writeFile(t *testing.T, content string) (path string) {
+	path = filepath.Join(t.TempDir(), "file")
+	if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+// startServer runs a program until the test ends.
+func startServer(t *testing.T, program string, args ...string) {
+	var log strings.Builder
+	cmd := exec.Command(program, args...)
+	cmd.Stdout, cmd.Stderr = &log, &log
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		_ = cmd.Process.Kill()
+		_ = cmd.Wait()
+		if text := log.String(); t.Failed() {
+			t.Logf("the log of %s ends with:\n%s", program, text[max(0, len(text)-1000):])
+		}
+	})
+}
+
+// startKubernetes starts an API server without nodes or controllers, and points helm and kubectl to it.
+func startKubernetes(t *testing.T) {
+	need(t, "etcd", "kube-apiserver", "kubectl", "helm")
+	key, err := rsa.GenerateKey(rand.Reader, 2048)
+	if err != nil {
+		t.Fatal(err)
+	}
+	block := &pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(key)}
+	keyFile, token, port := writeFile(t, string(pem.EncodeToMemory(block))), rand.Text(), freePort(t)
+	etcd := fmt.Sprintf("http://127.0.0.1:%d", freePort(t))
+	startServer(t, "etcd", "--data-dir", t.TempDir(), "--listen-client-urls", etcd, "--advertise-client-urls", etcd,
+		"--listen-peer-urls", "http://127.0.0.1:0")
+	startServer(t, "kube-apiserver", "--etcd-servers", etcd, "--cert-dir", t.TempDir(),
+		"--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", fmt.Sprint("--secure-port=", port),
+		"--endpoint-reconciler-type=none", "--disable-admission-plugins=ServiceAccount",
+		"--token-auth-file", writeFile(t, token+",admin,1,system:masters\n"), "--service-account-issuer=test",
+		"--service-account-key-file", keyFile, "--service-account-signing-key-file", keyFile)
+	t.Setenv("KUBECACHEDIR", t.TempDir())
+	t.Setenv("KUBECONFIG", writeFile(t, fmt.Sprintf(`{apiVersion: v1, kind: Config, current-context: c,
+clusters: [{name: c, cluster: {server: "https://127.0.0.1:%d", insecure-skip-tls-verify: true}}],
+users: [{name: u, user: {token: %q}}], contexts: [{name: c, context: {cluster: c, user: u}}]}`, port, token)))
+	for start := time.Now(); exec.Command("kubectl", "get", "namespace/default").Run() != nil; {
+		if time.Since(start) > 2*time.Minute {
+			t.Fatal("the API server did not start")
+		}
+		time.Sleep(200 * time.Millisecond)
+	}
+}
+
+func TestAnUpgradeThatCouldStopTheClusterIsRefused(t *testing.T) {
+	startKubernetes(t)
+	run(t, "helm", "install", "rlstore", "helm/rlstore", "--set=tls.secret=ours,redis=true")
+	for i := range 3 {
+		run(t, "kubectl", "run", fmt.Sprint("rlstore-", i), "--image=rlstore")
+	}
+	for i, c := range []struct{ ready, set, refusal string }{
+		{ready: "True True True"},
+		{ready: "False True True", refusal: "not ready: rlstore-0. "},
+		{ready: "True False True", set: "replicas=5", refusal: "--set forceRevision=3"},
+		{ready: "True False True", set: "forceRevision=3"},
+		{ready: "True False True", refusal: "not ready: rlstore-1. "}, // --reuse-values doesn't force it again
+		{ready: "True True False"},                                    // as after an upgrade to a wrong image
+		{ready: "False False False"},
+	} {
+		for pod, ready := range strings.Fields(c.ready) {
+			run(t, "kubectl", "patch", "pod", fmt.Sprint("rlstore-", pod), "--subresource=status",
+				"-p", fmt.Sprintf(`{"status": {"conditions": [{"type": "Ready", "status": %q}]}}`, ready))
+		}
+		out, err := exec.Command("helm", "upgrade", "rlstore", "helm/rlstore", "--reuse-values",
+			fmt.Sprintf("--set=image.tag=v%d,%s", i, c.set)).CombinedOutput()
+		if (err != nil) != (c.refusal != "") || !strings.Contains(string(out), c.refusal) {
+			t.Errorf("%+v: %v\n%s", c, err, out)
+		}
+	}
+}

@@ -1,0 +1,26 @@
+{{- /*
+Kubernetes restarts the pods from the last to the first. With podManagementPolicy: Parallel, it does so even while an
+earlier pod is down (kubernetes/kubernetes#96218), which can take away the majority. That policy can't be changed in
+an existing StatefulSet, and no pod could start without it, so the chart refuses such an upgrade.
+
+The last pod may be down, because it is replaced first. And if no pod is ready, there is no majority to lose.
+*/ -}}
+{{- $name := include "rlstore.name" . }}
+{{- $current := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- if and $current (ne (int .Values.forceRevision) .Release.Revision) }}
+  {{- $kept := int (min $current.spec.replicas .Values.replicas) }}
+  {{- $down := list }}
+  {{- $anyReady := false }}
+  {{- range $i := until $kept }}
+    {{- $podName := printf "%s-%d" $name $i }}
+    {{- $pod := lookup "v1" "Pod" $.Release.Namespace $podName }}
+    {{- $ready := false }}
+    {{- range dig "status" "conditions" list $pod }}
+      {{- if and (eq .type "Ready") (eq .status "True") (not $pod.metadata.deletionTimestamp) }}{{ $ready = true }}{{ end }}
+    {{- end }}
+    {{- if $ready }}{{ $anyReady = true }}{{ else if lt (add1 $i) $kept }}{{ $down = append $down $podName }}{{ end }}
+  {{- end }}
+  {{- if and $anyReady $down }}
+    {{- fail (printf "nothing was changed, because these pods are not ready: %s. Restarting another one could stop the cluster. Wait until they are ready, or accept that with --set forceRevision=%d" (join ", " $down) .Release.Revision) }}
+  {{- end }}
+{{- end }}
