@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -48,8 +49,25 @@ func writeError(w http.ResponseWriter, r *http.Request, err error) {
 		status, kind = http.StatusBadGateway, "api_error"
 		message = "the gateway could not get a response from the provider; try again"
 	}
+	writeJSONError(w, isAnthropic(r), status, kind, code, message)
+}
+
+// writeNotFound answers all other routes. Both providers have some of them, such as /v1/models, but only
+// Anthropic's clients send a version.
+func writeNotFound(w http.ResponseWriter, r *http.Request) {
+	anthropic := r.Header.Get("Anthropic-Version") != "" || strings.HasPrefix(r.URL.Path, anthropicPath)
+	kind := "invalid_request_error"
+	if anthropic {
+		kind = "not_found_error"
+	}
+	writeJSONError(w, anthropic, http.StatusNotFound, kind, "unknown_url",
+		fmt.Sprintf("this gateway doesn't offer %s %s; it offers POST %s, %s and %s",
+			r.Method, r.URL.EscapedPath(), openAIPath, responsesPath, anthropicPath))
+}
+
+func writeJSONError(w http.ResponseWriter, anthropic bool, status int, kind string, code any, message string) {
 	body := map[string]any{"error": map[string]any{"type": kind, "message": message, "code": code, "param": nil}}
-	if isAnthropic(r) {
+	if anthropic {
 		body = map[string]any{"type": "error", "error": map[string]any{"type": kind, "message": message}}
 	}
 	w.Header().Set("Content-Type", "application/json")

@@ -10,7 +10,8 @@ customers:
   sk-change-me: {name: acme, policy: llm-pro}
 
 # Dollars per million tokens. These are examples; look up the current prices.
+# cache_read and cache_write default to the input price, and cache_write_1h to twice that.
 # max_tokens applies to requests that don't set their own.
 models:
   gpt-4o: {input: 2.50, cache_read: 1.25, output: 10, max_tokens: 4096}
-  claude-sonnet-4-5: {input: 3, cache_read: 0.30, cache_write: 3.75, output: 15}
+  claude-sonnet-4-5: {input: 3, cache_read: 0.30, cache_write: 3.75, cache_write_1h: 6, output: 15}

@@ -23,8 +23,8 @@ func gateway(t *testing.T, reply string) (call func(path, body string) (*httptes
 		stream := strings.Contains(reply, "data:")
 		text := string(dump)
 		asksForUsage := strings.Contains(text, `"include_usage":true`)
-		if strings.Contains(text, "sk-change-me") || asksForUsage != (stream && !isAnthropic(r)) {
-			t.Errorf("the provider got %s, want no customer key, and include_usage only for OpenAI streams", dump)
+		if strings.Contains(text, "sk-change-me") || asksForUsage != (stream && r.URL.Path == openAIPath) {
+			t.Errorf("the provider got %s, want no customer key, and include_usage only for chat streams", dump)
 		}
 		if stream {
 			w.Header().Set("Content-Type", "text/event-stream")
@@ -32,21 +32,35 @@ func gateway(t *testing.T, reply string) (call func(path, body string) (*httptes
 		io.WriteString(w, reply)
 	}))
 	t.Cleanup(provider.Close)
-	cfg, err := readConfig("gateway.yaml")
-	testutil.Must(t, err)
-	cfg.OpenAI, cfg.Anthropic = provider.URL, provider.URL
-	store := rltest.New(t,
-		`{name: llm-pro, limits: [{name: tokens, rate: 6000, per: 1m}, `+
-			`{name: dollars, algorithm: fixed_window, rate: 100000, per: month}]}`).Client()
-	meter := &rlcost.Transport{Client: store, Price: cfg.price}
-	routes, _ := cfg.routes(meter)
+	routes, charged := newGateway(t, provider.URL)
 	return func(path, body string) (*httptest.ResponseRecorder, string) {
 		w, r := httptest.NewRecorder(), httptest.NewRequest("POST", path, strings.NewReader(body))
 		r.Header.Set("Authorization", "Bearer sk-change-me")
 		routes.ServeHTTP(w, r)
+		return w, charged()
+	}
+}
+
+// newGateway uses gateway.yaml and two more models. charged returns the tokens and microdollars so far.
+func newGateway(t *testing.T, provider string) (routes http.Handler, charged func() string) {
+	t.Setenv("OPENAI_API_KEY", "operator")
+	t.Setenv("ANTHROPIC_API_KEY", "operator")
+	cfg, err := readConfig("gateway.yaml")
+	testutil.Must(t, err)
+	cfg.OpenAI, cfg.Anthropic = provider, provider
+	cfg.Models["opus"] = model{Input: 5, Output: 25}
+	cfg.Models["gpt-5"] = model{Input: 4, CacheRead: 1, CacheWrite: 5, Output: 10, MaxTokens: 50}
+	store := rltest.New(t,
+		`{name: llm-pro, limits: [{name: tokens, rate: 6000, per: 1m}, `+
+			`{name: dollars, algorithm: fixed_window, rate: 100000, per: month}]}`).Client()
+	meter := &rlcost.Transport{Client: store, Price: cfg.price}
+	routes, err = cfg.routes(meter)
+	testutil.Must(t, err)
+	return routes, func() string {
 		meter.Wait()
-		s, _ := store.Peek(t.Context(), "llm-pro", "acme")
-		return w, fmt.Sprint(6000-s.Limits[0].Remaining, 100000-s.Limits[1].Remaining)
+		s, err := store.Peek(t.Context(), "llm-pro", "acme")
+		testutil.Must(t, err)
+		return fmt.Sprint(6000-s.Limits[0].Remaining, 100000-s.Limits[1].Remaining)
 	}
 }
 

@@ -32,7 +32,7 @@ type config struct {
 	Models                    map[string]model
 }
 
-const openAIPath, anthropicPath = "/v1/chat/completions", "/v1/messages"
+const openAIPath, responsesPath, anthropicPath = "/v1/chat/completions", "/v1/responses", "/v1/messages"
 
 // maxDuration frees the reservation of a request whose provider or customer is stuck.
 const maxDuration = 30 * time.Minute
@@ -96,7 +96,7 @@ func readConfig(file string) (*config, error) {
 		return nil, fmt.Errorf("%s: %w", file, err)
 	}
 	for name, m := range cfg.Models {
-		if min(m.Input, m.Output) <= 0 || min(m.CacheRead, m.CacheWrite) < 0 {
+		if min(m.Input, m.Output) <= 0 || min(m.CacheRead, m.CacheWrite, m.CacheWrite1h) < 0 {
 			return nil, fmt.Errorf("%s: %s needs input and output prices above 0, and no negative ones", file, name)
 		}
 	}
@@ -106,7 +106,9 @@ func readConfig(file string) (*config, error) {
 // routes serves only the paths whose costs we know.
 func (c *config) routes(meter *rlcost.Transport) (http.Handler, error) {
 	mux := http.NewServeMux()
-	for path, address := range map[string]string{openAIPath: c.OpenAI, anthropicPath: c.Anthropic} {
+	mux.HandleFunc("/", writeNotFound)
+	providers := map[string]string{openAIPath: c.OpenAI, responsesPath: c.OpenAI, anthropicPath: c.Anthropic}
+	for path, address := range providers {
 		upstream, err := url.Parse(address)
 		if err != nil {
 			return nil, err
@@ -117,6 +119,8 @@ func (c *config) routes(meter *rlcost.Transport) (http.Handler, error) {
 			if resp.StatusCode == http.StatusUnauthorized { // about our key, not the customer's
 				return fmt.Errorf("%s rejects the gateway's API key", upstream.Host)
 			}
+			keepOnly(resp.Header, responseHeaders)
+			resp.Trailer = nil
 			return nil
 		}
 		mux.HandleFunc("POST "+path, func(w http.ResponseWriter, r *http.Request) {

@@ -15,9 +15,6 @@ import (
 	"github.com/rlstore/rlstore/client/rlcost"
 )
 
-// bytesPerToken is typical for English text. It greatly overestimates the cost of images.
-const bytesPerToken = 4
-
 var (
 	errAPIKey  = errors.New("the API key is not valid")
 	errRequest = errors.New("invalid request")
@@ -30,8 +27,7 @@ func (c *config) price(r *http.Request) (charge rlcost.Charge, err error) {
 	if !ok {
 		return charge, errAPIKey
 	}
-	r.Header.Del("X-Api-Key")
-	r.Header.Del("Authorization")
+	keepOnly(r.Header, requestHeaders)
 	if isAnthropic(r) {
 		r.Header.Set("X-Api-Key", os.Getenv("ANTHROPIC_API_KEY"))
 	} else {
@@ -41,16 +37,29 @@ func (c *config) price(r *http.Request) (charge rlcost.Charge, err error) {
 	if err != nil {
 		return charge, fmt.Errorf("%w: %w", errRequest, err)
 	}
-	m, ok := c.Models[req.model]
-	if !ok {
-		return charge, fmt.Errorf("%w: this gateway doesn't offer the model %q", errRequest, req.model)
+	prices := prices{main: c.Models[req.model], named: map[string]model{}}
+	for _, name := range append([]string{req.model}, req.models...) {
+		if prices.named[name], ok = c.Models[name]; !ok {
+			return charge, fmt.Errorf("%w: this gateway doesn't offer the model %q", errRequest, name)
+		}
 	}
-	output := max(req.maxTokens, req.maxCompletionTokens)
+	isResponses := strings.HasSuffix(r.URL.Path, responsesPath)
+	output, outputField := max(req.maxTokens, req.maxCompletionTokens), "max_completion_tokens"
+	if isResponses {
+		output, outputField = req.maxOutputTokens, "max_output_tokens"
+	}
 	if output == 0 && !isAnthropic(r) { // without a maximum, the cost could exceed any estimate
-		output = cmp.Or(m.MaxTokens, 4096)
-		req.fields["max_completion_tokens"] = fmt.Append(nil, output)
+		output = cmp.Or(prices.main.MaxTokens, 4096)
+		req.fields[outputField] = fmt.Append(nil, output)
 	}
-	reply := relay{model: m, hideUsage: req.stream && !isAnthropic(r) && !req.options["include_usage"]}
+	reply := relay{
+		prices: prices,
+		estimate: usage{
+			Input:  int64((req.size-req.mediaBytes)/bytesPerToken + req.mediaTokens),
+			Output: int64(max(output, req.maxFallbackTokens)) * int64(max(1, req.n)),
+		},
+		hideUsage: req.stream && !isAnthropic(r) && !isResponses && !req.options["include_usage"],
+	}
 	if reply.hideUsage {
 		options := map[string]bool{}
 		maps.Copy(options, req.options)
@@ -59,21 +68,21 @@ func (c *config) price(r *http.Request) (charge rlcost.Charge, err error) {
 	}
 	body, err := json.Marshal(req.fields)
 	r.Body, r.ContentLength, r.TransferEncoding = io.NopCloser(bytes.NewReader(body)), int64(len(body)), nil
-	estimate := usage{Input: int64(req.size / bytesPerToken), Output: int64(output) * int64(max(1, req.n))}
-	return rlcost.Charge{
-		Policy: customer.Policy, Key: customer.Name, Estimate: m.costs(estimate), Relay: reply.copy,
-	}, err
+	estimate := costs(reply.estimate.tokens(), prices.highest(reply.estimate))
+	return rlcost.Charge{Policy: customer.Policy, Key: customer.Name, Estimate: estimate, Relay: reply.copy}, err
 }
 
 // request is the body of a customer's request, with the fields that affect its cost.
 type request struct {
-	fields                         map[string]json.RawMessage
-	size                           int
-	model                          string
-	stream                         bool
-	options                        map[string]bool
-	n                              uint8 // number of completions
-	maxTokens, maxCompletionTokens uint32
+	content
+	fields  map[string]json.RawMessage
+	size    int
+	model   string
+	stream  bool
+	options map[string]bool
+	n       uint8 // number of completions
+
+	maxTokens, maxCompletionTokens, maxOutputTokens, maxFallbackTokens uint32
 }
 
 // readRequest doesn't decode into a struct, which would ignore case. A customer could then show us a cheap
@@ -83,17 +92,51 @@ func readRequest(body io.Reader) (r request, err error) {
 		return r, errors.New("the body is empty")
 	}
 	text, err := io.ReadAll(body)
-	if err := cmp.Or(err, json.Unmarshal(text, &r.fields)); err != nil {
+	if err := cmp.Or(err, json.Unmarshal(text, &r.fields)); err != nil { // this also limits the depth
 		return r, err
 	}
 	r.size = len(text)
-	for name, v := range map[string]any{
+	if string(r.fields["fallbacks"]) == `"default"` {
+		return r, errors.New(`fallbacks can't be "default", which may use any model; list the models instead`)
+	}
+	var background bool
+	var fallbacks []map[string]json.RawMessage
+	var tools []any
+	if err := readFields(r.fields, object{
 		"model": &r.model, "stream": &r.stream, "stream_options": &r.options, "n": &r.n,
 		"max_tokens": &r.maxTokens, "max_completion_tokens": &r.maxCompletionTokens,
-	} {
-		if raw := r.fields[name]; raw != nil && json.Unmarshal(raw, v) != nil {
-			return r, fmt.Errorf("%s can't be %.40s", name, raw)
+		"max_output_tokens": &r.maxOutputTokens, "background": &background, "fallbacks": &fallbacks, "tools": &tools,
+	}); err != nil {
+		return r, err
+	}
+	if background { // the work would go on after the response, and we would never see its usage
+		return r, errors.New("this gateway doesn't offer background responses; use stream instead")
+	}
+	for _, fallback := range fallbacks {
+		var name string
+		var maxTokens uint32
+		if err := readFields(fallback, object{"model": &name, "max_tokens": &maxTokens}); err != nil {
+			return r, fmt.Errorf("fallbacks: %w", err)
+		}
+		r.models, r.maxFallbackTokens = append(r.models, name), max(r.maxFallbackTokens, maxTokens)
+	}
+	for _, tool := range tools {
+		r.addModelOf(tool)
+	}
+	tree, err := decode(json.NewDecoder(bytes.NewReader(text)))
+	if err != nil {
+		return r, err
+	}
+	err = r.scan(tree)
+	return r, err
+}
+
+// readFields decodes each field that is present into the pointer that targets has for it.
+func readFields(fields map[string]json.RawMessage, targets object) error {
+	for name, v := range targets {
+		if raw := fields[name]; raw != nil && json.Unmarshal(raw, v) != nil {
+			return fmt.Errorf("%s can't be %.40s", name, raw)
 		}
 	}
-	return r, nil
+	return nil
 }

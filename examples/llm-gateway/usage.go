@@ -1,104 +1,131 @@
 package main
 
 import (
-	"bufio"
-	"bytes"
 	"cmp"
 	"encoding/json"
-	"io"
 	"math"
-	"net/http"
 	"strings"
 
 	"github.com/rlstore/rlstore/client/rlcost"
 )
 
-// model holds prices in dollars per million tokens, which is the same as microdollars per token.
-type model struct {
-	Input, Output float64
-	CacheRead     float64 `yaml:"cache_read"`  // default: Input
-	CacheWrite    float64 `yaml:"cache_write"` // default: Input
-	MaxTokens     uint32  `yaml:"max_tokens"`
-}
-
-// usage combines the token counts of both providers.
+// usage combines the token counts of all three APIs.
 type usage struct {
-	// Anthropic's counts don't overlap.
+	// Anthropic's four counts don't overlap.
 	Input      int64 `json:"input_tokens"`
 	Output     int64 `json:"output_tokens"`
 	CacheRead  int64 `json:"cache_read_input_tokens"`
 	CacheWrite int64 `json:"cache_creation_input_tokens"`
+	Writes     struct {
+		OneHour int64 `json:"ephemeral_1h_input_tokens"` // part of CacheWrite
+	} `json:"cache_creation"`
+	// Iterations lists every run of a model. The counts above leave out compactions, advisors and declined attempts.
+	Iterations []usage
+	Model      string // of an iteration
 
-	// OpenAI's prompt tokens include the cached ones.
-	Prompt     int64 `json:"prompt_tokens"`
-	Completion int64 `json:"completion_tokens"`
-	Details    struct {
-		Cached int64 `json:"cached_tokens"`
-	} `json:"prompt_tokens_details"`
+	// OpenAI's input includes the cached tokens. The Responses API uses Input, Output and InputDetails.
+	Prompt        int64        `json:"prompt_tokens"`
+	Completion    int64        `json:"completion_tokens"`
+	PromptDetails cacheDetails `json:"prompt_tokens_details"`
+	InputDetails  cacheDetails `json:"input_tokens_details"`
 }
 
-// costs converts usage to a cost per limit.
-func (m model) costs(u usage) rlcost.Costs {
-	if u.Prompt > 0 {
-		u = usage{Input: u.Prompt - u.Details.Cached, CacheRead: u.Details.Cached, Output: u.Completion}
-	}
-	price := float64(u.Input)*m.Input + float64(u.Output)*m.Output +
-		float64(u.CacheRead)*cmp.Or(m.CacheRead, m.Input) + float64(u.CacheWrite)*cmp.Or(m.CacheWrite, m.Input)
-	tokens := u.Input + u.Output + u.CacheRead + u.CacheWrite
-	return rlcost.Costs{"requests": 1, "tokens": tokens, "dollars": int64(math.Ceil(price))}
+type cacheDetails struct {
+	Read  int64 `json:"cached_tokens"`
+	Write int64 `json:"cache_write_tokens"`
 }
 
-// relay passes one response on and finds its usage.
-type relay struct {
-	model     model
-	hideUsage bool // the customer didn't ask for OpenAI's last chunk
-	usage     usage
-	costs     rlcost.Costs // nil until the usage includes the output
-}
-
-// copy implements [rlcost.Charge.Relay], for both plain responses and event streams.
-func (r *relay) copy(w io.Writer, resp *http.Response) (rlcost.Costs, error) {
-	if !strings.HasPrefix(resp.Header.Get("Content-Type"), "text/event-stream") {
-		body, err := io.ReadAll(io.TeeReader(resp.Body, w))
-		r.read(body)
-		return r.costs, err
-	}
-	var event, data []byte
-	for lines := bufio.NewReader(resp.Body); ; {
-		line, err := lines.ReadBytes('\n')
-		event = append(event, line...)
-		if rest, ok := bytes.CutPrefix(line, []byte("data:")); ok {
-			data = append(data, rest...)
-		}
-		if err != nil || len(bytes.TrimSpace(line)) == 0 {
-			if onlyUsage := r.read(data); !onlyUsage || !r.hideUsage {
-				w.Write(event)
-			}
-			event, data = event[:0], data[:0]
-		}
-		if err == io.EOF {
-			return r.costs, nil
-		} else if err != nil {
-			return r.costs, err
-		}
-	}
-}
-
-// read looks for usage in a response or event. Anthropic sends the input in its first event, inside
-// "message", and the output near the end.
-func (r *relay) read(data []byte) (onlyUsage bool) {
-	var chunk struct {
-		Usage   *json.RawMessage
-		Message struct{ Usage *usage }
-		Choices []struct{}
-	}
-	chunk.Message.Usage = &r.usage
-	if json.Unmarshal(data, &chunk) != nil || chunk.Usage == nil {
+// update overwrites the counts that a report contains. It returns false if there is no report, or still no count.
+func (u *usage) update(report *json.RawMessage) bool {
+	if report == nil {
 		return false
 	}
-	if json.Unmarshal(*chunk.Usage, &r.usage) != nil || r.usage == (usage{}) {
-		return false
+	u.Iterations = nil // or Unmarshal would mix the new entries with the old ones
+	return json.Unmarshal(*report, u) == nil && (u.tokens() > 0 || len(u.Iterations) > 0)
+}
+
+func (u usage) tokens() int64 {
+	u = u.disjoint()
+	return u.Input + u.Output + u.CacheRead + u.CacheWrite
+}
+
+// disjoint converts OpenAI's counts to Anthropic's.
+func (u usage) disjoint() usage {
+	cache := cmp.Or(u.PromptDetails, u.InputDetails)
+	if u.Prompt == 0 && cache == (cacheDetails{}) {
+		return u
 	}
-	r.costs = r.model.costs(r.usage)
-	return len(chunk.Choices) == 0
+	uncached := max(0, cmp.Or(u.Prompt, u.Input)-cache.Read)
+	written := min(cache.Write, uncached)
+	return usage{
+		Input: uncached - written, CacheRead: cache.Read, CacheWrite: written, Output: cmp.Or(u.Completion, u.Output),
+	}
+}
+
+// model holds prices in dollars per million tokens, which is the same as microdollars per token.
+type model struct {
+	Input, Output float64
+	CacheRead     float64 `yaml:"cache_read"`     // default: Input
+	CacheWrite    float64 `yaml:"cache_write"`    // default: Input
+	CacheWrite1h  float64 `yaml:"cache_write_1h"` // default: twice Input, as at Anthropic
+	MaxTokens     uint32  `yaml:"max_tokens"`
+}
+
+// price is in microdollars.
+func (m model) price(u usage) float64 {
+	u = u.disjoint()
+	oneHour := min(u.Writes.OneHour, u.CacheWrite)
+	return float64(u.Input)*m.Input + float64(u.Output)*m.Output +
+		float64(u.CacheRead)*cmp.Or(m.CacheRead, m.Input) +
+		float64(u.CacheWrite-oneHour)*cmp.Or(m.CacheWrite, m.Input) +
+		float64(oneHour)*cmp.Or(m.CacheWrite1h, 2*m.Input)
+}
+
+// prices holds the models of one request.
+type prices struct {
+	main  model
+	named map[string]model // also those of fallbacks and tools
+}
+
+// costs converts the usage of a response to a cost per limit.
+func (p prices) costs(u usage) rlcost.Costs {
+	if len(u.Iterations) == 0 {
+		return costs(u.tokens(), p.main.price(u))
+	}
+	var tokens int64
+	var price float64
+	for _, iteration := range u.Iterations {
+		tokens += iteration.tokens()
+		price += p.ofIteration(iteration)
+	}
+	return costs(tokens, price)
+}
+
+// ofIteration matches names by their longest prefix, because the provider adds a date to an alias.
+func (p prices) ofIteration(u usage) float64 {
+	if u.Model == "" {
+		return p.main.price(u)
+	}
+	var match string
+	for name := range p.named {
+		if strings.HasPrefix(u.Model, name) && len(name) > len(match) {
+			match = name
+		}
+	}
+	if match == "" {
+		return p.highest(u)
+	}
+	return p.named[match].price(u)
+}
+
+// highest is the price of u with the most expensive model.
+func (p prices) highest(u usage) (price float64) {
+	for _, m := range p.named {
+		price = max(price, m.price(u))
+	}
+	return price
+}
+
+func costs(tokens int64, microdollars float64) rlcost.Costs {
+	return rlcost.Costs{"requests": 1, "tokens": tokens, "dollars": int64(math.Ceil(microdollars))}
 }
