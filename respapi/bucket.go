@@ -36,8 +36,11 @@ func newRedisBucket(key string, burst int64, rate, period float64) redisBucket {
 	}
 }
 
-// request returns a take, or a peek if the cost is 0 or can never be allowed.
+// request returns a take, a refund if the cost is negative, or a peek if it is 0 or can never be allowed.
 func (b redisBucket) request(cost int64) adapter.Request {
+	if cost < 0 {
+		return adapter.Request{Policy: b.policy, Op: wire.Op{Kind: wire.Refund, Key: b.key, Cost: -cost}}
+	}
 	if cost == 0 || cost > b.burst {
 		return adapter.Request{Policy: b.policy, Op: wire.Op{Kind: wire.Peek, Key: b.key}}
 	}
@@ -50,5 +53,5 @@ func (b redisBucket) interpret(cost int64, res adapter.Result) (allowed bool, le
 	if cost > b.burst {
 		return false, min(res.Remaining, b.burst), res.ResetAfter.Seconds() + float64(cost-b.burst)*b.interval
 	}
-	return res.Allowed || cost == 0, min(res.Remaining, b.burst), res.RetryAfter.Seconds()
+	return res.Allowed || cost <= 0, min(res.Remaining, b.burst), res.RetryAfter.Seconds()
 }

@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/rlstore/rlstore/api"
 )
 
 // Whether a command works before AUTH. The store checks what a token may do.
@@ -34,21 +36,46 @@ var commands = map[string]struct {
 	"CLIENT":  {private, 1, maxWords, (*conn).clientCommand},
 	"COMMAND": {private, 0, maxWords, (*conn).listCommands},
 	"INFO":    {private, 0, maxWords, (*conn).info},
+
+	// These only refuse transactions. They are public, so that MULTI can't fail and let the next commands run.
+	"MULTI":   {public, 0, maxWords, (*conn).multi},
+	"EXEC":    {public, 0, 0, (*conn).exec},
+	"DISCARD": {public, 0, 0, (*conn).discard},
 }
 
-var commandNames = strings.Join(slices.Sorted(maps.Keys(commands)), ", ")
+// commandNames is set by init, because a command uses it.
+var commandNames []string
 
-// run checks and runs one command, and returns its reply.
+func init() { commandNames = slices.Sorted(maps.Keys(commands)) }
+
+// run runs one command, and returns its reply.
 func (c *conn) run(words []string) any {
 	name, args := strings.ToUpper(words[0]), words[1:]
+	reply := c.dispatch(name, words)
+	if p, ok := reply.(*api.Problem); ok && p.Code == api.InvalidRequest {
+		reply = refusal{error: p, reason: reasonArguments}
+	}
+	if r, ok := reply.(refusal); ok {
+		c.noteRefusal(name, args, r)
+	}
+	return reply
+}
+
+// dispatch checks the command with this name, and calls it.
+func (c *conn) dispatch(name string, words []string) any {
 	cmd, known := commands[name]
+	args := words[1:]
+	// Hang up on HTTP requests, because a malicious web page could put commands in the body.
+	c.closing = name == "POST" || name == "HOST:" || !known && len(args) == 2 && strings.HasPrefix(args[1], "HTTP/1.")
 	switch {
+	case c.transaction.refuses(name):
+		return errTransaction
 	case !known:
-		// Hang up on HTTP requests, because a malicious web page could put commands in the body.
-		c.closing = name == "POST" || name == "HOST:"
-		return fmt.Errorf("ERR unknown command '%.40s'; rlstore supports %s", words[0], commandNames)
+		return refusal{reason: reasonCommand, error: fmt.Errorf(
+			"ERR unknown command '%.40s'; rlstore supports %s", words[0], strings.Join(commandNames, ", "))}
 	case len(args) < cmd.minArgs || len(args) > cmd.maxArgs:
-		return fmt.Errorf("ERR wrong number of arguments for '%s' command", strings.ToLower(name))
+		return refusal{reason: reasonArguments, error: fmt.Errorf(
+			"ERR wrong number of arguments for '%s' command", strings.ToLower(name))}
 	case !cmd.public:
 		if err := c.authorize(); err != nil {
 			return err

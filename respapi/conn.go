@@ -23,7 +23,8 @@ type conn struct {
 	closing bool   // ignore further commands
 	out     []byte // encoded replies that have not been sent yet
 
-	authTimer *time.Timer // closes the connection unless a valid token stops it first
+	transaction transaction
+	authTimer   *time.Timer // closes the connection unless a valid token stops it first
 
 	// The current batch.
 	identity *guard.Identity // nil until authorize has checked the secret

@@ -72,7 +72,9 @@ func (*conn) ping(args []string) any {
 
 func (*conn) selectDB(args []string) any {
 	if args[0] != "0" {
-		return errors.New("ERR DB index is out of range; rlstore only has database 0")
+		return refusal{
+			reason: reasonArguments, error: errors.New("ERR DB index is out of range; rlstore only has database 0"),
+		}
 	}
 	return replyOK
 }
@@ -94,10 +96,18 @@ func (c *conn) clientCommand(args []string) any {
 	return errors.New("ERR unknown subcommand; rlstore supports CLIENT SETNAME, GETNAME, SETINFO and ID")
 }
 
-// listCommands answers COMMAND without listing any commands. Clients only ask in order to offer hints.
+// listCommands answers COMMAND without describing any commands. Clients only ask in order to offer hints.
 func (*conn) listCommands(args []string) any {
-	if len(args) > 0 && strings.EqualFold(args[0], "DOCS") {
+	if len(args) == 0 {
+		return array{}
+	}
+	switch strings.ToUpper(args[0]) {
+	case "COUNT":
+		return len(commandNames)
+	case "DOCS":
 		return pairs{}
+	case "INFO":
+		return make(array, len(args)-1) // a null for each name
 	}
 	return array{}
 }

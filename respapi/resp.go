@@ -141,6 +141,15 @@ func (p *argParser) wholeNumber(name, text string) int64 {
 	return n
 }
 
+// signedCost parses a cost that is negative for a refund.
+func (p *argParser) signedCost(name, text string) int64 {
+	n, err := strconv.ParseInt(text, 10, 64)
+	if err != nil {
+		p.err = api.NewProblem(api.InvalidRequest, "%s must be a whole number, not %.40q", name, text)
+	}
+	return max(n, -api.MaxCost)
+}
+
 func (p *argParser) positiveNumber(name, text string) float64 {
 	n, err := strconv.ParseFloat(text, 64)
 	if err != nil || n <= 0 || math.IsNaN(n) || math.IsInf(n, 0) {

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"os/exec"
+	"strings"
 	"testing"
 	"time"
 
@@ -58,6 +59,38 @@ func TestUnknownScriptsAndWrongArgumentsAreRejected(t *testing.T) {
 	`)
 }
 
+func TestTheScriptOfTraefik38IsKnown(t *testing.T) {
+	playInBothProtocols(t, `EVALSHA 7d2a5c0821964964e7f36858db0f3c4a49951c4d 1 k 0.000001 5 2 0 0 -> ["true","0","4"]`)
+}
+
+func TestAnOperatorCanAddScripts(t *testing.T) {
+	hash := func(source string) string { return redis.NewScript(source).Hash() }
+	node := servertest.Start(t, 1, config.Config{RedisAddr: "127.0.0.1:0", RedisScripts: []string{
+		strings.ToUpper(hash("t")) + "=traefik", hash("s") + "=spring", hash("r") + "=redis_rate",
+		"f52a5b566060d79fd321d695df55bc918339c4aa=spring", // is built in, and stays what it is
+	}})[0]
+	play(t, connect(t, redis.Options{Addr: node.RedisAddr()}), `
+		SCRIPT LOAD t -> "`+hash("t")+`"
+		SCRIPT EXISTS `+hash("s")+` `+hash("x")+` -> [1,0]
+		EVALSHA `+hash("t")+` 1 a 0.000001 5 2 0 0 -> ["true","0",…
+		EVAL s 2 b b2 2 10 0 9 -> [1,1]
+		EVAL r 1 c 10 10 60 3 -> [3,7,"-1",…
+		ALLOW d 10 10 60 3 -> [3,7,"-1",…`)
+}
+
+func TestAMistakeInAnAddedScriptStopsTheNode(t *testing.T) {
+	sha := strings.Repeat("a", 40)
+	for entries, want := range map[string]string{
+		"abc=traefik":                       "40 hex digits",
+		sha:                                 "must end in =traefik",
+		sha + "=laravel":                    "must end in =traefik",
+		sha + "=spring " + sha + "=traefik": "two kinds",
+	} {
+		err := config.Config{RedisScripts: strings.Fields(entries)}.WithDefaults().Validate()
+		testutil.Contains(t, entries, fmt.Sprint(err), "redis-script: ", want)
+	}
+}
+
 func TestRedisRateGetsTheSameResultsAsWithRedis(t *testing.T) {
 	testutil.NeedProgram(t, "redis-server")
 	socket := t.TempDir() + "/s"
@@ -76,6 +109,11 @@ func TestRedisRateGetsTheSameResultsAsWithRedis(t *testing.T) {
 	limit := redis_rate.Limit{Rate: 24, Period: 24 * time.Hour, Burst: 10}
 	for i := range 300 {
 		key, n, op := fmt.Sprint("\x00", random.IntN(5)), random.IntN(13), random.IntN(5)
+		if op == 2 { // Redis loses a refund that would fill the bucket, so give back less than is missing
+			state, err := theirs.AllowN(t.Context(), key, limit, 0)
+			testutil.Must(t, err)
+			n = -min(n, max(0, limit.Burst-state.Remaining-2))
+		}
 		run := func(l *redis_rate.Limiter) string {
 			allow := l.AllowN
 			if op == 0 {

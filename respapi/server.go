@@ -32,6 +32,8 @@ type Server struct {
 	Guard    *guard.Guard
 	Store    adapter.Store
 	Logger   *slog.Logger
+	Refusals *Refusals
+	Scripts  Scripts // in addition to the built-in ones; may be nil
 }
 
 // Serve runs until ctx ends. It answers all commands that it has started, so that clients don't repeat them.

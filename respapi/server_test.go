@@ -42,12 +42,42 @@ func TestConnectionCommandsReplyLikeRedis(t *testing.T) {
 		PING hi -> "hi"
 		INFO -> "# Server\r\nredis_version:7.…
 		COMMAND -> []
+		COMMAND count -> 18
+		COMMAND INFO get set -> [null,null]
 		CLIENT ID -> 1
 	`)
 	addr, _ := startServer(t)
 	for _, protocol := range []int{2, 3} { // each protocol encodes null differently
 		play(t, connect(t, redis.Options{Addr: addr, Protocol: protocol}), "CLIENT GETNAME -> redis: nil")
 	}
+}
+
+func TestATransactionAppliesNothing(t *testing.T) {
+	playInBothProtocols(t, `
+		CL.THROTTLE k 4 1 1 -> [0,5,4,-1,1]
+		MULTI -> "OK"
+		CL.THROTTLE k 4 1 1 -> ERR rlstore has no transactions…
+	`, `
+		MULTI -> ERR rlstore has no transactions…
+		ATMOST k 5 1 1 1 -> ERR rlstore has no transactions…
+		EXEC -> EXECABORT…
+		EXEC -> ERR EXEC without MULTI
+		CL.THROTTLE k 4 1 1 -> [0,5,4,-1,1]
+		MULTI -> "OK"
+		DEL k -> ERR rlstore has no transactions…
+		DISCARD -> "OK"
+		DISCARD -> ERR DISCARD without MULTI
+		MULTI -> "OK"
+		EXEC -> []
+		CL.THROTTLE k 4 1 1 -> [0,5,3,-1,2]
+	`)
+	addr, _ := startServer(t)
+	r := connect(t, redis.Options{Addr: addr})
+	_, err := r.TxPipelined(t.Context(), func(p redis.Pipeliner) error {
+		return p.Do(t.Context(), "RL.TAKE", "api", "k", 10).Err()
+	})
+	testutil.Contains(t, "the error of go-redis", fmt.Sprint(err), "no transactions")
+	play(t, r, "RL.TAKE api k 10 -> [1,10,0,0,1000]")
 }
 
 func TestErrorsSayWhetherARetryIsSafe(t *testing.T) {
@@ -126,10 +156,14 @@ func TestThePortUsesTheAPIsCertificatesAndTokens(t *testing.T) {
 	t.Run("no token", func(t *testing.T) {
 		play(t, connect(t, redis.Options{Addr: node.RedisAddr(), TLSConfig: conf}), `
 			PING -> NOAUTH…
+			INCR k -> ERR unknown command…
 			AUTH x -> WRONGPASS the password must be a valid rlstore access token
 			HELLO 3 AUTH me x -> WRONGPASS…
 			AUTH me `+root+` -> "OK"
 			DEL k -> 0`)
+		if warnings := fmt.Sprint(node.Cluster().Nodes[0].Warnings); strings.Contains(warnings, "Redis port") {
+			t.Errorf("a caller without a token raised a warning: %s", warnings)
+		}
 	})
 	t.Run("only connections with a token stay open", func(t *testing.T) {
 		send := func(command string) net.Conn {
@@ -162,7 +196,12 @@ func TestThePortUsesTheAPIsCertificatesAndTokens(t *testing.T) {
 		app := connectAs(t, "app")
 		play(t, app, `
 			ALLOW a 1 1 1 1 -> [1…
-			DEL a -> ERR forbidden…`)
+			DEL a -> ERR forbidden…
+			INCR a -> ERR unknown command…`)
+		testutil.Eventually(t, "the cluster's status names the caller", func() bool {
+			warnings := fmt.Sprint(node.Cluster().Nodes[0].Warnings)
+			return strings.Contains(warnings, `refused the command INCR from 127.0.0.1 with the token "app"`)
+		})
 		testutil.Must(t, admin.RevokeToken(t.Context(), "app"))
 		play(t, app, "ALLOW a 1 1 1 1 -> NOAUTH…")
 	})

@@ -39,7 +39,7 @@ func (c *conn) throttle(args []string) any {
 	b := newRedisBucket(args[0], burst, p.positiveNumber("count", args[2]), p.positiveNumber("period", args[3]))
 	cost := int64(1)
 	if len(args) > 4 {
-		cost = p.wholeNumber("quantity", args[4])
+		cost = p.signedCost("quantity", args[4])
 	}
 	if p.err != nil {
 		return p.err

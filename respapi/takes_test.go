@@ -26,10 +26,26 @@ func TestThrottleRepliesLikeRedisCell(t *testing.T) {
 func TestThrottleRejectsInvalidNumbersInMidPipeline(t *testing.T) {
 	playInBothProtocols(t, `
 		CL.THROTTLE five 4 1 1 6 -> [1,5,5,-1,0]
-		CL.THROTTLE five 4 1 1 -1 -> ERR invalid-request quantity…
+		CL.THROTTLE five 4 1 1 1.5 -> ERR invalid-request quantity…
 		CL.THROTTLE five 4 1 99999999999 -> ERR invalid-request…
 		CL.THROTTLE five 4 NaN 1 -> ERR invalid-request count…
 		CL.THROTTLE five 4 1 1 5 -> [0,5,0,-1,5]
+	`)
+}
+
+func TestANegativeQuantityRefundsUpToTheBurst(t *testing.T) {
+	playInBothProtocols(t, `
+		CL.THROTTLE five 4 1 1 5 -> [0,5,0,-1,5]
+		CL.THROTTLE five 4 1 1 -2 -> [0,5,2,-1,3]
+		CL.THROTTLE five 4 1 1 3 -> [1,5,2,1,3]
+		CL.THROTTLE five 4 1 1 -9223372036854775808 -> [0,5,5,-1,0]
+		CL.THROTTLE new 4 1 1 -1 -> [0,5,5,-1,0]
+		ALLOW a 10 10 60 10 -> [10,0,"-1","60"]
+		ATMOST a 10 10 60 -1 -> [-1,1,"-1","54"]
+		ALLOW a 10 10 60 -3 -> [-3,4,"-1","36"]
+		ALLOW a 10 10 60 -99 -> [-99,10,"-1","0"]
+		ATMOST zero 0 10 60 -1 -> [-1,0,"-1","0"]
+		RL.TAKE api k -1 -> ERR invalid-request cost…
 	`)
 }
 

@@ -161,6 +161,7 @@ func newHouse(t *testing.T) *house {
 	go web.Serve(listen(&h.http))
 	t.Cleanup(web.Close)
 	port := &respapi.Server{Listener: listen(&h.redis), Guard: g, Store: h.limiter.Adapter(), Logger: log}
+	port.Refusals = respapi.NewRefusals()
 	go port.Serve(t.Context())
 	h.useToken("take")
 	return h

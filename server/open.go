@@ -67,7 +67,7 @@ func New(cfg config.Config, opts ...Option) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{
-		cfg: cfg, log: cfg.Logger, feed: events.NewFeed(),
+		cfg: cfg, log: cfg.Logger, feed: events.NewFeed(), refusals: respapi.NewRefusals(),
 		ready: make(chan struct{}), fatal: make(chan error, 1),
 	}
 	s.watcher = events.NewWatcher(s.publish)
@@ -205,9 +205,12 @@ func (b *builder) addAPI() {
 	}
 	b.listener = forClients(b.httpListener)
 	b.http = httpapi.NewServer(dashboard.Wrap(handler, g, b.cfg.UIKeyLength), b.log)
+	b.registry.MustRegister(b.refusals)
 	if b.redisListener != nil {
+		scripts, _ := respapi.ParseScripts(b.cfg.RedisScripts) // New has validated them
 		b.redis = &respapi.Server{
 			Listener: forClients(b.redisListener), Guard: g, Store: b.limiter.Adapter(), Logger: b.log,
+			Refusals: b.refusals, Scripts: scripts,
 		}
 	}
 }

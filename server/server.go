@@ -58,7 +58,8 @@ type Server struct {
 	http     *httpapi.Server
 	listener net.Listener    // accepts HTTP connections
 	redis    *respapi.Server // nil without --redis-addr
-	certs    *certs.Store    // nil without TLS
+	refusals *respapi.Refusals
+	certs    *certs.Store // nil without TLS
 	ready    chan struct{}
 	fatal    chan error // capacity 1
 
@@ -79,6 +80,7 @@ func (s *Server) health() raftnode.Health {
 	if s.limiter != nil { // the node is opened first
 		h.Warnings = s.limiter.Warnings()
 	}
+	h.Warnings = append(h.Warnings, s.refusals.Warnings()...)
 	if s.certs == nil {
 		return h
 	}

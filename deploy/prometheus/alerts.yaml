@@ -91,6 +91,16 @@ groups:
           summary: "A caller has used up its share of the cluster."
           runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorecallerrejected
 
+      # One mistyped command leaves the window before the alert fires.
+      - alert: RlstoreRedisCommandsRefused
+        expr: >-
+          sum by (job, namespace) (increase(rlstore_redis_commands_refused_total[10m])) > 0
+        for: 12m
+        labels: {severity: warning}
+        annotations:
+          summary: "The Redis port keeps refusing commands, so a caller may not be limiting anything."
+          runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorerediscommandsrefused
+
       - alert: RlstoreCertificateExpiring
         expr: >-
           min by (job, namespace, instance) (rlstore_certificate_expiry_timestamp_seconds) - time() < 14 * 86400

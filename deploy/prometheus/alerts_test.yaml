@@ -167,6 +167,21 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'rlstore_redis_commands_refused_total{job="rlstore",instance="n1",reason="command"}', values: 0x5 1x85}
+      - {series: 'rlstore_redis_commands_refused_total{job="rlstore",instance="n2",reason="script"}', values: 0x30 1+1x60}
+    alert_rule_test:
+      - {alertname: RlstoreRedisCommandsRefused, eval_time: 14m}
+      - {alertname: RlstoreRedisCommandsRefused, eval_time: 19m}
+      - alertname: RlstoreRedisCommandsRefused
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: rlstore}
+            exp_annotations:
+              summary: The Redis port keeps refusing commands, so a caller may not be limiting anything.
+              runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorerediscommandsrefused
+
+  - interval: 1m
+    input_series:
       - {series: 'rlstore_audit_errors_total{job="rlstore",instance="n1"}', values: 0x30 1x60}
     alert_rule_test:
       - {alertname: RlstoreAuditLogIncomplete, eval_time: 30m}

@@ -38,6 +38,8 @@ type Config struct {
 	RaftAdvertise string
 	// RedisAddr is the host:port for Redis clients. Default: disabled.
 	RedisAddr string
+	// RedisScripts lists further scripts for the Redis port, each as SHA1=KIND.
+	RedisScripts []string
 	// PprofAddr is the host:port for Go's profiles. Default: disabled.
 	PprofAddr string
 

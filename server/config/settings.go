@@ -30,6 +30,8 @@ func (c *Config) settings() []Setting {
 		{"raft-addr", &c.RaftAddr, "`host:port` where this node listens for other nodes"},
 		{"raft-advertise", &c.RaftAdvertise, "`host:port` where other nodes reach this one (default: --raft-addr)"},
 		{"redis-addr", &c.RedisAddr, "`host:port` where this node listens for Redis clients (default: off)"},
+		{"redis-script", &c.RedisScripts,
+			"comma-separated `sha1=kind` pairs; treats a Redis script like that of traefik, spring or redis_rate"},
 		{"pprof-addr", &c.PprofAddr, "`host:port` where this node serves profiles for 'go tool pprof' (default: off)"},
 		{"bootstrap-expect", &c.BootstrapExpect,
 			"`number` of nodes to wait for before creating a cluster; with 0, only join an existing one"},

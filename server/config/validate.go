@@ -16,6 +16,7 @@ import (
 	"github.com/rlstore/rlstore/internal/util/clientip"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/member"
+	"github.com/rlstore/rlstore/respapi"
 )
 
 // Validate returns all errors of a configuration, one line each. The defaults must have been
@@ -24,6 +25,7 @@ func (c Config) Validate() error {
 	v := validator{Config: c}
 	v.checkNode()
 	v.checkAddresses()
+	v.checkRedisScripts()
 	v.checkTLS()
 	v.checkCluster()
 	v.checkReporting()
@@ -100,6 +102,11 @@ func (v *validator) checkAdvertised(port, listen, advertised string, check func(
 	default:
 		v.report(port+"-advertise", check(advertised))
 	}
+}
+
+func (v *validator) checkRedisScripts() {
+	_, err := respapi.ParseScripts(v.RedisScripts)
+	v.report("redis-script", err)
 }
 
 func (v *validator) checkTLS() {
