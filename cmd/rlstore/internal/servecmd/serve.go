@@ -2,6 +2,7 @@
 package servecmd
 
 import (
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -27,13 +28,28 @@ func registerSettings(flags *pflag.FlagSet) {
 		case string:
 			flags.String(s.Name, value, s.Help)
 		default: // a comma-separated list
-			flags.String(s.Name, "", s.Help)
+			if s.Name == "redis-script" {
+				flags.Var(new(repeatedList), s.Name, s.Help)
+			} else {
+				flags.String(s.Name, "", s.Help)
+			}
 		}
 	}
 	for _, name := range config.Retired {
 		flags.String(name, "", "")
 		flags.Lookup(name).Hidden = true
 	}
+}
+
+// repeatedList is a comma-separated list. Repeating its flag adds to it.
+type repeatedList []string
+
+func (l *repeatedList) String() string { return strings.Join(*l, ",") }
+func (l *repeatedList) Type() string   { return "string" }
+
+func (l *repeatedList) Set(value string) error {
+	*l = append(*l, value)
+	return nil
 }
 
 // loadConfig reads a node's settings. Flags take precedence over the environment, and the environment over
