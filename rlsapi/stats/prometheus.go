@@ -32,7 +32,8 @@ type Prometheus struct {
 	series map[string]prometheus.Counter // by name and labels; several stats may share one
 }
 
-// NewPrometheus returns a sink with the mappings in a file, or with the default ones if file is "".
+// NewPrometheus returns a sink with the mappings in a file, or with the default ones if file is "". Response times
+// are in milliseconds unless their mapping has a scale. With milliseconds, the default mapping has none.
 func NewPrometheus(file string, tags map[string]string, milliseconds bool) (p *Prometheus, err error) {
 	p = &Prometheus{tags: tags, scale: 1}
 	text := defaultMappings
@@ -45,8 +46,8 @@ func NewPrometheus(file string, tags map[string]string, milliseconds bool) (p *P
 		return nil, err
 	}
 	m := applyMappings(p.mappings, timerName, tags)
-	if !milliseconds {
-		p.scale = cmp.Or(m.Scale, 0.001)
+	if file != "" || !milliseconds {
+		p.scale = cmp.Or(m.Scale, 1)
 	}
 	p.timer = prometheus.NewHistogram(prometheus.HistogramOpts{
 		Name: invalidInName.ReplaceAllString(m.Name, "_"), Help: "Time to answer a gRPC call.", ConstLabels: m.Labels,

@@ -1,6 +1,9 @@
 package stats
 
 import (
+	"net/http/httptest"
+	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -39,6 +42,36 @@ func TestResponseTimesAreSampledUnderLoad(t *testing.T) {
 	testutil.Equal(t, "samples", len(got), maxSamples)
 	for _, want := range []string{":1.000|ms|@0.250000\n", ":2.000|ms|@0.250000\n"} {
 		testutil.Between(t, "samples with "+want, strings.Count(strings.Join(got, ""), want), 350, 650)
+	}
+}
+
+func TestOnlyAMappingScalesResponseTimes(t *testing.T) {
+	const mapping = `mappings: [{match: "ratelimit_server.*.response_time", name: t, timer_type: histogram`
+	for _, c := range []struct {
+		file         string
+		milliseconds bool
+		want         string
+	}{
+		{"", false, "0.25"},
+		{"", true, "250"},
+		{mapping + "}]", false, "250"}, // as in Envoy Gateway
+		{mapping + ", scale: 0.001}]", false, "0.25"},
+		{mapping + ", scale: 0.001}]", true, "0.25"},
+		{"mappings: []", false, "250"},
+	} {
+		var path string
+		if c.file != "" {
+			path = t.TempDir() + "/conf.yaml"
+			testutil.Must(t, os.WriteFile(path, []byte(c.file), 0o600))
+		}
+		p, err := NewPrometheus(path, nil, c.milliseconds)
+		testutil.Must(t, err)
+		p.observe(250)
+		page := httptest.NewRecorder()
+		p.ServeHTTP(page, httptest.NewRequest("GET", "/", nil))
+		if !regexp.MustCompile(`(?m)^(t|ratelimit\w+)_sum\S* ` + c.want + `$`).Match(page.Body.Bytes()) {
+			t.Errorf("%+v: the sum is wrong:\n%s", c, page.Body)
+		}
 	}
 }
 
