@@ -13,6 +13,8 @@ import (
 type descriptor struct {
 	rules.Match
 	hits      int64
+	refund    bool // the hits are given back instead of charged
+	quota     bool // it denies the request only if all other quotas do
 	unlimited bool
 	binding   *check // nil if no limit applies
 }
@@ -51,13 +53,16 @@ func (c *check) record(kind wire.Kind, a adapter.Result) error {
 			c.Remaining -= c.descriptor.hits
 		}
 		c.Allowed = c.Remaining >= 0
-		if c.ResetAfter == 0 && a.Window > 0 {
+		if c.ResetAfter == 0 {
 			// The store reports no reset time for an unused counter, so work out when the window ends. The local
 			// clock is good enough: the result is only shown to the caller, and no decision depends on it.
-			c.ResetAfter = a.Window - time.Duration(time.Now().UnixNano())%a.Window
+			c.ResetAfter = c.limit.UntilReset(time.Now())
 		}
-	} else if !c.Allowed {
+	} else if !c.Allowed && !c.descriptor.refund {
 		c.ResetAfter = a.RetryAfter
+	}
+	if c.descriptor.refund { // never denied, even if the key is still over its limit
+		c.Allowed, c.Remaining = true, max(0, c.Remaining)
 	}
 	if c.descriptor.binding == nil || c.tighterThan(c.descriptor.binding) {
 		c.descriptor.binding = c

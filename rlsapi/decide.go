@@ -75,13 +75,11 @@ func (s *service) match(req *rls.RateLimitRequest) (descriptors []descriptor, er
 		if d.Match, err = root.Match(sent); err != nil {
 			return nil, err
 		}
-		switch {
-		case sent.IsNegativeHits: // not supported, but it must not be charged
-		case sent.HitsAddend != nil:
+		d.hits, d.refund = int64(max(1, req.HitsAddend)), sent.IsNegativeHits
+		if sent.HitsAddend != nil {
 			d.hits = int64(min(sent.HitsAddend.Value, maxHits))
-		default:
-			d.hits = int64(max(1, req.HitsAddend))
 		}
+		d.quota = s.quotaMode || d.Rule != nil && d.QuotaMode
 	}
 	return descriptors, nil
 }
@@ -128,7 +126,8 @@ func replacedNames(descriptors []descriptor) (names []string) {
 	return names
 }
 
-// askStore sends the checks to the store as takes or as peeks, and records the results.
+// askStore sends the checks to the store as takes or as peeks, and records the results. A take of negative hits
+// is a refund.
 func (s *service) askStore(ctx context.Context, kind wire.Kind, checks []check) (err error) {
 	if len(checks) == 0 {
 		return nil
@@ -136,11 +135,14 @@ func (s *service) askStore(ctx context.Context, kind wire.Kind, checks []check) 
 	requests := make([]adapter.Request, len(checks))
 	for i, c := range checks {
 		c.descriptor.binding = nil // record picks it again
-		if kind == wire.Take && c.descriptor.hits > 0 {
+		switch {
+		case kind == wire.Peek || c.descriptor.hits == 0:
+			requests[i] = c.request(wire.Peek)
+		case c.descriptor.refund:
+			requests[i] = c.request(wire.Refund)
+		default:
 			requests[i] = c.request(wire.Take)
 			requests[i].Overdraw = !s.chargeOnlyIfAllowed
-		} else {
-			requests[i] = c.request(wire.Peek)
 		}
 	}
 	for i, a := range s.store.Decide(ctx, proxy{ctx}, requests) {
@@ -155,7 +157,9 @@ func (s *service) isOverLimit(descriptors []descriptor) bool {
 	for _, d := range descriptors {
 		switch {
 		case d.binding == nil:
-		case d.QuotaMode || s.quotaMode:
+			// With QUOTA_MODE, envoyproxy/ratelimit sees a descriptor without a limit as a quota that never runs out.
+			quotaLeft = quotaLeft || s.quotaMode && !d.unlimited
+		case d.quota:
 			quotaOver = quotaOver || d.isOver()
 			quotaLeft = quotaLeft || !d.isOver()
 		case d.isOver():
@@ -172,6 +176,12 @@ const refundTimeout = 100 * time.Millisecond
 // chargeIfAllowed charges all checks or none. Their keys may be in different shards, so it peeks first. If
 // another request then wins the race, it gives the hits back. If that fails, they stay charged.
 func (s *service) chargeIfAllowed(ctx context.Context, descriptors []descriptor, checks []check) error {
+	// Negative hits apply even if the request is denied.
+	negative := slices.DeleteFunc(slices.Clone(checks), func(c check) bool { return !c.descriptor.refund })
+	if err := s.askStore(ctx, wire.Take, negative); err != nil {
+		return err
+	}
+	checks = slices.DeleteFunc(checks, func(c check) bool { return c.descriptor.refund })
 	if err := s.askStore(ctx, wire.Peek, checks); err != nil || s.isOverLimit(descriptors) {
 		return err
 	}

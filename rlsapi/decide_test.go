@@ -14,12 +14,13 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/test/testutil"
+	"github.com/rlstore/rlstore/rlsapi/rules"
 )
 
 // TestDecisions runs the transcripts in testdata. Commands:
 //
 //	start [VARIABLE[=VALUE]…]   starts a new service, with a rule for each line of the input
-//	ask DESCRIPTOR…             sends a request; see [fixture.ask] and [formatResponse]
+//	ask DESCRIPTOR…             sends a request; see [parseRequest] and [formatResponse]
 //	advance DURATION            moves the store's clock
 //
 // -rewrite updates the results in testdata/own. It leaves testdata/original alone: envoyproxy/ratelimit
@@ -56,6 +57,12 @@ func TestDecisions(t *testing.T) {
 			return out
 		})
 	})
+}
+
+func TestAMistakeInARuleIsLoggedAndIgnored(t *testing.T) {
+	f := start(t, "{key: a,\nunit: second, "+hourly(2)+"}", nil)
+	f.await(f.log, `level=warning`, `file=shop.yaml line=2 reason="unit is ignored here`)
+	f.wantResponse("a=1", "OK 1/2")
 }
 
 func TestValuesNeedNotBeValidKeys(t *testing.T) {
@@ -106,17 +113,49 @@ func TestTheJSONEndpointMapsDecisionsToStatuses(t *testing.T) {
 	}
 }
 
-func TestADescriptorsAddendOverridesTheRequestsAndNegativeHitsAreFree(t *testing.T) {
+func TestADescriptorsAddendOverridesTheRequests(t *testing.T) {
 	f := start(t, "{key: a, "+hourly(9)+"}", nil)
 	entries := []*common.RateLimitDescriptor_Entry{{Key: "a"}}
 	resp, err := rls.NewRateLimitServiceClient(f.conn).ShouldRateLimit(t.Context(), &rls.RateLimitRequest{
 		Domain: "shop", HitsAddend: 3, Descriptors: []*common.RateLimitDescriptor{
 			{Entries: entries},
 			{Entries: entries, HitsAddend: wrapperspb.UInt64(1)},
-			{Entries: entries, HitsAddend: wrapperspb.UInt64(2), IsNegativeHits: true},
+			{Entries: entries, IsNegativeHits: true},
 		},
 	})
-	testutil.Equal(t, "the response", formatResponse(resp, err), "OK 6/9 5/9 5/9")
+	testutil.Equal(t, "the response", formatResponse(resp, err), "OK 6/9 5/9 8/9")
+}
+
+func TestAMultiplierLengthensTheWindow(t *testing.T) {
+	f := start(t, "", nil)
+	for _, c := range []struct {
+		unit       string
+		multiplier uint32
+		length     time.Duration
+	}{
+		{"SECOND", 30, 30 * time.Second}, {"MINUTE", 7, 7 * time.Minute}, {"HOUR", 5, 5 * time.Hour},
+		{"DAY", 3, 72 * time.Hour}, {"MONTH", 2, 60 * 24 * time.Hour},
+	} {
+		descriptor := fmt.Sprintf("a=1,1/%s,x%d", c.unit, c.multiplier)
+		resp, err := f.ask(descriptor)
+		testutil.Must(t, err)
+		testutil.Equal(t, "the multiplier", resp.Statuses[0].CurrentLimit.UnitMultiplier.GetValue(), c.multiplier)
+
+		// The service works out the end of an unused window itself, and must agree with the store.
+		config, err := rules.Build([]rules.Document{{Domain: "shop"}}, rules.Options{})
+		testutil.Must(t, err)
+		match, err := config["shop"].Match(parseRequest(descriptor).Descriptors[0])
+		testutil.Must(t, err)
+		left := resp.Statuses[0].DurationUntilReset.AsDuration()
+		testutil.Equal(t, "the reset of "+descriptor, match.Limits[0].UntilReset(f.Now()).Round(time.Second), left)
+
+		f.Advance(left)
+		f.wantResponse(descriptor, "OK 0/1")
+		f.Advance(c.length - time.Second)
+		f.wantResponse(descriptor, "OVER_LIMIT !0/1")
+		f.Advance(time.Second)
+		f.wantResponse(descriptor, "OK 0/1")
+	}
 }
 
 func TestARequestThatMatchesTooManyLimitsChargesNothing(t *testing.T) {

@@ -135,13 +135,18 @@ func (f *fixture) await(text func() string, parts ...string) {
 	}
 }
 
-// ask sends descriptors such as "a=1,b=2 c=3,+5,2/HOUR". +5 is an addend, and 2/HOUR a limit.
 func (f *fixture) ask(descriptors string) (*rls.RateLimitResponse, error) {
+	return rls.NewRateLimitServiceClient(f.conn).ShouldRateLimit(f.Context(), parseRequest(descriptors))
+}
+
+// parseRequest reads descriptors such as "a=1,b=2 c=3,+5,2/HOUR,x3". +5 is an addend, -5 a negative one, 2/HOUR a
+// limit, and x3 the multiplier of that limit's unit.
+func parseRequest(descriptors string) *rls.RateLimitRequest {
 	req := &rls.RateLimitRequest{Domain: "shop"}
 	for text := range strings.FieldsSeq(descriptors) {
 		d := &common.RateLimitDescriptor{}
 		for part := range strings.SplitSeq(text, ",") {
-			number, unit, isLimit := strings.Cut(strings.TrimPrefix(part, "+"), "/")
+			number, unit, isLimit := strings.Cut(strings.TrimLeft(part, "+-x"), "/")
 			n, _ := strconv.ParseUint(number, 10, 64)
 			if key, value, ok := strings.Cut(part, "="); ok {
 				d.Entries = append(d.Entries, &common.RateLimitDescriptor_Entry{Key: key, Value: value})
@@ -149,13 +154,15 @@ func (f *fixture) ask(descriptors string) (*rls.RateLimitResponse, error) {
 				d.Limit = &common.RateLimitDescriptor_RateLimitOverride{
 					RequestsPerUnit: uint32(n), Unit: types.RateLimitUnit(types.RateLimitUnit_value[unit]),
 				}
+			} else if part[0] == 'x' {
+				d.Limit.UnitMultiplier = wrapperspb.UInt32(uint32(n))
 			} else {
-				d.HitsAddend = wrapperspb.UInt64(n)
+				d.HitsAddend, d.IsNegativeHits = wrapperspb.UInt64(n), part[0] == '-'
 			}
 		}
 		req.Descriptors = append(req.Descriptors, d)
 	}
-	return rls.NewRateLimitServiceClient(f.conn).ShouldRateLimit(f.Context(), req)
+	return req
 }
 
 func (f *fixture) wantResponse(descriptors, want string) {
@@ -175,6 +182,9 @@ func formatResponse(resp *rls.RateLimitResponse, err error) string {
 	}
 	for _, h := range resp.ResponseHeadersToAdd {
 		text += "\n" + h.Key + ": " + h.Value
+	}
+	for _, h := range resp.RequestHeadersToAdd {
+		text += "\nrequest " + h.Key + ": " + h.Value
 	}
 	if resp.DynamicMetadata != nil {
 		metadata, _ := json.Marshal(resp.DynamicMetadata.AsMap())

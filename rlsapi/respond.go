@@ -21,22 +21,36 @@ func (s *service) respond(
 	for _, d := range descriptors {
 		status := d.status()
 		resp.Statuses = append(resp.Statuses, status)
-		if d.binding != nil && (shown == nil || d.isOver() || status.LimitRemaining < shown.LimitRemaining) {
+		denies := d.isOver() && !d.quota
+		if d.binding != nil && (shown == nil || denies || status.LimitRemaining < shown.LimitRemaining) {
 			shown = status
 		}
 	}
-	if s.sendHeaders && shown != nil {
-		resp.ResponseHeadersToAdd = []*core.HeaderValue{
-			header(s.limitHeader, int64(shown.CurrentLimit.RequestsPerUnit)),
-			header(s.remainingHeader, int64(shown.LimitRemaining)),
-			header(s.resetHeader, shown.DurationUntilReset.Seconds),
-		}
-	}
+	resp.ResponseHeadersToAdd = s.responseHeaders.describe(shown)
+	resp.RequestHeadersToAdd = s.requestHeaders.describe(shown)
 	var err error
 	if s.sendMetadata {
 		resp.DynamicMetadata, err = structpb.NewStruct(dynamicMetadata(req, descriptors))
 	}
 	return resp, err
+}
+
+// limitHeaders are the names of the headers that describe a limit.
+type limitHeaders struct {
+	enabled                 bool
+	limit, remaining, reset string
+}
+
+// describe returns the headers for a status, which may be nil.
+func (h limitHeaders) describe(status *rls.RateLimitResponse_DescriptorStatus) []*core.HeaderValue {
+	if !h.enabled || status == nil {
+		return nil
+	}
+	return []*core.HeaderValue{
+		header(h.limit, int64(status.CurrentLimit.RequestsPerUnit)),
+		header(h.remaining, int64(status.LimitRemaining)),
+		header(h.reset, status.DurationUntilReset.Seconds),
+	}
 }
 
 func header(name string, n int64) *core.HeaderValue {

@@ -14,9 +14,13 @@ func (s *service) addRuleStats(d *descriptor) {
 	if c == nil {
 		return
 	}
-	group := limitStats + d.Path
-	if d.StatName != d.Path { // the name contains values from the request
+	group := limitStats + d.StatPath
+	if d.StatName != d.StatPath { // the name contains values from the request
 		group = s.stats.DynamicGroup(limitStats+d.StatName, group)
+	}
+	if d.refund {
+		s.stats.Add(group, "total_negative_hits", d.hits)
+		return
 	}
 	within := c.Allowed && !c.Shadowed
 	used := c.Limit - c.Remaining

@@ -36,6 +36,27 @@ func TestPrometheusCountsHitsUnderTheOriginalNames(t *testing.T) {
 	f.await(f.fetcher(f.debug+"/stats"), "\nratelimit.service.rate_limit.shop.z_1.total_hits: 1\n")
 }
 
+func TestDotsInKeysAndValuesCanBeReplaced(t *testing.T) {
+	rules := "{key: a.b, value: c.d, " + hourly(9) + "}, {key: host, detailed_metric: true, " + hourly(9) + "}"
+	for setting, names := range map[string][]string{
+		"false": {"a.b_c.d", "host_x.org", "z.z_1.5"},
+		"true":  {"a_b_c_d", "host_x_org", "z_z_1_5"},
+	} {
+		f := start(t, rules, vars{"SANITIZE_DESCRIPTOR_METRIC_DOTS": setting})
+		f.wantResponse("a.b=c.d a_b=c_d host=x.org z.z=1.5,5/DAY", "OK 8/9 0/0 8/9 4/5")
+		for _, name := range names {
+			testutil.Contains(t, "the stats", f.fetcher(f.debug+"/stats")(), ".shop."+name+".total_hits: 1\n")
+		}
+	}
+}
+
+func TestNegativeHitsHaveTheirOwnCounter(t *testing.T) {
+	f := start(t, "{key: a, "+hourly(9)+"}", nil)
+	f.wantResponse("a=1,+3 a=1,-2", "OK 6/9 8/9")
+	testutil.Contains(t, "the stats", f.fetcher(f.debug+"/stats")(),
+		".a.total_hits: 3\n", ".a.within_limit: 3\n", ".a.total_negative_hits: 2\n")
+}
+
 func TestCallersCannotCreateUnboundedStats(t *testing.T) {
 	mapper := t.TempDir() + "/conf.yaml"
 	const mappings = `mappings:

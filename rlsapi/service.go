@@ -107,13 +107,18 @@ func Run(ctx context.Context, settings *Settings, store adapter.Store) error {
 // awaitStore waits until the store responds. A wrong address or access token must stall the rollout, because Envoy
 // allows everything while it gets errors.
 func (s *service) awaitStore(ctx context.Context) {
-	policy := wire.ExternalName(wire.EnvoyPolicy, wire.Limit{Rate: 1, PerNS: int64(time.Second), Burst: 1})
+	limit, advice := wire.Limit{Rate: 1, PerNS: int64(time.Second), Burst: 1}, ""
+	if s.options.CalendarMonths { // older nodes reject such a limit
+		limit.Algorithm, limit.PerNS = wire.FixedWindow, 0
+		advice = ", and that the nodes are new enough for USE_CALENDAR_MONTH_RATE_LIMIT"
+	}
+	policy := wire.ExternalName(wire.EnvoyPolicy, limit)
 	_ = poll.Until(ctx, time.Second, func() bool {
 		err := s.probe(ctx, policy)
 		if err != nil && ctx.Err() == nil {
 			s.logThrottle.Do(func() {
 				s.Log.Error("the ports stay closed until the cluster is available; "+
-					"check RLSTORE_ENDPOINTS, RLSTORE_TOKEN and RLSTORE_TLS_CA", "error", err)
+					"check RLSTORE_ENDPOINTS, RLSTORE_TOKEN and RLSTORE_TLS_CA"+advice, "error", err)
 			})
 		}
 		return err == nil
@@ -149,9 +154,12 @@ func (s *service) probe(ctx context.Context, policy string) error {
 
 // loadConfig activates a new configuration, or keeps the old one if it is invalid. It is a [rules.Loader].
 func (s *service) loadConfig(docs []rules.Document, err error) error {
+	for _, w := range rules.Lint(docs) {
+		s.Log.Warn("a rule may not do what you expect", "file", w.File, "line", w.Line, "reason", w.Text)
+	}
 	var config rules.Config
 	if err == nil {
-		config, err = rules.Build(docs, s.mergeDomains)
+		config, err = rules.Build(docs, s.options)
 	}
 	if err != nil {
 		s.Log.Error("Error loading new configuration: " + err.Error())

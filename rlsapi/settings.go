@@ -36,16 +36,16 @@ type Settings struct {
 
 	// Rules.
 	source             rules.Source
-	mergeDomains       bool // several documents may define the same domain
+	options            rules.Options
 	startWithoutConfig bool
 	healthNeedsDomain  bool // the service is unhealthy until a domain is configured
 
 	// Decisions and responses.
-	shadowMode                                bool // count hits, but allow every request
-	quotaMode                                 bool // deny a request only if all its descriptors are over their limits
-	chargeOnlyIfAllowed                       bool // don't charge denied requests
-	sendHeaders, sendMetadata                 bool
-	limitHeader, remainingHeader, resetHeader string
+	shadowMode                      bool // count hits, but allow every request
+	quotaMode                       bool // deny a request only if all its descriptors are over their limits
+	chargeOnlyIfAllowed             bool // don't charge denied requests
+	sendMetadata                    bool
+	responseHeaders, requestHeaders limitHeaders
 
 	// Stats.
 	sink                     stats.Sink // nil if stats are disabled
@@ -75,16 +75,18 @@ func ReadSettings(getenv func(string) string, stderr io.Writer) (*Settings, erro
 			MaxConnectionAgeGrace: e.duration("GRPC_MAX_CONNECTION_AGE_GRACE", "1h"),
 		},
 
-		mergeDomains:        e.bool("MERGE_DOMAIN_CONFIG", false),
+		options: rules.Options{
+			MergeDomains:   e.bool("MERGE_DOMAIN_CONFIG", false),
+			CalendarMonths: e.bool("USE_CALENDAR_MONTH_RATE_LIMIT", false),
+			SanitizeDots:   e.bool("SANITIZE_DESCRIPTOR_METRIC_DOTS", false),
+		},
 		healthNeedsDomain:   e.bool("HEALTHY_WITH_AT_LEAST_ONE_CONFIG_LOADED", false),
 		shadowMode:          e.bool("SHADOW_MODE", false),
 		quotaMode:           e.bool("QUOTA_MODE", false),
 		chargeOnlyIfAllowed: e.bool("STOP_CACHE_KEY_INCREMENT_WHEN_OVERLIMIT", false),
 		sendMetadata:        e.bool("RESPONSE_DYNAMIC_METADATA", false),
-		sendHeaders:         e.bool("LIMIT_RESPONSE_HEADERS_ENABLED", false),
-		limitHeader:         e.text("LIMIT_LIMIT_HEADER", "RateLimit-Limit"),
-		remainingHeader:     e.text("LIMIT_REMAINING_HEADER", "RateLimit-Remaining"),
-		resetHeader:         e.text("LIMIT_RESET_HEADER", "RateLimit-Reset"),
+		responseHeaders:     readLimitHeaders(e, "LIMIT_RESPONSE_HEADERS_ENABLED", "LIMIT_"),
+		requestHeaders:      readLimitHeaders(e, "LIMIT_REQUEST_HEADERS_ENABLED", "LIMIT_REQUEST_"),
 
 		flushInterval:   e.duration("STATS_FLUSH_INTERVAL", "10s"),
 		nearLimitRatio:  e.float("NEAR_LIMIT_RATIO", "0.8"),
@@ -112,6 +114,21 @@ func ReadSettings(getenv func(string) string, stderr io.Writer) (*Settings, erro
 	}
 	s.readSink(e, stderr)
 	return s, errors.Join(e.errs...)
+}
+
+// RuleFiles returns the files with the rules, and the options for reading them. files is nil if xDS provides the rules.
+func (s *Settings) RuleFiles() (files *rules.Files, options rules.Options) {
+	files, _ = s.source.(*rules.Files)
+	return files, s.options
+}
+
+func readLimitHeaders(e *env, enabled, prefix string) limitHeaders {
+	return limitHeaders{
+		enabled:   e.bool(enabled, false),
+		limit:     e.text(prefix+"LIMIT_HEADER", "RateLimit-Limit"),
+		remaining: e.text(prefix+"REMAINING_HEADER", "RateLimit-Remaining"),
+		reset:     e.text(prefix+"RESET_HEADER", "RateLimit-Reset"),
+	}
 }
 
 func readFileSource(e *env) *rules.Files {

@@ -64,17 +64,32 @@ func (f *Files) fingerprint() string {
 	return fmt.Sprint(text.String(), configMap, err)
 }
 
+// Check reads the files once. It returns the warnings, and an error if the files are invalid or missing.
+func (f *Files) Check(options Options) ([]Warning, error) {
+	docs, err := f.read()
+	if err == nil && len(docs) == 0 {
+		return nil, fmt.Errorf("%s has no files, so all requests would be allowed", f.Dir)
+	}
+	_, invalid := Build(docs, options)
+	return Lint(docs), errors.Join(err, invalid)
+}
+
+// read returns the files that it can parse, and the errors of the others.
 func (f *Files) read() (docs []Document, err error) {
+	var errs []error
 	err = f.walk("", func(name string, _ fs.FileInfo) error {
 		text, err := os.ReadFile(filepath.Join(f.Dir, name))
 		if err != nil {
 			return err
 		}
-		d, err := Parse(name, text)
-		docs = append(docs, d)
-		return err
+		if d, err := Parse(name, text); err != nil {
+			errs = append(errs, err)
+		} else {
+			docs = append(docs, d)
+		}
+		return nil
 	})
-	return docs, err
+	return docs, errors.Join(append(errs, err)...)
 }
 
 // walk visits the files below dir. A mounted ConfigMap consists of links into directories whose names start

@@ -20,7 +20,8 @@ func FuzzParse(f *testing.F) {
 		var config Config
 		d, err := Parse("f.yaml", text)
 		if err == nil {
-			config, err = Build([]Document{d}, false)
+			Lint([]Document{d})
+			config, err = Build([]Document{d}, Options{})
 		}
 		if err != nil && !strings.HasPrefix(err.Error(), "f.yaml: ") {
 			t.Errorf("the error %q does not name the file", err)

@@ -8,8 +8,10 @@ import (
 	"time"
 
 	rls "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
+	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -46,7 +48,10 @@ type Limit struct {
 	Unlimited             bool
 	Replaces              []struct{ Name string }
 
-	// Prepare sets these.
+	multiplier uint32 // how many units a window lasts; 0 if the request didn't say, which means 1
+
+	// prepare sets these.
+	window    time.Duration                    // 0 for a calendar month
 	Reported  *rls.RateLimitResponse_RateLimit `yaml:"-"` // the limit as responses report it
 	Encoded   string                           `yaml:"-"` // the result of [wire.ExternalName]
 	KeySuffix string                           `yaml:"-"` // appended to keys, so that each limit gets its own bucket
@@ -57,8 +62,8 @@ type Limit struct {
 // limit, and when the limit changes.
 func (l *Limit) IsCounter() bool { return l.Algorithm != api.AlgorithmTokenBucket }
 
-// Prepare checks l and sets its remaining fields.
-func (l *Limit) Prepare() error {
+// prepare checks l and sets its remaining fields.
+func (l *Limit) prepare(options Options) error {
 	unit := Unit(rls.RateLimitResponse_RateLimit_Unit_value[strings.ToUpper(l.Unit)])
 	stored := wire.Limit{
 		Algorithm: wire.FixedWindow, Rate: api.MaxCost, Burst: api.MaxCost, PerNS: int64(unitLengths[unit]),
@@ -88,9 +93,36 @@ func (l *Limit) Prepare() error {
 			return errors.New("replaces should not contain name of same descriptor")
 		}
 	}
+	switch {
+	case l.multiplier > 1 && int64(l.multiplier) > int64(policy.MaxPer)/stored.PerNS:
+		return fmt.Errorf("unit_multiplier %d makes the window longer than 366 days", l.multiplier)
+	case l.multiplier > 1:
+		stored.PerNS *= int64(l.multiplier)
+		l.KeySuffix += fmt.Sprint("*", l.multiplier)
+	case options.CalendarMonths && unit == rls.RateLimitResponse_RateLimit_MONTH && l.IsCounter():
+		stored.PerNS = 0
+		l.KeySuffix += " calendar"
+	}
+	l.window = time.Duration(stored.PerNS)
 	l.Encoded = wire.ExternalName(wire.EnvoyPolicy, stored)
 	l.Reported = &rls.RateLimitResponse_RateLimit{Name: l.Name, RequestsPerUnit: l.Requests, Unit: unit}
+	if l.multiplier > 0 {
+		l.Reported.UnitMultiplier = wrapperspb.UInt32(l.multiplier)
+	}
 	return nil
+}
+
+// UntilReset returns the time from now to the end of a counter's window in the store.
+func (l *Limit) UntilReset(now time.Time) time.Duration {
+	if l.window == 0 {
+		year, month, _ := now.UTC().Date()
+		return time.Date(year, month+1, 1, 0, 0, 0, 0, time.UTC).Sub(now)
+	}
+	elapsed := time.Duration(now.UnixNano())
+	if l.window <= day {
+		elapsed -= 4 * day // the store counts these from the first Monday of 1970
+	}
+	return l.window - elapsed%l.window
 }
 
 // String returns the text for /rlconfig.

@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"errors"
 	"strings"
 
 	common "github.com/envoyproxy/go-control-plane/envoy/extensions/common/ratelimit/v3"
@@ -10,7 +11,7 @@ import (
 type Match struct {
 	*Rule            // nil if there is none
 	BucketKey string // identifies what is counted
-	StatName  string // Path, with the request's values where the rules ask for them
+	StatName  string // StatPath, with the request's values where the rules ask for them
 }
 
 // Match finds the rule for a descriptor. r is the root of a domain.
@@ -19,10 +20,16 @@ func (r *Rule) Match(d *common.RateLimitDescriptor) (Match, error) {
 	rule := r
 	if own := d.GetLimit(); own != nil { // a limit in the request replaces the rules
 		limit := &Limit{Unit: Unit(own.Unit).String(), Requests: own.RequestsPerUnit}
-		if err := limit.Prepare(); err != nil {
+		if m := own.UnitMultiplier; m != nil {
+			if m.Value == 0 {
+				return Match{}, errors.New("unit_multiplier must be above 0")
+			}
+			limit.multiplier = m.Value
+		}
+		if err := limit.prepare(r.options); err != nil {
 			return Match{}, err
 		}
-		rule = &Rule{Path: r.Path + ".other", Limits: []*Limit{limit}, DetailedMetric: true}
+		rule = &Rule{StatPath: r.Path + ".other", Limits: []*Limit{limit}, DetailedMetric: true}
 	}
 	for _, e := range d.GetEntries() {
 		if d.Limit == nil {
@@ -45,7 +52,7 @@ func (r *Rule) Match(d *common.RateLimitDescriptor) (Match, error) {
 		if rule.DetailedMetric || path[i].ValueToMetric {
 			shown = value
 		}
-		stat = append(stat, compositeKey(e.Key, shown))
+		stat = append(stat, r.options.statPart(e.Key, shown))
 		if rule.Policy == "" {
 			value = escape(e.Key) + "=" + escape(value)
 		} else if len(path) > 1 {

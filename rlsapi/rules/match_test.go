@@ -23,7 +23,7 @@ descriptors:
 func TestADescriptorMatchesTheMostSpecificRule(t *testing.T) {
 	doc, err := Parse("f.yaml", []byte(matchRules))
 	testutil.Must(t, err)
-	config, err := Build([]Document{doc}, false)
+	config, err := Build([]Document{doc}, Options{})
 	testutil.Must(t, err)
 	for _, tt := range []struct{ name, entries, wantRule, wantBucket string }{
 		{"a bare key matches any value", "a=x", "d.a", "d a=x"},

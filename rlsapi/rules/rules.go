@@ -25,6 +25,8 @@ type Document struct {
 	Name        string `yaml:"-"`
 	Domain      string
 	Descriptors []*Rule
+
+	text []byte // the content of a file, for [Lint]
 }
 
 // Rule matches one entry of a descriptor.
@@ -41,7 +43,10 @@ type Rule struct {
 	Metadata       Metadata
 	Descriptors    []*Rule
 
-	Path string `yaml:"-"` // such as shop.user_vip*.action
+	Path     string `yaml:"-"` // such as shop.user_vip*.action
+	StatPath string `yaml:"-"` // Path as it appears in the names of stats
+
+	options Options
 
 	pattern  *regexp.Regexp // nil if Value has no *
 	children map[entry]*Rule
@@ -51,16 +56,31 @@ type Rule struct {
 // entry is one key and value of a descriptor. An empty value matches any value.
 type entry struct{ key, value string }
 
-// Build checks documents and takes ownership of them. With merge, several may have the same domain.
-func Build(docs []Document, merge bool) (Config, error) {
+// Options change the meaning of all rules.
+type Options struct {
+	MergeDomains   bool // several documents may define the same domain
+	CalendarMonths bool // a month is a calendar month in UTC instead of 30 days
+	SanitizeDots   bool // in the names of stats, the dots in keys and values become underscores
+}
+
+// statPart returns the part of a stat's name that stands for one entry.
+func (o Options) statPart(key, value string) string {
+	if o.SanitizeDots {
+		return strings.ReplaceAll(compositeKey(key, value), ".", "_")
+	}
+	return compositeKey(key, value)
+}
+
+// Build checks documents and takes ownership of them.
+func Build(docs []Document, options Options) (Config, error) {
 	c := Config{}
 	for _, d := range docs {
 		switch {
 		case d.Domain == "":
 			return nil, fmt.Errorf("%s: config file cannot have empty domain", d.Name)
 		case c[d.Domain] == nil:
-			c[d.Domain] = &Rule{Path: d.Domain}
-		case !merge:
+			c[d.Domain] = &Rule{Path: d.Domain, StatPath: d.Domain, options: options}
+		case !options.MergeDomains:
 			return nil, fmt.Errorf("%s: duplicate domain '%s' in config file", d.Name, d.Domain)
 		}
 		if err := c[d.Domain].add(d.Descriptors); err != nil {
@@ -77,6 +97,8 @@ func (r *Rule) add(children []*Rule) error {
 	for _, child := range children {
 		id := entry{child.Key, child.Value}
 		child.Path = r.Path + "." + compositeKey(child.Key, child.Value)
+		child.StatPath = r.StatPath + "." + r.options.statPart(child.Key, child.Value)
+		child.options = r.options
 		if r.children[id] != nil {
 			return fmt.Errorf("duplicate descriptor composite key '%s'", child.Path)
 		}
@@ -114,7 +136,7 @@ func (r *Rule) prepare() (err error) {
 	}
 	taken := map[string]bool{}
 	for _, l := range r.Limits {
-		if err := l.Prepare(); err != nil {
+		if err := l.prepare(r.options); err != nil {
 			return err
 		}
 		for taken[l.KeySuffix] { // two limits of the same kind must not charge one bucket twice

@@ -34,7 +34,7 @@ func TestErrorsMatchEnvoyproxyRatelimit(t *testing.T) {
 	} {
 		d, err := Parse("f.yaml", []byte(text))
 		if err == nil {
-			_, err = Build([]Document{{Domain: "first"}, d}, false)
+			_, err = Build([]Document{{Domain: "first"}, d}, Options{})
 		}
 		if err == nil || !strings.HasPrefix(err.Error(), "f.yaml: "+want) {
 			t.Errorf("%s: got %v, want %s", text, err, want)

@@ -107,7 +107,7 @@ func decodeDocuments(resp *discovery.DiscoveryResponse) (docs []Document, err er
 		if err := resource.UnmarshalTo(&c); err != nil {
 			return nil, fmt.Errorf("resource %d: %w", i, err)
 		}
-		docs = append(docs, Document{c.Name, c.Domain, fromProto(c.Descriptors)})
+		docs = append(docs, Document{Name: c.Name, Domain: c.Domain, Descriptors: fromProto(c.Descriptors)})
 	}
 	return docs, nil
 }

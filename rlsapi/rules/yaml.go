@@ -2,16 +2,9 @@ package rules
 
 import (
 	"fmt"
-	"slices"
-	"strings"
 
 	"go.yaml.in/yaml/v2" // as in the original; v3 rejects some files that it accepts
 )
-
-// knownKeys are accepted at any level of a file, as in envoyproxy/ratelimit. The last line is our extension.
-var knownKeys = strings.Fields(`domain descriptors key value rate_limit unit requests_per_unit unlimited name replaces
-	shadow_mode quota_mode detailed_metric value_to_metric share_threshold metadata
-	rate_limits policy algorithm burst`)
 
 // Parse reads a file.
 func Parse(name string, text []byte) (Document, error) {
@@ -27,7 +20,7 @@ func Parse(name string, text []byte) (Document, error) {
 	if err != nil {
 		return d, fmt.Errorf("%s: error loading config file: %w", name, err)
 	}
-	d.Name = name // set last, because a null document clears d
+	d.Name, d.text = name, text // set last, because a null document clears d
 	return d, nil
 }
 
@@ -38,7 +31,7 @@ func checkKeys(node any) error {
 			switch name, ok := key.(string); {
 			case !ok:
 				return fmt.Errorf("key is not of type string: %v", key)
-			case !slices.Contains(knownKeys, name):
+			case places[name] == nil: // as in envoyproxy/ratelimit, a known key is accepted at any level
 				return fmt.Errorf("unknown key '%s'", name)
 			case name != "metadata":
 				if err := checkKeys(value); err != nil {
