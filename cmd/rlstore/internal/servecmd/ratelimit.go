@@ -3,9 +3,12 @@ package servecmd
 import (
 	"context"
 	"errors"
+	"fmt"
 	"runtime/debug"
 	"strconv"
+	"strings"
 	"syscall"
+	"unicode"
 
 	"github.com/spf13/cobra"
 
@@ -20,6 +23,7 @@ import (
 
 // NewRatelimit returns the ratelimit command.
 func NewRatelimit(a *cli.App) *cobra.Command {
+	var check bool
 	cmd := &cobra.Command{
 		Use:   "ratelimit",
 		Short: "Run Envoy's rate-limit service, without Redis",
@@ -30,13 +34,52 @@ With RLSTORE_ENDPOINTS, it keeps its counts in that cluster, and you can run any
 Otherwise, it runs its own node, with the flags of 'rlstore serve'. That node picks free loopback
 ports unless you choose addresses. Without --join or --bootstrap-expect, its counts aren't shared.`,
 		Example: `  # Reads the files in ./config
-  RUNTIME_ROOT=. RLSTORE_ENDPOINTS=127.0.0.1:8101 rlstore ratelimit`,
+  RUNTIME_ROOT=. RLSTORE_ENDPOINTS=127.0.0.1:8101 rlstore ratelimit
+
+  # Looks for mistakes in those files
+  RUNTIME_ROOT=. rlstore ratelimit --check`,
 		SuggestFor: []string{"envoy", "rls"},
 		Args:       cli.ArgsBetween(0, 0),
-		RunE:       func(cmd *cobra.Command, _ []string) error { return runRatelimit(cmd, a) },
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if check {
+				return checkRules(a)
+			}
+			return runRatelimit(cmd, a)
+		},
 	}
+	cmd.Flags().BoolVar(&check, "check", false, "print the errors and warnings about the rules, and exit")
 	registerSettings(cmd.Flags())
 	return cmd
+}
+
+// checkRules fails if the rules have errors or warnings. It opens no ports and needs no cluster.
+func checkRules(a *cli.App) error {
+	s, err := rlsapi.ReadSettings(a.Getenv, a.Stderr)
+	if err != nil {
+		return cli.InvalidUsage(err)
+	}
+	files, options := s.RuleFiles()
+	if files == nil {
+		return cli.Usagef("--check only reads files, but CONFIG_TYPE says that the rules come over xDS")
+	}
+	warnings, err := files.Check(options)
+	var problems []string
+	if err != nil {
+		problems = append(problems, "error: "+strings.ReplaceAll(err.Error(), "\n", "\nerror: "))
+	}
+	for _, w := range warnings {
+		problems = append(problems, "warning: "+w.String())
+	}
+	if problems == nil {
+		fmt.Fprintln(a.Stdout, "The rules have no errors or warnings.")
+		return nil
+	}
+	return errors.New(strings.Map(func(r rune) rune { // the files must not control the terminal
+		if r != '\n' && !unicode.IsPrint(r) {
+			return unicode.ReplacementChar
+		}
+		return r
+	}, strings.Join(problems, "\n")))
 }
 
 func runRatelimit(cmd *cobra.Command, a *cli.App) error {
