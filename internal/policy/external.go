@@ -20,7 +20,8 @@ import (
 func ParseExternal(external string) (*Set, error) {
 	name, l, err := wire.ParseExternal(external)
 	amountsOK := min(l.Rate, l.Burst) >= 1 && max(l.Rate, l.Burst) <= api.MaxCost
-	periodOK := l.PerNS >= int64(MinPer) && l.PerNS <= int64(MaxPer)
+	periodOK := l.PerNS >= int64(MinPer) && l.PerNS <= int64(MaxPer) ||
+		l.PerNS == 0 && l.Algorithm.Traits().Calendar // a calendar month
 	if err != nil || !l.Algorithm.Traits().External || !amountsOK || !periodOK {
 		return nil, api.NewProblem(api.InvalidRequest,
 			"the rate and the burst must be 1 to %d, and the period 1 ms to 366 days", api.MaxCost)
