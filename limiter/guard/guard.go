@@ -47,6 +47,16 @@ func (g *Guard) Status() api.Auth {
 	return api.Auth{Enabled: g.AuthEnabled(), RootToken: g.rootHash != nil, Rejected: g.rejections.recent()}
 }
 
+// Warnings says if this node is rejecting callers for their tokens. A proxy that ignores errors then passes all
+// requests, so nobody else may notice.
+func (g *Guard) Warnings() []string {
+	if !g.AuthEnabled() || !g.rejections.ongoing() {
+		return nil
+	}
+	return []string{"in the last minute, callers were rejected because they had no access token or the wrong one, " +
+		"so their limits may not be enforced; 'rlstore auth status' lists them"}
+}
+
 // AdmitToken is like [Guard.Admit] with the take role, for protocols other than HTTP. secret is "" if there is no token.
 func (g *Guard) AdmitToken(secret, remoteAddr string) (Identity, error) {
 	id := g.newIdentity(remoteAddr, api.RoleTake, access.Namespaced)

@@ -11,14 +11,17 @@ import (
 )
 
 const (
-	maxRejections      = 1000      // beyond this, the oldest are evicted
-	rejectionRetention = time.Hour // how long they are shown
+	maxRejections      = 1000        // beyond this, the oldest are evicted
+	rejectionRetention = time.Hour   // how long they are shown
+	warningPeriod      = time.Minute // how long one causes a warning
 )
 
 // rejections counts the requests that auth rejects, or would reject if it were on.
 type rejections struct {
-	mu   sync.Mutex                                         // guards list
+	mu   sync.Mutex                                         // guards the fields below
 	list *simplelru.LRU[api.RejectedCaller, rejectionCount] // the keys' Requests and LastAt are empty
+
+	lastEnforced time.Time // of the last one while auth was on
 }
 
 type rejectionCount struct {
@@ -40,10 +43,21 @@ func (r *rejections) add(id *Identity) {
 	if id.Token != nil {
 		key.Token = id.Token.Name
 	}
+	enforced := id.guard.AuthEnabled()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	old, _ := r.list.Peek(key)
 	r.list.Add(key, rejectionCount{old.requests + 1, time.Now()})
+	if enforced {
+		r.lastEnforced = time.Now()
+	}
+}
+
+// ongoing reports whether a request was really rejected within [warningPeriod].
+func (r *rejections) ongoing() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return time.Since(r.lastEnforced) < warningPeriod
 }
 
 // recent returns the rejections of the last hour, the newest first.
