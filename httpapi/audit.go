@@ -1,10 +1,10 @@
 package httpapi
 
 import (
-	"cmp"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/observe/audit"
 	"github.com/rlstore/rlstore/observe/tracing"
 )
@@ -24,16 +24,47 @@ func (h *Handler) writeAudit(r *request, err error) {
 	if h.Audit == nil || r.change == nil {
 		return
 	}
+	line := h.auditLine(r)
+	line.Action, line.Change = r.route.Name, *r.change
+	line.SetResult(err)
+	h.Audit.Write(line)
+}
+
+// auditResets writes a line for each reset in a batch. The Go client sends resets in batches, so the route doesn't
+// tell. encoded and err are the limiter's answer.
+func (h *Handler) auditResets(r *request, b *wire.Batch, encoded []byte, err error) {
+	if h.Audit == nil || !b.Has(wire.Reset) || !r.HasRole(api.RoleWrite) {
+		return
+	}
+	var reply *wire.Reply
+	if err == nil {
+		reply, err = wire.DecodeReply(encoded)
+	}
+	line := h.auditLine(r)
+	var res wire.Result
+	for _, op := range b.All() {
+		if err == nil {
+			_, err = reply.Next(&res)
+		}
+		if op.Kind != wire.Reset {
+			continue
+		}
+		result := err
+		if err == nil && res.Status == wire.StatusError {
+			result = res.Problem()
+		}
+		h.Audit.Reset(line, b.Policies[op.PolicyIndex].Name, op.Key, result)
+	}
+}
+
+// auditLine returns a line that says who sent a request.
+func (h *Handler) auditLine(r *request) audit.Line {
 	line := audit.Line{
-		Time: h.Now().UTC().Format(time.RFC3339Nano), Address: r.Address, Action: r.route.Name, Change: *r.change,
-		Result: "done", RequestID: r.id, TraceID: tracing.From(r.Context()).TraceID(),
+		Time: h.Now().UTC().Format(time.RFC3339Nano), Address: r.Address,
+		RequestID: r.id, TraceID: tracing.From(r.Context()).TraceID(),
 	}
 	if r.Token != nil {
 		line.By = r.Token.Name
 	}
-	if err != nil {
-		p := api.AsProblem(err)
-		line.Result, line.Error = string(p.Outcome), cmp.Or(p.Detail, p.Title)
-	}
-	h.Audit.Write(line)
+	return line
 }

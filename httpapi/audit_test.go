@@ -8,6 +8,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/test/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/observe/audit"
 )
 
@@ -29,6 +30,9 @@ func TestTheAuditLogHasEveryChange(t *testing.T) {
 			`"action":"override-put","policy":"p","override":"vip","reason":"pays","result":"done"`},
 		{"DELETE", "/v1/policies/p/overrides?key=vip", "",
 			`"action":"override-delete","policy":"p","override":"vip","result":"done"`},
+		{"POST", "/v1/reset", `{"policy":"p","key":"k"}`, `"action":"reset","policy":"p","key":"k","result":"done"`},
+		{"POST", "/v1/reset", `{"policy":"none","key":"k"}`,
+			`"action":"reset","policy":"none","key":"k","result":"not_applied"`},
 		{"DELETE", "/v1/policies/p?reason=old", "",
 			`"action":"policy-delete","policy":"p","reason":"old","result":"done"`},
 		{"DELETE", "/v1/policies/p", "",
@@ -67,10 +71,25 @@ func TestTheAuditLogHasEveryChange(t *testing.T) {
 	}
 	for _, r := range Routes {
 		privileged := r.Role == api.RoleWrite || r.Role == api.RoleAdmin
-		exempt := r.Method == "GET" || r.Name == "reset" // operations on buckets are not audited
-		if privileged && !exempt && !strings.Contains(log.String(), `"action":"`+r.Name+`"`) {
+		if privileged && r.Method != "GET" && !strings.Contains(log.String(), `"action":"`+r.Name+`"`) {
 			t.Errorf("the log has no line for the route %s", r.Name)
 		}
+	}
+}
+
+func TestResetsInABatchAreAudited(t *testing.T) {
+	node, log := newAuditedNode(t)
+	taker, writer := node.createToken("taker", api.RoleTake), node.createToken("writer", api.RoleWrite)
+	batch := binaryBatch(wire.Op{Kind: wire.Take, Key: "a", Cost: 1}, wire.Op{Kind: wire.Reset, Key: "b"},
+		wire.Op{Kind: wire.Reset, Key: "c"})
+	log.Reset()
+	node.post("/v1/take/batch", batch, taker, "Content-Type: "+api.MediaBatch)
+	testutil.Equal(t, "the log after forbidden resets", log.String(), "")
+	node.post("/v1/take/batch", batch, writer, "Content-Type: "+api.MediaBatch)
+	testutil.Equal(t, "lines", strings.Count(log.String(), "\n"), 2)
+	for _, key := range []string{"b", "c"} {
+		testutil.Contains(t, "the log", log.String(),
+			`"by":"writer","address":"127.0.0.1","action":"reset","policy":"api","key":"`+key+`","result":"done"`)
 	}
 }
 

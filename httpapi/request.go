@@ -46,7 +46,9 @@ func (r *request) release() { r.handler.Limiter.Release(r.Caller(), r.reserved) 
 // do passes a batch through the limiter's door.
 func (r *request) do(b *wire.Batch, o limiter.Options) ([]byte, error) {
 	o.NoForward, o.Reserved = r.noForward, true
-	return r.handler.Limiter.Do(r.Context(), &r.Identity, b, o)
+	reply, err := r.handler.Limiter.Do(r.Context(), &r.Identity, b, o)
+	r.handler.auditResets(r, b, reply, err)
+	return reply, err
 }
 
 // addIDs adds the request's path and ids to a problem.

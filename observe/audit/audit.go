@@ -2,6 +2,7 @@
 package audit
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -17,6 +18,7 @@ import (
 // Change describes what a request changes.
 type Change struct {
 	Policy      string  `json:"policy,omitempty"`
+	Key         string  `json:"key,omitempty"`      // whose bucket is reset
 	Override    string  `json:"override,omitempty"` // key or pattern
 	Reason      string  `json:"reason,omitempty"`   // as given by the caller
 	Token       string  `json:"token,omitempty"`    // name
@@ -26,7 +28,7 @@ type Change struct {
 	Auth        string  `json:"auth,omitempty"` // enabled or disabled
 
 	BucketMemory string `json:"bucket_memory,omitempty"`
-	Snapshot     string `json:"snapshot,omitempty"` // restored
+	Snapshot     string `json:"snapshot,omitempty"` // restored or saved, maybe "with tokens"
 	Upgrade      string `json:"upgrade,omitempty"`  // finalized
 }
 
@@ -46,17 +48,26 @@ func NewLog(w io.Writer, r prometheus.Registerer, logger *slog.Logger) *Log {
 	})}
 }
 
-// Line is one line of the log. Only requests have By, Address and RequestID.
+// Line is one line of the log. Only requests have By and Address, and only those over HTTP have RequestID.
 type Line struct {
 	Time    string `json:"time"`              // RFC 3339, when the change ended
 	By      string `json:"by,omitempty"`      // name of the token; empty if there was none
 	Address string `json:"address,omitempty"` // IP address
-	Action  string `json:"action"`            // name of the route, member-joined or member-removed
+	Action  string `json:"action"`            // name of the route, reset, member-joined or member-removed
 	Change
 	Result    string `json:"result"` // done, not_applied or unknown
 	Error     string `json:"error,omitempty"`
 	RequestID string `json:"request_id,omitempty"`
 	TraceID   string `json:"trace_id,omitempty"`
+}
+
+// SetResult fills in Result and Error. err is nil if the change is done.
+func (line *Line) SetResult(err error) {
+	line.Result, line.Error = "done", ""
+	if err != nil {
+		p := api.AsProblem(err)
+		line.Result, line.Error = string(p.Outcome), cmp.Or(p.Detail, p.Title)
+	}
 }
 
 // Write appends a line. If that fails, it logs and counts the error.

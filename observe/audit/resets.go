@@ -1,0 +1,47 @@
+package audit
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/adapter"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// Reset writes a line about the reset of a bucket. line says who asked for it and when, and err is its result.
+// Like other changes, a reset that is rejected for its token gets no line. Nor does one that is sent on to the
+// leader, whose log will have it.
+func (l *Log) Reset(line Line, policy, key string, err error) {
+	if err != nil {
+		switch api.AsProblem(err).Code {
+		case api.Unauthorized, api.Forbidden, api.NotLeader:
+			return
+		}
+	}
+	line.Action, line.Change = "reset", Change{Policy: policy, Key: key}
+	line.SetResult(err)
+	l.Write(line)
+}
+
+// WatchResets returns a store that logs the resets among its requests.
+func (l *Log) WatchResets(store adapter.Store) adapter.Store { return watchedStore{store, l} }
+
+type watchedStore struct {
+	store adapter.Store
+	log   *Log
+}
+
+func (s watchedStore) Decide(ctx context.Context, who adapter.Identity, requests []adapter.Request) []adapter.Result {
+	results := s.store.Decide(ctx, who, requests)
+	for i := range requests {
+		if r := &requests[i]; r.Kind == wire.Reset {
+			caller := who.Caller()
+			line := Line{Time: time.Now().UTC().Format(time.RFC3339Nano), By: caller.Token, Address: caller.Address}
+			policy, _, _ := strings.Cut(r.Policy, " ") // the rest is the limit, which a reset ignores
+			s.log.Reset(line, policy, r.Key, results[i].Err)
+		}
+	}
+	return results
+}
