@@ -16,6 +16,7 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/limiter/guard"
 	"github.com/rlstore/rlstore/limiter/quota"
 	"github.com/rlstore/rlstore/observe/tracing"
 )
@@ -27,7 +28,7 @@ func (h *Handler) wrap(route *Route, f routeFunc) http.Handler {
 		w := &statusRecorder{ResponseWriter: rw}
 		start := time.Now()
 		ctx, spans := h.startSpans(raw, route)
-		identity, err := h.Guard.Admit(raw, route.Role, route.Scope)
+		identity, err := h.admit(raw, route)
 		r := &request{Request: raw, ctx: ctx, Identity: identity, handler: h, route: route, id: requestID(raw)}
 		w.Header()[api.HeaderRequestID] = []string{r.id}
 		defer func() {
@@ -50,6 +51,15 @@ func (h *Handler) wrap(route *Route, f routeFunc) http.Handler {
 			h.respondError(w, r, err)
 		}
 	})
+}
+
+// admit finds out who sent a request. The role that a binary batch needs depends on its operations, which the limiter
+// checks.
+func (h *Handler) admit(r *http.Request, route *Route) (guard.Identity, error) {
+	if route.Name == "take-batch" && r.Header.Get("Content-Type") == api.MediaBatch {
+		return h.Guard.AdmitBatch(r)
+	}
+	return h.Guard.Admit(r, route.Role, route.Scope)
 }
 
 // runRoute parses the query and calls f. It turns panics into errors, except [http.ErrAbortHandler].

@@ -18,6 +18,17 @@ func (g *Guard) Admit(r *http.Request, role api.Role, scope access.Scope) (Ident
 	return id, err
 }
 
+// AdmitBatch is like [Guard.Admit] with the take role, but also admits the read role, because the Go client sends its
+// peeks in batches. Check each operation with [Identity.AdmitRole].
+func (g *Guard) AdmitBatch(r *http.Request) (Identity, error) {
+	id, err := g.Check(r, api.RoleTake, access.Namespaced)
+	if id.Token != nil && id.Token.Role == api.RoleRead {
+		id, err = g.Check(r, api.RoleTakeOrRead, access.Namespaced)
+	}
+	g.rejections.add(&id)
+	return id, err
+}
+
 // crossOrigin rejects cross-site request forgery.
 var crossOrigin http.CrossOriginProtection
 

@@ -54,6 +54,11 @@ func (id *Identity) HasRole(role api.Role) bool { return access.HasRole(id.permi
 // AdmitRole returns a problem if the caller lacks a role. For the write role, it is [Identity.Confirm].
 func (id *Identity) AdmitRole(role api.Role) *api.Problem {
 	if role != api.RoleWrite {
+		if id.rejectReason == "" && id.Token != nil && !access.HasRole(id.Token, role) { // after [Guard.AdmitBatch]
+			rejected := *id
+			rejected.role, rejected.rejectReason = role, "role "+string(id.Token.Role)
+			id.guard.rejections.add(&rejected)
+		}
 		return access.CheckRole(id.permissions, role, access.Namespaced)
 	}
 	if err := id.Confirm(role); err != nil {

@@ -19,7 +19,7 @@ type Trait = string
 const (
 	Offline       Trait = "offline"        // it doesn't connect to a cluster
 	ReadOnly      Trait = "read-only"      // it changes nothing; implied by RoleRead and RoleTakeOrRead
-	ShowsOrSets   Trait = "shows-or-sets"  // without arguments, it changes nothing
+	ShowsOrSets   Trait = "shows-or-sets"  // without arguments, it changes nothing; with them, it needs RoleAdmin
 	PrintsYAML    Trait = "prints-yaml"    // it also accepts --output yaml
 	PrintsNothing Trait = "prints-nothing" // it ignores --output
 )
@@ -43,6 +43,17 @@ func NeedsRole(role api.Role, traits ...Trait) map[string]string {
 	annotations := Traits(traits...)
 	annotations[keyRole] = string(role)
 	return annotations
+}
+
+// neededRole returns the role that this run of a command needs, or "" if that isn't known.
+func neededRole(cmd *cobra.Command) api.Role {
+	switch {
+	case !has(cmd, ShowsOrSets):
+		return api.Role(cmd.Annotations[keyRole])
+	case onlyReads(cmd):
+		return api.RoleRead
+	}
+	return api.RoleAdmin
 }
 
 // has reports whether a command or its group has a trait.

@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/access"
 	"github.com/rlstore/rlstore/internal/connerr"
 )
 
@@ -89,12 +91,26 @@ func (a *App) explain(cmd *cobra.Command, err error) string {
 		// The server's explanation is meant for HTTP clients. It also names the role needed to find the nodes,
 		// not the role that this command needs.
 		text = "this needs an access token"
-		if role := cmd.Annotations[keyRole]; role != "" {
+		if role := neededRole(cmd); role != "" {
 			text = fmt.Sprintf("this needs an access token with the %s role", role)
 		}
 		return text + "; set RLSTORE_TOKEN or use --token-file"
+	case errors.Is(err, &api.Problem{Code: api.Forbidden}):
+		return withRole(text, neededRole(cmd))
 	}
 	return text
+}
+
+var missingRole = regexp.MustCompile(`^this needs the ([a-z ]+) role, `)
+
+// withRole puts a command's role into the server's complaint about a role. The server only knows the request that
+// failed, which may be a first step that needs less, such as finding the nodes.
+func withRole(text string, role api.Role) string {
+	m := missingRole.FindStringSubmatch(text)
+	if m == nil || !access.HasRole(&api.Token{Role: role}, api.Role(m[1])) {
+		return text
+	}
+	return fmt.Sprintf("this needs the %s role, %s", role, text[len(m[0]):])
 }
 
 // ErrorText says what went wrong, but not whether a request was applied. It has a line for each joined error.

@@ -1,9 +1,7 @@
 package policycmd
 
 import (
-	"context"
 	"errors"
-	"fmt"
 	"io"
 
 	"github.com/spf13/cobra"
@@ -60,7 +58,7 @@ func runApply(cmd *cobra.Command, a *cli.App, o *applyOptions) error {
 	}
 	before := make([]api.Policy, len(docs))
 	for i, d := range docs {
-		before[i], err = readBeforeEdit(cmd.Context(), c, d.Policy.Name)
+		before[i], err = c.Policy(cmd.Context(), d.Policy.Name)
 		if err != nil && !errors.Is(err, client.ErrUnknownPolicy) {
 			return cli.WithSubject("policy "+d.Policy.Name, err)
 		}
@@ -96,13 +94,4 @@ func runApply(cmd *cobra.Command, a *cli.App, o *applyOptions) error {
 			cli.WriteRow(w, p.Name, changes[i], policySummary(&p))
 		}
 	}))
-}
-
-// readBeforeEdit returns a policy that a command is about to change.
-func readBeforeEdit(ctx context.Context, c *client.Client, name string) (api.Policy, error) {
-	p, err := c.Policy(ctx, name)
-	if errors.Is(err, &api.Problem{Code: api.Forbidden}) { // the server's error only names the read role
-		err = fmt.Errorf("%s; to change the policy, you need the write role", cli.ErrorText(err))
-	}
-	return p, err
 }

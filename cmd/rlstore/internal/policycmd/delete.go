@@ -31,7 +31,7 @@ func newDelete(a *cli.App) *cobra.Command {
 
 func runDelete(ctx context.Context, a *cli.App, c *client.Client, o *cli.Confirmation, name string) error {
 	if !o.Yes {
-		if _, err := readBeforeEdit(ctx, c, name); err != nil {
+		if _, err := c.Policy(ctx, name); err != nil {
 			return err
 		}
 		what := fmt.Sprintf("This deletes policy %s. %s Later takes that use it will fail.",

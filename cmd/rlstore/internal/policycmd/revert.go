@@ -37,7 +37,7 @@ If this adds or removes the policy's pool, its buckets start full again, so the 
 			return nil
 		},
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
-			current, err := readBeforeEdit(ctx, c, args[0])
+			current, err := c.Policy(ctx, args[0])
 			if err != nil {
 				return err
 			}
