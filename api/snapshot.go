@@ -14,6 +14,10 @@ type Snapshot struct {
 	// OtherBuckets is the number of buckets without a policy: it was deleted, or the limits were in a
 	// request.
 	OtherBuckets int `json:"other_buckets"`
+	// Tokens has the sorted names of the snapshot's access tokens, if it was saved with them.
+	Tokens []string `json:"tokens,omitempty"`
+	// SkippedTokens lists those of Tokens that the cluster doesn't accept after a restore.
+	SkippedTokens []string `json:"skipped_tokens,omitempty"`
 }
 
 // SnapshotPolicy is a policy in a snapshot.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"net/url"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -17,7 +18,17 @@ const snapshotIdleTimeout = time.Minute
 // SaveSnapshot writes a snapshot of the cluster to w: its policies and buckets. The client's timeout does
 // not apply. If SaveSnapshot fails, w may hold a partial snapshot, which can't be restored.
 func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer) error {
-	req := &transport.Request{Method: http.MethodGet, Path: "/v1/snapshot"}
+	return c.saveSnapshot(ctx, w, nil)
+}
+
+// SaveSnapshotWithTokens is like [Client.SaveSnapshot], but includes the hashes of the access tokens. Restoring
+// such a snapshot into another cluster adds them there.
+func (c *Client) SaveSnapshotWithTokens(ctx context.Context, w io.Writer) error {
+	return c.saveSnapshot(ctx, w, url.Values{"tokens": {"true"}})
+}
+
+func (c *Client) saveSnapshot(ctx context.Context, w io.Writer, query url.Values) error {
+	req := &transport.Request{Method: http.MethodGet, Path: "/v1/snapshot", Query: query}
 	return c.tryEachNode(ctx, func(ctx context.Context, node *transport.Node) (begun bool, err error) {
 		body, err := node.Download(ctx, req, api.MediaSnapshot, snapshotIdleTimeout, snapshotIdleTimeout)
 		if err != nil {

@@ -45,6 +45,8 @@ func TestTheAuditLogHasEveryChange(t *testing.T) {
 		{"DELETE", "/v1/tokens/ci", "", `"action":"token-revoke","token":"ci","result":"done"`},
 		{"PUT", "/v1/snapshot?reason=drill", "",
 			`"action":"snapshot-restore","reason":"drill","snapshot":"restored","result":"done"`},
+		{"GET", "/v1/snapshot?tokens=true", "",
+			`"action":"snapshot-save","snapshot":"saved with tokens","result":"done"`},
 		{"PUT", "/v1/auth", `{"enabled":true}`, `"action":"auth-put","auth":"enabled","result":"done"`},
 		{"POST", "/v1/cluster/members", `{"id":"n9","raft":"h:1","http":"http://h:2"}`,
 			`"action":"member-add","member":"n9","result":`},

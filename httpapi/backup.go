@@ -16,7 +16,7 @@ import (
 type Backups interface {
 	// Save writes the policies and buckets of the whole cluster to w. It returns a problem
 	// or an error from w.
-	Save(ctx context.Context, w io.Writer) error
+	Save(ctx context.Context, w io.Writer, withTokens bool) error
 	// Restore replaces all policies and buckets with the backup in r, or changes nothing.
 	// finish holds the author, and whether existing data may be replaced. Errors are problems.
 	Restore(
@@ -28,16 +28,20 @@ type Backups interface {
 const stallTimeout = time.Minute
 
 func (h *Handler) saveBackup(w http.ResponseWriter, r *request) error {
-	if err := r.Confirm(r.route.Role); err != nil {
+	withTokens := r.query.flag("tokens", false)
+	if err := cmp.Or(r.query.err, r.Confirm(r.route.Role)); err != nil {
 		return err
 	}
 	setMedia(w, api.MediaSnapshot)
 	if r.Method == http.MethodHead {
 		return nil
 	}
+	if withTokens {
+		r.change = &audit.Change{Snapshot: "saved with tokens"}
+	}
 	rc := http.NewResponseController(w)
 	rc.SetReadDeadline(time.Time{}) // the server's deadline would end the response
-	return h.Backups.Save(r.Context(), stallWriter{w, rc})
+	return h.Backups.Save(r.Context(), stallWriter{w, rc}, withTokens)
 }
 
 // stallWriter gives each write its own deadline.
@@ -69,6 +73,9 @@ func (h *Handler) restoreBackup(w http.ResponseWriter, r *request) error {
 	restored, err := h.Backups.Restore(r.Context(), stallReader{r.Body, rc}, by, finish)
 	if err != nil {
 		return err
+	}
+	if len(restored.Tokens) > 0 {
+		r.change.Snapshot = "restored with tokens"
 	}
 	return respondOK(w, restored)
 }

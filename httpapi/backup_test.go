@@ -18,7 +18,7 @@ type fakeBackups struct {
 	err  error
 }
 
-func (s fakeBackups) Save(_ context.Context, w io.Writer) error {
+func (s fakeBackups) Save(_ context.Context, w io.Writer, _ bool) error {
 	if _, err := io.Copy(w, strings.NewReader(s.text)); err != nil { // doesn't write an empty text
 		return err
 	}

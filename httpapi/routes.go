@@ -97,7 +97,7 @@ var boundedRoutes = []Route{
 // unboundedRoutes are the remaining routes. Probes must work under overload, and long-lived connections
 // have no deadline.
 var unboundedRoutes = []Route{
-	route("snapshot-save", "GET /v1/snapshot", admin, clusterWide, (*Handler).saveBackup),
+	route("snapshot-save", "GET /v1/snapshot?tokens", admin, clusterWide, (*Handler).saveBackup),
 	route("snapshot-restore", "PUT /v1/snapshot?force&reason", admin, clusterWide, (*Handler).restoreBackup),
 	route("events", "GET /v1/events?follow&past", read, namespaced, (*Handler).streamEvents),
 	route("livez", "GET /livez?verbose", public, clusterWide, (*Handler).livez),

@@ -13,6 +13,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -25,7 +26,7 @@ func takeFrom(key int, cost int64) wire.Op {
 func (c *testCluster) save(i int) []byte {
 	c.t.Helper()
 	var file bytes.Buffer
-	mustSucceed(c.t, func() error { file.Reset(); return c.nodes[i].Backups.Save(c.t.Context(), &file) })
+	mustSucceed(c.t, func() error { file.Reset(); return c.nodes[i].Backups.Save(c.t.Context(), &file, false) })
 	return file.Bytes()
 }
 
@@ -204,14 +205,14 @@ func TestASaveDuringARestoreFails(t *testing.T) {
 			early.CatalogMachine = catalogfsm.New()
 			testutil.Must(t, errors.Join(err, early.CatalogMachine.LoadSnapshot(&state)))
 			applyTo(t, early.CatalogMachine, cmd)
-			errEarly = early.Save(ctx, io.Discard)
+			errEarly = early.Save(ctx, io.Discard, false)
 		}
 		return n.ChangeCatalog(ctx, cmd)
 	}
 	// The whole restore happens during another save, which reads the clock when it begins to write.
 	slow := *n.Backups
 	slow.WallClock = func() int64 { testutil.Must(t, c.restore(t.Context(), file, true)); return 0 }
-	errSlow := slow.Save(t.Context(), io.Discard)
+	errSlow := slow.Save(t.Context(), io.Discard, false)
 
 	const want = "a restore interrupted the save"
 	testutil.Contains(t, "the error of the save before the shard's switch", fmt.Sprint(errEarly), want)
@@ -229,4 +230,33 @@ func applyTo(t *testing.T, m *catalogfsm.Machine, cmd catalogfsm.Command) {
 	if err != nil || res.Err != nil {
 		t.Fatalf("the command has failed: %v, %+v", err, res)
 	}
+}
+
+func TestABackupHasTokensOnlyOnRequest(t *testing.T) {
+	t.Parallel()
+	old := startCluster(t, 1)
+	token := catalogfsm.Token{Token: api.Token{Name: "nginx", Role: api.RoleTake}, Hash: make([]byte, 32)}
+	old.mustChange(catalogfsm.Command{PutToken: &catalogfsm.PutToken{Token: token}})
+	without := old.save(0)
+	var with bytes.Buffer
+	testutil.Must(t, old.nodes[0].Backups.Save(t.Context(), &with, true))
+
+	c := startCluster(t, 1)
+	testutil.Must(t, c.restore(t.Context(), without, false))
+	testutil.Equal(t, "the token after a plain backup", c.nodes[0].CatalogView().Token([32]byte{}), nil)
+	testutil.Must(t, c.restore(t.Context(), with.Bytes(), false))
+	if got := c.nodes[0].CatalogView().Token([32]byte{}); got == nil || got.Role != api.RoleTake {
+		t.Errorf("got the token %+v, want nginx", got)
+	}
+}
+
+// This test changes header.Newest, so it doesn't run in parallel with others.
+func TestTokensAreNotSavedInAnOlderFormat(t *testing.T) {
+	defer func(newest uint8) { header.Newest = newest }(header.Newest)
+	header.Newest = 2
+	c := startCluster(t, 1)
+	defer c.closeAll()
+	wantRefused(t, api.Conflict, "needs format 3", func() error {
+		return c.nodes[0].Backups.Save(t.Context(), io.Discard, true)
+	})
 }

@@ -285,7 +285,7 @@ func (unsupported) RemoveMember(context.Context, string) error              { re
 func (unsupported) FinalizeUpgrade(context.Context) error                   { return errSingleNode }
 func (unsupported) ReplaceMember(context.Context, string) error             { return errSingleNode }
 func (unsupported) Drain(context.Context) error                             { return errSingleNode }
-func (unsupported) Save(context.Context, io.Writer) error                   { return errNoSnapshots }
+func (unsupported) Save(context.Context, io.Writer, bool) error             { return errNoSnapshots }
 func (unsupported) Restore(context.Context, io.Reader, *catalogfsm.Credential,
 	catalogfsm.FinishRestore) (api.Snapshot, error) {
 	return api.Snapshot{}, errNoSnapshots

@@ -68,6 +68,8 @@ func (c *Command) CheckFormat(active uint8) *api.Problem {
 		p = c.PutPolicy.Policy
 	case c.PutOverride != nil:
 		p.Limits = c.PutOverride.Override.Limits
+	case c.FinishRestore != nil && c.FinishRestore.Tokens != nil:
+		return CheckTokenBackups(active)
 	}
 	for part := &p; part != nil; part = policy.AnonymousPart(part) {
 		if problem := policy.CheckFormat(policy.Resolve(part), active); problem != nil {

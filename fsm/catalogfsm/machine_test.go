@@ -62,7 +62,8 @@ func randomCommand(t testing.TB, rng *rand.Rand, restoreID uint64) Command {
 		backup, _ := sampleCatalog(t)
 		return Command{AddRestoreChunk: &AddRestoreChunk{ID: restoreID, Data: takeSnapshot(t, backup)}}
 	case 26:
-		return Command{FinishRestore: &FinishRestore{ID: restoreID, Replace: rng.IntN(4) > 0}}
+		tokens := []*RestoreTokens{nil, {}}[rng.IntN(2)]
+		return Command{FinishRestore: &FinishRestore{ID: restoreID, Replace: rng.IntN(4) > 0, Tokens: tokens}}
 	default:
 		return Command{PutPolicy: &PutPolicy{
 			Policy:    testPolicy(t, name, 1+rng.IntN(2)),

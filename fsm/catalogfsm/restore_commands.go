@@ -58,11 +58,13 @@ func (cmd *AddRestoreChunk) apply(v *View, _ uint64) *Result {
 
 // FinishRestore replaces all policies, with their overrides and history. Each policy gets a revision higher
 // than any in this cluster or in the backup. The cluster keeps its tokens, auth, enforcement, settings and
-// members.
+// members. With Tokens, it also gets the backup's tokens.
 type FinishRestore struct {
 	ID      uint64 `json:"id"`
 	Replace bool   `json:"replace,omitempty"` // proceed even if the cluster has policies
 	Note
+
+	Tokens *RestoreTokens `json:"tokens,omitempty"` // needs format 3
 }
 
 func (cmd *FinishRestore) apply(v *View, now uint64) *Result {
@@ -81,6 +83,11 @@ func (cmd *FinishRestore) apply(v *View, now uint64) *Result {
 	h, saved, err := readSnapshot(io.MultiReader(chunks...))
 	if err != nil {
 		return rejected(api.InvalidRequest, "the catalog of the snapshot is damaged; nothing was changed: %v", err)
+	}
+	if cmd.Tokens != nil {
+		if problem := cmd.Tokens.add(v, saved, h.TimeNS, now); problem != nil {
+			return &Result{Err: problem}
+		}
 	}
 	v.Revision = max(v.Revision, saved.Revision+1)
 	v.LastRestoreID, v.pendingRestore = cmd.ID, pendingRestore{}

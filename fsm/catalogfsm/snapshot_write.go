@@ -66,12 +66,20 @@ func (m *Machine) Capture() *Capture {
 	return &Capture{m.view.Load(), m.stamp, m.index}
 }
 
-// ForBackup removes tokens and unfinished restores, which a backup must not contain. Call it before
+// ForBackup removes tokens and unfinished restores. Call it before
 // [Capture.WriteTo]. It returns c.
 func (c *Capture) ForBackup() *Capture {
 	v := *c.view
 	v.tokens, v.pendingRestore = nil, pendingRestore{}
 	c.view = &v
+	return c
+}
+
+// ForBackupWithTokens is like [Capture.ForBackup], but keeps the tokens. now is the catalog's cluster time. The
+// last entry may be weeks old, so its stamp doesn't tell how long a token has left.
+func (c *Capture) ForBackupWithTokens(now uint64) *Capture {
+	tokens := c.view.tokens
+	c.ForBackup().view.tokens, c.stamp = tokens, max(c.stamp, now)
 	return c
 }
 

@@ -2,6 +2,7 @@ package catalogfsm
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"maps"
 	"slices"
@@ -58,7 +59,9 @@ func (v *View) Tokens(now uint64) []api.Token {
 }
 
 func (v *View) tokenList() []*Token {
-	return slices.SortedFunc(maps.Values(v.tokens), func(a, b *Token) int { return strings.Compare(a.Name, b.Name) })
+	return slices.SortedFunc(maps.Values(v.tokens), func(a, b *Token) int {
+		return cmp.Or(strings.Compare(a.Name, b.Name), bytes.Compare(a.Hash, b.Hash)) // a forged backup repeats names
+	})
 }
 
 // tokenNamed returns the token with this name, or nil.

@@ -71,6 +71,9 @@ func (c *contents) describe() api.Snapshot {
 	for _, p := range view.Documents() {
 		s.Policies = append(s.Policies, api.SnapshotPolicy{Name: p.Name, Buckets: c.keys[p.Name]})
 	}
+	for _, t := range view.Tokens(0) {
+		s.Tokens = append(s.Tokens, t.Name)
+	}
 	for name, n := range c.keys {
 		if view.Policies[name] == nil {
 			s.OtherBuckets += n

@@ -39,7 +39,7 @@ const (
 
 // Restore replaces all policies and buckets with those in a backup, or changes nothing. by is the
 // requester, or nil. Without finish.Replace, it fails if the cluster has policies or buckets. Its errors
-// are *api.Problem.
+// are *api.Problem. If the backup has access tokens, it adds them; see [catalogfsm.RestoreTokens].
 func (s *Service) Restore(ctx context.Context, r io.Reader, by *catalogfsm.Credential,
 	finish catalogfsm.FinishRestore) (none api.Snapshot, err error) {
 	if _, err := s.Groups.Catalog(); err != nil {
@@ -64,6 +64,10 @@ func (s *Service) Restore(ctx context.Context, r io.Reader, by *catalogfsm.Crede
 			"the snapshot has format %d, but this cluster still uses %d, so nothing was changed; "+
 				"upgrade all nodes and run 'rlstore cluster finalize-upgrade' first", format, active)
 	}
+	restored := saved.describe()
+	if len(restored.Tokens) > 0 {
+		finish.Tokens = &catalogfsm.RestoreTokens{Age: uint64(max(0, s.WallClock()-saved.savedAt))}
+	}
 	if !finish.Replace {
 		if err := s.checkEmpty(ctx); err != nil {
 			return none, err
@@ -83,13 +87,16 @@ func (s *Service) Restore(ctx context.Context, r io.Reader, by *catalogfsm.Crede
 	}
 	s.Logger.Info("a snapshot is replacing all policies and buckets", "saved", time.Unix(0, saved.savedAt).UTC())
 	isBehind := func(shard *group.Shard) bool { return shard.Machine.Stats().LastRestoreID < id }
-	allDone := func() bool { return !slices.ContainsFunc(s.Groups.Shards(), isBehind) }
+	allDone := func() bool {
+		return s.CatalogMachine.View().LastRestoreID >= id && !slices.ContainsFunc(s.Groups.Shards(), isBehind)
+	}
 	if !poll.Within(ctx, stepTimeout, 10*time.Millisecond, allDone) {
 		return none, api.NewProblem(api.OutcomeUnknown,
 			"the policies are restored, but not all shards have replaced their buckets yet; "+
 				"they will do so as soon as they have a leader")
 	}
-	return saved.describe(), nil
+	restored.SkippedTokens = saved.catalog.View().TokensMissingIn(s.CatalogMachine.View())
+	return restored, nil
 }
 
 // storeUpload copies r to a temporary file. The file has no name, so it vanishes with the process.

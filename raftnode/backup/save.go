@@ -31,7 +31,7 @@ var errRestoring = api.NewProblem(api.NoLeader, "a restore interrupted the save;
 // Save writes a backup of the whole cluster to w. The backup contains every change that was
 // confirmed before the call. It is made from this node's own replicas, so it adds no load to the leaders.
 // Errors either come from w or are *api.Problem.
-func (s *Service) Save(ctx context.Context, w io.Writer) error {
+func (s *Service) Save(ctx context.Context, w io.Writer, withTokens bool) error {
 	catalog, err := s.Groups.Catalog()
 	if err != nil {
 		return err
@@ -39,6 +39,9 @@ func (s *Service) Save(ctx context.Context, w io.Writer) error {
 	// Catch up with all groups before writing anything, so that the caller can still use another node.
 	if err := catalog.CatchUp(ctx); err != nil {
 		return err
+	}
+	if problem := catalogfsm.CheckTokenBackups(s.CatalogMachine.View().Format); withTokens && problem != nil {
+		return problem
 	}
 	restored := s.CatalogMachine.View().LastRestoreID
 	for _, shard := range s.Groups.Shards() {
@@ -62,7 +65,12 @@ func (s *Service) Save(ctx context.Context, w io.Writer) error {
 	if err := catalog.CatchUp(ctx); err != nil {
 		return err
 	}
-	policies := s.CatalogMachine.Capture().ForBackup()
+	policies := s.CatalogMachine.Capture()
+	if withTokens {
+		policies.ForBackupWithTokens(catalog.Time())
+	} else {
+		policies.ForBackup()
+	}
 	if s.CatalogMachine.View().LastRestoreID != restored { // some shards may be from before the restore
 		return errRestoring
 	}

@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -27,27 +28,33 @@ func NewSnapshot(a *cli.App) *cobra.Command {
 }
 
 func newSave(a *cli.App) *cobra.Command {
-	return &cobra.Command{
+	var withTokens bool
+	cmd := &cobra.Command{
 		Use:        "save FILE",
 		Short:      "Save all policies and buckets to a file",
 		SuggestFor: []string{"backup", "create", "rlstore backup"},
 		Long: `Save all policies, overrides and buckets to a file while the cluster keeps serving. The file also
-contains open reservations and permits, but no access tokens.
+contains open reservations and permits. With --tokens, it has the hashes of the access tokens too, so that
+they keep working after a restore into a new cluster.
 
 FILE is created or replaced only after the whole snapshot has arrived and passed a check. If FILE is -,
 the snapshot goes to stdout and isn't checked.`,
-		Example:     "  rlstore snapshot save backup.snap",
+		Example:     "  rlstore snapshot save backup.snap --tokens",
 		Annotations: cli.NeedsRole(api.RoleAdmin, cli.ReadOnly),
 		Args:        cli.ArgsBetween(1, 1),
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
+			download := c.SaveSnapshot
+			if withTokens {
+				download = c.SaveSnapshotWithTokens
+			}
 			if args[0] == "-" {
-				return c.SaveSnapshot(ctx, a.Stdout)
+				return download(ctx, a.Stdout)
 			}
 			old, _ := os.Stat(args[0])
 			if old != nil && !old.Mode().IsRegular() {
 				return cli.Usagef("%s is not a regular file; use a name such as backup.snap, or - for stdout", args[0])
 			}
-			s, err := saveSnapshot(ctx, c, args[0])
+			s, err := saveSnapshot(ctx, download, args[0])
 			if err != nil {
 				return err
 			}
@@ -57,10 +64,13 @@ the snapshot goes to stdout and isn't checked.`,
 			return a.Print(s, func(w io.Writer) { fmt.Fprintf(w, "saved %s to %s\n", snapshotSummary(&s), args[0]) })
 		}),
 	}
+	cmd.Flags().BoolVar(&withTokens, "tokens", false, "include the hashes of the access tokens")
+	return cmd
 }
 
 // saveSnapshot downloads a snapshot to a temporary file, checks it, and renames it to file.
-func saveSnapshot(ctx context.Context, c *client.Client, file string) (s api.Snapshot, err error) {
+func saveSnapshot(ctx context.Context, download func(context.Context, io.Writer) error,
+	file string) (s api.Snapshot, err error) {
 	ctx, stop := cli.UntilSignal(ctx) // so that Ctrl-C removes the temporary file
 	defer stop()
 	f, err := os.CreateTemp(filepath.Dir(file), filepath.Base(file)+".incomplete-*")
@@ -69,7 +79,7 @@ func saveSnapshot(ctx context.Context, c *client.Client, file string) (s api.Sna
 	}
 	defer os.Remove(f.Name()) // fails after the rename
 	defer f.Close()
-	if err := errors.Join(c.SaveSnapshot(ctx, f), f.Sync()); err != nil {
+	if err := errors.Join(download(ctx, f), f.Sync()); err != nil {
 		return s, err
 	}
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
@@ -95,8 +105,13 @@ func snapshotSummary(s *api.Snapshot) string {
 	for _, p := range s.Policies {
 		buckets += p.Buckets
 	}
-	return fmt.Sprintf("%s and %s",
-		describe.Count(len(s.Policies), "policy", "policies"), describe.Count(buckets, "bucket", "buckets"))
+	parts := []string{
+		describe.Count(len(s.Policies), "policy", "policies"), describe.Count(buckets, "bucket", "buckets"),
+	}
+	if len(s.Tokens) > 0 {
+		parts = append(parts, describe.Count(len(s.Tokens)-len(s.SkippedTokens), "access token", "access tokens"))
+	}
+	return describe.And(parts)
 }
 
 func newInspect(a *cli.App) *cobra.Command {
@@ -147,6 +162,9 @@ func runInspect(a *cli.App, file string) error {
 	return a.Print(s, func(w io.Writer) {
 		fmt.Fprintf(w, "saved %s from cluster %s with %s\n",
 			s.SavedAt.UTC().Format(time.RFC3339), s.ClusterID, describe.Count(s.Shards, "shard", "shards"))
+		if len(s.Tokens) > 0 {
+			fmt.Fprintln(w, "access tokens:", strings.Join(s.Tokens, ", "))
+		}
 		cli.WriteRow(w, "POLICY", "BUCKETS")
 		for _, p := range s.Policies {
 			cli.WriteRow(w, p.Name, p.Buckets)
@@ -170,8 +188,11 @@ func newRestore(a *cli.App) *cobra.Command {
 		Long: `Restore the policies and buckets from a snapshot into a new cluster, with any number of nodes and shards.
 Buckets have as many tokens as when the snapshot was saved.
 
-With --force, this replaces all policies and buckets in a cluster already in use. Access tokens, nodes and settings
-stay as they are. If the command fails, nothing has changed, unless it says that the outcome is unknown.`,
+If another cluster saved the snapshot with --tokens, its access tokens are added, unless they have expired or their
+names are in use.
+
+With --force, this replaces all policies and buckets in a cluster already in use. It keeps its access tokens, nodes and
+settings. If the command fails, nothing has changed, unless it says that the outcome is unknown.`,
 		Example: `  rlstore snapshot restore backup.snap
   rlstore snapshot restore backup.snap --force`,
 		Annotations: cli.NeedsRole(api.RoleAdmin),
@@ -211,8 +232,13 @@ func runRestore(cmd *cobra.Command, a *cli.App, o *restoreOptions, file string) 
 	if s, err = c.RestoreSnapshot(cmd.Context(), f, size, o.force); err != nil {
 		return err
 	}
-	if a.HasToken() && !o.force {
-		fmt.Fprintln(a.Stderr, "A snapshot has no access tokens. Create new ones with 'rlstore token create'.")
+	switch {
+	case len(s.SkippedTokens) > 0:
+		fmt.Fprintf(a.Stderr, "These access tokens were not restored, because they have expired, were revoked, "+
+			"or their names are in use: %s\n", strings.Join(s.SkippedTokens, ", "))
+	case len(s.Tokens) == 0 && a.HasToken() && !o.force:
+		fmt.Fprintln(a.Stderr, "This snapshot has no access tokens. Create new ones with 'rlstore token create', "+
+			"and save future snapshots with --tokens.")
 	}
 	return a.Print(s, func(w io.Writer) { fmt.Fprintf(w, "restored %s\n", snapshotSummary(&s)) })
 }

@@ -1,0 +1,69 @@
+package catalogfsm
+
+import (
+	"math"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// CheckTokenBackups returns a problem if a cluster with this format can neither save nor restore tokens.
+func CheckTokenBackups(active uint8) *api.Problem {
+	const needed = 3
+	if active < needed {
+		return api.NewProblem(api.Conflict, "a snapshot with access tokens needs format %d, but the cluster uses "+
+			"format %d; upgrade all nodes, then run 'rlstore cluster finalize-upgrade'", needed, active)
+	}
+	return nil
+}
+
+// RestoreTokens makes a [FinishRestore] add the backup's tokens. It never removes or changes a token, so a restore
+// locks nobody out. It skips:
+//
+//   - all tokens, if this cluster saved the backup. Any that are missing now were revoked or have expired.
+//   - tokens whose name or secret is in use
+//   - tokens that have expired since the backup
+type RestoreTokens struct {
+	// Age is the time since the backup, in nanoseconds. Two clusters' times can't be compared, so it comes from the
+	// time of day.
+	Age uint64 `json:"age_ns"`
+}
+
+// add adds the tokens of a backup that was saved at its cluster's time savedAt.
+func (cmd *RestoreTokens) add(v, saved *View, savedAt, now uint64) *api.Problem {
+	if saved.ClusterID == v.ClusterID {
+		return nil
+	}
+	inUse := map[string]bool{}
+	for _, t := range v.tokens { // order-free: a set
+		inUse[t.Name] = true
+	}
+	for _, old := range saved.tokenList() {
+		t, hash := *old, [32]byte(old.Hash)
+		if inUse[t.Name] || v.tokens[hash] != nil {
+			continue
+		}
+		if t.Expires != 0 {
+			left := max(t.Expires, savedAt) - savedAt
+			if left <= cmd.Age {
+				continue
+			}
+			t.Expires = expiresAt(now, api.Duration(min(left-cmd.Age, math.MaxInt64)))
+		}
+		v.tokens[hash], inUse[t.Name] = &t, true
+	}
+	if len(v.tokens) > maxTokens {
+		return api.NewProblem(api.Conflict, "with the snapshot's access tokens, the cluster would have more than %d, "+
+			"so nothing was changed; revoke some first", maxTokens)
+	}
+	return nil
+}
+
+// TokensMissingIn returns the sorted names of v's tokens whose secrets another catalog doesn't know.
+func (v *View) TokensMissingIn(other *View) (names []string) {
+	for _, t := range v.tokenList() {
+		if other.tokens[[32]byte(t.Hash)] == nil {
+			names = append(names, t.Name)
+		}
+	}
+	return names
+}

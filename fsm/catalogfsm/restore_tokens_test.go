@@ -1,0 +1,65 @@
+package catalogfsm
+
+import (
+	"bytes"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/test/testutil"
+)
+
+// This test pins format 3: its last entry is literal.
+func TestARestoreAddsTokensButRevivesAndReplacesNone(t *testing.T) {
+	const hour = uint64(time.Hour)
+	put := func(m *Machine, name, secret string, ttl time.Duration) {
+		cmd := &PutToken{Token: testToken(name, api.RoleTake, secret), TTL: api.Duration(ttl)}
+		testutil.Equal(t, "the error of "+name, applyNext(t, m, 0, Command{PutToken: cmd}).Err, nil)
+	}
+	newCatalog := func(id string) *Machine {
+		m := New()
+		applyNext(t, m, 0, Command{Init: &Init{ClusterID: id, SlotMap: api.EvenSlotMap(1), Format: 3}})
+		return m
+	}
+	old := newCatalog("old")
+	put(old, "forever", "1", 0)
+	put(old, "long", "2", 10*time.Hour)
+	put(old, "short", "3", 3*time.Hour)
+	put(old, "same-name", "4", 0)
+	put(old, "same-secret", "5", 0)
+	var file bytes.Buffer
+	_, err := old.Capture().ForBackupWithTokens(2 * hour).WriteTo(&file)
+	testutil.Must(t, err)
+
+	// restore restores the backup an hour after it was saved, and lists the tokens with the hours they have left.
+	restore := func(m *Machine) (list string) {
+		id := applyNext(t, m, 50*hour, Command{BeginRestore: &BeginRestore{}}).Revision
+		applyNext(t, m, 0, Command{AddRestoreChunk: &AddRestoreChunk{ID: id, Data: file.Bytes()}})
+		finish := fmt.Sprintf(`{"finish_restore":{"id":%d,"tokens":{"age_ns":3600000000000}}}`, id)
+		if res, err := m.Apply(m.index+1, rawEntry(3, entryKind, finish)); err != nil || res.Err != nil {
+			t.Fatal(err, res)
+		}
+		for _, token := range restart(t, m).View().Tokens(50 * hour) {
+			list += fmt.Sprintf("%s:%d ", token.Name, token.ExpiresInMS/time.Hour.Milliseconds())
+		}
+		return list
+	}
+	m := newCatalog("new")
+	put(m, "same-name", "6", 0)
+	put(m, "mine", "5", 0)
+	testutil.Equal(t, "the new cluster's tokens", restore(m), "forever:0 long:7 mine:0 same-name:0 ")
+	testutil.Equal(t, "skipped", fmt.Sprint(old.View().TokensMissingIn(m.View())), "[same-name short]")
+
+	applyNext(t, old, 0, Command{RevokeToken: &RevokeToken{Name: "forever"}})
+	applyNext(t, old, 50*hour, Command{Expire: &Expire{}})
+	testutil.Equal(t, "the old cluster's tokens", restore(old), "same-name:0 same-secret:0 ")
+}
+
+func TestOnlyFormat3RestoresTokens(t *testing.T) {
+	with := Command{FinishRestore: &FinishRestore{Tokens: &RestoreTokens{}}}
+	without := Command{FinishRestore: &FinishRestore{}}
+	testutil.Contains(t, "format 2", fmt.Sprint(with.CheckFormat(2)), "needs format 3")
+	testutil.Equal(t, "format 3", with.CheckFormat(3), nil)
+	testutil.Equal(t, "format 1, without tokens", without.CheckFormat(1), nil)
+}
