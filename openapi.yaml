@@ -920,6 +920,8 @@ paths:
       operationId: snapshot-save
       tags: [cluster]
       summary: "Save all policies and buckets"
+      parameters:
+        - {name: tokens, in: query, description: "Include the hashes of the access tokens", schema: {type: boolean, default: false}}
       responses:
         "200":
           description: "A snapshot of the cluster. If it is cut off, the connection ends with an error"
@@ -1556,6 +1558,8 @@ components:
           type: array
           items: {$ref: "#/components/schemas/SnapshotPolicy"}
         other_buckets: {type: integer, minimum: 0, description: "buckets without a policy: it was deleted, or the limits were in a request"}
+        tokens: {type: array, items: {type: string}, description: "names of its access tokens, if it was saved with them"}
+        skipped_tokens: {type: array, items: {type: string}, description: "those that the cluster doesn't accept after a restore"}
     SnapshotPolicy:
       description: "A policy in a snapshot"
       type: object

@@ -190,6 +190,7 @@ func (b *builder) addAPI() {
 	b.registry.MustRegister(buildInfo(), collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	g := guard.New(b.node, b.rootToken)
+	b.guard = g
 	handler := httpapi.New(httpapi.Config{
 		Limiter: b.limiter, Catalog: b.node, Members: members{b.node, b.limiter}, Backups: b.node.Backups,
 		Cluster: b.node.Cluster, Ready: b.node.ReadinessChecks, Events: b.feed, Version: Version(),
@@ -209,8 +210,8 @@ func (b *builder) addAPI() {
 	if b.redisListener != nil {
 		scripts, _ := respapi.ParseScripts(b.cfg.RedisScripts) // New has validated them
 		b.redis = &respapi.Server{
-			Listener: forClients(b.redisListener), Guard: g, Store: b.limiter.Adapter(), Logger: b.log,
-			Refusals: b.refusals, Scripts: scripts,
+			Listener: forClients(b.redisListener), Guard: g, Logger: b.log,
+			Store: b.audit.WatchResets(b.limiter.Adapter()), Refusals: b.refusals, Scripts: scripts,
 		}
 	}
 }

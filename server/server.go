@@ -21,6 +21,7 @@ import (
 	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/internal/util/profile"
 	"github.com/rlstore/rlstore/limiter"
+	"github.com/rlstore/rlstore/limiter/guard"
 	"github.com/rlstore/rlstore/observe/activity"
 	"github.com/rlstore/rlstore/observe/activity/denials"
 	"github.com/rlstore/rlstore/observe/audit"
@@ -53,6 +54,7 @@ type Server struct {
 	log      *slog.Logger
 	node     *raftnode.Node
 	limiter  *limiter.Limiter
+	guard    *guard.Guard
 	recorder *activity.Recorder
 	denials  *denials.Log // nil if none are recorded
 	http     *httpapi.Server
@@ -81,6 +83,9 @@ func (s *Server) health() raftnode.Health {
 		h.Warnings = s.limiter.Warnings()
 	}
 	h.Warnings = append(h.Warnings, s.refusals.Warnings()...)
+	if s.guard != nil {
+		h.Warnings = append(h.Warnings, s.guard.Warnings()...)
+	}
 	if s.certs == nil {
 		return h
 	}
