@@ -1008,8 +1008,8 @@ components:
     ETag: {description: "The policy's or catalog's revision, in quotes", schema: {type: string}}
     Location: {description: Path of the new policy, schema: {type: string}}
     Retry-After: {description: "Seconds, rounded up", schema: {type: integer}}
-    RateLimit: {description: "State of each limit (draft-ietf-httpapi-ratelimit-headers)", schema: {type: string}}
-    RateLimit-Policy: {description: "Each limit (draft-ietf-httpapi-ratelimit-headers)", schema: {type: string}}
+    RateLimit: {description: "State of each limit (draft-ietf-httpapi-ratelimit-headers-11 and -12)", schema: {type: string}}
+    RateLimit-Policy: {description: "Each limit (draft-ietf-httpapi-ratelimit-headers-11 and -12)", schema: {type: string}}
     X-RateLimit-Limit: {description: "Size of the limit that is closest to denying takes. Only if the policy has headers: [x-ratelimit]", schema: {type: integer}}
     X-RateLimit-Remaining: {description: "Its remaining tokens", schema: {type: integer}}
     X-RateLimit-Reset: {description: "Seconds until it is full; after a denial, until the take would be allowed", schema: {type: integer}}
@@ -1373,6 +1373,7 @@ components:
         limits: {type: array, items: {$ref: "#/components/schemas/LimitState"}, description: "all limits, if there are several"}
         commit: {$ref: "#/components/schemas/Commit"}
         binding: {type: string, description: "name of the limit that denies the take or is closest to doing so"}
+        headers: {type: array, items: {enum: [x-ratelimit]}, description: "the additional response headers that the policy asks for"}
         override: {anyOf: [{$ref: "#/components/schemas/Override"}, {type: "null"}]}
         enforcement: {$ref: "#/components/schemas/Enforcements"}
         policy_enforcement: {$ref: "#/components/schemas/Enforcements"}

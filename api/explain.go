@@ -17,6 +17,8 @@ type Explanation struct {
 
 	Override *Override `json:"override"` // the override that applies to the key, or null
 
+	Headers []string `json:"headers,omitempty"` // see [Policy.Headers]
+
 	Enforcement        string `json:"enforcement"`         // in effect: the more lenient of the next two
 	PolicyEnforcement  string `json:"policy_enforcement"`  // from the policy
 	ClusterEnforcement string `json:"cluster_enforcement"` // cluster-wide

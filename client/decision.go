@@ -7,7 +7,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// State describes a bucket. If a policy has several limits, the fields from LimitName to Window
+// State describes a bucket. If a policy has several limits, the fields from LimitName to Per
 // describe the tightest one: the one with the fewest tokens left relative to its burst, or after
 // a denial the one with the longest wait.
 type State struct {
@@ -20,6 +20,8 @@ type State struct {
 	RetryAfter time.Duration // time until the same take fits the limit, if nobody else takes tokens; 0 if it fits now
 	ResetAfter time.Duration // time until the bucket is full
 	Window     time.Duration // length of the window, or time to refill an empty bucket; 0 for a concurrency limit
+	Rate       int64         // tokens per Per; 0 for a concurrency limit
+	Per        time.Duration // 0 for a calendar month and for a concurrency limit
 
 	// Mode is the policy's mode: "strict", "leased" or "soft".
 	Mode string
@@ -47,6 +49,8 @@ type LimitState struct {
 	ResetAfter time.Duration
 	Window     time.Duration
 	Unit       string // what a token stands for; usually empty
+	Rate       int64
+	Per        time.Duration
 }
 
 // Decision is the result of a take.
@@ -83,6 +87,7 @@ func (s *State) fill(set *wire.LimitSet, r *wire.Result, kind wire.Kind) {
 	s.LimitName, s.Unit = binding.Name, binding.Unit
 	s.Limit, s.Remaining = binding.Limit, binding.Remaining
 	s.RetryAfter, s.ResetAfter, s.Window = binding.RetryAfter, binding.ResetAfter, binding.Window
+	s.Rate, s.Per = binding.Rate, binding.Per
 	s.Mode, s.Source = set.ModeName(), set.StoreSourceName()
 	s.PolicyRevision = set.Revision
 	if len(r.Limits) > 1 || kind == wire.Peek {
@@ -100,7 +105,7 @@ func limitStates(set *wire.LimitSet, values []wire.LimitValues) []LimitState {
 
 func limitState(l *wire.Limit, v wire.LimitValues) LimitState {
 	return LimitState{
-		Name: l.Name, Unit: l.Unit, Limit: l.Burst, Remaining: v.Remaining,
+		Name: l.Name, Unit: l.Unit, Limit: l.Burst, Remaining: v.Remaining, Rate: l.Rate, Per: time.Duration(l.PerNS),
 		RetryAfter: wire.FromMicros(v.RetryAfterUS), ResetAfter: wire.FromMicros(v.ResetAfterUS), Window: l.Window(),
 	}
 }

@@ -56,7 +56,7 @@ func (d *Decision) setFromMemory(item *batcher.Item, mem *membucket.Decision) {
 	d.Allowed = mem.Verdict == membucket.Allowed
 	d.Policy, d.Key, d.Cost = item.Policy, item.Key, item.Cost
 	d.LimitName, d.Unit = binding.Name, binding.Unit
-	d.Limit, d.Window = binding.Limit, binding.Window
+	d.Limit, d.Window, d.Rate, d.Per = binding.Limit, binding.Window, binding.Rate, binding.Per
 	d.Remaining = mem.Remaining
 	d.RetryAfter, d.ResetAfter, d.Wait = mem.RetryAfter, mem.ResetAfter, mem.Wait
 	d.Mode, d.PolicyRevision = set.ModeName(), set.Revision

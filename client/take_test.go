@@ -25,6 +25,7 @@ func TestTakePeekAndResetReportTheBucketState(t *testing.T) {
 	want := client.Decision{Allowed: true, Cost: 10, State: client.State{
 		Policy: "api", Key: "user:42",
 		LimitName: "burst", Limit: 1000, Remaining: 990, ResetAfter: 10 * time.Millisecond, Window: time.Second,
+		Rate: 1000, Per: time.Second,
 		Mode: "strict", Source: "store", PolicyRevision: apiRevision, Commit: d.Commit,
 	}}
 	if !reflect.DeepEqual(d, want) {

@@ -47,7 +47,7 @@ func (h *Handler) explain(w http.ResponseWriter, r *request) error {
 		State: res.state(true), Cost: cost, Binding: res.set.Limits[res.BindingIndex].Name,
 		PolicyEnforcement: p.Doc.Enforcement, ClusterEnforcement: clusterEnforcement,
 		Enforcement: policy.MoreLenient(p.Doc.Enforcement, clusterEnforcement),
-		Slot:        res.set.Slot(*req.Key), Shard: res.Commit.Shard,
+		Slot:        res.set.Slot(*req.Key), Shard: res.Commit.Shard, Headers: p.Doc.Headers,
 	}
 	out.Passes = out.RetryAfterMS == 0 && !exceedsBurst
 	if override, ok := p.OverrideFor(*req.Key, h.Catalog.CatalogTime()); ok {

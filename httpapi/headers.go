@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
@@ -17,16 +18,15 @@ func (h *Handler) setRateLimitHeaders(header http.Header, res *result) {
 	res.setRateLimit(header)
 	name, _ := api.CutAnonymous(res.set.Policy)
 	if p, ok := h.Catalog.CatalogView().Policies[name]; ok && slices.Contains(p.Doc.Headers, policy.XRateLimit) {
-		res.setXRateLimit(header)
+		limitheader.SetXRateLimit(header, res.headerLimit(res.BindingIndex))
 	}
 }
 
 // setRateLimit sets the standard headers, which list every limit.
 func (res *result) setRateLimit(header http.Header) {
 	var fields limitheader.Fields
-	for i, l := range res.Limits {
-		limit := &res.set.Limits[i]
-		fields.Add(limit.Name, limit.Burst, l.Remaining, limit.Window(), res.waitSeconds(i))
+	for i := range res.Limits {
+		fields.Add(res.headerLimit(i))
 	}
 	fields.AddTo(header)
 }
@@ -41,13 +41,12 @@ func (res *result) waitSeconds(limit int) int64 {
 	return ceilDiv(l.ResetAfterUS, 1e6)
 }
 
-// setXRateLimit sets the older X-RateLimit headers for the binding limit.
-func (res *result) setXRateLimit(header http.Header) {
-	l, limit := &res.Limits[res.BindingIndex], &res.set.Limits[res.BindingIndex]
-	// Header.Set would canonicalize the prefix to "X-Ratelimit".
-	header["X-RateLimit-Limit"] = []string{decimal(limit.Burst)}
-	header["X-RateLimit-Remaining"] = []string{decimal(l.Remaining)}
-	header["X-RateLimit-Reset"] = []string{decimal(res.waitSeconds(res.BindingIndex))}
+func (res *result) headerLimit(i int) limitheader.Limit {
+	l := &res.set.Limits[i]
+	return limitheader.Limit{
+		Name: l.Name, Burst: l.Burst, Rate: l.Rate, Per: time.Duration(l.PerNS), Window: l.Window(),
+		Remaining: res.Limits[i].Remaining, WaitSeconds: res.waitSeconds(i),
+	}
 }
 
 func decimal(n int64) string { return strconv.FormatInt(n, 10) }

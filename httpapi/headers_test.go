@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"fmt"
+	"math/big"
 	"math/rand/v2"
 	"net/http"
 	"slices"
@@ -36,13 +37,25 @@ func TestRateLimitHeadersAreStructuredFields(t *testing.T) {
 			res.set.Limits, res.Limits = append(res.set.Limits, limit), append(res.Limits, v)
 
 			p := httpsfv.NewItem(limit.Name)
-			p.Params.Add("q", min(limit.Burst, limitheader.MaxInteger))
-			if limit.Algorithm != wire.Concurrency {
-				p.Params.Add("w", ceilDiv(uint64(limit.Window()), 1e9))
+			if limit.Algorithm == wire.Concurrency {
+				p.Params.Add("q", min(limit.Burst, limitheader.MaxInteger))
+				p.Params.Add("qu", "concurrent-requests")
+			} else {
+				w, q := ceilDiv(uint64(limit.Window()), 1e9), big.NewInt(limit.Burst)
+				if limit.Window()%time.Second != 0 {
+					q.Mul(big.NewInt(limit.Rate), big.NewInt(w)).Mul(q, big.NewInt(1e9)).Div(q, big.NewInt(limit.PerNS))
+				}
+				if !q.IsInt64() {
+					q.SetInt64(limitheader.MaxInteger)
+				}
+				p.Params.Add("q", min(max(q.Int64(), limit.Burst), limitheader.MaxInteger))
+				p.Params.Add("w", w)
 			}
 			s := httpsfv.NewItem(limit.Name)
 			s.Params.Add("r", min(v.Remaining, limitheader.MaxInteger))
 			s.Params.Add("t", min(ceilDiv(v.ResetAfterUS, 1e6), limitheader.MaxInteger))
+			s.Params.Add("a", min(v.Remaining, limitheader.MaxInteger))
+			s.Params.Add("w", min(ceilDiv(v.ResetAfterUS, 1e6), limitheader.MaxInteger))
 			policies, states = append(policies, p), append(states, s)
 		}
 		h := http.Header{}
@@ -83,7 +96,8 @@ limits:
 - {name: hour, algorithm: fixed_window, rate: 100, per: 1h}`)
 	r := node.post("/v1/take", `{"policy":"mixed","key":"k","cost":10}`)
 	wantHeader(t, r, "RateLimit-Policy", `"sliding";q=10;w=60, "month";q=1000;w=2678400, "hour";q=100;w=3600`)
-	wantHeader(t, r, "RateLimit", `"sliding";r=0;t=60, "month";r=990;t=2678307, "hour";r=90;t=3507`)
+	wantHeader(t, r, "RateLimit",
+		`"sliding";r=0;t=60;a=0;w=60, "month";r=990;t=2678307;a=990;w=2678307, "hour";r=90;t=3507;a=90;w=3507`)
 }
 
 func TestTimesAreRoundedUp(t *testing.T) {

@@ -37,8 +37,8 @@ func Example() {
 		fmt.Printf("%d %s retry after %qs\n", w.Code, rawHeader(w.Header(), "RateLimit"), w.Header().Get("Retry-After"))
 	}
 	// Output:
-	// 200 ["burst";r=0;t=60] retry after ""s
-	// 429 ["burst";r=0;t=60] retry after "60"s
+	// 200 ["burst";r=0;t=60;a=0;w=60] retry after ""s
+	// 429 ["burst";r=0;t=60;a=0;w=60] retry after "60"s
 }
 
 // Each customer's plan has a policy of its own.
@@ -71,8 +71,8 @@ limits: [{rate: 100, per: 1m}]
 		fmt.Println(w.Code, rawHeader(w.Header(), "RateLimit"))
 	}
 	// Output:
-	// 404 ["default";r=0;t=60]
-	// 404 ["default";r=99;t=1]
+	// 404 ["default";r=0;t=60;a=0;w=60]
+	// 404 ["default";r=99;t=1;a=99;w=1]
 	// 400 []
 }
 
@@ -104,9 +104,9 @@ anonymous:
 		fmt.Println(rawHeader(w.Header(), "RateLimit"))
 	}
 	// Output:
-	// ["default";r=99;t=1]
-	// ["default";r=4;t=1]
-	// ["default";r=3;t=1]
+	// ["default";r=99;t=1;a=99;w=1]
+	// ["default";r=4;t=1;a=4;w=1]
+	// ["default";r=3;t=1;a=3;w=1]
 }
 
 // A login form limits attempts from each address and on each account. Attackers can't lock out

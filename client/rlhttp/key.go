@@ -1,6 +1,7 @@
 package rlhttp
 
 import (
+	"net"
 	"net/http"
 	"net/netip"
 	"slices"
@@ -37,6 +38,9 @@ func Hashed(f KeyFunc) KeyFunc {
 // first address that is not a trusted proxy. It ignores the rest, because callers can forge it. If
 // it finds no such address, it charges the last trusted proxy that it read. The networks must not
 // include callers, who could otherwise spoof their address.
+//
+// A connection on a Unix socket has no IP address, so ByIP always treats it as a trusted proxy. That proxy must add the
+// caller to X-Forwarded-For. Otherwise, the request has no key, or one that the caller has chosen.
 func ByIP(trusted ...netip.Prefix) KeyFunc {
 	for _, p := range trusted {
 		if !p.IsValid() {
@@ -49,7 +53,7 @@ func ByIP(trusted ...netip.Prefix) KeyFunc {
 	return func(r *http.Request) string {
 		ip := clientip.Parse(r.RemoteAddr)
 		hops := strings.Join(r.Header.Values("X-Forwarded-For"), ",")
-		for isProxy(ip) {
+		for isProxy(ip) || !ip.IsValid() && onUnixSocket(r) {
 			i := strings.LastIndexByte(hops, ',')
 			from := clientip.Parse(strings.TrimSpace(hops[i+1:]))
 			if !from.IsValid() {
@@ -58,6 +62,11 @@ func ByIP(trusted ...netip.Prefix) KeyFunc {
 			ip = from
 			hops = hops[:max(i, 0)]
 		}
-		return clientip.Key(ip) // "" without an IP address, as on a Unix socket
+		return clientip.Key(ip) // "" without an IP address
 	}
+}
+
+func onUnixSocket(r *http.Request) bool {
+	_, ok := r.Context().Value(http.LocalAddrContextKey).(*net.UnixAddr)
+	return ok
 }

@@ -66,7 +66,7 @@ func respondUnavailable(w http.ResponseWriter, r *http.Request) {
 }
 
 // setHeaders sets the same rate-limit headers as a node.
-func setHeaders(h http.Header, d *client.Decision) {
+func setHeaders(h http.Header, d *client.Decision, xRateLimit bool) {
 	if d.Limit == 0 { // a failure rule decided, without a bucket
 		return
 	}
@@ -76,7 +76,14 @@ func setHeaders(h http.Header, d *client.Decision) {
 		if !d.Allowed && l.RetryAfter > 0 {
 			wait = l.RetryAfter
 		}
-		fields.Add(l.Name, l.Limit, l.Remaining, l.Window, limitheader.Seconds(wait))
+		limit := limitheader.Limit{
+			Name: l.Name, Burst: l.Limit, Rate: l.Rate, Per: l.Per, Window: l.Window,
+			Remaining: l.Remaining, WaitSeconds: limitheader.Seconds(wait),
+		}
+		fields.Add(limit)
+		if xRateLimit && l.Name == d.LimitName {
+			limitheader.SetXRateLimit(h, limit)
+		}
 	}
 	fields.AddTo(h)
 }

@@ -5,7 +5,8 @@
 //
 // Each request takes one token. If there is none, the request gets status 429 with Retry-After
 // and a problem document, and does not reach the handler. Allowed and denied requests get the headers
-// RateLimit and RateLimit-Policy of draft-ietf-httpapi-ratelimit-headers.
+// RateLimit and RateLimit-Policy of draft-ietf-httpapi-ratelimit-headers-11 and -12. If the policy has
+// "headers: [x-ratelimit]", they also get X-RateLimit-Limit, X-RateLimit-Remaining and X-RateLimit-Reset.
 //
 // The package imports only the standard library and other packages of rlstore.
 package rlhttp
@@ -18,7 +19,8 @@ import (
 	"github.com/rlstore/rlstore/client/internal/middleware"
 )
 
-// Taker is implemented by [client.Client].
+// Taker is implemented by [client.Client]. If you wrap a client, also pass on [client.Client.Explain]. The middleware
+// needs it to learn whether a policy asks for the X-RateLimit headers.
 type Taker interface {
 	Take(ctx context.Context, policy, key string, cost int64, opts ...client.TakeOption) (client.Decision, error)
 }
@@ -36,6 +38,8 @@ type config struct {
 	failOpen  bool
 	onError   func(*http.Request, error)
 	onDenied  func(http.ResponseWriter, *http.Request, client.Decision)
+
+	headers headerCache
 }
 
 // Option configures the middleware.
@@ -130,11 +134,12 @@ func (c *config) allow(t Taker, w http.ResponseWriter, r *http.Request) bool {
 		respondProblem(w, r, http.StatusBadRequest, "", "The request does not identify its sender", nil)
 		return false
 	}
-	d, err := middleware.Take(r.Context(), t, c.policy(r), key, cost, opts, func(err error) { c.onError(r, err) })
+	policy := c.policy(r)
+	d, err := middleware.Take(r.Context(), t, policy, key, cost, opts, func(err error) { c.onError(r, err) })
 	if err != nil {
 		return c.allowAfterError(w, r, err)
 	}
-	setHeaders(w.Header(), &d)
+	setHeaders(w.Header(), &d, c.headers.wantsXRateLimit(r.Context(), t, policy, &d))
 	if d.Allowed {
 		return true
 	}

@@ -58,7 +58,7 @@ func TestDeniedRequestGets429WithAProblem(t *testing.T) {
 	r := get(h)
 	wantStatus(t, r, 200)
 	testutil.Equal(t, "RateLimit-Policy", rawHeader(r.Header, "RateLimit-Policy")[0], `"burst";q=2;w=1`)
-	testutil.Equal(t, "RateLimit", rawHeader(r.Header, "RateLimit")[0], `"burst";r=1;t=1`)
+	testutil.Equal(t, "RateLimit", rawHeader(r.Header, "RateLimit")[0], `"burst";r=1;t=1;a=1;w=1`)
 	wantStatus(t, get(h), 200)
 	r = get(h)
 	wantStatus(t, r, 429)
@@ -81,7 +81,7 @@ func TestDeniedRequestGets429WithAProblem(t *testing.T) {
 
 func TestHeadersHaveAllLimits(t *testing.T) {
 	h := rlhttp.New(rltest.New(t, policies).Client(), "two")(hello)
-	const want = `"second";r=0;t=1, "day";r=99;t=864`
+	const want = `"second";r=0;t=1;a=0;w=1, "day";r=99;t=864;a=99;w=864`
 	for range 2 { // allowed, then denied
 		r := get(h)
 		if got := rawHeader(r.Header, "RateLimit")[0]; got != want {
@@ -103,7 +103,7 @@ func TestNestedMiddlewareReportsBothPolicies(t *testing.T) {
 	c := rltest.New(t, policies).Client()
 	r := get(rlhttp.New(c, "api")(rlhttp.New(c, "two")(hello)))
 	testutil.Equal(t, "RateLimit", strings.Join(rawHeader(r.Header, "RateLimit"), ", "),
-		`"burst";r=1;t=1, "second";r=0;t=1, "day";r=99;t=864`)
+		`"burst";r=1;t=1;a=1;w=1, "second";r=0;t=1;a=0;w=1, "day";r=99;t=864;a=99;w=864`)
 }
 
 func TestByHeaderNeedsExactlyOneValidValue(t *testing.T) {

@@ -131,7 +131,7 @@ func TestStoreWorksAsAnHTTPTransport(t *testing.T) {
 	if err != nil || !strings.HasPrefix(string(body), `{"allowed":true,`) {
 		t.Errorf("got %s, %v; want an allowed take", body, err)
 	}
-	if got := resp.Header.Values("RateLimit"); len(got) != 1 || got[0] != `"burst";r=9;t=1` {
+	if got := resp.Header.Values("RateLimit"); len(got) != 1 || got[0] != `"burst";r=9;t=1;a=9;w=1` {
 		t.Errorf("RateLimit: got %q, want 9 left and a reset in 1s", got)
 	}
 }

@@ -34,13 +34,13 @@ func TestEachPlanHasItsLimit(t *testing.T) {
 	for range 4 {
 		call("ann-secret", http.StatusOK)
 	}
-	if got := call("ann-secret", http.StatusOK).Get("RateLimit"); got != `"minute";r=0;t=60` {
+	if got := call("ann-secret", http.StatusOK).Get("RateLimit"); got != `"minute";r=0;t=60;a=0;w=60` {
 		t.Errorf("RateLimit is %q after the last call, want r=0;t=60", got)
 	}
 	if got := call("ann-secret", http.StatusTooManyRequests).Get("Retry-After"); got != "12" {
 		t.Errorf("Retry-After is %q, want 12", got)
 	}
-	if got := call("bob-secret", http.StatusOK).Get("RateLimit"); got != `"minute";r=599;t=1` {
+	if got := call("bob-secret", http.StatusOK).Get("RateLimit"); got != `"minute";r=599;t=1;a=599;w=1` {
 		t.Errorf("RateLimit of the pro plan is %q, want r=599;t=1", got)
 	}
 	call("wrong", http.StatusUnauthorized)

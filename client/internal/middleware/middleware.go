@@ -93,7 +93,9 @@ func MayFailOpen(err error) bool {
 func Limits(s *client.State) []client.LimitState {
 	limits := slices.Clone(s.Limits)
 	if len(limits) == 0 {
-		limits = []client.LimitState{{Name: s.LimitName, Unit: s.Unit, Limit: s.Limit, Window: s.Window}}
+		limits = []client.LimitState{
+			{Name: s.LimitName, Unit: s.Unit, Limit: s.Limit, Window: s.Window, Rate: s.Rate, Per: s.Per},
+		}
 	}
 	for i := range limits {
 		if l := &limits[i]; l.Name == s.LimitName {

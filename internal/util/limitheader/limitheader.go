@@ -1,8 +1,9 @@
-// Package limitheader writes the headers of draft-ietf-httpapi-ratelimit-headers, for nodes and for the Go client's
-// middleware.
+// Package limitheader writes the headers of draft-ietf-httpapi-ratelimit-headers-11 and -12, for nodes and for the Go
+// client's middleware.
 package limitheader
 
 import (
+	"math/bits"
 	"net/http"
 	"strconv"
 	"time"
@@ -17,17 +18,56 @@ const MaxInteger = 999_999_999_999_999
 // Fields collects the limits of one response.
 type Fields struct{ policies, states string }
 
-// Add adds a limit. A window of 0 is left out. waitSeconds is the time until the limit is full, or after a denial,
-// until the same take would be allowed.
-func (f *Fields) Add(name string, quota, remaining int64, window time.Duration, waitSeconds int64) {
+// Limit is one limit and its state.
+type Limit struct {
+	Name      string
+	Burst     int64
+	Rate      int64         // tokens per Per
+	Per       time.Duration // 0 for a month and for a concurrency limit
+	Window    time.Duration // 0 for a concurrency limit
+	Remaining int64
+
+	// WaitSeconds is the time until the limit is full, or after a denial, until the same take would be allowed.
+	WaitSeconds int64
+}
+
+// Add adds a limit.
+func (f *Fields) Add(l Limit) {
 	if f.policies != "" {
 		f.policies, f.states = f.policies+", ", f.states+", "
 	}
-	f.policies += `"` + name + `";q=` + integer(quota) // names need no escaping
-	if window > 0 {
-		f.policies += ";w=" + integer(Seconds(window))
+	name := `"` + l.Name + `"` // names need no escaping
+	f.policies += name + ";q=" + integer(l.quota())
+	if l.Window > 0 {
+		f.policies += ";w=" + integer(Seconds(l.Window))
+	} else {
+		f.policies += `;qu="concurrent-requests"`
 	}
-	f.states += `"` + name + `";r=` + integer(remaining) + ";t=" + integer(waitSeconds)
+	// Draft 12 renames r and t to a and w. Readers ignore parameters that they don't know, so both pairs can be sent.
+	remaining, wait := integer(l.Remaining), integer(l.WaitSeconds)
+	f.states += name + ";r=" + remaining + ";t=" + wait + ";a=" + remaining + ";w=" + wait
+}
+
+// quota returns the tokens that the limit grants in its window. The header rounds the window up to whole seconds, so
+// the quota must grow with it. Otherwise, q/w would be less than the rate.
+func (l *Limit) quota() int64 {
+	if l.Window%time.Second == 0 || l.Per <= 0 {
+		return l.Burst
+	}
+	hi, lo := bits.Mul64(uint64(l.Rate), uint64(Seconds(l.Window))*uint64(time.Second))
+	if hi >= uint64(l.Per) { // the quotient needs more than 64 bits
+		return MaxInteger
+	}
+	q, _ := bits.Div64(hi, lo, uint64(l.Per))
+	return max(l.Burst, int64(min(q, MaxInteger)))
+}
+
+// SetXRateLimit sets the older X-RateLimit headers, which describe only one limit.
+func SetXRateLimit(h http.Header, l Limit) {
+	// Header.Set would canonicalize the prefix to "X-Ratelimit".
+	h["X-RateLimit-Limit"] = []string{strconv.FormatInt(l.Burst, 10)}
+	h["X-RateLimit-Remaining"] = []string{strconv.FormatInt(l.Remaining, 10)}
+	h["X-RateLimit-Reset"] = []string{strconv.FormatInt(l.WaitSeconds, 10)}
 }
 
 // AddTo adds the headers RateLimit-Policy and RateLimit. Both are lists, so it keeps any values that other

@@ -1,0 +1,80 @@
+package rlhttp
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+)
+
+const (
+	explainTimeout = 500 * time.Millisecond // a request waits this long at most, because the headers are optional
+	explainRetry   = 5 * time.Second
+	headersTTL     = time.Minute // a new revision isn't enough, because the node that answered may have lagged
+)
+
+// explainer is implemented by [client.Client].
+type explainer interface {
+	Explain(ctx context.Context, policy, key string, cost int64, opts ...client.TakeOption) (api.Explanation, error)
+}
+
+// headerCache remembers which policies ask for the X-RateLimit headers. A decision doesn't say so, and an access token
+// with the role take can't read a policy. But it can ask for an explanation.
+type headerCache struct {
+	byPolicy sync.Map // name to *policyHeaders
+}
+
+type policyHeaders struct {
+	first sync.Once // all requests wait for the first answer; later, only the one that asks does
+
+	mu         sync.Mutex
+	revision   uint64    // the newest that a request has asked about
+	expires    time.Time // ask again after this
+	xRateLimit bool
+}
+
+// wantsXRateLimit reports whether the policy that made d asks for the X-RateLimit headers. If the store doesn't
+// answer, the last answer stays valid.
+func (c *headerCache) wantsXRateLimit(ctx context.Context, t Taker, policy string, d *client.Decision) bool {
+	e, ok := t.(explainer)
+	if !ok {
+		return false
+	}
+	entry, ok := c.byPolicy.Load(policy)
+	if !ok {
+		entry, _ = c.byPolicy.LoadOrStore(policy, new(policyHeaders))
+	}
+	p := entry.(*policyHeaders)
+	if d.Source != api.SourceOpen && d.Source != api.SourceLocal { // don't wait for a store that is down
+		p.first.Do(func() { p.refresh(ctx, e, policy, d) })
+		p.refresh(ctx, e, policy, d)
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.xRateLimit
+}
+
+// refresh asks the store if the last answer is out of date, unless another request is already asking.
+func (p *policyHeaders) refresh(ctx context.Context, e explainer, policy string, d *client.Decision) {
+	p.mu.Lock()
+	due := d.PolicyRevision > p.revision || time.Now().After(p.expires)
+	if due {
+		p.revision, p.expires = d.PolicyRevision, time.Now().Add(explainRetry)
+	}
+	p.mu.Unlock()
+	if !due {
+		return
+	}
+	// Other requests need the answer, even if this one ends.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), explainTimeout)
+	defer cancel()
+	explanation, err := e.Explain(ctx, policy, d.Key, 1)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if err == nil && p.revision == d.PolicyRevision {
+		p.xRateLimit, p.expires = slices.Contains(explanation.Headers, "x-ratelimit"), time.Now().Add(headersTTL)
+	}
+}
