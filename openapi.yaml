@@ -7,14 +7,15 @@ info:
     You can send any request to any node. Unknown fields, duplicate fields, null and
     invalid UTF-8 in request bodies are errors. Errors are problem documents (RFC 9457).
     Every response has an X-Request-Id: the one that you sent, or a new one. All GET
-    routes also support HEAD.
+    routes also support HEAD. The Go client's binary form (application/vnd.rlstore.batch)
+    is left out, so that generated clients only have to handle JSON; see docs/http-api.md.
 servers:
   - url: http://127.0.0.1:8101
 tags:
   - {name: takes, description: Take tokens and inspect buckets}
   - {name: holds, description: Reservations and permits}
   - {name: policies, description: Policies and overrides}
-  - {name: cluster, description: Nodes, shards and leaders}
+  - {name: cluster, description: "Nodes, shards and leaders"}
   - {name: node, description: The node that receives the request}
   - {name: access, description: Access tokens}
 security:
@@ -34,7 +35,6 @@ paths:
         required: true
         content:
           application/json: {schema: {$ref: "#/components/schemas/TakeRequest"}}
-          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see internal/wire/batch.go"}}
       responses:
         "200":
           description: "The decision. If the take is denied, allowed is false."
@@ -46,7 +46,6 @@ paths:
             X-RateLimit-Reset: {$ref: "#/components/headers/X-RateLimit-Reset"}
           content:
             application/json: {schema: {$ref: "#/components/schemas/Decision"}}
-            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see internal/wire/reply.go"}}
         "403":
           description: "Denied, with ?deny_status=403; or another problem"
           headers:
@@ -57,7 +56,7 @@ paths:
             X-RateLimit-Reset: {$ref: "#/components/headers/X-RateLimit-Reset"}
             Retry-After: {$ref: "#/components/headers/Retry-After"}
           content:
-            application/json: {schema: {$ref: "#/components/schemas/Decision"}}
+            application/json: {schema: {allOf: [{$ref: "#/components/schemas/Decision"}, {$ref: "#/components/schemas/AbsentProblem"}]}}
             application/problem+json: {schema: {$ref: "#/components/schemas/Problem"}}
         "429":
           description: "Denied, with ?deny_status=429: the decision combined with a quota-exceeded problem; or another problem"
@@ -85,13 +84,11 @@ paths:
         required: true
         content:
           application/json: {schema: {$ref: "#/components/schemas/BatchRequest"}}
-          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see internal/wire/batch.go"}}
       responses:
         "200":
           description: "One result per request, in the same order"
           content:
             application/json: {schema: {$ref: "#/components/schemas/BatchResponse"}}
-            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see internal/wire/reply.go"}}
         default: {$ref: "#/components/responses/Problem"}
   /v1/peek:
     post:
@@ -106,13 +103,11 @@ paths:
         required: true
         content:
           application/json: {schema: {$ref: "#/components/schemas/KeyRequest"}}
-          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see internal/wire/batch.go"}}
       responses:
         "200":
           description: "The bucket's state"
           content:
             application/json: {schema: {$ref: "#/components/schemas/PeekResponse"}}
-            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see internal/wire/reply.go"}}
         default: {$ref: "#/components/responses/Problem"}
   /v1/refund:
     post:
@@ -127,13 +122,11 @@ paths:
         required: true
         content:
           application/json: {schema: {$ref: "#/components/schemas/RefundRequest"}}
-          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see internal/wire/batch.go"}}
       responses:
         "200":
           description: "The state after the refund"
           content:
             application/json: {schema: {$ref: "#/components/schemas/RefundResponse"}}
-            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see internal/wire/reply.go"}}
         default: {$ref: "#/components/responses/Problem"}
   /v1/reset:
     post:
@@ -147,13 +140,11 @@ paths:
         required: true
         content:
           application/json: {schema: {$ref: "#/components/schemas/KeyRequest"}}
-          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see internal/wire/batch.go"}}
       responses:
         "200":
           description: "The bucket was reset"
           content:
             application/json: {schema: {$ref: "#/components/schemas/ResetResponse"}}
-            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see internal/wire/reply.go"}}
         default: {$ref: "#/components/responses/Problem"}
   /v1/explain:
     post:
@@ -299,7 +290,6 @@ paths:
         required: true
         content:
           application/json: {schema: {$ref: "#/components/schemas/ReservationRequest"}}
-          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see internal/wire/batch.go"}}
       responses:
         "200":
           description: "The decision, with a reservation ID if allowed"
@@ -311,7 +301,6 @@ paths:
             X-RateLimit-Reset: {$ref: "#/components/headers/X-RateLimit-Reset"}
           content:
             application/json: {schema: {$ref: "#/components/schemas/ReservationResponse"}}
-            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see internal/wire/reply.go"}}
         "403":
           description: "Denied, with ?deny_status=403; or another problem"
           headers:
@@ -322,7 +311,7 @@ paths:
             X-RateLimit-Reset: {$ref: "#/components/headers/X-RateLimit-Reset"}
             Retry-After: {$ref: "#/components/headers/Retry-After"}
           content:
-            application/json: {schema: {$ref: "#/components/schemas/ReservationResponse"}}
+            application/json: {schema: {allOf: [{$ref: "#/components/schemas/ReservationResponse"}, {$ref: "#/components/schemas/AbsentProblem"}]}}
             application/problem+json: {schema: {$ref: "#/components/schemas/Problem"}}
         "429":
           description: "Denied, with ?deny_status=429: the decision combined with a quota-exceeded problem; or another problem"
@@ -349,13 +338,11 @@ paths:
         required: true
         content:
           application/json: {schema: {$ref: "#/components/schemas/SettleRequest"}}
-          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see internal/wire/batch.go"}}
       responses:
         "200":
           description: "The final cost"
           content:
             application/json: {schema: {$ref: "#/components/schemas/SettleResponse"}}
-            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see internal/wire/reply.go"}}
         default: {$ref: "#/components/responses/Problem"}
   /v1/reservations/{id}/cancel:
     post:
@@ -369,13 +356,11 @@ paths:
       requestBody:
         content:
           application/json: {schema: {$ref: "#/components/schemas/EmptyRequest"}}
-          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see internal/wire/batch.go"}}
       responses:
         "200":
           description: "The final cost"
           content:
             application/json: {schema: {$ref: "#/components/schemas/SettleResponse"}}
-            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see internal/wire/reply.go"}}
         default: {$ref: "#/components/responses/Problem"}
   /v1/reservations/{id}/renew:
     post:
@@ -389,13 +374,11 @@ paths:
       requestBody:
         content:
           application/json: {schema: {$ref: "#/components/schemas/RenewRequest"}}
-          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see internal/wire/batch.go"}}
       responses:
         "200":
           description: "The reservation was extended"
           content:
             application/json: {schema: {$ref: "#/components/schemas/RenewResponse"}}
-            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see internal/wire/reply.go"}}
         default: {$ref: "#/components/responses/Problem"}
   /v1/permits:
     post:
@@ -410,7 +393,6 @@ paths:
         required: true
         content:
           application/json: {schema: {$ref: "#/components/schemas/PermitRequest"}}
-          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see internal/wire/batch.go"}}
       responses:
         "200":
           description: "The decision, with a permit ID if allowed"
@@ -422,7 +404,6 @@ paths:
             X-RateLimit-Reset: {$ref: "#/components/headers/X-RateLimit-Reset"}
           content:
             application/json: {schema: {$ref: "#/components/schemas/PermitResponse"}}
-            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see internal/wire/reply.go"}}
         "403":
           description: "Denied, with ?deny_status=403; or another problem"
           headers:
@@ -433,7 +414,7 @@ paths:
             X-RateLimit-Reset: {$ref: "#/components/headers/X-RateLimit-Reset"}
             Retry-After: {$ref: "#/components/headers/Retry-After"}
           content:
-            application/json: {schema: {$ref: "#/components/schemas/PermitResponse"}}
+            application/json: {schema: {allOf: [{$ref: "#/components/schemas/PermitResponse"}, {$ref: "#/components/schemas/AbsentProblem"}]}}
             application/problem+json: {schema: {$ref: "#/components/schemas/Problem"}}
         "429":
           description: "Denied, with ?deny_status=429: the decision combined with a quota-exceeded problem; or another problem"
@@ -459,13 +440,11 @@ paths:
       requestBody:
         content:
           application/json: {schema: {$ref: "#/components/schemas/RenewRequest"}}
-          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see internal/wire/batch.go"}}
       responses:
         "200":
           description: "The permit was extended"
           content:
             application/json: {schema: {$ref: "#/components/schemas/RenewResponse"}}
-            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see internal/wire/reply.go"}}
         default: {$ref: "#/components/responses/Problem"}
   /v1/permits/{id}/release:
     post:
@@ -479,13 +458,11 @@ paths:
       requestBody:
         content:
           application/json: {schema: {$ref: "#/components/schemas/EmptyRequest"}}
-          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see internal/wire/batch.go"}}
       responses:
         "200":
           description: "The permit was released"
           content:
             application/json: {schema: {$ref: "#/components/schemas/ReleaseResponse"}}
-            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see internal/wire/reply.go"}}
         default: {$ref: "#/components/responses/Problem"}
   /v1/policies:
     get:
@@ -1024,7 +1001,7 @@ components:
     PolicyName: {type: string, pattern: "^[a-z0-9][a-z0-9._-]{0,63}(/[a-z0-9][a-z0-9._-]{0,63})?$"}
     Key: {type: string, description: "who or what to charge: 1 to 512 bytes of UTF-8 without control characters", minLength: 1, maxLength: 512}
     IsAnonymous: {type: boolean, description: "the key has no identity, for example an address; use the policy's anonymous limits"}
-    Cost: {type: integer, minimum: 1, maximum: 9007199254740991, default: 1}
+    Cost: {type: integer, minimum: 1, maximum: 9007199254740991, description: "1 by default"}
     Costs: {type: object, additionalProperties: {type: integer, minimum: 0, maximum: 9007199254740991}, description: "replaces cost for the named limits"}
     RequestID: {type: string, description: retries with the same ID are charged only once, minLength: 1, maxLength: 64}
     ReservationID: {type: string, pattern: "^rsv_[0-9a-f]{32}$"}
@@ -1032,7 +1009,7 @@ components:
     TTL: {type: string, description: "1ms to 24h; 30s by default"}
     NodeID: {type: string, pattern: "^[A-Za-z0-9._-]{1,64}$"}
     Duration: {type: string, description: "a duration such as 500ms, 1s or 24h"}
-    Enforcements: {enum: [enforce, shadow, off]}
+    Enforcements: {enum: [enforce, shadow, "off"]}
     TakeRequest:
       description: "A take. Set either policy or limits. The server must allow limits in requests."
       type: object
@@ -1223,6 +1200,17 @@ components:
       type: object
       additionalProperties: false
       properties: {}
+    AbsentProblem:
+      description: |
+        A denial with status 403 is a plain decision, and never has these fields. They are listed so that a
+        generated client can read them from any error.
+      type: object
+      properties:
+        code: {$ref: "#/components/schemas/Code"}
+        title: {type: string}
+        detail: {type: string}
+        retryable: {type: boolean}
+        outcome: {enum: [not_applied, unknown]}
     Denial:
       description: "A denied take, combined with a quota-exceeded problem"
       type: object
