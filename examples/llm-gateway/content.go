@@ -36,13 +36,23 @@ func (c *content) scan(v any) error {
 		if err := c.add(v); err != nil {
 			return err
 		}
-		for _, item := range v {
+		for name, item := range v {
+			if isFreeForm(v, name) {
+				continue
+			}
 			if err := c.scan(item); err != nil {
 				return err
 			}
 		}
 	}
 	return nil
+}
+
+// isFreeForm reports whether a field holds the arguments or the schema of a tool. The model reads those as text,
+// whatever they look like.
+func isFreeForm(parent object, name string) bool {
+	return name == "input" && strings.HasSuffix(textAt(parent, "type"), "tool_use") ||
+		name == "input_schema" || name == "input_examples" || name == "parameters" || name == "schema"
 }
 
 // add counts one part of a request.
@@ -53,8 +63,11 @@ func (c *content) add(part object) error {
 		c.mediaBytes += len(textAt(part, "source", "data")) + len(textAt(part, "image_url", "url")) +
 			len(textAt(part, "image_url")) + len(textAt(part, "result"))
 	case "document", "file", "input_file", "input_audio":
-		size := len(textAt(part, "file", "file_data")) + len(textAt(part, "file_data")) +
-			len(textAt(part, "input_audio", "data"))
+		size := len(textAt(part, "input_audio", "data"))
+		file := textAt(part, "file", "file_data") + textAt(part, "file_data")
+		if !strings.HasPrefix(file, "data:") || strings.HasPrefix(file, "data:application/pdf") { // others are text
+			size += len(file)
+		}
 		if textAt(part, "source", "type") == "base64" { // a document can also be plain text
 			size += len(textAt(part, "source", "data"))
 		}

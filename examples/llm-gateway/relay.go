@@ -88,7 +88,7 @@ func outputBytes(delta any) (n int) {
 	case object:
 		for _, name := range []string{
 			"text", "thinking", "partial_json", "content", "refusal", "tool_calls", "function", "function_call",
-			"arguments",
+			"arguments", "reasoning_content", "reasoning",
 		} {
 			n += outputBytes(delta[name])
 		}
