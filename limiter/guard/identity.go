@@ -48,6 +48,9 @@ func (id *Identity) Caller() api.Caller {
 	return api.Caller{Address: id.network}
 }
 
+// RemoteAddress returns the caller's IP address, for the audit log.
+func (id *Identity) RemoteAddress() string { return id.Address }
+
 // HasRole reports whether the caller has a role, or one that includes it.
 func (id *Identity) HasRole(role api.Role) bool { return access.HasRole(id.permissions, role) }
 

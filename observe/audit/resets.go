@@ -37,8 +37,10 @@ func (s watchedStore) Decide(ctx context.Context, who adapter.Identity, requests
 	results := s.store.Decide(ctx, who, requests)
 	for i := range requests {
 		if r := &requests[i]; r.Kind == wire.Reset {
-			caller := who.Caller()
-			line := Line{Time: time.Now().UTC().Format(time.RFC3339Nano), By: caller.Token, Address: caller.Address}
+			line := Line{Time: time.Now().UTC().Format(time.RFC3339Nano), By: who.Caller().Token}
+			if remote, ok := who.(interface{ RemoteAddress() string }); ok {
+				line.Address = remote.RemoteAddress()
+			}
 			policy, _, _ := strings.Cut(r.Policy, " ") // the rest is the limit, which a reset ignores
 			s.log.Reset(line, policy, r.Key, results[i].Err)
 		}

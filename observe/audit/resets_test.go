@@ -22,6 +22,8 @@ type ann struct{ adapter.Identity }
 
 func (ann) Caller() api.Caller { return api.Caller{Token: "ann"} }
 
+func (ann) RemoteAddress() string { return "192.0.2.1" }
+
 func TestTheResetsOfAnAdapterAreLogged(t *testing.T) {
 	request := func(kind wire.Kind, key string) adapter.Request {
 		return adapter.Request{Policy: wire.RedisPolicy + " 1 1 1", Op: wire.Op{Kind: kind, Key: key}}
@@ -36,7 +38,7 @@ func TestTheResetsOfAnAdapterAreLogged(t *testing.T) {
 		request(wire.Reset, "e"),
 	})
 	testutil.Equal(t, "lines", strings.Count(out.String(), "\n"), 2)
-	begin := `"by":"ann","action":"reset","policy":"` + wire.RedisPolicy + `",`
+	begin := `"by":"ann","address":"192.0.2.1","action":"reset","policy":"` + wire.RedisPolicy + `",`
 	testutil.Contains(t, "the log", out.String(), begin+`"key":"b","result":"done"}`)
 	testutil.Contains(t, "the log", out.String(), begin+`"key":"e","result":"unknown","error":"lost"}`)
 }

@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -232,10 +233,15 @@ func runRestore(cmd *cobra.Command, a *cli.App, o *restoreOptions, file string) 
 	if s, err = c.RestoreSnapshot(cmd.Context(), f, size, o.force); err != nil {
 		return err
 	}
+	skipped := func(name string) bool { return slices.Contains(s.SkippedTokens, name) }
+	if valid := slices.DeleteFunc(slices.Clone(s.Tokens), skipped); len(valid) > 0 {
+		fmt.Fprintf(a.Stderr, "These access tokens are valid now; if you have revoked one since the snapshot "+
+			"was saved, revoke it again: %s\n", strings.Join(valid, ", "))
+	}
 	switch {
 	case len(s.SkippedTokens) > 0:
-		fmt.Fprintf(a.Stderr, "These access tokens were not restored, because they have expired, were revoked, "+
-			"or their names are in use: %s\n", strings.Join(s.SkippedTokens, ", "))
+		fmt.Fprintf(a.Stderr, "These access tokens were not restored, because they have expired, their names are "+
+			"in use, or this cluster saved the snapshot: %s\n", strings.Join(s.SkippedTokens, ", "))
 	case len(s.Tokens) == 0 && a.HasToken() && !o.force:
 		fmt.Fprintln(a.Stderr, "This snapshot has no access tokens. Create new ones with 'rlstore token create', "+
 			"and save future snapshots with --tokens.")
