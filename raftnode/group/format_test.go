@@ -21,6 +21,7 @@ func TestMessagesBetweenNodesNeverChange(t *testing.T) {
 	wantCall(t, (*Group).removeMemberAsLeader, id, `{}`)
 	wantCall(t, (*Group).demoteAsLeader, id, `{"group": 1, "term": 2, "index": 3}`)
 	wantCall(t, (*Group).lastCommandAsLeader, `{}`, `7`)
+	wantCall(t, (*Group).barrierAsLeader, `{}`, `7`)
 	wantCall(t, (*Shard).addChunkAsLeader, `{"id": 5, "number": 1, "data": "AQI="}`, `{}`)
 
 	const limits = `"limits": [{"name": "l", "algorithm": "token_bucket", "rate": 1, "per": "1s", "burst": 2}]`
