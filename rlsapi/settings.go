@@ -85,8 +85,10 @@ func ReadSettings(getenv func(string) string, stderr io.Writer) (*Settings, erro
 		quotaMode:           e.bool("QUOTA_MODE", false),
 		chargeOnlyIfAllowed: e.bool("STOP_CACHE_KEY_INCREMENT_WHEN_OVERLIMIT", false),
 		sendMetadata:        e.bool("RESPONSE_DYNAMIC_METADATA", false),
-		responseHeaders:     readLimitHeaders(e, "LIMIT_RESPONSE_HEADERS_ENABLED", "LIMIT_"),
-		requestHeaders:      readLimitHeaders(e, "LIMIT_REQUEST_HEADERS_ENABLED", "LIMIT_REQUEST_"),
+		responseHeaders: readLimitHeaders(e, "LIMIT_RESPONSE_HEADERS_ENABLED",
+			"LIMIT_LIMIT_HEADER", "LIMIT_REMAINING_HEADER", "LIMIT_RESET_HEADER"),
+		requestHeaders: readLimitHeaders(e, "LIMIT_REQUEST_HEADERS_ENABLED",
+			"LIMIT_REQUEST_LIMIT_HEADER", "LIMIT_REQUEST_REMAINING_HEADER", "LIMIT_REQUEST_RESET_HEADER"),
 
 		flushInterval:   e.duration("STATS_FLUSH_INTERVAL", "10s"),
 		nearLimitRatio:  e.float("NEAR_LIMIT_RATIO", "0.8"),
@@ -122,12 +124,12 @@ func (s *Settings) RuleFiles() (files *rules.Files, options rules.Options) {
 	return files, s.options
 }
 
-func readLimitHeaders(e *env, enabled, prefix string) limitHeaders {
+func readLimitHeaders(e *env, enabled, limit, remaining, reset string) limitHeaders {
 	return limitHeaders{
 		enabled:   e.bool(enabled, false),
-		limit:     e.text(prefix+"LIMIT_HEADER", "RateLimit-Limit"),
-		remaining: e.text(prefix+"REMAINING_HEADER", "RateLimit-Remaining"),
-		reset:     e.text(prefix+"RESET_HEADER", "RateLimit-Reset"),
+		limit:     e.text(limit, "RateLimit-Limit"),
+		remaining: e.text(remaining, "RateLimit-Remaining"),
+		reset:     e.text(reset, "RateLimit-Reset"),
 	}
 }
 
