@@ -112,12 +112,25 @@ func (c *checker) mayDecide(op *Op) bool {
 	case api.SourceOpen:
 		unenforcedLocal := doc.OnUnavailable == "local" && doc.Enforcement != "enforce"
 		return op.Answer.Allowed && (doc.OnUnavailable == "open" || unenforcedLocal)
-	case api.SourceLocal: // the answer has the revision of the key's last known state, which may be older than the rule
-		return doc.OnUnavailable == "local" || c.catalog.HadRuleSince(op.Policy, op.Answer.Revision, "local")
+	case api.SourceLocal:
+		// The answer has the revision of the key's last known state. A soft key may have that from before the rule.
+		return doc.OnUnavailable == "local" ||
+			doc.Mode == "soft" && c.catalog.HadRule(op.Policy, "local", op.Answer.Revision, c.newestFor(op))
 	case api.SourceOff:
 		return op.Answer.Allowed
 	}
 	return false
+}
+
+// newestFor returns a revision that the policy of op had not passed when op returned.
+func (c *checker) newestFor(op *Op) uint64 {
+	newest := uint64(math.MaxUint64)
+	for _, e := range c.History.Edits {
+		if e.Name == op.Policy && e.Policy != nil && e.Call > op.Return {
+			newest = min(newest, e.Policy.Revision)
+		}
+	}
+	return newest
 }
 
 // lease is a lease in a log.

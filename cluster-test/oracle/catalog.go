@@ -53,9 +53,9 @@ func (c *Catalog) Policy(name string, revision uint64) *api.Policy {
 	return nil
 }
 
-// HadRuleSince reports whether a policy had this on_unavailable at a revision or later.
-func (c *Catalog) HadRuleSince(name string, revision uint64, rule string) bool {
-	for ; revision <= c.revision; revision++ {
+// HadRule reports whether a policy had this on_unavailable at a revision from first to last.
+func (c *Catalog) HadRule(name, rule string, first, last uint64) bool {
+	for revision := first; revision <= min(last, c.revision); revision++ {
 		if doc := c.Policy(name, revision); doc != nil && doc.OnUnavailable == rule {
 			return true
 		}
