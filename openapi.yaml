@@ -70,6 +70,33 @@ paths:
           content:
             application/problem+json: {schema: {anyOf: [{$ref: "#/components/schemas/Denial"}, {$ref: "#/components/schemas/Problem"}]}}
         default: {$ref: "#/components/responses/Problem"}
+  /v1/check/{policy}:
+    get:
+      operationId: check
+      tags: [takes]
+      summary: "Take one token for a request that a proxy passes on"
+      description: |
+        Any method works, and the body is ignored. The policy's field check says which header has the key. All responses are one line of text that end users may see.
+      security: [{proxyToken: []}, {}]
+      parameters:
+        - {name: policy, in: path, required: true, description: "The policy's name. Don't escape the '/' after a namespace.", schema: {$ref: "#/components/schemas/PolicyName"}}
+        - {name: deny_status, in: query, description: Status for denied takes; 429 by default, schema: {enum: ["429", "403"]}}
+      responses:
+        "200":
+          description: "Allowed"
+          headers:
+            RateLimit: {$ref: "#/components/headers/RateLimit"}
+            RateLimit-Policy: {$ref: "#/components/headers/RateLimit-Policy"}
+          content:
+            text/plain: {schema: {type: string}}
+        default:
+          description: "Denied (429, or 403 with deny_status), the request has no key (403), or the check failed"
+          headers:
+            RateLimit: {$ref: "#/components/headers/RateLimit"}
+            RateLimit-Policy: {$ref: "#/components/headers/RateLimit-Policy"}
+            Retry-After: {$ref: "#/components/headers/Retry-After"}
+          content:
+            text/plain: {schema: {type: string}}
   /v1/take/batch:
     post:
       operationId: take-batch
@@ -78,6 +105,7 @@ paths:
       description: |
         An atomic batch is charged as a whole or not at all. All its keys must be in the same shard, so give them the same {tag}.
       parameters:
+        - {name: X-Rlstore-Headers, in: header, description: "with true, each decision has the field headers", schema: {enum: ["true"]}}
         - {$ref: "#/components/parameters/Forward"}
         - {$ref: "#/components/parameters/Timeout"}
       requestBody:
@@ -958,6 +986,7 @@ paths:
 components:
   securitySchemes:
     token: {type: http, scheme: bearer, description: "An access token. Without it, requests only work while auth is disabled."}
+    proxyToken: {type: apiKey, in: header, name: X-Rlstore-Token, description: "A proxy's access token"}
   parameters:
     Name:
       name: name
@@ -1078,6 +1107,7 @@ components:
         wait_ms: {type: integer, minimum: 0, description: "wait this long before you proceed"}
         shadowed: {type: boolean, description: "allowed only because enforcement is shadow"}
         duplicate: {type: boolean, description: "this is the original result, because the request ID was used before"}
+        headers: {type: object, additionalProperties: {type: string}, description: "only in a batch with X-Rlstore-Headers: the headers that middleware should send"}
     ReservationRequest:
       description: "A reservation. The cost is an estimate."
       type: object
@@ -1446,11 +1476,19 @@ components:
         enforcement: {$ref: "#/components/schemas/Enforcements"}
         time_zone: {type: string, description: "for fixed windows; UTC by default"}
         headers: {type: array, items: {enum: [x-ratelimit]}, maxItems: 1, description: "additional response headers"}
+        check: {$ref: "#/components/schemas/Check"}
         pool: {$ref: "#/components/schemas/Pool"}
         max_keys: {$ref: "#/components/schemas/MaxKeys"}
         anonymous: {$ref: "#/components/schemas/AnonymousPolicy"}
         revision: {type: integer, minimum: 0, description: "set by the server"}
         time_zone_rules: {type: array, items: {type: array, items: {type: integer}, minItems: 2, maxItems: 2}, description: "set by the server: clock changes as Unix time and new offset from UTC, in seconds"}
+    Check:
+      description: "How /v1/check/{policy} finds a request's key"
+      type: object
+      additionalProperties: false
+      properties:
+        key: {type: array, items: {type: string, pattern: "^(address|(header|secret):.+)$"}, minItems: 1, maxItems: 8, description: "the first source that the request has is used; [address] by default"}
+        proxies: {type: integer, minimum: 1, maximum: 16, description: "how many proxies append to X-Forwarded-For; 1 by default"}
     Policy:
       description: "A stored policy, with all defaults filled in"
       type: object
@@ -1468,6 +1506,7 @@ components:
         enforcement: {$ref: "#/components/schemas/Enforcements"}
         time_zone: {type: string, description: "for fixed windows; UTC by default"}
         headers: {type: array, items: {enum: [x-ratelimit]}, maxItems: 1, description: "additional response headers"}
+        check: {$ref: "#/components/schemas/Check"}
         pool: {$ref: "#/components/schemas/Pool"}
         max_keys: {$ref: "#/components/schemas/MaxKeys"}
         anonymous: {$ref: "#/components/schemas/AnonymousPolicy"}

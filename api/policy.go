@@ -30,6 +30,9 @@ type Policy struct {
 	// X-RateLimit-Limit, X-RateLimit-Remaining and X-RateLimit-Reset.
 	Headers []string `json:"headers,omitempty"`
 
+	// Check says how /v1/check/{policy} finds the key. If nil, the key is the end user's address.
+	Check *Check `json:"check,omitempty"`
+
 	// Pool lists the limits that all keys share.
 	Pool []Limit `json:"pool,omitempty"`
 

@@ -15,6 +15,7 @@ type Handler struct {
 	httpMetrics *metrics
 	router      *mux.Router
 	exact       map[[2]string]http.Handler // the routes without variables, by method and path
+	proxies     http.Handler               // everything below checkPath
 }
 
 // noRoute is a placeholder for requests that match no route.
@@ -47,6 +48,10 @@ func (h *Handler) addRoute(r *Route, f routeFunc) {
 	// The name of a policy in a namespace contains a slash.
 	path := strings.Replace(r.Path, "/policies/{name}", "/policies/{name:[^/]+(?:/[^/]+)?}", 1)
 	handler := h.wrap(r, f)
+	if r.forProxies() {
+		h.proxies = fromProxy(handler)
+		return
+	}
 	h.router.Handle(path, handler).Methods(methods...)
 	if !strings.Contains(path, "{") {
 		h.exact[[2]string{r.Method, path}] = handler
@@ -57,6 +62,8 @@ func (h *Handler) addRoute(r *Route, f routeFunc) {
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if handler := h.exact[[2]string{r.Method, r.URL.Path}]; handler != nil {
 		handler.ServeHTTP(w, r)
+	} else if strings.HasPrefix(r.URL.Path, checkPath) {
+		h.proxies.ServeHTTP(w, r)
 	} else {
 		h.router.ServeHTTP(w, r)
 	}

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -29,6 +30,24 @@ func (res *result) setRateLimit(header http.Header) {
 		fields.Add(res.headerLimit(i))
 	}
 	fields.AddTo(header)
+}
+
+func (res *result) setRetryAfter(header http.Header) {
+	header.Set("Retry-After", decimal(res.waitSeconds(res.BindingIndex)))
+}
+
+// headersFor returns the headers that middleware should send to its own caller after a take.
+func (h *Handler) headersFor(res *result) map[string]string {
+	header := http.Header{}
+	h.setRateLimitHeaders(header, res)
+	if !res.Allowed(res.set) {
+		res.setRetryAfter(header)
+	}
+	fields := make(map[string]string, len(header))
+	for name, values := range header {
+		fields[name] = strings.Join(values, ", ")
+	}
+	return fields
 }
 
 // waitSeconds returns the time until a limit is full, or after a denial, until the same take would

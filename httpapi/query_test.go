@@ -25,6 +25,9 @@ func TestParameterWithoutValueIsTrue(t *testing.T) {
 func TestUnknownQueryParametersAreRejected(t *testing.T) {
 	node := newTestNode(t)
 	for _, r := range Routes {
+		if r.forProxies() {
+			continue // end users add parameters; see TestEndUsersCannotMakeACheckFail
+		}
 		path := strings.NewReplacer("{name}", "api", "{id}", "1").Replace(r.Path)
 		detail := "this route has none"
 		if len(r.Query) > 0 {

@@ -36,6 +36,10 @@ func (h *Handler) respondError(w *statusRecorder, r *request, err error) {
 	if p.RetryAfter > 0 {
 		w.Header().Set("Retry-After", decimal(ceilDiv(uint64(p.RetryAfter), uint64(time.Second))))
 	}
+	if r.route.forProxies() {
+		respondCheckFailed(w, &p)
+		return
+	}
 	if p.Code == api.Unauthorized {
 		w.Header().Set("WWW-Authenticate", "Bearer")
 	}

@@ -111,7 +111,7 @@ type denial struct {
 // respondDenied reports a denial with the status that the caller asked for, "403" or "429".
 func (res *result) respondDenied(w http.ResponseWriter, r *request, status string) {
 	d := res.decision()
-	w.Header().Set("Retry-After", decimal(res.waitSeconds(res.BindingIndex)))
+	res.setRetryAfter(w.Header())
 	if status == "403" {
 		respond(w, http.StatusForbidden, api.MediaJSON, d)
 		return

@@ -21,6 +21,9 @@ type Route struct {
 	serve  routeFunc
 }
 
+// forProxies reports whether end users control the route's requests and see its responses.
+func (r *Route) forProxies() bool { return strings.HasPrefix(r.Path, checkPath) }
+
 // routeFunc is like [http.HandlerFunc], but returns an error instead of writing it.
 type routeFunc func(h *Handler, w http.ResponseWriter, r *request) error
 
@@ -44,6 +47,7 @@ var Routes = slices.Concat(boundedRoutes, unboundedRoutes)
 // The router tries them in order, so the busiest come first.
 var boundedRoutes = []Route{
 	route("take", "POST /v1/take?deny_status", take, namespaced, serveOp(wire.Take)),
+	route("check", "GET "+checkPath+"{policy}?deny_status", take, namespaced, (*Handler).check), // any method
 	route("take-batch", "POST /v1/take/batch", take, namespaced, (*Handler).takeBatch),
 	route("peek", "POST /v1/peek?consistency", takeOrRead, namespaced, serveOp(wire.Peek)),
 	route("refund", "POST /v1/refund", take, namespaced, serveOp(wire.Refund)),

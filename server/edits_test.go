@@ -8,6 +8,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/fsm/header"
+	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/server/config"
@@ -70,6 +71,7 @@ func TestLimitsThatNeedANewerFormatAreRefused(t *testing.T) {
 	wantRefused(c.PutPolicy(ctx, api.Policy{Name: "p", Limits: newer}))
 	wantRefused(c.PutPolicy(ctx, api.Policy{Name: "p", Limits: old, Pool: newer}))
 	wantRefused(c.PutPolicy(ctx, api.Policy{Name: "p", Limits: old, Anonymous: &api.AnonymousPolicy{Limits: newer}}))
+	wantRefused(c.PutPolicy(ctx, api.Policy{Name: "p", Limits: old, Check: &policy.DefaultCheck}))
 	wantRefused(c.PutOverride(ctx, "p", api.Override{Key: "k", Limits: newer}))
 	wantRefused(c.Take(ctx, "", "k", 1, client.Inline(newer...), client.RequestID("may be a retry")))
 }

@@ -6,8 +6,8 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 
-	"github.com/rlstore/rlstore/client/internal/middleware"
 	"github.com/rlstore/rlstore/internal/util/clientip"
+	"github.com/rlstore/rlstore/internal/util/keyhash"
 )
 
 // KeyFunc returns the key to charge for a call, or "" if the call has none. ctx carries the call's metadata
@@ -39,5 +39,5 @@ func ByMetadata(name string) KeyFunc {
 
 // Hashed keeps secret keys out of the store. It charges the first 32 hex digits of a key's SHA-256.
 func Hashed(f KeyFunc) KeyFunc {
-	return func(ctx context.Context, method string) string { return middleware.Hash(f(ctx, method)) }
+	return func(ctx context.Context, method string) string { return keyhash.Of(f(ctx, method)) }
 }

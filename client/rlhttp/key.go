@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/rlstore/rlstore/client/internal/middleware"
 	"github.com/rlstore/rlstore/internal/util/clientip"
+	"github.com/rlstore/rlstore/internal/util/keyhash"
 )
 
 // ByHeader uses a header's value as the key, for example a customer id that your gateway has set. A
@@ -27,7 +27,7 @@ func ByHeader(name string) KeyFunc {
 // Hashed keeps secret keys out of the store. It replaces each key with the first 32 hex digits of
 // its SHA-256 hash.
 func Hashed(f KeyFunc) KeyFunc {
-	return func(r *http.Request) string { return middleware.Hash(f(r)) }
+	return func(r *http.Request) string { return keyhash.Of(f(r)) }
 }
 
 // ByIP charges the caller's IP address, for example "192.0.2.7". For IPv6, it charges the /64

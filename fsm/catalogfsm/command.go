@@ -71,12 +71,7 @@ func (c *Command) CheckFormat(active uint8) *api.Problem {
 	case c.FinishRestore != nil && c.FinishRestore.Tokens != nil:
 		return CheckTokenBackups(active)
 	}
-	for part := &p; part != nil; part = policy.AnonymousPart(part) {
-		if problem := policy.CheckFormat(policy.Resolve(part), active); problem != nil {
-			return problem
-		}
-	}
-	return nil
+	return policy.CheckPolicyFormat(&p, active)
 }
 
 // unwrap returns the one command that is set in c.

@@ -28,6 +28,9 @@ const (
 // XRateLimit in a policy's headers adds X-RateLimit-Limit, -Remaining and -Reset to responses.
 const XRateLimit = "x-ratelimit"
 
+// DefaultCheck applies to a policy without the field check.
+var DefaultCheck = api.Check{Key: []string{api.KeyAddress}, Proxies: 1}
+
 // Choices lists the values of a field. The first is the default.
 type Choices []string
 

@@ -104,9 +104,26 @@ func supportedModes(p *api.Policy) error {
 // CheckFormat returns a problem if s must stay out of the logs of a cluster that uses the active format. Nodes
 // of an older version may still be there, and would decide differently.
 func CheckFormat(s *Set, active uint8) *api.Problem {
-	if needed := s.Format(); needed > active {
-		return api.NewProblem(api.InvalidPolicy, "these limits need format %d, but the cluster uses format %d; "+
-			"upgrade all nodes, then run 'rlstore cluster finalize-upgrade'", needed, active)
+	return checkFormat("these limits need", s.Format(), active)
+}
+
+// CheckPolicyFormat is like [CheckFormat], but for a whole policy.
+func CheckPolicyFormat(p *api.Policy, active uint8) *api.Problem {
+	for part := p; part != nil; part = AnonymousPart(part) {
+		if problem := CheckFormat(Resolve(part), active); problem != nil {
+			return problem
+		}
+	}
+	if p.Check != nil {
+		return checkFormat("the field check needs", 3, active)
 	}
 	return nil
+}
+
+func checkFormat(whatNeeds string, needed, active uint8) *api.Problem {
+	if needed <= active {
+		return nil
+	}
+	return api.NewProblem(api.InvalidPolicy, "%s format %d, but the cluster uses format %d; "+
+		"upgrade all nodes, then run 'rlstore cluster finalize-upgrade'", whatNeeds, needed, active)
 }

@@ -25,7 +25,7 @@ const (
 var (
 	policyFields = []string{
 		"name", "limits", "mode", "lease_ttl", "sync_interval", "hot_keys", "on_unavailable", "on_unavailable_for",
-		"enforcement", "time_zone", "headers", "pool", "max_keys", "anonymous", "revision", "time_zone_rules",
+		"enforcement", "time_zone", "headers", "check", "pool", "max_keys", "anonymous", "revision", "time_zone_rules",
 	}
 	anonymousFields = []string{"limits", "pool", "max_keys"}
 	limitFields     = []string{"name", "algorithm", "rate", "per", "burst", "max", "unit", "warn_at"}
@@ -121,6 +121,9 @@ func (c *checker) readPolicy(n *yaml.Node, name string) Doc {
 		p.Headers = c.readList(v, "headers", policy.XRateLimit, func(n *yaml.Node, path string) string {
 			return c.readChoice(n, path, policy.Headers)
 		})
+	}
+	if v := fields["check"]; v != nil {
+		p.Check = c.readCheck(v)
 	}
 	var revision uint64
 	if v := fields["revision"]; v != nil {

@@ -3,8 +3,6 @@ package middleware
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"log/slog"
 	"slices"
@@ -61,15 +59,6 @@ func (l *ErrorLog) Print(err error) {
 	if due && l.last.CompareAndSwap(last, new(time.Now())) {
 		slog.Error("rlstore: cannot check a rate limit", "error", err)
 	}
-}
-
-// Hash returns the first 32 hex digits of a key's SHA-256, or "" for an empty key.
-func Hash(key string) string {
-	if key == "" {
-		return ""
-	}
-	sum := sha256.Sum256([]byte(key))
-	return hex.EncodeToString(sum[:16])
 }
 
 // Seconds formats d for a header: in whole seconds, rounded up.

@@ -1,0 +1,163 @@
+package httpapi
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/util/clientip"
+	"github.com/rlstore/rlstore/internal/util/keyhash"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// checkPath starts the URLs at which proxies ask about the requests of end users.
+const checkPath = "/v1/check/"
+
+// endUserRequest is the context key for the request that a proxy has passed on.
+type endUserRequest struct{}
+
+// fromProxy replaces a request with one that has only the path and the proxy's access token. End users control the
+// rest. If that could make a check fail, a proxy that fails open would let them through. Only [Handler.check] sees the
+// original.
+func fromProxy(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, original *http.Request) {
+		r := http.Request{
+			Method: http.MethodGet, URL: &url.URL{Path: original.URL.Path}, Host: "localhost", Body: http.NoBody,
+			RemoteAddr: original.RemoteAddr,
+		}
+		if tokens := original.Header[api.HeaderToken]; len(tokens) > 0 {
+			// A proxy that adds its header without removing the end user's puts it last.
+			r.Header = http.Header{"Authorization": {"Bearer " + tokens[len(tokens)-1]}}
+		}
+		if original.ContentLength != 0 {
+			// Otherwise, net/http waits for the body before it responds, and some proxies only pass on its length.
+			w.Header().Set("Connection", "close")
+		}
+		next.ServeHTTP(w, r.WithContext(context.WithValue(original.Context(), endUserRequest{}, original)))
+	})
+}
+
+// check takes one token for an end user's request.
+func (h *Handler) check(w http.ResponseWriter, r *request) error {
+	original := r.Context().Value(endUserRequest{}).(*http.Request)
+	name := strings.TrimPrefix(r.URL.Path, checkPath)
+	rule, err := h.checkRule(r, name)
+	if err != nil {
+		return err
+	}
+	key, anonymous := keyOf(original, rule)
+	if key == "" {
+		respondLine(w, http.StatusForbidden, "The request has no key for the rate limit.")
+		return nil
+	}
+	body := &costBody{keyBody: keyBody{Policy: &name, Key: &key, Anonymous: anonymous}}
+	res, err := h.runOne(r, wire.Op{Kind: wire.Take}, body, false)
+	if err != nil {
+		return err
+	}
+	h.setRateLimitHeaders(w.Header(), res)
+	if res.Allowed(res.set) {
+		respondLine(w, http.StatusOK, "Allowed.")
+		return nil
+	}
+	res.setRetryAfter(w.Header())
+	status := http.StatusTooManyRequests
+	if denyStatus(original.URL.RawQuery) == "403" {
+		status = http.StatusForbidden
+	}
+	respondLine(w, status, "Too many requests. Try again later.")
+	return nil
+}
+
+// checkRule returns how a policy finds its keys.
+func (h *Handler) checkRule(r *request, name string) (*api.Check, error) {
+	if err := r.AdmitPolicy(name); err != nil {
+		return nil, err
+	}
+	p, ok := h.Catalog.CatalogView().Policies[name]
+	if !ok {
+		// A peek waits for a node that is starting, and says why if there is no policy.
+		_, err := h.runOne(r, wire.Op{Kind: wire.Peek}, &keyBody{Policy: &name, Key: &name}, false)
+		if p, ok = h.Catalog.CatalogView().Policies[name]; !ok {
+			return nil, cmp.Or[error](err, api.NewProblem(api.UnknownPolicy, "there is no policy %.140q", name))
+		}
+	}
+	return cmp.Or(p.Doc.Check, &policy.DefaultCheck), nil
+}
+
+// denyStatus returns the first deny_status in a query, which is the proxy's own. [url.ParseQuery] would return nothing
+// if the end user added too many parameters.
+func denyStatus(query string) string {
+	for parameter := range strings.SplitSeq(query, "&") {
+		if status, ok := strings.CutPrefix(parameter, "deny_status="); ok {
+			return status
+		}
+	}
+	return ""
+}
+
+// keyOf returns the key from the first source that r has, or "".
+func keyOf(r *http.Request, rule *api.Check) (key string, anonymous bool) {
+	for _, source := range rule.Key {
+		if source == api.KeyAddress {
+			key = addressOf(r, rule.Proxies)
+		} else {
+			_, name, _ := strings.Cut(source, ":")
+			if key = soleHeader(r, name); strings.HasPrefix(source, api.KeySecret) || api.CheckKey(key) != nil {
+				key = keyhash.Of(key)
+			}
+		}
+		if key != "" {
+			return key, source == api.KeyAddress
+		}
+	}
+	return "", false
+}
+
+// soleHeader returns a header's value, or "" if it is repeated: the application might use another one than rlstore.
+func soleHeader(r *http.Request, name string) string {
+	if strings.EqualFold(name, "Host") { // net/http removes it from the headers
+		return strings.ToLower(r.Host)
+	}
+	if values := r.Header.Values(name); len(values) == 1 {
+		return strings.TrimSpace(values[0])
+	}
+	return ""
+}
+
+// addressOf returns the key of the address that the outermost proxy saw, or "". End users can forge all entries to the
+// left of it.
+func addressOf(r *http.Request, proxies int) string {
+	values := r.Header["X-Forwarded-For"]
+	if values == nil {
+		return clientip.Key(clientip.Parse(r.RemoteAddr))
+	}
+	hops, entry := strings.Join(values, ","), ""
+	for range proxies {
+		i := strings.LastIndexByte(hops, ',')
+		hops, entry = hops[:max(i, 0)], hops[i+1:]
+	}
+	return clientip.Key(clientip.Parse(strings.TrimSpace(entry)))
+}
+
+// respondCheckFailed reports a problem without its detail, which may name policies, tokens or nodes. Proxies pass the
+// response on to end users.
+func respondCheckFailed(w http.ResponseWriter, p *api.Problem) {
+	status := p.Status
+	if status == http.StatusTooManyRequests { // on this route, that would be a denial
+		status = http.StatusServiceUnavailable
+	}
+	line := "The rate limit could not be checked (" + string(p.Code) + ")."
+	if p.Code == api.Unauthorized || p.Code == api.Forbidden {
+		line += " The proxy needs an access token for it in " + api.HeaderToken + "."
+	}
+	respondLine(w, status, line)
+}
+
+func respondLine(w http.ResponseWriter, status int, line string) {
+	respondBytes(w, status, "text/plain; charset=utf-8", []byte(line+"\n"))
+}

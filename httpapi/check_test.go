@@ -1,0 +1,117 @@
+package httpapi
+
+import (
+	"bufio"
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/test/testutil"
+	"github.com/rlstore/rlstore/internal/util/keyhash"
+)
+
+func TestACheckChargesTheFirstSourceThatARequestHas(t *testing.T) {
+	node := newTestNode(t)
+	node.addPolicies(`{name: team/web, limits: [{rate: 9, per: 24h}], anonymous: {limits: [{rate: 5, per: 24h}]},
+  check: {key: [secret:x-api-key, header:X-User, address], proxies: 2}}`)
+	long := strings.Repeat("k", 20000)
+	for _, c := range []struct {
+		policy, key string
+		headers     []string
+	}{
+		{"team/web", keyhash.Of("secret"), []string{"X-Api-Key: secret", "X-User: nobody"}},
+		{"team/web", "ann", []string{"X-Api-Key: ", "X-User: ann"}},
+		{"team/web", "bob", []string{"X-Api-Key: a", "X-Api-Key: b", "X-User: bob"}},
+		{"team/web", keyhash.Of(long), []string{"X-User: " + long}},
+		{"team/web", keyhash.Of("\xff"), []string{"X-User: \xff"}},
+		{"team/web:anonymous", "127.0.0.1", nil},
+		{"team/web:anonymous", "192.0.2.1", []string{"X-Forwarded-For: forged, 192.0.2.9, 192.0.2.1:80, 10.0.0.1"}},
+		{"team/web:anonymous", "192.0.2.2", []string{"X-Forwarded-For: ::ffff:192.0.2.2", "X-Forwarded-For: 10.0.0.1"}},
+		{"team/web:anonymous", "2001:db8::/64", []string{"X-Forwarded-For: 2001:db8::7,10.0.0.1"}},
+	} {
+		before := node.remaining(c.policy, c.key)
+		wantResponse(t, node.get("/v1/check/team/web", c.headers...), http.StatusOK)
+		testutil.Equal(t, "the tokens of "+c.key, node.remaining(c.policy, c.key), before-1)
+	}
+	for _, hops := range []string{"10.0.0.1", "unknown, 10.0.0.1", ""} {
+		r := node.get("/v1/check/team/web", "X-Forwarded-For: "+hops)
+		wantResponse(t, r, http.StatusForbidden, "no key")
+		wantHeader(t, r, "RateLimit", "")
+	}
+}
+
+func TestADeniedCheckNamesNeitherKeyNorPolicy(t *testing.T) {
+	node := newTestNode(t)
+	node.addPolicies(`{name: hidden, limits: [{rate: 1, per: 1h}]}`)
+	wantHeader(t, node.get("/v1/check/hidden"), "Retry-After", "")
+	for query, status := range map[string]int{
+		"": 429, "?deny_status=200": 429, "?deny_status=403&deny_status=429": 403,
+		"?deny_status=403" + strings.Repeat("&a", 12000): 403,
+	} {
+		r := node.get("/v1/check/hidden" + query)
+		wantResponse(t, r, status)
+		wantHeader(t, r, "Retry-After", "3600")
+		wantHeader(t, r, "RateLimit-Policy", `"default";q=1;w=3600`)
+		testutil.Equal(t, "the body", r.body, "Too many requests. Try again later.\n")
+	}
+	for _, name := range []string{"hidden2", "hidden:anonymous", "a/b/hidden"} {
+		r := node.get("/v1/check/" + name)
+		wantResponse(t, r, http.StatusNotFound, "unknown-policy")
+		wantWithout(t, r, "hidden")
+	}
+}
+
+func TestEndUsersCannotMakeACheckFail(t *testing.T) {
+	node := newTestNode(t)
+	node.addPolicies(`{name: web, limits: [{rate: 1000, per: 24h}]}`)
+	remaining := int64(1000)
+	for _, method := range []string{"GET", "HEAD", "POST", "OPTIONS", "PROPFIND"} {
+		for _, header := range []string{
+			"Origin: https://other.example", "Sec-Fetch-Site: cross-site", "Host: shop.example",
+			"Authorization: Basic x", "X-Rlstore-Token: x", "X-Rlstore-Timeout: 1ns", "X-Rlstore-Forward: x",
+			"X-Request-Id: same", "Traceparent: x", "Content-Encoding: gzip", binaryType,
+		} {
+			r := node.do(method, "/v1/check/web?cost=0&request_id=a&%zz;", `{"cost":5}`, header)
+			wantResponse(t, r, http.StatusOK)
+			remaining--
+			testutil.Equal(t, method+" with "+header, node.remaining("web", "127.0.0.1"), remaining)
+		}
+	}
+
+	conn := dial(t, node.addr) // a proxy passes on the length of the body, but not the body
+	conn.SetDeadline(time.Now().Add(readTimeout / 2))
+	fmt.Fprint(conn, "POST /v1/check/web HTTP/1.1\r\nHost: a\r\nContent-Length: 10\r\n\r\n")
+	r, err := http.ReadResponse(bufio.NewReader(conn), nil)
+	testutil.Must(t, err)
+	testutil.Equal(t, "the status", r.StatusCode, http.StatusOK)
+}
+
+func TestACheckNeedsTheTokenOfTheProxy(t *testing.T) {
+	node := newTestNode(t)
+	node.addPolicies(`{name: team/web, limits: [{rate: 9, per: 24h}]}`)
+	secret := strings.TrimPrefix(node.createToken("proxy", api.RoleTake, "team"), "Authorization: Bearer ")
+	node.setAuth(true)
+	token := api.HeaderToken + ": " + secret
+	wantResponse(t, node.get("/v1/check/team/web", token, "Authorization: Bearer x"), http.StatusOK)
+	wantResponse(t, node.get("/v1/check/team/web", api.HeaderToken+": forged", token), http.StatusOK)
+	wantResponse(t, node.get("/v1/check/other/none", token), http.StatusForbidden, "(forbidden)")
+	r := node.get("/v1/check/team/web", "Authorization: Bearer "+secret)
+	wantResponse(t, r, http.StatusUnauthorized, api.HeaderToken)
+	wantHeader(t, r, "WWW-Authenticate", "")
+}
+
+func TestABatchHasTheHeadersForMiddlewareOnRequest(t *testing.T) {
+	node := newTestNode(t)
+	node.addPolicies(`{name: web, limits: [{rate: 1, per: 1h}], headers: [x-ratelimit]}`)
+	const batch = `{"requests":[{"policy":"web","key":"a"},{"policy":"web","key":"a"}]}`
+	r := node.post("/v1/take/batch", batch, api.HeaderHeaders+": true")
+	results := decodeInto[struct{ Results []batchResult }](t, r).Results
+	testutil.Equal(t, "Retry-After of an allowed take", results[0].Headers["Retry-After"], "")
+	testutil.Equal(t, "the headers of a denial", fmt.Sprint(results[1].Headers),
+		`map[RateLimit:"default";r=0;t=3600;a=0;w=3600 RateLimit-Policy:"default";q=1;w=3600 Retry-After:3600 `+
+			`X-RateLimit-Limit:1 X-RateLimit-Remaining:0 X-RateLimit-Reset:3600]`)
+	wantWithout(t, node.post("/v1/take/batch", batch), "headers")
+}
