@@ -95,6 +95,9 @@ type Decision struct {
 	WaitMS    int64 `json:"wait_ms"`   // wait this long before you proceed
 	Shadowed  bool  `json:"shadowed"`  // allowed only because enforcement is shadow
 	Duplicate bool  `json:"duplicate"` // this repeats the first decision for the same request id
+
+	// Headers are what middleware should send to its own caller. Only a batch with [HeaderHeaders] has them.
+	Headers map[string]string `json:"headers,omitempty"`
 }
 
 // BatchResult is one result of a batch: a decision or an error.

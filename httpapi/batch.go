@@ -14,12 +14,6 @@ type batchBody struct {
 	Requests []takeBody `json:"requests"`
 }
 
-// batchResult adds what [api.HeaderHeaders] asks for.
-type batchResult struct {
-	api.BatchResult
-	Headers map[string]string `json:"headers,omitempty"`
-}
-
 func (h *Handler) takeBatch(w http.ResponseWriter, r *request) error {
 	var body batchBody
 	binary, err := readOperations(r, &body, false)
@@ -41,17 +35,17 @@ func (h *Handler) takeBatch(w http.ResponseWriter, r *request) error {
 			r.addIDs(res.Error)
 		}
 	}
-	return respondOK(w, map[string]any{"results": results})
+	return respondOK(w, api.BatchResponse{Results: results})
 }
 
 // parse returns a batch of the valid takes, and a result for each request. The results for invalid takes
 // already contain their errors.
-func (body *batchBody) parse() (*wire.Batch, []batchResult, error) {
+func (body *batchBody) parse() (*wire.Batch, []api.BatchResult, error) {
 	if len(body.Requests) == 0 { // decodeJSON rejects too many
 		return nil, nil, api.NewProblem(api.InvalidRequest,
 			"the batch has 0 requests; it must have 1 to %d", api.MaxBatch)
 	}
-	b, results := &wire.Batch{Atomic: body.Atomic}, make([]batchResult, len(body.Requests))
+	b, results := &wire.Batch{Atomic: body.Atomic}, make([]api.BatchResult, len(body.Requests))
 	type policyID struct{ name, limits string }
 	indexes := map[policyID]int{} // into b.Policies
 	for i := range body.Requests {
@@ -76,7 +70,7 @@ func (body *batchBody) parse() (*wire.Batch, []batchResult, error) {
 }
 
 // fillResults runs a batch from [batchBody.parse], and fills in the results that have no error yet.
-func (h *Handler) fillResults(r *request, b *wire.Batch, results []batchResult) error {
+func (h *Handler) fillResults(r *request, b *wire.Batch, results []api.BatchResult) error {
 	encoded, err := r.do(b, limiter.Options{ErrorsAsResults: true})
 	if err != nil {
 		return err

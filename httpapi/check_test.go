@@ -108,7 +108,7 @@ func TestABatchHasTheHeadersForMiddlewareOnRequest(t *testing.T) {
 	node.addPolicies(`{name: web, limits: [{rate: 1, per: 1h}], headers: [x-ratelimit]}`)
 	const batch = `{"requests":[{"policy":"web","key":"a"},{"policy":"web","key":"a"}]}`
 	r := node.post("/v1/take/batch", batch, api.HeaderHeaders+": true")
-	results := decodeInto[struct{ Results []batchResult }](t, r).Results
+	results := decodeInto[api.BatchResponse](t, r).Results
 	testutil.Equal(t, "Retry-After of an allowed take", results[0].Headers["Retry-After"], "")
 	testutil.Equal(t, "the headers of a denial", fmt.Sprint(results[1].Headers),
 		`map[RateLimit:"default";r=0;t=3600;a=0;w=3600 RateLimit-Policy:"default";q=1;w=3600 Retry-After:3600 `+

@@ -6,7 +6,7 @@
 //
 // What callers can rely on:
 //
-//  1. It serves exactly the routes in [Routes]. All errors are problem documents (RFC 9457)
+//  1. It serves exactly the routes in [Routes]. Except for proxies, all errors are problem documents (RFC 9457)
 //     with the fields of [api.Problem].
 //  2. Every response has an X-Request-Id, which is also in problem documents. The only exceptions
 //     are malformed HTTP requests, which net/http rejects itself.

@@ -103,6 +103,8 @@ func (node *testNode) checkResponse(t *testing.T, method, target string, body []
 	testutil.Equal(t, "has a request id", r.Header.Get(api.HeaderRequestID) != "", true)
 	failed := r.StatusCode >= 300 && r.StatusCode != http.StatusNotModified
 	switch media := r.Header.Get("Content-Type"); {
+	case r.StatusCode < 500 && strings.HasPrefix(u.Path, checkPath):
+		testutil.Equal(t, "the lines of "+r.body, strings.Count(r.body, "\n"), 1)
 	case r.StatusCode >= 500, failed && media != api.MediaProblem:
 		t.Errorf("got %s %s, want a result or a problem with the request", r.Status, r.body)
 	case media == api.MediaProblem:

@@ -27,6 +27,12 @@ func (node *testNode) callRoute(r Route, policy string, headers ...string) respo
 	path := strings.NewReplacer("policies/{name}", "policies/"+policy, "{name}", "nobody", "{id}", "1").Replace(r.Path)
 	body := fmt.Sprintf(`{"policy":%q,"key":"k"}`, policy)
 	switch r.Name {
+	case "check":
+		path = checkPath + policy
+		if len(headers) > 0 {
+			all := strings.NewReplacer("Authorization: ", "", "Bearer ", "").Replace(strings.Join(headers, ", "))
+			headers = []string{api.HeaderToken + ": " + all}
+		}
 	case "events":
 		path += "?follow=false"
 	case "traffic", "denials":
@@ -81,7 +87,9 @@ func TestEveryRouteChecksTheRole(t *testing.T) {
 				testutil.Equal(t, what, got.access(), "accepted")
 			} else {
 				testutil.Equal(t, what, got.access(), "Forbidden")
-				testutil.Contains(t, what, got.body, "needs the "+string(r.Role)+" role")
+				if !r.forProxies() { // end users see no details
+					testutil.Contains(t, what, got.body, "needs the "+string(r.Role)+" role")
+				}
 			}
 		}
 	}
@@ -104,8 +112,12 @@ func TestEveryRouteKeepsATenantInItsNamespaces(t *testing.T) {
 			continue
 		}
 		exists, missing := call("other/api"), call("other/nil")
-		testutil.Contains(t, r.Name+" in another namespace", exists.body, `"status":403`)
-		testutil.Contains(t, r.Name+" without a namespace", call("api").body, `"status":403`)
+		forbidden := `"status":403`
+		if r.forProxies() {
+			forbidden = "(forbidden)"
+		}
+		testutil.Contains(t, r.Name+" in another namespace", exists.body, forbidden)
+		testutil.Contains(t, r.Name+" without a namespace", call("api").body, forbidden)
 		// The response must not reveal whether the policy exists.
 		what := r.Name + " for a missing policy"
 		testutil.Equal(t, what, missing.StatusCode, exists.StatusCode)
