@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -58,16 +59,23 @@ func (r *run) bare(ctx context.Context) error {
 	if err := eventually(ctx, "the bare handler", listens); err != nil {
 		return err
 	}
-	return r.wrk(ctx, "bare", "http://"+addr)
+	return r.wrk(ctx, "bare", "http://"+addr+"/v1/take", jsonTake)
 }
 
-// takes prepares all requests in advance, so that wrk needs little processor time.
-const takes = `
+// Lua expressions for the request of key number i.
+const (
+	jsonTake = `wrk.format("POST", nil, {["Content-Type"] = "application/json"},
+      string.format('{"policy":"` + mainPolicy + `","key":"bench:key:%010d"}', i - 1))`
+	proxyCheck = `wrk.format("GET", nil,
+      {["X-Forwarded-For"] = string.format("10.%d.%d.%d", i / 65536, i / 256 % 256, i % 256)})`
+)
+
+// wrkScript prepares all requests in advance, so that wrk needs little processor time.
+const wrkScript = `
 local requests, at = {}, 0
 function init(args)
   for i = 1, tonumber(args[1]) do
-    requests[i] = wrk.format("POST", nil, {["Content-Type"] = "application/json"},
-      string.format('{"policy":"` + mainPolicy + `","key":"bench:key:%010d"}', i - 1))
+    requests[i] = REQUEST
   end
 end
 function request()
@@ -81,17 +89,17 @@ var (
 	wrkBad  = regexp.MustCompile(`Non-2xx or 3xx responses: \d+|Socket errors: .*`)
 )
 
-// wrk sends JSON takes to a URL.
-func (r *run) wrk(ctx context.Context, name, url string) error {
+// wrk sends one kind of request to a URL.
+func (r *run) wrk(ctx context.Context, name, url, request string) error {
 	script := filepath.Join(r.lab.dir, "takes.lua")
-	if err := os.WriteFile(script, []byte(takes), 0o600); err != nil {
+	if err := os.WriteFile(script, []byte(strings.Replace(wrkScript, "REQUEST", request, 1)), 0o600); err != nil {
 		return err
 	}
 	defer r.profile(ctx, name)()
 	warmUp := max(time.Second, r.duration/5)
 	for i, d := range []time.Duration{warmUp, max(time.Second, r.duration)} { // wrk knows whole seconds
 		out, err := output(ctx, "wrk", "-t", "2", "-c", strconv.Itoa(callers), "-d", fmt.Sprintf("%.0fs", d.Seconds()),
-			"-s", script, url+"/v1/take", "--", strconv.Itoa(r.keys))
+			"-s", script, url, "--", strconv.Itoa(r.keys))
 		if err != nil {
 			return err
 		}

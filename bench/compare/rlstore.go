@@ -134,7 +134,10 @@ func (r *run) strict(ctx context.Context, urls []string) error {
 			return err
 		}
 	}
-	return r.singleTakes(ctx, urls, "rlstore")
+	if err := r.singleTakes(ctx, urls, "rlstore"); err != nil {
+		return err
+	}
+	return r.wrk(ctx, "rlstore check", urls[0]+"/v1/check/"+mainPolicy, proxyCheck)
 }
 
 // deferred measures three nodes that don't wait for the disk.
@@ -161,7 +164,7 @@ func (r *run) singleTakes(ctx context.Context, urls []string, name string) error
 	if err := r.drive(ctx, name+" resp", port, r.load(callers, 1)); err != nil {
 		return err
 	}
-	return r.wrk(ctx, name+" json", urls[0])
+	return r.wrk(ctx, name+" json", urls[0]+"/v1/take", jsonTake)
 }
 
 // modes measures each mode with quiet keys, and with one key that the Go client decides from memory.
