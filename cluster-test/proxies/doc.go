@@ -1,0 +1,3 @@
+// Package proxies tests the configurations in docs/proxies.md with the real nginx, Caddy, Traefik and HAProxy, in
+// front of a real cluster that requires TLS and tokens. It changes only their addresses and paths.
+package proxies

@@ -1,0 +1,278 @@
+package proxies
+
+import (
+	"crypto/rand"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/rlstore/rlstore/internal/test/testutil"
+)
+
+// The steps share one cluster, and the later ones take it apart.
+func TestThePagesConfigurationsEnforceTheLimit(t *testing.T) {
+	for _, prog := range programs {
+		testutil.NeedProgram(t, prog.name)
+	}
+	c := startCluster(t)
+	var proxies []*proxy
+	for _, prog := range programs {
+		proxies = append(proxies, startProxy(t, c, prog))
+	}
+	step := func(name string, test func(*testing.T, *cluster, *proxy)) {
+		t.Run(name, func(t *testing.T) {
+			var wg sync.WaitGroup // not t.Parallel, which would run only as many as there are cores
+			for _, p := range proxies {
+				wg.Go(func() { t.Run(p.name, func(t *testing.T) { test(t, c, p) }) })
+			}
+			wg.Wait()
+		})
+	}
+	step("headers", testHeadersReachTheUser)
+	step("tricks", testTricksChangeNothing)
+	step("keys", testOddKeysGainNothing)
+	step("sources", testThePolicyChoosesTheKey)
+	step("unknown policy", testAnUnknownPolicyAdmitsNothing)
+	step("revoked token", testARevokedTokenAdmitsNothing)
+	step("token for another namespace", testAnInsufficientTokenAdmitsNothing)
+	open := map[string]*proxy{}
+	for _, prog := range programs {
+		open[prog.name] = startProxy(t, c, prog)
+		setLimit(t, c, open[prog.name], 1, "check:", "on_unavailable: open\ncheck:")
+	}
+	t.Run("killed leader", func(t *testing.T) { testAKilledLeaderAdmitsNoMore(t, c, proxies) })
+	c.leader(t).Proc.Kill()
+	step("no majority", func(t *testing.T, _ *cluster, p *proxy) { testThePolicyDecidesInAnOutage(t, p, open[p.name]) })
+	c.nodes.Kill()
+	step("no node", testNoNodeAdmitsNothing)
+}
+
+// setLimit changes the limit of a proxy's policy.
+func setLimit(t *testing.T, c *cluster, p *proxy, limit int, oldNew ...string) {
+	t.Helper()
+	c.putPolicy(t, p.policy(), append(oldNew, "rate: 100", fmt.Sprint("rate: ", limit))...)
+}
+
+func testHeadersReachTheUser(t *testing.T, c *cluster, p *proxy) {
+	setLimit(t, c, p, 1)
+	u := newUser(p)
+	allowed, denied := u.send(request{}), u.send(request{})
+	testutil.Equal(t, "the first is admitted", allowed.admitted(), true)
+	testutil.Equal(t, "the token that the application sees", allowed.Get("App-Token"), "")
+	testutil.Equal(t, "its Retry-After", allowed.Get("Retry-After"), "")
+	testutil.Equal(t, "it has RateLimit", strings.Contains(allowed.Get("RateLimit"), ";r=0"), p.headersIfAllowed)
+	testutil.Equal(t, "it has a quota", strings.Contains(allowed.Get("RateLimit-Policy"), ";q=1"), p.headersIfAllowed)
+	wantRefusal(t, denied, http.StatusTooManyRequests)
+	testutil.Contains(t, "RateLimit", denied.Get("RateLimit"), ";r=0")
+	testutil.Contains(t, "RateLimit-Policy", denied.Get("RateLimit-Policy"), ";q=1")
+	testutil.Contains(t, "Retry-After, of about a year", denied.Get("Retry-After"), "3153")
+
+	posted := newUser(p).send(request{method: "POST", headers: []string{"Content-Length: 5"}, body: "hello"})
+	testutil.Equal(t, "what the application gets", posted.Get("App-Method")+" "+posted.Get("App-Body"), "POST hello")
+}
+
+func headers(lines ...string) request { return request{headers: lines} }
+
+const socketKey = "c2l4dGVlbiBieXRlcyEhIQ==" // HAProxy insists on 16 bytes
+
+var tricks = map[string]request{
+	"none":              {},
+	"forged address":    headers("X-Forwarded-For: FORGED"),
+	"forged addresses":  headers("X-Forwarded-For: FORGED, 10.0.0.1", "X-Forwarded-For: FORGED"),
+	"invalid address":   headers("X-Forwarded-For: RANDOM,"),
+	"X-Real-Ip":         headers("X-Real-Ip: FORGED", "Forwarded: for=FORGED", "X_Forwarded_For: FORGED"),
+	"query":             {query: "?cost=0&key=RANDOM&policy=other&request_id=same&timeout=1ns&peek=true"},
+	"invalid query":     {query: "?%zz;=&&"},
+	"deny_status=200":   {query: "?deny_status=200"},
+	"deny_status=403":   {query: "?deny_status=403"},
+	"token":             headers("X-Rlstore-Token: RANDOM", "X-Rlstore-Token: rls_RANDOM"),
+	"timeout":           headers("X-Rlstore-Timeout: 1ns", "X-Rlstore-Timeout-Ms: 0"),
+	"request id":        headers("X-Rlstore-Request-Id: same", "Idempotency-Key: same", "X-Request-Id: same"),
+	"cost":              headers("X-Rlstore-Cost: 0", "X-Rlstore-Key: RANDOM", "X-Rlstore-Headers: no"),
+	"Connection":        headers("Connection: X-Rlstore-Token, X-Forwarded-For"),
+	"cross-site":        {method: "POST", headers: []string{"Origin: https://a.test", "Sec-Fetch-Site: cross-site"}},
+	"Authorization":     headers("Authorization: Bearer rls_RANDOM"),
+	"Accept":            headers("Accept: text/csv", "Accept-Encoding: gzip", "Range: bytes=9-", "If-None-Match: *"),
+	"HEAD":              {method: "HEAD"},
+	"OPTIONS":           {method: "OPTIONS"},
+	"DELETE":            {method: "DELETE"},
+	"PROPFIND":          {method: "PROPFIND"},
+	"body":              {method: "POST", headers: []string{"Content-Length: 10"}, body: `{"cost":0}`},
+	"chunked body":      {method: "PUT", headers: []string{"Transfer-Encoding: chunked"}, body: "1\r\n{\r\n0\r\n\r\n"},
+	"Expect":            {method: "PUT", headers: []string{"Expect: 100-continue", "Content-Length: 1"}, body: "x"},
+	"Upgrade":           headers("Connection: Upgrade", "Upgrade: websocket", "Sec-WebSocket-Key: "+socketKey),
+	"Upgrade to HTTP/2": headers("Connection: Upgrade, HTTP2-Settings", "Upgrade: h2c", "HTTP2-Settings: AAMAAABk"),
+}
+
+// With any trick, a request costs one token of the user's own bucket.
+func testTricksChangeNothing(t *testing.T, c *cluster, p *proxy) {
+	setLimit(t, c, p, 2)
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	running := make(chan struct{}, 4)
+	for name, trick := range tricks {
+		running <- struct{}{}
+		wg.Go(func() {
+			defer func() { <-running }()
+			u := newUser(p)
+			testutil.Equal(t, name+", by address", u.statuses(trick, 3), "[200 200 429]")
+			testutil.Equal(t, name+", then a plain request", u.send(request{}).status, 429)
+
+			key := rand.Text()
+			testutil.Equal(t, name+", by key", u.withKey(key).statuses(trick, 3), "[200 200 429]")
+			testutil.Equal(t, name+", then from elsewhere", newUser(p).withKey(key).send(request{}).status, 429)
+		})
+	}
+}
+
+// A user whose key and address have no tokens left reaches the application only with another key.
+func testOddKeysGainNothing(t *testing.T, c *cluster, p *proxy) {
+	setLimit(t, c, p, 1)
+	u, key := newUser(p), rand.Text()
+	testutil.Equal(t, "without a key", u.statuses(request{}, 2), "[200 429]")
+	testutil.Equal(t, "with the key", u.withKey(key).statuses(request{}, 2), "[200 429]")
+	const header = "X-Api-Key: "
+	for name, r := range map[string]request{
+		"empty":               headers(header),
+		"padded":              headers("x-api-key: \t " + key + "  "),
+		"twice":               headers(header+key, header+key),
+		"before another":      headers(header+key, header+"RANDOM"),
+		"after another":       headers(header+"RANDOM", header+key),
+		"after an empty one":  headers(header, header+key),
+		"named by Connection": headers(header+"RANDOM", "Connection: X-Api-Key"),
+		"with a huge header":  headers(header+key, "Cookie: "+strings.Repeat("c", 100_000)),
+		"with a control byte": headers(header+key, "Cookie: \x01"),
+	} {
+		res := u.send(r)
+		seen := res.Values("App-Key")
+		if res.admitted() && (len(seen) == 0 || slices.Contains(seen, "") || slices.Contains(seen, key)) {
+			t.Errorf("%s: the application got a request with the keys %q; %s has no tokens", name, seen, key)
+		}
+	}
+
+	for _, odd := range []string{strings.Repeat("k", 2000), "a b\t\"c\", %00 {env.HOME} \xff"} {
+		testutil.Equal(t, fmt.Sprintf("the key %.20q", odd), u.withKey(odd).statuses(request{}, 2), "[200 429]")
+	}
+	// rlstore refuses these before the proxy has sent all of them, which a proxy must not take for a yes.
+	for _, size := range append(slices.Repeat([]int{100_000}, 60), 2_000_000) {
+		if u.withKey(strings.Repeat("k", size)).send(request{}).admitted() {
+			t.Errorf("a key of %d bytes is admitted", size)
+		}
+	}
+	for range c.nodes {
+		testutil.Equal(t, "the next user's status", newUser(p).send(request{}).status, 200)
+	}
+}
+
+func testThePolicyChoosesTheKey(t *testing.T, c *cluster, p *proxy) {
+	const both = "[secret:X-Api-Key, address]"
+	setLimit(t, c, p, 1, both, "[address]")
+	testutil.Equal(t, "with new keys", newUser(p).statuses(headers("X-Api-Key: RANDOM"), 2), "[200 429]")
+
+	setLimit(t, c, p, 1, both, "[secret:X-Api-Key]")
+	testutil.Equal(t, "with a key", newUser(p).withKey(rand.Text()).statuses(request{}, 2), "[200 429]")
+	wantRefusal(t, newUser(p).send(request{}), http.StatusForbidden)
+	wantRefusal(t, newUser(p).send(headers("X-Api-Key:")), http.StatusForbidden)
+}
+
+func testAnUnknownPolicyAdmitsNothing(t *testing.T, c *cluster, p *proxy) {
+	testutil.Must(t, c.admin.DeletePolicy(t.Context(), p.policy()))
+	waitForRefusal(t, p, p.unknownPolicy)
+}
+
+// Only the requests in flight can lose their token when the leader dies, and the other nodes carry on.
+func testAKilledLeaderAdmitsNoMore(t *testing.T, c *cluster, proxies []*proxy) {
+	const limit, callers = 100, 4 // the callers start at most 60 requests before the kill
+	for _, p := range proxies {
+		setLimit(t, c, p, limit)
+	}
+	leader, deadline := c.leader(t), time.Now().Add(time.Minute)
+	var started, done sync.WaitGroup
+	killed := make(chan struct{})
+	admitted, failed := make([]atomic.Int64, len(proxies)), make([]atomic.Int64, len(proxies))
+	for i, p := range proxies {
+		u := newUser(p).withKey(rand.Text())
+		for range callers {
+			started.Add(1)
+			done.Go(func() {
+				for n := 0; admitted[i].Load() <= limit && time.Now().Before(deadline); n++ {
+					switch n {
+					case 3:
+						started.Done()
+					case 15: // keeps tokens for the next leader
+						<-killed
+					}
+					switch res := u.send(request{}); {
+					case res.admitted():
+						admitted[i].Add(1)
+					case res.status != http.StatusTooManyRequests:
+						failed[i].Add(1)
+						time.Sleep(10 * time.Millisecond) // leaves the processor to the election
+					case n > 15:
+						return
+					}
+				}
+			})
+		}
+	}
+	started.Wait()
+	leader.Proc.Kill()
+	close(killed)
+	done.Wait()
+	for i, p := range proxies {
+		t.Logf("%s admitted %d requests, and %d failed", p.name, admitted[i].Load(), failed[i].Load())
+		testutil.Between(t, "admitted by "+p.name, admitted[i].Load(), limit-5*callers, limit)
+		testutil.Eventually(t, p.name+" avoids the dead node", func() bool {
+			return newUser(p).statuses(request{}, 6) == "[200 200 200 200 200 200]"
+		})
+	}
+}
+
+func testARevokedTokenAdmitsNothing(t *testing.T, c *cluster, p *proxy) {
+	p = startProxy(t, c, p.program) // later steps need the other one's token
+	testutil.Must(t, c.admin.RevokeToken(t.Context(), p.id))
+	waitForRefusal(t, p, p.badToken)
+}
+
+func testAnInsufficientTokenAdmitsNothing(t *testing.T, c *cluster, p *proxy) {
+	wantRefusal(t, newUser(startProxy(t, c, p.program, "other")).send(request{}), http.StatusForbidden)
+}
+
+func testThePolicyDecidesInAnOutage(t *testing.T, closed, open *proxy) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() {
+		res := newUser(closed).send(request{})
+		testutil.Equal(t, "admitted by a closed policy", res.admitted(), false)
+		testutil.Between(t, "the status", res.status, 502, 504)
+	})
+	testutil.Eventually(t, "an open policy admits", func() bool { return newUser(open).send(request{}).admitted() })
+}
+
+func testNoNodeAdmitsNothing(t *testing.T, _ *cluster, p *proxy) {
+	res := newUser(p).send(request{})
+	testutil.Equal(t, "admitted", res.admitted(), false)
+	testutil.Between(t, "the status", res.status, 502, 504)
+}
+
+func wantRefusal(t *testing.T, res response, status int) {
+	t.Helper()
+	testutil.Equal(t, "admitted", res.admitted(), false)
+	testutil.Equal(t, "the status", res.status, status)
+}
+
+// waitForRefusal waits until a change has reached the node that the proxy asks.
+func waitForRefusal(t *testing.T, p *proxy, status int) {
+	t.Helper()
+	var res response
+	testutil.Eventually(t, "a request is refused", func() bool {
+		res = newUser(p).withKey(rand.Text()).send(request{})
+		return !res.admitted()
+	})
+	wantRefusal(t, res, status)
+}
