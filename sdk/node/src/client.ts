@@ -1,0 +1,213 @@
+import { Batcher } from "./batcher.js";
+import { Cluster, type Repeat } from "./cluster.js";
+import { openDecision, toDecision, toState } from "./decision.js";
+import type { Decision, Refund, State, WireDecision, WireState } from "./decision.js";
+import type { ConnectionOptions } from "./endpoint.js";
+import { DeniedError, isOutage, NotAppliedError, RlstoreError, throttledWarning } from "./errors.js";
+import { Hold, type Permit, type Reservation } from "./hold.js";
+import { type ChargeOptions, type CostOptions, encode, encodeCommit, type KeyOptions } from "./request.js";
+
+export interface ClientOptions extends ConnectionOptions {
+  /** The URLs of the nodes. The client uses no others, so list several. */
+  endpoints: readonly string[];
+  /** How long a call may take, with its retries; 5000 by default. */
+  timeoutMs?: number;
+  /** What a take does if the cluster is unavailable: `closed` (default) throws, and `open` allows it. */
+  onUnavailable?: "closed" | "open";
+  /** Gets the errors that no caller sees, such as those of takes that fail open. By default, they become warnings. */
+  onError?: (error: RlstoreError) => void;
+}
+
+export interface TakeOptions extends ChargeOptions {
+  /** Ask for the `RateLimit` headers in {@link Decision.headers}. */
+  headers?: boolean;
+}
+
+export interface TakeRequest extends ChargeOptions {
+  policy: string;
+  key: string;
+}
+
+export interface HoldOptions extends CostOptions {
+  /** How long the reservation or permit outlives this process if that dies; 30000 by default. */
+  ttlMs?: number;
+}
+
+/** A client of an rlstore cluster. Share one in your process, so that it can combine takes into batches. */
+export class Client {
+  /** {@link ClientOptions.onError}, for middleware. */
+  readonly onError: (error: RlstoreError) => void;
+
+  readonly #cluster: Cluster;
+  readonly #batcher: Batcher;
+  readonly #failOpen: boolean;
+  #inFlight = 0;
+  #closing?: Promise<void>;
+  #onIdle?: () => void;
+
+  constructor(options: ClientOptions) {
+    const { endpoints, timeoutMs = 5000, onUnavailable = "closed", onError = throttledWarning() } = options;
+    if (!Array.isArray(endpoints) || !endpoints.length) throw new TypeError("endpoints must be a list of URLs");
+    if (!Number.isFinite(timeoutMs) || timeoutMs < 1) throw new TypeError("timeoutMs must be a number, at least 1");
+    if (!["closed", "open"].includes(onUnavailable)) throw new TypeError('onUnavailable must be "closed" or "open"');
+    this.#cluster = new Cluster(endpoints, timeoutMs, options);
+    this.#batcher = new Batcher(this.#cluster);
+    this.#failOpen = onUnavailable === "open";
+    this.onError = onError;
+  }
+
+  /** Charges a key, if it has enough tokens. A denial is not an error: check `allowed`. */
+  take(policy: string, key: string, options: TakeOptions = {}): Promise<Decision> {
+    return this.#track(() => {
+      const json = encode(policy, key, options);
+      const attempt = (timeoutMs: number) => this.#batcher.take(json, options.headers ?? false, timeoutMs);
+      const decision = this.#cluster.retry(repeatOf(options), attempt);
+      return this.#failOpen ? decision.catch((error) => this.#allowInOutage(error)) : decision;
+    });
+  }
+
+  /**
+   * Returns a decision or an error for each take. With `atomic`, either all takes are charged or none; their keys then
+   * need the same `{tag}`.
+   */
+  async takeBatch(takes: readonly TakeRequest[], { atomic = false } = {}): Promise<(Decision | RlstoreError)[]> {
+    if (!atomic || takes.length === 0) {
+      return Promise.all(takes.map((take) => this.take(take.policy, take.key, take).catch(asResult)));
+    }
+    const decisions = this.#track(() => {
+      const requests = takes.map((take) => encode(take.policy, take.key, take));
+      return this.#cluster
+        .retry(repeatOf(...takes), (timeoutMs) => this.#batcher.takeAtomically(requests, timeoutMs))
+        .catch((error) => takes.map(() => this.#allowInOutage(error)));
+    });
+    return decisions.catch((error) => takes.map(() => asResult(error)));
+  }
+
+  /** Returns a key's state without charging it. */
+  peek(policy: string, key: string, { anonymous }: KeyOptions = {}): Promise<State> {
+    return this.#track(async () => {
+      const json = encode(policy, key, { anonymous, requestId: false });
+      return toState(await this.#cluster.call("/v1/peek", json, "read-only"));
+    });
+  }
+
+  /** Gives tokens back. */
+  refund(policy: string, key: string, options: ChargeOptions = {}): Promise<Refund> {
+    return this.#track(async () => {
+      const json = encode(policy, key, options);
+      const wire = await this.#cluster.call<WireState & { refunded: number }>("/v1/refund", json, repeatOf(options));
+      return { ...toState(wire), refunded: wire.refunded };
+    });
+  }
+
+  /** Fills a key's bucket. The token needs the role `write`. */
+  reset(policy: string, key: string, { anonymous }: KeyOptions = {}): Promise<void> {
+    return this.#track(async () => {
+      await this.#cluster.call("/v1/reset", encode(policy, key, { anonymous, requestId: false }), "unsafe");
+    });
+  }
+
+  /**
+   * Charges an estimated cost, and runs `work`, which commits the real cost. If it returns without a commit, the
+   * estimate stays charged. If it throws before a commit, the estimate is given back.
+   *
+   * @throws {DeniedError} if the key has too few tokens.
+   */
+  withReservation<T>(
+    policy: string,
+    key: string,
+    options: HoldOptions,
+    work: (reservation: Reservation) => T | Promise<T>,
+  ): Promise<T> {
+    return this.#track(async () => {
+      const { hold, decision } = await this.#hold("/v1/reservations", policy, key, options);
+      const commits: Promise<void>[] = [];
+      const send: Reservation["commit"] = async (cost) => hold.end("commit", encodeCommit(cost));
+      const commit: Reservation["commit"] = (cost) => {
+        const call = send(cost);
+        commits.push(call);
+        return call;
+      };
+      let threw = false;
+      try {
+        return await work({ decision, signal: hold.signal, commit });
+      } catch (error) {
+        threw = true;
+        throw error;
+      } finally {
+        const committed = (await Promise.allSettled(commits)).some(({ status }) => status === "fulfilled");
+        // If a commit has failed, the work was still done, so its tokens must not come back.
+        if (threw && commits.length === 0) await hold.end("cancel").catch(this.onError);
+        else if (!committed) await send(options.costs ?? options.cost ?? 1).catch(this.onError);
+      }
+    });
+  }
+
+  /**
+   * Runs `work` with a permit of the policy's concurrency limit.
+   *
+   * @throws {DeniedError} if all permits are in use.
+   */
+  withPermit<T>(
+    policy: string,
+    key: string,
+    options: HoldOptions,
+    work: (permit: Permit) => T | Promise<T>,
+  ): Promise<T> {
+    return this.#track(async () => {
+      const { hold, decision } = await this.#hold("/v1/permits", policy, key, options);
+      try {
+        return await work({ decision, signal: hold.signal });
+      } finally {
+        await hold.end("release").catch(this.onError);
+      }
+    });
+  }
+
+  /** Waits for the calls in flight, including reservations and permits, and disconnects. Later calls fail. */
+  close(): Promise<void> {
+    this.#closing ??= new Promise<void>((resolve) => {
+      if (this.#inFlight === 0) resolve();
+      else this.#onIdle = resolve;
+    }).then(() => this.#cluster.close());
+    return this.#closing;
+  }
+
+  async #track<T>(call: () => Promise<T>): Promise<T> {
+    if (this.#closing) throw new NotAppliedError("closed", "the client is closed");
+    this.#inFlight++;
+    try {
+      return await call();
+    } finally {
+      if (--this.#inFlight === 0) this.#onIdle?.();
+    }
+  }
+
+  #allowInOutage(error: unknown): Decision {
+    if (!(this.#failOpen && error instanceof RlstoreError && isOutage(error))) throw error;
+    this.onError(error);
+    return openDecision();
+  }
+
+  async #hold(path: string, policy: string, key: string, { cost, costs, anonymous, ttlMs = 30_000 }: HoldOptions) {
+    type Answer = WireDecision & { reservation_id?: string; permit_id?: string };
+    const since = performance.now();
+    const json = encode(policy, key, { cost, costs, anonymous }, ttlMs);
+    const wire = await this.#cluster.call<Answer>(path, json, "idempotent");
+    const decision = toDecision(wire);
+    if (!decision.allowed) throw new DeniedError(decision);
+    const id = wire.reservation_id ?? wire.permit_id;
+    const hold = new Hold(this.#cluster, id && `${path}/${id}`, ttlMs);
+    await hold.start(since);
+    return { hold, decision };
+  }
+}
+
+function repeatOf(...calls: ChargeOptions[]): Repeat {
+  return calls.some((call) => call.requestId === false) ? "unsafe" : "idempotent";
+}
+
+function asResult(error: unknown): RlstoreError {
+  if (error instanceof RlstoreError) return error;
+  throw error;
+}

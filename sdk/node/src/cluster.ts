@@ -1,0 +1,87 @@
+import { setTimeout as sleep } from "node:timers/promises";
+import { type Attempt, type ConnectionOptions, Endpoint } from "./endpoint.js";
+import { NotAppliedError, OutcomeUnknownError, RlstoreError } from "./errors.js";
+
+const ATTEMPT_MS = 1000; // then the node may be frozen, and another one gets a chance
+const MIN_ATTEMPT_MS = 100; // a shorter retry would likely turn "not applied" into "unknown"
+const MAX_PAUSE_MS = 250; // between attempts; short, so that calls go on soon after an election
+const AVOID_MS = 10_000;
+
+/** What it means to send a call twice: it has no effect at all, has its effect once, or may have it twice. */
+export type Repeat = "read-only" | "idempotent" | "unsafe";
+
+/** Chooses endpoints, and retries. It starts with a random endpoint, to spread clients, and stays while that works. */
+export class Cluster {
+  readonly #endpoints: Endpoint[];
+  readonly #timeoutMs: number;
+  #current: Endpoint;
+
+  constructor(urls: readonly string[], timeoutMs: number, options: ConnectionOptions) {
+    this.#endpoints = urls.map((url) => new Endpoint(url, options));
+    this.#current = this.#endpoints[Math.floor(Math.random() * urls.length)]!;
+    this.#timeoutMs = timeoutMs;
+  }
+
+  /** Sends a request, with retries. */
+  call<T>(path: string, body: string, repeat: Repeat): Promise<T> {
+    return this.retry(repeat, (timeoutMs) => this.post<T>({ path, body, timeoutMs }));
+  }
+
+  /** Sends a request once. If that fails because of the node, the next request goes to another one. */
+  async post<T>(attempt: Attempt): Promise<T> {
+    const endpoint = this.#current;
+    try {
+      return await endpoint.post<T>(attempt);
+    } catch (error) {
+      if (error instanceof RlstoreError && error.retryable) {
+        if (error.code === "unavailable" || error.code === "tls") endpoint.avoidUntil = performance.now() + AVOID_MS;
+        if (endpoint === this.#current) this.moveOn();
+      }
+      throw error;
+    }
+  }
+
+  /** Switches to the next endpoint that isn't avoided, or else to the one that failed longest ago. */
+  moveOn(): void {
+    const next = this.#endpoints.indexOf(this.#current) + 1;
+    const inTurn = [...this.#endpoints.slice(next), ...this.#endpoints.slice(0, next)];
+    const now = performance.now();
+    this.#current = inTurn.reduce((best, each) => (best.avoidUntil > Math.max(now, each.avoidUntil) ? each : best));
+  }
+
+  /** Repeats `attempt` until it succeeds, fails for good, or the time is up. */
+  async retry<T>(repeat: Repeat, attempt: (timeoutMs: number) => Promise<T>): Promise<T> {
+    const deadline = performance.now() + this.#timeoutMs;
+    let timeoutMs = Math.min(ATTEMPT_MS, this.#timeoutMs);
+    let unknown = false; // once an attempt may have been applied, no later refusal can rule that out
+    for (let failures = 1; ; failures++) {
+      try {
+        return await attempt(timeoutMs);
+      } catch (error) {
+        if (!(error instanceof RlstoreError)) throw error;
+        unknown ||= error.outcome === "unknown" && repeat !== "read-only";
+        const pauseMs = Math.min(5 * 2 ** failures, MAX_PAUSE_MS);
+        // Round numbers let takes that failed together share a batch again.
+        const leftMs = Math.floor((deadline - performance.now() - pauseMs) / MIN_ATTEMPT_MS) * MIN_ATTEMPT_MS;
+        const wrongCa = error.code === "tls" && failures >= this.#endpoints.length;
+        if (!error.retryable || wrongCa || leftMs <= 0 || (unknown && repeat === "unsafe")) {
+          throw withOutcome(error, unknown);
+        }
+        timeoutMs = Math.min(ATTEMPT_MS, leftMs);
+        await sleep(pauseMs);
+      }
+    }
+  }
+
+  close(): void {
+    for (const endpoint of this.#endpoints) endpoint.close();
+  }
+}
+
+function withOutcome(error: RlstoreError, unknown: boolean): RlstoreError {
+  if (unknown === (error.outcome === "unknown")) return error;
+  const options = { retryable: error.retryable, cause: error };
+  return unknown
+    ? new OutcomeUnknownError(error.code, `${error.message}; an earlier attempt may have been applied`, options)
+    : new NotAppliedError(error.code, error.message, options);
+}

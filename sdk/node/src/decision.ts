@@ -1,0 +1,76 @@
+/** The state of one limit of a key. */
+export interface LimitState {
+  limit: number;
+  /** Whole tokens left. */
+  remaining: number;
+  /** Time until the same take would be allowed; 0 if it was allowed. */
+  retryAfterMs: number;
+  /** Time until the bucket is full. */
+  resetAfterMs: number;
+}
+
+/** The state of a key. If its policy has several limits, the fields describe the one that is closest to denying. */
+export interface State extends LimitState {
+  /** What decided. With `open` and `off`, nothing was counted, and `limit` may be 0. */
+  source: "store" | "overflow" | "lease" | "soft" | "local" | "open" | "off" | "override";
+  /** Each limit, if the policy has several. */
+  limits: (LimitState & { name: string })[];
+}
+
+/** The answer to a take. */
+export interface Decision extends State {
+  allowed: boolean;
+  /** The take would have been denied, but the policy's enforcement is `shadow`. It was not charged. */
+  shadowed: boolean;
+  /** The cluster had seen the request id before, so this is the original decision. */
+  duplicate: boolean;
+  /** Headers for your own response: `Retry-After` if denied, and the `RateLimit` headers if you asked for them. */
+  headers: Record<string, string>;
+}
+
+/** The answer to a refund. */
+export interface Refund extends State {
+  /** Less than the cost if the bucket became full. */
+  refunded: number;
+}
+
+interface WireLimit {
+  limit: number;
+  remaining: number;
+  retry_after_ms: number;
+  reset_after_ms: number;
+}
+
+export interface WireState extends WireLimit {
+  source: State["source"];
+  limits?: (WireLimit & { name: string })[];
+}
+
+export interface WireDecision extends WireState {
+  allowed: boolean;
+  shadowed: boolean;
+  duplicate: boolean;
+  headers?: Record<string, string>;
+}
+
+function toLimit(wire: WireLimit): LimitState {
+  const { limit, remaining } = wire;
+  return { limit, remaining, retryAfterMs: wire.retry_after_ms, resetAfterMs: wire.reset_after_ms };
+}
+
+export function toState(wire: WireState): State {
+  const limits = wire.limits?.map((each) => ({ name: each.name, ...toLimit(each) })) ?? [];
+  return Object.assign(toLimit(wire), { source: wire.source, limits });
+}
+
+export function toDecision(wire: WireDecision): Decision {
+  const { allowed, shadowed, duplicate, headers = {} } = wire;
+  if (!allowed) headers["Retry-After"] ??= String(Math.ceil(wire.retry_after_ms / 1000));
+  return Object.assign(toState(wire), { allowed, shadowed, duplicate, headers });
+}
+
+/** Returns the decision of a client that fails open. */
+export function openDecision(): Decision {
+  const noBucket = { limit: 0, remaining: 0, retry_after_ms: 0, reset_after_ms: 0 };
+  return toDecision({ ...noBucket, source: "open", allowed: true, shadowed: false, duplicate: false });
+}

@@ -1,0 +1,72 @@
+import type { Decision } from "./decision.js";
+
+/** Whether a failed call had an effect: `not_applied` means no, and `unknown` means maybe. */
+export type Outcome = "not_applied" | "unknown";
+
+/** Every error of a call. */
+export abstract class RlstoreError extends Error {
+  abstract readonly outcome: Outcome;
+  /** A node's problem code, such as `unknown-policy`, or `unavailable`, `tls`, `bad-response`, `closed` or `denied`. */
+  readonly code: string;
+  /** Whether the same call may succeed later. The client has already retried it. */
+  readonly retryable: boolean;
+
+  constructor(code: string, message: string, options: { retryable?: boolean; cause?: unknown } = {}) {
+    super(message, options);
+    this.code = code;
+    this.retryable = options.retryable ?? false;
+  }
+}
+
+/** The call had no effect. */
+export class NotAppliedError extends RlstoreError {
+  override readonly name: string = "NotAppliedError";
+  readonly outcome = "not_applied";
+}
+
+/** The call may have had its effect. To find out, repeat it with the same `requestId`. */
+export class OutcomeUnknownError extends RlstoreError {
+  override readonly name = "OutcomeUnknownError";
+  readonly outcome = "unknown";
+}
+
+/** A reservation or permit was denied, so its callback didn't run. A denied take is not an error. */
+export class DeniedError extends RlstoreError {
+  override readonly name = "DeniedError";
+  readonly outcome = "not_applied";
+  readonly decision: Decision;
+
+  constructor(decision: Decision) {
+    super("denied", `the limit is reached; retry in ${decision.retryAfterMs} ms`, { retryable: true });
+    this.decision = decision;
+  }
+}
+
+/** A problem document, as nodes send it. */
+export interface Problem {
+  code: string;
+  title: string;
+  detail?: string;
+  outcome: Outcome;
+  retryable: boolean;
+}
+
+export function fromProblem({ code, title, detail, outcome, retryable }: Problem): RlstoreError {
+  const Kind = outcome === "not_applied" ? NotAppliedError : OutcomeUnknownError;
+  return new Kind(code, detail ?? title, { retryable });
+}
+
+/** Reports whether the cluster couldn't decide. A caller over its quota is no outage: its users could cause that. */
+export function isOutage(error: RlstoreError): boolean {
+  return error.retryable && error.code !== "too-many-requests" && error.code !== "tls";
+}
+
+/** Returns a function that emits at most one warning in 10 seconds, because in an outage every call has an error. */
+export function throttledWarning(): (error: RlstoreError) => void {
+  let next = 0;
+  return (error) => {
+    if (performance.now() < next) return;
+    next = performance.now() + 10_000;
+    process.emitWarning(error.message, { type: "RlstoreWarning", code: error.code });
+  };
+}

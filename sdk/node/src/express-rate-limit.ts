@@ -1,0 +1,113 @@
+import { finished } from "node:stream";
+import type { Request, Response } from "express";
+import type { ClientRateLimitInfo, Options, Store } from "express-rate-limit";
+import type { Client } from "./client.js";
+import type { Decision, State } from "./decision.js";
+import { setHeaders } from "./middleware.js";
+import type { KeyOptions } from "./request.js";
+
+/**
+ * Returns options for express-rate-limit that make rlstore its store: `rateLimit(withPolicy(client, "api"))`. The limit
+ * then comes from the policy, and the options `limit` and `windowMs` are ignored.
+ *
+ * A store alone is not enough. The headers would show `limit` and `windowMs`, and `skipFailedRequests` would refund
+ * denied requests, which were never charged. So the store does both of these jobs itself.
+ */
+export function withPolicy(client: Client, policy: string, options: Partial<Options> & KeyOptions = {}) {
+  const { anonymous, ...wanted } = options;
+  const store = new PolicyStore(client, policy, { anonymous }, wanted);
+  const overrides: Partial<Options> = {
+    store,
+    limit: (request, response) => store.limit(request, response),
+    legacyHeaders: false,
+    standardHeaders: false,
+    skipFailedRequests: false,
+    skipSuccessfulRequests: false,
+  };
+  return { ...wanted, ...overrides };
+}
+
+class PolicyStore implements Store {
+  readonly prefix: string; // the policy's name; express-rate-limit reads it to tell stores apart
+
+  readonly #client: Client;
+  readonly #options: KeyOptions;
+  readonly #wanted: Partial<Options>;
+  #current!: { key: string; decision: Decision }; // of the request that express-rate-limit is handling right now
+
+  constructor(client: Client, policy: string, options: KeyOptions, wanted: Partial<Options>) {
+    this.#client = client;
+    this.prefix = policy;
+    this.#options = options;
+    this.#wanted = wanted;
+  }
+
+  async increment(key: string): Promise<ClientRateLimitInfo> {
+    const decision = await this.#client.take(this.prefix, key, { ...this.#options, headers: true });
+    // express-rate-limit denies a request if it has more hits than the limit.
+    const hits = decision.allowed ? Math.max(usedOf(decision), 1) : limitOf(decision) + 1;
+    const select = () => (this.#current = { key, decision });
+    return {
+      resetTime: new Date(Date.now() + waitMsOf(decision)),
+      // express-rate-limit reads this and then calls `limit`, without an await. Nothing else links the two calls.
+      get totalHits() {
+        select();
+        return hits;
+      },
+    };
+  }
+
+  /** Returns the limit of the current request, and prepares its response. */
+  limit(request: Request, response: Response): number {
+    const { key, decision } = this.#current;
+    const headers = headersOf(decision, this.#wanted);
+    setHeaders(headers, (name) => response.getHeader(name), (name, value) => response.setHeader(name, value));
+    if (wasCharged(decision) && (this.#wanted.skipFailedRequests || this.#wanted.skipSuccessfulRequests)) {
+      finished(response, () => void this.#refundIfSkipped(key, request, response).catch(this.#client.onError));
+    }
+    return limitOf(decision);
+  }
+
+  async get(key: string): Promise<ClientRateLimitInfo> {
+    const state = await this.#client.peek(this.prefix, key, this.#options);
+    return { totalHits: usedOf(state), resetTime: new Date(Date.now() + state.resetAfterMs) };
+  }
+
+  async decrement(key: string): Promise<void> {
+    await this.#client.refund(this.prefix, key, this.#options);
+  }
+
+  /** Needs a token with the role `write`. */
+  resetKey(key: string): Promise<void> {
+    return this.#client.reset(this.prefix, key, this.#options);
+  }
+
+  async #refundIfSkipped(key: string, request: Request, response: Response): Promise<void> {
+    const { requestWasSuccessful = () => response.statusCode < 400, ...skip } = this.#wanted;
+    const succeeded = response.writableEnded && (await requestWasSuccessful(request, response));
+    if (succeeded ? skip.skipSuccessfulRequests : skip.skipFailedRequests) await this.decrement(key);
+  }
+}
+
+const limitOf = (state: State) => Math.max(state.limit, 1); // a decision without a bucket has the limit 0
+const usedOf = (state: State) => state.limit - state.remaining;
+const waitMsOf = (decision: Decision) => (decision.allowed ? decision.resetAfterMs : decision.retryAfterMs);
+const wasCharged = ({ allowed, shadowed, source }: Decision) =>
+  allowed && !shadowed && ["store", "overflow", "lease", "soft"].includes(source);
+
+function headersOf(decision: Decision, options: Partial<Options>): Record<string, string> {
+  const { legacyHeaders = true, standardHeaders } = options;
+  const headers: Record<string, string> = {};
+  const copy = (name: string) => decision.headers[name] && (headers[name] = decision.headers[name]);
+  const describe = (prefix: string, resetMs: number) => {
+    if (decision.limit === 0) return;
+    headers[`${prefix}-Limit`] = String(decision.limit);
+    headers[`${prefix}-Remaining`] = String(decision.remaining);
+    headers[`${prefix}-Reset`] = String(Math.ceil(resetMs / 1000));
+  };
+  if (legacyHeaders) describe("X-RateLimit", Date.now() + waitMsOf(decision)); // express-rate-limit sends a Unix time
+  if (standardHeaders === true || standardHeaders === "draft-6") describe("RateLimit", waitMsOf(decision));
+  if (standardHeaders) ["RateLimit", "RateLimit-Policy"].forEach(copy);
+  if (legacyHeaders || standardHeaders) copy("Retry-After");
+  return headers;
+}

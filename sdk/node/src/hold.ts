@@ -1,0 +1,93 @@
+import type { Cluster } from "./cluster.js";
+import type { Decision } from "./decision.js";
+import { OutcomeUnknownError, type RlstoreError } from "./errors.js";
+import type { Costs } from "./request.js";
+
+/** Allows one piece of work under a concurrency limit. */
+export interface Permit {
+  readonly decision: Decision;
+  /** Aborts if the client can't renew in time, so that others may get the permit. Pass it on to your work. */
+  readonly signal: AbortSignal;
+}
+
+/** Tokens that were charged as an estimate. */
+export interface Reservation extends Permit {
+  /** Replaces the estimate with the real cost, which may be 0 or more than the estimate, and ends the reservation. */
+  commit(cost: number | Costs): Promise<void>;
+}
+
+/** A reservation or permit in the cluster, which is renewed until it ends. */
+export class Hold {
+  readonly #cluster: Cluster;
+  readonly #path: string | undefined; // undefined if the cluster holds nothing, because enforcement is off
+  readonly #ttlMs: number;
+  readonly #lost = new AbortController();
+  #renewal?: NodeJS.Timeout;
+  #expiry?: NodeJS.Timeout;
+  #ended = false;
+
+  constructor(cluster: Cluster, path: string | undefined, ttlMs: number) {
+    this.#cluster = cluster;
+    this.#path = path;
+    this.#ttlMs = ttlMs;
+  }
+
+  get signal(): AbortSignal {
+    return this.#lost.signal;
+  }
+
+  /** Starts the renewals. `since` is when the client first asked for the hold, which can't be older than that. */
+  async start(since: number): Promise<void> {
+    if (this.#path === undefined) return;
+    if (performance.now() - since < this.#ttlMs / 2) return this.#schedule(since);
+    // After retries, the hold may have expired, and the work must not start without it.
+    await this.#renew().catch((cause: RlstoreError) => {
+      const message = `it was granted late and may stay charged, but can't be renewed: ${cause.message}`;
+      throw new OutcomeUnknownError(cause.code, message, { retryable: true, cause });
+    });
+  }
+
+  async end(action: "commit" | "cancel" | "release", body = ""): Promise<void> {
+    this.#stop();
+    await this.#call(action, body);
+  }
+
+  async #renew(): Promise<void> {
+    const since = performance.now();
+    await this.#call("renew", JSON.stringify({ ttl: `${this.#ttlMs}ms` }));
+    this.#schedule(since);
+  }
+
+  #schedule(since: number): void {
+    if (this.#ended) return;
+    const leftMs = since + this.#ttlMs - performance.now();
+    const expire = () => this.#lose(new OutcomeUnknownError("unavailable", "no renewal succeeded within the TTL"));
+    clearTimeout(this.#expiry);
+    this.#expiry = setTimeout(expire, Math.max(leftMs, 0));
+    this.#renewIn(Math.max(leftMs / 3, 0));
+  }
+
+  #renewIn(delayMs: number): void {
+    const failed = (error: RlstoreError) => {
+      if (!error.retryable) this.#lose(error);
+      else if (!this.#ended) this.#renewIn(Math.min(this.#ttlMs / 10, 1000));
+    };
+    this.#renewal = setTimeout(() => void this.#renew().catch(failed), delayMs);
+  }
+
+  #lose(reason: RlstoreError): void {
+    if (this.#ended) return;
+    this.#stop();
+    this.#lost.abort(reason);
+  }
+
+  #stop(): void {
+    this.#ended = true;
+    clearTimeout(this.#renewal);
+    clearTimeout(this.#expiry);
+  }
+
+  async #call(action: string, body: string): Promise<void> {
+    if (this.#path !== undefined) await this.#cluster.call(`${this.#path}/${action}`, body, "idempotent");
+  }
+}

@@ -1,0 +1,76 @@
+import type { Client } from "./client.js";
+import { RlstoreError } from "./errors.js";
+import { addressKey } from "./keys.js";
+
+type Getter<Args extends unknown[], T> = (...args: Args) => T | Promise<T>;
+
+/** The options of all middleware. Its functions get the framework's request. */
+export interface MiddlewareOptions<Args extends unknown[]> {
+  policy: string | Getter<Args, string>;
+  /**
+   * Whose bucket to charge. Requests without a key are charged to their address, anonymously. Return a key only
+   * after you have verified it, or callers can invent keys to get new buckets.
+   */
+  key?: Getter<Args, string | null | undefined>;
+  /** Tokens per request; 1 by default. Requests that cost 0 pass without a take. */
+  cost?: number | Getter<Args, number>;
+  /** Lets some requests pass without a take, such as health checks. */
+  skip?: Getter<Args, boolean>;
+}
+
+/** The headers for the response. With `refusal`, the request must not reach its handler. */
+export interface Verdict {
+  headers: Record<string, string>;
+  refusal?: { status: number; body: string };
+}
+
+const QUOTA_EXCEEDED = "https://iana.org/assignments/http-problem-types#quota-exceeded";
+
+/** Returns the function that decides each request, which is the same in every framework. */
+export function limiter<Args extends unknown[]>(
+  client: Client,
+  { policy, key, cost = 1, skip }: MiddlewareOptions<Args>,
+  address: Getter<Args, string | null | undefined>,
+): (...args: Args) => Promise<Verdict> {
+  if (!policy) throw new TypeError("the middleware needs a policy");
+  return async (...args) => {
+    if (await skip?.(...args)) return { headers: {} };
+    const tokens = typeof cost === "function" ? await cost(...args) : cost;
+    if (tokens === 0) return { headers: {} };
+    const identity = await key?.(...args);
+    const bucket = identity || addressKey(await address(...args));
+    if (!bucket) return refuse(400, "The request does not identify its sender");
+    const name = typeof policy === "function" ? await policy(...args) : policy;
+    try {
+      const options = { cost: tokens, anonymous: !identity, headers: true };
+      const { allowed, headers } = await client.take(name, bucket, options);
+      return allowed ? { headers } : refuse(429, "Quota exceeded", headers, QUOTA_EXCEEDED);
+    } catch (error) {
+      if (!(error instanceof RlstoreError)) throw error;
+      client.onError(error);
+      if (error.code === "invalid-request") return refuse(400, "The request has an invalid rate limit key or cost");
+      if (!error.retryable && error.code !== "closed") return refuse(500, "Rate limiting is misconfigured");
+      return refuse(503, "Rate limiting is unavailable; retry later", { "Retry-After": "1" });
+    }
+  };
+}
+
+/** Answers with a problem document (RFC 9457). End users see it, so it names no key or policy. */
+function refuse(status: number, title: string, headers: Verdict["headers"] = {}, type?: string): Verdict {
+  return {
+    headers: { ...headers, "Content-Type": "application/problem+json", "Cache-Control": "no-store" },
+    refusal: { status, body: JSON.stringify({ type, title, status }) },
+  };
+}
+
+/** Calls `set` for each header. The `RateLimit` headers are lists, so they keep what other middleware has set. */
+export function setHeaders(
+  headers: Verdict["headers"],
+  get: (name: string) => string | number | string[] | null | undefined,
+  set: (name: string, value: string) => unknown,
+): void {
+  for (const [name, value] of Object.entries(headers)) {
+    const before = /^RateLimit(-Policy)?$/.test(name) && get(name);
+    set(name, before ? `${String(before)}, ${value}` : value);
+  }
+}

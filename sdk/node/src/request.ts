@@ -1,0 +1,72 @@
+import { randomBytes } from "node:crypto";
+import { NotAppliedError } from "./errors.js";
+
+/** A cost for each limit of a policy, such as `{ tokens: 1200, requests: 1 }`. */
+export type Costs = Record<string, number>;
+
+export interface KeyOptions {
+  /** The key has no identity, for example because it is an address. The policy may have separate limits for it. */
+  anonymous?: boolean;
+}
+
+export interface CostOptions extends KeyOptions {
+  /** Tokens; 1 by default. */
+  cost?: number;
+  costs?: Costs;
+}
+
+export interface ChargeOptions extends CostOptions {
+  /**
+   * Calls with the same id are charged once. By default, each call gets a new one. With `false`, a node can decide
+   * `leased` and `soft` policies from memory, but the client can't retry an attempt whose outcome is unknown.
+   */
+  requestId?: string | false;
+}
+
+/** No valid request is longer. */
+export const MAX_REQUEST_BYTES = 4096;
+
+const idPrefix = randomBytes(12).toString("base64url");
+let idCount = 0;
+
+/**
+ * Returns a request as JSON. Nodes check the values, but JSON of the wrong shape or size would fail a whole batch, so
+ * it is refused here.
+ */
+export function encode(policy: string, key: string, options: ChargeOptions, ttlMs?: number): string {
+  const { cost, costs, anonymous, requestId = idPrefix + (idCount++).toString(36) } = options;
+  check(isText(policy), "the policy's name must be a non-empty string of valid Unicode, up to 512 bytes");
+  check(isText(key), "the key must be a non-empty string of valid Unicode, up to 512 bytes");
+  check(requestId === false || isText(requestId), "requestId must be a string of 1 to 64 bytes, or false");
+  check(cost === undefined || isCount(cost, 1), "cost must be a whole number from 1 to 2^53-1");
+  check(costs === undefined || isCosts(costs), "costs must map the names of limits to whole numbers");
+  check(anonymous === undefined || typeof anonymous === "boolean", "anonymous must be true or false");
+  check(ttlMs === undefined || isCount(ttlMs, 1), "ttlMs must be a whole number from 1 to 86400000");
+  const ttl = ttlMs && `${ttlMs}ms`;
+  const json = JSON.stringify({ policy, key, cost, costs, anonymous, request_id: requestId || undefined, ttl });
+  check(Buffer.byteLength(json) <= MAX_REQUEST_BYTES, "the request is too long; check its key and costs");
+  return json;
+}
+
+/** Returns the body that commits a reservation. */
+export function encodeCommit(cost: number | Costs): string {
+  check(isCount(cost, 0) || isCosts(cost), "the real cost must be a whole number from 0 to 2^53-1, or one per limit");
+  return JSON.stringify(typeof cost === "number" ? { cost } : { costs: cost });
+}
+
+function check(ok: boolean, message: string): void {
+  if (!ok) throw new NotAppliedError("invalid-request", message);
+}
+
+function isText(value: unknown): boolean {
+  return typeof value === "string" && value.length >= 1 && value.length <= 512 && value.isWellFormed();
+}
+
+function isCount(value: unknown, min: number): boolean {
+  return Number.isSafeInteger(value) && (value as number) >= min;
+}
+
+function isCosts(value: unknown): boolean {
+  const entries = typeof value === "object" && value !== null && !Array.isArray(value) ? Object.entries(value) : [];
+  return entries.length > 0 && entries.every(([name, cost]) => isText(name) && isCount(cost, 0));
+}

@@ -1,0 +1,229 @@
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { once } from "node:events";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { createServer } from "node:http";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { text } from "node:stream/consumers";
+import { after, describe, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { addressKey, Client, DeniedError, hashed, NotAppliedError } from "../dist/index.js";
+import { binary, eventually, freeAddress, listen, startNode } from "./node.mjs";
+
+const node = await startNode();
+const { client } = node;
+const daily = (rate, name) => ({ name, rate, per: "24h" });
+await node.send("PUT", "/v1/policies/ten", { limits: [daily(10)] });
+await node.send("PUT", "/v1/policies/two", { limits: [daily(100, "tokens"), daily(5, "requests")] });
+await node.send("PUT", "/v1/policies/jobs", { limits: [{ algorithm: "concurrency", max: 1 }] });
+for (const enforcement of ["shadow", "off"]) {
+  await node.send("PUT", `/v1/policies/${enforcement}`, { limits: [daily(1)], enforcement });
+}
+
+const remaining = async (key) => (await client.peek("ten", key)).remaining;
+
+/** Returns a client that talks to the node through `relay`, which gets a function that forwards the request. */
+async function relayed(t, relay, options) {
+  const server = createServer(async (request, response) => {
+    const body = JSON.parse((await text(request)) || "{}");
+    const answer = await relay(() => node.send("POST", request.url, body), response, request);
+    if (answer) response.end(JSON.stringify(answer));
+  });
+  const client = new Client({ endpoints: [`http://${await listen(server)}`], ...options });
+  t.after(() => client.close().then(() => server.close()));
+  return client;
+}
+
+function refuse(response, status, code) {
+  response.statusCode = status;
+  return { code, title: code, outcome: "not_applied", retryable: true };
+}
+
+describe("client", { concurrency: true }, () => {
+  after(() => node.stop());
+
+  test("takes, peeks, refunds and resets", async () => {
+    assert.equal((await client.take("ten", "a", { cost: 7 })).remaining, 3);
+    const denied = await client.take("ten", "a", { cost: 4 });
+    assert.equal(denied.allowed, false);
+    assert.equal(denied.headers["Retry-After"], String(Math.ceil(denied.retryAfterMs / 1000)));
+    assert.equal((await client.refund("ten", "a", { cost: 2 })).refunded, 2);
+    assert.equal(await remaining("a"), 5);
+    await client.reset("ten", "a");
+    assert.equal(await remaining("a"), 10);
+  });
+
+  test("concurrent takes share a request", async (t) => {
+    let requests = 0;
+    const client = await relayed(t, (forward) => (requests++, forward()));
+    const decisions = await Promise.all(Array.from({ length: 100 }, () => client.take("ten", "shared")));
+    assert.equal(decisions.filter((decision) => decision.allowed).length, 10);
+    assert.ok(requests < 10, `${requests} requests`);
+  });
+
+  test("a bad take doesn't fail its neighbours", async () => {
+    const many = Object.fromEntries(Array.from({ length: 20_000 }, (_, i) => [`l${i}`, 1]));
+    const bad = [
+      ...[42, null, undefined, "", "\ud800", "a\nb", "é".repeat(300), "x".repeat(5 << 20)].map((key) => ({ key })),
+      ...[NaN, 0, -1, 1.5, "1", 1n, null, 1e21, 11].map((cost) => ({ cost })),
+      ...[[], [1], {}, { a: "1" }, { a: 0 }, { nosuch: 1 }, { "": 1 }, many].map((costs) => ({ costs })),
+      ...["missing", "Not A Name", 1].map((policy) => ({ policy })),
+      ...["", 1, "x".repeat(65)].map((requestId) => ({ requestId })),
+      { anonymous: "yes" },
+    ];
+    const takes = bad.flatMap((take, i) => [{ key: "bad", ...take }, { key: `good${i}` }]);
+    const results = await client.takeBatch(takes.map((take) => ({ policy: "ten", ...take })));
+    bad.forEach((_, i) => {
+      assert.ok(results[2 * i] instanceof NotAppliedError, `bad take ${i}`);
+      assert.equal(results[2 * i + 1].remaining, 9, `neighbour ${i}: ${results[2 * i + 1].message}`);
+    });
+  });
+
+  test("an atomic batch charges all or nothing, and once", async (t) => {
+    let attempts = 0;
+    const client = await relayed(t, async (forward, response) => {
+      const answer = await forward();
+      return attempts++ ? answer : void response.destroy();
+    });
+    const takes = [{ policy: "ten", key: "{t}a", cost: 1 }, { policy: "ten", key: "{t}b", cost: 6 }];
+    for (const allowed of [true, false]) {
+      assert.deepEqual((await client.takeBatch(takes, { atomic: true })).map((d) => d.allowed), [allowed, allowed]);
+    }
+    assert.equal(await remaining("{t}a"), 9);
+  });
+
+  test("a lost answer is retried only with a request id", async (t) => {
+    let attempts = 0;
+    const client = await relayed(t, async (forward, response) => {
+      const answer = await forward();
+      return attempts++ === 1 ? answer : void response.destroy();
+    });
+    assert.equal((await client.take("ten", "lost")).duplicate, true);
+    await assert.rejects(client.take("ten", "lost", { requestId: false }), { outcome: "unknown" });
+    assert.equal(await remaining("lost"), 8);
+  });
+
+  test("an unknown outcome stays unknown after a refusal", async (t) => {
+    let attempts = 0;
+    const relay = (_, response) => (attempts++ ? refuse(response, 503, "no-leader") : void response.destroy());
+    const client = await relayed(t, relay, { timeoutMs: 1000 });
+    await assert.rejects(client.take("ten", "k"), { name: "OutcomeUnknownError" });
+  });
+
+  test("only an outage fails open", async (t) => {
+    const errors = [];
+    const options = { onUnavailable: "open", timeoutMs: 1500, onError: (error) => errors.push(error.code) };
+    const down = new Client({ endpoints: [`http://${await freeAddress()}`], ...options });
+    const overQuota = await relayed(t, (_, response) => refuse(response, 429, "too-many-requests"), options);
+    const up = await relayed(t, (forward) => forward(), options);
+    const [open] = await Promise.all([
+      down.take("ten", "k"),
+      assert.rejects(down.take("ten", ""), { code: "invalid-request" }),
+      assert.rejects(down.withPermit("jobs", "k", {}, assert.fail), { outcome: "not_applied" }),
+      assert.rejects(overQuota.take("ten", "k"), { code: "too-many-requests" }),
+      assert.rejects(up.take("missing", "k"), { code: "unknown-policy" }),
+    ]);
+    assert.deepEqual([open.allowed, open.source, errors], [true, "open", ["unavailable"]]);
+  });
+
+  test("a reservation ends with its callback", async () => {
+    const reserve = (key, work) => client.withReservation("ten", key, { cost: 5 }, work);
+    const fail = () => Promise.reject(new Error("mine"));
+    assert.equal(await reserve("estimate", () => "result"), "result");
+    await reserve("real", ({ commit }) => void commit(2));
+    await assert.rejects(reserve("canceled", fail), /mine/);
+    await assert.rejects(reserve("late", ({ commit }) => commit(7).then(fail)), /mine/);
+    await assert.rejects(reserve("invalid", ({ commit }) => commit(NaN)), { code: "invalid-request" });
+    await assert.rejects(reserve("late", assert.fail), (e) => e instanceof DeniedError && e.decision.remaining === 3);
+    const left = await Promise.all(["estimate", "real", "canceled", "late", "invalid"].map(remaining));
+    assert.deepEqual(left, [5, 8, 10, 3, 5]);
+  });
+
+  test("a reservation can have a cost per limit", async () => {
+    const costs = { tokens: 50, requests: 1 };
+    await client.withReservation("two", "k", { costs }, ({ commit }) => commit({ tokens: 20 }));
+    assert.deepEqual((await client.peek("two", "k")).limits.map((limit) => limit.remaining), [80, 4]);
+  });
+
+  test("reservations work if the policy isn't enforced", async () => {
+    for (const policy of ["shadow", "shadow", "off"]) {
+      assert.equal(await client.withReservation(policy, "k", {}, ({ commit }) => commit(1).then(() => "ran")), "ran");
+    }
+  });
+
+  test("a permit outlives its TTL, and is released at the end", async () => {
+    await client.withPermit("jobs", "long", { ttlMs: 1500 }, async ({ signal }) => {
+      await sleep(2500, undefined, { signal });
+      await assert.rejects(client.withPermit("jobs", "long", {}, assert.fail), DeniedError);
+    });
+    assert.equal((await client.peek("jobs", "long")).remaining, 1);
+  });
+
+  test("the signal aborts if renewals fail", async (t) => {
+    const relay = (forward, response, { url }) => (url.endsWith("/renew") ? void response.destroy() : forward());
+    const client = await relayed(t, relay, { timeoutMs: 2000 });
+    await client.withPermit("jobs", "cut", { ttlMs: 2000 }, ({ signal }) => once(signal, "abort"));
+  });
+
+  test("the signal aborts if the permit is gone", async () => {
+    await client.withPermit("jobs", "gone", { ttlMs: 3000 }, async ({ signal }) => {
+      await client.reset("jobs", "gone");
+      await eventually(() => assert.ok(signal.aborted));
+      assert.equal(signal.reason.retryable, false);
+    });
+  });
+
+  test("close waits for a reservation, and refuses later calls", async () => {
+    const client = new Client({ endpoints: [node.url] });
+    const reservation = client.withReservation("ten", "closing", { cost: 5 }, ({ commit }) => commit(1));
+    const closed = client.close();
+    await assert.rejects(client.take("ten", "closing"), { code: "closed", outcome: "not_applied" });
+    await closed;
+    assert.equal(await remaining("closing"), 9);
+    await reservation;
+  });
+
+  test("TLS needs the right CA, and a wrong one doesn't fail open", async (t) => {
+    const dir = mkdtempSync(join(tmpdir(), "rlstore-certs-"));
+    t.after(() => rmSync(dir, { recursive: true }));
+    execFileSync(binary, ["cert", "ca", "--dir", dir], { stdio: "pipe" });
+    execFileSync(binary, ["cert", "node", "n1", "--host", "127.0.0.1", "--dir", dir], { stdio: "pipe" });
+    const secure = await startNode({ dir: join(dir, "n1"), ca: readFileSync(join(dir, "ca/ca.crt"), "utf8") });
+    t.after(() => secure.stop());
+    await assert.rejects(secure.client.take("missing", "k"), { code: "unknown-policy" });
+    const endpoints = [secure.url, `https://${await freeAddress()}`];
+    const distrustful = new Client({ endpoints, onUnavailable: "open" });
+    await assert.rejects(distrustful.take("missing", "k"), { code: "tls", outcome: "not_applied" });
+  });
+
+  test("wrong options are refused at once", () => {
+    for (const options of [
+      { endpoints: [] },
+      { endpoints: node.url },
+      { endpoints: ["localhost:8101"] },
+      { endpoints: ["http://rlstore.invalid"], token: "secret" },
+      { token: "a\nb" },
+      { timeoutMs: NaN },
+      { onUnavailable: "allow" },
+    ]) {
+      assert.throws(() => new Client({ endpoints: [node.url], ...options }), TypeError);
+    }
+  });
+
+  test("keys are those of the Go client", () => {
+    assert.equal(hashed("abc"), "ba7816bf8f01cfea414140de5dae2223");
+    for (const [address, key] of [
+      ["192.0.2.7:80", "192.0.2.7"],
+      ["::ffff:192.0.2.7", "192.0.2.7"],
+      ["[2001:DB8:0:1:a::1]:443", "2001:db8:0:1::/64"],
+      ["2001:db8::1", "2001:db8::/64"],
+      ["0:0:0:1:2:3:4:5", "0:0:0:1::/64"],
+      ["fe80::1%eth0", "fe80::/64"],
+      ["::1", "::/64"],
+      ["unknown", undefined],
+    ]) {
+      assert.equal(addressKey(address), key);
+    }
+  });
+});

@@ -1,0 +1,124 @@
+import assert from "node:assert/strict";
+import { createServer } from "node:http";
+import { after, describe, test } from "node:test";
+import express from "express";
+import { rateLimit as expressRateLimit } from "express-rate-limit";
+import Fastify from "fastify";
+import { Client } from "rlstore";
+import { rateLimit as forExpress } from "rlstore/express";
+import { withPolicy } from "rlstore/express-rate-limit";
+import { rateLimit as forFastify } from "rlstore/fastify";
+import { rateLimit as forFetch } from "rlstore/fetch";
+import { eventually, freeAddress, listen, startNode } from "./node.mjs";
+
+const node = await startNode();
+const unreachable = [`http://${await freeAddress()}`];
+const quiet = (endpoints, options) => new Client({ endpoints, onError() {}, ...options });
+const client = quiet([node.url]);
+const daily = (rate) => [{ rate, per: "24h" }];
+
+async function serve(t, handler) {
+  const server = createServer(handler);
+  const url = `http://${await listen(server)}`;
+  t.after(() => server.close().closeAllConnections());
+  return (headers, path = "/") => fetch(url + path, { headers });
+}
+
+function serveExpress(t, middleware) {
+  return serve(t, express().use(middleware).use((request, response) => {
+    response.status(request.path === "/fail" ? 500 : 200).send("hello");
+  }));
+}
+
+// Each returns a function that sends a request with some headers to a limited app.
+const frameworks = {
+  express: (t, client, options) => serveExpress(t, forExpress(client, options)),
+  async fastify(t, client, options) {
+    const app = Fastify().addHook("onRequest", forFastify(client, options)).get("/", () => "hello");
+    await app.ready();
+    return serve(t, app.routing);
+  },
+  fetch(t, client, options) {
+    const handler = forFetch(client, { ...options, address: (_, ip) => ip }, () => fetch("data:,hello"));
+    return (headers) => handler(new Request("http://localhost/", { headers }), "::ffff:127.0.0.1");
+  },
+};
+
+const user = ({ headers }) => (headers instanceof Headers ? headers.get("user") : headers.user);
+
+async function statuses(get, ...requests) {
+  const all = [];
+  for (const headers of requests) all.push((await get(headers)).status);
+  return all;
+}
+
+describe("middleware", { concurrency: true }, () => {
+  after(() => node.stop());
+
+  for (const [policy, start] of Object.entries(frameworks)) {
+    test(`${policy} limits by key, and else by address`, async (t) => {
+      await node.send("PUT", `/v1/policies/${policy}`, { limits: daily(2), anonymous: { limits: daily(1) } });
+      const get = await start(t, client, { policy, key: user, skip: (request) => user(request) === "health" });
+      const first = await get({ user: "a" });
+      assert.equal(await first.text(), "hello");
+      assert.match(first.headers.get("RateLimit"), /^"default";r=1;/);
+      assert.equal(first.headers.get("RateLimit-Policy"), '"default";q=2;w=86400');
+      assert.deepEqual(await statuses(get, { user: "a" }, { user: "b" }, { user: "x".repeat(600) }), [200, 200, 400]);
+      const denied = await get({ user: "a" });
+      assert.deepEqual([denied.status, (await denied.json()).title], [429, "Quota exceeded"]);
+      assert.ok(Number(denied.headers.get("Retry-After")) > 40_000);
+      assert.deepEqual(await statuses(get, {}, { "X-Forwarded-For": "192.0.2.1" }), [200, 429]);
+      assert.equal((await client.peek(policy, "127.0.0.1", { anonymous: true })).remaining, 0);
+      assert.deepEqual(await statuses(get, ...Array(3).fill({ user: "health" })), [200, 200, 200]);
+    });
+
+    test(`${policy} fails open only in an outage, and only if asked`, async (t) => {
+      for (const [client, status] of [
+        [quiet(unreachable, { timeoutMs: 100 }), 503],
+        [quiet(unreachable, { timeoutMs: 100, onUnavailable: "open" }), 200],
+        [quiet([node.url], { onUnavailable: "open" }), 500],
+      ]) {
+        const response = await (await start(t, client, { policy: "missing" }))();
+        assert.deepEqual([response.status, response.headers.get("RateLimit")], [status, null]);
+      }
+    });
+  }
+
+  test("express-rate-limit enforces and shows each key's limit from the policy", async (t) => {
+    await node.send("PUT", "/v1/policies/store", { limits: daily(3) });
+    await node.send("PUT", "/v1/policies/store/overrides", { key: "vip", limits: daily(8) });
+    const options = { limit: 1, windowMs: 1000, standardHeaders: true, keyGenerator: user };
+    const limiter = expressRateLimit(withPolicy(client, "store", options));
+    const get = await serveExpress(t, limiter);
+    await Promise.all(Object.entries({ plain: 3, vip: 8 }).map(async ([user, limit]) => {
+      const responses = await Promise.all(Array.from({ length: 10 }, () => get({ user })));
+      const left = responses.filter(({ ok }) => ok).map(({ headers }) => Number(headers.get("RateLimit-Remaining")));
+      assert.deepEqual(left.sort(), [...Array(limit).keys()]);
+      for (const { ok, headers } of responses) {
+        assert.equal(headers.get("X-RateLimit-Limit"), String(limit));
+        assert.equal(headers.get("RateLimit-Policy"), `"default";q=${limit};w=86400`);
+        assert.equal(Number(headers.get("Retry-After")) > 10_000, !ok);
+      }
+    }));
+    assert.equal((await limiter.getKey("vip")).totalHits, 8);
+    await limiter.resetKey("vip");
+    assert.equal((await get({ user: "vip" })).status, 200);
+  });
+
+  test("express-rate-limit refunds failed requests, but not denied ones", async (t) => {
+    await node.send("PUT", "/v1/policies/skip", { limits: daily(1) });
+    const client = quiet([node.url]);
+    const refund = t.mock.method(client, "refund");
+    const get = await serveExpress(t, expressRateLimit(withPolicy(client, "skip", { skipFailedRequests: true })));
+    assert.equal((await get({}, "/fail")).status, 500);
+    await eventually(async () => assert.equal((await client.peek("skip", "127.0.0.1")).remaining, 1));
+    assert.deepEqual(await statuses(get, {}, {}, {}), [200, 429, 429]);
+    assert.equal(refund.mock.callCount(), 1);
+  });
+
+  test("express-rate-limit shows no limit while it fails open", async (t) => {
+    const client = quiet(unreachable, { timeoutMs: 100, onUnavailable: "open" });
+    const response = await (await serveExpress(t, expressRateLimit(withPolicy(client, "any"))))();
+    assert.deepEqual([response.status, response.headers.get("X-RateLimit-Limit")], [200, null]);
+  });
+});
