@@ -1,16 +1,20 @@
-import type { Cluster } from "./cluster.js";
+import { attemptMs, type Cluster, MIN_ATTEMPT_MS } from "./cluster.js";
 import { type Decision, toDecision, type WireDecision } from "./decision.js";
-import { fromProblem, isOutage, OutcomeUnknownError, type Problem, RlstoreError } from "./errors.js";
+import { fromProblem, isOutage, NotAppliedError, OutcomeUnknownError, type Problem, RlstoreError } from "./errors.js";
 
-// Takes that wait together are split into a few batches, so that a node works on one while this process handles
-// another. MAX_BATCH requests of MAX_REQUEST_BYTES fit into a node's limit of 4 MiB.
-const PARTS = 4;
-const MIN_BATCH = 128;
-const MAX_BATCH = 1000;
+// Batches are small, so that a node works on one while this process handles another. They also fit into a node's limit
+// of 4 MiB, even if each take has MAX_REQUEST_BYTES.
+const MAX_BATCH = 128;
+// Further takes wait here. If a burst were sent at once, all its attempts would time out, and so would the retries.
+const MAX_IN_FLIGHT = 16;
+// Takes share a batch only if their timeouts are this close, so that one that is nearly out of time can't rush others.
+const TIMEOUT_SLACK_MS = 50;
 
 interface Take {
   json: string;
   wantsHeaders: boolean;
+  since: number;
+  deadline: number;
   resolve: (decision: Decision) => void;
   reject: (error: unknown) => void;
 }
@@ -18,39 +22,49 @@ interface Take {
 /** Combines the takes of one turn of the event loop into batches. It never waits for more. */
 export class Batcher {
   readonly #cluster: Cluster;
-  #waiting = new Map<number, Take[]>(); // by timeout, so that a take that is nearly out of time can't rush others
+  readonly #waiting: Take[] = [];
+  #inFlight = 0;
 
   constructor(cluster: Cluster) {
     this.#cluster = cluster;
   }
 
   /** Makes one attempt at a take. */
-  take(json: string, wantsHeaders: boolean, timeoutMs: number): Promise<Decision> {
+  take(json: string, wantsHeaders: boolean, deadline: number): Promise<Decision> {
     return new Promise((resolve, reject) => {
-      if (this.#waiting.size === 0) setImmediate(() => this.#flush());
-      let takes = this.#waiting.get(timeoutMs);
-      if (!takes) this.#waiting.set(timeoutMs, (takes = []));
-      takes.push({ json, wantsHeaders, resolve, reject });
+      if (this.#waiting.length === 0) setImmediate(() => this.#flush());
+      this.#waiting.push({ json, wantsHeaders, since: performance.now(), deadline, resolve, reject });
     });
   }
 
   /** Makes one attempt at an atomic batch. An error in one take fails all. */
-  async takeAtomically(requests: string[], timeoutMs: number): Promise<Decision[]> {
-    const results = await this.#post(requests, { atomic: true, wantsHeaders: false, timeoutMs });
+  async takeAtomically(requests: string[], deadline: number): Promise<Decision[]> {
+    const results = await this.#post(requests, { atomic: true, wantsHeaders: false, timeoutMs: attemptMs(deadline) });
     const error = results.find((result) => result instanceof RlstoreError);
     if (error) throw error;
     return results as Decision[];
   }
 
   #flush(): void {
-    for (const [timeoutMs, takes] of this.#waiting) {
-      const size = Math.min(Math.max(Math.ceil(takes.length / PARTS), MIN_BATCH), MAX_BATCH);
-      for (let i = 0; i < takes.length; i += size) void this.#send(takes.slice(i, i + size), timeoutMs);
+    const now = performance.now();
+    while (this.#waiting[0] && this.#inFlight < MAX_IN_FLIGHT) {
+      const timeoutMs = attemptMs(this.#waiting[0].deadline, now);
+      const fits = (take?: Take) => take && Math.abs(attemptMs(take.deadline, now) - timeoutMs) <= TIMEOUT_SLACK_MS;
+      let size = 1;
+      while (size < MAX_BATCH && fits(this.#waiting[size])) size++;
+      const takes = this.#waiting.splice(0, size);
+      // If waiting has used up nearly all the time, an attempt would only make the outcome unknown.
+      if (timeoutMs > Math.min(now - takes[0]!.since, MIN_ATTEMPT_MS)) {
+        void this.#send(takes, timeoutMs);
+      } else {
+        const error = new NotAppliedError("unavailable", "the take timed out before it was sent", { retryable: true });
+        for (const take of takes) take.reject(error);
+      }
     }
-    this.#waiting.clear();
   }
 
   async #send(takes: Take[], timeoutMs: number): Promise<void> {
+    this.#inFlight++;
     try {
       const wantsHeaders = takes.some((take) => take.wantsHeaders);
       const results = await this.#post(takes.map((take) => take.json), { atomic: false, wantsHeaders, timeoutMs });
@@ -61,6 +75,8 @@ export class Batcher {
     } catch (error) {
       for (const take of takes) take.reject(error);
     }
+    this.#inFlight--;
+    this.#flush();
   }
 
   async #post(

@@ -60,7 +60,7 @@ export class Client {
   take(policy: string, key: string, options: TakeOptions = {}): Promise<Decision> {
     return this.#track(() => {
       const json = encode(policy, key, options);
-      const attempt = (timeoutMs: number) => this.#batcher.take(json, options.headers ?? false, timeoutMs);
+      const attempt = (deadline: number) => this.#batcher.take(json, options.headers ?? false, deadline);
       const decision = this.#cluster.retry(repeatOf(options), attempt);
       return this.#failOpen ? decision.catch((error) => this.#allowInOutage(error)) : decision;
     });
@@ -77,7 +77,7 @@ export class Client {
     const decisions = this.#track(() => {
       const requests = takes.map((take) => encode(take.policy, take.key, take));
       return this.#cluster
-        .retry(repeatOf(...takes), (timeoutMs) => this.#batcher.takeAtomically(requests, timeoutMs))
+        .retry(repeatOf(...takes), (deadline) => this.#batcher.takeAtomically(requests, deadline))
         .catch((error) => takes.map(() => this.#allowInOutage(error)));
     });
     return decisions.catch((error) => takes.map(() => asResult(error)));

@@ -1,11 +1,16 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Attempt, type ConnectionOptions, Endpoint } from "./endpoint.js";
-import { NotAppliedError, OutcomeUnknownError, RlstoreError } from "./errors.js";
+import { isOutage, NotAppliedError, OutcomeUnknownError, RlstoreError } from "./errors.js";
 
 const ATTEMPT_MS = 1000; // then the node may be frozen, and another one gets a chance
-const MIN_ATTEMPT_MS = 100; // a shorter retry would likely turn "not applied" into "unknown"
+export const MIN_ATTEMPT_MS = 100; // a shorter retry would likely turn "not applied" into "unknown"
 const MAX_PAUSE_MS = 250; // between attempts; short, so that calls go on soon after an election
 const AVOID_MS = 10_000;
+
+/** Returns how long the next attempt of a call may take. Deadlines are times of `performance.now()`. */
+export function attemptMs(deadline: number, now = performance.now()): number {
+  return Math.min(Math.max(Math.ceil(deadline - now), 1), ATTEMPT_MS);
+}
 
 /** What it means to send a call twice: it has no effect at all, has its effect once, or may have it twice. */
 export type Repeat = "read-only" | "idempotent" | "unsafe";
@@ -24,7 +29,7 @@ export class Cluster {
 
   /** Sends a request, with retries. */
   call<T>(path: string, body: string, repeat: Repeat): Promise<T> {
-    return this.retry(repeat, (timeoutMs) => this.post<T>({ path, body, timeoutMs }));
+    return this.retry(repeat, (deadline) => this.post<T>({ path, body, timeoutMs: attemptMs(deadline) }));
   }
 
   /** Sends a request once. If that fails because of the node, the next request goes to another one. */
@@ -50,24 +55,23 @@ export class Cluster {
   }
 
   /** Repeats `attempt` until it succeeds, fails for good, or the time is up. */
-  async retry<T>(repeat: Repeat, attempt: (timeoutMs: number) => Promise<T>): Promise<T> {
+  async retry<T>(repeat: Repeat, attempt: (deadline: number) => Promise<T>): Promise<T> {
     const deadline = performance.now() + this.#timeoutMs;
-    let timeoutMs = Math.min(ATTEMPT_MS, this.#timeoutMs);
     let unknown = false; // once an attempt may have been applied, no later refusal can rule that out
+    let overQuota: RlstoreError | undefined; // a later timeout must not hide it, or the take could fail open
     for (let failures = 1; ; failures++) {
       try {
-        return await attempt(timeoutMs);
+        return await attempt(deadline);
       } catch (error) {
         if (!(error instanceof RlstoreError)) throw error;
         unknown ||= error.outcome === "unknown" && repeat !== "read-only";
+        if (error.code === "too-many-requests") overQuota = error;
         const pauseMs = Math.min(5 * 2 ** failures, MAX_PAUSE_MS);
-        // Round numbers let takes that failed together share a batch again.
-        const leftMs = Math.floor((deadline - performance.now() - pauseMs) / MIN_ATTEMPT_MS) * MIN_ATTEMPT_MS;
+        const late = deadline - performance.now() - pauseMs < MIN_ATTEMPT_MS;
         const wrongCa = error.code === "tls" && failures >= this.#endpoints.length;
-        if (!error.retryable || wrongCa || leftMs <= 0 || (unknown && repeat === "unsafe")) {
-          throw withOutcome(error, unknown);
+        if (!error.retryable || wrongCa || late || (unknown && repeat === "unsafe")) {
+          throw withOutcome(overQuota && isOutage(error) ? overQuota : error, unknown);
         }
-        timeoutMs = Math.min(ATTEMPT_MS, leftMs);
         await sleep(pauseMs);
       }
     }

@@ -30,8 +30,8 @@ async function relayed(t, relay, options) {
     const answer = await relay(() => node.send("POST", request.url, body), response, request);
     if (answer) response.end(JSON.stringify(answer));
   });
-  const client = new Client({ endpoints: [`http://${await listen(server)}`], ...options });
-  t.after(() => client.close().then(() => server.close()));
+  const client = new Client({ endpoints: [`http://${await listen(server)}`], timeoutMs: 30_000, ...options });
+  t.after(() => client.close().then(() => server.close().closeAllConnections()));
   return client;
 }
 
@@ -40,7 +40,7 @@ function refuse(response, status, code) {
   return { code, title: code, outcome: "not_applied", retryable: true };
 }
 
-describe("client", { concurrency: true }, () => {
+describe("client", { concurrency: 3 }, () => {
   after(() => node.stop());
 
   test("takes, peeks, refunds and resets", async () => {
@@ -60,6 +60,27 @@ describe("client", { concurrency: true }, () => {
     const decisions = await Promise.all(Array.from({ length: 100 }, () => client.take("ten", "shared")));
     assert.equal(decisions.filter((decision) => decision.allowed).length, 10);
     assert.ok(requests < 10, `${requests} requests`);
+  });
+
+  test("a burst waits in the client instead of flooding the node", async (t) => {
+    let inFlight = 0;
+    let most = 0;
+    const client = await relayed(t, async (forward, response) => {
+      most = Math.max(most, ++inFlight);
+      let open = true;
+      const leave = () => open && ((open = false), inFlight--);
+      response.once("close", leave); // the client may give up first
+      return forward().finally(leave);
+    });
+    const results = await client.takeBatch(Array(3000).fill({ policy: "ten", key: "burst" }));
+    assert.equal(results.filter((result) => result.allowed === false).length, 2990);
+    assert.ok(most <= 20, `${most} requests at once`);
+  });
+
+  test("a take whose time runs out in the client is not sent", async () => {
+    const take = new Client({ endpoints: [node.url], timeoutMs: 10 }).take("ten", "unsent");
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 20); // block the event loop
+    await assert.rejects(take, { outcome: "not_applied", message: /before it was sent/ });
   });
 
   test("a bad take doesn't fail its neighbours", async () => {
@@ -106,16 +127,20 @@ describe("client", { concurrency: true }, () => {
 
   test("an unknown outcome stays unknown after a refusal", async (t) => {
     let attempts = 0;
-    const relay = (_, response) => (attempts++ ? refuse(response, 503, "no-leader") : void response.destroy());
-    const client = await relayed(t, relay, { timeoutMs: 1000 });
-    await assert.rejects(client.take("ten", "k"), { name: "OutcomeUnknownError" });
+    const client = await relayed(t, (_, response) => {
+      return attempts++ ? { ...refuse(response, 401, "unauthorized"), retryable: false } : void response.destroy();
+    });
+    await assert.rejects(client.take("ten", "k"), { name: "OutcomeUnknownError", code: "unauthorized" });
   });
 
   test("only an outage fails open", async (t) => {
     const errors = [];
-    const options = { onUnavailable: "open", timeoutMs: 1500, onError: (error) => errors.push(error.code) };
+    const options = { onUnavailable: "open", timeoutMs: 3000, onError: (error) => errors.push(error.code) };
     const down = new Client({ endpoints: [`http://${await freeAddress()}`], ...options });
-    const overQuota = await relayed(t, (_, response) => refuse(response, 429, "too-many-requests"), options);
+    let attempts = 0;
+    const refuseThenFail = (_, response) =>
+      attempts++ < 3 ? refuse(response, 429, "too-many-requests") : void response.destroy();
+    const overQuota = await relayed(t, refuseThenFail, options);
     const up = await relayed(t, (forward) => forward(), options);
     const [open] = await Promise.all([
       down.take("ten", "k"),
@@ -153,8 +178,8 @@ describe("client", { concurrency: true }, () => {
   });
 
   test("a permit outlives its TTL, and is released at the end", async () => {
-    await client.withPermit("jobs", "long", { ttlMs: 1500 }, async ({ signal }) => {
-      await sleep(2500, undefined, { signal });
+    await client.withPermit("jobs", "long", { ttlMs: 2500 }, async ({ signal }) => {
+      await sleep(3000, undefined, { signal });
       await assert.rejects(client.withPermit("jobs", "long", {}, assert.fail), DeniedError);
     });
     assert.equal((await client.peek("jobs", "long")).remaining, 1);
@@ -162,7 +187,7 @@ describe("client", { concurrency: true }, () => {
 
   test("the signal aborts if renewals fail", async (t) => {
     const relay = (forward, response, { url }) => (url.endsWith("/renew") ? void response.destroy() : forward());
-    const client = await relayed(t, relay, { timeoutMs: 2000 });
+    const client = await relayed(t, relay, { timeoutMs: 3000 });
     await client.withPermit("jobs", "cut", { ttlMs: 2000 }, ({ signal }) => once(signal, "abort"));
   });
 

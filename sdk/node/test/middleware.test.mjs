@@ -13,7 +13,7 @@ import { eventually, freeAddress, listen, startNode } from "./node.mjs";
 
 const node = await startNode();
 const unreachable = [`http://${await freeAddress()}`];
-const quiet = (endpoints, options) => new Client({ endpoints, onError() {}, ...options });
+const quiet = (endpoints, options) => new Client({ endpoints, timeoutMs: 30_000, onError() {}, ...options });
 const client = quiet([node.url]);
 const daily = (rate) => [{ rate, per: "24h" }];
 

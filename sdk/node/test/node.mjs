@@ -51,7 +51,7 @@ export async function startNode(tls) {
   await once(child, "spawn");
 
   const url = `${tls ? "https" : "http"}://${address}`;
-  const client = new Client({ endpoints: [url], ca: tls?.ca });
+  const client = new Client({ endpoints: [url], ca: tls?.ca, timeoutMs: 30_000, onError() {} });
   await eventually(() => assert.rejects(client.peek("missing", "k"), { code: "unknown-policy" }));
   return {
     url,
