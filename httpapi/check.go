@@ -107,7 +107,11 @@ func keyOf(r *http.Request, rule *api.Check) (key string, anonymous bool) {
 			key = addressOf(r, rule.Proxies)
 		} else {
 			_, name, _ := strings.Cut(source, ":")
-			if key = soleHeader(r, name); strings.HasPrefix(source, api.KeySecret) || api.CheckKey(key) != nil {
+			if len(r.Header.Values(name)) > 1 {
+				// The application might use either value. The next source would let a key without tokens pass.
+				return "", false
+			}
+			if key = headerOf(r, name); strings.HasPrefix(source, api.KeySecret) || api.CheckKey(key) != nil {
 				key = keyhash.Of(key)
 			}
 		}
@@ -118,15 +122,12 @@ func keyOf(r *http.Request, rule *api.Check) (key string, anonymous bool) {
 	return "", false
 }
 
-// soleHeader returns a header's value, or "" if it is repeated: the application might use another one than rlstore.
-func soleHeader(r *http.Request, name string) string {
+// headerOf returns a header's value, or "".
+func headerOf(r *http.Request, name string) string {
 	if strings.EqualFold(name, "Host") { // net/http removes it from the headers
 		return strings.ToLower(r.Host)
 	}
-	if values := r.Header.Values(name); len(values) == 1 {
-		return strings.TrimSpace(values[0])
-	}
-	return ""
+	return strings.TrimSpace(r.Header.Get(name))
 }
 
 // addressOf returns the key of the address that the outermost proxy saw, or "". End users can forge all entries to the

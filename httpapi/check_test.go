@@ -24,7 +24,6 @@ func TestACheckChargesTheFirstSourceThatARequestHas(t *testing.T) {
 	}{
 		{"team/web", keyhash.Of("secret"), []string{"X-Api-Key: secret", "X-User: nobody"}},
 		{"team/web", "ann", []string{"X-Api-Key: ", "X-User: ann"}},
-		{"team/web", "bob", []string{"X-Api-Key: a", "X-Api-Key: b", "X-User: bob"}},
 		{"team/web", keyhash.Of(long), []string{"X-User: " + long}},
 		{"team/web", keyhash.Of("\xff"), []string{"X-User: \xff"}},
 		{"team/web:anonymous", "127.0.0.1", nil},
@@ -36,6 +35,7 @@ func TestACheckChargesTheFirstSourceThatARequestHas(t *testing.T) {
 		wantResponse(t, node.get("/v1/check/team/web", c.headers...), http.StatusOK)
 		testutil.Equal(t, "the tokens of "+c.key, node.remaining(c.policy, c.key), before-1)
 	}
+	wantResponse(t, node.get("/v1/check/team/web", "X-Api-Key: a", "X-Api-Key: a", "X-User: bob"), http.StatusForbidden)
 	for _, hops := range []string{"10.0.0.1", "unknown, 10.0.0.1", ""} {
 		r := node.get("/v1/check/team/web", "X-Forwarded-For: "+hops)
 		wantResponse(t, r, http.StatusForbidden, "no key")

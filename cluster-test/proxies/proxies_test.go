@@ -153,6 +153,9 @@ func testOddKeysGainNothing(t *testing.T, c *cluster, p *proxy) {
 		if res.admitted() && (len(seen) == 0 || slices.Contains(seen, "") || slices.Contains(seen, key)) {
 			t.Errorf("%s: the application got a request with the keys %q; %s has no tokens", name, seen, key)
 		}
+		if slices.Contains(newUser(p).send(r).Values("App-Key"), key) {
+			t.Errorf("%s: the application got a key without tokens from an address that has some", name)
+		}
 	}
 
 	for _, odd := range []string{strings.Repeat("k", 2000), "a b\t\"c\", %00 {env.HOME} \xff"} {
