@@ -7,13 +7,18 @@ FAULTS_RUNS   ?= 1
 SIM_SEEDS   ?= 1-200
 BENCH       ?= .
 SCALE       ?=
+PYTHON      ?= python3
+SDK_DIST    ?= dist
 VERSION      = $(shell sed -n 's/^const release = "\(.*\)"/\1/p' server/version.go)
 
-# Tests run with the race detector, except for cluster-test and these packages. Their tests are slow, and most have
-# a single goroutine or spend their time in other processes.
+# Tests run with the race detector, except for cluster-test, sdk and these packages. Their tests are slow, and most
+# have a single goroutine or spend their time in other processes.
 NO_RACE = ./fsm/... ./internal/wire ./cmd/rlstore ./internal/test/doctest ./internal/test/lint \
           ./internal/policydoc ./internal/tokenmath ./raftnode/recovery ./snapshot
 CLUSTER = ./cluster-test/...
+SDK     = ./sdk
+# Some npm packages contain Go files.
+GO_FILES = $$(find . -name node_modules -prune -o -name '*.go' -print)
 
 # With the same settings everywhere, all targets share their compiled packages. Only the race detector needs cgo.
 export CGO_ENABLED = 0
@@ -49,18 +54,34 @@ release: ## build reproducible binaries for Linux and macOS in dist/
 	cd dist && sha256sum rlstore-* >SHA256SUMS
 
 .PHONY: packages
-packages: release ## also build packages for Debian and Red Hat in dist/
+packages: release ## also build packages for Debian, Red Hat, Node.js and Python in dist/
 	for arch in amd64 arm64; do deploy/package/build.sh dist/rlstore-linux-$$arch $$arch $(VERSION) dist || exit; done
+	$(MAKE) sdkdist
 	cd dist && sha256sum rlstore* >SHA256SUMS
+
+.PHONY: sdkdist tarball wheel
+sdkdist: tarball wheel ## build only the packages for Node.js and Python in dist/
+
+tarball: sdk/node/node_modules/.package-lock.json
+	mkdir -p $(SDK_DIST)
+	cd sdk/node && npm pack --pack-destination $(abspath $(SDK_DIST))
+
+wheel:
+	rm -rf sdk/python/build # or the wheel could get files from an earlier build
+	$(PYTHON) -m build --wheel --no-isolation --outdir $(SDK_DIST) sdk/python
+
+# npm writes this file at the end of an installation.
+sdk/node/node_modules/.package-lock.json: sdk/node/package-lock.json
+	cd sdk/node && npm ci --prefer-offline --ignore-scripts --no-audit --no-fund --no-update-notifier
 
 .PHONY: test
 test: build ## run all checks and tests that a change must pass
 	@# The tests often wait, so lint runs alongside them and uses the idle processors.
-	@nice -n 19 $(MAKE) lint & $(MAKE) unit race cluster deployment; tests=$$?; wait $$! && exit $$tests
+	@nice -n 19 $(MAKE) lint & $(MAKE) unit race cluster sdk deployment; tests=$$?; wait $$! && exit $$tests
 
 .PHONY: lint
 lint: ## check the formatting, and run go vet and staticcheck
-	@test -z "$$(gofmt -l .)" || { echo "run make fmt to format these files:"; gofmt -l .; exit 1; }
+	@test -z "$$(gofmt -l $(GO_FILES))" || { echo "run make fmt to format these files:"; gofmt -l $(GO_FILES); exit 1; }
 	$(GO) vet ./...
 	$(STATICCHECK) ./...
 
@@ -73,13 +94,17 @@ race: ## test the other packages with the race detector
 	@# bbolt is built without checkptr, which would end the process when a test damages its file.
 	@# raftnode starts first, because it is the slowest.
 	$(TEST) -race -gcflags='go.etcd.io/bbolt/...=-d=checkptr=0' \
-		$$($(GO) list ./raftnode ./... | grep -vxFf <($(GO) list $(NO_RACE) $(CLUSTER)))
+		$$($(GO) list ./raftnode ./... | grep -vxFf <($(GO) list $(NO_RACE) $(CLUSTER) $(SDK)))
 	@# Of the state machine's tests, only these write snapshots or peek while entries are applied.
 	$(TEST) -race -run 'TestReplicasAgree|TestAStalePeekNeverSeesHalfAnEntry' ./fsm
 
 .PHONY: cluster
 cluster: ## test real and simulated clusters with faults
 	$(TEST) -timeout 20m $(CLUSTER)
+
+.PHONY: sdk
+sdk: ## lint and test the packages for Node.js and Python
+	$(TEST) -count 1 $(SDK)
 
 .PHONY: deployment
 deployment: build ## test the Helm chart and the packages
@@ -119,7 +144,7 @@ fuzz: ## run each fuzz test for 10s; FUZZTIME=1m or 1000000x changes that
 		else \
 			echo FAILED; cat "$$log"; failed=1; \
 		fi; \
-	done < <(grep -rEo --include='*_test.go' '^func Fuzz[A-Za-z0-9]+' . | sed 's|^\./||' | sort); \
+	done < <(grep -rEo --exclude-dir=node_modules --include='*_test.go' '^func Fuzz[A-Za-z0-9]+' . | sed 's|^\./||' | sort); \
 	exit $$failed
 
 .PHONY: screenshots
@@ -130,7 +155,7 @@ screenshots: ## take pictures of the dashboard in bin/screenshots, and update th
 
 .PHONY: fmt
 fmt: ## format the Go files
-	gofmt -w .
+	gofmt -w $(GO_FILES)
 
 .PHONY: cover
 cover: ## write the test coverage to cover.html
@@ -140,7 +165,7 @@ cover: ## write the test coverage to cover.html
 
 .PHONY: clean
 clean: ## remove everything that these targets have built
-	rm -rf bin dist cover.out cover.html
+	rm -rf bin dist sdk/node/dist sdk/node/node_modules sdk/python/build cover.out cover.html
 
 # Some recipes need bash for pipefail and <().
 SHELL       := bash

@@ -23,7 +23,7 @@ func readFiles(t *testing.T, suffix string) map[string]string {
 		switch {
 		case err != nil || file == ".":
 			return err
-		case d.IsDir() && (d.Name() == "testdata" || d.Name()[0] == '.' || d.Name()[0] == '_'):
+		case d.IsDir() && ignoredDir.MatchString(d.Name()):
 			return fs.SkipDir
 		case strings.HasSuffix(file, suffix):
 			texts[file] = testutil.ReadFile(t, path.Join(root, file))
@@ -32,6 +32,8 @@ func readFiles(t *testing.T, suffix string) map[string]string {
 	}))
 	return texts
 }
+
+var ignoredDir = regexp.MustCompile(`^(testdata$|node_modules$|[._])`)
 
 // findAll returns the first group of each match of a pattern.
 func findAll(pattern, text string) (found []string) {

@@ -15,7 +15,7 @@ const module = "github.com/rlstore/rlstore"
 // layers lists the directories from top to bottom. A package may import only from its own directory and from
 // lower lines. A directory includes its subdirectories, unless they are listed too.
 var layers = []string{
-	"bench cluster-test deploy examples",
+	"bench cluster-test deploy examples sdk",
 	"cmd client/rltest cluster-test/process",
 	"server",
 	"httpapi raftnode rlsapi respapi dashboard limiter/memnode cmd/rlstore/loadgen client/rlgrpc client/rlotel",

@@ -1,0 +1,2 @@
+// Package sdk tests the packages for Node.js and Python against real nodes. See README.md.
+package sdk

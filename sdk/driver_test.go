@@ -1,0 +1,172 @@
+package sdk
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/rlstore/rlstore/internal/test/testutil"
+)
+
+// A program is the command of a driver. README.md describes the protocol.
+type program struct {
+	name string
+	args []string
+}
+
+// driverPrograms returns the drivers that can run on this machine. The others are skipped in subtests.
+func driverPrograms(t *testing.T) (programs []program) {
+	// A subtest reports what is missing, but doesn't run if -run selects a scenario.
+	t.Run("needs Node.js", func(t *testing.T) { needNodeModules(t) })
+	t.Run("needs Python", func(t *testing.T) { needPython(t, "httpx") })
+	if installNodeModules() == nil {
+		mustRun(t, "node", nil, "npm", "run", "build")
+		programs = append(programs, program{"node", []string{"node", "node/test/driver.mjs"}})
+	}
+	if python, err := findPython("httpx"); err == nil {
+		for _, kind := range []string{"sync", "async"} {
+			programs = append(programs, program{"python-" + kind, []string{python, "python/tests/driver.py", kind}})
+		}
+	}
+	if len(programs) == 0 {
+		testutil.SkipOrFail(t, "no driver can run")
+	}
+	return programs
+}
+
+type config struct {
+	Endpoints     []string `json:"endpoints"`
+	Token         string   `json:"token"`
+	CAFile        string   `json:"ca_file,omitempty"`
+	TimeoutMS     int      `json:"timeout_ms"`
+	OnUnavailable string   `json:"on_unavailable"`
+}
+
+// A call keeps its values as they are written, because some are invalid on purpose.
+type call map[string]json.RawMessage
+
+type answer struct {
+	ID, Remaining        int
+	Result, Source, Code string
+}
+
+// A driver is a running program that makes calls with one of the packages.
+type driver struct {
+	name    string
+	policy  string
+	relay   *relay // nil if the driver talks to the nodes directly
+	input   io.WriteCloser
+	lastID  int
+	started []int // the calls that no step has waited for yet
+
+	answers sync.Map      // by id
+	ended   chan struct{} // closed when the process has ended
+	err     error         // why it ended; read it after ended is closed
+}
+
+func startDriver(t *testing.T, p program, cfg config) *driver {
+	cmd := exec.CommandContext(t.Context(), p.args[0], p.args[1:]...)
+	cmd.Env = append(os.Environ(), "PYTHONPATH=python/src")
+	var stderr strings.Builder
+	cmd.Stderr = &stderr
+	input, err := cmd.StdinPipe()
+	testutil.Must(t, err)
+	output, err := cmd.StdoutPipe()
+	testutil.Must(t, err)
+	testutil.Must(t, cmd.Start())
+
+	d := &driver{name: p.name, input: input, ended: make(chan struct{})}
+	go func() {
+		defer close(d.ended)
+		err := d.readAnswers(output)
+		if err != nil {
+			_ = cmd.Process.Kill()
+		}
+		d.err = errors.Join(err, cmd.Wait())
+	}()
+	t.Cleanup(func() {
+		<-d.ended
+		// A client may warn that it fails open. Other warnings are about tasks or connections that were left behind.
+		if stderr.Len() > 0 && cfg.OnUnavailable != "open" {
+			t.Errorf("%s wrote to standard error:\n%.4000s", d.name, stderr.String())
+		}
+	})
+	testutil.Must(t, json.NewEncoder(input).Encode(cfg))
+	return d
+}
+
+func (d *driver) readAnswers(output io.Reader) error {
+	for lines := json.NewDecoder(output); lines.More(); {
+		var a answer
+		if err := lines.Decode(&a); err != nil {
+			return err
+		}
+		if _, twice := d.answers.LoadOrStore(a.ID, a); twice {
+			return fmt.Errorf("call %d has two answers", a.ID)
+		}
+	}
+	return nil
+}
+
+// send starts a call as often as the step says, and returns the ids.
+func (d *driver) send(t *testing.T, c call, s step) (ids []int) {
+	line := call{"policy": fmt.Appendf(nil, "%q", d.policy), "key": fmt.Appendf(nil, "%q", key)}
+	if s.KeyBytes > 0 {
+		line["key"] = fmt.Appendf(nil, "%q", strings.Repeat("k", s.KeyBytes))
+	}
+	maps.Copy(line, c)
+	var lines strings.Builder
+	for range max(s.Times, 1) {
+		d.lastID++
+		ids = append(ids, d.lastID)
+		line["id"] = fmt.Append(nil, d.lastID)
+		testutil.Must(t, json.NewEncoder(&lines).Encode(line))
+	}
+	if _, err := io.WriteString(d.input, lines.String()); err != nil {
+		t.Fatalf("%s doesn't read its input: %v", d.name, err)
+	}
+	return ids
+}
+
+// answered reports whether all these calls have an answer.
+func (d *driver) answered(ids []int) bool {
+	return !slices.ContainsFunc(ids, func(id int) bool { _, ok := d.answers.Load(id); return !ok })
+}
+
+// await waits for the answers to these calls.
+func (d *driver) await(t *testing.T, ids []int) (answers []answer) {
+	testutil.Eventually(t, d.name+" answers", func() bool {
+		select {
+		case <-d.ended:
+			t.Fatalf("%s ended too early: %v", d.name, d.err)
+		default:
+		}
+		return d.answered(ids)
+	})
+	for _, id := range ids {
+		a, _ := d.answers.Load(id)
+		answers = append(answers, a.(answer))
+	}
+	return answers
+}
+
+// wantCleanExit checks that nothing keeps the process alive after the end of its input.
+func (d *driver) wantCleanExit(t *testing.T) {
+	select {
+	case <-d.ended:
+		if d.err != nil {
+			t.Errorf("%s: %v", d.name, d.err)
+		}
+	case <-time.After(20 * time.Second): // less than the default timeout, whose timer must not be left behind
+		t.Errorf("%s doesn't exit after closing its client", d.name)
+	}
+}

@@ -1,0 +1,112 @@
+package sdk
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"testing"
+
+	"github.com/rlstore/rlstore/cluster-test/process"
+	"github.com/rlstore/rlstore/internal/test/testutil"
+)
+
+// These tests have timeouts, so they don't share the processors with the linters and installers below.
+func TestThePackagesPassTheirOwnTests(t *testing.T) {
+	env := []string{"RLSTORE_BIN=" + needBinary(t), "PYTHONPATH=src"}
+	t.Run("node", func(t *testing.T) {
+		t.Parallel()
+		needNodeModules(t)
+		mustRun(t, "node", env, "npm", "test")
+	})
+	t.Run("python", func(t *testing.T) {
+		t.Parallel()
+		python := needPython(t, "pytest", "httpx", "limits", "flask_limiter", "starlette", "uvicorn")
+		mustRun(t, "python", env, python, "-m", "pytest")
+	})
+}
+
+// The subtests run one after the other, because packing rewrites node/dist.
+func TestTheNodePackage(t *testing.T) {
+	t.Parallel()
+	needNodeModules(t)
+	t.Run("passes its lint", func(t *testing.T) { mustRun(t, "node", nil, "npm", "run", "lint") })
+	t.Run("installs from its tarball", func(t *testing.T) {
+		dir := t.TempDir()
+		mustRun(t, "..", nil, "make", "tarball", "SDK_DIST="+dir)
+		testutil.Must(t, os.WriteFile(filepath.Join(dir, "package.json"), []byte("{}"), 0o600))
+		mustRun(t, dir, nil, "npm", "install", "--offline", "--no-audit", "./rlstore-"+release(t)+".tgz")
+		runFirstExample(t, "node/README.md", "node", filepath.Join(dir, "example.mjs"))
+	})
+}
+
+func TestThePythonPackagePassesItsLint(t *testing.T) {
+	t.Parallel()
+	python := needPython(t, "ruff", "mypy", "httpx", "limits")
+	mustRun(t, "python", nil, python, "-m", "ruff", "check", ".")
+	mustRun(t, "python", nil, python, "-m", "ruff", "format", "--check", ".")
+	mustRun(t, "python", nil, python, "-m", "mypy", "--strict", "src")
+}
+
+func TestThePythonPackageInstalls(t *testing.T) {
+	t.Parallel()
+	python := needPython(t, "pip", "venv", "build", "setuptools", "httpx")
+	// The new environment sees the modules of python, so pip needs no registry.
+	installAndRun := func(t *testing.T, source string) {
+		dir := t.TempDir()
+		mustRun(t, dir, nil, python, "-m", "venv", "--system-site-packages", "--without-pip", "venv")
+		inVenv := filepath.Join(dir, "venv", "bin", "python")
+		mustRun(t, dir, nil, inVenv, "-m", "pip", "install", "--no-index", "--no-build-isolation", source)
+		where := mustRun(t, dir, nil, inVenv, "-c", "import rlstore; print(rlstore.__file__)")
+		testutil.Contains(t, "the path of the module", where, dir)
+		runFirstExample(t, "python/README.md", inVenv, filepath.Join(dir, "example.py"))
+	}
+	t.Run("from its wheel", func(t *testing.T) {
+		dir := t.TempDir()
+		mustRun(t, "..", nil, "make", "wheel", "SDK_DIST="+dir, "PYTHON="+python)
+		installAndRun(t, filepath.Join(dir, "rlstore-"+release(t)+"-py3-none-any.whl"))
+	})
+	t.Run("from a git URL", func(t *testing.T) {
+		// A new repository has the changes that are not committed yet, too.
+		repo := t.TempDir()
+		mustRun(t, repo, nil, "git", "init")
+		mustRun(t, "..", nil, "git", "--git-dir="+repo+"/.git", "--work-tree=.", "add", "LICENSE", "sdk/python")
+		mustRun(t, repo, nil, "git", "-c", "user.name=test", "-c", "user.email=test@example.com",
+			"commit", "--no-gpg-sign", "--message=test")
+		installAndRun(t, "git+file://"+repo+"#subdirectory=sdk/python")
+	})
+}
+
+// release returns the version of rlstore, which the packages must have too.
+func release(t *testing.T) string {
+	return firstMatch(t, "../server/version.go", `const release = "(.*)"`)
+}
+
+// firstMatch returns the first group of a pattern's first match in a file.
+func firstMatch(t *testing.T, file, pattern string) string {
+	m := regexp.MustCompile(pattern).FindStringSubmatch(testutil.ReadFile(t, file))
+	if m == nil {
+		t.Fatalf("nothing in %s matches %s", file, pattern)
+	}
+	return m[1]
+}
+
+// runFirstExample saves the first code block of a README as file, and checks that it gets a decision from a node.
+func runFirstExample(t *testing.T, readme, interpreter, file string) {
+	nodes := process.NewCluster(needBinary(t), t.TempDir(), 1)
+	t.Cleanup(nodes.Kill)
+	testutil.Must(t, nodes.Start(t.Context()))
+	limit := map[string]any{"rate": 10, "per": "1s"}
+	_, err := request(nodes[0], "", "PUT", "/v1/policies/demo", map[string]any{"limits": []any{limit}}, nil)
+	testutil.Must(t, err)
+
+	code := firstMatch(t, readme, "(?s)```\\w*\n(.*?)```")
+	code = regexp.MustCompile(`http://127\.0\.0\.1:810[123]`).ReplaceAllString(code, nodes[0].URL())
+	testutil.Must(t, os.WriteFile(file, []byte(code), 0o600))
+	mustRun(t, filepath.Dir(file), nil, interpreter, file)
+
+	metrics, err := nodes[0].Get(t.Context(), "/metrics")
+	testutil.Must(t, err)
+	if !regexp.MustCompile(`(?m)^rlstore_decisions_total\{policy="demo",result="allowed".* [1-9]`).Match(metrics) {
+		t.Errorf("the node allowed no take of this example:\n%s", code)
+	}
+}

@@ -1,0 +1,92 @@
+package sdk
+
+import (
+	"io"
+	"log"
+	"net"
+	"net/http"
+	"net/http/httputil"
+	"net/url"
+	"sync/atomic"
+	"testing"
+
+	"github.com/rlstore/rlstore/cluster-test/process"
+	"github.com/rlstore/rlstore/internal/test/testutil"
+)
+
+// A relay stands between a driver and the nodes, and can hold answers back. That makes it certain, and not a matter
+// of timing, that a fault comes after a call was applied and before its caller knows.
+type relay struct {
+	servers []*http.Server // one per node
+	hold    atomic.Pointer[hold]
+}
+
+// A hold is a period in which no answer passes.
+type hold struct {
+	caught atomic.Bool   // a node has given a successful answer
+	drop   bool          // the answers are lost; read it after ended is closed
+	ended  chan struct{} // closed when the period ends
+}
+
+// startRelay returns a relay, and a URL for each of the targets.
+func startRelay(t *testing.T, targets []string) (r *relay, urls []string) {
+	r = new(relay)
+	for _, target := range targets {
+		u, err := url.Parse(target)
+		testutil.Must(t, err)
+		listener, err := net.Listen("tcp", process.FreeAddr())
+		testutil.Must(t, err)
+		server := &http.Server{Handler: &httputil.ReverseProxy{
+			Rewrite:        func(req *httputil.ProxyRequest) { req.SetURL(u) },
+			ModifyResponse: r.pass,
+			ErrorHandler:   func(http.ResponseWriter, *http.Request, error) { panic(http.ErrAbortHandler) },
+			ErrorLog:       log.New(io.Discard, "", 0),
+		}}
+		go server.Serve(listener)
+		t.Cleanup(func() { server.Close() })
+		r.servers = append(r.servers, server)
+		urls = append(urls, "http://"+listener.Addr().String())
+	}
+	return r, urls
+}
+
+// pass waits until an answer may pass. If it returns an error, the driver's connection is closed instead.
+func (r *relay) pass(resp *http.Response) error {
+	h := r.hold.Load()
+	if h == nil {
+		return nil
+	}
+	if resp.StatusCode == http.StatusOK {
+		h.caught.Store(true)
+	}
+	select {
+	case <-h.ended:
+		if !h.drop {
+			return nil
+		}
+	case <-resp.Request.Context().Done():
+	}
+	return net.ErrClosed
+}
+
+func (r *relay) do(t *testing.T, action string) {
+	if r == nil {
+		t.Fatalf(`%q is unknown, or needs "endpoints": "relays"`, action)
+	}
+	switch action {
+	case "hold answers":
+		r.hold.Store(&hold{ended: make(chan struct{})})
+	case "wait for a held answer":
+		testutil.Eventually(t, "a node has answered", r.hold.Load().caught.Load)
+	case "release answers", "drop answers":
+		h := r.hold.Swap(nil)
+		h.drop = action == "drop answers"
+		close(h.ended)
+	case "refuse connections":
+		for _, server := range r.servers {
+			server.Close()
+		}
+	default:
+		t.Fatalf("unknown action %q", action)
+	}
+}

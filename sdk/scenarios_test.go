@@ -1,0 +1,200 @@
+package sdk
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/rlstore/rlstore/cluster-test/process"
+	"github.com/rlstore/rlstore/internal/test/testutil"
+)
+
+// key is the key of all calls that name none. Each driver has its own policy, and so its own bucket, but the
+// buckets are in one shard, so that one fault hits all drivers.
+const key = "user:42"
+
+// A scenario is a row of scenarios.json. README.md describes the fields.
+type scenario struct {
+	Name          string
+	Limit         json.RawMessage
+	Endpoints     string
+	TimeoutMS     int    `json:"timeout_ms"`
+	OnUnavailable string `json:"on_unavailable"`
+	Steps         []step
+}
+
+type step struct {
+	Do      string
+	PauseMS int `json:"pause_ms"`
+
+	Start, Call call
+	Times       int
+	KeyBytes    int `json:"key_bytes"`
+
+	Want         map[string]int
+	Code, Source string
+	Remaining    *int
+	Left         *int
+}
+
+func TestScenarios(t *testing.T) {
+	var scenarios []scenario
+	table := json.NewDecoder(strings.NewReader(testutil.ReadFile(t, "scenarios.json")))
+	table.DisallowUnknownFields()
+	testutil.Must(t, table.Decode(&scenarios))
+	programs := driverPrograms(t)
+	plain, secure := startCluster(t, 3, false), startCluster(t, 1, true)
+
+	for i, s := range scenarios {
+		t.Run(s.Name, func(t *testing.T) {
+			if !slices.ContainsFunc(s.Steps, func(s step) bool { return strings.HasSuffix(s.Do, "the leader") }) {
+				t.Parallel()
+			}
+			r := &run{cluster: plain, name: fmt.Sprint("scenario", i)}
+			if strings.HasPrefix(s.Endpoints, "tls") {
+				r.cluster = secure
+			}
+			r.prepare(t, s, programs)
+			for i, step := range s.Steps {
+				r.step(t, fmt.Sprint("step ", i+1), step)
+			}
+			for _, d := range r.drivers {
+				testutil.Must(t, d.input.Close())
+			}
+			for _, d := range r.drivers {
+				d.wantCleanExit(t)
+			}
+		})
+	}
+}
+
+// A run takes all drivers through a scenario, one step at a time.
+type run struct {
+	cluster *cluster
+	name    string // of the token, and the start of the policies' names
+	token   string
+	frozen  *process.Node // the leader that was frozen, if any
+	drivers []*driver
+}
+
+func (r *run) prepare(t *testing.T, s scenario, programs []program) {
+	c := r.cluster
+	t.Cleanup(func() { c.heal(t) })
+	if s.Limit == nil {
+		s.Limit = json.RawMessage(`{"rate": 1, "per": "24h", "burst": 100}`) // refills nothing during a test
+	}
+	for _, p := range programs {
+		c.must(t, "PUT", "/v1/policies/"+r.name+p.name, map[string]any{"limits": []any{s.Limit}}, nil)
+	}
+	var created struct{ Token string }
+	c.must(t, "POST", "/v1/tokens", map[string]string{"name": r.name, "role": "take"}, &created)
+	r.token = created.Token
+	c.awaitTokenStatus(t, r.token, http.StatusOK) // a node that knows the token also knows the older policies
+	urls := c.urlsFrom(c.leader(t))
+
+	for _, p := range programs {
+		// The default timeout is long, so that no scenario fails because the machine is slow.
+		cfg := config{Token: r.token, TimeoutMS: cmp.Or(s.TimeoutMS, 30_000)}
+		cfg.OnUnavailable = cmp.Or(s.OnUnavailable, "closed")
+		cfg.Endpoints = urls
+		var rel *relay
+		switch s.Endpoints {
+		case "", "tls without the CA":
+		case "tls":
+			cfg.CAFile = c.caFile
+		case "relays":
+			rel, cfg.Endpoints = startRelay(t, cfg.Endpoints)
+		case "none":
+			cfg.Endpoints = []string{"http://" + process.FreeAddr(), "http://" + process.FreeAddr()}
+		default:
+			t.Fatalf("unknown endpoints %q", s.Endpoints)
+		}
+		d := startDriver(t, p, cfg)
+		d.policy, d.relay = r.name+p.name, rel
+		r.drivers = append(r.drivers, d)
+	}
+}
+
+func (r *run) step(t *testing.T, name string, s step) {
+	if s.Do != "" {
+		r.do(t, s.Do)
+	}
+	time.Sleep(time.Duration(s.PauseMS) * time.Millisecond)
+
+	calls := map[*driver][]int{}
+	for _, d := range r.drivers {
+		switch {
+		case s.Start != nil:
+			d.started = append(d.started, d.send(t, s.Start, s)...)
+		case s.Call != nil:
+			calls[d] = d.send(t, s.Call, s)
+		case s.Want != nil:
+			calls[d], d.started = d.started, nil
+		}
+	}
+	for _, d := range r.drivers {
+		what := d.name + ", " + name
+		if answers := d.await(t, calls[d]); s.Want != nil {
+			s.wantAnswers(t, what, answers)
+		}
+		if s.Left != nil {
+			var bucket struct{ Remaining int }
+			r.cluster.must(t, "POST", "/v1/peek", map[string]string{"policy": d.policy, "key": key}, &bucket)
+			testutil.Equal(t, what+": left in the bucket", bucket.Remaining, *s.Left)
+		}
+	}
+}
+
+func (s step) wantAnswers(t *testing.T, what string, answers []answer) {
+	results, distinct := map[string]int{}, map[answer]bool{}
+	for _, a := range answers {
+		results[a.Result]++
+		a.ID = 0
+		distinct[a] = true
+	}
+	if !maps.Equal(results, s.Want) {
+		t.Errorf("%s: the results are %v, want %v", what, results, s.Want)
+	}
+	for a := range distinct {
+		if s.Code != "" && a.Code != s.Code || s.Source != "" && a.Source != s.Source ||
+			s.Remaining != nil && a.Remaining != *s.Remaining {
+			t.Errorf("%s: unexpected code, source or remaining in %+v", what, a)
+			return
+		}
+	}
+}
+
+func (r *run) do(t *testing.T, action string) {
+	switch action {
+	case "freeze the leader":
+		r.frozen = r.cluster.leader(t)
+		testutil.Must(t, r.frozen.Proc.Freeze())
+	case "thaw the leader":
+		testutil.Must(t, r.frozen.Proc.Signal(syscall.SIGCONT))
+	case "kill the leader":
+		leader := r.frozen
+		if leader == nil {
+			leader = r.cluster.leader(t)
+		}
+		leader.Proc.Kill()
+		for _, d := range r.drivers {
+			if d.answered(d.started) {
+				t.Fatalf("%s had no call in flight when the leader was killed", d.name)
+			}
+		}
+	case "revoke the token":
+		r.cluster.must(t, "DELETE", "/v1/tokens/"+r.name, nil, nil)
+		r.cluster.awaitTokenStatus(t, r.token, http.StatusUnauthorized)
+	default:
+		for _, d := range r.drivers {
+			d.relay.do(t, action)
+		}
+	}
+}
