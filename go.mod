@@ -2,6 +2,9 @@ module github.com/rlstore/rlstore
 
 go 1.26.0
 
+// Some npm packages contain Go files.
+ignore node_modules
+
 require (
 	github.com/HdrHistogram/hdrhistogram-go v1.4.0
 	github.com/cespare/xxhash/v2 v2.3.0
