@@ -1,0 +1,48 @@
+"""The ways in which a call can fail."""
+
+from typing import ClassVar, Literal
+
+from ._types import Decision
+
+# Only these codes may fail open. The others blame the caller, who must not gain from them.
+_UNAVAILABLE = frozenset({"unavailable", "no-leader", "overloaded", "draining", "disk-full", "outcome-unknown"})
+
+
+class RlstoreError(Exception):
+    """A call failed. `code` says why, and `outcome` says whether it had an effect."""
+
+    outcome: ClassVar[Literal["not_applied", "unknown"]]
+
+    def __init__(self, code: str, detail: str) -> None:
+        super().__init__(code, detail)
+        self.code = code
+        self.detail = detail
+
+    def __str__(self) -> str:
+        return f"{self.code}: {self.detail}"
+
+    @property
+    def unavailable(self) -> bool:
+        """Whether the call failed because the cluster could not decide it in time."""
+        return self.code in _UNAVAILABLE
+
+
+class NotAppliedError(RlstoreError):
+    """The call changed nothing, and never will."""
+
+    outcome = "not_applied"
+
+
+class OutcomeUnknownError(RlstoreError):
+    """The call may have been applied, or may still be."""
+
+    outcome = "unknown"
+
+
+class DeniedError(NotAppliedError):
+    """The limit denied a reservation or a permit."""
+
+    def __init__(self, decision: Decision) -> None:
+        super().__init__("quota-exceeded", f"the limit is reached; retry in {decision.retry_after:g} s")
+        self.args = (decision,)  # for pickle
+        self.decision = decision

@@ -1,0 +1,55 @@
+"""Requests and results. All times are in seconds."""
+
+from collections.abc import Mapping
+from dataclasses import KW_ONLY, dataclass, field
+
+
+@dataclass(slots=True)
+class Take:
+    """One take of a batch. The fields are the arguments of `Client.take`."""
+
+    policy: str
+    key: str
+    _: KW_ONLY
+    cost: int = 1
+    costs: Mapping[str, int] | None = None
+    anonymous: bool = False
+    request_id: str | None = None
+
+
+@dataclass(slots=True)
+class State:
+    """The state of a bucket. If the policy has several limits, it describes the tightest one."""
+
+    limit: int
+    remaining: int
+    retry_after: float
+    """The time until the take would be allowed; 0 if it is allowed now."""
+    reset_after: float
+    """The time until the bucket is full."""
+    source: str
+    """What decided, such as "store". With "open", the cluster was unavailable and the numbers are 0."""
+
+
+@dataclass(slots=True)
+class Decision(State):
+    """The answer to a take. It is true if the take is allowed."""
+
+    allowed: bool
+    shadowed: bool = False
+    """The take is allowed only because enforcement is shadow."""
+    duplicate: bool = False
+    """This repeats the first decision for the same request id."""
+    headers: Mapping[str, str] = field(default_factory=dict)
+    """The rate-limit headers for your response, if the take asked for them."""
+
+    def __bool__(self) -> bool:
+        return self.allowed
+
+
+@dataclass(slots=True)
+class Refund(State):
+    """The state of a bucket after a refund."""
+
+    refunded: int
+    """The tokens given back. A bucket never exceeds its burst, so this can be less than the cost."""

@@ -1,0 +1,100 @@
+"""The JSON of the HTTP API.
+
+A node rejects a whole batch if one value has the wrong type, so requests are checked before they join one.
+"""
+
+from collections.abc import Mapping
+from typing import Any
+
+from ._errors import NotAppliedError
+from ._types import Decision, Refund, State, Take
+
+Json = dict[str, Any]
+
+MAX_KEY = 512  # bytes
+MAX_COST = 2**53 - 1
+MAX_TTL = 24 * 60 * 60  # seconds
+
+
+def invalid(detail: str) -> NotAppliedError:
+    return NotAppliedError("invalid-request", detail)
+
+
+def _text(name: str, value: object, max_bytes: int = MAX_KEY) -> str:
+    try:
+        if isinstance(value, str) and 0 < len(value.encode()) <= max_bytes:
+            return value
+    except UnicodeEncodeError:
+        pass
+    raise invalid(f"{name} must be a string with 1 to {max_bytes} bytes of UTF-8")
+
+
+def _tokens(value: object, least: int) -> int:
+    if isinstance(value, int) and not isinstance(value, bool) and least <= value <= MAX_COST:
+        return value
+    raise invalid(f"a cost must be an integer from {least} to {MAX_COST}")
+
+
+def _costs(costs: object) -> dict[str, int]:
+    if not isinstance(costs, Mapping):
+        raise invalid("costs must map the names of limits to integers")
+    return {_text("the name of a limit", name): _tokens(cost, 0) for name, cost in costs.items()}
+
+
+def bucket(policy: str, key: str, anonymous: bool) -> Json:
+    body: Json = {"policy": _text("policy", policy), "key": _text("key", key)}
+    if anonymous:
+        body["anonymous"] = True
+    return body
+
+
+def charge(take: Take, default_id: str) -> Json:
+    """Return the body of a take, refund, reservation or permit."""
+    body = bucket(take.policy, take.key, take.anonymous)
+    body["request_id"] = default_id if take.request_id is None else _text("request_id", take.request_id, 64)
+    if _tokens(take.cost, 1) != 1:
+        body["cost"] = take.cost
+    if take.costs is not None:
+        body["costs"] = _costs(take.costs)
+    return body
+
+
+def settlement(cost: int | None, costs: Mapping[str, int] | None) -> Json:
+    if (cost is None) == (costs is None):
+        raise invalid("commit needs either a cost or costs")
+    return {"cost": _tokens(cost, 0)} if costs is None else {"costs": _costs(costs)}
+
+
+def ttl(seconds: object) -> Json:
+    if not isinstance(seconds, int | float) or not 0.001 <= seconds <= MAX_TTL:
+        raise invalid(f"ttl must be from 0.001 to {MAX_TTL} seconds")
+    return {"ttl": f"{round(seconds * 1000)}ms"}
+
+
+def _state(r: Json) -> tuple[int, int, float, float, str]:
+    return r["limit"], r["remaining"], r["retry_after_ms"] / 1000, r["reset_after_ms"] / 1000, r["source"]
+
+
+def state(r: Json) -> State:
+    return State(*_state(r))
+
+
+def refund(r: Json) -> Refund:
+    return Refund(*_state(r), r["refunded"])
+
+
+def decision(r: Json) -> Decision:
+    return Decision(*_state(r), r["allowed"], r["shadowed"], r["duplicate"], r.get("headers", {}))
+
+
+def decisions(r: Json) -> list[Decision]:
+    return [decision(result) for result in r["results"]]
+
+
+def grant(r: Json) -> tuple[Decision, str | None]:
+    """Return the decision on a reservation or permit, and its id if the cluster holds one."""
+    return decision(r), r.get("reservation_id") or r.get("permit_id")
+
+
+def open_decision() -> Decision:
+    return Decision(0, 0, 0.0, 0.0, "open", allowed=True)

@@ -1,0 +1,127 @@
+"""Runs the shared scenarios (see ../../README.md) with the client named by the argument: sync or async."""
+
+import asyncio
+import contextlib
+import json
+import sys
+import threading
+import time
+
+import rlstore
+
+output = threading.Lock()
+
+
+class Failure(Exception):
+    """What a scope raises if its call has "fail"."""
+
+
+def configure(kind):
+    config = json.loads(sys.stdin.readline())
+    return kind(
+        config["endpoints"],
+        token=config.get("token"),
+        ca=config.get("ca_file"),
+        timeout=config.get("timeout_ms", 5000) / 1000,
+        on_unavailable=config.get("on_unavailable", "closed"),
+    )
+
+
+def invoke(client, call):
+    if call["op"] == "close":
+        return client.close()
+    options = {"cost": call["cost"]} if "cost" in call and call["op"] != "peek" else {}
+    if "ttl_ms" in call:
+        options["ttl"] = call["ttl_ms"] / 1000
+    method = getattr(client, "acquire" if call["op"] == "permit" else call["op"])
+    return method(call["policy"], call["key"], **options)
+
+
+def describe(result):
+    if result is None:
+        return {"result": "ok"}
+    word = ("allowed" if result.allowed else "denied") if isinstance(result, rlstore.Decision) else "ok"
+    return {"result": word, "remaining": result.remaining, "source": result.source}
+
+
+@contextlib.contextmanager
+def answering(call):
+    answer = {"id": call["id"]}
+    try:
+        yield lambda result: answer.update(describe(result))
+    except rlstore.DeniedError as error:
+        answer.update(describe(error.decision))
+    except rlstore.RlstoreError as error:
+        answer.update(result=error.outcome, code=error.code)
+    except Failure:
+        answer.update(result="failed")
+    with output:
+        print(json.dumps(answer), flush=True)
+
+
+class ObservedClient(rlstore.Client):
+    """Reports when a thread's call is in flight, so that a later close can't overtake it."""
+
+    def _submit(self, *calls):
+        super()._submit(*calls)
+        if started := getattr(threading.current_thread(), "started", None):
+            started.set()
+
+
+def run_sync(client, call):
+    with answering(call) as report:
+        if call["op"] in ("reserve", "permit"):
+            with invoke(client, call) as scope:
+                time.sleep(call.get("hold_ms", 0) / 1000)
+                if "commit" in call:
+                    scope.commit(call["commit"])
+                if call.get("fail"):
+                    raise Failure
+            report(scope.decision)
+        else:
+            report(invoke(client, call))
+    threading.current_thread().started.set()
+
+
+def main_sync():
+    with configure(ObservedClient) as client:
+        threads = []
+        for line in sys.stdin:
+            call = json.loads(line)
+            thread = threading.Thread(target=run_sync, args=(client, call))
+            thread.started = threading.Event()
+            if call["op"] == "close":
+                for earlier in threads:
+                    earlier.started.wait()
+            thread.start()
+            threads.append(thread)
+            while call["op"] == "close" and not client._closed:  # later calls must not overtake it either
+                time.sleep(0.001)
+        for thread in threads:
+            thread.join()
+
+
+async def run_async(client, call):
+    with answering(call) as report:
+        if call["op"] in ("reserve", "permit"):
+            async with invoke(client, call) as scope:
+                await asyncio.sleep(call.get("hold_ms", 0) / 1000)
+                if "commit" in call:
+                    await scope.commit(call["commit"])
+                if call.get("fail"):
+                    raise Failure
+            report(scope.decision)
+        else:
+            report(await invoke(client, call))
+
+
+async def main_async():
+    async with configure(rlstore.AsyncClient) as client:
+        tasks = []
+        while line := await asyncio.to_thread(sys.stdin.readline):
+            tasks.append(asyncio.create_task(run_async(client, json.loads(line))))
+        await asyncio.gather(*tasks)
+
+
+if __name__ == "__main__":
+    {"sync": main_sync, "async": lambda: asyncio.run(main_async())}[sys.argv[1]]()
