@@ -86,14 +86,17 @@ class Engine:
     async def close(self) -> None:
         """Wait for all calls, and close the connections."""
         self._closed = True
-        self._receive()
-        while self._unfinished:
+        await asyncio.sleep(0)  # lets a canceled scope give back what it has just been granted
+        while self._busy():
             self._idle.clear()
             await self._idle.wait()
         if self._tasks:
             await asyncio.wait(self._tasks)
-        if not self._unfinished:
+        if not self._busy():
             await self._nodes.disconnect()
+
+    def _busy(self) -> bool:
+        return bool(self._inbox or self._unfinished)
 
     def _receive(self) -> None:
         self._woken = False  # before reading the inbox, so that no call is left in it
@@ -133,7 +136,7 @@ class Engine:
         finally:
             queue.free += 1
         self._dispatch()
-        if self._closed and not self._unfinished:  # a scope may outlive its client
+        if self._closed and not self._busy():  # a scope may outlive its client
             await self._nodes.disconnect()
 
     async def _attempt(self, calls: list[Call[Any]]) -> None:
@@ -217,15 +220,14 @@ class Engine:
         call.finished = True
         if call.timer is not None:
             call.timer.cancel()
+        if not call.future.cancelled():
+            if isinstance(result, Exception):
+                call.future.set_exception(result)
+            else:
+                call.future.set_result(result)
         self._unfinished -= 1
         if not self._unfinished:
-            self._idle.set()
-        if call.future.cancelled():
-            return
-        if isinstance(result, Exception):
-            call.future.set_exception(result)
-        else:
-            call.future.set_result(result)
+            self._idle.set()  # last, so that the future's callbacks can still add a call before close ends
 
 
 def _error_in(result: Json) -> Json | None:

@@ -43,7 +43,9 @@ class Nodes:
         self._config = config
         self._order = random.sample(config.endpoints, len(config.endpoints))  # spreads processes over the nodes
         self._avoid_until = dict.fromkeys(self._order, 0.0)
-        self._transport: httpx.AsyncHTTPTransport | None = None
+        # Unlike httpx.AsyncClient, a bare transport ignores proxy variables and doesn't log each request.
+        limits = httpx.Limits(max_connections=None, max_keepalive_connections=CONNECTIONS)
+        self._transport = httpx.AsyncHTTPTransport(verify=config.tls, limits=limits)
 
     def pick(self) -> str:
         now = time.monotonic()
@@ -75,10 +77,6 @@ class Nodes:
         return _parse(node, response)
 
     async def _exchange(self, request: httpx.Request) -> httpx.Response:
-        # Unlike httpx.AsyncClient, a bare transport ignores proxy variables and doesn't log each request.
-        if self._transport is None:
-            limits = httpx.Limits(max_connections=None, max_keepalive_connections=CONNECTIONS)
-            self._transport = httpx.AsyncHTTPTransport(verify=self._config.tls, limits=limits)
         response = await self._transport.handle_async_request(request)
         try:
             await response.aread()
@@ -87,9 +85,8 @@ class Nodes:
         return response
 
     async def disconnect(self) -> None:
-        transport, self._transport = self._transport, None
-        if transport is not None:
-            await transport.aclose()
+        """Close all connections. A later request opens a new one."""
+        await self._transport.aclose()
 
 
 def _unanswered(node: str, error: BaseException) -> Problem:

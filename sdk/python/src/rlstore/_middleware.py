@@ -1,0 +1,73 @@
+"""What the ASGI and WSGI middleware share."""
+
+import json
+import logging
+import math
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from http import HTTPStatus
+from typing import Generic, TypeVar
+
+from ._errors import RlstoreError
+from ._keys import address_key
+from ._types import Decision, Take
+
+R = TypeVar("R")
+
+log = logging.getLogger("rlstore")
+
+
+class Refusal(Exception):
+    """The response to a request that must not reach the application. It names no key and no policy."""
+
+    def __init__(self, status: int, title: str, headers: dict[str, str] | None = None, **fields: str) -> None:
+        self.status = HTTPStatus(status)
+        self.body = json.dumps({**fields, "title": title, "status": status}).encode()
+        self.headers = {
+            **(headers or {}),
+            "Content-Type": "application/problem+json",
+            "Content-Length": str(len(self.body)),
+            "Cache-Control": "no-store",
+        }
+
+
+@dataclass
+class Rule(Generic[R]):
+    """Turns a request into a take, and the result into a verdict."""
+
+    policy: str
+    key: Callable[[R], str | None] | None
+    cost: Callable[[R], int] | None
+    _quiet_until: float = 0.0
+
+    def take_for(self, request: R, address: str | None) -> Take | None:
+        """Return the take for a request, or None if the request is free."""
+        cost = self.cost(request) if self.cost else 1
+        if cost == 0:
+            return None
+        if self.key and (key := self.key(request)):
+            return Take(self.policy, key, cost=cost)
+        if key := address_key(address):
+            return Take(self.policy, key, cost=cost, anonymous=True)
+        raise Refusal(400, "The request does not identify its sender")
+
+    def admit(self, decision: Decision) -> dict[str, str]:
+        """Return the headers for the application's response, or raise a Refusal."""
+        headers = dict(decision.headers)
+        if decision.allowed:
+            return headers
+        headers.setdefault("Retry-After", str(max(1, math.ceil(decision.retry_after))))  # older nodes send no headers
+        raise Refusal(
+            429, "Quota exceeded", headers, type="https://iana.org/assignments/http-problem-types#quota-exceeded"
+        )
+
+    def refusal_for(self, error: RlstoreError) -> Refusal:
+        if (now := time.monotonic()) >= self._quiet_until:  # an outage must not flood the log
+            self._quiet_until = now + 1
+            log.error("refusing requests because a take of policy %r failed: %s", self.policy, error)
+        if error.unavailable or error.code in ("too-many-requests", "closed"):
+            return Refusal(503, "Rate limiting is unavailable; retry later", {"Retry-After": "1"})
+        if error.code in ("invalid-request", "cost-exceeds-burst"):
+            return Refusal(400, "The request has an invalid rate limit key or cost")
+        return Refusal(500, "Rate limiting is misconfigured")

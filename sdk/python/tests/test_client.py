@@ -1,0 +1,155 @@
+import asyncio
+import os
+import pickle
+import signal
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+import rlstore
+from rlstore import Take
+
+
+def test_take_peek_refund(client, policy):
+    p = policy(5)
+    first = client.take(p, "k", cost=4, request_id="order-1")
+    assert (first.allowed, first.limit, first.remaining, first.retry_after) == (True, 5, 1, 0)
+    assert first.reset_after == pytest.approx(4 * 86400, abs=60)
+    assert client.take(p, "k", cost=4, request_id="order-1").duplicate
+    denied = client.take(p, "k", cost=2)
+    assert not denied
+    assert denied.retry_after == pytest.approx(86400, abs=60)
+    assert client.refund(p, "k", cost=2).refunded == 2
+    assert client.peek(p, "k").remaining == 3
+
+
+def test_threads_admit_exactly_the_limit(client, policy):
+    p = policy(100)
+    with ThreadPoolExecutor(64) as pool:
+        assert sum(pool.map(lambda _: client.take(p, "k").allowed, range(500))) == 100
+
+
+def test_bad_takes_do_not_fail_their_neighbours(client, policy):
+    p = policy(100)
+    bad = [Take(p, key) for key in ("", 7, None, "x" * 5_000_000, "\ud800", "a\nb")]
+    bad += [Take(p, "k", cost=cost) for cost in (0, -1, 1.5, float("nan"), "1", True, 2**64, 101)]
+    bad += [Take("none", "k"), Take("a b", "k"), Take(p, "k", request_id=""), Take(p, "k", costs={"x": None})]
+    bad += [Take(p, "k", costs={f"{n:0500}": 1 for n in range(9000)})]  # above a node's limit for a body
+    results = client.take_batch([take for b in bad for take in (b, Take(p, "k"))])
+    assert [type(r) for r in results] == [rlstore.NotAppliedError, rlstore.Decision] * len(bad)
+    assert client.peek(p, "k").remaining == 100 - len(bad)
+
+
+def test_batch_above_a_nodes_maximum(endpoints, policy):
+    p = policy(10_000)
+    with rlstore.Client(endpoints, timeout=60) as client:
+        assert sum(d.allowed for d in client.take_batch([Take(p, "k")] * 10_001)) == 10_000
+
+
+def test_atomic_batch(client, policy):
+    p = policy(2)
+    takes = [Take(p, "{t}a"), Take(p, "{t}b", cost=2)]
+    assert [d.allowed for d in client.take_batch(takes, atomic=True)] == [True, True]
+    assert [d.allowed for d in client.take_batch(takes, atomic=True)] == [False, False]
+    assert client.peek(p, "{t}a").remaining == 1
+    with pytest.raises(rlstore.NotAppliedError, match="unknown-policy"):
+        client.take_batch([Take("none", "{t}a"), Take(p, "{t}a")], atomic=True)
+
+
+def test_forked_children_have_their_own_connections_and_request_ids(client, policy):
+    p = policy(100)
+    client.take(p, "k")
+
+    def child():
+        if pid := os.fork():
+            return pid
+        try:
+            signal.alarm(20)
+            os._exit(sum(client.take(p, "k").duplicate for _ in range(10)))
+        finally:
+            os._exit(99)
+
+    children = [child() for _ in range(3)]
+    assert all(client.take(p, "k") for _ in range(10))
+    assert [os.waitpid(pid, 0)[1] for pid in children] == [0, 0, 0]
+    assert client.peek(p, "k").remaining == 100 - 41
+
+
+def test_canceled_tasks_do_not_disturb_their_batch(endpoints, policy):
+    p = policy(100)
+
+    async def main():
+        async with rlstore.AsyncClient(endpoints) as client:
+            tasks = [asyncio.create_task(client.take(p, f"k{n}")) for n in range(20)]
+            for task in tasks[:10]:  # each at a later stage
+                await asyncio.sleep(0)
+                task.cancel()
+            assert all(await asyncio.gather(*tasks[10:]))
+            assert (await client.peek(p, "k0")).remaining == 100  # it was never sent
+
+    asyncio.run(main())
+
+
+def test_async_client_outlives_a_loop(endpoints, policy):
+    p, client = policy(5), rlstore.AsyncClient(endpoints)
+    assert asyncio.run(client.take(p, "k")).remaining == 4
+    good, bad = asyncio.run(client.take_batch([Take(p, "k"), Take("none", "k")]))
+    assert (good.remaining, bad.code) == (3, "unknown-policy")
+
+
+def test_only_an_unavailable_cluster_fails_open(endpoints, nowhere):
+    with rlstore.Client(nowhere, timeout=0.2) as client, pytest.raises(rlstore.NotAppliedError, match="unavailable"):
+        client.take("demo", "k")
+    with rlstore.Client(nowhere, timeout=0.2, on_unavailable="open") as client:
+        assert client.take("demo", "k").source == "open"
+        with client.reserve("demo", "k") as reservation:
+            reservation.commit(3)
+        with pytest.raises(rlstore.NotAppliedError):
+            client.refund("demo", "k")
+    with rlstore.Client(endpoints, on_unavailable="open") as client, pytest.raises(rlstore.NotAppliedError):
+        client.take("none", "k")
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        {"endpoints": []},
+        {"endpoints": "127.0.0.1:8101"},
+        {"timeout": 0},
+        {"timeout": float("nan")},
+        {"on_unavailable": "yes"},
+        {"token": "a\nb"},
+    ],
+)
+def test_bad_settings(options):
+    with pytest.raises(ValueError, match=next(iter(options)).rstrip("s")):
+        rlstore.Client(**{"endpoints": "http://127.0.0.1:8101", **options})
+
+
+def test_errors_survive_pickle():
+    for error in (
+        rlstore.OutcomeUnknownError("a", "b"),
+        rlstore.DeniedError(rlstore.Decision(1, 0, 2, 2, "store", False)),
+    ):
+        assert vars(pickle.loads(pickle.dumps(error))) == vars(error)
+
+
+@pytest.mark.parametrize(
+    ("address", "key"),
+    [
+        ("192.0.2.7", "192.0.2.7"),
+        ("192.0.2.7:80", "192.0.2.7"),
+        ("::ffff:192.0.2.7", "192.0.2.7"),
+        ("[2001:DB8:0:1::5]:80", "2001:db8:0:1::/64"),
+        ("fe80::1%eth0", "fe80::/64"),
+        ("example.com", ""),
+        (None, ""),
+    ],
+)
+def test_address_key(address, key):
+    assert rlstore.address_key(address) == key
+
+
+def test_hashed():
+    assert rlstore.hashed("abc") == rlstore.hashed(b"abc") == "ba7816bf8f01cfea414140de5dae2223"
+    assert rlstore.hashed("") == rlstore.hashed(None) == ""

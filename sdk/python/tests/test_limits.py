@@ -1,0 +1,63 @@
+import flask
+import limits
+import pytest
+from flask_limiter import Limiter
+from limits.storage import storage_from_string
+
+import rlstore.limits
+
+
+def uri(endpoints, policy):
+    return f"rlstore://{','.join(url.removeprefix('http://') for url in endpoints)}/{policy}"
+
+
+def test_flask_limiter_follows_the_policy(endpoints, policy):
+    app = flask.Flask(__name__)
+    limiter = Limiter(
+        lambda: "alice",
+        app=app,
+        default_limits=["1/minute"],
+        headers_enabled=True,
+        storage_uri=uri(endpoints, policy(3)),
+        storage_options={"policies": {"50 per minute": policy(1)}},
+    )
+
+    @app.get("/")
+    def home():
+        return "hello"
+
+    @app.get("/login")
+    @limiter.limit("50/minute")
+    def login():
+        return "hello"
+
+    user = app.test_client()
+    responses = [user.get("/") for _ in range(4)]
+    assert [r.status_code for r in responses] == [200, 200, 200, 429]
+    assert [r.headers["X-RateLimit-Remaining"] for r in responses] == ["2", "1", "0", "0"]
+    assert 86000 < int(responses[3].headers["Retry-After"]) <= 86402
+    assert [user.get("/login").status_code for _ in range(2)] == [200, 429]
+
+
+@pytest.mark.parametrize("key", ["alice", "a/1/2/3", "x" * 1000, "line\nbreak"], ids=range(4))
+def test_hit_test_and_clear(endpoints, policy, key):
+    storage = storage_from_string(uri(endpoints, policy(2)))
+    limiter, item = limits.strategies.FixedWindowRateLimiter(storage), limits.parse("10/second")
+    assert storage.check()
+    assert not limiter.hit(item, key, cost=3)
+    assert limiter.test(item, key, cost=2)
+    assert limiter.hit(item, key, cost=2)
+    assert not limiter.test(item, key)
+    limiter.clear(item, key)
+    assert limiter.hit(item, key)
+
+
+def test_unavailable(nowhere):
+    item = limits.parse("10/second")
+    closed = storage_from_string(uri([nowhere], "demo"), timeout=0.1)
+    assert not closed.check()
+    with pytest.raises(rlstore.NotAppliedError):
+        limits.strategies.FixedWindowRateLimiter(closed).hit(item, "k")
+    opened = storage_from_string(uri([nowhere], "demo"), timeout=0.1, on_unavailable="open")
+    limiter = limits.strategies.FixedWindowRateLimiter(opened)
+    assert limiter.hit(item, "k") and limiter.test(item, "k")

@@ -1,0 +1,117 @@
+import asyncio
+import contextlib
+import socket
+import threading
+
+import flask
+import httpx
+import pytest
+import uvicorn
+from conftest import free_ports
+from starlette.applications import Starlette
+from starlette.responses import PlainTextResponse
+from starlette.routing import Route
+
+import rlstore
+from rlstore import asgi, wsgi
+
+
+@contextlib.contextmanager
+def serve_starlette(endpoints, policy, **options):
+    client = rlstore.AsyncClient(endpoints, **options)
+
+    @contextlib.asynccontextmanager
+    async def lifespan(_):
+        async with client:
+            yield
+
+    app = Starlette(routes=[Route("/{path}", lambda _: PlainTextResponse("hello"))], lifespan=lifespan)
+    app.add_middleware(
+        asgi.RateLimitMiddleware,
+        client=client,
+        policy=policy,
+        key=lambda scope: rlstore.hashed(asgi.header(scope, "X-Api-Key")),
+        cost=lambda scope: int(scope["path"][1:]),
+    )
+    server = uvicorn.Server(uvicorn.Config(app, proxy_headers=False, lifespan="on", ws="none", log_config=None))
+    with socket.create_server(("127.0.0.1", free_ports(1))) as listener:
+        thread = threading.Thread(target=server.run, args=([listener],))
+        thread.start()
+        try:
+            with httpx.Client(base_url=f"http://127.0.0.1:{listener.getsockname()[1]}", trust_env=False) as user:
+                yield user
+        finally:
+            server.should_exit = True
+            thread.join()
+
+
+@contextlib.contextmanager
+def serve_flask(endpoints, policy, **options):
+    app = flask.Flask(__name__)
+    app.get("/<path>")(lambda path: "hello")
+    with rlstore.Client(endpoints, **options) as client:
+        app.wsgi_app = wsgi.RateLimitMiddleware(
+            app.wsgi_app,
+            client,
+            policy,
+            key=lambda environ: rlstore.hashed(wsgi.header(environ, "X-Api-Key")),
+            cost=lambda environ: int(environ["PATH_INFO"][1:]),
+        )
+        yield app.test_client()
+
+
+@pytest.fixture(params=[serve_starlette, serve_flask])
+def serve(request):
+    """Return a function that serves an application in which the path is the cost."""
+    return request.param
+
+
+def test_limits_by_address_and_key(serve, endpoints, client, policy):
+    p = policy(2)
+    with serve(endpoints, p) as user:
+        allowed = user.get("/2")
+        assert (allowed.status_code, allowed.text) == (200, "hello")
+        assert allowed.headers["RateLimit"].startswith('"default";r=0;')
+        assert allowed.headers["RateLimit-Policy"].startswith('"default";q=2;')
+        assert "Retry-After" not in allowed.headers
+
+        denied = user.get("/1", headers={"X-Forwarded-For": "192.0.2.1"})
+        assert denied.status_code == 429
+        assert 86000 < int(denied.headers["Retry-After"]) <= 86400
+        assert denied.headers["RateLimit"].startswith('"default";r=0;')
+
+        assert user.get("/0").status_code == 200
+        assert user.get("/3").status_code == 400
+        assert user.get("/1", headers={"X-Api-Key": "secret"}).status_code == 200
+    assert client.peek(p, rlstore.hashed("secret")).remaining == 1
+    assert client.peek(p, "127.0.0.1", anonymous=True).remaining == 0
+
+
+def test_failures(serve, endpoints, nowhere):
+    with serve(endpoints, "none", on_unavailable="open") as user:
+        assert user.get("/1").status_code == 500
+    with serve(nowhere, "demo", timeout=0.1) as user:
+        response = user.get("/1")
+        assert (response.status_code, response.headers["Retry-After"]) == (503, "1")
+    with serve(nowhere, "demo", timeout=0.1, on_unavailable="open") as user:
+        assert user.get("/1").status_code == 200
+
+
+def test_websocket_handshakes_are_limited(endpoints, policy):
+    p, sent = policy(1), []
+
+    async def app(scope, receive, send):
+        await send({"type": "websocket.accept"})
+
+    async def record(message):
+        sent.append(message["type"])
+
+    async def main():
+        async with rlstore.AsyncClient(endpoints) as client:
+            for _ in range(2):
+                await asgi.RateLimitMiddleware(app, client, p)(
+                    {"type": "websocket", "client": ("::1", 1)}, None, record
+                )
+
+    asyncio.run(main())
+    assert sent == ["websocket.accept", "websocket.close"]
