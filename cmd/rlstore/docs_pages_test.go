@@ -47,7 +47,7 @@ var (
 	fence    = regexp.MustCompile("(?ms)^```(\\w*)\n(.*?)^```$")
 	fileName = regexp.MustCompile(`^(?:#|//) ([\w-]+\.\w+)\n`)
 	// Programs that a machine may lack.
-	interpreter = regexp.MustCompile(`(?m)^(python3|node|nginx|redis-cli)\b`)
+	interpreter = regexp.MustCompile(`(?m)^redis-cli\b`)
 )
 
 func testPage(t *testing.T, file string) {

@@ -1,5 +1,6 @@
-// Package doctest checks that the HTTP reference, openapi.yaml, the metrics page, the alerts and the container
-// image match the program. Checks that need the command tree are in cmd/rlstore, and share these helpers.
+// Package doctest checks that the HTTP reference, openapi.yaml, the metrics page, the alerts, the container image
+// and the examples for Redis clients and Caddy match the program. Checks that need the command tree are in cmd/rlstore,
+// and share these helpers.
 package doctest
 
 import (
