@@ -1,6 +1,7 @@
 import contextlib
 import itertools
 import os
+import random
 import socket
 import subprocess
 import time
@@ -20,7 +21,7 @@ _names = itertools.count()
 
 def free_ports(count):
     """Return the first of `count` free ports in a row."""
-    for first in range(FIRST_PORT, LAST_PORT - count):
+    for first in random.sample(range(FIRST_PORT, LAST_PORT - count), 40):  # random, in case two runs start at once
         with contextlib.suppress(OSError), contextlib.ExitStack() as stack:
             for port in range(first, first + count):
                 stack.enter_context(socket.create_server(("127.0.0.1", port)))

@@ -2,9 +2,11 @@ import asyncio
 import os
 import pickle
 import signal
+import socket
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from conftest import free_ports
 
 import rlstore
 from rlstore import Take
@@ -119,6 +121,7 @@ def test_only_an_unavailable_cluster_fails_open(endpoints, nowhere):
         {"timeout": float("nan")},
         {"on_unavailable": "yes"},
         {"token": "a\nb"},
+        {"token": "secret", "endpoints": "http://rlstore.invalid"},
     ],
 )
 def test_bad_settings(options):
@@ -153,3 +156,13 @@ def test_address_key(address, key):
 def test_hashed():
     assert rlstore.hashed("abc") == rlstore.hashed(b"abc") == "ba7816bf8f01cfea414140de5dae2223"
     assert rlstore.hashed("") == rlstore.hashed(None) == ""
+
+
+def test_silent_node_leaves_the_outcome_unknown():
+    port = free_ports(1)
+    with (
+        socket.create_server(("127.0.0.1", port)),
+        rlstore.Client(f"http://127.0.0.1:{port}", timeout=0.5) as client,
+        pytest.raises(rlstore.OutcomeUnknownError, match="unavailable"),
+    ):
+        client.take("demo", "k")

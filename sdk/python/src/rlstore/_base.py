@@ -1,6 +1,7 @@
 """What both clients share: their settings, and the call behind each method."""
 
 import asyncio
+import ipaddress
 import os
 import ssl
 import time
@@ -30,6 +31,7 @@ class BaseClient(ABC):
         ca: str | os.PathLike[str] | ssl.SSLContext | None = None,
         timeout: float = 5.0,
         on_unavailable: Literal["closed", "open"] = "closed",
+        plain_token: bool = False,
     ) -> None:
         """Create a client. It connects on its first call.
 
@@ -40,6 +42,7 @@ class BaseClient(ABC):
             timeout: The seconds that a call may take, with all its retries.
             on_unavailable: Whether takes, reservations and permits raise an error ("closed") or are
                 allowed ("open") if the cluster is unavailable.
+            plain_token: Also send the token to other machines without TLS.
         """
         urls = [_endpoint(url) for url in (endpoints.split(",") if isinstance(endpoints, str) else endpoints)]
         if not urls:
@@ -52,9 +55,11 @@ class BaseClient(ABC):
         if token := (token or "").strip():
             if not (token.isascii() and token.isprintable()):
                 raise ValueError("token must be one line of ASCII")
+            if not plain_token and not all(map(_private, urls)):
+                raise ValueError("the token would be sent unencrypted; use https, or set plain_token")
             headers["Authorization"] = f"Bearer {token}"
         tls = ca if isinstance(ca, ssl.SSLContext) else ssl.create_default_context(cafile=ca and os.fspath(ca))
-        self._config = Config(urls, headers, tls, timeout)
+        self._config = Config([str(url).rstrip("/") for url in urls], headers, tls, timeout)
         self._fails_open = on_unavailable == "open"
         self._engines: dict[asyncio.AbstractEventLoop, Engine] = {}
         self._closed = False
@@ -107,11 +112,18 @@ class BaseClient(ABC):
         return Call("/v1/refund", self._charge(take), _wire.refund)
 
 
-def _endpoint(text: str) -> str:
+def _endpoint(text: str) -> httpx.URL:
     try:
         url = httpx.URL(text.strip())
         if url.scheme in ("http", "https") and url.host and not (url.userinfo or url.query or url.fragment):
-            return str(url).rstrip("/")
+            return url
     except httpx.InvalidURL:
         pass
     raise ValueError('each endpoint must be a URL without a user or a query, such as "http://127.0.0.1:8101"')
+
+
+def _private(url: httpx.URL) -> bool:
+    try:
+        return url.scheme == "https" or url.host == "localhost" or ipaddress.ip_address(url.host).is_loopback
+    except ValueError:
+        return False

@@ -23,6 +23,7 @@ T = TypeVar("T")
 
 BATCH = "/v1/take/batch"
 ATTEMPT = 1.0  # seconds until a silent node counts as frozen
+GRACE = 0.1  # seconds by which a call may overrun its deadline to learn the outcome of an attempt
 MAX_BATCH = 1000  # takes; with the longest keys, this is still well below a node's 4 MiB
 BATCHES_IN_FLIGHT = 2  # takes that arrive meanwhile form the next batch
 
@@ -150,8 +151,11 @@ class Engine:
         end = min(now + ATTEMPT, max(call.deadline for call in calls))
         for call in calls:
             call.in_flight = True
-            if call.deadline < end:
+            if call.deadline + GRACE < end:
                 self._watch(call)
+            elif call.timer is not None:
+                call.timer.cancel()
+                call.timer = None
 
         node, first = self._nodes.pick(), calls[0]
         body = first.body if first.path else {"requests": [call.body for call in calls]}

@@ -60,19 +60,23 @@ class Nodes:
         headers = {**self._config.headers, "X-Rlstore-Timeout": f"{max(1, int(seconds * 1000))}ms"}
         if limit_headers:
             headers["X-Rlstore-Headers"] = "true"
+        layers: set[str] = set()  # that have seen the request: "connection", and then "http11"
+
+        async def trace(event: str, _: object) -> None:
+            layers.add(event.partition(".")[0])
+
         request = httpx.Request(
             "POST",
             node + path,
             headers=headers,
             content=json.dumps(body, separators=(",", ":"), ensure_ascii=False).encode() if body else b"",
-            extensions={"timeout": httpx.Timeout(seconds).as_dict()},
+            extensions={"trace": trace},
         )
         try:
-            # The timeouts of httpx tell whether the request was sent, but they apply to each read separately.
-            response = await asyncio.wait_for(self._exchange(request), seconds + 0.05)
+            response = await asyncio.wait_for(self._exchange(request), seconds)
         except (httpx.HTTPError, OSError, asyncio.TimeoutError) as error:
             self._avoid_until[node] = time.monotonic() + AVOID
-            raise _unanswered(node, error) from error
+            raise _unanswered(node, error, sent=layers != {"connection"}) from error
         self._avoid_until[node] = 0.0
         return _parse(node, response)
 
@@ -89,14 +93,13 @@ class Nodes:
         await self._transport.aclose()
 
 
-def _unanswered(node: str, error: BaseException) -> Problem:
+def _unanswered(node: str, error: BaseException, sent: bool) -> Problem:
     cause: BaseException | None = error
     while cause is not None:
         if isinstance(cause, ssl.SSLCertVerificationError):
             detail = f"cannot verify the certificate of {node}: {cause}; pass the cluster's CA as ca"
             return Problem("tls", detail, retryable=False, unknown=False)
         cause = cause.__cause__ or cause.__context__
-    sent = not isinstance(error, httpx.ConnectError | httpx.ConnectTimeout)
     return Problem("unavailable", f"{node} did not answer: {error!r}", retryable=True, unknown=sent)
 
 
