@@ -8,6 +8,7 @@ Create a policy named "bench" that allows all takes, and run:
 import argparse
 import asyncio
 import statistics
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
@@ -21,17 +22,19 @@ LIMIT = limits.parse("1000000000/hour")
 
 
 def with_threads(decide, args):
+    start = []
+    ready = threading.Barrier(args.callers, lambda: start.append(time.monotonic()))  # starting threads doesn't count
+
     def caller(n):
+        ready.wait()
         count = 0
-        while time.monotonic() < end:
+        while time.monotonic() < start[0] + args.seconds:
             decide(f"user:{n}")
             count += 1
         return count
 
-    start = time.monotonic()
-    end = start + args.seconds
     with ThreadPoolExecutor(args.callers) as pool:
-        return sum(pool.map(caller, range(args.callers))) / (time.monotonic() - start)
+        return sum(pool.map(caller, range(args.callers))) / (time.monotonic() - start[0])
 
 
 async def with_tasks(decide, args):
