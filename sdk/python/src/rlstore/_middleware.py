@@ -5,7 +5,6 @@ import logging
 import math
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
 from http import HTTPStatus
 from typing import Generic, TypeVar
 
@@ -13,7 +12,9 @@ from ._errors import RlstoreError
 from ._keys import address_key
 from ._types import Decision, Take
 
-R = TypeVar("R")
+A = TypeVar("A")  # the application
+C = TypeVar("C")  # the client
+R = TypeVar("R")  # a request
 
 log = logging.getLogger("rlstore")
 
@@ -32,27 +33,39 @@ class Refusal(Exception):
         }
 
 
-@dataclass
-class Rule(Generic[R]):
+class Middleware(Generic[A, C, R]):
     """Turns a request into a take, and the result into a verdict."""
 
-    policy: str
-    key: Callable[[R], str | None] | None
-    cost: Callable[[R], int] | None
-    _quiet_until: float = 0.0
+    def __init__(
+        self,
+        app: A,
+        client: C,
+        policy: str,
+        *,
+        key: Callable[[R], str | None] | None = None,
+        cost: Callable[[R], int] | None = None,
+    ) -> None:
+        """Wrap an application.
 
-    def take_for(self, request: R, address: str | None) -> Take | None:
+        Args:
+            key: Returns a request's key. Without a key, the client's address is charged, as an anonymous take.
+            cost: Returns a request's cost; 0 exempts it. The default is 1.
+        """
+        self._app, self._client, self._policy, self._key, self._cost = app, client, policy, key, cost
+        self._quiet_until = 0.0
+
+    def _take_for(self, request: R, address: str | None) -> Take | None:
         """Return the take for a request, or None if the request is free."""
-        cost = self.cost(request) if self.cost else 1
+        cost = self._cost(request) if self._cost else 1
         if cost == 0:
             return None
-        if self.key and (key := self.key(request)):
-            return Take(self.policy, key, cost=cost)
+        if self._key and (key := self._key(request)):
+            return Take(self._policy, key, cost=cost)
         if key := address_key(address):
-            return Take(self.policy, key, cost=cost, anonymous=True)
+            return Take(self._policy, key, cost=cost, anonymous=True)
         raise Refusal(400, "The request does not identify its sender")
 
-    def admit(self, decision: Decision) -> dict[str, str]:
+    def _admit(self, decision: Decision) -> dict[str, str]:
         """Return the headers for the application's response, or raise a Refusal."""
         headers = dict(decision.headers)
         if decision.allowed:
@@ -62,10 +75,10 @@ class Rule(Generic[R]):
             429, "Quota exceeded", headers, type="https://iana.org/assignments/http-problem-types#quota-exceeded"
         )
 
-    def refusal_for(self, error: RlstoreError) -> Refusal:
+    def _refusal_for(self, error: RlstoreError) -> Refusal:
         if (now := time.monotonic()) >= self._quiet_until:  # an outage must not flood the log
             self._quiet_until = now + 1
-            log.error("refusing requests because a take of policy %r failed: %s", self.policy, error)
+            log.error("refusing requests because a take of policy %r failed: %s", self._policy, error)
         if error.unavailable or error.code in ("too-many-requests", "closed"):
             return Refusal(503, "Rate limiting is unavailable; retry later", {"Retry-After": "1"})
         if error.code in ("invalid-request", "cost-exceeds-burst"):

@@ -76,11 +76,8 @@ class _Scope(Generic[C]):
             # Renew when a third of the ttl has passed, which leaves time for a failover.
             await asyncio.sleep(max(self._expires - time.monotonic() - self._ttl * 2 / 3, min(self._ttl / 10, 1)))
             sent = time.monotonic()
-            call = self._follow_up("renew", _wire.ttl(self._ttl))
-            call.future = renewed = asyncio.get_running_loop().create_future()
-            self._client._submit(call)
             try:
-                await renewed
+                await asyncio.wrap_future(self._client._start(self._follow_up("renew", _wire.ttl(self._ttl))))
                 self._expires = sent + self._ttl
             except RlstoreError as error:
                 if self._ended:

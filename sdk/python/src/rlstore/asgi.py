@@ -5,7 +5,7 @@ from typing import Any
 
 from ._client import AsyncClient
 from ._errors import RlstoreError
-from ._middleware import Refusal, Rule
+from ._middleware import Middleware, Refusal
 
 __all__ = ["RateLimitMiddleware", "header"]
 
@@ -22,24 +22,8 @@ def header(scope: Scope, name: str) -> bytes | None:
     return values[0].strip() if len(values) == 1 else None
 
 
-class RateLimitMiddleware:
-    """Charges each HTTP request and WebSocket handshake, and adds the rate-limit headers to the response.
-
-    Args:
-        key: Returns a request's key. Without a key, the client's address is charged, as an anonymous take.
-        cost: Returns a request's cost; 0 exempts it. The default is 1.
-    """
-
-    def __init__(
-        self,
-        app: App,
-        client: AsyncClient,
-        policy: str,
-        *,
-        key: Callable[[Scope], str | None] | None = None,
-        cost: Callable[[Scope], int] | None = None,
-    ) -> None:
-        self._app, self._client, self._rule = app, client, Rule(policy, key, cost)
+class RateLimitMiddleware(Middleware[App, AsyncClient, Scope]):
+    """Charges each HTTP request and WebSocket handshake, and adds the rate-limit headers to the response."""
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] not in ("http", "websocket"):
@@ -58,7 +42,7 @@ class RateLimitMiddleware:
 
     async def _charge(self, scope: Scope) -> dict[str, str]:
         address, _ = scope.get("client") or (None, None)
-        take = self._rule.take_for(scope, address)
+        take = self._take_for(scope, address)
         if take is None:
             return {}
         try:
@@ -66,8 +50,8 @@ class RateLimitMiddleware:
                 take.policy, take.key, cost=take.cost, anonymous=take.anonymous, headers=True
             )
         except RlstoreError as error:
-            raise self._rule.refusal_for(error) from error
-        return self._rule.admit(decision)
+            raise self._refusal_for(error) from error
+        return self._admit(decision)
 
 
 async def _refuse(scope: Scope, send: Send, refusal: Refusal) -> None:

@@ -5,7 +5,7 @@ from typing import Any
 
 from ._client import Client
 from ._errors import RlstoreError
-from ._middleware import Refusal, Rule
+from ._middleware import Middleware, Refusal
 
 __all__ = ["RateLimitMiddleware", "header"]
 
@@ -20,24 +20,8 @@ def header(environ: Environ, name: str) -> bytes | None:
     return None if value is None else value.encode("latin-1").strip()
 
 
-class RateLimitMiddleware:
-    """Charges each request, and adds the rate-limit headers to the response.
-
-    Args:
-        key: Returns a request's key. Without a key, REMOTE_ADDR is charged, as an anonymous take.
-        cost: Returns a request's cost; 0 exempts it. The default is 1.
-    """
-
-    def __init__(
-        self,
-        app: App,
-        client: Client,
-        policy: str,
-        *,
-        key: Callable[[Environ], str | None] | None = None,
-        cost: Callable[[Environ], int] | None = None,
-    ) -> None:
-        self._app, self._client, self._rule = app, client, Rule(policy, key, cost)
+class RateLimitMiddleware(Middleware[App, Client, Environ]):
+    """Charges each request, and adds the rate-limit headers to the response. The client's address is REMOTE_ADDR."""
 
     def __call__(self, environ: Environ, start_response: StartResponse) -> Iterable[bytes]:
         try:
@@ -52,11 +36,11 @@ class RateLimitMiddleware:
         return self._app(environ, start_with_headers)
 
     def _charge(self, environ: Environ) -> dict[str, str]:
-        take = self._rule.take_for(environ, environ.get("REMOTE_ADDR"))
+        take = self._take_for(environ, environ.get("REMOTE_ADDR"))
         if take is None:
             return {}
         try:
             decision = self._client.take(take.policy, take.key, cost=take.cost, anonymous=take.anonymous, headers=True)
         except RlstoreError as error:
-            raise self._rule.refusal_for(error) from error
-        return self._rule.admit(decision)
+            raise self._refusal_for(error) from error
+        return self._admit(decision)
