@@ -1,7 +1,6 @@
 import contextlib
 import itertools
 import os
-import random
 import socket
 import subprocess
 import time
@@ -14,16 +13,15 @@ import rlstore
 
 BINARY = os.environ.get("RLSTORE_BIN") or Path(__file__).parents[3] / "bin" / "rlstore"
 
-FIRST_PORT, LAST_PORT = 27130, 27199  # below the range that outgoing connections use
-
 _names = itertools.count()
 
 
 def free_ports(count):
     """Return the first of `count` free ports in a row."""
-    for first in random.sample(range(FIRST_PORT, LAST_PORT - count), 40):  # random, in case two runs start at once
-        with contextlib.suppress(OSError), contextlib.ExitStack() as stack:
-            for port in range(first, first + count):
+    for _ in range(100):
+        with contextlib.suppress(OSError, OverflowError), contextlib.ExitStack() as stack:
+            first = stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1]
+            for port in range(first + 1, first + count):
                 stack.enter_context(socket.create_server(("127.0.0.1", port)))
             return first
     raise RuntimeError("no free ports")
@@ -71,4 +69,6 @@ def policy(endpoints):
 @pytest.fixture
 def nowhere():
     """Return a URL that refuses connections."""
-    return f"http://127.0.0.1:{LAST_PORT}"
+    with socket.socket() as reserved:  # bound, so that nobody else gets the port, but not listening
+        reserved.bind(("127.0.0.1", 0))
+        yield f"http://127.0.0.1:{reserved.getsockname()[1]}"
