@@ -1159,6 +1159,7 @@ components:
         wait_ms: {type: integer, minimum: 0, description: "wait this long before you proceed"}
         shadowed: {type: boolean, description: "allowed only because enforcement is shadow"}
         duplicate: {type: boolean, description: "this is the original result, because the request ID was used before"}
+        headers: {type: object, additionalProperties: {type: string}, description: "only in a batch with X-Rlstore-Headers: the headers that middleware should send"}
         reservation_id: {$ref: "#/components/schemas/ReservationID"}
     PermitResponse:
       description: "The response to a permit request"
@@ -1182,6 +1183,7 @@ components:
         wait_ms: {type: integer, minimum: 0, description: "wait this long before you proceed"}
         shadowed: {type: boolean, description: "allowed only because enforcement is shadow"}
         duplicate: {type: boolean, description: "this is the original result, because the request ID was used before"}
+        headers: {type: object, additionalProperties: {type: string}, description: "only in a batch with X-Rlstore-Headers: the headers that middleware should send"}
         permit_id: {$ref: "#/components/schemas/PermitID"}
     SettleRequest:
       description: "The actual cost of a reservation. Set cost or costs."
