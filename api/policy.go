@@ -97,6 +97,10 @@ type Limit struct {
 	Max       int64    `json:"max,omitempty"`       // only for concurrency: permits held at the same time
 	Unit      string   `json:"unit,omitempty"`      // what a token stands for, such as "microdollars"
 	WarnAt    string   `json:"warn_at,omitempty"`   // such as "80%"; see [EventWarning]
+
+	// Only for fixed_window.
+	Keep     int64 `json:"keep,omitempty"`      // for how many finished windows each key's usage is kept
+	StartsOn int64 `json:"starts_on,omitempty"` // with Per Month: the day on which a window starts; 0 means 1
 }
 
 // Values of [Limit.Algorithm].

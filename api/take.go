@@ -49,6 +49,7 @@ type State struct {
 	RetryAfterMS int64  `json:"retry_after_ms"` // when to retry a denied take, rounded up; 0 if it would be allowed now
 	ResetAfterMS int64  `json:"reset_after_ms"` // time until the bucket is full, rounded up
 	Unit         string `json:"unit,omitempty"` // what a token stands for, if the policy says so
+	Used         *int64 `json:"used,omitempty"` // only in a peek or an explanation; may exceed Limit
 
 	Mode           string       `json:"mode"`   // strict, leased or soft
 	Source         string       `json:"source"` // what made the decision, such as [SourceStore]
@@ -77,6 +78,7 @@ type LimitState struct {
 	RetryAfterMS int64  `json:"retry_after_ms"`
 	ResetAfterMS int64  `json:"reset_after_ms"`
 	Unit         string `json:"unit,omitempty"`
+	Used         *int64 `json:"used,omitempty"` // see [State.Used]
 }
 
 // Commit identifies the log entry behind a decision. To check the decision, replay the log up to

@@ -1,0 +1,81 @@
+package api
+
+import "time"
+
+// Values of [UsageQuery.Window], besides a date or a time.
+const (
+	WindowCurrent  = "current"
+	WindowPrevious = "previous"
+	WindowAll      = "all" // the current window and all that are kept
+)
+
+// Bounds of GET and POST /v1/usage.
+const (
+	DefaultUsageRows = 1000
+	MaxUsageRows     = 100_000 // in JSON; CSV has no limit
+	MaxKeep          = 1000    // finished windows of one limit
+)
+
+// MediaCSV in the Accept header makes GET /v1/usage stream all rows.
+const MediaCSV = "text/csv"
+
+// OverflowKey is the key of a row for tokens that were charged to overflow buckets. No filter hides such a row, because
+// it may contain any key's tokens.
+const OverflowKey = "(overflow)"
+
+// UsageQuery selects the rows of GET /v1/usage. Only Policy is required.
+type UsageQuery struct {
+	Policy    string
+	LimitName string // "" means all limits
+	Prefix    string // of the keys
+	Key       string // only this key
+	Above     string // only rows that have used more than this share of their limit, such as "80%"
+	Window    string // "" means WindowCurrent; or a date or time inside the window, such as "2026-11-05"
+	Limit     int    // how many rows; 0 means DefaultUsageRows, or all rows in CSV
+}
+
+// Usage is what one key has used of one limit in one window.
+type Usage struct {
+	Key       string `json:"key"`
+	LimitName string `json:"limit_name"`
+	Used      int64  `json:"used"` // may exceed Limit
+	Limit     int64  `json:"limit"`
+
+	// Only a fixed_window limit has a window. It excludes its end.
+	WindowStart *time.Time `json:"window_start"`
+	WindowEnd   *time.Time `json:"window_end"`
+
+	Overflow bool `json:"overflow,omitempty"` // see OverflowKey; Limit is 0
+}
+
+// UsageList is the response to GET /v1/usage, with the largest share of a limit first.
+type UsageList struct {
+	Usage []Usage `json:"usage"`
+	Total int     `json:"total"` // how many rows match, including those beyond the query's limit
+}
+
+// UsageImport is the body of POST /v1/usage. It sets the usage of the current window.
+type UsageImport struct {
+	Policy string     `json:"policy"`
+	Usage  []UsageRow `json:"usage"`             // 1 to MaxBatch rows
+	DryRun bool       `json:"dry_run,omitempty"` // only check the rows
+}
+
+// UsageRow is one row of a [UsageImport].
+type UsageRow struct {
+	Key       string `json:"key"`
+	LimitName string `json:"limit_name,omitempty"` // required if the key has several limits
+	Used      int64  `json:"used"`
+}
+
+// UsageImportResult is the response to a [UsageImport]. If a row is invalid, no row is imported.
+type UsageImportResult struct {
+	Imported int             `json:"imported"`
+	Errors   []UsageRowError `json:"errors"`
+}
+
+// UsageRowError says why a row of a [UsageImport] has failed.
+type UsageRowError struct {
+	Index int      `json:"index"` // in UsageImport.Usage
+	Error *Problem `json:"error"`
+}
