@@ -91,6 +91,7 @@ func (cs *bucketCopies) store(m *Machine) {
 		if c.spent > 0 {
 			c.place = m.findRecord(c.set, c.key, c.place.Hash) // storing the others may have moved it
 			m.storeKeyAndWarn(&c.bucket)
+			m.tallyPrice(&c.bucket, uniformPrice(c.spent))
 		}
 	}
 	for _, pool := range cs.pools { // order-free: they have different buckets

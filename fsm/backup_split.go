@@ -27,6 +27,7 @@ const chunkBytes = 256 << 10
 //   - A reservation keeps its age. If that puts it in an earlier window, it refunds nothing.
 //   - Leased tokens count as spent.
 //   - Keys without a bucket of their own may now be in any shard, so every shard gets all overflow buckets.
+//   - Tallies stay as they are. Those for overflow are added up in one shard.
 func (m *Machine) Split(routes *[api.Slots]uint32, send func(shard uint32, chunk []byte) error) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -88,6 +89,13 @@ func (s *splitter) addBucket(routes *[api.Slots]uint32, rec table.Record) error 
 		slot = api.Slot(poolWarningKey(policy)) // a key's warnings follow it to the pool's shard
 	}
 	b.place.Hash = b.set.bucketHash(keyHash)
+	if t := b.set.tally; t != nil {
+		if t.pooled {
+			slot = api.Slot(poolWarningKey(t.policy))
+		}
+		b.at.Stamp = m.stamp
+		return s.put(routes[slot], b)
+	}
 	m.advanceThroughExpiries(&b)
 	for i := range b.set.limits {
 		if l, v := &b.set.limits[i], &b.levels[i]; l.Algorithm == algorithm.WeightedWindow {

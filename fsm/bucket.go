@@ -19,6 +19,8 @@ type bucket struct {
 	at     algorithm.Moment           // the time of the levels; a record stores only at.Stamp
 	levels [maxLimits]algorithm.Level // only the first len(set.limits) are used
 
+	talliesEdited bool // the edit concerns a limit with keep; see Machine.switchTallies
+
 	// The live permits, sorted by expiry, if the set has a concurrency limit. Aliases Machine.holds.
 	permits []*hold
 
@@ -91,6 +93,7 @@ func (b *bucket) adopt(s *limitSet) {
 		b.levels[i] = old.convertedLevel(s, i)
 	}
 	b.set, b.edit = s, max(b.edit, edited)
+	b.talliesEdited = b.talliesEdited || s.keeps != nil || old.set.keeps != nil
 	if s.changesNumbersOf(old.set) {
 		b.edit = renumbered
 	}

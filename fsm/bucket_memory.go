@@ -12,7 +12,7 @@ import (
 // omit it.
 type usage struct {
 	sets  int // interned sets of the policy
-	keys  int // buckets, excluding overflow and pool buckets
+	keys  int // buckets, excluding tallies, overflow and pool buckets
 	bytes int // of all buckets, see bucketBytes
 }
 
@@ -29,9 +29,11 @@ func (s *limitSet) bucketBytes(key string) int {
 func (st *state) countBucket(s *limitSet, key string, delta int) {
 	s.usage.bytes += delta * s.bucketBytes(key)
 	st.bucketMemory += delta * s.bucketBytes(key)
-	if isOverflowKey(key) {
+	switch {
+	case s.tally != nil:
+	case isOverflowKey(key):
 		st.overflowBuckets += delta
-	} else if !strings.HasPrefix(key, poolKey) {
+	case !strings.HasPrefix(key, poolKey):
 		s.usage.keys += delta
 	}
 }
@@ -62,8 +64,13 @@ func (m *Machine) freeMemory() int { return m.owned.share(m.memoryLimit) - m.buc
 
 // usageKey returns the name under which the set's usage is counted.
 func (s *limitSet) usageKey() string {
-	if strings.HasPrefix(s.keyspace, wire.AdHocPrefix) {
+	switch {
+	case strings.HasPrefix(s.keyspace, wire.AdHocPrefix):
 		return wire.AdHocPrefix
+	case s.tally != nil && s.tally.pooled:
+		return s.tally.policy + poolMark
+	case s.tally != nil:
+		return s.tally.policy
 	}
 	return s.keyspace
 }

@@ -4,7 +4,7 @@ package fsm
 // s.bucketHashOf(key). If the bucket is missing or corrupt, b starts fresh. viewBucket changes nothing in m.
 func (m *Machine) viewBucket(b *bucket, s *limitSet, key string, hash uint64) (reason Corruption) {
 	s = s.current()
-	b.key, b.place, b.edit = key, m.findRecord(s, key, hash), unedited
+	b.key, b.place, b.edit, b.talliesEdited = key, m.findRecord(s, key, hash), unedited, false
 	if b.place.Found {
 		reason = b.unpack(m.table.Get(b.place), &m.sets, m.stamp)
 	}
@@ -63,6 +63,9 @@ func (m *Machine) storeIfEdited(b *bucket) {
 
 // storeKeyAndWarn stores the key's own levels, and emits any warnings that are due.
 func (m *Machine) storeKeyAndWarn(b *bucket) {
+	if b.talliesEdited {
+		m.switchTallies(b)
+	}
 	if !b.place.Found {
 		m.effects.newBuckets++
 	}

@@ -24,7 +24,7 @@
 //     any goroutine. Apply may run at the same time: it copies the pages that it changes.
 //  5. To load a snapshot, call [Machine.LoadSnapshot]. It replaces the whole state, or nothing
 //     if it fails.
-//  6. [Machine.StalePeek] and [Machine.Stats] may be called from any goroutine.
+//  6. [Machine.StalePeek], [Machine.ReadUsage] and [Machine.Stats] may be called from any goroutine.
 //  7. Propose a tick periodically while the shard is idle. Ticks remove what has expired, and switch the shard to a
 //     new format. No tick is needed if Stats shows that there is nothing to do.
 //
@@ -68,6 +68,7 @@
 //	lease.go           leases, and why they stay within the limits
 //	pool.go            limits that all keys of a policy share
 //	warning.go         warn_at
+//	tally.go           keep; usage.go reports and imports usage
 //	caller_memory.go   the answers that retries get, and the memory for them
 //	overflow.go        what happens when the memory for buckets is full; bucket_memory.go counts it
 //	sweep.go           when buckets are deleted

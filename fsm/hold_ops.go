@@ -41,6 +41,7 @@ func (m *Machine) grantHold(op *operation, b *bucket, res *result) opError {
 		if !h.uncharged {
 			b.charge(p, 0)
 			m.storeBucket(b)
+			m.tallyPrice(b, p)
 			m.holds.attachPermits(b)
 		} else if b.set.shadow {
 			res.Shadowed = true
@@ -207,6 +208,7 @@ func (m *Machine) settleReservation(h *hold, final price, ended *settledHold) {
 		final.defaultCost = min(final.defaultCost, h.cost+b.maxCharge())
 	}
 	changed, highest := false, int64(-1)
+	var unused, levelChange perLimit
 	for i, name := range b.set.limitNames {
 		if b.set.limits[i].CountsPermits() && b.set.hasTokens && b.set.format >= 3 {
 			continue // ended must describe a limit that was charged
@@ -217,10 +219,12 @@ func (m *Machine) settleReservation(h *hold, final price, ended *settledHold) {
 		}
 		var refunded, charged int64
 		if cost < estimate {
-			refunded = b.undoCharge(i, estimate-cost, h)
+			unused[i] = estimate - cost
+			refunded = b.undoCharge(i, unused[i], h)
 		} else {
 			charged = b.chargeCapped(i, cost-estimate)
 		}
+		levelChange[i] = charged - refunded
 		changed = changed || refunded+charged > 0
 		if estimate > highest || estimate == highest && refunded+charged > ended.refunded+ended.charged {
 			highest = estimate
@@ -231,6 +235,13 @@ func (m *Machine) settleReservation(h *hold, final price, ended *settledHold) {
 	}
 	if changed || mayWarn {
 		m.storeBucket(b)
+	}
+	for i := range b.set.numKeyLimits {
+		if unused[i] > 0 {
+			m.tallyGiveBack(b, i, h, unused[i], -levelChange[i])
+		} else {
+			m.tallyTokens(b, i, levelChange[i])
+		}
 	}
 }
 

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -86,6 +87,7 @@ func (m *Machine) grantLease(op *operation, b *bucket, res *result) opError {
 			b.charge(uniformPrice(h.cost), 0)
 			m.holds.attachLeasesAndClamp(b)
 			m.storeBucket(b)
+			m.tallyPrice(b, uniformPrice(h.cost))
 		} else if b.set.shadow {
 			res.Shadowed = true
 		}
@@ -120,6 +122,10 @@ func (m *Machine) settleLease(h *hold, spent int64) *settledHold {
 	}
 	ended.committed = h.cost + ended.charged - ended.refunded
 	m.storeBucket(b)
+	m.tallyPrice(b, uniformPrice(ended.charged))
+	for i := range b.set.numKeyLimits {
+		m.tallyGiveBack(b, i, h, ended.refunded, ended.refunded)
+	}
 	return ended
 }
 
@@ -194,9 +200,11 @@ func (hs *holdStore) attachLeasesAndClamp(b *bucket) {
 	}
 }
 
-// advanceThroughExpiries advances a stored bucket to the last entry and its format, stopping at each lease's expiry.
-func (m *Machine) advanceThroughExpiries(b *bucket) {
-	now := m.moment()
+// advanceThroughExpiries advances a stored bucket to the last entry.
+func (m *Machine) advanceThroughExpiries(b *bucket) { m.advanceTo(b, m.moment()) }
+
+// advanceTo advances a stored bucket to a moment and to the shard's format, stopping at each lease's expiry.
+func (m *Machine) advanceTo(b *bucket, now algorithm.Moment) {
 	if b.set.upgraded != nil {
 		b.set = b.set.upgraded
 		for i := range b.set.limits {

@@ -34,7 +34,7 @@ type limitSet struct {
 	warnings        []warning
 	levelWords      int // size of the levels in a record
 	encoded         []byte
-	encodedForReply []byte  // like encoded, but without the zone and MaxKeys
+	encodedForReply []byte  // see wire.LimitSet.ForReply
 	minBurst        int64   // the largest cost that can pass
 	nameHash        uint64  // the hash of policyName, which is part of each bucket's hash
 	err             opError // why the set is invalid, if it is
@@ -50,6 +50,10 @@ type limitSet struct {
 	pooled       bool   // the policy has a pool
 	slot         uint16 // if pooled, the slot that all keys share
 	poolBurst    int64  // the largest cost that the pool can allow
+
+	keeps    []keptLimit // see keepsOf
+	tally    *tallyInfo  // nil unless its records are tallies
+	hashSalt uint32      // gives the tallies of each window other hashes than their buckets
 
 	usage      *usage // all sets of a policy share one
 	limitsHash uint64 // sets with equal limits share their overflow buckets
@@ -93,14 +97,13 @@ func decodeLimitSet(encoded string, format uint8) (*limitSet, error) {
 		shadow: set.Enforcement == wire.EnforceShadow, off: set.Enforcement == wire.EnforceOff,
 		leaseTTLMS: set.LeaseTTLMS, maxKeys: set.MaxKeys,
 	}
-	s.warnings = warningsOf(&set)
+	s.warnings, s.keeps = warningsOf(&set), keepsOf(&set, format)
 	z := calendar.NewZone(set.Zone)
-	if z != nil || s.maxKeys != 0 {
-		set.Zone, set.MaxKeys = nil, 0
-		s.encodedForReply = wire.AppendLimitSet(nil, &set)
+	if forReply := wire.AppendLimitSet(nil, set.ForReply()); !bytes.Equal(forReply, own) {
+		s.encodedForReply = forReply
 	}
 	s.limitsHash = api.Hash(string(wire.AppendLimitSet(nil, &wire.LimitSet{Limits: set.Limits})))
-	s.nameHash = bits.RotateLeft64(api.Hash(set.Policy), 31) * 0x9e3779b97f4a7c15
+	s.nameHash = hashOfName(set.Policy)
 	if set.PoolLimits > 0 {
 		s.pooled = true
 		s.slot = set.Slot("")
@@ -121,7 +124,12 @@ func decodeLimitSet(encoded string, format uint8) (*limitSet, error) {
 			s.poolBurst = min(s.poolBurst, l.Burst)
 		}
 	}
+	s.becomeTallySet()
 	return s, nil
+}
+
+func hashOfName(policy string) uint64 {
+	return bits.RotateLeft64(api.Hash(policy), 31) * 0x9e3779b97f4a7c15
 }
 
 // checkSet returns the error that every operation gets if the set is invalid.
@@ -157,7 +165,7 @@ func (s *limitSet) indexOf(name string) int { return slices.Index(s.limitNames, 
 // Only then does it matter when a bucket switches to s.
 func (s *limitSet) changesNumbersOf(old *limitSet) bool {
 	for i, name := range s.limitNames {
-		if j := old.indexOf(name); j >= 0 && !s.limits[i].Equal(&old.limits[j]) {
+		if j := old.indexOf(name); j >= 0 && (!s.limits[i].Equal(&old.limits[j]) || s.keep(i) != old.keep(j)) {
 			return s.revision > old.revision
 		}
 	}
@@ -168,7 +176,7 @@ func (s *limitSet) changesNumbersOf(old *limitSet) bool {
 // sweep looks at it. keyHash is api.Hash of the key. It needs mixing because its low bits select the slot,
 // so they vary little within a shard.
 func (s *limitSet) bucketHash(keyHash uint64) uint64 {
-	return mix(keyHash^s.nameHash) >> (64 - table.HashBits)
+	return mix(keyHash^s.nameHash)>>(64-table.HashBits) ^ uint64(s.hashSalt)
 }
 
 // bucketHashOf returns the bucketHash of a key.

@@ -42,6 +42,7 @@ type buffers struct {
 	reply  replyWriter                  // applyBatch
 	ops    [table.MaxPrefetch]operation // applyEach
 	result result                       // applyEach
+	tally  bucket                       // putTally
 }
 
 // Applied is the result of an entry.

@@ -80,12 +80,16 @@ func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
 	}
 	m.loadBucket(b, op.set, op.Key, op.bucketHash)
 	if op.Kind == wire.Reset {
+		if b.talliesEdited {
+			m.switchTallies(b)
+		}
 		m.deleteRecord(b)
+		m.clearTallies(b)
 		m.holds.removeAll(op.set.keyspace, op.Key, &m.sets)
 		res.Status = wire.StatusReset
 		return opError{}
 	}
-	if m.needsOverflowBucket(b) {
+	if m.needsOverflowBucket(b) && op.Kind != wire.SetUsed {
 		m.loadOverflow(b, op)
 		res.overflow = true
 	}
@@ -100,6 +104,9 @@ func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
 	if op.Kind != wire.Peek || b.edit == renumbered && m.format >= 3 {
 		m.storeIfEdited(b)
 	}
+	if op.WantsUsed {
+		m.describeUsed(b, res)
+	}
 	res.set = b.set
 	if op.RequestID != "" {
 		m.requestIDs.add(op, res, m.position(op.offset))
@@ -110,6 +117,10 @@ func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
 // applyToBucket applies an operation to its loaded bucket, and stores the bucket if it has changed.
 func (m *Machine) applyToBucket(op *operation, b *bucket, res *result) (e opError) {
 	changed := false
+	var before *perLimit
+	if b.set.keeps != nil {
+		before = new(b.used())
+	}
 	switch op.Kind {
 	case wire.Take:
 		changed, e = b.take(&op.Op, res, priceOf(&op.Op).checkBurst(b.set))
@@ -123,9 +134,19 @@ func (m *Machine) applyToBucket(op *operation, b *bucket, res *result) (e opErro
 		return m.grantHold(op, b, res)
 	case wire.Lease:
 		return m.grantLease(op, b, res)
+	case wire.SetUsed:
+		return m.setUsed(op, b, res)
 	}
-	if changed {
-		m.storeBucket(b)
+	if !changed {
+		return e
+	}
+	m.storeBucket(b)
+	if res.WaitUS != 0 { // the level may also have forfeited tokens
+		m.tallyPrice(b, priceOf(&op.Op))
+		return e
+	}
+	for i := range b.set.keeps {
+		m.tallyTokens(b, i, b.set.limits[i].Used(b.levels[i], b.at.Stamp)-before[i])
 	}
 	return e
 }

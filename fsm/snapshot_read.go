@@ -160,7 +160,9 @@ func (sr *snapshotReader) readBucket(r *codec.Reader) {
 	}
 	if r.Err() == nil {
 		b.place.Hash = b.set.bucketHashOf(b.key)
-		if isOverflowKey(b.key) {
+		if isOverflowKey(b.key) && b.set.tally != nil {
+			sr.state.mergeOverflowTally(&b)
+		} else if isOverflowKey(b.key) {
 			sr.state.mergeOverflow(&b)
 		}
 		sr.state.putRecord(&b)

@@ -53,5 +53,8 @@ func (m *Machine) stalePeek(op *operation, ps *policy.Set, res *result) opError 
 	}
 	res.Status, res.set = wire.StatusState, b.set
 	b.describeForCost(res, 1)
+	if op.WantsUsed {
+		m.describeUsed(&b, res)
+	}
 	return opError{}
 }

@@ -49,6 +49,10 @@ func (m *Machine) sweep(budget int) {
 		switch reason := b.unpack(r, &m.sets, m.stamp); {
 		case reason != Intact:
 			m.counters.Corrupt[reason]++
+		case b.set.tally != nil:
+			if m.moment().Wall < b.set.tally.until {
+				return false
+			}
 		case b.isFresh(m.moment()) && !m.holds.has(b.set.keyspace, r.Key()):
 			m.counters.Swept++
 			if o := m.options.Observer; o != nil {

@@ -30,7 +30,7 @@ func warningsOf(set *wire.LimitSet) (list []warning) {
 		name := fmt.Sprintf("%s%s%s %d", set.Policy, warningMark, l.Name, l.Burst)
 		once := wire.LimitSet{Policy: name, Limits: []wire.Limit{{Rate: 1, Burst: 1, PerNS: l.PerNS}}}
 		if l.Algorithm.Traits().Calendar {
-			once.Limits[0].Algorithm, once.Zone = l.Algorithm, set.Zone
+			once.Limits[0].Algorithm, once.Limits[0].StartsOn, once.Zone = l.Algorithm, l.StartsOn, set.Zone
 		}
 		threshold := (l.Burst*int64(l.WarnAt) + 99) / 100 // rounded up
 		list = append(list, warning{i, threshold, l.Unit, string(wire.AppendLimitSet(nil, &once))})

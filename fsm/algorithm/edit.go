@@ -8,7 +8,11 @@ import (
 // Equal reports whether two limits always decide alike.
 func (l *Limit) Equal(other *Limit) bool {
 	return l.Algorithm == other.Algorithm && l.Rate == other.Rate && l.Per == other.Per && l.Burst == other.Burst &&
-		l.Zone.Equal(other.Zone)
+		l.hasCalendarOf(other)
+}
+
+func (l *Limit) hasCalendarOf(other *Limit) bool {
+	return l.LateDays == other.LateDays && l.Zone.Equal(other.Zone)
 }
 
 // continues reports whether l can take over the levels of old at the given moment, rather than only the number of used
@@ -22,7 +26,7 @@ func (l *Limit) continues(old *Limit, at Moment) bool {
 	case l.Per != old.Per:
 		return false
 	}
-	return l.Zone.Equal(old.Zone) || !l.Legacy && l.calendar().Start(at.Wall) == old.calendar().Start(at.Wall)
+	return l.hasCalendarOf(old) || !l.Legacy && l.Calendar().Start(at.Wall) == old.Calendar().Start(at.Wall)
 }
 
 // Convert translates a level of l into a level of another limit after a policy edit. Used tokens stay used:
@@ -31,7 +35,7 @@ func (l *Limit) continues(old *Limit, at Moment) bool {
 func (l *Limit) Convert(v Level, at Moment, to *Limit) Level {
 	switch {
 	case !to.continues(l, at) || l.CountsPermits():
-		return to.withUsed(min(max(l.used(v, at.Stamp), 0), MaxBurst), at)
+		return to.WithUsed(min(max(l.Used(v, at.Stamp), 0), MaxBurst), at)
 	case l.Equal(to):
 		return v
 	}
@@ -46,8 +50,8 @@ func (l *Limit) Convert(v Level, at Moment, to *Limit) Level {
 	return v
 }
 
-// used returns how many tokens count as used. For a concurrency limit, these are permits.
-func (l *Limit) used(v Level, now uint64) int64 {
+// Used returns how many tokens count as used. For a concurrency limit, these are permits.
+func (l *Limit) Used(v Level, now uint64) int64 {
 	switch l.Algorithm {
 	case wire.SlidingWindow:
 		return v.groups.sum()
@@ -57,8 +61,8 @@ func (l *Limit) used(v Level, now uint64) int64 {
 	return l.Burst - v.Tokens + v.Excess
 }
 
-// withUsed returns the level of a new bucket whose tokens were used at the given moment.
-func (l *Limit) withUsed(tokens int64, at Moment) Level {
+// WithUsed returns the level of a new bucket whose tokens were used at the given moment.
+func (l *Limit) WithUsed(tokens int64, at Moment) Level {
 	v := l.Fresh(at)
 	switch l.Algorithm {
 	case wire.SlidingWindow:
@@ -83,7 +87,7 @@ func (l *Limit) Upgrade(v Level, at Moment) Level {
 		return v
 	case wire.FixedWindow:
 		if v.WindowStart > 0 {
-			v.WindowStart = l.calendar().Start(v.WindowStart)
+			v.WindowStart = l.Calendar().Start(v.WindowStart)
 		}
 	}
 	// A commit can owe one burst, and a take can wait for a day. A larger debt is the work of an edit.

@@ -3,7 +3,7 @@ package algorithm
 import "github.com/rlstore/rlstore/fsm/calendar"
 
 func (l *Limit) freshFixed(at Moment) Level {
-	return Level{Tokens: l.Burst, WindowStart: l.calendar().Start(at.Wall)}
+	return Level{Tokens: l.Burst, WindowStart: l.Calendar().Start(at.Wall)}
 }
 
 func (l *Limit) checkFixed(v Level) error {
@@ -20,8 +20,8 @@ func (l *Limit) checkFixed(v Level) error {
 // one window. wall is the time of day.
 func (l *Limit) lastWindow(v Level, wall int64) int64 {
 	if start := v.WindowStart; start > wall {
-		if next, _ := l.calendar().NthStart(wall, 1); start > next {
-			return l.calendar().Start(wall)
+		if next, _ := l.Calendar().NthStart(wall, 1); start > next {
+			return l.Calendar().Start(wall)
 		}
 	}
 	return v.WindowStart
@@ -30,14 +30,14 @@ func (l *Limit) lastWindow(v Level, wall int64) int64 {
 // advanceFixed refills v once for each window that has begun since cluster time from, according to the
 // current clock. A refill excludes leased tokens, so a debt doesn't shrink while all tokens are leased.
 func (l *Limit) advanceFixed(v *Level, from uint64, at Moment, leasedTokens int64) {
-	last, start := l.lastWindow(*v, at.ShiftTo(from).Wall), l.calendar().Start(at.Wall)
+	last, start := l.lastWindow(*v, at.ShiftTo(from).Wall), l.Calendar().Start(at.Wall)
 	if start <= last {
 		return
 	}
 	refill := l.Burst - leasedTokens
 	if refill > 0 {
 		missing := refill - v.Tokens
-		windows := min(l.calendar().Count(last, start), missing/refill+1) // so that the product can't overflow
+		windows := min(l.Calendar().Count(last, start), missing/refill+1) // so that the product can't overflow
 		v.Tokens += windows * refill
 	}
 	v.Tokens = min(v.Tokens, max(refill, l.floor()))
@@ -61,7 +61,7 @@ func (l *Limit) waitFixed(v Level, wall, cost, leasedTokens int64) uint64 {
 		return Never
 	}
 	windows := (cost - v.Tokens + refill - 1) / refill
-	start, ok := l.calendar().NthStart(l.lastWindow(v, wall), windows)
+	start, ok := l.Calendar().NthStart(l.lastWindow(v, wall), windows)
 	if !ok {
 		return Never
 	}
@@ -76,7 +76,7 @@ func (l *Limit) chargeFixed(v *Level, wall, cost int64, wait uint64) bool {
 	if wait > calendar.MaxTime-uint64(wall) {
 		return false
 	}
-	windows := l.calendar().Count(l.lastWindow(*v, wall), wall+int64(wait))
+	windows := l.Calendar().Count(l.lastWindow(*v, wall), wall+int64(wait))
 	if windows > 0 { // the tokens of the skipped windows are forfeited
 		if windows-1 > MaxBurst/l.Burst {
 			return false
@@ -88,6 +88,7 @@ func (l *Limit) chargeFixed(v *Level, wall, cost int64, wait uint64) bool {
 	return v.Tokens >= l.Burst-MaxBurst
 }
 
-func (l *Limit) calendar() calendar.Calendar {
-	return calendar.Calendar{Length: int64(l.Per), Zone: l.Zone}
+// Calendar returns the windows of a fixed window.
+func (l *Limit) Calendar() calendar.Calendar {
+	return calendar.Calendar{Length: int64(l.Per), Zone: l.Zone, LateDays: l.LateDays}
 }

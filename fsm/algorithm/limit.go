@@ -25,6 +25,7 @@ type Limit struct {
 	Algorithm wire.Algorithm // or [WeightedWindow]
 	Legacy    bool           // it decides as in formats 1 and 2, where a level has no Excess
 	Zone      *calendar.Zone // only for a fixed window
+	LateDays  int64          // see [calendar.Calendar]
 }
 
 // New returns a limit as it works in a format. zone is the time zone of its policy.
@@ -37,7 +38,10 @@ func New(from wire.Limit, zone *calendar.Zone, format uint8) Limit {
 	case l.Algorithm == wire.FixedWindow && l.Legacy:
 		l.Zone = zone
 	case l.Algorithm == wire.FixedWindow:
-		l.Zone = zone.ForWindows(from.PerNS)
+		if l.Per == 0 {
+			l.LateDays = max(0, int64(from.StartsOn)-1)
+		}
+		l.Zone = zone.ForWindows(l.Calendar())
 	case l.Algorithm == wire.SlidingWindow && l.Legacy:
 		l.Algorithm = WeightedWindow
 	}
@@ -110,7 +114,7 @@ func (l *Limit) IsFresh(v Level, from uint64, at Moment) bool {
 		return l.isFreshFixed(v, at.Stamp-from)
 	}
 	l.Advance(&v, from, at, 0)
-	return l.used(v, at.Stamp) == 0
+	return l.Used(v, at.Stamp) == 0
 }
 
 // Left returns how many whole tokens are left. A negative result is a debt.
@@ -236,7 +240,7 @@ func (l *Limit) UndoCharge(v *Level, at Moment, tokens int64, oldLimit *Limit, c
 	}
 	switch l.Algorithm {
 	case wire.FixedWindow:
-		if l.calendar().Start(at.ShiftTo(chargedAt).Wall) != l.lastWindow(*v, at.Wall) {
+		if l.Calendar().Start(at.ShiftTo(chargedAt).Wall) != l.lastWindow(*v, at.Wall) {
 			return 0
 		}
 	case wire.SlidingWindow:
@@ -251,7 +255,7 @@ func (l *Limit) UndoCharge(v *Level, at Moment, tokens int64, oldLimit *Limit, c
 func (l *Limit) counts(chargedAt uint64, at Moment) bool {
 	switch l.Algorithm {
 	case wire.FixedWindow:
-		return l.calendar().Start(at.ShiftTo(chargedAt).Wall) == l.calendar().Start(at.Wall)
+		return l.Calendar().Start(at.ShiftTo(chargedAt).Wall) == l.Calendar().Start(at.Wall)
 	case wire.SlidingWindow:
 		return at.Stamp-chargedAt < l.Per
 	}

@@ -22,6 +22,9 @@ import (
 type Calendar struct {
 	Length int64
 	Zone   *Zone
+	// LateDays is how many days after the first of a month its window begins, 0 to 30. If the month is too short, the
+	// window begins on its last day.
+	LateDays int64
 }
 
 // Zone is a time zone: a list of offsets, each valid from some moment. A nil zone is UTC.
@@ -55,15 +58,15 @@ func (z *Zone) Equal(o *Zone) bool {
 	return slices.Equal(z.from, o.from) && slices.Equal(z.offset, o.offset)
 }
 
-// ForWindows returns a zone in which no window of this length begins twice, unless the clock repeats all of it.
+// ForWindows returns a zone in which no window of c begins twice, unless the clock repeats all of it.
 // For example, Havana sets its clocks back from 01:00 to midnight, and that must not begin another day.
 //
 // The new zone has the same changes, but delays those that would cause a second beginning.
-func (z *Zone) ForWindows(length int64) *Zone {
-	if z == nil || length < 0 {
+func (z *Zone) ForWindows(c Calendar) *Zone {
+	if z == nil || c.Length < 0 {
 		return z
 	}
-	c, delayed := Calendar{Length: length}, &Zone{slices.Clone(z.from), z.offset}
+	delayed := &Zone{slices.Clone(z.from), z.offset}
 	for i := 1; i < len(z.from); i++ {
 		before, after := z.offset[i-1], z.offset[i]
 		if after >= before || z.from[i] > MaxTime {
@@ -71,7 +74,7 @@ func (z *Zone) ForWindows(length int64) *Zone {
 		}
 		number := c.windowNumber(z.from[i] - 1 + before) // of the window that the change interrupts
 		at := c.localStart(number) - after + 1           // when the new time is past its start
-		if length != 0 && length <= before-after {
+		if c.Length != 0 && c.Length <= before-after {
 			at = c.localStart(number+1) - before // it occurs twice, so let it end first
 		}
 		if _, _, next := z.span(i); z.from[i] < at && at < next {
@@ -123,8 +126,17 @@ func (c Calendar) localStart(number int64) int64 {
 	if c.Length != 0 {
 		return firstMonday + number*c.Length
 	}
-	year := floorDiv(number, 12)
-	return daysBeforeMonth(year, number-year*12+1) * Day
+	day := firstDay(number)
+	if c.LateDays != 0 {
+		day = min(day+c.LateDays, firstDay(number+1)-1)
+	}
+	return day * Day
+}
+
+// firstDay returns the number of days from 1970-01-01 to the month with this number.
+func firstDay(month int64) int64 {
+	year := floorDiv(month, 12)
+	return daysBeforeMonth(year, month-year*12+1)
 }
 
 // Start returns the start of the window that contains t.

@@ -54,7 +54,7 @@ func TestWindowsMatchPackageTime(t *testing.T) {
 		testutil.Must(t, err)
 		local := func(ns int64) time.Time { return time.Unix(0, ns).In(loc) }
 		for _, per := range []int64{60 * second, 3600 * second, 7 * 3600 * second, 24 * 3600 * second, 0} {
-			c := Calendar{per, NewZone(rules)}
+			c := Calendar{Length: per, Zone: NewZone(rules)}
 			for range 30 {
 				at := zoneRulesFrom.UnixNano() + r.Int64N(15*365*Day)
 				if len(rules) > 1 && r.IntN(2) == 0 { // not one of the last: the test needs some time after it
@@ -107,7 +107,7 @@ func TestWindowsAroundClockChanges(t *testing.T) {
 		rules, err := policydoc.ZoneRules(tt.zone, zoneRulesFrom)
 		testutil.Must(t, err)
 		at, _ := time.Parse(time.RFC3339, tt.at)
-		c := Calendar{tt.per, NewZone(rules)}
+		c := Calendar{Length: tt.per, Zone: NewZone(rules)}
 		start := c.Start(at.UnixNano())
 		end, _ := c.NthStart(start, 1)
 		window := fmt.Sprintf("the window of %s in %s, per %v", tt.at, tt.zone, time.Duration(tt.per))

@@ -51,7 +51,7 @@ func TestEachWindowOfEachZoneBeginsOnce(t *testing.T) {
 				}
 				return int64(local.Year())*12 + int64(local.Month())
 			}
-			c := Calendar{length, NewZone(rules).ForWindows(length)}
+			c := Calendar{Length: length, Zone: NewZone(rules).ForWindows(Calendar{Length: length})}
 			for i, change := range rules[1:] {
 				repeated := (rules[i].Offset() - change.Offset()) * second
 				from := change.At()*second - 4*hour

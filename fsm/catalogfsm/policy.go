@@ -37,7 +37,7 @@ func (p *Policy) LimitsFor(key string) *policy.Set {
 		return set.(*policy.Set)
 	}
 	doc := p.Doc
-	doc.Enforcement, doc.Limits = p.enforcement, o.doc.Limits
+	doc.Enforcement, doc.Limits = p.enforcement, policy.OverrideLimits(&p.Doc, o.doc.Limits)
 	set := policy.Resolve(&doc)
 	shared, _ := p.setByEncoding.LoadOrStore(string(set.Encoded), set)
 	p.setByOverride.Store(o, shared)

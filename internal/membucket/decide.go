@@ -75,7 +75,7 @@ func (t *Table) Before(policy string, op *wire.Op, set *wire.LimitSet) Decision 
 		return e.take(now, op.Cost, true)
 	case op.Kind == wire.Refund && CanDecide(op):
 		return e.refund(now, op.Cost)
-	case op.Kind != wire.Refund && op.Kind != wire.Reset && !op.Overdraw:
+	case op.Kind != wire.Refund && !op.Kind.Overwrites() && !op.Overdraw:
 		return Decision{Verdict: Undecided}
 	}
 	return e.handOver(now)
@@ -85,6 +85,19 @@ func (t *Table) Before(policy string, op *wire.Op, set *wire.LimitSet) Decision 
 // busy again. Call it if somebody else is about to refund or reset the key. The verdict is Pending or Undecided.
 func (t *Table) HandOver(policy, key string) Decision {
 	return t.Before(policy, &wire.Op{Kind: wire.Reset, Key: key}, nil)
+}
+
+// HandOverAll calls HandOver for all keys of a policy, and returns the decisions that are pending.
+func (t *Table) HandOverAll(policy string) (pending []Decision) {
+	for id, e := range t.entries.Range {
+		if id.(entryID).policy != policy {
+			continue
+		}
+		if d := e.(*entry).handOver(t.now()); d.Verdict == Pending {
+			pending = append(pending, d)
+		}
+	}
+	return pending
 }
 
 // maxWaits is how many requests an operation waits for. If other callers spend the lease each time, a take goes to

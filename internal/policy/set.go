@@ -75,7 +75,7 @@ func Resolve(p *api.Policy) *Set {
 		}
 		switch t := n.Algorithm.Traits(); {
 		case t.Calendar:
-			n.Burst, set.Zone = l.Rate, p.ZoneRules
+			n.Burst, n.Keep, n.StartsOn, set.Zone = l.Rate, l.Keep, uint8(l.StartsOn), p.ZoneRules
 			if l.Per == api.Month {
 				n.PerNS = 0
 			}
@@ -99,6 +99,19 @@ func Resolve(p *api.Policy) *Set {
 		}
 	}
 	return s
+}
+
+// OverrideLimits returns the limits of an override of p, with what they inherit from p's limits of the same name.
+func OverrideLimits(p *api.Policy, limits []api.Limit) []api.Limit {
+	limits = slices.Clone(limits)
+	for i := range limits {
+		l := &limits[i]
+		j := slices.IndexFunc(p.Limits, func(own api.Limit) bool { return own.Name == l.Name })
+		if j >= 0 && l.Keep == 0 && wire.TraitsOf(*l).Calendar {
+			l.Keep = p.Limits[j].Keep
+		}
+	}
+	return limits
 }
 
 // resolveModes fills in the fields of mode and on_unavailable. They stay zero with a

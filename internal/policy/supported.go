@@ -72,6 +72,9 @@ func supportedLimit(l api.Limit) error {
 	case t.Permits:
 		ok = l.Max > 0
 	}
+	if l.Keep < 0 || l.Keep > api.MaxKeep || l.StartsOn < 0 || l.StartsOn > 31 {
+		return fmt.Errorf("invalid keep %d or starts_on %d", l.Keep, l.StartsOn)
+	}
 	if l.Name == "" || !ok {
 		return fmt.Errorf("invalid %s limit: rate %d, per %s, burst %d, max %d",
 			l.Algorithm, l.Rate, l.Per, l.Burst, l.Max)
@@ -118,6 +121,15 @@ func CheckPolicyFormat(p *api.Policy, active uint8) *api.Problem {
 		return checkFormat("the field check needs", 3, active)
 	}
 	return nil
+}
+
+// CheckImportFormat returns a problem if a cluster that uses the active format can't import usage.
+func CheckImportFormat(active uint8) *api.Problem {
+	p := checkFormat("importing usage needs", 3, active)
+	if p != nil {
+		p = api.NewProblem(api.Conflict, "%s", p.Detail)
+	}
+	return p
 }
 
 func checkFormat(whatNeeds string, needed, active uint8) *api.Problem {

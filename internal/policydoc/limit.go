@@ -72,6 +72,9 @@ func (c *checker) readLimits(n *yaml.Node, path string, pool bool) []api.Limit {
 		if pool && wire.TraitsOf(*l).Permits {
 			c.errorf(v, at+".algorithm", "a pool can't limit concurrency; use a policy with a single key for that")
 		}
+		if pool && l.Keep != 0 {
+			c.errorf(v, at+".keep", "usage is kept for each key, so a pool can't have keep; move it to limits")
+		}
 		if j, ok := first[l.Name]; ok {
 			c.errorf(v, at+".name", "duplicate name %s, also used by %s[%d]", quote(l.Name), path, j)
 		} else {
@@ -114,7 +117,28 @@ func (c *checker) readLimit(n *yaml.Node, path string) api.Limit {
 	} else {
 		c.readRate(n, path, fields, &l)
 	}
+	c.readBilling(path, fields, &l)
 	return l
+}
+
+// readBilling reads keep and starts_on.
+func (c *checker) readBilling(path string, fields fieldMap, l *api.Limit) {
+	const needsCalendar = "algorithm: fixed_window"
+	calendar := wire.TraitsOf(*l).Calendar
+	if v := fields["keep"]; v != nil && v.Value != "0" {
+		if calendar {
+			l.Keep, _ = c.readWholeNumber(v, path+".keep", api.MaxKeep)
+		} else {
+			c.errorf(v, path+".keep", "keep needs windows that end; add %s, or remove it", needsCalendar)
+		}
+	}
+	if v := fields["starts_on"]; v != nil {
+		if calendar && l.Per == api.Month {
+			l.StartsOn, _ = c.readWholeNumber(v, path+".starts_on", 31)
+		} else {
+			c.errorf(v, path+".starts_on", "starts_on only works with %s and per: month", needsCalendar)
+		}
+	}
 }
 
 // readMax reads the max of a concurrency limit, and rejects the other algorithms' fields.

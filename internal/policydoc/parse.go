@@ -28,7 +28,7 @@ var (
 		"enforcement", "time_zone", "headers", "check", "pool", "max_keys", "anonymous", "revision", "time_zone_rules",
 	}
 	anonymousFields = []string{"limits", "pool", "max_keys"}
-	limitFields     = []string{"name", "algorithm", "rate", "per", "burst", "max", "unit", "warn_at"}
+	limitFields     = []string{"name", "algorithm", "rate", "per", "burst", "max", "unit", "warn_at", "keep", "starts_on"}
 )
 
 // Parse reads one policy in YAML or JSON. It returns the normalized policy, without revision

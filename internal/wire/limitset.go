@@ -73,6 +73,10 @@ type Limit struct {
 	Burst     int64  // the capacity: a bucket's burst, a window's rate, or a concurrency limit's max
 	Unit      string // what its tokens stand for; may be ""
 	WarnAt    uint8  // percent; 0 means never
+
+	// Only for a fixed window, and not in replies.
+	StartsOn uint8 // the day on which a monthly window starts; 0 means 1
+	Keep     int64 // for how many finished windows each key's usage is kept
 }
 
 // Window returns how long a window lasts, or how long an empty token bucket takes to fill. A
@@ -114,7 +118,27 @@ func (s *LimitSet) Format() (format uint8) {
 	for i := range s.Limits {
 		format = max(format, s.Limits[i].Algorithm.Traits().Format)
 	}
+	if s.hasBilling() {
+		format = max(format, 3)
+	}
 	return format
+}
+
+func (s *LimitSet) hasBilling() bool {
+	return slices.ContainsFunc(s.Limits, func(l Limit) bool { return l.Keep != 0 || l.StartsOn != 0 })
+}
+
+// ForReply returns s without the fields that only shards need. Clients of any version can decode the rest.
+func (s *LimitSet) ForReply() *LimitSet {
+	c := *s
+	c.Zone, c.MaxKeys = nil, 0
+	if s.hasBilling() {
+		c.Limits = slices.Clone(s.Limits)
+		for i := range c.Limits {
+			c.Limits[i].Keep, c.Limits[i].StartsOn = 0, 0
+		}
+	}
+	return &c
 }
 
 // Slot returns the slot of a key. If the policy has a pool, all its keys are in the same one.

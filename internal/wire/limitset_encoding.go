@@ -14,7 +14,8 @@ import (
 //	uvarint length, policy; uvarint revision
 //	uvarint number of limits, at most 64, plus 128 times the flags:
 //	        1 shadow, 2 off, 4 has a zone, 8 has modes, 16 has a source,
-//	        32 has a maximum number of keys, 64 has a pool, 128 has units
+//	        32 has a maximum number of keys, 64 has a pool, 128 has units,
+//	        256 has billing
 //	limits: each uvarint length, name; u8 algorithm: 0 token bucket, 1 fixed
 //	        window, 2 sliding window, 3 concurrency; uvarint rate;
 //	        uvarint per in nanoseconds, 0 for a month; uvarint burst
@@ -31,8 +32,9 @@ import (
 //	keys:   uvarint maximum number of live buckets, from 1
 //	pool:   u8 how many of the last limits belong to the pool, from 1, but not all
 //	units:  for each limit: uvarint length, unit; u8 warn_at in percent
+//	billing: for each limit: uvarint keep; u8 starts_on
 //
-// Only log entries have a zone or a maximum number of keys, and only replies have a source.
+// Only log entries have a zone, a maximum number of keys or billing, and only replies have a source.
 const (
 	setIsShadow = 1 << iota
 	setIsOff
@@ -42,12 +44,15 @@ const (
 	setHasMaxKeys
 	setHasPool
 	setHasUnits
+	setHasBilling
 )
 
 const (
 	limitCountBits = 7 // low bits that hold the number of limits; the flags are above them
 	maxSetLimits   = 64
 	maxSetMillis   = 1 << 40
+
+	setSections = setHasZone | setHasModes | setHasSource | setHasMaxKeys | setHasPool | setHasUnits | setHasBilling
 )
 
 // AppendLimitSet appends the encoding of s.
@@ -56,12 +61,15 @@ func AppendLimitSet(dst []byte, s *LimitSet) []byte {
 	dst = binary.AppendUvarint(dst, s.Revision)
 	hasModes := s.Mode != ModeStrict || s.OnUnavailable != FailClosed
 	hasUnits := slices.ContainsFunc(s.Limits, func(l Limit) bool { return l.Unit != "" || l.WarnAt != 0 })
-	flags := codec.FlagIf(s.Enforcement == EnforceShadow, setIsShadow) |
+	flags := uint64(codec.FlagIf(s.Enforcement == EnforceShadow, setIsShadow) |
 		codec.FlagIf(s.Enforcement == EnforceOff, setIsOff) |
 		codec.FlagIf(len(s.Zone) > 0, setHasZone) | codec.FlagIf(hasModes, setHasModes) |
 		codec.FlagIf(s.Source != FromStore, setHasSource) | codec.FlagIf(s.MaxKeys != 0, setHasMaxKeys) |
-		codec.FlagIf(s.PoolLimits != 0, setHasPool) | codec.FlagIf(hasUnits, setHasUnits)
-	dst = binary.AppendUvarint(dst, uint64(flags)<<limitCountBits|uint64(len(s.Limits)))
+		codec.FlagIf(s.PoolLimits != 0, setHasPool) | codec.FlagIf(hasUnits, setHasUnits))
+	if s.hasBilling() {
+		flags |= setHasBilling
+	}
+	dst = binary.AppendUvarint(dst, flags<<limitCountBits|uint64(len(s.Limits)))
 	for i := range s.Limits {
 		l := &s.Limits[i]
 		dst = codec.AppendString(dst, l.Name)
@@ -88,6 +96,11 @@ func AppendLimitSet(dst []byte, s *LimitSet) []byte {
 	if flags&setHasUnits != 0 {
 		for _, l := range s.Limits {
 			dst = append(codec.AppendString(dst, l.Unit), l.WarnAt)
+		}
+	}
+	if flags&setHasBilling != 0 {
+		for _, l := range s.Limits {
+			dst = append(binary.AppendUvarint(dst, uint64(l.Keep)), l.StartsOn)
 		}
 	}
 	return dst
@@ -120,7 +133,7 @@ func readLimitSet(r *codec.Reader) (s LimitSet) {
 	n := r.Uvarint()
 	flags := n >> limitCountBits
 	n %= 1 << limitCountBits
-	switch flags &^ (setHasZone | setHasModes | setHasSource | setHasMaxKeys | setHasPool | setHasUnits) {
+	switch flags &^ setSections {
 	case 0:
 	case setIsShadow:
 		s.Enforcement = EnforceShadow
@@ -164,6 +177,11 @@ func readLimitSet(r *codec.Reader) (s LimitSet) {
 	if flags&setHasUnits != 0 {
 		for i := range s.Limits {
 			s.Limits[i].Unit, s.Limits[i].WarnAt = r.Text(), r.Byte()
+		}
+	}
+	if flags&setHasBilling != 0 {
+		for i := range s.Limits {
+			s.Limits[i].Keep, s.Limits[i].StartsOn = r.Number(0, api.MaxKeep), uint8(r.Number(0, 31))
 		}
 	}
 	return s

@@ -38,11 +38,14 @@ const (
 	// tokens that were spent already, even if the bucket goes into debt.
 	Lease Kind = 10
 	Sync  Kind = 11
+
+	// SetUsed sets how many tokens the limits in its Costs have used. It needs format 3.
+	SetUsed Kind = 13
 )
 
 var kindNames = [...]string{
 	"take", "peek", "refund", "reset", "reserve", "commit", "cancel",
-	"acquire", "renew", "release", "lease", "sync", "extend",
+	"acquire", "renew", "release", "lease", "sync", "extend", "import",
 }
 
 // String returns the kind's name in metrics and messages. Replies store such messages, so the names are part of the
@@ -78,13 +81,17 @@ func (k Kind) setsTTL() bool { return k.MakesHold() || k == RenewPermit || k == 
 
 // allowsCosts reports whether operations of this kind can have [Costs].
 func (k Kind) allowsCosts() bool {
-	return k == Take || k == Refund || k == Reserve || k == Acquire || k == CommitHold
+	return k == Take || k == Refund || k == Reserve || k == Acquire || k == CommitHold || k == SetUsed
 }
+
+// Overwrites reports whether operations of this kind replace what a key has used. They need the role write.
+func (k Kind) Overwrites() bool { return k == Reset || k == SetUsed }
 
 // Op is one operation of a batch.
 type Op struct {
 	Kind        Kind
 	Overdraw    bool      // for a Take: charge it even if it is denied
+	WantsUsed   bool      // for a Peek: report LimitValues.Used; needs format 3
 	PolicyIndex int       // index into Batch.Policies; 0 if ActsOnHold
 	Cost        int64     // 1 to MaxCost. A commit or a sync may cost 0. A peek treats 0 as 1
 	Costs       Costs     // overrides Cost for the named limits; a commit keeps the estimate for the rest
@@ -100,12 +107,12 @@ const (
 	opHasRequestID = 1 << 4
 	opHasMaxWait   = 1 << 5
 	opHasCost      = 1 << 6
-	opOverdraw     = 1 << 7
+	opOverdraw     = 1 << 7 // for a peek: wants used
 )
 
 // AppendOp appends op's encoding to dst. The first byte has the kind in bits 0-3. Its other bits say which
 // optional fields are present: 4 request id, 5 wait, 6 costs (for a peek: cost). Bit 7 marks a take that
-// overdraws. The fields follow:
+// overdraws, or a peek that wants to know the used tokens. The fields follow:
 //
 //	 0 take     [costs] policy cost [wait] key [request id]
 //	 1 peek     policy [cost] key
@@ -120,6 +127,7 @@ const (
 //	10 lease    policy cost key hold ttl need
 //	11 sync     policy cost key [request id] instance
 //	12 extend   hold ttl
+//	13 import   costs policy key
 //
 // They are encoded like this:
 //
@@ -136,7 +144,7 @@ func AppendOp(dst []byte, op Op) []byte {
 	peekCost := op.Kind == Peek && op.Cost != 0
 	head := byte(op.Kind) | codec.FlagIf(op.RequestID != "" && !actsOnHold, opHasRequestID) |
 		codec.FlagIf(op.MaxWaitMS != 0, opHasMaxWait) | codec.FlagIf(peekCost || op.Costs != "", opHasCost) |
-		codec.FlagIf(op.Overdraw, opOverdraw)
+		codec.FlagIf(op.Overdraw || op.WantsUsed, opOverdraw)
 	dst = append(dst, head)
 	if op.Costs != "" {
 		dst = codec.AppendString(dst, string(op.Costs))
@@ -171,6 +179,9 @@ func CutOp(b []byte) (op Op, rest []byte, err error) {
 	r := codec.NewReader(b)
 	head := r.Byte()
 	op.Kind = Kind(head & 0x0f)
+	if op.Kind == Peek {
+		op.WantsUsed, head = head&opOverdraw != 0, head&^opOverdraw
+	}
 	op.Overdraw = head&opOverdraw != 0
 	if head&opHasCost != 0 && op.Kind.allowsCosts() {
 		op.Costs = Costs(r.Text())
@@ -181,7 +192,7 @@ func CutOp(b []byte) (op Op, rest []byte, err error) {
 	}
 	onlyForTake := head&(opHasMaxWait|opOverdraw) != 0
 	onlyForPeek := head&opHasCost != 0
-	if op.Kind > RenewReservation || onlyForTake && op.Kind != Take || onlyForPeek && op.Kind != Peek {
+	if op.Kind > SetUsed || onlyForTake && op.Kind != Take || onlyForPeek && op.Kind != Peek {
 		return op, nil, fmt.Errorf("unknown operation %#02x", head)
 	}
 	actsOnHold := op.Kind.ActsOnHold()

@@ -30,7 +30,8 @@ import (
 //	40  results, one per operation, in order; each
 //	      u8       bits 0-3 status: 0 denied, 1 allowed, 2 state, 3 refunded,
 //	               4 reset, 5 error, 6 held, 7 settled, 8 released,
-//	               9 renewed, 10 leased; bit 4 duplicate; bit 5 own commit;
+//	               9 renewed, 10 leased, 11 state with the used tokens;
+//	               bit 4 duplicate; bit 5 own commit;
 //	               bit 6 the take must wait; bit 7 shadowed: allowed, held or
 //	               leased only because enforcement is "shadow"
 //	               if own commit: uvarint shard, index, offset, time_ns
@@ -40,7 +41,8 @@ import (
 //	      others:  uvarint index of the set, uvarint index of the limit that
 //	               binds, then for each limit: uvarint remaining,
 //	               uvarint retry-after, uvarint reset-after (microseconds,
-//	               rounded up). Then, if refunded: uvarint tokens returned;
+//	               rounded up), with status 11: uvarint used.
+//	               Then, if refunded: uvarint tokens returned;
 //	               if held: 16 bytes id of the hold; if leased: 16 bytes id of
 //	               the hold, uvarint tokens granted; with bit 6: uvarint wait
 //	               (microseconds, rounded up)
@@ -58,6 +60,8 @@ const (
 	resultCommit    = 1 << 5
 	resultWait      = 1 << 6
 	resultShadow    = 1 << 7
+
+	statusStateWithUsed = 11 // StatusState with Result.HasUsed
 )
 
 // Status is the result of an operation.
@@ -88,6 +92,7 @@ type LimitValues struct {
 	Remaining    int64  // whole tokens
 	RetryAfterUS uint64 // rounded up
 	ResetAfterUS uint64 // rounded up
+	Used         int64  // only with Result.HasUsed
 }
 
 // CeilMicros converts nanoseconds to the microseconds of a result.
@@ -109,6 +114,7 @@ type Result struct {
 	Status       Status
 	Duplicate    bool
 	Shadowed     bool       // allowed only because enforcement is shadow
+	HasUsed      bool       // it answers a peek with Op.WantsUsed
 	OwnCommit    bool       // encode Commit with this result
 	Commit       api.Commit // always set after decoding
 	SetIndex     int        // index into Reply.Sets
@@ -119,6 +125,14 @@ type Result struct {
 	Hold         *HoldResult // only for StatusHeld, StatusLeased and StatusSettled
 	Code         api.Code    // only for StatusError
 	Detail       string      // only for StatusError
+}
+
+// Used returns how many tokens limit i has used. Unless the store has said so, it is what is missing from the limit.
+func (r *Result) Used(set *LimitSet, i int) int64 {
+	if r.HasUsed {
+		return r.Limits[i].Used
+	}
+	return max(0, set.Limits[i].Burst-r.Limits[i].Remaining)
 }
 
 // Problem returns the error of a result with [StatusError].
@@ -161,6 +175,9 @@ func BeginReply(dst []byte, n int, c api.Commit) []byte {
 func AppendResult(dst []byte, r *Result) []byte {
 	head := byte(r.Status) | codec.FlagIf(r.Duplicate, resultDuplicate) | codec.FlagIf(r.OwnCommit, resultCommit) |
 		codec.FlagIf(r.Shadowed, resultShadow) | codec.FlagIf(r.WaitUS != 0, resultWait)
+	if r.HasUsed {
+		head = head&^statusMask | statusStateWithUsed
+	}
 	dst = append(dst, head)
 	if r.OwnCommit {
 		dst = binary.AppendUvarint(dst, uint64(r.Commit.Shard))
@@ -183,6 +200,9 @@ func AppendResult(dst []byte, r *Result) []byte {
 		dst = binary.AppendUvarint(dst, uint64(r.Limits[i].Remaining))
 		dst = binary.AppendUvarint(dst, r.Limits[i].RetryAfterUS)
 		dst = binary.AppendUvarint(dst, r.Limits[i].ResetAfterUS)
+		if r.HasUsed {
+			dst = binary.AppendUvarint(dst, uint64(r.Limits[i].Used))
+		}
 	}
 	switch r.Status {
 	case StatusRefunded:
@@ -327,13 +347,17 @@ func (r *Reply) decodeResult(res *Result) error {
 	in := &r.results
 	head := in.Byte()
 	status := Status(head & statusMask)
+	hasUsed := status == statusStateWithUsed
+	if hasUsed {
+		status = StatusState
+	}
 	granted := status == StatusAllowed || status == StatusHeld || status == StatusLeased
 	if status > StatusLeased || head&resultWait != 0 && status != StatusAllowed || head&resultShadow != 0 && !granted {
 		in.Fail(fmt.Errorf("unknown status %#02x", head))
 		return in.Err()
 	}
 	*res = Result{
-		Status: status, Commit: r.Commit, Limits: res.Limits[:0],
+		Status: status, Commit: r.Commit, Limits: res.Limits[:0], HasUsed: hasUsed,
 		Duplicate: head&resultDuplicate != 0, Shadowed: head&resultShadow != 0, OwnCommit: head&resultCommit != 0,
 	}
 	res.Commit.Offset += uint32(r.next)
@@ -353,6 +377,9 @@ func (r *Reply) decodeResult(res *Result) error {
 			res.Limits = append(res.Limits, LimitValues{
 				Remaining: in.Number(0, maxNumber), RetryAfterUS: in.Uvarint(), ResetAfterUS: in.Uvarint(),
 			})
+			if hasUsed {
+				res.Limits[len(res.Limits)-1].Used = in.Number(0, maxNumber)
+			}
 		}
 	}
 	switch status {

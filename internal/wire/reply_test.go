@@ -15,8 +15,8 @@ var (
 	}
 	sampleCommit = api.Commit{Shard: 3, Index: 884213, Offset: 17, TimeNS: 93200000000}
 	ownCommit    = api.Commit{Shard: 9, Index: 1 << 40, Offset: 77, TimeNS: 1 << 50}
-	oneLimit     = []LimitValues{{199, 0, 10_000}}
-	twoLimits    = []LimitValues{{199, 0, 10_000}, {5, 1 << 33, 1 << 40}}
+	oneLimit     = []LimitValues{{199, 0, 10_000, 0}}
+	twoLimits    = []LimitValues{{199, 0, 10_000, 0}, {5, 1 << 33, 1 << 40, 0}}
 
 	sampleResults = []Result{
 		{Status: StatusAllowed, SetIndex: 1, BindingIndex: 1, Limits: twoLimits},

@@ -59,7 +59,7 @@ type Place struct {
 	addr  uint32
 }
 
-func (t *Table) stripeOf(hash uint64) *stripe { return &t.stripes[uint8(hash>>32)] }
+func (t *Table) stripeOf(hash uint64) *stripe { return &t.stripes[StripeOf(hash)] }
 func tagOf(hash uint64) uint32                { return uint32(hash) }
 
 func (s *stripe) record(addr uint32) Record {
@@ -229,6 +229,9 @@ func (t *Table) sweepStripe(cursor, window uint64, budget int, drop func(Record)
 
 // Stripes is the number of stripes.
 const Stripes = stripes
+
+// StripeOf returns the number of the stripe that has a hash.
+func StripeOf(hash uint64) int { return int(uint8(hash >> 32)) }
 
 // Stripe returns the records of a stripe. Unlike a capture, they are valid only until the table changes.
 func (t *Table) Stripe(i int) Pages { return t.stripes[i].pages }

@@ -1,0 +1,163 @@
+package fsm
+
+import (
+	"github.com/rlstore/rlstore/fsm/algorithm"
+	"github.com/rlstore/rlstore/fsm/internal/table"
+)
+
+// A tally is a record that counts what one key was charged for one limit in one window. Only limits with keep have
+// tallies. A level can't serve for that: it forgets when its window ends, and it also counts debts from the window
+// before, and tokens that were forfeited by a take that waits.
+//
+//   - A charge counts in the window of its log entry, and so does a refund.
+//   - What a reservation or a lease gives back is subtracted from the window in which it was charged, even if that
+//     has ended.
+//   - A reset or an import changes only the current window.
+//   - If an edit changes the current window, its tally moves along, like the used tokens of the level.
+//   - Tallies count against the memory of their policy. If there is no room for a new one, or if an overflow bucket was
+//     charged, the window's overflow tally counts the tokens.
+//   - The sweep deletes a tally once its window is no longer kept. See tally_set.go.
+
+// overflowTally is the key of a window's overflow tally.
+const overflowTally = string(rune(overflowMark))
+
+// perLimit has a number of tokens for each limit of a set.
+type perLimit [maxLimits]int64
+
+// used returns how many tokens each level counts as used.
+func (b *bucket) used() (tokens perLimit) {
+	for i := range b.set.limits {
+		tokens[i] = b.set.limits[i].Used(b.levels[i], b.at.Stamp)
+	}
+	return tokens
+}
+
+// findTally returns the place of a key's tally, and its tokens. s need not be interned.
+func (st *state) findTally(s *limitSet, key string) (table.Place, int64) {
+	place := st.findRecord(s, key, s.bucketHashOf(key))
+	if !place.Found {
+		return place, 0
+	}
+	return place, tokensOfTally(st.table.Get(place))
+}
+
+// putTally replaces the tally at a place. The places of other records are invalid afterwards.
+func (m *Machine) putTally(s *limitSet, key string, place table.Place, tokens int64) {
+	t := &m.buffers.tally
+	t.set, t.key, t.place, t.at.Stamp = s, key, place, m.stamp
+	t.levels[0].Tokens = min(tokens, algorithm.MaxBurst)
+	if tokens == 0 {
+		m.deleteRecord(t)
+	} else {
+		m.putRecord(t)
+	}
+	t.key = "" // so that the entry can be freed
+}
+
+// addToTally counts tokens for a key, or as overflow.
+func (m *Machine) addToTally(s *limitSet, key string, tokens int64) {
+	if tokens <= 0 {
+		return
+	}
+	place, before := m.findTally(s, key)
+	if !place.Found {
+		m.effects.newBuckets++
+	}
+	if !place.Found && !isOverflowKey(key) && !m.hasRoom(s, key) {
+		m.counters.Overflowed++
+		m.counters.OverflowPolicy, key = s.tally.policy, overflowTally
+	}
+	if isOverflowKey(key) {
+		key = overflowTally
+		if place, before = m.findTally(s, key); place.Found {
+			s = longerKept(s, m.sets.get(m.table.Get(place).SetID())) // overrides may differ in keep
+		}
+	}
+	m.putTally(s, key, place, before+tokens)
+}
+
+// takeFromTally subtracts up to the given tokens from what limit i of s has counted for a key, in the window that
+// contains wall. It returns how many it found there.
+func (m *Machine) takeFromTally(s *limitSet, i int, key string, wall, tokens int64) (taken int64) {
+	if i < 0 || s.keep(i) == 0 || tokens <= 0 {
+		return 0
+	}
+	place, before := m.findTally(m.tallySet(s, i, wall), key)
+	if before == 0 {
+		return 0
+	}
+	taken = min(tokens, before)
+	m.putTally(m.sets.get(m.table.Get(place).SetID()), key, place, before-taken)
+	return taken
+}
+
+// tallyTokens counts a charge to limit i of b, or a refund if tokens is negative. Call it after b is stored.
+func (m *Machine) tallyTokens(b *bucket, i int, tokens int64) {
+	switch {
+	case b.set.keep(i) == 0:
+	case tokens > 0:
+		m.addToTally(m.tallySet(b.set, i, b.at.Wall), b.key, tokens)
+	default:
+		rest := -tokens - m.takeFromTally(b.set, i, b.key, b.at.Wall, -tokens)
+		m.takeFromTally(b.set, i, overflowTally, b.at.Wall, rest)
+	}
+}
+
+// tallyPrice counts a charge to all limits of b. Call it after b is stored.
+func (m *Machine) tallyPrice(b *bucket, p price) {
+	for i := range b.set.keeps {
+		m.tallyTokens(b, i, p.forLimit(b.set, i))
+	}
+}
+
+// tallyGiveBack subtracts tokens that h was charged for limit i of b, but didn't use. refunded is how many of them
+// the level got back. Call it after b is stored.
+func (m *Machine) tallyGiveBack(b *bucket, i int, h *hold, tokens, refunded int64) {
+	j, chargedAt := h.set.indexOf(b.set.limitNames[i]), b.at.ShiftTo(h.createdAt).Wall
+	tokens -= m.takeFromTally(h.set, j, b.key, chargedAt, tokens)
+	tokens -= m.takeFromTally(b.set, i, b.key, b.at.Wall, min(tokens, refunded)) // an edit may have moved them
+	m.takeFromTally(h.set, j, overflowTally, chargedAt, tokens)
+}
+
+// clearTallies deletes the current tallies of a bucket that is being reset.
+func (m *Machine) clearTallies(b *bucket) {
+	for i := range b.set.keeps {
+		m.takeFromTally(b.set, i, b.key, b.at.Wall, algorithm.MaxBurst)
+	}
+}
+
+// switchTallies adapts the current tallies of b to an edit. Call it before b's record gets the new limits.
+//
+// A limit that begins to keep usage starts with what its level has used. One that stops leaves the current window to
+// its level, unless it is no longer a fixed window.
+func (m *Machine) switchTallies(b *bucket) {
+	b.talliesEdited = false
+	if !b.place.Found {
+		return
+	}
+	old := m.sets.get(m.table.Get(b.place).SetID())
+	stored := new(bucket) // b without the charges of this operation
+	m.viewBucket(stored, b.set, b.key, b.place.Hash)
+	used := stored.used()
+	for i, name := range b.set.limitNames[:b.set.numKeyLimits] {
+		j := old.indexOf(name)
+		if j < 0 || !b.set.limits[i].Algorithm.Traits().Calendar {
+			continue
+		}
+		moved := m.takeFromTally(old, j, b.key, b.at.Wall, algorithm.MaxBurst)
+		if old.keep(j) == 0 { // a tally may be left from before the limit had another algorithm
+			moved = max(used[i], m.takeFromTally(b.set, i, b.key, b.at.Wall, algorithm.MaxBurst))
+		}
+		m.tallyTokens(b, i, moved)
+	}
+	b.place = m.findRecord(b.set, b.key, b.place.Hash)
+}
+
+// mergeOverflowTally adds what an earlier chunk of a backup has stored to the overflow tally b.
+func (st *state) mergeOverflowTally(b *bucket) {
+	var before int64
+	if b.place, before = st.findTally(b.set, b.key); b.place.Found {
+		b.set = longerKept(b.set, st.sets.get(st.table.Get(b.place).SetID()))
+		b.levels[0].Tokens = min(b.levels[0].Tokens+before, algorithm.MaxBurst)
+	}
+}
