@@ -260,6 +260,43 @@ paths:
           content:
             application/json: {schema: {$ref: "#/components/schemas/Auth"}}
         default: {$ref: "#/components/responses/Problem"}
+  /v1/usage:
+    get:
+      operationId: listUsage
+      tags: [takes]
+      summary: "List how much each key has used"
+      parameters:
+        - {name: policy, in: query, required: true, description: "the policy", schema: {type: string}}
+        - {name: limit_name, in: query, description: "only this limit", schema: {type: string}}
+        - {name: prefix, in: query, description: "only keys that begin with this", schema: {type: string}}
+        - {name: key, in: query, description: "only this key", schema: {type: string}}
+        - {name: above, in: query, description: "only rows that have used more than this share, such as 80%", schema: {type: string}}
+        - {name: window, in: query, description: "current, previous, all, or a date or time inside the window", schema: {type: string, default: current}}
+        - {name: limit, in: query, description: "number of rows; by default 1000 in JSON, and all in CSV", schema: {type: integer, minimum: 1, maximum: 100000}}
+      responses:
+        "200":
+          description: "The rows. In JSON, the largest share of a limit comes first"
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/UsageList"}}
+            text/csv: {schema: {type: string}}
+        default: {$ref: "#/components/responses/Problem"}
+    post:
+      operationId: importUsage
+      tags: [takes]
+      summary: "Set the usage of the current window"
+      parameters:
+        - {$ref: "#/components/parameters/Forward"}
+        - {$ref: "#/components/parameters/Timeout"}
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/UsageImport"}}
+      responses:
+        "200":
+          description: "How many rows were imported, and why the others weren't"
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/UsageImportResult"}}
+        default: {$ref: "#/components/responses/Problem"}
   /v1/denials:
     get:
       operationId: denials
@@ -1099,6 +1136,7 @@ components:
         retry_after_ms: {type: integer, minimum: 0, description: "time until the same take would be allowed, if nobody else takes tokens"}
         reset_after_ms: {type: integer, minimum: 0, description: "time until the bucket is full"}
         unit: {type: string, description: "what a token of that limit stands for, if the policy says so"}
+        used: {type: integer, minimum: 0, description: "only in a peek or an explanation: the tokens used, which may exceed the limit"}
         mode: {enum: [strict, leased, soft]}
         source: {enum: [store, overflow, lease, soft, open, local, "off"], description: "what made the decision"}
         policy_revision: {type: integer, minimum: 0}
@@ -1151,6 +1189,7 @@ components:
         retry_after_ms: {type: integer, minimum: 0, description: "time until the same take would be allowed, if nobody else takes tokens"}
         reset_after_ms: {type: integer, minimum: 0, description: "time until the bucket is full"}
         unit: {type: string, description: "what a token of that limit stands for, if the policy says so"}
+        used: {type: integer, minimum: 0, description: "only in a peek or an explanation: the tokens used, which may exceed the limit"}
         mode: {enum: [strict, leased, soft]}
         source: {enum: [store, overflow, lease, soft, open, local, "off"], description: "what made the decision"}
         policy_revision: {type: integer, minimum: 0}
@@ -1175,6 +1214,7 @@ components:
         retry_after_ms: {type: integer, minimum: 0, description: "time until the same take would be allowed, if nobody else takes tokens"}
         reset_after_ms: {type: integer, minimum: 0, description: "time until the bucket is full"}
         unit: {type: string, description: "what a token of that limit stands for, if the policy says so"}
+        used: {type: integer, minimum: 0, description: "only in a peek or an explanation: the tokens used, which may exceed the limit"}
         mode: {enum: [strict, leased, soft]}
         source: {enum: [store, overflow, lease, soft, open, local, "off"], description: "what made the decision"}
         policy_revision: {type: integer, minimum: 0}
@@ -1257,6 +1297,7 @@ components:
         retry_after_ms: {type: integer, minimum: 0, description: "time until the same take would be allowed, if nobody else takes tokens"}
         reset_after_ms: {type: integer, minimum: 0, description: "time until the bucket is full"}
         unit: {type: string, description: "what a token of that limit stands for, if the policy says so"}
+        used: {type: integer, minimum: 0, description: "only in a peek or an explanation: the tokens used, which may exceed the limit"}
         mode: {enum: [strict, leased, soft]}
         source: {enum: [store, overflow, lease, soft, open, local, "off"], description: "what made the decision"}
         policy_revision: {type: integer, minimum: 0}
@@ -1306,6 +1347,7 @@ components:
         retry_after_ms: {type: integer, minimum: 0}
         reset_after_ms: {type: integer, minimum: 0}
         unit: {type: string}
+        used: {type: integer, minimum: 0, description: "only in a peek or an explanation: the tokens used, which may exceed the limit"}
     Commit:
       description: "The log entry behind a decision"
       type: object
@@ -1329,6 +1371,7 @@ components:
         retry_after_ms: {type: integer, minimum: 0, description: "time until the same take would be allowed, if nobody else takes tokens"}
         reset_after_ms: {type: integer, minimum: 0, description: "time until the bucket is full"}
         unit: {type: string, description: "what a token of that limit stands for, if the policy says so"}
+        used: {type: integer, minimum: 0, description: "only in a peek or an explanation: the tokens used, which may exceed the limit"}
         mode: {enum: [strict, leased, soft]}
         source: {enum: [store, overflow, lease, soft, open, local, "off"], description: "what made the decision"}
         policy_revision: {type: integer, minimum: 0}
@@ -1348,6 +1391,7 @@ components:
         retry_after_ms: {type: integer, minimum: 0, description: "time until the same take would be allowed, if nobody else takes tokens"}
         reset_after_ms: {type: integer, minimum: 0, description: "time until the bucket is full"}
         unit: {type: string, description: "what a token of that limit stands for, if the policy says so"}
+        used: {type: integer, minimum: 0, description: "only in a peek or an explanation: the tokens used, which may exceed the limit"}
         mode: {enum: [strict, leased, soft]}
         source: {enum: [store, overflow, lease, soft, open, local, "off"], description: "what made the decision"}
         policy_revision: {type: integer, minimum: 0}
@@ -1387,6 +1431,7 @@ components:
         retry_after_ms: {type: integer, minimum: 0, description: "time until the take would be allowed; 0 if it is allowed now or can never be"}
         reset_after_ms: {type: integer, minimum: 0, description: "time until the bucket is full"}
         unit: {type: string, description: "what a token of that limit stands for, if the policy says so"}
+        used: {type: integer, minimum: 0, description: "only in a peek or an explanation: the tokens used, which may exceed the limit"}
         mode: {enum: [strict, leased, soft]}
         source: {enum: [store, overflow, lease, soft, open, local, "off"], description: "what made the decision"}
         policy_revision: {type: integer, minimum: 0}
@@ -1450,6 +1495,8 @@ components:
         max: {type: integer, minimum: 1, maximum: 9007199254740991, description: "only for concurrency: permits held at the same time"}
         unit: {type: string, description: "what a token stands for"}
         warn_at: {type: string, description: "such as 80%: send a warning event when a key has used this much"}
+        keep: {type: integer, minimum: 0, maximum: 1000, description: "only for fixed_window: for how many finished windows each key's usage is kept"}
+        starts_on: {type: integer, minimum: 1, maximum: 31, description: "only with per: month: the day on which a window starts"}
     Pool: {type: array, items: {$ref: "#/components/schemas/Limit"}, minItems: 1, maxItems: 4, description: "limits for all keys together"}
     MaxKeys: {type: integer, minimum: 1, maximum: 2147483647, description: "how many keys can have buckets of their own; others share overflow buckets. No limit by default"}
     AnonymousPolicy:
@@ -1727,6 +1774,61 @@ components:
         no_cluster: {type: string, description: "why this node is not in a cluster yet"}
         removed: {type: boolean, description: "the cluster has removed this node; ask another one"}
         redacted: {type: boolean, description: "the access token may only see what a client needs to find the leaders"}
+    UsageList:
+      description: "Usage of keys"
+      type: object
+      additionalProperties: false
+      required: [usage, total]
+      properties:
+        usage: {type: array, items: {$ref: "#/components/schemas/Usage"}}
+        total: {type: integer, minimum: 0, description: "how many rows match, including those beyond limit"}
+    Usage:
+      description: "What one key has used of one limit in one window"
+      type: object
+      additionalProperties: false
+      required: [key, limit_name, used, limit, window_start, window_end]
+      properties:
+        key: {type: string}
+        limit_name: {type: string}
+        used: {type: integer, minimum: 0, description: "may exceed the limit"}
+        limit: {type: integer, minimum: 0}
+        window_start: {type: [string, "null"], format: date-time, description: "null unless the algorithm is fixed_window"}
+        window_end: {type: [string, "null"], format: date-time}
+        overflow: {type: boolean, description: "the row has the tokens of all keys that had no room for their own count"}
+    UsageImport:
+      description: "Usage to set"
+      type: object
+      additionalProperties: false
+      required: [policy, usage]
+      properties:
+        policy: {type: string}
+        usage: {type: array, items: {$ref: "#/components/schemas/UsageRow"}, minItems: 1, maxItems: 10000}
+        dry_run: {type: boolean, description: "only check the rows"}
+    UsageRow:
+      description: "One row of an import"
+      type: object
+      additionalProperties: false
+      required: [key, used]
+      properties:
+        key: {$ref: "#/components/schemas/Key"}
+        limit_name: {type: string, description: "required if the key has several limits"}
+        used: {type: integer, minimum: 0, maximum: 9007199254740991}
+    UsageImportResult:
+      description: "The result of an import. If a row is invalid, none is imported"
+      type: object
+      additionalProperties: false
+      required: [imported, errors]
+      properties:
+        imported: {type: integer, minimum: 0}
+        errors: {type: array, items: {$ref: "#/components/schemas/UsageRowError"}}
+    UsageRowError:
+      description: "Why a row has failed"
+      type: object
+      additionalProperties: false
+      required: [index, error]
+      properties:
+        index: {type: integer, minimum: 0}
+        error: {$ref: "#/components/schemas/Problem"}
     DenialList:
       description: "Denial records"
       type: object

@@ -19,7 +19,7 @@ const (
 // MediaCSV in the Accept header makes GET /v1/usage stream all rows.
 const MediaCSV = "text/csv"
 
-// OverflowKey is the key of a row for tokens that were charged to overflow buckets. No filter hides such a row, because
+// OverflowKey is the key of a row for tokens that were charged to overflow buckets. No filter of keys hides such a row, because
 // it may contain any key's tokens.
 const OverflowKey = "(overflow)"
 

@@ -84,6 +84,9 @@ func (call *storeCall) run(ctx context.Context, operation string) {
 		}
 		return
 	}
+	if item := &call.Items[0]; item.Kind == wire.Peek {
+		item.WantsUsed = call.client.dir.Format() >= 3 // older nodes would reject it
+	}
 	call.client.senders.Start(&call.Call, call.start)
 	call.wait(ctx)
 	for i := range call.Items {

@@ -17,6 +17,7 @@ type State struct {
 	Unit       string        // what a token stands for; usually empty
 	Limit      int64         // the burst
 	Remaining  int64         // whole tokens left
+	Used       int64         // only after a peek; may exceed Limit
 	RetryAfter time.Duration // time until the same take fits the limit, if nobody else takes tokens; 0 if it fits now
 	ResetAfter time.Duration // time until the bucket is full
 	Window     time.Duration // length of the window, or time to refill an empty bucket; 0 for a concurrency limit
@@ -45,6 +46,7 @@ type LimitState struct {
 	Name       string
 	Limit      int64
 	Remaining  int64
+	Used       int64 // only after a peek
 	RetryAfter time.Duration
 	ResetAfter time.Duration
 	Window     time.Duration
@@ -92,6 +94,12 @@ func (s *State) fill(set *wire.LimitSet, r *wire.Result, kind wire.Kind) {
 	s.PolicyRevision = set.Revision
 	if len(r.Limits) > 1 || kind == wire.Peek {
 		s.Limits = limitStates(set, r.Limits)
+	}
+	if kind == wire.Peek {
+		for i := range s.Limits {
+			s.Limits[i].Used = r.Used(set, i)
+		}
+		s.Used = s.Limits[r.BindingIndex].Used
 	}
 }
 

@@ -57,6 +57,32 @@ func (h *Handler) auditResets(r *request, b *wire.Batch, encoded []byte, err err
 	}
 }
 
+// auditImports writes a line for each policy into which a batch imports usage.
+func (h *Handler) auditImports(r *request, b *wire.Batch, reply []byte, err error) {
+	if h.Audit == nil || !b.Has(wire.SetUsed) || !r.HasRole(api.RoleWrite) {
+		return
+	}
+	rows := make([]int, len(b.Policies))
+	for _, op := range b.All() {
+		if op.Kind == wire.SetUsed {
+			rows[op.PolicyIndex]++
+		}
+	}
+	for res := range b.Results(reply) {
+		if err == nil && res.Op.Kind == wire.SetUsed && res.Status == wire.StatusError {
+			err = res.Problem()
+		}
+	}
+	for i, n := range rows {
+		if n > 0 {
+			line := h.auditLine(r)
+			line.Action, line.Change = "usage-import", audit.Change{Policy: b.Policies[i].Name, Rows: n}
+			line.SetResult(err)
+			h.Audit.Write(line)
+		}
+	}
+}
+
 // auditLine returns a line that says who sent a request.
 func (h *Handler) auditLine(r *request) audit.Line {
 	line := audit.Line{

@@ -11,6 +11,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/limiter"
 	"github.com/rlstore/rlstore/limiter/guard"
+	"github.com/rlstore/rlstore/limiter/usage"
 	"github.com/rlstore/rlstore/observe/audit"
 	"github.com/rlstore/rlstore/observe/events"
 )
@@ -23,6 +24,7 @@ type Config struct {
 	Members  Members
 	Backups  Backups
 	Activity Activity
+	Usage    *usage.Reporter
 	Cluster  func() api.Cluster
 	Ready    func() []api.ReadinessCheck
 	// Now returns the time that is recorded with changes. Nil means [time.Now].

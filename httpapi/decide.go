@@ -80,6 +80,7 @@ func checkRoute(b *wire.Batch, kind wire.Kind, hold *wire.HoldArgs) error {
 
 // runOne completes op from body and runs it. A stale peek reads this node's own replica.
 func (h *Handler) runOne(r *request, op wire.Op, body opBody, stale bool) (*result, error) {
+	op.WantsUsed = op.Kind == wire.Peek
 	res := &result{op: operation{Op: op}}
 	err := res.op.parse(body)
 	if err != nil {

@@ -44,7 +44,7 @@ func (h *Handler) explain(w http.ResponseWriter, r *request) error {
 		res.BindingIndex = smallestBurst
 	}
 	out := api.Explanation{
-		State: res.state(true), Cost: cost, Binding: res.set.Limits[res.BindingIndex].Name,
+		State: res.stateWithUsed(), Cost: cost, Binding: res.set.Limits[res.BindingIndex].Name,
 		PolicyEnforcement: p.Doc.Enforcement, ClusterEnforcement: clusterEnforcement,
 		Enforcement: policy.MoreLenient(p.Doc.Enforcement, clusterEnforcement),
 		Slot:        res.set.Slot(*req.Key), Shard: res.Commit.Shard, Headers: p.Doc.Headers,

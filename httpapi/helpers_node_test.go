@@ -22,6 +22,7 @@ import (
 	"github.com/rlstore/rlstore/limiter/guard"
 	"github.com/rlstore/rlstore/limiter/memnode"
 	"github.com/rlstore/rlstore/limiter/quota"
+	"github.com/rlstore/rlstore/limiter/usage"
 	"github.com/rlstore/rlstore/observe/activity"
 	"github.com/rlstore/rlstore/observe/events"
 )
@@ -83,6 +84,7 @@ func newTestNode(t testing.TB, change ...func(*Config)) *testNode {
 	})
 	t.Cleanup(l.Close)
 	c := Config{
+		Usage:   usage.NewReporter(node, l.CollectSpent),
 		Limiter: l, Catalog: node, Guard: guard.New(node, new(access.Hash("rls_root"))),
 		Members: fakeMembers{node}, Backups: fakeBackups{},
 		Now:      func() time.Time { return time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC) },

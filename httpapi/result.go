@@ -42,7 +42,7 @@ func (res *result) decodeNext(reply *wire.Reply) error {
 func (res *result) response() any {
 	switch res.op.Kind {
 	case wire.Peek:
-		return api.PeekResponse{State: res.state(true), AgeMS: res.ageMS}
+		return api.PeekResponse{State: res.stateWithUsed(), AgeMS: res.ageMS}
 	case wire.Refund:
 		r := api.RefundResponse{State: res.state(false), Refunded: res.Refunded, Duplicate: res.Duplicate}
 		r.Source = res.set.Source.String()
@@ -89,6 +89,16 @@ func (res *result) state(listLimits bool) api.State {
 			})
 		}
 	}
+	return s
+}
+
+// stateWithUsed returns the state for a peek.
+func (res *result) stateWithUsed() api.State {
+	s := res.state(true)
+	for i := range s.Limits {
+		s.Limits[i].Used = new(res.Used(res.set, i))
+	}
+	s.Used = s.Limits[res.BindingIndex].Used
 	return s
 }
 

@@ -93,6 +93,7 @@ var boundedRoutes = []Route{
 	route("auth-get", "GET /v1/auth", read, clusterWide, (*Handler).getAuth),
 	route("auth-put", "PUT /v1/auth", admin, clusterWide, (*Handler).putAuth),
 
+	route("usage-import", "POST /v1/usage", write, namespaced, (*Handler).importUsage),
 	route("top", "GET /v1/top?by&n&node", read, namespaced, (*Handler).getTop),
 	route("traffic", "GET /v1/traffic?policy", read, namespaced, (*Handler).getTraffic),
 	route("denials", "GET /v1/denials?key&policy&since&until&limit", read, namespaced, (*Handler).searchDenials),
@@ -103,6 +104,8 @@ var boundedRoutes = []Route{
 var unboundedRoutes = []Route{
 	route("snapshot-save", "GET /v1/snapshot?tokens", admin, clusterWide, (*Handler).saveBackup),
 	route("snapshot-restore", "PUT /v1/snapshot?force&reason", admin, clusterWide, (*Handler).restoreBackup),
+	route("usage-list", "GET /v1/usage?policy&limit_name&prefix&key&above&window&limit", read, namespaced,
+		(*Handler).listUsage),
 	route("events", "GET /v1/events?follow&past", read, namespaced, (*Handler).streamEvents),
 	route("livez", "GET /livez?verbose", public, clusterWide, (*Handler).livez),
 	route("readyz", "GET /readyz?verbose", public, clusterWide, (*Handler).readyz),

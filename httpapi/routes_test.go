@@ -35,7 +35,9 @@ func (node *testNode) callRoute(r Route, policy string, headers ...string) respo
 		}
 	case "events":
 		path += "?follow=false"
-	case "traffic", "denials":
+	case "usage-import":
+		body = fmt.Sprintf(`{"policy":%q,"usage":[{"key":"k","used":1}]}`, policy)
+	case "traffic", "denials", "usage-list":
 		path += "?policy=" + policy
 	case "take-batch":
 		body = `{"requests":[` + body + `]}`

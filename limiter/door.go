@@ -103,10 +103,10 @@ type forbidden struct {
 func forbiddenIn(b *wire.Batch, who adapter.Identity) (f forbidden, _ error) {
 	for kind := range b.Kinds() {
 		role := api.RoleTake
-		switch kind {
-		case wire.Peek:
+		switch {
+		case kind == wire.Peek:
 			role = api.RoleTakeOrRead
-		case wire.Reset:
+		case kind.Overwrites():
 			role = api.RoleWrite
 		}
 		if p := who.AdmitRole(role); p != nil && p.Code != api.Forbidden {

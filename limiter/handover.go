@@ -21,7 +21,7 @@ const handOverTimeout = 500 * time.Millisecond
 // Key names a bucket in a call between nodes.
 type Key struct {
 	Policy string `json:"policy"`
-	Key    string `json:"key"`
+	Key    string `json:"key"` // "" stands for all keys
 }
 
 // HandOver reports what this node has spent of the keys' tokens, and leaves the keys to their shards until they are
@@ -29,7 +29,9 @@ type Key struct {
 func (l *Limiter) HandOver(ctx context.Context, keys []Key) {
 	var pending []membucket.Decision
 	for _, k := range keys {
-		if d := l.memory.HandOver(k.Policy, k.Key); d.Verdict == membucket.Pending {
+		if k.Key == "" {
+			pending = append(pending, l.memory.HandOverAll(k.Policy)...)
+		} else if d := l.memory.HandOver(k.Policy, k.Key); d.Verdict == membucket.Pending {
 			pending = append(pending, d)
 		}
 	}
@@ -47,7 +49,7 @@ func (l *Limiter) collectSpent(ctx context.Context, part *batchPart) {
 	}
 	var keys []Key
 	for _, op := range part.batch.All() {
-		if (op.Kind == wire.Refund || op.Kind == wire.Reset) && fromMemory(part.sets[op.PolicyIndex]) {
+		if (op.Kind == wire.Refund || op.Kind.Overwrites()) && fromMemory(part.sets[op.PolicyIndex]) {
 			keys = append(keys, Key{part.sets[op.PolicyIndex].Policy, op.Key})
 		}
 	}
@@ -56,6 +58,19 @@ func (l *Limiter) collectSpent(ctx context.Context, part *batchPart) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, min(handOverTimeout, shardTimeoutWithin(ctx)/2))
 	defer cancel()
+	l.handOverEverywhere(ctx, keys)
+}
+
+// CollectSpent makes all nodes report what they have spent of a policy's tokens from memory.
+func (l *Limiter) CollectSpent(ctx context.Context, s *policy.Set) {
+	if s.Mode != wire.ModeStrict || isAuto(s) {
+		ctx, cancel := context.WithTimeout(ctx, defaultTimeout)
+		defer cancel()
+		l.handOverEverywhere(ctx, []Key{{Policy: s.Policy}})
+	}
+}
+
+func (l *Limiter) handOverEverywhere(ctx context.Context, keys []Key) {
 	var wg sync.WaitGroup
 	if l.handOverOnPeers != nil {
 		wg.Go(func() { l.handOverOnPeers(ctx, keys) })

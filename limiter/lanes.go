@@ -158,7 +158,7 @@ func (l *Limiter) sendInLane(ctx context.Context, part *batchPart, opts Options,
 func (part *batchPart) canCombine() bool {
 	b := part.batch
 	return !b.Atomic && b.Session.Seq == 0 && !b.Has(wire.Refund) && !b.Has(wire.Reset) &&
-		entrySize(b, part.sets) < combinedBytes
+		!b.Has(wire.SetUsed) && entrySize(b, part.sets) < combinedBytes
 }
 
 // ride sends a part at once if the lane is idle, and otherwise together with those that wait.

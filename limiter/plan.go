@@ -28,6 +28,7 @@ type plan struct {
 	smallEntries bool // see smallEntryOps
 	oneKind      bool // all operations are of the same kind
 	usesMemory   bool // package membucket sees the replies
+	withoutUsed  bool // the cluster's format has no wire.Op.WantsUsed
 	needsRewrite bool // the batch can't be sent as it is: some limits or hold ids have changed
 }
 

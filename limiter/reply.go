@@ -145,9 +145,9 @@ func appendError(dst []byte, p *api.Problem) []byte {
 
 // encodeSet encodes a set for a reply.
 func encodeSet(s *wire.LimitSet, source wire.Source) []byte {
-	set := *s
-	set.Zone, set.MaxKeys, set.Source = nil, 0, source
-	return wire.AppendLimitSet(nil, &set)
+	set := s.ForReply()
+	set.Source = source
+	return wire.AppendLimitSet(nil, set)
 }
 
 // malformedReply returns the problem for a reply that can't be decoded. The shard may have applied its batch.

@@ -57,6 +57,12 @@ func (r *resolver) resolveOps(pl *plan) {
 			}
 		}
 		planned.problem = pl.checkOp(&op, planned.set, policyErr)
+		if op.Kind == wire.SetUsed && planned.problem == nil {
+			planned.problem = policy.CheckImportFormat(r.catalog.ActiveFormat())
+		}
+		if op.WantsUsed && r.catalog.ActiveFormat() < 3 {
+			pl.withoutUsed, pl.needsRewrite = true, true
+		}
 		if planned.problem == nil {
 			slot := slotOf(&op, planned.set)
 			planned.shard = r.catalog.Route(slot)

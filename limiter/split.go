@@ -66,6 +66,7 @@ func (pl *plan) split(slotMapVersion uint64) error {
 		n := pl.partFor(planned)
 		planned.partIndex = uint16(n)
 		part := pl.parts[n]
+		op.WantsUsed = op.WantsUsed && !pl.withoutUsed
 		part.add(&op, planned.set, b.Policies)
 		// Don't split takes with a failure rule into small entries: the last ones would time out and pass unchecked.
 		smallEntryFull := pl.smallEntries && !part.hasFailureRule && part.batch.N == smallEntryOps

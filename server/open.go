@@ -22,6 +22,7 @@ import (
 	"github.com/rlstore/rlstore/limiter"
 	"github.com/rlstore/rlstore/limiter/guard"
 	"github.com/rlstore/rlstore/limiter/quota"
+	"github.com/rlstore/rlstore/limiter/usage"
 	"github.com/rlstore/rlstore/observe/activity"
 	"github.com/rlstore/rlstore/observe/activity/denials"
 	"github.com/rlstore/rlstore/observe/audit"
@@ -194,7 +195,7 @@ func (b *builder) addAPI() {
 	handler := httpapi.New(httpapi.Config{
 		Limiter: b.limiter, Catalog: b.node, Members: members{b.node, b.limiter}, Backups: b.node.Backups,
 		Cluster: b.node.Cluster, Ready: b.node.ReadinessChecks, Events: b.feed, Version: Version(),
-		Activity: b.activity, Guard: g, Audit: b.audit,
+		Activity: b.activity, Usage: usage.NewReporter(b.node, b.limiter.CollectSpent), Guard: g, Audit: b.audit,
 		Metrics: b.registry, Registerer: b.registry, Tracer: b.tracer, Logger: b.log,
 	})
 	limit := quota.LimitConns(b.registry)

@@ -39,6 +39,7 @@ import (
 	"github.com/rlstore/rlstore/limiter"
 	"github.com/rlstore/rlstore/limiter/guard"
 	"github.com/rlstore/rlstore/limiter/memnode"
+	"github.com/rlstore/rlstore/limiter/usage"
 	"github.com/rlstore/rlstore/observe/activity"
 	"github.com/rlstore/rlstore/observe/events"
 )
@@ -99,6 +100,7 @@ func Open(policies string, opts ...Option) (*Store, error) {
 		Guard:    guard.New(n, nil),
 		Ready:    func() []api.ReadinessCheck { return nil },
 		Activity: &activity.Cluster{NodeID: memnode.ID, Recorder: recorder},
+		Usage:    usage.NewReporter(n, s.limiter.CollectSpent),
 		Events:   events.NewFeed(), Metrics: prometheus.NewRegistry(),
 	})
 	if policies == "" {

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -30,7 +31,7 @@ type Config struct {
 	Now          func() time.Time // must never go back
 }
 
-// Node implements [limiter.Catalog], [limiter.Shards] and httpapi.Catalog, which document its methods.
+// Node implements [limiter.Catalog], [limiter.Shards], usage.Node and httpapi.Catalog, which document its methods.
 type Node struct {
 	now     func() time.Time
 	start   time.Time
@@ -123,7 +124,8 @@ func (n *Node) Cluster() api.Cluster {
 	v := n.CatalogView()
 	c := api.Cluster{
 		ClusterID: v.ClusterID, NodeID: ID, SlotMap: v.SlotMap, Enforcement: v.Enforcement.Enforcement,
-		Nodes: []api.ClusterNode{{ID: ID, HTTP: n.URL(), Reachable: true}},
+		Nodes:  []api.ClusterNode{{ID: ID, HTTP: n.URL(), Reachable: true}},
+		Format: api.Format{Active: header.Newest, Newest: header.Newest},
 	}
 	for group := range uint32(len(n.shards) + 1) {
 		c.Shards = append(c.Shards, api.ShardStatus{
@@ -160,6 +162,10 @@ func (n *Node) QueueLength(uint32) int { return 0 }
 
 func (n *Node) StalePeek(shard uint32, op wire.Op, set *policy.Set) ([]byte, time.Duration, error) {
 	return n.shards[shard-1].StalePeek(op, set), 0, nil
+}
+
+func (n *Node) CaughtUpShards(context.Context) ([]*fsm.Machine, []uint64, error) {
+	return n.shards, slices.Repeat([]uint64{n.CatalogTime()}, len(n.shards)), nil
 }
 
 func (n *Node) ChangeCatalog(_ context.Context, cmd catalogfsm.Command) (catalogfsm.Result, error) {

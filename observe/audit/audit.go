@@ -19,6 +19,7 @@ import (
 type Change struct {
 	Policy      string  `json:"policy,omitempty"`
 	Key         string  `json:"key,omitempty"`      // whose bucket is reset
+	Rows        int     `json:"rows,omitempty"`     // of an import
 	Override    string  `json:"override,omitempty"` // key or pattern
 	Reason      string  `json:"reason,omitempty"`   // as given by the caller
 	Token       string  `json:"token,omitempty"`    // name

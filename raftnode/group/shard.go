@@ -87,6 +87,9 @@ func (s *Shard) Serve(ctx context.Context) {
 // Pause waits for the takes in progress, and rejects new ones.
 func (s *Shard) Pause(ctx context.Context) (resume func(), err error) { return s.coalescer.Pause(ctx) }
 
+// Time returns the approximate cluster time of the shard.
+func (s *Shard) Time() uint64 { return s.clusterTime.Estimate(s.Machine.Stats().Stamp) }
+
 // SetDiskLow starts or stops rejecting takes because they could fill the disk.
 func (s *Shard) SetDiskLow(low bool) { s.coalescer.SetDiskLow(low) }
 

@@ -94,7 +94,10 @@ func (d *Directory) update(cluster *api.Cluster, from string) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	reachable, unreachable := d.updateNodes(cluster)
-	r := &routes{clusterID: cluster.ClusterID, shards: table, leaders: map[uint32]leader{}, unreachable: unreachable}
+	r := &routes{
+		clusterID: cluster.ClusterID, format: cluster.Format.Active, shards: table, leaders: map[uint32]leader{},
+		unreachable: unreachable,
+	}
 	if old := d.routes.Load(); old != nil && old.clusterID == r.clusterID {
 		maps.Copy(r.leaders, old.leaders)
 	} else {

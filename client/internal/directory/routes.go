@@ -16,6 +16,7 @@ import (
 // routes says where each key belongs. It is never changed, only replaced.
 type routes struct {
 	clusterID   string
+	format      uint8              // that the cluster uses
 	shards      *[api.Slots]uint32 // by slot
 	leaders     map[uint32]leader  // by shard
 	unreachable []string           // base URLs of nodes that the reporting node can't reach
@@ -114,3 +115,11 @@ func (d *Directory) setLeader(shard uint32, node *transport.Node) (redirects int
 
 // Unreachable returns the base URLs of the members that don't respond, according to the last refresh.
 func (d *Directory) Unreachable() []string { return d.routes.Load().unreachable }
+
+// Format returns the format that the cluster uses, or 0 if no node has answered yet.
+func (d *Directory) Format() uint8 {
+	if r := d.routes.Load(); r != nil {
+		return r.format
+	}
+	return 0
+}

@@ -1,0 +1,149 @@
+package httpapi
+
+import (
+	"bufio"
+	"cmp"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/usagecsv"
+	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/limiter"
+	"github.com/rlstore/rlstore/limiter/usage"
+)
+
+// Memory that a listing is charged to its caller's quota.
+const (
+	listingBytes     = 4 << 20 // the rows of one stripe of buckets
+	listingBytesEach = 400     // for each row of a sorted listing
+)
+
+func (h *Handler) listUsage(w http.ResponseWriter, r *request) error {
+	q := &r.query
+	query := api.UsageQuery{
+		Policy: q.policy(r), LimitName: q.Get("limit_name"), Prefix: q.Get("prefix"), Key: q.Get("key"),
+		Above: q.Get("above"), Window: q.Get("window"), Limit: q.count("limit", 0, api.MaxUsageRows),
+	}
+	if query.Policy == "" {
+		q.failf("query parameter policy is required")
+	}
+	if q.err != nil {
+		return q.err
+	}
+	defer r.release()
+	if err := r.reserve(listingBytes + listingBytesEach*query.Limit); err != nil {
+		return err
+	}
+	rc := http.NewResponseController(w)
+	rc.SetReadDeadline(time.Time{}) // the server's deadline would end the response
+	w.Header().Add("Vary", "Accept")
+	if strings.Contains(r.Header.Get("Accept"), api.MediaCSV) {
+		setMedia(w, api.MediaCSV+"; charset=utf-8")
+		return h.writeUsage(bufio.NewWriterSize(stallWriter{w, rc}, 64<<10), r, query)
+	}
+	list, err := h.Usage.Largest(r.Context(), query)
+	if err != nil {
+		return err
+	}
+	rc.SetWriteDeadline(time.Now().Add(stallTimeout))
+	return respondOK(w, list)
+}
+
+// writeUsage writes CSV. After an error, the response is either a problem or lacks its last chunk.
+func (h *Handler) writeUsage(w *bufio.Writer, r *request, q api.UsageQuery) (err error) {
+	out := usagecsv.NewWriter(w)
+	if q.Limit == 0 {
+		err = h.Usage.Each(r.Context(), q, out.Write)
+	} else {
+		var list api.UsageList
+		list, err = h.Usage.Largest(r.Context(), q)
+		for i := range list.Usage {
+			err = cmp.Or(err, out.Write(&list.Usage[i]))
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return cmp.Or(out.Flush(), w.Flush())
+}
+
+// importBody is an [api.UsageImport] that can tell a missing count from 0.
+type importBody struct {
+	Policy string `json:"policy"`
+	Usage  []struct {
+		Key       string `json:"key"`
+		LimitName string `json:"limit_name"`
+		Used      *int64 `json:"used"`
+	} `json:"usage"`
+	DryRun bool `json:"dry_run"`
+}
+
+func (b *importBody) rows() ([]api.UsageRow, error) {
+	if n := len(b.Usage); n < 1 || n > api.MaxBatch {
+		return nil, api.NewProblem(api.InvalidRequest, "usage has %d rows; it must have 1 to %d", n, api.MaxBatch)
+	}
+	rows := make([]api.UsageRow, len(b.Usage))
+	for i, row := range b.Usage {
+		if row.Used == nil {
+			return nil, api.NewProblem(api.InvalidRequest, "usage[%d].used is required", i)
+		}
+		rows[i] = api.UsageRow{Key: row.Key, LimitName: row.LimitName, Used: *row.Used}
+	}
+	return rows, nil
+}
+
+func (h *Handler) importUsage(w http.ResponseWriter, r *request) error {
+	var body importBody
+	if err := readJSON(r, &body); err != nil {
+		return err
+	}
+	rows, err := body.rows()
+	if err != nil {
+		return err
+	}
+	set, err := h.importTarget(r, body.Policy)
+	if err != nil {
+		return err
+	}
+	b, errs := usage.ImportBatch(set, rows)
+	result := api.UsageImportResult{Errors: errs}
+	if len(errs) > 0 || body.DryRun {
+		return respondOK(w, result)
+	}
+	reply, err := r.do(b, limiter.Options{ErrorsAsResults: true})
+	if err != nil {
+		return err
+	}
+	for res := range b.Results(reply) {
+		if res.Status == wire.StatusError {
+			index := result.Imported + len(result.Errors)
+			result.Errors = append(result.Errors, api.UsageRowError{Index: index, Error: res.Problem()})
+		} else {
+			result.Imported++
+		}
+	}
+	return respondOK(w, result)
+}
+
+// importTarget returns the limits of a policy, if r may import into it.
+func (h *Handler) importTarget(r *request, name string) (*policy.Set, error) {
+	if err := r.AdmitPolicy(name); err != nil {
+		return nil, err
+	}
+	base, _ := api.CutAnonymous(name)
+	if _, err := h.policy(base); err != nil {
+		return nil, err
+	}
+	catalog := h.Catalog.CatalogView()
+	if problem := policy.CheckImportFormat(catalog.Format); problem != nil {
+		return nil, problem
+	}
+	set, ok := catalog.LimitSet(name)
+	if !ok {
+		return nil, api.NewProblem(api.UnknownPolicy, "policy %q was just deleted", base)
+	}
+	return set, nil
+}

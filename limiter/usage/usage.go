@@ -1,0 +1,130 @@
+// Package usage reports how much each key has used of a policy. It reads a node's own replicas, so it adds no load to
+// the logs.
+package usage
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm"
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/policy"
+)
+
+// Node has replicas of the catalog and of all shards.
+type Node interface {
+	CatalogView() *catalogfsm.View
+	// CaughtUpShards waits until all replicas have applied what was confirmed before the call. It returns the
+	// shards, each with its cluster time.
+	CaughtUpShards(ctx context.Context) (shards []*fsm.Machine, times []uint64, err error)
+}
+
+// Reporter lists usage. It is safe for concurrent use.
+type Reporter struct {
+	node         Node
+	collectSpent func(context.Context, *policy.Set)
+	reading      *semaphore.Weighted // so that all listings together use one processor for reading
+}
+
+// NewReporter returns a reporter. collectSpent is limiter.Limiter.CollectSpent.
+func NewReporter(node Node, collectSpent func(context.Context, *policy.Set)) *Reporter {
+	return &Reporter{node, collectSpent, semaphore.NewWeighted(1)}
+}
+
+// Each calls visit for each row that matches q, in any order. It ignores q.Limit. A row is only valid during the call.
+// If Each fails, the rows so far are incomplete.
+func (r *Reporter) Each(ctx context.Context, q api.UsageQuery, visit func(*api.Usage) error) error {
+	if set, ok := r.node.CatalogView().LimitSet(q.Policy); ok {
+		r.collectSpent(ctx, set)
+	}
+	shards, times, err := r.node.CaughtUpShards(ctx)
+	if err != nil {
+		return err
+	}
+	var now int64
+	for i, shard := range shards {
+		now = max(now, shard.TimeOfDay(times[i]))
+	}
+	catalog := r.node.CatalogView()
+	f, err := newFilter(catalog, q, now)
+	if err != nil {
+		return err
+	}
+	l := listing{Reporter: r, filter: f, visit: visit, overflow: map[fsm.Usage]int64{}}
+	for i, shard := range shards {
+		if err := l.readShard(ctx, shard, times[i]); err != nil {
+			return err
+		}
+	}
+	if r.node.CatalogView().LastRestoreID != catalog.LastRestoreID {
+		return api.NewProblem(api.NoLeader, "a restore interrupted the listing; try again")
+	}
+	return cmp.Or(f.checkFound(), l.visitOverflow())
+}
+
+// listing holds the state of one call to [Reporter.Each].
+type listing struct {
+	*Reporter
+	filter   *filter
+	visit    func(*api.Usage) error
+	overflow map[fsm.Usage]int64 // used tokens, by limit and window
+
+	row        api.Usage
+	start, end time.Time
+}
+
+func (l *listing) readShard(ctx context.Context, shard *fsm.Machine, now uint64) error {
+	reader := shard.ReadUsage(l.filter.set, l.filter.Key, now)
+	for {
+		if err := l.reading.Acquire(ctx, 1); err != nil {
+			return api.NewProblem(api.Overloaded, "the listing was stopped: %v", err)
+		}
+		rows, more := reader.Next()
+		l.reading.Release(1)
+		if !more {
+			return nil
+		}
+		for i := range rows {
+			switch u := &rows[i]; {
+			case !l.filter.matches(u):
+			case u.Key == "":
+				sum := fsm.Usage{LimitName: u.LimitName, Start: u.Start, End: u.End}
+				l.overflow[sum] = min(l.overflow[sum]+u.Used, api.MaxCost)
+			default:
+				if err := l.visitRow(u); err != nil {
+					return err
+				}
+			}
+		}
+	}
+}
+
+func (l *listing) visitOverflow() error {
+	for _, u := range slices.SortedFunc(maps.Keys(l.overflow), func(a, b fsm.Usage) int {
+		return cmp.Or(strings.Compare(a.LimitName, b.LimitName), cmp.Compare(a.Start, b.Start))
+	}) {
+		u.Used = l.overflow[u]
+		if err := l.visitRow(&u); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (l *listing) visitRow(u *fsm.Usage) error {
+	l.row = api.Usage{
+		Key: cmp.Or(u.Key, api.OverflowKey), LimitName: u.LimitName, Used: u.Used, Limit: u.Limit, Overflow: u.Key == "",
+	}
+	if u.End != 0 {
+		l.start, l.end = time.Unix(0, u.Start).In(l.filter.zone), time.Unix(0, u.End).In(l.filter.zone)
+		l.row.WindowStart, l.row.WindowEnd = &l.start, &l.end
+	}
+	return l.visit(&l.row)
+}

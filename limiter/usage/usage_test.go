@@ -1,0 +1,247 @@
+package usage_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client/rltest"
+	"github.com/rlstore/rlstore/internal/test/testutil"
+)
+
+const (
+	day     = 24 * time.Hour
+	monthly = "name: plan\nlimits: [{name: m, algorithm: fixed_window, rate: 100, per: month, keep: 2}]"
+)
+
+// store starts on 2026-01-01.
+type store struct {
+	*rltest.Store
+	t *testing.T
+}
+
+func newStore(t *testing.T, policies string) store { return store{rltest.New(t, policies), t} }
+
+func (s store) call(method, path, body string, headers ...string) (status int, text string) {
+	r := httptest.NewRequest(method, "http://localhost"+path, strings.NewReader(body))
+	r.Header.Set("Content-Type", "application/json")
+	if method == http.MethodPut {
+		r.Header.Set("Content-Type", "application/yaml")
+	}
+	for i := 0; i < len(headers); i += 2 {
+		r.Header.Set(headers[i], headers[i+1])
+	}
+	w := httptest.NewRecorder()
+	s.ServeHTTP(w, r)
+	all, _ := io.ReadAll(w.Body)
+	return w.Code, string(all)
+}
+
+func (s store) must(method, path, body string) string {
+	s.t.Helper()
+	status, text := s.call(method, path, body)
+	if status >= 300 {
+		s.t.Fatalf("%s %s: %s", method, path, text)
+	}
+	return text
+}
+
+func (s store) take(key string, cost int) {
+	s.t.Helper()
+	s.must("POST", "/v1/take", fmt.Sprintf(`{"policy":"plan","key":%q,"cost":%d}`, key, cost))
+}
+
+// list returns the rows of a query, or its error.
+func (s store) list(query string) string {
+	status, text := s.call("GET", "/v1/usage?policy=plan&"+query, "")
+	if status != http.StatusOK {
+		var p api.Problem
+		testutil.Must(s.t, json.Unmarshal([]byte(text), &p))
+		return "error: " + p.Detail
+	}
+	var list api.UsageList
+	testutil.Must(s.t, json.Unmarshal([]byte(text), &list))
+	var rows []string
+	for _, u := range list.Usage {
+		row := fmt.Sprintf("%s %s %d/%d", u.Key, u.LimitName, u.Used, u.Limit)
+		if u.WindowStart != nil {
+			row += u.WindowStart.Format(" Jan2") + u.WindowEnd.Format("-Jan2")
+		}
+		rows = append(rows, row)
+	}
+	if list.Total != len(rows) {
+		rows = append(rows, fmt.Sprintf("%d in all", list.Total))
+	}
+	return strings.Join(rows, ", ")
+}
+
+func (s store) want(query, want string) {
+	s.t.Helper()
+	if got := s.list(query); got != want && !(strings.HasPrefix(want, "error: ") && strings.Contains(got, want[7:])) {
+		s.t.Errorf("%s:\n got %s\nwant %s", query, got, want)
+	}
+}
+
+func TestTheThreeQuestions(t *testing.T) {
+	s := newStore(t, monthly)
+	s.take("a", 80)
+	s.take("b", 81)
+	s.take("c:1", 5)
+	s.take("b", 50) // denied
+	s.must("POST", "/v1/refund", `{"policy":"plan","key":"c:1","cost":2}`)
+	s.want("", "b m 81/100 Jan1-Feb1, a m 80/100 Jan1-Feb1, c:1 m 3/100 Jan1-Feb1")
+	s.want("above=80%25", "b m 81/100 Jan1-Feb1")
+	s.want("limit=1", "b m 81/100 Jan1-Feb1, 3 in all")
+	s.want("prefix=c:", "c:1 m 3/100 Jan1-Feb1")
+
+	s.Advance(31 * day)
+	s.want("", "")
+	s.take("a", 7)
+	s.must("POST", "/v1/reset", `{"policy":"plan","key":"b"}`)
+	s.want("window=previous&above=50%25", "b m 81/100 Jan1-Feb1, a m 80/100 Jan1-Feb1")
+	s.want("window=all&key=a", "a m 80/100 Jan1-Feb1, a m 7/100 Feb1-Mar1")
+
+	s.Advance(31 * day)
+	s.want("window=2026-01-31&key=a", "a m 80/100 Jan1-Feb1")
+	s.Advance(31 * day)
+	s.want("window=2026-01-31", "error: is no longer kept")
+	s.want("window=previous", "")
+	s.want("window=2027-01", "error: has not begun")
+	s.want("window=yesterday", "error: use current, previous")
+	s.want("limit_name=x", `error: has no limit "x"; use m`)
+	s.want("above=0.8", "error: must be a percentage")
+}
+
+func TestLimitsWithoutKeepReportTheirLevels(t *testing.T) {
+	s := newStore(t, `name: plan
+limits:
+  - {name: bucket, rate: 1, per: 1s, burst: 20}
+  - {name: daily, algorithm: fixed_window, rate: 100, per: 24h}
+pool: [{rate: 1000, per: 1s}]`)
+	s.take("a", 10)
+	s.Advance(4 * time.Second)
+	s.want("", "a bucket 6/20, a daily 10/100 Jan1-Jan2")
+	s.want("window=2026-01-01T20:00:00Z", "a daily 10/100 Jan1-Jan2")
+	s.want("limit_name=pool", "error: all keys share")
+	s.Advance(day)
+	s.want("", "")
+	s.want("window=previous", "error: keeps no finished windows")
+}
+
+func TestUsageFollowsEdits(t *testing.T) {
+	s := newStore(t, strings.Replace(monthly, ", keep: 2", "", 1))
+	s.take("a", 30)
+	s.Advance(31 * day)
+	s.take("a", 40)
+	s.must("PUT", "/v1/policies/plan", monthly)
+	s.take("a", 1)
+	s.want("", "a m 41/100 Feb1-Mar1")
+	s.want("window=previous", "error: was not kept")
+
+	s.Advance(19 * day)
+	s.must("PUT", "/v1/policies/plan/overrides",
+		"{key: a, ttl: 720h, limits: [{name: m, algorithm: fixed_window, rate: 20, per: month, starts_on: 17}]}")
+	s.want("", "a m 41/20 Feb17-Mar17")
+	if peek := s.must("POST", "/v1/peek", `{"policy":"plan","key":"a"}`); strings.Count(peek, `"used":41`) != 2 {
+		t.Errorf("the peek is %s", peek)
+	}
+	state, err := s.Client().Peek(t.Context(), "plan", "a")
+	testutil.Must(t, err)
+	testutil.Equal(t, "used", state.Used, 41)
+
+	s.Advance(27 * day) // March 19
+	s.take("a", 5)
+	s.Advance(5 * day) // the override has ended
+	s.want("window=all", "a m 41/20 Feb17-Mar17, a m 5/100 Mar1-Apr1")
+	s.want("window=previous", "a m 41/20 Feb17-Mar17")
+
+	s.must("PUT", "/v1/policies/plan", strings.Replace(monthly, ", keep: 2", "", 1))
+	s.want("", "a m 5/100 Mar1-Apr1")
+}
+
+func TestShortMonthsStartOnTheirLastDay(t *testing.T) {
+	s := newStore(t, "time_zone: America/New_York\n"+strings.Replace(monthly, "keep: 2", "keep: 5, starts_on: 31", 1))
+	for cost := range 4 {
+		s.take("a", 10-cost)
+		s.Advance(31 * day)
+	}
+	s.want("window=all", "a m 10/100 Dec31-Jan31, a m 9/100 Jan31-Feb28, a m 8/100 Feb28-Mar31, a m 7/100 Mar31-Apr30")
+	s.want("window=2026-02-28", "a m 8/100 Feb28-Mar31")
+}
+
+func TestAReservationCountsOnceAcrossWindows(t *testing.T) {
+	s := newStore(t, monthly)
+	s.Advance(31*day - time.Minute)
+	ids := map[string]string{}
+	for _, key := range []string{"less", "more", "cancelled"} {
+		var r api.ReservationResponse
+		text := s.must("POST", "/v1/reservations", `{"policy":"plan","key":"`+key+`","cost":20,"ttl":"1h"}`)
+		testutil.Must(t, json.Unmarshal([]byte(text), &r))
+		ids[key] = "/v1/reservations/" + r.ReservationID
+	}
+	s.Advance(2 * time.Minute)
+	s.take("less", 2)
+	for range 2 {
+		s.must("POST", ids["less"]+"/commit", `{"cost":5}`)
+		s.must("POST", ids["more"]+"/commit", `{"cost":30}`)
+		s.must("POST", ids["cancelled"]+"/cancel", `{}`)
+	}
+	s.want("window=previous", "more m 20/100 Jan1-Feb1, less m 5/100 Jan1-Feb1")
+	s.want("", "more m 10/100 Feb1-Mar1, less m 2/100 Feb1-Mar1")
+}
+
+func TestOverflowIsReported(t *testing.T) {
+	for _, keep := range []string{", keep: 2", ""} {
+		s := newStore(t, "max_keys: 1\npool: [{rate: 1000, per: 1s}]\n"+strings.Replace(monthly, ", keep: 2", keep, 1))
+		for i := range 10 {
+			s.take(fmt.Sprint("k", i), 3)
+		}
+		s.want("", "(overflow) m 27/0 Jan1-Feb1, k0 m 3/100 Jan1-Feb1")
+		s.want("key=k5&above=99%25", "(overflow) m 27/0 Jan1-Feb1")
+		text := s.must("POST", "/v1/usage", `{"policy":"plan","usage":[{"key":"k0","used":1},{"key":"new","used":1}]}`)
+		if !strings.Contains(text, `"imported":1,"errors":[{"index":1`) || !strings.Contains(text, "no room") {
+			t.Errorf("the import returned %s", text)
+		}
+	}
+}
+
+func TestTakesFromANodesMemoryAreIncluded(t *testing.T) {
+	for _, mode := range []string{"leased", "soft"} {
+		s := newStore(t, "mode: "+mode+"\n"+strings.Replace(monthly, "100", "100000", 1))
+		for range 300 {
+			s.take("a", 1)
+		}
+		s.want("", "a m 300/100000 Jan1-Feb1")
+	}
+}
+
+func TestImportSetsTheCurrentWindow(t *testing.T) {
+	s := newStore(t, monthly)
+	s.take("a", 50)
+	for range 2 {
+		s.must("POST", "/v1/usage", `{"policy":"plan","usage":[{"key":"a","used":10},{"key":"=1+1","used":150}]}`)
+	}
+	s.want("", "=1+1 m 150/100 Jan1-Feb1, a m 10/100 Jan1-Feb1")
+	d, err := s.Client().Take(t.Context(), "plan", "a", 91)
+	testutil.Must(t, err)
+	testutil.Equal(t, "decision", [2]any{d.Allowed, d.Remaining}, [2]any{false, int64(90)})
+
+	text := s.must("POST", "/v1/usage", `{"policy":"plan","usage":[{"key":"b","used":1},{"key":"b","used":2},
+		{"key":"c","used":-1},{"key":"d","limit_name":"x","used":1},{"key":"","used":1}]}`)
+	testutil.Equal(t, "errors", strings.Count(text, `"index"`), 4)
+	_, csv := s.call("GET", "/v1/usage?policy=plan&above=50%25", "", "Accept", "text/csv")
+	testutil.Equal(t, "CSV", csv, "key,limit_name,used,limit,window_start,window_end\n"+
+		"'=1+1,m,150,100,2026-01-01T00:00:00Z,2026-02-01T00:00:00Z\n")
+	s.want("key=b", "")
+
+	s.Advance(31 * day)
+	d, err = s.Client().Take(t.Context(), "plan", "=1+1", 100)
+	testutil.Must(t, err)
+	testutil.Equal(t, "allowed in the next month", d.Allowed, true)
+}

@@ -1,0 +1,114 @@
+package usage
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/algorithm"
+	"github.com/rlstore/rlstore/fsm/calendar"
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/fsm/header"
+	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+var timeLayouts = []string{
+	time.RFC3339, "2006-01-02T15:04:05", "2006-01-02T15:04", time.DateTime, "2006-01-02 15:04", time.DateOnly, "2006-01",
+}
+
+// parseTime returns a time of day. A date stands for its first moment in zone.
+func parseTime(text string, zone *time.Location) (int64, error) {
+	for _, layout := range timeLayouts {
+		t, err := time.ParseInLocation(layout, text, zone)
+		if err != nil || t.Year() < 1970 || t.Year() > 2100 {
+			continue
+		}
+		if len(layout) <= len(time.DateOnly) && t.Hour() > 12 { // a clock change has skipped midnight
+			_, t = t.ZoneBounds()
+		}
+		return t.UnixNano(), nil
+	}
+	return 0, invalidf("window is %.40q; use current, previous, a date such as 2026-11-05, "+
+		"or a time such as 2026-11-05T14:00:00Z", text)
+}
+
+// checkKept makes sure that a window which isn't kept gives an error, and never an empty or partial list.
+func (f *filter) checkKept(p *catalogfsm.Policy, limits []wire.Limit) error {
+	var kept, notKept *api.Problem
+	anyKept := false
+	for _, l := range limits {
+		if !l.Algorithm.Traits().Calendar {
+			notKept = invalidf("limit %q has no finished windows; that needs algorithm: fixed_window and keep", l.Name)
+			continue
+		}
+		c := new(algorithm.New(l, calendar.NewZone(f.set.Zone), header.Newest)).Calendar()
+		at := f.at
+		if f.Window == api.WindowPrevious {
+			at = c.Start(f.now) - 1
+		}
+		switch age := c.Count(at, f.now); {
+		case c.Start(at) > f.now:
+			notKept = invalidf("the window %s has not begun yet", f.Window)
+		case age > l.Keep && l.Keep == 0:
+			notKept = invalidf("limit %q keeps no finished windows; set keep to keep them from now on", l.Name)
+		case age > l.Keep:
+			notKept = invalidf("the window %s is no longer kept: it is %d windows back, and limit %q has keep: %d",
+				f.Window, age, l.Name, l.Keep)
+			f.notKept = append(f.notKept, l.Name)
+		default:
+			anyKept = true
+			end, _ := c.NthStart(at, 1)
+			if then, known := f.keepAt(p, l.Name, end); known && then < age {
+				kept = invalidf("the window %s was not kept: when it ended, limit %q had %s", f.Window, l.Name,
+					describeKeep(then))
+			}
+		}
+	}
+	switch {
+	case anyKept:
+		f.ifNotFound = kept
+	case len(limits) > 0 && len(f.notKept) == len(limits):
+		return notKept
+	case notKept != nil:
+		f.ifNotFound = notKept
+	}
+	return nil
+}
+
+func describeKeep(windows int64) string {
+	if windows == 0 {
+		return "no keep"
+	}
+	return fmt.Sprintf("keep: %d", windows)
+}
+
+// keepAt returns the keep that a limit of the policy had at a time of day. known is false if it didn't exist then.
+func (f *filter) keepAt(p *catalogfsm.Policy, limit string, wall int64) (keep int64, known bool) {
+	var doc *api.Policy
+	for _, r := range p.Revisions() {
+		if r.Document == nil {
+			continue
+		}
+		doc = r.Document // if the history doesn't go back far enough, its oldest entry is the best guess
+		// At is rounded down to seconds.
+		if at, err := time.Parse(time.RFC3339, r.At); err != nil || at.UnixNano() < wall {
+			break
+		}
+		if r.Change == api.PolicyCreated {
+			return 0, false
+		}
+	}
+	if doc == nil {
+		return 0, false
+	}
+	if f.set.Policy != doc.Name && doc.Anonymous != nil {
+		doc = policy.AnonymousPart(doc)
+	}
+	i := slices.IndexFunc(doc.Limits, func(l api.Limit) bool { return l.Name == limit })
+	if i < 0 {
+		return 0, false
+	}
+	return doc.Limits[i].Keep, true
+}
