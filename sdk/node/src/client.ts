@@ -5,7 +5,7 @@ import type { Decision, Refund, State, WireDecision, WireState } from "./decisio
 import type { ConnectionOptions } from "./endpoint.js";
 import { DeniedError, isOutage, NotAppliedError, RlstoreError, throttledWarning } from "./errors.js";
 import { Hold, type Permit, type Reservation } from "./hold.js";
-import { type ChargeOptions, type CostOptions, encode, encodeCommit, type KeyOptions } from "./request.js";
+import { type ChargeOptions, check, type CostOptions, encode, encodeCommit, type KeyOptions } from "./request.js";
 
 export interface ClientOptions extends ConnectionOptions {
   /** The URLs of the nodes. The client uses no others, so list several. */
@@ -26,6 +26,11 @@ export interface TakeOptions extends ChargeOptions {
 export interface TakeRequest extends ChargeOptions {
   policy: string;
   key: string;
+}
+
+export interface RefundOptions extends ChargeOptions {
+  /** Give up after this time, if that is before the client's `timeoutMs`; for example, when a window ends. */
+  withinMs?: number;
 }
 
 export interface HoldOptions extends CostOptions {
@@ -92,10 +97,12 @@ export class Client {
   }
 
   /** Gives tokens back. */
-  refund(policy: string, key: string, options: ChargeOptions = {}): Promise<Refund> {
+  refund(policy: string, key: string, { withinMs, ...options }: RefundOptions = {}): Promise<Refund> {
+    type Answer = WireState & { refunded: number };
     return this.#track(async () => {
+      check(withinMs === undefined || withinMs >= 1, "withinMs must be a number, at least 1");
       const json = encode(policy, key, options);
-      const wire = await this.#cluster.call<WireState & { refunded: number }>("/v1/refund", json, repeatOf(options));
+      const wire = await this.#cluster.call<Answer>("/v1/refund", json, repeatOf(options), withinMs);
       return { ...toState(wire), refunded: wire.refunded };
     });
   }
@@ -122,7 +129,7 @@ export class Client {
     return this.#track(async () => {
       const { hold, decision } = await this.#hold("/v1/reservations", policy, key, options);
       const commits: Promise<void>[] = [];
-      const send: Reservation["commit"] = async (cost) => hold.end("commit", encodeCommit(cost));
+      const send: Reservation["commit"] = async (cost) => hold.commit(encodeCommit(cost));
       const commit: Reservation["commit"] = (cost) => {
         const call = send(cost);
         commits.push(call);
@@ -139,6 +146,7 @@ export class Client {
         // If a commit has failed, the work was still done, so its tokens must not come back.
         if (threw && commits.length === 0) await hold.end("cancel").catch(this.onError);
         else if (!committed) await send(options.costs ?? options.cost ?? 1).catch(this.onError);
+        hold.stop();
       }
     });
   }

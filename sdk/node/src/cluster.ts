@@ -28,8 +28,8 @@ export class Cluster {
   }
 
   /** Sends a request, with retries. */
-  call<T>(path: string, body: string, repeat: Repeat): Promise<T> {
-    return this.retry(repeat, (deadline) => this.post<T>({ path, body, timeoutMs: attemptMs(deadline) }));
+  call<T>(path: string, body: string, repeat: Repeat, withinMs?: number): Promise<T> {
+    return this.retry(repeat, (deadline) => this.post<T>({ path, body, timeoutMs: attemptMs(deadline) }), withinMs);
   }
 
   /** Sends a request once. If that fails because of the node, the next request goes to another one. */
@@ -54,9 +54,9 @@ export class Cluster {
     this.#current = inTurn.reduce((best, each) => (best.avoidUntil > Math.max(now, each.avoidUntil) ? each : best));
   }
 
-  /** Repeats `attempt` until it succeeds, fails for good, or the time is up. */
-  async retry<T>(repeat: Repeat, attempt: (deadline: number) => Promise<T>): Promise<T> {
-    const deadline = performance.now() + this.#timeoutMs;
+  /** Repeats `attempt` until it succeeds, fails for good, or the time is up. `withinMs` can shorten that time. */
+  async retry<T>(repeat: Repeat, attempt: (deadline: number) => Promise<T>, withinMs = Infinity): Promise<T> {
+    const deadline = performance.now() + Math.min(this.#timeoutMs, withinMs);
     let unknown = false; // once an attempt may have been applied, no later refusal can rule that out
     let overQuota: RlstoreError | undefined; // a later timeout must not hide it, or the take could fail open
     for (let failures = 1; ; failures++) {

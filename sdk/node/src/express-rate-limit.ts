@@ -2,7 +2,7 @@ import { finished } from "node:stream";
 import type { Request, Response } from "express";
 import type { ClientRateLimitInfo, Options, Store } from "express-rate-limit";
 import type { Client } from "./client.js";
-import type { Decision, State } from "./decision.js";
+import type { Decision, LimitState, State } from "./decision.js";
 import { setHeaders } from "./middleware.js";
 import type { KeyOptions } from "./request.js";
 
@@ -27,13 +27,22 @@ export function withPolicy(client: Client, policy: string, options: Partial<Opti
   return { ...wanted, ...overrides };
 }
 
+// A refund needs time to reach its shard, so none is sent this close to the end of a window.
+const REFUND_MARGIN_MS = 100;
+
+interface Take {
+  key: string;
+  decision: Decision;
+  since: number; // the time of `performance.now()` before it was sent, so its window can't seem to end too late
+}
+
 class PolicyStore implements Store {
   readonly prefix: string; // the policy's name; express-rate-limit reads it to tell stores apart
 
   readonly #client: Client;
   readonly #options: KeyOptions;
   readonly #wanted: Partial<Options>;
-  #current!: { key: string; decision: Decision }; // of the request that express-rate-limit is handling right now
+  #current!: Take; // of the request that express-rate-limit is handling right now
 
   constructor(client: Client, policy: string, options: KeyOptions, wanted: Partial<Options>) {
     this.#client = client;
@@ -43,10 +52,11 @@ class PolicyStore implements Store {
   }
 
   async increment(key: string): Promise<ClientRateLimitInfo> {
+    const since = performance.now();
     const decision = await this.#client.take(this.prefix, key, { ...this.#options, headers: true });
     // express-rate-limit denies a request if it has more hits than the limit.
     const hits = decision.allowed ? Math.max(usedOf(decision), 1) : limitOf(decision) + 1;
-    const select = () => (this.#current = { key, decision });
+    const select = () => (this.#current = { key, decision, since });
     return {
       resetTime: new Date(Date.now() + waitMsOf(decision)),
       // express-rate-limit reads this and then calls `limit`, without an await. Nothing else links the two calls.
@@ -59,11 +69,12 @@ class PolicyStore implements Store {
 
   /** Returns the limit of the current request, and prepares its response. */
   limit(request: Request, response: Response): number {
-    const { key, decision } = this.#current;
+    const take = this.#current;
+    const { decision } = take;
     const headers = headersOf(decision, this.#wanted);
     setHeaders(headers, (name) => response.getHeader(name), (name, value) => response.setHeader(name, value));
     if (wasCharged(decision) && (this.#wanted.skipFailedRequests || this.#wanted.skipSuccessfulRequests)) {
-      finished(response, () => void this.#refundIfSkipped(key, request, response).catch(this.#client.onError));
+      finished(response, () => void this.#refundIfSkipped(take, request, response).catch(this.#client.onError));
     }
     return limitOf(decision);
   }
@@ -82,10 +93,23 @@ class PolicyStore implements Store {
     return this.#client.reset(this.prefix, key, this.#options);
   }
 
-  async #refundIfSkipped(key: string, request: Request, response: Response): Promise<void> {
+  async #refundIfSkipped(take: Take, request: Request, response: Response): Promise<void> {
     const { requestWasSuccessful = () => response.statusCode < 400, ...skip } = this.#wanted;
     const succeeded = response.writableEnded && (await requestWasSuccessful(request, response));
-    if (succeeded ? skip.skipSuccessfulRequests : skip.skipFailedRequests) await this.decrement(key);
+    if (succeeded ? skip.skipSuccessfulRequests : skip.skipFailedRequests) await this.#refund(take);
+  }
+
+  /** Refunds only the limits that still count the take. A later window would get a token that it never spent. */
+  async #refund({ key, decision, since }: Take): Promise<void> {
+    const elapsedMs = performance.now() - since;
+    const counts = (limit: LimitState) => limit.resetAfterMs - elapsedMs > REFUND_MARGIN_MS;
+    const limits: LimitState[] = decision.limits.length > 0 ? decision.limits : [decision];
+    const counting = limits.filter(counts);
+    if (counting.length === 0) return;
+    const withinMs = Math.min(...counting.map((limit) => limit.resetAfterMs)) - elapsedMs;
+    const ended = decision.limits.filter((limit) => !counts(limit));
+    const costs = ended.length > 0 ? Object.fromEntries(ended.map(({ name }) => [name, 0])) : undefined;
+    await this.#client.refund(this.prefix, key, { ...this.#options, costs, withinMs });
   }
 }
 

@@ -24,6 +24,7 @@ export class Hold {
   readonly #lost = new AbortController();
   #renewal?: NodeJS.Timeout;
   #expiry?: NodeJS.Timeout;
+  #renewedAt = 0; // a time of `performance.now()`
   #ended = false;
 
   constructor(cluster: Cluster, path: string | undefined, ttlMs: number) {
@@ -47,9 +48,29 @@ export class Hold {
     });
   }
 
-  async end(action: "commit" | "cancel" | "release", body = ""): Promise<void> {
-    this.#stop();
-    await this.#call(action, body);
+  /** If a commit is not applied, the work may go on, so the renewals do too. */
+  async commit(body: string): Promise<void> {
+    const renewing = !this.#ended && this.#path !== undefined;
+    this.stop();
+    await this.#call("commit", body).catch((error: RlstoreError) => {
+      if (renewing && error.outcome === "not_applied") {
+        this.#ended = false;
+        this.#schedule(this.#renewedAt);
+      }
+      throw error;
+    });
+  }
+
+  async end(action: "cancel" | "release"): Promise<void> {
+    this.stop();
+    await this.#call(action, "");
+  }
+
+  /** Stops the renewals. */
+  stop(): void {
+    this.#ended = true;
+    clearTimeout(this.#renewal);
+    clearTimeout(this.#expiry);
   }
 
   async #renew(): Promise<void> {
@@ -59,6 +80,7 @@ export class Hold {
   }
 
   #schedule(since: number): void {
+    this.#renewedAt = since;
     if (this.#ended) return;
     const leftMs = since + this.#ttlMs - performance.now();
     const expire = () => this.#lose(new OutcomeUnknownError("unavailable", "no renewal succeeded within the TTL"));
@@ -72,19 +94,14 @@ export class Hold {
       if (!error.retryable) this.#lose(error);
       else if (!this.#ended) this.#renewIn(Math.min(this.#ttlMs / 10, 1000));
     };
+    clearTimeout(this.#renewal);
     this.#renewal = setTimeout(() => void this.#renew().catch(failed), delayMs);
   }
 
   #lose(reason: RlstoreError): void {
     if (this.#ended) return;
-    this.#stop();
+    this.stop();
     this.#lost.abort(reason);
-  }
-
-  #stop(): void {
-    this.#ended = true;
-    clearTimeout(this.#renewal);
-    clearTimeout(this.#expiry);
   }
 
   async #call(action: string, body: string): Promise<void> {

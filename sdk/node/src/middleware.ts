@@ -9,9 +9,10 @@ export interface MiddlewareOptions<Args extends unknown[]> {
   policy: string | Getter<Args, string>;
   /**
    * Whose bucket to charge. Requests without a key are charged to their address, anonymously. Return a key only
-   * after you have verified it, or callers can invent keys to get new buckets.
+   * after you have verified it, or callers can invent keys to get new buckets. A safe integer or a bigint is the same
+   * key as its decimal digits.
    */
-  key?: Getter<Args, string | null | undefined>;
+  key?: Getter<Args, string | number | bigint | null | undefined>;
   /** Tokens per request; 1 by default. Requests that cost 0 pass without a take. */
   cost?: number | Getter<Args, number>;
   /** Lets some requests pass without a take, such as health checks. */
@@ -24,6 +25,7 @@ export interface Verdict {
   refusal?: { status: number; body: string };
 }
 
+const INVALID = "The request has an invalid rate limit key or cost";
 const QUOTA_EXCEEDED = "https://iana.org/assignments/http-problem-types#quota-exceeded";
 
 /** Returns the function that decides each request, which is the same in every framework. */
@@ -37,7 +39,10 @@ export function limiter<Args extends unknown[]>(
     if (await skip?.(...args)) return { headers: {} };
     const tokens = typeof cost === "function" ? await cost(...args) : cost;
     if (tokens === 0) return { headers: {} };
-    const identity = await key?.(...args);
+    const id = await key?.(...args);
+    // Several users may round to one unsafe number, and NaN must not fall back to the address.
+    if (typeof id === "number" && !Number.isSafeInteger(id)) return refuse(400, INVALID);
+    const identity = typeof id === "number" || typeof id === "bigint" ? String(id) : id;
     const bucket = identity || addressKey(await address(...args));
     if (!bucket) return refuse(400, "The request does not identify its sender");
     const name = typeof policy === "function" ? await policy(...args) : policy;
@@ -48,7 +53,7 @@ export function limiter<Args extends unknown[]>(
     } catch (error) {
       if (!(error instanceof RlstoreError)) throw error;
       client.onError(error);
-      if (error.code === "invalid-request") return refuse(400, "The request has an invalid rate limit key or cost");
+      if (error.code === "invalid-request") return refuse(400, INVALID);
       if (!error.retryable && error.code !== "closed") return refuse(500, "Rate limiting is misconfigured");
       return refuse(503, "Rate limiting is unavailable; retry later", { "Retry-After": "1" });
     }

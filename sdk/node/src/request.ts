@@ -54,7 +54,8 @@ export function encodeCommit(cost: number | Costs): string {
   return JSON.stringify(typeof cost === "number" ? { cost } : { costs: cost });
 }
 
-function check(ok: boolean, message: string): void {
+/** Refuses a call before it is sent, unless `ok`. */
+export function check(ok: boolean, message: string): void {
   if (!ok) throw new NotAppliedError("invalid-request", message);
 }
 

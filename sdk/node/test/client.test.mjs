@@ -17,6 +17,9 @@ const daily = (rate, name) => ({ name, rate, per: "24h" });
 await node.send("PUT", "/v1/policies/ten", { limits: [daily(10)] });
 await node.send("PUT", "/v1/policies/two", { limits: [daily(100, "tokens"), daily(5, "requests")] });
 await node.send("PUT", "/v1/policies/jobs", { limits: [{ algorithm: "concurrency", max: 1 }] });
+await node.send("PUT", "/v1/policies/llm", {
+  limits: [daily(10, "tokens"), { name: "running", algorithm: "concurrency", max: 1 }],
+});
 for (const enforcement of ["shadow", "off"]) {
   await node.send("PUT", `/v1/policies/${enforcement}`, { limits: [daily(1)], enforcement });
 }
@@ -163,6 +166,38 @@ describe("client", { concurrency: 3 }, () => {
     await assert.rejects(reserve("late", assert.fail), (e) => e instanceof DeniedError && e.decision.remaining === 3);
     const left = await Promise.all(["estimate", "real", "canceled", "late", "invalid"].map(remaining));
     assert.deepEqual(left, [5, 8, 10, 3, 5]);
+  });
+
+  test("a bad commit leaves the estimate charged, and frees the permit", async () => {
+    for (const [i, cost] of [3500.5, undefined, -1, { nosuch: 1 }].entries()) {
+      for (const [j, estimate] of [{ cost: 4 }, { costs: { tokens: 4 } }].entries()) {
+        const key = `bad${i}-${j}`;
+        const reservation = client.withReservation("llm", key, estimate, ({ commit }) => commit(cost));
+        await assert.rejects(reservation, NotAppliedError);
+        assert.deepEqual((await client.peek("llm", key)).limits.map((limit) => limit.remaining), [6, 1], key);
+      }
+    }
+  });
+
+  test("renewals go on after the node refuses a commit", async (t) => {
+    let renewals = 0;
+    const client = await relayed(t, (forward, response, { url }) => {
+      if (url.endsWith("/renew")) renewals++;
+      return url.endsWith("/commit") ? { ...refuse(response, 400, "invalid-request"), retryable: false } : forward();
+    }, { onError() {} });
+    await client.withReservation("llm", "refused", { ttlMs: 9000 }, async ({ commit }) => {
+      await assert.rejects(commit(1), { code: "invalid-request" });
+      renewals = 0;
+      await eventually(() => assert.ok(renewals > 0));
+    });
+  });
+
+  test("withinMs ends the retries of a refund", async (t) => {
+    let attempts = 0;
+    const client = await relayed(t, (_, response) => (attempts++, refuse(response, 503, "no-leader")));
+    await assert.rejects(client.refund("ten", "k", { withinMs: 100 }), { retryable: true });
+    assert.ok(attempts <= 1, `${attempts} attempts`);
+    await assert.rejects(client.refund("ten", "k", { withinMs: NaN }), { code: "invalid-request" });
   });
 
   test("a reservation can have a cost per limit", async () => {

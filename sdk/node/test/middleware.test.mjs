@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
-import { createServer } from "node:http";
+import { once } from "node:events";
+import { createServer, get as httpGet } from "node:http";
 import { after, describe, test } from "node:test";
 import express from "express";
 import { rateLimit as expressRateLimit } from "express-rate-limit";
@@ -21,7 +22,7 @@ async function serve(t, handler) {
   const server = createServer(handler);
   const url = `http://${await listen(server)}`;
   t.after(() => server.close().closeAllConnections());
-  return (headers, path = "/") => fetch(url + path, { headers });
+  return Object.assign((headers, path = "/") => fetch(url + path, { headers }), { url });
 }
 
 function serveExpress(t, middleware) {
@@ -72,6 +73,26 @@ describe("middleware", { concurrency: true }, () => {
       assert.deepEqual(await statuses(get, ...Array(3).fill({ user: "health" })), [200, 200, 200]);
     });
 
+    test(`${policy} accepts whole numbers as keys`, async (t) => {
+      const name = `${policy}-ids`;
+      await node.send("PUT", `/v1/policies/${name}`, { limits: daily(3) });
+      const ids = [42, 42n, "42", 42, 0, 2n ** 64n, 1.5, NaN, 2 ** 53, ["a", "b"]];
+      const get = await start(t, client, { policy: name, key: (request) => ids[user(request)] });
+      const all = await statuses(get, ...ids.map((_, user) => ({ user })));
+      assert.deepEqual(all, [200, 200, 200, 429, 200, 200, 400, 400, 400, 400]);
+      for (const key of ["0", "18446744073709551616"]) assert.equal((await client.peek(name, key)).remaining, 2);
+    });
+
+    test(`${policy} doesn't charge the address if the key's header is repeated`, async (t) => {
+      const name = `${policy}-twice`;
+      await node.send("PUT", `/v1/policies/${name}`, { limits: daily(3) });
+      const get = await start(t, client, { policy: name, key: user });
+      if (get.url) (await once(httpGet(get.url, { headers: { user: ["a", "b"] } }), "response"))[0].resume();
+      else await get([["user", "a"], ["user", "b"]]); // fetch() would join the two lines before it sends them
+      assert.equal((await client.peek(name, "a, b")).remaining, 2);
+      assert.equal((await client.peek(name, "127.0.0.1", { anonymous: true })).remaining, 3);
+    });
+
     test(`${policy} fails open only in an outage, and only if asked`, async (t) => {
       for (const [client, status] of [
         [quiet(unreachable, { timeoutMs: 100 }), 503],
@@ -114,6 +135,40 @@ describe("middleware", { concurrency: true }, () => {
     await eventually(async () => assert.equal((await client.peek("skip", "127.0.0.1")).remaining, 1));
     assert.deepEqual(await statuses(get, {}, {}, {}), [200, 429, 429]);
     assert.equal(refund.mock.callCount(), 1);
+  });
+
+  const window = { name: "short", algorithm: "fixed_window", rate: 3, per: "2s" };
+  const day = { name: "day", rate: 9, per: "24h" };
+  for (const [policy, limits] of Object.entries({ window: [window], mixed: [window, day] })) {
+    test(`express-rate-limit refunds no window that has ended: ${policy}`, async (t) => {
+      await node.send("PUT", `/v1/policies/${policy}`, { limits });
+      const client = quiet([node.url]);
+      const refund = t.mock.method(client, "refund");
+      const requestWasSuccessful = t.mock.fn(() => true);
+      const options = { skipSuccessfulRequests: true, requestWasSuccessful, keyGenerator: () => "k" };
+      const app = express().use(expressRateLimit(withPolicy(client, policy, options)), async (_, response) => {
+        // This take fits only into the next window, and uses it up.
+        await eventually(async () => assert.ok((await client.take(policy, "k", { cost: 3 })).allowed));
+        response.end();
+      });
+      assert.equal((await (await serve(t, app))()).status, 200);
+      await eventually(() => assert.equal(requestWasSuccessful.mock.callCount(), 1));
+      const refunds = await Promise.all(refund.mock.calls.map((call) => call.result));
+      if (policy === "window") return assert.deepEqual(refunds, []);
+      const [short, day] = refunds[0].limits;
+      assert.notEqual(short.remaining, 1); // 0, or 3 if yet another window has begun
+      assert.equal(day.remaining, 6);
+    });
+  }
+
+  test("express-rate-limit stops retrying a refund when the window ends", async (t) => {
+    await node.send("PUT", "/v1/policies/outage", { limits: [{ algorithm: "sliding_window", rate: 1, per: "1h" }] });
+    const client = quiet([node.url]);
+    const refund = t.mock.method(client, "refund");
+    await (await serveExpress(t, expressRateLimit(withPolicy(client, "outage", { skipSuccessfulRequests: true }))))();
+    const { withinMs } = await eventually(() => refund.mock.calls[0].arguments[2]);
+    assert.ok(withinMs > 3_000_000 && withinMs < 4_000_000, `${withinMs} ms`);
+    await refund.mock.calls[0].result;
   });
 
   test("express-rate-limit shows no limit while it fails open", async (t) => {
