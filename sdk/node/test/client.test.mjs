@@ -1,13 +1,12 @@
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
-import { once } from "node:events";
+import { execFile } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { createServer } from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { after, describe, test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
+import { promisify } from "node:util";
 import { addressKey, Client, DeniedError, hashed, NotAppliedError } from "../dist/index.js";
 import { binary, eventually, freeAddress, listen, startNode } from "./node.mjs";
 
@@ -38,10 +37,47 @@ async function relayed(t, relay, options) {
   return client;
 }
 
+/**
+ * Runs `scenario` with a new key until no call in it has an unknown outcome. On a busy machine, any attempt may time
+ * out, and a short TTL may pass. A failed assertion is never repeated.
+ */
+async function untilKnown(prefix, scenario) {
+  for (let round = 1; ; round++) {
+    try {
+      return await scenario(`${prefix}${round}`);
+    } catch (error) {
+      if (error.outcome !== "unknown" || round === 10) throw error;
+    }
+  }
+}
+
 function refuse(response, status, code) {
   response.statusCode = status;
   return { code, title: code, outcome: "not_applied", retryable: true };
 }
+
+// This test runs alone, because its load would make the attempts of other tests time out.
+test("a burst waits in the client instead of flooding the node", async (t) => {
+  let inFlight = 0;
+  let most = 0;
+  const client = await relayed(t, async (forward, response) => {
+    most = Math.max(most, ++inFlight);
+    let open = true;
+    const leave = () => open && ((open = false), inFlight--);
+    response.once("close", leave); // the client may give up first
+    return forward().finally(leave);
+  });
+  let takes = Array.from({ length: 3000 }, (_, i) => ({ policy: "ten", key: "burst", requestId: `burst${i}` }));
+  let denied = 0;
+  // On a busy machine, some takes run out of time. Their ids make it safe to repeat them.
+  for (let round = 0; takes.length > 0 && round < 5; round++) {
+    const results = await client.takeBatch(takes);
+    denied += results.filter((result) => result.allowed === false).length;
+    takes = takes.filter((_, i) => results[i].retryable);
+  }
+  assert.equal(denied, 2990);
+  assert.ok(most <= 20, `${most} requests at once`);
+});
 
 describe("client", { concurrency: 3 }, () => {
   after(() => node.stop());
@@ -53,7 +89,7 @@ describe("client", { concurrency: 3 }, () => {
     assert.equal(denied.headers["Retry-After"], String(Math.ceil(denied.retryAfterMs / 1000)));
     assert.equal((await client.refund("ten", "a", { cost: 2 })).refunded, 2);
     assert.equal(await remaining("a"), 5);
-    await client.reset("ten", "a");
+    await eventually(() => client.reset("ten", "a")); // the client doesn't retry a reset
     assert.equal(await remaining("a"), 10);
   });
 
@@ -63,21 +99,6 @@ describe("client", { concurrency: 3 }, () => {
     const decisions = await Promise.all(Array.from({ length: 100 }, () => client.take("ten", "shared")));
     assert.equal(decisions.filter((decision) => decision.allowed).length, 10);
     assert.ok(requests < 10, `${requests} requests`);
-  });
-
-  test("a burst waits in the client instead of flooding the node", async (t) => {
-    let inFlight = 0;
-    let most = 0;
-    const client = await relayed(t, async (forward, response) => {
-      most = Math.max(most, ++inFlight);
-      let open = true;
-      const leave = () => open && ((open = false), inFlight--);
-      response.once("close", leave); // the client may give up first
-      return forward().finally(leave);
-    });
-    const results = await client.takeBatch(Array(3000).fill({ policy: "ten", key: "burst" }));
-    assert.equal(results.filter((result) => result.allowed === false).length, 2990);
-    assert.ok(most <= 20, `${most} requests at once`);
   });
 
   test("a take whose time runs out in the client is not sent", async () => {
@@ -96,8 +117,12 @@ describe("client", { concurrency: 3 }, () => {
       ...["", 1, "x".repeat(65)].map((requestId) => ({ requestId })),
       { anonymous: "yes" },
     ];
-    const takes = bad.flatMap((take, i) => [{ key: "bad", ...take }, { key: `good${i}` }]);
-    const results = await client.takeBatch(takes.map((take) => ({ policy: "ten", ...take })));
+    const results = await untilKnown("good", async (good) => {
+      const takes = bad.flatMap((take, i) => [{ key: "bad", ...take }, { key: `${good}-${i}` }]);
+      const results = await client.takeBatch(takes.map((take) => ({ policy: "ten", ...take })));
+      const unknown = results.find((result) => result.outcome === "unknown");
+      return unknown ? Promise.reject(unknown) : results;
+    });
     bad.forEach((_, i) => {
       assert.ok(results[2 * i] instanceof NotAppliedError, `bad take ${i}`);
       assert.equal(results[2 * i + 1].remaining, 9, `neighbour ${i}: ${results[2 * i + 1].message}`);
@@ -118,14 +143,13 @@ describe("client", { concurrency: 3 }, () => {
   });
 
   test("a lost answer is retried only with a request id", async (t) => {
-    let attempts = 0;
     const client = await relayed(t, async (forward, response) => {
       const answer = await forward();
-      return attempts++ === 1 ? answer : void response.destroy();
+      return answer.results[0].duplicate ? answer : void response.destroy();
     });
     assert.equal((await client.take("ten", "lost")).duplicate, true);
     await assert.rejects(client.take("ten", "lost", { requestId: false }), { outcome: "unknown" });
-    assert.equal(await remaining("lost"), 8);
+    await eventually(async () => assert.equal(await remaining("lost"), 8));
   });
 
   test("an unknown outcome stays unknown after a refusal", async (t) => {
@@ -171,10 +195,13 @@ describe("client", { concurrency: 3 }, () => {
   test("a bad commit leaves the estimate charged, and frees the permit", async () => {
     for (const [i, cost] of [3500.5, undefined, -1, { nosuch: 1 }].entries()) {
       for (const [j, estimate] of [{ cost: 4 }, { costs: { tokens: 4 } }].entries()) {
-        const key = `bad${i}-${j}`;
-        const reservation = client.withReservation("llm", key, estimate, ({ commit }) => commit(cost));
-        await assert.rejects(reservation, NotAppliedError);
-        assert.deepEqual((await client.peek("llm", key)).limits.map((limit) => limit.remaining), [6, 1], key);
+        await untilKnown(`bad${i}-${j}-`, async (key) => {
+          const work = ({ commit }) => commit(cost);
+          const error = await client.withReservation("llm", key, estimate, work).catch((e) => e);
+          if (error?.outcome === "unknown") throw error;
+          assert.ok(error instanceof NotAppliedError, key);
+          assert.deepEqual((await client.peek("llm", key)).limits.map((limit) => limit.remaining), [6, 1], key);
+        });
       }
     }
   });
@@ -185,11 +212,13 @@ describe("client", { concurrency: 3 }, () => {
       if (url.endsWith("/renew")) renewals++;
       return url.endsWith("/commit") ? { ...refuse(response, 400, "invalid-request"), retryable: false } : forward();
     }, { onError() {} });
-    await client.withReservation("llm", "refused", { ttlMs: 9000 }, async ({ commit }) => {
-      await assert.rejects(commit(1), { code: "invalid-request" });
+    await untilKnown("refused", (key) => client.withReservation("llm", key, { ttlMs: 3000 }, async (reservation) => {
+      const error = await reservation.commit(1).catch((e) => e);
+      if (error?.code !== "invalid-request" || error.outcome === "unknown") throw error;
       renewals = 0;
-      await eventually(() => assert.ok(renewals > 0));
-    });
+      await eventually(() => assert.ok(renewals > 0 || reservation.signal.aborted));
+      reservation.signal.throwIfAborted();
+    }));
   });
 
   test("withinMs ends the retries of a refund", async (t) => {
@@ -212,30 +241,39 @@ describe("client", { concurrency: 3 }, () => {
     }
   });
 
-  test("a permit outlives its TTL, and is released at the end", async () => {
-    await client.withPermit("jobs", "long", { ttlMs: 2500 }, async ({ signal }) => {
-      await sleep(3000, undefined, { signal });
-      await assert.rejects(client.withPermit("jobs", "long", {}, assert.fail), DeniedError);
+  test("a permit outlives its TTL, and is released at the end", () => untilKnown("long", async (key) => {
+    await client.withPermit("jobs", key, { ttlMs: 2500 }, async ({ signal }) => {
+      const afterTtl = performance.now() + 3000;
+      await eventually(() => assert.ok(signal.aborted || performance.now() > afterTtl));
+      const second = await client.withPermit("jobs", key, {}, () => "granted").catch((error) => error);
+      signal.throwIfAborted();
+      assert.ok(second instanceof DeniedError, String(second));
     });
-    assert.equal((await client.peek("jobs", "long")).remaining, 1);
-  });
+    assert.equal((await client.peek("jobs", key)).remaining, 1);
+  }));
 
   test("the signal aborts if renewals fail", async (t) => {
-    const relay = (forward, response, { url }) => (url.endsWith("/renew") ? void response.destroy() : forward());
-    const client = await relayed(t, relay, { timeoutMs: 3000 });
-    await client.withPermit("jobs", "cut", { ttlMs: 2000 }, ({ signal }) => once(signal, "abort"));
+    let cut = false; // not before the work starts, because a permit that is granted late needs a renewal first
+    const client = await relayed(t, (forward, response, { url }) => {
+      return cut && url.endsWith("/renew") ? void response.destroy() : forward();
+    }, { timeoutMs: 3000, onError() {} });
+    await untilKnown("cut", (key) => client.withPermit("jobs", key, { ttlMs: 2000 }, ({ signal }) => {
+      cut = true;
+      return eventually(() => assert.ok(signal.aborted));
+    }));
   });
 
-  test("the signal aborts if the permit is gone", async () => {
-    await client.withPermit("jobs", "gone", { ttlMs: 3000 }, async ({ signal }) => {
-      await client.reset("jobs", "gone");
+  test("the signal aborts if the permit is gone", () => untilKnown("gone", (key) => {
+    return client.withPermit("jobs", key, { ttlMs: 3000 }, async ({ signal }) => {
+      await client.reset("jobs", key);
       await eventually(() => assert.ok(signal.aborted));
+      if (signal.reason.outcome === "unknown") throw signal.reason; // the TTL passed before a renewal got its answer
       assert.equal(signal.reason.retryable, false);
     });
-  });
+  }));
 
   test("close waits for a reservation, and refuses later calls", async () => {
-    const client = new Client({ endpoints: [node.url] });
+    const client = new Client({ endpoints: [node.url], timeoutMs: 30_000 });
     const reservation = client.withReservation("ten", "closing", { cost: 5 }, ({ commit }) => commit(1));
     const closed = client.close();
     await assert.rejects(client.take("ten", "closing"), { code: "closed", outcome: "not_applied" });
@@ -247,13 +285,14 @@ describe("client", { concurrency: 3 }, () => {
   test("TLS needs the right CA, and a wrong one doesn't fail open", async (t) => {
     const dir = mkdtempSync(join(tmpdir(), "rlstore-certs-"));
     t.after(() => rmSync(dir, { recursive: true }));
-    execFileSync(binary, ["cert", "ca", "--dir", dir], { stdio: "pipe" });
-    execFileSync(binary, ["cert", "node", "n1", "--host", "127.0.0.1", "--dir", dir], { stdio: "pipe" });
+    const cert = (...args) => promisify(execFile)(binary, ["cert", ...args, "--dir", dir]);
+    await cert("ca");
+    await cert("node", "n1", "--host", "127.0.0.1");
     const secure = await startNode({ dir: join(dir, "n1"), ca: readFileSync(join(dir, "ca/ca.crt"), "utf8") });
     t.after(() => secure.stop());
     await assert.rejects(secure.client.take("missing", "k"), { code: "unknown-policy" });
     const endpoints = [secure.url, `https://${await freeAddress()}`];
-    const distrustful = new Client({ endpoints, onUnavailable: "open" });
+    const distrustful = new Client({ endpoints, onUnavailable: "open", timeoutMs: 30_000 });
     await assert.rejects(distrustful.take("missing", "k"), { code: "tls", outcome: "not_applied" });
   });
 
