@@ -6,6 +6,7 @@ import pytest
 from conftest import eventually
 
 import rlstore
+from rlstore._nodes import Nodes
 
 ONE_AT_A_TIME = {"algorithm": "concurrency", "max": 1}
 
@@ -86,3 +87,72 @@ def test_canceled_task_releases_its_permit(client, endpoints, policy, stage):
 
     asyncio.run(main())
     assert client.peek(p, "k").remaining == 1
+
+
+@pytest.fixture
+def delay_answers(monkeypatch):
+    """Return a function that delays the nodes' answers on the routes that end in one of these words."""
+
+    def delay(seconds, *words):
+        async def late_post(self, node, path, *rest, post=Nodes.post):
+            answer = await post(self, node, path, *rest)
+            await asyncio.sleep(seconds if path.endswith(words) else 0)
+            return answer
+
+        monkeypatch.setattr(Nodes, "post", late_post)
+
+    return delay
+
+
+@pytest.mark.parametrize("kind", ["sync", "async"])
+@pytest.mark.parametrize(
+    ("delay", "routes"), [(0.7, ["permits"]), (0.3, ["permits", "renew"])], ids=["grant", "renewal"]
+)
+def test_block_does_not_run_with_an_expired_permit(client, endpoints, policy, delay_answers, kind, delay, routes):
+    p = policy(ONE_AT_A_TIME)
+    delay_answers(delay, *routes)
+
+    async def main():
+        if kind == "sync":
+            with client.acquire(p, "k", ttl=0.25):
+                return
+        async with rlstore.AsyncClient(endpoints) as async_client, async_client.acquire(p, "k", ttl=0.25):
+            return
+
+    with pytest.raises(rlstore.OutcomeUnknownError, match="granted late"):
+        asyncio.run(main())
+
+
+def test_late_grant_is_renewed_before_the_block(client, policy, delay_answers):
+    p = policy(ONE_AT_A_TIME)
+    delay_answers(1.05, "permits")
+    with client.acquire(p, "k", ttl=2):
+        assert client.peek(p, "k").reset_after > 1
+
+
+@pytest.mark.parametrize("real", [{"cost": 3.0}, {"cost": None}, {"cost": -1}, {"costs": {"typo": 3}}], ids=str)
+def test_failed_commit_keeps_the_estimate_and_frees_the_permit(client, endpoints, policy, real):
+    p = policy({"name": "tokens", "rate": 1, "per": "24h", "burst": 100}, {"name": "calls", **ONE_AT_A_TIME})
+    with pytest.raises(rlstore.NotAppliedError), client.reserve(p, "sync", cost=10) as reservation:
+        reservation.commit(**real)
+    with client.reserve(p, "corrected", cost=20) as reservation:
+        with pytest.raises(rlstore.NotAppliedError):
+            reservation.commit(**real)
+        reservation.commit(10)
+
+    async def work(async_client, key):
+        async with async_client.reserve(p, key, cost=10) as reservation:
+            if key == "canceled":
+                asyncio.current_task().cancel()
+            await reservation.commit(**real)
+
+    async def main():
+        async with rlstore.AsyncClient(endpoints) as async_client:
+            with pytest.raises(rlstore.NotAppliedError):
+                await work(async_client, "async")
+            await asyncio.gather(work(async_client, "canceled"), return_exceptions=True)
+
+    asyncio.run(main())
+    for key in ("sync", "corrected", "async", "canceled"):
+        bucket = httpx.post(f"{endpoints[0]}/v1/peek", json={"policy": p, "key": key}, trust_env=False).json()
+        assert {limit["name"]: limit["remaining"] for limit in bucket["limits"]} == {"tokens": 90, "calls": 1}, key
