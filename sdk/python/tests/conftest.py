@@ -57,10 +57,11 @@ def client(endpoints):
 def policy(endpoints):
     """Return a function that creates a policy: with its limits, or with a size that doesn't refill during a test."""
 
-    def create(*limits):
+    def create(*limits, **fields):
         name = f"p{next(_names)}"
         limits = [{"rate": 1, "per": "24h", "burst": n} if isinstance(n, int) else n for n in limits]
-        httpx.put(f"{endpoints[0]}/v1/policies/{name}", json={"limits": limits}, trust_env=False).raise_for_status()
+        body = {"limits": limits, **fields}
+        httpx.put(f"{endpoints[0]}/v1/policies/{name}", json=body, trust_env=False).raise_for_status()
         return name
 
     return create

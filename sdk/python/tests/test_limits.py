@@ -60,4 +60,28 @@ def test_unavailable(nowhere):
         limits.strategies.FixedWindowRateLimiter(closed).hit(item, "k")
     opened = storage_from_string(uri([nowhere], "demo"), timeout=0.1, on_unavailable="open")
     limiter = limits.strategies.FixedWindowRateLimiter(opened)
-    assert limiter.hit(item, "k") and limiter.test(item, "k")
+    assert limiter.hit(item, "k") and limiter.test(item, "k", cost=11)
+
+
+def responses(storage_uri, count, **limit):
+    app = flask.Flask(__name__)
+    limiter = Limiter(lambda: "alice", app=app, headers_enabled=True, storage_uri=storage_uri)
+    app.get("/")(limiter.limit("3/day", **limit)(lambda: "hello"))
+    return [app.test_client().get("/") for _ in range(count)]
+
+
+@pytest.mark.parametrize("cost", [1, 5])
+@pytest.mark.parametrize("enforcement", ["shadow", "off"])
+def test_deduct_when_denies_nothing_without_enforcement(endpoints, policy, enforcement, cost):
+    got = responses(uri(endpoints, policy(3, enforcement=enforcement)), 5, cost=cost, deduct_when=lambda _: True)
+    assert [r.status_code for r in got] == [200] * 5
+    remaining = "21000" if (enforcement, cost) == ("shadow", 1) else "33333"
+    assert [r.headers["X-RateLimit-Remaining"] for r in got] == list(remaining)
+
+
+@pytest.mark.parametrize("deduct_when", [None, lambda _: True], ids=["hit", "test"])
+@pytest.mark.parametrize(("burst", "cost", "days"), [(3, 1, 1), (3, 2, 1), (4, 2, 2)])
+def test_retry_after_fits_the_cost(endpoints, policy, deduct_when, burst, cost, days):
+    *allowed, denied = responses(uri(endpoints, policy(burst)), burst // cost + 1, cost=cost, deduct_when=deduct_when)
+    assert {r.status_code for r in allowed} == {200} and denied.status_code == 429
+    assert int(denied.headers["Retry-After"]) == pytest.approx(days * 86400, abs=100)

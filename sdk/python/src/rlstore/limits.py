@@ -5,6 +5,7 @@ The limit comes from the rlstore policy. A string such as "100/minute" only pick
 
 import time
 from collections.abc import Mapping
+from contextvars import ContextVar
 from typing import Any
 from urllib.parse import unquote
 
@@ -20,6 +21,23 @@ from ._keys import hashed
 from ._types import State
 
 __all__ = ["RlstoreStorage"]
+
+# The key and cost of this thread's latest hit or test. Retry-After depends on the cost, but get_expiry isn't given it.
+_latest: ContextVar[tuple[str, int]] = ContextVar("latest", default=("", 0))
+
+
+class _Count(int):
+    """A counter. `limits` tests a cost with `counter < number - cost + 1`, and tells a storage nothing else about it.
+
+    A plain int that passes every such test would also show as a huge X-RateLimit-Remaining.
+    """
+
+    key: str
+    enforced: bool
+
+    def __lt__(self, bound: int) -> bool:
+        _latest.set((self.key, _number(self.key) + 1 - bound))
+        return not self.enforced or int(self) < bound
 
 
 class RlstoreStorage(Storage):
@@ -55,6 +73,7 @@ class RlstoreStorage(Storage):
     def incr(self, key: str, expiry: int, amount: int = 1) -> int:
         if amount == 0:
             return self.get(key)
+        _latest.set((key, amount))
         try:
             decision = self.client.take(*self._bucket(key), cost=amount)
         except RlstoreError as error:
@@ -64,12 +83,16 @@ class RlstoreStorage(Storage):
         return _number(key) - decision.remaining if decision.allowed else _number(key) + 1
 
     def get(self, key: str) -> int:
-        state = self._peek(key)
-        return 0 if state.limit == 0 else _number(key) - state.remaining  # without a bucket, nothing is used
+        state, enforced = self._explain(key, 1)
+        count = _Count(_number(key) - state.remaining if state.limit else 0)  # without a bucket, nothing is used
+        count.key, count.enforced = key, enforced
+        return count
 
     def get_expiry(self, key: str) -> float:
-        state = self._peek(key)
-        return time.time() + (state.retry_after or state.reset_after)  # Flask-Limiter makes this Retry-After
+        """Return when the latest cost would be allowed, or else when the bucket is full. This becomes Retry-After."""
+        latest, cost = _latest.get()
+        state, _ = self._explain(key, min(max(cost, 1), _wire.MAX_COST))
+        return time.time() + (state.retry_after if latest == key and state.retry_after else state.reset_after)
 
     def check(self) -> bool:
         try:
@@ -90,11 +113,15 @@ class RlstoreStorage(Storage):
         valid = key.isprintable() and len(key.encode()) <= _wire.MAX_KEY
         return self._policies.get(_rate(key), self._policy), key if valid else hashed(key)
 
-    def _peek(self, key: str) -> State:
-        body = _wire.bucket(*self._bucket(key), False)
-        return self.client._start(
-            Call("/v1/peek", body, _wire.state, self.client._if_open(_wire.open_decision))
-        ).result()
+    def _explain(self, key: str, cost: int) -> tuple[State, bool]:
+        """Return the state of a bucket for a take of this cost, and whether the take can be denied at all."""
+        call: Call[tuple[State, bool]] = Call(
+            "/v1/explain",
+            _wire.bucket(*self._bucket(key), False) | {"cost": cost},
+            lambda r: (_wire.state(r), r["enforcement"] == "enforce"),
+            self.client._if_open(lambda: (_wire.open_decision(), False)),
+        )
+        return self.client._start(call).result()
 
 
 def _rate(key: str) -> tuple[str, ...]:
