@@ -87,6 +87,20 @@ def test_limits_by_address_and_key(serve, endpoints, client, policy):
     assert client.peek(p, "127.0.0.1", anonymous=True).remaining == 0
 
 
+def test_repeated_header_is_refused(endpoints, client, policy):
+    p = policy(2)
+    with serve_starlette(endpoints, p) as user:
+        assert user.get("/1", headers=[("X-Api-Key", "secret")] * 2).status_code == 403
+    assert client.peek(p, "127.0.0.1", anonymous=True).remaining == 2
+
+
+def test_wsgi_charges_a_repeated_header_as_the_application_sees_it(endpoints, client, policy):
+    p = policy(2)
+    with serve_flask(endpoints, p) as user:
+        seen = user.get("/1", headers=[("X-Api-Key", "secret")] * 2).request.headers["X-Api-Key"]
+    assert seen != "secret" and client.peek(p, rlstore.hashed(seen)).remaining == 1
+
+
 def test_failures(serve, endpoints, nowhere):
     with serve(endpoints, "none", on_unavailable="open") as user:
         assert user.get("/1").status_code == 500

@@ -17,9 +17,11 @@ App = Callable[[Scope, Receive, Send], Awaitable[None]]
 
 
 def header(scope: Scope, name: str) -> bytes | None:
-    """Return the value of a request header, or None unless the request has exactly one."""
+    """Return the value of a request header, or None. If it is repeated, the middleware refuses the request."""
     values = [value for key, value in scope["headers"] if key.lower() == name.lower().encode()]
-    return values[0].strip() if len(values) == 1 else None
+    if len(values) > 1:  # the application may pick any of them, so no key is safe to charge
+        raise Refusal(403, f"The request has more than one {name} header")
+    return values[0].strip() if values else None
 
 
 class RateLimitMiddleware(Middleware[App, AsyncClient, Scope]):
