@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 
 	"github.com/rlstore/rlstore/internal/test/testutil"
@@ -15,13 +16,35 @@ import (
 
 func TestMain(m *testing.M) {
 	// The tests mostly wait, so run more of them than a small machine has cores.
-	flag.Set("test.parallel", "6")
+	flag.Set("test.parallel", "8")
 	m.Run()
 }
 
+// takeTurns runs t next to the linters and installers, but not next to another test that calls takeTurns. Those
+// tests have timeouts, or they use or rewrite node/dist.
+func takeTurns(t *testing.T) {
+	t.Parallel()
+	turn.Lock()
+	t.Cleanup(turn.Unlock)
+}
+
+var turn sync.Mutex
+
 // command runs a program in dir, with more environment variables. Its error includes the output.
+//
+// The program's process group ends when command returns or the test binary dies, because either closes a pipe.
+// Pdeathsig would reach only the program, and not the nodes that pytest and npm start.
 func command(dir string, env []string, args ...string) (output string, err error) {
-	cmd := exec.Command(args[0], args[1:]...)
+	watched, held, err := os.Pipe()
+	if err != nil {
+		return "", err
+	}
+	defer watched.Close()
+	defer held.Close()
+	const script = `(read -r line <&3; kill 0) >/dev/null 2>&1 & exec "$@" 3<&-`
+	cmd := exec.Command("sh", append([]string{"-c", script, "sh"}, args...)...)
+	cmd.ExtraFiles = []*os.File{watched}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Dir = dir
 	cmd.Env = append(cmd.Environ(), env...)
 	out, err := cmd.CombinedOutput()
@@ -37,6 +60,23 @@ func mustRun(t *testing.T, dir string, env []string, args ...string) string {
 	output, err := command(dir, env, args...)
 	testutil.Must(t, err)
 	return output
+}
+
+// mustRunNicely is like mustRun, but leaves the processors to the tests that have timeouts.
+func mustRunNicely(t *testing.T, dir string, args ...string) {
+	t.Helper()
+	mustRun(t, dir, nil, append([]string{"nice", "-n", "19"}, args...)...)
+}
+
+func TestACommandLeavesNoProcessBehind(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	const child = `trap 'touch ended; exit' TERM; touch started; sleep 60 & wait`
+	mustRun(t, dir, nil, "sh", "-c", "("+child+") >/dev/null 2>&1 & until [ -e started ]; do sleep 0.01; done")
+	testutil.Eventually(t, "the command's child has ended", func() bool {
+		_, err := os.Stat(filepath.Join(dir, "ended"))
+		return err == nil
+	})
 }
 
 // makeOnce returns a function that makes a target of the Makefile when it is first called.

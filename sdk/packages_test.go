@@ -10,8 +10,8 @@ import (
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
-// These tests have timeouts, so they don't share the processors with the linters and installers below.
 func TestThePackagesPassTheirOwnTests(t *testing.T) {
+	takeTurns(t)
 	env := []string{"RLSTORE_BIN=" + needBinary(t), "PYTHONPATH=src"}
 	t.Run("node", func(t *testing.T) {
 		t.Parallel()
@@ -25,26 +25,28 @@ func TestThePackagesPassTheirOwnTests(t *testing.T) {
 	})
 }
 
-// The subtests run one after the other, because packing rewrites node/dist.
-func TestTheNodePackage(t *testing.T) {
+func TestTheNodePackagePassesItsLint(t *testing.T) {
 	t.Parallel()
 	needNodeModules(t)
-	t.Run("passes its lint", func(t *testing.T) { mustRun(t, "node", nil, "npm", "run", "lint") })
-	t.Run("installs from its tarball", func(t *testing.T) {
-		dir := t.TempDir()
-		mustRun(t, "..", nil, "make", "tarball", "SDK_DIST="+dir)
-		testutil.Must(t, os.WriteFile(filepath.Join(dir, "package.json"), []byte("{}"), 0o600))
-		mustRun(t, dir, nil, "npm", "install", "--offline", "--no-audit", "./rlstore-"+release(t)+".tgz")
-		runFirstExample(t, "node/README.md", "node", filepath.Join(dir, "example.mjs"))
-	})
+	mustRunNicely(t, "node", "npm", "run", "lint")
+}
+
+func TestTheNodePackageInstallsFromItsTarball(t *testing.T) {
+	takeTurns(t)
+	needNodeModules(t)
+	dir := t.TempDir()
+	mustRun(t, "..", nil, "make", "tarball", "SDK_DIST="+dir)
+	testutil.Must(t, os.WriteFile(filepath.Join(dir, "package.json"), []byte("{}"), 0o600))
+	mustRun(t, dir, nil, "npm", "install", "--offline", "--no-audit", "./rlstore-"+release(t)+".tgz")
+	runFirstExample(t, "node/README.md", "node", filepath.Join(dir, "example.mjs"))
 }
 
 func TestThePythonPackagePassesItsLint(t *testing.T) {
 	t.Parallel()
 	python := needPython(t, "ruff", "mypy", "httpx", "limits")
-	mustRun(t, "python", nil, python, "-m", "ruff", "check", ".")
-	mustRun(t, "python", nil, python, "-m", "ruff", "format", "--check", ".")
-	mustRun(t, "python", nil, python, "-m", "mypy", "--strict", "src")
+	mustRunNicely(t, "python", python, "-m", "ruff", "check", ".")
+	mustRunNicely(t, "python", python, "-m", "ruff", "format", "--check", ".")
+	mustRunNicely(t, "python", python, "-m", "mypy", "--strict", "src")
 }
 
 func TestThePythonPackageInstalls(t *testing.T) {
@@ -55,14 +57,14 @@ func TestThePythonPackageInstalls(t *testing.T) {
 		dir := t.TempDir()
 		mustRun(t, dir, nil, python, "-m", "venv", "--system-site-packages", "--without-pip", "venv")
 		inVenv := filepath.Join(dir, "venv", "bin", "python")
-		mustRun(t, dir, nil, inVenv, "-m", "pip", "install", "--no-index", "--no-build-isolation", source)
+		mustRunNicely(t, dir, inVenv, "-m", "pip", "install", "--no-index", "--no-build-isolation", source)
 		where := mustRun(t, dir, nil, inVenv, "-c", "import rlstore; print(rlstore.__file__)")
 		testutil.Contains(t, "the path of the module", where, dir)
 		runFirstExample(t, "python/README.md", inVenv, filepath.Join(dir, "example.py"))
 	}
 	t.Run("from its wheel", func(t *testing.T) {
 		dir := t.TempDir()
-		mustRun(t, "..", nil, "make", "wheel", "SDK_DIST="+dir, "PYTHON="+python)
+		mustRunNicely(t, "..", "make", "wheel", "SDK_DIST="+dir, "PYTHON="+python)
 		installAndRun(t, filepath.Join(dir, "rlstore-"+release(t)+"-py3-none-any.whl"))
 	})
 	t.Run("from a git URL", func(t *testing.T) {

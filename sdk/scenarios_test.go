@@ -45,6 +45,7 @@ type step struct {
 }
 
 func TestScenarios(t *testing.T) {
+	takeTurns(t)
 	var scenarios []scenario
 	table := json.NewDecoder(strings.NewReader(testutil.ReadFile(t, "scenarios.json")))
 	table.DisallowUnknownFields()
