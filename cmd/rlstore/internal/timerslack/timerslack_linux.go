@@ -6,6 +6,7 @@ import (
 	"runtime"
 	"syscall"
 	"time"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -40,8 +41,16 @@ func RestartWithMoreSlack() {
 	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files) == nil {
 		defer syscall.Setrlimit(syscall.RLIMIT_NOFILE, &files)
 	}
+	_ = unix.Prctl(unix.PR_SET_PDEATHSIG, uintptr(parentDeathSignal), 0, 0, 0)
 	_ = syscall.Exec(program, os.Args, os.Environ()) // returns only if it fails
 }
+
+// parentDeathSignal is the signal that this process gets when its parent dies, or 0. Only the first thread has it, so
+// an Exec on another thread would lose it. Go initializes packages on the first thread.
+var parentDeathSignal = func() (signal int32) {
+	_, _, _ = unix.RawSyscall(unix.SYS_PRCTL, unix.PR_GET_PDEATHSIG, uintptr(unsafe.Pointer(&signal)), 0)
+	return signal
+}()
 
 // executablePath returns the path of this program. It prefers the name that the program was called by,
 // because Exec names the process after the path.
