@@ -262,7 +262,7 @@ paths:
         default: {$ref: "#/components/responses/Problem"}
   /v1/usage:
     get:
-      operationId: listUsage
+      operationId: usage-list
       tags: [takes]
       summary: "List how much each key has used"
       parameters:
@@ -281,7 +281,7 @@ paths:
             text/csv: {schema: {type: string}}
         default: {$ref: "#/components/responses/Problem"}
     post:
-      operationId: importUsage
+      operationId: usage-import
       tags: [takes]
       summary: "Set the usage of the current window"
       parameters:

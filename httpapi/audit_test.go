@@ -31,6 +31,8 @@ func TestTheAuditLogHasEveryChange(t *testing.T) {
 		{"DELETE", "/v1/policies/p/overrides?key=vip", "",
 			`"action":"override-delete","policy":"p","override":"vip","result":"done"`},
 		{"POST", "/v1/reset", `{"policy":"p","key":"k"}`, `"action":"reset","policy":"p","key":"k","result":"done"`},
+		{"POST", "/v1/usage", `{"policy":"p","usage":[{"key":"k","used":1}]}`,
+			`"action":"usage-import","policy":"p","rows":1,"result":"done"`},
 		{"POST", "/v1/reset", `{"policy":"none","key":"k"}`,
 			`"action":"reset","policy":"none","key":"k","result":"not_applied"`},
 		{"DELETE", "/v1/policies/p?reason=old", "",

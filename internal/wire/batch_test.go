@@ -39,7 +39,7 @@ func randomBatch(r *rand.Rand) (*Batch, []Op) {
 		}
 		if op.Kind == Sync {
 			op.Instance = r.Uint64()
-		} else if op.Kind >= Reserve {
+		} else if op.Kind.MakesHold() || op.Kind.ActsOnHold() {
 			op.Hold = &HoldArgs{ID: NewHoldID(op.Key, [14]byte{byte(r.Uint32()), 13: byte(r.Uint32())})}
 			if op.Kind.setsTTL() {
 				op.Hold.TTLMS = 1 + r.Int64N(api.MaxTTL)
@@ -54,6 +54,7 @@ func randomBatch(r *rand.Rand) (*Batch, []Op) {
 			op.MaxWaitMS = 1 + r.Int64N(api.MaxWait)
 		}
 		op.Overdraw = op.Kind == Take && op.MaxWaitMS == 0 && r.IntN(3) == 0
+		op.WantsUsed = op.Kind == Peek && r.IntN(2) == 0
 		if op.Kind.allowsCosts() && r.IntN(3) == 0 {
 			op.Costs = NewCosts(map[string]int64{"in": r.Int64N(api.MaxCost), "out": 0})
 		}
