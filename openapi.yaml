@@ -275,10 +275,9 @@ paths:
         - {name: limit, in: query, description: "number of rows; by default 1000 in JSON, and all in CSV", schema: {type: integer, minimum: 1, maximum: 100000}}
       responses:
         "200":
-          description: "The rows. In JSON, the largest share of a limit comes first"
+          description: "The rows, with the largest share of a limit first. With Accept: text/csv, all rows as CSV in any order"
           content:
             application/json: {schema: {$ref: "#/components/schemas/UsageList"}}
-            text/csv: {schema: {type: string}}
         default: {$ref: "#/components/responses/Problem"}
     post:
       operationId: usage-import
