@@ -3,6 +3,7 @@
 //
 //	make scale
 //	make scale SCALE="-buckets 2000000 -load 30s"
+//	make scale SCALE="-buckets 3000000 -usage"
 //
 // It starts three nodes with default settings on this machine. They share it with the load generator, so separate
 // machines are faster.
@@ -36,6 +37,7 @@ var (
 	buckets  = flag.Int("buckets", 10_000_000, "`number` of buckets")
 	shards   = flag.Int("shards", 3, "`number` of shards")
 	duration = flag.Duration("load", 90*time.Second, "`duration` of the load")
+	usage    = flag.Bool("usage", false, "use a monthly limit with keep, and measure listings of usage instead")
 )
 
 // policy's buckets don't refill during the run, so nodes don't drop them.
@@ -73,15 +75,21 @@ func run(ctx context.Context) error {
 	}
 	defer c.Close()
 
-	for _, step := range []struct {
+	type step struct {
 		name string
 		run  func() error
-	}{
+	}
+	steps := []step{
 		{"fill", func() error { return fill(ctx, c) }},
 		{"load", func() error { return measureLoad(ctx, c) }},
 		{"restart one node", func() error { return restart(ctx, nodes[0]) }},
 		{"kill and start all nodes", func() error { nodes.Kill(); return nodes.Start(ctx) }},
-	} {
+	}
+	if *usage {
+		policy.Limits = []api.Limit{{Algorithm: api.AlgorithmFixedWindow, Rate: 1_000_000, Per: api.Month, Keep: 12}}
+		steps = append(steps[:1], step{"list usage", func() error { return measureUsage(ctx, c, nodes[0]) }})
+	}
+	for _, step := range steps {
 		fmt.Println(step.name)
 		start := time.Now()
 		if err := cmp.Or(step.run(), ctx.Err()); err != nil {
@@ -141,18 +149,24 @@ func restart(ctx context.Context, n *process.Node) error {
 	return n.WaitReady(ctx)
 }
 
-// printUsage prints a node's resident memory, and how many snapshots it has written so far.
-func printUsage(n *process.Node) error {
+// memoryOf returns the sizes in a node's /proc/PID/status.
+func memoryOf(n *process.Node) (mib map[string]int, _ error) {
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.Proc.PID()))
-	if err != nil {
-		return err
-	}
-	mib := map[string]int{}
+	mib = map[string]int{}
 	for line := range strings.Lines(string(status)) {
 		if f := strings.Fields(line); len(f) == 3 {
 			kib, _ := strconv.Atoi(f[1])
 			mib[f[0]] = kib >> 10
 		}
+	}
+	return mib, err
+}
+
+// printUsage prints a node's resident memory, and how many snapshots it has written so far.
+func printUsage(n *process.Node) error {
+	mib, err := memoryOf(n)
+	if err != nil {
+		return err
 	}
 	snapshots := strings.Count(n.Log.Since(0), `msg="snapshot taken"`)
 	fmt.Printf("  %s uses %d MiB (heap %d, mapped files %d, maximum %d); snapshots so far: %d\n", n.ID,
