@@ -21,6 +21,9 @@ type DenialList struct {
 	// DeletedBefore is set if a node has deleted records that the query asks for.
 	DeletedBefore time.Time `json:"deleted_before,omitzero"`
 	Missing       []string  `json:"missing"` // nodes that did not respond, or keep no records
+	// Incomplete has one sentence for each reason why Denials may lack denials that the query asks for. It includes
+	// the reasons that the fields above give. If it is empty, the record is complete.
+	Incomplete []string `json:"incomplete,omitempty"`
 }
 
 // Denial summarizes a run of denials of one key by one limit, each within a minute of the previous one. Cost
@@ -61,7 +64,13 @@ type PolicyTraffic struct {
 type Counts struct {
 	Takes  uint64 `json:"takes"`
 	Denied uint64 `json:"denied"`
+	// Shadowed is the part of Denied that was allowed anyway, because enforcement was shadow.
+	Shadowed uint64 `json:"shadowed,omitempty"`
 }
 
 // Add adds other to c.
-func (c *Counts) Add(other Counts) { c.Takes, c.Denied = c.Takes+other.Takes, c.Denied+other.Denied }
+func (c *Counts) Add(other Counts) {
+	c.Takes += other.Takes
+	c.Denied += other.Denied
+	c.Shadowed += other.Shadowed
+}

@@ -111,7 +111,7 @@ func (r *Recorder) Answered(caller api.Caller, b *wire.Batch, encoded []byte) {
 	for i, c := range bySet {
 		// The name points into the reply, and a new series keeps its labels without copying them.
 		name := strings.Clone(displayName(reply.Sets[i].Policy))
-		sum := api.Counts{Denied: c.denied()}
+		sum := api.Counts{Denied: c.denied(), Shadowed: uint64(c[resultShadowed])}
 		for result, n := range c {
 			sum.Takes += uint64(n)
 			if n > 0 {

@@ -23,7 +23,7 @@ type Traffic struct {
 }
 
 // ring stores the counts for step n at index n%ringSize.
-type ring [ringSize]struct{ step, takes, denied uint32 }
+type ring [ringSize]struct{ step, takes, denied, shadowed uint32 }
 
 // stepOf numbers the step that contains t. The result is at least ringSize, so looking back never makes it
 // negative.
@@ -33,7 +33,7 @@ func stepOf(t time.Time) int64 { return max(ringSize, t.UnixNano()/int64(api.Tra
 func (r *ring) sum(last, n int64) (c api.Counts) {
 	for step := last - n + 1; step <= last; step++ {
 		if p := r[step%ringSize]; p.step == uint32(step) {
-			c.Add(api.Counts{Takes: uint64(p.takes), Denied: uint64(p.denied)})
+			c.Add(api.Counts{Takes: uint64(p.takes), Denied: uint64(p.denied), Shadowed: uint64(p.shadowed)})
 		}
 	}
 	return c
@@ -55,10 +55,11 @@ func (t *Traffic) add(now time.Time, policy string, c api.Counts) {
 	step := stepOf(now)
 	p := &r[step%ringSize]
 	if p.step != uint32(step) { // left over from an earlier lap
-		p.step, p.takes, p.denied = uint32(step), 0, 0
+		p.step, p.takes, p.denied, p.shadowed = uint32(step), 0, 0, 0
 	}
 	p.takes += uint32(c.Takes)
 	p.denied += uint32(c.Denied)
+	p.shadowed += uint32(c.Shadowed)
 }
 
 // forget removes a deleted policy.
