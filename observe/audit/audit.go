@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/util/safetext"
 )
 
 // Change describes what a request changes.
@@ -76,7 +77,7 @@ func (l *Log) Write(line Line) {
 	if l.w == nil {
 		return
 	}
-	enc := json.NewEncoder(l.w)
+	enc := json.NewEncoder(safetext.Writer{To: l.w})
 	enc.SetEscapeHTML(false)
 	if err := enc.Encode(line); err != nil {
 		l.errors.Inc()

@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/internal/util/safetext"
 )
 
 // App is one run of the program.
@@ -24,8 +25,8 @@ type App struct {
 	globals
 
 	Stdin     io.Reader
-	Stdout    io.Writer // for results
-	Stderr    io.Writer // for everything else
+	Stdout    io.Writer // for results; it can carry data, so only [App.Print] and [WriteTable] escape text
+	Stderr    io.Writer // for everything else; escapes text after [App.Install]
 	LookupEnv func(string) (string, bool)
 	CacheDir  string // if empty, addresses are not cached
 
@@ -34,6 +35,7 @@ type App struct {
 
 // Install adds the global flags, help, completion and usage errors to a complete tree of commands.
 func (a *App) Install(root *cobra.Command) {
+	a.Stderr = safetext.Writer{To: a.Stderr}
 	root.SetIn(a.Stdin)
 	root.SetOut(a.Stdout)
 	root.SetErr(a.Stderr)

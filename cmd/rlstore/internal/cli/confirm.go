@@ -9,6 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
+
+	"github.com/rlstore/rlstore/internal/util/safetext"
 )
 
 // Confirmation is the --yes flag of destructive commands.
@@ -46,6 +48,9 @@ func IsTerminal(stream any) bool { return term.IsTerminal(Descriptor(stream)) }
 
 // Descriptor returns the file descriptor of a reader or writer, or -1 if it is not a file.
 func Descriptor(stream any) int {
+	if w, ok := stream.(safetext.Writer); ok {
+		stream = w.To
+	}
 	if f, ok := stream.(*os.File); ok {
 		return int(f.Fd())
 	}

@@ -5,22 +5,24 @@ import (
 	"fmt"
 	"io"
 	"text/tabwriter"
+
+	"github.com/rlstore/rlstore/internal/util/safetext"
 )
 
 // Print writes v as a JSON object, or calls table, depending on --output.
 func (a *App) Print(v any, table func(w io.Writer)) error {
 	if a.WantsJSON() {
-		enc := json.NewEncoder(a.Stdout)
+		enc := json.NewEncoder(safetext.Writer{To: a.Stdout})
 		enc.SetEscapeHTML(false)
 		return enc.Encode(v)
 	}
 	return WriteTable(a.Stdout, table)
 }
 
-// WriteTable calls table, and aligns the rows that it writes.
+// WriteTable calls table, and aligns the rows that it writes. It escapes characters that would garble them.
 func WriteTable(w io.Writer, table func(w io.Writer)) error {
 	aligned := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	table(aligned)
+	table(safetext.Writer{To: aligned})
 	return aligned.Flush()
 }
 
@@ -30,7 +32,7 @@ func WriteRow(w io.Writer, cells ...any) {
 		if i > 0 {
 			fmt.Fprint(w, "\t")
 		}
-		fmt.Fprint(w, c)
+		fmt.Fprint(w, safetext.Line(fmt.Sprint(c)))
 	}
 	fmt.Fprintln(w)
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/util/safetext"
 )
 
 func newList(a *cli.App) *cobra.Command {
@@ -77,7 +78,7 @@ func newGet(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			_, err = a.Stdout.Write(doc)
+			_, err = safetext.Writer{To: a.Stdout}.Write(doc)
 			return err
 		}),
 	}
@@ -103,6 +104,9 @@ func policyYAML(p api.Policy) ([]byte, error) {
 // limits take a single line.
 func setYAMLStyle(n *yaml.Node, depth int) {
 	n.Style = 0
+	if safetext.Line(n.Value) != n.Value { // escapes work only in double quotes
+		n.Style = yaml.DoubleQuotedStyle
+	}
 	if n.Kind == yaml.MappingNode && depth > 1 {
 		n.Style = yaml.FlowStyle
 	}

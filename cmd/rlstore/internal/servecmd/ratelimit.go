@@ -8,7 +8,6 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
-	"unicode"
 
 	"github.com/spf13/cobra"
 
@@ -74,12 +73,7 @@ func checkRules(a *cli.App) error {
 		fmt.Fprintln(a.Stdout, "The rules have no errors or warnings.")
 		return nil
 	}
-	return errors.New(strings.Map(func(r rune) rune { // the files must not control the terminal
-		if r != '\n' && !unicode.IsPrint(r) {
-			return unicode.ReplacementChar
-		}
-		return r
-	}, strings.Join(problems, "\n")))
+	return errors.New(strings.Join(problems, "\n"))
 }
 
 func runRatelimit(cmd *cobra.Command, a *cli.App) error {
