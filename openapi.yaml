@@ -334,6 +334,7 @@ paths:
       parameters:
         - {name: by, in: query, description: "rank by what was denied or by what was taken", schema: {enum: [denied, taken], default: denied}}
         - {name: n, in: query, description: "number of keys and callers to list", schema: {type: integer, minimum: 1, maximum: 1000, default: 20}}
+        - {name: policy, in: query, description: "only the keys of this policy, and no callers", schema: {type: string}}
         - {name: node, in: query, description: "local includes only this node's counts", schema: {enum: [local]}}
       responses:
         "200":
@@ -1838,6 +1839,7 @@ components:
         unrecorded: {type: integer, description: "denials that were only counted, because there were too many or a write failed"}
         deleted_before: {type: string, format: date-time, description: "set if older records were deleted"}
         missing: {type: array, items: {type: string}, description: "nodes that did not respond or don't keep records"}
+        incomplete: {type: array, items: {type: string}, description: "a sentence for each reason why denials may be missing; absent if there is none"}
     DenialRecord:
       description: "Repeated denials of a key; cost, limit, remaining and commit describe the first"
       type: object
@@ -1873,6 +1875,7 @@ components:
       properties:
         takes: {type: integer}
         denied: {type: integer}
+        shadowed: {type: integer, description: "the part of denied that shadow enforcement allowed; absent if 0"}
     Format:
       description: "The version of log entries, snapshots and messages between nodes"
       type: object

@@ -2,9 +2,12 @@ package client
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -27,6 +30,22 @@ func (c *Client) Top(ctx context.Context, by string, n int) (api.Top, error) {
 	req.Query.Set("by", by)
 	req.Query.Set("n", strconv.Itoa(n))
 	return sendAndDecode[api.Top](ctx, c, req)
+}
+
+// PolicyTop is like [Client.Top], but ranks the keys of one policy and its anonymous part. It returns no callers.
+func (c *Client) PolicyTop(ctx context.Context, policy, by string, n int) (api.Top, error) {
+	req := newJSONRequest(http.MethodGet, "/v1/top")
+	req.Query = url.Values{"policy": {policy}, "by": {by}, "n": {strconv.Itoa(n)}}
+	top, err := sendAndDecode[api.Top](ctx, c, req)
+	isOther := func(k api.TopKey) bool { return k.Policy != policy && k.Policy != api.Anonymous(policy) }
+	isRefused := errors.Is(err, ErrInvalidRequest) && strings.Contains(err.Error(), "unknown query parameter")
+	if isRefused || slices.ContainsFunc(top.Keys, isOther) { // an older node, which can't filter
+		top, err = c.Top(ctx, by, api.MaxTop)
+		top.Keys = slices.DeleteFunc(top.Keys, isOther)
+		top.Keys = top.Keys[:min(n, len(top.Keys))]
+	}
+	top.Callers = top.Callers[:0]
+	return top, err
 }
 
 // Denials searches the denials that all nodes have recorded.

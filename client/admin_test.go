@@ -35,6 +35,25 @@ func TestOverridesReadsAllPages(t *testing.T) {
 	}
 }
 
+func TestPolicyTopWorksWithAnOlderNode(t *testing.T) {
+	for _, refuses := range []bool{false, true} {
+		c := scriptedClient(t, func(r *http.Request) any {
+			if refuses && r.URL.Query().Has("policy") {
+				return api.NewProblem(api.InvalidRequest, `unknown query parameter "policy"; use by, n or node`)
+			}
+			keys := []api.TopKey{{Policy: "llm"}, {Policy: "api", Key: "first"}, {Policy: "api"}}
+			if r.URL.Query().Get("n") == "1" {
+				keys = keys[:1]
+			}
+			return api.Top{Keys: keys}
+		})
+		top, err := c.PolicyTop(t.Context(), "api", api.TopTaken, 1)
+		if err != nil || len(top.Keys) != 1 || top.Keys[0].Key != "first" {
+			t.Errorf("refuses=%v: got %+v, %v; want the first key of api", refuses, top.Keys, err)
+		}
+	}
+}
+
 func TestAdminCallsSendTheRightRequests(t *testing.T) {
 	var last string
 	c := scriptedClient(t, func(r *http.Request) any {
@@ -61,6 +80,7 @@ func TestAdminCallsSendTheRightRequests(t *testing.T) {
 		c.SetEnforcement(ctx, api.EnforcementShadow, who, why, client.IfMatch(7)))
 	sends(`GET /v1/policies/p/revisions  `)(c.Revisions(ctx, "p"))
 	sends(`GET /v1/cluster/enforcement  `)(c.Enforcement(ctx))
+	sends(`GET /v1/top?by=taken&n=3&policy=api  `)(c.PolicyTop(ctx, "api", api.TopTaken, 3))
 	sends(`GET /v1/top?by=taken&n=3  `)(c.Top(ctx, api.TopTaken, 3))
 	sends(`POST /v1/explain  {"policy":"p","key":"k","cost":2}`)(c.Explain(ctx, "p", "k", 2))
 }
@@ -101,6 +121,7 @@ func TestNodesAcceptEachCallWithAllItsOptions(t *testing.T) {
 	}
 	denials := api.DenialQuery{Key: "k", Policy: "api", Since: time.Unix(1, 0), Until: time.Now(), Limit: 1}
 	must(c.Denials(ctx, denials))
+	must(c.PolicyTop(ctx, "api", api.TopTaken, 3))
 	must(c.Top(ctx, api.TopTaken, 3))
 	must(c.Explain(ctx, "api", "k", 1, client.Anonymous()))
 	must(c.PutPolicy(ctx, api.Policy{Name: "api", Limits: limits}, options()...))

@@ -2,6 +2,7 @@ package clustertest
 
 import (
 	"encoding/json"
+	"fmt"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -57,8 +58,10 @@ func TestANodeIsReplacedUnderLoad(t *testing.T) {
 	l.waitForAnswers(t, 20)
 
 	gone := c.leader(t, 1)
+	wantDenialGaps(t, gone, "1h")
 	c.removeNode(t, gone)
 	wantRemoved(t, gone, p, keys[0])
+	wantDenialGaps(t, c.nodes[0], "1h", "removed or replaced, which happened to "+gone.ID)
 	l.waitForAnswers(t, 100)
 	if _, err := c.nodes[1].remove(gone.ID); err != nil {
 		t.Errorf("removing the node again: %v, want no error", err)
@@ -69,9 +72,24 @@ func TestANodeIsReplacedUnderLoad(t *testing.T) {
 	l.waitForAnswers(t, 100)
 	l.finish(t)
 	c.checkCharges(t, h, p, keys...)
+	wantDenialGaps(t, c.nodes[2], "1h", gone.ID)
+	wantDenialGaps(t, c.nodes[2], "1ms")
 
 	wantUnsafeRemovalRefused(t, c)
 	c.waitBalanced(t)
+}
+
+// wantDenialGaps waits until a search gives one reason for being incomplete for each text in want.
+func wantDenialGaps(t *testing.T, n *node, since string, want ...string) {
+	t.Helper()
+	testutil.EventuallyOK(t, "a search for denials names its gaps", func() error {
+		var list api.DenialList
+		err := n.call("GET", "/v1/denials?since="+since, nil, &list)
+		if err == nil && !slices.EqualFunc(list.Incomplete, want, strings.Contains) {
+			return fmt.Errorf("got %q, want %q", list.Incomplete, want)
+		}
+		return err
+	})
 }
 
 // remove asks n to remove the member with this id, and returns the cluster without it.

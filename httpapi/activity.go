@@ -11,8 +11,8 @@ import (
 
 // Activity says what the nodes have decided recently. [activity.Cluster] documents the methods.
 type Activity interface {
-	Top(ctx context.Context, by string, n int) api.Top
-	LocalTop(by string, n int) api.Top
+	Top(ctx context.Context, by string, n int, policy string, namespaces []string) api.Top
+	LocalTop(by string, n int, policy string, namespaces []string) api.Top
 	Traffic(ctx context.Context, policy string, namespaces []string) api.Traffic
 	Denials(ctx context.Context, filter api.DenialQuery, namespaces []string) api.DenialList
 }
@@ -46,24 +46,27 @@ func (h *Handler) getTop(w http.ResponseWriter, r *request) error {
 	q := &r.query
 	by := cmp.Or(q.choice("by", api.TopDenied, api.TopTaken), api.TopDenied)
 	n, node := q.count("n", defaultTop, api.MaxTop), q.choice("node", "local")
+	policy := q.policy(r)
 	if q.err != nil {
 		return q.err
 	}
-	// Other teams' keys may fill the list, so fetch the maximum before filtering.
+	// Other callers may fill the list, so fetch the maximum before filtering.
 	fetch := n
 	if !r.SeesAll() {
 		fetch = api.MaxTop
 	}
 	var top api.Top
 	if node == "local" {
-		top = h.Activity.LocalTop(by, fetch)
+		top = h.Activity.LocalTop(by, fetch, policy, r.Namespaces())
 	} else {
-		top = h.Activity.Top(r.Context(), by, fetch)
+		top = h.Activity.Top(r.Context(), by, fetch, policy, r.Namespaces())
 	}
 	if !r.SeesAll() {
-		top.Keys = slices.DeleteFunc(top.Keys, func(k api.TopKey) bool { return !r.Sees(k.Policy) })
 		top.Keys = top.Keys[:min(n, len(top.Keys))]
 		top.Callers = slices.DeleteFunc(top.Callers, func(c api.TopCaller) bool { return c.Caller != r.Caller() })
+	}
+	if policy != "" { // callers are not counted by policy
+		top.Callers = []api.TopCaller{}
 	}
 	return respondOK(w, top)
 }

@@ -27,6 +27,22 @@ func TestTopRanksKeysAndCallers(t *testing.T) {
 		"callers":[{"address":"127.0.0.1","denied":1,"rejected":0}],"nodes":["n1"],"missing":[]}`)
 }
 
+func TestTopRanksWithinAPolicyThatTheCallerMaySee(t *testing.T) {
+	node := newAuthNode(t)
+	tenant := node.createToken("tenant", api.RoleWrite, "team")
+	node.post("/v1/take", `{"policy":"two","key":"heavy","cost":6}`, rootAuth)
+	node.post("/v1/take", `{"policy":"team/api","key":"k"}`, tenant)
+	for query, token := range map[string]string{
+		"&policy=team/api": rootAuth, "&policy=team/api&node=local": rootAuth, "": tenant, "&node=local": tenant,
+	} {
+		top := decodeInto[api.Top](t, node.get("/v1/top?by=taken&n=1"+query, token))
+		if len(top.Keys) != 1 || top.Keys[0].Key != "k" {
+			t.Errorf("%q: got %+v, want the key k", query, top.Keys)
+		}
+	}
+	wantProblem(t, node.get("/v1/top?policy=two", tenant), api.Forbidden, "namespaces")
+}
+
 func TestATenantSeesNoOtherCallers(t *testing.T) {
 	node := newAuthNode(t)
 	tenant := node.createToken("tenant", api.RoleWrite, "team")

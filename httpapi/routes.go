@@ -94,7 +94,7 @@ var boundedRoutes = []Route{
 	route("auth-put", "PUT /v1/auth", admin, clusterWide, (*Handler).putAuth),
 
 	route("usage-import", "POST /v1/usage", write, namespaced, (*Handler).importUsage),
-	route("top", "GET /v1/top?by&n&node", read, namespaced, (*Handler).getTop),
+	route("top", "GET /v1/top?by&n&node&policy", read, namespaced, (*Handler).getTop),
 	route("traffic", "GET /v1/traffic?policy", read, namespaced, (*Handler).getTraffic),
 	route("denials", "GET /v1/denials?key&policy&since&until&limit", read, namespaced, (*Handler).searchDenials),
 }

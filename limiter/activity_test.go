@@ -9,9 +9,13 @@ import (
 	"github.com/rlstore/rlstore/observe/activity"
 )
 
+func anyPolicy(string) bool { return true }
+
 // top merges the counts of all nodes.
 func (c *fakeCluster) top(by string, n int) api.Top {
-	parts := map[string]activity.TopPart{"n1": c.n1.recorder.Top(by), "n2": c.n2.recorder.Top(by)}
+	parts := map[string]activity.TopPart{
+		"n1": c.n1.recorder.Top(by, anyPolicy), "n2": c.n2.recorder.Top(by, anyPolicy),
+	}
 	return activity.MergeTop(by, n, parts)
 }
 
@@ -34,7 +38,7 @@ func TestTopCountsTakesOnTheLeader(t *testing.T) {
 	wantList(t, "most taken", c.top(api.TopTaken, 20).Keys, allowed, denied)
 	wantList(t, "the first of those", c.top(api.TopTaken, 1).Keys, allowed)
 	wantList(t, "nodes", c.top(api.TopTaken, 1).Nodes, "n1", "n2")
-	wantList(t, "counted by the node that forwarded", c.n2.recorder.Top(api.TopTaken).Keys)
+	wantList(t, "counted by the node that forwarded", c.n2.recorder.Top(api.TopTaken, anyPolicy).Keys)
 }
 
 // Each request is counted once, by the node that got it.

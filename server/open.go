@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
@@ -170,14 +171,29 @@ func (b *builder) closeAll() {
 	}
 }
 
-func (b *builder) addLimiter() {
+// openDenials opens the record of denials, unless it is switched off. Takes work without it, so it can't fail.
+func (b *builder) openDenials() {
+	dir := filepath.Join(b.cfg.DataDir, "denials")
+	var err error
 	if size, _ := b.cfg.DenialsBytes(); size > 0 {
-		b.denials = denials.NewLog(filepath.Join(b.cfg.DataDir, "denials"), int64(size))
+		b.denials = denials.NewLog(dir, int64(size))
+		err = b.denials.Open(time.Now(), b.node.Cluster().ClusterID == "")
+	} else {
+		err = denials.MarkOff(dir)
 	}
+	if err != nil {
+		b.log.Warn("could not write the record of denials; takes are not affected", "error", err)
+	}
+}
+
+func (b *builder) addLimiter() {
+	b.openDenials()
 	b.recorder = activity.NewRecorder(activity.Config{
 		LimitSet: catalog{b.node}.LimitSet, Registerer: b.registry, Denials: b.denials,
 	})
-	b.activity = &activity.Cluster{NodeID: b.node.Name(), Recorder: b.recorder, QueryPeers: b.node.QueryPeers}
+	b.activity = &activity.Cluster{
+		NodeID: b.node.Name(), Recorder: b.recorder, QueryPeers: b.node.QueryPeers, RemovedMembers: b.removedMembers,
+	}
 	b.limiter = limiter.New(limiter.Config{
 		Catalog: catalog{b.node}, Shards: nodeShards{b.node.Groups()},
 		AllowInline: b.cfg.AllowInlineLimits, Logger: b.log, Registerer: b.registry, Recorder: b.recorder,

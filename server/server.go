@@ -154,7 +154,7 @@ func (s *Server) Run(ctx context.Context) error {
 		background.Go(func() { s.certs.Run(running) })
 	}
 	if s.denials != nil {
-		background.Go(func() { s.denials.Run(running, s.node.DiskLow, s.log) })
+		background.Go(func() { s.denials.Run(running, s.node.DiskLow, s.removedMembers, s.log) })
 	}
 	var redis sync.WaitGroup
 	if s.redis != nil {
@@ -248,6 +248,8 @@ func (s *Server) awaitReady(ctx context.Context) error {
 		return !slices.ContainsFunc(s.node.ReadinessChecks(), fails)
 	})
 }
+
+func (s *Server) removedMembers() []string { return s.node.CatalogView().RemovedMembers }
 
 // publish passes an event to the parts that need it.
 func (s *Server) publish(e api.Event) {

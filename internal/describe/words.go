@@ -123,12 +123,24 @@ func Event(e api.Event) (what string) {
 
 // DenialGaps says what a search for denials may have missed.
 func DenialGaps(l api.DenialList) (list []string) {
-	if len(l.Missing) > 0 {
-		list = append(list, fmt.Sprintf("Incomplete: there are no records from %s.", And(l.Missing)))
+	reasons := l.Incomplete
+	if len(reasons) == 0 { // older versions set only the other fields
+		if len(l.Missing) > 0 {
+			reasons = []string{fmt.Sprintf("There are no records from %s.", And(l.Missing))}
+		}
+		reasons = append(reasons, DroppedDenials(l)...)
 	}
+	for _, reason := range reasons {
+		list = append(list, "Incomplete: "+reason)
+	}
+	return list
+}
+
+// DroppedDenials says which denials the nodes have dropped to stay within their limits.
+func DroppedDenials(l api.DenialList) (list []string) {
 	if l.Unrecorded > 0 {
 		list = append(list, fmt.Sprintf(
-			"Incomplete: during floods or disk errors, %d denials were counted but not recorded.", l.Unrecorded))
+			"During floods or disk errors, %d denials were counted but not recorded.", l.Unrecorded))
 	}
 	if !l.DeletedBefore.IsZero() {
 		list = append(list, fmt.Sprintf("Records before %s UTC were deleted to make room; see --denials-size.",

@@ -4,12 +4,12 @@ import (
 	"context"
 	"encoding/json"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/access"
-	"github.com/rlstore/rlstore/observe/activity/denials"
 )
 
 // How long to wait for each node's answer. Denials take longer, because the node searches its disk.
@@ -25,19 +25,28 @@ type Cluster struct {
 	// QueryPeers passes a query to [Cluster.Answer] on all other nodes. It returns their answers by node id, and the
 	// nodes that didn't answer. It is nil if there are no other nodes.
 	QueryPeers func(ctx context.Context, query any) (answers map[string]json.RawMessage, missing []string)
+	// RemovedMembers returns the member ids of the nodes that were removed from the cluster. It can be nil.
+	RemovedMembers func() []string
 }
 
-// Top returns the n busiest keys and callers. by is [api.TopDenied] or [api.TopTaken].
-func (c *Cluster) Top(ctx context.Context, by string, n int) api.Top {
-	parts, missing := askAll[TopPart](ctx, c, queryTimeout, query{Top: by})
+// Top returns the n busiest keys and callers. by is [api.TopDenied] or [api.TopTaken]. policy and namespaces restrict
+// the keys, unless they are empty.
+func (c *Cluster) Top(ctx context.Context, by string, n int, policy string, namespaces []string) api.Top {
+	q := query{Top: by, Policy: policy, Namespaces: namespaces}
+	parts, missing := askAll[TopPart](ctx, c, queryTimeout, q)
+	for node, part := range parts { // older versions answer with the keys of all policies
+		part.Keys = slices.DeleteFunc(part.Keys, func(k api.TopKey) bool { return !q.matchesPart(k.Policy) })
+		parts[node] = part
+	}
 	top := MergeTop(by, n, parts)
 	top.Missing = missing
 	return top
 }
 
 // LocalTop is like Top, but only for this node.
-func (c *Cluster) LocalTop(by string, n int) api.Top {
-	return MergeTop(by, n, map[string]TopPart{c.NodeID: c.Recorder.Top(by)})
+func (c *Cluster) LocalTop(by string, n int, policy string, namespaces []string) api.Top {
+	q := query{Policy: policy, Namespaces: namespaces}
+	return MergeTop(by, n, map[string]TopPart{c.NodeID: c.Recorder.Top(by, q.matchesPart)})
 }
 
 // Traffic returns the takes of the last hour. policy and namespaces restrict the result, unless they are empty.
@@ -49,16 +58,6 @@ func (c *Cluster) Traffic(ctx context.Context, policy string, namespaces []strin
 	return traffic
 }
 
-// Denials returns the newest denials that match filter. If namespaces is not empty, the result is limited to those
-// namespaces.
-func (c *Cluster) Denials(ctx context.Context, filter api.DenialQuery, namespaces []string) api.DenialList {
-	q := query{Denials: &filter, Policy: filter.Policy, Namespaces: namespaces}
-	parts, missing := askAll[api.DenialList](ctx, c, denialsTimeout, q)
-	list := denials.Merge(filter.Limit, maps.Values(parts))
-	list.Missing = missing
-	return list
-}
-
 // query asks a node for its own activity. Exactly one of the first three fields is set.
 type query struct {
 	Top     string           `json:"top,omitempty"` // what to rank by
@@ -67,10 +66,18 @@ type query struct {
 
 	Policy     string   `json:"policy,omitempty"`
 	Namespaces []string `json:"namespaces,omitempty"` // of the caller's token
+	// AcceptsOff says that the sender knows [denialsPart.Off]. Older versions expect an error instead.
+	AcceptsOff bool `json:"accepts_off,omitempty"`
 }
 
 func (q *query) matches(policy string) bool {
 	return (q.Policy == "" || q.Policy == policy) && access.Sees(&api.Token{Namespaces: q.Namespaces}, policy)
+}
+
+// matchesPart is like matches, but a policy includes its anonymous part.
+func (q *query) matchesPart(name string) bool {
+	policy, _ := api.CutAnonymous(name)
+	return q.matches(policy) || q.matches(name)
 }
 
 // Answer answers a query from another node.
@@ -79,17 +86,17 @@ func (c *Cluster) Answer(ctx context.Context, request json.RawMessage) (any, err
 	if err := json.Unmarshal(request, &q); err != nil {
 		return nil, err
 	}
-	return c.Recorder.answer(ctx, q)
+	return c.answer(ctx, q)
 }
 
-func (r *Recorder) answer(ctx context.Context, q query) (any, error) {
+func (c *Cluster) answer(ctx context.Context, q query) (any, error) {
 	switch {
 	case q.Top != "":
-		return r.Top(q.Top), nil
+		return c.Recorder.Top(q.Top, q.matchesPart), nil
 	case q.Traffic:
-		return r.Traffic.Read(time.Now(), q.matches), nil
-	case q.Denials != nil && r.denials != nil:
-		return r.denials.Search(ctx, *q.Denials, q.matches)
+		return c.Recorder.Traffic.Read(time.Now(), q.matches), nil
+	case q.Denials != nil && (c.Recorder.denials != nil || q.AcceptsOff):
+		return c.localDenials(ctx, q)
 	}
 	return nil, api.NewProblem(api.NotFound, "this node keeps no such records")
 }
@@ -106,7 +113,7 @@ func askAll[T any](ctx context.Context, c *Cluster, timeout time.Duration, q que
 		peers.Go(func() { answers, unanswered = c.QueryPeers(ctx, q) })
 	}
 	parts, missing := map[string]T{}, []string{}
-	if own, err := c.Recorder.answer(ctx, q); err == nil {
+	if own, err := c.answer(ctx, q); err == nil {
 		parts[c.NodeID] = own.(T)
 	} else {
 		missing = append(missing, c.NodeID)

@@ -12,7 +12,7 @@ func TestMessagesBetweenNodesNeverChange(t *testing.T) {
 	const at = `"2026-01-01T00:00:00Z"`
 	testutil.KeepsJSON[query](t, `{"top": "denied",
 		"denials": {"Key": "k", "Policy": "api", "Since": `+at+`, "Until": `+at+`, "Limit": 10},
-		"traffic": true, "policy": "api", "namespaces": ["shop"]}`)
+		"traffic": true, "policy": "api", "namespaces": ["shop"], "accepts_off": true}`)
 	testutil.KeepsJSON[TopPart](t, `{"one_in": 2, "floor": 3,
 		"keys": [{"policy": "api", "key": "k", "taken": 9, "denied": 4, "error_bound": 1, "unit": "tokens"}],
 		"callers": [{"token": "ci", "address": "10.0.0.1", "takes_per_second": 1.5, "denied": 4, "rejected": 5}]}`)
@@ -20,8 +20,9 @@ func TestMessagesBetweenNodesNeverChange(t *testing.T) {
 		"policies": {"api": {"now": {"takes": 9, "denied": 4, "shadowed": 1},
 			"hour_ago": {"takes": 2, "denied": 1, "shadowed": 1}}},
 		"missing": ["n2"]}`)
-	testutil.KeepsJSON[api.DenialList](t, `{"denials": [{"first": `+at+`, "last": `+at+`, "count": 2,
+	testutil.KeepsJSON[denialsPart](t, `{"denials": [{"first": `+at+`, "last": `+at+`, "count": 2,
 			"policy": "api", "key": "k", "limit_name": "l", "shadowed": true, "cost": 3, "limit": 10, "remaining": 1,
 			"commit": {"shard": 1, "index": 7, "offset": 2, "time_ns": 1000}}],
-		"unrecorded": 5, "deleted_before": `+at+`, "missing": ["n2"], "incomplete": ["Why."]}`)
+		"unrecorded": 5, "deleted_before": `+at+`, "missing": ["n2"], "incomplete": ["Why."],
+		"off": true, "removed": {"n3#01234567": `+at+`}}`)
 }

@@ -158,9 +158,10 @@ func (r *Recorder) Committed(b *wire.Batch, sets []*policy.Set, reply []byte) {
 	r.soft.observe(now, b, sets, reply)
 }
 
-// Top returns this node's busiest keys and callers. by is [api.TopDenied] or [api.TopTaken].
-func (r *Recorder) Top(by string) TopPart {
-	p := r.top.read(r.elapsed(), by)
+// Top returns this node's busiest callers, and its busiest keys in the policies that match. by is [api.TopDenied] or
+// [api.TopTaken].
+func (r *Recorder) Top(by string, match func(policy string) bool) TopPart {
+	p := r.top.read(r.elapsed(), by, match)
 	for i, k := range p.Keys {
 		if set, ok := r.policy(k.Policy); ok {
 			p.Keys[i].Unit = set.ForKey(k.Key).UsageLimit().Unit

@@ -25,7 +25,7 @@ const (
 
 type counts [kinds]uint64
 
-// sketchKey is a policy and a key, or a caller's token and address.
+// sketchKey is a bucket's key, or a caller's token and address.
 type sketchKey [2]string
 
 // sketch finds the keys with the highest counts in bounded memory, like the algorithm of Misra and Gries. It counts
@@ -53,7 +53,7 @@ func (s *sketch) add(key sketchKey, n counts) {
 		case 0:
 			s.counters = map[sketchKey]*counter{}
 		case sketchKeys:
-			s.evict()
+			s.evict(topKeys)
 		}
 		c = &counter{missed: s.floor}
 		s.counters[sketchKey{strings.Clone(key[0]), strings.Clone(key[1])}] = c
@@ -63,18 +63,33 @@ func (s *sketch) add(key sketchKey, n counts) {
 	}
 }
 
-// evict raises the floor until at most topKeys of each kind are above it, and deletes the other keys.
-func (s *sketch) evict() {
+// evict keeps the n highest keys of each kind, and raises the floor to cover the others. The sketch must have more than
+// n keys.
+func (s *sketch) evict(n int) {
+	var ties [kinds]int // how many keys at the floor may stay, so that equal counts don't empty the sketch
+	counters := slices.AppendSeq(make([]*counter, 0, len(s.counters)), maps.Values(s.counters))
+	bounds := make([]uint64, len(counters))
 	for kind := range kinds {
-		bounds := make([]uint64, 0, len(s.counters))
-		for _, c := range s.counters {
-			bounds = append(bounds, c.atMost(kind))
+		for i, c := range counters {
+			bounds[i] = c.atMost(kind)
 		}
 		slices.Sort(bounds)
-		s.floor[kind] = max(s.floor[kind], bounds[len(bounds)-topKeys-1])
+		s.floor[kind] = max(s.floor[kind], bounds[len(bounds)-n-1])
+		firstAbove, _ := slices.BinarySearch(bounds, s.floor[kind]+1)
+		ties[kind] = n - (len(bounds) - firstAbove)
 	}
 	maps.DeleteFunc(s.counters, func(_ sketchKey, c *counter) bool {
-		return c.atMost(taken) <= s.floor[taken] && c.atMost(denied) <= s.floor[denied] &&
-			c.atMost(rejected) <= s.floor[rejected]
+		for kind := range kinds {
+			if c.atMost(kind) > s.floor[kind] {
+				return false
+			}
+		}
+		for kind := range kinds {
+			if c.atMost(kind) == s.floor[kind] && c.seen[kind] > 0 && ties[kind] > 0 {
+				ties[kind]--
+				return false
+			}
+		}
+		return true
 	})
 }

@@ -25,11 +25,11 @@ func TestTopKeepsItsBounds(t *testing.T) {
 		exact[d.Key] = counts{taken: exact[d.Key][taken] + d.Taken, denied: exact[d.Key][denied] + d.Denied}
 		total = counts{taken: total[taken] + d.Taken, denied: total[denied] + d.Denied}
 	}
-	if n := len(top.current.buckets.counters); n > sketchKeys {
+	if n := top.current.buckets.keys; n > sketchKeys {
 		t.Fatalf("the sketch has %d keys, want at most %d", n, sketchKeys)
 	}
 	for by, kind := range map[string]int{api.TopTaken: taken, api.TopDenied: denied} {
-		part, listed := top.read(0, by), map[string]api.TopKey{}
+		part, listed := top.read(0, by, anyPolicy), map[string]api.TopKey{}
 		for _, k := range part.Keys {
 			listed[k.Key] = k
 		}

@@ -31,7 +31,10 @@ type top struct {
 }
 
 // period holds the counts of one topPeriod.
-type period struct{ buckets, callers sketch }
+type period struct {
+	buckets policySketches
+	callers sketch
+}
 
 // newTop returns an empty top. Its methods take the time since the node started.
 func newTop() *top { return &top{oneIn: 1} }
@@ -49,7 +52,7 @@ func (t *top) addKeys(now time.Duration, ops int, decisions iter.Seq[api.TopKey]
 	weight := uint64(t.oneIn)
 	for d := range decisions {
 		n := counts{taken: min(d.Taken, maxCount/weight) * weight, denied: d.Denied * weight}
-		t.current.buckets.add(sketchKey{d.Policy, d.Key}, n)
+		t.current.buckets.add(d.Policy, d.Key, n)
 	}
 }
 
@@ -89,17 +92,32 @@ type TopPart struct {
 	Callers []api.TopCaller `json:"callers"` // of the requests that the node received
 }
 
-// read returns the counts. by is [api.TopDenied] or [api.TopTaken].
-func (t *top) read(now time.Duration, by string) TopPart {
+// read returns the counts of the policies that match, and of all callers. by is [api.TopDenied] or [api.TopTaken].
+func (t *top) read(now time.Duration, by string, match func(policy string) bool) TopPart {
 	t.mu.Lock()
 	t.advance(now)
 	covered := min(topPeriod+now-t.periodStart, max(now, time.Second)) // less if the node has just started
-	previous, current := t.previous.read(by, covered), t.current.read(by, covered)
+	previous, current := t.previous.readCallers(covered), t.current.readCallers(covered)
 	current.OneIn = t.oneIn
+	sketches := slices.Concat(t.previous.buckets.all, t.current.buckets.all)
 	t.mu.Unlock()
 
+	periods := map[string][]TopPart{} // by policy
+	for _, s := range sketches {
+		if match(s.policy) {
+			t.mu.Lock() // briefly, because takes need it
+			part := s.read(by)
+			t.mu.Unlock()
+			periods[s.policy] = append(periods[s.policy], part)
+		}
+	}
 	p := addParts(by, previous, current)
+	for _, parts := range periods {
+		sum := addParts(by, parts...)
+		p.Keys, p.Floor = append(p.Keys, sum.Keys...), max(p.Floor, sum.Floor)
+	}
 	p.Keys = slices.DeleteFunc(p.Keys, func(k api.TopKey) bool { return rank(k, by) == 0 })
+	sortKeys(p.Keys, by)
 	n := min(len(p.Keys), topKeys)
 	for _, k := range p.Keys[n:] {
 		p.Floor = max(p.Floor, rank(k, by)+k.ErrorBound)
@@ -109,18 +127,23 @@ func (t *top) read(now time.Duration, by string) TopPart {
 	return p
 }
 
-// read returns the counts of one period. covered is the length of both periods together, for the callers' rates.
-func (p *period) read(by string, covered time.Duration) TopPart {
+// read returns the counts of one policy in one period.
+func (s *policySketch) read(by string) TopPart {
 	kind := taken
 	if by == api.TopDenied {
 		kind = denied
 	}
-	part := TopPart{Floor: p.buckets.floor[kind]}
-	for key, c := range p.buckets.counters {
+	part := TopPart{Floor: s.floor[kind], Keys: make([]api.TopKey, 0, len(s.counters))}
+	for key, c := range s.counters {
 		part.Keys = append(part.Keys, api.TopKey{
-			Policy: key[0], Key: key[1], Taken: c.seen[taken], Denied: c.seen[denied], ErrorBound: c.missed[kind],
+			Policy: s.policy, Key: key[0], Taken: c.seen[taken], Denied: c.seen[denied], ErrorBound: c.missed[kind],
 		})
 	}
+	return part
+}
+
+// readCallers returns the callers of one period. covered is the length of both periods together, for their rates.
+func (p *period) readCallers(covered time.Duration) (part TopPart) {
 	for key, c := range p.callers.counters {
 		part.Callers = append(part.Callers, api.TopCaller{
 			Caller: api.Caller{Token: key[0], Address: key[1]},

@@ -55,9 +55,7 @@ func addParts(by string, parts ...TopPart) TopPart {
 	}
 	sum.Keys = slices.AppendSeq([]api.TopKey{}, maps.Values(keys))
 	sum.Callers = slices.AppendSeq([]api.TopCaller{}, maps.Values(callers))
-	slices.SortFunc(sum.Keys, func(a, b api.TopKey) int {
-		return cmp.Or(cmp.Compare(rank(b, by), rank(a, by)), cmp.Compare(a.Policy, b.Policy), cmp.Compare(a.Key, b.Key))
-	})
+	sortKeys(sum.Keys, by)
 	slices.SortFunc(sum.Callers, func(a, b api.TopCaller) int {
 		byDenials := 0
 		if by == api.TopDenied {
@@ -67,6 +65,13 @@ func addParts(by string, parts ...TopPart) TopPart {
 			cmp.Compare(a.Token, b.Token), cmp.Compare(a.Address, b.Address))
 	})
 	return sum
+}
+
+// sortKeys puts the busiest keys first.
+func sortKeys(keys []api.TopKey, by string) {
+	slices.SortFunc(keys, func(a, b api.TopKey) int {
+		return cmp.Or(cmp.Compare(rank(b, by), rank(a, by)), cmp.Compare(a.Policy, b.Policy), cmp.Compare(a.Key, b.Key))
+	})
 }
 
 // rank returns the count that a key is ranked by.

@@ -14,7 +14,7 @@ func TestTopCountsStayForOneToTwoPeriods(t *testing.T) {
 	top := newTop()
 	wantKeys := func(at time.Duration, by string, want ...api.TopKey) {
 		t.Helper()
-		if got := top.read(at, by).Keys; !slices.Equal(got, want) {
+		if got := top.read(at, by, anyPolicy).Keys; !slices.Equal(got, want) {
 			t.Errorf("after %v, the keys by %s are %+v, want %+v", at, by, got, want)
 		}
 	}
@@ -33,7 +33,8 @@ func TestACallersRateIsAnAverageOverTheTimeCovered(t *testing.T) {
 	top := newTop()
 	for now := time.Duration(0); now < 3*api.TopWindow; now += time.Second {
 		top.addCaller(now, api.Caller{Token: "steady"}, counts{taken: 10})
-		if got := top.read(now+time.Second, api.TopTaken).Callers[0].TakesPerSecond; math.Abs(got-10) > 1e-9 {
+		got := top.read(now+time.Second, api.TopTaken, anyPolicy).Callers[0].TakesPerSecond
+		if math.Abs(got-10) > 1e-9 {
 			t.Fatalf("after %v, the rate is %g, want 10", now+time.Second, got)
 		}
 	}
@@ -47,7 +48,7 @@ func TestADeniedKeyKeepsItsTakenCountWhenOtherKeysAreBusier(t *testing.T) {
 	top := newTop()
 	top.addKeys(0, len(decisions), slices.Values(decisions))
 	want := []api.TopKey{{Policy: "api", Key: "ann", Taken: 5, Denied: 1}}
-	if got := top.read(0, api.TopDenied).Keys; !slices.Equal(got, want) {
+	if got := top.read(0, api.TopDenied, anyPolicy).Keys; !slices.Equal(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
@@ -93,7 +94,7 @@ func TestTopSamplesUnderLoad(t *testing.T) {
 	for range 5 {
 		runOneSecond()
 	}
-	got := float64(top.current.buckets.counters[sketchKey{"api", "a"}].seen[taken])
+	got := float64(top.current.buckets.byName["api"].counters[sketchKey{"a"}].seen[taken])
 	want := 3 * float64(decided)
 	if off := math.Abs(got-want) / want; off > 0.1 { // about 15 sigma
 		t.Errorf("the estimate is %g, want %g ± 10%%", got, want)

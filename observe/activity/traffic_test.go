@@ -8,8 +8,10 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
+func anyPolicy(string) bool { return true }
+
 func TestTrafficComparesWithAnHourAgo(t *testing.T) {
-	noon, anyPolicy := time.Date(2026, 1, 2, 12, 0, 0, 0, time.UTC), func(string) bool { return true }
+	noon := time.Date(2026, 1, 2, 12, 0, 0, 0, time.UTC)
 	var traffic Traffic
 	for second := range 7200 {
 		c := api.Counts{Takes: 10, Denied: uint64(second / 4000)}

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 )
@@ -27,7 +28,7 @@ func (l *Log) path(f file) string {
 
 // listFiles returns the files, oldest first.
 func (l *Log) listFiles() (files []file) {
-	entries, _ := os.ReadDir(l.dir) // it doesn't exist before the first denial
+	entries, _ := os.ReadDir(l.dir) // someone may have deleted it
 	for _, e := range entries {
 		number, errName := strconv.Atoi(strings.TrimSuffix(e.Name(), ".jsonl"))
 		if info, err := e.Info(); err == nil && errName == nil {
@@ -87,6 +88,7 @@ func (l *Log) write(records map[subject]*api.Denial) error {
 // makeRoom deletes the oldest files until n more bytes fit, and returns the file to append them to.
 func (l *Log) makeRoom(n int64) (newest file, err error) {
 	files, total := l.listFiles(), n
+	l.noteFiles(time.Now(), files)
 	for _, f := range files {
 		total += f.size
 		newest = f

@@ -32,7 +32,8 @@ type Log struct {
 	dir      string
 	maxBytes int64
 
-	flushMu sync.Mutex // held while pending records move to a file
+	flushMu  sync.Mutex // held while pending records move to a file; guards coverage
+	coverage coverage
 
 	mu           sync.Mutex // guards the rest
 	pending      map[subject]*api.Denial
@@ -48,7 +49,7 @@ type subject struct {
 
 func subjectOf(d *api.Denial) subject { return subject{d.Policy, d.Key, d.LimitName, d.Shadowed} }
 
-// NewLog returns a log that uses at most maxBytes in dir. Nothing is written until you call [Log.Run].
+// NewLog returns a log that uses at most maxBytes in dir. Nothing is written until you call [Log.Open].
 func NewLog(dir string, maxBytes int64) *Log {
 	l := &Log{dir: dir, maxBytes: maxBytes}
 	l.resetPending()
@@ -112,8 +113,9 @@ func (l *Log) addPending(d *api.Denial, count uint64, first, last time.Time) {
 	r.Count += count
 }
 
-// Run writes records until ctx ends. While diskLow returns true, they stay in memory.
-func (l *Log) Run(ctx context.Context, diskLow func() bool, log *slog.Logger) {
+// Run writes records until ctx ends. While diskLow returns true, they stay in memory. removed returns the
+// argument for [Log.NoteRemoved].
+func (l *Log) Run(ctx context.Context, diskLow func() bool, removed func() []string, log *slog.Logger) {
 	tick := time.Tick(flushEvery)
 	for stopping := false; !stopping; {
 		select {
@@ -121,10 +123,20 @@ func (l *Log) Run(ctx context.Context, diskLow func() bool, log *slog.Logger) {
 		case <-ctx.Done():
 			stopping = true
 		}
+		now := time.Now()
+		l.NoteRemoved(now, removed())
 		if diskLow() {
 			continue
 		}
-		if err := l.flush(); err != nil {
+		openGap := causeCrash
+		if stopping {
+			openGap = ""
+		}
+		err := l.flush()
+		if err == nil { // otherwise, a crash would lose more than the time since now
+			err = l.saveCoverage(now, openGap)
+		}
+		if err != nil {
 			log.Warn("could not write the record of denials; takes are not affected", "error", err)
 		}
 	}

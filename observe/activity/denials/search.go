@@ -41,6 +41,7 @@ func (l *Log) Search(
 	// Note the file sizes together with the pending records, so a later flush can't make one count twice.
 	l.flushMu.Lock()
 	files := l.listFiles()
+	l.noteFiles(time.Now(), files)
 	l.mu.Lock()
 	for _, d := range l.pending {
 		consider(d)
@@ -129,6 +130,7 @@ func Merge(limit int, parts iter.Seq[api.DenialList]) (out api.DenialList) {
 	for part := range parts {
 		out.Denials = append(out.Denials, part.Denials...)
 		out.Unrecorded += part.Unrecorded
+		out.Incomplete = append(out.Incomplete, part.Incomplete...)
 		if part.DeletedBefore.After(out.DeletedBefore) {
 			out.DeletedBefore = part.DeletedBefore
 		}

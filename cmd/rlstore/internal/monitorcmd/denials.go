@@ -77,10 +77,13 @@ func runDenials(ctx context.Context, a *cli.App, c *client.Client, q api.DenialQ
 	if err != nil {
 		return err
 	}
+	gaps := describe.DenialGaps(list)
 	return a.Print(list, func(w io.Writer) {
 		switch {
 		case len(list.Denials) > 0:
 			cli.WriteRow(w, "FIRST", "LAST", "COUNT", "POLICY", "KEY", "LIMIT", "LEFT", "COST", "SHARD", "ENTRY")
+		case len(gaps) > 0:
+			fmt.Fprintln(w, "The record is incomplete. No denials match in the part that could be searched.")
 		case q.Key == "" && q.Policy == "":
 			fmt.Fprintln(w, "No denials were found.")
 		default:
@@ -97,7 +100,7 @@ func runDenials(ctx context.Context, a *cli.App, c *client.Client, q api.DenialQ
 		if len(list.Denials) == q.Limit {
 			fmt.Fprintln(w, "\nThere may be more. Raise --limit, or narrow the search.")
 		}
-		for _, gap := range describe.DenialGaps(list) {
+		for _, gap := range gaps {
 			fmt.Fprintf(w, "\n%s\n", gap)
 		}
 	})

@@ -17,12 +17,29 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/util/safetext"
 )
 
 type topOptions struct {
-	by    string
-	keys  int
-	every time.Duration
+	policy string
+	by     string
+	keys   int
+	every  time.Duration
+}
+
+func (o *topOptions) fetch(ctx context.Context, c *client.Client, n int) (api.Top, error) {
+	if o.policy == "" {
+		return c.Top(ctx, o.by, n)
+	}
+	top, err := c.PolicyTop(ctx, o.policy, o.by, n)
+	if name, _ := api.CutAnonymous(o.policy); err == nil && len(top.Keys) == 0 && name != policy.AdHocLabel {
+		// A misspelled name must not look like an idle policy.
+		if _, err := c.Policy(ctx, name); errors.Is(err, client.ErrUnknownPolicy) {
+			return top, err
+		}
+	}
+	return top, err
 }
 
 // NewTop returns the top command.
@@ -35,10 +52,13 @@ func NewTop(a *cli.App) *cobra.Command {
 minutes. A second table shows callers by access token, or by address if they have none. Requests
 are rejected if their caller has too many in flight.
 
+A policy that counts in small units, such as microdollars, can fill the list. Use --policy to rank
+the keys of one policy. Callers are then left out.
+
 On a terminal, the tables update until you press q. Otherwise, and with -o json, they are
 printed once.`,
 		Example: `  rlstore top
-  rlstore top --by taken -n 5`,
+  rlstore top --policy api --by taken -n 5`,
 		Annotations: cli.NeedsRole(api.RoleRead),
 		Args:        cli.ArgsBetween(0, 0),
 		PreRunE: func(*cobra.Command, []string) error {
@@ -56,6 +76,7 @@ printed once.`,
 			return runTop(ctx, a, c, &o)
 		}),
 	}
+	cmd.Flags().StringVar(&o.policy, "policy", "", "only the keys of this `policy`")
 	cmd.Flags().StringVar(&o.by, "by", api.TopDenied, "`column` to sort by: denied or taken")
 	cmd.Flags().IntVarP(&o.keys, "keys", "n", 20, "`number` of rows in each table")
 	cmd.Flags().DurationVar(&o.every, "every", 2*time.Second, "`duration` between updates on a terminal")
@@ -66,7 +87,7 @@ func runTop(ctx context.Context, a *cli.App, c *client.Client, o *topOptions) er
 	if cli.IsTerminal(a.Stdout) && !a.WantsJSON() {
 		return watchTop(ctx, a, c, o)
 	}
-	top, err := c.Top(ctx, o.by, o.keys)
+	top, err := o.fetch(ctx, c, o.keys)
 	if err != nil {
 		return err
 	}
@@ -98,11 +119,12 @@ func watchTop(ctx context.Context, a *cli.App, c *client.Client, o *topOptions) 
 		if _, height, err := term.GetSize(screen); err == nil {
 			n = max(1, min(n, (height-8)/2)) // 8 lines are for titles and a note
 		}
-		top, err := c.Top(ctx, o.by, n)
+		top, err := o.fetch(ctx, c, n)
 		if ctx.Err() != nil {
 			return nil
 		}
-		if errors.Is(err, client.ErrInvalidRequest) || errors.Is(err, client.ErrUnauthorized) {
+		if errors.Is(err, client.ErrInvalidRequest) || errors.Is(err, client.ErrUnauthorized) ||
+			errors.Is(err, client.ErrUnknownPolicy) || errors.Is(err, &api.Problem{Code: api.Forbidden}) {
 			return err
 		}
 		if err := drawTop(a.Stdout, o, &top, err); err != nil {
@@ -128,7 +150,7 @@ const (
 func drawTop(w io.Writer, o *topOptions, top *api.Top, fetchErr error) error {
 	var text strings.Builder
 	if fetchErr != nil {
-		fmt.Fprintf(&text, "%s\n", cli.ErrorText(fetchErr))
+		fmt.Fprintf(&text, "%s\n", safetext.Lines(cli.ErrorText(fetchErr)))
 	} else {
 		fmt.Fprintf(&text, "Keys and callers in the last 1-2 minutes, sorted by %s. "+
 			"Updates every %v; press q to quit.\n\n", o.by, o.every)

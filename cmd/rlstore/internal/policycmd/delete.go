@@ -52,15 +52,13 @@ func runDelete(ctx context.Context, a *cli.App, c *client.Client, o *cli.Confirm
 // only the busiest keys, they don't count every kind of take, and some of them may not respond.
 func recentUseText(ctx context.Context, c *client.Client, name string) string {
 	for _, by := range []string{api.TopTaken, api.TopDenied} {
-		top, err := c.Top(ctx, by, api.MaxTop)
+		top, err := c.PolicyTop(ctx, name, by, 1)
 		if err != nil {
 			break
 		}
-		for _, k := range top.Keys {
-			if policy, _ := api.CutAnonymous(k.Policy); policy == name {
-				return fmt.Sprintf("It is in use: there were takes in the last two minutes, including for key %q.",
-					k.Key)
-			}
+		if len(top.Keys) > 0 {
+			return fmt.Sprintf("It is in use: there were takes in the last two minutes, including for key %q.",
+				top.Keys[0].Key)
 		}
 	}
 	return "It may be in use."
