@@ -1,0 +1,113 @@
+package client
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strconv"
+	"time"
+	"unicode/utf8"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client/internal/transport"
+	"github.com/rlstore/rlstore/internal/util/backoff"
+)
+
+// usageIdleTimeout is how long a node may be silent while it lists usage. Millions of keys take several seconds.
+const usageIdleTimeout = time.Minute
+
+// Usage lists how much each key of a policy has used, with the largest share of a limit first. It includes every
+// take that the store confirmed before the call.
+//
+// A large policy takes seconds to list, so the client's timeout only limits how long Usage retries while the cluster
+// is unavailable. To limit the whole call, give ctx a deadline.
+func (c *Client) Usage(ctx context.Context, q api.UsageQuery) (list api.UsageList, err error) {
+	var body bytes.Buffer
+	err = c.downloadUsage(ctx, q, api.MediaJSON, func(r io.Reader) (bool, error) {
+		body.Reset()
+		_, err := body.ReadFrom(r)
+		return false, err
+	})
+	if err != nil {
+		return list, err
+	}
+	if err := json.Unmarshal(body.Bytes(), &list); err != nil {
+		return api.UsageList{}, newError(ErrUnavailable, fmt.Errorf("the list of usage is not valid: %w", err), nil)
+	}
+	return list, nil
+}
+
+// UsageCSV is like [Client.Usage], but writes CSV to w. Without q.Limit, it writes all rows, in any order.
+//
+// If it fails, w may hold some of the rows. They look like a whole file, so discard them.
+func (c *Client) UsageCSV(ctx context.Context, q api.UsageQuery, w io.Writer) error {
+	return c.downloadUsage(ctx, q, api.MediaCSV, func(r io.Reader) (bool, error) {
+		_, err := io.Copy(w, r)
+		return true, err
+	})
+}
+
+// downloadUsage passes a node's answer to read. It retries during an outage, until read reports that it has begun to
+// write output.
+func (c *Client) downloadUsage(ctx context.Context, q api.UsageQuery, media string,
+	read func(io.Reader) (begun bool, err error)) error {
+	req := &transport.Request{Method: http.MethodGet, Path: "/v1/usage", Query: usageParameters(q)}
+	var begun bool
+	try := func(ctx context.Context, node *transport.Node) (bool, error) {
+		body, err := node.Download(ctx, req, media, usageIdleTimeout, usageIdleTimeout)
+		if err != nil {
+			return false, toClientError(err)
+		}
+		defer body.Close()
+		if begun, err = read(body); errors.Is(err, transport.ErrCutOff) {
+			err = newError(ErrUnavailable, err, nil)
+		}
+		return begun, err
+	}
+	retrying, cancel := c.withTimeout(ctx)
+	defer cancel()
+	var wait backoff.Backoff
+	for {
+		err := c.tryEachNode(ctx, try)
+		if begun || !errors.Is(err, ErrUnavailable) || transport.IsPermanentAtNode(err) || c.closed.Load() ||
+			backoff.Sleep(retrying, wait.Next(0)) != nil {
+			return err
+		}
+	}
+}
+
+func usageParameters(q api.UsageQuery) url.Values {
+	values := url.Values{"policy": {q.Policy}}
+	for name, value := range map[string]string{
+		"limit_name": q.LimitName, "prefix": q.Prefix, "key": q.Key, "above": q.Above, "window": q.Window,
+	} {
+		if value != "" {
+			values.Set(name, value)
+		}
+	}
+	if q.Limit != 0 {
+		values.Set("limit", strconv.Itoa(q.Limit))
+	}
+	return values
+}
+
+// ImportUsage sets how much keys have used in the current window. It replaces their usage, so it is safe to repeat.
+//
+// Check the result's Errors even if err is nil. If a row is invalid, no row is imported. Valid rows can also fail
+// one by one, for example if bucket memory is full.
+func (c *Client) ImportUsage(ctx context.Context, in api.UsageImport) (api.UsageImportResult, error) {
+	req := newJSONRequest(http.MethodPost, "/v1/usage")
+	req.JSON, req.ReadOnly, req.timeout = in, in.DryRun, slowAttemptTimeout
+	for i, row := range in.Usage {
+		if !utf8.ValidString(row.Key) { // JSON would turn it into another key
+			req.err = toClientError(api.NewProblem(api.InvalidRequest, "the key of row %d is not valid UTF-8", i))
+			break
+		}
+	}
+	return sendAndDecode[api.UsageImportResult](ctx, c, req)
+}
