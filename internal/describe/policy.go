@@ -18,7 +18,14 @@ func Limits(limits []api.Limit) string {
 		case t.Permits:
 			list = append(list, fmt.Sprintf("%s: %d at a time", l.Name, l.Max))
 		default:
-			list = append(list, fmt.Sprintf("%s: %s per %s, %s", l.Name, Amounts(l.Unit, l.Rate), l.Per, l.Algorithm))
+			text := fmt.Sprintf("%s: %s per %s, %s", l.Name, Amounts(l.Unit, l.Rate), l.Per, l.Algorithm)
+			if l.StartsOn > 1 {
+				text += fmt.Sprintf(", starts on day %d", l.StartsOn)
+			}
+			if l.Keep > 0 {
+				text += fmt.Sprintf(", keep %d", l.Keep)
+			}
+			list = append(list, text)
 		}
 	}
 	return strings.Join(list, "; ")

@@ -29,6 +29,10 @@ func NewPeek(a *cli.App) *cobra.Command {
 			}
 			o.mentionAnonymousBucket(ctx, a, c)
 			answer := api.PeekResponse{State: apiState(s)}
+			answer.Used = &s.Used
+			for i := range s.Limits {
+				answer.Limits[i].Used = &s.Limits[i].Used
+			}
 			return a.Print(answer, func(w io.Writer) { writeState(w, o.key, answer.State, o.verbose) })
 		}),
 	}

@@ -68,7 +68,7 @@ func writeExplanation(w io.Writer, x *api.Explanation) {
 	}
 	cli.WriteRow(w, "enforcement", enforcement)
 	for _, l := range x.Limits {
-		cli.WriteRow(w, "limit "+l.Name, levelText(l.Unit, l.Remaining, l.Limit, l.RetryAfterMS, l.ResetAfterMS))
+		cli.WriteRow(w, "limit "+l.Name, levelText(l))
 	}
 	leader := "no leader"
 	if x.Leader != nil {

@@ -34,7 +34,10 @@ func writeState(w io.Writer, verdict string, s api.State, verbose bool) {
 	if s.Source == api.SourceOpen { // nothing was counted
 		s.Limits = nil
 	} else {
-		fmt.Fprintf(w, "  %s", levelText(s.Unit, s.Remaining, s.Limit, s.RetryAfterMS, s.ResetAfterMS))
+		fmt.Fprintf(w, "  %s", levelText(api.LimitState{
+			Unit: s.Unit, Limit: s.Limit, Remaining: s.Remaining, Used: s.Used,
+			RetryAfterMS: s.RetryAfterMS, ResetAfterMS: s.ResetAfterMS,
+		}))
 	}
 	if verbose {
 		fmt.Fprintf(w, " (policy %s, revision %d", s.Policy, s.PolicyRevision)
@@ -48,18 +51,22 @@ func writeState(w io.Writer, verdict string, s api.State, verbose bool) {
 		return
 	}
 	for _, l := range s.Limits {
-		cli.WriteRow(w, "  "+l.Name, levelText(l.Unit, l.Remaining, l.Limit, l.RetryAfterMS, l.ResetAfterMS))
+		cli.WriteRow(w, "  "+l.Name, levelText(l))
 	}
 }
 
 // levelText says how full a bucket is, such as "0 of 5 left, retry in 1s, full in 5s".
-func levelText(unit string, remaining, limit, retryMS, resetMS int64) string {
-	text := describe.Amounts(unit, remaining, limit) + " left"
-	if retryMS > 0 {
-		text += ", retry in " + describe.DurationMS(retryMS)
+func levelText(l api.LimitState) string {
+	text := describe.Amounts(l.Unit, l.Remaining, l.Limit) + " left"
+	if l.RetryAfterMS > 0 {
+		text += ", retry in " + describe.DurationMS(l.RetryAfterMS)
 	}
-	if resetMS > 0 {
-		return text + ", full in " + describe.DurationMS(resetMS)
+	text += ", full"
+	if l.ResetAfterMS > 0 {
+		text += " in " + describe.DurationMS(l.ResetAfterMS)
 	}
-	return text + ", full"
+	if l.Used != nil {
+		text += ", " + describe.Amounts(l.Unit, *l.Used) + " used"
+	}
+	return text
 }
