@@ -35,6 +35,7 @@ func TestPagesShowWhatHappens(t *testing.T) {
 		"README.md", "docs/get-started.md", "docs/choose-a-policy.md", "docs/policies.md",
 		"docs/other-languages.md", "docs/production.md", "docs/security.md", "docs/runbooks.md", "docs/dashboard.md",
 		"docs/envoy.md", "docs/redis.md", "docs/llm-budgets.md", "docs/practice.md", "docs/upgrade.md",
+		"docs/usage.md",
 	} {
 		t.Run(filepath.Base(page), func(t *testing.T) {
 			t.Parallel()
@@ -186,7 +187,7 @@ var number = regexp.MustCompile(`[0-9a-f]{16,}|\b\d+[dhm] \d+[hms]\b|\b\d[\w.:µ
 
 // steadyNumber matches the numbers that are the same in every run: an HTTP status on a line of its own, and what
 // is left in a bucket that takes days to refill.
-var steadyNumber = regexp.MustCompile(`(?m)^(\d{3})$|(\d+ of \d+ left), full in \d+d$`)
+var steadyNumber = regexp.MustCompile(`(?m)^(\d{3})$|(\d+ of \d+ left), full in \d+d(?:$|,)`)
 
 // sameOutput reports whether two outputs contain the same words. It ignores their order, because leaders vary
 // from run to run, and it compares only steady numbers.

@@ -21,6 +21,7 @@ const (
 	ReadOnly      Trait = "read-only"      // it changes nothing; implied by RoleRead and RoleTakeOrRead
 	ShowsOrSets   Trait = "shows-or-sets"  // without arguments, it changes nothing; with them, it needs RoleAdmin
 	PrintsYAML    Trait = "prints-yaml"    // it also accepts --output yaml
+	PrintsCSV     Trait = "prints-csv"     // it also accepts --output csv
 	PrintsNothing Trait = "prints-nothing" // it ignores --output
 )
 

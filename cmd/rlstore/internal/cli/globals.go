@@ -65,10 +65,13 @@ func (g *globals) load(cmd *cobra.Command, lookup func(string) (string, bool)) e
 			g.Endpoints[i] = scheme + g.Endpoints[i]
 		}
 	}
-	validOutput := g.output == "table" || g.WantsJSON() || g.output == "yaml" && has(cmd, PrintsYAML)
+	validOutput := g.output == "table" || g.WantsJSON() || g.output == "yaml" && has(cmd, PrintsYAML) ||
+		g.WantsCSV() && has(cmd, PrintsCSV)
 	switch {
 	case envErr != nil:
 		return envErr
+	case !validOutput && has(cmd, PrintsCSV):
+		return Usagef("invalid --output %q; use table, json or csv", g.output)
 	case !validOutput:
 		return Usagef("invalid --output %q; use table or json", g.output)
 	case g.Timeout <= 0:
@@ -86,6 +89,9 @@ func (g *globals) HasToken() bool { return g.token != "" || g.tokenFile != "" }
 
 // WantsJSON reports whether results are printed as JSON.
 func (g *globals) WantsJSON() bool { return g.output == "json" }
+
+// WantsCSV reports whether results are printed as CSV. See [PrintsCSV].
+func (g *globals) WantsCSV() bool { return g.output == "csv" }
 
 // NewClient returns a client for these nodes. The extra options override those of the global flags.
 func (g *globals) NewClient(nodes []string, extra ...client.Option) (*client.Client, error) {

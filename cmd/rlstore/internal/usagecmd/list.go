@@ -1,0 +1,125 @@
+// Package usagecmd has the commands that list and import how much each key has used.
+package usagecmd
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+)
+
+// New returns the usage commands.
+func New(a *cli.App) *cobra.Command {
+	return cli.NewGroup("usage", "List and import how much each key has used", newList(a), newImport(a))
+}
+
+func newList(a *cli.App) *cobra.Command {
+	var q api.UsageQuery
+	cmd := &cobra.Command{
+		Use:   "list POLICY",
+		Short: "Show how much each key has used",
+		Long: `Show how much each key has used, with the largest share of a limit first. Keys that have used
+nothing have no row. Finished windows are available if the limit has the field keep.
+
+-o csv prints all rows, in any order, unless you set -n. It prints nothing until all of them have
+arrived. --timeout limits how long the command retries, not how long a large list may take.`,
+		Example: `  rlstore usage list api --above 80%
+  rlstore usage list api --window previous -o csv > last-month.csv`,
+		SuggestFor:  []string{"export", "get", "show"},
+		Annotations: cli.NeedsRole(api.RoleRead, cli.PrintsCSV),
+		Args:        cli.ArgsBetween(1, 1),
+		PreRunE: func(cmd *cobra.Command, args []string) error {
+			q.Policy = args[0]
+			if cmd.Flags().Changed("limit") && (q.Limit < 1 || q.Limit > api.MaxUsageRows) {
+				return cli.Usagef("invalid -n %d; it must be from 1 to %d. For all rows, use -o csv without -n",
+					q.Limit, api.MaxUsageRows)
+			}
+			return nil
+		},
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			if a.WantsCSV() {
+				return printCSV(ctx, c, q, a.Stdout)
+			}
+			list, err := c.Usage(ctx, q)
+			if err != nil {
+				return err
+			}
+			return a.Print(list, func(w io.Writer) { writeList(w, list) })
+		}),
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&q.LimitName, "limit-name", "", "only the limit with this `name`")
+	flags.StringVar(&q.Prefix, "prefix", "", "only keys that begin with this `text`")
+	flags.StringVar(&q.Above, "above", "", "only keys that have used more than this `share` of a limit, such as 80%")
+	flags.StringVar(&q.Window, "window", "",
+		"the `window`: current (the default), previous, all, or a date or time inside it, such as 2026-11-05")
+	flags.IntVarP(&q.Limit, "limit", "n", 0,
+		fmt.Sprintf("largest `number` of rows (default %d, or all with -o csv)", api.DefaultUsageRows))
+	return cmd
+}
+
+// printCSV downloads to a temporary file first, because a part of the rows would look like all of them.
+func printCSV(ctx context.Context, c *client.Client, q api.UsageQuery, w io.Writer) error {
+	f, err := os.CreateTemp("", "rlstore-usage-*.csv")
+	if err != nil {
+		return fmt.Errorf("can't create a temporary file; set TMPDIR to a writable directory: %w", err)
+	}
+	if os.Remove(f.Name()) != nil { // at once, so that Ctrl-C leaves nothing behind; Windows refuses that
+		defer os.Remove(f.Name())
+	}
+	defer f.Close()
+	if err := c.UsageCSV(ctx, q, f); err != nil {
+		return cli.WithSubject("no rows were printed", err)
+	}
+	if _, err := f.Seek(0, io.SeekStart); err != nil {
+		return err
+	}
+	if _, err := io.Copy(w, f); err != nil {
+		return fmt.Errorf("the output is incomplete, so don't use it: %w", err)
+	}
+	return nil
+}
+
+func writeList(w io.Writer, list api.UsageList) {
+	if len(list.Usage) == 0 {
+		fmt.Fprintln(w, "No usage matches. Keys that have used nothing have no row.")
+		return
+	}
+	cli.WriteRow(w, "KEY", "LIMIT NAME", "USED", "LIMIT", "SHARE", "WINDOW")
+	for _, u := range list.Usage {
+		limit, share, window := "-", "-", "-"
+		if !u.Overflow {
+			limit = fmt.Sprint(u.Limit)
+		}
+		if u.Limit > 0 {
+			share = fmt.Sprintf("%d%%", u.Used/u.Limit*100+u.Used%u.Limit*100/u.Limit) // 100% means used up
+		}
+		if u.WindowStart != nil && u.WindowEnd != nil {
+			window = windowText(*u.WindowStart, *u.WindowEnd)
+		}
+		cli.WriteRow(w, u.Key, u.LimitName, u.Used, limit, share, window)
+	}
+	if list.Total > len(list.Usage) {
+		fmt.Fprintf(w, "\nShowing %d of %d rows. For more, use -n or -o csv.\n", len(list.Usage), list.Total)
+	}
+	if slices.ContainsFunc(list.Usage, func(u api.Usage) bool { return u.Overflow }) {
+		fmt.Fprintf(w, "\n%s counts the tokens of keys that had no bucket of their own, so any key may have used more\n"+
+			"than it shows here. To avoid that, raise max_keys or bucket-memory.\n", api.OverflowKey)
+	}
+}
+
+// windowText leaves out the time of day if a window has whole days in UTC.
+func windowText(start, end time.Time) string {
+	if day := 24 * time.Hour; start.Truncate(day).Equal(start) && end.Truncate(day).Equal(end) {
+		return start.UTC().Format(time.DateOnly) + " until " + end.UTC().Format(time.DateOnly)
+	}
+	return start.Format(time.RFC3339Nano) + " until " + end.Format(time.RFC3339Nano)
+}
