@@ -6,6 +6,8 @@ import type { ConnectionOptions } from "./endpoint.js";
 import { DeniedError, isOutage, NotAppliedError, RlstoreError, throttledWarning } from "./errors.js";
 import { Hold, type Permit, type Reservation } from "./hold.js";
 import { type ChargeOptions, check, type CostOptions, encode, encodeCommit, type KeyOptions } from "./request.js";
+import { toUsageList, USAGE_ATTEMPT_MS, usagePath } from "./usage.js";
+import type { UsageList, UsageOptions, WireUsageList } from "./usage.js";
 
 export interface ClientOptions extends ConnectionOptions {
   /** The URLs of the nodes. The client uses no others, so list several. */
@@ -93,6 +95,17 @@ export class Client {
     return this.#track(async () => {
       const json = encode(policy, key, { anonymous, requestId: false });
       return toState(await this.#cluster.call("/v1/peek", json, "read-only"));
+    });
+  }
+
+  /**
+   * Lists how much each key has used, with the largest share of a limit first. The token needs the role `read`.
+   * A large list takes seconds, so `timeoutMs` limits only the retries.
+   */
+  usage(policy: string, options: UsageOptions = {}): Promise<UsageList> {
+    return this.#track(async () => {
+      const attempt = { method: "GET", path: usagePath(policy, options), body: "", timeoutMs: USAGE_ATTEMPT_MS };
+      return toUsageList(await this.#cluster.retry("read-only", () => this.#cluster.post<WireUsageList>(attempt)));
     });
   }
 

@@ -7,6 +7,8 @@ export interface LimitState {
   retryAfterMs: number;
   /** Time until the bucket is full. */
   resetAfterMs: number;
+  /** Only in a peek: the tokens used, which may exceed `limit`. */
+  used?: number;
 }
 
 /** The state of a key. If its policy has several limits, the fields describe the one that is closest to denying. */
@@ -39,6 +41,7 @@ interface WireLimit {
   remaining: number;
   retry_after_ms: number;
   reset_after_ms: number;
+  used?: number;
 }
 
 export interface WireState extends WireLimit {
@@ -55,7 +58,9 @@ export interface WireDecision extends WireState {
 
 function toLimit(wire: WireLimit): LimitState {
   const { limit, remaining } = wire;
-  return { limit, remaining, retryAfterMs: wire.retry_after_ms, resetAfterMs: wire.reset_after_ms };
+  const state: LimitState = { limit, remaining, retryAfterMs: wire.retry_after_ms, resetAfterMs: wire.reset_after_ms };
+  if (wire.used !== undefined) state.used = wire.used;
+  return state;
 }
 
 export function toState(wire: WireState): State {

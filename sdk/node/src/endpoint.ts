@@ -14,6 +14,8 @@ export interface ConnectionOptions {
 
 /** One attempt at a call. */
 export interface Attempt {
+  /** POST by default. */
+  method?: string;
   path: string;
   body: string;
   timeoutMs: number;
@@ -62,12 +64,13 @@ export class Endpoint {
     this.#agent.destroy();
   }
 
-  #exchange({ path, body, timeoutMs, headers }: Attempt): Promise<{ status: number; text: string }> {
+  #exchange(attempt: Attempt): Promise<{ status: number; text: string }> {
+    const { method = "POST", path, body, timeoutMs, headers } = attempt;
     return new Promise((resolve, reject) => {
       const request = (this.#secure ? https : http).request({
         ...urlToHttpOptions(this.#url),
         path: this.#url.pathname.replace(/\/$/, "") + path,
-        method: "POST",
+        method,
         agent: this.#agent,
         headers: { ...this.#headers, ...headers, "X-Rlstore-Timeout": `${Math.ceil(timeoutMs * NODE_SHARE)}ms` },
       });

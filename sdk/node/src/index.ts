@@ -5,3 +5,4 @@ export { DeniedError, NotAppliedError, type Outcome, OutcomeUnknownError, Rlstor
 export type { Permit, Reservation } from "./hold.js";
 export { addressKey, hashed } from "./keys.js";
 export type { ChargeOptions, Costs, KeyOptions } from "./request.js";
+export type { Usage, UsageList, UsageOptions } from "./usage.js";

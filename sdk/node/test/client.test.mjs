@@ -82,6 +82,21 @@ test("a burst waits in the client instead of flooding the node", async (t) => {
 describe("client", { concurrency: 3 }, () => {
   after(() => node.stop());
 
+  test("lists usage", async () => {
+    const limits = [{ name: "month", algorithm: "fixed_window", rate: 10, per: "month" }];
+    await node.send("PUT", "/v1/policies/plans", { limits });
+    for (const [key, cost] of Object.entries({ "a+&1": 9, "a+&2": 8, "a+&3": 1, b: 10 })) {
+      await client.take("plans", key, { cost });
+    }
+    const { usage, total } = await client.usage("plans", { limitName: "month", prefix: "a+&", above: "50%", limit: 1 });
+    const [{ windowStart, windowEnd, ...row }] = usage;
+    assert.deepEqual([usage.length, total], [1, 2]);
+    assert.deepEqual(row, { key: "a+&1", limitName: "month", used: 9, limit: 10, overflow: false });
+    assert.ok(windowStart.getTime() < windowEnd.getTime());
+    assert.equal((await client.peek("plans", "b")).used, 10);
+    await assert.rejects(client.usage("plans", { window: "previous" }), { code: "invalid-request" });
+  });
+
   test("takes, peeks, refunds and resets", async () => {
     assert.equal((await client.take("ten", "a", { cost: 7 })).remaining, 3);
     const denied = await client.take("ten", "a", { cost: 4 });

@@ -25,6 +25,25 @@ def test_take_peek_refund(client, policy):
     assert client.peek(p, "k").remaining == 3
 
 
+def test_usage(client, endpoints, policy):
+    p = policy({"name": "month", "algorithm": "fixed_window", "rate": 10, "per": "month"})
+    for key, cost in {"a+&1": 9, "a+&2": 8, "a+&3": 1, "b": 10}.items():
+        client.take(p, key, cost=cost)
+    found = client.usage(p, limit_name="month", prefix="a+&", above="50%", limit=1)
+    [row] = found.usage
+    assert (found.total, row.key, row.limit_name, row.used, row.limit) == (2, "a+&1", "month", 9, 10)
+    assert (row.window_start.day, row.window_end.day, row.overflow) == (1, 1, False)
+    assert client.peek(p, "b").used == 10
+    with pytest.raises(rlstore.NotAppliedError):
+        client.usage(p, window="previous")
+
+    async def one_key():
+        async with rlstore.AsyncClient(endpoints) as other:
+            return await other.usage(p, key="a+&1")
+
+    assert asyncio.run(one_key()).usage == [row]
+
+
 def test_threads_admit_exactly_the_limit(client, policy):
     p = policy(100)
     with ThreadPoolExecutor(64) as pool:

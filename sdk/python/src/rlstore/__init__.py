@@ -4,7 +4,7 @@ from ._client import AsyncClient, Client
 from ._errors import DeniedError, NotAppliedError, OutcomeUnknownError, RlstoreError
 from ._keys import address_key, hashed
 from ._scopes import AsyncPermit, AsyncReservation, Permit, Reservation
-from ._types import Decision, Refund, State, Take
+from ._types import Decision, Refund, State, Take, Usage, UsageList
 
 __all__ = [
     "AsyncClient",
@@ -21,6 +21,8 @@ __all__ = [
     "RlstoreError",
     "State",
     "Take",
+    "Usage",
+    "UsageList",
     "address_key",
     "hashed",
 ]

@@ -8,6 +8,7 @@ import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Literal, TypeVar
+from urllib.parse import urlencode
 
 import httpx
 
@@ -15,7 +16,7 @@ from . import _wire
 from ._engine import BATCH, Call, Engine
 from ._errors import NotAppliedError, RlstoreError
 from ._nodes import Config
-from ._types import Decision, Refund, Take
+from ._types import Decision, Refund, Take, UsageList
 
 T = TypeVar("T")
 
@@ -107,6 +108,10 @@ class BaseClient(ABC):
         requests = [self._charge(take) for take in takes]
         fail_open = self._if_open(lambda: [_wire.open_decision() for _ in requests])
         return Call(BATCH, {"atomic": True, "requests": requests}, _wire.decisions, fail_open)
+
+    def _usage_call(self, **filters: str | int | None) -> Call[UsageList]:
+        query = urlencode({name: value for name, value in filters.items() if value is not None})
+        return Call(f"/v1/usage?{query}", {}, _wire.usage_list, listing=True)
 
     def _refund_call(self, take: Take) -> Call[Refund]:
         return Call("/v1/refund", self._charge(take), _wire.refund)

@@ -10,7 +10,7 @@ from ._base import BaseClient
 from ._engine import Call
 from ._errors import RlstoreError
 from ._scopes import AsyncPermit, AsyncReservation, Permit, Reservation
-from ._types import Decision, Refund, State, Take
+from ._types import Decision, Refund, State, Take, UsageList
 
 T = TypeVar("T")
 Costs = Mapping[str, int] | None
@@ -55,6 +55,31 @@ class Client(BaseClient):
     def peek(self, policy: str, key: str, *, anonymous: bool = False) -> State:
         """Return the state of a bucket without changing it."""
         return self._start(Call("/v1/peek", _wire.bucket(policy, key, anonymous), _wire.state)).result()
+
+    def usage(
+        self,
+        policy: str,
+        *,
+        limit_name: str | None = None,
+        prefix: str | None = None,
+        key: str | None = None,
+        above: str | None = None,
+        window: str | None = None,
+        limit: int | None = None,
+    ) -> UsageList:
+        """List how much each key has used, with the largest share of a limit first. It needs the role read.
+
+        A large list takes seconds, so the client's timeout limits only the retries.
+
+        Args:
+            above: Only rows that have used more than this share of their limit, such as "80%".
+            window: "current" (the default), "previous", "all", or a date or time inside the window.
+            limit: How many rows; 1000 by default.
+        """
+        call = self._usage_call(
+            policy=policy, limit_name=limit_name, prefix=prefix, key=key, above=above, window=window, limit=limit
+        )
+        return self._start(call).result()
 
     def refund(
         self,
@@ -135,6 +160,23 @@ class AsyncClient(BaseClient):
     async def peek(self, policy: str, key: str, *, anonymous: bool = False) -> State:
         """Return the state of a bucket without changing it."""
         return await self._start(Call("/v1/peek", _wire.bucket(policy, key, anonymous), _wire.state))
+
+    async def usage(
+        self,
+        policy: str,
+        *,
+        limit_name: str | None = None,
+        prefix: str | None = None,
+        key: str | None = None,
+        above: str | None = None,
+        window: str | None = None,
+        limit: int | None = None,
+    ) -> UsageList:
+        """List how much each key has used, like `Client.usage`."""
+        call = self._usage_call(
+            policy=policy, limit_name=limit_name, prefix=prefix, key=key, above=above, window=window, limit=limit
+        )
+        return await self._start(call)
 
     async def refund(
         self,

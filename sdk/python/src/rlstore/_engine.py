@@ -23,6 +23,7 @@ T = TypeVar("T")
 
 BATCH = "/v1/take/batch"
 ATTEMPT = 1.0  # seconds until a silent node counts as frozen
+LISTING_ATTEMPT = 60.0  # seconds; millions of keys take several
 GRACE = 0.1  # seconds by which a call may overrun its deadline to learn the outcome of an attempt
 MAX_BATCH = 1000  # takes; with the longest keys, this is still well below a node's 4 MiB
 BATCHES_IN_FLIGHT = 2  # takes that arrive meanwhile form the next batch
@@ -41,6 +42,7 @@ class Call(Generic[T]):
     fail_open: Callable[[], T] | None = None  # gives the result if the cluster is unavailable
     limit_headers: bool = False
     follow_up: bool = False  # renews or ends a scope, so it skips the queue and works after close
+    listing: bool = False  # a slow GET, whose attempts may outlast the deadline
 
     future: "asyncio.Future[T] | concurrent.futures.Future[T]" = field(init=False)
     deadline: float = 0.0  # in time.monotonic
@@ -149,9 +151,11 @@ class Engine:
         if not calls:
             return
         end = min(now + ATTEMPT, max(call.deadline for call in calls))
+        if calls[0].listing:
+            end = now + LISTING_ATTEMPT
         for call in calls:
             call.in_flight = True
-            if call.deadline + GRACE < end:
+            if call.deadline + GRACE < end and not call.listing:
                 self._watch(call)
             elif call.timer is not None:
                 call.timer.cancel()
@@ -160,8 +164,9 @@ class Engine:
         node, first = self._nodes.pick(), calls[0]
         body = first.body if first.path else {"requests": [call.body for call in calls]}
         limit_headers = any(call.limit_headers for call in calls)
+        method = "GET" if first.listing else "POST"
         try:
-            answer = await self._nodes.post(node, first.path or BATCH, body, end - now, limit_headers)
+            answer = await self._nodes.send(node, method, first.path or BATCH, body, end - now, limit_headers)
         except Problem as problem:
             if problem.code in _CONTAGIOUS and len(calls) > 1:
                 await self._split(calls)
@@ -185,7 +190,7 @@ class Engine:
 
     def _failed(self, call: Call[Any], node: str, problem: Problem) -> None:
         call.in_flight = False
-        call.unknown |= problem.unknown
+        call.unknown |= problem.unknown and not call.listing
         call.attempts += 1
         # A node's answer says more than another node's silence, and a throttled caller must not fail open.
         if call.problem is None or problem.code != "unavailable":

@@ -55,7 +55,7 @@ class Nodes:
         self._order.remove(node)
         self._order.append(node)
 
-    async def post(self, node: str, path: str, body: Json, seconds: float, limit_headers: bool) -> Json:
+    async def send(self, node: str, method: str, path: str, body: Json, seconds: float, limit_headers: bool) -> Json:
         """Return the node's answer, or raise a Problem."""
         headers = {**self._config.headers, "X-Rlstore-Timeout": f"{max(1, int(seconds * 1000))}ms"}
         if limit_headers:
@@ -66,7 +66,7 @@ class Nodes:
             layers.add(event.partition(".")[0])
 
         request = httpx.Request(
-            "POST",
+            method,
             node + path,
             headers=headers,
             content=json.dumps(body, separators=(",", ":"), ensure_ascii=False).encode() if body else b"",

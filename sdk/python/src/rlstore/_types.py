@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 from dataclasses import KW_ONLY, dataclass, field
+from datetime import datetime
 
 
 @dataclass(slots=True)
@@ -29,6 +30,8 @@ class State:
     """The time until the bucket is full."""
     source: str
     """What decided, such as "store". With "open", the cluster was unavailable and the numbers are 0."""
+    used: int | None = field(default=None, kw_only=True)
+    """Only in a peek: the tokens used, which may exceed the limit."""
 
 
 @dataclass(slots=True)
@@ -53,3 +56,26 @@ class Refund(State):
 
     refunded: int
     """The tokens given back. A bucket never exceeds its burst, so this can be less than the cost."""
+
+
+@dataclass(slots=True)
+class Usage:
+    """What one key has used of one limit in one window. Only a fixed_window limit has a window."""
+
+    key: str
+    limit_name: str
+    used: int
+    limit: int
+    window_start: datetime | None
+    window_end: datetime | None
+    overflow: bool
+    """The row has the tokens of keys that had no bucket of their own."""
+
+
+@dataclass(slots=True)
+class UsageList:
+    """The answer to `Client.usage`."""
+
+    usage: list[Usage]
+    total: int
+    """How many rows match, including those beyond the limit."""

@@ -3,11 +3,13 @@
 A node rejects a whole batch if one value has the wrong type, so requests are checked before they join one.
 """
 
+import re
 from collections.abc import Mapping
+from datetime import datetime
 from typing import Any
 
 from ._errors import NotAppliedError
-from ._types import Decision, Refund, State, Take
+from ._types import Decision, Refund, State, Take, Usage, UsageList
 
 Json = dict[str, Any]
 
@@ -76,7 +78,23 @@ def _state(r: Json) -> tuple[int, int, float, float, str]:
 
 
 def state(r: Json) -> State:
-    return State(*_state(r))
+    return State(*_state(r), used=r.get("used"))
+
+
+def _time(text: str | None) -> datetime | None:
+    if text is None:
+        return None
+    # Python 3.10 accepts neither Z nor any number of decimals.
+    return datetime.fromisoformat(re.sub(r"\.\d+", lambda m: m[0].ljust(7, "0")[:7], text).replace("Z", "+00:00"))
+
+
+def _usage(r: Json) -> Usage:
+    window = _time(r["window_start"]), _time(r["window_end"])
+    return Usage(r["key"], r["limit_name"], r["used"], r["limit"], *window, r.get("overflow", False))
+
+
+def usage_list(r: Json) -> UsageList:
+    return UsageList([_usage(row) for row in r["usage"]], r["total"])
 
 
 def refund(r: Json) -> Refund:

@@ -1,0 +1,70 @@
+/** Selects the rows of `Client.usage`. */
+export interface UsageOptions {
+  limitName?: string;
+  /** Only keys that begin with this. */
+  prefix?: string;
+  /** Only this key. */
+  key?: string;
+  /** Only rows that have used more than this share of their limit, such as `"80%"`. */
+  above?: string;
+  /** `"current"` (default), `"previous"`, `"all"`, or a date or time inside the window. */
+  window?: string;
+  /** How many rows; 1000 by default. */
+  limit?: number;
+}
+
+/** What one key has used of one limit in one window. */
+export interface Usage {
+  key: string;
+  limitName: string;
+  /** It may exceed `limit`. */
+  used: number;
+  limit: number;
+  /** Only a `fixed_window` limit has a window. */
+  windowStart: Date | null;
+  windowEnd: Date | null;
+  /** The row has the tokens of keys that had no bucket of their own. */
+  overflow: boolean;
+}
+
+export interface UsageList {
+  usage: Usage[];
+  /** How many rows match, including those beyond `limit`. */
+  total: number;
+}
+
+export interface WireUsageList {
+  usage: {
+    key: string;
+    limit_name: string;
+    used: number;
+    limit: number;
+    window_start: string | null;
+    window_end: string | null;
+    overflow?: boolean;
+  }[];
+  total: number;
+}
+
+export const USAGE_ATTEMPT_MS = 60_000; // millions of keys take several seconds
+
+export function usagePath(policy: string, { limitName, prefix, key, above, window, limit }: UsageOptions): string {
+  const query = new URLSearchParams({ policy });
+  for (const [name, value] of Object.entries({ limit_name: limitName, prefix, key, above, window, limit })) {
+    if (value !== undefined) query.set(name, String(value));
+  }
+  return `/v1/usage?${query.toString()}`;
+}
+
+export function toUsageList(wire: WireUsageList): UsageList {
+  const usage = wire.usage.map((row) => ({
+    key: row.key,
+    limitName: row.limit_name,
+    used: row.used,
+    limit: row.limit,
+    windowStart: row.window_start ? new Date(row.window_start) : null,
+    windowEnd: row.window_end ? new Date(row.window_end) : null,
+    overflow: row.overflow ?? false,
+  }));
+  return { usage, total: wire.total };
+}
