@@ -108,7 +108,7 @@ func TestUsageImportSplitsLongKeysIntoBodiesThatANodeAccepts(t *testing.T) {
 	for i := range 1500 {
 		fmt.Fprintf(&file, "%s%d,1\n", strings.Repeat("<", 500), i)
 	}
-	code, _, _ := runUsage(t, "usage import api -f - --yes", file.String(), func(w http.ResponseWriter, r *http.Request) {
+	code, _, _ := runUsage(t, "usage import api -f - -y", file.String(), func(w http.ResponseWriter, r *http.Request) {
 		if n, _ := io.Copy(io.Discard, r.Body); n > api.MaxBody {
 			t.Errorf("a body has %d bytes", n)
 		}

@@ -112,7 +112,8 @@ func TestImportingAnExportGivesTheSameKeys(t *testing.T) {
 	t.Log("seed", seed)
 	random := rand.New(rand.NewPCG(seed, 0))
 	pieces := []string{
-		"'", "=", "+", "-", "@", " ", "\u00a0", "\ufeff", "\u2028", `"`, ",", ";", `\.`, "é", "1", "key", api.OverflowKey,
+		"'", "=", "+", "-", "@", " ", "\u00a0", "\ufeff", "\u2028", `"`, ",", ";", `\.`, "é", "1",
+		"key", api.OverflowKey,
 	}
 	var file bytes.Buffer
 	w := NewWriter(&file)

@@ -103,6 +103,11 @@ func (im *importer) run(ctx context.Context) error {
 
 // check lets the cluster check all rows. Only it knows which limits each key has.
 func (im *importer) check(ctx context.Context) error {
+	if len(im.rows) == 0 { // no request below would notice a wrong name
+		name, _ := api.CutAnonymous(im.policy)
+		_, err := im.client.Policy(ctx, name)
+		return err
+	}
 	var invalid []usagecsv.Remark
 	for done := 0; done < len(im.rows); {
 		batch := nextBatch(im.rows[done:])

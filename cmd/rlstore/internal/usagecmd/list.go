@@ -111,8 +111,8 @@ func writeList(w io.Writer, list api.UsageList) {
 		fmt.Fprintf(w, "\nShowing %d of %d rows. For more, use -n or -o csv.\n", len(list.Usage), list.Total)
 	}
 	if slices.ContainsFunc(list.Usage, func(u api.Usage) bool { return u.Overflow }) {
-		fmt.Fprintf(w, "\n%s counts the tokens of keys that had no bucket of their own, so any key may have used more\n"+
-			"than it shows here. To avoid that, raise max_keys or bucket-memory.\n", api.OverflowKey)
+		fmt.Fprintf(w, "\n%s counts the tokens of keys that had no bucket of their own, so any key may have\n"+
+			"used more than it shows here. To avoid that, raise max_keys or bucket-memory.\n", api.OverflowKey)
 	}
 }
 
