@@ -79,6 +79,12 @@ func (state NodeState) sum() string {
 	return fmt.Sprintf("%08x", crc32.Checksum(b, castagnoli))
 }
 
+// Layout2Export ends each error about a data directory with file layout 2.
+const Layout2Export = "You can also export its policies, overrides and counts to a new cluster with " +
+	"deploy/migrate-layout2/migrate.sh from rlstore's repository. That leaves out reservations, permits, leases, " +
+	`request IDs, the buckets of inline limits and the history of policies; see "Export to a new cluster" in ` +
+	"docs/upgrade.md"
+
 // NodeFile is node.json, with a copy in memory. It is safe for concurrent use.
 type NodeFile struct {
 	disk Disk
@@ -99,8 +105,8 @@ func OpenNodeFile(d Disk, path string) (*NodeFile, error) {
 	}
 	switch {
 	case err != nil && state.Layout == 2:
-		return nil, fmt.Errorf("data directory %s has file layout 2; start 'rlstore serve' on it once to migrate it",
-			path)
+		return nil, fmt.Errorf("data directory %s has file layout 2; "+
+			"start 'rlstore serve' on it once to migrate it. %s", path, Layout2Export)
 	case err != nil && state.Layout > 0 && state.Layout != layout:
 		return nil, fmt.Errorf("data directory %s has file layout %d, but this version of rlstore uses layout %d; "+
 			"run the version that wrote it, or start with an empty directory and lose the policies and buckets",

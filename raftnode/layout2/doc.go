@@ -11,6 +11,8 @@
 //
 // The catalog needs no second step, because its commands still do the same.
 //
+// deploy/migrate-layout2 exports such a directory to a new cluster instead. It uses none of this package.
+//
 // The old files:
 //
 //	node.json, node.spare.json   like today's node.json, plus the name of the log store; the spare is a copy

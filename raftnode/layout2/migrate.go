@@ -42,31 +42,40 @@ func Open(path string, logger *slog.Logger) (disk.Disk, error) {
 func Migrate(path string, logger *slog.Logger) error {
 	b, err := os.ReadFile(filepath.Join(path, "node.json"))
 	var node nodeFile
+	if err == nil {
+		err = json.Unmarshal(b, &node)
+	}
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && exists(path, newDir, "node.json"):
 		logger.Info("finishing an interrupted migration of the data directory", "dir", path)
-	case err != nil || json.Unmarshal(b, &node) != nil || node.Layout != 2:
+	case err != nil && exists(path, "logs.db"): // later layouts have no such file
+		return refusal(path, fmt.Errorf("node.json is unreadable: %w", err))
+	case err != nil || node.Layout != 2:
 		return nil // package disk reports what is wrong with the file
 	default:
 		logger.Info("migrating the data directory from file layout 2; "+
 			"nodes of the old version can't talk to this one, so upgrade them all", "dir", path)
 		start := time.Now()
 		if err := writeNewFiles(path, node, b, logger); err != nil {
-			return errors.Join(fmt.Errorf("cannot migrate data directory %s from file layout 2: %w. "+
-				"The version that wrote it can still run on it. If files are damaged, let that version repair them, "+
-				"or start with an empty directory and run 'rlstore cluster replace'", path, err),
-				os.RemoveAll(filepath.Join(path, newDir)))
+			return errors.Join(refusal(path, err), os.RemoveAll(filepath.Join(path, newDir)))
 		}
 		logger.Info("the new files are complete", "took", time.Since(start).Round(time.Millisecond))
 	}
 	for _, m := range moves {
 		if err := m.do(path); err != nil {
-			return fmt.Errorf("cannot finish migrating data directory %s: %w; fix that and start again", path, err)
+			return fmt.Errorf("cannot finish migrating data directory %s: %w; fix that and start again. %s",
+				path, err, disk.Layout2Export)
 		}
 	}
 	logger.Warn("migrated the data directory; delete the old files when you no longer want to roll back",
 		"old_files", filepath.Join(path, oldDir))
 	return os.RemoveAll(filepath.Join(path, newDir))
+}
+
+func refusal(path string, cause error) error {
+	return fmt.Errorf("cannot migrate data directory %s from file layout 2: %w. "+
+		"The version that wrote it can still run on it. If files are damaged, let that version repair them, "+
+		"or start with an empty directory and run 'rlstore cluster replace'. %s", path, cause, disk.Layout2Export)
 }
 
 // nodeFile is the old node.json.

@@ -3,6 +3,7 @@ package layout2
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"io/fs"
 	"log/slog"
 	"maps"
@@ -92,6 +93,8 @@ func TestADamagedDirectoryIsRefusedAndLeftAsItIs(t *testing.T) {
 	testutil.Must(t, err)
 	for _, c := range []struct{ file, damaged, want string }{
 		{"node.json", "127.0.0.1", "node.json has a wrong checksum"},
+		{"node.json", "{", "node.json is unreadable"},
+		{"node.json", "", "node.json is unreadable"},
 		{"logs.db", "bob", "entry 10 has a wrong checksum"},
 		{"logs.db", "LastVoteCand", "has a wrong checksum"},
 		{snapshots[0] + "/state.bin", "api", "group 0: snapshot"},
@@ -128,6 +131,23 @@ func TestTheFilesOfAnEarlierMigrationAreNotOverwritten(t *testing.T) {
 	wantRefusal(t, path, "move it away")
 }
 
+func TestOtherErrorsAboutLayout2PointToTheScript(t *testing.T) {
+	path := oldNode(t)
+	dir, err := disk.Open(path)
+	testutil.Must(t, err)
+	defer dir.Close()
+	_, err = disk.OpenNodeFile(dir, path)
+	testutil.Contains(t, "the error without a migration", fmt.Sprint(err), "has file layout 2", script)
+
+	testutil.Must(t, os.MkdirAll(filepath.Join(path, oldDir, "node.spare.json"), 0o700)) // a file can't replace it
+	testutil.Contains(t, "the error of a move", fmt.Sprint(Migrate(path, discard)), "cannot finish", script)
+
+	_, err = os.Stat(filepath.Join("../..", script))
+	testutil.Must(t, err)
+}
+
+const script = "deploy/migrate-layout2/migrate.sh"
+
 func wantRefusal(t *testing.T, path, want string) {
 	t.Helper()
 	before := readTree(t, path)
@@ -135,6 +155,6 @@ func wantRefusal(t *testing.T, path, want string) {
 	if err == nil {
 		t.Fatalf("the migration has succeeded; want %q", want)
 	}
-	testutil.Contains(t, "the error", err.Error(), want)
+	testutil.Contains(t, "the error", err.Error(), want, script)
 	testutil.Equal(t, "the files are unchanged", maps.Equal(readTree(t, path), before), true)
 }
