@@ -113,7 +113,7 @@ func TestImportingAnExportGivesTheSameKeys(t *testing.T) {
 	random := rand.New(rand.NewPCG(seed, 0))
 	pieces := []string{
 		"'", "=", "+", "-", "@", " ", "\u00a0", "\ufeff", "\u2028", `"`, ",", ";", `\.`, "é", "1",
-		"key", api.OverflowKey,
+		"key", "1.2E+15", api.OverflowKey,
 	}
 	var file bytes.Buffer
 	w := NewWriter(&file)

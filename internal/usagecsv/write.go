@@ -54,10 +54,10 @@ func (c *timeCell) format(t *time.Time) string {
 	return c.text
 }
 
-// escape puts an apostrophe before a key that a spreadsheet would run as a formula. A key that only looks like the
-// result gets one, too, so that reading can always remove exactly one.
+// escape puts an apostrophe before a key that a spreadsheet would run as a formula, or that [Read] would take for a
+// rounded number. A key that only looks like the result gets one, too, so that reading can always remove exactly one.
 func escape(key string) string {
-	if isFormula(strings.TrimLeft(key, "'")) {
+	if bare := strings.TrimLeft(key, "'"); isFormula(bare) || isRounded(bare) {
 		return "'" + key
 	}
 	return key
