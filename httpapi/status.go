@@ -93,6 +93,7 @@ func routingInfo(c *api.Cluster) api.Cluster {
 	part := api.Cluster{
 		ClusterID: c.ClusterID, NodeID: c.NodeID, Nodes: []api.ClusterNode{}, Shards: []api.ShardStatus{},
 		SlotMap: c.SlotMap, NoCluster: c.NoCluster, Removed: c.Removed, Redacted: true,
+		Format: api.Format{Active: c.Format.Active, Newest: c.Format.Active}, // what the client may send
 	}
 	for _, n := range c.Nodes {
 		part.Nodes = append(part.Nodes, api.ClusterNode{ID: n.ID, HTTP: n.HTTP, Reachable: n.Reachable})
