@@ -535,6 +535,9 @@ paths:
       tags: [policies]
       summary: "List policies"
       parameters:
+        - {name: contains, in: query, description: "only policies whose name contains this text", schema: {type: string}}
+        - {name: after, in: query, description: "start after this name", schema: {type: string}}
+        - {name: limit, in: query, description: "size of a page; without it, all policies are listed", schema: {type: integer, minimum: 1, maximum: 1000}}
         - {$ref: "#/components/parameters/IfNoneMatch"}
       responses:
         "200":
@@ -1569,6 +1572,8 @@ components:
       properties:
         policies: {type: array, items: {$ref: "#/components/schemas/Policy"}}
         revision: {type: integer, minimum: 0, description: "revision of the catalog"}
+        total: {type: integer, description: "with limit: how many policies match, on all pages; left out if none does"}
+        after: {type: string, description: "with limit: the parameter after for the next page; left out on the last page"}
     OverrideDocument:
       description: "An override to store"
       type: object

@@ -157,6 +157,10 @@ func (d *Duration) UnmarshalJSON(b []byte) error {
 type PolicyList struct {
 	Policies []Policy `json:"policies"`
 	Revision uint64   `json:"revision"` // of the catalog
+
+	// Only if the request has a limit.
+	Total int    `json:"total,omitempty"` // how many policies match, on all pages
+	After string `json:"after,omitempty"` // pass it as the parameter after to get the next page; "" on the last page
 }
 
 // ZoneShift is a clock change of a time zone: its Unix time in seconds, and the new offset in

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net/http"
 	"slices"
+	"strings"
 
 	"github.com/gorilla/mux"
 
@@ -34,13 +35,37 @@ func (h *Handler) policyInURL(r *request) (*catalogfsm.Policy, error) {
 }
 
 func (h *Handler) listPolicies(w http.ResponseWriter, r *request) error {
+	contains, after, limit := r.query.Get("contains"), r.query.Get("after"), r.query.count("limit", 0, maxPage)
+	if r.query.err != nil {
+		return r.query.err
+	}
 	view, err := h.Catalog.FreshCatalog()
 	if err != nil {
 		return err
 	}
-	list := api.PolicyList{Policies: view.Documents(), Revision: view.Revision}
+	var names []string
+	total := 0
+	for name := range view.Policies {
+		if strings.Contains(name, contains) && r.Sees(name) {
+			total++
+			if name > after {
+				names = append(names, name)
+			}
+		}
+	}
+	slices.Sort(names)
+	list := api.PolicyList{Revision: view.Revision}
+	if limit > 0 {
+		list.Total = total
+		if len(names) > limit {
+			names, list.After = names[:limit], names[limit-1]
+		}
+	}
+	list.Policies = make([]api.Policy, len(names))
+	for i, name := range names {
+		list.Policies[i] = view.Policies[name].Doc
+	}
 	if !r.SeesAll() {
-		list.Policies = slices.DeleteFunc(list.Policies, func(p api.Policy) bool { return !r.Sees(p.Name) })
 		return respondOK(w, list) // no ETag: other callers see a different list at the same revision
 	}
 	return respondIfChanged(w, r, view.Revision, list)
@@ -64,7 +89,7 @@ func (h *Handler) getRevisions(w http.ResponseWriter, r *request) error {
 	})
 }
 
-// maxPage is the maximum number of overrides in a response.
+// maxPage is the maximum number of policies or overrides in a page.
 const maxPage = 1000
 
 func (h *Handler) listOverrides(w http.ResponseWriter, r *request) error {

@@ -60,6 +60,22 @@ func TestATenantsPolicyListIgnoresTheFullListsETag(t *testing.T) {
 	wantResponse(t, node.get("/v1/policies", tenant, tag), 200)
 }
 
+func TestPoliciesAreSearchedAndListedInPages(t *testing.T) {
+	node := newAuthNode(t)
+	for _, name := range []string{"shop/plan-c", "shop/plan-a", "shop/other", "bank/plan", "shop/plan-b"} {
+		wantResponse(t, node.put("/v1/policies/"+name, `{"limits":[{"rate":1,"per":"1s"}]}`, rootAuth), 201)
+	}
+	tenant := node.createToken("tenant", api.RoleRead, "shop")
+	const list = "/v1/policies?contains=plan&limit=2"
+	wantFields(t, node.get(list, rootAuth), 200, `{"total":4,"after":"shop/plan-a"}`)
+	wantFields(t, node.get(list, tenant), 200,
+		`{"total":3,"policies":[{"name":"shop/plan-a"},{"name":"shop/plan-b"}],"after":"shop/plan-b"}`)
+	last := node.get(list+"&after=shop/plan-a", tenant)
+	wantFields(t, last, 200, `{"total":3,"policies":[{"name":"shop/plan-b"},{"name":"shop/plan-c"}]}`)
+	wantWithout(t, last, `"after"`)
+	wantProblem(t, node.get("/v1/policies?limit=0", tenant), api.InvalidRequest, "limit")
+}
+
 func TestOverridesAreListedInPages(t *testing.T) {
 	node := newTestNode(t)
 	for _, key := range []string{"c", "a", "b"} {

@@ -61,7 +61,7 @@ var boundedRoutes = []Route{
 	route("permit-renew", "POST /v1/permits/{id}/renew", take, namespaced, serveOp(wire.RenewPermit)),
 	route("permit-release", "POST /v1/permits/{id}/release", take, namespaced, serveOp(wire.ReleasePermit)),
 
-	route("policy-list", "GET /v1/policies", read, namespaced, (*Handler).listPolicies),
+	route("policy-list", "GET /v1/policies?contains&after&limit", read, namespaced, (*Handler).listPolicies),
 	route("policy-post", "POST /v1/policies?reason", write, namespaced, (*Handler).putPolicy),
 	// These come before the policy routes below, whose pattern would also match these paths.
 	route("override-list", "GET /v1/policies/{name}/overrides?after&limit", read, namespaced, (*Handler).listOverrides),
