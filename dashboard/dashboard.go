@@ -36,6 +36,7 @@ func Wrap(next http.Handler, g *guard.Guard, keyLength int) http.Handler {
 	routes.Handle("GET /{$}", http.RedirectHandler("/ui/", http.StatusFound))
 	routes.Handle("GET /ui/static/", http.StripPrefix("/ui", http.FileServerFS(files)))
 	routes.Handle("GET /ui/{$}", d.page("overview", overviewPage))
+	routes.Handle("GET /ui/policies", d.page("policies", policiesPage))
 	routes.Handle("GET /ui/policies/{name...}", d.page("policy", policyPage))
 	routes.Handle("GET /ui/key", d.page("key", keyPage))
 	routes.Handle("POST /ui/key", d.page("key", changeKey))

@@ -13,7 +13,9 @@ import (
 
 var someOverride = api.Override{Key: "user:42", Limits: []api.Limit{{Rate: 1, Per: 1e9}}}
 
-var pages = []string{"/ui/", "/ui/policies/shop/api", "/ui/denials", "/ui/cluster", "/ui/key?key=user:42"}
+var pages = []string{
+	"/ui/", "/ui/policies/shop/api", "/ui/denials", "/ui/cluster", "/ui/key?key=user:42", "/ui/policies",
+}
 
 // browseAsWriter opens the overview in a new browser, and logs in with a token named "write".
 func (f *fixture) browseAsWriter() *browser {

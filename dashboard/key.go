@@ -2,6 +2,7 @@ package dashboard
 
 import (
 	"crypto/rand"
+	"fmt"
 	"net/http"
 	"net/url"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
 )
 
 // maxPolicies limits how many policies a page searches for a key. Each costs a peek.
@@ -67,23 +69,29 @@ type keyData struct {
 	Key       string
 	Buckets   []*bucket // the buckets that the key has used, and the one the visitor asked for
 	Full      []string  // policies in which the key has all its tokens
-	Unchecked []string  // policies beyond maxPolicies
+	Unchecked int       // how many policies were not searched; see maxPolicies
 	Denials   api.DenialList
 }
 
-// keyPage looks a key up in every policy.
+// keyPage looks a key up in the first maxPolicies policies, and in the one that the visitor has chosen.
 func keyPage(req *pageRequest) (any, error) {
 	data := keyData{Key: req.FormValue("key")}
 	if err := api.CheckKey(data.Key); err != nil {
 		return nil, err
 	}
-	var list api.PolicyList
-	if err := req.get("/v1/policies", &list); err != nil {
+	chosen := req.FormValue("policy")
+	list, err := policiesToCheck(req, chosen)
+	if err != nil {
 		return nil, err
 	}
-	chosen := req.FormValue("policy")
+	data.Unchecked = list.Total - len(list.Policies)
 	var buckets []*bucket
-	buckets, data.Unchecked = bucketsToCheck(list.Policies, chosen)
+	for _, p := range list.Policies {
+		buckets = append(buckets, &bucket{Name: p.Name, OwnLimits: p.Limits})
+		if p.Anonymous != nil {
+			buckets = append(buckets, &bucket{Name: p.Name, Anonymous: true, OwnLimits: p.Anonymous.Limits})
+		}
+	}
 
 	var calls errgroup.Group
 	calls.SetLimit(16)
@@ -96,7 +104,7 @@ func keyPage(req *pageRequest) (any, error) {
 	calls.Go(func() error {
 		return req.get("/v1/denials?since=168h&limit=20&key="+url.QueryEscape(data.Key), &data.Denials)
 	})
-	err := calls.Wait()
+	err = calls.Wait()
 
 	for _, b := range buckets {
 		switch {
@@ -109,17 +117,18 @@ func keyPage(req *pageRequest) (any, error) {
 	return data, err
 }
 
-// bucketsToCheck returns buckets for the first maxPolicies policies and the chosen one, and the names of the rest.
-func bucketsToCheck(policies []api.Policy, chosen string) (buckets []*bucket, unchecked []string) {
-	for i, p := range policies {
-		if i >= maxPolicies && p.Name != chosen {
-			unchecked = append(unchecked, p.Name)
-			continue
-		}
-		buckets = append(buckets, &bucket{Name: p.Name, OwnLimits: p.Limits})
-		if p.Anonymous != nil {
-			buckets = append(buckets, &bucket{Name: p.Name, Anonymous: true, OwnLimits: p.Anonymous.Limits})
-		}
+// policiesToCheck returns the first maxPolicies policies and the chosen one. If that doesn't exist, the page says so
+// and shows the others.
+func policiesToCheck(req *pageRequest, chosen string) (list api.PolicyList, err error) {
+	err = req.get(fmt.Sprint("/v1/policies?limit=", maxPolicies), &list)
+	listed := slices.ContainsFunc(list.Policies, func(p api.Policy) bool { return p.Name == chosen })
+	if err != nil || list.After == "" || chosen == "" || chosen == policy.AdHocLabel || listed {
+		return list, err
 	}
-	return buckets, unchecked
+	if p, err := req.policy(chosen); err == nil {
+		list.Policies = append(list.Policies, p)
+	} else if req.Problem == nil {
+		req.Problem = api.AsProblem(err)
+	}
+	return list, nil
 }

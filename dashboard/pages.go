@@ -18,13 +18,13 @@ const maxRows = 10
 
 func overviewPage(req *pageRequest) (any, error) {
 	var data struct {
-		Health  *health.Report
-		Traffic api.Traffic
-		Top     api.Top
-		api.PolicyList
+		Health *health.Report
+		Top    api.Top
+		Table  policyTable
 	}
 	var c api.Cluster
-	err := cmp.Or(req.get("/v1/cluster", &c), req.get("/v1/traffic", &data.Traffic), req.get("/v1/top", &data.Top))
+	err := cmp.Or(
+		req.get("/v1/cluster", &c), req.get("/v1/traffic", &data.Table.Traffic), req.get("/v1/top", &data.Top))
 	if err != nil {
 		return nil, err
 	}
@@ -33,7 +33,7 @@ func overviewPage(req *pageRequest) (any, error) {
 	}
 	// Listing policies needs a majority. Show the page without them if the cluster is unhealthy, because
 	// that is when it matters most.
-	if err := req.get("/v1/policies", &data.PolicyList); err != nil && (data.Health == nil || data.Health.Healthy) {
+	if err := data.Table.loadBusiest(req); err != nil && (data.Health == nil || data.Health.Healthy) {
 		return nil, err
 	}
 	data.Top.Keys = data.Top.Keys[:min(maxRows, len(data.Top.Keys))]

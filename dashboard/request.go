@@ -11,6 +11,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/access"
+	"github.com/rlstore/rlstore/internal/policy"
 )
 
 // pageRequest is one request for a page. Templates read its exported fields.
@@ -97,6 +98,15 @@ func (req *pageRequest) sendJSON(method, target string, body, answer any) error 
 
 func (req *pageRequest) get(target string, answer any) error {
 	return req.sendJSON(http.MethodGet, target, nil, answer)
+}
+
+// policy returns the document of a policy.
+func (req *pageRequest) policy(name string) (p api.Policy, err error) {
+	if err := policy.CheckName(name); err != nil { // the name becomes part of a URL
+		return p, err
+	}
+	err = req.get("/v1/policies/"+name, &p)
+	return p, err
 }
 
 // formInt returns a field of the form, or 0.
