@@ -3,8 +3,11 @@ package dashboard_test
 import (
 	"fmt"
 	"net/url"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/test/testutil"
@@ -13,9 +16,10 @@ import (
 
 var someOverride = api.Override{Key: "user:42", Limits: []api.Limit{{Rate: 1, Per: 1e9}}}
 
-var pages = []string{
-	"/ui/", "/ui/policies/shop/api", "/ui/denials", "/ui/cluster", "/ui/key?key=user:42", "/ui/policies",
-}
+var (
+	pagesWithKeys = []string{"/ui/", "/ui/policies/shop/api", "/ui/denials", "/ui/cluster"} // but not in their URLs
+	pages         = slices.Concat(pagesWithKeys, []string{"/ui/key?key=user:42", "/ui/policies"})
+)
 
 // browseAsWriter opens the overview in a new browser, and logs in with a token named "write".
 func (f *fixture) browseAsWriter() *browser {
@@ -160,10 +164,58 @@ func TestShortenedKeysAppearNowhere(t *testing.T) {
 	_, err := f.PutOverride(t.Context(), "shop/api", someOverride)
 	testutil.Must(t, err)
 	testutil.Must(t, f.DeletePolicy(t.Context(), "bank/api")) // returns after the override's event
-	for _, page := range pages[:4] {                          // the key page has the key in its URL
+	for _, page := range pagesWithKeys {
 		_, body := f.send("GET "+page, "", "Cookie", f.login(rootToken))
 		if strings.Contains(body, "user") || !strings.Contains(body, "use…") {
 			t.Errorf("%s should show only the shortened key, but is:\n%s", page, body)
+		}
+	}
+}
+
+func TestChartsTellShadowDenialsFromRealOnes(t *testing.T) {
+	f := newFixture(t, 1, config.Config{})
+	_, err := f.PutPolicyYAML(t.Context(), "trial", []byte("{limits: [{rate: 3, per: 24h}], enforcement: shadow}"))
+	testutil.Must(t, err)
+	for range 10 {
+		_, err := f.Take(t.Context(), "trial", "user:42", 1)
+		testutil.Must(t, err)
+	}
+	b := f.browseAsWriter()
+	b.awaitText("0.0%\n70.0% in shadow")
+	b.awaitText("Denied, last minute\n20.0%") // 4 of 20
+	b.await(`chart.series.slice(1).map((s, i) => s.label + Math.round(step * chart.data[i+1].reduce((a, b) => a + b)))
+		== "Takes/s20,Denials/s4,Shadow denials/s7"`)
+	wantEmptyConsole(t, b)
+}
+
+func TestKeysAndReasonsCannotReorderOrBreakLines(t *testing.T) {
+	f := newFixture(t, 1, config.Config{})
+	const key, shown = "a\u202eb\u2028c", `a\u202eb\u2028c`
+	o := api.Override{Key: key, Reason: "why\u202e", Limits: []api.Limit{{Rate: 1, Per: api.Duration(time.Hour)}}}
+	_, err := f.PutOverride(t.Context(), "shop/api", o)
+	testutil.Must(t, err)
+	for range 2 {
+		_, err := f.Take(t.Context(), "shop/api", key, 1)
+		testutil.Must(t, err)
+	}
+	testutil.Must(t, f.DeletePolicy(t.Context(), "bank/api")) // returns after the override's event
+	cookie := f.login(rootToken)
+	isolated := regexp.MustCompile(`<bdi class="key">(<a [^>]*>)?` + regexp.QuoteMeta(shown))
+	for _, page := range slices.Concat(pagesWithKeys, []string{"/ui/key?key=" + url.QueryEscape(key)}) {
+		_, body := f.send("GET "+page, "", "Cookie", cookie)
+		if strings.ContainsAny(body, "\u202e\u2028") || !isolated.MatchString(body) {
+			t.Errorf("%s should show the key escaped and isolated, but is:\n%s", page, body)
+		}
+	}
+}
+
+func TestAnIncompleteRecordDoesNotClaimThatThereWereNoDenials(t *testing.T) {
+	f := newFixture(t, 1, config.Config{DenialsSize: "off"})
+	for _, page := range []string{"/ui/denials?key=user:7", "/ui/key?key=user:7"} {
+		_, body := f.send("GET "+page, "", "Cookie", f.login(rootToken))
+		testutil.Contains(t, page, body, "Incomplete: ", "There may have been denials")
+		if strings.Contains(body, "No denials found") || strings.Contains(body, "no sign") {
+			t.Errorf("%s claims too much:\n%s", page, body)
 		}
 	}
 }

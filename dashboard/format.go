@@ -5,31 +5,33 @@ import (
 	"encoding/json"
 	"fmt"
 	"html/template"
+	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/util/safetext"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // templateFuncs returns the functions that templates can call.
 func templateFuncs(keyLength int) template.FuncMap {
+	isShortened := func(key string) bool { return keyLength > 0 && utf8.RuneCountInString(key) > keyLength }
 	short := func(key string) string {
-		if r := []rune(key); keyLength > 0 && len(r) > keyLength {
-			return string(r[:keyLength]) + "…"
+		if isShortened(key) {
+			key = string([]rune(key)[:keyLength]) + "…"
 		}
-		return key
+		return safetext.Line(key)
 	}
 	return template.FuncMap{
-		"short": short, "number": formatNumber, "perSecond": perSecond, "share": deniedShare, "total": totalTakes,
+		"short": short, "isShortened": isShortened, "safe": safetext.Line, "number": formatNumber,
+		"perSecond": perSecond, "share": percentage, "enforced": enforced, "total": totalTakes, "shadows": hasShadowed,
 		"limit": describeLimit, "period": periodName, "policyOf": policyOf, "capital": capitalize,
 		"amounts": describe.Amounts, "millis": describe.DurationMS, "list": describe.And[string],
-		"gaps": describe.DenialGaps,
-		"event": func(e api.Event) string {
-			e.Override, e.Key = short(e.Override), short(e.Key)
-			return describe.Event(e)
-		},
+		"gaps":  describe.DenialGaps,
+		"event": splitEvent,
 		"gib":   func(bytes uint64) string { return fmt.Sprintf("%.1f GiB", float64(bytes)/(1<<30)) },
 		"today": func() string { return time.Now().UTC().Format(time.DateOnly) },
 		"time":  func(t time.Time) string { return t.UTC().Format("Jan 2, 15:04:05") },
@@ -39,6 +41,20 @@ func templateFuncs(keyLength int) template.FuncMap {
 			return string(b), err
 		},
 	}
+}
+
+// eventText describes an event. The key is separate, so that a page can shorten and isolate it.
+type eventText struct{ Before, Key, After string }
+
+func splitEvent(e api.Event) (t eventText) {
+	const placeholder = "{key}" // no name or unit has braces
+	for _, key := range []*string{&e.Key, &e.Override} {
+		if *key != "" {
+			t.Key, *key = *key, placeholder
+		}
+	}
+	t.Before, t.After, _ = strings.Cut(describe.Event(e), placeholder)
+	return t
 }
 
 func policyOf(name string) string {
@@ -67,12 +83,19 @@ func perSecond(perMinute uint64) string {
 	return fmt.Sprintf("%.2g", float64(perMinute)/60)
 }
 
-// deniedShare returns the percentage of denied takes.
-func deniedShare(c api.Counts) string {
-	if c.Takes == 0 {
+func percentage(part, whole uint64) string {
+	if whole == 0 {
 		return "–"
 	}
-	return fmt.Sprintf("%.1f%%", 100*float64(c.Denied)/float64(c.Takes))
+	return fmt.Sprintf("%.1f%%", 100*float64(part)/float64(whole))
+}
+
+// enforced returns the number of takes that were really denied, without the shadow denials.
+func enforced(c api.Counts) uint64 { return c.Denied - c.Shadowed }
+
+// hasShadowed reports whether the chart of t has shadow denials.
+func hasShadowed(t api.Traffic) bool {
+	return slices.ContainsFunc(t.Points, func(c api.Counts) bool { return c.Shadowed > 0 })
 }
 
 // totalTakes returns the number of takes in the last minute.

@@ -9,6 +9,7 @@ function draw() {
   const box = document.querySelector(".chart");
   if (!box) return;
   const points = JSON.parse(box.dataset.points);
+  const shadows = points.some(p => p.shadowed);
   const color = name => getComputedStyle(box).getPropertyValue(name);
   const line = (label, name) => ({label, stroke: color(name), fill: color(name) + "1c", width: 2, points: {show: false}});
   const axis = {stroke: color("--muted"), font: "12px " + color("font-family"), ticks: {show: false}};
@@ -19,7 +20,13 @@ function draw() {
     height: box.clientHeight,
     cursor: {y: false, drag: {x: false}},
     scales: {y: {range: (_, min, max) => [0, max * 1.15 || 1]}},
-    series: [{label: "UTC", value: (_, t) => t ? clock(t) : ""}, line("Takes/s", "--accent"), line("Denials/s", "--bad")],
+    series: [
+      {label: "UTC", value: (_, t) => t ? clock(t) : ""},
+      line("Takes/s", "--accent"),
+      line("Denials/s", "--bad"),
+      // Dashed, so that the two kinds of denials differ in more than color.
+      ...shadows ? [{...line("Shadow denials/s", "--warn"), fill: null, dash: [8, 6]}] : [],
+    ],
     axes: [
       {...axis, size: 28, space: 110, grid: {show: false}, values: (_, times) => times.map(clock)},
       {...axis, size: 44, grid: {stroke: color("--line"), width: 1}, values: (_, rates) => rates.map(compact.format)},
@@ -27,7 +34,8 @@ function draw() {
   }, [
     points.map((_, i) => box.dataset.end - (points.length - 1 - i) * step),
     points.map(p => p.takes / step),
-    points.map(p => p.denied / step),
+    points.map(p => (p.denied - (p.shadowed ?? 0)) / step),
+    ...shadows ? [points.map(p => (p.shadowed ?? 0) / step)] : [],
   ], box);
 }
 
