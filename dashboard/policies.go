@@ -3,7 +3,6 @@ package dashboard
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"net/url"
 	"slices"
 	"strings"
@@ -28,14 +27,8 @@ func (t *policyTable) loadBusiest(req *pageRequest) error {
 	if err := req.get(fmt.Sprint("/v1/policies?limit=", overviewPolicies), &t.PolicyList); err != nil {
 		return err
 	}
-	busierFirst := func(a, b string) int {
-		return cmp.Or(cmp.Compare(t.Traffic.Policies[b].Now.Takes, t.Traffic.Policies[a].Now.Takes), cmp.Compare(a, b))
-	}
 	if t.After != "" {
-		active := maps.Clone(t.Traffic.Policies)
-		maps.DeleteFunc(active, func(_ string, p api.PolicyTraffic) bool { return p.Now.Takes == 0 })
-		busiest := slices.SortedFunc(maps.Keys(active), busierFirst)
-		for _, name := range busiest[:min(overviewPolicies, len(busiest))] {
+		for _, name := range busiest(t.Traffic, overviewPolicies) {
 			if name <= t.After {
 				continue // already in the list
 			}
@@ -46,9 +39,34 @@ func (t *policyTable) loadBusiest(req *pageRequest) error {
 			}
 		}
 	}
-	slices.SortFunc(t.Policies, func(a, b api.Policy) int { return busierFirst(a.Name, b.Name) })
+	rankOf := func(p api.Policy) rank { return rank{p.Name, t.Traffic.Policies[p.Name].Now.Takes} }
+	slices.SortFunc(t.Policies, func(a, b api.Policy) int { return busierFirst(rankOf(a), rankOf(b)) })
 	t.Policies = t.Policies[:min(overviewPolicies, len(t.Policies))]
 	return nil
+}
+
+type rank struct {
+	name  string
+	takes uint64 // in the last minute
+}
+
+func busierFirst(a, b rank) int {
+	return cmp.Or(cmp.Compare(b.takes, a.takes), cmp.Compare(a.name, b.name))
+}
+
+// busiest returns the names of up to n policies that had takes in the last minute.
+func busiest(t api.Traffic, n int) (names []string) {
+	var active []rank
+	for name, p := range t.Policies {
+		if p.Now.Takes > 0 {
+			active = append(active, rank{name, p.Now.Takes})
+		}
+	}
+	slices.SortFunc(active, busierFirst)
+	for _, r := range active[:min(n, len(active))] {
+		names = append(names, r.name)
+	}
+	return names
 }
 
 // policiesPage searches all policies by name.
