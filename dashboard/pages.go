@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"net/url"
 	"slices"
@@ -52,10 +53,8 @@ func policyPage(req *pageRequest) (any, error) {
 		req.get("/v1/policies/"+name, &data.Policy),
 		req.get("/v1/policies/"+name+"/overrides?limit=20", &data.Overrides),
 		req.get("/v1/traffic?policy="+url.QueryEscape(name), &data.Traffic),
-		req.get("/v1/top?by=taken&n=1000", &data.Top),
+		req.get(fmt.Sprintf("/v1/top?by=taken&n=%d&policy=%s", maxRows, url.QueryEscape(name)), &data.Top),
 	)
-	data.Top.Keys = slices.DeleteFunc(data.Top.Keys, func(k api.TopKey) bool { return policyOf(k.Policy) != name })
-	data.Top.Keys = data.Top.Keys[:min(maxRows, len(data.Top.Keys))]
 	return data, err
 }
 

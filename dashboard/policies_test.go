@@ -73,6 +73,22 @@ func TestManyPoliciesAreRankedSearchedAndPaged(t *testing.T) {
 	testutil.Contains(t, "the key's page", body, "There is no policy", "leaves out 12.")
 }
 
+func TestAPolicyWithLargeCostsDoesNotHideTheKeysOfOthers(t *testing.T) {
+	f := newFixture(t, 1, config.Config{})
+	_, err := f.PutPolicyYAML(t.Context(), "llm", []byte("limits: [{rate: 9000000, per: 1h, unit: microdollars}]"))
+	testutil.Must(t, err)
+	takes := make([]client.Request, 3000)
+	for i := range takes {
+		takes[i] = client.Request{Policy: "llm", Key: fmt.Sprint("team:", i), Cost: 1e6}
+	}
+	for batch := range slices.Chunk(takes, 100) { // large batches are only sampled
+		_, err = f.TakeBatch(t.Context(), batch)
+		testutil.Must(t, err)
+	}
+	_, body := f.send("GET /ui/policies/shop/api", "", "Cookie", f.login(rootToken))
+	testutil.Contains(t, "the page", body, ">user:42</a>")
+}
+
 // BenchmarkOverview loads the first page of a node with 10,000 policies, some of which have traffic.
 func BenchmarkOverview(b *testing.B) {
 	node := servertest.Start(b, 1, config.Config{})[0]
