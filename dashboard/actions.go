@@ -61,6 +61,7 @@ func saveOverride(req *pageRequest, policy, key string) error {
 		l := &o.Limits[i]
 		l.Rate = req.formInt("rate." + l.Name)
 		l.Burst = req.formInt("burst." + l.Name)
+		l.StartsOn = req.formInt("starts_on." + l.Name)
 		l.Max = req.formInt("max." + l.Name)
 	}
 	_, err := req.send(http.MethodPut, "/v1/policies/"+policy+"/overrides", o)

@@ -20,9 +20,10 @@ import (
 var files embed.FS
 
 type dashboard struct {
-	api       http.Handler
-	guard     *guard.Guard
-	templates *template.Template
+	api          http.Handler
+	guard        *guard.Guard
+	templates    *template.Template
+	shortensKeys bool
 }
 
 const maxFormBytes = 16 << 10
@@ -31,13 +32,15 @@ const maxFormBytes = 16 << 10
 // that many characters of a key.
 func Wrap(next http.Handler, g *guard.Guard, keyLength int) http.Handler {
 	templates := template.Must(template.New("").Funcs(templateFuncs(keyLength)).ParseFS(files, "templates/*"))
-	d := &dashboard{api: next, guard: g, templates: templates}
+	d := &dashboard{api: next, guard: g, templates: templates, shortensKeys: keyLength > 0}
 	routes := http.NewServeMux()
 	routes.Handle("GET /{$}", http.RedirectHandler("/ui/", http.StatusFound))
 	routes.Handle("GET /ui/static/", http.StripPrefix("/ui", http.FileServerFS(files)))
 	routes.Handle("GET /ui/{$}", d.page("overview", overviewPage))
 	routes.Handle("GET /ui/policies", d.page("policies", policiesPage))
 	routes.Handle("GET /ui/policies/{name...}", d.page("policy", policyPage))
+	routes.Handle("GET /ui/usage", d.page("usage", usagePage))
+	routes.Handle("GET /ui/usage.csv", d.page("usage", d.downloadUsage))
 	routes.Handle("GET /ui/key", d.page("key", keyPage))
 	routes.Handle("POST /ui/key", d.page("key", changeKey))
 	routes.Handle("GET /ui/denials", d.page("denials", denialsPage))
@@ -72,7 +75,7 @@ type redirect string
 // page serves a template with the data from load.
 func (d *dashboard) page(name string, load func(*pageRequest) (any, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		req := &pageRequest{Request: r, Page: name, api: d.api}
+		req := &pageRequest{Request: r, Page: name, api: d.api, response: w}
 		if c, err := r.Cookie(cookieName); err == nil {
 			req.secret, _ = url.QueryUnescape(c.Value)
 		}
@@ -81,6 +84,7 @@ func (d *dashboard) page(name string, load func(*pageRequest) (any, error)) http
 			req.Data, err = load(req)
 		}
 		to, redirected := req.Data.(redirect)
+		_, done := req.Data.(responded)
 		switch {
 		case err != nil && api.AsProblem(err).Code == api.Unauthorized:
 			seeOther(w, r, "/ui/login?next="+url.QueryEscape(r.URL.RequestURI()))
@@ -89,7 +93,7 @@ func (d *dashboard) page(name string, load func(*pageRequest) (any, error)) http
 			d.render(w, req)
 		case redirected:
 			seeOther(w, r, string(to))
-		default:
+		case !done:
 			d.render(w, req)
 		}
 	}

@@ -17,8 +17,10 @@ import (
 var someOverride = api.Override{Key: "user:42", Limits: []api.Limit{{Rate: 1, Per: 1e9}}}
 
 var (
-	pagesWithKeys = []string{"/ui/", "/ui/policies/shop/api", "/ui/denials", "/ui/cluster"} // but not in their URLs
-	pages         = slices.Concat(pagesWithKeys, []string{"/ui/key?key=user:42", "/ui/policies"})
+	pagesWithKeys = []string{ // but not in their URLs
+		"/ui/", "/ui/policies/shop/api", "/ui/denials", "/ui/cluster", "/ui/usage?policy=shop/api",
+	}
+	pages = slices.Concat(pagesWithKeys, []string{"/ui/key?key=user:42", "/ui/policies"})
 )
 
 // browseAsWriter opens the overview in a new browser, and logs in with a token named "write".
@@ -128,6 +130,10 @@ func TestVisitorsSeeAndChangeOnlyWhatTheirTokenAllows(t *testing.T) {
 		{"the cookie doesn't work for the API", "GET /v1/policies", reader, "", 401},
 		{"reading without namespaces", "GET /ui/policies/bank/api", reader, "", 200},
 		{"reading another namespace", "GET /ui/policies/bank/api", writer, "", 403},
+		{"the usage of another namespace", "GET /ui/usage?policy=bank/api", writer, "", 403},
+		{"a download from another namespace", "GET /ui/usage.csv?policy=bank/api", writer, "", 403},
+		{"a download without logging in", "GET /ui/usage.csv?policy=shop/api", "", "", 303},
+		{"a download by a reader", "GET /ui/usage.csv?policy=bank/api", reader, "", 200},
 		{"the cluster page with a namespace", "GET /ui/cluster", writer, "", 403},
 		{"a reset by a reader", shop, reader, "", 403},
 		{"a reset in another namespace", bank, writer, "", 403},
@@ -163,6 +169,8 @@ func TestShortenedKeysAppearNowhere(t *testing.T) {
 	f := newFixture(t, 1, config.Config{UIKeyLength: 3})
 	_, err := f.PutOverride(t.Context(), "shop/api", someOverride)
 	testutil.Must(t, err)
+	_, err = f.Take(t.Context(), "shop/api", "user:7", 1) // user:42 has used nothing of its new limit
+	testutil.Must(t, err)
 	testutil.Must(t, f.DeletePolicy(t.Context(), "bank/api")) // returns after the override's event
 	for _, page := range pagesWithKeys {
 		_, body := f.send("GET "+page, "", "Cookie", f.login(rootToken))
@@ -170,6 +178,9 @@ func TestShortenedKeysAppearNowhere(t *testing.T) {
 			t.Errorf("%s should show only the shortened key, but is:\n%s", page, body)
 		}
 	}
+	resp, body := f.send("GET /ui/usage.csv?policy=shop/api", "", "Cookie", f.login(rootToken))
+	testutil.Equal(t, "the status of a download", resp.StatusCode, 403)
+	testutil.Contains(t, "the refusal", body, "rlstore usage list")
 }
 
 func TestChartsTellShadowDenialsFromRealOnes(t *testing.T) {

@@ -26,16 +26,18 @@ func templateFuncs(keyLength int) template.FuncMap {
 		return safetext.Line(key)
 	}
 	return template.FuncMap{
-		"short": short, "isShortened": isShortened, "safe": safetext.Line, "number": formatNumber,
-		"perSecond": perSecond, "share": percentage, "enforced": enforced, "total": totalTakes, "shadows": hasShadowed,
-		"limit": describeLimit, "period": periodName, "policyOf": policyOf, "capital": capitalize,
+		"short": short, "isShortened": isShortened, "shortensKeys": func() bool { return keyLength > 0 },
+		"safe": safetext.Line, "number": formatNumber, "perSecond": perSecond, "share": percentage,
+		"enforced": enforced, "total": totalTakes, "shadows": hasShadowed, "used": describeUsed,
+		"limit": describeLimit, "period": periodName, "policyOf": policyOf, "anonymous": api.Anonymous,
+		"capital": capitalize, "event": splitEvent, "gaps": describe.DenialGaps,
 		"amounts": describe.Amounts, "millis": describe.DurationMS, "list": describe.And[string],
-		"gaps":  describe.DenialGaps,
-		"event": splitEvent,
-		"gib":   func(bytes uint64) string { return fmt.Sprintf("%.1f GiB", float64(bytes)/(1<<30)) },
-		"today": func() string { return time.Now().UTC().Format(time.DateOnly) },
-		"time":  func(t time.Time) string { return t.UTC().Format("Jan 2, 15:04:05") },
-		"parse": func(s string) (time.Time, error) { return time.Parse(time.RFC3339, s) },
+
+		"gib":     func(bytes uint64) string { return fmt.Sprintf("%.1f GiB", float64(bytes)/(1<<30)) },
+		"percent": func(p float64) string { return fmt.Sprintf("%.3f%%", p) },
+		"today":   func() string { return time.Now().UTC().Format(time.DateOnly) },
+		"time":    func(t time.Time) string { return t.UTC().Format("Jan 2, 15:04:05") },
+		"parse":   func(s string) (time.Time, error) { return time.Parse(time.RFC3339, s) },
 		"json": func(v any) (string, error) {
 			b, err := json.Marshal(v)
 			return string(b), err
@@ -119,6 +121,8 @@ func describeLimit(l api.Limit) string {
 	switch t := wire.TraitsOf(l); {
 	case t.Permits:
 		return formatNumber(l.Max) + " at a time"
+	case l.StartsOn > 1:
+		return fmt.Sprintf("%s per month, starting on day %d", rate, l.StartsOn)
 	case t.Calendar:
 		return rate + " per calendar " + periodName(l.Per)
 	case t.Window:
@@ -127,4 +131,20 @@ func describeLimit(l api.Limit) string {
 		return fmt.Sprintf("%s per %s, in bursts of up to %s", rate, periodName(l.Per), formatNumber(l.Burst))
 	}
 	return rate + " per " + periodName(l.Per)
+}
+
+// describeUsed says how much of a limit is used, or returns "" if a node of an older release didn't say.
+func describeUsed(l api.LimitState) string {
+	if l.Used == nil {
+		return ""
+	}
+	return formatAmount(l.Unit, *l.Used)
+}
+
+// formatAmount formats a number of tokens. Only money needs its unit, because it is converted.
+func formatAmount(unit string, n int64) string {
+	if strings.HasPrefix(unit, "micro") {
+		return describe.Amounts(unit, n)
+	}
+	return formatNumber(n)
 }

@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"cmp"
 	"crypto/rand"
 	"fmt"
 	"net/http"
@@ -25,6 +26,21 @@ type bucket struct {
 	OwnLimits []api.Limit // the key's limits, without a pool's
 	Problem   *api.Problem
 	RequestID string // so that submitting a form twice refunds only once
+
+	Histories      []history
+	HistoryProblem *api.Problem
+	HasOverflow    bool // the histories may lack tokens that were charged to overflow buckets
+
+	policy       *api.Policy
+	policyLimits []api.Limit // OwnLimits, before any override
+}
+
+func newBucket(p *api.Policy, anonymous bool) *bucket {
+	limits := p.Limits
+	if anonymous {
+		limits = p.Anonymous.Limits
+	}
+	return &bucket{Name: p.Name, Anonymous: anonymous, OwnLimits: limits, policy: p, policyLimits: limits}
 }
 
 // explain asks the API for the key's state. An error goes into b.Problem, so the other buckets are still
@@ -40,6 +56,18 @@ func (b *bucket) explain(req *pageRequest, key string) {
 	if id := req.PostFormValue("request_id"); id != "" && b.Name == req.FormValue("policy") {
 		b.RequestID = id // the refund that has just failed may have been applied
 	}
+}
+
+// OverrideLimits returns the limits that the override form starts from. A new override has no keep of its own, so
+// that it follows the policy's.
+func (b *bucket) OverrideLimits() []api.Limit {
+	limits := slices.Clone(b.OwnLimits)
+	if b.Override == nil {
+		for i := range limits {
+			limits[i].Keep = 0
+		}
+	}
+	return limits
 }
 
 // LastDay returns the date to prefill in the override form: the current override's last day, "" if it never
@@ -61,7 +89,7 @@ func (b *bucket) isUnused() bool {
 	own := b.Limits[:min(len(b.Limits), len(b.OwnLimits))] // the rest belong to the pool
 	spent := slices.ContainsFunc(own, func(l api.LimitState) bool { return l.Remaining < l.Limit })
 	overridden := b.Override != nil && !b.Anonymous
-	return b.Problem == nil && b.Passes && !spent && !overridden
+	return b.Problem == nil && b.HistoryProblem == nil && b.Passes && !spent && !overridden && b.Histories == nil
 }
 
 // keyData is what the key page shows.
@@ -87,14 +115,15 @@ func keyPage(req *pageRequest) (any, error) {
 	data.Unchecked = list.Total - len(list.Policies)
 	var buckets []*bucket
 	for _, p := range list.Policies {
-		buckets = append(buckets, &bucket{Name: p.Name, OwnLimits: p.Limits})
+		buckets = append(buckets, newBucket(&p, false))
 		if p.Anonymous != nil {
-			buckets = append(buckets, &bucket{Name: p.Name, Anonymous: true, OwnLimits: p.Anonymous.Limits})
+			buckets = append(buckets, newBucket(&p, true))
 		}
 	}
 
-	var calls errgroup.Group
+	var calls, listings errgroup.Group
 	calls.SetLimit(16)
+	listings.SetLimit(4) // each reserves megabytes of the visitor's memory quota
 	for _, b := range buckets {
 		calls.Go(func() error {
 			b.explain(req, data.Key)
@@ -105,6 +134,13 @@ func keyPage(req *pageRequest) (any, error) {
 		return req.get("/v1/denials?since=168h&limit=20&key="+url.QueryEscape(data.Key), &data.Denials)
 	})
 	err = calls.Wait()
+	for _, b := range buckets {
+		listings.Go(func() error {
+			b.loadHistory(req, data.Key)
+			return nil
+		})
+	}
+	err = cmp.Or(err, listings.Wait())
 
 	for _, b := range buckets {
 		switch {

@@ -22,8 +22,9 @@ type pageRequest struct {
 	Data    any
 	Problem *api.Problem
 
-	api    http.Handler
-	secret string
+	api      http.Handler
+	secret   string
+	response http.ResponseWriter
 }
 
 // CanWrite reports whether the visitor may reset buckets and add overrides.
@@ -66,14 +67,7 @@ func (req *pageRequest) send(method, target string, body any) ([]byte, error) {
 	r.Method, r.URL = method, &url.URL{Path: path, RawQuery: query}
 	r.Body, r.ContentLength = io.NopCloser(bytes.NewReader(text)), int64(len(text))
 	req.api.ServeHTTP(w, r)
-	if w.status < 300 {
-		return w.Bytes(), nil
-	}
-	problem := new(api.Problem)
-	if err := json.Unmarshal(w.Bytes(), problem); err != nil {
-		return nil, err
-	}
-	return nil, problem
+	return w.Bytes(), w.problem()
 }
 
 // responseBuffer is an [http.ResponseWriter] that keeps the response in memory.
@@ -86,6 +80,18 @@ type responseBuffer struct {
 func (w *responseBuffer) Header() http.Header    { return w.header }
 func (w *responseBuffer) WriteHeader(status int) { w.status = status }
 func (w *responseBuffer) Flush()                 {} // the stream of events ends if it can't flush
+
+// problem returns the error in the response, or nil.
+func (w *responseBuffer) problem() error {
+	if w.status < 300 {
+		return nil
+	}
+	problem := new(api.Problem)
+	if err := json.Unmarshal(w.Bytes(), problem); err != nil {
+		return err
+	}
+	return problem
+}
 
 // sendJSON is like send, but decodes the response into answer.
 func (req *pageRequest) sendJSON(method, target string, body, answer any) error {

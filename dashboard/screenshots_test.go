@@ -32,15 +32,17 @@ func TestScreenshots(t *testing.T) {
 	}{
 		{"plan/free", "user:", 20,
 			"limits: [{name: burst, rate: 50, per: 1s}, {name: daily, algorithm: fixed_window, rate: 2000, per: 24h}]"},
-		{"plan/pro", "team:", 70, "limits: [{rate: 100, per: 1s, burst: 500}]"},
+		{"plan/pro", "team:", 70,
+			"limits: [{name: monthly, algorithm: fixed_window, rate: 25000, per: month, starts_on: 17, keep: 12}]"},
 		{"login", "203.0.113.", 1, "limits: [{rate: 20, per: 1m}]"},
 		{"search", "user:", 15, "{limits: [{rate: 20, per: 1s}], enforcement: shadow}"},
-		{"webhooks", "team:", 6, "limits: [{algorithm: sliding_window, rate: 5000, per: 1h}]"},
+		{"webhooks", "team:", 6, "limits: [{algorithm: fixed_window, rate: 1000, per: 1m, keep: 12}]"},
 	}
 	for _, p := range policies {
 		_, err := c.PutPolicyYAML(t.Context(), p.name, []byte(p.doc))
 		testutil.Must(t, err)
 	}
+	b := newBrowser(t) // before the traffic, or the charts would end in a drop
 	keys, tick := rand.NewZipf(rand.New(rand.NewPCG(1, 1)), 1.2, 1.5, 200), time.Tick(100*time.Millisecond)
 	for i := range 1200 {
 		<-tick
@@ -53,7 +55,6 @@ func TestScreenshots(t *testing.T) {
 		_, err := c.TakeBatch(t.Context(), takes)
 		testutil.Must(t, err)
 	}
-	b := newBrowser(t)
 	for _, s := range []struct {
 		name, page, scheme string
 		width              int
@@ -61,6 +62,9 @@ func TestScreenshots(t *testing.T) {
 		{"dashboard-light", "", "light", 1200}, {"dashboard-dark", "", "dark", 1200}, {"phone", "", "dark", 390},
 		{"key", "key?key=user:42", "light", 1200}, {"policy", "policies/plan/free", "light", 1200},
 		{"cluster", "cluster", "dark", 1200}, {"denials", "denials", "light", 1200},
+		{"usage", "usage?policy=plan/pro", "light", 1200}, {"usage-phone", "usage?policy=plan/pro", "dark", 390},
+		{"history", "key?key=team:42", "dark", 1200}, {"policies", "policies", "dark", 1200},
+		{"policy-shadow", "policies/search", "dark", 1200}, {"policy-keep", "policies/plan/pro", "light", 1200},
 	} {
 		b.resize(s.width, 860)
 		b.devTools("Emulation.setEmulatedMedia",

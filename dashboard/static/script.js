@@ -51,6 +51,9 @@ addEventListener("htmx:beforeSwap", () => focused = document.querySelector("#liv
 addEventListener("htmx:afterSwap", () => [...document.links].find(a => a.href === focused)?.focus({preventScroll: true}));
 addEventListener("htmx:afterRequest", e => document.getElementById("stale").hidden = !!e.detail.successful);
 
+// A date takes precedence over the list of windows, so choosing from the list clears it.
+addEventListener("change", e => e.target.name === "window" && (e.target.form.date.value = ""));
+
 addEventListener("keydown", e => {
   if (e.key === "/" && !e.target.matches("input")) {
     e.preventDefault();

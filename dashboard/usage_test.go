@@ -1,0 +1,125 @@
+package dashboard_test
+
+import (
+	"html"
+	"net/http"
+	"net/url"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/rlstore/rlstore/internal/test/testutil"
+	"github.com/rlstore/rlstore/server/config"
+)
+
+// putPlan creates the policy shop/plan, and charges some keys.
+func (f *fixture) putPlan(doc string, costs map[string]int64) {
+	_, err := f.PutPolicyYAML(f.t.Context(), "shop/plan", []byte(doc))
+	testutil.Must(f.t, err)
+	for key, cost := range costs {
+		_, err := f.Take(f.t.Context(), "shop/plan", key, cost)
+		testutil.Must(f.t, err)
+	}
+}
+
+const monthly = "limits: [{name: monthly, algorithm: fixed_window, rate: 2000, per: month, starts_on: 17, keep: 3}]"
+
+func TestUsageIsSearchedAndDownloaded(t *testing.T) {
+	f := newFixture(t, 1, config.Config{})
+	f.putPlan(monthly, map[string]int64{"team:a": 200, "team:b": 1800, "=1+1": 1000})
+	b := f.browseAsWriter()
+	b.resize(800, 600)
+	b.open(f.nodes[0].HTTPURL() + "/ui/policies/shop/plan")
+	b.awaitText("2,000 per month, starting on day 17\nUsage is kept for the last 3 finished windows")
+	b.eval("document.querySelector('a.button').click()")
+	const keys = "[...document.querySelectorAll('td .key')].map(k => k.innerText) == "
+	b.await(keys + "'team:b,=1+1,team:a' && !document.querySelector('[hx-trigger]')")
+	b.awaitText("1,800\t90.0%")
+	b.tabTo("[name=prefix]")
+	b.press("team" + enter)
+	b.await(keys + "'team:b,team:a'")
+	b.tabTo("[name=above]")
+	b.press("80" + enter)
+	b.await(keys + "'team:b'")
+	wantEmptyConsole(t, b)
+
+	link := b.eval("document.querySelector('a[href*=csv]').getAttribute('href')").(string)
+	resp, body := f.send("GET "+link, "", "Cookie", f.login(rootToken))
+	testutil.Equal(t, "the file", resp.Header.Get("Content-Disposition"),
+		"attachment; filename=usage-shop-plan-current.csv")
+	testutil.Contains(t, "the file", body,
+		"key,limit_name,used,limit,window_start,window_end\nteam:b,monthly,1800,2000,")
+	testutil.Equal(t, "the lines in the file", strings.Count(body, "\n"), 2)
+}
+
+func TestUsagePages(t *testing.T) {
+	shared := newFixture(t, 1, config.Config{})
+	for name, check := range map[string]func(*testing.T, *fixture){
+		"a window that is not kept": checkAWindowThatIsNotKeptIsAnError,
+		"overflow":                  checkOverflowIsExplained,
+		"past windows":              checkAKeysPageShowsItsPastWindows,
+		"the override form":         checkTheOverrideFormKeepsTheBillingDayAndInheritsKeep,
+	} {
+		t.Run(name, func(t *testing.T) {
+			defer func() { testutil.Must(t, shared.DeletePolicy(t.Context(), "shop/plan")) }()
+			check(t, &fixture{t, shared.Client, shared.nodes})
+		})
+	}
+}
+
+func checkAWindowThatIsNotKeptIsAnError(t *testing.T, f *fixture) {
+	f.putPlan(monthly, nil)
+	for _, page := range []string{"/ui/usage", "/ui/usage.csv"} {
+		resp, body := f.send("GET "+page+"?policy=shop/plan&window=current&date=2001-01-01", "",
+			"Cookie", f.login(rootToken))
+		testutil.Equal(t, page, resp.StatusCode, http.StatusBadRequest)
+		testutil.Equal(t, page, resp.Header.Get("Content-Disposition"), "")
+		testutil.Contains(t, page, body, "<!doctype html>", "keep")
+		if strings.Contains(body, "No matching key") || strings.Contains(body, "Download") {
+			t.Errorf("%s looks like an empty list:\n%s", page, body)
+		}
+	}
+}
+
+func checkOverflowIsExplained(t *testing.T, f *fixture) {
+	costs := map[string]int64{}
+	for i := range 50 {
+		costs[planName(i)] = 1
+	}
+	f.putPlan("max_keys: 1\n"+monthly, costs)
+	_, body := f.send("GET /ui/usage?policy=shop/plan&prefix=nobody", "", "Cookie", f.login(rootToken))
+	testutil.Contains(t, "the page", body, ">overflow</span>", "can't be traced to a key")
+}
+
+func checkAKeysPageShowsItsPastWindows(t *testing.T, f *fixture) {
+	f.putPlan("limits: [{name: short, algorithm: fixed_window, rate: 50, per: 1s, keep: 1000}]",
+		map[string]int64{"team:a": 37})
+	cookie := f.login(rootToken)
+	_, body := f.send("GET /ui/key?key=user:42", "", "Cookie", cookie)
+	testutil.Contains(t, "the page", body, "3 used, 0 of 3 left")
+	testutil.Eventually(t, "the window to end", func() bool {
+		_, body = f.send("GET /ui/key?key=team:a", "", "Cookie", cookie)
+		return strings.Contains(body, "50 of 50 left")
+	})
+	testutil.Contains(t, "the page", body, "UTC: 37 of 50</title>", `y="26.000%"`)
+}
+
+func checkTheOverrideFormKeepsTheBillingDayAndInheritsKeep(t *testing.T, f *fixture) {
+	f.putPlan(monthly, nil)
+	cookie := f.login(rootToken)
+	const page = "/ui/key?policy=shop/plan&key=team:a"
+	_, body := f.send("GET "+page, "", "Cookie", cookie)
+	form := url.Values{"action": {"override"}}
+	fields := regexp.MustCompile(`name="(limits|\w+\.monthly)" value="(.*?)"`)
+	for _, field := range fields.FindAllStringSubmatch(body, -1) {
+		form.Set(field[1], html.UnescapeString(field[2]))
+	}
+	testutil.Equal(t, "the day in the form", form.Get("starts_on.monthly"), "17")
+	form.Set("starts_on.monthly", "5")
+	f.send("POST "+page, form.Encode(), "Cookie", cookie)
+	_, body = f.send("GET "+page, "", "Cookie", cookie)
+	testutil.Contains(t, "the page", body, "2,000 per month, starting on day 5")
+	if strings.Contains(form.Get("limits"), "keep") {
+		t.Errorf("the override has a keep of its own: %s", form.Get("limits"))
+	}
+}
