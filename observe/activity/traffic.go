@@ -39,6 +39,15 @@ func (r *ring) sum(last, n int64) (c api.Counts) {
 	return c
 }
 
+// addTo adds the counts of step first+i to points[i]. It runs for every policy on each refresh of the dashboard.
+func (r *ring) addTo(points []api.Counts, first int64) {
+	for _, p := range r[:] {
+		if i := p.step - uint32(first); i < uint32(len(points)) { // earlier steps wrap around
+			points[i].Add(api.Counts{Takes: uint64(p.takes), Denied: uint64(p.denied), Shadowed: uint64(p.shadowed)})
+		}
+	}
+}
+
 // add counts takes of a policy, or of its anonymous part.
 func (t *Traffic) add(now time.Time, policy string, c api.Counts) {
 	policy, _ = api.CutAnonymous(policy)
@@ -77,19 +86,15 @@ func (t *Traffic) Read(now time.Time, match func(policy string) bool) api.Traffi
 	out := emptyTraffic()
 	out.End = now.UTC().Truncate(api.TrafficStep)
 	step := stepOf(now)
-	for name, shared := range policies {
+	for name, r := range policies {
 		if !match(name) {
 			continue
 		}
 		t.mu.Lock() // briefly, because takes need it
-		r := *shared
+		now, hourAgo := r.sum(step-1, stepsPerMinute), r.sum(step-1-stepsPerHour, stepsPerMinute)
+		r.addTo(out.Points, step-stepsPerHour)
 		t.mu.Unlock()
-		out.Policies[name] = api.PolicyTraffic{
-			Now: r.sum(step-1, stepsPerMinute), HourAgo: r.sum(step-1-stepsPerHour, stepsPerMinute),
-		}
-		for i := range stepsPerHour {
-			out.Points[i].Add(r.sum(step-stepsPerHour+i, 1))
-		}
+		out.Policies[name] = api.PolicyTraffic{Now: now, HourAgo: hourAgo}
 	}
 	return out
 }
