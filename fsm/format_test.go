@@ -186,6 +186,7 @@ func recordLog(t *testing.T, path string, format uint8, fill func(*recorder)) {
 
 func recordRandomEntries(r *recorder) {
 	l := newLogMaker(1, 8)
+	l.billing = r.m.format >= 3
 	for range 10 { // only edited policies have warnings
 		l.editPolicy()
 	}
@@ -200,6 +201,7 @@ func recordRandomEntries(r *recorder) {
 // recordUpgrade switches to the newest format while buckets and holds have the old one.
 func recordUpgrade(r *recorder) {
 	l := newLogMaker(3, 40)
+	l.billing = false
 	for range 10 {
 		l.editPolicy()
 	}
@@ -207,6 +209,7 @@ func recordUpgrade(r *recorder) {
 		entry := l.entry()
 		if i >= 100 {
 			header.SetFormat(entry, header.Newest)
+			l.billing = true
 		}
 		r.add(entry)
 		if i == 99 || i == 101 || i == 199 {
@@ -218,6 +221,7 @@ func recordUpgrade(r *recorder) {
 // recordRestores restores a backup of two shards into one, among restores that must have no effect.
 func recordRestores(r *recorder) {
 	l := newLogMaker(2, 8)
+	l.billing = r.m.format >= 3
 	for range 10 {
 		l.editPolicy()
 	}

@@ -19,6 +19,7 @@ type logMaker struct {
 	sets     []*policy.Set
 	keys     int
 	large    bool // numbers near their bounds
+	billing  bool // keep, starts_on, imports, and peeks at used tokens; they need format 3
 	seqs     [4]uint64
 	w        EntryWriter
 
@@ -32,7 +33,7 @@ const pooledSet = 2
 const permitSet = 3
 
 func newLogMaker(seed uint64, keys int) *logMaker {
-	l := &logMaker{Rand: rand.New(rand.NewPCG(seed, 0)), keys: keys, revision: 1}
+	l := &logMaker{Rand: rand.New(rand.NewPCG(seed, 0)), keys: keys, revision: 1, billing: true}
 	for i := range 4 {
 		l.sets = append(l.sets, testSet(fmt.Sprint("p", i), 1, 10, second, 5, 100, 60*second, 20))
 	}
@@ -111,6 +112,12 @@ func (l *logMaker) editPolicy() {
 		n.WarnAt = uint8(l.IntN(3) * 25)
 		if n.Algorithm == wire.FixedWindow && l.IntN(3) == 0 {
 			n.PerNS, info.Zone = 0, []api.ZoneShift{{0, 3600}, {1_000_000, 7200}}
+		}
+		if n.Algorithm == wire.FixedWindow && l.billing {
+			n.Keep = []int64{0, 1, 3, api.MaxKeep}[l.IntN(4)]
+			if n.PerNS == 0 && l.IntN(2) == 0 {
+				n.StartsOn = uint8(1 + l.IntN(31))
+			}
 		}
 	}
 	l.sets[i] = policy.NewSet(info)
@@ -231,7 +238,21 @@ func (l *logMaker) op(atomic bool) wire.Op {
 	if !atomic && l.IntN(2) == 0 {
 		l.addOptions(&op)
 	}
+	if op.Kind == wire.Peek && l.billing {
+		l.addBilling(&op)
+	}
 	return op
+}
+
+// addBilling makes a peek ask for the used tokens, or turns it into an import.
+func (l *logMaker) addBilling(op *wire.Op) {
+	if l.IntN(3) > 0 {
+		op.WantsUsed = l.IntN(4) > 0
+		return
+	}
+	limits := l.sets[op.PolicyIndex].Limits
+	used := min(api.MaxCost, l.cost()*l.Int64N(10))
+	op.Kind, op.Costs = wire.SetUsed, wire.NewCosts(map[string]int64{limits[l.IntN(len(limits))].Name: used})
 }
 
 // addOptions adds costs per limit or overdrawing, or turns a renewal into an extension.

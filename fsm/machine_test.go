@@ -3,6 +3,7 @@ package fsm
 import (
 	"bytes"
 	"fmt"
+	"maps"
 	"reflect"
 	"sync"
 	"testing"
@@ -49,6 +50,9 @@ func compareReplicas(t *testing.T, log *logMaker) {
 		switch log.IntN(60) {
 		case 0:
 			restarting.m = cloneMachine(t, restarting.m)
+			if got, want := memoryOf(restarting.m), memoryOf(steady.m); !maps.Equal(got, want) {
+				t.Fatalf("entry %d: after loading a snapshot, the memory is %v, want %v", steady.index, got, want)
+			}
 		case 1:
 			c, want := restarting.m.Capture(), takeSnapshot(t, steady.m)
 			writers.Go(func() {
@@ -66,6 +70,17 @@ func compareReplicas(t *testing.T, log *logMaker) {
 	if got := steady.m.Stats().Corrupt; got != [CorruptionKinds]uint64{} {
 		t.Errorf("corrupt buckets by reason: got %v, want none", got)
 	}
+}
+
+// memoryOf returns the keys and bytes that each policy is accounted for. "" has the bytes of all.
+func memoryOf(m *Machine) map[string]usage {
+	all := map[string]usage{"": {bytes: m.bucketMemory}}
+	for name, u := range m.sets.usage {
+		if u.keys != 0 || u.bytes != 0 {
+			all[name] = usage{keys: u.keys, bytes: u.bytes}
+		}
+	}
+	return all
 }
 
 // coverage records which features a random log has exercised.

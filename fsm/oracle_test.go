@@ -26,6 +26,7 @@ func TestTheOracleAgrees(t *testing.T) {
 		case 4:
 			entry = ownAllSlots(uint8(1 + round%2))
 		}
+		log.billing = header.Format(entry) >= 3
 		for range 1000 {
 			if _, err := model.Apply(r.index+1, entry, r.apply(entry)); err != nil {
 				t.Fatalf("round %d: %v", round, err)
@@ -36,6 +37,7 @@ func TestTheOracleAgrees(t *testing.T) {
 			entry = log.entry()
 			if round%5 == 3 && r.index > 300 {
 				header.SetFormat(entry, header.Newest)
+				log.billing = true
 			}
 		}
 	}

@@ -13,10 +13,12 @@ import (
 // describeUsed adds what each limit has used to the answer to a peek. It changes nothing in m.
 func (m *Machine) describeUsed(b *bucket, res *result) {
 	res.HasUsed = true
+	m.holds.attachPermits(b) // storing an edit clears them
 	used := b.used()
+	unswitched := b.talliesEdited && b.edit == renumbered // the tallies may be missing, or in another window
 	for i := range res.Limits {
-		res.Limits[i].Used = max(0, used[i])
-		if b.set.keep(i) > 0 && !b.talliesEdited && !isOverflowKey(b.key) {
+		res.Limits[i].Used = min(max(0, used[i]), algorithm.MaxBurst)
+		if b.set.keep(i) > 0 && !unswitched && !isOverflowKey(b.key) {
 			tallies, _ := decodeLimitSet(b.set.encodeTallySet(i, b.at.Wall), b.set.format) // it was just encoded
 			_, res.Limits[i].Used = m.findTally(tallies, b.key)
 		}
@@ -56,6 +58,7 @@ func (m *Machine) setUsed(op *operation, b *bucket, res *result) opError {
 		}
 	}
 	res.Status = wire.StatusState
+	m.holds.attachPermits(b) // storing has cleared them
 	b.describeForCost(res, 1)
 	return opError{}
 }

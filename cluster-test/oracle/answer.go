@@ -122,6 +122,7 @@ func (a *Answer) Diff(want *Answer, time uint64, list bool) string {
 	if !slices.EqualFunc(a.Limits, want.Limits, func(x, y api.LimitState) bool {
 		y.RetryAfterMS = expectedMillis(x.RetryAfterMS, y.RetryAfterMS)
 		y.ResetAfterMS = expectedMillis(x.ResetAfterMS, y.ResetAfterMS)
+		x.Used = nil // only some answers have it; [Shard] checks it in the replies
 		return x == y
 	}) {
 		return fmt.Sprintf("limits is %v, want %v", a.Limits, want.Limits)

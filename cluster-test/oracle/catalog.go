@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
@@ -239,11 +240,24 @@ func (c *Catalog) AddRevision(doc *api.Policy) {
 	// Overrides apply to anonymous takes, too.
 	for pattern, o := range c.overrides[strings.TrimSuffix(doc.Name, anonymousSuffix)] {
 		under := *doc
-		under.Limits = o.Limits
+		under.Limits = inheritKeep(o.Limits, doc.Limits)
 		r.overrides[pattern] = resolve(&under)
 	}
 	c.revisions[policyRevision{doc.Name, doc.Revision}] = r
 	c.memoryModes[doc.Name] = c.memoryModes[doc.Name] || r.policy.Mode != wire.ModeStrict
+}
+
+// inheritKeep gives the fixed windows of an override the keep of its policy's limits, unless they have their own.
+func inheritKeep(override, policy []api.Limit) []api.Limit {
+	limits := slices.Clone(override)
+	for i, l := range limits {
+		for _, from := range policy {
+			if from.Name == l.Name && l.Algorithm == "fixed_window" && l.Keep == 0 {
+				limits[i].Keep = from.Keep
+			}
+		}
+	}
+	return limits
 }
 
 func (c *Catalog) putOverride(doc *api.Policy, to api.Override) {

@@ -61,6 +61,7 @@ type Op struct {
 	maxWait     int64  // milliseconds that a take may wait
 	mayBePermit bool   // the reservation may count against a concurrency limit
 	overdraw    bool
+	wantsUsed   bool
 	caller      uint64 // request ids are scoped by caller
 	overflowed  bool   // the machine found no room for a new bucket; see [Shard.Overflowed]
 }
@@ -147,7 +148,7 @@ var noLimits = &LimitSet{}
 func newOp(in *wire.Op, sets []*LimitSet, caller uint64) Op {
 	op := Op{
 		Kind: in.Kind, Set: noLimits, Key: in.Key, Cost: in.Cost, RequestID: in.RequestID,
-		costs: string(in.Costs), maxWait: in.MaxWaitMS, overdraw: in.Overdraw, caller: caller,
+		costs: string(in.Costs), maxWait: in.MaxWaitMS, overdraw: in.Overdraw, wantsUsed: in.WantsUsed, caller: caller,
 	}
 	if !in.Kind.ActsOnHold() {
 		op.Set = sets[in.PolicyIndex]
@@ -179,7 +180,10 @@ func newSet(info *wire.LimitSet, old bool) *LimitSet {
 			unit: in.Unit, warnAt: in.WarnAt, old: old,
 		}
 		if l.Algorithm == wire.FixedWindow {
-			l.zone = info.Zone
+			l.zone, l.keep = info.Zone, in.Keep
+			if l.Per == 0 {
+				l.startsOn = max(1, int(in.StartsOn))
+			}
 		}
 		s.warns = s.warns || l.warnAt > 0 && l.Algorithm != wire.Concurrency
 		s.Limits = append(s.Limits, l)

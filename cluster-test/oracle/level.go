@@ -202,25 +202,29 @@ func (l *Limit) carry(v *level, at instant, left int64, to *Limit) *level {
 		return l.resize(v, to)
 	case same && l.Algorithm == wire.TokenBucket:
 		return &level{units: l.edit(v.units, to)}
-	case same && l.Per == to.Per && slices.Equal(l.zone, to.zone):
+	case same && l.Per == to.Per && l.sameCalendar(to):
 		return v.clone()
 	}
 	used := l.Burst - left + v.excess
 	if l.Algorithm == wire.SlidingWindow {
 		used = l.slidingUsed(v, at.now)
 	}
-	used = min(max(used, 0), maxNumber)
-	c := to.fresh(at)
+	return to.withUsed(min(max(used, 0), maxNumber), at)
+}
+
+// withUsed returns the level of a limit that has just used its first tokens.
+func (l *Limit) withUsed(used int64, at instant) *level {
+	c := l.fresh(at)
 	switch {
-	case to.remembers():
-		to.remember(c, int64(at.now), used)
-	case to.keepsExcess():
-		to.use(c, used)
-	case to.Algorithm == wire.TokenBucket:
-		to.charge(c.units, used)
-	case to.Algorithm == wire.FixedWindow:
+	case l.remembers():
+		l.remember(c, int64(at.now), used)
+	case l.keepsExcess():
+		l.use(c, used)
+	case l.Algorithm == wire.TokenBucket:
+		l.charge(c.units, used)
+	case l.Algorithm == wire.FixedWindow:
 		c.spent[0] = used
-	case to.Algorithm == wire.SlidingWindow:
+	case l.Algorithm == wire.SlidingWindow:
 		c.spent[1] = used
 	}
 	return c

@@ -43,6 +43,8 @@ type Limit struct {
 	Rate, Per int64           // rate tokens every per nanoseconds; per is 0 for a monthly window
 	Burst     int64           // capacity; a window's rate, or a concurrency limit's permits
 	zone      []api.ZoneShift // of a fixed window
+	startsOn  int             // the day on which a monthly window begins, from 1
+	keep      int64           // finished windows whose usage is kept
 	unit      string
 	warnAt    uint8 // percent, or 0
 	old       bool  // it has the rules of formats 1 and 2
@@ -108,7 +110,7 @@ func (s *LimitSet) SameLimits(o *LimitSet) bool {
 
 func (l *Limit) same(o *Limit) bool {
 	return l.Name == o.Name && l.Algorithm == o.Algorithm && l.Rate == o.Rate && l.Per == o.Per && l.Burst == o.Burst &&
-		slices.Equal(l.zone, o.zone)
+		slices.Equal(l.zone, o.zone) && l.startsOn == o.startsOn && l.keep == o.keep
 }
 
 func (s *LimitSet) String() string {
@@ -134,8 +136,9 @@ func resolve(p *api.Policy) *LimitSet {
 		switch l.Algorithm {
 		case "fixed_window":
 			n.Algorithm, n.Burst, n.zone = wire.FixedWindow, l.Rate, p.ZoneRules
+			n.keep = l.Keep
 			if l.Per == api.Month {
-				n.Per = 0
+				n.Per, n.startsOn = 0, max(1, int(l.StartsOn))
 			}
 		case "sliding_window":
 			n.Algorithm, n.Burst = wire.SlidingWindow, l.Rate

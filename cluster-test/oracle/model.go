@@ -52,6 +52,7 @@ const (
 	Refunded                   // a refund
 	WasReset                   // a reset
 	Synced                     // a sync
+	Imported                   // an import
 	Settled                    // a hold
 	Renewed                    // a permit or a reservation
 	Repeated                   // the request id is known: nothing changed
@@ -61,7 +62,7 @@ const (
 
 func (v Verdict) String() string {
 	return [...]string{
-		"Failed", "Denied", "Allowed", "Peeked", "Refunded", "WasReset", "Synced", "Settled", "Renewed",
+		"Failed", "Denied", "Allowed", "Peeked", "Refunded", "WasReset", "Synced", "Imported", "Settled", "Renewed",
 		"Repeated", "Replayed", "HoldRetried",
 	}[v]
 }
@@ -74,6 +75,7 @@ type outcome struct {
 	verdict Verdict
 	code    api.Code // of a failure
 	answer  *Answer  // the expected answer, without its Commit; nil for a reset
+	used    []int64  // by each limit, if a peek asks for that
 	first   *Place   // the original, if this is a retry
 
 	bucket BucketName // that it uses, if it gets that far
@@ -175,6 +177,9 @@ func (m *model) apply(op *Op) (out outcome) {
 		m.reset(op.name())
 		return outcome{verdict: WasReset}
 	}
+	if op.Kind == wire.SetUsed {
+		return m.setUsed(op)
+	}
 	if h := m.holds.byID[op.Hold]; op.Kind == wire.Lease && h != nil && h.kind == wire.Lease && !h.aliveAt(m.now) {
 		m.expireHold(h)
 	}
@@ -184,7 +189,9 @@ func (m *model) apply(op *Op) (out outcome) {
 	case wire.Take:
 		out, changed = b.take(op)
 	case wire.Peek:
-		out = b.peek()
+		if out = b.peek(); op.wantsUsed {
+			out.used = b.used()
+		}
 	case wire.Refund:
 		out, changed = b.refund(op)
 	case wire.Sync:

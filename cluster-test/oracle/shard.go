@@ -125,6 +125,7 @@ func (s *Shard) sweep() error {
 type result struct {
 	status wire.Status
 	code   api.Code // of an error
+	used   []int64  // by each limit, if a peek has asked for that
 	answer *Answer  // unless it is an error
 }
 
@@ -143,6 +144,9 @@ func readReply(encoded []byte) ([]result, error) {
 		results[i] = result{status: res.Status, code: res.Code}
 		if res.Status != wire.StatusError {
 			results[i].answer = AnswerOf(&res, reply)
+		}
+		for k := 0; res.HasUsed && k < len(res.Limits); k++ {
+			results[i].used = append(results[i].used, res.Limits[k].Used)
 		}
 	}
 	return results, nil
@@ -181,6 +185,9 @@ func (s *Shard) applyBatch(in *logBatch, places []*Place, reply []byte) error {
 	}
 	for i, p := range places {
 		out := fail(api.TooManyRequests)
+		if p.Op.Kind == wire.SetUsed { // it fails instead of using an overflow bucket
+			p.Op.overflowed = results[i].code == api.Conflict
+		}
 		if inQuota(results[i]) {
 			out = s.m.apply(p.Op)
 		}
@@ -234,7 +241,7 @@ var statuses = map[Verdict][]wire.Status{
 	Denied: {wire.StatusDenied}, Allowed: {wire.StatusAllowed, wire.StatusHeld, wire.StatusLeased},
 	Peeked: {wire.StatusState}, Refunded: {wire.StatusRefunded}, WasReset: {wire.StatusReset},
 	Synced: {wire.StatusState}, Settled: {wire.StatusSettled, wire.StatusReleased},
-	Renewed: {wire.StatusRenewed},
+	Renewed: {wire.StatusRenewed}, Imported: {wire.StatusState},
 }
 
 // diff returns how a result differs from an outcome at this cluster time, or "".
@@ -249,6 +256,8 @@ func (r result) diff(out *outcome, now uint64) string {
 		return fmt.Sprintf("the status is %d", r.status)
 	case out.verdict.Decided() == r.answer.Duplicate:
 		return fmt.Sprintf("duplicate is %v", r.answer.Duplicate)
+	case !slices.EqualFunc(r.used, out.used, sameUsed):
+		return fmt.Sprintf("used is %v, want %v", r.used, out.used)
 	case out.verdict == WasReset:
 		return ""
 	case out.verdict == Repeated:

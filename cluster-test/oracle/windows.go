@@ -21,7 +21,11 @@ const maxWall = 1 << 62
 
 // sameWindow reports whether two limits are in the same window.
 func (l *Limit) sameWindow(o *Limit, at instant) bool {
-	return l.Per == o.Per && (slices.Equal(l.zone, o.zone) || !l.old && l.windowOf(at.wall) == o.windowOf(at.wall))
+	return l.Per == o.Per && (l.sameCalendar(o) || !l.old && l.windowOf(at.wall) == o.windowOf(at.wall))
+}
+
+func (l *Limit) sameCalendar(o *Limit) bool {
+	return l.startsOn == o.startsOn && slices.Equal(l.zone, o.zone)
 }
 
 // segment returns the number of the time zone's offset at t, the offset in nanoseconds, and when it ends.
@@ -44,7 +48,11 @@ var firstMonday = time.Date(1970, time.January, 5, 0, 0, 0, 0, time.UTC).UnixNan
 func (l *Limit) label(local int64) int64 {
 	if l.Per == 0 {
 		t := time.Unix(0, local).UTC()
-		return int64(t.Year()-1970)*12 + int64(t.Month()) - 1
+		month := int64(t.Year()-1970)*12 + int64(t.Month()) - 1
+		if local < l.labelStart(month) {
+			month--
+		}
+		return month
 	}
 	local -= firstMonday
 	n := local / l.Per
@@ -56,7 +64,8 @@ func (l *Limit) label(local int64) int64 {
 
 func (l *Limit) labelStart(label int64) int64 {
 	if l.Per == 0 {
-		return time.Date(1970, time.January+time.Month(label), 1, 0, 0, 0, 0, time.UTC).UnixNano()
+		first := time.Date(1970, time.January+time.Month(label), 1, 0, 0, 0, 0, time.UTC)
+		return first.AddDate(0, 0, min(l.startsOn, first.AddDate(0, 1, -1).Day())-1).UnixNano()
 	}
 	return firstMonday + label*l.Per
 }

@@ -78,3 +78,39 @@ func TestEachWindowOfEachZoneBeginsOnce(t *testing.T) {
 		}
 	}
 }
+
+// A billing month begins with the first moment of its day. In some zones, that midnight is skipped or repeated.
+func TestBillingMonthsBeginOnTheirDay(t *testing.T) {
+	const step = 30 * 60 * second
+	for _, name := range []string{"America/Havana", "America/Santiago", "Asia/Beirut", "Atlantic/Azores"} {
+		loc, err := time.LoadLocation(name)
+		testutil.Must(t, err)
+		rules, err := policydoc.ZoneRules(name, zoneRulesFrom)
+		testutil.Must(t, err)
+		for day := 1; day <= 31; day++ {
+			c := Calendar{LateDays: int64(day - 1)}
+			c.Zone = NewZone(rules).ForWindows(c)
+			var previous int64
+			for month := range 120 {
+				last := time.Date(2026, time.February+time.Month(month), 0, 0, 0, 0, 0, time.UTC)
+				date := last.AddDate(0, 0, min(0, day-last.Day()))
+				start := date.Add(-12 * time.Hour).UnixNano()
+				for time.Unix(0, start).In(loc).Day() != date.Day() {
+					start += step
+				}
+				ok := true
+				for at := start; at < start+8*step; at += step {
+					ok = ok && c.Start(at) == start
+				}
+				if month > 0 {
+					next, _ := c.NthStart(previous, 1)
+					ok = ok && next == start && c.Start(start-1) == previous && c.Count(previous, start+8*step) == 1
+				}
+				if !ok {
+					t.Fatalf("%s, day %d: want exactly one window to begin at %v", name, day, time.Unix(0, start).In(loc))
+				}
+				previous = start
+			}
+		}
+	}
+}
