@@ -30,6 +30,8 @@ type checker struct {
 	byPlace map[position][]*Op // by the place in their answer
 	staleAt map[position][]*Op // stale peeks by the entry before them, with offset 0
 	placeOf map[*Op]*place     // nil if no log has the place in its answer
+
+	latestTimeOfDay int64 // that any shard has had; a wrong clock may have made it drop old usage
 }
 
 // position is a commit without its time.
@@ -65,6 +67,7 @@ func Check(in Input) Violations {
 	c.checkLostAnswers()
 	c.checkOwners(shards)
 	c.checkOffLog(shards)
+	c.checkUsage(shards)
 	for _, places := range shards {
 		c.checkSets(places)
 		c.checkBounds(places)

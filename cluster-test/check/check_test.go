@@ -162,6 +162,14 @@ var mistakes = map[check.Kind]map[string]func(r *recording){
 	check.WrongSource: {
 		"a closed policy fails open": func(r *recording) { r.ops["soft"].Answer.Source = api.SourceOpen },
 	},
+	check.WrongUsage: {
+		"a token is lost":           func(r *recording) { r.History.Listings[0].Rows[0].Used-- },
+		"a refund is not counted":   func(r *recording) { r.History.Listings[0].Rows[0].Used += 2 },
+		"a row is missing":          func(r *recording) { r.History.Listings[0].Rows = nil },
+		"a row has another key":     func(r *recording) { r.History.Listings[0].Rows[0].Key = "other" },
+		"a row has another window":  func(r *recording) { r.History.Listings[0].Rows[0].WindowStart = new(time.Now()) },
+		"it shows later operations": func(r *recording) { r.History.Listings[0].Call, r.History.Listings[0].Return = 1, 2 },
+	},
 	check.Starved: {
 		"a caller is rejected, but not greedy": func(r *recording) { r.ops["unanswered"].Code = api.TooManyRequests },
 	},

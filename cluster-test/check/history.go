@@ -70,13 +70,15 @@ type Edit struct {
 
 // History is everything that callers saw in a run.
 type History struct {
-	Ops   []*Op
-	Edits []*Edit
+	Ops      []*Op
+	Edits    []*Edit
+	Listings []*Listing
 }
 
-// Counts returns how many operations have each outcome, and how many answers have each source.
+// Counts returns how many operations have each outcome, how many answers have each source, and how many
+// listings there are.
 func (h *History) Counts() map[string]int {
-	counts := map[string]int{}
+	counts := map[string]int{"listings": len(h.Listings)}
 	for _, op := range h.Ops {
 		counts[string(op.Outcome)]++
 		if op.Code == api.TooManyRequests {

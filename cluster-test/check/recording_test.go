@@ -81,6 +81,14 @@ func record(t *testing.T) *recording {
 	r.fromMemory("from lease", take("leased", "held", 2), api.SourceLease, lease.Answer.Commit)
 	r.decide(hold(wire.CommitHold, "leased", 4, 2, 0))
 	r.fromMemory("soft", take("soft", "k", 10), api.SourceSoft, &api.Commit{})
+
+	r.put("billed", "strict", api.Limit{Algorithm: "fixed_window", Rate: 9, Per: api.Duration(time.Hour), Keep: 1})
+	r.send("billed", take("billed", "k", 5))
+	r.send("refund", &check.Op{Kind: wire.Refund, Policy: "billed", Key: "k", Cost: 2})
+	r.History.Listings = []*check.Listing{{
+		Call: int64(r.tick()), Return: r.now, Policy: "billed",
+		Rows: []api.Usage{{Key: "k", Used: 3, WindowStart: new(time.Unix(0, 0))}},
+	}}
 	r.now += 1e9
 	r.send("last", take("bucket", "k", 1))
 

@@ -56,6 +56,7 @@ func (c *checker) replay(shard uint32, log []Entry) (places []*place, err error)
 		if err != nil {
 			return nil, fmt.Errorf("index %d of shard %d: %w", e.Index, shard, err)
 		}
+		c.latestTimeOfDay = max(c.latestTimeOfDay, model.TimeOfDay())
 		ofEntry := newPlaces(decided)
 		for _, p := range ofEntry {
 			p.internal = c.isInternal(p)

@@ -32,6 +32,7 @@ const (
 	OverSpent        Kind = "over-spent"        // more was spent from a lease than it had, or after its end
 	Starved          Kind = "starved"           // a caller was rejected because of what others use
 	WrongSource      Kind = "wrong-source"      // the policy doesn't allow how a take was decided
+	WrongUsage       Kind = "wrong-usage"       // a listing differs from the confirmed charges, less refunds
 	EditsInverted    Kind = "edits-inverted"    // a later edit has an earlier revision
 	MalformedHistory Kind = "malformed-history" // the record of an operation makes no sense
 )

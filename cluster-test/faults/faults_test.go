@@ -90,6 +90,7 @@ func run(t *testing.T, seed uint64) {
 	stopCallers()
 	callers.Wait()
 	if recovered {
+		operator.ListUsage(c.addrs())
 		operator.PeekEverything(c.addrs())
 	}
 	for _, n := range c.nodes {

@@ -189,6 +189,10 @@ func (w *world) run() {
 	for _, n := range w.members() {
 		addrs = append(addrs, n.http())
 	}
+	if w.defersSyncs() { // earlier listings may show what was lost with the power
+		w.load.Journal.History().Listings = nil
+	}
+	operator.ListUsage(addrs)
 	operator.PeekEverything(addrs)
 }
 

@@ -34,8 +34,10 @@ type Caller struct {
 func (c *Caller) Run(ctx context.Context) {
 	for c.pause(ctx) {
 		switch k := c.rng.IntN(100); {
-		case k < 14:
+		case k < 9:
 			c.take()
+		case k < 16:
+			c.bill()
 		case k < 24:
 			c.plainOp()
 		case k < 26:

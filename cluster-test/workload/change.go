@@ -21,6 +21,9 @@ var storeChanges = []change{
 	func(rng *rand.Rand, p *api.Policy) { p.TimeZone = pick(rng, zones) },
 	func(rng *rand.Rand, p *api.Policy) { p.Headers = pick(rng, [][]string{nil, {"x-ratelimit"}}) },
 	func(rng *rand.Rand, p *api.Policy) {
+		p.Check = pick(rng, []*api.Check{nil, {Key: []string{api.KeyHeader + "X-User"}}})
+	},
+	func(rng *rand.Rand, p *api.Policy) {
 		if p.Pool != nil {
 			p.Pool = []api.Limit{changeLimit(rng, p.Pool[0])}
 		}
@@ -98,17 +101,21 @@ func changeLimits(rng *rand.Rand, p *api.Policy) {
 // changeLimit changes one field of a limit, or all but its name.
 func changeLimit(rng *rand.Rand, l api.Limit) api.Limit {
 	drawn := drawLimit(rng, l.Name)
-	switch n := rng.IntN(7); {
+	switch n := rng.IntN(9); {
 	case n < 2 || l.Max != 0:
 		return drawn
 	case n == 2:
 		l.Rate = drawn.Rate * pick(rng, []int64{1, 1, 100})
 	case n == 3 && drawn.Per != api.Month:
-		l.Per = drawn.Per
+		l.Per, l.StartsOn = drawn.Per, 0
 	case n == 4 && l.Burst != 0:
 		l.Burst = drawn.Rate * pick(rng, []int64{1, 1, 100})
 	case n == 5:
 		l.Unit = pick(rng, []string{"", "calls", "tokens"})
+	case n == 6 && l.Algorithm == "fixed_window" && l.Name != "pool":
+		l.Keep = rng.Int64N(4)
+	case n == 7 && l.Algorithm == "fixed_window":
+		l.Per, l.StartsOn = api.Month, 1+rng.Int64N(31)
 	default:
 		l.WarnAt = pick(rng, []string{"", "50%", "90%"})
 	}

@@ -61,6 +61,20 @@ func (j *Journal) edit(e check.Edit, request func() (*api.Policy, error)) error 
 	return err
 }
 
+// list calls request, which lists the usage of a policy, and records the rows unless it fails.
+func (j *Journal) list(policy string, request func() ([]api.Usage, error)) error {
+	call := j.now()
+	rows, err := request()
+	if err != nil {
+		return err
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	listing := &check.Listing{Call: call, Return: j.now(), Policy: policy, Rows: rows}
+	j.history.Listings = append(j.history.Listings, listing)
+	return nil
+}
+
 func returnTime(outcome check.Outcome, now int64) int64 {
 	if outcome == check.Unknown {
 		return check.Forever

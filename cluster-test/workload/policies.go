@@ -98,7 +98,7 @@ func (ps Policies) edited() (list []editedPolicy) {
 }
 
 func (ps Policies) all() []api.Policy {
-	return append(slices.Concat(ps.general, ps.plain, ps.offLog), ps.permits)
+	return append(slices.Concat(ps.general, ps.plain, ps.offLog), ps.permits, billed)
 }
 
 func bucket(name string, rate int64, per time.Duration, burst int64) api.Limit {
