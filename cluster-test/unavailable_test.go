@@ -88,6 +88,14 @@ func TestFailureRulesDecideWhileTwoOfThreeNodesAreDown(t *testing.T) {
 		})
 	})
 
+	t.Run("a listing of usage fails", func(t *testing.T) {
+		var list api.UsageList
+		err := survivor.call("GET", "/v1/usage?policy=open", nil, &list)
+		if err == nil || !api.AsProblem(err).Retryable {
+			t.Errorf("got %+v and the error %v, want a temporary error", list, err)
+		}
+	})
+
 	c.nodes[1].start(t)
 	t.Run("the store decides again when a second node is back", func(t *testing.T) {
 		testutil.EventuallyOK(t, "the store decides again", func() error {
