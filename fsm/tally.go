@@ -9,11 +9,13 @@ import (
 // tallies. A level can't serve for that: it forgets when its window ends, and it also counts debts from the window
 // before, and tokens that were forfeited by a take that waits.
 //
-//   - A charge counts in the window of its log entry, and so does a refund.
+//   - A charge counts in the window of its log entry, and so does a refund. What a refund doesn't find there, it
+//     subtracts from the windows before.
 //   - What a reservation or a lease gives back is subtracted from the window in which it was charged, even if that
 //     has ended.
 //   - A reset or an import changes only the current window.
-//   - If an edit changes the current window, its tally moves along, like the used tokens of the level.
+//   - If an edit changes the current window, its tally moves along, like the used tokens of the level. But it stays if
+//     the new window is shorter, which would soon be deleted with the tokens of a whole month.
 //   - Tallies count against the memory of their policy. If there is no room for a new one, or if an overflow bucket was
 //     charged, the window's overflow tally counts the tokens.
 //   - The sweep deletes a tally once its window is no longer kept. See tally_set.go.
@@ -99,9 +101,16 @@ func (m *Machine) tallyTokens(b *bucket, i int, tokens int64) {
 		m.addToTally(m.tallySet(b.set, i, b.at.Wall), b.key, tokens)
 	default:
 		rest := -tokens - m.takeFromTally(b.set, i, b.key, b.at.Wall, -tokens)
-		m.takeFromTally(b.set, i, overflowTally, b.at.Wall, rest)
+		rest -= m.takeFromTally(b.set, i, overflowTally, b.at.Wall, rest)
+		for wall, back := b.at.Wall, 0; rest > 0 && back < debtWindows; back++ { // the refund has paid a debt
+			wall = algorithm.ClampWall(b.set.limits[i].Calendar().Start(wall) - 1)
+			rest -= m.takeFromTally(b.set, i, b.key, wall, rest)
+		}
 	}
 }
+
+// debtWindows is how many finished windows a refund searches for the take that has left a debt.
+const debtWindows = 16
 
 // tallyPrice counts a charge to all limits of b. Call it after b is stored.
 func (m *Machine) tallyPrice(b *bucket, p price) {
@@ -142,6 +151,9 @@ func (m *Machine) switchTallies(b *bucket) {
 	for i, name := range b.set.limitNames[:b.set.numKeyLimits] {
 		j := old.indexOf(name)
 		if j < 0 || !b.set.limits[i].Algorithm.Traits().Calendar {
+			continue
+		}
+		if old.keep(j) > 0 && b.set.limits[i].Period() < old.limits[j].Period() {
 			continue
 		}
 		moved := m.takeFromTally(old, j, b.key, b.at.Wall, algorithm.MaxBurst)

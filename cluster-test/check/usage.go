@@ -34,13 +34,20 @@ type balance struct {
 type ledger map[account][]balance
 
 // book adds the tokens of p to the window of charge, which is p or its reservation. made has the key and the limit.
+// What a refund doesn't find in that window has paid a debt from the 16 before.
 func (l ledger) book(p, made, charge *place, tokens int64) {
 	limit := &made.Op.Set.Limits[0]
 	key := account{made.Op.Key, limit.WindowOfCharge(charge.Place, p.Place)}
-	if past := l[key]; len(past) > 0 {
-		tokens += past[len(past)-1].used
+	for back := 0; back <= 16; back++ {
+		if past := l[key]; len(past) > 0 {
+			tokens += past[len(past)-1].used
+		}
+		l[key] = append(l[key], balance{max(0, tokens), p, limit})
+		if tokens >= 0 || p.Op.Kind != wire.Refund {
+			return
+		}
+		key.window = limit.WindowBefore(key.window)
 	}
-	l[key] = append(l[key], balance{max(0, tokens), p, limit})
 }
 
 // newLedger adds up the answers that callers got, or would have got if these had arrived.

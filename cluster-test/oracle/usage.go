@@ -55,6 +55,9 @@ func (l *Limit) WindowOfCharge(charge, seenFrom *Place) int64 {
 	return l.windowOf(seenFrom.at.to(charge.at.now).wall)
 }
 
+// WindowBefore returns the start of the fixed window before the one that begins at start.
+func (l *Limit) WindowBefore(start int64) int64 { return l.windowOf(max(0, start-1)) }
+
 // Keeps reports whether the usage of the window that begins at start is still kept at a time of day.
 func (l *Limit) Keeps(start, wall int64) bool { return l.windowsUntil(start, wall) <= l.keep }
 

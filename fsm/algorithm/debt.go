@@ -73,7 +73,7 @@ func (l *Limit) resize(v *Level, old *Limit) {
 		v.Tokens = max(-min(whole, MaxBurst/l.Burst)*l.Burst-inLast, l.Burst-MaxBurst)
 		return
 	case v.Waiting:
-		longest = max(longest, l.inflow(tokenmath.InflowTime(old.Rate, old.period(), uint64(-v.Tokens), 0)))
+		longest = max(longest, l.inflow(tokenmath.InflowTime(old.Rate, old.Period(), uint64(-v.Tokens), 0)))
 	}
 	if l.Burst >= old.Burst {
 		l.credit(v, l.Burst-old.Burst)
@@ -85,12 +85,12 @@ func (l *Limit) resize(v *Level, old *Limit) {
 
 // inflow returns how many tokens l allows in the given nanoseconds, but at most MaxBurst.
 func (l *Limit) inflow(nanos uint64) int64 {
-	tokens, _ := tokenmath.Inflow(l.Rate, l.period(), nanos, 0)
+	tokens, _ := tokenmath.Inflow(l.Rate, l.Period(), nanos, 0)
 	return int64(min(tokens, MaxBurst))
 }
 
-// period returns Per, or the length of the longest month.
-func (l *Limit) period() uint64 {
+// Period returns Per, or the length of the longest month.
+func (l *Limit) Period() uint64 {
 	if l.Per == 0 {
 		return 31 * calendar.Day
 	}

@@ -48,7 +48,7 @@ func (l *Limit) advanceFixed(v *Level, from uint64, at Moment, leasedTokens int6
 // clock corrections. It allows one extra window, because the next window may already have refilled v.
 func (l *Limit) isFreshFixed(v Level, idle uint64) bool {
 	windows := (l.Burst-v.Tokens+l.Burst-1)/l.Burst + 1
-	return int64(idle/l.period()) >= windows
+	return int64(idle/l.Period()) >= windows
 }
 
 // waitFixed returns the nanoseconds until a window begins in which cost tokens are available.

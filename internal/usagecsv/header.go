@@ -44,7 +44,7 @@ type header struct {
 	paddedLeft, paddedRight bool
 }
 
-var knownColumns = []string{"key", "used", "limit_name", "limit", "window_end"}
+var knownColumns = []string{"key", "used", "limit_name", "limit", "window_start", "window_end"}
 
 // maxHeaderLine leaves room for titles, and lets a large file of another kind fail quickly.
 const maxHeaderLine = 100

@@ -99,7 +99,7 @@ func (f *File) add(h *header, cells []string, line int, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	if err := checkWindowEnd(h.cell(cells, "window_end"), now); err != nil {
+	if err := checkWindow(h.cell(cells, "window_start"), h.cell(cells, "window_end"), now); err != nil {
 		return err
 	}
 	f.Rows = append(f.Rows, Row{api.UsageRow{Key: key, LimitName: h.cell(cells, "limit_name"), Used: used}, line})
@@ -128,26 +128,37 @@ func parseKey(cell string) (string, error) {
 	return cell, nil
 }
 
-// checkWindowEnd accepts an empty cell, or a time after now. A time without a zone is in UTC.
-func checkWindowEnd(cell string, now time.Time) error {
-	if cell == "" {
-		return nil
+// checkWindow accepts a row without a window, or one whose window contains now.
+func checkWindow(startCell, endCell string, now time.Time) error {
+	start, startErr := parseCell("window_start", startCell)
+	end, endErr := parseCell("window_end", endCell)
+	const advice = "and an import would charge it to the current window; remove the row"
+	switch {
+	case startErr != nil || endErr != nil:
+		return cmp.Or(startErr, endErr)
+	case start.After(now):
+		return fmt.Errorf("this row's window starts at %s, %s", startCell, advice)
+	case endCell != "" && !end.After(now):
+		return fmt.Errorf("this row's window ended at %s, %s", endCell, advice)
+	case endCell == "" && startCell != "":
+		return errors.New("this row has no window_end, so its window may be over; " +
+			"remove the column window_start if all rows are for the current window")
 	}
+	return nil
+}
+
+// parseCell returns the year 0 for an empty cell. A time without a zone is in UTC.
+func parseCell(column, cell string) (time.Time, error) {
 	for _, layout := range []string{
-		time.RFC3339, "2006-01-02T15:04:05Z0700", "2006-01-02T15:04:05",
+		"", time.RFC3339, "2006-01-02T15:04:05Z0700", "2006-01-02T15:04:05",
 		time.DateTime + "Z07:00", time.DateTime, "2006-01-02 15:04", time.DateOnly,
 	} {
-		switch end, err := time.Parse(layout, cell); {
-		case err != nil:
-		case end.After(now):
-			return nil
-		default:
-			return fmt.Errorf("this row's window ended at %s, and an import would charge it to the current window; "+
-				"remove the row", cell)
+		if t, err := time.Parse(layout, cell); err == nil {
+			return t, nil
 		}
 	}
-	return fmt.Errorf("window_end is %.60q, which is not a time such as 2026-12-01T00:00:00Z; "+
-		"remove the column if all rows are for the current window", cell)
+	return time.Time{}, fmt.Errorf("%s is %.60q, which is not a time such as 2026-12-01T00:00:00Z; "+
+		"remove the column if all rows are for the current window", column, cell)
 }
 
 // findDuplicates reports rows that set the same usage as another. A row without a limit name is for the key's only

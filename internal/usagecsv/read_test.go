@@ -64,21 +64,23 @@ func TestReadsWhatSpreadsheetsSave(t *testing.T) {
 
 func TestErrorsNameTheLineAndTheCause(t *testing.T) {
 	for text, want := range map[string]string{
-		"":                                 "no header",
-		"a,1\n":                            "no header",
-		"PK\x03\x04":                       "workbook",
-		"\xff\xfek\x00e":                   "middle of a UTF-16 character",
-		"key,used,Used\n":                  "two columns named used",
-		"title\n\nkey,used\n\na,1,234\n":   "{5 the row has 3 cells",
-		"title\nkey,used\n\"a,1\nb,2\n":    "{3 a quote is missing",
-		"key,used\n,1\n":                   "{2 key must not be empty",
-		"key,used\na\n":                    "{2 used is empty",
-		"key,used\ncaf\xe9,1\n":            `{2 the key "caf\xe9" is not valid UTF-8`,
-		"key,used\n1.23457E+15,1\n":        `{2 the key "1.23457E+15" looks like a number`,
-		"key,used\na,1\nb,1\na,1\n":        `{4 the key "a" is also on line 2`,
-		"key,used,limit_name\na,1,x\na,1,": `{3 the key "a" is also on line 2`,
-		"key,used,window_end\na,1,1/12/26": `{2 window_end is "1/12/26"`,
-		"key,used,window_end\na,1,2026-11-15T00:00:00Z": "{2 this row's window ended",
+		"":                                      "no header",
+		"a,1\n":                                 "no header",
+		"PK\x03\x04":                            "workbook",
+		"\xff\xfek\x00e":                        "middle of a UTF-16 character",
+		"key,used,Used\n":                       "two columns named used",
+		"title\n\nkey,used\n\na,1,234\n":        "{5 the row has 3 cells",
+		"title\nkey,used\n\"a,1\nb,2\n":         "{3 a quote is missing",
+		"key,used\n,1\n":                        "{2 key must not be empty",
+		"key,used\na\n":                         "{2 used is empty",
+		"key,used\ncaf\xe9,1\n":                 `{2 the key "caf\xe9" is not valid UTF-8`,
+		"key,used\n1.23457E+15,1\n":             `{2 the key "1.23457E+15" looks like a number`,
+		"key,used\na,1\nb,1\na,1\n":             `{4 the key "a" is also on line 2`,
+		"key,used,limit_name\na,1,x\na,1,":      `{3 the key "a" is also on line 2`,
+		"key,used,window_start\na,1,2026-10-01": "{2 this row has no window_end",
+		"key,used,window_start,window_end\na,1,2027-01-01,2027-02-01": "{2 this row's window starts",
+		"key,used,window_end\na,1,1/12/26":                            `{2 window_end is "1/12/26"`,
+		"key,used,window_end\na,1,2026-11-15T00:00:00Z":               "{2 this row's window ended",
 	} {
 		if got := summary(text); !strings.Contains(got, want) {
 			t.Errorf("%q: got %s, want %s", text, got, want)

@@ -112,7 +112,8 @@ func TestTheThreeQuestions(t *testing.T) {
 	s.Advance(31 * day)
 	s.want("window=2026-01-31", "error: is no longer kept")
 	s.want("window=previous", "")
-	s.want("window=2027-01", "error: has not begun")
+	s.want("window=2027-01-01", "error: has not begun")
+	s.want("window=2026-03", "error: use current, previous") // it has two windows of a key with a billing day
 	s.want("window=yesterday", "error: use current, previous")
 	s.want("limit_name=x", `error: has no limit "x"; use m`)
 	s.want("above=0.8", "error: must be a percentage")
@@ -163,6 +164,25 @@ func TestUsageFollowsEdits(t *testing.T) {
 
 	s.must("PUT", "/v1/policies/plan", strings.Replace(monthly, ", keep: 2", "", 1))
 	s.want("", "a m 5/100 Mar1-Apr1")
+}
+
+func TestAShortOverrideLeavesTheMonthsUsageAlone(t *testing.T) {
+	s := newStore(t, monthly)
+	s.take("a", 30)
+	s.must("PUT", "/v1/policies/plan/overrides",
+		"{key: a, ttl: 1h, limits: [{name: m, algorithm: fixed_window, rate: 500, per: 2s}]}")
+	s.Advance(day)
+	s.take("a", 1)
+	s.want("", "a m 31/100 Jan1-Feb1")
+}
+
+func TestARefundFindsATakeThatHasWaited(t *testing.T) {
+	s := newStore(t, strings.Replace(monthly, "month", "24h", 1))
+	s.take("a", 100)
+	s.must("POST", "/v1/take", `{"policy":"plan","key":"a","cost":60,"max_wait_ms":86400000}`)
+	s.Advance(day)
+	s.must("POST", "/v1/refund", `{"policy":"plan","key":"a","cost":60}`)
+	s.want("window=all", "a m 100/100 Jan1-Jan2")
 }
 
 func TestShortMonthsStartOnTheirLastDay(t *testing.T) {

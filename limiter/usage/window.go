@@ -15,7 +15,7 @@ import (
 )
 
 var timeLayouts = []string{
-	time.RFC3339, "2006-01-02T15:04:05", "2006-01-02T15:04", time.DateTime, "2006-01-02 15:04", time.DateOnly, "2006-01",
+	time.RFC3339, "2006-01-02T15:04:05", "2006-01-02T15:04", time.DateTime, "2006-01-02 15:04", time.DateOnly,
 }
 
 // parseTime returns a time of day. A date stands for its first moment in zone.
@@ -25,7 +25,7 @@ func parseTime(text string, zone *time.Location) (int64, error) {
 		if err != nil || t.Year() < 1970 || t.Year() > 2100 {
 			continue
 		}
-		if len(layout) <= len(time.DateOnly) && t.Hour() > 12 { // a clock change has skipped midnight
+		if layout == time.DateOnly && t.Hour() > 12 { // a clock change has skipped midnight
 			_, t = t.ZoneBounds()
 		}
 		return t.UnixNano(), nil

@@ -160,5 +160,6 @@ func warnAboutMissingLimits(w io.Writer, p *api.Policy, overrides []api.Override
 		} else {
 			warnAboutRenamedLimits(w, "override "+o.Key, p.Limits, o.Limits)
 		}
+		warnAboutLostUsage(w, p, &o)
 	}
 }
