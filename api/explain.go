@@ -15,6 +15,8 @@ type Explanation struct {
 	State          // always lists all limits; RetryAfterMS is 0 if the take can never be allowed
 	Binding string `json:"binding"` // name of the binding limit
 
+	BlockedForMS int64 `json:"blocked_for_ms,omitempty"` // until the key's block ends; see [Policy.BlockFor]
+
 	Override *Override `json:"override"` // the override that applies to the key, or null
 
 	Headers []string `json:"headers,omitempty"` // see [Policy.Headers]

@@ -12,7 +12,8 @@ const MaxReason = 256
 // exactly this key, or else the pattern with the longest prefix.
 type Override struct {
 	Key    string   `json:"key"`
-	Limits []Limit  `json:"limits"` // replace all limits of the policy
+	Limits []Limit  `json:"limits,omitempty"` // replace all limits of the policy
+	Action string   `json:"action,omitempty"` // instead of Limits: allow or deny
 	Reason string   `json:"reason,omitempty"`
 	TTL    Duration `json:"ttl,omitempty"` // in requests: when to remove the override; 0 means never
 
@@ -22,6 +23,12 @@ type Override struct {
 	At          string `json:"at,omitempty"`       // RFC 3339, by the clock of the node that received the request
 	Revision    uint64 `json:"revision,omitempty"` // revision of the policy after the last change of this override
 }
+
+// Values of [Override.Action].
+const (
+	ActionAllow = "allow" // all takes pass, and nothing is charged
+	ActionDeny  = "deny"  // all takes are denied
+)
 
 // CutPattern reports whether key is a pattern, and returns its prefix.
 func CutPattern(key string) (prefix string, pattern bool) { return strings.CutSuffix(key, "*") }

@@ -33,6 +33,10 @@ type Policy struct {
 	// Check says how /v1/check/{policy} finds the key. If nil, the key is the end user's address.
 	Check *Check `json:"check,omitempty"`
 
+	// BlockFor is how long a key is denied after a denial. If there are several durations, each further denial within
+	// a day of a block's end uses the next one.
+	BlockFor []Duration `json:"block_for,omitempty"`
+
 	// Pool lists the limits that all keys share.
 	Pool []Limit `json:"pool,omitempty"`
 
@@ -97,6 +101,9 @@ type Limit struct {
 	Max       int64    `json:"max,omitempty"`       // only for concurrency: permits held at the same time
 	Unit      string   `json:"unit,omitempty"`      // what a token stands for, such as "microdollars"
 	WarnAt    string   `json:"warn_at,omitempty"`   // such as "80%"; see [EventWarning]
+
+	// Enforcement "shadow" tries this limit: it never denies, and the other limits are charged as usual.
+	Enforcement string `json:"enforcement,omitempty"`
 
 	// Only for fixed_window.
 	Keep     int64 `json:"keep,omitempty"`      // for how many finished windows each key's usage is kept

@@ -67,6 +67,8 @@ const (
 	SourceLocal = "local"
 	SourceOff   = "off" // enforcement is off
 
+	SourceOverride = "override" // an override with an action
+
 	SourceOverflow = "overflow" // the store, using a shared bucket because it had no room for a new one
 )
 
@@ -78,8 +80,16 @@ type LimitState struct {
 	RetryAfterMS int64  `json:"retry_after_ms"`
 	ResetAfterMS int64  `json:"reset_after_ms"`
 	Unit         string `json:"unit,omitempty"`
-	Used         *int64 `json:"used,omitempty"` // see [State.Used]
+	Used         *int64 `json:"used,omitempty"`   // see [State.Used]
+	Shadow       bool   `json:"shadow,omitempty"` // the limit's own enforcement is shadow
 }
+
+// Names of limits that no policy has. A response lists one of them after the policy's limits, with a size of 0, if
+// the key is denied whatever its bucket holds.
+const (
+	BlockLimit = "(block)" // see [Policy.BlockFor]
+	DenyLimit  = "(deny)"  // see [ActionDeny]
+)
 
 // Commit identifies the log entry behind a decision. To check the decision, replay the log up to
 // this entry.
@@ -97,6 +107,10 @@ type Decision struct {
 	WaitMS    int64 `json:"wait_ms"`   // wait this long before you proceed
 	Shadowed  bool  `json:"shadowed"`  // allowed only because enforcement is shadow
 	Duplicate bool  `json:"duplicate"` // this repeats the first decision for the same request id
+
+	// ShadowedBy names a limit that would have denied the take, if only that limit's enforcement is shadow. Unlike
+	// other shadowed takes, this one was charged.
+	ShadowedBy string `json:"shadowed_by,omitempty"`
 
 	// Headers are what middleware should send to its own caller. Only a batch with [HeaderHeaders] has them.
 	Headers map[string]string `json:"headers,omitempty"`

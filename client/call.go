@@ -175,6 +175,9 @@ func (call *storeCall) receive(item *batcher.Item, set *wire.LimitSet, r *wire.R
 	}
 	d.Allowed = r.Allowed(set) && (r.Status != wire.StatusState || item.Kind == wire.Peek)
 	d.Wait, d.Shadowed = wire.FromMicros(r.WaitUS), r.Shadowed
+	if i := r.ShadowedBy(set); i >= 0 {
+		d.ShadowedBy = set.Limits[i].Name
+	}
 	d.State.fill(set, r, item.Kind)
 	if item.Kind == wire.Take {
 		d.Source = set.SourceName()

@@ -28,7 +28,7 @@ type State struct {
 	Mode string
 	// Source says what made the decision: the store ("store", or "overflow" for a shared overflow bucket), this
 	// client ("lease" or "soft"), or the failure rule ("open" or "local") if the store did not respond. "off" means
-	// that the policy is not enforced.
+	// that the policy is not enforced, and "override" that an override allows or denies all takes of the key.
 	Source string
 	// PolicyRevision is the revision of the policy that was applied.
 	PolicyRevision uint64
@@ -53,6 +53,7 @@ type LimitState struct {
 	Unit       string // what a token stands for; usually empty
 	Rate       int64
 	Per        time.Duration
+	Shadow     bool // the limit's own enforcement is shadow, so it denies nothing
 }
 
 // Decision is the result of a take.
@@ -63,6 +64,10 @@ type Decision struct {
 	Wait      time.Duration // wait this long before you use the tokens; 0 without [MaxWait]
 	Shadowed  bool          // the take exceeds a limit that is not enforced; only [Overdraw] charges it
 	Duplicate bool          // the request id was seen before, and this repeats the original response
+
+	// ShadowedBy names a limit that would have denied the take, if only that limit's enforcement is shadow. Unlike
+	// other shadowed takes, this one was charged.
+	ShadowedBy string
 
 	// For Refund.
 	reserved bool
@@ -115,5 +120,6 @@ func limitState(l *wire.Limit, v wire.LimitValues) LimitState {
 	return LimitState{
 		Name: l.Name, Unit: l.Unit, Limit: l.Burst, Remaining: v.Remaining, Rate: l.Rate, Per: time.Duration(l.PerNS),
 		RetryAfter: wire.FromMicros(v.RetryAfterUS), ResetAfter: wire.FromMicros(v.ResetAfterUS), Window: l.Window(),
+		Shadow: l.Shadow,
 	}
 }

@@ -90,7 +90,8 @@ func (c *Client) Refund(ctx context.Context, d Decision) error {
 	}}
 	var err error
 	switch {
-	case !d.Allowed, d.Shadowed, d.Source == api.SourceOff, d.Source == api.SourceOpen: // nothing was charged
+	case !d.Allowed, d.Shadowed && d.ShadowedBy == "": // nothing was charged
+	case d.Source == api.SourceOff, d.Source == api.SourceOpen, d.Source == api.SourceOverride: // nor here
 	case d.Source == api.SourceLocal:
 		c.memory.RefundLocal(d.Policy, d.Key, d.Cost)
 	case d.Source == api.SourceLease, d.Source == api.SourceSoft:

@@ -37,6 +37,8 @@ type atomicTake struct {
 	err      opError
 	res      result // the take's own result, allowed or denied; for a retry, the original one
 	ifDenied result // replaces res if any take of the batch is denied
+
+	startsBlock bool // its own denial blocks its key
 }
 
 // applyAtomic applies all operations of a batch, or none.
@@ -69,6 +71,7 @@ func (m *Machine) applyAtomic(in *batch, reply *replyWriter) error {
 	case 0 < retries && retries < in.N:
 		reply.addErrors(errPartialRetry, in.N)
 	default:
+		a.startBlocks(m)
 		a.answer(m, reply)
 		a.copies.storeEdits(m)
 		if !a.denied {
@@ -111,12 +114,20 @@ func (a *atomicBatch) try(m *Machine, t *atomicTake) opError {
 		return errAdHocFull
 	}
 	a.copies.updateFromPool(c)
+	c.blockedFor = m.blockedFor(op)
 	c.describeUncharged(&t.ifDenied, op)
 	t.res.set, t.res.overflow = t.ifDenied.set, t.ifDenied.overflow
 	charged, e := c.take(&wire.Op{Cost: op.Cost, MaxWaitMS: op.MaxWaitMS}, &t.res, c.checkTotal(op.Cost))
+	if !e.failed() {
+		t.startsBlock = c.blockedFor == 0 && startsBlock(op, &t.res)
+		t.res.describeBlock(c.blockedFor, true)
+		t.ifDenied.describeBlock(c.blockedFor, true)
+	}
 	if t.res.Status == wire.StatusDenied {
 		a.denied = true
 		a.retryAfterUS = max(a.retryAfterUS, t.res.Limits[t.res.BindingIndex].RetryAfterUS)
+	}
+	if t.res.Status == wire.StatusDenied && c.blockedFor == 0 {
 		// Charge it anyway, so that the waits of later takes include it. The copy won't be stored.
 		c.charge(uniformPrice(op.Cost), c.wait(uniformPrice(op.Cost)))
 		charged = true
@@ -125,6 +136,20 @@ func (a *atomicBatch) try(m *Machine, t *atomicTake) opError {
 		c.addSpent(op.Cost)
 	}
 	return e
+}
+
+// startBlocks blocks the keys whose own takes were denied.
+func (a *atomicBatch) startBlocks(m *Machine) {
+	for i := range a.takes {
+		if t := &a.takes[i]; t.startsBlock {
+			wait := m.startBlock(&t.op)
+			t.res.describeBlock(wait, false)
+			t.ifDenied.describeBlock(wait, false)
+			if t.res.Status == wire.StatusDenied {
+				a.retryAfterUS = max(a.retryAfterUS, wire.CeilMicros(wait))
+			}
+		}
+	}
 }
 
 // answer writes the results of a batch without errors, and remembers its request ids.

@@ -88,11 +88,11 @@ func (s *splitter) addBucket(routes *[api.Slots]uint32, rec table.Record) error 
 	if isWarning && m.sets.usage[policy+poolMark] != nil {
 		slot = api.Slot(poolWarningKey(policy)) // a key's warnings follow it to the pool's shard
 	}
+	if policy, pooled := strings.CutSuffix(b.set.owner, poolMark); pooled {
+		slot = api.Slot(poolWarningKey(policy))
+	}
 	b.place.Hash = b.set.bucketHash(keyHash)
-	if t := b.set.tally; t != nil {
-		if t.pooled {
-			slot = api.Slot(poolWarningKey(t.policy))
-		}
+	if b.set.tally != nil {
 		b.at.Stamp = m.stamp
 		return s.put(routes[slot], b)
 	}

@@ -21,6 +21,10 @@ type bucket struct {
 
 	talliesEdited bool // the edit concerns a limit with keep; see Machine.switchTallies
 
+	// Nanoseconds for which the key of the current operation is denied in any case; see block.go. Loading leaves it
+	// alone, because the key may have no bucket.
+	blockedFor uint64
+
 	// The live permits, sorted by expiry, if the set has a concurrency limit. Aliases Machine.holds.
 	permits []*hold
 
@@ -110,14 +114,14 @@ func (b *bucket) convertedLevel(s *limitSet, i int) algorithm.Level {
 	return s.limits[i].Fresh(b.at)
 }
 
-// allows reports whether every limit can pay p.
+// allows reports whether every enforced limit can pay p, and the key isn't blocked.
 func (b *bucket) allows(p price) bool {
 	for i := range b.set.limits {
-		if n := p.required(b.set, i); n > 0 && b.set.limits[i].Left(b.levels[i], b.at.Stamp) < n {
+		if n := p.required(b.set, i); n > 0 && b.set.limits[i].Left(b.levels[i], b.at.Stamp) < n && !b.set.isShadow(i) {
 			return false
 		}
 	}
-	return true
+	return b.blockedFor == 0
 }
 
 // charge deducts price p from the limits, for a caller that acts after wait. It returns
@@ -126,8 +130,12 @@ func (b *bucket) charge(p price, wait uint64) bool {
 	ok := true
 	for i := range b.set.limits {
 		l, v := &b.set.limits[i], &b.levels[i]
-		if n := p.forLimit(b.set, i); n > 0 {
+		switch n := p.forLimit(b.set, i); {
+		case n == 0:
+		case !b.set.isShadow(i):
 			ok = l.Charge(v, b.at, n, wait) && ok
+		case l.Left(*v, b.at.Stamp) >= n:
+			l.Charge(v, b.at, n, 0)
 		}
 	}
 	return ok
@@ -151,7 +159,9 @@ func (b *bucket) borrow(p price, maxWaitMS int64) (wait uint64, ok bool) {
 // wait returns the nanoseconds until a take at price p passes.
 func (b *bucket) wait(p price) (longest uint64) {
 	for i := range b.set.limits {
-		longest = max(longest, b.limitWait(i, p.forLimit(b.set, i)))
+		if !b.set.isShadow(i) {
+			longest = max(longest, b.limitWait(i, p.forLimit(b.set, i)))
+		}
 	}
 	return longest
 }
@@ -166,7 +176,9 @@ func (b *bucket) retryAfter(wait uint64, p price, maxWaitMS int64) uint64 {
 	}
 	retry := wait - min(wait, uint64(maxWaitMS)*millisecond)
 	for i := range b.set.limits {
-		retry = max(retry, b.set.limits[i].UntilLends(b.at.Stamp, wait))
+		if !b.set.isShadow(i) {
+			retry = max(retry, b.set.limits[i].UntilLends(b.at.Stamp, wait))
+		}
 	}
 	switch {
 	case retry == 0: // the debt is as large as a level can store
@@ -186,7 +198,7 @@ func (b *bucket) retryAfter(wait uint64, p price, maxWaitMS int64) uint64 {
 // [algorithm.Limit.UndoCharge].
 func (b *bucket) undoCharge(i int, tokens int64, h *hold) (given int64) {
 	l, j := &b.set.limits[i], h.set.indexOf(b.set.limitNames[i])
-	if j < 0 {
+	if j < 0 || h.unpaid.has(j) {
 		return 0
 	}
 	given = l.UndoCharge(&b.levels[i], b.at, tokens, &h.set.current().limits[j], h.createdAt)
@@ -211,7 +223,7 @@ func (b *bucket) chargeCapped(i int, tokens int64) (charged int64) {
 func (b *bucket) maxCharge() int64 {
 	least := int64(api.MaxCost)
 	for i := range b.set.limits {
-		if l := &b.set.limits[i]; !l.CountsPermits() {
+		if l := &b.set.limits[i]; !l.CountsPermits() && !b.set.isShadow(i) {
 			least = min(least, l.MaxCharge(b.levels[i], b.at.Stamp))
 		}
 	}
@@ -220,9 +232,12 @@ func (b *bucket) maxCharge() int64 {
 
 // available returns the largest cost that a take can have now.
 func (b *bucket) available() int64 {
+	if b.blockedFor > 0 {
+		return 0
+	}
 	least := int64(algorithm.MaxBurst)
 	for i := range b.set.limits {
-		if l := &b.set.limits[i]; !l.CountsPermits() {
+		if l := &b.set.limits[i]; !l.CountsPermits() && !b.set.isShadow(i) {
 			least = min(least, l.Left(b.levels[i], b.at.Stamp))
 		}
 	}

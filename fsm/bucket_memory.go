@@ -12,7 +12,7 @@ import (
 // omit it.
 type usage struct {
 	sets  int // interned sets of the policy
-	keys  int // buckets, excluding tallies, overflow and pool buckets
+	keys  int // buckets, excluding tallies, blocks, overflow and pool buckets
 	bytes int // of all buckets, see bucketBytes
 }
 
@@ -30,7 +30,7 @@ func (st *state) countBucket(s *limitSet, key string, delta int) {
 	s.usage.bytes += delta * s.bucketBytes(key)
 	st.bucketMemory += delta * s.bucketBytes(key)
 	switch {
-	case s.tally != nil:
+	case s.owner != "":
 	case isOverflowKey(key):
 		st.overflowBuckets += delta
 	case !strings.HasPrefix(key, poolKey):
@@ -67,10 +67,8 @@ func (s *limitSet) usageKey() string {
 	switch {
 	case strings.HasPrefix(s.keyspace, wire.AdHocPrefix):
 		return wire.AdHocPrefix
-	case s.tally != nil && s.tally.pooled:
-		return s.tally.policy + poolMark
-	case s.tally != nil:
-		return s.tally.policy
+	case s.owner != "":
+		return s.owner
 	}
 	return s.keyspace
 }

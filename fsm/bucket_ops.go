@@ -1,6 +1,8 @@
 package fsm
 
 import (
+	"math"
+
 	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/internal/tokenmath"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -15,8 +17,11 @@ func (b *bucket) take(op *wire.Op, res *result, burstErr opError) (changed bool,
 	case b.set.off:
 		b.describeWithoutRetry(res)
 		return false, opError{}
-	case b.set.needsPermit:
+	case b.set.needsPermit && !b.set.denies:
 		return false, errPermitRequired(b.set)
+	case b.blockedFor > 0 && (op.Overdraw || !burstErr.failed()):
+		b.deny(res, p, 0)
+		return false, opError{}
 	case op.Overdraw && !b.allows(p):
 		for i := range b.set.limits {
 			b.set.limits[i].Overdraw(&b.levels[i], b.at, p.forLimit(b.set, i))
@@ -34,14 +39,15 @@ func (b *bucket) take(op *wire.Op, res *result, burstErr opError) (changed bool,
 		return false, opError{}
 	}
 	// A take that passes borrows nothing, so its charge succeeds.
-	wait := uint64(0)
+	wait, unpaid := uint64(0), b.unpaid(p)
 	ok := b.allows(p) && b.charge(p, 0)
 	if !ok && op.MaxWaitMS != 0 {
 		wait, ok = b.borrow(p, op.MaxWaitMS)
 	}
 	if ok {
-		res.WaitUS = wire.CeilMicros(wait)
+		res.WaitUS, res.paid = wire.CeilMicros(wait), true
 		b.describeWithoutRetry(res)
+		b.describeUnpaid(res, p, unpaid)
 		return true, opError{}
 	}
 	b.deny(res, p, op.MaxWaitMS)
@@ -110,20 +116,23 @@ func (b *bucket) sync(op *operation, res *result) (changed bool, e opError) {
 // tokens, or 0 if nextCost is 0.
 func (b *bucket) describeForCost(res *result, nextCost int64) {
 	res.Limits = res.Limits[:0]
-	var least int64 // tokens left in the binding limit
+	least := int64(math.MinInt64) // tokens left in the binding limit, once there is one
 	for i := range b.set.limits {
 		l := &b.set.limits[i]
 		left := l.Left(b.levels[i], b.at.Stamp)
 		var retry uint64
 		if nextCost != 0 {
-			retry = b.limitWait(i, nextCost)
+			retry = b.limitWait(i, min(nextCost, l.Burst)) // a shadow limit may be smaller
 		}
 		res.Limits = append(res.Limits, wire.LimitValues{
 			Remaining:    max(0, left),
 			RetryAfterUS: wire.CeilMicros(retry),
 			ResetAfterUS: wire.CeilMicros(b.untilFresh(i)),
 		})
-		if i == 0 || tokenmath.Tighter(left, l.Burst, least, b.set.limits[res.BindingIndex].Burst) {
+		if b.set.isShadow(i) {
+			continue
+		}
+		if least == math.MinInt64 || tokenmath.Tighter(left, l.Burst, least, b.set.limits[res.BindingIndex].Burst) {
 			res.BindingIndex, least = i, left
 		}
 	}
@@ -151,6 +160,9 @@ func (b *bucket) describeDenial(res *result, p price, maxWaitMS int64) {
 	b.describeWithoutRetry(res)
 	var longest uint64
 	for i := range b.set.limits {
+		if b.set.isShadow(i) {
+			continue
+		}
 		w := b.limitWait(i, min(p.required(b.set, i), b.set.limits[i].Burst))
 		if w > longest {
 			longest, res.BindingIndex = w, i

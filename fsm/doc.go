@@ -68,6 +68,8 @@
 //	lease.go           leases, and why they stay within the limits
 //	pool.go            limits that all keys of a policy share
 //	warning.go         warn_at
+//	block.go           block_for, and overrides that deny
+//	shadow_limit.go    limits on trial
 //	tally.go           keep; usage.go reports and imports usage
 //	caller_memory.go   the answers that retries get, and the memory for them
 //	overflow.go        what happens when the memory for buckets is full; bucket_memory.go counts it

@@ -16,14 +16,15 @@ func (m *Machine) grantHold(op *operation, b *bucket, res *result) opError {
 	p := priceOf(&op.Op)
 	burstErr := p.checkBurst(b.set)
 	isRetry, e := m.holds.isRetry(op, m.stamp)
+	var unpaid limitMask
 	switch {
 	case e.failed():
 		return e
 	case isRetry: // even if the policy has changed
 		res.Duplicate = true
-	case op.Kind == wire.Reserve && op.Hold.NoPermit && b.set.needsPermit && !b.set.off:
+	case op.Kind == wire.Reserve && op.Hold.NoPermit && b.set.needsPermit && !b.set.off && !b.set.denies:
 		return errPermitRequired(b.set)
-	case op.Kind == wire.Acquire && !b.set.needsPermit:
+	case op.Kind == wire.Acquire && !b.set.needsPermit && !b.set.denies:
 		return opErrorf(api.InvalidRequest, "policy %q has no concurrency limit, so it has no permits",
 			b.set.policyName)
 	case b.set.enforced() && burstErr.failed():
@@ -37,6 +38,10 @@ func (m *Machine) grantHold(op *operation, b *bucket, res *result) opError {
 	default:
 		h := m.newHold(op, b)
 		h.uncharged = b.set.off || !b.allows(p)
+		if !h.uncharged {
+			unpaid = b.unpaid(p)
+		}
+		h.unpaid = unpaid
 		m.holds.add(h)
 		if !h.uncharged {
 			b.charge(p, 0)
@@ -53,6 +58,7 @@ func (m *Machine) grantHold(op *operation, b *bucket, res *result) opError {
 		b.describeDenialOfAnyCost(res, p, 0)
 	} else {
 		b.describeWithoutRetry(res)
+		b.describeUnpaid(res, p, unpaid)
 	}
 	return opError{}
 }
@@ -208,7 +214,7 @@ func (m *Machine) settleReservation(h *hold, final price, ended *settledHold) {
 		final.defaultCost = min(final.defaultCost, h.cost+b.maxCharge())
 	}
 	changed, highest := false, int64(-1)
-	var unused, levelChange perLimit
+	var unused, levelChange, extra perLimit
 	for i, name := range b.set.limitNames {
 		if b.set.limits[i].CountsPermits() && b.set.hasTokens && b.set.format >= 3 {
 			continue // ended must describe a limit that was charged
@@ -223,9 +229,15 @@ func (m *Machine) settleReservation(h *hold, final price, ended *settledHold) {
 			refunded = b.undoCharge(i, unused[i], h)
 		} else {
 			charged = b.chargeCapped(i, cost-estimate)
+			if b.set.isShadow(i) {
+				extra[i] = cost - estimate - charged
+			}
 		}
 		levelChange[i] = charged - refunded
 		changed = changed || refunded+charged > 0
+		if b.set.isShadow(i) {
+			continue
+		}
 		if estimate > highest || estimate == highest && refunded+charged > ended.refunded+ended.charged {
 			highest = estimate
 			ended.refunded = refunded
@@ -240,7 +252,7 @@ func (m *Machine) settleReservation(h *hold, final price, ended *settledHold) {
 		if unused[i] > 0 {
 			m.tallyGiveBack(b, i, h, unused[i], -levelChange[i])
 		} else {
-			m.tallyTokens(b, i, levelChange[i])
+			m.tallyTokens(b, i, levelChange[i]+extra[i])
 		}
 	}
 }

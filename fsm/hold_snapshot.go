@@ -25,6 +25,7 @@ import (
 //	uvarint  age: the stamp of the header minus createdAt
 //	uvarint  time from then until it expires, nanoseconds
 //	u64      caller, if it has one
+//	uvarint  a bit for each shadow limit that it wasn't charged to, if its set has shadow limits
 //
 // A settled hold:
 //
@@ -67,6 +68,9 @@ func (c *Capture) writeHolds(numberOfSet []uint32, out *itemWriter) {
 		out.buf = binary.AppendUvarint(out.buf, c.stamp-h.createdAt)
 		out.buf = binary.AppendUvarint(out.buf, h.expires-h.createdAt)
 		out.buf = appendCaller(out.buf, h.caller)
+		if h.set.shadowLimits != 0 {
+			out.buf = binary.AppendUvarint(out.buf, uint64(h.unpaid))
+		}
 		out.endItem()
 	}
 	out.flush()
@@ -115,6 +119,9 @@ func (sr *snapshotReader) readHold(r *codec.Reader) {
 	h.createdAt -= sr.backupAge
 	if flags&flagHasCaller != 0 {
 		h.caller = r.Fixed(8)
+	}
+	if h.set != nil && h.set.shadowLimits != 0 {
+		h.unpaid = limitMask(r.Number(0, 1<<maxLimits-1))
 	}
 	if r.Err() != nil || !isStorable(h.set, h.key) || h.id.Slot() >= api.Slots {
 		r.Fail(codec.ErrMalformed)

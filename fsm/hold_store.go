@@ -41,6 +41,7 @@ type hold struct {
 	cost           int64      // charged to each limit, except concurrency limits
 	costs          wire.Costs // per-limit costs, which override cost
 	uncharged      bool       // the policy was not enforced
+	unpaid         limitMask  // shadow limits of set that it wasn't charged to
 	createdAt      uint64     // stamp
 	expires        uint64     // the first stamp at which it is expired
 	caller         uint64     // who made it

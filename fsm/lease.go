@@ -59,7 +59,7 @@ func (m *Machine) grantLease(op *operation, b *bucket, res *result) opError {
 	case isRetry:
 		res.Duplicate = true
 		res.holdResult.Granted = m.holds.byID[op.Hold.ID].cost
-	case !b.set.off && (b.set.needsPermit || b.set.pooled):
+	case !b.set.off && !b.set.denies && (b.set.needsPermit || b.set.pooled):
 		return errNotFromMemory(b.set)
 	case !b.set.off && need > b.set.minBurst: // even in shadow mode; callers send such a cost as a take
 		return errExceedsBurst(need, b.set.minBurst, b.set)

@@ -51,6 +51,12 @@ type limitSet struct {
 	slot         uint16 // if pooled, the slot that all keys share
 	poolBurst    int64  // the largest cost that the pool can allow
 
+	shadowLimits limitMask
+	denies       bool // its override has the action deny
+	blockForMS   []int64
+	blocks       *limitSet // finds the blocks of its keys; nil without block_for
+
+	owner    string      // if its records are tallies or blocks: the keyspace of their policy
 	keeps    []keptLimit // see keepsOf
 	tally    *tallyInfo  // nil unless its records are tallies
 	hashSalt uint32      // gives the tallies of each window other hashes than their buckets
@@ -67,7 +73,7 @@ type limitSet struct {
 	replySerial uint64
 	replyIndex  int
 
-	overflowSet *limitSet // caches overflowVariant
+	variants [4]*limitSet // caches replyVariant
 }
 
 // rulesOf returns the first format that has the same rules for limits as the given one.
@@ -95,7 +101,7 @@ func decodeLimitSet(encoded string, format uint8) (*limitSet, error) {
 		format: rulesOf(format), policyName: set.Policy, keyspace: set.Policy, numKeyLimits: len(set.Limits) - set.PoolLimits,
 		revision: set.Revision, encoded: own, encodedForReply: own, err: checkSet(&set),
 		shadow: set.Enforcement == wire.EnforceShadow, off: set.Enforcement == wire.EnforceOff,
-		leaseTTLMS: set.LeaseTTLMS, maxKeys: set.MaxKeys,
+		leaseTTLMS: set.LeaseTTLMS, maxKeys: set.MaxKeys, denies: set.Action == wire.Deny, blockForMS: set.BlockForMS,
 	}
 	s.warnings, s.keeps = warningsOf(&set), keepsOf(&set, format)
 	z := calendar.NewZone(set.Zone)
@@ -115,16 +121,25 @@ func decodeLimitSet(encoded string, format uint8) (*limitSet, error) {
 		lim := algorithm.New(l, z, format)
 		s.limits = append(s.limits, lim)
 		s.levelWords += lim.Words()
-		if lim.CountsPermits() {
-			s.needsPermit = true
-		} else {
-			s.minBurst, s.hasTokens = min(s.minBurst, l.Burst), true
+		s.needsPermit, s.hasTokens = s.needsPermit || lim.CountsPermits(), s.hasTokens || !lim.CountsPermits()
+		if l.Shadow {
+			s.shadowLimits |= 1 << i
+		}
+		if l.Shadow || s.denies { // no cost is too high
+			continue
+		}
+		if !lim.CountsPermits() {
+			s.minBurst = min(s.minBurst, l.Burst)
 		}
 		if i >= s.numKeyLimits {
 			s.poolBurst = min(s.poolBurst, l.Burst)
 		}
 	}
+	if len(s.blockForMS) > 0 {
+		s.blocks = s.newBlockProbe()
+	}
 	s.becomeTallySet()
+	s.becomeBlockSet()
 	return s, nil
 }
 
@@ -139,6 +154,9 @@ func checkSet(set *wire.LimitSet) opError {
 		return opErrorf(api.UnknownPolicy, "there is no policy %.140q", set.Policy)
 	case n > maxLimits:
 		return opErrorf(api.InvalidRequest, "policy %q has %d limits, but may have only %d", set.Policy, n, maxLimits)
+	}
+	if !slices.ContainsFunc(set.Limits, func(l wire.Limit) bool { return !l.Shadow }) {
+		return opErrorf(api.InvalidRequest, "policy %q has only shadow limits", set.Policy)
 	}
 	for i, l := range set.Limits {
 		switch {

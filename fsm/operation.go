@@ -85,11 +85,13 @@ func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
 		}
 		m.deleteRecord(b)
 		m.clearTallies(b)
+		m.endBlock(op.set, op.Key)
 		m.holds.removeAll(op.set.keyspace, op.Key, &m.sets)
 		res.Status = wire.StatusReset
 		return opError{}
 	}
-	if m.needsOverflowBucket(b) && op.Kind != wire.SetUsed {
+	b.blockedFor = m.blockedFor(op)
+	if m.needsOverflowBucket(b) && op.Kind != wire.SetUsed && b.blockedFor == 0 {
 		m.loadOverflow(b, op)
 		res.overflow = true
 	}
@@ -108,6 +110,7 @@ func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
 		m.describeUsed(b, res)
 	}
 	res.set = b.set
+	m.applyBlock(op, b, res)
 	if op.RequestID != "" {
 		m.requestIDs.add(op, res, m.position(op.offset))
 	}
@@ -141,7 +144,7 @@ func (m *Machine) applyToBucket(op *operation, b *bucket, res *result) (e opErro
 		return e
 	}
 	m.storeBucket(b)
-	if res.WaitUS != 0 { // the level may also have forfeited tokens
+	if res.paid { // a level may also have forfeited tokens, or be a shadow limit that had none
 		m.tallyPrice(b, priceOf(&op.Op))
 		return e
 	}

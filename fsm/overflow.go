@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Two settings bound the memory for buckets: each policy's MaxKeys, and the cluster's bucket memory (see
@@ -49,14 +48,6 @@ func (s *limitSet) overflowKey(keyHash uint64) string {
 	binary.BigEndian.PutUint16(b[1:], uint16(keyHash%api.Slots/4)) // one of 1,024
 	binary.BigEndian.PutUint64(b[3:], s.limitsHash)
 	return string(b[:])
-}
-
-// overflowVariant returns a stand-in for s that tells the caller that an overflow bucket made the decision.
-// It is only good for replies.
-func (s *limitSet) overflowVariant() *limitSet {
-	set, _, _ := wire.CutLimitSet(s.encodedForReply)
-	set.Source = wire.FromOverflow
-	return &limitSet{encodedForReply: wire.AppendLimitSet(nil, &set)}
 }
 
 // needsOverflowBucket reports whether a loaded bucket is new, and there is no room to store it.

@@ -56,7 +56,7 @@ func (p price) checkBurst(s *limitSet) opError {
 		return opError{}
 	}
 	for i, l := range s.limits {
-		if cost := p.required(s, i); cost > l.Burst {
+		if cost := p.required(s, i); cost > l.Burst && !s.isShadow(i) && !s.denies {
 			return opErrorf(api.CostExceedsBurst,
 				"the cost for %q is %d, but that limit allows at most %d at once", s.limitNames[i], cost, l.Burst)
 		}
@@ -72,7 +72,7 @@ func (s *limitSet) checkNames(costs, checked wire.Costs) opError {
 			continue
 		}
 		for i, l := range s.limits {
-			if !l.CountsPermits() && costs.Of(s.limitNames[i], -1) < 0 {
+			if !l.CountsPermits() && !s.isShadow(i) && costs.Of(s.limitNames[i], -1) < 0 {
 				return opErrorf(api.InvalidRequest,
 					"policy %q has no limit %q for this key; its limits are %s",
 					s.policyName, name, strings.Join(s.limitNames, ", "))

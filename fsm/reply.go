@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/codec"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -35,6 +36,7 @@ type result struct {
 	wire.Result           // replyWriter fills in SetIndex and Hold
 	set         *limitSet // what Limits describes; nil if there are none
 	overflow    bool      // an overflow bucket made the decision
+	paid        bool      // the take has passed, and was charged
 	holdResult  wire.HoldResult
 }
 
@@ -83,7 +85,7 @@ func (w *replyWriter) finish() []byte {
 
 func (w *replyWriter) add(res *result) {
 	if res.set != nil {
-		res.SetIndex = w.indexOfSet(res.set, res.overflow)
+		res.SetIndex = w.indexOfSet(res)
 	}
 	res.Hold = &res.holdResult
 	w.buf = wire.AppendResult(w.buf, &res.Result)
@@ -97,13 +99,37 @@ func (w *replyWriter) addErrors(e opError, n int) {
 	}
 }
 
-// indexOfSet returns the number of s, or of its overflow variant, in the reply. It adds the set on first use.
-func (w *replyWriter) indexOfSet(s *limitSet, overflow bool) int {
-	if overflow {
-		if s.overflowSet == nil {
-			s.overflowSet = s.overflowVariant()
+// variant returns 0 if a reply can describe res with its set. Otherwise, it tells how the set must differ.
+func (res *result) variant() (v byte) {
+	return codec.FlagIf(res.overflow, variantOverflow) | codec.FlagIf(len(res.Limits) > len(res.set.limits), variantBlock)
+}
+
+const (
+	variantOverflow = 1 << iota // an overflow bucket made the decision
+	variantBlock                // see result.describeBlock
+)
+
+// replyVariant returns the encoding of a variant of s.
+func (s *limitSet) replyVariant(v byte) []byte {
+	full, _, _ := wire.CutLimitSet(s.encoded) // it was decoded before
+	set := full.ForReply()
+	if v&variantBlock != 0 {
+		set = full.WithBlock()
+	}
+	if v&variantOverflow != 0 {
+		set.Source = wire.FromOverflow
+	}
+	return wire.AppendLimitSet(nil, set)
+}
+
+// indexOfSet returns the number of the set that describes res in the reply. It adds the set on first use.
+func (w *replyWriter) indexOfSet(res *result) int {
+	s := res.set
+	if v := res.variant(); v != 0 {
+		if s.variants[v] == nil {
+			s.variants[v] = &limitSet{encodedForReply: s.replyVariant(v)}
 		}
-		s = s.overflowSet
+		s = s.variants[v]
 	}
 	if s.replySerial != w.serial {
 		s.replySerial, s.replyIndex = w.serial, len(w.sets)

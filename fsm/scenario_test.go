@@ -20,8 +20,9 @@ import (
 // TestScenarios runs the transcripts in testdata/scenarios. Each runs twice, the second time with a restart from
 // a snapshot after every command. -rewrite updates the results. Commands:
 //
-//	policy NAME REVISION [shadow|off] [max_keys=N] [lease_ttl=DURATION] [zone=NAME]
-//	    Lines: LIMIT RATE PER BURST [fixed|sliding|concurrency] [warn=PERCENT]. The last limit may be named pool.
+//	policy NAME REVISION [shadow|off] [max_keys=N] [lease_ttl=DURATION] [zone=NAME] [block_for=DURATION,...] [allow|deny]
+//	    Lines: LIMIT RATE PER BURST [fixed|sliding|concurrency] [warn=PERCENT] [shadow].
+//	    The last limit may be named pool.
 //	    PER is 0s for a month. A policy without lines is unknown.
 //	KIND POLICY KEY [COST] [LIMIT:COST]... [id=ID] [wait=DURATION] [overdraw]
 //	    [hold=N] [ttl=DURATION] [need=N] [cancel-on-expiry]
@@ -118,6 +119,14 @@ func parseSet(args []string, limits string) *policy.Set {
 			info.MaxKeys = number(value)
 		case "lease_ttl":
 			info.Mode, info.LeaseTTLMS = wire.ModeLeased, duration(value).Milliseconds()
+		case "block_for":
+			for d := range strings.SplitSeq(value, ",") {
+				info.BlockForMS = append(info.BlockForMS, duration(d).Milliseconds())
+			}
+		case "allow":
+			info.Action, info.Enforcement = wire.Allow, wire.EnforceOff
+		case "deny":
+			info.Action = wire.Deny
 		case "zone":
 			info.Zone = must(policydoc.ZoneRules(value, zoneRulesFrom))
 		default:
@@ -134,6 +143,8 @@ func parseSet(args []string, limits string) *policy.Set {
 		for _, option := range f[4:] {
 			if percent, ok := strings.CutPrefix(option, "warn="); ok {
 				l.WarnAt = uint8(number(percent))
+			} else if option == "shadow" {
+				l.Shadow = true
 			} else {
 				l.Algorithm = lookUp(algorithms, option)
 			}
@@ -259,6 +270,7 @@ func formatLimits(r *wire.Result, set *wire.LimitSet) string {
 		out += textIf(v.ResetAfterUS > 0, " full "+formatMicros(v.ResetAfterUS))
 	}
 	out += textIf(set.Source == wire.FromOverflow, "  overflow")
+	out += textIf(set.SourceName() == api.SourceOverride, "  override")
 	return out + textIf(set.Zone != nil || set.MaxKeys != 0, "  with a zone or max_keys, which no reply should have")
 }
 

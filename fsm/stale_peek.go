@@ -19,10 +19,8 @@ func (m *Machine) StalePeek(op wire.Op, ps *policy.Set) []byte {
 	switch e := m.stalePeek(&operation{Op: op}, ps, &res); {
 	case e.failed():
 		res.Result = e.result()
-	case res.overflow:
-		sets = [][]byte{res.set.overflowVariant().encodedForReply}
 	default:
-		sets = [][]byte{res.set.encodedForReply}
+		sets = [][]byte{res.set.replyVariant(res.variant())}
 	}
 	// Don't use a replyWriter: it modifies the sets, and we only hold the read lock.
 	reply := wire.BeginReply(nil, 1, m.position(0))
@@ -46,7 +44,8 @@ func (m *Machine) stalePeek(op *operation, ps *policy.Set, res *result) opError 
 	}
 	var b bucket
 	m.viewBucket(&b, s, op.Key, op.bucketHash)
-	if m.needsOverflowBucket(&b) {
+	blockedFor := m.blockedFor(op)
+	if m.needsOverflowBucket(&b) && blockedFor == 0 {
 		key := s.overflowKey(op.keyHash)
 		m.viewBucket(&b, s, key, s.bucketHashOf(key))
 		res.overflow = true
@@ -56,5 +55,6 @@ func (m *Machine) stalePeek(op *operation, ps *policy.Set, res *result) opError 
 	if op.WantsUsed {
 		m.describeUsed(&b, res)
 	}
+	res.describeBlock(blockedFor, true)
 	return opError{}
 }

@@ -50,6 +50,9 @@ func (s *limitSet) becomeTallySet() {
 		return
 	}
 	s.tally, s.keyspace = t, fmt.Sprintf(tallyKeyspace, t.policy, t.pooled, t.limitName, t.start, t.end)
+	if s.owner = t.policy; t.pooled {
+		s.owner += poolMark
+	}
 	// A tally is in the same stripe as its key's bucket, so a listing sees both at the same moment.
 	s.nameHash, s.hashSalt = hashOfName(t.policy), uint32(api.Hash(s.keyspace))
 }

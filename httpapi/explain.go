@@ -39,7 +39,8 @@ func (h *Handler) explain(w http.ResponseWriter, r *request) error {
 	clusterEnforcement := h.Catalog.CatalogView().Enforcement.Enforcement
 	smallestBurst := res.set.SmallestBurstIndex()
 	// A cost above the burst only gets here if the policy is not enforced.
-	exceedsBurst := smallestBurst >= 0 && cost > res.set.Limits[smallestBurst].Burst
+	exceedsBurst := smallestBurst >= 0 && cost > res.set.Limits[smallestBurst].Burst &&
+		res.set.StoreSourceName() != api.SourceOverride
 	if exceedsBurst {
 		res.BindingIndex = smallestBurst
 	}
@@ -50,6 +51,12 @@ func (h *Handler) explain(w http.ResponseWriter, r *request) error {
 		Slot:        res.set.Slot(*req.Key), Shard: res.Commit.Shard, Headers: p.Doc.Headers,
 	}
 	out.Passes = out.RetryAfterMS == 0 && !exceedsBurst
+	if last := out.Limits[len(out.Limits)-1]; last.Name == api.BlockLimit {
+		out.BlockedForMS = last.ResetAfterMS
+	}
+	if out.Source == api.SourceOverride && res.set.Enforcement == wire.EnforceOff {
+		out.Passes, out.RetryAfterMS = true, 0
+	}
 	if override, ok := p.OverrideFor(*req.Key, h.Catalog.CatalogTime()); ok {
 		out.Override = &override
 	}

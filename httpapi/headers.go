@@ -27,7 +27,9 @@ func (h *Handler) setRateLimitHeaders(header http.Header, res *result) {
 func (res *result) setRateLimit(header http.Header) {
 	var fields limitheader.Fields
 	for i := range res.Limits {
-		fields.Add(res.headerLimit(i))
+		if !res.set.Limits[i].Shadow { // callers would slow down for it
+			fields.Add(res.headerLimit(i))
+		}
 	}
 	fields.AddTo(header)
 }

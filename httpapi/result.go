@@ -45,7 +45,9 @@ func (res *result) response() any {
 		return api.PeekResponse{State: res.stateWithUsed(), AgeMS: res.ageMS}
 	case wire.Refund:
 		r := api.RefundResponse{State: res.state(false), Refunded: res.Refunded, Duplicate: res.Duplicate}
-		r.Source = res.set.Source.String()
+		if r.Source != api.SourceOverride {
+			r.Source = res.set.Source.String()
+		}
 		return r
 	case wire.Reset:
 		return api.ResetResponse{Reset: true}
@@ -84,7 +86,7 @@ func (res *result) state(listLimits bool) api.State {
 		for i, l := range res.Limits {
 			limit := &res.set.Limits[i]
 			s.Limits = append(s.Limits, api.LimitState{
-				Name: limit.Name, Limit: limit.Burst, Remaining: l.Remaining, Unit: limit.Unit,
+				Name: limit.Name, Limit: limit.Burst, Remaining: l.Remaining, Unit: limit.Unit, Shadow: limit.Shadow,
 				RetryAfterMS: ceilDiv(l.RetryAfterUS, 1e3), ResetAfterMS: ceilDiv(l.ResetAfterUS, 1e3),
 			})
 		}
@@ -108,6 +110,9 @@ func (res *result) decision() api.Decision {
 		WaitMS: ceilDiv(res.WaitUS, 1e3), Shadowed: res.Shadowed,
 	}
 	d.Source = res.set.SourceName()
+	if i := res.ShadowedBy(res.set); i >= 0 {
+		d.ShadowedBy = res.set.Limits[i].Name
+	}
 	return d
 }
 
@@ -133,6 +138,12 @@ func (res *result) respondDenied(w http.ResponseWriter, r *request, status strin
 			"retry when one is released or expires, in %d ms or less"
 	}
 	p := api.NewProblem(api.QuotaExceeded, format, binding.Name, d.Policy, d.Remaining, d.Limit, d.RetryAfterMS)
+	switch binding.Name {
+	case api.BlockLimit:
+		p.Detail = fmt.Sprintf("policy %q has blocked the key after a denial; retry in %d ms", d.Policy, d.RetryAfterMS)
+	case api.DenyLimit:
+		p.Detail = fmt.Sprintf("an override of policy %q denies all takes of the key", d.Policy)
+	}
 	p.Type = limitheader.QuotaExceeded
 	r.addIDs(p)
 	var violated []string

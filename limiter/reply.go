@@ -146,7 +146,9 @@ func appendError(dst []byte, p *api.Problem) []byte {
 // encodeSet encodes a set for a reply.
 func encodeSet(s *wire.LimitSet, source wire.Source) []byte {
 	set := s.ForReply()
-	set.Source = source
+	if s.Action != wire.Allow { // that has its own
+		set.Source = source
+	}
 	return wire.AppendLimitSet(nil, set)
 }
 

@@ -67,7 +67,7 @@ func (c *Command) CheckFormat(active uint8) *api.Problem {
 	case c.PutPolicy != nil:
 		p = c.PutPolicy.Policy
 	case c.PutOverride != nil:
-		p.Limits = c.PutOverride.Override.Limits
+		return policy.CheckOverrideFormat(&c.PutOverride.Override, active)
 	case c.FinishRestore != nil && c.FinishRestore.Tokens != nil:
 		return CheckTokenBackups(active)
 	}

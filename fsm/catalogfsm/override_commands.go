@@ -26,7 +26,8 @@ func (cmd *PutOverride) apply(v *View, now uint64) *Result {
 	existing := old.overrides.get(o.doc.Key)
 	switch {
 	case existing != nil && o.doc.TTL == 0 && existing.expires == 0 &&
-		o.doc.Reason == existing.doc.Reason && slices.Equal(o.doc.Limits, existing.doc.Limits):
+		o.doc.Reason == existing.doc.Reason && o.doc.Action == existing.doc.Action &&
+		slices.Equal(o.doc.Limits, existing.doc.Limits):
 		stored := existing.toAPI(now)
 		return &Result{Override: &stored, PolicyRevision: old.Doc.Revision, Unchanged: true}
 	case existing == nil && v.overrideCount >= maxOverrides:

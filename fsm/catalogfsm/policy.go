@@ -37,8 +37,8 @@ func (p *Policy) LimitsFor(key string) *policy.Set {
 		return set.(*policy.Set)
 	}
 	doc := p.Doc
-	doc.Enforcement, doc.Limits = p.enforcement, policy.OverrideLimits(&p.Doc, o.doc.Limits)
-	set := policy.Resolve(&doc)
+	doc.Enforcement = p.enforcement
+	set := policy.ResolveOverride(doc, &o.doc)
 	shared, _ := p.setByEncoding.LoadOrStore(string(set.Encoded), set)
 	p.setByOverride.Store(o, shared)
 	return shared.(*policy.Set)

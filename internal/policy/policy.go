@@ -41,6 +41,7 @@ var (
 	Modes        = Choices{api.ModeStrict, api.ModeLeased, api.ModeSoft, api.ModeAuto}
 	FailureRules = Choices{api.FailClosed, api.FailOpen, api.FailLocal}
 	Enforcements = Choices{api.EnforcementEnforce, api.EnforcementShadow, api.EnforcementOff} // strictest first
+	Actions      = Choices{api.ActionAllow, api.ActionDeny}
 	Algorithms   = algorithmNames()
 )
 
@@ -69,6 +70,11 @@ func HasPermits(p *api.Policy) bool {
 // HasCalendar reports whether a limit of p needs a time zone, even in its pool or its anonymous part.
 func HasCalendar(p *api.Policy) bool {
 	return anyLimit(p, func(l api.Limit) bool { return wire.TraitsOf(l).Calendar })
+}
+
+// HasShadowLimit reports whether a limit of p has an enforcement of its own.
+func HasShadowLimit(p *api.Policy) bool {
+	return anyLimit(p, func(l api.Limit) bool { return l.Enforcement == api.EnforcementShadow })
 }
 
 func anyLimit(p *api.Policy, is func(api.Limit) bool) bool {

@@ -51,7 +51,7 @@ func NewSet(set wire.LimitSet) *Set {
 	if len(set.Limits) > 0 {
 		s.MinBurst = api.MaxCost
 	}
-	if i := set.SmallestBurstIndex(); i >= 0 {
+	if i := set.SmallestBurstIndex(); i >= 0 && set.Action != wire.Deny {
 		s.MinBurst = min(s.MinBurst, set.Limits[i].Burst)
 	}
 	return s
@@ -64,6 +64,39 @@ func Unknown(name string) *Set { return NewSet(wire.LimitSet{Policy: name}) }
 
 // Resolve returns the set of a normalized policy.
 func Resolve(p *api.Policy) *Set {
+	s := NewSet(limitSetOf(p))
+	if p.Mode == api.ModeAuto {
+		q := *p
+		q.Mode = api.ModeLeased
+		if hot := Resolve(&q); hot.Mode == wire.ModeLeased { // see resolveModes
+			s.Hot, s.HotKeys = hot, make(map[string]bool, len(p.HotKeys))
+			for _, k := range p.HotKeys {
+				s.HotKeys[k] = true
+			}
+		}
+	}
+	return s
+}
+
+// ResolveOverride returns the set for the keys of an override of p.
+func ResolveOverride(p api.Policy, o *api.Override) *Set {
+	if o.Action == "" || p.Enforcement == api.EnforcementOff {
+		if o.Action == "" {
+			p.Limits = overrideLimits(&p, o.Limits)
+		}
+		return Resolve(&p)
+	}
+	p.Mode, p.OnUnavailable = api.ModeStrict, api.FailClosed // memory knows nothing of actions
+	set := limitSetOf(&p)
+	if o.Action == api.ActionAllow {
+		set.Action, set.Enforcement = wire.Allow, wire.EnforceOff
+		return NewSet(set)
+	}
+	set.Action, set.Enforcement = wire.Deny, wire.Enforcement(Enforcements.number(p.Enforcement))
+	return NewSet(set)
+}
+
+func limitSetOf(p *api.Policy) wire.LimitSet {
 	set := wire.LimitSet{
 		Policy: p.Name, Revision: p.Revision, MaxKeys: p.MaxKeys, PoolLimits: len(p.Pool),
 		Enforcement: wire.Enforcement(Enforcements.number(p.Enforcement)),
@@ -72,6 +105,7 @@ func Resolve(p *api.Policy) *Set {
 		n := wire.Limit{
 			Name: l.Name, Algorithm: wire.AlgorithmNamed(l.Algorithm),
 			Rate: l.Rate, PerNS: int64(l.Per), Burst: l.Burst, Unit: l.Unit, WarnAt: ParsePercent(l.WarnAt),
+			Shadow: l.Enforcement == api.EnforcementShadow,
 		}
 		switch t := n.Algorithm.Traits(); {
 		case t.Calendar:
@@ -86,23 +120,21 @@ func Resolve(p *api.Policy) *Set {
 		}
 		set.Limits = append(set.Limits, n)
 	}
+	for _, d := range p.BlockFor {
+		set.BlockForMS = append(set.BlockForMS, time.Duration(d).Milliseconds())
+	}
 	resolveModes(p, &set)
-	s := NewSet(set)
-	if p.Mode == api.ModeAuto {
-		q := *p
-		q.Mode = api.ModeLeased
-		if hot := Resolve(&q); hot.Mode == wire.ModeLeased { // a concurrency limit keeps it strict
-			s.Hot, s.HotKeys = hot, make(map[string]bool, len(p.HotKeys))
-			for _, k := range p.HotKeys {
-				s.HotKeys[k] = true
-			}
+	if len(set.Limits) > 0 && !slices.ContainsFunc(set.Limits, func(l wire.Limit) bool { return !l.Shadow }) {
+		set.Enforcement = max(set.Enforcement, wire.EnforceShadow)
+		for i := range set.Limits {
+			set.Limits[i].Shadow = false
 		}
 	}
-	return s
+	return set
 }
 
-// OverrideLimits returns the limits of an override of p, with what they inherit from p's limits of the same name.
-func OverrideLimits(p *api.Policy, limits []api.Limit) []api.Limit {
+// overrideLimits returns the limits of an override of p, with what they inherit from p's limits of the same name.
+func overrideLimits(p *api.Policy, limits []api.Limit) []api.Limit {
 	limits = slices.Clone(limits)
 	for i := range limits {
 		l := &limits[i]
@@ -115,16 +147,21 @@ func OverrideLimits(p *api.Policy, limits []api.Limit) []api.Limit {
 }
 
 // resolveModes fills in the fields of mode and on_unavailable. They stay zero with a
-// concurrency limit, which an override can add to any policy: then only the store decides.
+// concurrency limit, which an override can add to any policy: then only the store decides. Memory
+// can't try a shadow limit either, but may fail open.
 func resolveModes(p *api.Policy, set *wire.LimitSet) {
 	if slices.ContainsFunc(set.Limits, func(l wire.Limit) bool { return l.Algorithm.Traits().Permits }) {
 		return
 	}
+	hasShadow := slices.ContainsFunc(set.Limits, func(l wire.Limit) bool { return l.Shadow })
 	millis := func(d api.Duration) int64 { return time.Duration(d).Milliseconds() }
-	switch p.Mode {
-	case api.ModeLeased:
+	switch {
+	case hasShadow && p.OnUnavailable == api.FailLocal:
+		return
+	case hasShadow:
+	case p.Mode == api.ModeLeased:
 		set.Mode, set.LeaseTTLMS = wire.ModeLeased, millis(p.LeaseTTL)
-	case api.ModeSoft:
+	case p.Mode == api.ModeSoft:
 		set.Mode, set.SyncIntervalMS = wire.ModeSoft, millis(p.SyncInterval)
 	}
 	set.OnUnavailable = wire.FailureRule(FailureRules.number(p.OnUnavailable))

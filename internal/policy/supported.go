@@ -34,6 +34,10 @@ func CheckSupported(p *api.Policy) error {
 	if err != nil {
 		return fmt.Errorf("policy %q: %w", p.Name, err)
 	}
+	outOfRange := func(d api.Duration) bool { return d < api.Duration(time.Millisecond) || d > MaxPer }
+	if len(p.BlockFor) > wire.MaxBlocks || slices.ContainsFunc(p.BlockFor, outOfRange) {
+		return fmt.Errorf("policy %q: invalid block_for %v", p.Name, p.BlockFor)
+	}
 	if p.MaxKeys < 0 {
 		return fmt.Errorf("policy %q: invalid max_keys %d", p.Name, p.MaxKeys)
 	}
@@ -50,6 +54,12 @@ func CheckSupported(p *api.Policy) error {
 
 // CheckOverrideSupported is like [CheckSupported], but for an override.
 func CheckOverrideSupported(o *api.Override) error {
+	if o.Action != "" && len(o.Limits) == 0 {
+		return Actions.check("action", o.Action)
+	}
+	if o.Action != "" {
+		return fmt.Errorf("the override for %q has both an action and limits", o.Key)
+	}
 	p := New(o.Key)
 	p.Limits = o.Limits
 	return CheckSupported(&p)
@@ -75,6 +85,9 @@ func supportedLimit(l api.Limit) error {
 	if l.Keep < 0 || l.Keep > api.MaxKeep || l.StartsOn < 0 || l.StartsOn > 31 {
 		return fmt.Errorf("invalid keep %d or starts_on %d", l.Keep, l.StartsOn)
 	}
+	if l.Enforcement != "" && (l.Enforcement != api.EnforcementShadow || wire.TraitsOf(l).Permits) {
+		return fmt.Errorf("invalid enforcement %q for a %s limit", l.Enforcement, l.Algorithm)
+	}
 	if l.Name == "" || !ok {
 		return fmt.Errorf("invalid %s limit: rate %d, per %s, burst %d, max %d",
 			l.Algorithm, l.Rate, l.Per, l.Burst, l.Max)
@@ -92,6 +105,8 @@ func supportedModes(p *api.Policy) error {
 	case needsStore && (p.Mode != api.ModeStrict || p.OnUnavailable != api.FailClosed):
 		return fmt.Errorf("concurrency limits and pools don't work with mode %q and on_unavailable %q",
 			p.Mode, p.OnUnavailable)
+	case len(p.BlockFor) > 0 && (p.Mode != api.ModeStrict || p.OnUnavailable == api.FailLocal):
+		return fmt.Errorf("block_for doesn't work with mode %q and on_unavailable %q", p.Mode, p.OnUnavailable)
 	case !valid(p.LeaseTTL, p.Mode == api.ModeLeased || p.Mode == api.ModeAuto):
 		return fmt.Errorf("invalid lease_ttl %s for mode %q", p.LeaseTTL, p.Mode)
 	case !valid(p.SyncInterval, p.Mode == api.ModeSoft):
@@ -117,10 +132,21 @@ func CheckPolicyFormat(p *api.Policy, active uint8) *api.Problem {
 			return problem
 		}
 	}
+	if HasShadowLimit(p) { // the set doesn't show it if all limits are
+		return checkFormat("the enforcement of a limit needs", 3, active)
+	}
 	if p.Check != nil {
 		return checkFormat("the field check needs", 3, active)
 	}
 	return nil
+}
+
+// CheckOverrideFormat is like [CheckFormat], but for an override.
+func CheckOverrideFormat(o *api.Override, active uint8) *api.Problem {
+	if o.Action != "" {
+		return checkFormat("an action needs", 3, active)
+	}
+	return CheckPolicyFormat(&api.Policy{Limits: o.Limits}, active)
 }
 
 // CheckImportFormat returns a problem if a cluster that uses the active format can't import usage.

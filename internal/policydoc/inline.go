@@ -29,8 +29,9 @@ func ParseInline(jsonLimits []byte) (*policy.Set, error) {
 		c.eachDocument(jsonLimits, func(n *yaml.Node) { limits = c.readLimits(n, "limits", false) })
 	}
 	for i, l := range limits {
-		if l.Keep != 0 || l.StartsOn != 0 {
-			c.errorf(nil, fmt.Sprintf("limits[%d]", i), "keep and starts_on only work in a policy or an override")
+		if l.Keep != 0 || l.StartsOn != 0 || l.Enforcement != "" {
+			c.errorf(nil, fmt.Sprintf("limits[%d]", i),
+				"keep, starts_on and enforcement only work in a policy or an override")
 		}
 	}
 	if errs := c.errors(); len(errs) > 0 {

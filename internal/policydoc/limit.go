@@ -118,6 +118,16 @@ func (c *checker) readLimit(n *yaml.Node, path string) api.Limit {
 		c.readRate(n, path, fields, &l)
 	}
 	c.readBilling(path, fields, &l)
+	if v := fields["enforcement"]; v != nil {
+		switch choice := c.readChoice(v, path+".enforcement", policy.Enforcements[:2]); {
+		case choice != api.EnforcementShadow:
+		case wire.TraitsOf(l).Permits:
+			c.errorf(v, path+".enforcement", "a concurrency limit can't be tried alone, because callers would "+
+				"need permits; set the enforcement of the whole policy")
+		default:
+			l.Enforcement = choice
+		}
+	}
 	return l
 }
 

@@ -1,12 +1,14 @@
 package policydoc
 
 import (
+	"fmt"
 	"time"
 
 	"go.yaml.in/yaml/v3"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Bounds of fields that belong to a mode or to on_unavailable.
@@ -75,12 +77,36 @@ func (c *checker) readOnUnavailable(fields fieldMap, p *api.Policy) {
 	}
 }
 
+// readBlockFor reads one duration, or a list of them.
+func (c *checker) readBlockFor(n *yaml.Node) (list []api.Duration) {
+	const path = "block_for"
+	switch {
+	case n.Kind != yaml.SequenceNode:
+		return []api.Duration{c.readMillis(n, path, policy.MinPer, policy.MaxPer)}
+	case len(n.Content) > wire.MaxBlocks:
+		c.errorf(n, path, "too many durations: %d; the maximum is %d", len(n.Content), wire.MaxBlocks)
+		return nil
+	}
+	for i, v := range n.Content {
+		if at := fmt.Sprintf("%s[%d]", path, i); c.checkPlain(v, at) {
+			list = append(list, c.readMillis(v, at, policy.MinPer, policy.MaxPer))
+		}
+	}
+	return list
+}
+
 // checkLocalDecisions rejects a setting that decides takes outside the store if p has a concurrency limit or
 // a pool. Only the store knows how many permits are held, and what other keys have used.
 func (c *checker) checkLocalDecisions(n *yaml.Node, path string, p *api.Policy) {
 	switch {
 	case policy.HasPermits(p):
 		c.errorf(n, path, "%s does not work with concurrency limits; remove the field", quote(n.Value))
+	case n.Value != api.FailOpen && len(p.BlockFor) > 0:
+		c.errorf(n, path, "%s does not work with block_for, because only the store knows the blocks; remove the field",
+			quote(n.Value))
+	case n.Value != api.FailOpen && policy.HasShadowLimit(p):
+		c.errorf(n, path, "%s does not work with a limit whose enforcement is shadow, which only the store can try; "+
+			"remove the field", quote(n.Value))
 	case len(p.Pool) > 0 || p.Anonymous != nil && len(p.Anonymous.Pool) > 0:
 		c.errorf(n, path, "%s does not work with a pool, which only the store can charge; remove the field",
 			quote(n.Value))

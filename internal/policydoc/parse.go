@@ -25,10 +25,13 @@ const (
 var (
 	policyFields = []string{
 		"name", "limits", "mode", "lease_ttl", "sync_interval", "hot_keys", "on_unavailable", "on_unavailable_for",
-		"enforcement", "time_zone", "headers", "check", "pool", "max_keys", "anonymous", "revision", "time_zone_rules",
+		"enforcement", "time_zone", "headers", "check", "block_for", "pool", "max_keys", "anonymous", "revision",
+		"time_zone_rules",
 	}
 	anonymousFields = []string{"limits", "pool", "max_keys"}
-	limitFields     = []string{"name", "algorithm", "rate", "per", "burst", "max", "unit", "warn_at", "keep", "starts_on"}
+	limitFields     = []string{
+		"name", "algorithm", "rate", "per", "burst", "max", "unit", "warn_at", "keep", "starts_on", "enforcement",
+	}
 )
 
 // Parse reads one policy in YAML or JSON. It returns the normalized policy, without revision
@@ -105,6 +108,9 @@ func (c *checker) readPolicy(n *yaml.Node, name string) Doc {
 		if fields, ok := c.readMapping(v, "anonymous", "{limits: [{rate: 5, per: 1s}]}", anonymousFields); ok {
 			p.Anonymous.Limits, p.Anonymous.Pool, p.Anonymous.MaxKeys = c.readAllLimits(v, "anonymous", fields)
 		}
+	}
+	if v := fields["block_for"]; v != nil {
+		p.BlockFor = c.readBlockFor(v)
 	}
 	c.readMode(fields, &p)
 	c.readOnUnavailable(fields, &p)

@@ -52,6 +52,20 @@ const (
 	FromLocal Source = 4 // the store was unavailable, and on_unavailable is local
 
 	FromOverflow Source = 5 // the store, from a bucket that many keys share
+
+	// fromAllow marks a set with EnforceOff that comes from an override with the action allow. Such a set has no
+	// leases, and older clients would reject a new number.
+	fromAllow = FromLease
+)
+
+// Action is what an override does instead of having limits. Its set has the limits of the policy.
+type Action uint8
+
+// The values of [Action].
+const (
+	NoAction Action = 0
+	Allow    Action = 1 // only with EnforceOff
+	Deny     Action = 2
 )
 
 var (
@@ -73,6 +87,7 @@ type Limit struct {
 	Burst     int64  // the capacity: a bucket's burst, a window's rate, or a concurrency limit's max
 	Unit      string // what its tokens stand for; may be ""
 	WarnAt    uint8  // percent; 0 means never
+	Shadow    bool   // it never denies; at least one limit of a set is not a shadow limit
 
 	// Only for a fixed window, and not in replies.
 	StartsOn uint8 // the day on which a monthly window starts; 0 means 1
@@ -109,6 +124,10 @@ type LimitSet struct {
 	SyncIntervalMS   int64 // only with ModeSoft
 	UnavailableForMS int64 // only with FailOpen and FailLocal; 0 means no limit
 
+	// These are not in replies.
+	BlockForMS []int64 // see [api.Policy.BlockFor]
+	Action     Action  // of the key's override
+
 	Source Source // what made the decision; only in replies
 }
 
@@ -118,7 +137,7 @@ func (s *LimitSet) Format() (format uint8) {
 	for i := range s.Limits {
 		format = max(format, s.Limits[i].Algorithm.Traits().Format)
 	}
-	if s.hasBilling() {
+	if s.hasBilling() || s.hasBlocks() || slices.ContainsFunc(s.Limits, func(l Limit) bool { return l.Shadow }) {
 		format = max(format, 3)
 	}
 	return format
@@ -128,10 +147,15 @@ func (s *LimitSet) hasBilling() bool {
 	return slices.ContainsFunc(s.Limits, func(l Limit) bool { return l.Keep != 0 || l.StartsOn != 0 })
 }
 
+func (s *LimitSet) hasBlocks() bool { return len(s.BlockForMS) > 0 || s.Action != NoAction }
+
 // ForReply returns s without the fields that only shards need. Clients of any version can decode the rest.
 func (s *LimitSet) ForReply() *LimitSet {
 	c := *s
-	c.Zone, c.MaxKeys = nil, 0
+	c.Zone, c.MaxKeys, c.BlockForMS, c.Action = nil, 0, nil, NoAction
+	if s.Action == Allow {
+		c.Source = fromAllow
+	}
 	if s.hasBilling() {
 		c.Limits = slices.Clone(s.Limits)
 		for i := range c.Limits {
@@ -139,6 +163,17 @@ func (s *LimitSet) ForReply() *LimitSet {
 		}
 	}
 	return &c
+}
+
+// WithBlock returns the set for a reply to a key that is blocked, or denied by its override. Clients of any version
+// understand it, because it just has one more limit, which has no tokens.
+func (s *LimitSet) WithBlock() *LimitSet {
+	c, block := s.ForReply(), Limit{Name: api.BlockLimit, Algorithm: FixedWindow, PerNS: int64(time.Second)}
+	if s.Action == Deny {
+		block.Name = api.DenyLimit
+	}
+	c.Limits = append(slices.Clip(c.Limits), block)
+	return c
 }
 
 // Slot returns the slot of a key. If the policy has a pool, all its keys are in the same one.
@@ -163,12 +198,13 @@ func (s *LimitSet) Clone() *LimitSet {
 }
 
 // SmallestBurstIndex returns the index of the limit with the smallest burst. Takes with a higher cost can
-// never be allowed. It ignores concurrency limits, where cost doesn't matter, and returns -1 if
-// there are no others.
+// never be allowed. It ignores shadow limits, concurrency limits and blocks, and returns -1 if there
+// are no others.
 func (s *LimitSet) SmallestBurstIndex() (limit int) {
 	limit = -1
 	for i := range s.Limits {
-		if l := &s.Limits[i]; !l.Algorithm.Traits().Permits && (limit < 0 || l.Burst < s.Limits[limit].Burst) {
+		l := &s.Limits[i]
+		if !l.Algorithm.Traits().Permits && !l.Shadow && l.Burst > 0 && (limit < 0 || l.Burst < s.Limits[limit].Burst) {
 			limit = i
 		}
 	}
@@ -183,18 +219,31 @@ func (s *LimitSet) UsageLimit() *Limit {
 // ModeName returns the value of [api.State.Mode].
 func (s *LimitSet) ModeName() string { return modeNames[s.Mode] }
 
-// StoreSourceName returns the source of a bucket's state, rather than of a decision: "overflow" or "store".
+// StoreSourceName returns the source of a bucket's state, rather than of a decision: "override", "overflow"
+// or "store".
 func (s *LimitSet) StoreSourceName() string {
-	if s.Source == FromOverflow {
+	switch {
+	case s.isFromAction():
+		return api.SourceOverride
+	case s.Source == FromOverflow:
 		return api.SourceOverflow
 	}
 	return api.SourceStore
 }
 
-// SourceName returns the name of s.Source, or "off" if the policy is not enforced.
+// SourceName returns the name of s.Source, "override" if an action has decided, or "off" if the policy is not enforced.
 func (s *LimitSet) SourceName() string {
-	if s.Enforcement == EnforceOff {
+	switch {
+	case s.isFromAction():
+		return api.SourceOverride
+	case s.Enforcement == EnforceOff:
 		return api.SourceOff
 	}
 	return s.Source.String()
+}
+
+// isFromAction reports whether a set in a reply comes from an override with an action.
+func (s *LimitSet) isFromAction() bool {
+	n := len(s.Limits)
+	return s.Enforcement == EnforceOff && s.Source == fromAllow || n > 0 && s.Limits[n-1].Name == api.DenyLimit
 }

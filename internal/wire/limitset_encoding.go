@@ -15,7 +15,7 @@ import (
 //	uvarint number of limits, at most 64, plus 128 times the flags:
 //	        1 shadow, 2 off, 4 has a zone, 8 has modes, 16 has a source,
 //	        32 has a maximum number of keys, 64 has a pool, 128 has units,
-//	        256 has billing
+//	        256 has billing, 512 has blocks
 //	limits: each uvarint length, name; u8 algorithm: 0 token bucket, 1 fixed
 //	        window, 2 sliding window, 3 concurrency; uvarint rate;
 //	        uvarint per in nanoseconds, 0 for a month; uvarint burst
@@ -31,10 +31,13 @@ import (
 //	        3 on_unavailable open, 4 on_unavailable local, 5 an overflow bucket
 //	keys:   uvarint maximum number of live buckets, from 1
 //	pool:   u8 how many of the last limits belong to the pool, from 1, but not all
-//	units:  for each limit: uvarint length, unit; u8 warn_at in percent
+//	units:  for each limit: uvarint length, unit; u8 warn_at in percent, plus 128 for a
+//	        shadow limit
 //	billing: for each limit: uvarint keep; u8 starts_on
+//	blocks: u8 action: 0 none, 1 allow, 2 deny; u8 number of durations, at most 16; each
+//	        uvarint milliseconds, 1 to 2^40
 //
-// Only log entries have a zone, a maximum number of keys or billing, and only replies have a source.
+// Only log entries have a zone, a maximum number of keys, billing or blocks, and only replies have a source.
 const (
 	setIsShadow = 1 << iota
 	setIsOff
@@ -45,14 +48,22 @@ const (
 	setHasPool
 	setHasUnits
 	setHasBilling
+	setHasBlocks
 )
+
+// limitIsShadow shares a byte with warn_at, which clients ignore. So older ones can decode it.
+const limitIsShadow = 128
+
+// MaxBlocks is how many durations block_for may have.
+const MaxBlocks = 16
 
 const (
 	limitCountBits = 7 // low bits that hold the number of limits; the flags are above them
 	maxSetLimits   = 64
 	maxSetMillis   = 1 << 40
 
-	setSections = setHasZone | setHasModes | setHasSource | setHasMaxKeys | setHasPool | setHasUnits | setHasBilling
+	setSections = setHasZone | setHasModes | setHasSource | setHasMaxKeys | setHasPool | setHasUnits | setHasBilling |
+		setHasBlocks
 )
 
 // AppendLimitSet appends the encoding of s.
@@ -60,7 +71,7 @@ func AppendLimitSet(dst []byte, s *LimitSet) []byte {
 	dst = codec.AppendString(dst, s.Policy)
 	dst = binary.AppendUvarint(dst, s.Revision)
 	hasModes := s.Mode != ModeStrict || s.OnUnavailable != FailClosed
-	hasUnits := slices.ContainsFunc(s.Limits, func(l Limit) bool { return l.Unit != "" || l.WarnAt != 0 })
+	hasUnits := slices.ContainsFunc(s.Limits, func(l Limit) bool { return l.Unit != "" || l.WarnAt != 0 || l.Shadow })
 	flags := uint64(codec.FlagIf(s.Enforcement == EnforceShadow, setIsShadow) |
 		codec.FlagIf(s.Enforcement == EnforceOff, setIsOff) |
 		codec.FlagIf(len(s.Zone) > 0, setHasZone) | codec.FlagIf(hasModes, setHasModes) |
@@ -68,6 +79,9 @@ func AppendLimitSet(dst []byte, s *LimitSet) []byte {
 		codec.FlagIf(s.PoolLimits != 0, setHasPool) | codec.FlagIf(hasUnits, setHasUnits))
 	if s.hasBilling() {
 		flags |= setHasBilling
+	}
+	if s.hasBlocks() {
+		flags |= setHasBlocks
 	}
 	dst = binary.AppendUvarint(dst, flags<<limitCountBits|uint64(len(s.Limits)))
 	for i := range s.Limits {
@@ -95,12 +109,18 @@ func AppendLimitSet(dst []byte, s *LimitSet) []byte {
 	}
 	if flags&setHasUnits != 0 {
 		for _, l := range s.Limits {
-			dst = append(codec.AppendString(dst, l.Unit), l.WarnAt)
+			dst = append(codec.AppendString(dst, l.Unit), l.WarnAt|codec.FlagIf(l.Shadow, limitIsShadow))
 		}
 	}
 	if flags&setHasBilling != 0 {
 		for _, l := range s.Limits {
 			dst = append(binary.AppendUvarint(dst, uint64(l.Keep)), l.StartsOn)
+		}
+	}
+	if flags&setHasBlocks != 0 {
+		dst = append(dst, byte(s.Action), byte(len(s.BlockForMS)))
+		for _, ms := range s.BlockForMS {
+			dst = binary.AppendUvarint(dst, uint64(ms))
 		}
 	}
 	return dst
@@ -176,12 +196,20 @@ func readLimitSet(r *codec.Reader) (s LimitSet) {
 	}
 	if flags&setHasUnits != 0 {
 		for i := range s.Limits {
-			s.Limits[i].Unit, s.Limits[i].WarnAt = r.Text(), r.Byte()
+			l := &s.Limits[i]
+			l.Unit, l.WarnAt = r.Text(), r.Byte()
+			l.Shadow, l.WarnAt = l.WarnAt&limitIsShadow != 0, l.WarnAt&^limitIsShadow
 		}
 	}
 	if flags&setHasBilling != 0 {
 		for i := range s.Limits {
 			s.Limits[i].Keep, s.Limits[i].StartsOn = r.Number(0, api.MaxKeep), uint8(r.Number(0, 31))
+		}
+	}
+	if flags&setHasBlocks != 0 {
+		s.Action = Action(r.Number(0, uint64(Deny)))
+		for range r.Number(0, MaxBlocks) {
+			s.BlockForMS = append(s.BlockForMS, r.Number(1, maxSetMillis))
 		}
 	}
 	return s

@@ -127,6 +127,18 @@ type Result struct {
 	Detail       string      // only for StatusError
 }
 
+// ShadowedBy returns the index of a shadow limit that would have denied an operation that was charged, or -1.
+func (r *Result) ShadowedBy(set *LimitSet) int {
+	if r.Shadowed && r.Limits[r.BindingIndex].RetryAfterUS == 0 {
+		for i, l := range r.Limits {
+			if set.Limits[i].Shadow && l.RetryAfterUS > 0 {
+				return i
+			}
+		}
+	}
+	return -1
+}
+
 // Used returns how many tokens limit i has used. Unless the store has said so, it is what is missing from the limit.
 func (r *Result) Used(set *LimitSet, i int) int64 {
 	if r.HasUsed {

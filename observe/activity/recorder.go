@@ -211,8 +211,12 @@ func denialsIn(b *wire.Batch, reply []byte) iter.Seq[*api.Denial] {
 			d.Policy, d.Key = displayName(res.LimitSet.Policy), res.Op.Key
 			d.Shadowed = res.Shadowed
 			d.Commit = res.Commit
-			limit := &res.LimitSet.Limits[res.BindingIndex]
-			d.LimitName, d.Limit, d.Remaining = limit.Name, limit.Burst, res.Limits[res.BindingIndex].Remaining
+			i := res.ShadowedBy(res.LimitSet)
+			if i < 0 {
+				i = res.BindingIndex
+			}
+			limit := &res.LimitSet.Limits[i]
+			d.LimitName, d.Limit, d.Remaining = limit.Name, limit.Burst, res.Limits[i].Remaining
 			d.Cost = res.Op.Costs.Of(d.LimitName, res.Op.Cost)
 			if !yield(&d) {
 				return

@@ -77,10 +77,10 @@ func MayFailOpen(err error) bool {
 	return IsUnanswered(err) && breaker.IsOutage(err) || errors.Is(err, client.ErrUnknownPolicy)
 }
 
-// Limits returns the state of each limit, even if there is only one. The binding limit has its current
+// Limits returns the state of each enforced limit, even if there is only one. The binding limit has its current
 // values, which s.Limits lacks after a decision from memory.
 func Limits(s *client.State) []client.LimitState {
-	limits := slices.Clone(s.Limits)
+	limits := slices.DeleteFunc(slices.Clone(s.Limits), func(l client.LimitState) bool { return l.Shadow })
 	if len(limits) == 0 {
 		limits = []client.LimitState{
 			{Name: s.LimitName, Unit: s.Unit, Limit: s.Limit, Window: s.Window, Rate: s.Rate, Per: s.Per},
