@@ -114,7 +114,7 @@ func (a *atomicBatch) try(m *Machine, t *atomicTake) opError {
 		return errAdHocFull
 	}
 	a.copies.updateFromPool(c)
-	c.blockedFor = m.blockedFor(op)
+	c.blockedFor = m.blockedFor(op, c.set)
 	c.describeUncharged(&t.ifDenied, op)
 	t.res.set, t.res.overflow = t.ifDenied.set, t.ifDenied.overflow
 	charged, e := c.take(&wire.Op{Cost: op.Cost, MaxWaitMS: op.MaxWaitMS}, &t.res, c.checkTotal(op.Cost))
@@ -127,7 +127,7 @@ func (a *atomicBatch) try(m *Machine, t *atomicTake) opError {
 		a.denied = true
 		a.retryAfterUS = max(a.retryAfterUS, t.res.Limits[t.res.BindingIndex].RetryAfterUS)
 	}
-	if t.res.Status == wire.StatusDenied && c.blockedFor == 0 {
+	if t.res.Status == wire.StatusDenied && !c.set.denies {
 		// Charge it anyway, so that the waits of later takes include it. The copy won't be stored.
 		c.charge(uniformPrice(op.Cost), c.wait(uniformPrice(op.Cost)))
 		charged = true
@@ -142,7 +142,7 @@ func (a *atomicBatch) try(m *Machine, t *atomicTake) opError {
 func (a *atomicBatch) startBlocks(m *Machine) {
 	for i := range a.takes {
 		if t := &a.takes[i]; t.startsBlock {
-			wait := m.startBlock(&t.op)
+			wait := m.startBlock(t.res.set, t.op.Key)
 			t.res.describeBlock(wait, false)
 			t.ifDenied.describeBlock(wait, false)
 			if t.res.Status == wire.StatusDenied {

@@ -40,7 +40,7 @@ func (cs *bucketCopies) load(m *Machine, op *operation) *bucketCopy {
 	}
 	c := new(bucketCopy)
 	m.loadBucket(&c.bucket, op.set, op.Key, op.bucketHash)
-	if m.needsOverflowBucket(&c.bucket) {
+	if m.needsOverflowBucket(&c.bucket) && m.blockedFor(op, c.set) == 0 {
 		m.loadOverflow(&c.bucket, op)
 		if shared := cs.find(op.set, c.key); shared != nil {
 			return shared
@@ -131,7 +131,11 @@ func (c *bucketCopy) addSpent(cost int64) {
 // other values are from before the batch.
 func (c *bucketCopy) describeUncharged(res *result, op *operation) {
 	res.Status, res.set, res.overflow = wire.StatusDenied, c.set, isOverflowKey(c.key)
-	c.describeDenialOfAnyCost(res, uniformPrice(op.Cost), op.MaxWaitMS)
+	maxWaitMS := op.MaxWaitMS
+	if c.blockedFor > 0 { // as in bucket.take
+		maxWaitMS = 0
+	}
+	c.describeDenialOfAnyCost(res, uniformPrice(op.Cost), maxWaitMS)
 	b := &c.before
 	for i := range b.set.limits {
 		res.Limits[i].Remaining = max(0, b.set.limits[i].Left(b.levels[i], b.at.Stamp))

@@ -65,9 +65,10 @@ func (m *Machine) findBlock(s *limitSet, key string) (remaining uint64, number i
 	return remaining - min(remaining, escalationWindow), number
 }
 
-// blockedFor returns how many nanoseconds op's key must wait, whatever its bucket holds.
-func (m *Machine) blockedFor(op *operation) (wait uint64) {
-	switch s := op.set; {
+// blockedFor returns how many nanoseconds op's key must wait, whatever its bucket holds. s is the set of that bucket,
+// which can be newer than op's.
+func (m *Machine) blockedFor(op *operation, s *limitSet) (wait uint64) {
+	switch {
 	case !s.denies && s.blocks == nil, s.off, !asksForTokens(op.Kind):
 	case s.denies:
 		wait = denyRetry
@@ -82,7 +83,7 @@ func asksForTokens(k wire.Kind) bool { return k == wire.Take || k == wire.Peek |
 // startsBlock reports whether res is a denial that blocks op's key.
 func startsBlock(op *operation, res *result) bool {
 	denied := res.Status == wire.StatusDenied || res.Shadowed && res.set.shadow
-	if op.set.blocks == nil || !denied || res.overflow || res.Duplicate || op.Kind == wire.Lease {
+	if res.set.blocks == nil || !denied || res.overflow || res.Duplicate || op.Kind == wire.Lease {
 		return false
 	}
 	for i := range res.set.numKeyLimits {
@@ -93,21 +94,21 @@ func startsBlock(op *operation, res *result) bool {
 	return false
 }
 
-// startBlock blocks op's key, unless it is blocked already. It returns the nanoseconds until the block ends, or 0 if
+// startBlock blocks a key, unless it is blocked already. It returns the nanoseconds until the block ends, or 0 if
 // there is no room for it. The places of other records are invalid afterwards.
-func (m *Machine) startBlock(op *operation) uint64 {
-	remaining, number := m.findBlock(op.set, op.Key)
+func (m *Machine) startBlock(owner *limitSet, key string) uint64 {
+	remaining, number := m.findBlock(owner, key)
 	if remaining > 0 {
 		return remaining
 	}
-	durations := op.set.blockForMS
+	durations := owner.blockForMS
 	number = min(number+1, len(durations))
 	ms, rememberMS := durations[number-1], int64(escalationWindow/millisecond)
 	if len(durations) == 1 {
 		number, rememberMS = 0, 0
 	}
-	s, _ := m.sets.intern(op.set.blockSet(number), m.format) // it was just encoded
-	b := &bucket{key: op.Key, place: m.findRecord(s, op.Key, s.bucketHashOf(op.Key))}
+	s, _ := m.sets.intern(owner.blockSet(number), m.format) // it was just encoded
+	b := &bucket{key: key, place: m.findRecord(s, key, s.bucketHashOf(key))}
 	b.init(s, m.moment())
 	if m.needsOverflowBucket(b) {
 		return 0
@@ -154,6 +155,6 @@ func (m *Machine) applyBlock(op *operation, b *bucket, res *result) {
 	case b.blockedFor > 0 && !res.Duplicate:
 		res.describeBlock(b.blockedFor, true)
 	case startsBlock(op, res):
-		res.describeBlock(m.startBlock(op), false)
+		res.describeBlock(m.startBlock(res.set, op.Key), false)
 	}
 }

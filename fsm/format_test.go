@@ -186,7 +186,7 @@ func recordLog(t *testing.T, path string, format uint8, fill func(*recorder)) {
 
 func recordRandomEntries(r *recorder) {
 	l := newLogMaker(1, 8)
-	l.billing = r.m.format >= 3
+	l.format3 = r.m.format >= 3
 	for range 10 { // only edited policies have warnings
 		l.editPolicy()
 	}
@@ -201,7 +201,7 @@ func recordRandomEntries(r *recorder) {
 // recordUpgrade switches to the newest format while buckets and holds have the old one.
 func recordUpgrade(r *recorder) {
 	l := newLogMaker(3, 40)
-	l.billing = false
+	l.format3 = false
 	for range 10 {
 		l.editPolicy()
 	}
@@ -209,7 +209,7 @@ func recordUpgrade(r *recorder) {
 		entry := l.entry()
 		if i >= 100 {
 			header.SetFormat(entry, header.Newest)
-			l.billing = true
+			l.format3 = true
 		}
 		r.add(entry)
 		if i == 99 || i == 101 || i == 199 {
@@ -221,7 +221,7 @@ func recordUpgrade(r *recorder) {
 // recordRestores restores a backup of two shards into one, among restores that must have no effect.
 func recordRestores(r *recorder) {
 	l := newLogMaker(2, 8)
-	l.billing = r.m.format >= 3
+	l.format3 = r.m.format >= 3
 	for range 10 {
 		l.editPolicy()
 	}

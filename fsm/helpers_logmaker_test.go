@@ -19,7 +19,7 @@ type logMaker struct {
 	sets     []*policy.Set
 	keys     int
 	large    bool // numbers near their bounds
-	billing  bool // keep, starts_on, imports, and peeks at used tokens; they need format 3
+	format3  bool // billing, blocks, actions and shadow limits
 	seqs     [4]uint64
 	w        EntryWriter
 
@@ -33,7 +33,7 @@ const pooledSet = 2
 const permitSet = 3
 
 func newLogMaker(seed uint64, keys int) *logMaker {
-	l := &logMaker{Rand: rand.New(rand.NewPCG(seed, 0)), keys: keys, revision: 1, billing: true}
+	l := &logMaker{Rand: rand.New(rand.NewPCG(seed, 0)), keys: keys, revision: 1, format3: true}
 	for i := range 4 {
 		l.sets = append(l.sets, testSet(fmt.Sprint("p", i), 1, 10, second, 5, 100, 60*second, 20))
 	}
@@ -50,6 +50,9 @@ func (l *logMaker) entry() []byte {
 	switch l.IntN(40) {
 	case 0:
 		l.now += uint64(l.Int64N(400 * second))
+		if l.format3 && l.IntN(10) == 0 { // blocks stop escalating after a day
+			l.now += uint64(day - l.Int64N(400*second))
+		}
 	case 1:
 		if l.now > second {
 			return EncodeTick(l.now - second) // a stamp that goes back
@@ -113,7 +116,7 @@ func (l *logMaker) editPolicy() {
 		if n.Algorithm == wire.FixedWindow && l.IntN(3) == 0 {
 			n.PerNS, info.Zone = 0, []api.ZoneShift{{0, 3600}, {1_000_000, 7200}}
 		}
-		if n.Algorithm == wire.FixedWindow && l.billing {
+		if n.Algorithm == wire.FixedWindow && l.format3 {
 			n.Keep = []int64{0, 1, 3, api.MaxKeep}[l.IntN(4)]
 			if n.PerNS == 0 && l.IntN(2) == 0 {
 				n.StartsOn = uint8(1 + l.IntN(31))
@@ -127,6 +130,28 @@ func (l *logMaker) editPolicy() {
 	if i == pooledSet {
 		l.sets[i] = withPool(l.sets[i], l.limit()...)
 	}
+	if l.format3 {
+		l.sets[i] = l.withCallerRules(l.sets[i])
+	}
+}
+
+// withCallerRules may give a set block_for, an action and shadow limits.
+func (l *logMaker) withCallerRules(s *policy.Set) *policy.Set {
+	info := s.Clone()
+	for range max(0, l.IntN(6)-2) {
+		info.BlockForMS = append(info.BlockForMS, 1+l.Int64N([]int64{300, 3000, 300_000}[l.IntN(3)]))
+	}
+	switch l.IntN(16) {
+	case 0:
+		info.Action, info.Enforcement = wire.Allow, wire.EnforceOff
+	case 1, 2:
+		info.Action = wire.Deny
+	}
+	enforced := l.IntN(len(info.Limits))
+	for i := range info.Limits {
+		info.Limits[i].Shadow = i != enforced && info.Limits[i].Algorithm != wire.Concurrency && l.IntN(2) == 0
+	}
+	return policy.NewSet(*info)
 }
 
 // limit returns a random rate, per and burst.
@@ -238,7 +263,7 @@ func (l *logMaker) op(atomic bool) wire.Op {
 	if !atomic && l.IntN(2) == 0 {
 		l.addOptions(&op)
 	}
-	if op.Kind == wire.Peek && l.billing {
+	if op.Kind == wire.Peek && l.format3 {
 		l.addBilling(&op)
 	}
 	return op

@@ -156,7 +156,8 @@ func (b *bucket) canLend(p price) bool {
 		return true
 	}
 	for i := range b.set.limits {
-		if l := &b.set.limits[i]; !l.Algorithm.Traits().Refills || p.forLimit(b.set, i) > l.Burst-b.leasedTokens {
+		l := &b.set.limits[i]
+		if !b.set.isShadow(i) && (!l.Algorithm.Traits().Refills || p.forLimit(b.set, i) > l.Burst-b.leasedTokens) {
 			return false
 		}
 	}

@@ -44,7 +44,7 @@ type limitSet struct {
 	leaseTTLMS      int64   // maximum lifetime of a lease; 0 means no limit
 
 	needsPermit bool // it has a concurrency limit, so it must be used through permits
-	hasTokens   bool // it has a limit of another kind
+	hasTokens   bool // it has a limit of another kind that is not a shadow limit
 
 	numKeyLimits int    // limits[:numKeyLimits] apply per key; the rest belong to the pool
 	pooled       bool   // the policy has a pool
@@ -121,7 +121,8 @@ func decodeLimitSet(encoded string, format uint8) (*limitSet, error) {
 		lim := algorithm.New(l, z, format)
 		s.limits = append(s.limits, lim)
 		s.levelWords += lim.Words()
-		s.needsPermit, s.hasTokens = s.needsPermit || lim.CountsPermits(), s.hasTokens || !lim.CountsPermits()
+		s.needsPermit = s.needsPermit || lim.CountsPermits()
+		s.hasTokens = s.hasTokens || !lim.CountsPermits() && !l.Shadow
 		if l.Shadow {
 			s.shadowLimits |= 1 << i
 		}

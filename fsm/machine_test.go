@@ -9,7 +9,9 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/codec"
 	"github.com/rlstore/rlstore/internal/test/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // TestReplicasAgree applies the same random log to two replicas. One of them often restarts from a
@@ -43,7 +45,7 @@ func compareReplicas(t *testing.T, log *logMaker) {
 			t.Fatalf("entry %d: got %+v, want %+v", steady.index, got, want)
 		}
 		for _, reply := range steady.last.Replies {
-			decodeReply(reply)
+			seen.observeReply(t, reply)
 		}
 		seen.observe(steady.m.Stats(), steady.last.Events)
 
@@ -88,6 +90,8 @@ type coverage struct {
 	ids, holds, settled, leases  int // peaks
 	warnings                     int
 	dropped, expired, overflowed uint64
+
+	blocked, denied, exempt, shadowed bool
 }
 
 func (c *coverage) observe(st Stats, events []api.Event) {
@@ -97,8 +101,35 @@ func (c *coverage) observe(st Stats, events []api.Event) {
 	c.dropped, c.expired, c.overflowed = st.Swept, st.ExpiredLeaseTokens, st.Overflowed
 }
 
+// observeReply also checks that older clients can decode the reply.
+func (c *coverage) observeReply(t *testing.T, encoded []byte) {
+	results, reply := decodeReply(encoded)
+	for _, res := range results {
+		if len(res.Limits) == 0 {
+			continue
+		}
+		set := &reply.Sets[res.SetIndex]
+		wantSetOfFormat2(t, set)
+		last := set.Limits[len(set.Limits)-1].Name
+		c.blocked, c.denied = c.blocked || last == api.BlockLimit, c.denied || last == api.DenyLimit
+		c.exempt = c.exempt || set.SourceName() == api.SourceOverride && res.Status == wire.StatusAllowed
+		c.shadowed = c.shadowed || res.ShadowedBy(set) >= 0
+	}
+}
+
+// wantSetOfFormat2 has the rules by which clients from before format 3 reject a set.
+func wantSetOfFormat2(t *testing.T, set *wire.LimitSet) {
+	r := codec.NewReader(wire.AppendLimitSet(nil, set))
+	_, _ = r.Text(), r.Uvarint() // the policy and its revision
+	counts := r.Uvarint()
+	if flags, limits := counts>>7, counts%128; flags > 0xff || flags&3 == 3 || limits > 64 || set.Source > 5 {
+		t.Fatalf("older clients can't decode %+v", set)
+	}
+}
+
 func (c *coverage) complete() bool {
-	return c.ids > 0 && c.holds >= 3 && c.settled >= 10 && c.leases >= 3 &&
+	return c.blocked && c.denied && c.exempt && c.shadowed &&
+		c.ids > 0 && c.holds >= 3 && c.settled >= 10 && c.leases >= 3 &&
 		c.warnings > 0 && c.dropped > 0 && c.expired > 0 && c.overflowed > 0
 }
 

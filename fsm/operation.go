@@ -90,7 +90,7 @@ func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
 		res.Status = wire.StatusReset
 		return opError{}
 	}
-	b.blockedFor = m.blockedFor(op)
+	b.blockedFor = m.blockedFor(op, b.set)
 	if m.needsOverflowBucket(b) && op.Kind != wire.SetUsed && b.blockedFor == 0 {
 		m.loadOverflow(b, op)
 		res.overflow = true

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cluster-test/oracle"
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/test/testutil"
@@ -26,7 +27,7 @@ func TestTheOracleAgrees(t *testing.T) {
 		case 4:
 			entry = ownAllSlots(uint8(1 + round%2))
 		}
-		log.billing = header.Format(entry) >= 3
+		log.format3 = header.Format(entry) >= 3
 		for range 1000 {
 			if _, err := model.Apply(r.index+1, entry, r.apply(entry)); err != nil {
 				t.Fatalf("round %d: %v", round, err)
@@ -37,7 +38,7 @@ func TestTheOracleAgrees(t *testing.T) {
 			entry = log.entry()
 			if round%5 == 3 && r.index > 300 {
 				header.SetFormat(entry, header.Newest)
-				log.billing = true
+				log.format3 = true
 			}
 		}
 	}
@@ -64,7 +65,8 @@ func TestADeniedTakePassesAtItsRetryAfter(t *testing.T) {
 			results, reply := r.applyBatch(now, batchOf(op), set)
 			denied := results[0]
 			stalePool := set.PoolLimits > 0 && set.Revision < r.m.NewestCatalogRevision() // it may refill at a newer rate
-			if denied.Status != wire.StatusDenied || stalePool {
+			if denied.Status != wire.StatusDenied || stalePool ||
+				reply.Sets[denied.SetIndex].SourceName() == api.SourceOverride {
 				continue
 			}
 			file := takeSnapshot(t, r.m)

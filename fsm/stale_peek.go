@@ -44,7 +44,7 @@ func (m *Machine) stalePeek(op *operation, ps *policy.Set, res *result) opError 
 	}
 	var b bucket
 	m.viewBucket(&b, s, op.Key, op.bucketHash)
-	blockedFor := m.blockedFor(op)
+	blockedFor := m.blockedFor(op, b.set)
 	if m.needsOverflowBucket(&b) && blockedFor == 0 {
 		key := s.overflowKey(op.keyHash)
 		m.viewBucket(&b, s, key, s.bucketHashOf(key))

@@ -35,6 +35,8 @@ type Answer struct {
 	Charged   int64
 	// Commit is nil for a reset, and can be nil for a renew, an extend or a release.
 	Commit *api.Commit
+
+	binding int // index in Limits; only in the model's answers
 }
 
 // Overflowed reports whether an overflow bucket has decided.
@@ -43,6 +45,7 @@ func (a *Answer) Overflowed() bool { return a.Source == api.SourceOverflow }
 // bind copies the values of limit i to the top-level fields.
 func (a *Answer) bind(i int) {
 	l := &a.Limits[i]
+	a.binding = i
 	a.Limit, a.Remaining, a.RetryAfterMS, a.ResetAfterMS = l.Limit, l.Remaining, l.RetryAfterMS, l.ResetAfterMS
 }
 
@@ -77,7 +80,8 @@ func AnswerOf(res *wire.Result, reply *wire.Reply) *Answer {
 	}
 	for i, v := range res.Limits {
 		a.Limits = append(a.Limits, api.LimitState{
-			Name: set.Limits[i].Name, Unit: strings.Clone(set.Limits[i].Unit), Limit: set.Limits[i].Burst, Remaining: v.Remaining,
+			Name: set.Limits[i].Name, Unit: strings.Clone(set.Limits[i].Unit), Limit: set.Limits[i].Burst,
+			Remaining: v.Remaining, Shadow: set.Limits[i].Shadow,
 			RetryAfterMS: int64(v.RetryAfterUS+999) / 1000, ResetAfterMS: int64(v.ResetAfterUS+999) / 1000,
 		})
 	}

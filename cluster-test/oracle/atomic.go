@@ -37,13 +37,15 @@ func (m *model) applyAtomic(ops []Op) []outcome {
 	case 0 < retries && retries < len(ops):
 		return failAll(len(ops), api.RequestIDReused)
 	case t.denied:
+		t.startBlocks()
 		t.storeEdits()
 		for i, d := range t.denials {
-			d.answer.Limits[d.binding].RetryAfterMS = millis(t.longestWait)
-			d.answer.bind(d.binding)
-			outcomes[i] = d.outcome
+			d.answer.Limits[d.answer.binding].RetryAfterMS = t.longestWaitMS
+			d.answer.bind(d.answer.binding)
+			outcomes[i] = d
 		}
 	default:
+		t.startBlocks()
 		t.storeEdits()
 		t.store()
 	}
@@ -63,15 +65,33 @@ type trial struct {
 	spent   map[BucketName]int64   // of buckets and pools
 	ids     map[string]bool
 
-	denied      bool
-	longestWait uint64   // among the denied takes
-	denials     []denial // the outcome of each take if the batch is denied
+	denied        bool
+	longestWaitMS int64     // among the denied takes
+	denials       []outcome // of each take if the batch is denied, but without that wait
+	offenders     []offender
 }
 
-// denial lacks the RetryAfterMS of its binding limit, which is the longest wait of the batch.
-type denial struct {
-	outcome
-	binding int
+// offender is a take that blocks its key unless the batch fails.
+type offender struct {
+	op            *Op
+	set           *LimitSet
+	own, ifDenied outcome
+}
+
+func (t *trial) startBlocks() {
+	for _, o := range t.offenders {
+		nanos := t.m.startBlock(o.op, o.set)
+		o.own.answer.addBlock(o.set, nanos, false)
+		o.ifDenied.answer.addBlock(o.set, nanos, false)
+		t.noteWait(o.own)
+	}
+}
+
+// noteWait makes the batch wait for a take, if that is denied.
+func (t *trial) noteWait(out outcome) {
+	if out.verdict == Denied {
+		t.denied, t.longestWaitMS = true, max(t.longestWaitMS, out.answer.RetryAfterMS)
+	}
 }
 
 // try returns the outcome of an operation if all others pass.
@@ -89,8 +109,18 @@ func (t *trial) try(op *Op) outcome {
 		return out
 	}
 	b := t.load(op)
-	t.denials = append(t.denials, t.deny(op, b))
-	return t.take(op, b).from(b)
+	b.blockedFor = t.m.blockedFor(op, b.set)
+	ifDenied := t.deny(op, b)
+	t.denials = append(t.denials, ifDenied)
+	out := t.take(op, b).from(b)
+	if b.earnsBlock(op, out) {
+		t.offenders = append(t.offenders, offender{op, b.set, out, ifDenied})
+	} else if out.verdict != Failed {
+		out.answer.addBlock(b.set, b.blockedFor, true)
+		ifDenied.answer.addBlock(b.set, b.blockedFor, true)
+	}
+	t.noteWait(out)
+	return out
 }
 
 // load returns the copy of an operation's bucket.
@@ -115,7 +145,7 @@ func (t *trial) take(op *Op, b *bucket) outcome {
 	switch tooHigh := t.exceedsBurst(b, op.Cost); {
 	case b.set.Off:
 		return b.allow()
-	case b.set.permits:
+	case b.set.permits && b.set.Action != wire.Deny:
 		return fail(api.PermitRequired)
 	case tooHigh && !b.set.shadow:
 		return fail(api.CostExceedsBurst)
@@ -123,9 +153,8 @@ func (t *trial) take(op *Op, b *bucket) outcome {
 		return b.refuse(cost, op.maxWait)
 	}
 	out, charged := b.take(op)
-	if out.verdict == Denied {
+	if out.verdict == Denied && b.set.Action != wire.Deny {
 		wait, _ := b.longestWait(cost)
-		t.denied, t.longestWait = true, max(t.longestWait, b.untilRetry(wait, cost, op.maxWait))
 		b.charge(cost, wait)
 		charged = true
 	}
@@ -146,22 +175,22 @@ func (t *trial) exceedsBurst(b *bucket, cost int64) bool {
 		if i >= b.set.keyLimits() {
 			spent = t.spent[b.name.Pool()]
 		}
-		if l.Algorithm != wire.Concurrency && spent+cost > l.Burst {
+		if l.Algorithm != wire.Concurrency && b.set.caps(&l) && spent+cost > l.Burst {
 			return true
 		}
 	}
-	return false
+	return b.set.Pool > 0 && t.spent[b.name.Pool()]+cost > api.MaxCost // even if it has only shadow limits
 }
 
 // deny returns the outcome of a take in a denied batch. Its waits include the earlier takes, but the other values
 // are from before the batch.
-func (t *trial) deny(op *Op, b *bucket) denial {
-	binding := b.scarcest()
-	a := b.describe(binding, 0)
-	if op.Cost <= b.set.minBurst { // otherwise, waiting doesn't help
-		if w, i := b.longestWait(op.Price()); w > 0 {
-			binding = i
-		}
+func (t *trial) deny(op *Op, b *bucket) outcome {
+	a := b.describe(b.scarcest(), 0)
+	switch {
+	case op.Cost > b.set.minBurst: // waiting doesn't help
+	case b.blockedFor > 0:
+		a = b.deny(op.Price(), 0)
+	default:
 		a = b.deny(op.Price(), op.maxWait)
 	}
 	before := t.before[b.name]
@@ -169,7 +198,7 @@ func (t *trial) deny(op *Op, b *bucket) denial {
 		a.Limits[i].Remaining = max(0, before.left(i))
 		a.Limits[i].ResetAfterMS = millis(before.untilFresh(i))
 	}
-	return denial{outcome{verdict: Denied, answer: a}.from(b), binding}
+	return outcome{verdict: Denied, answer: a}.from(b)
 }
 
 func (t *trial) storeEdits() {

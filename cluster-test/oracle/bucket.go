@@ -21,6 +21,8 @@ type bucket struct {
 	name  BucketName
 	holds []*hold // including expired ones that are not settled yet
 
+	blockedFor uint64 // nanoseconds, for the key of the current operation
+
 	edited     bool // it or its pool has adopted new limits since it was stored
 	renumbered bool // and these are a newer revision with other numbers for one of its limits
 }
@@ -110,22 +112,26 @@ func (b *bucket) left(i int) int64 {
 	return l.left(b.levels[i], b.at)
 }
 
-// admits reports whether each limit has enough permits or tokens.
+// admits reports whether the key isn't blocked, and each limit that decides has enough permits or tokens.
 func (b *bucket) admits(cost Price) bool {
 	for i := range b.set.Limits {
-		if want := cost.Of(&b.set.Limits[i]); want > 0 && b.left(i) < want {
+		if want := cost.Of(&b.set.Limits[i]); want > 0 && b.left(i) < want && b.set.Limits[i].decides() {
 			return false
 		}
 	}
-	return true
+	return b.blockedFor == 0
 }
 
 // charge charges every limit for a take that waits. It returns false if one of them would owe too much.
 func (b *bucket) charge(cost Price, wait uint64) bool {
 	ok := true
 	for i, v := range b.levels {
-		if l := &b.set.Limits[i]; cost.Of(l) > 0 {
+		switch l := &b.set.Limits[i]; {
+		case cost.Of(l) == 0:
+		case l.decides():
 			ok = l.spend(v, b.at, cost.Of(l), wait) && ok
+		case b.left(i) >= cost.Of(l):
+			l.spend(v, b.at, cost.Of(l), 0)
 		}
 	}
 	return ok
@@ -139,8 +145,9 @@ func (b *bucket) untilAffords(i int, cost Price) uint64 {
 
 // longestWait returns how long a take must wait, and the limit that causes it.
 func (b *bucket) longestWait(cost Price) (wait uint64, limit int) {
+	limit = b.scarcest()
 	for i := range b.levels {
-		if w := b.untilAffords(i, cost); w > wait {
+		if w := b.untilAffords(i, cost); w > wait && b.set.Limits[i].decides() {
 			wait, limit = w, i
 		}
 	}
@@ -149,8 +156,10 @@ func (b *bucket) longestWait(cost Price) (wait uint64, limit int) {
 
 // scarcest returns the limit with the fewest tokens left, relative to its burst.
 func (b *bucket) scarcest() (limit int) {
+	share := func(i int) *big.Rat { return big.NewRat(b.left(i), b.set.Limits[i].Burst) }
+	limit = slices.IndexFunc(b.set.Limits, Limit.decides)
 	for i := range b.levels {
-		if big.NewRat(b.left(i), b.set.Limits[i].Burst).Cmp(big.NewRat(b.left(limit), b.set.Limits[limit].Burst)) < 0 {
+		if b.set.Limits[i].decides() && share(i).Cmp(share(limit)) < 0 {
 			limit = i
 		}
 	}
@@ -164,7 +173,7 @@ func (b *bucket) describe(binding int, next int64) *Answer {
 	for i := range b.levels {
 		l := &b.set.Limits[i]
 		a.Limits = append(a.Limits, api.LimitState{
-			Name: l.Name, Unit: l.unit, Limit: l.Burst,
+			Name: l.Name, Unit: l.unit, Limit: l.Burst, Shadow: l.Shadow,
 			Remaining:    max(0, b.left(i)),
 			RetryAfterMS: millis(b.until(i, next)),
 			ResetAfterMS: millis(b.untilFresh(i)),
@@ -180,6 +189,9 @@ func (b *bucket) deny(cost Price, most int64) *Answer {
 	longest, binding := b.longestWait(cost)
 	a := b.describe(binding, 0)
 	for i := range a.Limits {
+		if a.Limits[i].Shadow {
+			continue
+		}
 		w := b.untilAffords(i, cost)
 		if w != math.MaxUint64 {
 			w -= min(w, uint64(most)*1e6)

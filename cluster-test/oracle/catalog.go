@@ -236,12 +236,14 @@ func (c *Catalog) AddRevision(doc *api.Policy) {
 		part.Limits, part.Pool, part.MaxKeys = a.Limits, a.Pool, a.MaxKeys
 		c.AddRevision(&part)
 	}
-	r := &resolved{doc: doc, policy: resolve(doc), overrides: map[string]*LimitSet{}}
+	r := &resolved{doc: doc, policy: resolve(doc, ""), overrides: map[string]*LimitSet{}}
 	// Overrides apply to anonymous takes, too.
 	for pattern, o := range c.overrides[strings.TrimSuffix(doc.Name, anonymousSuffix)] {
 		under := *doc
-		under.Limits = inheritKeep(o.Limits, doc.Limits)
-		r.overrides[pattern] = resolve(&under)
+		if o.Action == "" {
+			under.Limits = inheritKeep(o.Limits, doc.Limits)
+		}
+		r.overrides[pattern] = resolve(&under, o.Action)
 	}
 	c.revisions[policyRevision{doc.Name, doc.Revision}] = r
 	c.memoryModes[doc.Name] = c.memoryModes[doc.Name] || r.policy.Mode != wire.ModeStrict
@@ -262,7 +264,7 @@ func inheritKeep(override, policy []api.Limit) []api.Limit {
 
 func (c *Catalog) putOverride(doc *api.Policy, to api.Override) {
 	had := c.overrides[doc.Name][to.Key]
-	if had != nil && had.expires == 0 && to.TTL == 0 && had.Reason == to.Reason &&
+	if had != nil && had.expires == 0 && to.TTL == 0 && had.Reason == to.Reason && had.Action == to.Action &&
 		reflect.DeepEqual(had.Limits, to.Limits) {
 		return // nothing would change
 	}

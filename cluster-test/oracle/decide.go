@@ -12,8 +12,10 @@ func (b *bucket) take(op *Op) (out outcome, changed bool) {
 	switch tooHigh := op.Price().exceedsBurst(b.set); {
 	case b.set.Off:
 		return b.allow(), false
-	case b.set.permits:
+	case b.set.permits && b.set.Action != wire.Deny:
 		return fail(api.PermitRequired), false
+	case b.blockedFor > 0 && (op.overdraw || !tooHigh):
+		return b.refuse(op.Price(), 0), false
 	case op.overdraw && b.overdraw(op.Price()):
 		if b.set.Limits[0].old { // the reported wait caps cost at the smallest burst
 			return b.refuse(Price{min(op.Cost, b.set.minBurst), op.costs}, 0), true
@@ -26,11 +28,12 @@ func (b *bucket) take(op *Op) (out outcome, changed bool) {
 	case tooHigh:
 		return fail(api.CostExceedsBurst), false
 	}
+	unpaid := b.unpaid(op.Price())
 	wait, ok := b.borrow(op.Price(), op.maxWait)
 	if !ok {
 		return b.refuse(op.Price(), op.maxWait), false
 	}
-	out = b.allow()
+	out = b.allowDespite(unpaid, op.Price())
 	out.answer.WaitMS = millis(wait)
 	return out, true
 }

@@ -64,6 +64,7 @@ type Op struct {
 	wantsUsed   bool
 	caller      uint64 // request ids are scoped by caller
 	overflowed  bool   // the machine found no room for a new bucket; see [Shard.Overflowed]
+	gotBlock    bool   // its result lists a block, so the machine had room for that
 }
 
 // renews reports whether the operation gives an existing hold a new TTL.
@@ -172,12 +173,12 @@ func newSet(info *wire.LimitSet, old bool) *LimitSet {
 	s := &LimitSet{
 		Policy: info.Policy, Revision: info.Revision, Pool: info.PoolLimits, maxKeys: info.MaxKeys,
 		shadow: info.Enforcement == wire.EnforceShadow, Off: info.Enforcement == wire.EnforceOff,
-		Mode: info.Mode, LeaseTTL: info.LeaseTTLMS,
+		Mode: info.Mode, LeaseTTL: info.LeaseTTLMS, Action: info.Action, blockForMS: info.BlockForMS,
 	}
 	for _, in := range info.Limits {
 		l := Limit{
 			Name: in.Name, Algorithm: in.Algorithm, Rate: in.Rate, Per: in.PerNS, Burst: in.Burst,
-			unit: in.Unit, warnAt: in.WarnAt, old: old,
+			unit: in.Unit, warnAt: in.WarnAt, old: old, Shadow: in.Shadow,
 		}
 		if l.Algorithm == wire.FixedWindow {
 			l.zone, l.keep = info.Zone, in.Keep

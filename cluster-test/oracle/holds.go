@@ -19,6 +19,7 @@ type hold struct {
 	cost      int64  // what was charged to each limit that has tokens; for a lease, the tokens granted
 	expires   uint64 // the first stamp at which it is expired
 	uncharged bool   // the limits were not enforced, so it costs nothing and is not a permit
+	unpaid    []int  // the shadow limits in set that it wasn't charged to
 	made      uint64 // stamp
 	bucket    BucketName
 	set       *LimitSet // that it was charged to
@@ -145,9 +146,9 @@ func (m *model) makeHold(op *Op, b *bucket) (out outcome, changed bool) {
 	case known != nil:
 		out = b.allow()
 		out.verdict = HoldRetried
-	case op.Kind == wire.Reserve && !op.mayBePermit && b.set.permits && !b.set.Off:
+	case op.Kind == wire.Reserve && !op.mayBePermit && b.set.permits && !b.set.Off && b.set.Action != wire.Deny:
 		return fail(api.PermitRequired), false
-	case op.Kind == wire.Acquire && !b.set.permits:
+	case op.Kind == wire.Acquire && !b.set.permits && b.set.Action != wire.Deny:
 		return fail(api.InvalidRequest), false
 	case enforced && cost.exceedsBurst(b.set):
 		return fail(api.CostExceedsBurst), false
@@ -163,9 +164,11 @@ func (m *model) makeHold(op *Op, b *bucket) (out outcome, changed bool) {
 		}
 		out.answer.Shadowed = b.set.shadow
 	default:
+		h := newHold(op, b)
+		h.unpaid = b.unpaid(cost)
 		b.charge(cost, 0)
-		b.holds = m.holds.add(newHold(op, b))
-		out, changed = b.allow(), true
+		b.holds = m.holds.add(h)
+		out, changed = b.allowDespite(h.unpaid, cost), true
 	}
 	out.answer.Hold = op.Hold[:]
 	return out, changed
@@ -281,13 +284,20 @@ func (m *model) settle(h *hold, by wire.Kind, cost Price) *ending {
 func (b *bucket) settleFlat(e *ending) (changed bool) {
 	if unused := e.of.cost - e.cost.Cost; unused > 0 {
 		for i := range b.levels {
-			e.given = max(e.given, b.undoLimit(e.of, i, unused))
+			given := b.undoLimit(e.of, i, unused)
+			if changed = changed || given > 0; b.set.Limits[i].decides() {
+				e.given = max(e.given, given)
+			}
 		}
 	} else if e.charged = min(-unused, b.credit()); e.charged > 0 {
-		b.charge(flat(e.charged), 0)
+		for i, v := range b.levels {
+			if tokens := min(e.charged, b.creditOf(i)); tokens > 0 { // a shadow limit may have less credit
+				b.set.Limits[i].spend(v, b.at, tokens, 0)
+			}
+		}
 	}
 	e.committed = e.of.cost - e.given + e.charged
-	return e.given > 0 || e.charged > 0
+	return changed || e.charged > 0
 }
 
 // settlePerLimit settles a reservation with per-limit costs, and completes e. Limits that the commit leaves
@@ -303,7 +313,7 @@ func (b *bucket) settlePerLimit(e *ending) (changed bool) {
 		}
 		var given, charged int64
 		switch {
-		case l.Algorithm == wire.Concurrency && !l.old && slices.ContainsFunc(b.set.Limits, Limit.hasTokens):
+		case l.Algorithm == wire.Concurrency && !l.old && slices.ContainsFunc(b.set.Limits, Limit.decidesByTokens):
 			continue
 		case l.Algorithm == wire.Concurrency: // has no tokens, yet the response can describe it
 			charged = max(0, final-estimate)
@@ -314,7 +324,7 @@ func (b *bucket) settlePerLimit(e *ending) (changed bool) {
 			l.spend(v, b.at, charged, 0)
 		}
 		changed = changed || given > 0 || charged > 0
-		if estimate > highest || estimate == highest && given+charged > e.given+e.charged {
+		if l.decides() && (estimate > highest || estimate == highest && given+charged > e.given+e.charged) {
 			highest, e.given, e.charged, e.committed = estimate, given, charged, estimate-given+charged
 		}
 	}
@@ -323,11 +333,13 @@ func (b *bucket) settlePerLimit(e *ending) (changed bool) {
 
 func (l Limit) hasTokens() bool { return l.Algorithm != wire.Concurrency }
 
-// credit returns how much can be charged to all limits before one of them owes a whole burst.
+func (l Limit) decidesByTokens() bool { return l.decides() && l.hasTokens() }
+
+// credit returns how much can be charged to the limits that decide before one of them owes a whole burst.
 func (b *bucket) credit() int64 {
 	least := int64(api.MaxCost)
 	for i := range b.set.Limits {
-		if l := &b.set.Limits[i]; l.Algorithm != wire.Concurrency {
+		if b.set.Limits[i].decidesByTokens() {
 			least = min(least, b.creditOf(i))
 		}
 	}
@@ -346,7 +358,7 @@ func (b *bucket) creditOf(i int) int64 {
 func (b *bucket) undoLimit(h *hold, i int, tokens int64) (given int64) {
 	l, v := &b.set.Limits[i], b.levels[i]
 	j := slices.IndexFunc(h.set.Limits, func(had Limit) bool { return had.Name == l.Name })
-	if j < 0 {
+	if j < 0 || slices.Contains(h.unpaid, j) {
 		return 0
 	}
 	had := &h.set.Limits[j]

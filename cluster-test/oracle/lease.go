@@ -171,7 +171,7 @@ func (b *bucket) untilFresh(i int) uint64 {
 func (b *bucket) lends(cost Price) bool {
 	leased := b.leased()
 	return leased == 0 || !slices.ContainsFunc(b.set.Limits, func(l Limit) bool {
-		return l.Algorithm != wire.TokenBucket || cost.Of(&l) > l.Burst-leased
+		return l.decides() && (l.Algorithm != wire.TokenBucket || cost.Of(&l) > l.Burst-leased)
 	})
 }
 
@@ -185,6 +185,7 @@ func (m *model) makeLease(op *Op, b *bucket) (out outcome, changed bool) {
 		out = b.allow()
 		out.verdict, out.answer.Granted = HoldRetried, known.cost
 		return out, false
+	case b.set.Action == wire.Deny:
 	case b.set.permits && !b.set.Off:
 		return fail(api.PermitRequired), false
 	case b.set.Pool > 0 && !b.set.Off:
@@ -210,6 +211,7 @@ func (m *model) makeLease(op *Op, b *bucket) (out outcome, changed bool) {
 		h.cost = max(op.Need, min(op.Cost, b.fairShare()))
 		b.charge(flat(h.cost), 0)
 		b.holds = m.holds.add(h)
+		b.clamp() // for a shadow limit that couldn't pay
 		out = b.allow()
 	}
 	out.answer.Granted = h.cost
@@ -220,7 +222,9 @@ func (m *model) makeLease(op *Op, b *bucket) (out outcome, changed bool) {
 func (b *bucket) fairShare() int64 {
 	available, leases := int64(maxNumber), int64(0)
 	for i := range b.levels {
-		available = min(available, b.left(i))
+		if b.set.Limits[i].decides() {
+			available = min(available, b.left(i))
+		}
 	}
 	for _, h := range b.holds {
 		if h.counts(b.at.now) {

@@ -17,20 +17,22 @@ import (
 
 // LimitSet holds the limits of a policy at a revision.
 type LimitSet struct {
-	Policy   string
-	Revision uint64
-	Limits   []Limit
-	minBurst int64     // the smallest burst, which is the largest cost that can pass
-	refusal  api.Code  // the error for every operation if the limits are invalid
-	shadow   bool      // denied takes are allowed anyway
-	Off      bool      // a take passes, and is not charged
-	permits  bool      // there is a concurrency limit, so takes are rejected
-	warns    bool      // a limit has warn_at
-	Pool     int       // how many of the last limits belong to the pool
-	maxKeys  int64     // how many keys may have their own buckets; 0 means no limit
-	LeaseTTL int64     // maximum lifetime of a lease in milliseconds, or 0
-	Mode     wire.Mode // auto is leased here
-	newRules *LimitSet // if s has the rules of formats 1 and 2: the same limits with those of format 3
+	Policy     string
+	Revision   uint64
+	Limits     []Limit
+	minBurst   int64       // the smallest burst, which is the largest cost that can pass
+	refusal    api.Code    // the error for every operation if the limits are invalid
+	shadow     bool        // denied takes are allowed anyway
+	Off        bool        // a take passes, and is not charged
+	permits    bool        // there is a concurrency limit, so takes are rejected
+	warns      bool        // a limit has warn_at
+	Pool       int         // how many of the last limits belong to the pool
+	maxKeys    int64       // how many keys may have their own buckets; 0 means no limit
+	LeaseTTL   int64       // maximum lifetime of a lease in milliseconds, or 0
+	Mode       wire.Mode   // auto is leased here
+	Action     wire.Action // of the key's override
+	blockForMS []int64
+	newRules   *LimitSet // if s has the rules of formats 1 and 2: the same limits with those of format 3
 }
 
 // keyLimits returns how many limits are for single keys.
@@ -42,6 +44,7 @@ type Limit struct {
 	Algorithm wire.Algorithm
 	Rate, Per int64           // rate tokens every per nanoseconds; per is 0 for a monthly window
 	Burst     int64           // capacity; a window's rate, or a concurrency limit's permits
+	Shadow    bool            // it is on trial
 	zone      []api.ZoneShift // of a fixed window
 	startsOn  int             // the day on which a monthly window begins, from 1
 	keep      int64           // finished windows whose usage is kept
@@ -71,7 +74,7 @@ func (s *LimitSet) complete() {
 		l.full = new(big.Int).Mul(big.NewInt(l.Burst), l.bigPer)
 		if l.Algorithm == wire.Concurrency {
 			s.permits = true // a permit counts once, whatever its cost
-		} else {
+		} else if s.caps(l) {
 			s.minBurst = min(s.minBurst, l.Burst)
 		}
 		if !l.valid() || names[l.Name] {
@@ -82,10 +85,15 @@ func (s *LimitSet) complete() {
 	switch {
 	case len(s.Limits) == 0:
 		s.refusal = api.UnknownPolicy
-	case len(s.Limits) > maxLimits:
+	case len(s.Limits) > maxLimits, !slices.ContainsFunc(s.Limits, Limit.decides):
 		s.refusal = api.InvalidRequest
 	}
 }
+
+func (l Limit) decides() bool { return !l.Shadow }
+
+// caps reports whether a cost above the burst of l is an error.
+func (s *LimitSet) caps(l *Limit) bool { return l.decides() && s.Action != wire.Deny }
 
 // valid reports whether the numbers are within bounds.
 func (l *Limit) valid() bool {
@@ -100,12 +108,14 @@ func (l *Limit) valid() bool {
 
 // Same reports whether both are the same revision of a policy, with the same limits.
 func (s *LimitSet) Same(o *LimitSet) bool {
-	return s.Policy == o.Policy && s.Revision == o.Revision && s.SameLimits(o)
+	return s.Policy == o.Policy && s.Revision == o.Revision && s.SameLimits(o) &&
+		slices.Equal(s.blockForMS, o.blockForMS)
 }
 
 // SameLimits reports whether both have the same limits.
 func (s *LimitSet) SameLimits(o *LimitSet) bool {
-	return s.Pool == o.Pool && slices.EqualFunc(s.Limits, o.Limits, func(a, b Limit) bool { return a.same(&b) })
+	same := func(a, b Limit) bool { return a.same(&b) && a.Shadow == b.Shadow }
+	return s.Pool == o.Pool && s.Action == o.Action && slices.EqualFunc(s.Limits, o.Limits, same)
 }
 
 func (l *Limit) same(o *Limit) bool {
@@ -122,7 +132,7 @@ func (s *LimitSet) String() string {
 }
 
 // resolve returns the numbers of a policy document. It leaves out enforcement, because the cluster can override it.
-func resolve(p *api.Policy) *LimitSet {
+func resolve(p *api.Policy, action string) *LimitSet {
 	s := &LimitSet{Policy: p.Name, Revision: p.Revision, Pool: len(p.Pool)}
 	switch p.Mode {
 	case "leased", "auto":
@@ -130,9 +140,19 @@ func resolve(p *api.Policy) *LimitSet {
 	case "soft":
 		s.Mode = wire.ModeSoft
 	}
-	for _, l := range slices.Concat(p.Limits, p.Pool) {
+	if action != "" && p.Enforcement != "off" {
+		s.Action = map[string]wire.Action{"allow": wire.Allow, "deny": wire.Deny}[action]
+		s.Off = s.Action == wire.Allow
+	}
+	for _, d := range p.BlockFor {
+		s.blockForMS = append(s.blockForMS, int64(d)/1e6)
+	}
+	limits := slices.Concat(p.Limits, p.Pool)
+	someDecide := slices.ContainsFunc(limits, func(l api.Limit) bool { return l.Enforcement != "shadow" })
+	for _, l := range limits {
 		n := Limit{Name: l.Name, Rate: l.Rate, Per: int64(l.Per), Burst: l.Burst, unit: l.Unit}
-		_, _ = fmt.Sscanf(l.WarnAt, "%d%%", &n.warnAt) // it stays 0 if there is none
+		n.Shadow = l.Enforcement == "shadow" && someDecide // otherwise, the whole policy is in shadow mode
+		_, _ = fmt.Sscanf(l.WarnAt, "%d%%", &n.warnAt)     // it stays 0 if there is none
 		switch l.Algorithm {
 		case "fixed_window":
 			n.Algorithm, n.Burst, n.zone = wire.FixedWindow, l.Rate, p.ZoneRules

@@ -21,6 +21,7 @@ type model struct {
 	memory   int64                  // the limit for buckets, or 0
 	buckets  map[BucketName]*bucket // as they were last stored
 	keys     map[string]int         // buckets by policy, without shared ones
+	blocks   map[BucketName]block
 	holds    holdIndex
 	endings  map[[16]byte]*ending // of holds, by id
 	returned []Returned           // by expired reservations, until a [Place] collects them
@@ -30,7 +31,7 @@ type model struct {
 
 func newModel(shard uint32) *model {
 	return &model{
-		shard: shard, buckets: map[BucketName]*bucket{}, keys: map[string]int{},
+		shard: shard, buckets: map[BucketName]*bucket{}, keys: map[string]int{}, blocks: map[BucketName]block{},
 		holds:   holdIndex{byID: map[[16]byte]*hold{}, byBucket: map[BucketName][]*hold{}},
 		endings: map[[16]byte]*ending{}, ids: idMemory{}, sessions: sessionMemory{},
 	}
@@ -184,6 +185,9 @@ func (m *model) apply(op *Op) (out outcome) {
 		m.expireHold(h)
 	}
 	b := m.load(m.bucketFor(op, nil), op.Set)
+	if !b.name.isOverflow() {
+		b.blockedFor = m.blockedFor(op, b.set)
+	}
 	changed := false
 	switch op.Kind {
 	case wire.Take:
@@ -206,12 +210,18 @@ func (m *model) apply(op *Op) (out outcome) {
 	} else if (op.Kind != wire.Peek || b.renumbered && m.format >= 3) && out.verdict != Failed {
 		m.storeEdit(b)
 	}
+	if b.earnsBlock(op, out) {
+		out.answer.addBlock(b.set, m.startBlock(op, b.set), false)
+	} else if out.verdict.Decided() {
+		out.answer.addBlock(b.set, b.blockedFor, true)
+	}
 	return out.from(b)
 }
 
-// reset removes a bucket and its holds.
+// reset removes a bucket, its holds and its block.
 func (m *model) reset(name BucketName) {
 	m.delete(name)
+	delete(m.blocks, name)
 	for _, h := range m.holds.byBucket[name] {
 		m.holds.remove(h)
 	}

@@ -50,7 +50,7 @@ func (p Price) Of(l *Limit) int64 {
 
 // exceedsBurst reports whether a limit of s can never allow p.
 func (p Price) exceedsBurst(s *LimitSet) bool {
-	return slices.ContainsFunc(s.Limits, func(l Limit) bool { return p.Of(&l) > l.Burst })
+	return slices.ContainsFunc(s.Limits, func(l Limit) bool { return s.caps(&l) && p.Of(&l) > l.Burst })
 }
 
 // misnames reports whether p is invalid for s. An unknown name is an error unless each of the key's limits
@@ -63,6 +63,6 @@ func (p Price) misnames(s *LimitSet, estimate Price) bool {
 	}
 	return unknown && slices.ContainsFunc(s.Limits, func(l Limit) bool {
 		_, named := p.lookup(l.Name)
-		return !named && l.Algorithm != wire.Concurrency
+		return !named && l.Algorithm != wire.Concurrency && l.decides()
 	})
 }

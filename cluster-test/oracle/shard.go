@@ -171,6 +171,9 @@ func (s *Shard) applyBatch(in *logBatch, places []*Place, reply []byte) error {
 	if len(results) != len(places) {
 		return fmt.Errorf("%d results for %d operations", len(results), len(places))
 	}
+	for i, p := range places {
+		p.Op.gotBlock = results[i].answer.listsBlock()
+	}
 	if in.atomic && !inQuota(results[0]) {
 		refused = api.TooManyRequests
 	}
@@ -273,5 +276,9 @@ func (s *Shard) DiffPeek(set *LimitSet, key string, a *Answer) string {
 		name = set.overflowBucket(overflowNumber(key))
 	}
 	b := s.m.load(name, set)
-	return a.Diff(b.peek().from(b).answer, s.m.now, true)
+	want := b.peek().from(b).answer
+	if !a.Overflowed() {
+		want.addBlock(b.set, s.m.blockedFor(&Op{Kind: wire.Peek, Set: set, Key: key}, b.set), true)
+	}
+	return a.Diff(want, s.m.now, true)
 }

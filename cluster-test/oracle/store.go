@@ -44,7 +44,8 @@ func (s *LimitSet) bucket(key string) BucketName {
 func (s *LimitSet) overflowBucket(number uint64) BucketName {
 	key := fmt.Sprint(overflowPrefix, number)
 	for _, l := range s.Limits {
-		key += fmt.Sprintf(" %s=%d:%d/%d/%d %q %d", l.Name, l.Algorithm, l.Rate, l.Per, l.Burst, l.unit, l.warnAt)
+		key += fmt.Sprintf(" %s=%d:%d/%d/%d %q %d %t",
+			l.Name, l.Algorithm, l.Rate, l.Per, l.Burst, l.unit, l.warnAt, l.Shadow)
 	}
 	return s.bucket(key)
 }
@@ -63,7 +64,7 @@ func (s *LimitSet) slot(key string) int {
 // buckets that its atomic batch has used so far. They count even if they are not stored yet.
 func (m *model) bucketFor(op *Op, inBatch map[BucketName]*bucket) BucketName {
 	own := op.name()
-	if op.Set.Off || m.buckets[own] != nil || inBatch[own] != nil {
+	if op.Set.Off || m.buckets[own] != nil || inBatch[own] != nil || m.blockedFor(op, op.Set) > 0 {
 		return own
 	}
 	keys, maxKeys := m.keys[own.Policy], m.share(op.Set.maxKeys)
@@ -75,13 +76,17 @@ func (m *model) bucketFor(op *Op, inBatch map[BucketName]*bucket) BucketName {
 			keys++
 		}
 	}
-	// The model doesn't know how large buckets are. If memory may be short, it believes the machine.
-	const largestBucket = 1024
-	mayBeShort := m.memory != 0 && 2*(len(m.buckets)+len(inBatch)+1)*largestBucket > m.share(m.memory)
-	if op.Set.maxKeys != 0 && keys >= maxKeys || mayBeShort && op.overflowed {
+	if op.Set.maxKeys != 0 && keys >= maxKeys || m.mayLackRoom(len(inBatch)) && op.overflowed {
 		return op.Set.overflowBucket(overflowNumber(op.Key))
 	}
 	return own
+}
+
+// mayLackRoom reports whether memory may be short, with this many buckets that are not stored yet. The model doesn't
+// know how large buckets are, so it believes the machine then.
+func (m *model) mayLackRoom(unstored int) bool {
+	const largestBucket = 1024
+	return m.memory != 0 && 2*(len(m.buckets)+len(m.blocks)+unstored+1)*largestBucket > m.share(m.memory)
 }
 
 // share returns the shard's share of a limit, which is the same as its share of the slots.

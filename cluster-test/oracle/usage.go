@@ -25,6 +25,9 @@ func (b *bucket) used() (tokens []int64) {
 			tokens = append(tokens, l.Burst-b.left(i)+v.excess)
 		}
 	}
+	if b.blockedFor > 0 {
+		tokens = append(tokens, 0)
+	}
 	return tokens
 }
 

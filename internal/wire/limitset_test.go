@@ -37,6 +37,15 @@ var setLayouts = []struct {
 	{LimitSet{Policy: "p", Enforcement: EnforceOff, Zone: []api.ZoneShift{{0, 3600}, {300, -1}},
 		Limits: []Limit{{Name: "a", Algorithm: FixedWindow, Rate: 9, Burst: 9}}},
 		[]byte{1, 'p', 0, 0x81, 6, 1, 'a', 1, 9, 0, 9, 2, 0, 0xa0, 0x38, 0xac, 2, 1}},
+	{LimitSet{Policy: "p",
+		Limits: append(limitA, Limit{Name: "b", Rate: 4, PerNS: 5, Burst: 6, WarnAt: 100, Shadow: true})},
+		[]byte{1, 'p', 0, 0x82, 0x80, 1, 1, 'a', 0, 1, 2, 3, 1, 'b', 0, 4, 5, 6, 0, 0, 0, 228}},
+	{LimitSet{Policy: "p", BlockForMS: []int64{5, 300}, Limits: limitA},
+		[]byte{1, 'p', 0, 0x81, 0x80, 4, 1, 'a', 0, 1, 2, 3, 0, 2, 5, 0xac, 2}},
+	{LimitSet{Policy: "p", Action: Allow, Enforcement: EnforceOff, Limits: limitA},
+		[]byte{1, 'p', 0, 0x81, 0x82, 4, 1, 'a', 0, 1, 2, 3, 1, 0}},
+	{LimitSet{Policy: "p", Action: Deny, BlockForMS: []int64{5}, Limits: limitA},
+		[]byte{1, 'p', 0, 0x81, 0x80, 4, 1, 'a', 0, 1, 2, 3, 2, 1, 5}},
 }
 
 func TestSetsKeepTheirLayout(t *testing.T) {
@@ -73,6 +82,9 @@ func TestMalformedSetsAreRejected(t *testing.T) {
 		{1, 'p', 0, 0x80, 4, 1, 1, 0},              // a first clock change that is not at 0
 		{1, 'p', 0, 0x80, 4, 2, 0, 0, 0, 0},        // two clock changes at the same time
 		{1, 'p', 0, 0x80, 4, 1, 0, 0x82, 0x98, 42}, // an offset of 4 days and a second
+		{1, 'p', 0, 0x80, 0x80, 4, 3, 0},           // an unknown action
+		{1, 'p', 0, 0x80, 0x80, 4, 0, 1, 0},        // a block of 0 ms
+		append([]byte{1, 'p', 0, 0x80, 0x80, 4, 0, 17}, bytes.Repeat([]byte{1}, 17)...), // too many durations
 	} {
 		if s, _, err := CutLimitSet(bad); err == nil {
 			t.Errorf("%v was accepted as %+v", bad, s)
