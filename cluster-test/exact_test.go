@@ -107,7 +107,7 @@ func TestKillingAllNodesLosesAndRefillsNothing(t *testing.T) {
 	}
 }
 
-// The second answer is the first decision, and says that it is a duplicate.
+// The second answer is the first decision, and says that it is a duplicate. A block survives the change, too.
 func TestATakeRepeatedAfterALeaderChangeIsChargedOnce(t *testing.T) {
 	c := sharedCluster(t)
 	p := c.putTokens(t, 100)
@@ -115,6 +115,13 @@ func TestATakeRepeatedAfterALeaderChangeIsChargedOnce(t *testing.T) {
 	others := c.others(leader)
 	request := api.TakeRequest{Policy: p.Name, Key: "k", Cost: new(int64(30)), RequestID: unique("once")}
 	first := others[0].mustTake(t, request)
+	login := others[0].putPolicy(t, api.Policy{
+		Name: unique("login"), Limits: oneBucket(1, time.Hour, 5), BlockFor: []api.Duration{api.Duration(time.Hour)},
+	})
+	for _, allowed := range []bool{true, false} {
+		d := others[0].mustTake(t, api.TakeRequest{Policy: login.Name, Key: "k", Cost: new(int64(3))})
+		testutil.Equal(t, "a take of 3 from 5 tokens is allowed", d.Allowed, allowed)
+	}
 	leader.kill()
 	var again api.Decision
 	testutil.EventuallyOK(t, "the new leader answers", func() (err error) {
@@ -127,6 +134,9 @@ func TestATakeRepeatedAfterALeaderChangeIsChargedOnce(t *testing.T) {
 	testutil.Equal(t, "it is allowed", again.Allowed, true)
 	testutil.Equal(t, "its tokens left", again.Remaining, 70)
 	others[0].wantLeft(t, p.Name, "k", 70)
+	if d := others[1].mustTake(t, api.TakeRequest{Policy: login.Name, Key: "k"}); d.Allowed || d.RetryAfterMS < 3e6 {
+		t.Errorf("a blocked key with 2 tokens left got %+v, want a denial for almost an hour", d)
+	}
 	// A different request must not use the same id.
 	request.Cost = new(int64(31))
 	if _, err := others[0].take(request); api.AsProblem(err).Code != api.RequestIDReused {

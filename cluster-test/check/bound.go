@@ -87,7 +87,7 @@ func (c *checker) checkBounds(places []*place) {
 
 // granted reports whether a caller was told that it got tokens or a permit here, and these count.
 func (p *place) granted() bool {
-	return p.owner != nil && p.owner.Answer.Allowed && !p.owner.Answer.Shadowed && p.Verdict != oracle.HoldRetried
+	return p.owner != nil && p.owner.Answer.WithinLimits() && p.Verdict != oracle.HoldRetried
 }
 
 // decidedBy returns the limits that decided at p. They can be newer than those of its operation.
@@ -147,7 +147,7 @@ func (n *count) admit(p *place) (excess int64) {
 	if p.Op.Kind == wire.Lease {
 		tokens = a.Granted
 	}
-	if tokens == 0 { // the limit is skipped
+	if tokens == 0 || n.Shadow { // the limit is skipped, or denies nothing
 		return 0
 	}
 	if n.Algorithm != wire.TokenBucket {

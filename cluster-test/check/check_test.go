@@ -7,6 +7,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cluster-test/check"
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -58,6 +59,45 @@ func TestALeaseFromAnOverflowBucketDoesNotCountAgainstTheKey(t *testing.T) {
 
 	r.repeat("own")
 	wantFound(t, check.OverAdmitted, check.Check(r.Input))
+}
+
+func TestBlocksActionsAndShadowLimitsAreChecked(t *testing.T) {
+	run := func(change func(r *recording)) check.Violations {
+		r := record(t)
+		hourly := func(name string, burst int64, enforcement string) api.Limit {
+			return api.Limit{
+				Name: name, Algorithm: "token_bucket", Rate: 1, Per: api.Duration(time.Hour), Burst: burst,
+				Enforcement: enforcement,
+			}
+		}
+		r.putPolicy(api.Policy{
+			Name: "login", Mode: "strict", OnUnavailable: "closed", Enforcement: "enforce",
+			Limits:   []api.Limit{hourly("only", 5, ""), hourly("trial", 1, "shadow")},
+			BlockFor: []api.Duration{api.Duration(time.Hour)},
+		})
+		for _, action := range []string{api.ActionAllow, api.ActionDeny} {
+			put := &catalogfsm.PutOverride{Policy: "login", Override: api.Override{Key: action, Action: action}}
+			r.command(catalogfsm.Command{PutOverride: put})
+		}
+		r.view = r.catalog.View()
+		take := func(key string, cost int64) *check.Op {
+			return &check.Op{Kind: wire.Take, Policy: "login", Key: key, Cost: cost}
+		}
+		r.send("shadowed", take("k", 3))
+		r.send("starts block", take("k", 3))
+		r.send("blocked", take("k", 1))
+		r.send("override denies", take(api.ActionDeny, 1))
+		r.fromMemory("exempt", take(api.ActionAllow, 9), api.SourceOverride, &api.Commit{})
+		r.Replicas = []*check.Replica{{Entries: r.log}}
+		change(r)
+		return check.Check(r.Input)
+	}
+	testutil.Must(t, run(func(*recording) {}).Err())
+	wantFound(t, check.WrongAnswer, run(func(r *recording) { r.ops["shadowed"].Answer.Allowed = false }))
+	wantFound(t, check.WrongAnswer, run(func(r *recording) { r.ops["blocked"].Answer.Allowed = true }))
+	wantFound(t, check.WrongAnswer, run(func(r *recording) { r.ops["override denies"].Answer.Allowed = true }))
+	wantFound(t, check.OverAdmitted, run(func(r *recording) { r.ops["starts block"].Answer.Allowed = true }))
+	wantFound(t, check.WrongSource, run(func(r *recording) { r.ops["exempt"].Key = "k" }))
 }
 
 // mistakes has at least one change of a correct recording for each kind of violation.

@@ -115,8 +115,7 @@ func (op *Op) malformed() string {
 		return ""
 	case op.Answer == nil:
 		return "it is done, but has no answer"
-	case op.offLog() && (op.Kind != wire.Take && op.Kind != wire.Refund || op.Atomic != 0) &&
-		op.Answer.Source != api.SourceOff:
+	case op.offLog() && (op.Kind != wire.Take && op.Kind != wire.Refund || op.Atomic != 0) && !op.skipsLimits():
 		return "only takes and refunds outside atomic batches can be decided without the log"
 	case op.Answer.Commit == nil && op.Kind != wire.Reset && !renews(op.Kind) && op.Kind != wire.ReleasePermit:
 		return "it is done, but has no commit"
@@ -136,10 +135,15 @@ func (op *Op) offLog() bool {
 	if op.Outcome != Done {
 		return false
 	}
-	if a := op.Answer; a.Source == api.SourceOff {
+	if a := op.Answer; op.skipsLimits() {
 		return a.Commit == nil || a.Commit.Index == 0
 	}
 	return op.Answer.Source != "" && op.Answer.Source != api.SourceStore && !op.Answer.Overflowed()
+}
+
+// skipsLimits reports whether the answer says that enforcement is off, or that an override's action has decided.
+func (op *Op) skipsLimits() bool {
+	return op.Answer.Source == api.SourceOff || op.Answer.Source == api.SourceOverride
 }
 
 func renews(kind wire.Kind) bool { return kind == wire.RenewPermit || kind == wire.RenewReservation }

@@ -56,7 +56,7 @@ func (c *checker) checkOffLog(shards [][]*place) {
 		a := op.Answer
 		overflowed := a.Overflowed() // such a take doesn't count against the key's own bucket
 		if op.offLog() {
-			hasOffLogTake[name] = hasOffLogTake[name] || a.Source != api.SourceOff
+			hasOffLogTake[name] = hasOffLogTake[name] || !op.skipsLimits()
 			if !c.mayDecide(op) {
 				c.add(WrongSource, "%s was decided by the source %q, but its policy doesn't allow that", op, a.Source)
 				continue
@@ -68,8 +68,8 @@ func (c *checker) checkOffLog(shards [][]*place) {
 				overflowed = l != nil && l.Answer.Overflowed()
 			}
 		}
-		byRule := a.Source == api.SourceOpen || a.Source == api.SourceLocal || a.Source == api.SourceOff
-		if a.Allowed && !a.Shadowed && !byRule && !overflowed {
+		byRule := a.Source == api.SourceOpen || a.Source == api.SourceLocal || op.skipsLimits()
+		if a.WithinLimits() && !byRule && !overflowed {
 			b := bucket{name, c.stableSince(op)}
 			takes[b] = append(takes[b], op)
 		}
@@ -77,7 +77,9 @@ func (c *checker) checkOffLog(shards [][]*place) {
 	for b, ops := range takes {
 		if set := c.setOf(ops[0]); set != nil && hasOffLogTake[b.BucketName] && !refundedOrReset[b.BucketName] {
 			for _, l := range set.Limits {
-				c.checkIntervals(set.Mode, &l, ops)
+				if !l.Shadow {
+					c.checkIntervals(set.Mode, &l, ops)
+				}
 			}
 		}
 	}
@@ -118,6 +120,8 @@ func (c *checker) mayDecide(op *Op) bool {
 			doc.Mode == "soft" && c.catalog.HadRule(op.Policy, "local", op.Answer.Revision, c.newestFor(op))
 	case api.SourceOff:
 		return op.Answer.Allowed
+	case api.SourceOverride:
+		return op.Answer.Allowed && c.setOf(op).Action == wire.Allow
 	}
 	return false
 }

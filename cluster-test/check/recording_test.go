@@ -149,7 +149,7 @@ func (r *recording) decide(ops ...*check.Op) {
 	var sets []*policy.Set
 	for _, ref := range batch.Policies {
 		set, _ := r.view.LimitSet(ref.Name)
-		sets = append(sets, set)
+		sets = append(sets, set.ForKey(ops[0].Key))
 	}
 	var entry fsm.EntryWriter
 	entry.Add(batch, sets)

@@ -153,7 +153,7 @@ func fromState(s *client.State) *oracle.Answer {
 	}
 	for _, l := range s.Limits {
 		a.Limits = append(a.Limits, api.LimitState{
-			Name: l.Name, Unit: l.Unit, Limit: l.Limit, Remaining: l.Remaining,
+			Name: l.Name, Unit: l.Unit, Limit: l.Limit, Remaining: l.Remaining, Shadow: l.Shadow,
 			RetryAfterMS: api.Millis(l.RetryAfter), ResetAfterMS: api.Millis(l.ResetAfter),
 		})
 	}

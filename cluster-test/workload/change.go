@@ -18,6 +18,14 @@ var storeChanges = []change{
 	changeLimits, changeLimits, changeLimits, changeLimits,
 	func(rng *rand.Rand, p *api.Policy) { p.Enforcement = pick(rng, []string{"", "", "", "shadow", "off"}) },
 	func(rng *rand.Rand, p *api.Policy) { p.MaxKeys = max(0, rng.Int64N(10)-5) },
+	func(rng *rand.Rand, p *api.Policy) {
+		p.BlockFor = []api.Duration{millis(rng, 10, 200), millis(rng, 200, 1000), millis(rng, 1000, 3000)}[:rng.IntN(4)]
+	},
+	func(rng *rand.Rand, p *api.Policy) {
+		if l := &p.Limits[rng.IntN(len(p.Limits))]; l.Max == 0 {
+			l.Enforcement = pick(rng, []string{"", "shadow"})
+		}
+	},
 	func(rng *rand.Rand, p *api.Policy) { p.TimeZone = pick(rng, zones) },
 	func(rng *rand.Rand, p *api.Policy) { p.Headers = pick(rng, [][]string{nil, {"x-ratelimit"}}) },
 	func(rng *rand.Rand, p *api.Policy) {
@@ -75,7 +83,7 @@ var modeChanges = []change{
 func changed(rng *rand.Rand, p api.Policy, changes []change) api.Policy {
 	p.Limits = slices.Clone(p.Limits)
 	if rng.IntN(2) == 0 { // so that most takes can be denied, and have their own buckets
-		p.Enforcement, p.MaxKeys = "", 0
+		p.Enforcement, p.MaxKeys, p.BlockFor = "", 0, nil
 	}
 	for range 1 + rng.IntN(3) {
 		pick(rng, changes)(rng, &p)
@@ -127,6 +135,12 @@ func repair(p *api.Policy) {
 	limits := slices.Concat(p.Limits, p.Pool)
 	if p.Pool != nil {
 		p.Mode, p.OnUnavailable = "", ""
+	}
+	if p.Mode != "" && p.Mode != "strict" || p.OnUnavailable == "local" {
+		p.BlockFor = nil
+		for i := range p.Limits {
+			p.Limits[i].Enforcement = ""
+		}
 	}
 	if a := p.Anonymous; a != nil {
 		limits = slices.Concat(limits, a.Limits, a.Pool)

@@ -67,6 +67,9 @@ func (c *Caller) override(name string) {
 	if name == "jobs" && c.rng.IntN(2) == 0 {
 		o.Limits = []api.Limit{drawPermits(c.rng)}
 	}
+	if c.rng.IntN(4) == 0 {
+		o.Limits, o.Action = nil, pick(c.rng, []string{api.ActionAllow, api.ActionDeny})
+	}
 	if c.rng.IntN(2) == 0 {
 		o.TTL = api.Duration(time.Second + upTo(c.rng, 8*time.Second))
 	}
