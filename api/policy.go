@@ -6,6 +6,8 @@ import (
 	"math"
 	"strings"
 	"time"
+
+	"github.com/rlstore/rlstore/internal/human"
 )
 
 // Policy is a policy document. The server fills in all defaults.
@@ -142,19 +144,19 @@ func (d Duration) String() string {
 // MarshalJSON returns the result of String as a JSON string.
 func (d Duration) MarshalJSON() ([]byte, error) { return json.Marshal(d.String()) }
 
-// UnmarshalJSON accepts a string for [time.ParseDuration], or "month".
+// UnmarshalJSON accepts a string such as "1m30s", "30d", "2 hours" or "month".
 func (d *Duration) UnmarshalJSON(b []byte) error {
 	var s string
 	if err := json.Unmarshal(b, &s); err != nil {
 		return fmt.Errorf("invalid duration %s; use a string such as \"1s\"", b)
 	}
-	if s == "month" {
+	if human.IsMonth(s) {
 		*d = Month
 		return nil
 	}
-	v, err := time.ParseDuration(s)
+	v, err := human.Duration(s)
 	if err != nil || Duration(v) == Month {
-		return fmt.Errorf("invalid duration %q; use a value such as 500ms, 1s or 24h", s)
+		return fmt.Errorf("invalid duration %q; %s", s, human.Advice(err, "use a value such as 500ms, 1s or 24h"))
 	}
 	*d = Duration(v)
 	return nil

@@ -5,6 +5,8 @@ import (
 	"math/bits"
 	"strconv"
 	"strings"
+
+	"github.com/rlstore/rlstore/internal/human"
 )
 
 // Settings are the settings of a cluster. GET and PUT /v1/cluster/settings use them.
@@ -46,17 +48,12 @@ func (b Bytes) String() string {
 // MarshalText returns the same text as String.
 func (b Bytes) MarshalText() ([]byte, error) { return []byte(b.String()), nil }
 
-// UnmarshalText accepts a whole number followed by B, KiB, MiB, GiB or TiB.
+// UnmarshalText accepts a number followed by B, KiB, MiB, GiB or TiB, in any case, up to 8 TiB.
 func (b *Bytes) UnmarshalText(text []byte) error {
-	s := string(text)
-	digits := strings.TrimRight(s, "BKMGTi")
-	const maxSize = 1 << 43 // 8 TiB, so the shift below can't overflow
-	n, err := strconv.ParseInt(digits, 10, 44)
-	for unit, name := range byteUnits {
-		if err == nil && n >= 0 && s[len(digits):] == name && n <= maxSize>>(10*unit) {
-			*b = Bytes(n << (10 * unit))
-			return nil
-		}
+	n, err := human.Size(strings.TrimPrefix(string(text), "+"))
+	if err != nil || n > 1<<43 {
+		return fmt.Errorf("invalid size %.40q; %s", text, human.Advice(err, "use a value such as 512MiB or 1GiB"))
 	}
-	return fmt.Errorf("invalid size %.40q; use a value such as 512MiB or 1GiB", s)
+	*b = Bytes(n)
+	return nil
 }

@@ -5,11 +5,11 @@ import (
 	"maps"
 	"net/url"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/human"
 )
 
 // query holds the query parameters of a request. Its methods keep the first error, so check err after reading all
@@ -50,11 +50,13 @@ func (q *query) count(name string, fallback, limit int) int {
 	if text == "" {
 		return fallback
 	}
-	n, err := strconv.Atoi(text)
-	if err != nil || n < 1 || n > limit {
+	n, err := human.PaddedInt(text)
+	if advice := human.Advice(err, ""); advice != "" {
+		q.failf("query parameter %s must be 1 to %d, not %.40q: %s", name, limit, text, advice)
+	} else if err != nil || n < 1 || n > int64(limit) {
 		q.failf("query parameter %s must be 1 to %d, not %.40q", name, limit, text)
 	}
-	return n
+	return int(n)
 }
 
 // flag returns a Boolean parameter. Without a value, as in ?past, it is true.
@@ -63,10 +65,11 @@ func (q *query) flag(name string, fallback bool) bool {
 		return fallback
 	}
 	text := cmp.Or(q.Get(name), "true")
-	if text != "true" && text != "false" {
+	value, err := human.Bool(text)
+	if err != nil {
 		q.failf("query parameter %s must be true or false, not %.40q", name, text)
 	}
-	return text == "true"
+	return value
 }
 
 // policy returns the policy parameter, and fails if r's caller isn't allowed to use that policy.
@@ -81,20 +84,22 @@ func (q *query) policy(r *request) string {
 // time returns a parameter that is either a time or a duration before now. It is zero if not set.
 func (q *query) time(name string, now time.Time) time.Time {
 	text := q.Get(name)
-	if ago, err := time.ParseDuration(text); err == nil && ago >= 0 {
+	ago, errDuration := human.Duration(text)
+	if errDuration == nil && ago >= 0 {
 		return now.Add(-ago)
 	}
 	t, err := time.Parse(time.RFC3339, text)
 	if err != nil && text != "" {
-		q.failf("invalid %s %.40q; use a duration such as 24h, or a time such as 2026-12-24T14:00:00Z", name, text)
+		q.failf("invalid %s %.40q; %s", name, text,
+			human.Advice(errDuration, "use a duration such as 24h, or a time such as 2026-12-24T14:00:00Z"))
 	}
 	return t
 }
 
 // choice returns a parameter that must be one of the given values, or "" if it is not set.
 func (q *query) choice(name string, values ...string) string {
-	text := q.Get(name)
-	if q.Has(name) && !slices.Contains(values, text) {
+	text, ok := human.Choice(q.Get(name), values...)
+	if q.Has(name) && !ok {
 		q.failf("%s must be %s, not %.40q", name, describe.Or(values), text)
 	}
 	return text

@@ -46,7 +46,8 @@ func (c *checker) readKeySource(n *yaml.Node, path string) string {
 	}
 	source, ok := c.readText(n, path)
 	kind, name, _ := strings.Cut(source, ":")
-	switch kind += ":"; {
+	source = strings.ToLower(kind) + source[len(kind):]
+	switch kind = strings.ToLower(kind) + ":"; {
 	case !ok || source == api.KeyAddress:
 	case kind != api.KeyHeader && kind != api.KeySecret:
 		c.errorf(n, path, "invalid source %s; use address, header:NAME or secret:NAME", quote(source))

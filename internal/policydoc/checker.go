@@ -11,6 +11,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/internal/util/nearest"
+	"github.com/rlstore/rlstore/internal/yamltext"
 )
 
 // maxErrors limits the errors reported for one document.
@@ -18,7 +19,8 @@ const maxErrors = 100
 
 // checker reads documents and collects their errors.
 type checker struct {
-	errs []api.FieldError
+	errs  []api.FieldError
+	trial bool // the document is a corrected copy; see [yamltext.Check]
 }
 
 // firstLine is the position of errors about a whole document or file.
@@ -37,9 +39,11 @@ func (c *checker) errorf(n *yaml.Node, path, format string, args ...any) {
 func (c *checker) errors() []api.FieldError {
 	slices.SortStableFunc(c.errs, func(a, b api.FieldError) int { return a.Line - b.Line })
 	if more := len(c.errs) - maxErrors; more > 0 {
-		c.errs = append(c.errs[:maxErrors:maxErrors], api.FieldError{
-			Line: c.errs[maxErrors].Line, Message: fmt.Sprintf("and %d more errors", more),
-		})
+		message := fmt.Sprintf("and %d more errors", more)
+		if len(c.errs) >= yamltext.MaxErrors {
+			message = fmt.Sprintf("and at least %d more errors", more)
+		}
+		c.errs = append(c.errs[:maxErrors:maxErrors], api.FieldError{Line: c.errs[maxErrors].Line, Message: message})
 	}
 	return c.errs
 }
@@ -77,6 +81,9 @@ func (c *checker) readMapping(n *yaml.Node, path, example string, known []string
 	seen := map[string]bool{}
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		key, value := n.Content[i], n.Content[i+1]
+		for ; i+3 < len(n.Content) && continuesNumber(value, n.Content[i+2], n.Content[i+3]); i += 2 {
+			value.Value += "," + n.Content[i+2].Value
+		}
 		if !c.checkPlain(key, path) {
 			continue
 		}
@@ -116,6 +123,16 @@ func (c *checker) readMapping(n *yaml.Node, path, example string, known []string
 		}
 	}
 	return fields, true
+}
+
+// continuesNumber reports whether YAML has split a number at a comma: it reads {rate: 1,000} as rate: 1 and a field
+// named 000 without a value.
+func continuesNumber(number, nextKey, nextValue *yaml.Node) bool {
+	startsWithDigit := func(n *yaml.Node) bool {
+		return n.Kind == yaml.ScalarNode && n.Style == 0 && n.Value != "" && n.Value[0] >= '0' && n.Value[0] <= '9'
+	}
+	return startsWithDigit(number) && startsWithDigit(nextKey) && nextValue.ShortTag() == "!!null" &&
+		nextKey.Line == number.Line && nextKey.Column == number.Column+len(number.Value)+1 && len(number.Value) < 30
 }
 
 // require returns a field of the mapping n, or nil if it is invalid or missing. If it is missing, require

@@ -2,6 +2,7 @@ package policydoc
 
 import (
 	"bytes"
+	"strings"
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
@@ -109,3 +110,12 @@ func checkAccepted(t *testing.T, p api.Policy) {
 	}
 	checkReparses(t, p)
 }
+
+// splitLines returns the lines of text, by YAML's rules. There is at least one.
+func splitLines(text []byte) []string {
+	return strings.Split(strings.TrimSuffix(lineBreaks.Replace(string(text)), "\n"), "\n")
+}
+
+// lineBreaks turns all line breaks of YAML into "\n", also in UTF-16.
+var lineBreaks = strings.NewReplacer("\r\n", "\n", "\r", "\n", "\x85", "\n", "\u2028", "\n", "\u2029", "\n",
+	"\x20\x28", "\n", "\x28\x20", "\n", "\x20\x29", "\n", "\x29\x20", "\n")

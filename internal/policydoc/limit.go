@@ -1,6 +1,7 @@
 package policydoc
 
 import (
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -8,6 +9,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/human"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -107,7 +109,7 @@ func (c *checker) readLimit(n *yaml.Node, path string) api.Limit {
 		}
 	}
 	if v := fields["warn_at"]; v != nil {
-		l.WarnAt = v.Value
+		l.WarnAt = strings.Replace(v.Value, " %", "%", 1)
 		if policy.ParsePercent(l.WarnAt) == 0 {
 			c.errorf(v, path+".warn_at", "must be a whole percentage from 1%% to 100%%, such as 80%%")
 		}
@@ -135,7 +137,7 @@ func (c *checker) readLimit(n *yaml.Node, path string) api.Limit {
 func (c *checker) readBilling(path string, fields fieldMap, l *api.Limit) {
 	const needsCalendar = "algorithm: fixed_window"
 	calendar := wire.TraitsOf(*l).Calendar
-	if v := fields["keep"]; v != nil && v.Value != "0" {
+	if v := fields["keep"]; v != nil && !isZero(v) {
 		if calendar {
 			l.Keep, _ = c.readWholeNumber(v, path+".keep", api.MaxKeep)
 		} else {
@@ -173,7 +175,7 @@ func (c *checker) readRate(n *yaml.Node, path string, fields fieldMap, l *api.Li
 	traits := wire.TraitsOf(*l)
 	rateOK, perOK := false, false
 	if v := c.require(n, path, fields, "rate", "missing; add the tokens per period, such as 100"); v != nil {
-		if fraction.MatchString(v.Value) {
+		if _, err := human.Int(v.Value); err == human.ErrFraction {
 			c.errorf(v, path+".rate", "must be a whole number, not %s; use a longer period instead, "+
 				"such as rate: 1 with per: 2s for half a token per second", clip(v.Value))
 		} else {
@@ -181,16 +183,7 @@ func (c *checker) readRate(n *yaml.Node, path string, fields fieldMap, l *api.Li
 		}
 	}
 	if v := c.require(n, path, fields, "per", "missing; add the length of the period, such as 1s or 24h"); v != nil {
-		if traits.Calendar && v.Value == "month" {
-			l.Per = api.Month
-		} else {
-			l.Per, perOK = c.readDuration(v, path+".per", policy.MinPer, policy.MaxPer)
-		}
-	}
-	if perOK && traits.Calendar && day%l.Per != 0 && l.Per%(7*day) != 0 {
-		c.errorf(fields["per"], path+".per",
-			"fixed windows can't last %s; use a length that divides a day, "+
-				"such as 1m, 6h or 24h, or 168h for a week, or month", l.Per)
+		l.Per, perOK = c.readPer(v, path+".per", traits.Calendar)
 	}
 	// Cluster time has a resolution of one nanosecond.
 	if rateOK && perOK && l.Rate > int64(l.Per) {
@@ -207,4 +200,36 @@ func (c *checker) readRate(n *yaml.Node, path string, fields fieldMap, l *api.Li
 	if v != nil {
 		l.Burst, _ = c.readWholeNumber(v, path+".burst", api.MaxCost)
 	}
+}
+
+// readPer reads a period. ok is false for a month, which has no fixed length.
+func (c *checker) readPer(n *yaml.Node, path string, calendar bool) (per api.Duration, ok bool) {
+	const windows = "use a length that divides a day, such as 1m, 6h or 24h, or 168h for a week, or month"
+	isWindow := func(d api.Duration) bool { return day%d == 0 || d%(7*day) == 0 }
+	switch isMonth := human.IsMonth(n.Value); {
+	case isMonth && calendar:
+		return api.Month, false
+	case isMonth:
+		c.errorf(n, path, "months differ in length, so only a limit with algorithm: fixed_window can use month; "+
+			"write 30d")
+		return 0, false
+	case calendar:
+		_, err := human.Duration(n.Value)
+		if e, ok := errors.AsType[*human.Unclear](err); ok && n.Value == "1M" {
+			e.Options = []string{"1m", "month"}
+		}
+		fits := func(text string) bool {
+			v, err := human.Duration(text)
+			d := api.Duration(v)
+			return text == "month" || err == nil && d >= policy.MinPer && d <= policy.MaxPer && isWindow(d)
+		}
+		if advice := adviceFor(err, fits, windows); advice != "" {
+			c.errorf(n, path, "invalid duration %s: %s", quote(n.Value), advice)
+			return 0, false
+		}
+	}
+	if per, ok = c.readDuration(n, path, policy.MinPer, policy.MaxPer); ok && calendar && !isWindow(per) {
+		c.errorf(n, path, "fixed windows can't last %s; %s", per, windows)
+	}
+	return per, ok
 }

@@ -1,10 +1,9 @@
 package policydoc
 
 import (
+	"errors"
 	"fmt"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -12,6 +11,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/human"
 	"github.com/rlstore/rlstore/internal/policy"
 )
 
@@ -32,61 +32,77 @@ func (c *checker) readText(n *yaml.Node, path string) (string, bool) {
 
 const noValue = "missing value; add one or remove the field"
 
-var (
-	digits   = regexp.MustCompile(`^-?(0|[1-9][0-9]*)$`)
-	fraction = regexp.MustCompile(`^[0-9]*\.[0-9]*[1-9][0-9]*$`)
-	days     = regexp.MustCompile(`^[0-9]{1,6}d$`)
-)
-
 const quotedStyle = yaml.SingleQuotedStyle | yaml.DoubleQuotedStyle | yaml.LiteralStyle | yaml.FoldedStyle
 
 // readWholeNumber returns the whole number in n, which must be 1 to limit.
 func (c *checker) readWholeNumber(n *yaml.Node, path string, limit int64) (int64, bool) {
-	switch {
+	v, err := human.Int(n.Value)
+	fits := func(text string) bool {
+		v, err := human.Int(text)
+		return err == nil && v >= 1 && v <= limit
+	}
+	switch advice := adviceFor(err, fits, fmt.Sprintf("write a number from 1 to %d", limit)); {
 	case n.Kind != yaml.ScalarNode:
 		c.errorf(n, path, "must be a whole number, not %s", kindOf(n))
-	case n.Style&quotedStyle != 0 && digits.MatchString(n.Value):
-		c.errorf(n, path, "must be a number, not text; remove the quotes")
 	case n.ShortTag() == "!!null":
 		c.errorf(n, path, noValue)
-	case n.Style&quotedStyle != 0 || !digits.MatchString(n.Value):
-		c.errorf(n, path, "must be a whole number such as 100, not %s", quote(n.Value))
+	case advice != "":
+		c.errorf(n, path, "invalid number %s: %s", quote(n.Value), advice)
+	case err != nil && err != human.ErrRange:
+		c.errorf(n, path, "must be a whole number such as %d, not %s", min(100, limit), quote(n.Value))
+	case err == nil && v < 1, strings.HasPrefix(n.Value, "-"):
+		c.errorf(n, path, "must be at least 1, not %s", clip(n.Value))
+	case err != nil || v > limit:
+		c.errorf(n, path, "must be at most %d, not %s", limit, clip(n.Value))
 	default:
-		v, err := strconv.ParseInt(n.Value, 10, 64)
-		if v < 1 {
-			c.errorf(n, path, "must be at least 1, not %s", clip(n.Value))
-		} else if err != nil || v > limit {
-			c.errorf(n, path, "must be at most %d, not %s", limit, clip(n.Value))
-		} else {
-			return v, true
-		}
+		return v, true
 	}
 	return 0, false
 }
 
+// isZero reports whether n is the number 0, in any form.
+func isZero(n *yaml.Node) bool {
+	v, err := human.Int(n.Value)
+	return err == nil && v == 0
+}
+
+// adviceFor returns the cause of a [human.Unclear] error with the options that fit the field, or with fallback if
+// none does. It returns "" for other errors.
+func adviceFor(err error, fits func(option string) bool, fallback string) string {
+	e, ok := errors.AsType[*human.Unclear](err)
+	if !ok {
+		return ""
+	}
+	options := slices.DeleteFunc(slices.Clone(e.Options), func(s string) bool { return !fits(s) })
+	if len(options) == 0 && len(e.Options) > 0 {
+		return e.Cause + "; " + fallback
+	}
+	return (&human.Unclear{Cause: e.Cause, Options: options}).Error()
+}
+
 // readDuration returns the duration in n, which must be low to high.
 func (c *checker) readDuration(n *yaml.Node, path string, low, high api.Duration) (api.Duration, bool) {
-	switch {
+	v, err := human.Duration(n.Value)
+	fits := func(text string) bool {
+		v, err := human.Duration(text)
+		return err == nil && api.Duration(v) >= low && api.Duration(v) <= high
+	}
+	switch advice := adviceFor(err, fits, fmt.Sprintf("write a duration from %s to %s", low, high)); {
 	case n.Kind != yaml.ScalarNode:
 		c.errorf(n, path, "must be a duration such as 1s or 24h, not %s", kindOf(n))
 	case n.ShortTag() == "!!null":
 		c.errorf(n, path, noValue)
-	case digits.MatchString(n.Value):
-		c.errorf(n, path, "missing unit; write %ss or %sms, for example", clip(n.Value), clip(n.Value))
-	case days.MatchString(n.Value):
-		count, _ := strconv.Atoi(strings.TrimSuffix(n.Value, "d"))
-		c.errorf(n, path, "days aren't supported; write %dh instead of %s", 24*count, n.Value)
-	case n.Value == "month":
-		c.errorf(n, path, "only fixed_window limits can use month; write a duration such as 24h")
+	case advice != "":
+		c.errorf(n, path, "invalid duration %s: %s", quote(n.Value), advice)
+	case err == human.ErrRange:
+		c.errorf(n, path, "must be %s to %s, not %s", low, high, clip(n.Value))
+	case err != nil:
+		examples := slices.DeleteFunc([]string{"500ms", "30s", "1m30s", "24h"}, func(s string) bool { return !fits(s) })
+		c.errorf(n, path, "invalid duration %s; use a value such as %s", quote(n.Value), describe.Or(examples))
+	case api.Duration(v) < low || api.Duration(v) > high:
+		c.errorf(n, path, "must be %s to %s, not %s", low, high, api.Duration(v))
 	default:
-		v, err := time.ParseDuration(n.Value)
-		if err != nil {
-			c.errorf(n, path, "invalid duration %s; use a value such as 500ms, 1m30s or 24h", quote(n.Value))
-		} else if d := api.Duration(v); d < low || d > high {
-			c.errorf(n, path, "must be %s to %s, not %s", low, high, d)
-		} else {
-			return d, true
-		}
+		return api.Duration(v), true
 	}
 	return 0, false
 }
@@ -129,10 +145,11 @@ func (c *checker) readChoice(n *yaml.Node, path string, ch policy.Choices) strin
 	if n.Kind != yaml.ScalarNode || n.ShortTag() == "!!null" {
 		s, ok = c.readText(n, path)
 	}
-	switch {
+	switch choice, known := human.Choice(s, ch...); {
 	case !ok:
-	case slices.Contains(ch, s):
-		return s
+	case known:
+		n.Value = choice // for later checks of n
+		return choice
 	default:
 		c.errorf(n, path, "invalid %s %s; use %s",
 			path[strings.LastIndexByte(path, '.')+1:], quote(s), describe.Or(ch))

@@ -2,7 +2,9 @@ package policydoc
 
 import (
 	"errors"
+	"regexp"
 	"sort"
+	"strings"
 	"time"
 	_ "time/tzdata" // every binary has all time zones
 
@@ -22,12 +24,19 @@ func (c *checker) readTimeZone(n *yaml.Node, path string) string {
 	if !ok {
 		return ""
 	}
-	if _, err := loadLocation(name); err != nil {
-		c.errorf(n, path, "unknown time zone %s; use an IANA name such as UTC or Europe/Berlin", quote(name))
-		return ""
+	capitalized := zoneWord.ReplaceAllStringFunc(strings.ToLower(name), func(word string) string {
+		return strings.ToUpper(word[:1]) + word[1:]
+	})
+	for _, spelling := range []string{name, strings.ToUpper(name), strings.ReplaceAll(capitalized, " ", "_")} {
+		if _, err := loadLocation(spelling); err == nil {
+			return spelling
+		}
 	}
-	return name
+	c.errorf(n, path, "unknown time zone %s; use an IANA name such as UTC or Europe/Berlin", quote(name))
+	return ""
 }
+
+var zoneWord = regexp.MustCompile(`[a-z]+`)
 
 // loadLocation is like [time.LoadLocation], but rejects "Local", which depends on the machine.
 func loadLocation(name string) (*time.Location, error) {

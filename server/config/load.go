@@ -1,19 +1,20 @@
 package config
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/human"
 	"github.com/rlstore/rlstore/internal/util/nearest"
+	"github.com/rlstore/rlstore/internal/yamltext"
 )
 
 // Sources says where to read a configuration. Flags override environment variables, which
@@ -73,28 +74,37 @@ func Load(src Sources) (Config, error) {
 // IsSet reports whether [Load] found a setting.
 func (c Config) IsSet(name string) bool { return c.origins[name] != origin{} }
 
+// choices has the values of the settings that may be written in any case.
+var choices = map[string][]string{"log-level": {"debug", "info", "warn", "error"}, "log-format": {"text", "json"}}
+
 // set parses the text of one of c.acceptedSettings() and stores it.
 func (c *Config) set(s Setting, text string, o origin) error {
 	c.origins[s.Name] = o
+	invalid := func(err error, want string) error {
+		if advice := human.Advice(err, ""); advice != "" {
+			want += "; " + advice
+		}
+		return fmt.Errorf("%s: %q is not %s", o.label(s.Name), text, want)
+	}
 	switch p := s.field.(type) {
 	case *string:
-		*p = text
+		*p, _ = human.Choice(text, choices[s.Name]...)
 	case *int:
-		n, err := strconv.Atoi(text)
-		if err != nil {
-			return fmt.Errorf("%s: %q is not a whole number", o.label(s.Name), text)
+		n, err := human.PaddedInt(text)
+		if err != nil || int64(int(n)) != n {
+			return invalid(err, "a whole number")
 		}
-		*p = n
+		*p = int(n)
 	case *bool:
-		b, err := strconv.ParseBool(text)
+		b, err := human.Bool(text)
 		if err != nil {
-			return fmt.Errorf("%s: %q is not true or false", o.label(s.Name), text)
+			return invalid(err, "true or false")
 		}
 		*p = b
 	case *time.Duration:
-		d, err := time.ParseDuration(text)
+		d, err := human.Duration(text)
 		if err != nil {
-			return fmt.Errorf("%s: %q is not a duration, such as 100ms", o.label(s.Name), text)
+			return invalid(err, "a duration, such as 100ms")
 		}
 		*p = d
 	case *[]string:
@@ -110,46 +120,65 @@ func (c *Config) set(s Setting, text string, o origin) error {
 }
 
 func (c *Config) loadFile(path string) []error {
-	text, err := os.ReadFile(path)
+	var text []byte
+	f, err := os.Open(path)
+	if err == nil {
+		defer f.Close()
+		text, err = io.ReadAll(io.LimitReader(f, yamltext.MaxDocumentBytes+1))
+	}
 	if err != nil {
 		return []error{fmt.Errorf("cannot read the configuration: %w", err)}
+	}
+	if len(text) > yamltext.MaxDocumentBytes {
+		return []error{fmt.Errorf("%s: the file is too large for a configuration; the maximum is %d bytes",
+			path, yamltext.MaxDocumentBytes)}
 	}
 	return c.readYAML(path, text)
 }
 
 // readYAML stores the settings of a YAML text. The errors mention path.
-func (c *Config) readYAML(path string, text []byte) []error {
-	dec := yaml.NewDecoder(bytes.NewReader(text))
-	var doc yaml.Node
-	if err := dec.Decode(&doc); errors.Is(err, io.EOF) {
-		return nil // the file is empty
-	} else if err != nil {
-		return []error{fmt.Errorf("%s: %w", path, err)}
+func (c *Config) readYAML(path string, text []byte) (errs []error) {
+	count := 0
+	for _, e := range yamltext.Each(text, func(root *yaml.Node, trial bool) []api.FieldError {
+		target := c
+		if trial {
+			target = &Config{origins: map[string]origin{}}
+		} else {
+			count++
+		}
+		if count > 1 {
+			return []api.FieldError{
+				{Line: root.Line, Message: "the file has more than one YAML document; only one is allowed"},
+			}
+		}
+		return target.readSettings(path, root)
+	}) {
+		errs = append(errs, fmt.Errorf("%s:%d: %s", path, e.Line, e.Message))
 	}
-	if err := dec.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
-		return []error{fmt.Errorf("%s: the file has more than one YAML document; only one is allowed", path)}
-	}
-	root := doc.Content[0]
+	return errs
+}
+
+// readSettings stores the settings of a document.
+func (c *Config) readSettings(path string, root *yaml.Node) (errs []api.FieldError) {
 	if root.Kind != yaml.MappingNode {
-		return []error{fmt.Errorf("%s:%d: expected lines such as \"node-id: n1\"", path, root.Line)}
+		return []api.FieldError{{Line: root.Line, Message: `expected lines such as "node-id: n1"`}}
 	}
-	var errs []error
 	settings := c.acceptedSettings()
 	for i := 0; i+1 < len(root.Content); i += 2 {
 		key, value := root.Content[i], root.Content[i+1]
 		place := fmt.Sprintf("%s:%d", path, key.Line)
 		at := slices.IndexFunc(settings, func(s Setting) bool { return s.Name == key.Value })
-		if at < 0 {
-			errs = append(errs, fmt.Errorf("%s: unknown key %q%s", place, key.Value, suggestSetting(key.Value)))
+		var message string
+		if first, twice := c.origins[key.Value]; at < 0 {
+			message = fmt.Sprintf("unknown key %q%s", key.Value, suggestSetting(key.Value))
+		} else if twice {
+			message = fmt.Sprintf("%s is set twice, first at %s", key.Value, first.place)
+		} else if err := c.setYAML(settings[at], value, origin{"file", place}); err != nil {
+			message = strings.TrimPrefix(err.Error(), place+": ") // the caller adds the place to all errors
+		} else {
 			continue
 		}
-		if first, twice := c.origins[key.Value]; twice {
-			errs = append(errs, fmt.Errorf("%s: %s is set twice, first at %s", place, key.Value, first.place))
-			continue
-		}
-		if err := c.setYAML(settings[at], value, origin{"file", place}); err != nil {
-			errs = append(errs, err)
-		}
+		errs = append(errs, api.FieldError{Line: key.Line, Message: message})
 	}
 	return errs
 }
@@ -162,23 +191,19 @@ func suggestSetting(key string) string {
 	return ""
 }
 
-// setYAML stores a setting from a YAML value. The value must have the right type: a number in
-// quotes is an error.
+// setYAML stores a setting from a YAML value. Quotes around a value make no difference.
 func (c *Config) setYAML(s Setting, n *yaml.Node, o origin) error {
 	if n.Kind == yaml.AliasNode {
 		n = n.Alias
 	}
-	tag, want := "!!str", "a string"
+	want := "a string"
 	switch p := s.field.(type) {
 	case *int:
-		tag, want = "!!int", "a whole number"
+		want = "a whole number"
 	case *bool:
-		tag, want = "!!bool", "true or false"
+		want = "true or false"
 	case *time.Duration:
 		want = "a duration, such as 100ms"
-		if n.Value == "0" {
-			tag = n.ShortTag()
-		}
 	case *[]string:
 		want = "a list of strings"
 		notString := func(e *yaml.Node) bool { return e.ShortTag() != "!!str" }
@@ -190,7 +215,9 @@ func (c *Config) setYAML(s Setting, n *yaml.Node, o origin) error {
 			return nil
 		}
 	}
-	if n.ShortTag() != tag {
+	// An unknown tag, as in "!env HOME", asks for something that rlstore doesn't do.
+	if tag := n.ShortTag(); n.Kind != yaml.ScalarNode || tag == "!!null" || n.Style&yaml.TaggedStyle != 0 &&
+		!slices.Contains([]string{"!!str", "!!int", "!!bool"}, tag) {
 		return fmt.Errorf("%s needs %s", o.label(s.Name), want)
 	}
 	return c.set(s, n.Value, o)

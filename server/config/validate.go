@@ -13,6 +13,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/certs"
+	"github.com/rlstore/rlstore/internal/human"
 	"github.com/rlstore/rlstore/internal/util/clientip"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/member"
@@ -43,9 +44,15 @@ type validator struct {
 
 // report records err, unless it is nil, along with where the setting came from.
 func (v *validator) report(setting string, err error) {
-	if err != nil {
-		v.errs = append(v.errs, fmt.Errorf("%s: %w", v.origins[setting].label(setting), err))
+	if err == nil {
+		return
 	}
+	for _, s := range v.settings() {
+		if advice := human.FindLookalike(fmt.Sprint(s.Value())); s.Name == setting && advice != "" {
+			err = fmt.Errorf("%w; %s", err, advice)
+		}
+	}
+	v.errs = append(v.errs, fmt.Errorf("%s: %w", v.origins[setting].label(setting), err))
 }
 
 func (v *validator) reportf(setting, format string, args ...any) {

@@ -28,7 +28,7 @@ var layers = []string{
 	"internal/batcher observe/health observe/activity observe/audit internal/policydoc",
 	"raftnode/member internal/access internal/adapter internal/membucket internal/policy observe/tracing",
 	"cluster-test/oracle", // so low that it can't share code with fsm
-	"internal/describe",
+	"internal/describe internal/yamltext",
 	"internal/breaker internal/diskspace limiter/quota internal/wire internal/usagecsv internal/test/identity",
 	"api snapshot fsm/header",
 	"internal",

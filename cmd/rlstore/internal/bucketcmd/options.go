@@ -2,7 +2,6 @@ package bucketcmd
 
 import (
 	"errors"
-	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -10,6 +9,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/internal/human"
 )
 
 // bucketOptions holds the arguments and flags of the commands that act on one bucket.
@@ -47,8 +47,8 @@ func (o *bucketOptions) parseArgs(_ *cobra.Command, args []string) error {
 		return nil
 	}
 	var err error
-	if o.cost, err = strconv.ParseInt(args[2], 10, 64); err != nil {
-		return cli.Usagef("invalid COST %q; use a whole number", args[2])
+	if o.cost, err = human.PaddedInt(args[2]); err != nil {
+		return cli.Usagef("invalid COST %q; %s", args[2], human.Advice(err, "use a whole number"))
 	}
 	return cli.InvalidUsage(api.CheckCost(o.cost))
 }

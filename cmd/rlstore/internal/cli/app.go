@@ -40,6 +40,7 @@ func (a *App) Install(root *cobra.Command) {
 	root.SetOut(a.Stdout)
 	root.SetErr(a.Stderr)
 	a.globals.register(root.PersistentFlags())
+	acceptHumanValues(root)
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
 		a.warnAboutTypos(root)
 		return a.globals.load(cmd, a.LookupEnv)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/human"
 )
 
 // Trait tells the help, the global flags and the error messages what kind of command this is. Traits are stored as
@@ -75,6 +76,9 @@ func ArgsBetween(least, most int) cobra.PositionalArgs {
 			return Usagef("missing %s", describe.And(strings.Fields(cmd.Use)[1+len(args):1+least]))
 		}
 		if len(args) > most {
+			if advice := human.FindLookalike(args[most]); advice != "" {
+				return Usagef("unexpected argument %q; %s", args[most], advice)
+			}
 			return Usagef("unexpected argument %q", args[most])
 		}
 		return nil

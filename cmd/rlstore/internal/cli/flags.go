@@ -7,8 +7,10 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/internal/human"
 )
 
 // DaysToHours turns "7d" into "168h", and returns any other text unchanged. Commands print days, so their
@@ -34,9 +36,56 @@ func (d *LongDuration) String() string {
 }
 
 func (d *LongDuration) Set(text string) error {
-	v, err := time.ParseDuration(DaysToHours(text))
+	v, err := human.Duration(text)
 	*d = LongDuration(v)
 	return err
+}
+
+// acceptHumanValues lets the flags of cmd and its subcommands take numbers, durations and Booleans in all forms of
+// package human.
+func acceptHumanValues(cmd *cobra.Command) {
+	wrap := func(f *pflag.Flag) {
+		if _, done := f.Value.(humanValue); done || plainForms[f.Value.Type()] == nil {
+			return
+		}
+		f.Value = humanValue{f.Value}
+		if f.DefValue == "0s" {
+			f.DefValue = "0" // so that the help shows no default
+		}
+	}
+	cmd.Flags().VisitAll(wrap)
+	cmd.PersistentFlags().VisitAll(wrap)
+	for _, sub := range cmd.Commands() {
+		acceptHumanValues(sub)
+	}
+}
+
+// plainForms has, by the type of a flag, a function that rewrites a value so that pflag can read it.
+var plainForms = map[string]func(string) (string, error){
+	"bool": plainForm(human.Bool), "duration": plainForm(human.Duration),
+	"int": plainForm(human.Int), "int64": plainForm(human.Int),
+	"uint": plainForm(human.Int), "uint64": plainForm(human.Int),
+}
+
+func plainForm[T any](parse func(string) (T, error)) func(string) (string, error) {
+	return func(text string) (string, error) {
+		v, err := parse(text)
+		return fmt.Sprint(v), err
+	}
+}
+
+type humanValue struct{ pflag.Value }
+
+// Set tries pflag's syntax first, so that a value such as 0x10 keeps its meaning.
+func (v humanValue) Set(text string) error {
+	if v.Value.Set(text) == nil {
+		return nil
+	}
+	plain, err := plainForms[v.Type()](text)
+	if err != nil {
+		return err
+	}
+	return v.Value.Set(plain)
 }
 
 // EditOptions are the flags of every command whose change is recorded in a history.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/internal/certs"
+	"github.com/rlstore/rlstore/internal/human"
 	"github.com/rlstore/rlstore/server/config"
 )
 
@@ -65,6 +66,7 @@ func (g *globals) load(cmd *cobra.Command, lookup func(string) (string, bool)) e
 			g.Endpoints[i] = scheme + g.Endpoints[i]
 		}
 	}
+	g.output, _ = human.Choice(g.output, "table", "json", "yaml", "csv")
 	validOutput := g.output == "table" || g.WantsJSON() || g.output == "yaml" && has(cmd, PrintsYAML) ||
 		g.WantsCSV() && has(cmd, PrintsCSV)
 	switch {

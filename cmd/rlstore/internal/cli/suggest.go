@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/human"
 	"github.com/rlstore/rlstore/internal/util/nearest"
 	"github.com/rlstore/rlstore/server/config"
 )
@@ -130,7 +131,7 @@ func invalidValue(source, value string, f *pflag.Flag, err error) error {
 		"int": "a whole number", "int64": "a whole number", "uint64": "a whole number",
 	}
 	if want := wanted[f.Value.Type()]; want != "" {
-		return Usagef("invalid %s %q; use %s", source, value, want)
+		return Usagef("invalid %s %q; %s", source, value, human.Advice(err, "use "+want))
 	}
 	return Usagef("invalid %s %q: %s", source, value, ErrorText(err))
 }

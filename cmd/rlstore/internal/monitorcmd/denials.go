@@ -13,6 +13,7 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/human"
 )
 
 // NewDenials returns the denials command.
@@ -60,7 +61,8 @@ func parseTime(flag, text string, t *time.Time) (err error) {
 	if text == "" {
 		return nil
 	}
-	if ago, err := time.ParseDuration(cli.DaysToHours(text)); err == nil && ago >= 0 {
+	ago, errDuration := human.Duration(text)
+	if errDuration == nil && ago >= 0 {
 		*t = time.Now().Add(-ago)
 		return nil
 	}
@@ -69,7 +71,8 @@ func parseTime(flag, text string, t *time.Time) (err error) {
 			return nil
 		}
 	}
-	return cli.Usagef("invalid --%s %q; use a duration such as 72h, or a time such as '2026-12-24 14:00'", flag, text)
+	return cli.Usagef("invalid --%s %q; %s", flag, text,
+		human.Advice(errDuration, "use a duration such as 72h, or a time such as '2026-12-24 14:00'"))
 }
 
 func runDenials(ctx context.Context, a *cli.App, c *client.Client, q api.DenialQuery) error {

@@ -1,0 +1,191 @@
+package yamltext
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"regexp"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"unicode/utf16"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// result is the outcome of parsing and checking a document.
+type result struct {
+	errs   []api.FieldError
+	broken bool // the last error is a syntax error
+}
+
+// parsed is a document with its syntax trees. Corrections can turn one document into several.
+type parsed struct {
+	document
+	roots []*yaml.Node
+	err   *api.FieldError // the syntax error after roots, if any
+}
+
+func (p *parsed) check(check Check, trial bool) (r result) {
+	for _, root := range p.roots {
+		r.errs = append(r.errs, check(root, trial)...)
+	}
+	if p.err != nil {
+		r.errs, r.broken = append(r.errs, *p.err), true
+	}
+	return r
+}
+
+func (d document) parse() *parsed {
+	p := &parsed{document: d}
+	if len(d.text) > MaxDocumentBytes {
+		p.err = &api.FieldError{Line: d.line, Message: fmt.Sprintf("the document is %d bytes; the maximum is %d. "+
+			"Split it into documents, with a line of --- between them", len(d.text), MaxDocumentBytes)}
+		p.text = nil // so that nothing looks for other causes in it
+		return p
+	}
+	dec := yaml.NewDecoder(bytes.NewReader(jsonToYAML(d.text)))
+	for {
+		var doc yaml.Node
+		err := dec.Decode(&doc)
+		if errors.Is(err, io.EOF) {
+			return p
+		}
+		if err != nil {
+			line, message := syntaxError(string(d.text), err)
+			p.err = &api.FieldError{Line: d.line - 1 + line, Message: "invalid YAML or JSON: " + message}
+			return p
+		}
+		if len(doc.Content) == 1 && !isEmpty(doc.Content[0]) {
+			moveDown(doc.Content[0], d.line-1)
+			p.roots = append(p.roots, doc.Content[0])
+		}
+	}
+}
+
+// batchBytes is how much text [parseAll] parses ahead: enough to keep several cores busy, while its trees stay small.
+const batchBytes = 128 << 10
+
+// parseAll yields the documents of a text in order. It parses them in parallel, because that takes most of the time.
+func parseAll(text []byte) iter.Seq[*parsed] {
+	return func(yield func(*parsed) bool) {
+		var batch []document
+		size := 0
+		flush := func() bool {
+			results := make([]*parsed, len(batch))
+			workers := min(len(batch), runtime.GOMAXPROCS(0))
+			work := func(first int) {
+				for i := first; i < len(batch); i += workers {
+					results[i] = batch[i].parse()
+				}
+			}
+			var wg sync.WaitGroup
+			for first := 1; first < workers; first++ {
+				wg.Go(func() { work(first) })
+			}
+			work(0)
+			wg.Wait()
+			batch, size = batch[:0], 0
+			return !slices.ContainsFunc(results, func(p *parsed) bool { return !yield(p) })
+		}
+		for doc := range documents(text) {
+			batch = append(batch, doc)
+			if size += len(doc.text); size >= batchBytes && !flush() {
+				return
+			}
+		}
+		flush()
+	}
+}
+
+// moveDown turns lines of a document into lines of its file.
+func moveDown(n *yaml.Node, lines int) {
+	n.Line += lines
+	for _, child := range n.Content {
+		moveDown(child, lines)
+	}
+}
+
+// isEmpty reports whether a document has no content. An explicit null is content.
+func isEmpty(n *yaml.Node) bool {
+	return n.Kind == yaml.ScalarNode && n.Value == "" && n.Style == 0 && n.Anchor == ""
+}
+
+// onlyJSON matches what JSON allows and the YAML library rejects: surrogate pairs, \/, tabs, a line break before a
+// colon, and some characters in strings. It also matches an escaped backslash, which may come before a "u" or "/".
+var onlyJSON = regexp.MustCompile(
+	`\\[\\/]|\\u[dD][89abAB]..\\u[dD][c-fC-F]..|\t|[\x7f-\x84\x86-\x9f\x{feff}\x{fffe}\x{ffff}]|"[ \t]*\n\s*:`)
+
+// jsonToYAML rewrites JSON as YAML with the same values and lines. It returns other text unchanged.
+func jsonToYAML(text []byte) []byte {
+	if body := bytes.TrimSpace(bytes.TrimPrefix(text, []byte("---"))); len(body) == 0 ||
+		body[0] != '{' && body[0] != '[' || !json.Valid(body) {
+		return text
+	}
+	return onlyJSON.ReplaceAllFunc(text, func(match []byte) []byte {
+		var high, low rune
+		switch s := string(match); {
+		case s == `\\`:
+			return match
+		case s == `\/`:
+			return []byte("/")
+		case s == "\t":
+			return []byte(" ")
+		case s[0] == '"':
+			return []byte(`": ` + strings.Repeat("\n ", strings.Count(s, "\n")))
+		case s[0] != '\\':
+			return fmt.Appendf(nil, `\u%04x`, []rune(s)[0])
+		default:
+			_, _ = fmt.Sscanf(s, `\u%4x\u%4x`, &high, &low) // valid JSON has hex digits there
+			return fmt.Appendf(nil, `\U%08x`, utf16.DecodeRune(high, low))
+		}
+	})
+}
+
+var (
+	yamlLine = regexp.MustCompile(`^yaml: (?:line (\d+): )?`)
+	// The library's scanner counts lines from 1, its parser from 0. These errors are the parser's.
+	fromParser = regexp.MustCompile(`^(did not find expected ('-'|key|',' or|node content|<)|` +
+		`found (undefined tag handle|duplicate %|incompatible))`)
+	noToken  = regexp.MustCompile(`^found (a tab )?character that`)
+	noAnchor = regexp.MustCompile(`^unknown anchor '(.*)' referenced`)
+)
+
+// syntaxError splits the library's error into line and message. The line may be where the
+// broken mapping or list begins.
+func syntaxError(text string, err error) (line int, message string) {
+	lines := strings.Split(strings.TrimSuffix(text, "\n"), "\n")
+	message = yamlLine.ReplaceAllString(err.Error(), "")
+	if m := noAnchor.FindStringSubmatch(message); m != nil {
+		before, _, _ := strings.Cut(text, "*"+m[1])
+		line = min(1+strings.Count(before, "\n"), len(lines))
+		return line, fmt.Sprintf("alias *%.80s has no anchor; write out the value", m[1])
+	}
+	line = 1
+	if m := yamlLine.FindStringSubmatch(err.Error()); m != nil && m[1] != "" {
+		line, _ = strconv.Atoi(m[1]) // the pattern allows only digits
+		if fromParser.MatchString(message) {
+			line++
+		}
+	}
+	line = min(line, len(lines)) // if the text ends too early, the library reports the line after it
+	switch {
+	case strings.Contains(message, "a tab character"): // the library reports where the value before it begins
+		for line < len(lines) && !tabIndent.MatchString(lines[line-1]) {
+			line++
+		}
+		return line, useSpaces
+	case noToken.MatchString(message) && strings.Contains(lines[line-1], "\t"):
+		return line, useSpaces
+	case strings.Contains(message, "expected '-' indicator") || strings.Contains(message, "expected key"):
+		message += "; check the indentation of this line and the following lines"
+	}
+	return line, fmt.Sprintf("%.200s", message)
+}

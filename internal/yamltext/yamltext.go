@@ -1,0 +1,44 @@
+// Package yamltext turns a file of YAML or JSON, as editors and other programs save it, into syntax trees. It parses
+// a few documents at a time, so its memory depends on the largest document, not on the file. If a document is broken
+// by something that its author can't see, the error names that instead of its effects.
+package yamltext
+
+import (
+	"go.yaml.in/yaml/v3"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+const (
+	// MaxDocumentBytes bounds one document, as UTF-8. Its tree can take 100 times as much memory.
+	MaxDocumentBytes = 1 << 20
+	// MaxErrors is the number of errors after which [Each] reads no more documents.
+	MaxErrors = 1000
+	// maxExplained is the number of errors after which Each stops looking for their causes, which is slow.
+	maxExplained = 100
+)
+
+// Check returns the errors in one document.
+//
+// To find the cause of an error, [Each] also checks corrected copies of a document, with trial set. The file is
+// invalid in that case, but a trial must not affect later checks, for example of duplicates.
+type Check func(root *yaml.Node, trial bool) []api.FieldError
+
+// Each calls check with each document that is not empty, and returns all errors. It stops at the first document that
+// it can't parse.
+func Each(file []byte, check Check) (errs []api.FieldError) {
+	text, err := toUTF8(file)
+	if err != nil {
+		return []api.FieldError{*err}
+	}
+	for doc := range parseAll(text) {
+		result := doc.check(check, false)
+		if len(result.errs) > 0 && len(errs) < maxExplained {
+			result.errs = doc.explain(result, check)
+		}
+		if errs = append(errs, result.errs...); result.broken || len(errs) >= MaxErrors {
+			break
+		}
+	}
+	return errs
+}
