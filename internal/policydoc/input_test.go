@@ -99,13 +99,15 @@ func follow(line, message string) string {
 		return strings.ReplaceAll(line, "\t", "  ")
 	case strings.HasSuffix(message, "save it as UTF-8"):
 		return strings.ToValidUTF8(line, "ü")
+	case strings.HasSuffix(message, "remove the line"):
+		return ""
 	case m == nil:
 		return line
 	}
 	var column int
 	_, _ = fmt.Sscan(m[1], &column)
 	runes := []rune(line)
-	return string(runes[:column-1]) + strings.TrimPrefix(m[2]+" ", "a space")[:min(1, len(m[2]))] + string(runes[column:])
+	return string(runes[:column-1]) + strings.Replace(m[2], "a space", " ", 1) + string(runes[column:])
 }
 
 func TestInvisibleCausesAreNamedAndTheirAdviceWorks(t *testing.T) {
@@ -132,6 +134,8 @@ func TestInvisibleCausesAreNamedAndTheirAdviceWorks(t *testing.T) {
 		{"name: a", "\ufeffname: a", 5, "byte order mark"},
 		{"---", "\ufeff---", 3, "byte order mark"},
 		{"auto", "auto\x1a", 6, "control character"},
+		{"name: first", "```yaml\nname: first", 1, "Markdown"},
+		{"mode", "// why\nmode", 6, "// comments"},
 		{"# ", "# \xfc", 4, "not valid UTF-8"},
 	} {
 		file := strings.Replace(good, tt.old, tt.new, 1)

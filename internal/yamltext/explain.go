@@ -82,6 +82,12 @@ func (r result) improves(old result) bool {
 
 // correct returns a line as its author sees it, and advice about the first difference, or "" if there is none.
 func correct(line string) (corrected, advice string) {
+	switch content := strings.TrimSpace(line); {
+	case strings.HasPrefix(content, "```"):
+		return "", "this line is a code fence from Markdown; remove the line"
+	case strings.HasPrefix(content, "//"):
+		return "", "neither YAML nor JSON has // comments; remove the line"
+	}
 	if indent := tabIndent.FindString(line); indent != "" {
 		spaces := strings.NewReplacer("-\t", "- ", "\t", "  ").Replace(indent)
 		line, advice = spaces+line[len(indent):], "invalid YAML or JSON: "+useSpaces
