@@ -13,7 +13,7 @@ const day = 24 * time.Hour
 // units has the length of each unit, by all its names in lower case.
 var units = func() map[string]time.Duration {
 	byName := map[string]time.Duration{}
-	for length, names := range map[time.Duration]string{
+	for length, names := range map[time.Duration]string{ // order-free: no two units share a name
 		time.Nanosecond:  "ns nanosecond nanoseconds",
 		time.Microsecond: "us µs μs microsecond microseconds",
 		time.Millisecond: "ms msec msecs millis millisecond milliseconds",
