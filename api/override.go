@@ -5,23 +5,64 @@ import "strings"
 // MaxReason is the maximum length of a reason or an author's name, in bytes.
 const MaxReason = 256
 
-// Override replaces a policy's limits for some keys.
+// MaxOverrideEdit is the maximum number of changes in an [OverrideEdit].
+const MaxOverrideEdit = 10_000
+
+// Override replaces a policy's limits for some keys, or allows or denies all of their takes. It has either a Key or a
+// Network.
 //
 // If Key ends with '*', it is a pattern: it matches all keys that begin with the part before the
-// '*'. Otherwise it matches only that key. At most one override applies to a key: the one for
-// exactly this key, or else the pattern with the longest prefix.
+// '*'. Otherwise it matches only that key. Network matches the keys that are addresses or networks inside it.
+//
+// At most one override applies to a key: the one for exactly this key, or else the smallest network, or else the
+// pattern with the longest prefix.
 type Override struct {
-	Key    string   `json:"key"`
-	Limits []Limit  `json:"limits,omitempty"` // replace all limits of the policy
-	Action string   `json:"action,omitempty"` // instead of Limits: allow or deny
-	Reason string   `json:"reason,omitempty"`
-	TTL    Duration `json:"ttl,omitempty"` // in requests: when to remove the override; 0 means never
+	Key     string   `json:"key"`               // empty if Network is set
+	Network string   `json:"network,omitempty"` // such as 10.0.0.0/8
+	Limits  []Limit  `json:"limits,omitempty"`  // replace all limits of the policy
+	Action  string   `json:"action,omitempty"`  // instead of Limits: allow or deny
+	Reason  string   `json:"reason,omitempty"`
+	TTL     Duration `json:"ttl,omitempty"` // in requests: when to remove the override; 0 means never
 
 	// Set by the server.
 	ExpiresInMS int64  `json:"expires_in_ms,omitempty"` // 0 means never
 	Author      string `json:"author,omitempty"`
 	At          string `json:"at,omitempty"`       // RFC 3339, by the clock of the node that received the request
 	Revision    uint64 `json:"revision,omitempty"` // revision of the policy after the last change of this override
+}
+
+// ID returns what identifies o within its policy.
+func (o Override) ID() OverrideID { return OverrideID{Key: o.Key, Network: o.Network} }
+
+// OverrideID identifies an override within its policy. Exactly one field is set.
+type OverrideID struct {
+	Key     string `json:"key,omitempty"`
+	Network string `json:"network,omitempty"`
+}
+
+// String returns the key or pattern, or a text such as "network 10.0.0.0/8".
+func (id OverrideID) String() string {
+	if id.Network != "" {
+		return "network " + id.Network
+	}
+	return id.Key
+}
+
+// OverrideEdit is the body of PATCH /v1/policies/{name}/overrides. The server makes all of its changes in one
+// revision, or none. An override may appear only once.
+type OverrideEdit struct {
+	Put    []Override   `json:"put,omitempty"`
+	Delete []OverrideID `json:"delete,omitempty"` // those that don't exist are ignored
+	Reason string       `json:"reason,omitempty"` // for the policy's history
+}
+
+// OverrideEditResult is the response to an [OverrideEdit].
+type OverrideEditResult struct {
+	Revision  uint64 `json:"revision"` // of the policy
+	Created   int    `json:"created"`
+	Updated   int    `json:"updated"`
+	Unchanged int    `json:"unchanged"` // puts that changed nothing, and deletions of overrides that didn't exist
+	Deleted   int    `json:"deleted"`
 }
 
 // Values of [Override.Action].
@@ -33,7 +74,8 @@ const (
 // CutPattern reports whether key is a pattern, and returns its prefix.
 func CutPattern(key string) (prefix string, pattern bool) { return strings.CutSuffix(key, "*") }
 
-// OverrideList is one page of the response to GET /v1/policies/{name}/overrides, sorted by key.
+// OverrideList is one page of the response to GET /v1/policies/{name}/overrides. Keys and patterns
+// come first, sorted as text. Networks follow, sorted by address.
 type OverrideList struct {
 	Policy    string     `json:"policy"`
 	Revision  uint64     `json:"revision"` // of the policy
