@@ -658,7 +658,7 @@ paths:
         - {$ref: "#/components/parameters/After"}
       responses:
         "200":
-          description: "One page, sorted by key"
+          description: "One page: keys and patterns, then networks"
           headers:
             ETag: {$ref: "#/components/headers/ETag"}
           content:
@@ -693,6 +693,29 @@ paths:
           content:
             application/json: {schema: {$ref: "#/components/schemas/Override"}}
         default: {$ref: "#/components/responses/Problem"}
+    patch:
+      operationId: override-edit
+      tags: [policies]
+      summary: "Create, replace and delete many overrides in one revision"
+      parameters:
+        - {$ref: "#/components/parameters/Name"}
+        - {$ref: "#/components/parameters/IfMatch"}
+        - {$ref: "#/components/parameters/Author"}
+        - {$ref: "#/components/parameters/Reason"}
+        - {$ref: "#/components/parameters/Forward"}
+        - {$ref: "#/components/parameters/Timeout"}
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/OverrideEdit"}}
+      responses:
+        "200":
+          description: "All changes were made"
+          headers:
+            ETag: {$ref: "#/components/headers/ETag"}
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/OverrideEditResult"}}
+        default: {$ref: "#/components/responses/Problem"}
     delete:
       operationId: override-delete
       tags: [policies]
@@ -700,6 +723,7 @@ paths:
       parameters:
         - {$ref: "#/components/parameters/Name"}
         - {$ref: "#/components/parameters/OverrideKey"}
+        - {$ref: "#/components/parameters/OverrideNetwork"}
         - {$ref: "#/components/parameters/IfMatch"}
         - {$ref: "#/components/parameters/Author"}
         - {$ref: "#/components/parameters/Reason"}
@@ -1041,8 +1065,9 @@ components:
     DenyStatus: {name: deny_status, in: query, description: Status for denied takes; 200 by default, schema: {enum: ["429", "403"]}}
     Consistency: {name: consistency, in: query, description: "with stale, the node may answer from its own replica; age_ms says how long ago it last heard from the leader", schema: {enum: [linearizable, stale]}}
     Limit: {name: limit, in: query, description: Maximum number of overrides in the response, schema: {type: integer, minimum: 1, maximum: 1000, default: 1000}}
-    After: {name: after, in: query, description: Start with the first key after this one, schema: {type: string}}
-    OverrideKey: {name: key, in: query, required: true, description: The override's key or pattern, schema: {type: string}}
+    After: {name: after, in: query, description: The value of after in the previous page, schema: {type: string}}
+    OverrideKey: {name: key, in: query, description: The override's key or pattern, schema: {type: string}}
+    OverrideNetwork: {name: network, in: query, description: "The override's network, instead of key", schema: {type: string}}
     Reason: {name: reason, in: query, description: "Why you are making the change, for the history and the audit log", schema: {type: string, maxLength: 256}}
     Verbose: {name: verbose, in: query, description: List all checks, schema: {type: string}}
     Author: {name: X-Rlstore-Author, in: header, description: "Who is making the change, for the history and the audit log", schema: {type: string, maxLength: 256}}
@@ -1575,13 +1600,19 @@ components:
         total: {type: integer, description: "with limit: how many policies match, on all pages; left out if none does"}
         after: {type: string, description: "with limit: the parameter after for the next page; left out on the last page"}
     OverrideDocument:
-      description: "An override to store"
+      description: "An override to store. It has key or network, and limits or action"
       type: object
       additionalProperties: false
-      required: [key, limits]
       properties:
-        key: {type: string, description: "a key, or a pattern that ends with *", minLength: 1, maxLength: 512}
-        limits: {type: array, items: {$ref: "#/components/schemas/Limit"}, minItems: 1, maxItems: 16}
+        key: {type: string, description: "a key, or a pattern that ends with *", maxLength: 512}
+        network: {type: string, description: "an address, or a network such as 10.0.0.0/8"}
+        limits:
+          description: "a limit with rate 0 is the same as action deny"
+          type: array
+          items: {anyOf: [{$ref: "#/components/schemas/Limit"}, {type: object, required: [rate], properties: {rate: {const: 0}}}]}
+          minItems: 1
+          maxItems: 16
+        action: {enum: [allow, deny]}
         reason: {type: string, maxLength: 256}
         ttl: {$ref: "#/components/schemas/Duration"}
         author: {type: string, description: "ignored"}
@@ -1591,17 +1622,45 @@ components:
       description: "A stored override, which replaces the policy's limits for some keys"
       type: object
       additionalProperties: false
-      required: [key, limits, revision]
+      required: [key, revision]
       properties:
-        key: {type: string, description: "a key, or a pattern that ends with *", minLength: 1, maxLength: 512}
+        key: {type: string, description: "a key, or a pattern that ends with *; empty if network is set", maxLength: 512}
+        network: {type: string, description: "matches the keys that are addresses or networks inside it"}
+        action: {enum: [allow, deny], description: "instead of limits"}
         limits: {type: array, items: {$ref: "#/components/schemas/Limit"}, minItems: 1, maxItems: 16}
         reason: {type: string, maxLength: 256}
         expires_in_ms: {type: integer, minimum: 0, description: "omitted if the override never expires"}
         author: {type: string}
         at: {type: string, description: "time of the change"}
         revision: {type: integer, minimum: 0, description: "revision of the policy after the change"}
+    OverrideID:
+      description: "Identifies an override by its key or its network"
+      type: object
+      additionalProperties: false
+      properties:
+        key: {type: string}
+        network: {type: string}
+    OverrideEdit:
+      description: "Up to 10,000 changes, each to a different override"
+      type: object
+      additionalProperties: false
+      properties:
+        put: {type: array, items: {$ref: "#/components/schemas/OverrideDocument"}}
+        delete: {type: array, items: {$ref: "#/components/schemas/OverrideID"}}
+        reason: {type: string, maxLength: 256, description: "for the policy's history"}
+    OverrideEditResult:
+      description: "What an edit of many overrides changed"
+      type: object
+      additionalProperties: false
+      required: [revision, created, updated, unchanged, deleted]
+      properties:
+        revision: {type: integer, minimum: 0, description: "revision of the policy"}
+        created: {type: integer, minimum: 0}
+        updated: {type: integer, minimum: 0}
+        unchanged: {type: integer, minimum: 0, description: "puts that changed nothing, and deletions of missing overrides"}
+        deleted: {type: integer, minimum: 0}
     OverrideList:
-      description: "One page of overrides, sorted by key"
+      description: "One page of overrides: keys and patterns sorted as text, then networks sorted by address"
       type: object
       additionalProperties: false
       required: [policy, revision, overrides, total]
@@ -1618,7 +1677,7 @@ components:
       required: [revision, change, time_ns]
       properties:
         revision: {type: integer, minimum: 0}
-        change: {enum: [created, edited, reverted, restored, override-set, override-removed, overrides-expired]}
+        change: {enum: [created, edited, reverted, restored, override-set, override-removed, overrides-edited, overrides-expired]}
         time_ns: {type: integer, minimum: 0, description: "the catalog's cluster time in nanoseconds"}
         at: {type: string}
         author: {type: string}
@@ -1626,6 +1685,9 @@ components:
         document: {$ref: "#/components/schemas/Policy"}
         reverted_to: {type: integer, minimum: 0}
         override: {type: string}
+        network: {type: string, description: "instead of override, if it is for a network"}
+        set: {type: integer, minimum: 0, description: "for overrides-edited"}
+        removed: {type: integer, minimum: 0, description: "for overrides-edited"}
         expired: {type: integer, minimum: 0}
     Snapshot:
       description: "A snapshot of a cluster"
@@ -1966,6 +2028,7 @@ components:
         policy: {type: string, description: "for policy"}
         change: {type: string, description: "for policy: deleted, or a change as in the PolicyRevision schema; for member: joined or removed; for drain: begun or ended; for enforcement: the new value"}
         override: {type: string, description: "for policy: key or pattern of the changed override"}
+        network: {type: string, description: "for policy: network of the changed override"}
         revision: {type: integer, minimum: 0, description: "for policy and enforcement"}
         key: {type: string, description: "for warning"}
         limit_name: {type: string, description: "for warning"}

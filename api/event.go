@@ -38,6 +38,7 @@ type Event struct {
 	Change string `json:"change,omitempty"`
 
 	Override string `json:"override,omitempty"` // policy: key or pattern of the changed override
+	Network  string `json:"network,omitempty"`  // policy: instead of Override, its network
 	Revision uint64 `json:"revision,omitempty"` // policy, enforcement
 
 	// For a warning. Key is empty if the limit belongs to a pool.

@@ -8,6 +8,7 @@ const (
 	PolicyRestored   = "restored" // from a snapshot
 	OverrideSet      = "override-set"
 	OverrideRemoved  = "override-removed"
+	OverridesEdited  = "overrides-edited" // several at once
 	OverridesExpired = "overrides-expired"
 )
 
@@ -23,6 +24,9 @@ type PolicyRevision struct {
 	Document   *Policy `json:"document,omitempty"`    // as stored; nil if only overrides changed
 	RevertedTo uint64  `json:"reverted_to,omitempty"` // revision that was restored
 	Override   string  `json:"override,omitempty"`    // key or pattern of the changed override
+	Network    string  `json:"network,omitempty"`     // instead of Override: its network
+	Set        int     `json:"set,omitempty"`         // number of overrides that an edit of several created or replaced
+	Removed    int     `json:"removed,omitempty"`     // number of overrides that it removed
 	Expired    int     `json:"expired,omitempty"`     // number of overrides that expired
 }
 

@@ -8,6 +8,7 @@ import (
 	"math"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -117,8 +118,8 @@ func policyRequest(method, name, subpath string, opts ...PolicyOption) *jsonRequ
 	return req
 }
 
-// Overrides returns all overrides of a policy, sorted by key. It reads them page by page, so it
-// may miss changes that are made in the meantime.
+// Overrides returns all overrides of a policy: keys and patterns first, then networks. It reads them page by page, so
+// it may miss changes that are made in the meantime.
 func (c *Client) Overrides(ctx context.Context, policy string) ([]api.Override, error) {
 	all := []api.Override{}
 	for req := policyRequest(http.MethodGet, policy, "/overrides"); ; {
@@ -134,21 +135,44 @@ func (c *Client) Overrides(ctx context.Context, policy string) ([]api.Override, 
 	}
 }
 
-// PutOverride creates or replaces an override, which gives the keys that match o.Key their own
-// limits. [IfMatch] compares the policy's revision. [Reason] replaces o.Reason.
+// PutOverride creates or replaces an override, which gives the keys that match o.Key or o.Network their own
+// limits, or allows or denies all of their takes. [IfMatch] compares the policy's revision. [Reason] replaces o.Reason.
 //
 // Without o.TTL, an override from [Client.Overrides] keeps its remaining time. To make it permanent, set
 // o.ExpiresInMS to 0.
 func (c *Client) PutOverride(ctx context.Context, policy string, o api.Override,
 	opts ...PolicyOption) (api.Override, error) {
 	req := policyRequest(http.MethodPut, policy, "/overrides", opts...)
+	o.Reason = cmp.Or(req.Query.Get("reason"), o.Reason)
+	req.Query.Del("reason")
+	req.JSON = withRemainingTTL(o)
+	return sendAndDecode[api.Override](ctx, c, req)
+}
+
+// withRemainingTTL turns an override from a response into one for a request.
+func withRemainingTTL(o api.Override) api.Override {
 	if o.TTL == 0 && o.ExpiresInMS > 0 {
 		o.TTL = api.Duration(max(time.Duration(o.ExpiresInMS)*time.Millisecond, time.Second)) // the shortest valid TTL
 	}
-	o.ExpiresInMS, o.Reason = 0, cmp.Or(req.Query.Get("reason"), o.Reason)
+	o.ExpiresInMS = 0
+	return o
+}
+
+// EditOverrides makes up to [api.MaxOverrideEdit] changes to a policy's overrides in one revision, or none of them.
+// It treats each of edit.Put as [Client.PutOverride] does. [Reason] replaces edit.Reason, not the overrides' reasons.
+//
+// If a reply is lost, the client sends the edit again, and the result may count its changes as unchanged. A cluster
+// that uses a format below 3 answers with an [api.Conflict] problem.
+func (c *Client) EditOverrides(ctx context.Context, policy string, edit api.OverrideEdit,
+	opts ...PolicyOption) (api.OverrideEditResult, error) {
+	req := policyRequest(http.MethodPatch, policy, "/overrides", opts...)
+	edit.Put, edit.Reason = slices.Clone(edit.Put), cmp.Or(req.Query.Get("reason"), edit.Reason)
+	for i, o := range edit.Put {
+		edit.Put[i] = withRemainingTTL(o)
+	}
 	req.Query.Del("reason")
-	req.JSON = o
-	return sendAndDecode[api.Override](ctx, c, req)
+	req.JSON = edit
+	return sendAndDecode[api.OverrideEditResult](ctx, c, req)
 }
 
 // DeleteOverride deletes the override with exactly this key or pattern. If there is none, it
@@ -156,6 +180,13 @@ func (c *Client) PutOverride(ctx context.Context, policy string, o api.Override,
 func (c *Client) DeleteOverride(ctx context.Context, policy, key string, opts ...PolicyOption) error {
 	req := policyRequest(http.MethodDelete, policy, "/overrides", opts...)
 	req.Query.Set("key", key)
+	return c.sendWithRetries(ctx, req)
+}
+
+// DeleteNetworkOverride is like [Client.DeleteOverride], for the override with exactly this network.
+func (c *Client) DeleteNetworkOverride(ctx context.Context, policy, network string, opts ...PolicyOption) error {
+	req := policyRequest(http.MethodDelete, policy, "/overrides", opts...)
+	req.Query.Set("network", network)
 	return c.sendWithRetries(ctx, req)
 }
 

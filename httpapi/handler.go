@@ -80,7 +80,9 @@ func (h *Handler) notFound(_ http.ResponseWriter, r *request) error {
 
 func (h *Handler) methodNotAllowed(w http.ResponseWriter, r *request) error {
 	var allowed []string
-	for _, m := range []string{http.MethodGet, http.MethodHead, http.MethodPost, http.MethodPut, http.MethodDelete} {
+	for _, m := range []string{
+		http.MethodGet, http.MethodHead, http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete,
+	} {
 		var match mux.RouteMatch
 		if h.router.Match(&http.Request{Method: m, URL: r.URL}, &match) && match.MatchErr == nil {
 			allowed = append(allowed, m)

@@ -92,25 +92,6 @@ func (h *Handler) getRevisions(w http.ResponseWriter, r *request) error {
 // maxPage is the maximum number of policies or overrides in a page.
 const maxPage = 1000
 
-func (h *Handler) listOverrides(w http.ResponseWriter, r *request) error {
-	p, err := h.policyInURL(r)
-	if err != nil {
-		return err
-	}
-	after, limit := r.query.Get("after"), r.query.count("limit", maxPage, maxPage)
-	if r.query.err != nil {
-		return r.query.err
-	}
-	list := api.OverrideList{Policy: p.Doc.Name, Revision: p.Doc.Revision}
-	list.Overrides, list.Total = p.OverridePage(after, limit+1, h.Catalog.CatalogTime())
-	if len(list.Overrides) > limit {
-		list.Overrides = list.Overrides[:limit]
-		list.After = list.Overrides[limit-1].Key
-	}
-	setETag(w, p.Doc.Revision)
-	return respondOK(w, list)
-}
-
 // policyName returns the policy name in the URL, or "" if the route has none. It fails if the caller isn't allowed
 // to use the policy.
 func policyName(r *request) (string, error) {

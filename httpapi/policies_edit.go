@@ -138,30 +138,3 @@ func (h *Handler) deletePolicy(w http.ResponseWriter, r *request, e editRequest)
 	what := audit.Change{Policy: e.policy, Reason: e.note.Reason}
 	return h.applyEdit(w, r, what, catalogfsm.Command{DeletePolicy: &del})
 }
-
-func (h *Handler) putOverride(w http.ResponseWriter, r *request, e editRequest) error {
-	body, err := readDocument(r)
-	if err != nil {
-		return err
-	}
-	o, errs := policydoc.ParseOverride(body)
-	if len(errs) > 0 {
-		return policydoc.Problem(errs)
-	}
-	put := catalogfsm.PutOverride{Policy: e.policy, Override: o, Condition: e.condition, Note: e.note}
-	what := audit.Change{Policy: e.policy, Override: o.Key, Reason: o.Reason}
-	return h.applyEdit(w, r, what, catalogfsm.Command{PutOverride: &put})
-}
-
-func (h *Handler) deleteOverride(w http.ResponseWriter, r *request, e editRequest) error {
-	key := r.query.Get("key")
-	if key == "" {
-		return api.NewProblem(api.InvalidRequest, "key is required: the override to delete, as in ?key=vip:*")
-	}
-	if err := api.CheckKey(key); err != nil {
-		return err
-	}
-	del := catalogfsm.DeleteOverride{Policy: e.policy, Key: key, Condition: e.condition, Note: e.note}
-	what := audit.Change{Policy: e.policy, Override: key, Reason: e.note.Reason}
-	return h.applyEdit(w, r, what, catalogfsm.Command{DeleteOverride: &del})
-}

@@ -102,7 +102,7 @@ func TestInvalidOverridesAndRevertsChangeNothing(t *testing.T) {
 		{"PUT", "api/overrides", `{"key":"a*b",` + limits + `}`, api.InvalidPolicy, "* is only allowed at the end"},
 		{"PUT", "api/overrides", `{"key":"k"}`, api.InvalidPolicy, "limits"},
 		{"PUT", "api/overrides", `{"key":"k","limits":[]}`, api.InvalidPolicy, "empty"},
-		{"PUT", "api/overrides", `{"key":"k","limits":[{"rate":0,"per":"1s"}]}`, api.InvalidPolicy, "limits[0].rate"},
+		{"PUT", "api/overrides", `{"key":"k","limits":[{"rate":-1,"per":"1s"}]}`, api.InvalidPolicy, "limits[0].rate"},
 		{"PUT", "api/overrides", `{"key":"k","ttl":"10ms",` + limits + `}`, api.InvalidPolicy, "ttl"},
 		{"PUT", "api/overrides", `{"key":"k","ttl":10,` + limits + `}`, api.InvalidPolicy, "unit"},
 		{"PUT", "api/overrides", `{"key":"k","reason":"` + strings.Repeat("r", 257) + `",` + limits + `}`,

@@ -66,7 +66,9 @@ var boundedRoutes = []Route{
 	// These come before the policy routes below, whose pattern would also match these paths.
 	route("override-list", "GET /v1/policies/{name}/overrides?after&limit", read, namespaced, (*Handler).listOverrides),
 	route("override-put", "PUT /v1/policies/{name}/overrides", write, namespaced, serveEdit((*Handler).putOverride)),
-	route("override-delete", "DELETE /v1/policies/{name}/overrides?key&reason", write, namespaced,
+	route("override-edit", "PATCH /v1/policies/{name}/overrides?reason", write, namespaced,
+		serveEdit((*Handler).editOverrides)),
+	route("override-delete", "DELETE /v1/policies/{name}/overrides?key&network&reason", write, namespaced,
 		serveEdit((*Handler).deleteOverride)),
 	route("policy-revisions", "GET /v1/policies/{name}/revisions", read, namespaced, (*Handler).getRevisions),
 	route("policy-revert", "POST /v1/policies/{name}/revert?reason", write, namespaced,

@@ -27,6 +27,7 @@ type Command struct {
 	RemoveMember    *RemoveMember    `json:"remove_member,omitempty"`
 	PutOverride     *PutOverride     `json:"put_override,omitempty"`
 	DeleteOverride  *DeleteOverride  `json:"delete_override,omitempty"`
+	EditOverrides   *EditOverrides   `json:"edit_overrides,omitempty"`
 	Expire          *Expire          `json:"expire,omitempty"`
 	SetEnforcement  *SetEnforcement  `json:"set_enforcement,omitempty"`
 	PutToken        *PutToken        `json:"put_token,omitempty"`
@@ -68,6 +69,10 @@ func (c *Command) CheckFormat(active uint8) *api.Problem {
 		p = c.PutPolicy.Policy
 	case c.PutOverride != nil:
 		return policy.CheckOverrideFormat(&c.PutOverride.Override, active)
+	case c.DeleteOverride != nil:
+		return policy.CheckOverrideFormat(&api.Override{Network: c.DeleteOverride.Network}, active)
+	case c.EditOverrides != nil:
+		return policy.CheckOverrideEditFormat(active)
 	case c.FinishRestore != nil && c.FinishRestore.Tokens != nil:
 		return CheckTokenBackups(active)
 	}
@@ -177,6 +182,8 @@ func (c *Command) policyName() string {
 		return c.PutOverride.Policy
 	case c.DeleteOverride != nil:
 		return c.DeleteOverride.Policy
+	case c.EditOverrides != nil:
+		return c.EditOverrides.Policy
 	}
 	return ""
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
@@ -13,30 +14,49 @@ import (
 // Entries contain types of package api, so a new field or a stricter check there can change the format by
 // accident. During an upgrade, replicas of the other version would then stop.
 //
-// format1.log has one entry's command per line, and format1.snap is the snapshot after the last one. Never edit them.
-func TestFormat1NeverChanges(t *testing.T) {
-	log := testutil.ReadFile(t, "testdata/format1.log")
+// Each log has one entry's command per line, and its .snap file is the snapshot after the last one. Never edit them.
+func TestFormatsNeverChange(t *testing.T) {
+	logs := replayRecorded(t, "testdata/format1") + replayRecorded(t, "testdata/format3")
+	for field := range reflect.TypeFor[Command]().Fields() {
+		if name, _, _ := strings.Cut(field.Tag.Get("json"), ","); !strings.Contains(logs, `"`+name+`":{`) {
+			t.Errorf("no recorded entry has %s; a new command needs a new format", name)
+		}
+	}
+}
+
+func TestNetworksAndBulkEditsNeedFormat3(t *testing.T) {
+	limits := testPolicy(t, "p", 1).Limits
+	for _, cmd := range []Command{
+		{PutOverride: &PutOverride{Override: api.Override{Network: "10.0.0.0/8", Limits: limits}}},
+		{PutOverride: &PutOverride{Override: api.Override{Key: "k", Action: api.ActionDeny}}},
+		{DeleteOverride: &DeleteOverride{Network: "10.0.0.0/8"}},
+		{EditOverrides: &EditOverrides{}},
+	} {
+		if cmd.CheckFormat(2) == nil || cmd.CheckFormat(3) != nil {
+			t.Errorf("%s doesn't need exactly format 3", encode(t, 0, cmd)[header.Size:])
+		}
+	}
+}
+
+// replayRecorded checks a recorded log against its snapshot, and returns the log.
+func replayRecorded(t *testing.T, path string) string {
+	log := testutil.ReadFile(t, path+".log")
 	m := New()
 	for i, line := range strings.Split(strings.TrimSpace(log), "\n") {
 		entry := rawEntry(1, entryKind, line)
 		_, cmd, err := decode(entry)
 		testutil.Must(t, err)
 		if written := encode(t, 0, cmd)[header.Size:]; string(written) != line {
-			t.Errorf("line %d is now written as\n%s", i+1, written)
+			t.Errorf("%s: line %d is now written as\n%s", path, i+1, written)
 		}
 		if res, err := m.Apply(uint64(i+1), entry); err != nil || res.Err != nil {
-			t.Fatalf("line %d now fails: %v, %+v", i+1, err, res)
+			t.Fatalf("%s: line %d now fails: %v, %+v", path, i+1, err, res)
 		}
 	}
-	recorded := []byte(testutil.ReadFile(t, "testdata/format1.snap"))
+	recorded := []byte(testutil.ReadFile(t, path+".snap"))
 	if got := takeSnapshot(t, m); !bytes.Equal(got, recorded) {
 		t.Errorf("the snapshot is now\n%q\nbut was recorded as\n%q", got, recorded)
 	}
 	restart(t, m)
-
-	for field := range reflect.TypeFor[Command]().Fields() {
-		if name, _, _ := strings.Cut(field.Tag.Get("json"), ","); !strings.Contains(log, `"`+name+`":{`) {
-			t.Errorf("no recorded entry has %s; a new command needs a new format", name)
-		}
-	}
+	return log
 }

@@ -67,6 +67,8 @@ type Result struct {
 	Override       *api.Override `json:"override,omitempty"`        // as stored, after a put
 	PolicyRevision uint64        `json:"policy_revision,omitempty"` // current revision of the policy
 
+	Edit *api.OverrideEditResult `json:"edit,omitempty"` // after a successful [EditOverrides]
+
 	Token *api.Token `json:"token,omitempty"` // as stored, after a successful put
 }
 

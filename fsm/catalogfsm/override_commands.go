@@ -1,13 +1,15 @@
 package catalogfsm
 
 import (
+	"cmp"
+	"fmt"
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
 )
 
-// PutOverride adds an override to a policy, or replaces the one with the same key.
+// PutOverride adds an override to a policy, or replaces the one with the same key or network.
 type PutOverride struct {
 	Policy   string       `json:"name"`
 	Override api.Override `json:"override"` // normalized, without the fields that the server sets
@@ -18,57 +20,127 @@ type PutOverride struct {
 func (cmd *PutOverride) check() error { return policy.CheckOverrideSupported(&cmd.Override) }
 
 func (cmd *PutOverride) apply(v *View, now uint64) *Result {
-	o := &override{doc: cmd.Override}
-	old, problem := v.existingPolicy(cmd.Policy, cmd.Condition)
-	if problem != nil {
-		return &Result{Err: problem}
+	edit := EditOverrides{Policy: cmd.Policy, Put: []api.Override{cmd.Override}, Condition: cmd.Condition}
+	edit.Note = Note{Author: cmd.Author, At: cmd.At, Reason: cmd.Override.Reason}
+	res := edit.apply(v, now)
+	if res.Err != nil {
+		return res
 	}
-	existing := old.overrides.get(o.doc.Key)
-	switch {
-	case existing != nil && o.doc.TTL == 0 && existing.expires == 0 &&
-		o.doc.Reason == existing.doc.Reason && o.doc.Action == existing.doc.Action &&
-		slices.Equal(o.doc.Limits, existing.doc.Limits):
-		stored := existing.toAPI(now)
-		return &Result{Override: &stored, PolicyRevision: old.Doc.Revision, Unchanged: true}
-	case existing == nil && v.overrideCount >= maxOverrides:
-		return rejected(api.InvalidRequest,
-			"the catalog already has the maximum of %d overrides; remove one first", maxOverrides)
-	case !old.overrides.hasRoom(o.doc.Key):
-		return rejected(api.InvalidRequest,
-			"policy %s already has the maximum of %d different prefix lengths; "+
-				"use a pattern of the same length as an existing one",
-			cmd.Policy, maxPrefixes)
+	stored := v.Policies[cmd.Policy].overrides.get(cmd.Override.ID()).toAPI(now)
+	return &Result{
+		Override: &stored, Created: res.Edit.Created > 0, Unchanged: res.Unchanged, PolicyRevision: res.Edit.Revision,
 	}
-	o.doc.Author, o.doc.At, o.doc.Revision = cmd.Author, cmd.At, v.Revision
-	o.expires = expiresAt(now, o.doc.TTL)
-	v.storePolicy(old.Doc, old.overrides.with(o), old.history.with(&api.PolicyRevision{
-		Revision: v.Revision, Change: api.OverrideSet, TimeNS: now, Override: o.doc.Key,
-		At: cmd.At, Author: cmd.Author, Reason: o.doc.Reason,
-	}))
-	stored := o.toAPI(now)
-	return &Result{Override: &stored, Created: existing == nil, PolicyRevision: v.Revision}
 }
 
 // DeleteOverride removes an override from a policy.
 type DeleteOverride struct {
-	Policy string `json:"name"`
-	Key    string `json:"key"`
+	Policy  string `json:"name"`
+	Key     string `json:"key"`
+	Network string `json:"network,omitempty"` // instead of Key; needs format 3
 	Condition
 	Note
 }
 
 func (cmd *DeleteOverride) apply(v *View, now uint64) *Result {
+	id := api.OverrideID{Key: cmd.Key, Network: cmd.Network}
+	edit := EditOverrides{Policy: cmd.Policy, Delete: []api.OverrideID{id}, Condition: cmd.Condition, Note: cmd.Note}
+	res := edit.apply(v, now)
+	switch {
+	case res.Err != nil:
+		return res
+	case !res.Unchanged:
+		return &Result{PolicyRevision: res.Edit.Revision}
+	case id.Network != "":
+		return rejected(api.NotFound, "policy %q has no override for the %s", cmd.Policy, id)
+	case v.Policies[cmd.Policy].overrides.get(api.OverrideID{Network: cmd.Key}) != nil:
+		return rejected(api.NotFound, "policy %q has an override for the network %s, but none for that key; "+
+			"use --network or ?network=", cmd.Policy, cmd.Key)
+	}
+	return rejected(api.NotFound, "policy %q has no override for %.140q", cmd.Policy, cmd.Key)
+}
+
+// EditOverrides changes many overrides of a policy in one revision, or none of them. It needs format 3.
+type EditOverrides struct {
+	Policy string           `json:"name"`
+	Put    []api.Override   `json:"put,omitempty"`    // as in [PutOverride]
+	Delete []api.OverrideID `json:"delete,omitempty"` // those that don't exist are ignored
+	Condition
+	Note
+}
+
+func (cmd *EditOverrides) check() error {
+	ids := slices.Clone(cmd.Delete)
+	for i := range cmd.Put {
+		if err := policy.CheckOverrideSupported(&cmd.Put[i]); err != nil {
+			return fmt.Errorf("put[%d]: %w", i, err)
+		}
+		ids = append(ids, cmd.Put[i].ID())
+	}
+	seen := make(map[api.OverrideID]bool, len(ids))
+	for _, id := range ids {
+		if seen[id] {
+			return api.NewProblem(api.InvalidRequest, "the request changes %.140q twice; keep one of the changes", id)
+		}
+		seen[id] = true
+	}
+	return nil
+}
+
+func (cmd *EditOverrides) apply(v *View, now uint64) *Result {
 	old, problem := v.existingPolicy(cmd.Policy, cmd.Condition)
 	if problem != nil {
 		return &Result{Err: problem}
 	}
-	o := old.overrides.get(cmd.Key)
-	if o == nil {
-		return rejected(api.NotFound, "policy %q has no override for %.140q", cmd.Policy, cmd.Key)
+	counts := &api.OverrideEditResult{Revision: old.Doc.Revision}
+	var set, removed []*override
+	for _, id := range cmd.Delete {
+		if o := old.overrides.get(id); o != nil {
+			removed = append(removed, o)
+		}
 	}
-	v.storePolicy(old.Doc, old.overrides.without(o), old.history.with(&api.PolicyRevision{
-		Revision: v.Revision, Change: api.OverrideRemoved, TimeNS: now, Override: cmd.Key,
-		At: cmd.At, Author: cmd.Author, Reason: cmd.Reason,
-	}))
-	return &Result{PolicyRevision: v.Revision}
+	for _, doc := range cmd.Put {
+		switch existing := old.overrides.get(doc.ID()); {
+		case existing == nil:
+			counts.Created++
+		case existing.isUnchangedBy(&doc):
+			continue
+		default:
+			counts.Updated++
+		}
+		doc.Author, doc.At, doc.Revision = cmd.Author, cmd.At, v.Revision
+		set = append(set, newOverride(doc, expiresAt(now, doc.TTL)))
+	}
+	counts.Deleted, counts.Unchanged = len(removed), len(cmd.Put)+len(cmd.Delete)-len(set)-len(removed)
+	if len(set)+len(removed) == 0 {
+		return &Result{Edit: counts, Unchanged: true}
+	}
+	if added := counts.Created - counts.Deleted; added > 0 && v.overrideCount+added > maxOverrides {
+		return rejected(api.InvalidRequest, "the catalog would have more than the maximum of %d overrides; "+
+			"remove %d first", maxOverrides, v.overrideCount+added-maxOverrides)
+	}
+	next := old.overrides.without(removed...).with(set...)
+	if len(next.prefixLengths) > max(maxPrefixes, len(old.overrides.prefixLengths)) {
+		return rejected(api.InvalidRequest,
+			"policy %s already has the maximum of %d different prefix lengths; "+
+				"use a pattern of the same length as an existing one",
+			cmd.Policy, maxPrefixes)
+	}
+	v.storePolicy(old.Doc, next, old.history.with(cmd.historyEntry(v.Revision, now, set, removed)))
+	counts.Revision = v.Revision
+	return &Result{Edit: counts}
+}
+
+// historyEntry names the override if only one has changed, and otherwise counts them.
+func (cmd *EditOverrides) historyEntry(revision, now uint64, set, removed []*override) *api.PolicyRevision {
+	r := &api.PolicyRevision{Revision: revision, TimeNS: now, At: cmd.At, Author: cmd.Author, Reason: cmd.Reason}
+	switch {
+	case len(set)+len(removed) > 1:
+		r.Change, r.Set, r.Removed = api.OverridesEdited, len(set), len(removed)
+	case len(set) == 1:
+		r.Change, r.Override, r.Network = api.OverrideSet, set[0].doc.Key, set[0].doc.Network
+		r.Reason = cmp.Or(r.Reason, set[0].doc.Reason)
+	default:
+		r.Change, r.Override, r.Network = api.OverrideRemoved, removed[0].doc.Key, removed[0].doc.Network
+	}
+	return r
 }

@@ -2,11 +2,15 @@ package catalogfsm
 
 import (
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
 
+	"github.com/gaissmai/bart"
+
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
 )
 
 const (
@@ -17,32 +21,78 @@ const (
 	// take needs a lookup for each length.
 	maxPrefixes = 64
 
-	// A policy has overridePartitions partitions for its keys, and the same number for its patterns. An edit
-	// copies only one of them.
+	// A policy has overridePartitions partitions for each kind of override. An edit copies only those that it
+	// changes.
 	overridePartitions = 256
 )
+
+// overrideKind is the way in which an override matches keys.
+type overrideKind int
+
+const (
+	exactKey overrideKind = iota
+	keyPattern
+	keyNetwork
+	overrideKinds
+)
+
+// kindOf returns the kind of an override, and its text in [overridePartition.byText].
+func kindOf(id api.OverrideID) (overrideKind, string) {
+	if id.Network != "" {
+		return keyNetwork, id.Network
+	}
+	if prefix, pattern := api.CutPattern(id.Key); pattern {
+		return keyPattern, prefix
+	}
+	return exactKey, id.Key
+}
 
 // override is one override of a policy. It is immutable.
 type override struct {
 	doc     api.Override // as written: with TTL, without ExpiresInMS
 	expires uint64       // cluster time, nanoseconds; 0 is never
+	network netip.Prefix // doc.Network, or the zero value
+}
+
+// newOverride returns an override for a document that has passed [policy.CheckOverrideSupported].
+func newOverride(doc api.Override, expires uint64) *override {
+	o := &override{doc: doc, expires: expires}
+	if doc.Network != "" {
+		o.network, _ = netip.ParsePrefix(doc.Network)
+	}
+	return o
+}
+
+// isUnchangedBy reports whether a put of doc would leave o as it is.
+func (o *override) isUnchangedBy(doc *api.Override) bool {
+	return doc.TTL == 0 && o.expires == 0 && doc.Reason == o.doc.Reason && doc.Action == o.doc.Action &&
+		slices.Equal(doc.Limits, o.doc.Limits)
+}
+
+// compareOverrides sorts keys and patterns as text, and then networks by address.
+func compareOverrides(a, b *override) int {
+	if a.doc.Network == "" && b.doc.Network == "" {
+		return strings.Compare(a.doc.Key, b.doc.Key)
+	}
+	return a.network.Compare(b.network) // the zero value comes first
 }
 
 // overrideTable holds the overrides of one policy. It is immutable: an edit returns a new table that shares
 // the unchanged partitions.
 type overrideTable struct {
 	count         int
-	partitions    [2 * overridePartitions]overridePartition // see partitionOf
-	prefixLengths []prefixLength                            // of the patterns, the longest first
-	nextExpiry    uint64                                    // when the first override expires; 0 if none does
+	partitions    [overrideKinds * overridePartitions]overridePartition // see partitionOf
+	prefixLengths []prefixLength                                        // of the patterns, the longest first
+	networks      *bart.Table[*override]                                // an index of the networks in partitions; nil if there are none
+	nextExpiry    uint64                                                // when the first override expires; 0 if none does
 
 	sortOnce sync.Once
-	sorted   []*override // by key, once sort has run
+	sorted   []*override // see list
 }
 
 // overridePartition is one partition of an overrideTable.
 type overridePartition struct {
-	byText     map[string]*override // by key, or by pattern without the '*'
+	byText     map[string]*override // by key, by network, or by pattern without the '*'
 	nextExpiry uint64               // as in overrideTable
 }
 
@@ -51,18 +101,17 @@ type prefixLength struct{ bytes, patterns int }
 
 var noOverrides = new(overrideTable)
 
-// partitionOf returns the partition of a key, or of a pattern's prefix.
-func (t *overrideTable) partitionOf(text string, pattern bool) *overridePartition {
-	i := api.Hash(text) % overridePartitions
-	if pattern {
-		i += overridePartitions
-	}
-	return &t.partitions[i]
+// partitionOf returns the partition for the results of [kindOf].
+func (t *overrideTable) partitionOf(kind overrideKind, text string) *overridePartition {
+	return &t.partitions[int(kind)*overridePartitions+int(api.Hash(text)%overridePartitions)]
 }
 
 // match returns the override that applies to key, or nil.
 func (t *overrideTable) match(key string) *override {
-	if o := t.partitionOf(key, false).byText[key]; o != nil {
+	if o := t.partitionOf(exactKey, key).byText[key]; o != nil {
+		return o
+	}
+	if o := t.matchNetwork(key); o != nil {
 		return o
 	}
 	for _, l := range t.prefixLengths {
@@ -70,37 +119,73 @@ func (t *overrideTable) match(key string) *override {
 			continue
 		}
 		prefix := key[:l.bytes]
-		if o := t.partitionOf(prefix, true).byText[prefix]; o != nil {
+		if o := t.partitionOf(keyPattern, prefix).byText[prefix]; o != nil {
 			return o
 		}
 	}
 	return nil
 }
 
-// get returns the override with exactly this key or pattern, or nil.
-func (t *overrideTable) get(key string) *override {
-	text, pattern := api.CutPattern(key)
-	return t.partitionOf(text, pattern).byText[text]
+// matchNetwork returns the override with the smallest network that contains all of key's addresses, or nil.
+func (t *overrideTable) matchNetwork(key string) (o *override) {
+	if t.networks == nil {
+		return nil
+	}
+	if addresses, ok := policy.NetworkOfKey(key); ok {
+		o, _ = t.networks.LookupPrefix(addresses)
+	}
+	return o
 }
 
-// with returns a copy of t with these overrides, which replace any with the same keys.
+// get returns the override with exactly this key, pattern or network, or nil.
+func (t *overrideTable) get(id api.OverrideID) *override {
+	kind, text := kindOf(id)
+	return t.partitionOf(kind, text).byText[text]
+}
+
+// with returns a copy of t with these overrides, which replace any with the same ids.
 func (t *overrideTable) with(list ...*override) *overrideTable {
-	return t.edit(list, func(m map[string]*override, text string, o *override) { m[text] = o })
+	next := t.edit(list, func(m map[string]*override, text string, o *override) { m[text] = o })
+	added := new(bart.Table[*override]) // one union copies far less than many persistent inserts
+	for _, o := range list {
+		if o.network.IsValid() {
+			added.Insert(o.network, o)
+		}
+	}
+	switch {
+	case added.Size() == 0:
+	case next.networks == nil:
+		next.networks = added
+	default:
+		next.networks = next.networks.UnionPersist(added)
+	}
+	return next
 }
 
-// without returns a copy of t without these overrides.
+// without returns a copy of t without these overrides, which it must have.
 func (t *overrideTable) without(list ...*override) *overrideTable {
-	return t.edit(list, func(m map[string]*override, text string, _ *override) { delete(m, text) })
+	next := t.edit(list, func(m map[string]*override, text string, _ *override) { delete(m, text) })
+	for _, o := range list {
+		if o.network.IsValid() {
+			next.networks = next.networks.DeletePersist(o.network)
+		}
+	}
+	if next.networks != nil && next.networks.Size() == 0 {
+		next.networks = nil
+	}
+	return next
 }
 
 // edit returns a copy of t after calling change for each override in list. change gets the override's map and its key
 // in that map.
 func (t *overrideTable) edit(list []*override, change func(map[string]*override, string, *override)) *overrideTable {
-	next := &overrideTable{count: t.count, partitions: t.partitions, prefixLengths: slices.Clone(t.prefixLengths)}
+	next := &overrideTable{
+		count: t.count, partitions: t.partitions, prefixLengths: slices.Clone(t.prefixLengths), networks: t.networks,
+	}
 	copied := map[*overridePartition]bool{}
 	for _, o := range list {
-		text, pattern := api.CutPattern(o.doc.Key)
-		p := next.partitionOf(text, pattern)
+		kind, text := kindOf(o.doc.ID())
+		p := next.partitionOf(kind, text)
 		if !copied[p] {
 			copied[p], p.byText = true, maps.Clone(p.byText)
 		}
@@ -110,7 +195,7 @@ func (t *overrideTable) edit(list []*override, change func(map[string]*override,
 		before := len(p.byText)
 		change(p.byText, text, o)
 		next.count += len(p.byText) - before
-		if pattern {
+		if kind == keyPattern {
 			next.countLength(len(text), len(p.byText)-before)
 		}
 	}
@@ -142,21 +227,14 @@ func (t *overrideTable) lengthAt(bytes int) (int, bool) {
 	return slices.BinarySearchFunc(t.prefixLengths, bytes, func(l prefixLength, b int) int { return b - l.bytes })
 }
 
-// hasRoom reports whether an override for key would stay within [maxPrefixes].
-func (t *overrideTable) hasRoom(key string) bool {
-	prefix, pattern := api.CutPattern(key)
-	_, found := t.lengthAt(len(prefix))
-	return !pattern || found || len(t.prefixLengths) < maxPrefixes
-}
-
-// list returns all overrides, sorted by key. The caller must not change the slice.
+// list returns all overrides, sorted by [compareOverrides]. The caller must not change the slice.
 func (t *overrideTable) list() []*override {
 	t.sortOnce.Do(func() {
 		t.sorted = make([]*override, 0, t.count)
 		for i := range t.partitions {
 			t.sorted = slices.AppendSeq(t.sorted, maps.Values(t.partitions[i].byText)) // order-free: sorted below
 		}
-		slices.SortFunc(t.sorted, func(a, b *override) int { return strings.Compare(a.doc.Key, b.doc.Key) })
+		slices.SortFunc(t.sorted, compareOverrides)
 	})
 	return t.sorted
 }

@@ -53,13 +53,28 @@ func (p *Policy) OverrideFor(key string, now uint64) (api.Override, bool) {
 	return o.toAPI(now), true
 }
 
-// OverridePage returns one page of overrides, sorted by key, and the total count. The page holds up to limit
-// overrides whose keys are greater than after.
+// networkCursor begins the cursor of a network. No key of an override goes on after a '*'.
+const networkCursor = "*"
+
+// OverrideCursor returns the argument of [Policy.OverridePage] that continues after an override.
+func OverrideCursor(id api.OverrideID) string {
+	if id.Network != "" {
+		return networkCursor + id.Network
+	}
+	return id.Key
+}
+
+// OverridePage returns up to limit overrides, and the total count. Keys and patterns come first, then networks. after
+// is "" for the first page, or else an [OverrideCursor] or any key.
 func (p *Policy) OverridePage(after string, limit int, now uint64) (page []api.Override, total int) {
+	last := &override{doc: api.Override{Key: after}}
+	if network, ok := strings.CutPrefix(after, networkCursor); ok {
+		if o := newOverride(api.Override{Network: network}, 0); o.network.IsValid() {
+			last = o
+		}
+	}
 	list := p.overrides.list()
-	i, found := slices.BinarySearchFunc(list, after, func(o *override, key string) int {
-		return strings.Compare(o.doc.Key, key)
-	})
+	i, found := slices.BinarySearchFunc(list, last, compareOverrides)
 	if found {
 		i++
 	}

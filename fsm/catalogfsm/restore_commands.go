@@ -107,7 +107,7 @@ func (cmd *FinishRestore) apply(v *View, now uint64) *Result {
 // Each override keeps the lifetime it had left at that point.
 func restoredOverrides(p *Policy, savedAt, now uint64) (list []*override) {
 	for _, old := range p.overrides.list() {
-		o := &override{doc: old.doc, expires: old.expires}
+		o := newOverride(old.doc, old.expires)
 		if o.expires != 0 {
 			o.expires = now + max(old.expires, savedAt) - savedAt
 		}

@@ -121,7 +121,7 @@ func (p *loadedPolicy) readRecord(typ uint8, payload []byte) error {
 	case recOverride:
 		var o storedOverride
 		err := decodeStrict(payload, &o)
-		p.overrides = append(p.overrides, &override{doc: o.Override, expires: o.Expires})
+		p.overrides = append(p.overrides, newOverride(o.Override, o.Expires))
 		return cmp.Or(err, policy.CheckOverrideSupported(&o.Override))
 	}
 	return errors.New("the type is unknown")

@@ -20,7 +20,7 @@ import (
 //	2 api.Policy, for each policy, sorted by name; each is followed by
 //	3 api.PolicyRevision, for its history: first the documents, then the changes
 //	  of overrides, oldest first
-//	4 storedOverride, for each override, sorted by key
+//	4 storedOverride, for each override, sorted by compareOverrides
 const (
 	recHead     = 1
 	recPolicy   = 2

@@ -98,8 +98,8 @@ func Event(e api.Event) (what string) {
 		}
 	case api.EventPolicy:
 		what = fmt.Sprintf("%s %s, revision %d", e.Policy, e.Change, e.Revision)
-		if e.Override != "" {
-			what = fmt.Sprintf("%s %s %s, revision %d", e.Policy, e.Change, e.Override, e.Revision)
+		if id := (api.OverrideID{Key: e.Override, Network: e.Network}).String(); id != "" {
+			what = fmt.Sprintf("%s %s %s, revision %d", e.Policy, e.Change, id, e.Revision)
 		}
 	case api.EventEnforcement:
 		what = fmt.Sprintf("%s for the whole cluster, revision %d", e.Change, e.Revision)

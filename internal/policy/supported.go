@@ -54,13 +54,18 @@ func CheckSupported(p *api.Policy) error {
 
 // CheckOverrideSupported is like [CheckSupported], but for an override.
 func CheckOverrideSupported(o *api.Override) error {
+	if o.Network != "" {
+		if network, err := ParseNetwork(o.Network); err != nil || network.String() != o.Network || o.Key != "" {
+			return fmt.Errorf("the override for %q has a key too, or its network is not in canonical form", o.ID())
+		}
+	}
 	if o.Action != "" && len(o.Limits) == 0 {
 		return Actions.check("action", o.Action)
 	}
 	if o.Action != "" {
-		return fmt.Errorf("the override for %q has both an action and limits", o.Key)
+		return fmt.Errorf("the override for %q has both an action and limits", o.ID())
 	}
-	p := New(o.Key)
+	p := New(o.ID().String())
 	p.Limits = o.Limits
 	return CheckSupported(&p)
 }
@@ -143,15 +148,29 @@ func CheckPolicyFormat(p *api.Policy, active uint8) *api.Problem {
 
 // CheckOverrideFormat is like [CheckFormat], but for an override.
 func CheckOverrideFormat(o *api.Override, active uint8) *api.Problem {
+	if o.Network != "" {
+		return checkFormat("an override for a network needs", 3, active)
+	}
 	if o.Action != "" {
-		return checkFormat("an action needs", 3, active)
+		return checkFormat("an override that allows or denies all takes needs", 3, active)
 	}
 	return CheckPolicyFormat(&api.Policy{Limits: o.Limits}, active)
 }
 
 // CheckImportFormat returns a problem if a cluster that uses the active format can't import usage.
 func CheckImportFormat(active uint8) *api.Problem {
-	p := checkFormat("importing usage needs", 3, active)
+	return checkRouteFormat("importing usage needs", active)
+}
+
+// CheckOverrideEditFormat returns a problem if a cluster that uses the active format can't apply an
+// [api.OverrideEdit].
+func CheckOverrideEditFormat(active uint8) *api.Problem {
+	return checkRouteFormat("changing many overrides at once needs", active)
+}
+
+// checkRouteFormat is for requests that need format 3 whatever they contain, so that no document is to blame.
+func checkRouteFormat(whatNeeds string, active uint8) *api.Problem {
+	p := checkFormat(whatNeeds, 3, active)
 	if p != nil {
 		p = api.NewProblem(api.Conflict, "%s", p.Detail)
 	}

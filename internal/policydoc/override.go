@@ -1,12 +1,17 @@
 package policydoc
 
 import (
+	"encoding/json"
+	"fmt"
+	"regexp"
+	"slices"
 	"strings"
 	"time"
 
 	"go.yaml.in/yaml/v3"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
 )
 
 // Bounds of an override's time to live.
@@ -17,7 +22,9 @@ const (
 
 // overrideFields are the fields that a document may have. The server sets the last four. It ignores three
 // of them, but rejects expires_in_ms: ignoring that would make a temporary override permanent.
-var overrideFields = []string{"key", "limits", "reason", "ttl", "expires_in_ms", "author", "at", "revision"}
+var overrideFields = []string{
+	"key", "network", "limits", "action", "reason", "ttl", "expires_in_ms", "author", "at", "revision",
+}
 
 // ParseOverride reads one override in YAML or JSON. It returns the normalized override,
 // without the fields that the server sets, or all errors.
@@ -39,8 +46,26 @@ func ParseOverrides(file []byte) ([]api.Override, []api.FieldError) {
 	c.readFile(file, "key", func(n *yaml.Node) string {
 		o := c.readOverride(n)
 		list = append(list, o)
-		return o.Key
+		return o.ID().String()
 	})
+	if len(c.errs) > 0 {
+		return nil, c.errors()
+	}
+	return list, nil
+}
+
+// ParseOverrideList reads the elements of a JSON list of overrides. path is the list's name in errors. It returns
+// all overrides or all errors.
+func ParseOverrideList(path string, docs []json.RawMessage) ([]api.Override, []api.FieldError) {
+	var c checker
+	list := make([]api.Override, len(docs))
+	for i, doc := range docs {
+		var errs []api.FieldError
+		list[i], errs = ParseOverride(doc)
+		for _, e := range errs { // their lines count from the start of the element, so they would mislead
+			c.errorf(nil, strings.TrimSuffix(fmt.Sprintf("%s[%d].%s", path, i, e.Path), "."), "%s", e.Message)
+		}
+	}
 	if len(c.errs) > 0 {
 		return nil, c.errors()
 	}
@@ -52,13 +77,8 @@ func (c *checker) readOverride(n *yaml.Node) (o api.Override) {
 	if !ok {
 		return o
 	}
-	if v := c.require(n, "", fields, "key", "key is required; write a key, or a pattern such as vip:*"); v != nil {
-		o.Key = c.readKey(v, "key")
-		if strings.Contains(strings.TrimSuffix(o.Key, "*"), "*") {
-			c.errorf(v, "key", "invalid pattern %s: * is only allowed at the end, as in vip:*", quote(o.Key))
-		}
-	}
-	o.Limits = c.readRequiredLimits(n, "", fields)
+	o.Key, o.Network = c.readOverrideID(n, fields)
+	o.Limits, o.Action = c.readOverrideEffect(n, fields)
 	if v := fields["reason"]; v != nil {
 		if o.Reason, ok = c.readText(v, "reason"); ok {
 			c.addProblem(v, "reason", api.CheckNote("reason", o.Reason))
@@ -71,4 +91,77 @@ func (c *checker) readOverride(n *yaml.Node) (o api.Override) {
 		c.errorf(v, "expires_in_ms", "only the server sets this field; use ttl, such as 720h")
 	}
 	return o
+}
+
+// readOverrideID reads the key or the network.
+func (c *checker) readOverrideID(n *yaml.Node, fields fieldMap) (key, network string) {
+	if v, ok := fields["network"]; ok {
+		if k := fields["key"]; k != nil && (k.Kind != yaml.ScalarNode || k.Value != "") { // responses have key: ""
+			c.errorf(k, "key", "an override has a key or a network, not both; remove one")
+		}
+		return "", c.readNetwork(v)
+	}
+	v := c.require(n, "", fields, "key", "key is required; write a key, or a pattern such as vip:*, or set network")
+	if v != nil {
+		key = c.readKey(v, "key")
+		if strings.Contains(strings.TrimSuffix(key, "*"), "*") {
+			c.errorf(v, "key", "invalid pattern %s: * is only allowed at the end, as in vip:*", quote(key))
+		}
+	}
+	return key, ""
+}
+
+// readNetwork returns the canonical form of the network in n. n is nil if it has been reported already.
+func (c *checker) readNetwork(n *yaml.Node) string {
+	if n == nil {
+		return ""
+	}
+	if n.Kind != yaml.ScalarNode {
+		c.errorf(n, "network", "must be one network such as 10.0.0.0/8, not %s; write an override for each", kindOf(n))
+		return ""
+	}
+	network, err := policy.ParseNetwork(strings.TrimSpace(n.Value))
+	c.addProblem(n, "network", err)
+	return network.String()
+}
+
+// readOverrideEffect reads the limits or the action.
+func (c *checker) readOverrideEffect(n *yaml.Node, fields fieldMap) (limits []api.Limit, action string) {
+	list := fields["limits"]
+	if v, ok := fields["action"]; ok {
+		if list != nil {
+			c.errorf(list, "limits", "an override has an action or limits, not both; remove one")
+		}
+		if v != nil {
+			action = c.readChoice(v, "action", policy.Actions)
+		}
+		return nil, action
+	}
+	if list == nil || list.Kind != yaml.SequenceNode || !slices.ContainsFunc(list.Content, deniesAll) {
+		return c.readRequiredLimits(n, "", fields), ""
+	}
+	for i, v := range list.Content { // none of them is stored, but a mistake may mean that the 0 is one, too
+		if at := fmt.Sprintf("limits[%d]", i); deniesAll(v) {
+			c.readMapping(v, at, "{rate: 0}", limitFields)
+		} else {
+			c.readLimit(v, at)
+		}
+	}
+	return nil, api.ActionDeny
+}
+
+var zeroRate = regexp.MustCompile(`^0+(\.0+)?$`)
+
+// deniesAll reports whether a limit has rate 0, and is not just being tried.
+func deniesAll(limit *yaml.Node) bool {
+	zero := false
+	for i := 0; limit.Kind == yaml.MappingNode && i+1 < len(limit.Content); i += 2 {
+		switch name, value := limit.Content[i].Value, limit.Content[i+1].Value; {
+		case name == "rate":
+			zero = zeroRate.MatchString(value)
+		case name == "enforcement" && value != api.EnforcementEnforce:
+			return false
+		}
+	}
+	return zero
 }

@@ -22,6 +22,9 @@ type Change struct {
 	Key         string  `json:"key,omitempty"`      // whose bucket is reset
 	Rows        int     `json:"rows,omitempty"`     // of an import
 	Override    string  `json:"override,omitempty"` // key or pattern
+	Network     string  `json:"network,omitempty"`  // of an override
+	Put         int     `json:"put,omitempty"`      // number of overrides in a bulk edit
+	Delete      int     `json:"delete,omitempty"`   // likewise
 	Reason      string  `json:"reason,omitempty"`   // as given by the caller
 	Token       string  `json:"token,omitempty"`    // name
 	Member      string  `json:"member,omitempty"`   // node id

@@ -78,7 +78,8 @@ func catalogEvents(before, after *catalogfsm.View) (events []api.Event) {
 				break
 			}
 			events = append(events, api.Event{
-				Type: api.EventPolicy, Policy: name, Change: r.Change, Override: r.Override, Revision: r.Revision,
+				Type: api.EventPolicy, Policy: name, Change: r.Change, Revision: r.Revision,
+				Override: r.Override, Network: r.Network,
 			})
 			if r.Change == api.PolicyRestored { // earlier changes happened in another cluster
 				break

@@ -1,0 +1,123 @@
+package httpapi
+
+import (
+	"cmp"
+	"encoding/json"
+	"net/http"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/policydoc"
+	"github.com/rlstore/rlstore/observe/audit"
+)
+
+func (h *Handler) listOverrides(w http.ResponseWriter, r *request) error {
+	p, err := h.policyInURL(r)
+	if err != nil {
+		return err
+	}
+	after, limit := r.query.Get("after"), r.query.count("limit", maxPage, maxPage)
+	if r.query.err != nil {
+		return r.query.err
+	}
+	list := api.OverrideList{Policy: p.Doc.Name, Revision: p.Doc.Revision}
+	list.Overrides, list.Total = p.OverridePage(after, limit+1, h.Catalog.CatalogTime())
+	if len(list.Overrides) > limit {
+		list.Overrides = list.Overrides[:limit]
+		list.After = catalogfsm.OverrideCursor(list.Overrides[limit-1].ID())
+	}
+	setETag(w, p.Doc.Revision)
+	return respondOK(w, list)
+}
+
+func (h *Handler) putOverride(w http.ResponseWriter, r *request, e editRequest) error {
+	body, err := readDocument(r)
+	if err != nil {
+		return err
+	}
+	o, errs := policydoc.ParseOverride(body)
+	if len(errs) > 0 {
+		return policydoc.Problem(errs)
+	}
+	put := catalogfsm.PutOverride{Policy: e.policy, Override: o, Condition: e.condition, Note: e.note}
+	what := audit.Change{Policy: e.policy, Override: o.Key, Network: o.Network, Reason: o.Reason}
+	return h.applyEdit(w, r, what, catalogfsm.Command{PutOverride: &put})
+}
+
+func (h *Handler) deleteOverride(w http.ResponseWriter, r *request, e editRequest) error {
+	id, err := canonicalID(api.OverrideID{Key: r.query.Get("key"), Network: r.query.Get("network")})
+	if err != nil {
+		return err
+	}
+	del := catalogfsm.DeleteOverride{
+		Policy: e.policy, Key: id.Key, Network: id.Network, Condition: e.condition, Note: e.note,
+	}
+	what := audit.Change{Policy: e.policy, Override: id.Key, Network: id.Network, Reason: e.note.Reason}
+	return h.applyEdit(w, r, what, catalogfsm.Command{DeleteOverride: &del})
+}
+
+// canonicalID checks the id of an override to delete, and returns it as the catalog stores it.
+func canonicalID(id api.OverrideID) (api.OverrideID, error) {
+	switch {
+	case id.Key == "" && id.Network == "":
+		return id, api.NewProblem(api.InvalidRequest,
+			"key is required: the override to delete, as in ?key=vip:*; or give a network instead")
+	case id.Key != "" && id.Network != "":
+		return id, api.NewProblem(api.InvalidRequest, "an override has a key or a network, not both; remove one")
+	case id.Key != "":
+		return id, api.CheckKey(id.Key)
+	}
+	network, err := policy.ParseNetwork(id.Network)
+	return api.OverrideID{Network: network.String()}, err
+}
+
+func (h *Handler) editOverrides(w http.ResponseWriter, r *request, e editRequest) error {
+	edit, err := readOverrideEdit(r)
+	if err != nil {
+		return err
+	}
+	e.note.Reason = cmp.Or(edit.Reason, e.note.Reason)
+	cmd := catalogfsm.EditOverrides{
+		Policy: e.policy, Put: edit.Put, Delete: edit.Delete, Condition: e.condition, Note: e.note,
+	}
+	what := audit.Change{Policy: e.policy, Put: len(edit.Put), Delete: len(edit.Delete), Reason: e.note.Reason}
+	res, err := h.changeCatalog(r, what, catalogfsm.Command{EditOverrides: &cmd})
+	if err != nil {
+		return err
+	}
+	setETag(w, res.Edit.Revision)
+	return respondOK(w, res.Edit)
+}
+
+// readOverrideEdit returns the normalized edit in a request's body.
+func readOverrideEdit(r *request) (edit api.OverrideEdit, err error) {
+	var body struct {
+		Put    []json.RawMessage `json:"put"`
+		Delete []api.OverrideID  `json:"delete"`
+		Reason string            `json:"reason"`
+	}
+	if err := cmp.Or(readJSON(r, &body), api.CheckNote("reason", body.Reason)); err != nil {
+		return edit, err
+	}
+	if n := len(body.Put) + len(body.Delete); n > api.MaxOverrideEdit {
+		return edit, api.NewProblem(api.InvalidRequest,
+			"the request has %d changes, and the maximum is %d; split it", n, api.MaxOverrideEdit)
+	}
+	for i, id := range body.Delete {
+		if body.Delete[i], err = canonicalID(id); err != nil {
+			return edit, api.NewProblem(api.InvalidRequest, "delete[%d]: %s", i, api.AsProblem(err).Detail)
+		}
+	}
+	put, errs := policydoc.ParseOverrideList("put", body.Put)
+	if len(errs) > 0 {
+		return edit, policydoc.Problem(errs)
+	}
+	edit = api.OverrideEdit{Put: put, Delete: body.Delete, Reason: body.Reason}
+	// Defaults make the log entry larger than the body, and it must still fit into a call between nodes.
+	if stored, _ := json.Marshal(edit); len(stored) > api.MaxBody {
+		return edit, api.NewProblem(api.InvalidRequest,
+			"with all defaults, the changes have %d bytes, and the maximum is %d; split them", len(stored), api.MaxBody)
+	}
+	return edit, nil
+}

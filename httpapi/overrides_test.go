@@ -1,0 +1,62 @@
+package httpapi
+
+import (
+	"net/url"
+	"strings"
+	"testing"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+const overridesPath = "/v1/policies/api/overrides"
+
+func TestEditOverrides(t *testing.T) {
+	node := newTestNode(t)
+	patch := func(body string, headers ...string) response {
+		return node.do("PATCH", overridesPath, body, append(headers, jsonType)...)
+	}
+	const puts = `"put":[{"network":"::ffff:10.0.0.0/104","action":"allow"},{"network":"10.0.0.1","limits":[{"rate":0}]},
+		{"key":"k","limits":[{"rate":5,"per":"1s"}]}]`
+	first := patch(`{` + puts + `,"reason":"import"}`)
+	wantFields(t, first, 200, `{"created":3,"updated":0,"unchanged":0,"deleted":0}`)
+	again := patch(`{` + puts + `,"delete":[{"key":"none"}]}`)
+	wantFields(t, again, 200, `{"created":0,"unchanged":4}`)
+	wantHeader(t, again, "ETag", first.Header.Get("ETag"))
+	wantResponse(t, node.get("/v1/policies/api/revisions"), 200, `"overrides-edited"`, `"set":3`, `"reason":"import"`)
+	wantFields(t, node.post("/v1/take", `{"policy":"api","key":"10.0.0.2"}`), 200, `{"source":"override"}`)
+	wantFields(t, node.post("/v1/explain", `{"policy":"api","key":"10.0.0.1"}`), 200,
+		`{"passes":false,"override":{"key":"","network":"10.0.0.1/32","action":"deny"}}`)
+
+	after := decodeInto[api.OverrideList](t, node.get(overridesPath+"?limit=2")).After
+	wantFields(t, node.get(overridesPath+"?after="+url.QueryEscape(after)), 200,
+		`{"overrides":[{"network":"10.0.0.1/32"}]}`)
+
+	const good = `{"key":"new","action":"deny"}`
+	wantProblem(t, patch(`{"put":[`+good+`]}`, `If-Match: "1"`), api.RevisionConflict, "")
+	for bad, want := range map[string]string{
+		`{"key":"x","action":"block"}`:                             "put[1].action",
+		`{"key":"x","network":"10.0.0.0/8","action":"deny"}`:       "not both",
+		`{"key":"x","action":"allow","limits":[{"rate":0}]}`:       "not both",
+		`{"key":"x","limits":[{"rate":0,"enforcement":"shadow"}]}`: "limits[0]",
+		`{"key":"x","limits":[{"rate":0},{"rate":1,"per":"?"}]}`:   "put[1].limits[1].per",
+		`{"network":"10.1.2.3/8","action":"deny"}`:                 "write 10.0.0.0/8",
+	} {
+		wantProblem(t, patch(`{"put":[`+good+`,`+bad+`]}`), api.InvalidPolicy, want)
+	}
+	tooMany := `{"delete":[{"key":"k"}],"put":[` + strings.Repeat(`{},`, api.MaxOverrideEdit-1) + good + `]}`
+	for body, want := range map[string]string{
+		`{"put":[` + good + `],"delete":[{"key":"new"}]}`:               "twice",
+		`{"delete":[{"network":"10.0.0.1"},{"network":"10.0.0.1/32"}]}`: "twice",
+		`{"delete":[{"network":"x"}]}`:                                  "delete[0]: invalid network",
+		tooMany:                                                         "10001 changes",
+	} {
+		wantProblem(t, patch(body), api.InvalidRequest, want)
+	}
+	wantHeader(t, node.get(overridesPath), "ETag", first.Header.Get("ETag"))
+
+	wantFields(t, patch(`{"put":[{"key":"k","limits":[{"rate":1,"per":"1s"},{"rate":0}]}],
+		"delete":[{"network":"10.0.0.1"}]}`), 200, `{"updated":1,"deleted":1}`)
+	wantProblem(t, node.do("DELETE", overridesPath+"?key=10.0.0.0/8", ""), api.NotFound, "?network=")
+	wantResponse(t, node.do("DELETE", overridesPath+"?network=10.0.0.0/8", ""), 204)
+	wantFields(t, node.get(overridesPath), 200, `{"total":1,"overrides":[{"key":"k","action":"deny"}]}`)
+}
