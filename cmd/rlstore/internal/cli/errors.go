@@ -27,16 +27,19 @@ func (e *subjectError) Unwrap() error { return e.err }
 
 // StoppedAfter marks err as the failure of a command that has already applied some of its changes. It returns err
 // itself if there were none.
-func StoppedAfter(applied, total int, err error) error {
+func StoppedAfter(applied, total int, err error) error { return StoppedAtBatch(applied, 1, total, err) }
+
+// StoppedAtBatch is like [StoppedAfter], if the request that failed had a batch of changes.
+func StoppedAtBatch(applied, batch, total int, err error) error {
 	if applied == 0 {
 		return err
 	}
-	return &partialError{applied, total, err}
+	return &partialError{applied, batch, total, err}
 }
 
 type partialError struct {
-	applied, total int
-	err            error
+	applied, batch, total int
+	err                   error
 }
 
 func (e *partialError) Error() string { return ErrorText(e.err) }
@@ -57,6 +60,9 @@ func (a *App) printError(cmd *cobra.Command, err error) {
 func outcomeText(err error) string {
 	partial, isPartial := errors.AsType[*partialError](err)
 	switch code := exitCode(err); {
+	case isPartial && code == ExitUnknown && partial.batch > 1:
+		return fmt.Sprintf("stopped after applying %d of %d changes; the next %d were either all applied or not at all",
+			partial.applied, partial.total, partial.batch)
 	case isPartial && code == ExitUnknown:
 		return fmt.Sprintf("stopped after applying %d of %d changes; the outcome of the next one is unknown",
 			partial.applied, partial.total)

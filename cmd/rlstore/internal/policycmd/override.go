@@ -1,6 +1,7 @@
 package policycmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -11,6 +12,7 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/policy"
 )
 
 func newOverrideList(a *cli.App) *cobra.Command {
@@ -40,30 +42,54 @@ func writeOverrides(w io.Writer, list []api.Override) {
 		if o.ExpiresInMS > 0 {
 			expires = describe.DurationMS(o.ExpiresInMS)
 		}
-		cli.WriteRow(w, o.Key, describe.Limits(o.Limits), expires, o.Author, o.Reason)
+		cli.WriteRow(w, o.ID(), cmp.Or(o.Action, describe.Limits(o.Limits)), expires, o.Author, o.Reason)
 	}
 }
 
 func newOverrideRemove(a *cli.App) *cobra.Command {
 	var o cli.EditOptions
+	var network string
 	cmd := &cobra.Command{
-		Use:         "rm POLICY KEY",
+		Use:         "rm POLICY [KEY]",
 		Short:       "Remove an override",
 		Aliases:     []string{"delete", "remove"},
 		SuggestFor:  []string{"unset"},
 		Example:     `  rlstore policy override rm api 'vip:*'`,
 		Annotations: cli.NeedsRole(api.RoleWrite),
-		Args:        cli.ArgsBetween(2, 2),
+		Args:        cli.ArgsBetween(1, 2),
+		PreRunE: func(_ *cobra.Command, args []string) error {
+			if network != "" {
+				_, err := policy.ParseNetwork(network)
+				return cmp.Or(checkKeyOrNetwork(args, network), cli.InvalidUsage(err))
+			}
+			return checkKeyOrNetwork(args, network)
+		},
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
-			name, key := args[0], args[1]
-			if err := c.DeleteOverride(ctx, name, key, o.Options()...); err != nil {
+			name, id, remove := args[0], api.OverrideID{Network: network}, c.DeleteNetworkOverride
+			if network == "" {
+				id.Key, remove = args[1], c.DeleteOverride
+			}
+			target := cmp.Or(id.Network, id.Key)
+			if err := remove(ctx, name, target, o.Options()...); err != nil {
 				return err
 			}
-			return a.Print(map[string]any{"policy": name, "removed": key}, func(w io.Writer) {
-				fmt.Fprintf(w, "removed the override for %s in policy %s\n", key, name)
+			return a.Print(map[string]any{"policy": name, "removed": target}, func(w io.Writer) {
+				fmt.Fprintf(w, "removed the override for %s in policy %s\n", id, name)
 			})
 		}),
 	}
 	o.Register(cmd)
+	cmd.Flags().StringVar(&network, "network", "", "the override's `network`, instead of KEY")
 	return cmd
+}
+
+// checkKeyOrNetwork checks that a command has either KEY after POLICY, or --network.
+func checkKeyOrNetwork(args []string, network string) error {
+	switch {
+	case len(args) < 2 && network == "":
+		return cli.Usagef("missing KEY or --network")
+	case len(args) > 1 && network != "":
+		return cli.Usagef("an override has a KEY or a --network, not both; remove one")
+	}
+	return nil
 }

@@ -19,23 +19,32 @@ import (
 
 type overrideSetOptions struct {
 	cli.EditOptions
-	file   string
-	limits []string
-	ttl    string
+	file    string
+	network string
+	limits  []string
+	action  string
+	ttl     string
 }
 
 func newOverrideSet(a *cli.App) *cobra.Command {
 	var o overrideSetOptions
 	cmd := &cobra.Command{
 		Use:   "set POLICY [KEY]",
-		Short: "Give a key or a pattern its own limits",
-		Long: `Give a key its own limits, which replace all of the policy's limits. KEY can be a pattern such
-as 'vip:*', with one '*' at the end. An exact key wins over patterns, and a longer pattern
-over a shorter one. A limit looks like this: --limit name=burst,rate=100,per=1s,burst=200
+		Short: "Give keys or a network their own limits, or allow or deny them",
+		Long: `Give a key its own limits, which replace all of the policy's limits. A limit looks like this:
+--limit name=burst,rate=100,per=1s,burst=200
 
-With -f, the overrides come from a YAML file with the fields key, limits, reason and ttl.
-Separate several overrides with "---".`,
-		Example:     `  rlstore policy override set api 'vip:*' --limit rate=1000,per=1s --ttl 24h`,
+--action allow lets every take pass without a charge. --action deny and --limit rate=0 deny
+every take.
+
+KEY can be a pattern such as 'vip:*', with one '*' at the end. --network matches the keys that
+are addresses or networks inside it. An exact key wins, then the smallest network, then the
+longest pattern.
+
+With -f, the overrides come from a YAML file with the fields key or network, limits or action,
+reason and ttl. Separate several overrides with "---".`,
+		Example: `  rlstore policy override set api 'vip:*' --limit rate=1000,per=1s --ttl 24h
+  rlstore policy override set api --network 10.0.0.0/8 --action allow`,
 		SuggestFor:  []string{"add", "apply", "create", "put"},
 		Annotations: cli.NeedsRole(api.RoleWrite),
 		Args:        cli.ArgsBetween(1, 2),
@@ -43,6 +52,8 @@ Separate several overrides with "---".`,
 	}
 	o.Register(cmd)
 	cmd.Flags().StringArrayVar(&o.limits, "limit", nil, "a `limit`, such as rate=100,per=1s; can be repeated")
+	cmd.Flags().StringVar(&o.action, "action", "", "`action` for every take, instead of --limit: allow or deny")
+	cmd.Flags().StringVar(&o.network, "network", "", "a `network` such as 10.0.0.0/8, instead of KEY")
 	cmd.Flags().StringVar(&o.ttl, "ttl", "", "remove the override after this `duration` (default: never)")
 	cmd.Flags().StringVarP(&o.file, "file", "f", "", "`file` with overrides; - is standard input")
 	return cmd
@@ -53,8 +64,9 @@ func (o *overrideSetOptions) overrides(a *cli.App, args []string) ([]api.Overrid
 	if o.file == "" {
 		return o.fromFlags(args)
 	}
-	if len(args) > 1 || len(o.limits) > 0 || o.ttl != "" {
-		return nil, cli.Usagef("-f can't be combined with KEY, --limit or --ttl; put them in the file")
+	if len(args) > 1 || len(o.limits) > 0 || o.ttl != "" || o.network != "" || o.action != "" {
+		return nil, cli.Usagef("-f can't be combined with KEY, --network, --limit, --action or --ttl; " +
+			"put them in the file")
 	}
 	text, err := readFile(a, o.file)
 	if err != nil {
@@ -68,15 +80,15 @@ func (o *overrideSetOptions) overrides(a *cli.App, args []string) ([]api.Overrid
 	return list, nil
 }
 
-// fromFlags builds a single override from KEY, --limit and --ttl.
+// fromFlags builds a single override from KEY and the flags.
 func (o *overrideSetOptions) fromFlags(args []string) ([]api.Override, error) {
 	switch {
-	case len(args) < 2:
+	case len(args) < 2 && o.network == "":
 		return nil, cli.Usagef("missing KEY and --limit, or -f FILE")
-	case !utf8.ValidString(args[1]): // JSON would turn it into another key
+	case len(args) > 1 && !utf8.ValidString(args[1]): // JSON would turn it into another key
 		return nil, cli.Usagef("KEY is not valid UTF-8")
-	case len(o.limits) == 0:
-		return nil, cli.Usagef("missing --limit, such as --limit rate=100,per=1s")
+	case len(o.limits) == 0 && o.action == "":
+		return nil, cli.Usagef("missing --limit, such as --limit rate=100,per=1s, or --action")
 	}
 	// Turn the flags into a document, so that the same rules and errors apply.
 	var limits []map[string]any
@@ -87,7 +99,19 @@ func (o *overrideSetOptions) fromFlags(args []string) ([]api.Override, error) {
 		}
 		limits = append(limits, limit)
 	}
-	doc := map[string]any{"key": args[1], "limits": limits, "reason": o.Reason}
+	doc := map[string]any{"reason": o.Reason}
+	if len(args) > 1 {
+		doc["key"] = args[1]
+	}
+	if o.network != "" {
+		doc["network"] = o.network
+	}
+	if len(limits) > 0 {
+		doc["limits"] = limits
+	}
+	if o.action != "" {
+		doc["action"] = o.action
+	}
 	if o.ttl != "" {
 		doc["ttl"] = cli.DaysToHours(o.ttl)
 	}
@@ -131,24 +155,14 @@ func runOverrideSet(cmd *cobra.Command, a *cli.App, o *overrideSetOptions, args 
 	if err != nil {
 		return err
 	}
-	var putErr error // the overrides stored before it are still printed
-	stored := []api.Override{}
-	for _, override := range list {
-		s, err := c.PutOverride(cmd.Context(), args[0], override, o.Options()...)
-		if err != nil {
-			putErr = cli.StoppedAfter(len(stored), len(list), cli.WithSubject("override "+override.Key, err))
-			break
-		}
-		stored = append(stored, s)
-	}
+	load := overrideLoad{app: a, client: c, policy: args[0], options: o.EditOptions, list: list}
+	loadErr := load.run(cmd.Context()) // the overrides stored before it are still printed
+	var current *api.Policy
 	if p, err := c.Policy(cmd.Context(), args[0]); err == nil {
-		warnAboutMissingLimits(a.Stderr, &p, stored)
+		current = &p
 	}
-	return errors.Join(putErr, a.Print(map[string]any{"overrides": stored}, func(w io.Writer) {
-		if len(stored) > 0 {
-			writeOverrides(w, stored)
-		}
-	}))
+	warnAboutOverrides(a.Stderr, current, list[:load.done])
+	return errors.Join(loadErr, load.print(cmd.Context()))
 }
 
 // warnAboutMissingLimits warns about limits of the policy that an override drops.

@@ -145,8 +145,10 @@ func changeText(r *api.PolicyRevision) string {
 		return fmt.Sprintf("%s: %s", r.Change, policySummary(r.Document))
 	case r.Expired > 0:
 		return fmt.Sprintf("%s: %d", r.Change, r.Expired)
+	case r.Change == api.OverridesEdited:
+		return fmt.Sprintf("%s: %d set, %d removed", r.Change, r.Set, r.Removed)
 	}
-	return fmt.Sprintf("%s: %s", r.Change, r.Override)
+	return fmt.Sprintf("%s: %s", r.Change, api.OverrideID{Key: r.Override, Network: r.Network})
 }
 
 // policyText describes all limits of a policy in one line.

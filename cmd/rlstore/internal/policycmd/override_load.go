@@ -1,0 +1,150 @@
+package policycmd
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/internal/policy"
+)
+
+const (
+	// maxSinglePuts is the most overrides that are sent one by one, so that the policy's history names each of them.
+	maxSinglePuts = 20
+	// A batch is far below the server's bounds, so that a busy cluster still applies it within --timeout.
+	overrideBatch      = 2500
+	overrideBatchBytes = 1 << 20
+)
+
+// overrideLoad stores a list of overrides in order, and stops at the first error.
+type overrideLoad struct {
+	app     *cli.App
+	client  *client.Client
+	policy  string
+	options cli.EditOptions
+	list    []api.Override
+
+	done     int                    // list[:done] is stored
+	stored   []api.Override         // the server's answers to single puts
+	counts   api.OverrideEditResult // the sum of all batches; its Revision is 0 if there were none
+	reported time.Time              // when progress was last shown
+}
+
+func (l *overrideLoad) run(ctx context.Context) error {
+	l.reported = time.Now()
+	if len(l.list) <= maxSinglePuts {
+		return l.putEach(ctx)
+	}
+	err := l.putBatches(ctx)
+	tooOld := errors.Is(err, client.ErrConflict) || err != nil && api.AsProblem(err).Code == api.MethodNotAllowed
+	if !tooOld || l.done > 0 {
+		return err
+	}
+	for _, o := range l.list { // don't store half of a file that can't work
+		if policy.CheckOverrideFormat(&o, 2) != nil {
+			return fmt.Errorf("nothing was changed, because the cluster is too old for the override for %s; "+
+				"upgrade all nodes, then run 'rlstore cluster finalize-upgrade'", o.ID())
+		}
+	}
+	fmt.Fprintln(l.app.Stderr, "the cluster is too old to take overrides in bulk, so they are sent one by one")
+	return l.putEach(ctx)
+}
+
+func (l *overrideLoad) putEach(ctx context.Context) error {
+	for _, o := range l.list {
+		stored, err := l.client.PutOverride(ctx, l.policy, o, l.options.Options()...)
+		if err != nil {
+			return cli.StoppedAfter(l.done, len(l.list), cli.WithSubject("override "+o.ID().String(), err))
+		}
+		l.stored = append(l.stored, stored)
+		l.advance(1)
+	}
+	return nil
+}
+
+func (l *overrideLoad) putBatches(ctx context.Context) error {
+	for l.done < len(l.list) {
+		batch := l.nextBatch()
+		res, err := l.client.EditOverrides(ctx, l.policy, api.OverrideEdit{Put: batch}, l.options.Options()...)
+		if err != nil {
+			subject := fmt.Sprintf("overrides %d to %d", l.done+1, l.done+len(batch))
+			return cli.StoppedAtBatch(l.done, len(batch), len(l.list), cli.WithSubject(subject, err))
+		}
+		l.counts.Revision = res.Revision
+		l.counts.Created += res.Created
+		l.counts.Updated += res.Updated
+		l.counts.Unchanged += res.Unchanged
+		l.advance(len(batch))
+	}
+	return nil
+}
+
+// nextBatch returns the overrides for the next request. --reason replaces their reasons, as with a single put.
+func (l *overrideLoad) nextBatch() (batch []api.Override) {
+	size := 0
+	for _, o := range l.list[l.done:] {
+		o.Reason = cmp.Or(l.options.Reason, o.Reason)
+		encoded, _ := json.Marshal(o) // only strings and numbers
+		batch, size = append(batch, o), size+len(encoded)
+		if len(batch) == overrideBatch || size >= overrideBatchBytes {
+			break
+		}
+	}
+	return batch
+}
+
+// advance counts stored overrides, and shows the progress once a second.
+func (l *overrideLoad) advance(n int) {
+	l.done += n
+	if len(l.list) > maxSinglePuts && l.done < len(l.list) && time.Since(l.reported) >= time.Second {
+		l.reported = time.Now()
+		fmt.Fprintf(l.app.Stderr, "stored %d of %d overrides\n", l.done, len(l.list))
+	}
+}
+
+// print shows what was stored. For batches, the table has only counts.
+func (l *overrideLoad) print(ctx context.Context) error {
+	answer := map[string]any{"overrides": append([]api.Override{}, l.stored...)}
+	if l.counts.Revision == 0 {
+		return l.app.Print(answer, func(w io.Writer) {
+			if len(l.stored) > 0 {
+				writeOverrides(w, l.stored)
+			}
+		})
+	}
+	n := l.counts
+	answer["revision"], answer["created"], answer["updated"], answer["unchanged"] =
+		n.Revision, n.Created, n.Updated, n.Unchanged
+	if l.app.WantsJSON() {
+		answer["overrides"] = l.readBack(ctx)
+	}
+	return l.app.Print(answer, func(w io.Writer) {
+		fmt.Fprintf(w, "stored %d overrides in policy %s: %d created, %d updated, %d unchanged\n",
+			l.done, l.policy, n.Created, n.Updated, n.Unchanged)
+	})
+}
+
+// readBack returns the stored part of the list with the fields that the server sets. If the cluster doesn't answer,
+// it returns them as they were sent.
+func (l *overrideLoad) readBack(ctx context.Context) []api.Override {
+	list := slices.Clone(l.list[:l.done])
+	all, _ := l.client.Overrides(ctx, l.policy)
+	byID := make(map[api.OverrideID]int, len(all))
+	for i, o := range all {
+		byID[o.ID()] = i
+	}
+	for i, o := range list {
+		if j, ok := byID[o.ID()]; ok {
+			list[i] = all[j]
+		}
+	}
+	return list
+}
