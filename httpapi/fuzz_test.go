@@ -94,6 +94,9 @@ func (node *testNode) checkResponse(t *testing.T, method, target string, body []
 	if err != nil {
 		return // net/http rejects this
 	}
+	if method == http.MethodGet && u.Path == "/v1/events" {
+		return // the stream never ends
+	}
 	node.t = t
 	node.reset() // so that a single input reproduces a failure
 	r := node.serve(&http.Request{
