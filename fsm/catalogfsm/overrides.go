@@ -83,8 +83,8 @@ type overrideTable struct {
 	count         int
 	partitions    [overrideKinds * overridePartitions]overridePartition // see partitionOf
 	prefixLengths []prefixLength                                        // of the patterns, the longest first
-	networks      *bart.Table[*override]                                // an index of the networks in partitions; nil if there are none
-	nextExpiry    uint64                                                // when the first override expires; 0 if none does
+	networks      *bart.Table[*override]                                // indexes partitions; nil without networks
+	nextExpiry    uint64                                                // of the first override; 0 if none expires
 
 	sortOnce sync.Once
 	sorted   []*override // see list
