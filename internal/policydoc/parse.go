@@ -54,6 +54,11 @@ type Doc struct {
 	Policy   api.Policy
 	Line     int    // where it begins
 	Revision uint64 // the revision that the file names, or 0; it is not part of Policy
+
+	// Overrides are all of the policy's permanent overrides, if HasOverrides is true. Otherwise, the file says nothing
+	// about overrides.
+	Overrides    []api.Override
+	HasOverrides bool
 }
 
 // ParseAll reads a file of policies, separated by "---". It returns all policies or all
