@@ -67,8 +67,8 @@ func At(t time.Time) Option { return func(c *clock) { c.start = t } }
 // [testing/synctest] this is the bubble's time, so waits such as those of package rlrate end at once.
 func Running() Option { return func(c *clock) { c.runningSince = time.Now() } }
 
-// New returns a store with policies, which are YAML documents as for rlstore policy apply. The end of
-// the test closes it.
+// New returns a store with policies, which are YAML documents as for rlstore policy apply, and with the
+// overrides that they list. The end of the test closes it.
 func New(t testing.TB, policies string, opts ...Option) *Store {
 	t.Helper()
 	s, err := Open(policies, opts...)
@@ -118,8 +118,27 @@ func Open(policies string, opts ...Option) (*Store, error) {
 		if _, err := n.Change(put); err != nil {
 			return nil, fmt.Errorf("policy %s: %w", d.Policy.Name, err)
 		}
+		if err := s.putOverrides(&d); err != nil {
+			s.Close()
+			return nil, fmt.Errorf("policy %s: %w", d.Policy.Name, err)
+		}
 	}
 	return s, nil
+}
+
+// putOverrides stores the overrides that a policy's document lists.
+func (s *Store) putOverrides(d *policydoc.Doc) error {
+	if len(d.Overrides) == 0 {
+		return nil
+	}
+	c := s.Client()
+	defer c.Close()
+	for _, edit := range policydoc.SplitEdit(d.Overrides, nil) {
+		if _, err := c.EditOverrides(context.Background(), d.Policy.Name, edit); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Now returns the store's time of day.

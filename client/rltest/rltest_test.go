@@ -169,3 +169,18 @@ func TestADeletedPoolDoesNotBlockOtherPolicies(t *testing.T) {
 		}
 	}
 }
+
+func TestNewAppliesTheOverridesOfADocument(t *testing.T) {
+	c := rltest.New(t, `
+name: api
+limits: [{rate: 1, per: 1h}]
+overrides:
+  - {key: "vip:*", limits: [{rate: 5, per: 1h}]}
+  - {network: 10.0.0.0/8, action: allow}
+  - {key: 10.0.0.1, action: deny}
+`).Client()
+	for key, want := range map[string]bool{"other": false, "vip:1": true, "10.0.0.2": true, "10.0.0.1": false} {
+		take(t, c, "api", key, 1)
+		testutil.Equal(t, "second take of "+key, take(t, c, "api", key, 1).Allowed, want)
+	}
+}

@@ -2,6 +2,7 @@ package policydoc
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -22,12 +23,16 @@ const (
 	year = 366 * day
 )
 
+// MaxFileBytes is the size of the largest file that [ParseAll] and [ParseOverrides] accept.
+const MaxFileBytes = maxFileBytes
+
 var (
 	policyFields = []string{
 		"name", "limits", "mode", "lease_ttl", "sync_interval", "hot_keys", "on_unavailable", "on_unavailable_for",
 		"enforcement", "time_zone", "headers", "check", "block_for", "pool", "max_keys", "anonymous", "revision",
 		"time_zone_rules",
 	}
+	fileFields      = slices.Concat(policyFields, []string{"overrides"})
 	anonymousFields = []string{"limits", "pool", "max_keys"}
 	limitFields     = []string{
 		"name", "algorithm", "rate", "per", "burst", "max", "unit", "warn_at", "keep", "starts_on", "enforcement",
@@ -42,7 +47,15 @@ var (
 func Parse(doc []byte, name string) (api.Policy, []api.FieldError) {
 	var c checker
 	var p api.Policy
-	c.readSingle(doc, "policy", func(n *yaml.Node) { p = c.readPolicy(n, name).Policy })
+	c.readSingle(doc, "policy", func(n *yaml.Node) {
+		known := policyFields
+		if field := findField(n, "overrides"); field != nil {
+			known = fileFields // don't also report it as unknown
+			c.errorf(field, "overrides", "only files for 'rlstore policy apply' can have this field; "+
+				"remove it, and send the overrides to PATCH /v1/policies/{name}/overrides")
+		}
+		p = c.readPolicy(n, name, known).Policy
+	})
 	if len(c.errs) > 0 {
 		return api.Policy{}, c.errors()
 	}
@@ -67,7 +80,7 @@ func ParseAll(file []byte) ([]Doc, []api.FieldError) {
 	var c checker
 	var docs []Doc
 	c.readFile(file, "name", func(n *yaml.Node) string {
-		d := c.readPolicy(n, "")
+		d := c.readPolicy(n, "", fileFields)
 		docs = append(docs, d)
 		return d.Policy.Name
 	})
@@ -75,6 +88,17 @@ func ParseAll(file []byte) ([]Doc, []api.FieldError) {
 		return nil, c.errors()
 	}
 	return docs, nil
+}
+
+// IsBlank reports whether a file has nothing but white space, comments and "---".
+func IsBlank(file []byte) bool {
+	if len(file) > maxDocumentBytes {
+		return false
+	}
+	var c checker
+	blank := true
+	c.eachDocument(file, func(*yaml.Node) { blank = false })
+	return blank && len(c.errs) == 0
 }
 
 // Problem wraps errs, which must not be empty, in an [api.InvalidPolicy] problem.
@@ -100,9 +124,9 @@ func Problem(errs []api.FieldError) *api.Problem {
 }
 
 // readPolicy reads a whole document. The result is valid only if there were no errors.
-func (c *checker) readPolicy(n *yaml.Node, name string) Doc {
+func (c *checker) readPolicy(n *yaml.Node, name string, known []string) Doc {
 	p, earlierErrs := policy.New(name), len(c.errs)
-	fields, ok := c.readMapping(n, "", "{name: api, limits: [{rate: 100, per: 1s}]}", policyFields)
+	fields, ok := c.readMapping(n, "", "{name: api, limits: [{rate: 100, per: 1s}]}", known)
 	if !ok {
 		return Doc{Policy: p}
 	}
@@ -144,7 +168,11 @@ func (c *checker) readPolicy(n *yaml.Node, name string) Doc {
 			c.errorf(v, "revision", "must be a whole number; the server sets it, so you can remove the field")
 		}
 	}
-	return Doc{Policy: p, Line: n.Line, Revision: revision}
+	d := Doc{Policy: p, Line: n.Line, Revision: revision}
+	if v := fields["overrides"]; v != nil {
+		d.Overrides, d.HasOverrides = c.readPermanentOverrides(v), true
+	}
+	return d
 }
 
 // readName reads the name into p.Name, which holds the name from the URL, if any.

@@ -1,0 +1,92 @@
+package policydoc
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// readPermanentOverrides reads the field overrides of a policy in a file.
+func (c *checker) readPermanentOverrides(n *yaml.Node) (list []api.Override) {
+	switch {
+	case n.ShortTag() == "!!null": // such as a list whose entries are all commented out
+		c.errorf(n, "overrides", "the list is missing; write overrides: [] to remove all permanent overrides, "+
+			"or remove the field to leave them as they are")
+		return nil
+	case n.Kind != yaml.SequenceNode:
+		c.errorf(n, "overrides", "must be a list such as [{key: vip, action: allow}], not %s", kindOf(n))
+		return nil
+	}
+	lines := make(map[api.OverrideID]int, len(n.Content))
+	for i, item := range n.Content {
+		before := len(c.errs)
+		if c.checkPermanent(item) {
+			list = append(list, c.readOverride(item))
+		}
+		if len(c.errs) == before {
+			id := list[len(list)-1].ID()
+			if first, ok := lines[id]; ok {
+				c.errorf(item, "", "duplicate override for %s, also defined on line %d", quote(id.String()), first)
+			} else {
+				lines[id] = item.Line
+			}
+		}
+		for j := before; j < len(c.errs); j++ {
+			c.errs[j].Path = strings.TrimSuffix(fmt.Sprintf("overrides[%d].%s", i, c.errs[j].Path), ".")
+		}
+	}
+	return list
+}
+
+// checkPermanent adds an error and returns false if the override n would expire. Each apply would start its time again.
+func (c *checker) checkPermanent(n *yaml.Node) bool {
+	field := cmp.Or(findField(n, "ttl"), findField(n, "expires_in_ms"))
+	if field != nil {
+		c.errorf(field, field.Value, "overrides in a policy file are permanent; remove this field, "+
+			"or set this override with 'rlstore policy override set --ttl' instead")
+	}
+	return field == nil
+}
+
+// findField returns the node of a field's name, or nil if n is not a mapping with that field.
+func findField(n *yaml.Node, name string) *yaml.Node {
+	for i := 0; n.Kind == yaml.MappingNode && i < len(n.Content); i += 2 {
+		if n.Content[i].Value == name {
+			return n.Content[i]
+		}
+	}
+	return nil
+}
+
+// EditSize is the most changes that [SplitEdit] puts into one edit. It is far below [api.MaxOverrideEdit], so that even
+// an overloaded node answers before the client tries again. Otherwise, the edit's outcome would be unknown.
+const EditSize = 1000
+
+// SplitEdit splits changes of overrides into edits that fit into a request. Deletions come first, because they make
+// room.
+func SplitEdit(put []api.Override, remove []api.OverrideID) (edits []api.OverrideEdit) {
+	const maxBytes = api.MaxBody - 16<<10 // the rest is for the reason and the field names
+	var changes, size int                 // of the last edit
+	editFor := func(change any) *api.OverrideEdit {
+		text, _ := json.Marshal(change) // only strings and numbers
+		changes, size = changes+1, size+len(text)+len(",")
+		if len(edits) == 0 || changes > EditSize || size > maxBytes {
+			edits, changes, size = append(edits, api.OverrideEdit{}), 1, len(text)
+		}
+		return &edits[len(edits)-1]
+	}
+	for _, id := range remove {
+		e := editFor(id)
+		e.Delete = append(e.Delete, id)
+	}
+	for _, o := range put {
+		e := editFor(o)
+		e.Put = append(e.Put, o)
+	}
+	return edits
+}
