@@ -1,18 +1,22 @@
 package policycmd
 
 import (
+	"cmp"
+	"context"
 	"errors"
+	"fmt"
 	"io"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 )
 
 type applyOptions struct {
 	files        policyFiles
+	prune        pruneOptions
 	edit         cli.EditOptions
 	confirmation cli.Confirmation
 }
@@ -24,6 +28,11 @@ func newApply(a *cli.App) *cobra.Command {
 		Short: "Create or replace policies from a file",
 		Long: `Create or replace the policies in YAML or JSON files. Separate several policies with "---".
 If any of them has errors, nothing changes. Otherwise, they are applied in order until one fails.
+If someone changes a policy while this command runs, it stops and leaves their change alone.
+
+If a policy has the field overrides, this command also sets the overrides that it lists, and removes
+all others that have no ttl. With --prune, it deletes the policies that the files don't have, after
+asking for confirmation.
 
 For a dry run, use 'rlstore policy diff'. Both commands warn you if:
 
@@ -33,65 +42,99 @@ For a dry run, use 'rlstore policy diff'. Both commands warn you if:
   - You add or remove a pool. All of the policy's buckets then start full, so this command
     asks for confirmation.`,
 		Example: `  rlstore policy apply -f api.yaml
-  rlstore policy apply -f policies/
+  rlstore policy apply -R -f policies/ --prune --namespace shop
   echo '{name: api, limits: [{rate: 100, per: 1s}]}' | rlstore policy apply -f -`,
 		SuggestFor:  []string{"add", "create", "edit", "put", "set", "update"},
 		Annotations: cli.NeedsRole(api.RoleWrite),
 		Args:        cobra.ArbitraryArgs,
-		PreRunE:     o.files.parseArgs,
-		RunE:        func(cmd *cobra.Command, _ []string) error { return runApply(cmd, a, &o) },
+		PreRunE: func(cmd *cobra.Command, args []string) error {
+			return cmp.Or(o.files.parseArgs(cmd, args), o.prune.checkFlags(cmd))
+		},
+		RunE: func(cmd *cobra.Command, _ []string) error { return runApply(cmd.Context(), a, &o) },
 	}
 	o.files.register(cmd)
+	o.prune.register(cmd, "also delete the policies that the files don't have")
 	o.edit.Register(cmd)
 	o.confirmation.Register(cmd)
 	return cmd
 }
 
-func runApply(cmd *cobra.Command, a *cli.App, o *applyOptions) error {
-	docs, ok := parseFiles(a, o.files.paths)
-	if !ok {
-		return errors.New("nothing was applied, because a file has errors")
+func runApply(ctx context.Context, a *cli.App, o *applyOptions) error {
+	docs, err := o.files.policies(a, errors.New("nothing was applied, because a file has errors"))
+	if err = cmp.Or(err, o.prune.checkSkipped(o.files.skipped)); err != nil {
+		return err
 	}
-	c, err := a.Connect(cmd.Context())
+	c, err := a.Connect(ctx)
 	if err != nil {
 		return err
 	}
-	before := make([]api.Policy, len(docs))
-	for i, d := range docs {
-		before[i], err = c.Policy(cmd.Context(), d.Policy.Name)
-		if err != nil && !errors.Is(err, client.ErrUnknownPolicy) {
-			return cli.WithSubject("policy "+d.Policy.Name, err)
-		}
+	p, err := newPlan(ctx, c, docs, &o.prune)
+	if err != nil {
+		return err
 	}
-	if err := confirmEdits(a, &o.confirmation, before, docs); err != nil {
+	if err := confirmPlan(a, &o.confirmation, p); err != nil {
 		return err
 	}
 
-	var putErr error // the policies applied before it are still printed
-	applied, changes := []api.Policy{}, []string{}
-	for i, d := range docs {
-		p, err := c.PutPolicy(cmd.Context(), d.Policy, o.edit.Options()...)
-		if err != nil {
-			putErr = cli.StoppedAfter(i, len(docs), cli.WithSubject("policy "+d.Policy.Name, err))
-			break
-		}
-		change := "changed"
-		switch before[i].Revision {
-		case 0:
-			change = "created"
-		case p.Revision:
-			change = "unchanged"
-		}
-		applied = append(applied, p)
-		changes = append(changes, change)
+	run := applier{client: c, edit: &o.edit, result: applyResult{
+		Policies: []api.Policy{}, Overrides: map[string]*api.OverrideEditResult{}, Skipped: o.files.skipped,
+	}}
+	applyErr := run.apply(ctx, p) // what was applied before it is still printed
+	if len(run.result.Policies) > 0 {
+		warnAboutEnforcement(ctx, a, c)
 	}
-	if len(applied) > 0 {
-		warnAboutEnforcement(cmd.Context(), a, c)
+	printErr := a.Print(run.result, run.result.write)
+	run.result.writeUnfinished(a.Stderr)
+	return errors.Join(applyErr, printErr)
+}
+
+// confirmPlan is like confirmEdits, but also asks before deleting policies or replacing temporary overrides.
+func confirmPlan(a *cli.App, confirmation *cli.Confirmation, p *plan) error {
+	question, mayUndo := p.warn(a.Stderr)
+	if len(p.doomed) > 0 {
+		question = strings.TrimSpace(question + "\n" + pruneWarning(p.doomed))
 	}
-	answer := map[string]any{"policies": applied}
-	return errors.Join(putErr, a.Print(answer, func(w io.Writer) {
-		for i, p := range applied {
-			cli.WriteRow(w, p.Name, changes[i], policySummary(&p))
+	if question == "" && !(mayUndo && a.CanAsk()) {
+		return nil
+	}
+	return a.Confirm(confirmation, cmp.Or(question, "To see what would change, run 'rlstore policy diff'."))
+}
+
+// applyResult is the output of apply.
+type applyResult struct {
+	Policies  []api.Policy                       `json:"policies"`
+	Overrides map[string]*api.OverrideEditResult `json:"overrides,omitempty"` // by policy, if any were changed
+	Deleted   []string                           `json:"deleted,omitempty"`
+	Skipped   []skip                             `json:"skipped,omitempty"`
+
+	// If apply stopped, these describe the rest of its changes.
+	Unknown    string   `json:"unknown,omitempty"`
+	NotApplied []string `json:"not_applied,omitempty"`
+
+	verbs []string // for each of Policies: created, changed or unchanged
+}
+
+func (r *applyResult) write(w io.Writer) {
+	for i, p := range r.Policies {
+		verb, summary := r.verbs[i], policySummary(&p)
+		if o := r.Overrides[p.Name]; o != nil {
+			summary += fmt.Sprintf("; overrides: %d created, %d changed, %d removed", o.Created, o.Updated, o.Deleted)
+			if verb == "unchanged" {
+				verb = "changed"
+			}
 		}
-	}))
+		cli.WriteRow(w, p.Name, verb, summary)
+	}
+	for _, name := range r.Deleted {
+		cli.WriteRow(w, name, "deleted", "not in the files")
+	}
+}
+
+func (r *applyResult) writeUnfinished(w io.Writer) {
+	if r.Unknown != "" {
+		fmt.Fprintln(w, "outcome unknown:", r.Unknown)
+	}
+	for _, change := range r.NotApplied {
+		fmt.Fprintln(w, "not applied:", change)
+	}
 }

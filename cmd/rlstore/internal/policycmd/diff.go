@@ -1,13 +1,10 @@
 package policycmd
 
 import (
-	"bytes"
 	"cmp"
-	"encoding/json"
-	"errors"
+	"context"
 	"fmt"
 	"io"
-	"maps"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -15,82 +12,112 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/internal/describe"
 )
 
+type diffOptions struct {
+	files policyFiles
+	prune pruneOptions
+}
+
 func newDiff(a *cli.App) *cobra.Command {
-	var input policyFiles
+	var o diffOptions
 	cmd := &cobra.Command{
 		Use:   "diff -f FILE",
 		Short: "Show what 'policy apply' would change",
-		Long: `Compare the policies in files with those in the cluster. This changes nothing.
+		Long: `Compare the policies and overrides in files with those in the cluster. This changes nothing.
 
 Exit codes: 0 no differences, 1 there are differences, 2 a file has errors, 11 the cluster is unavailable.
 Other errors, such as a rejected token, also exit with 1, but print nothing to standard output.`,
-		SuggestFor:  []string{"plan"},
-		Example:     `  rlstore policy diff -f api.yaml`,
+		SuggestFor: []string{"plan"},
+		Example: `  rlstore policy diff -f api.yaml
+  rlstore policy diff -R -f policies/ --prune --all`,
 		Annotations: cli.NeedsRole(api.RoleRead),
 		Args:        cobra.ArbitraryArgs,
-		PreRunE:     input.parseArgs,
-		RunE:        func(cmd *cobra.Command, _ []string) error { return runDiff(cmd, a, input.paths) },
+		PreRunE: func(cmd *cobra.Command, args []string) error {
+			return cmp.Or(o.files.parseArgs(cmd, args), o.prune.checkFlags(cmd))
+		},
+		RunE: func(cmd *cobra.Command, _ []string) error { return runDiff(cmd.Context(), a, &o) },
 	}
-	input.register(cmd)
+	o.files.register(cmd)
+	o.prune.register(cmd, "also show the policies that the files don't have")
 	return cmd
+}
+
+// diffResult is the output of diff.
+type diffResult struct {
+	Policies []policyDiff `json:"policies"`
+	Skipped  []skip       `json:"skipped,omitempty"`
+
+	// What the files don't have and apply leaves alone.
+	StrayPolicies  []string            `json:"stray_policies,omitempty"`
+	StrayOverrides map[string][]string `json:"stray_overrides,omitempty"` // by policy; only permanent ones
 }
 
 // policyDiff is what would change in one policy.
 type policyDiff struct {
 	Policy  string        `json:"policy"`
 	Created bool          `json:"created,omitempty"` // the policy is new
+	Deleted bool          `json:"deleted,omitempty"` // by --prune
 	Changes []fieldChange `json:"changes"`
 }
 
-// fieldChange is a field whose value would change. A missing value is null.
-type fieldChange struct {
-	Path string `json:"path"`
-	Old  any    `json:"old"`
-	New  any    `json:"new"`
-}
-
-func runDiff(cmd *cobra.Command, a *cli.App, files []string) error {
-	docs, ok := parseFiles(a, files)
-	if !ok {
-		return cli.Usagef("a file has errors")
+func runDiff(ctx context.Context, a *cli.App, o *diffOptions) error {
+	docs, err := o.files.policies(a, cli.Usagef("a file has errors"))
+	if err = cmp.Or(err, o.prune.checkSkipped(o.files.skipped)); err != nil {
+		return err
 	}
-	c, err := a.Connect(cmd.Context())
+	c, err := a.Connect(ctx)
 	if err != nil {
 		return err
 	}
-	var before []api.Policy
-	diffs := []policyDiff{}
-	differs := false
-	for _, d := range docs {
-		old, err := c.Policy(cmd.Context(), d.Policy.Name)
-		if err != nil && !errors.Is(err, client.ErrUnknownPolicy) {
-			return cli.WithSubject("policy "+d.Policy.Name, err)
-		}
-		diff := policyDiff{Policy: d.Policy.Name, Created: err != nil, Changes: changedFields(old, d.Policy)}
-		differs = differs || len(diff.Changes) > 0
-		before = append(before, old)
-		diffs = append(diffs, diff)
+	p, err := newPlan(ctx, c, docs, &o.prune)
+	if err != nil {
+		return err
 	}
-	if resetWarning := warnAboutEdits(a.Stderr, before, docs); resetWarning != "" {
+	result := diffResult{Policies: p.diffs(), Skipped: o.files.skipped}
+	differs := slices.ContainsFunc(result.Policies, func(d policyDiff) bool { return len(d.Changes) > 0 })
+	// A directory, or "no changes", suggests that the files have everything. An edit of one file doesn't.
+	if o.files.hasFolder || !differs {
+		if err := result.findStrays(ctx, c, p, &o.prune); err != nil {
+			return err
+		}
+	}
+	if resetWarning, _ := p.warn(a.Stderr); resetWarning != "" {
 		fmt.Fprintln(a.Stderr, resetWarning)
 	}
-	err = a.Print(map[string]any{"policies": diffs}, func(w io.Writer) {
-		for _, d := range diffs {
+	err = a.Print(result, func(w io.Writer) {
+		for _, d := range result.Policies {
 			writeDiff(w, d)
 		}
 	})
+	result.writeStrays(a.Stderr)
 	if differs {
 		err = cmp.Or(err, cli.ErrReported)
 	}
 	return err
 }
 
+func (p *plan) diffs() (diffs []policyDiff) {
+	for i, d := range p.docs {
+		changes := changedFields(p.before[i], d.Policy)
+		for _, c := range p.overrides[i] {
+			changes = append(changes, changedOverrideFields(c)...)
+		}
+		diffs = append(diffs, policyDiff{Policy: d.Policy.Name, Created: p.before[i].Revision == 0, Changes: changes})
+	}
+	for _, old := range p.doomed {
+		diffs = append(diffs, policyDiff{Policy: old.Name, Deleted: true, Changes: changedFields(old, api.Policy{})})
+	}
+	return diffs
+}
+
 func writeDiff(w io.Writer, d policyDiff) {
 	switch {
 	case d.Created:
 		fmt.Fprintf(w, "policy %s is new\n", d.Policy)
+	case d.Deleted:
+		fmt.Fprintf(w, "policy %s would be deleted\n", d.Policy)
 	case len(d.Changes) == 0:
 		fmt.Fprintf(w, "policy %s: no changes\n", d.Policy)
 		return
@@ -109,64 +136,41 @@ func writeDiff(w io.Writer, d policyDiff) {
 	}
 }
 
-// changedFields lists the fields that differ. It matches limits by name, as buckets do.
-func changedFields(old, new api.Policy) []fieldChange {
-	old.Revision, new.Revision = 0, 0
-	before, after := flattenPolicy(old), flattenPolicy(new)
-	all := maps.Clone(before)
-	maps.Copy(all, after)
-	list := []fieldChange{}
-	for _, path := range slices.Sorted(maps.Keys(all)) {
-		if before[path] != after[path] {
-			list = append(list, fieldChange{path, before[path], after[path]})
+func (r *diffResult) findStrays(ctx context.Context, c *client.Client, p *plan, prune *pruneOptions) error {
+	if !prune.enabled {
+		list, err := c.Policies(ctx)
+		if err != nil {
+			return err
+		}
+		for _, stray := range notInFiles(list.Policies, p.docs) {
+			r.StrayPolicies = append(r.StrayPolicies, stray.Name)
 		}
 	}
-	return list
-}
-
-// flattenPolicy flattens a policy: its keys are like "limits[burst].rate". A policy without limits does
-// not exist, so it has no fields.
-func flattenPolicy(p api.Policy) map[string]any {
-	flat := map[string]any{}
-	if p.Limits == nil {
-		return flat
-	}
-	text, err := json.Marshal(p)
-	if err != nil {
-		panic(err) // a policy holds only strings and numbers
-	}
-	var doc map[string]any
-	dec := json.NewDecoder(bytes.NewReader(text))
-	dec.UseNumber()
-	if err := dec.Decode(&doc); err != nil {
-		panic(err)
-	}
-	delete(doc, "name")
-	delete(doc, "time_zone_rules") // the server adds them
-	flatten(flat, "", doc)
-	return flat
-}
-
-// flatten adds the fields of doc to flat. prefix is the path of doc, with a trailing dot.
-func flatten(flat map[string]any, prefix string, doc map[string]any) {
-	for field, v := range doc {
-		field = prefix + field
-		switch v := v.(type) {
-		case map[string]any:
-			flatten(flat, field+".", v)
-		case []any:
-			if _, ok := v[0].(map[string]any); !ok {
-				flat[field] = fmt.Sprintf("%q", v)
-				continue
-			}
-			for _, l := range v {
-				limit := l.(map[string]any)
-				name := limit["name"]
-				delete(limit, "name")
-				flatten(flat, fmt.Sprintf("%s[%v].", field, name), limit)
-			}
-		default:
-			flat[field] = v
+	r.StrayOverrides = map[string][]string{}
+	for i, d := range p.docs {
+		if d.HasOverrides || p.before[i].Revision == 0 {
+			continue
 		}
+		stored, err := c.Overrides(ctx, d.Policy.Name)
+		if err != nil {
+			return cli.WithSubject("policy "+d.Policy.Name, err)
+		}
+		for _, stray := range compareOverrides(stored, nil) {
+			r.StrayOverrides[d.Policy.Name] = append(r.StrayOverrides[d.Policy.Name], stray.id.String())
+		}
+	}
+	return nil
+}
+
+func (r *diffResult) writeStrays(w io.Writer) {
+	for _, d := range r.Policies {
+		if keys := r.StrayOverrides[d.Policy]; len(keys) > 0 {
+			fmt.Fprintf(w, "note: policy %s has %s that apply leaves alone, because the file has no list of "+
+				"overrides: %s\n", d.Policy, describe.Count(len(keys), "override", "overrides"), someNames(keys))
+		}
+	}
+	if n := len(r.StrayPolicies); n > 0 {
+		fmt.Fprintf(w, "note: the files lack %s that apply leaves alone without --prune: %s\n",
+			describe.Count(n, "policy", "policies"), someNames(r.StrayPolicies))
 	}
 }

@@ -1,6 +1,7 @@
 package policycmd
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -8,88 +9,139 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/internal/policydoc"
+	"github.com/rlstore/rlstore/internal/util/safetext"
 )
 
-// policyFiles is the -f flag for commands that read policies.
-type policyFiles struct{ paths []string }
+// policyFiles is the flags -f and -R of commands that read policies, and the files that they stand for.
+type policyFiles struct {
+	paths []string
+	finder
+}
 
 func (p *policyFiles) register(cmd *cobra.Command) {
 	cmd.Flags().StringArrayVarP(&p.paths, "file", "f", nil,
 		"`file` or directory with policies, or - for standard input; can be repeated")
+	cmd.Flags().BoolVarP(&p.recursive, "recursive", "R", false, "also read the folders inside a directory")
 }
 
-// parseArgs adds the arguments to p.paths, and replaces each directory with its YAML and JSON files.
+// parseArgs adds the arguments to p.paths.
 func (p *policyFiles) parseArgs(_ *cobra.Command, args []string) error {
-	var files []string
-	for _, path := range slices.Concat(p.paths, args) {
-		if info, err := os.Stat(path); err != nil || !info.IsDir() {
-			files = append(files, path)
-			continue
-		}
-		entries, err := os.ReadDir(path)
-		if err != nil {
-			return cli.InvalidUsage(err)
-		}
-		before := len(files)
-		for _, e := range entries {
-			isDocument := slices.Contains([]string{".yaml", ".yml", ".json"}, filepath.Ext(e.Name()))
-			if !e.IsDir() && e.Name()[0] != '.' && isDocument {
-				files = append(files, filepath.Join(path, e.Name()))
-			}
-		}
-		if len(files) == before {
-			return cli.Usagef("%s has no .yaml, .yml or .json files", path)
-		}
-	}
-	if len(files) == 0 {
+	if p.paths = append(p.paths, args...); len(p.paths) == 0 {
 		return cli.Usagef("missing -f FILE; use - to read standard input")
 	}
-	p.paths = files
 	return nil
 }
 
-// parseFile returns the policies in a file, and prints and returns its errors. To detect duplicates, it
-// records the file of each policy in fileOf.
-func parseFile(a *cli.App, path string, fileOf map[string]string) (docs []policydoc.Doc, errs []api.FieldError) {
-	if text, err := readFile(a, path); err != nil {
-		errs = []api.FieldError{{Message: "can't read the file: " + cmp.Or(errors.Unwrap(err), err).Error()}}
-	} else {
-		docs, errs = policydoc.ParseAll(text)
-	}
-	for _, d := range docs {
-		if other, ok := fileOf[d.Policy.Name]; ok && other != path {
-			message := fmt.Sprintf("policy %s is also in %s", d.Policy.Name, other)
-			errs = append(errs, api.FieldError{Line: d.Line, Message: message})
+// parsedFile is a file with policies or errors.
+type parsedFile struct {
+	path string
+	docs []policydoc.Doc
+	errs []api.FieldError
+}
+
+// parse finds and parses the files. It prints their errors, and what it skips. It returns at least one file, so
+// without errors there is at least one policy.
+func (p *policyFiles) parse(a *cli.App) (files []parsedFile, err error) {
+	for _, path := range p.paths {
+		if err := p.add(path); err != nil {
+			return nil, cli.InvalidUsage(err)
 		}
-		fileOf[d.Policy.Name] = path
 	}
-	printFieldErrors(a, path, errs)
-	return docs, errs
+	fileOf := map[string]string{} // by policy
+	for _, s := range p.sources {
+		f, skipReason := parseFile(a, s)
+		if skipReason != "" {
+			p.skip(s.path, skipReason, false)
+			continue
+		}
+		for _, d := range f.docs {
+			if other, ok := fileOf[d.Policy.Name]; ok {
+				message := fmt.Sprintf("policy %s is also in %s", d.Policy.Name, other)
+				f.errs = append(f.errs, api.FieldError{Line: d.Line, Message: message})
+			}
+			fileOf[d.Policy.Name] = f.path
+		}
+		files = append(files, f)
+	}
+	for _, s := range p.skipped {
+		fmt.Fprintf(a.Stderr, "skipped %s: %s\n", safetext.Line(s.Path), s.Reason)
+	}
+	for _, f := range files {
+		printFieldErrors(a, f.path, f.errs)
+	}
+	if len(files) == 0 {
+		return nil, cli.Usagef("%s has no .yaml, .yml or .json files with policies", strings.Join(p.paths, ", "))
+	}
+	return files, nil
 }
 
-// parseFiles returns the policies of all files. If ok is false, it has printed errors.
-func parseFiles(a *cli.App, paths []string) (all []policydoc.Doc, ok bool) {
-	fileOf, ok := map[string]string{}, true
-	for _, path := range paths {
-		docs, errs := parseFile(a, path, fileOf)
-		all = append(all, docs...)
-		ok = ok && len(errs) == 0
+// policies is like parse, but returns the policies of all files. If a file has errors, it returns ifBroken.
+func (p *policyFiles) policies(a *cli.App, ifBroken error) (docs []policydoc.Doc, err error) {
+	files, err := p.parse(a)
+	for _, f := range files {
+		if len(f.errs) > 0 {
+			return nil, ifBroken
+		}
+		docs = append(docs, f.docs...)
 	}
-	return all, ok
+	return docs, err
 }
 
-// readFile reads a file, or standard input for "-".
+// parseFile parses a file, or says why it can be skipped.
+func parseFile(a *cli.App, s source) (f parsedFile, skipReason string) {
+	f.path = s.path
+	text, err := readFile(a, s.path)
+	if err != nil {
+		f.errs = []api.FieldError{{Message: "can't read the file: " + cmp.Or(errors.Unwrap(err), err).Error()}}
+		return f, ""
+	}
+	f.docs, f.errs = policydoc.ParseAll(text)
+	switch {
+	case len(f.errs) == 0 || !s.inFolder:
+	case policydoc.IsBlank(text):
+		return f, "empty, or only comments"
+	case isOtherToolsFile(s.path) && !bytes.Contains(text, []byte("limits")):
+		return f, "it belongs to another tool"
+	}
+	return f, ""
+}
+
+// isOtherToolsFile reports whether a file has a name that another tool requires. The content alone can't show that
+// a file is harmless: it may be a policy with typos, and --prune would delete that policy if the file were skipped.
+func isOtherToolsFile(path string) bool {
+	return slices.Contains([]string{
+		"catalog-info.yaml", "chart.yaml", "kustomization.yaml", "kustomization.yml", "package.json",
+		"package-lock.json", "renovate.json",
+	}, strings.ToLower(filepath.Base(path)))
+}
+
+// readFile reads a file, or standard input for "-". It never reads more than the parser accepts.
 func readFile(a *cli.App, path string) ([]byte, error) {
-	if path == "-" {
-		return io.ReadAll(a.Stdin)
+	errTooLarge := fmt.Errorf("it is larger than the maximum of %d MiB; split it", policydoc.MaxFileBytes>>20)
+	in := a.Stdin
+	if path != "-" {
+		f, err := os.Open(path)
+		if err != nil {
+			return nil, err
+		}
+		defer f.Close()
+		if info, err := f.Stat(); err == nil && info.Size() > policydoc.MaxFileBytes {
+			return nil, errTooLarge
+		}
+		in = f
 	}
-	return os.ReadFile(path)
+	text, err := io.ReadAll(io.LimitReader(in, policydoc.MaxFileBytes+1)) // a pipe has no size
+	if len(text) > policydoc.MaxFileBytes {
+		return nil, errTooLarge
+	}
+	return text, err
 }
 
 // printFieldErrors prints the errors in a file as "file:line: path: message".

@@ -21,33 +21,40 @@ func newLint(a *cli.App) *cobra.Command {
 		Short:      "Check policy files without a server",
 		SuggestFor: []string{"check", "test", "validate", "verify"},
 		Example: `  rlstore policy lint api.yaml
-  rlstore policy lint policies/*.yaml`,
+  rlstore policy lint -R policies/`,
 		Annotations: cli.Traits(cli.Offline),
 		PreRunE:     input.parseArgs,
-		RunE:        func(*cobra.Command, []string) error { return runLint(a, input.paths) },
+		RunE:        func(*cobra.Command, []string) error { return runLint(a, &input) },
 	}
 	input.register(cmd)
 	return cmd
 }
 
-func runLint(a *cli.App, files []string) error {
+func runLint(a *cli.App, input *policyFiles) error {
+	files, err := input.parse(a)
+	if err != nil {
+		return err
+	}
 	var results []lintResult
-	errorCount, fileOf := 0, map[string]string{}
-	for _, path := range files {
-		docs, errs := parseFile(a, path, fileOf)
-		l := lintResult{File: path, Policies: []string{}, Errors: []api.FieldError{}}
-		for _, d := range docs {
+	errorCount := 0
+	for _, f := range files {
+		l := lintResult{File: f.path, Policies: []string{}, Errors: []api.FieldError{}}
+		for _, d := range f.docs {
 			l.Policies = append(l.Policies, d.Policy.Name)
 			l.Notes = append(l.Notes, lintNotes(&d.Policy)...)
 			if anonymous := policy.AnonymousPart(&d.Policy); anonymous != nil {
 				l.Notes = append(l.Notes, lintNotes(anonymous)...)
 			}
 		}
-		l.Errors = append(l.Errors, errs...)
-		errorCount += len(errs)
+		l.Errors = append(l.Errors, f.errs...)
+		errorCount += len(f.errs)
 		results = append(results, l)
 	}
-	err := a.Print(map[string]any{"files": results}, func(w io.Writer) {
+	answer := struct {
+		Files   []lintResult `json:"files"`
+		Skipped []skip       `json:"skipped,omitempty"`
+	}{results, input.skipped}
+	err = a.Print(answer, func(w io.Writer) {
 		for _, l := range results {
 			if len(l.Errors) == 0 {
 				cli.WriteRow(w, l.File, describe.Count(len(l.Policies), "valid policy", "valid policies"))

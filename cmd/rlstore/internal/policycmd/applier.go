@@ -1,0 +1,183 @@
+package policycmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/policydoc"
+)
+
+// applier carries out a plan. Each request names the revision that the plan saw, or that the request before it
+// created, so it never overwrites an edit that the user couldn't see.
+type applier struct {
+	client *client.Client
+	edit   *cli.EditOptions
+	result applyResult
+}
+
+// target is a policy that steps change.
+type target struct {
+	name            string
+	revision        uint64 // the one that the next step expects; 0 if the policy must not exist
+	leavesOverrides bool   // no step touches the overrides, so other people's changes to them don't matter
+}
+
+// step is one request, which the cluster applies entirely or not at all.
+type step struct {
+	*target
+	change string // what the plan expects it to change, or "" for nothing
+	send   func(context.Context) error
+}
+
+// apply runs the steps of p until one fails.
+func (a *applier) apply(ctx context.Context, p *plan) error {
+	steps, applied := a.steps(p), 0
+	for i, s := range steps {
+		if err := a.run(ctx, s); err != nil {
+			return a.stop(applied, steps[i:], err)
+		}
+		if s.change != "" {
+			applied++
+		}
+	}
+	return nil
+}
+
+// steps deletes policies last, so that the old name of a renamed policy works until the new one does.
+func (a *applier) steps(p *plan) (steps []step) {
+	for i, d := range p.docs {
+		t := &target{name: d.Policy.Name, revision: p.before[i].Revision, leavesOverrides: !d.HasOverrides}
+		// An unchanged policy is sent too: that renews its time zone rules, and shows whether it is still unchanged.
+		put := step{target: t, send: func(ctx context.Context) error { return a.putPolicy(ctx, t, d.Policy) }}
+		if t.revision == 0 {
+			put.change = "create policy " + t.name
+		} else if len(changedFields(p.before[i], d.Policy)) > 0 {
+			put.change = "change policy " + t.name
+		}
+		steps = append(steps, put)
+		for _, edit := range overrideEdits(p.overrides[i]) {
+			count := describe.Count(len(edit.Put)+len(edit.Delete), "override", "overrides")
+			steps = append(steps, step{t, fmt.Sprintf("change %s of policy %s", count, t.name),
+				func(ctx context.Context) error { return a.editOverrides(ctx, t, edit) }})
+		}
+	}
+	for _, old := range p.doomed {
+		t := &target{name: old.Name, revision: old.Revision}
+		steps = append(steps, step{t, "delete policy " + t.name,
+			func(ctx context.Context) error { return a.deletePolicy(ctx, t) }})
+	}
+	return steps
+}
+
+func overrideEdits(changes []overrideChange) []api.OverrideEdit {
+	var put []api.Override
+	var remove []api.OverrideID
+	for _, c := range changes {
+		if c.new != nil {
+			put = append(put, *c.new)
+		} else {
+			remove = append(remove, c.id)
+		}
+	}
+	return policydoc.SplitEdit(put, remove)
+}
+
+func (a *applier) putPolicy(ctx context.Context, t *target, p api.Policy) (err error) {
+	verb := "created"
+	if t.revision == 0 {
+		p, err = a.client.CreatePolicy(ctx, p, a.edit.Options()...)
+	} else {
+		verb = "changed"
+		p, err = a.client.PutPolicy(ctx, p, append(a.edit.Options(), client.IfMatch(t.revision))...)
+	}
+	if err != nil {
+		return err
+	}
+	if p.Revision == t.revision {
+		verb = "unchanged"
+	}
+	t.revision = p.Revision
+	a.result.Policies, a.result.verbs = append(a.result.Policies, p), append(a.result.verbs, verb)
+	return nil
+}
+
+func (a *applier) editOverrides(ctx context.Context, t *target, edit api.OverrideEdit) error {
+	edit.Reason = a.edit.Reason
+	r, err := a.client.EditOverrides(ctx, t.name, edit, client.Author(a.edit.Author), client.IfMatch(t.revision))
+	if err != nil {
+		return err
+	}
+	t.revision = r.Revision
+	a.result.Policies[len(a.result.Policies)-1].Revision = r.Revision
+	if earlier := a.result.Overrides[t.name]; earlier != nil {
+		r.Created, r.Updated, r.Deleted = r.Created+earlier.Created, r.Updated+earlier.Updated, r.Deleted+earlier.Deleted
+	}
+	a.result.Overrides[t.name] = &r
+	return nil
+}
+
+func (a *applier) deletePolicy(ctx context.Context, t *target) error {
+	if err := a.client.DeletePolicy(ctx, t.name, client.IfMatch(t.revision)); err != nil {
+		return err
+	}
+	a.result.Deleted = append(a.result.Deleted, t.name)
+	return nil
+}
+
+// run sends a step, and sends it again if only harmless changes got in its way.
+func (a *applier) run(ctx context.Context, s step) error {
+	for {
+		err := s.send(ctx)
+		if !errors.Is(err, client.ErrRevisionConflict) || errors.Is(err, client.ErrOutcomeUnknown) {
+			return err
+		}
+		if !a.skipHarmlessRevisions(ctx, s.target) {
+			return fmt.Errorf("someone changed it while this command was running, and their change stays (%s); "+
+				"see 'rlstore policy history %s' and 'rlstore policy diff', then apply again", cli.ErrorText(err), s.name)
+		}
+	}
+}
+
+// maxHarmlessRevisions is less than the number of changes to overrides that a history keeps. So if there are no more
+// than this, none is missing.
+const maxHarmlessRevisions = 16
+
+// skipHarmlessRevisions moves t to the policy's current revision, if no change since then matters to the plan. For
+// example, each temporary override that expires creates a revision.
+func (a *applier) skipHarmlessRevisions(ctx context.Context, t *target) bool {
+	history, err := a.client.Revisions(ctx, t.name)
+	newer := slices.IndexFunc(history.Revisions, func(r api.PolicyRevision) bool { return r.Revision == t.revision })
+	if err != nil || newer < 1 || newer > maxHarmlessRevisions {
+		return false
+	}
+	for _, r := range history.Revisions[:newer] {
+		if harmless := r.Expired > 0 || r.Document == nil && t.leavesOverrides; !harmless {
+			return false
+		}
+	}
+	t.revision = history.Revisions[0].Revision
+	return true
+}
+
+// stop records the outcome of the remaining steps. The first of them failed with err.
+func (a *applier) stop(applied int, rest []step, err error) error {
+	total := applied
+	for i, s := range rest {
+		if i == 0 && errors.Is(err, client.ErrOutcomeUnknown) {
+			a.result.Unknown = cmp.Or(s.change, "store policy "+s.name+" again")
+		} else if s.change != "" {
+			a.result.NotApplied = append(a.result.NotApplied, s.change)
+		} else {
+			continue
+		}
+		total++
+	}
+	return cli.StoppedAfter(applied, total, cli.WithSubject("policy "+rest[0].name, err))
+}
