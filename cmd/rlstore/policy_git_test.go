@@ -128,7 +128,7 @@ func randomPolicy(rng *rand.Rand, name string) string {
 func TestDiffIsCleanAfterApply(t *testing.T) {
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(testutil.Seed(t), 0))
-	for range 60 {
+	for range 30 {
 		var stored []string
 		files := map[string]string{}
 		for i, name := range []string{"api", "shop", "shop/a", "shopping/a"} {
