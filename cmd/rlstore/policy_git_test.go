@@ -231,14 +231,14 @@ func TestApplyStatesEachOutcomeIfItStops(t *testing.T) {
 
 func TestApplySplitsManyOverrides(t *testing.T) {
 	t.Parallel()
-	var file strings.Builder
-	file.WriteString(policyWithRate("api", 1) + "overrides:\n")
+	var stored strings.Builder
+	stored.WriteString(policyWithRate("api", 1) + "overrides:\n")
 	for i := range policydoc.EditSize {
-		fmt.Fprintf(&file, "- {key: k%d, action: deny}\n", i)
+		fmt.Fprintf(&stored, "- {key: k%d, action: deny}\n", i)
 	}
-	r := newPolicyRepo(t, policyWithRate("api", 1)+"overrides: [{key: old, action: deny}]",
-		map[string]string{"api.yaml": file.String()})
-	testutil.Contains(t, "output", r.mustRun(cli.ExitOK, "apply"), "overrides: 1000 created, 0 changed, 1 removed")
+	r := newPolicyRepo(t, stored.String(),
+		map[string]string{"api.yaml": policyWithRate("api", 1) + "overrides: [{key: new, action: deny}]"})
+	testutil.Contains(t, "output", r.mustRun(cli.ExitOK, "apply"), "overrides: 1 created, 0 changed, 1000 removed")
 	r.mustRun(cli.ExitOK, "diff")
 }
 
