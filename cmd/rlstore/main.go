@@ -21,6 +21,7 @@ import (
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/monitorcmd"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/policycmd"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/servecmd"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/simulatecmd"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/usagecmd"
 	"github.com/rlstore/rlstore/server"
 )
@@ -66,7 +67,7 @@ global flags can also be set in the environment, such as RLSTORE_ENDPOINTS for -
 	section("Run nodes:", servecmd.NewDev(a), servecmd.NewServe(a), servecmd.NewRatelimit(a), servecmd.NewConfig(a))
 	section("Use limits:",
 		bucketcmd.NewTake(a), bucketcmd.NewPeek(a), bucketcmd.NewExplain(a),
-		bucketcmd.NewRefund(a), bucketcmd.NewReset(a), policycmd.New(a), usagecmd.New(a))
+		bucketcmd.NewRefund(a), bucketcmd.NewReset(a), policycmd.New(a), usagecmd.New(a), simulatecmd.New(a))
 	section("See what is happening:",
 		clustercmd.NewStatus(a), monitorcmd.NewTop(a), monitorcmd.NewDenials(a),
 		monitorcmd.NewWatch(a), monitorcmd.NewBench(a))

@@ -1,0 +1,118 @@
+// Package accesslog reads access logs, and returns their requests in the order of their times.
+//
+// Real logs are out of order, overlap, and come as many files. One mechanism covers all that: files are read one after
+// another, and their requests are sorted, in a temporary file if there are many. Memory grows only with the keys.
+package accesslog
+
+import (
+	"cmp"
+	"iter"
+	"slices"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/util/clientip"
+	"github.com/rlstore/rlstore/internal/util/keyhash"
+)
+
+// Fields names the fields to read. Without a name, a usual one is used, and a request costs 1.
+type Fields struct {
+	Key        []string // the first one that a line has is its key
+	Time, Cost string
+}
+
+// Request is one line of a log.
+type Request struct {
+	Time int64 // nanoseconds since 1970
+	Cost int64
+	Key  uint32 // index into [Log.Keys]
+
+	arrival uint32 // keeps requests with the same time in the order of their lines
+}
+
+// Key is a caller.
+type Key struct {
+	Name     string
+	Requests int64
+	Address  bool // it is an IP address, so its takes are anonymous
+}
+
+// Place is a line of a file.
+type Place struct {
+	File string `json:"file"`
+	Line int64  `json:"line"`
+}
+
+// Skip counts the lines that were skipped for one reason.
+type Skip struct {
+	Reason string `json:"reason"`
+	Lines  int64  `json:"lines"`
+	Place         // the first of them
+}
+
+// Log collects the requests of any number of files. Set Fields, call Read for each file, then All, then Close.
+type Log struct {
+	Fields Fields
+
+	Requests     int64
+	Keys         []Key
+	Skips        []Skip
+	HasFractions bool // some time is not a whole second
+	LacksZone    bool // some time has no zone, and was read as UTC
+
+	keyIndex map[string]uint32
+	calendar calendar
+	sorter   sorter
+}
+
+// All returns the requests by time. Those with the same time stay in the order in which they were read.
+func (l *Log) All() iter.Seq2[Request, error] { return l.sorter.all() }
+
+// Close deletes the temporary file.
+func (l *Log) Close() { l.sorter.close() }
+
+// Skipped returns the number of lines that were skipped.
+func (l *Log) Skipped() (n int64) {
+	for _, s := range l.Skips {
+		n += s.Lines
+	}
+	return n
+}
+
+func (l *Log) skip(reason string, at Place) {
+	i := slices.IndexFunc(l.Skips, func(s Skip) bool { return s.Reason == reason })
+	if i < 0 {
+		i, l.Skips = len(l.Skips), append(l.Skips, Skip{Reason: reason, Place: at})
+	}
+	l.Skips[i].Lines++
+}
+
+func (l *Log) add(ns int64, key []byte, cost int64, at Place) error {
+	i := l.indexOf(key)
+	l.Keys[i].Requests++
+	l.Requests++
+	l.HasFractions = l.HasFractions || ns%int64(time.Second) != 0
+	l.calendar.add(ns, at)
+	return l.sorter.add(Request{Time: ns, Cost: cost, Key: i})
+}
+
+// indexOf returns the index of the key that /v1/check would make of a value. It adds the key if it is new.
+func (l *Log) indexOf(value []byte) uint32 {
+	if i, ok := l.keyIndex[string(value)]; ok {
+		return i
+	}
+	name := string(value)
+	address := clientip.Key(clientip.Parse(name))
+	if name = cmp.Or(address, name); api.CheckKey(name) != nil {
+		name = keyhash.Of(name)
+	}
+	i, ok := l.keyIndex[name]
+	if !ok {
+		if l.keyIndex == nil {
+			l.keyIndex = map[string]uint32{}
+		}
+		i = uint32(len(l.Keys))
+		l.keyIndex[name], l.Keys = i, append(l.Keys, Key{Name: name, Address: address != ""})
+	}
+	return i
+}

@@ -1,0 +1,151 @@
+package accesslog
+
+import (
+	"bytes"
+	"compress/gzip"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/rlstore/rlstore/internal/test/testutil"
+	"github.com/rlstore/rlstore/internal/util/keyhash"
+)
+
+var noon = time.Date(2026, 1, 31, 12, 0, 0, 0, time.UTC) // 1769860800
+
+func combined(address, user, clock, target string) string {
+	return fmt.Sprintf(`%s - %s [31/Jan/2026:%s] "GET %s HTTP/1.1" 200 1 "-" "curl"`+"\n", address, user, clock, target)
+}
+
+func gzipped(text string) string {
+	var b bytes.Buffer
+	w := gzip.NewWriter(&b)
+	w.Write([]byte(text))
+	w.Close()
+	return b.String()
+}
+
+func mustRead(t *testing.T, fields Fields, files ...string) *Log {
+	l := &Log{Fields: fields}
+	t.Cleanup(l.Close)
+	for i, text := range files {
+		testutil.Must(t, l.Read(fmt.Sprint("f", i), strings.NewReader(text)))
+	}
+	return l
+}
+
+func TestLogsAreReadAsTheyAreWritten(t *testing.T) {
+	line := combined("192.0.2.7", "-", "13:00:01 +0100", "/a?b=c")
+	for name, c := range map[string]struct {
+		fields  Fields
+		text    string
+		want    string // the time since noon, the key and the cost of each request
+		skipped string // the count and the first line of each reason
+	}{
+		"combined":         {text: line, want: "1s 192.0.2.7 1"},
+		"gzip":             {text: gzipped(line) + gzipped(line), want: "1s 192.0.2.7 1|1s 192.0.2.7 1"},
+		"virtual host":     {text: "example.com:443 " + line, want: "1s 192.0.2.7 1"},
+		"path":             {fields: Fields{Key: []string{"path"}}, text: line, want: "1s /a 1"},
+		"IPv6":             {text: combined("2001:db8::1", "-", "12:00:00 +0000", "/"), want: "0s 2001:db8::/64 1"},
+		"address and port": {text: "ts,ip\n1769860800,[::ffff:10.0.0.1]:80", want: "0s 10.0.0.1 1"},
+		"first key that is there": {
+			fields: Fields{Key: []string{"user", "address"}},
+			text:   line + combined("::1", "ann b", "12:00:00 +0000", `/\"`), want: "0s ann b 1|1s 192.0.2.7 1",
+		},
+		"broken lines": {
+			text: line[30:] + line + "\n" + line[:50] + "\n" + strings.Repeat("x", 3*maxLine) + "\n\x00\x00" + line +
+				strings.Replace(line, "2026", "9999", 1) + "junk",
+			want: "1s 192.0.2.7 1|1s 192.0.2.7 1", skipped: "1@1 2@4 1@5 1@7",
+		},
+		"units of time": {
+			text: `{"ts":1769860800.1,"key":"a"}` + "\n" + `{"ts":1769860800200,"key":"a"}` + "\n" +
+				`{"ts":"1769860800300000","key":"a"}` + "\n" + `{"ts":1769860800400000001,"key":"a"}` + "\n" +
+				`{"ts":1.7698608005e9,"key":"a"}` + "\n" + `{"ts":20260131,"key":"a"}`,
+			want: "100ms a 1|200ms a 1|300ms a 1|400.000001ms a 1|500ms a 1", skipped: "1@6",
+		},
+		"nested JSON": {
+			fields: Fields{Key: []string{"r.h.X-Key"}, Cost: "r.n"},
+			text: `{"msg":"starting"}` + "\n" +
+				`{"r":{"h":{"X-Key":["a\/b","c"]},"n":3},"time":"2026-01-31T12:00:00Z"}` + "\n" +
+				`{"r.h.x-key":7,"r.n":"2","time":"2026-01-31 07:00:01-05"}` + "\n" + `{"r":{`,
+			want: "0s a/b 3|1s 7 2", skipped: "1@1 1@4",
+		},
+		"invalid key": {text: `{"ts":1769860800,"key":"\u001b[2J"}`, want: "0s " + keyhash.Of("\x1b[2J") + " 1"},
+		"spreadsheet": {
+			fields: Fields{Cost: "cost"},
+			text: "\ufeffsep=;\r\nTime; Key ;Cost\r\n2026-01-31 12:00:00,5;\"a;b\";2,0\r\n;;\r\n" +
+				"1769860801;c;1.000\r\n01/02/2026;c;1\r\n",
+			want: "500ms a;b 2", skipped: "1@5 1@6",
+		},
+		"UTF-16": {
+			text: "\xff\xfe" + strings.Join(strings.Split("ts\tkey\n1769860800\ta\n", ""), "\x00") + "\x00",
+			want: "0s a 1",
+		},
+		"quotes in CSV": {
+			text: "ts,key,note\n1769860800,a,\"two\nlines\"\n1769860801,b,\"cut\n1769860802,c,5\" disk\nts,key,note\nx",
+			want: "0s a 1|2s c 1", skipped: "2@4",
+		},
+		"a stray quote in CSV": {
+			text: "ts,key\n1769860800,\"a\n1769860801,b\n1769860802,\"c\"\n", want: "1s b 1|2s c 1", skipped: "1@2",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := mustRead(t, c.fields, c.text)
+			var got, skipped []string
+			for r, err := range l.All() {
+				testutil.Must(t, err)
+				got = append(got, fmt.Sprint(time.Unix(0, r.Time).Sub(noon), " ", l.Keys[r.Key].Name, " ", r.Cost))
+			}
+			for _, s := range l.Skips {
+				skipped = append(skipped, fmt.Sprint(s.Lines, "@", s.Line))
+			}
+			if strings.Join(got, "|") != c.want || strings.Join(skipped, " ") != c.skipped {
+				t.Errorf("got %q and skipped %v, want %q and %q", got, l.Skips, c.want, c.skipped)
+			}
+		})
+	}
+}
+
+func TestATruncatedGzipIsReadUpToTheDamage(t *testing.T) {
+	text := "time,key\n"
+	for i := range 1000 {
+		text += fmt.Sprintf("%d,key-%04d\n", noon.Unix()+int64(i), i)
+	}
+	whole := gzipped(text)
+	l := mustRead(t, Fields{}, whole[:len(whole)/2])
+	want := []Skip{{reasonDamaged, 1, Place{"f0", l.Requests + 2}}}
+	if l.Requests < 300 || !slices.Equal(l.Skips, want) || len(l.Keys[len(l.Keys)-1].Name) != len("key-0000") {
+		t.Errorf("%d requests, skipped %v, last key %v", l.Requests, l.Skips, l.Keys[len(l.Keys)-1])
+	}
+}
+
+func TestSortingIsStableAndNeedsBoundedMemory(t *testing.T) {
+	t.Setenv("TMPDIR", t.TempDir())
+	var s sorter
+	defer s.close()
+	const n = 2*runLength + 5
+	for i := range int64(n) {
+		testutil.Must(t, s.add(Request{Time: 1 + i*7919%1000, Cost: i, Key: uint32(i)}))
+	}
+	count, last := 0, Request{}
+	for r, err := range s.all() {
+		if err != nil || r.Time < last.Time || r.Time == last.Time && r.Cost <= last.Cost ||
+			r.Time != 1+r.Cost*7919%1000 || r.Key != uint32(r.Cost) {
+			t.Fatalf("%+v follows %+v: %v", r, last, err)
+		}
+		count, last = count+1, r
+	}
+	if count != n || cap(s.pending) > 2*runLength {
+		t.Errorf("got %d of %d requests, with room for %d in memory", count, n, cap(s.pending))
+	}
+}
+
+func TestAWrongClockDoesNotStretchThePeriod(t *testing.T) {
+	l := mustRead(t, Fields{}, "ts,key\n1769860800,a\n4000000000,a\n1769860809,a\n", "ts,key\n946684800,a\n")
+	want := Period{noon.UnixNano(), noon.Add(9 * time.Second).UnixNano(), 2, Place{"f0", 3}}
+	if got := l.Period(); got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}

@@ -1,0 +1,129 @@
+package simulate
+
+import (
+	"cmp"
+	"fmt"
+	"runtime"
+	"slices"
+	"strings"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/accesslog"
+	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/policy"
+)
+
+const topKeys = 10
+
+// replay runs one candidate. Its shards work in parallel, and their number doesn't change the result.
+type replay struct {
+	keys   []accesslog.Key
+	sets   []*policy.Set // for each key
+	chart  *Chart
+	ticks  bool // max_keys can be reached, so it matters when buckets are deleted
+	shards []*shard
+
+	deniedByKey []int64 // only a key's shard writes its element
+	report      PolicyReport
+}
+
+func newReplay(c Candidate, keys []accesslog.Key, chart *Chart) (*replay, error) {
+	catalog, err := c.catalog(chart.Start, chart.end())
+	if err != nil {
+		return nil, err
+	}
+	p := &replay{
+		keys: keys, sets: make([]*policy.Set, len(keys)), chart: chart, deniedByKey: make([]int64, len(keys)),
+		report: PolicyReport{
+			Name: c.Policy.Name, File: c.File, Keys: len(keys), Notes: c.notes(),
+			Top: []KeyReport{}, Limits: []LimitReport{}, Chart: make([]int64, len(chart.Requests)),
+		},
+	}
+	named, _ := catalog.LimitSet(c.Policy.Name)
+	anonymous, _ := catalog.LimitSet(api.Anonymous(c.Policy.Name))
+	addresses := 0
+	for i, key := range keys {
+		set := named
+		if key.Address {
+			set, addresses = anonymous, addresses+1
+		}
+		p.sets[i] = set.ForKey(key.Name)
+		p.ticks = p.ticks || set.MaxKeys != 0 && set.MaxKeys < int64(len(keys))
+	}
+	if addresses > 0 && anonymous != named {
+		p.notef("The anonymous limits apply to %s.", describe.Count(addresses, "address", "addresses"))
+	}
+	shards := runtime.GOMAXPROCS(0)
+	if p.ticks || named.PoolLimits > 0 || anonymous.PoolLimits > 0 {
+		shards = 1 // the keys affect each other
+	}
+	for number := range shards {
+		s, err := newShard(p, number)
+		if err != nil {
+			return nil, err
+		}
+		p.shards = append(p.shards, s)
+	}
+	return p, nil
+}
+
+func (p *replay) notef(format string, args ...any) {
+	p.report.Notes = append(p.report.Notes, fmt.Sprintf(format, args...))
+}
+
+func (p *replay) finish() PolicyReport {
+	r := &p.report
+	for i, denied := range p.deniedByKey {
+		if denied == 0 {
+			continue
+		}
+		r.KeysDenied++
+		key := KeyReport{Key: p.keys[i].Name, Requests: p.keys[i].Requests, Denied: denied}
+		rank, _ := slices.BinarySearchFunc(r.Top, key, func(a, b KeyReport) int {
+			return cmp.Or(cmp.Compare(b.Denied, a.Denied), strings.Compare(a.Key, b.Key))
+		})
+		r.Top = slices.Insert(r.Top, rank, key)[:min(r.KeysDenied, topKeys)]
+	}
+	var tooCostly, inOverflowBucket int64
+	byLimit := map[Limit]int64{}
+	for _, s := range p.shards {
+		tooCostly, inOverflowBucket = tooCostly+s.tooCostly, inOverflowBucket+s.inOverflowBucket
+		for limit, denied := range s.deniedByLimit {
+			byLimit[limit] += denied
+		}
+		for step, denied := range s.deniedByStep {
+			r.Chart[step] += denied
+		}
+	}
+	for limit, denied := range byLimit {
+		if r.Denied += denied; limit.Shadow {
+			r.Shadowed += denied
+		}
+		r.Limits = append(r.Limits, LimitReport{limit, denied})
+	}
+	slices.SortFunc(r.Limits, func(a, b LimitReport) int {
+		return cmp.Or(cmp.Compare(b.Denied, a.Denied), strings.Compare(a.String(), b.String()))
+	})
+	if r.Shadowed > 0 {
+		p.notef("Counted as denied, although shadow enforcement lets them pass: %s.", countRequests(r.Shadowed))
+	}
+	if tooCostly > 0 {
+		p.notef("Counted as denied, because they cost more than a burst: %s.", countRequests(tooCostly))
+	}
+	if inOverflowBucket > 0 {
+		p.notef("max_keys was reached, and %s shared a bucket with other keys.", countRequests(inOverflowBucket))
+	}
+	return *r
+}
+
+// String returns the limit's name for people.
+func (l Limit) String() string {
+	name := l.Name
+	if l.Anonymous {
+		name = "anonymous " + name
+	}
+	if l.Shadow {
+		name += " (shadow)"
+	}
+	return name
+}

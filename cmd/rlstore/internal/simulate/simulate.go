@@ -1,0 +1,131 @@
+// Package simulate replays a log through the real state machines, to find out what policies would have denied.
+package simulate
+
+import (
+	"fmt"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/accesslog"
+	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/policydoc"
+)
+
+// blockLength is how many requests the candidates get at a time.
+const blockLength = 1 << 15
+
+// Candidate is a policy to try. Candidates share nothing, so they may have the same name.
+type Candidate struct {
+	File string
+	policydoc.Doc
+}
+
+// Report is the result of a simulation.
+type Report struct {
+	Requests int64          `json:"requests"`
+	Skipped  int64          `json:"skipped"`
+	Policies []PolicyReport `json:"policies"`
+
+	From  time.Time        `json:"from,omitzero"`
+	To    time.Time        `json:"to,omitzero"`
+	Chart Chart            `json:"chart,omitzero"`
+	Skips []accesslog.Skip `json:"skips,omitempty"`
+	Notes []string         `json:"notes,omitempty"`
+}
+
+// PolicyReport is the result for one candidate.
+type PolicyReport struct {
+	Name       string      `json:"name"`
+	Denied     int64       `json:"denied"` // includes Shadowed
+	Keys       int         `json:"keys"`
+	KeysDenied int         `json:"keys_denied"`
+	Top        []KeyReport `json:"top"` // the most denied keys first
+
+	File     string        `json:"file"`
+	Shadowed int64         `json:"shadowed"` // a cluster would only report these denials
+	Limits   []LimitReport `json:"limits"`   // the one with the most denials first
+	Chart    []int64       `json:"chart"`    // denials in each step of [Report.Chart]
+	Notes    []string      `json:"notes,omitempty"`
+}
+
+// KeyReport is the result for one key.
+type KeyReport struct {
+	Key      string `json:"key"`
+	Requests int64  `json:"requests"`
+	Denied   int64  `json:"denied"`
+}
+
+// LimitReport counts the denials of one limit. Each denial counts once, for the limit with the longest wait.
+type LimitReport struct {
+	Limit
+	Denied int64 `json:"denied"`
+}
+
+// Limit identifies the limits with one name.
+type Limit struct {
+	Name      string `json:"name"`
+	Anonymous bool   `json:"anonymous,omitempty"`
+	Shadow    bool   `json:"shadow,omitempty"`
+}
+
+// Run replays the log for all candidates in one pass. It calls progress with the number of requests that are done.
+func Run(log *accesslog.Log, candidates []Candidate, progress func(done int64)) (*Report, error) {
+	period := log.Period()
+	r := &Report{Requests: log.Requests, Skipped: log.Skipped(), Skips: log.Skips}
+	if log.Requests > 0 {
+		r.From, r.To = time.Unix(0, period.First).UTC(), time.Unix(0, period.Last).UTC()
+		r.Chart, r.Notes = newChart(r.From, r.To), logNotes(log, period)
+	}
+	var replays []*replay
+	for _, c := range candidates {
+		p, err := newReplay(c, log.Keys, &r.Chart)
+		if err != nil {
+			return nil, fmt.Errorf("%s: policy %s: %w", c.File, c.Policy.Name, err)
+		}
+		replays = append(replays, p)
+	}
+	var block []accesslog.Request
+	var done int64
+	for request, err := range log.All() {
+		if err != nil {
+			return nil, err
+		}
+		r.Chart.count(r.Chart.Requests, request.Time)
+		if block, done = append(block, request), done+1; len(block) < blockLength && done < log.Requests {
+			continue
+		}
+		var all errgroup.Group
+		for _, p := range replays {
+			for _, s := range p.shards {
+				all.Go(func() error { return s.takeAll(block) })
+			}
+		}
+		if err := all.Wait(); err != nil {
+			return nil, err
+		}
+		block = block[:0]
+		progress(done)
+	}
+	for _, p := range replays {
+		r.Policies = append(r.Policies, p.finish())
+	}
+	return r, nil
+}
+
+// logNotes returns what the reader must know about the log's times.
+func logNotes(log *accesslog.Log, period accesslog.Period) (notes []string) {
+	if !log.HasFractions {
+		notes = append(notes, "Times are whole seconds, so the requests of each second arrive at once.")
+	}
+	if log.LacksZone {
+		notes = append(notes, "Times without a zone were read as UTC.")
+	}
+	if period.Strays > 0 {
+		notes = append(notes, fmt.Sprintf("Replayed, but too far from the other times for the charts: %s, such as %s:%d.",
+			countRequests(period.Strays), period.Stray.File, period.Stray.Line))
+	}
+	return notes
+}
+
+func countRequests(n int64) string { return describe.Count(int(n), "request", "requests") }

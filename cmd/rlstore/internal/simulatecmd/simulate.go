@@ -1,0 +1,180 @@
+// Package simulatecmd has the command that tries policies on an access log.
+package simulatecmd
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/accesslog"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/simulate"
+	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/policydoc"
+)
+
+type options struct {
+	files  []string
+	fields accesslog.Fields
+}
+
+// New returns the command simulate.
+func New(a *cli.App) *cobra.Command {
+	var o options
+	cmd := &cobra.Command{
+		Use:   "simulate -f FILE LOG...",
+		Short: "Show what policies would have denied in an access log",
+		Long: `Replays access logs with their own times, and shows for each policy in the files how many requests
+and keys it would have denied. It needs no cluster.
+
+A log is in the combined format of nginx and Apache, JSON Lines, or CSV with a header. It may be
+gzipped, and - is standard input. Files and lines may be in any order. The combined format has the
+fields address, user and path. Name a nested JSON field like request.client_ip.`,
+		SuggestFor: []string{"replay"},
+		Example: `  rlstore simulate -f api.yaml /var/log/nginx/access.log*
+  rlstore simulate -f today.yaml -f stricter.yaml --key user,address access.log
+  rlstore simulate -f llm.yaml --key team.id --time ts --cost tokens -o json calls.jsonl.gz`,
+		Annotations: cli.Traits(cli.Offline),
+		PreRunE:     o.check,
+		RunE:        func(_ *cobra.Command, logs []string) error { return run(a, &o, logs) },
+	}
+	f := cmd.Flags()
+	f.StringArrayVarP(&o.files, "file", "f", nil, "`file` with policies to try; can be repeated")
+	f.StringSliceVar(&o.fields.Key, "key", nil,
+		"`field` with the key; of several, the first that a line has (default: key, or the address)")
+	f.StringVar(&o.fields.Time, "time", "", "`field` with the time (default: time, timestamp or a similar name)")
+	f.StringVar(&o.fields.Cost, "cost", "", "`field` with the cost (default: each request costs 1)")
+	return cmd
+}
+
+func (o *options) check(_ *cobra.Command, logs []string) error {
+	switch {
+	case len(o.files) == 0:
+		return cli.Usagef("missing -f FILE with the policies to try")
+	case len(logs) == 0:
+		return cli.Usagef("missing LOG; use - to read standard input")
+	case slices.Contains(o.files, "-") && slices.Contains(logs, "-"):
+		return cli.Usagef("standard input can't have both the policies and a log")
+	}
+	seen := map[string]bool{}
+	for _, path := range logs {
+		if seen[filepath.Clean(path)] {
+			return cli.Usagef("%s is named twice, so its requests would count twice", path)
+		}
+		seen[filepath.Clean(path)] = true
+	}
+	return nil
+}
+
+func run(a *cli.App, o *options, logs []string) error {
+	var candidates []simulate.Candidate
+	for _, path := range o.files {
+		more, err := readCandidates(a, path)
+		if err != nil {
+			return err
+		}
+		candidates = append(candidates, more...)
+	}
+	report, err := replay(a, o.fields, logs, candidates)
+	if err != nil {
+		return err
+	}
+	return a.Print(report, func(w io.Writer) { printReport(w, report) })
+}
+
+func replay(a *cli.App, fields accesslog.Fields, logs []string, c []simulate.Candidate) (*simulate.Report, error) {
+	progress := newProgress(a)
+	defer progress.clear()
+	for _, path := range logs { // a typo shouldn't show only after the other files were read
+		if path != "-" {
+			info, err := os.Stat(path)
+			if err != nil {
+				return nil, fileError(path, err)
+			}
+			progress.size += info.Size()
+		}
+	}
+	log := &accesslog.Log{Fields: fields}
+	defer log.Close()
+	for _, path := range logs {
+		err := withFile(a, path, func(r io.Reader) error { return log.Read(nameOf(path), progress.reading(r, log)) })
+		if err != nil {
+			return nil, err
+		}
+	}
+	if log.Requests == 0 && len(log.Skips) > 0 {
+		s := slices.MaxFunc(log.Skips, func(a, b accesslog.Skip) int { return cmp.Compare(a.Lines, b.Lines) })
+		return nil, fmt.Errorf("no line can be replayed; %s:%d: %s", s.File, s.Line, s.Reason)
+	}
+	return simulate.Run(log, c, func(done int64) { progress.replaying(done, log.Requests) })
+}
+
+// readCandidates returns the policies in a file. It prints their errors.
+func readCandidates(a *cli.App, path string) (candidates []simulate.Candidate, err error) {
+	var text []byte
+	if err := withFile(a, path, func(r io.Reader) (err error) { text, err = io.ReadAll(r); return err }); err != nil {
+		return nil, err
+	}
+	name := nameOf(path)
+	docs, errs := policydoc.ParseAll(text)
+	for _, e := range errs {
+		if e.Path != "" {
+			e.Message = e.Path + ": " + e.Message
+		}
+		fmt.Fprintf(a.Stderr, "%s:%d: %s\n", name, max(1, e.Line), e.Message)
+	}
+	switch {
+	case len(errs) > 0:
+		return nil, fmt.Errorf("%s has %s", name, describe.Count(len(errs), "error", "errors"))
+	case len(docs) == 0:
+		return nil, fmt.Errorf("%s has no policies", name)
+	}
+	for _, d := range docs {
+		c := simulate.Candidate{File: name, Doc: d}
+		if err := c.Check(); err != nil {
+			return nil, fmt.Errorf("%s:%d: policy %s: %w", name, d.Line, d.Policy.Name, err)
+		}
+		candidates = append(candidates, c)
+	}
+	return candidates, nil
+}
+
+// withFile calls read with a file, or with standard input for "-".
+func withFile(a *cli.App, path string, read func(io.Reader) error) error {
+	if path == "-" {
+		return fileError(path, read(a.Stdin))
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return fileError(path, err)
+	}
+	defer f.Close()
+	if info, err := f.Stat(); err == nil && info.IsDir() {
+		return cli.Usagef("%s is a directory; name the files in it", path)
+	}
+	return fileError(path, read(f))
+}
+
+// fileError puts the name of a file before an error, which may be nil.
+func fileError(path string, err error) error {
+	if err == nil {
+		return nil
+	}
+	if e, ok := errors.AsType[*os.PathError](err); ok && e.Path == path {
+		err = e.Err
+	}
+	return fmt.Errorf("%s: %w", nameOf(path), err)
+}
+
+func nameOf(path string) string {
+	if path == "-" {
+		return "stdin"
+	}
+	return path
+}
