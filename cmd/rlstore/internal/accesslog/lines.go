@@ -10,6 +10,8 @@ import (
 	"io"
 
 	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/runes"
+	"golang.org/x/text/transform"
 )
 
 // maxLine is the length of the longest line, in bytes.
@@ -43,6 +45,20 @@ func openText(r io.Reader) (*bufio.Reader, error) {
 			otherCompressions[string(start)])
 	}
 	return text, nil
+}
+
+// withLineFeeds returns text with line feeds, if its lines end in only a carriage return, as in Excel for the Mac.
+func withLineFeeds(text *bufio.Reader) *bufio.Reader {
+	start, _ := text.Peek(maxLine) // a later read gets the error again
+	if bytes.ContainsRune(start, '\n') || !bytes.ContainsRune(start, '\r') {
+		return text
+	}
+	return bufio.NewReaderSize(transform.NewReader(text, runes.Map(func(r rune) rune {
+		if r == '\r' {
+			return '\n'
+		}
+		return r
+	})), maxLine)
 }
 
 // isDamage reports whether an error means that a gzipped file is cut off or corrupt.

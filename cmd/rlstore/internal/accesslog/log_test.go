@@ -79,6 +79,7 @@ func TestLogsAreReadAsTheyAreWritten(t *testing.T) {
 				"1769860801;c;1.000\r\n01/02/2026;c;1\r\n",
 			want: "500ms a;b 2", skipped: "1@5 1@6",
 		},
+		"carriage returns": {fields: Fields{Cost: "n"}, text: "ts,key,n\r1769860800,a,1.5E+03\r", want: "0s a 1500"},
 		"UTF-16": {
 			text: "\xff\xfe" + strings.Join(strings.Split("ts\tkey\n1769860800\ta\n", ""), "\x00") + "\x00",
 			want: "0s a 1",

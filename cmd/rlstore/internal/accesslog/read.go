@@ -97,6 +97,7 @@ func (f *file) readAll(r io.Reader) (err error) {
 	if f.text, err = openText(r); err != nil {
 		return err
 	}
+	f.text = withLineFeeds(f.text)
 	for err == nil {
 		f.at.Line++
 		var line []byte

@@ -111,8 +111,12 @@ func parseEpoch(text string) (time.Time, bool) {
 	return time.Unix(n/perSecond, ns), true
 }
 
-// parseCost returns a cost, or the reason why it can't. It accepts 3.0, but not 3.000, which may mean 3000.
+// parseCost returns a cost, or the reason why it can't. It accepts 3.0 and 1e+06, but not 3.000, which may mean 3000.
 func parseCost(value []byte) (cost int64, reason string) {
+	if bytes.ContainsAny(value, "eE") {
+		f, _ := strconv.ParseFloat(string(value), 64) // on an error, it is 0 or infinite
+		value = strconv.AppendFloat(nil, f, 'f', -1, 64)
+	}
 	if i := bytes.IndexAny(value, ".,"); i >= 0 && len(value)-i != 4 && len(bytes.Trim(value[i+1:], "0")) == 0 {
 		value = value[:i]
 	}

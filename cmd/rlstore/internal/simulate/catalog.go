@@ -2,7 +2,6 @@ package simulate
 
 import (
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -72,7 +71,7 @@ func (c *Candidate) notes() (notes []string) {
 	case api.ModeSoft:
 		notes = append(notes, "Simulated as strict. With mode soft, a cluster may allow more.")
 	case api.ModeLeased, api.ModeAuto:
-		notes = append(notes, fmt.Sprintf("Simulated as strict. With mode %s, a cluster may deny a little early.", mode))
+		notes = append(notes, "Simulated as strict. With mode "+mode+", a cluster may deny a little early.")
 	}
 	if c.Policy.Enforcement == api.EnforcementOff {
 		notes = append(notes, "Enforcement is off, so nothing is denied. Remove that line to try the limits.")

@@ -122,7 +122,7 @@ func logNotes(log *accesslog.Log, period accesslog.Period) (notes []string) {
 		notes = append(notes, "Times without a zone were read as UTC.")
 	}
 	if period.Strays > 0 {
-		notes = append(notes, fmt.Sprintf("Replayed, but too far from the other times for the charts: %s, such as %s:%d.",
+		notes = append(notes, fmt.Sprintf("Replayed, but too far in time for the charts: %s, such as %s:%d.",
 			countRequests(period.Strays), period.Stray.File, period.Stray.Line))
 	}
 	return notes

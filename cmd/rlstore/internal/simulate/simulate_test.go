@@ -158,7 +158,7 @@ func BenchmarkSimulate(b *testing.B) {
 			"combined", "", `%s - - [%s] "GET /v1/items/42?page=2 HTTP/1.1" 200 512 "-" "Mozilla/5.0 (X11; Linux)"`,
 			"02/Jan/2006:15:04:05 -0700",
 		},
-		{"json", "", `{"ip":"%s","time":"%s","request":{"method":"GET","uri":"/v1/items"},"status":200}`, time.RFC3339Nano},
+		{"json", "", `{"ip":"%s","time":"%s","request":{"method":"GET","uri":"/v1/items"}}`, time.RFC3339Nano},
 		{"csv", "ip,time,path,status\n", "%s,%s,/v1/items,200", time.RFC3339Nano},
 	} {
 		b.Run(f.name, func(b *testing.B) {
