@@ -171,7 +171,7 @@ func (c *Client) EditOverrides(ctx context.Context, policy string, edit api.Over
 		edit.Put[i] = withRemainingTTL(o)
 	}
 	req.Query.Del("reason")
-	req.JSON = edit
+	req.JSON, req.timeout = edit, slowAttemptTimeout
 	return sendAndDecode[api.OverrideEditResult](ctx, c, req)
 }
 

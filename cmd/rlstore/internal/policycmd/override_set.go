@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -127,11 +128,16 @@ func (o *overrideSetOptions) fromFlags(args []string) ([]api.Override, error) {
 	return []api.Override{override}, nil
 }
 
+// limitField matches a field of --limit and the comma after it. A comma before a digit belongs to the value, so that
+// rate=1,000 gets advice about the number.
+var limitField = regexp.MustCompile(`(?:[^,]|,\d)*,`)
+
 // parseLimitFlag returns the fields of a value such as "rate=100,per=1s".
 func parseLimitFlag(text string) (map[string]any, error) {
 	fields := map[string]any{}
-	for field := range strings.SplitSeq(text, ",") {
-		name, value, ok := strings.Cut(field, "=")
+	for _, field := range limitField.FindAllString(text+",", -1) {
+		name, value, ok := strings.Cut(strings.TrimSuffix(field, ","), "=")
+		name, value = strings.Trim(name, " "), strings.Trim(value, " ")
 		if !ok {
 			return nil, cli.Usagef("invalid --limit %q; use fields such as rate=100,per=1s", text)
 		}

@@ -59,7 +59,8 @@ func warnAboutEnforcement(ctx context.Context, a *cli.App, c *client.Client) {
 }
 
 func newGet(a *cli.App) *cobra.Command {
-	return &cobra.Command{
+	var withOverrides bool
+	cmd := &cobra.Command{
 		Use:         "get NAME",
 		Short:       "Print a policy as YAML, ready for 'policy apply'",
 		SuggestFor:  []string{"cat", "describe", "export", "show"},
@@ -71,10 +72,16 @@ func newGet(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if a.WantsJSON() {
-				return a.Print(p, nil)
+			file := policyFile{Policy: p}
+			if withOverrides {
+				if file.Overrides, err = permanentOverrides(ctx, c, p.Name); err != nil {
+					return err
+				}
 			}
-			doc, err := policyYAML(p)
+			if a.WantsJSON() {
+				return a.Print(file, nil)
+			}
+			doc, err := policyYAML(file)
 			if err != nil {
 				return err
 			}
@@ -82,11 +89,38 @@ func newGet(a *cli.App) *cobra.Command {
 			return err
 		}),
 	}
+	cmd.Flags().BoolVar(&withOverrides, "overrides", false, "also list the overrides that have no ttl")
+	return cmd
+}
+
+// policyFile is a policy as a file has it.
+type policyFile struct {
+	api.Policy
+	Overrides []fileOverride `json:"overrides,omitzero"` // an empty list is not the same as none
+}
+
+// fileOverride is an override without the fields that the server sets.
+type fileOverride struct {
+	api.OverrideID
+	Limits []api.Limit `json:"limits,omitempty"`
+	Action string      `json:"action,omitempty"`
+	Reason string      `json:"reason,omitempty"`
+}
+
+func permanentOverrides(ctx context.Context, c *client.Client, policy string) ([]fileOverride, error) {
+	stored, err := c.Overrides(ctx, policy)
+	list := []fileOverride{}
+	for _, o := range stored {
+		if !isTemporary(&o) {
+			list = append(list, fileOverride{o.ID(), o.Limits, o.Action, o.Reason})
+		}
+	}
+	return list, err
 }
 
 // policyYAML formats a policy as a person would, with a line for each field and each limit. The fields have the
 // same order as in JSON.
-func policyYAML(p api.Policy) ([]byte, error) {
+func policyYAML(p policyFile) ([]byte, error) {
 	p.ZoneRules = nil // the server adds them
 	text, err := json.Marshal(p)
 	if err != nil {

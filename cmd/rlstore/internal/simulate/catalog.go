@@ -49,11 +49,15 @@ func (c *Candidate) catalog(start, end time.Time) (*catalogfsm.View, error) {
 	if _, err := node.Change(catalogfsm.Command{PutPolicy: &catalogfsm.PutPolicy{Policy: p}}); err != nil {
 		return nil, err
 	}
-	for _, o := range c.Overrides {
+	overrides := slices.Clone(c.Overrides)
+	for i := range overrides {
+		o := &overrides[i]
 		if o.Limits = withoutPermits(o.Limits); len(o.Limits) == 0 && o.Action == "" {
 			o.Limits, o.Action = nil, api.ActionAllow
 		}
-		put := catalogfsm.Command{PutOverride: &catalogfsm.PutOverride{Policy: p.Name, Override: o}}
+	}
+	for some := range slices.Chunk(overrides, api.MaxOverrideEdit) {
+		put := catalogfsm.Command{EditOverrides: &catalogfsm.EditOverrides{Policy: p.Name, Put: some}}
 		if _, err := node.Change(put); err != nil {
 			return nil, err
 		}

@@ -131,12 +131,14 @@ func TestRltestMakesTheSameDecisions(t *testing.T) {
 }
 
 func TestOverridesApply(t *testing.T) {
-	log := "time,key\n" + strings.Repeat("1769860800,ann\n1769860800,vip:1\n1769860800,us\n1769860800,bad\n", 5)
+	log := "time,key\n" + strings.Repeat(
+		"1769860800,ann\n1769860800,vip:1\n1769860800,10.1.2.3\n1769860800,2001:db8::1\n1769860800,bad\n", 5)
 	docs, _ := policydoc.ParseAll([]byte("{name: api, limits: [{rate: 1, per: 1s}]}"))
 	more := slices.Clone(docs[0].Policy.Limits)
 	more[0].Burst = 3
 	docs[0].Overrides = []api.Override{
-		{Key: "vip:*", Limits: more}, {Key: "us", Action: api.ActionAllow}, {Key: "bad", Action: api.ActionDeny},
+		{Key: "vip:*", Limits: more}, {Key: "bad", Action: api.ActionDeny},
+		{Network: "10.0.0.0/8", Action: api.ActionAllow}, {Network: "2001:db8::/32", Action: api.ActionAllow},
 	}
 	l := &accesslog.Log{}
 	testutil.Must(t, l.Read("log", strings.NewReader(log)))
