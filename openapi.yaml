@@ -1166,12 +1166,13 @@ components:
         unit: {type: string, description: "what a token of that limit stands for, if the policy says so"}
         used: {type: integer, minimum: 0, description: "only in a peek or an explanation: the tokens used, which may exceed the limit"}
         mode: {enum: [strict, leased, soft]}
-        source: {enum: [store, overflow, lease, soft, open, local, "off"], description: "what made the decision"}
+        source: {enum: [store, overflow, lease, soft, open, local, "off", override], description: "what made the decision"}
         policy_revision: {type: integer, minimum: 0}
         limits: {type: array, items: {$ref: "#/components/schemas/LimitState"}, description: "all limits, if there are several"}
         commit: {$ref: "#/components/schemas/Commit"}
         wait_ms: {type: integer, minimum: 0, description: "wait this long before you proceed"}
         shadowed: {type: boolean, description: "allowed only because enforcement is shadow"}
+        shadowed_by: {type: string, description: "the limit that would have denied the take, if only its enforcement is shadow; the other limits were charged"}
         duplicate: {type: boolean, description: "this is the original result, because the request ID was used before"}
         headers: {type: object, additionalProperties: {type: string}, description: "only in a batch with X-Rlstore-Headers: the headers that middleware should send"}
     ReservationRequest:
@@ -1219,12 +1220,13 @@ components:
         unit: {type: string, description: "what a token of that limit stands for, if the policy says so"}
         used: {type: integer, minimum: 0, description: "only in a peek or an explanation: the tokens used, which may exceed the limit"}
         mode: {enum: [strict, leased, soft]}
-        source: {enum: [store, overflow, lease, soft, open, local, "off"], description: "what made the decision"}
+        source: {enum: [store, overflow, lease, soft, open, local, "off", override], description: "what made the decision"}
         policy_revision: {type: integer, minimum: 0}
         limits: {type: array, items: {$ref: "#/components/schemas/LimitState"}, description: "all limits, if there are several"}
         commit: {$ref: "#/components/schemas/Commit"}
         wait_ms: {type: integer, minimum: 0, description: "wait this long before you proceed"}
         shadowed: {type: boolean, description: "allowed only because enforcement is shadow"}
+        shadowed_by: {type: string, description: "the limit that would have denied the take, if only its enforcement is shadow; the other limits were charged"}
         duplicate: {type: boolean, description: "this is the original result, because the request ID was used before"}
         headers: {type: object, additionalProperties: {type: string}, description: "only in a batch with X-Rlstore-Headers: the headers that middleware should send"}
         reservation_id: {$ref: "#/components/schemas/ReservationID"}
@@ -1244,12 +1246,13 @@ components:
         unit: {type: string, description: "what a token of that limit stands for, if the policy says so"}
         used: {type: integer, minimum: 0, description: "only in a peek or an explanation: the tokens used, which may exceed the limit"}
         mode: {enum: [strict, leased, soft]}
-        source: {enum: [store, overflow, lease, soft, open, local, "off"], description: "what made the decision"}
+        source: {enum: [store, overflow, lease, soft, open, local, "off", override], description: "what made the decision"}
         policy_revision: {type: integer, minimum: 0}
         limits: {type: array, items: {$ref: "#/components/schemas/LimitState"}, description: "all limits, if there are several"}
         commit: {$ref: "#/components/schemas/Commit"}
         wait_ms: {type: integer, minimum: 0, description: "wait this long before you proceed"}
         shadowed: {type: boolean, description: "allowed only because enforcement is shadow"}
+        shadowed_by: {type: string, description: "the limit that would have denied the take, if only its enforcement is shadow; the other limits were charged"}
         duplicate: {type: boolean, description: "this is the original result, because the request ID was used before"}
         headers: {type: object, additionalProperties: {type: string}, description: "only in a batch with X-Rlstore-Headers: the headers that middleware should send"}
         permit_id: {$ref: "#/components/schemas/PermitID"}
@@ -1327,12 +1330,13 @@ components:
         unit: {type: string, description: "what a token of that limit stands for, if the policy says so"}
         used: {type: integer, minimum: 0, description: "only in a peek or an explanation: the tokens used, which may exceed the limit"}
         mode: {enum: [strict, leased, soft]}
-        source: {enum: [store, overflow, lease, soft, open, local, "off"], description: "what made the decision"}
+        source: {enum: [store, overflow, lease, soft, open, local, "off", override], description: "what made the decision"}
         policy_revision: {type: integer, minimum: 0}
         limits: {type: array, items: {$ref: "#/components/schemas/LimitState"}, description: "all limits, if there are several"}
         commit: {$ref: "#/components/schemas/Commit"}
         wait_ms: {type: integer, minimum: 0, description: "wait this long before you proceed"}
         shadowed: {type: boolean, description: "allowed only because enforcement is shadow"}
+        shadowed_by: {type: string, description: "the limit that would have denied the take, if only its enforcement is shadow; the other limits were charged"}
         duplicate: {type: boolean, description: "this is the original result, because the request ID was used before"}
         type: {type: string}
         title: {type: string}
@@ -1369,7 +1373,8 @@ components:
       additionalProperties: false
       required: [name, limit, remaining, retry_after_ms, reset_after_ms]
       properties:
-        name: {type: string}
+        name: {type: string, description: "(block) for a key's block and (deny) for an override that denies it; both come last and have the limit 0"}
+        shadow: {type: boolean, description: "the limit's own enforcement is shadow"}
         limit: {type: integer, minimum: 0}
         remaining: {type: integer, minimum: 0}
         retry_after_ms: {type: integer, minimum: 0}
@@ -1401,7 +1406,7 @@ components:
         unit: {type: string, description: "what a token of that limit stands for, if the policy says so"}
         used: {type: integer, minimum: 0, description: "only in a peek or an explanation: the tokens used, which may exceed the limit"}
         mode: {enum: [strict, leased, soft]}
-        source: {enum: [store, overflow, lease, soft, open, local, "off"], description: "what made the decision"}
+        source: {enum: [store, overflow, lease, soft, open, local, "off", override], description: "what made the decision"}
         policy_revision: {type: integer, minimum: 0}
         limits: {type: array, items: {$ref: "#/components/schemas/LimitState"}, description: "all limits, if there are several"}
         commit: {$ref: "#/components/schemas/Commit"}
@@ -1421,7 +1426,7 @@ components:
         unit: {type: string, description: "what a token of that limit stands for, if the policy says so"}
         used: {type: integer, minimum: 0, description: "only in a peek or an explanation: the tokens used, which may exceed the limit"}
         mode: {enum: [strict, leased, soft]}
-        source: {enum: [store, overflow, lease, soft, open, local, "off"], description: "what made the decision"}
+        source: {enum: [store, overflow, lease, soft, open, local, "off", override], description: "what made the decision"}
         policy_revision: {type: integer, minimum: 0}
         limits: {type: array, items: {$ref: "#/components/schemas/LimitState"}, description: "all limits, if there are several"}
         commit: {$ref: "#/components/schemas/Commit"}
@@ -1461,10 +1466,11 @@ components:
         unit: {type: string, description: "what a token of that limit stands for, if the policy says so"}
         used: {type: integer, minimum: 0, description: "only in a peek or an explanation: the tokens used, which may exceed the limit"}
         mode: {enum: [strict, leased, soft]}
-        source: {enum: [store, overflow, lease, soft, open, local, "off"], description: "what made the decision"}
+        source: {enum: [store, overflow, lease, soft, open, local, "off", override], description: "what made the decision"}
         policy_revision: {type: integer, minimum: 0}
         limits: {type: array, items: {$ref: "#/components/schemas/LimitState"}, description: "all limits, if there are several"}
         commit: {$ref: "#/components/schemas/Commit"}
+        blocked_for_ms: {type: integer, minimum: 1, description: "only for a blocked key: the time until the block ends"}
         binding: {type: string, description: "name of the limit that denies the take or is closest to doing so"}
         headers: {type: array, items: {enum: [x-ratelimit]}, description: "the additional response headers that the policy asks for"}
         override: {anyOf: [{$ref: "#/components/schemas/Override"}, {type: "null"}]}
@@ -1525,7 +1531,9 @@ components:
         warn_at: {type: string, description: "such as 80%: send a warning event when a key has used this much"}
         keep: {type: integer, minimum: 0, maximum: 1000, description: "only for fixed_window: for how many finished windows each key's usage is kept"}
         starts_on: {type: integer, minimum: 1, maximum: 31, description: "only with per: month: the day on which a window starts"}
+        enforcement: {enum: [enforce, shadow], description: "shadow tries the limit: it never denies, and the other limits are charged as usual"}
     Pool: {type: array, items: {$ref: "#/components/schemas/Limit"}, minItems: 1, maxItems: 4, description: "limits for all keys together"}
+    Blocks: {type: array, items: {$ref: "#/components/schemas/Duration"}, maxItems: 16, description: "the lengths of a key's first and further blocks"}
     MaxKeys: {type: integer, minimum: 1, maximum: 2147483647, description: "how many keys can have buckets of their own; others share overflow buckets. No limit by default"}
     AnonymousPolicy:
       description: "Limits for anonymous takes"
@@ -1554,6 +1562,9 @@ components:
         time_zone: {type: string, description: "for fixed windows; UTC by default"}
         headers: {type: array, items: {enum: [x-ratelimit]}, maxItems: 1, description: "additional response headers"}
         check: {$ref: "#/components/schemas/Check"}
+        block_for:
+          description: "how long a key is denied after a denial; a list escalates"
+          oneOf: [{$ref: "#/components/schemas/Duration"}, {$ref: "#/components/schemas/Blocks"}]
         pool: {$ref: "#/components/schemas/Pool"}
         max_keys: {$ref: "#/components/schemas/MaxKeys"}
         anonymous: {$ref: "#/components/schemas/AnonymousPolicy"}
@@ -1584,6 +1595,7 @@ components:
         time_zone: {type: string, description: "for fixed windows; UTC by default"}
         headers: {type: array, items: {enum: [x-ratelimit]}, maxItems: 1, description: "additional response headers"}
         check: {$ref: "#/components/schemas/Check"}
+        block_for: {$ref: "#/components/schemas/Blocks"}
         pool: {$ref: "#/components/schemas/Pool"}
         max_keys: {$ref: "#/components/schemas/MaxKeys"}
         anonymous: {$ref: "#/components/schemas/AnonymousPolicy"}

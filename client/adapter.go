@@ -24,7 +24,7 @@ func (s adapterStore) Decide(ctx context.Context, _ adapter.Identity, requests [
 	answers := slices.Repeat([]adapter.Result{{Err: err}}, len(requests))
 	for i, r := range results {
 		answers[i] = adapter.Result{
-			Allowed: r.Allowed, Shadowed: r.Shadowed, Limit: r.Limit, Remaining: r.Remaining,
+			Allowed: r.Allowed, Shadowed: r.Shadowed, Charged: r.wasCharged(), Limit: r.Limit, Remaining: r.Remaining,
 			RetryAfter: r.RetryAfter, ResetAfter: r.ResetAfter, Window: r.Window, Wait: r.Wait, Err: r.Err,
 		}
 	}

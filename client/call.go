@@ -178,6 +178,7 @@ func (call *storeCall) receive(item *batcher.Item, set *wire.LimitSet, r *wire.R
 	if i := r.ShadowedBy(set); i >= 0 {
 		d.ShadowedBy = set.Limits[i].Name
 	}
+	r.ClearRetriesIfExempt(set)
 	d.State.fill(set, r, item.Kind)
 	if item.Kind == wire.Take {
 		d.Source = set.SourceName()

@@ -62,7 +62,7 @@ type Decision struct {
 	State
 	Cost      int64         // tokens requested, and charged if allowed
 	Wait      time.Duration // wait this long before you use the tokens; 0 without [MaxWait]
-	Shadowed  bool          // the take exceeds a limit that is not enforced; only [Overdraw] charges it
+	Shadowed  bool          // the take exceeds a limit that is not enforced; see [Client.Refund]
 	Duplicate bool          // the request id was seen before, and this repeats the original response
 
 	// ShadowedBy names a limit that would have denied the take, if only that limit's enforcement is shadow. Unlike
@@ -122,4 +122,25 @@ func limitState(l *wire.Limit, v wire.LimitValues) LimitState {
 		RetryAfter: wire.FromMicros(v.RetryAfterUS), ResetAfter: wire.FromMicros(v.ResetAfterUS), Window: l.Window(),
 		Shadow: l.Shadow,
 	}
+}
+
+// wasCharged reports whether a take without [Overdraw] has used up tokens.
+func (d *Decision) wasCharged() bool {
+	counted := d.Source != api.SourceOff && d.Source != api.SourceOpen && d.Source != api.SourceOverride
+	return counted && d.Allowed && (!d.Shadowed || d.ShadowedBy != "")
+}
+
+// chargedCosts returns the costs of a charged take. A shadow limit that would have denied it has paid nothing.
+func (d *Decision) chargedCosts() wire.Costs {
+	if d.ShadowedBy == "" {
+		return d.costs
+	}
+	costs := make(map[string]int64, len(d.Limits))
+	for _, l := range d.Limits {
+		costs[l.Name] = d.costs.Of(l.Name, d.Cost)
+		if l.Shadow && l.RetryAfter > 0 {
+			costs[l.Name] = 0
+		}
+	}
+	return wire.NewCosts(costs)
 }

@@ -75,8 +75,9 @@ func (c *Client) Explain(ctx context.Context, policy, key string, cost int64,
 	return sendAndDecode[api.Explanation](ctx, c, req)
 }
 
-// Refund returns the tokens of an allowed take. A bucket never holds more than its burst. For a denied or shadowed
-// take, Refund does nothing; if [Overdraw] has charged such a take, use [Client.RefundN].
+// Refund returns the tokens of an allowed take. A bucket never holds more than its burst. If the take was denied,
+// exempt, or shadowed without [Decision.ShadowedBy], Refund does nothing; if [Overdraw] has charged such a take, use
+// [Client.RefundN].
 //
 // If the store decided the take, a second refund has no effect for as long as the store remembers the first (see
 // [RequestID]). That includes refunds from other clients with the same access token or, without one, the same
@@ -86,12 +87,11 @@ func (c *Client) Refund(ctx context.Context, d Decision) error {
 		return invalidRequest("a reservation can't be refunded; use its Cancel method")
 	}
 	refund := batcher.Item{Policy: d.Policy, Inline: d.inline, Op: wire.Op{
-		Kind: wire.Refund, Key: d.Key, Cost: d.Cost, Costs: d.costs,
+		Kind: wire.Refund, Key: d.Key, Cost: d.Cost, Costs: d.chargedCosts(),
 	}}
 	var err error
 	switch {
-	case !d.Allowed, d.Shadowed && d.ShadowedBy == "": // nothing was charged
-	case d.Source == api.SourceOff, d.Source == api.SourceOpen, d.Source == api.SourceOverride: // nor here
+	case !d.wasCharged():
 	case d.Source == api.SourceLocal:
 		c.memory.RefundLocal(d.Policy, d.Key, d.Cost)
 	case d.Source == api.SourceLease, d.Source == api.SourceSoft:

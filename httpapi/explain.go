@@ -54,8 +54,8 @@ func (h *Handler) explain(w http.ResponseWriter, r *request) error {
 	if last := out.Limits[len(out.Limits)-1]; last.Name == api.BlockLimit {
 		out.BlockedForMS = last.ResetAfterMS
 	}
-	if out.Source == api.SourceOverride && res.set.Enforcement == wire.EnforceOff {
-		out.Passes, out.RetryAfterMS = true, 0
+	if res.set.Enforcement == wire.EnforceShadow { // also if all of the key's limits are on trial
+		out.Enforcement = policy.MoreLenient(out.Enforcement, api.EnforcementShadow)
 	}
 	if override, ok := p.OverrideFor(*req.Key, h.Catalog.CatalogTime()); ok {
 		out.Override = &override

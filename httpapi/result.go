@@ -34,6 +34,7 @@ func (res *result) decodeNext(reply *wire.Reply) error {
 	}
 	if res.Status.HasLimits() {
 		res.set = &reply.Sets[res.SetIndex]
+		res.ClearRetriesIfExempt(res.set)
 	}
 	return nil
 }
@@ -148,7 +149,7 @@ func (res *result) respondDenied(w http.ResponseWriter, r *request, status strin
 	r.addIDs(p)
 	var violated []string
 	for i, limit := range res.Limits {
-		if limit.RetryAfterUS > 0 {
+		if limit.RetryAfterUS > 0 && !res.set.Limits[i].Shadow {
 			violated = append(violated, res.set.Limits[i].Name)
 		}
 	}

@@ -45,8 +45,10 @@ func (s adapterStore) Decide(ctx context.Context, who adapter.Identity, requests
 
 func adapterResult(res *wire.Result, set *wire.LimitSet) adapter.Result {
 	limit, v := &set.Limits[res.BindingIndex], res.Limits[res.BindingIndex]
+	counted := set.Enforcement != wire.EnforceOff && set.Source != wire.FromOpen
 	return adapter.Result{
 		Allowed: res.Allowed(set), Shadowed: res.Shadowed, Limit: limit.Burst, Remaining: v.Remaining,
+		Charged:    counted && res.Status == wire.StatusAllowed && (!res.Shadowed || res.ShadowedBy(set) >= 0),
 		RetryAfter: wire.FromMicros(v.RetryAfterUS), ResetAfter: wire.FromMicros(v.ResetAfterUS),
 		Window: limit.Window(), Wait: wire.FromMicros(res.WaitUS),
 	}

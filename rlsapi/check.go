@@ -28,7 +28,6 @@ type check struct {
 	limit          *rules.Limit // nil for a policy
 	policy, key    string       // the bucket in the store
 	adapter.Result              // Remaining is negative if a counter is over its limit
-	charged        bool         // the store has taken the hits
 }
 
 // request returns a peek, take or refund of the descriptor's hits.
@@ -42,7 +41,7 @@ func (c *check) record(kind wire.Kind, a adapter.Result) error {
 		return a.Err
 	}
 	c.Result = a
-	c.charged = a.Allowed && !a.Shadowed && kind == wire.Take
+	c.Charged = a.Charged && kind == wire.Take
 	if c.limit != nil && c.limit.IsCounter() {
 		// The store counts down from a huge limit, so only the difference matters. For example, with a rule of 10
 		// and 8 used, 2 remain. A peek for 3 hits makes that -1, just as a take would, so the peek is denied.

@@ -182,19 +182,54 @@ func (s *service) chargeIfAllowed(ctx context.Context, descriptors []descriptor,
 		return err
 	}
 	checks = slices.DeleteFunc(checks, func(c check) bool { return c.descriptor.refund })
-	if err := s.askStore(ctx, wire.Peek, checks); err != nil || s.isOverLimit(descriptors) {
+	if err := s.askStore(ctx, wire.Peek, checks); err != nil {
 		return err
 	}
 	began := time.Now()
-	err := s.askStore(ctx, wire.Take, checks)
-	if err == nil && !s.isOverLimit(descriptors) {
+	if s.isOverLimit(descriptors) {
+		s.takeDenied(ctx, checks)
+		s.refundCharged(ctx, checks, began)
 		return nil
 	}
+	err := s.askStore(ctx, wire.Take, checks)
+	if err != nil || s.isOverLimit(descriptors) {
+		s.refundCharged(ctx, checks, began)
+	}
+	return err
+}
+
+// takeDenied sends a take to each policy whose peek has denied the request, because only a denied take starts a block.
+// The request stays denied, whatever the store says.
+func (s *service) takeDenied(ctx context.Context, checks []check) {
+	var denied []*check
+	var takes []adapter.Request
+	for i := range checks {
+		// The limit is 0 if the key is blocked already, or if its hits can never fit.
+		if c := &checks[i]; c.limit == nil && c.descriptor.isOver() && c.descriptor.hits > 0 && c.Limit > 0 {
+			denied, takes = append(denied, c), append(takes, c.request(wire.Take))
+		}
+	}
+	if len(takes) == 0 {
+		return
+	}
+	for i, a := range s.store.Decide(ctx, proxy{ctx}, takes) {
+		switch c := denied[i]; {
+		case a.Err != nil:
+		case a.Allowed: // tokens have come back since the peek
+			c.Charged, c.ResetAfter = a.Charged, a.ResetAfter
+		default:
+			c.ResetAfter = a.RetryAfter // includes the block
+		}
+	}
+}
+
+// refundCharged gives back the hits that the store has taken since began.
+func (s *service) refundCharged(ctx context.Context, checks []check, began time.Time) {
 	var refunds []adapter.Request
 	for _, c := range checks {
 		isBucket := c.limit != nil && !c.limit.IsCounter()
 		inSameWindow := c.ResetAfter-time.Since(began) > refundTimeout
-		if c.charged && (isBucket || inSameWindow) {
+		if c.Charged && (isBucket || inSameWindow) {
 			refunds = append(refunds, c.request(wire.Refund))
 		}
 	}
@@ -203,5 +238,4 @@ func (s *service) chargeIfAllowed(ctx context.Context, descriptors []descriptor,
 		defer cancel()
 		s.store.Decide(ctx, proxy{ctx}, refunds)
 	}
-	return err
 }

@@ -48,7 +48,11 @@ type fixture struct {
 const policies = `
 {name: plan, limits: [{rate: 2, per: 1h}]}
 ---
-{name: trial, enforcement: shadow, limits: [{rate: 1, per: 1h}]}`
+{name: trial, enforcement: shadow, limits: [{rate: 1, per: 1h}]}
+---
+{name: login, block_for: 2h, limits: [{rate: 1, per: 1m}]}
+---
+{name: mixed, limits: [{name: real, rate: 5, per: 1h}, {name: new, rate: 1, per: 1h, enforcement: shadow}]}`
 
 // start runs a service with these descriptors in the domain shop.
 func start(t *testing.T, descriptors string, env vars) *fixture {

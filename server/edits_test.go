@@ -50,12 +50,12 @@ func TestAnEditReachesIdleKeysOnEveryShard(t *testing.T) {
 	}
 }
 
-// This test changes wire.Algorithms, so it doesn't run in parallel with others.
+// This test changes wire.Algorithms and header.Newest, so it doesn't run in parallel with others.
 func TestLimitsThatNeedANewerFormatAreRefused(t *testing.T) {
 	traits := &wire.Algorithms[wire.SlidingWindow]
-	was := traits.Format
-	t.Cleanup(func() { traits.Format = was })
-	traits.Format = header.Newest + 1
+	was, newest := traits.Format, header.Newest
+	t.Cleanup(func() { traits.Format, header.Newest = was, newest })
+	traits.Format, header.Newest = 3, 2
 
 	ctx := t.Context()
 	c := servertest.Client(t, servertest.Start(t, 1, config.Config{AllowInlineLimits: true})[0])
@@ -73,5 +73,11 @@ func TestLimitsThatNeedANewerFormatAreRefused(t *testing.T) {
 	wantRefused(c.PutPolicy(ctx, api.Policy{Name: "p", Limits: old, Anonymous: &api.AnonymousPolicy{Limits: newer}}))
 	wantRefused(c.PutPolicy(ctx, api.Policy{Name: "p", Limits: old, Check: &policy.DefaultCheck}))
 	wantRefused(c.PutOverride(ctx, "p", api.Override{Key: "k", Limits: newer}))
+	trial := []api.Limit{{Rate: 1, Per: api.Duration(time.Hour), Enforcement: api.EnforcementShadow}}
+	wantRefused(c.PutPolicy(ctx, api.Policy{Name: "p", Limits: old, BlockFor: []api.Duration{api.Duration(time.Hour)}}))
+	wantRefused(c.PutPolicy(ctx, api.Policy{Name: "p", Limits: trial}))
+	wantRefused(c.PutPolicy(ctx, api.Policy{Name: "p", Limits: old, Pool: trial}))
+	wantRefused(c.PutOverride(ctx, "p", api.Override{Key: "k", Limits: trial}))
+	wantRefused(c.PutOverride(ctx, "p", api.Override{Key: "k", Action: api.ActionDeny}))
 	wantRefused(c.Take(ctx, "", "k", 1, client.Inline(newer...), client.RequestID("may be a retry")))
 }

@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"time"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/internal/middleware"
 )
@@ -22,8 +23,16 @@ type Denied struct {
 
 // Error implements error.
 func (d *Denied) Error() string {
-	return fmt.Sprintf("this request would exceed the limit %q; send a smaller one, or try again in %v",
-		d.Name, (d.RetryAfter + time.Second - 1).Truncate(time.Second))
+	wait := (d.RetryAfter + time.Second - 1).Truncate(time.Second)
+	for _, l := range d.Limits {
+		switch l.Name {
+		case api.BlockLimit:
+			return fmt.Sprintf("this caller is blocked because it has exceeded a limit; try again in %v", wait)
+		case api.DenyLimit:
+			return "all requests of this caller are denied"
+		}
+	}
+	return fmt.Sprintf("this request would exceed the limit %q; send a smaller one, or try again in %v", d.Name, wait)
 }
 
 func newDenied(s client.State) *Denied {

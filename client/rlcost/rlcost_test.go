@@ -99,6 +99,17 @@ func TestTheHandlerChargesNothingWithoutAnUpstream(t *testing.T) {
 	}
 }
 
+func TestABlockedCallerIsNotToldToSendASmallerRequest(t *testing.T) {
+	transport, _ := newTransport(t, upstream{status: 200})
+	transport.Client = rltest.New(t, "{name: p, limits: [{name: tokens, rate: 1000, per: 1m}], block_for: 1h}").Client()
+	_, err := transport.Client.Take(t.Context(), "p", "k", 500)
+	testutil.Must(t, err)
+	for range 2 {
+		_, err = transport.RoundTrip(httptest.NewRequest("GET", "/", nil))
+		testutil.Contains(t, "the error", fmt.Sprint(err), "is blocked", "try again in 1h0m0s")
+	}
+}
+
 func TestTheHandlerDeniesRequestsWithoutAFreeSlot(t *testing.T) {
 	transport, left := newTransport(t, nil)
 	if _, err := transport.Client.Acquire(t.Context(), "p", "k"); err != nil {

@@ -140,7 +140,7 @@ func (i *Interceptor) take(ctx context.Context, method string, setHeader func(me
 // limitHeader returns metadata about the tightest limit. ratelimit-reset is the number of seconds until
 // the bucket is full, or after a denial until the same call passes.
 func limitHeader(d *client.Decision) metadata.MD {
-	if d.Limit == 0 { // a failure rule decided, without a bucket
+	if d.Limit == 0 && d.LimitName == "" { // a failure rule decided, without a bucket
 		return nil
 	}
 	wait := d.ResetAfter

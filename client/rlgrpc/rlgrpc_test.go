@@ -108,6 +108,18 @@ func TestUnaryCallsAreLimitedPerKey(t *testing.T) {
 	}
 }
 
+func TestABlockedKeyIsToldHowLongToWait(t *testing.T) {
+	s := rltest.New(t, "{name: api, limits: [{rate: 1, per: 1s}], block_for: 2m}")
+	c := serve(t, rlgrpc.New(s.Client(), "api", byKey))
+	check(t, c, "a")
+	header, _ := check(t, c, "a")
+	wantHeader(t, header, "1", "0", "120")
+	s.Advance(30 * time.Second)
+	header, err := check(t, c, "a")
+	wantDenied(t, err)
+	wantHeader(t, header, "0", "0", "90")
+}
+
 func TestOpeningAStreamCostsAToken(t *testing.T) {
 	c := serve(t, rlgrpc.New(rltest.New(t, policies).Client(), "api", byKey))
 	watch, err := c.Watch(withKey(t, "a"), &healthpb.HealthCheckRequest{})

@@ -115,9 +115,11 @@ func ExampleWithAnonymous_login() {
 	store, err := rltest.Open(`
 name: login/address
 limits: [{rate: 1, per: 1m, burst: 20}]
+block_for: [1m, 15m, 24h]
 ---
 name: login/account
 limits: [{rate: 1, per: 3m, burst: 5}]
+block_for: 15m
 anonymous:
   limits: [{rate: 1, per: 3m, burst: 5}]
 `)

@@ -67,7 +67,7 @@ func respondUnavailable(w http.ResponseWriter, r *http.Request) {
 
 // setHeaders sets the same rate-limit headers as a node.
 func setHeaders(h http.Header, d *client.Decision, xRateLimit bool) {
-	if d.Limit == 0 { // a failure rule decided, without a bucket
+	if d.Limit == 0 && d.LimitName == "" { // a failure rule decided, without a bucket
 		return
 	}
 	var fields limitheader.Fields

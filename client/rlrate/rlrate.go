@@ -63,21 +63,22 @@ func (l *Limiter) Wait(ctx context.Context) error { return l.WaitN(ctx, 1) }
 // [client.ErrCostExceedsBurst] if n exceeds the burst. If the store does not respond, a soft bucket or
 // the policy's on_unavailable decides. If ctx ends during the wait, WaitN tries to return the tokens. After
 // any other error, nothing is charged, unless it is [client.ErrOutcomeUnknown].
+//
+// If the key is blocked, WaitN also waits for the end of the block. If an override denies the key, it fails at once.
 func (l *Limiter) WaitN(ctx context.Context, n int) error {
 	if n <= 0 {
 		return ctx.Err()
 	}
-	maxWait := longestWait
-	if end, ok := ctx.Deadline(); ok {
-		maxWait = min(maxWait, time.Until(end))
-	}
-	d, err := l.c.Take(ctx, l.policy, l.key, int64(n), client.MaxWait(maxWait))
+	d, err := l.takeAfterBlock(ctx, n)
 	if err != nil {
 		return err
 	}
 	// A failure rule must not let Wait succeed after its deadline.
 	if ctx.Err() != nil && (d.Source == api.SourceOpen || d.Source == api.SourceLocal) {
 		return fmt.Errorf("rlstore: %w: %w", ctx.Err(), client.ErrOutcomeUnknown)
+	}
+	if !d.Allowed && d.Source == api.SourceOverride {
+		return fmt.Errorf("rlstore: an override of policy %s denies all takes of %s", l.policy, l.key)
 	}
 	if !d.Allowed {
 		return fmt.Errorf("rlstore: policy %s allows %s to take %d tokens only after %v: %w",
@@ -135,11 +136,38 @@ func (l *Limiter) Tokens() float64 { return float64(l.peek().Remaining) }
 // TokensAt is [Limiter.Tokens]. It ignores the time.
 func (l *Limiter) TokensAt(time.Time) float64 { return l.Tokens() }
 
+// takeAfterBlock takes n tokens, with as long a wait as ctx allows. The store lends nothing to a blocked key, so it
+// first waits for the end of a block, if there is time.
+func (l *Limiter) takeAfterBlock(ctx context.Context, n int) (client.Decision, error) {
+	for {
+		maxWait := longestWait
+		if end, ok := ctx.Deadline(); ok {
+			maxWait = min(maxWait, time.Until(end))
+		}
+		d, err := l.c.Take(ctx, l.policy, l.key, int64(n), client.MaxWait(maxWait))
+		if err != nil || d.Allowed || d.LimitName != api.BlockLimit || d.RetryAfter > maxWait {
+			return d, err
+		}
+		select {
+		case <-time.After(d.ResetAfter):
+		case <-ctx.Done():
+			return d, ctx.Err()
+		}
+	}
+}
+
 // peek returns the state of the bucket, or a zero State if the store does not respond.
 func (l *Limiter) peek() client.State {
 	s, err := l.c.Peek(context.Background(), l.policy, l.key)
 	if err != nil {
 		return client.State{}
+	}
+	if s.Limit == 0 { // a blocked or denied key has no tokens, but it keeps its burst and rate
+		for _, own := range middleware.Limits(&s) {
+			if own.Limit > 0 && (s.Limit == 0 || own.Limit < s.Limit) {
+				s.Limit, s.Window = own.Limit, own.Window
+			}
+		}
 	}
 	return s
 }

@@ -41,6 +41,7 @@ type Request struct {
 type Result struct {
 	Allowed          bool // for a peek: whether a take would be allowed
 	Shadowed         bool // allowed only because the limit is not enforced
+	Charged          bool // for a take without Overdraw: it has used up tokens
 	Limit, Remaining int64
 
 	RetryAfter, ResetAfter, Window, Wait time.Duration

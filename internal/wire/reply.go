@@ -139,6 +139,16 @@ func (r *Result) ShadowedBy(set *LimitSet) int {
 	return -1
 }
 
+// ClearRetriesIfExempt corrects a peek at a key whose override allows all takes. The key never has to wait, even if it
+// emptied its bucket before it got the override.
+func (r *Result) ClearRetriesIfExempt(set *LimitSet) {
+	if set.Enforcement == EnforceOff && set.isFromAction() {
+		for i := range r.Limits {
+			r.Limits[i].RetryAfterUS = 0
+		}
+	}
+}
+
 // Used returns how many tokens limit i has used. Unless the store has said so, it is what is missing from the limit.
 func (r *Result) Used(set *LimitSet, i int) int64 {
 	if r.HasUsed {

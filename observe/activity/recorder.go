@@ -101,7 +101,7 @@ func (r *Recorder) Answered(caller api.Caller, b *wire.Batch, encoded []byte) {
 			bySet[res.SetIndex][resultDenied]++
 		case res.Shadowed:
 			bySet[res.SetIndex][resultShadowed]++
-		case reply.Sets[res.SetIndex].Enforcement == wire.EnforceOff:
+		case reply.Sets[res.SetIndex].SourceName() == api.SourceOff: // not for an exempt key
 			bySet[res.SetIndex][resultOff]++
 		default:
 			bySet[res.SetIndex][resultAllowed]++
@@ -189,7 +189,8 @@ func decisionsIn(b *wire.Batch, reply []byte) iter.Seq[api.TopKey] {
 			d := api.TopKey{Policy: displayName(res.LimitSet.Policy), Key: res.Op.Key}
 			if res.Status == wire.StatusDenied || res.Shadowed {
 				d.Denied = 1
-			} else {
+			}
+			if d.Denied == 0 || res.ShadowedBy(res.LimitSet) >= 0 {
 				d.Taken = uint64(res.Op.Costs.Of(res.LimitSet.UsageLimit().Name, res.Op.Cost))
 			}
 			if !yield(d) {

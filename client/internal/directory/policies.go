@@ -86,7 +86,8 @@ func (c *PolicyCache) isNew(set *wire.LimitSet) bool {
 	}
 	// The revision doesn't reflect the cluster's enforcement, and a reply doesn't say whether limits come from an
 	// override. So nodes send the policy's own limits last (see attachPolicyLimits in limiter), and the last set wins.
-	return set.Enforcement != known.Enforcement || !slices.Equal(set.Limits, known.Limits)
+	return set.Enforcement != known.Enforcement || set.Mode != known.Mode || set.OnUnavailable != known.OnUnavailable ||
+		!slices.Equal(set.Limits, known.Limits)
 }
 
 // Get returns the newest known revision of a policy, or nil. For an anonymous name, it falls back to
