@@ -22,8 +22,10 @@ export interface State extends LimitState {
 /** The answer to a take. */
 export interface Decision extends State {
   allowed: boolean;
-  /** The take would have been denied, but the policy's enforcement is `shadow`. It was not charged. */
+  /** The take would have been denied, but enforcement is `shadow`. It was only charged if `shadowedBy` is set. */
   shadowed: boolean;
+  /** The limit that would have denied the take, if only that limit's enforcement is `shadow`. */
+  shadowedBy?: string;
   /** The cluster had seen the request id before, so this is the original decision. */
   duplicate: boolean;
   /** Headers for your own response: `Retry-After` if denied, and the `RateLimit` headers if you asked for them. */
@@ -52,6 +54,7 @@ export interface WireState extends WireLimit {
 export interface WireDecision extends WireState {
   allowed: boolean;
   shadowed: boolean;
+  shadowed_by?: string;
   duplicate: boolean;
   headers?: Record<string, string>;
 }
@@ -71,7 +74,9 @@ export function toState(wire: WireState): State {
 export function toDecision(wire: WireDecision): Decision {
   const { allowed, shadowed, duplicate, headers = {} } = wire;
   if (!allowed) headers["Retry-After"] ??= String(Math.ceil(wire.retry_after_ms / 1000));
-  return Object.assign(toState(wire), { allowed, shadowed, duplicate, headers });
+  const decision: Decision = Object.assign(toState(wire), { allowed, shadowed, duplicate, headers });
+  if (wire.shadowed_by) decision.shadowedBy = wire.shadowed_by;
+  return decision;
 }
 
 /** Returns the decision of a client that fails open. */

@@ -81,7 +81,9 @@ class PolicyStore implements Store {
 
   async get(key: string): Promise<ClientRateLimitInfo> {
     const state = await this.#client.peek(this.prefix, key, this.#options);
-    return { totalHits: usedOf(state), resetTime: new Date(Date.now() + state.resetAfterMs) };
+    const isBlocked = state.limit === 0 && state.retryAfterMs > 0; // then it has no hits left
+    const totalHits = isBlocked ? limitOf(state.limits[0] ?? state) : usedOf(state);
+    return { totalHits, resetTime: new Date(Date.now() + state.resetAfterMs) };
   }
 
   async decrement(key: string): Promise<void> {
@@ -102,7 +104,8 @@ class PolicyStore implements Store {
   /** Refunds only the limits that still count the take. A later window would get a token that it never spent. */
   async #refund({ key, decision, since }: Take): Promise<void> {
     const elapsedMs = performance.now() - since;
-    const counts = (limit: LimitState) => limit.resetAfterMs - elapsedMs > REFUND_MARGIN_MS;
+    // A shadow limit that has a wait was not charged.
+    const counts = (limit: LimitState) => !limit.retryAfterMs && limit.resetAfterMs - elapsedMs > REFUND_MARGIN_MS;
     const limits: LimitState[] = decision.limits.length > 0 ? decision.limits : [decision];
     const counting = limits.filter(counts);
     if (counting.length === 0) return;
@@ -113,11 +116,11 @@ class PolicyStore implements Store {
   }
 }
 
-const limitOf = (state: State) => Math.max(state.limit, 1); // a decision without a bucket has the limit 0
+const limitOf = (state: LimitState) => Math.max(state.limit, 1); // a decision without a bucket has the limit 0
 const usedOf = (state: State) => state.limit - state.remaining;
 const waitMsOf = (decision: Decision) => (decision.allowed ? decision.resetAfterMs : decision.retryAfterMs);
-const wasCharged = ({ allowed, shadowed, source }: Decision) =>
-  allowed && !shadowed && ["store", "overflow", "lease", "soft"].includes(source);
+const wasCharged = ({ allowed, shadowed, shadowedBy, source }: Decision) =>
+  allowed && (!shadowed || !!shadowedBy) && ["store", "overflow", "lease", "soft"].includes(source);
 
 function headersOf(decision: Decision, options: Partial<Options>): Record<string, string> {
   const { legacyHeaders = true, standardHeaders } = options;

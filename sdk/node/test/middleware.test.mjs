@@ -137,6 +137,26 @@ describe("middleware", { concurrency: true }, () => {
     assert.equal(refund.mock.callCount(), 1);
   });
 
+  test("express-rate-limit refunds a take that only a shadow limit would have denied", async (t) => {
+    const limits = [{ name: "real", rate: 5, per: "24h" }, { name: "new", rate: 1, per: "24h", enforcement: "shadow" }];
+    await node.send("PUT", "/v1/policies/trial", { limits });
+    await client.take("trial", "127.0.0.1");
+    assert.equal((await client.take("trial", "127.0.0.1")).shadowedBy, "new");
+    const get = await serveExpress(t, expressRateLimit(withPolicy(client, "trial", { skipFailedRequests: true })));
+    assert.equal((await get({}, "/fail")).status, 500);
+    const left = async () => (await client.peek("trial", "127.0.0.1")).limits.map((limit) => limit.remaining);
+    await eventually(async () => assert.deepEqual(await left(), [3, 0]));
+  });
+
+  test("express-rate-limit denies a blocked key", async (t) => {
+    await node.send("PUT", "/v1/policies/block", { limits: daily(2), block_for: "48h" });
+    const limiter = expressRateLimit(withPolicy(client, "block"));
+    const get = await serveExpress(t, limiter);
+    assert.deepEqual(await statuses(get, {}, {}, {}, {}), [200, 200, 429, 429]);
+    assert.ok(Number((await get()).headers.get("Retry-After")) > 170_000);
+    assert.equal((await limiter.getKey("127.0.0.1")).totalHits, 2);
+  });
+
   const window = { name: "short", algorithm: "fixed_window", rate: 3, per: "2s" };
   const day = { name: "day", rate: 9, per: "24h" };
   for (const [policy, limits] of Object.entries({ window: [window], mixed: [window, day] })) {

@@ -185,3 +185,8 @@ def test_silent_node_leaves_the_outcome_unknown():
         pytest.raises(rlstore.OutcomeUnknownError, match="unavailable"),
     ):
         client.take("demo", "k")
+
+
+def test_a_shadow_limit_is_named(client, policy):
+    name = policy(5, {"name": "new", "rate": 1, "per": "24h", "enforcement": "shadow"})
+    assert [client.take(name, "k").shadowed_by for _ in range(2)] == [None, "new"]

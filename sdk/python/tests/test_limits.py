@@ -1,6 +1,8 @@
 import flask
+import httpx
 import limits
 import pytest
+from conftest import eventually
 from flask_limiter import Limiter
 from limits.storage import storage_from_string
 
@@ -85,3 +87,22 @@ def test_retry_after_fits_the_cost(endpoints, policy, deduct_when, burst, cost, 
     *allowed, denied = responses(uri(endpoints, policy(burst)), burst // cost + 1, cost=cost, deduct_when=deduct_when)
     assert {r.status_code for r in allowed} == {200} and denied.status_code == 429
     assert int(denied.headers["Retry-After"]) == pytest.approx(days * 86400, abs=100)
+
+
+def test_a_blocked_key_fails_the_test_although_it_has_tokens(endpoints, policy):
+    storage = storage_from_string(uri(endpoints, policy(3, block_for="48h")))
+    limiter, item = limits.strategies.FixedWindowRateLimiter(storage), limits.parse("10/second")
+    assert [limiter.hit(item, "k", cost=2) for _ in range(2)] == [True, False]
+    assert not limiter.test(item, "k")
+    assert limiter.get_window_stats(item, "k").remaining == 0
+
+
+@pytest.mark.parametrize("action", ["allow", "deny"])
+def test_an_action_decides_hits_and_tests(endpoints, policy, action):
+    name = policy(1)
+    storage = storage_from_string(uri(endpoints, name))
+    limiter, item = limits.strategies.FixedWindowRateLimiter(storage), limits.parse("10/second")
+    override = {"key": "LIMITER/*", "action": action}
+    httpx.put(f"{endpoints[0]}/v1/policies/{name}/overrides", json=override, trust_env=False).raise_for_status()
+    eventually(lambda: limiter.test(item, "k", cost=2) == limiter.test(item, "k") == (action == "allow"))
+    assert limiter.hit(item, "k", cost=2) == (action == "allow")

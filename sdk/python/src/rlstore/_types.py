@@ -45,6 +45,8 @@ class Decision(State):
     """This repeats the first decision for the same request id."""
     headers: Mapping[str, str] = field(default_factory=dict)
     """The rate-limit headers for your response, if the take asked for them."""
+    shadowed_by: str | None = None
+    """The limit that would have denied the take, if only its enforcement is shadow. Such a take is charged."""
 
     def __bool__(self) -> bool:
         return self.allowed

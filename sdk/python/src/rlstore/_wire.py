@@ -102,7 +102,7 @@ def refund(r: Json) -> Refund:
 
 
 def decision(r: Json) -> Decision:
-    return Decision(*_state(r), r["allowed"], r["shadowed"], r["duplicate"], r.get("headers", {}))
+    return Decision(*_state(r), r["allowed"], r["shadowed"], r["duplicate"], r.get("headers", {}), r.get("shadowed_by"))
 
 
 def decisions(r: Json) -> list[Decision]:

@@ -84,7 +84,8 @@ class RlstoreStorage(Storage):
 
     def get(self, key: str) -> int:
         state, enforced = self._explain(key, 1)
-        count = _Count(_number(key) - state.remaining if state.limit else 0)  # without a bucket, nothing is used
+        # The limit is 0 without a bucket, when nothing is used, and for a key that is blocked or denied.
+        count = _Count(_number(key) - state.remaining if state.limit or enforced else 0)
         count.key, count.enforced = key, enforced
         return count
 
@@ -118,10 +119,14 @@ class RlstoreStorage(Storage):
         call: Call[tuple[State, bool]] = Call(
             "/v1/explain",
             _wire.bucket(*self._bucket(key), False) | {"cost": cost},
-            lambda r: (_wire.state(r), r["enforcement"] == "enforce"),
+            lambda r: (_wire.state(r), r["enforcement"] == "enforce" and not _is_exempt(r)),
             self.client._if_open(lambda: (_wire.open_decision(), False)),
         )
         return self.client._start(call).result()
+
+
+def _is_exempt(explanation: _wire.Json) -> bool:
+    return bool(explanation["source"] == "override" and explanation["passes"])
 
 
 def _rate(key: str) -> tuple[str, ...]:
