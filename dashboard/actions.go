@@ -37,7 +37,7 @@ func changeKey(req *pageRequest) (any, error) {
 	return redirect("/ui/key?" + url.Values{"key": {key}, "policy": {name}, "done": {action}}.Encode()), nil
 }
 
-// saveOverride gives a key the limits shown in its form, with the numbers the visitor entered.
+// saveOverride gives a key the action or the limits in its form.
 func saveOverride(req *pageRequest, policy, key string) error {
 	if strings.Contains(policy, "?") { // send would treat the rest as a query
 		return api.NewProblem(api.UnknownPolicy, "there is no policy %.140q", policy)
@@ -46,7 +46,7 @@ func saveOverride(req *pageRequest, policy, key string) error {
 		return api.NewProblem(api.InvalidRequest,
 			"an override for a key that ends in * would apply to other keys, too; use 'rlstore policy override set'")
 	}
-	o := api.Override{Key: key, Reason: req.FormValue("reason")}
+	o := api.Override{Key: key, Action: req.FormValue("override_action"), Reason: req.FormValue("reason")}
 	if expires := req.FormValue("expires"); expires != "" {
 		day, err := time.Parse(time.DateOnly, expires)
 		o.TTL = api.Duration(time.Until(day.AddDate(0, 0, 1)).Round(time.Second))
@@ -54,16 +54,27 @@ func saveOverride(req *pageRequest, policy, key string) error {
 			return api.NewProblem(api.InvalidRequest, "the last day of the override must be today or later")
 		}
 	}
-	if err := json.Unmarshal([]byte(req.FormValue("limits")), &o.Limits); err != nil {
-		return api.NewProblem(api.InvalidRequest, "the form has no limits; reload the page")
+	var err error
+	if o.Action == "" {
+		o.Limits, err = formLimits(req)
 	}
-	for i := range o.Limits {
-		l := &o.Limits[i]
+	if err == nil {
+		_, err = req.send(http.MethodPut, "/v1/policies/"+policy+"/overrides", o)
+	}
+	return err
+}
+
+// formLimits returns the limits shown in the override form, with the numbers the visitor entered.
+func formLimits(req *pageRequest) (limits []api.Limit, err error) {
+	if err := json.Unmarshal([]byte(req.FormValue("limits")), &limits); err != nil {
+		return nil, api.NewProblem(api.InvalidRequest, "the form has no limits; reload the page")
+	}
+	for i := range limits {
+		l := &limits[i]
 		l.Rate = req.formInt("rate." + l.Name)
 		l.Burst = req.formInt("burst." + l.Name)
 		l.StartsOn = req.formInt("starts_on." + l.Name)
 		l.Max = req.formInt("max." + l.Name)
 	}
-	_, err := req.send(http.MethodPut, "/v1/policies/"+policy+"/overrides", o)
-	return err
+	return limits, nil
 }

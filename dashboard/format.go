@@ -32,6 +32,7 @@ func templateFuncs(keyLength int) template.FuncMap {
 		"limit": describeLimit, "period": periodName, "policyOf": policyOf, "anonymous": api.Anonymous,
 		"capital": capitalize, "event": splitEvent, "gaps": describe.DenialGaps,
 		"amounts": describe.Amounts, "millis": describe.DurationMS, "list": describe.And[string],
+		"blocks": describe.Blocks,
 
 		"gib":     func(bytes uint64) string { return fmt.Sprintf("%.1f GiB", float64(bytes)/(1<<30)) },
 		"percent": func(p float64) string { return fmt.Sprintf("%.3f%%", p) },
@@ -114,6 +115,10 @@ func periodName(d api.Duration) string { return cmp.Or(periods[d.String()], d.St
 
 // describeLimit says what a limit allows.
 func describeLimit(l api.Limit) string {
+	if l.Enforcement == api.EnforcementShadow {
+		l.Enforcement = ""
+		return describeLimit(l) + " (on trial)"
+	}
 	rate := formatNumber(l.Rate)
 	if l.Unit != "" {
 		rate = describe.Amounts(l.Unit, l.Rate)

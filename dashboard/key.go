@@ -49,9 +49,12 @@ func (b *bucket) explain(req *pageRequest, key string) {
 	body := api.ExplainRequest{Policy: b.Name, Key: key, Anonymous: b.Anonymous}
 	if err := req.sendJSON(http.MethodPost, "/v1/explain", body, &b.Explanation); err != nil {
 		b.Problem = api.AsProblem(err)
-	} else if b.Override != nil {
+	} else if b.Override != nil && b.Override.Action == "" {
 		b.OwnLimits = b.Override.Limits
 	}
+	b.Limits = slices.DeleteFunc(b.Limits, func(l api.LimitState) bool { // the page says it in words
+		return l.Name == api.BlockLimit || l.Name == api.DenyLimit
+	})
 	b.RequestID = rand.Text()
 	if id := req.PostFormValue("request_id"); id != "" && b.Name == req.FormValue("policy") {
 		b.RequestID = id // the refund that has just failed may have been applied
@@ -62,12 +65,25 @@ func (b *bucket) explain(req *pageRequest, key string) {
 // that it follows the policy's.
 func (b *bucket) OverrideLimits() []api.Limit {
 	limits := slices.Clone(b.OwnLimits)
-	if b.Override == nil {
+	if b.Override == nil || b.Override.Action != "" {
 		for i := range limits {
 			limits[i].Keep = 0
 		}
 	}
 	return limits
+}
+
+// OverrideAction returns the action of the key's override, or "".
+func (b *bucket) OverrideAction() string {
+	if b.Override == nil {
+		return ""
+	}
+	return b.Override.Action
+}
+
+// HasShadowLimit reports whether one of the key's limits is on trial.
+func (b *bucket) HasShadowLimit() bool {
+	return slices.ContainsFunc(b.Limits, func(l api.LimitState) bool { return l.Shadow })
 }
 
 // LastDay returns the date to prefill in the override form: the current override's last day, "" if it never

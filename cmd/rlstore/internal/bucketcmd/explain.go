@@ -1,6 +1,7 @@
 package bucketcmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -11,6 +12,7 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/util/safetext"
 )
 
 // NewExplain returns the explain command.
@@ -38,9 +40,8 @@ func NewExplain(a *cli.App) *cobra.Command {
 }
 
 func writeExplanation(w io.Writer, x *api.Explanation) {
-	why := fmt.Sprintf("limit %s has %s left, and the take costs %s",
-		x.Binding, describe.Amounts(x.Unit, x.Remaining, x.Limit), describe.Amounts(x.Unit, x.Cost))
-	next := "now"
+	limits, block := cutBlock(x.Limits)
+	why, next := reasonText(x), "now"
 	switch {
 	case x.Enforcement == api.EnforcementOff:
 		fmt.Fprintln(w, "allowed: enforcement is off")
@@ -48,6 +49,15 @@ func writeExplanation(w io.Writer, x *api.Explanation) {
 		fmt.Fprintf(w, "allowed: %s\n", why)
 	case x.Enforcement == api.EnforcementShadow:
 		fmt.Fprintf(w, "allowed: enforcement is shadow; otherwise it would be denied, because %s\n", why)
+	case block.Name == api.DenyLimit:
+		fmt.Fprintf(w, "denied: %s\n", why)
+		next = "when the override is deleted"
+		if x.Override != nil && x.Override.ExpiresInMS > 0 {
+			next = fmt.Sprintf("in %s, when the override expires", describe.DurationMS(x.Override.ExpiresInMS))
+		}
+	case block.Name == api.BlockLimit:
+		fmt.Fprintf(w, "denied: %s\n", why)
+		next = fmt.Sprintf("in %s, or after 'rlstore reset'", describe.DurationMS(x.RetryAfterMS))
 	default:
 		fmt.Fprintf(w, "denied: %s\n", why)
 		next = fmt.Sprintf("in %s, unless others take tokens first", describe.DurationMS(x.RetryAfterMS))
@@ -58,16 +68,20 @@ func writeExplanation(w io.Writer, x *api.Explanation) {
 	}
 	cli.WriteRow(w, "policy", fmt.Sprintf("%s, revision %d", x.Policy, x.PolicyRevision))
 	if o := x.Override; o != nil {
-		cli.WriteRow(w, "override", fmt.Sprintf("%s: %s", o.Key, describe.Limits(o.Limits)))
+		cli.WriteRow(w, "override", cmp.Or(o.Network, o.Key)+": "+cmp.Or(o.Action, describe.Limits(o.Limits)))
 	} else {
 		cli.WriteRow(w, "override", "none")
 	}
 	enforcement := x.Enforcement
-	if x.Enforcement != x.PolicyEnforcement {
+	switch x.Enforcement {
+	case x.PolicyEnforcement:
+	case x.ClusterEnforcement:
 		enforcement += " (for the whole cluster)"
+	default:
+		enforcement += " (all limits are on trial)"
 	}
 	cli.WriteRow(w, "enforcement", enforcement)
-	for _, l := range x.Limits {
+	for _, l := range limits {
 		cli.WriteRow(w, "limit "+l.Name, levelText(l))
 	}
 	leader := "no leader"
@@ -76,4 +90,28 @@ func writeExplanation(w io.Writer, x *api.Explanation) {
 	}
 	cli.WriteRow(w, "shard", fmt.Sprintf("%d, %s, slot %d", x.Shard, leader, x.Slot))
 	cli.WriteRow(w, "as of", fmt.Sprintf("log entry %d", x.Commit.Index))
+}
+
+// reasonText says what decides a take, if the policy is enforced.
+func reasonText(x *api.Explanation) string {
+	override := "an override"
+	if o := x.Override; o != nil {
+		override = "the override for " + safetext.Line(cmp.Or(o.Network, o.Key))
+	}
+	switch {
+	case x.Source == api.SourceOverride && x.Passes:
+		return override + " exempts this key, so nothing is charged"
+	case x.Source == api.SourceOverride:
+		return override + " denies all takes of this key"
+	case x.BlockedForMS > 0:
+		return "the key is blocked for another " + describe.DurationMS(x.BlockedForMS) + " after a denial"
+	}
+	text := fmt.Sprintf("limit %s has %s left, and the take costs %s",
+		x.Binding, describe.Amounts(x.Unit, x.Remaining, x.Limit), describe.Amounts(x.Unit, x.Cost))
+	for _, l := range x.Limits {
+		if x.Passes && l.Shadow && l.Remaining < x.Cost {
+			text += "; limit " + l.Name + " would deny it, but is on trial"
+		}
+	}
+	return text
 }

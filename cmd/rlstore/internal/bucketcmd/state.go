@@ -19,7 +19,7 @@ func apiState(s client.State) api.State {
 	}
 	for _, l := range s.Limits {
 		out.Limits = append(out.Limits, api.LimitState{
-			Name: l.Name, Unit: l.Unit, Limit: l.Limit, Remaining: l.Remaining,
+			Name: l.Name, Unit: l.Unit, Limit: l.Limit, Remaining: l.Remaining, Shadow: l.Shadow,
 			RetryAfterMS: api.Millis(l.RetryAfter), ResetAfterMS: api.Millis(l.ResetAfter),
 		})
 	}
@@ -31,9 +31,22 @@ func apiState(s client.State) api.State {
 // and the log entry.
 func writeState(w io.Writer, verdict string, s api.State, verbose bool) {
 	fmt.Fprint(w, verdict)
-	if s.Source == api.SourceOpen { // nothing was counted
-		s.Limits = nil
-	} else {
+	limits, block := cutBlock(s.Limits)
+	switch {
+	case s.Source == api.SourceOpen: // nothing was counted
+		limits = nil
+	case block.Name == api.DenyLimit:
+		limits = nil
+		fmt.Fprint(w, "  an override denies all takes of this key")
+	case s.Source == api.SourceOverride:
+		limits = nil
+		fmt.Fprint(w, "  an override exempts this key, so nothing is charged")
+	case block.Name == api.BlockLimit:
+		fmt.Fprintf(w, "  blocked for %s after a denial", describe.DurationMS(block.ResetAfterMS))
+		if s.RetryAfterMS > block.ResetAfterMS {
+			fmt.Fprintf(w, ", retry in %s", describe.DurationMS(s.RetryAfterMS))
+		}
+	default:
 		fmt.Fprintf(w, "  %s", levelText(api.LimitState{
 			Unit: s.Unit, Limit: s.Limit, Remaining: s.Remaining, Used: s.Used,
 			RetryAfterMS: s.RetryAfterMS, ResetAfterMS: s.ResetAfterMS,
@@ -47,18 +60,26 @@ func writeState(w io.Writer, verdict string, s api.State, verbose bool) {
 		fmt.Fprint(w, ")")
 	}
 	fmt.Fprintln(w)
-	if len(s.Limits) < 2 {
+	if len(limits) < 2 {
 		return
 	}
-	for _, l := range s.Limits {
+	for _, l := range limits {
 		cli.WriteRow(w, "  "+l.Name, levelText(l))
 	}
+}
+
+// cutBlock separates a key's real limits from [api.BlockLimit] or [api.DenyLimit]. block is zero if there is neither.
+func cutBlock(all []api.LimitState) (limits []api.LimitState, block api.LimitState) {
+	if last := len(all) - 1; last >= 0 && (all[last].Name == api.BlockLimit || all[last].Name == api.DenyLimit) {
+		return all[:last], all[last]
+	}
+	return all, block
 }
 
 // levelText says how full a bucket is, such as "0 of 5 left, retry in 1s, full in 5s".
 func levelText(l api.LimitState) string {
 	text := describe.Amounts(l.Unit, l.Remaining, l.Limit) + " left"
-	if l.RetryAfterMS > 0 {
+	if l.RetryAfterMS > 0 && !l.Shadow {
 		text += ", retry in " + describe.DurationMS(l.RetryAfterMS)
 	}
 	text += ", full"
@@ -67,6 +88,9 @@ func levelText(l api.LimitState) string {
 	}
 	if l.Used != nil {
 		text += ", " + describe.Amounts(l.Unit, *l.Used) + " used"
+	}
+	if l.Shadow {
+		text += " (on trial: denies nothing)"
 	}
 	return text
 }

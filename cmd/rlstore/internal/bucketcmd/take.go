@@ -92,7 +92,9 @@ func verdictText(d *api.Decision) string {
 	if d.Duplicate {
 		notes = append(notes, "repeated request id")
 	}
-	if d.Shadowed {
+	if d.ShadowedBy != "" {
+		notes = append(notes, "limit "+d.ShadowedBy+" is on trial; otherwise denied")
+	} else if d.Shadowed {
 		notes = append(notes, "enforcement is shadow; otherwise denied")
 	}
 	if note := sourceNotes[d.Source]; note != "" {

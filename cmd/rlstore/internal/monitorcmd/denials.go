@@ -97,8 +97,14 @@ func runDenials(ctx context.Context, a *cli.App, c *client.Client, q api.DenialQ
 				d.Policy += " (shadow)"
 			}
 			first, last := d.First.Local().Format(time.RFC3339), d.Last.Local().Format(time.RFC3339)
-			cli.WriteRow(w, first, last, d.Count, d.Policy, d.Key,
-				d.LimitName, fmt.Sprintf("%d of %d", d.Remaining, d.Limit), d.Cost, d.Commit.Shard, d.Commit.Index)
+			limit, left := d.LimitName, fmt.Sprintf("%d of %d", d.Remaining, d.Limit)
+			switch d.LimitName {
+			case api.BlockLimit:
+				limit, left = "(blocked)", "-"
+			case api.DenyLimit:
+				limit, left = "(denied by override)", "-"
+			}
+			cli.WriteRow(w, first, last, d.Count, d.Policy, d.Key, limit, left, d.Cost, d.Commit.Shard, d.Commit.Index)
 		}
 		if len(list.Denials) == q.Limit {
 			fmt.Fprintln(w, "\nThere may be more. Raise --limit, or narrow the search.")

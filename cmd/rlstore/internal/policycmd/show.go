@@ -188,6 +188,9 @@ func changeText(r *api.PolicyRevision) string {
 // policyText describes all limits of a policy in one line.
 func policyText(p *api.Policy) string {
 	text := describe.Limits(slices.Concat(p.Limits, p.Pool))
+	if len(p.BlockFor) > 0 {
+		text += "; block_for " + describe.Blocks(p.BlockFor)
+	}
 	if p.MaxKeys > 0 {
 		text += fmt.Sprint("; max_keys ", p.MaxKeys)
 	}

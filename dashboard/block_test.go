@@ -1,0 +1,47 @@
+package dashboard_test
+
+import (
+	"net/http"
+	"testing"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/test/testutil"
+	"github.com/rlstore/rlstore/server/config"
+)
+
+func TestPagesShowBlocksActionsAndShadowLimits(t *testing.T) {
+	f := newFixture(t, 1, config.Config{})
+	ctx, cookie := t.Context(), f.login(rootToken)
+	_, err := f.PutPolicyYAML(ctx, "login", []byte(`
+block_for: [48h, 72h]
+limits: [{name: real, rate: 1, per: 24h}, {name: new, rate: 9, per: 24h, enforcement: shadow}]`))
+	testutil.Must(t, err)
+	const keyPage = "/ui/key?policy=login&key=10.1.2.3"
+	want := func(path string, parts ...string) {
+		t.Helper()
+		_, page := f.send("GET "+path, "", "Cookie", cookie)
+		testutil.Contains(t, path, page, parts...)
+	}
+	submit := func(form string) {
+		t.Helper()
+		resp, _ := f.send("POST "+keyPage, form, "Cookie", cookie)
+		testutil.Equal(t, "the status after "+form, resp.StatusCode, http.StatusSeeOther)
+	}
+	for range 3 {
+		_, err := f.Take(ctx, "login", "10.1.2.3", 1)
+		testutil.Must(t, err)
+	}
+	want(keyPage, "blocked for another", "Reset to full and end the block", "9 per day (on trial)",
+		"The key was <b>blocked</b>")
+	submit("action=reset")
+	want(keyPage, "The next take would be allowed")
+
+	_, err = f.PutOverride(ctx, "login", api.Override{Network: "10.0.0.0/8", Action: api.ActionDeny})
+	testutil.Must(t, err)
+	want(keyPage, "Its override denies every take", `for network <bdi class="key">10.0.0.0/8`,
+		`value="deny" selected`, "for this key alone", `name="rate.real" value="1"`)
+	submit("action=override&override_action=allow&rate.real=1")
+	want(keyPage, "The key is exempt", `value="allow" selected`)
+	want("/ui/policies/login", "blocked for 48h, then 72h", "(on trial)",
+		"10.1.2.3</bdi><td>exempt", "10.0.0.0/8</bdi><td>all takes denied")
+}
