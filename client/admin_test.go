@@ -71,7 +71,7 @@ func TestAdminCallsSendTheRightRequests(t *testing.T) {
 	}
 	ctx, who, why := t.Context(), client.Author("ann"), client.Reason("a trial")
 	override := api.Override{Key: "vip:*", TTL: api.Duration(time.Hour), ExpiresInMS: 7}
-	sends(`PUT /v1/policies/ns/p/overrides ann"7" {"key":"vip:*","limits":null,"reason":"a trial","ttl":"1h"}`)(
+	sends(`PUT /v1/policies/ns/p/overrides ann"7" {"key":"vip:*","reason":"a trial","ttl":"1h"}`)(
 		c.PutOverride(ctx, "ns/p", override, who, why, client.IfMatch(7)))
 	sends(`DELETE /v1/policies/p/overrides?key=vip%3A%2A&reason=a+trial ann `)(
 		nil, c.DeleteOverride(ctx, "p", "vip:*", who, why))
