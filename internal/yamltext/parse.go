@@ -2,7 +2,6 @@ package yamltext
 
 import (
 	"bytes"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -13,7 +12,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"unicode/utf16"
 
 	"go.yaml.in/yaml/v3"
 
@@ -51,7 +49,11 @@ func (d document) parse() *parsed {
 		p.text = nil // so that nothing looks for other causes in it
 		return p
 	}
-	dec := yaml.NewDecoder(bytes.NewReader(jsonToYAML(d.text)))
+	if root := d.parseJSON(); root != nil {
+		p.roots = []*yaml.Node{root}
+		return p
+	}
+	dec := yaml.NewDecoder(bytes.NewReader(d.text))
 	for {
 		var doc yaml.Node
 		err := dec.Decode(&doc)
@@ -80,15 +82,14 @@ func parseAll(text []byte) iter.Seq[*parsed] {
 		size := 0
 		flush := func() bool {
 			results := make([]*parsed, len(batch))
-			workers := min(len(batch), runtime.GOMAXPROCS(0))
-			work := func(first int) {
-				for i := first; i < len(batch); i += workers {
-					results[i] = batch[i].parse()
-				}
+			workers := max(1, min(len(batch), runtime.GOMAXPROCS(0)))
+			work := func(worker int) {
+				from, to := len(batch)*worker/workers, len(batch)*(worker+1)/workers
+				parseRun(batch[from:to], results[from:to])
 			}
 			var wg sync.WaitGroup
-			for first := 1; first < workers; first++ {
-				wg.Go(func() { work(first) })
+			for worker := 1; worker < workers; worker++ {
+				wg.Go(func() { work(worker) })
 			}
 			work(0)
 			wg.Wait()
@@ -105,6 +106,34 @@ func parseAll(text []byte) iter.Seq[*parsed] {
 	}
 }
 
+// parseRun parses consecutive documents. It first tries them as one text, because setting up the library's parser
+// takes longer than parsing a small document.
+func parseRun(docs []document, results []*parsed) {
+	var roots []*yaml.Node
+	isJSON := func(d document) bool { return d.parseJSON() != nil }
+	if len(docs) > 1 && !slices.ContainsFunc(docs, isJSON) {
+		run := document{line: docs[0].line}
+		for _, d := range docs {
+			run.text = append(run.text, d.text...)
+		}
+		// An alias would find the anchor of an earlier document.
+		if p := run.parse(); p.err == nil && !bytes.Contains(run.text, []byte("&")) {
+			roots = p.roots
+		}
+	}
+	for i, d := range docs {
+		if roots == nil {
+			results[i] = d.parse()
+			continue
+		}
+		n := 0
+		for n < len(roots) && (i+1 == len(docs) || roots[n].Line < docs[i+1].line) {
+			n++
+		}
+		results[i], roots = &parsed{document: d, roots: roots[:n]}, roots[n:]
+	}
+}
+
 // moveDown turns lines of a document into lines of its file.
 func moveDown(n *yaml.Node, lines int) {
 	n.Line += lines
@@ -116,37 +145,6 @@ func moveDown(n *yaml.Node, lines int) {
 // isEmpty reports whether a document has no content. An explicit null is content.
 func isEmpty(n *yaml.Node) bool {
 	return n.Kind == yaml.ScalarNode && n.Value == "" && n.Style == 0 && n.Anchor == ""
-}
-
-// onlyJSON matches what JSON allows and the YAML library rejects: surrogate pairs, \/, tabs, a line break before a
-// colon, and some characters in strings. It also matches an escaped backslash, which may come before a "u" or "/".
-var onlyJSON = regexp.MustCompile(
-	`\\[\\/]|\\u[dD][89abAB]..\\u[dD][c-fC-F]..|\t|[\x7f-\x84\x86-\x9f\x{feff}\x{fffe}\x{ffff}]|"[ \t]*\n\s*:`)
-
-// jsonToYAML rewrites JSON as YAML with the same values and lines. It returns other text unchanged.
-func jsonToYAML(text []byte) []byte {
-	if body := bytes.TrimSpace(bytes.TrimPrefix(text, []byte("---"))); len(body) == 0 ||
-		body[0] != '{' && body[0] != '[' || !json.Valid(body) {
-		return text
-	}
-	return onlyJSON.ReplaceAllFunc(text, func(match []byte) []byte {
-		var high, low rune
-		switch s := string(match); {
-		case s == `\\`:
-			return match
-		case s == `\/`:
-			return []byte("/")
-		case s == "\t":
-			return []byte(" ")
-		case s[0] == '"':
-			return []byte(`": ` + strings.Repeat("\n ", strings.Count(s, "\n")))
-		case s[0] != '\\':
-			return fmt.Appendf(nil, `\u%04x`, []rune(s)[0])
-		default:
-			_, _ = fmt.Sscanf(s, `\u%4x\u%4x`, &high, &low) // valid JSON has hex digits there
-			return fmt.Appendf(nil, `\U%08x`, utf16.DecodeRune(high, low))
-		}
-	})
 }
 
 var (
