@@ -199,7 +199,11 @@ func (t *overrideTable) edit(list []*override, change func(map[string]*override,
 			next.countLength(len(text), len(p.byText)-before)
 		}
 	}
+	addsExpiry := slices.ContainsFunc(list, func(o *override) bool { return o.expires != 0 })
 	for p := range copied { // order-free: partitions are independent
+		if p.nextExpiry == 0 && !addsExpiry {
+			continue
+		}
 		p.nextExpiry = 0
 		for _, o := range p.byText { // order-free: a minimum
 			p.nextExpiry = earlier(p.nextExpiry, o.expires)

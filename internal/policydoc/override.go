@@ -12,6 +12,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/yamltext"
 )
 
 // Bounds of an override's time to live.
@@ -60,9 +61,15 @@ func ParseOverrideList(path string, docs []json.RawMessage) ([]api.Override, []a
 	var c checker
 	list := make([]api.Override, len(docs))
 	for i, doc := range docs {
+		var one checker
+		if n := yamltext.ParseJSON(doc); n != nil && len(doc) <= maxDocumentBytes {
+			if list[i] = one.readOverride(n); len(one.errs) == 0 {
+				continue
+			}
+		}
 		var errs []api.FieldError
-		list[i], errs = ParseOverride(doc)
-		for _, e := range errs { // their lines count from the start of the element, so they would mislead
+		list[i], errs = ParseOverride(doc) // it is slower, but finds the causes of errors
+		for _, e := range errs {           // their lines count from the start of the element, so they would mislead
 			c.errorf(nil, strings.TrimSuffix(fmt.Sprintf("%s[%d].%s", path, i, e.Path), "."), "%s", e.Message)
 		}
 	}

@@ -8,6 +8,14 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
+// ParseJSON returns the syntax tree of a JSON object or list, or nil if text is something else or too large.
+func ParseJSON(text []byte) *yaml.Node {
+	if len(text) > MaxDocumentBytes {
+		return nil
+	}
+	return document{text, 1}.parseJSON()
+}
+
 // parseJSON returns the syntax tree of a document that is a JSON object or list, or else nil. The YAML library would
 // be ten times slower, and rejects some JSON, such as \/ and surrogate pairs.
 func (d document) parseJSON() *yaml.Node {

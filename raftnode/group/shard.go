@@ -33,8 +33,6 @@ func startShard(g *Group, machine *fsm.Machine, catalog *Catalog) *Shard {
 const (
 	// settingsEvery is how often the leader of a shard checks for changes to the cluster's settings.
 	settingsEvery = time.Second
-	// tickAfter is how long, in nanoseconds, a shard may be idle before its leader proposes a tick.
-	tickAfter = uint64(5 * time.Second)
 	// timeOfDayEvery is how often the leader of a shard compares the shard's time of day
 	// with the members' clocks. It also does so when it starts to lead.
 	timeOfDayEvery = 10 * time.Second
@@ -112,7 +110,7 @@ func (s *Shard) tick() {
 // what has expired, and switches them to the cluster's format.
 func needsTick(s fsm.Stats, now uint64, format uint8) bool {
 	mayExpire := s.Buckets > 0 || s.RequestIDs > 0 || s.Sessions > 0 || s.Holds > 0 || s.SettledHolds > 0
-	return s.Format < format || mayExpire && now >= s.Stamp+tickAfter
+	return s.Format < format || mayExpire && now >= s.Stamp+fsm.TickAfter
 }
 
 // correctTimeOfDay proposes an entry that sets a shard's time of day, unless the members'

@@ -13,7 +13,7 @@ import (
 )
 
 func TestAnIdleShardTicksOnlyIfThatChangesSomething(t *testing.T) {
-	const now, format = tickAfter, 2
+	const now, format = fsm.TickAfter, 2
 	for name, tt := range map[string]struct {
 		stats fsm.Stats
 		want  bool

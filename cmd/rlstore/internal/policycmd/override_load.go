@@ -20,7 +20,7 @@ const (
 	// maxSinglePuts is the most overrides that are sent one by one, so that the policy's history names each of them.
 	maxSinglePuts = 20
 	// A batch is far below the server's bounds, so that a busy cluster still applies it within --timeout.
-	overrideBatch      = 2500
+	overrideBatch      = 5000
 	overrideBatchBytes = 1 << 20
 )
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"regexp"
+	"runtime/debug"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -73,6 +74,7 @@ func (o *overrideSetOptions) overrides(a *cli.App, args []string) ([]api.Overrid
 	if err != nil {
 		return nil, err
 	}
+	defer debug.SetGCPercent(debug.SetGCPercent(400)) // parsing makes much garbage, and keeps little
 	list, errs := policydoc.ParseOverrides(text)
 	if len(errs) > 0 {
 		printFieldErrors(a, o.file, errs)

@@ -20,7 +20,6 @@ type replay struct {
 	keys   []accesslog.Key
 	sets   []*policy.Set // for each key
 	chart  *Chart
-	ticks  bool // max_keys can be reached, so it matters when buckets are deleted
 	shards []*shard
 
 	deniedByKey []int64 // only a key's shard writes its element
@@ -41,28 +40,24 @@ func newReplay(c Candidate, keys []accesslog.Key, chart *Chart) (*replay, error)
 	}
 	named, _ := catalog.LimitSet(c.Policy.Name)
 	anonymous, _ := catalog.LimitSet(api.Anonymous(c.Policy.Name))
-	addresses := 0
+	addresses, mayOverflow := 0, false
 	for i, key := range keys {
 		set := named
 		if key.Address {
 			set, addresses = anonymous, addresses+1
 		}
 		p.sets[i] = set.ForKey(key.Name)
-		p.ticks = p.ticks || set.MaxKeys != 0 && set.MaxKeys < int64(len(keys))
+		mayOverflow = mayOverflow || set.MaxKeys != 0 && set.MaxKeys < int64(len(keys))
 	}
 	if addresses > 0 && anonymous != named {
 		p.notef("The anonymous limits apply to %s.", describe.Count(addresses, "address", "addresses"))
 	}
 	shards := runtime.GOMAXPROCS(0)
-	if p.ticks || named.PoolLimits > 0 || anonymous.PoolLimits > 0 {
+	if mayOverflow || named.PoolLimits > 0 || anonymous.PoolLimits > 0 {
 		shards = 1 // the keys affect each other
 	}
 	for number := range shards {
-		s, err := newShard(p, number)
-		if err != nil {
-			return nil, err
-		}
-		p.shards = append(p.shards, s)
+		p.shards = append(p.shards, newShard(p, number))
 	}
 	return p, nil
 }
