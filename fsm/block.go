@@ -1,7 +1,8 @@
 package fsm
 
 import (
-	"strconv"
+	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/rlstore/rlstore/fsm/algorithm"
@@ -15,6 +16,8 @@ import (
 //   - Denials during a block charge nothing, and don't extend it.
 //   - With several durations, a denial within a day of a block's end starts the next one. The last one repeats.
 //   - A reset ends the block, and the next one has the first duration again.
+//   - A block that began in shadow mode doesn't count once the policy is enforced: its key had no reason to slow down.
+//     Nor does one that is longer than all durations that the policy has now.
 //   - A block counts against the memory of its policy. If there is no room for it, only the limits apply.
 //   - An override with the action deny works like a block that never ends.
 //
@@ -32,17 +35,27 @@ const (
 	denyRetry = 60_000 * millisecond
 )
 
-// blockSet returns the encoded set for the blocks of s. The name of its limit is the number of the block in the
-// escalation, or 0 if there is only one duration.
-func (s *limitSet) blockSet(number int) string {
-	countdown := wire.Limit{Name: strconv.Itoa(number), Rate: 1, PerNS: millisecond, Burst: algorithm.MaxBurst}
-	return string(wire.AppendLimitSet(nil, &wire.LimitSet{Policy: blockMark + s.keyspace, Limits: []wire.Limit{countdown}}))
+// blockInfo describes the blocks of a set. It is the name of the set's limit.
+type blockInfo struct {
+	number int   // in the escalation, or 0 if there was only one duration
+	ms     int64 // its length
+	shadow bool  // it began in shadow mode
+}
+
+const blockName = "%d %d %t"
+
+// blockSet returns the encoded set for some blocks of s.
+func (s *limitSet) blockSet(info blockInfo) string {
+	name := fmt.Sprintf(blockName, info.number, info.ms, info.shadow)
+	countdown := []wire.Limit{{Name: name, Rate: 1, PerNS: millisecond, Burst: algorithm.MaxBurst}}
+	return string(wire.AppendLimitSet(nil, &wire.LimitSet{Policy: blockMark + s.keyspace, Limits: countdown}))
 }
 
 // becomeBlockSet makes s a set of blocks, if its name says so.
 func (s *limitSet) becomeBlockSet() {
-	if owner, ok := strings.CutPrefix(s.policyName, blockMark); ok && s.format >= 3 {
+	if owner, ok := strings.CutPrefix(s.policyName, blockMark); ok && s.format >= 3 && len(s.limits) > 0 {
 		s.owner = owner
+		_, _ = fmt.Sscanf(s.limitNames[0], blockName, &s.block.number, &s.block.ms, &s.block.shadow)
 	}
 }
 
@@ -57,12 +70,15 @@ func (m *Machine) findBlock(s *limitSet, key string) (remaining uint64, number i
 	if b.unpack(m.table.Get(place), &m.sets, m.stamp) != Intact {
 		return 0, 0
 	}
+	info := b.set.block
+	if info.shadow && !s.shadow || info.ms > slices.Max(s.blockForMS) {
+		return 0, 0
+	}
 	b.advance(m.moment())
-	remaining = b.untilFresh(0)
-	if number, _ = strconv.Atoi(b.set.limitNames[0]); number <= 0 || remaining == 0 {
+	if remaining = b.untilFresh(0); info.number <= 0 || remaining == 0 {
 		return remaining, 0
 	}
-	return remaining - min(remaining, escalationWindow), number
+	return remaining - min(remaining, escalationWindow), info.number
 }
 
 // blockedFor returns how many nanoseconds op's key must wait, whatever its bucket holds. s is the set of that bucket,
@@ -107,7 +123,7 @@ func (m *Machine) startBlock(owner *limitSet, key string) uint64 {
 	if len(durations) == 1 {
 		number, rememberMS = 0, 0
 	}
-	s, _ := m.sets.intern(owner.blockSet(number), m.format) // it was just encoded
+	s, _ := m.sets.intern(owner.blockSet(blockInfo{number, ms, owner.shadow}), m.format) // it was just encoded
 	b := &bucket{key: key, place: m.findRecord(s, key, s.bucketHashOf(key))}
 	b.init(s, m.moment())
 	if m.needsOverflowBucket(b) {

@@ -83,6 +83,9 @@ func (b *bucket) peek(op *operation, res *result) opError {
 // false if every limit was full.
 func (b *bucket) refund(res *result, p price) (changed bool) {
 	res.Status = wire.StatusRefunded
+	if b.set.acts { // its takes charge nothing, so it would get the tokens of others from the pool
+		p = price{}
+	}
 	var given [maxLimits]int64
 	for i := range b.set.limits {
 		l, v := &b.set.limits[i], &b.levels[i]

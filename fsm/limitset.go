@@ -57,6 +57,8 @@ type limitSet struct {
 	blocks       *limitSet // finds the blocks of its keys; nil without block_for
 
 	owner    string      // if its records are tallies or blocks: the keyspace of their policy
+	block    blockInfo   // if its records are blocks
+	acts     bool        // its override has an action
 	keeps    []keptLimit // see keepsOf
 	tally    *tallyInfo  // nil unless its records are tallies
 	hashSalt uint32      // gives the tallies of each window other hashes than their buckets
@@ -101,7 +103,8 @@ func decodeLimitSet(encoded string, format uint8) (*limitSet, error) {
 		format: rulesOf(format), policyName: set.Policy, keyspace: set.Policy, numKeyLimits: len(set.Limits) - set.PoolLimits,
 		revision: set.Revision, encoded: own, encodedForReply: own, err: checkSet(&set),
 		shadow: set.Enforcement == wire.EnforceShadow, off: set.Enforcement == wire.EnforceOff,
-		leaseTTLMS: set.LeaseTTLMS, maxKeys: set.MaxKeys, denies: set.Action == wire.Deny, blockForMS: set.BlockForMS,
+		leaseTTLMS: set.LeaseTTLMS, maxKeys: set.MaxKeys, denies: set.Action == wire.Deny,
+		acts: set.Action != wire.NoAction, blockForMS: set.BlockForMS,
 	}
 	s.warnings, s.keeps = warningsOf(&set), keepsOf(&set, format)
 	z := calendar.NewZone(set.Zone)

@@ -14,11 +14,22 @@ import (
 type block struct {
 	ends   uint64 // cluster time
 	number int    // in the escalation, from 1; 0 if the policy had only one duration
+	ms     int64  // its length
+	shadow bool
+}
+
+// lastBlock returns a key's last block, unless it doesn't count under the limits s.
+func (m *model) lastBlock(op *Op, s *LimitSet) block {
+	last := m.blocks[op.name()]
+	if len(s.blockForMS) == 0 || last.shadow && !s.shadow || last.ms > slices.Max(s.blockForMS) {
+		return block{}
+	}
+	return last
 }
 
 // blockedFor returns the nanoseconds for which an operation is denied in any case. s has the limits of its bucket.
 func (m *model) blockedFor(op *Op, s *LimitSet) uint64 {
-	switch ends := m.blocks[op.name()].ends; {
+	switch ends := m.lastBlock(op, s).ends; {
 	case s.Off, op.Kind == wire.Refund, op.Kind == wire.Sync, op.Kind == wire.SetUsed:
 	case s.Action == wire.Deny:
 		return uint64(time.Minute)
@@ -40,18 +51,19 @@ func (b *bucket) earnsBlock(op *Op, out outcome) bool {
 
 // startBlock blocks an operation's key unless it is blocked, and returns the nanoseconds until that ends.
 func (m *model) startBlock(op *Op, s *LimitSet) uint64 {
-	last := m.blocks[op.name()]
+	last := m.lastBlock(op, s)
 	if last.ends > m.now {
 		return last.ends - m.now
 	}
 	if !op.gotBlock && m.mayLackRoom(0) {
 		return 0
 	}
-	next := block{number: 1}
+	next := block{number: 1, shadow: s.shadow}
 	if m.now-last.ends < uint64(24*time.Hour) {
 		next.number = min(last.number+1, len(s.blockForMS))
 	}
-	next.ends = m.now + uint64(s.blockForMS[next.number-1])*1e6
+	next.ms = s.blockForMS[next.number-1]
+	next.ends = m.now + uint64(next.ms)*1e6
 	if len(s.blockForMS) == 1 {
 		next.number = 0
 	}

@@ -46,7 +46,11 @@ func (b *bucket) refund(op *Op) (out outcome, changed bool) {
 	var given []int64
 	for i, v := range b.levels {
 		l := &b.set.Limits[i]
-		given = append(given, l.giveBack(v, b.at, op.Price().Of(l))-l.clamp(v, b.at, b.leased()))
+		tokens := op.Price().Of(l)
+		if b.set.Action != wire.NoAction {
+			tokens = 0
+		}
+		given = append(given, l.giveBack(v, b.at, tokens)-l.clamp(v, b.at, b.leased()))
 		changed = changed || given[i] > 0
 	}
 	binding := b.scarcest()
