@@ -1,32 +1,44 @@
 package accesslog
 
-import "bytes"
+import (
+	"bytes"
+	"regexp"
+
+	"github.com/rlstore/rlstore/internal/util/clientip"
+)
 
 // combinedFormat is the default of nginx and Apache. What follows the status is ignored, so the common format and
-// formats with more fields work too. The address may follow a virtual host, as in Apache's vhost_combined.
+// formats with more fields work too. The address may follow a prefix: a virtual host, or what syslog, Kubernetes,
+// Docker Compose and grep add.
 //
 //	192.0.2.7 - ann [10/Oct/2026:13:55:36 +0200] "GET /a?b=c HTTP/1.1" 200 2326 "-" "curl/8.5.0"
 type combinedFormat struct{}
 
 var nameAddress, nameUser, namePath, nameTime = []byte("address"), []byte("user"), []byte("path"), []byte("time")
 
+var (
+	space = []byte(" ")
+
+	timeStart    = regexp.MustCompile(` \[\d\d/\w{3}/`) // before a line's time, it is left from a line that was cut off
+	requestStart = regexp.MustCompile(` \[\d\d/\w{3}/[^\]"]*\] "`)
+	hostName     = regexp.MustCompile(`(?:^|:)(\w[\w.-]*|unix:)$`)
+)
+
 func (combinedFormat) String() string { return "in the combined format" }
 
 func (combinedFormat) split(line []byte, visit func(name, value []byte)) bool {
-	space := []byte(" ")
 	head, rest, _ := bytes.Cut(line, []byte(`] "`))
 	open, end := bytes.LastIndex(head, []byte(" [")), closingQuote(rest)
 	if open < 0 || end < 0 {
 		return false
 	}
-	address, who, _ := bytes.Cut(head[:open], space)
-	ident, user, ok := bytes.Cut(who, space)
-	if after, shifted := bytes.CutPrefix(user, []byte("- ")); shifted && string(ident) != "-" {
-		address, user = ident, after
-	}
-	if !ok || bytes.ContainsRune(address, '"') {
+	who := head[:open]
+	first, _, _ := bytes.Cut(who, space)
+	if bytes.Count(who, space) < 2 || bytes.ContainsRune(first, '"') ||
+		bytes.ContainsRune(who, '[') && timeStart.Match(who) {
 		return false
 	}
+	address, user := findCaller(who)
 	if string(user) == `""` { // Apache's empty name
 		user = nil
 	}
@@ -38,6 +50,55 @@ func (combinedFormat) split(line []byte, visit func(name, value []byte)) bool {
 	visit(namePath, path)
 	visit(nameTime, head[open+2:])
 	return true
+}
+
+// findCaller returns the address and the user in "[PREFIX] ADDRESS IDENT USER", or nil if there is no address. The
+// prefix and the user may have spaces, but the ident is nearly always "-".
+func findCaller(who []byte) (address, user []byte) {
+	if address, user, ok := bytes.Cut(who, []byte(" - ")); ok &&
+		!bytes.ContainsAny(address, " :") && !bytes.Contains(user, space) {
+		return address, user // most lines
+	}
+	words := bytes.Fields(who)
+	userAfter := func(i int) []byte { return bytes.Join(words[i+2:], space) }
+	var host, hostsUser []byte // a server may log names instead of addresses
+	for i := 0; i+2 < len(words); i++ {
+		hasDash, isLast := string(words[i+1]) == "-", i+3 == len(words)
+		if !hasDash && !isLast {
+			continue
+		}
+		if address := addressIn(words[i]); address != nil {
+			return address, userAfter(i)
+		}
+		// Syslog also writes a dash for each field that it lacks.
+		if host == nil && (hasDash || i == 0) && (isLast || string(words[i+2]) != "-") {
+			if m := hostName.FindSubmatch(words[i]); m != nil {
+				host, hostsUser = m[1], userAfter(i)
+			}
+		}
+	}
+	return host, hostsUser
+}
+
+// addressIn returns the IP address at the end of a word, or nil. grep puts a file name and a colon before it.
+func addressIn(word []byte) []byte {
+	const maxPrefixes = 3 // a drive, a file and a line number
+	for range maxPrefixes + 1 {
+		if clientip.Parse(string(word)).IsValid() {
+			return word
+		}
+		_, word, _ = bytes.Cut(word, []byte(":"))
+	}
+	return nil
+}
+
+// joinedRequests returns how many more requests follow the first one in a line. They can't be read, because nothing
+// separates a size such as 51 from an address such as 92.0.2.1.
+func joinedRequests(line []byte) int {
+	if bytes.Count(line, []byte(`] "`)) < 2 {
+		return 0
+	}
+	return max(0, len(requestStart.FindAllIndex(line, -1))-1)
 }
 
 // closingQuote returns the index of the first quote that is not escaped, or -1.

@@ -62,8 +62,9 @@ func (c *csvFormat) cells(row []byte) ([]string, error) {
 
 func (c *csvFormat) isRow(row []byte) bool { return c.split(row, func(_, _ []byte) {}) }
 
-// complete returns the row that starts with line, and how many more lines it has taken from text.
-func (c *csvFormat) complete(line []byte, text *bufio.Reader) (row []byte, more int64) {
+// complete returns the row that starts with line, and how many more lines it has taken from text. It never joins
+// two lines that are both requests: their quotes are strays.
+func (c *csvFormat) complete(line []byte, text *bufio.Reader, isRequest func([]byte) bool) (row []byte, more int64) {
 	quote := []byte(`"`)
 	quotes := bytes.Count(line, quote)
 	if quotes%2 == 0 || c.isRow(line) {
@@ -79,6 +80,15 @@ func (c *csvFormat) complete(line []byte, text *bufio.Reader) (row []byte, more 
 		}
 	}
 	if quotes%2 != 0 || !c.isRow(c.joined) {
+		return c.joined[:first], 0
+	}
+	requests := 0
+	for part := range bytes.Lines(c.joined) {
+		if isRequest(part) || isRequest(bytes.ReplaceAll(part, quote, nil)) {
+			requests++
+		}
+	}
+	if requests > 1 {
 		return c.joined[:first], 0
 	}
 	text.Discard(len(c.joined) - first)

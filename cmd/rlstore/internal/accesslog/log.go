@@ -8,6 +8,7 @@ import (
 	"cmp"
 	"iter"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -37,6 +38,13 @@ type Key struct {
 	Address  bool // it is an IP address, so its takes are anonymous
 }
 
+// KeyField is a field in which a line may have its key.
+type KeyField struct {
+	Name     string
+	Requests int64 // that have their key from it
+	Seen     bool  // some line has it, even if it is empty
+}
+
 // Place is a line of a file.
 type Place struct {
 	File string `json:"file"`
@@ -60,6 +68,9 @@ type Log struct {
 	HasFractions bool // some time is not a whole second
 	LacksZone    bool // some time has no zone, and was read as UTC
 
+	KeyFields      []KeyField // those of Fields.Key, or else the usual ones
+	ContinuedLines int64      // lines that belong to a quoted CSV cell of an earlier line
+
 	keyIndex map[string]uint32
 	calendar calendar
 	sorter   sorter
@@ -77,6 +88,19 @@ func (l *Log) Skipped() (n int64) {
 		n += s.Lines
 	}
 	return n
+}
+
+func (l *Log) initKeyFields() {
+	if l.KeyFields != nil {
+		return
+	}
+	names := l.Fields.Key
+	if len(names) == 0 {
+		names = usualKeys
+	}
+	for _, name := range names {
+		l.KeyFields = append(l.KeyFields, KeyField{Name: strings.TrimSpace(name)})
+	}
 }
 
 func (l *Log) skip(reason string, at Place) {

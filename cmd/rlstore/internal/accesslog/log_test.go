@@ -54,6 +54,32 @@ func TestLogsAreReadAsTheyAreWritten(t *testing.T) {
 			fields: Fields{Key: []string{"user", "address"}},
 			text:   line + combined("::1", "ann b", "12:00:00 +0000", `/\"`), want: "0s ann b 1|1s 192.0.2.7 1",
 		},
+		"prefixes": {
+			text: "2026-01-01T10:00:00.001Z stdout F " + line + "Jan  1 10:00:00 10.0.0.5 nginx[7]: " + line +
+				"web-1  | " + line + "access.log:" + line + "access.log:12:" + line + "[pod/web/nginx] " + line +
+				"<190>1 2026-01-01T10:00:00Z web1 nginx - - - " + line,
+			want: strings.Repeat("1s 192.0.2.7 1|", 6) + "1s 192.0.2.7 1",
+		},
+		"a prefix before other callers": {
+			fields: Fields{Key: []string{"user", "address"}},
+			text: combined("a.log:2001:db8::1", "-", "12:00:00 +0000", "/") +
+				combined("web-1 | pc.example.com", "-", "12:00:01 +0000", "/") +
+				combined("web-1 | ::1", "ann b", "12:00:02 +0000", "/") +
+				combined("web-1 | -", "-", "12:00:03 +0000", "/"),
+			want: "0s 2001:db8::/64 1|1s pc.example.com 1|2s ann b 1", skipped: "1@4",
+		},
+		"joined lines": {
+			text: strings.TrimSpace(line) + line + line[:28] + line, want: "1s 192.0.2.7 1", skipped: "1@1 1@2",
+		},
+		"the default key doesn't depend on the first line": {
+			text: `{"ts":1769860800,"ip":"::1"}` + "\n" + `{"ts":1769860801,"ip":"::1","key":"k"}`,
+			want: "0s ::/64 1|1s k 1",
+		},
+		"two stray quotes": {
+			text: "ts\tkey\tagent\n1769860800\ta\t\"\n1769860801\tb\tcurl\n1769860802\tc\t\"\n1769860803\td\t\"\n",
+			want: "1s b 1", skipped: "3@2",
+		},
+		"a line break in the first cell": {text: "note,key,ts\n\"two\nlines\",a,1769860800\n", want: "0s a 1"},
 		"broken lines": {
 			text: line[30:] + line + "\n" + line[:50] + "\n" + strings.Repeat("x", 3*maxLine) + "\n\x00\x00" + line +
 				strings.Replace(line, "2026", "9999", 1) + "junk",

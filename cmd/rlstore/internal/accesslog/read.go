@@ -23,7 +23,10 @@ var (
 	}
 )
 
-const reasonDamaged = "the gzip data is cut off or damaged here; the rest of the file is missing"
+const (
+	reasonDamaged = "the gzip data is cut off or damaged here; the rest of the file is missing"
+	reasonJoined  = "a line break is missing, so a request follows another one in the same line"
+)
 
 // format splits the lines of one file.
 type format interface {
@@ -60,11 +63,9 @@ type file struct {
 func (l *Log) Read(name string, r io.Reader) error {
 	f := &file{log: l, at: Place{File: name}}
 	f.visit = f.keepValue
-	for _, key := range l.Fields.Key {
-		f.keys = append(f.keys, f.newField("--key", key, usualKeys))
-	}
-	if f.keys == nil {
-		f.keys = []*field{f.newField("--key", "", usualKeys)}
+	l.initKeyFields()
+	for _, key := range l.KeyFields {
+		f.keys = append(f.keys, f.newField("--key", key.Name, nil))
 	}
 	f.time = f.newField("--time", l.Fields.Time, usualTimes)
 	if l.Fields.Cost != "" {
@@ -73,6 +74,9 @@ func (l *Log) Read(name string, r io.Reader) error {
 	requests, skipped := l.Requests, l.Skipped()
 	err := f.readAll(r)
 	l.LacksZone = l.LacksZone || f.times.lacksZone
+	for i, key := range f.keys {
+		l.KeyFields[i].Seen = l.KeyFields[i].Seen || key.seen
+	}
 	switch {
 	case isDamage(err):
 		l.skip(reasonDamaged, Place{name, max(1, f.at.Line)})
@@ -129,15 +133,33 @@ func (f *file) addLine(line []byte) error {
 			return nil
 		}
 		var more int64
-		line, more = table.complete(line, f.text)
+		line, more = table.complete(line, f.text, f.hasTime)
 		f.at.Line += more
+		f.log.ContinuedLines += more
+	}
+	if _, ok := f.format.(combinedFormat); ok {
+		for range joinedRequests(line) {
+			f.log.skip(reasonJoined, at)
+		}
 	}
 	ns, key, cost, reason := f.parse(line)
 	if reason != "" {
 		f.log.skip(reason, at)
 		return nil
 	}
-	return f.log.add(ns, key, cost, at)
+	f.log.KeyFields[key].Requests++
+	return f.log.add(ns, f.keys[key].value, cost, at)
+}
+
+// hasTime reports whether a line is intact and has a valid time.
+func (f *file) hasTime(line []byte) (found bool) {
+	intact := f.format.split(line, func(name, value []byte) {
+		if f.time.findIn([]string{string(name)}) != "" {
+			_, reason := new(timeParser).parse(bytes.TrimSpace(value))
+			found = found || reason == ""
+		}
+	})
+	return intact && found
 }
 
 // detect returns the format that a line is in, or is the header of. It returns nil if there is none.
@@ -194,28 +216,28 @@ func (f *file) keepValue(name, value []byte) {
 	}
 }
 
-// parse returns the request in a line, or the reason for skipping it.
-func (f *file) parse(line []byte) (ns int64, key []byte, cost int64, reason string) {
-	if f.names == nil || len(f.time.name) == 0 || len(f.keys[0].name) == 0 {
+// parse returns the request in a line, or the reason for skipping it. key is an index into f.keys.
+func (f *file) parse(line []byte) (ns int64, key int, cost int64, reason string) {
+	if f.names == nil || len(f.time.name) == 0 {
 		f.learnNames(line)
 	}
 	for _, fd := range f.fields {
 		fd.value = fd.value[:0]
 	}
 	if !f.format.split(line, f.visit) {
-		return 0, nil, 0, "the line is not " + f.format.String()
+		return 0, 0, 0, "the line is not " + f.format.String()
 	}
 	if ns, reason = f.times.parse(f.time.value); reason != "" {
-		return 0, nil, 0, reason
+		return 0, 0, 0, reason
 	}
 	i := slices.IndexFunc(f.keys, func(fd *field) bool { return len(fd.value) > 0 && string(fd.value) != "-" })
 	if i < 0 {
-		return 0, nil, 0, "the line has no key"
+		return 0, 0, 0, "the line has no key"
 	}
 	if cost = 1; f.cost != nil {
 		cost, reason = parseCost(f.cost.value)
 	}
-	return ns, f.keys[i].value, cost, reason
+	return ns, i, cost, reason
 }
 
 // checkFields returns an error if the file's format, or a name, is why it has no requests.
@@ -224,8 +246,9 @@ func (f *file) checkFields() error {
 		return fmt.Errorf("the file is not in the combined format, JSON Lines, or CSV with a header that has the "+
 			"column %q; if the times are in another column, name it with --time", f.time.label())
 	}
+	hasKey := slices.ContainsFunc(f.keys, func(fd *field) bool { return fd.seen })
 	for _, fd := range f.fields {
-		if !fd.seen && f.names != nil {
+		if !fd.seen && f.names != nil && !(hasKey && slices.Contains(f.keys, fd)) {
 			return fmt.Errorf("no line has the field %q; set %s to %s", fd.label(), fd.flag, describe.Or(f.names))
 		}
 	}

@@ -113,8 +113,13 @@ func Run(log *accesslog.Log, candidates []Candidate, progress func(done int64)) 
 	return r, nil
 }
 
-// logNotes returns what the reader must know about the log's times.
-func logNotes(log *accesslog.Log, period accesslog.Period) (notes []string) {
+// logNotes returns what the reader must know about how the log was read.
+func logNotes(log *accesslog.Log, period accesslog.Period) []string {
+	notes := keyNotes(log)
+	if n := int(log.ContinuedLines); n > 0 {
+		notes = append(notes, fmt.Sprintf("Quoted cells with line breaks take up %s.",
+			describe.Count(n, "more line", "more lines")))
+	}
 	if !log.HasFractions {
 		notes = append(notes, "Times are whole seconds, so the requests of each second arrive at once.")
 	}
@@ -126,6 +131,23 @@ func logNotes(log *accesslog.Log, period accesslog.Period) (notes []string) {
 			countRequests(period.Strays), period.Stray.File, period.Stray.Line))
 	}
 	return notes
+}
+
+// keyNotes names the fields that keys came from, and those of --key that the log lacks.
+func keyNotes(log *accesslog.Log) (notes []string) {
+	var used []string
+	for _, f := range log.KeyFields {
+		switch {
+		case f.Requests == log.Requests:
+			used = append(used, f.Name)
+		case f.Requests > 0:
+			used = append(used, fmt.Sprintf("%s (%s)", f.Name, countRequests(f.Requests)))
+		case !f.Seen && len(log.Fields.Key) > 0:
+			notes = append(notes, fmt.Sprintf("No line has the field %q; check its spelling in --key.", f.Name))
+		}
+	}
+	return append(notes, fmt.Sprintf("Keys come from the %s %s.",
+		describe.Plural(len(used), "field", "fields"), describe.And(used)))
 }
 
 func countRequests(n int64) string { return describe.Count(int(n), "request", "requests") }
