@@ -10,6 +10,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/internal/util/clientip"
 )
 
 // NewPeek returns the peek command.
@@ -88,7 +89,11 @@ func NewReset(a *cli.App) *cobra.Command {
 				return err
 			}
 			result := "it has all its tokens again"
-			if s, err := c.Peek(ctx, o.policy, o.key, o.options()...); err == nil && s.Source == api.SourceOverflow {
+			switch x, err := c.Explain(ctx, o.policy, o.key, 1, o.options()...); {
+			case err != nil: // the reset is done all the same
+			case x.Source == api.SourceOverride && !x.Passes:
+				result = "but " + reasonText(&x) + ". To change that, use 'rlstore policy override rm'"
+			case x.Source == api.SourceOverflow:
 				result = "but it shares an overflow bucket, which can't be reset. " +
 					"To give the key its own bucket, raise max_keys or bucket-memory"
 			}
@@ -102,16 +107,23 @@ func NewReset(a *cli.App) *cobra.Command {
 	return cmd
 }
 
-// mentionAnonymousBucket prints a note if the key's anonymous bucket is in use. That bucket may be the reason
-// why requests are denied.
+// mentionAnonymousBucket prints a note if the key's anonymous bucket is in use, or if the key is an address.
+// That bucket may be the reason why requests are denied.
 func (o *bucketOptions) mentionAnonymousBucket(ctx context.Context, a *cli.App, c *client.Client) {
 	if o.anonymous {
 		return
 	}
 	s, err := c.Explain(ctx, o.policy, o.key, 1, client.Anonymous())
-	if err == nil && s.Policy == api.Anonymous(o.policy) && s.Remaining < s.Limit {
+	if err != nil || s.Policy != api.Anonymous(o.policy) {
+		return
+	}
+	switch address := clientip.Key(clientip.Parse(o.key)); {
+	case s.Remaining < s.Limit && s.Source != api.SourceOverride:
 		fmt.Fprintf(a.Stderr,
 			"note: this key also has an anonymous bucket, with %d of %d left; add --anonymous to select it\n",
 			s.Remaining, s.Limit)
+	case address != "":
+		fmt.Fprintf(a.Stderr, "note: this policy has separate limits for anonymous callers; "+
+			"to select this address's bucket there, use --anonymous with the key %s\n", address)
 	}
 }
