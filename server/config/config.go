@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/human"
 )
 
 // Config is the configuration of a node. The zero value of a field selects its default; see
@@ -168,6 +169,10 @@ func (c Config) NewLogger(w io.Writer) *slog.Logger {
 
 // DenialsBytes parses DenialsSize. It returns 0 for "off".
 func (c Config) DenialsBytes() (size api.Bytes, err error) {
+	_, err = human.Size(c.DenialsSize)
+	if advice := human.Advice(err, ""); advice != "" {
+		return 0, fmt.Errorf("invalid size %q: %s", c.DenialsSize, advice)
+	}
 	if c.DenialsSize != "off" && (size.UnmarshalText([]byte(c.DenialsSize)) != nil || size < 16<<20) {
 		return 0, fmt.Errorf("%q is neither 'off' nor a size of at least 16MiB", c.DenialsSize)
 	}

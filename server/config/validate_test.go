@@ -46,6 +46,7 @@ func TestInvalidSettingsAreRefused(t *testing.T) {
 		{"--shards=six", `--shards: "six" is not a whole number`},
 		{"--allow-inline-limits=maybe", `--allow-inline-limits: "maybe" is not true or false`},
 		{"--denials-size=lots", `--denials-size: "lots" is neither 'off' nor a size`},
+		{"--denials-size=1G", `G can mean a power of 1000 or of 1024; write 1GiB`},
 		{"--denials-size=15MiB", `a size of at least 16MiB`},
 		{"--log-level=loud", `--log-level: "loud" is not debug, info, warn or error`},
 		{"--log-format=xml", `--log-format: "xml" is not text or json`},
