@@ -19,6 +19,8 @@ const maxErrors = 100
 
 // checker reads documents and collects their errors.
 type checker struct {
+	longList *yamltext.LongList // nil unless the text is a file of policies
+
 	errs  []api.FieldError
 	trial bool // the document is a corrected copy; see [yamltext.Check]
 }

@@ -11,12 +11,17 @@ import (
 // first syntax error. After an error, it may call fn again for the same document; see [yamltext.Check].
 func (c *checker) eachDocument(text []byte, fn func(*yaml.Node)) {
 	earlier := c.errs
-	errs := yamltext.Each(text, func(root *yaml.Node, trial bool) []api.FieldError {
+	errs := yamltext.EachWithList(text, c.asCheck(fn), c.longList)
+	c.errs = append(earlier, errs...)
+}
+
+// asCheck returns a check that calls fn and returns the errors that it adds.
+func (c *checker) asCheck(fn func(*yaml.Node)) yamltext.Check {
+	return func(root *yaml.Node, trial bool) []api.FieldError {
 		c.errs, c.trial = nil, trial
 		fn(root)
 		return c.errs
-	})
-	c.errs = append(earlier, errs...)
+	}
 }
 
 // readSingle calls read with the only document in text. kind is "policy" or "override".

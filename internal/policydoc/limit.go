@@ -175,10 +175,14 @@ func (c *checker) readRate(n *yaml.Node, path string, fields fieldMap, l *api.Li
 	traits := wire.TraitsOf(*l)
 	rateOK, perOK := false, false
 	if v := c.require(n, path, fields, "rate", "missing; add the tokens per period, such as 100"); v != nil {
-		if _, err := human.Int(v.Value); err == human.ErrFraction {
+		switch _, err := human.Int(v.Value); {
+		case err == human.ErrFraction && strings.ContainsAny(v.Value, "kK"):
+			c.errorf(v, path+".rate", "must be a whole number, not %s; k means 1000, "+
+				"so this leaves a part of a token; round it", clip(v.Value))
+		case err == human.ErrFraction:
 			c.errorf(v, path+".rate", "must be a whole number, not %s; use a longer period instead, "+
 				"such as rate: 1 with per: 2s for half a token per second", clip(v.Value))
-		} else {
+		default:
 			l.Rate, rateOK = c.readWholeNumber(v, path+".rate", api.MaxCost)
 		}
 	}

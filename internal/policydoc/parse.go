@@ -79,9 +79,12 @@ type Doc struct {
 func ParseAll(file []byte) ([]Doc, []api.FieldError) {
 	var c checker
 	var docs []Doc
+	c.longList = c.longOverrides(&docs)
 	c.readFile(file, "name", func(n *yaml.Node) string {
 		d := c.readPolicy(n, "", fileFields)
-		docs = append(docs, d)
+		if !c.trial {
+			docs = append(docs, d)
+		}
 		return d.Policy.Name
 	})
 	if len(c.errs) > 0 {

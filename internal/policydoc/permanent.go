@@ -9,10 +9,11 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/yamltext"
 )
 
 // readPermanentOverrides reads the field overrides of a policy in a file.
-func (c *checker) readPermanentOverrides(n *yaml.Node) (list []api.Override) {
+func (c *checker) readPermanentOverrides(n *yaml.Node) []api.Override {
 	switch {
 	case n.ShortTag() == "!!null": // such as a list whose entries are all commented out
 		c.errorf(n, "overrides", "the list is missing; write overrides: [] to remove all permanent overrides, "+
@@ -22,7 +23,37 @@ func (c *checker) readPermanentOverrides(n *yaml.Node) (list []api.Override) {
 		c.errorf(n, "overrides", "must be a list such as [{key: vip, action: allow}], not %s", kindOf(n))
 		return nil
 	}
-	lines := make(map[api.OverrideID]int, len(n.Content))
+	return c.appendPermanent(nil, n, 0, map[api.OverrideID]int{})
+}
+
+// longOverrides reads the overrides of a policy that is too long to parse at once. It adds them to the last of docs.
+func (c *checker) longOverrides(docs *[]Doc) *yamltext.LongList {
+	var (
+		docCount    int // len(*docs) at the last piece
+		first, next int // the index of the last piece's first item, and of the item after its last
+		lines       map[api.OverrideID]int
+	)
+	read := func(n *yaml.Node) {
+		if c.trial {
+			c.appendPermanent(nil, n, first, map[api.OverrideID]int{})
+			return
+		}
+		if docCount != len(*docs) {
+			docCount, next, lines = len(*docs), 0, map[api.OverrideID]int{}
+		}
+		d := &(*docs)[docCount-1]
+		first, next = next, next+len(n.Content)
+		d.Overrides = c.appendPermanent(d.Overrides, n, first, lines)
+	}
+	return &yamltext.LongList{Field: "overrides", Check: c.asCheck(read), Advice: "If one policy has that many " +
+		`overrides, list them in YAML with a line that begins with "- " for each, ` +
+		"or load them with 'rlstore policy override set -f'"}
+}
+
+// appendPermanent appends the items of n to list. In errors, their indexes start at offset. lines has the line of each
+// override so far.
+func (c *checker) appendPermanent(list []api.Override, n *yaml.Node, offset int,
+	lines map[api.OverrideID]int) []api.Override {
 	for i, item := range n.Content {
 		before := len(c.errs)
 		if c.checkPermanent(item) {
@@ -37,7 +68,7 @@ func (c *checker) readPermanentOverrides(n *yaml.Node) (list []api.Override) {
 			}
 		}
 		for j := before; j < len(c.errs); j++ {
-			c.errs[j].Path = strings.TrimSuffix(fmt.Sprintf("overrides[%d].%s", i, c.errs[j].Path), ".")
+			c.errs[j].Path = strings.TrimSuffix(fmt.Sprintf("overrides[%d].%s", offset+i, c.errs[j].Path), ".")
 		}
 	}
 	return list

@@ -2,6 +2,7 @@ package policydoc
 
 import (
 	"encoding/json"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -13,7 +14,11 @@ const policyWithoutOverrides = "name: api\nlimits: [{rate: 1, per: 1s}]\n"
 
 func TestMistakesInAFilesOverridesHaveALineAndAPath(t *testing.T) {
 	for overrides, want := range map[string]string{
-		"\n# - {key: k, action: deny}":          "3 overrides: the list is missing; write overrides: []",
+		"\n# - {key: k, action: deny}": "3 overrides: the list is missing; write overrides: []",
+		"\n- key: *\n  action: deny":   `4 : invalid YAML or JSON: a value that begins with * or & needs quotes`,
+		"[{key: k, limits: [{rate: 1.0005k, per: 1s}]}]": "3 overrides[0].limits[0].rate: must be a whole number, " +
+			"not 1.0005k; k means 1000",
+
 		"{key: k}":                              "3 overrides: must be a list",
 		"\n- k":                                 "4 overrides[0]: must be a mapping",
 		"\n- key: k\n  action: deny\n  ttl: 1h": "6 overrides[0].ttl: overrides in a policy file are permanent",
@@ -50,4 +55,36 @@ func TestSplitEditsFitIntoRequests(t *testing.T) {
 		changes += len(e.Put) + len(e.Delete)
 	}
 	testutil.Equal(t, "all changes", changes, len(put)+EditSize+1)
+}
+
+func TestALongListOfOverridesIsParsedInPieces(t *testing.T) {
+	const count = 5000
+	var b strings.Builder
+	for i := range count {
+		fmt.Fprintf(&b, "  - key: k%d\n    action: deny # %s\n", i, strings.Repeat("x", 200))
+	}
+	items := b.String()
+	long := "name: api\noverrides: # all\n" + items
+	const limits = "limits: [{rate: 1, per: 1s}]\n"
+
+	docs, errs := ParseAll([]byte(long + limits + "---\n" + strings.Replace(long, "api", "b", 1) + limits))
+	if len(docs) != 2 {
+		t.Fatal(formatErrors(errs))
+	}
+	for _, d := range docs {
+		testutil.Equal(t, "overrides", len(d.Overrides), count)
+		testutil.Equal(t, "last key", d.Overrides[count-1].Key, "k4999")
+	}
+	for want, file := range map[string]string{
+		"10003 overrides[5000]: duplicate":    long + "  - {key: k0, action: deny}\n" + limits,
+		"10003 limits[0].rate: ":              long + "limits: [{per: 1s}]\n",
+		"'rlstore policy override set -f'":    "name: api\noverrides: [" + strings.Repeat("{key: k}, ", 110_000) + "]",
+		"the document is ":                    strings.Replace(long, "overrides", "limits", 1),
+		"the maximum is 1048576. Split it in": "name: api\noverrides:\n- [" + strings.Repeat("a,", 1<<20) + "]\n",
+	} {
+		_, errs := ParseAll([]byte(file))
+		if got := formatErrors(errs); len(errs) != 1 || !strings.Contains(got, want) {
+			t.Errorf("got %.300s, want %s", got, want)
+		}
+	}
 }

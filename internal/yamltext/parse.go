@@ -29,6 +29,8 @@ type parsed struct {
 	document
 	roots []*yaml.Node
 	err   *api.FieldError // the syntax error after roots, if any
+
+	tooLong []byte // the text, if it was refused for its size
 }
 
 func (p *parsed) check(check Check, trial bool) (r result) {
@@ -46,7 +48,7 @@ func (d document) parse() *parsed {
 	if len(d.text) > MaxDocumentBytes {
 		p.err = &api.FieldError{Line: d.line, Message: fmt.Sprintf("the document is %d bytes; the maximum is %d. "+
 			"Split it into documents, with a line of --- between them", len(d.text), MaxDocumentBytes)}
-		p.text = nil // so that nothing looks for other causes in it
+		p.tooLong, p.text = d.text, nil // so that nothing looks for other causes in it
 		return p
 	}
 	if root := d.parseJSON(); root != nil {
@@ -182,6 +184,8 @@ func syntaxError(text string, err error) (line int, message string) {
 		return line, useSpaces
 	case noToken.MatchString(message) && strings.Contains(lines[line-1], "\t"):
 		return line, useSpaces
+	case strings.Contains(message, "expected alphabetic or numeric character"):
+		return line, `a value that begins with * or & needs quotes, as in "*"`
 	case strings.Contains(message, "expected '-' indicator") || strings.Contains(message, "expected key"):
 		message += "; check the indentation of this line and the following lines"
 	}

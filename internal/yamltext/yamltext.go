@@ -26,18 +26,34 @@ type Check func(root *yaml.Node, trial bool) []api.FieldError
 
 // Each calls check with each document that is not empty, and returns all errors. It stops at the first document that
 // it can't parse.
-func Each(file []byte, check Check) (errs []api.FieldError) {
+func Each(file []byte, check Check) []api.FieldError { return EachWithList(file, check, nil) }
+
+// EachWithList is like [Each], but a document may exceed [MaxDocumentBytes] by the size of list, unless that is nil.
+func EachWithList(file []byte, check Check, list *LongList) (errs []api.FieldError) {
 	text, err := toUTF8(file)
 	if err != nil {
 		return []api.FieldError{*err}
 	}
-	for doc := range parseAll(text) {
+	add := func(doc *parsed, check Check) (goOn bool) {
 		result := doc.check(check, false)
 		if len(result.errs) > 0 && len(errs) < maxExplained {
 			result.errs = doc.explain(result, check)
 		}
-		if errs = append(errs, result.errs...); result.broken || len(errs) >= MaxErrors {
-			break
+		errs = append(errs, result.errs...)
+		return !result.broken && len(errs) < MaxErrors
+	}
+	for doc := range parseAll(text) {
+		var pieces []document
+		if doc.tooLong != nil && list != nil {
+			doc, pieces = list.split(doc)
+		}
+		if !add(doc, check) {
+			return errs
+		}
+		for _, piece := range pieces {
+			if !add(piece.parse(), list.Check) {
+				return errs
+			}
 		}
 	}
 	return errs
