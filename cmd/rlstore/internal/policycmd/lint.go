@@ -41,6 +41,7 @@ func runLint(a *cli.App, input *policyFiles) error {
 		l := lintResult{File: f.path, Policies: []string{}, Errors: []api.FieldError{}}
 		for _, d := range f.docs {
 			l.Policies = append(l.Policies, d.Policy.Name)
+			warnAboutOverrides(a.Stderr, &d.Policy, asUnchanged(d.Overrides))
 			l.Notes = append(l.Notes, lintNotes(&d.Policy)...)
 			if anonymous := policy.AnonymousPart(&d.Policy); anonymous != nil {
 				l.Notes = append(l.Notes, lintNotes(anonymous)...)

@@ -1,10 +1,10 @@
 package policycmd
 
 import (
+	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
-	"io"
 	"regexp"
 	"runtime/debug"
 	"strconv"
@@ -14,8 +14,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
-	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/internal/policydoc"
 )
 
@@ -164,24 +164,30 @@ func runOverrideSet(cmd *cobra.Command, a *cli.App, o *overrideSetOptions, args 
 		return err
 	}
 	load := overrideLoad{app: a, client: c, policy: args[0], options: o.EditOptions, list: list}
+	changes := lookUpChanges(cmd.Context(), c, args[0], list)
 	loadErr := load.run(cmd.Context()) // the overrides stored before it are still printed
 	var current *api.Policy
 	if p, err := c.Policy(cmd.Context(), args[0]); err == nil {
 		current = &p
 	}
-	warnAboutOverrides(a.Stderr, current, list[:load.done])
+	warnAboutOverrides(a.Stderr, current, changes[:load.done])
 	return errors.Join(loadErr, load.print(cmd.Context()))
 }
 
-// warnAboutMissingLimits warns about limits of the policy that an override drops.
-func warnAboutMissingLimits(w io.Writer, p *api.Policy, overrides []api.Override) {
-	for _, o := range overrides {
-		if missing := missingLimits(p.Limits, o.Limits); len(p.Limits) > 1 && len(missing) > 0 {
-			fmt.Fprintf(w, "warning: an override replaces all limits, so %s is no longer subject to the %s %s\n",
-				o.Key, describe.And(missing), describe.Plural(len(missing), "limit", "limits"))
-		} else {
-			warnAboutRenamedLimits(w, "override "+o.Key, p.Limits, o.Limits)
+// lookUpChanges pairs overrides with those that they replace. That is only for warnings, so it ignores errors, and
+// doesn't look up a long list.
+func lookUpChanges(ctx context.Context, c *client.Client, policy string, list []api.Override) []overrideChange {
+	changes := make([]overrideChange, len(list))
+	lookUp := len(list) <= maxSinglePuts
+	for i := range list {
+		o := &list[i]
+		changes[i] = overrideChange{id: o.ID(), new: o}
+		if lookUp && o.Action == "" {
+			x, err := c.Explain(ctx, policy, cmp.Or(o.Key, o.Network), 1)
+			if lookUp = err == nil; lookUp && x.Override != nil && x.Override.ID() == o.ID() {
+				changes[i].old = x.Override
+			}
 		}
-		warnAboutLostUsage(w, p, &o)
 	}
+	return changes
 }

@@ -3,9 +3,11 @@ package policycmd
 import (
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/util/clientip"
 )
@@ -14,12 +16,17 @@ import (
 const maxOverrideWarnings = 20
 
 // warnAboutOverrides warns about overrides that may not do what their author expects. p is nil if it is unknown.
-func warnAboutOverrides(w io.Writer, p *api.Policy, overrides []api.Override) {
+func warnAboutOverrides(w io.Writer, p *api.Policy, changes []overrideChange) {
 	var all strings.Builder
-	for _, o := range overrides {
-		warnAboutAddresses(&all, o)
-		if p != nil && o.Action == "" {
-			warnAboutMissingLimits(&all, p, []api.Override{{Key: o.ID().String(), Limits: o.Limits}})
+	for _, c := range changes {
+		if c.new == nil {
+			continue
+		}
+		warnAboutAddresses(&all, *c.new)
+		if p != nil && c.new.Action == "" {
+			warnAboutMissingLimits(&all, p, c)
+			warnAboutLostUsage(&all, p, c)
+			warnAboutStartDay(&all, p, c)
 		}
 	}
 	count := 0
@@ -33,6 +40,48 @@ func warnAboutOverrides(w io.Writer, p *api.Policy, overrides []api.Override) {
 	}
 }
 
+// asUnchanged returns overrides as changes that keep every count.
+func asUnchanged(list []api.Override) (changes []overrideChange) {
+	for i := range list {
+		changes = append(changes, overrideChange{list[i].ID(), &list[i], &list[i]})
+	}
+	return changes
+}
+
+// warnAboutMissingLimits warns about limits of the policy that an override drops, and about limits that it renames.
+func warnAboutMissingLimits(w io.Writer, p *api.Policy, c overrideChange) {
+	missing := missingLimits(p.Limits, c.new.Limits)
+	drops := len(p.Limits) > 1 && len(missing) > 0
+	if drops {
+		fmt.Fprintf(w, "warning: an override replaces all limits, so %s is no longer subject to the %s %s\n",
+			c.id, describe.And(missing), describe.Plural(len(missing), "limit", "limits"))
+	}
+	switch subject := "override " + c.id.String(); {
+	case c.old != nil && c.old.Action == "": // the counts are under the names of the old override
+		warnAboutRenamedLimits(w, subject, c.old.Limits, c.new.Limits)
+	case !drops:
+		warnAboutRenamedLimits(w, subject, p.Limits, c.new.Limits)
+	}
+}
+
+// warnAboutStartDay warns if a month of an override starts on the 1st, but the policy's month doesn't.
+func warnAboutStartDay(w io.Writer, p *api.Policy, c overrideChange) {
+	for _, l := range c.new.Limits {
+		if l.Per != api.Month || l.StartsOn != 0 {
+			continue
+		}
+		i := slices.IndexFunc(p.Limits, func(m api.Limit) bool { return m.Per == api.Month && m.Name == l.Name })
+		if i < 0 {
+			i = slices.IndexFunc(p.Limits, func(m api.Limit) bool { return m.Per == api.Month })
+		}
+		if i >= 0 && p.Limits[i].StartsOn > 1 {
+			fmt.Fprintf(w, "warning: override %s: the month of limit %q starts on day 1, but the policy's starts on "+
+				"day %d; to keep that day, set starts_on to %[3]d in the override\n",
+				c.id, l.Name, p.Limits[i].StartsOn)
+		}
+	}
+}
+
 // warnAboutAddresses warns if an override names addresses, but misses the keys that rlstore makes of them.
 func warnAboutAddresses(w io.Writer, o api.Override) {
 	network, ok := policy.NetworkOfKey(o.Key + o.Network)
@@ -42,9 +91,13 @@ func warnAboutAddresses(w io.Writer, o api.Override) {
 	clientKey := clientip.Key(network.Addr())
 	client, _ := policy.NetworkOfKey(clientKey)
 	switch {
-	case o.Network != "" && network.Bits() > client.Bits():
-		fmt.Fprintf(w, "warning: rlhttp.ByIP and /v1/check count IPv6 callers by their /64, so the network %s "+
-			"never matches their keys; to match them, use %s\n", o.Network, clientKey)
+	case network.Bits() > client.Bits():
+		subject := "network " + o.Network
+		if o.Key != "" {
+			subject = "key " + o.Key
+		}
+		fmt.Fprintf(w, "warning: rlhttp.ByIP and /v1/check count IPv6 callers by their /64, so the %s "+
+			"never matches their keys; to match them, use %s\n", subject, clientKey)
 	case o.Key != "" && network.Bits() < client.Bits():
 		fmt.Fprintf(w, "warning: the key %s matches only that text; to match the addresses in it, use --network %s, "+
 			"or the field network\n", o.Key, network)

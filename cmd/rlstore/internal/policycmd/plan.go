@@ -96,16 +96,16 @@ func (p *plan) warn(w io.Writer) (mustConfirm string, mayUndo bool) {
 	for i, d := range p.docs {
 		mayUndo = mayUndo || mayUndoEdits(&p.before[i], &d)
 		var temporary []string
-		var put []api.Override
 		for _, change := range p.overrides[i] {
 			if change.old != nil && isTemporary(change.old) {
 				temporary = append(temporary, change.id.String())
 			}
-			if change.new != nil && change.new.Action == "" && len(put) < maxNames {
-				put = append(put, *change.new)
-			}
 		}
-		warnAboutMissingLimits(w, &d.Policy, put)
+		if isStale(&p.before[i], &d) && len(p.overrides[i]) > 0 {
+			mayUndo = true
+			warnAboutUndoneOverrides(w, &p.before[i], &d, p.overrides[i])
+		}
+		warnAboutOverrides(w, &d.Policy, p.affectedOverrides(i))
 		if len(temporary) > 0 {
 			mayUndo = true
 			fmt.Fprintf(w, "warning: policy %s: the file replaces the temporary %s for %s\n",
@@ -113,6 +113,20 @@ func (p *plan) warn(w io.Writer) (mustConfirm string, mayUndo bool) {
 		}
 	}
 	return mustConfirm, mayUndo
+}
+
+// affectedOverrides returns the overrides of docs[i] that change. If the policy's limits change, it adds the others,
+// because they may no longer fit them.
+func (p *plan) affectedOverrides(i int) []overrideChange {
+	if slices.Equal(p.before[i].Limits, p.docs[i].Policy.Limits) {
+		return p.overrides[i]
+	}
+	changed := map[api.OverrideID]bool{}
+	for _, c := range p.overrides[i] {
+		changed[c.id] = true
+	}
+	others := slices.DeleteFunc(asUnchanged(p.docs[i].Overrides), func(c overrideChange) bool { return changed[c.id] })
+	return slices.Concat(p.overrides[i], others)
 }
 
 // maxNames is how many names a message lists.

@@ -1,6 +1,7 @@
 package policycmd
 
 import (
+	"encoding/json"
 	"fmt"
 	"io"
 	"slices"
@@ -28,8 +29,31 @@ func confirmEdits(a *cli.App, confirmation *cli.Confirmation, before []api.Polic
 
 // mayUndoEdits reports whether d would change a policy that has been edited since d was saved.
 func mayUndoEdits(current *api.Policy, d *policydoc.Doc) bool {
-	isOld := d.Revision != 0 && current.Revision != 0 && d.Revision != current.Revision
-	return isOld && len(changedFields(*current, d.Policy)) > 0
+	return isStale(current, d) && len(changedFields(*current, d.Policy)) > 0
+}
+
+// isStale reports whether a policy or its overrides have been edited since d was saved.
+func isStale(current *api.Policy, d *policydoc.Doc) bool {
+	return d.Revision != 0 && current.Revision != 0 && d.Revision != current.Revision
+}
+
+// warnAboutUndoneOverrides warns that a stale file changes overrides. It prints all that are removed or replaced,
+// because the history doesn't keep them.
+func warnAboutUndoneOverrides(w io.Writer, current *api.Policy, d *policydoc.Doc, changes []overrideChange) {
+	fmt.Fprintf(w, "warning: policy %s: the file is from revision %d, but the cluster has revision %d, "+
+		"so this may undo newer edits to overrides, which 'rlstore policy revert' doesn't restore\n",
+		current.Name, d.Revision, current.Revision)
+	var lost []byte
+	for _, c := range changes {
+		if o := c.old; o != nil && !isTemporary(o) {
+			line, _ := json.Marshal(fileOverride{c.id, o.Limits, o.Action, o.Reason}) // only strings and numbers
+			lost = fmt.Appendf(lost, "  %s\n", line)
+		}
+	}
+	if lost != nil {
+		fmt.Fprintf(w, "To get back the overrides that this removes or replaces, "+
+			"pass these lines to 'rlstore policy override set %s -f -':\n%s", current.Name, lost)
+	}
 }
 
 // warnAboutEdits warns about the side effects of replacing each before[i] with after[i]. If an edit resets a policy's
@@ -42,9 +66,13 @@ func warnAboutEdits(w io.Writer, before []api.Policy, after []policydoc.Doc) (re
 			continue
 		}
 		if mayUndoEdits(old, &d) {
+			what := "them"
+			if d.HasOverrides {
+				what = "all but the overrides"
+			}
 			fmt.Fprintf(w, "warning: policy %s: the file is from revision %d, but the cluster has revision %d, "+
-				"so this may undo newer edits; to get them back, run 'rlstore policy revert %[1]s %[3]d'\n",
-				old.Name, d.Revision, old.Revision)
+				"so this may undo newer edits; to get %s back, run 'rlstore policy revert %[1]s %[3]d'\n",
+				old.Name, d.Revision, old.Revision, what)
 		}
 		reset := false
 		// Compare the policies, and then their anonymous parts.
@@ -74,15 +102,15 @@ func warnAboutRenamedLimits(w io.Writer, subject string, old, new []api.Limit) {
 }
 
 // warnAboutLostUsage warns if an override takes its keys out of the windows that the policy keeps.
-func warnAboutLostUsage(w io.Writer, p *api.Policy, o *api.Override) {
+func warnAboutLostUsage(w io.Writer, p *api.Policy, c overrideChange) {
 	for _, kept := range p.Limits {
 		continues := func(l api.Limit) bool {
 			return l.Name == kept.Name && l.Algorithm == kept.Algorithm && l.Per == kept.Per
 		}
-		if kept.Keep > 0 && !slices.ContainsFunc(o.Limits, continues) {
+		if kept.Keep > 0 && !slices.ContainsFunc(c.new.Limits, continues) {
 			fmt.Fprintf(w, "warning: what %s uses from now on is missing from the kept windows of limit %q; to count it, "+
 				"give the override a limit with name=%s,algorithm=%s,per=%s\n",
-				o.Key, kept.Name, kept.Name, kept.Algorithm, kept.Per)
+				c.id, kept.Name, kept.Name, kept.Algorithm, kept.Per)
 		}
 	}
 }
