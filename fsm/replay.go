@@ -1,8 +1,6 @@
 package fsm
 
 import (
-	"time"
-
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/policy"
@@ -26,7 +24,7 @@ type describedSet struct {
 }
 
 // TickAfter is how long a shard is idle before its leader proposes a tick, in nanoseconds.
-const TickAfter = uint64(5 * time.Second)
+const TickAfter = uint64(5000 * millisecond)
 
 // NewReplay returns a replay without buckets.
 func NewReplay() *Replay {
