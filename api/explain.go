@@ -20,6 +20,7 @@ type Explanation struct {
 	Override *Override `json:"override"` // the override that applies to the key, or null
 
 	Headers []string `json:"headers,omitempty"` // see [Policy.Headers]
+	Check   *Check   `json:"check,omitempty"`   // see [Policy.Check]
 
 	Enforcement        string `json:"enforcement"`         // in effect: the more lenient of the next two
 	PolicyEnforcement  string `json:"policy_enforcement"`  // from the policy

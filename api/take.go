@@ -13,6 +13,10 @@ type TakeRequest struct {
 	Overdraw  bool             `json:"overdraw,omitempty"` // charge the take even if it is denied
 }
 
+// DisposableID begins a request id that must not keep a take from being decided by a lease or a soft bucket. If one
+// does decide it, a retry is charged again. The Node.js and Python packages give their own ids this prefix.
+const DisposableID = "disposable:"
+
 // BatchRequest is the body of POST /v1/take/batch.
 type BatchRequest struct {
 	Atomic   bool          `json:"atomic,omitempty"`

@@ -14,9 +14,10 @@ import (
 // adds the client's timeout, tracing and errors.
 type storeCall struct {
 	batcher.Call
-	client  *Client
-	start   time.Time     // the client's timeout counts from here
-	results []BatchResult // by Item.Index
+	client    *Client
+	start     time.Time         // the client's timeout counts from here
+	results   []BatchResult     // by Item.Index
+	encodable []encodableResult // like results; only for a door
 
 	// Only for a call with one item.
 	refunded int64
@@ -40,7 +41,7 @@ func (c *Client) newCall(n int) *storeCall {
 
 // freeCall lets another caller reuse the memory of a call.
 func (c *Client) freeCall(call *storeCall) {
-	call.Atomic = false
+	call.Atomic, call.encodable = false, nil
 	call.results, call.singleResult = nil, [1]BatchResult{}
 	call.refunded, call.hold = 0, wire.HoldResult{}
 	c.callPool.Put(call)
@@ -84,8 +85,9 @@ func (call *storeCall) run(ctx context.Context, operation string) {
 		}
 		return
 	}
-	if item := &call.Items[0]; item.Kind == wire.Peek {
-		item.WantsUsed = call.client.dir.Format() >= 3 // older nodes would reject it
+	for i := range call.Items {
+		item := &call.Items[i]
+		item.WantsUsed = item.Kind == wire.Peek && call.client.dir.Format() >= 3 // older nodes would reject it
 	}
 	call.client.senders.Start(&call.Call, call.start)
 	call.wait(ctx)
@@ -159,6 +161,7 @@ func (call *storeCall) receive(item *batcher.Item, set *wire.LimitSet, r *wire.R
 		call.results[item.Index].Err = errorFromProblem(r.Problem())
 		return
 	}
+	call.keepEncodable(item, set, r)
 	d := &call.results[item.Index].Decision
 	d.Policy, d.Key, d.Cost = item.Policy, item.Key, item.Cost
 	d.inline, d.costs = item.Inline, item.Costs

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -36,7 +37,7 @@ func (c *Client) awaitMemory(ctx context.Context, start time.Time, item *batcher
 func (c *Client) decide(ctx context.Context, item *batcher.Item, mem membucket.Decision) (res opResult, err error) {
 	start := time.Now()
 	if mem, err = c.awaitMemory(ctx, start, item, mem); mem.Decided() {
-		res.setFromMemory(item, &mem)
+		res.setFromMemory(item, &mem, nil)
 		res.refunded = mem.Refunded
 		return res, nil
 	}
@@ -44,13 +45,24 @@ func (c *Client) decide(ctx context.Context, item *batcher.Item, mem membucket.D
 		res, err = c.submitItem(ctx, start, item)
 	}
 	if err != nil {
-		res.Decision, err = c.decideInOutage(ctx, start, item, err)
+		var policy *wire.LimitSet
+		if mem, policy, err = c.decideInOutage(ctx, start, item, err); err == nil {
+			res.setFromMemory(item, &mem, policy)
+		}
 	}
 	return res, err
 }
 
-// setFromMemory sets d to the decision of a lease or a bucket.
-func (d *Decision) setFromMemory(item *batcher.Item, mem *membucket.Decision) {
+// setFromMemory sets d to the decision of a lease, a bucket or a failure rule. policy is only needed if that rule is
+// open, and is nil even then if the client doesn't know it.
+func (d *Decision) setFromMemory(item *batcher.Item, mem *membucket.Decision, policy *wire.LimitSet) {
+	if mem.Source == wire.FromOpen {
+		d.Allowed, d.Policy, d.Key, d.Cost, d.Source = true, item.Policy, item.Key, item.Cost, api.SourceOpen
+		if policy != nil {
+			d.Mode, d.PolicyRevision = policy.ModeName(), policy.Revision
+		}
+		return
+	}
 	set, limits := mem.LastState.Set, membucket.Cached(mem.LastState, limitStates)
 	binding := &limits[mem.Binding]
 	d.Allowed = mem.Verdict == membucket.Allowed

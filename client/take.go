@@ -36,7 +36,7 @@ func (c *Client) Take(ctx context.Context, policy, key string, cost int64, opts 
 		res, err := c.decide(ctx, &item, mem)
 		return res.Decision, err
 	}
-	d.setFromMemory(&item, &mem)
+	d.setFromMemory(&item, &mem, nil)
 	return d, nil
 }
 

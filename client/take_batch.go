@@ -73,16 +73,16 @@ func (c *Client) decideEach(ctx context.Context, call *storeCall) ([]BatchResult
 		return nil, err
 	}
 	start, results := time.Now(), make([]BatchResult, len(call.Items))
-	items := c.decideWithoutSending(ctx, start, call.Items, results)
 	call.start, call.results = start, results
+	items := call.decideWithoutSending(ctx)
 	for rest := items; len(rest) > 0; call.start = time.Now() { // see timeout.go
 		call.Items = rest[:itemsThatFit(rest)]
 		call.run(ctx, "batch")
 		rest = rest[len(call.Items):]
 	}
 	for i := range items {
-		if r := &results[items[i].Index]; r.Err != nil {
-			r.Decision, r.Err = c.decideInOutage(ctx, start, &items[i], r.Err)
+		if err := results[items[i].Index].Err; err != nil {
+			call.decideInOutage(ctx, start, &items[i], err)
 		}
 	}
 	isDecided := func(r BatchResult) bool { return r.Err == nil }
@@ -96,20 +96,20 @@ func (c *Client) decideEach(ctx context.Context, call *storeCall) ([]BatchResult
 // requests all leases before it waits for any.
 //
 // Like a node, it uses memory only if all items are of one kind. Otherwise, a take could overtake a peek or a refund.
-func (c *Client) decideWithoutSending(ctx context.Context, start time.Time, items []batcher.Item,
-	results []BatchResult) []batcher.Item {
+func (call *storeCall) decideWithoutSending(ctx context.Context) []batcher.Item {
+	c, items := call.client, call.Items
 	oneKind := !slices.ContainsFunc(items, func(item batcher.Item) bool { return item.Kind != items[0].Kind })
 	pending := map[int]membucket.Decision{} // by index
 	rest := items[:0]
 	for i := range items {
-		item, r := &items[i], &results[i]
+		item, r := &items[i], &call.results[i]
 		item.Index = i
 		var mem membucket.Decision
 		if oneKind && mayUseMemory(item) {
 			mem = c.memory.Before(item.Policy, &item.Op, nil)
 		}
 		if mem.Decided() {
-			r.setFromMemory(item, &mem)
+			call.setFromMemory(item, &mem, nil)
 		} else if r.Err = checkItem(item); r.Err == nil {
 			rest = append(rest, *item)
 			if mem.Verdict == membucket.Pending {
@@ -121,15 +121,32 @@ func (c *Client) decideWithoutSending(ctx context.Context, start time.Time, item
 		return rest
 	}
 	return slices.DeleteFunc(rest, func(item batcher.Item) bool {
-		r := &results[item.Index]
-		mem, err := c.awaitMemory(ctx, start, &item, pending[item.Index])
+		mem, err := c.awaitMemory(ctx, call.start, &item, pending[item.Index])
 		if mem.Decided() {
-			r.setFromMemory(&item, &mem)
+			call.setFromMemory(&item, &mem, nil)
 		} else if err != nil {
-			r.Decision, r.Err = c.decideInOutage(ctx, start, &item, err)
+			call.decideInOutage(ctx, call.start, &item, err)
 		}
 		return mem.Decided() || err != nil
 	})
+}
+
+// setFromMemory records an item's decision from memory. policy is as in [Decision.setFromMemory].
+func (call *storeCall) setFromMemory(item *batcher.Item, mem *membucket.Decision, policy *wire.LimitSet) {
+	if call.encodable == nil {
+		call.results[item.Index].setFromMemory(item, mem, policy)
+		return
+	}
+	e := &call.encodable[item.Index]
+	e.set = wire.AppendLimitSet(nil, mem.Describe(&e.Result, item.Kind, policy))
+}
+
+// decideInOutage applies the failure rule of an item that has failed with err.
+func (call *storeCall) decideInOutage(ctx context.Context, start time.Time, item *batcher.Item, err error) {
+	mem, policy, err := call.client.decideInOutage(ctx, start, item, err)
+	if call.results[item.Index] = (BatchResult{Err: err}); err == nil {
+		call.setFromMemory(item, &mem, policy)
+	}
 }
 
 // itemsThatFit returns how many of the items fit in one batch.

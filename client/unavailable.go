@@ -5,7 +5,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client/internal/transport"
 	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/breaker"
@@ -47,12 +46,12 @@ func (c *Client) hasFailureRule(item *batcher.Item) bool {
 }
 
 // decideInOutage decides a take or peek that began at start and failed with err. If it can't, it returns err.
+// It also returns the policy, if the client knows it.
 func (c *Client) decideInOutage(ctx context.Context, start time.Time, item *batcher.Item,
-	err error) (Decision, error) {
-	var d Decision
+	err error) (mem membucket.Decision, set *wire.LimitSet, _ error) {
 	mayHaveRule := item.Inline == "" && (item.Kind == wire.Take || item.Kind == wire.Peek)
 	if !mayHaveRule || !stillWantsDecision(err) || !breaker.IsOutage(err) {
-		return d, err
+		return mem, nil, err
 	}
 	// An open breaker fails a take without asking any node, so ask now for the rule of an unknown policy.
 	// External limits have no policy to ask for.
@@ -62,23 +61,14 @@ func (c *Client) decideInOutage(ctx context.Context, start time.Time, item *batc
 		defer cancel()
 		c.dir.FetchPolicy(ctx, item.Policy, item.Key)
 	}
-	open := Decision{Allowed: true, Cost: item.Cost}
-	open.Policy, open.Key, open.Source = item.Policy, item.Key, api.SourceOpen
-	set := c.dir.Policies.Get(item.Policy)
-	if set == nil {
-		if c.defaultRule == Open && !transport.IsPermanentAtNode(err) { // failing open would hide a wrong CA
-			return open, nil
-		}
-		return d, err
+	if set = c.dir.Policies.Get(item.Policy); set != nil {
+		outage := c.senders.ForKey(item.Policy, item.Key).Breaker.Outage() // there are routes: set came from a node
+		mem = c.memory.AfterOutage(item.Policy, &item.Op, set, outage)
+	} else if c.defaultRule == Open && !transport.IsPermanentAtNode(err) { // failing open would hide a wrong CA
+		mem = membucket.Decision{Verdict: membucket.Allowed, Source: wire.FromOpen}
 	}
-	outage := c.senders.ForKey(item.Policy, item.Key).Breaker.Outage() // there are routes, because set came from a node
-	switch mem := c.memory.AfterOutage(item.Policy, &item.Op, set, outage); {
-	case mem.Source == wire.FromOpen:
-		open.Mode, open.PolicyRevision = set.ModeName(), set.Revision
-		return open, nil
-	case mem.Decided():
-		d.setFromMemory(item, &mem)
-		return d, nil
+	if !mem.Decided() {
+		return mem, nil, err
 	}
-	return d, err
+	return mem, set, nil
 }

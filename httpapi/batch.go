@@ -89,9 +89,9 @@ func (h *Handler) fillResults(r *request, b *wire.Batch, results []api.BatchResu
 		case err == nil:
 			results[i].Decision = new(res.decision())
 			if withHeaders {
-				results[i].Headers = h.headersFor(&res)
+				results[i].Headers = h.headersFor(r, &res)
 			}
-		case res.Code == api.NotLeader:
+		case res.Code == api.NotLeader && h.edge == nil:
 			results[i].Error = h.Limiter.NotLeaderForKey(res.op.policy.Name, res.op.Key)
 		case res.Status == wire.StatusError:
 			results[i].Error = api.AsProblem(err)

@@ -121,7 +121,11 @@ func readOperations(r *request, v any, optional bool) (binary *wire.Batch, err e
 	if optional && r.ContentLength == 0 {
 		return nil, nil
 	}
-	media, err := mediaType(r, api.MediaJSON, api.MediaBatch)
+	allowed := []string{api.MediaJSON, api.MediaBatch}
+	if r.handler.edge != nil { // it couldn't recognize the retries of a session
+		allowed = allowed[:1]
+	}
+	media, err := mediaType(r, allowed...)
 	if err != nil {
 		return nil, err
 	}
@@ -129,7 +133,7 @@ func readOperations(r *request, v any, optional bool) (binary *wire.Batch, err e
 	if err != nil {
 		return nil, err
 	}
-	err = r.handler.Limiter.InTurn(r.Context(), r.Caller(), len(body), func() error {
+	err = r.handler.door().InTurn(r.Context(), r.Caller(), len(body), func() error {
 		if media == api.MediaJSON {
 			return decodeJSON(body, v)
 		}

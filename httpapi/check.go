@@ -59,7 +59,7 @@ func (h *Handler) check(w http.ResponseWriter, r *request) error {
 	if err != nil {
 		return err
 	}
-	h.setRateLimitHeaders(w.Header(), res)
+	h.setRateLimitHeaders(w.Header(), r, res)
 	if res.Allowed(res.set) {
 		respondLine(w, http.StatusOK, "Allowed.")
 		return nil
@@ -78,15 +78,15 @@ func (h *Handler) checkRule(r *request, name string) (*api.Check, error) {
 	if err := r.AdmitPolicy(name); err != nil {
 		return nil, err
 	}
-	p, ok := h.Catalog.CatalogView().Policies[name]
-	if !ok {
+	p, err := h.policyHTTP(r.Context(), name, 0)
+	if err == errNoPolicy {
 		// A peek waits for a node that is starting, and says why if there is no policy.
-		_, err := h.runOne(r, wire.Op{Kind: wire.Peek}, &keyBody{Policy: &name, Key: &name}, false)
-		if p, ok = h.Catalog.CatalogView().Policies[name]; !ok {
-			return nil, cmp.Or[error](err, api.NewProblem(api.UnknownPolicy, "there is no policy %.140q", name))
+		_, peekErr := h.runOne(r, wire.Op{Kind: wire.Peek}, &keyBody{Policy: &name, Key: &name}, false)
+		if p, err = h.policyHTTP(r.Context(), name, 0); err != nil {
+			return nil, cmp.Or(peekErr, err)
 		}
 	}
-	return cmp.Or(p.Doc.Check, &policy.DefaultCheck), nil
+	return cmp.Or(p.Check, &policy.DefaultCheck), err
 }
 
 // denyStatus returns the first deny_status in a query, which is the proxy's own. [url.ParseQuery] would return nothing

@@ -41,7 +41,7 @@ func serveOp(kind wire.Kind) routeFunc {
 			return err
 		}
 		if kind == wire.Take || kind.MakesHold() {
-			h.setRateLimitHeaders(w.Header(), res)
+			h.setRateLimitHeaders(w.Header(), r, res)
 		}
 		if res.Status == wire.StatusDenied && denyStatus != "" {
 			res.respondDenied(w, r, denyStatus)

@@ -48,7 +48,7 @@ func (h *Handler) explain(w http.ResponseWriter, r *request) error {
 		State: res.stateWithUsed(), Cost: cost, Binding: res.set.Limits[res.BindingIndex].Name,
 		PolicyEnforcement: p.Doc.Enforcement, ClusterEnforcement: clusterEnforcement,
 		Enforcement: policy.MoreLenient(p.Doc.Enforcement, clusterEnforcement),
-		Slot:        res.set.Slot(*req.Key), Shard: res.Commit.Shard, Headers: p.Doc.Headers,
+		Slot:        res.set.Slot(*req.Key), Shard: res.Commit.Shard, Headers: p.Doc.Headers, Check: p.Doc.Check,
 	}
 	out.Passes = out.RetryAfterMS == 0 && !exceedsBurst
 	if last := out.Limits[len(out.Limits)-1]; last.Name == api.BlockLimit {

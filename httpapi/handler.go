@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/gorilla/mux"
@@ -12,6 +13,7 @@ import (
 // Handler routes and answers the requests of the API. A [Server] manages the connections that they arrive on.
 type Handler struct {
 	Config
+	edge        *EdgeConfig // nil in a node
 	httpMetrics *metrics
 	router      *mux.Router
 	exact       map[[2]string]http.Handler // the routes without variables, by method and path
@@ -22,9 +24,11 @@ type Handler struct {
 var noRoute = &Route{Name: "none", Role: api.RoleNone}
 
 // New returns a handler with all routes in [Routes].
-func New(c Config) *Handler {
+func New(c Config) *Handler { return newHandler(c, nil) }
+
+func newHandler(c Config, edge *EdgeConfig) *Handler {
 	h := &Handler{
-		Config: c.withDefaults(),
+		Config: c.withDefaults(), edge: edge,
 		router: mux.NewRouter().SkipClean(true), // cleaning a path would answer a POST with a redirect
 		exact:  map[[2]string]http.Handler{},
 	}
@@ -41,6 +45,9 @@ func New(c Config) *Handler {
 }
 
 func (h *Handler) addRoute(r *Route, f routeFunc) {
+	if h.edge != nil && !slices.Contains(edgeRoutes, r.Name) {
+		return
+	}
 	methods := []string{r.Method}
 	if r.Method == http.MethodGet {
 		methods = append(methods, http.MethodHead)
@@ -72,6 +79,10 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (h *Handler) notFound(_ http.ResponseWriter, r *request) error {
 	if strings.HasPrefix(r.URL.Path, "/v1/v1/") {
 		return api.NewProblem(api.NotFound, "there is no route %.200q; remove /v1 from the endpoint", r.URL.Path)
+	}
+	if h.edge != nil {
+		return api.NewProblem(api.NotFound, "there is no route %.200q on an edge, which only decides takes; "+
+			"use the cluster for everything else, and for the Go client and the command line", r.URL.Path)
 	}
 	return api.NewProblem(api.NotFound,
 		"there is no route %.200q; the API is at /v1/, the health check at /readyz, and the dashboard at /ui/",

@@ -15,10 +15,10 @@ import (
 )
 
 // setRateLimitHeaders sets the standard headers, and the older ones if the policy asks for them.
-func (h *Handler) setRateLimitHeaders(header http.Header, res *result) {
+func (h *Handler) setRateLimitHeaders(header http.Header, r *request, res *result) {
 	res.setRateLimit(header)
 	name, _ := api.CutAnonymous(res.set.Policy)
-	if p, ok := h.Catalog.CatalogView().Policies[name]; ok && slices.Contains(p.Doc.Headers, policy.XRateLimit) {
+	if p, _ := h.policyHTTP(r.Context(), name, res.set.Revision); slices.Contains(p.Headers, policy.XRateLimit) {
 		limitheader.SetXRateLimit(header, res.headerLimit(res.BindingIndex))
 	}
 }
@@ -39,9 +39,9 @@ func (res *result) setRetryAfter(header http.Header) {
 }
 
 // headersFor returns the headers that middleware should send to its own caller after a take.
-func (h *Handler) headersFor(res *result) map[string]string {
+func (h *Handler) headersFor(r *request, res *result) map[string]string {
 	header := http.Header{}
-	h.setRateLimitHeaders(header, res)
+	h.setRateLimitHeaders(header, r, res)
 	if !res.Allowed(res.set) {
 		res.setRetryAfter(header)
 	}

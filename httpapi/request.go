@@ -33,7 +33,7 @@ func (r *request) Context() context.Context { return r.ctx }
 
 // reserve charges n more bytes to the caller's memory quota, or fails if the quota is used up.
 func (r *request) reserve(n int) error {
-	err := r.handler.Limiter.Reserve(r.Caller(), n)
+	err := r.handler.door().Reserve(r.Caller(), n)
 	if err == nil {
 		r.reserved += n
 	}
@@ -41,12 +41,12 @@ func (r *request) reserve(n int) error {
 }
 
 // release gives back what the request has reserved.
-func (r *request) release() { r.handler.Limiter.Release(r.Caller(), r.reserved) }
+func (r *request) release() { r.handler.door().Release(r.Caller(), r.reserved) }
 
 // do passes a batch through the limiter's door.
 func (r *request) do(b *wire.Batch, o limiter.Options) ([]byte, error) {
 	o.NoForward, o.Reserved = r.noForward, true
-	reply, err := r.handler.Limiter.Do(r.Context(), &r.Identity, b, o)
+	reply, err := r.handler.door().Do(r.Context(), &r.Identity, b, o)
 	r.handler.auditResets(r, b, reply, err)
 	r.handler.auditImports(r, b, reply, err)
 	return reply, err

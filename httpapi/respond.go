@@ -24,7 +24,7 @@ func (h *Handler) respondError(w *statusRecorder, r *request, err error) {
 	if p.Code == api.Internal {
 		r.logger().Error("request failed", "path", r.URL.Path, "error", err)
 	}
-	if p.Code == api.NoLeader && h.Catalog.CatalogView().SlotMapVersion() == 0 {
+	if p.Code == api.NoLeader && h.edge == nil && h.Catalog.CatalogView().SlotMapVersion() == 0 {
 		if c := h.Cluster(); c.ClusterID == "" {
 			p.Detail = c.NodeID + " is not in a cluster yet; 'rlstore status' says why"
 		}

@@ -16,7 +16,7 @@ func (pl *plan) attachPolicyLimits(reply []byte) []byte {
 	var sets [][]byte
 	for _, s := range pl.overridden {
 		if s.Mode == wire.ModeSoft || s.OnUnavailable != wire.FailClosed {
-			sets = append(sets, encodeSet(&s.LimitSet, wire.FromStore))
+			sets = append(sets, encodeSet(&s.LimitSet))
 		}
 	}
 	if sets == nil {
@@ -49,7 +49,7 @@ func (l *Limiter) attachPolicies(b *wire.Batch, forbidden forbidden, err error) 
 			len(encoded)+len(s.Encoded) > maxPolicyBytes {
 			continue
 		}
-		encoded = append(encoded, encodeSet(&s.LimitSet, wire.FromStore)...)
+		encoded = append(encoded, encodeSet(&s.LimitSet)...)
 	}
 	if encoded == nil {
 		return err

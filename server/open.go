@@ -7,9 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"net"
-	"os"
 	"path/filepath"
-	"strings"
 	"syscall"
 	"time"
 
@@ -102,7 +100,7 @@ func (b *builder) openFiles() (err error) {
 		}
 		b.registry.MustRegister(b.certs)
 	}
-	if b.rootToken, err = readRootToken(cfg.RootTokenFile); err != nil {
+	if b.rootToken, err = access.ReadTokenFile("--root-token-file", cfg.RootTokenFile); err != nil {
 		return err
 	}
 	auditFile, err := audit.OpenFile(cfg.AuditLog)
@@ -243,24 +241,4 @@ func (b *builder) openTracer() error {
 		b.tracer, b.stopTracer, err = otlp.Open(protocol, service, b.log)
 	}
 	return err
-}
-
-// minRootToken is the minimum length of a root token. Anyone who guesses it can do everything.
-const minRootToken = 20
-
-// readRootToken returns the SHA-256 of the token in a file, or nil if path is "".
-func readRootToken(path string) (*[sha256.Size]byte, error) {
-	if path == "" {
-		return nil, nil
-	}
-	text, err := os.ReadFile(path)
-	if err != nil {
-		return nil, fmt.Errorf("cannot read the root token: %w", err)
-	}
-	token := strings.TrimSpace(string(text))
-	if len(token) < minRootToken || strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }) {
-		return nil, fmt.Errorf("--root-token-file: %s must contain one line with a random token of at least %d "+
-			"characters, without spaces", path, minRootToken)
-	}
-	return new(access.Hash(token)), nil
 }

@@ -64,7 +64,8 @@ global flags can also be set in the environment, such as RLSTORE_ENDPOINTS for -
 		}
 		root.AddCommand(commands...)
 	}
-	section("Run nodes:", servecmd.NewDev(a), servecmd.NewServe(a), servecmd.NewRatelimit(a), servecmd.NewConfig(a))
+	section("Run nodes:",
+		servecmd.NewDev(a), servecmd.NewServe(a), servecmd.NewEdge(a), servecmd.NewRatelimit(a), servecmd.NewConfig(a))
 	section("Use limits:",
 		bucketcmd.NewTake(a), bucketcmd.NewPeek(a), bucketcmd.NewExplain(a),
 		bucketcmd.NewRefund(a), bucketcmd.NewReset(a), policycmd.New(a), usagecmd.New(a), simulatecmd.New(a))

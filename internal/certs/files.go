@@ -30,7 +30,7 @@ type Files struct {
 	ClusterName string
 	// HTTPCert and HTTPKey, if set, replace the certificate in Dir for the API port.
 	HTTPCert, HTTPKey string
-	// Host is the name or IP address at which clients reach the node.
+	// Host is the name or IP address at which clients reach the node, or "" if that is unknown.
 	Host string
 }
 

@@ -111,7 +111,7 @@ func (s *Store) checkReplacement(next *bundle) error {
 
 // checkHost returns an error if the API's certificate lacks the name that clients use to reach the node.
 func (s *Store) checkHost(c *bundle) error {
-	if c.api.Leaf.VerifyHostname(s.files.Host) == nil {
+	if s.files.Host == "" || c.api.Leaf.VerifyHostname(s.files.Host) == nil {
 		return nil
 	}
 	return fmt.Errorf("%s is not valid for %s, so clients would reject it. Replace it, or correct --http-advertise",

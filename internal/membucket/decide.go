@@ -2,6 +2,7 @@ package membucket
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -44,10 +45,11 @@ type Decision struct {
 func (d *Decision) Decided() bool { return d.Verdict == Allowed || d.Verdict == Denied }
 
 // CanDecide reports whether a lease or a soft bucket can decide op. They handle takes, peeks and refunds, but not
-// request ids or Costs. They leave invalid operations to the store, too.
+// Costs, nor request ids unless a take's is disposable. They leave invalid operations to the store, too.
 func CanDecide(op *wire.Op) bool {
+	withoutID := op.RequestID == "" || op.Kind == wire.Take && strings.HasPrefix(op.RequestID, api.DisposableID)
 	return (op.Kind == wire.Peek || (op.Kind == wire.Take || op.Kind == wire.Refund) && op.Cost > 0) &&
-		op.Cost <= api.MaxCost && op.RequestID == "" && op.Costs == "" && op.Hold == nil &&
+		op.Cost <= api.MaxCost && withoutID && op.Costs == "" && op.Hold == nil &&
 		(!op.Overdraw || op.Kind == wire.Take && op.MaxWaitMS == 0)
 }
 

@@ -39,6 +39,18 @@ func New(catalog Catalog, rootHash *[sha256.Size]byte) *Guard {
 	return &Guard{catalog: catalog, rootHash: rootHash, rejections: newRejections()}
 }
 
+// ForOneToken returns a guard for a process without a catalog. It admits only the token with this hash, or anyone if
+// that is nil.
+func ForOneToken(hash *[sha256.Size]byte) *Guard { return New(noCatalog{hash != nil}, hash) }
+
+// noCatalog is a [Catalog] without tokens.
+type noCatalog struct{ authEnabled bool }
+
+func (noCatalog) CatalogView() *catalogfsm.View           { return new(catalogfsm.View) }
+func (noCatalog) FreshCatalog() (*catalogfsm.View, error) { return new(catalogfsm.View), nil }
+func (noCatalog) CatalogTime() uint64                     { return 0 }
+func (c noCatalog) AuthEnabled() bool                     { return c.authEnabled }
+
 // AuthEnabled reports whether auth is on.
 func (g *Guard) AuthEnabled() bool { return g.catalog.AuthEnabled() }
 

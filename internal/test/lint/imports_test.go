@@ -17,7 +17,7 @@ const module = "github.com/rlstore/rlstore"
 var layers = []string{
 	"bench cluster-test deploy examples sdk",
 	"cmd client/rltest cluster-test/process",
-	"server",
+	"server edge",
 	"httpapi raftnode rlsapi respapi dashboard limiter/memnode cmd/rlstore/loadgen client/rlgrpc client/rlotel",
 	"raftnode/backup raftnode/recovery raftnode/bootstrap",
 	"raftnode/group",

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime/debug"
 	"strconv"
 	"strings"
 	"syscall"
@@ -87,15 +86,10 @@ func runRatelimit(cmd *cobra.Command, a *cli.App) error {
 	if a.Getenv("RLSTORE_ENDPOINTS") == "" && !cmd.Flags().Changed("endpoints") {
 		return ratelimitWithNode(ctx, a, cmd, s)
 	}
-	if a.Getenv("GOGC") == "" {
-		debug.SetGCPercent(800) // the heap is tiny, so the default would collect many times a second
-	}
-	c, err := a.NewClient(a.Endpoints, client.WithLogger(s.Log), client.WithTracer(tracing.Client))
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	return rlsapi.Run(ctx, s, c.Adapter())
+	opts := []client.Option{client.WithLogger(s.Log), client.WithTracer(tracing.Client)}
+	return withHome(ctx, a, opts, func(ctx context.Context, home *client.Client) error {
+		return rlsapi.Run(ctx, s, home.Adapter())
+	})
 }
 
 // ratelimitWithNode runs the service on a node in this process.

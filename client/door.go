@@ -1,0 +1,94 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/adapter"
+	"github.com/rlstore/rlstore/internal/batcher"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// Door is for rlstore's own use, and may change at any time. It lets `rlstore edge` use the client in place of a
+// node's limiter.
+func (c *Client) Door() adapter.Remote { return door{c} }
+
+type door struct{ c *Client }
+
+func (d door) Connect(ctx context.Context) error { return toClientError(d.c.dir.Connect(ctx)) }
+
+func (d door) Do(ctx context.Context, b *wire.Batch) ([]byte, error) {
+	call := d.c.newCall(b.N)
+	defer d.c.freeCall(call)
+	for i, op := range b.All() {
+		call.Items[i] = batcher.Item{Op: op}
+		if item := &call.Items[i]; !op.Kind.ActsOnHold() {
+			ref := &b.Policies[op.PolicyIndex]
+			item.Policy, item.Inline = ref.Name, string(ref.Inline)
+		}
+	}
+	call.encodable = make([]encodableResult, b.N)
+	decide := d.c.decideEach
+	if b.Atomic {
+		decide = d.c.takeAtomically
+	}
+	results, err := decide(ctx, call)
+	if err != nil {
+		return nil, asProblem(err)
+	}
+	var reply wire.ReplyBuilder
+	dst := wire.BeginReply(make([]byte, 0, 160+32*b.N), b.N, api.Commit{})
+	for i := range results {
+		if err := results[i].Err; err != nil {
+			dst = wire.AppendError(dst, asProblem(err))
+		} else {
+			dst = reply.Append(dst, &call.encodable[i].Result, call.encodable[i].set)
+		}
+	}
+	return reply.Finish(dst), nil
+}
+
+// encodableResult is a result as a node would send it.
+type encodableResult struct {
+	wire.Result
+	set []byte // encoded; nil if the result has no limits
+}
+
+// keepEncodable copies the result of an item, if the caller wants it in that form.
+func (call *storeCall) keepEncodable(item *batcher.Item, set *wire.LimitSet, r *wire.Result) {
+	if call.encodable == nil {
+		return
+	}
+	e := &call.encodable[item.Index]
+	e.Result = *r
+	e.Limits, e.OwnCommit = slices.Clone(r.Limits), true
+	if r.Hold != nil {
+		e.Hold = new(*r.Hold)
+	}
+	if set != nil {
+		e.set = wire.AppendLimitSet(nil, set)
+	}
+}
+
+// asProblem returns the problem with which a node would report one of the client's errors.
+func asProblem(err error) *api.Problem {
+	why := strings.TrimPrefix(err.Error(), "rlstore: ")
+	if r, ok := errors.AsType[*clientError](err); ok {
+		why = r.Reason()
+	}
+	p, ok := errors.AsType[*api.Problem](err)
+	switch {
+	case errors.Is(err, ErrOutcomeUnknown):
+		return api.NewProblem(api.OutcomeUnknown, "%s", why)
+	case errors.Is(err, ErrUnavailable) && !(ok && p.Code == api.TooManyRequests):
+		return api.NewProblem(api.NoLeader, "the cluster is unavailable: %s", why)
+	case !ok:
+		return api.NewProblem(api.Internal, "%s", why)
+	case p.Code == api.Unauthorized || p.Code == api.Forbidden:
+		return api.NewProblem(p.Code, "the cluster refuses the edge's own access token: %s", p.Detail)
+	}
+	return p
+}

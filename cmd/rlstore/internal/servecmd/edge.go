@@ -1,0 +1,74 @@
+package servecmd
+
+import (
+	"context"
+	"log/slog"
+	"runtime/debug"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/timerslack"
+	"github.com/rlstore/rlstore/edge"
+	"github.com/rlstore/rlstore/internal/access"
+)
+
+// NewEdge returns the edge command.
+func NewEdge(a *cli.App) *cobra.Command {
+	var cfg edge.Config
+	var callerTokenFile string
+	cmd := &cobra.Command{
+		Use:   "edge",
+		Short: "Answer takes close to the callers, from leases",
+		Long: `Run a process without state in front of the cluster at --endpoints, as a sidecar or in another
+region. It serves takes, peeks, refunds, reservations, permits and checks like a node, with the
+rights of its own token. It answers busy keys of leased policies without asking the cluster; see
+docs/regions.md. On SIGTERM or SIGINT, it finishes its requests and returns its leases.`,
+		Example: `  # A sidecar
+  rlstore edge --endpoints 127.0.0.1:8101 --http-addr 127.0.0.1:8201`,
+		SuggestFor:  []string{"proxy", "sidecar"},
+		Annotations: cli.Traits(cli.PrintsNothing),
+		Args:        cli.ArgsBetween(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) (err error) {
+			timerslack.RestartWithMoreSlack() // first, because it may restart the program
+			if cfg.CallerToken, err = access.ReadTokenFile("--caller-token-file", callerTokenFile); err != nil {
+				return cli.InvalidUsage(err)
+			}
+			if err := cfg.Validate(); err != nil {
+				return cli.InvalidUsage(err)
+			}
+			cfg.Logger = slog.New(slog.NewTextHandler(a.Stderr, nil))
+			ctx, stop := cli.UntilSignal(cmd.Context())
+			defer stop()
+			opts := []client.Option{client.WithLogger(cfg.Logger)}
+			if !cmd.Flags().Changed("timeout") && a.Getenv("RLSTORE_TIMEOUT") == "" {
+				opts = append(opts, client.WithTimeout(edge.HomeTimeout))
+			}
+			return withHome(ctx, a, opts, func(ctx context.Context, home *client.Client) error {
+				return edge.Run(ctx, cfg, home)
+			})
+		},
+	}
+	f := cmd.Flags()
+	f.StringVar(&cfg.HTTPAddr, "http-addr", "127.0.0.1:8201", "`address` for HTTP callers")
+	f.StringVar(&cfg.RedisAddr, "redis-addr", "", "`address` for Redis clients (default: none)")
+	f.StringVar(&cfg.CertsDir, "certs-dir", "", "`directory` with tls.crt and tls.key, for both addresses")
+	f.StringVar(&callerTokenFile, "caller-token-file", "", "`file` with a random token that callers must send")
+	f.BoolVar(&cfg.Insecure, "insecure", false, "allow other machines to connect without TLS or a token")
+	return cmd
+}
+
+// withHome runs a service that keeps its counts in the cluster at --endpoints. Afterwards, it returns the leases.
+func withHome(ctx context.Context, a *cli.App, opts []client.Option,
+	serve func(context.Context, *client.Client) error) error {
+	if a.Getenv("GOGC") == "" {
+		debug.SetGCPercent(800) // the heap is tiny, so the default would collect many times a second
+	}
+	home, err := a.NewClient(a.Endpoints, opts...)
+	if err != nil {
+		return err
+	}
+	defer home.Close()
+	return serve(ctx, home)
+}

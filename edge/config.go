@@ -1,0 +1,39 @@
+package edge
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"log/slog"
+	"net"
+
+	"github.com/rlstore/rlstore/internal/util/clientip"
+)
+
+// Config configures an edge. Its fields are the flags of the same names.
+type Config struct {
+	HTTPAddr    string
+	RedisAddr   string             // may be ""
+	CertsDir    string             // may be ""
+	CallerToken *[sha256.Size]byte // the hash of the token that callers need, or nil
+	Insecure    bool
+	Logger      *slog.Logger
+}
+
+// Validate returns an error if an address is invalid, or if strangers could use the edge's token.
+func (c *Config) Validate() error {
+	for _, port := range []struct{ flag, addr string }{{"--http-addr", c.HTTPAddr}, {"--redis-addr", c.RedisAddr}} {
+		if port.addr == "" && port.flag == "--redis-addr" {
+			continue
+		}
+		host, _, err := net.SplitHostPort(port.addr)
+		switch {
+		case err != nil:
+			return fmt.Errorf("%s: %q is not host:port, such as 127.0.0.1:8201", port.flag, port.addr)
+		case !clientip.IsLoopback(host) && !c.Insecure && (c.CertsDir == "" || c.CallerToken == nil):
+			return fmt.Errorf("%s: other machines can reach %s, and would have the rights of the edge's token. "+
+				"Set --certs-dir and --caller-token-file, or set --insecure if only trusted machines can connect",
+				port.flag, port.addr)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,64 @@
+package edge
+
+import (
+	"context"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/adapter"
+	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/limiter"
+	"github.com/rlstore/rlstore/limiter/quota"
+	"github.com/rlstore/rlstore/observe/activity"
+)
+
+// door implements httpapi.Door with the Go client. All callers have the rights of the client's token, except that
+// nobody may edit anything.
+type door struct {
+	home     adapter.Remote
+	policies *policies
+	inFlight *quota.Budget
+	recorder *activity.Recorder
+}
+
+var errEdit = api.NewProblem(api.Forbidden, "an edge can't reset buckets; send that to the cluster")
+
+func (d *door) Do(ctx context.Context, who adapter.Identity, b *wire.Batch, _ limiter.Options) ([]byte, error) {
+	if !b.Has(wire.Peek) && !b.Has(wire.Refund) { // responses to the others have headers
+		for _, ref := range b.Policies {
+			d.policies.prefetch(ref.Name)
+		}
+	}
+	return d.decide(ctx, who, b)
+}
+
+// decide is an [adapter.DoFunc].
+func (d *door) decide(ctx context.Context, who adapter.Identity, b *wire.Batch) (reply []byte, err error) {
+	if b.Has(wire.Reset) {
+		err = errEdit
+	} else {
+		reply, err = d.home.Do(ctx, b)
+	}
+	if err != nil {
+		d.recorder.Failed(who.Caller(), b, err)
+		return nil, err
+	}
+	d.recorder.Answered(who.Caller(), b, reply)
+	return reply, nil
+}
+
+var errNoMemory = api.NewProblem(api.TooManyRequests,
+	"your requests have used up your share of this edge's memory; wait for some responses, or use another edge")
+
+func (d *door) Reserve(caller api.Caller, bytes int) error {
+	if !d.inFlight.Acquire(wire.CallerID(caller), bytes) {
+		return errNoMemory
+	}
+	return nil
+}
+
+func (d *door) Release(caller api.Caller, bytes int) {
+	d.inFlight.Release(wire.CallerID(caller), bytes)
+}
+
+// InTurn doesn't make callers take turns, because they all have the same token.
+func (d *door) InTurn(_ context.Context, _ api.Caller, _ int, work func() error) error { return work() }

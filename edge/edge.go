@@ -1,0 +1,164 @@
+// Package edge puts the ways in before the Go client instead of a node. An edge has no state of its own: it gives any
+// language the client's leases, batches, retries and failure rules, close to the callers. docs/regions.md is its manual.
+package edge
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"path/filepath"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/httpapi"
+	"github.com/rlstore/rlstore/internal/adapter"
+	"github.com/rlstore/rlstore/internal/certs"
+	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/util/background"
+	"github.com/rlstore/rlstore/internal/util/backoff"
+	"github.com/rlstore/rlstore/limiter/guard"
+	"github.com/rlstore/rlstore/limiter/quota"
+	"github.com/rlstore/rlstore/observe/activity"
+	"github.com/rlstore/rlstore/respapi"
+)
+
+// HomeTimeout is how long a take waits for home before its failure rule decides, as in a node.
+const HomeTimeout = 2 * time.Second
+
+// finishTimeout is how long open requests may take once the edge stops. It exceeds the time in which a failure rule
+// decides.
+const finishTimeout = 3 * time.Second
+
+// edge holds the state of one call to [Run].
+type edge struct {
+	Config
+	home       *client.Client
+	tasks      *background.Group
+	registry   *prometheus.Registry
+	limitConns func(net.Listener) net.Listener
+	tls        *tls.Config // nil without certificates
+
+	notConnected atomic.Pointer[string] // why home has never answered; nil once it has
+}
+
+// Run serves until ctx ends, and then answers the open requests. Close home afterwards, which returns the leases.
+func Run(ctx context.Context, cfg Config, home *client.Client) error {
+	if err := cfg.Validate(); err != nil {
+		return err
+	}
+	e := &edge{Config: cfg, home: home, tasks: background.NewGroup(), registry: prometheus.NewRegistry()}
+	defer e.tasks.Close()
+	e.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	e.limitConns = quota.LimitConns(e.registry)
+	if err := e.openCertificates(); err != nil {
+		return err
+	}
+	e.notConnected.Store(new("the cluster has not answered yet"))
+	e.tasks.Go(e.connect)
+	return e.serve(ctx)
+}
+
+func (e *edge) openCertificates() error {
+	if e.CertsDir == "" {
+		return nil
+	}
+	files := certs.Files{HTTPCert: filepath.Join(e.CertsDir, "tls.crt"), HTTPKey: filepath.Join(e.CertsDir, "tls.key")}
+	store, err := certs.Open(files, e.Logger)
+	if err != nil {
+		return fmt.Errorf("cannot use the certificates: %w", err)
+	}
+	e.registry.MustRegister(store)
+	e.tasks.Go(func() { store.Run(e.tasks.Context()) })
+	e.tls = store.APITLS()
+	return nil
+}
+
+// connect tries to reach home until it has answered once.
+func (e *edge) connect() {
+	var wait backoff.Backoff
+	for ctx := e.tasks.Context(); ctx.Err() == nil; _ = backoff.Sleep(ctx, wait.Next(time.Second)) {
+		attempt, cancel := context.WithTimeout(ctx, 5*time.Second)
+		err := e.home.Door().Connect(attempt)
+		cancel()
+		if err == nil {
+			e.notConnected.Store(nil)
+			e.Logger.Info("ready")
+			return
+		}
+		if why := err.Error(); ctx.Err() == nil && *e.notConnected.Swap(&why) != why {
+			e.Logger.Warn("cannot reach the cluster; trying again", "error", why)
+		}
+	}
+}
+
+// ready stays true while home is unreachable, because leases and failure rules then decide.
+func (e *edge) ready() []api.ReadinessCheck {
+	if why := e.notConnected.Load(); why != nil {
+		return []api.ReadinessCheck{{Name: "cluster", Detail: *why}}
+	}
+	return []api.ReadinessCheck{{Name: "cluster", OK: true}}
+}
+
+func (e *edge) listen(flag, addr string) (net.Listener, error) {
+	l, err := net.Listen("tcp", addr)
+	if err != nil {
+		return nil, fmt.Errorf("cannot listen on %s: %w", flag, err)
+	}
+	if l = e.limitConns(l); e.tls != nil {
+		l = certs.Listen(l, e.tls, false)
+	}
+	return l, nil
+}
+
+func (e *edge) serve(ctx context.Context) error {
+	g := guard.ForOneToken(e.CallerToken)
+	d := &door{
+		home: e.home.Door(), policies: newPolicies(e.home, e.tasks), inFlight: quota.NewBudget(quota.TotalBytes),
+		recorder: activity.NewRecorder(activity.Config{
+			Registerer: e.registry, LimitSet: func(string) (*policy.Set, bool) { return nil, false },
+		}),
+	}
+	listener, err := e.listen("--http-addr", e.HTTPAddr)
+	if err != nil {
+		return err
+	}
+	defer listener.Close()
+	group, ctx := errgroup.WithContext(ctx)
+	attrs := []any{"http", listener.Addr().String()}
+	if e.RedisAddr != "" {
+		redis := &respapi.Server{Guard: g, Store: adapter.DoFunc(d.decide), Logger: e.Logger, Refusals: respapi.NewRefusals()}
+		if redis.Listener, err = e.listen("--redis-addr", e.RedisAddr); err != nil {
+			return err
+		}
+		e.registry.MustRegister(redis.Refusals)
+		attrs = append(attrs, "redis", redis.Listener.Addr().String())
+		group.Go(func() error { redis.Serve(ctx); return nil })
+	}
+	server := httpapi.NewServer(httpapi.NewEdge(
+		httpapi.Config{Guard: g, Ready: e.ready, Metrics: e.registry, Registerer: e.registry, Logger: e.Logger},
+		httpapi.EdgeConfig{Door: d, PolicyHTTP: d.policies.get},
+	), e.Logger)
+	e.Logger.Info("serving", attrs...)
+	group.Go(func() error {
+		if err := server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
+			return fmt.Errorf("the API stopped listening: %w", err)
+		}
+		return nil
+	})
+	<-ctx.Done()
+	finish, cancel := context.WithTimeout(context.Background(), finishTimeout)
+	defer cancel()
+	if server.Shutdown(finish) != nil {
+		server.Close()
+	}
+	return group.Wait()
+}

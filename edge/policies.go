@@ -1,0 +1,116 @@
+package edge
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	lru "github.com/hashicorp/golang-lru/v2"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/httpapi"
+	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/util/background"
+)
+
+const (
+	maxPolicies = 20_000 // twice a full catalog, which leaves room for typos
+
+	// Decisions show when a policy has changed. But a check that finds no key makes no decision.
+	refreshAfter = 30 * time.Second
+	// retryAfter is the least time between two requests for one policy.
+	retryAfter = time.Second
+)
+
+// policies remembers what each policy says about HTTP. It learns that from explanations, which need only the take role.
+// Only the first requests for a policy wait for home. While home is unreachable, the last answer stays in use.
+type policies struct {
+	home   *client.Client
+	tasks  *background.Group
+	byName *lru.Cache[string, *knownPolicy]
+}
+
+func newPolicies(home *client.Client, tasks *background.Group) *policies {
+	byName, _ := lru.New[string, *knownPolicy](maxPolicies) // fails only for a size of 0
+	return &policies{home, tasks, byName}
+}
+
+type knownPolicy struct {
+	last      atomic.Pointer[answer]
+	firstDone chan struct{} // closed once last is set
+	fetching  sync.Mutex
+}
+
+type answer struct {
+	httpapi.PolicyHTTP
+	revision uint64
+	err      error
+	at       time.Time
+}
+
+// prefetch starts to look up a policy, so that the answer arrives together with a decision.
+func (ps *policies) prefetch(name string) *knownPolicy {
+	name, _ = api.CutAnonymous(name)
+	p, ok := ps.byName.Peek(name)
+	if ok || policy.CheckName(name) != nil {
+		return p
+	}
+	name, p = strings.Clone(name), &knownPolicy{firstDone: make(chan struct{})}
+	if other, ok, _ := ps.byName.PeekOrAdd(name, p); ok {
+		return other
+	}
+	ps.fetch(name, p)
+	return p
+}
+
+// get implements [httpapi.EdgeConfig.PolicyHTTP].
+func (ps *policies) get(ctx context.Context, name string, revision uint64) (httpapi.PolicyHTTP, error) {
+	p := ps.prefetch(name)
+	if p == nil {
+		return httpapi.PolicyHTTP{}, api.NewProblem(api.UnknownPolicy, "there is no policy %.140q", name)
+	}
+	if p.last.Load() == nil {
+		select {
+		case <-p.firstDone:
+		case <-ctx.Done():
+			return httpapi.PolicyHTTP{}, api.NewProblem(api.NoLeader, "the cluster has not answered yet")
+		}
+	}
+	last := p.last.Load()
+	if suspect := last.err != nil || revision > last.revision; suspect || revision == 0 {
+		if age := time.Since(last.at); suspect && age > retryAfter || age > refreshAfter {
+			ps.fetch(strings.Clone(name), p)
+		}
+	}
+	return last.PolicyHTTP, last.err
+}
+
+// fetch asks home in the background, unless it is being asked already.
+func (ps *policies) fetch(name string, p *knownPolicy) {
+	if !p.fetching.TryLock() {
+		return
+	}
+	ps.tasks.Go(func() {
+		defer p.fetching.Unlock()
+		e, err := ps.home.Explain(ps.tasks.Context(), name, name, 1) // any key will do
+		next := answer{httpapi.PolicyHTTP{Check: e.Check, Headers: e.Headers}, e.PolicyRevision, nil, time.Now()}
+		last := p.last.Load()
+		problem, refused := errors.AsType[*api.Problem](err)
+		refused = refused && !errors.Is(err, client.ErrUnavailable) && !errors.Is(err, client.ErrOutcomeUnknown)
+		switch {
+		case refused:
+			next.err = problem
+		case err != nil && last != nil:
+			next.PolicyHTTP, next.revision, next.err = last.PolicyHTTP, last.revision, last.err
+		case err != nil:
+			next.err = api.NewProblem(api.NoLeader, "%v", err)
+		}
+		if p.last.Store(&next); last == nil {
+			close(p.firstDone)
+		}
+	})
+}

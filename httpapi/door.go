@@ -1,0 +1,62 @@
+package httpapi
+
+import (
+	"context"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/adapter"
+	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/limiter"
+)
+
+// Door decides operations: a node's [limiter.Limiter], which documents the methods, or an edge's client.
+type Door interface {
+	Do(ctx context.Context, who adapter.Identity, b *wire.Batch, opts limiter.Options) ([]byte, error)
+	Reserve(caller api.Caller, bytes int) error
+	Release(caller api.Caller, bytes int)
+	InTurn(ctx context.Context, caller api.Caller, bytes int, work func() error) error
+}
+
+// edgeRoutes names the routes that need nothing but a [Door] and [EdgeConfig.PolicyHTTP].
+var edgeRoutes = []string{
+	"take", "check", "take-batch", "peek", "refund", "reserve", "reservation-commit", "reservation-cancel",
+	"reservation-renew", "acquire", "permit-renew", "permit-release", "livez", "readyz", "metrics",
+}
+
+// PolicyHTTP is what a policy says about HTTP requests and responses.
+type PolicyHTTP struct {
+	Check   *api.Check
+	Headers []string
+}
+
+// EdgeConfig is the part of a [Config] that only an edge has.
+type EdgeConfig struct {
+	Door Door
+	// PolicyHTTP looks up a policy. revision is the newest one that the caller has seen in a decision, or 0.
+	PolicyHTTP func(ctx context.Context, name string, revision uint64) (PolicyHTTP, error)
+}
+
+// NewEdge returns a handler with the routes that decide takes. Of c, it needs only Guard, Ready and Metrics.
+func NewEdge(c Config, edge EdgeConfig) *Handler { return newHandler(c, &edge) }
+
+// door returns where operations go.
+func (h *Handler) door() Door {
+	if h.edge != nil {
+		return h.edge.Door
+	}
+	return h.Limiter
+}
+
+// policyHTTP is [EdgeConfig.PolicyHTTP] for nodes, too.
+func (h *Handler) policyHTTP(ctx context.Context, name string, revision uint64) (PolicyHTTP, error) {
+	if h.edge != nil {
+		return h.edge.PolicyHTTP(ctx, name, revision)
+	}
+	p, ok := h.Catalog.CatalogView().Policies[name]
+	if !ok {
+		return PolicyHTTP{}, errNoPolicy
+	}
+	return PolicyHTTP{p.Doc.Check, p.Doc.Headers}, nil
+}
+
+var errNoPolicy = api.NewProblem(api.UnknownPolicy, "there is no such policy")

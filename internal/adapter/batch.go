@@ -1,0 +1,61 @@
+package adapter
+
+import (
+	"context"
+	"slices"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// Remote decides batches in another process's cluster. The Go client provides one.
+type Remote interface {
+	// Connect returns once the cluster has answered.
+	Connect(ctx context.Context) error
+	// Do returns the encoded reply to b, or a problem if nothing was applied. It ignores b's session and caller.
+	Do(ctx context.Context, b *wire.Batch) ([]byte, error)
+}
+
+// DoFunc is a [Store] that passes its 1 to [api.MaxBatch] requests to a door as one batch.
+type DoFunc func(ctx context.Context, who Identity, b *wire.Batch) (reply []byte, err error)
+
+// Decide implements [Store].
+func (do DoFunc) Decide(ctx context.Context, who Identity, requests []Request) []Result {
+	var b wire.Batch
+	for _, r := range requests {
+		r.PolicyIndex = b.AddPolicy(r.Policy)
+		b.Add(r.Op)
+	}
+	encoded, err := do(ctx, who, &b)
+	var reply *wire.Reply
+	if err == nil {
+		reply, err = wire.DecodeReply(encoded)
+	}
+	if err != nil {
+		return slices.Repeat([]Result{{Err: err}}, len(requests))
+	}
+	results := make([]Result, len(requests))
+	var res wire.Result
+	for i := range results {
+		switch _, err := reply.Next(&res); {
+		case err != nil: // the shard may have applied the batch
+			results[i].Err = api.NewProblem(api.OutcomeUnknown, "%v", err)
+		case res.Status == wire.StatusError:
+			results[i].Err = res.Problem()
+		case res.Status.HasLimits():
+			results[i] = resultOf(&res, &reply.Sets[res.SetIndex])
+		}
+	}
+	return results
+}
+
+func resultOf(res *wire.Result, set *wire.LimitSet) Result {
+	limit, v := &set.Limits[res.BindingIndex], res.Limits[res.BindingIndex]
+	counted := set.Enforcement != wire.EnforceOff && set.Source != wire.FromOpen
+	return Result{
+		Allowed: res.Allowed(set), Shadowed: res.Shadowed, Limit: limit.Burst, Remaining: v.Remaining,
+		Charged:    counted && res.Status == wire.StatusAllowed && (!res.Shadowed || res.ShadowedBy(set) >= 0),
+		RetryAfter: wire.FromMicros(v.RetryAfterUS), ResetAfter: wire.FromMicros(v.ResetAfterUS),
+		Window: limit.Window(), Wait: wire.FromMicros(res.WaitUS),
+	}
+}
