@@ -65,6 +65,7 @@ func (c *Client) init(endpoints []string) (err error) {
 	}
 	cfg := directory.Config{
 		Transport: c.transport, Tasks: c.tasks, Logger: c.logger, Timeout: c.timeout, Now: c.clock.Now,
+		OnlyEndpoints: c.onlyEndpoints,
 	}
 	if c.dir, err = directory.New(cfg, endpoints); err != nil {
 		return err

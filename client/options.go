@@ -21,6 +21,7 @@ type config struct {
 	tracer          Tracer
 	defaultRule     Rule // for policies that the client does not know yet
 	maxInFlight     int
+	onlyEndpoints   bool
 }
 
 // Option configures a [Client].
@@ -52,6 +53,16 @@ func WithTokenFile(path string) Option { return func(c *config) { c.transportCon
 // WithPlainToken also sends the token without TLS. Use it only if something else encrypts the
 // connections, such as a service mesh. Otherwise, anyone on the network can read the token.
 func WithPlainToken() Option { return func(c *config) { c.transportConfig.PlainToken = true } }
+
+// WithOnlyEndpoints makes the client connect only to the endpoints of [New], never to the addresses that the cluster
+// advertises. Use it for a cluster behind a gateway, a load balancer or proxies. Nodes then forward takes to their
+// leaders. The client prefers an endpoint that is the leader, and moves to another one if an endpoint fails.
+//
+// While a shard has no leader, calls end with [ErrOutcomeUnknown] more often, because a node that forwards waits
+// for a leader.
+func WithOnlyEndpoints() Option {
+	return func(c *config) { c.onlyEndpoints, c.transportConfig.Streams = true, transport.MayForward }
+}
 
 // WithLogger sets the logger for problems with the cluster. By default, nothing is logged.
 func WithLogger(l *slog.Logger) Option { return func(c *config) { c.logger = l } }

@@ -18,13 +18,15 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Config configures a directory. All fields are required.
+// Config configures a directory. All fields but the last are required.
 type Config struct {
 	Transport *transport.Transport
 	Tasks     *background.Group
 	Logger    *slog.Logger
 	Timeout   time.Duration        // see client.WithTimeout
 	Now       func() time.Duration // measures outages
+
+	OnlyEndpoints bool // see client.WithOnlyEndpoints
 }
 
 // Directory is what a client knows about its cluster. It is safe for concurrent use.
@@ -40,7 +42,11 @@ type Directory struct {
 	nextNode atomic.Uint32          // selects the node to try first, to spread the load
 	fetches  sync.Map               // policy name to policyFetch
 
+	firstSeed  int                       // see endpointFor
+	lastSurvey atomic.Pointer[time.Time] // see surveyIfDue
+
 	mu         sync.Mutex
+	seedIDs    []string          // with OnlyEndpoints: the node that last answered at each seed
 	nodes      []*transport.Node // the seeds and the members of the cluster; replaced, never changed
 	lastErr    error             // of the last refresh
 	refreshing *refresh          // nil if none is running
@@ -63,7 +69,7 @@ func New(cfg Config, seeds []string) (*Directory, error) {
 		}
 		d.useTLS = d.useTLS || n.UsesTLS()
 	}
-	d.seeds = d.nodes
+	d.seeds, d.seedIDs, d.firstSeed = d.nodes, make([]string, len(d.nodes)), rand.IntN(len(d.nodes))
 	d.nextNode.Store(rand.Uint32()) // so that not all processes start with the same node
 	return d, nil
 }
@@ -105,6 +111,9 @@ func (d *Directory) findOrAddNode(address string) (*transport.Node, error) {
 
 // Member returns the node with an address that the cluster advertises.
 func (d *Directory) Member(address string) (*transport.Node, error) {
+	if d.cfg.OnlyEndpoints {
+		return nil, errNotAnEndpoint
+	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.member(address)

@@ -49,11 +49,11 @@ func learn(d *Directory, policy string) bool {
 
 func TestOnlyARestoredClusterMayGoBackInTime(t *testing.T) {
 	d := newDirectory(t, "n1")
-	testutil.Must(t, d.update(cluster("a", "n1", 5), "n1"))
+	testutil.Must(t, d.update(cluster("a", "n1", 5), d.seeds[0]))
 	learn(d, "api")
-	testutil.Must(t, d.update(cluster("a", "n2", 1), "n1"))
+	testutil.Must(t, d.update(cluster("a", "n2", 1), d.seeds[0]))
 	testutil.Equal(t, "leader after a report from a lagging node", leaderOf(d, 1), "http://n1")
-	testutil.Must(t, d.update(cluster("b", "n2", 1), "n1"))
+	testutil.Must(t, d.update(cluster("b", "n2", 1), d.seeds[0]))
 	testutil.Equal(t, "leader of the restored cluster", leaderOf(d, 1), "http://n2")
 	testutil.Equal(t, "policy of the old cluster", d.Policies.Get("api"), nil)
 }
@@ -61,7 +61,7 @@ func TestOnlyARestoredClusterMayGoBackInTime(t *testing.T) {
 // While a cluster moves to TLS, its nodes still advertise http.
 func TestHTTPSEndpointsMakeAllAddressesHTTPS(t *testing.T) {
 	d := newDirectory(t, "https://n1")
-	testutil.Must(t, d.update(cluster("a", "n2", 1), "n1"))
+	testutil.Must(t, d.update(cluster("a", "n2", 1), d.seeds[0]))
 	testutil.Equal(t, "leader", leaderOf(d, 1), "https://n2")
 }
 
@@ -94,7 +94,7 @@ func FuzzCluster(f *testing.F) {
 			return
 		}
 		d := newDirectory(t, "n1")
-		if err := d.update(&cluster, "n1"); err != nil {
+		if err := d.update(&cluster, d.seeds[0]); err != nil {
 			testutil.Equal(t, "connected after a failed update", d.Connected(), false)
 			return
 		}
@@ -104,7 +104,7 @@ func FuzzCluster(f *testing.F) {
 			}
 		}
 		testutil.Equal(t, "it has its seed", slices.Contains(d.Nodes(), d.seeds[0]), true)
-		testutil.Must(t, d.update(&cluster, "n1"))
+		testutil.Must(t, d.update(&cluster, d.seeds[0]))
 	})
 }
 
@@ -122,7 +122,7 @@ func TestSeedsOfAnotherClusterAreLogged(t *testing.T) {
 		testutil.Must(t, err)
 		d.seeds = append(d.seeds, seed)
 	}
-	testutil.Must(t, d.update(cluster("ours", "n1", 1), "n1"))
+	testutil.Must(t, d.update(cluster("ours", "n1", 1), d.seeds[0]))
 	first, err := bufio.NewReader(logged).ReadString('\n')
 	testutil.Must(t, err)
 	testutil.Contains(t, "the first log line", first, "level=ERROR", "different clusters", "its_cluster=staging")

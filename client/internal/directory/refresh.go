@@ -60,12 +60,9 @@ func (d *Directory) startRefresh() *refresh {
 func (d *Directory) askNodes(ctx context.Context) error {
 	var failures transport.Failures
 	for _, node := range d.Nodes() {
-		var cluster api.Cluster
-		attempt, cancel := context.WithTimeout(ctx, refreshTimeout)
-		_, err := node.Do(attempt, &transport.Request{Method: http.MethodGet, Path: "/v1/cluster", Result: &cluster})
-		cancel()
+		cluster, err := fetchCluster(ctx, node)
 		if err == nil {
-			err = d.update(&cluster, node.String())
+			err = d.update(cluster, node)
 		}
 		if err == nil || batcher.IsAuthError(err) {
 			return err
@@ -78,11 +75,20 @@ func (d *Directory) askNodes(ctx context.Context) error {
 	return failures.Err()
 }
 
+// fetchCluster asks one node for the state of the cluster.
+func fetchCluster(ctx context.Context, node *transport.Node) (*api.Cluster, error) {
+	ctx, cancel := context.WithTimeout(ctx, refreshTimeout)
+	defer cancel()
+	cluster := new(api.Cluster)
+	_, err := node.Do(ctx, &transport.Request{Method: http.MethodGet, Path: "/v1/cluster", Result: cluster})
+	return cluster, err
+}
+
 // update applies the state of the cluster as one node sees it. It ignores older terms, because that node may
 // lag behind.
-func (d *Directory) update(cluster *api.Cluster, from string) error {
+func (d *Directory) update(cluster *api.Cluster, from *transport.Node) error {
 	if cluster.NodeID == "" {
-		return &transport.NotANodeError{Endpoint: from, Err: errors.New("the response has no node id")}
+		return &transport.NotANodeError{Endpoint: from.String(), Err: errors.New("the response has no node id")}
 	}
 	if cluster.SlotMap.Version == 0 {
 		return api.NewProblem(api.NoLeader, "%s is not in a cluster yet; 'rlstore status' says why", cluster.NodeID)
@@ -93,7 +99,7 @@ func (d *Directory) update(cluster *api.Cluster, from string) error {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	reachable, unreachable := d.updateNodes(cluster)
+	reachable, unreachable := d.updateNodes(cluster, from)
 	r := &routes{
 		clusterID: cluster.ClusterID, format: cluster.Format.Active, shards: table, leaders: map[uint32]leader{},
 		unreachable: unreachable,
@@ -125,7 +131,11 @@ func (d *Directory) update(cluster *api.Cluster, from string) error {
 
 // updateNodes replaces the known nodes with the seeds and the cluster's members. It returns the reachable
 // members by id, and the base URLs of the others. d.mu is held.
-func (d *Directory) updateNodes(cluster *api.Cluster) (reachable map[string]*transport.Node, unreachable []string) {
+func (d *Directory) updateNodes(cluster *api.Cluster,
+	from *transport.Node) (reachable map[string]*transport.Node, unreachable []string) {
+	if d.cfg.OnlyEndpoints {
+		return d.updateEndpoints(cluster.NodeID, from), nil
+	}
 	nodes, reachable := slices.Clone(d.seeds), map[string]*transport.Node{}
 	for _, n := range cluster.Nodes {
 		node, err := d.member(n.HTTP)

@@ -52,6 +52,9 @@ func (d *Directory) Shard(policy string, op *wire.Op) uint32 {
 // node that forwards may instead wait for a leader until the client gives up, and then the client would not know
 // whether the batch was applied. So a node forwards only if the client can't reach the leader itself.
 func (d *Directory) target(shard uint32) (*transport.Node, transport.Forwarding) {
+	if d.cfg.OnlyEndpoints {
+		return d.endpointFor(shard), transport.MayForward
+	}
 	leader := d.routes.Load().leaders[shard].node
 	switch {
 	case leader == nil:
@@ -69,6 +72,9 @@ func (d *Directory) Send(ctx context.Context, shard uint32, r batcher.Request) (
 	node, forward := d.target(shard)
 	reply, err := node.Send(ctx, r, forward)
 	d.Policies.Learn(policiesIn(reply, err))
+	if d.cfg.OnlyEndpoints {
+		rateEndpoint(ctx, node, reply, err)
+	}
 	if err == nil || errors.As(err, new(*api.Problem)) || errors.Is(err, batcher.ErrStopped) || ctx.Err() != nil {
 		return reply, err
 	}

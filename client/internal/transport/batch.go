@@ -25,7 +25,8 @@ const (
 func (n *Node) Send(ctx context.Context, batch batcher.Request, forward Forwarding) (*wire.Reply, error) {
 	ctx, cancel := context.WithTimeout(ctx, AttemptTimeout)
 	defer cancel()
-	canStream := n.transport.ownsHTTP() && forward == NoForward && len(batch.Traces) == 0 // a frame has no headers
+	// A frame has no headers.
+	canStream := n.transport.ownsHTTP() && forward == n.transport.cfg.Streams && len(batch.Traces) == 0
 	if canStream {
 		if s := n.streams.get(); s != nil {
 			// A stream keeps the token that it was opened with. A request can use a newer one.

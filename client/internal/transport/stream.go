@@ -101,7 +101,7 @@ func (n *Node) addStream() {
 func (n *Node) upgrade() (io.ReadWriteCloser, error) {
 	ctx, cancel := context.WithTimeout(n.transport.tasks.Context(), AttemptTimeout)
 	defer cancel()
-	req, err := n.newBatchRequest(ctx, NoForward)
+	req, err := n.newBatchRequest(ctx, n.transport.cfg.Streams)
 	if err != nil {
 		return nil, err
 	}

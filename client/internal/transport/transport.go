@@ -44,6 +44,7 @@ type Config struct {
 	TokenFile  string
 	PlainToken bool
 	Logger     *slog.Logger
+	Streams    Forwarding // of the batches that use streams; a stream can't change it
 }
 
 // Transport is what the nodes of a client share. It is safe for concurrent use.

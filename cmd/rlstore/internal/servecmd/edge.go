@@ -18,6 +18,7 @@ import (
 func NewEdge(a *cli.App) *cobra.Command {
 	var cfg edge.Config
 	var callerTokenFile string
+	var onlyEndpoints bool
 	cmd := &cobra.Command{
 		Use:   "edge",
 		Short: "Answer takes close to the callers, from leases",
@@ -45,6 +46,9 @@ docs/regions.md. On SIGTERM or SIGINT, it finishes its requests and returns its 
 			if !cmd.Flags().Changed("timeout") && a.Getenv("RLSTORE_TIMEOUT") == "" {
 				opts = append(opts, client.WithTimeout(edge.HomeTimeout))
 			}
+			if onlyEndpoints {
+				opts = append(opts, client.WithOnlyEndpoints())
+			}
 			return withHome(ctx, a, opts, func(ctx context.Context, home *client.Client) error {
 				return edge.Run(ctx, cfg, home)
 			})
@@ -56,6 +60,7 @@ docs/regions.md. On SIGTERM or SIGINT, it finishes its requests and returns its 
 	f.StringVar(&cfg.CertsDir, "certs-dir", "", "`directory` with tls.crt and tls.key, for both addresses")
 	f.StringVar(&callerTokenFile, "caller-token-file", "", "`file` with a random token that callers must send")
 	f.BoolVar(&cfg.Insecure, "insecure", false, "allow other machines to connect without TLS or a token")
+	f.BoolVar(&onlyEndpoints, "only-endpoints", false, "connect only to --endpoints, for a cluster behind a gateway")
 	return cmd
 }
 
