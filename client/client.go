@@ -31,7 +31,7 @@ type Client struct {
 // New returns a client for a cluster. endpoints are the base URLs of some of its nodes, such
 // as http://127.0.0.1:8101 or just 127.0.0.1:8101; the client finds the others. New does not use the network.
 func New(endpoints []string, opts ...Option) (*Client, error) {
-	c := &Client{config: config{timeout: defaultTimeout, maxInFlight: maxInFlight}, tasks: background.NewGroup()}
+	c := &Client{config: config{timeout: defaultTimeout}, tasks: background.NewGroup()}
 	for _, o := range opts {
 		o(&c.config)
 	}
@@ -41,8 +41,9 @@ func New(endpoints []string, opts ...Option) (*Client, error) {
 	return c, nil
 }
 
-// maxInFlight is how many batches per shard may wait for a response. The second is sent only if the first has stalled,
-// or under heavy load, so that the leader has work while an answer travels back. More would only make batches smaller.
+// maxInFlight is how many batches per shard may wait for a response from a cluster nearby. The second is sent only if
+// the first has stalled, or under heavy load, so that the leader has work while an answer travels back. More would
+// only make batches smaller.
 const maxInFlight = 2
 
 // init checks the configuration, and creates the parts of the client.
@@ -50,7 +51,7 @@ func (c *Client) init(endpoints []string) (err error) {
 	if c.timeout <= 0 {
 		return errors.New("the timeout must be positive")
 	}
-	if c.maxInFlight < 1 {
+	if c.maxInFlight != nil && *c.maxInFlight < 1 {
 		return errors.New("at least one batch must be allowed in flight")
 	}
 	if c.clock == nil {
@@ -70,25 +71,32 @@ func (c *Client) init(endpoints []string) (err error) {
 	if c.dir, err = directory.New(cfg, endpoints); err != nil {
 		return err
 	}
-	c.senders = &batcher.Senders{Cluster: c.dir, Tasks: c.tasks, MaxInFlight: c.maxInFlight, RetryFor: time.Minute}
+	c.senders = &batcher.Senders{Cluster: c.dir, Tasks: c.tasks, MaxInFlight: maxInFlight, RetryFor: time.Minute}
+	if c.maxInFlight != nil {
+		c.senders.MaxInFlight = *c.maxInFlight
+	} else {
+		c.senders.RoundTrip = c.dir.RoundTrip
+	}
 	c.memory = membucket.NewTable(membucket.Config{
 		Clock: c.clock, Send: c.senders.SendInBackground, Policy: c.dir.Policies.Get,
 	})
 	return nil
 }
 
-// closeTimeout is how long Close waits for leases to be returned.
+// closeTimeout is how long Close waits for leases to be returned, apart from the time on the network.
 const closeTimeout = time.Second
 
 // Close closes the client. It first returns leases and charges what soft buckets have spent,
-// which takes at most a second. Calls that are still waiting return [ErrClosed], together with
-// an error that says whether they may have been applied. When Close returns, the client
-// has no requests in flight.
+// which takes at most a second, plus four round trips if the cluster is far away. Calls that are
+// still waiting return [ErrClosed], together with an error that says whether they may have been
+// applied. When Close returns, the client has no requests in flight.
 func (c *Client) Close() error {
 	if c.closed.Swap(true) {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), min(closeTimeout, c.timeout))
+	// A key's last request may have to wait for the one before it, and then for a new connection.
+	travel := (1 + transport.ColdTrips) * c.dir.LongestRoundTrip()
+	ctx, cancel := context.WithTimeout(context.Background(), min(closeTimeout, c.timeout)+travel)
 	c.memory.Close(ctx)
 	cancel()
 	c.tasks.Close()

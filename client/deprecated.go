@@ -22,10 +22,11 @@ type Hold = Reservation
 // Deprecated: Use [Closed], and set on_unavailable to local in the policy.
 const Local Rule = 2
 
-// WithMaxInFlight sets how many batches per shard may wait for a response. The default is 2.
+// WithMaxInFlight sets how many batches per shard may wait for a response. The default is 2, or more if
+// the cluster is far away.
 //
-// Deprecated: Leave it out. More batches in flight only make each one smaller.
-func WithMaxInFlight(n int) Option { return func(c *config) { c.maxInFlight = n } }
+// Deprecated: Leave it out. The client chooses the number from the round trip time.
+func WithMaxInFlight(n int) Option { return func(c *config) { c.maxInFlight = &n } }
 
 // InfDuration is the delay of a [LimiterReservation] that is not OK.
 //

@@ -13,11 +13,12 @@
 // The client does the following for you:
 //
 //  1. It batches concurrent calls. While a batch is on its way to a shard, new calls for that
-//     shard collect in the next one. There is no timer: a single take is sent at once, and
-//     batches grow with the load.
+//     shard collect in the next one. A single take is sent at once, and batches grow with the
+//     load. If the cluster is 15 ms or more away, batches overlap, so that a call takes one round
+//     trip however many others are in flight.
 //  2. It sends each take to the leader of its shard. If the leader changes or a connection
 //     breaks, the client finds the new leader. If it can't reach the leader directly, it goes
-//     through another node.
+//     through another node. For a cluster behind a gateway, see [WithOnlyEndpoints].
 //  3. It retries, and each take is charged only once. Batches are numbered, so the store
 //     recognizes a repeated one and returns the first response again. There are two exceptions. A
 //     soft bucket may decide a take that has timed out, even though the store has already charged it.

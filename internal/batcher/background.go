@@ -21,7 +21,7 @@ func (s *Sender) Await(ctx context.Context, start time.Time, d membucket.Decisio
 	}
 	d, err := d.Await(ctx)
 	if errors.Is(err, context.DeadlineExceeded) {
-		s.Breaker.RecordFailure(start, err)
+		s.recordFailure(start, err)
 	}
 	return d, err
 }

@@ -35,10 +35,19 @@
 //   - If a node has permanently refused them, or the caller has left, they fail and are not applied.
 //   - Otherwise, the call submits them again.
 //
+// # Far shards
+//
+// Near a shard, the next batch waits for the one in flight. If the shard is [Far] away, that would double a call's
+// time, so a batch goes out every tenth of a round trip, and about ten are in flight.
+//
+// Batches in flight may be applied in any order, and nothing may depend on that. A caller orders its calls by waiting
+// for each. Package membucket does so for the lease requests and syncs of a key: it has at most one open. Only the
+// report of an ended lease may overlap with them. If a lease request overtakes it, the store grants less, never more.
+//
 // # Files
 //
 //   - call.go splits a caller's operations by shard, and waits for them.
-//   - sender.go queues them, and decides when to send the next batch.
+//   - sender.go queues them, and decides when to send the next batch. pace.go decides that for far shards.
 //   - batch.go tracks whether a batch may have been applied, encodes it, and hands out its results.
 //   - send.go sends a batch, and retries it. errors.go classifies the errors of its attempts.
 //   - background.go sends the requests of package membucket, and probe.go those of the breaker.

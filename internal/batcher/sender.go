@@ -28,12 +28,15 @@ type Cluster interface {
 	NewBreaker(shard uint32, probe func() error) *breaker.Breaker
 }
 
-// Senders holds the sender of each shard. It is safe for concurrent use. All exported fields are required.
+// Senders holds the sender of each shard. It is safe for concurrent use. Only RoundTrip is optional.
 type Senders struct {
 	Cluster     Cluster
 	Tasks       *background.Group // closing it ends all calls
-	MaxInFlight int               // batches per shard
+	MaxInFlight int               // batches per shard, unless it is far away
 	RetryFor    time.Duration     // how long to retry a batch; must be well below a session's ten minutes
+
+	// RoundTrip returns the network's round trip time to a shard if that is at least [Far], or else 0.
+	RoundTrip func(shard uint32) time.Duration
 
 	byShard sync.Map // uint32 to *Sender
 }
@@ -78,6 +81,10 @@ type Sender struct {
 	session         wire.Session
 	refusalBackoff  backoff.Backoff // the pause before refused items are submitted again; any result resets it
 	lastErr         error
+
+	roundTrip time.Duration // when the last batch started; 0 unless the shard is far away
+	lastStart time.Time     // of that batch, if the shard is far away
+	gathering bool          // the timer of isDue is running
 }
 
 // LastError returns the error of the last attempt, or nil.
@@ -111,8 +118,15 @@ const largeQueue = 512
 //
 // While a small batch is in flight, it is better to let the next one grow than to send it at once:
 // benchmarks with a busy store show this. So there is a second batch in flight only if it is large,
-// or if all others have stalled.
+// or if all others have stalled. For a shard that is far away, see pace.go.
 func (s *Sender) startWorker() {
+	if s.roundTrip > 0 {
+		if len(s.queue) > 0 && s.startingWorkers == 0 && s.isDue() {
+			s.startingWorkers++
+			s.senders.Tasks.Go(s.work)
+		}
+		return
+	}
 	if len(s.queue) <= s.startingWorkers || s.startingWorkers+len(s.inFlight) >= s.senders.MaxInFlight {
 		return
 	}
@@ -127,18 +141,29 @@ func (s *Sender) startWorker() {
 	s.senders.Tasks.Go(s.work)
 }
 
-// work sends batches until the queue is empty.
+// mayContinue reports whether a worker may take the next batch. s.mu is held.
+func (s *Sender) mayContinue() bool {
+	if s.roundTrip > 0 {
+		return s.isDue()
+	}
+	return len(s.inFlight) < s.senders.MaxInFlight // there may be more from when the shard was far away
+}
+
+// work sends batches until the queue is empty, or the next one has to wait.
 func (s *Sender) work() {
 	runtime.Gosched() // let concurrent callers join the first batch
 	s.mu.Lock()
 	s.startingWorkers--
-	for len(s.queue) > 0 {
+	for len(s.queue) > 0 && s.mayContinue() {
 		b := s.queue[0]
 		s.queue = slices.Delete(s.queue, 0, 1)
 		var ctx context.Context
 		ctx, b.cancel = context.WithTimeout(s.senders.Tasks.Context(), s.senders.RetryFor)
 		b.encode(s.nextInSession())
 		s.inFlight = append(s.inFlight, b)
+		if s.roundTrip = s.senders.roundTrip(s.shard); s.roundTrip > 0 {
+			s.lastStart = time.Now()
+		}
 		s.startWorker() // for the rest of the queue
 		s.mu.Unlock()
 
@@ -155,8 +180,8 @@ func (s *Sender) work() {
 	s.mu.Unlock()
 }
 
-// cancelDelay is how long a request may continue after all its callers have left. Canceling it at once would close
-// its connection.
+// cancelDelay is how long a request may continue after all its callers have left, in addition to a round trip.
+// Canceling it at once would close its connection, and the breaker would not see the reply.
 const cancelDelay = 100 * time.Millisecond
 
 // withdraw immediately hands a part back to its call, unless the call already has it. stopErr says why the caller
@@ -178,9 +203,14 @@ func (s *Sender) withdraw(p *part, stopErr error) {
 	shardResponds := b.refusedByShard
 	s.mu.Unlock()
 	if !shardResponds {
-		s.Breaker.RecordFailure(p.call.began, cmp.Or(p.failure.LastErr, stopErr))
+		s.recordFailure(p.call.began, cmp.Or(p.failure.LastErr, stopErr))
 	}
 	p.call.returned <- p
+}
+
+// recordFailure tells the breaker about a call that got no answer. The time on the network is not silence.
+func (s *Sender) recordFailure(began time.Time, cause error) {
+	s.Breaker.RecordFailure(began.Add(s.senders.roundTrip(s.shard)), cause)
 }
 
 // cancelBatch ends a batch whose last part was withdrawn. s.mu is held.
@@ -189,7 +219,7 @@ func (s *Sender) cancelBatch(b *batch) {
 	case b.queued():
 		s.queue = slices.DeleteFunc(s.queue, func(q *batch) bool { return q == b })
 	case b.state == maybeApplied && !b.stalled: // its reply is probably on the way
-		time.AfterFunc(cancelDelay, b.cancel)
+		time.AfterFunc(cancelDelay+s.roundTrip, b.cancel)
 	default:
 		b.cancel()
 	}
@@ -205,14 +235,19 @@ func (s *Sender) newSession() {
 
 // nextInSession returns the next sequence number. s.mu is held.
 func (s *Sender) nextInSession() wire.Session {
-	// Acked lets the shard forget the replies up to that number. It will never apply those batches
-	// again, even if a copy arrives late. Acked must therefore be below every batch that still has callers.
-	s.session.Acked = s.session.Seq
+	s.session.Acked = s.acked()
 	s.session.Seq++
+	return s.session
+}
+
+// acked returns the number up to which the shard may forget the replies. It will never apply those batches again,
+// even if a copy arrives late. The number is therefore below every batch that still has callers. s.mu is held.
+func (s *Sender) acked() uint64 {
+	acked := s.session.Seq
 	for _, b := range s.inFlight {
 		if b.session.ID == s.session.ID && b.partsLeft > 0 {
-			s.session.Acked = min(s.session.Acked, b.session.Seq-1)
+			acked = min(acked, b.session.Seq-1)
 		}
 	}
-	return s.session
+	return acked
 }

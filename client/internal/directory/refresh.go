@@ -77,7 +77,7 @@ func (d *Directory) askNodes(ctx context.Context) error {
 
 // fetchCluster asks one node for the state of the cluster.
 func fetchCluster(ctx context.Context, node *transport.Node) (*api.Cluster, error) {
-	ctx, cancel := context.WithTimeout(ctx, refreshTimeout)
+	ctx, cancel := context.WithTimeout(ctx, refreshTimeout+transport.ColdTrips*node.RoundTrip())
 	defer cancel()
 	cluster := new(api.Cluster)
 	_, err := node.Do(ctx, &transport.Request{Method: http.MethodGet, Path: "/v1/cluster", Result: cluster})
@@ -100,9 +100,10 @@ func (d *Directory) update(cluster *api.Cluster, from *transport.Node) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	reachable, unreachable := d.updateNodes(cluster, from)
+	nodesInUse := max(1, min(len(d.nodes), len(cluster.Nodes)))
 	r := &routes{
 		clusterID: cluster.ClusterID, format: cluster.Format.Active, shards: table, leaders: map[uint32]leader{},
-		unreachable: unreachable,
+		unreachable: unreachable, warmConns: warmConns(len(cluster.Shards)-1, nodesInUse), // shard 0 is the catalog
 	}
 	if old := d.routes.Load(); old != nil && old.clusterID == r.clusterID {
 		maps.Copy(r.leaders, old.leaders)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client/internal/transport"
@@ -20,6 +21,7 @@ type routes struct {
 	shards      *[api.Slots]uint32 // by slot
 	leaders     map[uint32]leader  // by shard
 	unreachable []string           // base URLs of nodes that the reporting node can't reach
+	warmConns   int                // to keep open to each node that is far away
 }
 
 type leader struct {
@@ -70,7 +72,11 @@ var errAttemptTimeout = fmt.Errorf("no response within %v", transport.AttemptTim
 // Send sends a batch once, if possible to the leader of its shard.
 func (d *Directory) Send(ctx context.Context, shard uint32, r batcher.Request) (*wire.Reply, error) {
 	node, forward := d.target(shard)
+	start := time.Now()
 	reply, err := node.Send(ctx, r, forward)
+	if err == nil {
+		node.RecordBatch(time.Since(start), d.routes.Load().warmConns)
+	}
 	d.Policies.Learn(policiesIn(reply, err))
 	if d.cfg.OnlyEndpoints {
 		rateEndpoint(ctx, node, reply, err)
@@ -84,6 +90,32 @@ func (d *Directory) Send(ctx context.Context, shard uint32, r batcher.Request) (
 		err = &connerr.NoResponseError{Nodes: []string{node.String()}, Err: errAttemptTimeout}
 	}
 	return nil, err
+}
+
+// maxWarmConns limits the connections that are opened to a node before they are needed.
+const maxWarmConns = 64
+
+// warmConns returns how many connections a far node needs for its share of the shards.
+func warmConns(shards, nodes int) int {
+	return min(maxWarmConns, batcher.UsualInFlight*max(1, (shards+nodes-1)/nodes))
+}
+
+// RoundTrip returns the network's round trip time to a shard that is far away, or else 0.
+func (d *Directory) RoundTrip(shard uint32) time.Duration {
+	if leader := d.routes.Load().leaders[shard].node; leader != nil && leader.Healthy() {
+		return leader.RoundTrip()
+	}
+	return d.LongestRoundTrip()
+}
+
+// LongestRoundTrip is like [Directory.RoundTrip], for the farthest node.
+func (d *Directory) LongestRoundTrip() (longest time.Duration) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, n := range d.nodes {
+		longest = max(longest, n.RoundTrip())
+	}
+	return longest
 }
 
 // maxRedirects is how many redirects to follow for a shard between refreshes. Outdated nodes may redirect to each

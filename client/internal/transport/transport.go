@@ -28,8 +28,8 @@ const (
 	// AttemptTimeout limits one request. By then, another node may be the leader. If the node was merely slow,
 	// the store recognizes the retry as a duplicate.
 	AttemptTimeout = 2 * time.Second
-	// maxIdleConns is enough for the batches of all shards, even if one node leads them all.
-	maxIdleConns = 128
+	// maxIdleConns is enough for the batches of all shards, even if one far node leads them all.
+	maxIdleConns = 512
 	// idleTimeout is how long an idle connection may be reused. Nodes close it after two minutes.
 	idleTimeout = 90 * time.Second
 	// maxResponse limits the body of a response. The largest is the list of policies: 10,000 of up to 64 KiB.
@@ -142,6 +142,7 @@ type Node struct {
 	transport *Transport
 	base      *url.URL // without a trailing slash
 	streams   streamPool
+	distance  distance
 	failedAt  atomic.Pointer[time.Time] // when it last failed to respond, or nil
 }
 

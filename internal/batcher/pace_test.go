@@ -1,0 +1,26 @@
+package batcher
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/rlstore/rlstore/internal/test/testutil"
+)
+
+func TestAFarSessionNeverGetsTooFarAheadOfAStuckBatch(t *testing.T) {
+	withCluster(t, []response{{wait: 30 * time.Second}}, func(t *testing.T, f *fakeCluster) {
+		f.RoundTrip = func(uint32) time.Duration { return 80 * time.Millisecond }
+		var outcomes []func(time.Duration) string
+		for range 2 * maxUnacked {
+			outcomes = append(outcomes, f.take("k"))
+			time.Sleep(10 * time.Millisecond)
+		}
+		synctest.Wait()
+		testutil.Equal(t, "batches", len(f.sent), maxUnacked)
+		testutil.Equal(t, "acknowledged", f.acked[maxUnacked-1], 0)
+		for _, outcome := range outcomes {
+			testutil.Equal(t, "outcome", outcome(time.Minute), "allowed")
+		}
+	})
+}
