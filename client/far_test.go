@@ -158,9 +158,9 @@ func TestBatchingFollowsChangesInDistance(t *testing.T) {
 func TestAFarClientKeepsAKeysRequestsInOrderAndSettlesOnClose(t *testing.T) {
 	for _, policy := range []string{"leased", "soft"} {
 		withStore(t, farPolicies, func(t *testing.T, s *rltest.Store) {
-			c, l := connect(t, s, 300*time.Millisecond, 0, client.WithTimeout(time.Second))
+			c, l := connect(t, s, 300*time.Millisecond, 0, client.WithTimeout(700*time.Millisecond))
 			slowest(600, 6*time.Second, func() { mustTake(t, c, policy, "k") })
-			l.roundTrip.Store(int64(1200 * time.Millisecond)) // as on a new connection
+			l.roundTrip.Store(int64(1600 * time.Millisecond)) // it takes this long to connect and get through
 			c.Close()
 			testutil.Equal(t, "most lease requests or syncs in flight", l.maxAsking, 1)
 			state, err := s.Client().Peek(t.Context(), policy, "k")
