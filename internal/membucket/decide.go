@@ -39,6 +39,7 @@ type Decision struct {
 	request     *Request
 	cost        int64 // of the take; 0 if the operation goes to the store in any case
 	storeDenies bool  // see [storeDenies]
+	waits       uint8 // requests that it has already waited for
 }
 
 // Decided reports whether the operation was allowed or denied.
@@ -108,26 +109,37 @@ const maxWaits = 3
 
 // Await finishes an operation whose verdict was Pending. It fails only if ctx ends.
 func (d Decision) Await(ctx context.Context) (Decision, error) {
-	for range maxWaits {
-		r := d.request
+	for d.Verdict == Pending {
 		select {
-		case <-r.done:
+		case <-d.request.done:
+			d = d.Poll()
 		case <-ctx.Done():
 			return Decision{}, ctx.Err()
 		}
-		if r.failed() {
-			break
-		}
-		if e := r.entry; d.cost > 0 {
-			d = e.take(e.table.now(), d.cost, d.storeDenies)
-		} else {
-			d = e.handOver(e.table.now())
-		}
-		if d.Verdict != Pending {
-			return d, nil
-		}
 	}
-	return Decision{Verdict: Undecided}, nil
+	return d, nil
+}
+
+// Poll is like Await, but doesn't block. If the verdict is still Pending, poll the result again later.
+func (d Decision) Poll() Decision {
+	r, waits := d.request, d.waits+1
+	select {
+	case <-r.done:
+	default:
+		return d
+	}
+	switch e := r.entry; {
+	case r.failed():
+		return Decision{Verdict: Undecided}
+	case d.cost > 0:
+		d = e.take(e.table.now(), d.cost, d.storeDenies)
+	default:
+		d = e.handOver(e.table.now())
+	}
+	if d.waits = waits; d.Verdict == Pending && waits == maxWaits {
+		return Decision{Verdict: Undecided}
+	}
+	return d
 }
 
 // After is the step after the store, if it has answered op. That is how the table finds busy keys and edited

@@ -110,6 +110,10 @@ type denial struct {
 	left     int64
 	binding  int
 	state    *BucketState
+
+	// Only in a shortage; see far.go.
+	askAt instant // from then on, a denied take requests a lease
+	asked atomic.Bool
 }
 
 func (d *denial) decision(now instant, cost int64) Decision {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -25,6 +26,8 @@ import (
 //	1/2  it replaces the lease, or returns it
 //	3/4  it stops spending from the lease, even if the next one is late
 //	1    the lease expires in the store
+//
+// If the store is far away, the entry plans ahead: see far.go.
 type leased struct {
 	*entry // its mu guards the other fields
 
@@ -35,8 +38,20 @@ type leased struct {
 	counted     int64         // spent tokens already added to the demand
 	lastTokens  int64         // tokens left at the last maintenance
 
-	demand     demand
-	unreported []endedLease // leases whose spending the store doesn't know about yet
+	spare *spareLease // if set, there is an allowance, and no denial in the fast path
+
+	demand       demand
+	recentDemand demand       // of the last few round trips; only if the store is far away
+	denied       atomic.Int64 // tokens denied in a shortage, and not yet added to the demand
+	unreported   []endedLease // leases whose spending the store doesn't know about yet
+}
+
+// spareLease is a lease that waits until the current one is used up.
+type spareLease struct {
+	request  *Request
+	ttl      time.Duration
+	arrived  instant
+	shortage *denial // applies once this lease is used up too; may be nil
 }
 
 // endedLease is a lease that this process no longer spends from.
@@ -64,9 +79,12 @@ func (l *leased) take(now instant, cost int64) (d Decision) {
 	if !l.fast.take(now, cost, &d) {
 		return l.takeOrRequest(now, cost)
 	}
-	a := l.fast.allowance.Load()
-	if d.Verdict == Allowed && a != nil && a.tokens.Load() < a.renewBelow && !a.renewed.Load() {
-		l.renew(now, a)
+	if d.Verdict == Denied {
+		if n := l.fast.denial.Load(); n != nil && n.askAt != 0 {
+			l.askAgain(now, cost, n)
+		}
+	} else if a := l.fast.allowance.Load(); a != nil && a.tokens.Load() < a.renewBelow && !a.renewed.Load() {
+		l.renew(now, a, cost)
 	}
 	return d
 }
@@ -85,8 +103,19 @@ func (l *leased) takeOrRequest(now instant, cost int64) (d Decision) {
 		return Decision{Verdict: Undecided}
 	}
 	l.usedAt = now
+	if l.spare != nil {
+		l.closeLease(now)
+		defer l.reportEnded(now) // unless a request for a lease does
+		if l.fast.take(now, cost, &d) {
+			l.renewIfLow(now, cost)
+			return d
+		}
+	}
 	l.countDemand(now, cost)
 	if l.pending == nil {
+		if l.table.trip.outlasts(now, fromMillis(l.state.Set.LeaseTTLMS)) {
+			return Decision{Verdict: Undecided}
+		}
 		if l.fast.allowance.Load() == nil && l.demand.forecast(now, l.quarterTTL()) < 2*cost {
 			return Decision{Verdict: Undecided} // a lease is unlikely to serve a second take
 		}
@@ -108,42 +137,56 @@ func (l *leased) refund(now instant, tokens int64) (d Decision) {
 }
 
 // renew requests the next lease when an allowance runs low, at most once per allowance.
-func (l *leased) renew(now instant, a *allowance) {
+func (l *leased) renew(now instant, a *allowance, cost int64) {
 	if !a.renewed.CompareAndSwap(false, true) {
 		return
 	}
 	l.mu.Lock()
 	defer l.unlockAndSend()
-	if l.retired || l.pending != nil || l.fast.allowance.Load() != a {
+	l.renewIfLow(now, cost)
+}
+
+// renewIfLow requests the next lease if the allowance is low. cost is that of the last take. l.mu is held.
+func (l *leased) renewIfLow(now instant, cost int64) {
+	a := l.fast.allowance.Load()
+	if l.retired || l.pending != nil || l.spare != nil || a == nil || a.tokens.Load() >= a.renewBelow {
 		return
 	}
-	if d := l.fast.denial.Load(); d != nil && now < d.until {
+	if d := l.fast.denial.Load(); d != nil && now < cmp.Or(d.askAt, d.until) {
 		return
 	}
 	l.usedAt = now
 	l.countDemand(now, 0)
-	l.requestLease(now, 1)
+	if l.table.trip.ifFar() == 0 {
+		cost = 1 // a larger take can wait for its own lease
+	}
+	l.requestLease(now, cost)
 }
 
-// countDemand adds wanted tokens to the demand, plus those spent since the last call. l.mu is held.
+// countDemand adds wanted tokens to the demand, plus those spent or denied since the last call. l.mu is held.
 func (l *leased) countDemand(now instant, wanted int64) {
+	wanted += min(max(0, l.denied.Swap(0)), api.MaxCost)
 	if a := l.fast.allowance.Load(); a != nil {
 		spent := a.spent()
 		wanted += spent - l.counted
 		l.counted = spent
 	}
 	l.demand.add(now, l.quarterTTL(), wanted)
+	// These tokens may be older than the short horizon, so add them before they fade.
+	l.recentDemand.add(now, forever, wanted)
+	l.recentDemand.add(now, reserveTrips*max(farAway, l.table.trip.ifFar()), 0)
 }
 
-// requestLease requests a lease of at least need tokens, and reports leases that have ended.
-// l.mu is held, and l.pending is nil.
-func (l *leased) requestLease(now instant, need int64) {
-	want := min(max(need, l.demand.forecast(now, l.quarterTTL())), l.state.minBurst)
+// requestLease requests a lease that covers at least a take of the given cost, and reports leases that have ended.
+// l.mu is held, and l.pending and l.spare are nil.
+func (l *leased) requestLease(now instant, cost int64) {
+	want, need := l.leaseSize(now, cost)
 	r := l.newReport(now)
 	r.Ops = append(r.Ops, wire.Op{
 		Kind: wire.Lease, Key: l.key, Cost: want,
 		Hold: &wire.HoldArgs{ID: l.table.newLeaseID(l.key), TTLMS: l.state.Set.LeaseTTLMS, Need: need},
 	})
+	r.cost = cost
 	l.pending = r
 }
 
@@ -171,7 +214,7 @@ func (l *leased) reportEnded(now instant) {
 	}
 }
 
-// closeLease ends the current lease, if there is one. l.mu is held.
+// closeLease ends the current lease, if there is one. The spare takes its place. l.mu is held.
 func (l *leased) closeLease(now instant) {
 	a := l.fast.allowance.Load()
 	if a == nil {
@@ -183,6 +226,19 @@ func (l *leased) closeLease(now instant) {
 	l.demand.add(now, l.quarterTTL(), spent-l.counted)
 	l.unreported = append(l.unreported, endedLease{l.id, spent, l.requestedAt.add(2 * l.ttl)})
 	l.table.addToStats(&l.table.stats.Spent, spent)
+	if s := l.spare; s != nil {
+		l.spare = nil
+		l.startLease(now, s)
+	}
+}
+
+// closeLeases ends the current lease and the spare. l.mu is held.
+func (l *leased) closeLeases(now instant) {
+	if s := l.spare; s != nil {
+		l.spare = nil
+		l.unreported = append(l.unreported, endedLease{s.request.lease().ID, 0, s.request.createdAt.add(2 * s.ttl)})
+	}
+	l.closeLease(now)
 }
 
 // handleResult keeps unanswered reports for later. It starts a granted lease, or gives it back if it is unusable.
@@ -196,12 +252,15 @@ func (l *leased) handleResult(now instant, r *Request) {
 		return
 	}
 	l.table.addToStats(&l.table.stats.Granted, r.granted)
-	hold := r.Ops[len(r.Ops)-1].Hold
+	hold := r.lease()
 	ttl := fromMillis(hold.TTLMS)
 	if r.granted > 0 { // the store cuts a lease to the policy's lease_ttl, which an edit may have lowered
 		ttl = min(ttl, cmp.Or(fromMillis(r.state.Set.LeaseTTLMS), ttl))
 	}
 	failed := r.failed()
+	if r.state != nil {
+		l.table.trip.add(now, now.sub(r.createdAt))
+	}
 	usable := r.granted > 0 && now < spendUntil(r.createdAt, ttl) && !l.retired && l.hasModeOf(r.state.Set)
 	if !usable && (r.granted > 0 || failed) {
 		// The store may have granted the lease; nothing was spent from it.
@@ -213,14 +272,23 @@ func (l *leased) handleResult(now instant, r *Request) {
 	case l.retired, r.rejected, !l.hasModeOf(r.state.Set):
 		l.retire(now)
 	default:
-		if usable || r.state.Set.Revision != l.state.Set.Revision {
+		if r.state.Set.Revision != l.state.Set.Revision {
 			l.closeLease(now)
 		}
 		l.setState(r.state)
-		if usable {
-			l.startLease(now, r, hold.ID, ttl)
-		} else if r.granted == 0 {
-			l.cacheDenial(now, r, hold.Need)
+		var shortage *denial
+		if l.burstCoversTrips() {
+			l.countDemand(now, 0)
+			shortage = l.shortage(now, r)
+		}
+		switch {
+		case usable:
+			l.addLease(now, &spareLease{r, ttl, now, shortage})
+		case r.granted > 0: // it came too late
+		case l.burstCoversTrips():
+			l.fast.denial.Store(shortage)
+		default:
+			l.fast.denial.Store(newDenial(now, r, fromMicros(r.state.Values[r.state.Binding].RetryAfterUS)))
 		}
 	}
 	l.reportEnded(now)
@@ -229,38 +297,57 @@ func (l *leased) handleResult(now instant, r *Request) {
 // spendUntil returns when a process must stop spending from a lease.
 func spendUntil(requestedAt instant, ttl time.Duration) instant { return requestedAt.add(ttl / 4 * 3) }
 
-// startLease starts spending from a new lease. There must be no other. l.mu is held.
-func (l *leased) startLease(now instant, r *Request, id wire.HoldID, ttl time.Duration) {
-	v := r.state.Values[r.state.Binding]
-	a := &allowance{
-		source: wire.FromLease, until: spendUntil(r.createdAt, ttl),
-		granted: r.granted, renewBelow: r.granted / 4, otherTokens: v.Remaining,
-		state: r.state, binding: r.state.Binding, resetAt: now.add(fromMicros(v.ResetAfterUS)),
-	}
-	a.tokens.Store(r.granted)
-	l.id = id
-	l.requestedAt = r.createdAt
-	if ttl != l.ttl { // the timer may be too late for this lease
-		l.scheduleMaintenance(now, r.createdAt.add(ttl/4))
-	}
-	l.ttl = ttl
-	l.counted = 0
-	l.lastTokens = r.granted
-	l.fast.denial.Store(nil)
-	l.fast.allowance.Store(a)
+// renewAt returns when to replace the current lease, however many tokens it has left. l.mu is held.
+func (l *leased) renewAt() instant {
+	return min(l.requestedAt.add(l.ttl/2), spendUntil(l.requestedAt, l.ttl).add(-2*l.table.trip.ifFar()))
 }
 
-// cacheDenial caches the denial of a lease. The denial also applies to takes that are at least as large. l.mu is held.
-func (l *leased) cacheDenial(now instant, r *Request, need int64) {
+// addLease replaces the current lease with a new one. If the store is far away and the current lease is still good,
+// the new one becomes the spare instead. l.mu is held.
+func (l *leased) addLease(now instant, s *spareLease) {
+	a := l.fast.allowance.Load()
+	if a != nil && l.table.trip.ifFar() != 0 && a.tokens.Load() >= s.request.cost && now < l.renewAt() {
+		l.spare = s
+		l.fast.denial.Store(nil)
+		return
+	}
+	l.closeLease(now)
+	l.startLease(now, s)
+}
+
+// startLease starts spending from a lease. There must be no other. l.mu is held.
+func (l *leased) startLease(now instant, s *spareLease) {
+	r := s.request
 	v := r.state.Values[r.state.Binding]
-	retry := max(1, fromMicros(v.RetryAfterUS))
-	l.fast.denial.Store(&denial{
-		source: wire.FromLease, minCost: need, maxCost: r.state.minBurst,
-		state: r.state, binding: r.state.Binding, left: v.Remaining,
+	a := &allowance{
+		source: wire.FromLease, until: spendUntil(r.createdAt, s.ttl),
+		granted: r.granted, renewBelow: max(r.granted/4, l.reserve(now)), otherTokens: v.Remaining,
+		state: r.state, binding: r.state.Binding, resetAt: s.arrived.add(fromMicros(v.ResetAfterUS)),
+	}
+	a.tokens.Store(r.granted)
+	timerIsLate := s.ttl != l.ttl || l.table.trip.ifFar() > s.ttl/8
+	l.id, l.requestedAt, l.ttl = r.lease().ID, r.createdAt, s.ttl
+	if timerIsLate {
+		l.scheduleMaintenance(now, min(r.createdAt.add(s.ttl/4), l.renewAt()))
+	}
+	l.counted = 0
+	l.lastTokens = r.granted
+	l.fast.denial.Store(nil) // so that no take is denied before the allowance is there
+	l.fast.allowance.Store(a)
+	l.fast.denial.Store(s.shortage)
+}
+
+// newDenial returns a denial for the take that caused r, and for those that are larger.
+func newDenial(now instant, r *Request, retry time.Duration) *denial {
+	v := r.state.Values[r.state.Binding]
+	retry = max(1, retry)
+	return &denial{
+		source: wire.FromLease, minCost: r.cost, maxCost: r.state.minBurst,
+		state: r.state, binding: r.state.Binding, left: min(v.Remaining, r.cost-1),
 		perToken: timePerToken(&r.state.Set.Limits[r.state.Binding]),
 		retryAt:  now.add(retry), until: now.add(min(retry, maxDenialAge)),
 		resetAt: now.add(fromMicros(v.ResetAfterUS)),
-	})
+	}
 }
 
 // maintain renews or closes an aging lease.
@@ -276,12 +363,16 @@ func (l *leased) maintain(now instant) instant {
 	if left := a.tokens.Load(); left != l.lastTokens {
 		l.lastTokens, l.usedAt = left, now
 	}
-	half := l.requestedAt.add(l.ttl / 2)
 	switch {
-	case now >= a.until || now.sub(l.usedAt) >= l.ttl/2:
+	case now.sub(l.usedAt) >= l.ttl/2:
+		l.closeLeases(now)
+	case now < l.renewAt():
+		next = min(next, l.renewAt())
+	case l.spare != nil:
 		l.closeLease(now)
-	case now < half:
-		next = min(next, half)
+		next = min(next, l.renewAt())
+	case now >= a.until:
+		l.closeLease(now)
 	case l.pending != nil: // the next lease is on its way
 	case l.demand.forecast(now, l.quarterTTL()) > 1:
 		l.requestLease(now, 1)
@@ -292,9 +383,9 @@ func (l *leased) maintain(now instant) instant {
 	return next
 }
 
-// stop gives the lease back.
+// stop gives the leases back.
 func (l *leased) stop(now instant) {
-	l.closeLease(now)
+	l.closeLeases(now)
 	l.fast.denial.Store(nil)
 	l.reportEnded(now)
 }

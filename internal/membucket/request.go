@@ -20,6 +20,7 @@ type Request struct {
 	entry     *entry
 	createdAt instant
 	reports   []endedLease // what the first operations report
+	cost      int64        // of the take for which a lease is requested
 	done      chan struct{}
 
 	// The answers.
@@ -56,6 +57,12 @@ func (r *Request) SetResult(i int, set *wire.LimitSet, res *wire.Result) {
 		}
 	}
 }
+
+// Key returns the key that all operations are about. Those that end a lease don't name it.
+func (r *Request) Key() string { return r.entry.key }
+
+// lease returns the arguments of the lease that r requests.
+func (r *Request) lease() *wire.HoldArgs { return r.Ops[len(r.Ops)-1].Hold }
 
 // failed reports whether the last operation (the lease or a sync) went unanswered.
 func (r *Request) failed() bool { return !r.answered[len(r.Ops)-1] }

@@ -32,6 +32,15 @@ func newBucketState(set *wire.LimitSet, res *wire.Result) *BucketState {
 	return s
 }
 
+// available returns the largest cost that the store would have allowed.
+func (s *BucketState) available() int64 {
+	tokens := s.minBurst
+	for _, v := range s.Values {
+		tokens = min(tokens, v.Remaining)
+	}
+	return tokens
+}
+
 // Cached returns build(s.Set, s.Values), and keeps the result so that later takes from memory don't allocate. All
 // calls for a state must pass the same function.
 func Cached[T any](s *BucketState, build func(*wire.LimitSet, []wire.LimitValues) T) T {

@@ -34,6 +34,7 @@ type Table struct {
 	locals   sync.Map     // entryID to *localBucket; changed with mu held
 	nLocals  atomic.Int64 // their number
 	recent   recentTakes
+	trip     roundTrip
 	stopped  atomic.Bool // StopSpending was called; set with mu held
 
 	mu         sync.Mutex
