@@ -22,6 +22,7 @@
 //   - A denial is remembered until the store's retry time, but for at most one second. So
 //     callers that were denied may notice a refund, a reset or an edited policy up to a
 //     second late.
+//   - If the store is far away and short of tokens, a take may be denied while a lease is on its way.
 //   - Nothing is spent under a revision of a policy once the table has seen a newer one for that key. It sees one in
 //     Before, in After, and with each lease or sync.
 //   - A refund either undoes takes that the store has not heard of, or reaches the store after all of them.
@@ -36,6 +37,7 @@
 //
 //	Table                 all keys of a process (table.go); decide.go has its entry points
 //	├ recentTakes         finds the busy keys (busy.go)
+//	├ roundTrip           measures how far away the store is (roundtrip.go)
 //	├ room                gives each policy a fair share of the table (room.go)
 //	├ localBucket         a key's last known level, for an outage (local.go)
 //	└ entry               one busy key, with its timer and its requests (entry.go, request.go)
@@ -43,7 +45,7 @@
 //	  │ ├ allowance       tokens that may be spent, in an atomic counter, or
 //	  │ └ denial          a recent denial
 //	  └ spender           fills the fast path, and decides the takes that the fast path can't. It is one of:
-//	    ├ leased          gets its allowances from the store (leased.go)
+//	    ├ leased          gets its allowances from the store (leased.go), in advance if that is far away (far.go)
 //	    └ soft            gets them from a bucket, which it syncs with the store (soft.go)
 //
 // A bucket (bucket.go) has a level for each limit (level.go). A soft bucket fills its entry's fast path. A local

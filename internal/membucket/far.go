@@ -14,6 +14,7 @@ import (
 //   - It claims enough tokens to last until the next answer, even if that is more than the store's fair share.
 //   - If the store has less than a reserve, there is a shortage. The entry then denies the takes that its leases can't
 //     cover, and keeps asking in the background.
+//   - If the burst is too small for all that, takes that find no tokens go to the store.
 //
 // None of this affects the limit: every token that is spent comes from a lease, before that lease's deadline.
 
@@ -35,24 +36,63 @@ func (l *leased) reserve(now instant) int64 {
 func (l *leased) leaseSize(now instant, cost int64) (want, need int64) {
 	want, need = l.demand.forecast(now, l.quarterTTL()), cost
 	if l.table.trip.ifFar() != 0 {
-		// A reserve and a spare count against the burst too, so leave room for them.
-		if lasts := fillTime(l.state.Set) / 4; lasts < l.quarterTTL() {
-			want = scale(want, lasts, l.quarterTTL())
-		}
 		reserve := l.reserve(now)
-		want = max(want, reserve)
-		if l.burstCoversTrips() {
-			need = max(cost, min(reserve, l.state.available())/2)
-		}
+		want = max(reserve, scale(want, l.leaseSpan(), l.quarterTTL()))
+		need = max(cost, min(reserve*2/3, l.state.available()/2))
 	}
 	return min(max(need, want), l.state.minBurst), need
 }
 
-// burstCoversTrips reports whether the store is far away, and leases alone can still admit the policy's full rate.
-// With a smaller burst, takes wait for the store, which is better than denying them below the limit. l.mu is held.
-func (l *leased) burstCoversTrips() bool {
-	trip := l.table.trip.ifFar()
-	return trip != 0 && fillTime(l.state.Set) >= minFillTrips*trip
+// leaseSpan returns how long a lease is meant to last. All leases count against the burst, so together they must be
+// well below it. l.mu is held.
+func (l *leased) leaseSpan() time.Duration { return min(l.quarterTTL(), fillTime(l.state.Set)/4) }
+
+// reviewAt returns when to check whether the current lease is too large. l.mu is held.
+func (l *leased) reviewAt() instant {
+	return l.requestedAt.add(max(l.leaseSpan(), reserveTrips*l.table.trip.ifFar()))
+}
+
+// shrinkIfHoarding exchanges a large lease for a smaller one if demand has dropped, because other processes may need
+// its tokens before the window ends. It reports whether it did. l.mu is held.
+func (l *leased) shrinkIfHoarding(now instant, a *allowance) bool {
+	large := max(l.state.minBurst/20, 16) // fewer tokens are little waste, and a poor sample
+	if l.table.trip.ifFar() == 0 || l.pending != nil || now < l.reviewAt() || a.granted < large ||
+		a.spent() >= a.granted/4 || a.tokens.Load() < 2*l.reserve(now) {
+		return false
+	}
+	spent := a.spent()
+	l.closeLeases(now)
+	l.demand = demand{since: l.requestedAt, tokens: spent}
+	if spent > 0 {
+		l.requestLease(now, 1)
+	}
+	return true
+}
+
+// burstIsSmall reports whether the store is so far away that leases alone can't admit the policy's full rate. Takes
+// that find no tokens then go to the store, which is better than denying them below the limit. l.mu is held.
+func (l *leased) burstIsSmall() bool {
+	return fillTime(l.state.Set) < minFillTrips*l.table.trip.ifFar()
+}
+
+// leaseIfPlenty follows a take that found no tokens, if the burst is small. The take doesn't wait for the lease,
+// because waiting takes would reach the store in clumps that are larger than the burst. l.mu is held.
+func (l *leased) leaseIfPlenty(now instant, cost int64) {
+	l.closeLease(now)
+	tokens := l.state.available()
+	if now.sub(l.askedAt) >= l.quarterTTL() { // the store may have more by now
+		tokens = l.state.minBurst
+	}
+	if l.pending == nil && l.isPlenty(now, tokens, cost) {
+		l.requestLease(now, cost)
+	}
+	l.reportEnded(now)
+}
+
+// isPlenty reports whether a bucket with these tokens can grant a lease that lasts a round trip, and still allow other
+// takes. l.mu is held.
+func (l *leased) isPlenty(now instant, tokens, cost int64) bool {
+	return tokens >= max(l.reserve(now)/2, 4*cost)
 }
 
 // fillTime returns the shortest time in which one of the limits gains its whole burst.
@@ -73,11 +113,12 @@ func fillTime(set *wire.LimitSet) time.Duration {
 // should wait, because the store has enough. l.mu is held.
 func (l *leased) shortage(now instant, r *Request) *denial {
 	trip := l.table.trip.ifFar()
+	l.countDemand(now, 0)
 	retry := trip // the next lease may bring tokens
-	switch left := r.state.available(); {
+	switch enough := max(r.cost, l.reserve(now)); {
 	case r.granted == 0 && r.lease().Need == r.cost: // not just a claim was denied
 		retry = max(trip, fromMicros(r.state.Values[r.state.Binding].RetryAfterUS))
-	case left >= max(r.cost, l.reserve(now)):
+	case r.state.available() >= enough && r.availableBefore >= enough: // the latter has bounded the claim
 		return nil
 	}
 	// Ask so that the answer arrives at the retry time, and well before the denial ends. If no answer comes, takes

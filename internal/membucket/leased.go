@@ -38,7 +38,8 @@ type leased struct {
 	counted     int64         // spent tokens already added to the demand
 	lastTokens  int64         // tokens left at the last maintenance
 
-	spare *spareLease // if set, there is an allowance, and no denial in the fast path
+	askedAt instant     // when the last lease was requested
+	spare   *spareLease // if set, there is an allowance, and no denial in the fast path
 
 	demand       demand
 	recentDemand demand       // of the last few round trips; only if the store is far away
@@ -112,10 +113,14 @@ func (l *leased) takeOrRequest(now instant, cost int64) (d Decision) {
 		}
 	}
 	l.countDemand(now, cost)
+	if l.table.trip.outlasts(now, fromMillis(l.state.Set.LeaseTTLMS)) {
+		return Decision{Verdict: Undecided}
+	}
+	if l.burstIsSmall() {
+		l.leaseIfPlenty(now, cost)
+		return Decision{Verdict: Undecided}
+	}
 	if l.pending == nil {
-		if l.table.trip.outlasts(now, fromMillis(l.state.Set.LeaseTTLMS)) {
-			return Decision{Verdict: Undecided}
-		}
 		if l.fast.allowance.Load() == nil && l.demand.forecast(now, l.quarterTTL()) < 2*cost {
 			return Decision{Verdict: Undecided} // a lease is unlikely to serve a second take
 		}
@@ -157,6 +162,9 @@ func (l *leased) renewIfLow(now instant, cost int64) {
 	}
 	l.usedAt = now
 	l.countDemand(now, 0)
+	if l.burstIsSmall() && !l.isPlenty(now, l.state.available(), cost) {
+		return
+	}
 	if l.table.trip.ifFar() == 0 {
 		cost = 1 // a larger take can wait for its own lease
 	}
@@ -186,7 +194,8 @@ func (l *leased) requestLease(now instant, cost int64) {
 		Kind: wire.Lease, Key: l.key, Cost: want,
 		Hold: &wire.HoldArgs{ID: l.table.newLeaseID(l.key), TTLMS: l.state.Set.LeaseTTLMS, Need: need},
 	})
-	r.cost = cost
+	r.cost, r.availableBefore = cost, l.state.available()
+	l.askedAt = now
 	l.pending = r
 }
 
@@ -276,19 +285,11 @@ func (l *leased) handleResult(now instant, r *Request) {
 			l.closeLease(now)
 		}
 		l.setState(r.state)
-		var shortage *denial
-		if l.burstCoversTrips() {
-			l.countDemand(now, 0)
-			shortage = l.shortage(now, r)
-		}
-		switch {
-		case usable:
-			l.addLease(now, &spareLease{r, ttl, now, shortage})
-		case r.granted > 0: // it came too late
-		case l.burstCoversTrips():
-			l.fast.denial.Store(shortage)
-		default:
-			l.fast.denial.Store(newDenial(now, r, fromMicros(r.state.Values[r.state.Binding].RetryAfterUS)))
+		denial := l.denialAfter(now, r)
+		if usable {
+			l.addLease(now, &spareLease{r, ttl, now, denial})
+		} else if r.granted == 0 {
+			l.fast.denial.Store(denial)
 		}
 	}
 	l.reportEnded(now)
@@ -325,16 +326,29 @@ func (l *leased) startLease(now instant, s *spareLease) {
 		state: r.state, binding: r.state.Binding, resetAt: s.arrived.add(fromMicros(v.ResetAfterUS)),
 	}
 	a.tokens.Store(r.granted)
-	timerIsLate := s.ttl != l.ttl || l.table.trip.ifFar() > s.ttl/8
+	edited := s.ttl != l.ttl
 	l.id, l.requestedAt, l.ttl = r.lease().ID, r.createdAt, s.ttl
-	if timerIsLate {
-		l.scheduleMaintenance(now, min(r.createdAt.add(s.ttl/4), l.renewAt()))
+	if l.table.trip.ifFar() != 0 {
+		l.scheduleMaintenance(now, min(l.reviewAt(), l.renewAt()))
+	} else if edited { // the timer may be too late for this lease
+		l.scheduleMaintenance(now, r.createdAt.add(s.ttl/4))
 	}
 	l.counted = 0
 	l.lastTokens = r.granted
 	l.fast.denial.Store(nil) // so that no take is denied before the allowance is there
 	l.fast.allowance.Store(a)
 	l.fast.denial.Store(s.shortage)
+}
+
+// denialAfter returns the denial for takes that find no tokens after the store has answered r, or nil. l.mu is held.
+func (l *leased) denialAfter(now instant, r *Request) *denial {
+	switch far := l.table.trip.ifFar() != 0; {
+	case far && !l.burstIsSmall():
+		return l.shortage(now, r)
+	case !far && r.granted == 0:
+		return newDenial(now, r, fromMicros(r.state.Values[r.state.Binding].RetryAfterUS))
+	}
+	return nil
 }
 
 // newDenial returns a denial for the take that caused r, and for those that are larger.
@@ -366,6 +380,7 @@ func (l *leased) maintain(now instant) instant {
 	switch {
 	case now.sub(l.usedAt) >= l.ttl/2:
 		l.closeLeases(now)
+	case l.shrinkIfHoarding(now, a):
 	case now < l.renewAt():
 		next = min(next, l.renewAt())
 	case l.spare != nil:

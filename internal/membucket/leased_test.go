@@ -36,6 +36,9 @@ func simulateLeases(t *testing.T, seed uint64, algorithm wire.Algorithm) {
 		p.clockRate += rng.Int64N(20_001) - 10_000 // up to 1% off
 		p.offset += rng.Int64N(1e15)
 		p.delay = 1 + rng.Int64N(int64(20*time.Millisecond))
+		if rng.IntN(3) == 0 { // far away
+			p.delay = int64(60 * time.Millisecond)
+		}
 		p.lossy = rng.IntN(3) == 0
 		p.isClient = rng.IntN(2) == 0
 		peers = append(peers, p)

@@ -20,8 +20,11 @@ type Request struct {
 	entry     *entry
 	createdAt instant
 	reports   []endedLease // what the first operations report
-	cost      int64        // of the take for which a lease is requested
 	done      chan struct{}
+
+	// If it requests a lease.
+	cost            int64 // of the take that caused it
+	availableBefore int64 // tokens in the store, according to its previous answer
 
 	// The answers.
 	answered []bool       // per operation: the store applied it, or rejected it permanently
