@@ -131,6 +131,10 @@ compare: ## compare rlstore with Redis; COMPARE sets flags, such as "-rounds 3"
 scale: build ## measure a cluster with ten million buckets; SCALE sets flags
 	$(GO) run ./bench/scale $(SCALE)
 
+.PHONY: fleet
+fleet: ## simulate 1,000 edges in front of one cluster; FLEET sets flags, such as "-limit 1000"
+	$(GO) run ./bench/fleet $(FLEET)
+
 # This is twice as fast as go test -fuzz, because it measures the coverage of our own code only.
 .PHONY: fuzz
 fuzz: ## run each fuzz test for 10s; FUZZTIME=1m or 1000000x changes that
