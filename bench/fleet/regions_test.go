@@ -160,6 +160,17 @@ func TestTwoHundredTakesASecondAreAnsweredLocally(t *testing.T) {
 	}
 }
 
+func TestASuddenCrowdGetsTheWholeBurst(t *testing.T) {
+	r := newRegions(t, leasedPolicy(tokenBucket(100, 100)), [6]float64{})
+	for _, takes := range []int{10, 500} { // the first make the key busy
+		for range takes {
+			r.edges[0].take("k", 1)
+		}
+		r.run(5 * roundTrip)
+	}
+	atLeast(t, "the tokens admitted", float64(r.admitted), 110)
+}
+
 // Leases can't carry the rate of such a policy, so they must not stand in the way of the store.
 func TestSmallBurstsAndShortLeasesWasteLittle(t *testing.T) {
 	short := leasedPolicy(tokenBucket(300, 300))
@@ -170,7 +181,7 @@ func TestSmallBurstsAndShortLeasesWasteLittle(t *testing.T) {
 	}{
 		"burst 50": {leasedPolicy(tokenBucket(300, 50)), 0.95},
 		"burst 10": {leasedPolicy(tokenBucket(300, 10)), 0.95},
-		"burst 1":  {leasedPolicy(tokenBucket(20, 1)), 0.55}, // strict admits two thirds
+		"burst 1":  {leasedPolicy(tokenBucket(200, 1)), 0.6}, // strict admits two thirds
 		"100 ms":   {short, 0.95},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -122,7 +122,7 @@ func (d Decision) Await(ctx context.Context) (Decision, error) {
 
 // Poll is like Await, but doesn't block. If the verdict is still Pending, poll the result again later.
 func (d Decision) Poll() Decision {
-	r, waits := d.request, d.waits+1
+	r, cost, waits := d.request, d.cost, d.waits+1
 	select {
 	case <-r.done:
 	default:
@@ -131,8 +131,12 @@ func (d Decision) Poll() Decision {
 	switch e := r.entry; {
 	case r.failed():
 		return Decision{Verdict: Undecided}
-	case d.cost > 0:
-		d = e.take(e.table.now(), d.cost, d.storeDenies)
+	case cost > 0:
+		d = e.take(e.table.now(), cost, d.storeDenies)
+		// A take that is waiting anyway needn't be denied in a shortage while the store still has its tokens.
+		if d.Verdict == Denied && d.Source == wire.FromLease && d.LastState.available() >= cost {
+			d = e.awaitLease(cost)
+		}
 	default:
 		d = e.handOver(e.table.now())
 	}

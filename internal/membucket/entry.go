@@ -64,6 +64,16 @@ func (e *entry) take(now instant, cost int64, storeDenies bool) (d Decision) {
 	return d
 }
 
+// awaitLease makes a take wait for the lease that is on its way. If there is none, the store decides.
+func (e *entry) awaitLease(cost int64) Decision {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.pending == nil {
+		return Decision{Verdict: Undecided}
+	}
+	return Decision{Verdict: Pending, request: e.pending, cost: cost}
+}
+
 // refund takes back tokens that the store doesn't know to be spent. Other refunds go to the store, which would cut them
 // short if it didn't know about all takes.
 func (e *entry) refund(now instant, tokens int64) Decision {
