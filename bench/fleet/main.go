@@ -45,7 +45,7 @@ func main() {
 	flag.DurationVar(&f.roundTrip, "round-trip", 80*time.Millisecond, "round trip between an edge and home")
 	flag.DurationVar(&f.warmUp, "warm-up", 3*time.Second, "virtual time before the measurement")
 	flag.DurationVar(&f.duration, "duration", 3*time.Second, "virtual time to measure")
-	flag.Float64Var(&f.maxTakes, "max-takes", 2e6, "simulate fewer edges if a run would have more takes")
+	flag.Float64Var(&f.maxTakes, "max-takes", 6e5, "simulate fewer edges if a run would have more takes")
 	rates := flag.String("rates", "1e4,1e5,3e5,1e6,1e7", "takes per second of the whole fleet; one run for each")
 	flag.Parse()
 	if f.edges < 1 || f.keys < 1 || !(f.zipf > 1) || f.limit < 1 || f.limit > api.MaxCost || f.duration <= 0 ||
