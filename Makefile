@@ -119,6 +119,10 @@ sim: ## simulate clusters with random faults; SIM_SEEDS=1-1000 sets how many
 faults: ## run real clusters with random faults; set FAULTS_RUNS, FAULTS_LENGTH or FAULTS_SEED
 	TEST_SEED=$(FAULTS_SEED) $(GO) test -count 1 -timeout 0 -v ./cluster-test/faults -length $(FAULTS_LENGTH) -runs $(FAULTS_RUNS)
 
+.PHONY: regions
+regions: ## measure edges that are 80 ms away from their cluster
+	$(GO) test -count 1 -v -run TestFigures ./cluster-test/regions -figures
+
 .PHONY: bench
 bench: ## run benchmarks; BENCH=REGEXP selects some
 	$(GO) test -run '^$$' -bench '$(BENCH)' -benchmem ./...

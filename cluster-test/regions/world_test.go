@@ -1,0 +1,101 @@
+package regions
+
+import (
+	"errors"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cluster-test/process"
+	"github.com/rlstore/rlstore/internal/test/testutil"
+)
+
+// world is a home cluster and its regions. Home has one shard, so that one leader decides all takes.
+type world struct {
+	nodes   process.Cluster
+	home    *client.Client // without delay
+	regions [3]region
+}
+
+type region struct {
+	link
+	edges process.Cluster
+}
+
+// startWorld starts all processes. policies has the YAML of each policy by its name.
+func startWorld(t *testing.T, policies map[string]string) *world {
+	dir := t.TempDir()
+	bin := filepath.Join(dir, "rlstore")
+	if out, err := exec.Command("go", "build", "-o", bin, "../../cmd/rlstore").CombinedOutput(); err != nil {
+		t.Fatalf("building rlstore: %v\n%s", err, out)
+	}
+	w := &world{nodes: process.NewCluster(bin, dir, 3, "--shards=1")}
+	start(t, w.nodes)
+
+	var err error
+	w.home, err = client.New(w.nodes.URLs(), client.WithTimeout(time.Minute))
+	testutil.Must(t, err)
+	t.Cleanup(func() { w.home.Close() })
+	for name, doc := range policies {
+		_, err := w.home.PutPolicyYAML(t.Context(), name, []byte("name: "+name+"\n"+doc))
+		testutil.Must(t, err)
+	}
+
+	for i := range w.regions {
+		r := &w.regions[i]
+		var endpoints []string
+		for _, n := range w.nodes {
+			endpoints = append(endpoints, "http://"+r.forward(t, n.HTTP))
+		}
+		for j := range 2 {
+			e := process.NewNode(bin, dir, fmt.Sprintf("edge-%c%d", 'a'+i, j+1))
+			e.Args = []string{"edge", "--http-addr=" + e.HTTP, "--only-endpoints", "--endpoints=" + strings.Join(endpoints, ",")}
+			r.edges = append(r.edges, e)
+		}
+	}
+	start(t, w.edges())
+	return w
+}
+
+// start runs processes until the test ends, and shows their logs if it fails.
+func start(t *testing.T, processes process.Cluster) {
+	t.Cleanup(func() {
+		processes.Kill()
+		for _, p := range processes {
+			if t.Failed() {
+				t.Logf("log of %s:\n%s", p.ID, p.Log.Tail(0, 15))
+			}
+		}
+	})
+	testutil.Must(t, processes.Start(t.Context()))
+}
+
+func (w *world) edges() (all process.Cluster) {
+	for i := range w.regions {
+		all = append(all, w.regions[i].edges...)
+	}
+	return all
+}
+
+// leader returns the node that decides takes.
+func (w *world) leader(t *testing.T) (leader *process.Node) {
+	t.Helper()
+	testutil.EventuallyOK(t, "the shard has a leader", func() error {
+		status, err := w.home.Cluster(t.Context())
+		if err != nil {
+			return err
+		}
+		id := status.Shards[1].Leader
+		if id == nil {
+			return errors.New("it has none")
+		}
+		leader = w.nodes[slices.IndexFunc(w.nodes, func(n *process.Node) bool { return n.ID == *id })]
+		return nil
+	})
+	return leader
+}
