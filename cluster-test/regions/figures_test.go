@@ -15,7 +15,7 @@ import (
 var figures = flag.Bool("figures", false, "measure the figures of docs/regions.md, which takes up to a minute")
 
 const (
-	sharedRate  = 250 // per second, for all regions together
+	sharedRate  = 100 // per second, for all regions together
 	quotaWindow = 10 * time.Second
 )
 
