@@ -35,7 +35,7 @@ func TestPagesShowWhatHappens(t *testing.T) {
 		"README.md", "docs/get-started.md", "docs/choose-a-policy.md", "docs/policies.md",
 		"docs/other-languages.md", "docs/production.md", "docs/security.md", "docs/runbooks.md", "docs/dashboard.md",
 		"docs/envoy.md", "docs/redis.md", "docs/llm-budgets.md", "docs/practice.md", "docs/upgrade.md",
-		"docs/usage.md", "docs/git.md",
+		"docs/usage.md", "docs/git.md", "docs/regions.md",
 	} {
 		t.Run(filepath.Base(page), func(t *testing.T) {
 			t.Parallel()
