@@ -53,6 +53,10 @@ func TestScenarios(t *testing.T) {
 	programs := driverPrograms(t)
 	plain, secure := startCluster(t, 3, false), startCluster(t, 1, true)
 
+	t.Run("takes use leases", func(t *testing.T) {
+		t.Parallel()
+		testLeases(t, plain, programs)
+	})
 	for i, s := range scenarios {
 		t.Run(s.Name, func(t *testing.T) {
 			if !slices.ContainsFunc(s.Steps, func(s step) bool { return strings.HasSuffix(s.Do, "the leader") }) {

@@ -5,7 +5,8 @@ import type { Decision, Refund, State, WireDecision, WireState } from "./decisio
 import type { ConnectionOptions } from "./endpoint.js";
 import { DeniedError, isOutage, NotAppliedError, RlstoreError, throttledWarning } from "./errors.js";
 import { Hold, type Permit, type Reservation } from "./hold.js";
-import { type ChargeOptions, check, type CostOptions, encode, encodeCommit, type KeyOptions } from "./request.js";
+import type { ChargeOptions, CostOptions, KeyOptions } from "./request.js";
+import { check, encode, encodeCommit, encodeTake } from "./request.js";
 import { toUsageList, USAGE_ATTEMPT_MS, usagePath } from "./usage.js";
 import type { UsageList, UsageOptions, WireUsageList } from "./usage.js";
 
@@ -66,7 +67,7 @@ export class Client {
   /** Charges a key, if it has enough tokens. A denial is not an error: check `allowed`. */
   take(policy: string, key: string, options: TakeOptions = {}): Promise<Decision> {
     return this.#track(() => {
-      const json = encode(policy, key, options);
+      const json = encodeTake(policy, key, options);
       const attempt = (deadline: number) => this.#batcher.take(json, options.headers ?? false, deadline);
       const decision = this.#cluster.retry(repeatOf(options), attempt);
       return this.#failOpen ? decision.catch((error) => this.#allowInOutage(error)) : decision;

@@ -17,8 +17,9 @@ export interface CostOptions extends KeyOptions {
 
 export interface ChargeOptions extends CostOptions {
   /**
-   * Calls with the same id are charged once. By default, each call gets a new one. With `false`, a node can decide
-   * `leased` and `soft` policies from memory, but the client can't retry an attempt whose outcome is unknown.
+   * Calls with the same id are charged once. By default, each call gets a new one. That still lets a lease or a soft
+   * bucket decide a take, and a retry of such a take is charged again. With `false`, the client doesn't retry an
+   * attempt whose outcome is unknown.
    */
   requestId?: string | false;
 }
@@ -28,13 +29,20 @@ export const MAX_REQUEST_BYTES = 4096;
 
 const idPrefix = randomBytes(12).toString("base64url");
 let idCount = 0;
+const newId = () => idPrefix + (idCount++).toString(36);
+
+/** Like {@link encode}, for a take. The prefix of its default id lets a lease or a soft bucket decide it. */
+export function encodeTake(policy: string, key: string, options: ChargeOptions): string {
+  const { cost, costs, anonymous, requestId = `disposable:${newId()}` } = options;
+  return encode(policy, key, { cost, costs, anonymous, requestId });
+}
 
 /**
  * Returns a request as JSON. Nodes check the values, but JSON of the wrong shape or size would fail a whole batch, so
  * it is refused here.
  */
 export function encode(policy: string, key: string, options: ChargeOptions, ttlMs?: number): string {
-  const { cost, costs, anonymous, requestId = idPrefix + (idCount++).toString(36) } = options;
+  const { cost, costs, anonymous, requestId = newId() } = options;
   check(isText(policy), "the policy's name must be a non-empty string of valid Unicode, up to 512 bytes");
   check(isText(key), "the key must be a non-empty string of valid Unicode, up to 512 bytes");
   check(requestId === false || isText(requestId), "requestId must be a string of 1 to 64 bytes, or false");

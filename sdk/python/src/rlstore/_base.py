@@ -21,6 +21,7 @@ from ._types import Decision, Refund, Take, UsageList
 T = TypeVar("T")
 
 MAX_TIMEOUT = 240.0  # seconds; a shard forgets a request id after five minutes, and would charge a retry again
+DISPOSABLE = "disposable:"  # a take with such an id may be decided by a lease or a soft bucket
 
 
 class BaseClient(ABC):
@@ -86,14 +87,14 @@ class BaseClient(ABC):
             call.deadline = deadline
         self._engine().submit(calls)
 
-    def _charge(self, take: Take) -> _wire.Json:
-        return _wire.charge(take, self._engine().request_id())
+    def _charge(self, take: Take, id_prefix: str = "") -> _wire.Json:
+        return _wire.charge(take, id_prefix + self._engine().request_id())
 
     def _if_open(self, result: Callable[[], T]) -> Callable[[], T] | None:
         return result if self._fails_open else None
 
     def _take_call(self, take: Take, headers: bool = False) -> Call[Decision]:
-        return Call(None, self._charge(take), _wire.decision, self._if_open(_wire.open_decision), headers)
+        return Call(None, self._charge(take, DISPOSABLE), _wire.decision, self._if_open(_wire.open_decision), headers)
 
     def _take_calls(self, takes: Iterable[Take]) -> list[Call[Decision] | RlstoreError]:
         calls: list[Call[Decision] | RlstoreError] = []

@@ -35,7 +35,8 @@ class Client(BaseClient):
         Args:
             costs: A cost for each of the limits with these names, instead of `cost`.
             anonymous: The key is an address, or has no identity for another reason.
-            request_id: Makes it safe for you to repeat the call. The client's own retries are always safe.
+            request_id: Makes it safe for you to repeat the call. Without it, a lease or a soft bucket may decide the
+                take, and then the client's own retry is charged again.
             headers: Fill in `Decision.headers`.
         """
         take = Take(policy, key, cost=cost, costs=costs, anonymous=anonymous, request_id=request_id)
