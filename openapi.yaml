@@ -1473,6 +1473,7 @@ components:
         blocked_for_ms: {type: integer, minimum: 1, description: "only for a blocked key: the time until the block ends"}
         binding: {type: string, description: "name of the limit that denies the take or is closest to doing so"}
         headers: {type: array, items: {enum: [x-ratelimit]}, description: "the additional response headers that the policy asks for"}
+        check: {$ref: "#/components/schemas/Check"}
         override: {anyOf: [{$ref: "#/components/schemas/Override"}, {type: "null"}]}
         enforcement: {$ref: "#/components/schemas/Enforcements"}
         policy_enforcement: {$ref: "#/components/schemas/Enforcements"}

@@ -25,6 +25,8 @@ type storeCall struct {
 
 	itemBuffer   []batcher.Item // backing array for Items
 	singleResult [1]BatchResult // the results of submitItem
+
+	singleEncodable [1]encodableResult // backing array for encodable
 }
 
 // newCall returns a call with n items, which the caller must set. Pass it to freeCall afterwards.

@@ -30,7 +30,11 @@ func (d door) Do(ctx context.Context, b *wire.Batch) ([]byte, error) {
 			item.Policy, item.Inline = ref.Name, string(ref.Inline)
 		}
 	}
-	call.encodable = make([]encodableResult, b.N)
+	if b.N == 1 { // most are, so their memory is used again
+		call.encodable = call.singleEncodable[:]
+	} else {
+		call.encodable = make([]encodableResult, b.N)
+	}
 	decide := d.c.decideEach
 	if b.Atomic {
 		decide = d.c.takeAtomically
@@ -38,6 +42,11 @@ func (d door) Do(ctx context.Context, b *wire.Batch) ([]byte, error) {
 	results, err := decide(ctx, call)
 	if err != nil {
 		return nil, asProblem(err)
+	}
+	if err := results[0].Err; err != nil && b.Atomic {
+		if p := asProblem(err); !p.Retryable { // a node refuses such a batch as a whole
+			return nil, p
+		}
 	}
 	var reply wire.ReplyBuilder
 	dst := wire.BeginReply(make([]byte, 0, 160+32*b.N), b.N, api.Commit{})
@@ -68,7 +77,7 @@ func (call *storeCall) keepEncodable(item *batcher.Item, set *wire.LimitSet, r *
 	if r.Hold != nil {
 		e.Hold = new(*r.Hold)
 	}
-	if set != nil {
+	if e.set = nil; set != nil {
 		e.set = wire.AppendLimitSet(nil, set)
 	}
 }
@@ -90,5 +99,7 @@ func asProblem(err error) *api.Problem {
 	case p.Code == api.Unauthorized || p.Code == api.Forbidden:
 		return api.NewProblem(p.Code, "the cluster refuses the edge's own access token: %s", p.Detail)
 	}
+	p = new(*p)
+	p.Policies = nil // only the Go client can read them
 	return p
 }

@@ -138,7 +138,7 @@ func (call *storeCall) setFromMemory(item *batcher.Item, mem *membucket.Decision
 		return
 	}
 	e := &call.encodable[item.Index]
-	e.set = wire.AppendLimitSet(nil, mem.Describe(&e.Result, item.Kind, policy))
+	e.set = wire.AppendLimitSet(e.set[:0], mem.Describe(&e.Result, item.Kind, policy))
 }
 
 // decideInOutage applies the failure rule of an item that has failed with err.

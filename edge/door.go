@@ -59,6 +59,3 @@ func (d *door) Reserve(caller api.Caller, bytes int) error {
 func (d *door) Release(caller api.Caller, bytes int) {
 	d.inFlight.Release(wire.CallerID(caller), bytes)
 }
-
-// InTurn doesn't make callers take turns, because they all have the same token.
-func (d *door) InTurn(_ context.Context, _ api.Caller, _ int, work func() error) error { return work() }

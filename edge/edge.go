@@ -25,6 +25,7 @@ import (
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/util/background"
 	"github.com/rlstore/rlstore/internal/util/backoff"
+	"github.com/rlstore/rlstore/internal/util/port"
 	"github.com/rlstore/rlstore/limiter/guard"
 	"github.com/rlstore/rlstore/limiter/quota"
 	"github.com/rlstore/rlstore/observe/activity"
@@ -108,10 +109,10 @@ func (e *edge) ready() []api.ReadinessCheck {
 	return []api.ReadinessCheck{{Name: "cluster", OK: true}}
 }
 
-func (e *edge) listen(flag, addr string) (net.Listener, error) {
-	l, err := net.Listen("tcp", addr)
+func (e *edge) listen(name, addr string) (net.Listener, error) {
+	l, err := port.Listen(name, addr, net.KeepAliveConfig{})
 	if err != nil {
-		return nil, fmt.Errorf("cannot listen on %s: %w", flag, err)
+		return nil, err
 	}
 	if l = e.limitConns(l); e.tls != nil {
 		l = certs.Listen(l, e.tls, false)
@@ -124,10 +125,11 @@ func (e *edge) serve(ctx context.Context) error {
 	d := &door{
 		home: e.home.Door(), policies: newPolicies(e.home, e.tasks), inFlight: quota.NewBudget(quota.TotalBytes),
 		recorder: activity.NewRecorder(activity.Config{
-			Registerer: e.registry, LimitSet: func(string) (*policy.Set, bool) { return nil, false },
+			Registerer: e.registry, OnlyMetrics: true,
+			LimitSet: func(string) (*policy.Set, bool) { return nil, false },
 		}),
 	}
-	listener, err := e.listen("--http-addr", e.HTTPAddr)
+	listener, err := e.listen("http", e.HTTPAddr)
 	if err != nil {
 		return err
 	}
@@ -136,7 +138,7 @@ func (e *edge) serve(ctx context.Context) error {
 	attrs := []any{"http", listener.Addr().String()}
 	if e.RedisAddr != "" {
 		redis := &respapi.Server{Guard: g, Store: adapter.DoFunc(d.decide), Logger: e.Logger, Refusals: respapi.NewRefusals()}
-		if redis.Listener, err = e.listen("--redis-addr", e.RedisAddr); err != nil {
+		if redis.Listener, err = e.listen("redis", e.RedisAddr); err != nil {
 			return err
 		}
 		e.registry.MustRegister(redis.Refusals)

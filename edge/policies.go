@@ -21,7 +21,7 @@ const (
 	maxPolicies = 20_000 // twice a full catalog, which leaves room for typos
 
 	// Decisions show when a policy has changed. But a check that finds no key makes no decision.
-	refreshAfter = 30 * time.Second
+	refreshAfter = 3 * time.Second
 	// retryAfter is the least time between two requests for one policy.
 	retryAfter = time.Second
 )

@@ -116,12 +116,14 @@ func readDocument(r *request) ([]byte, error) {
 	return readBody(r)
 }
 
+var operationMedia = []string{api.MediaJSON, api.MediaBatch}
+
 // readOperations reads a request's body. A JSON body is decoded into v; a binary one is returned as a batch.
 func readOperations(r *request, v any, optional bool) (binary *wire.Batch, err error) {
 	if optional && r.ContentLength == 0 {
 		return nil, nil
 	}
-	allowed := []string{api.MediaJSON, api.MediaBatch}
+	allowed := operationMedia
 	if r.handler.edge != nil { // it couldn't recognize the retries of a session
 		allowed = allowed[:1]
 	}
@@ -133,7 +135,10 @@ func readOperations(r *request, v any, optional bool) (binary *wire.Batch, err e
 	if err != nil {
 		return nil, err
 	}
-	err = r.handler.door().InTurn(r.Context(), r.Caller(), len(body), func() error {
+	if r.handler.edge != nil { // its callers don't take turns, because they all have the same token
+		return nil, decodeJSON(body, v)
+	}
+	err = r.handler.Limiter.InTurn(r.Context(), r.Caller(), len(body), func() error {
 		if media == api.MediaJSON {
 			return decodeJSON(body, v)
 		}

@@ -14,7 +14,6 @@ type Door interface {
 	Do(ctx context.Context, who adapter.Identity, b *wire.Batch, opts limiter.Options) ([]byte, error)
 	Reserve(caller api.Caller, bytes int) error
 	Release(caller api.Caller, bytes int)
-	InTurn(ctx context.Context, caller api.Caller, bytes int, work func() error) error
 }
 
 // edgeRoutes names the routes that need nothing but a [Door] and [EdgeConfig.PolicyHTTP].

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"net/http"
 	"strconv"
 	"time"
 
@@ -46,13 +47,16 @@ func newMetrics(r prometheus.Registerer) *metrics {
 	}
 }
 
-// addRoute creates a route's metrics in advance, so that Prometheus sees their first increase.
-func (m *metrics) addRoute(name string) {
-	m.requests.WithLabelValues(name, "200")
-	m.seconds.WithLabelValues(name)
-}
-
-func (m *metrics) observe(route string, status int, took time.Duration) {
-	m.requests.WithLabelValues(route, strconv.Itoa(status)).Inc()
-	m.seconds.WithLabelValues(route).Observe(took.Seconds())
+// addRoute creates a route's metrics in advance, so that Prometheus sees their first increase. It returns the function
+// that records a request.
+func (m *metrics) addRoute(name string) (observe func(status int, took time.Duration)) {
+	succeeded, seconds := m.requests.WithLabelValues(name, "200"), m.seconds.WithLabelValues(name)
+	return func(status int, took time.Duration) {
+		if status == http.StatusOK {
+			succeeded.Inc()
+		} else {
+			m.requests.WithLabelValues(name, strconv.Itoa(status)).Inc()
+		}
+		seconds.Observe(took.Seconds())
+	}
 }

@@ -23,7 +23,7 @@ import (
 
 // wrap adds what all routes share: tracing, authorization, metrics, logging, auditing and error responses.
 func (h *Handler) wrap(route *Route, f routeFunc) http.Handler {
-	h.httpMetrics.addRoute(route.Name)
+	observe := h.httpMetrics.addRoute(route.Name)
 	return http.HandlerFunc(func(rw http.ResponseWriter, raw *http.Request) {
 		w := &statusRecorder{ResponseWriter: rw}
 		start := time.Now()
@@ -37,7 +37,7 @@ func (h *Handler) wrap(route *Route, f routeFunc) http.Handler {
 				endSpans(spans, route, w.status, err)
 			}
 			took := time.Since(start)
-			h.httpMetrics.observe(route.Name, w.status, took)
+			observe(w.status, took)
 			if h.Logger.Enabled(r.Context(), slog.LevelDebug) {
 				r.logger().Debug("request", "route", route.Name, "method", r.Method, "status", w.status, "took", took,
 					"remote", r.RemoteAddr)
@@ -101,9 +101,11 @@ func bounded(f routeFunc) routeFunc {
 		if err != nil {
 			return err
 		}
-		var cancel context.CancelFunc
-		r.ctx, cancel = context.WithTimeout(r.ctx, timeout)
-		defer cancel()
+		if h.edge == nil || r.Header[api.HeaderTimeout] != nil { // an edge's client sets a timer only if it must wait
+			var cancel context.CancelFunc
+			r.ctx, cancel = context.WithTimeout(r.ctx, timeout)
+			defer cancel()
+		}
 		r.noForward = forward == "never"
 		return f(h, w, r)
 	}

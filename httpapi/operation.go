@@ -67,6 +67,8 @@ func (b *keyBody) fill(op *operation) error {
 		return api.NewProblem(api.InvalidRequest, "anonymous only works with a policy, not with limits; remove it")
 	case b.Key == nil:
 		return api.NewProblem(api.InvalidRequest, "key is required")
+	case b.Policy != nil && *b.Policy == "": // an edge's client would take that for inline limits
+		return api.NewProblem(api.UnknownPolicy, `there is no policy ""`)
 	}
 	if err := wire.CheckNotExternal(valueOr(b.Policy, "")); err != nil {
 		return err

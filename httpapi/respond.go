@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -55,18 +56,30 @@ func respondOK(w http.ResponseWriter, v any) error {
 
 // respond writes v as JSON.
 func respond(w http.ResponseWriter, status int, media string, v any) {
-	respondBytes(w, status, media, encode(v))
+	b := buffers.Get().(*bytes.Buffer)
+	b.Reset()
+	encodeTo(b, v)
+	respondBytes(w, status, media, b.Bytes())
+	if b.Cap() <= 4<<10 { // don't keep the memory of a rare, large response
+		buffers.Put(b)
+	}
 }
+
+var buffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
 
 // encode returns v as JSON with a newline. It panics if v can't be encoded.
 func encode(v any) []byte {
 	var b bytes.Buffer
-	enc := json.NewEncoder(&b)
+	encodeTo(&b, v)
+	return b.Bytes()
+}
+
+func encodeTo(b *bytes.Buffer, v any) {
+	enc := json.NewEncoder(b)
 	enc.SetEscapeHTML(false)
 	if err := enc.Encode(v); err != nil {
 		panic(fmt.Sprintf("encoding %T: %v", v, err))
 	}
-	return b.Bytes()
 }
 
 // respondBytes sends a whole response. It must call Write exactly once, because on a stream, each call is a frame.
@@ -79,5 +92,6 @@ func respondBytes(w http.ResponseWriter, status int, media string, body []byte) 
 
 // setMedia sets the content type of a response, and forbids caching it.
 func setMedia(w http.ResponseWriter, media string) {
-	w.Header()["Content-Type"], w.Header()["Cache-Control"] = []string{media}, []string{"no-store"}
+	header, values := w.Header(), []string{media, "no-store"} // one allocation for both
+	header["Content-Type"], header["Cache-Control"] = values[:1:1], values[1:]
 }

@@ -2,12 +2,9 @@ package server
 
 import (
 	"cmp"
-	"context"
-	"errors"
-	"fmt"
 	"net"
-	"syscall"
 
+	"github.com/rlstore/rlstore/internal/util/port"
 	"github.com/rlstore/rlstore/raftnode/mesh"
 )
 
@@ -15,23 +12,23 @@ import (
 func (b *builder) openPorts() (err error) {
 	cfg := &b.cfg
 	if b.httpListener == nil {
-		if b.httpListener, err = listen("http", cfg.HTTPAddr, net.KeepAliveConfig{}); err != nil {
+		if b.httpListener, err = port.Listen("http", cfg.HTTPAddr, net.KeepAliveConfig{}); err != nil {
 			return err
 		}
 	}
 	if b.raftListener == nil {
-		if b.raftListener, err = listen("raft", cfg.RaftAddr, mesh.KeepAlive); err != nil {
+		if b.raftListener, err = port.Listen("raft", cfg.RaftAddr, mesh.KeepAlive); err != nil {
 			return err
 		}
 	}
 	if cfg.RedisAddr != "" {
-		if b.redisListener, err = listen("redis", cfg.RedisAddr, net.KeepAliveConfig{}); err != nil {
+		if b.redisListener, err = port.Listen("redis", cfg.RedisAddr, net.KeepAliveConfig{}); err != nil {
 			return err
 		}
 		cfg.RedisAddr = b.redisListener.Addr().String()
 	}
 	if cfg.PprofAddr != "" {
-		if b.pprofListener, err = listen("pprof", cfg.PprofAddr, net.KeepAliveConfig{}); err != nil {
+		if b.pprofListener, err = port.Listen("pprof", cfg.PprofAddr, net.KeepAliveConfig{}); err != nil {
 			return err
 		}
 	}
@@ -41,24 +38,4 @@ func (b *builder) openPorts() (err error) {
 }
 
 // AddressInUseError means that another process listens on one of a node's addresses.
-type AddressInUseError struct {
-	Name string // "http", "raft", "redis" or "pprof"
-	Addr string
-}
-
-func (e *AddressInUseError) Error() string {
-	return fmt.Sprintf("the %s address %s is in use by another process; stop it or set --%[1]s-addr", e.Name, e.Addr)
-}
-
-// listen opens a TCP listener. name is the prefix of its flag, such as "http" for --http-addr.
-func listen(name, addr string, keepAlive net.KeepAliveConfig) (net.Listener, error) {
-	lc := net.ListenConfig{KeepAliveConfig: keepAlive}
-	l, err := lc.Listen(context.Background(), "tcp", addr)
-	switch {
-	case errors.Is(err, syscall.EADDRINUSE):
-		return nil, &AddressInUseError{name, addr}
-	case err != nil:
-		return nil, fmt.Errorf("cannot listen on the %s address: %w", name, err)
-	}
-	return l, nil
-}
+type AddressInUseError = port.InUseError

@@ -20,6 +20,9 @@ type Config struct {
 	Registerer prometheus.Registerer                 // for metrics; can be nil
 	Elapsed    func() time.Duration                  // time since a fixed moment; default: since NewRecorder
 	Denials    *denials.Log                          // if nil, none are recorded
+
+	// OnlyMetrics leaves out the traffic and the busiest callers, for a process that has no way to show them.
+	OnlyMetrics bool
 }
 
 // Recorder updates a node's metrics and activity from batches and their replies. It doesn't retain the batches or
@@ -31,6 +34,8 @@ type Recorder struct {
 	elapsed func() time.Duration
 	top     *top
 	denials *denials.Log
+
+	onlyMetrics bool
 
 	// Keys are never labels, because callers could then create any number of series.
 	decisions *prometheus.CounterVec
@@ -46,7 +51,7 @@ func NewRecorder(c Config) *Recorder {
 	}
 	auto := promauto.With(c.Registerer)
 	r := &Recorder{
-		policy: c.LimitSet, elapsed: c.Elapsed, top: newTop(), denials: c.Denials,
+		policy: c.LimitSet, elapsed: c.Elapsed, top: newTop(), denials: c.Denials, onlyMetrics: c.OnlyMetrics,
 		decisions: auto.NewCounterVec(prometheus.CounterOpts{
 			Name: "rlstore_decisions_total",
 			Help: "Takes, reservations and permits requested by this node's callers, " +
@@ -120,7 +125,12 @@ func (r *Recorder) Answered(caller api.Caller, b *wire.Batch, encoded []byte) {
 		}
 		total[taken] += sum.Takes
 		total[denied] += sum.Denied
-		r.Traffic.add(now, name, sum)
+		if !r.onlyMetrics {
+			r.Traffic.add(now, name, sum)
+		}
+	}
+	if r.onlyMetrics {
+		return
 	}
 	r.top.addCaller(r.elapsed(), caller, total)
 	switch {

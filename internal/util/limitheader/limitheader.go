@@ -33,19 +33,30 @@ type Limit struct {
 
 // Add adds a limit.
 func (f *Fields) Add(l Limit) {
-	if f.policies != "" {
-		f.policies, f.states = f.policies+", ", f.states+", "
-	}
-	name := `"` + l.Name + `"` // names need no escaping
-	f.policies += name + ";q=" + integer(l.quota())
+	var onStack [2][128]byte
+	policies, states := appendName(onStack[0][:0], f.policies, l.Name), appendName(onStack[1][:0], f.states, l.Name)
+	policies = appendParameter(policies, 'q', l.quota())
 	if l.Window > 0 {
-		f.policies += ";w=" + integer(Seconds(l.Window))
+		policies = appendParameter(policies, 'w', Seconds(l.Window))
 	} else {
-		f.policies += `;qu="concurrent-requests"`
+		policies = append(policies, `;qu="concurrent-requests"`...)
 	}
 	// Draft 12 renames r and t to a and w. Readers ignore parameters that they don't know, so both pairs can be sent.
-	remaining, wait := integer(l.Remaining), integer(l.WaitSeconds)
-	f.states += name + ";r=" + remaining + ";t=" + wait + ";a=" + remaining + ";w=" + wait
+	states = appendParameter(appendParameter(states, 'r', l.Remaining), 't', l.WaitSeconds)
+	states = appendParameter(appendParameter(states, 'a', l.Remaining), 'w', l.WaitSeconds)
+	f.policies, f.states = string(policies), string(states)
+}
+
+// appendName appends a list, and begins its next item. Names need no escaping.
+func appendName(dst []byte, list, name string) []byte {
+	if list != "" {
+		dst = append(append(dst, list...), ", "...)
+	}
+	return append(append(append(dst, '"'), name...), '"')
+}
+
+func appendParameter(dst []byte, key byte, n int64) []byte {
+	return strconv.AppendInt(append(dst, ';', key, '='), min(n, MaxInteger), 10)
 }
 
 // quota returns the tokens that the limit grants in its window. The header rounds the window up to whole seconds, so
@@ -85,5 +96,3 @@ func Seconds(d time.Duration) int64 {
 	}
 	return int64((d-1)/time.Second) + 1
 }
-
-func integer(n int64) string { return strconv.FormatInt(min(n, MaxInteger), 10) }

@@ -2,10 +2,13 @@ package servecmd
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"runtime/debug"
+	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
@@ -25,7 +28,9 @@ func NewEdge(a *cli.App) *cobra.Command {
 		Long: `Run a process without state in front of the cluster at --endpoints, as a sidecar or in another
 region. It serves takes, peeks, refunds, reservations, permits and checks like a node, with the
 rights of its own token. It answers busy keys of leased policies without asking the cluster; see
-docs/regions.md. On SIGTERM or SIGINT, it finishes its requests and returns its leases.`,
+docs/regions.md. On SIGTERM or SIGINT, it finishes its requests and returns its leases.
+
+Each flag can also be an environment variable, such as RLSTORE_HTTP_ADDR for --http-addr.`,
 		Example: `  # A sidecar
   rlstore edge --endpoints 127.0.0.1:8101 --http-addr 127.0.0.1:8201`,
 		SuggestFor:  []string{"proxy", "sidecar"},
@@ -33,6 +38,9 @@ docs/regions.md. On SIGTERM or SIGINT, it finishes its requests and returns its 
 		Args:        cli.ArgsBetween(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			timerslack.RestartWithMoreSlack() // first, because it may restart the program
+			if err := setFromEnvironment(a, cmd.LocalFlags()); err != nil {
+				return cli.InvalidUsage(err)
+			}
 			if cfg.CallerToken, err = access.ReadTokenFile("--caller-token-file", callerTokenFile); err != nil {
 				return cli.InvalidUsage(err)
 			}
@@ -62,6 +70,17 @@ docs/regions.md. On SIGTERM or SIGINT, it finishes its requests and returns its 
 	f.BoolVar(&cfg.Insecure, "insecure", false, "allow other machines to connect without TLS or a token")
 	f.BoolVar(&onlyEndpoints, "only-endpoints", false, "connect only to --endpoints, for a cluster behind a gateway")
 	return cmd
+}
+
+// setFromEnvironment sets the flags that are not on the command line from their RLSTORE_* variables.
+func setFromEnvironment(a *cli.App, flags *pflag.FlagSet) (err error) {
+	flags.VisitAll(func(f *pflag.Flag) {
+		name := "RLSTORE_" + strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))
+		if value := a.Getenv(name); value != "" && !f.Changed && f.Value.Set(value) != nil {
+			err = fmt.Errorf("%s: %q is not a valid %s", name, value, f.Value.Type())
+		}
+	})
+	return err
 }
 
 // withHome runs a service that keeps its counts in the cluster at --endpoints. Afterwards, it returns the leases.
