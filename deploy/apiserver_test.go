@@ -80,7 +80,12 @@ users: [{name: u, user: {token: %q}}], contexts: [{name: c, context: {cluster: c
 
 func TestAnUpgradeThatCouldStopTheClusterIsRefused(t *testing.T) {
 	startKubernetes(t)
-	run(t, "helm", "install", "rlstore", "helm/rlstore", "--set=tls.secret=ours,redis=true")
+	run(t, "helm", "install", "rlstore", "helm/rlstore", "--set=tls.secret=ours,redis=true,edge.enabled=true")
+	out, err := exec.Command("helm", "upgrade", "rlstore", "helm/rlstore", "--reuse-values",
+		"--set=edge.endpoints={https://home.example}").CombinedOutput()
+	if err == nil || !strings.Contains(string(out), "would remove the nodes") {
+		t.Errorf("with edge.endpoints: %v\n%s", err, out)
+	}
 	for i := range 3 {
 		run(t, "kubectl", "run", fmt.Sprint("rlstore-", i), "--image=rlstore")
 	}

@@ -2,6 +2,7 @@ package deploy
 
 import (
 	"crypto/x509"
+	"maps"
 	"os/exec"
 	"slices"
 	"strings"
@@ -84,5 +85,45 @@ func TestTheChartAsksForCertificates(t *testing.T) {
 	out, err := exec.Command("helm", "template", "helm/rlstore").CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "tls.certManager") {
 		t.Errorf("without certificates, helm printed %s (%v)", out, err)
+	}
+}
+
+func TestEdgesRunNextToTheNodesOrAlone(t *testing.T) {
+	const remote = "edge.endpoints={https://a.example:8101,https://b.example:8101}"
+	for _, c := range []struct {
+		values, endpoints, caSecret string
+		hasNodes                    bool
+	}{
+		{"tls.secret=nodes,edge.redis=true", "https://rlstore.limits.svc:8101", "nodes", true},
+		{"insecure=true", "http://rlstore.limits.svc:8101", "", true},
+		{remote + ",edge.caSecret=home", "https://a.example:8101,https://b.example:8101", "home", false},
+		{remote + ",tls.certManager=true,serviceMonitor.enabled=true", "https://a.example:8101", "", false},
+	} {
+		objects := render(t, "edge.enabled=true,"+c.values)
+		if hasNodes := objects["StatefulSet"] != nil; hasNodes != c.hasNodes || !hasNodes && len(objects) != 4 {
+			t.Errorf("with %s, the objects are %v", c.values, slices.Collect(maps.Keys(objects)))
+		}
+		pod := objects["Deployment"][0].(*apps.Deployment).Spec.Template
+		args := pod.Spec.Containers[0].Args
+		if !strings.HasPrefix(args[1], "--endpoints="+c.endpoints) {
+			t.Errorf("with %s, the arguments are %s", c.values, args)
+		}
+		run(t, rlstore, append(args, "--help")...) // it knows the flags
+		caSecret := ""
+		for _, v := range pod.Spec.Volumes {
+			if len(v.Secret.Items) == 1 && v.Secret.Items[0].Key == "ca.crt" {
+				caSecret = v.Secret.SecretName
+			} else if v.Secret.SecretName == "nodes" {
+				t.Error("an edge can read the nodes' key")
+			}
+		}
+		if caSecret != c.caSecret {
+			t.Errorf("with %s, the CA is from the secret %q", c.values, caSecret)
+		}
+		for _, object := range objects["Service"] {
+			if s := object.(*core.Service); maps.Equal(s.Spec.Selector, pod.Labels) != (s.Name == "rlstore-edge") {
+				t.Errorf("the service %s selects %v", s.Name, s.Spec.Selector)
+			}
+		}
 	}
 }

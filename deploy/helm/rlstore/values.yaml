@@ -58,3 +58,22 @@ serviceMonitor:
   enabled: false
   labels: {}
   tokenSecret: rlstore-metrics # a secret with the key "token": a token with the metrics role
+
+# Processes without state that answer busy keys from leases. They share image, insecure, nodeSelector, tolerations,
+# priorityClassName, podAnnotations and networkPolicy with the nodes.
+edge:
+  enabled: false
+  endpoints: []        # the URLs of a cluster elsewhere. If you set them, this release has no nodes
+  onlyEndpoints: false # connect to no other address, for a cluster behind a gateway
+  replicas: 2
+  redis: false # also serve Redis clients, on port 6379
+  env: []
+  resources:
+    requests: {cpu: 500m, memory: 256Mi}
+    limits: {memory: 1Gi}
+
+  # The names of secrets.
+  tokenSecret: rlstore-edge                # "token": an access token with the role take
+  callerTokenSecret: rlstore-edge-callers  # "token": what callers must send; at least 20 random characters
+  tlsSecret: rlstore-edge-tls              # tls.crt and tls.key for the edges' Service; never those of a node
+  caSecret: "" # ca.crt of the cluster. Default: the CA of this release's nodes, or with endpoints, the system's CAs

@@ -23,3 +23,17 @@ namespace: {{ .Release.Namespace }}
 {{- else }}{{ required "the nodes need certificates; set tls.certManager=true or tls.secret" .Values.tls.secret }}
 {{- end }}
 {{- end }}
+
+{{/* The parentheses allow for --reuse-values from a release that had no edge. */}}
+{{- define "rlstore.hasNodes" }}{{ if not (and (.Values.edge).enabled (.Values.edge).endpoints) }}true{{ end }}{{ end }}
+
+{{/* The nodes' selectors must not match these. */}}
+{{- define "rlstore.edgeLabels" -}}
+{app.kubernetes.io/name: rlstore-edge, app.kubernetes.io/instance: {{ quote .Release.Name }}}
+{{- end }}
+
+{{- define "rlstore.edgeMetadata" -}}
+name: {{ include "rlstore.name" . }}-edge
+  namespace: {{ .Release.Namespace }}
+  labels: {{ include "rlstore.edgeLabels" . }}
+{{- end }}

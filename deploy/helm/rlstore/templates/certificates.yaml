@@ -1,4 +1,4 @@
-{{- if .Values.tls.certManager }}
+{{- if and .Values.tls.certManager (include "rlstore.hasNodes" .) }}
 {{- $name := include "rlstore.name" . }}
 apiVersion: cert-manager.io/v1
 kind: Certificate

@@ -1,3 +1,4 @@
+{{- if include "rlstore.hasNodes" . }}
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -7,3 +8,4 @@ spec:
   maxUnavailable: 1
   selector:
     matchLabels: {{ include "rlstore.labels" . }}
+{{- end }}

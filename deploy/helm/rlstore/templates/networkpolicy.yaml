@@ -1,4 +1,4 @@
-{{- if .Values.networkPolicy.enabled }}
+{{- if and .Values.networkPolicy.enabled (include "rlstore.hasNodes" .) }}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -13,6 +13,12 @@ spec:
       from:
         - podSelector:
             matchLabels: {{ include "rlstore.labels" . }}
+    {{- if (.Values.edge).enabled }}
+    - ports: [{port: 8101}]
+      from:
+        - podSelector:
+            matchLabels: {{ include "rlstore.edgeLabels" . }}
+    {{- end }}
     - ports: [{port: 8101}{{ if .Values.redis }}, {port: 6379}{{ end }}]
       from: {{ toJson .Values.networkPolicy.clients }}
 {{- end }}

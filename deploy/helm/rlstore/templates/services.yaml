@@ -1,3 +1,4 @@
+{{- if include "rlstore.hasNodes" . }}
 apiVersion: v1
 kind: Service
 metadata:
@@ -24,3 +25,4 @@ spec:
   ports:
     - {name: node-api, port: 8101}
     - {name: raft, port: 9101}
+{{- end }}

@@ -1,3 +1,4 @@
+{{- if include "rlstore.hasNodes" . }}
 {{- $name := include "rlstore.name" . }}
 {{- $domain := include "rlstore.domain" . }}
 {{- if eq (int .Values.replicas) 2 }}{{ fail "two replicas can't survive the loss of one; use three" }}{{ end }}
@@ -126,3 +127,4 @@ spec:
         storageClassName: {{ . }}
         {{- end }}
         resources: {requests: {storage: {{ .Values.storage.size }}}}
+{{- end }}

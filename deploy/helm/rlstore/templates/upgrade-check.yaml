@@ -7,6 +7,9 @@ The last pod may be down, because it is replaced first. And if no pod is ready, 
 */ -}}
 {{- $name := include "rlstore.name" . }}
 {{- $current := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- if and $current (not (include "rlstore.hasNodes" .)) }}
+  {{- fail "nothing was changed, because edge.endpoints would remove the nodes of this release. Install the edges as another release" }}
+{{- end }}
 {{- if and $current (ne (int .Values.forceRevision) .Release.Revision) }}
   {{- $kept := int (min $current.spec.replicas .Values.replicas) }}
   {{- $down := list }}
