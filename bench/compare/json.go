@@ -52,20 +52,42 @@ func (r *run) bare(ctx context.Context) error {
 	if err := r.start(self, "-serve-bare", addr); err != nil {
 		return err
 	}
-	listens := func() bool {
-		conn, err := net.Dial("tcp", addr)
-		return err == nil && conn.Close() == nil
-	}
-	if err := eventually(ctx, "the bare handler", listens); err != nil {
+	if err := eventually(ctx, "the bare handler", func() bool { return listens(addr) }); err != nil {
 		return err
 	}
 	return r.wrk(ctx, "bare", "http://"+addr+"/v1/take", jsonTake)
+}
+
+// edge measures an edge in front of three nodes.
+func (r *run) edge(ctx context.Context) error {
+	urls, err := r.cluster(ctx)
+	if err != nil {
+		return err
+	}
+	if err := r.putPolicy(ctx, urls, "busy", "leased", burst/2); err != nil {
+		return err
+	}
+	addr := process.FreeAddr()
+	if err := r.start(r.rlstore, "edge", "--endpoints", strings.Join(urls, ","), "--http-addr", addr); err != nil {
+		return err
+	}
+	if err := eventually(ctx, "the edge", func() bool { return listens(addr) }); err != nil {
+		return err
+	}
+	return r.wrk(ctx, "edge json", "http://"+addr+"/v1/take", busyTake)
+}
+
+func listens(addr string) bool {
+	conn, err := net.Dial("tcp", addr)
+	return err == nil && conn.Close() == nil
 }
 
 // Lua expressions for the request of key number i.
 const (
 	jsonTake = `wrk.format("POST", nil, {["Content-Type"] = "application/json"},
       string.format('{"policy":"` + mainPolicy + `","key":"bench:key:%010d"}', i - 1))`
+	busyTake = `wrk.format("POST", nil, {["Content-Type"] = "application/json"},
+      string.format('{"policy":"busy","key":"bench:key:%010d"}', i % 100))`
 	proxyCheck = `wrk.format("GET", nil,
       {["X-Forwarded-For"] = string.format("10.%d.%d.%d", i / 65536, i / 256 % 256, i % 256)})`
 )

@@ -121,8 +121,10 @@ func (r *run) all(dir string, rounds int) (err error) {
 	}
 	r.figures = figures{}
 	engine := filepath.Join(r.lab.dir, "engine.test")
-	if _, err := output(ctx, "go", "test", "-c", "-o", engine, "./bench"); err != nil {
-		return err
+	if only.MatchString("the bare engine") {
+		if _, err := output(ctx, "go", "test", "-c", "-o", engine, "./bench"); err != nil {
+			return err
+		}
 	}
 	steal := startSteal()
 	for i := range rounds {
@@ -140,6 +142,7 @@ func (r *run) all(dir string, rounds int) (err error) {
 			{"rlstore", r.ours},
 			{"rlstore with --fsync-interval", r.deferred},
 			{"rlstore's modes", r.modes},
+			{"an edge", r.edge},
 			{"rlstore with certificates and tokens", r.secure},
 			{"envoy's service", r.envoy},
 			{"redis_rate", r.redisRate},

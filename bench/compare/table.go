@@ -39,6 +39,8 @@ var comparisons = []struct{ what, ours, other, theirs string }{
 	{"takes/s, one hot key, batches of 1,000", "rlstore hot", "Redis, pipelines of 1,000", "redis pipelined"},
 	{"takes/s over HTTP and JSON, 64 connections", "rlstore json",
 		"an HTTP handler that only parses the request", "bare"},
+	{"takes/s through an edge, over HTTP and JSON, 100 busy leased keys", "edge json",
+		"an HTTP handler that only parses the request", "bare"},
 	{"checks/s from a proxy, 64 connections", "rlstore check", "takes over HTTP and JSON", "rlstore json"},
 	{"one caller, p50 in ms", "rlstore 1 p50", "one entry of hashicorp/raft", "engine p50"},
 	{"one caller, p50 in ms", "rlstore 1 p50", "two disk syncs in parallel", "2 syncs p50"},
