@@ -94,12 +94,12 @@ def delay_answers(monkeypatch):
     """Return a function that delays the nodes' answers on the routes that end in one of these words."""
 
     def delay(seconds, *words):
-        async def late_post(self, node, path, *rest, post=Nodes.post):
-            answer = await post(self, node, path, *rest)
+        async def late_send(self, node, method, path, *rest, send=Nodes.send):
+            answer = await send(self, node, method, path, *rest)
             await asyncio.sleep(seconds if path.endswith(words) else 0)
             return answer
 
-        monkeypatch.setattr(Nodes, "post", late_post)
+        monkeypatch.setattr(Nodes, "send", late_send)
 
     return delay
 
