@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -161,6 +162,9 @@ func (call *storeCall) firstError() error {
 func (call *storeCall) receive(item *batcher.Item, set *wire.LimitSet, r *wire.Result) {
 	if r.Status == wire.StatusError {
 		call.results[item.Index].Err = errorFromProblem(r.Problem())
+		if r.Code == api.UnknownPolicy { // so that its failure rule no longer applies
+			call.client.dir.Policies.Learn([]wire.LimitSet{{Policy: item.Policy}})
+		}
 		return
 	}
 	call.keepEncodable(item, set, r)
@@ -178,6 +182,7 @@ func (call *storeCall) receive(item *batcher.Item, set *wire.LimitSet, r *wire.R
 	if set == nil {
 		return
 	}
+	call.client.actions.learn(item, set)
 	d.Allowed = r.Allowed(set) && (r.Status != wire.StatusState || item.Kind == wire.Peek)
 	d.Wait, d.Shadowed = wire.FromMicros(r.WaitUS), r.Shadowed
 	if i := r.ShadowedBy(set); i >= 0 {

@@ -23,7 +23,8 @@ type Client struct {
 	dir       *directory.Directory
 	senders   *batcher.Senders
 	memory    *membucket.Table // leases, soft buckets and local buckets
-	closed    atomic.Bool      // Close has begun, so no more calls may start
+	actions   recentActions
+	closed    atomic.Bool // Close has begun, so no more calls may start
 
 	callPool sync.Pool // of *storeCall; without it, a take needs 1.4 to 1.9 times the processor time
 }
@@ -97,7 +98,9 @@ func (c *Client) Close() error {
 	// A key's last request may have to wait for the one before it, and then for a new connection.
 	travel := (1 + transport.ColdTrips) * c.dir.LongestRoundTrip()
 	ctx, cancel := context.WithTimeout(context.Background(), min(closeTimeout, c.timeout)+travel)
-	c.memory.Close(ctx)
+	if c.memory.Close(ctx); ctx.Err() != nil {
+		c.logger.Warn("rlstore: the cluster has not answered, so leases count as spent, and soft takes are not charged")
+	}
 	cancel()
 	c.tasks.Close()
 	c.memory.AwaitRequests(context.Background()) // they fail at once now

@@ -20,6 +20,16 @@ type door struct{ c *Client }
 
 func (d door) Connect(ctx context.Context) error { return toClientError(d.c.dir.Connect(ctx)) }
 
+func (d door) RefreshRules(ctx context.Context) {
+	names := d.c.dir.Policies.Lenient()
+	call := d.c.newCall(len(names))
+	defer d.c.freeCall(call)
+	for i, name := range names {
+		call.Items[i] = batcher.Item{Policy: name, Op: wire.Op{Kind: wire.Peek, Key: name}} // any key will do
+	}
+	_, _ = d.c.decideEach(ctx, call) // the client learns from each answer
+}
+
 func (d door) Do(ctx context.Context, b *wire.Batch) ([]byte, error) {
 	call := d.c.newCall(b.N)
 	defer d.c.freeCall(call)

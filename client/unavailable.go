@@ -61,11 +61,19 @@ func (c *Client) decideInOutage(ctx context.Context, start time.Time, item *batc
 		defer cancel()
 		c.dir.FetchPolicy(ctx, item.Policy, item.Key)
 	}
-	if set = c.dir.Policies.Get(item.Policy); set != nil {
+	open, action := membucket.Decision{Verdict: membucket.Allowed, Source: wire.FromOpen}, c.actions.get(item)
+	switch set = c.dir.Policies.Get(item.Policy); {
+	case set == nil:
+		if c.defaultRule == Open && !transport.IsPermanentAtNode(err) { // failing open would hide a wrong CA
+			mem = open
+		}
+	case action != nil && action.Enforcement == wire.EnforceFully: // like a node, never allow a denied key
+	case action != nil && action.Enforcement == wire.EnforceOff,
+		set.Enforcement == wire.EnforceOff && !set.IsFromAction(): // a node needs no shard for these
+		mem = open
+	default:
 		outage := c.senders.ForKey(item.Policy, item.Key).Breaker.Outage() // there are routes: set came from a node
 		mem = c.memory.AfterOutage(item.Policy, &item.Op, set, outage)
-	} else if c.defaultRule == Open && !transport.IsPermanentAtNode(err) { // failing open would hide a wrong CA
-		mem = membucket.Decision{Verdict: membucket.Allowed, Source: wire.FromOpen}
 	}
 	if !mem.Decided() {
 		return mem, nil, err

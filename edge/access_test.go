@@ -105,6 +105,9 @@ func TestCallersNeedTheirTokenAndTLS(t *testing.T) {
 		for _, request := range []string{take("p"), "GET /v1/check/p", "GET /metrics"} {
 			e.want(t, request, c.status)
 		}
+		if c.status != http.StatusOK {
+			e.want(t, take("p"), c.status, "--caller-token-file")
+		}
 		testutil.Contains(t, "RL.TAKE", e.command(t.Context(), "RL.TAKE p k"), c.reply)
 		e.want(t, "GET /livez", http.StatusOK)
 	}

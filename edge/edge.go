@@ -25,6 +25,7 @@ import (
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/util/background"
 	"github.com/rlstore/rlstore/internal/util/backoff"
+	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/internal/util/port"
 	"github.com/rlstore/rlstore/limiter/guard"
 	"github.com/rlstore/rlstore/limiter/quota"
@@ -34,6 +35,9 @@ import (
 
 // HomeTimeout is how long a take waits for home before its failure rule decides, as in a node.
 const HomeTimeout = 2 * time.Second
+
+// refreshRulesEvery bounds how long an edge may keep a failure rule that an edit has tightened.
+const refreshRulesEvery = 5 * time.Second
 
 // finishTimeout is how long open requests may take once the edge stops. It exceeds the time in which a failure rule
 // decides.
@@ -65,6 +69,7 @@ func Run(ctx context.Context, cfg Config, home *client.Client) error {
 	}
 	e.notConnected.Store(new("the cluster has not answered yet"))
 	e.tasks.Go(e.connect)
+	e.tasks.Go(func() { poll.Every(e.tasks.Context(), refreshRulesEvery, home.Door().RefreshRules) })
 	return e.serve(ctx)
 }
 

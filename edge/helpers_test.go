@@ -32,6 +32,7 @@ type site struct {
 	url, redisAddr string
 	token          string
 	tls            *tls.Config
+	home           *client.Client // of an edge
 }
 
 // home is a node that requires access tokens.
@@ -76,7 +77,7 @@ func startEdge(t testing.TB, homeURL string, cfg edge.Config, opts ...client.Opt
 		}
 		return conn.Close()
 	})
-	return site{url: "http://" + cfg.HTTPAddr, redisAddr: cfg.RedisAddr}
+	return site{url: "http://" + cfg.HTTPAddr, redisAddr: cfg.RedisAddr, home: c}
 }
 
 type response struct {

@@ -91,3 +91,38 @@ func TestAnEdgeKeepsTheThreeOutcomesApartWithoutHome(t *testing.T) {
 	l.down.Store(false)
 	e.await(t, take("open"), `"source":"store"`)
 }
+
+func TestACutOffEdgeFollowsActionsAndTheNewestRules(t *testing.T) {
+	t.Parallel()
+	h := startHome(t)
+	for name, rest := range map[string]string{
+		"open": "on_unavailable: open", "edited": "on_unavailable: open", "deleted": "on_unavailable: open",
+		"off": "enforcement: off", "closed": "",
+	} {
+		h.mustPut(t, name, five+rest)
+	}
+	h.want(t, `PUT /v1/policies/open/overrides {"key":"k","action":"deny"}`, http.StatusCreated)
+	h.want(t, `PUT /v1/policies/closed/overrides {"key":"k","action":"allow"}`, http.StatusCreated)
+	var l link
+	e := startEdge(t, h.url, edge.Config{}, l.connectTo(strings.TrimPrefix(h.url, "http://")),
+		client.WithTimeout(time.Second))
+	for policy, source := range map[string]string{
+		"open": "override", "closed": "override", "off": "off", "edited": "store", "deleted": "store",
+	} {
+		e.await(t, take(policy), `"source":"`+source+`"`)
+	}
+	h.mustPut(t, "edited", five)
+	testutil.Must(t, h.admin.DeletePolicy(t.Context(), "deleted"))
+	e.home.Door().RefreshRules(t.Context()) // as the edge does every few seconds
+
+	l.down.Store(true)
+	other := func(policy string) string { return strings.Replace(take(policy), `"k"`, `"other"`, 1) }
+	for _, request := range []string{take("open"), other("closed"), take("edited"), take("deleted")} {
+		if r := e.send(t, request); r.status < http.StatusInternalServerError {
+			t.Errorf("%s: %d %s", request, r.status, r.body)
+		}
+	}
+	for _, request := range []string{other("open"), take("closed"), take("off")} {
+		e.want(t, request, http.StatusOK, `"allowed":true`)
+	}
+}

@@ -147,13 +147,17 @@ func addressOf(r *http.Request, proxies int) string {
 
 // respondCheckFailed reports a problem without its detail, which may name policies, tokens or nodes. Proxies pass the
 // response on to end users.
-func respondCheckFailed(w http.ResponseWriter, p *api.Problem) {
+func (h *Handler) respondCheckFailed(w http.ResponseWriter, p *api.Problem) {
 	status := p.Status
 	if status == http.StatusTooManyRequests { // on this route, that would be a denial
 		status = http.StatusServiceUnavailable
 	}
 	line := "The rate limit could not be checked (" + string(p.Code) + ")."
-	if p.Code == api.Unauthorized || p.Code == api.Forbidden {
+	switch {
+	case p.Code != api.Unauthorized && p.Code != api.Forbidden:
+	case h.edge != nil:
+		line += " The edge needs an access token for it, and the proxy any caller token in " + api.HeaderToken + "."
+	default:
 		line += " The proxy needs an access token for it in " + api.HeaderToken + "."
 	}
 	respondLine(w, status, line)

@@ -38,7 +38,7 @@ func (h *Handler) respondError(w *statusRecorder, r *request, err error) {
 		w.Header().Set("Retry-After", decimal(ceilDiv(uint64(p.RetryAfter), uint64(time.Second))))
 	}
 	if r.route.forProxies() {
-		respondCheckFailed(w, &p)
+		h.respondCheckFailed(w, &p)
 		return
 	}
 	if p.Code == api.Unauthorized {

@@ -12,6 +12,9 @@ import (
 type Remote interface {
 	// Connect returns once the cluster has answered.
 	Connect(ctx context.Context) error
+	// RefreshRules asks for the policies that could allow takes in an outage. Otherwise, the client notices an edit only
+	// with a policy's next take.
+	RefreshRules(ctx context.Context)
 	// Do returns the encoded reply to b, or a problem if nothing was applied. It ignores b's session and caller.
 	Do(ctx context.Context, b *wire.Batch) ([]byte, error)
 }

@@ -223,7 +223,7 @@ func (s *LimitSet) ModeName() string { return modeNames[s.Mode] }
 // or "store".
 func (s *LimitSet) StoreSourceName() string {
 	switch {
-	case s.isFromAction():
+	case s.IsFromAction():
 		return api.SourceOverride
 	case s.Source == FromOverflow:
 		return api.SourceOverflow
@@ -234,7 +234,7 @@ func (s *LimitSet) StoreSourceName() string {
 // SourceName returns the name of s.Source, "override" if an action has decided, or "off" if the policy is not enforced.
 func (s *LimitSet) SourceName() string {
 	switch {
-	case s.isFromAction():
+	case s.IsFromAction():
 		return api.SourceOverride
 	case s.Enforcement == EnforceOff:
 		return api.SourceOff
@@ -242,8 +242,8 @@ func (s *LimitSet) SourceName() string {
 	return s.Source.String()
 }
 
-// isFromAction reports whether a set in a reply comes from an override with an action.
-func (s *LimitSet) isFromAction() bool {
+// IsFromAction reports whether a set in a reply comes from an override with an action.
+func (s *LimitSet) IsFromAction() bool {
 	n := len(s.Limits)
 	return s.Enforcement == EnforceOff && s.Source == fromAllow || n > 0 && s.Limits[n-1].Name == api.DenyLimit
 }

@@ -142,7 +142,7 @@ func (r *Result) ShadowedBy(set *LimitSet) int {
 // ClearRetriesIfExempt corrects a peek at a key whose override allows all takes. The key never has to wait, even if it
 // emptied its bucket before it got the override.
 func (r *Result) ClearRetriesIfExempt(set *LimitSet) {
-	if set.Enforcement == EnforceOff && set.isFromAction() {
+	if set.Enforcement == EnforceOff && set.IsFromAction() {
 		for i := range r.Limits {
 			r.Limits[i].RetryAfterUS = 0
 		}

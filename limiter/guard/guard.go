@@ -87,6 +87,9 @@ func (g *Guard) checkToken(id *Identity, secret string) (denied error) {
 		return nil
 	}
 	id.permissions = id.Token
+	if _, oneToken := g.catalog.(noCatalog); oneToken && id.Token == nil {
+		return errNoCallerToken
+	}
 	if secret == "" {
 		return api.NewProblem(api.Unauthorized,
 			"this needs an access token with the %s role; "+
@@ -97,6 +100,9 @@ func (g *Guard) checkToken(id *Identity, secret string) (denied error) {
 
 // rootToken describes the token in --root-token-file. No other token can have this name.
 var rootToken = &api.Token{Name: "root token", Role: api.RoleAdmin}
+
+var errNoCallerToken = api.NewProblem(api.Unauthorized,
+	`this edge accepts only the token in its --caller-token-file; send that as "Authorization: Bearer …"`)
 
 var errInvalidToken = api.NewProblem(api.Unauthorized,
 	"the access token is not valid; it may have expired or been revoked, or belong to another cluster")

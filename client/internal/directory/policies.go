@@ -81,13 +81,27 @@ func (c *PolicyCache) isNew(set *wire.LimitSet) bool {
 		return true
 	case set.Revision != known.Revision:
 		return set.Revision > known.Revision // a follower that lags may send an older one
+	case set.IsFromAction() || known.IsFromAction(): // an action says nothing about the policy's other keys
+		return !set.IsFromAction()
 	case set.OnUnavailable == wire.FailClosed && set.Mode != wire.ModeSoft:
-		return false // the client never decides by these limits
+		return set.Enforcement != known.Enforcement // the client never decides by these limits
 	}
 	// The revision doesn't reflect the cluster's enforcement, and a reply doesn't say whether limits come from an
 	// override. So nodes send the policy's own limits last (see attachPolicyLimits in limiter), and the last set wins.
 	return set.Enforcement != known.Enforcement || set.Mode != known.Mode || set.OnUnavailable != known.OnUnavailable ||
 		!slices.Equal(set.Limits, known.Limits)
+}
+
+// Lenient returns the names of the policies whose takes may pass in an outage.
+func (c *PolicyCache) Lenient() (names []string) {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	for name, set := range c.byName {
+		if set.OnUnavailable != wire.FailClosed || set.Mode == wire.ModeSoft || set.Enforcement == wire.EnforceOff {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 // Get returns the newest known revision of a policy, or nil. For an anonymous name, it falls back to
