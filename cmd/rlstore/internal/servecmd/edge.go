@@ -30,7 +30,8 @@ region. It serves takes, peeks, refunds, reservations, permits and checks like a
 rights of its own token. It answers busy keys of leased policies without asking the cluster; see
 docs/regions.md. On SIGTERM or SIGINT, it finishes its requests and returns its leases.
 
-Each flag can also be an environment variable, such as RLSTORE_HTTP_ADDR for --http-addr.`,
+Each flag can also be an environment variable, such as RLSTORE_HTTP_ADDR for --http-addr.
+Here, --timeout is how long a take waits for the cluster, and its default is 2s.`,
 		Example: `  # A sidecar
   rlstore edge --endpoints 127.0.0.1:8101 --http-addr 127.0.0.1:8201`,
 		SuggestFor:  []string{"proxy", "sidecar"},
