@@ -17,8 +17,11 @@ func TestAFarSessionNeverGetsTooFarAheadOfAStuckBatch(t *testing.T) {
 			time.Sleep(10 * time.Millisecond)
 		}
 		synctest.Wait()
-		testutil.Equal(t, "batches", len(f.sent), maxUnacked)
-		testutil.Equal(t, "acknowledged", f.acked[maxUnacked-1], 0)
+		f.mu.Lock()
+		sent, acked := len(f.sent), f.acked[len(f.acked)-1]
+		f.mu.Unlock()
+		testutil.Equal(t, "batches", sent, maxUnacked)
+		testutil.Equal(t, "acknowledged", acked, 0)
 		for _, outcome := range outcomes {
 			testutil.Equal(t, "outcome", outcome(time.Minute), "allowed")
 		}

@@ -32,6 +32,7 @@ func TestMessagesBetweenNodesNeverChange(t *testing.T) {
 		"err": {"type": "t", "title": "t", "status": 409, "code": "conflict", "retryable": false,
 			"outcome": "not_applied"},
 		"override": {"key": "vip", ` + limits + `}, "policy_revision": 4,
+		"edit": {"revision": 4, "created": 1, "updated": 2, "unchanged": 3, "deleted": 4},
 		"token": {"name": "ci", "role": "admin", "namespaces": ["shop"], "created_at": "2026-01-01T00:00:00Z"}}`
 	testutil.KeepsJSON[catalogfsm.Result](t, result)
 	testutil.KeepsJSON[changeReply](t, `{"index": 7, "result": `+result+`}`)

@@ -19,7 +19,9 @@ var requests = map[string]func(*world) (source string, err error){
 	"take with `overdraw`":    takeWith(client.Overdraw()),
 	"take with `max_wait_ms`": takeWith(client.MaxWait(time.Second)),
 	"take with `request_id`":  takeWith(client.RequestID("r")),
-	"take with `costs`":       takeWith(client.Costs(map[string]int64{"a": 2})),
+	"take with a [`disposable:` id](http-api.md#exactly-once), as Node.js and Python send": takeWith(
+		client.RequestID(api.DisposableID + "r")),
+	"take with `costs`": takeWith(client.Costs(map[string]int64{"a": 2})),
 	"atomic batch": func(w *world) (string, error) {
 		results, err := w.c.TakeBatch(w.t.Context(), []client.Request{{Policy: "p", Key: "k"}}, client.Atomic())
 		testutil.Must(w.t, err)
