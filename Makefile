@@ -14,7 +14,8 @@ VERSION      = $(shell sed -n 's/^const release = "\(.*\)"/\1/p' server/version.
 # Tests run with the race detector, except for cluster-test, sdk and these packages. Their tests are slow, and most
 # have a single goroutine or spend their time in other processes.
 NO_RACE = ./fsm/... ./internal/wire ./cmd/rlstore ./internal/test/doctest ./internal/test/lint \
-          ./internal/policydoc ./internal/tokenmath ./raftnode/recovery ./snapshot
+          ./internal/policydoc ./internal/tokenmath ./raftnode/recovery ./snapshot ./internal/membucket \
+          ./bench/fleet ./cmd/rlstore/internal/accesslog ./internal/human ./internal/usagecsv
 CLUSTER = ./cluster-test/...
 SDK     = ./sdk
 # Some npm packages contain Go files.

@@ -10,6 +10,7 @@ import (
 	"github.com/rlstore/rlstore/internal/adapter"
 	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/internal/breaker"
 )
 
 // Door is for rlstore's own use, and may change at any time. It lets `rlstore edge` use the client in place of a
@@ -68,6 +69,21 @@ func (d door) Do(ctx context.Context, b *wire.Batch) ([]byte, error) {
 		}
 	}
 	return reply.Finish(dst), nil
+}
+
+// unenforced returns the set of a take that has failed in an outage, if a node would have passed it without a shard.
+// Only a door relies on that, because only it refreshes the policies that are off.
+func (c *Client) unenforced(item *batcher.Item, err error) *wire.LimitSet {
+	if item.Kind != wire.Take || !stillWantsDecision(err) || !breaker.IsOutage(err) {
+		return nil
+	}
+	if action := c.actions.get(item); action != nil && action.Enforcement == wire.EnforceOff {
+		return action
+	}
+	if set := c.dir.Policies.Get(item.Policy); set != nil && set.Enforcement == wire.EnforceOff && !set.IsFromAction() {
+		return set
+	}
+	return nil
 }
 
 // encodableResult is a result as a node would send it.

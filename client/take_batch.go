@@ -143,6 +143,13 @@ func (call *storeCall) setFromMemory(item *batcher.Item, mem *membucket.Decision
 
 // decideInOutage applies the failure rule of an item that has failed with err.
 func (call *storeCall) decideInOutage(ctx context.Context, start time.Time, item *batcher.Item, err error) {
+	if call.encodable != nil {
+		if policy := call.client.unenforced(item, err); policy != nil {
+			call.results[item.Index] = BatchResult{}
+			call.setFromMemory(item, &failOpen, policy)
+			return
+		}
+	}
 	mem, policy, err := call.client.decideInOutage(ctx, start, item, err)
 	if call.results[item.Index] = (BatchResult{Err: err}); err == nil {
 		call.setFromMemory(item, &mem, policy)

@@ -28,6 +28,8 @@ const (
 // It doesn't apply if the client can't verify the nodes' certificates.
 func WithUnavailable(r Rule) Option { return func(c *config) { c.defaultRule = r } }
 
+var failOpen = membucket.Decision{Verdict: membucket.Allowed, Source: wire.FromOpen}
+
 // stillWantsDecision reports whether a call ended without a decision while its caller still wants one.
 func stillWantsDecision(err error) bool {
 	return (errors.Is(err, ErrUnavailable) || errors.Is(err, ErrOutcomeUnknown)) &&
@@ -61,16 +63,13 @@ func (c *Client) decideInOutage(ctx context.Context, start time.Time, item *batc
 		defer cancel()
 		c.dir.FetchPolicy(ctx, item.Policy, item.Key)
 	}
-	open, action := membucket.Decision{Verdict: membucket.Allowed, Source: wire.FromOpen}, c.actions.get(item)
+	action := c.actions.get(item)
 	switch set = c.dir.Policies.Get(item.Policy); {
 	case set == nil:
 		if c.defaultRule == Open && !transport.IsPermanentAtNode(err) { // failing open would hide a wrong CA
-			mem = open
+			mem = failOpen
 		}
 	case action != nil && action.Enforcement == wire.EnforceFully: // like a node, never allow a denied key
-	case action != nil && action.Enforcement == wire.EnforceOff,
-		set.Enforcement == wire.EnforceOff && !set.IsFromAction(): // a node needs no shard for these
-		mem = open
 	default:
 		outage := c.senders.ForKey(item.Policy, item.Key).Breaker.Outage() // there are routes: set came from a node
 		mem = c.memory.AfterOutage(item.Policy, &item.Op, set, outage)
