@@ -1,5 +1,5 @@
 GO          ?= go
-STATICCHECK  = $(GO) run honnef.co/go/tools/cmd/staticcheck@v0.8.2
+STATICCHECK  = GOGC=400 $(GO) run honnef.co/go/tools/cmd/staticcheck@v0.8.2
 FUZZTIME    ?= 10s
 FAULTS_SEED   ?=
 FAULTS_LENGTH ?= 2m
@@ -28,6 +28,8 @@ race: export CGO_ENABLED = 1
 race: export GORACE = atexit_sleep_ms=0
 # make lint runs go vet, so the tests don't repeat it.
 TEST = $(GO) test -vet=off
+# How many packages are tested at once. It exceeds the processors, because many tests wait.
+PACKAGES = $$(($$(getconf _NPROCESSORS_ONLN) + 1))
 
 .DEFAULT_GOAL := help
 MAKEFLAGS += --no-print-directory
@@ -78,7 +80,7 @@ sdk/node/node_modules/.package-lock.json: sdk/node/package-lock.json
 .PHONY: test
 test: build ## run all checks and tests that a change must pass
 	@# The tests often wait, so lint runs alongside them and uses the idle processors.
-	@nice -n 19 $(MAKE) lint & $(MAKE) unit race cluster sdk deployment; tests=$$?; wait $$! && exit $$tests
+	@nice -n 19 $(MAKE) lint & $(MAKE) unit race cluster && $(MAKE) -j 2 -o build sdk deployment; tests=$$?; wait $$! && exit $$tests
 
 .PHONY: lint
 lint: ## check the formatting, and run go vet and staticcheck
@@ -88,13 +90,13 @@ lint: ## check the formatting, and run go vet and staticcheck
 
 .PHONY: unit
 unit: ## test the packages that need no race detector
-	$(TEST) $(NO_RACE)
+	$(TEST) -p $(PACKAGES) $(NO_RACE)
 
 .PHONY: race
 race: ## test the other packages with the race detector
 	@# bbolt is built without checkptr, which would end the process when a test damages its file.
 	@# raftnode starts first, because it is the slowest.
-	$(TEST) -race -gcflags='go.etcd.io/bbolt/...=-d=checkptr=0' \
+	$(TEST) -p $(PACKAGES) -race -gcflags='go.etcd.io/bbolt/...=-d=checkptr=0' \
 		$$($(GO) list ./raftnode ./... | grep -vxFf <($(GO) list $(NO_RACE) $(CLUSTER) $(SDK)))
 	@# Of the state machine's tests, only these write snapshots or peek while entries are applied.
 	$(TEST) -race -run 'TestReplicasAgree|TestAStalePeekNeverSeesHalfAnEntry' ./fsm

@@ -89,9 +89,25 @@ func AnswerOf(res *wire.Result, reply *wire.Reply) *Answer {
 	return a
 }
 
+// exempt returns a as callers see it if an action has decided: a key that its override allows never has to wait.
+func (a *Answer) exempt() *Answer {
+	if slices.ContainsFunc(a.Limits, func(l api.LimitState) bool { return l.Name == api.DenyLimit }) {
+		return a
+	}
+	seen := *a
+	seen.RetryAfterMS, seen.Limits = 0, slices.Clone(a.Limits)
+	for i := range seen.Limits {
+		seen.Limits[i].RetryAfterMS = 0
+	}
+	return &seen
+}
+
 // Diff returns how a differs from want at this cluster time, or "". list means that a must list all limits, even if
 // there is only one.
 func (a *Answer) Diff(want *Answer, time uint64, list bool) string {
+	if a.Source == api.SourceOverride {
+		want = want.exempt()
+	}
 	for _, f := range []struct {
 		name      string
 		got, want any
