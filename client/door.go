@@ -9,8 +9,8 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/adapter"
 	"github.com/rlstore/rlstore/internal/batcher"
-	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/internal/breaker"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Door is for rlstore's own use, and may change at any time. It lets `rlstore edge` use the client in place of a
