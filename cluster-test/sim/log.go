@@ -18,6 +18,10 @@ const segmentSize = 16 << 10
 // noVotingRuleEnv, if set, makes replicas forget that they may have lost entries. Simulations must then fail.
 const noVotingRuleEnv = "RLSTORE_SIM_NO_VOTING_RULE"
 
+// withoutVotingRule reports whether noVotingRuleEnv is set. A simulation then has only what the rule is for, so that
+// it fails soon: nodes that don't wait for the disk, and power failures.
+func withoutVotingRule() bool { return os.Getenv(noVotingRuleEnv) != "" }
+
 // logFiles is what a drive has of a group's log.
 type logFiles struct {
 	entries powerfs.Dir
@@ -114,7 +118,7 @@ func (l *openLog) DeferSyncs() error {
 func (l *openLog) Sync() error { return l.change(true, l.WAL.Sync) }
 
 // Unsure implements disk.Entries.
-func (l *openLog) Unsure() bool { return l.WAL.Unsure() && os.Getenv(noVotingRuleEnv) == "" }
+func (l *openLog) Unsure() bool { return l.WAL.Unsure() && !withoutVotingRule() }
 
 // Set implements raft.StableStore.
 func (l *openLog) Set(key, val []byte) error {

@@ -76,6 +76,9 @@ func (n *nemesis) run(d time.Duration) {
 			continue
 		}
 		f := pick(n.rng, kinds)
+		for withoutVotingRule() && !strings.HasPrefix(f.name, "power-loss") {
+			f = pick(n.rng, kinds)
+		}
 		mend := f.do(n)
 		n.w.counts[f.name]++
 		if mend != nil {

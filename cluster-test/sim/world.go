@@ -94,6 +94,9 @@ func newWorld(t *testing.T, seed uint64) *world {
 		n = 5
 	}
 	w.intervals = pick(w.source(ofIntervals), fsyncIntervals)
+	if withoutVotingRule() {
+		w.intervals = fsyncIntervals[1]
+	}
 	w.power = newPowerRecord(n)
 	var join []string
 	for i := range n {
