@@ -93,14 +93,22 @@ func TestSeeds(t *testing.T) {
 func TestTheSimulationFailsWithoutTheVotingRule(t *testing.T) {
 	t.Setenv(noVotingRuleEnv, "1")
 	t.Setenv("RLSTORE_SIM_LOG", os.DevNull)
-	for seed := uint64(1); seed <= 150; seed++ {
-		_, err := runInChild(t.Context(), seed)
-		if text := fmt.Sprint(err); strings.Contains(text, "replicas differ") || strings.Contains(text, "is lost") {
-			t.Logf("seed %d: %.300v", seed, err)
-			return
-		}
+	runs, ctx := errgroup.WithContext(t.Context())
+	runs.SetLimit(runtime.GOMAXPROCS(0))
+	for seed := uint64(1); seed <= 150 && ctx.Err() == nil; seed++ {
+		runs.Go(func() error {
+			_, err := runInChild(t.Context(), seed)
+			if text := fmt.Sprint(err); strings.Contains(text, "replicas differ") || strings.Contains(text, "is lost") {
+				return fmt.Errorf("seed %d: %w", seed, err)
+			}
+			return nil
+		})
 	}
-	t.Error("no simulation found replicas that differ, or a loss that is not allowed")
+	if found := runs.Wait(); found == nil {
+		t.Error("no simulation found replicas that differ, or a loss that is not allowed")
+	} else {
+		t.Logf("%.300v", found)
+	}
 }
 
 // hangTimeout is the real time after which a simulation is stopped. One takes about a second, so
