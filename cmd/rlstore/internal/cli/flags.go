@@ -2,8 +2,6 @@ package cli
 
 import (
 	"fmt"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -12,16 +10,6 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/internal/human"
 )
-
-// DaysToHours turns "7d" into "168h", and returns any other text unchanged. Commands print days, so their
-// flags accept them too.
-func DaysToHours(text string) string {
-	number, isDays := strings.CutSuffix(text, "d")
-	if days, err := strconv.ParseUint(number, 10, 16); isDays && err == nil {
-		return fmt.Sprint(24*days, "h")
-	}
-	return text
-}
 
 // LongDuration is a [pflag.Value] for a duration that also accepts days.
 type LongDuration time.Duration

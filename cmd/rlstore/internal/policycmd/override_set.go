@@ -116,7 +116,7 @@ func (o *overrideSetOptions) fromFlags(args []string) ([]api.Override, error) {
 		doc["action"] = o.action
 	}
 	if o.ttl != "" {
-		doc["ttl"] = cli.DaysToHours(o.ttl)
+		doc["ttl"] = o.ttl
 	}
 	encoded, _ := json.Marshal(doc) // only strings and numbers
 	override, errs := policydoc.ParseOverride(encoded)
