@@ -59,9 +59,9 @@ type laneID struct {
 }
 
 type lane struct {
-	id      laneID
-	turns   *semaphore.Weighted
-	answers atomic.Uint64 // how many parts the shard has answered
+	id         laneID
+	turns      *semaphore.Weighted
+	answeredAt atomic.Pointer[time.Time] // when the shard last answered a part; nil if it has not
 
 	// These are guarded by lanes.mu.
 	users   int
@@ -123,9 +123,28 @@ func (ls *lanes) awaitTurns(ctx context.Context, ln *lane, bytes int) (turns int
 	return turns, ln.turns.Acquire(ctx, turns) == nil
 }
 
+// attempts describes a part's way through the lanes so far.
+type attempts struct {
+	began  time.Time
+	failed bool          // the next one is a retry
+	queued time.Duration // spent without a turn, while the shard was answering the caller's other parts
+}
+
+// noTurn returns the problem of a part that has waited in ln since start, and got no turn. The caller is to blame only
+// if its own requests took most of the part's time. Otherwise an outage did, and the failure rule must apply.
+func (a *attempts) noTurn(ln *lane, start time.Time) *api.Problem {
+	if answeredAt := ln.answeredAt.Load(); answeredAt != nil {
+		a.queued += max(0, answeredAt.Sub(start))
+	}
+	if a.queued > time.Since(a.began)/2 {
+		return errNoTurn
+	}
+	return tryLater(api.NoLeader, "shard %d has had no working leader for most of this request's time", ln.id.shard)
+}
+
 // sendInLane is [Limiter.sendOnce] for the parts of this node's callers. A retry travels alone, because one of its
 // neighbors may have been the reason for the failure.
-func (l *Limiter) sendInLane(ctx context.Context, part *batchPart, opts Options, retry bool) (
+func (l *Limiter) sendInLane(ctx context.Context, part *batchPart, opts Options, tried *attempts) (
 	reply []byte, p *api.Problem) {
 	leader := l.shards.Leader(part.shard).MemberID
 	if !opts.origin.isCaller() || leader == "" {
@@ -133,22 +152,19 @@ func (l *Limiter) sendInLane(ctx context.Context, part *batchPart, opts Options,
 	}
 	ln := l.lanes.enter(laneID{part.batch.CallerID, part.destination, leader})
 	defer l.lanes.leave(ln)
-	answers := ln.answers.Load()
+	start := time.Now()
 	turns, ok := l.lanes.awaitTurns(ctx, ln, len(part.batch.Ops))
-	switch {
-	case !ok && ln.answers.Load() == answers: // that is not the caller's fault
-		return nil, tryLater(api.NoLeader, "the leader of shard %d is not responding", part.shard)
-	case !ok:
-		return nil, errNoTurn
+	if !ok {
+		return nil, tried.noTurn(ln, start)
 	}
 	defer ln.turns.Release(turns)
-	if retry || opts.NoForward || !part.canCombine() {
+	if tried.failed || opts.NoForward || !part.canCombine() {
 		reply, p = l.sendOnce(ctx, part, opts)
 	} else {
 		reply, p = l.ride(ctx, ln, part)
 	}
 	if p == nil {
-		ln.answers.Add(1)
+		ln.answeredAt.Store(new(time.Now()))
 	}
 	return reply, p
 }

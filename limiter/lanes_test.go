@@ -132,6 +132,44 @@ func TestAGreedyCallerWaitsAloneAndGainsNothing(t *testing.T) {
 	})
 }
 
+// A take that has lost most of its time to an outage gets its failure rule, even if it ends up waiting for a turn.
+func TestACallerIsBlamedOnlyIfItsOwnRequestsTookMostOfTheTime(t *testing.T) {
+	for name, test := range map[string]struct {
+		leaderless time.Duration
+		commits    int // before the leader freezes
+		want       string
+	}{
+		"a late election":       {800 * time.Millisecond, 1000, "allowed 3 by open"},
+		"a leader that freezes": {0, 3, "allowed 3 by open"},
+		"a quick election":      {50 * time.Millisecond, 1000, "failed: too-many-requests"},
+	} {
+		runInBubble(t, name, func(t *testing.T, c *fakeCluster) {
+			c.n2.share()
+			c.n2.lanes.size = 1
+			c.injectFaults(1, append(repeat(slowCommit, test.commits), repeat(claimedForever, 1000)...)...)
+			flood := func() {
+				for range 500 {
+					c.n2.start(5*time.Second, take("open", k1))
+				}
+			}
+			if test.leaderless > 0 {
+				c.setLeader(1, "")
+			} else {
+				flood()
+			}
+			open := c.n2.start(time.Second, take("open", k1))
+			if test.leaderless > 0 {
+				time.Sleep(test.leaderless - maxRetryWait/2)
+				c.setLeader(1, "n3")
+				flood()
+			}
+			got := open()
+			time.Sleep(time.Minute) // ends the flood
+			got.want(test.want)
+		})
+	}
+}
+
 func TestNoIdentityNoAccess(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *fakeCluster) {
 		c.decode(c.n1.Do(t.Context(), nil, batchOf(take("api", k1)), Options{})).want("failed: unauthorized")

@@ -26,8 +26,9 @@ const (
 // long as a retry is safe.
 func (l *Limiter) sendWithRetries(ctx context.Context, part *batchPart, opts Options) ([]byte, error) {
 	var unknown *api.Problem // the last attempt that may have been applied
+	tried := attempts{began: time.Now()}
 	for wait := minRetryWait; ; wait = min(2*wait, maxRetryWait) {
-		reply, p := l.sendInLane(ctx, part, opts, wait > minRetryWait)
+		reply, p := l.sendInLane(ctx, part, opts, &tried)
 		if p != nil && p.Code == api.OutcomeUnknown {
 			unknown = p
 		}
@@ -35,6 +36,7 @@ func (l *Limiter) sendWithRetries(ctx context.Context, part *batchPart, opts Opt
 		case p == nil && (unknown == nil || !refusesRetry(part.batch, reply)):
 			return reply, nil
 		case p != nil && l.shouldRetry(part, p, opts) && sleepBeforeRetry(ctx, wait):
+			tried.failed = true
 			l.metrics.retried.WithLabelValues(string(p.Code)).Inc()
 		case unknown != nil:
 			return nil, unknown
