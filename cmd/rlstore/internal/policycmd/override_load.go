@@ -3,7 +3,6 @@ package policycmd
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -14,15 +13,11 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/policydoc"
 )
 
-const (
-	// maxSinglePuts is the most overrides that are sent one by one, so that the policy's history names each of them.
-	maxSinglePuts = 20
-	// A batch is far below the server's bounds, so that a busy cluster still applies it within --timeout.
-	overrideBatch      = 5000
-	overrideBatchBytes = 1 << 20
-)
+// maxSinglePuts is the most overrides that are sent one by one, so that the policy's history names each of them.
+const maxSinglePuts = 20
 
 // overrideLoad stores a list of overrides in order, and stops at the first error.
 type overrideLoad struct {
@@ -71,9 +66,12 @@ func (l *overrideLoad) putEach(ctx context.Context) error {
 }
 
 func (l *overrideLoad) putBatches(ctx context.Context) error {
-	for l.done < len(l.list) {
-		batch := l.nextBatch()
-		res, err := l.client.EditOverrides(ctx, l.policy, api.OverrideEdit{Put: batch}, l.options.Options()...)
+	for i := range l.list { // --reason replaces their reasons, as with a single put
+		l.list[i].Reason = cmp.Or(l.options.Reason, l.list[i].Reason)
+	}
+	for _, edit := range policydoc.SplitEdit(l.list, nil) {
+		batch := edit.Put
+		res, err := l.client.EditOverrides(ctx, l.policy, edit, l.options.Options()...)
 		if err != nil {
 			subject := fmt.Sprintf("overrides %d to %d", l.done+1, l.done+len(batch))
 			return cli.StoppedAtBatch(l.done, len(batch), len(l.list), cli.WithSubject(subject, err))
@@ -85,20 +83,6 @@ func (l *overrideLoad) putBatches(ctx context.Context) error {
 		l.advance(len(batch))
 	}
 	return nil
-}
-
-// nextBatch returns the overrides for the next request. --reason replaces their reasons, as with a single put.
-func (l *overrideLoad) nextBatch() (batch []api.Override) {
-	size := 0
-	for _, o := range l.list[l.done:] {
-		o.Reason = cmp.Or(l.options.Reason, o.Reason)
-		encoded, _ := json.Marshal(o) // only strings and numbers
-		batch, size = append(batch, o), size+len(encoded)
-		if len(batch) == overrideBatch || size >= overrideBatchBytes {
-			break
-		}
-	}
-	return batch
 }
 
 // advance counts stored overrides, and shows the progress once a second.
