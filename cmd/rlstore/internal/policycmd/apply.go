@@ -12,10 +12,11 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/policyfiles"
 )
 
 type applyOptions struct {
-	files        policyFiles
+	files        policyfiles.Input
 	prune        pruneOptions
 	edit         cli.EditOptions
 	confirmation cli.Confirmation
@@ -48,11 +49,11 @@ For a dry run, use 'rlstore policy diff'. Both commands warn you if:
 		Annotations: cli.NeedsRole(api.RoleWrite),
 		Args:        cobra.ArbitraryArgs,
 		PreRunE: func(cmd *cobra.Command, args []string) error {
-			return cmp.Or(o.files.parseArgs(cmd, args), o.prune.checkFlags(cmd))
+			return cmp.Or(o.files.ParseArgs(cmd, args), o.prune.checkFlags(cmd))
 		},
 		RunE: func(cmd *cobra.Command, _ []string) error { return runApply(cmd.Context(), a, &o) },
 	}
-	o.files.register(cmd)
+	o.files.Register(cmd)
 	o.prune.register(cmd, "also delete the policies that the files don't have")
 	o.edit.Register(cmd)
 	o.confirmation.Register(cmd)
@@ -60,8 +61,8 @@ For a dry run, use 'rlstore policy diff'. Both commands warn you if:
 }
 
 func runApply(ctx context.Context, a *cli.App, o *applyOptions) error {
-	docs, err := o.files.policies(a, errors.New("nothing was applied, because a file has errors"))
-	if err = cmp.Or(err, o.prune.checkSkipped(o.files.skipped)); err != nil {
+	docs, err := o.files.Policies(a, errors.New("nothing was applied, because a file has errors"))
+	if err = cmp.Or(err, o.prune.checkSkipped(o.files.Skipped)); err != nil {
 		return err
 	}
 	c, err := a.Connect(ctx)
@@ -77,7 +78,7 @@ func runApply(ctx context.Context, a *cli.App, o *applyOptions) error {
 	}
 
 	run := applier{client: c, edit: &o.edit, result: applyResult{
-		Policies: []api.Policy{}, Overrides: map[string]*api.OverrideEditResult{}, Skipped: o.files.skipped,
+		Policies: []api.Policy{}, Overrides: map[string]*api.OverrideEditResult{}, Skipped: o.files.Skipped,
 	}}
 	applyErr := run.apply(ctx, p) // what was applied before it is still printed
 	if len(run.result.Policies) > 0 {
@@ -105,7 +106,7 @@ type applyResult struct {
 	Policies  []api.Policy                       `json:"policies"`
 	Overrides map[string]*api.OverrideEditResult `json:"overrides,omitempty"` // by policy, if any were changed
 	Deleted   []string                           `json:"deleted,omitempty"`
-	Skipped   []skip                             `json:"skipped,omitempty"`
+	Skipped   []policyfiles.Skip                 `json:"skipped,omitempty"`
 
 	// If apply stopped, these describe the rest of its changes.
 	Unknown    string   `json:"unknown,omitempty"`

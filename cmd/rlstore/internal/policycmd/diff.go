@@ -12,11 +12,12 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/policyfiles"
 	"github.com/rlstore/rlstore/internal/describe"
 )
 
 type diffOptions struct {
-	files policyFiles
+	files policyfiles.Input
 	prune pruneOptions
 }
 
@@ -35,19 +36,19 @@ Other errors, such as a rejected token, also exit with 1, but print nothing to s
 		Annotations: cli.NeedsRole(api.RoleRead),
 		Args:        cobra.ArbitraryArgs,
 		PreRunE: func(cmd *cobra.Command, args []string) error {
-			return cmp.Or(o.files.parseArgs(cmd, args), o.prune.checkFlags(cmd))
+			return cmp.Or(o.files.ParseArgs(cmd, args), o.prune.checkFlags(cmd))
 		},
 		RunE: func(cmd *cobra.Command, _ []string) error { return runDiff(cmd.Context(), a, &o) },
 	}
-	o.files.register(cmd)
+	o.files.Register(cmd)
 	o.prune.register(cmd, "also show the policies that the files don't have")
 	return cmd
 }
 
 // diffResult is the output of diff.
 type diffResult struct {
-	Policies []policyDiff `json:"policies"`
-	Skipped  []skip       `json:"skipped,omitempty"`
+	Policies []policyDiff       `json:"policies"`
+	Skipped  []policyfiles.Skip `json:"skipped,omitempty"`
 
 	// What the files don't have and apply leaves alone.
 	StrayPolicies  []string            `json:"stray_policies,omitempty"`
@@ -63,8 +64,8 @@ type policyDiff struct {
 }
 
 func runDiff(ctx context.Context, a *cli.App, o *diffOptions) error {
-	docs, err := o.files.policies(a, cli.Usagef("a file has errors"))
-	if err = cmp.Or(err, o.prune.checkSkipped(o.files.skipped)); err != nil {
+	docs, err := o.files.Policies(a, cli.Usagef("a file has errors"))
+	if err = cmp.Or(err, o.prune.checkSkipped(o.files.Skipped)); err != nil {
 		return err
 	}
 	c, err := a.Connect(ctx)
@@ -75,10 +76,10 @@ func runDiff(ctx context.Context, a *cli.App, o *diffOptions) error {
 	if err != nil {
 		return err
 	}
-	result := diffResult{Policies: p.diffs(), Skipped: o.files.skipped}
+	result := diffResult{Policies: p.diffs(), Skipped: o.files.Skipped}
 	differs := slices.ContainsFunc(result.Policies, func(d policyDiff) bool { return len(d.Changes) > 0 })
 	// A directory, or "no changes", suggests that the files have everything. An edit of one file doesn't.
-	if o.files.hasFolder || !differs {
+	if o.files.HasFolder || !differs {
 		if err := result.findStrays(ctx, c, p, &o.prune); err != nil {
 			return err
 		}

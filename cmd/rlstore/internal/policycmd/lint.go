@@ -10,12 +10,13 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/policyfiles"
 	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/internal/policy"
 )
 
 func newLint(a *cli.App) *cobra.Command {
-	var input policyFiles
+	var input policyfiles.Input
 	cmd := &cobra.Command{
 		Use:        "lint FILE...",
 		Short:      "Check policy files without a server",
@@ -23,23 +24,23 @@ func newLint(a *cli.App) *cobra.Command {
 		Example: `  rlstore policy lint api.yaml
   rlstore policy lint -R policies/`,
 		Annotations: cli.Traits(cli.Offline),
-		PreRunE:     input.parseArgs,
+		PreRunE:     input.ParseArgs,
 		RunE:        func(*cobra.Command, []string) error { return runLint(a, &input) },
 	}
-	input.register(cmd)
+	input.Register(cmd)
 	return cmd
 }
 
-func runLint(a *cli.App, input *policyFiles) error {
-	files, err := input.parse(a)
+func runLint(a *cli.App, input *policyfiles.Input) error {
+	files, err := input.Parse(a)
 	if err != nil {
 		return err
 	}
 	var results []lintResult
 	errorCount := 0
 	for _, f := range files {
-		l := lintResult{File: f.path, Policies: []string{}, Errors: []api.FieldError{}}
-		for _, d := range f.docs {
+		l := lintResult{File: f.Path, Policies: []string{}, Errors: []api.FieldError{}}
+		for _, d := range f.Docs {
 			l.Policies = append(l.Policies, d.Policy.Name)
 			warnAboutOverrides(a.Stderr, &d.Policy, asUnchanged(d.Overrides))
 			l.Notes = append(l.Notes, lintNotes(&d.Policy)...)
@@ -47,14 +48,14 @@ func runLint(a *cli.App, input *policyFiles) error {
 				l.Notes = append(l.Notes, lintNotes(anonymous)...)
 			}
 		}
-		l.Errors = append(l.Errors, f.errs...)
-		errorCount += len(f.errs)
+		l.Errors = append(l.Errors, f.Errs...)
+		errorCount += len(f.Errs)
 		results = append(results, l)
 	}
 	answer := struct {
-		Files   []lintResult `json:"files"`
-		Skipped []skip       `json:"skipped,omitempty"`
-	}{results, input.skipped}
+		Files   []lintResult       `json:"files"`
+		Skipped []policyfiles.Skip `json:"skipped,omitempty"`
+	}{results, input.Skipped}
 	err = a.Print(answer, func(w io.Writer) {
 		for _, l := range results {
 			if len(l.Errors) == 0 {

@@ -16,6 +16,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/policyfiles"
 	"github.com/rlstore/rlstore/internal/policydoc"
 )
 
@@ -70,14 +71,14 @@ func (o *overrideSetOptions) overrides(a *cli.App, args []string) ([]api.Overrid
 		return nil, cli.Usagef("-f can't be combined with KEY, --network, --limit, --action or --ttl; " +
 			"put them in the file")
 	}
-	text, err := readFile(a, o.file)
+	text, err := policyfiles.Read(a, o.file)
 	if err != nil {
 		return nil, err
 	}
 	defer debug.SetGCPercent(debug.SetGCPercent(400)) // parsing makes much garbage, and keeps little
 	list, errs := policydoc.ParseOverrides(text)
 	if len(errs) > 0 {
-		printFieldErrors(a, o.file, errs)
+		policyfiles.PrintErrors(a, o.file, errs)
 		return nil, errors.New("nothing was changed, because the file has errors")
 	}
 	return list, nil

@@ -9,6 +9,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/policyfiles"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/policydoc"
 )
@@ -48,8 +49,8 @@ func (o *pruneOptions) checkFlags(cmd *cobra.Command) error {
 }
 
 // checkSkipped fails if a policy might be deleted only because its file wasn't read.
-func (o *pruneOptions) checkSkipped(skipped []skip) error {
-	i := slices.IndexFunc(skipped, func(s skip) bool { return s.mayHavePolicies })
+func (o *pruneOptions) checkSkipped(skipped []policyfiles.Skip) error {
+	i := slices.IndexFunc(skipped, func(s policyfiles.Skip) bool { return s.MayHavePolicies })
 	if !o.enabled || i < 0 {
 		return nil
 	}

@@ -14,19 +14,19 @@ import (
 
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/accesslog"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/policyfiles"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/simulate"
 	"github.com/rlstore/rlstore/internal/describe"
-	"github.com/rlstore/rlstore/internal/policydoc"
 )
 
 type options struct {
-	files  []string
+	files  policyfiles.Input
 	fields accesslog.Fields
 }
 
 // New returns the command simulate.
 func New(a *cli.App) *cobra.Command {
-	var o options
+	o := options{files: policyfiles.Input{Alternatives: true}}
 	cmd := &cobra.Command{
 		Use:   "simulate -f FILE LOG...",
 		Short: "Show what policies would have denied in an access log",
@@ -44,8 +44,8 @@ fields address, user and path. Name a nested JSON field like request.client_ip.`
 		PreRunE:     o.check,
 		RunE:        func(_ *cobra.Command, logs []string) error { return run(a, &o, logs) },
 	}
+	o.files.Register(cmd)
 	f := cmd.Flags()
-	f.StringArrayVarP(&o.files, "file", "f", nil, "`file` with policies to try; can be repeated")
 	f.StringSliceVar(&o.fields.Key, "key", nil,
 		"`field` with the key; of several, the first that a line has (default: key, or the address)")
 	f.StringVar(&o.fields.Time, "time", "", "`field` with the time (default: time, timestamp or a similar name)")
@@ -55,11 +55,11 @@ fields address, user and path. Name a nested JSON field like request.client_ip.`
 
 func (o *options) check(_ *cobra.Command, logs []string) error {
 	switch {
-	case len(o.files) == 0:
+	case len(o.files.Paths) == 0:
 		return cli.Usagef("missing -f FILE with the policies to try")
 	case len(logs) == 0:
 		return cli.Usagef("missing LOG; use - to read standard input")
-	case slices.Contains(o.files, "-") && slices.Contains(logs, "-"):
+	case slices.Contains(o.files.Paths, "-") && slices.Contains(logs, "-"):
 		return cli.Usagef("standard input can't have both the policies and a log")
 	}
 	seen := map[string]bool{}
@@ -73,13 +73,9 @@ func (o *options) check(_ *cobra.Command, logs []string) error {
 }
 
 func run(a *cli.App, o *options, logs []string) error {
-	var candidates []simulate.Candidate
-	for _, path := range o.files {
-		more, err := readCandidates(a, path)
-		if err != nil {
-			return err
-		}
-		candidates = append(candidates, more...)
+	candidates, err := readCandidates(a, &o.files)
+	if err != nil {
+		return err
 	}
 	report, err := replay(a, o.fields, logs, candidates)
 	if err != nil {
@@ -103,8 +99,8 @@ func replay(a *cli.App, fields accesslog.Fields, logs []string, c []simulate.Can
 	log := &accesslog.Log{Fields: fields}
 	defer log.Close()
 	for _, path := range logs {
-		err := withFile(a, path, func(r io.Reader) error { return log.Read(nameOf(path), progress.reading(r, log)) })
-		if err != nil {
+		read := func(r io.Reader) error { return log.Read(policyfiles.Name(path), progress.reading(r, log)) }
+		if err := withFile(a, path, read); err != nil {
 			return nil, err
 		}
 	}
@@ -115,32 +111,24 @@ func replay(a *cli.App, fields accesslog.Fields, logs []string, c []simulate.Can
 	return simulate.Run(log, c, func(done int64) { progress.replaying(done, log.Requests) })
 }
 
-// readCandidates returns the policies in a file. It prints their errors.
-func readCandidates(a *cli.App, path string) (candidates []simulate.Candidate, err error) {
-	var text []byte
-	if err := withFile(a, path, func(r io.Reader) (err error) { text, err = io.ReadAll(r); return err }); err != nil {
+// readCandidates returns the policies in the files. It prints their errors.
+func readCandidates(a *cli.App, input *policyfiles.Input) (candidates []simulate.Candidate, _ error) {
+	files, err := input.Parse(a)
+	if err != nil {
 		return nil, err
 	}
-	name := nameOf(path)
-	docs, errs := policydoc.ParseAll(text)
-	for _, e := range errs {
-		if e.Path != "" {
-			e.Message = e.Path + ": " + e.Message
+	for _, f := range files {
+		name := policyfiles.Name(f.Path)
+		if len(f.Errs) > 0 {
+			return nil, fmt.Errorf("%s has %s", name, describe.Count(len(f.Errs), "error", "errors"))
 		}
-		fmt.Fprintf(a.Stderr, "%s:%d: %s\n", name, max(1, e.Line), e.Message)
-	}
-	switch {
-	case len(errs) > 0:
-		return nil, fmt.Errorf("%s has %s", name, describe.Count(len(errs), "error", "errors"))
-	case len(docs) == 0:
-		return nil, fmt.Errorf("%s has no policies", name)
-	}
-	for _, d := range docs {
-		c := simulate.Candidate{File: name, Doc: d}
-		if err := c.Check(); err != nil {
-			return nil, fmt.Errorf("%s:%d: policy %s: %w", name, d.Line, d.Policy.Name, err)
+		for _, d := range f.Docs {
+			c := simulate.Candidate{File: name, Doc: d}
+			if err := c.Check(); err != nil {
+				return nil, fmt.Errorf("%s:%d: policy %s: %w", name, d.Line, d.Policy.Name, err)
+			}
+			candidates = append(candidates, c)
 		}
-		candidates = append(candidates, c)
 	}
 	return candidates, nil
 }
@@ -169,12 +157,5 @@ func fileError(path string, err error) error {
 	if e, ok := errors.AsType[*os.PathError](err); ok && e.Path == path {
 		err = e.Err
 	}
-	return fmt.Errorf("%s: %w", nameOf(path), err)
-}
-
-func nameOf(path string) string {
-	if path == "-" {
-		return "stdin"
-	}
-	return path
+	return fmt.Errorf("%s: %w", policyfiles.Name(path), err)
 }

@@ -1,4 +1,5 @@
-package policycmd
+// Package policyfiles finds and parses the files with policies that a command is given.
+package policyfiles
 
 import (
 	"bytes"
@@ -19,37 +20,40 @@ import (
 	"github.com/rlstore/rlstore/internal/util/safetext"
 )
 
-// policyFiles is the flags -f and -R of commands that read policies, and the files that they stand for.
-type policyFiles struct {
-	paths []string
+// Input is the flags -f and -R of commands that read policies, and the files that they stand for.
+type Input struct {
+	Paths []string
+	// Alternatives lets several files have a policy of the same name.
+	Alternatives bool
 	finder
 }
 
-func (p *policyFiles) register(cmd *cobra.Command) {
-	cmd.Flags().StringArrayVarP(&p.paths, "file", "f", nil,
+// Register adds the flags to cmd.
+func (p *Input) Register(cmd *cobra.Command) {
+	cmd.Flags().StringArrayVarP(&p.Paths, "file", "f", nil,
 		"`file` or directory with policies, or - for standard input; can be repeated")
 	cmd.Flags().BoolVarP(&p.recursive, "recursive", "R", false, "also read the folders inside a directory")
 }
 
-// parseArgs adds the arguments to p.paths.
-func (p *policyFiles) parseArgs(_ *cobra.Command, args []string) error {
-	if p.paths = append(p.paths, args...); len(p.paths) == 0 {
+// ParseArgs adds the arguments to p.Paths.
+func (p *Input) ParseArgs(_ *cobra.Command, args []string) error {
+	if p.Paths = append(p.Paths, args...); len(p.Paths) == 0 {
 		return cli.Usagef("missing -f FILE; use - to read standard input")
 	}
 	return nil
 }
 
-// parsedFile is a file with policies or errors.
-type parsedFile struct {
-	path string
-	docs []policydoc.Doc
-	errs []api.FieldError
+// File is a file with policies or errors.
+type File struct {
+	Path string
+	Docs []policydoc.Doc
+	Errs []api.FieldError
 }
 
-// parse finds and parses the files. It prints their errors, and what it skips. It returns at least one file, so
+// Parse finds and parses the files. It prints their errors, and what it skips. It returns at least one file, so
 // without errors there is at least one policy.
-func (p *policyFiles) parse(a *cli.App) (files []parsedFile, err error) {
-	for _, path := range p.paths {
+func (p *Input) Parse(a *cli.App) (files []File, err error) {
+	for _, path := range p.Paths {
 		if err := p.add(path); err != nil {
 			return nil, cli.InvalidUsage(err)
 		}
@@ -61,50 +65,50 @@ func (p *policyFiles) parse(a *cli.App) (files []parsedFile, err error) {
 			p.skip(s.path, skipReason, false)
 			continue
 		}
-		for _, d := range f.docs {
-			if other, ok := fileOf[d.Policy.Name]; ok {
+		for _, d := range f.Docs {
+			if other, ok := fileOf[d.Policy.Name]; ok && !p.Alternatives {
 				message := fmt.Sprintf("policy %s is also in %s", d.Policy.Name, other)
-				f.errs = append(f.errs, api.FieldError{Line: d.Line, Message: message})
+				f.Errs = append(f.Errs, api.FieldError{Line: d.Line, Message: message})
 			}
-			fileOf[d.Policy.Name] = f.path
+			fileOf[d.Policy.Name] = f.Path
 		}
 		files = append(files, f)
 	}
-	for _, s := range p.skipped {
+	for _, s := range p.Skipped {
 		fmt.Fprintf(a.Stderr, "skipped %s: %s\n", safetext.Line(s.Path), s.Reason)
 	}
 	for _, f := range files {
-		printFieldErrors(a, f.path, f.errs)
+		PrintErrors(a, f.Path, f.Errs)
 	}
 	if len(files) == 0 {
-		return nil, cli.Usagef("%s has no .yaml, .yml or .json files with policies", strings.Join(p.paths, ", "))
+		return nil, cli.Usagef("%s has no .yaml, .yml or .json files with policies", strings.Join(p.Paths, ", "))
 	}
 	return files, nil
 }
 
-// policies is like parse, but returns the policies of all files. If a file has errors, it returns ifBroken.
-func (p *policyFiles) policies(a *cli.App, ifBroken error) (docs []policydoc.Doc, err error) {
-	files, err := p.parse(a)
+// Policies is like Parse, but returns the policies of all files. If a file has errors, it returns ifBroken.
+func (p *Input) Policies(a *cli.App, ifBroken error) (docs []policydoc.Doc, err error) {
+	files, err := p.Parse(a)
 	for _, f := range files {
-		if len(f.errs) > 0 {
+		if len(f.Errs) > 0 {
 			return nil, ifBroken
 		}
-		docs = append(docs, f.docs...)
+		docs = append(docs, f.Docs...)
 	}
 	return docs, err
 }
 
 // parseFile parses a file, or says why it can be skipped.
-func parseFile(a *cli.App, s source) (f parsedFile, skipReason string) {
-	f.path = s.path
-	text, err := readFile(a, s.path)
+func parseFile(a *cli.App, s source) (f File, skipReason string) {
+	f.Path = s.path
+	text, err := Read(a, s.path)
 	if err != nil {
-		f.errs = []api.FieldError{{Message: "can't read the file: " + cmp.Or(errors.Unwrap(err), err).Error()}}
+		f.Errs = []api.FieldError{{Message: "can't read the file: " + cmp.Or(errors.Unwrap(err), err).Error()}}
 		return f, ""
 	}
-	f.docs, f.errs = policydoc.ParseAll(text)
+	f.Docs, f.Errs = policydoc.ParseAll(text)
 	switch {
-	case len(f.errs) == 0 || !s.inFolder:
+	case len(f.Errs) == 0 || !s.inFolder:
 	case policydoc.IsBlank(text):
 		return f, "empty, or only comments"
 	case isOtherToolsFile(s.path) && !bytes.Contains(text, []byte("limits")):
@@ -122,8 +126,8 @@ func isOtherToolsFile(path string) bool {
 	}, strings.ToLower(filepath.Base(path)))
 }
 
-// readFile reads a file, or standard input for "-". It never reads more than the parser accepts.
-func readFile(a *cli.App, path string) ([]byte, error) {
+// Read reads a file, or standard input for "-". It never reads more than the parser accepts.
+func Read(a *cli.App, path string) ([]byte, error) {
 	errTooLarge := fmt.Errorf("it is larger than the maximum of %d MiB; split it", policydoc.MaxFileBytes>>20)
 	in := a.Stdin
 	if path != "-" {
@@ -144,11 +148,9 @@ func readFile(a *cli.App, path string) ([]byte, error) {
 	return text, err
 }
 
-// printFieldErrors prints the errors in a file as "file:line: path: message".
-func printFieldErrors(a *cli.App, file string, errs []api.FieldError) {
-	if file == "-" {
-		file = "stdin"
-	}
+// PrintErrors prints the errors in a file as "file:line: path: message".
+func PrintErrors(a *cli.App, file string, errs []api.FieldError) {
+	file = Name(file)
 	for _, e := range errs {
 		place := file
 		if e.Line > 0 {
@@ -159,4 +161,12 @@ func printFieldErrors(a *cli.App, file string, errs []api.FieldError) {
 		}
 		fmt.Fprintf(a.Stderr, "%s: %s\n", place, e.Message)
 	}
+}
+
+// Name returns what messages call a file.
+func Name(path string) string {
+	if path == "-" {
+		return "stdin"
+	}
+	return path
 }

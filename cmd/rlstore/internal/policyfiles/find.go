@@ -1,4 +1,4 @@
-package policycmd
+package policyfiles
 
 import (
 	"fmt"
@@ -14,28 +14,28 @@ type source struct {
 	inFolder bool   // the user didn't name it, so it may be something else
 }
 
-// skip is a file or folder that a command doesn't read.
-type skip struct {
+// Skip is a file or folder that a command doesn't read.
+type Skip struct {
 	Path   string `json:"path"`
 	Reason string `json:"reason"`
 
-	mayHavePolicies bool // so --prune can't tell which policies the files lack
+	MayHavePolicies bool `json:"-"` // so --prune can't tell which policies the files lack
 }
 
-// finder turns files and folders into a list of files. Every entry of a folder ends up in sources or in skipped.
+// finder turns files and folders into a list of files. Every entry of a folder ends up in sources or in Skipped.
 type finder struct {
 	recursive bool
 
 	sources   []source
-	skipped   []skip
-	hasFolder bool
+	Skipped   []Skip
+	HasFolder bool
 	firstPath map[string]string // by path without symbolic links
 }
 
 // add adds a path that the user named. If a file can't be read, parsing it reports that.
 func (f *finder) add(path string) error {
 	if info, err := os.Stat(path); path != "-" && err == nil && info.IsDir() {
-		f.hasFolder = true
+		f.HasFolder = true
 		return f.addFolder(path)
 	}
 	f.addFile(source{path: path})
@@ -83,7 +83,7 @@ func (f *finder) addFolder(folder string) error {
 }
 
 func (f *finder) skip(path, reason string, mayHavePolicies bool) {
-	f.skipped = append(f.skipped, skip{path, reason, mayHavePolicies})
+	f.Skipped = append(f.Skipped, Skip{path, reason, mayHavePolicies})
 }
 
 // isNew reports whether path leads to a file or folder for the first time. That also ends loops of links.
