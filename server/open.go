@@ -191,6 +191,7 @@ func (b *builder) addLimiter() {
 	})
 	b.activity = &activity.Cluster{
 		NodeID: b.node.Name(), Recorder: b.recorder, QueryPeers: b.node.QueryPeers, RemovedMembers: b.removedMembers,
+		RestoredAt: b.restoredAt,
 	}
 	b.limiter = limiter.New(limiter.Config{
 		Catalog: catalog{b.node}, Shards: nodeShards{b.node.Groups()},

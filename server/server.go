@@ -251,6 +251,25 @@ func (s *Server) awaitReady(ctx context.Context) error {
 
 func (s *Server) removedMembers() []string { return s.node.CatalogView().RemovedMembers }
 
+// restoredAt returns the time of the last restore that a policy's history still has, rounded down to seconds.
+func (s *Server) restoredAt() (last time.Time) {
+	catalog := s.node.CatalogView()
+	if catalog.LastRestoreID == 0 {
+		return last
+	}
+	for _, p := range catalog.Policies {
+		for _, r := range p.Revisions() {
+			if r.Change != api.PolicyRestored {
+				continue
+			}
+			if at, _ := time.Parse(time.RFC3339, r.At); at.After(last) {
+				last = at
+			}
+		}
+	}
+	return last
+}
+
 // publish passes an event to the parts that need it.
 func (s *Server) publish(e api.Event) {
 	s.feed.Add(e)

@@ -27,6 +27,8 @@ type Cluster struct {
 	QueryPeers func(ctx context.Context, query any) (answers map[string]json.RawMessage, missing []string)
 	// RemovedMembers returns the member ids of the nodes that were removed from the cluster. It can be nil.
 	RemovedMembers func() []string
+	// RestoredAt returns when a backup was last restored, in whole seconds, or the zero time. It can be nil.
+	RestoredAt func() time.Time
 }
 
 // Top returns the n busiest keys and callers. by is [api.TopDenied] or [api.TopTaken]. policy and namespaces restrict

@@ -46,6 +46,12 @@ func (c *Cluster) Denials(ctx context.Context, filter api.DenialQuery, namespace
 	addGap("Denials are not recorded on %s; see --denials-size.", off)
 	addGap("A node's record is lost when the node is removed or replaced, which happened to %s.",
 		c.removedSince(filter.Since, parts))
+	if c.RestoredAt != nil {
+		if at := c.RestoredAt(); !at.IsZero() && at.Add(time.Second).After(filter.Since) {
+			list.Incomplete = append(list.Incomplete, fmt.Sprintf("A backup was restored at %s UTC. If it came from "+
+				"another cluster, that cluster's denials are missing.", at.UTC().Format(time.DateTime)))
+		}
+	}
 	list.Incomplete = append(list.Incomplete, describe.DroppedDenials(list)...)
 	if set, ok := c.Recorder.policy(filter.Policy); ok && (set.Mode == wire.ModeLeased || isSoft(set)) {
 		list.Incomplete = append(list.Incomplete,
