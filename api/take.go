@@ -14,7 +14,7 @@ type TakeRequest struct {
 }
 
 // DisposableID begins a request id that must not keep a take from being decided by a lease or a soft bucket. If one
-// does decide it, a retry is charged again. The Node.js and Python packages give their own ids this prefix.
+// decides it, a retry is charged again. A shard that is short of memory remembers such an id for only 30 seconds.
 const DisposableID = "disposable:"
 
 // BatchRequest is the body of POST /v1/take/batch.

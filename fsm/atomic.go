@@ -167,7 +167,7 @@ func (a *atomicBatch) answer(m *Machine, reply *replyWriter) {
 			m.effects.newBuckets++
 		}
 		if t.op.RequestID != "" && !res.Duplicate {
-			m.requestIDs.add(&t.op, res, m.position(t.op.offset))
+			m.requestIDs.add(&t.op, res, m.position(t.op.offset), m.format)
 		}
 		reply.add(res)
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -81,4 +82,28 @@ func TestACallerOverItsQuotaDoesNotAffectOthers(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestDisposableIDsMakeRoomAfterThirtySeconds(t *testing.T) {
+	set := testSet("p", 1, maxRate, minPer, maxBurst)
+	r := newRigWithOptions(t, Options{CallerMemory: 100_000}) // one caller has room for about 350 ids
+	send := func(at int, id string) wire.Result {
+		return r.applyOp(uint64(at)*second/10, set, wire.Op{Kind: wire.Take, Key: "k", Cost: 1, RequestID: id})
+	}
+	disposable := func(at int) string { return fmt.Sprint(api.DisposableID, at) }
+
+	send(0, disposable(0))
+	testutil.Equal(t, "a late retry is recognized while there is room", send(2990, disposable(0)).Duplicate, true)
+
+	send(3000, "lasting")
+	for at := 3000; at < 5990; at++ { // ten takes a second
+		testutil.Equal(t, "the status of a take", send(at, disposable(at)).Status, wire.StatusAllowed)
+		if at >= 3299 && !send(at, disposable(at-299)).Duplicate {
+			t.Fatal("a retry after 29.9 seconds was charged again")
+		}
+		if at%500 == 0 {
+			r.restart()
+		}
+	}
+	testutil.Equal(t, "a retry with another kind of id is recognized", send(5990, "lasting").Duplicate, true)
 }

@@ -257,7 +257,10 @@ func (l *logMaker) op(atomic bool) wire.Op {
 			op.MaxWaitMS = 1 + l.Int64N(20_000)
 		}
 		if l.IntN(3) == 0 {
-			op.RequestID = fmt.Sprint("id", l.IntN(300))
+			id := l.IntN(300)
+			if op.RequestID = fmt.Sprint("id", id); id%3 == 0 {
+				op.RequestID = api.DisposableID + op.RequestID
+			}
 		}
 	}
 	if !atomic && l.IntN(2) == 0 {

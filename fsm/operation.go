@@ -112,7 +112,7 @@ func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
 	res.set = b.set
 	m.applyBlock(op, b, res)
 	if op.RequestID != "" {
-		m.requestIDs.add(op, res, m.position(op.offset))
+		m.requestIDs.add(op, res, m.position(op.offset), m.format)
 	}
 	return opError{}
 }

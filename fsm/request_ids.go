@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"encoding/binary"
+	"strings"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/internal/hashindex"
@@ -10,17 +11,23 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// requestIDWindow is how long a request id is remembered: 5 minutes of cluster time, in nanoseconds.
-const requestIDWindow = 5 * 60 * 1_000_000_000
+// These are nanoseconds of cluster time, and part of the format.
+const (
+	// requestIDWindow is how long a request id is remembered.
+	requestIDWindow = 5 * 60 * 1_000_000_000
+	// disposableIDWindow replaces it for ids with [api.DisposableID] while memory is scarce, from format 3 on. Some
+	// clients send such an id with every take, so the longer window would limit them to 3,000 takes a second.
+	disposableIDWindow = 30 * 1_000_000_000
+)
 
-// requestIDStore remembers the results of operations with a request id, in the order in which they were
-// applied. It doesn't remember errors, because a failed operation applies nothing. Each caller has its own ids.
+// requestIDStore remembers the results of operations with a request id. It doesn't remember errors, because a failed
+// operation applies nothing. Each caller has its own ids.
 //
 // To save memory, results stay encoded. A snapshot stores the same bytes, prefixed with the set's number as a u32:
 //
 //	u64      fingerprint
 //	u8       length of the request id, and its bytes
-//	u8       status; bit 5: of an overflow bucket; bit 6: it has a wait; bit 7: shadowed
+//	u8       status; bit 4: it is disposable; bit 5: of an overflow bucket; bit 6: it has a wait; bit 7: shadowed
 //	u8       binding limit
 //	u8       number of limits; bit 7: there is a caller
 //	u64      caller, if there is one
@@ -30,9 +37,14 @@ const requestIDWindow = 5 * 60 * 1_000_000_000
 //	         for each limit: uvarint remaining, retry-after, reset-after
 //	16 bytes id of the hold, if the operation made one
 type requestIDStore struct {
+	lasting, disposable savedResults
+	callerMemory        *fair.Share
+}
+
+// savedResults holds results in the order in which they were applied.
+type savedResults struct {
 	expiryQueue[savedResult]
-	index        hashindex.Index // see indexTag and low31
-	callerMemory *fair.Share
+	index hashindex.Index // see indexTag and low31
 }
 
 // savedResult is an encoded result, plus the fields needed to look it up and expire it.
@@ -43,9 +55,14 @@ type savedResult struct {
 	stamp   uint64
 }
 
+const savedIDOffset = 8 // position of the id's length byte
+
 func (saved *savedResult) requestID() string {
-	const offset = 8 // position of the id's length byte
-	return saved.encoded[offset+1:][:saved.encoded[offset]]
+	return saved.encoded[savedIDOffset+1:][:saved.encoded[savedIDOffset]]
+}
+
+func (saved *savedResult) isDisposable() bool {
+	return saved.encoded[savedIDOffset+1+len(saved.requestID())]&savedDisposable != 0
 }
 
 // bytes returns how much of its caller's quota the result uses.
@@ -58,9 +75,10 @@ func low31(number uint64) uint32               { return uint32(number % (1 << 31
 
 // Flags in the status byte of an encoded result.
 const (
-	savedOverflow = 1 << 5
-	savedHasWait  = 1 << 6
-	savedShadowed = 1 << 7
+	savedDisposable = 1 << 4
+	savedOverflow   = 1 << 5
+	savedHasWait    = 1 << 6
+	savedShadowed   = 1 << 7
 )
 
 // savedHasCaller is a flag in the byte that holds the number of limits.
@@ -81,10 +99,20 @@ func (op *operation) fingerprint() uint64 {
 }
 
 // find returns the saved result for op's request id, or nil if there is none or it has expired.
-func (ids *requestIDStore) find(op *operation, now uint64) (found *savedResult) {
-	ids.index.Find(indexTag(op.caller, op.RequestID), func(value uint32) bool {
-		fromHead := low31(uint64(value) - ids.head)
-		saved := ids.get(ids.head + uint64(fromHead))
+func (ids *requestIDStore) find(op *operation, now uint64) *savedResult {
+	tag := indexTag(op.caller, op.RequestID)
+	if strings.HasPrefix(op.RequestID, api.DisposableID) {
+		if saved := ids.disposable.find(op, tag, now); saved != nil {
+			return saved
+		}
+	}
+	return ids.lasting.find(op, tag, now) // before format 3, all ids went there
+}
+
+func (q *savedResults) find(op *operation, tag uint32, now uint64) (found *savedResult) {
+	q.index.Find(tag, func(value uint32) bool {
+		fromHead := low31(uint64(value) - q.head)
+		saved := q.get(q.head + uint64(fromHead))
 		same := saved.caller == op.caller && saved.requestID() == op.RequestID
 		if same && !expired(saved.stamp, now, requestIDWindow) {
 			found = saved
@@ -95,13 +123,14 @@ func (ids *requestIDStore) find(op *operation, now uint64) (found *savedResult) 
 }
 
 // add remembers a result. find must have returned nil for its id.
-func (ids *requestIDStore) add(op *operation, res *result, commit api.Commit) {
+func (ids *requestIDStore) add(op *operation, res *result, commit api.Commit, format uint8) {
 	rec := make([]byte, 0, 256) // on the stack
 	rec = binary.LittleEndian.AppendUint64(rec, op.fingerprint())
 	rec = append(rec, byte(len(op.RequestID)))
 	rec = append(rec, op.RequestID...)
 	flags := codec.FlagIf(res.overflow, savedOverflow) | codec.FlagIf(res.WaitUS != 0, savedHasWait) |
-		codec.FlagIf(res.Shadowed, savedShadowed)
+		codec.FlagIf(res.Shadowed, savedShadowed) |
+		codec.FlagIf(format >= 3 && strings.HasPrefix(op.RequestID, api.DisposableID), savedDisposable)
 	rec = append(rec, byte(res.Status)|flags, byte(res.BindingIndex))
 	rec = append(rec, byte(len(res.Limits))|codec.FlagIf(op.caller != 0, savedHasCaller))
 	rec = appendCaller(rec, op.caller)
@@ -127,18 +156,49 @@ func (ids *requestIDStore) add(op *operation, res *result, commit api.Commit) {
 func (ids *requestIDStore) insert(saved savedResult) {
 	saved.set.refs++
 	ids.callerMemory.Add(saved.caller, saved.bytes())
-	ids.index.Add(indexTag(saved.caller, saved.requestID()), low31(ids.push(saved)))
+	q := &ids.lasting
+	if saved.isDisposable() {
+		q = &ids.disposable
+	}
+	q.index.Add(indexTag(saved.caller, saved.requestID()), low31(q.push(saved)))
 }
 
-// expire forgets at most budget results that have expired.
+func (ids *requestIDStore) len() int { return ids.lasting.len() + ids.disposable.len() }
+
+// capture returns the queues in the order in which a snapshot stores them.
+func (ids *requestIDStore) capture() []expiryQueue[savedResult] {
+	return []expiryQueue[savedResult]{ids.lasting.capture(), ids.disposable.capture()}
+}
+
+// expire forgets at most budget expired results of each kind.
 func (ids *requestIDStore) expire(now uint64, budget int, sets *internedSets) {
-	for ; budget > 0 && ids.len() > 0 && expired(ids.oldest().stamp, now, requestIDWindow); budget-- {
-		saved := ids.oldest()
-		sets.unref(saved.set)
-		ids.callerMemory.Add(saved.caller, -saved.bytes())
-		ids.index.Remove(indexTag(saved.caller, saved.requestID()), low31(ids.head))
-		ids.pop()
+	for n := 0; n < budget && ids.lasting.hasOlder(now, requestIDWindow); n++ {
+		ids.forgetOldest(&ids.lasting, sets)
 	}
+	for n := 0; n < budget && ids.disposable.hasOlder(now, ids.disposableWindow()); n++ {
+		ids.forgetOldest(&ids.disposable, sets)
+	}
+}
+
+// disposableWindow is long while there is room, because a request may come from a node that was frozen for minutes.
+// Every caller has room while at most a quarter of the memory is used.
+func (ids *requestIDStore) disposableWindow() uint64 {
+	if ids.callerMemory.Used() > ids.callerMemory.Total/4 {
+		return disposableIDWindow
+	}
+	return requestIDWindow
+}
+
+func (q *savedResults) hasOlder(now, window uint64) bool {
+	return q.len() > 0 && expired(q.oldest().stamp, now, window)
+}
+
+func (ids *requestIDStore) forgetOldest(q *savedResults, sets *internedSets) {
+	saved := q.oldest()
+	sets.unref(saved.set)
+	ids.callerMemory.Add(saved.caller, -saved.bytes())
+	q.index.Remove(indexTag(saved.caller, saved.requestID()), low31(q.head))
+	q.pop()
 }
 
 // replay answers op with the saved result, which has the same request id.
@@ -160,7 +220,7 @@ func readSavedResult(r *codec.Reader, res *result) (fingerprint, caller uint64) 
 		caller = r.Fixed(8)
 	}
 	res.reset()
-	res.Status = wire.Status(status &^ (savedOverflow | savedHasWait | savedShadowed))
+	res.Status = wire.Status(status &^ (savedDisposable | savedOverflow | savedHasWait | savedShadowed))
 	res.BindingIndex = int(binding)
 	res.overflow = status&savedOverflow != 0
 	res.Shadowed = status&savedShadowed != 0

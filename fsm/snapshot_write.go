@@ -65,7 +65,7 @@ type Capture struct {
 
 	sets       []*limitSet
 	buckets    *table.Capture
-	requestIDs expiryQueue[savedResult]
+	requestIDs []expiryQueue[savedResult]
 	sessions   []*session
 	holds      []*hold
 	settled    expiryQueue[settledHold]
@@ -233,10 +233,12 @@ func (b *bucket) appendLevels(dst, words []byte) []byte {
 }
 
 func (c *Capture) writeRequestIDs(numberOfSet []uint32, out *itemWriter) {
-	for saved := range c.requestIDs.all {
-		out.buf = binary.LittleEndian.AppendUint32(out.buf, numberOfSet[saved.set.id])
-		out.buf = append(out.buf, saved.encoded...)
-		out.endItem()
+	for _, q := range c.requestIDs {
+		for saved := range q.all {
+			out.buf = binary.LittleEndian.AppendUint32(out.buf, numberOfSet[saved.set.id])
+			out.buf = append(out.buf, saved.encoded...)
+			out.endItem()
+		}
 	}
 	out.flush()
 }
@@ -283,7 +285,7 @@ func (c *Capture) writeRestore(w *snapshot.Writer) {
 // ForBackup removes what a backup must not contain: request ids, sessions, settled holds and
 // unfinished restores. Call it before [Capture.WriteTo]. It returns c.
 func (c *Capture) ForBackup() *Capture {
-	c.requestIDs, c.settled = expiryQueue[savedResult]{}, expiryQueue[settledHold]{}
+	c.requestIDs, c.settled = nil, expiryQueue[settledHold]{}
 	c.sessions, c.restore = nil, restoreState{}
 	return c
 }

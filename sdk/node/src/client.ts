@@ -6,14 +6,18 @@ import type { ConnectionOptions } from "./endpoint.js";
 import { DeniedError, isOutage, NotAppliedError, RlstoreError, throttledWarning } from "./errors.js";
 import { Hold, type Permit, type Reservation } from "./hold.js";
 import type { ChargeOptions, CostOptions, KeyOptions } from "./request.js";
-import { check, encode, encodeCommit, encodeTake } from "./request.js";
+import { check, encode, encodeCommit, encodeTake, isDisposable } from "./request.js";
 import { toUsageList, USAGE_ATTEMPT_MS, usagePath } from "./usage.js";
 import type { UsageList, UsageOptions, WireUsageList } from "./usage.js";
+
+// A shard forgets a request id after five minutes, and maybe a disposable one after 30 seconds. Retries must end first.
+const MAX_TIMEOUT_MS = 240_000;
+const DISPOSABLE_TIMEOUT_MS = 20_000;
 
 export interface ClientOptions extends ConnectionOptions {
   /** The URLs of the nodes. The client uses no others, so list several. */
   endpoints: readonly string[];
-  /** How long a call may take, with its retries; 5000 by default. */
+  /** How long a call may take, with its retries; 5000 by default, and at most 240000. */
   timeoutMs?: number;
   /** What a take does if the cluster is unavailable: `closed` (default) throws, and `open` allows it. */
   onUnavailable?: "closed" | "open";
@@ -56,7 +60,8 @@ export class Client {
   constructor(options: ClientOptions) {
     const { endpoints, timeoutMs = 5000, onUnavailable = "closed", onError = throttledWarning() } = options;
     if (!Array.isArray(endpoints) || !endpoints.length) throw new TypeError("endpoints must be a list of URLs");
-    if (!Number.isFinite(timeoutMs) || timeoutMs < 1) throw new TypeError("timeoutMs must be a number, at least 1");
+    const inRange = Number.isFinite(timeoutMs) && timeoutMs >= 1 && timeoutMs <= MAX_TIMEOUT_MS;
+    if (!inRange) throw new TypeError(`timeoutMs must be a number from 1 to ${MAX_TIMEOUT_MS}`);
     if (!["closed", "open"].includes(onUnavailable)) throw new TypeError('onUnavailable must be "closed" or "open"');
     this.#cluster = new Cluster(endpoints, timeoutMs, options);
     this.#batcher = new Batcher(this.#cluster);
@@ -69,7 +74,8 @@ export class Client {
     return this.#track(() => {
       const json = encodeTake(policy, key, options);
       const attempt = (deadline: number) => this.#batcher.take(json, options.headers ?? false, deadline);
-      const decision = this.#cluster.retry(repeatOf(options), attempt);
+      const withinMs = isDisposable(options) ? DISPOSABLE_TIMEOUT_MS : Infinity;
+      const decision = this.#cluster.retry(repeatOf(options), attempt, withinMs);
       return this.#failOpen ? decision.catch((error) => this.#allowInOutage(error)) : decision;
     });
   }

@@ -31,9 +31,15 @@ const idPrefix = randomBytes(12).toString("base64url");
 let idCount = 0;
 const newId = () => idPrefix + (idCount++).toString(36);
 
+const DISPOSABLE = "disposable:";
+
+export function isDisposable({ requestId = DISPOSABLE }: ChargeOptions): boolean {
+  return requestId !== false && requestId.startsWith(DISPOSABLE);
+}
+
 /** Like {@link encode}, for a take. The prefix of its default id lets a lease or a soft bucket decide it. */
 export function encodeTake(policy: string, key: string, options: ChargeOptions): string {
-  const { cost, costs, anonymous, requestId = `disposable:${newId()}` } = options;
+  const { cost, costs, anonymous, requestId = DISPOSABLE + newId() } = options;
   return encode(policy, key, { cost, costs, anonymous, requestId });
 }
 

@@ -319,6 +319,7 @@ describe("client", { concurrency: 3 }, () => {
       { endpoints: ["http://rlstore.invalid"], token: "secret" },
       { token: "a\nb" },
       { timeoutMs: NaN },
+      { timeoutMs: 300_000 },
       { onUnavailable: "allow" },
     ]) {
       assert.throws(() => new Client({ endpoints: [node.url], ...options }), TypeError);
@@ -340,4 +341,18 @@ describe("client", { concurrency: 3 }, () => {
       assert.equal(addressKey(address), key);
     }
   });
+});
+
+// This changes the clock, so it runs alone.
+test("a take is not retried once its id may be forgotten", async (t) => {
+  const now = performance.now.bind(performance);
+  let skipped = 0;
+  t.mock.method(performance, "now", () => now() + skipped);
+  let attempts = 0;
+  const lose = (_, response) => ((attempts += 1), (skipped += 30_000), void response.destroy());
+  const client = await relayed(t, lose, { timeoutMs: 50_000 });
+  await assert.rejects(client.take("ten", "late"), { outcome: "unknown" });
+  assert.equal(attempts, 1);
+  await assert.rejects(client.take("ten", "late", { requestId: "mine" }), { outcome: "unknown" });
+  assert.equal(attempts, 3);
 });

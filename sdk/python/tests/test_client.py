@@ -118,6 +118,17 @@ def test_async_client_outlives_a_loop(endpoints, policy):
     assert (good.remaining, bad.code) == (3, "unknown-policy")
 
 
+def test_a_take_is_not_retried_once_its_id_may_be_forgotten(nowhere, monkeypatch):
+    monkeypatch.setattr("rlstore._base.DISPOSABLE_TIMEOUT", 0.2)
+
+    async def take():
+        async with rlstore.AsyncClient(nowhere, timeout=60) as client:
+            await asyncio.wait_for(client.take("demo", "k"), 30)
+
+    with pytest.raises(rlstore.NotAppliedError, match="unavailable"):
+        asyncio.run(take())
+
+
 def test_only_an_unavailable_cluster_fails_open(endpoints, nowhere):
     with rlstore.Client(nowhere, timeout=0.2) as client, pytest.raises(rlstore.NotAppliedError, match="unavailable"):
         client.take("demo", "k")

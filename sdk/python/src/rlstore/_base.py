@@ -22,6 +22,7 @@ T = TypeVar("T")
 
 MAX_TIMEOUT = 240.0  # seconds; a shard forgets a request id after five minutes, and would charge a retry again
 DISPOSABLE = "disposable:"  # a take with such an id may be decided by a lease or a soft bucket
+DISPOSABLE_TIMEOUT = 20.0  # seconds; a busy shard forgets such an id after 30
 
 
 class BaseClient(ABC):
@@ -80,11 +81,12 @@ class BaseClient(ABC):
         return self._engines.setdefault(loop, Engine(self._config, loop))
 
     def _submit(self, *calls: Call[Any]) -> None:
-        deadline = time.monotonic() + self._config.timeout
+        now, timeout = time.monotonic(), self._config.timeout
         for call in calls:
             if self._closed and not call.follow_up:
                 raise NotAppliedError("closed", "the client is closed; create a new one")
-            call.deadline = deadline
+            disposable = call.body.get("request_id", "").startswith(DISPOSABLE)
+            call.deadline = now + (min(timeout, DISPOSABLE_TIMEOUT) if disposable else timeout)
         self._engine().submit(calls)
 
     def _charge(self, take: Take, id_prefix: str = "") -> _wire.Json:
