@@ -19,7 +19,8 @@ const maxErrors = 100
 
 // checker reads documents and collects their errors.
 type checker struct {
-	longList *yamltext.LongList // nil unless the text is a file of policies
+	longList     *yamltext.LongList // nil unless the text is a file
+	acceptsLists bool               // a list in a file counts as one document for each item
 
 	errs  []api.FieldError
 	trial bool // the document is a corrected copy; see [yamltext.Check]

@@ -7,6 +7,21 @@ import (
 	"github.com/rlstore/rlstore/internal/yamltext"
 )
 
+const longListAdvice = `A list can be longer if each item begins a line with "- ". jq -c '.[]' splits a JSON list`
+
+// eachItem returns a function that calls read with each item of a list, or else with the node itself.
+func eachItem(read func(*yaml.Node)) func(*yaml.Node) {
+	return func(root *yaml.Node) {
+		items := []*yaml.Node{root}
+		if root.Kind == yaml.SequenceNode {
+			items = root.Content
+		}
+		for _, n := range items {
+			read(n)
+		}
+	}
+}
+
 // eachDocument calls fn with the root of each document that is not empty. It stops at the
 // first syntax error. After an error, it may call fn again for the same document; see [yamltext.Check].
 func (c *checker) eachDocument(text []byte, fn func(*yaml.Node)) {
@@ -54,7 +69,7 @@ func (c *checker) readFile(file []byte, field string, read func(*yaml.Node) (nam
 		return
 	}
 	lines := map[string]int{} // by name
-	c.eachDocument(file, func(n *yaml.Node) {
+	readOnce := func(n *yaml.Node) {
 		before := len(c.errs)
 		name := read(n)
 		if len(c.errs) > before || c.trial {
@@ -65,7 +80,12 @@ func (c *checker) readFile(file []byte, field string, read func(*yaml.Node) (nam
 			return
 		}
 		lines[name] = n.Line
-	})
+	}
+	if c.acceptsLists {
+		readOnce = eachItem(readOnce)
+		c.longList = &yamltext.LongList{Check: c.asCheck(readOnce), Advice: longListAdvice}
+	}
+	c.eachDocument(file, readOnce)
 	if len(lines) == 0 && len(c.errs) == 0 {
 		c.errorf(firstLine, "", "the file is empty")
 	}

@@ -3,6 +3,7 @@ package policydoc
 import (
 	"encoding/binary"
 	"fmt"
+	"reflect"
 	"regexp"
 	"strings"
 	"testing"
@@ -173,4 +174,35 @@ func TestOnlyEachDocumentOfAFileMustBeSmall(t *testing.T) {
 	}
 	_, errs = ParseOverrides([]byte(strings.Repeat("---\na\n", 100_000)))
 	testutil.Equal(t, "the last of many errors", errs[len(errs)-1].Message, "and at least 900 more errors")
+}
+
+func TestAFileOfOverridesMayBeAList(t *testing.T) {
+	const long = 6000 // items of 200 bytes
+	for _, count := range []int{2, long} {
+		var documents, list, json []string
+		for i := range count {
+			key := fmt.Sprintf("k%0199d", i)
+			documents = append(documents, "key: "+key+"\naction: deny\n")
+			list = append(list, "- key: "+key+"\n  action: deny\n")
+			json = append(json, `{"key":"`+key+`","action":"deny"}`)
+		}
+		want, _ := ParseOverrides([]byte(strings.Join(documents, "---\n")))
+		testutil.Equal(t, "overrides", len(want), count)
+		check := func(file, wantErrors string) {
+			t.Helper()
+			got, errs := ParseOverrides([]byte(file))
+			if text := formatErrors(errs); !strings.Contains(text, wantErrors) || (wantErrors == "") != (errs == nil) {
+				t.Errorf("%d items: got the errors %q, want %q", count, text, wantErrors)
+			} else if errs == nil && !reflect.DeepEqual(got, want) {
+				t.Errorf("%d items: %.20q… gives other overrides", count, file)
+			}
+		}
+		text := strings.Join(list, "")
+		check(text, "")
+		check("# comment\n---\n"+text, "")
+		check(text+list[0], fmt.Sprint(2*count+1, " key: duplicate key"))
+		check(text+"- key: x\n  action: no\n", fmt.Sprint(2*count+2, " action: "))
+		check(strings.Join(json, "\n"), "")
+		check("["+strings.Join(json, ",")+"]", map[int]string{long: "jq -c '.[]'"}[count])
+	}
 }

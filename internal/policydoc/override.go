@@ -39,10 +39,10 @@ func ParseOverride(doc []byte) (api.Override, []api.FieldError) {
 	return o, nil
 }
 
-// ParseOverrides reads a file of overrides of one policy, separated by "---". It returns all
+// ParseOverrides reads a file of overrides of one policy, in a list or separated by "---". It returns all
 // overrides or all errors.
 func ParseOverrides(file []byte) ([]api.Override, []api.FieldError) {
-	var c checker
+	c := checker{acceptsLists: true}
 	var list []api.Override
 	c.readFile(file, "key", func(n *yaml.Node) string {
 		o := c.readOverride(n)

@@ -16,17 +16,38 @@ const pieceBytes = 64 << 10
 //
 // Such a document is checked with an empty list. Then Check gets the items in order, as several short lists.
 type LongList struct {
-	Field  string
+	Field  string // "" if the document itself is the list; its first piece then stands for the document
 	Check  Check
 	Advice string // is added to the error for a document that is too long and has the field in another form
 }
 
 var itemStart = regexp.MustCompile(`^ *-[ \n]`)
 
+// splitRoot is split for a document that is nothing but the list. It returns nil if d is something else.
+func splitRoot(d document) []document {
+	if first, rest, _ := bytes.Cut(d.text, newline); string(bytes.TrimSpace(first)) == "---" {
+		d = document{rest, d.line + 1}
+	}
+	pieces, after := cutItems(d)
+	if len(after.text) > 0 || slices.ContainsFunc(pieces, isTooLong) {
+		return nil
+	}
+	return pieces
+}
+
+func isTooLong(d document) bool { return len(d.text) > MaxDocumentBytes }
+
 // split returns a refused document without the items of its list, and those in pieces. If that doesn't make all parts
 // short enough, it returns the refused document.
 func (l *LongList) split(refused *parsed) (*parsed, []document) {
 	text := refused.tooLong
+	if l.Field == "" {
+		if pieces := splitRoot(document{text, refused.line}); pieces != nil {
+			return pieces[0].parse(), pieces[1:]
+		}
+		refused.err.Message += ". " + l.Advice
+		return refused, nil
+	}
 	if bytes.Contains(text, []byte(l.Field)) {
 		refused.err.Message += ". " + l.Advice
 	}
@@ -36,7 +57,6 @@ func (l *LongList) split(refused *parsed) (*parsed, []document) {
 	}
 	before, fieldLine := text[:field[0]], refused.line+bytes.Count(text[:field[0]], newline)
 	pieces, after := cutItems(document{text[field[1]:], fieldLine + 1})
-	isTooLong := func(d document) bool { return len(d.text) > MaxDocumentBytes }
 	if len(pieces) == 0 || len(before)+len(after.text) > MaxDocumentBytes || slices.ContainsFunc(pieces, isTooLong) {
 		return refused, nil
 	}
