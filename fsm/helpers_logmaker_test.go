@@ -83,6 +83,10 @@ func (l *logMaker) entry() []byte {
 func (l *logMaker) editPolicy() {
 	l.revision++
 	i := l.IntN(len(l.sets))
+	if l.format3 && l.IntN(3) == 0 {
+		l.sets[i] = l.withOneEdit(l.sets[i])
+		return
+	}
 	numbers := l.limit()
 	if l.IntN(2) == 0 {
 		numbers = append(numbers, l.limit()...)
@@ -133,6 +137,24 @@ func (l *logMaker) editPolicy() {
 	if l.format3 {
 		l.sets[i] = l.withCallerRules(l.sets[i])
 	}
+}
+
+// withOneEdit returns the next revision of a set, in which at most one field of one limit differs.
+func (l *logMaker) withOneEdit(s *policy.Set) *policy.Set {
+	info := s.Clone()
+	if info.Revision = l.revision; l.uniqueRevisions {
+		info.Revision *= 3
+	}
+	switch n, field := &info.Limits[l.IntN(len(info.Limits))], l.IntN(4); {
+	case field == 0:
+		n.Unit = []string{"", "calls"}[l.IntN(2)]
+	case n.Algorithm != wire.FixedWindow:
+	case field == 1 && n.PerNS == 0:
+		n.StartsOn = uint8(l.IntN(3))
+	default:
+		n.Keep = l.Int64N(4)
+	}
+	return policy.NewSet(*info)
 }
 
 // withCallerRules may give a set block_for, an action and shadow limits.

@@ -183,7 +183,7 @@ func newSet(info *wire.LimitSet, old bool) *LimitSet {
 		if l.Algorithm == wire.FixedWindow {
 			l.zone, l.keep = info.Zone, in.Keep
 			if l.Per == 0 {
-				l.startsOn = max(1, int(in.StartsOn))
+				l.startsOn = int(in.StartsOn)
 			}
 		}
 		s.warns = s.warns || l.warnAt > 0 && l.Algorithm != wire.Concurrency

@@ -46,7 +46,7 @@ type Limit struct {
 	Burst     int64           // capacity; a window's rate, or a concurrency limit's permits
 	Shadow    bool            // it is on trial
 	zone      []api.ZoneShift // of a fixed window
-	startsOn  int             // the day on which a monthly window begins, from 1
+	startsOn  int             // the day on which a monthly window begins; 0 means 1
 	keep      int64           // finished windows whose usage is kept
 	unit      string
 	warnAt    uint8 // percent, or 0
@@ -158,7 +158,7 @@ func resolve(p *api.Policy, action string) *LimitSet {
 			n.Algorithm, n.Burst, n.zone = wire.FixedWindow, l.Rate, p.ZoneRules
 			n.keep = l.Keep
 			if l.Per == api.Month {
-				n.Per, n.startsOn = 0, max(1, int(l.StartsOn))
+				n.Per, n.startsOn = 0, int(l.StartsOn)
 			}
 		case "sliding_window":
 			n.Algorithm, n.Burst = wire.SlidingWindow, l.Rate

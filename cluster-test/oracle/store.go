@@ -44,8 +44,8 @@ func (s *LimitSet) bucket(key string) BucketName {
 func (s *LimitSet) overflowBucket(number uint64) BucketName {
 	key := fmt.Sprint(overflowPrefix, number)
 	for _, l := range s.Limits {
-		key += fmt.Sprintf(" %s=%d:%d/%d/%d %q %d %t",
-			l.Name, l.Algorithm, l.Rate, l.Per, l.Burst, l.unit, l.warnAt, l.Shadow)
+		key += fmt.Sprintf(" %s=%d:%d/%d/%d %q %d %t %d %d",
+			l.Name, l.Algorithm, l.Rate, l.Per, l.Burst, l.unit, l.warnAt, l.Shadow, l.keep, l.startsOn)
 	}
 	return s.bucket(key)
 }

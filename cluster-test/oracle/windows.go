@@ -25,7 +25,7 @@ func (l *Limit) sameWindow(o *Limit, at instant) bool {
 }
 
 func (l *Limit) sameCalendar(o *Limit) bool {
-	return l.startsOn == o.startsOn && slices.Equal(l.zone, o.zone)
+	return max(1, l.startsOn) == max(1, o.startsOn) && slices.Equal(l.zone, o.zone)
 }
 
 // segment returns the number of the time zone's offset at t, the offset in nanoseconds, and when it ends.
@@ -65,7 +65,7 @@ func (l *Limit) label(local int64) int64 {
 func (l *Limit) labelStart(label int64) int64 {
 	if l.Per == 0 {
 		first := time.Date(1970, time.January+time.Month(label), 1, 0, 0, 0, 0, time.UTC)
-		return first.AddDate(0, 0, min(l.startsOn, first.AddDate(0, 1, -1).Day())-1).UnixNano()
+		return first.AddDate(0, 0, min(max(1, l.startsOn), first.AddDate(0, 1, -1).Day())-1).UnixNano()
 	}
 	return firstMonday + label*l.Per
 }
