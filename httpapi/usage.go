@@ -15,11 +15,9 @@ import (
 	"github.com/rlstore/rlstore/limiter/usage"
 )
 
-// Memory that a listing is charged to its caller's quota.
-const (
-	listingBytes     = 4 << 20 // the rows of one stripe of buckets
-	listingBytesEach = 400     // for each row of a sorted listing
-)
+// listingBytes is what a listing is charged to its caller's quota for the rows of one stripe of buckets. A sorted one
+// is also charged for the rows that it holds.
+const listingBytes = 4 << 20
 
 func (h *Handler) listUsage(w http.ResponseWriter, r *request) error {
 	q := &r.query
@@ -34,7 +32,7 @@ func (h *Handler) listUsage(w http.ResponseWriter, r *request) error {
 		return q.err
 	}
 	defer r.release()
-	if err := r.reserve(listingBytes + listingBytesEach*query.Limit); err != nil {
+	if err := r.reserve(listingBytes); err != nil {
 		return err
 	}
 	rc := http.NewResponseController(w)
@@ -44,7 +42,7 @@ func (h *Handler) listUsage(w http.ResponseWriter, r *request) error {
 		setMedia(w, api.MediaCSV+"; charset=utf-8")
 		return h.writeUsage(bufio.NewWriterSize(stallWriter{w, rc}, 64<<10), r, query)
 	}
-	list, err := h.Usage.Largest(r.Context(), query)
+	list, err := h.Usage.Largest(r.Context(), query, r.reserve)
 	if err != nil {
 		return err
 	}
@@ -59,7 +57,7 @@ func (h *Handler) writeUsage(w *bufio.Writer, r *request, q api.UsageQuery) (err
 		err = h.Usage.Each(r.Context(), q, out.Write)
 	} else {
 		var list api.UsageList
-		list, err = h.Usage.Largest(r.Context(), q)
+		list, err = h.Usage.Largest(r.Context(), q, r.reserve)
 		for i := range list.Usage {
 			err = cmp.Or(err, out.Write(&list.Usage[i]))
 		}

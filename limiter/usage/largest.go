@@ -10,10 +10,19 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
+const (
+	rowBytes   = 200 // an estimate for one row in memory
+	rowsAtOnce = 1000
+)
+
 // Largest returns the q.Limit rows with the largest share of their limit. Overflow comes first, so it is never cut off.
-func (r *Reporter) Largest(ctx context.Context, q api.UsageQuery) (api.UsageList, error) {
+//
+// It calls reserve before it holds more rows, and stops if that fails. Most lists are far shorter than their limit.
+func (r *Reporter) Largest(ctx context.Context, q api.UsageQuery,
+	reserve func(bytes int) error) (api.UsageList, error) {
 	n := cmp.Or(q.Limit, api.DefaultUsageRows)
 	list := api.UsageList{Usage: []api.Usage{}}
+	reservedRows := 0
 	trimmed := false // if so, list.Usage[n-1] is the last of n rows
 	trim := func() {
 		slices.SortFunc(list.Usage, func(a, b api.Usage) int { return compare(&a, &b) })
@@ -23,6 +32,12 @@ func (r *Reporter) Largest(ctx context.Context, q api.UsageQuery) (api.UsageList
 		list.Total++
 		if trimmed && compare(u, &list.Usage[n-1]) >= 0 {
 			return nil
+		}
+		if len(list.Usage) == reservedRows {
+			if err := reserve(rowsAtOnce * rowBytes); err != nil {
+				return err
+			}
+			reservedRows += rowsAtOnce
 		}
 		row := *u
 		row.Key = strings.Clone(u.Key) // or it would keep a page of buckets in memory

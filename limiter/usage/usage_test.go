@@ -265,3 +265,30 @@ func TestImportSetsTheCurrentWindow(t *testing.T) {
 	testutil.Must(t, err)
 	testutil.Equal(t, "allowed in the next month", d.Allowed, true)
 }
+
+// slowReader calls meanwhile before it reads a response.
+type slowReader struct {
+	*httptest.ResponseRecorder
+	meanwhile func()
+}
+
+func (w slowReader) Write(b []byte) (int, error) {
+	w.meanwhile()
+	return w.ResponseRecorder.Write(b)
+}
+
+func TestShortListsWithAHighLimitLeaveMemoryForTakes(t *testing.T) {
+	s := newStore(t, monthly)
+	s.take("a", 1)
+	var listWhile func(others int)
+	listWhile = func(others int) {
+		w := slowReader{httptest.NewRecorder(), func() { s.take("a", 1) }}
+		if others > 0 {
+			w.meanwhile = func() { listWhile(others - 1) }
+		}
+		s.ServeHTTP(w, httptest.NewRequest("GET", "http://localhost/v1/usage?policy=plan&limit=100000", nil))
+		testutil.Equal(t, "the status of a listing", w.Code, http.StatusOK)
+	}
+	listWhile(10)
+	s.want("", "a m 2/100 Jan1-Feb1")
+}
