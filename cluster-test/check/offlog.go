@@ -115,9 +115,12 @@ func (c *checker) mayDecide(op *Op) bool {
 		unenforcedLocal := doc.OnUnavailable == "local" && doc.Enforcement != "enforce"
 		return op.Answer.Allowed && (doc.OnUnavailable == "open" || unenforcedLocal)
 	case api.SourceLocal:
-		// The answer has the revision of the key's last known state. A soft key may have that from before the rule.
+		// The answer has the revision of the key's last known state. A soft key may have that from before the rule. So
+		// may a leased key, if an earlier rule has given it a local bucket, because its leases keep that up to date.
+		hasState := doc.Mode == "soft" ||
+			(doc.Mode == "leased" || doc.Mode == "auto") && c.catalog.HadRule(op.Policy, "local", 1, op.Answer.Revision)
 		return doc.OnUnavailable == "local" ||
-			doc.Mode == "soft" && c.catalog.HadRule(op.Policy, "local", op.Answer.Revision, c.newestFor(op))
+			hasState && c.catalog.HadRule(op.Policy, "local", op.Answer.Revision, c.newestFor(op))
 	case api.SourceOff:
 		return op.Answer.Allowed
 	case api.SourceOverride:
