@@ -23,7 +23,7 @@ type BatchRequest struct {
 	Requests []TakeRequest `json:"requests"`
 }
 
-// KeyRequest is the body of POST /v1/peek and POST /v1/reset.
+// KeyRequest is the body of POST /v1/peek and POST /v1/unblock.
 type KeyRequest struct {
 	Policy    string  `json:"policy,omitempty"`
 	Limits    []Limit `json:"limits,omitempty"`
@@ -40,6 +40,15 @@ type RefundRequest struct {
 	Cost      *int64           `json:"cost,omitempty"`      // nil means 1
 	Costs     map[string]int64 `json:"costs,omitempty"`     // instead of Cost, for the limits with these names
 	RequestID string           `json:"request_id,omitempty"`
+
+	// Receipt is [Decision.Receipt]. The refund then undoes only that take, and all of it unless it has Cost or Costs.
+	Receipt string `json:"receipt,omitempty"`
+}
+
+// ResetRequest is the body of POST /v1/reset.
+type ResetRequest struct {
+	KeyRequest
+	KeepUsage bool `json:"keep_usage,omitempty"` // only fill the limits
 }
 
 // State is the state of a bucket. Limit, Remaining, RetryAfterMS and ResetAfterMS describe the binding limit:
@@ -116,6 +125,9 @@ type Decision struct {
 	// other shadowed takes, this one was charged.
 	ShadowedBy string `json:"shadowed_by,omitempty"`
 
+	// Receipt says what the take has charged and recorded, for [RefundRequest]. Only a policy with keep has receipts.
+	Receipt string `json:"receipt,omitempty"`
+
 	// Headers are what middleware should send to its own caller. Only a batch with [HeaderHeaders] has them.
 	Headers map[string]string `json:"headers,omitempty"`
 }
@@ -147,4 +159,9 @@ type RefundResponse struct {
 // ResetResponse is the response to POST /v1/reset.
 type ResetResponse struct {
 	Reset bool `json:"reset"`
+}
+
+// UnblockResponse is the response to POST /v1/unblock.
+type UnblockResponse struct {
+	Unblocked bool `json:"unblocked"` // always true: the key is not blocked now, whether or not it was
 }

@@ -29,6 +29,7 @@ type UsageQuery struct {
 	LimitName string // "" means all limits
 	Prefix    string // of the keys
 	Key       string // only this key
+	Search    string // only keys that contain this text, in any case
 	Above     string // only rows that have used more than this share of their limit, such as "80%"
 	Window    string // "" means WindowCurrent; or a date or time inside the window, such as "2026-11-05"
 	Limit     int    // how many rows; 0 means DefaultUsageRows, or all rows in CSV
@@ -40,6 +41,9 @@ type Usage struct {
 	LimitName string `json:"limit_name"`
 	Used      int64  `json:"used"` // may exceed Limit
 	Limit     int64  `json:"limit"`
+
+	// Unconfirmed is how many leased tokens nobody has reported, such as those of a killed process. They are not in Used.
+	Unconfirmed int64 `json:"unconfirmed,omitempty"`
 
 	// Only a fixed_window limit has a window. It excludes its end.
 	WindowStart *time.Time `json:"window_start"`

@@ -73,6 +73,8 @@ type Usage struct {
 	// If the row comes from a limit with keep, NextEnd is when the following window ends. Otherwise, it is 0, and the
 	// row is current.
 	NextEnd int64
+
+	Unconfirmed int64 // see [api.Usage]
 }
 
 // TimeOfDay returns the shard's time of day at a cluster time, in nanoseconds since 1970.
@@ -122,7 +124,7 @@ func (r *UsageReader) readStripe(stripe int) []Usage {
 		case s == nil:
 		case s.tally != nil:
 			if t := s.tally; t.policy == r.policy.Policy && wall < t.until {
-				r.add(Usage{rec.Key(), t.limitName, tokensOfTally(rec), t.limit, t.start, t.end, t.nextEnd})
+				r.add(Usage{rec.Key(), t.limitName, tokensOfTally(rec), t.limit, t.start, t.end, t.nextEnd, 0})
 			}
 		case s.policyName == r.policy.Policy && s.pooled == (r.policy.PoolLimits > 0):
 			r.readBucket(rec, s)

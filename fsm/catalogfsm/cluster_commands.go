@@ -51,6 +51,7 @@ func (cmd *SetFormat) apply(v *View, _ uint64) *Result {
 		return &Result{Unchanged: true}
 	}
 	v.Format = cmd.Format
+	v.resolveAll()
 	return &Result{}
 }
 
@@ -102,9 +103,7 @@ func (cmd *SetEnforcement) apply(v *View, _ uint64) *Result {
 	v.Enforcement = api.Enforcement{
 		Enforcement: cmd.Enforcement, Author: cmd.Author, Reason: cmd.Reason, At: cmd.At, Revision: v.Revision,
 	}
-	for name, p := range v.Policies { // order-free: entries are independent
-		v.Policies[name] = v.resolve(p.Doc, p.overrides, p.history)
-	}
+	v.resolveAll()
 	return &Result{}
 }
 

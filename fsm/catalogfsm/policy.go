@@ -17,6 +17,7 @@ type Policy struct {
 	overrides   *overrideTable // never nil
 	history     history
 	enforcement string  // the enforcement in effect, as in Set
+	format      uint8   // of the cluster
 	anonymous   *Policy // its anonymous part, without a history, or nil
 
 	// Each edit of the policy changes the limit sets of all its overrides, so they are resolved on first use.
@@ -38,7 +39,7 @@ func (p *Policy) LimitsFor(key string) *policy.Set {
 	}
 	doc := p.Doc
 	doc.Enforcement = p.enforcement
-	set := policy.ResolveOverride(doc, &o.doc)
+	set := policy.ResolveOverride(doc, &o.doc, p.format)
 	shared, _ := p.setByEncoding.LoadOrStore(string(set.Encoded), set)
 	p.setByOverride.Store(o, shared)
 	return shared.(*policy.Set)

@@ -92,9 +92,16 @@ func (v *View) storePolicy(doc api.Policy, o *overrideTable, h history) {
 	v.Policies[doc.Name] = v.resolve(doc, o, h)
 }
 
+// resolveAll resolves all policies again, after a change of the cluster's enforcement or format.
+func (v *View) resolveAll() {
+	for name, p := range v.Policies { // order-free: entries are independent
+		v.Policies[name] = v.resolve(p.Doc, p.overrides, p.history)
+	}
+}
+
 // resolve builds a Policy from its document, applying the cluster's enforcement.
 func (v *View) resolve(doc api.Policy, o *overrideTable, h history) *Policy {
-	p := &Policy{Doc: doc, overrides: noOverrides, history: h}
+	p := &Policy{Doc: doc, overrides: noOverrides, history: h, format: v.Format}
 	if part := policy.AnonymousPart(&doc); part != nil {
 		p.anonymous = v.resolve(*part, o, history{})
 	}

@@ -66,9 +66,11 @@ func (r *Reader) Bytes(n uint64) []byte {
 
 // Text reads what [AppendString] or [AppendBytes] wrote.
 func (r *Reader) Text() string {
-	b := r.Bytes(r.Uvarint())
-	return unsafe.String(unsafe.SliceData(b), len(b))
+	return String(r.Bytes(r.Uvarint()))
 }
+
+// String returns a string that shares b's memory. It is valid until b changes.
+func String(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
 // Fixed reads a little-endian integer of size bytes.
 func (r *Reader) Fixed(size uint64) uint64 {

@@ -63,12 +63,19 @@ func NewSet(set wire.LimitSet) *Set {
 func Unknown(name string) *Set { return NewSet(wire.LimitSet{Policy: name}) }
 
 // Resolve returns the set of a normalized policy.
-func Resolve(p *api.Policy) *Set {
-	s := NewSet(limitSetOf(p))
+func Resolve(p *api.Policy) *Set { return resolve(p, nil) }
+
+// resolve is like Resolve for the limits of an override, which inherits meters from its policy.
+func resolve(p *api.Policy, inherited []wire.Meter) *Set {
+	set := limitSetOf(p)
+	if meters := overrideMeters(inherited, &set); !slices.Equal(meters, set.OwnMeters()) {
+		set.Meters, set.Zone = meters, p.ZoneRules
+	}
+	s := NewSet(set)
 	if p.Mode == api.ModeAuto {
 		q := *p
 		q.Mode = api.ModeLeased
-		if hot := Resolve(&q); hot.Mode == wire.ModeLeased { // see resolveModes
+		if hot := resolve(&q, inherited); hot.Mode == wire.ModeLeased { // see resolveModes
 			s.Hot, s.HotKeys = hot, make(map[string]bool, len(p.HotKeys))
 			for _, k := range p.HotKeys {
 				s.HotKeys[k] = true
@@ -78,12 +85,17 @@ func Resolve(p *api.Policy) *Set {
 	return s
 }
 
-// ResolveOverride returns the set for the keys of an override of p.
-func ResolveOverride(p api.Policy, o *api.Override) *Set {
-	if o.Action == "" || p.Enforcement == api.EnforcementOff {
-		if o.Action == "" {
-			p.Limits = overrideLimits(&p, o.Limits)
+// ResolveOverride returns the set for the keys of an override of p, in a cluster that uses a format.
+func ResolveOverride(p api.Policy, o *api.Override, format uint8) *Set {
+	if o.Action == "" {
+		var inherited []wire.Meter
+		if format >= 4 {
+			inherited = new(limitSetOf(&p)).OwnMeters()
 		}
+		p.Limits = overrideLimits(&p, o.Limits)
+		return resolve(&p, inherited)
+	}
+	if p.Enforcement == api.EnforcementOff {
 		return Resolve(&p)
 	}
 	p.Mode, p.OnUnavailable = api.ModeStrict, api.FailClosed // memory knows nothing of actions

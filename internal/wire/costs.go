@@ -64,8 +64,12 @@ func (op *Op) checkCosts() error {
 	if !op.Kind.allowsCosts() {
 		return invalidf("a %s can't have costs", op.Kind)
 	}
+	return op.Costs.check()
+}
+
+func (c Costs) check() error {
 	n := 0
-	for name, cost := range op.Costs.All() {
+	for name, cost := range c.All() {
 		n++
 		if n > maxCosts || name == "" || len(name) > 64 {
 			return invalidf("costs can have up to %d limit names, each 1 to 64 bytes long", maxCosts)

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"strings"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/codec"
@@ -70,6 +71,9 @@ func parseHoldID(what, prefix, s string) (id HoldID, err error) {
 	}
 	return HoldID(raw), nil
 }
+
+// LateReports is how long a shard still counts the report of an expired lease as usage; see [Op.WantsReceipt].
+const LateReports = time.Hour
 
 // HoldArgs contains the arguments of an operation that creates or changes a hold.
 type HoldArgs struct {
@@ -163,7 +167,7 @@ type HoldResult struct {
 	Granted int64 // for StatusLeased: tokens that the holder can spend
 
 	// For StatusSettled: Committed is the final cost of the reservation or lease. It is the
-	// amount reserved, minus Refunded, plus Charged.
+	// amount reserved, minus Refunded, plus Charged. For a key with meters, it is the cost that the caller stated.
 	Committed, Refunded, Charged int64
 }
 

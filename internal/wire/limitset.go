@@ -127,6 +127,7 @@ type LimitSet struct {
 	// These are not in replies.
 	BlockForMS []int64 // see [api.Policy.BlockFor]
 	Action     Action  // of the key's override
+	Meters     []Meter // nil unless they differ from OwnMeters; see AllMeters
 
 	Source Source // what made the decision; only in replies
 }
@@ -140,6 +141,9 @@ func (s *LimitSet) Format() (format uint8) {
 	if s.hasBilling() || s.hasBlocks() || slices.ContainsFunc(s.Limits, func(l Limit) bool { return l.Shadow }) {
 		format = max(format, 3)
 	}
+	if s.Meters != nil {
+		format = max(format, 4)
+	}
 	return format
 }
 
@@ -152,7 +156,7 @@ func (s *LimitSet) hasBlocks() bool { return len(s.BlockForMS) > 0 || s.Action !
 // ForReply returns s without the fields that only shards need. Clients of any version can decode the rest.
 func (s *LimitSet) ForReply() *LimitSet {
 	c := *s
-	c.Zone, c.MaxKeys, c.BlockForMS, c.Action = nil, 0, nil, NoAction
+	c.Zone, c.MaxKeys, c.BlockForMS, c.Action, c.Meters = nil, 0, nil, NoAction, nil
 	if s.Action == Allow {
 		c.Source = fromAllow
 	}
@@ -186,7 +190,7 @@ func (s *LimitSet) Slot(key string) uint16 {
 }
 
 // Clone returns a copy that stays valid after the buffer s was decoded from is reused. The copy shares only
-// Zone with s.
+// Zone and Meters with s, which replies lack.
 func (s *LimitSet) Clone() *LimitSet {
 	c := *s
 	c.Policy, c.Limits = strings.Clone(s.Policy), slices.Clone(s.Limits)

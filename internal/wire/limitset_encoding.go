@@ -15,7 +15,7 @@ import (
 //	uvarint number of limits, at most 64, plus 128 times the flags:
 //	        1 shadow, 2 off, 4 has a zone, 8 has modes, 16 has a source,
 //	        32 has a maximum number of keys, 64 has a pool, 128 has units,
-//	        256 has billing, 512 has blocks
+//	        256 has billing, 512 has blocks, 1024 has meters
 //	limits: each uvarint length, name; u8 algorithm: 0 token bucket, 1 fixed
 //	        window, 2 sliding window, 3 concurrency; uvarint rate;
 //	        uvarint per in nanoseconds, 0 for a month; uvarint burst
@@ -36,8 +36,10 @@ import (
 //	billing: for each limit: uvarint keep; u8 starts_on
 //	blocks: u8 action: 0 none, 1 allow, 2 deny; u8 number of durations, at most 16; each
 //	        uvarint milliseconds, 1 to 2^40
+//	meters: u8 number of meters, 1 to 32; each uvarint length, name; uvarint per; u8 starts_on;
+//	        uvarint keep; uvarint limit; uvarint length, the limit that it follows
 //
-// Only log entries have a zone, a maximum number of keys, billing or blocks, and only replies have a source.
+// Only log entries have a zone, a maximum number of keys, billing, blocks or meters, and only replies have a source.
 const (
 	setIsShadow = 1 << iota
 	setIsOff
@@ -49,6 +51,7 @@ const (
 	setHasUnits
 	setHasBilling
 	setHasBlocks
+	setHasMeters
 )
 
 // limitIsShadow shares a byte with warn_at, which clients ignore. So older ones can decode it.
@@ -63,7 +66,7 @@ const (
 	maxSetMillis   = 1 << 40
 
 	setSections = setHasZone | setHasModes | setHasSource | setHasMaxKeys | setHasPool | setHasUnits | setHasBilling |
-		setHasBlocks
+		setHasBlocks | setHasMeters
 )
 
 // AppendLimitSet appends the encoding of s.
@@ -82,6 +85,9 @@ func AppendLimitSet(dst []byte, s *LimitSet) []byte {
 	}
 	if s.hasBlocks() {
 		flags |= setHasBlocks
+	}
+	if len(s.Meters) > 0 {
+		flags |= setHasMeters
 	}
 	dst = binary.AppendUvarint(dst, flags<<limitCountBits|uint64(len(s.Limits)))
 	for i := range s.Limits {
@@ -122,6 +128,9 @@ func AppendLimitSet(dst []byte, s *LimitSet) []byte {
 		for _, ms := range s.BlockForMS {
 			dst = binary.AppendUvarint(dst, uint64(ms))
 		}
+	}
+	if flags&setHasMeters != 0 {
+		dst = appendMeters(dst, s.Meters)
 	}
 	return dst
 }
@@ -211,6 +220,9 @@ func readLimitSet(r *codec.Reader) (s LimitSet) {
 		for range r.Number(0, MaxBlocks) {
 			s.BlockForMS = append(s.BlockForMS, r.Number(1, maxSetMillis))
 		}
+	}
+	if flags&setHasMeters != 0 {
+		s.Meters = readMeters(r)
 	}
 	return s
 }

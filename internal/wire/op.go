@@ -41,11 +41,13 @@ const (
 
 	// SetUsed sets how many tokens the limits in its Costs have used. It needs format 3.
 	SetUsed Kind = 13
+	// Unblock ends a key's block and its escalation. Its result has [StatusReset]. It needs format 4.
+	Unblock Kind = 14
 )
 
 var kindNames = [...]string{
 	"take", "peek", "refund", "reset", "reserve", "commit", "cancel",
-	"acquire", "renew", "release", "lease", "sync", "extend", "import",
+	"acquire", "renew", "release", "lease", "sync", "extend", "import", "unblock",
 }
 
 // String returns the kind's name in metrics and messages. Replies store such messages, so the names are part of the
@@ -100,6 +102,21 @@ type Op struct {
 	MaxWaitMS   int64     // for a Take: longest wait, 0 to [api.MaxWait]
 	Hold        *HoldArgs // for the kinds that make a hold or act on one, else nil
 	Instance    uint64    // for a Sync: identifies the process that spent the tokens
+
+	// The fields below need format 4; see extension.go.
+
+	Receipt Receipt // for a Refund: undo only this take
+	SpentAt int64   // for a Sync: the store's time of day when the tokens were spent, in nanoseconds; 0 means now
+	// WantsReceipt says that the sender understands extended results. It only matters for keys with meters. Then:
+	//
+	//   - A take gets Result.Receipt. An overdraw counts as usage in full, rather than as far as it is charged.
+	//   - A lease gets a receipt, too, and ends with its window. Its tokens are unconfirmed until they are reported,
+	//     rather than used. The report counts even if it arrives up to [LateReports] after the lease has expired.
+	//   - A lease, a sync, and a take in another mode than strict get Result.Windows.
+	WantsReceipt bool
+	// Rejects says that the sender won't serve a take that is denied. A key with meters then ignores Overdraw.
+	Rejects   bool
+	KeepUsage bool // for a Reset: only fill the limits
 }
 
 // Flags in the first byte of an operation.
@@ -128,6 +145,7 @@ const (
 //	11 sync     policy cost key [request id] instance
 //	12 extend   hold ttl
 //	13 import   costs policy key
+//	14 unblock  policy key
 //
 // They are encoded like this:
 //
@@ -145,7 +163,7 @@ func AppendOp(dst []byte, op Op) []byte {
 	head := byte(op.Kind) | codec.FlagIf(op.RequestID != "" && !actsOnHold, opHasRequestID) |
 		codec.FlagIf(op.MaxWaitMS != 0, opHasMaxWait) | codec.FlagIf(peekCost || op.Costs != "", opHasCost) |
 		codec.FlagIf(op.Overdraw || op.WantsUsed, opOverdraw)
-	dst = append(dst, head)
+	dst = append(appendOpExtension(dst, &op), head)
 	if op.Costs != "" {
 		dst = codec.AppendString(dst, string(op.Costs))
 	}
@@ -178,6 +196,10 @@ func AppendOp(dst []byte, op Op) []byte {
 func CutOp(b []byte) (op Op, rest []byte, err error) {
 	r := codec.NewReader(b)
 	head := r.Byte()
+	if head == extensionMark {
+		readOpExtension(r, &op)
+		head = r.Byte()
+	}
 	op.Kind = Kind(head & 0x0f)
 	if op.Kind == Peek {
 		op.WantsUsed, head = head&opOverdraw != 0, head&^opOverdraw
@@ -192,7 +214,7 @@ func CutOp(b []byte) (op Op, rest []byte, err error) {
 	}
 	onlyForTake := head&(opHasMaxWait|opOverdraw) != 0
 	onlyForPeek := head&opHasCost != 0
-	if op.Kind > SetUsed || onlyForTake && op.Kind != Take || onlyForPeek && op.Kind != Peek {
+	if op.Kind > Unblock || onlyForTake && op.Kind != Take || onlyForPeek && op.Kind != Peek {
 		return op, nil, fmt.Errorf("unknown operation %#02x", head)
 	}
 	actsOnHold := op.Kind.ActsOnHold()
@@ -235,6 +257,9 @@ func (op *Op) Check() error {
 		if err := op.checkCosts(); err != nil {
 			return err
 		}
+	}
+	if err := op.checkExtension(); err != nil {
+		return err
 	}
 	if op.Kind.ActsOnHold() {
 		return op.checkActionOnHold()

@@ -27,7 +27,7 @@ import (
 //	24  u64  time_ns }
 //	32  u32  base offset
 //	36  u32  0
-//	40  results, one per operation, in order; each
+//	40  results, one per operation, in order; each may begin with an extension (see extension.go), and has
 //	      u8       bits 0-3 status: 0 denied, 1 allowed, 2 state, 3 refunded,
 //	               4 reset, 5 error, 6 held, 7 settled, 8 released,
 //	               9 renewed, 10 leased, 11 state with the used tokens;
@@ -125,6 +125,10 @@ type Result struct {
 	Hold         *HoldResult // only for StatusHeld, StatusLeased and StatusSettled
 	Code         api.Code    // only for StatusError
 	Detail       string      // only for StatusError
+
+	// Only for an operation with WantsReceipt, whose key has meters.
+	Receipt Receipt // like Detail, it shares the reply's memory
+	Windows Windows // Step is 0 if there are none
 }
 
 // ShadowedBy returns the index of a shadow limit that would have denied an operation that was charged, or -1.
@@ -199,6 +203,9 @@ func AppendResult(dst []byte, r *Result) []byte {
 		codec.FlagIf(r.Shadowed, resultShadow) | codec.FlagIf(r.WaitUS != 0, resultWait)
 	if r.HasUsed {
 		head = head&^statusMask | statusStateWithUsed
+	}
+	if r.Receipt != "" || r.Windows.Step != 0 {
+		dst = appendResultExtension(dst, r)
 	}
 	dst = append(dst, head)
 	if r.OwnCommit {
@@ -368,6 +375,12 @@ func (r *Reply) Cut(n int) ([]byte, error) {
 func (r *Reply) decodeResult(res *Result) error {
 	in := &r.results
 	head := in.Byte()
+	var receipt Receipt
+	var windows Windows
+	if head == extensionMark {
+		receipt, windows = readResultExtension(in)
+		head = in.Byte()
+	}
 	status := Status(head & statusMask)
 	hasUsed := status == statusStateWithUsed
 	if hasUsed {
@@ -379,7 +392,7 @@ func (r *Reply) decodeResult(res *Result) error {
 		return in.Err()
 	}
 	*res = Result{
-		Status: status, Commit: r.Commit, Limits: res.Limits[:0], HasUsed: hasUsed,
+		Status: status, Commit: r.Commit, Limits: res.Limits[:0], HasUsed: hasUsed, Receipt: receipt, Windows: windows,
 		Duplicate: head&resultDuplicate != 0, Shadowed: head&resultShadow != 0, OwnCommit: head&resultCommit != 0,
 	}
 	res.Commit.Offset += uint32(r.next)

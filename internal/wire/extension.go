@@ -1,0 +1,127 @@
+package wire
+
+import (
+	"encoding/binary"
+	"fmt"
+
+	"github.com/rlstore/rlstore/internal/codec"
+)
+
+// The first byte of an operation or a result has no room for more flags. So from format 4 on, an extension may come
+// before it:
+//
+//	u8       15
+//	uvarint  flags, not 0
+//	         the fields that the flags announce, in the order of the flags
+//
+// Earlier versions reject it. So a sender extends operations only once the cluster uses format 4 (see [Op.Format]), and
+// a result is extended only if its operation has WantsReceipt.
+const extensionMark = 15
+
+// The flags of an operation's extension.
+const (
+	extWantsReceipt = 1 << iota
+	extReceipt      // uvarint length, receipt
+	extKeepUsage
+	extRejects
+	extSpentAt // uvarint
+)
+
+// The flags of a result's extension.
+const (
+	extResultReceipt = 1 << iota // uvarint length, receipt
+	extResultWindows             // uvarint now, end minus now, step
+)
+
+// ReceiptPrefix comes before an operation whose only extension is WantsReceipt.
+const ReceiptPrefix = string(rune(extensionMark)) + string(rune(extWantsReceipt))
+
+func (op *Op) extensionFlags() byte {
+	return codec.FlagIf(op.WantsReceipt, extWantsReceipt) | codec.FlagIf(op.Receipt != "", extReceipt) |
+		codec.FlagIf(op.KeepUsage, extKeepUsage) | codec.FlagIf(op.Rejects, extRejects) |
+		codec.FlagIf(op.SpentAt != 0, extSpentAt)
+}
+
+// Format returns the oldest format whose nodes understand op.
+func (op *Op) Format() uint8 {
+	switch {
+	case op.Kind == Unblock || op.extensionFlags() != 0:
+		return 4
+	case op.Kind == SetUsed || op.WantsUsed:
+		return 3
+	}
+	return 1
+}
+
+func appendOpExtension(dst []byte, op *Op) []byte {
+	flags := op.extensionFlags()
+	if flags == 0 {
+		return dst
+	}
+	dst = append(dst, extensionMark, flags)
+	if op.Receipt != "" {
+		dst = codec.AppendString(dst, string(op.Receipt))
+	}
+	if op.SpentAt != 0 {
+		dst = binary.AppendUvarint(dst, uint64(op.SpentAt))
+	}
+	return dst
+}
+
+// readOpExtension decodes what follows the mark.
+func readOpExtension(r *codec.Reader, op *Op) {
+	flags := r.Number(1, 2*extSpentAt-1)
+	op.WantsReceipt, op.KeepUsage, op.Rejects = flags&extWantsReceipt != 0, flags&extKeepUsage != 0, flags&extRejects != 0
+	if flags&extReceipt != 0 {
+		if op.Receipt = Receipt(r.Text()); op.Receipt == "" {
+			r.Fail(codec.ErrMalformed)
+		}
+	}
+	if flags&extSpentAt != 0 {
+		op.SpentAt = r.Number(1, maxNumber)
+	}
+}
+
+// checkExtension returns a problem if op's kind has no use for its extension.
+func (op *Op) checkExtension() error {
+	switch {
+	case op.KeepUsage && op.Kind != Reset:
+		return invalidf("keep_usage is only for a reset")
+	case op.Rejects && op.Kind != Take, op.SpentAt != 0 && op.Kind != Sync, op.Receipt != "" && op.Kind != Refund:
+		return invalidf("a %s can't have this extension", op.Kind)
+	case op.Receipt != "":
+		_, err := op.Receipt.Charge()
+		return err
+	}
+	return nil
+}
+
+func appendResultExtension(dst []byte, r *Result) []byte {
+	w := &r.Windows
+	dst = append(dst, extensionMark,
+		codec.FlagIf(r.Receipt != "", extResultReceipt)|codec.FlagIf(w.Step != 0, extResultWindows))
+	if r.Receipt != "" {
+		dst = codec.AppendString(dst, string(r.Receipt))
+	}
+	if w.Step != 0 {
+		dst = binary.AppendUvarint(binary.AppendUvarint(dst, uint64(w.Now)), uint64(w.End-w.Now))
+		dst = binary.AppendUvarint(dst, uint64(w.Step))
+	}
+	return dst
+}
+
+// readResultExtension decodes what follows the mark.
+func readResultExtension(r *codec.Reader) (receipt Receipt, w Windows) {
+	flags := r.Uvarint()
+	if flags == 0 || flags >= 2*extResultWindows {
+		r.Fail(fmt.Errorf("unknown extension %#x", flags))
+	}
+	if flags&extResultReceipt != 0 {
+		receipt = Receipt(r.Text())
+	}
+	if flags&extResultWindows != 0 {
+		w.Now = r.Number(0, maxNumber)
+		w.End, w.Step = w.Now+r.Number(0, maxNumber-1), r.Number(1, maxNumber)
+	}
+	return receipt, w
+}
