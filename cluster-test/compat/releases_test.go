@@ -17,6 +17,7 @@ import (
 // releases lists the commits that every later version must stay compatible with.
 var releases = []*version{
 	{name: "0.2.0", commit: "df9c0af42894400ec9eae39b3a5295a84fd231f9"},
+	{name: "0.3.0", commit: "b77a1fec83ae6407fca0a962ecee6fa57ca8523f"},
 }
 
 // current is the working tree. TestMain sets its directories.
