@@ -161,6 +161,26 @@ paths:
       operationId: reset
       tags: [takes]
       summary: "Reset a bucket"
+      description: "Fills the limits, and ends the key's block, reservations and permits. Without keep_usage, it also sets the usage of the current window to 0."
+      parameters:
+        - {$ref: "#/components/parameters/Forward"}
+        - {$ref: "#/components/parameters/Timeout"}
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/ResetRequest"}}
+      responses:
+        "200":
+          description: "The bucket was reset"
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/ResetResponse"}}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/unblock:
+    post:
+      operationId: unblock
+      tags: [takes]
+      summary: "End a key's block"
+      description: "Ends the block and its escalation. Limits, usage and reservations stay as they are."
       parameters:
         - {$ref: "#/components/parameters/Forward"}
         - {$ref: "#/components/parameters/Timeout"}
@@ -170,9 +190,9 @@ paths:
           application/json: {schema: {$ref: "#/components/schemas/KeyRequest"}}
       responses:
         "200":
-          description: "The bucket was reset"
+          description: "The key is not blocked now"
           content:
-            application/json: {schema: {$ref: "#/components/schemas/ResetResponse"}}
+            application/json: {schema: {$ref: "#/components/schemas/UnblockResponse"}}
         default: {$ref: "#/components/responses/Problem"}
   /v1/explain:
     post:
@@ -270,6 +290,7 @@ paths:
         - {name: limit_name, in: query, description: "only this limit", schema: {type: string}}
         - {name: prefix, in: query, description: "only keys that begin with this", schema: {type: string}}
         - {name: key, in: query, description: "only this key", schema: {type: string}}
+        - {name: search, in: query, description: "only keys that contain this text, in upper or lower case", schema: {type: string}}
         - {name: above, in: query, description: "only rows that have used more than this share, such as 80%", schema: {type: string}}
         - {name: window, in: query, description: "current, previous, all, or a date or time inside the window", schema: {type: string, default: current}}
         - {name: limit, in: query, description: "number of rows; by default 1000 in JSON, and all in CSV", schema: {type: integer, minimum: 1, maximum: 100000}}
@@ -1060,6 +1081,7 @@ components:
       schema: {$ref: "#/components/schemas/PolicyName"}
     NodeID: {name: id, in: path, required: true, description: The node's ID, schema: {$ref: "#/components/schemas/NodeID"}}
     ShardID: {name: id, in: path, required: true, description: The shard's number; 0 is the catalog, schema: {type: integer, minimum: 0, maximum: 4294967295}}
+    Receipt: {type: string, pattern: "^rct_[A-Za-z0-9_-]+$", description: "what a take has charged and recorded, if its policy has keep; a refund with it undoes only that take"}
     ReservationID: {name: id, in: path, required: true, description: The reservation's ID, schema: {$ref: "#/components/schemas/ReservationID"}}
     PermitID: {name: id, in: path, required: true, description: The permit's ID, schema: {$ref: "#/components/schemas/PermitID"}}
     DenyStatus: {name: deny_status, in: query, description: Status for denied takes; 200 by default, schema: {enum: ["429", "403"]}}
@@ -1137,8 +1159,19 @@ components:
         limits: {type: array, items: {$ref: "#/components/schemas/Limit"}, minItems: 1, maxItems: 16}
         key: {$ref: "#/components/schemas/Key"}
         anonymous: {$ref: "#/components/schemas/IsAnonymous"}
+    ResetRequest:
+      description: "A bucket to reset"
+      type: object
+      additionalProperties: false
+      required: [key]
+      properties:
+        policy: {$ref: "#/components/schemas/PolicyName"}
+        limits: {type: array, items: {$ref: "#/components/schemas/Limit"}, minItems: 1, maxItems: 16}
+        key: {$ref: "#/components/schemas/Key"}
+        anonymous: {$ref: "#/components/schemas/IsAnonymous"}
+        keep_usage: {type: boolean, description: "only fill the limits, and leave the usage as it is"}
     RefundRequest:
-      description: "A refund"
+      description: "A refund. With a receipt, but without cost and costs, it undoes the whole take."
       type: object
       additionalProperties: false
       required: [key]
@@ -1150,6 +1183,7 @@ components:
         cost: {$ref: "#/components/schemas/Cost"}
         costs: {$ref: "#/components/schemas/Costs"}
         request_id: {$ref: "#/components/schemas/RequestID"}
+        receipt: {$ref: "#/components/schemas/Receipt"}
     Decision:
       description: "The response to a take"
       type: object
@@ -1174,6 +1208,7 @@ components:
         shadowed: {type: boolean, description: "allowed only because enforcement is shadow"}
         shadowed_by: {type: string, description: "the limit that would have denied the take, if only its enforcement is shadow; the other limits were charged"}
         duplicate: {type: boolean, description: "this is the original result, because the request ID was used before"}
+        receipt: {$ref: "#/components/schemas/Receipt"}
         headers: {type: object, additionalProperties: {type: string}, description: "only in a batch with X-Rlstore-Headers: the headers that middleware should send"}
     ReservationRequest:
       description: "A reservation. The cost is an estimate."
@@ -1228,6 +1263,7 @@ components:
         shadowed: {type: boolean, description: "allowed only because enforcement is shadow"}
         shadowed_by: {type: string, description: "the limit that would have denied the take, if only its enforcement is shadow; the other limits were charged"}
         duplicate: {type: boolean, description: "this is the original result, because the request ID was used before"}
+        receipt: {$ref: "#/components/schemas/Receipt"}
         headers: {type: object, additionalProperties: {type: string}, description: "only in a batch with X-Rlstore-Headers: the headers that middleware should send"}
         reservation_id: {$ref: "#/components/schemas/ReservationID"}
     PermitResponse:
@@ -1254,6 +1290,7 @@ components:
         shadowed: {type: boolean, description: "allowed only because enforcement is shadow"}
         shadowed_by: {type: string, description: "the limit that would have denied the take, if only its enforcement is shadow; the other limits were charged"}
         duplicate: {type: boolean, description: "this is the original result, because the request ID was used before"}
+        receipt: {$ref: "#/components/schemas/Receipt"}
         headers: {type: object, additionalProperties: {type: string}, description: "only in a batch with X-Rlstore-Headers: the headers that middleware should send"}
         permit_id: {$ref: "#/components/schemas/PermitID"}
     SettleRequest:
@@ -1338,6 +1375,7 @@ components:
         shadowed: {type: boolean, description: "allowed only because enforcement is shadow"}
         shadowed_by: {type: string, description: "the limit that would have denied the take, if only its enforcement is shadow; the other limits were charged"}
         duplicate: {type: boolean, description: "this is the original result, because the request ID was used before"}
+        receipt: {$ref: "#/components/schemas/Receipt"}
         type: {type: string}
         title: {type: string}
         status: {type: integer, minimum: 0}
@@ -1439,6 +1477,13 @@ components:
       required: [reset]
       properties:
         reset: {type: boolean}
+    UnblockResponse:
+      description: "The response to an unblock"
+      type: object
+      additionalProperties: false
+      required: [unblocked]
+      properties:
+        unblocked: {type: boolean, description: "always true, also if the key was not blocked"}
     ExplainRequest:
       description: "A take to explain. It is not carried out."
       type: object
@@ -1872,6 +1917,7 @@ components:
         limit_name: {type: string}
         used: {type: integer, minimum: 0, description: "may exceed the limit"}
         limit: {type: integer, minimum: 0}
+        unconfirmed: {type: integer, minimum: 0, description: "leased tokens that nobody has reported, such as those of a killed process; they are not in used"}
         window_start: {type: [string, "null"], format: date-time, description: "null unless the algorithm is fixed_window"}
         window_end: {type: [string, "null"], format: date-time}
         overflow: {type: boolean, description: "the row has the tokens of all keys that had no room for their own count"}

@@ -30,10 +30,10 @@ func (h *Handler) writeAudit(r *request, err error) {
 	h.Audit.Write(line)
 }
 
-// auditResets writes a line for each reset in a batch. The Go client sends resets in batches, so the route doesn't
-// tell. encoded and err are the limiter's answer.
+// auditResets writes a line for each reset and unblock in a batch. The Go client sends them in batches, so the route
+// doesn't tell. encoded and err are the limiter's answer.
 func (h *Handler) auditResets(r *request, b *wire.Batch, encoded []byte, err error) {
-	if h.Audit == nil || !b.Has(wire.Reset) || !r.HasRole(api.RoleWrite) {
+	if h.Audit == nil || !b.Has(wire.Reset) && !b.Has(wire.Unblock) || !r.HasRole(api.RoleWrite) {
 		return
 	}
 	var reply *wire.Reply
@@ -46,14 +46,14 @@ func (h *Handler) auditResets(r *request, b *wire.Batch, encoded []byte, err err
 		if err == nil {
 			_, err = reply.Next(&res)
 		}
-		if op.Kind != wire.Reset {
+		if op.Kind != wire.Reset && op.Kind != wire.Unblock {
 			continue
 		}
 		result := err
 		if err == nil && res.Status == wire.StatusError {
 			result = res.Problem()
 		}
-		h.Audit.Reset(line, b.Policies[op.PolicyIndex].Name, op.Key, result)
+		h.Audit.Reset(line, b.Policies[op.PolicyIndex].Name, &op, result)
 	}
 }
 

@@ -34,10 +34,12 @@ func newOpBody(kind wire.Kind) opBody {
 	switch kind {
 	case wire.Take:
 		return new(takeBody)
-	case wire.Peek, wire.Reset:
+	case wire.Peek, wire.Unblock:
 		return new(keyBody)
+	case wire.Reset:
+		return new(resetBody)
 	case wire.Refund:
-		return new(costBody)
+		return new(refundBody)
 	case wire.Acquire:
 		return new(permitBody)
 	case wire.Reserve:
@@ -80,6 +82,16 @@ func (b *keyBody) fill(op *operation) error {
 	return nil
 }
 
+type resetBody struct {
+	keyBody
+	KeepUsage bool `json:"keep_usage"`
+}
+
+func (b *resetBody) fill(op *operation) error {
+	op.KeepUsage = b.KeepUsage
+	return b.keyBody.fill(op)
+}
+
 type costBody struct {
 	keyBody
 	Cost      *int64           `json:"cost"`
@@ -102,8 +114,28 @@ type takeBody struct {
 }
 
 func (b *takeBody) fill(op *operation) error {
-	op.MaxWaitMS, op.Overdraw = b.MaxWaitMS, b.Overdraw
+	op.MaxWaitMS, op.Overdraw, op.WantsReceipt = b.MaxWaitMS, b.Overdraw, true
 	return b.costBody.fill(op)
+}
+
+type refundBody struct {
+	costBody
+	Receipt *string `json:"receipt"`
+}
+
+func (b *refundBody) fill(op *operation) (err error) {
+	if err := b.costBody.fill(op); err != nil || b.Receipt == nil {
+		return err
+	}
+	if *b.Receipt == "" {
+		return api.NewProblem(api.InvalidRequest, "receipt is empty; set it or remove the field")
+	}
+	if op.Receipt, err = wire.ParseReceipt(*b.Receipt); err != nil || b.Cost != nil || b.Costs != nil {
+		return err
+	}
+	charge, err := op.Receipt.Charge()
+	op.Cost, op.Costs = max(charge.Cost, 1), charge.Costs // a receipt for nothing has no cost
+	return err
 }
 
 type permitBody struct {

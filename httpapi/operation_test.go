@@ -131,7 +131,7 @@ func TestBodiesHaveTheFieldsOfTheRequestsInPackageAPI(t *testing.T) {
 	}
 	for _, pair := range [][2]any{
 		{takeBody{}, api.TakeRequest{}}, {batchBody{}, api.BatchRequest{}}, {keyBody{}, api.KeyRequest{}},
-		{costBody{}, api.RefundRequest{}}, {permitBody{}, api.PermitRequest{}},
+		{refundBody{}, api.RefundRequest{}}, {resetBody{}, api.ResetRequest{}}, {permitBody{}, api.PermitRequest{}},
 		{reservationBody{}, api.ReservationRequest{}},
 		{commitBody{}, api.SettleRequest{}}, {renewBody{}, api.RenewRequest{}}, {explainBody{}, api.ExplainRequest{}},
 		{tokenBody{}, api.NewToken{}}, {transferBody{}, api.TransferRequest{}},

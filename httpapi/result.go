@@ -52,6 +52,8 @@ func (res *result) response() any {
 		return r
 	case wire.Reset:
 		return api.ResetResponse{Reset: true}
+	case wire.Unblock:
+		return api.UnblockResponse{Unblocked: true}
 	case wire.Reserve:
 		if res.Hold != nil {
 			return api.ReservationResponse{Decision: res.decision(), ReservationID: res.Hold.ID.Reservation()}
@@ -108,7 +110,7 @@ func (res *result) stateWithUsed() api.State {
 func (res *result) decision() api.Decision {
 	d := api.Decision{
 		Allowed: res.Allowed(res.set), State: res.state(false), Duplicate: res.Duplicate,
-		WaitMS: ceilDiv(res.WaitUS, 1e3), Shadowed: res.Shadowed,
+		WaitMS: ceilDiv(res.WaitUS, 1e3), Shadowed: res.Shadowed, Receipt: res.Receipt.Text(),
 	}
 	d.Source = res.set.SourceName()
 	if i := res.ShadowedBy(res.set); i >= 0 {

@@ -52,6 +52,7 @@ var boundedRoutes = []Route{
 	route("peek", "POST /v1/peek?consistency", takeOrRead, namespaced, serveOp(wire.Peek)),
 	route("refund", "POST /v1/refund", take, namespaced, serveOp(wire.Refund)),
 	route("reset", "POST /v1/reset", write, namespaced, serveOp(wire.Reset)),
+	route("unblock", "POST /v1/unblock", write, namespaced, serveOp(wire.Unblock)),
 	route("explain", "POST /v1/explain", takeOrRead, namespaced, (*Handler).explain),
 	route("reserve", "POST /v1/reservations?deny_status", take, namespaced, serveOp(wire.Reserve)),
 	route("reservation-commit", "POST /v1/reservations/{id}/commit", take, namespaced, serveOp(wire.CommitHold)),
@@ -106,7 +107,7 @@ var boundedRoutes = []Route{
 var unboundedRoutes = []Route{
 	route("snapshot-save", "GET /v1/snapshot?tokens", admin, clusterWide, (*Handler).saveBackup),
 	route("snapshot-restore", "PUT /v1/snapshot?force&reason", admin, clusterWide, (*Handler).restoreBackup),
-	route("usage-list", "GET /v1/usage?policy&limit_name&prefix&key&above&window&limit", read, namespaced,
+	route("usage-list", "GET /v1/usage?policy&limit_name&prefix&key&search&above&window&limit", read, namespaced,
 		(*Handler).listUsage),
 	route("events", "GET /v1/events?follow&past", read, namespaced, (*Handler).streamEvents),
 	route("livez", "GET /livez?verbose", public, clusterWide, (*Handler).livez),

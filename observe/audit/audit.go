@@ -19,7 +19,7 @@ import (
 // Change describes what a request changes.
 type Change struct {
 	Policy      string  `json:"policy,omitempty"`
-	Key         string  `json:"key,omitempty"`      // whose bucket is reset
+	Key         string  `json:"key,omitempty"`      // that is reset or unblocked
 	Rows        int     `json:"rows,omitempty"`     // of an import
 	Override    string  `json:"override,omitempty"` // key or pattern
 	Network     string  `json:"network,omitempty"`  // of an override
@@ -32,6 +32,7 @@ type Change struct {
 	Enforcement string  `json:"enforcement,omitempty"`
 	Auth        string  `json:"auth,omitempty"` // enabled or disabled
 
+	KeepUsage    bool   `json:"keep_usage,omitempty"` // of a reset
 	BucketMemory string `json:"bucket_memory,omitempty"`
 	Snapshot     string `json:"snapshot,omitempty"` // restored or saved, maybe "with tokens"
 	Upgrade      string `json:"upgrade,omitempty"`  // finalized

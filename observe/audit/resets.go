@@ -10,17 +10,17 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Reset writes a line about the reset of a bucket. line says who asked for it and when, and err is its result.
-// Like other changes, a reset that is rejected for its token gets no line. Nor does one that is sent on to the
+// Reset writes a line about a reset or an unblock. line says who asked for it and when, and err is its result.
+// Like other changes, one that is rejected for its token gets no line. Nor does one that is sent on to the
 // leader, whose log will have it.
-func (l *Log) Reset(line Line, policy, key string, err error) {
+func (l *Log) Reset(line Line, policy string, op *wire.Op, err error) {
 	if err != nil {
 		switch api.AsProblem(err).Code {
 		case api.Unauthorized, api.Forbidden, api.NotLeader:
 			return
 		}
 	}
-	line.Action, line.Change = "reset", Change{Policy: policy, Key: key}
+	line.Action, line.Change = op.Kind.String(), Change{Policy: policy, Key: op.Key, KeepUsage: op.KeepUsage}
 	line.SetResult(err)
 	l.Write(line)
 }
@@ -42,7 +42,7 @@ func (s watchedStore) Decide(ctx context.Context, who adapter.Identity, requests
 				line.Address = remote.RemoteAddress()
 			}
 			policy, _, _ := strings.Cut(r.Policy, " ") // the rest is the limit, which a reset ignores
-			s.log.Reset(line, policy, r.Key, results[i].Err)
+			s.log.Reset(line, policy, &r.Op, results[i].Err)
 		}
 	}
 	return results

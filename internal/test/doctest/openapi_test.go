@@ -91,6 +91,7 @@ func TestOpenAPIHasEveryField(t *testing.T) {
 		"Shard": api.ShardStatus{}, "Replica": api.MemberStatus{},
 	}
 	for _, v := range []any{ // these have the same name as their schema
+		api.ResetRequest{}, api.UnblockResponse{},
 		api.TakeRequest{}, api.BatchRequest{}, api.KeyRequest{}, api.RefundRequest{}, api.Decision{}, api.LimitState{},
 		api.Commit{}, api.PeekResponse{}, api.RefundResponse{}, api.ResetResponse{}, api.BatchResponse{},
 		api.ReservationRequest{}, api.ReservationResponse{}, api.SettleRequest{}, api.SettleResponse{},
