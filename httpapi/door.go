@@ -51,8 +51,8 @@ func (h *Handler) policyHTTP(ctx context.Context, name string, revision uint64) 
 	if h.edge != nil {
 		return h.edge.PolicyHTTP(ctx, name, revision)
 	}
-	p, ok := h.Catalog.CatalogView().Policies[name]
-	if !ok {
+	p := h.Catalog.CatalogView().Policy(name)
+	if p == nil {
 		return PolicyHTTP{}, errNoPolicy
 	}
 	return PolicyHTTP{p.Doc.Check, p.Doc.Headers}, nil

@@ -3,7 +3,6 @@ package httpapi
 import (
 	"errors"
 	"net/http"
-	"slices"
 	"strings"
 
 	"github.com/gorilla/mux"
@@ -16,7 +15,7 @@ import (
 // policy looks up a policy. A stale catalog is good enough to find one, but not to say that it doesn't exist.
 func (h *Handler) policy(name string) (*catalogfsm.Policy, error) {
 	_, err := h.Catalog.FreshCatalog() // check this first: the copy may catch up during the lookup
-	if p, ok := h.Catalog.CatalogView().Policies[name]; ok && !errors.Is(err, catalogfsm.ErrRemoved) {
+	if p := h.Catalog.CatalogView().Policy(name); p != nil && !errors.Is(err, catalogfsm.ErrRemoved) {
 		return p, nil
 	}
 	if err != nil {
@@ -45,7 +44,7 @@ func (h *Handler) listPolicies(w http.ResponseWriter, r *request) error {
 	}
 	var names []string
 	total := 0
-	for name := range view.Policies {
+	for name := range view.Policies() {
 		if strings.Contains(name, contains) && r.Sees(name) {
 			total++
 			if name > after {
@@ -53,7 +52,6 @@ func (h *Handler) listPolicies(w http.ResponseWriter, r *request) error {
 			}
 		}
 	}
-	slices.Sort(names)
 	list := api.PolicyList{Revision: view.Revision}
 	if limit > 0 {
 		list.Total = total
@@ -63,7 +61,7 @@ func (h *Handler) listPolicies(w http.ResponseWriter, r *request) error {
 	}
 	list.Policies = make([]api.Policy, len(names))
 	for i, name := range names {
-		list.Policies[i] = view.Policies[name].Doc
+		list.Policies[i] = view.Policy(name).Doc
 	}
 	if !r.SeesAll() {
 		return respondOK(w, list) // no ETag: other callers see a different list at the same revision

@@ -84,7 +84,7 @@ func TestARestoreReplacesEverythingOrNothing(t *testing.T) {
 			t.Errorf("%s: %v, want an error that says that nothing was changed", after, err)
 		}
 		view := c.nodes[0].CatalogView()
-		if len(view.Policies) != 1 || view.Policies["old"] == nil {
+		if view.PolicyCount() != 1 || view.Policy("old") == nil {
 			t.Errorf("%s: got the policies %v, want only the old one", after, view.Documents())
 		}
 		c.wantTokens(10, 10)
@@ -139,7 +139,7 @@ func TestARestoreReplacesEverythingOrNothing(t *testing.T) {
 	testutil.Must(t, c.restore(t.Context(), file, true))
 	wg.Wait()
 	view := c.nodes[0].CatalogView()
-	if p := view.Policies["restored"]; len(view.Policies) != 1 || p == nil || p.Doc.Revision <= revision {
+	if p := view.Policy("restored"); view.PolicyCount() != 1 || p == nil || p.Doc.Revision <= revision {
 		t.Errorf("got the policies %v, want only the restored one, with a new revision", view.Documents())
 	}
 	c.wantTokens(keys, 7)

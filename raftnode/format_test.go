@@ -46,7 +46,7 @@ func TestARecordedBackupCanBeRestored(t *testing.T) {
 	}
 	holds := n.groups.Shard(1).Machine.Stats().Holds + n.groups.Shard(2).Machine.Stats().Holds
 	testutil.Equal(t, "the holds", holds, 2)
-	testutil.Equal(t, "the burst in the history", n.CatalogView().Policies["api"].DocumentAt(4).Limits[0].Burst, 5)
+	testutil.Equal(t, "the burst in the history", n.CatalogView().Policy("api").DocumentAt(4).Limits[0].Burst, 5)
 }
 
 // tokensLeft returns "remaining/burst" for each limit of a key.

@@ -257,7 +257,7 @@ func (s *Server) restoredAt() (last time.Time) {
 	if catalog.LastRestoreID == 0 {
 		return last
 	}
-	for _, p := range catalog.Policies {
+	for _, p := range catalog.Policies() {
 		for _, r := range p.Revisions() {
 			if r.Change != api.PolicyRestored {
 				continue

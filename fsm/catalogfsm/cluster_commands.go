@@ -36,6 +36,7 @@ func (cmd *Init) apply(v *View, _ uint64) *Result {
 	v.routes, _ = cmd.SlotMap.Table() // check has already validated it
 	v.Settings.BucketMemory = cmd.BucketMemory
 	v.Format = max(1, cmd.Format)
+	v.resolveAll()
 	return &Result{}
 }
 

@@ -29,7 +29,7 @@ func (c Condition) problem(name string, p *Policy) *api.Problem {
 
 // existingPolicy returns a policy if it exists and meets the condition.
 func (v *View) existingPolicy(name string, c Condition) (*Policy, *api.Problem) {
-	p := v.Policies[name]
+	p := v.Policy(name)
 	problem := c.problem(name, p)
 	if problem == nil && p == nil {
 		problem = api.NewProblem(api.UnknownPolicy, "there is no policy %q", name)

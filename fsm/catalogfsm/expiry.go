@@ -2,6 +2,7 @@ package catalogfsm
 
 import (
 	"cmp"
+	"encoding/binary"
 	"maps"
 	"math"
 
@@ -39,12 +40,20 @@ func earlier(a, b uint64) uint64 {
 	return a
 }
 
+// expiryKey returns a text that sorts things by their expiry time.
+func expiryKey(expires uint64, name string) string {
+	return string(binary.BigEndian.AppendUint64(nil, expires)) + name
+}
+
+func (p *Policy) expiryKey() string { return expiryKey(p.overrides.nextExpiry(), p.Doc.Name) }
+
 // NextExpiry returns the cluster time at which the first override, token or restore expires, or
 // [math.MaxUint64] if none does.
 func (v *View) NextExpiry() uint64 {
 	next := v.pendingRestore.expires
-	for _, p := range v.Policies { // order-free: a minimum
-		next = earlier(next, p.overrides.nextExpiry)
+	for _, p := range v.expiring.from("") {
+		next = earlier(next, p.overrides.nextExpiry())
+		break
 	}
 	for _, t := range v.tokens { // order-free: a minimum
 		next = earlier(next, t.Expires)
@@ -63,13 +72,17 @@ func (*Expire) apply(v *View, now uint64) *Result {
 	if hasExpired(v.pendingRestore.expires, now) {
 		v.pendingRestore = pendingRestore{}
 	}
+	v.tokens = maps.Clone(v.tokens)
 	maps.DeleteFunc(v.tokens, func(_ [32]byte, t *Token) bool { return t.Expired(now) })
-	for _, old := range v.Policies { // order-free: entries are independent, and none is added
-		if expired := old.overrides.expired(now); len(expired) > 0 {
-			v.storePolicy(old.Doc, old.overrides.without(expired...), old.history.with(&api.PolicyRevision{
-				Revision: v.Revision, Change: api.OverridesExpired, TimeNS: now, Expired: len(expired),
-			}))
+	for _, old := range v.expiring.from("") {
+		expired := old.overrides.expired(now)
+		if len(expired) == 0 {
+			break
 		}
+		v.storePolicy(old.Doc, old.overrides.without(expired...), old.history.with(&api.PolicyRevision{
+			Revision: v.Revision, Change: api.OverridesExpired, TimeNS: now, Expired: len(expired),
+		}))
+		v.noteOverrideEdits(old.Doc.Name, expired)
 	}
 	return &Result{}
 }

@@ -17,8 +17,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// maxPolicies is how many policies a catalog may have. The bound matters because each command copies the whole
-// map, and listings are not paginated.
+// maxPolicies is how many policies a catalog may have. The bound matters because a listing may have all of them.
 const maxPolicies = 10_000
 
 // maxRemoved is how many removed nodes a catalog remembers. Beyond that, it forgets the oldest.
@@ -148,6 +147,7 @@ func (m *Machine) Recover(c Recovery) error {
 	v.Revision = max(v.Revision, c.Revision)
 	v.AuthEnabled = v.AuthEnabled || c.AuthEnabled
 	v.Format = max(v.Format, c.Format)
+	v.resolveAll()
 	isOnlyMember := func(id string) bool { return id == c.MemberID }
 	v.RemovedMembers = slices.DeleteFunc(slices.Clone(v.RemovedMembers), isOnlyMember)
 	m.view.Store(&v)

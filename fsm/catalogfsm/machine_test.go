@@ -159,10 +159,10 @@ func TestAnEntryIsAppliedOnce(t *testing.T) {
 }
 
 func TestTheCatalogIsBounded(t *testing.T) {
-	full := &View{Policies: map[string]*Policy{}}
+	full := emptyView()
 	for i := range maxPolicies {
 		doc := testPolicy(t, fmt.Sprintf("p%d", i), 1)
-		full.Policies[doc.Name] = emptyView().resolve(doc, noOverrides, history{})
+		full.storePolicy(doc, noOverrides, history{})
 	}
 	m := New()
 	m.view.Store(full)
@@ -199,5 +199,5 @@ func TestRecoverKeepsThePolicies(t *testing.T) {
 	testutil.Equal(t, "cluster id", v.ClusterID, "new")
 	testutil.Equal(t, "revision", v.Revision, before.Revision+100)
 	testutil.Equal(t, "the node is still removed", v.IsRemoved(removed), false)
-	testutil.Equal(t, "policies", len(v.Policies), len(before.Policies))
+	testutil.Equal(t, "policies", v.PolicyCount(), before.PolicyCount())
 }

@@ -38,7 +38,7 @@ func catalogWith(t testing.TB, list []api.Override) *Machine {
 }
 
 func matchOf(v *View, key string) string {
-	o, _ := v.Policies["p"].OverrideFor(key, 0)
+	o, _ := v.Policy("p").OverrideFor(key, 0)
 	return o.ID().String()
 }
 
@@ -69,7 +69,7 @@ func TestAKeyWinsThenTheSmallestNetworkThenAPattern(t *testing.T) {
 func TestPagesListKeysAndThenNetworks(t *testing.T) {
 	want := []string{"*", "10.0.0.0/8", "z", "network 9.0.0.0/8", "network 10.0.0.0/8", "network 10.0.0.0/9",
 		"network ::/0"}
-	p := catalogWith(t, denials(want...)).View().Policies["p"]
+	p := catalogWith(t, denials(want...)).View().Policy("p")
 	var got []string
 	for page, _ := p.OverridePage("", 1, 0); len(page) > 0 && len(got) <= len(want); {
 		got = append(got, page[0].ID().String())
@@ -135,7 +135,7 @@ func TestNetworksMatchAsInALinearSearch(t *testing.T) {
 		views[m.View()] = slices.Collect(maps.Keys(stored))
 	}
 	for v, networks := range views {
-		table := v.Policies["p"].overrides
+		table := v.Policy("p").overrides
 		for range 50 {
 			key, best := randomNetwork(r, mask), netip.Prefix{}
 			for _, n := range networks {
@@ -165,7 +165,7 @@ func BenchmarkNetworkLookup(b *testing.B) {
 			addresses = append(addresses, netip.MustParsePrefix(list[r.IntN(size)].Network).Addr().String())
 			users = append(users, fmt.Sprint("user:", i))
 		}
-		set := catalogWith(b, list).View().Policies["p"].Set
+		set := catalogWith(b, list).View().Policy("p").Set
 		for name, keys := range map[string][]string{"addresses": addresses, "users": users} {
 			b.Run(fmt.Sprintf("%s/networks=%d", name, size), func(b *testing.B) {
 				for i := 0; b.Loop(); i++ {

@@ -26,7 +26,7 @@ func (cmd *PutOverride) apply(v *View, now uint64) *Result {
 	if res.Err != nil {
 		return res
 	}
-	stored := v.Policies[cmd.Policy].overrides.get(cmd.Override.ID()).toAPI(now)
+	stored := v.Policy(cmd.Policy).overrides.get(cmd.Override.ID()).toAPI(now)
 	return &Result{
 		Override: &stored, Created: res.Edit.Created > 0, Unchanged: res.Unchanged, PolicyRevision: res.Edit.Revision,
 	}
@@ -52,7 +52,7 @@ func (cmd *DeleteOverride) apply(v *View, now uint64) *Result {
 		return &Result{PolicyRevision: res.Edit.Revision}
 	case id.Network != "":
 		return rejected(api.NotFound, "policy %q has no override for the %s", cmd.Policy, id)
-	case v.Policies[cmd.Policy].overrides.get(api.OverrideID{Network: cmd.Key}) != nil:
+	case v.Policy(cmd.Policy).overrides.get(api.OverrideID{Network: cmd.Key}) != nil:
 		return rejected(api.NotFound, "policy %q has an override for the network %s, but none for that key; "+
 			"use --network or ?network=", cmd.Policy, cmd.Key)
 	}
@@ -114,9 +114,10 @@ func (cmd *EditOverrides) apply(v *View, now uint64) *Result {
 	if len(set)+len(removed) == 0 {
 		return &Result{Edit: counts, Unchanged: true}
 	}
-	if added := counts.Created - counts.Deleted; added > 0 && v.overrideCount+added > maxOverrides {
+	limit := maxOverrides(v.Format)
+	if added := counts.Created - counts.Deleted; added > 0 && v.overrideCount+added > limit {
 		return rejected(api.InvalidRequest, "the catalog would have more than the maximum of %d overrides; "+
-			"remove %d first", maxOverrides, v.overrideCount+added-maxOverrides)
+			"remove %d first", limit, v.overrideCount+added-limit)
 	}
 	next := old.overrides.without(removed...).with(set...)
 	if len(next.prefixLengths) > max(maxPrefixes, len(old.overrides.prefixLengths)) {
@@ -126,6 +127,7 @@ func (cmd *EditOverrides) apply(v *View, now uint64) *Result {
 			cmd.Policy, maxPrefixes)
 	}
 	v.storePolicy(old.Doc, next, old.history.with(cmd.historyEntry(v.Revision, now, set, removed)))
+	v.noteOverrideEdits(cmd.Policy, slices.Concat(set, removed))
 	counts.Revision = v.Revision
 	return &Result{Edit: counts}
 }
@@ -137,10 +139,10 @@ func (cmd *EditOverrides) historyEntry(revision, now uint64, set, removed []*ove
 	case len(set)+len(removed) > 1:
 		r.Change, r.Set, r.Removed = api.OverridesEdited, len(set), len(removed)
 	case len(set) == 1:
-		r.Change, r.Override, r.Network = api.OverrideSet, set[0].doc.Key, set[0].doc.Network
-		r.Reason = cmp.Or(r.Reason, set[0].doc.Reason)
+		r.Change, r.Override, r.Network = api.OverrideSet, set[0].id().Key, set[0].id().Network
+		r.Reason = cmp.Or(r.Reason, set[0].note.Value().Reason)
 	default:
-		r.Change, r.Override, r.Network = api.OverrideRemoved, removed[0].doc.Key, removed[0].doc.Network
+		r.Change, r.Override, r.Network = api.OverrideRemoved, removed[0].id().Key, removed[0].id().Network
 	}
 	return r
 }

@@ -6,9 +6,9 @@ import (
 	"maps"
 	"math"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/test/testutil"
@@ -38,7 +38,7 @@ func TestTheLongestMatchDecides(t *testing.T) {
 	for step := range 3000 {
 		switch key := randomPattern(rng); {
 		case rng.IntN(3) > 0:
-			list[key] = &override{doc: api.Override{Key: key}}
+			list[key] = newOverride(api.Override{Key: key}, 0)
 			if rng.IntN(3) == 0 {
 				list[key].expires = 1 + rng.Uint64N(50)
 			}
@@ -57,9 +57,9 @@ func TestTheLongestMatchDecides(t *testing.T) {
 				next = min(next, o.expires)
 			}
 		}
-		if all.count != len(list) || len(all.list()) != len(list) || cmp.Or(all.nextExpiry, math.MaxUint64) != next {
+		if all.count() != len(list) || cmp.Or(all.nextExpiry(), math.MaxUint64) != next {
 			t.Fatalf("step %d: got %d overrides, want %d; the next expiry is %d, want %d",
-				step, all.count, len(list), all.nextExpiry, next)
+				step, all.count(), len(list), all.nextExpiry(), next)
 		}
 		for range 20 {
 			key := randomText(rng)
@@ -75,7 +75,7 @@ func TestTheLongestMatchDecides(t *testing.T) {
 			}
 		}
 		if rng.IntN(50) == 0 { // as a snapshot does
-			all = noOverrides.with(all.list()...)
+			all = noOverrides.with(slices.Collect(maps.Values(list))...)
 		}
 	}
 }
@@ -100,13 +100,17 @@ func TestOverridesAreBounded(t *testing.T) {
 		t.Errorf("another prefix of an existing length: %v", res.Err)
 	}
 	view := *m.View()
-	view.overrideCount = maxOverrides
+	view.overrideCount = maxOverrides(view.Format)
 	m.view.Store(&view)
 	if res := put("one-more"); res.Err == nil || res.Err.Code != api.InvalidRequest {
 		t.Errorf("one override too many: got %+v, want invalid-request", res)
 	}
 	if res := put("yyy*"); res.Err != nil {
 		t.Errorf("replacing an existing override: %v", res.Err)
+	}
+	applyNext(t, m, 1, Command{SetFormat: &SetFormat{Format: 4}})
+	if res := put("one-more"); res.Err != nil {
+		t.Errorf("in format 4: %v", res.Err)
 	}
 }
 
@@ -121,7 +125,7 @@ func TestOverridesWithEqualLimitsShareMemory(t *testing.T) {
 func TestAnOverrideStaysCachedForAPolicyAndItsAnonymousPart(t *testing.T) {
 	doc := testPolicy(t, "api", 1)
 	doc.Anonymous = &api.AnonymousPolicy{Limits: doc.Limits}
-	overrides := noOverrides.with(&override{doc: api.Override{Key: "k", Limits: doc.Limits}})
+	overrides := noOverrides.with(newOverride(api.Override{Key: "k", Limits: doc.Limits}, 0))
 	p := emptyView().resolve(doc, overrides, history{})
 	allocs := testing.AllocsPerRun(10, func() {
 		if p.LimitsFor("k") == p.anonymous.LimitsFor("k") {
@@ -139,9 +143,9 @@ func manyOverrides(t testing.TB, n int) *Policy {
 	doc.Revision = 1
 	var list []*override
 	for i := range n {
-		list = append(list, &override{doc: api.Override{Key: fmt.Sprintf("user:%d", i), Limits: doc.Limits}})
+		list = append(list, newOverride(api.Override{Key: fmt.Sprintf("user:%d", i), Limits: doc.Limits}, 0))
 		if i%100 == 0 {
-			list = append(list, &override{doc: api.Override{Key: fmt.Sprintf("team:%d:*", i), Limits: doc.Limits}})
+			list = append(list, newOverride(api.Override{Key: fmt.Sprintf("team:%d:*", i), Limits: doc.Limits}, 0))
 		}
 	}
 	v := New().View()
@@ -165,27 +169,5 @@ func BenchmarkOverride(b *testing.B) {
 				}
 			}
 		})
-	}
-}
-
-// BenchmarkEditOverride applies an edit to a policy with 100,000 overrides.
-func BenchmarkEditOverride(b *testing.B) {
-	const n = 100_000
-	m := New()
-	v := *m.View()
-	p := manyOverrides(b, n)
-	v.Policies = map[string]*Policy{"api": p}
-	v.overrideCount = p.overrides.count
-	m.view.Store(&v)
-	var entries [][]byte
-	for i := range 1000 {
-		entries = append(entries, encode(b, 1, Command{PutOverride: &PutOverride{Policy: "api", Override: api.Override{
-			Key: fmt.Sprintf("user:%d", i*97), Limits: testPolicy(b, "api", 2).Limits, TTL: api.Duration(time.Hour),
-		}}}))
-	}
-	for i := 0; b.Loop(); i++ {
-		if res, err := m.Apply(uint64(i+1), entries[i%len(entries)]); err != nil || res.Err != nil {
-			b.Fatal(res, err)
-		}
 	}
 }

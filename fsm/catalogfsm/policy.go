@@ -1,7 +1,6 @@
 package catalogfsm
 
 import (
-	"slices"
 	"strings"
 	"sync"
 
@@ -21,8 +20,7 @@ type Policy struct {
 	anonymous   *Policy // its anonymous part, without a history, or nil
 
 	// Each edit of the policy changes the limit sets of all its overrides, so they are resolved on first use.
-	setByOverride sync.Map // *override to *policy.Set
-	setByEncoding sync.Map // so that overrides with equal limits share one set
+	setByTerms sync.Map // terms to *policy.Set
 }
 
 // noPolicy stands in for the previous version of a new policy.
@@ -34,15 +32,13 @@ func (p *Policy) LimitsFor(key string) *policy.Set {
 	if o == nil {
 		return nil
 	}
-	if set, ok := p.setByOverride.Load(o); ok {
-		return set.(*policy.Set)
+	set, ok := p.setByTerms.Load(o.terms)
+	if !ok {
+		doc := p.Doc
+		doc.Enforcement = p.enforcement
+		set, _ = p.setByTerms.LoadOrStore(o.terms, policy.ResolveOverride(doc, new(o.terms.document()), p.format))
 	}
-	doc := p.Doc
-	doc.Enforcement = p.enforcement
-	set := policy.ResolveOverride(doc, &o.doc, p.format)
-	shared, _ := p.setByEncoding.LoadOrStore(string(set.Encoded), set)
-	p.setByOverride.Store(o, shared)
-	return shared.(*policy.Set)
+	return set.(*policy.Set)
 }
 
 // OverrideFor returns the override that applies to key. now is the catalog's cluster time.
@@ -68,27 +64,19 @@ func OverrideCursor(id api.OverrideID) string {
 // OverridePage returns up to limit overrides, and the total count. Keys and patterns come first, then networks. after
 // is "" for the first page, or else an [OverrideCursor] or any key.
 func (p *Policy) OverridePage(after string, limit int, now uint64) (page []api.Override, total int) {
-	last := &override{doc: api.Override{Key: after}}
 	if network, ok := strings.CutPrefix(after, networkCursor); ok {
-		if o := newOverride(api.Override{Network: network}, 0); o.network.IsValid() {
-			last = o
+		if key := sortKeyOf(api.OverrideID{Network: network}); len(key) > len(networkMark) {
+			after = key
 		}
 	}
-	list := p.overrides.list()
-	i, found := slices.BinarySearchFunc(list, last, compareOverrides)
-	if found {
-		i++
-	}
 	page = []api.Override{}
-	for ; i < len(list) && len(page) < limit; i++ {
-		page = append(page, list[i].toAPI(now))
+	for key, o := range p.overrides.all.from(after) {
+		if len(page) >= limit {
+			break
+		}
+		if key != after {
+			page = append(page, o.toAPI(now))
+		}
 	}
-	return page, len(list)
-}
-
-// toAPI returns o as the API shows it at cluster time now.
-func (o *override) toAPI(now uint64) api.Override {
-	doc := o.doc
-	doc.TTL, doc.ExpiresInMS = 0, expiresIn(o.expires, now)
-	return doc
+	return page, p.overrides.count()
 }

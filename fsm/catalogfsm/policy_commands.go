@@ -21,7 +21,7 @@ func (cmd *PutPolicy) check() error { return policy.CheckSupported(&cmd.Policy) 
 
 func (cmd *PutPolicy) apply(v *View, now uint64) *Result {
 	doc := cmd.Policy
-	old := v.Policies[doc.Name]
+	old := v.Policy(doc.Name)
 	if p := cmd.Condition.problem(doc.Name, old); p != nil {
 		return &Result{Err: p}
 	}
@@ -32,7 +32,7 @@ func (cmd *PutPolicy) apply(v *View, now uint64) *Result {
 			return &Result{Policy: &old.Doc, Unchanged: true}
 		}
 		change = api.PolicyEdited
-	} else if len(v.Policies) >= maxPolicies {
+	} else if v.PolicyCount() >= maxPolicies {
 		return rejected(api.InvalidRequest,
 			"the catalog already has the maximum of %d policies; delete one first", maxPolicies)
 	}
@@ -45,6 +45,7 @@ func (cmd *PutPolicy) apply(v *View, now uint64) *Result {
 		Revision: v.Revision, Change: change, TimeNS: now, Document: &doc, RevertedTo: cmd.RevertedTo,
 		At: cmd.At, Author: cmd.Author, Reason: cmd.Reason,
 	}))
+	v.noteEdit(doc.Name)
 	return &Result{Policy: &doc, Created: old == nil}
 }
 
@@ -59,7 +60,8 @@ func (cmd *DeletePolicy) apply(v *View, _ uint64) *Result {
 	if problem != nil {
 		return &Result{Err: problem}
 	}
-	v.overrideCount -= old.overrides.count
-	delete(v.Policies, cmd.Name)
+	v.uncount(old)
+	v.policies = v.policies.without(cmd.Name)
+	v.noteEdit(cmd.Name)
 	return &Result{}
 }

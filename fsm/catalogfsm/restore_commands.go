@@ -73,7 +73,7 @@ func (cmd *FinishRestore) apply(v *View, now uint64) *Result {
 		return &Result{Unchanged: true}
 	case cmd.ID != v.pendingRestore.id:
 		return &Result{Err: ErrRestoreAbandoned}
-	case len(v.Policies) > 0 && !cmd.Replace:
+	case v.PolicyCount() > 0 && !cmd.Replace:
 		return &Result{Err: ErrNotEmpty}
 	}
 	var chunks []io.Reader
@@ -91,11 +91,12 @@ func (cmd *FinishRestore) apply(v *View, now uint64) *Result {
 	}
 	v.Revision = max(v.Revision, saved.Revision+1)
 	v.LastRestoreID, v.pendingRestore = cmd.ID, pendingRestore{}
-	v.Policies, v.overrideCount = map[string]*Policy{}, 0
-	for _, p := range saved.Policies { // order-free: entries are independent
+	v.policies, v.expiring, v.overrideCount = sortedMap[Policy]{}, sortedMap[Policy]{}, 0
+	v.forgetEdits()
+	for _, p := range saved.Policies() {
 		doc := p.Doc
 		doc.Revision = v.Revision
-		v.storePolicy(doc, noOverrides.with(restoredOverrides(p, h.TimeNS, now)...), p.history.with(&api.PolicyRevision{
+		v.storePolicy(doc, restoredOverrides(p.overrides, h.TimeNS, now), p.history.with(&api.PolicyRevision{
 			Revision: v.Revision, Change: api.PolicyRestored, TimeNS: now, Document: &doc,
 			At: cmd.At, Author: cmd.Author, Reason: cmd.Reason,
 		}))
@@ -105,15 +106,14 @@ func (cmd *FinishRestore) apply(v *View, now uint64) *Result {
 
 // restoredOverrides returns the overrides of a policy from a backup that was saved at cluster time savedAt.
 // Each override keeps the lifetime it had left at that point.
-func restoredOverrides(p *Policy, savedAt, now uint64) (list []*override) {
-	for _, old := range p.overrides.list() {
-		o := newOverride(old.doc, old.expires)
-		if o.expires != 0 {
-			o.expires = now + max(old.expires, savedAt) - savedAt
-		}
-		list = append(list, o)
+func restoredOverrides(t *overrideTable, savedAt, now uint64) *overrideTable {
+	var list []*override
+	for _, old := range t.expiring.from("") {
+		o := *old
+		o.expires = now + max(old.expires, savedAt) - savedAt
+		list = append(list, &o)
 	}
-	return list
+	return t.with(list...)
 }
 
 // PendingRestoreID returns the id of the restore in progress, or 0.

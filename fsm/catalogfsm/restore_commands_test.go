@@ -48,7 +48,7 @@ func TestARestoreReplacesPoliciesAndNothingElse(t *testing.T) {
 	}
 	unforced := Command{FinishRestore: &FinishRestore{ID: id}}
 	testutil.Equal(t, "the error without Replace", r.apply(1, unforced).Err, ErrNotEmpty)
-	testutil.Equal(t, "the backup's policy without Replace", r.m.View().Policies["b"], nil)
+	testutil.Equal(t, "the backup's policy without Replace", r.m.View().Policy("b"), nil)
 	before := r.m.View().Revision
 	hour := uint64(time.Hour) // of this catalog's own time
 	finish := Command{FinishRestore: &FinishRestore{ID: id, Replace: true, Note: Note{Author: "ann"}}}
@@ -65,14 +65,14 @@ func TestARestoreReplacesPoliciesAndNothingElse(t *testing.T) {
 	testutil.Equal(t, "auth", v.AuthEnabled, false)
 	testutil.Equal(t, "enforcement", v.Enforcement.Enforcement, api.EnforcementEnforce)
 	testutil.Equal(t, "restore id", v.LastRestoreID, id)
-	if len(v.Policies) != 2 {
+	if v.PolicyCount() != 2 {
 		t.Fatalf("got the policies %v, want a and b", v.Documents())
 	}
-	for name, p := range v.Policies {
+	for name, p := range v.Policies() {
 		if p.Doc.Revision <= max(before, saved.View().Revision) {
 			t.Errorf("%s has the old revision %d", name, p.Doc.Revision)
 		}
-		changes, old := p.Revisions(), saved.View().Policies[name].Revisions()
+		changes, old := p.Revisions(), saved.View().Policy(name).Revisions()
 		if changes[0].Change != api.PolicyRestored || changes[0].Author != "ann" || len(changes) != len(old)+1 {
 			t.Errorf("%s has the history %+v, want the old one plus a restore by ann", name, changes)
 		}

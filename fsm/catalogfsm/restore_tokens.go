@@ -1,6 +1,7 @@
 package catalogfsm
 
 import (
+	"maps"
 	"math"
 
 	"github.com/rlstore/rlstore/api"
@@ -33,6 +34,7 @@ func (cmd *RestoreTokens) add(v, saved *View, savedAt, now uint64) *api.Problem 
 	if saved.ClusterID == v.ClusterID {
 		return nil
 	}
+	v.tokens = maps.Clone(v.tokens)
 	inUse := map[string]bool{}
 	for _, t := range v.tokens { // order-free: a set
 		inUse[t.Name] = true

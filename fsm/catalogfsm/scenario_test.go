@@ -138,7 +138,7 @@ func (s *scenario) query(d *datadriven.TestData) string {
 	case "history":
 		return s.listHistory(arg(0))
 	case "at":
-		doc := s.m.View().Policies[arg(0)].DocumentAt(s.number(arg(1)))
+		doc := s.m.View().Policy(arg(0)).DocumentAt(s.number(arg(1)))
 		if doc == nil {
 			return "nothing is remembered\n"
 		}
@@ -210,9 +210,9 @@ func (s *scenario) listOverrides(name string) string {
 	var b strings.Builder
 	v := s.m.View()
 	now, _ := s.m.Last()
-	page, total := v.Policies[name].OverridePage("", 3, now)
+	page, total := v.Policy(name).OverridePage("", 3, now)
 	if len(page) == 3 {
-		more, _ := v.Policies[name].OverridePage(page[2].Key, 1000, now)
+		more, _ := v.Policy(name).OverridePage(page[2].Key, 1000, now)
 		page = append(page, more...)
 	}
 	for _, o := range page {
@@ -232,7 +232,7 @@ func (s *scenario) listOverrides(name string) string {
 
 func (s *scenario) listHistory(name string) string {
 	var b strings.Builder
-	for _, r := range s.m.View().Policies[name].Revisions() {
+	for _, r := range s.m.View().Policy(name).Revisions() {
 		fmt.Fprintf(&b, "%d %s at %v by %s", r.Revision, r.Change, time.Duration(r.TimeNS), r.Author)
 		switch {
 		case r.Document != nil:

@@ -46,9 +46,9 @@ func readSnapshot(r io.Reader) (snapshot.Header, *View, error) {
 	}
 	v.Format = uint8(h.Version)
 	for _, p := range sr.policies {
-		v.overrideCount += len(p.overrides)
-		v.Policies[p.doc.Name] = v.resolve(p.doc, noOverrides.with(p.overrides...), p.history)
+		v.setPolicy(v.resolve(p.doc, noOverrides.with(p.overrides...), p.history))
 	}
+	v.forgetEdits()
 	return h, v, nil
 }
 
@@ -56,6 +56,7 @@ func readSnapshot(r io.Reader) (snapshot.Header, *View, error) {
 type snapshotReader struct {
 	view     *View // without its policies; nil before the first record
 	policies []*loadedPolicy
+	terms    []terms // by number
 }
 
 // loadedPolicy collects the records of a policy.
@@ -82,6 +83,8 @@ func (sr *snapshotReader) readRecord(typ uint8, payload []byte) error {
 	case recChunk:
 		sr.view.pendingRestore.chunks = append(sr.view.pendingRestore.chunks, bytes.Clone(payload))
 		return nil
+	case recTerms:
+		return sr.readTerms(payload)
 	case recPolicy:
 		p := new(loadedPolicy)
 		sr.policies = append(sr.policies, p)
@@ -90,7 +93,7 @@ func (sr *snapshotReader) readRecord(typ uint8, payload []byte) error {
 	if len(sr.policies) == 0 {
 		return errors.New("it doesn't follow a policy")
 	}
-	return sr.policies[len(sr.policies)-1].readRecord(typ, payload)
+	return sr.readPartOf(sr.policies[len(sr.policies)-1], typ, payload)
 }
 
 func (sr *snapshotReader) readHead(payload []byte) (err error) {
@@ -111,7 +114,7 @@ func (sr *snapshotReader) readHead(payload []byte) (err error) {
 	return cmp.Or(err, checkEnforcement(v.Enforcement.Enforcement))
 }
 
-func (p *loadedPolicy) readRecord(typ uint8, payload []byte) error {
+func (sr *snapshotReader) readPartOf(p *loadedPolicy, typ uint8, payload []byte) error {
 	switch typ {
 	case recRevision:
 		r := new(api.PolicyRevision)
@@ -119,10 +122,20 @@ func (p *loadedPolicy) readRecord(typ uint8, payload []byte) error {
 		p.history = p.history.with(r)
 		return err
 	case recOverride:
-		var o storedOverride
-		err := decodeStrict(payload, &o)
-		p.overrides = append(p.overrides, newOverride(o.Override, o.Expires))
-		return cmp.Or(err, policy.CheckOverrideSupported(&o.Override))
+		return p.addOverride(readStoredOverride(payload))
+	case recPackedOverride:
+		return p.addOverride(sr.readPackedOverride(payload))
 	}
 	return errors.New("the type is unknown")
+}
+
+func (p *loadedPolicy) addOverride(o *override, err error) error {
+	if err != nil {
+		return err
+	}
+	if n := len(p.overrides); n > 0 && o.sortKey <= p.overrides[n-1].sortKey {
+		return errors.New("the overrides are repeated or out of order")
+	}
+	p.overrides = append(p.overrides, o)
+	return nil
 }

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
-	"maps"
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
@@ -12,7 +11,7 @@ import (
 )
 
 // A snapshot of the catalog uses the snapshot package's file format. Equal catalogs
-// have equal snapshots. These are the record types; all but 6 are JSON:
+// have equal snapshots. These are the record types; all but 6 and 8 are JSON:
 //
 //	1 storedHead, once
 //	5 Token, for each token, sorted by name
@@ -20,7 +19,8 @@ import (
 //	2 api.Policy, for each policy, sorted by name; each is followed by
 //	3 api.PolicyRevision, for its history: first the documents, then the changes
 //	  of overrides, oldest first
-//	4 storedOverride, for each override, sorted by compareOverrides
+//	4 in formats 1 to 3: storedOverride, for each override, sorted by sortKeyOf
+//	7 and 8 take the place of 4 from format 4 on; see snapshot_overrides.go
 const (
 	recHead     = 1
 	recPolicy   = 2
@@ -28,6 +28,9 @@ const (
 	recOverride = 4
 	recToken    = 5
 	recChunk    = 6
+
+	recTerms          = 7
+	recPackedOverride = 8
 )
 
 type storedHead struct {
@@ -45,12 +48,6 @@ type storedHead struct {
 	Restored       uint64 `json:"restored,omitempty"`
 	Restoring      uint64 `json:"restoring,omitempty"`
 	RestoreExpires uint64 `json:"restore_expires_ns,omitempty"`
-}
-
-// storedOverride is an override with the cluster time at which it expires.
-type storedOverride struct {
-	api.Override
-	Expires uint64 `json:"expires_ns,omitempty"` // 0 if never
 }
 
 // Capture is the catalog as of one entry. Apply may run at the same time.
@@ -85,15 +82,10 @@ func (c *Capture) ForBackupWithTokens(now uint64) *Capture {
 
 // WriteTo writes the snapshot, and returns its size.
 func (c *Capture) WriteTo(out io.Writer) (int64, error) {
-	w := snapshot.NewWriter(out, snapshot.Header{
+	w := &snapshotWriter{format: c.view.Format, termsNumbers: map[terms]uint64{}}
+	w.Writer = snapshot.NewWriter(out, snapshot.Header{
 		Kind: snapshot.KindCatalog, Version: uint16(c.view.Format), Index: c.index, TimeNS: c.stamp,
 	})
-	var err error
-	record := func(typ uint8, v any) {
-		b, jsonErr := json.Marshal(v)
-		err = errors.Join(err, jsonErr)
-		_ = w.Record(typ, b) // Close returns its error
-	}
 	v := c.view
 	head := storedHead{
 		ClusterID: v.ClusterID, Revision: v.Revision, Index: v.Index, SlotMap: v.SlotMap, Removed: v.RemovedMembers,
@@ -103,27 +95,42 @@ func (c *Capture) WriteTo(out io.Writer) (int64, error) {
 	if v.Enforcement.Revision != 0 {
 		head.Enforcement = &v.Enforcement
 	}
-	record(recHead, head)
+	w.writeJSON(recHead, head)
 	for _, t := range v.tokenList() {
-		record(recToken, t)
+		w.writeJSON(recToken, t)
 	}
 	for _, chunk := range v.pendingRestore.chunks {
 		_ = w.Record(recChunk, chunk)
 	}
-	for _, name := range slices.Sorted(maps.Keys(v.Policies)) {
-		p := v.Policies[name]
-		record(recPolicy, p.Doc)
+	for _, p := range v.Policies() {
+		w.writeJSON(recPolicy, p.Doc)
 		for _, r := range slices.Concat(p.history.documents, p.history.overrides) {
-			record(recRevision, r)
+			w.writeJSON(recRevision, r)
 		}
-		for _, o := range p.overrides.list() {
-			record(recOverride, storedOverride{o.doc, o.expires})
+		for _, o := range p.overrides.all.from("") {
+			w.writeOverride(o)
 		}
 	}
-	if err == nil {
-		err = w.Close()
+	if w.jsonErr != nil {
+		return w.Size(), w.jsonErr
 	}
+	err := w.Close()
 	return w.Size(), err
+}
+
+// snapshotWriter writes the records of a snapshot.
+type snapshotWriter struct {
+	*snapshot.Writer
+	format       uint8
+	termsNumbers map[terms]uint64 // of those written so far
+	buf          []byte
+	jsonErr      error
+}
+
+func (w *snapshotWriter) writeJSON(typ uint8, v any) {
+	b, err := json.Marshal(v)
+	w.jsonErr = errors.Join(w.jsonErr, err)
+	_ = w.Record(typ, b) // Close returns its error
 }
 
 // Release frees memory. The capture must not be used afterwards.

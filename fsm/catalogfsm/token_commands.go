@@ -12,7 +12,8 @@ import (
 	"github.com/rlstore/rlstore/internal/policy"
 )
 
-// maxTokens is how many tokens a catalog may have. It exists for the same reasons as [maxPolicies].
+// maxTokens is how many tokens a catalog may have. Each change of a token copies all of them, and listings
+// are not paginated.
 const maxTokens = 10_000
 
 // Token is an access token. The catalog stores only the hash of its secret.
@@ -107,6 +108,7 @@ func (cmd *PutToken) apply(v *View, now uint64) *Result {
 	case len(v.tokens) >= maxTokens:
 		return rejected(api.InvalidRequest, "the catalog has %d tokens, the maximum; revoke one first", maxTokens)
 	}
+	v.tokens = maps.Clone(v.tokens)
 	v.tokens[[32]byte(t.Hash)] = &t
 	return &Result{Token: &doc, Created: true}
 }
@@ -121,6 +123,7 @@ func (cmd *RevokeToken) apply(v *View, _ uint64) *Result {
 	if old == nil {
 		return rejected(api.NotFound, "there is no token %.80q", cmd.Name)
 	}
+	v.tokens = maps.Clone(v.tokens)
 	delete(v.tokens, [32]byte(old.Hash))
 	return &Result{}
 }

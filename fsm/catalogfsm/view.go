@@ -2,7 +2,7 @@ package catalogfsm
 
 import (
 	"cmp"
-	"maps"
+	"iter"
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
@@ -16,10 +16,9 @@ var ErrRemoved = api.NewProblem(api.Draining, "this node was removed from the cl
 // View is the catalog as of one change. It is deeply immutable.
 type View struct {
 	ClusterID      string
-	Format         uint8  // the format that all nodes write; see [header.Newest]
-	Revision       uint64 // increases with every change
-	Index          uint64 // Raft index of the last entry that changed something
-	Policies       map[string]*Policy
+	Format         uint8       // the format that all nodes write; see [header.Newest]
+	Revision       uint64      // increases with every change
+	Index          uint64      // Raft index of the last entry that changed something
 	SlotMap        api.SlotMap // Version is 0 if there is none yet
 	RemovedMembers []string    // member ids of removed nodes, oldest first
 
@@ -28,15 +27,18 @@ type View struct {
 	Settings      api.Settings
 	LastRestoreID uint64 // id of the last restore, or 0
 
+	policies       sortedMap[Policy] // by name
+	expiring       sortedMap[Policy] // those with overrides that expire, by expiryKey
+	log            editLog
 	pendingRestore pendingRestore
-	tokens         map[[32]byte]*Token // by SHA-256 of the secret
+	tokens         map[[32]byte]*Token // by SHA-256 of the secret; a command must clone it before a change
 	routes         *[api.Slots]uint32  // table of SlotMap; nil if there is none yet
 	overrideCount  int                 // total across all policies
 }
 
 func emptyView() *View {
 	return &View{
-		Format: 1, Policies: map[string]*Policy{}, tokens: map[[32]byte]*Token{},
+		Format: 1, tokens: map[[32]byte]*Token{},
 		Enforcement: api.Enforcement{Enforcement: api.EnforcementEnforce},
 	}
 }
@@ -46,17 +48,25 @@ func (v *View) cloneForEntry(index uint64) *View {
 	next := *v
 	next.Revision = v.Revision + 1
 	next.Index = index
-	next.Policies, next.tokens = maps.Clone(v.Policies), maps.Clone(v.tokens)
 	return &next
 }
 
+// Policy returns the policy with this name, or nil.
+func (v *View) Policy(name string) *Policy { return v.policies.get(name) }
+
+// Policies returns all policies, sorted by name.
+func (v *View) Policies() iter.Seq2[string, *Policy] { return v.policies.from("") }
+
+// PolicyCount returns the number of policies.
+func (v *View) PolicyCount() int { return v.policies.len() }
+
 // LimitSet returns the resolved limits of a policy, or of its anonymous part; see [api.Anonymous].
 func (v *View) LimitSet(name string) (*policy.Set, bool) {
-	if p, ok := v.Policies[name]; ok {
+	if p := v.Policy(name); p != nil {
 		return p.Set, true
 	}
 	base, anonymous := api.CutAnonymous(name)
-	if p, ok := v.Policies[base]; ok && anonymous {
+	if p := v.Policy(base); p != nil && anonymous {
 		return cmp.Or(p.anonymous, p).Set, true
 	}
 	return nil, false
@@ -78,9 +88,9 @@ func (v *View) SlotMapVersion() uint64 { return v.SlotMap.Version }
 
 // Documents returns every policy, sorted by name.
 func (v *View) Documents() []api.Policy {
-	list := make([]api.Policy, 0, len(v.Policies))
-	for _, name := range slices.Sorted(maps.Keys(v.Policies)) {
-		list = append(list, v.Policies[name].Doc)
+	list := make([]api.Policy, 0, v.PolicyCount())
+	for _, p := range v.Policies() {
+		list = append(list, p.Doc)
 	}
 	return list
 }
@@ -88,15 +98,31 @@ func (v *View) Documents() []api.Policy {
 // storePolicy adds or replaces a policy, and gives it v's revision.
 func (v *View) storePolicy(doc api.Policy, o *overrideTable, h history) {
 	doc.Revision = v.Revision
-	v.overrideCount += o.count - cmp.Or(v.Policies[doc.Name], noPolicy).overrides.count
-	v.Policies[doc.Name] = v.resolve(doc, o, h)
+	v.setPolicy(v.resolve(doc, o, h))
+}
+
+// setPolicy adds or replaces a policy as it is.
+func (v *View) setPolicy(p *Policy) {
+	v.uncount(cmp.Or(v.Policy(p.Doc.Name), noPolicy))
+	v.policies = v.policies.with(func(p *Policy) string { return p.Doc.Name }, p)
+	v.overrideCount += p.overrides.count()
+	if p.overrides.nextExpiry() != 0 {
+		v.expiring = v.expiring.with((*Policy).expiryKey, p)
+	}
+}
+
+// uncount removes a policy's overrides from what v knows about all policies.
+func (v *View) uncount(p *Policy) {
+	v.overrideCount -= p.overrides.count()
+	v.expiring = v.expiring.without(p.expiryKey())
 }
 
 // resolveAll resolves all policies again, after a change of the cluster's enforcement or format.
 func (v *View) resolveAll() {
-	for name, p := range v.Policies { // order-free: entries are independent
-		v.Policies[name] = v.resolve(p.Doc, p.overrides, p.history)
+	for _, p := range v.Policies() {
+		v.setPolicy(v.resolve(p.Doc, p.overrides, p.history))
 	}
+	v.forgetEdits()
 }
 
 // resolve builds a Policy from its document, applying the cluster's enforcement.
@@ -108,7 +134,7 @@ func (v *View) resolve(doc api.Policy, o *overrideTable, h history) *Policy {
 	p.enforcement = policy.MoreLenient(doc.Enforcement, v.Enforcement.Enforcement)
 	doc.Enforcement = p.enforcement
 	p.Set = policy.Resolve(&doc)
-	if o.count > 0 {
+	if o.count() > 0 {
 		p.overrides, p.Set.Overrides = o, p
 	}
 	return p

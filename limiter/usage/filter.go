@@ -36,7 +36,7 @@ type filter struct {
 
 func newFilter(catalog *catalogfsm.View, q api.UsageQuery, now int64) (f *filter, err error) {
 	name, _ := api.CutAnonymous(q.Policy)
-	p := catalog.Policies[name]
+	p := catalog.Policy(name)
 	if p == nil {
 		return nil, api.NewProblem(api.UnknownPolicy, "there is no policy %.140q", name)
 	}

@@ -65,33 +65,8 @@ func leaderEvents(before, after api.Cluster) (events []api.Event) {
 
 // catalogEvents returns the differences between two states, in the order of revisions.
 func catalogEvents(before, after *catalogfsm.View) (events []api.Event) {
-	for name, p := range after.Policies {
-		var since uint64
-		if old := before.Policies[name]; old != nil {
-			since = old.Doc.Revision
-		}
-		if p.Doc.Revision == since {
-			continue
-		}
-		for _, r := range p.Revisions() {
-			if r.Revision <= since {
-				break
-			}
-			events = append(events, api.Event{
-				Type: api.EventPolicy, Policy: name, Change: r.Change, Revision: r.Revision,
-				Override: r.Override, Network: r.Network,
-			})
-			if r.Change == api.PolicyRestored { // earlier changes happened in another cluster
-				break
-			}
-		}
-	}
-	for name := range before.Policies {
-		if after.Policies[name] == nil {
-			events = append(events, api.Event{
-				Type: api.EventPolicy, Policy: name, Change: api.PolicyDeleted, Revision: after.Revision,
-			})
-		}
+	for _, name := range editedPolicies(before, after) {
+		events = append(events, policyEvents(name, before, after)...)
 	}
 	if e := after.Enforcement; e != before.Enforcement {
 		events = append(events, api.Event{Type: api.EventEnforcement, Change: e.Enforcement, Revision: e.Revision})
@@ -99,5 +74,51 @@ func catalogEvents(before, after *catalogfsm.View) (events []api.Event) {
 	slices.SortStableFunc(events, func(x, y api.Event) int {
 		return cmp.Or(cmp.Compare(x.Revision, y.Revision), cmp.Compare(x.Policy, y.Policy))
 	})
+	return events
+}
+
+// editedPolicies returns the names of the policies that may differ between two states.
+func editedPolicies(before, after *catalogfsm.View) (names []string) {
+	if edits := after.EditsSince(before); edits != nil {
+		for _, e := range edits {
+			names = append(names, e.Policy)
+		}
+		return names
+	}
+	for name := range after.Policies() {
+		names = append(names, name)
+	}
+	for name := range before.Policies() {
+		if after.Policy(name) == nil {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// policyEvents returns the differences between two states of a policy.
+func policyEvents(name string, before, after *catalogfsm.View) (events []api.Event) {
+	old, p := before.Policy(name), after.Policy(name)
+	var since uint64
+	switch {
+	case old == nil && p == nil:
+		return nil
+	case p == nil:
+		return []api.Event{{Type: api.EventPolicy, Policy: name, Change: api.PolicyDeleted, Revision: after.Revision}}
+	case old != nil:
+		since = old.Doc.Revision
+	}
+	for _, r := range p.Revisions() {
+		if r.Revision <= since {
+			break
+		}
+		events = append(events, api.Event{
+			Type: api.EventPolicy, Policy: name, Change: r.Change, Revision: r.Revision,
+			Override: r.Override, Network: r.Network,
+		})
+		if r.Change == api.PolicyRestored { // earlier changes happened in another cluster
+			break
+		}
+	}
 	return events
 }

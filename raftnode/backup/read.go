@@ -51,7 +51,7 @@ func read(r io.Reader, each func(*fsm.Machine) error) (saved contents, err error
 // checkHistories rejects a forged history that contains another policy's document. A revert would store that
 // document under its own name, even if the caller's token is limited to another namespace.
 func checkHistories(catalog *catalogfsm.View) error {
-	for name, p := range catalog.Policies {
+	for name, p := range catalog.Policies() {
 		for _, r := range p.Revisions() {
 			if r.Document != nil && r.Document.Name != name {
 				return fmt.Errorf("the history of policy %s contains a different policy, %.80q", name, r.Document.Name)
@@ -75,7 +75,7 @@ func (c *contents) describe() api.Snapshot {
 		s.Tokens = append(s.Tokens, t.Name)
 	}
 	for name, n := range c.keys {
-		if view.Policies[name] == nil {
+		if view.Policy(name) == nil {
 			s.OtherBuckets += n
 		}
 	}

@@ -28,7 +28,7 @@ func TestAHistoryWithAnotherPolicysNameIsRejected(t *testing.T) {
 		return err
 	}
 	testutil.Must(t, inspect())
-	catalog.View().Policies["shop/api"].DocumentAt(res.Policy.Revision).Name = "bank/api"
+	catalog.View().Policy("shop/api").DocumentAt(res.Policy.Revision).Name = "bank/api"
 	if err := inspect(); err == nil || !strings.Contains(err.Error(), "bank/api") {
 		t.Errorf("got %v, want an error about bank/api", err)
 	}

@@ -133,7 +133,7 @@ func (s *Service) checkEmpty(ctx context.Context) error {
 		}
 		shard := s.Groups.Shard(g.ID)
 		hasBuckets := shard != nil && shard.Machine.Stats().Buckets > 0
-		if hasBuckets || len(s.CatalogMachine.View().Policies) > 0 {
+		if hasBuckets || s.CatalogMachine.View().PolicyCount() > 0 {
 			return catalogfsm.ErrNotEmpty
 		}
 	}

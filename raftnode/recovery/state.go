@@ -88,7 +88,7 @@ func (s *state) completeReport() {
 		s.Group = Group{ID: s.ID, Lost: true, Index: 1, Term: 1}
 	}
 	if s.catalog != nil {
-		s.Policies = len(s.catalog.View().Policies)
+		s.Policies = s.catalog.View().PolicyCount()
 	} else {
 		s.Buckets = s.shard.Stats().Buckets
 	}

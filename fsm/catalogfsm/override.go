@@ -1,0 +1,136 @@
+package catalogfsm
+
+import (
+	"net/netip"
+	"slices"
+	"strings"
+	"unique"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// override is one override of a policy. It is immutable. A catalog may have millions, so equal terms and notes are
+// stored once.
+type override struct {
+	sortKey  string // see sortKeyOf
+	terms    terms
+	note     unique.Handle[Note]
+	ttl      api.Duration // as written
+	expires  uint64       // cluster time, nanoseconds; 0 is never
+	revision uint64       // of the policy, after the last change of this override
+}
+
+// newOverride returns an override for a document that has passed [policy.CheckOverrideSupported].
+func newOverride(doc api.Override, expires uint64) *override {
+	return &override{
+		sortKey: sortKeyOf(doc.ID()), terms: newTerms(doc.Action, doc.Limits),
+		note: unique.Make(Note{Author: doc.Author, Reason: doc.Reason, At: doc.At}),
+		ttl:  doc.TTL, expires: expires, revision: doc.Revision,
+	}
+}
+
+// networkMark begins the sort key of a network. Keys are UTF-8, which doesn't use this byte.
+const networkMark = "\xff"
+
+// sortKeyOf returns a text that identifies an override. It sorts keys and patterns as text, and then networks by
+// address. For a key or a pattern, it is that text.
+func sortKeyOf(id api.OverrideID) string {
+	if id.Network == "" {
+		return id.Key
+	}
+	network, err := netip.ParsePrefix(id.Network)
+	if err != nil || network.String() != id.Network { // no override has it
+		return networkMark
+	}
+	b, _ := network.MarshalBinary() // the address, then the length; it never fails
+	return networkMark + string(rune(len(b))) + string(b)
+}
+
+// network returns the zero value if o is for a key or a pattern.
+func (o *override) network() (network netip.Prefix) {
+	if rest, ok := strings.CutPrefix(o.sortKey, networkMark); ok {
+		_ = network.UnmarshalBinary([]byte(rest[1:]))
+	}
+	return network
+}
+
+func (o *override) id() api.OverrideID {
+	if network := o.network(); network.IsValid() {
+		return api.OverrideID{Network: network.String()}
+	}
+	return api.OverrideID{Key: o.sortKey}
+}
+
+// overrideKind is the way in which an override matches keys.
+type overrideKind int
+
+const (
+	exactKey overrideKind = iota
+	keyPattern
+	keyNetwork
+)
+
+func (o *override) kind() overrideKind {
+	if strings.HasPrefix(o.sortKey, networkMark) {
+		return keyNetwork
+	}
+	if _, pattern := api.CutPattern(o.sortKey); pattern {
+		return keyPattern
+	}
+	return exactKey
+}
+
+// prefix returns a pattern without its '*'.
+func (o *override) prefix() string {
+	prefix, _ := api.CutPattern(o.sortKey)
+	return prefix
+}
+
+// document returns o as it was written.
+func (o *override) document() api.Override {
+	doc, id, note := o.terms.document(), o.id(), o.note.Value()
+	doc.Key, doc.Network, doc.TTL, doc.Revision = id.Key, id.Network, o.ttl, o.revision
+	doc.Author, doc.Reason, doc.At = note.Author, note.Reason, note.At
+	return doc
+}
+
+// toAPI returns o as the API shows it at cluster time now.
+func (o *override) toAPI(now uint64) api.Override {
+	doc := o.document()
+	doc.TTL, doc.ExpiresInMS = 0, expiresIn(o.expires, now)
+	return doc
+}
+
+// isUnchangedBy reports whether a put of doc would leave o as it is.
+func (o *override) isUnchangedBy(doc *api.Override) bool {
+	return doc.TTL == 0 && o.expires == 0 && doc.Reason == o.note.Value().Reason &&
+		o.terms == newTerms(doc.Action, doc.Limits)
+}
+
+// terms is an override's action, or its limits. Equal terms are the same value, and share their memory.
+type terms struct{ first unique.Handle[term] }
+
+// term is an element of a list, because package unique can't compare slices. The last one has only the action.
+type term struct {
+	limit  api.Limit
+	action string
+	rest   terms // the zero value in the last one
+}
+
+func newTerms(action string, limits []api.Limit) terms {
+	t := terms{unique.Make(term{action: action})}
+	for _, l := range slices.Backward(limits) {
+		t = terms{unique.Make(term{limit: l, rest: t})}
+	}
+	return t
+}
+
+// document returns an override that has only these terms.
+func (t terms) document() (doc api.Override) {
+	next := t.first.Value()
+	for ; next.rest != (terms{}); next = next.rest.first.Value() {
+		doc.Limits = append(doc.Limits, next.limit)
+	}
+	doc.Action = next.action
+	return doc
+}

@@ -1,0 +1,86 @@
+package catalogfsm
+
+import (
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"strings"
+	"unicode/utf8"
+	"unique"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/codec"
+	"github.com/rlstore/rlstore/internal/policy"
+)
+
+// As JSON, a million overrides would take a quarter of a gigabyte. So from format 4 on, a snapshot has each distinct
+// storedTerms once, just before the first override that uses it. They are numbered from 0. An override is:
+//
+//	string   key or pattern
+//	string   network
+//	uvarint  number of its terms
+//	uvarint  ttl, expiry time, revision
+//	string   author, reason, at
+
+// storedTerms is [terms] in a snapshot.
+type storedTerms struct {
+	Limits []api.Limit `json:"limits,omitempty"`
+	Action string      `json:"action,omitempty"`
+}
+
+// storedOverride is an override in formats 1 to 3, with the cluster time at which it expires.
+type storedOverride struct {
+	api.Override
+	Expires uint64 `json:"expires_ns,omitempty"` // 0 if never
+}
+
+func (w *snapshotWriter) writeOverride(o *override) {
+	if w.format < 4 {
+		w.writeJSON(recOverride, storedOverride{o.document(), o.expires})
+		return
+	}
+	number, known := w.termsNumbers[o.terms]
+	if !known {
+		number = uint64(len(w.termsNumbers))
+		w.termsNumbers[o.terms] = number
+		doc := o.terms.document()
+		w.writeJSON(recTerms, storedTerms{doc.Limits, doc.Action})
+	}
+	id, note := o.id(), o.note.Value()
+	b := codec.AppendString(codec.AppendString(w.buf[:0], id.Key), id.Network)
+	for _, n := range [...]uint64{number, uint64(o.ttl), o.expires, o.revision} {
+		b = binary.AppendUvarint(b, n)
+	}
+	w.buf = codec.AppendString(codec.AppendString(codec.AppendString(b, note.Author), note.Reason), note.At)
+	_ = w.Record(recPackedOverride, w.buf) // Close returns its error
+}
+
+func (sr *snapshotReader) readTerms(payload []byte) error {
+	var t storedTerms
+	err := decodeStrict(payload, &t)
+	sr.terms = append(sr.terms, newTerms(t.Action, t.Limits))
+	return cmp.Or(err, policy.CheckOverrideSupported(&api.Override{Key: "*", Limits: t.Limits, Action: t.Action}))
+}
+
+func (sr *snapshotReader) readPackedOverride(payload []byte) (*override, error) {
+	r := codec.NewReader(payload)
+	id, number := api.OverrideID{Key: strings.Clone(r.Text()), Network: r.Text()}, r.Uvarint()
+	o := &override{sortKey: sortKeyOf(id), ttl: api.Duration(r.Uvarint()), expires: r.Uvarint(), revision: r.Uvarint()}
+	note := Note{Author: r.Text(), Reason: r.Text(), At: r.Text()}
+	if len(r.Rest()) > 0 || r.Err() != nil || number >= uint64(len(sr.terms)) || !utf8.ValidString(id.Key) {
+		return nil, errors.New("the override is malformed")
+	}
+	o.terms, o.note = sr.terms[number], unique.Make(note) // Make copies the texts
+	if id.Network == "" {
+		return o, nil
+	}
+	return o, policy.CheckOverrideSupported(&api.Override{Key: id.Key, Network: id.Network, Action: api.ActionDeny})
+}
+
+func readStoredOverride(payload []byte) (*override, error) {
+	var o storedOverride
+	if err := cmp.Or(decodeStrict(payload, &o), policy.CheckOverrideSupported(&o.Override)); err != nil {
+		return nil, err
+	}
+	return newOverride(o.Override, o.Expires), nil
+}
