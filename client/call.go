@@ -88,9 +88,8 @@ func (call *storeCall) run(ctx context.Context, operation string) {
 		}
 		return
 	}
-	for i := range call.Items {
-		item := &call.Items[i]
-		item.WantsUsed = item.Kind == wire.Peek && call.client.dir.Format() >= 3 // older nodes would reject it
+	if call.fitToFormat(ctx); len(call.Items) == 0 {
+		return
 	}
 	call.client.senders.Start(&call.Call, call.start)
 	call.wait(ctx)
@@ -172,6 +171,9 @@ func (call *storeCall) receive(item *batcher.Item, set *wire.LimitSet, r *wire.R
 	d.Policy, d.Key, d.Cost = item.Policy, item.Key, item.Cost
 	d.inline, d.costs = item.Inline, item.Costs
 	d.Commit, d.Duplicate = r.Commit, r.Duplicate
+	if call.encodable == nil {
+		d.Receipt = r.Receipt.Text()
+	}
 	if len(call.results) == 1 {
 		call.refunded = r.Refunded
 		if r.Hold != nil {

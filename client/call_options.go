@@ -28,8 +28,8 @@ func MaxWait(d time.Duration) TakeOption {
 }
 
 // Overdraw charges a take even if it is denied, for example because the work has already been done. The
-// bucket may go below zero, by at most its burst. The store decides such takes, whatever the policy's mode.
-// In an outage, the failure rule decides, and "local" ignores this option.
+// bucket may go below zero, by at most its burst, but usage counts the whole cost. If a lease or a soft bucket lacks the
+// tokens, the store decides. In an outage, the failure rule decides, and "local" ignores this option.
 func Overdraw() TakeOption { return func(item *batcher.Item) { item.Overdraw = true } }
 
 // Costs sets a separate cost for each named limit. The call's own cost applies to the other limits. The store
@@ -38,6 +38,21 @@ func Overdraw() TakeOption { return func(item *batcher.Item) { item.Overdraw = t
 func Costs(costs map[string]int64) TakeOption {
 	return func(item *batcher.Item) { item.Costs = wire.NewCosts(costs) }
 }
+
+// Receipt limits [Client.RefundN] to the take with this [Decision.Receipt]. An empty text has no effect.
+func Receipt(text string) TakeOption {
+	receipt, err := wire.ParseReceipt(text)
+	if err != nil {
+		receipt = damagedReceipt
+	}
+	return func(item *batcher.Item) { item.Receipt = receipt }
+}
+
+// damagedReceipt makes checkItem fail, because an option can't return an error.
+const damagedReceipt = "\xff"
+
+// KeepUsage makes [Client.Reset] only fill the limits. What the key has used stays on record.
+func KeepUsage() TakeOption { return func(item *batcher.Item) { item.KeepUsage = true } }
 
 // wholeMillis returns d in milliseconds, rounded down.
 func wholeMillis(d time.Duration) int64 { return max(0, int64(d/time.Millisecond)) }

@@ -18,6 +18,10 @@ func checkItem(item *batcher.Item) error {
 		return invalidRequest("MaxWait is only for takes")
 	case item.Hold != nil && !item.Kind.MakesHold() && !item.Kind.ActsOnHold():
 		return invalidRequest("TTL and CancelOnExpiry are only for reservations and permits")
+	case item.Receipt != "" && item.Kind != wire.Refund:
+		return invalidRequest("Receipt is only for refunds")
+	case item.KeepUsage && item.Kind != wire.Reset:
+		return invalidRequest("KeepUsage is only for Reset")
 	case err != nil:
 		return toClientError(err)
 	case item.Inline != "" && item.Policy == api.Anonymous(""):

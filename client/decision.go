@@ -69,6 +69,10 @@ type Decision struct {
 	// other shadowed takes, this one was charged.
 	ShadowedBy string
 
+	// Receipt says what the take has charged and recorded, so that a refund undoes only that, even in a later window.
+	// Only a policy with keep has receipts. [Client.Refund] uses it; another process passes it to [Client.RefundReceipt].
+	Receipt string
+
 	// For Refund.
 	reserved bool
 	inline   string // JSON of inline limits

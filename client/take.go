@@ -24,7 +24,7 @@ import (
 // on_unavailable also decides if ctx's deadline passes. If someone you don't trust can set that deadline, wrap ctx in
 // [context.WithoutCancel] so that they can't bypass the limit.
 func (c *Client) Take(ctx context.Context, policy, key string, cost int64, opts ...TakeOption) (d Decision, err error) {
-	item := newItem(policy, wire.Op{Kind: wire.Take, Key: key, Cost: cost}, opts)
+	item := newItem(policy, wire.Op{Kind: wire.Take, Key: key, Cost: cost, WantsReceipt: true}, opts)
 	if err := c.checkOpen(ctx); err != nil {
 		return d, cmp.Or(checkItem(&item), err)
 	}
@@ -75,9 +75,11 @@ func (c *Client) Explain(ctx context.Context, policy, key string, cost int64,
 	return sendAndDecode[api.Explanation](ctx, c, req)
 }
 
-// Refund returns the tokens of an allowed take. A bucket never holds more than its burst. If the take was denied,
-// exempt, or shadowed without [Decision.ShadowedBy], Refund does nothing; if [Overdraw] has charged such a take, use
-// [Client.RefundN].
+// Refund undoes a take. A bucket never holds more than its burst.
+//
+// If the take has a [Decision.Receipt], Refund undoes what it has charged and recorded, in the take's own window.
+// Otherwise, Refund does nothing if the take was denied, exempt, or shadowed without [Decision.ShadowedBy]; if
+// [Overdraw] has charged such a take, use [Client.RefundN].
 //
 // If the store decided the take, a second refund has no effect for as long as the store remembers the first (see
 // [RequestID]). That includes refunds from other clients with the same access token or, without one, the same
@@ -89,9 +91,17 @@ func (c *Client) Refund(ctx context.Context, d Decision) error {
 	refund := batcher.Item{Policy: d.Policy, Inline: d.inline, Op: wire.Op{
 		Kind: wire.Refund, Key: d.Key, Cost: d.Cost, Costs: d.chargedCosts(),
 	}}
-	var err error
+	receipt, err := wire.ParseReceipt(d.Receipt)
+	if err != nil {
+		return toClientError(err)
+	}
+	counted := d.wasCharged()
+	if receipt != "" && d.Source != api.SourceLocal {
+		charge, _ := receipt.Charge() // it has been checked
+		refund.Receipt, refund.Costs, counted = receipt, d.costs, charge.Charged || charge.Recorded
+	}
 	switch {
-	case !d.wasCharged():
+	case !counted:
 	case d.Source == api.SourceLocal:
 		c.memory.RefundLocal(d.Policy, d.Key, d.Cost)
 	case d.Source == api.SourceLease, d.Source == api.SourceSoft:
@@ -103,16 +113,39 @@ func (c *Client) Refund(ctx context.Context, d Decision) error {
 	return err
 }
 
-// RefundN returns cost tokens to key. Two calls refund twice, unless they share a [RequestID].
+// RefundReceipt undoes the take with this [Decision.Receipt], which may come from any process or way in. Two calls
+// refund twice, unless they share a [RequestID]. To undo only a part, use [Client.RefundN] with [Receipt].
+func (c *Client) RefundReceipt(ctx context.Context, policy, key, receipt string,
+	opts ...TakeOption) (RefundResult, error) {
+	parsed, err := wire.ParseReceipt(receipt)
+	switch {
+	case err != nil:
+		return RefundResult{}, toClientError(err)
+	case parsed == "":
+		return RefundResult{}, invalidRequest("the receipt is empty; only a policy with keep has receipts, so use RefundN")
+	}
+	charge, _ := parsed.Charge() // it has been checked
+	undo := func(item *batcher.Item) { item.Receipt, item.Costs = parsed, charge.Costs }
+	return c.RefundN(ctx, policy, key, max(1, charge.Cost), append([]TakeOption{undo}, opts...)...)
+}
+
+// RefundN returns cost tokens to key, in the current window unless it has a [Receipt]. Two calls refund twice, unless
+// they share a [RequestID].
 func (c *Client) RefundN(ctx context.Context, policy, key string, cost int64,
 	opts ...TakeOption) (RefundResult, error) {
 	res, err := c.giveBack(ctx, newItem(policy, wire.Op{Kind: wire.Refund, Key: key, Cost: cost}, opts))
 	return RefundResult{State: res.State, Refunded: res.refunded, Duplicate: res.Duplicate}, err
 }
 
-// Reset makes a bucket full again.
+// Reset makes a bucket full again. It also sets the usage of the current window to 0, unless it has [KeepUsage].
 func (c *Client) Reset(ctx context.Context, policy, key string, opts ...TakeOption) error {
 	_, err := c.giveBack(ctx, newItem(policy, wire.Op{Kind: wire.Reset, Key: key}, opts))
+	return err
+}
+
+// Unblock ends a key's block and its escalation, and changes nothing else. It succeeds if the key is not blocked.
+func (c *Client) Unblock(ctx context.Context, policy, key string, opts ...TakeOption) error {
+	_, err := c.submitOp(ctx, policy, wire.Op{Kind: wire.Unblock, Key: key}, opts...)
 	return err
 }
 

@@ -30,7 +30,7 @@ type Request struct {
 func (r *Request) item() batcher.Item {
 	item := batcher.Item{Policy: r.Policy, Op: wire.Op{
 		Kind: wire.Take, Key: r.Key, Cost: cmp.Or(r.Cost, 1), Costs: wire.NewCosts(r.Costs),
-		RequestID: r.RequestID, MaxWaitMS: wholeMillis(r.MaxWait), Overdraw: r.Overdraw,
+		RequestID: r.RequestID, MaxWaitMS: wholeMillis(r.MaxWait), Overdraw: r.Overdraw, WantsReceipt: true,
 	}}
 	if r.Anonymous {
 		item.Policy = api.Anonymous(r.Policy)
@@ -76,9 +76,9 @@ func (c *Client) decideEach(ctx context.Context, call *storeCall) ([]BatchResult
 	call.start, call.results = start, results
 	items := call.decideWithoutSending(ctx)
 	for rest := items; len(rest) > 0; call.start = time.Now() { // see timeout.go
-		call.Items = rest[:itemsThatFit(rest)]
+		n := itemsThatFit(rest)
+		call.Items, rest = rest[:n], rest[n:]
 		call.run(ctx, "batch")
-		rest = rest[len(call.Items):]
 	}
 	for i := range items {
 		if err := results[items[i].Index].Err; err != nil {

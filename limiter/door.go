@@ -106,7 +106,7 @@ func forbiddenIn(b *wire.Batch, who adapter.Identity) (f forbidden, _ error) {
 		switch {
 		case kind == wire.Peek:
 			role = api.RoleTakeOrRead
-		case kind.Overwrites():
+		case kind.Overwrites(), kind == wire.Unblock:
 			role = api.RoleWrite
 		}
 		if p := who.AdmitRole(role); p != nil && p.Code != api.Forbidden {

@@ -16,6 +16,7 @@ import (
 type plan struct {
 	batch     *wire.Batch
 	forbidden forbidden
+	format    uint8         // of the cluster
 	sets      []*policy.Set // the limits of batch.Policies; nil if the name or the limits are invalid
 	ops       []plannedOp   // one for each operation
 
@@ -28,8 +29,7 @@ type plan struct {
 	smallEntries bool // see smallEntryOps
 	oneKind      bool // all operations are of the same kind
 	usesMemory   bool // package membucket sees the replies
-	withoutUsed  bool // the cluster's format has no wire.Op.WantsUsed
-	needsRewrite bool // the batch can't be sent as it is: some limits or hold ids have changed
+	needsRewrite bool // the batch can't be sent as it is: some limits or operations have changed
 }
 
 func newPlan(b *wire.Batch, opts Options) *plan {
@@ -44,6 +44,7 @@ type plannedOp struct {
 	partIndex     uint16 // index in plan.parts, if a shard decides
 	decisionIndex uint16 // index in plan.memoryDecisions, if fromMemory
 	kind          wire.Kind
+	wantsReceipt  bool // and the cluster's format has receipts
 	unenforced    bool // it passes, because its policy's enforcement is off
 	fromMemory    bool // a lease, a soft bucket or a failure rule has decided it
 }

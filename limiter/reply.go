@@ -2,7 +2,6 @@ package limiter
 
 import (
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -37,7 +36,7 @@ func mergeReplies(pl *plan) []byte {
 		case planned.problem != nil:
 			dst = wire.AppendError(dst, planned.problem)
 		case planned.unenforced:
-			dst = rb.appendUnenforced(dst, planned.set)
+			dst = rb.appendUnenforced(dst, planned)
 		case planned.fromMemory:
 			set := pl.memoryDecisions[planned.decisionIndex].Describe(&rb.res, planned.kind, &planned.set.LimitSet)
 			dst = rb.Append(dst, &rb.res, wire.AppendLimitSet(nil, set))
@@ -60,8 +59,12 @@ type replyBuilder struct {
 }
 
 // appendUnenforced appends the result of a take that passes because its policy is off.
-func (rb *replyBuilder) appendUnenforced(dst []byte, s *policy.Set) []byte {
+func (rb *replyBuilder) appendUnenforced(dst []byte, planned *plannedOp) []byte {
+	s := planned.set
 	rb.res = wire.Result{Status: wire.StatusAllowed, OwnCommit: true, Limits: rb.res.Limits[:0]}
+	if planned.wantsReceipt && s.AllMeters() != nil {
+		rb.res.Receipt = new(wire.Charge).Receipt("", "")
+	}
 	for _, l := range s.Limits {
 		rb.res.Limits = append(rb.res.Limits, wire.LimitValues{Remaining: l.Burst})
 	}

@@ -7,6 +7,7 @@ import (
 	lru "github.com/hashicorp/golang-lru/v2"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/policydoc"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -35,6 +36,7 @@ func newResolver(catalog Catalog, allowInline bool) resolver {
 // resolveOps finds the limits and the shard of each operation, or what is wrong with it.
 func (r *resolver) resolveOps(pl *plan) {
 	b := pl.batch
+	pl.format = r.catalog.ActiveFormat()
 	pl.sets = make([]*policy.Set, len(b.Policies))
 	problems := make([]*api.Problem, len(b.Policies))
 	for i := range b.Policies {
@@ -57,12 +59,10 @@ func (r *resolver) resolveOps(pl *plan) {
 			}
 		}
 		planned.problem = pl.checkOp(&op, planned.set, policyErr)
-		if op.Kind == wire.SetUsed && planned.problem == nil {
-			planned.problem = policy.CheckImportFormat(r.catalog.ActiveFormat())
+		if pl.format < batcher.NewestFormat && op.Format() > max(1, pl.format) && planned.problem == nil {
+			planned.problem, pl.needsRewrite = batcher.Downgrade(&op, pl.format), true
 		}
-		if op.WantsUsed && r.catalog.ActiveFormat() < 3 {
-			pl.withoutUsed, pl.needsRewrite = true, true
-		}
+		planned.wantsReceipt = op.WantsReceipt
 		if planned.problem == nil {
 			slot := slotOf(&op, planned.set)
 			planned.shard = r.catalog.Route(slot)

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -66,7 +67,9 @@ func (pl *plan) split(slotMapVersion uint64) error {
 		n := pl.partFor(planned)
 		planned.partIndex = uint16(n)
 		part := pl.parts[n]
-		op.WantsUsed = op.WantsUsed && !pl.withoutUsed
+		if pl.format < batcher.NewestFormat {
+			_ = batcher.Downgrade(&op, pl.format) // resolveOps has refused what it can't fit
+		}
 		part.add(&op, planned.set, b.Policies)
 		// Don't split takes with a failure rule into small entries: the last ones would time out and pass unchecked.
 		smallEntryFull := pl.smallEntries && !part.hasFailureRule && part.batch.N == smallEntryOps

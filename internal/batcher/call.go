@@ -25,7 +25,7 @@ type Item struct {
 // Size estimates the item's size in a batch, without the name of its policy.
 func (item *Item) Size() int {
 	const opBytes, holdBytes = 16, 32
-	n := opBytes + len(item.Key) + len(item.RequestID) + len(item.Costs) + len(item.Inline)
+	n := opBytes + len(item.Key) + len(item.RequestID) + len(item.Costs) + len(item.Receipt) + len(item.Inline)
 	if item.Hold != nil {
 		n += holdBytes
 	}

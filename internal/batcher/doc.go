@@ -50,5 +50,6 @@
 //   - sender.go queues them, and decides when to send the next batch. pace.go decides that for far shards.
 //   - batch.go tracks whether a batch may have been applied, encodes it, and hands out its results.
 //   - send.go sends a batch, and retries it. errors.go classifies the errors of its attempts.
+//   - format.go fits operations to the format of a cluster.
 //   - background.go sends the requests of package membucket, and probe.go those of the breaker.
 package batcher

@@ -50,7 +50,7 @@ func (d *Decision) Decided() bool { return d.Verdict == Allowed || d.Verdict == 
 func CanDecide(op *wire.Op) bool {
 	withoutID := op.RequestID == "" || op.Kind == wire.Take && strings.HasPrefix(op.RequestID, api.DisposableID)
 	return (op.Kind == wire.Peek || (op.Kind == wire.Take || op.Kind == wire.Refund) && op.Cost > 0) &&
-		op.Cost <= api.MaxCost && withoutID && op.Costs == "" && op.Hold == nil &&
+		op.Cost <= api.MaxCost && withoutID && op.Costs == "" && op.Hold == nil && op.Receipt == "" && !op.KeepUsage &&
 		(!op.Overdraw || op.Kind == wire.Take && op.MaxWaitMS == 0)
 }
 

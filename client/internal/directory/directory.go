@@ -42,8 +42,9 @@ type Directory struct {
 	nextNode atomic.Uint32          // selects the node to try first, to spread the load
 	fetches  sync.Map               // policy name to policyFetch
 
-	firstSeed  int                       // see endpointFor
-	lastSurvey atomic.Pointer[time.Time] // see surveyIfDue
+	firstSeed   int                       // see endpointFor
+	lastRefresh atomic.Pointer[time.Time] // set before routes; see watchFormat
+	lastSurvey  atomic.Pointer[time.Time] // see surveyIfDue
 
 	mu         sync.Mutex
 	seedIDs    []string          // with OnlyEndpoints: the node that last answered at each seed

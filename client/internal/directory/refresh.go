@@ -107,6 +107,7 @@ func (d *Directory) update(cluster *api.Cluster, from *transport.Node) error {
 	}
 	if old := d.routes.Load(); old != nil && old.clusterID == r.clusterID {
 		maps.Copy(r.leaders, old.leaders)
+		r.format = max(r.format, old.format)
 	} else {
 		d.Policies.clear() // a restored cluster may have lower terms and revisions
 		d.cfg.Tasks.Go(func() { d.checkSeeds(r.clusterID) })
@@ -126,6 +127,7 @@ func (d *Directory) update(cluster *api.Cluster, from *transport.Node) error {
 		}
 		r.leaders[s.ID] = l
 	}
+	d.lastRefresh.Store(new(time.Now()))
 	d.routes.Store(r)
 	return nil
 }

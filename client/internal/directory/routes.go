@@ -71,6 +71,7 @@ var errAttemptTimeout = fmt.Errorf("no response within %v", transport.AttemptTim
 
 // Send sends a batch once, if possible to the leader of its shard.
 func (d *Directory) Send(ctx context.Context, shard uint32, r batcher.Request) (*wire.Reply, error) {
+	d.watchFormat()
 	node, forward := d.target(shard)
 	start := time.Now()
 	reply, err := node.Send(ctx, r, forward)
@@ -153,6 +154,20 @@ func (d *Directory) setLeader(shard uint32, node *transport.Node) (redirects int
 
 // Unreachable returns the base URLs of the members that don't respond, according to the last refresh.
 func (d *Directory) Unreachable() []string { return d.routes.Load().unreachable }
+
+// formatInterval is how often a client in use asks a cluster with an old format whether it has been upgraded.
+const formatInterval = 3 * time.Second
+
+// watchFormat notices 'rlstore cluster finalize-upgrade', which no reply reveals.
+func (d *Directory) watchFormat() {
+	if format := d.Format(); format == 0 || format >= batcher.NewestFormat {
+		return
+	}
+	last := d.lastRefresh.Load()
+	if time.Since(*last) >= formatInterval && d.lastRefresh.CompareAndSwap(last, new(time.Now())) {
+		d.RefreshSoon()
+	}
+}
 
 // Format returns the format that the cluster uses, or 0 if no node has answered yet.
 func (d *Directory) Format() uint8 {
