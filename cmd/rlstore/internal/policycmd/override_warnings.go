@@ -25,7 +25,6 @@ func warnAboutOverrides(w io.Writer, p *api.Policy, changes []overrideChange) {
 		warnAboutAddresses(&all, *c.new)
 		if p != nil && c.new.Action == "" {
 			warnAboutMissingLimits(&all, p, c)
-			warnAboutLostUsage(&all, p, c)
 			warnAboutStartDay(&all, p, c)
 		}
 	}

@@ -101,20 +101,6 @@ func warnAboutRenamedLimits(w io.Writer, subject string, old, new []api.Limit) {
 	}
 }
 
-// warnAboutLostUsage warns if an override takes its keys out of the windows that the policy keeps.
-func warnAboutLostUsage(w io.Writer, p *api.Policy, c overrideChange) {
-	for _, kept := range p.Limits {
-		continues := func(l api.Limit) bool {
-			return l.Name == kept.Name && l.Algorithm == kept.Algorithm && l.Per == kept.Per
-		}
-		if kept.Keep > 0 && !slices.ContainsFunc(c.new.Limits, continues) {
-			fmt.Fprintf(w, "warning: what %s uses from now on is missing from the kept windows of limit %q; to count it, "+
-				"give the override a limit with name=%s,algorithm=%s,per=%s\n",
-				c.id, kept.Name, kept.Name, kept.Algorithm, kept.Per)
-		}
-	}
-}
-
 // missingLimits returns the names that are in a but not in b.
 func missingLimits(a, b []api.Limit) (names []string) {
 	for _, l := range a {
