@@ -70,6 +70,9 @@ func (c *Client) Revert(ctx context.Context, name string, revision uint64, opts 
 // It also starts over if a reply was lost. So if someone else edits the policy between two attempts, the change may be
 // applied both before and after that edit. To prevent that, use [IfMatch].
 func (c *Client) retryOnConflict(ctx context.Context, req *jsonRequest) error {
+	if strings.HasPrefix(req.Path, req.policyPath+"/overrides") { // edits of other keys are no reason to start over
+		req.Header.Set(api.HeaderScope, api.ScopeOverrides)
+	}
 	var wait backoff.Backoff
 	for {
 		req.Header.Del("If-Match")

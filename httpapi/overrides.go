@@ -31,6 +31,15 @@ func (h *Handler) listOverrides(w http.ResponseWriter, r *request) error {
 	return respondOK(w, list)
 }
 
+// overrideCondition returns the condition for a change of overrides. Before format 4, If-Match always concerns the
+// whole policy.
+func (h *Handler) overrideCondition(r *request, e editRequest) catalogfsm.Condition {
+	c := e.condition
+	c.IgnoreOthers = c.IfRevision != nil && r.Header.Get(api.HeaderScope) == api.ScopeOverrides &&
+		h.Catalog.CatalogView().Format >= 4
+	return c
+}
+
 func (h *Handler) putOverride(w http.ResponseWriter, r *request, e editRequest) error {
 	body, err := readDocument(r)
 	if err != nil {
@@ -40,7 +49,7 @@ func (h *Handler) putOverride(w http.ResponseWriter, r *request, e editRequest) 
 	if len(errs) > 0 {
 		return policydoc.Problem(errs)
 	}
-	put := catalogfsm.PutOverride{Policy: e.policy, Override: o, Condition: e.condition, Note: e.note}
+	put := catalogfsm.PutOverride{Policy: e.policy, Override: o, Condition: h.overrideCondition(r, e), Note: e.note}
 	what := audit.Change{Policy: e.policy, Override: o.Key, Network: o.Network, Reason: o.Reason}
 	return h.applyEdit(w, r, what, catalogfsm.Command{PutOverride: &put})
 }
@@ -51,7 +60,7 @@ func (h *Handler) deleteOverride(w http.ResponseWriter, r *request, e editReques
 		return err
 	}
 	del := catalogfsm.DeleteOverride{
-		Policy: e.policy, Key: id.Key, Network: id.Network, Condition: e.condition, Note: e.note,
+		Policy: e.policy, Key: id.Key, Network: id.Network, Condition: h.overrideCondition(r, e), Note: e.note,
 	}
 	what := audit.Change{Policy: e.policy, Override: id.Key, Network: id.Network, Reason: e.note.Reason}
 	return h.applyEdit(w, r, what, catalogfsm.Command{DeleteOverride: &del})
@@ -79,7 +88,7 @@ func (h *Handler) editOverrides(w http.ResponseWriter, r *request, e editRequest
 	}
 	e.note.Reason = cmp.Or(edit.Reason, e.note.Reason)
 	cmd := catalogfsm.EditOverrides{
-		Policy: e.policy, Put: edit.Put, Delete: edit.Delete, Condition: e.condition, Note: e.note,
+		Policy: e.policy, Put: edit.Put, Delete: edit.Delete, Condition: h.overrideCondition(r, e), Note: e.note,
 	}
 	what := audit.Change{Policy: e.policy, Put: len(edit.Put), Delete: len(edit.Delete), Reason: e.note.Reason}
 	res, err := h.changeCatalog(r, what, catalogfsm.Command{EditOverrides: &cmd})

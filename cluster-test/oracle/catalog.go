@@ -34,14 +34,16 @@ type Catalog struct {
 	removed   map[string]bool                 // members, by id
 
 	revisions   map[policyRevision]*resolved
-	deletions   map[string]int  // by policy
-	memoryModes map[string]bool // see HadMemoryMode
+	deletions   map[string]int      // by policy
+	histories   map[string]*history // by policy
+	memoryModes map[string]bool     // see HadMemoryMode
 }
 
 // NewCatalog returns an empty catalog.
 func NewCatalog() *Catalog {
 	return &Catalog{
 		current: map[string]*api.Policy{}, overrides: map[string]map[string]*override{}, removed: map[string]bool{},
+		histories: map[string]*history{},
 		revisions: map[policyRevision]*resolved{}, deletions: map[string]int{}, memoryModes: map[string]bool{},
 	}
 }
@@ -114,8 +116,9 @@ type catalogBody struct {
 	Key      string       `json:"key"` // of an override
 	ID       string       `json:"id"`  // of a removed member
 
-	IfMatch   *uint64 `json:"if_match"`
-	NoneMatch bool    `json:"none_match"`
+	IfMatch      *uint64 `json:"if_match"`
+	NoneMatch    bool    `json:"none_match"`
+	IgnoreOthers bool    `json:"ignore_others"`
 
 	// The model ignores these.
 	ClusterID string      `json:"cluster_id"`
@@ -166,7 +169,7 @@ func (c *Catalog) Apply(entry []byte) error {
 	}
 	c.now = max(c.now, e.stamp)
 	policy := c.current[cmp.Or(body.Name, body.Policy.Name)]
-	if !body.meets(policy) {
+	if !body.meets(policy) && !c.onlyOthersChanged(policy, &body) {
 		return nil
 	}
 	switch command {
@@ -182,6 +185,7 @@ func (c *Catalog) Apply(entry []byte) error {
 			c.revision++
 			delete(c.current, body.Name)
 			delete(c.overrides, body.Name)
+			delete(c.histories, body.Name)
 			c.deletions[body.Name]++
 		}
 	case "put_override":
@@ -193,6 +197,7 @@ func (c *Catalog) Apply(entry []byte) error {
 			delete(c.overrides[body.Name], body.Key)
 			c.revision++
 			c.store(*policy)
+			c.histories[body.Name].add(change{revision: c.revision, removed: body.Key})
 		}
 	case "expire":
 		c.expire()
@@ -216,6 +221,8 @@ func (c *Catalog) put(doc api.Policy) {
 	}
 	c.revision++
 	c.store(doc)
+	c.histories[doc.Name] = cmp.Or(c.histories[doc.Name], &history{})
+	c.histories[doc.Name].edited = c.revision
 }
 
 // store gives a policy the catalog's revision, because it or its overrides have changed.
@@ -277,7 +284,9 @@ func (c *Catalog) putOverride(doc *api.Policy, to api.Override) {
 	}
 	c.overrides[doc.Name][to.Key] = o
 	c.revision++
+	o.Revision = c.revision
 	c.store(*doc)
+	c.histories[doc.Name].add(change{revision: c.revision})
 }
 
 // expire removes expired overrides, all in one revision.
@@ -296,5 +305,6 @@ func (c *Catalog) expire() {
 	}
 	for name := range touched {
 		c.store(*c.current[name])
+		c.histories[name].add(change{revision: c.revision, expiry: true})
 	}
 }

@@ -1,12 +1,20 @@
 package catalogfsm
 
-import "github.com/rlstore/rlstore/api"
+import (
+	"slices"
+
+	"github.com/rlstore/rlstore/api"
+)
 
 // Condition is what must hold for a command to change a policy. The zero value always holds.
 type Condition struct {
 	IfRevision *uint64 `json:"if_match,omitempty"`   // the policy exists at this revision
 	IfExists   bool    `json:"any_match,omitempty"`  // the policy exists
-	IfMissing  bool    `json:"none_match,omitempty"` // the policy does not exist; only for [PutPolicy]
+	IfMissing  bool    `json:"none_match,omitempty"` // the policy does not exist; only for [PutPolicy] and [DeletePolicy]
+
+	// IgnoreOthers lets IfRevision hold although other overrides than the command's have changed since. So callers who
+	// edit different keys don't get in each other's way. It is only for override commands, and needs format 4.
+	IgnoreOthers bool `json:"ignore_others,omitempty"`
 }
 
 // problem returns nil if the condition holds for p. p is nil if there is no policy with this name.
@@ -35,4 +43,23 @@ func (v *View) existingPolicy(name string, c Condition) (*Policy, *api.Problem) 
 		problem = api.NewProblem(api.UnknownPolicy, "there is no policy %q", name)
 	}
 	return p, problem
+}
+
+// narrowedTo returns the condition for a command that changes these overrides of p, which may be nil.
+func (c Condition) narrowedTo(p *Policy, ids []api.OverrideID) Condition {
+	if !c.IgnoreOthers || c.IfRevision == nil || p == nil || *c.IfRevision > p.Doc.Revision {
+		return c
+	}
+	since := *c.IfRevision
+	mayHaveChanged := func(id api.OverrideID) bool {
+		if o := p.overrides.get(id); o != nil {
+			return o.revision > since
+		}
+		return p.history.mayHaveRemoved(id, since)
+	}
+	isEdit := func(r *api.PolicyRevision) bool { return r.Revision > since }
+	if slices.ContainsFunc(p.history.documents, isEdit) || slices.ContainsFunc(ids, mayHaveChanged) {
+		return c
+	}
+	return Condition{}
 }

@@ -49,6 +49,18 @@ func (h history) with(r *api.PolicyRevision) history {
 	return h
 }
 
+// mayHaveRemoved reports whether an override may have been removed after a revision. It says so if h doesn't reach back
+// that far.
+func (h history) mayHaveRemoved(id api.OverrideID, since uint64) bool {
+	if len(h.overrides) == maxRevisions && h.overrides[0].Revision > since {
+		return true
+	}
+	return slices.ContainsFunc(h.overrides, func(r *api.PolicyRevision) bool {
+		namesIt := r.Change == api.OverrideRemoved && r.Override == id.Key && r.Network == id.Network
+		return r.Revision > since && (namesIt || r.Removed > 0 || r.Expired > 0)
+	})
+}
+
 // Revisions returns the retained changes, newest first.
 func (p *Policy) Revisions() []api.PolicyRevision {
 	list := []api.PolicyRevision{}

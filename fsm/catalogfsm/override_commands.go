@@ -69,13 +69,12 @@ type EditOverrides struct {
 }
 
 func (cmd *EditOverrides) check() error {
-	ids := slices.Clone(cmd.Delete)
 	for i := range cmd.Put {
 		if err := policy.CheckOverrideSupported(&cmd.Put[i]); err != nil {
 			return fmt.Errorf("put[%d]: %w", i, err)
 		}
-		ids = append(ids, cmd.Put[i].ID())
 	}
+	ids := cmd.ids()
 	seen := make(map[api.OverrideID]bool, len(ids))
 	for _, id := range ids {
 		if seen[id] {
@@ -86,8 +85,16 @@ func (cmd *EditOverrides) check() error {
 	return nil
 }
 
+func (cmd *EditOverrides) ids() []api.OverrideID {
+	ids := slices.Clone(cmd.Delete)
+	for i := range cmd.Put {
+		ids = append(ids, cmd.Put[i].ID())
+	}
+	return ids
+}
+
 func (cmd *EditOverrides) apply(v *View, now uint64) *Result {
-	old, problem := v.existingPolicy(cmd.Policy, cmd.Condition)
+	old, problem := v.existingPolicy(cmd.Policy, cmd.Condition.narrowedTo(v.Policy(cmd.Policy), cmd.ids()))
 	if problem != nil {
 		return &Result{Err: problem}
 	}

@@ -1,0 +1,45 @@
+package oracle
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// history is what the catalog remembers of a policy's changes.
+type history struct {
+	edited  uint64   // revision of its document
+	changes []change // of its overrides: the last keptChanges, oldest first
+}
+
+const keptChanges = 20
+
+// change is a change of a policy's overrides.
+type change struct {
+	revision uint64
+	removed  string // a key or a pattern
+	expiry   bool   // the catalog doesn't remember whose
+}
+
+func (h *history) add(c change) {
+	h.changes = append(h.changes, c)
+	h.changes = h.changes[max(0, len(h.changes)-keptChanges):]
+}
+
+// onlyOthersChanged reports whether a command may go ahead although its policy has a newer revision than it expects.
+func (c *Catalog) onlyOthersChanged(doc *api.Policy, b *catalogBody) bool {
+	if !b.IgnoreOthers || doc == nil || *b.IfMatch > doc.Revision {
+		return false
+	}
+	h, key, since := c.histories[doc.Name], cmp.Or(b.Key, b.Override.Key), *b.IfMatch
+	if h.edited > since {
+		return false
+	}
+	if o := c.overrides[doc.Name][key]; o != nil {
+		return o.Revision <= since
+	}
+	newer := slices.DeleteFunc(slices.Clone(h.changes), func(c change) bool { return c.revision <= since })
+	return len(newer) < keptChanges &&
+		!slices.ContainsFunc(newer, func(c change) bool { return c.expiry || c.removed == key })
+}
