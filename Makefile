@@ -131,7 +131,7 @@ bench: ## run benchmarks; BENCH=REGEXP selects some
 	$(GO) test -run '^$$' -bench '$(BENCH)' -benchmem ./...
 
 .PHONY: compare
-compare: ## compare rlstore with Redis; COMPARE sets flags, such as "-rounds 3"
+compare: ## compare rlstore with Redis 8.8; COMPARE sets flags, such as "-rounds 3", and REDIS_SERVER the program
 	bench/compare/compare.sh $(COMPARE)
 
 .PHONY: scale

@@ -1,19 +1,25 @@
 #!/usr/bin/env bash
-# Installs Redis and wrk if they are missing (Debian only), builds rlstore, and compares them. The
-# arguments are flags of main.go, such as -rounds 3.
+# Builds rlstore, and compares it with Redis. The arguments are flags of main.go, such as -rounds 3.
+#
+# REDIS_SERVER names the program of Redis 8.8 or later. Without it, micromamba installs that version from conda-forge,
+# because Debian's has no INCREX. wrk comes from Debian if it is missing.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
-missing=()
-for program in redis-server wrk; do
-	command -v "$program" >/dev/null || missing+=("$program")
-done
-if ((${#missing[@]})); then
-	echo "installing ${missing[*]}" >&2
+if [[ -z ${REDIS_SERVER:-} ]] && command -v micromamba >/dev/null; then
+	dir=${XDG_CACHE_HOME:-$HOME/.cache}/rlstore-redis # .ci/run uses the same one
+	export REDIS_SERVER=$dir/bin/redis-server
+	if [[ ! -x $REDIS_SERVER ]]; then
+		echo "installing Redis in $dir" >&2
+		micromamba create -qy -c conda-forge -p "$dir" redis-server=8.8 >&2
+	fi
+fi
+if ! command -v wrk >/dev/null; then
+	echo "installing wrk" >&2
 	sudo=()
 	((EUID == 0)) || sudo=(sudo)
 	"${sudo[@]}" apt-get update -q >&2
-	"${sudo[@]}" apt-get install -q -y --no-install-recommends "${missing[@]}" >&2
+	"${sudo[@]}" apt-get install -q -y --no-install-recommends wrk >&2
 fi
 
 go build -o bin/rlstore ./cmd/rlstore

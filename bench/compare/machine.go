@@ -25,14 +25,18 @@ func (r *run) conditions(ctx context.Context) string {
 		first, _, _ := strings.Cut(string(out), "\n")
 		return strings.TrimSpace(first)
 	}
+	disk := "the disk was not measured"
+	if r.figures["9 syncs"] != nil {
+		disk = fmt.Sprintf("fdatasync of 4 KiB: p50 %.2f ms; with 9 files in parallel, %s a second",
+			r.figures.median("1 syncs p50"), amount(r.figures.median("9 syncs")))
+	}
 	return strings.Join([]string{
 		fmt.Sprintf("%s, %d processors (%s), Linux %s, steal time %.0f %%",
 			time.Now().UTC().Format(time.DateOnly), runtime.NumCPU(), processor(), version("uname", "-r"), 100*r.steal),
-		fmt.Sprintf("fdatasync of 4 KiB: p50 %.2f ms; with 9 files in parallel, %s a second",
-			r.figures.median("1 syncs p50"), amount(r.figures.median("9 syncs"))),
+		disk,
 		fmt.Sprintf("%d keys, %s per measurement", r.keys, r.duration),
 		runtime.Version(), version(r.rlstore, "version"),
-		version("redis-server", "--version"), version("wrk", "-v"),
+		version(redisServer(), "--version"), version("wrk", "-v"),
 	}, "\n")
 }
 

@@ -1,4 +1,4 @@
-// Command compare compares rlstore with Redis (a token bucket in Lua), the Raft library alone, and an HTTP
+// Command compare compares rlstore with Redis (a token bucket in Lua, and INCREX), the Raft library alone, and an HTTP
 // handler that only parses the request. All run on this machine, one after the other, with the same keys, callers
 // and load generator. Run it with
 //
@@ -119,6 +119,9 @@ func (r *run) all(dir string, rounds int) (err error) {
 	if err != nil {
 		return err
 	}
+	if err := checkRedis(ctx); err != nil {
+		return err
+	}
 	r.figures = figures{}
 	engine := filepath.Join(r.lab.dir, "engine.test")
 	if only.MatchString("the bare engine") {
@@ -132,7 +135,9 @@ func (r *run) all(dir string, rounds int) (err error) {
 			name string
 			f    func(context.Context) error
 		}{
+			{"batches", r.batches},
 			{"redis", r.redis("redis", 0)},
+			{"redis with INCREX", r.increx},
 			{"redis with fsync always", r.redis("redis-fsync", 0, fsyncAlways...)},
 			{"redis with replicas", r.redis("redis-replicas", 2)},
 			{"redis with replicas and fsync always", r.redis("redis-durable", 2, fsyncAlways...)},

@@ -26,14 +26,22 @@ func (r *run) redis(name string, replicas int, flags ...string) func(context.Con
 		if err := r.addReplicas(ctx, s, replicas, flags); err != nil {
 			return err
 		}
-		if err := r.drive(ctx, name+" 1", s, r.load(1, 1)); err != nil {
+		if err := r.driveSingles(ctx, name, s); err != nil {
 			return err
 		}
-		if err := r.drive(ctx, name+" 64", s, r.load(callers, 1)); err != nil {
-			return err
+		if replicas == 0 && flags == nil {
+			return nil // [run.batches] measures its pipelines
 		}
 		return r.drive(ctx, name+" pipelined", s, r.load(redisCallers, batch))
 	}
+}
+
+// driveSingles measures single takes from one caller and from many. The names of the figures begin with name.
+func (r *run) driveSingles(ctx context.Context, name string, s *redisStore) error {
+	if err := r.drive(ctx, name+" 1", s, r.load(1, 1)); err != nil {
+		return err
+	}
+	return r.drive(ctx, name+" 64", s, r.load(callers, 1))
 }
 
 // addReplicas starts n replicas of s, and waits until they have caught up.
@@ -70,7 +78,7 @@ func (r *run) startRedis(ctx context.Context, args ...string) (s *redisStore, er
 	_, port, _ := net.SplitHostPort(addr)
 	args = append(args, "--port", port, "--bind", "127.0.0.1", "--dir", dir, "--save", "",
 		"--repl-diskless-sync-delay", "0")
-	if err := r.start("redis-server", args...); err != nil {
+	if err := r.start(redisServer(), args...); err != nil {
 		return nil, err
 	}
 	err = eventually(ctx, "redis", func() bool { s, err = dialRedis(addr); return err == nil })
@@ -93,10 +101,13 @@ redis.call('PEXPIRE', KEYS[1], math.ceil(burst / rate))
 return {1, burst, math.floor(tokens - cost)}
 `
 
+var perSecondText = strconv.Itoa(perSecond)
+
 // redisStore makes takes with Redis, or with rlstore's Redis port. A batch is a pipeline.
 type redisStore struct {
 	addr       string
 	sha        string // of bucketScript; "" for rlstore, which gets RL.TAKE
+	increx     bool   // takes use INCREX instead of the script
 	replicated bool   // each take or pipeline ends with WAIT 1
 
 	mu   sync.Mutex
@@ -170,18 +181,25 @@ func (s *redisStore) pipeline(requests []client.Request, results []client.BatchR
 		return fmt.Errorf("%w: %w", client.ErrUnavailable, err)
 	}
 	for i := range requests {
-		if r, cost := &requests[i], strconv.FormatInt(requests[i].Cost, 10); s.sha == "" {
+		switch r, cost := &requests[i], strconv.FormatInt(requests[i].Cost, 10); {
+		case s.increx:
+			c.increx(r.Key, cost)
+		case s.sha == "":
 			c.command("RL.TAKE", r.Policy, r.Key, cost)
-		} else {
-			c.command("EVALSHA", s.sha, "1", r.Key, strconv.Itoa(perSecond/1000), strconv.Itoa(perSecond), cost)
+		default:
+			c.command("EVALSHA", s.sha, "1", r.Key, strconv.Itoa(perSecond/1000), perSecondText, cost)
 		}
 	}
 	if s.replicated {
 		c.command("WAIT", "1", "0")
 	}
 	c.flush()
+	read := c.decision
+	if s.increx {
+		read = c.increxDecision
+	}
 	for i := range results {
-		if results[i].Decision, err = c.decision(); err != nil {
+		if results[i].Decision, err = read(); err != nil {
 			return err
 		}
 	}
@@ -263,16 +281,21 @@ func (c *redisConn) bulk() (string, error) {
 	return string(bytes.TrimRight([]byte(text), "\r\n")), err
 }
 
-// decision reads the answer to a take: allowed, the limit, the tokens left, and perhaps more numbers.
-func (c *redisConn) decision() (client.Decision, error) {
-	var v [5]int
+// numbers reads an array of atLeast to 5 numbers.
+func (c *redisConn) numbers(atLeast int) (v [5]int, err error) {
 	n, err := c.number('*')
-	if err == nil && (n < 3 || n > len(v)) {
+	if err == nil && (n < atLeast || n > len(v)) {
 		err = fmt.Errorf("redis: the answer has %d parts", n)
 	}
 	for i := 0; i < n && err == nil; i++ {
 		v[i], err = c.number(':')
 	}
+	return v, err
+}
+
+// decision reads the answer to a take: allowed, the limit, the tokens left, and perhaps more numbers.
+func (c *redisConn) decision() (client.Decision, error) {
+	v, err := c.numbers(3)
 	var d client.Decision
 	d.Allowed, d.Limit, d.Remaining = v[0] == 1, int64(v[1]), int64(v[2])
 	return d, err

@@ -10,7 +10,7 @@ import (
 )
 
 func TestRedisChargesTakesAndPipelines(t *testing.T) {
-	testutil.NeedProgram(t, "redis-server")
+	testutil.NeedProgram(t, redisServer())
 	r := run{lab: lab{dir: t.TempDir()}}
 	defer r.stop()
 	s, err := r.startRedis(t.Context())
@@ -34,5 +34,31 @@ func TestRedisChargesTakesAndPipelines(t *testing.T) {
 	s.sha = "unknown"
 	if _, err := s.Take(t.Context(), "", "a", 1); err == nil || !strings.Contains(err.Error(), "NOSCRIPT") {
 		t.Errorf("got %v, want Redis's error", err)
+	}
+}
+
+func TestINCREXChargesOnlyWhatFits(t *testing.T) {
+	if err := checkRedis(t.Context()); err != nil {
+		testutil.SkipOrFail(t, "%v", err)
+	}
+	r := run{lab: lab{dir: t.TempDir()}}
+	defer r.stop()
+	s, err := r.startINCREX(t.Context())
+	testutil.Must(t, err)
+	defer s.Close()
+	results, err := s.TakeBatch(t.Context(), []client.Request{
+		{Key: "a", Cost: perSecond - 1}, {Key: "a", Cost: 2}, {Key: "a", Cost: 1}, {Key: "a", Cost: 1},
+	})
+	testutil.Must(t, err)
+	for i, want := range []string{"true 1", "false 1", "true 0", "false 0"} {
+		testutil.Equal(t, fmt.Sprint("take ", i), fmt.Sprint(results[i].Allowed, results[i].Remaining), want)
+	}
+}
+
+func TestOnlyNewVersionsOfRedisAreAccepted(t *testing.T) {
+	for version, want := range map[string]bool{
+		"7.0.15": false, "8.6.2": false, "8.8.0": true, "8.10.1": true, "9.0.0": true,
+	} {
+		testutil.Equal(t, version, hasINCREX("Redis server v="+version+" sha=0:0"), want)
 	}
 }

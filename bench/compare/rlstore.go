@@ -42,7 +42,7 @@ func (r *run) cluster(ctx context.Context, flags ...string) ([]string, error) {
 	return c.URLs(), nil
 }
 
-// ours measures three nodes with default settings.
+// ours measures single takes with three nodes and default settings.
 func (r *run) ours(ctx context.Context) error {
 	urls, err := r.cluster(ctx)
 	if err != nil {
@@ -51,17 +51,13 @@ func (r *run) ours(ctx context.Context) error {
 	if err := r.putPolicy(ctx, urls, mainPolicy, "strict", perSecond); err != nil {
 		return err
 	}
-	if err := r.strict(ctx, urls); err != nil {
+	if err := r.bench(ctx, urls, "rlstore many", r.load(manyCallers, 1)); err != nil {
 		return err
 	}
-	hot := r.load(hotCallers, batch)
-	hot.Policy, hot.Distribution = defaultPolicy, loadgen.One
-	if err := r.bench(ctx, urls, "rlstore hot", hot); err != nil {
+	if err := r.singleTakes(ctx, urls, "rlstore"); err != nil {
 		return err
 	}
-	half := r.load(callers, batch)
-	half.Rate = int64(r.figures.last("rlstore batches") / 2)
-	return r.bench(ctx, urls, "rlstore half", half)
+	return r.wrk(ctx, "rlstore check", urls[0]+"/v1/check/"+mainPolicy, proxyCheck)
 }
 
 // putPolicy creates a token bucket with a rate per second. flags are those for the rlstore command.
@@ -119,25 +115,6 @@ func (r *run) secure(ctx context.Context) error {
 		return err
 	}
 	return r.bench(ctx, urls, "secure 64", r.load(callers, 1), flags...)
-}
-
-// strict measures takes with a strict policy.
-func (r *run) strict(ctx context.Context, urls []string) error {
-	for _, m := range []struct {
-		name string
-		load loadgen.Config
-	}{
-		{"rlstore batches", r.load(batchCallers, batch)},
-		{"rlstore many", r.load(manyCallers, 1)},
-	} {
-		if err := r.bench(ctx, urls, m.name, m.load); err != nil {
-			return err
-		}
-	}
-	if err := r.singleTakes(ctx, urls, "rlstore"); err != nil {
-		return err
-	}
-	return r.wrk(ctx, "rlstore check", urls[0]+"/v1/check/"+mainPolicy, proxyCheck)
 }
 
 // deferred measures three nodes that don't wait for the disk.

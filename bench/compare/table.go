@@ -30,9 +30,11 @@ func (f figures) median(name string) float64 {
 // else that does the same.
 var comparisons = []struct{ what, ours, other, theirs string }{
 	{"takes/s, 64 callers, batches of 1,000", "rlstore batches", "Redis, pipelines of 1,000", "redis pipelined"},
+	{"takes/s, 64 callers, batches of 1,000", "rlstore batches", "INCREX, pipelines of 1,000", "increx pipelined"},
 	{"takes/s, 4,000 callers", "rlstore many", "Redis, pipelines of 1,000", "redis pipelined"},
 	{"takes/s, 64 callers", "rlstore 64", "Redis with replicas and fsync", "redis-durable 64"},
 	{"takes/s, 64 callers", "rlstore 64", "Redis, 64 connections", "redis 64"},
+	{"takes/s, 64 callers", "rlstore 64", "INCREX, 64 connections", "increx 64"},
 	{"takes/s, one caller", "rlstore 1", "Redis with replicas and fsync", "redis-durable 1"},
 	{"takes/s over the Redis port, 64 connections", "rlstore resp",
 		"Redis with replicas and fsync", "redis-durable 64"},
@@ -73,6 +75,9 @@ var peers = []struct{ what, name, caveat string }{
 	{"Redis, 1 connection", "redis 1", "one process, in memory only"},
 	{"Redis, 64 connections", "redis 64", "the same"},
 	{"Redis, pipelines of 1,000", "redis pipelined", "the same; callers have to batch their takes themselves"},
+	{"INCREX, 1 connection", "increx 1", "one process, in memory only; a fixed window instead of a token bucket"},
+	{"INCREX, 64 connections", "increx 64", "the same"},
+	{"INCREX, pipelines of 1,000", "increx pipelined", "the same"},
 	{"Redis with fsync, 1 connection", "redis-fsync 1", "one disk, no replica"},
 	{"Redis with fsync, 64 connections", "redis-fsync 64", "the same"},
 	{"Redis with fsync, pipelines of 1,000", "redis-fsync pipelined", "the same"},
@@ -97,7 +102,11 @@ func (r *run) print(ctx context.Context, out io.Writer) error {
 
 	line("what", "rlstore", "compared with", "its figure", "ratio")
 	line("---", "---", "---", "---", "---")
+	leftOut := func(name string) bool { return r.only != "" && r.figures[name] == nil }
 	for _, c := range comparisons {
+		if leftOut(c.ours) {
+			continue
+		}
 		ratio := ""
 		if ours, theirs := r.figures.median(c.ours), r.figures.median(c.theirs); ours > 0 && theirs > 0 {
 			ratio = fmt.Sprintf("%.2f", ours/theirs)
@@ -111,7 +120,9 @@ func (r *run) print(ctx context.Context, out io.Writer) error {
 	line("other stores", "takes/s", "p50 in ms", "p99 in ms", "what is different")
 	line("---", "---", "---", "---", "---")
 	for _, p := range peers {
-		line(p.what, median(p.name), median(p.name+" p50"), median(p.name+" p99"), p.caveat)
+		if !leftOut(p.name) {
+			line(p.what, median(p.name), median(p.name+" p50"), median(p.name+" p99"), p.caveat)
+		}
 	}
 	if err := w.Flush(); err != nil {
 		return err
