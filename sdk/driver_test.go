@@ -1,6 +1,7 @@
 package sdk
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -57,6 +58,7 @@ type call map[string]json.RawMessage
 type answer struct {
 	ID, Remaining        int
 	Result, Source, Code string
+	Receipt              string
 }
 
 // A driver is a running program that makes calls with one of the packages.
@@ -66,7 +68,8 @@ type driver struct {
 	relay   *relay // nil if the driver talks to the nodes directly
 	input   io.WriteCloser
 	lastID  int
-	started []int // the calls that no step has waited for yet
+	receipt string // of the latest answer that had one
+	started []int  // the calls that no step has waited for yet
 
 	answers sync.Map      // by id
 	ended   chan struct{} // closed when the process has ended
@@ -123,6 +126,9 @@ func (d *driver) send(t *testing.T, c call, s step) (ids []int) {
 	if s.KeyBytes > 0 {
 		line["key"] = fmt.Appendf(nil, "%q", strings.Repeat("k", s.KeyBytes))
 	}
+	if s.WithReceipt {
+		line["receipt"] = fmt.Appendf(nil, "%q", d.receipt)
+	}
 	maps.Copy(line, c)
 	var lines strings.Builder
 	for range max(s.Times, 1) {
@@ -155,6 +161,7 @@ func (d *driver) await(t *testing.T, ids []int) (answers []answer) {
 	for _, id := range ids {
 		a, _ := d.answers.Load(id)
 		answers = append(answers, a.(answer))
+		d.receipt = cmp.Or(a.(answer).Receipt, d.receipt)
 	}
 	return answers
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cluster-test/process"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
@@ -24,6 +25,7 @@ const key = "user:42"
 type scenario struct {
 	Name          string
 	Limit         json.RawMessage
+	Enforcement   string
 	Endpoints     string
 	TimeoutMS     int    `json:"timeout_ms"`
 	OnUnavailable string `json:"on_unavailable"`
@@ -36,12 +38,13 @@ type step struct {
 
 	Start, Call call
 	Times       int
-	KeyBytes    int `json:"key_bytes"`
+	KeyBytes    int  `json:"key_bytes"`
+	WithReceipt bool `json:"with_receipt"`
 
 	Want         map[string]int
 	Code, Source string
 	Remaining    *int
-	Left         *int
+	Left, Used   *int
 }
 
 func TestScenarios(t *testing.T) {
@@ -96,7 +99,8 @@ func (r *run) prepare(t *testing.T, s scenario, programs []program) {
 		s.Limit = json.RawMessage(`{"rate": 1, "per": "24h", "burst": 100}`) // refills nothing during a test
 	}
 	for _, p := range programs {
-		c.must(t, "PUT", "/v1/policies/"+r.name+p.name, map[string]any{"limits": []any{s.Limit}}, nil)
+		policy := map[string]any{"limits": []any{s.Limit}, "enforcement": cmp.Or(s.Enforcement, "enforce")}
+		c.must(t, "PUT", "/v1/policies/"+r.name+p.name, policy, nil)
 	}
 	var created struct{ Token string }
 	c.must(t, "POST", "/v1/tokens", map[string]string{"name": r.name, "role": "take"}, &created)
@@ -154,6 +158,15 @@ func (r *run) step(t *testing.T, name string, s step) {
 			r.cluster.must(t, "POST", "/v1/peek", map[string]string{"policy": d.policy, "key": key}, &bucket)
 			testutil.Equal(t, what+": left in the bucket", bucket.Remaining, *s.Left)
 		}
+		if s.Used != nil {
+			var list api.UsageList
+			r.cluster.must(t, "GET", "/v1/usage?window=all&policy="+d.policy, nil, &list)
+			used := 0
+			for _, row := range list.Usage {
+				used += int(row.Used)
+			}
+			testutil.Equal(t, what+": the usage", used, *s.Used)
+		}
 	}
 }
 
@@ -161,7 +174,7 @@ func (s step) wantAnswers(t *testing.T, what string, answers []answer) {
 	results, distinct := map[string]int{}, map[answer]bool{}
 	for _, a := range answers {
 		results[a.Result]++
-		a.ID = 0
+		a.ID, a.Receipt = 0, ""
 		distinct[a] = true
 	}
 	if !maps.Equal(results, s.Want) {

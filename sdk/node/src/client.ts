@@ -1,12 +1,12 @@
 import { Batcher } from "./batcher.js";
 import { Cluster, type Repeat } from "./cluster.js";
-import { openDecision, toDecision, toState } from "./decision.js";
+import { OPEN_RECEIPT, openDecision, openRefund, toDecision, toState } from "./decision.js";
 import type { Decision, Refund, State, WireDecision, WireState } from "./decision.js";
 import type { ConnectionOptions } from "./endpoint.js";
 import { DeniedError, isOutage, NotAppliedError, RlstoreError, throttledWarning } from "./errors.js";
 import { Hold, type Permit, type Reservation } from "./hold.js";
 import type { ChargeOptions, CostOptions, KeyOptions } from "./request.js";
-import { check, encode, encodeCommit, encodeTake, isDisposable } from "./request.js";
+import { check, encode, encodeCommit, encodeTake, isDisposable, withField } from "./request.js";
 import { toUsageList, USAGE_ATTEMPT_MS, usagePath } from "./usage.js";
 import type { UsageList, UsageOptions, WireUsageList } from "./usage.js";
 
@@ -35,7 +35,14 @@ export interface TakeRequest extends ChargeOptions {
   key: string;
 }
 
+export interface ResetOptions extends KeyOptions {
+  /** Only fill the limits, and leave the key's usage as it is. */
+  keepUsage?: boolean;
+}
+
 export interface RefundOptions extends ChargeOptions {
+  /** {@link Decision.receipt}. The refund then undoes only that take, and all of it unless you set a cost. */
+  receipt?: string;
   /** Give up after this time, if that is before the client's `timeoutMs`; for example, when a window ends. */
   withinMs?: number;
 }
@@ -116,21 +123,24 @@ export class Client {
     });
   }
 
-  /** Gives tokens back. */
-  refund(policy: string, key: string, { withinMs, ...options }: RefundOptions = {}): Promise<Refund> {
+  /** Gives tokens back. Pass the take's `receipt`, so that its usage is taken back exactly. */
+  refund(policy: string, key: string, { withinMs, receipt, ...options }: RefundOptions = {}): Promise<Refund> {
     type Answer = WireState & { refunded: number };
     return this.#track(async () => {
       check(withinMs === undefined || withinMs >= 1, "withinMs must be a number, at least 1");
-      const json = encode(policy, key, options);
+      check(receipt === undefined || (typeof receipt === "string" && receipt !== ""), "receipt must be that of a take");
+      const json = withField(encode(policy, key, options), "receipt", receipt);
+      if (receipt === OPEN_RECEIPT) return openRefund();
       const wire = await this.#cluster.call<Answer>("/v1/refund", json, repeatOf(options), withinMs);
       return { ...toState(wire), refunded: wire.refunded };
     });
   }
 
-  /** Fills a key's bucket. The token needs the role `write`. */
-  reset(policy: string, key: string, { anonymous }: KeyOptions = {}): Promise<void> {
+  /** Fills a key's bucket, and sets the usage of its current window to 0. The token needs the role `write`. */
+  reset(policy: string, key: string, { anonymous, keepUsage }: ResetOptions = {}): Promise<void> {
     return this.#track(async () => {
-      await this.#cluster.call("/v1/reset", encode(policy, key, { anonymous, requestId: false }), "unsafe");
+      const json = withField(encode(policy, key, { anonymous, requestId: false }), "keep_usage", keepUsage);
+      await this.#cluster.call("/v1/reset", json, "unsafe");
     });
   }
 

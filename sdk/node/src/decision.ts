@@ -22,12 +22,14 @@ export interface State extends LimitState {
 /** The answer to a take. */
 export interface Decision extends State {
   allowed: boolean;
-  /** The take would have been denied, but enforcement is `shadow`. It was only charged if `shadowedBy` is set. */
+  /** The take would have been denied, but enforcement is `shadow`. Limits are only charged with `shadowedBy`. */
   shadowed: boolean;
   /** The limit that would have denied the take, if only that limit's enforcement is `shadow`. */
   shadowedBy?: string;
   /** The cluster had seen the request id before, so this is the original decision. */
   duplicate: boolean;
+  /** Lets a refund undo exactly this take. A take has one if its policy has `keep`, or if the client failed open. */
+  receipt?: string;
   /** Headers for your own response: `Retry-After` if denied, and the `RateLimit` headers if you asked for them. */
   headers: Record<string, string>;
 }
@@ -56,6 +58,7 @@ export interface WireDecision extends WireState {
   shadowed: boolean;
   shadowed_by?: string;
   duplicate: boolean;
+  receipt?: string;
   headers?: Record<string, string>;
 }
 
@@ -76,11 +79,21 @@ export function toDecision(wire: WireDecision): Decision {
   if (!allowed) headers["Retry-After"] ??= String(Math.ceil(wire.retry_after_ms / 1000));
   const decision: Decision = Object.assign(toState(wire), { allowed, shadowed, duplicate, headers });
   if (wire.shadowed_by) decision.shadowedBy = wire.shadowed_by;
+  if (wire.receipt) decision.receipt = wire.receipt;
   return decision;
 }
 
+/** The receipt that nodes, too, give a take that has passed uncounted in an outage. */
+export const OPEN_RECEIPT = "rct_Aw";
+
+const openState: WireState = { limit: 0, remaining: 0, retry_after_ms: 0, reset_after_ms: 0, source: "open" };
+
 /** Returns the decision of a client that fails open. */
 export function openDecision(): Decision {
-  const noBucket = { limit: 0, remaining: 0, retry_after_ms: 0, reset_after_ms: 0 };
-  return toDecision({ ...noBucket, source: "open", allowed: true, shadowed: false, duplicate: false });
+  return toDecision({ ...openState, allowed: true, shadowed: false, duplicate: false, receipt: OPEN_RECEIPT });
+}
+
+/** Returns the answer to a refund with {@link OPEN_RECEIPT}. */
+export function openRefund(): Refund {
+  return { ...toState(openState), refunded: 0 };
 }

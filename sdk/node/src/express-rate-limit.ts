@@ -1,7 +1,7 @@
 import { finished } from "node:stream";
 import type { Request, Response } from "express";
 import type { ClientRateLimitInfo, Options, Store } from "express-rate-limit";
-import type { Client } from "./client.js";
+import type { Client, ResetOptions } from "./client.js";
 import type { Decision, LimitState, State } from "./decision.js";
 import { setHeaders } from "./middleware.js";
 import type { KeyOptions } from "./request.js";
@@ -13,9 +13,9 @@ import type { KeyOptions } from "./request.js";
  * A store alone is not enough. The headers would show `limit` and `windowMs`, and `skipFailedRequests` would refund
  * denied requests, which were never charged. So the store does both of these jobs itself.
  */
-export function withPolicy(client: Client, policy: string, options: Partial<Options> & KeyOptions = {}) {
-  const { anonymous, ...wanted } = options;
-  const store = new PolicyStore(client, policy, { anonymous }, wanted);
+export function withPolicy(client: Client, policy: string, options: Partial<Options> & ResetOptions = {}) {
+  const { anonymous, keepUsage, ...wanted } = options;
+  const store = new PolicyStore(client, policy, { anonymous, keepUsage }, wanted);
   const overrides: Partial<Options> = {
     store,
     limit: (request, response) => store.limit(request, response),
@@ -41,13 +41,15 @@ class PolicyStore implements Store {
 
   readonly #client: Client;
   readonly #options: KeyOptions;
+  readonly #keepUsage?: boolean;
   readonly #wanted: Partial<Options>;
   #current!: Take; // of the request that express-rate-limit is handling right now
 
-  constructor(client: Client, policy: string, options: KeyOptions, wanted: Partial<Options>) {
+  constructor(client: Client, policy: string, { keepUsage, ...options }: ResetOptions, wanted: Partial<Options>) {
     this.#client = client;
     this.prefix = policy;
     this.#options = options;
+    this.#keepUsage = keepUsage;
     this.#wanted = wanted;
   }
 
@@ -92,7 +94,7 @@ class PolicyStore implements Store {
 
   /** Needs a token with the role `write`. */
   resetKey(key: string): Promise<void> {
-    return this.#client.reset(this.prefix, key, this.#options);
+    return this.#client.reset(this.prefix, key, { ...this.#options, keepUsage: this.#keepUsage });
   }
 
   async #refundIfSkipped(take: Take, request: Request, response: Response): Promise<void> {
@@ -103,6 +105,11 @@ class PolicyStore implements Store {
 
   /** Refunds only the limits that still count the take. A later window would get a token that it never spent. */
   async #refund({ key, decision, since }: Take): Promise<void> {
+    if (decision.receipt) {
+      // The store sees to that itself, and takes back the usage even if its window has ended.
+      await this.#client.refund(this.prefix, key, { ...this.#options, receipt: decision.receipt });
+      return;
+    }
     const elapsedMs = performance.now() - since;
     // A shadow limit that has a wait was not charged.
     const counts = (limit: LimitState) => !limit.retryAfterMs && limit.resetAfterMs - elapsedMs > REFUND_MARGIN_MS;
@@ -119,8 +126,9 @@ class PolicyStore implements Store {
 const limitOf = (state: LimitState) => Math.max(state.limit, 1); // a decision without a bucket has the limit 0
 const usedOf = (state: State) => state.limit - state.remaining;
 const waitMsOf = (decision: Decision) => (decision.allowed ? decision.resetAfterMs : decision.retryAfterMs);
-const wasCharged = ({ allowed, shadowed, shadowedBy, source }: Decision) =>
-  allowed && (!shadowed || !!shadowedBy) && ["store", "overflow", "lease", "soft"].includes(source);
+// A shadowed take may have charged no limit, but with a receipt, it counts as usage.
+const wasCharged = ({ allowed, shadowed, shadowedBy, receipt, source }: Decision) =>
+  allowed && (!shadowed || !!shadowedBy || !!receipt) && ["store", "overflow", "lease", "soft"].includes(source);
 
 function headersOf(decision: Decision, options: Partial<Options>): Record<string, string> {
   const { legacyHeaders = true, standardHeaders } = options;

@@ -1,5 +1,5 @@
 export { Client } from "./client.js";
-export type { ClientOptions, HoldOptions, RefundOptions, TakeOptions, TakeRequest } from "./client.js";
+export type { ClientOptions, HoldOptions, RefundOptions, ResetOptions, TakeOptions, TakeRequest } from "./client.js";
 export type { Decision, LimitState, Refund, State } from "./decision.js";
 export { DeniedError, NotAppliedError, type Outcome, OutcomeUnknownError, RlstoreError } from "./errors.js";
 export type { Permit, Reservation } from "./hold.js";

@@ -62,6 +62,11 @@ export function encode(policy: string, key: string, options: ChargeOptions, ttlM
   return json;
 }
 
+/** Adds a field to the result of {@link encode}, unless it has no value: older nodes reject fields that they lack. */
+export function withField(json: string, name: string, value: string | boolean | undefined): string {
+  return value ? `${json.slice(0, -1)},"${name}":${JSON.stringify(value)}}` : json;
+}
+
 /** Returns the body that commits a reservation. */
 export function encodeCommit(cost: number | Costs): string {
   check(isCount(cost, 0) || isCosts(cost), "the real cost must be a whole number from 0 to 2^53-1, or one per limit");

@@ -5,6 +5,8 @@ export interface UsageOptions {
   prefix?: string;
   /** Only this key. */
   key?: string;
+  /** Only keys that contain this, in upper or lower case. */
+  search?: string;
   /** Only rows that have used more than this share of their limit, such as `"80%"`. */
   above?: string;
   /** `"current"` (default), `"previous"`, `"all"`, or a date or time inside the window. */
@@ -19,6 +21,8 @@ export interface Usage {
   limitName: string;
   /** It may exceed `limit`. */
   used: number;
+  /** Leased tokens that nobody has reported, such as those of a killed process. They are not in `used`. */
+  unconfirmed: number;
   limit: number;
   /** Only a `fixed_window` limit has a window. */
   windowStart: Date | null;
@@ -38,6 +42,7 @@ export interface WireUsageList {
     key: string;
     limit_name: string;
     used: number;
+    unconfirmed?: number;
     limit: number;
     window_start: string | null;
     window_end: string | null;
@@ -48,9 +53,10 @@ export interface WireUsageList {
 
 export const USAGE_ATTEMPT_MS = 60_000; // millions of keys take several seconds
 
-export function usagePath(policy: string, { limitName, prefix, key, above, window, limit }: UsageOptions): string {
+export function usagePath(policy: string, options: UsageOptions): string {
+  const { limitName, prefix, key, search, above, window, limit } = options;
   const query = new URLSearchParams({ policy });
-  for (const [name, value] of Object.entries({ limit_name: limitName, prefix, key, above, window, limit })) {
+  for (const [name, value] of Object.entries({ limit_name: limitName, prefix, key, search, above, window, limit })) {
     if (value !== undefined) query.set(name, String(value));
   }
   return `/v1/usage?${query.toString()}`;
@@ -61,6 +67,7 @@ export function toUsageList(wire: WireUsageList): UsageList {
     key: row.key,
     limitName: row.limit_name,
     used: row.used,
+    unconfirmed: row.unconfirmed ?? 0,
     limit: row.limit,
     windowStart: row.window_start ? new Date(row.window_start) : null,
     windowEnd: row.window_end ? new Date(row.window_end) : null,

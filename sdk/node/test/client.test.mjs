@@ -91,10 +91,22 @@ describe("client", { concurrency: 3 }, () => {
     const { usage, total } = await client.usage("plans", { limitName: "month", prefix: "a+&", above: "50%", limit: 1 });
     const [{ windowStart, windowEnd, ...row }] = usage;
     assert.deepEqual([usage.length, total], [1, 2]);
-    assert.deepEqual(row, { key: "a+&1", limitName: "month", used: 9, limit: 10, overflow: false });
+    assert.deepEqual(row, { key: "a+&1", limitName: "month", used: 9, unconfirmed: 0, limit: 10, overflow: false });
     assert.ok(windowStart.getTime() < windowEnd.getTime());
     assert.equal((await client.peek("plans", "b")).used, 10);
     await assert.rejects(client.usage("plans", { window: "previous" }), { code: "invalid-request" });
+  });
+
+  test("a reset can keep the usage", async () => {
+    const limits = [{ algorithm: "fixed_window", rate: 9, per: "month", keep: 1 }];
+    await node.send("PUT", "/v1/policies/bill", { limits });
+    await client.take("bill", "{Hooli}", { cost: 7 });
+    await client.take("bill", "other");
+    const used = async () => (await client.usage("bill", { search: "hooli" })).usage.map((row) => row.used);
+    await client.reset("bill", "{Hooli}", { keepUsage: true });
+    assert.deepEqual([(await client.peek("bill", "{Hooli}")).remaining, await used()], [9, [7]]);
+    await client.reset("bill", "{Hooli}");
+    assert.deepEqual(await used(), []);
   });
 
   test("takes, peeks, refunds and resets", async () => {

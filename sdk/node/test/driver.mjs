@@ -6,7 +6,7 @@ import { Client, DeniedError, RlstoreError } from "../dist/index.js";
 
 class WorkFailed extends Error {}
 
-const answer = (result, { remaining, source }) => ({ result, remaining, source });
+const answer = (result, { remaining, source, receipt }) => ({ result, remaining, source, receipt });
 
 async function work(call, { decision, commit }) {
   await sleep(call.hold_ms ?? 0);
@@ -16,7 +16,7 @@ async function work(call, { decision, commit }) {
 }
 
 async function run(client, call) {
-  const { op, policy, key, cost, ttl_ms: ttlMs } = call;
+  const { op, policy, key, cost, receipt, ttl_ms: ttlMs } = call;
   switch (op) {
     case "take": {
       const decision = await client.take(policy, key, { cost });
@@ -25,7 +25,7 @@ async function run(client, call) {
     case "peek":
       return answer("ok", await client.peek(policy, key));
     case "refund":
-      return answer("ok", await client.refund(policy, key, { cost }));
+      return answer("ok", await client.refund(policy, key, { cost, receipt }));
     case "reserve":
       return client.withReservation(policy, key, { cost, ttlMs }, (reservation) => work(call, reservation));
     case "permit":

@@ -148,6 +148,19 @@ describe("middleware", { concurrency: true }, () => {
     await eventually(async () => assert.deepEqual(await left(), [3, 0]));
   });
 
+  test("express-rate-limit takes back the usage of a shadowed request, and can keep usage in a reset", async (t) => {
+    const limits = [{ algorithm: "fixed_window", rate: 1, per: "month", keep: 1 }];
+    await node.send("PUT", "/v1/policies/billed", { limits, enforcement: "shadow" });
+    const client = quiet([node.url]);
+    const refund = t.mock.method(client, "refund");
+    const limiter = expressRateLimit(withPolicy(client, "billed", { skipFailedRequests: true, keepUsage: true }));
+    const get = await serveExpress(t, limiter);
+    assert.deepEqual([(await get()).status, (await get({}, "/fail")).status], [200, 500]);
+    assert.equal((await eventually(() => refund.mock.calls[0].result)).remaining, 0);
+    await limiter.resetKey("127.0.0.1");
+    assert.equal((await client.usage("billed")).usage[0].used, 1);
+  });
+
   test("express-rate-limit denies a blocked key", async (t) => {
     await node.send("PUT", "/v1/policies/block", { limits: daily(2), block_for: "48h" });
     const limiter = expressRateLimit(withPolicy(client, "block"));

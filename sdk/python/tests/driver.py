@@ -30,7 +30,7 @@ def configure(kind):
 def invoke(client, call):
     if call["op"] == "close":
         return client.close()
-    options = {"cost": call["cost"]} if "cost" in call and call["op"] != "peek" else {}
+    options = {name: call[name] for name in ("cost", "receipt") if name in call and call["op"] != "peek"}
     if "ttl_ms" in call:
         options["ttl"] = call["ttl_ms"] / 1000
     method = getattr(client, "acquire" if call["op"] == "permit" else call["op"])
@@ -41,7 +41,8 @@ def describe(result):
     if result is None:
         return {"result": "ok"}
     word = ("allowed" if result.allowed else "denied") if isinstance(result, rlstore.Decision) else "ok"
-    return {"result": word, "remaining": result.remaining, "source": result.source}
+    receipt = getattr(result, "receipt", None)
+    return {"result": word, "remaining": result.remaining, "source": result.source, "receipt": receipt}
 
 
 @contextlib.contextmanager

@@ -41,6 +41,17 @@ def test_flask_limiter_follows_the_policy(endpoints, policy):
     assert [user.get("/login").status_code for _ in range(2)] == [200, 429]
 
 
+@pytest.mark.parametrize(("keep_usage", "want"), [(True, [(2, 0)]), (False, [])])
+def test_clear_can_keep_the_usage(client, endpoints, policy, keep_usage, want):
+    p = policy({"algorithm": "fixed_window", "rate": 2, "per": "month", "keep": 1})
+    storage = storage_from_string(uri(endpoints, p), keep_usage=keep_usage)
+    storage.incr("{Hooli}/2/1/month", 0, 2)
+    storage.incr("other/2/1/month", 0)
+    storage.clear("{Hooli}/2/1/month")
+    assert client.peek(p, "{Hooli}/2/1/month").remaining == 2
+    assert [(row.used, row.unconfirmed) for row in client.usage(p, search="hooli").usage] == want
+
+
 @pytest.mark.parametrize("key", ["alice", "a/1/2/3", "x" * 1000, "line\nbreak"], ids=range(4))
 def test_hit_test_and_clear(endpoints, policy, key):
     storage = storage_from_string(uri(endpoints, policy(2)))

@@ -7,6 +7,7 @@ import ssl
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
 from typing import Any, Literal, TypeVar
 from urllib.parse import urlencode
 
@@ -116,8 +117,10 @@ class BaseClient(ABC):
         query = urlencode({name: value for name, value in filters.items() if value is not None})
         return Call(f"/v1/usage?{query}", {}, _wire.usage_list, listing=True)
 
-    def _refund_call(self, take: Take) -> Call[Refund]:
-        return Call("/v1/refund", self._charge(take), _wire.refund)
+    def _refund_call(self, take: Take, cost: int | None, receipt: str | None) -> Call[Refund] | None:
+        """Return None if there is nothing to give back."""
+        body = self._charge(take if cost is None else replace(take, cost=cost)) | _wire.undo(receipt, cost)
+        return None if receipt == _wire.OPEN_RECEIPT else Call("/v1/refund", body, _wire.refund)
 
 
 def _endpoint(text: str) -> httpx.URL:

@@ -64,6 +64,7 @@ class Client(BaseClient):
         limit_name: str | None = None,
         prefix: str | None = None,
         key: str | None = None,
+        search: str | None = None,
         above: str | None = None,
         window: str | None = None,
         limit: int | None = None,
@@ -73,12 +74,20 @@ class Client(BaseClient):
         A large list takes seconds, so the client's timeout limits only the retries.
 
         Args:
+            search: Only keys that contain this, in upper or lower case.
             above: Only rows that have used more than this share of their limit, such as "80%".
             window: "current" (the default), "previous", "all", or a date or time inside the window.
             limit: How many rows; 1000 by default.
         """
         call = self._usage_call(
-            policy=policy, limit_name=limit_name, prefix=prefix, key=key, above=above, window=window, limit=limit
+            policy=policy,
+            limit_name=limit_name,
+            prefix=prefix,
+            key=key,
+            search=search,
+            above=above,
+            window=window,
+            limit=limit,
         )
         return self._start(call).result()
 
@@ -87,14 +96,21 @@ class Client(BaseClient):
         policy: str,
         key: str,
         *,
-        cost: int = 1,
+        cost: int | None = None,
         costs: Costs = None,
         anonymous: bool = False,
         request_id: str | None = None,
+        receipt: str | None = None,
     ) -> Refund:
-        """Give tokens back."""
-        take = Take(policy, key, cost=cost, costs=costs, anonymous=anonymous, request_id=request_id)
-        return self._start(self._refund_call(take)).result()
+        """Give tokens back.
+
+        Args:
+            cost: By default 1, or with a receipt, the whole cost of its take.
+            receipt: `Decision.receipt`. The refund then undoes only what that take has charged and recorded.
+        """
+        take = Take(policy, key, costs=costs, anonymous=anonymous, request_id=request_id)
+        call = self._refund_call(take, cost, receipt)
+        return self._start(call).result() if call else _wire.open_refund()
 
     def reserve(
         self, policy: str, key: str, *, cost: int = 1, costs: Costs = None, anonymous: bool = False, ttl: float = 30.0
@@ -169,13 +185,21 @@ class AsyncClient(BaseClient):
         limit_name: str | None = None,
         prefix: str | None = None,
         key: str | None = None,
+        search: str | None = None,
         above: str | None = None,
         window: str | None = None,
         limit: int | None = None,
     ) -> UsageList:
         """List how much each key has used, like `Client.usage`."""
         call = self._usage_call(
-            policy=policy, limit_name=limit_name, prefix=prefix, key=key, above=above, window=window, limit=limit
+            policy=policy,
+            limit_name=limit_name,
+            prefix=prefix,
+            key=key,
+            search=search,
+            above=above,
+            window=window,
+            limit=limit,
         )
         return await self._start(call)
 
@@ -184,14 +208,16 @@ class AsyncClient(BaseClient):
         policy: str,
         key: str,
         *,
-        cost: int = 1,
+        cost: int | None = None,
         costs: Costs = None,
         anonymous: bool = False,
         request_id: str | None = None,
+        receipt: str | None = None,
     ) -> Refund:
-        """Give tokens back."""
-        take = Take(policy, key, cost=cost, costs=costs, anonymous=anonymous, request_id=request_id)
-        return await self._start(self._refund_call(take))
+        """Give tokens back, like `Client.refund`."""
+        take = Take(policy, key, costs=costs, anonymous=anonymous, request_id=request_id)
+        call = self._refund_call(take, cost, receipt)
+        return await self._start(call) if call else _wire.open_refund()
 
     def reserve(
         self, policy: str, key: str, *, cost: int = 1, costs: Costs = None, anonymous: bool = False, ttl: float = 30.0

@@ -47,6 +47,8 @@ class Decision(State):
     """The rate-limit headers for your response, if the take asked for them."""
     shadowed_by: str | None = None
     """The limit that would have denied the take, if only its enforcement is shadow. Such a take is charged."""
+    receipt: str | None = None
+    """Lets a refund undo exactly this take. A take has one if its policy has keep, or if the client failed open."""
 
     def __bool__(self) -> bool:
         return self.allowed
@@ -72,6 +74,8 @@ class Usage:
     window_end: datetime | None
     overflow: bool
     """The row has the tokens of keys that had no bucket of their own."""
+    unconfirmed: int = 0
+    """Leased tokens that nobody has reported, such as those of a killed process. They are not in `used`."""
 
 
 @dataclass(slots=True)

@@ -16,6 +16,8 @@ Json = dict[str, Any]
 MAX_KEY = 512  # bytes
 MAX_COST = 2**53 - 1
 MAX_TTL = 24 * 60 * 60  # seconds
+MAX_RECEIPT = 8192  # bytes
+OPEN_RECEIPT = "rct_Aw"  # what nodes, too, give a take that has passed uncounted in an outage
 
 
 def invalid(detail: str) -> NotAppliedError:
@@ -61,6 +63,13 @@ def charge(take: Take, default_id: str) -> Json:
     return body
 
 
+def undo(receipt: str | None, cost: int | None) -> Json:
+    """Return what a receipt adds to the body of a refund. Without a cost, the refund undoes the whole take."""
+    if receipt is None:
+        return {}
+    return {"receipt": _text("receipt", receipt, MAX_RECEIPT)} | ({} if cost is None else {"cost": cost})
+
+
 def settlement(cost: int | None, costs: Mapping[str, int] | None) -> Json:
     if (cost is None) == (costs is None):
         raise invalid("commit needs either a cost or costs")
@@ -90,7 +99,8 @@ def _time(text: str | None) -> datetime | None:
 
 def _usage(r: Json) -> Usage:
     window = _time(r["window_start"]), _time(r["window_end"])
-    return Usage(r["key"], r["limit_name"], r["used"], r["limit"], *window, r.get("overflow", False))
+    optional = r.get("overflow", False), r.get("unconfirmed", 0)
+    return Usage(r["key"], r["limit_name"], r["used"], r["limit"], *window, *optional)
 
 
 def usage_list(r: Json) -> UsageList:
@@ -102,7 +112,8 @@ def refund(r: Json) -> Refund:
 
 
 def decision(r: Json) -> Decision:
-    return Decision(*_state(r), r["allowed"], r["shadowed"], r["duplicate"], r.get("headers", {}), r.get("shadowed_by"))
+    optional = r.get("headers", {}), r.get("shadowed_by"), r.get("receipt")
+    return Decision(*_state(r), r["allowed"], r["shadowed"], r["duplicate"], *optional)
 
 
 def decisions(r: Json) -> list[Decision]:
@@ -115,4 +126,8 @@ def grant(r: Json) -> tuple[Decision, str | None]:
 
 
 def open_decision() -> Decision:
-    return Decision(0, 0, 0.0, 0.0, "open", allowed=True)
+    return Decision(0, 0, 0.0, 0.0, "open", allowed=True, receipt=OPEN_RECEIPT)
+
+
+def open_refund() -> Refund:
+    return Refund(0, 0, 0.0, 0.0, "open", refunded=0)

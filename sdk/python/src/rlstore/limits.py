@@ -48,13 +48,19 @@ class RlstoreStorage(Storage):
 
     Args:
         policies: The policy for each limit, such as {"5/minute": "login"}. Other limits use the URI's policy.
+        keep_usage: `clear` only fills the limits, and leaves the key's usage as it is.
         options: The arguments of `rlstore.Client`, such as `token`.
     """
 
     STORAGE_SCHEME = ["rlstore", "rlstore+https"]  # noqa: RUF012 (the base class declares it)
 
     def __init__(
-        self, uri: str, wrap_exceptions: bool = False, policies: Mapping[str, str] | None = None, **options: Any
+        self,
+        uri: str,
+        wrap_exceptions: bool = False,
+        policies: Mapping[str, str] | None = None,
+        keep_usage: bool = False,
+        **options: Any,
     ) -> None:
         super().__init__(uri, wrap_exceptions=wrap_exceptions)
         scheme, _, rest = uri.partition("://")
@@ -63,6 +69,7 @@ class RlstoreStorage(Storage):
         if not self._policy or "?" in rest:
             raise ConfigurationError("the URI needs a policy and no query, such as rlstore://127.0.0.1:8101/api")
         self._policies = {_rate(parse(limit).key_for()): policy for limit, policy in (policies or {}).items()}
+        self._reset_fields = {"keep_usage": True} if keep_usage else {}  # older nodes reject the field
         protocol = "https" if scheme == "rlstore+https" else "http"
         self.client = Client([f"{protocol}://{host}" for host in hosts.split(",")], **options)
 
@@ -103,8 +110,9 @@ class RlstoreStorage(Storage):
         return True
 
     def clear(self, key: str) -> None:
-        """Fill a bucket. This needs a token with the role write."""
-        self.client._start(Call("/v1/reset", _wire.bucket(*self._bucket(key), False), lambda _: None)).result()
+        """Fill a bucket, and set the usage of its current window to 0. This needs a token with the role write."""
+        body = _wire.bucket(*self._bucket(key), False) | self._reset_fields
+        self.client._start(Call("/v1/reset", body, lambda _: None)).result()
 
     def reset(self) -> int | None:
         raise NotImplementedError("rlstore cannot reset all keys at once; clear them one by one")
