@@ -1306,7 +1306,7 @@ components:
       additionalProperties: false
       required: [committed, refunded, charged, duplicate, commit]
       properties:
-        committed: {type: integer, minimum: 0, description: "final cost: the reserved amount, minus refunded, plus charged"}
+        committed: {type: integer, minimum: 0, description: "the final cost. If the policy has keep, it is the whole cost that you sent; otherwise the reserved amount, minus refunded, plus charged"}
         refunded: {type: integer, minimum: 0}
         charged: {type: integer, minimum: 0}
         duplicate: {type: boolean, description: "it had already ended the same way"}

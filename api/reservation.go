@@ -33,7 +33,9 @@ type SettleRequest struct {
 
 // SettleResponse is the response to the commit or cancellation of a reservation.
 type SettleResponse struct {
-	Committed int64  `json:"committed"` // final cost: the reserved amount, minus Refunded, plus Charged
+	// Committed is the final cost. If the policy has keep, it is the whole cost that the caller stated. Otherwise, it is
+	// the reserved amount, minus Refunded, plus Charged.
+	Committed int64  `json:"committed"`
 	Refunded  int64  `json:"refunded"`
 	Charged   int64  `json:"charged"`
 	Duplicate bool   `json:"duplicate"` // the reservation had already been settled this way

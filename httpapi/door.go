@@ -18,8 +18,8 @@ type Door interface {
 
 // edgeRoutes names the routes that need nothing but a [Door] and [EdgeConfig.PolicyHTTP].
 var edgeRoutes = []string{
-	"take", "check", "take-batch", "peek", "refund", "unblock", "reserve", "reservation-commit",
-	"reservation-cancel", "reservation-renew", "acquire", "permit-renew", "permit-release", "livez", "readyz", "metrics",
+	"take", "check", "take-batch", "peek", "refund", "reserve", "reservation-commit", "reservation-cancel",
+	"reservation-renew", "acquire", "permit-renew", "permit-release", "livez", "readyz", "metrics",
 }
 
 // PolicyHTTP is what a policy says about HTTP requests and responses.

@@ -34,7 +34,7 @@ again. The roles are:
   take     take, refund, reserve, use permits, peek and explain
   metrics  read metrics
   read     read everything except snapshots and tokens
-  write    take, read, edit policies and overrides, reset buckets
+  write    take, read, edit policies and overrides, reset and unblock keys
   admin    everything
 
 With --namespace, the token can only use and see policies whose names begin with NS/.`,

@@ -10,7 +10,9 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/internal/util/clientip"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // NewPeek returns the peek command.
@@ -45,16 +47,35 @@ func NewPeek(a *cli.App) *cobra.Command {
 // NewRefund returns the refund command.
 func NewRefund(a *cli.App) *cobra.Command {
 	var o bucketOptions
+	var receipt string
 	cmd := &cobra.Command{
 		Use:   "refund POLICY KEY [COST]",
 		Short: "Give tokens back",
+		Long: `Give COST tokens (default 1) back to the current window.
+
+If the policy has keep, each take prints a receipt. With --receipt, the refund undoes only that take,
+in the take's own window, and all of it unless you give a COST.`,
 		Example: `  rlstore refund demo user:42
-  rlstore refund demo user:42 5 --request-id order-1234`,
+  rlstore refund demo user:42 5 --request-id order-1234
+  rlstore refund api acme --receipt "$receipt"`,
 		Annotations: cli.NeedsRole(api.RoleTake),
 		Args:        cli.ArgsBetween(2, 3),
-		PreRunE:     o.parseArgs,
-		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
-			r, err := c.RefundN(ctx, o.policy, o.key, o.cost, o.options()...)
+		PreRunE: func(cmd *cobra.Command, args []string) error {
+			if cmd.Flags().Changed("receipt") && receipt == "" { // in a script, that usually means an unset variable
+				return cli.Usagef("--receipt is empty; use the one that the take printed, or leave the flag out")
+			}
+			if _, err := wire.ParseReceipt(receipt); err != nil {
+				return cli.InvalidUsage(err)
+			}
+			return o.parseArgs(cmd, args)
+		},
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) (err error) {
+			var r client.RefundResult
+			if receipt != "" && len(args) < 3 {
+				r, err = c.RefundReceipt(ctx, o.policy, o.key, receipt, o.options()...)
+			} else {
+				r, err = c.RefundN(ctx, o.policy, o.key, o.cost, append(o.options(), client.Receipt(receipt))...)
+			}
 			if err != nil {
 				return err
 			}
@@ -71,21 +92,32 @@ func NewRefund(a *cli.App) *cobra.Command {
 	o.registerVerbose(cmd)
 	o.registerAnonymous(cmd)
 	o.registerRequestID(cmd)
+	cmd.Flags().StringVar(&receipt, "receipt", "", "undo only the take with this `receipt`")
 	return cmd
 }
 
 // NewReset returns the reset command.
 func NewReset(a *cli.App) *cobra.Command {
 	var o bucketOptions
+	var keepUsage bool
 	cmd := &cobra.Command{
-		Use:         "reset POLICY KEY",
-		Short:       "Give a key all its tokens back",
-		Example:     `  rlstore reset demo user:42`,
+		Use:   "reset POLICY KEY",
+		Short: "Give a key all its tokens back",
+		Long: `Give a key all its tokens back, and end its block, reservations and permits.
+
+This also sets the key's usage in the current window to 0. If you bill from it, add --keep-usage.
+To only end a block, use 'rlstore unblock'.`,
+		Example: `  rlstore reset demo user:42
+  rlstore reset api acme --keep-usage`,
 		Annotations: cli.NeedsRole(api.RoleWrite),
 		Args:        cli.ArgsBetween(2, 2),
 		PreRunE:     o.parseArgs,
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
-			if err := c.Reset(ctx, o.policy, o.key, o.options()...); err != nil {
+			opts, usage := o.options(), "Its usage in the current window is now 0."
+			if keepUsage {
+				opts, usage = append(opts, client.KeepUsage()), "Limits with keep still list what it has used."
+			}
+			if err := c.Reset(ctx, o.policy, o.key, opts...); err != nil {
 				return err
 			}
 			result := "it has all its tokens again"
@@ -99,7 +131,44 @@ func NewReset(a *cli.App) *cobra.Command {
 			}
 			o.mentionAnonymousBucket(ctx, a, c)
 			return a.Print(api.ResetResponse{Reset: true}, func(w io.Writer) {
-				fmt.Fprintf(w, "reset %s in policy %s; %s\n", o.key, o.policy, result)
+				fmt.Fprintf(w, "reset %s in policy %s; %s\n%s\n", o.key, o.policy, result, usage)
+			})
+		}),
+	}
+	o.registerAnonymous(cmd)
+	cmd.Flags().BoolVar(&keepUsage, "keep-usage", false, "only fill the limits, and leave the usage of limits with keep as it is")
+	return cmd
+}
+
+// NewUnblock returns the unblock command.
+func NewUnblock(a *cli.App) *cobra.Command {
+	var o bucketOptions
+	cmd := &cobra.Command{
+		Use:   "unblock POLICY KEY",
+		Short: "End a key's block",
+		Long: `End the block that a policy's block_for has put on a key. Its next block is the shortest one again.
+The key's tokens, usage and reservations stay as they are.`,
+		Example:     `  rlstore unblock login user:42`,
+		SuggestFor:  []string{"unban", "unlock"},
+		Annotations: cli.NeedsRole(api.RoleWrite),
+		Args:        cli.ArgsBetween(2, 2),
+		PreRunE:     o.parseArgs,
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			if err := c.Unblock(ctx, o.policy, o.key, o.options()...); err != nil {
+				return err
+			}
+			var warning string
+			switch x, err := c.Explain(ctx, o.policy, o.key, 1, o.options()...); {
+			case err != nil || x.Passes: // the block has ended all the same
+			case x.Source == api.SourceOverride:
+				warning = ", but " + reasonText(&x) + ". To change that, use 'rlstore policy override rm'"
+			default:
+				warning = ", but it has no tokens for " + describe.DurationMS(x.RetryAfterMS) +
+					", and a denial can block it again. To fill its limits, use 'rlstore reset --keep-usage'"
+			}
+			o.mentionAnonymousBucket(ctx, a, c)
+			return a.Print(api.UnblockResponse{Unblocked: true}, func(w io.Writer) {
+				fmt.Fprintf(w, "%s is not blocked in policy %s now%s\n", o.key, o.policy, warning)
 			})
 		}),
 	}

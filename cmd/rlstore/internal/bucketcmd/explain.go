@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -57,7 +58,11 @@ func writeExplanation(w io.Writer, x *api.Explanation) {
 		}
 	case block.Name == api.BlockLimit:
 		fmt.Fprintf(w, "denied: %s\n", why)
-		next = fmt.Sprintf("in %s, or after 'rlstore reset'", describe.DurationMS(x.RetryAfterMS))
+		remedy := "unblock"
+		if slices.ContainsFunc(limits, func(l api.LimitState) bool { return l.Remaining < x.Cost && !l.Shadow }) {
+			remedy = "reset --keep-usage"
+		}
+		next = fmt.Sprintf("in %s, or after 'rlstore %s'", describe.DurationMS(x.RetryAfterMS), remedy)
 	default:
 		fmt.Fprintf(w, "denied: %s\n", why)
 		next = fmt.Sprintf("in %s, unless others take tokens first", describe.DurationMS(x.RetryAfterMS))

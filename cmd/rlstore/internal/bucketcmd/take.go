@@ -1,4 +1,4 @@
-// Package bucketcmd has the commands that act on one key's bucket: take, peek, explain, refund and reset.
+// Package bucketcmd has the commands that act on one key's bucket: take, peek, explain, refund, reset and unblock.
 package bucketcmd
 
 import (
@@ -73,7 +73,13 @@ func runTake(ctx context.Context, a *cli.App, c *client.Client, o *bucketOptions
 		time.Sleep(time.Duration(d.WaitMS) * time.Millisecond)
 		d.WaitMS = 0
 	}
-	if err := a.Print(d, func(w io.Writer) { writeState(w, verdictText(&d), d.State, o.verbose) }); err != nil {
+	err = a.Print(d, func(w io.Writer) {
+		writeState(w, verdictText(&d), d.State, o.verbose)
+		if d.Allowed && d.Receipt != "" { // a denied take has nothing to refund
+			fmt.Fprintln(w, "receipt", d.Receipt)
+		}
+	})
+	if err != nil {
 		return fmt.Errorf("the take was decided, but the result could not be printed: %w", err)
 	}
 	if !d.Allowed {

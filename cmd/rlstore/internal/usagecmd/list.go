@@ -58,6 +58,7 @@ arrived. --timeout limits how long the command retries, not how long a large lis
 	flags := cmd.Flags()
 	flags.StringVar(&q.LimitName, "limit-name", "", "only the limit with this `name`")
 	flags.StringVar(&q.Prefix, "prefix", "", "only keys that begin with this `text`")
+	flags.StringVar(&q.Search, "search", "", "only keys that contain this `text`, in upper or lower case")
 	flags.StringVar(&q.Above, "above", "", "only keys that have used more than this `share` of a limit, such as 80%")
 	flags.StringVar(&q.Window, "window", "",
 		"the `window`: current (the default), previous, all, or a date or time inside it, such as 2026-11-05")
@@ -93,7 +94,12 @@ func writeList(w io.Writer, list api.UsageList) {
 		fmt.Fprintln(w, "No usage matches. Keys that have used nothing have no row.")
 		return
 	}
-	cli.WriteRow(w, "KEY", "LIMIT NAME", "USED", "LIMIT", "SHARE", "WINDOW")
+	header := []any{"KEY", "LIMIT NAME", "USED", "LIMIT", "SHARE", "WINDOW"}
+	anyUnconfirmed := slices.ContainsFunc(list.Usage, func(u api.Usage) bool { return u.Unconfirmed > 0 })
+	if anyUnconfirmed {
+		header = append(header, "UNCONFIRMED")
+	}
+	cli.WriteRow(w, header...)
 	for _, u := range list.Usage {
 		limit, share, window := "-", "-", "-"
 		if !u.Overflow {
@@ -105,7 +111,11 @@ func writeList(w io.Writer, list api.UsageList) {
 		if u.WindowStart != nil && u.WindowEnd != nil {
 			window = windowText(*u.WindowStart, *u.WindowEnd)
 		}
-		cli.WriteRow(w, u.Key, u.LimitName, u.Used, limit, share, window)
+		cli.WriteRow(w, []any{u.Key, u.LimitName, u.Used, limit, share, window, u.Unconfirmed}[:len(header)]...)
+	}
+	if anyUnconfirmed {
+		fmt.Fprintln(w, "\nUnconfirmed tokens are leased, and nobody has reported how many of them were served. They are not\n"+
+			"in USED. A running process reports them when its lease ends; a killed one never does.")
 	}
 	if list.Total > len(list.Usage) {
 		fmt.Fprintf(w, "\nShowing %d of %d rows. For more, use -n or -o csv.\n", len(list.Usage), list.Total)
