@@ -6,6 +6,7 @@ import (
 
 	"github.com/rlstore/rlstore/internal/adapter"
 	"github.com/rlstore/rlstore/internal/batcher"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Adapter is for rlstore's own use, and may change at any time. The `rlstore ratelimit` command uses it to reach
@@ -23,9 +24,11 @@ func (s adapterStore) Decide(ctx context.Context, _ adapter.Identity, requests [
 	results, err := s.c.decideEach(ctx, call)
 	answers := slices.Repeat([]adapter.Result{{Err: err}}, len(requests))
 	for i, r := range results {
+		receipt, _ := wire.ParseReceipt(r.Receipt) // it comes from the store
 		answers[i] = adapter.Result{
 			Allowed: r.Allowed, Shadowed: r.Shadowed, Charged: r.wasCharged(), Limit: r.Limit, Remaining: r.Remaining,
 			RetryAfter: r.RetryAfter, ResetAfter: r.ResetAfter, Window: r.Window, Wait: r.Wait, Err: r.Err,
+			Receipt: receipt,
 		}
 	}
 	return answers

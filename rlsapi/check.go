@@ -32,7 +32,9 @@ type check struct {
 
 // request returns a peek, take or refund of the descriptor's hits.
 func (c *check) request(kind wire.Kind) adapter.Request {
-	return adapter.Request{Policy: c.policy, Op: wire.Op{Kind: kind, Key: c.key, Cost: c.descriptor.hits}}
+	return adapter.Request{Policy: c.policy, Op: wire.Op{
+		Kind: kind, Key: c.key, Cost: c.descriptor.hits, WantsReceipt: c.limit == nil && kind != wire.Refund,
+	}}
 }
 
 // record translates the store's answer into Envoy's terms, and updates the descriptor's binding check.

@@ -49,6 +49,9 @@ func (s *service) decide(ctx context.Context, req *rls.RateLimitRequest) (*rls.R
 		s.stats.Add(serviceStats, "global_shadow_mode", 1)
 		overall = rls.RateLimitResponse_OK
 	}
+	if overall == rls.RateLimitResponse_OVER_LIMIT {
+		s.takeBackUsage(ctx, checks)
+	}
 	return s.respond(req, descriptors, overall)
 }
 
@@ -85,9 +88,9 @@ func (s *service) match(req *rls.RateLimitRequest) (descriptors []descriptor, er
 }
 
 // planChecks returns one check for each limit that applies.
-func (s *service) planChecks(descriptors []descriptor) (checks []check) {
+func (s *service) planChecks(descriptors []descriptor) (checks []*check) {
 	add := func(d *descriptor, l *rules.Limit, policy, key string) {
-		checks = append(checks, check{descriptor: d, limit: l, policy: policy, key: adapter.FitKey(key)})
+		checks = append(checks, &check{descriptor: d, limit: l, policy: policy, key: adapter.FitKey(key)})
 	}
 	replaced := replacedNames(descriptors)
 	for i := range descriptors {
@@ -128,7 +131,7 @@ func replacedNames(descriptors []descriptor) (names []string) {
 
 // askStore sends the checks to the store as takes or as peeks, and records the results. A take of negative hits
 // is a refund.
-func (s *service) askStore(ctx context.Context, kind wire.Kind, checks []check) (err error) {
+func (s *service) askStore(ctx context.Context, kind wire.Kind, checks []*check) (err error) {
 	if len(checks) == 0 {
 		return nil
 	}
@@ -141,8 +144,7 @@ func (s *service) askStore(ctx context.Context, kind wire.Kind, checks []check) 
 		case c.descriptor.refund:
 			requests[i] = c.request(wire.Refund)
 		default:
-			requests[i] = c.request(wire.Take)
-			requests[i].Overdraw = !s.chargeOnlyIfAllowed
+			requests[i] = s.takeFor(c)
 		}
 	}
 	for i, a := range s.store.Decide(ctx, proxy{ctx}, requests) {
@@ -175,37 +177,55 @@ const refundTimeout = 100 * time.Millisecond
 
 // chargeIfAllowed charges all checks or none. Their keys may be in different shards, so it peeks first. If
 // another request then wins the race, it gives the hits back. If that fails, they stay charged.
-func (s *service) chargeIfAllowed(ctx context.Context, descriptors []descriptor, checks []check) error {
-	// Negative hits apply even if the request is denied.
-	negative := slices.DeleteFunc(slices.Clone(checks), func(c check) bool { return !c.descriptor.refund })
-	if err := s.askStore(ctx, wire.Take, negative); err != nil {
+func (s *service) chargeIfAllowed(ctx context.Context, descriptors []descriptor, checks []*check) error {
+	// These apply even if the request is denied.
+	always, checks := partition(checks, func(c *check) bool { return c.descriptor.refund || c.descriptor.CountDenied })
+	if err := s.askStore(ctx, wire.Take, always); err != nil {
 		return err
 	}
-	checks = slices.DeleteFunc(checks, func(c check) bool { return c.descriptor.refund })
 	if err := s.askStore(ctx, wire.Peek, checks); err != nil {
 		return err
 	}
 	began := time.Now()
 	if s.isOverLimit(descriptors) {
+		var billed []*check
+		if s.shadowMode { // the request passes all the same
+			billed, checks = partition(checks, (*check).isMetered)
+		}
 		s.takeDenied(ctx, checks)
 		s.refundCharged(ctx, checks, began)
-		return nil
+		return s.askStore(ctx, wire.Take, billed)
 	}
 	err := s.askStore(ctx, wire.Take, checks)
 	if err != nil || s.isOverLimit(descriptors) {
 		s.refundCharged(ctx, checks, began)
 	}
+	if err != nil {
+		s.takeBackUsage(ctx, checks)
+	}
 	return err
+}
+
+// partition returns the checks for which f is true, and the others.
+func partition(checks []*check, f func(*check) bool) (yes, no []*check) {
+	for _, c := range checks {
+		if f(c) {
+			yes = append(yes, c)
+		} else {
+			no = append(no, c)
+		}
+	}
+	return yes, no
 }
 
 // takeDenied sends a take to each policy whose peek has denied the request, because only a denied take starts a block.
 // The request stays denied, whatever the store says.
-func (s *service) takeDenied(ctx context.Context, checks []check) {
+func (s *service) takeDenied(ctx context.Context, checks []*check) {
 	var denied []*check
 	var takes []adapter.Request
-	for i := range checks {
+	for _, c := range checks {
 		// The limit is 0 if the key is blocked already, or if its hits can never fit.
-		if c := &checks[i]; c.limit == nil && c.descriptor.isOver() && c.descriptor.hits > 0 && c.Limit > 0 {
+		if c.limit == nil && c.descriptor.isOver() && c.descriptor.hits > 0 && c.Limit > 0 {
 			denied, takes = append(denied, c), append(takes, c.request(wire.Take))
 		}
 	}
@@ -216,20 +236,20 @@ func (s *service) takeDenied(ctx context.Context, checks []check) {
 		switch c := denied[i]; {
 		case a.Err != nil:
 		case a.Allowed: // tokens have come back since the peek
-			c.Charged, c.ResetAfter = a.Charged, a.ResetAfter
+			c.Charged, c.ResetAfter, c.Receipt = a.Charged, a.ResetAfter, a.Receipt
 		default:
 			c.ResetAfter = a.RetryAfter // includes the block
 		}
 	}
 }
 
-// refundCharged gives back the hits that the store has taken since began.
-func (s *service) refundCharged(ctx context.Context, checks []check, began time.Time) {
+// refundCharged gives back the hits that the store has taken since began, except those that count as usage.
+func (s *service) refundCharged(ctx context.Context, checks []*check, began time.Time) {
 	var refunds []adapter.Request
 	for _, c := range checks {
 		isBucket := c.limit != nil && !c.limit.IsCounter()
 		inSameWindow := c.ResetAfter-time.Since(began) > refundTimeout
-		if c.Charged && (isBucket || inSameWindow) {
+		if c.Charged && !c.Recorded() && (isBucket || inSameWindow) {
 			refunds = append(refunds, c.request(wire.Refund))
 		}
 	}

@@ -52,7 +52,14 @@ const policies = `
 ---
 {name: login, block_for: 2h, limits: [{rate: 1, per: 1m}]}
 ---
-{name: mixed, limits: [{name: real, rate: 5, per: 1h}, {name: new, rate: 1, per: 1h, enforcement: shadow}]}`
+{name: mixed, limits: [{name: real, rate: 5, per: 1h}, {name: new, rate: 1, per: 1h, enforcement: shadow}]}
+---
+{name: bill, limits: ` + billedLimits + `}
+---
+{name: trial-bill, enforcement: shadow, limits: ` + billedLimits + `}`
+
+const billedLimits = `[{name: burst, rate: 10, per: 1h},
+  {name: month, algorithm: fixed_window, rate: 1000, per: month, keep: 1}]`
 
 // start runs a service with these descriptors in the domain shop.
 func start(t *testing.T, descriptors string, env vars) *fixture {

@@ -46,7 +46,18 @@ type Result struct {
 
 	RetryAfter, ResetAfter, Window, Wait time.Duration
 
+	Receipt wire.Receipt // see [wire.Op.WantsReceipt]
+
 	Err error
+}
+
+// Recorded reports whether a take counts as usage, which only a refund with its receipt takes back exactly.
+func (r *Result) Recorded() bool {
+	if r.Receipt == "" {
+		return false
+	}
+	charge, _ := r.Receipt.Charge() // it comes from the store
+	return charge.Recorded
 }
 
 // FitKey turns any text into a valid key. It hashes the text only if it has to.

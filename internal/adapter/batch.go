@@ -59,6 +59,6 @@ func resultOf(res *wire.Result, set *wire.LimitSet) Result {
 		Allowed: res.Allowed(set), Shadowed: res.Shadowed, Limit: limit.Burst, Remaining: v.Remaining,
 		Charged:    counted && res.Status == wire.StatusAllowed && (!res.Shadowed || res.ShadowedBy(set) >= 0),
 		RetryAfter: wire.FromMicros(v.RetryAfterUS), ResetAfter: wire.FromMicros(v.ResetAfterUS),
-		Window: limit.Window(), Wait: wire.FromMicros(res.WaitUS),
+		Window: limit.Window(), Wait: wire.FromMicros(res.WaitUS), Receipt: res.Receipt,
 	}
 }

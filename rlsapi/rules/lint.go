@@ -45,7 +45,8 @@ var places = map[string][]place{
 	"name": {inLimit, inReplaces},
 
 	// Our extensions.
-	"rate_limits": {inRule}, "policy": {inRule}, "algorithm": {inLimit}, "burst": {inLimit},
+	"rate_limits": {inRule}, "policy": {inRule}, "count_denied": {inRule},
+	"algorithm": {inLimit}, "burst": {inLimit},
 }
 
 // contents says what kind of mapping a key holds, alone or in a list.

@@ -31,6 +31,7 @@ func TestErrorsMatchEnvoyproxyRatelimit(t *testing.T) {
 		limit("unit: day, algorithm: token_bucket"):          "a token_bucket needs requests_per_unit",
 		rule("{key: k, policy: p, rate_limit: {unit: day}}"): "'d.k' has both a policy and a rate limit",
 		rule("{key: k, policy: 'inline:x'}"):                 "invalid policy name",
+		rule("{key: k, count_denied: true}"):                 "'d.k' has count_denied, but no policy",
 	} {
 		d, err := Parse("f.yaml", []byte(text))
 		if err == nil {
