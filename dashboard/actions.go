@@ -14,11 +14,17 @@ import (
 func changeKey(req *pageRequest) (any, error) {
 	name, key := req.FormValue("policy"), req.FormValue("key")
 	anonymous := req.FormValue("anonymous") == "true"
+	target := api.KeyRequest{Policy: name, Key: key, Anonymous: anonymous}
 	var err error
 	action := req.FormValue("action")
 	switch action {
 	case "reset":
-		_, err = req.send(http.MethodPost, "/v1/reset", api.KeyRequest{Policy: name, Key: key, Anonymous: anonymous})
+		if req.FormValue("confirmed") != "true" {
+			return confirmReset(req, target)
+		}
+		_, err = req.send(http.MethodPost, "/v1/reset", api.ResetRequest{KeyRequest: target, KeepUsage: true})
+	case "unblock":
+		_, err = req.send(http.MethodPost, "/v1/unblock", target)
 	case "refund":
 		refund := api.RefundRequest{
 			Policy: name, Key: key, Anonymous: anonymous,
@@ -35,6 +41,24 @@ func changeKey(req *pageRequest) (any, error) {
 		return keyPage(req)
 	}
 	return redirect("/ui/key?" + url.Values{"key": {key}, "policy": {name}, "done": {action}}.Encode()), nil
+}
+
+// confirmReset shows what a reset would do, and changes nothing.
+func confirmReset(req *pageRequest, target api.KeyRequest) (any, error) {
+	if !req.CanWrite() {
+		return nil, api.NewProblem(api.Forbidden, "a reset needs an access token with the write role")
+	}
+	p, err := req.policy(target.Policy)
+	if err != nil {
+		return nil, err
+	}
+	b := newBucket(&p, target.Anonymous && p.Anonymous != nil)
+	if b.explain(req, target.Key); b.Problem != nil {
+		return nil, b.Problem
+	}
+	b.loadHistory(req, target.Key)
+	req.Page = "reset"
+	return b, nil
 }
 
 // saveOverride gives a key the action or the limits in its form.

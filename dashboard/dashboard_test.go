@@ -20,7 +20,7 @@ var (
 	pagesWithKeys = []string{ // but not in their URLs
 		"/ui/", "/ui/policies/shop/api", "/ui/denials", "/ui/cluster", "/ui/usage?policy=shop/api",
 	}
-	pages = slices.Concat(pagesWithKeys, []string{"/ui/key?key=user:42", "/ui/policies"})
+	pages = slices.Concat(pagesWithKeys, []string{"/ui/key?key=user:42", "/ui/policies", "/ui/search?contains=:"})
 )
 
 // browseAsWriter opens the overview in a new browser, and logs in with a token named "write".
@@ -53,13 +53,16 @@ func TestSupportUnblocksACustomerWithTheKeyboard(t *testing.T) {
 	if d, err := f.Take(t.Context(), "shop/api", "user:42", 7); err != nil || !d.Allowed {
 		t.Errorf("a take under the override returned %+v, %v; want it allowed", d, err)
 	}
-	for _, step := range []struct{ action, want string }{{"refund", "1 of 10 left"}, {"reset", "10 of 10 left"}} {
+	for _, step := range []struct{ action, want string }{{"refund", "1 of 10 left"}, {"reset", "You can't undo this"}} {
 		b.tabTo("details:last-child summary")
 		b.press(enter)
 		b.tabTo("[value=" + step.action + "]")
 		b.press(enter)
 		b.awaitText(step.want)
 	}
+	b.tabTo("[value=reset]")
+	b.press(enter)
+	b.awaitText("10 of 10 left")
 
 	for _, n := range f.nodes { // only one of them has the record
 		b.open(n.HTTPURL() + "/ui/denials?key=user:42")
@@ -95,7 +98,7 @@ func TestFormsChangeAKeyWithoutJavaScript(t *testing.T) {
 	for _, step := range []struct{ form, want string }{
 		{"action=refund&cost=2", "2 of 3 left"},
 		{`action=override&rate.daily=10&limits=[{"name":"daily","per":"24h"}]`, "9 of 10 left"},
-		{"action=reset", "10 of 10 left"},
+		{"action=reset&confirmed=true", "10 of 10 left"},
 	} {
 		f.send("POST "+page, step.form, "Cookie", cookie)
 		if _, body := f.send("GET "+page, "", "Cookie", cookie); !strings.Contains(body, step.want) {
@@ -140,7 +143,7 @@ func TestVisitorsSeeAndChangeOnlyWhatTheirTokenAllows(t *testing.T) {
 		{"a reset from another origin", shop, writer, "same-site", 403},
 		{"a permitted reset", shop, writer, "same-origin", 303},
 	} {
-		resp, _ := f.send(tt.request, "action=reset", "Cookie", tt.cookie, "Sec-Fetch-Site", tt.site)
+		resp, _ := f.send(tt.request, "action=reset&confirmed=true", "Cookie", tt.cookie, "Sec-Fetch-Site", tt.site)
 		testutil.Equal(t, tt.name, resp.StatusCode, tt.want)
 	}
 }
@@ -172,7 +175,7 @@ func TestShortenedKeysAppearNowhere(t *testing.T) {
 	_, err = f.Take(t.Context(), "shop/api", "user:7", 1) // user:42 has used nothing of its new limit
 	testutil.Must(t, err)
 	testutil.Must(t, f.DeletePolicy(t.Context(), "bank/api")) // returns after the override's event
-	for _, page := range pagesWithKeys {
+	for _, page := range slices.Concat(pagesWithKeys, []string{"/ui/search?contains=:"}) {
 		_, body := f.send("GET "+page, "", "Cookie", f.login(rootToken))
 		if strings.Contains(body, "user") || !strings.Contains(body, "use…") {
 			t.Errorf("%s should show only the shortened key, but is:\n%s", page, body)
@@ -212,7 +215,9 @@ func TestKeysAndReasonsCannotReorderOrBreakLines(t *testing.T) {
 	testutil.Must(t, f.DeletePolicy(t.Context(), "bank/api")) // returns after the override's event
 	cookie := f.login(rootToken)
 	isolated := regexp.MustCompile(`<bdi class="key">(<a [^>]*>)?` + regexp.QuoteMeta(shown))
-	for _, page := range slices.Concat(pagesWithKeys, []string{"/ui/key?key=" + url.QueryEscape(key)}) {
+	for _, page := range slices.Concat(pagesWithKeys, []string{
+		"/ui/key?key=" + url.QueryEscape(key), "/ui/search?contains=b",
+	}) {
 		_, body := f.send("GET "+page, "", "Cookie", cookie)
 		if strings.ContainsAny(body, "\u202e\u2028") || !isolated.MatchString(body) {
 			t.Errorf("%s should show the key escaped and isolated, but is:\n%s", page, body)
@@ -225,7 +230,7 @@ func TestAnIncompleteRecordDoesNotClaimThatThereWereNoDenials(t *testing.T) {
 	for _, page := range []string{"/ui/denials?key=user:7", "/ui/key?key=user:7"} {
 		_, body := f.send("GET "+page, "", "Cookie", f.login(rootToken))
 		testutil.Contains(t, page, body, "Incomplete: ", "There may have been denials")
-		if strings.Contains(body, "No denials found") || strings.Contains(body, "no sign") {
+		if strings.Contains(body, "No denials found") {
 			t.Errorf("%s claims too much:\n%s", page, body)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"html/template"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -28,13 +29,13 @@ func templateFuncs(keyLength int) template.FuncMap {
 	return template.FuncMap{
 		"short": short, "isShortened": isShortened, "shortensKeys": func() bool { return keyLength > 0 },
 		"safe": safetext.Line, "number": formatNumber, "perSecond": perSecond, "share": percentage,
-		"enforced": enforced, "total": totalTakes, "shadows": hasShadowed, "used": describeUsed,
+		"enforced": enforced, "total": totalTakes, "shadows": hasShadowed, "amount": formatAmount,
 		"limit": describeLimit, "period": periodName, "policyOf": policyOf, "anonymous": api.Anonymous,
 		"capital": capitalize, "event": splitEvent, "gaps": describe.DenialGaps,
-		"amounts": describe.Amounts, "millis": describe.DurationMS, "list": describe.And[string],
-		"blocks": describe.Blocks,
+		"amounts": formatAmounts, "millis": describe.DurationMS, "list": describe.And[string],
+		"blocks": describe.Blocks, "signed": func(n uint64) int64 { return int64(min(n, math.MaxInt64)) },
 
-		"gib":     func(bytes uint64) string { return fmt.Sprintf("%.1f GiB", float64(bytes)/(1<<30)) },
+		"gib":     func(bytes uint64) string { return groupDigits(fmt.Sprintf("%.1f GiB", float64(bytes)/(1<<30))) },
 		"percent": func(p float64) string { return fmt.Sprintf("%.3f%%", p) },
 		"today":   func() string { return time.Now().UTC().Format(time.DateOnly) },
 		"time":    func(t time.Time) string { return t.UTC().Format("Jan 2, 15:04:05") },
@@ -56,7 +57,11 @@ func splitEvent(e api.Event) (t eventText) {
 			t.Key, *key = *key, placeholder
 		}
 	}
-	t.Before, t.After, _ = strings.Cut(describe.Event(e), placeholder)
+	text := describe.Event(e)
+	if e.Type == api.EventWarning {
+		text = strings.Replace(text, describe.Amounts(e.Unit, e.Used, e.Limit), formatAmounts(e.Unit, e.Used, e.Limit), 1)
+	}
+	t.Before, t.After, _ = strings.Cut(text, placeholder)
 	return t
 }
 
@@ -71,12 +76,24 @@ func capitalize(s string) string {
 }
 
 // formatNumber formats an integer with commas.
-func formatNumber(n any) string {
-	s := fmt.Sprint(n)
-	for i := len(s) - 3; i > 0; i -= 3 {
+func formatNumber(n any) string { return groupDigits(fmt.Sprint(n)) }
+
+// groupDigits puts commas into the digits at the start of s.
+func groupDigits(s string) string {
+	digits := len(s) - len(strings.TrimLeft(s, "0123456789"))
+	for i := digits - 3; i > 0; i -= 3 {
 		s = s[:i] + "," + s[i:]
 	}
 	return s
+}
+
+// formatAmounts is [describe.Amounts] with commas.
+func formatAmounts(unit string, amounts ...int64) string {
+	parts := strings.SplitN(describe.Amounts(unit, amounts...), " of ", len(amounts))
+	for i := range parts {
+		parts[i] = groupDigits(parts[i])
+	}
+	return strings.Join(parts, " of ")
 }
 
 func perSecond(perMinute uint64) string {
@@ -90,7 +107,7 @@ func percentage(part, whole uint64) string {
 	if whole == 0 {
 		return "–"
 	}
-	return fmt.Sprintf("%.1f%%", 100*float64(part)/float64(whole))
+	return groupDigits(fmt.Sprintf("%.1f%%", 100*float64(part)/float64(whole)))
 }
 
 // enforced returns the number of takes that were really denied, without the shadow denials.
@@ -119,10 +136,7 @@ func describeLimit(l api.Limit) string {
 		l.Enforcement = ""
 		return describeLimit(l) + " (on trial)"
 	}
-	rate := formatNumber(l.Rate)
-	if l.Unit != "" {
-		rate = describe.Amounts(l.Unit, l.Rate)
-	}
+	rate := formatAmounts(l.Unit, l.Rate)
 	switch t := wire.TraitsOf(l); {
 	case t.Permits:
 		return formatNumber(l.Max) + " at a time"
@@ -133,23 +147,15 @@ func describeLimit(l api.Limit) string {
 	case t.Window:
 		return rate + " in any " + periodName(l.Per)
 	case l.Burst != l.Rate:
-		return fmt.Sprintf("%s per %s, in bursts of up to %s", rate, periodName(l.Per), formatNumber(l.Burst))
+		return fmt.Sprintf("%s per %s, in bursts of up to %s", rate, periodName(l.Per), formatAmount(l.Unit, l.Burst))
 	}
 	return rate + " per " + periodName(l.Per)
-}
-
-// describeUsed says how much of a limit is used, or returns "" if a node of an older release didn't say.
-func describeUsed(l api.LimitState) string {
-	if l.Used == nil {
-		return ""
-	}
-	return formatAmount(l.Unit, *l.Used)
 }
 
 // formatAmount formats a number of tokens. Only money needs its unit, because it is converted.
 func formatAmount(unit string, n int64) string {
 	if strings.HasPrefix(unit, "micro") {
-		return describe.Amounts(unit, n)
+		return formatAmounts(unit, n)
 	}
 	return formatNumber(n)
 }

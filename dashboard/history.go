@@ -40,10 +40,7 @@ func (b *bucket) loadHistory(req *pageRequest, key string) {
 	}
 	// Each window can have the key's row and an overflow row. Don't ask for more, because the API reserves memory.
 	rows := max(api.DefaultUsageRows, 2*(kept+int64(len(limits))))
-	query := url.Values{"policy": {b.Name}, "key": {key}, "window": {api.WindowAll}, "limit": {fmt.Sprint(rows)}}
-	if b.Anonymous {
-		query.Set("policy", api.Anonymous(b.Name))
-	}
+	query := url.Values{"policy": {b.fullName()}, "key": {key}, "window": {api.WindowAll}, "limit": {fmt.Sprint(rows)}}
 	var list api.UsageList
 	if err := req.get("/v1/usage?"+query.Encode(), &list); err != nil {
 		b.HistoryProblem = api.AsProblem(err)

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -24,6 +25,7 @@ type bucket struct {
 	Name      string // of the policy
 	Anonymous bool
 	OwnLimits []api.Limit // the key's limits, without a pool's
+	Seen      bool        // something shows that the key was used
 	Problem   *api.Problem
 	RequestID string // so that submitting a form twice refunds only once
 
@@ -41,6 +43,14 @@ func newBucket(p *api.Policy, anonymous bool) *bucket {
 		limits = p.Anonymous.Limits
 	}
 	return &bucket{Name: p.Name, Anonymous: anonymous, OwnLimits: limits, policy: p, policyLimits: limits}
+}
+
+// fullName returns the name of the policy, or of its anonymous part.
+func (b *bucket) fullName() string {
+	if b.Anonymous {
+		return api.Anonymous(b.Name)
+	}
+	return b.Name
 }
 
 // explain asks the API for the key's state. An error goes into b.Problem, so the other buckets are still
@@ -100,21 +110,34 @@ func (b *bucket) LastDay() string {
 	return time.Now().UTC().Add(max(0, left-time.Minute)).Format(time.DateOnly)
 }
 
-// isUnused reports whether the bucket is full and has nothing else to show, such as an override.
-func (b *bucket) isUnused() bool {
-	own := b.Limits[:min(len(b.Limits), len(b.OwnLimits))] // the rest belong to the pool
-	spent := slices.ContainsFunc(own, func(l api.LimitState) bool { return l.Remaining < l.Limit })
-	overridden := b.Override != nil && !b.Anonymous
-	return b.Problem == nil && b.HistoryProblem == nil && b.Passes && !spent && !overridden && b.Histories == nil
+// KeepsUsage reports whether one of the key's limits has keep. An override inherits it.
+func (b *bucket) KeepsUsage() bool {
+	return slices.ContainsFunc(slices.Concat(b.OwnLimits, b.policyLimits), func(l api.Limit) bool { return l.Keep > 0 })
+}
+
+// hasTraces reports whether the store shows that the key was used. A pool or an overflow bucket only shows that some
+// key was.
+func (b *bucket) hasTraces() bool {
+	spent := b.Source != api.SourceOverflow && slices.ContainsFunc(b.Levels(), func(l level) bool {
+		return l.Own != nil && (l.Used > 0 || l.Remaining < l.Limit)
+	})
+	return spent || b.BlockedForMS > 0 || b.Histories != nil
+}
+
+// needsCard reports whether the page has more to say about the bucket than that nothing is known.
+func (b *bucket) needsCard() bool {
+	return b.Seen || b.Problem != nil || b.HistoryProblem != nil || !b.Passes || b.Source == api.SourceOverflow ||
+		b.Override != nil && !b.Anonymous
 }
 
 // keyData is what the key page shows.
 type keyData struct {
 	Key       string
-	Buckets   []*bucket // the buckets that the key has used, and the one the visitor asked for
-	Full      []string  // policies in which the key has all its tokens
+	Buckets   []*bucket // those that need a card, and the one the visitor asked for
+	Unseen    []string  // the other policies
 	Unchecked int       // how many policies were not searched; see maxPolicies
-	Denials   api.DenialList
+	Denials   denialTable
+	Similar   *search // set if nothing is known about the key, which may be only a part of one
 }
 
 // keyPage looks a key up in the first maxPolicies policies, and in the one that the visitor has chosen.
@@ -147,7 +170,12 @@ func keyPage(req *pageRequest) (any, error) {
 		})
 	}
 	calls.Go(func() error {
-		return req.get("/v1/denials?since=168h&limit=20&key="+url.QueryEscape(data.Key), &data.Denials)
+		return req.get("/v1/denials?since=168h&limit=20&key="+url.QueryEscape(data.Key), &data.Denials.DenialList)
+	})
+	var top api.Top
+	calls.Go(func() (err error) {
+		top, err = req.busiestKeys("")
+		return err
 	})
 	err = calls.Wait()
 	for _, b := range buckets {
@@ -156,17 +184,46 @@ func keyPage(req *pageRequest) (any, error) {
 			return nil
 		})
 	}
-	err = cmp.Or(err, listings.Wait())
+	if err := cmp.Or(err, listings.Wait()); err != nil {
+		return nil, err
+	}
 
+	data.Denials.loadUnits(req)
+	active := activePolicies(data.Key, top, data.Denials.DenialList)
+	if done := req.FormValue("done"); done == "reset" || done == "refund" || done == "unblock" {
+		active[chosen] = true // that may have removed the last trace
+	}
+	known := len(active) > 0
 	for _, b := range buckets {
+		b.Seen = b.hasTraces() || active[b.fullName()]
+		known = known || b.Seen || b.Problem != nil || b.HistoryProblem != nil ||
+			b.Override != nil && b.Override.Key == data.Key
 		switch {
-		case !b.isUnused(), b.Name == chosen && !b.Anonymous:
+		case b.needsCard(), b.Name == chosen && !b.Anonymous:
 			data.Buckets = append(data.Buckets, b)
 		case !b.Anonymous:
-			data.Full = append(data.Full, b.Name)
+			data.Unseen = append(data.Unseen, b.Name)
 		}
 	}
+	if text := strings.TrimSpace(data.Key); !known && chosen == "" && text != "" {
+		data.Similar, err = findKeys(req, text, "", list)
+	}
 	return data, err
+}
+
+// activePolicies returns the names of the policies in which a key had takes or denials. A bucket that has refilled
+// looks like one that was never used.
+func activePolicies(key string, top api.Top, denials api.DenialList) map[string]bool {
+	active := map[string]bool{}
+	for _, k := range top.Keys {
+		if k.Key == key {
+			active[k.Policy] = true
+		}
+	}
+	for _, d := range denials.Denials {
+		active[d.Policy] = true
+	}
+	return active
 }
 
 // policiesToCheck returns the first maxPolicies policies and the chosen one. If that doesn't exist, the page says so

@@ -58,18 +58,6 @@ func policyPage(req *pageRequest) (any, error) {
 	return data, err
 }
 
-func denialsPage(req *pageRequest) (any, error) {
-	query := url.Values{"key": {req.FormValue("key")}, "policy": {req.FormValue("policy")}}
-	for _, name := range []string{"since", "until"} {
-		if minute := req.FormValue(name); minute != "" {
-			query.Set(name, minute+":00Z") // the form's times have no seconds or zone
-		}
-	}
-	var list api.DenialList
-	err := req.get("/v1/denials?"+query.Encode(), &list)
-	return list, err
-}
-
 // nodeRow is a row on the cluster page.
 type nodeRow struct {
 	api.ClusterNode

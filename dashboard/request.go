@@ -2,12 +2,14 @@ package dashboard
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"io"
 	"net/http"
 	"net/url"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/access"
@@ -113,6 +115,14 @@ func (req *pageRequest) policy(name string) (p api.Policy, err error) {
 	}
 	err = req.get("/v1/policies/"+name, &p)
 	return p, err
+}
+
+// within returns a copy of req whose calls to the API end after a timeout.
+func (req *pageRequest) within(timeout time.Duration) (*pageRequest, context.CancelFunc) {
+	ctx, cancel := context.WithTimeout(req.Context(), timeout)
+	hurried := *req
+	hurried.Request = req.WithContext(ctx)
+	return &hurried, cancel
 }
 
 // formInt returns a field of the form, or 0.

@@ -34,7 +34,7 @@ func TestScreenshots(t *testing.T) {
 			"limits: [{name: burst, rate: 50, per: 1s}, {name: daily, algorithm: fixed_window, rate: 2000, per: 24h}]"},
 		{"plan/pro", "team:", 70,
 			"limits: [{name: monthly, algorithm: fixed_window, rate: 25000, per: month, starts_on: 17, keep: 12}]"},
-		{"login", "203.0.113.", 1, "limits: [{rate: 20, per: 1m}]"},
+		{"login", "203.0.113.", 1, "{limits: [{rate: 20, per: 1m}], block_for: [15m, 1h]}"},
 		{"search", "user:", 15, "{limits: [{rate: 20, per: 1s}], enforcement: shadow}"},
 		{"webhooks", "team:", 6, "limits: [{algorithm: fixed_window, rate: 1000, per: 1m, keep: 12}]"},
 	}
@@ -55,6 +55,12 @@ func TestScreenshots(t *testing.T) {
 		_, err := c.TakeBatch(t.Context(), takes)
 		testutil.Must(t, err)
 	}
+	r, err := c.Reserve(t.Context(), "plan/pro", "{hooli}", 100)
+	testutil.Must(t, err)
+	_, err = r.Commit(t.Context(), 31_250)
+	testutil.Must(t, err)
+	_, err = c.Take(t.Context(), "search", "{hooli}gavin", 1)
+	testutil.Must(t, err)
 	for _, s := range []struct {
 		name, page, scheme string
 		width              int
@@ -65,12 +71,20 @@ func TestScreenshots(t *testing.T) {
 		{"usage", "usage?policy=plan/pro", "light", 1200}, {"usage-phone", "usage?policy=plan/pro", "dark", 390},
 		{"history", "key?key=team:42", "dark", 1200}, {"policies", "policies", "dark", 1200},
 		{"policy-shadow", "policies/search", "dark", 1200}, {"policy-keep", "policies/plan/pro", "light", 1200},
+		{"search", "key?key=hooli", "light", 1200}, {"debt", "key?key={hooli}", "light", 1200},
+		{"reset", "key?key={hooli}", "light", 1200}, {"blocked", "key?key=203.0.113.42", "dark", 390},
+		{"unseen", "key?key=nobody&policy=plan/pro", "light", 1200},
 	} {
 		b.resize(s.width, 860)
 		b.devTools("Emulation.setEmulatedMedia",
 			object{"features": []object{{"name": "prefers-color-scheme", "value": s.scheme}}})
 		b.open(node.HTTPURL() + "/ui/" + s.page)
 		b.eval("document.querySelector('summary')?.click()")
+		if s.name == "reset" {
+			b.eval("document.querySelector('[value=reset]').click()")
+			b.awaitText("Cancel")
+			b.resize(s.width, 420)
+		}
 		screenshot := b.devTools("Page.captureScreenshot", object{}).(object)
 		png, err := base64.StdEncoding.DecodeString(screenshot["data"].(string))
 		testutil.Must(t, err)

@@ -21,10 +21,11 @@ type usageData struct {
 	Window string // "current", "previous", "all", or "" if Date selects the window
 	Date   string
 
-	Rows        []usageRow
-	Total       int
-	HasOverflow bool
-	Download    string // a URL
+	Rows           []usageRow
+	Total          int
+	HasOverflow    bool
+	HasUnconfirmed bool
+	Download       string // a URL
 }
 
 // usageRow is an [api.Usage] with what a page needs to show it.
@@ -42,13 +43,17 @@ func newUsageRows(usage []api.Usage, p *api.Policy, limits []api.Limit) (rows []
 		zone = time.UTC
 	}
 	for _, u := range usage {
-		row := usageRow{Usage: u, Policy: p.Name, zone: zone}
-		if i := slices.IndexFunc(limits, func(l api.Limit) bool { return l.Name == u.LimitName }); i >= 0 {
-			row.Unit = limits[i].Unit
-		}
-		rows = append(rows, row)
+		rows = append(rows, usageRow{Usage: u, Policy: p.Name, Unit: unitOf(limits, u.LimitName), zone: zone})
 	}
 	return rows
+}
+
+// unitOf returns the unit of the first limit with a name, or "".
+func unitOf(limits []api.Limit, name string) string {
+	if i := slices.IndexFunc(limits, func(l api.Limit) bool { return l.Name == name }); i >= 0 {
+		return limits[i].Unit
+	}
+	return ""
 }
 
 // Amount formats a number of the row's tokens.
@@ -94,7 +99,7 @@ func describeWindow(start, end time.Time) string {
 // usageQuery returns the parameters of GET /v1/usage that the form asks for.
 func usageQuery(req *pageRequest) url.Values {
 	query := url.Values{}
-	for _, name := range []string{"policy", "prefix", "limit_name", "above", "window"} {
+	for _, name := range []string{"policy", "search", "prefix", "limit_name", "above", "window"} {
 		if value := req.FormValue(name); value != "" {
 			query.Set(name, value)
 		}
@@ -130,6 +135,7 @@ func usagePage(req *pageRequest) (any, error) {
 	}
 	data.Rows, data.Total = newUsageRows(list.Usage, &data.Policy, data.Limits()), list.Total
 	data.HasOverflow = slices.ContainsFunc(list.Usage, func(u api.Usage) bool { return u.Overflow })
+	data.HasUnconfirmed = slices.ContainsFunc(list.Usage, func(u api.Usage) bool { return u.Unconfirmed > 0 })
 	return data, nil
 }
 

@@ -35,7 +35,7 @@ func TestUsageIsSearchedAndDownloaded(t *testing.T) {
 	const keys = "[...document.querySelectorAll('td .key')].map(k => k.innerText) == "
 	b.await(keys + "'team:b,=1+1,team:a' && !document.querySelector('[hx-trigger]')")
 	b.awaitText("1,800\t90.0%")
-	b.tabTo("[name=prefix]")
+	b.tabTo("[name=search]")
 	b.press("team" + enter)
 	b.await(keys + "'team:b,team:a'")
 	b.tabTo("[name=above]")

@@ -11,14 +11,15 @@ function draw() {
   const points = JSON.parse(box.dataset.points);
   const shadows = points.some(p => p.shadowed);
   const color = name => getComputedStyle(box).getPropertyValue(name);
-  const line = (label, name) => ({label, stroke: color(name), fill: color(name) + "1c", width: 2, points: {show: false}});
+  const line = (label, name) => ({label, value: (_, n) => number(n), stroke: color(name), fill: color(name) + "1c", width: 2, points: {show: false}});
   const axis = {stroke: color("--muted"), font: "12px " + color("font-family"), ticks: {show: false}};
   const clock = t => new Date(t * 1000).toISOString().slice(11, 19);
-  const compact = new Intl.NumberFormat("en", {notation: "compact"});
+  const number = n => n?.toLocaleString("en") ?? ""; // as on the rest of the page, whatever the browser's language
   chart = new uPlot({
     width: box.clientWidth,
     height: box.clientHeight,
     cursor: {y: false, drag: {x: false}},
+    padding: [12, 30, 0, 0], // room for half of the last time
     scales: {y: {range: (_, min, max) => [0, max * 1.15 || 1]}},
     series: [
       {label: "UTC", value: (_, t) => t ? clock(t) : ""},
@@ -29,7 +30,7 @@ function draw() {
     ],
     axes: [
       {...axis, size: 28, space: 110, grid: {show: false}, values: (_, times) => times.map(clock)},
-      {...axis, size: 44, grid: {stroke: color("--line"), width: 1}, values: (_, rates) => rates.map(compact.format)},
+      {...axis, size: (_, labels) => 20 + 7 * (labels?.at(-1)?.length ?? 0), grid: {stroke: color("--line"), width: 1}, values: (_, rates) => rates.map(number)},
     ],
   }, [
     points.map((_, i) => box.dataset.end - (points.length - 1 - i) * step),

@@ -1,0 +1,50 @@
+package dashboard
+
+import (
+	"net/url"
+	"slices"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// denialTable is a list of denials with the limits of their policies, because denials don't name their units.
+type denialTable struct {
+	api.DenialList
+	limits map[string][]api.Limit // by the name of a policy or its anonymous part
+}
+
+func denialsPage(req *pageRequest) (any, error) {
+	query := url.Values{"key": {req.FormValue("key")}, "policy": {req.FormValue("policy")}}
+	for _, name := range []string{"since", "until"} {
+		if minute := req.FormValue(name); minute != "" {
+			query.Set(name, minute+":00Z") // the form's times have no seconds or zone
+		}
+	}
+	var t denialTable
+	err := req.get("/v1/denials?"+query.Encode(), &t.DenialList)
+	t.loadUnits(req)
+	return t, err
+}
+
+// loadUnits reads the policies of the denials. That needs a majority and the denials don't, so it gives up soon. The
+// amounts then show as plain numbers.
+func (t *denialTable) loadUnits(req *pageRequest) {
+	req, cancel := req.within(2 * time.Second)
+	defer cancel()
+	t.limits = map[string][]api.Limit{}
+	for _, d := range t.Denials {
+		name := policyOf(d.Policy)
+		if _, done := t.limits[name]; done || req.Context().Err() != nil {
+			continue
+		}
+		p, _ := req.policy(name) // it may also be deleted
+		t.limits[name] = slices.Concat(p.Limits, p.Pool)
+		if a := p.Anonymous; a != nil {
+			t.limits[api.Anonymous(name)] = slices.Concat(a.Limits, a.Pool)
+		}
+	}
+}
+
+// Unit returns the unit of the limit that has denied, or "".
+func (t denialTable) Unit(d api.Denial) string { return unitOf(t.limits[d.Policy], d.LimitName) }

@@ -1,0 +1,95 @@
+package dashboard
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// level is the state of one of a key's limits.
+type level struct {
+	api.LimitState
+	Used        int64      // as on the usage page
+	Unconfirmed int64      // in the current window
+	Own         *api.Limit // nil for a limit of the pool
+	kept        bool       // Used comes from the record of usage, and covers the same window as the limit
+	outlasts    bool       // the limit won't be full when the current window ends
+}
+
+// Levels returns the key's limits, followed by those of the pool.
+func (b *bucket) Levels() (levels []level) {
+	for i, state := range b.Limits {
+		l := level{LimitState: state, Used: state.Limit - state.Remaining}
+		l.outlasts = state.RetryAfterMS > 0 && state.ResetAfterMS > state.RetryAfterMS
+		if state.Used != nil { // a node of an older release doesn't say
+			l.Used = *state.Used
+		}
+		if i < len(b.OwnLimits) {
+			l.Own = &b.OwnLimits[i]
+			l.kept = l.Own.Keep > 0 || slices.ContainsFunc(b.policyLimits, func(p api.Limit) bool {
+				return p.Name == l.Name && p.Keep > 0 && p.Per == l.Own.Per
+			})
+		}
+		for _, h := range b.Histories {
+			if newest := h.Bars[0]; h.LimitName == l.Name && newest.WindowEnd.After(time.Now()) {
+				l.Unconfirmed = newest.Unconfirmed
+				// A debt can empty the whole next window. Half a window leaves room for the time between the two reads.
+				middleOfNext := newest.WindowEnd.Add(newest.WindowEnd.Sub(*newest.WindowStart) / 2)
+				l.outlasts = l.outlasts || state.ResetAfterMS > time.Until(middleOfNext).Milliseconds()
+			}
+		}
+		levels = append(levels, l)
+	}
+	return levels
+}
+
+// UsedUpLimit returns the name of an enforced limit that has nothing left, or "".
+func (b *bucket) UsedUpLimit() string {
+	if i := slices.IndexFunc(b.Limits, func(l api.LimitState) bool { return l.Remaining == 0 && !l.Shadow }); i >= 0 {
+		return b.Limits[i].Name
+	}
+	return ""
+}
+
+// Unit returns what a token stands for, or "" if the key's limits don't agree.
+func (b *bucket) Unit() string {
+	if slices.ContainsFunc(b.OwnLimits, func(l api.Limit) bool { return l.Unit != b.OwnLimits[0].Unit }) {
+		return ""
+	}
+	return b.State.Unit
+}
+
+// Remark explains why what is used and what is left don't add up to the limit. It returns "" if they do.
+func (l level) Remark() string {
+	if l.Own == nil {
+		return ""
+	}
+	amount := func(n int64) string { return formatAmounts(l.Unit, n) }
+	missing, traits := l.Limit-l.Remaining, wire.TraitsOf(*l.Own)
+	switch over := l.Used - l.Limit; {
+	case l.kept && l.Remaining > 0 && l.Used > missing:
+		return fmt.Sprintf("Of this usage, %s no longer count against the limit, for example because of a reset.",
+			amount(l.Used-missing))
+	case l.kept && missing > l.Used+l.Unconfirmed:
+		return fmt.Sprintf("Besides this usage, the limit lacks %s. Usually that is a debt: "+
+			"the key used more than its limit in an earlier window, and this one pays for it.",
+			amount(missing-l.Used-l.Unconfirmed))
+	case over <= 0:
+		return ""
+	case traits.Calendar && l.outlasts:
+		return fmt.Sprintf("That is %s over the limit, because a reservation cost more than its estimate or a take "+
+			"waits. The key has a debt, so the next window starts with less.", amount(over))
+	case traits.Calendar:
+		return fmt.Sprintf("That is %s over the limit, for example because of an overdraw or a lowered limit.",
+			amount(over))
+	case traits.Window || traits.Permits:
+		return fmt.Sprintf("That is %s over the limit. Nothing more passes until the key is below it again.",
+			amount(over))
+	default:
+		return fmt.Sprintf("The key has a debt of %s, from an overdraw, a high commit, a take that waits or a "+
+			"lowered limit. New tokens pay it off before another take can pass.", amount(over))
+	}
+}
