@@ -72,11 +72,11 @@ func (m *Machine) applyAtomic(in *batch, reply *replyWriter) error {
 		reply.addErrors(errPartialRetry, in.N)
 	default:
 		a.startBlocks(m)
-		a.answer(m, reply)
 		a.copies.storeEdits(m)
 		if !a.denied {
 			a.copies.store(m)
 		}
+		a.answer(m, reply)
 	}
 	return nil
 }
@@ -116,7 +116,7 @@ func (a *atomicBatch) try(m *Machine, t *atomicTake) opError {
 	a.copies.updateFromPool(c)
 	c.blockedFor = m.blockedFor(op, c.set)
 	c.describeUncharged(&t.ifDenied, op)
-	t.res.set, t.res.overflow = t.ifDenied.set, t.ifDenied.overflow
+	t.res.edition, t.res.overflow = t.ifDenied.edition, t.ifDenied.overflow
 	charged, e := c.take(&wire.Op{Cost: op.Cost, MaxWaitMS: op.MaxWaitMS}, &t.res, c.checkTotal(op.Cost))
 	if !e.failed() {
 		t.startsBlock = c.blockedFor == 0 && startsBlock(op, &t.res)
@@ -152,7 +152,7 @@ func (a *atomicBatch) startBlocks(m *Machine) {
 	}
 }
 
-// answer writes the results of a batch without errors, and remembers its request ids.
+// answer writes the results of a batch without errors, records their usage, and remembers their request ids.
 func (a *atomicBatch) answer(m *Machine, reply *replyWriter) {
 	for i := range a.takes {
 		t := &a.takes[i]
@@ -165,6 +165,11 @@ func (a *atomicBatch) answer(m *Machine, reply *replyWriter) {
 			// loadOverflow has counted this already. Counting it twice was an accident, but it decides which
 			// buckets the sweep deletes, so existing logs replay differently without it.
 			m.effects.newBuckets++
+		}
+		if !t.res.Duplicate && res.set.meters != nil {
+			plain := t.op
+			plain.Costs, plain.Overdraw = "", false
+			m.recordServed(&plain, res, nil)
 		}
 		if t.op.RequestID != "" && !res.Duplicate {
 			m.requestIDs.add(&t.op, res, m.position(t.op.offset), m.format)

@@ -35,20 +35,20 @@ type poolCopy struct {
 
 // load returns the copy of op's bucket, or of its overflow bucket, and creates it on first use.
 func (cs *bucketCopies) load(m *Machine, op *operation) *bucketCopy {
-	if c := cs.find(op.set, op.Key); c != nil {
+	if c := cs.find(m, op.edition, op.Key); c != nil {
 		return c
 	}
 	c := new(bucketCopy)
-	m.loadBucket(&c.bucket, op.set, op.Key, op.bucketHash)
+	m.loadBucket(&c.bucket, op.edition, op.Key, op.bucketHash)
 	if m.needsOverflowBucket(&c.bucket) && m.blockedFor(op, c.set) == 0 {
 		m.loadOverflow(&c.bucket, op)
-		if shared := cs.find(op.set, c.key); shared != nil {
+		if shared := cs.find(m, op.edition, c.key); shared != nil {
 			return shared
 		}
 	}
 	if !c.place.Found {
 		c.countedUnder = op.set
-		m.countBucket(op.set, c.key, 1)
+		m.countBucket(op.set, c.key, false, 1)
 	}
 	c.before = c.bucket
 	cs.byName[bucketName{op.set.keyspace, c.key}] = c
@@ -56,12 +56,12 @@ func (cs *bucketCopies) load(m *Machine, op *operation) *bucketCopy {
 	return c
 }
 
-// find returns the copy of a bucket, or nil if there is none yet. The copy adopts s if that is newer.
-func (cs *bucketCopies) find(s *limitSet, key string) *bucketCopy {
-	c := cs.byName[bucketName{s.keyspace, key}]
+// find returns the copy of a bucket, or nil if there is none yet. The copy adopts e if that is newer.
+func (cs *bucketCopies) find(m *Machine, e edition, key string) *bucketCopy {
+	c := cs.byName[bucketName{e.set.keyspace, key}]
 	if c != nil {
-		c.adopt(s)
-		c.before.adopt(s)
+		m.adopt(&c.bucket, e)
+		m.adopt(&c.before, e)
 	}
 	return c
 }
@@ -105,7 +105,7 @@ func (cs *bucketCopies) store(m *Machine) {
 func (cs *bucketCopies) releaseRoom(m *Machine) {
 	for _, c := range cs.list {
 		if c.countedUnder != nil {
-			m.countBucket(c.countedUnder, c.key, -1)
+			m.countBucket(c.countedUnder, c.key, false, -1)
 		}
 	}
 }
@@ -130,7 +130,7 @@ func (c *bucketCopy) addSpent(cost int64) {
 // describeUncharged writes op's result for a denied batch: the waits include the batch's earlier takes, but the
 // other values are from before the batch.
 func (c *bucketCopy) describeUncharged(res *result, op *operation) {
-	res.Status, res.set, res.overflow = wire.StatusDenied, c.set, isOverflowKey(c.key)
+	res.Status, res.edition, res.overflow = wire.StatusDenied, c.edition, isOverflowKey(c.key)
 	maxWaitMS := op.MaxWaitMS
 	if c.blockedFor > 0 { // as in bucket.take
 		maxWaitMS = 0

@@ -6,6 +6,7 @@ import (
 	"errors"
 
 	"github.com/rlstore/rlstore/fsm/header"
+	"github.com/rlstore/rlstore/fsm/ledger"
 	"github.com/rlstore/rlstore/internal/codec"
 	"github.com/rlstore/rlstore/snapshot"
 )
@@ -78,8 +79,8 @@ func (m *Machine) applyRestoreEnd(body []byte) error {
 		}
 	}
 	sr.state.metadata = m.metadata
-	sr.state.sweepCursor = 0
-	sr.state.sets.upgrade(m.format)
+	sr.state.sweepCursor, sr.state.parkedCursor = 0, 0
+	sr.state.upgrade()
 	m.state = sr.state
 	return nil
 }
@@ -104,7 +105,7 @@ func (sr *snapshotReader) readChunk(chunk []byte, wall int64) error {
 	// A reservation must not give back tokens to a window that began after the backup was saved.
 	saved := momentAt(h.TimeNS, sr.state.wallOffset)
 	sr.backupAge = uint64(max(0, wall-saved.Wall))
-	sr.sets = nil
+	sr.sets, sr.ledger = nil, ledger.Reader{Ledger: sr.state.ledger, Now: sr.state.stamp, Merge: true}
 	return in.Each(sr.readRecord)
 }
 

@@ -2,11 +2,11 @@ package fsm
 
 import (
 	"bytes"
-	"strings"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/fsm/internal/table"
+	"github.com/rlstore/rlstore/fsm/ledger"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -25,9 +25,9 @@ const chunkBytes = 256 << 10
 //   - The tokens of a sliding window keep their ages. In formats 1 and 2, they count as taken during the restore,
 //     because the windows have other boundaries in the new shard.
 //   - A reservation keeps its age. If that puts it in an earlier window, it refunds nothing.
-//   - Leased tokens count as spent.
+//   - Leased tokens count as spent. In the ledger, they stay as they are, used or unconfirmed.
 //   - Keys without a bucket of their own may now be in any shard, so every shard gets all overflow buckets.
-//   - Tallies stay as they are. Those for overflow are added up in one shard.
+//   - Rows of usage stay as they are. Those for overflow are added up in one shard.
 func (m *Machine) Split(routes *[api.Slots]uint32, send func(shard uint32, chunk []byte) error) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -38,14 +38,17 @@ func (m *Machine) Split(routes *[api.Slots]uint32, send func(shard uint32, chunk
 		}
 	}
 	s.setBytes = make([]int, len(s.chunks))
-	buckets := m.table.Capture()
-	defer buckets.Release()
-	for _, stripe := range buckets.Stripes {
-		for rec := range stripe.Records {
-			if err := s.addBucket(routes, rec); err != nil {
-				return err
+	for _, parked := range [...]bool{false, true} {
+		for stripe := range table.Stripes {
+			for rec := range m.tableOf(parked).Stripe(stripe).Records {
+				if err := s.addBucket(routes, rec, parked); err != nil {
+					return err
+				}
 			}
 		}
+	}
+	if err := s.addLedger(routes); err != nil {
+		return err
 	}
 	for _, h := range m.holds.byExpiry {
 		if h.kind != wire.Lease {
@@ -78,22 +81,22 @@ func (s *splitter) newChunk() *Machine {
 }
 
 // addBucket copies a bucket to the chunk for its new shard.
-func (s *splitter) addBucket(routes *[api.Slots]uint32, rec table.Record) error {
-	m, b := s.from, bucket{key: rec.Key()}
+func (s *splitter) addBucket(routes *[api.Slots]uint32, rec table.Record, parked bool) error {
+	m, b := s.from, bucket{key: rec.Key(), parked: parked}
 	if b.unpack(rec, &m.sets, m.stamp) != Intact {
 		return nil // corrupt, so the key gets a fresh bucket
 	}
 	keyHash, slot := b.set.keyHashAndSlot(b.key)
-	policy, _, isWarning := strings.Cut(b.set.policyName, warningMark)
-	if isWarning && m.sets.usage[policy+poolMark] != nil {
-		slot = api.Slot(poolWarningKey(policy)) // a key's warnings follow it to the pool's shard
-	}
-	if policy, pooled := strings.CutSuffix(b.set.owner, poolMark); pooled {
-		slot = api.Slot(poolWarningKey(policy))
+	if account, hidden := m.hiddenAccount(b.set); hidden {
+		slot = slotIn(account, b.key)
 	}
 	b.place.Hash = b.set.bucketHash(keyHash)
 	if b.set.tally != nil {
 		b.at.Stamp = m.stamp
+		return s.put(routes[slot], b)
+	}
+	if parked {
+		b.advance(m.moment())
 		return s.put(routes[slot], b)
 	}
 	m.advanceThroughExpiries(&b)
@@ -111,6 +114,23 @@ func (s *splitter) addBucket(routes *[api.Slots]uint32, rec table.Record) error 
 		}
 	}
 	return nil
+}
+
+// addLedger copies the records of the ledger to the chunks for their new shards.
+func (s *splitter) addLedger(routes *[api.Slots]uint32) error {
+	var shard uint32
+	return s.from.ledger.CopyTo(func(a ledger.Account, key string) *ledger.Ledger {
+		shard = routes[slotIn(a, key)]
+		return s.chunks[shard].ledger
+	}, func() error { return s.flushIfFull(shard) })
+}
+
+// slotIn returns the slot of a key in an account.
+func slotIn(a ledger.Account, key string) uint16 {
+	if a.Pooled {
+		key = poolWarningKey(a.Policy)
+	}
+	return api.Slot(key)
 }
 
 func (s *splitter) put(shard uint32, b bucket) (err error) {
@@ -148,11 +168,12 @@ func (s *splitter) intern(shard uint32, set *limitSet) (*limitSet, error) {
 	if sets.byBytes[set.key()] == nil {
 		s.setBytes[shard] += len(set.encoded)
 	}
-	return sets.intern(string(set.encoded), set.format)
+	e, err := sets.intern(string(set.encoded), set.format)
+	return e.set, err
 }
 
 func (s *splitter) flushIfFull(shard uint32) error {
-	if chunk := s.chunks[shard]; chunk.table.Bytes()+chunk.callerMemory.Used()+s.setBytes[shard] < chunkBytes {
+	if chunk := s.chunks[shard]; chunk.tableBytes()+chunk.ledger.Bytes()+chunk.callerMemory.Used()+s.setBytes[shard] < chunkBytes {
 		return nil
 	}
 	return s.flush(shard)
@@ -161,7 +182,7 @@ func (s *splitter) flushIfFull(shard uint32) error {
 // flush sends what has been collected for a shard.
 func (s *splitter) flush(shard uint32) error {
 	chunk := s.chunks[shard]
-	if chunk.table.Len() == 0 && len(chunk.holds.byExpiry) == 0 {
+	if chunk.table.Len()+chunk.parked.Len()+chunk.ledger.Len()+len(chunk.holds.byExpiry) == 0 {
 		return nil
 	}
 	s.chunks[shard], s.setBytes[shard] = s.newChunk(), 0

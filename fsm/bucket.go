@@ -14,12 +14,13 @@ type bucket struct {
 	key   string      // may alias the entry
 	place table.Place // of its record; storing or deleting any bucket makes it invalid
 
-	set    *limitSet
+	edition
+	parked bool                       // it belongs in state.parked
 	edit   editKind                   // how the limits of the bucket or its pool differ from the stored ones
 	at     algorithm.Moment           // the time of the levels; a record stores only at.Stamp
 	levels [maxLimits]algorithm.Level // only the first len(set.limits) are used
 
-	talliesEdited bool // the edit concerns a limit with keep; see Machine.switchTallies
+	metersEdited bool // the edit may concern how usage is recorded; see Machine.followMeters
 
 	// Nanoseconds for which the key of the current operation is denied in any case; see block.go. Loading leaves it
 	// alone, because the key may have no bucket.
@@ -40,13 +41,14 @@ type editKind uint8
 
 const (
 	unedited   editKind = iota
-	edited              // the set is another one
+	edited              // the set or the revision is another one
 	renumbered          // see limitSet.changesNumbersOf
 )
 
 // init gives b the levels of a new, full bucket.
-func (b *bucket) init(s *limitSet, at algorithm.Moment) {
-	b.set = s
+func (b *bucket) init(e edition, at algorithm.Moment) {
+	s := e.set
+	b.edition = e
 	b.at = at
 	b.leases, b.leasedTokens = nil, 0
 	for i := range s.limits {
@@ -75,7 +77,7 @@ func (b *bucket) isFresh(at algorithm.Moment) bool {
 	return true
 }
 
-// adopt switches b to the limits in s. b must already be advanced.
+// adopt switches b to the limits of e. b must already be advanced.
 //
 // If an operation's limits differ from the bucket's, the policy has been edited. Then:
 //
@@ -84,21 +86,26 @@ func (b *bucket) isFresh(at algorithm.Moment) bool {
 //     the cluster's enforcement changes, which doesn't raise the policies' revisions.
 //   - Limits are matched by name. The old limit is first advanced to now, and then converted; see
 //     [algorithm.Limit.Convert].
-//   - A new limit starts fresh. A removed one is forgotten.
+//   - A new limit starts fresh. A removed one is forgotten, unless [Machine.adopt] parks it.
 //   - The result is stored even if the operation is denied, but not after an error; see [Machine.storeIfEdited].
 //
 // Buckets that get no operation are switched by their leader; see [Machine.Switches].
-func (b *bucket) adopt(s *limitSet) {
-	if b.set == s || b.set.revision > s.revision {
+func (b *bucket) adopt(e edition) {
+	if b.edition == e || b.revision > e.revision {
+		return
+	}
+	s := e.set
+	if b.edit = max(b.edit, edited); b.set == s {
+		b.revision = e.revision
 		return
 	}
 	old := *b
 	for i := range s.limits {
 		b.levels[i] = old.convertedLevel(s, i)
 	}
-	b.set, b.edit = s, max(b.edit, edited)
-	b.talliesEdited = b.talliesEdited || s.keeps != nil || old.set.keeps != nil
-	if s.changesNumbersOf(old.set) {
+	b.edition = e
+	b.metersEdited = b.metersEdited || s.meters != nil || s.keeps != nil || old.set.keeps != nil
+	if e.revision > old.revision && s.changesNumbersOf(old.set) {
 		b.edit = renumbered
 	}
 	if b.leasedTokens != 0 {
@@ -194,18 +201,34 @@ func (b *bucket) retryAfter(wait uint64, p price, maxWaitMS int64) uint64 {
 	return retry
 }
 
-// undoCharge undoes part of h's charge to limit i, and returns how many tokens it gave back; see
-// [algorithm.Limit.UndoCharge].
-func (b *bucket) undoCharge(i int, tokens int64, h *hold) (given int64) {
-	l, j := &b.set.limits[i], h.set.indexOf(b.set.limitNames[i])
+// undoHold undoes part of h's charge to limit i, and returns how many tokens it gave back.
+func (b *bucket) undoHold(i int, tokens int64, h *hold) (given int64) {
+	j := h.set.indexOf(b.set.limitNames[i])
 	if j < 0 || h.unpaid.has(j) {
 		return 0
 	}
-	given = l.UndoCharge(&b.levels[i], b.at, tokens, &h.set.current().limits[j], h.createdAt)
+	return b.undoCharge(i, tokens, &h.set.current().limits[j], h.createdAt)
+}
+
+// undoCharge calls [algorithm.Limit.UndoCharge] for limit i.
+func (b *bucket) undoCharge(i int, tokens int64, charged *algorithm.Limit, chargedAt uint64) (given int64) {
+	l := &b.set.limits[i]
+	given = l.UndoCharge(&b.levels[i], b.at, tokens, charged, chargedAt)
 	if b.leasedTokens != 0 {
 		given -= l.Clamp(&b.levels[i], b.at.Stamp, b.leasedTokens)
 	}
 	return given
+}
+
+// perLimit has a number of tokens for each limit of a set.
+type perLimit [maxLimits]int64
+
+// used returns how many tokens each level counts as used.
+func (b *bucket) used() (tokens perLimit) {
+	for i := range b.set.limits {
+		tokens[i] = b.set.limits[i].Used(b.levels[i], b.at.Stamp)
+	}
+	return tokens
 }
 
 // chargeCapped charges limit i up to a debt of one burst, and returns how many tokens it charged. A
@@ -244,9 +267,13 @@ func (b *bucket) available() int64 {
 	return least
 }
 
-// chargeSpent charges every limit for tokens that were already spent.
-func (b *bucket) chargeSpent(cost int64) {
+// chargeSpent charges every limit for tokens that were already spent, at the given time of day or, if that is 0, just
+// now. A fixed window is not charged for tokens of an earlier one.
+func (b *bucket) chargeSpent(cost, spentAt int64) {
 	for i := range b.set.limits {
-		b.set.limits[i].ChargeSpent(&b.levels[i], b.at.Stamp, cost)
+		l := &b.set.limits[i]
+		if spentAt == 0 || !l.Algorithm.Traits().Calendar || spentAt >= l.Calendar().Start(b.at.Wall) {
+			l.ChargeSpent(&b.levels[i], b.at.Stamp, cost)
+		}
 	}
 }

@@ -8,33 +8,44 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// usage counts the buckets of a policy. It is part of the state, but can be derived from the buckets, so snapshots
-// omit it.
-type usage struct {
-	sets  int // interned sets of the policy
-	keys  int // buckets, excluding tallies, blocks, overflow and pool buckets
-	bytes int // of all buckets, see bucketBytes
+// policyMemory counts the buckets and sets of a policy. It is part of the state, but can be derived from them, so
+// snapshots omit it.
+type policyMemory struct {
+	sets     int // interned sets
+	setBytes int // see setBytes
+	keys     int // buckets, excluding parked levels, overflow and pool buckets
+	bytes    int // of all buckets and parked levels, see bucketBytes
 }
-
-// indexBytes is the average index space per bucket. It is part of the format.
-const indexBytes = 16
 
 // bucketBytes returns the memory accounted to a key's bucket. Unlike actual memory use, it is the same on
 // all replicas.
 func (s *limitSet) bucketBytes(key string) int {
-	return table.RecordSize(len(key), s.levelWords) + indexBytes
+	return table.RecordSize(len(key), s.recordWords()) + table.IndexBytes
+}
+
+// bytesPerSet is roughly how much memory a set uses. It is part of the format.
+const bytesPerSet = 1 << 10
+
+// setBytes returns the memory accounted to a set from format 4 on. Ad hoc limits have a rule of their own; see
+// [Machine.adHocIsFull].
+func setBytes(set *wire.LimitSet, encodedLen int) int {
+	if strings.HasPrefix(set.Policy, wire.AdHocPrefix) {
+		return 0
+	}
+	parts := len(set.Limits) + len(set.AllMeters()) // each may have its own copy of the time zone's changes
+	return bytesPerSet + 2*encodedLen + parts*160 + (2+parts)*8*len(set.Zone)
 }
 
 // countBucket updates the counters when a bucket is added (delta 1) or removed (delta -1).
-func (st *state) countBucket(s *limitSet, key string, delta int) {
-	s.usage.bytes += delta * s.bucketBytes(key)
+func (st *state) countBucket(s *limitSet, key string, parked bool, delta int) {
+	s.memory.bytes += delta * s.bucketBytes(key)
 	st.bucketMemory += delta * s.bucketBytes(key)
 	switch {
-	case s.owner != "":
+	case s.owner != "", parked:
 	case isOverflowKey(key):
 		st.overflowBuckets += delta
 	case !strings.HasPrefix(key, poolKey):
-		s.usage.keys += delta
+		s.memory.keys += delta
 	}
 }
 
@@ -52,18 +63,30 @@ func (m *Machine) hasRoom(s *limitSet, key string) bool {
 	if !s.pooled { // a pooled policy keeps all its keys in this shard
 		keys = m.owned.share(s.maxKeys)
 	}
-	if s.maxKeys != 0 && s.usage.keys >= keys {
+	if s.maxKeys != 0 && s.memory.keys >= keys {
 		return false
 	}
-	size := s.bucketBytes(key)
-	return m.memoryLimit == 0 || s.usage.bytes+size <= m.freeMemory()-size
+	return m.hasMemory(s, s.bucketBytes(key))
 }
 
-// freeMemory returns the unused part of the shard's share of the bucket memory.
-func (m *Machine) freeMemory() int { return m.owned.share(m.memoryLimit) - m.bucketMemory }
+// hasMemory reports whether the policy of s may grow by size bytes.
+func (m *Machine) hasMemory(s *limitSet, size int) bool {
+	return m.memoryLimit == 0 || m.memoryOf(s)+size <= m.freeMemory()-size
+}
 
-// usageKey returns the name under which the set's usage is counted.
-func (s *limitSet) usageKey() string {
+// memoryOf returns the memory accounted to the policy of s.
+func (m *Machine) memoryOf(s *limitSet) int {
+	return s.memory.bytes + s.memory.setBytes + m.ledger.BytesOf(s.account())
+}
+
+// usedMemory returns what counts against the shard's share of the bucket memory.
+func (st *state) usedMemory() int { return st.bucketMemory + st.sets.bytes + st.ledger.Bytes() }
+
+// freeMemory returns the unused part of the shard's share of the bucket memory.
+func (m *Machine) freeMemory() int { return m.owned.share(m.memoryLimit) - m.usedMemory() }
+
+// memoryKey returns the name under which the set's memory is counted.
+func (s *limitSet) memoryKey() string {
 	switch {
 	case strings.HasPrefix(s.keyspace, wire.AdHocPrefix):
 		return wire.AdHocPrefix
@@ -73,22 +96,19 @@ func (s *limitSet) usageKey() string {
 	return s.keyspace
 }
 
-// bytesPerSet is roughly how much memory a set uses. It is part of the format.
-const bytesPerSet = 1 << 10
-
 var errAdHocFull = opError{api.TooManyRequests,
 	"inline limits have used up their share of the bucket memory; use fewer different limits, or a policy"}
 
 // adHocIsFull reports whether b has inline or external limits, and there is no memory left for them.
 func (m *Machine) adHocIsFull(b *bucket) bool {
 	s := b.set
-	if m.memoryLimit == 0 || s.usageKey() != wire.AdHocPrefix {
+	if m.memoryLimit == 0 || s.memoryKey() != wire.AdHocPrefix {
 		return false
 	}
-	setBytes := s.usage.sets * bytesPerSet
+	setBytes := s.memory.sets * bytesPerSet
 	if !b.place.Found {
 		// This is the cutoff for overflow buckets. It is three times hasRoom's cutoff for new keys.
-		return s.usage.bytes+setBytes > 3*m.freeMemory()
+		return m.memoryOf(s)+setBytes > 3*m.freeMemory()
 	}
 	return setBytes > m.freeMemory() && m.table.Get(b.place).SetID() != s.id
 }
@@ -98,11 +118,35 @@ func (m *Machine) CountKeys() map[string]int {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	keys := map[string]int{}
-	for keyspace, u := range m.sets.usage { // order-free: sums
+	for keyspace, u := range m.sets.memory { // order-free: sums
 		if !strings.Contains(keyspace, warningMark) {
-			policy, _ := api.CutAnonymous(strings.TrimSuffix(keyspace, poolMark))
-			keys[policy] += u.keys
+			keys[policyOf(keyspace)] += u.keys
 		}
 	}
 	return keys
+}
+
+// PolicyMemory returns the memory for the buckets and the ledger of each named policy that has any, in bytes.
+func (m *Machine) PolicyMemory() map[string]int {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	sums := map[string]int{}
+	add := func(keyspace string, bytes int) {
+		if bytes > 0 && keyspace != wire.AdHocPrefix && !strings.Contains(keyspace, warningMark) {
+			sums[policyOf(keyspace)] += bytes
+		}
+	}
+	for keyspace, u := range m.sets.memory { // order-free: sums
+		add(keyspace, u.bytes)
+	}
+	for policy, bytes := range m.ledger.BytesByPolicy() {
+		add(policy, bytes)
+	}
+	return sums
+}
+
+// policyOf returns the catalog's name for the policy of a keyspace.
+func policyOf(keyspace string) string {
+	policy, _ := api.CutAnonymous(strings.TrimSuffix(keyspace, poolMark))
+	return policy
 }

@@ -22,6 +22,9 @@ func (b *bucket) take(op *wire.Op, res *result, burstErr opError) (changed bool,
 	case b.blockedFor > 0 && (op.Overdraw || !burstErr.failed()):
 		b.deny(res, p, 0)
 		return false, opError{}
+	case op.Overdraw && op.Rejects && b.set.meters != nil && !b.allows(p):
+		b.deny(res, p, 0)
+		return false, opError{}
 	case op.Overdraw && !b.allows(p):
 		for i := range b.set.limits {
 			b.set.limits[i].Overdraw(&b.levels[i], b.at, p.forLimit(b.set, i))
@@ -45,7 +48,7 @@ func (b *bucket) take(op *wire.Op, res *result, burstErr opError) (changed bool,
 		wait, ok = b.borrow(p, op.MaxWaitMS)
 	}
 	if ok {
-		res.WaitUS, res.paid = wire.CeilMicros(wait), true
+		res.WaitUS, res.paid, res.unpaid = wire.CeilMicros(wait), true, unpaid
 		b.describeWithoutRetry(res)
 		b.describeUnpaid(res, p, unpaid)
 		return true, opError{}
@@ -79,27 +82,6 @@ func (b *bucket) peek(op *operation, res *result) opError {
 	return opError{}
 }
 
-// refund gives price p back to the limits, and describes the bucket in res. It returns
-// false if every limit was full.
-func (b *bucket) refund(res *result, p price) (changed bool) {
-	res.Status = wire.StatusRefunded
-	if b.set.acts { // its takes charge nothing, so it would get the tokens of others from the pool
-		p = price{}
-	}
-	var given [maxLimits]int64
-	for i := range b.set.limits {
-		l, v := &b.set.limits[i], &b.levels[i]
-		given[i] = l.Refund(v, p.forLimit(b.set, i))
-		if b.leasedTokens != 0 {
-			given[i] -= l.Clamp(v, b.at.Stamp, b.leasedTokens)
-		}
-		changed = changed || given[i] > 0
-	}
-	b.describeForCost(res, 1)
-	res.Refunded = given[res.BindingIndex]
-	return changed
-}
-
 // sync charges tokens that a caller has already spent from memory, and describes the bucket in res.
 func (b *bucket) sync(op *operation, res *result) (changed bool, e opError) {
 	if (b.set.needsPermit || b.set.pooled) && !b.set.off {
@@ -108,7 +90,7 @@ func (b *bucket) sync(op *operation, res *result) (changed bool, e opError) {
 	res.Status = wire.StatusState
 	changed = op.Cost > 0 && !b.set.off
 	if changed {
-		b.chargeSpent(op.Cost)
+		b.chargeSpent(op.Cost, op.SpentAt)
 	}
 	b.describeForCost(res, 1)
 	return changed, opError{}

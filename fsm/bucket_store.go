@@ -1,27 +1,28 @@
 package fsm
 
 // viewBucket unpacks a bucket into b, advanced to now and with the limits that apply; see [bucket.adopt]. hash is
-// s.bucketHashOf(key). If the bucket is missing or corrupt, b starts fresh. viewBucket changes nothing in m.
-func (m *Machine) viewBucket(b *bucket, s *limitSet, key string, hash uint64) (reason Corruption) {
-	s = s.current()
-	b.key, b.place, b.edit, b.talliesEdited = key, m.findRecord(s, key, hash), unedited, false
+// the bucketHashOf the key. If the bucket is missing or corrupt, b starts fresh. viewBucket changes nothing in m.
+func (m *Machine) viewBucket(b *bucket, e edition, key string, hash uint64) (reason Corruption) {
+	e = e.current()
+	b.key, b.place, b.edit, b.metersEdited = key, m.findRecord(e.set, key, hash), unedited, false
 	if b.place.Found {
 		reason = b.unpack(m.table.Get(b.place), &m.sets, m.stamp)
 	}
 	if b.place.Found && reason == Intact {
 		m.advanceThroughExpiries(b)
 	} else {
-		b.init(s, m.moment())
+		b.init(e, m.moment())
+		m.unpark(b, nil)
 		m.holds.attachLeasesAndClamp(b)
 	}
 	m.holds.attachPermits(b)
-	if b.set != s {
-		b.adopt(s)
+	if b.edition != e {
+		m.adopt(b, e)
 		m.holds.attachPermits(b)
 	}
 	if b.set.pooled && key != poolKey {
 		var pool bucket
-		m.viewBucket(&pool, b.set, poolKey, b.set.poolHash())
+		m.viewBucket(&pool, b.edition, poolKey, b.set.poolHash())
 		b.joinPool(&pool)
 		b.edit = max(b.edit, pool.edit)
 	}
@@ -29,8 +30,8 @@ func (m *Machine) viewBucket(b *bucket, s *limitSet, key string, hash uint64) (r
 }
 
 // loadBucket is like viewBucket, but for an operation that may change the bucket. It deletes a corrupt record.
-func (m *Machine) loadBucket(b *bucket, s *limitSet, key string, hash uint64) {
-	if reason := m.viewBucket(b, s, key, hash); reason != Intact {
+func (m *Machine) loadBucket(b *bucket, e edition, key string, hash uint64) {
+	if reason := m.viewBucket(b, e, key, hash); reason != Intact {
 		m.counters.Corrupt[reason]++
 		m.deleteRecord(b)
 	}
@@ -63,9 +64,8 @@ func (m *Machine) storeIfEdited(b *bucket) {
 
 // storeKeyAndWarn stores the key's own levels, and emits any warnings that are due.
 func (m *Machine) storeKeyAndWarn(b *bucket) {
-	if b.talliesEdited {
-		m.switchTallies(b)
-	}
+	m.followMeters(b)
+	m.park(b)
 	if !b.place.Found {
 		m.effects.newBuckets++
 	}

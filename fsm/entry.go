@@ -57,6 +57,11 @@ import (
 //
 //	uvarint  id of the restore
 //	u8       1 replaces all buckets, 0 discards the chunks
+//
+// Kind 8, purge, from format 4 on: deletes what a deleted policy has left.
+//
+//	uvarint  length of its name, and the name
+//	uvarint  a revision of the catalog at which it didn't exist
 const (
 	kindOps          = 1
 	kindSlots        = 2
@@ -65,6 +70,7 @@ const (
 	kindMemoryLimit  = 5
 	kindRestoreChunk = 6
 	kindRestoreEnd   = 7
+	kindPurge        = 8
 )
 
 // MustSync reports whether an entry has to wait for the disk even with --fsync-interval. A shard may lose its last

@@ -11,16 +11,16 @@ import (
 
 // batch is a decoded batch of an entry. Its operations are still encoded.
 type batch struct {
-	wire.Batch             // without Policies; Ops aliases the entry, and has the operations that are not decoded yet
-	sets       []*limitSet // the limits of its policies
-	decoded    int         // how many operations decodeNext has returned
-	offset     uint32      // number of its first operation in the entry
+	wire.Batch           // without Policies; Ops aliases the entry, and has the operations that are not decoded yet
+	sets       []edition // the limits of its policies
+	decoded    int       // how many operations decodeNext has returned
+	offset     uint32    // number of its first operation in the entry
 }
 
 // opsEntry is a decoded entry of operations.
 type opsEntry struct {
-	sets      []*limitSet // the table of the entry
-	batchSets []*limitSet // backing array for batch.sets
+	sets      []edition // the table of the entry
+	batchSets []edition // backing array for batch.sets
 	batches   []batch
 	ops       int
 }
@@ -123,6 +123,13 @@ func decodeClock(body []byte) (offset int64, err error) {
 		return 0, errors.New("the clock offset is out of range")
 	}
 	return offset, r.End()
+}
+
+// decodePurge reads the body of an entry made by [EncodePurge].
+func decodePurge(body []byte) (policy string, revision uint64, err error) {
+	r := codec.NewReader(body)
+	policy, revision = r.Text(), r.Uvarint()
+	return policy, revision, r.End()
 }
 
 // decodeMemoryLimit reads the body of an entry made by [EncodeMemoryLimit].

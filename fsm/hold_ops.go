@@ -42,6 +42,7 @@ func (m *Machine) grantHold(op *operation, b *bucket, res *result) opError {
 			unpaid = b.unpaid(p)
 		}
 		h.unpaid = unpaid
+		m.recordHold(op, b, h, res)
 		m.holds.add(h)
 		if !h.uncharged {
 			b.charge(p, 0)
@@ -67,7 +68,7 @@ func (m *Machine) grantHold(op *operation, b *bucket, res *result) opError {
 func (m *Machine) newHold(op *operation, b *bucket) *hold {
 	return &hold{
 		id: op.Hold.ID, kind: op.Kind, cancelOnExpiry: op.Hold.CancelOnExpiry,
-		set: b.set, key: strings.Clone(b.key), keyHash: op.keyHash,
+		edition: b.edition, key: strings.Clone(b.key), keyHash: op.keyHash,
 		cost: op.Cost, costs: wire.Costs(strings.Clone(string(op.Costs))),
 		createdAt: m.stamp, expires: m.expiryAfter(op.Hold.TTLMS), caller: op.caller,
 	}
@@ -117,9 +118,8 @@ func (m *Machine) applyToHold(op *operation, res *result) opError {
 		return m.errNotOwned(slot)
 	}
 	live := m.holds.byID[op.Hold.ID]
-	if live != nil && live.expires <= m.stamp {
+	for ; live != nil && live.expires <= m.stamp; live = m.holds.byID[op.Hold.ID] { // a lease may lapse first
 		m.expireHold(live)
-		live = nil
 	}
 	if live == nil {
 		return m.applyToSettled(op, res)
@@ -130,7 +130,7 @@ func (m *Machine) applyToHold(op *operation, res *result) opError {
 	case wrongKind, live.kind == wire.Lease && needsReservation:
 		return errUnknownHold(op)
 	case op.Kind == wire.RenewPermit, op.Kind == wire.RenewReservation:
-		m.holds.renew(live, m.expiryAfter(op.Hold.TTLMS), &m.sets)
+		m.holds.replace(live, &m.sets, func(h *hold) { h.expires = m.expiryAfter(op.Hold.TTLMS) })
 		res.Status = wire.StatusRenewed
 	case live.kind == wire.Lease:
 		res.reportSettled(m.settleLease(live, op.Cost))
@@ -184,8 +184,11 @@ func (m *Machine) settle(live *hold, by wire.Kind, p price) *settledHold {
 		endedAt: m.stamp, caller: live.caller,
 	}
 	m.holds.remove(live, &m.sets)
-	if live.kind == wire.Reserve && !live.uncharged {
-		m.settleReservation(live, p, &ended)
+	if live.kind == wire.Reserve {
+		if !live.uncharged {
+			m.settleReservation(live, p, &ended)
+		}
+		m.recordSettled(live, p, &ended)
 	}
 	return m.holds.settled.add(ended)
 }
@@ -194,7 +197,8 @@ func (m *Machine) settle(live *hold, by wire.Kind, p price) *settledHold {
 // up to one burst into debt.
 //
 // For example, a limit with a burst of 100 has 80 left after a reservation of 20. A final cost of 5 refunds 15. A
-// final cost of 500 charges only 180 more, which leaves a debt of 100, so 200 are committed.
+// final cost of 500 charges only 180 more, which leaves a debt of 100, so 200 are committed. The ledger gets
+// all 500; see [Machine.recordSettled].
 //
 // If all limits have the same cost, the limit with the least room caps the charge for all of them. With per-limit
 // costs, each is capped separately, and ended describes the limit with the highest estimate. In a tie, it describes
@@ -209,7 +213,7 @@ func (m *Machine) settleReservation(h *hold, final price, ended *settledHold) {
 		return
 	}
 	b := new(bucket)
-	m.loadBucket(b, h.set, h.key, h.bucketHash())
+	m.loadBucket(b, h.edition, h.key, h.bucketHash())
 	if uniform {
 		final.defaultCost = min(final.defaultCost, h.cost+b.maxCharge())
 	}
@@ -219,14 +223,12 @@ func (m *Machine) settleReservation(h *hold, final price, ended *settledHold) {
 		if b.set.limits[i].CountsPermits() && b.set.hasTokens && b.set.format >= 3 {
 			continue // ended must describe a limit that was charged
 		}
-		estimate, cost := h.price().forLimit(b.set, i), final.defaultCost
-		if final.named != "" {
-			cost = final.named.Of(name, estimate)
-		}
+		estimate := h.price().forLimit(b.set, i)
+		cost := final.instead(name, estimate)
 		var refunded, charged int64
 		if cost < estimate {
 			unused[i] = estimate - cost
-			refunded = b.undoCharge(i, unused[i], h)
+			refunded = b.undoHold(i, unused[i], h)
 		} else {
 			charged = b.chargeCapped(i, cost-estimate)
 			if b.set.isShadow(i) {

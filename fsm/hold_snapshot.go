@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/calendar"
+	"github.com/rlstore/rlstore/fsm/ledger"
 	"github.com/rlstore/rlstore/internal/codec"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -16,7 +18,7 @@ import (
 //	16 bytes id
 //	u8       flags: 1 a permit, 2 a reservation that is cancelled when it
 //	         expires, 4 uncharged, 8 a lease, 16 it uses an overflow bucket,
-//	         32 it has a caller, 64 it has costs; other bits are 0
+//	         32 it has a caller, 64 it has costs, 128 it has the fields of format 4
 //	uvarint  length of the costs, and their bytes, if it has any
 //	uvarint  number of its set
 //	uvarint  length of the key, and its bytes
@@ -26,6 +28,11 @@ import (
 //	uvarint  time from then until it expires, nanoseconds
 //	u64      caller, if it has one
 //	uvarint  a bit for each shadow limit that it wasn't charged to, if its set has shadow limits
+//	         The fields of format 4:
+//	uvarint  revision; uvarint a bit for each limit that it can give nothing back to
+//	u8       1 it has lapsed, 2 the ledger has recorded it, 4 as unconfirmed, 8 it was reset
+//	         if recorded: uvarint length, key; uvarint time of day; for each meter of its set, uvarint number
+//	         of the row, uvarint its imports
 //
 // A settled hold:
 //
@@ -43,6 +50,12 @@ const (
 	flagOverflow       = 16
 	flagHasCaller      = 32
 	flagHasCosts       = 64
+	flagFormat4        = 128
+
+	flagLapsed      = 1
+	flagRecorded    = 2
+	flagUnconfirmed = 4
+	flagWasReset    = 8
 
 	settledByExpiry  = 1 << 4
 	settledHasCaller = 1 << 5
@@ -54,7 +67,7 @@ func (c *Capture) writeHolds(numberOfSet []uint32, out *itemWriter) {
 		flags := codec.FlagIf(h.kind == wire.Acquire, flagPermit) | codec.FlagIf(h.kind == wire.Lease, flagLease) |
 			codec.FlagIf(h.cancelOnExpiry, flagCancelOnExpiry) | codec.FlagIf(h.uncharged, flagUncharged) |
 			codec.FlagIf(isOverflowKey(h.key), flagOverflow) | codec.FlagIf(h.caller != 0, flagHasCaller) |
-			codec.FlagIf(h.costs != "", flagHasCosts)
+			codec.FlagIf(h.costs != "", flagHasCosts) | codec.FlagIf(c.format >= 4, flagFormat4)
 		out.buf = append(append(out.buf, h.id[:]...), flags)
 		if h.costs != "" {
 			out.buf = codec.AppendString(out.buf, string(h.costs))
@@ -71,9 +84,42 @@ func (c *Capture) writeHolds(numberOfSet []uint32, out *itemWriter) {
 		if h.set.shadowLimits != 0 {
 			out.buf = binary.AppendUvarint(out.buf, uint64(h.unpaid))
 		}
+		if c.format >= 4 {
+			out.buf = h.appendFormat4(out.buf)
+		}
 		out.endItem()
 	}
 	out.flush()
+}
+
+func (h *hold) appendFormat4(dst []byte) []byte {
+	dst, u := binary.AppendUvarint(binary.AppendUvarint(dst, h.revision), uint64(h.unpaid)), h.usage
+	flags := codec.FlagIf(h.wasReset, flagWasReset)
+	if u == nil {
+		return append(dst, flags)
+	}
+	dst = append(dst, flags|flagRecorded|codec.FlagIf(h.lapsed, flagLapsed)|codec.FlagIf(u.unconfirmed, flagUnconfirmed))
+	dst = binary.AppendUvarint(codec.AppendString(dst, u.key), uint64(u.at))
+	for _, mark := range u.marks {
+		dst = binary.AppendUvarint(binary.AppendUvarint(dst, uint64(mark.Number)), uint64(mark.Imports))
+	}
+	return dst
+}
+
+func (h *hold) readFormat4(r *codec.Reader) {
+	h.revision, h.unpaid = r.Uvarint(), limitMask(r.Number(0, 1<<maxLimits-1))
+	flags := r.Byte()
+	if h.wasReset = flags&flagWasReset != 0; flags&flagRecorded == 0 {
+		return
+	}
+	h.lapsed = flags&flagLapsed != 0
+	u := &holdUsage{key: strings.Clone(r.Text()), at: r.Number(0, calendar.MaxTime), unconfirmed: flags&flagUnconfirmed != 0}
+	for range h.set.meters {
+		u.marks = append(u.marks, ledger.Mark{Number: uint32(r.Uvarint()), Imports: uint32(r.Uvarint())})
+	}
+	if h.usage = u; len(u.key) > api.MaxKey {
+		r.Fail(codec.ErrMalformed)
+	}
 }
 
 func (c *Capture) writeSettledHolds(out *itemWriter) {
@@ -122,6 +168,11 @@ func (sr *snapshotReader) readHold(r *codec.Reader) {
 	}
 	if h.set != nil && h.set.shadowLimits != 0 {
 		h.unpaid = limitMask(r.Number(0, 1<<maxLimits-1))
+	}
+	if h.set != nil {
+		if h.revision = h.set.ownRevision; flags&flagFormat4 != 0 {
+			h.readFormat4(r)
+		}
 	}
 	if r.Err() != nil || !isStorable(h.set, h.key) || h.id.Slot() >= api.Slots {
 		r.Fail(codec.ErrMalformed)

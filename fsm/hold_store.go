@@ -25,7 +25,7 @@ import (
 //     Settling late never refunds more than settling on time would.
 //   - A settled hold is remembered for [settledWindow], for retries of the operation that
 //     settled it.
-//   - A reset of the bucket removes its holds. They are not remembered.
+//   - A reset of the bucket removes its holds, except as reset.go says. They are not remembered.
 //   - If the policy is off, or would deny the hold but is in shadow mode, the hold is uncharged: it costs
 //     nothing and does not count as a permit.
 //   - A bucket with holds is not deleted, so that it keeps its newest limits.
@@ -35,16 +35,19 @@ type hold struct {
 	id             wire.HoldID
 	kind           wire.Kind  // of the operation that made it: Reserve, Acquire, or Lease
 	cancelOnExpiry bool       // a reservation that is cancelled when it expires
-	set            *limitSet  // the limits that it was charged to
+	edition                   // the limits that it was charged to
 	key            string     // of the bucket
 	keyHash        uint64     // api.Hash of the key that the caller asked for, which may have no bucket
 	cost           int64      // charged to each limit, except concurrency limits
 	costs          wire.Costs // per-limit costs, which override cost
-	uncharged      bool       // the policy was not enforced
-	unpaid         limitMask  // shadow limits of set that it wasn't charged to
+	uncharged      bool       // it counts against no limit, for example because the policy was not enforced
+	unpaid         limitMask  // limits of set that it can give nothing back to
 	createdAt      uint64     // stamp
 	expires        uint64     // the first stamp at which it is expired
 	caller         uint64     // who made it
+	usage          *holdUsage // nil unless the ledger has recorded it
+	wasReset       bool       // it was charged, until a reset that kept the usage
+	lapsed         bool       // it is a lease that has ended, and only waits for its report
 
 	heapIndex int           // in holdStore.byExpiry
 	element   *list.Element // in bucketHolds.others, if it is there
@@ -190,9 +193,9 @@ func (hs *holdStore) remove(h *hold, sets *internedSets) {
 
 // updateCounters updates the counters when h is added to b (delta 1) or removed from it (delta -1).
 func (hs *holdStore) updateCounters(h *hold, b *bucketHolds, delta int) {
-	hs.callerMemory.Add(h.caller, delta*(holdBytes+len(h.key)+len(h.costs)))
+	hs.callerMemory.Add(h.caller, delta*(holdBytes+len(h.key)+len(h.costs)+h.usage.bytes()))
 	hs.countEstimates(h, int64(delta))
-	if h.kind != wire.Lease {
+	if h.kind != wire.Lease || h.lapsed {
 		return
 	}
 	hs.leaseCount += delta
@@ -202,26 +205,23 @@ func (hs *holdStore) updateCounters(h *hold, b *bucketHolds, delta int) {
 	}
 }
 
-// renew replaces a permit or a reservation with one that has a new expiry.
-func (hs *holdStore) renew(h *hold, expires uint64, sets *internedSets) {
+// replace replaces a hold with a copy, after calling change for it.
+func (hs *holdStore) replace(h *hold, sets *internedSets, change func(*hold)) {
 	hs.remove(h, sets)
-	renewed := *h
-	renewed.expires = expires
-	hs.add(&renewed)
+	changed := *h
+	change(&changed)
+	hs.add(&changed)
 }
 
-// removeAll removes all holds of a bucket.
-func (hs *holdStore) removeAll(keyspace, key string, sets *internedSets) {
-	b := hs.byBucket[bucketName{keyspace, key}]
-	if b == nil {
-		return
+// ofBucket returns all holds of a bucket, in an order that differs between replicas.
+func (hs *holdStore) ofBucket(keyspace, key string) (all []*hold) {
+	if b := hs.byBucket[bucketName{keyspace, key}]; b != nil {
+		all = slices.Concat(b.permits, b.leases)
+		for e := b.others.Front(); e != nil; e = e.Next() {
+			all = append(all, e.Value.(*hold))
+		}
 	}
-	for _, h := range slices.Concat(b.permits, b.leases) {
-		hs.remove(h, sets)
-	}
-	for b.others.Len() > 0 {
-		hs.remove(b.others.Front().Value.(*hold), sets)
-	}
+	return all
 }
 
 // expiryHeap is a min-heap of holds, ordered by expiry.

@@ -39,6 +39,9 @@ import (
 //   - The policy may limit how long a lease lives.
 //   - A repeated request gets the same tokens again while the lease lives.
 //   - A reset of the bucket removes the lease, but its holder may still spend the tokens.
+//   - If its tokens are unconfirmed usage (see billing_holds.go), it expires with the window of that usage. And when it
+//     expires or is removed, it lapses: it no longer counts against the limits, but stays for [wire.LateReports], so
+//     that its report is still recorded, and only once.
 
 // maxLeases is how many leases one bucket may have; further requests fail as overloaded. The bound matters
 // because describing a bucket visits each of its leases.
@@ -46,9 +49,11 @@ const maxLeases = 4096
 
 // grantLease applies a lease operation.
 func (m *Machine) grantLease(op *operation, b *bucket, res *result) opError {
-	if live := m.holds.byID[op.Hold.ID]; live != nil && live.kind == wire.Lease && live.expires <= m.stamp {
-		m.expireLease(live)
-		m.loadBucket(b, op.set, b.key, b.place.Hash)
+	if live := m.holds.byID[op.Hold.ID]; live != nil && live.kind == wire.Lease && (live.expires <= m.stamp || live.lapsed) {
+		for ; live != nil; live = m.holds.byID[op.Hold.ID] { // its id is about to be used again
+			m.expireLease(live)
+		}
+		m.loadBucket(b, op.edition, b.key, b.place.Hash)
 	}
 	isRetry, e := m.holds.isRetry(op, m.stamp)
 	if e.failed() {
@@ -59,6 +64,7 @@ func (m *Machine) grantLease(op *operation, b *bucket, res *result) opError {
 	case isRetry:
 		res.Duplicate = true
 		res.holdResult.Granted = m.holds.byID[op.Hold.ID].cost
+		m.describeLease(op, m.holds.byID[op.Hold.ID], res)
 	case !b.set.off && !b.set.denies && (b.set.needsPermit || b.set.pooled):
 		return errNotFromMemory(b.set)
 	case !b.set.off && need > b.set.minBurst: // even in shadow mode; callers send such a cost as a take
@@ -81,6 +87,8 @@ func (m *Machine) grantLease(op *operation, b *bucket, res *result) opError {
 		if b.set.leaseTTLMS != 0 {
 			h.expires = min(h.expires, m.expiryAfter(b.set.leaseTTLMS))
 		}
+		m.recordHold(op, b, h, res)
+		m.describeLease(op, h, res)
 		m.holds.add(h)
 		res.holdResult.Granted = h.cost
 		if !h.uncharged {
@@ -105,12 +113,13 @@ func (m *Machine) grantLease(op *operation, b *bucket, res *result) opError {
 // settleLease ends a lease that is not expired. spent is how many of its tokens were spent.
 func (m *Machine) settleLease(h *hold, spent int64) *settledHold {
 	ended := &settledHold{endedBy: wire.CommitHold}
+	defer m.recordSettled(h, uniformPrice(spent), ended)
 	if h.uncharged {
 		m.holds.remove(h, &m.sets)
 		return ended
 	}
 	b := new(bucket)
-	m.loadBucket(b, h.set, h.key, h.bucketHash())
+	m.loadBucket(b, h.edition, h.key, h.bucketHash())
 	m.holds.remove(h, &m.sets)
 	m.holds.attachLeasesAndClamp(b)
 	if spent < h.cost {
@@ -118,7 +127,7 @@ func (m *Machine) settleLease(h *hold, spent int64) *settledHold {
 		b.returnLeased(ended.refunded)
 	} else if excess := min(spent-h.cost, b.maxCharge()); excess > 0 {
 		ended.charged = excess
-		b.chargeSpent(excess)
+		b.chargeSpent(excess, 0)
 	}
 	ended.committed = h.cost + ended.charged - ended.refunded
 	m.storeBucket(b)
@@ -140,7 +149,18 @@ func (m *Machine) expireLease(h *hold) {
 			m.storeBucket(b)
 		}
 	}
-	m.holds.remove(h, &m.sets)
+	m.endLease(h)
+}
+
+// endLease removes a lease that was not reported, or lets it lapse.
+func (m *Machine) endLease(h *hold) {
+	if h.lapsed || h.usage == nil || !h.usage.unconfirmed {
+		m.holds.remove(h, &m.sets)
+		return
+	}
+	m.holds.replace(h, &m.sets, func(h *hold) {
+		h.lapsed, h.uncharged, h.expires = true, true, min(h.expires, m.stamp)+uint64(wire.LateReports)
+	})
 }
 
 // clamp makes every limit leave room for b's leases.
@@ -206,10 +226,12 @@ func (m *Machine) advanceThroughExpiries(b *bucket) { m.advanceTo(b, m.moment())
 
 // advanceTo advances a stored bucket to a moment and to the shard's format, stopping at each lease's expiry.
 func (m *Machine) advanceTo(b *bucket, now algorithm.Moment) {
-	if b.set.upgraded != nil {
-		b.set = b.set.upgraded
+	if old := b.set; old.upgraded != nil {
+		b.set = old.upgraded
 		for i := range b.set.limits {
-			b.levels[i] = b.set.limits[i].Upgrade(b.levels[i], now.ShiftTo(b.at.Stamp))
+			if old.limits[i].Legacy {
+				b.levels[i] = b.set.limits[i].Upgrade(b.levels[i], now.ShiftTo(b.at.Stamp))
+			}
 		}
 	}
 	m.holds.attachLeases(b)

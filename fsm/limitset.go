@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
-	"math/bits"
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
@@ -24,58 +23,55 @@ const maxLimits = 20
 // replica keeps running.
 type limitSet struct {
 	// These never change. A capture reads them while Apply runs.
-	id              uint32 // local to this replica; never appears in replies or snapshots
-	format          uint8  // whose rules apply to it; see rulesOf
-	policyName      string
-	keyspace        string // policyName, plus [poolMark] if pooled
-	revision        uint64
-	limitNames      []string // parallel to limits
-	limits          []algorithm.Limit
-	warnings        []warning
-	levelWords      int // size of the levels in a record
-	encoded         []byte
-	encodedForReply []byte  // see wire.LimitSet.ForReply
-	minBurst        int64   // the largest cost that can pass
-	nameHash        uint64  // the hash of policyName, which is part of each bucket's hash
-	err             opError // why the set is invalid, if it is
-	shadow          bool    // a take passes even if it would be denied
-	off             bool    // a take passes, and nothing is charged
-	maxKeys         int64   // across all shards; 0 means no limit
-	leaseTTLMS      int64   // maximum lifetime of a lease; 0 means no limit
+	id         uint32  // local to this replica; never appears in replies or snapshots
+	format     uint8   // whose rules apply to it; see rulesOf
+	encoded    []byte  // from format 4 on, with the revision 0; see edition
+	bytes      int     // the memory that it counts for
+	err        opError // why the set is invalid, if it is
+	policyName string
+	keyspace   string // policyName, plus [poolMark] if pooled
+	nameHash   uint64 // the hash of policyName, which is part of each bucket's hash
 
-	needsPermit bool // it has a concurrency limit, so it must be used through permits
-	hasTokens   bool // it has a limit of another kind that is not a shadow limit
+	limitNames   []string // parallel to limits
+	limits       []algorithm.Limit
+	numKeyLimits int       // limits[:numKeyLimits] apply per key; the rest belong to the pool
+	shadowLimits limitMask // see shadow_limit.go
+	levelWords   int       // size of the levels in a record
+	limitsHash   uint64    // sets with equal limits share their overflow buckets
+	minBurst     int64     // the largest cost that can pass
+	needsPermit  bool      // it has a concurrency limit, so it must be used through permits
+	hasTokens    bool      // it has a limit of another kind that is not a shadow limit
 
-	numKeyLimits int    // limits[:numKeyLimits] apply per key; the rest belong to the pool
-	pooled       bool   // the policy has a pool
-	slot         uint16 // if pooled, the slot that all keys share
-	poolBurst    int64  // the largest cost that the pool can allow
+	pooled    bool   // the policy has a pool
+	slot      uint16 // if pooled, the slot that all keys share
+	poolBurst int64  // the largest cost that the pool can allow
 
-	shadowLimits limitMask
-	denies       bool // its override has the action deny
-	blockForMS   []int64
-	blocks       *limitSet // finds the blocks of its keys; nil without block_for
+	shadow     bool  // a take passes even if it would be denied
+	off        bool  // a take passes, and nothing is charged
+	acts       bool  // its override has an action
+	denies     bool  // that action is deny
+	maxKeys    int64 // across all shards; 0 means no limit
+	leaseTTLMS int64 // maximum lifetime of a lease; 0 means no limit
 
-	owner    string      // if its records are tallies or blocks: the keyspace of their policy
-	block    blockInfo   // if its records are blocks
-	acts     bool        // its override has an action
-	keeps    []keptLimit // see keepsOf
-	tally    *tallyInfo  // nil unless its records are tallies
-	hashSalt uint32      // gives the tallies of each window other hashes than their buckets
+	billing
+	blockForMS []int64
+	warnings   []warning
+	beforeLedger
 
-	usage      *usage // all sets of a policy share one
-	limitsHash uint64 // sets with equal limits share their overflow buckets
+	// These belong to internedSets.
+	memory   *policyMemory // all sets of a policy share one
+	refs     int           // the buckets, remembered request ids and live holds that use it
+	upgraded *limitSet     // the same set with the rules of the shard's format, if its own are older; a reference
 
-	refs int // the buckets, remembered request ids and live holds that use it
+	replies [replyVariants]replyForm // belongs to replyWriter
+}
 
-	// The same set with the rules of the shard's format, if its own are older. It counts as a reference.
-	upgraded *limitSet
-
-	// The set's index in the reply with this serial number; see replyWriter.
-	replySerial uint64
-	replyIndex  int
-
-	variants [4]*limitSet // caches replyVariant
+// edition is a set of limits at one revision of its policy. Every change of an override is a revision, but it leaves
+// the limits of all other keys alone. So from format 4 on, editions with the same content share their set, and the
+// revision only orders edits.
+type edition struct {
+	set      *limitSet
+	revision uint64
 }
 
 // rulesOf returns the first format that has the same rules for limits as the given one.
@@ -83,11 +79,33 @@ func rulesOf(format uint8) uint8 {
 	if format < 3 {
 		return 1
 	}
-	return 3
+	return min(format, 4)
 }
 
 // current returns s with the rules of the shard's format.
 func (s *limitSet) current() *limitSet { return cmp.Or(s.upgraded, s) }
+
+// current returns e with the rules of the shard's format.
+func (e edition) current() edition { return edition{e.set.current(), e.revision} }
+
+// storesRevision reports whether whatever refers to s must store the revision, because s doesn't contain it.
+func (s *limitSet) storesRevision() bool { return s.format >= 4 }
+
+// decodeEdition is like [internedSets.intern], but the set is not shared.
+func decodeEdition(encoded []byte, format uint8) (edition, error) {
+	content, revision := splitRevision(nil, string(encoded), format)
+	s, err := decodeLimitSet(string(content), format)
+	return edition{s, revision}, err
+}
+
+// splitRevision appends the encoding that identifies a set in a format, and returns the set's revision.
+func splitRevision(dst []byte, encoded string, format uint8) (content []byte, revision uint64) {
+	dst, revision = wire.AppendWithRevision(dst, encoded, 0)
+	if format < 4 {
+		dst = append(dst[:0], encoded...)
+	}
+	return dst, revision
+}
 
 // decodeLimitSet decodes what wire.AppendLimitSet wrote, and gives it the rules of a format. It copies encoded.
 func decodeLimitSet(encoded string, format uint8) (*limitSet, error) {
@@ -101,18 +119,15 @@ func decodeLimitSet(encoded string, format uint8) (*limitSet, error) {
 	}
 	s := &limitSet{
 		format: rulesOf(format), policyName: set.Policy, keyspace: set.Policy, numKeyLimits: len(set.Limits) - set.PoolLimits,
-		revision: set.Revision, encoded: own, encodedForReply: own, err: checkSet(&set),
+		encoded: own, err: checkSet(&set),
 		shadow: set.Enforcement == wire.EnforceShadow, off: set.Enforcement == wire.EnforceOff,
 		leaseTTLMS: set.LeaseTTLMS, maxKeys: set.MaxKeys, denies: set.Action == wire.Deny,
 		acts: set.Action != wire.NoAction, blockForMS: set.BlockForMS,
 	}
-	s.warnings, s.keeps = warningsOf(&set), keepsOf(&set, format)
+	s.warnings = warningsOf(&set)
 	z := calendar.NewZone(set.Zone)
-	if forReply := wire.AppendLimitSet(nil, set.ForReply()); !bytes.Equal(forReply, own) {
-		s.encodedForReply = forReply
-	}
 	s.limitsHash = api.Hash(string(wire.AppendLimitSet(nil, &wire.LimitSet{Limits: set.Limits})))
-	s.nameHash = hashOfName(set.Policy)
+	s.nameHash = table.HashOfPolicy(set.Policy)
 	if set.PoolLimits > 0 {
 		s.pooled = true
 		s.slot = set.Slot("")
@@ -139,16 +154,12 @@ func decodeLimitSet(encoded string, format uint8) (*limitSet, error) {
 			s.poolBurst = min(s.poolBurst, l.Burst)
 		}
 	}
-	if len(s.blockForMS) > 0 {
-		s.blocks = s.newBlockProbe()
+	if format < 4 {
+		s.decodeBeforeLedger(&set)
+	} else {
+		s.billing, s.bytes = billingOf(&set, z, format), setBytes(&set, len(own))
 	}
-	s.becomeTallySet()
-	s.becomeBlockSet()
 	return s, nil
-}
-
-func hashOfName(policy string) uint64 {
-	return bits.RotateLeft64(api.Hash(policy), 31) * 0x9e3779b97f4a7c15
 }
 
 // checkSet returns the error that every operation gets if the set is invalid.
@@ -161,6 +172,11 @@ func checkSet(set *wire.LimitSet) opError {
 	}
 	if !slices.ContainsFunc(set.Limits, func(l wire.Limit) bool { return !l.Shadow }) {
 		return opErrorf(api.InvalidRequest, "policy %q has only shadow limits", set.Policy)
+	}
+	for _, m := range set.Meters {
+		if !algorithm.InBounds(wire.Limit{Algorithm: wire.FixedWindow, Rate: 1, Burst: 1, PerNS: m.PerNS}) {
+			return opErrorf(api.InvalidRequest, "policy %q keeps the usage of %q for %d ns", set.Policy, m.Name, m.PerNS)
+		}
 	}
 	for i, l := range set.Limits {
 		switch {
@@ -183,35 +199,24 @@ func (s *limitSet) enforced() bool { return !s.off && !s.shadow }
 // indexOf returns the index of the limit with this name, or -1.
 func (s *limitSet) indexOf(name string) int { return slices.Index(s.limitNames, name) }
 
-// changesNumbersOf reports whether s is a newer revision of old, in which a limit has the same name but other numbers.
-// Only then does it matter when a bucket switches to s.
+// changesNumbersOf reports whether a limit of s has the same name as one of old, but other numbers, or whether s records
+// usage differently. Only then does it matter when a bucket switches to s.
 func (s *limitSet) changesNumbersOf(old *limitSet) bool {
 	for i, name := range s.limitNames {
 		if j := old.indexOf(name); j >= 0 && (!s.limits[i].Equal(&old.limits[j]) || s.keep(i) != old.keep(j)) {
-			return s.revision > old.revision
+			return true
 		}
 	}
-	return false
+	return !slices.EqualFunc(s.meters, old.meters, func(a, b meter) bool { return a.Equal(&b.Meter) })
 }
 
-// bucketHash returns the hash of a bucket, which decides where the table stores it and when the
-// sweep looks at it. keyHash is api.Hash of the key. It needs mixing because its low bits select the slot,
-// so they vary little within a shard.
+// bucketHash returns the hash of a bucket; see [table.Hash]. keyHash is api.Hash of the key.
 func (s *limitSet) bucketHash(keyHash uint64) uint64 {
-	return mix(keyHash^s.nameHash)>>(64-table.HashBits) ^ uint64(s.hashSalt)
+	return table.Hash(s.nameHash, keyHash) ^ uint64(s.hashSalt)
 }
 
 // bucketHashOf returns the bucketHash of a key.
 func (s *limitSet) bucketHashOf(key string) uint64 { return s.bucketHash(api.Hash(key)) }
-
-// mix is the last step of MurmurHash3. It is a bijection, so it adds no collisions.
-func mix(x uint64) uint64 {
-	x ^= x >> 33
-	x *= 0xff51afd7ed558ccd
-	x ^= x >> 33
-	x *= 0xc4ceb9fe1a85ec53
-	return x ^ x>>33
-}
 
 // keyHashAndSlot returns the hash and the slot of a key.
 func (s *limitSet) keyHashAndSlot(key string) (hash uint64, slot uint16) {

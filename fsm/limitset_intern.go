@@ -1,12 +1,20 @@
 package fsm
 
+import (
+	"strings"
+
+	"github.com/rlstore/rlstore/internal/codec"
+)
+
 // internedSets has one limitSet for each setKey. Between entries, it contains exactly the sets with refs > 0.
 type internedSets struct {
 	byID        []*limitSet // nil if the id is free
 	byBytes     map[setKey]*limitSet
 	free        []uint32
-	usage       map[string]*usage // by limitSet.usageKey
-	maybeUnused []*limitSet       // may have no references; removeUnused checks them at the end of an entry
+	memory      map[string]*policyMemory // by limitSet.memoryKey
+	bytes       int                      // the sum of limitSet.bytes
+	maybeUnused []*limitSet              // may have no references; removeUnused checks them at the end of an entry
+	content     []byte                   // a buffer for intern
 }
 
 // setKey identifies a set. After an upgrade, buckets and holds keep their old sets until they are used again.
@@ -15,18 +23,28 @@ type setKey struct {
 	format  uint8 // see rulesOf
 }
 
-func (s *limitSet) key() setKey { return setKey{string(s.encoded), s.format} }
+func (s *limitSet) key() setKey { return setKey{codec.String(s.encoded), s.format} }
 
-// intern returns the set with this encoding and the rules of a format. A new set survives
+// intern returns the edition with this encoding and the rules of a format. A new set survives
 // [internedSets.removeUnused] only if something refers to it.
-func (ss *internedSets) intern(encoded string, format uint8) (*limitSet, error) {
-	if s := ss.byBytes[setKey{encoded, rulesOf(format)}]; s != nil {
-		return s, nil
+func (ss *internedSets) intern(encoded string, format uint8) (e edition, err error) {
+	ss.content, e.revision = splitRevision(ss.content[:0], encoded, format)
+	if e.set = ss.byBytes[setKey{codec.String(ss.content), rulesOf(format)}]; e.set != nil {
+		return e, nil
 	}
-	s, err := decodeLimitSet(encoded, format)
-	if err != nil {
-		return nil, err
+	if e.set, err = decodeLimitSet(codec.String(ss.content), format); err == nil {
+		ss.add(e.set)
 	}
+	return e, err
+}
+
+// mustIntern is like intern, for a set that this package has encoded or decoded before.
+func (ss *internedSets) mustIntern(encoded string, format uint8) edition {
+	e, _ := ss.intern(encoded, format)
+	return e
+}
+
+func (ss *internedSets) add(s *limitSet) {
 	if n := len(ss.free); n > 0 {
 		s.id, ss.free = ss.free[n-1], ss.free[:n-1]
 		ss.byID[s.id] = s
@@ -35,23 +53,31 @@ func (ss *internedSets) intern(encoded string, format uint8) (*limitSet, error) 
 		ss.byID = append(ss.byID, s)
 	}
 	ss.byBytes[s.key()] = s
-	s.usage = ss.usage[s.usageKey()]
-	if s.usage == nil {
-		s.usage = &usage{}
-		ss.usage[s.usageKey()] = s.usage
+	if s.memory = ss.memory[s.memoryKey()]; s.memory == nil {
+		s.memory = &policyMemory{}
+		ss.memory[strings.Clone(s.memoryKey())] = s.memory
 	}
-	s.usage.sets++
+	ss.count(s, 1)
 	ss.maybeUnused = append(ss.maybeUnused, s)
-	return s, nil
+}
+
+func (ss *internedSets) count(s *limitSet, delta int) {
+	s.memory.sets += delta
+	s.memory.setBytes += delta * s.bytes
+	ss.bytes += delta * s.bytes
 }
 
 // upgrade gives each set with older rules a counterpart with those of format.
 func (ss *internedSets) upgrade(format uint8) {
 	for _, s := range ss.byID {
-		if s != nil && s.format < rulesOf(format) && s.upgraded == nil {
-			s.upgraded, _ = ss.intern(string(s.encoded), format) // it was decoded before
-			s.upgraded.refs++
+		if s == nil || s.current().format >= rulesOf(format) {
+			continue
 		}
+		if s.upgraded != nil {
+			ss.unref(s.upgraded)
+		}
+		s.upgraded = ss.mustIntern(string(s.encoded), format).set
+		s.upgraded.refs++
 	}
 }
 
@@ -80,9 +106,8 @@ func (ss *internedSets) removeUnused() {
 			delete(ss.byBytes, s.key())
 			ss.byID[s.id] = nil
 			ss.free = append(ss.free, s.id)
-			s.usage.sets--
-			if s.usage.sets == 0 {
-				delete(ss.usage, s.usageKey())
+			if ss.count(s, -1); s.memory.sets == 0 {
+				delete(ss.memory, s.memoryKey())
 			}
 		}
 	}

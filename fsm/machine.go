@@ -32,6 +32,7 @@ type Machine struct {
 // effects collects the side effects of an entry's operations. Apply resets it, and reads it after the last one.
 type effects struct {
 	newBuckets int         // including those that found no room; the sweep checks more buckets for each
+	ledgerLen  int         // the number of records in the ledger before the entry
 	events     []api.Event // warnings, for [Applied]
 }
 
@@ -43,6 +44,7 @@ type buffers struct {
 	ops    [table.MaxPrefetch]operation // applyEach
 	result result                       // applyEach
 	tally  bucket                       // putTally
+	marks  []wire.Mark                  // recordTake
 }
 
 // Applied is the result of an entry.
@@ -101,13 +103,13 @@ func (m *Machine) apply(index uint64, entry []byte) (*Applied, error) {
 	if err != nil {
 		return nil, err
 	}
-	if format := header.Format(entry); format > m.format {
-		m.format = format
-		m.sets.upgrade(format)
-	}
 	m.index = index
 	m.stamp = max(m.stamp, stamp)
-	m.effects = effects{}
+	if format := header.Format(entry); format > m.format {
+		m.format = format
+		m.upgrade()
+	}
+	m.effects = effects{ledgerLen: m.ledger.Len()}
 	applied := &Applied{}
 	switch kind {
 	case kindOps:
@@ -124,6 +126,8 @@ func (m *Machine) apply(index uint64, entry []byte) (*Applied, error) {
 		err = m.restore.addChunk(body)
 	case kindRestoreEnd:
 		err = m.applyRestoreEnd(body)
+	case kindPurge:
+		err = m.applyPurge(body)
 	default:
 		return nil, fmt.Errorf("fsm: unknown entry kind %d: a newer rlstore wrote the entry", kind)
 	}
@@ -133,6 +137,14 @@ func (m *Machine) apply(index uint64, entry []byte) (*Applied, error) {
 	applied.Events = m.effects.events
 	m.sets.removeUnused()
 	return applied, nil
+}
+
+// upgrade brings the state to the rules of its format. Buckets and holds follow when they are next used.
+func (st *state) upgrade() {
+	if st.format >= 4 {
+		st.moveToLedger()
+	}
+	st.sets.upgrade(st.format)
 }
 
 func (m *Machine) applyOps(body []byte) (replies [][]byte, err error) {
@@ -146,6 +158,7 @@ func (m *Machine) applyOps(body []byte) (replies [][]byte, err error) {
 	}
 	clear(entry.batches) // so that body can be freed
 	m.sweep(sweepPerEntry + entry.ops/opsPerSweep + m.effects.newBuckets*sweepPerNewBucket)
+	m.ledger.Sweep(m.moment(), sweepPerEntry+max(0, m.ledger.Len()-m.effects.ledgerLen)*sweepPerNewBucket)
 	return replies, nil
 }
 
@@ -155,6 +168,7 @@ func (m *Machine) applyTick(body []byte) error {
 	}
 	m.expire(expirePerTick)
 	m.sweep(sweepPerTick)
+	m.ledger.Sweep(m.moment(), sweepPerTick)
 	return nil
 }
 
@@ -213,7 +227,22 @@ func (m *Machine) NewestCatalogRevision() (newest uint64) {
 	defer m.mu.RUnlock()
 	newest = max(m.restore.lastFinished, m.restore.id)
 	for _, s := range m.sets.byBytes { // order-free: a maximum
-		newest = max(newest, s.revision)
+		newest = max(newest, s.ownRevision)
+	}
+	for _, h := range m.holds.byExpiry {
+		newest = max(newest, h.revision)
+	}
+	return max(newest, m.newestRevision(func(*limitSet) bool { return true }))
+}
+
+// newestRevision returns the newest revision among the buckets whose sets match. It reads all buckets.
+func (st *state) newestRevision(matches func(*limitSet) bool) (newest uint64) {
+	for stripe := range table.Stripes {
+		for rec := range st.table.Stripe(stripe).Records {
+			if s := st.sets.get(rec.SetID()); s != nil && matches(s) {
+				newest = max(newest, s.revisionIn(rec.Words()))
+			}
+		}
 	}
 	return newest
 }

@@ -75,11 +75,11 @@ func compareReplicas(t *testing.T, log *logMaker) {
 }
 
 // memoryOf returns the keys and bytes that each policy is accounted for. "" has the bytes of all.
-func memoryOf(m *Machine) map[string]usage {
-	all := map[string]usage{"": {bytes: m.bucketMemory}}
-	for name, u := range m.sets.usage {
+func memoryOf(m *Machine) map[string]policyMemory {
+	all := map[string]policyMemory{"": {bytes: m.usedMemory()}}
+	for name, u := range m.sets.memory {
 		if u.keys != 0 || u.bytes != 0 {
-			all[name] = usage{keys: u.keys, bytes: u.bytes}
+			all[name] = policyMemory{keys: u.keys, bytes: u.bytes}
 		}
 	}
 	return all

@@ -13,16 +13,16 @@ type operation struct {
 	offset  uint32 // its number in the entry
 
 	// These locate its bucket. An operation on a hold has none of them, because the hold knows its bucket.
-	set        *limitSet
+	edition
 	slot       uint16
 	keyHash    uint64 // api.Hash of the key
 	bucketHash uint64
 }
 
-// locate finds the slot and the bucket of op's key under the limits in s.
-func (op *operation) locate(s *limitSet) {
-	op.keyHash, op.slot = s.keyHashAndSlot(op.Key)
-	op.set, op.bucketHash = s, s.bucketHash(op.keyHash)
+// locate finds the slot and the bucket of op's key under some limits.
+func (op *operation) locate(e edition) {
+	op.keyHash, op.slot = e.set.keyHashAndSlot(op.Key)
+	op.edition, op.bucketHash = e, e.set.bucketHash(op.keyHash)
 }
 
 // applyEach applies the operations of a batch in order.
@@ -78,15 +78,14 @@ func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
 			return e
 		}
 	}
-	m.loadBucket(b, op.set, op.Key, op.bucketHash)
-	if op.Kind == wire.Reset {
-		if b.talliesEdited {
-			m.switchTallies(b)
-		}
-		m.deleteRecord(b)
-		m.clearTallies(b)
+	if op.Kind == wire.Unblock {
 		m.endBlock(op.set, op.Key)
-		m.holds.removeAll(op.set.keyspace, op.Key, &m.sets)
+		res.Status = wire.StatusReset
+		return opError{}
+	}
+	m.loadBucket(b, op.edition, op.Key, op.bucketHash)
+	if op.Kind == wire.Reset {
+		m.reset(op, b)
 		res.Status = wire.StatusReset
 		return opError{}
 	}
@@ -107,9 +106,9 @@ func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
 		m.storeIfEdited(b)
 	}
 	if op.WantsUsed {
-		m.describeUsed(b, res)
+		m.describeUsed(op, b, res)
 	}
-	res.set = b.set
+	res.edition = b.edition
 	m.applyBlock(op, b, res)
 	if op.RequestID != "" {
 		m.requestIDs.add(op, res, m.position(op.offset), m.format)
@@ -117,20 +116,24 @@ func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
 	return opError{}
 }
 
-// applyToBucket applies an operation to its loaded bucket, and stores the bucket if it has changed.
+// applyToBucket applies an operation to its loaded bucket, stores the bucket if it has changed, and records the usage.
 func (m *Machine) applyToBucket(op *operation, b *bucket, res *result) (e opError) {
-	changed := false
-	var before *perLimit
-	if b.set.keeps != nil {
+	var before *perLimit // only where the charge can differ from the price, and that matters
+	if b.set.keeps != nil || op.Overdraw && b.set.meters != nil {
 		before = new(b.used())
 	}
+	changed := false
 	switch op.Kind {
 	case wire.Take:
-		changed, e = b.take(&op.Op, res, priceOf(&op.Op).checkBurst(b.set))
+		if changed, e = b.take(&op.Op, res, priceOf(&op.Op).checkBurst(b.set)); !e.failed() && b.set.meters != nil {
+			m.recordTake(op, b, res, before)
+		}
 	case wire.Refund:
-		changed = b.refund(res, priceOf(&op.Op))
+		changed, e = m.refund(op, b, res)
 	case wire.Sync:
-		changed, e = b.sync(op, res)
+		if changed, e = b.sync(op, res); !e.failed() && b.set.meters != nil {
+			m.recordSync(op, b, res)
+		}
 	case wire.Peek:
 		return b.peek(op, res)
 	case wire.Reserve, wire.Acquire:
@@ -140,16 +143,9 @@ func (m *Machine) applyToBucket(op *operation, b *bucket, res *result) (e opErro
 	case wire.SetUsed:
 		return m.setUsed(op, b, res)
 	}
-	if !changed {
-		return e
-	}
-	m.storeBucket(b)
-	if res.paid { // a level may also have forfeited tokens, or be a shadow limit that had none
-		m.tallyPrice(b, priceOf(&op.Op))
-		return e
-	}
-	for i := range b.set.keeps {
-		m.tallyTokens(b, i, b.set.limits[i].Used(b.levels[i], b.at.Stamp)-before[i])
+	if changed {
+		m.storeBucket(b)
+		m.tallyChange(op, b, res, before)
 	}
 	return e
 }

@@ -17,6 +17,7 @@ import (
 //     must not change the limits of other keys. The hash of a key decides which one it uses.
 //   - Overflow buckets are ordinary buckets with a reserved key. They count toward memory but not toward
 //     MaxKeys, and are created even when there is no room. A reset never changes one.
+//   - The ledger counts toward the memory, too. A key that it knows keeps its own rows; see [Machine.accountOf].
 //
 // All inline and external limits count as one policy. Callers can invent any number of them, and each needs memory
 // for its set and its overflow buckets. So two more rules apply, and operations that break them fail:
@@ -27,7 +28,7 @@ import (
 // loadOverflow loads the bucket that op must use if there is no room for a new one.
 func (m *Machine) loadOverflow(b *bucket, op *operation) {
 	key := op.set.overflowKey(op.keyHash)
-	m.loadBucket(b, op.set, key, op.set.bucketHashOf(key))
+	m.loadBucket(b, op.edition, key, op.set.bucketHashOf(key))
 	m.counters.Overflowed++
 	m.counters.OverflowPolicy = op.set.policyName
 	m.effects.newBuckets++ // so that the sweep makes room

@@ -63,7 +63,7 @@ func TestBucketsStayWithinTheirMemory(t *testing.T) {
 		if st.Overflowed == before.Overflowed {
 			t.Fatalf("100,000 keys of policy %d fit into %d bytes", i, limit)
 		}
-		free, overflow := limit-before.BucketMemory, 1024*(table.RecordSize(11, 2)+indexBytes)
+		free, overflow := limit-before.BucketMemory, 1024*(table.RecordSize(11, 3)+table.IndexBytes)
 		if own := st.BucketMemory - before.BucketMemory; own < free/2-overflow || own > free/2+overflow {
 			t.Errorf("policy %d uses %d of %d free bytes, want half", i, own, free)
 		}
@@ -99,7 +99,7 @@ func TestInventedLimitsForExistingKeysStayWithinTheMemory(t *testing.T) {
 		b.Atomic = i%2 == 0
 		r.applyBatch(1, b, withBurst(6+i))
 	}
-	if used := r.m.Stats().BucketMemory + r.m.sets.usage[wire.AdHocPrefix].sets*bytesPerSet; used > limit+bytesPerSet {
+	if used := r.m.Stats().BucketMemory + r.m.sets.memory[wire.AdHocPrefix].sets*bytesPerSet; used > limit+bytesPerSet {
 		t.Errorf("buckets and their limits use %d of %d bytes", used, limit)
 	}
 	for _, key := range []string{strconv.Itoa(keys - 1), "new"} {

@@ -41,7 +41,7 @@ func (b *bucket) joinPool(from *bucket) {
 // storePool stores b's pool levels.
 func (m *Machine) storePool(b *bucket) {
 	var pool bucket
-	m.loadBucket(&pool, b.set, poolKey, b.set.poolHash())
+	m.loadBucket(&pool, b.edition, poolKey, b.set.poolHash())
 	pool.joinPool(b)
 	m.putRecord(&pool)
 }

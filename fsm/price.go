@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/internal/table"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -17,6 +18,18 @@ func priceOf(op *wire.Op) price { return price{op.Cost, op.Costs} }
 
 // uniformPrice returns the same cost for all limits.
 func uniformPrice(cost int64) price { return price{defaultCost: cost} }
+
+// of returns the cost for the limit with this name.
+func (p price) of(limit string) int64 { return p.named.Of(limit, p.defaultCost) }
+
+// instead returns the cost for a limit if p is the final price of a reservation. Named costs leave the others as they
+// were estimated.
+func (p price) instead(limit string, estimate int64) int64 {
+	if p.named == "" {
+		return p.defaultCost
+	}
+	return p.named.Of(limit, estimate)
+}
 
 // forLimit returns the cost for limit i.
 func (p price) forLimit(s *limitSet, i int) int64 {
@@ -44,7 +57,7 @@ func (p price) id() priceID {
 	if p.named == "" {
 		return priceID(p.defaultCost)
 	}
-	return priceID(mix(api.Hash(string(p.named))+uint64(p.defaultCost)) | 1<<63)
+	return priceID(table.Mix(api.Hash(string(p.named))+uint64(p.defaultCost)) | 1<<63)
 }
 
 // checkBurst returns an error if the price would be denied no matter how long the caller waits.

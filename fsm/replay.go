@@ -12,14 +12,14 @@ import (
 // for concurrent use.
 type Replay struct {
 	m         *Machine
-	sets      map[*policy.Set]*limitSet
+	sets      map[*policy.Set]edition
 	described map[describedSet]*wire.LimitSet
 	b         bucket
 	res       result
 }
 
 type describedSet struct {
-	set     *limitSet
+	edition
 	variant byte
 }
 
@@ -31,7 +31,7 @@ func NewReplay() *Replay {
 	m := New(1, Options{})
 	m.format = header.Newest
 	_ = m.owned.add(0, api.Slots-1, true) // these slots exist
-	return &Replay{m: m, sets: map[*policy.Set]*limitSet{}, described: map[describedSet]*wire.LimitSet{}}
+	return &Replay{m: m, sets: map[*policy.Set]edition{}, described: map[describedSet]*wire.LimitSet{}}
 }
 
 // Take decides a take at a time of day. The result is valid until the next call. Unless it is an error, the set
@@ -40,38 +40,39 @@ func (r *Replay) Take(now uint64, limits *policy.Set, key string, cost int64) (*
 	m := r.m
 	op := operation{Op: wire.Op{Kind: wire.Take, Key: key, Cost: cost}}
 	op.locate(r.intern(limits))
-	// Deleting full buckets only matters if it makes room for other keys, or if tallies would pile up.
-	sweeps := op.set.maxKeys != 0 || op.set.keeps != nil
+	// Deleting full buckets only matters if it makes room for other keys, or if rows would pile up.
+	sweeps := op.set.maxKeys != 0 || op.set.meters != nil
 	if idle := now - min(now, m.stamp); sweeps && idle >= TickAfter {
 		m.stamp = now - idle%TickAfter
-		m.sweep(sweepPerTick)
+		_ = m.applyTick(nil) // it has no body
 	}
 	m.stamp, m.effects = max(m.stamp, now), effects{}
 	r.res.reset()
 	e := m.applyOp(&op, &r.b, &r.res)
 	if sweeps {
 		m.sweep(sweepPerEntry + m.effects.newBuckets*sweepPerNewBucket)
+		m.ledger.Sweep(m.moment(), sweepPerEntry)
 	}
 	m.sets.removeUnused()
 	if e.failed() {
 		r.res.Result = e.result()
 		return &r.res.Result, nil
 	}
-	id := describedSet{r.res.set, r.res.variant()}
+	id := describedSet{r.res.edition, r.res.variant()}
 	set := r.described[id]
 	if set == nil {
-		decoded, _, _ := wire.CutLimitSet(id.set.replyVariant(id.variant)) // it was just encoded
+		decoded, _, _ := wire.CutLimitSet(id.replyVariant(id.variant)) // it was just encoded
 		set, r.described[id] = &decoded, &decoded
 	}
 	return &r.res.Result, set
 }
 
-func (r *Replay) intern(limits *policy.Set) *limitSet {
-	s := r.sets[limits]
-	if s == nil {
-		s, _ = r.m.sets.intern(string(limits.Encoded), r.m.format) // package policy has encoded it
-		s.refs++
-		r.sets[limits] = s
+func (r *Replay) intern(limits *policy.Set) edition {
+	e := r.sets[limits]
+	if e.set == nil {
+		e = r.m.sets.mustIntern(string(limits.Encoded), r.m.format)
+		e.set.refs++
+		r.sets[limits] = e
 	}
-	return s
+	return e
 }

@@ -34,27 +34,29 @@ func (e opError) result() wire.Result {
 // result is the answer to an operation that did not fail.
 type result struct {
 	wire.Result           // replyWriter fills in SetIndex and Hold
-	set         *limitSet // what Limits describes; nil if there are none
+	edition               // what Limits describes; its set is nil if there are none
 	overflow    bool      // an overflow bucket made the decision
 	paid        bool      // the take has passed, and was charged
+	unpaid      limitMask // shadow limits that a paid take was not charged to
 	holdResult  wire.HoldResult
+	receipt     []byte // the memory of Receipt
 }
 
 // reset clears res, but keeps its memory.
 func (res *result) reset() {
-	limits := res.Limits[:0]
+	limits, receipt := res.Limits[:0], res.receipt
 	*res = result{}
-	res.Limits = limits
+	res.Limits, res.receipt = limits, receipt
 }
 
 // estimateReplyBytes returns a capacity that the replies to these batches rarely exceed.
 func estimateReplyBytes(batches []batch) (size int) {
-	const perReply, perResult, perLimit = 64, 3, 12
+	const perReply, perResult, perLimit, perMeter = 64, 3, 12, 24
 	for i := range batches {
 		perOp := 0
-		for _, s := range batches[i].sets {
-			size += len(s.encodedForReply)
-			perOp = max(perOp, perResult+perLimit*len(s.limits))
+		for _, e := range batches[i].sets {
+			size += len(e.set.encoded)
+			perOp = max(perOp, perResult+perLimit*len(e.set.limits)+perMeter*len(e.set.meters))
 		}
 		size += perReply + batches[i].N*perOp
 	}
@@ -66,7 +68,7 @@ type replyWriter struct {
 	buf    []byte
 	start  int      // offset of the current reply in buf
 	sets   [][]byte // of the current reply, in the order of their first use
-	serial uint64   // identifies the current reply; see limitSet.replySerial
+	serial uint64   // identifies the current reply; see replyForm
 }
 
 // begin starts a reply with n results at the end of dst.
@@ -85,7 +87,7 @@ func (w *replyWriter) finish() []byte {
 
 func (w *replyWriter) add(res *result) {
 	if res.set != nil {
-		res.SetIndex = w.indexOfSet(res)
+		res.SetIndex = w.indexOfSet(res.edition, res.variant())
 	}
 	res.Hold = &res.holdResult
 	w.buf = wire.AppendResult(w.buf, &res.Result)
@@ -107,11 +109,13 @@ func (res *result) variant() (v byte) {
 const (
 	variantOverflow = 1 << iota // an overflow bucket made the decision
 	variantBlock                // see result.describeBlock
+	replyVariants
 )
 
-// replyVariant returns the encoding of a variant of s.
-func (s *limitSet) replyVariant(v byte) []byte {
-	full, _, _ := wire.CutLimitSet(s.encoded) // it was decoded before
+// replyVariant returns the encoding of a variant of e.
+func (e edition) replyVariant(v byte) []byte {
+	full, _, _ := wire.CutLimitSet(e.set.encoded) // it was decoded before
+	full.Revision = e.revision
 	set := full.ForReply()
 	if v&variantBlock != 0 {
 		set = full.WithBlock()
@@ -122,18 +126,26 @@ func (s *limitSet) replyVariant(v byte) []byte {
 	return wire.AppendLimitSet(nil, set)
 }
 
-// indexOfSet returns the number of the set that describes res in the reply. It adds the set on first use.
-func (w *replyWriter) indexOfSet(res *result) int {
-	s := res.set
-	if v := res.variant(); v != 0 {
-		if s.variants[v] == nil {
-			s.variants[v] = &limitSet{encodedForReply: s.replyVariant(v)}
-		}
-		s = s.variants[v]
+// replyForm caches how replies describe a variant of a set.
+type replyForm struct {
+	encoded  []byte // never changed, because a reply may still need it
+	revision uint64 // in encoded
+	serial   uint64 // of the last reply that had it
+	index    int    // in that reply
+}
+
+// indexOfSet returns the number of a variant of e in the reply. It adds the set on first use.
+func (w *replyWriter) indexOfSet(e edition, variant byte) int {
+	form := &e.set.replies[variant]
+	if form.encoded == nil {
+		*form = replyForm{encoded: e.replyVariant(variant), revision: e.revision}
+	} else if form.revision != e.revision {
+		encoded, _ := wire.AppendWithRevision(nil, codec.String(form.encoded), e.revision)
+		*form = replyForm{encoded: encoded, revision: e.revision}
 	}
-	if s.replySerial != w.serial {
-		s.replySerial, s.replyIndex = w.serial, len(w.sets)
-		w.sets = append(w.sets, s.encodedForReply)
+	if form.serial != w.serial {
+		form.serial, form.index = w.serial, len(w.sets)
+		w.sets = append(w.sets, form.encoded)
 	}
-	return s.replyIndex
+	return form.index
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/internal/hashindex"
+	"github.com/rlstore/rlstore/fsm/internal/table"
 	"github.com/rlstore/rlstore/internal/codec"
 	"github.com/rlstore/rlstore/internal/fair"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -23,19 +24,21 @@ const (
 // requestIDStore remembers the results of operations with a request id. It doesn't remember errors, because a failed
 // operation applies nothing. Each caller has its own ids.
 //
-// To save memory, results stay encoded. A snapshot stores the same bytes, prefixed with the set's number as a u32:
+// To save memory, results stay encoded. A snapshot stores the same bytes, prefixed with the set's number as a u32, and
+// from format 4 on with the revision as a uvarint:
 //
 //	u64      fingerprint
 //	u8       length of the request id, and its bytes
 //	u8       status; bit 4: it is disposable; bit 5: of an overflow bucket; bit 6: it has a wait; bit 7: shadowed
 //	u8       binding limit
-//	u8       number of limits; bit 7: there is a caller
+//	u8       number of limits; bit 6: there is a receipt; bit 7: there is a caller
 //	u64      caller, if there is one
 //	u32 shard, u64 index, u32 offset, u64 time_ns    of the commit
 //	uvarint  tokens refunded
 //	uvarint  wait, in microseconds, if it has one
 //	         for each limit: uvarint remaining, retry-after, reset-after
 //	16 bytes id of the hold, if the operation made one
+//	uvarint  length of the receipt, and its bytes, if there is one
 type requestIDStore struct {
 	lasting, disposable savedResults
 	callerMemory        *fair.Share
@@ -50,9 +53,9 @@ type savedResults struct {
 // savedResult is an encoded result, plus the fields needed to look it up and expire it.
 type savedResult struct {
 	encoded string
-	set     *limitSet
-	caller  uint64
-	stamp   uint64
+	edition
+	caller uint64
+	stamp  uint64
 }
 
 const savedIDOffset = 8 // position of the id's length byte
@@ -66,7 +69,12 @@ func (saved *savedResult) isDisposable() bool {
 }
 
 // bytes returns how much of its caller's quota the result uses.
-func (saved *savedResult) bytes() int { return requestIDBytes + len(saved.requestID()) }
+func (saved *savedResult) bytes() int {
+	if saved.set.meters != nil { // a receipt can be long
+		return requestIDBytes + len(saved.encoded)
+	}
+	return requestIDBytes + len(saved.requestID())
+}
 
 // The index maps a hash of the caller and the id to the low bits of a number in the queue. The quota keeps the
 // queue much shorter than 2³¹.
@@ -81,8 +89,11 @@ const (
 	savedShadowed   = 1 << 7
 )
 
-// savedHasCaller is a flag in the byte that holds the number of limits.
-const savedHasCaller = 1 << 7
+// Flags in the byte that holds the number of limits.
+const (
+	savedHasReceipt = 1 << 6
+	savedHasCaller  = 1 << 7
+)
 
 // fingerprint identifies an operation. A retry has the same fingerprint, even if the policy was edited in
 // between.
@@ -90,8 +101,8 @@ func fingerprint(kind wire.Kind, s *limitSet, keyHash uint64, p price) uint64 {
 	if kind == wire.Lease { // its hold doesn't record how much it asked for
 		p.defaultCost = 0
 	}
-	kindAndPolicy := mix(s.nameHash + uint64(kind))
-	return mix(mix(kindAndPolicy^keyHash) ^ uint64(p.id()))
+	kindAndPolicy := table.Mix(s.nameHash + uint64(kind))
+	return table.Mix(table.Mix(kindAndPolicy^keyHash) ^ uint64(p.id()))
 }
 
 func (op *operation) fingerprint() uint64 {
@@ -132,7 +143,8 @@ func (ids *requestIDStore) add(op *operation, res *result, commit api.Commit, fo
 		codec.FlagIf(res.Shadowed, savedShadowed) |
 		codec.FlagIf(format >= 3 && strings.HasPrefix(op.RequestID, api.DisposableID), savedDisposable)
 	rec = append(rec, byte(res.Status)|flags, byte(res.BindingIndex))
-	rec = append(rec, byte(len(res.Limits))|codec.FlagIf(op.caller != 0, savedHasCaller))
+	rec = append(rec, byte(len(res.Limits))|codec.FlagIf(op.caller != 0, savedHasCaller)|
+		codec.FlagIf(res.Receipt != "", savedHasReceipt))
 	rec = appendCaller(rec, op.caller)
 	rec = binary.LittleEndian.AppendUint32(rec, commit.Shard)
 	rec = binary.LittleEndian.AppendUint64(rec, commit.Index)
@@ -150,7 +162,10 @@ func (ids *requestIDStore) add(op *operation, res *result, commit api.Commit, fo
 	if res.Status == wire.StatusHeld {
 		rec = append(rec, res.holdResult.ID[:]...)
 	}
-	ids.insert(savedResult{string(rec), res.set, op.caller, commit.TimeNS})
+	if res.Receipt != "" {
+		rec = codec.AppendString(rec, string(res.Receipt))
+	}
+	ids.insert(savedResult{string(rec), res.edition, op.caller, commit.TimeNS})
 }
 
 func (ids *requestIDStore) insert(saved savedResult) {
@@ -207,7 +222,10 @@ func (saved *savedResult) replay(op *operation, res *result) opError {
 		return opError{api.RequestIDReused,
 			"the request_id " + op.RequestID + " was used for another operation, policy, key or cost"}
 	}
-	res.set = saved.set
+	res.edition = saved.edition
+	if !op.WantsReceipt {
+		res.Receipt = ""
+	}
 	return opError{}
 }
 
@@ -232,12 +250,15 @@ func readSavedResult(r *codec.Reader, res *result) (fingerprint, caller uint64) 
 	if status&savedHasWait != 0 {
 		res.WaitUS = r.Uvarint()
 	}
-	for range limits &^ savedHasCaller {
+	for range limits &^ (savedHasCaller | savedHasReceipt) {
 		values := wire.LimitValues{Remaining: int64(r.Uvarint()), RetryAfterUS: r.Uvarint(), ResetAfterUS: r.Uvarint()}
 		res.Limits = append(res.Limits, values)
 	}
 	if res.Status == wire.StatusHeld {
 		copy(res.holdResult.ID[:], r.Bytes(16))
+	}
+	if limits&savedHasReceipt != 0 {
+		res.Receipt = wire.Receipt(r.Text())
 	}
 	return fingerprint, caller
 }

@@ -9,6 +9,8 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/fsm/header"
+	"github.com/rlstore/rlstore/fsm/internal/table"
+	"github.com/rlstore/rlstore/fsm/ledger"
 	"github.com/rlstore/rlstore/internal/codec"
 	"github.com/rlstore/rlstore/snapshot"
 )
@@ -29,6 +31,7 @@ func (m *Machine) LoadSnapshot(r io.Reader) error {
 	}
 	sr := snapshotReader{state: m.newState()}
 	sr.state.format, sr.state.index, sr.state.stamp = uint8(h.Version), h.Index, h.TimeNS
+	sr.ledger = ledger.Reader{Ledger: sr.state.ledger, Now: h.TimeNS}
 	if err := in.Each(sr.readRecord); err != nil {
 		return err
 	}
@@ -47,6 +50,7 @@ type snapshotReader struct {
 	state     state
 	sets      []*limitSet // by number
 	session   *session    // owner of the reply records that follow
+	ledger    ledger.Reader
 	res       result
 	backupAge uint64 // nanoseconds between saving a backup and restoring it
 }
@@ -59,8 +63,13 @@ func (sr *snapshotReader) readRecord(typ uint8, payload []byte) error {
 		return sr.readMeta(r)
 	case recLegacySet:
 		return sr.readSet(payload, 1)
-	case recSet:
+	case recFormat3Set:
 		return sr.readSet(payload, 3)
+	case recSet:
+		return sr.readSet(payload, 4)
+	case recParkedCursor:
+		sr.state.parkedCursor = uint64(r.Number(0, 1<<table.HashBits-1))
+		return r.End()
 	case recSession:
 		s := &session{}
 		copy(s.id[:], r.Bytes(16))
@@ -83,7 +92,11 @@ func (sr *snapshotReader) readRecord(typ uint8, payload []byte) error {
 		sr.state.restore.chunks = append(sr.state.restore.chunks, bytes.Clone(payload))
 		return nil
 	case recBuckets:
-		item = sr.readBucket
+		item = func(r *codec.Reader) { sr.readBucket(r, false) }
+	case recParked:
+		item = func(r *codec.Reader) { sr.readBucket(r, true) }
+	case recLedger:
+		item = sr.ledger.ReadItem
 	case recRequestIDs:
 		item = sr.readRequestID
 	case recHolds:
@@ -115,9 +128,20 @@ func (sr *snapshotReader) readMeta(r *codec.Reader) error {
 }
 
 func (sr *snapshotReader) readSet(encoded []byte, format uint8) error {
-	s, err := sr.state.sets.intern(string(encoded), format)
-	sr.sets = append(sr.sets, s)
+	e, err := sr.state.sets.intern(string(encoded), format)
+	sr.sets = append(sr.sets, e.set)
 	return err
+}
+
+// readRevision is the inverse of [edition.appendRevision]. s may be nil.
+func readRevision(r *codec.Reader, s *limitSet) edition {
+	switch {
+	case s == nil:
+		return edition{}
+	case s.storesRevision():
+		return edition{s, r.Uvarint()}
+	}
+	return edition{s, s.ownRevision}
 }
 
 // set returns the set with number n, or nil if there is none.
@@ -138,8 +162,8 @@ func isStorable(s *limitSet, key string) bool {
 
 func validKeyLen(key string) bool { return 1 <= len(key) && len(key) <= api.MaxKey }
 
-func (sr *snapshotReader) readBucket(r *codec.Reader) {
-	b := bucket{set: sr.set(r.Uvarint())}
+func (sr *snapshotReader) readBucket(r *codec.Reader, parked bool) {
+	b := bucket{edition: edition{set: sr.set(r.Uvarint())}, parked: parked}
 	b.at.Stamp = sr.state.stamp - r.Uvarint()
 	b.key = r.Text()
 	if !isStorable(b.set, b.key) {
@@ -158,6 +182,9 @@ func (sr *snapshotReader) readBucket(r *codec.Reader) {
 			v.Excess = r.Number(0, algorithm.MaxBurst)
 		}
 	}
+	if b.edition = readRevision(r, b.set); parked && isOverflowKey(b.key) {
+		r.Fail(codec.ErrMalformed)
+	}
 	if r.Err() == nil {
 		b.place.Hash = b.set.bucketHashOf(b.key)
 		if isOverflowKey(b.key) && b.set.tally != nil {
@@ -170,12 +197,13 @@ func (sr *snapshotReader) readBucket(r *codec.Reader) {
 }
 
 func (sr *snapshotReader) readRequestID(r *codec.Reader) {
-	set, rest := sr.set(r.Fixed(4)), r.Rest()
+	e := readRevision(r, sr.set(r.Fixed(4)))
+	rest := r.Rest()
 	_, caller := readSavedResult(r, &sr.res)
-	if r.Err() != nil || set == nil {
+	if r.Err() != nil || e.set == nil {
 		r.Fail(codec.ErrMalformed)
 		return
 	}
 	encoded := string(rest[:len(rest)-r.Len()])
-	sr.state.requestIDs.insert(savedResult{encoded, set, caller, sr.res.Commit.TimeNS})
+	sr.state.requestIDs.insert(savedResult{encoded, e, caller, sr.res.Commit.TimeNS})
 }

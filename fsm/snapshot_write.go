@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/fsm/internal/table"
+	"github.com/rlstore/rlstore/fsm/ledger"
 	"github.com/rlstore/rlstore/internal/codec"
 	"github.com/rlstore/rlstore/snapshot"
 )
@@ -22,13 +23,14 @@ import (
 //	    uvarint number of owned ranges, each u16 first slot, u16 last slot;
 //	    varint offset of the time of day;
 //	    uvarint limit of the bucket memory, if there is one
-//	2, 11 sets, one per record, sorted by their bytes and type, and numbered from 0:
-//	    the bytes of wire.AppendLimitSet. Type 2 has the rules of formats 1 and 2
+//	2, 11, 12 sets, one per record, sorted by their bytes and type, and numbered from 0:
+//	    the bytes of wire.AppendLimitSet. Type 2 has the rules of formats 1 and 2, type 11
+//	    those of format 3, and type 12 those of format 4 and the revision 0
 //	3 buckets, many per record, sorted by hash, policy and key; each:
 //	    uvarint number of the set; uvarint age: the stamp of the header minus
 //	    the bucket's stamp; uvarint length, key; for each limit, the words of
 //	    algorithm.Limit.Pack, the first as a varint and the others as uvarints,
-//	    and if the set has type 11, uvarint excess
+//	    and unless the set has type 2, uvarint excess; if it has type 12, uvarint revision
 //	4 request ids, many per record, oldest first: see request_ids.go
 //	5 sessions, one per record, least recently used first:
 //	    16 bytes id; uvarint stamp of the last use; uvarint acked;
@@ -40,18 +42,28 @@ import (
 //	9 restores, at most once: uvarint id of the last one that replaced the buckets;
 //	    uvarint id of the one in progress, or 0
 //	10 a chunk of the restore in progress
+//
+// From format 4 on:
+//
+//	13 the sweep cursor of the parked levels, once: uvarint
+//	14 parked levels, many per record: like buckets
+//	15 the ledger, many items per record: see package ledger
 const (
-	recMeta       = 1
-	recLegacySet  = 2
-	recBuckets    = 3
-	recRequestIDs = 4
-	recSession    = 5
-	recReply      = 6
-	recHolds      = 7
-	recSettled    = 8
-	recRestore    = 9
-	recChunk      = 10
-	recSet        = 11
+	recMeta         = 1
+	recLegacySet    = 2
+	recBuckets      = 3
+	recRequestIDs   = 4
+	recSession      = 5
+	recReply        = 6
+	recHolds        = 7
+	recSettled      = 8
+	recRestore      = 9
+	recChunk        = 10
+	recFormat3Set   = 11
+	recSet          = 12
+	recParkedCursor = 13
+	recParked       = 14
+	recLedger       = 15
 
 	flushRecordAt = 32 << 10 // size at which a multi-item record is flushed
 )
@@ -65,6 +77,8 @@ type Capture struct {
 
 	sets       []*limitSet
 	buckets    *table.Capture
+	parked     *table.Capture
+	ledger     *ledger.Capture
 	requestIDs []expiryQueue[savedResult]
 	sessions   []*session
 	holds      []*hold
@@ -82,6 +96,8 @@ func (m *Machine) Capture() *Capture {
 		broken:     m.broken,
 		sets:       slices.Clone(m.sets.byID),
 		buckets:    m.table.Capture(),
+		parked:     m.parked.Capture(),
+		ledger:     m.ledger.Capture(),
 		requestIDs: m.requestIDs.capture(),
 		sessions:   m.sessions.capture(),
 		holds:      slices.Clone(m.holds.byExpiry),
@@ -94,6 +110,8 @@ func (c *Capture) Release() {
 	c.m.mu.Lock()
 	defer c.m.mu.Unlock()
 	c.buckets.Release()
+	c.parked.Release()
+	c.ledger.Release()
 	*c = Capture{}
 }
 
@@ -123,13 +141,9 @@ func (c *Capture) write(w *snapshot.Writer) error {
 
 	c.writeMeta(w)
 	for _, s := range sorted {
-		typ := uint8(recSet)
-		if s.format < 3 {
-			typ = recLegacySet
-		}
-		w.Record(typ, s.encoded)
+		w.Record(setRecords[s.format], s.encoded)
 	}
-	if err := c.writeBuckets(numberOfSet, &itemWriter{typ: recBuckets, w: w}); err != nil {
+	if err := c.writeBuckets(c.buckets, numberOfSet, &itemWriter{typ: recBuckets, w: w}); err != nil {
 		return err
 	}
 	c.writeRequestIDs(numberOfSet, &itemWriter{typ: recRequestIDs, w: w})
@@ -137,7 +151,28 @@ func (c *Capture) write(w *snapshot.Writer) error {
 	c.writeHolds(numberOfSet, &itemWriter{typ: recHolds, w: w})
 	c.writeSettledHolds(&itemWriter{typ: recSettled, w: w})
 	c.writeRestore(w)
+	if c.format >= 4 {
+		if err := c.writeFormat4(numberOfSet, w); err != nil {
+			return err
+		}
+	}
 	return w.Close()
+}
+
+// setRecords has the type of a set's record, by its format.
+var setRecords = [...]uint8{1: recLegacySet, 3: recFormat3Set, 4: recSet}
+
+func (c *Capture) writeFormat4(numberOfSet []uint32, w *snapshot.Writer) error {
+	w.Record(recParkedCursor, binary.AppendUvarint(nil, c.parkedCursor))
+	if err := c.writeBuckets(c.parked, numberOfSet, &itemWriter{typ: recParked, w: w}); err != nil {
+		return err
+	}
+	out := &itemWriter{typ: recLedger, w: w}
+	defer out.flush()
+	return c.ledger.Write(c.stamp, func(item []byte) {
+		out.buf = append(out.buf, item...)
+		out.endItem()
+	})
 }
 
 func (c *Capture) writeMeta(w *snapshot.Writer) {
@@ -176,7 +211,7 @@ func (out *itemWriter) flush() {
 	}
 }
 
-func (c *Capture) writeBuckets(numberOfSet []uint32, out *itemWriter) error {
+func (c *Capture) writeBuckets(buckets *table.Capture, numberOfSet []uint32, out *itemWriter) error {
 	type item struct {
 		hash uint64
 		set  *limitSet
@@ -186,7 +221,7 @@ func (c *Capture) writeBuckets(numberOfSet []uint32, out *itemWriter) error {
 	view := internedSets{byID: c.sets}
 	var b bucket
 	intact := 0
-	for _, stripe := range c.buckets.Stripes {
+	for _, stripe := range buckets.Stripes {
 		items = items[:0]
 		for rec := range stripe.Records {
 			if b.unpack(rec, &view, c.stamp) == Intact {
@@ -197,7 +232,8 @@ func (c *Capture) writeBuckets(numberOfSet []uint32, out *itemWriter) error {
 			if x.hash != y.hash {
 				return cmp.Compare(x.hash, y.hash)
 			}
-			return cmp.Or(cmp.Compare(x.set.keyspace, y.set.keyspace), cmp.Compare(x.rec.Key(), y.rec.Key()))
+			return cmp.Or(cmp.Compare(x.set.keyspace, y.set.keyspace), cmp.Compare(x.rec.Key(), y.rec.Key()),
+				cmp.Compare(x.set.limitNames[0], y.set.limitNames[0])) // a key may have several parked levels
 		})
 		intact += len(items)
 		for _, it := range items {
@@ -209,7 +245,7 @@ func (c *Capture) writeBuckets(numberOfSet []uint32, out *itemWriter) error {
 			out.endItem()
 		}
 	}
-	if total := c.buckets.Len; intact != total {
+	if total := buckets.Len; intact != total {
 		return fmt.Errorf("fsm: %d of %d buckets are damaged, so no snapshot was written", total-intact, total)
 	}
 	out.flush()
@@ -229,6 +265,14 @@ func (b *bucket) appendLevels(dst, words []byte) []byte {
 			dst = binary.AppendUvarint(dst, uint64(b.levels[i].Excess))
 		}
 	}
+	return b.appendRevision(dst)
+}
+
+// appendRevision appends the revision, unless the set contains it.
+func (e edition) appendRevision(dst []byte) []byte {
+	if e.set.storesRevision() {
+		return binary.AppendUvarint(dst, e.revision)
+	}
 	return dst
 }
 
@@ -236,7 +280,7 @@ func (c *Capture) writeRequestIDs(numberOfSet []uint32, out *itemWriter) {
 	for _, q := range c.requestIDs {
 		for saved := range q.all {
 			out.buf = binary.LittleEndian.AppendUint32(out.buf, numberOfSet[saved.set.id])
-			out.buf = append(out.buf, saved.encoded...)
+			out.buf = append(saved.appendRevision(out.buf), saved.encoded...)
 			out.endItem()
 		}
 	}

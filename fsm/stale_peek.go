@@ -20,7 +20,7 @@ func (m *Machine) StalePeek(op wire.Op, ps *policy.Set) []byte {
 	case e.failed():
 		res.Result = e.result()
 	default:
-		sets = [][]byte{res.set.replyVariant(res.variant())}
+		sets = [][]byte{res.replyVariant(res.variant())}
 	}
 	// Don't use a replyWriter: it modifies the sets, and we only hold the read lock.
 	reply := wire.BeginReply(nil, 1, m.position(0))
@@ -30,30 +30,31 @@ func (m *Machine) StalePeek(op wire.Op, ps *policy.Set) []byte {
 
 // stalePeek must not write to m, not even to its buffers, because it runs under the read lock.
 func (m *Machine) stalePeek(op *operation, ps *policy.Set, res *result) opError {
-	s, err := decodeLimitSet(string(ps.Encoded), m.format)
+	e, err := decodeEdition(ps.Encoded, m.format)
 	switch {
 	case err != nil:
 		return opError{api.InvalidRequest, err.Error()}
 	case op.Kind != wire.Peek:
 		return opError{api.InvalidRequest, "a " + op.Kind.String() + " needs the log"}
 	}
-	s.usage = cmp.Or(m.sets.usage[s.usageKey()], &usage{})
-	op.locate(s)
+	s := e.set
+	s.memory = cmp.Or(m.sets.memory[s.memoryKey()], &policyMemory{})
+	op.locate(e)
 	if e := cmp.Or(m.checkOp(op), s.err); e.failed() {
 		return e
 	}
 	var b bucket
-	m.viewBucket(&b, s, op.Key, op.bucketHash)
+	m.viewBucket(&b, e, op.Key, op.bucketHash)
 	blockedFor := m.blockedFor(op, b.set)
 	if m.needsOverflowBucket(&b) && blockedFor == 0 {
 		key := s.overflowKey(op.keyHash)
-		m.viewBucket(&b, s, key, s.bucketHashOf(key))
+		m.viewBucket(&b, e, key, s.bucketHashOf(key))
 		res.overflow = true
 	}
-	res.Status, res.set = wire.StatusState, b.set
+	res.Status, res.edition = wire.StatusState, b.edition
 	b.describeForCost(res, 1)
 	if op.WantsUsed {
-		m.describeUsed(&b, res)
+		m.describeUsed(op, &b, res)
 	}
 	res.describeBlock(blockedFor, true)
 	return opError{}

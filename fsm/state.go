@@ -9,6 +9,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/fsm/calendar"
 	"github.com/rlstore/rlstore/fsm/internal/table"
+	"github.com/rlstore/rlstore/fsm/ledger"
 	"github.com/rlstore/rlstore/internal/fair"
 )
 
@@ -17,34 +18,39 @@ import (
 type state struct {
 	metadata
 	sets         internedSets
-	table        *table.Table
+	table        *table.Table // the buckets
+	parked       *table.Table // see parked.go
+	ledger       *ledger.Ledger
 	requestIDs   requestIDStore
 	sessions     sessionStore
 	holds        holdStore
 	callerMemory *fair.Share // memory used by request ids, sessions and holds; see caller_memory.go
 
-	bucketMemory    int // the sum of bucketBytes over all buckets
+	bucketMemory    int // the sum of bucketBytes over all buckets and parked levels
 	overflowBuckets int
 }
 
 // metadata is the part of the state that can be copied by assignment.
 type metadata struct {
-	format      uint8  // the newest format of any applied entry
-	index       uint64 // of the last entry applied
-	stamp       uint64 // cluster time, nanoseconds
-	sweepCursor uint64 // the next bucket hash that the sweep looks at
-	owned       ownedSlots
-	wallOffset  int64 // time of day minus cluster time; see algorithm.Moment
-	memoryLimit int64 // for the buckets of all shards, in bytes; 0 means no limit
-	restore     restoreState
+	format       uint8  // the newest format of any applied entry
+	index        uint64 // of the last entry applied
+	stamp        uint64 // cluster time, nanoseconds
+	sweepCursor  uint64 // the next bucket hash that the sweep looks at
+	parkedCursor uint64 // the same for the parked levels
+	owned        ownedSlots
+	wallOffset   int64 // time of day minus cluster time; see algorithm.Moment
+	memoryLimit  int64 // for the buckets of all shards, in bytes; 0 means no limit
+	restore      restoreState
 }
 
 func (m *Machine) newState() state {
 	callerMemory := &fair.Share{Total: cmp.Or(m.options.CallerMemory, maxCallerMemory)}
 	return state{
 		metadata:     metadata{format: 1},
-		sets:         internedSets{byBytes: map[setKey]*limitSet{}, usage: map[string]*usage{}},
+		sets:         internedSets{byBytes: map[setKey]*limitSet{}, memory: map[string]*policyMemory{}},
 		table:        new(table.Table),
+		parked:       new(table.Table),
+		ledger:       new(ledger.Ledger),
 		requestIDs:   requestIDStore{callerMemory: callerMemory},
 		sessions:     sessionStore{byID: map[[16]byte]*list.Element{}, byUse: list.New(), callerMemory: callerMemory},
 		holds:        newHoldStore(callerMemory),

@@ -24,10 +24,10 @@ type Stats struct {
 	Index  uint64 // of the last entry applied
 	Stamp  uint64 // cluster time, nanoseconds
 
-	Buckets            int
+	Buckets            int   // including parked levels and the records of the ledger
 	OverflowBuckets    int   // how many of Buckets are overflow buckets
-	TableBytes         int   // size of the buckets, without their index
-	BucketMemory       int   // size of the buckets, as counted against ShardMemoryLimit
+	TableBytes         int   // size of their records, without the index
+	BucketMemory       int   // their size and that of their limits, as counted against ShardMemoryLimit
 	ClusterMemoryLimit int64 // limit for the buckets of all shards; 0 if there is none
 	ShardMemoryLimit   int   // the shard's share of ClusterMemoryLimit
 	Sets               int   // distinct sets of limits
@@ -63,10 +63,10 @@ func (m *Machine) publishStats() {
 		Format:             m.format,
 		Index:              m.index,
 		Stamp:              m.stamp,
-		Buckets:            m.table.Len(),
+		Buckets:            m.table.Len() + m.parked.Len() + m.ledger.Len(),
 		OverflowBuckets:    m.overflowBuckets,
-		TableBytes:         m.table.Bytes(),
-		BucketMemory:       m.bucketMemory,
+		TableBytes:         m.tableBytes(),
+		BucketMemory:       m.usedMemory(),
 		ClusterMemoryLimit: m.memoryLimit,
 		ShardMemoryLimit:   m.owned.share(m.memoryLimit),
 		Sets:               len(m.sets.byBytes),
@@ -85,6 +85,10 @@ func (m *Machine) publishStats() {
 		WallOffset:         m.wallOffset,
 		Counters:           m.counters,
 	})
+}
+
+func (st *state) tableBytes() int {
+	return st.table.Bytes() + st.parked.Bytes() + st.ledger.TableBytes()
 }
 
 // Stats returns the statistics as of the last entry. It may be called from any goroutine.

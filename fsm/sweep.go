@@ -41,7 +41,7 @@ func (m *Machine) expire(budget int) {
 // Without new buckets there is little to delete, so it checks just one bucket per eight operations.
 func (m *Machine) sweep(budget int) {
 	var b bucket
-	roomy := m.format >= 3 && (m.memoryLimit == 0 || m.bucketMemory < m.freeMemory()/4)
+	roomy := m.format >= 3 && (m.memoryLimit == 0 || m.usedMemory() < m.freeMemory()/4)
 	m.sweepCursor = m.table.Sweep(m.sweepCursor, budget, func(r table.Record) (drop bool) {
 		if s := m.sets.get(r.SetID()); roomy && m.stamp-r.Stamp() < sweepGrace && s != nil && s.maxKeys == 0 {
 			return false
@@ -61,7 +61,8 @@ func (m *Machine) sweep(budget int) {
 		default:
 			return false
 		}
-		m.releaseRecord(r)
+		m.releaseRecord(r, false)
 		return true
 	})
+	m.sweepParked(budget)
 }

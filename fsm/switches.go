@@ -4,6 +4,7 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/internal/table"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -19,28 +20,35 @@ const (
 	maxSwitchSets = 16
 )
 
+// Edit says whose limits may have changed.
+type Edit struct {
+	Policy string   // including its anonymous part
+	Keys   []string // if nil, any key
+}
+
 // Switches returns batches that switch buckets to the catalog's limits, each with the sets for [EntryWriter.Add].
-// limitsOf returns the limits of a policy in the catalog. Switches changes nothing, and may run in any goroutine. It
-// delays Apply only while it reads 1/256 of the buckets.
-func (m *Machine) Switches(limitsOf func(name string) (*policy.Set, bool)) iter.Seq2[*wire.Batch, []*policy.Set] {
+// limitsOf returns the limits of a policy in the catalog. If edits is nil, any key's limits may have changed.
+//
+// Switches changes nothing, and may run in any goroutine. It delays Apply only while it reads 1/256 of the buckets, and
+// reads them only if an edit doesn't name its keys.
+func (m *Machine) Switches(limitsOf func(name string) (*policy.Set, bool),
+	edits []Edit) iter.Seq2[*wire.Batch, []*policy.Set] {
 	return func(yield func(*wire.Batch, []*policy.Set) bool) {
-		finder := switchFinder{m: m, edited: m.editedSets(limitsOf), needed: map[setChange]bool{}}
-		if len(finder.edited) == 0 {
+		if m.Stats().Format < 3 { // a peek would change nothing
 			return
 		}
+		finder := switchFinder{m: m, limitsOf: limitsOf, needed: map[setChange]bool{}}
 		b, sets := new(wire.Batch), []*policy.Set(nil)
-		for stripe := range table.Stripes {
-			for _, s := range finder.inStripe(stripe) {
-				if !slices.Contains(sets, s.to) {
-					sets = append(sets, s.to)
+		for s := range finder.all(edits) {
+			if !slices.Contains(sets, s.to) {
+				sets = append(sets, s.to)
+			}
+			b.Add(wire.Op{Kind: wire.Peek, Key: s.key, PolicyIndex: slices.Index(sets, s.to)})
+			if b.N == maxSwitchOps || len(sets) == maxSwitchSets {
+				if !yield(b, sets) {
+					return
 				}
-				b.Add(wire.Op{Kind: wire.Peek, Key: s.key, PolicyIndex: slices.Index(sets, s.to)})
-				if b.N == maxSwitchOps || len(sets) == maxSwitchSets {
-					if !yield(b, sets) {
-						return
-					}
-					b, sets = new(wire.Batch), nil
-				}
+				b, sets = new(wire.Batch), nil
 			}
 		}
 		if b.N > 0 {
@@ -49,30 +57,11 @@ func (m *Machine) Switches(limitsOf func(name string) (*policy.Set, bool)) iter.
 	}
 }
 
-// editedSets maps the shard's sets to the catalog's limits of their policies, if those are newer.
-func (m *Machine) editedSets(limitsOf func(name string) (*policy.Set, bool)) map[*limitSet]*policy.Set {
-	m.mu.RLock()
-	defer m.mu.RUnlock()
-	if m.format < 3 { // a peek would change nothing
-		return nil
-	}
-	edited := map[*limitSet]*policy.Set{}
-	for _, s := range m.sets.byBytes { // order-free: entries are independent
-		// With a new pool, or without the old one, a key has another bucket. A policy that is off stores nothing.
-		newest, ok := limitsOf(s.policyName)
-		if ok && newest.Revision > s.revision && (newest.PoolLimits > 0) == s.pooled &&
-			newest.Enforcement != wire.EnforceOff {
-			edited[s] = newest
-		}
-	}
-	return edited
-}
-
 // switchFinder holds the state of one call to [Machine.Switches].
 type switchFinder struct {
-	m      *Machine
-	edited map[*limitSet]*policy.Set // see editedSets
-	needed map[setChange]bool        // caches limitSet.changesNumbersOf
+	m        *Machine
+	limitsOf func(name string) (*policy.Set, bool)
+	needed   map[setChange]bool // caches limitSet.changesNumbersOf
 }
 
 type setChange struct {
@@ -86,31 +75,118 @@ type keySwitch struct {
 	to  *policy.Set
 }
 
+// all iterates over the switches. It holds no lock while it yields.
+func (f *switchFinder) all(edits []Edit) iter.Seq[keySwitch] {
+	return func(yield func(keySwitch) bool) {
+		yieldAll := func(found []keySwitch) bool {
+			return !slices.ContainsFunc(found, func(s keySwitch) bool { return !yield(s) })
+		}
+		whole := map[string]bool{}
+		for _, e := range edits {
+			if e.Keys == nil {
+				whole[e.Policy] = true
+			}
+			for keys := range slices.Chunk(e.Keys, maxSwitchOps) {
+				if !yieldAll(f.ofKeys(e.Policy, keys)) || !yieldAll(f.ofKeys(api.Anonymous(e.Policy), keys)) {
+					return
+				}
+			}
+		}
+		if edits != nil && len(whole) == 0 {
+			return
+		}
+		suspects := f.suspects(func(s *limitSet) bool { return edits == nil || whole[policyOf(s.keyspace)] })
+		for stripe := 0; stripe < table.Stripes && len(suspects) > 0; stripe++ {
+			if !yieldAll(f.inStripe(stripe, suspects)) {
+				return
+			}
+		}
+	}
+}
+
+// newest returns the catalog's limits for the policy of s, or nil if its buckets can't switch to them. With a new pool,
+// or without the old one, a key has another bucket. A policy that is off stores nothing.
+func (f *switchFinder) newest(s *limitSet) *policy.Set {
+	p, ok := f.limitsOf(s.policyName)
+	if !ok || p.Policy != s.policyName || (p.PoolLimits > 0) != s.pooled || p.Enforcement == wire.EnforceOff {
+		return nil
+	}
+	return p
+}
+
+// suspects maps the edited sets whose buckets may have to switch to the catalog's limits of their policies.
+func (f *switchFinder) suspects(edited func(*limitSet) bool) map[*limitSet]*policy.Set {
+	f.m.mu.RLock()
+	defer f.m.mu.RUnlock()
+	suspects := map[*limitSet]*policy.Set{}
+	for _, s := range f.m.sets.byBytes { // order-free: entries are independent
+		if !edited(s) {
+			continue
+		}
+		p := f.newest(s)
+		if p != nil && p.Revision > s.ownRevision && (p.Overrides != nil || f.isNeeded(setChange{s.current(), p})) {
+			suspects[s] = p
+		}
+	}
+	return suspects
+}
+
 // inStripe returns the switches for one stripe of the table.
-func (f *switchFinder) inStripe(stripe int) (found []keySwitch) {
+func (f *switchFinder) inStripe(stripe int, suspects map[*limitSet]*policy.Set) (found []keySwitch) {
 	f.m.mu.RLock()
 	defer f.m.mu.RUnlock()
 	for rec := range f.m.table.Stripe(stripe).Records {
-		from, key := f.m.sets.get(rec.SetID()), rec.Key()
-		newest := f.edited[from]
-		if newest == nil || isOverflowKey(key) { // other limits have other overflow buckets
-			continue
-		}
-		if key == poolKey {
-			key = poolWarningKey(from.policyName) // any key of the policy reaches its pool
-		}
-		if change := (setChange{from.current(), newest.ForKey(key)}); f.isNeeded(change) {
-			found = append(found, keySwitch{key, change.to})
+		from := f.m.sets.get(rec.SetID())
+		if newest := suspects[from]; newest != nil {
+			found = f.appendIfNeeded(found, rec, from, newest)
 		}
 	}
 	return found
 }
 
+// ofKeys returns the switches for some keys of a policy.
+func (f *switchFinder) ofKeys(name string, keys []string) (found []keySwitch) {
+	p, ok := f.limitsOf(name)
+	if !ok || p.Policy != name {
+		return nil
+	}
+	probe := &limitSet{keyspace: name, nameHash: table.HashOfPolicy(name)}
+	if p.PoolLimits > 0 {
+		probe.keyspace += poolMark
+	}
+	f.m.mu.RLock()
+	defer f.m.mu.RUnlock()
+	for _, key := range keys {
+		if place := f.m.findRecord(probe, key, probe.bucketHashOf(key)); place.Found {
+			rec := f.m.table.Get(place)
+			if from := f.m.sets.get(rec.SetID()); from != nil && f.newest(from) != nil {
+				found = f.appendIfNeeded(found, rec, from, p)
+			}
+		}
+	}
+	return found
+}
+
+// appendIfNeeded appends the switch for a record with the set from, if it needs one.
+func (f *switchFinder) appendIfNeeded(dst []keySwitch, rec table.Record, from *limitSet, newest *policy.Set) []keySwitch {
+	key := rec.Key()
+	if isOverflowKey(key) || from.revisionIn(rec.Words()) >= newest.Revision { // other limits have other overflow buckets
+		return dst
+	}
+	if key == poolKey {
+		key = poolWarningKey(from.policyName) // any key of the policy reaches its pool
+	}
+	if change := (setChange{from.current(), newest.ForKey(key)}); f.isNeeded(change) {
+		dst = append(dst, keySwitch{key, change.to})
+	}
+	return dst
+}
+
 func (f *switchFinder) isNeeded(c setChange) bool {
 	needed, known := f.needed[c]
 	if !known {
-		to, err := decodeLimitSet(string(c.to.Encoded), f.m.format)
-		needed = err == nil && to.changesNumbersOf(c.from)
+		to, err := decodeEdition(c.to.Encoded, f.m.format)
+		needed = err == nil && to.set.changesNumbersOf(c.from)
 		f.needed[c] = needed
 	}
 	return needed

@@ -3,64 +3,33 @@ package fsm
 import (
 	"strings"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/fsm/internal/table"
+	"github.com/rlstore/rlstore/fsm/ledger"
 	"github.com/rlstore/rlstore/internal/policy"
-	"github.com/rlstore/rlstore/internal/wire"
 )
 
+// A key's usage of a limit is the current row of the meter that follows it. Without a meter, it is what the level has
+// used.
+
 // describeUsed adds what each limit has used to the answer to a peek. It changes nothing in m.
-func (m *Machine) describeUsed(b *bucket, res *result) {
+func (m *Machine) describeUsed(op *operation, b *bucket, res *result) {
 	res.HasUsed = true
 	m.holds.attachPermits(b) // storing an edit clears them
 	used := b.used()
-	unswitched := b.talliesEdited && b.edit == renumbered // the tallies may be missing, or in another window
 	for i := range res.Limits {
 		res.Limits[i].Used = min(max(0, used[i]), algorithm.MaxBurst)
-		if b.set.keep(i) > 0 && !unswitched && !isOverflowKey(b.key) {
-			tallies, _ := decodeLimitSet(b.set.encodeTallySet(i, b.at.Wall), b.set.format) // it was just encoded
-			_, res.Limits[i].Used = m.findTally(tallies, b.key)
+	}
+	m.describeTallies(b, res)
+	if b.set.meters == nil {
+		return
+	}
+	k := m.accountOf(op, res.overflow)
+	for i := range b.set.meters {
+		if mt := &b.set.meters[i]; mt.limit >= 0 && k.Name != "" {
+			res.Limits[mt.limit].Used = max(m.ledger.Used(k, mt.Name, b.at.Wall), m.openingBalance(b, mt))
 		}
 	}
-}
-
-// setUsed applies an import. b is the key's own bucket.
-func (m *Machine) setUsed(op *operation, b *bucket, res *result) opError {
-	noRoom := m.needsOverflowBucket(b)
-	for name := range op.Costs.All() {
-		i := b.set.indexOf(name)
-		if i < 0 || i >= b.set.numKeyLimits || b.set.limits[i].CountsPermits() {
-			return opErrorf(api.InvalidRequest, "policy %q has no limit %q with tokens for this key",
-				b.set.policyName, name)
-		}
-		if b.set.keep(i) > 0 {
-			tallies := m.tallySet(b.set, i, b.at.Wall)
-			place, _ := m.findTally(tallies, b.key)
-			noRoom = noRoom || !place.Found && !m.hasRoom(tallies, b.key)
-		}
-	}
-	if noRoom {
-		return opErrorf(api.Conflict, "policy %q has no room for another key; raise its max_keys or bucket-memory",
-			b.set.policyName)
-	}
-	for name, tokens := range op.Costs.All() {
-		i := b.set.indexOf(name)
-		b.levels[i] = b.set.limits[i].WithUsed(tokens, b.at)
-	}
-	m.holds.attachLeasesAndClamp(b)
-	m.storeBucket(b)
-	for name, tokens := range op.Costs.All() {
-		if i := b.set.indexOf(name); b.set.keep(i) > 0 {
-			tallies := m.tallySet(b.set, i, b.at.Wall)
-			place, _ := m.findTally(tallies, b.key)
-			m.putTally(tallies, b.key, place, tokens)
-		}
-	}
-	res.Status = wire.StatusState
-	m.holds.attachPermits(b) // storing has cleared them
-	b.describeForCost(res, 1)
-	return opError{}
 }
 
 // Usage is what a key has used of a limit.
@@ -75,6 +44,9 @@ type Usage struct {
 	NextEnd int64
 
 	Unconfirmed int64 // see [api.Usage]
+
+	// Stray says that the row is from before a pool was added or removed. Another row may have the same key and window.
+	Stray bool
 }
 
 // TimeOfDay returns the shard's time of day at a cluster time, in nanoseconds since 1970.
@@ -85,24 +57,35 @@ type UsageReader struct {
 	m       *Machine
 	policy  *policy.Set
 	now     uint64
-	stripes []int                     // that remain
-	decoded map[*policy.Set]*limitSet // the catalog's limits
+	stripes []int                   // that remain
+	decoded map[*policy.Set]edition // the catalog's limits
 	b       bucket
 	rows    []Usage
+	current map[rowName]int // see mergeLevel
 }
 
 // ReadUsage returns a reader of the usage as of the cluster time now, or later. p is the policy in the catalog. If key
 // isn't "", the reader may skip other keys.
 func (m *Machine) ReadUsage(p *policy.Set, key string, now uint64) *UsageReader {
-	r := &UsageReader{m: m, policy: p, now: now, decoded: map[*policy.Set]*limitSet{}}
-	named := limitSet{nameHash: hashOfName(p.Policy)}
+	r := &UsageReader{m: m, policy: p, now: now, decoded: map[*policy.Set]edition{}}
+	named := limitSet{nameHash: table.HashOfPolicy(p.Policy)}
 	own, overflow := table.StripeOf(named.bucketHashOf(key)), table.StripeOf(named.bucketHashOf(overflowTally))
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	hasOverflow := m.overflowBuckets > 0 || m.ledger.HasSharedRows()
 	for stripe := range table.Stripes {
-		if key == "" || m.Stats().OverflowBuckets > 0 || stripe == own || stripe == overflow {
+		if key == "" || hasOverflow || stripe == own || stripe == overflow {
 			r.stripes = append(r.stripes, stripe)
 		}
 	}
 	return r
+}
+
+// HasRows reports whether the ledger has usage of a policy from while it had a pool, or from while it had none.
+func (m *Machine) HasRows(policy string, pooled bool) bool {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return m.ledger.HasRows(ledger.Account{Policy: policy, Pooled: pooled})
 }
 
 // Next returns more rows, which are valid until the next call. It delays Apply while it reads 1/256 of the buckets.
@@ -118,66 +101,140 @@ func (r *UsageReader) readStripe(stripe int) []Usage {
 	r.m.mu.RLock()
 	defer r.m.mu.RUnlock()
 	r.rows = r.rows[:0]
-	wall := momentAt(r.now, r.m.wallOffset).Wall
+	clear(r.current)
+	wall, pooled := momentAt(r.now, r.m.wallOffset).Wall, r.policy.PoolLimits > 0
+	r.m.ledger.Rows(r.policy.Policy, stripe, wall, func(row *ledger.Row) {
+		r.add(Usage{
+			row.Key, row.Meter, max(0, row.Used), r.limitOf(row, wall), row.Start, row.End, row.NextEnd,
+			row.Unconfirmed, row.Pooled != pooled,
+		})
+	})
+	recorded := len(r.rows)
 	for rec := range r.m.table.Stripe(stripe).Records {
 		switch s := r.m.sets.get(rec.SetID()); {
 		case s == nil:
 		case s.tally != nil:
 			if t := s.tally; t.policy == r.policy.Policy && wall < t.until {
-				r.add(Usage{rec.Key(), t.limitName, tokensOfTally(rec), t.limit, t.start, t.end, t.nextEnd, 0})
+				r.add(Usage{rec.Key(), t.limitName, tokensOfTally(rec), t.limit, t.start, t.end, t.nextEnd, 0, false})
 			}
-		case s.policyName == r.policy.Policy && s.pooled == (r.policy.PoolLimits > 0):
-			r.readBucket(rec, s)
+		case s.policyName == r.policy.Policy && s.pooled == pooled && len(r.policy.Limits) > 0:
+			r.readBucket(rec, s.current(), recorded)
 		}
 	}
 	return r.rows
 }
 
-// readBucket adds the limits of a bucket that have no tallies. stored is the set of its record.
-func (r *UsageReader) readBucket(rec table.Record, stored *limitSet) {
+// limitOf returns the limit that a row shows. A current one follows the catalog, even if its key has no bucket that
+// could switch.
+func (r *UsageReader) limitOf(row *ledger.Row, wall int64) int64 {
+	if row.Key == "" {
+		return 0
+	}
+	if s := r.limitsOf(row.Key).set; wall < row.End && s != nil && s.records() {
+		for i := range s.meters {
+			if s.meters[i].Name == row.Meter {
+				return s.meters[i].Limit
+			}
+		}
+	}
+	return row.Limit
+}
+
+// readBucket adds the limits of a bucket whose usage is not recorded. stored is the set of its record. The first rows
+// so far, up to recorded, are from the ledger.
+func (r *UsageReader) readBucket(rec table.Record, stored *limitSet, recorded int) {
 	m, b := r.m, &r.b
-	if b.key = rec.Key(); strings.HasPrefix(b.key, poolKey) || b.unpack(rec, &m.sets, m.stamp) != Intact {
+	b.key = rec.Key()
+	newest := r.limitsOf(b.key)
+	isOverflow := isOverflowKey(b.key) // other limits have other overflow buckets
+	if strings.HasPrefix(b.key, poolKey) || !isOverflow && newest.set.isAllRecorded(stored) ||
+		b.unpack(rec, &m.sets, m.stamp) != Intact {
 		return
 	}
 	m.advanceTo(b, momentAt(max(r.now, b.at.Stamp), m.wallOffset))
-	if !isOverflowKey(b.key) { // other limits have other overflow buckets
-		b.adopt(r.limitsOf(b.key, b.set))
+	if !isOverflow && newest.set != nil {
+		b.place.Hash = b.set.bucketHashOf(b.key)
+		m.adopt(b, newest)
 	}
 	m.holds.attachPermits(b)
 	for i, name := range b.set.limitNames[:b.set.numKeyLimits] {
-		l := &b.set.limits[i]
-		windowed := l.Algorithm.Traits().Calendar
-		if j := stored.indexOf(name); windowed && j >= 0 && stored.keep(j) > 0 {
+		if b.set.isRecorded(i, stored) {
 			continue
 		}
+		if mt := b.set.meterOf(i); mt != nil {
+			name = mt.Name
+		}
+		l := &b.set.limits[i]
 		u := Usage{Key: b.key, LimitName: name, Used: l.Used(b.levels[i], b.at.Stamp), Limit: l.Burst}
-		if windowed && u.Used > 0 {
+		if l.Algorithm.Traits().Calendar && u.Used > 0 {
 			u.Start = l.Calendar().Start(b.at.Wall)
 			u.End, _ = l.Calendar().NthStart(b.at.Wall, 1)
+			if r.mergeLevel(&u, recorded, b.at.Wall) {
+				continue
+			}
 		}
 		r.add(u)
 	}
 }
 
-// limitsOf returns the limits that the catalog has for a key.
-func (r *UsageReader) limitsOf(key string, fallback *limitSet) *limitSet {
+// isRecorded reports whether the usage of limit i is in the ledger or a tally, for a bucket that is stored with
+// another set. It isn't if the limit has only just got keep.
+func (s *limitSet) isRecorded(i int, stored *limitSet) bool {
+	j := stored.indexOf(s.limitNames[i])
+	if mt := s.meterOf(i); mt != nil {
+		return j < 0 || stored.hasMeter(mt.Name) || stored.meterOf(j) != nil
+	}
+	return s.limits[i].Algorithm.Traits().Calendar && j >= 0 && stored.keep(j) > 0
+}
+
+// isAllRecorded reports whether isRecorded is true for all limits of a key. s may be nil.
+func (s *limitSet) isAllRecorded(stored *limitSet) bool {
+	for i := 0; s != nil && i < s.numKeyLimits; i++ {
+		if !s.isRecorded(i, stored) {
+			return false
+		}
+	}
+	return s != nil
+}
+
+type rowName struct{ key, limit string }
+
+// mergeLevel handles a level whose key also has a current row of that name, because the limit had keep earlier in this
+// window. Both count the same tokens, so the row gets the higher number. It reports whether there is such a row.
+func (r *UsageReader) mergeLevel(u *Usage, recorded int, wall int64) bool {
+	if len(r.current) == 0 && recorded > 0 {
+		r.current = map[rowName]int{{}: 0} // not empty, even if no row is current
+		for i, row := range r.rows[:recorded] {
+			if row.Start <= wall && wall < row.End && row.Key != "" && !row.Stray {
+				r.current[rowName{row.Key, row.LimitName}] = i
+			}
+		}
+	}
+	i, found := r.current[rowName{u.Key, u.LimitName}]
+	if found {
+		r.rows[i].Used, r.rows[i].Limit = max(r.rows[i].Used, min(u.Used, algorithm.MaxBurst)), u.Limit
+	}
+	return found
+}
+
+// limitsOf returns the limits that the catalog has for a key. The set is nil if there are none.
+func (r *UsageReader) limitsOf(key string) edition {
 	p := r.policy.ForKey(key)
-	s, ok := r.decoded[p]
+	e, ok := r.decoded[p]
 	if !ok {
-		s, _ = decodeLimitSet(string(p.Encoded), r.m.format)
-		r.decoded[p] = s
+		if e, _ = decodeEdition(p.Encoded, r.m.format); e.set != nil && e.set.err.failed() {
+			e.set = nil
+		}
+		r.decoded[p] = e
 	}
-	if s == nil || s.err.failed() {
-		return fallback
-	}
-	return s
+	return e
 }
 
 func (r *UsageReader) add(u Usage) {
 	if isOverflowKey(u.Key) {
 		u.Key, u.Limit = "", 0
 	}
-	if u.Used > 0 {
+	if u.Used > 0 || u.Unconfirmed > 0 {
 		u.Used = min(u.Used, algorithm.MaxBurst)
 		r.rows = append(r.rows, u)
 	}

@@ -1,39 +1,27 @@
 package fsm
 
 import (
-	"fmt"
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/algorithm"
+	"github.com/rlstore/rlstore/fsm/ledger"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// warning is the warn_at of a limit. Warnings are rate-limited like anything else: each takes the only token
-// of a hidden bucket that has the limit's window. So a key gets one per window, even if its level goes up and
-// down, or if the leader changes.
+// warning is the warn_at of a limit. The ledger remembers each warning for the limit's window or period. So a key gets
+// one per window, even if its level goes up and down, or if the leader changes.
 type warning struct {
-	limit      int   // index in limitSet.limits
-	threshold  int64 // tokens used
-	unit       string
-	encodedSet string // the limit set of the hidden buckets
+	limit     int   // index in limitSet.limits
+	threshold int64 // tokens used
+	unit      string
 }
-
-// warningMark is part of the policy name of every hidden warning bucket. No real name contains it.
-const warningMark = " warns of "
 
 func warningsOf(set *wire.LimitSet) (list []warning) {
 	for i, l := range set.Limits {
-		if l.WarnAt == 0 || l.Algorithm.Traits().Permits {
-			continue
+		if l.WarnAt != 0 && !l.Algorithm.Traits().Permits {
+			list = append(list, warning{i, (l.Burst*int64(l.WarnAt) + 99) / 100, l.Unit}) // rounded up
 		}
-		// The name includes the burst, so that a limit can warn again after it is raised.
-		name := fmt.Sprintf("%s%s%s %d", set.Policy, warningMark, l.Name, l.Burst)
-		once := wire.LimitSet{Policy: name, Limits: []wire.Limit{{Rate: 1, Burst: 1, PerNS: l.PerNS}}}
-		if l.Algorithm.Traits().Calendar {
-			once.Limits[0].Algorithm, once.Limits[0].StartsOn, once.Zone = l.Algorithm, l.StartsOn, set.Zone
-		}
-		threshold := (l.Burst*int64(l.WarnAt) + 99) / 100 // rounded up
-		list = append(list, warning{i, threshold, l.Unit, string(wire.AppendLimitSet(nil, &once))})
 	}
 	return list
 }
@@ -46,24 +34,40 @@ func (m *Machine) warnIfReached(w *warning, b *bucket) {
 	if w.limit >= b.set.numKeyLimits {
 		key, shown = poolWarningKey(b.set.policyName), ""
 	}
-	if used < w.threshold || isOverflowKey(key) {
+	if used < w.threshold || isOverflowKey(key) || !m.claimWarning(b.set, w.limit, key) {
 		return
 	}
-	s, _ := m.sets.intern(w.encodedSet, m.format) // made from a valid set
-	var once bucket
-	m.loadBucket(&once, s, key, s.bucketHashOf(key))
-	if !once.allows(uniformPrice(1)) || m.needsOverflowBucket(&once) {
-		return
-	}
-	once.charge(uniformPrice(1), 0)
-	m.storeKeyAndWarn(&once)
 	m.effects.events = append(m.effects.events, api.Event{
 		Type: api.EventWarning, Policy: b.set.policyName, Key: strings.Clone(shown),
 		LimitName: b.set.limitNames[w.limit], Used: used, Limit: l.Burst, Unit: w.unit,
 	})
 }
 
-// poolWarningKey returns the key of a pool's warning buckets. It hashes to the pool's slot.
+// claimWarning records a key's warning for limit i. It returns false if the key has had it, or if there is no room.
+func (m *Machine) claimWarning(s *limitSet, i int, key string) bool {
+	if m.format < 4 {
+		return m.claimHiddenWarning(s, i, key)
+	}
+	l, k := &s.limits[i], s.ledgerKey(key)
+	w := ledger.Warning{Limit: s.limitNames[i], Burst: l.Burst, Per: int64(l.Per)}
+	warned, hasRecord := m.ledger.HasWarned(k, w, m.moment())
+	if warned || !hasRecord && !m.hasMemory(s, ledger.RecordBytes(key)) {
+		return false
+	}
+	m.ledger.SetWarned(k, w, m.stamp, quietAfter(l, m.moment(), l.Per))
+	return true
+}
+
+// quietAfter returns how long a limit doesn't repeat a warning: until its window ends, or else for the given nanoseconds.
+func quietAfter(l *algorithm.Limit, at algorithm.Moment, nanos uint64) ledger.Quiet {
+	if !l.Algorithm.Traits().Calendar {
+		return ledger.Quiet{Nanos: nanos}
+	}
+	end, _ := l.Calendar().NthStart(at.Wall, 1)
+	return ledger.Quiet{Start: l.Calendar().Start(at.Wall), End: end}
+}
+
+// poolWarningKey returns the key of a pool's warnings. It hashes to the pool's slot.
 func poolWarningKey(policy string) string {
 	key, _ := api.CutAnonymous(policy)
 	return key

@@ -72,6 +72,9 @@ func (r *Reader) Text() string {
 // String returns a string that shares b's memory. It is valid until b changes.
 func String(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
+// Bytes returns a slice that shares s's memory. It must not be changed.
+func Bytes(s string) []byte { return unsafe.Slice(unsafe.StringData(s), len(s)) }
+
 // Fixed reads a little-endian integer of size bytes.
 func (r *Reader) Fixed(size uint64) uint64 {
 	var b [8]byte

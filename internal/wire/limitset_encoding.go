@@ -135,6 +135,17 @@ func AppendLimitSet(dst []byte, s *LimitSet) []byte {
 	return dst
 }
 
+// AppendWithRevision appends an encoded set with another revision, and returns the one that it had. It appends a
+// malformed set unchanged.
+func AppendWithRevision(dst []byte, encoded string, revision uint64) (_ []byte, old uint64) {
+	r := codec.NewReader(codec.Bytes(encoded))
+	policy := r.Text()
+	if old = r.Uvarint(); r.Err() != nil {
+		return append(dst, encoded...), 0
+	}
+	return append(binary.AppendUvarint(codec.AppendString(dst, policy), revision), r.Rest()...), old
+}
+
 func appendModes(dst []byte, s *LimitSet) []byte {
 	dst = append(dst, byte(s.Mode)|byte(s.OnUnavailable)<<4)
 	switch s.Mode {

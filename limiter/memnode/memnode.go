@@ -107,7 +107,7 @@ func (n *Node) Change(cmd catalogfsm.Command) (catalogfsm.Result, error) {
 		return *res, res.Err
 	}
 	for _, shard := range n.shards {
-		for batch, sets := range shard.Switches(n.LimitSet) {
+		for batch, sets := range shard.Switches(n.LimitSet, nil) {
 			n.applyBatch(shard, batch, sets)
 		}
 	}

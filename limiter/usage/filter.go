@@ -20,7 +20,7 @@ import (
 // filter is a parsed query.
 type filter struct {
 	api.UsageQuery
-	set   *policy.Set // of the policy
+	set   *policy.Set // of the policy; it has no limits if the policy was deleted
 	zone  *time.Location
 	now   int64 // the time of day
 	at    int64 // the time in Window, if it has one
@@ -34,45 +34,67 @@ type filter struct {
 	found      bool
 }
 
-func newFilter(catalog *catalogfsm.View, q api.UsageQuery, now int64) (f *filter, err error) {
+// newFilter parses a query. hasRows says whether the shards have kept usage under its policy's name.
+func newFilter(catalog *catalogfsm.View, q api.UsageQuery, now int64, hasRows bool) (f *filter, err error) {
 	name, _ := api.CutAnonymous(q.Policy)
 	p := catalog.Policy(name)
-	if p == nil {
+	if p == nil && !hasRows {
 		return nil, api.NewProblem(api.UnknownPolicy, "there is no policy %.140q", name)
 	}
-	q.Window = cmp.Or(q.Window, api.WindowCurrent)
-	f = &filter{UsageQuery: q, now: now}
-	f.set, _ = catalog.LimitSet(q.Policy)
-	if f.zone, err = time.LoadLocation(p.Doc.TimeZone); err != nil { // another version knew it
-		f.zone = time.UTC
+	q.Window, q.Search = cmp.Or(q.Window, api.WindowCurrent), strings.ToLower(q.Search)
+	f = &filter{UsageQuery: q, now: now, set: policy.Unknown(q.Policy), zone: time.UTC}
+	if p != nil {
+		f.set, _ = catalog.LimitSet(q.Policy)
+		if zone, err := time.LoadLocation(p.Doc.TimeZone); err == nil { // or else only another version knew it
+			f.zone = zone
+		}
 	}
 	if f.above, err = parseShare(q.Above); err != nil {
 		return nil, err
 	}
-	limits, err := f.selectLimits()
-	if err != nil || q.Window == api.WindowCurrent || q.Window == api.WindowAll {
-		return f, err
-	}
-	if q.Window != api.WindowPrevious {
+	anyWindow := q.Window == api.WindowCurrent || q.Window == api.WindowAll
+	if !anyWindow && q.Window != api.WindowPrevious {
 		if f.at, err = parseTime(q.Window, f.zone); err != nil {
 			return nil, err
 		}
 	}
+	if p == nil {
+		return f, nil
+	}
+	limits, err := f.selectLimits()
+	if err != nil || anyWindow {
+		return f, err
+	}
 	return f, f.checkKept(p, limits)
+}
+
+// rowLimits returns the limits under whose names a key has rows. Those with a meter have its name and windows.
+func rowLimits(set *policy.Set) (limits []wire.Limit) {
+	meters := set.AllMeters()
+	for _, m := range meters {
+		limits = append(limits, wire.Limit{
+			Name: m.Name, Algorithm: wire.FixedWindow, PerNS: m.PerNS, StartsOn: m.StartsOn, Keep: m.Keep,
+		})
+	}
+	for _, l := range set.Limits[:len(set.Limits)-set.PoolLimits] {
+		if !slices.ContainsFunc(meters, func(m wire.Meter) bool { return m.Follows == l.Name }) {
+			limits = append(limits, l)
+		}
+	}
+	return limits
 }
 
 // selectLimits returns the limits that the query asks about, as far as the catalog tells.
 func (f *filter) selectLimits() (limits []wire.Limit, _ error) {
 	set := f.set.ForKey(cmp.Or(f.Key, f.Prefix))
-	var names []string
-	for i, l := range set.Limits {
-		inPool := i >= len(set.Limits)-set.PoolLimits
-		switch {
-		case inPool && l.Name == f.LimitName:
+	for _, l := range set.Limits[len(set.Limits)-set.PoolLimits:] {
+		if l.Name == f.LimitName {
 			return nil, invalidf("all keys share the limit %q, so it has no usage per key; 'rlstore peek' shows it", l.Name)
-		case inPool:
-			continue
-		case f.LimitName == "" || l.Name == f.LimitName:
+		}
+	}
+	var names []string
+	for _, l := range rowLimits(set) {
+		if f.LimitName == "" || l.Name == f.LimitName {
 			limits = append(limits, l)
 		}
 		names = append(names, l.Name)
@@ -83,13 +105,19 @@ func (f *filter) selectLimits() (limits []wire.Limit, _ error) {
 	return limits, nil
 }
 
+// matches reports whether the query selects a row, apart from its share.
 func (f *filter) matches(u *fsm.Usage) bool {
 	if f.LimitName != "" && u.LimitName != f.LimitName || !f.inWindow(u) || slices.Contains(f.notKept, u.LimitName) {
 		return false
 	}
 	f.found = true
 	return u.Key == "" || (f.Key == "" || u.Key == f.Key) && strings.HasPrefix(u.Key, f.Prefix) &&
-		compareProducts(u.Used, 1e6, f.above, u.Limit) > 0
+		(f.Search == "" || strings.Contains(strings.ToLower(u.Key), f.Search))
+}
+
+// isAbove reports whether a key has used enough for the query. Unconfirmed tokens may have been served, so they count.
+func (f *filter) isAbove(u *fsm.Usage) bool {
+	return u.Key == "" || compareProducts(u.Used+u.Unconfirmed, 1e6, f.above, u.Limit) > 0
 }
 
 func (f *filter) inWindow(u *fsm.Usage) bool {

@@ -36,7 +36,12 @@ func limitOf(s *policy.Set, row api.UsageRow) (string, error) {
 		return "", err
 	}
 	var names []string
-	for _, l := range s.Limits[:len(s.Limits)-s.PoolLimits] {
+	for _, m := range s.AllMeters() {
+		if m.Follows != "" && m.Follows == row.LimitName {
+			row.LimitName = m.Name
+		}
+	}
+	for _, l := range rowLimits(s) {
 		if !l.Algorithm.Traits().Permits {
 			names = append(names, l.Name)
 		}

@@ -49,38 +49,51 @@ func (r *Reporter) Each(ctx context.Context, q api.UsageQuery, visit func(*api.U
 		return err
 	}
 	var now int64
+	var pooledRows, otherRows bool
 	for i, shard := range shards {
 		now = max(now, shard.TimeOfDay(times[i]))
+		pooledRows, otherRows = pooledRows || shard.HasRows(q.Policy, true), otherRows || shard.HasRows(q.Policy, false)
 	}
 	catalog := r.node.CatalogView()
-	f, err := newFilter(catalog, q, now)
+	f, err := newFilter(catalog, q, now, pooledRows || otherRows)
 	if err != nil {
 		return err
 	}
-	l := listing{Reporter: r, filter: f, visit: visit, overflow: map[fsm.Usage]int64{}}
-	for i, shard := range shards {
-		if err := l.readShard(ctx, shard, times[i]); err != nil {
-			return err
+	l := listing{Reporter: r, filter: f, visit: visit, held: map[rowID]fsm.Usage{}}
+	passes := []func(*fsm.Usage) error{l.visitOrHold}
+	if pooledRows && otherRows {
+		passes = []func(*fsm.Usage) error{l.holdStray, l.visitOrHold}
+	}
+	l.straysAreHeld = len(passes) > 1
+	for _, pass := range passes {
+		for i, shard := range shards {
+			if err := l.readShard(ctx, shard, times[i], pass); err != nil {
+				return err
+			}
 		}
 	}
 	if r.node.CatalogView().LastRestoreID != catalog.LastRestoreID {
 		return api.NewProblem(api.NoLeader, "a restore interrupted the listing; try again")
 	}
-	return cmp.Or(f.checkFound(), l.visitOverflow())
+	return cmp.Or(f.checkFound(), l.visitHeld())
 }
 
 // listing holds the state of one call to [Reporter.Each].
 type listing struct {
 	*Reporter
-	filter   *filter
-	visit    func(*api.Usage) error
-	overflow map[fsm.Usage]int64 // used tokens, by limit and window
+	filter *filter
+	visit  func(*api.Usage) error
+
+	// Several shards can have a part of the same row: for overflow, and for a key that has moved because its policy's
+	// pool was added or removed. Such parts wait here until they are added up.
+	held          map[rowID]fsm.Usage
+	straysAreHeld bool
 
 	row        api.Usage
 	start, end time.Time
 }
 
-func (l *listing) readShard(ctx context.Context, shard *fsm.Machine, now uint64) error {
+func (l *listing) readShard(ctx context.Context, shard *fsm.Machine, now uint64, each func(*fsm.Usage) error) error {
 	reader := shard.ReadUsage(l.filter.set, l.filter.Key, now)
 	for {
 		if err := l.reading.Acquire(ctx, 1); err != nil {
@@ -92,13 +105,8 @@ func (l *listing) readShard(ctx context.Context, shard *fsm.Machine, now uint64)
 			return nil
 		}
 		for i := range rows {
-			switch u := &rows[i]; {
-			case !l.filter.matches(u):
-			case u.Key == "":
-				sum := fsm.Usage{LimitName: u.LimitName, Start: u.Start, End: u.End}
-				l.overflow[sum] = min(l.overflow[sum]+u.Used, api.MaxCost)
-			default:
-				if err := l.visitRow(u); err != nil {
+			if u := &rows[i]; l.filter.matches(u) {
+				if err := each(u); err != nil {
 					return err
 				}
 			}
@@ -106,11 +114,43 @@ func (l *listing) readShard(ctx context.Context, shard *fsm.Machine, now uint64)
 	}
 }
 
-func (l *listing) visitOverflow() error {
-	for _, u := range slices.SortedFunc(maps.Keys(l.overflow), func(a, b fsm.Usage) int {
+// rowID identifies a row of a listing.
+type rowID struct {
+	key, limit string
+	start, end int64
+}
+
+func idOf(u *fsm.Usage) rowID { return rowID{u.Key, u.LimitName, u.Start, u.End} }
+
+func (l *listing) holdStray(u *fsm.Usage) error {
+	if u.Stray && u.Key != "" {
+		l.hold(*u)
+	}
+	return nil
+}
+
+func (l *listing) visitOrHold(u *fsm.Usage) error {
+	if u.Stray && u.Key != "" && l.straysAreHeld {
+		return nil
+	}
+	if _, isHeld := l.held[idOf(u)]; isHeld || u.Key == "" {
+		l.hold(*u)
+		return nil
+	}
+	return l.visitRow(u)
+}
+
+func (l *listing) hold(u fsm.Usage) {
+	u.Key = strings.Clone(u.Key) // or it would keep a page of records in memory
+	sum := l.held[idOf(&u)]
+	u.Used, u.Unconfirmed = min(u.Used+sum.Used, api.MaxCost), min(u.Unconfirmed+sum.Unconfirmed, api.MaxCost)
+	l.held[idOf(&u)] = u
+}
+
+func (l *listing) visitHeld() error {
+	for _, u := range slices.SortedFunc(maps.Values(l.held), func(a, b fsm.Usage) int {
 		return cmp.Or(strings.Compare(a.LimitName, b.LimitName), cmp.Compare(a.Start, b.Start))
 	}) {
-		u.Used = l.overflow[u]
 		if err := l.visitRow(&u); err != nil {
 			return err
 		}
@@ -119,8 +159,12 @@ func (l *listing) visitOverflow() error {
 }
 
 func (l *listing) visitRow(u *fsm.Usage) error {
+	if !l.filter.isAbove(u) {
+		return nil
+	}
 	l.row = api.Usage{
-		Key: cmp.Or(u.Key, api.OverflowKey), LimitName: u.LimitName, Used: u.Used, Limit: u.Limit, Overflow: u.Key == "",
+		Key: cmp.Or(u.Key, api.OverflowKey), LimitName: u.LimitName, Used: u.Used, Limit: u.Limit,
+		Unconfirmed: u.Unconfirmed, Overflow: u.Key == "",
 	}
 	if u.End != 0 {
 		l.start, l.end = time.Unix(0, u.Start).In(l.filter.zone), time.Unix(0, u.End).In(l.filter.zone)

@@ -56,7 +56,7 @@ func (s *Shard) switchBuckets(ctx context.Context) {
 // searched for them.
 func (s *Shard) proposeSwitches(ctx context.Context, catalog *catalogfsm.View) (searched time.Duration, err error) {
 	start := time.Now()
-	for batch, sets := range s.Machine.Switches(catalog.LimitSet) {
+	for batch, sets := range s.Machine.Switches(catalog.LimitSet, nil) {
 		searched += time.Since(start)
 		p := &switchProposal{batch, sets, make(chan error, 1)}
 		s.coalescer.Submit(p)

@@ -26,6 +26,9 @@ const (
 	pageSize  = 1<<pageShift - 16
 )
 
+// IndexBytes is the average index space per record. It is part of the format.
+const IndexBytes = 16
+
 // Table is a set of records. The zero value is empty.
 type Table struct {
 	stripes [stripes]stripe
@@ -72,12 +75,12 @@ func (t *Table) Len() int { return t.records }
 // Bytes returns the size of the records, including deleted ones that still take up space.
 func (t *Table) Bytes() int { return t.bytes }
 
-// Find looks for a record that has this hash and key, and a set that matches.
-func (t *Table) Find(hash uint64, key string, matches func(setID uint32) bool) Place {
+// Find looks for a record that has this hash and key, and matches.
+func (t *Table) Find(hash uint64, key string, matches func(Record) bool) Place {
 	s := t.stripeOf(hash)
 	e := s.index.Find(tagOf(hash), func(addr uint32) bool {
 		r := s.record(addr)
-		return r.Key() == key && matches(r.SetID())
+		return r.Key() == key && matches(r)
 	})
 	return Place{hash, e != 0, e.Value()}
 }

@@ -87,7 +87,7 @@ func TestASweepDoesNotDependOnTheLayout(t *testing.T) {
 	}
 }
 
-func anySet(uint32) bool { return true }
+func anySet(Record) bool { return true }
 
 func stampsOf(c *Capture) map[string]uint64 {
 	stamps := map[string]uint64{}

@@ -5,7 +5,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/internal/table"
 )
 
-// A tally is a record that counts what one key was charged for one limit in one window. Only limits with keep have
+// In format 3, a tally is a hidden bucket that counts what one key was charged for one limit in one window. Only limits with keep have
 // tallies. A level can't serve for that: it forgets when its window ends, and it also counts debts from the window
 // before, and tokens that were forfeited by a take that waits.
 //
@@ -18,21 +18,10 @@ import (
 //     the new window is shorter, which would soon be deleted with the tokens of a whole month.
 //   - Tallies count against the memory of their policy. If there is no room for a new one, or if an overflow bucket was
 //     charged, the window's overflow tally counts the tokens.
-//   - The sweep deletes a tally once its window is no longer kept. See tally_set.go.
+//   - The sweep deletes a tally once its window is no longer kept. See format3_tally_set.go.
 
 // overflowTally is the key of a window's overflow tally.
 const overflowTally = string(rune(overflowMark))
-
-// perLimit has a number of tokens for each limit of a set.
-type perLimit [maxLimits]int64
-
-// used returns how many tokens each level counts as used.
-func (b *bucket) used() (tokens perLimit) {
-	for i := range b.set.limits {
-		tokens[i] = b.set.limits[i].Used(b.levels[i], b.at.Stamp)
-	}
-	return tokens
-}
 
 // findTally returns the place of a key's tally, and its tokens. s need not be interned.
 func (st *state) findTally(s *limitSet, key string) (table.Place, int64) {
@@ -46,7 +35,7 @@ func (st *state) findTally(s *limitSet, key string) (table.Place, int64) {
 // putTally replaces the tally at a place. The places of other records are invalid afterwards.
 func (m *Machine) putTally(s *limitSet, key string, place table.Place, tokens int64) {
 	t := &m.buffers.tally
-	t.set, t.key, t.place, t.at.Stamp = s, key, place, m.stamp
+	t.edition, t.key, t.place, t.at.Stamp = edition{set: s}, key, place, m.stamp
 	t.levels[0].Tokens = min(tokens, algorithm.MaxBurst)
 	if tokens == 0 {
 		m.deleteRecord(t)
@@ -119,9 +108,55 @@ func (m *Machine) tallyPrice(b *bucket, p price) {
 	}
 }
 
+// tallyChange counts what a take, a refund or a sync has changed. before is what b had used. Call it after b is stored.
+func (m *Machine) tallyChange(op *operation, b *bucket, res *result, before *perLimit) {
+	if res.paid { // a level may also have forfeited tokens, or be a shadow limit that had none
+		m.tallyPrice(b, priceOf(&op.Op))
+		return
+	}
+	for i := range b.set.keeps {
+		m.tallyTokens(b, i, b.set.limits[i].Used(b.levels[i], b.at.Stamp)-before[i])
+	}
+}
+
+// tallyImport sets the tallies of the limits that an import names. Call it after b is stored.
+func (m *Machine) tallyImport(op *operation, b *bucket) {
+	for name, tokens := range op.Costs.All() {
+		if i := b.set.indexOf(name); b.set.keep(i) > 0 {
+			tallies := m.tallySet(b.set, i, b.at.Wall)
+			place, _ := m.findTally(tallies, b.key)
+			m.putTally(tallies, b.key, place, tokens)
+		}
+	}
+}
+
+// lacksRoomForTally reports whether limit i of b needs a new tally, and has no room for it.
+func (m *Machine) lacksRoomForTally(b *bucket, i int) bool {
+	if b.set.keep(i) == 0 {
+		return false
+	}
+	tallies := m.tallySet(b.set, i, b.at.Wall)
+	place, _ := m.findTally(tallies, b.key)
+	return !place.Found && !m.hasRoom(tallies, b.key)
+}
+
+// describeTallies is the part of [Machine.describeUsed] for limits with keep.
+func (m *Machine) describeTallies(b *bucket, res *result) {
+	unswitched := b.metersEdited && b.edit == renumbered // the tallies may be missing, or in another window
+	for i := range b.set.keeps {
+		if b.set.keep(i) > 0 && !unswitched && !isOverflowKey(b.key) {
+			tallies, _ := decodeLimitSet(b.set.encodeTallySet(i, b.at.Wall), b.set.format) // it was just encoded
+			_, res.Limits[i].Used = m.findTally(tallies, b.key)
+		}
+	}
+}
+
 // tallyGiveBack subtracts tokens that h was charged for limit i of b, but didn't use. refunded is how many of them
 // the level got back. Call it after b is stored.
 func (m *Machine) tallyGiveBack(b *bucket, i int, h *hold, tokens, refunded int64) {
+	if m.format != 3 { // h may still have a set with tallies
+		return
+	}
 	j, chargedAt := h.set.indexOf(b.set.limitNames[i]), b.at.ShiftTo(h.createdAt).Wall
 	tokens -= m.takeFromTally(h.set, j, b.key, chargedAt, tokens)
 	tokens -= m.takeFromTally(b.set, i, b.key, b.at.Wall, min(tokens, refunded)) // an edit may have moved them
@@ -140,13 +175,12 @@ func (m *Machine) clearTallies(b *bucket) {
 // A limit that begins to keep usage starts with what its level has used. One that stops leaves the current window to
 // its level, unless it is no longer a fixed window.
 func (m *Machine) switchTallies(b *bucket) {
-	b.talliesEdited = false
 	if !b.place.Found {
 		return
 	}
 	old := m.sets.get(m.table.Get(b.place).SetID())
 	stored := new(bucket) // b without the charges of this operation
-	m.viewBucket(stored, b.set, b.key, b.place.Hash)
+	m.viewBucket(stored, b.edition, b.key, b.place.Hash)
 	used := stored.used()
 	for i, name := range b.set.limitNames[:b.set.numKeyLimits] {
 		j := old.indexOf(name)

@@ -54,7 +54,7 @@ func (s *limitSet) becomeTallySet() {
 		s.owner += poolMark
 	}
 	// A tally is in the same stripe as its key's bucket, so a listing sees both at the same moment.
-	s.nameHash, s.hashSalt = hashOfName(t.policy), uint32(api.Hash(s.keyspace))
+	s.nameHash, s.hashSalt = table.HashOfPolicy(t.policy), uint32(api.Hash(s.keyspace))
 }
 
 // encodeTallySet returns the set for the tallies of limit i, in the window that contains wall.
@@ -81,7 +81,7 @@ func (s *limitSet) encodeTallySet(i int, wall int64) string {
 func (m *Machine) tallySet(s *limitSet, i int, wall int64) *limitSet {
 	t := s.keeps[i].lastUsed
 	if t == nil || m.sets.get(t.id) != t || wall < t.tally.start || wall >= t.tally.end {
-		t, _ = m.sets.intern(s.encodeTallySet(i, wall), s.format) // it was just encoded
+		t = m.sets.mustIntern(s.encodeTallySet(i, wall), s.format).set
 		s.keeps[i].lastUsed = t
 	}
 	return t

@@ -1,0 +1,104 @@
+// Package ledger holds what a shard must not forget about a key: its usage, its block, and the warnings that it has
+// had. Limits decide whether a take may pass, and may forget; the ledger knows nothing of their levels.
+//
+// It follows the rules of package fsm: it is deterministic, and its constants are part of the format. It guarantees:
+//
+//  1. A record is never merged with another key's, evicted or moved to overflow. It stays until its time is up, or its
+//     policy is purged.
+//  2. A key's rows for one meter don't overlap, unless they come from format 3. So each token is in exactly one window.
+//  3. [Ledger.Bytes] is close to the real size of the records, and the same on all replicas. The caller decides
+//     whether a new key has room.
+//
+// usage.go has the rules for usage, block.go for blocks, and warning.go for warnings. record.go and snapshot.go store
+// them. A [Ledger] is not safe for concurrent use, but several goroutines may read it while nobody writes.
+package ledger
+
+import (
+	"iter"
+	"maps"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/algorithm"
+	"github.com/rlstore/rlstore/fsm/internal/table"
+)
+
+// Ledger holds the records of one shard. The zero value is empty.
+type Ledger struct {
+	// A key can have a thousand finished rows, all under the same hash. They have their own table, so that takes don't
+	// search through them.
+	latest, archive shelf
+
+	labels  labels
+	bytes   int
+	shared  int            // rows for the keys that found no room
+	bytesBy map[string]int // by Account.owner
+}
+
+// shelf is a table with the position of its sweep.
+type shelf struct {
+	table.Table
+	cursor uint64
+}
+
+// Account names the records of a policy. Adding or removing a pool moves the policy's keys to other shards, so it opens
+// another account.
+type Account struct {
+	Policy string
+	Pooled bool
+}
+
+// Key names a key's records. The ledger keeps none of its strings.
+type Key struct {
+	Account
+	Name string // "" stands for the keys that found no room
+	Hash uint64 // see table.Hash
+}
+
+// Key returns the key with this name.
+func (a Account) Key(name string) Key {
+	return Key{a, name, table.Hash(table.HashOfPolicy(a.Policy), api.Hash(name))}
+}
+
+// Len returns the number of records.
+func (l *Ledger) Len() int { return l.latest.Len() + l.archive.Len() }
+
+// Bytes returns the memory that the records count for.
+func (l *Ledger) Bytes() int { return l.bytes }
+
+// TableBytes returns the size of the records, like [table.Table.Bytes].
+func (l *Ledger) TableBytes() int { return l.latest.Bytes() + l.archive.Bytes() }
+
+// BytesOf returns a policy's part of [Ledger.Bytes]. All ad hoc limits count as one policy.
+func (l *Ledger) BytesOf(a Account) int { return l.bytesBy[a.owner()] }
+
+// BytesByPolicy iterates over the policies that have records, in any order.
+func (l *Ledger) BytesByPolicy() iter.Seq2[string, int] {
+	return maps.All(l.bytesBy) // order-free: only for statistics
+}
+
+// Sweep checks about budget of the latest records, and as many archived ones. It deletes those whose time is up.
+func (l *Ledger) Sweep(now algorithm.Moment, budget int) {
+	if l.Len() > 0 {
+		l.deleteIf(budget, func(lab *label, r table.Record) bool { return lab.isOver(r, now) })
+	}
+}
+
+// Purge deletes all records of a policy.
+func (l *Ledger) Purge(policy string) {
+	if l.bytesBy[policy] > 0 {
+		l.deleteIf(l.Len()+1, func(lab *label, _ table.Record) bool { return lab.Policy == policy })
+	}
+}
+
+func (l *Ledger) deleteIf(budget int, drop func(*label, table.Record) bool) {
+	for _, s := range [...]*shelf{&l.latest, &l.archive} {
+		s.cursor = s.Sweep(s.cursor, budget, func(r table.Record) bool {
+			lab := l.labels.get(r.SetID())
+			if lab != nil && !drop(lab, r) {
+				return false
+			}
+			l.release(r)
+			return true
+		})
+	}
+}

@@ -1,0 +1,187 @@
+package ledger
+
+import (
+	"encoding/binary"
+	"strings"
+
+	"github.com/rlstore/rlstore/fsm/algorithm"
+	"github.com/rlstore/rlstore/fsm/internal/table"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// kind says what a record is.
+type kind uint8
+
+const (
+	kindRow kind = iota
+	kindBlock
+	kindWarning
+)
+
+// label is the part of a record that many keys share. A [table.Record] has its id in place of a set's.
+type label struct {
+	kind kind
+	Account
+	name string // of the meter, or of the limit that warns
+
+	// A record with a window is kept until Window.Until. Otherwise, its first value is the cluster time at which it ends.
+	Window
+
+	burst, per int64 // of the limit that warns
+}
+
+func (lab *label) usesClusterTime() bool { return lab.Until == 0 }
+
+// isOver reports whether a record with this label may be deleted.
+func (lab *label) isOver(r table.Record, now algorithm.Moment) bool {
+	if lab.usesClusterTime() {
+		return now.Stamp >= r.Stamp()
+	}
+	return now.Wall >= lab.Until
+}
+
+// values are a record's own numbers. The first takes the place of a bucket's stamp.
+type values [4]int64
+
+func valuesOf(r table.Record) (v values) {
+	v[0] = int64(r.Stamp())
+	if words := r.Words(); len(words) == (len(v)-1)*table.WordSize {
+		for i := range v[1:] {
+			v[1+i] = int64(binary.LittleEndian.Uint64(words[i*table.WordSize:]))
+		}
+	}
+	return v
+}
+
+func (v *values) store(r table.Record, labelID uint32) {
+	r.PutHeader(labelID, uint64(v[0]))
+	words := r.Words()
+	for i := range len(words) / table.WordSize {
+		binary.LittleEndian.PutUint64(words[i*table.WordSize:], uint64(v[1+i]))
+	}
+}
+
+// labelBytes is the memory for a label without its strings, including its entry in a map.
+const labelBytes = 320
+
+// RecordBytes returns the memory that one record of a key counts for.
+func RecordBytes(key string) int {
+	return table.RecordSize(len(key), len(values{})-1) + table.IndexBytes
+}
+
+// labels interns the labels that records use.
+type labels struct {
+	byID []*label // nil if the id is free; captures share the labels, so they never change
+	refs []int
+	ids  map[label]uint32
+	free []uint32
+}
+
+func (ls *labels) get(id uint32) *label {
+	if uint64(id) >= uint64(len(ls.byID)) {
+		return nil
+	}
+	return ls.byID[id]
+}
+
+// ref returns the id of a label, and counts one more record that uses it.
+func (l *Ledger) ref(lab label) uint32 {
+	ls := &l.labels
+	id, ok := ls.ids[lab]
+	if !ok {
+		if ls.ids == nil {
+			ls.ids, l.bytesBy = map[label]uint32{}, map[string]int{}
+		}
+		if n := len(ls.free); n > 0 {
+			id, ls.free = ls.free[n-1], ls.free[:n-1]
+		} else {
+			id, ls.byID, ls.refs = uint32(len(ls.byID)), append(ls.byID, nil), append(ls.refs, 0)
+		}
+		lab.Policy, lab.name = strings.Clone(lab.Policy), strings.Clone(lab.name)
+		ls.byID[id], ls.ids[lab] = new(lab), id
+		l.count(&lab, labelBytes+len(lab.Policy)+len(lab.name))
+	}
+	ls.refs[id]++
+	return id
+}
+
+// release updates the counters for a record that is about to be deleted. It may be corrupt.
+func (l *Ledger) release(r table.Record) {
+	ls, id := &l.labels, r.SetID()
+	lab := ls.get(id)
+	if lab == nil {
+		return
+	}
+	l.count(lab, -RecordBytes(r.Key()))
+	if isSharedName(r.Key()) {
+		l.shared--
+	}
+	if ls.refs[id]--; ls.refs[id] == 0 {
+		l.count(lab, -labelBytes-len(lab.Policy)-len(lab.name))
+		delete(ls.ids, *lab)
+		ls.byID[id], ls.free = nil, append(ls.free, id)
+	}
+}
+
+func (l *Ledger) count(lab *label, bytes int) {
+	owner := lab.owner()
+	l.bytes += bytes
+	if l.bytesBy[owner] += bytes; l.bytesBy[owner] == 0 {
+		delete(l.bytesBy, owner)
+	}
+}
+
+// owner returns the name under which the account's memory is counted.
+func (a Account) owner() string {
+	if strings.HasPrefix(a.Policy, wire.AdHocPrefix) {
+		return wire.AdHocPrefix
+	}
+	return a.Policy
+}
+
+// record is a record that was found. Adding or deleting any record makes it invalid.
+type record struct {
+	*label // nil if there is none
+	values
+	shelf *shelf
+	place table.Place
+}
+
+// find returns the first of a key's records of one kind that matches.
+func (l *Ledger) find(s *shelf, k *Key, what kind, matches func(*label, table.Record) bool) (r record) {
+	place := s.Find(k.Hash, k.Name, func(stored table.Record) bool {
+		lab := l.labels.get(stored.SetID())
+		return lab != nil && lab.kind == what && lab.Account == k.Account && matches(lab, stored)
+	})
+	if !place.Found {
+		return r
+	}
+	stored := s.Get(place)
+	return record{l.labels.byID[stored.SetID()], valuesOf(stored), s, place}
+}
+
+func anyRecord(*label, table.Record) bool { return true }
+
+// insert adds a record.
+func (l *Ledger) insert(s *shelf, k *Key, lab label, v values) {
+	id := l.ref(lab)
+	v.store(s.Insert(k.Hash, k.Name, len(v)-1), id)
+	l.count(l.labels.byID[id], RecordBytes(k.Name))
+	if isSharedName(k.Name) {
+		l.shared++
+	}
+}
+
+// save writes back the values of a record.
+func (r *record) save() {
+	stored := r.shelf.Edit(r.place)
+	r.store(stored, stored.SetID())
+}
+
+// remove deletes a record, if there is one.
+func (l *Ledger) remove(r record) {
+	if r.label != nil {
+		l.release(r.shelf.Get(r.place))
+		r.shelf.Delete(r.place)
+	}
+}

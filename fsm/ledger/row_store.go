@@ -1,0 +1,173 @@
+package ledger
+
+import (
+	"cmp"
+	"encoding/binary"
+
+	"github.com/rlstore/rlstore/fsm/internal/table"
+)
+
+// For each meter, the row of a key that ends last is in Ledger.latest, and the others are in Ledger.archive.
+
+// sharedMark begins the name of a row for the keys that found no room. Callers can't use control characters.
+const sharedMark = 0
+
+func isSharedName(name string) bool { return name != "" && name[0] == sharedMark }
+
+// locate replaces the key "" with a name for one window. Those keys may have different billing days, so their windows
+// can overlap, and none of their rows may end another.
+func (k *Key) locate(w *Window) {
+	if k.Name == "" {
+		name := binary.BigEndian.AppendUint64([]byte{sharedMark}, uint64(w.Start))
+		*k = k.Key(string(binary.BigEndian.AppendUint64(name, uint64(w.End))))
+	}
+}
+
+func (l *Ledger) findLatest(k *Key, meter string) record {
+	return l.find(&l.latest, k, kindRow, func(lab *label, _ table.Record) bool { return lab.name == meter })
+}
+
+// eachArchived calls visit for a key's archived rows of one meter, in an order that differs between replicas.
+func (l *Ledger) eachArchived(k *Key, meter string, visit func(*label, values)) {
+	l.find(&l.archive, k, kindRow, func(lab *label, r table.Record) bool {
+		if lab.name == meter {
+			visit(lab, valuesOf(r))
+		}
+		return false
+	})
+}
+
+// findRow returns the row that contains a time. If number isn't 0, the row must have it, and may also have ended at
+// that time: an edit can follow a take within the same nanosecond.
+func (l *Ledger) findRow(k *Key, meter string, at int64, number uint32) record {
+	matches := func(lab *label, v values) bool {
+		if number == 0 {
+			return lab.contains(at)
+		}
+		return v.mark().Number == number && lab.Start <= at && at <= lab.End
+	}
+	if r := l.findLatest(k, meter); r.label != nil && matches(r.label, r.values) {
+		return r
+	}
+	var best *label
+	var bestMark Mark
+	l.eachArchived(k, meter, func(lab *label, v values) {
+		// Rows from format 3 may overlap, and all replicas must choose the same one.
+		if matches(lab, v) && (best == nil || compareWindows(&lab.Window, &best.Window) > 0) {
+			best, bestMark = lab, v.mark()
+		}
+	})
+	if best == nil {
+		return record{}
+	}
+	return l.find(&l.archive, k, kindRow, func(lab *label, r table.Record) bool {
+		v := valuesOf(r)
+		return lab == best && v.mark() == bestMark
+	})
+}
+
+// findMarked is like findRow, but also accepts the key "".
+func (l *Ledger) findMarked(k *Key, m *Meter, at int64, number uint32) record {
+	if k.Name == "" {
+		shared := *k
+		shared.locate(m.WindowAt(at))
+		k = &shared
+	}
+	return l.findRow(k, m.Name, at, number)
+}
+
+func compareWindows(a, b *Window) int {
+	return cmp.Or(cmp.Compare(a.End, b.End), cmp.Compare(a.Start, b.Start),
+		cmp.Compare(a.Until, b.Until), cmp.Compare(a.NextEnd, b.NextEnd))
+}
+
+// open returns the row that contains a time, and adds it if necessary. If isNow is true, the row follows m.
+func (l *Ledger) open(k *Key, m *Meter, at int64, isNow bool) record {
+	w := m.WindowAt(at)
+	k.locate(w)
+	r := l.findLatest(k, m.Name)
+	switch {
+	case r.label == nil || at < r.Start:
+		if archived := l.findRow(k, m.Name, at, 0); archived.label != nil {
+			return archived
+		}
+		return l.addAmongOthers(k, m, at, r)
+	case at >= r.End:
+		return l.succeed(k, m, r, r.Window, at)
+	case !isNow:
+		return r
+	case r.End != w.End || r.Start < w.Start:
+		return l.succeed(k, m, r, r.endedAt(at), at)
+	case r.Until < w.Until || r.NextEnd < w.NextEnd:
+		longer := *r.label
+		longer.Until, longer.NextEnd = max(r.Until, w.Until), max(r.NextEnd, w.NextEnd)
+		l.remove(r)
+		l.insert(&l.latest, k, longer, r.values)
+		r = l.findLatest(k, m.Name)
+	}
+	r.values[rowLimit] = m.Limit
+	return r
+}
+
+// succeed archives a key's latest row with the given window, and adds the row that contains a later time.
+func (l *Ledger) succeed(k *Key, m *Meter, last record, ended Window, at int64) record {
+	l.archiveAs(k, last, ended)
+	w := *m.WindowAt(at)
+	w.Start = max(w.Start, ended.End)
+	l.insert(&l.latest, k, rowLabel(k, m.Name, w), values{rowLimit: m.Limit, rowMark: int64(last.mark().Number + 1)})
+	return l.findLatest(k, m.Name)
+}
+
+// archiveAs moves a latest row to the archive, unless it is empty.
+func (l *Ledger) archiveAs(k *Key, r record, w Window) {
+	l.remove(r)
+	if r.values[rowUsed] != 0 || r.values[rowUnconfirmed] != 0 {
+		l.insert(&l.archive, k, rowLabel(k, r.name, w), r.values)
+	}
+}
+
+// addAmongOthers adds a row for a time that no row contains. latest is missing, or begins after that time.
+func (l *Ledger) addAmongOthers(k *Key, m *Meter, at int64, latest record) record {
+	w, number, s := *m.WindowAt(at), uint32(0), &l.latest
+	makeWay := func(other *label, v values) {
+		number = max(number, v.mark().Number)
+		if other.End <= at {
+			w.Start = max(w.Start, other.End)
+		} else {
+			w.End, s = min(w.End, other.Start), &l.archive
+		}
+	}
+	l.eachArchived(k, m.Name, makeWay)
+	if latest.label != nil {
+		makeWay(latest.label, latest.values)
+	}
+	l.insert(s, k, rowLabel(k, m.Name, w), values{rowLimit: m.Limit, rowMark: int64(number + 1)})
+	return l.findRow(k, m.Name, at, 0)
+}
+
+func rowLabel(k *Key, meter string, w Window) label {
+	return label{kind: kindRow, Account: k.Account, name: meter, Window: w}
+}
+
+// AddRow adds a row from a backup or an older format. The result doesn't depend on the order of the calls. Several
+// shards may have a row with the same window for the keys that found no room; those are added up.
+func (l *Ledger) AddRow(row Row) {
+	k, w := row.Account.Key(row.Key), row.Window
+	k.locate(&w)
+	v := values{row.Used, row.Unconfirmed, row.Limit, row.value()}
+	r, s := l.findLatest(&k, row.Meter), &l.latest
+	switch {
+	case r.label == nil:
+	case row.Key == "":
+		l.remove(r)
+		v.add(r.values[rowUsed], r.values[rowUnconfirmed])
+		v[rowLimit] = max(v[rowLimit], r.values[rowLimit])
+		w.Until, w.NextEnd = max(w.Until, r.Until), max(w.NextEnd, r.NextEnd)
+	case compareWindows(&w, &r.Window) > 0:
+		l.remove(r)
+		l.insert(&l.archive, &k, *r.label, r.values)
+	default:
+		s = &l.archive
+	}
+	l.insert(s, &k, rowLabel(&k, row.Meter, w), v)
+}

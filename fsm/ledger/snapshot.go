@@ -1,0 +1,202 @@
+package ledger
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"slices"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/calendar"
+	"github.com/rlstore/rlstore/fsm/internal/table"
+	"github.com/rlstore/rlstore/internal/codec"
+)
+
+// In a snapshot, the ledger is a sequence of items. Each begins with its type:
+//
+//	0 cursors   uvarint position of the sweep in the latest records; uvarint in the archive
+//	1 label     u8 kind; uvarint length, policy; u8 1 if pooled; uvarint length, name;
+//	            varint start, end, next end, until, burst, per
+//	2 latest    uvarint number of its label; uvarint length, key; 4 varints, its values.
+//	            A cluster time is stored as the difference from the snapshot's stamp
+//	3 archived  the same
+//
+// Labels are sorted by their bytes, and numbered from 0. Records are sorted by hash, key, label and values.
+const (
+	itemCursors = iota
+	itemLabel
+	itemLatest
+	itemArchived
+)
+
+// Capture is a frozen view of a ledger. Another goroutine may read it while the ledger changes.
+type Capture struct {
+	labels  labels // only byID
+	shelves [2]*table.Capture
+	cursors [2]uint64
+}
+
+// Capture freezes the ledger until [Capture.Release], which needs the same lock.
+func (l *Ledger) Capture() *Capture {
+	return &Capture{
+		labels{byID: slices.Clone(l.labels.byID)},
+		[2]*table.Capture{l.latest.Capture(), l.archive.Capture()}, [2]uint64{l.latest.cursor, l.archive.cursor},
+	}
+}
+
+// Release ends the capture.
+func (c *Capture) Release() {
+	c.shelves[0].Release()
+	c.shelves[1].Release()
+}
+
+// Write passes each item to write, which must copy it. now is the snapshot's stamp.
+func (c *Capture) Write(now uint64, write func(item []byte)) error {
+	item := binary.AppendUvarint(binary.AppendUvarint([]byte{itemCursors}, c.cursors[0]), c.cursors[1])
+	write(item)
+	numbers := c.writeLabels(write)
+	type entry struct {
+		hash   uint64
+		key    string
+		number int
+		values
+	}
+	var entries []entry
+	for i, s := range c.shelves {
+		written := 0
+		for _, stripe := range s.Stripes {
+			entries = entries[:0]
+			for r := range stripe.Records {
+				if lab := c.labels.get(r.SetID()); lab != nil {
+					e := entry{lab.Key(r.Key()).Hash, r.Key(), numbers[r.SetID()], valuesOf(r)}
+					if lab.usesClusterTime() {
+						e.values[0] -= int64(now)
+					}
+					entries = append(entries, e)
+				}
+			}
+			slices.SortFunc(entries, func(a, b entry) int {
+				if a.hash != b.hash {
+					return cmp.Compare(a.hash, b.hash)
+				}
+				return cmp.Or(cmp.Compare(a.key, b.key), a.number-b.number, slices.Compare(a.values[:], b.values[:]))
+			})
+			for _, e := range entries {
+				item = binary.AppendUvarint(append(item[:0], byte(itemLatest+i)), uint64(e.number))
+				write(appendVarints(codec.AppendString(item, e.key), e.values[:]...))
+			}
+			written += len(entries)
+		}
+		if written != s.Len {
+			return fmt.Errorf("%d of %d records of the ledger are damaged", s.Len-written, s.Len)
+		}
+	}
+	return nil
+}
+
+// writeLabels returns the number of each label, by id.
+func (c *Capture) writeLabels(write func([]byte)) (numbers []int) {
+	items := make([][]byte, len(c.labels.byID))
+	var ids []int
+	for id, lab := range c.labels.byID {
+		if lab != nil {
+			item := append(codec.AppendString([]byte{itemLabel, byte(lab.kind)}, lab.Policy), codec.FlagIf(lab.Pooled, 1))
+			item = codec.AppendString(item, lab.name)
+			items[id] = appendVarints(item, lab.Start, lab.End, lab.NextEnd, lab.Until, lab.burst, lab.per)
+			ids = append(ids, id)
+		}
+	}
+	slices.SortFunc(ids, func(a, b int) int { return bytes.Compare(items[a], items[b]) })
+	numbers = make([]int, len(items))
+	for n, id := range ids {
+		numbers[id] = n
+		write(items[id])
+	}
+	return numbers
+}
+
+func appendVarints(dst []byte, numbers ...int64) []byte {
+	for _, n := range numbers {
+		dst = binary.AppendVarint(dst, n)
+	}
+	return dst
+}
+
+// Reader adds the items of one snapshot, or of one chunk of a backup, to a ledger.
+type Reader struct {
+	Ledger *Ledger
+	Now    uint64 // the cluster time that stands for the snapshot's stamp
+	Merge  bool   // it reads a chunk, so the ledger may have the same keys' rows already
+
+	labels []label
+}
+
+// ReadItem reads one item. A backup can be forged, so it rejects what could stop a replica.
+func (lr *Reader) ReadItem(r *codec.Reader) {
+	l := lr.Ledger
+	switch typ := r.Byte(); typ {
+	case itemCursors:
+		latest, archive := r.Number(0, 1<<table.HashBits-1), r.Number(0, 1<<table.HashBits-1)
+		if !lr.Merge {
+			l.latest.cursor, l.archive.cursor = uint64(latest), uint64(archive)
+		}
+	case itemLabel:
+		lab := label{kind: kind(r.Number(0, uint64(kindWarning)))}
+		lab.Policy, lab.Pooled, lab.name = string(r.Bytes(r.Uvarint())), r.Byte() != 0, string(r.Bytes(r.Uvarint()))
+		lab.Window = Window{r.Varint(), r.Varint(), r.Varint(), r.Varint()}
+		lab.burst, lab.per = r.Varint(), r.Varint()
+		if lab.kind == kindRow && (lab.Start > lab.End || lab.End > calendar.MaxTime+1 || lab.Until <= 0) {
+			r.Fail(codec.ErrMalformed)
+		}
+		lr.labels = append(lr.labels, lab)
+	case itemLatest, itemArchived:
+		number, key := r.Uvarint(), r.Text()
+		v := values{r.Varint(), r.Varint(), r.Varint(), r.Varint()}
+		if r.Err() != nil || number >= uint64(len(lr.labels)) || key == "" || len(key) > api.MaxKey {
+			r.Fail(codec.ErrMalformed)
+			return
+		}
+		lab := &lr.labels[number]
+		if lab.usesClusterTime() {
+			v[0] = max(0, v[0]+int64(lr.Now))
+		}
+		l.load(typ == itemArchived, lab, key, v, lr.Merge)
+	default:
+		r.Fail(codec.ErrMalformed)
+	}
+}
+
+// load adds a record from a snapshot or from another ledger.
+func (l *Ledger) load(archived bool, lab *label, key string, v values, merge bool) {
+	k, s := lab.Key(key), &l.latest
+	switch {
+	case merge && lab.kind == kindRow && isSharedName(key):
+		l.AddRow(rowOf(lab, key, v))
+		return
+	case archived:
+		s = &l.archive
+	}
+	l.insert(s, &k, *lab, v)
+}
+
+// CopyTo copies each record to the ledger that choose returns for it, and then calls copied. The key of the rows that
+// many keys share is "".
+func (l *Ledger) CopyTo(choose func(a Account, key string) *Ledger, copied func() error) error {
+	for _, s := range [...]*shelf{&l.latest, &l.archive} {
+		for stripe := range table.Stripes {
+			for r := range s.Stripe(stripe).Records {
+				lab := l.labels.get(r.SetID())
+				if lab == nil {
+					continue
+				}
+				to := choose(lab.Account, rowOf(lab, r.Key(), values{}).Key)
+				to.load(s == &l.archive, lab, r.Key(), valuesOf(r), false)
+				if err := copied(); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	return nil
+}

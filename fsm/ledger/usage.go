@@ -1,0 +1,181 @@
+package ledger
+
+import (
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/internal/table"
+)
+
+// A row counts what one key was served, for one meter in one window.
+//
+//   - Tokens count in the row that contains their time. Nothing ever moves them to another.
+//   - If an edit changes a meter's windows, the key's current row ends at that moment, and the next one begins there.
+//   - A row is kept for as long as the longest keep that its meter had while it was current.
+//   - The keys that found no room share one row for each window.
+//   - A count stops at [api.MaxCost], which programs can read exactly from JSON.
+
+// Row is a row of usage.
+type Row struct {
+	Account
+	Key   string // "" for the keys that found no room
+	Meter string
+	Window
+
+	// Used is at least -Unconfirmed. It is negative if a take was refunded before its lease was reported.
+	Used        int64
+	Unconfirmed int64 // leased tokens that nobody has reported
+	Limit       int64 // as of the end of the window, or the last edit
+	Mark
+}
+
+// Mark identifies the row in which something was recorded, among those of its key and meter.
+type Mark struct {
+	// Number differs from those of the key's earlier rows, and changes with each reset. A mark with the number 0 fits
+	// any row.
+	Number  uint32
+	Imports uint32 // how often an import had set the row
+}
+
+// The positions of a row's values.
+const (
+	rowUsed = iota
+	rowUnconfirmed
+	rowLimit
+	rowMark
+)
+
+func (m Mark) value() int64  { return int64(m.Number) | int64(m.Imports)<<32 }
+func (v *values) mark() Mark { return Mark{uint32(v[rowMark]), uint32(v[rowMark] >> 32)} }
+
+// add changes the counts of a row.
+func (v *values) add(used, unconfirmed int64) {
+	v[rowUnconfirmed] = min(max(0, v[rowUnconfirmed]+unconfirmed), api.MaxCost)
+	v[rowUsed] = min(max(-v[rowUnconfirmed], v[rowUsed]+used), api.MaxCost)
+}
+
+// Record counts tokens that a key is served now, or that it leases.
+func (l *Ledger) Record(k Key, m *Meter, now, used, unconfirmed int64) Mark {
+	r := l.open(&k, m, now, true)
+	r.add(used, unconfirmed)
+	r.save()
+	return r.mark()
+}
+
+// RecordLate counts tokens that a key was served at an earlier time. m may be newer than that, so it ends no row.
+func (l *Ledger) RecordLate(k Key, m *Meter, at, used int64) {
+	r := l.open(&k, m, at, false)
+	r.add(used, 0)
+	r.save()
+}
+
+// Settle corrects what [Ledger.Record] has counted at some time, now that the real cost is known. used and unconfirmed
+// are the differences. An import since then has replaced what was counted, so nothing is taken from it.
+func (l *Ledger) Settle(k Key, m *Meter, at int64, mark Mark, used, unconfirmed int64) {
+	r := l.findMarked(&k, m, at, mark.Number)
+	switch {
+	case r.label == nil && used > 0:
+		l.RecordLate(k, m, at, used)
+		return
+	case r.label == nil:
+		return
+	case r.mark().Imports != mark.Imports:
+		used, unconfirmed = max(0, used), 0
+	}
+	r.add(used, unconfirmed)
+	r.save()
+}
+
+// Undo subtracts tokens that were counted at some time, in the row with this number. It reports whether a reset has
+// erased them already.
+func (l *Ledger) Undo(k Key, m *Meter, at int64, number uint32, tokens int64) (wasReset bool) {
+	r := l.findMarked(&k, m, at, number)
+	if r.label == nil {
+		return l.findMarked(&k, m, at, 0).label != nil
+	}
+	r.add(-tokens, 0)
+	r.save()
+	return false
+}
+
+// Refund subtracts tokens from a key's current row, but not below 0.
+func (l *Ledger) Refund(k Key, m *Meter, now, tokens int64) {
+	if r := l.findMarked(&k, m, now, 0); r.label != nil {
+		r.add(-min(tokens, max(0, r.values[rowUsed])), 0)
+		r.save()
+	}
+}
+
+// Import sets what a key has used in the current window.
+func (l *Ledger) Import(k Key, m *Meter, now, used int64) {
+	r := l.open(&k, m, now, true)
+	mark := r.mark()
+	mark.Imports++
+	r.values[rowUsed], r.values[rowUnconfirmed], r.values[rowMark] = used, 0, mark.value()
+	r.save()
+}
+
+// Reset sets all current rows of a key to 0.
+func (l *Ledger) Reset(k Key, now int64) {
+	isCurrent := func(lab *label, r table.Record) bool {
+		v := valuesOf(r)
+		return lab.contains(now) && (v[rowUsed] != 0 || v[rowUnconfirmed] != 0)
+	}
+	for _, s := range [...]*shelf{&l.latest, &l.archive} {
+		for r := l.find(s, &k, kindRow, isCurrent); r.label != nil; r = l.find(s, &k, kindRow, isCurrent) {
+			mark := r.mark()
+			mark.Number++
+			r.values[rowUsed], r.values[rowUnconfirmed], r.values[rowMark] = 0, 0, mark.value()
+			r.save()
+		}
+	}
+}
+
+// Follow applies an edit of a meter to a key's current row, if it has one.
+func (l *Ledger) Follow(k Key, m *Meter, now int64) {
+	if r := l.findLatest(&k, m.Name); r.label != nil && r.contains(now) {
+		l.Record(k, m, now, 0, 0)
+	}
+}
+
+// Used returns what a key has used in its current row. It doesn't accept the key "".
+func (l *Ledger) Used(k Key, meter string, now int64) int64 {
+	return max(0, l.findRow(&k, meter, now, 0).values[rowUsed])
+}
+
+// Knows reports whether a key has any row.
+func (l *Ledger) Knows(k Key) bool {
+	return l.find(&l.latest, &k, kindRow, anyRecord).label != nil || l.find(&l.archive, &k, kindRow, anyRecord).label != nil
+}
+
+// HasRows reports whether an account has any row.
+func (l *Ledger) HasRows(a Account) bool {
+	for _, lab := range l.labels.byID {
+		if lab != nil && lab.kind == kindRow && lab.Account == a {
+			return true
+		}
+	}
+	return false
+}
+
+// HasSharedRows reports whether there is any row for keys that found no room.
+func (l *Ledger) HasSharedRows() bool { return l.shared > 0 }
+
+// Rows calls visit for a policy's rows that are still kept, in one of the stripes of package table. All records of a key
+// are in the same stripe. The rows share the ledger's memory.
+func (l *Ledger) Rows(policy string, stripe int, now int64, visit func(*Row)) {
+	var row Row
+	for _, s := range [...]*shelf{&l.latest, &l.archive} {
+		for r := range s.Stripe(stripe).Records {
+			if lab := l.labels.get(r.SetID()); lab != nil && lab.kind == kindRow && lab.Policy == policy && now < lab.Until {
+				row = rowOf(lab, r.Key(), valuesOf(r))
+				visit(&row)
+			}
+		}
+	}
+}
+
+func rowOf(lab *label, key string, v values) Row {
+	if isSharedName(key) {
+		key = ""
+	}
+	return Row{lab.Account, key, lab.name, lab.Window, v[rowUsed], v[rowUnconfirmed], v[rowLimit], v.mark()}
+}

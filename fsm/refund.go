@@ -1,0 +1,90 @@
+package fsm
+
+import (
+	"slices"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// A refund without a receipt gives tokens to the limits until they are full, and lowers the current rows. It does
+// nothing if takes with its limits charge nothing: under an override with an action, and from format 4 on, while the
+// policy is off.
+//
+// A refund with a receipt undoes one take, whatever the limits say by now:
+//
+//   - It returns its own cost, but no more than the take's.
+//   - It lowers the rows in which the take was recorded. If a reset has erased them, it does nothing at all.
+//   - The limits get tokens back as from a cancelled reservation, so a window that has begun since gets none. What an
+//     overdraw or a shadow limit hasn't paid comes off first.
+//   - If the take was charged to an overflow bucket and the refund isn't, or the other way round, the limits get nothing.
+
+// refund applies a refund and describes the bucket in res. It reports whether b has changed.
+func (m *Machine) refund(op *operation, b *bucket, res *result) (changed bool, e opError) {
+	var given perLimit
+	switch {
+	case op.Receipt != "" && !op.Receipt.IsFor(b.set.policyName, op.Key):
+		return false, opError{api.InvalidRequest, "the receipt is for another policy or key, or it is damaged"}
+	case op.Receipt != "":
+		m.undoTake(op, b, &given)
+	case !b.set.acts && (!b.set.off || m.format < 4):
+		m.refundCurrent(op, b, res, &given)
+	}
+	res.Status = wire.StatusRefunded
+	b.describeForCost(res, 1)
+	res.Refunded = given[res.BindingIndex]
+	return slices.Max(given[:]) > 0, opError{}
+}
+
+func (m *Machine) refundCurrent(op *operation, b *bucket, res *result, given *perLimit) {
+	p := priceOf(&op.Op)
+	if b.set.meters != nil {
+		m.followMeters(b)
+		k := m.accountOf(op, res.overflow)
+		for i := range b.set.meters {
+			m.ledger.Refund(k, &b.set.meters[i].Meter, b.at.Wall, b.set.meters[i].costOf(p))
+		}
+	}
+	for i := range b.set.limits {
+		l, v := &b.set.limits[i], &b.levels[i]
+		given[i] = l.Refund(v, p.forLimit(b.set, i))
+		if b.leasedTokens != 0 {
+			given[i] -= l.Clamp(v, b.at.Stamp, b.leasedTokens)
+		}
+	}
+}
+
+func (m *Machine) undoTake(op *operation, b *bucket, given *perLimit) {
+	c, _ := op.Receipt.Charge() // Op.Check has decoded it
+	asked, taken := priceOf(&op.Op), price{c.Cost, c.Costs}
+	if c.Recorded && m.undoUsage(op, b, &c) || !c.Charged || (c.Source == wire.FromOverflow) != isOverflowKey(b.key) {
+		return
+	}
+	// The time of day survives a restore, unlike cluster time. A take that has waited was charged to a later window.
+	chargedAt := b.at.Stamp - uint64(max(0, b.at.Wall-c.At-c.WaitNS))
+	for i, name := range b.set.limitNames {
+		if tokens := min(asked.of(name), taken.of(name)) - c.Unpaid.Of(name, 0); tokens > 0 {
+			given[i] = b.undoCharge(i, tokens, &b.set.limits[i], chargedAt)
+		}
+	}
+}
+
+// undoUsage lowers the rows of a receipt. It reports whether a reset has erased the take.
+func (m *Machine) undoUsage(op *operation, b *bucket, c *wire.Charge) (wasReset bool) {
+	m.followMeters(b)
+	k := m.accountOf(op, false)
+	if c.AsOverflow {
+		k.Name = ""
+	}
+	for i := range b.set.meters {
+		mt, row := &b.set.meters[i], uint32(0)
+		if j := slices.IndexFunc(c.Marks, func(mark wire.Mark) bool { return mark.Meter == mt.id }); j >= 0 {
+			row = c.Marks[j].Row
+		} else if c.Marks != nil {
+			continue
+		}
+		tokens := min(mt.costOf(priceOf(&op.Op)), mt.costOf(price{c.Cost, c.Costs}))
+		wasReset = m.ledger.Undo(k, &mt.Meter, c.At, row, tokens) || wasReset
+	}
+	return wasReset
+}

@@ -1,0 +1,83 @@
+package fsm
+
+import (
+	"encoding/binary"
+	"slices"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/header"
+	"github.com/rlstore/rlstore/fsm/internal/table"
+	"github.com/rlstore/rlstore/internal/codec"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// reset fills a key's limits, including the parked ones, ends its block, and removes its holds. It also sets its
+// current rows to 0.
+//
+// With KeepUsage, the rows stay, and so do reservations, because their commits are still usage. They no longer count
+// against any limit. In both cases, a lease may lapse; see [Machine.endLease].
+func (m *Machine) reset(op *operation, b *bucket) {
+	m.followMeters(b)
+	m.deleteRecord(b)
+	m.forgetParked(b, func(*limitSet) bool { return true })
+	m.endBlock(op.set, op.Key)
+	if !op.KeepUsage {
+		m.clearTallies(b)
+		m.ledger.Reset(m.accountOf(op, false), b.at.Wall)
+	}
+	for _, h := range m.holds.ofBucket(op.set.keyspace, op.Key) {
+		switch {
+		case h.lapsed:
+		case h.kind == wire.Lease && (!op.KeepUsage || h.usage == nil || h.usage.unconfirmed):
+			m.endLease(h)
+		case h.kind != wire.Acquire && op.KeepUsage:
+			m.holds.replace(h, &m.sets, func(h *hold) { h.wasReset, h.uncharged = h.wasReset || !h.uncharged, true })
+		default:
+			m.holds.remove(h, &m.sets)
+		}
+	}
+}
+
+// EncodePurge returns an entry that deletes the buckets, the holds and the ledger of a deleted policy, including its
+// anonymous part. revision is one at which the catalog didn't have the policy. If a bucket has a newer one, the policy
+// was created again, and the entry has no effect. It needs format 4.
+func EncodePurge(stamp uint64, policy string, revision uint64) []byte {
+	e := codec.AppendString(header.Begin(nil, kindPurge), policy)
+	return header.Seal(binary.AppendUvarint(e, revision), stamp)
+}
+
+func (m *Machine) applyPurge(body []byte) error {
+	policy, revision, err := decodePurge(body)
+	if err != nil {
+		return err
+	}
+	anonymous := api.Anonymous(policy)
+	isPurged := func(s *limitSet) bool { return s != nil && (s.policyName == policy || s.policyName == anonymous) }
+	if slices.ContainsFunc(m.sets.byID, isPurged) {
+		if m.newestRevision(isPurged) > revision {
+			return nil
+		}
+		m.purgeBuckets(isPurged)
+	}
+	m.ledger.Purge(policy)
+	m.ledger.Purge(anonymous)
+	return nil
+}
+
+func (m *Machine) purgeBuckets(isPurged func(*limitSet) bool) {
+	for _, parked := range [...]bool{false, true} {
+		t := m.tableOf(parked)
+		t.Sweep(0, t.Len()+1, func(rec table.Record) bool {
+			drop := isPurged(m.sets.get(rec.SetID()))
+			if drop {
+				m.releaseRecord(rec, parked)
+			}
+			return drop
+		})
+	}
+	for _, h := range slices.Clone(m.holds.byExpiry) {
+		if isPurged(h.set) {
+			m.holds.remove(h, &m.sets)
+		}
+	}
+}
