@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -18,6 +19,11 @@ import (
 var releases = []*version{
 	{name: "0.2.0", commit: "df9c0af42894400ec9eae39b3a5295a84fd231f9"},
 	{name: "0.3.0", commit: "b77a1fec83ae6407fca0a962ecee6fa57ca8523f"},
+}
+
+// releasesFrom returns the named release and the later ones, for tests of what the earlier ones lack.
+func releasesFrom(name string) []*version {
+	return releases[slices.IndexFunc(releases, func(v *version) bool { return v.name == name }):]
 }
 
 // current is the working tree. TestMain sets its directories.

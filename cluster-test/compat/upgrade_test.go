@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"testing"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cluster-test/process"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
@@ -16,7 +18,44 @@ func TestAProgramBuiltWithTheClientOfEachReleaseWorks(t *testing.T) {
 		program := old.program(t)
 		nodes := startCluster(t, current, 3)
 		mustRun(t, "", program, "features", nodes[0].URL())
+		checkBills(t, program, nodes[0])
 	})
+}
+
+func TestAProgramBuiltWithThisClientWorksWithEachRelease(t *testing.T) {
+	forEach(t, releases, func(t *testing.T, old *version) {
+		program := current.program(t)
+		n := startCluster(t, old, 1)[0]
+		mustRun(t, "", program, "features", n.URL())
+		if slices.Contains(releasesFrom("0.3.0"), old) {
+			checkBills(t, program, n)
+		}
+	})
+}
+
+// checkBills checks the usage that the program causes with leases, refunds and overdraws. Its client or the
+// node is from a release, so an overdraw counts only as far as it is charged.
+func checkBills(t *testing.T, program string, n *process.Node) {
+	c := newClient(t, []string{n.URL()})
+	bills := map[string]string{
+		"strict": "map[overdrawn:1000 refunded:70 reserved:20]", "leased": "map[busy:300]", "soft": "map[busy:300]",
+	}
+	for mode := range bills {
+		doc := "limits: [{algorithm: fixed_window, rate: 1000, per: 8736h, keep: 1}]\nmode: " + mode
+		_, err := c.PutPolicyYAML(t.Context(), "billed-"+mode, []byte(doc))
+		testutil.Must(t, err)
+	}
+	mustRun(t, "", program, "bills", n.URL())
+	for mode, want := range bills {
+		list, err := c.Usage(t.Context(), api.UsageQuery{Policy: "billed-" + mode})
+		testutil.Must(t, err)
+		used := map[string]int64{}
+		for _, u := range list.Usage {
+			used[u.Key] += u.Used
+			testutil.Equal(t, "the unconfirmed tokens of "+u.Key, u.Unconfirmed, 0)
+		}
+		testutil.Equal(t, "the usage in mode "+mode, fmt.Sprint(used), want)
+	}
 }
 
 func TestEachReleaseUpgradesAndRollsBackUnderLoadWithExactCounts(t *testing.T) {

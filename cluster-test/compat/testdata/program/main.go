@@ -2,6 +2,7 @@
 // each release, so it can only use what the oldest one offers.
 //
 //	program features URL...   uses each kind of request, and fails if an answer is wrong
+//	program bills URL...      charges the policies billed-strict, billed-leased and billed-soft
 //	program load URL...       charges keys until SIGTERM, then prints their charges as JSON
 package main
 
@@ -31,8 +32,12 @@ func main() {
 	connect := func() *client.Client { return must(client.New(os.Args[2:], client.WithTimeout(timeout))) }
 	c := connect()
 	defer c.Close()
-	if os.Args[1] == "load" {
+	switch os.Args[1] {
+	case "load":
 		load(c)
+		return
+	case "bills":
+		bills(c)
 		return
 	}
 	// No token comes back while the program runs.
@@ -120,6 +125,27 @@ func soft(c, observer *client.Client) {
 	}
 	want("a soft bucket has decided", fromMemory, true)
 	eventually("the store has the soft takes", func() bool { return remaining(observer, "soft", "k") == 50 })
+}
+
+// bills uses policies with a limit of 1,000. Closing the client reports what it has decided from memory.
+func bills(c *client.Client) {
+	const strict = "billed-strict"
+	must(c.Take(ctx, strict, "refunded", 100))
+	check(c.Refund(ctx, must(c.Take(ctx, strict, "refunded", 500))))
+	want("the tokens after two refunds", must(c.RefundN(ctx, strict, "refunded", 30)).Remaining, 930)
+	must(c.Take(ctx, strict, "overdrawn", 900))
+	want("an overdraw is allowed", must(c.Take(ctx, strict, "overdrawn", 400, client.Overdraw())).Allowed, false)
+	must(must(c.Reserve(ctx, strict, "reserved", 50, client.TTL(time.Hour))).Commit(ctx, 20))
+	for policy, source := range map[string]string{"billed-leased": api.SourceLease, "billed-soft": api.SourceSoft} {
+		fromMemory := false
+		for served := 0; served < 300; { // a lease may deny early
+			if d := must(c.Take(ctx, policy, "busy", 1)); d.Allowed {
+				served++
+				fromMemory = fromMemory || d.Source == source
+			}
+		}
+		want(policy+" has decided from memory", fromMemory, true)
+	}
 }
 
 // load charges the keys k0 to k7 of the policy "load". Any error or denial ends the program.

@@ -1,0 +1,77 @@
+package compat
+
+import (
+	"cmp"
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/rlstore/rlstore/internal/test/testutil"
+)
+
+// This compares only names. The packages' own tests check their types and behavior.
+func TestTheNamesInThePackagesOfEachReleaseStillExist(t *testing.T) {
+	forEach(t, releasesFrom("0.3.0"), func(t *testing.T, old *version) {
+		for _, list := range []func(*testing.T, *version) []string{nodeNames, pythonNames} {
+			wantAll(t, old, list(t, old), list(t, current))
+		}
+	})
+}
+
+func pythonNames(t *testing.T, v *version) []string {
+	python := cmp.Or(os.Getenv("PYTHON"), "python3")
+	testutil.NeedProgram(t, python)
+	out := mustRun(t, "", python, "-B", "testdata/python_names.py", filepath.Join(v.src, "sdk/python/src"))
+	return strings.Split(strings.TrimSpace(out), "\n")
+}
+
+// These rely on the layout of the source, so that the test needs no TypeScript compiler.
+var (
+	tsExport = regexp.MustCompile(`(?m)^export (?:type )?\{([^}]*)\}|^export (?:async |abstract )?\w+ (\w+)`)
+	tsType   = regexp.MustCompile(`(?m)^(?:export )?(?:abstract )?(?:class|interface) (\w+)(.*)\{(?:\}|\n((?:.*\n)*?)\})`)
+	tsMember = regexp.MustCompile(`(?m)^  (?:(?:override|readonly|async|get|static) )*(\w+)(?:\??[:(<]| =)`)
+	tsWord   = regexp.MustCompile(`\w+`)
+)
+
+// nodeNames lists what each entry point exports, with the members of classes and interfaces.
+func nodeNames(t *testing.T, v *version) (names []string) {
+	dir := filepath.Join(v.src, "sdk/node")
+	files, err := filepath.Glob(filepath.Join(dir, "src/*.ts"))
+	testutil.Must(t, err)
+	types := map[string][]string{} // matches of tsType
+	for _, file := range files {
+		for _, m := range tsType.FindAllStringSubmatch(testutil.ReadFile(t, file), -1) {
+			types[m[1]] = m
+		}
+	}
+	var addMembers func(path, typeName string)
+	addMembers = func(path, typeName string) {
+		if m := types[typeName]; m != nil {
+			for _, member := range tsMember.FindAllStringSubmatch(m[3], -1) {
+				names = append(names, path+" "+member[1])
+			}
+			for _, base := range tsWord.FindAllString(m[2], -1) {
+				addMembers(path, base)
+			}
+		}
+	}
+	var manifest struct {
+		Exports map[string]struct{ Default string }
+	}
+	testutil.Must(t, json.Unmarshal([]byte(testutil.ReadFile(t, filepath.Join(dir, "package.json"))), &manifest))
+	for entry, target := range manifest.Exports {
+		source := filepath.Join(dir, "src", strings.TrimSuffix(filepath.Base(target.Default), ".js")+".ts")
+		for _, m := range tsExport.FindAllStringSubmatch(testutil.ReadFile(t, source), -1) {
+			for _, name := range tsWord.FindAllString(m[1]+m[2], -1) {
+				if path := "rlstore" + entry[1:] + ": " + name; name != "type" {
+					names = append(names, path)
+					addMembers(path, name)
+				}
+			}
+		}
+	}
+	return names
+}

@@ -1,0 +1,37 @@
+"""Prints the public names of the package in the directory sys.argv[1], with their members and parameters."""
+
+import importlib
+import inspect
+import pkgutil
+import sys
+from unittest.mock import MagicMock
+
+
+def show(path: str, value: object) -> None:
+    print(path)
+    if inspect.isclass(value):
+        for base in value.__mro__:
+            if base.__module__.startswith("rlstore"):
+                for name in {*vars(base), *vars(base).get("__annotations__", ())}:
+                    if not name.startswith("_") or name == "__init__":
+                        show(f"{path} {name}", getattr(value, name, None))
+    elif inspect.isfunction(value):
+        for position, parameter in enumerate(inspect.signature(value).parameters.values()):
+            print(path, parameter.name)
+            if parameter.kind == parameter.POSITIONAL_OR_KEYWORD:
+                print(path, parameter.name, "at position", position)
+            if parameter.default is not parameter.empty:
+                print(path, parameter.name, "with a default")
+
+
+# The library "limits" may be missing, and only provides base classes.
+for module_name in ("limits", "limits.errors", "limits.storage", "limits.storage.base"):
+    sys.modules[module_name] = MagicMock(Storage=type("Storage", (), {}))
+sys.path.insert(0, sys.argv[1])
+package = importlib.import_module("rlstore")
+public = [m.name for m in pkgutil.iter_modules(package.__path__, "rlstore.") if "._" not in m.name]
+for module in [package, *map(importlib.import_module, public)]:
+    for name, value in vars(module).items():
+        defined_here = getattr(value, "__module__", "") == module.__name__ and not name.startswith("_")
+        if defined_here or name in getattr(module, "__all__", ()):
+            show(f"{module.__name__}.{name}", value)
