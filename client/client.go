@@ -79,17 +79,21 @@ func (c *Client) init(endpoints []string) (err error) {
 		c.senders.RoundTrip = c.dir.RoundTrip
 	}
 	c.memory = membucket.NewTable(membucket.Config{
-		Clock: c.clock, Send: c.senders.SendInBackground, Policy: c.dir.Policies.Get,
+		Clock: c.clock, Send: c.senders.SendInBackground, Policy: c.dir.Policies.Get, Format: c.dir.Format,
 	})
 	return nil
 }
 
-// closeTimeout is how long Close waits for leases to be returned, apart from the time on the network.
-const closeTimeout = time.Second
+const (
+	// closeTimeout is how long Close waits for leases to be returned, apart from the time on the network.
+	closeTimeout = time.Second
+	// closeUsageTimeout replaces it if usage would be lost. It outlasts an election.
+	closeUsageTimeout = 5 * time.Second
+)
 
 // Close closes the client. It first returns leases and charges what soft buckets have spent,
-// which takes at most a second, plus four round trips if the cluster is far away. Calls that are
-// still waiting return [ErrClosed], together with an error that says whether they may have been
+// which takes at most a second, or five if their policy has keep, plus four round trips if the cluster is far away.
+// Calls that are still waiting return [ErrClosed], together with an error that says whether they may have been
 // applied. When Close returns, the client has no requests in flight.
 func (c *Client) Close() error {
 	if c.closed.Swap(true) {
@@ -97,9 +101,14 @@ func (c *Client) Close() error {
 	}
 	// A key's last request may have to wait for the one before it, and then for a new connection.
 	travel := (1 + transport.ColdTrips) * c.dir.LongestRoundTrip()
-	ctx, cancel := context.WithTimeout(context.Background(), min(closeTimeout, c.timeout)+travel)
+	timeout := min(closeTimeout, c.timeout)
+	if c.memory.SpendsUsage() {
+		timeout = closeUsageTimeout
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), timeout+travel)
 	if c.memory.Close(ctx); ctx.Err() != nil {
-		c.logger.Warn("rlstore: the cluster has not answered, so leases count as spent, and soft takes are not charged")
+		c.logger.Warn("rlstore: the cluster has not answered, so leases stay charged, and the last takes from memory " +
+			"are not reported")
 	}
 	cancel()
 	c.tasks.Close()

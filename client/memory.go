@@ -33,6 +33,20 @@ func (c *Client) awaitMemory(ctx context.Context, start time.Time, item *batcher
 	return mem, nil
 }
 
+// handOver reports what this client has spent from memory, for one policy or for all if the name is "". If the store
+// doesn't answer in time, the reports follow later.
+func (c *Client) handOver(ctx context.Context, policy string) {
+	pending := c.memory.HandOverAll(policy)
+	if len(pending) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.timeout)
+	defer cancel()
+	for _, d := range pending {
+		_, _ = d.Await(ctx)
+	}
+}
+
 // decide finishes a take, a refund or a reset. mem is the result of [membucket.Table.Before].
 func (c *Client) decide(ctx context.Context, item *batcher.Item, mem membucket.Decision) (res opResult, err error) {
 	start := time.Now()
@@ -56,6 +70,9 @@ func (c *Client) decide(ctx context.Context, item *batcher.Item, mem membucket.D
 // setFromMemory sets d to the decision of a lease, a bucket or a failure rule. policy is only needed if that rule is
 // open, and is nil even then if the client doesn't know it.
 func (d *Decision) setFromMemory(item *batcher.Item, mem *membucket.Decision, policy *wire.LimitSet) {
+	if item.Kind == wire.Take {
+		d.Receipt = mem.ReceiptText(item.Cost)
+	}
 	if mem.Source == wire.FromOpen {
 		d.Allowed, d.Policy, d.Key, d.Cost, d.Source = true, item.Policy, item.Key, item.Cost, api.SourceOpen
 		if policy != nil {

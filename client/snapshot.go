@@ -15,8 +15,9 @@ import (
 // snapshotIdleTimeout is how long a snapshot download may stall.
 const snapshotIdleTimeout = time.Minute
 
-// SaveSnapshot writes a snapshot of the cluster to w: its policies and buckets. The client's timeout does
-// not apply. If SaveSnapshot fails, w may hold a partial snapshot, which can't be restored.
+// SaveSnapshot writes a snapshot of the cluster to w: its policies and buckets, with the takes that this client or a
+// node has decided from memory. The client's timeout does not apply.
+// If SaveSnapshot fails, w may hold a partial snapshot, which can't be restored.
 func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer) error {
 	return c.saveSnapshot(ctx, w, nil)
 }
@@ -29,6 +30,7 @@ func (c *Client) SaveSnapshotWithTokens(ctx context.Context, w io.Writer) error 
 
 func (c *Client) saveSnapshot(ctx context.Context, w io.Writer, query url.Values) error {
 	req := &transport.Request{Method: http.MethodGet, Path: "/v1/snapshot", Query: query}
+	c.handOver(ctx, "")
 	return c.tryEachNode(ctx, func(ctx context.Context, node *transport.Node) (begun bool, err error) {
 		body, err := node.Download(ctx, req, api.MediaSnapshot, snapshotIdleTimeout, snapshotIdleTimeout)
 		if err != nil {

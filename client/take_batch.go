@@ -139,6 +139,7 @@ func (call *storeCall) setFromMemory(item *batcher.Item, mem *membucket.Decision
 	}
 	e := &call.encodable[item.Index]
 	e.set = wire.AppendLimitSet(e.set[:0], mem.Describe(&e.Result, item.Kind, policy))
+	e.Receipt = mem.Receipt(&item.Op)
 }
 
 // decideInOutage applies the failure rule of an item that has failed with err.
@@ -146,7 +147,7 @@ func (call *storeCall) decideInOutage(ctx context.Context, start time.Time, item
 	if call.encodable != nil {
 		if policy := call.client.unenforced(item, err); policy != nil {
 			call.results[item.Index] = BatchResult{}
-			call.setFromMemory(item, &failOpen, policy)
+			call.setFromMemory(item, new(call.client.memory.AllowUncharged(item.Policy, policy)), policy)
 			return
 		}
 	}

@@ -22,7 +22,7 @@ import (
 const usageIdleTimeout = time.Minute
 
 // Usage lists how much each key of a policy has used, with the largest share of a limit first. It includes every
-// take that the store confirmed before the call.
+// take that the store confirmed before the call, and those that this client or a node decided from memory.
 //
 // A large policy takes seconds to list, so the client's timeout only limits how long Usage retries while the cluster
 // is unavailable. To limit the whole call, give ctx a deadline.
@@ -57,6 +57,7 @@ func (c *Client) UsageCSV(ctx context.Context, q api.UsageQuery, w io.Writer) er
 func (c *Client) downloadUsage(ctx context.Context, q api.UsageQuery, media string,
 	read func(io.Reader) (begun bool, err error)) error {
 	req := &transport.Request{Method: http.MethodGet, Path: "/v1/usage", Query: usageParameters(q)}
+	c.handOver(ctx, q.Policy)
 	var begun bool
 	try := func(ctx context.Context, node *transport.Node) (bool, error) {
 		body, err := node.Download(ctx, req, media, usageIdleTimeout, usageIdleTimeout)
@@ -109,6 +110,9 @@ func (c *Client) ImportUsage(ctx context.Context, in api.UsageImport) (api.Usage
 			req.err = toClientError(api.NewProblem(api.InvalidRequest, "the key of row %d is not valid UTF-8", i))
 			break
 		}
+	}
+	if !in.DryRun { // later reports would add to the imported numbers
+		c.handOver(ctx, in.Policy)
 	}
 	return sendAndDecode[api.UsageImportResult](ctx, c, req)
 }

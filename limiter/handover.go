@@ -2,7 +2,6 @@ package limiter
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"time"
 
@@ -20,8 +19,8 @@ const handOverTimeout = 500 * time.Millisecond
 
 // Key names a bucket in a call between nodes.
 type Key struct {
-	Policy string `json:"policy"`
-	Key    string `json:"key"` // "" stands for all keys
+	Policy string `json:"policy"` // "" stands for all policies
+	Key    string `json:"key"`    // "" stands for all keys
 }
 
 // HandOver reports what this node has spent of the keys' tokens, and leaves the keys to their shards until they are
@@ -43,13 +42,12 @@ func (l *Limiter) HandOver(ctx context.Context, keys []Key) {
 // collectSpent calls HandOver on all nodes for the keys that a part refunds or resets. If a node doesn't answer in
 // time, the caller may get fewer tokens back, but never more.
 func (l *Limiter) collectSpent(ctx context.Context, part *batchPart) {
-	fromMemory := func(s *policy.Set) bool { return s.Mode != wire.ModeStrict }
-	if !slices.ContainsFunc(part.sets, fromMemory) {
+	if b := part.batch; !b.Has(wire.Refund) && !b.Has(wire.Reset) && !b.Has(wire.SetUsed) {
 		return
 	}
 	var keys []Key
 	for _, op := range part.batch.All() {
-		if (op.Kind == wire.Refund || op.Kind.Overwrites()) && fromMemory(part.sets[op.PolicyIndex]) {
+		if (op.Kind == wire.Refund || op.Kind.Overwrites()) && concernsMemory(&op, part.sets[op.PolicyIndex]) {
 			keys = append(keys, Key{part.sets[op.PolicyIndex].Policy, op.Key})
 		}
 	}
@@ -59,6 +57,28 @@ func (l *Limiter) collectSpent(ctx context.Context, part *batchPart) {
 	ctx, cancel := context.WithTimeout(ctx, min(handOverTimeout, shardTimeoutWithin(ctx)/2))
 	defer cancel()
 	l.handOverEverywhere(ctx, keys)
+}
+
+// concernsMemory reports whether a refund or a reset may concern takes from memory. A receipt shows that even if the
+// key has become strict since.
+func concernsMemory(op *wire.Op, s *policy.Set) bool {
+	if op.Receipt == "" {
+		return s.Mode != wire.ModeStrict
+	}
+	c, _ := op.Receipt.Charge() // it has been checked
+	fromMemory := c.Source == wire.FromLease || c.Source == wire.FromSoft
+	return (c.Charged || c.Recorded) && (s.Mode != wire.ModeStrict || fromMemory)
+}
+
+// CollectAllSpent is like CollectSpent for all policies. It uses at most half of the time that ctx leaves.
+func (l *Limiter) CollectAllSpent(ctx context.Context) {
+	timeout := defaultTimeout
+	if end, ok := ctx.Deadline(); ok {
+		timeout = min(timeout, time.Until(end)/2)
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	l.handOverEverywhere(ctx, []Key{{}})
 }
 
 // CollectSpent makes all nodes report what they have spent of a policy's tokens from memory.

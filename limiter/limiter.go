@@ -27,6 +27,7 @@ type Config struct {
 	Logger      *slog.Logger          // default: slog.Default()
 	Registerer  prometheus.Registerer // for metrics; can be nil
 	Clock       membucket.Clock       // default: membucket.MachineClock()
+	TimeOfDay   func() int64          // in nanoseconds since 1970; default: the machine's clock
 	Recorder    *activity.Recorder    // records every result; can be nil
 	Memory      *quota.Budget         // for requests in flight; default: quota.TotalBytes
 
@@ -68,7 +69,10 @@ func New(c Config) *Limiter {
 	l.lanes.size = int64(runtime.GOMAXPROCS(0)) * turnsPerCPU
 	l.tasks = background.NewGroup()
 	l.senders = l.newSenders()
-	l.memory = membucket.NewTable(membucket.Config{Clock: l.clock, Send: l.senders.SendInBackground})
+	l.memory = membucket.NewTable(membucket.Config{
+		Clock: l.clock, Send: l.senders.SendInBackground,
+		Format: c.Catalog.ActiveFormat, TimeOfDay: c.TimeOfDay,
+	})
 	if c.Registerer != nil {
 		c.Registerer.MustRegister(collector{l})
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 // StopSpending returns all leases and tells the store what soft buckets have spent. From then on,
-// all policies are strict. If ctx ends first, the remaining leases expire.
+// all policies are strict. If ctx ends first, it keeps trying until Close.
 func (l *Limiter) StopSpending(ctx context.Context) { l.memory.StopSpending(ctx) }
 
 // usesMemory reports whether package membucket needs to see a policy's operations. After an edit, it may still hold
@@ -33,9 +33,9 @@ func (l *Limiter) decideFromMemory(ctx context.Context, pl *plan) {
 			set = set.Hot
 		}
 		if d := l.memory.Before(set.Policy, &op, &set.LimitSet); d.Verdict == membucket.Pending {
-			pending = append(pending, pendingOp{planned, d})
+			pending = append(pending, pendingOp{planned, op, d})
 		} else {
-			pl.setDecision(planned, d)
+			pl.setDecision(planned, &op, d)
 		}
 	}
 	if len(pending) == 0 {
@@ -45,21 +45,28 @@ func (l *Limiter) decideFromMemory(ctx context.Context, pl *plan) {
 	ctx, cancel := context.WithTimeout(ctx, shardTimeoutWithin(ctx))
 	defer cancel()
 	for _, p := range pending {
-		d, _ := l.senders.ForShard(p.op.shard).Await(ctx, start, p.decision) // after an error, the shard gets a try
-		pl.setDecision(p.op, d)
+		d, _ := l.senders.ForShard(p.planned.shard).Await(ctx, start, p.decision) // after an error, the shard gets a try
+		pl.setDecision(p.planned, &p.op, d)
 	}
 }
 
 type pendingOp struct {
-	op       *plannedOp
+	planned  *plannedOp
+	op       wire.Op
 	decision membucket.Decision
 }
 
+// memoryDecision is the result of an operation that needed no shard.
+type memoryDecision struct {
+	membucket.Decision
+	receipt wire.Receipt
+}
+
 // setDecision stores d if it has decided the operation.
-func (pl *plan) setDecision(planned *plannedOp, d membucket.Decision) {
+func (pl *plan) setDecision(planned *plannedOp, op *wire.Op, d membucket.Decision) {
 	if d.Decided() {
 		planned.fromMemory, planned.decisionIndex = true, uint16(len(pl.memoryDecisions))
-		pl.memoryDecisions = append(pl.memoryDecisions, d)
+		pl.memoryDecisions = append(pl.memoryDecisions, memoryDecision{d, d.Receipt(op)})
 	}
 }
 

@@ -24,7 +24,7 @@ type plan struct {
 
 	parts           []*batchPart // for the shards
 	wholeInOnePart  bool         // parts[0] is the entire batch, in order
-	memoryDecisions []membucket.Decision
+	memoryDecisions []memoryDecision
 
 	smallEntries bool // see smallEntryOps
 	oneKind      bool // all operations are of the same kind

@@ -38,7 +38,9 @@ func mergeReplies(pl *plan) []byte {
 		case planned.unenforced:
 			dst = rb.appendUnenforced(dst, planned)
 		case planned.fromMemory:
-			set := pl.memoryDecisions[planned.decisionIndex].Describe(&rb.res, planned.kind, &planned.set.LimitSet)
+			d := &pl.memoryDecisions[planned.decisionIndex]
+			set := d.Describe(&rb.res, planned.kind, &planned.set.LimitSet)
+			rb.res.Receipt = d.receipt
 			dst = rb.Append(dst, &rb.res, wire.AppendLimitSet(nil, set))
 		default:
 			n := planned.partIndex

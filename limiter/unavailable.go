@@ -58,7 +58,8 @@ func (l *Limiter) applyFailureRules(pl *plan) {
 	for i, op := range pl.batch.All() {
 		if planned := &pl.ops[i]; planned.needsShard() && pl.parts[planned.partIndex].inOutage {
 			outage := l.senders.ForShard(planned.shard).Breaker.Outage()
-			pl.setDecision(planned, l.memory.AfterOutage(planned.set.Policy, &op, &planned.set.LimitSet, outage))
+			d := l.memory.AfterOutage(planned.set.Policy, &op, &planned.set.LimitSet, outage)
+			pl.setDecision(planned, &op, d)
 		}
 	}
 }

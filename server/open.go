@@ -198,6 +198,7 @@ func (b *builder) addLimiter() {
 		AllowInline: b.cfg.AllowInlineLimits, Logger: b.log, Registerer: b.registry, Recorder: b.recorder,
 		HandOverOnPeers: b.Server.handOverOnPeers,
 	})
+	b.node.Backups.CollectSpent = b.limiter.CollectAllSpent
 }
 
 // addAPI sets up the ports for HTTP and Redis clients.

@@ -94,6 +94,7 @@ func Open(policies string, opts ...Option) (*Store, error) {
 	recorder := activity.NewRecorder(activity.Config{LimitSet: n.LimitSet, Elapsed: s.clock.Now})
 	s.limiter = limiter.New(limiter.Config{
 		Catalog: n, Shards: n, AllowInline: true, Clock: s.clock, Recorder: recorder,
+		TimeOfDay: func() int64 { return s.Now().UnixNano() },
 	})
 	s.handler = httpapi.New(httpapi.Config{
 		Limiter: s.limiter, Catalog: n, Now: s.Now, Members: unsupported{}, Backups: unsupported{}, Cluster: n.Cluster,

@@ -3,8 +3,10 @@ package batcher
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -47,8 +49,11 @@ func (senders *Senders) SendInBackground(req *membucket.Request) {
 		for i, item := range c.Items {
 			if f := item.Failure; f != nil && f.Refusal != nil && IsAuthError(f.Refusal) {
 				// Later takes must ask the store, and get this error.
-				req.SetResult(i, nil, &wire.Result{Status: wire.StatusError})
+				req.SetResult(i, nil, &wire.Result{Status: wire.StatusError, Code: api.Unauthorized})
 			}
+		}
+		if !slices.ContainsFunc(c.Items, func(item Item) bool { return item.Failure != nil && item.Failure.MaybeApplied }) {
+			req.SetNotApplied()
 		}
 		req.Finish()
 	})

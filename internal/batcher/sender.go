@@ -158,7 +158,7 @@ func (s *Sender) work() {
 		b := s.queue[0]
 		s.queue = slices.Delete(s.queue, 0, 1)
 		var ctx context.Context
-		ctx, b.cancel = context.WithTimeout(s.senders.Tasks.Context(), s.senders.RetryFor)
+		ctx, b.cancel = context.WithTimeout(s.senders.Tasks.Context(), s.retryFor(b))
 		b.encode(s.nextInSession())
 		s.inFlight = append(s.inFlight, b)
 		if s.roundTrip = s.senders.roundTrip(s.shard); s.roundTrip > 0 {
@@ -178,6 +178,20 @@ func (s *Sender) work() {
 		s.inFlight = slices.DeleteFunc(s.inFlight, func(f *batch) bool { return f == b })
 	}
 	s.mu.Unlock()
+}
+
+// retryUsageFor is how long a sync that records usage is retried. If its outcome stays unknown, the next sync reports
+// the same tokens again, so this uses most of a session's ten minutes.
+const retryUsageFor = 8 * time.Minute
+
+// retryFor returns how long to retry a batch. s.mu is held.
+func (s *Sender) retryFor(b *batch) time.Duration {
+	for p := range b.waitingParts {
+		if p.items[len(p.items)-1].SpentAt != 0 {
+			return retryUsageFor
+		}
+	}
+	return s.senders.RetryFor
 }
 
 // cancelDelay is how long a request may continue after all its callers have left, in addition to a round trip.

@@ -18,13 +18,15 @@ import (
 type bucket struct {
 	source wire.Source // wire.FromSoft or wire.FromLocal
 	fast   *fastPath
+	entry  *entry // of a soft bucket
 
 	mu         sync.Mutex
 	state      *BucketState
 	refilledAt instant // when levels were last refilled
 	levels     []level // one per limit in state.Set; they include the tokens in the allowance
-	spent      int64   // tokens that no sync has reported yet
-	used       bool    // there was a take since the last sync
+	spent      unsynced
+	step       int64 // see [wire.Windows]; 0 unless the bucket is soft and its key has meters
+	used       bool  // there was a take since the last sync
 }
 
 // allowanceLifetime bounds the time between two refills. That limits the error from refilling before charging.
@@ -38,6 +40,56 @@ func newBucket(source wire.Source, fast *fastPath, state *BucketState, now insta
 		b.levels[i] = level{tokens: state.Set.Limits[i].Burst}
 	}
 	return b
+}
+
+// setStep says whether the key of a soft bucket has meters, and how they divide time.
+func (b *bucket) setStep(now instant, step int64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if step != b.step {
+		b.advance(now)
+		b.step = step
+	}
+}
+
+func (b *bucket) hasMeters() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.step != 0
+}
+
+// timeOfDay returns the store's time of day, or 0 if the key has no meters. b.mu is held.
+func (b *bucket) timeOfDay(now instant) int64 {
+	if b.step == 0 {
+		return 0
+	}
+	return b.entry.table.storeClock.timeOfDay(now)
+}
+
+// windowStart returns the time of day at which the current window of level i began, or 0 if that is unknown or doesn't
+// matter. b.mu is held.
+func (b *bucket) windowStart(now instant, i int) int64 {
+	if start := b.levels[i].windowStart; start != 0 && b.step != 0 && isFixedWindow(&b.state.Set.Limits[i]) {
+		return b.timeOfDay(now) - int64(now.sub(start))
+	}
+	return 0
+}
+
+// receiptsAt returns the receipts for takes at a time of day, or nil if that is 0. b.mu is held.
+func (b *bucket) receiptsAt(at int64) *receipts {
+	if at == 0 {
+		return nil
+	}
+	charge := wire.Charge{Source: b.source, Charged: true, Recorded: true, At: at}
+	return &receipts{charge: charge, policy: b.state.Set.Policy, key: b.entry.key}
+}
+
+// spend records a take that has no allowance, and returns its receipts. b.mu is held.
+func (b *bucket) spend(now instant, cost int64) *receipts {
+	at := b.timeOfDay(now)
+	b.spent.add(spending{cost, at, at}, b.step)
+	b.used = true
+	return b.receiptsAt(at)
 }
 
 // take decides a take that the fast path could not.
@@ -87,13 +139,29 @@ func (b *bucket) waitIfDenied(now instant, op *wire.Op, d Decision) Decision {
 	for i := range b.levels {
 		b.levels[i].chargeAfter(&b.state.Set.Limits[i], now, wait, op.Cost)
 	}
-	b.spent += op.Cost
-	b.used = true
 	l, v := &b.state.Set.Limits[binding], &b.levels[binding]
 	return Decision{
 		Verdict: Allowed, Source: b.source, Binding: binding, LastState: b.state, Remaining: max(0, v.tokens),
-		ResetAfter: v.timeUntil(l, now, l.Burst), Wait: wait,
+		ResetAfter: v.timeUntil(l, now, l.Burst), Wait: wait, receipts: b.spend(now, op.Cost),
 	}
+}
+
+// overdraw decides a take, and charges it even if it is denied.
+func (b *bucket) overdraw(now instant, cost int64) Decision {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.advance(now)
+	fitting := min(cost, b.state.minBurst)
+	if wait, _ := b.timeUntil(now, fitting); wait == 0 && fitting == cost {
+		b.used = true
+		return b.newAllowance(now, cost)
+	}
+	for i := range b.levels {
+		b.levels[i].charge(&b.state.Set.Limits[i], now, cost)
+	}
+	d := b.describe(now, fitting)
+	d.Verdict, d.receipts = Denied, b.spend(now, cost)
+	return d
 }
 
 // peek is like take, but spends nothing.
@@ -120,9 +188,11 @@ func (b *bucket) describe(now instant, cost int64) Decision {
 // advance closes the allowance, refills the levels, and subtracts what was spent. b.mu is held.
 func (b *bucket) advance(now instant) {
 	now = max(now, b.refilledAt)
-	var spent int64
+	var spent, at int64
 	if a := b.fast.allowance.Swap(nil); a != nil {
-		spent = a.close()
+		if spent = a.close(); a.receipts != nil {
+			at = a.receipts.charge.At
+		}
 	}
 	b.fast.denial.Store(nil)
 	allEnded := true
@@ -138,10 +208,10 @@ func (b *bucket) advance(now instant) {
 		}
 	}
 	b.refilledAt = now
-	b.spent += spent
+	b.spent.add(spending{spent, at, at}, b.step)
 	b.used = b.used || spent > 0
-	if allEnded { // a sync would charge them to the new window
-		b.spent = 0
+	if allEnded { // without its time, a sync would charge them to the new window
+		b.spent = slices.DeleteFunc(b.spent, func(s spending) bool { return s.last == 0 })
 	}
 }
 
@@ -189,7 +259,8 @@ func (b *bucket) deny(now instant, cost int64) *denial {
 	l, v := &b.state.Set.Limits[binding], &b.levels[binding]
 	d := &denial{
 		source: b.source, minCost: cost, maxCost: cost, binding: binding, state: b.state, left: max(0, v.tokens),
-		retryAt: now.add(wait), resetAt: now.add(v.timeUntil(l, now, l.Burst)),
+		receipts: forNothingIf(b.step != 0, b.source),
+		retryAt:  now.add(wait), resetAt: now.add(v.timeUntil(l, now, l.Burst)),
 		until: now.add(min(wait, allowanceLifetime)), // not longer, so that the next sync notices the demand
 	}
 	if !b.guessesDenial(now, cost) {
@@ -211,6 +282,9 @@ func (b *bucket) newAllowance(now instant, cost int64) (d Decision) {
 		if b.tighter(i, a.binding) {
 			a.binding = i
 		}
+	}
+	if at := b.timeOfDay(now); at != 0 { // all its tokens must belong to the same window
+		a.receipts, a.until = b.receiptsAt(at), min(a.until, now.add(time.Duration(b.step-at%b.step)))
 	}
 	l, v := &b.state.Set.Limits[a.binding], &b.levels[a.binding]
 	a.otherTokens = v.tokens - a.granted
@@ -276,7 +350,7 @@ func (b *bucket) update(now, asked instant, state *BucketState) {
 		l, v := &state.Set.Limits[i], &b.levels[i]
 		local := *v
 		v.setTo(l, now, state.Values[i])
-		v.charge(l, now, b.spent)
+		v.charge(l, now, b.spent.since(b.windowStart(now, i)))
 		if !edited && !isWindow(l) && v.less(local) {
 			v.refill(l, now.sub(asked))
 			if local.less(*v) {
@@ -286,41 +360,53 @@ func (b *bucket) update(now, asked instant, state *BucketState) {
 	}
 }
 
-// refund returns tokens that were spent here. The verdict is Undecided if they were already reported to the store.
-func (b *bucket) refund(now instant, tokens int64) Decision {
+// refund returns tokens that were spent here: those of the take with charge c, or of the current window if c is nil.
+// The verdict is Undecided if they were already reported to the store.
+func (b *bucket) refund(now instant, tokens int64, c *wire.Charge) Decision {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.advance(now)
-	if b.spent < tokens {
+	if !b.spent.undo(tokens, c, b.timeOfDay(now), b.step) {
 		return Decision{Verdict: Undecided}
 	}
-	b.spent -= tokens
 	given := make([]int64, len(b.levels))
 	for i := range b.levels {
-		given[i] = b.levels[i].refund(&b.state.Set.Limits[i], tokens)
+		if c == nil || c.At >= b.windowStart(now, i) { // a later window gets nothing
+			given[i] = b.levels[i].refund(&b.state.Set.Limits[i], tokens)
+		}
 	}
 	d := b.describe(now, 1)
 	d.Verdict, d.Refunded = Allowed, given[d.Binding]
 	return d
 }
 
-// flushSpent returns the spent tokens, which the caller charges in the store, and whether
+// maxFlush bounds the operations of a sync after a long outage.
+const maxFlush = 256
+
+// flushSpent returns the oldest spent tokens, which the caller charges in the store, and whether
 // there was a take since the last call.
-func (b *bucket) flushSpent(now instant) (spent int64, used bool) {
+func (b *bucket) flushSpent(now instant) (spent unsynced, used bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.advance(now)
-	spent, used = b.spent, b.used
-	b.spent, b.used = 0, false
+	n := min(len(b.spent), maxFlush)
+	spent, used = b.spent[:n:n], b.used
+	b.spent = b.spent[n:]
+	b.used = len(b.spent) > 0
 	return spent, used
 }
 
 // restoreSpent undoes flushSpent for tokens that the store has not charged.
-func (b *bucket) restoreSpent(tokens int64) {
+func (b *bucket) restoreSpent(failed unsynced) {
+	if len(failed) == 0 {
+		return
+	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.spent += tokens
-	b.used = b.used || tokens > 0
+	for _, s := range b.spent {
+		failed.add(s, b.step)
+	}
+	b.spent, b.used = failed, true
 }
 
 // closeFastPath makes the next take use the slow path.
@@ -334,5 +420,5 @@ func (b *bucket) closeFastPath(now instant) {
 func (b *bucket) hasSpent() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.spent > 0
+	return len(b.spent) > 0
 }

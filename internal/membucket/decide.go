@@ -33,7 +33,8 @@ type Decision struct {
 	ResetAfter time.Duration
 	Wait       time.Duration // how long an allowed take must wait; 0 without [wire.Op.MaxWaitMS]
 	LastState  *BucketState
-	guessed    bool // see bucket.guessesDenial
+	receipts   *receipts // nil if the key has no meters
+	guessed    bool      // see bucket.guessesDenial
 
 	// For Pending.
 	request     *Request
@@ -50,7 +51,8 @@ func (d *Decision) Decided() bool { return d.Verdict == Allowed || d.Verdict == 
 func CanDecide(op *wire.Op) bool {
 	withoutID := op.RequestID == "" || op.Kind == wire.Take && strings.HasPrefix(op.RequestID, api.DisposableID)
 	return (op.Kind == wire.Peek || (op.Kind == wire.Take || op.Kind == wire.Refund) && op.Cost > 0) &&
-		op.Cost <= api.MaxCost && withoutID && op.Costs == "" && op.Hold == nil && op.Receipt == "" && !op.KeepUsage &&
+		op.Cost <= api.MaxCost && withoutID && op.Costs == "" && op.Hold == nil && !op.KeepUsage &&
+		(op.Receipt == "" || op.Kind == wire.Refund) &&
 		(!op.Overdraw || op.Kind == wire.Take && op.MaxWaitMS == 0)
 }
 
@@ -77,7 +79,7 @@ func (t *Table) Before(policy string, op *wire.Op, set *wire.LimitSet) Decision 
 		}
 		return e.take(now, op.Cost, true)
 	case op.Kind == wire.Refund && CanDecide(op):
-		return e.refund(now, op.Cost)
+		return e.refund(now, op)
 	case op.Kind != wire.Refund && !op.Kind.Overwrites() && !op.Overdraw:
 		return Decision{Verdict: Undecided}
 	}
@@ -90,10 +92,12 @@ func (t *Table) HandOver(policy, key string) Decision {
 	return t.Before(policy, &wire.Op{Kind: wire.Reset, Key: key}, nil)
 }
 
-// HandOverAll calls HandOver for all keys of a policy, and returns the decisions that are pending.
+// HandOverAll calls HandOver for all keys of a policy and its anonymous part, or of all policies if the name is "". It
+// returns the decisions that are pending.
 func (t *Table) HandOverAll(policy string) (pending []Decision) {
+	policy, _ = api.CutAnonymous(policy)
 	for id, e := range t.entries.Range {
-		if id.(entryID).policy != policy {
+		if name, _ := api.CutAnonymous(id.(entryID).policy); name != policy && policy != "" {
 			continue
 		}
 		if d := e.(*entry).handOver(t.now()); d.Verdict == Pending {
@@ -152,6 +156,12 @@ func (t *Table) After(policy string, op *wire.Op, set *wire.LimitSet, res *wire.
 	if res.Duplicate || op.Kind.ActsOnHold() {
 		return
 	}
+	if res.Windows.Step != 0 {
+		t.storeClock.observe(0, t.now(), res.Windows.Now)
+	}
+	if op.WantsReceipt && op.Kind == wire.Take && set != nil && t.cfg.Policy != nil {
+		t.meters.learn(policy, set, res)
+	}
 	if set == nil { // the answer to a reset describes no bucket
 		t.forgetLocal(policy, op.Key)
 	} else if t.needsLocal(policy, set, res.Limits) || set.Mode == wire.ModeSoft && t.findLocal(policy, op.Key) != nil {
@@ -176,7 +186,7 @@ func (t *Table) AfterOutage(policy string, op *wire.Op, set *wire.LimitSet, outa
 	now := t.now()
 	if set.Mode == wire.ModeSoft && t.spendsFromMemory(set) && CanDecide(op) {
 		if s := t.softBucket(now, policy, op.Key, set); s != nil {
-			if d := s.decideAlone(now, op); d.Verdict == Allowed || d.Verdict == Denied && !op.Overdraw {
+			if d := s.decideAlone(now, op, set); d.Decided() {
 				return d
 			}
 		}
@@ -186,7 +196,7 @@ func (t *Table) AfterOutage(policy string, op *wire.Op, set *wire.LimitSet, outa
 	case set.OnUnavailable == wire.FailClosed, expired:
 		return Decision{Verdict: Undecided}
 	case set.OnUnavailable == wire.FailOpen || set.Enforcement != wire.EnforceFully:
-		return Decision{Verdict: Allowed, Source: wire.FromOpen}
+		return t.AllowUncharged(policy, set)
 	}
 	l := t.findLocal(policy, op.Key)
 	if l == nil {
@@ -196,12 +206,21 @@ func (t *Table) AfterOutage(policy string, op *wire.Op, set *wire.LimitSet, outa
 		return Decision{Verdict: Undecided}
 	}
 	l.usedAt.Store(int64(now))
-	return l.decide(now, op)
+	d := l.decide(now, op)
+	d.receipts = forNothingIf(t.guessStep(policy, set) != 0, wire.FromLocal)
+	return d
+}
+
+// AllowUncharged returns the decision for a take that passes in an outage without a bucket.
+func (t *Table) AllowUncharged(policy string, set *wire.LimitSet) Decision {
+	return Decision{
+		Verdict: Allowed, Source: wire.FromOpen, receipts: forNothingIf(t.guessStep(policy, set) != 0, wire.FromOpen),
+	}
 }
 
 // RefundLocal returns tokens that the "local" failure rule has granted. The store never charges those.
 func (t *Table) RefundLocal(policy, key string, tokens int64) {
 	if l := t.findLocal(policy, key); l != nil {
-		l.refund(t.now(), tokens)
+		l.refund(t.now(), tokens, nil)
 	}
 }

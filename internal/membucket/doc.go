@@ -19,6 +19,9 @@
 //     before the lease expires, even if clocks run at slightly different speeds.
 //   - The store learns exactly how much of a lease was spent, once nobody can spend from it
 //     any more. If the lease arrived too late or not at all, it is reported as unspent.
+//   - If a key has meters, each token is reported for the window in which it was spent. A lease ends with its window,
+//     and is reported for up to [wire.LateReports]. A soft bucket keeps its tokens for as long as an outage lasts. It
+//     tells their window from an estimate of the store's clock, which is off by at most the time that a request takes.
 //   - A denial is remembered until the store's retry time, but for at most one second. So
 //     callers that were denied may notice a refund, a reset or an edited policy up to a
 //     second late.
@@ -38,16 +41,19 @@
 //	Table                 all keys of a process (table.go); decide.go has its entry points
 //	├ recentTakes         finds the busy keys (busy.go)
 //	├ roundTrip           measures how far away the store is (roundtrip.go)
+//	├ storeClock          estimates the store's time of day (meters.go)
+//	├ policyMeters        knows which policies have meters, for an outage (meters.go)
 //	├ room                gives each policy a fair share of the table (room.go)
 //	├ localBucket         a key's last known level, for an outage (local.go)
 //	└ entry               one busy key, with its timer and its requests (entry.go, request.go)
 //	  ├ fastPath          decides without a lock (fastpath.go), from
-//	  │ ├ allowance       tokens that may be spent, in an atomic counter, or
+//	  │ ├ allowance       tokens that may be spent, in an atomic counter, with their receipts (receipts.go), or
 //	  │ └ denial          a recent denial
 //	  └ spender           fills the fast path, and decides the takes that the fast path can't. It is one of:
 //	    ├ leased          gets its allowances from the store (leased.go), in advance if that is far away (far.go)
 //	    └ soft            gets them from a bucket, which it syncs with the store (soft.go)
 //
-// A bucket (bucket.go) has a level for each limit (level.go). A soft bucket fills its entry's fast path. A local
-// bucket has a fast path of its own, so that its tokens are spent only in an outage.
+// A bucket (bucket.go) has a level for each limit (level.go), and knows what it has spent (unsynced.go). A soft bucket
+// fills its entry's fast path. A local bucket has a fast path of its own, so that its tokens are spent only in an
+// outage.
 package membucket

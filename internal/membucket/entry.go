@@ -48,11 +48,12 @@ type spender interface {
 	take(now instant, cost int64) Decision
 
 	// These are called with entry.mu held.
-	refund(now instant, tokens int64) Decision // Undecided if the store must refund them
+	refund(now instant, tokens int64, c *wire.Charge) Decision // Undecided if the store must refund them
 	maintain(now instant) (next instant)
 	handleResult(now instant, r *Request)
 	stop(now instant) // ends all spending, and tells the store what it doesn't know yet
 	hasUnreported() bool
+	hasMeters() bool // the store records the key's usage
 }
 
 // take decides a take; see [storeDenies].
@@ -76,11 +77,19 @@ func (e *entry) awaitLease(cost int64) Decision {
 
 // refund takes back tokens that the store doesn't know to be spent. Other refunds go to the store, which would cut them
 // short if it didn't know about all takes.
-func (e *entry) refund(now instant, tokens int64) Decision {
+func (e *entry) refund(now instant, op *wire.Op) Decision {
 	e.mu.Lock()
 	defer e.unlockAndSend()
+	tokens, charge := op.Cost, (*wire.Charge)(nil)
+	if op.Receipt != "" {
+		c, err := op.Receipt.Charge()
+		if err != nil || !c.Charged && !c.Recorded || !op.Receipt.IsFor(e.state.Set.Policy, e.key) {
+			return Decision{Verdict: Undecided} // the store will change nothing
+		}
+		tokens, charge = min(tokens, c.Cost), &c
+	}
 	if !e.retired {
-		if d := e.spender.refund(now, tokens); d.Decided() {
+		if d := e.spender.refund(now, tokens, charge); d.Decided() {
 			return d
 		}
 	}
@@ -169,7 +178,7 @@ func (e *entry) countTake() {
 
 // unlockAndSend releases e.mu and sends the waiting requests. It removes a retired entry that is done.
 func (e *entry) unlockAndSend() {
-	if e.retired && !e.removed && len(e.open) == 0 && (!e.spender.hasUnreported() || e.table.stopped.Load()) {
+	if e.retired && !e.removed && len(e.open) == 0 && (!e.spender.hasUnreported() || e.table.gaveUp.Load()) {
 		e.removed = true
 		e.stopTimer()
 		e.table.remove(e)

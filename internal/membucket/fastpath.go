@@ -44,6 +44,7 @@ type allowance struct {
 	otherTokens int64   // tokens of the bucket that are not in the allowance
 	binding     int     // index in state.Set.Limits of the binding limit
 	state       *BucketState
+	receipts    *receipts // nil if the key has no meters
 
 	// If nobody spends from the allowance, the bucket is full at resetAt. Each token spent adds
 	// perToken. For a lease, perToken is 0: the store has already charged all its
@@ -94,6 +95,7 @@ func (a *allowance) allow(now instant, left int64, d *Decision) {
 	d.Source = a.source
 	d.Binding = a.binding
 	d.LastState = a.state
+	d.receipts = a.receipts
 	d.Remaining = left + a.otherTokens
 	d.ResetAfter = max(0, a.resetAt.sub(now)) + time.Duration(a.granted-left)*a.perToken
 }
@@ -110,6 +112,7 @@ type denial struct {
 	left     int64
 	binding  int
 	state    *BucketState
+	receipts *receipts // for nothing; nil if the key has no meters
 
 	// Only in a shortage; see far.go.
 	askAt instant // from then on, a denied take requests a lease
@@ -118,7 +121,7 @@ type denial struct {
 
 func (d *denial) decision(now instant, cost int64) Decision {
 	return Decision{
-		Verdict: Denied, Source: d.source, Binding: d.binding, LastState: d.state, Remaining: d.left,
+		Verdict: Denied, Source: d.source, Binding: d.binding, LastState: d.state, Remaining: d.left, receipts: d.receipts,
 		RetryAfter: max(1, d.retryAt.sub(now)) + time.Duration(cost-d.minCost)*d.perToken,
 		ResetAfter: max(1, d.resetAt.sub(now)),
 	}

@@ -19,13 +19,15 @@ import (
 // lease. In that case the old lease is returned first, in the same batch, so that its tokens
 // can be part of the new one.
 //
-// If a lease expires before the store learns what was spent, all of it counts as spent. So the entry ends
+// If a lease expires before the store learns what was spent, all of it stays charged. So the entry ends
 // each lease early. Times are fractions of the TTL:
 //
 //	0    the entry requests as many tokens as it expects to need until 1/4
 //	1/2  it replaces the lease, or returns it
 //	3/4  it stops spending from the lease, even if the next one is late
 //	1    the lease expires in the store
+//
+// If the key has meters, a lease also ends with their window, and a late report still counts as usage.
 //
 // If the store is far away, the entry plans ahead: see far.go.
 type leased struct {
@@ -35,6 +37,7 @@ type leased struct {
 	id          wire.HoldID
 	requestedAt instant
 	ttl         time.Duration // after an edit, it differs from the policy's
+	windowEnd   instant       // see [windowEndOf]
 	counted     int64         // spent tokens already added to the demand
 	lastTokens  int64         // tokens left at the last maintenance
 
@@ -59,7 +62,17 @@ type spareLease struct {
 type endedLease struct {
 	id      wire.HoldID
 	spent   int64
-	expires instant // when to stop reporting it: after twice the TTL, because the store may have granted it late
+	expires instant // when to stop reporting it
+}
+
+// endedLeaseOf returns a lease for the next report. The store may have granted it late, so it may last for twice its
+// TTL.
+func endedLeaseOf(id wire.HoldID, spent int64, requestedAt instant, ttl time.Duration, metered bool) endedLease {
+	e := endedLease{id, spent, requestedAt.add(2 * ttl)}
+	if metered {
+		e.expires = e.expires.add(wire.LateReports)
+	}
+	return e
 }
 
 // maxDenialAge bounds how long it takes denied callers to notice a refund, a reset or an edited
@@ -130,8 +143,8 @@ func (l *leased) takeOrRequest(now instant, cost int64) (d Decision) {
 	return Decision{Verdict: Pending, request: l.pending, cost: cost}
 }
 
-func (l *leased) refund(now instant, tokens int64) (d Decision) {
-	if a := l.fast.allowance.Load(); a != nil && now < a.until {
+func (l *leased) refund(now instant, tokens int64, c *wire.Charge) (d Decision) {
+	if a := l.fast.allowance.Load(); a != nil && now < a.until && (c == nil || a.receipts.hasIssued(c)) {
 		if left, ok := a.refund(tokens); ok {
 			a.allow(now, left, &d)
 			d.Refunded = tokens
@@ -191,7 +204,7 @@ func (l *leased) requestLease(now instant, cost int64) {
 	want, need := l.leaseSize(now, cost)
 	r := l.newReport(now)
 	r.Ops = append(r.Ops, wire.Op{
-		Kind: wire.Lease, Key: l.key, Cost: want,
+		Kind: wire.Lease, Key: l.key, Cost: want, WantsReceipt: l.table.storeHasMeters(),
 		Hold: &wire.HoldArgs{ID: l.table.newLeaseID(l.key), TTLMS: l.state.Set.LeaseTTLMS, Need: need},
 	})
 	r.cost, r.availableBefore = cost, l.state.available()
@@ -233,7 +246,7 @@ func (l *leased) closeLease(now instant) {
 	l.fast.allowance.Store(nil)
 	spent := a.close()
 	l.demand.add(now, l.quarterTTL(), spent-l.counted)
-	l.unreported = append(l.unreported, endedLease{l.id, spent, l.requestedAt.add(2 * l.ttl)})
+	l.unreported = append(l.unreported, endedLeaseOf(l.id, spent, l.requestedAt, l.ttl, a.state.hasMeters()))
 	l.table.addToStats(&l.table.stats.Spent, spent)
 	if s := l.spare; s != nil {
 		l.spare = nil
@@ -245,7 +258,8 @@ func (l *leased) closeLease(now instant) {
 func (l *leased) closeLeases(now instant) {
 	if s := l.spare; s != nil {
 		l.spare = nil
-		l.unreported = append(l.unreported, endedLease{s.request.lease().ID, 0, s.request.createdAt.add(2 * s.ttl)})
+		r := s.request
+		l.unreported = append(l.unreported, endedLeaseOf(r.lease().ID, 0, r.createdAt, s.ttl, r.state.hasMeters()))
 	}
 	l.closeLease(now)
 }
@@ -270,13 +284,14 @@ func (l *leased) handleResult(now instant, r *Request) {
 	if r.state != nil {
 		l.table.trip.add(now, now.sub(r.createdAt))
 	}
-	usable := r.granted > 0 && now < spendUntil(r.createdAt, ttl) && !l.retired && l.hasModeOf(r.state.Set)
-	if !usable && (r.granted > 0 || failed) {
+	usable := r.granted > 0 && now < min(spendUntil(r.createdAt, ttl), windowEndOf(r)) && !l.retired &&
+		l.hasModeOf(r.state.Set)
+	if !usable && (r.granted > 0 || failed && !r.notApplied) {
 		// The store may have granted the lease; nothing was spent from it.
-		l.unreported = append(l.unreported, endedLease{hold.ID, 0, r.createdAt.add(2 * ttl)})
+		l.unreported = append(l.unreported, endedLeaseOf(hold.ID, 0, r.createdAt, ttl, cmp.Or(r.state, l.state).hasMeters()))
 	}
 	switch {
-	case failed:
+	case failed && !r.rejected:
 		return // a later request reports the lease
 	case l.retired, r.rejected, !l.hasModeOf(r.state.Set):
 		l.retire(now)
@@ -298,6 +313,16 @@ func (l *leased) handleResult(now instant, r *Request) {
 // spendUntil returns when a process must stop spending from a lease.
 func spendUntil(requestedAt instant, ttl time.Duration) instant { return requestedAt.add(ttl / 4 * 3) }
 
+// windowEndOf returns when the window of a granted lease ends at the earliest, or never if its key has no meters.
+func windowEndOf(r *Request) instant {
+	left := forever
+	if w := r.state.windows; w.Step != 0 {
+		left = min(left, time.Duration(w.End-w.Now))
+		left -= left / 1000 // this clock may be slow
+	}
+	return r.createdAt.add(left)
+}
+
 // renewAt returns when to replace the current lease, however many tokens it has left. l.mu is held.
 func (l *leased) renewAt() instant {
 	return min(l.requestedAt.add(l.ttl/2), spendUntil(l.requestedAt, l.ttl).add(-2*l.table.trip.ifFar()))
@@ -307,7 +332,7 @@ func (l *leased) renewAt() instant {
 // the new one becomes the spare instead. l.mu is held.
 func (l *leased) addLease(now instant, s *spareLease) {
 	a := l.fast.allowance.Load()
-	if a != nil && l.table.trip.ifFar() != 0 && a.tokens.Load() >= s.request.cost && now < l.renewAt() {
+	if a != nil && l.table.trip.ifFar() != 0 && a.tokens.Load() >= s.request.cost && now < min(l.renewAt(), a.until) {
 		l.spare = s
 		l.fast.denial.Store(nil)
 		return
@@ -321,17 +346,17 @@ func (l *leased) startLease(now instant, s *spareLease) {
 	r := s.request
 	v := r.state.Values[r.state.Binding]
 	a := &allowance{
-		source: wire.FromLease, until: spendUntil(r.createdAt, s.ttl),
+		source: wire.FromLease, until: min(spendUntil(r.createdAt, s.ttl), windowEndOf(r)), receipts: r.receipts,
 		granted: r.granted, renewBelow: max(r.granted/4, l.reserve(now)), otherTokens: v.Remaining,
 		state: r.state, binding: r.state.Binding, resetAt: s.arrived.add(fromMicros(v.ResetAfterUS)),
 	}
 	a.tokens.Store(r.granted)
 	edited := s.ttl != l.ttl
-	l.id, l.requestedAt, l.ttl = r.lease().ID, r.createdAt, s.ttl
+	l.id, l.requestedAt, l.ttl, l.windowEnd = r.lease().ID, r.createdAt, s.ttl, windowEndOf(r)
 	if l.table.trip.ifFar() != 0 {
-		l.scheduleMaintenance(now, min(l.reviewAt(), l.renewAt()))
-	} else if edited { // the timer may be too late for this lease
-		l.scheduleMaintenance(now, r.createdAt.add(s.ttl/4))
+		l.scheduleMaintenance(now, min(l.reviewAt(), l.renewAt(), l.windowEnd))
+	} else if edited || l.windowEnd < now.add(s.ttl/4) { // the timer may be too late for this lease
+		l.scheduleMaintenance(now, min(r.createdAt.add(s.ttl/4), l.windowEnd))
 	}
 	l.counted = 0
 	l.lastTokens = r.granted
@@ -358,6 +383,7 @@ func newDenial(now instant, r *Request, retry time.Duration) *denial {
 	return &denial{
 		source: wire.FromLease, minCost: r.cost, maxCost: r.state.minBurst,
 		state: r.state, binding: r.state.Binding, left: min(v.Remaining, r.cost-1),
+		receipts: forNothingIf(r.state.hasMeters(), wire.FromLease),
 		perToken: timePerToken(&r.state.Set.Limits[r.state.Binding]),
 		retryAt:  now.add(retry), until: now.add(min(retry, maxDenialAge)),
 		resetAt: now.add(fromMicros(v.ResetAfterUS)),
@@ -380,6 +406,8 @@ func (l *leased) maintain(now instant) instant {
 	switch {
 	case now.sub(l.usedAt) >= l.ttl/2:
 		l.closeLeases(now)
+	case now >= l.windowEnd:
+		l.closeLease(now)
 	case l.shrinkIfHoarding(now, a):
 	case now < l.renewAt():
 		next = min(next, l.renewAt())
@@ -395,6 +423,9 @@ func (l *leased) maintain(now instant) instant {
 		l.closeLease(now)
 	}
 	l.reportEnded(now)
+	if l.fast.allowance.Load() != nil {
+		next = min(next, l.windowEnd)
+	}
 	return next
 }
 
@@ -406,6 +437,8 @@ func (l *leased) stop(now instant) {
 }
 
 func (l *leased) hasUnreported() bool { return len(l.unreported) > 0 }
+
+func (l *leased) hasMeters() bool { return l.state.hasMeters() }
 
 // newLeaseID returns a new id for a lease on key.
 func (t *Table) newLeaseID(key string) wire.HoldID {

@@ -21,6 +21,7 @@ type level struct {
 	tokens      int64
 	frac        uint64
 	windowEnd   instant
+	windowStart instant // 0 unless this level has seen the previous window end
 	deniedUntil instant // the store has said that a window has no token until then, and none was spent since
 }
 
@@ -54,7 +55,8 @@ func (v *level) advance(l *wire.Limit, from, to instant) {
 		} else {
 			v.tokens = min(l.Burst, v.tokens+n*l.Burst)
 		}
-		v.windowEnd = v.windowEnd.add(time.Duration(n) * l.Window())
+		v.windowStart = v.windowEnd.add(time.Duration(n-1) * l.Window())
+		v.windowEnd = v.windowStart.add(l.Window())
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -20,6 +21,7 @@ type Request struct {
 	entry     *entry
 	createdAt instant
 	reports   []endedLease // what the first operations report
+	syncs     []spending   // or what they charge
 	done      chan struct{}
 
 	// If it requests a lease.
@@ -30,7 +32,11 @@ type Request struct {
 	answered []bool       // per operation: the store applied it, or rejected it permanently
 	state    *BucketState // from the answer to the lease or the last sync
 	granted  int64        // tokens of the new lease
+	receipts *receipts    // for the takes from that lease
 	rejected bool         // the store rejected the lease or a sync permanently
+
+	unauthorized bool // it was rejected because of the access token, so a later request may succeed
+	notApplied   bool // the operations without an answer were certainly not applied
 }
 
 // newRequest puts a request into the outbox. The caller adds the operations. e.mu is held.
@@ -45,6 +51,10 @@ func (e *entry) newRequest(now instant) *Request {
 // way that a retry would not change. set describes the policy and may be nil. SetResult doesn't retain set or res.
 // Calls must not overlap.
 func (r *Request) SetResult(i int, set *wire.LimitSet, res *wire.Result) {
+	if res.Status == wire.StatusError && (res.Code == api.Unauthorized || res.Code == api.Forbidden) {
+		r.rejected, r.unauthorized = true, true
+		return
+	}
 	r.answered[i] = true
 	switch {
 	case r.Ops[i].Kind == wire.CommitHold:
@@ -56,10 +66,13 @@ func (r *Request) SetResult(i int, set *wire.LimitSet, res *wire.Result) {
 	default:
 		r.state = newBucketState(set, res)
 		if res.Status == wire.StatusLeased && res.Hold != nil {
-			r.granted = res.Hold.Granted
+			r.granted, r.receipts = res.Hold.Granted, leaseReceipts(res, r.state.Set.Policy, r.entry.key)
 		}
 	}
 }
+
+// SetNotApplied records that the operations without a result were not applied, and never will be.
+func (r *Request) SetNotApplied() { r.notApplied = true }
 
 // Key returns the key that all operations are about. Those that end a lease don't name it.
 func (r *Request) Key() string { return r.entry.key }
@@ -77,6 +90,9 @@ func (r *Request) Finish() {
 		e.table.remember(e.policy, e.key, r.state)
 	}
 	now := e.table.now()
+	if r.state != nil && r.state.hasMeters() {
+		e.table.storeClock.observe(r.createdAt, now, r.state.windows.Now)
+	}
 	e.mu.Lock()
 	e.open = slices.DeleteFunc(e.open, func(o *Request) bool { return o == r })
 	if e.pending == r {

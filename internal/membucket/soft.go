@@ -24,6 +24,7 @@ type soft struct {
 
 func newSoft(e *entry, now instant) (_ *soft, firstMaintenance instant) {
 	s := &soft{entry: e, bucket: newBucket(wire.FromSoft, &e.fast, e.state, now)}
+	s.bucket.entry = e
 	s.bucket.update(now, now, e.state)
 	// A random delay, so that entries created together do not sync together.
 	return s, now.add(1 + time.Duration(e.table.cfg.Random()%uint64(s.untilSync(now))))
@@ -64,7 +65,7 @@ func (s *soft) syncInterval() time.Duration {
 }
 
 // untilSync returns the time until the next sync. Syncs get closer together before a fixed window ends, because the
-// store charges the window in which it learns of the tokens.
+// other processes must learn of the tokens before that.
 func (s *soft) untilSync(now instant) time.Duration {
 	return min(s.syncInterval(), max(minSyncInterval, s.bucket.untilWindowEnds(now)/2))
 }
@@ -84,24 +85,39 @@ func (s *soft) take(now instant, cost int64) (d Decision) {
 		}
 		return d
 	case s.pending == nil:
-		s.sync(now, 0)
+		s.sync(now, nil)
 	}
 	s.usedAt = now
 	return Decision{Verdict: Pending, request: s.pending, cost: cost}
 }
 
 // decideAlone decides a take or a peek in an outage. A retired entry resumes, because it knows best what was spent.
-func (s *soft) decideAlone(now instant, op *wire.Op) Decision {
+// set is as in [Table.AfterOutage].
+func (s *soft) decideAlone(now instant, op *wire.Op, set *wire.LimitSet) Decision {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.removed || s.table.stopped.Load() {
 		return Decision{Verdict: Undecided}
 	}
+	if !s.ready {
+		s.bucket.setStep(now, gcd(s.state.windows.Step, s.table.guessStep(s.policy, set)))
+	}
 	s.ready, s.retired = true, false
-	return s.bucket.decide(now, op)
+	switch {
+	case !op.Overdraw, s.bucket.hasMeters() && op.Rejects:
+		return s.bucket.decide(now, op)
+	case s.bucket.hasMeters() && op.WantsReceipt: // its cost must be recorded
+		return s.bucket.overdraw(now, op.Cost)
+	}
+	if d := s.bucket.decide(now, op); d.Verdict == Allowed {
+		return d
+	}
+	return Decision{Verdict: Undecided}
 }
 
-func (s *soft) refund(now instant, tokens int64) Decision { return s.bucket.refund(now, tokens) }
+func (s *soft) refund(now instant, tokens int64, c *wire.Charge) Decision {
+	return s.bucket.refund(now, tokens, c)
+}
 
 // learn adopts the level in the store's answer to another operation, if it certainly includes all syncs. s.mu is held.
 func (s *soft) learn(now instant, set *wire.LimitSet, res *wire.Result) {
@@ -127,26 +143,32 @@ func (s *soft) maintain(now instant) instant {
 }
 
 // sync charges spent tokens to the store's bucket. s.mu is held, and s.pending is nil.
-func (s *soft) sync(now instant, spent int64) {
+func (s *soft) sync(now instant, spent unsynced) {
 	r := s.newRequest(now)
 	s.pending = r
-	// An operation charges at most [api.MaxCost].
-	for {
-		n := min(spent, api.MaxCost)
-		r.Ops = append(r.Ops, wire.Op{Kind: wire.Sync, Key: s.key, Cost: n, Instance: s.table.instance})
-		spent -= n
-		if spent == 0 {
-			break
+	op := wire.Op{Kind: wire.Sync, Key: s.key, Instance: s.table.instance, WantsReceipt: s.table.storeHasMeters()}
+	if len(spent) == 0 {
+		r.Ops = append(r.Ops, op)
+	}
+	for _, part := range spent {
+		if op.WantsReceipt {
+			op.SpentAt = part.last // a shorter window than the meters' must not miss its own tokens
+		}
+		for left := part.tokens; left > 0; left -= op.Cost {
+			op.Cost = min(left, api.MaxCost)
+			r.Ops, r.syncs = append(r.Ops, op), append(r.syncs, spending{op.Cost, part.first, part.last})
 		}
 	}
 }
 
 // handleResult adopts the store's level, and keeps uncharged tokens for the next sync.
 func (s *soft) handleResult(now instant, r *Request) {
-	var failed int64
-	for i := range r.Ops {
-		if !r.answered[i] {
-			failed += r.Ops[i].Cost
+	var failed unsynced
+	for i, part := range r.syncs {
+		// Usage waits for a while, in case the process gets a valid access token again.
+		hopeless := r.unauthorized && part.last < s.table.storeClock.timeOfDay(now)-int64(wire.LateReports)
+		if !r.answered[i] && !hopeless {
+			failed = append(failed, part)
 		}
 	}
 	s.bucket.restoreSpent(failed)
@@ -158,6 +180,7 @@ func (s *soft) handleResult(now instant, r *Request) {
 		edited := r.state.Set.Revision != s.state.Set.Revision
 		s.ready = true
 		s.setState(r.state)
+		s.bucket.setStep(now, r.state.windows.Step)
 		s.bucket.update(now, r.createdAt, r.state)
 		if edited { // the interval may be shorter now
 			s.scheduleMaintenance(now, now.add(s.syncInterval()))
@@ -169,9 +192,11 @@ func (s *soft) handleResult(now instant, r *Request) {
 func (s *soft) stop(now instant) {
 	if s.pending != nil {
 		s.bucket.closeFastPath(now)
-	} else if spent, _ := s.bucket.flushSpent(now); spent > 0 {
+	} else if spent, _ := s.bucket.flushSpent(now); len(spent) > 0 {
 		s.sync(now, spent)
 	}
 }
 
 func (s *soft) hasUnreported() bool { return s.bucket.hasSpent() }
+
+func (s *soft) hasMeters() bool { return s.bucket.hasMeters() }

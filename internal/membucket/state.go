@@ -15,6 +15,7 @@ type BucketState struct {
 	Binding  int                // index of the binding limit
 	Commit   api.Commit         // zero if the store has not answered yet
 	minBurst int64
+	windows  wire.Windows // Step is 0 unless the answer has shown that the key has meters
 
 	cache atomic.Value // see Cached
 }
@@ -28,9 +29,12 @@ func newBucketState(set *wire.LimitSet, res *wire.Result) *BucketState {
 	}
 	if res != nil {
 		s.Values, s.Binding, s.Commit = slices.Clone(res.Limits), res.BindingIndex, res.Commit
+		s.windows = res.Windows
 	}
 	return s
 }
+
+func (s *BucketState) hasMeters() bool { return s.windows.Step != 0 }
 
 // available returns the largest cost that the store would have allowed.
 func (s *BucketState) available() int64 {

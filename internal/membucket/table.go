@@ -8,6 +8,7 @@ import (
 	"math"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/rlstore/rlstore/internal/fair"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -22,6 +23,11 @@ type Config struct {
 	// Policy returns the limits that the caller would pass to [Table.AfterOutage], or nil. Set it if the caller doesn't
 	// know which keys have overrides.
 	Policy func(name string) *wire.LimitSet
+	// Format returns the format that the cluster uses. If it is nil, that is the newest one.
+	Format func() uint8
+	// TimeOfDay returns the nanoseconds since 1970. It is used until the store has told its own time. The default is the
+	// machine's clock.
+	TimeOfDay func() int64
 	// Random returns 64 random bits. Only simulations set it.
 	Random func() uint64
 }
@@ -36,6 +42,10 @@ type Table struct {
 	recent   recentTakes
 	trip     roundTrip
 	stopped  atomic.Bool // StopSpending was called; set with mu held
+	gaveUp   atomic.Bool // Close has stopped waiting, so failed reports are not repeated
+
+	meters     policyMeters // only with cfg.Policy
+	storeClock storeClock
 
 	mu         sync.Mutex
 	closed     bool
@@ -50,8 +60,11 @@ func NewTable(cfg Config) *Table {
 	if cfg.Random == nil {
 		cfg.Random = secureRandom
 	}
+	if cfg.TimeOfDay == nil {
+		cfg.TimeOfDay = func() int64 { return time.Now().UnixNano() }
+	}
 	return &Table{
-		cfg: cfg, instance: cfg.Random(),
+		cfg: cfg, instance: cfg.Random(), storeClock: storeClock{own: cfg.TimeOfDay},
 		recent: recentTakes{seed: maphash.MakeSeed()},
 		room:   room{share: fair.Share{Total: maxKeys}, refusedAt: map[string]instant{}},
 	}
@@ -124,18 +137,39 @@ func (t *Table) remove(e *entry) {
 // StopSpending returns every lease, and charges spent tokens that the store does not know about. From then on, the
 // table treats all policies as strict. Local buckets stay, because a new one would start full.
 //
-// StopSpending waits until the store has answered. If ctx ends first, the remaining leases expire.
+// StopSpending waits until the store has answered. If ctx ends first, the table keeps trying in the background.
 func (t *Table) StopSpending(ctx context.Context) {
 	t.mu.Lock()
 	t.stopped.Store(true)
 	t.mu.Unlock()
-	for _, e := range t.entries.Range {
-		e.(*entry).handOver(t.now())
+	for range stopAttempts {
+		for _, e := range t.entries.Range {
+			e.(*entry).handOver(t.now())
+		}
+		if t.AwaitRequests(ctx); ctx.Err() != nil || !t.SpendsUsage() {
+			return
+		}
 	}
-	t.AwaitRequests(ctx)
 }
 
-// Close is like StopSpending, but also removes the local buckets. The table stays empty.
+// stopAttempts is how often StopSpending reports usage. A request from before may be just about to fail.
+const stopAttempts = 3
+
+// SpendsUsage reports whether the table may have spent tokens that the store has yet to record as usage.
+func (t *Table) SpendsUsage() bool {
+	for _, stored := range t.entries.Range {
+		e := stored.(*entry)
+		e.mu.Lock()
+		metered := e.spender.hasMeters()
+		e.mu.Unlock()
+		if metered {
+			return true
+		}
+	}
+	return false
+}
+
+// Close is like StopSpending, but also removes the local buckets, and gives up when ctx ends. The table stays empty.
 func (t *Table) Close(ctx context.Context) {
 	t.mu.Lock()
 	t.closed = true
@@ -144,6 +178,12 @@ func (t *Table) Close(ctx context.Context) {
 	}
 	t.mu.Unlock()
 	t.StopSpending(ctx)
+	t.gaveUp.Store(true)
+	for _, stored := range t.entries.Range {
+		e := stored.(*entry)
+		e.mu.Lock()
+		e.unlockAndSend()
+	}
 }
 
 // Stats describes how full a table is, and has running totals of leased tokens. The totals stop at 2^63-1.

@@ -24,13 +24,16 @@ type Service struct {
 	WallClock     clustertime.Clock
 	TempDir       string // holds a backup while it is restored
 	Logger        *slog.Logger
+
+	// CollectSpent makes all nodes report the takes that they have decided from memory. It can be nil.
+	CollectSpent func(ctx context.Context)
 }
 
 var errRestoring = api.NewProblem(api.NoLeader, "a restore interrupted the save; save again")
 
 // Save writes a backup of the whole cluster to w. The backup contains every change that was
-// confirmed before the call. It is made from this node's own replicas, so it adds no load to the leaders.
-// Errors either come from w or are *api.Problem.
+// confirmed before the call, and what the nodes have spent from memory. It is made from this node's own replicas,
+// so it adds no load to the leaders. Errors either come from w or are *api.Problem.
 func (s *Service) Save(ctx context.Context, w io.Writer, withTokens bool) error {
 	catalog, err := s.Groups.Catalog()
 	if err != nil {
@@ -42,6 +45,9 @@ func (s *Service) Save(ctx context.Context, w io.Writer, withTokens bool) error 
 	}
 	if problem := catalogfsm.CheckTokenBackups(s.CatalogMachine.View().Format); withTokens && problem != nil {
 		return problem
+	}
+	if s.CollectSpent != nil {
+		s.CollectSpent(ctx)
 	}
 	restored := s.CatalogMachine.View().LastRestoreID
 	for _, shard := range s.Groups.Shards() {
