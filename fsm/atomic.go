@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/retries"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -98,10 +99,10 @@ func (a *atomicBatch) try(m *Machine, t *atomicTake) opError {
 			return opError{api.RequestIDReused, "the atomic batch has the request_id " + op.RequestID + " twice"}
 		}
 		a.requestIDs[op.RequestID] = true
-		if saved := m.requestIDs.find(op, m.stamp); saved != nil {
-			return saved.replay(op, &t.res)
+		if found, e := m.replay(op, &t.res); found {
+			return e
 		}
-		a.idBytes += requestIDBytes + len(op.RequestID)
+		a.idBytes += retries.IDBytes(op.RequestID)
 		if !m.callerMemory.Fits(op.caller, a.idBytes) {
 			return errOverQuota
 		}
@@ -172,7 +173,7 @@ func (a *atomicBatch) answer(m *Machine, reply *replyWriter) {
 			m.recordServed(&plain, res, nil)
 		}
 		if t.op.RequestID != "" && !res.Duplicate {
-			m.requestIDs.add(&t.op, res, m.position(t.op.offset), m.format)
+			m.saveResult(&t.op, res)
 		}
 		reply.add(res)
 	}

@@ -1,18 +1,19 @@
 package fsm
 
 import (
+	"github.com/rlstore/rlstore/fsm/holds"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // bucketCopies holds an atomic batch's working copies of buckets and pools.
 type bucketCopies struct {
 	list   []*bucketCopy // in the order of their first use
-	byName map[bucketName]*bucketCopy
+	byName map[holds.Bucket]*bucketCopy
 	pools  map[string]*poolCopy // by limitSet.keyspace
 }
 
 func newBucketCopies() bucketCopies {
-	return bucketCopies{byName: map[bucketName]*bucketCopy{}, pools: map[string]*poolCopy{}}
+	return bucketCopies{byName: map[holds.Bucket]*bucketCopy{}, pools: map[string]*poolCopy{}}
 }
 
 // bucketCopy is a bucket with the charges of the batch so far.
@@ -51,14 +52,14 @@ func (cs *bucketCopies) load(m *Machine, op *operation) *bucketCopy {
 		m.countBucket(op.set, c.key, false, 1)
 	}
 	c.before = c.bucket
-	cs.byName[bucketName{op.set.keyspace, c.key}] = c
+	cs.byName[op.set.nameOf(c.key)] = c
 	cs.list = append(cs.list, c)
 	return c
 }
 
 // find returns the copy of a bucket, or nil if there is none yet. The copy adopts e if that is newer.
 func (cs *bucketCopies) find(m *Machine, e edition, key string) *bucketCopy {
-	c := cs.byName[bucketName{e.set.keyspace, key}]
+	c := cs.byName[e.set.nameOf(key)]
 	if c != nil {
 		m.adopt(&c.bucket, e)
 		m.adopt(&c.before, e)

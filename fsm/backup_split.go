@@ -50,9 +50,9 @@ func (m *Machine) Split(routes *[api.Slots]uint32, send func(shard uint32, chunk
 	if err := s.addLedger(routes); err != nil {
 		return err
 	}
-	for _, h := range m.holds.byExpiry {
+	for _, h := range m.holds.All() {
 		if h.kind != wire.Lease {
-			if err := s.addHold(routes[h.id.Slot()], h); err != nil {
+			if err := s.addHold(routes[h.ID.Slot()], h); err != nil {
 				return err
 			}
 		}
@@ -148,7 +148,7 @@ func (s *splitter) addHold(shard uint32, old *hold) (err error) {
 	if h.set, err = s.intern(shard, old.set); err != nil {
 		return err
 	}
-	h.expires = max(h.expires, s.from.stamp)
+	h.Expires = max(h.Expires, s.from.stamp)
 	age := s.from.stamp - h.createdAt
 	for _, l := range old.set.current().limits {
 		// Only a fraction of a charge to the previous window still counts as used. Backdate the hold, so that
@@ -158,7 +158,7 @@ func (s *splitter) addHold(shard uint32, old *hold) (err error) {
 		}
 	}
 	h.createdAt = s.from.stamp - age // may be before cluster time began
-	chunk.holds.add(&h)
+	chunk.addHold(&h)
 	return s.flushIfFull(shard)
 }
 
@@ -182,7 +182,7 @@ func (s *splitter) flushIfFull(shard uint32) error {
 // flush sends what has been collected for a shard.
 func (s *splitter) flush(shard uint32) error {
 	chunk := s.chunks[shard]
-	if chunk.table.Len()+chunk.parked.Len()+chunk.ledger.Len()+len(chunk.holds.byExpiry) == 0 {
+	if chunk.table.Len()+chunk.parked.Len()+chunk.ledger.Len()+chunk.holds.Len() == 0 {
 		return nil
 	}
 	s.chunks[shard], s.setBytes[shard] = s.newChunk(), 0

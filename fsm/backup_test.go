@@ -123,9 +123,10 @@ func compareBucket(t *testing.T, original, restored *Machine, s *policy.Set, key
 	if !where.Found || b.unpack(original.table.Get(where), &original.sets, original.stamp) != Intact {
 		return false // the key is unused, or uses an overflow bucket
 	}
-	holds := original.holds.byBucket[bucketName{decoded.keyspace, key}]
-	leased := holds != nil && len(holds.leases) > 0
-	edited := !bytes.Equal(b.set.encoded, s.Encoded)
+	leases, _ := original.holds.Leases(decoded.nameOf(key))
+	leased := len(leases) > 0
+	encoded, _ := wire.AppendWithRevision(nil, string(b.set.encoded), b.revision)
+	edited := !bytes.Equal(encoded, s.Encoded)
 	if edited && leased {
 		return false // after a restore, limits added since the lease don't count its tokens
 	}

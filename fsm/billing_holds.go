@@ -3,6 +3,7 @@ package fsm
 import (
 	"strings"
 
+	"github.com/rlstore/rlstore/fsm/holds"
 	"github.com/rlstore/rlstore/fsm/ledger"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -51,7 +52,7 @@ func (m *Machine) recordHold(op *operation, b *bucket, h *hold, res *result) {
 	if h.usage = u; u.unconfirmed {
 		// It must be over before the next window begins, which would otherwise leave room for it.
 		left := m.windowsOf(s, u.at).End - u.at
-		h.expires = min(h.expires, m.stamp+uint64(max(1, left-1)))
+		h.Expires = min(h.Expires, m.stamp+uint64(max(1, left-1)))
 	}
 }
 
@@ -62,8 +63,8 @@ func (m *Machine) describeLease(op *operation, h *hold, res *result) {
 		return
 	}
 	c := wire.Charge{
-		Source: wire.FromLease, Charged: !h.uncharged && !isOverflowKey(h.key), Recorded: true, AsOverflow: u.key == "",
-		At: u.at, Cost: h.cost,
+		Source: wire.FromLease, Charged: !h.uncharged && !isOverflowKey(h.Key), Recorded: true, AsOverflow: u.key == "",
+		At: u.at, Cost: h.Cost,
 	}
 	for i, mark := range u.marks {
 		c.Marks = append(c.Marks, wire.Mark{Meter: h.set.meters[i].id, Row: mark.Number})
@@ -73,7 +74,7 @@ func (m *Machine) describeLease(op *operation, h *hold, res *result) {
 
 // recordSettled records the final price of a reservation or a lease that has been removed, after its bucket was stored.
 // If that is usage, ended reports the whole cost as committed.
-func (m *Machine) recordSettled(h *hold, final price, ended *settledHold) {
+func (m *Machine) recordSettled(h *hold, final price, ended *holds.Settled) {
 	if m.format < 4 {
 		return
 	}
@@ -90,7 +91,7 @@ func (m *Machine) recordSettled(h *hold, final price, ended *settledHold) {
 		}
 	}
 	if recordedLater := m.settleUnmarked(h, final); recordedLater || h.usage != nil {
-		ended.committed = h.statedCost(final)
+		ended.Committed = h.statedCost(final)
 	}
 }
 
@@ -104,11 +105,11 @@ func (m *Machine) settleUnmarked(h *hold, final price) (found bool) {
 	if m.ledger.Len() == 0 || h.uncharged && !h.wasReset {
 		return false
 	}
-	s, k := h.set.current(), h.set.ledgerKey(h.key)
-	if isOverflowKey(h.key) {
+	s, k := h.set.current(), h.set.ledgerKey(h.Key)
+	if isOverflowKey(h.Key) {
 		k.Name = ""
 	}
-	if place := m.findRecord(s, h.key, k.Hash); place.Found {
+	if place := m.findRecord(s, h.Key, k.Hash); place.Found {
 		if stored := m.sets.get(m.table.Get(place).SetID()); stored != nil && stored.meters != nil {
 			s = stored
 		}

@@ -172,9 +172,9 @@ func (b *biller) hold(here account, cost int64) {
 func (b *biller) settle(start int64) {
 	h := b.holds[0]
 	b.holds = b.holds[1:]
-	spent := b.Int64N(h.cost + 3)
-	res := b.applyOp(b.now, b.set, holdOp(wire.CommitHold, h.key, h.number, spent))
+	spent := b.Int64N(h.Cost + 3)
+	res := b.applyOp(b.now, b.set, holdOp(wire.CommitHold, h.Key, h.number, spent))
 	testutil.Equal(b.t, "the status of a commit", res.Status, wire.StatusSettled)
-	b.want[h.account] -= max(0, h.cost-spent)
-	b.want[account{h.key, start}] += res.Hold.Charged
+	b.want[h.account] -= max(0, h.Cost-spent)
+	b.want[account{h.Key, start}] += res.Hold.Charged
 }

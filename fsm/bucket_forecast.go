@@ -19,11 +19,11 @@ func (b *bucket) forecast(i int) forecast {
 
 // expire advances the level to the expiry of the next lease, and removes that lease.
 func (f *forecast) expire(lease *hold) {
-	at := f.at.ShiftTo(lease.expires)
+	at := f.at.ShiftTo(lease.Expires)
 	f.limit.Advance(&f.level, f.at.Stamp, at, f.leasedTokens)
 	f.limit.Clamp(&f.level, at.Stamp, f.leasedTokens)
 	f.at = at
-	f.leasedTokens -= lease.cost
+	f.leasedTokens -= lease.Cost
 }
 
 // limitWait returns how long a take of cost has to wait for limit i; see algorithm.Limit.Wait. It assumes
@@ -31,7 +31,7 @@ func (f *forecast) expire(lease *hold) {
 func (b *bucket) limitWait(i int, cost int64) uint64 {
 	f := b.forecast(i)
 	for _, lease := range b.leases {
-		if w := f.limit.Wait(f.level, f.at, cost, f.leasedTokens); w < lease.expires-f.at.Stamp {
+		if w := f.limit.Wait(f.level, f.at, cost, f.leasedTokens); w < lease.Expires-f.at.Stamp {
 			return f.waitFrom(b.at, w)
 		}
 		f.expire(lease)

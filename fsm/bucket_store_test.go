@@ -22,7 +22,7 @@ func TestACorruptBucketIsReplaced(t *testing.T) {
 		want   string // the reason in metrics
 	}{
 		{"an unknown set", func(r []byte) { put32(r, 99) }, "bad_set"},
-		{"a size that doesn't match the set", func(r []byte) { r[offWords] = 4 << 4 }, "bad_set"},
+		{"a size that doesn't match the set", func(r []byte) { r[offWords] = 5 << 4 }, "bad_set"},
 		{"a stamp ahead of the log", func(r []byte) { put64(r[offStamp:], 1<<40) }, "future_stamp"},
 		{"more tokens than the burst", func(r []byte) { put64(r[levels:], 6) }, "bad_tokens"},
 		{"too large a debt", func(r []byte) { put64(r[levels:], 1<<63) }, "bad_tokens"},
@@ -71,7 +71,7 @@ func TestBucketsKeepTheirTokensWhenTheyGrow(t *testing.T) {
 			}
 		}
 	}
-	testutil.Equal(t, "buckets", r.m.Stats().Buckets, batches*keys)
+	testutil.Equal(t, "buckets", r.m.Stats().Buckets, 2*batches*keys) // and the parked second limit
 }
 
 func TestABucketTakesLittleMemory(t *testing.T) {

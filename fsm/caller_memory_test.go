@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/retries"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -72,12 +73,12 @@ func TestACallerOverItsQuotaDoesNotAffectOthers(t *testing.T) {
 				}
 			}
 			for range 2 { // the first tick settles the reservations, and the second forgets them
-				r.apply(EncodeTick(r.m.stamp + sessionWindow))
+				r.apply(EncodeTick(r.m.stamp + retries.SessionWindow))
 			}
 			if used := r.m.callerMemory.Used(); used != 0 {
 				t.Errorf("%d bytes are still used after everything has expired", used)
 			}
-			if res := send(1, 2*sessionWindow, batch(n)); res.Status == wire.StatusError {
+			if res := send(1, 2*retries.SessionWindow, batch(n)); res.Status == wire.StatusError {
 				t.Errorf("after everything has expired: %s %s", res.Code, res.Detail)
 			}
 		})

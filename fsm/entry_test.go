@@ -52,7 +52,7 @@ func TestAnInvalidEntryStopsTheMachine(t *testing.T) {
 		{"no operations", batch(func(b *wire.Batch) { b.N = 0 }), "0 operations"},
 		{"too many operations for the bytes", batch(func(b *wire.Batch) { b.N = 9 }), "malformed"},
 		{"an extra operation", batch(func(b *wire.Batch) { b.Add(take("l", 1)); b.N = 1 }), "after its last operation"},
-		{"an unknown operation", batch(func(b *wire.Batch) { b.Ops[0] = 15 }), "unknown operation"},
+		{"an unknown operation", batch(func(b *wire.Batch) { b.Ops[0] = 0x1f }), "unknown operation"},
 		{"an early ack", batch(func(b *wire.Batch) { b.Session = wire.Session{Seq: 1, Acked: 1} }), "acknowledged"},
 		{"a tick with a body", bodyEntry(kindTick, []byte{1}), "must have no body"},
 		{"ranges cut short", bodyEntry(kindSlots, []byte{1, 1, 0}), "unexpected end"},

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/holds"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -15,7 +16,7 @@ import (
 func (m *Machine) grantHold(op *operation, b *bucket, res *result) opError {
 	p := priceOf(&op.Op)
 	burstErr := p.checkBurst(b.set)
-	isRetry, e := m.holds.isRetry(op, m.stamp)
+	isRetry, e := m.isRetry(op)
 	var unpaid limitMask
 	switch {
 	case e.failed():
@@ -43,7 +44,7 @@ func (m *Machine) grantHold(op *operation, b *bucket, res *result) opError {
 		}
 		h.unpaid = unpaid
 		m.recordHold(op, b, h, res)
-		m.holds.add(h)
+		m.addHold(h)
 		if !h.uncharged {
 			b.charge(p, 0)
 			m.storeBucket(b)
@@ -67,10 +68,13 @@ func (m *Machine) grantHold(op *operation, b *bucket, res *result) opError {
 // newHold returns the hold that op asks for.
 func (m *Machine) newHold(op *operation, b *bucket) *hold {
 	return &hold{
-		id: op.Hold.ID, kind: op.Kind, cancelOnExpiry: op.Hold.CancelOnExpiry,
-		edition: b.edition, key: strings.Clone(b.key), keyHash: op.keyHash,
-		cost: op.Cost, costs: wire.Costs(strings.Clone(string(op.Costs))),
-		createdAt: m.stamp, expires: m.expiryAfter(op.Hold.TTLMS), caller: op.caller,
+		Entry: holds.Entry{
+			ID: op.Hold.ID, Bucket: b.set.nameOf(strings.Clone(b.key)), Cost: op.Cost, Expires: m.expiryAfter(op.Hold.TTLMS),
+		},
+		kind: op.Kind, cancelOnExpiry: op.Hold.CancelOnExpiry,
+		edition: b.edition, keyHash: op.keyHash,
+		costs:     wire.Costs(strings.Clone(string(op.Costs))),
+		createdAt: m.stamp, caller: op.caller,
 	}
 }
 
@@ -93,12 +97,12 @@ func errNotFromMemory(s *limitSet) opError {
 
 // isRetry reports whether op repeats the operation that created the hold with its id. It fails if a different
 // operation created that hold.
-func (hs *holdStore) isRetry(op *operation, now uint64) (bool, opError) {
+func (m *Machine) isRetry(op *operation) (bool, opError) {
 	var same bool // compare kinds too, because an attacker can craft equal fingerprints
-	if live := hs.byID[op.Hold.ID]; live != nil {
+	if live := m.holds.Get(op.Hold.ID); live != nil {
 		same = live.kind == op.Kind && live.fingerprint() == op.fingerprint()
-	} else if ended := hs.settled.find(op.Hold.ID, now); ended != nil {
-		same = op.Kind != wire.Lease && ended.fingerprint == op.fingerprint() // settled leases are never remembered
+	} else if ended := m.settled.Find(op.Hold.ID, m.stamp); ended != nil {
+		same = op.Kind != wire.Lease && ended.Fingerprint == op.fingerprint() // settled leases are never remembered
 	} else {
 		return false, opError{}
 	}
@@ -117,8 +121,8 @@ func (m *Machine) applyToHold(op *operation, res *result) opError {
 	if slot := op.Hold.ID.Slot(); !m.owned.has(slot) {
 		return m.errNotOwned(slot)
 	}
-	live := m.holds.byID[op.Hold.ID]
-	for ; live != nil && live.expires <= m.stamp; live = m.holds.byID[op.Hold.ID] { // a lease may lapse first
+	live := m.holds.Get(op.Hold.ID)
+	for ; live != nil && live.Expires <= m.stamp; live = m.holds.Get(op.Hold.ID) { // a lease may lapse first
 		m.expireHold(live)
 	}
 	if live == nil {
@@ -130,7 +134,7 @@ func (m *Machine) applyToHold(op *operation, res *result) opError {
 	case wrongKind, live.kind == wire.Lease && needsReservation:
 		return errUnknownHold(op)
 	case op.Kind == wire.RenewPermit, op.Kind == wire.RenewReservation:
-		m.holds.replace(live, &m.sets, func(h *hold) { h.expires = m.expiryAfter(op.Hold.TTLMS) })
+		m.replaceHold(live, func(h *hold) { h.Expires = m.expiryAfter(op.Hold.TTLMS) })
 		res.Status = wire.StatusRenewed
 	case live.kind == wire.Lease:
 		res.reportSettled(m.settleLease(live, op.Cost))
@@ -148,11 +152,11 @@ func (m *Machine) applyToHold(op *operation, res *result) opError {
 // applyToSettled applies an operation to a hold that has ended. It succeeds only if it repeats the operation
 // that ended the hold.
 func (m *Machine) applyToSettled(op *operation, res *result) opError {
-	ended := m.holds.settled.find(op.Hold.ID, m.stamp)
+	ended := m.settled.Find(op.Hold.ID, m.stamp)
 	switch {
-	case ended == nil || ended.isPermit() != actsOnPermit(op.Kind):
+	case ended == nil || ended.IsPermit() != actsOnPermit(op.Kind):
 		return errUnknownHold(op)
-	case ended.endedBy != op.Kind || op.Kind == wire.CommitHold && ended.finalPrice != priceOf(&op.Op).id():
+	case ended.EndedBy != op.Kind || op.Kind == wire.CommitHold && ended.FinalPrice != priceOf(&op.Op).id():
 		return opError{api.AlreadySettled, ended.String()}
 	}
 	res.reportSettled(ended)
@@ -168,29 +172,29 @@ func errUnknownHold(op *operation) opError {
 }
 
 // reportSettled writes the outcome of a settled hold to res.
-func (res *result) reportSettled(ended *settledHold) {
-	if ended.isPermit() {
+func (res *result) reportSettled(ended *holds.Settled) {
+	if ended.IsPermit() {
 		res.Status = wire.StatusReleased
 		return
 	}
 	res.Status = wire.StatusSettled
-	res.holdResult = wire.HoldResult{Committed: ended.committed, Refunded: ended.refunded, Charged: ended.charged}
+	res.holdResult = wire.HoldResult{Committed: ended.Committed, Refunded: ended.Refunded, Charged: ended.Charged}
 }
 
 // settle ends a hold and returns how it ended. p is the final price if by is wire.CommitHold.
-func (m *Machine) settle(live *hold, by wire.Kind, p price) *settledHold {
-	ended := settledHold{
-		id: live.id, endedBy: by, fingerprint: live.fingerprint(), finalPrice: p.id(),
-		endedAt: m.stamp, caller: live.caller,
+func (m *Machine) settle(live *hold, by wire.Kind, p price) *holds.Settled {
+	ended := holds.Settled{
+		ID: live.ID, EndedBy: by, Fingerprint: live.fingerprint(), FinalPrice: p.id(),
+		EndedAt: m.stamp, Caller: live.caller,
 	}
-	m.holds.remove(live, &m.sets)
+	m.removeHold(live)
 	if live.kind == wire.Reserve {
 		if !live.uncharged {
 			m.settleReservation(live, p, &ended)
 		}
 		m.recordSettled(live, p, &ended)
 	}
-	return m.holds.settled.add(ended)
+	return m.settled.Add(ended)
 }
 
 // settleReservation changes the charge of h to final, and records the actual charge in ended. It may put each limit
@@ -203,19 +207,19 @@ func (m *Machine) settle(live *hold, by wire.Kind, p price) *settledHold {
 // If all limits have the same cost, the limit with the least room caps the charge for all of them. With per-limit
 // costs, each is capped separately, and ended describes the limit with the highest estimate. In a tie, it describes
 // the one that changed most.
-func (m *Machine) settleReservation(h *hold, final price, ended *settledHold) {
-	ended.committed = h.cost
+func (m *Machine) settleReservation(h *hold, final price, ended *holds.Settled) {
+	ended.Committed = h.Cost
 	uniform := h.costs == "" && final.named == ""
 	// Open reservations don't count toward warn_at. This one counts now, so store the bucket even if its cost is
 	// unchanged.
 	mayWarn := h.set.warnings != nil
-	if uniform && final.defaultCost == h.cost && !mayWarn {
+	if uniform && final.defaultCost == h.Cost && !mayWarn {
 		return
 	}
 	b := new(bucket)
-	m.loadBucket(b, h.edition, h.key, h.bucketHash())
+	m.loadBucket(b, h.edition, h.Key, h.bucketHash())
 	if uniform {
-		final.defaultCost = min(final.defaultCost, h.cost+b.maxCharge())
+		final.defaultCost = min(final.defaultCost, h.Cost+b.maxCharge())
 	}
 	changed, highest := false, int64(-1)
 	var unused, levelChange, extra perLimit
@@ -240,11 +244,11 @@ func (m *Machine) settleReservation(h *hold, final price, ended *settledHold) {
 		if b.set.isShadow(i) {
 			continue
 		}
-		if estimate > highest || estimate == highest && refunded+charged > ended.refunded+ended.charged {
+		if estimate > highest || estimate == highest && refunded+charged > ended.Refunded+ended.Charged {
 			highest = estimate
-			ended.refunded = refunded
-			ended.charged = charged
-			ended.committed = estimate + charged - refunded
+			ended.Refunded = refunded
+			ended.Charged = charged
+			ended.Committed = estimate + charged - refunded
 		}
 	}
 	if changed || mayWarn {
@@ -273,12 +277,12 @@ func (m *Machine) expireHold(live *hold) {
 	default:
 		by, p = wire.CommitHold, live.price()
 	}
-	m.settle(live, by, p).expired = true
+	m.settle(live, by, p).Expired = true
 }
 
 // expireHolds settles at most budget expired holds, the oldest first.
 func (m *Machine) expireHolds(budget int) {
-	for ; budget > 0 && len(m.holds.byExpiry) > 0 && m.holds.byExpiry[0].expires <= m.stamp; budget-- {
-		m.expireHold(m.holds.byExpiry[0])
+	for ; budget > 0 && m.holds.FirstExpired(m.stamp) != nil; budget-- {
+		m.expireHold(m.holds.FirstExpired(m.stamp))
 	}
 }

@@ -33,15 +33,6 @@ import (
 //	u8       1 it has lapsed, 2 the ledger has recorded it, 4 as unconfirmed, 8 it was reset
 //	         if recorded: uvarint length, key; uvarint time of day; for each meter of its set, uvarint number
 //	         of the row, uvarint its imports
-//
-// A settled hold:
-//
-//	16 bytes id
-//	u8       bits 0-3: kind of the operation that settled it; bit 4: it expired;
-//	         bit 5: it has a caller; other bits are 0
-//	u64      fingerprint of the operation that made it
-//	uvarint  age; uvarint priceID of the commit; uvarint committed, refunded, charged
-//	u64      caller, if it has one
 const (
 	flagPermit         = 1
 	flagCancelOnExpiry = 2
@@ -56,31 +47,28 @@ const (
 	flagRecorded    = 2
 	flagUnconfirmed = 4
 	flagWasReset    = 8
-
-	settledByExpiry  = 1 << 4
-	settledHasCaller = 1 << 5
 )
 
 func (c *Capture) writeHolds(numberOfSet []uint32, out *itemWriter) {
-	slices.SortFunc(c.holds, func(a, b *hold) int { return bytes.Compare(a.id[:], b.id[:]) })
+	slices.SortFunc(c.holds, func(a, b *hold) int { return bytes.Compare(a.ID[:], b.ID[:]) })
 	for _, h := range c.holds {
 		flags := codec.FlagIf(h.kind == wire.Acquire, flagPermit) | codec.FlagIf(h.kind == wire.Lease, flagLease) |
 			codec.FlagIf(h.cancelOnExpiry, flagCancelOnExpiry) | codec.FlagIf(h.uncharged, flagUncharged) |
-			codec.FlagIf(isOverflowKey(h.key), flagOverflow) | codec.FlagIf(h.caller != 0, flagHasCaller) |
+			codec.FlagIf(isOverflowKey(h.Key), flagOverflow) | codec.FlagIf(h.caller != 0, flagHasCaller) |
 			codec.FlagIf(h.costs != "", flagHasCosts) | codec.FlagIf(c.format >= 4, flagFormat4)
-		out.buf = append(append(out.buf, h.id[:]...), flags)
+		out.buf = append(append(out.buf, h.ID[:]...), flags)
 		if h.costs != "" {
 			out.buf = codec.AppendString(out.buf, string(h.costs))
 		}
 		out.buf = binary.AppendUvarint(out.buf, uint64(numberOfSet[h.set.id]))
-		out.buf = codec.AppendString(out.buf, h.key)
-		if isOverflowKey(h.key) {
+		out.buf = codec.AppendString(out.buf, h.Key)
+		if isOverflowKey(h.Key) {
 			out.buf = binary.LittleEndian.AppendUint64(out.buf, h.keyHash)
 		}
-		out.buf = binary.AppendUvarint(out.buf, uint64(h.cost))
+		out.buf = binary.AppendUvarint(out.buf, uint64(h.Cost))
 		out.buf = binary.AppendUvarint(out.buf, c.stamp-h.createdAt)
-		out.buf = binary.AppendUvarint(out.buf, h.expires-h.createdAt)
-		out.buf = appendCaller(out.buf, h.caller)
+		out.buf = binary.AppendUvarint(out.buf, h.Expires-h.createdAt)
+		out.buf = codec.AppendUnlessZero(out.buf, h.caller)
 		if h.set.shadowLimits != 0 {
 			out.buf = binary.AppendUvarint(out.buf, uint64(h.unpaid))
 		}
@@ -123,16 +111,8 @@ func (h *hold) readFormat4(r *codec.Reader) {
 }
 
 func (c *Capture) writeSettledHolds(out *itemWriter) {
-	for h := range c.settled.all {
-		how := byte(h.endedBy) | codec.FlagIf(h.expired, settledByExpiry) |
-			codec.FlagIf(h.caller != 0, settledHasCaller)
-		out.buf = append(append(out.buf, h.id[:]...), how)
-		out.buf = binary.LittleEndian.AppendUint64(out.buf, h.fingerprint)
-		out.buf = binary.AppendUvarint(out.buf, c.stamp-h.endedAt)
-		for _, v := range [...]int64{int64(h.finalPrice), h.committed, h.refunded, h.charged} {
-			out.buf = binary.AppendUvarint(out.buf, uint64(v))
-		}
-		out.buf = appendCaller(out.buf, h.caller)
+	for h := range c.settled.All {
+		out.buf = h.Append(out.buf, c.stamp)
 		out.endItem()
 	}
 	out.flush()
@@ -140,7 +120,7 @@ func (c *Capture) writeSettledHolds(out *itemWriter) {
 
 func (sr *snapshotReader) readHold(r *codec.Reader) {
 	h := &hold{kind: wire.Reserve}
-	copy(h.id[:], r.Bytes(16))
+	copy(h.ID[:], r.Bytes(16))
 	flags := r.Byte()
 	switch {
 	case flags&flagPermit != 0:
@@ -154,14 +134,14 @@ func (sr *snapshotReader) readHold(r *codec.Reader) {
 		h.costs = wire.Costs(strings.Clone(r.Text()))
 	}
 	h.set = sr.set(r.Uvarint())
-	h.key = strings.Clone(r.Text())
-	h.keyHash = api.Hash(h.key)
+	h.Key = strings.Clone(r.Text())
+	h.keyHash = api.Hash(h.Key)
 	if flags&flagOverflow != 0 {
 		h.keyHash = r.Fixed(8)
 	}
-	h.cost = int64(r.Uvarint())
+	h.Cost = int64(r.Uvarint())
 	h.createdAt = sr.state.stamp - r.Uvarint()
-	h.expires = h.createdAt + r.Uvarint()
+	h.Expires = h.createdAt + r.Uvarint()
 	h.createdAt -= sr.backupAge
 	if flags&flagHasCaller != 0 {
 		h.caller = r.Fixed(8)
@@ -174,27 +154,9 @@ func (sr *snapshotReader) readHold(r *codec.Reader) {
 			h.readFormat4(r)
 		}
 	}
-	if r.Err() != nil || !isStorable(h.set, h.key) || h.id.Slot() >= api.Slots {
+	if r.Err() != nil || !isStorable(h.set, h.Key) || h.ID.Slot() >= api.Slots {
 		r.Fail(codec.ErrMalformed)
 		return
 	}
-	sr.state.holds.add(h)
-}
-
-func (sr *snapshotReader) readSettledHold(r *codec.Reader) {
-	h := settledHold{}
-	copy(h.id[:], r.Bytes(16))
-	how := r.Byte()
-	h.endedBy = wire.Kind(how &^ (settledByExpiry | settledHasCaller))
-	h.expired = how&settledByExpiry != 0
-	h.fingerprint = r.Fixed(8)
-	h.endedAt = sr.state.stamp - r.Uvarint()
-	h.finalPrice = priceID(r.Uvarint())
-	h.committed, h.refunded, h.charged = int64(r.Uvarint()), int64(r.Uvarint()), int64(r.Uvarint())
-	if how&settledHasCaller != 0 {
-		h.caller = r.Fixed(8)
-	}
-	if r.Err() == nil {
-		sr.state.holds.settled.add(h)
-	}
+	sr.state.addHold(h)
 }

@@ -67,9 +67,9 @@ func (s *limitSet) importedLimit(name string) int {
 
 // detachReservations keeps b's open reservations from giving tokens back to a limit.
 func (m *Machine) detachReservations(b *bucket, limit string) {
-	for _, h := range m.holds.ofBucket(b.set.keyspace, b.key) {
+	for _, h := range m.holds.Of(b.set.nameOf(b.key)) {
 		if j := h.set.indexOf(limit); h.kind == wire.Reserve && j >= 0 {
-			m.holds.replace(h, &m.sets, func(h *hold) { h.unpaid |= 1 << j })
+			m.replaceHold(h, func(h *hold) { h.unpaid |= 1 << j })
 		}
 	}
 }

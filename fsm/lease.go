@@ -3,6 +3,7 @@ package fsm
 import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/algorithm"
+	"github.com/rlstore/rlstore/fsm/holds"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -49,13 +50,13 @@ const maxLeases = 4096
 
 // grantLease applies a lease operation.
 func (m *Machine) grantLease(op *operation, b *bucket, res *result) opError {
-	if live := m.holds.byID[op.Hold.ID]; live != nil && live.kind == wire.Lease && (live.expires <= m.stamp || live.lapsed) {
-		for ; live != nil; live = m.holds.byID[op.Hold.ID] { // its id is about to be used again
+	if live := m.holds.Get(op.Hold.ID); live != nil && live.kind == wire.Lease && (live.Expires <= m.stamp || live.lapsed) {
+		for ; live != nil; live = m.holds.Get(op.Hold.ID) { // its id is about to be used again
 			m.expireLease(live)
 		}
 		m.loadBucket(b, op.edition, b.key, b.place.Hash)
 	}
-	isRetry, e := m.holds.isRetry(op, m.stamp)
+	isRetry, e := m.isRetry(op)
 	if e.failed() {
 		return e
 	}
@@ -63,8 +64,8 @@ func (m *Machine) grantLease(op *operation, b *bucket, res *result) opError {
 	switch available := b.available(); {
 	case isRetry:
 		res.Duplicate = true
-		res.holdResult.Granted = m.holds.byID[op.Hold.ID].cost
-		m.describeLease(op, m.holds.byID[op.Hold.ID], res)
+		res.holdResult.Granted = m.holds.Get(op.Hold.ID).Cost
+		m.describeLease(op, m.holds.Get(op.Hold.ID), res)
 	case !b.set.off && !b.set.denies && (b.set.needsPermit || b.set.pooled):
 		return errNotFromMemory(b.set)
 	case !b.set.off && need > b.set.minBurst: // even in shadow mode; callers send such a cost as a take
@@ -82,20 +83,20 @@ func (m *Machine) grantLease(op *operation, b *bucket, res *result) opError {
 		h.uncharged = b.set.off || need > available
 		if !h.uncharged {
 			share := available / int64(len(b.leases)+2)
-			h.cost = max(need, min(want, share))
+			h.Cost = max(need, min(want, share))
 		}
 		if b.set.leaseTTLMS != 0 {
-			h.expires = min(h.expires, m.expiryAfter(b.set.leaseTTLMS))
+			h.Expires = min(h.Expires, m.expiryAfter(b.set.leaseTTLMS))
 		}
 		m.recordHold(op, b, h, res)
 		m.describeLease(op, h, res)
-		m.holds.add(h)
-		res.holdResult.Granted = h.cost
+		m.addHold(h)
+		res.holdResult.Granted = h.Cost
 		if !h.uncharged {
-			b.charge(uniformPrice(h.cost), 0)
+			b.charge(uniformPrice(h.Cost), 0)
 			m.holds.attachLeasesAndClamp(b)
 			m.storeBucket(b)
-			m.tallyPrice(b, uniformPrice(h.cost))
+			m.tallyPrice(b, uniformPrice(h.Cost))
 		} else if b.set.shadow {
 			res.Shadowed = true
 		}
@@ -111,29 +112,29 @@ func (m *Machine) grantLease(op *operation, b *bucket, res *result) opError {
 }
 
 // settleLease ends a lease that is not expired. spent is how many of its tokens were spent.
-func (m *Machine) settleLease(h *hold, spent int64) *settledHold {
-	ended := &settledHold{endedBy: wire.CommitHold}
+func (m *Machine) settleLease(h *hold, spent int64) *holds.Settled {
+	ended := &holds.Settled{EndedBy: wire.CommitHold}
 	defer m.recordSettled(h, uniformPrice(spent), ended)
 	if h.uncharged {
-		m.holds.remove(h, &m.sets)
+		m.removeHold(h)
 		return ended
 	}
 	b := new(bucket)
-	m.loadBucket(b, h.edition, h.key, h.bucketHash())
-	m.holds.remove(h, &m.sets)
+	m.loadBucket(b, h.edition, h.Key, h.bucketHash())
+	m.removeHold(h)
 	m.holds.attachLeasesAndClamp(b)
-	if spent < h.cost {
-		ended.refunded = h.cost - spent
-		b.returnLeased(ended.refunded)
-	} else if excess := min(spent-h.cost, b.maxCharge()); excess > 0 {
-		ended.charged = excess
+	if spent < h.Cost {
+		ended.Refunded = h.Cost - spent
+		b.returnLeased(ended.Refunded)
+	} else if excess := min(spent-h.Cost, b.maxCharge()); excess > 0 {
+		ended.Charged = excess
 		b.chargeSpent(excess, 0)
 	}
-	ended.committed = h.cost + ended.charged - ended.refunded
+	ended.Committed = h.Cost + ended.Charged - ended.Refunded
 	m.storeBucket(b)
-	m.tallyPrice(b, uniformPrice(ended.charged))
+	m.tallyPrice(b, uniformPrice(ended.Charged))
 	for i := range b.set.numKeyLimits {
-		m.tallyGiveBack(b, i, h, ended.refunded, ended.refunded)
+		m.tallyGiveBack(b, i, h, ended.Refunded, ended.Refunded)
 	}
 	return ended
 }
@@ -142,8 +143,8 @@ func (m *Machine) settleLease(h *hold, spent int64) *settledHold {
 // lease's effect on the refill can't be computed once it is gone.
 func (m *Machine) expireLease(h *hold) {
 	if !h.uncharged {
-		m.counters.ExpiredLeaseTokens += uint64(h.cost)
-		b := &bucket{key: h.key, place: m.findRecord(h.set, h.key, h.bucketHash())}
+		m.counters.ExpiredLeaseTokens += uint64(h.Cost)
+		b := &bucket{key: h.Key, place: m.findRecord(h.set, h.Key, h.bucketHash())}
 		if b.place.Found && b.unpack(m.table.Get(b.place), &m.sets, m.stamp) == Intact {
 			m.advanceThroughExpiries(b)
 			m.storeBucket(b)
@@ -155,11 +156,11 @@ func (m *Machine) expireLease(h *hold) {
 // endLease removes a lease that was not reported, or lets it lapse.
 func (m *Machine) endLease(h *hold) {
 	if h.lapsed || h.usage == nil || !h.usage.unconfirmed {
-		m.holds.remove(h, &m.sets)
+		m.removeHold(h)
 		return
 	}
-	m.holds.replace(h, &m.sets, func(h *hold) {
-		h.lapsed, h.uncharged, h.expires = true, true, min(h.expires, m.stamp)+uint64(wire.LateReports)
+	m.replaceHold(h, func(h *hold) {
+		h.lapsed, h.uncharged, h.Expires = true, true, min(h.Expires, m.stamp)+uint64(wire.LateReports)
 	})
 }
 
@@ -194,21 +195,16 @@ func (b *bucket) returnLeased(tokens int64) {
 
 // dropExpiredLeases removes b's leases that have expired by b.at.
 func (b *bucket) dropExpiredLeases() {
-	n := countExpired(b.leases, b.at.Stamp)
+	n := holds.CountExpired(b.leases, b.at.Stamp)
 	for _, dead := range b.leases[:n] {
-		b.leasedTokens -= dead.cost
+		b.leasedTokens -= dead.Cost
 	}
 	b.leases = b.leases[n:]
 }
 
 // attachLeases sets b's leases to those that are live at b.at.
 func (hs *holdStore) attachLeases(b *bucket) {
-	b.leases, b.leasedTokens = nil, 0
-	if hs.leaseCount == 0 {
-		return
-	}
-	if holds := hs.byBucket[bucketName{b.set.keyspace, b.key}]; holds != nil {
-		b.leases, b.leasedTokens = holds.leases, holds.leasedTokens
+	if b.leases, b.leasedTokens = hs.Leases(b.set.nameOf(b.key)); b.leases != nil {
 		b.dropExpiredLeases()
 	}
 }
@@ -235,8 +231,8 @@ func (m *Machine) advanceTo(b *bucket, now algorithm.Moment) {
 		}
 	}
 	m.holds.attachLeases(b)
-	for b.leasedTokens != 0 && b.leases[0].expires <= now.Stamp {
-		b.advance(now.ShiftTo(b.leases[0].expires))
+	for b.leasedTokens != 0 && b.leases[0].Expires <= now.Stamp {
+		b.advance(now.ShiftTo(b.leases[0].Expires))
 		b.dropExpiredLeases()
 	}
 	b.advance(now)

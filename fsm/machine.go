@@ -57,7 +57,7 @@ type Applied struct {
 
 // Options are for tests. The zero value is right for production.
 type Options struct {
-	// CallerMemory, if not 0, replaces [maxCallerMemory]. It must be the same on all replicas.
+	// CallerMemory, if not 0, replaces [retries.MaxMemory]. It must be the same on all replicas.
 	CallerMemory int
 	Observer     Observer // may be nil
 }
@@ -191,7 +191,7 @@ func (m *Machine) applyBatches(batches []batch) ([][]byte, error) {
 // applyBatch appends a batch's reply to dst.
 func (m *Machine) applyBatch(dst []byte, in *batch) (_ []byte, err error) {
 	start := len(dst)
-	session, stored, rejection := m.sessions.begin(&in.Session, in.CallerID, m.stamp)
+	session, stored, rejection := m.sessions.Begin(&in.Session, in.CallerID, m.stamp)
 	if stored != nil {
 		dst = append(dst, stored...)
 		wire.MarkReplayed(dst[start:])
@@ -200,8 +200,8 @@ func (m *Machine) applyBatch(dst []byte, in *batch) (_ []byte, err error) {
 	reply := &m.buffers.reply
 	reply.begin(dst, in.N, m.position(in.offset))
 	switch {
-	case rejection.failed():
-		reply.addErrors(rejection, in.N)
+	case rejection.Code != "":
+		reply.addErrors(refused(rejection), in.N)
 	case in.Atomic:
 		err = m.applyAtomic(in, reply)
 	default:
@@ -209,7 +209,7 @@ func (m *Machine) applyBatch(dst []byte, in *batch) (_ []byte, err error) {
 	}
 	dst = reply.finish()
 	if session != nil && err == nil {
-		m.sessions.saveReply(session, in.Session.Seq, dst[start:])
+		m.sessions.SaveReply(session, in.Session.Seq, dst[start:])
 	}
 	return dst, err
 }
@@ -229,7 +229,7 @@ func (m *Machine) NewestCatalogRevision() (newest uint64) {
 	for _, s := range m.sets.byBytes { // order-free: a maximum
 		newest = max(newest, s.ownRevision)
 	}
-	for _, h := range m.holds.byExpiry {
+	for _, h := range m.holds.All() {
 		newest = max(newest, h.revision)
 	}
 	return max(newest, m.newestRevision(func(*limitSet) bool { return true }))

@@ -3,6 +3,7 @@ package fsm
 import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/internal/table"
+	"github.com/rlstore/rlstore/fsm/retries"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -63,10 +64,10 @@ func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
 		return e
 	}
 	if op.RequestID != "" {
-		if saved := m.requestIDs.find(op, m.stamp); saved != nil {
-			return saved.replay(op, res)
+		if found, e := m.replay(op, res); found {
+			return e
 		}
-		if !m.callerMemory.Fits(op.caller, requestIDBytes+len(op.RequestID)) {
+		if !m.callerMemory.Fits(op.caller, retries.IDBytes(op.RequestID)) {
 			return errOverQuota
 		}
 	}
@@ -111,7 +112,7 @@ func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
 	res.edition = b.edition
 	m.applyBlock(op, b, res)
 	if op.RequestID != "" {
-		m.requestIDs.add(op, res, m.position(op.offset), m.format)
+		m.saveResult(op, res)
 	}
 	return opError{}
 }

@@ -14,7 +14,7 @@ func (hs *holdStore) attachPermits(b *bucket) {
 	if !b.set.needsPermit {
 		return
 	}
-	b.permits = hs.permits(b.set.keyspace, b.key, b.at.Stamp)
+	b.permits = hs.Permits(b.set.nameOf(b.key), b.at.Stamp)
 	held := int64(len(b.permits))
 	for i := range b.set.limits {
 		l := &b.set.limits[i]
@@ -23,7 +23,7 @@ func (hs *holdStore) attachPermits(b *bucket) {
 		}
 		var nextFree uint64
 		if held >= l.Burst {
-			nextFree = b.permits[held-l.Burst].expires
+			nextFree = b.permits[held-l.Burst].Expires
 		}
 		b.levels[i] = algorithm.Level{Tokens: l.Burst - held, NextPermit: nextFree}
 	}
@@ -43,7 +43,7 @@ func (b *bucket) clearPermits() {
 func (b *bucket) describePermits(res *result) {
 	var last uint64
 	if n := len(b.permits); n > 0 {
-		last = b.permits[n-1].expires - b.at.Stamp
+		last = b.permits[n-1].Expires - b.at.Stamp
 	}
 	for i := range b.set.limits {
 		if b.set.limits[i].CountsPermits() {

@@ -47,17 +47,13 @@ func (p price) required(s *limitSet, i int) int64 {
 	return p.forLimit(s, i)
 }
 
-// priceID identifies a price in 64 bits. It is the cost itself if all limits have the same one, and otherwise a
-// hash with the sign bit set.
-type priceID int64
-
-func (id priceID) isHash() bool { return id < 0 }
-
-func (p price) id() priceID {
+// id identifies a price in 64 bits. It is the cost itself if all limits have the same one, and otherwise a hash with the
+// sign bit set.
+func (p price) id() int64 {
 	if p.named == "" {
-		return priceID(p.defaultCost)
+		return p.defaultCost
 	}
-	return priceID(table.Mix(api.Hash(string(p.named))+uint64(p.defaultCost)) | 1<<63)
+	return int64(table.Mix(api.Hash(string(p.named))+uint64(p.defaultCost)) | 1<<63)
 }
 
 // checkBurst returns an error if the price would be denied no matter how long the caller waits.

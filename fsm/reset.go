@@ -25,15 +25,15 @@ func (m *Machine) reset(op *operation, b *bucket) {
 		m.clearTallies(b)
 		m.ledger.Reset(m.accountOf(op, false), b.at.Wall)
 	}
-	for _, h := range m.holds.ofBucket(op.set.keyspace, op.Key) {
+	for _, h := range m.holds.Of(op.set.nameOf(op.Key)) {
 		switch {
 		case h.lapsed:
 		case h.kind == wire.Lease && (!op.KeepUsage || h.usage == nil || h.usage.unconfirmed):
 			m.endLease(h)
 		case h.kind != wire.Acquire && op.KeepUsage:
-			m.holds.replace(h, &m.sets, func(h *hold) { h.wasReset, h.uncharged = h.wasReset || !h.uncharged, true })
+			m.replaceHold(h, func(h *hold) { h.wasReset, h.uncharged = h.wasReset || !h.uncharged, true })
 		default:
-			m.holds.remove(h, &m.sets)
+			m.removeHold(h)
 		}
 	}
 }
@@ -75,9 +75,9 @@ func (m *Machine) purgeBuckets(isPurged func(*limitSet) bool) {
 			return drop
 		})
 	}
-	for _, h := range slices.Clone(m.holds.byExpiry) {
+	for _, h := range m.holds.All() {
 		if isPurged(h.set) {
-			m.holds.remove(h, &m.sets)
+			m.removeHold(h)
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/fsm/internal/table"
 	"github.com/rlstore/rlstore/fsm/ledger"
+	"github.com/rlstore/rlstore/fsm/retries"
 	"github.com/rlstore/rlstore/internal/codec"
 	"github.com/rlstore/rlstore/snapshot"
 )
@@ -48,10 +49,9 @@ func (m *Machine) LoadSnapshot(r io.Reader) error {
 // snapshotReader builds a state from the records of a snapshot.
 type snapshotReader struct {
 	state     state
-	sets      []*limitSet // by number
-	session   *session    // owner of the reply records that follow
+	sets      []*limitSet      // by number
+	session   *retries.Session // owner of the reply records that follow
 	ledger    ledger.Reader
-	res       result
 	backupAge uint64 // nanoseconds between saving a backup and restoring it
 }
 
@@ -71,18 +71,11 @@ func (sr *snapshotReader) readRecord(typ uint8, payload []byte) error {
 		sr.state.parkedCursor = uint64(r.Number(0, 1<<table.HashBits-1))
 		return r.End()
 	case recSession:
-		s := &session{}
-		copy(s.id[:], r.Bytes(16))
-		s.lastUsed, s.acked = r.Uvarint(), r.Uvarint()
-		if r.Len() > 0 {
-			s.caller = r.Fixed(8)
-		}
-		sr.session = s
-		sr.state.sessions.add(s)
+		sr.session = sr.state.sessions.Load(r)
 		return r.End()
 	case recReply:
 		if seq := r.Uvarint(); sr.session != nil {
-			sr.state.sessions.saveReply(sr.session, seq, r.Rest())
+			sr.state.sessions.SaveReply(sr.session, seq, r.Rest())
 		}
 		return nil
 	case recRestore:
@@ -102,7 +95,7 @@ func (sr *snapshotReader) readRecord(typ uint8, payload []byte) error {
 	case recHolds:
 		item = sr.readHold
 	case recSettled:
-		item = sr.readSettledHold
+		item = func(r *codec.Reader) { sr.state.settled.Load(r, sr.state.stamp) }
 	default:
 		return errors.New("the type is unknown")
 	}
@@ -198,12 +191,10 @@ func (sr *snapshotReader) readBucket(r *codec.Reader, parked bool) {
 
 func (sr *snapshotReader) readRequestID(r *codec.Reader) {
 	e := readRevision(r, sr.set(r.Fixed(4)))
-	rest := r.Rest()
-	_, caller := readSavedResult(r, &sr.res)
-	if r.Err() != nil || e.set == nil {
+	if e.set == nil {
 		r.Fail(codec.ErrMalformed)
 		return
 	}
-	encoded := string(rest[:len(rest)-r.Len()])
-	sr.state.requestIDs.insert(savedResult{encoded, e, caller, sr.res.Commit.TimeNS})
+	e.set.refs++
+	sr.state.requestIDs.Load(r, retries.Limits{SetID: e.set.id, Revision: e.revision})
 }

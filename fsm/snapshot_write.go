@@ -8,8 +8,11 @@ import (
 	"io"
 	"slices"
 
+	"github.com/rlstore/rlstore/fsm/holds"
+	"github.com/rlstore/rlstore/fsm/internal/queue"
 	"github.com/rlstore/rlstore/fsm/internal/table"
 	"github.com/rlstore/rlstore/fsm/ledger"
+	"github.com/rlstore/rlstore/fsm/retries"
 	"github.com/rlstore/rlstore/internal/codec"
 	"github.com/rlstore/rlstore/snapshot"
 )
@@ -31,14 +34,13 @@ import (
 //	    the bucket's stamp; uvarint length, key; for each limit, the words of
 //	    algorithm.Limit.Pack, the first as a varint and the others as uvarints,
 //	    and unless the set has type 2, uvarint excess; if it has type 12, uvarint revision
-//	4 request ids, many per record, oldest first: see request_ids.go
-//	5 sessions, one per record, least recently used first:
-//	    16 bytes id; uvarint stamp of the last use; uvarint acked;
-//	    u64 caller, if there is one
+//	4 request ids, many per record, oldest first; each:
+//	    u32 number of the set; if it has type 12, uvarint revision; the bytes of [retries.IDs]
+//	5 sessions, one per record, least recently used first: see [retries.Session.Append]
 //	6 replies, one per record, after their session, sorted by sequence number:
 //	    uvarint sequence number; the reply, which continues in the next record if it doesn't fit
 //	7 holds, many per record, sorted by id: see hold_snapshot.go
-//	8 settled holds, many per record, oldest first: see hold_snapshot.go
+//	8 settled holds, many per record, oldest first: see [holds.Settled.Append]
 //	9 restores, at most once: uvarint id of the last one that replaced the buckets;
 //	    uvarint id of the one in progress, or 0
 //	10 a chunk of the restore in progress
@@ -79,10 +81,10 @@ type Capture struct {
 	buckets    *table.Capture
 	parked     *table.Capture
 	ledger     *ledger.Capture
-	requestIDs []expiryQueue[savedResult]
-	sessions   []*session
+	requestIDs []queue.Queue[retries.Saved]
+	sessions   []*retries.Session
 	holds      []*hold
-	settled    expiryQueue[settledHold]
+	settled    queue.Queue[holds.Settled]
 }
 
 // Capture returns the current state, for [Capture.WriteTo]. It may be called from any goroutine.
@@ -98,10 +100,10 @@ func (m *Machine) Capture() *Capture {
 		buckets:    m.table.Capture(),
 		parked:     m.parked.Capture(),
 		ledger:     m.ledger.Capture(),
-		requestIDs: m.requestIDs.capture(),
-		sessions:   m.sessions.capture(),
-		holds:      slices.Clone(m.holds.byExpiry),
-		settled:    m.holds.settled.capture(),
+		requestIDs: m.requestIDs.Capture(),
+		sessions:   m.sessions.Capture(),
+		holds:      m.holds.All(),
+		settled:    m.settled.Capture(),
 	}
 }
 
@@ -278,9 +280,9 @@ func (e edition) appendRevision(dst []byte) []byte {
 
 func (c *Capture) writeRequestIDs(numberOfSet []uint32, out *itemWriter) {
 	for _, q := range c.requestIDs {
-		for saved := range q.all {
-			out.buf = binary.LittleEndian.AppendUint32(out.buf, numberOfSet[saved.set.id])
-			out.buf = append(saved.appendRevision(out.buf), saved.encoded...)
+		for saved := range q.All {
+			out.buf = binary.LittleEndian.AppendUint32(out.buf, numberOfSet[saved.SetID])
+			out.buf = append(edition{c.sets[saved.SetID], saved.Revision}.appendRevision(out.buf), saved.Encoded...)
 			out.endItem()
 		}
 	}
@@ -290,29 +292,17 @@ func (c *Capture) writeRequestIDs(numberOfSet []uint32, out *itemWriter) {
 func (c *Capture) writeSessions(w *snapshot.Writer) {
 	var buf []byte
 	for _, s := range c.sessions {
-		buf = append(buf[:0], s.id[:]...)
-		buf = binary.AppendUvarint(buf, s.lastUsed)
-		buf = binary.AppendUvarint(buf, s.acked)
-		buf = appendCaller(buf, s.caller)
+		buf = s.Append(buf[:0])
 		w.Record(recSession, buf)
-		for _, r := range s.replies {
-			buf = binary.AppendUvarint(buf[:0], r.seq)
+		for seq, reply := range s.Replies() {
+			buf = binary.AppendUvarint(buf[:0], seq)
 			seqLen := len(buf)
-			for piece := range slices.Chunk(r.reply, snapshot.MaxRecord-seqLen) {
+			for piece := range slices.Chunk(reply, snapshot.MaxRecord-seqLen) {
 				buf = append(buf[:seqLen], piece...)
 				w.Record(recReply, buf)
 			}
 		}
 	}
-}
-
-// appendCaller appends a caller to a record. Caller 0, the nodes themselves, is left out: a flag or the length
-// of the record tells the reader whether there is one.
-func appendCaller(dst []byte, caller uint64) []byte {
-	if caller == 0 {
-		return dst
-	}
-	return binary.LittleEndian.AppendUint64(dst, caller)
 }
 
 func (c *Capture) writeRestore(w *snapshot.Writer) {
@@ -329,7 +319,7 @@ func (c *Capture) writeRestore(w *snapshot.Writer) {
 // ForBackup removes what a backup must not contain: request ids, sessions, settled holds and
 // unfinished restores. Call it before [Capture.WriteTo]. It returns c.
 func (c *Capture) ForBackup() *Capture {
-	c.requestIDs, c.settled = nil, expiryQueue[settledHold]{}
+	c.requestIDs, c.settled = nil, queue.Queue[holds.Settled]{}
 	c.sessions, c.restore = nil, restoreState{}
 	return c
 }

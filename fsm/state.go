@@ -2,14 +2,15 @@ package fsm
 
 import (
 	"cmp"
-	"container/list"
 	"fmt"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/fsm/calendar"
+	"github.com/rlstore/rlstore/fsm/holds"
 	"github.com/rlstore/rlstore/fsm/internal/table"
 	"github.com/rlstore/rlstore/fsm/ledger"
+	"github.com/rlstore/rlstore/fsm/retries"
 	"github.com/rlstore/rlstore/internal/fair"
 )
 
@@ -21,10 +22,11 @@ type state struct {
 	table        *table.Table // the buckets
 	parked       *table.Table // see parked.go
 	ledger       *ledger.Ledger
-	requestIDs   requestIDStore
-	sessions     sessionStore
+	requestIDs   *retries.IDs
+	sessions     *retries.Sessions
 	holds        holdStore
-	callerMemory *fair.Share // memory used by request ids, sessions and holds; see caller_memory.go
+	settled      *holds.SettledLog
+	callerMemory *fair.Share // memory used by request ids, sessions and holds; see package retries
 
 	bucketMemory    int // the sum of bucketBytes over all buckets and parked levels
 	overflowBuckets int
@@ -44,16 +46,17 @@ type metadata struct {
 }
 
 func (m *Machine) newState() state {
-	callerMemory := &fair.Share{Total: cmp.Or(m.options.CallerMemory, maxCallerMemory)}
+	callerMemory := &fair.Share{Total: cmp.Or(m.options.CallerMemory, retries.MaxMemory)}
 	return state{
 		metadata:     metadata{format: 1},
 		sets:         internedSets{byBytes: map[setKey]*limitSet{}, memory: map[string]*policyMemory{}},
 		table:        new(table.Table),
 		parked:       new(table.Table),
 		ledger:       new(ledger.Ledger),
-		requestIDs:   requestIDStore{callerMemory: callerMemory},
-		sessions:     sessionStore{byID: map[[16]byte]*list.Element{}, byUse: list.New(), callerMemory: callerMemory},
-		holds:        newHoldStore(callerMemory),
+		requestIDs:   retries.NewIDs(callerMemory),
+		sessions:     retries.NewSessions(callerMemory),
+		holds:        holdStore{estimates: map[estimateKey]int64{}},
+		settled:      holds.NewSettledLog(callerMemory),
 		callerMemory: callerMemory,
 	}
 }

@@ -26,9 +26,9 @@ const (
 func (m *Machine) expire(budget int) {
 	m.expireHolds(budget)
 	budget += forgetPerEntry
-	m.requestIDs.expire(m.stamp, budget, &m.sets)
-	m.sessions.expire(m.stamp, budget)
-	m.holds.settled.expire(m.stamp, budget)
+	m.forgetResults(budget)
+	m.sessions.Expire(m.stamp, budget)
+	m.settled.Expire(m.stamp, budget)
 }
 
 // sweep checks about budget buckets. It deletes those that are full again and have no holds, because they are
@@ -53,7 +53,7 @@ func (m *Machine) sweep(budget int) {
 			if m.moment().Wall < b.set.tally.until {
 				return false
 			}
-		case b.isFresh(m.moment()) && !m.holds.has(b.set.keyspace, r.Key()):
+		case b.isFresh(m.moment()) && !m.holds.Has(b.set.nameOf(r.Key())):
 			m.counters.Swept++
 			if o := m.options.Observer; o != nil {
 				o.Swept(b.set.encoded, r.Key())

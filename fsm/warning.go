@@ -90,7 +90,7 @@ func (hs *holdStore) countEstimates(h *hold, sign int64) {
 		return
 	}
 	for _, w := range h.set.warnings {
-		key := h.set.estimateKey(h.key, w.limit)
+		key := h.set.estimateKey(h.Key, w.limit)
 		hs.estimates[key] += sign * h.price().forLimit(h.set, w.limit)
 		if hs.estimates[key] == 0 {
 			delete(hs.estimates, key)

@@ -114,6 +114,15 @@ func AppendBytes(dst, s []byte) []byte {
 	return append(dst, s...)
 }
 
+// AppendUnlessZero appends a little-endian u64, or nothing for 0. A flag or the length of the record must tell the reader
+// whether it is there.
+func AppendUnlessZero(dst []byte, v uint64) []byte {
+	if v == 0 {
+		return dst
+	}
+	return binary.LittleEndian.AppendUint64(dst, v)
+}
+
 // FlagIf returns flag if on is true, and 0 otherwise.
 func FlagIf(on bool, flag byte) byte {
 	if on {

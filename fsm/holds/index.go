@@ -1,0 +1,216 @@
+// Package holds indexes a shard's reservations, permits and leases, and remembers how they have ended. It doesn't know
+// what they do to a bucket; see hold.go in package fsm.
+//
+// It follows the rules of package fsm: it is deterministic, and its constants and messages are part of the format.
+package holds
+
+import (
+	"bytes"
+	"cmp"
+	"container/heap"
+	"container/list"
+	"slices"
+	"strings"
+
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// Entry is what an [Index] knows about a hold. The caller must not change it while it is in the index.
+type Entry struct {
+	ID wire.HoldID
+	Bucket
+	Role    Role
+	Cost    int64
+	Expires uint64 // the first stamp at which it is expired
+
+	heapIndex int           // in Index.byExpiry
+	element   *list.Element // in ofBucket.others, if it is there
+}
+
+// Hold is a pointer to a type that embeds [Entry].
+type Hold interface {
+	comparable
+	entry() *Entry
+}
+
+func (e *Entry) entry() *Entry { return e }
+
+// Bucket identifies a bucket.
+type Bucket struct{ Keyspace, Key string }
+
+// Role says how a hold counts against its bucket while it lives.
+type Role uint8
+
+// The values of [Role].
+const (
+	Passive Role = iota // it doesn't
+	Permit              // once against each concurrency limit
+	Lease               // with its cost against each burst
+)
+
+// Index holds the live holds of a shard, and expired ones that are not settled yet. The zero value is empty.
+type Index[H Hold] struct {
+	byID     map[wire.HoldID]H
+	byBucket map[Bucket]*ofBucket[H]
+	byExpiry expiryHeap[H]
+	leases   int // how many have the role Lease
+}
+
+// ofBucket lists the holds of one bucket.
+type ofBucket[H Hold] struct {
+	permits, leases []H       // sorted by expiry
+	leasedTokens    int64     // the sum of the costs of leases
+	others          list.List // of H
+}
+
+// compareExpiry orders holds by expiry, and then by id.
+func compareExpiry[H Hold](x, y H) int {
+	a, b := x.entry(), y.entry()
+	return cmp.Or(cmp.Compare(a.Expires, b.Expires), bytes.Compare(a.ID[:], b.ID[:]))
+}
+
+// sortedList returns the list for a role, or nil for Passive.
+func (b *ofBucket[H]) sortedList(r Role) *[]H {
+	switch r {
+	case Permit:
+		return &b.permits
+	case Lease:
+		return &b.leases
+	}
+	return nil
+}
+
+// Add adds a hold whose id is new.
+func (x *Index[H]) Add(h H) {
+	if x.byID == nil {
+		x.byID, x.byBucket = map[wire.HoldID]H{}, map[Bucket]*ofBucket[H]{}
+	}
+	e := h.entry()
+	b := x.byBucket[e.Bucket]
+	if b == nil {
+		b = new(ofBucket[H])
+		x.byBucket[Bucket{strings.Clone(e.Keyspace), e.Key}] = b // it may outlive the owner of that string
+	}
+	if sorted := b.sortedList(e.Role); sorted != nil {
+		i, _ := slices.BinarySearchFunc(*sorted, h, compareExpiry)
+		*sorted = slices.Insert(*sorted, i, h)
+	} else {
+		e.element = b.others.PushBack(h)
+	}
+	if e.Role == Lease {
+		b.leasedTokens += e.Cost
+		x.leases++
+	}
+	x.byID[e.ID] = h
+	heap.Push(&x.byExpiry, h)
+}
+
+// Remove undoes Add.
+func (x *Index[H]) Remove(h H) {
+	e := h.entry()
+	b := x.byBucket[e.Bucket]
+	switch sorted := b.sortedList(e.Role); {
+	case sorted == nil:
+		b.others.Remove(e.element)
+	case (*sorted)[0] == h: // holds usually end in order, and this avoids moving the others
+		clear((*sorted)[:1])
+		*sorted = (*sorted)[1:]
+	default:
+		i, _ := slices.BinarySearchFunc(*sorted, h, compareExpiry)
+		*sorted = slices.Delete(*sorted, i, i+1)
+	}
+	if e.Role == Lease {
+		b.leasedTokens -= e.Cost
+		x.leases--
+	}
+	if len(b.permits)+len(b.leases)+b.others.Len() == 0 {
+		delete(x.byBucket, e.Bucket)
+	}
+	delete(x.byID, e.ID)
+	heap.Remove(&x.byExpiry, e.heapIndex)
+}
+
+// Len returns the number of holds.
+func (x *Index[H]) Len() int { return len(x.byExpiry) }
+
+// Get returns the hold with an id, or nil.
+func (x *Index[H]) Get(id wire.HoldID) H { return x.byID[id] }
+
+// FirstExpired returns the hold that has expired first, or nil if none has.
+func (x *Index[H]) FirstExpired(now uint64) (h H) {
+	if len(x.byExpiry) > 0 && x.byExpiry[0].entry().Expires <= now {
+		h = x.byExpiry[0]
+	}
+	return h
+}
+
+// All returns all holds, in an order that differs between replicas.
+func (x *Index[H]) All() []H { return slices.Clone(x.byExpiry) }
+
+// Has reports whether a bucket has holds.
+func (x *Index[H]) Has(b Bucket) bool { return len(x.byBucket) > 0 && x.byBucket[b] != nil }
+
+// Of returns all holds of a bucket, in an order that differs between replicas.
+func (x *Index[H]) Of(bucket Bucket) (all []H) {
+	if b := x.byBucket[bucket]; b != nil {
+		all = slices.Concat(b.permits, b.leases)
+		for e := b.others.Front(); e != nil; e = e.Next() {
+			all = append(all, e.Value.(H))
+		}
+	}
+	return all
+}
+
+// Permits returns the permits of a bucket that are not expired, sorted by expiry. The slice is valid until the index
+// changes.
+func (x *Index[H]) Permits(bucket Bucket, now uint64) []H {
+	b := x.byBucket[bucket]
+	if b == nil {
+		return nil
+	}
+	return b.permits[CountExpired(b.permits, now):]
+}
+
+// Leases is like Permits, but includes expired leases, and also returns the sum of their costs.
+func (x *Index[H]) Leases(bucket Bucket) (leases []H, tokens int64) {
+	if x.leases > 0 {
+		if b := x.byBucket[bucket]; b != nil {
+			return b.leases, b.leasedTokens
+		}
+	}
+	return nil, 0
+}
+
+// CountExpired returns how many holds have expired. They must be sorted by expiry.
+func CountExpired[H Hold](holds []H, now uint64) int {
+	n, _ := slices.BinarySearchFunc(holds, now, func(h H, now uint64) int {
+		if h.entry().Expires <= now {
+			return -1
+		}
+		return 1
+	})
+	return n
+}
+
+// expiryHeap is a min-heap of holds, ordered by expiry.
+type expiryHeap[H Hold] []H
+
+func (h expiryHeap[H]) Len() int           { return len(h) }
+func (h expiryHeap[H]) Less(i, j int) bool { return compareExpiry(h[i], h[j]) < 0 }
+func (h expiryHeap[H]) Swap(i, j int) {
+	h[i], h[j] = h[j], h[i]
+	h[i].entry().heapIndex, h[j].entry().heapIndex = i, j
+}
+
+func (h *expiryHeap[H]) Push(x any) {
+	x.(H).entry().heapIndex = len(*h)
+	*h = append(*h, x.(H))
+}
+
+func (h *expiryHeap[H]) Pop() any {
+	last := len(*h) - 1
+	n := (*h)[last]
+	clear((*h)[last:])
+	*h = (*h)[:last]
+	return n
+}
