@@ -62,10 +62,14 @@ type Options struct {
 	Observer     Observer // may be nil
 }
 
-// Observer receives reports from Apply on how a shard manages its memory. The replies don't show this.
+// Observer receives reports from Apply on how a shard manages its memory and its ledger. The replies don't show this.
 type Observer interface {
 	// Swept reports that the sweep has deleted a bucket. set is encoded. Both arguments are valid only during the call.
 	Swept(set []byte, key string)
+	// SweptParked is the same for a parked level. Its limit is the first one in set.
+	SweptParked(set []byte, key string)
+	// Erased reports that the refund with this number in the entry is for a take that a reset has erased.
+	Erased(offset uint32)
 	// Overflowed reports that the operation with this number in the entry found no room for a new bucket.
 	Overflowed(offset uint32)
 }

@@ -117,6 +117,8 @@ func (m *Machine) sweepParked(budget int) {
 			m.counters.Corrupt[reason]++
 		} else if !b.set.limits[0].IsFresh(b.levels[0], b.at.Stamp, m.moment()) {
 			return false
+		} else if o := m.options.Observer; o != nil {
+			o.SweptParked(b.set.encoded, rec.Key())
 		}
 		m.releaseRecord(rec, true)
 		return true

@@ -86,5 +86,8 @@ func (m *Machine) undoUsage(op *operation, b *bucket, c *wire.Charge) (wasReset 
 		tokens := min(mt.costOf(priceOf(&op.Op)), mt.costOf(price{c.Cost, c.Costs}))
 		wasReset = m.ledger.Undo(k, &mt.Meter, c.At, row, tokens) || wasReset
 	}
+	if o := m.options.Observer; o != nil && wasReset {
+		o.Erased(op.offset)
+	}
 	return wasReset
 }
