@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
@@ -20,8 +21,14 @@ type logMaker struct {
 	keys     int
 	large    bool // numbers near their bounds
 	format3  bool // billing, blocks, actions and shadow limits
+	format4  bool // with format3: meters, receipts, late reports, unblocks and purges
 	seqs     [4]uint64
 	w        EntryWriter
+
+	wallOffset int64         // time of day minus now
+	sent       []*wire.Batch // in the last entry
+	refunds    []wire.Op     // for takes that got a receipt; see noteReplies
+	holds      []wire.HoldID // that were asked for lately
 
 	uniqueRevisions bool // as in a real catalog, a revision has only one list of limits
 }
@@ -33,7 +40,7 @@ const pooledSet = 2
 const permitSet = 3
 
 func newLogMaker(seed uint64, keys int) *logMaker {
-	l := &logMaker{Rand: rand.New(rand.NewPCG(seed, 0)), keys: keys, revision: 1, format3: true}
+	l := &logMaker{Rand: rand.New(rand.NewPCG(seed, 0)), keys: keys, revision: 1, format3: true, format4: true}
 	for i := range 4 {
 		l.sets = append(l.sets, testSet(fmt.Sprint("p", i), 1, 10, second, 5, 100, 60*second, 20))
 	}
@@ -42,7 +49,10 @@ func newLogMaker(seed uint64, keys int) *logMaker {
 	return l
 }
 
+func (l *logMaker) extended() bool { return l.format3 && l.format4 }
+
 func (l *logMaker) entry() []byte {
+	l.sent = nil
 	l.now += uint64(l.Int64N(200_000_000))
 	if l.large && l.IntN(4) == 0 {
 		l.now += uint64(l.Int64N(maxPer / 100))
@@ -64,7 +74,16 @@ func (l *logMaker) entry() []byte {
 	case 3:
 		l.editPolicy()
 	case 5:
-		return EncodeClock(l.now, zoneRulesFrom.UnixNano()+int64(l.now)+l.Int64N(100*second))
+		l.wallOffset = zoneRulesFrom.UnixNano() + l.Int64N(100*second)
+		return EncodeClock(l.now, l.wall())
+	case 7:
+		if l.extended() && l.IntN(4) == 0 {
+			return EncodePurge(l.now, l.sets[l.IntN(len(l.sets))].Policy, l.revision-min(l.revision, l.Uint64N(4)))
+		}
+	case 8:
+		if l.extended() { // so that limits often come and go
+			l.editPolicy()
+		}
 	case 4:
 		from := uint16(l.IntN(api.Slots))
 		return EncodeSlots(l.now, l.Uint64N(9), []api.SlotRange{
@@ -74,9 +93,30 @@ func (l *logMaker) entry() []byte {
 	}
 	l.w.Reset()
 	for range 1 + l.IntN(3) {
-		l.w.Add(l.batch())
+		b, sets := l.batch()
+		l.w.Add(b, sets)
+		l.sent = append(l.sent, b)
 	}
 	return l.w.Seal(l.now)
+}
+
+// wall returns the time of day.
+func (l *logMaker) wall() int64 { return int64(l.now) + l.wallOffset }
+
+// noteReplies collects the receipts in the replies to the last entry. Without it, refunds have only receipts like those
+// that a process makes for a take from memory.
+func (l *logMaker) noteReplies(replies [][]byte) {
+	for i, b := range l.sent {
+		results, _ := decodeReply(replies[i])
+		for k, op := range b.All() {
+			if k < len(results) && results[k].Receipt != "" {
+				l.refunds = append(l.refunds[max(0, len(l.refunds)-20):], wire.Op{
+					Kind: wire.Refund, PolicyIndex: op.PolicyIndex, Key: op.Key, Cost: op.Cost, Costs: op.Costs,
+					Receipt: wire.Receipt(strings.Clone(string(results[k].Receipt))),
+				})
+			}
+		}
+	}
 }
 
 // editPolicy gives one policy random new limits, sometimes with a stale revision.
@@ -137,6 +177,20 @@ func (l *logMaker) editPolicy() {
 	if l.format3 {
 		l.sets[i] = l.withCallerRules(l.sets[i])
 	}
+	if l.extended() && numbers[2] <= maxBurst && l.IntN(3) == 0 {
+		l.sets[i] = l.withMeter(l.sets[i])
+	}
+}
+
+// withMeter gives a set a meter, like the one that an override inherits from its policy.
+func (l *logMaker) withMeter(s *policy.Set) *policy.Set {
+	info := s.Clone()
+	m := wire.Meter{Name: "inherited", PerNS: l.Int64N(4) * second, Keep: 1 + l.Int64N(3), Limit: 10}
+	if first := info.Limits[0]; first.Keep == 0 && l.IntN(2) == 0 {
+		m.Follows = first.Name
+	}
+	info.Meters = append(info.OwnMeters(), m)
+	return policy.NewSet(*info)
 }
 
 // withOneEdit returns the next revision of a set, in which at most one field of one limit differs.
@@ -236,7 +290,11 @@ func (l *logMaker) batch() (*wire.Batch, []*policy.Set) {
 		b.Session = wire.Session{ID: [16]byte{byte(i)}, Seq: seq, Acked: l.Uint64N(seq)}
 	}
 	for range 1 + l.IntN(6) {
-		b.Add(l.op(b.Atomic))
+		op := l.op(b.Atomic)
+		if l.extended() {
+			l.extend(&op)
+		}
+		b.Add(op)
 	}
 	return b, l.sets
 }
@@ -292,6 +350,52 @@ func (l *logMaker) op(atomic bool) wire.Op {
 		l.addBilling(&op)
 	}
 	return op
+}
+
+// extend usually adds what format 4 has for an operation. Otherwise, it stays like that of a released client.
+func (l *logMaker) extend(op *wire.Op) {
+	switch {
+	case op.Kind.MakesHold():
+		l.holds = append(l.holds[max(0, len(l.holds)-10):], op.Hold.ID)
+	case op.Kind.ActsOnHold() && len(l.holds) > 0 && l.IntN(2) == 0: // it is often alive, or has just expired
+		op.Hold.ID = l.holds[l.IntN(len(l.holds))]
+	}
+	if l.IntN(4) == 0 {
+		return
+	}
+	earlier := max(1, l.wall()-l.Int64N(3*second)*l.Int64N(2))
+	switch op.Kind {
+	case wire.Take:
+		op.WantsReceipt, op.Rejects = true, l.IntN(4) == 0
+	case wire.Lease:
+		op.WantsReceipt = true
+	case wire.Sync:
+		op.WantsReceipt, op.SpentAt = true, earlier+l.Int64N(2)*l.Int64N(second)
+	case wire.Reset:
+		if op.KeepUsage = l.IntN(2) == 0; !op.KeepUsage {
+			op.Kind = wire.Unblock
+		}
+	case wire.Refund:
+		l.addReceipt(op, earlier)
+	}
+}
+
+// addReceipt gives a refund the receipt of an earlier take, which may be for another key or cost.
+func (l *logMaker) addReceipt(op *wire.Op, earlier int64) {
+	if len(l.refunds) == 0 || l.IntN(4) == 0 {
+		charge := wire.Charge{Source: wire.FromSoft, Charged: true, Recorded: true, At: earlier, Cost: l.cost()}
+		op.Receipt = charge.Receipt(l.sets[op.PolicyIndex].Policy, op.Key)
+		return
+	}
+	refund := l.refunds[l.IntN(len(l.refunds))]
+	switch l.IntN(8) {
+	case 0:
+		op.Receipt = refund.Receipt
+	case 1, 2:
+		op.PolicyIndex, op.Key, op.Receipt = refund.PolicyIndex, refund.Key, refund.Receipt
+	default:
+		*op = refund
+	}
 }
 
 // addBilling makes a peek ask for the used tokens, or turns it into an import.

@@ -15,31 +15,27 @@ import (
 // which shares no code with this package. The machine is sometimes restarted.
 func TestTheOracleAgrees(t *testing.T) {
 	seed := testutil.Seed(t)
-	for round := range uint64(40) {
+	for round := range uint64(44) {
 		log := newLogMaker(seed+round, []int{2, 10, 300}[round%3])
 		log.large = round%4 == 3
 		model := oracle.NewShard(testShard)
 		r := &rig{t: t, m: New(testShard, Options{Observer: model})}
-		entry := ownAllSlots(header.Newest)
-		switch round % 5 {
-		case 3: // upgraded below
-			entry = ownAllSlots(2)
-		case 4:
-			entry = ownAllSlots(uint8(1 + round%2))
-		}
-		log.format3 = header.Format(entry) >= 3
-		for range 1000 {
-			if _, err := model.Apply(r.index+1, entry, r.apply(entry)); err != nil {
+		// Most logs begin with the newest format. Some are upgraded, and some stay as they are.
+		formats := [][2]uint8{{4, 4}, {4, 4}, {4, 4}, {4, 4}, {3, 4}, {2, 4}, {1, 4}, {2, 3}, {3, 3}, {2, 2}, {1, 1}}[round%11]
+		entry := ownAllSlots(formats[0])
+		for format := formats[0]; r.index < 1000; entry = log.entry() {
+			header.SetFormat(entry, format)
+			replies := r.apply(entry)
+			if _, err := model.Apply(r.index, entry, replies); err != nil {
 				t.Fatalf("round %d: %v", round, err)
 			}
-			if log.IntN(50) == 0 {
+			if log.noteReplies(replies); log.IntN(50) == 0 {
 				r.restart()
 			}
-			entry = log.entry()
-			if round%5 == 3 && r.index > 300 {
-				header.SetFormat(entry, header.Newest)
-				log.format3 = true
+			if r.index == 300 {
+				format = formats[1]
 			}
+			log.format3, log.format4 = format >= 3, format >= 4
 		}
 	}
 }

@@ -48,7 +48,7 @@ func (c *checker) checkBounds(places []*place) {
 			stretches[r.Bucket].giveBack(r.Tokens)
 			stretches[r.Bucket.Pool()].giveBack(r.Tokens)
 		}
-		if p.Verdict == oracle.WasReset {
+		if p.Verdict == oracle.WasReset || p.Verdict == oracle.Imported {
 			delete(stretches, p.Bucket)
 		}
 		if !p.granted() && p.Verdict != oracle.Allowed && p.Verdict != oracle.Refunded {

@@ -207,7 +207,7 @@ var mistakes = map[check.Kind]map[string]func(r *recording){
 		"a refund is not counted":   func(r *recording) { r.History.Listings[0].Rows[0].Used += 2 },
 		"a row is missing":          func(r *recording) { r.History.Listings[0].Rows = nil },
 		"a row has another key":     func(r *recording) { r.History.Listings[0].Rows[0].Key = "other" },
-		"a row has another window":  func(r *recording) { r.History.Listings[0].Rows[0].WindowStart = new(time.Now()) },
+		"a row has another window":  func(r *recording) { r.History.Listings[0].Rows[0].WindowStart = new(time.Unix(1, 0)) },
 		"it shows later operations": func(r *recording) { r.History.Listings[0].Call, r.History.Listings[0].Return = 1, 2 },
 	},
 	check.Starved: {

@@ -35,7 +35,9 @@ type Op struct {
 	RequestID string
 	MaxWaitMS int64 // of a take
 	Overdraw  bool
-	// Costs overrides Cost for the named limits. Check supports it only for takes.
+	KeepUsage bool   // of a reset
+	Receipt   string // of a refund, as text
+	// Costs overrides Cost for the named limits. Check supports it only for takes, refunds and imports.
 	Costs map[string]int64
 	// Hold is the 16-byte id of the hold. It is nil if the store chose it; then the answer has it.
 	Hold           []byte
@@ -49,6 +51,9 @@ type Op struct {
 	Greedy bool
 	// Stale means that a peek did not use the log.
 	Stale bool
+	// Node is the address of the only node that got the request, or "". If that node decides it from memory and then
+	// dies, the store may never hear of it.
+	Node string
 
 	Outcome Outcome
 	Code    api.Code // of the problem, if the outcome is not Done
@@ -73,6 +78,11 @@ type History struct {
 	Ops      []*Op
 	Edits    []*Edit
 	Listings []*Listing
+
+	// Reported is a time by which all living processes had reported what they had decided from memory, or 0.
+	Reported int64
+	// Started says when the last process of each node was started, by the node's address. The default is 0.
+	Started map[string]int64
 }
 
 // Counts returns how many operations have each outcome, how many answers have each source, and how many
@@ -117,7 +127,7 @@ func (op *Op) malformed() string {
 		return "it is done, but has no answer"
 	case op.offLog() && (op.Kind != wire.Take && op.Kind != wire.Refund || op.Atomic != 0) && !op.skipsLimits():
 		return "only takes and refunds outside atomic batches can be decided without the log"
-	case op.Answer.Commit == nil && op.Kind != wire.Reset && !renews(op.Kind) && op.Kind != wire.ReleasePermit:
+	case op.Answer.Commit == nil && !op.namesNoPlace() && !renews(op.Kind) && op.Kind != wire.ReleasePermit:
 		return "it is done, but has no commit"
 	case op.Return < op.Call || op.Return == Forever:
 		return "it is done, but its return time is missing or too early"
@@ -127,7 +137,12 @@ func (op *Op) malformed() string {
 
 // placed reports whether the answer names a place in a log.
 func (op *Op) placed() bool {
-	return op.Outcome == Done && op.Answer.Commit != nil && op.Kind != wire.Reset && !op.offLog()
+	return op.Outcome == Done && op.Answer.Commit != nil && !op.namesNoPlace() && !op.offLog()
+}
+
+// namesNoPlace reports whether no answer to this kind of operation names a place.
+func (op *Op) namesNoPlace() bool {
+	return op.Kind == wire.Reset || op.Kind == wire.Unblock || op.Kind == wire.SetUsed
 }
 
 // offLog reports whether the operation was decided without the log.

@@ -15,7 +15,8 @@ import (
 func (q *request) sign() (signature string) {
 	for _, op := range q.ops {
 		l := oracle.Op{Kind: op.Kind, Key: op.Key, RequestID: op.RequestID}
-		l.TTL, l.CancelOnExpiry = op.ttl(), op.CancelOnExpiry
+		l.TTL, l.CancelOnExpiry, l.KeepUsage = op.ttl(), op.CancelOnExpiry, op.KeepUsage
+		l.Receipt, _ = wire.ParseReceipt(op.Receipt) // a damaged one matches no place
 		copy(l.Hold[:], op.Hold)
 		signature += sign(&l, op.Policy, op.price(), op.Atomic != 0)
 	}
@@ -41,7 +42,7 @@ func sign(op *oracle.Op, policy string, price oracle.Price, atomic bool) string 
 	case op.Kind.MakesHold(): // the caller may not know its id
 		details = []any{policy, op.Key, op.TTL, op.CancelOnExpiry}
 	default:
-		details = []any{policy, op.Key}
+		details = []any{policy, op.Key, op.KeepUsage, op.Receipt}
 	}
 	return fmt.Sprintf("%v %s %#v %q %#v\n", atomic, op.Kind, price, op.RequestID, details)
 }

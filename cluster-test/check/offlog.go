@@ -41,7 +41,7 @@ func (c *checker) checkOffLog(shards [][]*place) {
 	refunds := map[oracle.BucketName]int64{} // tokens that may have gone back into a lease
 	for _, op := range c.History.Ops {
 		name := oracle.BucketName{Policy: op.Policy, Key: op.Key}
-		if op.Outcome != NotApplied && (op.Kind == wire.Refund || op.Kind == wire.Reset) {
+		if op.Outcome != NotApplied && (op.Kind == wire.Refund || op.Kind.Overwrites()) {
 			refundedOrReset[name] = true
 		}
 		if op.Kind == wire.Refund && (op.Outcome == Unknown || op.offLog()) {
@@ -143,9 +143,10 @@ func (c *checker) newestFor(op *Op) uint64 {
 // lease is a lease in a log.
 type lease struct {
 	*place
-	over     int64 // when it has certainly expired, in ns on the recorder's clock
-	returned int64 // tokens that its holder gave back
-	spent    int64 // by the takes so far
+	granted  *place // its first place
+	over     int64  // when it has certainly expired, in ns on the recorder's clock
+	returned int64  // tokens that its holder gave back
+	spent    int64  // by the takes so far
 }
 
 // leasesIn finds the leases in the logs.
@@ -160,8 +161,14 @@ func leasesIn(shards [][]*place) map[position]*lease {
 				if p.Verdict == oracle.Allowed {
 					ttl := min(p.Op.TTL, cmp.Or(p.Op.Set.LeaseTTL, p.Op.TTL))
 					expires[id], byID[id] = p.Commit.TimeNS+uint64(ttl)*1e6, nil
+					if p.Answer.Receipt != "" { // it ends with its window
+						expires[id] = min(expires[id], p.Commit.TimeNS+uint64(p.WindowsEnd()-p.TimeOfDay()))
+					}
 				}
-				l := &lease{place: p, over: reachedBy(places, expires[id])}
+				l := &lease{place: p, granted: p, over: reachedBy(places, expires[id])}
+				if len(byID[id]) > 0 {
+					l.granted = byID[id][0].place
+				}
 				leases[positionOf(&p.Commit)], byID[id] = l, append(byID[id], l)
 			case p.Lease != nil:
 				for _, l := range byID[id] {

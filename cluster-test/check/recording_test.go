@@ -87,7 +87,9 @@ func record(t *testing.T) *recording {
 	r.send("refund", &check.Op{Kind: wire.Refund, Policy: "billed", Key: "k", Cost: 2})
 	r.History.Listings = []*check.Listing{{
 		Call: int64(r.tick()), Return: r.now, Policy: "billed",
-		Rows: []api.Usage{{Key: "k", Used: 3, WindowStart: new(time.Unix(0, 0))}},
+		Rows: []api.Usage{
+			{Key: "k", LimitName: "only", Used: 3, WindowStart: new(time.Unix(0, 0)), WindowEnd: new(time.Unix(3600, 0))},
+		},
 	}}
 	r.now += 1e9
 	r.send("last", take("bucket", "k", 1))

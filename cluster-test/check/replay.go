@@ -106,6 +106,8 @@ func (c *checker) checkAnswer(op *Op, p *place) {
 	default:
 		if diff := op.Answer.Diff(p.Answer, p.Commit.TimeNS, op.Kind == wire.Peek); diff != "" {
 			c.add(WrongAnswer, "%s at %s: %s", op, op.position(), diff)
+		} else if op.Answer.Receipt != p.Answer.Receipt {
+			c.add(WrongAnswer, "%s at %s: the receipt is %q, want %q", op, op.position(), op.Answer.Receipt, p.Answer.Receipt)
 		}
 	}
 }
@@ -125,7 +127,7 @@ func (op *Op) is(l *oracle.Op) bool {
 		}
 	}
 	return op.Kind == l.Kind && op.Policy == l.Set.Policy && op.Key == l.Key &&
-		op.price() == l.Price() && op.RequestID == l.RequestID
+		op.price() == l.Price() && op.RequestID == l.RequestID && op.Receipt == l.Receipt.Text()
 }
 
 // checkStalePeek checks a peek that names the entry which the model has just applied.

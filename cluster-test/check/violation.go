@@ -16,7 +16,7 @@ const (
 	OracleDisagrees  Kind = "oracle-disagrees"  // an entry or its replies don't follow the documentation
 	UnknownLimits    Kind = "unknown-limits"    // a shard's log has limits that the catalog never had
 	LostCharge       Kind = "lost-charge"       // an answer names a place that is in no log
-	LostReset        Kind = "lost-reset"        // an answered reset is in no log
+	LostReset        Kind = "lost-reset"        // an answered reset, unblock or import is in no log
 	LostEdit         Kind = "lost-edit"         // an answered edit is not in the catalog's log
 	WrongPlace       Kind = "wrong-place"       // an answer names the place of another operation
 	OnePlaceTwice    Kind = "one-place-twice"   // two requests were told the same place
@@ -32,7 +32,7 @@ const (
 	OverSpent        Kind = "over-spent"        // more was spent from a lease than it had, or after its end
 	Starved          Kind = "starved"           // a caller was rejected because of what others use
 	WrongSource      Kind = "wrong-source"      // the policy doesn't allow how a take was decided
-	WrongUsage       Kind = "wrong-usage"       // a listing differs from the confirmed charges, less refunds
+	WrongUsage       Kind = "wrong-usage"       // a listing differs from what callers were served
 	EditsInverted    Kind = "edits-inverted"    // a later edit has an earlier revision
 	MalformedHistory Kind = "malformed-history" // the record of an operation makes no sense
 )

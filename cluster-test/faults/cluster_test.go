@@ -15,6 +15,7 @@ import (
 	"github.com/rlstore/rlstore/cluster-test/process"
 	"github.com/rlstore/rlstore/cluster-test/send"
 	"github.com/rlstore/rlstore/cluster-test/testnode"
+	"github.com/rlstore/rlstore/cluster-test/workload"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
@@ -29,6 +30,8 @@ type cluster struct {
 	begun  time.Time
 	shards int
 	nodes  process.Cluster
+
+	journal *workload.Journal
 }
 
 // startCluster starts three or five nodes and waits until they are ready.
@@ -103,6 +106,7 @@ func status(ctx context.Context, n *process.Node) (s api.Cluster, err error) {
 func (c *cluster) start() {
 	for _, n := range c.nodes {
 		if !n.Proc.Running() {
+			c.journal.Started(n.HTTP)
 			c.report(n.Start())
 		}
 	}

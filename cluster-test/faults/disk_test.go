@@ -27,6 +27,7 @@ func (n *nemesis) fillDisk(nodes []*process.Node, d time.Duration) {
 	}
 	time.Sleep(d / 2)
 	if n.rng.IntN(2) == 0 && !node.Proc.Running() {
+		n.journal.Started(node.HTTP)
 		n.report(node.Start())
 	}
 	time.Sleep(d / 2)

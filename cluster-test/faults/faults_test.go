@@ -16,6 +16,7 @@ import (
 
 	"github.com/rlstore/rlstore/cluster-test/check"
 	"github.com/rlstore/rlstore/cluster-test/process"
+	"github.com/rlstore/rlstore/cluster-test/send"
 	"github.com/rlstore/rlstore/cluster-test/testnode"
 	"github.com/rlstore/rlstore/cluster-test/workload"
 	"github.com/rlstore/rlstore/internal/test/testutil"
@@ -60,14 +61,17 @@ func run(t *testing.T, seed uint64) {
 		Policies: workload.NewPolicies(random(-2)), Journal: workload.NewJournal(), Errorf: t.Errorf,
 		Nodes: c.addrs, Pace: 30 * time.Millisecond,
 	}
+	c.journal = load.Journal
 	operator := load.NewCaller(0, random(0), c.client(20*time.Second), process.HTTPClient)
 	testutil.Must(t, operator.CreatePolicies())
 
 	calling, stopCallers := context.WithCancel(t.Context())
 	var callers, faults sync.WaitGroup
 	callers.Go(func() { operator.RunEditor(calling, time.Second) })
+	var spenders []*send.Client
 	for i := range clients {
 		cl := c.client(3 * time.Second)
+		spenders = append(spenders, cl)
 		for k := range callersPerClient {
 			id := 1 + i*callersPerClient + k
 			caller := load.NewCaller(id, random(id), cl, process.HTTPClient)
@@ -86,9 +90,12 @@ func run(t *testing.T, seed uint64) {
 	}
 	faults.Wait()
 	recovered := c.waitReady()
-	time.Sleep(2 * time.Second) // for some requests without faults
+	time.Sleep(workload.ReportTime) // also for some requests without faults
 	stopCallers()
 	callers.Wait()
+	for _, cl := range spenders {
+		cl.Close()
+	}
 	if recovered {
 		operator.ListUsage(c.addrs())
 		operator.PeekEverything(c.addrs())

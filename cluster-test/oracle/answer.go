@@ -24,6 +24,7 @@ type Answer struct {
 	Refunded     int64  // of a refund
 	Granted      int64  // of a lease
 	Hold         []byte // id of a new reservation or permit
+	Receipt      string // of a take, as text
 	Duplicate    bool
 	Revision     uint64
 	// Source says how a take was decided; "" means store. If it was spent from a lease, Commit is the place of
@@ -54,6 +55,7 @@ func AnswerOf(res *wire.Result, reply *wire.Reply) *Answer {
 	a := &Answer{
 		Allowed:  res.Status == wire.StatusAllowed || res.Status == wire.StatusLeased || res.Status == wire.StatusHeld,
 		Refunded: res.Refunded, Duplicate: res.Duplicate, Shadowed: res.Shadowed, WaitMS: int64(res.WaitUS+999) / 1000,
+		Receipt: res.Receipt.Text(),
 	}
 	if res.Status == wire.StatusReset {
 		return a

@@ -131,8 +131,9 @@ func (t *trial) load(op *Op) *bucket {
 		t.order = append(t.order, name)
 	}
 	b := t.buckets[name]
-	b.adopt(op.Set)
-	t.before[name].adopt(op.Set)
+	t.m.adopt(b, op.Set)
+	t.m.adopt(t.before[name], op.Set)
+	t.m.bookOf(op.name(), b.set)
 	if last := t.pools[name.Policy]; last != nil {
 		b.copyPoolLevels(last)
 	}

@@ -24,7 +24,7 @@ type bucket struct {
 	blockedFor uint64 // nanoseconds, for the key of the current operation
 
 	edited     bool // it or its pool has adopted new limits since it was stored
-	renumbered bool // and these are a newer revision with other numbers for one of its limits
+	renumbered bool // and these are a newer revision with other numbers for one of its limits, or other meters
 }
 
 // fresh returns a full bucket.
@@ -42,6 +42,11 @@ func (b *bucket) clone() *bucket {
 		c.levels[i] = v.clone()
 	}
 	return c
+}
+
+// isFresh reports whether the levels are like those of a new bucket.
+func (b *bucket) isFresh() bool {
+	return slices.EqualFunc(b.levels, fresh(b.set, b.at).levels, (*level).equal)
 }
 
 // advance sets the time, and handles each lease that expires meanwhile.
@@ -69,6 +74,7 @@ func (b *bucket) adopt(s *LimitSet) {
 			differs := func(l Limit) bool { return l.Name == had.Name && !l.same(&had) }
 			b.renumbered = b.renumbered || b.set.Revision < s.Revision && slices.ContainsFunc(s.Limits, differs)
 		}
+		b.renumbered = b.renumbered || b.set.Revision < s.Revision && !slices.EqualFunc(b.set.Meters, s.Meters, Meter.same)
 		b.convert(s)
 		b.edited = true
 	}
@@ -77,10 +83,12 @@ func (b *bucket) adopt(s *LimitSet) {
 // upgrade gives a stored bucket the rules of a format.
 func (b *bucket) upgrade(format byte) {
 	if s := b.set.inFormat(format); s != b.set {
-		b.set = s
 		for i, v := range b.levels {
-			b.levels[i] = s.Limits[i].upgrade(v, b.at)
+			if b.set.Limits[i].old {
+				b.levels[i] = s.Limits[i].upgrade(v, b.at)
+			}
 		}
+		b.set = s
 	}
 }
 

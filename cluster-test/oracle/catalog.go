@@ -29,6 +29,7 @@ type Catalog struct {
 	now       uint64 // cluster time
 	revision  uint64
 	mapped    bool // there is a slot map
+	format    int
 	current   map[string]*api.Policy
 	overrides map[string]map[string]*override // by policy and key
 	removed   map[string]bool                 // members, by id
@@ -74,6 +75,16 @@ func (c *Catalog) Set(policy, key string, revision uint64) *LimitSet {
 	return nil
 }
 
+// Meters returns the meters of a policy at its last revision.
+func (c *Catalog) Meters(policy string) []Meter {
+	for revision := c.revision; revision > 0; revision-- {
+		if r := c.revisions[policyRevision{policy, revision}]; r != nil {
+			return r.policy.Meters
+		}
+	}
+	return nil
+}
+
 // Deletions returns how often a policy was deleted.
 func (c *Catalog) Deletions(policy string) int { return c.deletions[policy] }
 
@@ -115,6 +126,7 @@ type catalogBody struct {
 	Override api.Override `json:"override"`
 	Key      string       `json:"key"` // of an override
 	ID       string       `json:"id"`  // of a removed member
+	Format   int          `json:"format"`
 
 	IfMatch      *uint64 `json:"if_match"`
 	NoneMatch    bool    `json:"none_match"`
@@ -123,7 +135,6 @@ type catalogBody struct {
 	// The model ignores these.
 	ClusterID string      `json:"cluster_id"`
 	SlotMap   api.SlotMap `json:"slot_map"`
-	Format    int         `json:"format"`
 	Memory    string      `json:"bucket_memory"`
 	Author    string      `json:"author"`
 	Reason    string      `json:"reason"`
@@ -175,7 +186,7 @@ func (c *Catalog) Apply(entry []byte) error {
 	switch command {
 	case "init":
 		if !c.mapped {
-			c.mapped = true
+			c.mapped, c.format = true, body.Format
 			c.revision++
 		}
 	case "put_policy":
@@ -246,14 +257,24 @@ func (c *Catalog) AddRevision(doc *api.Policy) {
 	r := &resolved{doc: doc, policy: resolve(doc, ""), overrides: map[string]*LimitSet{}}
 	// Overrides apply to anonymous takes, too.
 	for pattern, o := range c.overrides[strings.TrimSuffix(doc.Name, anonymousSuffix)] {
-		under := *doc
-		if o.Action == "" {
-			under.Limits = inheritKeep(o.Limits, doc.Limits)
-		}
-		r.overrides[pattern] = resolve(&under, o.Action)
+		r.overrides[pattern] = resolveOverride(doc, &o.Override, c.format)
 	}
 	c.revisions[policyRevision{doc.Name, doc.Revision}] = r
 	c.memoryModes[doc.Name] = c.memoryModes[doc.Name] || r.policy.Mode != wire.ModeStrict
+}
+
+// resolveOverride returns the limits of the keys of an override, in a cluster with this format.
+func resolveOverride(doc *api.Policy, o *api.Override, format int) *LimitSet {
+	if o.Action != "" {
+		return resolve(doc, o.Action)
+	}
+	under := *doc
+	under.Limits = inheritKeep(o.Limits, doc.Limits)
+	s := resolve(&under, "")
+	if format >= 4 {
+		s.inherit(resolve(doc, "").Meters)
+	}
+	return s
 }
 
 // inheritKeep gives the fixed windows of an override the keep of its policy's limits, unless they have their own.

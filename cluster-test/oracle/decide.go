@@ -1,6 +1,8 @@
 package oracle
 
 import (
+	"slices"
+
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -9,14 +11,18 @@ import (
 
 // take applies a take, and reports whether the levels changed.
 func (b *bucket) take(op *Op) (out outcome, changed bool) {
+	paid := make([]int64, len(b.levels))
+	defer func() { out.paid = paid }()
 	switch tooHigh := op.Price().exceedsBurst(b.set); {
 	case b.set.Off:
 		return b.allow(), false
 	case b.set.permits && b.set.Action != wire.Deny:
 		return fail(api.PermitRequired), false
-	case b.blockedFor > 0 && (op.overdraw || !tooHigh):
+	case b.blockedFor > 0 && (op.Overdraw || !tooHigh):
 		return b.refuse(op.Price(), 0), false
-	case op.overdraw && b.overdraw(op.Price()):
+	case op.Overdraw && op.rejects && len(b.set.Meters) > 0 && !b.admits(op.Price()):
+		return b.refuse(op.Price(), 0), false
+	case op.Overdraw && b.overdraw(op.Price(), paid):
 		if b.set.Limits[0].old { // the reported wait caps cost at the smallest burst
 			return b.refuse(Price{min(op.Cost, b.set.minBurst), op.costs}, 0), true
 		}
@@ -33,6 +39,11 @@ func (b *bucket) take(op *Op) (out outcome, changed bool) {
 	if !ok {
 		return b.refuse(op.Price(), op.maxWait), false
 	}
+	for i := range paid {
+		if !slices.Contains(unpaid, i) {
+			paid[i] = op.Price().Of(&b.set.Limits[i])
+		}
+	}
 	out = b.allowDespite(unpaid, op.Price())
 	out.answer.WaitMS = millis(wait)
 	return out, true
@@ -40,24 +51,6 @@ func (b *bucket) take(op *Op) (out outcome, changed bool) {
 
 // peek describes the bucket, with the wait for one token.
 func (b *bucket) peek() outcome { return outcome{verdict: Peeked, answer: b.describe(b.scarcest(), 1)} }
-
-// refund applies a refund. The answer says what the binding limit got.
-func (b *bucket) refund(op *Op) (out outcome, changed bool) {
-	var given []int64
-	for i, v := range b.levels {
-		l := &b.set.Limits[i]
-		tokens := op.Price().Of(l)
-		if b.set.Action != wire.NoAction {
-			tokens = 0
-		}
-		given = append(given, l.giveBack(v, b.at, tokens)-l.clamp(v, b.at, b.leased()))
-		changed = changed || given[i] > 0
-	}
-	binding := b.scarcest()
-	a := b.describe(binding, 1)
-	a.Refunded = given[binding]
-	return outcome{verdict: Refunded, answer: a}, changed
-}
 
 // allow answers an operation that has passed.
 func (b *bucket) allow() outcome {
@@ -76,8 +69,8 @@ func (b *bucket) refuse(cost Price, maxWait int64) outcome {
 }
 
 // overdraw charges a take only if it exceeds a limit, and reports whether it does. A limit may go below
-// zero by at most its burst, but a fixed window stops at zero.
-func (b *bucket) overdraw(cost Price) (over bool) {
+// zero by at most its burst, but a fixed window stops at zero. paid gets what each limit was charged.
+func (b *bucket) overdraw(cost Price, paid []int64) (over bool) {
 	over = !b.admits(cost)
 	for i := 0; over && i < len(b.levels); i++ {
 		l := &b.set.Limits[i]
@@ -86,7 +79,8 @@ func (b *bucket) overdraw(cost Price) (over bool) {
 			floor = 0
 		}
 		if room := b.left(i) - floor; room > 0 && cost.Of(l) > 0 {
-			l.spend(b.levels[i], b.at, min(cost.Of(l), room), 0)
+			paid[i] = min(cost.Of(l), room)
+			l.spend(b.levels[i], b.at, paid[i], 0)
 		}
 	}
 	return over

@@ -2,6 +2,7 @@ package oracle
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 
 	"github.com/rlstore/rlstore/internal/codec"
@@ -18,6 +19,7 @@ const (
 	entryTick   = 3
 	entryClock  = 4
 	entryMemory = 5
+	entryPurge  = 8
 
 	entryCatalog = 64 // all changes of the catalog
 )
@@ -26,14 +28,16 @@ const slotCount = 4096
 
 // logEntry is a decoded entry. Its kind decides which of the last fields are set.
 type logEntry struct {
-	format  byte
-	kind    byte
-	stamp   uint64
-	batches []logBatch
-	own     []slotRange
-	offset  int64 // of the leader's wall clock
-	memory  int64 // the limit for buckets
-	body    []byte
+	format   byte
+	kind     byte
+	stamp    uint64
+	batches  []logBatch
+	own      []slotRange
+	offset   int64 // of the leader's wall clock
+	memory   int64 // the limit for buckets
+	body     []byte
+	policy   string // to purge
+	revision uint64 // at which it was deleted
 }
 
 // logBatch is what one caller sent to one shard.
@@ -56,15 +60,21 @@ type Op struct {
 	TTL            int64    // lifetime of the hold, in milliseconds
 	Need           int64    // of a lease
 	CancelOnExpiry bool     // of a reservation
+	Overdraw       bool
+	KeepUsage      bool
+	Receipt        wire.Receipt // of a refund
 
-	costs       string // per limit; see [Price]
-	maxWait     int64  // milliseconds that a take may wait
-	mayBePermit bool   // the reservation may count against a concurrency limit
-	overdraw    bool
-	wantsUsed   bool
-	caller      uint64 // request ids are scoped by caller
-	overflowed  bool   // the machine found no room for a new bucket; see [Shard.Overflowed]
-	gotBlock    bool   // its result lists a block, so the machine had room for that
+	costs        string // per limit; see [Price]
+	maxWait      int64  // milliseconds that a take may wait
+	mayBePermit  bool   // the reservation may count against a concurrency limit
+	wantsReceipt bool
+	rejects      bool
+	spentAt      int64
+	wantsUsed    bool
+	caller       uint64 // request ids are scoped by caller
+	overflowed   bool   // the machine found no room for a new bucket; see [Shard.Overflowed]
+	erased       bool   // the machine found that a reset has erased its take; see [Shard.Erased]
+	gotBlock     bool   // its result lists a block, so the machine had room for that
 }
 
 // renews reports whether the operation gives an existing hold a new TTL.
@@ -100,6 +110,8 @@ func decode(data []byte, sets map[string]*LimitSet, format byte) (*logEntry, err
 		e.offset = int64(r.Fixed(8))
 	case entryMemory:
 		e.memory = int64(r.Uvarint())
+	case entryPurge:
+		e.policy, e.revision = r.Text(), r.Uvarint()
 	case entryCatalog:
 		e.body = r.Bytes(uint64(r.Len()))
 	default:
@@ -118,8 +130,9 @@ func readBatches(r *codec.Reader, cache map[string]*LimitSet, format byte) (batc
 				r.Fail(err)
 				return nil
 			}
-			cache[encoded] = newSet(&info, true)
-			cache[encoded].newRules = newSet(&info, false)
+			s := newSet(&info, 1)
+			s.later = map[byte]*LimitSet{3: newSet(&info, 3), 4: newSet(&info, 4)}
+			s.later[3].later, cache[encoded] = s.later, s
 		}
 		table[i] = cache[encoded].inFormat(format)
 	}
@@ -149,7 +162,8 @@ var noLimits = &LimitSet{}
 func newOp(in *wire.Op, sets []*LimitSet, caller uint64) Op {
 	op := Op{
 		Kind: in.Kind, Set: noLimits, Key: in.Key, Cost: in.Cost, RequestID: in.RequestID,
-		costs: string(in.Costs), maxWait: in.MaxWaitMS, overdraw: in.Overdraw, wantsUsed: in.WantsUsed, caller: caller,
+		costs: string(in.Costs), maxWait: in.MaxWaitMS, Overdraw: in.Overdraw, wantsUsed: in.WantsUsed, caller: caller,
+		KeepUsage: in.KeepUsage, Receipt: in.Receipt, wantsReceipt: in.WantsReceipt, rejects: in.Rejects, spentAt: in.SpentAt,
 	}
 	if !in.Kind.ActsOnHold() {
 		op.Set = sets[in.PolicyIndex]
@@ -163,13 +177,10 @@ func newOp(in *wire.Op, sets []*LimitSet, caller uint64) Op {
 
 // inFormat returns s with the rules of a format.
 func (s *LimitSet) inFormat(format byte) *LimitSet {
-	if format >= 3 && s.newRules != nil {
-		return s.newRules
-	}
-	return s
+	return cmp.Or(s.later[format], s)
 }
 
-func newSet(info *wire.LimitSet, old bool) *LimitSet {
+func newSet(info *wire.LimitSet, format byte) *LimitSet {
 	s := &LimitSet{
 		Policy: info.Policy, Revision: info.Revision, Pool: info.PoolLimits, maxKeys: info.MaxKeys,
 		shadow: info.Enforcement == wire.EnforceShadow, Off: info.Enforcement == wire.EnforceOff,
@@ -178,7 +189,7 @@ func newSet(info *wire.LimitSet, old bool) *LimitSet {
 	for _, in := range info.Limits {
 		l := Limit{
 			Name: in.Name, Algorithm: in.Algorithm, Rate: in.Rate, Per: in.PerNS, Burst: in.Burst,
-			unit: in.Unit, warnAt: in.WarnAt, old: old, Shadow: in.Shadow,
+			unit: in.Unit, warnAt: in.WarnAt, old: format < 3, Shadow: in.Shadow,
 		}
 		if l.Algorithm == wire.FixedWindow {
 			l.zone, l.keep = info.Zone, in.Keep
@@ -189,6 +200,11 @@ func newSet(info *wire.LimitSet, old bool) *LimitSet {
 		s.warns = s.warns || l.warnAt > 0 && l.Algorithm != wire.Concurrency
 		s.Limits = append(s.Limits, l)
 	}
-	s.complete()
+	if s.complete(); info.Meters != nil || format < 4 {
+		s.Meters = nil
+	}
+	for _, m := range info.Meters {
+		s.Meters = append(s.Meters, newMeter(m.Name, m.Follows, m.PerNS, int(m.StartsOn), m.Keep, m.Limit, info.Zone))
+	}
 	return s
 }

@@ -19,7 +19,9 @@ type hold struct {
 	cost      int64  // what was charged to each limit that has tokens; for a lease, the tokens granted
 	expires   uint64 // the first stamp at which it is expired
 	uncharged bool   // the limits were not enforced, so it costs nothing and is not a permit
-	unpaid    []int  // the shadow limits in set that it wasn't charged to
+	unpaid    []int  // the limits in set that it can give nothing back to
+	wasReset  bool   // it was charged until a reset that kept the usage
+	lapsed    bool   // it is a lease that has ended, and waits for its report
 	made      uint64 // stamp
 	bucket    BucketName
 	set       *LimitSet // that it was charged to
@@ -183,6 +185,9 @@ func (m *model) actOnHold(op *Op) (out outcome) {
 	case !m.owned[slot]:
 		return fail(api.NotLeader)
 	}
+	if h := m.holds.byID[op.Hold]; h != nil && h.awaitsReport() && !h.aliveAt(m.now) {
+		m.expireLease(h)
+	}
 	h := m.holds.byID[op.Hold]
 	switch {
 	case h == nil:
@@ -252,6 +257,7 @@ func (m *model) expireHold(h *hold) (back int64) {
 	case h.kind == wire.Acquire:
 		m.settle(h, wire.ReleasePermit, Price{})
 	case h.op.CancelOnExpiry:
+		m.canceled = append(m.canceled, h.id)
 		return m.settle(h, wire.CancelReservation, Price{}).given
 	default:
 		m.settle(h, wire.CommitHold, h.price())
@@ -264,7 +270,11 @@ func (m *model) settle(h *hold, by wire.Kind, cost Price) *ending {
 	e := &ending{of: h, by: by, cost: cost, at: m.now}
 	m.endings[h.id] = e
 	m.holds.remove(h)
-	if h.kind == wire.Acquire || h.uncharged {
+	if h.kind == wire.Acquire {
+		return e
+	}
+	defer func() { e.committed = m.committed(h, cost, e.committed) }()
+	if h.uncharged {
 		return e
 	}
 	b, changed := m.load(h.bucket, h.set), false
@@ -278,6 +288,34 @@ func (m *model) settle(h *hold, by wire.Kind, cost Price) *ending {
 		m.store(b)
 	}
 	return e
+}
+
+// committed returns the final cost of a hold that has just ended. That is the cost that its caller has stated if it counts
+// as usage, and otherwise what the limits were charged.
+func (m *model) committed(h *hold, final Price, charged int64) (stated int64) {
+	meters := h.set.inFormat(m.format).Meters
+	if b := m.buckets[h.bucket]; b != nil && b.set.inFormat(m.format).Meters != nil {
+		meters = b.set.inFormat(m.format).Meters
+	}
+	// If a limit gets keep, its usage begins with what it was charged.
+	adopted := (!h.uncharged || h.wasReset) && slices.ContainsFunc(meters, func(m Meter) bool { return h.set.has(m.Follows) })
+	if !h.set.records() && !adopted {
+		return charged
+	}
+	highest, change := int64(-1), int64(0)
+	for _, l := range h.set.Limits { // the limit with the highest estimate, or in a tie the one that changes most
+		estimate, _ := h.price().lookup(l.Name)
+		cost, named := final.lookup(l.Name)
+		if !named && final.Costs != "" {
+			cost = estimate
+		}
+		diff := max(cost-estimate, estimate-cost)
+		counts := l.decidesByTokens() || l.decides() && !slices.ContainsFunc(h.set.Limits, Limit.decidesByTokens)
+		if counts && (estimate > highest || estimate == highest && diff > change) {
+			highest, change, stated = estimate, diff, cost
+		}
+	}
+	return stated
 }
 
 // settleFlat settles a reservation that has the same cost for all limits, and completes e.

@@ -4,6 +4,7 @@ import (
 	"math"
 	"math/big"
 	"slices"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -197,6 +198,9 @@ func (m *model) makeLease(op *Op, b *bucket) (out outcome, changed bool) {
 	if b.set.LeaseTTL > 0 {
 		h.expires = min(h.expires, m.now+uint64(b.set.LeaseTTL)*1e6)
 	}
+	if h.awaitsReport() { // it ends before its window does
+		h.expires = min(h.expires, m.now+uint64(max(1, b.set.windowsEnd(b.at.wall)-b.at.wall-1)))
+	}
 	h.uncharged = b.set.Off || !b.admits(flat(op.Need))
 	switch {
 	case b.set.Off:
@@ -239,7 +243,27 @@ func (m *model) expireLease(h *hold) {
 	if !h.uncharged {
 		m.store(m.current(h.bucket, h.set))
 	}
-	m.holds.remove(h)
+	m.endLease(h)
+}
+
+// awaitsReport reports whether h is a lease whose tokens are unconfirmed usage.
+func (h *hold) awaitsReport() bool {
+	return h.kind == wire.Lease && h.op.wantsReceipt && h.set.records() && !h.lapsed
+}
+
+// endLease ends a lease that was not reported. If its report would be usage, it lapses, and waits an hour for that.
+func (m *model) endLease(h *hold) {
+	if m.holds.remove(h); h.awaitsReport() {
+		h.lapsed, h.uncharged, h.expires = true, true, min(h.expires, m.now)+uint64(time.Hour)
+		m.holds.add(h)
+	}
+}
+
+// freeLeaseID removes the lease with this id if it has ended, so that a new one can have the id.
+func (m *model) freeLeaseID(id [16]byte) {
+	for h := m.holds.byID[id]; h != nil && h.kind == wire.Lease && (h.lapsed || !h.aliveAt(m.now)); h = m.holds.byID[id] {
+		m.expireLease(h)
+	}
 }
 
 // settleLease ends a lease, and gives back the tokens that were not spent.
@@ -247,11 +271,11 @@ func (m *model) settleLease(h *hold, spent int64) outcome {
 	b := m.load(h.bucket, h.set)
 	b.holds = m.holds.remove(h)
 	if h.uncharged {
-		return outcome{verdict: Settled, answer: &Answer{}, lease: h.op.Set}
+		return outcome{verdict: Settled, answer: &Answer{Committed: m.committed(h, flat(spent), 0)}, lease: h.op.Set}
 	}
 	back, more := max(0, h.cost-spent), min(max(0, spent-h.cost), b.credit())
 	if more > 0 {
-		b.chargeSpent(more)
+		b.chargeSpent(more, 0)
 	}
 	for i, v := range b.levels { // leased tokens count in the current window, so they return to it
 		switch n := &b.set.Limits[i]; {
@@ -263,7 +287,7 @@ func (m *model) settleLease(h *hold, spent int64) outcome {
 	}
 	b.clamp()
 	m.store(b)
-	a := &Answer{Committed: h.cost - back + more, Given: back, Charged: more}
+	a := &Answer{Committed: m.committed(h, flat(spent), h.cost-back+more), Given: back, Charged: more}
 	return outcome{verdict: Settled, answer: a, lease: h.op.Set, back: back}
 }
 
@@ -277,15 +301,17 @@ func (b *bucket) sync(op *Op) (out outcome, changed bool) {
 	}
 	changed = op.Cost > 0 && !b.set.Off
 	if changed {
-		b.chargeSpent(op.Cost)
+		b.chargeSpent(op.Cost, op.spentAt)
 	}
 	return outcome{verdict: Synced, answer: b.describe(b.scarcest(), 1)}, changed
 }
 
-// chargeSpent charges all limits, however much they owe.
-func (b *bucket) chargeSpent(tokens int64) {
+// chargeSpent charges all limits, however much they owe, except for a fixed window that began after spentAt. That is a
+// time of day, or 0 for now.
+func (b *bucket) chargeSpent(tokens, spentAt int64) {
 	for i, v := range b.levels {
 		switch l := &b.set.Limits[i]; {
+		case l.Algorithm == wire.FixedWindow && spentAt != 0 && spentAt < l.windowOf(b.at.wall):
 		case l.remembers():
 			l.remember(v, int64(b.at.now), tokens)
 		case l.Algorithm == wire.TokenBucket:

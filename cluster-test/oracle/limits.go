@@ -20,6 +20,7 @@ type LimitSet struct {
 	Policy     string
 	Revision   uint64
 	Limits     []Limit
+	Meters     []Meter     // from format 4 on
 	minBurst   int64       // the smallest burst, which is the largest cost that can pass
 	refusal    api.Code    // the error for every operation if the limits are invalid
 	shadow     bool        // denied takes are allowed anyway
@@ -32,7 +33,7 @@ type LimitSet struct {
 	Mode       wire.Mode   // auto is leased here
 	Action     wire.Action // of the key's override
 	blockForMS []int64
-	newRules   *LimitSet // if s has the rules of formats 1 and 2: the same limits with those of format 3
+	later      map[byte]*LimitSet // the same limits with the rules of later formats
 }
 
 // keyLimits returns how many limits are for single keys.
@@ -67,7 +68,7 @@ const (
 // complete sets the derived fields.
 func (s *LimitSet) complete() {
 	names := map[string]bool{}
-	s.minBurst = api.MaxCost
+	s.minBurst, s.Meters = api.MaxCost, s.ownMeters()
 	for i := range s.Limits {
 		l := &s.Limits[i]
 		l.bigRate, l.bigPer = big.NewInt(l.Rate), big.NewInt(l.Per)
@@ -106,10 +107,11 @@ func (l *Limit) valid() bool {
 		(l.Per >= minPer && l.Per <= maxPer || month) && (l.Algorithm == wire.TokenBucket || l.Burst == l.Rate)
 }
 
-// Same reports whether both are the same revision of a policy, with the same limits.
+// Same reports whether both are the same revision of a policy, with the same limits. It compares the meters
+// only if s has the rules of format 4.
 func (s *LimitSet) Same(o *LimitSet) bool {
 	return s.Policy == o.Policy && s.Revision == o.Revision && s.SameLimits(o) &&
-		slices.Equal(s.blockForMS, o.blockForMS)
+		slices.Equal(s.blockForMS, o.blockForMS) && (s.later != nil || slices.EqualFunc(s.Meters, o.Meters, Meter.same))
 }
 
 // SameLimits reports whether both have the same limits.

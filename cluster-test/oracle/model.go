@@ -22,9 +22,12 @@ type model struct {
 	buckets  map[BucketName]*bucket // as they were last stored
 	keys     map[string]int         // buckets by policy, without shared ones
 	blocks   map[BucketName]block
+	parked   map[BucketName]parkedLevels
+	books    map[BucketName]*receiptBook
 	holds    holdIndex
 	endings  map[[16]byte]*ending // of holds, by id
 	returned []Returned           // by expired reservations, until a [Place] collects them
+	canceled [][16]byte           // likewise
 	ids      idMemory
 	sessions sessionMemory
 }
@@ -32,6 +35,7 @@ type model struct {
 func newModel(shard uint32) *model {
 	return &model{
 		shard: shard, buckets: map[BucketName]*bucket{}, keys: map[string]int{}, blocks: map[BucketName]block{},
+		parked: map[BucketName]parkedLevels{}, books: map[BucketName]*receiptBook{},
 		holds:   holdIndex{byID: map[[16]byte]*hold{}, byBucket: map[BucketName][]*hold{}},
 		endings: map[[16]byte]*ending{}, ids: idMemory{}, sessions: sessionMemory{},
 	}
@@ -52,6 +56,7 @@ const (
 	Peeked                     // a peek
 	Refunded                   // a refund
 	WasReset                   // a reset
+	Unblocked                  // an unblock
 	Synced                     // a sync
 	Imported                   // an import
 	Settled                    // a hold
@@ -63,8 +68,8 @@ const (
 
 func (v Verdict) String() string {
 	return [...]string{
-		"Failed", "Denied", "Allowed", "Peeked", "Refunded", "WasReset", "Synced", "Imported", "Settled", "Renewed",
-		"Repeated", "Replayed", "HoldRetried",
+		"Failed", "Denied", "Allowed", "Peeked", "Refunded", "WasReset", "Unblocked", "Synced", "Imported", "Settled",
+		"Renewed", "Repeated", "Replayed", "HoldRetried",
 	}[v]
 }
 
@@ -80,6 +85,8 @@ type outcome struct {
 	first   *Place   // the original, if this is a retry
 
 	bucket BucketName // that it uses, if it gets that far
+	set    *LimitSet  // of that bucket
+	paid   []int64    // what a take was charged by each limit
 	lease  *LimitSet  // the limits in the request for the lease that it ends
 	back   int64      // tokens returned by the hold that it ends
 }
@@ -104,6 +111,9 @@ func (m *model) begin(e *logEntry) {
 		m.own(e.own)
 	case entryClock:
 		m.offset = e.offset
+		clear(m.books) // the windows may be earlier ones
+	case entryPurge:
+		m.purge(e.policy, e.revision)
 	case entryMemory:
 		m.memory = e.memory
 	case entryTick:
@@ -174,17 +184,20 @@ func (m *model) apply(op *Op) (out outcome) {
 	if !op.Set.Off && op.Price().misnames(op.Set, Price{}) {
 		return fail(api.InvalidRequest)
 	}
-	if op.Kind == wire.Reset {
-		m.reset(op.name())
+	switch op.Kind {
+	case wire.Unblock:
+		delete(m.blocks, op.name())
+		return outcome{verdict: Unblocked}
+	case wire.Reset:
+		m.reset(op)
 		return outcome{verdict: WasReset}
-	}
-	if op.Kind == wire.SetUsed {
+	case wire.SetUsed:
 		return m.setUsed(op)
-	}
-	if h := m.holds.byID[op.Hold]; op.Kind == wire.Lease && h != nil && h.kind == wire.Lease && !h.aliveAt(m.now) {
-		m.expireHold(h)
+	case wire.Lease:
+		m.freeLeaseID(op.Hold)
 	}
 	b := m.load(m.bucketFor(op, nil), op.Set)
+	m.bookOf(op.name(), b.set)
 	if !b.name.isOverflow() {
 		b.blockedFor = m.blockedFor(op, b.set)
 	}
@@ -197,7 +210,7 @@ func (m *model) apply(op *Op) (out outcome) {
 			out.used = b.used()
 		}
 	case wire.Refund:
-		out, changed = b.refund(op)
+		out, changed = m.refund(op, b)
 	case wire.Sync:
 		out, changed = b.sync(op)
 	case wire.Lease:
@@ -218,11 +231,25 @@ func (m *model) apply(op *Op) (out outcome) {
 	return out.from(b)
 }
 
-// reset removes a bucket, its holds and its block.
-func (m *model) reset(name BucketName) {
+// reset removes a bucket with its parked levels, its holds and its block. Holds whose usage is still open stay, but no
+// longer count against the limits.
+func (m *model) reset(op *Op) {
+	name := op.name()
+	if m.bookOf(name, m.load(name, op.Set).set); !op.KeepUsage {
+		m.eraseReceipts(name)
+	}
 	m.delete(name)
+	delete(m.parked, name)
 	delete(m.blocks, name)
 	for _, h := range m.holds.byBucket[name] {
-		m.holds.remove(h)
+		switch {
+		case h.lapsed:
+		case h.awaitsReport():
+			m.endLease(h)
+		case op.KeepUsage && (h.kind == wire.Reserve || h.kind == wire.Lease && h.set.records()):
+			h.uncharged, h.wasReset = true, h.wasReset || !h.uncharged
+		default:
+			m.holds.remove(h)
+		}
 	}
 }

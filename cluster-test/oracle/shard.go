@@ -27,6 +27,8 @@ type Place struct {
 	Lease   *LimitSet  // the limits in the request for the lease that it ends, or nil
 	Back    int64      // the most tokens that its hold returned to any limit
 	Expired []Returned // what reservations returned between the previous place and this one
+	// Canceled has the ids of the reservations that their expiry has canceled since the previous place.
+	Canceled [][16]byte
 
 	at instant
 }
@@ -56,9 +58,13 @@ type Shard struct {
 	// What the machine has reported since the last call of Apply.
 	swept      []sweptBucket
 	overflowed []uint32
+	erased     []uint32
 }
 
-type sweptBucket struct{ set, key string }
+type sweptBucket struct {
+	set, key string
+	parked   bool
+}
 
 // NewShard returns the oracle for a new shard.
 func NewShard(number uint32) *Shard {
@@ -67,8 +73,16 @@ func NewShard(number uint32) *Shard {
 
 // Swept notes a deleted bucket for the next call of Apply.
 func (s *Shard) Swept(encodedSet []byte, key string) {
-	s.swept = append(s.swept, sweptBucket{string(encodedSet), strings.Clone(key)})
+	s.swept = append(s.swept, sweptBucket{string(encodedSet), strings.Clone(key), false})
 }
+
+// SweptParked notes a deleted parked level for the next call of Apply.
+func (s *Shard) SweptParked(encodedSet []byte, key string) {
+	s.swept = append(s.swept, sweptBucket{string(encodedSet), strings.Clone(key), true})
+}
+
+// Erased notes a refund whose take a reset has erased, for the next call of Apply.
+func (s *Shard) Erased(offset uint32) { s.erased = append(s.erased, offset) }
 
 // Overflowed notes an operation that found no room, for the next call of Apply.
 func (s *Shard) Overflowed(offset uint32) { s.overflowed = append(s.overflowed, offset) }
@@ -90,6 +104,7 @@ func (s *Shard) Apply(index uint64, entry []byte, replies [][]byte) (all []*Plac
 		for k := range in.ops {
 			commit := api.Commit{Shard: s.m.shard, Index: index, Offset: uint32(len(all) + k), TimeNS: s.m.now}
 			in.ops[k].overflowed = slices.Contains(s.overflowed, commit.Offset)
+			in.ops[k].erased = slices.Contains(s.erased, commit.Offset)
 			places[k] = &Place{Commit: commit, Op: &in.ops[k], Bucket: in.ops[k].name(), at: s.m.instant()}
 		}
 		places[0].Expired, s.m.returned = s.m.returned, nil
@@ -99,22 +114,28 @@ func (s *Shard) Apply(index uint64, entry []byte, replies [][]byte) (all []*Plac
 		all = append(all, places...)
 	}
 	err = s.sweep()
-	s.swept, s.overflowed = nil, nil
+	s.swept, s.overflowed, s.erased = nil, nil, nil
 	return all, err
 }
 
 // sweep deletes the buckets that the machine has deleted at the end of an entry.
 func (s *Shard) sweep() error {
 	for _, b := range s.swept {
-		set := s.sets[b.set]
-		if set == nil { // of a hidden bucket for warnings, which the model doesn't have
-			continue
+		info, _, err := wire.CutLimitSet([]byte(b.set))
+		if err != nil {
+			return err
 		}
+		set := newSet(&info, s.m.format)
 		name := set.bucket(b.key)
 		if name.isOverflow() { // its number follows the prefix
 			name = set.overflowBucket(uint64(b.key[1])<<8 | uint64(b.key[2]))
 		}
-		if err := s.m.sweep(name); err != nil {
+		if b.parked {
+			err = s.m.sweepParked(name, set.Limits[0].Name)
+		} else if s.m.format >= 4 || s.sets[b.set] != nil { // the model lacks the hidden buckets for warnings and blocks
+			err = s.m.sweep(name)
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -224,14 +245,24 @@ func (s *Shard) agreeAll(places []*Place, results []result, outcomes []outcome) 
 
 // agree returns an error unless an operation's result is the expected one. It completes the place.
 func (s *Shard) agree(p *Place, r result, out outcome) error {
-	if diff := r.diff(&out, p.Commit.TimeNS); diff != "" {
+	diff := r.diff(&out, p.Commit.TimeNS)
+	if diff == "" && out.verdict.Decided() {
+		diff = diffReceipt(p, &out, r.answer.Receipt)
+	} else if diff == "" && out.verdict == Repeated && p.Op.wantsReceipt && r.answer.Receipt != out.first.Answer.Receipt {
+		diff = "its receipt is not the first one"
+	}
+	if diff != "" {
 		return fmt.Errorf("the %s with the costs %v should be %s: %s",
 			p, maps.Collect(p.Op.Price().named()), out.verdict, diff)
 	}
 	p.Verdict, p.Code, p.First = out.verdict, out.code, out.first
 	p.Bucket, p.Lease, p.Back = cmp.Or(out.bucket, p.Bucket), out.lease, out.back
+	p.Canceled, s.m.canceled = s.m.canceled, nil
 	if out.answer != nil {
 		p.Answer = r.answer
+	}
+	if p.Op.Kind == wire.Take && out.verdict.Decided() {
+		s.m.noteReceipt(p.Op.name(), out.set, r.answer.Receipt)
 	}
 	if (p.Verdict.Decided() || p.Verdict == HoldRetried) && p.Op.RequestID != "" {
 		s.m.ids.add(p)
@@ -244,7 +275,7 @@ var statuses = map[Verdict][]wire.Status{
 	Denied: {wire.StatusDenied}, Allowed: {wire.StatusAllowed, wire.StatusHeld, wire.StatusLeased},
 	Peeked: {wire.StatusState}, Refunded: {wire.StatusRefunded}, WasReset: {wire.StatusReset},
 	Synced: {wire.StatusState}, Settled: {wire.StatusSettled, wire.StatusReleased},
-	Renewed: {wire.StatusRenewed}, Imported: {wire.StatusState},
+	Renewed: {wire.StatusRenewed}, Imported: {wire.StatusState}, Unblocked: {wire.StatusReset},
 }
 
 // diff returns how a result differs from an outcome at this cluster time, or "".
@@ -261,7 +292,7 @@ func (r result) diff(out *outcome, now uint64) string {
 		return fmt.Sprintf("duplicate is %v", r.answer.Duplicate)
 	case !slices.EqualFunc(r.used, out.used, sameUsed):
 		return fmt.Sprintf("used is %v, want %v", r.used, out.used)
-	case out.verdict == WasReset:
+	case out.verdict == WasReset, out.verdict == Unblocked:
 		return ""
 	case out.verdict == Repeated:
 		return r.answer.Diff(out.first.Answer, out.first.Commit.TimeNS, true)

@@ -2,6 +2,7 @@ package oracle
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -32,10 +33,12 @@ func (n BucketName) isShared() bool { return n.isOverflow() || n.Key == poolKey 
 // name returns the bucket that the operation asks for.
 func (op *Op) name() BucketName { return op.Set.bucket(op.Key) }
 
+const poolSuffix = " with a pool"
+
 // bucket returns the name of a key's bucket. With and without a pool, a policy has different buckets.
 func (s *LimitSet) bucket(key string) BucketName {
 	if s.Pool > 0 {
-		return BucketName{s.Policy + " with a pool", key}
+		return BucketName{s.Policy + poolSuffix, key}
 	}
 	return BucketName{s.Policy, key}
 }
@@ -105,7 +108,7 @@ func (m *model) share(limit int64) int {
 
 // from returns the outcome with a record of the bucket that decided it.
 func (out outcome) from(b *bucket) outcome {
-	out.bucket = b.name
+	out.bucket, out.set = b.name, b.set
 	if out.answer != nil && b.name.isOverflow() {
 		out.answer.Source = api.SourceOverflow
 	}
@@ -120,6 +123,9 @@ func (m *model) current(name BucketName, s *LimitSet) *bucket {
 		b.upgrade(m.format)
 	}
 	b.name, b.holds = name, m.holds.byBucket[name]
+	if m.buckets[name] == nil {
+		m.unpark(b, nil)
+	}
 	b.advance(m.instant())
 	return b
 }
@@ -127,7 +133,7 @@ func (m *model) current(name BucketName, s *LimitSet) *bucket {
 // load returns the bucket that an operation with the limits s works on. It includes the levels of the pool.
 func (m *model) load(name BucketName, s *LimitSet) *bucket {
 	b := m.current(name, s)
-	b.adopt(s.inFormat(m.format))
+	m.adopt(b, s.inFormat(m.format))
 	if b.set.Pool > 0 {
 		pool := m.current(name.Pool(), b.set)
 		pool.adopt(b.set)
@@ -166,6 +172,8 @@ func (m *model) storeEdit(b *bucket) {
 }
 
 func (m *model) storeWithoutPool(b *bucket) {
+	m.bookOf(b.name, b.set)
+	m.park(b)
 	if m.buckets[b.name] == nil && !b.name.isShared() {
 		m.keys[b.name.Policy]++
 	}
@@ -195,6 +203,31 @@ func (m *model) delete(name BucketName) {
 	delete(m.buckets, name)
 }
 
+// purge deletes the buckets, holds and blocks of a policy, unless it has a bucket that is newer than its deletion.
+func (m *model) purge(policy string, revision uint64) {
+	purged := func(name BucketName) bool {
+		return strings.TrimSuffix(strings.TrimSuffix(name.Policy, poolSuffix), anonymousSuffix) == policy
+	}
+	for name, b := range m.buckets {
+		if purged(name) && b.set.Revision > revision {
+			return
+		}
+	}
+	for name := range m.buckets {
+		if purged(name) {
+			m.delete(name)
+		}
+	}
+	for _, h := range slices.Clone(m.holds.byExpiry) {
+		if purged(h.bucket) {
+			m.holds.remove(h)
+		}
+	}
+	maps.DeleteFunc(m.parked, func(name BucketName, _ parkedLevels) bool { return purged(name) })
+	maps.DeleteFunc(m.blocks, func(name BucketName, _ block) bool { return purged(name) })
+	clear(m.books)
+}
+
 // sweep deletes a bucket that the machine has deleted. It returns an error unless the bucket was like a new one.
 func (m *model) sweep(name BucketName) error {
 	stored := m.buckets[name]
@@ -202,7 +235,7 @@ func (m *model) sweep(name BucketName) error {
 		return fmt.Errorf("the sweep has deleted the bucket %q, which should not exist", name)
 	}
 	b := m.current(name, stored.set)
-	if len(b.holds) > 0 || !slices.EqualFunc(b.levels, fresh(b.set, b.at).levels, (*level).equal) {
+	if len(b.holds) > 0 || !b.isFresh() {
 		return fmt.Errorf("the sweep has deleted the bucket %q, which has %d holds and the limits %v",
 			name, len(b.holds), b.peek().answer.Limits)
 	}

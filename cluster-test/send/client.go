@@ -33,7 +33,7 @@ func (c *Client) permit(op *check.Op) *client.Permit {
 	return nil
 }
 
-// Send sends op, which must not be a lease or a sync. The answer is valid only if there is no error.
+// Send sends op, which must not be a lease, a sync or an import. The answer is valid only if there is no error.
 func (c *Client) Send(ctx context.Context, op *check.Op) (*oracle.Answer, error) {
 	switch op.Kind {
 	case wire.Take:
@@ -48,7 +48,12 @@ func (c *Client) Send(ctx context.Context, op *check.Op) (*oracle.Answer, error)
 		s, err := c.Peek(ctx, op.Policy, op.Key)
 		return fromState(&s), err
 	case wire.Reset:
+		if op.KeepUsage {
+			return &oracle.Answer{}, c.Reset(ctx, op.Policy, op.Key, client.KeepUsage())
+		}
 		return &oracle.Answer{}, c.Reset(ctx, op.Policy, op.Key)
+	case wire.Unblock:
+		return &oracle.Answer{}, c.Unblock(ctx, op.Policy, op.Key)
 	case wire.Reserve:
 		r, err := c.Reserve(ctx, op.Policy, op.Key, op.Cost, options(op)...)
 		if err != nil {
@@ -127,6 +132,9 @@ func options(op *check.Op) []client.TakeOption {
 	if op.Overdraw {
 		opts = append(opts, client.Overdraw())
 	}
+	if op.Receipt != "" {
+		opts = append(opts, client.Receipt(op.Receipt))
+	}
 	if op.TTLMS > 0 {
 		opts = append(opts, client.TTL(millis(op.TTLMS)))
 	}
@@ -139,7 +147,7 @@ func options(op *check.Op) []client.TakeOption {
 // fromDecision converts the answer to a take.
 func fromDecision(d *client.Decision) *oracle.Answer {
 	a := fromState(&d.State)
-	a.Allowed, a.Duplicate = d.Allowed, d.Duplicate
+	a.Allowed, a.Duplicate, a.Receipt = d.Allowed, d.Duplicate, d.Receipt
 	a.WaitMS, a.Shadowed = api.Millis(d.Wait), d.Shadowed
 	return a
 }

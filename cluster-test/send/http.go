@@ -96,8 +96,16 @@ func markUnknown(err error) error {
 // Send sends op as JSON. It must not be a lease or a sync. The answer is valid only if there is no error.
 func (h HTTP) Send(op *check.Op) (*oracle.Answer, error) {
 	path, body := request(op)
-	if op.Kind == wire.Reset {
+	switch op.Kind {
+	case wire.Reset, wire.Unblock:
 		return &oracle.Answer{}, h.Call(context.Background(), "POST", path, body, nil)
+	case wire.SetUsed:
+		var r api.UsageImportResult
+		err := h.Call(context.Background(), "POST", path, body, &r)
+		if err == nil && len(r.Errors) > 0 {
+			err = markUnknown(r.Errors[0].Error)
+		}
+		return &oracle.Answer{}, err
 	}
 	var r response
 	err := h.Call(context.Background(), "POST", path, body, &r)
@@ -150,8 +158,18 @@ func request(op *check.Op) (path string, body any) {
 	case wire.Take:
 		return "/v1/take", takeRequest(op)
 	case wire.Refund:
-		return "/v1/refund", api.RefundRequest{Policy: op.Policy, Key: op.Key, Cost: &op.Cost, RequestID: op.RequestID}
-	case wire.Peek, wire.Reset:
+		return "/v1/refund", api.RefundRequest{
+			Policy: op.Policy, Key: op.Key, Cost: &op.Cost, Costs: op.Costs, RequestID: op.RequestID, Receipt: op.Receipt,
+		}
+	case wire.Reset:
+		return "/v1/reset", api.ResetRequest{KeyRequest: api.KeyRequest{Policy: op.Policy, Key: op.Key}, KeepUsage: op.KeepUsage}
+	case wire.SetUsed:
+		r := api.UsageImport{Policy: op.Policy}
+		for name, used := range op.Costs {
+			r.Usage = append(r.Usage, api.UsageRow{Key: op.Key, LimitName: name, Used: used})
+		}
+		return "/v1/usage", r
+	case wire.Peek, wire.Unblock:
 		path = "/v1/" + op.Kind.String()
 		if op.Stale {
 			path += "?consistency=stale"
@@ -207,6 +225,6 @@ func (r *response) answer(op *check.Op) *oracle.Answer {
 		Allowed: r.Allowed, Limit: r.Limit, Remaining: r.Remaining, Limits: r.Limits,
 		RetryAfterMS: r.RetryAfterMS, ResetAfterMS: r.ResetAfterMS, WaitMS: r.WaitMS,
 		Shadowed: r.Shadowed, Duplicate: r.Duplicate, Refunded: r.Refunded, Hold: holdID(r.ReservationID + r.PermitID),
-		Source: r.Source, Revision: r.PolicyRevision, Commit: &r.Commit,
+		Source: r.Source, Revision: r.PolicyRevision, Commit: &r.Commit, Receipt: r.Receipt,
 	}
 }

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -76,6 +77,7 @@ func (n *node) start() error {
 	n.w.replicas = append(n.w.replicas, &p.applied)
 	p.fsyncInterval = n.fsyncInterval
 	n.w.power.restarted(n)
+	n.w.load.Journal.Started(n.http())
 	p.alive.Store(true)
 	api, err := n.w.net.listen(n.http())
 	if err != nil {
@@ -87,7 +89,7 @@ func (n *node) start() error {
 		return err
 	}
 	p.srv, err = server.New(config.Config{
-		NodeID: n.id, DataDir: "/" + n.id, HTTPAddr: n.http(), RaftAddr: n.raft(), DenialsSize: "off",
+		NodeID: n.id, DataDir: cmp.Or(n.w.tempDir, "/"+n.id), HTTPAddr: n.http(), RaftAddr: n.raft(), DenialsSize: "off",
 		BootstrapExpect: n.expect, Join: n.join, Shards: n.w.shards, FsyncInterval: p.fsyncInterval,
 		Insecure: true, // the network is simulated
 		Logger:   slog.New(slog.NewTextHandler(n.w.log, nil)).With("on", n.id),

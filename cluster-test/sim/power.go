@@ -163,6 +163,9 @@ func (w *world) forgetLostEntries() (answers int) {
 		}
 		times = append(times, int64(at.Sub(w.start)))
 	}
+	if len(lost) > 0 { // they may have had reports of takes from memory
+		w.load.Journal.History().Reported = 0
+	}
 	for _, op := range w.load.Journal.History().Ops {
 		if op.Outcome == check.Done && isFromLostEntry(op, stamps, times) {
 			op.Outcome, op.Answer, op.Return = check.Unknown, nil, check.Forever

@@ -29,6 +29,8 @@ type world struct {
 
 	load *workload.Workload
 
+	tempDir string // a real directory, in which nodes store a backup while they restore it; or ""
+
 	nodes []*node // only for the main goroutine
 
 	addressMu sync.Mutex
@@ -169,9 +171,11 @@ func (w *world) run() {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	wg.Go(func() { editor.RunEditor(ctx, time.Second) })
+	var spenders []*caller
 	for i := range w.callers {
 		c := w.caller(i)
 		defer c.close()
+		spenders = append(spenders, c)
 		wg.Go(func() { c.Run(ctx) })
 	}
 	for i := range w.greedy {
@@ -194,6 +198,15 @@ func (w *world) run() {
 	}
 	if w.defersSyncs() { // earlier listings may show what was lost with the power
 		w.load.Journal.History().Listings = nil
+	}
+	time.Sleep(workload.ReportTime)
+	for _, c := range spenders {
+		c.close()
+	}
+	for _, n := range w.nodes {
+		if n.gone {
+			w.load.Journal.Started(n.http()) // it can't report any more
+		}
 	}
 	operator.ListUsage(addrs)
 	operator.PeekEverything(addrs)

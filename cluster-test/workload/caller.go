@@ -28,16 +28,22 @@ type Caller struct {
 
 	leases []held // not ended yet
 	holds  []held
+
+	// Of the policies that keep their usage.
+	reservations []held
+	receipts     []*check.Op // takes that were not refunded yet
 }
 
 // Run sends requests until ctx ends, and waits for the last answer.
 func (c *Caller) Run(ctx context.Context) {
 	for c.pause(ctx) {
 		switch k := c.rng.IntN(100); {
-		case k < 9:
+		case k < 7:
 			c.take()
-		case k < 16:
-			c.bill()
+		case k < 17:
+			c.Bill()
+		case k < 18:
+			_ = c.ListUsageOf(pick(c.rng, c.w.Nodes()), pick(c.rng, c.w.Policies.billed).Name) // it may fail, but not be wrong
 		case k < 24:
 			c.plainOp()
 		case k < 26:
@@ -167,7 +173,7 @@ func (c *Caller) viaJSON(op *check.Op, attempts int) {
 			if attempt > 0 {
 				time.Sleep(upTo(c.rng, 100*time.Millisecond))
 			}
-			if c.rng.IntN(4) == 0 {
+			if c.givesUp() {
 				return c.anyNode(upTo(c.rng, 10*time.Millisecond)).Send(op)
 			}
 			return c.anyNode(requestTimeout).Send(op)
@@ -187,10 +193,13 @@ func (c *Caller) viaBinary(op *check.Op, session wire.Session) {
 // requestTimeout is how long callers usually wait for an answer over HTTP.
 const requestTimeout = 3 * time.Second
 
+// givesUp chooses whether to wait only a moment for an answer.
+func (c *Caller) givesUp() bool { return !c.w.Patient && c.rng.IntN(4) == 0 }
+
 // requestContext returns the context for a call of the Go client.
 func (c *Caller) requestContext() (context.Context, context.CancelFunc) {
 	d := 5 * time.Second
-	if c.rng.IntN(4) == 0 { // so short that callers often give up during the commit
+	if c.givesUp() { // so short that callers often give up during the commit
 		d = upTo(c.rng, 20*time.Millisecond)
 	}
 	return context.WithTimeout(context.Background(), d)

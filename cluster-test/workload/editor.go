@@ -42,6 +42,8 @@ func (c *Caller) edit(e *editedPolicy) {
 	switch n := c.rng.IntN(15); {
 	case n == 0 && e.deletable:
 		c.delete(e.Name)
+	case n < 8 && isBilled(e.Name):
+		c.overrideBilled(&e.Policy, true)
 	case n < 4:
 		c.override(e.Name)
 	default:

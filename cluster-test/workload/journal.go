@@ -20,24 +20,34 @@ type Journal struct {
 }
 
 // NewJournal returns a journal whose clock starts now.
-func NewJournal() *Journal { return &Journal{start: time.Now()} }
+func NewJournal() *Journal {
+	return &Journal{start: time.Now(), history: check.History{Started: map[string]int64{}}}
+}
 
 // History returns what was recorded. All callers must have ended.
 func (j *Journal) History() *check.History { return &j.history }
 
-func (j *Journal) now() int64 { return int64(time.Since(j.start)) }
+// Now returns the time on the journal's clock.
+func (j *Journal) Now() int64 { return int64(time.Since(j.start)) }
+
+// Started notes that the node with this address has a new process, so the last one's memory is gone.
+func (j *Journal) Started(addr string) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.history.Started[addr] = j.Now()
+}
 
 // unique returns a number that no other call returns.
 func (j *Journal) unique() int64 { return j.serial.Add(1) }
 
 // record calls request, which sends ops and adds the results to them, and records them.
 func (j *Journal) record(caller int, ops []*check.Op, request func()) {
-	call := j.now()
+	call := j.Now()
 	for _, op := range ops {
 		op.Client, op.Call = caller, call
 	}
 	request()
-	now := j.now()
+	now := j.Now()
 	for _, op := range ops {
 		op.Return = returnTime(op.Outcome, now)
 	}
@@ -48,10 +58,10 @@ func (j *Journal) record(caller int, ops []*check.Op, request func()) {
 
 // edit calls request, which changes a policy and returns what was stored, and records that.
 func (j *Journal) edit(e check.Edit, request func() (*api.Policy, error)) error {
-	e.Call = j.now()
+	e.Call = j.Now()
 	stored, err := request()
 	e.Outcome = send.Outcome(err)
-	e.Return = returnTime(e.Outcome, j.now())
+	e.Return = returnTime(e.Outcome, j.Now())
 	if err == nil {
 		e.Policy = stored
 	}
@@ -63,14 +73,14 @@ func (j *Journal) edit(e check.Edit, request func() (*api.Policy, error)) error 
 
 // list calls request, which lists the usage of a policy, and records the rows unless it fails.
 func (j *Journal) list(policy string, request func() ([]api.Usage, error)) error {
-	call := j.now()
+	call := j.Now()
 	rows, err := request()
 	if err != nil {
 		return err
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	listing := &check.Listing{Call: call, Return: j.now(), Policy: policy, Rows: rows}
+	listing := &check.Listing{Call: call, Return: j.Now(), Policy: policy, Rows: rows}
 	j.history.Listings = append(j.history.Listings, listing)
 	return nil
 }

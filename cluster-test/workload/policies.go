@@ -14,6 +14,7 @@ type Policies struct {
 	permits api.Policy
 	plain   []api.Policy // never edited; see [Caller.plainOp]
 	offLog  []api.Policy // their takes can be decided from leases or soft buckets, or by failure rules
+	billed  []api.Policy // they keep their usage
 
 	editedOffLog []api.Policy // the others keep their revision, so that their bounds are checked over the whole run
 }
@@ -50,6 +51,7 @@ func NewPolicies(rng *rand.Rand) Policies {
 			}},
 		},
 		offLog: drawOffLog(rng),
+		billed: drawBilled(rng),
 	}
 	for i, p := range ps.offLog {
 		if i == 0 || p.Name != softBudget && rng.IntN(2) == 0 {
@@ -94,11 +96,14 @@ func (ps Policies) edited() (list []editedPolicy) {
 	for _, p := range ps.editedOffLog {
 		list = append(list, editedPolicy{p, modeChanges, false})
 	}
+	for _, p := range ps.billed {
+		list = append(list, editedPolicy{p, billingChanges, true})
+	}
 	return list
 }
 
 func (ps Policies) all() []api.Policy {
-	return append(slices.Concat(ps.general, ps.plain, ps.offLog), ps.permits, billed)
+	return append(slices.Concat(ps.general, ps.plain, ps.offLog, ps.billed), ps.permits)
 }
 
 func bucket(name string, rate int64, per time.Duration, burst int64) api.Limit {

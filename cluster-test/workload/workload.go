@@ -17,6 +17,7 @@ type Workload struct {
 	Journal  *Journal
 	Nodes    func() []string                  // returns the host:port of each node's API
 	Pace     time.Duration                    // average pause of a caller
+	Patient  bool                             // callers never give up on an answer early
 	Errorf   func(format string, args ...any) // reports a violation that package check can't see
 }
 

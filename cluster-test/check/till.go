@@ -1,0 +1,157 @@
+package check
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/cluster-test/oracle"
+)
+
+// Till adds up what the callers of one policy were told, by the table in docs/usage.md, and compares that with listings.
+// It knows nothing of levels, so it can't repeat the mistakes of a limit, which may forget.
+//
+// It expects exactly one number for each row, with these exceptions:
+//
+//   - A sale that may or may not have reached the store by then gives a range.
+//   - So does one whose time is not known well enough to choose a window. The key's total is still exact.
+//   - The tokens of a key without usage may be in the row for overflow. The policy's total is still exact.
+type Till struct {
+	sales map[string][]*Sale // by key
+}
+
+// Sale is an operation that may change a key's usage. A peek only tells the till that the key has these meters.
+type Sale struct {
+	*Op                   // without an Answer, it may have been decided from memory
+	Meters []oracle.Meter // of its key
+	// It was decided between these times of day, by the store's clock.
+	From, To int64
+	// The store has learned of it between these times, by the recorder's clock. Late is Forever if it may never have.
+	Early, Late int64
+	// MayOverflow means that the store may have had no room for its key.
+	MayOverflow bool
+}
+
+// Listing is a complete answer to GET /v1/usage with window=all.
+type Listing struct {
+	Call, Return int64 // like those of an [Op]
+	Policy       string
+	Rows         []api.Usage
+}
+
+// Add adds a sale. The sales that the store has decided must be added in that order.
+func (t *Till) Add(s *Sale) {
+	if t.sales == nil {
+		t.sales = map[string][]*Sale{}
+	}
+	t.sales[s.Key] = append(t.sales[s.Key], s)
+}
+
+// Keys returns the keys that have sales, sorted.
+func (t *Till) Keys() []string { return slices.Sorted(maps.Keys(t.sales)) }
+
+// Check returns what is wrong with a listing. latest is the latest time of day that the store has had, because that
+// decides which windows it may have dropped.
+func (t *Till) Check(l *Listing, latest int64) (found Violations) {
+	report := func(key, what string) {
+		found.add(WrongUsage, "in the listing of %s from %v to %v, %.40q %s%s",
+			l.Policy, time.Duration(l.Call), time.Duration(l.Return), key, what, t.story(key, l))
+	}
+	rows, listed := map[string][]api.Usage{}, int64(0)
+	for key := range t.sales {
+		rows[key] = nil
+	}
+	for _, row := range l.Rows {
+		if t.records(row.LimitName) { // the other rows show levels
+			rows[row.Key], listed = append(rows[row.Key], row), listed+row.Used
+		}
+	}
+	delete(rows, api.OverflowKey)
+	var total span
+	for _, key := range slices.Sorted(maps.Keys(rows)) {
+		var diffs []string
+		sum := span{math.MaxInt64, math.MinInt64}
+		for _, b := range t.bills(key, l, latest) {
+			diffs = append(diffs, b.diff(rows[key]))
+			all := b.total()
+			sum = span{min(sum.lo, all.lo), max(sum.hi, all.hi)}
+		}
+		if total = total.plus(sum); !slices.Contains(diffs, "") {
+			report(key, diffs[0])
+		}
+	}
+	if found == nil && !total.has(listed) {
+		report(api.OverflowKey, fmt.Sprintf("and the keys have used %d together, want %v", listed, total))
+	}
+	return found
+}
+
+// records reports whether any key has had a meter with this name.
+func (t *Till) records(name string) bool {
+	for _, sales := range t.sales {
+		for _, s := range sales {
+			if slices.ContainsFunc(s.Meters, func(m oracle.Meter) bool { return m.Name == name }) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// bills returns the bills of a key that a listing may show: one for each moment at which it may have read the key.
+func (t *Till) bills(key string, l *Listing, latest int64) (bills []*bill) {
+	sales := t.sales[key]
+	for n := range len(sales) + 1 {
+		if n < len(sales) && (sales[n].fromMemory() || sales[n].Late < l.Call) {
+			continue
+		}
+		b := newBill()
+		for i, s := range sales {
+			if i < n || s.fromMemory() {
+				b.add(s)
+			}
+		}
+		b.close(l, latest)
+		if bills = append(bills, b); n < len(sales) && sales[n].Early > l.Return {
+			break
+		}
+	}
+	return bills
+}
+
+// story lists the last sales of a key before a listing, for a message.
+func (t *Till) story(key string, l *Listing) (text string) {
+	sales := slices.DeleteFunc(slices.Clone(t.sales[key]), func(s *Sale) bool { return s.Early > l.Return })
+	for _, s := range sales[max(0, len(sales)-40):] {
+		a := cmp.Or(s.Answer, &oracle.Answer{Source: "nobody"})
+		text += fmt.Sprintf("\n    %s %s %d%v, overdraw %t, keep_usage %t: allowed %t by %s at revision %d %s%s%x",
+			clock(s.From), s.Kind, s.Cost, s.Costs, s.Overdraw, s.KeepUsage,
+			a.Allowed, cmp.Or(a.Source, api.SourceStore), a.Revision, a.Receipt, s.Receipt, s.holdID())
+	}
+	return text
+}
+
+func clock(wall int64) string { return time.Unix(0, wall).UTC().Format("2006-01-02T15:04:05.000") }
+
+// span is a range of tokens or times.
+type span struct{ lo, hi int64 }
+
+func exactly(n int64) span { return span{n, n} }
+
+func (s span) plus(o span) span { return span{s.lo + o.lo, s.hi + o.hi} }
+
+func (s span) has(n int64) bool { return s.lo <= n && n <= s.hi }
+
+// orNothing returns the span for tokens that may not count.
+func (s span) orNothing() span { return span{min(s.lo, 0), max(s.hi, 0)} }
+
+func (s span) String() string {
+	if s.lo == s.hi {
+		return fmt.Sprint(s.lo)
+	}
+	return fmt.Sprintf("%d to %d", s.lo, s.hi)
+}

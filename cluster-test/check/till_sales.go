@@ -1,0 +1,137 @@
+package check
+
+import (
+	"cmp"
+	"maps"
+	"math"
+	"slices"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/cluster-test/oracle"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// This file fills a [Till] from a run with faults. The logs add only what callers can't know: the order and the time of
+// day of the store's decisions, and the answers that were lost. checkOwners makes sure that each of those belongs to a
+// request with an unknown outcome, or to a take that was then decided elsewhere.
+
+// checkUsage compares each listing with the till of its policy.
+func (c *checker) checkUsage(shards [][]*place) {
+	tills := map[string]*Till{}
+	for _, l := range c.History.Listings {
+		if tills[l.Policy] == nil {
+			tills[l.Policy] = c.newTill(shards, l.Policy)
+		}
+		c.Violations = append(c.Violations, tills[l.Policy].Check(l, c.latestTimeOfDay)...)
+	}
+}
+
+func (c *checker) newTill(shards [][]*place, policy string) *Till {
+	till, waiting := &Till{}, map[string][]*Sale{}
+	for _, s := range c.salesFromMemory(shards, policy) {
+		waiting[s.Key] = append(waiting[s.Key], s)
+	}
+	for _, s := range c.salesOfStore(shards, policy) {
+		for w := waiting[s.Key]; len(w) > 0 && w[0].Early < s.Late; w = waiting[s.Key] {
+			till.Add(w[0])
+			waiting[s.Key] = w[1:]
+		}
+		till.Add(s)
+	}
+	for _, rest := range waiting {
+		for _, s := range rest {
+			till.Add(s)
+		}
+	}
+	return till
+}
+
+// salesOfStore returns what the store has decided for a policy, in the order of each shard.
+func (c *checker) salesOfStore(shards [][]*place, policy string) (sales []*Sale) {
+	reserved := map[[16]byte]string{} // keys, by the id of their reservation
+	var before *place
+	for _, p := range slices.Concat(shards...) {
+		wall := p.TimeOfDay()
+		for _, id := range p.Canceled {
+			if key, ok := reserved[id]; ok {
+				op := &Op{Kind: wire.CancelReservation, Key: key, Hold: id[:], Answer: &oracle.Answer{}}
+				sales = append(sales, &Sale{Op: op, From: wall, To: wall, Early: before.early, Late: p.late})
+			}
+		}
+		before = p
+		key, settles := reserved[p.Op.Hold]
+		if !p.Verdict.Decided() || p.Op.Set.Policy != policy && (!settles || p.Verdict != oracle.Settled) {
+			continue
+		}
+		set := cmp.Or(c.decidedBy(p), p.Op.Set)
+		op := p.told(set)
+		if op.Key = cmp.Or(op.Key, key); op.Kind == wire.Reserve && op.Answer.Allowed {
+			reserved[p.Op.Hold] = op.Key
+		}
+		sales = append(sales, &Sale{
+			Op: op, Meters: set.Meters, From: wall, To: wall, Early: p.early, Late: p.late,
+			MayOverflow: op.Answer.Overflowed(),
+		})
+	}
+	return sales
+}
+
+// told returns a copy of the request at p, with the answer that its caller got, or would have got. set has decided.
+func (p *place) told(set *oracle.LimitSet) *Op {
+	if o := p.owner; o != nil && !o.Answer.Duplicate && o.Kind != wire.Lease && o.Kind != wire.Sync {
+		return new(*o)
+	}
+	a := *cmp.Or(p.Answer, &oracle.Answer{Revision: set.Revision})
+	if set.Action != wire.NoAction {
+		a.Source = api.SourceOverride
+	}
+	op := &Op{
+		Kind: p.Op.Kind, Key: p.Op.Key, Cost: p.Op.Cost, Costs: maps.Collect(wire.Costs(p.Op.Price().Costs).All()),
+		Overdraw: p.Op.Overdraw, KeepUsage: p.Op.KeepUsage, Receipt: p.Op.Receipt.Text(), Answer: &a,
+	}
+	if op.Kind.ActsOnHold() {
+		op.Hold = p.Op.Hold[:]
+	}
+	if op.Kind == wire.Lease || op.Kind == wire.Sync { // what they report is in the takes from memory
+		op.Kind = wire.Peek
+	}
+	return op
+}
+
+// salesFromMemory returns the takes and refunds that were decided from memory, or may have been, by their calls.
+func (c *checker) salesFromMemory(shards [][]*place, policy string) (sales []*Sale) {
+	if !c.catalog.HadMemoryMode(policy) {
+		return nil
+	}
+	earliest, overflowed := int64(math.MaxInt64), map[string]bool{}
+	for _, p := range slices.Concat(shards...) {
+		earliest = min(earliest, p.TimeOfDay())
+		if p.Op.Set.Policy == policy && p.Answer != nil && p.Answer.Overflowed() {
+			overflowed[p.Op.Key] = true
+		}
+	}
+	leases := leasesIn(shards)
+	for _, op := range c.History.Ops {
+		// A process only estimates the store's time of day.
+		s := &Sale{Op: op, From: earliest, To: c.latestTimeOfDay, Early: op.Call, Late: Forever, MayOverflow: overflowed[op.Key]}
+		if op.Policy != policy || op.Kind != wire.Take && op.Kind != wire.Refund || op.Outcome == NotApplied || !s.fromMemory() {
+			continue
+		}
+		if op.Outcome == Unknown {
+			s.Meters = c.catalog.Meters(policy)
+		} else if set := c.setOf(op); set != nil {
+			s.Meters = set.Meters
+		}
+		if op.Outcome == Done && c.History.Reported > 0 && op.Call >= c.History.Started[op.Node] {
+			s.Late = c.History.Reported
+		}
+		if op.Outcome == Done && op.Kind == wire.Take && op.Answer.Source == api.SourceLease {
+			if l := leases[op.position()]; l != nil { // it ends with its window
+				s.From, s.To = l.granted.TimeOfDay(), l.granted.WindowsEnd()-1
+			}
+		}
+		sales = append(sales, s)
+	}
+	slices.SortStableFunc(sales, func(a, b *Sale) int { return cmp.Compare(a.Early, b.Early) })
+	return sales
+}

@@ -1,0 +1,131 @@
+package oracle
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// This file models refunds and receipts. The rules are in refund.go in package fsm.
+
+// refund applies a refund. The answer says what the binding limit got.
+func (m *model) refund(op *Op, b *bucket) (out outcome, changed bool) {
+	given := make([]int64, len(b.levels))
+	switch {
+	case op.Receipt != "" && !op.Receipt.IsFor(op.Set.Policy, op.Key):
+		return fail(api.InvalidRequest), false
+	case op.Receipt != "":
+		if !m.isErased(op) {
+			b.undoTake(op, given)
+		}
+	case b.set.Action == wire.NoAction && (!b.set.Off || m.format < 4):
+		for i, v := range b.levels {
+			l := &b.set.Limits[i]
+			given[i] = l.giveBack(v, b.at, op.Price().Of(l)) - l.clamp(v, b.at, b.leased())
+		}
+	}
+	binding := b.scarcest()
+	a := b.describe(binding, 1)
+	a.Refunded = given[binding]
+	return outcome{verdict: Refunded, answer: a}, slices.Max(given) > 0
+}
+
+// undoTake gives back what a receipt says was paid, as if it were a reservation that is canceled.
+func (b *bucket) undoTake(op *Op, given []int64) {
+	c, _ := op.Receipt.Charge() // the machine has accepted it
+	if !c.Charged || (c.Source == wire.FromOverflow) != b.name.isOverflow() {
+		return
+	}
+	take := &hold{set: b.set, made: b.at.now - uint64(max(0, b.at.wall-c.At-c.WaitNS))}
+	for i := range b.levels {
+		l := &b.set.Limits[i]
+		unpaid, _ := Price{Costs: string(c.Unpaid)}.lookup(l.Name)
+		if tokens := min(op.Price().Of(l), Price{c.Cost, string(c.Costs)}.Of(l)) - unpaid; tokens > 0 {
+			given[i] = b.undoLimit(take, i, tokens)
+		}
+	}
+}
+
+// diffReceipt returns how the receipt in the answer to a take differs from what the take has done, or "". It doesn't
+// know the rows of usage; package check tests those.
+func diffReceipt(p *Place, out *outcome, text string) string {
+	if wanted := p.Op.Kind == wire.Take && p.Op.wantsReceipt && out.set != nil && len(out.set.Meters) > 0; !wanted {
+		if text != "" && p.Op.Kind != wire.Lease {
+			return "it has a receipt"
+		}
+		return ""
+	}
+	receipt, _ := wire.ParseReceipt(text)
+	c, err := receipt.Charge()
+	if err != nil || !receipt.IsFor(p.Op.Set.Policy, p.Op.Key) {
+		return fmt.Sprintf("its receipt is %q", text)
+	}
+	price := p.Op.Price()
+	if p.Batch != nil {
+		price = flat(p.Op.Cost)
+	}
+	served := out.verdict == Allowed || p.Op.Overdraw && !p.Op.rejects && p.Batch == nil
+	recorded := served && out.set.records() &&
+		slices.ContainsFunc(out.set.Meters, func(m Meter) bool { return m.Cost(price) > 0 })
+	if c.Recorded != recorded || (c.Charged || c.Recorded) && (c.At != p.at.wall || price != Price{c.Cost, string(c.Costs)}) {
+		return fmt.Sprintf("its receipt says %+v, want recorded %v at %d", c, recorded, p.at.wall)
+	}
+	for i, paid := range out.paid {
+		l := &out.set.Limits[i]
+		unpaid, _ := Price{Costs: string(c.Unpaid)}.lookup(l.Name)
+		if l.hasTokens() && (c.Charged && price.Of(l)-unpaid != paid || !c.Charged && paid > 0) {
+			return fmt.Sprintf("its receipt says %+v, but the limit %s was charged %d", c, l.Name, paid)
+		}
+	}
+	return ""
+}
+
+// receiptBook has the receipts of a key whose rows are certainly the current ones. The model has no rows, so it
+// doesn't know whether a reset has erased any other take.
+type receiptBook struct {
+	meters []Meter
+	end    int64 // of the first of their windows
+	erased map[wire.Receipt]bool
+}
+
+// bookOf returns the book of a key that has the limits s now, or nil.
+func (m *model) bookOf(name BucketName, s *LimitSet) *receiptBook {
+	if book := m.books[name]; book != nil && (m.instant().wall >= book.end || !slices.EqualFunc(book.meters, s.Meters, Meter.same)) {
+		delete(m.books, name)
+	}
+	return m.books[name]
+}
+
+// noteReceipt adds the receipt of a take that was decided with the limits s.
+func (m *model) noteReceipt(name BucketName, s *LimitSet, text string) {
+	receipt, _ := wire.ParseReceipt(text)
+	if c, _ := receipt.Charge(); !c.Recorded || c.AsOverflow {
+		return
+	}
+	if m.bookOf(name, s) == nil {
+		m.books[name] = &receiptBook{s.Meters, s.windowsEnd(m.instant().wall), map[wire.Receipt]bool{}}
+	}
+	m.books[name].erased[receipt] = false
+}
+
+// eraseReceipts notes a reset of a key's usage.
+func (m *model) eraseReceipts(name BucketName) {
+	if book := m.books[name]; book != nil {
+		for receipt := range maps.Keys(book.erased) {
+			book.erased[receipt] = true
+		}
+	}
+}
+
+// isErased reports whether a reset has erased the take of a refund. It believes the machine unless it knows better.
+func (m *model) isErased(op *Op) bool {
+	if book := m.books[op.name()]; book != nil {
+		if erased, known := book.erased[op.Receipt]; known {
+			return erased
+		}
+	}
+	return op.erased
+}

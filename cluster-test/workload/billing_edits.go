@@ -1,0 +1,88 @@
+package workload
+
+import (
+	"context"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// renamed is what some overrides call the limit with keep.
+const renamed = "renamed"
+
+var billingPeriods = []api.Duration{
+	api.Duration(time.Second), api.Duration(2 * time.Second), api.Duration(3 * time.Second), api.Duration(time.Hour), api.Month,
+}
+
+// billingChanges are for the policies that keep their usage. They never remove the limit with keep, and never add or
+// remove a pool.
+var billingChanges = []change{
+	func(rng *rand.Rand, p *api.Policy) { p.Limits[0].Rate = 5 + rng.Int64N(100) },
+	func(rng *rand.Rand, p *api.Policy) { p.Limits[0].Per = pick(rng, billingPeriods) },
+	func(rng *rand.Rand, p *api.Policy) { p.TimeZone = pick(rng, zones) },
+	func(rng *rand.Rand, p *api.Policy) { p.Enforcement = pick(rng, []string{"shadow", "off"}) },
+	func(rng *rand.Rand, p *api.Policy) { p.MaxKeys = 1 + rng.Int64N(2) },
+	func(rng *rand.Rand, p *api.Policy) { p.BlockFor = []api.Duration{millis(rng, 10, 1000)} },
+	func(rng *rand.Rand, p *api.Policy) {
+		p.Limits = append(p.Limits[:1], drawLimit(rng, "burst"))[:1+rng.IntN(2)]
+	},
+	func(rng *rand.Rand, p *api.Policy) {
+		p.Limits[rng.IntN(len(p.Limits))].Enforcement = pick(rng, []string{"", "shadow"})
+	},
+	func(rng *rand.Rand, p *api.Policy) {
+		if p.Name != billed {
+			p.Mode, p.LeaseTTL = pick(rng, []string{"strict", "leased", "soft", "auto"}), millis(rng, 300, 2000)
+			p.HotKeys = billedKeys[:2]
+		}
+	},
+	func(rng *rand.Rand, p *api.Policy) {
+		if p.Name != billed {
+			p.OnUnavailable = pick(rng, []string{"closed", "open", "local"})
+		}
+	},
+}
+
+// EditBilled makes one change to a policy that keeps its usage. Its overrides don't expire.
+func (c *Caller) EditBilled(p api.Policy) {
+	p.Revision, p.ZoneRules = 0, nil
+	if n := c.rng.IntN(12); n < 6 {
+		c.overrideBilled(&p, false)
+	} else {
+		if n == 6 {
+			c.delete(p.Name)
+		}
+		_ = c.put(changed(c.rng, p, billingChanges))
+	}
+}
+
+// overrideBilled adds or deletes an override of such a policy. None of them may take tokens off the bill.
+func (c *Caller) overrideBilled(p *api.Policy, mayExpire bool) {
+	o := api.Override{Key: pick(c.rng, append(slices.Clip(billedKeys), "*"))}
+	own := keptLimit(5+c.rng.Int64N(100), p.Limits[0].Per)
+	own.Keep = 0
+	switch c.rng.IntN(12) {
+	case 0: // only another rate
+	case 1:
+		own.Name = renamed
+	case 2:
+		own.Per = pick(c.rng, billingPeriods)
+	case 3:
+		own.Per, own.StartsOn = api.Month, 1+c.rng.Int64N(31)
+	case 4:
+		own = bucket(pick(c.rng, []string{"burst", keptName}), 20, time.Second, 20)
+	case 5:
+		o.Action = pick(c.rng, []string{api.ActionAllow, api.ActionDeny})
+	default:
+		_ = c.cl.DeleteOverride(context.Background(), p.Name, o.Key)
+		return
+	}
+	if o.Action == "" {
+		o.Limits = []api.Limit{own}
+	}
+	if mayExpire && c.rng.IntN(2) == 0 {
+		o.TTL = millis(c.rng, 1000, 4000)
+	}
+	_, _ = c.cl.PutOverride(context.Background(), p.Name, o)
+}
