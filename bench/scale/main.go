@@ -4,6 +4,7 @@
 //	make scale
 //	make scale SCALE="-buckets 2000000 -load 30s"
 //	make scale SCALE="-buckets 3000000 -usage"
+//	make scale SCALE="-buckets 1000000 -overrides 1000000 -load 30s"
 //
 // It starts three nodes with default settings on this machine. They share it with the load generator, so separate
 // machines are faster.
@@ -38,6 +39,9 @@ var (
 	shards   = flag.Int("shards", 3, "`number` of shards")
 	duration = flag.Duration("load", 90*time.Second, "`duration` of the load")
 	usage    = flag.Bool("usage", false, "use a monthly limit with keep, and measure listings of usage instead")
+
+	overrides = flag.Int("overrides", 0, "give this `number` of keys an override, and measure changes of them instead")
+	changes = flag.Int("changes", 200, "with -overrides: `number` of changes per second")
 )
 
 // policy's buckets don't refill during the run, so nodes don't drop them.
@@ -88,6 +92,17 @@ func run(ctx context.Context) error {
 	if *usage {
 		policy.Limits = []api.Limit{{Algorithm: api.AlgorithmFixedWindow, Rate: 1_000_000, Per: api.Month, Keep: 12}}
 		steps = append(steps[:1], step{"list usage", func() error { return measureUsage(ctx, c, nodes[0]) }})
+	}
+	if *overrides > 0 {
+		steps = []step{
+			steps[0],
+			{"load overrides", func() error { return loadOverrides(ctx, c) }},
+			{"take", func() error { return measureTakes(ctx, c) }},
+			{"take while overrides change", func() error { return measureChanges(ctx, c) }},
+			{"back up and restore", func() error { return backUpAndRestore(ctx, c) }},
+			{"kill and start all nodes", func() error { nodes.Kill(); return nodes.Start(ctx) }},
+			{"list overrides", func() error { return listOverrides(ctx, c) }},
+		}
 	}
 	for _, step := range steps {
 		fmt.Println(step.name)
