@@ -24,6 +24,9 @@ type Cluster struct {
 	// Enforcement is the cluster-wide enforcement.
 	Enforcement string `json:"enforcement,omitempty"`
 
+	// DeletedPolicies lists the deleted policies that still hold memory, the largest first.
+	DeletedPolicies []DeletedPolicy `json:"deleted_policies,omitempty"`
+
 	// NoCluster says why the responding node is not in a cluster yet.
 	NoCluster string `json:"no_cluster,omitempty"`
 
@@ -35,6 +38,12 @@ type Cluster struct {
 	// client needs to find the leaders: the ids and HTTP addresses of the nodes, whether they are reachable, the
 	// leaders and the slot map.
 	Redacted bool `json:"redacted,omitempty"`
+}
+
+// DeletedPolicy is a deleted policy whose buckets or usage are still there. A purge frees their memory.
+type DeletedPolicy struct {
+	Name        string `json:"name"`
+	MemoryBytes int64  `json:"memory_bytes"` // as counted against bucket-memory
 }
 
 // Format is the version of a cluster's log entries, snapshots and messages between nodes.

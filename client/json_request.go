@@ -59,7 +59,8 @@ func (c *Client) sendWithRetries(ctx context.Context, req *jsonRequest) (err err
 	}
 	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
-	if req.policyPath != "" && !req.ChangesNothing() && req.Header.Get("If-Match") == "" {
+	hasCondition := req.Header.Get("If-Match") != "" || req.Header.Get("If-None-Match") != ""
+	if req.policyPath != "" && !req.ChangesNothing() && !hasCondition {
 		err = c.retryOnConflict(ctx, req)
 	} else {
 		err = c.retryOnNodes(ctx, req)

@@ -43,9 +43,22 @@ func (c *Client) PutPolicyYAML(ctx context.Context, name string, doc []byte, opt
 	return sendAndDecode[api.Policy](ctx, c, req)
 }
 
-// DeletePolicy deletes a policy. Later takes that use it fail with [ErrUnknownPolicy].
+// DeletePolicy deletes a policy. Later takes that use it fail with [ErrUnknownPolicy]. Its usage stays; see
+// [Client.PurgePolicy].
 func (c *Client) DeletePolicy(ctx context.Context, name string, opts ...PolicyOption) error {
 	return c.sendWithRetries(ctx, policyRequest(http.MethodDelete, name, "", opts...))
+}
+
+// PurgePolicy deletes a policy together with its buckets and usage. If the policy is already deleted, it deletes what
+// is left. It returns once all shards have done so. After [ErrOutcomeUnknown], call it again.
+//
+// Its retries never delete a policy that somebody has created again. A cluster that uses a format below 4 answers with
+// an [api.Conflict] problem.
+func (c *Client) PurgePolicy(ctx context.Context, name string, opts ...PolicyOption) error {
+	req := policyRequest(http.MethodDelete, name, "", opts...)
+	req.Query.Set("purge", "true")
+	req.timeout = slowAttemptTimeout
+	return c.sendWithRetries(ctx, req)
 }
 
 // Revisions returns the latest changes to a policy and its overrides, newest first.
@@ -73,18 +86,23 @@ func (c *Client) retryOnConflict(ctx context.Context, req *jsonRequest) error {
 	if strings.HasPrefix(req.Path, req.policyPath+"/overrides") { // edits of other keys are no reason to start over
 		req.Header.Set(api.HeaderScope, api.ScopeOverrides)
 	}
+	purges := req.Query.Has("purge")
 	var wait backoff.Backoff
+	var conflict error // of the last attempt
 	for {
+		mayBeDeleted := req.maybeApplied || req.Header.Get("If-None-Match") != ""
 		req.Header.Del("If-Match")
 		req.Header.Del("If-None-Match")
 		current, err := getAndDecode[api.Policy](ctx, c, req.policyPath)
 		switch {
+		case err == nil && purges && mayBeDeleted: // this may be a new policy with the same name
+			return conflict
 		case err == nil:
 			if current.Revision != 0 {
 				req.Header.Set("If-Match", etag(current.Revision))
 			}
 		case errors.Is(err, ErrUnknownPolicy):
-			if req.Method == http.MethodPut && req.Path == req.policyPath { // it creates the policy
+			if creates := req.Method == http.MethodPut && req.Path == req.policyPath; creates || purges {
 				req.Header.Set("If-None-Match", "*")
 			}
 		case errors.Is(err, ErrUnauthorized):
@@ -94,11 +112,11 @@ func (c *Client) retryOnConflict(ctx context.Context, req *jsonRequest) error {
 		default:
 			return err
 		}
-		if err = c.retryOnNodes(ctx, req); !errors.Is(err, ErrRevisionConflict) {
-			return err
+		if conflict = c.retryOnNodes(ctx, req); !errors.Is(conflict, ErrRevisionConflict) {
+			return conflict
 		}
 		if backoff.Sleep(ctx, wait.Next(0)) != nil {
-			return newError(ErrUnavailable, api.AsProblem(err), c.stopErr(ctx))
+			return newError(ErrUnavailable, api.AsProblem(conflict), c.stopErr(ctx))
 		}
 	}
 }
@@ -200,6 +218,11 @@ type PolicyOption func(*jsonRequest)
 // No policy is at revision 0.
 func IfMatch(revision uint64) PolicyOption {
 	return func(req *jsonRequest) { req.Header.Set("If-Match", etag(revision)) }
+}
+
+// IfDeleted makes [Client.PurgePolicy] fail with [ErrRevisionConflict] if the policy exists.
+func IfDeleted() PolicyOption {
+	return func(req *jsonRequest) { req.Header.Set("If-None-Match", "*") }
 }
 
 // Author records who made the change in the policy's history.

@@ -186,3 +186,34 @@ func TestAnAuthorWithALineBreakIsInvalid(t *testing.T) {
 	err := newClient(t, []string{"n0"}).DeletePolicy(t.Context(), "p", client.Author("a\nb"))
 	testutil.ErrorIs(t, "DeletePolicy", err, client.ErrInvalidRequest)
 }
+
+func TestARetriedPurgeSparesAPolicyThatWasCreatedAgain(t *testing.T) {
+	for name, tc := range map[string]struct {
+		before      any      // the answer to the first GET
+		firstDelete api.Code // the answer to the first DELETE
+		want        error
+	}{
+		"its answer was lost":    {api.Policy{Revision: 5}, api.OutcomeUnknown, client.ErrOutcomeUnknown},
+		"it was already deleted": {api.NewProblem(api.UnknownPolicy, "none"), api.RevisionConflict, client.ErrRevisionConflict},
+	} {
+		var createdAgain bool
+		c := scriptedClient(t, func(r *http.Request) any {
+			switch {
+			case r.URL.Path != "/v1/policies/p":
+				return api.Cluster{}
+			case r.Method == http.MethodGet && !createdAgain:
+				return tc.before
+			case r.Method == http.MethodGet:
+				return api.Policy{Revision: 9}
+			case r.Header.Get("If-Match") == `"9"`, r.Header.Get("If-Match")+r.Header.Get("If-None-Match") == "":
+				t.Errorf("%s: the client has purged the new policy", name)
+				return []byte{}
+			case !createdAgain:
+				createdAgain = true
+				return api.NewProblem(tc.firstDelete, "the first answer")
+			}
+			return api.NewProblem(api.RevisionConflict, "the policy is at revision 9")
+		})
+		wantError(t, name, c.PurgePolicy(longDeadline(t), "p"), tc.want)
+	}
+}

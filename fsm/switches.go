@@ -21,10 +21,7 @@ const (
 )
 
 // Edit says whose limits may have changed.
-type Edit struct {
-	Policy string   // including its anonymous part
-	Keys   []string // if nil, any key
-}
+type Edit = policy.Edit
 
 // Switches returns batches that switch buckets to the catalog's limits, each with the sets for [EntryWriter.Add].
 // limitsOf returns the limits of a policy in the catalog. If edits is nil, any key's limits may have changed.

@@ -46,6 +46,7 @@ func TestTheAuditLogHasEveryChange(t *testing.T) {
 			`"action":"policy-delete","policy":"p","reason":"old","result":"done"`},
 		{"DELETE", "/v1/policies/p", "",
 			`"action":"policy-delete","policy":"p","result":"not_applied","error":"there is no policy \"p\""`},
+		{"DELETE", "/v1/policies/p?purge=true", "", `"action":"policy-delete","policy":"p","purge":true,"result":"done"`},
 		{"PUT", "/v1/cluster/settings", `{"bucket_memory":"2GiB"}`,
 			`"action":"settings-put","bucket_memory":"2GiB","result":"done"`},
 		{"PUT", "/v1/cluster/enforcement", `{"enforcement":"shadow"}`,

@@ -14,6 +14,11 @@ type Catalog interface {
 	guard.Catalog
 	// ChangeCatalog applies a command, and returns when all reachable nodes have it. Errors are problems.
 	ChangeCatalog(ctx context.Context, cmd catalogfsm.Command) (catalogfsm.Result, error)
+	// PurgePolicy deletes what a policy has left in all shards. revision is one at which the catalog didn't have it.
+	// After an error, some shards may have done it.
+	PurgePolicy(ctx context.Context, name string, revision uint64) error
+	// PolicyMemory returns how many bytes of bucket-memory each policy uses, including deleted ones.
+	PolicyMemory() map[string]int
 	// CheckLeader returns [api.NotLeader] unless this node leads the shard. Shard 0 is the catalog.
 	CheckLeader(shard uint32) error
 }

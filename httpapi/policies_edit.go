@@ -132,9 +132,3 @@ func (h *Handler) storePolicy(w http.ResponseWriter, r *request, e editRequest, 
 	put.Condition, put.Note = e.condition, e.note
 	return h.applyEdit(w, r, audit.Change{Policy: doc.Name, Reason: e.note.Reason}, catalogfsm.Command{PutPolicy: &put})
 }
-
-func (h *Handler) deletePolicy(w http.ResponseWriter, r *request, e editRequest) error {
-	del := catalogfsm.DeletePolicy{Name: e.policy, Condition: e.condition}
-	what := audit.Change{Policy: e.policy, Reason: e.note.Reason}
-	return h.applyEdit(w, r, what, catalogfsm.Command{DeletePolicy: &del})
-}

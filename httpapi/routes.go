@@ -76,7 +76,7 @@ var boundedRoutes = []Route{
 		serveEdit((*Handler).revertPolicy)),
 	route("policy-get", "GET /v1/policies/{name}", read, namespaced, (*Handler).getPolicy),
 	route("policy-put", "PUT /v1/policies/{name}?reason", write, namespaced, (*Handler).putPolicy),
-	route("policy-delete", "DELETE /v1/policies/{name}?reason", write, namespaced, serveEdit((*Handler).deletePolicy)),
+	route("policy-delete", "DELETE /v1/policies/{name}?purge&reason", write, namespaced, (*Handler).deletePolicy),
 
 	route("cluster", "GET /v1/cluster", takeOrRead, namespaced, (*Handler).getCluster),
 	route("enforcement-get", "GET /v1/cluster/enforcement", read, clusterWide, (*Handler).getEnforcement),

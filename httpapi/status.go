@@ -84,6 +84,8 @@ func (h *Handler) getCluster(w http.ResponseWriter, r *request) error {
 	}
 	if !r.SeesAll() || !r.HasRole(api.RoleRead) {
 		cluster = routingInfo(&cluster)
+	} else {
+		cluster.DeletedPolicies = h.deletedPolicies()
 	}
 	return respondOK(w, cluster)
 }

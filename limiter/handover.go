@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -88,6 +89,14 @@ func (l *Limiter) CollectSpent(ctx context.Context, s *policy.Set) {
 		defer cancel()
 		l.handOverEverywhere(ctx, []Key{{Policy: s.Policy}})
 	}
+}
+
+// HandOverPolicy makes all nodes give up what they hold of a deleted policy, so that a policy with the same name isn't
+// charged for it later.
+func (l *Limiter) HandOverPolicy(ctx context.Context, name string) {
+	ctx, cancel := context.WithTimeout(ctx, handOverTimeout)
+	defer cancel()
+	l.handOverEverywhere(ctx, []Key{{Policy: name}, {Policy: api.Anonymous(name)}})
 }
 
 func (l *Limiter) handOverEverywhere(ctx context.Context, keys []Key) {

@@ -60,3 +60,19 @@ func (n *Node) ChangeCatalog(ctx context.Context, c catalogfsm.Command) (catalog
 	}
 	return catalog.Change(ctx, c)
 }
+
+// PurgePolicy deletes what a deleted policy has left in the shards; see [group.Groups.Purge].
+func (n *Node) PurgePolicy(ctx context.Context, name string, revision uint64) error {
+	return n.groups.Purge(ctx, name, revision)
+}
+
+// PolicyMemory returns how many bytes of bucket-memory each policy uses in this node's replicas.
+func (n *Node) PolicyMemory() map[string]int {
+	total := map[string]int{}
+	for _, s := range n.groups.Shards() {
+		for name, bytes := range s.Machine.PolicyMemory() {
+			total[name] += bytes
+		}
+	}
+	return total
+}

@@ -4,13 +4,16 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
 )
 
 // A view remembers what its latest revisions have changed. So whoever follows the catalog can handle a change without
 // comparing two whole catalogs. This is not replicated state: a snapshot doesn't have it.
 
-// maxRecentEdits is how many policies and keys a view remembers. That is over a minute at 200 changes a second.
-const maxRecentEdits = 1 << 14
+// maxRecentEdits is how many policies and keys a view remembers. That is over two minutes at 200 changes a second.
+const maxRecentEdits = 1 << 15
 
 // recentEdit says that a revision may have changed the limits of a key.
 type recentEdit struct {
@@ -27,17 +30,17 @@ type editLog struct {
 }
 
 // noteEdit records a change of a whole policy, which includes its creation and deletion.
-func (v *View) noteEdit(policy string) { v.log.add(recentEdit{v.Revision, policy, ""}) }
+func (v *View) noteEdit(name string) { v.log.add(recentEdit{v.Revision, name, ""}) }
 
 // noteOverrideEdits records that these overrides have begun, changed or ended.
-func (v *View) noteOverrideEdits(policy string, list []*override) {
+func (v *View) noteOverrideEdits(name string, list []*override) {
 	matchesMany := func(o *override) bool { return o.kind() != exactKey }
-	if len(list) > maxRecentEdits/4 || slices.ContainsFunc(list, matchesMany) {
-		v.noteEdit(policy)
+	if len(list) > api.MaxOverrideEdit || slices.ContainsFunc(list, matchesMany) {
+		v.noteEdit(name)
 		return
 	}
 	for _, o := range list {
-		v.log.add(recentEdit{v.Revision, policy, o.sortKey})
+		v.log.add(recentEdit{v.Revision, name, o.sortKey})
 	}
 }
 
@@ -51,15 +54,9 @@ func (l *editLog) add(e recentEdit) {
 	l.edits = append(l.edits, e)
 }
 
-// Edit names the keys of a policy whose limits may have changed.
-type Edit struct {
-	Policy string
-	Keys   []string // sorted; nil stands for all keys
-}
-
 // EditsSince returns what has changed since an earlier view of the same machine, sorted by policy. It returns nil if
 // anything may have changed, or if old is nil. Its cost depends only on the number of changes.
-func (v *View) EditsSince(old *View) []Edit {
+func (v *View) EditsSince(old *View) []policy.Edit {
 	if old == nil || old.Revision < v.log.since || old.Revision > v.Revision {
 		return nil
 	}
@@ -70,14 +67,14 @@ func (v *View) EditsSince(old *View) []Edit {
 	for _, e := range v.log.edits[first:] {
 		keysOf[e.policy] = append(keysOf[e.policy], e.key)
 	}
-	edits := []Edit{}
+	edits := []policy.Edit{}
 	for _, name := range slices.Sorted(maps.Keys(keysOf)) {
 		keys := keysOf[name]
 		slices.Sort(keys)
 		if keys[0] == "" {
 			keys = nil
 		}
-		edits = append(edits, Edit{name, slices.Compact(keys)})
+		edits = append(edits, policy.Edit{Policy: name, Keys: slices.Compact(keys)})
 	}
 	return edits
 }

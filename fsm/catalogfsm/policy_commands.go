@@ -49,6 +49,9 @@ func (cmd *PutPolicy) apply(v *View, now uint64) *Result {
 	return &Result{Policy: &doc, Created: old == nil}
 }
 
+// ErrCreatedAgain is the error for a purge that finds a new policy with the name of the deleted one.
+var ErrCreatedAgain = api.NewProblem(api.Conflict, "the policy has been created again, so the purge has stopped")
+
 // DeletePolicy deletes a policy.
 type DeletePolicy struct {
 	Name string `json:"name"`

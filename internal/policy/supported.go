@@ -159,18 +159,23 @@ func CheckOverrideFormat(o *api.Override, active uint8) *api.Problem {
 
 // CheckImportFormat returns a problem if a cluster that uses the active format can't import usage.
 func CheckImportFormat(active uint8) *api.Problem {
-	return checkRouteFormat("importing usage needs", active)
+	return checkRouteFormat("importing usage needs", 3, active)
 }
 
 // CheckOverrideEditFormat returns a problem if a cluster that uses the active format can't apply an
 // [api.OverrideEdit].
 func CheckOverrideEditFormat(active uint8) *api.Problem {
-	return checkRouteFormat("changing many overrides at once needs", active)
+	return checkRouteFormat("changing many overrides at once needs", 3, active)
 }
 
-// checkRouteFormat is for requests that need format 3 whatever they contain, so that no document is to blame.
-func checkRouteFormat(whatNeeds string, active uint8) *api.Problem {
-	p := checkFormat(whatNeeds, 3, active)
+// CheckPurgeFormat returns a problem if a cluster that uses the active format can't purge a policy.
+func CheckPurgeFormat(active uint8) *api.Problem {
+	return checkRouteFormat("purging a policy needs", 4, active)
+}
+
+// checkRouteFormat is for requests that need a format whatever they contain, so that no document is to blame.
+func checkRouteFormat(whatNeeds string, needed, active uint8) *api.Problem {
+	p := checkFormat(whatNeeds, needed, active)
 	if p != nil {
 		p = api.NewProblem(api.Conflict, "%s", p.Detail)
 	}

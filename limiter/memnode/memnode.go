@@ -99,6 +99,7 @@ func (n *Node) Change(cmd catalogfsm.Command) (catalogfsm.Result, error) {
 		return catalogfsm.Result{}, err
 	}
 	n.index++
+	before := n.CatalogView()
 	res, err := n.catalog.Apply(n.index, entry)
 	switch {
 	case err != nil:
@@ -106,8 +107,9 @@ func (n *Node) Change(cmd catalogfsm.Command) (catalogfsm.Result, error) {
 	case res.Err != nil:
 		return *res, res.Err
 	}
+	edits := n.CatalogView().EditsSince(before)
 	for _, shard := range n.shards {
-		for batch, sets := range shard.Switches(n.LimitSet, nil) {
+		for batch, sets := range shard.Switches(n.LimitSet, edits) {
 			n.applyBatch(shard, batch, sets)
 		}
 	}
@@ -170,6 +172,28 @@ func (n *Node) CaughtUpShards(context.Context) ([]*fsm.Machine, []uint64, error)
 
 func (n *Node) ChangeCatalog(_ context.Context, cmd catalogfsm.Command) (catalogfsm.Result, error) {
 	return n.Change(cmd)
+}
+
+func (n *Node) PurgePolicy(_ context.Context, name string, revision uint64) error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.CatalogView().Policy(name) != nil {
+		return catalogfsm.ErrCreatedAgain
+	}
+	for _, shard := range n.shards {
+		n.apply(shard, fsm.EncodePurge(n.CatalogTime(), name, revision))
+	}
+	return n.applyErr
+}
+
+func (n *Node) PolicyMemory() map[string]int {
+	total := map[string]int{}
+	for _, shard := range n.shards {
+		for name, bytes := range shard.PolicyMemory() {
+			total[name] += bytes
+		}
+	}
+	return total
 }
 
 // CatalogTime returns the cluster time of all groups. It starts at one hour, because 0 means "never".

@@ -25,6 +25,7 @@ type Change struct {
 	Network     string  `json:"network,omitempty"`  // of an override
 	Put         int     `json:"put,omitempty"`      // number of overrides in a bulk edit
 	Delete      int     `json:"delete,omitempty"`   // likewise
+	Purge       bool    `json:"purge,omitempty"`    // a deletion includes the buckets and usage
 	Reason      string  `json:"reason,omitempty"`   // as given by the caller
 	Token       string  `json:"token,omitempty"`    // name
 	Member      string  `json:"member,omitempty"`   // node id

@@ -34,6 +34,7 @@ func (gs *Groups) Handlers() mesh.Handlers {
 		rpc.MethodBarrier:         handler(gs.Group, (*Group).barrierAsLeader),
 		rpc.MethodChangeCatalog:   handler(findCatalog, (*Catalog).changeAsLeader),
 		rpc.MethodAddRestoreChunk: handler(findShard, (*Shard).addChunkAsLeader),
+		rpc.MethodPurge:           handler(findShard, (*Shard).purgeAsLeader),
 		rpc.MethodAwaitCatalog: rpc.Handler(func(ctx context.Context, index uint64) (any, error) {
 			return nil, awaitIndex(ctx, gs.cfg.CatalogMachine.Last, index)
 		}),

@@ -26,6 +26,14 @@ type switchInput struct {
 	restoreID uint64
 }
 
+// editsSince returns what has changed since an earlier input, or nil if anything may have.
+func (in switchInput) editsSince(old switchInput) []policy.Edit {
+	if in.format != old.format || in.restoreID != old.restoreID {
+		return nil
+	}
+	return in.catalog.EditsSince(old.catalog)
+}
+
 // switchBuckets makes edits take effect on idle buckets, until ctx ends; see [fsm.Machine.Switches]. It runs on the
 // leader.
 func (s *Shard) switchBuckets(ctx context.Context) {
@@ -34,11 +42,11 @@ func (s *Shard) switchBuckets(ctx context.Context) {
 	for ctx.Err() == nil {
 		stats := s.Machine.Stats()
 		if next := (switchInput{s.catalogView(), stats.Format, stats.LastRestoreID}); next != done {
-			searched, err := s.proposeSwitches(ctx, next.catalog)
+			searched, err := s.proposeSwitches(ctx, next.catalog, next.editsSince(done))
 			if err == nil {
 				done = next
 			}
-			// However often overrides change, the search gets at most a fifth of a processor.
+			// However often policies change, the search gets at most a fifth of a processor.
 			select {
 			case <-ctx.Done():
 			case <-time.After(4 * searched):
@@ -54,18 +62,12 @@ func (s *Shard) switchBuckets(ctx context.Context) {
 
 // proposeSwitches switches buckets one batch at a time, so that takes go in between. It returns how long it has
 // searched for them.
-func (s *Shard) proposeSwitches(ctx context.Context, catalog *catalogfsm.View) (searched time.Duration, err error) {
+func (s *Shard) proposeSwitches(ctx context.Context, catalog *catalogfsm.View,
+	edits []policy.Edit) (searched time.Duration, err error) {
 	start := time.Now()
-	for batch, sets := range s.Machine.Switches(catalog.LimitSet, nil) {
+	for batch, sets := range s.Machine.Switches(catalog.LimitSet, edits) {
 		searched += time.Since(start)
-		p := &switchProposal{batch, sets, make(chan error, 1)}
-		s.coalescer.Submit(p)
-		select {
-		case err = <-p.done:
-		case <-ctx.Done():
-			err = ctx.Err()
-		}
-		if err != nil {
+		if err := s.propose(ctx, batch, sets); err != nil {
 			return searched, err
 		}
 		start = time.Now()
@@ -73,14 +75,26 @@ func (s *Shard) proposeSwitches(ctx context.Context, catalog *catalogfsm.View) (
 	return searched + time.Since(start), nil
 }
 
-// switchProposal is a [coalescer.Proposal] whose reply nobody reads.
-type switchProposal struct {
+// propose queues a batch of the leader's own, and waits until it is applied.
+func (s *Shard) propose(ctx context.Context, batch *wire.Batch, sets []*policy.Set) error {
+	p := &ownProposal{batch, sets, make(chan error, 1)}
+	s.coalescer.Submit(p)
+	select {
+	case err := <-p.done:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// ownProposal is a [coalescer.Proposal] whose reply nobody reads.
+type ownProposal struct {
 	batch *wire.Batch
 	sets  []*policy.Set
 	done  chan error
 }
 
-func (p *switchProposal) Batch() *wire.Batch       { return p.batch }
-func (p *switchProposal) Sets() []*policy.Set      { return p.sets }
-func (p *switchProposal) Claim() bool              { return true }
-func (p *switchProposal) Done(_ []byte, err error) { p.done <- err }
+func (p *ownProposal) Batch() *wire.Batch       { return p.batch }
+func (p *ownProposal) Sets() []*policy.Set      { return p.sets }
+func (p *ownProposal) Claim() bool              { return true }
+func (p *ownProposal) Done(_ []byte, err error) { p.done <- err }

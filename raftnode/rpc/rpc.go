@@ -34,6 +34,7 @@ const (
 	MethodLastCommand     uint8 = 16 // nothing -> index of the last applied command
 	MethodAddRestoreChunk uint8 = 17 // a chunk of a backup -> nothing
 	MethodBarrier         uint8 = 19 // nothing -> index of an entry that was committed after the call began
+	MethodPurge           uint8 = 20 // a deleted policy -> nothing; needs format 4
 )
 
 // Timeout bounds the calls that background tasks make.

@@ -138,12 +138,30 @@ func writeAdvice(w io.Writer, h *health.Report) {
 	for _, warning := range h.Warnings() {
 		fmt.Fprintf(w, "\n%s\n", warning)
 	}
+	writeDeletedPolicies(w, h.DeletedPolicies)
 	if h.Healthy && h.Format.Newest > h.Format.Active {
 		fmt.Fprintln(w, "\nAll nodes are upgraded. "+
 			"Once you no longer need to roll back, run 'rlstore cluster finalize-upgrade'.")
 	}
 	if h.Enforcement == api.EnforcementShadow || h.Enforcement == api.EnforcementOff {
 		fmt.Fprintf(w, "\n%s\n", describe.EnforcementWarning(h.Enforcement))
+	}
+}
+
+// maxDeletedPolicies is how many deleted policies status names. The JSON output has all of them.
+const maxDeletedPolicies = 10
+
+func writeDeletedPolicies(w io.Writer, list []api.DeletedPolicy) {
+	if len(list) == 0 {
+		return
+	}
+	fmt.Fprintln(w, "\nDeleted policies still hold memory. If you no longer need their usage, free it:")
+	for _, p := range list[:min(len(list), maxDeletedPolicies)] {
+		kib := (p.MemoryBytes + 1023) >> 10
+		fmt.Fprintf(w, "  rlstore policy delete %s --purge  # %d KiB\n", p.Name, kib)
+	}
+	if more := len(list) - maxDeletedPolicies; more > 0 {
+		fmt.Fprintf(w, "  and %d more; see 'rlstore status -o json'\n", more)
 	}
 }
 

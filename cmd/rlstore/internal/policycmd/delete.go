@@ -2,6 +2,7 @@ package policycmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 
@@ -14,18 +15,24 @@ import (
 
 func newDelete(a *cli.App) *cobra.Command {
 	var o cli.Confirmation
+	var purge bool
 	cmd := &cobra.Command{
-		Use:         "delete NAME",
-		Short:       "Delete a policy; later takes that use it will fail",
-		Aliases:     []string{"remove", "rm"},
-		Example:     `  rlstore policy delete api`,
+		Use:     "delete NAME",
+		Short:   "Delete a policy; later takes that use it will fail",
+		Aliases: []string{"remove", "rm"},
+		Example: `  rlstore policy delete api
+  rlstore policy delete api --purge`,
 		Annotations: cli.NeedsRole(api.RoleWrite),
 		Args:        cli.ArgsBetween(1, 1),
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
+			if purge {
+				return runPurge(ctx, a, c, &o, args[0])
+			}
 			return runDelete(ctx, a, c, &o, args[0])
 		}),
 	}
 	o.Register(cmd)
+	cmd.Flags().BoolVar(&purge, "purge", false, "also delete its buckets and usage, even if it is already deleted")
 	return cmd
 }
 
@@ -45,7 +52,32 @@ func runDelete(ctx context.Context, a *cli.App, c *client.Client, o *cli.Confirm
 	}
 	return a.Print(map[string]any{"deleted": name}, func(w io.Writer) {
 		fmt.Fprintf(w, "deleted policy %s; later takes that use it will fail\n", name)
+		fmt.Fprintf(w, "Its usage stays until it expires. To delete that too, run 'rlstore policy delete %s --purge'.\n",
+			name)
 	})
+}
+
+func runPurge(ctx context.Context, a *cli.App, c *client.Client, o *cli.Confirmation, name string) error {
+	what := "This deletes all buckets and usage that the deleted policy " + name + " has left."
+	done := "there is no policy " + name + "; any buckets and usage that it had left are deleted"
+	var options []client.PolicyOption
+	switch _, err := c.Policy(ctx, name); {
+	case errors.Is(err, client.ErrUnknownPolicy):
+		options = append(options, client.IfDeleted()) // somebody may create it while the user reads the question
+	case err != nil:
+		return err
+	default:
+		what = fmt.Sprintf("This deletes policy %s with all its buckets and usage. %s Later takes that use it will fail.",
+			name, recentUseText(ctx, c, name))
+		done = "deleted policy " + name + " with its buckets and usage; later takes that use it will fail"
+	}
+	if err := a.Confirm(o, what+" Only a backup can bring the usage back."); err != nil {
+		return err
+	}
+	if err := c.PurgePolicy(ctx, name, options...); err != nil {
+		return err
+	}
+	return a.Print(map[string]any{"deleted": name, "purged": true}, func(w io.Writer) { fmt.Fprintln(w, done) })
 }
 
 // recentUseText names a key that has recently used a policy. It never claims that nobody uses the policy: nodes count

@@ -1,0 +1,76 @@
+package httpapi
+
+import (
+	"cmp"
+	"maps"
+	"net/http"
+	"slices"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/observe/audit"
+)
+
+func (h *Handler) deletePolicy(w http.ResponseWriter, r *request) error {
+	purge := r.query.flag("purge", false)
+	switch {
+	case r.query.err != nil:
+		return r.query.err
+	case purge:
+		return h.purgePolicy(w, r)
+	}
+	return serveEdit((*Handler).deleteDocument)(h, w, r)
+}
+
+func (h *Handler) deleteDocument(w http.ResponseWriter, r *request, e editRequest) error {
+	del := catalogfsm.DeletePolicy{Name: e.policy, Condition: e.condition}
+	what := audit.Change{Policy: e.policy, Reason: e.note.Reason}
+	return h.applyEdit(w, r, what, catalogfsm.Command{DeletePolicy: &del})
+}
+
+// purgePolicy deletes a policy if it exists, and then all that it has left in the shards.
+func (h *Handler) purgePolicy(w http.ResponseWriter, r *request) error {
+	e, err := h.readEdit(r)
+	if err != nil {
+		return err
+	}
+	view, err := h.Catalog.FreshCatalog()
+	if err != nil {
+		return err
+	}
+	if problem := policy.CheckPurgeFormat(view.Format); problem != nil {
+		return problem
+	}
+	// The command goes through the log even if the policy is gone. That checks the access token, and yields a revision
+	// that is older than any of a policy that is created again.
+	del := catalogfsm.DeletePolicy{Name: e.policy, Condition: e.condition}
+	what := audit.Change{Policy: e.policy, Purge: true, Reason: e.note.Reason}
+	res, err := h.changeCatalog(r, what, catalogfsm.Command{DeletePolicy: &del})
+	if err != nil && api.AsProblem(err).Code != api.UnknownPolicy {
+		return err
+	}
+	h.Limiter.HandOverPolicy(r.Context(), e.policy)
+	if err := h.Catalog.PurgePolicy(r.Context(), e.policy, res.Revision); err != nil {
+		return api.NewProblem(api.OutcomeUnknown, "policy %s is deleted, but some of its buckets and usage may be left: "+
+			"%s. Repeat the purge, unless the policy has been created again", e.policy, api.AsProblem(err).Detail)
+	}
+	w.WriteHeader(http.StatusNoContent)
+	return nil
+}
+
+// deletedPolicies returns the deleted policies that hold memory, the largest first.
+func (h *Handler) deletedPolicies() (list []api.DeletedPolicy) {
+	memory := h.Catalog.PolicyMemory()
+	view, err := h.Catalog.FreshCatalog() // read it last, so that it has the policies of all those buckets
+	if err != nil {
+		return nil
+	}
+	for _, name := range slices.Sorted(maps.Keys(memory)) {
+		if view.Policy(name) == nil && memory[name] > 0 {
+			list = append(list, api.DeletedPolicy{Name: name, MemoryBytes: int64(memory[name])})
+		}
+	}
+	slices.SortStableFunc(list, func(a, b api.DeletedPolicy) int { return cmp.Compare(b.MemoryBytes, a.MemoryBytes) })
+	return list
+}
