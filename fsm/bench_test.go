@@ -63,6 +63,8 @@ func BenchmarkApplyKinds(b *testing.B) {
 		return wire.Limit{Name: fmt.Sprint(a), Algorithm: a, Rate: 1e9, PerNS: 3600 * second, Burst: 1e9}
 	}
 	token, fixed, sliding := limit(wire.TokenBucket), limit(wire.FixedWindow), limit(wire.SlidingWindow)
+	kept := fixed
+	kept.Keep = 12
 	for _, bench := range []struct {
 		name  string
 		set   *policy.Set
@@ -70,6 +72,7 @@ func BenchmarkApplyKinds(b *testing.B) {
 	}{
 		{"token bucket", setOf(token), []wire.Kind{wire.Take}},
 		{"fixed window", setOf(fixed), []wire.Kind{wire.Take}},
+		{"keep", setOf(kept), []wire.Kind{wire.Take}},
 		{"sliding window", setOf(sliding), []wire.Kind{wire.Take}},
 		{"all three", setOf(token, fixed, sliding), []wire.Kind{wire.Take}},
 		{"sync", setOf(token), []wire.Kind{wire.Sync}},

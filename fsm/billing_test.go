@@ -14,7 +14,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// account identifies a tally. The key of overflow is "".
+// account identifies a row. The key of overflow is "".
 type account struct {
 	key   string
 	start int64
@@ -44,13 +44,13 @@ func sumByWindow(usage map[account]int64) map[account]int64 {
 
 // Takes, reservations and leases run across the ends of windows and across edits. If keys overflow, only the sum of
 // each window is known.
-func TestUsageIsWhatWasChargedLessWhatWasGivenBack(t *testing.T) {
+func TestUsageIsWhatTheCallersStated(t *testing.T) {
 	seed := testutil.Seed(t)
 	for round := range uint64(12) {
 		rng := rand.New(rand.NewPCG(seed, round))
 		b := &biller{rig: newRig(t), Rand: rng, want: map[account]int64{}, maxKeys: []int64{0, 3, 0}[round%3]}
 		if round%3 == 2 {
-			b.apply(EncodeMemoryLimit(0, 3000))
+			b.apply(EncodeMemoryLimit(0, 4000))
 		}
 		b.edit()
 		for range 1000 {
@@ -149,7 +149,7 @@ func (b *biller) step() {
 	case k < 72 || len(b.holds) == 0:
 		b.hold(here, cost)
 	default:
-		b.settle(here.start)
+		b.settle()
 	}
 }
 
@@ -168,13 +168,13 @@ func (b *biller) hold(here account, cost int64) {
 	b.holds = append(b.holds, billedHold{here, number, cost})
 }
 
-// settle commits the oldest hold in the window that begins at start.
-func (b *biller) settle(start int64) {
+// settle commits the oldest hold.
+func (b *biller) settle() {
 	h := b.holds[0]
 	b.holds = b.holds[1:]
-	spent := b.Int64N(h.Cost + 3)
-	res := b.applyOp(b.now, b.set, holdOp(wire.CommitHold, h.Key, h.number, spent))
+	spent := b.Int64N(h.cost + 3)
+	res := b.applyOp(b.now, b.set, holdOp(wire.CommitHold, h.key, h.number, spent))
 	testutil.Equal(b.t, "the status of a commit", res.Status, wire.StatusSettled)
-	b.want[h.account] -= max(0, h.Cost-spent)
-	b.want[account{h.Key, start}] += res.Hold.Charged
+	testutil.Equal(b.t, "the committed cost", res.Hold.Committed, spent)
+	b.want[h.account] += spent - h.cost
 }

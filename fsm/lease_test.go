@@ -96,7 +96,7 @@ func (h *holders) drain(cost int64) {
 // advanceTo moves time forward. Crashed holders spend all their tokens in the last nanosecond.
 func (h *holders) advanceTo(to uint64) {
 	slices.SortFunc(h.live, func(a, b *holderLease) int { return cmp.Compare(a.expires, b.expires) })
-	for len(h.live) > 0 && h.live[0].Expires <= to {
+	for len(h.live) > 0 && h.live[0].expires <= to {
 		l := h.live[0]
 		if h.rand.IntN(4) > 0 {
 			h.now = l.expires - 1

@@ -40,6 +40,7 @@ type limitSet struct {
 	limitsHash   uint64    // sets with equal limits share their overflow buckets
 	minBurst     int64     // the largest cost that can pass
 	needsPermit  bool      // it has a concurrency limit, so it must be used through permits
+	plain        bool      // see shortcut.go
 	hasTokens    bool      // it has a limit of another kind that is not a shadow limit
 
 	pooled    bool   // the policy has a pool
@@ -159,6 +160,7 @@ func decodeLimitSet(encoded string, format uint8) (*limitSet, error) {
 	} else {
 		s.billing, s.bytes = billingOf(&set, z, format), setBytes(&set, len(own))
 	}
+	s.plain = s.isPlain()
 	return s, nil
 }
 

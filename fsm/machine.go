@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"sync/atomic"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/header"
@@ -23,7 +22,8 @@ type Machine struct {
 	broken   error // the first error from Apply; nothing is applied after it
 	counters Counters
 
-	stats atomic.Pointer[Stats] // may be read without mu
+	statsMu sync.Mutex // so that nobody has to wait for mu
+	stats   Stats
 
 	effects effects
 	buffers buffers
@@ -42,9 +42,13 @@ type buffers struct {
 	entry  opsEntry                     // applyOps
 	reply  replyWriter                  // applyBatch
 	ops    [table.MaxPrefetch]operation // applyEach
+	takes  [table.MaxPrefetch]plainTake // applyEach
+	hashes [table.MaxPrefetch]uint64    // applyEach
+	bucket bucket                       // applyEach
+	swept  bucket                       // sweep
 	result result                       // applyEach
 	tally  bucket                       // putTally
-	marks  []wire.Mark                  // recordTake
+	marks  []wire.Mark                  // recordServed
 }
 
 // Applied is the result of an entry.
@@ -60,6 +64,8 @@ type Options struct {
 	// CallerMemory, if not 0, replaces [retries.MaxMemory]. It must be the same on all replicas.
 	CallerMemory int
 	Observer     Observer // may be nil
+
+	noShortcut bool // see shortcut.go
 }
 
 // Observer receives reports from Apply on how a shard manages its memory and its ledger. The replies don't show this.

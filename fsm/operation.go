@@ -26,32 +26,43 @@ func (op *operation) locate(e edition) {
 	op.edition, op.bucketHash = e, e.set.bucketHash(op.keyHash)
 }
 
-// applyEach applies the operations of a batch in order.
+// applyEach applies the operations of a batch in order. It decodes several at a time, to prefetch their buckets.
 func (m *Machine) applyEach(in *batch, reply *replyWriter) error {
-	var b bucket
-	var hashes [table.MaxPrefetch]uint64
-	res := &m.buffers.result
+	buf := &m.buffers
 	for in.decoded < in.N {
-		ops := m.buffers.ops[:min(table.MaxPrefetch, in.N-in.decoded)]
-		for i := range ops {
-			if err := in.decodeNext(&ops[i]); err != nil {
-				return err
+		first, n := in.decoded, min(table.MaxPrefetch, in.N-in.decoded)
+		for i := range n {
+			var plain bool
+			if buf.hashes[i], plain = in.cutPlainTake(&buf.takes[i]); !plain {
+				if err := in.decodeNext(&buf.ops[i]); err != nil {
+					return err
+				}
+				buf.hashes[i] = buf.ops[i].bucketHash
 			}
-			hashes[i] = ops[i].bucketHash
 		}
-		if len(ops) > 1 {
-			m.table.Prefetch(hashes[:len(ops)])
+		if n > 1 {
+			m.table.Prefetch(buf.hashes[:n])
 		}
-		for i := range ops {
-			res.reset()
-			if e := m.applyOp(&ops[i], &b, res); e.failed() {
+		for i := range n {
+			op := &buf.ops[i]
+			if t := &buf.takes[i]; t.edition != nil {
+				if !m.options.noShortcut && m.takePlain(t, buf.hashes[i], reply) {
+					continue
+				}
+				if _, err := in.decodeAt(op, t.encoded, first+i); err != nil {
+					return err
+				}
+			}
+			buf.result.reset()
+			if e := m.applyOp(op, &buf.bucket, &buf.result); e.failed() {
 				reply.addErrors(e, 1)
 			} else {
-				reply.add(res)
+				reply.add(&buf.result)
 			}
+			buf.bucket.key, *op = "", operation{} // so that the entry can be freed
 		}
-		clear(ops) // so that the entry can be freed
 	}
+	clear(buf.takes[:min(in.N, len(buf.takes))])
 	return nil
 }
 

@@ -59,7 +59,9 @@ type Counters struct {
 
 // publishStats makes the state after an entry available to Stats.
 func (m *Machine) publishStats() {
-	m.stats.Store(&Stats{
+	m.statsMu.Lock()
+	defer m.statsMu.Unlock()
+	m.stats = Stats{
 		Format:             m.format,
 		Index:              m.index,
 		Stamp:              m.stamp,
@@ -84,7 +86,7 @@ func (m *Machine) publishStats() {
 		SlotMapVersion:     m.owned.version,
 		WallOffset:         m.wallOffset,
 		Counters:           m.counters,
-	})
+	}
 }
 
 func (st *state) tableBytes() int {
@@ -92,4 +94,8 @@ func (st *state) tableBytes() int {
 }
 
 // Stats returns the statistics as of the last entry. It may be called from any goroutine.
-func (m *Machine) Stats() Stats { return *m.stats.Load() }
+func (m *Machine) Stats() Stats {
+	m.statsMu.Lock()
+	defer m.statsMu.Unlock()
+	return m.stats
+}

@@ -40,7 +40,7 @@ func (m *Machine) expire(budget int) {
 // third. Even if keys are never reused, only about a third of the buckets past their grace are waiting to be deleted.
 // Without new buckets there is little to delete, so it checks just one bucket per eight operations.
 func (m *Machine) sweep(budget int) {
-	var b bucket
+	b := &m.buffers.swept
 	roomy := m.format >= 3 && (m.memoryLimit == 0 || m.usedMemory() < m.freeMemory()/4)
 	m.sweepCursor = m.table.Sweep(m.sweepCursor, budget, func(r table.Record) (drop bool) {
 		if s := m.sets.get(r.SetID()); roomy && m.stamp-r.Stamp() < sweepGrace && s != nil && s.maxKeys == 0 {

@@ -1,6 +1,7 @@
 package algorithm
 
 import (
+	"encoding/binary"
 	"math/bits"
 
 	"github.com/rlstore/rlstore/internal/tokenmath"
@@ -39,6 +40,30 @@ func (l *Limit) untilTokens(v Level, want int64) uint64 {
 		return 0
 	}
 	return tokenmath.InflowTime(l.Rate, l.Per, uint64(want-v.Tokens), v.Fraction)
+}
+
+// TakePacked decides a take on a token bucket's packed level that is dt nanoseconds old. It returns the tokens that are
+// left, the wait of a denied take or else 0, and the time until the bucket is full. It updates the level only if the
+// take passes. ok is false if the level has a debt or is corrupt.
+func (l *Limit) TakePacked(packed *[2 * wordSize]byte, dt uint64, cost int64) (left int64, retry, reset uint64, ok bool) {
+	burst := uint64(l.Burst)
+	tokens, fraction := binary.LittleEndian.Uint64(packed[:]), binary.LittleEndian.Uint64(packed[wordSize:])
+	if tokens > burst || fraction >= l.Per || fraction != 0 && tokens == burst {
+		return 0, 0, 0, false
+	}
+	if added, rest := tokenmath.Inflow(l.Rate, l.Per, dt, fraction); added >= burst-tokens {
+		tokens, fraction = burst, 0
+	} else {
+		tokens, fraction = tokens+added, rest
+	}
+	if tokens < uint64(cost) {
+		retry = tokenmath.InflowTime(l.Rate, l.Per, uint64(cost)-tokens, fraction)
+	} else {
+		tokens -= uint64(cost)
+		binary.LittleEndian.PutUint64(packed[:], tokens)
+		binary.LittleEndian.PutUint64(packed[wordSize:], fraction)
+	}
+	return int64(tokens), retry, tokenmath.InflowTime(l.Rate, l.Per, burst-tokens, fraction), true
 }
 
 // convertTokenBucket is [Limit.Convert] between two token buckets. The fraction is rounded down.

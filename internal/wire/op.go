@@ -250,6 +250,30 @@ func CutOp(b []byte) (op Op, rest []byte, err error) {
 	return op, r.Rest(), r.Err()
 }
 
+// CutPlainTake is a faster [CutOp] for the most common operation: a take without options, except WantsReceipt, whose
+// cost is at least 1. It returns the operation's size, or 0 if b begins with anything else.
+func CutPlainTake(b []byte) (policy int, cost int64, key string, size int) {
+	if len(b) >= len(ReceiptPrefix) && string(b[:len(ReceiptPrefix)]) == ReceiptPrefix {
+		size = len(ReceiptPrefix)
+	}
+	if len(b) < size+5 || b[size] != byte(Take) || b[size+1] >= 0x80 {
+		return 0, 0, "", 0
+	}
+	policy, size = int(b[size+1]), size+2
+	tokens, n := uint64(b[size]), 1
+	if tokens >= 0x80 {
+		tokens, n = binary.Uvarint(b[size:])
+	}
+	if size += n; n <= 0 || tokens == 0 || tokens > api.MaxCost || size >= len(b) {
+		return 0, 0, "", 0
+	}
+	keyLen := int(b[size])
+	if size++; keyLen == 0 || keyLen >= 0x80 || size+keyLen > len(b) {
+		return 0, 0, "", 0
+	}
+	return policy, int64(tokens), codec.String(b[size : size+keyLen]), size + keyLen
+}
+
 // Check returns an [api.InvalidRequest] problem if a value of the operation is invalid. The state machine calls it,
 // too, so changing its rules or messages needs a new format.
 func (op *Op) Check() error {

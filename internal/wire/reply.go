@@ -245,6 +245,13 @@ func AppendResult(dst []byte, r *Result) []byte {
 	return dst
 }
 
+// AppendPlainResult is a faster [AppendResult] for a take on one limit, if the result has only these fields.
+func AppendPlainResult(dst []byte, s Status, setIndex int, remaining int64, retryAfterUS, resetAfterUS uint64) []byte {
+	dst = append(binary.AppendUvarint(append(dst, byte(s)), uint64(setIndex)), 0)
+	dst = binary.AppendUvarint(binary.AppendUvarint(dst, uint64(remaining)), retryAfterUS)
+	return binary.AppendUvarint(dst, resetAfterUS)
+}
+
 // FinishReply completes the reply that begins at dst[start]. sets are encoded by [AppendLimitSet].
 func FinishReply(dst []byte, start int, sets [][]byte) []byte {
 	binary.LittleEndian.PutUint32(dst[start+8:], uint32(len(dst)-start-replyHeaderSize))

@@ -7,7 +7,7 @@ import "slices"
 // overwrites an item, so a capture can share its memory, and no push takes long.
 type Queue[T any] struct {
 	chunks     []*[chunkLen]T // the first one contains head
-	head, tail uint64           // numbers of the oldest item and of the next new one
+	head, tail uint64         // numbers of the oldest item and of the next new one
 }
 
 const chunkLen = 256
