@@ -76,15 +76,9 @@ func TestBucketsKeepTheirTokensWhenTheyGrow(t *testing.T) {
 
 func TestABucketTakesLittleMemory(t *testing.T) {
 	const keys = 200_000
-	heap := func() uint64 {
-		runtime.GC()
-		var m runtime.MemStats
-		runtime.ReadMemStats(&m)
-		return m.HeapAlloc
-	}
-	before := heap()
+	before := heapBytes()
 	w := newWorkload(t, keys, 1, 0)
-	each := float64(heap()-before)/keys - float64(len("user:00000000"))
+	each := float64(heapBytes()-before)/keys - float64(len("user:00000000"))
 	t.Logf("%.1f bytes per bucket, excluding its key", each)
 	if each > 64 {
 		t.Fatalf("a bucket takes %.1f bytes excluding its key, want at most 64", each)

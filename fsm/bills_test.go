@@ -1,0 +1,405 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+	"runtime"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/header"
+	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/test/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// shop drives a shard with one policy and its overrides, resolved as the catalog does it. It begins on 2026-01-10.
+type shop struct {
+	*rig
+	now       uint64
+	doc       api.Policy
+	overrides map[string]*api.Override
+	holds     int
+}
+
+func monthly(name string, rate, keep int64) api.Limit {
+	return api.Limit{Name: name, Algorithm: api.AlgorithmFixedWindow, Rate: rate, Per: api.Month, Keep: keep}
+}
+
+func every(per time.Duration, l api.Limit) api.Limit {
+	l.Per = api.Duration(per)
+	return l
+}
+
+func newShop(t *testing.T, format uint8, limits ...api.Limit) *shop {
+	s := &shop{rig: &rig{t: t, m: New(testShard, Options{})}, doc: policy.New("p"), overrides: map[string]*api.Override{}}
+	s.doc.Limits, s.doc.Revision = limits, 1
+	s.apply(ownAllSlots(format))
+	s.apply(EncodeClock(0, zoneRulesFrom.AddDate(0, 0, 9).UnixNano()))
+	return s
+}
+
+func (s *shop) LimitsFor(key string) *policy.Set {
+	if o := s.overrides[key]; o != nil {
+		return policy.ResolveOverride(s.doc, o, s.m.format)
+	}
+	return nil
+}
+
+func (s *shop) set() *policy.Set {
+	set := policy.Resolve(&s.doc)
+	set.Overrides = s
+	return set
+}
+
+// edit changes the catalog, and switches the buckets as a leader would.
+func (s *shop) edit(change func()) {
+	change()
+	s.doc.Revision++
+	for b, sets := range s.m.Switches(func(string) (*policy.Set, bool) { return s.set(), true }, nil) {
+		s.apply(entryOf(s.now, b, sets...))
+	}
+}
+
+func (s *shop) override(key string, o *api.Override) { s.edit(func() { s.overrides[key] = o }) }
+
+func withLimits(limits ...api.Limit) *api.Override { return &api.Override{Limits: limits} }
+
+func (s *shop) do(op wire.Op) wire.Result {
+	s.t.Helper()
+	op.WantsReceipt = s.m.format >= 4
+	res := s.applyOp(s.now, s.set().ForKey(op.Key), op)
+	if res.Status == wire.StatusError {
+		s.t.Fatalf("%s: %s", op.Kind, res.Detail)
+	}
+	return res
+}
+
+func (s *shop) take(key string, cost int64) wire.Result { return s.do(take(key, cost)) }
+
+func (s *shop) refund(cost int64, taken wire.Result) {
+	s.do(wire.Op{Kind: wire.Refund, Key: "k", Cost: cost, Receipt: taken.Receipt})
+}
+
+// hold makes a reservation or a lease for a day, and returns a function that commits it.
+func (s *shop) hold(kind wire.Kind, cost int64) (commit func(int64) wire.Result) {
+	s.holds++
+	op := holdOp(kind, "k", s.holds, cost)
+	op.Hold.TTLMS, op.Hold.Need, op.Hold.ID = api.MaxTTL, cost, op.Hold.ID.WithSlot(s.set().Slot("k"))
+	s.do(op)
+	return func(cost int64) wire.Result {
+		op.Kind, op.Cost = wire.CommitHold, cost
+		return s.do(op)
+	}
+}
+
+// wantBill compares all rows except those of the limit "hour", as "key first-day: used", in order.
+func (s *shop) wantBill(want ...string) {
+	s.t.Helper()
+	s.apply(EncodeTick(s.now))
+	s.restart()
+	var rows []Usage
+	reader := s.m.ReadUsage(s.set(), "", s.now)
+	for some, ok := reader.Next(); ok; some, ok = reader.Next() {
+		rows = append(rows, some...)
+	}
+	slices.SortFunc(rows, func(a, b Usage) int {
+		return cmp.Or(cmp.Compare(a.Key, b.Key), cmp.Compare(a.Start, b.Start), cmp.Compare(a.End, b.End))
+	})
+	var got []string
+	for _, u := range rows {
+		if u.LimitName != "hour" {
+			got = append(got, fmt.Sprintf("%s %s: %d", u.Key, time.Unix(0, u.Start).UTC().Format("Jan 2"), u.Used)+
+				textIf(u.Unconfirmed > 0, fmt.Sprint("+", u.Unconfirmed, "?"))+textIf(u.LimitName != "bill", " "+u.LimitName))
+		}
+	}
+	if !slices.Equal(got, want) {
+		s.t.Errorf("the bill is %q, want %q", got, want)
+	}
+}
+
+func (s *shop) wantLeft(want int64) {
+	s.t.Helper()
+	testutil.Equal(s.t, "the tokens that are left", s.do(peek("k")).Limits[0].Remaining, want)
+}
+
+// untilFebruary is the cluster time at which a shop's first month ends.
+const untilFebruary = 22 * day
+
+var bills = map[string]func(s *shop){
+	"a commit above the largest debt": func(s *shop) {
+		testutil.Equal(s.t, "committed", s.hold(wire.Reserve, 100)(3500).Hold.Committed, 3500)
+		s.wantBill("k Jan 1: 3500")
+	},
+	"an overdraw, and a refund of it": func(s *shop) {
+		s.take("k", 900)
+		res := s.do(wire.Op{Kind: wire.Take, Key: "k", Cost: 400, Overdraw: true})
+		s.wantBill("k Jan 1: 1300")
+		s.refund(9999, res)
+		s.wantBill("k Jan 1: 900")
+		s.wantLeft(100)
+	},
+	"the overdraw of a released client": func(s *shop) {
+		s.take("k", 900)
+		s.applyOp(0, s.set(), wire.Op{Kind: wire.Take, Key: "k", Cost: 400, Overdraw: true})
+		s.wantBill("k Jan 1: 1000")
+	},
+	"an overdraw that is rejected": func(s *shop) {
+		s.take("k", 900)
+		s.do(wire.Op{Kind: wire.Take, Key: "k", Cost: 4000, Overdraw: true, Rejects: true})
+		s.wantBill("k Jan 1: 900")
+		s.wantLeft(100)
+	},
+	"commits beside a tighter limit": func(s *shop) {
+		s.edit(func() { s.doc.Limits = []api.Limit{monthly("bill", 1e6, 12), every(time.Hour, monthly("hour", 1000, 0))} })
+		var commits []func(int64) wire.Result
+		for range 10 {
+			commits = append(commits, s.hold(wire.Reserve, 100))
+		}
+		for _, commit := range commits {
+			commit(1000)
+		}
+		s.wantBill("k Jan 1: 10000")
+	},
+	"a commit in an empty pool": func(s *shop) {
+		s.edit(func() { s.doc.Pool = []api.Limit{every(time.Hour, monthly("pool", 1000, 0))} })
+		commit := s.hold(wire.Reserve, 100)
+		s.take("other", 900)
+		commit(5000)
+		s.wantBill("k Jan 1: 5000", "other Jan 1: 900")
+	},
+	"a commit in the next window": func(s *shop) {
+		s.now = untilFebruary - 1
+		commit := s.hold(wire.Reserve, 100)
+		s.now++
+		s.take("k", 1)
+		commit(300)
+		s.wantBill("k Jan 1: 300", "k Feb 1: 1")
+	},
+	"refunds while enforcement is off": func(s *shop) {
+		s.take("k", 800)
+		before := s.take("k", 100)
+		s.edit(func() { s.doc.Enforcement = api.EnforcementOff })
+		s.refund(100, s.take("k", 100))
+		s.refund(100, wire.Result{})
+		s.wantBill("k Jan 1: 900")
+		s.refund(100, before)
+		s.wantBill("k Jan 1: 800")
+	},
+	"a take beyond a shadow limit": func(s *shop) {
+		s.edit(func() { s.doc.Enforcement = api.EnforcementShadow })
+		s.take("k", 10)
+		res := s.take("k", 5000)
+		s.wantBill("k Jan 1: 5010")
+		s.refund(5000, res)
+		s.wantBill("k Jan 1: 10")
+		s.wantLeft(990)
+	},
+	"a refund after the window has ended": func(s *shop) {
+		res := s.take("k", 500)
+		s.now = untilFebruary
+		s.take("k", 1000)
+		s.refund(500, res)
+		s.wantBill("k Feb 1: 1000")
+		s.wantLeft(0)
+	},
+	"a refund after a reset": func(s *shop) {
+		res := s.take("k", 500)
+		s.do(wire.Op{Kind: wire.Reset, Key: "k"})
+		s.take("k", 700)
+		s.refund(500, res)
+		s.wantBill("k Jan 1: 700")
+		s.wantLeft(300)
+	},
+	"a reset that keeps usage": func(s *shop) {
+		s.take("k", 500)
+		commit := s.hold(wire.Reserve, 300)
+		s.do(wire.Op{Kind: wire.Reset, Key: "k", KeepUsage: true})
+		s.take("k", 900)
+		commit(100)
+		s.wantBill("k Jan 1: 1500")
+		s.wantLeft(100)
+	},
+	"an import with open holds": func(s *shop) {
+		reservation, lease := s.hold(wire.Reserve, 300), s.hold(wire.Lease, 100)
+		s.do(wire.Op{Kind: wire.SetUsed, Key: "k", Costs: wire.NewCosts(map[string]int64{"bill": 500})})
+		reservation(0)
+		lease(0)
+		s.wantBill("k Jan 1: 500")
+		s.wantLeft(500)
+	},
+	"a lease that is open when its window ends": func(s *shop) {
+		s.now = untilFebruary - second
+		report := s.hold(wire.Lease, 400)
+		s.wantBill("k Jan 1: 0+400?")
+		s.now += second
+		s.wantLeft(1000)
+		s.now += 3000 * second
+		report(150)
+		s.wantBill("k Jan 1: 150")
+	},
+	"a sync for an earlier window": func(s *shop) {
+		spentAt := s.m.moment().Wall
+		s.now = untilFebruary
+		s.take("k", 1)
+		s.do(wire.Op{Kind: wire.Sync, Key: "k", Cost: 612, SpentAt: spentAt})
+		s.wantBill("k Jan 1: 612", "k Feb 1: 1")
+		s.wantLeft(999)
+	},
+	"an override that renames the limit": func(s *shop) {
+		s.override("k", withLimits(monthly("own", 5000, 3)))
+		s.take("k", 900)
+		s.wantBill("k Jan 1: 900")
+		s.now = untilFebruary
+		s.wantBill("k Jan 1: 900")
+	},
+	"an override with another period": func(s *shop) {
+		s.edit(func() { s.doc.Limits = []api.Limit{every(24*time.Hour, monthly("bill", 1000, 45))} })
+		s.take("k", 300)
+		s.override("k", withLimits(monthly("bill", 5000, 0)))
+		s.take("k", 1)
+		s.override("k", nil)
+		s.now = day
+		s.wantBill("k Jan 10: 301")
+	},
+	"overrides that come and go": func(s *shop) {
+		s.take("k", 1000)
+		for _, o := range []*api.Override{withLimits(every(time.Hour, monthly("hour", 5, 0))), {Action: api.ActionDeny}} {
+			s.override("k", o)
+			s.take("k", 1)
+			s.now += day // long enough for the sweep to delete a bucket that has only the hour
+			s.apply(EncodeTick(s.now))
+			s.override("k", nil)
+			s.wantLeft(0)
+			s.take("k", 1)
+		}
+		s.wantBill("k Jan 1: 1001")
+	},
+	"a new billing day": func(s *shop) {
+		res := s.take("k", 300)
+		own := monthly("bill", 1000, 0)
+		own.StartsOn = 17
+		s.override("k", withLimits(own))
+		s.take("k", 20)
+		s.refund(100, res)
+		s.now = 7 * day
+		s.take("k", 1)
+		s.wantBill("k Jan 1: 200", "k Jan 10: 20", "k Jan 17: 1")
+	},
+	"keep comes and goes": func(s *shop) {
+		setKeep := func(n int64) { s.edit(func() { s.doc.Limits = []api.Limit{monthly("bill", 1000, n)} }) }
+		setKeep(0)
+		s.take("k", 100)
+		commit := s.hold(wire.Reserve, 50)
+		setKeep(1)
+		commit(20)
+		s.wantBill("k Jan 1: 120")
+		setKeep(0)
+		s.take("k", 5)
+		s.wantBill("k Jan 1: 125")
+		setKeep(1)
+		s.now = untilFebruary
+		s.wantBill("k Jan 1: 125")
+	},
+	"full memory": func(s *shop) {
+		s.take("k", 900)
+		s.take("gone", 5)
+		s.do(wire.Op{Kind: wire.Reset, Key: "gone", KeepUsage: true}) // it has no bucket now
+		s.apply(EncodeMemoryLimit(0, 1))
+		s.override("vip", withLimits(monthly("bill", 5000, 0)))
+		for _, s.now = range []uint64{0, untilFebruary} {
+			for _, key := range []string{"k", "gone", "new"} {
+				s.take(key, 1)
+			}
+		}
+		s.wantBill(" Jan 1: 1", " Feb 1: 1", "gone Jan 1: 6", "gone Feb 1: 1", "k Jan 1: 901", "k Feb 1: 1")
+	},
+	"a purge": func(s *shop) {
+		s.take("k", 900)
+		s.hold(wire.Reserve, 1)
+		s.apply(EncodePurge(0, "p", s.doc.Revision-1)) // from before the policy was created again
+		s.wantBill("k Jan 1: 901")
+		s.apply(EncodePurge(0, "p", s.doc.Revision+1))
+		s.wantBill()
+		testutil.Equal(s.t, "the memory", s.m.Stats().BucketMemory+s.m.Stats().CallerMemory+len(s.m.PolicyMemory()), 0)
+	},
+}
+
+func TestBillsAreRight(t *testing.T) {
+	for name, run := range bills {
+		t.Run(name, func(t *testing.T) { run(newShop(t, header.Newest, monthly("bill", 1000, 12))) })
+	}
+}
+
+func TestAReceiptIsOnlyForItsKey(t *testing.T) {
+	s := newShop(t, header.Newest, monthly("bill", 1000, 12))
+	op := wire.Op{Kind: wire.Refund, Key: "other", Cost: 1, Receipt: s.take("k", 1).Receipt}
+	testutil.Equal(t, "the problem", s.applyOp(0, s.set(), op).Code, api.InvalidRequest)
+}
+
+func TestUsageBlocksAndWarningsSurviveTheUpgradeToFormat4(t *testing.T) {
+	limit := monthly("bill", 1000, 12)
+	limit.WarnAt = "80%"
+	s := newShop(t, 3, limit)
+	s.doc.BlockFor = []api.Duration{api.Duration(time.Minute), api.Duration(time.Hour)}
+	s.take("k", 700)
+	s.now = untilFebruary
+	commit := s.hold(wire.Reserve, 100)
+	s.take("k", 850)
+	testutil.Equal(t, "warnings before the upgrade", len(s.last.Events), 1)
+	s.take("k", 999) // starts a block
+	s.wantBill("k Jan 1: 700", "k Feb 1: 950")
+
+	s.apply(ownAllSlots(4))
+	s.wantBill("k Jan 1: 700", "k Feb 1: 950")
+	wait := func(res wire.Result) time.Duration { return wire.FromMicros(res.Limits[1].ResetAfterUS) }
+	testutil.Equal(t, "the rest of the block", wait(s.take("k", 1)), time.Minute)
+	s.now += 60 * second
+	commit(90)
+	s.take("k", 1)
+	testutil.Equal(t, "warnings after the upgrade", len(s.last.Events), 0)
+	testutil.Equal(t, "the next block", wait(s.take("k", 999)), time.Hour)
+
+	s.do(wire.Op{Kind: wire.Unblock, Key: "k"})
+	testutil.Equal(t, "the block after an unblock", wait(s.take("k", 999)), time.Minute)
+	s.wantBill("k Jan 1: 700", "k Feb 1: 941")
+}
+
+func heapBytes() int {
+	runtime.GC()
+	var m runtime.MemStats
+	runtime.ReadMemStats(&m)
+	return int(m.HeapAlloc)
+}
+
+func TestTheLedgerCountsItsRealSize(t *testing.T) {
+	before := heapBytes()
+	s := newShop(t, header.Newest, every(24*time.Hour, monthly("bill", 1000, 45)))
+	var sets []*policy.Set
+	var takes wire.Batch
+	for i := range 1000 {
+		own := withLimits(every(24*time.Hour, monthly("bill", int64(2000+i), 0)))
+		sets = append(sets, policy.ResolveOverride(s.doc, own, header.Newest))
+		takes.Add(wire.Op{Kind: wire.Take, Key: userKey(i), Cost: 1, PolicyIndex: i})
+	}
+	for n := range uint64(46) {
+		s.apply(entryOf(n*day, &takes, sets...))
+	}
+	const emptyPages = 3 << 20 // each stripe of each table rounds up to whole pages
+	if real, counted := heapBytes()-before, s.m.Stats().BucketMemory; real > counted+emptyPages || real < counted {
+		t.Errorf("the shard uses %d bytes, and counts %d", real, counted)
+	}
+	runtime.KeepAlive(s)
+}
+
+func TestEditsOfOtherKeysMakeNoSets(t *testing.T) {
+	s := newShop(t, header.Newest, monthly("bill", 1000, 12))
+	for i := range 100 {
+		s.override("vip", withLimits(monthly("bill", int64(2000+i), 0)))
+		s.take("vip", 1)
+		s.do(wire.Op{Kind: wire.Take, Key: userKey(i), Cost: 1, RequestID: userKey(i)})
+	}
+	testutil.Equal(t, "sets", s.m.Stats().Sets, 2)
+}
