@@ -20,7 +20,7 @@ type Reservation struct {
 
 // Settlement is how a reservation ended.
 type Settlement struct {
-	Committed int64      // the final cost
+	Committed int64      // the final cost; with keep, all of it, even if less was charged
 	Refunded  int64      // tokens returned
 	Charged   int64      // tokens charged beyond the estimate; capped if the debt would get too large
 	Duplicate bool       // it was already settled in the same way

@@ -41,6 +41,7 @@ type leased struct {
 	counted     int64         // spent tokens already added to the demand
 	lastTokens  int64         // tokens left at the last maintenance
 
+	metered bool        // the key has meters, according to its last lease; a denial doesn't say
 	askedAt instant     // when the last lease was requested
 	spare   *spareLease // if set, there is an allowance, and no denial in the fast path
 
@@ -80,7 +81,7 @@ func endedLeaseOf(id wire.HoldID, spent int64, requestedAt instant, ttl time.Dur
 const maxDenialAge = time.Second
 
 func newLeased(e *entry, now instant) (_ *leased, firstMaintenance instant) {
-	l := &leased{entry: e}
+	l := &leased{entry: e, metered: e.state.hasMeters()}
 	l.demand.add(now, l.quarterTTL(), 1)
 	return l, now.add(l.quarterTTL())
 }
@@ -279,6 +280,7 @@ func (l *leased) handleResult(now instant, r *Request) {
 	ttl := fromMillis(hold.TTLMS)
 	if r.granted > 0 { // the store cuts a lease to the policy's lease_ttl, which an edit may have lowered
 		ttl = min(ttl, cmp.Or(fromMillis(r.state.Set.LeaseTTLMS), ttl))
+		l.metered = r.state.hasMeters()
 	}
 	failed := r.failed()
 	if r.state != nil {
@@ -288,7 +290,7 @@ func (l *leased) handleResult(now instant, r *Request) {
 		l.hasModeOf(r.state.Set)
 	if !usable && (r.granted > 0 || failed && !r.notApplied) {
 		// The store may have granted the lease; nothing was spent from it.
-		l.unreported = append(l.unreported, endedLeaseOf(hold.ID, 0, r.createdAt, ttl, cmp.Or(r.state, l.state).hasMeters()))
+		l.unreported = append(l.unreported, endedLeaseOf(hold.ID, 0, r.createdAt, ttl, l.metered))
 	}
 	switch {
 	case failed && !r.rejected:
@@ -366,14 +368,17 @@ func (l *leased) startLease(now instant, s *spareLease) {
 }
 
 // denialAfter returns the denial for takes that find no tokens after the store has answered r, or nil. l.mu is held.
-func (l *leased) denialAfter(now instant, r *Request) *denial {
+func (l *leased) denialAfter(now instant, r *Request) (d *denial) {
 	switch far := l.table.trip.ifFar() != 0; {
 	case far && !l.burstIsSmall():
-		return l.shortage(now, r)
+		d = l.shortage(now, r)
 	case !far && r.granted == 0:
-		return newDenial(now, r, fromMicros(r.state.Values[r.state.Binding].RetryAfterUS))
+		d = newDenial(now, r, fromMicros(r.state.Values[r.state.Binding].RetryAfterUS))
 	}
-	return nil
+	if d != nil {
+		d.receipts = forNothingIf(l.metered, wire.FromLease)
+	}
+	return d
 }
 
 // newDenial returns a denial for the take that caused r, and for those that are larger.
@@ -383,7 +388,6 @@ func newDenial(now instant, r *Request, retry time.Duration) *denial {
 	return &denial{
 		source: wire.FromLease, minCost: r.cost, maxCost: r.state.minBurst,
 		state: r.state, binding: r.state.Binding, left: min(v.Remaining, r.cost-1),
-		receipts: forNothingIf(r.state.hasMeters(), wire.FromLease),
 		perToken: timePerToken(&r.state.Set.Limits[r.state.Binding]),
 		retryAt:  now.add(retry), until: now.add(min(retry, maxDenialAge)),
 		resetAt: now.add(fromMicros(v.ResetAfterUS)),
@@ -438,7 +442,7 @@ func (l *leased) stop(now instant) {
 
 func (l *leased) hasUnreported() bool { return len(l.unreported) > 0 }
 
-func (l *leased) hasMeters() bool { return l.state.hasMeters() }
+func (l *leased) hasMeters() bool { return l.metered }
 
 // newLeaseID returns a new id for a lease on key.
 func (t *Table) newLeaseID(key string) wire.HoldID {

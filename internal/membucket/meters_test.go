@@ -52,7 +52,9 @@ func (t meteredTable) answer() []wire.Op {
 	for i, op := range r.Ops {
 		res := t.result(wire.StatusState)
 		if op.Kind == wire.Lease {
-			charge := wire.Charge{Charged: true, Recorded: true, At: t.storeTime(), Cost: 100, Marks: []wire.Mark{{Row: 7}}}
+			charge := wire.Charge{
+				Source: wire.FromLease, Charged: true, Recorded: true, At: t.storeTime(), Marks: []wire.Mark{{Row: 7}},
+			}
 			res.Status, res.Hold, res.Receipt = wire.StatusLeased, &wire.HoldResult{Granted: 100}, charge.Receipt("p", "k")
 		}
 		r.SetResult(i, t.set, res)

@@ -42,14 +42,7 @@ func leaseReceipts(res *wire.Result, policy, key string) *receipts {
 	if res.Receipt == "" {
 		return nil
 	}
-	c, _ := res.Receipt.Charge() // a damaged one stands for nothing
-	if c.Source != wire.FromOverflow {
-		c.Source = wire.FromLease
-	}
-	charge := wire.Charge{
-		Source: c.Source, Charged: c.Charged, Recorded: c.Charged || c.Recorded, AsOverflow: c.AsOverflow,
-		At: c.At, Marks: c.Marks,
-	}
+	charge, _ := res.Receipt.Charge() // a damaged one stands for nothing
 	return &receipts{charge: charge, policy: policy, key: key}
 }
 

@@ -1,0 +1,162 @@
+package clustertest
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cluster-test/testnode"
+	"github.com/rlstore/rlstore/internal/test/testutil"
+)
+
+// putMonthly stores a new policy that keeps its usage. In soft mode, it doesn't sync by itself during a test.
+func (n *node) putMonthly(t *testing.T, mode string) string {
+	p := api.Policy{
+		Name: unique(mode), Mode: mode,
+		Limits: []api.Limit{{Algorithm: "fixed_window", Rate: 1e9, Per: api.Month, Keep: 2}},
+	}
+	switch mode {
+	case api.ModeLeased:
+		p.LeaseTTL = api.Duration(time.Minute)
+	case api.ModeSoft:
+		p.SyncInterval = api.Duration(time.Minute)
+	}
+	return n.putPolicy(t, p).Name
+}
+
+// mustServe sends takes of the key "k" to a node or an edge. The last one must come from memory.
+func (n *node) mustServe(t *testing.T, policy string, takes int) (last api.Decision) {
+	t.Helper()
+	for range takes {
+		var err error
+		last, err = n.take(api.TakeRequest{Policy: policy, Key: "k"})
+		if testutil.Must(t, err); !last.Allowed || last.Receipt == "" {
+			t.Fatalf("got %+v; want an allowed take with a receipt", last)
+		}
+	}
+	if last.Source != api.SourceLease && last.Source != api.SourceSoft {
+		t.Fatalf("the last take has the source %s, so this test shows nothing", last.Source)
+	}
+	return last
+}
+
+// billed returns the sums of all windows of a policy.
+func (n *node) billed(t *testing.T, policy string) (used, unconfirmed int64) {
+	t.Helper()
+	var list api.UsageList
+	testutil.Must(t, n.callWithRetry("GET", "/v1/usage?window=all&policy="+policy, nil, &list))
+	for _, row := range list.Usage {
+		used, unconfirmed = used+row.Used, unconfirmed+row.Unconfirmed
+	}
+	return used, unconfirmed
+}
+
+func (n *node) wantBilled(t *testing.T, policy string, want int64) {
+	t.Helper()
+	if used, unconfirmed := n.billed(t, policy); used != want || unconfirmed != 0 {
+		t.Errorf("%s has used %d, and %d are unconfirmed; want %d and 0", policy, used, unconfirmed, want)
+	}
+}
+
+func TestABackupHasTheTakesThatNodesDecidedFromMemory(t *testing.T) {
+	t.Parallel()
+	c := sharedCluster(t)
+	policies := []string{c.nodes[0].putMonthly(t, api.ModeLeased), c.nodes[0].putMonthly(t, api.ModeSoft)}
+	cl := c.client(t)
+	for _, policy := range policies {
+		for _, n := range c.nodes {
+			testutil.EventuallyOK(t, "the node knows the policy", func() error {
+				_, err := n.peek(policy, "k", "")
+				return err
+			})
+			n.mustServe(t, policy, 100)
+		}
+		for range 700 {
+			_, err := cl.Take(t.Context(), policy, "k", 1)
+			testutil.Must(t, err)
+		}
+	}
+	var backup bytes.Buffer
+	testutil.Must(t, cl.SaveSnapshot(t.Context(), &backup))
+
+	n := newNode(t, newDir(t), "restored", "--bootstrap-expect=1")
+	n.startAndWait(t)
+	other := (&cluster{nodes: []*node{n}}).client(t)
+	_, err := other.RestoreSnapshot(t.Context(), bytes.NewReader(backup.Bytes()), int64(backup.Len()), false)
+	testutil.Must(t, err)
+	for _, policy := range policies {
+		n.wantBilled(t, policy, 1000)
+	}
+}
+
+func TestAnEdgeIsBilledForNoMoreThanItServed(t *testing.T) {
+	t.Parallel()
+	home := sharedCluster(t).nodes[0]
+	startEdge := func(t *testing.T) *node {
+		e := newNode(t, newDir(t), "edge")
+		e.Args = []string{"edge", "--http-addr=" + e.HTTP, "--timeout=1m", "--endpoints=" + home.URL()}
+		e.startAndWait(t)
+		return e
+	}
+	t.Run("if it is killed, its last lease is unconfirmed", func(t *testing.T) {
+		policy, e := home.putMonthly(t, api.ModeLeased), startEdge(t)
+		e.mustServe(t, policy, 300)
+		e.kill()
+		used, unconfirmed := home.billed(t, policy)
+		if used > 300 || used+unconfirmed < 300 || unconfirmed == 0 {
+			t.Errorf("300 takes were served; %d are used, and %d unconfirmed", used, unconfirmed)
+		}
+	})
+	t.Run("if it is stopped, it reports everything", func(t *testing.T) {
+		policies, e := []string{home.putMonthly(t, api.ModeLeased), home.putMonthly(t, api.ModeSoft)}, startEdge(t)
+		for _, policy := range policies {
+			refund := api.RefundRequest{Policy: policy, Key: "k", Receipt: e.mustServe(t, policy, 50).Receipt}
+			testutil.Must(t, e.call("POST", "/v1/refund", refund, nil))
+			e.mustServe(t, policy, 51)
+			testutil.Must(t, e.call("POST", "/v1/unblock", api.KeyRequest{Policy: policy, Key: "other"}, nil))
+		}
+		e.terminate(t)
+		for _, policy := range policies {
+			home.wantBilled(t, policy, 100)
+		}
+	})
+}
+
+func TestReceiptsBeginWhenTheUpgradeIsFinalized(t *testing.T) {
+	t.Parallel()
+	n := newNode(t, newDir(t), "n1", "--bootstrap-expect=1")
+	testnode.Use(&n.Node, testnode.Options{Format: 3})
+	n.startAndWait(t)
+	policy := n.putMonthly(t, api.ModeStrict)
+	n.terminate(t)
+	n.Bin, n.Env = rlstoreBinary, nil
+	n.startAndWait(t)
+
+	c := &cluster{nodes: []*node{n}}
+	taker, admin := c.client(t), c.client(t)
+	take := func() (receipt string) {
+		d, err := taker.Take(t.Context(), policy, "k", 1)
+		testutil.Must(t, err)
+		return d.Receipt
+	}
+	tryFormat4 := func() []error {
+		_, refund := admin.RefundReceipt(t.Context(), policy, "k", "rct_AA")
+		return []error{
+			refund, admin.Unblock(t.Context(), policy, "k"), admin.Reset(t.Context(), policy, "k", client.KeepUsage()),
+			n.call("POST", "/v1/unblock", api.KeyRequest{Policy: policy, Key: "k"}, nil),
+		}
+	}
+	testutil.Equal(t, "the Go client's receipt", take(), "")
+	testutil.Equal(t, "the receipt in JSON", n.mustTake(t, api.TakeRequest{Policy: policy, Key: "k"}).Receipt, "")
+	for _, err := range tryFormat4() {
+		testutil.Contains(t, "the error", fmt.Sprint(err), "finalize-upgrade")
+	}
+	_, err := admin.FinalizeUpgrade(t.Context())
+	testutil.Must(t, err)
+	testutil.Must(t, errors.Join(tryFormat4()...))
+	testutil.Eventually(t, "a client that only takes gets receipts", func() bool { return take() != "" })
+}
