@@ -117,7 +117,6 @@ func TestAnEdgeIsBilledForNoMoreThanItServed(t *testing.T) {
 			refund := api.RefundRequest{Policy: policy, Key: "k", Receipt: e.mustServe(t, policy, 50).Receipt}
 			testutil.Must(t, e.call("POST", "/v1/refund", refund, nil))
 			e.mustServe(t, policy, 51)
-			testutil.Must(t, e.call("POST", "/v1/unblock", api.KeyRequest{Policy: policy, Key: "other"}, nil))
 		}
 		e.terminate(t)
 		for _, policy := range policies {

@@ -12,7 +12,7 @@ import (
 )
 
 // door implements httpapi.Door with the Go client. All callers have the rights of the client's token, except that
-// nobody may reset a bucket, which would erase its usage.
+// nobody may edit anything.
 type door struct {
 	home     adapter.Remote
 	policies *policies
@@ -20,10 +20,10 @@ type door struct {
 	recorder *activity.Recorder
 }
 
-var errEdit = api.NewProblem(api.Forbidden, "an edge can't reset buckets; send that to the cluster")
+var errEdit = api.NewProblem(api.Forbidden, "an edge can't reset or unblock keys; send that to the cluster")
 
 func (d *door) Do(ctx context.Context, who adapter.Identity, b *wire.Batch, _ limiter.Options) ([]byte, error) {
-	if !b.Has(wire.Peek) && !b.Has(wire.Refund) && !b.Has(wire.Unblock) { // responses to the others have headers
+	if !b.Has(wire.Peek) && !b.Has(wire.Refund) { // responses to the others have headers
 		for _, ref := range b.Policies {
 			d.policies.prefetch(ref.Name)
 		}
@@ -33,7 +33,7 @@ func (d *door) Do(ctx context.Context, who adapter.Identity, b *wire.Batch, _ li
 
 // decide is an [adapter.DoFunc].
 func (d *door) decide(ctx context.Context, who adapter.Identity, b *wire.Batch) (reply []byte, err error) {
-	if b.Has(wire.Reset) {
+	if b.Has(wire.Reset) || b.Has(wire.Unblock) {
 		err = errEdit
 	} else {
 		reply, err = d.home.Do(ctx, b)
