@@ -153,7 +153,9 @@ var bills = map[string]func(s *shop){
 		s.wantLeft(100)
 	},
 	"commits beside a tighter limit": func(s *shop) {
-		s.edit(func() { s.doc.Limits = []api.Limit{monthly("bill", 1e6, 12), every(time.Hour, monthly("hour", 1000, 0))} })
+		s.edit(func() {
+			s.doc.Limits = []api.Limit{monthly("bill", 1e6, 12), every(time.Hour, monthly("hour", 1000, 0))}
+		})
 		var commits []func(int64) wire.Result
 		for range 10 {
 			commits = append(commits, s.hold(wire.Reserve, 100))

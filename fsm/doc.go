@@ -45,15 +45,16 @@
 //  7. A hold is a reservation, a permit or a lease. It is created once under its id and settled
 //     once. No permit is granted beyond the concurrency limit, but an edit may lower the limit below the number in use.
 //     Together, a bucket's takes and the tokens spent from its leases stay within the limits.
-//  8. All memory is bounded by constants, except for the buckets and the backup that a restore is loading.
+//  8. All memory is bounded by constants, except for the buckets, the ledger and the backup that a restore is loading.
 //     A full bucket without holds is deleted, because it is equivalent to a new one. The work for an entry
-//     depends on its size, not on the size of the state. There are two exceptions: a reset removes all holds of its
-//     bucket, and the entry that ends a restore rebuilds the whole shard.
+//     depends on its size, not on the size of the state. But a reset or an import visits all holds of its
+//     bucket, and a purge, the end of a restore and the first entry in format 4 read the whole shard.
 //  9. If the machine finds a corrupt bucket, it replaces it with a new one, and [Stats]
 //     counts the replacements by kind of [Corruption]. The damage is local, so this replica then differs from
 //     the others for that bucket. If the damage hides which policy the bucket had, that policy's key count and
 //     memory usage stay too high until the replica loads a snapshot. [Capture.WriteTo] fails rather than write a
 //     corrupt bucket.
+//  10. From format 4 on, usage is what a key was served, at the cost that its caller stated. No limit affects it.
 //
 // # Reading the code
 //
@@ -63,18 +64,23 @@
 //
 //	bucket.go          what an edit of the policy does to a bucket
 //	switches.go        how an edit reaches idle buckets
+//	parked.go          levels of limits that a key has lost
+//	shortcut.go        a faster way for the most common take
 //	atomic.go          atomic batches
-//	hold_store.go      reservations and permits
+//	hold.go            reservations and permits
 //	lease.go           leases, and why they stay within the limits
 //	pool.go            limits that all keys of a policy share
 //	warning.go         warn_at
 //	block.go           block_for, and overrides that deny
 //	shadow_limit.go    limits on trial
-//	tally.go           keep; usage.go reports and imports usage
-//	caller_memory.go   the answers that retries get, and the memory for them
+//	billing.go         keep: what counts as usage; usage.go lists it, and import.go sets it
+//	refund.go          refunds and receipts; reset.go has resets and purges
 //	overflow.go        what happens when the memory for buckets is full; bucket_memory.go counts it
 //	sweep.go           when buckets are deleted
 //	backup_split.go    what a backup keeps; backup_restore.go says how it is restored
+//
+// Three parts own their data, and have packages of their own: ledger (usage, blocks and warnings), retries (saved
+// answers) and holds (their index). Files named format3_* have rules that only formats 1 to 3 use.
 //
 // We "load" a snapshot, which is Raft's copy of one shard. We "restore" a backup, which is an operator's copy of the
 // whole cluster.

@@ -40,6 +40,9 @@ var recordedLogs = map[string]struct {
 	"format3.bin":         {3, recordRandomEntries},
 	"format3_restore.bin": {3, recordRestores},
 	"format3_upgrade.bin": {2, recordUpgrade},
+	"format4.bin":         {4, recordRandomEntries},
+	"format4_restore.bin": {4, recordRestores},
+	"format4_upgrade.bin": {3, recordUpgrade},
 }
 
 // During an upgrade, two versions apply the same log. They must return the same bytes, and read each other's
@@ -72,8 +75,8 @@ func TestTheRecordedLogsHaveEveryKindOfEntryAndRecord(t *testing.T) {
 			}
 		}
 	}
-	testutil.Equal(t, "kinds of entries", len(kinds), kindRestoreEnd)
-	testutil.Equal(t, "types of snapshot records", len(types), recSet)
+	testutil.Equal(t, "kinds of entries", len(kinds), kindPurge)
+	testutil.Equal(t, "types of snapshot records", len(types), recLedger)
 }
 
 func replayLog(t *testing.T, path string, format uint8) {
@@ -196,12 +199,18 @@ func recordRandomEntries(r *recorder) {
 			r.addSnapshot()
 		}
 	}
+	both, one := testSet("parks", 1, 1, day, 5, 1, day, 5), testSet("parks", 1, 1, day, 5)
+	r.add(ownAllSlots(r.m.format), EncodeMemoryLimit(l.now, 0), EncodePurge(l.now, "p1", l.revision))
+	for _, set := range []*policy.Set{both, one, both} {
+		r.add(entryOf(l.now, batchOf(take("k", 2)), set))
+		r.addSnapshot()
+	}
 }
 
 // recordUpgrade switches to the newest format while buckets and holds have the old one.
 func recordUpgrade(r *recorder) {
 	l := newLogMaker(3, 40)
-	l.format3 = false
+	l.format3, l.format4 = r.m.format >= 3, false
 	for range 10 {
 		l.editPolicy()
 	}
@@ -209,7 +218,7 @@ func recordUpgrade(r *recorder) {
 		entry := l.entry()
 		if i >= 100 {
 			header.SetFormat(entry, header.Newest)
-			l.format3 = true
+			l.format3, l.format4 = true, true
 		}
 		r.add(entry)
 		if i == 99 || i == 101 || i == 199 {
@@ -233,7 +242,7 @@ func recordRestores(r *recorder) {
 	// The backup has a bucket in each algorithm, a reservation and overflow buckets that both shards share.
 	windows := policy.NewSet(wire.LimitSet{Policy: "windows", Revision: 1, MaxKeys: 1, Limits: []wire.Limit{
 		{Name: "bucket", Rate: 10, PerNS: day, Burst: 10},
-		{Name: "fixed", Algorithm: wire.FixedWindow, Rate: 10, PerNS: day, Burst: 10},
+		{Name: "fixed", Algorithm: wire.FixedWindow, Rate: 10, PerNS: day, Burst: 10, Keep: 2},
 		{Name: "sliding", Algorithm: wire.SlidingWindow, Rate: 10, PerNS: day, Burst: 10},
 	}})
 	saved := zoneRulesFrom.UnixNano()

@@ -148,19 +148,21 @@ func TestUsageFollowsEdits(t *testing.T) {
 	s.Advance(19 * day)
 	s.must("PUT", "/v1/policies/plan/overrides",
 		"{key: a, ttl: 720h, limits: [{name: m, algorithm: fixed_window, rate: 20, per: month, starts_on: 17}]}")
-	s.want("", "a m 41/20 Feb17-Mar17")
-	if peek := s.must("POST", "/v1/peek", `{"policy":"plan","key":"a"}`); strings.Count(peek, `"used":41`) != 2 {
+	s.take("a", 1) // denied, because the limit still counts the 41
+	s.must("POST", "/v1/take", `{"policy":"plan","key":"a","cost":2,"overdraw":true}`)
+	s.want("", "a m 2/20 Feb20-Mar17")
+	if peek := s.must("POST", "/v1/peek", `{"policy":"plan","key":"a"}`); strings.Count(peek, `"used":2`) != 2 {
 		t.Errorf("the peek is %s", peek)
 	}
 	state, err := s.Client().Peek(t.Context(), "plan", "a")
 	testutil.Must(t, err)
-	testutil.Equal(t, "used", state.Used, 41)
+	testutil.Equal(t, "used", state.Used, 2)
 
 	s.Advance(27 * day) // March 19
 	s.take("a", 5)
 	s.Advance(5 * day) // the override has ended
-	s.want("window=all", "a m 41/20 Feb17-Mar17, a m 5/100 Mar1-Apr1")
-	s.want("window=previous", "a m 41/20 Feb17-Mar17")
+	s.want("window=all", "a m 41/100 Feb1-Feb20, a m 5/20 Mar17-Mar22, a m 2/20 Feb20-Mar17")
+	s.want("window=previous", "a m 5/20 Mar17-Mar22, a m 2/20 Feb20-Mar17")
 
 	s.must("PUT", "/v1/policies/plan", strings.Replace(monthly, ", keep: 2", "", 1))
 	s.want("", "a m 5/100 Mar1-Apr1")
@@ -179,9 +181,14 @@ func TestAShortOverrideLeavesTheMonthsUsageAlone(t *testing.T) {
 func TestARefundFindsATakeThatHasWaited(t *testing.T) {
 	s := newStore(t, strings.Replace(monthly, "month", "24h", 1))
 	s.take("a", 100)
-	s.must("POST", "/v1/take", `{"policy":"plan","key":"a","cost":60,"max_wait_ms":86400000}`)
+	var d api.Decision
+	text := s.must("POST", "/v1/take", `{"policy":"plan","key":"a","cost":60,"max_wait_ms":86400000}`)
+	testutil.Must(t, json.Unmarshal([]byte(text), &d))
 	s.Advance(day)
-	s.must("POST", "/v1/refund", `{"policy":"plan","key":"a","cost":60}`)
+	text = s.must("POST", "/v1/refund", `{"policy":"plan","key":"a","receipt":"`+d.Receipt+`"}`)
+	if !strings.Contains(text, `"remaining":100`) {
+		t.Errorf("the window that the take has waited for didn't get its tokens back: %s", text)
+	}
 	s.want("window=all", "a m 100/100 Jan1-Jan2")
 }
 
@@ -212,8 +219,8 @@ func TestAReservationCountsOnceAcrossWindows(t *testing.T) {
 		s.must("POST", ids["more"]+"/commit", `{"cost":30}`)
 		s.must("POST", ids["cancelled"]+"/cancel", `{}`)
 	}
-	s.want("window=previous", "more m 20/100 Jan1-Feb1, less m 5/100 Jan1-Feb1")
-	s.want("", "more m 10/100 Feb1-Mar1, less m 2/100 Feb1-Mar1")
+	s.want("window=previous", "more m 30/100 Jan1-Feb1, less m 5/100 Jan1-Feb1")
+	s.want("", "less m 2/100 Feb1-Mar1")
 }
 
 func TestOverflowIsReported(t *testing.T) {
@@ -291,4 +298,25 @@ func TestShortListsWithAHighLimitLeaveMemoryForTakes(t *testing.T) {
 	}
 	listWhile(10)
 	s.want("", "a m 2/100 Jan1-Feb1")
+}
+
+// A pool moves all keys to one shard.
+func TestAKeyHasOneRowAlthoughAPoolComesAndGoes(t *testing.T) {
+	s := newStore(t, monthly)
+	for _, doc := range []string{monthly + "\npool: [{name: pool, rate: 1000, per: 1s}]", monthly, monthly} {
+		s.take("a", 30)
+		s.must("PUT", "/v1/policies/plan", doc)
+	}
+	s.want("above=80%25", "a m 90/100 Jan1-Feb1")
+}
+
+func TestADeletedPolicyCanBeListedUntilItIsPurged(t *testing.T) {
+	s := newStore(t, monthly)
+	s.take("{Hooli}ann", 30)
+	s.take("b", 1)
+	s.must("DELETE", "/v1/policies/plan", "")
+	s.Advance(31 * day)
+	s.want("window=previous&search=hOOl", "{Hooli}ann m 30/100 Jan1-Feb1")
+	s.must("DELETE", "/v1/policies/plan?purge=true", "")
+	s.want("window=previous", `error: there is no policy "plan"`)
 }
