@@ -661,6 +661,8 @@ paths:
       parameters:
         - {$ref: "#/components/parameters/Name"}
         - {$ref: "#/components/parameters/IfMatch"}
+        - {$ref: "#/components/parameters/IfNoneMatch"}
+        - {name: purge, in: query, description: "Also delete the policy's buckets and usage, even if it is already deleted. Only a purge accepts If-None-Match", schema: {type: boolean, default: false}}
         - {$ref: "#/components/parameters/Reason"}
         - {$ref: "#/components/parameters/Forward"}
         - {$ref: "#/components/parameters/Timeout"}
@@ -692,6 +694,7 @@ paths:
       parameters:
         - {$ref: "#/components/parameters/Name"}
         - {$ref: "#/components/parameters/IfMatch"}
+        - {$ref: "#/components/parameters/MatchScope"}
         - {$ref: "#/components/parameters/Author"}
         - {$ref: "#/components/parameters/Forward"}
         - {$ref: "#/components/parameters/Timeout"}
@@ -721,6 +724,7 @@ paths:
       parameters:
         - {$ref: "#/components/parameters/Name"}
         - {$ref: "#/components/parameters/IfMatch"}
+        - {$ref: "#/components/parameters/MatchScope"}
         - {$ref: "#/components/parameters/Author"}
         - {$ref: "#/components/parameters/Reason"}
         - {$ref: "#/components/parameters/Forward"}
@@ -746,6 +750,7 @@ paths:
         - {$ref: "#/components/parameters/OverrideKey"}
         - {$ref: "#/components/parameters/OverrideNetwork"}
         - {$ref: "#/components/parameters/IfMatch"}
+        - {$ref: "#/components/parameters/MatchScope"}
         - {$ref: "#/components/parameters/Author"}
         - {$ref: "#/components/parameters/Reason"}
         - {$ref: "#/components/parameters/Forward"}
@@ -1095,6 +1100,7 @@ components:
     Author: {name: X-Rlstore-Author, in: header, description: "Who is making the change, for the history and the audit log", schema: {type: string, maxLength: 256}}
     Forward: {name: X-Rlstore-Forward, in: header, description: "with never, the node responds with not-leader instead of forwarding the request", schema: {enum: [never]}}
     Timeout: {name: X-Rlstore-Timeout, in: header, description: "How long the caller will wait, such as 1500ms. The node responds within this time.", schema: {type: string}}
+    MatchScope: {name: X-Rlstore-Match-Scope, in: header, description: "Makes If-Match ignore changes to other overrides than those in the request", schema: {type: string, enum: [overrides]}}
     IfMatch: {name: If-Match, in: header, description: "Only change the policy if it has this revision; * means any", schema: {type: string}}
     IfNoneMatch: {name: If-None-Match, in: header, description: "For changes: with *, only create the policy if it does not exist. For reads: return 304 if it still has this revision.", schema: {type: string}}
   headers:
@@ -1896,9 +1902,18 @@ components:
         slot_map: {$ref: "#/components/schemas/SlotMap"}
         enforcement: {$ref: "#/components/schemas/Enforcements"}
         format: {$ref: "#/components/schemas/Format"}
+        deleted_policies: {type: array, items: {$ref: "#/components/schemas/DeletedPolicy"}, description: "deleted policies that still hold memory, the largest first"}
         no_cluster: {type: string, description: "why this node is not in a cluster yet"}
         removed: {type: boolean, description: "the cluster has removed this node; ask another one"}
         redacted: {type: boolean, description: "the access token may only see what a client needs to find the leaders"}
+    DeletedPolicy:
+      description: "A deleted policy whose buckets or usage are still there. A purge frees their memory"
+      type: object
+      additionalProperties: false
+      required: [name, memory_bytes]
+      properties:
+        name: {type: string}
+        memory_bytes: {type: integer, description: "as counted against bucket-memory"}
     UsageList:
       description: "Usage of keys"
       type: object
