@@ -186,6 +186,9 @@ func (s *service) chargeIfAllowed(ctx context.Context, descriptors []descriptor,
 	if err := s.askStore(ctx, wire.Peek, checks); err != nil {
 		return err
 	}
+	if err := s.peekAtOversized(ctx, checks); err != nil {
+		return err
+	}
 	began := time.Now()
 	if s.isOverLimit(descriptors) {
 		var billed []*check

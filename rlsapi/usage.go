@@ -1,6 +1,7 @@
 package rlsapi
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -14,21 +15,44 @@ import (
 
 // takeFor returns the take that charges a check.
 func (s *service) takeFor(c *check) adapter.Request {
-	d, take := c.descriptor, c.request(wire.Take)
-	mayPassIfDenied := s.shadowMode || d.ShadowMode || d.quota
+	take := c.request(wire.Take)
 	switch {
-	case d.CountDenied:
+	case c.descriptor.CountDenied:
 		take.Overdraw = true
 	case s.chargeOnlyIfAllowed:
-		take.Overdraw = mayPassIfDenied && c.isMetered()
+		take.Overdraw = s.mayPassIfDenied(c) && c.isMetered()
 	default:
-		take.Overdraw, take.Rejects = true, !mayPassIfDenied && c.limit == nil
+		take.Overdraw, take.Rejects = true, !s.mayPassIfDenied(c) && c.limit == nil
 	}
 	return take
 }
 
+// mayPassIfDenied reports whether a request can pass although the store denies c.
+func (s *service) mayPassIfDenied(c *check) bool {
+	return s.shadowMode || c.descriptor.ShadowMode || c.descriptor.quota
+}
+
 // isMetered reports whether the store's last answer has shown that the key's usage is recorded.
 func (c *check) isMetered() bool { return c.Receipt != "" }
+
+// peekAtOversized repeats, without a cost, the peeks whose hits exceed a burst, because an error has no receipt.
+func (s *service) peekAtOversized(ctx context.Context, checks []*check) (err error) {
+	var oversized []*check
+	var peeks []adapter.Request
+	for _, c := range checks {
+		if c.Err != nil && c.limit == nil && s.mayPassIfDenied(c) {
+			peek := c.request(wire.Peek)
+			peek.Cost = 0
+			oversized, peeks = append(oversized, c), append(peeks, peek)
+		}
+	}
+	if len(peeks) > 0 {
+		for i, a := range s.store.Decide(ctx, proxy{ctx}, peeks) {
+			oversized[i].Receipt, err = a.Receipt, cmp.Or(err, a.Err)
+		}
+	}
+	return err
+}
 
 // takeBackTimeout allows for an election. Unlike other refunds, one with a receipt is right however late it arrives.
 const takeBackTimeout = 5 * time.Second
