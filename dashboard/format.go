@@ -59,7 +59,8 @@ func splitEvent(e api.Event) (t eventText) {
 	}
 	text := describe.Event(e)
 	if e.Type == api.EventWarning {
-		text = strings.Replace(text, describe.Amounts(e.Unit, e.Used, e.Limit), formatAmounts(e.Unit, e.Used, e.Limit), 1)
+		plain := describe.Amounts(e.Unit, e.Used, e.Limit)
+		text = strings.Replace(text, plain, formatAmounts(e.Unit, e.Used, e.Limit), 1)
 	}
 	t.Before, t.After, _ = strings.Cut(text, placeholder)
 	return t

@@ -16,6 +16,7 @@ type level struct {
 	Unconfirmed int64      // in the current window
 	Own         *api.Limit // nil for a limit of the pool
 	kept        bool       // Used comes from the record of usage, and covers the same window as the limit
+	leased      bool       // leases may hold some of the missing tokens
 	outlasts    bool       // the limit won't be full when the current window ends
 }
 
@@ -23,6 +24,7 @@ type level struct {
 func (b *bucket) Levels() (levels []level) {
 	for i, state := range b.Limits {
 		l := level{LimitState: state, Used: state.Limit - state.Remaining}
+		l.leased = b.policy.Mode == api.ModeLeased || b.policy.Mode == api.ModeAuto
 		l.outlasts = state.RetryAfterMS > 0 && state.ResetAfterMS > state.RetryAfterMS
 		if state.Used != nil { // a node of an older release doesn't say
 			l.Used = *state.Used
@@ -73,6 +75,9 @@ func (l level) Remark() string {
 	case l.kept && l.Remaining > 0 && l.Used > missing:
 		return fmt.Sprintf("Of this usage, %s no longer count against the limit, for example because of a reset.",
 			amount(l.Used-missing))
+	case l.kept && l.leased && missing > l.Used+l.Unconfirmed: // reading the history has ended the nodes' leases
+		return fmt.Sprintf("Besides this usage, the limit lacks %s. Leases hold those, "+
+			"or they pay a debt from an earlier window.", amount(missing-l.Used-l.Unconfirmed))
 	case l.kept && missing > l.Used+l.Unconfirmed:
 		return fmt.Sprintf("Besides this usage, the limit lacks %s. Usually that is a debt: "+
 			"the key used more than its limit in an earlier window, and this one pays for it.",

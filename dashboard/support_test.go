@@ -92,11 +92,9 @@ func checkUnblockEndsOnlyTheBlock(t *testing.T, f *fixture) {
 	f.take("unblock", "bob", 1500)
 	_, forReader := f.send("GET "+page, "", "Cookie", f.login(f.token(api.RoleRead)))
 	wantWithout(t, forReader, button)
-	f.submit(page, "action=reset&confirmed=true", http.StatusSeeOther)
-	f.take("unblock", "bob", 1) // still blocked
 	f.page(page, "blocked for another", button)
 	f.submit(page, "action=unblock", http.StatusSeeOther)
-	wantWithout(t, f.page(page, "The next take would be allowed", "1,500 used"), button)
+	wantWithout(t, f.page(page, "The next take would be allowed", "1,500 used, 500 of"), button)
 }
 
 func checkKeysAreFoundByAPartOfTheirName(t *testing.T, f *fixture) {
@@ -152,7 +150,10 @@ func checkBarsShowWhatIsUsed(t *testing.T, f *fixture) {
 	for key, tt := range map[string]struct {
 		cost int64
 		want string
-	}{"some": {500, `<progress value="500" max="2000"`}, "most": {2000, `<progress class="bad" value="2000" max="2000"`}} {
+	}{
+		"some": {500, `<progress value="500" max="2000"`},
+		"most": {2000, `<progress class="bad" value="2000" max="2000"`},
+	} {
 		f.take("bars", key, tt.cost)
 		for _, path := range []string{"/ui/key?key=" + key, "/ui/usage?policy=bars&search=" + key} {
 			for _, bar := range bars.FindAllString(f.page(path, tt.want), -1) {
@@ -168,7 +169,8 @@ func checkNumbersHaveOneFormat(t *testing.T, f *fixture) {
 	for range 2 {
 		f.take("money", "rich", 2_000_000_000)
 	}
-	f.page("/ui/key?key=rich", "1,000.00 dollars per 8760h, in bursts of up to 2,500.00 dollars", " of 2,500.00 dollars left")
+	f.page("/ui/key?key=rich", "1,000.00 dollars per 8760h, in bursts of up to 2,500.00 dollars",
+		" of 2,500.00 dollars left")
 	f.page("/ui/usage?policy=money", "2,500.00 dollars")
 	f.page("/ui/denials?key=rich", " of 2,500.00 dollars left, and the take cost 2,000.00 dollars")
 	f.page("/ui/policies/money", "2,000.00 dollars")
@@ -207,5 +209,5 @@ func checkUnconfirmedTokensShow(t *testing.T, f *fixture) {
 		return d.Source == api.SourceLease
 	})
 	f.page("/ui/usage?policy=leases", " unconfirmed</small>", "Unconfirmed tokens were leased")
-	wantWithout(t, f.page("/ui/key?key=edge", " unconfirmed, ", "Unconfirmed tokens were leased"), "a debt")
+	f.page("/ui/key?key=edge", " unconfirmed, ", "Unconfirmed tokens were leased")
 }

@@ -31,7 +31,8 @@ func pythonNames(t *testing.T, v *version) []string {
 // These rely on the layout of the source, so that the test needs no TypeScript compiler.
 var (
 	tsExport = regexp.MustCompile(`(?m)^export (?:type )?\{([^}]*)\}|^export (?:async |abstract )?\w+ (\w+)`)
-	tsType   = regexp.MustCompile(`(?m)^(?:export )?(?:abstract )?(?:class|interface) (\w+)(.*)\{(?:\}|\n((?:.*\n)*?)\})`)
+	tsType   = regexp.MustCompile(
+		`(?m)^(?:export )?(?:abstract )?(?:class|interface) (\w+)(.*)\{(?:\}|\n((?:.*\n)*?)\})`)
 	tsMember = regexp.MustCompile(`(?m)^  (?:(?:override|readonly|async|get|static) )*(\w+)(?:\??[:(<]| =)`)
 	tsWord   = regexp.MustCompile(`\w+`)
 )

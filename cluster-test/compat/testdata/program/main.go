@@ -1,4 +1,4 @@
-// This program stands for those that users have built with the Go client of a release. The tests build it against
+// This program stands for those that users have built with the Go client. The tests build it against this version and
 // each release, so it can only use what the oldest one offers.
 //
 //	program features URL...   uses each kind of request, and fails if an answer is wrong
