@@ -80,6 +80,18 @@ func (m *Machine) accountOf(op *operation, overflow bool) ledger.Key {
 	return k
 }
 
+// currentAccountOf is like accountOf, for an operation that lowers the current rows. It first ends those that an edit has
+// cut. A key without a bucket hasn't heard of the edit, and a reset of the day would otherwise erase its month.
+func (m *Machine) currentAccountOf(op *operation, b *bucket, overflow bool) ledger.Key {
+	k := m.accountOf(op, overflow)
+	for i := range b.set.meters {
+		if b.set.records() && k.Name != "" {
+			m.ledger.Follow(k, &b.set.meters[i].Meter, b.at.Wall)
+		}
+	}
+	return k
+}
+
 // recordTake records a take that has been decided on b. For an overdraw, before is what b had used.
 func (m *Machine) recordTake(op *operation, b *bucket, res *result, before *perLimit) {
 	m.followMeters(b)

@@ -102,7 +102,7 @@ func (mt *meter) finalCost(final price, estimate int64) int64 {
 // settleUnmarked is the part of recordSettled for the meters that got a hold's estimate without a mark: from a tally
 // of format 3, or as part of an opening balance. It reports whether there are any.
 func (m *Machine) settleUnmarked(h *hold, final price) (found bool) {
-	if m.ledger.Len() == 0 || h.uncharged && !h.wasReset {
+	if h.uncharged && !h.wasReset {
 		return false
 	}
 	s, k := h.set.current(), h.set.ledgerKey(h.Key)
@@ -110,8 +110,8 @@ func (m *Machine) settleUnmarked(h *hold, final price) (found bool) {
 		k.Name = ""
 	}
 	if place := m.findRecord(s, h.Key, k.Hash); place.Found {
-		if stored := m.sets.get(m.table.Get(place).SetID()); stored != nil && stored.meters != nil {
-			s = stored
+		if stored := m.sets.get(m.table.Get(place).SetID()); stored != nil && stored.current().meters != nil {
+			s = stored.current()
 		}
 	}
 	for i := range s.meters {

@@ -141,6 +141,25 @@ var bills = map[string]func(s *shop){
 		s.wantBill("k Jan 1: 900")
 		s.wantLeft(100)
 	},
+	"a receipt from before the reset of an empty row": func(s *shop) {
+		res := s.take("k", 100)
+		s.refund(100, wire.Result{})
+		s.do(wire.Op{Kind: wire.Reset, Key: "k"})
+		s.take("k", 50)
+		s.refund(100, res)
+		s.wantBill("k Jan 1: 50")
+	},
+	"a refund and a reset after an edit, for keys without a bucket": func(s *shop) {
+		for _, key := range []string{"k", "r"} {
+			s.take(key, 100)
+			s.do(wire.Op{Kind: wire.Reset, Key: key, KeepUsage: true})
+		}
+		s.now += second
+		s.edit(func() { s.doc.Limits[0].Per = api.Duration(24 * time.Hour) })
+		s.refund(30, wire.Result{})
+		s.do(wire.Op{Kind: wire.Reset, Key: "r"})
+		s.wantBill("k Jan 1: 100", "r Jan 1: 100")
+	},
 	"the overdraw of a released client": func(s *shop) {
 		s.take("k", 900)
 		s.applyOp(0, s.set(), wire.Op{Kind: wire.Take, Key: "k", Cost: 400, Overdraw: true})

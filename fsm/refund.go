@@ -40,7 +40,7 @@ func (m *Machine) refundCurrent(op *operation, b *bucket, res *result, given *pe
 	p := priceOf(&op.Op)
 	if b.set.meters != nil {
 		m.followMeters(b)
-		k := m.accountOf(op, res.overflow)
+		k := m.currentAccountOf(op, b, res.overflow)
 		for i := range b.set.meters {
 			m.ledger.Refund(k, &b.set.meters[i].Meter, b.at.Wall, b.set.meters[i].costOf(p))
 		}

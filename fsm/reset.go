@@ -23,7 +23,7 @@ func (m *Machine) reset(op *operation, b *bucket) {
 	m.endBlock(op.set, op.Key)
 	if !op.KeepUsage {
 		m.clearTallies(b)
-		m.ledger.Reset(m.accountOf(op, false), b.at.Wall)
+		m.ledger.Reset(m.currentAccountOf(op, b, false), b.at.Wall)
 	}
 	for _, h := range m.holds.Of(op.set.nameOf(op.Key)) {
 		switch {

@@ -1,6 +1,8 @@
 package ledger
 
 import (
+	"slices"
+
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/internal/table"
 )
@@ -113,16 +115,19 @@ func (l *Ledger) Import(k Key, m *Meter, now, used int64) {
 	r.save()
 }
 
-// Reset sets all current rows of a key to 0.
+// Reset sets all current rows of a key to 0. It also renumbers those that refunds have emptied, or their receipts could
+// lower what is recorded later.
 func (l *Ledger) Reset(k Key, now int64) {
+	var done []*label
 	isCurrent := func(lab *label, r table.Record) bool {
 		v := valuesOf(r)
-		return lab.contains(now) && (v[rowUsed] != 0 || v[rowUnconfirmed] != 0)
+		return lab.contains(now) && (v[rowUsed] != 0 || v[rowUnconfirmed] != 0 || !slices.Contains(done, lab))
 	}
 	for _, s := range [...]*shelf{&l.latest, &l.archive} {
 		for r := l.find(s, &k, kindRow, isCurrent); r.label != nil; r = l.find(s, &k, kindRow, isCurrent) {
 			mark := r.mark()
 			mark.Number++
+			done = append(done, r.label)
 			r.values[rowUsed], r.values[rowUnconfirmed], r.values[rowMark] = 0, 0, mark.value()
 			r.save()
 		}
