@@ -48,6 +48,7 @@ func TestAShadowLimitChangesNoDecisionAndNoOtherLimit(t *testing.T) {
 					res.Limits, res.BindingIndex = res.Limits[1:], res.BindingIndex-1
 				}
 				res.Shadowed, res.Detail = res.Shadowed && want[i].Shadowed, want[i].Detail
+				res.Receipt = want[i].Receipt // it also says what the shadow limit has paid
 				if !reflect.DeepEqual(res, want[i]) {
 					t.Fatalf("round %d, entry %d, operation %d:\n got %+v %+v\nwant %+v %+v",
 						round, with.index, i, res, res.Hold, want[i], want[i].Hold)
