@@ -39,3 +39,17 @@ func TestAPurgeDeletesWhatADeletionLeaves(t *testing.T) {
 	wantResponse(t, node.get(usage, admin), 200)
 	wantWithout(t, node.get(usage, admin), "acme")
 }
+
+func TestAPurgeIncludesWhatTheNodeHasServedFromMemory(t *testing.T) {
+	node := newTestNode(t)
+	const soft = "{name: bill, mode: soft, sync_interval: 10s, " +
+		"limits: [{algorithm: fixed_window, rate: 1000000, per: month, keep: 2}]}"
+	node.addPolicies(soft)
+	testutil.Eventually(t, "the node decides from memory", func() bool {
+		r := node.post("/v1/take", `{"policy":"bill","key":"acme"}`)
+		return decodeInto[api.Decision](t, r).Source == api.SourceSoft
+	})
+	wantResponse(t, node.do("DELETE", "/v1/policies/bill?purge=true", ""), 204)
+	node.addPolicies(soft)
+	wantResponse(t, node.get("/v1/usage?policy=bill"), 200, `"usage":[]`)
+}

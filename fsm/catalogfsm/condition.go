@@ -10,7 +10,7 @@ import (
 type Condition struct {
 	IfRevision *uint64 `json:"if_match,omitempty"`   // the policy exists at this revision
 	IfExists   bool    `json:"any_match,omitempty"`  // the policy exists
-	IfMissing  bool    `json:"none_match,omitempty"` // the policy does not exist; only for [PutPolicy] and [DeletePolicy]
+	IfMissing  bool    `json:"none_match,omitempty"` // the policy does not exist; not for overrides
 
 	// IgnoreOthers lets IfRevision hold although other overrides than the command's have changed since. So callers who
 	// edit different keys don't get in each other's way. It is only for override commands, and needs format 4.

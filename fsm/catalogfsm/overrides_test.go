@@ -6,6 +6,7 @@ import (
 	"maps"
 	"math"
 	"math/rand/v2"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -169,5 +170,19 @@ func BenchmarkOverride(b *testing.B) {
 				}
 			}
 		})
+	}
+}
+
+func TestPackedOverridesKeepAllTheirFields(t *testing.T) {
+	limits := append(testPolicy(t, "p", 1).Limits, api.Limit{Name: "jobs", Algorithm: api.AlgorithmConcurrency, Max: 3})
+	list := append(denials("a*", "network 10.0.0.0/8", "network 2001:db8::/32"),
+		api.Override{Key: "ü", Limits: limits, Reason: "pays", TTL: 5e9})
+	m := catalogWith(t, nil)
+	applyNext(t, m, 1, Command{EditOverrides: &EditOverrides{Policy: "p", Put: list, Note: Note{Author: "ann", At: "now"}}})
+	want, _ := m.View().Policy("p").OverridePage("", 10, 0)
+	applyNext(t, m, 1, Command{SetFormat: &SetFormat{Format: 4}})
+	got, _ := restart(t, m).View().Policy("p").OverridePage("", 10, 0)
+	if len(got) != len(list) || !reflect.DeepEqual(got, want) || !slices.Equal(got[1].Limits, limits) {
+		t.Errorf("got %+v, want %+v", got, want)
 	}
 }

@@ -52,8 +52,8 @@ func runDelete(ctx context.Context, a *cli.App, c *client.Client, o *cli.Confirm
 	}
 	return a.Print(map[string]any{"deleted": name}, func(w io.Writer) {
 		fmt.Fprintf(w, "deleted policy %s; later takes that use it will fail\n", name)
-		fmt.Fprintf(w, "Its usage stays until it expires. To delete that too, run 'rlstore policy delete %s --purge'.\n",
-			name)
+		fmt.Fprintf(w, "Its usage stays until it expires. "+
+			"To delete that too, run 'rlstore policy delete %s --purge'.\n", name)
 	})
 }
 
@@ -67,8 +67,8 @@ func runPurge(ctx context.Context, a *cli.App, c *client.Client, o *cli.Confirma
 	case err != nil:
 		return err
 	default:
-		what = fmt.Sprintf("This deletes policy %s with all its buckets and usage. %s Later takes that use it will fail.",
-			name, recentUseText(ctx, c, name))
+		what = fmt.Sprintf("This deletes policy %s with all its buckets and usage. %s "+
+			"Later takes that use it will fail.", name, recentUseText(ctx, c, name))
 		done = "deleted policy " + name + " with its buckets and usage; later takes that use it will fail"
 	}
 	if err := a.Confirm(o, what+" Only a backup can bring the usage back."); err != nil {
