@@ -28,8 +28,9 @@ func MaxWait(d time.Duration) TakeOption {
 }
 
 // Overdraw charges a take even if it is denied, for example because the work has already been done. The
-// bucket may go below zero, by at most its burst, but usage counts the whole cost. If a lease or a soft bucket lacks the
-// tokens, the store decides. In an outage, the failure rule decides, and "local" ignores this option.
+// bucket may go below zero, by at most its burst, but usage counts the whole cost. If a lease or a soft bucket lacks
+// the tokens, the store decides. In an outage, a soft bucket counts it if the policy has keep. Otherwise, the failure
+// rule decides, and "local" ignores this option.
 func Overdraw() TakeOption { return func(item *batcher.Item) { item.Overdraw = true } }
 
 // Costs sets a separate cost for each named limit. The call's own cost applies to the other limits. The store

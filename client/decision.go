@@ -70,7 +70,7 @@ type Decision struct {
 	ShadowedBy string
 
 	// Receipt says what the take has charged and recorded, so that a refund undoes only that, even in a later window.
-	// Only a policy with keep has receipts. [Client.Refund] uses it; another process passes it to [Client.RefundReceipt].
+	// Only a policy with keep has receipts. See [Client.Refund] and [Client.RefundReceipt].
 	Receipt string
 
 	// For Refund.

@@ -122,7 +122,7 @@ func (c *Client) RefundReceipt(ctx context.Context, policy, key, receipt string,
 	case err != nil:
 		return RefundResult{}, toClientError(err)
 	case parsed == "":
-		return RefundResult{}, invalidRequest("the receipt is empty; only a policy with keep has receipts, so use RefundN")
+		return RefundResult{}, invalidRequest("the receipt is empty; if the policy has no keep, use RefundN")
 	}
 	charge, _ := parsed.Charge() // it has been checked
 	undo := func(item *batcher.Item) { item.Receipt, item.Costs = parsed, charge.Costs }

@@ -52,7 +52,8 @@ func (senders *Senders) SendInBackground(req *membucket.Request) {
 				req.SetResult(i, nil, &wire.Result{Status: wire.StatusError, Code: api.Unauthorized})
 			}
 		}
-		if !slices.ContainsFunc(c.Items, func(item Item) bool { return item.Failure != nil && item.Failure.MaybeApplied }) {
+		isUnknown := func(item Item) bool { return item.Failure != nil && item.Failure.MaybeApplied }
+		if !slices.ContainsFunc(c.Items, isUnknown) {
 			req.SetNotApplied()
 		}
 		req.Finish()

@@ -121,8 +121,8 @@ type denial struct {
 
 func (d *denial) decision(now instant, cost int64) Decision {
 	return Decision{
-		Verdict: Denied, Source: d.source, Binding: d.binding, LastState: d.state, Remaining: d.left, receipts: d.receipts,
+		Verdict: Denied, Source: d.source, Binding: d.binding, LastState: d.state, Remaining: d.left,
 		RetryAfter: max(1, d.retryAt.sub(now)) + time.Duration(cost-d.minCost)*d.perToken,
-		ResetAfter: max(1, d.resetAt.sub(now)),
+		ResetAfter: max(1, d.resetAt.sub(now)), receipts: d.receipts,
 	}
 }

@@ -25,8 +25,8 @@ type Config struct {
 	Policy func(name string) *wire.LimitSet
 	// Format returns the format that the cluster uses. If it is nil, that is the newest one.
 	Format func() uint8
-	// TimeOfDay returns the nanoseconds since 1970. It is used until the store has told its own time. The default is the
-	// machine's clock.
+	// TimeOfDay returns the nanoseconds since 1970. It is used until the store has told its own time. The default is
+	// the machine's clock.
 	TimeOfDay func() int64
 	// Random returns 64 random bits. Only simulations set it.
 	Random func() uint64
