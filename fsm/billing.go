@@ -44,7 +44,12 @@ func billingOf(set *wire.LimitSet, zone *calendar.Zone, format uint8) (b billing
 }
 
 // costOf returns what p costs a meter. Callers may name the meter, or the key's own limit.
-func (mt *meter) costOf(p price) int64 { return p.named.Of(mt.Follows, p.of(mt.Name)) }
+func (mt *meter) costOf(p price) int64 {
+	if p.named == "" {
+		return p.defaultCost
+	}
+	return p.named.Of(mt.Follows, p.of(mt.Name))
+}
 
 // meterOf returns the meter that follows limit i, or nil.
 func (s *limitSet) meterOf(i int) *meter {

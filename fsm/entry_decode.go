@@ -82,26 +82,18 @@ func (e *opsEntry) decodeBatch(r *codec.Reader) (in batch, err error) {
 	return in, nil
 }
 
-// decodeAt decodes the batch's operation with the given number into op. encoded begins with it.
-func (in *batch) decodeAt(op *operation, encoded []byte, number int) (rest []byte, err error) {
-	if op.Op, rest, err = wire.CutOp(encoded); err != nil {
-		return nil, fmt.Errorf("operation %d: %w", number, err)
-	}
-	op.caller = in.CallerID
-	op.offset = in.offset + uint32(number)
-	if !op.Kind.ActsOnHold() {
-		if op.PolicyIndex >= len(in.sets) {
-			return nil, fmt.Errorf("operation %d: policy %d of %d", number, op.PolicyIndex, len(in.sets))
-		}
-		op.locate(in.sets[op.PolicyIndex])
-	}
-	return rest, nil
-}
-
 // decodeNext decodes the batch's next operation into op.
 func (in *batch) decodeNext(op *operation) (err error) {
-	if in.Ops, err = in.decodeAt(op, in.Ops, in.decoded); err != nil {
-		return err
+	if op.Op, in.Ops, err = wire.CutOp(in.Ops); err != nil {
+		return fmt.Errorf("operation %d: %w", in.decoded, err)
+	}
+	op.caller = in.CallerID
+	op.offset = in.offset + uint32(in.decoded)
+	if !op.Kind.ActsOnHold() {
+		if op.PolicyIndex >= len(in.sets) {
+			return fmt.Errorf("operation %d: policy %d of %d", in.decoded, op.PolicyIndex, len(in.sets))
+		}
+		op.locate(in.sets[op.PolicyIndex])
 	}
 	in.decoded++
 	if in.decoded == in.N && len(in.Ops) != 0 {

@@ -1,6 +1,8 @@
 package fsm
 
 import (
+	"slices"
+
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/internal/table"
 	"github.com/rlstore/rlstore/fsm/retries"
@@ -26,14 +28,18 @@ func (op *operation) locate(e edition) {
 	op.edition, op.bucketHash = e, e.set.bucketHash(op.keyHash)
 }
 
-// applyEach applies the operations of a batch in order. It decodes several at a time, to prefetch their buckets.
+// applyEach applies the operations of a batch in order. It decodes several at a time, to prefetch their records.
 func (m *Machine) applyEach(in *batch, reply *replyWriter) error {
-	buf := &m.buffers
+	buf, usedOps := &m.buffers, 0
+	metered := slices.ContainsFunc(in.sets, func(e edition) bool { return e.set.meters != nil })
 	for in.decoded < in.N {
 		first, n := in.decoded, min(table.MaxPrefetch, in.N-in.decoded)
 		for i := range n {
 			var plain bool
-			if buf.hashes[i], plain = in.cutPlainTake(&buf.takes[i]); !plain {
+			if !m.options.noShortcut {
+				buf.hashes[i], plain = in.cutPlainTake(&buf.takes[i])
+			}
+			if !plain {
 				if err := in.decodeNext(&buf.ops[i]); err != nil {
 					return err
 				}
@@ -41,17 +47,18 @@ func (m *Machine) applyEach(in *batch, reply *replyWriter) error {
 			}
 		}
 		if n > 1 {
-			m.table.Prefetch(buf.hashes[:n])
+			if m.table.Prefetch(buf.hashes[:n]); metered {
+				m.ledger.Prefetch(buf.hashes[:n])
+			}
 		}
 		for i := range n {
 			op := &buf.ops[i]
 			if t := &buf.takes[i]; t.edition != nil {
-				if !m.options.noShortcut && m.takePlain(t, buf.hashes[i], reply) {
+				if t.set.plain && m.takePlain(t, buf.hashes[i], reply) {
 					continue
 				}
-				if _, err := in.decodeAt(op, t.encoded, first+i); err != nil {
-					return err
-				}
+				t.expand(op, buf.hashes[i])
+				op.caller, op.offset = in.CallerID, in.offset+uint32(first+i)
 			}
 			buf.result.reset()
 			if e := m.applyOp(op, &buf.bucket, &buf.result); e.failed() {
@@ -59,10 +66,12 @@ func (m *Machine) applyEach(in *batch, reply *replyWriter) error {
 			} else {
 				reply.add(&buf.result)
 			}
-			buf.bucket.key, *op = "", operation{} // so that the entry can be freed
+			usedOps = max(usedOps, i+1)
 		}
 	}
+	buf.bucket.key = "" // so that the entry can be freed
 	clear(buf.takes[:min(in.N, len(buf.takes))])
+	clear(buf.ops[:usedOps])
 	return nil
 }
 

@@ -17,29 +17,33 @@ func (s *limitSet) isPlain() bool {
 		s.enforced() && !s.acts && s.meters == nil && s.warnings == nil && s.blockForMS == nil
 }
 
-// plainTake is an operation that the short cut may be able to decide.
+// plainTake is a take without options, as [batch.cutPlainTake] decodes it.
 type plainTake struct {
-	*edition // nil if the operation isn't plain
-	key      string
-	cost     int64
-	slot     uint16
-	encoded  []byte // the operation, and those after it
+	*edition // nil if the operation is anything else
+	wire.PlainTake
+	keyHash uint64
+	slot    uint16
 }
 
-// cutPlainTake decodes the batch's next operation and returns the hash of its bucket, if it is a plain take with a plain
-// set.
+// cutPlainTake decodes the batch's next operation, and returns the hash of its bucket, if it is a take without options.
 func (in *batch) cutPlainTake(t *plainTake) (hash uint64, ok bool) {
-	policy, cost, key, size := wire.CutPlainTake(in.Ops)
+	size := t.Cut(in.Ops)
 	isLast := in.decoded == in.N-1
-	if size == 0 || policy >= len(in.sets) || !in.sets[policy].set.plain || isLast && size != len(in.Ops) {
+	if size == 0 || t.PolicyIndex >= len(in.sets) || isLast && size != len(in.Ops) {
 		t.edition = nil
 		return 0, false
 	}
-	t.edition, t.key, t.cost, t.encoded = &in.sets[policy], key, cost, in.Ops
-	hash, t.slot = t.set.keyHashAndSlot(key)
+	t.edition = &in.sets[t.PolicyIndex]
+	t.keyHash, t.slot = t.set.keyHashAndSlot(t.Key)
 	in.Ops = in.Ops[size:]
 	in.decoded++
-	return t.set.bucketHash(hash), true
+	return t.set.bucketHash(t.keyHash), true
+}
+
+// expand writes t to op for the general path, except for what its batch says.
+func (t *plainTake) expand(op *operation, bucketHash uint64) {
+	op.Op = wire.Op{Kind: wire.Take, Cost: t.Cost, Key: t.Key, WantsReceipt: t.WantsReceipt}
+	op.edition, op.slot, op.keyHash, op.bucketHash = *t.edition, t.slot, t.keyHash, bucketHash
 }
 
 // takePlain decides a take and adds its result. If it returns false, it has changed nothing.
@@ -47,15 +51,15 @@ func (m *Machine) takePlain(t *plainTake, hash uint64, reply *replyWriter) bool 
 	// A key with a bucket has passed api.CheckKey before, unless it begins with a control character, as the reserved
 	// ones do.
 	s, l := t.set, &t.set.limits[0]
-	if t.cost > l.Burst || t.key[0] < ' ' || !m.owned.has(t.slot) {
+	if t.Cost > l.Burst || t.Key[0] < ' ' || !m.owned.has(t.slot) {
 		return false
 	}
-	place := m.table.Find(hash, t.key, func(rec table.Record) bool { return rec.SetID() == s.id })
+	place := m.table.Find(hash, t.Key, func(rec table.Record) bool { return rec.SetID() == s.id })
 	if !place.Found {
 		return false
 	}
 	if m.holds.leaseCount > 0 {
-		if leases, _ := m.holds.Leases(s.nameOf(t.key)); leases != nil {
+		if leases, _ := m.holds.Leases(s.nameOf(t.Key)); leases != nil {
 			return false
 		}
 	}
@@ -66,7 +70,7 @@ func (m *Machine) takePlain(t *plainTake, hash uint64, reply *replyWriter) bool 
 		return false
 	}
 	revision, level := binary.LittleEndian.Uint64(words[levelSize:]), [levelSize]byte(words)
-	left, retry, reset, ok := l.TakePacked(&level, m.stamp-stamp, t.cost)
+	left, retry, reset, ok := l.TakePacked(&level, m.stamp-stamp, t.Cost)
 	if !ok || revision > t.revision || retry != 0 && revision != t.revision {
 		return false
 	}

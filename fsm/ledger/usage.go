@@ -56,10 +56,31 @@ func (v *values) add(used, unconfirmed int64) {
 
 // Record counts tokens that a key is served now, or that it leases.
 func (l *Ledger) Record(k Key, m *Meter, now, used, unconfirmed int64) Mark {
+	if mark, ok := l.recordInPlace(&k, m, now, used, unconfirmed); ok {
+		return mark
+	}
 	r := l.open(&k, m, now, true)
 	r.add(used, unconfirmed)
 	r.save()
 	return r.mark()
+}
+
+// recordInPlace is a faster [Ledger.Record] for a key whose latest row has exactly the meter's window.
+func (l *Ledger) recordInPlace(k *Key, m *Meter, now, used, unconfirmed int64) (_ Mark, ok bool) {
+	w := m.WindowAt(now)
+	place := l.latest.Find(k.Hash, k.Name, func(r table.Record) bool {
+		lab := l.labels.get(r.SetID())
+		return lab != nil && lab.Window == *w && lab.kind == kindRow && lab.name == m.Name && lab.Account == k.Account
+	})
+	if !place.Found {
+		return Mark{}, false
+	}
+	r := l.latest.Edit(place)
+	v := valuesOf(r)
+	v.add(used, unconfirmed)
+	v[rowLimit] = m.Limit
+	v.store(r, r.SetID())
+	return v.mark(), true
 }
 
 // RecordLate counts tokens that a key was served at an earlier time. m may be newer than that, so it ends no row.

@@ -250,28 +250,36 @@ func CutOp(b []byte) (op Op, rest []byte, err error) {
 	return op, r.Rest(), r.Err()
 }
 
-// CutPlainTake is a faster [CutOp] for the most common operation: a take without options, except WantsReceipt, whose
-// cost is at least 1. It returns the operation's size, or 0 if b begins with anything else.
-func CutPlainTake(b []byte) (policy int, cost int64, key string, size int) {
-	if len(b) >= len(ReceiptPrefix) && string(b[:len(ReceiptPrefix)]) == ReceiptPrefix {
+// PlainTake is the most common operation: a take without options, whose cost is at least 1.
+type PlainTake struct {
+	PolicyIndex  int
+	Cost         int64
+	Key          string // not empty
+	WantsReceipt bool
+}
+
+// Cut is a faster [CutOp]. It returns the size of the operation at the start of b, or 0 if it can't decode it.
+func (t *PlainTake) Cut(b []byte) (size int) {
+	if t.WantsReceipt = len(b) >= len(ReceiptPrefix) && string(b[:len(ReceiptPrefix)]) == ReceiptPrefix; t.WantsReceipt {
 		size = len(ReceiptPrefix)
 	}
 	if len(b) < size+5 || b[size] != byte(Take) || b[size+1] >= 0x80 {
-		return 0, 0, "", 0
+		return 0
 	}
-	policy, size = int(b[size+1]), size+2
-	tokens, n := uint64(b[size]), 1
-	if tokens >= 0x80 {
-		tokens, n = binary.Uvarint(b[size:])
+	t.PolicyIndex, size = int(b[size+1]), size+2
+	cost, n := uint64(b[size]), 1
+	if cost >= 0x80 {
+		cost, n = binary.Uvarint(b[size:])
 	}
-	if size += n; n <= 0 || tokens == 0 || tokens > api.MaxCost || size >= len(b) {
-		return 0, 0, "", 0
+	if size += n; n <= 0 || cost == 0 || cost > api.MaxCost || size >= len(b) {
+		return 0
 	}
 	keyLen := int(b[size])
 	if size++; keyLen == 0 || keyLen >= 0x80 || size+keyLen > len(b) {
-		return 0, 0, "", 0
+		return 0
 	}
-	return policy, int64(tokens), codec.String(b[size : size+keyLen]), size + keyLen
+	t.Cost, t.Key = int64(cost), codec.String(b[size:size+keyLen])
+	return size + keyLen
 }
 
 // Check returns an [api.InvalidRequest] problem if a value of the operation is invalid. The state machine calls it,
