@@ -1086,7 +1086,6 @@ components:
       schema: {$ref: "#/components/schemas/PolicyName"}
     NodeID: {name: id, in: path, required: true, description: The node's ID, schema: {$ref: "#/components/schemas/NodeID"}}
     ShardID: {name: id, in: path, required: true, description: The shard's number; 0 is the catalog, schema: {type: integer, minimum: 0, maximum: 4294967295}}
-    Receipt: {type: string, pattern: "^rct_[A-Za-z0-9_-]+$", description: "what a take has charged and recorded, if its policy has keep; a refund with it undoes only that take"}
     ReservationID: {name: id, in: path, required: true, description: The reservation's ID, schema: {$ref: "#/components/schemas/ReservationID"}}
     PermitID: {name: id, in: path, required: true, description: The permit's ID, schema: {$ref: "#/components/schemas/PermitID"}}
     DenyStatus: {name: deny_status, in: query, description: Status for denied takes; 200 by default, schema: {enum: ["429", "403"]}}
@@ -1120,6 +1119,7 @@ components:
       content:
         application/problem+json: {schema: {$ref: "#/components/schemas/Problem"}}
   schemas:
+    Receipt: {type: string, pattern: "^rct_[A-Za-z0-9_-]+$", description: "what a take has charged and recorded, if its policy has keep; a refund with it undoes only that take"}
     PolicyName: {type: string, pattern: "^[a-z0-9][a-z0-9._-]{0,63}(/[a-z0-9][a-z0-9._-]{0,63})?$"}
     Key: {type: string, description: "who or what to charge: 1 to 512 bytes of UTF-8 without control characters", minLength: 1, maxLength: 512}
     IsAnonymous: {type: boolean, description: "the key has no identity, for example an address; use the policy's anonymous limits"}
