@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/rlstore/rlstore/internal/certs"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/limiter"
+	"github.com/rlstore/rlstore/limiter/memnode"
 	"github.com/rlstore/rlstore/observe/activity"
 	"github.com/rlstore/rlstore/raftnode"
 )
@@ -60,7 +62,9 @@ var describedName = regexp.MustCompile(`fqName: "([^"]+)"`)
 func describedMetrics(t *testing.T) []string {
 	var r recordingRegisterer
 	activity.NewRecorder(activity.Config{Registerer: &r})
-	limiter.New(limiter.Config{Registerer: &r})
+	catalog, err := memnode.New(memnode.Config{Shards: 1, Now: time.Now})
+	testutil.Must(t, err)
+	limiter.New(limiter.Config{Catalog: catalog, Registerer: &r})
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	testutil.Must(t, err)
 	node, err := raftnode.Open(raftnode.Config{

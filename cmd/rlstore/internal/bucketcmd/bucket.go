@@ -136,7 +136,8 @@ To only end a block, use 'rlstore unblock'.`,
 		}),
 	}
 	o.registerAnonymous(cmd)
-	cmd.Flags().BoolVar(&keepUsage, "keep-usage", false, "only fill the limits, and leave the usage of limits with keep as it is")
+	cmd.Flags().BoolVar(&keepUsage, "keep-usage", false,
+		"only fill the limits, and leave the usage of limits with keep as it is")
 	return cmd
 }
 

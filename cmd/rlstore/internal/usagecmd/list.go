@@ -114,8 +114,8 @@ func writeList(w io.Writer, list api.UsageList) {
 		cli.WriteRow(w, []any{u.Key, u.LimitName, u.Used, limit, share, window, u.Unconfirmed}[:len(header)]...)
 	}
 	if anyUnconfirmed {
-		fmt.Fprintln(w, "\nUnconfirmed tokens are leased, and nobody has reported how many of them were served. They are not\n"+
-			"in USED. A running process reports them when its lease ends; a killed one never does.")
+		fmt.Fprintln(w, "\nUnconfirmed tokens are leased, and nobody has reported how many of them were served.\n"+
+			"They are not in USED. A process reports them when its lease ends, unless it is killed.")
 	}
 	if list.Total > len(list.Usage) {
 		fmt.Fprintf(w, "\nShowing %d of %d rows. For more, use -n or -o csv.\n", len(list.Usage), list.Total)
