@@ -160,6 +160,15 @@ var bills = map[string]func(s *shop){
 		s.do(wire.Op{Kind: wire.Reset, Key: "r"})
 		s.wantBill("k Jan 1: 100", "r Jan 1: 100")
 	},
+	"an import for a key whose override has renamed or lacks the limit": func(s *shop) {
+		s.override("k", withLimits(monthly("other", 1000, 0)))
+		s.override("r", withLimits(api.Limit{Name: "hour", Rate: 1, Per: api.Duration(time.Hour), Burst: 1}))
+		for _, key := range []string{"k", "r"} {
+			s.do(wire.Op{Kind: wire.SetUsed, Key: key, Costs: wire.NewCosts(map[string]int64{"bill": 70})})
+		}
+		s.wantBill("k Jan 1: 70", "r Jan 1: 70")
+		s.wantLeft(930)
+	},
 	"the overdraw of a released client": func(s *shop) {
 		s.take("k", 900)
 		s.applyOp(0, s.set(), wire.Op{Kind: wire.Take, Key: "k", Cost: 400, Overdraw: true})

@@ -122,7 +122,7 @@ func (m *Machine) tallyChange(op *operation, b *bucket, res *result, before *per
 // tallyImport sets the tallies of the limits that an import names. Call it after b is stored.
 func (m *Machine) tallyImport(op *operation, b *bucket) {
 	for name, tokens := range op.Costs.All() {
-		if i := b.set.indexOf(name); b.set.keep(i) > 0 {
+		if i := b.set.indexOf(name); i >= 0 && b.set.keep(i) > 0 {
 			tallies := m.tallySet(b.set, i, b.at.Wall)
 			place, _ := m.findTally(tallies, b.key)
 			m.putTally(tallies, b.key, place, tokens)

@@ -375,6 +375,10 @@ func (l *logMaker) extend(op *wire.Op) {
 		if op.KeepUsage = l.IntN(2) == 0; !op.KeepUsage {
 			op.Kind = wire.Unblock
 		}
+	case wire.SetUsed:
+		if meters := l.sets[op.PolicyIndex].Meters; meters != nil {
+			op.Costs = wire.NewCosts(map[string]int64{meters[l.IntN(len(meters))].Name: l.cost()})
+		}
 	case wire.Refund:
 		l.addReceipt(op, earlier)
 	}

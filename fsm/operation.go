@@ -94,7 +94,7 @@ func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
 	if op.set.err.failed() { // checked late, so a retry gets its original answer even if the policy is gone
 		return op.set.err
 	}
-	if op.Costs != "" && !op.set.off {
+	if op.Costs != "" && !op.set.off && (op.Kind != wire.SetUsed || op.set.meters == nil) { // an import may name a meter
 		if e := op.set.checkNames(op.Costs, ""); e.failed() {
 			return e
 		}

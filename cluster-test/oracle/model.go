@@ -181,7 +181,7 @@ func (m *model) apply(op *Op) (out outcome) {
 	if out, ok := m.recall(op); ok {
 		return out
 	}
-	if !op.Set.Off && op.Price().misnames(op.Set, Price{}) {
+	if !op.Set.Off && (op.Kind != wire.SetUsed || op.Set.Meters == nil) && op.Price().misnames(op.Set, Price{}) {
 		return fail(api.InvalidRequest)
 	}
 	switch op.Kind {
