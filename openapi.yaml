@@ -161,7 +161,7 @@ paths:
       operationId: reset
       tags: [takes]
       summary: "Reset a bucket"
-      description: "Fills the limits, and ends the key's block, reservations and permits. Without keep_usage, it also sets the usage of the current window to 0."
+      description: "Fills the limits, and ends the key's permits. Without keep_usage, it also ends its block and reservations, and sets the usage of the current window to 0."
       parameters:
         - {$ref: "#/components/parameters/Forward"}
         - {$ref: "#/components/parameters/Timeout"}

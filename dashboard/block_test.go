@@ -34,6 +34,8 @@ limits: [{name: real, rate: 1, per: 24h}, {name: new, rate: 9, per: 24h, enforce
 	want(keyPage, "blocked for another", ">Unblock<", "may block the key again",
 		"9 per day (on trial)", "The key was <b>blocked</b>")
 	submit("action=reset&confirmed=true")
+	want(keyPage, "blocked for another")
+	submit("action=unblock")
 	want(keyPage, "The next take would be allowed")
 
 	_, err = f.PutOverride(ctx, "login", api.Override{Network: "10.0.0.0/8", Action: api.ActionDeny})

@@ -14,14 +14,14 @@ import (
 // reset fills a key's limits, including the parked ones, ends its block, and removes its holds. It also sets its
 // current rows to 0.
 //
-// With KeepUsage, the rows stay, and so do reservations, because their commits are still usage. They no longer count
-// against any limit. In both cases, a lease may lapse; see [Machine.endLease].
+// With KeepUsage, it only fills the limits. The block and the rows stay, and so do reservations, because their commits
+// are still usage. They no longer count against any limit. In both cases, a lease may lapse; see [Machine.endLease].
 func (m *Machine) reset(op *operation, b *bucket) {
 	m.followMeters(b)
 	m.deleteRecord(b)
 	m.forgetParked(b, func(*limitSet) bool { return true })
-	m.endBlock(op.set, op.Key)
 	if !op.KeepUsage {
+		m.endBlock(op.set, op.Key)
 		m.clearTallies(b)
 		m.ledger.Reset(m.currentAccountOf(op, b, false), b.at.Wall)
 	}

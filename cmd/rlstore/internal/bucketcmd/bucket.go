@@ -105,8 +105,8 @@ func NewReset(a *cli.App) *cobra.Command {
 		Short: "Give a key all its tokens back",
 		Long: `Give a key all its tokens back, and end its block, reservations and permits.
 
-This also sets the key's usage in the current window to 0. If you bill from it, add --keep-usage.
-To only end a block, use 'rlstore unblock'.`,
+This also sets the key's usage in the current window to 0. If you bill from it, add --keep-usage,
+which only fills the limits. To only end a block, use 'rlstore unblock'.`,
 		Example: `  rlstore reset demo user:42
   rlstore reset api acme --keep-usage`,
 		Annotations: cli.NeedsRole(api.RoleWrite),
@@ -125,6 +125,8 @@ To only end a block, use 'rlstore unblock'.`,
 			case err != nil: // the reset is done all the same
 			case x.Source == api.SourceOverride && !x.Passes:
 				result = "but " + reasonText(&x) + ". To change that, use 'rlstore policy override rm'"
+			case x.BlockedForMS > 0:
+				result += ", but " + reasonText(&x) + ". To end that, use 'rlstore unblock'"
 			case x.Source == api.SourceOverflow:
 				result = "but it shares an overflow bucket, which can't be reset. " +
 					"To give the key its own bucket, raise max_keys or bucket-memory"

@@ -60,7 +60,7 @@ func writeExplanation(w io.Writer, x *api.Explanation) {
 		fmt.Fprintf(w, "denied: %s\n", why)
 		remedy := "unblock"
 		if slices.ContainsFunc(limits, func(l api.LimitState) bool { return l.Remaining < x.Cost && !l.Shadow }) {
-			remedy = "reset --keep-usage"
+			remedy = "reset --keep-usage' and 'rlstore unblock"
 		}
 		next = fmt.Sprintf("in %s, or after 'rlstore %s'", describe.DurationMS(x.RetryAfterMS), remedy)
 	default:
