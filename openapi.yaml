@@ -1126,7 +1126,6 @@ components:
     Cost: {type: integer, minimum: 1, maximum: 9007199254740991, description: "1 by default"}
     Costs: {type: object, additionalProperties: {type: integer, minimum: 0, maximum: 9007199254740991}, description: "replaces cost for the named limits"}
     RequestID: {type: string, description: retries with the same ID are charged only once, minLength: 1, maxLength: 64}
-    Receipt: {type: string, pattern: "^rct_[A-Za-z0-9_-]+$", description: "what a take has charged and recorded, if its policy has keep; a refund with it undoes only that take"}
     ReservationID: {type: string, pattern: "^rsv_[0-9a-f]{32}$"}
     PermitID: {type: string, pattern: "^pmt_[0-9a-f]{32}$"}
     TTL: {type: string, description: "1ms to 24h; 30s by default"}
