@@ -1,6 +1,7 @@
 package limiter
 
 import (
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -47,6 +48,21 @@ func TestALeasedTakeHasTheCommitOfItsLease(t *testing.T) {
 		if a := c.n1.run(take("leased", k1)); a.source(0) != "lease" || a.results[0].Commit.Index == 0 {
 			t.Errorf("got %q with %+v, want a leased take with a commit", a, a.results[0].Commit)
 		}
+	})
+}
+
+// Every change of an override is a revision of its policy.
+func TestARevisionEndsALeaseOnlyIfItChangesTheKeysLimits(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *fakeCluster) {
+		const doc = "{limits: [{rate: 10000, per: 1h}], mode: leased, lease_ttl: 5s}"
+		c.putPolicy("leased", doc)
+		c.n1.sources(take("leased", k1), 100, time.Millisecond)
+		for range 5 {
+			c.putPolicy("leased", doc)
+			testutil.Equal(t, "the source after a new revision", c.n1.run(take("leased", k1)).source(0), "lease")
+		}
+		c.putPolicy("leased", strings.Replace(doc, "10000", "9000", 1))
+		testutil.Equal(t, "the source after an edit", c.n1.run(take("leased", k1)).source(0), "store")
 	})
 }
 

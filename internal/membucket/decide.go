@@ -71,7 +71,7 @@ func (t *Table) Before(policy string, op *wire.Op, set *wire.LimitSet) Decision 
 	}
 	now := t.now()
 	switch {
-	case set != nil && e.isOutdatedBy(set):
+	case set != nil && !e.follows(set):
 	case op.Kind == wire.Take && CanDecide(op):
 		e.countTake()
 		if !storeDenies(op) {

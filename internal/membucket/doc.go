@@ -26,7 +26,7 @@
 //     callers that were denied may notice a refund, a reset or an edited policy up to a
 //     second late.
 //   - If the store is far away and short of tokens, a take may be denied while a lease is on its way.
-//   - Nothing is spent under a revision of a policy once the table has seen a newer one for that key. It sees one in
+//   - Nothing is spent under a key's old limits once the table has seen that they have changed. It sees that in
 //     Before, in After, and with each lease or sync.
 //   - A refund either undoes takes that the store has not heard of, or reaches the store after all of them.
 //   - A lease that nobody uses for half its life is returned within the next quarter.

@@ -1,6 +1,7 @@
 package membucket
 
 import (
+	"reflect"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -24,11 +25,12 @@ func newEntryID(policy, key string) entryID {
 type entry struct {
 	table *Table
 	entryID
-	mode     wire.Mode     // never changes; if the policy's mode does, the key gets a new entry
-	spender  spender       // implements that mode
-	fast     fastPath      // spends from the lease or the soft bucket
-	revision atomic.Uint64 // of state.Set
-	takes    atomic.Int32  // since countedSince; stops at about busyTakes
+	mode     wire.Mode                     // never changes; if the policy's mode does, the key gets a new entry
+	spender  spender                       // implements that mode
+	fast     fastPath                      // spends from the lease or the soft bucket
+	revision atomic.Uint64                 // of state.Set
+	current  atomic.Pointer[wire.LimitSet] // the catalog's newest set that is known to say the same; see follows
+	takes    atomic.Int32                  // since countedSince; stops at about busyTakes
 
 	mu           sync.Mutex
 	retired      bool
@@ -114,6 +116,27 @@ func (e *entry) retire(now instant) Decision {
 		return Decision{Verdict: Undecided}
 	}
 	return Decision{Verdict: Pending, request: e.open[len(e.open)-1]}
+}
+
+// follows reports whether the entry may go on under the key's limits in a node's catalog, which never change in place.
+// Each edit of another key's override makes a new revision, and that alone must not end all leases of a policy.
+func (e *entry) follows(set *wire.LimitSet) bool {
+	revision, last := e.revision.Load(), e.current.Load()
+	switch {
+	case !e.hasModeOf(set):
+		return false
+	case set.Revision < revision || set == last:
+		return true
+	case set.Revision > revision && (last == nil || last.Revision < revision || !differOnlyInRevision(*last, *set)):
+		return false
+	}
+	e.current.Store(set)
+	return true
+}
+
+func differOnlyInRevision(a, b wire.LimitSet) bool {
+	a.Revision = b.Revision
+	return reflect.DeepEqual(a, b)
 }
 
 // isOutdatedBy reports whether the key's policy has changed since the store last answered this entry.
