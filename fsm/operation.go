@@ -156,6 +156,9 @@ func (m *Machine) applyToBucket(op *operation, b *bucket, res *result) (e opErro
 			m.recordSync(op, b, res)
 		}
 	case wire.Peek:
+		if op.WantsReceipt && b.set.meters != nil {
+			res.Receipt = new(wire.Charge).Receipt("", "")
+		}
 		return b.peek(op, res)
 	case wire.Reserve, wire.Acquire:
 		return m.grantHold(op, b, res)

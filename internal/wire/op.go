@@ -110,6 +110,7 @@ type Op struct {
 	// WantsReceipt says that the sender understands extended results. It only matters for keys with meters. Then:
 	//
 	//   - A take gets Result.Receipt. An overdraw counts as usage in full, rather than as far as it is charged.
+	//   - A peek gets a receipt for nothing, which tells the sender that the key has meters.
 	//   - A lease gets a receipt, too, and ends with its window. Its tokens are unconfirmed until they are reported,
 	//     rather than used. The report counts even if it arrives up to [LateReports] after the lease has expired.
 	//   - A lease, a sync, and a take in another mode than strict get Result.Windows.
