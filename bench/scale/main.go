@@ -41,7 +41,7 @@ var (
 	usage    = flag.Bool("usage", false, "use a monthly limit with keep, and measure listings of usage instead")
 
 	overrides = flag.Int("overrides", 0, "give this `number` of keys an override, and measure changes of them instead")
-	changes = flag.Int("changes", 200, "with -overrides: `number` of changes per second")
+	changes   = flag.Int("changes", 200, "with -overrides: `number` of changes per second")
 )
 
 // policy's buckets don't refill during the run, so nodes don't drop them.
