@@ -10,6 +10,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cluster-test/oracle"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Till adds up what the callers of one policy were told, by the table in docs/usage.md, and compares that with listings.
@@ -32,6 +33,9 @@ type Sale struct {
 	From, To int64
 	// The store has learned of it between these times, by the recorder's clock. Late is Forever if it may never have.
 	Early, Late int64
+	// Off means that enforcement was off, or that the key's override had an action. Only the answer to a take always
+	// says so.
+	Off bool
 	// MayOverflow means that the store may have had no room for its key.
 	MayOverflow bool
 }
@@ -81,7 +85,7 @@ func (t *Till) Check(l *Listing, latest int64) (found Violations) {
 			sum = span{min(sum.lo, all.lo), max(sum.hi, all.hi)}
 		}
 		if total = total.plus(sum); !slices.Contains(diffs, "") {
-			report(key, diffs[0])
+			report(key, diffs[len(diffs)-1])
 		}
 	}
 	if found == nil && !total.has(listed) {
@@ -123,17 +127,31 @@ func (t *Till) bills(key string, l *Listing, latest int64) (bills []*bill) {
 	return bills
 }
 
-// story lists the last sales of a key before a listing, for a message.
+// story lists the last sales of a key before a listing, for a message. It leaves out takes that don't count.
 func (t *Till) story(key string, l *Listing) (text string) {
-	sales := slices.DeleteFunc(slices.Clone(t.sales[key]), func(s *Sale) bool { return s.Early > l.Return })
-	for _, s := range sales[max(0, len(sales)-40):] {
+	sales := slices.DeleteFunc(slices.Clone(t.sales[key]), func(s *Sale) bool {
+		return s.Early > l.Return || s.Kind == wire.Take && s.Answer != nil && !s.served()
+	})
+	for _, s := range sales[max(0, len(sales)-storyLength):] {
 		a := cmp.Or(s.Answer, &oracle.Answer{Source: "nobody"})
-		text += fmt.Sprintf("\n    %s %s %d%v, overdraw %t, keep_usage %t: allowed %t by %s at revision %d %s%s%x",
-			clock(s.From), s.Kind, s.Cost, s.Costs, s.Overdraw, s.KeepUsage,
-			a.Allowed, cmp.Or(a.Source, api.SourceStore), a.Revision, a.Receipt, s.Receipt, s.holdID())
+		text += fmt.Sprintf("\n    %s %s %d by %s", clock(s.From), s.Kind, s.Cost, cmp.Or(a.Source, api.SourceStore))
+		for _, detail := range []struct {
+			applies bool
+			text    any
+		}{
+			{len(s.Costs) > 0, s.Costs}, {s.Overdraw, "overdraw"}, {s.KeepUsage, "keep_usage"}, {s.Off, "off"}, {s.Kind == wire.Reserve && !a.Allowed, "denied"},
+			{s.Node != "", s.Node}, {a.Revision != 0, fmt.Sprint("revision ", a.Revision)},
+			{a.Receipt+s.Receipt != "", a.Receipt + s.Receipt}, {s.holdID() != nil, fmt.Sprintf("hold %x", s.holdID())},
+		} {
+			if detail.applies {
+				text += fmt.Sprint(", ", detail.text)
+			}
+		}
 	}
 	return text
 }
+
+const storyLength = 30
 
 func clock(wall int64) string { return time.Unix(0, wall).UTC().Format("2006-01-02T15:04:05.000") }
 

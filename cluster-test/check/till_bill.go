@@ -28,15 +28,17 @@ type account struct {
 	calendars []calendar // never empty
 	postings  []*posting
 	bySale    map[*Sale]*posting
-	latest    int64 // time of day of the store's sales
-	tangled   bool  // the clock was set back across an edit, so the order of the rows is not that of the sales
+	latest    int64        // time of day of the store's sales
+	used      oracle.Meter // of the last sale that has recorded or lowered anything
+	tangled   bool         // the clock was set back across an edit, so the order of the rows is not that of the sales
 }
 
 // calendar is a meter, and the time of day from which it sets the windows.
 type calendar struct {
 	oracle.Meter
 	since int64
-	// The current window ends at the same time as before, so the row may continue.
+	// The row may continue across since. Either its end stays the same, or nothing has been recorded or lowered yet: a
+	// key without a bucket learns of an edit only then.
 	seamless bool
 }
 
@@ -60,9 +62,12 @@ func (s *Sale) fromMemory() bool {
 
 // counts reports whether the sale's source records usage.
 func (s *Sale) counts() bool {
-	return s.Answer == nil ||
+	return (!s.Off || s.Kind == wire.Take || s.fromMemory()) &&
 		!slices.Contains([]string{api.SourceOff, api.SourceOpen, api.SourceLocal, api.SourceOverride}, s.Answer.Source)
 }
+
+// served reports whether an answered take or reservation is usage.
+func (s *Sale) served() bool { return s.counts() && (s.Answer.Allowed || s.Overdraw) }
 
 func (s *Sale) holdID() []byte {
 	if s.Kind == wire.Reserve && s.Answer != nil {
@@ -84,7 +89,7 @@ func (b *bill) add(s *Sale) {
 			}
 		})
 	case s.Kind == wire.Take, s.Kind == wire.Reserve:
-		if s.counts() && (s.Answer.Allowed || s.Overdraw) {
+		if s.served() {
 			b.sell(s)
 		}
 	case s.Kind == wire.Refund && s.Receipt != "":
@@ -100,7 +105,7 @@ func (b *bill) add(s *Sale) {
 		maps.DeleteFunc(b.sold, func(_ string, sold *Sale) bool { return sold.Kind == wire.Reserve })
 	case s.Kind == wire.SetUsed:
 		for _, m := range s.Meters {
-			if used, ok := s.Costs[m.Follows]; ok {
+			if used := s.imports(&m); used >= 0 {
 				b.accounts[m.Name].clear(s)
 				b.accounts[m.Name].post(s, exactly(used), s.From, s.To)
 			}
@@ -116,29 +121,50 @@ func (b *bill) follow(s *Sale) {
 	}
 	for _, m := range s.Meters {
 		if b.accounts[m.Name] == nil {
-			b.accounts[m.Name] = &account{calendars: []calendar{{Meter: m, since: math.MinInt64}}, bySale: map[*Sale]*posting{}}
+			b.accounts[m.Name] = &account{used: m, calendars: []calendar{{Meter: m, since: math.MinInt64}}, bySale: map[*Sale]*posting{}}
 		}
 		if moves {
-			b.accounts[m.Name].follow(m, s.From)
+			b.accounts[m.Name].follow(m, s.From, s.uses(&m))
 		}
 	}
 }
 
 // follow ends the current row if the meter has other windows from now on.
-func (a *account) follow(m oracle.Meter, now int64) {
+func (a *account) follow(m oracle.Meter, now int64, uses bool) {
 	last := a.calendars[len(a.calendars)-1]
 	a.tangled = a.tangled || now < last.since
 	if !last.SameWindows(&m) {
-		_, before := last.Window(now)
-		_, after := m.Window(now)
-		a.calendars, a.tangled = append(a.calendars, calendar{m, now, before == after}), a.tangled || now < a.latest
+		a.calendars, a.tangled = append(a.calendars, calendar{m, now, true}), a.tangled || now < a.latest
 		for _, p := range a.postings {
 			if p.from == now { // it came first within the same log entry
 				p.from--
 			}
 		}
 	}
+	if uses {
+		_, before := a.used.Window(now)
+		if _, after := m.Window(now); before != after {
+			a.calendars[len(a.calendars)-1].seamless = false
+		}
+		a.used = m
+	}
 	a.latest = max(a.latest, now)
+}
+
+// uses reports whether the sale records or lowers something in the current row of a meter.
+func (s *Sale) uses(m *oracle.Meter) bool {
+	switch s.Kind {
+	case wire.Take, wire.Reserve:
+		return s.served() && m.Cost(s.price()) > 0
+	case wire.SetUsed:
+		return s.imports(m) >= 0
+	}
+	return s.counts() && (s.Kind == wire.Refund && s.Receipt == "" || s.Kind == wire.Reset && !s.KeepUsage)
+}
+
+// imports returns what an import sets a meter to, or -1.
+func (s *Sale) imports(m *oracle.Meter) int64 {
+	return m.Cost(oracle.Price{Cost: -1, Costs: s.price().Costs})
 }
 
 // each calls f with the account of each of a sale's meters, and the cost that the caller has stated for it.
@@ -272,24 +298,23 @@ func (a *account) row(from, to int64) (inner, outer span) {
 	return span{a.cut(to, true).lo, a.cut(from, true).hi}, span{a.cut(from, false).lo, a.cut(to, false).hi}
 }
 
-// cut returns the window of a time of day, cut by the edits around it.
-func (a *account) cut(wall int64, evenIfSeamless bool) (row span) {
-	row.hi = math.MaxInt64
+// cut returns the window of a time of day, cut by the edits around it. Unless all is true, it ignores the seamless ones.
+func (a *account) cut(wall int64, all bool) span {
+	row, window, inForce := span{math.MinInt64, math.MaxInt64}, span{math.MaxInt64, math.MinInt64}, true
+	replaced := int64(math.MaxInt64)
 	for _, c := range slices.Backward(a.calendars) {
-		cuts := evenIfSeamless || !c.seamless
-		if c.since > wall {
-			if cuts {
-				row.hi = c.since
+		cuts := all || !c.seamless
+		if c.since > wall && cuts {
+			row.hi = c.since
+		} else if c.since <= wall && inForce {
+			// An earlier calendar matters only while its last window lasts.
+			if start, end := c.Window(wall); start < replaced {
+				window = span{min(window.lo, start), max(window.hi, end)}
 			}
-			continue
+			row.lo, replaced, inForce = c.since, c.since, !cuts
 		}
-		start, end := c.Window(wall)
-		if row.lo, row.hi = max(start, c.since), min(end, row.hi); start < c.since && !cuts {
-			row.lo = a.cut(c.since-1, false).lo
-		}
-		break
 	}
-	return row
+	return span{max(row.lo, window.lo), min(row.hi, window.hi)}
 }
 
 // sum adds up the postings from one time of day until another.

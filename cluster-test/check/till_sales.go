@@ -70,6 +70,7 @@ func (c *checker) salesOfStore(shards [][]*place, policy string) (sales []*Sale)
 		}
 		sales = append(sales, &Sale{
 			Op: op, Meters: set.Meters, From: wall, To: wall, Early: p.early, Late: p.late,
+			Off:         set.Off || set.Action != wire.NoAction || p.Answer != nil && p.Answer.Source == api.SourceOff,
 			MayOverflow: op.Answer.Overflowed(),
 		})
 	}

@@ -1,0 +1,350 @@
+package sim
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/cluster-test/check"
+	"github.com/rlstore/rlstore/cluster-test/oracle"
+	"github.com/rlstore/rlstore/cluster-test/send"
+	"github.com/rlstore/rlstore/cluster-test/workload"
+	"github.com/rlstore/rlstore/fsm/header"
+	"github.com/rlstore/rlstore/internal/test/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// These tests have no faults and one caller, so the till needs no logs, and knows the window of each take from memory.
+// They add what the oracle has no model of: restores into other numbers of shards, and full memory.
+
+func TestBillsAreRightAcrossRestoresAndFullMemory(t *testing.T) {
+	seed := testutil.Seed(t)
+	for round := range uint64(2) {
+		if err := runShop(t, seed+round, 4).Err(); err != nil {
+			t.Fatalf("seed %d: %v", seed+round, err)
+		}
+	}
+}
+
+func TestTheTillFailsOnFormat3(t *testing.T) {
+	defer func(newest uint8) { header.Newest = newest }(header.Newest)
+	header.Newest = 3
+	found := runShop(t, testutil.Seed(t), 1)
+	if len(found) == 0 {
+		t.Fatal("the till agrees with all listings")
+	}
+	t.Logf("%.300s", found[0].Text)
+}
+
+const (
+	// clockError is how far the store's time of day may be from the test's.
+	clockError = 20 * time.Millisecond
+	// memoryTime is how long a process may keep tokens in memory, or decide by an old revision.
+	memoryTime = 2500 * time.Millisecond
+)
+
+// shop is one caller with a till for each policy, and a cluster that is replaced again and again.
+type shop struct {
+	t      *testing.T
+	rng    *rand.Rand
+	start  time.Time // of the journal's clock
+	w      *world
+	load   *workload.Workload
+	caller *workload.Caller
+	client send.Client
+	http   http.Client
+
+	policies   map[string]*shopPolicy
+	seen       int                    // operations of the history that the tills have
+	unreported []*check.Sale          // from memory
+	expiring   map[string]*check.Sale // what the expiry of each reservation will cancel, by its id
+	full       bool                   // bucket-memory is used up
+	found      check.Violations
+}
+
+type shopPolicy struct {
+	api.Policy
+	overrides  []api.Override
+	till       check.Till
+	hadMaxKeys bool
+	movedAt    int64 // when an edit last changed the windows of a key, on the journal's clock
+}
+
+// runShop runs that many clusters. Each begins with a backup of the one before, and the third runs out of memory.
+func runShop(t *testing.T, seed uint64, clusters int) check.Violations {
+	s := &shop{t: t, rng: rand.New(rand.NewPCG(seed, 0)), policies: map[string]*shopPolicy{}, expiring: map[string]*check.Sale{}}
+	defer ignoreRaftLeaks()
+	synctest.Test(t, func(t *testing.T) {
+		s.t, s.start = t, time.Now()
+		s.load = &workload.Workload{
+			Policies: workload.NewPolicies(s.rng), Journal: workload.NewJournal(), Errorf: t.Errorf, Patient: true,
+			Nodes: func() []string { return s.w.known() },
+		}
+		s.caller = s.load.NewCaller(1, s.rng, &s.client, &s.http)
+		var backup []byte
+		for i := 0; i < clusters && s.found == nil; i++ {
+			backup = s.runCluster(seed, backup, 1+(int(seed%4)+3*i)%4, i == 2)
+		}
+	})
+	return s.found
+}
+
+// runCluster starts a cluster from a backup, which can be nil, uses it, and returns its backup.
+func (s *shop) runCluster(seed uint64, backup []byte, shards int, fill bool) []byte {
+	defer s.startCluster(seed, shards)()
+	ctx := context.Background()
+	if backup != nil {
+		_, err := s.client.RestoreSnapshot(ctx, bytes.NewReader(backup), int64(len(backup)), false)
+		testutil.Must(s.t, err)
+		s.list()
+	}
+	for _, p := range s.load.Policies.Billed() {
+		if backup == nil {
+			_, err := s.client.PutPolicy(ctx, p)
+			testutil.Must(s.t, err)
+			s.policies[p.Name] = &shopPolicy{}
+		}
+		s.readPolicy(p.Name)
+	}
+	if fill {
+		s.fillMemory()
+	}
+	for range 250 {
+		s.step()
+	}
+	s.expire()
+	for id, cancel := range s.expiring { // a backup would stop its clock
+		call := s.load.Journal.Now()
+		a, err := s.client.Send(ctx, cancel.Op)
+		send.Conclude(cancel.Op, a, err)
+		cancel.Call, cancel.Return = call, s.load.Journal.Now()
+		s.addSale(cancel.Op)
+		delete(s.expiring, id)
+	}
+	s.client.Close()
+	s.reported(func(*check.Sale) bool { return true }, s.load.Journal.Now()) // the backup must collect those of the nodes
+	var saved bytes.Buffer
+	operator := s.w.caller(1)
+	defer operator.close()
+	testutil.Must(s.t, operator.cl.SaveSnapshot(ctx, &saved))
+	s.list()
+	return saved.Bytes()
+}
+
+func (s *shop) startCluster(seed uint64, shards int) (stop func()) {
+	w := &world{
+		t: s.t, seed: seed, rng: s.rng, log: &logBuffer{}, load: s.load, tempDir: s.t.TempDir(),
+		shards: shards, snapshotBytes: 1 << 30, intervals: []time.Duration{0}, power: newPowerRecord(2),
+	}
+	s.w, w.net = w, newNetwork(w.source(ofNetwork))
+	for range 3 {
+		testutil.Must(s.t, w.addNode(3, []string{"n1:9101", "n2:9101", "n3:9101"}).start())
+	}
+	c := w.caller(0)
+	s.client.Client, s.http.Transport = c.cl, c.http.Transport
+	testutil.Must(s.t, w.waitReady(&nemesis{w: w, op: c}))
+	time.Sleep(3 * time.Second) // until the leaders have spread
+	return func() { c.close(); w.stop() }
+}
+
+func (s *shop) step() {
+	s.expire()
+	switch n := s.rng.IntN(100); {
+	case n < 84:
+		s.caller.Bill()
+		s.addSales()
+	case n < 92:
+		name := pick(s.rng, s.load.Policies.Billed()).Name
+		s.caller.EditBilled(s.policies[name].Policy)
+		s.readPolicy(name)
+	case n < 97:
+		time.Sleep(upTo(s.rng, time.Second))
+	case n < 98:
+		time.Sleep(memoryTime)
+		s.reported(func(*check.Sale) bool { return true }, s.load.Journal.Now())
+	default:
+		s.list()
+	}
+}
+
+func (p *shopPolicy) spendsFromMemory() bool {
+	return p.Mode == api.ModeLeased || p.Mode == api.ModeSoft
+}
+
+// override returns the override of a key, or nil.
+func (p *shopPolicy) override(key string) *api.Override {
+	for _, pattern := range []string{key, "*"} {
+		if i := slices.IndexFunc(p.overrides, func(o api.Override) bool { return o.Key == pattern }); i >= 0 {
+			return &p.overrides[i]
+		}
+	}
+	return nil
+}
+
+func (p *shopPolicy) meters(key string) []oracle.Meter {
+	return oracle.MetersOf(&p.Policy, p.override(key))
+}
+
+func (p *shopPolicy) isOff(key string) bool {
+	return p.Enforcement == api.EnforcementOff || p.override(key) != nil && p.override(key).Action != ""
+}
+
+// readPolicy tells the till about an edit.
+func (s *shop) readPolicy(name string) {
+	p, edited := s.policies[name], s.load.Journal.Now()
+	time.Sleep(200 * time.Millisecond) // until all nodes and shards know it
+	before := *p
+	var err error
+	p.Policy, err = s.client.Policy(context.Background(), name)
+	testutil.Must(s.t, err)
+	p.overrides, err = s.client.Overrides(context.Background(), name)
+	testutil.Must(s.t, err)
+	p.hadMaxKeys = p.hadMaxKeys || p.MaxKeys > 0
+	for _, key := range p.till.Keys() {
+		if !p.meters(key)[0].SameWindows(&before.meters(key)[0]) {
+			p.movedAt = edited
+			p.till.Add(s.newSale(&check.Op{
+				Kind: wire.Peek, Policy: name, Key: key, Call: edited + 50e6, Return: edited + 50e6, Answer: &oracle.Answer{},
+			}))
+		}
+	}
+}
+
+func (s *shop) newSale(op *check.Op) *check.Sale {
+	start := s.start.UnixNano()
+	return &check.Sale{
+		Op: op, Meters: s.policies[op.Policy].meters(op.Key), Early: op.Call, Late: op.Return,
+		Off:  s.policies[op.Policy].isOff(op.Key),
+		From: start + op.Call - int64(clockError), To: start + op.Return + int64(clockError),
+	}
+}
+
+// addSales passes the caller's latest operations to the tills.
+func (s *shop) addSales() {
+	for _, op := range s.load.Journal.History().Ops[s.seen:] {
+		s.seen++
+		s.addSale(op)
+	}
+}
+
+func (s *shop) addSale(op *check.Op) {
+	if op.Outcome == check.Unknown {
+		s.t.Fatalf("there are no faults, but the outcome of %s is unknown", op)
+	}
+	if op.Outcome != check.Done || op.Answer.Duplicate {
+		return
+	}
+	op.Answer.Revision = 0 // a restore changes the revisions, and no operation is behind an edit here
+	p, sale := s.policies[op.Policy], s.newSale(op)
+	sale.MayOverflow = op.Answer.Overflowed()
+	switch source := op.Answer.Source; {
+	case source == api.SourceLease || source == api.SourceSoft:
+		sale.Late, sale.MayOverflow = check.Forever, s.full || p.hadMaxKeys
+		if p.movedAt > 0 && op.Call-p.movedAt < int64(memoryTime) { // its process may not know the new windows
+			sale.From, sale.To = sale.From-int64(memoryTime), sale.To+int64(memoryTime)
+		}
+		if op.Answer.Allowed || op.Kind == wire.Refund {
+			s.unreported = append(s.unreported, sale)
+		}
+	case op.Kind == wire.Refund || op.Kind.Overwrites():
+		// Nodes report first, and so does the client that sends it, unless it can't concern takes from memory.
+		isItsTake := func(o *check.Sale) bool { return o.Answer.Receipt == op.Receipt }
+		if op.Receipt == "" && !p.spendsFromMemory() || op.Receipt != "" && !slices.ContainsFunc(s.unreported, isItsTake) {
+			break
+		}
+		s.reported(func(o *check.Sale) bool {
+			return o.Policy == op.Policy && o.Key == op.Key && (o.Node != "" || op.Node == "")
+		}, op.Call)
+	case op.Kind == wire.Reserve && op.CancelOnExpiry && op.Answer.Allowed,
+		op.Kind == wire.RenewReservation && s.expiring[string(op.Hold)] != nil:
+		id, ttl := slices.Concat(op.Hold, op.Answer.Hold), op.TTLMS*1e6
+		s.expiring[string(id)] = s.newSale(&check.Op{
+			Kind: wire.CancelReservation, Policy: op.Policy, Key: op.Key, Hold: id, Answer: &oracle.Answer{},
+			Call: op.Call + ttl, Return: op.Return + ttl,
+		})
+	}
+	p.till.Add(sale)
+}
+
+// expire waits for the reservations that are about to be canceled, so that no operation races with that.
+func (s *shop) expire() {
+	for _, id := range slices.Sorted(maps.Keys(s.expiring)) {
+		if cancel := s.expiring[id]; cancel.Early-s.load.Journal.Now() < int64(500*time.Millisecond) {
+			time.Sleep(time.Duration(cancel.Late-s.load.Journal.Now()) + clockError)
+			_, err := s.client.Peek(context.Background(), cancel.Policy, cancel.Key) // an idle shard would wait for its tick
+			testutil.Must(s.t, err)
+			s.policies[cancel.Policy].till.Add(cancel)
+			delete(s.expiring, id)
+			s.expire()
+			return
+		}
+	}
+}
+
+// reported notes that the store has learned of some sales from memory by a time.
+func (s *shop) reported(which func(*check.Sale) bool, at int64) {
+	s.unreported = slices.DeleteFunc(s.unreported, func(sale *check.Sale) bool {
+		if which(sale) {
+			sale.Late = at
+		}
+		return sale.Late == at
+	})
+}
+
+// list compares the usage of each policy with its till.
+func (s *shop) list() {
+	s.reported(func(sale *check.Sale) bool { return sale.Node != "" && s.policies[sale.Policy].spendsFromMemory() }, s.load.Journal.Now())
+	for _, p := range s.load.Policies.Billed() {
+		s.expire()
+		testutil.Must(s.t, s.caller.ListUsageOf(pick(s.rng, s.w.known()), p.Name))
+		listings := s.load.Journal.History().Listings
+		if s.found == nil {
+			s.found = s.policies[p.Name].till.Check(listings[len(listings)-1], time.Now().UnixNano())
+		}
+	}
+}
+
+// fillMemory lowers bucket-memory, and takes from new keys until a policy has no room for them.
+func (s *shop) fillMemory() {
+	ctx := context.Background()
+	_, err := s.client.SetSettings(ctx, api.Settings{BucketMemory: api.MinBucketMemory})
+	testutil.Must(s.t, err)
+	time.Sleep(2 * time.Second) // until the shards know it
+	s.full = true
+	for _, p := range s.load.Policies.Billed() {
+		_ = s.client.DeleteOverride(ctx, p.Name, "*") // it may not exist
+		p.Limits, p.Pool = s.policies[p.Name].Limits[:1], slices.Clone(p.Pool)
+		if p.Pool != nil {
+			p.Pool[0].Burst = 10_000
+		}
+		_, err = s.client.PutPolicy(ctx, p)
+		testutil.Must(s.t, err)
+		s.readPolicy(p.Name)
+		for n, overflowed := 0, 0; overflowed < 50; {
+			var takes []*check.Op
+			for ; len(takes) < 100; n++ {
+				takes = append(takes, &check.Op{Kind: wire.Take, Policy: p.Name, Key: fmt.Sprint(n, strings.Repeat("-", 480)), Cost: 1})
+			}
+			call := s.load.Journal.Now()
+			s.client.SendBatch(ctx, takes)
+			for _, op := range takes {
+				op.Call, op.Return = call, s.load.Journal.Now()
+				if s.addSale(op); op.Answer.Overflowed() {
+					overflowed++
+				}
+			}
+			if n > 5000 {
+				s.t.Fatalf("%d keys of %s fit into %v", n, p.Name, api.MinBucketMemory)
+			}
+		}
+	}
+}
