@@ -151,7 +151,7 @@ func (t *Till) story(key string, l *Listing) (text string) {
 	return text
 }
 
-const storyLength = 30
+const storyLength = 60
 
 func clock(wall int64) string { return time.Unix(0, wall).UTC().Format("2006-01-02T15:04:05.000") }
 

@@ -102,7 +102,9 @@ func (b *bill) add(s *Sale) {
 		b.settle(s)
 	case s.Kind == wire.Reset && !s.KeepUsage:
 		b.each(s, func(a *account, _ int64) { a.clear(s) })
-		maps.DeleteFunc(b.sold, func(_ string, sold *Sale) bool { return sold.Kind == wire.Reserve })
+		maps.DeleteFunc(b.sold, func(_ string, sold *Sale) bool {
+			return sold.Kind == wire.Reserve && !sold.Answer.Overflowed() // a reset leaves shared buckets alone
+		})
 	case s.Kind == wire.SetUsed:
 		for _, m := range s.Meters {
 			if used := s.imports(&m); used >= 0 {
@@ -228,7 +230,7 @@ func (b *bill) settle(s *Sale) {
 		a := b.accounts[m.Name]
 		if p, more := a.bySale[made], m.Cost(s.price())-m.Cost(made.price()); more >= 0 {
 			a.post(s, exactly(more), p.from, p.to).shared = p.shared
-		} else if !p.imported {
+		} else if !p.imported && !p.reset {
 			a.lower(s, -more, p)
 		}
 	}

@@ -7,7 +7,10 @@
 //
 // The oracle has exactly one state, and expects exactly one reply to each operation. It doesn't model a shard's
 // memory, so the machine tells it which buckets the sweep has deleted, and which operations found no room for a
-// new bucket. The oracle checks that both were allowed.
+// new bucket. The oracle checks that both were allowed. It has no rows of usage either, because package check tests
+// those. So it believes the machine that a reset has erased a take, unless the take is in the current window.
+//
+// It knows formats 1 to 4, and the upgrades between them.
 //
 // Each part of the model begins by saying where its rules are written. If the oracle and the machine disagree, that
 // text says which of them is right.

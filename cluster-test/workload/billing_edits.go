@@ -44,13 +44,17 @@ var billingChanges = []change{
 	},
 }
 
+// mayDelete reports whether the editor may delete such a policy. The others can be soft, and the store rejects the
+// report of a soft bucket while its policy doesn't exist.
+func mayDelete(policy string) bool { return policy == billed }
+
 // EditBilled makes one change to a policy that keeps its usage. Its overrides don't expire.
 func (c *Caller) EditBilled(p api.Policy) {
 	p.Revision, p.ZoneRules = 0, nil
 	if n := c.rng.IntN(12); n < 6 {
 		c.overrideBilled(&p, false)
 	} else {
-		if n == 6 {
+		if n == 6 && mayDelete(p.Name) {
 			c.delete(p.Name)
 		}
 		_ = c.put(changed(c.rng, p, billingChanges))

@@ -97,7 +97,7 @@ func (ps Policies) edited() (list []editedPolicy) {
 		list = append(list, editedPolicy{p, modeChanges, false})
 	}
 	for _, p := range ps.billed {
-		list = append(list, editedPolicy{p, billingChanges, true})
+		list = append(list, editedPolicy{p, billingChanges, mayDelete(p.Name)})
 	}
 	return list
 }
