@@ -68,8 +68,9 @@ func (c *checker) salesOfStore(shards [][]*place, policy string) (sales []*Sale)
 		if op.Key = cmp.Or(op.Key, key); op.Kind == wire.Reserve && op.Answer.Allowed {
 			reserved[p.Op.Hold] = op.Key
 		}
+		inCatalog := cmp.Or(c.catalog.Set(set.Policy, op.Key, set.Revision), set) // it has meters in any format
 		sales = append(sales, &Sale{
-			Op: op, Meters: set.Meters, From: wall, To: wall, Early: p.early, Late: p.late,
+			Op: op, Meters: inCatalog.Meters, From: wall, To: wall, Early: p.early, Late: p.late,
 			Off:         set.Off || set.Action != wire.NoAction || p.Answer != nil && p.Answer.Source == api.SourceOff,
 			MayOverflow: op.Answer.Overflowed(),
 		})

@@ -322,7 +322,7 @@ func (s *shop) fillMemory() {
 	s.full = true
 	for _, p := range s.load.Policies.Billed() {
 		_ = s.client.DeleteOverride(ctx, p.Name, "*") // it may not exist
-		p.Limits, p.Pool = s.policies[p.Name].Limits[:1], slices.Clone(p.Pool)
+		p.Limits, p.Pool = p.Limits[:1], slices.Clone(p.Pool)
 		if p.Pool != nil {
 			p.Pool[0].Burst = 10_000
 		}
