@@ -139,7 +139,8 @@ func (t *Till) story(key string, l *Listing) (text string) {
 			applies bool
 			text    any
 		}{
-			{len(s.Costs) > 0, s.Costs}, {s.Overdraw, "overdraw"}, {s.KeepUsage, "keep_usage"}, {s.Off, "off"}, {s.Kind == wire.Reserve && !a.Allowed, "denied"},
+			{len(s.Costs) > 0, s.Costs}, {s.Overdraw, "overdraw"}, {s.KeepUsage, "keep_usage"}, {s.Off, "off"},
+			{s.Kind == wire.Reserve && !a.Allowed, "denied"},
 			{s.Node != "", s.Node}, {a.Revision != 0, fmt.Sprint("revision ", a.Revision)},
 			{a.Receipt+s.Receipt != "", a.Receipt + s.Receipt}, {s.holdID() != nil, fmt.Sprintf("hold %x", s.holdID())},
 		} {

@@ -123,7 +123,9 @@ func (b *bill) follow(s *Sale) {
 	}
 	for _, m := range s.Meters {
 		if b.accounts[m.Name] == nil {
-			b.accounts[m.Name] = &account{used: m, calendars: []calendar{{Meter: m, since: math.MinInt64}}, bySale: map[*Sale]*posting{}}
+			b.accounts[m.Name] = &account{
+				used: m, calendars: []calendar{{Meter: m, since: math.MinInt64}}, bySale: map[*Sale]*posting{},
+			}
 		}
 		if moves {
 			b.accounts[m.Name].follow(m, s.From, s.uses(&m))

@@ -115,8 +115,10 @@ func (c *checker) salesFromMemory(shards [][]*place, policy string) (sales []*Sa
 	leases := leasesIn(shards)
 	for _, op := range c.History.Ops {
 		// A process only estimates the store's time of day.
-		s := &Sale{Op: op, From: earliest, To: c.latestTimeOfDay, Early: op.Call, Late: Forever, MayOverflow: overflowed[op.Key]}
-		if op.Policy != policy || op.Kind != wire.Take && op.Kind != wire.Refund || op.Outcome == NotApplied || !s.fromMemory() {
+		s := &Sale{Op: op, From: earliest, To: c.latestTimeOfDay, Early: op.Call, Late: Forever}
+		s.MayOverflow = overflowed[op.Key]
+		if op.Policy != policy || op.Kind != wire.Take && op.Kind != wire.Refund ||
+			op.Outcome == NotApplied || !s.fromMemory() {
 			continue
 		}
 		if op.Outcome == Unknown {

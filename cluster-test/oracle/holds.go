@@ -290,15 +290,16 @@ func (m *model) settle(h *hold, by wire.Kind, cost Price) *ending {
 	return e
 }
 
-// committed returns the final cost of a hold that has just ended. That is the cost that its caller has stated if it counts
-// as usage, and otherwise what the limits were charged.
+// committed returns the final cost of a hold that has just ended. That is the cost that its caller has stated if it
+// counts as usage, and otherwise what the limits were charged.
 func (m *model) committed(h *hold, final Price, charged int64) (stated int64) {
 	meters := h.set.inFormat(m.format).Meters
 	if b := m.buckets[h.bucket]; b != nil && b.set.inFormat(m.format).Meters != nil {
 		meters = b.set.inFormat(m.format).Meters
 	}
 	// If a limit gets keep, its usage begins with what it was charged.
-	adopted := (!h.uncharged || h.wasReset) && slices.ContainsFunc(meters, func(m Meter) bool { return h.set.has(m.Follows) })
+	adopted := (!h.uncharged || h.wasReset) &&
+		slices.ContainsFunc(meters, func(m Meter) bool { return h.set.has(m.Follows) })
 	if !h.set.records() && !adopted {
 		return charged
 	}

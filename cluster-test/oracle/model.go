@@ -231,8 +231,8 @@ func (m *model) apply(op *Op) (out outcome) {
 	return out.from(b)
 }
 
-// reset removes a bucket with its parked levels, its holds and, unless it keeps usage, its block. Holds whose usage is still
-// open stay, but no longer count against the limits.
+// reset removes a bucket with its parked levels, its holds and, unless it keeps usage, its block. Holds whose usage
+// is still open stay, but no longer count against the limits.
 func (m *model) reset(op *Op) {
 	name := op.name()
 	if m.bookOf(name, m.load(name, op.Set).set); !op.KeepUsage {

@@ -70,7 +70,8 @@ func diffReceipt(p *Place, out *outcome, text string) string {
 	served := out.verdict == Allowed || p.Op.Overdraw && !p.Op.rejects && p.Batch == nil
 	recorded := served && out.set.records() &&
 		slices.ContainsFunc(out.set.Meters, func(m Meter) bool { return m.Cost(price) > 0 })
-	if c.Recorded != recorded || (c.Charged || c.Recorded) && (c.At != p.at.wall || price != Price{c.Cost, string(c.Costs)}) {
+	if c.Recorded != recorded ||
+		(c.Charged || c.Recorded) && (c.At != p.at.wall || price != Price{c.Cost, string(c.Costs)}) {
 		return fmt.Sprintf("its receipt says %+v, want recorded %v at %d", c, recorded, p.at.wall)
 	}
 	for i, paid := range out.paid {
@@ -93,7 +94,8 @@ type receiptBook struct {
 
 // bookOf returns the book of a key that has the limits s now, or nil.
 func (m *model) bookOf(name BucketName, s *LimitSet) *receiptBook {
-	if book := m.books[name]; book != nil && (m.instant().wall >= book.end || !slices.EqualFunc(book.meters, s.Meters, Meter.same)) {
+	book := m.books[name]
+	if book != nil && (m.instant().wall >= book.end || !slices.EqualFunc(book.meters, s.Meters, Meter.same)) {
 		delete(m.books, name)
 	}
 	return m.books[name]

@@ -162,7 +162,8 @@ func request(op *check.Op) (path string, body any) {
 			Policy: op.Policy, Key: op.Key, Cost: &op.Cost, Costs: op.Costs, RequestID: op.RequestID, Receipt: op.Receipt,
 		}
 	case wire.Reset:
-		return "/v1/reset", api.ResetRequest{KeyRequest: api.KeyRequest{Policy: op.Policy, Key: op.Key}, KeepUsage: op.KeepUsage}
+		key := api.KeyRequest{Policy: op.Policy, Key: op.Key}
+		return "/v1/reset", api.ResetRequest{KeyRequest: key, KeepUsage: op.KeepUsage}
 	case wire.SetUsed:
 		r := api.UsageImport{Policy: op.Policy}
 		for name, used := range op.Costs {

@@ -81,7 +81,10 @@ type shopPolicy struct {
 
 // runShop runs that many clusters. Each begins with a backup of the one before, and the third runs out of memory.
 func runShop(t *testing.T, seed uint64, clusters int) check.Violations {
-	s := &shop{t: t, rng: rand.New(rand.NewPCG(seed, 0)), policies: map[string]*shopPolicy{}, expiring: map[string]*check.Sale{}}
+	s := &shop{
+		t: t, rng: rand.New(rand.NewPCG(seed, 0)),
+		policies: map[string]*shopPolicy{}, expiring: map[string]*check.Sale{},
+	}
 	defer ignoreRaftLeaks()
 	synctest.Test(t, func(t *testing.T) {
 		s.t, s.start = t, time.Now()
@@ -302,7 +305,8 @@ func (s *shop) reported(which func(*check.Sale) bool, at int64) {
 
 // list compares the usage of each policy with its till.
 func (s *shop) list() {
-	s.reported(func(sale *check.Sale) bool { return sale.Node != "" && s.policies[sale.Policy].spendsFromMemory() }, s.load.Journal.Now())
+	collected := func(sale *check.Sale) bool { return sale.Node != "" && s.policies[sale.Policy].spendsFromMemory() }
+	s.reported(collected, s.load.Journal.Now())
 	for _, p := range s.load.Policies.Billed() {
 		s.expire()
 		testutil.Must(s.t, s.caller.ListUsageOf(pick(s.rng, s.w.known()), p.Name))
@@ -332,7 +336,8 @@ func (s *shop) fillMemory() {
 		for n, overflowed := 0, 0; overflowed < 50; {
 			var takes []*check.Op
 			for ; len(takes) < 100; n++ {
-				takes = append(takes, &check.Op{Kind: wire.Take, Policy: p.Name, Key: fmt.Sprint(n, strings.Repeat("-", 480)), Cost: 1})
+				key := fmt.Sprint(n, strings.Repeat("-", 480))
+				takes = append(takes, &check.Op{Kind: wire.Take, Policy: p.Name, Key: key, Cost: 1})
 			}
 			call := s.load.Journal.Now()
 			s.client.SendBatch(ctx, takes)

@@ -110,7 +110,7 @@ func (c *Caller) sellTogether(take *check.Op) {
 	c.remember(takes[0])
 }
 
-// undo refunds a take with its receipt, or a part of it. The take may be from an earlier window, and may have been denied.
+// undo refunds a take with its receipt, or a part of it. The take may be old, and may have been denied.
 func (c *Caller) undo() {
 	if len(c.receipts) == 0 {
 		return
@@ -119,7 +119,8 @@ func (c *Caller) undo() {
 	take := c.receipts[i]
 	c.receipts = slices.Delete(c.receipts, i, i+1)
 	op := &check.Op{
-		Kind: wire.Refund, Policy: take.Policy, Key: take.Key, Cost: take.Cost, Costs: take.Costs, Receipt: take.Answer.Receipt,
+		Kind: wire.Refund, Policy: take.Policy, Key: take.Key, Cost: take.Cost, Costs: take.Costs,
+		Receipt: take.Answer.Receipt,
 	}
 	if c.rng.IntN(4) == 0 {
 		op.Cost = 1 + c.rng.Int64N(2*take.Cost)
@@ -138,7 +139,8 @@ func (c *Caller) support(policy, key string) {
 	case 2:
 		op.Kind = wire.Reset
 	default:
-		op.Kind, op.Costs = wire.SetUsed, map[string]int64{pick(c.rng, []string{keptName, keptName, renamed}): c.rng.Int64N(30)}
+		limit := pick(c.rng, []string{keptName, keptName, renamed})
+		op.Kind, op.Costs = wire.SetUsed, map[string]int64{limit: c.rng.Int64N(30)}
 	}
 	c.sendBilled(op)
 }

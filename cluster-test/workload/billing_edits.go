@@ -13,7 +13,8 @@ import (
 const renamed = "renamed"
 
 var billingPeriods = []api.Duration{
-	api.Duration(time.Second), api.Duration(2 * time.Second), api.Duration(3 * time.Second), api.Duration(time.Hour), api.Month,
+	api.Duration(time.Second), api.Duration(2 * time.Second), api.Duration(3 * time.Second),
+	api.Duration(time.Hour), api.Month,
 }
 
 // billingChanges are for the policies that keep their usage. They never remove the limit with keep, and never add or
