@@ -192,7 +192,7 @@ func (call *storeCall) receive(item *batcher.Item, set *wire.LimitSet, r *wire.R
 	}
 	r.ClearRetriesIfExempt(set)
 	d.State.fill(set, r, item.Kind)
-	if item.Kind == wire.Take {
+	if item.Kind == wire.Take || item.Kind.MakesHold() {
 		d.Source = set.SourceName()
 	}
 }

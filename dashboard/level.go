@@ -79,8 +79,8 @@ func (l level) Remark() string {
 		return fmt.Sprintf("Besides this usage, the limit lacks %s. Leases hold those, "+
 			"or they pay a debt from an earlier window.", amount(missing-l.Used-l.Unconfirmed))
 	case l.kept && missing > l.Used+l.Unconfirmed:
-		return fmt.Sprintf("Besides this usage, the limit lacks %s. Usually that is a debt: "+
-			"the key used more than its limit in an earlier window, and this one pays for it.",
+		return fmt.Sprintf("Besides this usage, the limit lacks %s. Either that is a debt from an earlier window, "+
+			"in which the key used more than its limit, or the key used them before its windows were changed.",
 			amount(missing-l.Used-l.Unconfirmed))
 	case over <= 0:
 		return ""

@@ -1,8 +1,10 @@
 package fsm
 
 import (
+	"cmp"
 	"slices"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/calendar"
 	"github.com/rlstore/rlstore/fsm/ledger"
 	"github.com/rlstore/rlstore/internal/codec"
@@ -120,7 +122,7 @@ func (m *Machine) recordServed(op *operation, res *result, charged *perLimit) {
 		Recorded: s.records() && (allowed || op.Overdraw && !op.Rejects),
 		Charged:  res.paid || charged != nil && *charged != perLimit{},
 		At:       m.moment().Wall, WaitNS: int64(res.WaitUS) * 1000, Cost: op.Cost, Costs: op.Costs,
-		Marks: m.buffers.marks[:0],
+		Pooled: s.pooled, Marks: m.buffers.marks[:0],
 	}
 	if c.Recorded {
 		k := m.accountOf(op, res.overflow)
@@ -197,6 +199,28 @@ func (m *Machine) recordSync(op *operation, b *bucket, res *result) {
 	}
 }
 
+// recordStranded records a sync that no limit can be charged for any more, because its policy was deleted, or has got a
+// pool or a concurrency limit. It reports whether it did. The result has no limits, so the sender stops spending.
+func (m *Machine) recordStranded(op *operation, res *result) bool {
+	s := op.set
+	if op.SpentAt == 0 || op.Cost == 0 || op.RequestID != "" || s.err.code != api.UnknownPolicy && !s.needsPermit && !s.pooled {
+		return false
+	}
+	place := m.findRecord(s, op.Key, op.bucketHash)
+	if s.err.failed() && place.Found {
+		s = cmp.Or(m.sets.get(m.table.Get(place).SetID()), s).current()
+	}
+	if s.meters == nil || s.err.failed() {
+		return false
+	}
+	k := m.accountOf(op, !place.Found && !m.hasRoom(s, op.Key))
+	for i := range s.meters {
+		m.ledger.RecordLate(k, &s.meters[i].Meter, min(op.SpentAt, m.moment().Wall), op.Cost)
+	}
+	res.Status = wire.StatusReset
+	return true
+}
+
 // windowsOf tells a caller when the windows that contain a time of day end.
 func (m *Machine) windowsOf(s *limitSet, wall int64) wire.Windows {
 	w := wire.Windows{Now: m.moment().Wall, End: calendar.MaxTime, Step: s.windowStep}
@@ -221,15 +245,16 @@ func (m *Machine) followMeters(b *bucket) {
 		for i := range b.set.meters {
 			mt := &b.set.meters[i]
 			m.ledger.Follow(k, &mt.Meter, b.at.Wall)
-			if missing := m.openingBalance(b, mt) - m.ledger.Used(k, mt.Name, b.at.Wall); missing > 0 {
-				m.ledger.Record(k, &mt.Meter, b.at.Wall, missing, 0)
+			if balance := m.openingBalance(b, mt); balance > 0 {
+				m.ledger.Record(k, &mt.Meter, b.at.Wall, balance, 0)
 			}
 		}
 	}
 }
 
 // openingBalance returns what a meter starts with if an edit has just given keep to a limit that b's record has. Until
-// then, the key's usage was what its level had used. It changes nothing in m.
+// then, the key's usage was what its level had used. But rows from an earlier keep may have some of those tokens, and a level with a
+// longer period has those of other windows. It changes nothing in m.
 func (m *Machine) openingBalance(b *bucket, mt *meter) int64 {
 	place := m.findRecord(b.set, b.key, b.place.Hash)
 	if mt.limit < 0 || !place.Found {
@@ -245,8 +270,10 @@ func (m *Machine) openingBalance(b *bucket, mt *meter) int64 {
 	}
 	stored := new(bucket) // b without the charges of this operation
 	m.viewBucket(stored, b.edition, b.key, b.place.Hash)
-	if l := &b.set.limits[mt.limit]; l.Algorithm.Traits().Calendar {
-		return l.Used(stored.levels[mt.limit], stored.at.Stamp)
+	l := &b.set.limits[mt.limit]
+	if !l.Algorithm.Traits().Calendar || int64(l.Per) != mt.PerNS {
+		return 0
 	}
-	return 0
+	recorded := m.ledger.UsedSince(b.set.ledgerKey(b.key), mt.Name, l.Calendar().Start(b.at.Wall))
+	return max(0, l.Used(stored.levels[mt.limit], stored.at.Stamp)-recorded)
 }

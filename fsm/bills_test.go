@@ -346,14 +346,66 @@ var bills = map[string]func(s *shop){
 		}
 		s.wantBill(" Jan 1: 1", " Feb 1: 1", "gone Jan 1: 6", "gone Feb 1: 1", "k Jan 1: 901", "k Feb 1: 1")
 	},
-	"a purge": func(s *shop) {
+	"an override with the same name but another algorithm": func(s *shop) {
+		s.take("k", 1000)
+		s.override("k", withLimits(api.Limit{Name: "bill", Rate: 100, Per: api.Duration(time.Second), Burst: 100}))
+		s.now += 60 * second
+		s.take("k", 1)
+		s.override("k", nil)
+		s.wantLeft(0)
+	},
+	"keep comes back with another billing day": func(s *shop) {
 		s.take("k", 900)
+		for _, l := range []api.Limit{monthly("bill", 1000, 0), {
+			Name: "bill", Algorithm: api.AlgorithmFixedWindow, Rate: 1000, Per: api.Month, Keep: 1, StartsOn: 5,
+		}} {
+			s.edit(func() { s.doc.Limits = []api.Limit{l} })
+			s.take("k", 1)
+		}
+		s.wantBill("k Jan 1: 900", "k Jan 10: 2")
+	},
+	"refunds after a rename, and under a deny": func(s *shop) {
+		res := s.take("k", 500)
+		s.override("k", &api.Override{Action: api.ActionDeny})
+		s.refund(100, wire.Result{})
+		s.override("k", nil)
+		s.edit(func() { s.doc.Limits = []api.Limit{monthly("renamed", 1000, 12)} })
+		s.refund(300, res)
+		s.wantBill("k Jan 1: 100")
+	},
+	"refunds of soft takes before their sync, and after a reset": func(s *shop) {
+		c := wire.Charge{Source: wire.FromSoft, Charged: true, Recorded: true, At: s.m.moment().Wall, Cost: 500}
+		soft := wire.Result{Receipt: c.Receipt("p", "k")}
+		s.take("k", 56)
+		s.refund(500, soft)
+		s.do(wire.Op{Kind: wire.Sync, Key: "k", Cost: 500, SpentAt: c.At})
+		s.wantBill("k Jan 1: 56")
+		s.now += second
+		s.do(wire.Op{Kind: wire.Reset, Key: "k"})
+		s.take("k", 700)
+		s.refund(500, soft)
+		s.wantBill("k Jan 1: 700")
+	},
+	"syncs after the key has left memory for good": func(s *shop) {
+		s.take("k", 5)
+		sync := wire.Op{Kind: wire.Sync, Key: "k", Cost: 100, SpentAt: s.m.moment().Wall}
+		s.override("k", withLimits(api.Limit{Name: "hour", Algorithm: api.AlgorithmConcurrency, Max: 1}))
+		s.do(sync)
+		s.applyOp(0, policy.Unknown("p"), sync)
+		s.wantBill("k Jan 1: 205")
+	},
+	"a purge": func(s *shop) {
+		res := s.take("k", 900)
 		s.hold(wire.Reserve, 1)
 		s.apply(EncodePurge(0, "p", s.doc.Revision-1)) // from before the policy was created again
 		s.wantBill("k Jan 1: 901")
 		s.apply(EncodePurge(0, "p", s.doc.Revision+1))
 		s.wantBill()
 		testutil.Equal(s.t, "the memory", s.m.Stats().BucketMemory+s.m.Stats().CallerMemory+len(s.m.PolicyMemory()), 0)
+		s.now += second
+		s.take("k", 600)
+		s.refund(900, res)
+		s.wantBill("k Jan 1: 600")
 	},
 }
 

@@ -47,7 +47,8 @@ func (st *state) convert(account ledger.Account, b *bucket) {
 	case t != nil:
 		row := ledger.Row{
 			Account: account, Key: b.key, Meter: t.limitName, Used: b.levels[0].Tokens, Limit: t.limit,
-			Window: ledger.Window{Start: t.start, End: t.end, NextEnd: t.nextEnd, Until: t.until}, Mark: ledger.Mark{Number: 1},
+			Window: ledger.Window{Start: t.start, End: t.end, NextEnd: t.nextEnd, Until: t.until},
+			Mark:   ledger.Mark{Number: 1},
 		}
 		if isOverflowKey(b.key) {
 			row.Key = ""

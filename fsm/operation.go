@@ -91,6 +91,9 @@ func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
 			return errOverQuota
 		}
 	}
+	if op.Kind == wire.Sync && m.recordStranded(op, res) {
+		return opError{}
+	}
 	if op.set.err.failed() { // checked late, so a retry gets its original answer even if the policy is gone
 		return op.set.err
 	}

@@ -1,22 +1,30 @@
 package fsm
 
 import (
-	"slices"
-
 	"github.com/rlstore/rlstore/fsm/internal/table"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // An override can take a limit away from a key, and give it back when it ends. The key must not get a fresh month that
-// way. So from format 4 on, a bucket that is stored without one of its own limits parks that limit's level.
+// way. So from format 4 on, a bucket that is stored without one of its own limits parks that limit's level. A limit
+// with the same name, but another algorithm or period, doesn't count as the same one: it may forget sooner.
 //
 //   - A parked level is a bucket with only that limit, in a table of its own. It refills as before, and nothing is
 //     charged to it. The sweep deletes it once it is full.
-//   - When the key has a limit of that name again, the level comes back, and is converted as for any edit. It stays parked
-//     until the bucket is stored with that limit.
+//   - When the key has that limit again, the level is converted as for any edit, and comes back if it has used more than
+//     the one that the bucket would have. It stays parked until the bucket is stored with that limit.
 //   - It counts against the memory, but needs no room. A reset deletes it.
 //
 // A shard can't tell an override from an edit of the policy, so a limit that is renamed back also gets its level back.
+
+// hasLimitOf reports whether s has limit i of other, maybe with another size. s may be nil.
+func (s *limitSet) hasLimitOf(other *limitSet, i int) bool {
+	if s == nil {
+		return false
+	}
+	j := s.indexOf(other.limitNames[i])
+	return j >= 0 && s.limits[j].Algorithm == other.limits[i].Algorithm && s.limits[j].Per == other.limits[i].Per
+}
 
 // adopt is like [bucket.adopt], but new limits get their parked levels. It changes nothing in m.
 func (m *Machine) adopt(b *bucket, e edition) {
@@ -32,14 +40,16 @@ func (m *Machine) unpark(b *bucket, old *limitSet) {
 		return
 	}
 	var parked bucket
-	for i, name := range b.set.limitNames[:b.set.numKeyLimits] {
-		if old != nil && old.indexOf(name) >= 0 {
+	for i := range b.set.numKeyLimits {
+		if old.hasLimitOf(b.set, i) {
 			continue
 		}
-		place := m.findParked(b, func(s *limitSet) bool { return s.limitNames[0] == name })
+		place := m.findParked(b, func(s *limitSet) bool { return s.limitNames[0] == b.set.limitNames[i] && s.hasLimitOf(b.set, i) })
 		if place.Found && parked.unpack(m.parked.Get(place), &m.sets, m.stamp) == Intact {
 			parked.advance(b.at)
-			b.levels[i] = parked.convertedLevel(b.set, i)
+			if l, v := &b.set.limits[i], parked.convertedLevel(b.set, i); l.Used(v, b.at.Stamp) > l.Used(b.levels[i], b.at.Stamp) {
+				b.levels[i] = v
+			}
 		}
 	}
 	if b.leasedTokens != 0 {
@@ -58,16 +68,23 @@ func (m *Machine) park(b *bucket) {
 			return
 		}
 	}
-	m.forgetParked(b, func(s *limitSet) bool { return b.set.indexOf(s.limitNames[0]) >= 0 })
-	isLost := func(name string) bool { return b.set.indexOf(name) < 0 }
+	m.forgetParked(b, func(s *limitSet) bool { return b.set.hasLimitOf(s, 0) })
+	var lost limitMask
+	for i := 0; old != nil && i < old.numKeyLimits; i++ {
+		if !b.set.hasLimitOf(old, i) && !old.limits[i].CountsPermits() {
+			lost |= 1 << i
+		}
+	}
+	if lost == 0 {
+		return
+	}
 	stored := &bucket{key: b.key}
-	if old == nil || !slices.ContainsFunc(old.limitNames[:old.numKeyLimits], isLost) ||
-		stored.unpack(m.table.Get(b.place), &m.sets, m.stamp) != Intact {
+	if stored.unpack(m.table.Get(b.place), &m.sets, m.stamp) != Intact {
 		return
 	}
 	m.advanceThroughExpiries(stored)
-	for i, name := range old.limitNames[:old.numKeyLimits] {
-		if l := &old.limits[i]; isLost(name) && !l.CountsPermits() && l.Used(stored.levels[i], m.stamp) > 0 {
+	for i := range old.numKeyLimits {
+		if lost.has(i) && old.limits[i].Used(stored.levels[i], m.stamp) > 0 {
 			parked := bucket{key: b.key, place: table.Place{Hash: b.place.Hash}, parked: true}
 			parked.init(m.sets.mustIntern(old.encodeWithOnly(i), m.format), stored.at)
 			parked.levels[0] = stored.levels[i]

@@ -7,9 +7,9 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// A refund without a receipt gives tokens to the limits until they are full, and lowers the current rows. It does
-// nothing if takes with its limits charge nothing: under an override with an action, and from format 4 on, while the
-// policy is off.
+// A refund without a receipt gives tokens to the limits until they are full, and lowers the current rows. Under an
+// override with an action, the limits get nothing. From format 4 on, it does nothing at all if takes record nothing:
+// while the policy is off, or the key exempt.
 //
 // A refund with a receipt undoes one take, whatever the limits say by now:
 //
@@ -18,6 +18,7 @@ import (
 //   - The limits get tokens back as from a cancelled reservation, so a window that has begun since gets none. What an
 //     overdraw or a shadow limit hasn't paid comes off first.
 //   - If the take was charged to an overflow bucket and the refund isn't, or the other way round, the limits get nothing.
+//     Nor do they if a pool was added or removed since, because that gave the key a new bucket.
 
 // refund applies a refund and describes the bucket in res. It reports whether b has changed.
 func (m *Machine) refund(op *operation, b *bucket, res *result) (changed bool, e opError) {
@@ -26,8 +27,8 @@ func (m *Machine) refund(op *operation, b *bucket, res *result) (changed bool, e
 	case op.Receipt != "" && !op.Receipt.IsFor(b.set.policyName, op.Key):
 		return false, opError{api.InvalidRequest, "the receipt is for another policy or key, or it is damaged"}
 	case op.Receipt != "":
-		m.undoTake(op, b, &given)
-	case !b.set.acts && (!b.set.off || m.format < 4):
+		m.undoTake(op, b, res, &given)
+	case !b.set.off || m.format < 4:
 		m.refundCurrent(op, b, res, &given)
 	}
 	res.Status = wire.StatusRefunded
@@ -45,6 +46,9 @@ func (m *Machine) refundCurrent(op *operation, b *bucket, res *result, given *pe
 			m.ledger.Refund(k, &b.set.meters[i].Meter, b.at.Wall, b.set.meters[i].costOf(p))
 		}
 	}
+	if b.set.acts { // its takes charge nothing, so it would get the tokens of others from the pool
+		return
+	}
 	for i := range b.set.limits {
 		l, v := &b.set.limits[i], &b.levels[i]
 		given[i] = l.Refund(v, p.forLimit(b.set, i))
@@ -54,10 +58,10 @@ func (m *Machine) refundCurrent(op *operation, b *bucket, res *result, given *pe
 	}
 }
 
-func (m *Machine) undoTake(op *operation, b *bucket, given *perLimit) {
+func (m *Machine) undoTake(op *operation, b *bucket, res *result, given *perLimit) {
 	c, _ := op.Receipt.Charge() // Op.Check has decoded it
 	asked, taken := priceOf(&op.Op), price{c.Cost, c.Costs}
-	if c.Recorded && m.undoUsage(op, b, &c) || !c.Charged || (c.Source == wire.FromOverflow) != isOverflowKey(b.key) {
+	if c.Recorded && m.undoUsage(op, b, &c, res.overflow) || !c.Charged || (c.Source == wire.FromOverflow) != isOverflowKey(b.key) {
 		return
 	}
 	// The time of day survives a restore, unlike cluster time. A take that has waited was charged to a later window.
@@ -69,25 +73,36 @@ func (m *Machine) undoTake(op *operation, b *bucket, given *perLimit) {
 	}
 }
 
-// undoUsage lowers the rows of a receipt. It reports whether a reset has erased the take.
-func (m *Machine) undoUsage(op *operation, b *bucket, c *wire.Charge) (wasReset bool) {
+// undoUsage lowers the rows of a receipt. It reports whether the limits no longer count the take.
+func (m *Machine) undoUsage(op *operation, b *bucket, c *wire.Charge, overflow bool) (erased bool) {
 	m.followMeters(b)
-	k := m.accountOf(op, false)
+	k := m.accountOf(op, overflow && c.Marks == nil) // only the store knows where a take from memory was recorded
 	if c.AsOverflow {
 		k.Name = ""
 	}
-	for i := range b.set.meters {
-		mt, row := &b.set.meters[i], uint32(0)
-		if j := slices.IndexFunc(c.Marks, func(mark wire.Mark) bool { return mark.Meter == mt.id }); j >= 0 {
-			row = c.Marks[j].Row
-		} else if c.Marks != nil {
-			continue
-		}
+	undo := func(mt *meter, row uint32) {
 		tokens := min(mt.costOf(priceOf(&op.Op)), mt.costOf(price{c.Cost, c.Costs}))
-		wasReset = m.ledger.Undo(k, &mt.Meter, c.At, row, tokens) || wasReset
+		if row == 0 || c.Pooled != b.set.pooled && k.Name != "" { // a soft bucket doesn't know the row
+			erased = m.ledger.Offset(k, &mt.Meter, c.At, tokens) || erased
+		} else {
+			erased = m.ledger.Undo(k, &mt.Meter, c.At, row, tokens) || erased
+		}
 	}
-	if o := m.options.Observer; o != nil && wasReset {
+	for i := 0; c.Marks == nil && i < len(b.set.meters); i++ {
+		undo(&b.set.meters[i], 0)
+	}
+	for _, mark := range c.Marks {
+		if i := slices.IndexFunc(b.set.meters, func(mt meter) bool { return mt.id == mark.Meter }); i >= 0 {
+			undo(&b.set.meters[i], mark.Row)
+		} else if name := m.ledger.MeterNamed(k, mark.Meter); name != "" && k.Name != "" && c.Pooled == b.set.pooled {
+			var former meter // the row of a key needs no calendar to be found
+			former.Name, former.Follows = name, name
+			undo(&former, mark.Row)
+		}
+	}
+	erased = erased || c.Pooled != b.set.pooled
+	if o := m.options.Observer; o != nil && erased {
 		o.Erased(op.offset)
 	}
-	return wasReset
+	return erased
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/fsm/internal/table"
+	"github.com/rlstore/rlstore/fsm/ledger"
 	"github.com/rlstore/rlstore/internal/codec"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -23,7 +24,7 @@ func (m *Machine) reset(op *operation, b *bucket) {
 	if !op.KeepUsage {
 		m.endBlock(op.set, op.Key)
 		m.clearTallies(b)
-		m.ledger.Reset(m.currentAccountOf(op, b, false), b.at.Wall)
+		m.resetRows(op, b)
 	}
 	for _, h := range m.holds.Of(op.set.nameOf(op.Key)) {
 		switch {
@@ -36,6 +37,18 @@ func (m *Machine) reset(op *operation, b *bucket) {
 			m.removeHold(h)
 		}
 	}
+}
+
+// resetRows sets a key's current rows to 0. If there is room, it adds the missing ones, because they also replace what
+// another shard has counted before a pool was added or removed.
+func (m *Machine) resetRows(op *operation, b *bucket) {
+	k := m.currentAccountOf(op, b, false)
+	for i := range b.set.meters {
+		if !b.set.acts && m.hasMemory(b.set, ledger.RecordBytes(k.Name)) {
+			m.ledger.RecordLate(k, &b.set.meters[i].Meter, b.at.Wall, 0)
+		}
+	}
+	m.ledger.Reset(k, b.at.Wall)
 }
 
 // EncodePurge returns an entry that deletes the buckets, the holds and the ledger of a deleted policy, including its

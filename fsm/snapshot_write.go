@@ -235,7 +235,7 @@ func (c *Capture) writeBuckets(buckets *table.Capture, numberOfSet []uint32, out
 				return cmp.Compare(x.hash, y.hash)
 			}
 			return cmp.Or(cmp.Compare(x.set.keyspace, y.set.keyspace), cmp.Compare(x.rec.Key(), y.rec.Key()),
-				cmp.Compare(x.set.limitNames[0], y.set.limitNames[0])) // a key may have several parked levels
+				bytes.Compare(x.set.encoded, y.set.encoded)) // a key may have several parked levels
 		})
 		intact += len(items)
 		for _, it := range items {

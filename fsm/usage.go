@@ -27,7 +27,7 @@ func (m *Machine) describeUsed(op *operation, b *bucket, res *result) {
 	k := m.accountOf(op, res.overflow)
 	for i := range b.set.meters {
 		if mt := &b.set.meters[i]; mt.limit >= 0 && k.Name != "" {
-			res.Limits[mt.limit].Used = max(m.ledger.Used(k, mt.Name, b.at.Wall), m.openingBalance(b, mt))
+			res.Limits[mt.limit].Used = m.ledger.Used(k, mt.Name, b.at.Wall) + m.openingBalance(b, mt)
 		}
 	}
 }
@@ -46,7 +46,8 @@ type Usage struct {
 	Unconfirmed int64 // see [api.Usage]
 
 	// Stray says that the row is from before a pool was added or removed. Another row may have the same key and window.
-	Stray bool
+	Stray  bool
+	Origin ledger.Origin // only for a row of the ledger
 }
 
 // TimeOfDay returns the shard's time of day at a cluster time, in nanoseconds since 1970.
@@ -54,6 +55,9 @@ func (m *Machine) TimeOfDay(stamp uint64) int64 { return momentAt(stamp, m.Stats
 
 // UsageReader reads all usage of a policy, in any order. It changes nothing, and may run in any goroutine.
 type UsageReader struct {
+	// Parts asks for rows that must be added up with stray ones. Their Used may be 0 or negative.
+	Parts bool
+
 	m       *Machine
 	policy  *policy.Set
 	now     uint64
@@ -105,8 +109,8 @@ func (r *UsageReader) readStripe(stripe int) []Usage {
 	wall, pooled := momentAt(r.now, r.m.wallOffset).Wall, r.policy.PoolLimits > 0
 	r.m.ledger.Rows(r.policy.Policy, stripe, wall, func(row *ledger.Row) {
 		r.add(Usage{
-			row.Key, row.Meter, max(0, row.Used), r.limitOf(row, wall), row.Start, row.End, row.NextEnd,
-			row.Unconfirmed, row.Pooled != pooled,
+			row.Key, row.Meter, row.Used, r.limitOf(row, wall), row.Start, row.End, row.NextEnd,
+			row.Unconfirmed, row.Pooled != pooled, row.Origin,
 		})
 	})
 	recorded := len(r.rows)
@@ -115,7 +119,7 @@ func (r *UsageReader) readStripe(stripe int) []Usage {
 		case s == nil:
 		case s.tally != nil:
 			if t := s.tally; t.policy == r.policy.Policy && wall < t.until {
-				r.add(Usage{rec.Key(), t.limitName, tokensOfTally(rec), t.limit, t.start, t.end, t.nextEnd, 0, false})
+				r.add(Usage{rec.Key(), t.limitName, tokensOfTally(rec), t.limit, t.start, t.end, t.nextEnd, 0, false, 0})
 			}
 		case s.policyName == r.policy.Policy && s.pooled == pooled && len(r.policy.Limits) > 0:
 			r.readBucket(rec, s.current(), recorded)
@@ -234,7 +238,10 @@ func (r *UsageReader) add(u Usage) {
 	if isOverflowKey(u.Key) {
 		u.Key, u.Limit = "", 0
 	}
-	if u.Used > 0 || u.Unconfirmed > 0 {
+	if !r.Parts {
+		u.Used = max(0, u.Used)
+	}
+	if u.Used != 0 || u.Unconfirmed > 0 || r.Parts && u.Origin.WasSet() {
 		u.Used = min(u.Used, algorithm.MaxBurst)
 		r.rows = append(r.rows, u)
 	}

@@ -39,6 +39,7 @@ func (s *service) decide(ctx context.Context, req *rls.RateLimitRequest) (*rls.R
 	if err != nil {
 		s.stats.Add(callStats, "redis_error", 1) // existing alerts use this name
 		s.logThrottle.Do(func() { s.Log.Error("the store could not decide a request", "error", err) })
+		s.takeBackUsage(ctx, checks)
 		return nil, err
 	}
 	for i := range descriptors {
@@ -202,9 +203,6 @@ func (s *service) chargeIfAllowed(ctx context.Context, descriptors []descriptor,
 	err := s.askStore(ctx, wire.Take, checks)
 	if err != nil || s.isOverLimit(descriptors) {
 		s.refundCharged(ctx, checks, began)
-	}
-	if err != nil {
-		s.takeBackUsage(ctx, checks)
 	}
 	return err
 }

@@ -33,7 +33,8 @@ type Sale struct {
 	From, To int64
 	// The store has learned of it between these times, by the recorder's clock. Late is Forever if it may never have.
 	Early, Late int64
-	// Off means that enforcement was off, or that the key's override had an action. Only the answer to a take always
+	// Off means that enforcement was off, or that the key's override had an action, except deny for a refund.
+	// Only the answer to a take always
 	// says so.
 	Off bool
 	// MayOverflow means that the store may have had no room for its key.

@@ -69,9 +69,10 @@ func (c *checker) salesOfStore(shards [][]*place, policy string) (sales []*Sale)
 			reserved[p.Op.Hold] = op.Key
 		}
 		inCatalog := cmp.Or(c.catalog.Set(set.Policy, op.Key, set.Revision), set) // it has meters in any format
+		acts := set.Action != wire.NoAction && op.Kind != wire.Refund
 		sales = append(sales, &Sale{
 			Op: op, Meters: inCatalog.Meters, From: wall, To: wall, Early: p.early, Late: p.late,
-			Off:         set.Off || set.Action != wire.NoAction || p.Answer != nil && p.Answer.Source == api.SourceOff,
+			Off:         set.Off || acts || p.Answer != nil && p.Answer.Source == api.SourceOff,
 			MayOverflow: op.Answer.Overflowed(),
 		})
 	}

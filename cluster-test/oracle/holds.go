@@ -299,7 +299,9 @@ func (m *model) committed(h *hold, final Price, charged int64) (stated int64) {
 	}
 	// If a limit gets keep, its usage begins with what it was charged.
 	adopted := (!h.uncharged || h.wasReset) &&
-		slices.ContainsFunc(meters, func(m Meter) bool { return h.set.has(m.Follows) })
+		slices.ContainsFunc(meters, func(m Meter) bool {
+			return slices.ContainsFunc(h.set.Limits, func(l Limit) bool { return l.Name == m.Follows })
+		})
 	if !h.set.records() && !adopted {
 		return charged
 	}

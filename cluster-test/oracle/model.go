@@ -1,6 +1,7 @@
 package oracle
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/cespare/xxhash/v2"
@@ -58,6 +59,7 @@ const (
 	WasReset                   // a reset
 	Unblocked                  // an unblock
 	Synced                     // a sync
+	Recorded                   // a sync that only counts as usage
 	Imported                   // an import
 	Settled                    // a hold
 	Renewed                    // a permit or a reservation
@@ -68,8 +70,8 @@ const (
 
 func (v Verdict) String() string {
 	return [...]string{
-		"Failed", "Denied", "Allowed", "Peeked", "Refunded", "WasReset", "Unblocked", "Synced", "Imported", "Settled",
-		"Renewed", "Repeated", "Replayed", "HoldRetried",
+		"Failed", "Denied", "Allowed", "Peeked", "Refunded", "WasReset", "Unblocked", "Synced", "Recorded", "Imported",
+		"Settled", "Renewed", "Repeated", "Replayed", "HoldRetried",
 	}[v]
 }
 
@@ -170,6 +172,19 @@ func (m *model) recall(op *Op) (out outcome, ok bool) {
 	return fail(op.Set.refusal), op.Set.refusal != ""
 }
 
+// isStranded reports whether op reports usage of a key that can no longer spend from memory.
+func (m *model) isStranded(op *Op) bool {
+	if op.Kind != wire.Sync || op.spentAt == 0 || op.Cost == 0 || op.RequestID != "" {
+		return false
+	}
+	if s := op.Set; s.refusal != api.UnknownPolicy {
+		needsStore := s.keyLimits() < len(s.Limits) || slices.ContainsFunc(s.Limits, func(l Limit) bool { return !l.hasTokens() })
+		return s.refusal == "" && needsStore && len(s.Meters) > 0
+	}
+	b := m.buckets[op.name()]
+	return b != nil && len(b.set.inFormat(m.format).Meters) > 0
+}
+
 // apply applies an operation that is not in an atomic batch.
 func (m *model) apply(op *Op) (out outcome) {
 	if op.Kind.ActsOnHold() {
@@ -177,6 +192,9 @@ func (m *model) apply(op *Op) (out outcome) {
 	}
 	if code := m.validate(op); code != "" {
 		return fail(code)
+	}
+	if m.isStranded(op) {
+		return outcome{verdict: Recorded}
 	}
 	if out, ok := m.recall(op); ok {
 		return out

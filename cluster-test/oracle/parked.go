@@ -9,12 +9,17 @@ import (
 // This file models the levels of the limits that a key has lost, from format 4 on. The rules are in parked.go in
 // package fsm.
 
-// parkedLevels has a bucket with one limit for each parked level of a key, by the name of that limit.
-type parkedLevels map[string]*bucket
+// parkedLevels has a bucket with one limit for each parked level of a key.
+type parkedLevels map[limitID]*bucket
 
-// has reports whether s has a limit with this name. s can be nil.
-func (s *LimitSet) has(name string) bool {
-	return s != nil && slices.ContainsFunc(s.Limits, func(l Limit) bool { return l.Name == name })
+// limitID is what makes a limit the same one under another revision.
+type limitID string
+
+func (l *Limit) id() limitID { return limitID(fmt.Sprint(l.Name, " ", l.Algorithm, " ", l.Per)) }
+
+// has reports whether s has a limit. s can be nil.
+func (s *LimitSet) has(id limitID) bool {
+	return s != nil && slices.ContainsFunc(s.Limits, func(l Limit) bool { return l.id() == id })
 }
 
 // adopt is like [bucket.adopt], but limits that come back get their parked levels.
@@ -27,11 +32,13 @@ func (m *model) adopt(b *bucket, s *LimitSet) {
 // unpark gives their parked levels to the limits of b that old lacks. old is nil if b is new.
 func (m *model) unpark(b *bucket, old *LimitSet) {
 	for i, l := range b.set.Limits[:b.set.keyLimits()] {
-		if parked := m.parked[b.name][l.Name]; parked != nil && !old.has(l.Name) {
+		if parked := m.parked[b.name][l.id()]; parked != nil && !old.has(l.id()) {
 			parked = parked.clone()
 			parked.advance(b.at)
 			parked.convert(b.set)
-			b.levels[i] = parked.levels[i]
+			if parked.usedBy(i) > b.usedBy(i) {
+				b.levels[i] = parked.levels[i]
+			}
 			b.set.Limits[i].clamp(b.levels[i], b.at, b.leased())
 		}
 	}
@@ -39,24 +46,24 @@ func (m *model) unpark(b *bucket, old *LimitSet) {
 
 // park keeps the used levels that storing b would lose, and forgets those that b has got back.
 func (m *model) park(b *bucket) {
-	maps.DeleteFunc(m.parked[b.name], func(name string, _ *bucket) bool { return b.set.has(name) })
+	maps.DeleteFunc(m.parked[b.name], func(id limitID, _ *bucket) bool { return b.set.has(id) })
 	if m.format < 4 || m.buckets[b.name] == nil {
 		return
 	}
 	old := m.current(b.name, b.set)
 	for i, l := range old.set.Limits[:old.set.keyLimits()] {
-		if b.set.has(l.Name) || !l.hasTokens() || old.usedBy(i) <= 0 {
+		if b.set.has(l.id()) || !l.hasTokens() || old.usedBy(i) <= 0 {
 			continue
 		}
 		if m.parked[b.name] == nil {
 			m.parked[b.name] = parkedLevels{}
 		}
-		m.parked[b.name][l.Name] = &bucket{set: &LimitSet{Limits: []Limit{l}}, at: old.at, levels: old.levels[i:][:1]}
+		m.parked[b.name][l.id()] = &bucket{set: &LimitSet{Limits: []Limit{l}}, at: old.at, levels: old.levels[i:][:1]}
 	}
 }
 
 // sweepParked deletes a parked level that the machine has deleted. It returns an error unless the level was full.
-func (m *model) sweepParked(name BucketName, limit string) error {
+func (m *model) sweepParked(name BucketName, limit limitID) error {
 	b := m.parked[name][limit]
 	if b == nil {
 		return fmt.Errorf("the sweep has deleted the parked level %q of %q, which should not exist", limit, name)

@@ -131,7 +131,7 @@ func (s *Shard) sweep() error {
 			name = set.overflowBucket(uint64(b.key[1])<<8 | uint64(b.key[2]))
 		}
 		if b.parked {
-			err = s.m.sweepParked(name, set.Limits[0].Name)
+			err = s.m.sweepParked(name, set.Limits[0].id())
 		} else if s.m.format >= 4 || s.sets[b.set] != nil { // the model lacks the hidden buckets for warnings and blocks
 			err = s.m.sweep(name)
 		}
@@ -276,6 +276,7 @@ var statuses = map[Verdict][]wire.Status{
 	Peeked: {wire.StatusState}, Refunded: {wire.StatusRefunded}, WasReset: {wire.StatusReset},
 	Synced: {wire.StatusState}, Settled: {wire.StatusSettled, wire.StatusReleased},
 	Renewed: {wire.StatusRenewed}, Imported: {wire.StatusState}, Unblocked: {wire.StatusReset},
+	Recorded: {wire.StatusReset},
 }
 
 // diff returns how a result differs from an outcome at this cluster time, or "".
@@ -292,7 +293,7 @@ func (r result) diff(out *outcome, now uint64) string {
 		return fmt.Sprintf("duplicate is %v", r.answer.Duplicate)
 	case !slices.EqualFunc(r.used, out.used, sameUsed):
 		return fmt.Sprintf("used is %v, want %v", r.used, out.used)
-	case out.verdict == WasReset, out.verdict == Unblocked:
+	case out.verdict == WasReset, out.verdict == Unblocked, out.verdict == Recorded:
 		return ""
 	case out.verdict == Repeated:
 		return r.answer.Diff(out.first.Answer, out.first.Commit.TimeNS, true)

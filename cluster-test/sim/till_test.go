@@ -197,8 +197,10 @@ func (p *shopPolicy) meters(key string) []oracle.Meter {
 	return oracle.MetersOf(&p.Policy, p.override(key))
 }
 
-func (p *shopPolicy) isOff(key string) bool {
-	return p.Enforcement == api.EnforcementOff || p.override(key) != nil && p.override(key).Action != ""
+func (p *shopPolicy) isOff(op *check.Op) bool {
+	o := p.override(op.Key)
+	return p.Enforcement == api.EnforcementOff ||
+		o != nil && (o.Action == api.ActionAllow || o.Action == api.ActionDeny && op.Kind != wire.Refund)
 }
 
 // readPolicy tells the till about an edit.
@@ -226,7 +228,7 @@ func (s *shop) newSale(op *check.Op) *check.Sale {
 	start := s.start.UnixNano()
 	return &check.Sale{
 		Op: op, Meters: s.policies[op.Policy].meters(op.Key), Early: op.Call, Late: op.Return,
-		Off:  s.policies[op.Policy].isOff(op.Key),
+		Off:  s.policies[op.Policy].isOff(op),
 		From: start + op.Call - int64(clockError), To: start + op.Return + int64(clockError),
 	}
 }

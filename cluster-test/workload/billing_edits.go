@@ -45,8 +45,8 @@ var billingChanges = []change{
 	},
 }
 
-// mayDelete reports whether the editor may delete such a policy. The others can be soft, and the store rejects the
-// report of a soft bucket while its policy doesn't exist.
+// mayDelete reports whether the editor may delete such a policy. The others can be soft, and the store can record
+// the report of a soft bucket for a deleted policy only if the key still has a bucket.
 func mayDelete(policy string) bool { return policy == billed }
 
 // EditBilled makes one change to a policy that keeps its usage. Its overrides don't expire.

@@ -15,13 +15,6 @@ type Window struct {
 
 func (w *Window) contains(wall int64) bool { return w.Start <= wall && wall < w.End }
 
-// endedAt returns a window that an edit has ended early. It is the previous window for about as long as it would have
-// been, so a job that lists the previous window once in each period sees it exactly once.
-func (w Window) endedAt(wall int64) Window {
-	w.End, w.NextEnd = wall, min(w.NextEnd, w.End+max(1, wall-w.Start))
-	return w
-}
-
 // Meter is a decoded [wire.Meter].
 type Meter struct {
 	wire.Meter

@@ -41,7 +41,7 @@ func (lab *label) isOver(r table.Record, now algorithm.Moment) bool {
 }
 
 // values are a record's own numbers. The first takes the place of a bucket's stamp.
-type values [4]int64
+type values [5]int64
 
 func valuesOf(r table.Record) (v values) {
 	v[0] = int64(r.Stamp())

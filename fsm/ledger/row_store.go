@@ -97,10 +97,10 @@ func (l *Ledger) open(k *Key, m *Meter, at int64, isNow bool) record {
 	case !isNow:
 		return r
 	case r.End != w.End || r.Start < w.Start:
-		return l.succeed(k, m, r, r.endedAt(at), at)
-	case r.Until < w.Until || r.NextEnd < w.NextEnd:
+		return l.succeed(k, m, r, Window{r.Start, at, w.NextEnd, max(r.Until, w.NextEnd)}, at)
+	case r.Until < w.Until || r.NextEnd != w.NextEnd:
 		longer := *r.label
-		longer.Until, longer.NextEnd = max(r.Until, w.Until), max(r.NextEnd, w.NextEnd)
+		longer.Until, longer.NextEnd = max(r.Until, w.Until), w.NextEnd
 		l.remove(r)
 		l.insert(&l.latest, k, longer, r.values)
 		r = l.findLatest(k, m.Name)
@@ -114,14 +114,14 @@ func (l *Ledger) succeed(k *Key, m *Meter, last record, ended Window, at int64) 
 	l.archiveAs(k, last, ended)
 	w := *m.WindowAt(at)
 	w.Start = max(w.Start, ended.End)
-	l.insert(&l.latest, k, rowLabel(k, m.Name, w), values{rowLimit: m.Limit, rowMark: int64(last.mark().Number + 1)})
+	l.insert(&l.latest, k, rowLabel(k, m.Name, w), newRow(m, at, last.mark().Number+1))
 	return l.findLatest(k, m.Name)
 }
 
-// archiveAs moves a latest row to the archive, unless it is empty.
+// archiveAs moves a latest row to the archive, unless it says nothing.
 func (l *Ledger) archiveAs(k *Key, r record, w Window) {
 	l.remove(r)
-	if r.values[rowUsed] != 0 || r.values[rowUnconfirmed] != 0 {
+	if r.values[rowUsed] != 0 || r.values[rowUnconfirmed] != 0 || r.origin().WasSet() {
 		l.insert(&l.archive, k, rowLabel(k, r.name, w), r.values)
 	}
 }
@@ -141,8 +141,12 @@ func (l *Ledger) addAmongOthers(k *Key, m *Meter, at int64, latest record) recor
 	if latest.label != nil {
 		makeWay(latest.label, latest.values)
 	}
-	l.insert(s, k, rowLabel(k, m.Name, w), values{rowLimit: m.Limit, rowMark: int64(number + 1)})
+	l.insert(s, k, rowLabel(k, m.Name, w), newRow(m, at, number+1))
 	return l.findRow(k, m.Name, at, 0)
+}
+
+func newRow(m *Meter, at int64, number uint32) values {
+	return values{rowLimit: m.Limit, rowMark: int64(number), rowOrigin: int64(originAt(at, 0))}
 }
 
 func rowLabel(k *Key, meter string, w Window) label {
@@ -154,14 +158,14 @@ func rowLabel(k *Key, meter string, w Window) label {
 func (l *Ledger) AddRow(row Row) {
 	k, w := row.Account.Key(row.Key), row.Window
 	k.locate(&w)
-	v := values{row.Used, row.Unconfirmed, row.Limit, row.value()}
+	v := values{row.Used, row.Unconfirmed, row.Limit, row.value(), int64(row.Origin)}
 	r, s := l.findLatest(&k, row.Meter), &l.latest
 	switch {
 	case r.label == nil:
 	case row.Key == "":
 		l.remove(r)
 		v.add(r.values[rowUsed], r.values[rowUnconfirmed])
-		v[rowLimit] = max(v[rowLimit], r.values[rowLimit])
+		v[rowOrigin], v[rowLimit] = min(v[rowOrigin], r.values[rowOrigin]), max(v[rowLimit], r.values[rowLimit])
 		w.Until, w.NextEnd = max(w.Until, r.Until), max(w.NextEnd, r.NextEnd)
 	case compareWindows(&w, &r.Window) > 0:
 		l.remove(r)

@@ -18,7 +18,7 @@ import (
 //	0 cursors   uvarint position of the sweep in the latest records; uvarint in the archive
 //	1 label     u8 kind; uvarint length, policy; u8 1 if pooled; uvarint length, name;
 //	            varint start, end, next end, until, burst, per
-//	2 latest    uvarint number of its label; uvarint length, key; 4 varints, its values.
+//	2 latest    uvarint number of its label; uvarint length, key; 5 varints, its values.
 //	            A cluster time is stored as the difference from the snapshot's stamp
 //	3 archived  the same
 //
@@ -152,7 +152,7 @@ func (lr *Reader) ReadItem(r *codec.Reader) {
 		lr.labels = append(lr.labels, lab)
 	case itemLatest, itemArchived:
 		number, key := r.Uvarint(), r.Text()
-		v := values{r.Varint(), r.Varint(), r.Varint(), r.Varint()}
+		v := values{r.Varint(), r.Varint(), r.Varint(), r.Varint(), r.Varint()}
 		if r.Err() != nil || number >= uint64(len(lr.labels)) || key == "" || len(key) > api.MaxKey {
 			r.Fail(codec.ErrMalformed)
 			return

@@ -5,6 +5,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/internal/table"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // A row counts what one key was served, for one meter in one window.
@@ -22,12 +23,30 @@ type Row struct {
 	Meter string
 	Window
 
-	// Used is at least -Unconfirmed. It is negative if a take was refunded before its lease was reported.
+	// Used is negative if a take was refunded before it was reported, or in another account.
 	Used        int64
 	Unconfirmed int64 // leased tokens that nobody has reported
 	Limit       int64 // as of the end of the window, or the last edit
 	Mark
+	Origin Origin
 }
+
+// Origin says since when a row has been counting, as a time of day. Its lowest bits say how that began.
+type Origin int64
+
+const (
+	byReset  Origin = 1
+	byImport Origin = 2
+	offsets  Origin = 4 // see [Ledger.Offset]
+)
+
+func originAt(wall int64, how Origin) Origin { return Origin(wall)&^7 | how }
+
+// Since returns the time of day, rounded down by a few nanoseconds.
+func (o Origin) Since() int64 { return int64(o &^ 7) }
+
+// WasSet reports whether a reset or an import has replaced all that was counted before.
+func (o Origin) WasSet() bool { return o&(byReset|byImport) != 0 }
 
 // Mark identifies the row in which something was recorded, among those of its key and meter.
 type Mark struct {
@@ -43,15 +62,30 @@ const (
 	rowUnconfirmed
 	rowLimit
 	rowMark
+	rowOrigin
 )
 
 func (m Mark) value() int64  { return int64(m.Number) | int64(m.Imports)<<32 }
 func (v *values) mark() Mark { return Mark{uint32(v[rowMark]), uint32(v[rowMark] >> 32)} }
 
+func (v *values) origin() Origin { return Origin(v[rowOrigin]) }
+
+// count adds tokens that were served at a time of day.
+func (v *values) count(at, used, unconfirmed int64) {
+	if o := v.origin(); at < o.Since() && !o.WasSet() {
+		v[rowOrigin] = int64(originAt(at, o&offsets))
+	}
+	v.add(used, unconfirmed)
+}
+
 // add changes the counts of a row.
 func (v *values) add(used, unconfirmed int64) {
 	v[rowUnconfirmed] = min(max(0, v[rowUnconfirmed]+unconfirmed), api.MaxCost)
-	v[rowUsed] = min(max(-v[rowUnconfirmed], v[rowUsed]+used), api.MaxCost)
+	least := -v[rowUnconfirmed]
+	if v.origin()&offsets != 0 {
+		least = -api.MaxCost
+	}
+	v[rowUsed] = min(max(least, v[rowUsed]+used), api.MaxCost)
 }
 
 // Record counts tokens that a key is served now, or that it leases.
@@ -60,7 +94,7 @@ func (l *Ledger) Record(k Key, m *Meter, now, used, unconfirmed int64) Mark {
 		return mark
 	}
 	r := l.open(&k, m, now, true)
-	r.add(used, unconfirmed)
+	r.count(now, used, unconfirmed)
 	r.save()
 	return r.mark()
 }
@@ -77,7 +111,7 @@ func (l *Ledger) recordInPlace(k *Key, m *Meter, now, used, unconfirmed int64) (
 	}
 	r := l.latest.Edit(place)
 	v := valuesOf(r)
-	v.add(used, unconfirmed)
+	v.count(now, used, unconfirmed)
 	v[rowLimit] = m.Limit
 	v.store(r, r.SetID())
 	return v.mark(), true
@@ -86,7 +120,7 @@ func (l *Ledger) recordInPlace(k *Key, m *Meter, now, used, unconfirmed int64) (
 // RecordLate counts tokens that a key was served at an earlier time. m may be newer than that, so it ends no row.
 func (l *Ledger) RecordLate(k Key, m *Meter, at, used int64) {
 	r := l.open(&k, m, at, false)
-	r.add(used, 0)
+	r.count(at, used, 0)
 	r.save()
 }
 
@@ -107,12 +141,30 @@ func (l *Ledger) Settle(k Key, m *Meter, at int64, mark Mark, used, unconfirmed 
 	r.save()
 }
 
-// Undo subtracts tokens that were counted at some time, in the row with this number. It reports whether a reset has
-// erased them already.
-func (l *Ledger) Undo(k Key, m *Meter, at int64, number uint32, tokens int64) (wasReset bool) {
+// Undo subtracts tokens that were counted at some time, in the row with this number. It reports whether a reset or a
+// purge has erased them already.
+func (l *Ledger) Undo(k Key, m *Meter, at int64, number uint32, tokens int64) (erased bool) {
 	r := l.findMarked(&k, m, at, number)
 	if r.label == nil {
 		return l.findMarked(&k, m, at, 0).label != nil
+	}
+	if o := r.origin(); at < o.Since() && !o.WasSet() { // the row is newer than the take
+		return true
+	}
+	r.add(-tokens, 0)
+	r.save()
+	return false
+}
+
+// Offset is like [Ledger.Undo] for tokens that may not be in the row: because they are yet to be reported, or because the
+// policy's other account has them, maybe in another shard. So the row may become negative. A listing adds up both accounts.
+func (l *Ledger) Offset(k Key, m *Meter, at, tokens int64) (erased bool) {
+	r := l.open(&k, m, at, false)
+	switch o := r.origin(); {
+	case !o.WasSet() || o.Since() <= at:
+		r.values[rowOrigin] |= int64(offsets)
+	case o&byReset != 0:
+		return true
 	}
 	r.add(-tokens, 0)
 	r.save()
@@ -133,6 +185,7 @@ func (l *Ledger) Import(k Key, m *Meter, now, used int64) {
 	mark := r.mark()
 	mark.Imports++
 	r.values[rowUsed], r.values[rowUnconfirmed], r.values[rowMark] = used, 0, mark.value()
+	r.values[rowOrigin] = int64(originAt(now, byImport))
 	r.save()
 }
 
@@ -150,6 +203,7 @@ func (l *Ledger) Reset(k Key, now int64) {
 			mark.Number++
 			done = append(done, r.label)
 			r.values[rowUsed], r.values[rowUnconfirmed], r.values[rowMark] = 0, 0, mark.value()
+			r.values[rowOrigin] = int64(originAt(now, byReset))
 			r.save()
 		}
 	}
@@ -165,6 +219,32 @@ func (l *Ledger) Follow(k Key, m *Meter, now int64) {
 // Used returns what a key has used in its current row. It doesn't accept the key "".
 func (l *Ledger) Used(k Key, meter string, now int64) int64 {
 	return max(0, l.findRow(&k, meter, now, 0).values[rowUsed])
+}
+
+// UsedSince returns what a key has used in all rows that end after a time of day. It doesn't accept the key "".
+func (l *Ledger) UsedSince(k Key, meter string, wall int64) (sum int64) {
+	add := func(lab *label, v values) {
+		if lab != nil && lab.End > wall {
+			sum = min(sum+max(0, v[rowUsed]+v[rowUnconfirmed]), api.MaxCost)
+		}
+	}
+	latest := l.findLatest(&k, meter)
+	add(latest.label, latest.values)
+	l.eachArchived(&k, meter, add)
+	return sum
+}
+
+// MeterNamed returns the name of a meter that has a row of a key and an id in marks, or "".
+func (l *Ledger) MeterNamed(k Key, id uint16) (name string) {
+	for _, s := range [...]*shelf{&l.latest, &l.archive} {
+		l.find(s, &k, kindRow, func(lab *label, _ table.Record) bool {
+			if wire.MeterID(lab.name) == id { // if two names have the same id, all replicas must choose alike
+				name = max(name, lab.name)
+			}
+			return false
+		})
+	}
+	return name
 }
 
 // Knows reports whether a key has any row.
@@ -203,5 +283,5 @@ func rowOf(lab *label, key string, v values) Row {
 	if isSharedName(key) {
 		key = ""
 	}
-	return Row{lab.Account, key, lab.name, lab.Window, v[rowUsed], v[rowUnconfirmed], v[rowLimit], v.mark()}
+	return Row{lab.Account, key, lab.name, lab.Window, v[rowUsed], v[rowUnconfirmed], v[rowLimit], v.mark(), v.origin()}
 }

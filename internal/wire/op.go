@@ -107,6 +107,8 @@ type Op struct {
 
 	Receipt Receipt // for a Refund: undo only this take
 	SpentAt int64   // for a Sync: the store's time of day when the tokens were spent, in nanoseconds; 0 means now
+	// If the key can no longer spend from memory, a Sync with SpentAt may only be recorded, and then has [StatusReset].
+
 	// WantsReceipt says that the sender understands extended results. It only matters for keys with meters. Then:
 	//
 	//   - A take gets Result.Receipt. An overdraw counts as usage in full, rather than as far as it is charged.

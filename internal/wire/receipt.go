@@ -13,7 +13,7 @@ import (
 // Receipt is an encoded [Charge]. The caller keeps it, so that a refund can undo one take without the shard having to
 // remember every take. It is not signed, because whoever may send it may also refund without one.
 //
-//	u8       bits 0-2: the source; 8 charged, 16 recorded, 32 as overflow, 64 has details
+//	u8       bits 0-2: the source; 8 charged, 16 recorded, 32 as overflow, 64 has details, 128 pooled
 //	         The rest is only there if the take was charged or recorded:
 //	uvarint  time of day; uvarint cost
 //	u8       number of marks; each u16 meter, uvarint row
@@ -27,6 +27,7 @@ type Charge struct {
 	Charged    bool   // the limits were charged, except for Unpaid
 	Recorded   bool   // its cost counts as usage, or will once it is reported
 	AsOverflow bool   // that usage is in the row for overflow
+	Pooled     bool   // the policy had a pool
 
 	At     int64 // the store's time of day, in nanoseconds
 	WaitNS int64 // how long the take had to wait after that
@@ -51,6 +52,7 @@ const (
 	receiptRecorded   = 16
 	receiptAsOverflow = 32
 	receiptHasDetails = 64
+	receiptPooled     = 128
 
 	receiptPrefix = "rct_"
 	// maxReceipt is the longest receipt in bytes. Only costs for many limits with long names come near it.
@@ -64,7 +66,8 @@ func (c *Charge) Append(dst []byte, policy, key string) []byte {
 		return append(dst, byte(c.Source))
 	}
 	dst = append(dst, byte(c.Source)|codec.FlagIf(c.Charged, receiptCharged)|codec.FlagIf(c.Recorded, receiptRecorded)|
-		codec.FlagIf(c.AsOverflow, receiptAsOverflow)|codec.FlagIf(hasDetails, receiptHasDetails))
+		codec.FlagIf(c.AsOverflow, receiptAsOverflow)|codec.FlagIf(hasDetails, receiptHasDetails)|
+		codec.FlagIf(c.Pooled, receiptPooled))
 	dst = binary.AppendUvarint(binary.AppendUvarint(dst, uint64(c.At)), uint64(c.Cost))
 	dst = append(dst, byte(len(c.Marks)))
 	for _, m := range c.Marks {
@@ -90,7 +93,7 @@ func receiptSum(policy, key, body string) uint32 {
 func (r Receipt) Charge() (c Charge, err error) {
 	in := codec.NewReader([]byte(r))
 	flags := in.Byte()
-	c.Source, c.AsOverflow = Source(flags&receiptSource), flags&receiptAsOverflow != 0
+	c.Source, c.AsOverflow, c.Pooled = Source(flags&receiptSource), flags&receiptAsOverflow != 0, flags&receiptPooled != 0
 	c.Charged, c.Recorded = flags&receiptCharged != 0, flags&receiptRecorded != 0
 	if c.Charged || c.Recorded {
 		c.At, c.Cost = in.Number(0, maxNumber), in.Number(0, api.MaxCost)
@@ -102,7 +105,7 @@ func (r Receipt) Charge() (c Charge, err error) {
 		}
 		in.Fixed(4)
 	}
-	if in.End() != nil || len(r) > maxReceipt || c.Source > FromOverflow || flags >= 2*receiptHasDetails ||
+	if in.End() != nil || len(r) > maxReceipt || c.Source > FromOverflow ||
 		c.Costs.check() != nil || c.Unpaid.check() != nil {
 		return Charge{}, invalidf("the receipt is damaged; send it exactly as the take returned it")
 	}

@@ -26,6 +26,8 @@ type filter struct {
 	at    int64 // the time in Window, if it has one
 	above int64 // in millionths of the limit
 
+	untils map[previousID]int64 // caches previousUntil
+
 	notKept []string // limits that no longer keep the window for all keys
 
 	// Overrides may have other limits than their policy, or keep more. So some queries are only known to be wrong
@@ -38,6 +40,9 @@ type filter struct {
 func newFilter(catalog *catalogfsm.View, q api.UsageQuery, now int64, hasRows bool) (f *filter, err error) {
 	name, _ := api.CutAnonymous(q.Policy)
 	p := catalog.Policy(name)
+	if set, _ := catalog.LimitSet(q.Policy); p != nil && set.Policy != q.Policy && hasRows {
+		p = nil // it has lost its anonymous part
+	}
 	if p == nil && !hasRows {
 		return nil, api.NewProblem(api.UnknownPolicy, "there is no policy %.140q", name)
 	}
@@ -127,7 +132,7 @@ func (f *filter) inWindow(u *fsm.Usage) bool {
 	case api.WindowCurrent:
 		return u.NextEnd == 0 || u.Start <= f.now && f.now < u.End
 	case api.WindowPrevious:
-		return u.End <= f.now && f.now < u.NextEnd
+		return u.End <= f.now && f.now < u.NextEnd && f.now < f.previousUntil(u)
 	}
 	return u.Start <= f.at && f.at < u.End
 }

@@ -42,7 +42,7 @@ func NewReporter(node Node, collectSpent func(context.Context, *policy.Set)) *Re
 // If Each fails, the rows so far are incomplete.
 func (r *Reporter) Each(ctx context.Context, q api.UsageQuery, visit func(*api.Usage) error) error {
 	if set, ok := r.node.CatalogView().LimitSet(q.Policy); ok {
-		r.collectSpent(ctx, set)
+		r.collectSpent(ctx, spentUnder(r.node.CatalogView(), set))
 	}
 	shards, times, err := r.node.CaughtUpShards(ctx)
 	if err != nil {
@@ -78,6 +78,19 @@ func (r *Reporter) Each(ctx context.Context, q api.UsageQuery, visit func(*api.U
 	return cmp.Or(f.checkFound(), l.visitHeld())
 }
 
+// spentUnder returns the limits under which nodes may have spent a policy's tokens from memory. If the last edit has made
+// it strict, they may not have reported everything yet.
+func spentUnder(catalog *catalogfsm.View, set *policy.Set) *policy.Set {
+	name, _ := api.CutAnonymous(set.Policy)
+	if p := catalog.Policy(name); p != nil && p.Doc.Mode == api.ModeStrict {
+		docs := slices.DeleteFunc(p.Revisions(), func(r api.PolicyRevision) bool { return r.Document == nil })
+		if len(docs) > 1 {
+			return policy.Resolve(docs[1].Document)
+		}
+	}
+	return set
+}
+
 // listing holds the state of one call to [Reporter.Each].
 type listing struct {
 	*Reporter
@@ -95,6 +108,7 @@ type listing struct {
 
 func (l *listing) readShard(ctx context.Context, shard *fsm.Machine, now uint64, each func(*fsm.Usage) error) error {
 	reader := shard.ReadUsage(l.filter.set, l.filter.Key, now)
+	reader.Parts = l.straysAreHeld
 	for {
 		if err := l.reading.Acquire(ctx, 1); err != nil {
 			return api.NewProblem(api.Overloaded, "the listing was stopped: %v", err)
@@ -142,8 +156,14 @@ func (l *listing) visitOrHold(u *fsm.Usage) error {
 
 func (l *listing) hold(u fsm.Usage) {
 	u.Key = strings.Clone(u.Key) // or it would keep a page of records in memory
-	sum := l.held[idOf(&u)]
-	u.Used, u.Unconfirmed = min(u.Used+sum.Used, api.MaxCost), min(u.Unconfirmed+sum.Unconfirmed, api.MaxCost)
+	// A reset or an import reaches only the key's own shard, but also replaces what another has counted before.
+	switch other := l.held[idOf(&u)]; {
+	case u.Origin.WasSet() && u.Origin > other.Origin:
+	case other.Origin.WasSet() && other.Origin > u.Origin:
+		u = other
+	default:
+		u.Used, u.Unconfirmed = min(u.Used+other.Used, api.MaxCost), min(u.Unconfirmed+other.Unconfirmed, api.MaxCost)
+	}
 	l.held[idOf(&u)] = u
 }
 
@@ -159,7 +179,7 @@ func (l *listing) visitHeld() error {
 }
 
 func (l *listing) visitRow(u *fsm.Usage) error {
-	if !l.filter.isAbove(u) {
+	if u.Used = max(0, u.Used); u.Used+u.Unconfirmed == 0 || !l.filter.isAbove(u) {
 		return nil
 	}
 	l.row = api.Usage{

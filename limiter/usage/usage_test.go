@@ -320,3 +320,63 @@ func TestADeletedPolicyCanBeListedUntilItIsPurged(t *testing.T) {
 	s.must("DELETE", "/v1/policies/plan?purge=true", "")
 	s.want("window=previous", `error: there is no policy "plan"`)
 }
+
+func TestRefundsResetsAndImportsReachTheUsageFromBeforeAPool(t *testing.T) {
+	s := newStore(t, monthly)
+	var d api.Decision
+	testutil.Must(t, json.Unmarshal([]byte(s.must("POST", "/v1/take", `{"policy":"plan","key":"a","cost":20}`)), &d))
+	for _, key := range []string{"a", "b", "c"} {
+		s.take(key, 30)
+	}
+	s.Advance(time.Second)
+	s.must("PUT", "/v1/policies/plan", monthly+"\npool: [{name: pool, rate: 1000, per: 1s}]")
+	s.must("POST", "/v1/refund", `{"policy":"plan","key":"a","receipt":"`+d.Receipt+`"}`)
+	s.must("POST", "/v1/reset", `{"policy":"plan","key":"b"}`)
+	s.must("POST", "/v1/usage", `{"policy":"plan","usage":[{"key":"c","used":7}]}`)
+	s.take("a", 1)
+	s.want("", "a m 31/100 Jan1-Feb1, c m 7/100 Jan1-Feb1")
+	s.Advance(31 * day)
+	s.take("b", 1)
+	s.want("window=previous", "a m 31/100 Jan1-Feb1, c m 7/100 Jan1-Feb1")
+}
+
+// The job runs each day, or on the first of each month.
+func TestAJobThatListsThePreviousWindowGetsEachTokenOnce(t *testing.T) {
+	daily, late := strings.Replace(monthly, "month", "24h", 1), strings.Replace(monthly, "keep", "starts_on: 17, keep", 1)
+	for _, docs := range [][]string{{monthly, daily}, {daily, monthly}, {monthly, late}, {late, monthly}} {
+		for _, editOn := range []int{30, 45, 58, 59} {
+			s, doc, billed := newStore(t, docs[0]), docs[0], int64(0)
+			s.Advance(time.Hour)
+			for n := range 150 {
+				date := time.Date(2026, 1, 1+n, 0, 0, 0, 0, time.UTC).Day()
+				if doc == daily || date == 1 {
+					var list api.UsageList
+					_, text := s.call("GET", "/v1/usage?policy=plan&window=previous", "")
+					testutil.Must(t, json.Unmarshal([]byte(text), &list))
+					for _, u := range list.Usage {
+						billed += u.Used
+					}
+				}
+				if n < 90 {
+					s.take("a", 1)
+				}
+				if s.Advance(time.Hour); n == editOn {
+					doc = docs[1]
+					s.must("PUT", "/v1/policies/plan", doc)
+				}
+				s.Advance(23 * time.Hour)
+			}
+			testutil.Equal(t, fmt.Sprintf("the bills with an edit on day %d from\n%s to\n%s", editOn, docs[0], doc), billed, 90)
+		}
+	}
+}
+
+func TestRowsOutliveTheEditsThatWouldNoLongerKeepThem(t *testing.T) {
+	s := newStore(t, monthly+"\nanonymous: {limits: [{name: m, algorithm: fixed_window, rate: 50, per: month, keep: 2}]}")
+	s.take("a", 7)
+	s.must("POST", "/v1/take", `{"policy":"plan","key":"b","cost":30,"anonymous":true}`)
+	s.Advance(31 * day)
+	s.must("PUT", "/v1/policies/plan", strings.Replace(monthly, ", keep: 2", "", 1))
+	s.want("window=previous", "a m 7/100 Jan1-Feb1")
+	testutil.Contains(t, "the anonymous usage", s.must("GET", "/v1/usage?policy=plan:anonymous&window=all", ""), `"used":30`)
+}

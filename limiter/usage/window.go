@@ -3,9 +3,11 @@ package usage
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/fsm/calendar"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
@@ -43,7 +45,7 @@ func (f *filter) checkKept(p *catalogfsm.Policy, limits []wire.Limit) error {
 			notKept = invalidf("limit %q has no finished windows; that needs algorithm: fixed_window and keep", l.Name)
 			continue
 		}
-		c := new(algorithm.New(l, calendar.NewZone(f.set.Zone), header.Newest)).Calendar()
+		c := calendarOf(l, f.set.Zone)
 		at := f.at
 		if f.Window == api.WindowPrevious {
 			at = c.Start(f.now) - 1
@@ -51,6 +53,8 @@ func (f *filter) checkKept(p *catalogfsm.Policy, limits []wire.Limit) error {
 		switch age := c.Count(at, f.now); {
 		case c.Start(at) > f.now:
 			notKept = invalidf("the window %s has not begun yet", f.Window)
+		case age > l.Keep && f.wasKept(p, l.Name, at):
+			anyKept, kept = true, invalidf("limit %q has no usage in the window %s, or no longer keeps it", l.Name, f.Window)
 		case age > l.Keep && l.Keep == 0:
 			notKept = invalidf("limit %q keeps no finished windows; set keep to keep them from now on", l.Name)
 		case age > l.Keep:
@@ -75,6 +79,71 @@ func (f *filter) checkKept(p *catalogfsm.Policy, limits []wire.Limit) error {
 		f.ifNotFound = notKept
 	}
 	return nil
+}
+
+// wasKept reports whether an earlier revision of a limit would still keep the window of a time of day. An edit doesn't
+// shorten the life of the rows that exist.
+func (f *filter) wasKept(p *catalogfsm.Policy, limit string, at int64) bool {
+	return slices.ContainsFunc(p.Revisions(), func(r api.PolicyRevision) bool {
+		doc := r.Document
+		if doc != nil && f.set.Policy != doc.Name {
+			doc = policy.AnonymousPart(doc)
+		}
+		if doc == nil {
+			return false
+		}
+		set := policy.Resolve(doc)
+		return slices.ContainsFunc(set.Limits, func(l wire.Limit) bool {
+			return l.Name == limit && l.Keep > 0 && calendarOf(l, set.Zone).Count(at, f.now) <= l.Keep
+		})
+	})
+}
+
+func calendarOf(l wire.Limit, zone []api.ZoneShift) calendar.Calendar {
+	return new(algorithm.New(l, calendar.NewZone(zone), header.Newest)).Calendar()
+}
+
+type previousID struct {
+	set   *policy.Set
+	limit string
+	end   int64
+}
+
+// previousUntil returns until when a finished row counts as the previous one, by today's windows. That is one period from
+// its end, even if an edit has ended it early. So a job that runs once in each period gets it exactly once.
+func (f *filter) previousUntil(u *fsm.Usage) int64 {
+	id := previousID{f.set.ForKey(u.Key), u.LimitName, u.End}
+	until, known := f.untils[id]
+	if known {
+		return until
+	}
+	until = calendar.MaxTime
+	for _, m := range id.set.AllMeters() {
+		if m.Name == u.LimitName {
+			until = f.onePeriodAfter(u.End, m, id.set.Zone)
+		}
+	}
+	if f.untils == nil {
+		f.untils = map[previousID]int64{}
+	}
+	f.untils[previousID{id.set, strings.Clone(id.limit), id.end}] = until
+	return until
+}
+
+func (f *filter) onePeriodAfter(wall int64, m wire.Meter, zone []api.ZoneShift) int64 {
+	c := calendarOf(wire.Limit{Algorithm: wire.FixedWindow, PerNS: m.PerNS, StartsOn: m.StartsOn}, zone)
+	if next, ok := c.NthStart(wall, 1); ok && c.Start(wall) == wall {
+		return next
+	}
+	if m.PerNS != 0 {
+		return wall + m.PerNS
+	}
+	t := time.Unix(0, wall).In(f.zone)
+	later := t.AddDate(0, 1, 0)
+	if later.Day() != t.Day() { // the next month is too short
+		later = later.AddDate(0, 0, -later.Day())
+	}
+	return later.UnixNano()
 }
 
 func describeKeep(windows int64) string {
