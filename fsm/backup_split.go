@@ -50,7 +50,7 @@ func (m *Machine) Split(routes *[api.Slots]uint32, send func(shard uint32, chunk
 	if err := s.addLedger(routes); err != nil {
 		return err
 	}
-	for _, h := range m.holds.All() {
+	for _, h := range sortedByID(m.holds.All()) {
 		if h.kind != wire.Lease {
 			if err := s.addHold(routes[h.ID.Slot()], h); err != nil {
 				return err

@@ -39,8 +39,8 @@ func (m *Machine) loadBucket(b *bucket, e edition, key string, hash uint64) {
 
 // storeBucket writes a changed bucket to where loadBucket found it.
 func (m *Machine) storeBucket(b *bucket) {
-	b.edit = unedited
 	m.storeKeyAndWarn(b)
+	b.edit = unedited
 	if b.set.pooled {
 		m.storePool(b)
 	}
@@ -65,7 +65,9 @@ func (m *Machine) storeIfEdited(b *bucket) {
 // storeKeyAndWarn stores the key's own levels, and emits any warnings that are due.
 func (m *Machine) storeKeyAndWarn(b *bucket) {
 	m.followMeters(b)
-	m.park(b)
+	if b.edit != unedited || !b.place.Found {
+		m.park(b)
+	}
 	if !b.place.Found {
 		m.effects.newBuckets++
 	}

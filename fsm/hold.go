@@ -25,20 +25,20 @@ import (
 //
 // Captures share holds with the machine, so a hold is replaced rather than changed.
 type hold struct {
-	holds.Entry               // its Cost is charged to each limit, except concurrency limits
-	kind           wire.Kind  // of the operation that made it: Reserve, Acquire, or Lease
-	cancelOnExpiry bool       // a reservation that is cancelled when it expires
-	edition                   // the limits that it was charged to
-	keyHash        uint64     // api.Hash of the key that the caller asked for, which may have no bucket
-	costs          wire.Costs // per-limit costs, which override Cost
-	createdAt      uint64     // stamp
-	caller         uint64     // who made it
-	usage          *holdUsage // nil unless the ledger has recorded it
+	holds.Entry            // its Cost is charged to each limit, except concurrency limits
+	edition                // the limits that it was charged to
+	keyHash     uint64     // api.Hash of the key that the caller asked for, which may have no bucket
+	costs       wire.Costs // per-limit costs, which override Cost
+	createdAt   uint64     // stamp
+	caller      uint64     // who made it
+	usage       *holdUsage // nil unless the ledger has recorded it
 
-	uncharged bool      // it counts against no limit, for example because the policy was not enforced
-	unpaid    limitMask // limits of its set that it can give nothing back to
-	wasReset  bool      // it was charged, until a reset that kept the usage
-	lapsed    bool      // it is a lease that has ended, and only waits for its report
+	unpaid         limitMask // limits of its set that it can give nothing back to
+	kind           wire.Kind // of the operation that made it: Reserve, Acquire, or Lease
+	cancelOnExpiry bool      // a reservation that is cancelled when it expires
+	uncharged      bool      // it counts against no limit, for example because the policy was not enforced
+	wasReset       bool      // it was charged, until a reset that kept the usage
+	lapsed         bool      // it is a lease that has ended, and only waits for its report
 }
 
 // holdBytes is how much of its caller's quota a hold uses, without its key. It is part of the format.

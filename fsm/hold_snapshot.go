@@ -49,9 +49,14 @@ const (
 	flagWasReset    = 8
 )
 
+// sortedByID sorts holds in place.
+func sortedByID(all []*hold) []*hold {
+	slices.SortFunc(all, func(a, b *hold) int { return bytes.Compare(a.ID[:], b.ID[:]) })
+	return all
+}
+
 func (c *Capture) writeHolds(numberOfSet []uint32, out *itemWriter) {
-	slices.SortFunc(c.holds, func(a, b *hold) int { return bytes.Compare(a.ID[:], b.ID[:]) })
-	for _, h := range c.holds {
+	for _, h := range sortedByID(c.holds) {
 		flags := codec.FlagIf(h.kind == wire.Acquire, flagPermit) | codec.FlagIf(h.kind == wire.Lease, flagLease) |
 			codec.FlagIf(h.cancelOnExpiry, flagCancelOnExpiry) | codec.FlagIf(h.uncharged, flagUncharged) |
 			codec.FlagIf(isOverflowKey(h.Key), flagOverflow) | codec.FlagIf(h.caller != 0, flagHasCaller) |

@@ -8,9 +8,8 @@ import (
 	"bytes"
 	"cmp"
 	"container/heap"
-	"container/list"
+	"maps"
 	"slices"
-	"strings"
 
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -23,8 +22,8 @@ type Entry struct {
 	Cost    int64
 	Expires uint64 // the first stamp at which it is expired
 
-	heapIndex int           // in Index.byExpiry
-	element   *list.Element // in ofBucket.others, if it is there
+	heapIndex  int    // in Index.byExpiry
+	prev, next *Entry // in ofBucket.others, if it is there
 }
 
 // Hold is a pointer to a type that embeds [Entry].
@@ -52,22 +51,26 @@ const (
 type Index[H Hold] struct {
 	byID     map[wire.HoldID]H
 	byBucket map[Bucket]*ofBucket[H]
-	byExpiry expiryHeap[H]
+	byExpiry expiryHeap
 	leases   int // how many have the role Lease
 }
 
 // ofBucket lists the holds of one bucket.
 type ofBucket[H Hold] struct {
-	permits, leases []H       // sorted by expiry
-	leasedTokens    int64     // the sum of the costs of leases
-	others          list.List // of H
+	permits, leases []H    // sorted by expiry
+	leasedTokens    int64  // the sum of the costs of leases
+	others          *Entry // the first of a list
 }
 
-// compareExpiry orders holds by expiry, and then by id.
-func compareExpiry[H Hold](x, y H) int {
-	a, b := x.entry(), y.entry()
-	return cmp.Or(cmp.Compare(a.Expires, b.Expires), bytes.Compare(a.ID[:], b.ID[:]))
+// compare orders holds by expiry, and then by id.
+func (e *Entry) compare(other *Entry) int {
+	if e.Expires != other.Expires {
+		return cmp.Compare(e.Expires, other.Expires)
+	}
+	return bytes.Compare(e.ID[:], other.ID[:])
 }
+
+func compareTo[H Hold](h H, e *Entry) int { return h.entry().compare(e) }
 
 // sortedList returns the list for a role, or nil for Passive.
 func (b *ofBucket[H]) sortedList(r Role) *[]H {
@@ -80,6 +83,18 @@ func (b *ofBucket[H]) sortedList(r Role) *[]H {
 	return nil
 }
 
+func (b *ofBucket[H]) unlink(e *Entry) {
+	if e.prev == nil {
+		b.others = e.next
+	} else {
+		e.prev.next = e.next
+	}
+	if e.next != nil {
+		e.next.prev = e.prev
+	}
+	e.prev, e.next = nil, nil
+}
+
 // Add adds a hold whose id is new.
 func (x *Index[H]) Add(h H) {
 	if x.byID == nil {
@@ -89,20 +104,23 @@ func (x *Index[H]) Add(h H) {
 	b := x.byBucket[e.Bucket]
 	if b == nil {
 		b = new(ofBucket[H])
-		x.byBucket[Bucket{strings.Clone(e.Keyspace), e.Key}] = b // it may outlive the owner of that string
+		x.byBucket[e.Bucket] = b
 	}
 	if sorted := b.sortedList(e.Role); sorted != nil {
-		i, _ := slices.BinarySearchFunc(*sorted, h, compareExpiry)
+		i, _ := slices.BinarySearchFunc(*sorted, e, compareTo)
 		*sorted = slices.Insert(*sorted, i, h)
 	} else {
-		e.element = b.others.PushBack(h)
+		if e.prev, e.next = nil, b.others; e.next != nil {
+			e.next.prev = e
+		}
+		b.others = e
 	}
 	if e.Role == Lease {
 		b.leasedTokens += e.Cost
 		x.leases++
 	}
 	x.byID[e.ID] = h
-	heap.Push(&x.byExpiry, h)
+	heap.Push(&x.byExpiry, e)
 }
 
 // Remove undoes Add.
@@ -111,19 +129,19 @@ func (x *Index[H]) Remove(h H) {
 	b := x.byBucket[e.Bucket]
 	switch sorted := b.sortedList(e.Role); {
 	case sorted == nil:
-		b.others.Remove(e.element)
+		b.unlink(e)
 	case (*sorted)[0] == h: // holds usually end in order, and this avoids moving the others
 		clear((*sorted)[:1])
 		*sorted = (*sorted)[1:]
 	default:
-		i, _ := slices.BinarySearchFunc(*sorted, h, compareExpiry)
+		i, _ := slices.BinarySearchFunc(*sorted, e, compareTo)
 		*sorted = slices.Delete(*sorted, i, i+1)
 	}
 	if e.Role == Lease {
 		b.leasedTokens -= e.Cost
 		x.leases--
 	}
-	if len(b.permits)+len(b.leases)+b.others.Len() == 0 {
+	if len(b.permits)+len(b.leases) == 0 && b.others == nil {
 		delete(x.byBucket, e.Bucket)
 	}
 	delete(x.byID, e.ID)
@@ -138,14 +156,16 @@ func (x *Index[H]) Get(id wire.HoldID) H { return x.byID[id] }
 
 // FirstExpired returns the hold that has expired first, or nil if none has.
 func (x *Index[H]) FirstExpired(now uint64) (h H) {
-	if len(x.byExpiry) > 0 && x.byExpiry[0].entry().Expires <= now {
-		h = x.byExpiry[0]
+	if len(x.byExpiry) > 0 && x.byExpiry[0].Expires <= now {
+		h = x.byID[x.byExpiry[0].ID]
 	}
 	return h
 }
 
 // All returns all holds, in an order that differs between replicas.
-func (x *Index[H]) All() []H { return slices.Clone(x.byExpiry) }
+func (x *Index[H]) All() []H {
+	return slices.AppendSeq(make([]H, 0, len(x.byID)), maps.Values(x.byID)) // order-free: the callers don't depend on it
+}
 
 // Has reports whether a bucket has holds.
 func (x *Index[H]) Has(b Bucket) bool { return len(x.byBucket) > 0 && x.byBucket[b] != nil }
@@ -154,8 +174,8 @@ func (x *Index[H]) Has(b Bucket) bool { return len(x.byBucket) > 0 && x.byBucket
 func (x *Index[H]) Of(bucket Bucket) (all []H) {
 	if b := x.byBucket[bucket]; b != nil {
 		all = slices.Concat(b.permits, b.leases)
-		for e := b.others.Front(); e != nil; e = e.Next() {
-			all = append(all, e.Value.(H))
+		for e := b.others; e != nil; e = e.next {
+			all = append(all, x.byID[e.ID])
 		}
 	}
 	return all
@@ -193,24 +213,25 @@ func CountExpired[H Hold](holds []H, now uint64) int {
 }
 
 // expiryHeap is a min-heap of holds, ordered by expiry.
-type expiryHeap[H Hold] []H
+type expiryHeap []*Entry
 
-func (h expiryHeap[H]) Len() int           { return len(h) }
-func (h expiryHeap[H]) Less(i, j int) bool { return compareExpiry(h[i], h[j]) < 0 }
-func (h expiryHeap[H]) Swap(i, j int) {
+func (h expiryHeap) Len() int           { return len(h) }
+func (h expiryHeap) Less(i, j int) bool { return h[i].compare(h[j]) < 0 }
+func (h expiryHeap) Swap(i, j int) {
 	h[i], h[j] = h[j], h[i]
-	h[i].entry().heapIndex, h[j].entry().heapIndex = i, j
+	h[i].heapIndex, h[j].heapIndex = i, j
 }
 
-func (h *expiryHeap[H]) Push(x any) {
-	x.(H).entry().heapIndex = len(*h)
-	*h = append(*h, x.(H))
+func (h *expiryHeap) Push(x any) {
+	e := x.(*Entry)
+	e.heapIndex = len(*h)
+	*h = append(*h, e)
 }
 
-func (h *expiryHeap[H]) Pop() any {
+func (h *expiryHeap) Pop() any {
 	last := len(*h) - 1
-	n := (*h)[last]
-	clear((*h)[last:])
+	e := (*h)[last]
+	(*h)[last] = nil
 	*h = (*h)[:last]
-	return n
+	return e
 }

@@ -41,11 +41,13 @@ func (lab *label) isOver(r table.Record, now algorithm.Moment) bool {
 }
 
 // values are a record's own numbers. The first takes the place of a bucket's stamp.
-type values [5]int64
+type values [1 + wordsPerRecord]int64
+
+const wordsPerRecord = 4
 
 func valuesOf(r table.Record) (v values) {
 	v[0] = int64(r.Stamp())
-	if words := r.Words(); len(words) == (len(v)-1)*table.WordSize {
+	if words := r.Words(); len(words) == wordsPerRecord*table.WordSize {
 		for i := range v[1:] {
 			v[1+i] = int64(binary.LittleEndian.Uint64(words[i*table.WordSize:]))
 		}
@@ -66,7 +68,7 @@ const labelBytes = 320
 
 // RecordBytes returns the memory that one record of a key counts for.
 func RecordBytes(key string) int {
-	return table.RecordSize(len(key), len(values{})-1) + table.IndexBytes
+	return table.RecordSize(len(key), wordsPerRecord) + table.IndexBytes
 }
 
 // labels interns the labels that records use.
@@ -165,7 +167,7 @@ func anyRecord(*label, table.Record) bool { return true }
 // insert adds a record.
 func (l *Ledger) insert(s *shelf, k *Key, lab label, v values) {
 	id := l.ref(lab)
-	v.store(s.Insert(k.Hash, k.Name, len(v)-1), id)
+	v.store(s.Insert(k.Hash, k.Name, wordsPerRecord), id)
 	l.count(l.labels.byID[id], RecordBytes(k.Name))
 	if isSharedName(k.Name) {
 		l.shared++

@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"encoding/binary"
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
@@ -65,8 +66,9 @@ const (
 	rowOrigin
 )
 
-func (m Mark) value() int64  { return int64(m.Number) | int64(m.Imports)<<32 }
-func (v *values) mark() Mark { return Mark{uint32(v[rowMark]), uint32(v[rowMark] >> 32)} }
+func (m Mark) value() int64   { return int64(m.Number) | int64(m.Imports)<<32 }
+func markOf(value int64) Mark { return Mark{uint32(value), uint32(value >> 32)} }
+func (v *values) mark() Mark  { return markOf(v[rowMark]) }
 
 func (v *values) origin() Origin { return Origin(v[rowOrigin]) }
 
@@ -90,8 +92,10 @@ func (v *values) add(used, unconfirmed int64) {
 
 // Record counts tokens that a key is served now, or that it leases.
 func (l *Ledger) Record(k Key, m *Meter, now, used, unconfirmed int64) Mark {
-	if mark, ok := l.recordInPlace(&k, m, now, used, unconfirmed); ok {
-		return mark
+	if unconfirmed == 0 {
+		if mark, ok := l.recordInPlace(&k, m, now, used); ok {
+			return mark
+		}
 	}
 	r := l.open(&k, m, now, true)
 	r.count(now, used, unconfirmed)
@@ -99,8 +103,8 @@ func (l *Ledger) Record(k Key, m *Meter, now, used, unconfirmed int64) Mark {
 	return r.mark()
 }
 
-// recordInPlace is a faster [Ledger.Record] for a key whose latest row has exactly the meter's window.
-func (l *Ledger) recordInPlace(k *Key, m *Meter, now, used, unconfirmed int64) (_ Mark, ok bool) {
+// recordInPlace is a faster [Ledger.Record] for a key whose latest row has exactly the meter's window and limit.
+func (l *Ledger) recordInPlace(k *Key, m *Meter, now, used int64) (_ Mark, ok bool) {
 	w := m.WindowAt(now)
 	place := l.latest.Find(k.Hash, k.Name, func(r table.Record) bool {
 		lab := l.labels.get(r.SetID())
@@ -110,11 +114,16 @@ func (l *Ledger) recordInPlace(k *Key, m *Meter, now, used, unconfirmed int64) (
 		return Mark{}, false
 	}
 	r := l.latest.Edit(place)
-	v := valuesOf(r)
-	v.count(now, used, unconfirmed)
-	v[rowLimit] = m.Limit
-	v.store(r, r.SetID())
-	return v.mark(), true
+	words := r.Words()
+	if len(words) != wordsPerRecord*table.WordSize {
+		return Mark{}, false
+	}
+	value := func(i int) int64 { return int64(binary.LittleEndian.Uint64(words[(i-1)*table.WordSize:])) }
+	if value(rowLimit) != m.Limit || now < Origin(value(rowOrigin)).Since() {
+		return Mark{}, false
+	}
+	r.PutHeader(r.SetID(), uint64(min(int64(r.Stamp())+used, api.MaxCost)))
+	return markOf(value(rowMark)), true
 }
 
 // RecordLate counts tokens that a key was served at an earlier time. m may be newer than that, so it ends no row.

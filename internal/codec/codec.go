@@ -46,11 +46,13 @@ func (r *Reader) End() error {
 
 // Byte reads one byte.
 func (r *Reader) Byte() byte {
-	if r.Len() == 0 {
+	if len(r.rest) == 0 {
 		r.Fail(ErrMalformed)
 		return 0
 	}
-	return r.Bytes(1)[0]
+	b := r.rest[0]
+	r.rest = r.rest[1:]
+	return b
 }
 
 // Bytes reads n bytes.
@@ -93,7 +95,12 @@ func (r *Reader) Varint() int64 {
 
 // Number reads a uvarint between low and high, inclusive.
 func (r *Reader) Number(low, high uint64) int64 {
-	v, size := binary.Uvarint(r.rest)
+	v, size := uint64(0), 1
+	if len(r.rest) > 0 && r.rest[0] < 0x80 { // most numbers are this small
+		v = uint64(r.rest[0])
+	} else {
+		v, size = binary.Uvarint(r.rest)
+	}
 	if size <= 0 || v < low || v > high {
 		r.Fail(ErrMalformed)
 		return 0

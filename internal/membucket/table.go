@@ -37,6 +37,7 @@ type Table struct {
 	cfg      Config
 	instance uint64       // identifies this process among those that spend from the same soft buckets
 	entries  sync.Map     // entryID to *entry; changed with mu held
+	nEntries atomic.Int64 // their number
 	locals   sync.Map     // entryID to *localBucket; changed with mu held
 	nLocals  atomic.Int64 // their number
 	recent   recentTakes
@@ -95,6 +96,9 @@ func (t *Table) spendsFromMemory(set *wire.LimitSet) bool {
 
 // find returns the entry of a key, or nil.
 func (t *Table) find(policy, key string) *entry {
+	if t.nEntries.Load() == 0 { // saves two lookups for each strict take
+		return nil
+	}
 	stored, _ := t.entries.Load(entryID{policy, key})
 	e, _ := stored.(*entry)
 	return e
@@ -123,6 +127,7 @@ func (t *Table) add(now instant, policy, key string, state *BucketState) *entry 
 		e.spender, firstMaintenance = newSoft(e, now)
 	}
 	e.scheduleMaintenance(now, firstMaintenance)
+	t.nEntries.Add(1)
 	t.entries.Store(e.entryID, e)
 	return e
 }
@@ -131,6 +136,7 @@ func (t *Table) remove(e *entry) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.entries.Delete(e.entryID)
+	t.nEntries.Add(-1)
 	t.room.release(e.policy)
 }
 

@@ -293,8 +293,10 @@ func (op *Op) Check() error {
 			return err
 		}
 	}
-	if err := op.checkExtension(); err != nil {
-		return err
+	if op.KeepUsage || op.Rejects || op.SpentAt != 0 || op.Receipt != "" {
+		if err := op.checkExtension(); err != nil {
+			return err
+		}
 	}
 	if op.Kind.ActsOnHold() {
 		return op.checkActionOnHold()
