@@ -207,7 +207,7 @@ func (m *Machine) recordStranded(op *operation, res *result) bool {
 		return false
 	}
 	place := m.findRecord(s, op.Key, op.bucketHash)
-	if s.err.failed() && place.Found {
+	if s.err.code == api.UnknownPolicy && place.Found {
 		s = cmp.Or(m.sets.get(m.table.Get(place).SetID()), s).current()
 	}
 	if s.meters == nil || s.err.failed() {

@@ -8,7 +8,6 @@ import (
 	"bytes"
 	"cmp"
 	"container/heap"
-	"maps"
 	"slices"
 
 	"github.com/rlstore/rlstore/internal/wire"
@@ -22,6 +21,7 @@ type Entry struct {
 	Cost    int64
 	Expires uint64 // the first stamp at which it is expired
 
+	hold       any    // the H that embeds it
 	heapIndex  int    // in Index.byExpiry
 	prev, next *Entry // in ofBucket.others, if it is there
 }
@@ -119,7 +119,7 @@ func (x *Index[H]) Add(h H) {
 		b.leasedTokens += e.Cost
 		x.leases++
 	}
-	x.byID[e.ID] = h
+	x.byID[e.ID], e.hold = h, h
 	heap.Push(&x.byExpiry, e)
 }
 
@@ -157,14 +157,18 @@ func (x *Index[H]) Get(id wire.HoldID) H { return x.byID[id] }
 // FirstExpired returns the hold that has expired first, or nil if none has.
 func (x *Index[H]) FirstExpired(now uint64) (h H) {
 	if len(x.byExpiry) > 0 && x.byExpiry[0].Expires <= now {
-		h = x.byID[x.byExpiry[0].ID]
+		h = x.byExpiry[0].hold.(H)
 	}
 	return h
 }
 
 // All returns all holds, in an order that differs between replicas.
 func (x *Index[H]) All() []H {
-	return slices.AppendSeq(make([]H, 0, len(x.byID)), maps.Values(x.byID)) // order-free: the callers don't depend on it
+	all := make([]H, len(x.byExpiry))
+	for i, e := range x.byExpiry {
+		all[i] = e.hold.(H)
+	}
+	return all
 }
 
 // Has reports whether a bucket has holds.
@@ -175,7 +179,7 @@ func (x *Index[H]) Of(bucket Bucket) (all []H) {
 	if b := x.byBucket[bucket]; b != nil {
 		all = slices.Concat(b.permits, b.leases)
 		for e := b.others; e != nil; e = e.next {
-			all = append(all, x.byID[e.ID])
+			all = append(all, e.hold.(H))
 		}
 	}
 	return all
