@@ -22,7 +22,7 @@ const maxLimits = 20
 // bounds, which policy validation should prevent. Operations with an invalid set fail with its err, but the
 // replica keeps running.
 type limitSet struct {
-	// These never change. A capture reads them while Apply runs.
+	// These never change, except for a cache in each limit that only Apply writes. A capture reads the rest meanwhile.
 	id         uint32  // local to this replica; never appears in replies or snapshots
 	format     uint8   // whose rules apply to it; see rulesOf
 	encoded    []byte  // from format 4 on, with the revision 0; see edition

@@ -162,6 +162,11 @@ func (m *Machine) applyOps(body []byte) (replies [][]byte, err error) {
 	if err := entry.decode(body, &m.sets, m.format); err != nil {
 		return nil, err
 	}
+	for _, e := range entry.sets {
+		for i := 0; i < len(e.set.limits) && !e.set.err.failed(); i++ {
+			e.set.limits[i].Prepare(m.moment().Wall)
+		}
+	}
 	m.expire(expirePerEntry + expirePerOp*entry.ops)
 	if replies, err = m.applyBatches(entry.batches); err != nil {
 		return nil, err

@@ -1,6 +1,9 @@
 package algorithm
 
-import "github.com/rlstore/rlstore/fsm/calendar"
+import (
+	"github.com/rlstore/rlstore/fsm/calendar"
+	"github.com/rlstore/rlstore/internal/wire"
+)
 
 func (l *Limit) freshFixed(at Moment) Level {
 	return Level{Tokens: l.Burst, WindowStart: l.Calendar().Start(at.Wall)}
@@ -90,5 +93,12 @@ func (l *Limit) chargeFixed(v *Level, wall, cost int64, wait uint64) bool {
 
 // Calendar returns the windows of a fixed window.
 func (l *Limit) Calendar() calendar.Calendar {
-	return calendar.Calendar{Length: int64(l.Per), Zone: l.Zone, LateDays: l.LateDays}
+	return calendar.Calendar{Length: int64(l.Per), Zone: l.Zone, LateDays: l.LateDays, Known: l.known}
+}
+
+// Prepare makes a fixed window faster around a time of day. It changes no result, but it writes to l.
+func (l *Limit) Prepare(wall int64) {
+	if l.Algorithm == wire.FixedWindow && !l.Legacy && !l.known.Contains(wall) {
+		l.known = l.Calendar().WindowAt(wall)
+	}
 }

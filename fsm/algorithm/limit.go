@@ -26,6 +26,8 @@ type Limit struct {
 	Legacy    bool           // it decides as in formats 1 and 2, where a level has no Excess
 	Zone      *calendar.Zone // only for a fixed window
 	LateDays  int64          // see [calendar.Calendar]
+
+	known calendar.Window // see [Limit.Prepare]
 }
 
 // New returns a limit as it works in a format. zone is the time zone of its policy.

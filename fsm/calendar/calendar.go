@@ -25,6 +25,22 @@ type Calendar struct {
 	// LateDays is how many days after the first of a month its window begins, 0 to 30. If the month is too short, the
 	// window begins on its last day.
 	LateDays int64
+	// Known is one of the windows, or the zero value. It changes no result, but saves the arithmetic for times inside it.
+	Known Window
+}
+
+// Window is the time from Start until just before End.
+type Window struct{ Start, End int64 }
+
+// Contains reports whether t is in the window.
+func (w Window) Contains(t int64) bool { return w.Start <= t && t < w.End }
+
+// WindowAt returns the window that contains t, or the zero value if that ends after MaxTime.
+func (c Calendar) WindowAt(t int64) Window {
+	if end, ok := c.NthStart(t, 1); ok {
+		return Window{c.Start(t), end}
+	}
+	return Window{}
 }
 
 // Zone is a time zone: a list of offsets, each valid from some moment. A nil zone is UTC.
@@ -141,6 +157,9 @@ func firstDay(month int64) int64 {
 
 // Start returns the start of the window that contains t.
 func (c Calendar) Start(t int64) int64 {
+	if c.Known.Contains(t) {
+		return c.Known.Start
+	}
 	for i := c.Zone.spanAt(t); ; i-- {
 		offset, from, _ := c.Zone.span(i)
 		number := c.windowNumber(t + offset)
@@ -166,6 +185,9 @@ func (c Calendar) startsAt(i int) bool {
 
 // Count returns how many windows begin in the interval (a, b].
 func (c Calendar) Count(a, b int64) (n int64) {
+	if c.Known.Contains(a) && c.Known.Contains(b) {
+		return 0
+	}
 	for i := c.Zone.spanAt(a); a < b; i++ {
 		offset, _, to := c.Zone.span(i)
 		if b < to {
@@ -182,6 +204,9 @@ func (c Calendar) Count(a, b int64) (n int64) {
 
 // NthStart returns the start of the nth window after t, for n >= 1. ok is false if it is beyond MaxTime.
 func (c Calendar) NthStart(t, n int64) (start int64, ok bool) {
+	if n == 1 && c.Known.Contains(t) {
+		return c.Known.End, true
+	}
 	for i := c.Zone.spanAt(t); ; i++ {
 		offset, _, to := c.Zone.span(i)
 		if to != math.MaxInt64 {

@@ -57,6 +57,7 @@ func TestEachWindowOfEachZoneBeginsOnce(t *testing.T) {
 				from := change.At()*second - 4*hour
 				begun := int64(0)
 				seen := map[int64]bool{shown(from): true}
+				fast := c
 				for at := from + 15*minute; at < from+8*hour; at += 15 * minute {
 					begins := !seen[shown(at)]
 					seen[shown(at)] = true
@@ -73,6 +74,13 @@ func TestEachWindowOfEachZoneBeginsOnce(t *testing.T) {
 							name, time.Duration(length), time.Unix(0, at).In(loc), time.Unix(0, start).In(loc),
 							c.Count(from, at), begun)
 					}
+					want, _ := c.NthStart(at, 1)
+					if next, _ := fast.NthStart(at, 1); next != want || fast.Start(at) != c.Start(at) ||
+						fast.Count(from, at) != begun {
+						t.Fatalf("%s, per %v: at %v, knowing the window %v changes a result",
+							name, time.Duration(length), time.Unix(0, at).In(loc), fast.Known)
+					}
+					fast.Known = c.WindowAt(at)
 				}
 			}
 		}

@@ -124,12 +124,12 @@ func (r Receipt) Text() string {
 	if r == "" {
 		return ""
 	}
-	return string(r.AppendText(make([]byte, 0, 48)))
+	return string(r.AppendText(make([]byte, 0, 64)))
 }
 
 // AppendText appends [Receipt.Text] for a receipt that isn't "". It needs no escaping in JSON, a header or a shell.
 func (r Receipt) AppendText(dst []byte) []byte {
-	return base64.RawURLEncoding.AppendEncode(append(dst, receiptPrefix...), []byte(r))
+	return base64.RawURLEncoding.AppendEncode(append(dst, receiptPrefix...), codec.Bytes(string(r)))
 }
 
 // ParseReceipt is the inverse of [Receipt.Text]. Errors are [api.InvalidRequest] problems.
