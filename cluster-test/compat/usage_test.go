@@ -47,8 +47,8 @@ func TestTheBillsOfEachReleaseCarryOverWhole(t *testing.T) {
 		t.Run("upgrade", func(t *testing.T) {
 			restartAs(t, n, current)
 			wantSame(t, n, "after the upgrade")
-			checkTheDashboardWaitsForFinalizing(t, n)
-			wantSame(t, n, "after the dashboard has refused")
+			checkSupportWaitsForFinalizing(t, n)
+			wantSame(t, n, "after the refusals")
 			finalize(t, newClient(t, []string{n.URL()}, client.WithToken(rootToken)))
 			wantSame(t, n, "after finalizing")
 			restartAs(t, n, current)
@@ -143,14 +143,17 @@ func checkBillsGoOn(t *testing.T, n *process.Node, reservation any) {
 	testutil.Equal(t, "the block after an unblock", explain(t, n, "blocked").BlockedForMS, 0)
 }
 
-// checkTheDashboardWaitsForFinalizing presses the buttons that need format 4.
-func checkTheDashboardWaitsForFinalizing(t *testing.T, n *process.Node) {
-	for _, form := range []string{
-		"policy=plan&key=ann&action=reset&confirmed=true", "policy=login&key=blocked&action=unblock",
+// checkSupportWaitsForFinalizing presses the dashboard's buttons that need format 4, and asks for a purge.
+func checkSupportWaitsForFinalizing(t *testing.T, n *process.Node) {
+	for _, route := range []string{
+		"POST /ui/key?policy=plan&key=ann&action=reset&confirmed=true",
+		"POST /ui/key?policy=login&key=blocked&action=unblock",
+		"DELETE /v1/policies/plan?purge=true",
 	} {
-		status, page := fetch(t, n, http.MethodPost, "/ui/key?"+form)
-		testutil.Between(t, "the status of "+form, status, 400, 499)
-		testutil.Contains(t, form, page, "finalize-upgrade")
+		method, path, _ := strings.Cut(route, " ")
+		status, page := fetch(t, n, method, path)
+		testutil.Between(t, "the status of "+route, status, 400, 499)
+		testutil.Contains(t, route, page, "finalize-upgrade")
 	}
 }
 

@@ -39,7 +39,8 @@ var requests = map[string]func(*world) (source string, err error){
 		_, err = r.Cancel(w.t.Context())
 		return r.Source, err
 	},
-	"reset": func(w *world) (string, error) {
+	"reset, unblock": func(w *world) (string, error) {
+		testutil.Must(w.t, w.c.Unblock(w.t.Context(), "p", "k"))
 		err := w.c.Reset(w.t.Context(), "p", "k")
 		testutil.Equal(w.t, "tokens in the store", w.peek("k").Remaining, 1000)
 		return api.SourceStore, err
