@@ -42,8 +42,8 @@ type Config struct {
 	OpenDisk func() (disk.Disk, error)
 	// OnCatalogChange, if set, runs after each catalog command. It blocks the state machine.
 	OnCatalogChange func()
-	// OnEvents, if set, gets the events of the shards. It must not block.
-	OnEvents func([]api.Event)
+	// OnEvents, if set, gets the events of a shard's entry, and when the leader appended it. It must not block.
+	OnEvents func(events []api.Event, appendedAt time.Time)
 	// Clock is the source of cluster time. The default is clustertime.MonotonicClock.
 	Clock clustertime.Clock
 	// WallClock is the source of the time of day. The default is clustertime.WallClock.

@@ -217,7 +217,7 @@ func (n *Node) onApply(id uint32, l *raft.Log, result any) {
 		n.cfg.OnApply(id, l)
 	}
 	if a, ok := result.(*fsm.Applied); ok && len(a.Events) > 0 && n.cfg.OnEvents != nil {
-		n.cfg.OnEvents(a.Events)
+		n.cfg.OnEvents(a.Events, l.AppendedAt)
 	}
 }
 

@@ -120,7 +120,7 @@ func (b *builder) openNode() (err error) {
 		Version: Version().Version, Listener: b.raftListener, Dial: mesh.DialTCP, Logger: b.log,
 
 		OnCatalogChange: b.watcher.CheckCatalog,
-		OnEvents:        b.watcher.Report,
+		OnEvents:        b.watcher.ReportEntry,
 		OnFatal:         b.Abort,
 		Health:          b.health,
 	}

@@ -76,6 +76,9 @@ func take(t *testing.T, n *process.Node, policy, key string, cost int) map[strin
 
 // fillBills stores usage, a warning and blocks. It returns the id of an open reservation.
 func fillBills(t *testing.T, n *process.Node) (reservation any) {
+	testutil.Eventually(t, "the node reports warnings", func() bool { // 0.3.0 drops them until then, although it serves
+		return strings.Contains(n.Log.Since(0), "msg=ready")
+	})
 	for name, document := range billedPolicies {
 		mustCall(t, n, "PUT /v1/policies/"+name, document)
 	}

@@ -21,10 +21,11 @@ type Node interface {
 	CatalogView() *catalogfsm.View
 }
 
-// Watcher turns the changes that a node sees into events. It reports nothing until [Watcher.Start], because a node
+// Watcher turns the changes that a node sees into events. It reports no changes until [Watcher.Start], because a node
 // that is starting replays old log entries.
 type Watcher struct {
-	report func(api.Event)
+	report  func(api.Event)
+	created time.Time
 
 	started atomic.Bool // true once the fields below are set
 	node    Node
@@ -35,7 +36,9 @@ type Watcher struct {
 }
 
 // NewWatcher returns a watcher that passes each event to report, which must be safe for concurrent use.
-func NewWatcher(report func(api.Event)) *Watcher { return &Watcher{report: report} }
+func NewWatcher(report func(api.Event)) *Watcher {
+	return &Watcher{report: report, created: time.Now()}
+}
 
 // Start begins watching a node that has caught up. atStartup is the cluster as the node knew it before catching up.
 // The watcher uses it to report members that joined or left while the node was down.
@@ -50,7 +53,7 @@ func (w *Watcher) Start(node Node, atStartup api.Cluster) {
 // Run looks for changes until ctx ends. Call it after Start.
 func (w *Watcher) Run(ctx context.Context) {
 	poll.Every(ctx, pollInterval, func(context.Context) {
-		w.Report(updateCluster(&w.cluster, w.node.Cluster()))
+		w.reportNow(updateCluster(&w.cluster, w.node.Cluster()))
 		w.CheckCatalog() // a snapshot may have replaced the catalog
 	})
 }
@@ -63,16 +66,21 @@ func (w *Watcher) CheckCatalog() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if next := w.node.CatalogView(); next.Revision != w.catalog.Revision {
-		w.Report(catalogEvents(w.catalog, next))
+		w.reportNow(catalogEvents(w.catalog, next))
 		w.catalog = next
 	}
 }
 
-// Report adds a timestamp to each event and reports it.
-func (w *Watcher) Report(events []api.Event) {
-	if !w.started.Load() {
-		return
+// ReportEntry reports the events of a log entry, unless the node is replaying it. A node may serve takes before it has
+// caught up with all shards, and a key warns only once, so new entries can't wait for [Watcher.Start].
+func (w *Watcher) ReportEntry(events []api.Event, appendedAt time.Time) {
+	if w.started.Load() || appendedAt.After(w.created) {
+		w.reportNow(events)
 	}
+}
+
+// reportNow adds a timestamp to each event and reports it.
+func (w *Watcher) reportNow(events []api.Event) {
 	at := time.Now().UTC().Format("2006-01-02T15:04:05.000Z07:00")
 	for _, e := range events {
 		e.At = at
