@@ -2070,7 +2070,7 @@ components:
         applied_index: {type: integer, minimum: 0}
         lag: {type: integer, minimum: 0}
         repairing: {type: boolean, description: "its files were damaged; it doesn't vote until it has copied the data from the leader"}
-        may_have_lost_entries: {type: boolean, description: "its machine stopped with an unsynced log; it doesn't vote until it has caught up"}
+        may_have_lost_entries: {type: boolean, description: "its machine or volume stopped with an unsynced log; it doesn't vote until it has caught up"}
     SlotMap:
       description: "The shard that owns each slot"
       type: object

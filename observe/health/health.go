@@ -56,8 +56,8 @@ func Problems(c *api.Cluster) []string {
 		if Repairing(c, n.ID) {
 			list = append(list, n.ID+" had damaged files and is copying them from the other nodes. Check its disk.")
 		} else if MayHaveLostEntries(c, n.ID) {
-			list = append(list, n.ID+" may have lost the end of its log when its machine stopped. "+
-				"It can't vote until it has caught up.")
+			list = append(list, n.ID+" may have lost the end of its log when its machine stopped "+
+				"or its volume was detached. It can't vote until it has caught up.")
 		}
 	}
 	if LostMajority(c) {

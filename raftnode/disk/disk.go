@@ -47,8 +47,8 @@ type Entries interface {
 	DeferSyncs() error
 	// Sync returns when all earlier writes are on disk.
 	Sync() error
-	// Unsure reports whether the log may have lost entries at its end, because the kernel stopped while syncs were
-	// deferred. That stays so, also after a restart, until MarkCaughtUp.
+	// Unsure reports whether the log may have lost entries at its end, because the kernel or the volume went away
+	// while syncs were deferred. That stays so, also after a restart, until MarkCaughtUp.
 	Unsure() bool
 	MarkCaughtUp() error
 	Close() error
@@ -131,7 +131,7 @@ func (d *Dir) snapshotsDir(group uint32) string { return filepath.Join(d.groupDi
 // OpenLog creates the votes last, so a log that has them is complete.
 func (d *Dir) OpenLog(group uint32, create bool) (Log, error) {
 	walDir, votesFile := d.walDir(group), filepath.Join(d.groupDir(group), "votes.db")
-	where := WALConfig{FS: newOSFiles(), Dir: walDir, SegmentSize: d.segmentSize, BootID: bootID()}
+	where := WALConfig{FS: newOSFiles(), Dir: walDir, SegmentSize: d.segmentSize}
 	complete, err := exists(votesFile)
 	if err != nil {
 		return nil, err
@@ -147,6 +147,7 @@ func (d *Dir) OpenLog(group uint32, create bool) (Log, error) {
 			return nil, fmt.Errorf("create %s: %w", votesFile, err)
 		}
 	}
+	where.BootID = cacheID(walDir)
 	e, err := OpenWAL(where)
 	if err != nil {
 		return nil, fmt.Errorf("open the log %s: %w", walDir, err)

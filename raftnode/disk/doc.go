@@ -7,6 +7,7 @@
 //	groups/000/wal/            log entries of the catalog (raft-wal)
 //	groups/000/snapshots/      snapshots of the catalog
 //	groups/001/ …              the same for each shard
+//	groups/001/wal/anchor      an empty file that tells this directory from a copy
 //	groups/001/wal/unsynced    exists while the end of the shard's log may not be on disk
 //	damaged/                   files that failed a check
 //

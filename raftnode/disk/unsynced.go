@@ -8,18 +8,12 @@ import (
 	"strings"
 )
 
-// markFile exists while the end of a log may not be on disk. It contains the id of the boot whose kernel has that end.
+// markFile exists while the end of a log may not be on disk. It contains the [WALConfig.BootID] of its writer.
 // Any other content means that the end may be lost, so the file stays as it is until the replica has caught up.
 const markFile = "unsynced"
 
 // noBoot is a mark that matches no boot.
 const noBoot = "unknown"
-
-// bootID returns the id that the kernel chose when it started, or "" if there is none.
-func bootID() string {
-	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
-	return strings.TrimSpace(string(id))
-}
 
 // readMark returns the mark of the log in dir. found is false if the whole log is on disk.
 func readMark(files FS, dir string) (boot string, found bool, err error) {

@@ -38,7 +38,8 @@ type WALConfig struct {
 	FS          FS
 	Dir         string
 	SegmentSize int // bytes per file
-	// BootID changes whenever the kernel has lost its unsynced pages. If it is "", that may have happened at any time.
+	// BootID changes whenever the kernel may have lost the log's unsynced pages, not only at a boot; see [cacheID]. If
+	// it is "", that may have happened at any time.
 	BootID string
 }
 

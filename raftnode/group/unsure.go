@@ -11,8 +11,8 @@ import (
 )
 
 // unsureDetail describes a replica for which [replica.Replica.Unsure] is true.
-const unsureDetail = "this node may have lost the end of its log when its machine stopped; " +
-	"it can't vote until it has caught up"
+const unsureDetail = "this node may have lost the end of its log when its machine stopped " +
+	"or its volume was detached; it can't vote until it has caught up"
 
 // RegainVote returns when a replica that may have lost the end of its log has it again, or when ctx ends.
 //

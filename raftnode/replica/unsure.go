@@ -8,8 +8,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A replica is unsure if its machine stopped while the end of its log was unsynced. It may have lost entries that it
-// confirmed, so its vote doesn't show that a candidate has them. Until it has caught up, one rule applies:
+// A replica is unsure if its machine stopped, or its volume was detached, while the end of its log was unsynced. It may
+// have lost entries that it confirmed, so its vote doesn't show that a candidate has them. Until it has caught up, one
+// rule applies:
 //
 //	The vote of an unsure replica, even for itself, counts only if every voter agrees.
 //
@@ -131,7 +132,7 @@ func (r *Replica) warnIfTakesMayBeLost() {
 		e.mu.Unlock()
 	}
 	if doubtful {
-		r.cfg.Logger.Warn("takes may be lost: most machines stopped before they had synced their logs. " +
+		r.cfg.Logger.Warn("takes may be lost: most machines or volumes stopped before their logs were synced. " +
 			"The shard continues from the best log, which lacks at most the last --fsync-interval")
 	}
 }
