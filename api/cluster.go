@@ -21,7 +21,7 @@ type Cluster struct {
 
 	Format Format `json:"format,omitzero"`
 
-	// Enforcement is the cluster-wide enforcement.
+	// Enforcement is the cluster-wide enforcement. It is empty while the node has yet to catch up with the catalog.
 	Enforcement string `json:"enforcement,omitempty"`
 
 	// DeletedPolicies lists the deleted policies that still hold memory, the largest first.
@@ -93,7 +93,7 @@ type MemberStatus struct {
 	// Repairing is true if the replica's files were damaged. It can't vote until the leader has
 	// sent it a new copy.
 	Repairing bool `json:"repairing,omitempty"`
-	// MayHaveLostEntries is true if the replica's machine stopped before it had synced its log, which needs
+	// MayHaveLostEntries is true if the replica's machine or volume stopped before it had synced its log, which needs
 	// --fsync-interval. Until it has caught up, its vote counts only if all voters agree.
 	MayHaveLostEntries bool `json:"may_have_lost_entries,omitempty"`
 }

@@ -23,6 +23,26 @@ type Catalog interface {
 	CheckLeader(shard uint32) error
 }
 
+// freshCatalog returns the catalog if it is up to date, and admits the caller.
+func (h *Handler) freshCatalog(r *request) (*catalogfsm.View, error) {
+	view, err := h.Catalog.FreshCatalog()
+	if err != nil {
+		return nil, err
+	}
+	return view, r.Recheck()
+}
+
+// awaitCatalog waits until a node may decide by its catalog, and that admits the caller. An edge has none.
+func (h *Handler) awaitCatalog(r *request) error {
+	if h.edge != nil {
+		return nil
+	}
+	if err := h.Limiter.AwaitCatalog(r.Context(), r.noForward); err != nil {
+		return err
+	}
+	return r.Recheck()
+}
+
 // changeCatalog applies a command, and marks the request for the audit log. The catalog rechecks the caller's
 // access token as it applies the command.
 func (h *Handler) changeCatalog(r *request, what audit.Change, cmd catalogfsm.Command) (catalogfsm.Result, error) {

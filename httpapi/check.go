@@ -78,9 +78,12 @@ func (h *Handler) checkRule(r *request, name string) (*api.Check, error) {
 	if err := r.AdmitPolicy(name); err != nil {
 		return nil, err
 	}
+	if err := h.awaitCatalog(r); err != nil {
+		return nil, err
+	}
 	p, err := h.policyHTTP(r.Context(), name, 0)
 	if err == errNoPolicy {
-		// A peek waits for a node that is starting, and says why if there is no policy.
+		// A peek waits for a node that was cut off, and says why if there is no policy.
 		_, peekErr := h.runOne(r, wire.Op{Kind: wire.Peek}, &keyBody{Policy: &name, Key: &name}, false)
 		if p, err = h.policyHTTP(r.Context(), name, 0); err != nil {
 			return nil, cmp.Or(peekErr, err)

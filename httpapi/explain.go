@@ -32,7 +32,7 @@ func (h *Handler) explain(w http.ResponseWriter, r *request) error {
 		return err
 	}
 	name, _ := api.CutAnonymous(*req.Policy)
-	p, err := h.policy(name)
+	p, err := h.policy(r, name)
 	if err != nil {
 		return err
 	}

@@ -12,11 +12,12 @@ import (
 	"github.com/rlstore/rlstore/internal/policy"
 )
 
-// policy looks up a policy. A stale catalog is good enough to find one, but not to say that it doesn't exist.
-func (h *Handler) policy(name string) (*catalogfsm.Policy, error) {
-	_, err := h.Catalog.FreshCatalog() // check this first: the copy may catch up during the lookup
-	if p := h.Catalog.CatalogView().Policy(name); p != nil && !errors.Is(err, catalogfsm.ErrRemoved) {
-		return p, nil
+// policy looks up a policy. A usable catalog is good enough to find one, but not to say that it doesn't exist.
+func (h *Handler) policy(r *request, name string) (*catalogfsm.Policy, error) {
+	_, err := h.freshCatalog(r) // check these first: the copy may catch up during the lookup
+	usable := err == nil || h.Catalog.CatalogUsable() && !errors.Is(err, catalogfsm.ErrRemoved)
+	if p := h.Catalog.CatalogView().Policy(name); p != nil && usable {
+		return p, r.Recheck()
 	}
 	if err != nil {
 		return nil, err
@@ -30,7 +31,7 @@ func (h *Handler) policyInURL(r *request) (*catalogfsm.Policy, error) {
 	if err != nil {
 		return nil, err
 	}
-	return h.policy(name)
+	return h.policy(r, name)
 }
 
 func (h *Handler) listPolicies(w http.ResponseWriter, r *request) error {
@@ -38,7 +39,7 @@ func (h *Handler) listPolicies(w http.ResponseWriter, r *request) error {
 	if r.query.err != nil {
 		return r.query.err
 	}
-	view, err := h.Catalog.FreshCatalog()
+	view, err := h.freshCatalog(r)
 	if err != nil {
 		return err
 	}

@@ -110,7 +110,7 @@ func (h *Handler) revertPolicy(w http.ResponseWriter, r *request, e editRequest)
 	if req.Revision == 0 {
 		return api.NewProblem(api.InvalidRequest, "revision is required, and must be 1 or more")
 	}
-	p, err := h.policy(e.policy)
+	p, err := h.policy(r, e.policy)
 	if err != nil {
 		return err
 	}

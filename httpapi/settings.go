@@ -9,8 +9,8 @@ import (
 	"github.com/rlstore/rlstore/observe/audit"
 )
 
-func (h *Handler) getSettings(w http.ResponseWriter, _ *request) error {
-	view, err := h.Catalog.FreshCatalog()
+func (h *Handler) getSettings(w http.ResponseWriter, r *request) error {
+	view, err := h.freshCatalog(r)
 	if err != nil {
 		return err
 	}
@@ -35,8 +35,8 @@ func (h *Handler) putSettings(w http.ResponseWriter, r *request) error {
 	return respondOK(w, settings)
 }
 
-func (h *Handler) getEnforcement(w http.ResponseWriter, _ *request) error {
-	view, err := h.Catalog.FreshCatalog()
+func (h *Handler) getEnforcement(w http.ResponseWriter, r *request) error {
+	view, err := h.freshCatalog(r)
 	if err != nil {
 		return err
 	}

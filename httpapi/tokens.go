@@ -13,8 +13,8 @@ import (
 	"github.com/rlstore/rlstore/observe/audit"
 )
 
-func (h *Handler) listTokens(w http.ResponseWriter, _ *request) error {
-	view, err := h.Catalog.FreshCatalog()
+func (h *Handler) listTokens(w http.ResponseWriter, r *request) error {
+	view, err := h.freshCatalog(r)
 	if err != nil {
 		return err
 	}

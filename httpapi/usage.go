@@ -36,6 +36,9 @@ func (h *Handler) listUsage(w http.ResponseWriter, r *request) error {
 	if err := r.reserve(listingBytes); err != nil {
 		return err
 	}
+	if err := h.awaitCatalog(r); err != nil {
+		return err
+	}
 	rc := http.NewResponseController(w)
 	rc.SetReadDeadline(time.Time{}) // the server's deadline would end the response
 	w.Header().Add("Vary", "Accept")
@@ -133,7 +136,7 @@ func (h *Handler) importTarget(r *request, name string) (*policy.Set, error) {
 		return nil, err
 	}
 	base, _ := api.CutAnonymous(name)
-	if _, err := h.policy(base); err != nil {
+	if _, err := h.policy(r, base); err != nil {
 		return nil, err
 	}
 	catalog := h.Catalog.CatalogView()

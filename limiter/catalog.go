@@ -15,6 +15,9 @@ type Catalog interface {
 	ActiveFormat() uint8
 	// CatalogCurrent reports whether the copy is up to date. If not, it may lack policies.
 	CatalogCurrent() bool
+	// CatalogUsable reports whether the node may decide by the copy: it has been current since the node started, and
+	// is not known to lack a change. Call it before reading the copy.
+	CatalogUsable() bool
 	// CheckMembership returns a problem if the node was removed from its cluster. In that case, the copy is out
 	// of date, and the node must not decide anything.
 	CheckMembership() error
@@ -26,23 +29,37 @@ type Catalog interface {
 	SlotMapVersion() uint64
 }
 
-// awaitCatalog waits for the catalog to catch up if b names an unknown policy. A node that has just started
-// or was cut off must not claim that a policy doesn't exist. With NoForward it fails at once, because the
-// caller can ask another node. On a removed node it always fails.
-func (l *Limiter) awaitCatalog(ctx context.Context, b *wire.Batch, opts Options) error {
+// AwaitCatalog waits until the node may decide by its catalog. With noForward it fails at once, because the caller can
+// ask another node. [Limiter.Do] calls it, so a way in needs it only if it reads the catalog first.
+func (l *Limiter) AwaitCatalog(ctx context.Context, noForward bool) error {
+	if l.catalog.CatalogUsable() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, defaultTimeout)
+	defer cancel()
+	return l.awaitCurrent(ctx, noForward)
+}
+
+// awaitPolicies is like [Limiter.AwaitCatalog], but also waits if b names an unknown policy. A node that was cut off
+// must not claim that a policy doesn't exist. On a removed node it always fails.
+func (l *Limiter) awaitPolicies(ctx context.Context, b *wire.Batch, opts Options) error {
+	if l.catalog.CheckMembership() == nil && l.catalog.CatalogUsable() && l.canResolve(b, opts.forbidden) {
+		return nil
+	}
+	return l.awaitCurrent(ctx, opts.NoForward)
+}
+
+func (l *Limiter) awaitCurrent(ctx context.Context, noForward bool) error {
 	if err := l.catalog.CheckMembership(); err != nil {
 		return err
 	}
-	if l.canResolve(b, opts.forbidden) || l.catalog.CatalogCurrent() {
-		return nil
-	}
-	for !opts.NoForward && sleepBeforeRetry(ctx, minRetryWait) {
-		if l.catalog.CatalogCurrent() {
-			return nil
+	for !l.catalog.CatalogCurrent() {
+		if noForward || !sleepBeforeRetry(ctx, minRetryWait) {
+			return tryLater(api.NoLeader, "this node does not have all the policies, "+
+				"because it is starting or has lost contact with the catalog's leader")
 		}
 	}
-	return tryLater(api.NoLeader, "this node does not have all the policies, "+
-		"because it is starting or has lost contact with the catalog's leader")
+	return nil
 }
 
 // canResolve reports whether the catalog has a slot map, and all the policies that b needs.

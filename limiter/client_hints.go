@@ -31,7 +31,7 @@ const maxPolicyBytes = 16 << 10
 // attachPolicies attaches a batch's policies to its error if the shard is unavailable or the batch was
 // misrouted. Clients need them to apply failure rules, and to route the keys of pools.
 func (l *Limiter) attachPolicies(b *wire.Batch, forbidden forbidden, err error) error {
-	if !breaker.IsOutage(err) {
+	if !breaker.IsOutage(err) || !l.catalog.CatalogUsable() {
 		return err
 	}
 	p := api.AsProblem(err)

@@ -71,6 +71,10 @@ func (l *Limiter) Do(ctx context.Context, who adapter.Identity, b *wire.Batch, o
 		}
 		defer l.Release(caller, bytes)
 	}
+	// This comes first, because the catalog also says what who may do.
+	if err := l.AwaitCatalog(ctx, opts.NoForward || opts.StaleAge != nil); err != nil {
+		return nil, err
+	}
 	if opts.forbidden, err = forbiddenIn(b, who); err != nil {
 		return nil, err
 	}

@@ -51,6 +51,7 @@ type fakeNode struct {
 
 	removed     atomic.Bool
 	outdated    atomic.Bool // its copy of the catalog
+	replaying   atomic.Bool // that copy is from before a restart
 	lacksPolicy string      // that copy doesn't have this policy
 
 	wrongLeader map[uint32]string // by shard; each lasts until the next hop
@@ -152,7 +153,8 @@ func (n *fakeNode) LimitSet(name string) (*policy.Set, bool) {
 func (n *fakeNode) Route(slot uint16) uint32 { return shardOf[slot] }
 func (n *fakeNode) ActiveFormat() uint8      { return header.Newest }
 func (n *fakeNode) SlotMapVersion() uint64   { return 42 }
-func (n *fakeNode) CatalogCurrent() bool     { return !n.outdated.Load() }
+func (n *fakeNode) CatalogUsable() bool      { return !n.replaying.Load() }
+func (n *fakeNode) CatalogCurrent() bool     { return !n.outdated.Load() && n.CatalogUsable() }
 
 func (c *fakeCluster) setLeader(shard uint32, id string) {
 	c.mu.Lock()

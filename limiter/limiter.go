@@ -130,7 +130,7 @@ func (l *Limiter) planAndSend(ctx context.Context, b *wire.Batch, opts Options) 
 		defer cancel()
 	}
 	if opts.origin != fromSelf { // even a removed node should report the tokens that it has spent
-		if err := l.awaitCatalog(ctx, b, opts); err != nil {
+		if err := l.awaitPolicies(ctx, b, opts); err != nil {
 			return nil, err
 		}
 	}
@@ -156,8 +156,8 @@ func (l *Limiter) stalePeek(ctx context.Context, b *wire.Batch, opts Options) (r
 	if err != nil || b.N != 1 || op.Kind != wire.Peek {
 		return nil, api.NewProblem(api.InvalidRequest, "only a single peek can be stale")
 	}
-	opts.NoForward = true // so awaitCatalog doesn't wait
-	if err := l.awaitCatalog(ctx, b, opts); err != nil {
+	opts.NoForward = true // so awaitPolicies doesn't wait
+	if err := l.awaitPolicies(ctx, b, opts); err != nil {
 		return nil, err
 	}
 	pl := newPlan(b, opts)

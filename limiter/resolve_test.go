@@ -3,6 +3,7 @@ package limiter
 import (
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/test/testutil"
@@ -78,6 +79,18 @@ func TestOutdatedCatalogServesOnlyKnownPolicies(t *testing.T) {
 	n.askWith(t.Context(), batchOf(take("new", k1)), Options{NoForward: true}).want("failed: no-leader")
 	n.stalePeek("api", k1).want("state 99")
 	n.stalePeek("new", k1).want("failed: no-leader")
+}
+
+func TestATakeWaitsUntilARestartedNodeHasCaughtUp(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *fakeCluster) {
+		c.n1.replaying.Store(true)
+		direct, forwarded := c.n1.start(time.Second, take("api", k1)), c.n2.start(time.Second, take("small", k1))
+		time.Sleep(500 * time.Millisecond)
+		testutil.Equal(t, "charges", c.applied(1), 0)
+		c.n1.replaying.Store(false)
+		direct().want("allowed 99")
+		forwarded().want("allowed 2")
+	})
 }
 
 // fakeOverrides implements policy.Overrides with a map.

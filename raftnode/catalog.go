@@ -21,6 +21,12 @@ func (n *Node) CatalogCurrent() bool {
 	return err == nil && catalog.Current()
 }
 
+// CatalogUsable reports whether this node may decide by its copy of the catalog; see [group.Catalog.Usable].
+func (n *Node) CatalogUsable() bool {
+	catalog, err := n.groups.Catalog()
+	return err == nil && catalog.Usable()
+}
+
 // FreshCatalog returns this node's copy of the catalog, or a problem if it may be out of date.
 func (n *Node) FreshCatalog() (*catalogfsm.View, error) {
 	switch {

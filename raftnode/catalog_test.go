@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -48,6 +49,7 @@ func TestTheCatalogOfANodeWithoutContactIsNotCurrent(t *testing.T) {
 	c := startCluster(t, 2)
 	c.close(0)
 	testutil.Eventually(t, "the node distrusts its catalog", func() bool { return !c.nodes[1].CatalogCurrent() })
+	testutil.Equal(t, "failure rules may use it", c.nodes[1].CatalogUsable(), true)
 	c.open(0)
 	testutil.Eventually(t, "the node has checked its catalog again", c.nodes[1].CatalogCurrent)
 }
@@ -66,9 +68,29 @@ func TestOnlyAnAnswerOfTheLeaderMakesTheCatalogCurrent(t *testing.T) {
 			return err == nil
 		})
 	}
-	if n.CatalogCurrent() {
+	if n.CatalogCurrent() || n.CatalogUsable() {
 		t.Error("the node trusts a message that it did not ask for")
 	}
+}
+
+func TestANodeStopsUsingACatalogThatItKnowsToBeOld(t *testing.T) {
+	t.Parallel()
+	var stuck sync.RWMutex
+	c := startCluster(t, 3, func(cfg *Config) {
+		if cfg.Name == "n3" {
+			cfg.OnCatalogChange = func() { stuck.RLock(); defer stuck.RUnlock() }
+		}
+	})
+	c.mustTransfer(0, "n1")
+	stuck.Lock()
+	resume := sync.OnceFunc(stuck.Unlock)
+	defer resume()
+	for _, name := range []string{"applied", "missed"} {
+		c.mustChange(catalogfsm.Command{PutPolicy: &catalogfsm.PutPolicy{Policy: testPolicy(name)}})
+	}
+	testutil.Eventually(t, "the node stops using it", func() bool { return !c.nodes[2].CatalogUsable() })
+	resume()
+	testutil.Eventually(t, "the node uses it again", c.nodes[2].CatalogUsable)
 }
 
 func TestAnOverrideExpiresOnEveryNodeAfterAChangeOfLeader(t *testing.T) {

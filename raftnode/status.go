@@ -43,7 +43,7 @@ func (n *Node) ownStatus() peers.Status {
 	}
 }
 
-// ownWarnings returns the warnings about this node's disk and port.
+// ownWarnings returns the warnings about this node's flags, disk and port.
 func (n *Node) ownWarnings() (list []string) {
 	if n.space.Load().hasDamagedFiles {
 		list = append(list, "some of its files were damaged; check its disk, "+
@@ -67,11 +67,14 @@ func (n *Node) statusOf(id member.ID) (s peers.Status, ok bool) {
 // Cluster describes the whole cluster as far as this node knows: the current state of its own
 // replicas, and the last status of its peers.
 func (n *Node) Cluster() api.Cluster {
-	view := n.CatalogView()
+	usable, view := n.CatalogUsable(), n.CatalogView()
 	cluster := api.Cluster{
 		ClusterID: n.nodeFile.Get().ClusterID, NodeID: n.self.ID.Name(),
 		Nodes: []api.ClusterNode{}, Shards: []api.ShardStatus{}, SlotMap: view.SlotMap,
-		Enforcement: view.Enforcement.Enforcement, Removed: n.removalBegun(n.self.ID),
+		Removed: n.removalBegun(n.self.ID),
+	}
+	if usable {
+		cluster.Enforcement = view.Enforcement.Enforcement
 	}
 	if cluster.SlotMap.Ranges == nil {
 		cluster.SlotMap.Ranges = []api.SlotRange{}

@@ -18,6 +18,9 @@ import (
 type Catalog interface {
 	// CatalogView returns the copy, which may be out of date.
 	CatalogView() *catalogfsm.View
+	// CatalogUsable reports whether the node may decide by the copy: it has been up to date since the node started,
+	// and is not known to lack a change. Call it before reading the copy.
+	CatalogUsable() bool
 	// FreshCatalog returns the copy if it is up to date, and otherwise a problem. The problem is
 	// [catalogfsm.ErrRemoved] if the node was removed from the cluster.
 	FreshCatalog() (*catalogfsm.View, error)
@@ -48,6 +51,7 @@ type noCatalog struct{ authEnabled bool }
 
 func (noCatalog) CatalogView() *catalogfsm.View           { return new(catalogfsm.View) }
 func (noCatalog) FreshCatalog() (*catalogfsm.View, error) { return new(catalogfsm.View), nil }
+func (noCatalog) CatalogUsable() bool                     { return true }
 func (noCatalog) CatalogTime() uint64                     { return 0 }
 func (c noCatalog) AuthEnabled() bool                     { return c.authEnabled }
 
@@ -80,15 +84,21 @@ func (g *Guard) AdmitToken(secret, remoteAddr string) (Identity, error) {
 // checkToken fills in id from its secret. While auth is off, it never fails.
 func (g *Guard) checkToken(id *Identity, secret string) (denied error) {
 	id.secret, id.rejectReason = secret, "no token"
+	usable := g.catalog.CatalogUsable()
 	if secret != "" {
-		id.rejectReason, denied = g.identify(id, secret)
+		id.rejectReason, denied = g.identify(id, secret, usable)
 	}
 	if !g.AuthEnabled() {
+		id.provisional = !usable
 		return nil
 	}
 	id.permissions = id.Token
 	if _, oneToken := g.catalog.(noCatalog); oneToken && id.Token == nil {
 		return errNoCallerToken
+	}
+	if secret == "" && !usable && g.rootHash == nil && g.catalog.CatalogView().AuthEnabled {
+		id.rejectReason = "" // a later entry may disable auth
+		return errCatchingUp
 	}
 	if secret == "" {
 		return api.NewProblem(api.Unauthorized,
@@ -104,12 +114,15 @@ var rootToken = &api.Token{Name: "root token", Role: api.RoleAdmin}
 var errNoCallerToken = api.NewProblem(api.Unauthorized,
 	`this edge accepts only the token in its --caller-token-file; send that as "Authorization: Bearer …"`)
 
+var errCatchingUp = api.NewProblem(api.NoLeader,
+	"this node could not check the request's access, because it was catching up with the catalog; try again")
+
 var errInvalidToken = api.NewProblem(api.Unauthorized,
 	"the access token is not valid; it may have expired or been revoked, or belong to another cluster")
 
 // identify sets id.Token and id.Credential. If the token is invalid or insufficient, it returns a short reason for
 // [Guard.Status], and the error to send if auth is on.
-func (g *Guard) identify(id *Identity, secret string) (rejectReason string, denied error) {
+func (g *Guard) identify(id *Identity, secret string, usable bool) (rejectReason string, denied error) {
 	hash := access.Hash(secret)
 	if g.rootHash != nil && subtle.ConstantTimeCompare(hash[:], g.rootHash[:]) == 1 {
 		id.Token, id.Credential.Root = rootToken, true
@@ -117,9 +130,9 @@ func (g *Guard) identify(id *Identity, secret string) (rejectReason string, deni
 	}
 	id.Credential.TokenHash = hash[:]
 	t := g.catalog.CatalogView().Token(hash)
-	if t == nil {
+	if t == nil || !usable {
 		view, err := g.catalog.FreshCatalog()
-		if err != nil { // the token may be new
+		if err != nil { // the token may be new, or revoked
 			return "", err
 		}
 		t = view.Token(hash)

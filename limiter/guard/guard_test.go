@@ -15,6 +15,7 @@ import (
 type testNode struct {
 	*memnode.Node
 	authEnabled bool
+	replaying   bool
 	stale       error // of FreshCatalog
 }
 
@@ -28,6 +29,7 @@ func newTestNode(t *testing.T) *testNode {
 	return &testNode{Node: node}
 }
 
+func (n *testNode) CatalogUsable() bool                     { return !n.replaying }
 func (n *testNode) AuthEnabled() bool                       { return n.authEnabled }
 func (n *testNode) FreshCatalog() (*catalogfsm.View, error) { return n.CatalogView(), n.stale }
 
@@ -57,5 +59,30 @@ func TestAStaleCatalogIsOnlyGoodForTakesWithKnownTokens(t *testing.T) {
 			err = id.AdmitRole(tc.role)
 		}
 		testutil.Equal(t, tc.name, codeOf(err), tc.want)
+	}
+}
+
+// The request arrives while the node replays, and then waits for the catalog.
+func TestAWaitingRequestNeedsATokenIfAuthWasEnabledWhileTheNodeWasDown(t *testing.T) {
+	for _, tc := range []struct {
+		secret      string
+		authEnabled bool
+		want        api.Code
+	}{
+		{"", false, ""},
+		{"", true, api.Unauthorized},
+		{"rls_revoked", true, api.Unauthorized},
+		{"rls_admin", true, api.NoLeader}, // it was admitted under its address
+	} {
+		node := newTestNode(t)
+		node.replaying, node.stale = true, api.NewProblem(api.NoLeader, "stale")
+		id, err := New(node, nil).AdmitToken(tc.secret, "192.0.2.1:1")
+		testutil.Must(t, err)
+		node.replaying, node.stale, node.authEnabled = false, nil, tc.authEnabled
+		var got api.Code
+		if p := id.AdmitRole(api.RoleTake); p != nil {
+			got = p.Code
+		}
+		testutil.Equal(t, "with the token "+tc.secret, got, tc.want)
 	}
 }

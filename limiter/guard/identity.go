@@ -18,6 +18,7 @@ type Identity struct {
 	secret      string
 	network     string     // see [clientip.Key]
 	permissions *api.Token // Token, or rootToken while auth is off
+	provisional bool       // admitted because auth seemed to be off, before the catalog was usable
 
 	role         api.Role // the role that the request needs
 	scope        access.Scope
@@ -56,6 +57,9 @@ func (id *Identity) HasRole(role api.Role) bool { return access.HasRole(id.permi
 
 // AdmitRole returns a problem if the caller lacks a role. For the write role, it is [Identity.Confirm].
 func (id *Identity) AdmitRole(role api.Role) *api.Problem {
+	if err := id.Recheck(); err != nil {
+		return api.AsProblem(err)
+	}
 	if role != api.RoleWrite {
 		if id.rejectReason == "" && id.Token != nil && !access.HasRole(id.Token, role) { // after [Guard.AdmitBatch]
 			rejected := *id
@@ -68,6 +72,21 @@ func (id *Identity) AdmitRole(role api.Role) *api.Problem {
 		return api.AsProblem(err)
 	}
 	return nil
+}
+
+// Recheck fails if the caller was admitted before the catalog was usable, and the catalog now says otherwise: auth may
+// have been enabled while the node was down. Call it once the catalog is usable. [Identity.AdmitRole] includes it.
+func (id *Identity) Recheck() error {
+	if !id.provisional {
+		return nil
+	}
+	again := id.guard.newIdentity(id.Address, id.role, id.scope)
+	err := id.guard.checkToken(&again, id.secret)
+	// A token that has become known has other permissions, sessions and request ids than the caller's address.
+	if again.provisional || again.Caller().Token != id.Caller().Token {
+		return errCatchingUp
+	}
+	return err
 }
 
 // Confirm checks the caller's token again, with an up-to-date catalog. The token may have been revoked since, or

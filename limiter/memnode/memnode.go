@@ -201,6 +201,7 @@ func (n *Node) CatalogTime() uint64 { return uint64(time.Hour + n.now().Sub(n.st
 
 func (n *Node) CatalogView() *catalogfsm.View            { return n.catalog.View() }
 func (n *Node) ActiveFormat() uint8                      { return header.Newest }
+func (n *Node) CatalogUsable() bool                      { return true }
 func (n *Node) CatalogCurrent() bool                     { return true }
 func (n *Node) CheckLeader(uint32) error                 { return nil }
 func (n *Node) AuthEnabled() bool                        { return n.CatalogView().AuthEnabled }

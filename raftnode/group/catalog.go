@@ -40,6 +40,7 @@ type Catalog struct {
 	*Group
 	changes    *semaphore.Weighted       // each change in progress holds one unit; Pause takes them all
 	verifiedAt atomic.Pointer[time.Time] // see RefreshAge; never nil
+	usable     atomic.Bool               // see Usable
 }
 
 func startCatalog(g *Group) *Catalog {
@@ -193,16 +194,29 @@ func (c *Catalog) Current() bool {
 	return c.Age() < peerApplyTimeout
 }
 
+// Usable reports whether this node may decide by its copy of the catalog. Call it before reading the copy.
+//
+// After a start, the copy is an old snapshot or a part of the log, and the cluster may have changed it since. So it
+// becomes usable only when it is first current. It then stays usable without a leader, because failure rules need it
+// in an outage, until a leader shows that it has missed a change.
+func (c *Catalog) Usable() bool { return c.usable.Load() || c.Current() }
+
 // RefreshAge compares this node's copy of the catalog with the leader's last status, and resets the copy's age
 // if it was up to date. Call it after each round of status requests, because the next round replaces that status.
 func (c *Catalog) RefreshAge() {
+	behind := false
 	if c.Serving() {
 		c.verifiedAt.Store(new(time.Now()))
-		return
+	} else {
+		leader, _ := c.peers.Status(c.Replica.Leader())
+		if _, applied := c.cfg.CatalogMachine.Last(); provesCurrent(&leader, applied) {
+			c.verifiedAt.Store(new(leader.AskedAt))
+		} else if r, _ := leader.Replica(CatalogID); r.Serving {
+			behind = !c.cfg.NodeFile.Get().Removed // a removed node must still be able to say that it was removed
+		}
 	}
-	leader, _ := c.peers.Status(c.Replica.Leader())
-	if _, applied := c.cfg.CatalogMachine.Last(); provesCurrent(&leader, applied) {
-		c.verifiedAt.Store(new(leader.AskedAt))
+	if current := c.Age() < peerApplyTimeout; current || behind {
+		c.usable.Store(current)
 	}
 }
 

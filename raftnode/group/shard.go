@@ -20,11 +20,15 @@ type Shard struct {
 
 	coalescer      *coalescer.Coalescer
 	catalogCurrent func() bool   // see [Catalog.Current]
+	catalogUsable  func() bool   // see [Catalog.Usable]
 	catalogChanged chan struct{} // capacity 1; see [Groups.CatalogChanged]
 }
 
 func startShard(g *Group, machine *fsm.Machine, catalog *Catalog) *Shard {
-	s := &Shard{Group: g, Machine: machine, catalogCurrent: catalog.Current, catalogChanged: make(chan struct{}, 1)}
+	s := &Shard{
+		Group: g, Machine: machine,
+		catalogCurrent: catalog.Current, catalogUsable: catalog.Usable, catalogChanged: make(chan struct{}, 1),
+	}
 	s.coalescer = coalescer.New(g.ID, g.Replica, g.clusterTime)
 	g.Replica.Start(s)
 	return s

@@ -40,8 +40,8 @@ func (s *Shard) switchBuckets(ctx context.Context) {
 	var done switchInput
 	retry := time.Tick(settingsEvery) // also notices a catalog that came in a snapshot
 	for ctx.Err() == nil {
-		stats := s.Machine.Stats()
-		if next := (switchInput{s.catalogView(), stats.Format, stats.LastRestoreID}); next != done {
+		usable, stats := s.catalogUsable(), s.Machine.Stats()
+		if next := (switchInput{s.catalogView(), stats.Format, stats.LastRestoreID}); usable && next != done {
 			searched, err := s.proposeSwitches(ctx, next.catalog, next.editsSince(done))
 			if err == nil {
 				done = next
