@@ -7,12 +7,14 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/member"
+	"github.com/rlstore/rlstore/raftnode/mesh"
 )
 
 func TestANewNodeSaysWhichAddressesDoNotAnswer(t *testing.T) {
@@ -35,6 +37,41 @@ func TestANewNodeSaysWhichAddressesDoNotAnswer(t *testing.T) {
 		"d:1 (it speaks HTTP, so this is the wrong port; use the raft port, by default 9101). " +
 		"Start the missing nodes, or correct --join"
 	testutil.Equal(t, "the reason", n.Cluster().NoCluster, want)
+}
+
+// Only n2 lists the old node, and n1 is the coordinator.
+func TestNewNodesWaitForAnAddressThatMayHideACluster(t *testing.T) {
+	t.Parallel()
+	old := startCluster(t, 1)
+	var hangs atomic.Bool
+	hangs.Store(true)
+	silent, err := net.Listen("tcp", "127.0.0.1:0")
+	testutil.Must(t, err)
+	defer silent.Close()
+	c := newCluster(t, founding(2), func(cfg *Config) {
+		cfg.Name = "new-" + cfg.Name
+		cfg.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
+			if addr == old.addrs[0] && hangs.Load() {
+				addr = silent.Addr().String()
+			}
+			return mesh.DialTCP(ctx, addr)
+		}
+	})
+	c.open(0, joining(c.addrs[1]))
+	c.open(1, joining(c.addrs[0], old.addrs[0]))
+	for _, n := range c.nodes {
+		testutil.Eventually(t, n.Name()+" says why it waits", func() bool {
+			return strings.Contains(n.Cluster().NoCluster,
+				"new-n2 won't start a new cluster, because it can't reach "+old.addrs[0]+" (it did not respond in time)")
+		})
+	}
+	hangs.Store(false)
+	silent.Close()
+	for _, n := range c.nodes {
+		testutil.Eventually(t, n.Name()+" joins the old cluster", func() bool {
+			return n.Cluster().ClusterID == old.nodes[0].Cluster().ClusterID
+		})
+	}
 }
 
 // The disk is full after the library has written term 1 of a new group, and before the entry

@@ -31,6 +31,7 @@ func (n *Node) ownStatus() peers.Status {
 		BootstrapExpect:      n.cfg.BootstrapExpect,
 		Shards:               n.cfg.Shards,
 		Memory:               n.cfg.Memory,
+		Doubt:                n.bootstrap.Doubt(),
 		Replicas:             replicas,
 		Warnings:             slices.Concat(process.Warnings, n.groups.Warnings(), n.ownWarnings()),
 		Problem:              cmp.Or(space.warning(), process.Problem),

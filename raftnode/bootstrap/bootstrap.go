@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/raftnode/disk"
@@ -75,6 +76,7 @@ type Bootstrap struct {
 	peers        *peers.Tracker
 	logger       *slog.Logger
 	whyNoCluster atomic.Pointer[string] // see WhyNoCluster
+	doubt        atomic.Pointer[string] // see Doubt; nil before the first round
 }
 
 // New returns the bootstrap of a node.
@@ -84,7 +86,12 @@ func New(cfg Config, nodeFile *disk.NodeFile, port *mesh.Port, tracker *peers.Tr
 
 // Handlers returns the handler that receives the coordinator's plan.
 func (b *Bootstrap) Handlers() mesh.Handlers {
-	accept := func(_ context.Context, p member.Plan) (any, error) { return nil, b.acceptPlan(&p) }
+	accept := func(_ context.Context, p member.Plan) (any, error) {
+		if doubt := b.Doubt(); doubt != "" { // it is new, or the coordinator's version ignores it
+			return nil, api.NewProblem(api.NoLeader, "%v", doubtError(b.cfg.Self.ID.Name(), doubt))
+		}
+		return nil, b.acceptPlan(&p)
+	}
 	return mesh.Handlers{rpc.MethodAcceptPlan: rpc.Handler(accept)}
 }
 
@@ -125,6 +132,8 @@ const ownIDHint = "give each node its own --node-id"
 // new nodes answer. A nil error doesn't mean that the cluster exists: another node may be the one to start it.
 func (b *Bootstrap) joinOrStart(ctx context.Context) error {
 	answers, failures := b.discover(ctx)
+	doubt := b.doubtAfter(answers, failures)
+	b.doubt.Store(&doubt)
 	self := peers.Status{
 		Member: b.cfg.Self, NewestFormat: header.Newest,
 		BootstrapExpect: b.cfg.Expect, Shards: b.cfg.Shards, Memory: b.cfg.Memory,
@@ -155,6 +164,8 @@ func (b *Bootstrap) joinOrStart(ctx context.Context) error {
 	case b.cfg.Expect == 1 && len(failures) > 0: // nodes that don't see each other would each start a cluster
 		return fmt.Errorf("--bootstrap-expect is 1, but --join lists other nodes, which may be in a cluster%s",
 			b.missingNodesHint(failures))
+	case doubt != "":
+		return doubtError(self.ID.Name(), doubt)
 	}
 	return b.startIfCoordinator(ctx, nodes)
 }

@@ -1,11 +1,14 @@
 package bootstrap
 
 import (
+	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/rlstore/rlstore/internal/test/testutil"
@@ -46,6 +49,26 @@ func TestNodesThatDisagreeStartNoCluster(t *testing.T) {
 			wantNoCluster(t, b, err, tt.says, tt.fatal)
 			testutil.Equal(t, "the plan", b.nodeFile.Get().Plan, nil)
 		})
+	}
+}
+
+func TestOnlyAnAddressWithoutANodeHoldsUpNobody(t *testing.T) {
+	for cause, holdsUp := range map[error]bool{
+		syscall.ECONNREFUSED:             false,
+		&net.DNSError{IsNotFound: true}:  false,
+		&net.DNSError{IsTemporary: true}: true,
+		syscall.EHOSTUNREACH:             true,
+		syscall.ECONNRESET:               true,
+		context.DeadlineExceeded:         true,
+		&tls.CertificateVerificationError{Err: errors.New("has expired")}: true,
+		&mesh.RefusedError{Reason: "has a newer format"}:                  true,
+	} {
+		b := &Bootstrap{cfg: Config{Join: []string{"old:9101"}}}
+		failures := map[string]error{"old:9101": &net.OpError{Op: "dial", Err: cause}, "unlisted:9101": cause}
+		doubt := b.doubtAfter(nil, failures)
+		if strings.Contains(doubt, "old:9101") != holdsUp || strings.Contains(doubt, "unlisted") {
+			t.Errorf("%#v: the doubt is %q", cause, doubt)
+		}
 	}
 }
 

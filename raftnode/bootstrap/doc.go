@@ -6,6 +6,8 @@
 //
 // It asks the --join addresses for their status. If one of them is in a cluster, the node joins it.
 //
+// If an address neither answers nor shows that no node is there, the node waits; see [Bootstrap.Doubt].
+//
 // Otherwise the nodes start a new cluster. Once a node sees as many new nodes as
 // --bootstrap-expect says, itself included, the one with the smallest id coordinates:
 //

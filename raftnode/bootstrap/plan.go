@@ -28,6 +28,12 @@ func (b *Bootstrap) startIfCoordinator(ctx context.Context, nodes map[string]pee
 				"use the same values on all nodes", name, s.BootstrapExpect, s.Shards, b.cfg.Expect, b.cfg.Shards)
 		}
 	}
+	// Check this before there is a plan, because a node that has accepted one can't join another cluster.
+	for _, name := range names {
+		if doubt := nodes[name].Doubt; doubt != "" {
+			return doubtError(name, doubt)
+		}
+	}
 	plan := b.nodeFile.Get().Plan
 	coordinator := nodes[names[0]].ID
 	if plan != nil {

@@ -2,6 +2,7 @@ package mesh
 
 import (
 	"cmp"
+	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -33,6 +34,9 @@ func Cause(err error) error {
 	}
 	if errno, ok := errors.AsType[syscall.Errno](err); ok {
 		return errno
+	}
+	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded) {
+		return errors.New("it did not respond in time")
 	}
 	return cmp.Or(CertificateError(err), err)
 }

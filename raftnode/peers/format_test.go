@@ -18,5 +18,5 @@ func TestMessagesBetweenNodesNeverChange(t *testing.T) {
 		"warnings": ["w"], "problem": "p", "expect": 3, "shards": 4, "memory": 4096, "groups": [`+replica+`],
 		"root_token": "ab12", "newest_format": 1,
 		"new_nodes": [{"id": "n3#045b0226", "raft": "n3:9101", "http": "http://n3:8101"}],
-		"process": "cd34", "you_are_removed": true, "other_at": "n4:9101"}`)
+		"doubt": "d", "process": "cd34", "you_are_removed": true, "other_at": "n4:9101"}`)
 }

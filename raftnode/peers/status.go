@@ -28,6 +28,8 @@ type Status struct {
 	NewestFormat uint8 `json:"newest_format"`
 	// Joiners are other nodes that contacted this one while neither of them had a cluster.
 	Joiners []member.Member `json:"new_nodes,omitempty"`
+	// Doubt says why a node without a cluster must not help to start one, or is empty.
+	Doubt string `json:"doubt,omitempty"`
 	// ProcessID is random at each start. It distinguishes two processes with the same member id.
 	ProcessID string `json:"process"`
 
