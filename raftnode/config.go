@@ -29,6 +29,7 @@ type Config struct {
 	Join            []string
 	AutoApprove     bool          // admits any node that can connect to Listener
 	Shards          int           // how many shards a new cluster gets
+	ShardsIsDefault bool          // nobody has asked for Shards, so the cluster may have another number
 	FsyncInterval   time.Duration // if above 0, takes don't wait for the disk
 	Version         string
 	// RootTokenFingerprint is set if this node has a root token, which keeps auth on in the whole cluster.

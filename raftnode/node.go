@@ -164,6 +164,7 @@ func (n *Node) enterCluster(ctx context.Context) {
 			return
 		}
 	}
+	n.warnAboutIgnoredFlags()
 	n.startTasks(ctx)
 }
 

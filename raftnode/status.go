@@ -46,6 +46,9 @@ func (n *Node) ownStatus() peers.Status {
 
 // ownWarnings returns the warnings about this node's flags, disk and port.
 func (n *Node) ownWarnings() (list []string) {
+	if warning := n.ignoredShards(); warning != "" {
+		list = append(list, warning)
+	}
 	if n.space.Load().hasDamagedFiles {
 		list = append(list, "some of its files were damaged; check its disk, "+
 			"and delete damaged/ in its data directory once the cluster is healthy")

@@ -117,7 +117,8 @@ func (b *builder) openNode() (err error) {
 		Name: cfg.NodeID, DataDir: cfg.DataDir,
 		RaftAdvertise: cfg.RaftAdvertise, HTTPAdvertise: cfg.HTTPAdvertise,
 		BootstrapExpect: cfg.BootstrapExpect, Join: cfg.Join, Shards: cfg.Shards, FsyncInterval: cfg.FsyncInterval,
-		Version: Version().Version, Listener: b.raftListener, Dial: mesh.DialTCP, Logger: b.log,
+		ShardsIsDefault: !cfg.IsSet("shards"),
+		Version:         Version().Version, Listener: b.raftListener, Dial: mesh.DialTCP, Logger: b.log,
 
 		OnCatalogChange: b.watcher.CheckCatalog,
 		OnEvents:        b.watcher.ReportEntry,
