@@ -16,8 +16,8 @@ import (
 // Stats.RestoreChunks.
 //
 // Restoring a backup takes two steps. First, its chunks are appended to each shard's log, where they have no
-// effect yet. Then one entry, made by [EncodeRestoreEnd], replaces all buckets. They resume from that entry's stamp, so
-// they don't refill during the upload. Restore ids increase, and a newer restore discards the chunks of an older one.
+// effect yet. Then one entry, made by [EncodeRestoreEnd], replaces all buckets. From format 4 on, the time in between
+// counts. Restore ids increase, and a newer restore discards the chunks of an older one.
 func EncodeRestoreChunk(stamp, id uint64, number int, chunk []byte) []byte {
 	e := header.Begin(make([]byte, 0, header.Size+16+len(chunk)), kindRestoreChunk)
 	e = binary.AppendUvarint(e, id)
@@ -72,9 +72,10 @@ func (m *Machine) applyRestoreEnd(body []byte) error {
 	}
 	m.restore.lastFinished = id
 	sr := snapshotReader{state: m.newState()}
-	sr.state.stamp = m.stamp
+	start := m.moment().ShiftTo(m.stamp - m.timeSince(chunks))
+	sr.state.stamp = start.Stamp
 	for _, chunk := range chunks {
-		if err := sr.readChunk(chunk, m.moment().Wall); err != nil {
+		if err := sr.readChunk(chunk, start.Wall); err != nil {
 			return err
 		}
 	}
@@ -85,26 +86,46 @@ func (m *Machine) applyRestoreEnd(body []byte) error {
 	return nil
 }
 
-// readChunk adds one chunk of a backup to the new state. wall is the current time of day.
-func (sr *snapshotReader) readChunk(chunk []byte, wall int64) error {
-	in, err := snapshot.NewReader(bytes.NewReader(chunk))
-	if err != nil {
-		return err
+// timeSince returns how many nanoseconds the state in the chunks has to catch up. In formats 1 to 3, it stood still.
+func (m *Machine) timeSince(chunks [][]byte) uint64 {
+	if m.format < 4 {
+		return 0
+	}
+	since := m.stamp // cluster time has no earlier moments
+	for _, chunk := range chunks {
+		var sr snapshotReader
+		if _, saved, err := sr.openChunk(chunk); err == nil { // readChunk reports the error
+			since = min(since, uint64(max(0, m.moment().Wall-saved)))
+		}
+	}
+	return since
+}
+
+// openChunk reads the first record of a chunk, and returns the chunk's time of day.
+func (sr *snapshotReader) openChunk(chunk []byte) (in *snapshot.Reader, wall int64, err error) {
+	if in, err = snapshot.NewReader(bytes.NewReader(chunk)); err != nil {
+		return nil, 0, err
 	}
 	h := in.Header()
 	if err := h.Check(snapshot.Header{Kind: snapshot.KindBuckets, Version: uint16(header.Newest)}); err != nil {
-		return err
+		return nil, 0, err
 	}
 	typ, meta, err := in.Next()
 	if err != nil || typ != recMeta {
-		return errors.Join(err, errors.New("a chunk doesn't begin with its time"))
+		return nil, 0, errors.Join(err, errors.New("a chunk doesn't begin with its time"))
 	}
-	if err := sr.readRecord(typ, meta); err != nil {
+	err = sr.readRecord(typ, meta)
+	return in, momentAt(h.TimeNS, sr.state.wallOffset).Wall, err
+}
+
+// readChunk adds one chunk of a backup to the new state. wall is the time of day at the state's stamp.
+func (sr *snapshotReader) readChunk(chunk []byte, wall int64) error {
+	in, saved, err := sr.openChunk(chunk)
+	if err != nil {
 		return err
 	}
 	// A reservation must not give back tokens to a window that began after the backup was saved.
-	saved := momentAt(h.TimeNS, sr.state.wallOffset)
-	sr.backupAge = uint64(max(0, wall-saved.Wall))
+	sr.backupAge = uint64(max(0, wall-saved))
 	sr.sets, sr.ledger = nil, ledger.Reader{Ledger: sr.state.ledger, Now: sr.state.stamp, Merge: true}
 	return in.Each(sr.readRecord)
 }

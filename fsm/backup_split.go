@@ -17,8 +17,8 @@ const chunkBytes = 256 << 10
 // Split distributes the buckets and holds of a backed-up shard among the shards of another cluster. It
 // passes them to send in chunks for [EncodeRestoreChunk]. routes maps each slot to its new shard.
 //
-// The shards of the other cluster have their own cluster times. So Split advances every bucket to the last
-// entry, and the restore resumes from there:
+// The shards of the other cluster have their own cluster times. So Split advances every bucket to the shard's
+// stamp, which [Machine.PassTime] has brought to the present, and the restore resumes from there:
 //
 //   - A token bucket keeps its tokens.
 //   - Fixed windows keep their time of day, so none is granted twice.
@@ -55,6 +55,14 @@ func (m *Machine) Split(routes *[api.Slots]uint32, send func(shard uint32, chunk
 			if err := s.addHold(routes[h.ID.Slot()], h); err != nil {
 				return err
 			}
+		}
+	}
+	settled := m.settled.Capture()
+	for h := range settled.All {
+		shard := routes[h.ID.Slot()%api.Slots] // a backup can be forged
+		s.chunks[shard].settled.Add(*h)
+		if err := s.flushIfFull(shard); err != nil {
+			return err
 		}
 	}
 	for shard := range s.chunks {
@@ -182,7 +190,7 @@ func (s *splitter) flushIfFull(shard uint32) error {
 // flush sends what has been collected for a shard.
 func (s *splitter) flush(shard uint32) error {
 	chunk := s.chunks[shard]
-	if chunk.table.Len()+chunk.parked.Len()+chunk.ledger.Len()+chunk.holds.Len() == 0 {
+	if chunk.table.Len()+chunk.parked.Len()+chunk.ledger.Len()+chunk.holds.Len()+chunk.settled.Len() == 0 {
 		return nil
 	}
 	s.chunks[shard], s.setBytes[shard] = s.newChunk(), 0

@@ -154,7 +154,9 @@ func TestARestoreGrantsNoWindowTwice(t *testing.T) {
 	noon := int64(20_000*day + day/2)
 	old.apply(EncodeClock(5*second, noon))
 	old.applyOp(5*second, daily, take("k", 4))
-	old.applyOp(5*second, daily, holdOp(wire.Reserve, "k", 1, 3))
+	reserve := holdOp(wire.Reserve, "k", 1, 3)
+	reserve.Hold.TTLMS = 3_600_000 // longer than the new cluster has existed, so it is still open there
+	old.applyOp(5*second, daily, reserve)
 
 	for _, tc := range []struct {
 		name              string

@@ -237,17 +237,38 @@ func (m *Machine) Last() (stamp, index uint64) {
 
 // NewestCatalogRevision returns the newest catalog revision that the shard still refers to, through a policy or a
 // restore.
-func (m *Machine) NewestCatalogRevision() (newest uint64) {
+func (m *Machine) NewestCatalogRevision() uint64 {
+	stats := m.Stats()
+	newest := max(stats.LastRestoreID, stats.PendingRestoreID)
+	for _, revision := range m.PolicyRevisions() { // order-free: a maximum
+		newest = max(newest, revision)
+	}
+	return newest
+}
+
+// PolicyRevisions returns the newest revision of each policy that the shard still refers to. It reads all buckets.
+func (m *Machine) PolicyRevisions() map[string]uint64 {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	newest = max(m.restore.lastFinished, m.restore.id)
-	for _, s := range m.sets.byBytes { // order-free: a maximum
-		newest = max(newest, s.ownRevision)
-	}
+	bySet := make([]uint64, len(m.sets.byID))
 	for _, h := range m.holds.All() {
-		newest = max(newest, h.revision)
+		bySet[h.set.id] = max(bySet[h.set.id], h.revision)
 	}
-	return max(newest, m.newestRevision(func(*limitSet) bool { return true }))
+	for stripe := range table.Stripes {
+		for rec := range m.table.Stripe(stripe).Records {
+			if s := m.sets.get(rec.SetID()); s != nil {
+				bySet[s.id] = max(bySet[s.id], s.revisionIn(rec.Words()))
+			}
+		}
+	}
+	newest := map[string]uint64{}
+	for id, s := range m.sets.byID {
+		if s != nil {
+			name := policyOf(s.keyspace)
+			newest[name] = max(newest[name], s.ownRevision, bySet[id])
+		}
+	}
+	return newest
 }
 
 // newestRevision returns the newest revision among the buckets whose sets match. It reads all buckets.

@@ -316,10 +316,9 @@ func (c *Capture) writeRestore(w *snapshot.Writer) {
 	}
 }
 
-// ForBackup removes what a backup must not contain: request ids, sessions, settled holds and
-// unfinished restores. Call it before [Capture.WriteTo]. It returns c.
+// ForBackup removes what a backup must not contain: request ids, sessions and unfinished restores.
+// Call it before [Capture.WriteTo]. It returns c.
 func (c *Capture) ForBackup() *Capture {
-	c.requestIDs, c.settled = nil, queue.Queue[holds.Settled]{}
-	c.sessions, c.restore = nil, restoreState{}
+	c.requestIDs, c.sessions, c.restore = nil, nil, restoreState{}
 	return c
 }

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
@@ -259,4 +260,23 @@ func TestTokensAreNotSavedInAnOlderFormat(t *testing.T) {
 	wantRefused(t, api.Conflict, "needs format 3", func() error {
 		return c.nodes[0].Backups.Save(t.Context(), io.Discard, true)
 	})
+}
+
+func TestAnOverrideThatHasExpiredSinceTheBackupStaysExpired(t *testing.T) {
+	t.Parallel()
+	old := startCluster(t, 1, func(cfg *Config) { cfg.Shards = 1 })
+	old.mustChange(catalogfsm.Command{PutPolicy: &catalogfsm.PutPolicy{Policy: testPolicy("p")}})
+	for key, ttl := range map[string]time.Duration{"ended": time.Hour, "lasts": 3 * time.Hour} {
+		o := api.Override{Key: key, Action: api.ActionAllow, TTL: api.Duration(ttl)}
+		old.mustChange(catalogfsm.Command{PutOverride: &catalogfsm.PutOverride{Policy: "p", Override: o}})
+	}
+	file := old.save(0)
+
+	later := func() int64 { return time.Now().Add(2 * time.Hour).UnixNano() }
+	c := startCluster(t, 1, func(cfg *Config) { cfg.Shards, cfg.WallClock = 1, later })
+	testutil.Must(t, c.restore(t.Context(), file, false))
+	left, _ := c.nodes[0].CatalogView().Policy("p").OverridePage("", 10, c.nodes[0].CatalogTime())
+	if len(left) != 1 || left[0].Key != "lasts" || left[0].ExpiresInMS > (time.Hour+time.Second).Milliseconds() {
+		t.Errorf("got the overrides %+v, want only the one that has an hour left", left)
+	}
 }

@@ -10,7 +10,6 @@ package catalogfsm
 
 import (
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -116,40 +115,4 @@ func (m *Machine) apply(index uint64, entry []byte) (*Result, error) {
 	res.Revision = m.view.Load().Revision
 	m.stamp, m.index = now, index
 	return res, nil
-}
-
-// Recovery describes a new cluster that starts from the files of an old one.
-type Recovery struct {
-	ClusterID   string
-	MemberID    string // of its only member, even if the old cluster had removed it
-	Revision    uint64 // the newest in any shard, which may be ahead of the catalog
-	Format      uint8  // the newest in any shard or in node.json
-	AuthEnabled bool   // from node.json, because the catalog may have lost the entry that enabled it
-
-	// These only apply if the whole catalog was lost.
-	SlotMap  api.SlotMap
-	Settings api.Settings
-}
-
-// Recover reassigns a loaded catalog to a new cluster. Call it before the catalog is used.
-func (m *Machine) Recover(c Recovery) error {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	v := *m.view.Load()
-	if v.SlotMap.Version == 0 {
-		routes, err := c.SlotMap.Table()
-		if err != nil {
-			return err
-		}
-		v.SlotMap, v.routes, v.Settings = c.SlotMap, routes, c.Settings
-	}
-	v.ClusterID = c.ClusterID
-	v.Revision = max(v.Revision, c.Revision)
-	v.AuthEnabled = v.AuthEnabled || c.AuthEnabled
-	v.Format = max(v.Format, c.Format)
-	v.resolveAll()
-	isOnlyMember := func(id string) bool { return id == c.MemberID }
-	v.RemovedMembers = slices.DeleteFunc(slices.Clone(v.RemovedMembers), isOnlyMember)
-	m.view.Store(&v)
-	return nil
 }

@@ -194,10 +194,11 @@ func TestRecoverKeepsThePolicies(t *testing.T) {
 	m, _ := sampleCatalog(t)
 	before := m.View()
 	removed := before.RemovedMembers[0]
-	testutil.Must(t, m.Recover(Recovery{ClusterID: "new", Revision: before.Revision + 100, MemberID: removed}))
+	_, err := m.Recover(Recovery{ClusterID: "new", Revision: before.Revision + 100, MemberID: removed})
+	testutil.Must(t, err)
 	v := restart(t, m).View()
 	testutil.Equal(t, "cluster id", v.ClusterID, "new")
-	testutil.Equal(t, "revision", v.Revision, before.Revision+100)
+	testutil.Equal(t, "revision", v.Revision, before.Revision+100+LostRevisions)
 	testutil.Equal(t, "the node is still removed", v.IsRemoved(removed), false)
 	testutil.Equal(t, "policies", v.PolicyCount(), before.PolicyCount())
 }

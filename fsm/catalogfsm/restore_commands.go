@@ -58,7 +58,7 @@ func (cmd *AddRestoreChunk) apply(v *View, _ uint64) *Result {
 
 // FinishRestore replaces all policies, with their overrides and history. Each policy gets a revision higher
 // than any in this cluster or in the backup. The cluster keeps its tokens, auth, enforcement, settings and
-// members. With Tokens, it also gets the backup's tokens.
+// members, except for tokens that the backup lists as revoked. With Tokens, it also gets the backup's tokens.
 type FinishRestore struct {
 	ID      uint64 `json:"id"`
 	Replace bool   `json:"replace,omitempty"` // proceed even if the cluster has policies
@@ -84,6 +84,9 @@ func (cmd *FinishRestore) apply(v *View, now uint64) *Result {
 	if err != nil {
 		return rejected(api.InvalidRequest, "the catalog of the snapshot is damaged; nothing was changed: %v", err)
 	}
+	if v.Format >= 4 {
+		v.adoptRevocations(saved)
+	}
 	if cmd.Tokens != nil {
 		if problem := cmd.Tokens.add(v, saved, h.TimeNS, now); problem != nil {
 			return &Result{Err: problem}
@@ -104,8 +107,8 @@ func (cmd *FinishRestore) apply(v *View, now uint64) *Result {
 	return &Result{}
 }
 
-// restoredOverrides returns the overrides of a policy from a backup that was saved at cluster time savedAt.
-// Each override keeps the lifetime it had left at that point.
+// restoredOverrides returns the overrides of a policy from a catalog with the stamp savedAt. Each keeps the lifetime
+// that it had left at that point, so the caller of a restore first calls [Machine.PassTime].
 func restoredOverrides(t *overrideTable, savedAt, now uint64) *overrideTable {
 	var list []*override
 	for _, old := range t.expiring.from("") {

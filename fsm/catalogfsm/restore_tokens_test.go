@@ -63,3 +63,53 @@ func TestOnlyFormat3RestoresTokens(t *testing.T) {
 	testutil.Equal(t, "format 3", with.CheckFormat(3), nil)
 	testutil.Equal(t, "format 1, without tokens", without.CheckFormat(1), nil)
 }
+
+func TestARevokedTokenNeverComesBack(t *testing.T) {
+	newCatalog := func(id string) *restartingCatalog {
+		r := &restartingCatalog{t: t, m: New()}
+		r.apply(0, Command{Init: &Init{ClusterID: id, SlotMap: api.EvenSlotMap(1), Format: 4}})
+		return r
+	}
+	put := func(r *restartingCatalog, name, secret string) {
+		r.apply(0, Command{PutToken: &PutToken{Token: testToken(name, api.RoleTake, secret)}})
+	}
+	revoke := func(r *restartingCatalog, name string) { r.apply(0, Command{RevokeToken: &RevokeToken{Name: name}}) }
+	save := func(r *restartingCatalog) []byte {
+		var file bytes.Buffer
+		_, err := r.m.Capture().ForBackupWithTokens(0).WriteTo(&file)
+		testutil.Must(t, err)
+		return file.Bytes()
+	}
+	// restore returns the secrets that are valid afterwards.
+	restore := func(r *restartingCatalog, file []byte) (valid string) {
+		id := r.apply(0, Command{BeginRestore: &BeginRestore{}}).Revision
+		r.apply(0, Command{AddRestoreChunk: &AddRestoreChunk{ID: id, Data: file}})
+		testutil.Equal(t, "the error", r.apply(0, Command{FinishRestore: &FinishRestore{ID: id, Tokens: &RestoreTokens{}}}).Err, nil)
+		for _, secret := range []string{"1", "2", "3"} {
+			if r.m.View().Token([32]byte(testToken("any", api.RoleTake, secret).Hash)) != nil {
+				valid += secret
+			}
+		}
+		return valid
+	}
+	origin := newCatalog("origin")
+	put(origin, "a", "1")
+	put(origin, "b", "2")
+	monday := save(origin)
+	revoke(origin, "a")
+	put(origin, "a", "3")
+	tuesday := save(origin)
+
+	standby := newCatalog("standby")
+	testutil.Equal(t, "at first", restore(standby, monday), "12")
+	revoke(standby, "b")
+	testutil.Equal(t, "after the same backup again", restore(standby, monday), "1")
+	testutil.Equal(t, "after a backup with a rotated token", restore(standby, tuesday), "3")
+	revoke(standby, "a")
+	testutil.Equal(t, "after the older backup", restore(standby, monday), "")
+
+	revoke(origin, "a")
+	_, err := origin.m.Recover(Recovery{ClusterID: "recovered"})
+	testutil.Must(t, err)
+	testutil.Equal(t, "in a recovered cluster", restore(origin, monday), "2")
+}

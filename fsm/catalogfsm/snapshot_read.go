@@ -80,6 +80,12 @@ func (sr *snapshotReader) readRecord(typ uint8, payload []byte) error {
 		}
 		sr.view.tokens[[32]byte(t.Hash)] = t
 		return nil
+	case recRevoked:
+		if len(payload) != 32 {
+			return errors.New("a revoked token needs a SHA-256 hash")
+		}
+		sr.view.revoked = append(sr.view.revoked, [32]byte(payload))
+		return nil
 	case recChunk:
 		sr.view.pendingRestore.chunks = append(sr.view.pendingRestore.chunks, bytes.Clone(payload))
 		return nil

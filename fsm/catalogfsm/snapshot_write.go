@@ -11,10 +11,11 @@ import (
 )
 
 // A snapshot of the catalog uses the snapshot package's file format. Equal catalogs
-// have equal snapshots. These are the record types; all but 6 and 8 are JSON:
+// have equal snapshots. These are the record types; all but 6, 8 and 9 are JSON:
 //
 //	1 storedHead, once
 //	5 Token, for each token, sorted by name
+//	9 from format 4 on, for each revoked token, oldest first: its hash
 //	6 for each chunk of the restore in progress: its bytes
 //	2 api.Policy, for each policy, sorted by name; each is followed by
 //	3 api.PolicyRevision, for its history: first the documents, then the changes
@@ -31,6 +32,7 @@ const (
 
 	recTerms          = 7
 	recPackedOverride = 8
+	recRevoked        = 9
 )
 
 type storedHead struct {
@@ -63,20 +65,20 @@ func (m *Machine) Capture() *Capture {
 	return &Capture{m.view.Load(), m.stamp, m.index}
 }
 
-// ForBackup removes tokens and unfinished restores. Call it before
-// [Capture.WriteTo]. It returns c.
-func (c *Capture) ForBackup() *Capture {
-	v := *c.view
-	v.tokens, v.pendingRestore = nil, pendingRestore{}
-	c.view = &v
+// ForBackup removes unfinished restores, and all that concerns tokens. now is the cluster time at which the backup
+// counts as saved: the last entry's stamp doesn't tell how long things have left. Call it before [Capture.WriteTo]. It
+// returns c.
+func (c *Capture) ForBackup(now uint64) *Capture {
+	v := c.ForBackupWithTokens(now).view
+	v.tokens, v.revoked = nil, nil
 	return c
 }
 
-// ForBackupWithTokens is like [Capture.ForBackup], but keeps the tokens. now is the catalog's cluster time. The
-// last entry may be weeks old, so its stamp doesn't tell how long a token has left.
+// ForBackupWithTokens is like [Capture.ForBackup], but keeps the tokens, and which ones were revoked.
 func (c *Capture) ForBackupWithTokens(now uint64) *Capture {
-	tokens := c.view.tokens
-	c.ForBackup().view.tokens, c.stamp = tokens, max(c.stamp, now)
+	v := *c.view
+	v.pendingRestore = pendingRestore{}
+	c.view, c.stamp = &v, now
 	return c
 }
 
@@ -98,6 +100,9 @@ func (c *Capture) WriteTo(out io.Writer) (int64, error) {
 	w.writeJSON(recHead, head)
 	for _, t := range v.tokenList() {
 		w.writeJSON(recToken, t)
+	}
+	for _, hash := range v.revoked {
+		_ = w.Record(recRevoked, hash[:])
 	}
 	for _, chunk := range v.pendingRestore.chunks {
 		_ = w.Record(recChunk, chunk)

@@ -113,7 +113,7 @@ func (cmd *PutToken) apply(v *View, now uint64) *Result {
 	return &Result{Token: &doc, Created: true}
 }
 
-// RevokeToken removes a token.
+// RevokeToken removes a token. From format 4 on, no restore brings it back.
 type RevokeToken struct {
 	Name string `json:"name"`
 }
@@ -125,6 +125,7 @@ func (cmd *RevokeToken) apply(v *View, _ uint64) *Result {
 	}
 	v.tokens = maps.Clone(v.tokens)
 	delete(v.tokens, [32]byte(old.Hash))
+	v.noteRevoked([32]byte(old.Hash))
 	return &Result{}
 }
 

@@ -32,6 +32,7 @@ type View struct {
 	log            editLog
 	pendingRestore pendingRestore
 	tokens         map[[32]byte]*Token // by SHA-256 of the secret; a command must clone it before a change
+	revoked        [][32]byte          // the same for revoked tokens, oldest first; from format 4 on
 	routes         *[api.Slots]uint32  // table of SlotMap; nil if there is none yet
 	overrideCount  int                 // total across all policies
 }

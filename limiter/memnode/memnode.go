@@ -116,6 +116,17 @@ func (n *Node) Change(cmd catalogfsm.Command) (catalogfsm.Result, error) {
 	return *res, nil
 }
 
+// Catalog returns the catalog's state machine, which only [Node.Change] may change.
+func (n *Node) Catalog() *catalogfsm.Machine { return n.catalog }
+
+// ApplyToShard applies an entry that a leader would propose by itself, such as a part of a restore.
+func (n *Node) ApplyToShard(shard uint32, entry []byte) error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.apply(n.shards[shard-1], entry)
+	return n.applyErr
+}
+
 // URL returns the address that the node advertises. Nothing listens there.
 func (n *Node) URL() string { return "http://" + n.CatalogView().ClusterID }
 

@@ -19,6 +19,7 @@ type contents struct {
 	catalog *catalogfsm.Machine
 	keys    map[string]int // number of buckets by policy
 	shards  int
+	format  uint8 // the newest of any group; they differ if an upgrade was finalized during the backup
 }
 
 // read checks a whole backup, and passes every shard's state to the callback.
@@ -30,6 +31,7 @@ func read(r io.Reader, each func(*fsm.Machine) error) (saved contents, err error
 			if err := saved.catalog.LoadSnapshot(file); err != nil {
 				return err
 			}
+			saved.format = max(saved.format, saved.catalog.View().Format)
 			return checkHistories(saved.catalog.View())
 		}
 		saved.shards++
@@ -37,6 +39,7 @@ func read(r io.Reader, each func(*fsm.Machine) error) (saved contents, err error
 		if err := shard.LoadSnapshot(file); err != nil {
 			return err
 		}
+		saved.format = max(saved.format, shard.Stats().Format)
 		for policy, n := range shard.CountKeys() {
 			saved.keys[policy] += n
 		}

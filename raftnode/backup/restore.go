@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -12,7 +11,6 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/raftnode/group"
@@ -22,27 +20,24 @@ import (
 //
 //  1. It stores the backup in a temporary file, and checks all of it.
 //  2. It begins a restore in the catalog, which gives it an id.
-//  3. It divides the buckets among the shards, and writes them to the logs in chunks. They have no
-//     effect yet. Then it does the same with the policies in the catalog's log.
+//  3. It lets the time since the backup pass, divides the buckets among the shards, and writes them to the logs in
+//     chunks. They have no effect yet. Then it does the same with the policies in the catalog's log.
 //  4. A single catalog entry switches to the new data. Before this entry, nothing has changed, and
 //     after it, the restore can't fail any more.
 //  5. The leader of each shard learns the id from the catalog, and replaces the buckets of its shard.
 //
 // If the coordinator dies before step 4, the chunks stay until the next restore, or for an hour.
 
-const (
-	// catalogChunkBytes is how many bytes of the catalog's snapshot are in one entry.
-	catalogChunkBytes = 256 << 10
-	// stepTimeout is how long a restore retries one step, and how long it waits for the shards at the end.
-	stepTimeout = time.Minute
-)
+// stepTimeout is how long a restore retries one step, and how long it waits for the shards at the end.
+const stepTimeout = time.Minute
 
 // Restore replaces all policies and buckets with those in a backup, or changes nothing. by is the
 // requester, or nil. Without finish.Replace, it fails if the cluster has policies or buckets. Its errors
 // are *api.Problem. If the backup has access tokens, it adds them; see [catalogfsm.RestoreTokens].
 func (s *Service) Restore(ctx context.Context, r io.Reader, by *catalogfsm.Credential,
 	finish catalogfsm.FinishRestore) (none api.Snapshot, err error) {
-	if _, err := s.Groups.Catalog(); err != nil {
+	catalog, err := s.Groups.Catalog()
+	if err != nil {
 		return none, err
 	}
 	file, err := s.storeUpload(r)
@@ -50,23 +45,19 @@ func (s *Service) Restore(ctx context.Context, r io.Reader, by *catalogfsm.Crede
 		return none, err
 	}
 	defer file.Close()
-	var shardFormat uint8 // newer than the catalog's if an upgrade was finalized during the backup
-	saved, err := read(wholeFile(file), func(m *fsm.Machine) error {
-		shardFormat = max(shardFormat, m.Stats().Format)
-		return nil
-	})
+	saved, err := check(wholeFile(file), s.CatalogMachine.View().ClusterID)
 	if err != nil {
 		return none, api.NewProblem(api.InvalidRequest,
 			"this snapshot can't be restored, so nothing was changed: %v", err)
 	}
-	if format, active := max(saved.catalog.View().Format, shardFormat), s.Groups.ActiveFormat(); format > active {
+	if format, active := saved.format, s.Groups.ActiveFormat(); format > active {
 		return none, api.NewProblem(api.Conflict,
 			"the snapshot has format %d, but this cluster still uses %d, so nothing was changed; "+
 				"upgrade all nodes and run 'rlstore cluster finalize-upgrade' first", format, active)
 	}
-	restored := saved.describe()
+	restored, asSaved := saved.describe(), saved.catalog.View()
 	if len(restored.Tokens) > 0 {
-		finish.Tokens = &catalogfsm.RestoreTokens{Age: uint64(max(0, s.WallClock()-saved.savedAt))}
+		finish.Tokens = &catalogfsm.RestoreTokens{}
 	}
 	if !finish.Replace {
 		if err := s.checkEmpty(ctx); err != nil {
@@ -78,7 +69,8 @@ func (s *Service) Restore(ctx context.Context, r io.Reader, by *catalogfsm.Crede
 		return none, notRestored(err)
 	}
 	id := begun.Revision
-	if err := s.sendChunks(ctx, id, wholeFile(file), saved.catalog, by); err != nil {
+	now := func() int64 { return catalog.TimeOfDay(s.WallClock()) }
+	if err := s.sendChunks(ctx, id, wholeFile(file), &saved, now, by); err != nil {
 		return none, notRestored(err)
 	}
 	finish.ID = id
@@ -95,7 +87,7 @@ func (s *Service) Restore(ctx context.Context, r io.Reader, by *catalogfsm.Crede
 			"the policies are restored, but not all shards have replaced their buckets yet; "+
 				"they will do so as soon as they have a leader")
 	}
-	restored.SkippedTokens = saved.catalog.View().TokensMissingIn(s.CatalogMachine.View())
+	restored.SkippedTokens = asSaved.TokensMissingIn(s.CatalogMachine.View())
 	return restored, nil
 }
 
@@ -141,37 +133,28 @@ func (s *Service) checkEmpty(ctx context.Context) error {
 }
 
 // sendChunks writes the backup in file to the logs of all groups.
-func (s *Service) sendChunks(ctx context.Context, id uint64, file io.Reader, catalog *catalogfsm.Machine,
+func (s *Service) sendChunks(ctx context.Context, id uint64, file io.Reader, saved *contents, now func() int64,
 	by *catalogfsm.Credential) error {
 	table, err := s.CatalogMachine.View().SlotMap.Table()
 	if err != nil {
 		return err
 	}
-	next := map[uint32]int{} // number of the next chunk, by shard
-	send := func(shard uint32, data []byte) error {
-		number := next[shard]
-		next[shard]++
-		return retry(ctx, func() error { return s.Groups.Shard(shard).AddRestoreChunk(ctx, id, number, data) })
+	next := map[uint32]int{} // number of the next chunk, by group
+	send := func(to uint32, data []byte) error {
+		number := next[to]
+		next[to]++
+		if to == group.CatalogID {
+			chunk := &catalogfsm.AddRestoreChunk{ID: id, Number: number, Data: data}
+			return s.retryChange(ctx, catalogfsm.Command{By: by, AddRestoreChunk: chunk})
+		}
+		return retry(ctx, func() error { return s.Groups.Shard(to).AddRestoreChunk(ctx, id, number, data) })
 	}
 	for _, shard := range s.Groups.Shards() { // chunk 0 is empty, and starts the restore
 		if err := send(shard.ID, nil); err != nil {
 			return err
 		}
 	}
-	if _, err := read(file, func(shard *fsm.Machine) error { return shard.Split(table, send) }); err != nil {
-		return err
-	}
-	var policies bytes.Buffer
-	if _, err := catalog.Capture().WriteTo(&policies); err != nil {
-		return err
-	}
-	for number := 0; policies.Len() > 0; number++ {
-		chunk := &catalogfsm.AddRestoreChunk{ID: id, Number: number, Data: policies.Next(catalogChunkBytes)}
-		if err := s.retryChange(ctx, catalogfsm.Command{By: by, AddRestoreChunk: chunk}); err != nil {
-			return err
-		}
-	}
-	return nil
+	return saved.split(file, table, now, send)
 }
 
 // retryChange applies a catalog command that is safe to repeat.

@@ -58,7 +58,8 @@ func (s *Service) Save(ctx context.Context, w io.Writer, withTokens bool) error 
 			return errRestoring
 		}
 	}
-	a := snapshot.NewBackupWriter(w, s.WallClock())
+	savedAt, catalogTime := catalog.TimeOfDay(s.WallClock()), catalog.Time()
+	a := snapshot.NewBackupWriter(w, savedAt)
 	for _, shard := range s.Groups.Shards() {
 		c := shard.Machine.Capture().ForBackup()
 		err := a.Add(shard.ID, c)
@@ -73,9 +74,9 @@ func (s *Service) Save(ctx context.Context, w io.Writer, withTokens bool) error 
 	}
 	policies := s.CatalogMachine.Capture()
 	if withTokens {
-		policies.ForBackupWithTokens(catalog.Time())
+		policies.ForBackupWithTokens(catalogTime)
 	} else {
-		policies.ForBackup()
+		policies.ForBackup(catalogTime)
 	}
 	if s.CatalogMachine.View().LastRestoreID != restored { // some shards may be from before the restore
 		return errRestoring

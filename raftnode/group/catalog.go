@@ -27,13 +27,8 @@ const peerApplyTimeout = 2 * time.Second
 // maxChanges is how many catalog changes may be in progress at once.
 const maxChanges = 1 << 16
 
-const (
-	// expireEvery is how often the leader looks for expired overrides and tokens.
-	expireEvery = time.Second
-	// catalogTick is how often, in nanoseconds, the leader writes cluster time to the catalog's log while
-	// anything in the catalog has an expiry time. A restart may lose at most that much time.
-	catalogTick = uint64(time.Minute)
-)
+// expireEvery is how often the leader looks for expired overrides and tokens.
+const expireEvery = time.Second
 
 // Catalog is group 0, which replicates the catalog.
 type Catalog struct {
@@ -91,7 +86,7 @@ func (c *Catalog) expire(ctx context.Context) {
 		return
 	}
 	now := c.clusterTime.Now()
-	if stamp, _ := c.cfg.CatalogMachine.Last(); now < next && now < stamp+catalogTick {
+	if stamp, _ := c.cfg.CatalogMachine.Last(); now < next && now < stamp+uint64(catalogfsm.TickEvery) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, rpc.Timeout)

@@ -121,18 +121,8 @@ func needsTick(s fsm.Stats, now uint64, format uint8) bool {
 // clocks agree with it. There is no need to wait for the entry, because later takes come after
 // it in the log.
 func (s *Shard) correctTimeOfDay() {
-	now := s.cfg.SteadyClock.Now()
-	var clocks []int64
-	voters := s.Replica.Voters()
-	for _, id := range voters {
-		if id == s.self {
-			clocks = append(clocks, s.cfg.WallClock())
-		} else if peer, ok := s.peers.Status(id); ok {
-			clocks = append(clocks, now+peer.WallOffset)
-		}
-	}
+	clocks, members := s.memberClocks()
 	offset, stamp := s.Machine.Stats().WallOffset, s.clusterTime.Now()
-	members := len(voters)
 	if offset == 0 { // never set, so any clock is better than none
 		members = len(clocks)
 	}

@@ -5,7 +5,7 @@
 // it, and writes the result to a new data directory. It applies every entry that it can read.
 // Some of the last ones may never have been committed, but leaving out a committed one would
 // undo a confirmed take. The new cluster has a new id, so its nodes and those of the old
-// cluster refuse each other. Recover never changes the data in the old directories.
+// cluster refuse each other. The time since the last entries passes, as it does for a backup. Recover never changes the data in the old directories.
 package recovery
 
 import (
@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/member"
@@ -29,6 +30,8 @@ type Options struct {
 	From    []string // data directories of other nodes of the old cluster
 	To      string   // the new data directory; the default is DataDir + "-recovered"
 	Write   bool     // if false, Recover only reports what it would write
+
+	Now func() time.Time // the default is time.Now
 }
 
 // Report is what [Recover] found.
@@ -40,6 +43,10 @@ type Report struct {
 	// Damaged lists what could not be read, and why.
 	Damaged []string `json:"damaged,omitempty"`
 	Groups  []Group  `json:"groups"` // the catalog first
+	// Reverted names the policies whose latest changes are lost, as far as the shards can tell.
+	Reverted []string `json:"reverted,omitempty"`
+	// UnfinishedRestore says that the catalog and the shards disagree on which backup was last restored.
+	UnfinishedRestore bool `json:"unfinished_restore,omitempty"`
 	// NewDataDir and NewClusterID are empty if nothing was written.
 	NewDataDir   string `json:"new_data_dir,omitempty"`
 	NewClusterID string `json:"new_cluster_id,omitempty"`
@@ -79,8 +86,12 @@ func Recover(o Options) (*Report, error) {
 	for _, m := range node.Members {
 		r.Members = append(r.Members, m.ID.Name())
 	}
+	now := time.Now()
+	if o.Now != nil {
+		now = o.Now()
+	}
 	if !o.Write {
-		return r, r.read(sources, func(*state) error { return nil })
+		return r, r.read(sources, now, func(*state) error { return nil })
 	}
 
 	to := cmp.Or(o.To, filepath.Clean(o.DataDir)+"-recovered")
@@ -89,7 +100,7 @@ func Recover(o Options) (*Report, error) {
 	} else if err != nil {
 		return nil, fmt.Errorf("create the new data directory: %w", err)
 	}
-	if err := r.write(sources, to); err != nil {
+	if err := r.write(sources, now, to); err != nil {
 		return nil, errors.Join(err, os.RemoveAll(to))
 	}
 	return r, nil
@@ -138,33 +149,58 @@ func openSources(dataDir string, from []string) (all []*source, err error) {
 	return all, nil
 }
 
-// read finds the state of each group and passes it to use. The catalog comes last, because [Report.write] needs the
-// shards' revisions for it. The state of a shard may be large, so at most two are in memory at a time.
-func (r *Report) read(sources []*source, use func(*state) error) error {
-	shards := sources[0].node.Shards
-	r.Groups = make([]Group, shards+1)
-	var order []int
-	for shard := 1; shard <= shards; shard++ {
-		order = append(order, shard)
+// read finds the state of each group, makes it that of the new cluster at the time now, and passes it to use. The catalog
+// comes last, because it needs the shards' revisions. The state of a shard may be large, so at most two are in memory at
+// a time.
+func (r *Report) read(sources []*source, now time.Time, use func(*state) error) error {
+	old := sources[0].node
+	catalog, err := r.newestState(sources, 0)
+	if err != nil {
+		return err
 	}
-	found := false
-	for _, group := range append(order, 0) {
-		s, err := r.newestState(sources, uint32(group))
+	r.Groups = []Group{catalog.Group}
+	changes := catalog.catalog.PassTime(cmp.Or(catalog.stampedAt, now).UnixNano(), now.UnixNano())
+	recovery := catalogfsm.Recovery{
+		ClusterID: r.NewClusterID, MemberID: string(old.MemberID), AuthEnabled: old.AuthEnabled,
+		SlotMap: api.EvenSlotMap(uint32(old.Shards)), Format: old.ClusterFormat,
+		PolicyRevisions: map[string]uint64{}, At: now.UTC().Format(time.RFC3339),
+	}
+	for id := range uint32(old.Shards) {
+		s, err := r.newestState(sources, id+1)
 		if err != nil {
 			return err
 		}
-		r.Groups[group] = s.Group
-		found = found || !s.Lost
+		r.Groups = append(r.Groups, s.Group)
+		// The id 1 is that of the migration from file layout 2, which the catalog doesn't record.
+		agree := max(1, s.shard.Stats().LastRestoreID) == max(1, catalog.catalog.View().LastRestoreID)
+		r.UnfinishedRestore = r.UnfinishedRestore || !agree && !s.Lost && !catalog.Lost
+		learnFrom(s.shard, &recovery)
+		if err := s.shard.PassTime(changes, now.UnixNano()); err != nil {
+			return err
+		}
 		if err := use(s); err != nil {
 			return err
 		}
 	}
-	if !found {
+	if !slices.ContainsFunc(r.Groups, func(g Group) bool { return !g.Lost }) {
 		return fmt.Errorf("nothing in %s can be read, so there is nothing to recover; try another node's directory. "+
 			"If no node has data, restore a backup, or start with empty directories and apply the policies again",
 			r.DataDir)
 	}
-	return nil
+	if r.Reverted, err = catalog.catalog.Recover(recovery); err != nil {
+		return err
+	}
+	return use(catalog)
+}
+
+// learnFrom adds what a shard knows about the catalog to c.
+func learnFrom(shard *fsm.Machine, c *catalogfsm.Recovery) {
+	for name, revision := range shard.PolicyRevisions() {
+		c.PolicyRevisions[name] = max(c.PolicyRevisions[name], revision)
+	}
+	c.Revision = max(c.Revision, shard.NewestCatalogRevision())
+	c.Format = max(c.Format, shard.Stats().Format)
+	c.Settings.BucketMemory = cmp.Or(api.Bytes(shard.Stats().ClusterMemoryLimit), c.Settings.BucketMemory)
 }
 
 // newestState returns the state of a group from the directory whose log reaches furthest.
@@ -188,7 +224,7 @@ func (r *Report) newestState(sources []*source, group uint32) (best *state, err 
 
 // write creates the new data directory at path. node.json comes last, so no node starts
 // from a directory that is not complete.
-func (r *Report) write(sources []*source, path string) error {
+func (r *Report) write(sources []*source, now time.Time, path string) error {
 	r.NewDataDir, r.NewClusterID = path, member.NewClusterID()
 	dir, err := disk.Open(path)
 	if err != nil {
@@ -201,21 +237,10 @@ func (r *Report) write(sources []*source, path string) error {
 	if i := slices.IndexFunc(old.Members, func(m member.Member) bool { return m.ID == old.MemberID }); i >= 0 {
 		self = old.Members[i]
 	}
-	recovery := catalogfsm.Recovery{
-		ClusterID: r.NewClusterID, MemberID: string(self.ID), AuthEnabled: old.AuthEnabled,
-		SlotMap: api.EvenSlotMap(uint32(old.Shards)), Format: old.ClusterFormat,
-	}
-	err = r.read(sources, func(s *state) error {
-		if s.shard != nil {
-			recovery.Revision = max(recovery.Revision, s.shard.NewestCatalogRevision())
-			recovery.Format = max(recovery.Format, s.shard.Stats().Format)
-			memory := api.Bytes(s.shard.Stats().ClusterMemoryLimit)
-			recovery.Settings.BucketMemory = cmp.Or(memory, recovery.Settings.BucketMemory)
-		} else {
-			if err := s.catalog.Recover(recovery); err != nil {
-				return err
-			}
-			recovery.Format = s.catalog.View().Format // for node.json
+	var format uint8
+	err = r.read(sources, now, func(s *state) error {
+		if s.catalog != nil {
+			format = s.catalog.View().Format
 		}
 		if err := s.save(dir, self); err != nil {
 			return fmt.Errorf("write %s: %w", path, err)
@@ -232,6 +257,6 @@ func (r *Report) write(sources []*source, path string) error {
 		MemberID: self.ID, ClusterID: r.NewClusterID, Shards: old.Shards, Members: []member.Member{self},
 		GroupsCreated: true, AuthEnabled: old.AuthEnabled,
 	}
-	node.SetFormat(recovery.Format)
+	node.SetFormat(format)
 	return node.Save(dir)
 }

@@ -3,6 +3,7 @@ package recovery
 import (
 	"fmt"
 	"os"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
@@ -21,6 +22,8 @@ type state struct {
 	machine replica.StateMachine
 	catalog *catalogfsm.Machine // nil for a shard
 	shard   *fsm.Machine        // nil for the catalog
+
+	stampedAt time.Time // the time of day of the machine's stamp, or later; zero if unknown
 }
 
 func newState(group uint32) *state {
@@ -65,6 +68,7 @@ func (s *state) load(src *source) (damage []error, err error) {
 					"use the newest version of rlstore that ran in this cluster",
 					l.Index, describe.ShardName(s.ID), src.path, err)
 			}
+			s.stampedAt = l.AppendedAt
 		}
 		s.Index, s.Term, s.Time = l.Index, l.Term, l.AppendedAt
 	}
@@ -79,7 +83,14 @@ func (s *state) loadSnapshot(path string) error {
 		return err
 	}
 	defer f.Close()
-	return s.machine.LoadSnapshot(f)
+	info, err := f.Stat()
+	if err == nil {
+		err = s.machine.LoadSnapshot(f)
+	}
+	if err == nil {
+		s.stampedAt = info.ModTime()
+	}
+	return err
 }
 
 // completeReport counts the policies or buckets. A lost group starts over as a new one.

@@ -75,6 +75,14 @@ func runRecover(a *cli.App, o recovery.Options) error {
 			"The buckets keep their counts.\n"+
 			"If auth was on, it stays on: start the nodes with --root-token-file, and create new tokens.")
 	}
+	if len(r.Reverted) > 0 {
+		fmt.Fprintf(a.Stderr, "The latest changes to these policies or their overrides are lost; repeat them: %s\n",
+			strings.Join(r.Reverted, ", "))
+	}
+	if r.UnfinishedRestore {
+		fmt.Fprintln(a.Stderr, "The last restore may not have reached all shards. "+
+			"If one was in progress, repeat it in the new cluster with --force.")
+	}
 	fmt.Fprintln(a.Stderr, "Recent changes may be missing if they reached only the other nodes.")
 	if o.Write {
 		fmt.Fprintf(a.Stderr, `Created cluster %s in %s, with %s as its only member. Next:

@@ -187,10 +187,10 @@ func newRestore(a *cli.App) *cobra.Command {
 		Use:   "restore FILE",
 		Short: "Restore the policies and buckets from a snapshot",
 		Long: `Restore the policies and buckets from a snapshot into a new cluster, with any number of nodes and shards.
-Buckets have as many tokens as when the snapshot was saved.
+The time since the snapshot counts: buckets have refilled, and overrides, blocks and reservations may have ended.
 
-If another cluster saved the snapshot with --tokens, its access tokens are added, unless they have expired or their
-names are in use.
+If another cluster saved the snapshot with --tokens, its access tokens are added, unless they have expired, this
+cluster has revoked them, or their names are in use.
 
 With --force, this replaces all policies and buckets in a cluster already in use. It keeps its access tokens, nodes and
 settings. If the command fails, nothing has changed, unless it says that the outcome is unknown.`,
@@ -240,8 +240,8 @@ func runRestore(cmd *cobra.Command, a *cli.App, o *restoreOptions, file string) 
 	}
 	switch {
 	case len(s.SkippedTokens) > 0:
-		fmt.Fprintf(a.Stderr, "These access tokens were not restored, because they have expired, their names are "+
-			"in use, or this cluster saved the snapshot: %s\n", strings.Join(s.SkippedTokens, ", "))
+		fmt.Fprintf(a.Stderr, "These access tokens were not restored, because they have expired or were revoked, "+
+			"their names are in use, or this cluster saved the snapshot: %s\n", strings.Join(s.SkippedTokens, ", "))
 	case len(s.Tokens) == 0 && a.HasToken() && !o.force:
 		fmt.Fprintln(a.Stderr, "This snapshot has no access tokens. Create new ones with 'rlstore token create', "+
 			"and save future snapshots with --tokens.")

@@ -1,0 +1,79 @@
+package catalogfsm
+
+import (
+	"slices"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
+)
+
+// TickEvery is how often the leader writes cluster time to the log while anything in the catalog has an expiry time. A
+// restart may lose that much time.
+const TickEvery = time.Minute
+
+// maxChanges is about how many changes [Machine.PassTime] returns at most, because each can make a shard search all its
+// buckets. Beyond that, several overrides end together, with the last of them.
+const maxChanges = 64
+
+// PassTime brings a catalog from a backup or a stopped node forward in time, and removes what expires on the way. from is
+// the time of day of its stamp, and to the one to reach. The result is for the PassTime of the shards.
+//
+// It goes around the log, so the machine must not be a replica.
+func (m *Machine) PassTime(from, to int64) []policy.Change {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	v, start := m.view.Load(), m.stamp
+	if from < to {
+		m.stamp = max(start, expiresAt(start, api.Duration(to-from)))
+	}
+	changes := []policy.Change{{At: from, LimitsOf: v.LimitSet}}
+	for _, now := range append(v.overrideExpiries(m.stamp), m.stamp) {
+		now = max(now, start)
+		if next := v.cloneForEntry(v.Index); !new(Expire).apply(next, now).Unchanged {
+			changes = append(changes, policy.Change{
+				At: from + int64(now-start), LimitsOf: next.LimitSet, Edits: next.EditsSince(v),
+			})
+			v = next
+		}
+	}
+	m.view.Store(v)
+	return changes
+}
+
+// overrideExpiries returns when overrides expire up to a cluster time, in order. It keeps [maxChanges] of those times.
+func (v *View) overrideExpiries(until uint64) (kept []uint64) {
+	var all []uint64
+	for _, p := range v.expiring.from("") {
+		for _, o := range p.overrides.expired(until) {
+			all = append(all, o.expires)
+		}
+	}
+	slices.Sort(all)
+	all = slices.Compact(all)
+	for group := range slices.Chunk(all, 1+len(all)/maxChanges) {
+		kept = append(kept, group[len(group)-1])
+	}
+	return kept
+}
+
+// StampTime returns the time of day of the stamp of a backup's catalog. savedAt is when the backup was saved.
+//
+// Usually, they are the same. But before format 4, a backup without tokens had the stamp of the last entry, which is up to
+// [TickEvery] older. The last edit tells by how much, because it has both kinds of time.
+func (m *Machine) StampTime(savedAt int64) int64 {
+	v, lag, newest := m.View(), time.Duration(0), uint64(0)
+	if v.Format >= 4 || len(v.tokens) > 0 {
+		return savedAt
+	}
+	stamp, _ := m.Last()
+	for _, p := range v.Policies() {
+		for _, r := range p.Revisions() {
+			if at, err := time.Parse(time.RFC3339, r.At); err == nil && r.Revision > newest {
+				at = at.Add(time.Second) // it was rounded down
+				lag, newest = time.Duration(savedAt-at.UnixNano())-time.Duration(stamp-r.TimeNS), r.Revision
+			}
+		}
+	}
+	return savedAt - int64(min(max(lag, 0), TickEvery))
+}

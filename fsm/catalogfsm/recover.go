@@ -1,0 +1,76 @@
+package catalogfsm
+
+import (
+	"slices"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// LostRevisions is how many revisions a cluster skips when it continues from the files or the backup of another. Clients,
+// edges and operators may know revisions that no file has, and would take new edits for old ones.
+const LostRevisions = 1_000_000
+
+// Recovery describes a new cluster that starts from the files of an old one.
+type Recovery struct {
+	ClusterID   string
+	MemberID    string // of its only member, even if the old cluster had removed it
+	Revision    uint64 // the newest in any shard, which may be ahead of the catalog
+	Format      uint8  // the newest in any shard or in node.json
+	AuthEnabled bool   // from node.json, because the catalog may have lost the entry that enabled it
+
+	PolicyRevisions map[string]uint64 // the newest of each policy in any shard
+	At              string            // as in [Note]
+
+	// These only apply if the whole catalog was lost.
+	SlotMap  api.SlotMap
+	Settings api.Settings
+}
+
+// Recover reassigns a loaded catalog to a new cluster. Call it before the catalog is used.
+//
+// A bucket ignores limits that are older than its own. So a policy whose later edits were lost gets a new revision.
+// Recover returns the names of those policies.
+func (m *Machine) Recover(c Recovery) (reverted []string, err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	v := *m.view.Load()
+	if v.SlotMap.Version == 0 {
+		routes, err := c.SlotMap.Table()
+		if err != nil {
+			return nil, err
+		}
+		v.SlotMap, v.routes, v.Settings = c.SlotMap, routes, c.Settings
+	}
+	v.ClusterID = c.ClusterID
+	v.Revision = max(v.Revision, c.Revision) + LostRevisions
+	v.AuthEnabled = v.AuthEnabled || c.AuthEnabled
+	v.Format = max(v.Format, c.Format)
+	v.pendingRestore = pendingRestore{} // nobody will finish it
+	for name, p := range v.Policies() {
+		if c.PolicyRevisions[name] <= p.Doc.Revision {
+			continue
+		}
+		doc := p.Doc
+		doc.Revision = v.Revision
+		v.storePolicy(doc, p.overrides, p.history.with(&api.PolicyRevision{
+			Revision: v.Revision, Change: api.PolicyReverted, RevertedTo: p.Doc.Revision, TimeNS: m.stamp, Document: &doc,
+			At: c.At, Author: "rlstore recover", Reason: "later changes were lost",
+		}))
+		reverted = append(reverted, name)
+	}
+	v.resolveAll()
+	isOnlyMember := func(id string) bool { return id == c.MemberID }
+	v.RemovedMembers = slices.DeleteFunc(slices.Clone(v.RemovedMembers), isOnlyMember)
+	m.view.Store(&v)
+	return reverted, nil
+}
+
+// SkipRevisions makes sure that a backup's catalog is not behind a revision that someone may have seen. A restore
+// continues from there.
+func (m *Machine) SkipRevisions(seen uint64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	v := *m.view.Load()
+	v.Revision = max(v.Revision, seen)
+	m.view.Store(&v)
+}
