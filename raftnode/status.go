@@ -34,7 +34,7 @@ func (n *Node) ownStatus() peers.Status {
 		Doubt:                n.bootstrap.Doubt(),
 		Replicas:             replicas,
 		Warnings:             slices.Concat(process.Warnings, n.groups.Warnings(), n.ownWarnings()),
-		Problem:              cmp.Or(space.warning(), process.Problem),
+		Problem:              cmp.Or(space.warning(), process.Problem, n.catalogProblem()),
 		RootTokenFingerprint: n.cfg.RootTokenFingerprint,
 		NewestFormat:         header.Newest,
 		Host: api.Host{
@@ -42,6 +42,15 @@ func (n *Node) ownStatus() peers.Status {
 			FsyncIntervalMS: n.cfg.FsyncInterval.Milliseconds(),
 		},
 	}
+}
+
+// catalogProblem says if this node refuses takes because it has missed a change of the catalog.
+func (n *Node) catalogProblem() string {
+	if catalog, err := n.groups.Catalog(); err != nil || !catalog.FellBehind() {
+		return ""
+	}
+	return "it lacks the newest policies or tokens, and refuses takes until it has them; " +
+		"if this lasts, check its disk and its network"
 }
 
 // ownWarnings returns the warnings about this node's flags, disk and port.

@@ -196,6 +196,9 @@ func (c *Catalog) Current() bool {
 // in an outage, until a leader shows that it has missed a change.
 func (c *Catalog) Usable() bool { return c.usable.Load() || c.Current() }
 
+// FellBehind reports whether the copy was usable, but is no longer.
+func (c *Catalog) FellBehind() bool { return !c.verifiedAt.Load().IsZero() && !c.Usable() }
+
 // RefreshAge compares this node's copy of the catalog with the leader's last status, and resets the copy's age
 // if it was up to date. Call it after each round of status requests, because the next round replaces that status.
 func (c *Catalog) RefreshAge() {
