@@ -45,10 +45,10 @@ func TestEndedContextReportsWhetherTheTakeMayBeApplied(t *testing.T) {
 // A take that was told that nothing was applied must not be applied later. The others in its batch are unaffected.
 func TestATakeCanLeaveItsBatchUntilTheFirstByte(t *testing.T) {
 	withFake(t, func(t *testing.T, f *fake) {
-		// The takes wait behind a first batch for a second, then for a connection for another second.
+		// The takes wait behind a first batch for 100 ms, then for a connection for another 100 ms.
 		c := f.client(withTransport(roundTripper(func(r *http.Request) (*http.Response, error) {
 			if r.Method == http.MethodPost {
-				time.Sleep(time.Second)
+				time.Sleep(100 * time.Millisecond)
 			}
 			return f.RoundTrip(r)
 		})))
@@ -57,7 +57,7 @@ func TestATakeCanLeaveItsBatchUntilTheFirstByte(t *testing.T) {
 		synctest.Wait()
 		wg.Go(func() { wantAllowed(t, c, "{k}stays") })
 		ctx, cancel := context.WithCancel(t.Context())
-		time.AfterFunc(1500*time.Millisecond, cancel)
+		time.AfterFunc(150*time.Millisecond, cancel)
 		_, err := c.Take(ctx, "api", "{k}leaves", 1)
 		wantError(t, "the take that leaves", err, client.ErrUnavailable, context.Canceled)
 		wg.Wait()

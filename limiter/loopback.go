@@ -12,7 +12,8 @@ import (
 // newSenders returns the senders for the node's own lease requests, syncs and probes.
 func (l *Limiter) newSenders() *batcher.Senders {
 	return &batcher.Senders{
-		Cluster: loopback{l}, Tasks: l.tasks, MaxInFlight: 1,
+		Cluster: loopback{l}, Tasks: l.tasks,
+		MaxInFlight: 2, // so that one stuck batch holds up no other keys
 		// If a sender gives up, any leases that the batch obtained expire, and the tokens that it reported as
 		// spent may be charged twice.
 		RetryFor: 2 * time.Minute,

@@ -37,6 +37,7 @@ type batch struct {
 
 	state          batchState
 	stalled        bool // an attempt has failed or all callers have left, so the next batch doesn't wait
+	slow           bool // the next batch has waited long enough for this one
 	refusedByShard bool // the shard itself has refused items, so it is not down
 }
 

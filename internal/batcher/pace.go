@@ -17,9 +17,6 @@ const (
 	maxPaced = 2 * batchesPerTrip
 	// maxFarInFlight is the limit for batches that can't grow, such as atomic ones.
 	maxFarInFlight = 128
-	// maxUnacked is how far a session may get ahead of a batch that is being retried. The shard stores all replies
-	// since that one, and refuses batches once it has 1,024.
-	maxUnacked = 512
 )
 
 // roundTrip returns the network's round trip time to a shard that is far away, or else 0.
@@ -33,7 +30,7 @@ func (senders *Senders) roundTrip(shard uint32) time.Duration {
 // isDue reports whether the first batch in the queue of a far sender may go out now. If it only has to gather calls
 // for a little longer, a timer starts a worker later. Otherwise, the end of another batch does. s.mu is held.
 func (s *Sender) isDue() bool {
-	if len(s.inFlight) >= maxFarInFlight || s.session.Seq-s.acked() >= maxUnacked {
+	if len(s.inFlight) >= maxFarInFlight {
 		return false
 	}
 	if len(s.inFlight) == 0 || len(s.queue) > 1 || s.queue[0].exclusive {

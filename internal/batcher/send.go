@@ -132,8 +132,8 @@ func (s *Sender) handleError(b *batch, err error) {
 	if isPermanentRefusal(err) { // it concerns only this batch, so don't report it as the cause of a later outage
 		s.lastErr = nil
 	}
-	if isRefusal(err) && api.AsProblem(err).Code == api.SessionStale && s.session.ID == b.session.ID {
-		s.newSession()
+	if isRefusal(err) && api.AsProblem(err).Code == api.SessionStale {
+		s.dropSession(b.session.ID)
 	}
 	if b.partsLeft == 0 { // nobody wants a retry
 		b.cancel()

@@ -96,8 +96,9 @@ func TestASecondBatchGoesOutOnlyIfItIsLargeOrTheFirstHasStalled(t *testing.T) {
 		queued int
 		acked  uint64 // by the second batch; 0 means that the first one still had a caller
 	}{
-		"small":   {script{slow}, largeQueue - 1, 1},
-		"large":   {script{slow}, largeQueue, 0},
+		"small":   {script{{wait: slowAfter / 2}}, largeQueue - 1, 1},
+		"slow":    {script{slow}, 1, 0},
+		"large":   {script{{wait: slowAfter / 2}}, largeQueue, 0},
 		"stalled": {script{lost}, 1, 0},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -3,7 +3,6 @@ package batcher
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"iter"
 	"runtime"
 	"slices"
@@ -47,7 +46,6 @@ func (senders *Senders) ForShard(shard uint32) *Sender {
 	if !ok {
 		s := &Sender{senders: senders, shard: shard}
 		s.Breaker = senders.Cluster.NewBreaker(shard, s.probe)
-		s.newSession()
 		stored, _ = senders.byShard.LoadOrStore(shard, s)
 	}
 	return stored.(*Sender)
@@ -74,13 +72,14 @@ type Sender struct {
 	senders *Senders
 	shard   uint32
 
-	mu              sync.Mutex // also guards the batches
-	queue           []*batch   // oldest first; calls may still add to the last one
-	inFlight        []*batch   // workers are sending these
-	startingWorkers int        // workers that have not taken their first batch yet
-	session         wire.Session
+	mu              sync.Mutex      // also guards the batches
+	queue           []*batch        // oldest first; calls may still add to the last one
+	inFlight        []*batch        // workers are sending these
+	startingWorkers int             // workers that have not taken their first batch yet
+	sessions        []wire.Session  // see nextInSession
 	refusalBackoff  backoff.Backoff // the pause before refused items are submitted again; any result resets it
 	lastErr         error
+	watching        bool // the timer of watchForSlowBatches is running
 
 	roundTrip time.Duration // when the last batch started; 0 unless the shard is far away
 	lastStart time.Time     // of that batch, if the shard is far away
@@ -118,7 +117,7 @@ const largeQueue = 512
 //
 // While a small batch is in flight, it is better to let the next one grow than to send it at once:
 // benchmarks with a busy store show this. So there is a second batch in flight only if it is large,
-// or if all others have stalled. For a shard that is far away, see pace.go.
+// or if all others have stalled or are slow. For a shard that is far away, see pace.go.
 func (s *Sender) startWorker() {
 	if s.roundTrip > 0 {
 		if len(s.queue) > 0 && s.startingWorkers == 0 && s.isDue() {
@@ -134,11 +133,33 @@ func (s *Sender) startWorker() {
 	for _, b := range s.queue {
 		queued += b.itemCount
 	}
-	if queued < largeQueue && slices.ContainsFunc(s.inFlight, func(b *batch) bool { return !b.stalled }) {
+	if queued < largeQueue && slices.ContainsFunc(s.inFlight, func(b *batch) bool { return !b.stalled && !b.slow }) {
+		s.watchForSlowBatches()
 		return
 	}
 	s.startingWorkers++
 	s.senders.Tasks.Go(s.work)
+}
+
+// slowAfter is how long the queue waits for a batch that has not failed yet. A busy store answers much sooner.
+const slowAfter = 500 * time.Millisecond
+
+// watchForSlowBatches lets the queue pass the batches in flight, if they are still there after slowAfter. s.mu is held.
+func (s *Sender) watchForSlowBatches() {
+	if s.watching {
+		return
+	}
+	s.watching = true
+	watched := slices.Clone(s.inFlight)
+	time.AfterFunc(slowAfter, func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.watching = false
+		for _, b := range watched {
+			b.slow = true
+		}
+		s.startWorker()
+	})
 }
 
 // mayContinue reports whether a worker may take the next batch. s.mu is held.
@@ -239,29 +260,4 @@ func (s *Sender) cancelBatch(b *batch) {
 	}
 	b.stalled = true
 	s.startWorker()
-}
-
-// newSession starts a session with a random id. s.mu is held, or s is not shared yet.
-func (s *Sender) newSession() {
-	s.session = wire.Session{}
-	rand.Read(s.session.ID[:]) // never fails
-}
-
-// nextInSession returns the next sequence number. s.mu is held.
-func (s *Sender) nextInSession() wire.Session {
-	s.session.Acked = s.acked()
-	s.session.Seq++
-	return s.session
-}
-
-// acked returns the number up to which the shard may forget the replies. It will never apply those batches again,
-// even if a copy arrives late. The number is therefore below every batch that still has callers. s.mu is held.
-func (s *Sender) acked() uint64 {
-	acked := s.session.Seq
-	for _, b := range s.inFlight {
-		if b.session.ID == s.session.ID && b.partsLeft > 0 {
-			acked = min(acked, b.session.Seq-1)
-		}
-	}
-	return acked
 }
