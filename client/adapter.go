@@ -27,8 +27,8 @@ func (s adapterStore) Decide(ctx context.Context, _ adapter.Identity, requests [
 		receipt, _ := wire.ParseReceipt(r.Receipt) // it comes from the store
 		answers[i] = adapter.Result{
 			Allowed: r.Allowed, Shadowed: r.Shadowed, Charged: r.wasCharged(), Limit: r.Limit, Remaining: r.Remaining,
-			RetryAfter: r.RetryAfter, ResetAfter: r.ResetAfter, Window: r.Window, Wait: r.Wait, Err: r.Err,
-			Receipt: receipt,
+			RetryAfter: wire.SpanOf(r.RetryAfter), ResetAfter: wire.SpanOf(r.ResetAfter),
+			Window: r.Window, Wait: r.Wait, Err: r.Err, Receipt: receipt,
 		}
 	}
 	return answers

@@ -10,6 +10,8 @@ import (
 // State describes a bucket. If a policy has several limits, the fields from LimitName to Per
 // describe the tightest one: the one with the fewest tokens left relative to its burst, or after
 // a denial the one with the longest wait.
+//
+// A time of more than 292 years is reported as the longest [time.Duration].
 type State struct {
 	Policy     string // "api", or "api:anonymous" with [Anonymous]; empty with inline limits
 	Key        string

@@ -116,8 +116,11 @@ func (l *Limiter) Burst() int { return int(min(l.peek().Limit, math.MaxInt)) }
 // Limit returns the rate of the tightest limit in tokens per second, or 0 if the store does not respond.
 func (l *Limiter) Limit() float64 {
 	s := l.peek()
-	if s.Window == 0 {
+	switch s.Window {
+	case 0:
 		return 0
+	case InfDuration: // the bucket needs even longer to fill
+		return float64(s.Rate) / s.Per.Seconds()
 	}
 	return float64(s.Limit) / s.Window.Seconds()
 }

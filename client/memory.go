@@ -87,7 +87,7 @@ func (d *Decision) setFromMemory(item *batcher.Item, mem *membucket.Decision, po
 	d.LimitName, d.Unit = binding.Name, binding.Unit
 	d.Limit, d.Window, d.Rate, d.Per = binding.Limit, binding.Window, binding.Rate, binding.Per
 	d.Remaining = mem.Remaining
-	d.RetryAfter, d.ResetAfter, d.Wait = mem.RetryAfter, mem.ResetAfter, mem.Wait
+	d.RetryAfter, d.ResetAfter, d.Wait = mem.RetryAfter.Duration(), mem.ResetAfter.Duration(), mem.Wait
 	d.Mode, d.PolicyRevision = set.ModeName(), set.Revision
 	d.Source = mem.Source.String()
 	if mem.Source != wire.FromLocal {

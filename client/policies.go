@@ -14,6 +14,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/util/backoff"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Policies returns all policies, sorted by name.
@@ -173,7 +174,7 @@ func (c *Client) PutOverride(ctx context.Context, policy string, o api.Override,
 // withRemainingTTL turns an override from a response into one for a request.
 func withRemainingTTL(o api.Override) api.Override {
 	if o.TTL == 0 && o.ExpiresInMS > 0 {
-		o.TTL = api.Duration(max(time.Duration(o.ExpiresInMS)*time.Millisecond, time.Second)) // the shortest valid TTL
+		o.TTL = api.Duration(max(wire.SpanOfMillis(o.ExpiresInMS).Duration(), time.Second)) // the shortest TTL
 	}
 	o.ExpiresInMS = 0
 	return o

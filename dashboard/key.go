@@ -14,6 +14,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // maxPolicies limits how many policies a page searches for a key. Each costs a peek.
@@ -101,7 +102,7 @@ func (b *bucket) HasShadowLimit() bool {
 func (b *bucket) LastDay() string {
 	left := 7 * 24 * time.Hour
 	if b.Override != nil {
-		left = time.Duration(b.Override.ExpiresInMS) * time.Millisecond
+		left = wire.SpanOfMillis(b.Override.ExpiresInMS).Duration()
 	}
 	if left == 0 {
 		return ""

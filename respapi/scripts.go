@@ -20,14 +20,19 @@ func parseRedisRate(key string, args []string) (b redisBucket, cost int64, err e
 	return b, cost, p.err
 }
 
+// longestGoWait is in seconds. redis_rate and Traefik convert a wait to a time.Duration, which would turn a longer one
+// into a negative number.
+const longestGoWait = math.MaxInt64 / 1_000_000_000
+
 // redisRateReply returns the tokens granted, the tokens left, and the seconds until a retry and until a
 // reset.
 func redisRateReply(b redisBucket, cost int64, res adapter.Result) any {
 	allowed, left, wait := b.interpret(cost, res)
+	reset := formatFloat(min(res.ResetAfter.Seconds(), longestGoWait))
 	if !allowed {
-		return array{0, 0, formatFloat(wait), formatFloat(res.ResetAfter.Seconds())}
+		return array{0, 0, formatFloat(min(wait, longestGoWait)), reset}
 	}
-	return array{cost, left, "-1", formatFloat(res.ResetAfter.Seconds())}
+	return array{cost, left, "-1", reset}
 }
 
 // allowN imitates redis_rate's AllowN, which takes the whole cost or nothing.
@@ -98,7 +103,8 @@ func (c *conn) traefikScript(key string, args []string) any {
 		wait := float64(res.Wait.Microseconds())
 		if allowed, _, retry := b.interpret(1, res); !allowed {
 			// Traefik denies only if the wait exceeds maxWait, which we rounded down to milliseconds.
-			wait = max(math.Round(retry*1e6)+float64(req.MaxWaitMS*1000), float64(maxWait)+1)
+			wait = min(math.Round(retry*1e6)+float64(req.MaxWaitMS*1000), longestGoWait*1e6)
+			wait = max(wait, float64(maxWait)+1)
 		}
 		left := float64(b.burst) - res.ResetAfter.Seconds()/b.interval
 		if wait == 0 {

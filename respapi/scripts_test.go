@@ -29,6 +29,14 @@ func TestRedisRateScriptsGrantAllOrWhatIsLeft(t *testing.T) {
 	`)
 }
 
+// redis_rate would turn more than 292 years into a negative duration.
+func TestAWaitOfCenturiesIsAsLongAsTheClientCanRead(t *testing.T) {
+	playInBothProtocols(t, `
+		CL.THROTTLE a 299999 1 86400 146000 -> [0,300000,154000,-1,12614400000]
+		ALLOW b 300000 1 86400 146000 -> [146000,154000,"-1","9223372036"]
+	`)
+}
+
 // The reply is [allowed, remaining].
 func TestSpringScriptIgnoresTheCallersClock(t *testing.T) {
 	playInBothProtocols(t, `

@@ -28,7 +28,7 @@ func (c *conn) take(args []string) any {
 		if res.Allowed {
 			res.RetryAfter = 0 // a shadowed denial is allowed, but still carries a wait
 		}
-		return array{res.Allowed, res.Limit, res.Remaining, api.Millis(res.RetryAfter), api.Millis(res.ResetAfter)}
+		return array{res.Allowed, res.Limit, res.Remaining, res.RetryAfter.Millis(), res.ResetAfter.Millis()}
 	})
 }
 

@@ -57,7 +57,7 @@ func (c *check) record(kind wire.Kind, a adapter.Result) error {
 		if c.ResetAfter == 0 {
 			// The store reports no reset time for an unused counter, so work out when the window ends. The local
 			// clock is good enough: the result is only shown to the caller, and no decision depends on it.
-			c.ResetAfter = c.limit.UntilReset(time.Now())
+			c.ResetAfter = wire.SpanOf(c.limit.UntilReset(time.Now()))
 		}
 	} else if !c.Allowed && !c.descriptor.refund {
 		c.ResetAfter = a.RetryAfter

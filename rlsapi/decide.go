@@ -249,7 +249,7 @@ func (s *service) refundCharged(ctx context.Context, checks []*check, began time
 	var refunds []adapter.Request
 	for _, c := range checks {
 		isBucket := c.limit != nil && !c.limit.IsCounter()
-		inSameWindow := c.ResetAfter-time.Since(began) > refundTimeout
+		inSameWindow := c.ResetAfter.Duration()-time.Since(began) > refundTimeout
 		if c.Charged && !c.Recorded() && (isBucket || inSameWindow) {
 			refunds = append(refunds, c.request(wire.Refund))
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/internal/middleware"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Denied is the error for a request that exceeds a limit.
@@ -23,7 +24,7 @@ type Denied struct {
 
 // Error implements error.
 func (d *Denied) Error() string {
-	wait := (d.RetryAfter + time.Second - 1).Truncate(time.Second)
+	wait := wire.SpanOf(d.RetryAfter).Plus(wire.SpanOf(time.Second - 1)).Duration().Truncate(time.Second)
 	for _, l := range d.Limits {
 		switch l.Name {
 		case api.BlockLimit:

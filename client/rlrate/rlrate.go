@@ -124,8 +124,11 @@ func (l *Limiter) Burst() int { return int(min(l.peek().Limit, math.MaxInt)) }
 // respond. A month counts as 31 days.
 func (l *Limiter) Limit() float64 {
 	s := l.peek()
-	if s.Window == 0 {
+	switch s.Window {
+	case 0:
 		return 0
+	case InfDuration: // the bucket needs even longer to fill
+		return float64(s.Rate) / s.Per.Seconds()
 	}
 	return float64(s.Limit) / s.Window.Seconds()
 }
@@ -165,7 +168,7 @@ func (l *Limiter) peek() client.State {
 	if s.Limit == 0 { // a blocked or denied key has no tokens, but it keeps its burst and rate
 		for _, own := range middleware.Limits(&s) {
 			if own.Limit > 0 && (s.Limit == 0 || own.Limit < s.Limit) {
-				s.Limit, s.Window = own.Limit, own.Window
+				s.Limit, s.Window, s.Rate, s.Per = own.Limit, own.Window, own.Rate, own.Per
 			}
 		}
 	}

@@ -44,7 +44,8 @@ type Result struct {
 	Charged          bool // for a take without Overdraw: it has used up tokens
 	Limit, Remaining int64
 
-	RetryAfter, ResetAfter, Window, Wait time.Duration
+	RetryAfter, ResetAfter wire.Span
+	Window, Wait           time.Duration
 
 	Receipt wire.Receipt // see [wire.Op.WantsReceipt]
 

@@ -58,7 +58,7 @@ func resultOf(res *wire.Result, set *wire.LimitSet) Result {
 	return Result{
 		Allowed: res.Allowed(set), Shadowed: res.Shadowed, Limit: limit.Burst, Remaining: v.Remaining,
 		Charged:    counted && res.Status == wire.StatusAllowed && (!res.Shadowed || res.ShadowedBy(set) >= 0),
-		RetryAfter: wire.FromMicros(v.RetryAfterUS), ResetAfter: wire.FromMicros(v.ResetAfterUS),
+		RetryAfter: wire.SpanOfMicros(v.RetryAfterUS), ResetAfter: wire.SpanOfMicros(v.ResetAfterUS),
 		Window: limit.Window(), Wait: wire.FromMicros(res.WaitUS), Receipt: res.Receipt,
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // And joins names: "n1, n2 and n3".
@@ -47,28 +48,32 @@ func ShardID(id uint32) string {
 }
 
 // DurationMS formats a duration with at most two units, such as "14d 9h". Below a minute it is exact, such as
-// "1.5s".
+// "1.5s". It counts in milliseconds, because a [time.Duration] ends at 292 years.
 func DurationMS(ms int64) string {
-	d := time.Duration(ms) * time.Millisecond
+	const second, minute, hour, day = 1000, 60_000, 3_600_000, 86_400_000
+	var step int64
 	switch {
-	case d < time.Minute:
-		return d.String()
-	case d < time.Hour:
-		d = d.Round(time.Second)
-	case d < 24*time.Hour:
-		d = d.Round(time.Minute)
+	case ms >= wire.MaxSpan.Millis():
+		return "more than 584 years"
+	case ms < minute:
+		return wire.SpanOfMillis(ms).Duration().String()
+	case ms < hour:
+		step = second
+	case ms < day:
+		step = minute
 	default:
-		d = d.Round(time.Hour)
+		step = hour
 	}
+	ms = (ms + step/2) / step * step
 	var parts []string
 	for _, u := range []struct {
 		name string
-		size time.Duration
-	}{{"d", 24 * time.Hour}, {"h", time.Hour}, {"m", time.Minute}, {"s", time.Second}} {
-		if n := d / u.size; n > 0 {
+		size int64
+	}{{"d", day}, {"h", hour}, {"m", minute}, {"s", second}} {
+		if n := ms / u.size; n > 0 {
 			parts = append(parts, fmt.Sprintf("%d%s", n, u.name))
 		}
-		d %= u.size
+		ms %= u.size
 	}
 	return strings.Join(parts, " ")
 }

@@ -133,16 +133,16 @@ func (b *bucket) waitIfDenied(now instant, op *wire.Op, d Decision) Decision {
 	}
 	b.advance(now)
 	wait, binding := b.timeUntil(now, op.Cost) // other takes may have arrived since d was decided
-	if wait > fromMillis(op.MaxWaitMS) {
+	if wait > wire.SpanOfMillis(op.MaxWaitMS) {
 		return d
 	}
 	for i := range b.levels {
-		b.levels[i].chargeAfter(&b.state.Set.Limits[i], now, wait, op.Cost)
+		b.levels[i].chargeAfter(&b.state.Set.Limits[i], now, wait.Duration(), op.Cost)
 	}
 	l, v := &b.state.Set.Limits[binding], &b.levels[binding]
 	return Decision{
 		Verdict: Allowed, Source: b.source, Binding: binding, LastState: b.state, Remaining: max(0, v.tokens),
-		ResetAfter: v.timeUntil(l, now, l.Burst), Wait: wait, receipts: b.spend(now, op.Cost),
+		ResetAfter: v.timeUntil(l, now, l.Burst), Wait: wait.Duration(), receipts: b.spend(now, op.Cost),
 	}
 }
 
@@ -240,7 +240,7 @@ func (b *bucket) guessesDenial(now instant, cost int64) bool {
 }
 
 // timeUntil returns the time until all levels have cost tokens, and the limit that needs the longest.
-func (b *bucket) timeUntil(now instant, cost int64) (wait time.Duration, binding int) {
+func (b *bucket) timeUntil(now instant, cost int64) (wait wire.Span, binding int) {
 	for i := range b.levels {
 		if w := b.levels[i].timeUntil(&b.state.Set.Limits[i], now, cost); w > wait {
 			wait, binding = w, i
@@ -260,8 +260,8 @@ func (b *bucket) deny(now instant, cost int64) *denial {
 	d := &denial{
 		source: b.source, minCost: cost, maxCost: cost, binding: binding, state: b.state, left: max(0, v.tokens),
 		receipts: forNothingIf(b.step != 0, b.source),
-		retryAt:  now.add(wait), resetAt: now.add(v.timeUntil(l, now, l.Burst)),
-		until: now.add(min(wait, allowanceLifetime)), // not longer, so that the next sync notices the demand
+		retryAt:  countdown{now, wait}, resetAt: countdown{now, v.timeUntil(l, now, l.Burst)},
+		until: now.add(min(wait.Duration(), allowanceLifetime)), // not longer, so that the next sync notices the demand
 	}
 	if !b.guessesDenial(now, cost) {
 		b.fast.denial.Store(d)
@@ -291,11 +291,11 @@ func (b *bucket) newAllowance(now instant, cost int64) (d Decision) {
 	a.perToken = timePerToken(l)
 	switch {
 	case !isWindow(l):
-		a.resetAt = now.add(v.timeUntil(l, now, l.Burst))
+		a.resetAt = countdown{now, v.timeUntil(l, now, l.Burst)}
 	case v.windowEnd != 0:
-		a.resetAt = v.windowEnd
+		a.resetAt = countdown{now, wire.SpanOf(v.windowEnd.sub(now))}
 	default:
-		a.resetAt = now.add(l.Window())
+		a.resetAt = countdown{now, wire.SpanOf(l.Window())}
 	}
 	left := a.granted - cost
 	a.tokens.Store(left)
@@ -321,12 +321,7 @@ func (b *bucket) currentState(now instant) *BucketState {
 	b.advance(now)
 	state := &BucketState{Set: b.state.Set, Commit: b.state.Commit, minBurst: b.state.minBurst}
 	for i := range b.levels {
-		l, v := &b.state.Set.Limits[i], &b.levels[i]
-		state.Values = append(state.Values, wire.LimitValues{
-			Remaining:    max(0, v.tokens),
-			RetryAfterUS: wire.CeilMicros(uint64(v.timeUntil(l, now, 1))),
-			ResetAfterUS: wire.CeilMicros(uint64(v.timeUntil(l, now, l.Burst))),
-		})
+		state.Values = append(state.Values, b.levels[i].values(&b.state.Set.Limits[i], now))
 	}
 	return state
 }

@@ -31,7 +31,7 @@ func TestALocalBucketIsExact(t *testing.T) {
 			denied++
 			// The same take succeeds after RetryAfter.
 			if rng.IntN(10) == 0 {
-				now = now.add(d.RetryAfter)
+				now = now.add(d.RetryAfter.Duration())
 				d = b.take(now, cost)
 				if d.Verdict != Allowed {
 					t.Fatalf("rate %d per %d, burst %d: denied again after RetryAfter: %+v", rate, per, burst, d)

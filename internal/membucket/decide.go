@@ -25,12 +25,12 @@ type Decision struct {
 	Verdict Verdict
 
 	// For Allowed and Denied.
-	Source     wire.Source   // with wire.FromOpen, the fields below are empty
-	Binding    int           // index in LastState.Set.Limits of the limit that this describes
-	Remaining  int64         // whole tokens left in the bucket, as far as this process knows
-	Refunded   int64         // tokens that a refund gave to the binding limit
-	RetryAfter time.Duration // 0 if allowed
-	ResetAfter time.Duration
+	Source     wire.Source // with wire.FromOpen, the fields below are empty
+	Binding    int         // index in LastState.Set.Limits of the limit that this describes
+	Remaining  int64       // whole tokens left in the bucket, as far as this process knows
+	Refunded   int64       // tokens that a refund gave to the binding limit
+	RetryAfter wire.Span   // 0 if allowed
+	ResetAfter wire.Span
 	Wait       time.Duration // how long an allowed take must wait; 0 without [wire.Op.MaxWaitMS]
 	LastState  *BucketState
 	receipts   *receipts // nil if the key has no meters

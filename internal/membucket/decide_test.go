@@ -73,7 +73,7 @@ func TestStoreAnswerReplacesTheLocalLevel(t *testing.T) {
 	d := table.AfterOutage("p", takeOp(4), set, 0)
 	testutil.Equal(t, "verdict", d.Verdict, Denied)
 	testutil.Equal(t, "tokens left", d.Remaining, 3)
-	testutil.Equal(t, "wait", d.RetryAfter, 100*time.Millisecond)
+	testutil.Equal(t, "wait", d.RetryAfter.Duration(), 100*time.Millisecond)
 }
 
 func TestALocalBucketLivesUntilItIsFull(t *testing.T) {
@@ -105,4 +105,15 @@ func TestAFailedRefundDoesNotRefillASoftBucket(t *testing.T) {
 	testutil.Equal(t, "one more", table.AfterOutage("p", takeOp(1), &set, 0).Verdict, Denied)
 	table.tick()
 	testutil.Equal(t, "the next sync", table.sent[len(table.sent)-1].Ops[0].Cost, 10)
+}
+
+func TestABucketInMemoryReportsWaitsOfCenturies(t *testing.T) {
+	const day = wire.Span(24 * time.Hour)
+	table, set := newTestTable(), localSet()
+	set.Limits[0] = wire.Limit{Rate: 1, PerNS: int64(day), Burst: 300_000}
+	take := func(cost int64) Decision { return table.AfterOutage("p", takeOp(cost), set, 0) }
+	testutil.Equal(t, "full after one take", take(1).ResetAfter, day)
+	testutil.Equal(t, "full after 410 years of tokens", take(149_999).ResetAfter, 150_000*day)
+	testutil.Equal(t, "the wait for the burst", take(300_000).RetryAfter, 150_000*day)
+	testutil.Equal(t, "full after 820 years of tokens", take(150_000).ResetAfter, wire.MaxSpan)
 }

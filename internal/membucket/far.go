@@ -114,18 +114,18 @@ func fillTime(set *wire.LimitSet) time.Duration {
 func (l *leased) shortage(now instant, r *Request) *denial {
 	trip := l.table.trip.ifFar()
 	l.countDemand(now, 0)
-	retry := trip // the next lease may bring tokens
+	retry := wire.SpanOf(trip) // the next lease may bring tokens
 	switch enough := max(r.cost, l.reserve(now)); {
 	case r.granted == 0 && r.lease().Need == r.cost: // not just a claim was denied
-		retry = max(trip, fromMicros(r.state.Values[r.state.Binding].RetryAfterUS))
+		retry = max(retry, wire.SpanOfMicros(r.state.Values[r.state.Binding].RetryAfterUS))
 	case r.state.available() >= enough && r.availableBefore >= enough: // the latter has bounded the claim
 		return nil
 	}
 	// Ask so that the answer arrives at the retry time, and well before the denial ends. If no answer comes, takes
 	// wait for the store again, and so find out that it is unavailable.
 	d := newDenial(now, r, retry)
-	d.until = now.add(min(retry+reserveTrips*trip, maxDenialAge))
-	d.askAt = min(d.retryAt.add(-trip), max(now, d.until.add(-reserveTrips*trip)))
+	d.until = now.add(min(capped(retry)+reserveTrips*trip, maxDenialAge))
+	d.askAt = min(now.add(capped(retry)-trip), max(now, d.until.add(-reserveTrips*trip)))
 	return d
 }
 

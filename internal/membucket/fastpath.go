@@ -2,7 +2,6 @@ package membucket
 
 import (
 	"sync/atomic"
-	"time"
 
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -49,8 +48,8 @@ type allowance struct {
 	// If nobody spends from the allowance, the bucket is full at resetAt. Each token spent adds
 	// perToken. For a lease, perToken is 0: the store has already charged all its
 	// tokens, so resetAt counts them as spent.
-	resetAt  instant
-	perToken time.Duration
+	resetAt  countdown
+	perToken wire.Span
 }
 
 // allowanceClosed is the value of allowance.tokens once nothing more may be spent.
@@ -97,7 +96,7 @@ func (a *allowance) allow(now instant, left int64, d *Decision) {
 	d.LastState = a.state
 	d.receipts = a.receipts
 	d.Remaining = left + a.otherTokens
-	d.ResetAfter = max(0, a.resetAt.sub(now)) + time.Duration(a.granted-left)*a.perToken
+	d.ResetAfter = a.resetAt.left(now).Plus(a.perToken.Times(uint64(a.granted - left)))
 }
 
 // denial is a cached denial. Until it expires, it applies to all takes of minCost to maxCost tokens.
@@ -106,9 +105,9 @@ type denial struct {
 
 	source   wire.Source
 	until    instant
-	retryAt  instant       // when a take of minCost may succeed
-	perToken time.Duration // how much longer to wait for each additional token
-	resetAt  instant       // when the bucket will be full
+	retryAt  countdown // when a take of minCost may succeed
+	perToken wire.Span // how much longer to wait for each additional token
+	resetAt  countdown // when the bucket will be full
 	left     int64
 	binding  int
 	state    *BucketState
@@ -122,7 +121,7 @@ type denial struct {
 func (d *denial) decision(now instant, cost int64) Decision {
 	return Decision{
 		Verdict: Denied, Source: d.source, Binding: d.binding, LastState: d.state, Remaining: d.left,
-		RetryAfter: max(1, d.retryAt.sub(now)) + time.Duration(cost-d.minCost)*d.perToken,
-		ResetAfter: max(1, d.resetAt.sub(now)), receipts: d.receipts,
+		RetryAfter: max(1, d.retryAt.left(now)).Plus(d.perToken.Times(uint64(cost - d.minCost))),
+		ResetAfter: max(1, d.resetAt.left(now)), receipts: d.receipts,
 	}
 }

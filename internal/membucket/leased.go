@@ -350,7 +350,7 @@ func (l *leased) startLease(now instant, s *spareLease) {
 	a := &allowance{
 		source: wire.FromLease, until: min(spendUntil(r.createdAt, s.ttl), windowEndOf(r)), receipts: r.receipts,
 		granted: r.granted, renewBelow: max(r.granted/4, l.reserve(now)), otherTokens: v.Remaining,
-		state: r.state, binding: r.state.Binding, resetAt: s.arrived.add(fromMicros(v.ResetAfterUS)),
+		state: r.state, binding: r.state.Binding, resetAt: countdown{s.arrived, wire.SpanOfMicros(v.ResetAfterUS)},
 	}
 	a.tokens.Store(r.granted)
 	edited := s.ttl != l.ttl
@@ -373,7 +373,7 @@ func (l *leased) denialAfter(now instant, r *Request) (d *denial) {
 	case far && !l.burstIsSmall():
 		d = l.shortage(now, r)
 	case !far && r.granted == 0:
-		d = newDenial(now, r, fromMicros(r.state.Values[r.state.Binding].RetryAfterUS))
+		d = newDenial(now, r, wire.SpanOfMicros(r.state.Values[r.state.Binding].RetryAfterUS))
 	}
 	if d != nil {
 		d.receipts = forNothingIf(l.metered, wire.FromLease)
@@ -382,15 +382,15 @@ func (l *leased) denialAfter(now instant, r *Request) (d *denial) {
 }
 
 // newDenial returns a denial for the take that caused r, and for those that are larger.
-func newDenial(now instant, r *Request, retry time.Duration) *denial {
+func newDenial(now instant, r *Request, retry wire.Span) *denial {
 	v := r.state.Values[r.state.Binding]
 	retry = max(1, retry)
 	return &denial{
 		source: wire.FromLease, minCost: r.cost, maxCost: r.state.minBurst,
 		state: r.state, binding: r.state.Binding, left: min(v.Remaining, r.cost-1),
 		perToken: timePerToken(&r.state.Set.Limits[r.state.Binding]),
-		retryAt:  now.add(retry), until: now.add(min(retry, maxDenialAge)),
-		resetAt: now.add(fromMicros(v.ResetAfterUS)),
+		retryAt:  countdown{now, retry}, until: now.add(min(retry.Duration(), maxDenialAge)),
+		resetAt: countdown{now, wire.SpanOfMicros(v.ResetAfterUS)},
 	}
 }
 

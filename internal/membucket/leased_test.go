@@ -169,14 +169,14 @@ func TestADenialIsRemembered(t *testing.T) {
 	const ms = time.Millisecond
 	take(10*ms, 5)
 	deny(20*ms, 300*ms) // until 320 ms
-	if d := take(100*ms, 5); d.Verdict != Denied || d.RetryAfter != 220*ms {
+	if d := take(100*ms, 5); d.Verdict != Denied || d.RetryAfter.Duration() != 220*ms {
 		t.Errorf("got %+v, want a denial until the store's retry time", d)
 	}
 	if d := take(100*ms, 2); d.Verdict != Pending {
 		t.Errorf("a smaller take was not sent to the store: %+v", d)
 	}
 	deny(100*ms, 5*time.Second) // until 5100 ms
-	if d := take(time.Second, 2); d.Verdict != Denied || d.RetryAfter != 4100*ms {
+	if d := take(time.Second, 2); d.Verdict != Denied || d.RetryAfter.Duration() != 4100*ms {
 		t.Errorf("got %+v, want a denial until the store's retry time", d)
 	}
 	if d := take(time.Second, 11); d.Verdict != Undecided {

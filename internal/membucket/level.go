@@ -36,11 +36,11 @@ func isFixedWindow(l *wire.Limit) bool { return l.Algorithm.Traits().Calendar }
 
 // timePerToken returns the time between two tokens, rounded up. It is 0 for a window,
 // whose tokens all return at once.
-func timePerToken(l *wire.Limit) time.Duration {
+func timePerToken(l *wire.Limit) wire.Span {
 	if isWindow(l) {
 		return 0
 	}
-	return time.Duration(min((l.PerNS+l.Rate-1)/l.Rate, int64(forever)/l.Burst))
+	return wire.Span((l.PerNS + l.Rate - 1) / l.Rate)
 }
 
 // advance moves v from one time to a later one.
@@ -110,36 +110,59 @@ func (v *level) refund(l *wire.Limit, tokens int64) (given int64) {
 }
 
 // timeUntil returns the time until there are want tokens. want is at most the burst.
-func (v *level) timeUntil(l *wire.Limit, now instant, want int64) time.Duration {
+func (v *level) timeUntil(l *wire.Limit, now instant, want int64) wire.Span {
 	switch {
 	case v.tokens >= want:
 		return 0
 	case !isWindow(l):
-		nanos := tokenmath.InflowTime(uint64(l.Rate), uint64(l.PerNS), uint64(want-v.tokens), v.frac)
-		return time.Duration(min(nanos, uint64(forever)))
+		return wire.Span(tokenmath.InflowTime(uint64(l.Rate), uint64(l.PerNS), uint64(want-v.tokens), v.frac))
 	}
 	n := int64(1) // windows to wait for
 	if v.tokens < 0 {
 		n = (want - v.tokens + l.Burst - 1) / l.Burst
 	}
-	if n > int64(forever/l.Window()) {
-		return forever
+	return wire.SpanOf(v.windowEnd.sub(now)).Plus(wire.SpanOf(l.Window()).Times(uint64(n - 1)))
+}
+
+// values describes v as the store would.
+func (v *level) values(l *wire.Limit, now instant) wire.LimitValues {
+	return wire.LimitValues{
+		Remaining:    max(0, v.tokens),
+		RetryAfterUS: v.timeUntil(l, now, 1).Micros(),
+		ResetAfterUS: v.timeUntil(l, now, l.Burst).Micros(),
 	}
-	return v.windowEnd.sub(now) + time.Duration(n-1)*l.Window()
+}
+
+// convert returns the level that has spent as much of the limit to as v has of the limit from.
+func (v level) convert(from, to *wire.Limit, now instant) level {
+	samePeriod := from.Algorithm == to.Algorithm && from.PerNS == to.PerNS
+	if samePeriod && from.Burst == to.Burst {
+		return v
+	}
+	next := level{tokens: to.Burst}
+	if samePeriod {
+		next.windowStart, next.windowEnd = v.windowStart, v.windowEnd
+	}
+	most := 2 * to.Burst
+	if isWindow(to) { // the next window starts full
+		most = to.Burst
+	}
+	next.charge(to, now, min(from.Burst-v.tokens, most))
+	return next
 }
 
 // setTo sets v to the level in the store's response, as of now. It is never
 // fuller than the store's bucket, because the store rounds against the caller.
 func (v *level) setTo(l *wire.Limit, now instant, a wire.LimitValues) {
-	retry, reset := fromMicros(a.RetryAfterUS), fromMicros(a.ResetAfterUS)
 	if !isWindow(l) {
-		*v = levelFullAfter(l, reset)
+		*v = levelFullAfter(l, wire.SpanOfMicros(a.ResetAfterUS))
 		// If rounding moved the level across a whole token, trust the store's count. That count shows a debt as 0.
 		if max(v.tokens, 0) != a.Remaining {
 			*v = level{tokens: a.Remaining}
 		}
 		return
 	}
+	retry, reset := capped(wire.SpanOfMicros(a.RetryAfterUS)), capped(wire.SpanOfMicros(a.ResetAfterUS))
 	v.deniedUntil = now.add(retry)
 	switch {
 	case a.Remaining >= l.Burst:
@@ -156,7 +179,7 @@ func (v *level) setTo(l *wire.Limit, now instant, a wire.LimitValues) {
 }
 
 // levelFullAfter returns the level of a token bucket that will be full after the given time.
-func levelFullAfter(l *wire.Limit, reset time.Duration) level {
+func levelFullAfter(l *wire.Limit, reset wire.Span) level {
 	tokens, frac := tokenmath.Inflow(uint64(l.Rate), uint64(l.PerNS), uint64(reset), 0)
 	if frac > 0 {
 		tokens++
@@ -170,5 +193,13 @@ func levelFullAfter(l *wire.Limit, reset time.Duration) level {
 
 func fromMillis(ms int64) time.Duration { return time.Duration(ms) * time.Millisecond }
 
-// fromMicros is like [wire.FromMicros], but returns at most forever.
-func fromMicros(us uint64) time.Duration { return min(wire.FromMicros(us), forever) }
+// capped returns s, but at most forever. Use it to plan, and never for what a caller is told.
+func capped(s wire.Span) time.Duration { return min(s.Duration(), forever) }
+
+// countdown is a time that may be too far ahead for an instant.
+type countdown struct {
+	start  instant
+	length wire.Span
+}
+
+func (c countdown) left(now instant) wire.Span { return c.length.After(now.sub(c.start)) }

@@ -31,8 +31,8 @@ func (d *Decision) Describe(res *wire.Result, kind wire.Kind, policy *wire.Limit
 	res.BindingIndex = d.Binding
 	res.Limits[d.Binding] = wire.LimitValues{
 		Remaining:    max(0, d.Remaining),
-		RetryAfterUS: wire.CeilMicros(uint64(max(0, d.RetryAfter))),
-		ResetAfterUS: wire.CeilMicros(uint64(max(0, d.ResetAfter))),
+		RetryAfterUS: d.RetryAfter.Micros(),
+		ResetAfterUS: d.ResetAfter.Micros(),
 	}
 	return d.withSource(d.LastState.Set)
 }

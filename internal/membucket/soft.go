@@ -58,7 +58,7 @@ func (s *soft) syncInterval() time.Duration {
 	d := reportInterval(s.state.Set)
 	for i := range s.state.Set.Limits {
 		if l := &s.state.Set.Limits[i]; !isWindow(l) {
-			d = min(d, max(minSyncInterval, time.Duration(l.Burst)*timePerToken(l)/2))
+			d = min(d, max(minSyncInterval, timePerToken(l).Times(uint64(l.Burst)).Duration()/2))
 		}
 	}
 	return d

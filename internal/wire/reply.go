@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"math"
 	"slices"
 	"time"
 
@@ -105,9 +104,7 @@ func CeilMicros(ns uint64) uint64 {
 }
 
 // FromMicros converts the microseconds of a result to a duration, which is capped at about 292 years.
-func FromMicros(us uint64) time.Duration {
-	return time.Duration(min(us, math.MaxInt64/1000)) * time.Microsecond
-}
+func FromMicros(us uint64) time.Duration { return SpanOfMicros(us).Duration() }
 
 // Result is the result of one operation.
 type Result struct {

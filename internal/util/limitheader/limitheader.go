@@ -3,6 +3,7 @@
 package limitheader
 
 import (
+	"math"
 	"math/bits"
 	"net/http"
 	"strconv"
@@ -37,7 +38,7 @@ func (f *Fields) Add(l Limit) {
 	policies, states := appendName(onStack[0][:0], f.policies, l.Name), appendName(onStack[1][:0], f.states, l.Name)
 	policies = appendParameter(policies, 'q', l.quota())
 	if l.Window > 0 {
-		policies = appendParameter(policies, 'w', Seconds(l.Window))
+		policies = appendParameter(policies, 'w', l.windowSeconds())
 	} else {
 		policies = append(policies, `;qu="concurrent-requests"`...)
 	}
@@ -57,6 +58,14 @@ func appendName(dst []byte, list, name string) []byte {
 
 func appendParameter(dst []byte, key byte, n int64) []byte {
 	return strconv.AppendInt(append(dst, ';', key, '='), min(n, MaxInteger), 10)
+}
+
+// windowSeconds returns the window in whole seconds, rounded up, even if it is too long for a duration.
+func (l *Limit) windowSeconds() int64 {
+	if l.Window < math.MaxInt64 || l.Rate <= 0 {
+		return Seconds(l.Window)
+	}
+	return int64(min(math.Ceil(float64(l.Burst)*l.Per.Seconds()/float64(l.Rate)), MaxInteger))
 }
 
 // quota returns the tokens that the limit grants in its window. The header rounds the window up to whole seconds, so

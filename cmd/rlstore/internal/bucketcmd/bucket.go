@@ -32,6 +32,7 @@ func NewPeek(a *cli.App) *cobra.Command {
 			}
 			o.mentionAnonymousBucket(ctx, a, c)
 			answer := api.PeekResponse{State: apiState(s)}
+			o.completeLongWaits(ctx, c, &answer.State)
 			answer.Used = &s.Used
 			for i := range s.Limits {
 				answer.Limits[i].Used = &s.Limits[i].Used
@@ -80,6 +81,7 @@ in the take's own window, and all of it unless you give a COST.`,
 				return err
 			}
 			answer := api.RefundResponse{State: apiState(r.State), Refunded: r.Refunded, Duplicate: r.Duplicate}
+			o.completeLongWaits(ctx, c, &answer.State)
 			return a.Print(answer, func(w io.Writer) {
 				verdict := fmt.Sprintf("refunded %d", r.Refunded)
 				if r.Duplicate {

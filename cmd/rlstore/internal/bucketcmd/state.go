@@ -1,8 +1,11 @@
 package bucketcmd
 
 import (
+	"context"
 	"fmt"
 	"io"
+	"math"
+	"slices"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
@@ -24,6 +27,35 @@ func apiState(s client.State) api.State {
 		})
 	}
 	return out
+}
+
+// completeLongWaits corrects the times of s that are too long for the Go client's durations. An explanation is JSON,
+// which can hold them. If there is none, they stay at 292 years.
+func (o *bucketOptions) completeLongWaits(ctx context.Context, c *client.Client, s *api.State) {
+	longest := api.Millis(math.MaxInt64)
+	isCut := func(l api.LimitState) bool { return l.ResetAfterMS == longest }
+	if s.ResetAfterMS != longest && !slices.ContainsFunc(s.Limits, isCut) {
+		return
+	}
+	var opts []client.TakeOption
+	if o.anonymous {
+		opts = append(opts, client.Anonymous())
+	}
+	x, err := c.Explain(ctx, o.policy, o.key, 1, opts...)
+	if err != nil {
+		return
+	}
+	complete := func(ms *int64, exact int64) {
+		if *ms == longest {
+			*ms = max(longest, exact)
+		}
+	}
+	complete(&s.RetryAfterMS, x.RetryAfterMS)
+	complete(&s.ResetAfterMS, x.ResetAfterMS)
+	for i := range min(len(s.Limits), len(x.Limits)) {
+		complete(&s.Limits[i].RetryAfterMS, x.Limits[i].RetryAfterMS)
+		complete(&s.Limits[i].ResetAfterMS, x.Limits[i].ResetAfterMS)
+	}
 }
 
 // writeState describes a bucket in one line, such as "allowed  199 of 200 left, full in 10ms".

@@ -1,0 +1,18 @@
+package limitheader
+
+import (
+	"math"
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/rlstore/rlstore/internal/test/testutil"
+)
+
+func TestAWindowOfCenturiesKeepsTheRate(t *testing.T) {
+	var f Fields
+	f.Add(Limit{Name: "slow", Burst: 300_000, Rate: 1, Per: 24 * time.Hour, Window: math.MaxInt64})
+	h := http.Header{}
+	f.AddTo(h)
+	testutil.Equal(t, "the policy", h["RateLimit-Policy"][0], `"slow";q=300000;w=25920000000`)
+}
