@@ -11,9 +11,9 @@ import (
 
 // Adapter is for rlstore's own use, and may change at any time. The `rlstore ratelimit` command uses it to reach
 // the cluster.
-func (c *Client) Adapter() adapter.Store { return adapterStore{c} }
+func (c *Client) Adapter() adapter.Store { return adapterStore{accessChecker{c}} }
 
-type adapterStore struct{ c *Client }
+type adapterStore struct{ accessChecker }
 
 func (s adapterStore) Decide(ctx context.Context, _ adapter.Identity, requests []adapter.Request) []adapter.Result {
 	call := s.c.newCall(len(requests))

@@ -15,9 +15,9 @@ import (
 
 // Door is for rlstore's own use, and may change at any time. It lets `rlstore edge` use the client in place of a
 // node's limiter.
-func (c *Client) Door() adapter.Remote { return door{c} }
+func (c *Client) Door() adapter.Remote { return door{accessChecker{c}} }
 
-type door struct{ c *Client }
+type door struct{ accessChecker }
 
 func (d door) Connect(ctx context.Context) error { return toClientError(d.c.dir.Connect(ctx)) }
 

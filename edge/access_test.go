@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -75,6 +76,28 @@ func TestCallersHaveTheRightsOfTheEdgesToken(t *testing.T) {
 
 	testutil.Must(t, h.admin.RevokeToken(t.Context(), "edge"))
 	e.await(t, take("ours/p"), "the edge's own access token")
+}
+
+func TestAnIdleEdgeIsReadyOnlyWhileItsTokenWorks(t *testing.T) {
+	t.Parallel()
+	h, file := startHome(t), filepath.Join(t.TempDir(), "token")
+	use := func(name string, role api.Role) {
+		token, err := h.admin.CreateToken(t.Context(), api.NewToken{Name: name, Role: role})
+		testutil.Must(t, err)
+		testutil.Must(t, os.WriteFile(file, []byte(token.Secret), 0o600))
+	}
+	use("reader", api.RoleRead)
+	e := startEdge(t, h.url, edge.Config{}, client.WithToken(""), client.WithTokenFile(file))
+	e.await(t, "GET /readyz", "this needs the take role")
+
+	use("first", api.RoleTake)
+	testutil.Must(t, h.admin.RevokeToken(t.Context(), "reader"))
+	e.await(t, "GET /readyz?verbose", "check passed")
+	testutil.Must(t, h.admin.RevokeToken(t.Context(), "first"))
+	e.await(t, "GET /readyz", "its access token is refused")
+	e.want(t, "GET /readyz", http.StatusServiceUnavailable)
+	use("second", api.RoleTake)
+	e.await(t, "GET /readyz?verbose", "check passed")
 }
 
 func TestCallersNeedTheirTokenAndTLS(t *testing.T) {

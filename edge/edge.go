@@ -52,7 +52,7 @@ type edge struct {
 	limitConns func(net.Listener) net.Listener
 	tls        *tls.Config // nil without certificates
 
-	notConnected atomic.Pointer[string] // why home has never answered; nil once it has
+	notReady atomic.Pointer[string] // why home has never answered, or refuses the edge; otherwise nil
 }
 
 // Run serves until ctx ends, and then answers the open requests. Close home afterwards, which returns the leases.
@@ -67,8 +67,11 @@ func Run(ctx context.Context, cfg Config, home *client.Client) error {
 	if err := e.openCertificates(); err != nil {
 		return err
 	}
-	e.notConnected.Store(new("the cluster has not answered yet"))
-	e.tasks.Go(e.connect)
+	e.notReady.Store(new("the cluster has not answered yet"))
+	e.tasks.Go(func() {
+		e.connect()
+		adapter.WatchAccess(e.tasks.Context(), home.Door(), e.setRefusal)
+	})
 	e.tasks.Go(func() { poll.Every(e.tasks.Context(), refreshRulesEvery, home.Door().RefreshRules) })
 	return e.serve(ctx)
 }
@@ -88,7 +91,7 @@ func (e *edge) openCertificates() error {
 	return nil
 }
 
-// connect tries to reach home until it has answered once.
+// connect tries to reach home until it has accepted the edge once.
 func (e *edge) connect() {
 	var wait backoff.Backoff
 	for ctx := e.tasks.Context(); ctx.Err() == nil; _ = backoff.Sleep(ctx, wait.Next(time.Second)) {
@@ -96,19 +99,32 @@ func (e *edge) connect() {
 		err := e.home.Door().Connect(attempt)
 		cancel()
 		if err == nil {
-			e.notConnected.Store(nil)
-			e.Logger.Info("ready")
+			err = e.home.Door().CheckAccess(ctx)
+		}
+		if err == nil {
+			e.setRefusal(nil)
 			return
 		}
-		if why := err.Error(); ctx.Err() == nil && *e.notConnected.Swap(&why) != why {
-			e.Logger.Warn("cannot reach the cluster; trying again", "error", why)
+		if why := err.Error(); ctx.Err() == nil && *e.notReady.Swap(&why) != why {
+			e.Logger.Warn("cannot use the cluster; trying again", "error", why)
 		}
 	}
 }
 
+// setRefusal records why home refuses the edge, or that it accepts it.
+func (e *edge) setRefusal(refusal error) {
+	if refusal == nil {
+		e.notReady.Store(nil)
+		e.Logger.Info("ready")
+		return
+	}
+	e.notReady.Store(new(refusal.Error()))
+	e.Logger.Error("not ready", "error", refusal)
+}
+
 // ready stays true while home is unreachable, because leases and failure rules then decide.
 func (e *edge) ready() []api.ReadinessCheck {
-	if why := e.notConnected.Load(); why != nil {
+	if why := e.notReady.Load(); why != nil {
 		return []api.ReadinessCheck{{Name: "cluster", Detail: *why}}
 	}
 	return []api.ReadinessCheck{{Name: "cluster", OK: true}}

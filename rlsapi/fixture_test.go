@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -41,6 +42,8 @@ type fixture struct {
 	dir  string
 	conn *grpc.ClientConn
 	stop func() // like a signal
+
+	refused atomic.Bool // the store says that it refuses the service
 
 	http, grpc, debug, metrics string // the addresses of the ports
 }
@@ -82,7 +85,7 @@ func start(t *testing.T, descriptors string, env vars) *fixture {
 	ended := make(chan error)
 	ctx, stop := context.WithCancel(t.Context())
 	f.stop = stop
-	go func() { ended <- Run(ctx, s, patientStore{f.Client(client.WithTimeout(time.Minute)).Adapter()}) }()
+	go func() { ended <- Run(ctx, s, patientStore{f.Client(client.WithTimeout(time.Minute)).Adapter(), f}) }()
 	t.Cleanup(func() { testutil.Must(t, <-ended); log.Close() })
 	f.dial(s.grpcAddr, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if env["CONFIG_TYPE"] == "" {
@@ -92,7 +95,17 @@ func start(t *testing.T, descriptors string, env vars) *fixture {
 }
 
 // patientStore ignores deadlines, so that a slow machine doesn't lose a refund.
-type patientStore struct{ adapter.Store }
+type patientStore struct {
+	adapter.Store
+	f *fixture
+}
+
+func (s patientStore) CheckAccess(ctx context.Context) error {
+	if s.f.refused.Load() {
+		return adapter.ErrRefused
+	}
+	return s.Store.(adapter.AccessChecker).CheckAccess(ctx)
+}
 
 func (s patientStore) Decide(ctx context.Context, who adapter.Identity, requests []adapter.Request) []adapter.Result {
 	return s.Store.Decide(context.WithoutCancel(ctx), who, requests)

@@ -28,7 +28,11 @@ func (s *service) httpRoutes() http.Handler {
 	mux.HandleFunc("/healthcheck", func(w http.ResponseWriter, r *http.Request) {
 		resp, _ := s.health.Check(r.Context(), &healthpb.HealthCheckRequest{})
 		if resp.GetStatus() != healthpb.HealthCheckResponse_SERVING {
-			w.WriteHeader(http.StatusInternalServerError)
+			if refusal := s.refusal.Load(); refusal != nil {
+				http.Error(w, (*refusal).Error(), http.StatusInternalServerError)
+			} else {
+				w.WriteHeader(http.StatusInternalServerError)
+			}
 			return
 		}
 		io.WriteString(w, "OK")

@@ -58,8 +58,10 @@ type service struct {
 	configChanged chan struct{}                // signals that checkPolicies has not seen config yet
 	stats         *stats.Stats
 	health        *health.Server
-	tracer        trace.TracerProvider // may be nil
-	logThrottle   rate.Sometimes       // throttles errors that every request would log
+	healthMu      sync.Mutex            // held in updateHealth
+	refusal       atomic.Pointer[error] // why a remote cluster refuses the service; nil if it doesn't
+	tracer        trace.TracerProvider  // may be nil
+	logThrottle   rate.Sometimes        // throttles errors that every request would log
 }
 
 // Run serves until ctx ends and the calls in progress have finished.
@@ -74,7 +76,7 @@ func Run(ctx context.Context, settings *Settings, store adapter.Store) error {
 		Settings: settings, store: store, stats: stats.New(settings.sink), health: health.NewServer(), tracer: tracer,
 		configChanged: make(chan struct{}, 1), logThrottle: rate.Sometimes{Interval: 10 * time.Second},
 	}
-	s.setHealth(nil)
+	s.updateHealth()
 	// Create these counters now, or an alert would miss their first increase.
 	s.stats.Add(serviceStats, "config_load_error", 0)
 	s.stats.Add(callStats, "service_error", 0)
@@ -101,6 +103,9 @@ func Run(ctx context.Context, settings *Settings, store adapter.Store) error {
 		return nil
 	}
 	background.Go(func() { s.checkPolicies(running) })
+	if remote, ok := store.(adapter.AccessChecker); ok {
+		background.Go(func() { adapter.WatchAccess(running, remote, s.setRefusal) })
+	}
 	return s.serve(ctx)
 }
 
@@ -115,6 +120,9 @@ func (s *service) awaitStore(ctx context.Context) {
 	policy := wire.ExternalName(wire.EnvoyPolicy, limit)
 	_ = poll.Until(ctx, time.Second, func() bool {
 		err := s.probe(ctx, policy)
+		if remote, ok := s.store.(adapter.AccessChecker); ok && err == nil {
+			err = remote.CheckAccess(ctx)
+		}
 		if err != nil && ctx.Err() == nil {
 			s.logThrottle.Do(func() {
 				s.Log.Error("the ports stay closed until the cluster is available; "+
@@ -171,15 +179,29 @@ func (s *service) loadConfig(docs []rules.Document, err error) error {
 	case s.configChanged <- struct{}{}:
 	default:
 	}
-	s.setHealth(config)
+	s.updateHealth()
 	s.Log.Info("loaded the configuration", "domains", len(config))
 	s.stats.Add(serviceStats, "config_load_success", 1)
 	return nil
 }
 
-func (s *service) setHealth(config rules.Config) {
-	status := healthpb.HealthCheckResponse_SERVING
-	if s.healthNeedsDomain && len(config) == 0 {
+// setRefusal records why the cluster refuses the service, or that it accepts it again.
+func (s *service) setRefusal(refusal error) {
+	if refusal == nil {
+		s.refusal.Store(nil)
+		s.Log.Info("the cluster accepts this process again")
+	} else {
+		s.refusal.Store(&refusal)
+		s.Log.Error("health checks fail; check RLSTORE_TOKEN and RLSTORE_TLS_CA", "error", refusal)
+	}
+	s.updateHealth()
+}
+
+func (s *service) updateHealth() {
+	s.healthMu.Lock()
+	defer s.healthMu.Unlock()
+	status, config := healthpb.HealthCheckResponse_SERVING, s.config.Load()
+	if s.refusal.Load() != nil || s.healthNeedsDomain && (config == nil || len(*config) == 0) {
 		status = healthpb.HealthCheckResponse_NOT_SERVING
 	}
 	s.health.SetServingStatus("", status)

@@ -179,3 +179,13 @@ func TestAForcedStartDoesNotWaitForXDS(t *testing.T) {
 	f := start(t, "", vars{"CONFIG_TYPE": "GRPC_XDS_SOTW", "FORCE_START_WITHOUT_INITIAL_CONFIG": "true"})
 	f.await(f.fetcher(f.http+"/healthcheck"), "200 OK")
 }
+
+func TestHealthChecksFailWhileTheClusterRefusesTheService(t *testing.T) {
+	t.Parallel()
+	f := start(t, "", nil)
+	health := f.fetcher(f.http + "/healthcheck")
+	f.refused.Store(true)
+	f.await(health, "500 this process has no access")
+	f.refused.Store(false)
+	f.await(health, "200 OK")
+}

@@ -10,6 +10,7 @@ import (
 
 // Remote decides batches in another process's cluster. The Go client provides one.
 type Remote interface {
+	AccessChecker
 	// Connect returns once the cluster has answered.
 	Connect(ctx context.Context) error
 	// RefreshRules asks for the policies that could allow takes in an outage. Otherwise, the client notices an edit only

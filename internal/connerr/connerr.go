@@ -55,12 +55,21 @@ func Classify(u *url.URL, err error) error {
 	case strings.HasSuffix(err.Error(), "tls: certificate required"): // package tls exports no error for this
 		text = "requires a client certificate. If this is a node's raft port, use its HTTP port (default: 8101). " +
 			"If it is a proxy, set --tls-cert and --tls-key"
+	case rejectsCertificate(err):
+		text = "has rejected the client certificate. Check that --tls-cert has not expired, and is from a CA that it trusts"
 	case errors.Is(err, context.Canceled):
 		return err // the node may be fine
 	default:
 		return &NoResponseError{[]string{u.Scheme + "://" + u.Host}, err}
 	}
 	return &TLSError{u.Scheme + "://" + u.Host + " " + text, err}
+}
+
+// rejectsCertificate reports whether the other side has ended a TLS handshake with an alert such as "bad certificate",
+// "expired certificate" or "unknown certificate authority".
+func rejectsCertificate(err error) bool {
+	_, alert, _ := strings.Cut(err.Error(), "remote error: tls: ")
+	return strings.Contains(alert, "certificate")
 }
 
 func formatUTC(t time.Time) string { return t.UTC().Format(time.DateTime) + " UTC" }

@@ -1,0 +1,39 @@
+package adapter
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/rlstore/rlstore/internal/util/poll"
+)
+
+// ErrRefused means that the cluster refuses this process's access token, or that one side rejects the other's
+// certificate. Unlike an outage, that lasts until somebody corrects it.
+var ErrRefused = errors.New("this process has no access to the cluster")
+
+// AccessChecker is implemented by a store that is in another process's cluster.
+type AccessChecker interface {
+	// CheckAccess returns nil if the cluster lets this process take tokens, and [ErrRefused] if it doesn't. Any other
+	// error means that no node has said either. It changes nothing.
+	CheckAccess(ctx context.Context) error
+}
+
+// checkAccessEvery bounds how long an idle process takes to notice that it has lost or regained its access.
+const checkAccessEvery = 2 * time.Second
+
+// WatchAccess calls changed with the reason when the cluster begins to refuse this process, and with nil when it
+// accepts it again. An outage changes nothing. WatchAccess returns when ctx ends.
+func WatchAccess(ctx context.Context, store AccessChecker, changed func(refusal error)) {
+	last := ""
+	poll.Every(ctx, checkAccessEvery, func(ctx context.Context) {
+		switch err := store.CheckAccess(ctx); {
+		case err == nil && last != "":
+			last = ""
+			changed(nil)
+		case errors.Is(err, ErrRefused) && err.Error() != last:
+			last = err.Error()
+			changed(err)
+		}
+	})
+}
