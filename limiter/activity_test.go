@@ -1,12 +1,19 @@
 package limiter
 
 import (
+	"fmt"
 	"slices"
 	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/test/identity"
+	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/observe/activity"
+	"github.com/rlstore/rlstore/observe/activity/denials"
 )
 
 func anyPolicy(string) bool { return true }
@@ -15,6 +22,7 @@ func anyPolicy(string) bool { return true }
 func (c *fakeCluster) top(by string, n int) api.Top {
 	parts := map[string]activity.TopPart{
 		"n1": c.n1.recorder.Top(by, anyPolicy), "n2": c.n2.recorder.Top(by, anyPolicy),
+		"n3": c.n3.recorder.Top(by, anyPolicy),
 	}
 	return activity.MergeTop(by, n, parts)
 }
@@ -37,7 +45,7 @@ func TestTopCountsTakesOnTheLeader(t *testing.T) {
 	wantList(t, "most denied", c.top(api.TopDenied, 20).Keys, denied)
 	wantList(t, "most taken", c.top(api.TopTaken, 20).Keys, allowed, denied)
 	wantList(t, "the first of those", c.top(api.TopTaken, 1).Keys, allowed)
-	wantList(t, "nodes", c.top(api.TopTaken, 1).Nodes, "n1", "n2")
+	wantList(t, "nodes", c.top(api.TopTaken, 1).Nodes, "n1", "n2", "n3")
 	wantList(t, "counted by the node that forwarded", c.n2.recorder.Top(api.TopTaken, anyPolicy).Keys)
 }
 
@@ -57,4 +65,92 @@ func TestTopCountsCallersOnTheReceivingNode(t *testing.T) {
 		wantList(t, "callers by takes", c.top(api.TopTaken, 20).Callers, ofA, ofB)
 		wantList(t, "callers by denials", c.top(api.TopDenied, 20).Callers, ofB, ofA)
 	})
+}
+
+func TestOnlyTheCauseOfADenialGetsTheBlame(t *testing.T) {
+	a, b := "{"+k1+"}a", "{"+k1+"}b"
+	waiting := func(o namedOp, d time.Duration) namedOp { o.MaxWaitMS = d.Milliseconds(); return o }
+	for name, tc := range map[string]struct {
+		before, batch []namedOp
+		want          string
+	}{
+		"another policy": {
+			[]namedOp{take("big", a).cost(60), take("tight", b).cost(60)},
+			[]namedOp{take("big", a).cost(60), take("tight", b).cost(60)}, "tight b default: 40 for 60",
+		},
+		"the same key twice": {
+			[]namedOp{take("tight", a).cost(30)},
+			[]namedOp{take("tight", a).cost(40), take("tight", b).cost(40), take("tight", a).cost(40)},
+			"tight a default: 30 for 40",
+		},
+		"a pool": {
+			[]namedOp{take("pooled", a).cost(30)},
+			[]namedOp{take("pooled", a).cost(40), take("pooled", b).cost(40)}, "pooled b pool: 30 for 40",
+		},
+		"a take that may wait": {
+			[]namedOp{take("tight", a).cost(100), take("tight", b).cost(100)},
+			[]namedOp{waiting(take("tight", a), time.Hour), waiting(take("tight", b).cost(50), time.Hour)},
+			"tight b default: 0 for 50",
+		},
+		"a policy in shadow": {
+			[]namedOp{take("trial", a).cost(50), take("tight", b).cost(60)},
+			[]namedOp{take("trial", a).cost(10), take("tight", b).cost(60)}, "tight b default: 40 for 60",
+		},
+		"a block": {
+			[]namedOp{take("login", b).cost(60)},
+			[]namedOp{take("login", a).cost(60), take("login", b).cost(60)}, "login b default: 40 for 60",
+		},
+		"a cost above a burst, in shadow": {
+			nil, []namedOp{take("trial", a).cost(60)}, "trial a small: 50 for 60",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, c *fakeCluster) {
+				const hundred = "[{rate: 100, per: 24h}]"
+				c.putPolicy("big", "limits: [{rate: 200, per: 24h}]")
+				c.putPolicy("tight", "limits: "+hundred)
+				c.putPolicy("login", "{block_for: 1h, limits: "+hundred+"}")
+				c.putPolicy("pooled", "{limits: [{name: own, rate: 90, per: 24h}], pool: [{name: pool, rate: 100, per: 24h}]}")
+				c.putPolicy("trial",
+					"{enforcement: shadow, limits: [{name: large, rate: 99, per: 24h}, {name: small, rate: 50, per: 24h}]}")
+				for _, op := range tc.before {
+					c.n1.run(op)
+				}
+				batch := atomically(batchOf(tc.batch...))
+				reply, err := c.n1.Do(t.Context(), identity.Admin{}, batch, Options{})
+				testutil.Must(t, err)
+
+				log, metrics := denials.NewLog(t.TempDir(), 1<<20), prometheus.NewRegistry()
+				activity.NewRecorder(activity.Config{Denials: log, Registerer: metrics}).Answered(api.Caller{}, batch, reply)
+				found, err := log.Search(t.Context(), api.DenialQuery{Limit: 10}, anyPolicy)
+				testutil.Must(t, err)
+				if len(found.Denials) != 1 {
+					t.Fatalf("got %+v, want one denial", found.Denials)
+				}
+				d := found.Denials[0]
+				testutil.Equal(t, "the denial", fmt.Sprintf("%s %s %s: %d for %d",
+					d.Policy, d.Key[len(d.Key)-1:], d.LimitName, d.Remaining, d.Cost), tc.want)
+				top := slices.DeleteFunc(c.top(api.TopDenied, 20).Keys, func(k api.TopKey) bool { return k.Denied == 0 })
+				if len(top) != 1 || top[0].Policy != d.Policy || top[0].Key != d.Key || top[0].Denied != 1 {
+					t.Errorf("most denied: %+v", top)
+				}
+				testutil.Equal(t, "aborted takes", abortedIn(t, metrics), len(tc.batch)-1)
+			})
+		})
+	}
+}
+
+func abortedIn(t *testing.T, metrics prometheus.Gatherer) (n int) {
+	families, err := metrics.Gather()
+	testutil.Must(t, err)
+	for _, f := range families {
+		for _, m := range f.Metric {
+			for _, l := range m.Label {
+				if l.GetValue() == "aborted" {
+					n += int(m.Counter.GetValue())
+				}
+			}
+		}
+	}
+	return n
 }

@@ -180,6 +180,21 @@ func (s *LimitSet) WithBlock() *LimitSet {
 	return c
 }
 
+// HasBlockLimit reports whether s comes from [LimitSet.WithBlock].
+func (s *LimitSet) HasBlockLimit() bool {
+	n := len(s.Limits)
+	return n > 0 && (s.Limits[n-1].Name == api.BlockLimit || s.Limits[n-1].Name == api.DenyLimit)
+}
+
+// IsPoolLimit reports whether all keys share limit i.
+func (s *LimitSet) IsPoolLimit(i int) bool {
+	end := len(s.Limits)
+	if s.HasBlockLimit() {
+		end--
+	}
+	return end-s.PoolLimits <= i && i < end
+}
+
 // Slot returns the slot of a key. If the policy has a pool, all its keys are in the same one.
 func (s *LimitSet) Slot(key string) uint16 {
 	if s.PoolLimits == 0 {

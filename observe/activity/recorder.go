@@ -75,9 +75,10 @@ const (
 	resultAllowed
 	resultShadowed
 	resultOff
+	resultAborted // denied only because another take of its atomic batch was
 )
 
-var resultNames = [...]string{"denied", "allowed", "shadowed", "off"}
+var resultNames = [...]string{"denied", "allowed", "shadowed", "off", "aborted"}
 
 // resultCounts counts the new decisions of one limit set, by result.
 type resultCounts [len(resultNames)]int
@@ -94,7 +95,11 @@ func (r *Recorder) Answered(caller api.Caller, b *wire.Batch, encoded []byte) {
 	var total counts
 	bySet := make([]resultCounts, len(reply.Sets))
 	var res wire.Result
-	for ok, _ := reply.Next(&res); ok; ok, _ = reply.Next(&res) {
+	blamed := blameIn(b, encoded)
+	for i := range reply.N {
+		if ok, _ := reply.Next(&res); !ok {
+			break
+		}
 		switch {
 		case res.Status == wire.StatusError:
 			r.failed.WithLabelValues(string(res.Code)).Inc()
@@ -102,6 +107,8 @@ func (r *Recorder) Answered(caller api.Caller, b *wire.Batch, encoded []byte) {
 				total[rejected] = 1
 			}
 		case !isNewDecision(&res):
+		case blamed.of(i).aborted:
+			bySet[res.SetIndex][resultAborted]++
 		case res.Status == wire.StatusDenied:
 			bySet[res.SetIndex][resultDenied]++
 		case res.Shadowed:
@@ -136,7 +143,7 @@ func (r *Recorder) Answered(caller api.Caller, b *wire.Batch, encoded []byte) {
 	switch {
 	case total[denied] == 0 || r.denials == nil:
 	case r.denials.CanInspect(wire.CallerID(caller), b.N):
-		r.denials.Add(now, denialsIn(b, encoded))
+		r.denials.Add(now, denialsIn(b, encoded, blamed))
 	default: // during a flood, record only how many there were
 		for i, c := range bySet {
 			if n := c.denied(); n > 0 {
@@ -192,8 +199,9 @@ func (r *Recorder) ForgetPolicy(policy string) {
 // decisionsIn iterates over the takes, reservations and permits of b.
 func decisionsIn(b *wire.Batch, reply []byte) iter.Seq[api.TopKey] {
 	return func(yield func(api.TopKey) bool) {
+		blamed, i := blameIn(b, reply), -1
 		for res := range b.Results(reply) {
-			if !isNewDecision(&res.Result) {
+			if i++; !isNewDecision(&res.Result) || blamed.of(i).aborted {
 				continue
 			}
 			d := api.TopKey{Policy: displayName(res.LimitSet.Policy), Key: res.Op.Key}
@@ -211,23 +219,23 @@ func decisionsIn(b *wire.Batch, reply []byte) iter.Seq[api.TopKey] {
 }
 
 // denialsIn iterates over the denied and shadowed operations of b. Each is valid only until the next iteration.
-func denialsIn(b *wire.Batch, reply []byte) iter.Seq[*api.Denial] {
+func denialsIn(b *wire.Batch, reply []byte, blamed blame) iter.Seq[*api.Denial] {
 	return func(yield func(*api.Denial) bool) {
 		var d api.Denial
+		n := 0
 		for res := range b.Results(reply) {
+			take := blamed.of(n)
+			n++
 			isDenial := res.Status == wire.StatusDenied || res.Shadowed && res.Status != wire.StatusLeased
-			if res.Duplicate || !isDenial {
+			if res.Duplicate || !isDenial || take.aborted {
 				continue
 			}
 			d.Policy, d.Key = displayName(res.LimitSet.Policy), res.Op.Key
 			d.Shadowed = res.Shadowed
 			d.Commit = res.Commit
-			i := res.ShadowedBy(res.LimitSet)
-			if i < 0 {
-				i = res.BindingIndex
-			}
+			i := denyingLimit(res)
 			limit := &res.LimitSet.Limits[i]
-			d.LimitName, d.Limit, d.Remaining = limit.Name, limit.Burst, res.Limits[i].Remaining
+			d.LimitName, d.Limit, d.Remaining = limit.Name, limit.Burst, max(0, res.Limits[i].Remaining-take.earlier)
 			d.Cost = res.Op.Costs.Of(d.LimitName, res.Op.Cost)
 			if !yield(&d) {
 				return
