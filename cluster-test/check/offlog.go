@@ -115,29 +115,13 @@ func (c *checker) mayDecide(op *Op) bool {
 		unenforcedLocal := doc.OnUnavailable == "local" && doc.Enforcement != "enforce"
 		return op.Answer.Allowed && (doc.OnUnavailable == "open" || unenforcedLocal)
 	case api.SourceLocal:
-		// The answer has the revision of the key's last known state. A soft key may have that from before the rule. So
-		// may a leased key, if an earlier rule has given it a local bucket, because its leases keep that up to date.
-		hasState := doc.Mode == "soft" ||
-			(doc.Mode == "leased" || doc.Mode == "auto") && c.catalog.HadRule(op.Policy, "local", 1, op.Answer.Revision)
-		return doc.OnUnavailable == "local" ||
-			hasState && c.catalog.HadRule(op.Policy, "local", op.Answer.Revision, c.newestFor(op))
+		return doc.OnUnavailable == "local"
 	case api.SourceOff:
 		return op.Answer.Allowed
 	case api.SourceOverride:
 		return op.Answer.Allowed && c.setOf(op).Action == wire.Allow
 	}
 	return false
-}
-
-// newestFor returns a revision that the policy of op had not passed when op returned.
-func (c *checker) newestFor(op *Op) uint64 {
-	newest := uint64(math.MaxUint64)
-	for _, e := range c.History.Edits {
-		if e.Name == op.Policy && e.Policy != nil && e.Call > op.Return {
-			newest = min(newest, e.Policy.Revision)
-		}
-	}
-	return newest
 }
 
 // lease is a lease in a log.

@@ -57,16 +57,6 @@ func (c *Catalog) Policy(name string, revision uint64) *api.Policy {
 	return nil
 }
 
-// HadRule reports whether a policy had this on_unavailable at a revision from first to last.
-func (c *Catalog) HadRule(name, rule string, first, last uint64) bool {
-	for revision := first; revision <= min(last, c.revision); revision++ {
-		if doc := c.Policy(name, revision); doc != nil && doc.OnUnavailable == rule {
-			return true
-		}
-	}
-	return false
-}
-
 // Set returns the limits of a key at a revision of its policy, or nil if the policy never had that revision.
 func (c *Catalog) Set(policy, key string, revision uint64) *LimitSet {
 	if r := c.revisions[policyRevision{policy, revision}]; r != nil {

@@ -206,7 +206,7 @@ func (t *Table) AfterOutage(policy string, op *wire.Op, set *wire.LimitSet, outa
 		return Decision{Verdict: Undecided}
 	}
 	l.usedAt.Store(int64(now))
-	d := l.decide(now, op)
+	d := l.decideBy(set, now, op)
 	d.receipts = forNothingIf(t.guessStep(policy, set) != 0, wire.FromLocal)
 	return d
 }

@@ -117,3 +117,30 @@ func TestABucketInMemoryReportsWaitsOfCenturies(t *testing.T) {
 	testutil.Equal(t, "the wait for the burst", take(300_000).RetryAfter, 150_000*day)
 	testutil.Equal(t, "full after 820 years of tokens", take(150_000).ResetAfter, wire.MaxSpan)
 }
+
+func TestALocalAnswerNamesTheRevisionThatHasDecided(t *testing.T) {
+	for name, c := range map[string]struct {
+		keyBurst, newBurst int64 // the policy's own was 10
+		limit, remaining   int64
+	}{
+		"only the rule is new":    {10, 10, 10, 2},
+		"the limit is higher":     {10, 20, 20, 12},
+		"the limit is lower":      {10, 5, 5, 0},
+		"the key has an override": {100, 20, 100, 92},
+	} {
+		t.Run(name, func(t *testing.T) {
+			table, own, ofKey := newTestTable(), softSet(1, 10), softSet(1, c.keyBurst)
+			table.cfg.Policy = func(string) *wire.LimitSet { return &own }
+			after := wire.LimitValues{Remaining: c.keyBurst - 7, ResetAfterUS: 7e6}
+			table.After("p", takeOp(7), &ofKey, &wire.Result{Limits: []wire.LimitValues{after}})
+
+			edited := localSet()
+			edited.Revision, edited.Limits = own.Revision+1, softSet(1, c.newBurst).Limits
+			d := table.AfterOutage("p", takeOp(1), edited, 0)
+			testutil.Equal(t, "source", d.Source, wire.FromLocal)
+			testutil.Equal(t, "revision", d.LastState.Set.Revision, edited.Revision)
+			testutil.Equal(t, "limit", d.LastState.Set.Limits[0].Burst, c.limit)
+			testutil.Equal(t, "remaining", d.Remaining, c.remaining)
+		})
+	}
+}

@@ -2,6 +2,7 @@ package membucket
 
 import (
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -15,6 +16,9 @@ type localBucket struct {
 	entryID
 	usedAt    atomic.Int64 // an instant
 	stopTimer func()       // guarded by Table.mu
+
+	stateMu  sync.Mutex // held to change the bucket's state, and from an edit until its decision
+	override bool       // the key's limits were not the policy's own; only with [Config.Policy]
 }
 
 // localIdleTime is how long a full local bucket stays in the table.
@@ -61,9 +65,49 @@ func (t *Table) remember(policy, key string, state *BucketState) {
 	}
 	if l != nil {
 		l.usedAt.Store(int64(now))
+		l.stateMu.Lock()
+		defer l.stateMu.Unlock()
 		l.flushSpent(now)
 		l.update(now, now, state)
+		if t.cfg.Policy != nil {
+			own := t.cfg.Policy(policy)
+			l.override = own != nil && !slices.Equal(own.Limits, state.Set.Limits)
+		}
 	}
+}
+
+// decideBy decides a take or a peek by the rule "local" of set. The key's last state may be from a revision with other
+// limits or another rule, so the bucket first switches to set. Then its answer names the revision that has decided.
+func (l *localBucket) decideBy(set *wire.LimitSet, now instant, op *wire.Op) Decision {
+	l.stateMu.Lock()
+	defer l.stateMu.Unlock()
+	if last := l.state.Set; last.Revision < set.Revision ||
+		last.Revision > set.Revision && last.OnUnavailable != wire.FailLocal {
+		next := set.ForReply()
+		if l.override || last.HasBlockLimit() { // only the store knows whether the edit concerns this key
+			next.Limits = last.Limits
+		}
+		l.switchTo(now, newBucketState(next, nil))
+	}
+	return l.decide(now, op)
+}
+
+// switchTo gives a bucket the limits of state, which must be new. As in the store, spent tokens stay spent, a limit
+// with a new name starts full, and a lower limit causes a debt of at most one burst.
+func (b *bucket) switchTo(now instant, state *BucketState) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.advance(now)
+	levels := make([]level, len(state.Set.Limits))
+	for i := range levels {
+		l, v := &state.Set.Limits[i], &levels[i]
+		v.tokens = l.Burst
+		if j := slices.IndexFunc(b.state.Set.Limits, func(old wire.Limit) bool { return old.Name == l.Name }); j >= 0 {
+			*v = b.levels[j].convert(&b.state.Set.Limits[j], l, now)
+		}
+		state.Values[i] = v.values(l, now)
+	}
+	b.state, b.levels = state, levels
 }
 
 // addLocal returns the local bucket of a key, and adds a full one if needed. It returns nil if there is no room.
