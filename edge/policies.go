@@ -81,7 +81,8 @@ func (ps *policies) get(ctx context.Context, name string, revision uint64) (http
 		}
 	}
 	last := p.last.Load()
-	if suspect := last.err != nil || revision > last.revision; suspect || revision == 0 {
+	// A revision can also be lower: a restored cluster may have replaced home.
+	if suspect := last.err != nil || revision != 0 && revision != last.revision; suspect || revision == 0 {
 		if age := time.Since(last.at); suspect && age > retryAfter || age > refreshAfter {
 			ps.fetch(strings.Clone(name), p)
 		}

@@ -43,7 +43,7 @@ type Directory struct {
 	fetches  sync.Map               // policy name to policyFetch
 
 	firstSeed   int                       // see endpointFor
-	lastRefresh atomic.Pointer[time.Time] // set before routes; see watchFormat
+	lastRefresh atomic.Pointer[time.Time] // set before routes; see watchCluster
 	lastSurvey  atomic.Pointer[time.Time] // see surveyIfDue
 
 	mu         sync.Mutex

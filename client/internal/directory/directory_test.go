@@ -14,6 +14,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client/internal/transport"
+	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/util/background"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -56,6 +57,25 @@ func TestOnlyARestoredClusterMayGoBackInTime(t *testing.T) {
 	testutil.Must(t, d.update(cluster("b", "n2", 1), d.seeds[0]))
 	testutil.Equal(t, "leader of the restored cluster", leaderOf(d, 1), "http://n2")
 	testutil.Equal(t, "policy of the old cluster", d.Policies.Get("api"), nil)
+}
+
+// A client that was idle while its cluster was replaced has had no error that would make it ask.
+func TestAnOlderRevisionMakesTheClientAskWhichClusterItHas(t *testing.T) {
+	restored := cluster("b", "n1", 1)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		json.NewEncoder(w).Encode(restored)
+	}))
+	defer server.Close()
+	d, old := newDirectory(t, server.URL), cluster("a", "n1", 1)
+	old.Nodes, restored.Nodes, old.Format.Active = nil, nil, batcher.NewestFormat
+	testutil.Must(t, d.update(old, d.seeds[0]))
+	d.Policies.Learn([]wire.LimitSet{{Policy: "api", Revision: 9, Limits: make([]wire.Limit, 1)}})
+	d.lastRefresh.Store(new(time.Time))
+	testutil.Eventually(t, "the client has the lower revision", func() bool {
+		d.watchCluster()
+		return learn(d, "api")
+	})
 }
 
 // While a cluster moves to TLS, its nodes still advertise http.

@@ -24,6 +24,7 @@ type PolicyCache struct {
 	mu       sync.RWMutex
 	byName   map[string]*wire.LimitSet
 	hasPools atomic.Bool // some policy has had a pool
+	sawOlder atomic.Bool // a node has sent an older revision; see watchCluster
 }
 
 // policiesIn returns the policies that came with a node's reply or error.
@@ -79,8 +80,11 @@ func (c *PolicyCache) isNew(set *wire.LimitSet) bool {
 		return false
 	case known == nil:
 		return true
-	case set.Revision != known.Revision:
-		return set.Revision > known.Revision // a follower that lags may send an older one
+	case set.Revision < known.Revision: // a follower that lags may send that
+		c.sawOlder.Store(true)
+		return false
+	case set.Revision > known.Revision:
+		return true
 	case set.IsFromAction() || known.IsFromAction(): // an action says nothing about the policy's other keys
 		return !set.IsFromAction()
 	case set.OnUnavailable == wire.FailClosed && set.Mode != wire.ModeSoft:

@@ -71,7 +71,7 @@ var errAttemptTimeout = fmt.Errorf("no response within %v", transport.AttemptTim
 
 // Send sends a batch once, if possible to the leader of its shard.
 func (d *Directory) Send(ctx context.Context, shard uint32, r batcher.Request) (*wire.Reply, error) {
-	d.watchFormat()
+	d.watchCluster()
 	node, forward := d.target(shard)
 	start := time.Now()
 	reply, err := node.Send(ctx, r, forward)
@@ -158,13 +158,15 @@ func (d *Directory) Unreachable() []string { return d.routes.Load().unreachable 
 // formatInterval is how often a client in use asks a cluster with an old format whether it has been upgraded.
 const formatInterval = 3 * time.Second
 
-// watchFormat notices 'rlstore cluster finalize-upgrade', which no reply reveals.
-func (d *Directory) watchFormat() {
-	if format := d.Format(); format == 0 || format >= batcher.NewestFormat {
+// watchCluster notices what no reply reveals: 'rlstore cluster finalize-upgrade', and that an older revision of a policy
+// comes from a restored cluster at the same addresses.
+func (d *Directory) watchCluster() {
+	if format := d.Format(); format == 0 || format >= batcher.NewestFormat && !d.Policies.sawOlder.Load() {
 		return
 	}
 	last := d.lastRefresh.Load()
 	if time.Since(*last) >= formatInterval && d.lastRefresh.CompareAndSwap(last, new(time.Now())) {
+		d.Policies.sawOlder.Store(false)
 		d.RefreshSoon()
 	}
 }
