@@ -13,6 +13,7 @@ import (
 //     charged to it. The sweep deletes it once it is full.
 //   - When the key has that limit again, the level is converted as for any edit, and comes back if it has used more than
 //     the one that the bucket would have. It stays parked until the bucket is stored with that limit.
+//   - The key's bucket stays as long, so that it is switched back, and listed, when the limit returns.
 //   - It counts against the memory, but needs no room. A reset deletes it.
 //
 // A shard can't tell an override from an edit of the policy, so a limit that is renamed back also gets its level back.
@@ -109,6 +110,15 @@ func (m *Machine) findParked(b *bucket, matches func(*limitSet) bool) table.Plac
 		s := m.sets.get(rec.SetID())
 		return s != nil && s.keyspace == b.set.keyspace && matches(s)
 	})
+}
+
+// hasParked reports whether a key has a parked level in the keyspace of s.
+func (m *Machine) hasParked(s *limitSet, key string) bool {
+	if m.parked.Len() == 0 {
+		return false
+	}
+	b := bucket{key: key, edition: edition{set: s}, place: table.Place{Hash: s.bucketHashOf(key)}}
+	return m.findParked(&b, func(*limitSet) bool { return true }).Found
 }
 
 // forgetParked deletes the parked levels of b's key whose sets match.
