@@ -2,15 +2,14 @@ package catalogfsm
 
 import (
 	"slices"
-	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
 )
 
-// TickEvery is how often the leader writes cluster time to the log while anything in the catalog has an expiry time. A
-// restart may lose that much time.
-const TickEvery = time.Minute
+// TickEvery is how often, in nanoseconds, the leader writes cluster time to the log while anything in the catalog has an
+// expiry time. A restart may lose that much time.
+const TickEvery = 60 * 1_000_000_000
 
 // maxChanges is about how many changes [Machine.PassTime] returns at most, because each can make a shard search all its
 // buckets. Beyond that, several overrides end together, with the last of them.
@@ -55,25 +54,4 @@ func (v *View) overrideExpiries(until uint64) (kept []uint64) {
 		kept = append(kept, group[len(group)-1])
 	}
 	return kept
-}
-
-// StampTime returns the time of day of the stamp of a backup's catalog. savedAt is when the backup was saved.
-//
-// Usually, they are the same. But before format 4, a backup without tokens had the stamp of the last entry, which is up to
-// [TickEvery] older. The last edit tells by how much, because it has both kinds of time.
-func (m *Machine) StampTime(savedAt int64) int64 {
-	v, lag, newest := m.View(), time.Duration(0), uint64(0)
-	if v.Format >= 4 || len(v.tokens) > 0 {
-		return savedAt
-	}
-	stamp, _ := m.Last()
-	for _, p := range v.Policies() {
-		for _, r := range p.Revisions() {
-			if at, err := time.Parse(time.RFC3339, r.At); err == nil && r.Revision > newest {
-				at = at.Add(time.Second) // it was rounded down
-				lag, newest = time.Duration(savedAt-at.UnixNano())-time.Duration(stamp-r.TimeNS), r.Revision
-			}
-		}
-	}
-	return savedAt - int64(min(max(lag, 0), TickEvery))
 }

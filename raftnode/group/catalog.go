@@ -86,7 +86,7 @@ func (c *Catalog) expire(ctx context.Context) {
 		return
 	}
 	now := c.clusterTime.Now()
-	if stamp, _ := c.cfg.CatalogMachine.Last(); now < next && now < stamp+uint64(catalogfsm.TickEvery) {
+	if stamp, _ := c.cfg.CatalogMachine.Last(); now < next && now < stamp+catalogfsm.TickEvery {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, rpc.Timeout)
