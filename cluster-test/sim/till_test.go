@@ -125,7 +125,7 @@ func (s *shop) runCluster(seed uint64, backup []byte, shards int, fill bool) []b
 		s.step()
 	}
 	s.expire()
-	for id, cancel := range s.expiring { // a backup would stop its clock
+	for id, cancel := range s.expiring { // the till would not learn when it expires during the restore
 		call := s.load.Journal.Now()
 		a, err := s.client.Send(ctx, cancel.Op)
 		send.Conclude(cancel.Op, a, err)
