@@ -78,6 +78,7 @@
 //	overflow.go        what happens when the memory for buckets is full; bucket_memory.go counts it
 //	sweep.go           when buckets are deleted
 //	backup_split.go    what a backup keeps; backup_restore.go says how it is restored
+//	pass_time.go       how a backup or a stopped node's state catches up with the present
 //
 // Three parts own their data, and have packages of their own: ledger (usage, blocks and warnings), retries (saved
 // answers) and holds (their index). Files named format3_* have rules that only formats 1 to 3 use.
