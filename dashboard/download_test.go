@@ -17,6 +17,8 @@ type withoutAuth struct{ guard.Catalog }
 
 func (withoutAuth) AuthEnabled() bool { return false }
 
+func (withoutAuth) CatalogUsable() bool { return true }
+
 func TestADownloadIsStreamedAndFailsIfTheListingBreaksOff(t *testing.T) {
 	const firstRows = "key,limit_name,used,limit,window_start,window_end\nuser:42,daily,3,3,,\n"
 	received := make(chan struct{})
