@@ -189,7 +189,7 @@ func newSet(info *wire.LimitSet, format byte) *LimitSet {
 	for _, in := range info.Limits {
 		l := Limit{
 			Name: in.Name, Algorithm: in.Algorithm, Rate: in.Rate, Per: in.PerNS, Burst: in.Burst,
-			unit: in.Unit, warnAt: in.WarnAt, old: format < 3, Shadow: in.Shadow,
+			unit: in.Unit, warnAt: in.WarnAt, old: format < 3, ledger: format >= 4, Shadow: in.Shadow,
 		}
 		if l.Algorithm == wire.FixedWindow {
 			l.zone, l.keep = info.Zone, in.Keep

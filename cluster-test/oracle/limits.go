@@ -52,6 +52,7 @@ type Limit struct {
 	unit      string
 	warnAt    uint8 // percent, or 0
 	old       bool  // it has the rules of formats 1 and 2
+	ledger    bool  // it has those of format 4 or later
 
 	bigRate, bigPer *big.Int
 	full            *big.Int // units

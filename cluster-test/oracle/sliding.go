@@ -45,14 +45,14 @@ func (l *Limit) remember(v *level, at, tokens int64) {
 	case len(v.takes) < 10:
 		v.takes = append(v.takes, taken{at, tokens})
 	default:
-		v.takes = append(l.merged(v.takes, at), taken{at, tokens})
+		v.takes = append(l.merged(v.takes, at, tokens), taken{at, tokens})
 	}
 }
 
-// merged returns takes with two neighbors merged, to make room for one at a time.
-func (l *Limit) merged(takes []taken, at int64) []taken {
+// merged returns takes with two neighbors merged, to make room for tokens at a time.
+func (l *Limit) merged(takes []taken, at, tokens int64) []taken {
 	over := len(takes) - len(l.counting(takes, at))
-	if over >= 2 {
+	if full := total(takes[over:])+tokens >= l.Rate; over >= 2 || over == 1 && full && l.ledger {
 		return slices.Replace(takes, 0, 2, taken{takes[1].at, total(takes[:2])})
 	}
 	best, fewest := 0, int64(math.MaxInt64)

@@ -27,14 +27,15 @@ type Limit struct {
 	Zone      *calendar.Zone // only for a fixed window
 	LateDays  int64          // see [calendar.Calendar]
 
-	known calendar.Window // see [Limit.Prepare]
+	exactWaits bool            // since format 4; see [Limit.makeRoom]
+	known      calendar.Window // see [Limit.Prepare]
 }
 
 // New returns a limit as it works in a format. zone is the time zone of its policy.
 func New(from wire.Limit, zone *calendar.Zone, format uint8) Limit {
 	l := Limit{
 		Rate: uint64(from.Rate), Per: uint64(from.PerNS), Burst: from.Burst, Algorithm: from.Algorithm,
-		Legacy: format < 3,
+		Legacy: format < 3, exactWaits: format >= 4,
 	}
 	switch {
 	case l.Algorithm == wire.FixedWindow && l.Legacy:

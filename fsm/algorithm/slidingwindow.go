@@ -129,19 +129,21 @@ func (l *Limit) record(v *Level, now, wait uint64, tokens int64) {
 	at := now + max(wait, v.groups.queue(now))
 	gs := append(make(groups, 0, len(v.groups)+1), v.groups...)
 	if len(gs) == 0 || gs[len(gs)-1].at != at {
-		gs = append(l.makeRoom(gs, now, at), group{at: at})
+		gs = append(l.makeRoom(gs, now, at, tokens), group{at: at})
 	}
 	gs[len(gs)-1].tokens += tokens
 	v.groups = gs
 }
 
-// makeRoom merges two neighbors in place if there is no room for a group at the given time.
-func (l *Limit) makeRoom(gs groups, now, at uint64) groups {
+// makeRoom merges two neighbors in place if there is no room for a group of tokens at the given time.
+func (l *Limit) makeRoom(gs groups, now, at uint64, tokens int64) groups {
 	if len(gs) < maxGroups {
 		return gs
 	}
 	first := l.expired(gs, now, at)
-	if first >= 2 { // takes are waiting, and these two only matter again if those are refunded
+	// If takes wait, the oldest group only matters again if those are refunded. So it may count as long as the second,
+	// if that has also expired by then, or if the window is full until it does.
+	if first >= 2 || first == 1 && l.exactWaits && gs[1:].sum()+tokens >= l.Burst {
 		gs[1].tokens += gs[0].tokens
 		return gs[1:]
 	}
