@@ -117,6 +117,9 @@ func (d *dashboard) render(w http.ResponseWriter, req *pageRequest) {
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.Header().Set("Cache-Control", "no-store")
 	if req.Problem != nil {
+		if req.Problem.Status == http.StatusServiceUnavailable && req.Method == http.MethodGet {
+			w.Header().Set("Refresh", "5") // seconds; a page on a wall must come back by itself after a restart
+		}
 		w.WriteHeader(req.Problem.Status)
 	}
 	page.WriteTo(w) // fails only if the visitor has disconnected

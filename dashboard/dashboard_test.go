@@ -2,6 +2,9 @@ package dashboard_test
 
 import (
 	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"regexp"
 	"slices"
@@ -10,7 +13,9 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/dashboard"
 	"github.com/rlstore/rlstore/internal/test/testutil"
+	"github.com/rlstore/rlstore/limiter/guard"
 	"github.com/rlstore/rlstore/server/config"
 )
 
@@ -234,4 +239,15 @@ func TestAnIncompleteRecordDoesNotClaimThatThereWereNoDenials(t *testing.T) {
 			t.Errorf("%s claims too much:\n%s", page, body)
 		}
 	}
+}
+
+func TestAPageTriesAgainWhileTheNodeIsUnavailable(t *testing.T) {
+	unavailable := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(http.StatusServiceUnavailable)
+		io.WriteString(w, `{"status": 503, "code": "unavailable"}`)
+	})
+	w := httptest.NewRecorder()
+	dashboard.Wrap(unavailable, guard.New(withoutAuth{}, nil), 0).ServeHTTP(w, httptest.NewRequest("GET", "/ui/policies", nil))
+	testutil.Equal(t, "the status", w.Code, http.StatusServiceUnavailable)
+	testutil.Equal(t, "the seconds until it reloads", w.Header().Get("Refresh"), "5")
 }
