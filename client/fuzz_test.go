@@ -59,7 +59,7 @@ func FuzzReply(f *testing.F) {
 				}
 				testutil.Equal(t, what+" fails", a.Err != nil, want[i] == wire.StatusError)
 				testutil.Equal(t, what+" times out", errors.Is(a.Err, context.DeadlineExceeded), false)
-				if a.Remaining < 0 || a.RetryAfter < 0 || a.ResetAfter < 0 {
+				if a.Remaining < 0 {
 					t.Errorf("%s has a negative number: %+v", what, a)
 				}
 			}

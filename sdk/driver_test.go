@@ -39,7 +39,7 @@ func driverPrograms(t *testing.T) (programs []program) {
 		}
 	}
 	if len(programs) == 0 {
-		testutil.SkipOrFail(t, "no driver can run")
+		testutil.SkipOrFail(t, "this needs Node.js or Python")
 	}
 	return programs
 }

@@ -103,7 +103,7 @@ func needBinary(t *testing.T) string {
 func needNodeModules(t *testing.T) {
 	testutil.NeedProgram(t, "npm")
 	if err := installNodeModules(); err != nil {
-		testutil.SkipOrFail(t, "cannot install the tools of the Node.js package: %v", err)
+		testutil.SkipOrFail(t, "this needs the tools of the Node.js package: %v", err)
 	}
 }
 
@@ -115,13 +115,13 @@ func findPython(modules ...string) (string, error) {
 			return python, nil
 		}
 	}
-	return "", fmt.Errorf("set PYTHON to a Python that has these modules: %s", strings.Join(modules, ", "))
+	return "", fmt.Errorf("a Python with %s; set PYTHON to one", strings.Join(modules, ", "))
 }
 
 func needPython(t *testing.T, modules ...string) string {
 	python, err := findPython(modules...)
 	if err != nil {
-		testutil.SkipOrFail(t, "%v", err)
+		testutil.SkipOrFail(t, "this needs %v", err)
 	}
 	return python
 }

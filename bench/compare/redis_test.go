@@ -39,7 +39,7 @@ func TestRedisChargesTakesAndPipelines(t *testing.T) {
 
 func TestINCREXChargesOnlyWhatFits(t *testing.T) {
 	if err := checkRedis(t.Context()); err != nil {
-		testutil.SkipOrFail(t, "%v", err)
+		testutil.SkipOrFail(t, "this needs Redis 8.8: %v", err)
 	}
 	r := run{lab: lab{dir: t.TempDir()}}
 	defer r.stop()

@@ -186,7 +186,11 @@ func padUntilSnapshots(t *testing.T, nodes process.Cluster, almostThere func()) 
 	}
 	for _, n := range nodes {
 		testutil.Eventually(t, n.ID+" takes a snapshot", func() bool {
-			return strings.Contains(n.Log.Since(0), "snapshot taken")
+			taken := strings.Contains(n.Log.Since(0), "snapshot taken")
+			if !taken { // a batch that was sent during an election may not have reached the log
+				mustCall(t, nodes[0], "POST /v1/take/batch", batch)
+			}
+			return taken
 		})
 	}
 }

@@ -35,7 +35,7 @@ func TestMain(m *testing.M) {
 
 func TestEveryAnswerFollowsFromTheLog(t *testing.T) {
 	if !sandboxed {
-		t.Log("there are no network faults and no full disks, because this machine doesn't allow namespaces")
+		t.Run("network faults and full disks", func(t *testing.T) { t.Skip("this needs iproute2 and user namespaces") })
 	}
 	first := testutil.Seed(t)
 	for seed := first; seed < first+uint64(*runs); seed++ {

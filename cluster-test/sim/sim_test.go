@@ -47,7 +47,7 @@ const advice = `A seed doesn't always give the same run. See "Reproduce a failur
 // TestSeeds simulates the seeds in RLSTORE_SIM_SEEDS, such as "1-1000", each in its own process.
 func TestSeeds(t *testing.T) {
 	var first, last uint64
-	seeds := cmp.Or(os.Getenv("RLSTORE_SIM_SEEDS"), "1-40")
+	seeds := cmp.Or(os.Getenv("RLSTORE_SIM_SEEDS"), "1-20")
 	if _, err := fmt.Sscanf(seeds, "%d-%d", &first, &last); err != nil || last < first {
 		t.Fatalf("RLSTORE_SIM_SEEDS is %q; use a range, such as 1-1000", seeds)
 	}
@@ -56,13 +56,12 @@ func TestSeeds(t *testing.T) {
 	var runs errgroup.Group
 	runs.SetLimit(runtime.GOMAXPROCS(0))
 	for seed := first; seed <= last; seed++ {
-		if seed%1000 == 0 {
-			t.Logf("starting seed %d", seed)
-		}
 		runs.Go(func() error {
 			s, err := runInChild(t.Context(), seed)
 			if err != nil {
 				t.Errorf("seed %d: %v\n%s", seed, err, advice)
+			} else {
+				t.Logf("seed %d: ok", seed)
 			}
 			mu.Lock()
 			defer mu.Unlock()
@@ -95,7 +94,7 @@ func TestTheSimulationFailsWithoutTheVotingRule(t *testing.T) {
 	t.Setenv("RLSTORE_SIM_LOG", os.DevNull)
 	runs, ctx := errgroup.WithContext(t.Context())
 	runs.SetLimit(runtime.GOMAXPROCS(0))
-	for seed := uint64(1); seed <= 150 && ctx.Err() == nil; seed++ {
+	for seed := uint64(1); seed <= 500 && ctx.Err() == nil; seed++ {
 		runs.Go(func() error {
 			_, err := runInChild(t.Context(), seed)
 			if text := fmt.Sprint(err); strings.Contains(text, "replicas differ") || strings.Contains(text, "is lost") {

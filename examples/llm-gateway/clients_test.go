@@ -25,7 +25,7 @@ func TestTheOfficialClientsWork(t *testing.T) {
 	}
 	out, err := run("npm", "ci", "--prefer-offline", "--ignore-scripts", "--no-audit", "--no-update-notifier")
 	if err != nil {
-		testutil.SkipOrFail(t, "npm could not install the clients: %v\n%s", err, out)
+		testutil.SkipOrFail(t, "this needs packages from npm: %v\n%s", err, out)
 	}
 	provider := httptest.NewServer(fakeProvider(t))
 	defer provider.Close()

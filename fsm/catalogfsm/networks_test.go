@@ -113,9 +113,7 @@ func randomNetwork(r *rand.Rand, mask uint32) netip.Prefix {
 
 // Views share the nodes of their indexes, so the test checks all of them after the last edit.
 func TestNetworksMatchAsInALinearSearch(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	r := rand.New(rand.NewPCG(seed, 0))
+	r := rand.New(rand.NewPCG(testutil.Seed(t), 0))
 	const mask = 0x01_81_81_81 // so that many networks overlap
 	m, stored, views := catalogWith(t, nil), map[netip.Prefix]bool{}, map[*View][]netip.Prefix{}
 	for range 100 {

@@ -110,9 +110,7 @@ func TestNumbersAreNeverGuessed(t *testing.T) {
 }
 
 func TestImportingAnExportGivesTheSameKeys(t *testing.T) {
-	seed := rand.Uint64()
-	t.Log("seed", seed)
-	random := rand.New(rand.NewPCG(seed, 0))
+	random := rand.New(rand.NewPCG(testutil.Seed(t), 0))
 	pieces := []string{
 		"'", "=", "+", "-", "@", " ", "\u00a0", "\ufeff", "\u2028", `"`, ",", ";", `\.`, "é", "1",
 		"key", "1.2E+15", api.OverflowKey,

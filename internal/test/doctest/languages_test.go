@@ -68,7 +68,7 @@ func needLibrary(t *testing.T, program string, args ...string) {
 	t.Helper()
 	testutil.NeedProgram(t, program)
 	if out, err := exec.Command(program, args...).CombinedOutput(); err != nil {
-		testutil.SkipOrFail(t, "%s %q: %v; .ci/run installs the library\n%s", program, args, err, out)
+		testutil.SkipOrFail(t, "this needs a library of %s; .ci/run installs it. %q: %v\n%s", program, args, err, out)
 	}
 }
 

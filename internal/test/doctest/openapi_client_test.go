@@ -54,7 +54,7 @@ func TestOpenAPIIsValidAndAGeneratedClientCompiles(t *testing.T) {
 		return nil
 	}
 	if err := run("npm", "ci", "--prefer-offline", "--ignore-scripts", "--no-audit", "--no-fund"); err != nil {
-		testutil.SkipOrFail(t, "cannot install the packages: %v", err)
+		testutil.SkipOrFail(t, "this needs packages from npm: %v", err)
 	}
 	bin := filepath.Join(dir, "node_modules", ".bin")
 	testutil.Must(t, run(filepath.Join(bin, "validate-api"), "openapi.yaml"))

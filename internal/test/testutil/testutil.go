@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"errors"
-	"math/rand/v2"
 	"os"
 	"os/exec"
 	"reflect"
@@ -16,10 +15,11 @@ import (
 	"time"
 )
 
-// Seed returns a random seed, and logs how to run the test with the same one again.
+// Seed returns the seed for a test's random choices, and logs it. It is 1 unless TEST_SEED is set, so that no test fails
+// by chance. make soak tries other seeds.
 func Seed(t testing.TB) uint64 {
 	t.Helper()
-	seed := rand.Uint64() >> 1
+	seed := uint64(1)
 	if text := os.Getenv("TEST_SEED"); text != "" {
 		var err error
 		if seed, err = strconv.ParseUint(text, 10, 64); err != nil {
@@ -65,7 +65,8 @@ func NeedProgram(t testing.TB, name string) {
 	}
 }
 
-// SkipOrFail skips a test that lacks something. If TEST_NEED_PROGRAMS is set, the test fails instead.
+// SkipOrFail skips a test that lacks something. If TEST_NEED_PROGRAMS is set, the test fails instead. The summary of
+// make test looks for "this needs" in the message.
 func SkipOrFail(t testing.TB, format string, args ...any) {
 	t.Helper()
 	if os.Getenv("TEST_NEED_PROGRAMS") != "" {

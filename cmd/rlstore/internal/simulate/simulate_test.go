@@ -61,9 +61,7 @@ enforcement: shadow
 `
 
 func TestRltestMakesTheSameDecisions(t *testing.T) {
-	seed := rand.Uint64()
-	t.Log("seed", seed)
-	random := rand.New(rand.NewPCG(seed, 0))
+	random := rand.New(rand.NewPCG(testutil.Seed(t), 0))
 	keys := []string{"ann", "bob", "vip:1", "192.0.2.1", "192.0.2.2", "10.0.0.1"}
 	// Ten minutes before a month ends in Berlin, in summer time, years ago.
 	store := rltest.New(t, everyFeature, rltest.At(time.Date(2019, 6, 30, 21, 50, 0, 0, time.UTC)))
