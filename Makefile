@@ -5,6 +5,8 @@ FAULTS_SEED   ?=
 FAULTS_LENGTH ?= 2m
 FAULTS_RUNS   ?= 1
 SIM_SEEDS   ?= 1-200
+SOAK_LENGTH ?= 1h
+TEST_FLAGS  ?=
 BENCH       ?= .
 SCALE       ?=
 PYTHON      ?= python3
@@ -27,7 +29,13 @@ race: export CGO_ENABLED = 1
 # The race detector would otherwise sleep for a second at the end of each test program.
 race: export GORACE = atexit_sleep_ms=0
 # make lint runs go vet, so the tests don't repeat it.
-TEST = $(GO) test -vet=off
+TEST = $(GO) test -vet=off $(TEST_FLAGS) $(TEST_OUTPUT)
+# Debian installs nginx and HAProxy here.
+export PATH := $(PATH):/usr/sbin
+# No test depends on a real disk, and many wait for fsync. So they use memory, if there are 4 GiB that can hold programs.
+MEMORY = $(shell awk '$$2 == "/dev/shm" && $$4 !~ /noexec/' /proc/mounts 2>/dev/null | grep -q . && \
+	df -Pk /dev/shm | awk '$$4 > 4 * 2^20 {print $$6}')
+test soak: export TMPDIR := $(or $(TMPDIR),$(MEMORY),/tmp)
 # How many packages are tested at once. It exceeds the processors, because many tests wait.
 PACKAGES = $$(($$(getconf _NPROCESSORS_ONLN) + 1))
 
@@ -79,8 +87,11 @@ sdk/node/node_modules/.package-lock.json: sdk/node/package-lock.json
 
 .PHONY: test
 test: build ## run all checks and tests that a change must pass
-	@# The tests often wait, so lint runs alongside them and uses the idle processors.
-	@nice -n 19 $(MAKE) lint & $(MAKE) unit race cluster && $(MAKE) -j 2 -o build sdk deployment; tests=$$?; wait $$! && exit $$tests
+	@MAKE="$(MAKE)" $(GO) run ./internal/test/suite "cluster deployment" "race sdk" "unit lint"
+
+.PHONY: soak
+soak: overlay ## search for faults with new seeds for an hour; SOAK_LENGTH=10m changes that
+	$(GO) run ./cluster-test/soak -length $(SOAK_LENGTH) $(SOAK)
 
 .PHONY: lint
 lint: ## check the formatting, and run go vet and staticcheck
@@ -113,14 +124,17 @@ sdk: ## lint and test the packages for Node.js and Python
 deployment: build ## test the Helm chart and the packages
 	cd deploy && $(TEST) -count 1 .
 
-.PHONY: sim
-sim: ## simulate clusters with random faults; SIM_SEEDS=1-1000 sets how many
+.PHONY: overlay
+overlay:
 	$(GO) run ./cluster-test/sim/overlay -o bin/_overlay
+
+.PHONY: sim
+sim: overlay ## simulate clusters with random faults; SIM_SEEDS=1-1000 sets how many
 	RLSTORE_SIM_SEEDS=$(SIM_SEEDS) $(GO) test -overlay "$$PWD/bin/_overlay/overlay.json" -count 1 -timeout 0 -v -run TestSeeds ./cluster-test/sim
 
 .PHONY: faults
 faults: ## run real clusters with random faults; set FAULTS_RUNS, FAULTS_LENGTH or FAULTS_SEED
-	TEST_SEED=$(FAULTS_SEED) $(GO) test -count 1 -timeout 0 -v ./cluster-test/faults -length $(FAULTS_LENGTH) -runs $(FAULTS_RUNS)
+	TEST_SEED=$(or $(FAULTS_SEED),$$RANDOM$$RANDOM) $(GO) test -count 1 -timeout 0 -v ./cluster-test/faults -length $(FAULTS_LENGTH) -runs $(FAULTS_RUNS)
 
 .PHONY: regions
 regions: ## measure edges that are 80 ms away from their cluster

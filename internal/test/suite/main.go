@@ -1,0 +1,46 @@
+// Command suite runs the steps of make test, and ends with a summary of what passed, failed and was skipped.
+//
+// Each argument is a lane: a list of make targets that run one after the other. Lanes run at the same time, because
+// many tests mostly wait. All steps run, even after one has failed.
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"sync"
+	"time"
+)
+
+func main() {
+	start := time.Now()
+	r := newReport(os.Stdout)
+	var lanes sync.WaitGroup
+	for _, lane := range os.Args[1:] {
+		lanes.Go(func() {
+			for target := range strings.FieldsSeq(lane) {
+				r.addStep(target, runStep(r, target))
+			}
+		})
+	}
+	lanes.Wait()
+	if !r.summarize(time.Since(start)) {
+		os.Exit(1)
+	}
+}
+
+// runStep makes a target, whose tests then print their events as JSON.
+func runStep(r *report, target string) error {
+	cmd := exec.Command(cmp.Or(os.Getenv("MAKE"), "make"), "-s", target, "TEST_OUTPUT=-json")
+	out, err := cmd.StdoutPipe()
+	if err != nil {
+		return err
+	}
+	cmd.Stderr = cmd.Stdout
+	if err := cmd.Start(); err != nil {
+		return fmt.Errorf("starting make: %w", err)
+	}
+	return cmp.Or(r.read(out), cmd.Wait())
+}

@@ -1,0 +1,136 @@
+package main
+
+import (
+	"bufio"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+const module = "github.com/rlstore/rlstore/"
+
+// event is a line of go test -json.
+type event struct{ Action, Package, Test, Output string }
+
+// testID names a test, or with an empty name its package.
+type testID struct{ pkg, name string }
+
+func (id testID) String() string {
+	return strings.TrimSpace(strings.TrimPrefix(id.pkg, module) + " " + id.name)
+}
+
+// report prints what go test would print without -v, and counts the results of all steps.
+type report struct {
+	mu                       sync.Mutex
+	out                      io.Writer
+	passedSteps, failedSteps []string
+	passed                   int                 // tests, without their subtests
+	failed                   []string            // tests
+	skipped                  map[string][]string // tests by what they need
+}
+
+func newReport(out io.Writer) *report { return &report{out: out, skipped: map[string][]string{}} }
+
+// read handles the output of one step. Lines that are no events, such as a linter's, are passed on.
+func (r *report) read(step io.Reader) error {
+	running := map[testID][]string{} // what each test has printed so far
+	lines := bufio.NewReader(step)
+	for {
+		line, err := lines.ReadBytes('\n')
+		r.mu.Lock()
+		if e := (event{}); json.Unmarshal(line, &e) == nil && e.Action != "" {
+			r.handle(e, running)
+		} else {
+			r.print(string(line))
+		}
+		r.mu.Unlock()
+		if errors.Is(err, io.EOF) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+	}
+}
+
+func (r *report) handle(e event, running map[testID][]string) {
+	id := testID{e.Package, e.Test}
+	output, isSubtest := running[id], strings.Contains(e.Test, "/")
+	switch {
+	case e.Action == "build-output":
+		r.print(e.Output)
+	case e.Action == "output" && !strings.HasPrefix(e.Output, "=== "):
+		running[id] = append(output, e.Output)
+	case e.Action == "pass" && e.Test == "" && len(output) > 0:
+		r.print(output[len(output)-1]) // "ok", with the time
+	case e.Action == "pass" && !isSubtest:
+		r.passed++
+	case e.Action == "skip" && e.Test != "":
+		if need := needs.FindStringSubmatch(strings.Join(output, "")); need != nil {
+			r.skipped[need[1]] = append(r.skipped[need[1]], id.String())
+		}
+	case e.Action == "fail" && e.Test == "":
+		for other, lines := range running { // a panic or a timeout leaves tests without a result
+			if other.pkg == id.pkg && other != id {
+				r.print(lines...)
+			}
+		}
+		r.print(output...)
+	case e.Action == "fail":
+		r.print(output...)
+		if !isSubtest {
+			r.failed = append(r.failed, id.String())
+		}
+	}
+	if e.Action == "pass" || e.Action == "skip" || e.Action == "fail" {
+		delete(running, id)
+	}
+}
+
+// needs finds what a skipped test lacks. Other tests are skipped because they belong to another make target.
+var needs = regexp.MustCompile(`this needs ([^;:\n]+)`)
+
+func (r *report) print(lines ...string) { fmt.Fprint(r.out, strings.Join(lines, "")) }
+
+func (r *report) addStep(target string, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if err == nil {
+		r.passedSteps = append(r.passedSteps, target)
+	} else {
+		r.failedSteps = append(r.failedSteps, fmt.Sprintf("make %s (%v)", target, err))
+	}
+}
+
+// summarize prints the summary, and reports whether all steps passed.
+func (r *report) summarize(took time.Duration) bool {
+	slices.Sort(r.passedSteps)
+	fmt.Fprintf(r.out, "\npassed   %d tests in %v; steps: %s\n", r.passed, took.Round(time.Second), list(r.passedSteps, 10))
+	if len(r.skipped) == 0 {
+		fmt.Fprintln(r.out, "skipped  nothing")
+	}
+	for _, need := range slices.Sorted(maps.Keys(r.skipped)) {
+		fmt.Fprintf(r.out, "skipped  for lack of %s: %s\n", need, list(r.skipped[need], 1))
+	}
+	for _, what := range slices.Concat(r.failed, r.failedSteps) {
+		fmt.Fprintln(r.out, "FAILED  ", what)
+	}
+	return len(r.failedSteps) == 0
+}
+
+// list names up to most items.
+func list(items []string, most int) string {
+	switch {
+	case len(items) == 0:
+		return "none"
+	case len(items) > most:
+		return fmt.Sprintf("%s and %d more", strings.Join(items[:most], ", "), len(items)-most)
+	}
+	return strings.Join(items, ", ")
+}

@@ -1,0 +1,47 @@
+package main
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/rlstore/rlstore/internal/test/testutil"
+)
+
+func TestTheSummarySaysWhatPassedFailedAndWasSkipped(t *testing.T) {
+	events := `{"Action":"output","Package":"a","Test":"TestGood","Output":"chatter\n"}
+{"Action":"pass","Package":"a","Test":"TestGood/part"}
+{"Action":"pass","Package":"a","Test":"TestGood"}
+{"Action":"output","Package":"a","Test":"TestProxy/one","Output":"  a.go:1: this needs nginx; install it\n"}
+{"Action":"skip","Package":"a","Test":"TestProxy/one"}
+{"Action":"output","Package":"a","Test":"TestProxy/two","Output":"  a.go:1: this needs nginx; install it\n"}
+{"Action":"skip","Package":"a","Test":"TestProxy/two"}
+{"Action":"output","Package":"a","Output":"PASS\n"}
+{"Action":"output","Package":"a","Output":"ok a 1s\n"}
+{"Action":"pass","Package":"a"}
+a linter's complaint
+{"Action":"output","Package":"b","Test":"TestBad","Output":"got 1, want 2\n"}
+{"Action":"fail","Package":"b","Test":"TestBad"}
+{"Action":"output","Package":"b","Test":"TestStuck","Output":"panic: timed out\n"}
+{"Action":"output","Package":"b","Output":"FAIL b\n"}
+{"Action":"fail","Package":"b"}
+`
+	var out strings.Builder
+	r := newReport(&out)
+	testutil.Must(t, r.read(strings.NewReader(events)))
+	r.addStep("lint", nil)
+	r.addStep("unit", errors.New("exit status 2"))
+	testutil.Equal(t, "all passed", r.summarize(time.Minute), false)
+	testutil.Equal(t, "the output", out.String(), `ok a 1s
+a linter's complaint
+got 1, want 2
+panic: timed out
+FAIL b
+
+passed   1 tests in 1m0s; steps: lint
+skipped  for lack of nginx: a TestProxy/one and 1 more
+FAILED   b TestBad
+FAILED   make unit (exit status 2)
+`)
+}
