@@ -307,6 +307,21 @@ var bills = map[string]func(s *shop){
 		}
 		s.wantBill("k Jan 1: 1001")
 	},
+	"a parked level costs no place, and comes back without one": func(s *shop) {
+		s.edit(func() { s.doc.MaxKeys, s.doc.Limits[0].Keep = 1, 0 })
+		s.take("k", 900)
+		s.override("k", withLimits(every(time.Hour, monthly("hour", 5, 0))))
+		s.take("k", 1)
+		s.now += day
+		s.wantBill()
+		s.take("new", 7)
+		s.wantBill("new Jan 1: 7")
+		s.overrides["k"] = nil
+		s.wantBill("k Jan 1: 900", "new Jan 1: 7") // before the switch
+		s.edit(func() {})
+		s.edit(func() { s.doc.Limits = []api.Limit{every(24*time.Hour, monthly("bill", 1000, 0))} })
+		s.wantLeft(100)
+	},
 	"a new billing day": func(s *shop) {
 		res := s.take("k", 300)
 		own := monthly("bill", 1000, 0)

@@ -21,6 +21,7 @@ type bucket struct {
 	levels [maxLimits]algorithm.Level // only the first len(set.limits) are used
 
 	metersEdited bool // the edit may concern how usage is recorded; see Machine.followMeters
+	revived      bool // it has no record, but got a parked level back
 
 	// Nanoseconds for which the key of the current operation is denied in any case; see block.go. Loading leaves it
 	// alone, because the key may have no bucket.

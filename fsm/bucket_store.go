@@ -4,7 +4,7 @@ package fsm
 // the bucketHashOf the key. If the bucket is missing or corrupt, b starts fresh. viewBucket changes nothing in m.
 func (m *Machine) viewBucket(b *bucket, e edition, key string, hash uint64) (reason Corruption) {
 	e = e.current()
-	b.key, b.place, b.edit, b.metersEdited = key, m.findRecord(e.set, key, hash), unedited, false
+	b.key, b.place, b.edit, b.metersEdited, b.revived = key, m.findRecord(e.set, key, hash), unedited, false, false
 	if b.place.Found {
 		reason = b.unpack(m.table.Get(b.place), &m.sets, m.stamp)
 	}
@@ -12,7 +12,9 @@ func (m *Machine) viewBucket(b *bucket, e edition, key string, hash uint64) (rea
 		m.advanceThroughExpiries(b)
 	} else {
 		b.init(e, m.moment())
-		m.unpark(b, nil)
+		if b.revived = m.unpark(b, nil); b.revived {
+			b.edit = renumbered
+		}
 		m.holds.attachLeasesAndClamp(b)
 	}
 	m.holds.attachPermits(b)
@@ -54,7 +56,7 @@ func (m *Machine) storeIfEdited(b *bucket) {
 		return
 	}
 	b.place = m.findRecord(b.set, b.key, b.place.Hash) // an atomic batch may have moved it
-	if b.place.Found {
+	if b.place.Found || b.revived {
 		m.storeKeyAndWarn(b)
 	}
 	if b.set.pooled {

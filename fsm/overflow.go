@@ -53,5 +53,5 @@ func (s *limitSet) overflowKey(keyHash uint64) string {
 
 // needsOverflowBucket reports whether a loaded bucket is new, and there is no room to store it.
 func (m *Machine) needsOverflowBucket(b *bucket) bool {
-	return !b.place.Found && !m.hasRoom(b.set, b.key)
+	return !b.place.Found && !b.revived && !m.hasRoom(b.set, b.key)
 }

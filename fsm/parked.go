@@ -13,7 +13,8 @@ import (
 //     charged to it. The sweep deletes it once it is full.
 //   - When the key has that limit again, the level is converted as for any edit, and comes back if it has used more than
 //     the one that the bucket would have. It stays parked until the bucket is stored with that limit.
-//   - The key's bucket stays as long, so that it is switched back, and listed, when the limit returns.
+//   - The key's bucket is swept as usual. When the limit returns, any operation brings the bucket back, even a peek, and
+//     even if there is no room. The leader sends such a peek, so that later edits reach the level; see switches.go.
 //   - It counts against the memory, but needs no room. A reset deletes it.
 //
 // A shard can't tell an override from an edit of the policy, so a limit that is renamed back also gets its level back.
@@ -35,10 +36,11 @@ func (m *Machine) adopt(b *bucket, e edition) {
 	}
 }
 
-// unpark gives the parked levels to those limits of b that old lacks. old is nil for a new bucket.
-func (m *Machine) unpark(b *bucket, old *limitSet) {
+// unpark gives the parked levels to those limits of b that old lacks. old is nil for a new bucket. It reports
+// whether any level has changed.
+func (m *Machine) unpark(b *bucket, old *limitSet) (changed bool) {
 	if m.parked.Len() == 0 {
-		return
+		return false
 	}
 	var parked bucket
 	for i := range b.set.numKeyLimits {
@@ -49,13 +51,14 @@ func (m *Machine) unpark(b *bucket, old *limitSet) {
 		if place.Found && parked.unpack(m.parked.Get(place), &m.sets, m.stamp) == Intact {
 			parked.advance(b.at)
 			if l, v := &b.set.limits[i], parked.convertedLevel(b.set, i); l.Used(v, b.at.Stamp) > l.Used(b.levels[i], b.at.Stamp) {
-				b.levels[i] = v
+				b.levels[i], changed = v, true
 			}
 		}
 	}
 	if b.leasedTokens != 0 {
 		b.clamp()
 	}
+	return changed
 }
 
 // park prepares to store b. It parks the levels that b's record has and b lacks, and deletes those that b has got back.
@@ -110,15 +113,6 @@ func (m *Machine) findParked(b *bucket, matches func(*limitSet) bool) table.Plac
 		s := m.sets.get(rec.SetID())
 		return s != nil && s.keyspace == b.set.keyspace && matches(s)
 	})
-}
-
-// hasParked reports whether a key has a parked level in the keyspace of s.
-func (m *Machine) hasParked(s *limitSet, key string) bool {
-	if m.parked.Len() == 0 {
-		return false
-	}
-	b := bucket{key: key, edition: edition{set: s}, place: table.Place{Hash: s.bucketHashOf(key)}}
-	return m.findParked(&b, func(*limitSet) bool { return true }).Found
 }
 
 // forgetParked deletes the parked levels of b's key whose sets match.

@@ -31,8 +31,8 @@ func (m *Machine) expire(budget int) {
 	m.settled.Expire(m.stamp, budget)
 }
 
-// sweep checks about budget buckets. It deletes those that are full again and have no holds or parked levels,
-// because they are equivalent to new ones. It goes in the order of their hashes, and its position is part of the state. How far it
+// sweep checks about budget buckets. It deletes those that are full again and have no holds, because they are
+// equivalent to new ones. It goes in the order of their hashes, and its position is part of the state. How far it
 // goes depends only on the entry and on the number of buckets, not on the layout in memory.
 // So all replicas delete the same buckets at the same entry.
 //
@@ -53,7 +53,7 @@ func (m *Machine) sweep(budget int) {
 			if m.moment().Wall < b.set.tally.until {
 				return false
 			}
-		case b.isFresh(m.moment()) && !m.holds.Has(b.set.nameOf(r.Key())) && !m.hasParked(b.set, r.Key()):
+		case b.isFresh(m.moment()) && !m.holds.Has(b.set.nameOf(r.Key())):
 			m.counters.Swept++
 			if o := m.options.Observer; o != nil {
 				o.Swept(b.set.encoded, r.Key())

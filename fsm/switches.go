@@ -59,6 +59,9 @@ type switchFinder struct {
 	m        *Machine
 	limitsOf func(name string) (*policy.Set, bool)
 	needed   map[setChange]bool // caches limitSet.changesNumbersOf
+
+	lastDecoded *policy.Set // most keys have the same limits
+	decoded     *limitSet
 }
 
 type setChange struct {
@@ -92,9 +95,10 @@ func (f *switchFinder) all(edits []Edit) iter.Seq[keySwitch] {
 		if edits != nil && len(whole) == 0 {
 			return
 		}
-		suspects := f.suspects(func(s *limitSet) bool { return edits == nil || whole[policyOf(s.keyspace)] })
-		for stripe := 0; stripe < table.Stripes && len(suspects) > 0; stripe++ {
-			if !yieldAll(f.inStripe(stripe, suspects)) {
+		edited := func(s *limitSet) bool { return edits == nil || whole[policyOf(s.keyspace)] }
+		suspects := f.suspects(edited)
+		for stripe := range table.Stripes {
+			if len(suspects) > 0 && !yieldAll(f.inStripe(stripe, suspects)) || !yieldAll(f.parkedInStripe(stripe, edited)) {
 				return
 			}
 		}
@@ -141,6 +145,34 @@ func (f *switchFinder) inStripe(stripe int, suspects map[*limitSet]*policy.Set) 
 	return found
 }
 
+// parkedInStripe returns the switches for one stripe of the parked levels.
+func (f *switchFinder) parkedInStripe(stripe int, edited func(*limitSet) bool) (found []keySwitch) {
+	f.m.mu.RLock()
+	defer f.m.mu.RUnlock()
+	for rec := range f.m.parked.Stripe(stripe).Records {
+		if s := f.m.sets.get(rec.SetID()); s != nil && edited(s) {
+			if to := f.reviving(s, rec.Key()); to != nil {
+				found = append(found, keySwitch{rec.Key(), to})
+			}
+		}
+	}
+	return found
+}
+
+// reviving returns a key's limits if it has no bucket, and they include that of its parked level. Otherwise, it returns
+// nil.
+func (f *switchFinder) reviving(parked *limitSet, key string) *policy.Set {
+	p := f.newest(parked)
+	if p == nil || f.m.findRecord(parked, key, parked.bucketHashOf(key)).Found {
+		return nil
+	}
+	p = p.ForKey(key)
+	if to := f.decode(p); to == nil || to.err.failed() || !to.hasLimitOf(parked, 0) {
+		return nil
+	}
+	return p
+}
+
 // ofKeys returns the switches for some keys of a policy.
 func (f *switchFinder) ofKeys(name string, keys []string) (found []keySwitch) {
 	p, ok := f.limitsOf(name)
@@ -158,6 +190,11 @@ func (f *switchFinder) ofKeys(name string, keys []string) (found []keySwitch) {
 			rec := f.m.table.Get(place)
 			if from := f.m.sets.get(rec.SetID()); from != nil && f.newest(from) != nil {
 				found = f.appendIfNeeded(found, rec, from, p)
+			}
+		} else if f.m.parked.Len() > 0 {
+			b := bucket{key: key, edition: edition{set: probe}, place: place}
+			if f.m.findParked(&b, func(s *limitSet) bool { return f.reviving(s, key) != nil }).Found {
+				found = append(found, keySwitch{key, p.ForKey(key)})
 			}
 		}
 	}
@@ -182,9 +219,18 @@ func (f *switchFinder) appendIfNeeded(dst []keySwitch, rec table.Record, from *l
 func (f *switchFinder) isNeeded(c setChange) bool {
 	needed, known := f.needed[c]
 	if !known {
-		to, err := decodeEdition(c.to.Encoded, f.m.format)
-		needed = err == nil && to.set.changesNumbersOf(c.from)
+		to := f.decode(c.to)
+		needed = to != nil && to.changesNumbersOf(c.from)
 		f.needed[c] = needed
 	}
 	return needed
+}
+
+// decode returns nil if p is malformed.
+func (f *switchFinder) decode(p *policy.Set) *limitSet {
+	if p != f.lastDecoded {
+		e, _ := decodeEdition(p.Encoded, f.m.format)
+		f.lastDecoded, f.decoded = p, e.set
+	}
+	return f.decoded
 }

@@ -125,7 +125,24 @@ func (r *UsageReader) readStripe(stripe int) []Usage {
 			r.readBucket(rec, s.current(), recorded)
 		}
 	}
+	for rec := range r.m.parked.Stripe(stripe).Records {
+		if s := r.m.sets.get(rec.SetID()); s != nil && s.policyName == r.policy.Policy && s.pooled == pooled {
+			r.readParked(rec.Key(), s, recorded)
+		}
+	}
 	return r.rows
+}
+
+// readParked adds a parked level whose limit has returned, but whose bucket has yet to.
+func (r *UsageReader) readParked(key string, parked *limitSet, recorded int) {
+	m, b, newest := r.m, &r.b, r.limitsOf(key)
+	b.key, b.place = key, m.findRecord(parked, key, parked.bucketHashOf(key))
+	if b.place.Found || !newest.set.hasLimitOf(parked, 0) {
+		return
+	}
+	b.init(newest, momentAt(max(r.now, m.stamp), m.wallOffset))
+	m.unpark(b, nil)
+	r.addLevel(b.set.indexOf(parked.limitNames[0]), b.set, recorded)
 }
 
 // limitOf returns the limit that a row shows. A current one follows the catalog, even if its key has no bucket that
@@ -161,24 +178,30 @@ func (r *UsageReader) readBucket(rec table.Record, stored *limitSet, recorded in
 		m.adopt(b, newest)
 	}
 	m.holds.attachPermits(b)
-	for i, name := range b.set.limitNames[:b.set.numKeyLimits] {
-		if b.set.isRecorded(i, stored) {
-			continue
-		}
-		if mt := b.set.meterOf(i); mt != nil {
-			name = mt.Name
-		}
-		l := &b.set.limits[i]
-		u := Usage{Key: b.key, LimitName: name, Used: l.Used(b.levels[i], b.at.Stamp), Limit: l.Burst}
-		if l.Algorithm.Traits().Calendar && u.Used > 0 {
-			u.Start = l.Calendar().Start(b.at.Wall)
-			u.End, _ = l.Calendar().NthStart(b.at.Wall, 1)
-			if r.mergeLevel(&u, recorded, b.at.Wall) {
-				continue
-			}
-		}
-		r.add(u)
+	for i := range b.set.numKeyLimits {
+		r.addLevel(i, stored, recorded)
 	}
+}
+
+// addLevel adds limit i of r.b, unless its usage is recorded. The arguments are those of readBucket.
+func (r *UsageReader) addLevel(i int, stored *limitSet, recorded int) {
+	b, name := &r.b, r.b.set.limitNames[i]
+	if b.set.isRecorded(i, stored) {
+		return
+	}
+	if mt := b.set.meterOf(i); mt != nil {
+		name = mt.Name
+	}
+	l := &b.set.limits[i]
+	u := Usage{Key: b.key, LimitName: name, Used: l.Used(b.levels[i], b.at.Stamp), Limit: l.Burst}
+	if l.Algorithm.Traits().Calendar && u.Used > 0 {
+		u.Start = l.Calendar().Start(b.at.Wall)
+		u.End, _ = l.Calendar().NthStart(b.at.Wall, 1)
+		if r.mergeLevel(&u, recorded, b.at.Wall) {
+			return
+		}
+	}
+	r.add(u)
 }
 
 // isRecorded reports whether the usage of limit i is in the ledger or a tally, for a bucket that is stored with

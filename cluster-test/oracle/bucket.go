@@ -25,6 +25,7 @@ type bucket struct {
 
 	edited     bool // it or its pool has adopted new limits since it was stored
 	renumbered bool // and these are a newer revision with other numbers for one of its limits, or other meters
+	revived    bool // it is not stored, but got a parked level back
 }
 
 // fresh returns a full bucket.

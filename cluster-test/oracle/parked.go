@@ -29,19 +29,26 @@ func (m *model) adopt(b *bucket, s *LimitSet) {
 	m.unpark(b, old)
 }
 
-// unpark gives their parked levels to the limits of b that old lacks. old is nil if b is new.
-func (m *model) unpark(b *bucket, old *LimitSet) {
+// unpark gives their parked levels to the limits of b that old lacks. old is nil if b is new. It reports whether any
+// level has changed.
+func (m *model) unpark(b *bucket, old *LimitSet) (changed bool) {
 	for i, l := range b.set.Limits[:b.set.keyLimits()] {
 		if parked := m.parked[b.name][l.id()]; parked != nil && !old.has(l.id()) {
 			parked = parked.clone()
 			parked.advance(b.at)
 			parked.convert(b.set)
 			if parked.usedBy(i) > b.usedBy(i) {
-				b.levels[i] = parked.levels[i]
+				b.levels[i], changed = parked.levels[i], true
 			}
 			b.set.Limits[i].clamp(b.levels[i], b.at, b.leased())
 		}
 	}
+	return changed
+}
+
+// revives reports whether a key has no bucket, but a parked level that the limits s bring back.
+func (m *model) revives(name BucketName, s *LimitSet) bool {
+	return len(m.parked[name]) > 0 && m.current(name, s).revived
 }
 
 // park keeps the used levels that storing b would lose, and forgets those that b has got back.

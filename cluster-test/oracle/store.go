@@ -67,7 +67,7 @@ func (s *LimitSet) slot(key string) int {
 // buckets that its atomic batch has used so far. They count even if they are not stored yet.
 func (m *model) bucketFor(op *Op, inBatch map[BucketName]*bucket) BucketName {
 	own := op.name()
-	if op.Set.Off || m.buckets[own] != nil || inBatch[own] != nil || m.blockedFor(op, op.Set) > 0 {
+	if op.Set.Off || m.buckets[own] != nil || inBatch[own] != nil || m.blockedFor(op, op.Set) > 0 || m.revives(own, op.Set) {
 		return own
 	}
 	keys, maxKeys := m.keys[own.Policy], m.share(op.Set.maxKeys)
@@ -123,8 +123,8 @@ func (m *model) current(name BucketName, s *LimitSet) *bucket {
 		b.upgrade(m.format)
 	}
 	b.name, b.holds = name, m.holds.byBucket[name]
-	if m.buckets[name] == nil {
-		m.unpark(b, nil)
+	if m.buckets[name] == nil && m.unpark(b, nil) {
+		b.revived, b.edited, b.renumbered = true, true, true
 	}
 	b.advance(m.instant())
 	return b
@@ -158,12 +158,12 @@ func (m *model) store(b *bucket) {
 	}
 }
 
-// storeEdit stores a bucket that has adopted new limits but is otherwise unchanged. It never adds a key.
+// storeEdit stores a bucket that has adopted new limits but is otherwise unchanged. It adds a key only for a parked level.
 func (m *model) storeEdit(b *bucket) {
 	if m.format == 1 || !b.edited || b.set.Off {
 		return
 	}
-	if m.buckets[b.name] != nil {
+	if m.buckets[b.name] != nil || b.revived {
 		m.storeWithoutPool(b)
 	}
 	if b.set.Pool > 0 {
