@@ -159,3 +159,46 @@ func TestReceiptsBeginWhenTheUpgradeIsFinalized(t *testing.T) {
 	testutil.Must(t, errors.Join(tryFormat4()...))
 	testutil.Eventually(t, "a client that only takes gets receipts", func() bool { return take() != "" })
 }
+
+func TestLeasesAndReceiptsFromBeforeARestoreAreBilledRight(t *testing.T) {
+	t.Parallel()
+	n := newNode(t, newDir(t), "n1", "--bootstrap-expect=1")
+	n.startAndWait(t)
+	c := &cluster{nodes: []*node{n}}
+	admin, holder := c.client(t), c.client(t)
+	saved, erased, atNode := n.putMonthly(t, api.ModeLeased), n.putMonthly(t, api.ModeLeased), n.putMonthly(t, api.ModeLeased)
+	served := map[string]int64{}
+	take := func(policy string) (fromLease bool) {
+		d, err := holder.Take(t.Context(), policy, "k", 1)
+		testutil.Must(t, err)
+		served[policy]++
+		return d.Source == api.SourceLease
+	}
+	getLease := func(policy string) {
+		testutil.Eventually(t, "the client has a lease", func() bool { return take(policy) })
+	}
+	getLease(saved)
+	n.mustTake(t, api.TakeRequest{Policy: atNode, Key: "k", Cost: new(int64(500))})
+	var backup bytes.Buffer
+	testutil.Must(t, admin.SaveSnapshot(t.Context(), &backup))
+	receipt := n.mustTake(t, api.TakeRequest{Policy: atNode, Key: "k", Cost: new(int64(300))}).Receipt
+	n.mustServe(t, atNode, 100)
+	getLease(erased)
+	reported, _ := n.billed(t, erased)
+
+	_, err := admin.RestoreSnapshot(t.Context(), bytes.NewReader(backup.Bytes()), int64(backup.Len()), true)
+	testutil.Must(t, err)
+	if d := n.mustTake(t, api.TakeRequest{Policy: atNode, Key: "k"}); d.Source == api.SourceLease && d.Remaining != 1e9-501 {
+		t.Errorf("the node still spends from its old lease: %+v", d)
+	}
+	_, err = admin.RefundReceipt(t.Context(), atNode, "k", receipt)
+	testutil.Must(t, err)
+	for range 20 {
+		take(saved)
+		take(erased)
+	}
+	holder.Close()
+	n.wantBilled(t, atNode, 501)
+	n.wantBilled(t, saved, served[saved])
+	n.wantBilled(t, erased, served[erased]-reported)
+}

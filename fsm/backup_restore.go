@@ -81,6 +81,9 @@ func (m *Machine) applyRestoreEnd(body []byte) error {
 	}
 	sr.state.metadata = m.metadata
 	sr.state.sweepCursor, sr.state.parkedCursor = 0, 0
+	if m.format >= 4 {
+		sr.state.erased = sr.state.erased.restoredAt(m.moment().Wall)
+	}
 	sr.state.upgrade()
 	m.state = sr.state
 	return nil

@@ -5,6 +5,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/algorithm"
+	"github.com/rlstore/rlstore/fsm/holds"
 	"github.com/rlstore/rlstore/fsm/internal/table"
 	"github.com/rlstore/rlstore/fsm/ledger"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -25,9 +26,11 @@ const chunkBytes = 256 << 10
 //   - The tokens of a sliding window keep their ages. In formats 1 and 2, they count as taken during the restore,
 //     because the windows have other boundaries in the new shard.
 //   - A reservation keeps its age. If that puts it in an earlier window, it refunds nothing.
-//   - Leased tokens count as spent. In the ledger, they stay as they are, used or unconfirmed.
+//   - A lease stays, so that its holder can report it. Before format 4, and for an overflow bucket, its tokens count as
+//     spent.
 //   - Keys without a bucket of their own may now be in any shard, so every shard gets all overflow buckets.
 //   - Rows of usage stay as they are. Those for overflow are added up in one shard.
+//   - Every shard learns which time the restore erases; see erased.go.
 func (m *Machine) Split(routes *[api.Slots]uint32, send func(shard uint32, chunk []byte) error) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -38,6 +41,10 @@ func (m *Machine) Split(routes *[api.Slots]uint32, send func(shard uint32, chunk
 		}
 	}
 	s.setBytes = make([]int, len(s.chunks))
+	erased := m.erasedUntil(untilRestored)
+	for _, shard := range routes {
+		s.chunks[shard].erased = erased
+	}
 	for _, parked := range [...]bool{false, true} {
 		for stripe := range table.Stripes {
 			for rec := range m.tableOf(parked).Stripe(stripe).Records {
@@ -51,10 +58,11 @@ func (m *Machine) Split(routes *[api.Slots]uint32, send func(shard uint32, chunk
 		return err
 	}
 	for _, h := range sortedByID(m.holds.All()) {
-		if h.kind != wire.Lease {
-			if err := s.addHold(routes[h.ID.Slot()], h); err != nil {
-				return err
-			}
+		if h.kind == wire.Lease && m.format < 4 {
+			continue
+		}
+		if err := s.addHold(routes[h.ID.Slot()], h); err != nil {
+			return err
 		}
 	}
 	settled := m.settled.Capture()
@@ -150,7 +158,7 @@ func (s *splitter) put(shard uint32, b bucket) (err error) {
 	return s.flushIfFull(shard)
 }
 
-// addHold copies a reservation or permit to the chunk for a shard.
+// addHold copies a hold to the chunk for a shard.
 func (s *splitter) addHold(shard uint32, old *hold) (err error) {
 	chunk, h := s.chunks[shard], *old
 	if h.set, err = s.intern(shard, old.set); err != nil {
@@ -167,6 +175,9 @@ func (s *splitter) addHold(shard uint32, old *hold) (err error) {
 	}
 	h.createdAt = s.from.stamp - age // may be before cluster time began
 	chunk.addHold(&h)
+	if h.Role == holds.Lease && isOverflowKey(h.Key) { // the buckets of all shards are merged
+		chunk.endLease(&h)
+	}
 	return s.flushIfFull(shard)
 }
 
@@ -190,7 +201,7 @@ func (s *splitter) flushIfFull(shard uint32) error {
 // flush sends what has been collected for a shard.
 func (s *splitter) flush(shard uint32) error {
 	chunk := s.chunks[shard]
-	if chunk.table.Len()+chunk.parked.Len()+chunk.ledger.Len()+chunk.holds.Len()+chunk.settled.Len() == 0 {
+	if chunk.table.Len()+chunk.parked.Len()+chunk.ledger.Len()+chunk.holds.Len()+chunk.settled.Len()+len(chunk.erased) == 0 {
 		return nil
 	}
 	s.chunks[shard], s.setBytes[shard] = s.newChunk(), 0

@@ -223,7 +223,7 @@ func (m *Machine) recordStranded(op *operation, res *result) bool {
 
 // windowsOf tells a caller when the windows that contain a time of day end.
 func (m *Machine) windowsOf(s *limitSet, wall int64) wire.Windows {
-	w := wire.Windows{Now: m.moment().Wall, End: calendar.MaxTime, Step: s.windowStep}
+	w := wire.Windows{Now: m.moment().Wall, End: calendar.MaxTime, Step: s.windowStep, Restore: m.restore.lastFinished}
 	for i := range s.meters {
 		w.End = min(w.End, s.meters[i].WindowAt(wall).End)
 	}

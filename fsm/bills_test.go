@@ -3,6 +3,7 @@ package fsm
 import (
 	"cmp"
 	"fmt"
+	"math/rand/v2"
 	"runtime"
 	"slices"
 	"testing"
@@ -93,6 +94,15 @@ func (s *shop) hold(kind wire.Kind, cost int64) (commit func(int64) wire.Result)
 		op.Kind, op.Cost = wire.CommitHold, cost
 		return s.do(op)
 	}
+}
+
+// restore replaces the shard by the one that has the key "k" in a cluster that is restored from a saved machine.
+func (s *shop) restore(saved *Machine, shards int) {
+	wall := momentAt(s.now, s.m.wallOffset).Wall
+	testutil.Must(s.t, saved.PassTime(nil, wall))
+	rigs := restoreBackup(s.t, rand.New(rand.NewPCG(1, 2)), saved, shards, s.now, wall)
+	s.rig = rigs[must(api.EvenSlotMap(uint32(shards)).Table())[api.Slot("k")]]
+	s.now = s.m.stamp
 }
 
 // wantBill compares all rows except those of the limit "hour", as "key first-day: used", in order.
@@ -321,6 +331,55 @@ var bills = map[string]func(s *shop){
 		s.edit(func() {})
 		s.edit(func() { s.doc.Limits = []api.Limit{every(24*time.Hour, monthly("bill", 1000, 0))} })
 		s.wantLeft(100)
+	},
+	"receipts from before and after a backup": func(s *shop) {
+		saved := s.take("k", 500)
+		backup := cloneMachine(s.t, s.m)
+		s.now += second
+		erased := s.take("k", 300)
+		s.now += second
+		s.restore(backup, 3)
+		later := s.take("k", 20)
+		s.refund(300, erased)
+		s.wantBill("k Jan 1: 520")
+		s.now += second
+		s.restore(cloneMachine(s.t, s.m), 2)
+		s.refund(300, erased)
+		s.wantLeft(480)
+		s.refund(100, saved)
+		s.refund(20, later)
+		s.wantBill("k Jan 1: 400")
+		s.wantLeft(600)
+	},
+	"a receipt after the restore of a backup in format 3": func(s *shop) {
+		old := newShop(s.t.(*testing.T), 3, s.doc.Limits...)
+		old.take("k", 500)
+		erased := s.take("k", 300)
+		s.now += second
+		s.restore(old.m, 2)
+		s.refund(300, erased)
+		s.wantBill("k Jan 1: 500")
+	},
+	"leases from before and after a backup": func(s *shop) {
+		lease := func(n int) (commit, sync wire.Op) {
+			op := holdOp(wire.Lease, "k", n, 90)
+			op.Hold.TTLMS = api.MaxTTL
+			commit = holdOp(wire.CommitHold, "k", n, int64(10*n))
+			return commit, wire.Op{Kind: wire.Sync, Key: "k", Cost: commit.Cost, Receipt: s.do(op).Receipt}
+		}
+		commitSaved, syncSaved := lease(1)
+		backup := cloneMachine(s.t, s.m)
+		s.now += second
+		commitErased, syncErased := lease(2)
+		s.now += second
+		s.restore(backup, 2)
+		s.wantBill("k Jan 1: 0+90?")
+		s.do(commitSaved)
+		s.do(syncSaved) // as if the commit's answer was lost
+		testutil.Equal(s.t, "the commit of the erased lease", s.applyOp(s.now, s.set(), commitErased).Code, api.NotFound)
+		testutil.Equal(s.t, "the restore in an answer", s.do(syncErased).Windows.Restore, 7)
+		s.wantBill("k Jan 1: 30")
+		s.wantLeft(970)
 	},
 	"a new billing day": func(s *shop) {
 		res := s.take("k", 300)

@@ -79,6 +79,7 @@
 //	sweep.go           when buckets are deleted
 //	backup_split.go    what a backup keeps; backup_restore.go says how it is restored
 //	pass_time.go       how a backup or a stopped node's state catches up with the present
+//	erased.go          receipts and leases from a time that a restore has erased
 //
 // Three parts own their data, and have packages of their own: ledger (usage, blocks and warnings), retries (saved
 // answers) and holds (their index). Files named format3_* have rules that only formats 1 to 3 use.

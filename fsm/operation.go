@@ -83,6 +83,9 @@ func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
 	if e := m.checkOp(op); e.failed() {
 		return e
 	}
+	if op.Kind == wire.Sync && op.Receipt != "" && !m.reportsErasedLease(op) {
+		op.Cost = 0
+	}
 	if op.RequestID != "" {
 		if found, e := m.replay(op, res); found {
 			return e

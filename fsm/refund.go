@@ -14,7 +14,7 @@ import (
 // A refund with a receipt undoes one take, whatever the limits say by now:
 //
 //   - It returns its own cost, but no more than the take's.
-//   - It lowers the rows in which the take was recorded. If a reset has erased them, it does nothing at all.
+//   - It lowers the rows in which the take was recorded. If a reset or a restore has erased the take, it does nothing at all.
 //   - The limits get tokens back as from a cancelled reservation, so a window that has begun since gets none. What an
 //     overdraw or a shadow limit hasn't paid comes off first.
 //   - If the take was charged to an overflow bucket and the refund isn't, or the other way round, the limits get nothing.
@@ -60,6 +60,9 @@ func (m *Machine) refundCurrent(op *operation, b *bucket, res *result, given *pe
 
 func (m *Machine) undoTake(op *operation, b *bucket, res *result, given *perLimit) {
 	c, _ := op.Receipt.Charge() // Op.Check has decoded it
+	if m.wasErased(op, &c) {
+		return
+	}
 	asked, taken := priceOf(&op.Op), price{c.Cost, c.Costs}
 	if c.Recorded && m.undoUsage(op, b, &c, res.overflow) || !c.Charged || (c.Source == wire.FromOverflow) != isOverflowKey(b.key) {
 		return

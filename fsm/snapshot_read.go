@@ -81,6 +81,9 @@ func (sr *snapshotReader) readRecord(typ uint8, payload []byte) error {
 	case recRestore:
 		sr.state.restore.lastFinished, sr.state.restore.id = r.Uvarint(), r.Uvarint()
 		return r.End()
+	case recErased:
+		sr.state.erased = sr.state.erased.with(readErasedSpans(r)...)
+		return r.End()
 	case recChunk:
 		sr.state.restore.chunks = append(sr.state.restore.chunks, bytes.Clone(payload))
 		return nil

@@ -50,6 +50,7 @@ import (
 //	13 the sweep cursor of the parked levels, once: uvarint
 //	14 parked levels, many per record: like buckets
 //	15 the ledger, many items per record: see package ledger
+//	16 the erased spans, if there are any; each: uvarint first slot, last slot, from, until
 const (
 	recMeta         = 1
 	recLegacySet    = 2
@@ -66,6 +67,7 @@ const (
 	recParkedCursor = 13
 	recParked       = 14
 	recLedger       = 15
+	recErased       = 16
 
 	flushRecordAt = 32 << 10 // size at which a multi-item record is flushed
 )
@@ -85,6 +87,7 @@ type Capture struct {
 	sessions   []*retries.Session
 	holds      []*hold
 	settled    queue.Queue[holds.Settled]
+	erased     erasedSpans
 }
 
 // Capture returns the current state, for [Capture.WriteTo]. It may be called from any goroutine.
@@ -104,6 +107,7 @@ func (m *Machine) Capture() *Capture {
 		sessions:   m.sessions.Capture(),
 		holds:      m.holds.All(),
 		settled:    m.settled.Capture(),
+		erased:     m.erased,
 	}
 }
 
@@ -170,11 +174,14 @@ func (c *Capture) writeFormat4(numberOfSet []uint32, w *snapshot.Writer) error {
 		return err
 	}
 	out := &itemWriter{typ: recLedger, w: w}
-	defer out.flush()
-	return c.ledger.Write(c.stamp, func(item []byte) {
+	err := c.ledger.Write(c.stamp, func(item []byte) {
 		out.buf = append(out.buf, item...)
 		out.endItem()
 	})
+	if out.flush(); len(c.erased) > 0 {
+		w.Record(recErased, c.erased.append(nil))
+	}
+	return err
 }
 
 func (c *Capture) writeMeta(w *snapshot.Writer) {

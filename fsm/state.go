@@ -26,6 +26,7 @@ type state struct {
 	sessions     *retries.Sessions
 	holds        holdStore
 	settled      *holds.SettledLog
+	erased       erasedSpans
 	callerMemory *fair.Share // memory used by request ids, sessions and holds; see package retries
 
 	bucketMemory    int // the sum of bucketBytes over all buckets and parked levels

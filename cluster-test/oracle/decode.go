@@ -165,6 +165,9 @@ func newOp(in *wire.Op, sets []*LimitSet, caller uint64) Op {
 		costs: string(in.Costs), maxWait: in.MaxWaitMS, Overdraw: in.Overdraw, wantsUsed: in.WantsUsed, caller: caller,
 		KeepUsage: in.KeepUsage, Receipt: in.Receipt, wantsReceipt: in.WantsReceipt, rejects: in.Rejects, spentAt: in.SpentAt,
 	}
+	if in.Kind == wire.Sync && in.Receipt != "" { // it only counts after a restore, of which there is no model
+		op.Cost = 0
+	}
 	if !in.Kind.ActsOnHold() {
 		op.Set = sets[in.PolicyIndex]
 	}

@@ -39,7 +39,7 @@ func (senders *Senders) SendInBackground(req *membucket.Request) {
 	senders.Tasks.Go(func() {
 		switch {
 		case c.Wait(context.Background(), backgroundTimeout):
-		case req.Ops[len(req.Ops)-1].Kind == wire.Sync:
+		case slices.ContainsFunc(req.Ops, func(op wire.Op) bool { return op.Kind == wire.Sync }):
 			// Wait for as long as the batch is being retried. If its outcome stayed unknown, the next sync would
 			// charge the same tokens again.
 			c.awaitParts(context.DeadlineExceeded)

@@ -158,6 +158,7 @@ func (t *Table) After(policy string, op *wire.Op, set *wire.LimitSet, res *wire.
 	}
 	if res.Windows.Step != 0 {
 		t.storeClock.observe(0, t.now(), res.Windows.Now)
+		t.noticeRestore(res.Windows.Restore)
 	}
 	if op.WantsReceipt && op.Kind == wire.Take && set != nil && t.cfg.Policy != nil {
 		t.meters.learn(policy, set, res)

@@ -28,6 +28,8 @@
 //   - If the store is far away and short of tokens, a take may be denied while a lease is on its way.
 //   - Nothing is spent under a key's old limits once the table has seen that they have changed. It sees that in
 //     Before, in After, and with each lease or sync.
+//   - Nothing is spent from a lease from before a restore once an answer about any key with meters has shown that restore.
+//     If the restore has erased a lease of such a key, its spent tokens are charged like those of a soft bucket.
 //   - A refund either undoes takes that the store has not heard of, or reaches the store after all of them.
 //   - A lease that nobody uses for half its life is returned within the next quarter.
 //   - If I processes share a soft bucket with burst B and rate r, and sync every S (including

@@ -118,6 +118,12 @@ func (e *entry) retire(now instant) Decision {
 	return Decision{Verdict: Pending, request: e.open[len(e.open)-1]}
 }
 
+// retireWithoutSending is like retire, but leaves it to the timer to send the report. e.mu is held.
+func (e *entry) retireWithoutSending(now instant) {
+	e.retire(now)
+	e.scheduleMaintenance(now, now)
+}
+
 // follows reports whether the entry may go on under the key's limits in a node's catalog, which never change in place.
 // Each edit of another key's override makes a new revision, and that alone must not end all leases of a policy.
 func (e *entry) follows(set *wire.LimitSet) bool {
@@ -154,8 +160,7 @@ func (e *entry) learn(now instant, op *wire.Op, set *wire.LimitSet, res *wire.Re
 	defer e.mu.Unlock()
 	// A busy key can get a new entry while a refund or a reset is on its way. That entry doesn't know about it.
 	if set == nil || op.Kind == wire.Refund || e.isOutdatedBy(set) {
-		e.retire(now)
-		e.scheduleMaintenance(now, now) // sends the report
+		e.retireWithoutSending(now)
 	} else if s, ok := e.spender.(*soft); ok {
 		s.learn(now, set, res)
 	}

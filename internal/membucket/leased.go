@@ -64,12 +64,15 @@ type endedLease struct {
 	id      wire.HoldID
 	spent   int64
 	expires instant // when to stop reporting it
+
+	receipts *receipts // of its takes, or nil
+	unknown  bool      // the store doesn't have it, so a restore may have erased it
 }
 
 // endedLeaseOf returns a lease for the next report. The store may have granted it late, so it may last for twice its
 // TTL.
 func endedLeaseOf(id wire.HoldID, spent int64, requestedAt instant, ttl time.Duration, metered bool) endedLease {
-	e := endedLease{id, spent, requestedAt.add(2 * ttl)}
+	e := endedLease{id: id, spent: spent, expires: requestedAt.add(2 * ttl)}
 	if metered {
 		e.expires = e.expires.add(wire.LateReports)
 	}
@@ -219,9 +222,21 @@ func (l *leased) newReport(now instant) *Request {
 	l.dropExpired(now)
 	r.reports, l.unreported = l.unreported, nil
 	for _, e := range r.reports {
-		r.Ops = append(r.Ops, wire.Op{Kind: wire.CommitHold, Cost: e.spent, Hold: &wire.HoldArgs{ID: e.id}})
+		r.Ops = append(r.Ops, l.reportOf(&e))
 	}
 	return r
+}
+
+// reportOf returns the operation that reports a lease. For one that the store doesn't know, that is a sync, which the
+// store ignores unless a restore has erased the lease. So a commit whose answer was lost doesn't count twice.
+func (l *leased) reportOf(e *endedLease) wire.Op {
+	if !e.unknown {
+		return wire.Op{Kind: wire.CommitHold, Cost: e.spent, Hold: &wire.HoldArgs{ID: e.id}}
+	}
+	return wire.Op{
+		Kind: wire.Sync, Key: l.key, Cost: e.spent, Instance: l.table.instance, WantsReceipt: true,
+		Receipt: e.receipts.issue(e.spent).receipt, SpentAt: e.receipts.charge.At,
+	}
 }
 
 // dropExpired forgets the unreported leases that have expired in the store. l.mu is held.
@@ -247,7 +262,9 @@ func (l *leased) closeLease(now instant) {
 	l.fast.allowance.Store(nil)
 	spent := a.close()
 	l.demand.add(now, l.quarterTTL(), spent-l.counted)
-	l.unreported = append(l.unreported, endedLeaseOf(l.id, spent, l.requestedAt, l.ttl, a.state.hasMeters()))
+	ended := endedLeaseOf(l.id, spent, l.requestedAt, l.ttl, a.state.hasMeters())
+	ended.receipts = a.receipts
+	l.unreported = append(l.unreported, ended)
 	l.table.addToStats(&l.table.stats.Spent, spent)
 	if s := l.spare; s != nil {
 		l.spare = nil
@@ -272,7 +289,11 @@ func (l *leased) handleResult(now instant, r *Request) {
 			l.unreported = append(l.unreported, ended)
 		}
 	}
+	l.unreported = append(l.unreported, r.unknown...)
 	if len(r.Ops) == len(r.reports) { // no lease was requested
+		if r.unknown != nil {
+			l.reportEnded(now)
+		}
 		return
 	}
 	l.table.addToStats(&l.table.stats.Granted, r.granted)

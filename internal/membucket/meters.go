@@ -18,6 +18,20 @@ const meterFormat = 4
 // storeHasMeters reports whether the store understands [wire.Op.WantsReceipt].
 func (t *Table) storeHasMeters() bool { return t.cfg.Format == nil || t.cfg.Format() >= meterFormat }
 
+// noticeRestore retires all entries if an answer has another [wire.Windows.Restore] than the last one, because the store
+// may no longer know their leases. It never calls [Config.Send].
+func (t *Table) noticeRestore(id uint64) {
+	if t.restore.Load() == id || t.restore.Swap(id) == id {
+		return
+	}
+	for _, stored := range t.entries.Range {
+		e := stored.(*entry)
+		e.mu.Lock()
+		e.retireWithoutSending(t.now())
+		e.mu.Unlock()
+	}
+}
+
 // storeClock estimates the store's time of day. It is safe for concurrent use, but concurrent samples may count as one.
 type storeClock struct {
 	own    func() int64 // this machine's time of day, for as long as the store hasn't told its own

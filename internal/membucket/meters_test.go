@@ -259,3 +259,25 @@ func TestALateAnswerDoesNotSpoilTheStoresTime(t *testing.T) {
 	c.observe(minute, minute, storeStart)
 	testutil.Equal(t, "after the store's clock was set back", c.timeOfDay(minute), storeStart)
 }
+
+func TestARestoreEndsALeaseAndItsTokensAreSynced(t *testing.T) {
+	table := newMeteredTable(wire.ModeLeased)
+	table.start()
+	grantedAt := table.storeTime()
+	table.mustTake(t, 20)
+	table.time += second
+	other := table.result(wire.StatusAllowed)
+	other.Windows.Restore = 7
+	table.After("other", &wire.Op{Kind: wire.Take, Key: "other", Cost: 1}, table.set, other)
+	testutil.Equal(t, "a take after the restore", table.Before("p", takeOp(1), nil).Verdict, Pending)
+
+	commit := table.sent[len(table.sent)-1]
+	commit.SetResult(0, nil, &wire.Result{Status: wire.StatusError, Code: api.NotFound})
+	commit.Finish()
+	ops := table.answer()
+	if op := ops[0]; len(ops) != 1 || op.Kind != wire.Sync || op.Cost != 20 || op.SpentAt != grantedAt ||
+		!op.Receipt.IsFor("p", "k") || op.Check() != nil {
+		t.Errorf("got %+v, want a sync of 20 tokens with the lease's receipt", ops)
+	}
+	testutil.Equal(t, "keys in memory", table.Stats().Keys, 0)
+}

@@ -33,6 +33,8 @@ type Request struct {
 	state    *BucketState // from the answer to the lease or the last sync
 	granted  int64        // tokens of the new lease
 	receipts *receipts    // for the takes from that lease
+	unknown  []endedLease // reported leases that the store doesn't have, and whose tokens are usage
+	restore  *uint64      // see [wire.Windows]; nil if no answer has said
 	rejected bool         // the store rejected the lease or a sync permanently
 
 	unauthorized bool // it was rejected because of the access token, so a later request may succeed
@@ -56,10 +58,16 @@ func (r *Request) SetResult(i int, set *wire.LimitSet, res *wire.Result) {
 		return
 	}
 	r.answered[i] = true
+	if res.Windows.Step != 0 {
+		r.restore = new(res.Windows.Restore)
+	}
 	switch {
-	case r.Ops[i].Kind == wire.CommitHold:
-		if res.Hold != nil {
+	case i < len(r.reports):
+		if e := r.reports[i]; res.Hold != nil {
 			r.entry.table.addToStats(&r.entry.table.stats.Returned, res.Hold.Refunded)
+		} else if res.Status == wire.StatusError && res.Code == api.NotFound && !e.unknown && e.spent > 0 && e.receipts != nil {
+			e.unknown = true
+			r.unknown = append(r.unknown, e)
 		}
 	case res.Status == wire.StatusError || set == nil || len(set.Limits) == 0:
 		r.rejected = true
@@ -92,6 +100,9 @@ func (r *Request) Finish() {
 	now := e.table.now()
 	if r.state != nil && r.state.hasMeters() {
 		e.table.storeClock.observe(r.createdAt, now, r.state.windows.Now)
+	}
+	if r.restore != nil {
+		e.table.noticeRestore(*r.restore)
 	}
 	e.mu.Lock()
 	e.open = slices.DeleteFunc(e.open, func(o *Request) bool { return o == r })

@@ -47,6 +47,7 @@ type Table struct {
 
 	meters     policyMeters // only with cfg.Policy
 	storeClock storeClock
+	restore    atomic.Uint64 // see [wire.Windows]; from the last answer
 
 	mu         sync.Mutex
 	closed     bool

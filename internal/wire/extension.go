@@ -31,6 +31,7 @@ const (
 const (
 	extResultReceipt = 1 << iota // uvarint length, receipt
 	extResultWindows             // uvarint now, end minus now, step
+	extResultRestore             // uvarint
 )
 
 // ReceiptPrefix comes before an operation whose only extension is WantsReceipt.
@@ -87,7 +88,7 @@ func (op *Op) checkExtension() error {
 	switch {
 	case op.KeepUsage && op.Kind != Reset:
 		return invalidf("keep_usage is only for a reset")
-	case op.Rejects && op.Kind != Take, op.SpentAt != 0 && op.Kind != Sync, op.Receipt != "" && op.Kind != Refund:
+	case op.Rejects && op.Kind != Take, op.SpentAt != 0 && op.Kind != Sync, op.Receipt != "" && op.Kind != Refund && op.Kind != Sync:
 		return invalidf("a %s can't have this extension", op.Kind)
 	case op.Receipt != "":
 		_, err := op.Receipt.Charge()
@@ -99,7 +100,8 @@ func (op *Op) checkExtension() error {
 func appendResultExtension(dst []byte, r *Result) []byte {
 	w := &r.Windows
 	dst = append(dst, extensionMark,
-		codec.FlagIf(r.Receipt != "", extResultReceipt)|codec.FlagIf(w.Step != 0, extResultWindows))
+		codec.FlagIf(r.Receipt != "", extResultReceipt)|codec.FlagIf(w.Step != 0, extResultWindows)|
+			codec.FlagIf(w.Restore != 0, extResultRestore))
 	if r.Receipt != "" {
 		dst = codec.AppendString(dst, string(r.Receipt))
 	}
@@ -107,13 +109,16 @@ func appendResultExtension(dst []byte, r *Result) []byte {
 		dst = binary.AppendUvarint(binary.AppendUvarint(dst, uint64(w.Now)), uint64(w.End-w.Now))
 		dst = binary.AppendUvarint(dst, uint64(w.Step))
 	}
+	if w.Restore != 0 {
+		dst = binary.AppendUvarint(dst, w.Restore)
+	}
 	return dst
 }
 
 // readResultExtension decodes what follows the mark.
 func readResultExtension(r *codec.Reader) (receipt Receipt, w Windows) {
 	flags := r.Uvarint()
-	if flags == 0 || flags >= 2*extResultWindows {
+	if flags == 0 || flags >= 2*extResultRestore {
 		r.Fail(fmt.Errorf("unknown extension %#x", flags))
 	}
 	if flags&extResultReceipt != 0 {
@@ -122,6 +127,9 @@ func readResultExtension(r *codec.Reader) (receipt Receipt, w Windows) {
 	if flags&extResultWindows != 0 {
 		w.Now = r.Number(0, maxNumber)
 		w.End, w.Step = w.Now+r.Number(0, maxNumber-1), r.Number(1, maxNumber)
+	}
+	if flags&extResultRestore != 0 {
+		w.Restore = r.Uvarint()
 	}
 	return receipt, w
 }

@@ -48,12 +48,14 @@ func WindowStep(meters []Meter) int64 {
 	return step
 }
 
-// Windows tells a process that decides takes from memory when the windows of a key's usage end. All fields are times of
-// day or durations, in nanoseconds.
+// Windows tells a process that decides takes from memory when the windows of a key's usage end. Times of day and
+// durations are in nanoseconds.
 type Windows struct {
 	Now  int64 // the store's time at the result's commit
 	End  int64 // when the first of the current windows ends; a lease ends with it
 	Step int64 // every window ends at a multiple of this, so tokens between two multiples belong together
+
+	Restore uint64 // the id of the shard's last restore, or 0; leases from before it must end
 }
 
 // maxMeters allows for all limits of a policy and of an override.

@@ -25,6 +25,8 @@ import (
 //  4. A single catalog entry switches to the new data. Before this entry, nothing has changed, and
 //     after it, the restore can't fail any more.
 //  5. The leader of each shard learns the id from the catalog, and replaces the buckets of its shard.
+//  6. All nodes give up their leases and soft buckets. They also do that before step 4, so that the restore erases
+//     their earlier takes like any others.
 //
 // If the coordinator dies before step 4, the chunks stay until the next restore, or for an hour.
 
@@ -74,6 +76,7 @@ func (s *Service) Restore(ctx context.Context, r io.Reader, by *catalogfsm.Crede
 		return none, notRestored(err)
 	}
 	finish.ID = id
+	s.handOver(ctx)
 	if err := s.retryChange(ctx, catalogfsm.Command{By: by, FinishRestore: &finish}); err != nil {
 		return none, err
 	}
@@ -82,6 +85,7 @@ func (s *Service) Restore(ctx context.Context, r io.Reader, by *catalogfsm.Crede
 	allDone := func() bool {
 		return s.CatalogMachine.View().LastRestoreID >= id && !slices.ContainsFunc(s.Groups.Shards(), isBehind)
 	}
+	defer s.handOver(ctx)
 	if !poll.Within(ctx, stepTimeout, 10*time.Millisecond, allDone) {
 		return none, api.NewProblem(api.OutcomeUnknown,
 			"the policies are restored, but not all shards have replaced their buckets yet; "+
@@ -89,6 +93,13 @@ func (s *Service) Restore(ctx context.Context, r io.Reader, by *catalogfsm.Crede
 	}
 	restored.SkippedTokens = asSaved.TokensMissingIn(s.CatalogMachine.View())
 	return restored, nil
+}
+
+// handOver makes all nodes report and give up what they hold in memory.
+func (s *Service) handOver(ctx context.Context) {
+	if s.CollectSpent != nil {
+		s.CollectSpent(ctx)
+	}
 }
 
 // storeUpload copies r to a temporary file. The file has no name, so it vanishes with the process.
