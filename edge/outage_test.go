@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -125,4 +126,28 @@ func TestACutOffEdgeFollowsActionsAndTheNewestRules(t *testing.T) {
 	for _, request := range []string{other("open"), take("closed"), take("off")} {
 		e.want(t, request, http.StatusOK, `"allowed":true`)
 	}
+}
+
+func TestACutOffEdgeKeepsAnOverrideThatEqualledItsPolicy(t *testing.T) {
+	t.Parallel()
+	h := startHome(t)
+	h.mustPut(t, "p", five+"on_unavailable: local")
+	h.want(t, `PUT /v1/policies/p/overrides {"key":"k","limits":[{"rate":1,"per":"1h","burst":5}]}`, http.StatusCreated)
+	var l link
+	e := startEdge(t, h.url, edge.Config{}, l.connectTo(strings.TrimPrefix(h.url, "http://")),
+		client.WithTimeout(time.Second))
+	other := strings.Replace(take("p"), `"k"`, `"other"`, 1)
+	e.await(t, other, `"source":"store"`)
+	e.await(t, take("p"), `"source":"store"`)
+	revision := func(key string) string {
+		body := e.send(t, `POST /v1/peek {"policy":"p","key":"`+key+`"}`).body
+		return regexp.MustCompile(`"policy_revision":\d+,`).FindAllString(body, 1)[0]
+	}
+	old := revision("k")
+	h.mustPut(t, "p", "limits: [{rate: 1, per: 1h, burst: 50}]\non_unavailable: local")
+	edited := revision("third")
+
+	l.down.Store(true)
+	e.want(t, take("p"), http.StatusOK, `"source":"local"`, `"limit":5,`, old)
+	e.want(t, other, http.StatusOK, `"source":"local"`, `"limit":50,`, edited)
 }

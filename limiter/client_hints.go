@@ -8,7 +8,8 @@ import (
 )
 
 // attachPolicyLimits appends a policy's own limits to a reply that has an override's limits. The Go client needs them
-// to come last: in an outage, it uses the last limits that it saw for a policy as the default for new keys.
+// to come last: in an outage, it uses the last limits that it saw for a policy as the default for new keys. It
+// also marks the results from overrides, whose keys must not switch to those limits.
 func (pl *plan) attachPolicyLimits(reply []byte) []byte {
 	if len(pl.parts) == 0 || pl.parts[0].err != nil {
 		return reply
@@ -22,7 +23,7 @@ func (pl *plan) attachPolicyLimits(reply []byte) []byte {
 	if sets == nil {
 		return reply
 	}
-	return wire.WithSets(reply, sets)
+	return wire.WithOverrides(reply, func(i int) bool { return i < len(pl.ops) && pl.ops[i].overridden }, sets)
 }
 
 // maxPolicyBytes limits the size of the policies in an error. That is enough for a few hundred policies.

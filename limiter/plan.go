@@ -45,6 +45,7 @@ type plannedOp struct {
 	decisionIndex uint16 // index in plan.memoryDecisions, if fromMemory
 	kind          wire.Kind
 	wantsReceipt  bool // and the cluster's format has receipts
+	overridden    bool // set is an override's
 	unenforced    bool // it passes, because its policy's enforcement is off
 	fromMemory    bool // a lease, a soft bucket or a failure rule has decided it
 }

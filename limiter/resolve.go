@@ -53,7 +53,8 @@ func (r *resolver) resolveOps(pl *plan) {
 		if !op.Kind.ActsOnHold() {
 			set, policyErr = pl.sets[op.PolicyIndex], problems[op.PolicyIndex]
 			planned.set = set.ForKey(op.Key)
-			if planned.set != set && !slices.Contains(pl.overridden, set) {
+			planned.overridden = planned.set != set
+			if planned.overridden && !slices.Contains(pl.overridden, set) {
 				pl.overridden = append(pl.overridden, set)
 				pl.needsRewrite = true
 			}

@@ -165,7 +165,8 @@ func (t *Table) After(policy string, op *wire.Op, set *wire.LimitSet, res *wire.
 	}
 	if set == nil { // the answer to a reset describes no bucket
 		t.forgetLocal(policy, op.Key)
-	} else if t.needsLocal(policy, set, res.Limits) || set.Mode == wire.ModeSoft && t.findLocal(policy, op.Key) != nil {
+	} else if t.needsLocal(policy, set, res.Limits, res.Overridden) ||
+		set.Mode == wire.ModeSoft && t.findLocal(policy, op.Key) != nil {
 		t.remember(policy, op.Key, newBucketState(set, res))
 	}
 	if e := t.find(policy, op.Key); e != nil {

@@ -18,7 +18,7 @@ type localBucket struct {
 	stopTimer func()       // guarded by Table.mu
 
 	stateMu  sync.Mutex // held to change the bucket's state, and from an edit until its decision
-	override bool       // the key's limits were not the policy's own; only with [Config.Policy]
+	override bool       // see [Table.hasOverride]
 }
 
 // localIdleTime is how long a full local bucket stays in the table.
@@ -26,7 +26,7 @@ const localIdleTime = 10 * time.Second
 
 // needsLocal reports whether a key with these levels should have a local bucket. A soft key needs one only if
 // starting an outage with a full bucket and the policy's own limits would be far off.
-func (t *Table) needsLocal(policy string, set *wire.LimitSet, values []wire.LimitValues) bool {
+func (t *Table) needsLocal(policy string, set *wire.LimitSet, values []wire.LimitValues, overridden bool) bool {
 	switch {
 	case set.Enforcement != wire.EnforceFully:
 		return false
@@ -40,11 +40,17 @@ func (t *Table) needsLocal(policy string, set *wire.LimitSet, values []wire.Limi
 			return true
 		}
 	}
+	return t.hasOverride(policy, set, overridden)
+}
+
+// hasOverride reports whether set is an override's, and the caller of [Table.AfterOutage] won't know that. overridden
+// is what the store has said. Older nodes never say so, and then only different limits show it.
+func (t *Table) hasOverride(policy string, set *wire.LimitSet, overridden bool) bool {
 	if t.cfg.Policy == nil {
 		return false
 	}
 	own := t.cfg.Policy(policy)
-	return own != nil && !slices.Equal(own.Limits, set.Limits)
+	return overridden || own != nil && !slices.Equal(own.Limits, set.Limits)
 }
 
 // findLocal returns the local bucket of a key, or nil.
@@ -60,7 +66,7 @@ func (t *Table) findLocal(policy, key string) *localBucket {
 // remember sets a key's local bucket to what the store has said. It adds the bucket if the key needs one.
 func (t *Table) remember(policy, key string, state *BucketState) {
 	now, l := t.now(), t.findLocal(policy, key)
-	if l == nil && t.needsLocal(policy, state.Set, state.Values) {
+	if l == nil && t.needsLocal(policy, state.Set, state.Values, state.overridden) {
 		l = t.addLocal(now, policy, key, state, true)
 	}
 	if l != nil {
@@ -69,23 +75,25 @@ func (t *Table) remember(policy, key string, state *BucketState) {
 		defer l.stateMu.Unlock()
 		l.flushSpent(now)
 		l.update(now, now, state)
-		if t.cfg.Policy != nil {
-			own := t.cfg.Policy(policy)
-			l.override = own != nil && !slices.Equal(own.Limits, state.Set.Limits)
-		}
+		l.override = t.hasOverride(policy, state.Set, state.overridden)
 	}
 }
 
 // decideBy decides a take or a peek by the rule "local" of set. The key's last state may be from a revision with other
 // limits or another rule, so the bucket first switches to set. Then its answer names the revision that has decided.
+//
+// Only the store knows whether an edit concerns a key with an override or a block. Such a key keeps its limits, and
+// also their revision, unless that had another rule.
 func (l *localBucket) decideBy(set *wire.LimitSet, now instant, op *wire.Op) Decision {
 	l.stateMu.Lock()
 	defer l.stateMu.Unlock()
-	if last := l.state.Set; last.Revision < set.Revision ||
-		last.Revision > set.Revision && last.OnUnavailable != wire.FailLocal {
+	last := l.state.Set
+	keepsLimits := l.override || last.HasBlockLimit()
+	newRule := last.Revision != set.Revision && last.OnUnavailable != wire.FailLocal
+	if newRule || last.Revision < set.Revision && !keepsLimits {
 		next := set.ForReply()
-		if l.override || last.HasBlockLimit() { // only the store knows whether the edit concerns this key
-			next.Limits = last.Limits
+		if keepsLimits {
+			next.Limits, next.PoolLimits = last.Limits, last.PoolLimits
 		}
 		l.switchTo(now, newBucketState(next, nil))
 	}

@@ -10,12 +10,13 @@ import (
 
 // BucketState is a bucket as the store last reported it. It never changes.
 type BucketState struct {
-	Set      *wire.LimitSet     // the policy
-	Values   []wire.LimitValues // one per limit
-	Binding  int                // index of the binding limit
-	Commit   api.Commit         // zero if the store has not answered yet
-	minBurst int64
-	windows  wire.Windows // Step is 0 unless the answer has shown that the key has meters
+	Set        *wire.LimitSet     // the policy
+	Values     []wire.LimitValues // one per limit
+	Binding    int                // index of the binding limit
+	Commit     api.Commit         // zero if the store has not answered yet
+	minBurst   int64
+	windows    wire.Windows // Step is 0 unless the answer has shown that the key has meters
+	overridden bool         // see [wire.Result.Overridden]
 
 	cache atomic.Value // see Cached
 }
@@ -29,7 +30,7 @@ func newBucketState(set *wire.LimitSet, res *wire.Result) *BucketState {
 	}
 	if res != nil {
 		s.Values, s.Binding, s.Commit = slices.Clone(res.Limits), res.BindingIndex, res.Commit
-		s.windows = res.Windows
+		s.windows, s.overridden = res.Windows, res.Overridden
 	}
 	return s
 }

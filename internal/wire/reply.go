@@ -18,7 +18,8 @@ import (
 //
 //	 0  u8   version, 1
 //	 1  u8   flags: 1 replayed (the stored reply to a retried session batch)
-//	 2  u16  0
+//	 2  u16  if not 0, the results with this or a later set come from overrides;
+//	         see [WithOverrides]
 //	 4  u32  number of results, same as the batch's operations
 //	 8  u32  length of the results in bytes
 //	12  u32  shard   } the commit of all results without their own;
@@ -112,6 +113,7 @@ type Result struct {
 	Duplicate    bool
 	Shadowed     bool       // allowed only because enforcement is shadow
 	HasUsed      bool       // it answers a peek with Op.WantsUsed
+	Overridden   bool       // its limits are an override's; only decoded, and only after [WithOverrides]
 	OwnCommit    bool       // encode Commit with this result
 	Commit       api.Commit // always set after decoding
 	SetIndex     int        // index into Reply.Sets
@@ -177,8 +179,9 @@ type Reply struct {
 	Commit   api.Commit // of the first result
 	Sets     []LimitSet
 
-	results codec.Reader // the rest, still encoded
-	next    int          // index of the first result in results
+	results       codec.Reader // the rest, still encoded
+	next          int          // index of the first result in results
+	firstOverride int          // index in Sets; 0 if no result is marked
 }
 
 // BeginReply appends the header of a reply with n results to dst. Then call [AppendResult] for each
@@ -259,19 +262,39 @@ func FinishReply(dst []byte, start int, sets [][]byte) []byte {
 	return dst
 }
 
-// WithSets returns a copy of a reply with extra sets that no result refers to. If the reply is malformed or
-// would have too many sets, WithSets returns it unchanged.
-func WithSets(reply []byte, sets [][]byte) []byte {
+// WithOverrides returns a copy of a reply that marks the results for which overridden is true, and ends with extra sets
+// that no result refers to. Marked results get copies of their sets, because an override's set can equal its policy's.
+// Clients of any version can decode that. If the reply is malformed or would have too many sets, WithOverrides returns
+// it unchanged.
+func WithOverrides(reply []byte, overridden func(result int) bool, extra [][]byte) []byte {
 	r, err := decodeReply(reply)
-	if err != nil || len(r.Sets)+len(sets) > api.MaxBatch {
+	if err != nil {
 		return reply
 	}
-	var all [][]byte
+	sets := make([][]byte, len(r.Sets), 2*len(r.Sets)+len(extra))
 	for i := range r.Sets {
-		all = append(all, AppendLimitSet(nil, &r.Sets[i]))
+		sets[i] = AppendLimitSet(nil, &r.Sets[i])
 	}
-	end := replyHeaderSize + r.results.Len()
-	return FinishReply(reply[:end:end], 0, append(all, sets...))
+	dst := append(make([]byte, 0, 2*len(reply)), reply[:replyHeaderSize]...)
+	binary.LittleEndian.PutUint16(dst[2:], uint16(len(sets)))
+	copyOf := make([]int, len(sets)) // 0 until a set has a copy
+	var res Result
+	for i := range r.N {
+		if _, err := r.Next(&res); err != nil {
+			return reply
+		}
+		if res.Status.HasLimits() && overridden(i) {
+			if copyOf[res.SetIndex] == 0 {
+				copyOf[res.SetIndex], sets = len(sets), append(sets, sets[res.SetIndex])
+			}
+			res.SetIndex = copyOf[res.SetIndex]
+		}
+		dst = AppendResult(dst, &res)
+	}
+	if sets = append(sets, extra...); len(sets) > api.MaxBatch {
+		return reply
+	}
+	return FinishReply(dst, 0, sets)
 }
 
 // ReplyLen returns the number of results in an encoded reply, or -1 if it has none or is in another version.
@@ -315,7 +338,8 @@ func decodeReply(b []byte) (*Reply, error) {
 			TimeNS: binary.LittleEndian.Uint64(b[24:]),
 			Offset: binary.LittleEndian.Uint32(b[32:]),
 		},
-		results: *codec.NewReader(b[replyHeaderSize : replyHeaderSize+size]),
+		results:       *codec.NewReader(b[replyHeaderSize : replyHeaderSize+size]),
+		firstOverride: int(binary.LittleEndian.Uint16(b[2:])),
 	}
 	if r.N > api.MaxBatch {
 		return nil, fmt.Errorf("too many results: %d", r.N)
@@ -412,6 +436,7 @@ func (r *Reply) decodeResult(res *Result) error {
 			return in.Err()
 		}
 		res.SetIndex, res.BindingIndex = int(set), int(binding)
+		res.Overridden = r.firstOverride != 0 && res.SetIndex >= r.firstOverride
 		for range r.Sets[set].Limits {
 			res.Limits = append(res.Limits, LimitValues{
 				Remaining: in.Number(0, maxNumber), RetryAfterUS: in.Uvarint(), ResetAfterUS: in.Uvarint(),

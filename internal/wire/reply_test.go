@@ -102,3 +102,24 @@ func BenchmarkDecodeReply(b *testing.B) {
 	}
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/n, "ns/result")
 }
+
+func TestAReplyMarksOverridesWhoseSetEqualsThePolicys(t *testing.T) {
+	set := AppendLimitSet(nil, &LimitSet{Policy: "p", Limits: []Limit{{Name: "l", Rate: 1, PerNS: 1, Burst: 5}}})
+	reply := BeginReply(nil, 3, api.Commit{})
+	for i := range 3 {
+		reply = AppendPlainResult(reply, StatusAllowed, 0, int64(i), 0, 0)
+	}
+	reply = FinishReply(reply, 0, [][]byte{set})
+	for range 2 { // the leader marks it, and then the node that has forwarded the batch
+		reply = WithOverrides(reply, func(i int) bool { return i == 1 }, [][]byte{set})
+		r, err := DecodeReply(reply)
+		testutil.Must(t, err)
+		for i := range 3 {
+			var res Result
+			_, err := r.Next(&res)
+			testutil.Must(t, err)
+			testutil.Equal(t, "overridden", res.Overridden, i == 1)
+			testutil.Equal(t, "remaining", res.Limits[0].Remaining, int64(i))
+		}
+	}
+}

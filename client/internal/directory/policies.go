@@ -90,7 +90,7 @@ func (c *PolicyCache) isNew(set *wire.LimitSet) bool {
 	case set.OnUnavailable == wire.FailClosed && set.Mode != wire.ModeSoft:
 		return set.Enforcement != known.Enforcement // the client never decides by these limits
 	}
-	// The revision doesn't reflect the cluster's enforcement, and a reply doesn't say whether limits come from an
+	// The revision doesn't reflect the cluster's enforcement, and a set doesn't say whether it comes from an
 	// override. So nodes send the policy's own limits last (see attachPolicyLimits in limiter), and the last set wins.
 	return set.Enforcement != known.Enforcement || set.Mode != known.Mode || set.OnUnavailable != known.OnUnavailable ||
 		!slices.Equal(set.Limits, known.Limits)
