@@ -122,10 +122,8 @@ func asProblem(err error) *api.Problem {
 		return api.NewProblem(api.NoLeader, "the cluster is unavailable: %s", why)
 	case !ok:
 		return api.NewProblem(api.Internal, "%s", why)
-	case p.Code == api.Unauthorized || p.Code == api.Forbidden:
-		return api.NewProblem(p.Code, "the cluster refuses the edge's own access token: %s", p.Detail)
 	}
 	p = new(*p)
 	p.Policies = nil // only the Go client can read them
-	return p
+	return adapter.BlameEdge(p)
 }

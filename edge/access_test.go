@@ -70,12 +70,17 @@ func TestCallersHaveTheRightsOfTheEdgesToken(t *testing.T) {
 	e.want(t, take("ours/p"), http.StatusOK)
 	e.want(t, "GET /v1/check/ours/p", http.StatusOK)
 	e.want(t, take("theirs/p"), http.StatusForbidden, "the edge's own access token", `"outcome":"not_applied"`)
-	e.want(t, "GET /v1/check/theirs/p", http.StatusForbidden)
+	e.want(t, "GET /v1/check/theirs/p", http.StatusForbidden, "the edge's own access token")
 	testutil.Contains(t, "RL.TAKE", e.command(t.Context(), "RL.TAKE theirs/p k"), "the edge's own access token")
 	h.want(t, take("theirs/p"), http.StatusOK, `"remaining":4`)
 
 	testutil.Must(t, h.admin.RevokeToken(t.Context(), "edge"))
 	e.await(t, take("ours/p"), "the edge's own access token")
+	for _, policy := range []string{"ours/p", "ours/unseen"} {
+		e.want(t, "GET /v1/check/"+policy, http.StatusUnauthorized, "The cluster refuses the edge's own access token.")
+	}
+	testutil.Contains(t, "RL.TAKE", e.command(t.Context(), "RL.TAKE ours/p k"),
+		"ERR unauthorized the cluster refuses the edge's own access token")
 }
 
 func TestAnIdleEdgeIsReadyOnlyWhileItsTokenWorks(t *testing.T) {
@@ -130,6 +135,7 @@ func TestCallersNeedTheirTokenAndTLS(t *testing.T) {
 		}
 		if c.status != http.StatusOK {
 			e.want(t, take("p"), c.status, "--caller-token-file")
+			e.want(t, "GET /v1/check/p", c.status, "The proxy needs the edge's caller token")
 		}
 		testutil.Contains(t, "RL.TAKE", e.command(t.Context(), "RL.TAKE p k"), c.reply)
 		e.want(t, "GET /livez", http.StatusOK)

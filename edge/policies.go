@@ -13,6 +13,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/httpapi"
+	"github.com/rlstore/rlstore/internal/adapter"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/util/background"
 )
@@ -104,7 +105,7 @@ func (ps *policies) fetch(name string, p *knownPolicy) {
 		refused = refused && !errors.Is(err, client.ErrUnavailable) && !errors.Is(err, client.ErrOutcomeUnknown)
 		switch {
 		case refused:
-			next.err = problem
+			next.err = adapter.BlameEdge(problem)
 		case err != nil && last != nil:
 			next.PolicyHTTP, next.revision, next.err = last.PolicyHTTP, last.revision, last.err
 		case err != nil:

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/adapter"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/util/clientip"
 	"github.com/rlstore/rlstore/internal/util/keyhash"
@@ -158,8 +159,10 @@ func (h *Handler) respondCheckFailed(w http.ResponseWriter, p *api.Problem) {
 	line := "The rate limit could not be checked (" + string(p.Code) + ")."
 	switch {
 	case p.Code != api.Unauthorized && p.Code != api.Forbidden:
+	case adapter.BlamesEdge(p):
+		line += " The cluster refuses the edge's own access token."
 	case h.edge != nil:
-		line += " The edge needs an access token for it, and the proxy any caller token in " + api.HeaderToken + "."
+		line += " The proxy needs the edge's caller token in " + api.HeaderToken + "."
 	default:
 		line += " The proxy needs an access token for it in " + api.HeaderToken + "."
 	}

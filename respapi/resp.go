@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/adapter"
 )
 
 // Limits on the size of a command. They leave room for the source of a script.
@@ -119,7 +120,7 @@ func errorText(err error) string {
 	switch p, isProblem := errors.AsType[*api.Problem](err); {
 	case !isProblem:
 		return err.Error()
-	case p.Code == api.Unauthorized:
+	case p.Code == api.Unauthorized && !adapter.BlamesEdge(p):
 		return "NOAUTH Authentication required; use a valid rlstore access token as the password"
 	case p.Outcome == api.Unknown:
 		return fmt.Sprint("ERR ", api.OutcomeUnknown, " ", p.Detail)

@@ -3,14 +3,31 @@ package adapter
 import (
 	"context"
 	"errors"
+	"strings"
 	"time"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/util/poll"
 )
 
 // ErrRefused means that the cluster refuses this process's access token, or that one side rejects the other's
 // certificate. Unlike an outage, that lasts until somebody corrects it.
 var ErrRefused = errors.New("this process has no access to the cluster")
+
+// edgeRefused begins the detail of a problem from [BlameEdge]. A result has only a code and a detail to carry that.
+const edgeRefused = "the cluster refuses the edge's own access token: "
+
+// BlameEdge rewords a problem that an edge has got from its cluster, if the callers would take it for one with their
+// own token.
+func BlameEdge(p *api.Problem) *api.Problem {
+	if p.Code != api.Unauthorized && p.Code != api.Forbidden {
+		return p
+	}
+	return api.NewProblem(p.Code, "%s%s", edgeRefused, p.Detail)
+}
+
+// BlamesEdge reports whether [BlameEdge] has reworded p.
+func BlamesEdge(p *api.Problem) bool { return strings.HasPrefix(p.Detail, edgeRefused) }
 
 // AccessChecker is implemented by a store that is in another process's cluster.
 type AccessChecker interface {
