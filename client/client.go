@@ -93,6 +93,7 @@ const (
 
 // Close closes the client. It first returns leases and charges what soft buckets have spent,
 // which takes at most a second, or five if their policy has keep, plus four round trips if the cluster is far away.
+// It logs how many tokens it could not report; see [WithLogger].
 // Calls that are still waiting return [ErrClosed], together with an error that says whether they may have been
 // applied. When Close returns, the client has no requests in flight.
 func (c *Client) Close() error {
@@ -113,6 +114,7 @@ func (c *Client) Close() error {
 	cancel()
 	c.tasks.Close()
 	c.memory.AwaitRequests(context.Background()) // they fail at once now
+	c.memory.WarnOfUnreported(c.logger)
 	c.transport.Close()
 	return nil
 }

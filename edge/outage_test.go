@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
 	"regexp"
@@ -13,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/edge"
 	"github.com/rlstore/rlstore/internal/test/testutil"
@@ -150,4 +152,45 @@ func TestACutOffEdgeKeepsAnOverrideThatEqualledItsPolicy(t *testing.T) {
 	l.down.Store(true)
 	e.want(t, take("p"), http.StatusOK, `"source":"local"`, `"limit":5,`, old)
 	e.want(t, other, http.StatusOK, `"source":"local"`, `"limit":50,`, edited)
+}
+
+func TestAClientSaysHowMuchUsageItCouldNotReport(t *testing.T) {
+	t.Parallel()
+	h := startHome(t)
+	for mode, source := range map[string]string{"leased, lease_ttl: 1m": "lease", "soft, sync_interval: 1m": "soft"} {
+		h.mustPut(t, source, "{limits: [{algorithm: fixed_window, rate: 1000000, per: month, keep: 1}], mode: "+mode+"}")
+		for _, fault := range []string{"revoked", "unreachable", "none"} {
+			name := source + "-" + fault
+			t.Run(name, func(t *testing.T) {
+				t.Parallel()
+				token, err := h.admin.CreateToken(t.Context(), api.NewToken{Name: name, Role: api.RoleTake})
+				testutil.Must(t, err)
+				var l link
+				var log bytes.Buffer // read after Close
+				c, err := client.New([]string{h.url}, client.WithToken(token.Secret), client.WithTimeout(time.Minute),
+					l.connectTo(strings.TrimPrefix(h.url, "http://")), client.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+				testutil.Must(t, err)
+				defer c.Close()
+				testutil.Eventually(t, "memory decides", func() bool {
+					for range 20 {
+						d, err := c.Take(t.Context(), source, name, 1)
+						testutil.Must(t, err)
+						if d.Source == source {
+							return true
+						}
+					}
+					return false
+				})
+				if l.down.Store(fault == "unreachable"); fault == "revoked" {
+					testutil.Must(t, h.admin.RevokeToken(t.Context(), name))
+				}
+				c.Close()
+				if fault == "none" {
+					testutil.Equal(t, "a warning", strings.Contains(log.String(), "could not report"), false)
+				} else {
+					testutil.Contains(t, "the log", log.String(), "could not report", "policy="+source+" tokens=1\n")
+				}
+			})
+		}
+	}
 }

@@ -417,3 +417,10 @@ func (b *bucket) hasSpent() bool {
 	defer b.mu.Unlock()
 	return len(b.spent) > 0
 }
+
+// spentTokens returns the tokens that no sync has yet. The fast path must be closed.
+func (b *bucket) spentTokens() int64 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.spent.since(0)
+}

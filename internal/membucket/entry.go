@@ -55,7 +55,8 @@ type spender interface {
 	handleResult(now instant, r *Request)
 	stop(now instant) // ends all spending, and tells the store what it doesn't know yet
 	hasUnreported() bool
-	hasMeters() bool // the store records the key's usage
+	unreportedTokens() int64 // spent, and in no open request
+	hasMeters() bool         // the store records the key's usage
 }
 
 // take decides a take; see [storeDenies].
@@ -207,6 +208,7 @@ func (e *entry) countTake() {
 // unlockAndSend releases e.mu and sends the waiting requests. It removes a retired entry that is done.
 func (e *entry) unlockAndSend() {
 	if e.retired && !e.removed && len(e.open) == 0 && (!e.spender.hasUnreported() || e.table.gaveUp.Load()) {
+		e.table.giveUpOn(e.policy, e.spender.unreportedTokens(), e.spender.hasMeters())
 		e.removed = true
 		e.stopTimer()
 		e.table.remove(e)

@@ -241,7 +241,12 @@ func (l *leased) reportOf(e *endedLease) wire.Op {
 
 // dropExpired forgets the unreported leases that have expired in the store. l.mu is held.
 func (l *leased) dropExpired(now instant) {
-	l.unreported = slices.DeleteFunc(l.unreported, func(e endedLease) bool { return now >= e.expires })
+	l.unreported = slices.DeleteFunc(l.unreported, func(e endedLease) bool {
+		if now >= e.expires {
+			l.table.giveUpOn(l.policy, e.spent, l.metered)
+		}
+		return now >= e.expires
+	})
 }
 
 // reportEnded reports ended leases, if there are any. l.mu is held.
@@ -462,6 +467,13 @@ func (l *leased) stop(now instant) {
 }
 
 func (l *leased) hasUnreported() bool { return len(l.unreported) > 0 }
+
+func (l *leased) unreportedTokens() (tokens int64) {
+	for _, e := range l.unreported {
+		tokens += e.spent
+	}
+	return tokens
+}
 
 func (l *leased) hasMeters() bool { return l.metered }
 

@@ -169,6 +169,8 @@ func (s *soft) handleResult(now instant, r *Request) {
 		hopeless := r.unauthorized && part.last < s.table.storeClock.timeOfDay(now)-int64(wire.LateReports)
 		if !r.answered[i] && !hopeless {
 			failed = append(failed, part)
+		} else if !r.answered[i] {
+			s.table.giveUpOn(s.policy, part.tokens, part.last != 0)
 		}
 	}
 	s.bucket.restoreSpent(failed)
@@ -198,5 +200,7 @@ func (s *soft) stop(now instant) {
 }
 
 func (s *soft) hasUnreported() bool { return s.bucket.hasSpent() }
+
+func (s *soft) unreportedTokens() int64 { return s.bucket.spentTokens() }
 
 func (s *soft) hasMeters() bool { return s.bucket.hasMeters() }

@@ -53,8 +53,9 @@ type Table struct {
 	closed     bool
 	room       room
 	stats      Stats
-	requests   int           // created, but not finished
-	noRequests chan struct{} // closed when requests drops to 0
+	unreported map[string]int64 // tokens by policy; see giveUpOn
+	requests   int              // created, but not finished
+	noRequests chan struct{}    // closed when requests drops to 0
 }
 
 // NewTable returns an empty table.
@@ -67,8 +68,8 @@ func NewTable(cfg Config) *Table {
 	}
 	return &Table{
 		cfg: cfg, instance: cfg.Random(), storeClock: storeClock{own: cfg.TimeOfDay},
-		recent: recentTakes{seed: maphash.MakeSeed()},
-		room:   room{share: fair.Share{Total: maxKeys}, refusedAt: map[string]instant{}},
+		recent: recentTakes{seed: maphash.MakeSeed()}, unreported: map[string]int64{},
+		room: room{share: fair.Share{Total: maxKeys}, refusedAt: map[string]instant{}},
 	}
 }
 
