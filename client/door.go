@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/adapter"
@@ -84,6 +85,26 @@ func (c *Client) unenforced(item *batcher.Item, err error) *wire.LimitSet {
 		return set
 	}
 	return nil
+}
+
+// denyRetry is the wait that a shard reports for an override with the action deny.
+const denyRetry = wire.Span(time.Minute)
+
+// repeatDenial denies a take that has failed in an outage, if an override last denied its key and the policy's other keys
+// get answers. An error would let the key through a proxy that fails open. It reports whether it did.
+func (call *storeCall) repeatDenial(item *batcher.Item, err error) bool {
+	c := call.client
+	action, policy := c.actions.get(item), c.dir.Policies.Get(item.Policy)
+	if action == nil || action.Enforcement != wire.EnforceFully || policy == nil || !c.hasFailureRule(item) ||
+		!stillWantsDecision(err) || !breaker.IsOutage(err) {
+		return false
+	}
+	call.results[item.Index] = BatchResult{}
+	call.setFromMemory(item, new(c.memory.AllowUncharged(item.Policy, policy)), action)
+	res := &call.encodable[item.Index].Result
+	res.Status, res.BindingIndex = wire.StatusDenied, len(res.Limits)-1 // see [wire.LimitSet.WithBlock]
+	res.Limits[res.BindingIndex] = wire.LimitValues{RetryAfterUS: denyRetry.Micros(), ResetAfterUS: denyRetry.Micros()}
+	return true
 }
 
 // encodableResult is a result as a node would send it.

@@ -150,6 +150,9 @@ func (call *storeCall) decideInOutage(ctx context.Context, start time.Time, item
 			call.setFromMemory(item, new(call.client.memory.AllowUncharged(item.Policy, policy)), policy)
 			return
 		}
+		if call.repeatDenial(item, err) {
+			return
+		}
 	}
 	mem, policy, err := call.client.decideInOutage(ctx, start, item, err)
 	if call.results[item.Index] = (BatchResult{Err: err}); err == nil {

@@ -120,11 +120,13 @@ func TestACutOffEdgeFollowsActionsAndTheNewestRules(t *testing.T) {
 
 	l.down.Store(true)
 	other := func(policy string) string { return strings.Replace(take(policy), `"k"`, `"other"`, 1) }
-	for _, request := range []string{take("open"), other("closed"), take("edited"), take("deleted")} {
+	for _, request := range []string{other("closed"), take("edited"), take("deleted")} {
 		if r := e.send(t, request); r.status < http.StatusInternalServerError {
 			t.Errorf("%s: %d %s", request, r.status, r.body)
 		}
 	}
+	e.want(t, take("open"), http.StatusOK, `"allowed":false`, `"source":"override"`, `"retry_after_ms":60000`)
+	e.want(t, strings.Replace(take("open"), "take", "take?deny_status=429", 1), http.StatusTooManyRequests, "an override")
 	for _, request := range []string{other("open"), take("closed"), take("off")} {
 		e.want(t, request, http.StatusOK, `"allowed":true`)
 	}
