@@ -189,3 +189,18 @@ func TestARateLimiterWaitsForTheEndOfABlock(t *testing.T) {
 		testutil.Contains(t, "the error", fmt.Sprint(l.Wait(t.Context())), "an override of policy p denies all takes")
 	})
 }
+
+func TestAnExemptKeyHasTheWaitOfItsDeniedAtomicBatch(t *testing.T) {
+	withStore(t, "{name: p, limits: [{rate: 1, per: 1h, burst: 1}]}", func(t *testing.T, store *rltest.Store) {
+		c := store.Client()
+		putAction(t, c, "{t}free", api.ActionAllow)
+		mustTake(t, c, "p", "{t}empty")
+		results, err := c.TakeBatch(t.Context(),
+			[]client.Request{{Policy: "p", Key: "{t}free"}, {Policy: "p", Key: "{t}empty"}}, client.Atomic())
+		testutil.Must(t, err)
+		for _, r := range results {
+			testutil.Equal(t, r.Key+": allowed", r.Allowed, false)
+			testutil.Equal(t, r.Key+": the wait", r.RetryAfter, time.Hour)
+		}
+	})
+}

@@ -143,11 +143,13 @@ func (r *Result) ShadowedBy(set *LimitSet) int {
 }
 
 // ClearRetriesIfExempt corrects a peek at a key whose override allows all takes. The key never has to wait, even if it
-// emptied its bucket before it got the override.
+// emptied its bucket before it got the override. Only an atomic batch can deny it, and that wait stays.
 func (r *Result) ClearRetriesIfExempt(set *LimitSet) {
 	if set.Enforcement == EnforceOff && set.IsFromAction() {
 		for i := range r.Limits {
-			r.Limits[i].RetryAfterUS = 0
+			if r.Status != StatusDenied || i != r.BindingIndex {
+				r.Limits[i].RetryAfterUS = 0
+			}
 		}
 	}
 }
