@@ -48,13 +48,16 @@ func ShardID(id uint32) string {
 }
 
 // DurationMS formats a duration with at most two units, such as "14d 9h". Below a minute it is exact, such as
-// "1.5s". It counts in milliseconds, because a [time.Duration] ends at 292 years.
+// "1.5s". From ten years on, it has only years. It counts in milliseconds, because a [time.Duration] ends at 292 years.
 func DurationMS(ms int64) string {
 	const second, minute, hour, day = 1000, 60_000, 3_600_000, 86_400_000
+	const year = 365 * day
 	var step int64
 	switch {
 	case ms >= wire.MaxSpan.Millis():
 		return "more than 584 years"
+	case ms >= 10*year:
+		return fmt.Sprintf("about %d years", min(584, (ms+year/2)/year))
 	case ms < minute:
 		return wire.SpanOfMillis(ms).Duration().String()
 	case ms < hour:
