@@ -83,6 +83,8 @@ func New(c Config) *Limiter {
 func (l *Limiter) Close() {
 	l.tasks.Close()
 	l.memory.Close(l.tasks.Context())
+	l.memory.AwaitRequests(context.Background()) // they fail at once now
+	l.memory.WarnOfUnreported(l.logger)
 }
 
 // Warnings says what an operator should do about this node's memory for leased, soft and local keys.
