@@ -88,6 +88,10 @@ func writeExplanation(w io.Writer, x *api.Explanation) {
 	cli.WriteRow(w, "enforcement", enforcement)
 	for _, l := range limits {
 		cli.WriteRow(w, "limit "+l.Name, levelText(l))
+		if l.Used != nil && *l.Used < l.Limit-l.Remaining { // only with keep, where Used is the record of usage
+			cli.WriteRow(w, "", fmt.Sprintf("the limit also counts %s: used before the key's billing window began, or leased",
+				describe.Amounts(l.Unit, l.Limit-l.Remaining-*l.Used)))
+		}
 	}
 	leader := "no leader"
 	if x.Leader != nil {
