@@ -45,6 +45,8 @@ func (h *Handler) wrap(route *Route, f routeFunc) http.Handler {
 		}()
 		if err == nil {
 			err = h.runRoute(w, r, f)
+		} else if route.Name == "metrics" && api.AsProblem(err).Code == api.NoLeader && !h.Catalog.CatalogUsable() {
+			err = h.runRoute(w, r, (*Handler).servePublicMetrics)
 		}
 		h.writeAudit(r, err)
 		if err != nil {

@@ -55,6 +55,20 @@ func (h *Handler) serveMetrics(w http.ResponseWriter, r *request) error {
 	return nil
 }
 
+// publicMetrics say hardly more than /readyz tells anyone, but are enough to alert on a lost majority.
+var publicMetrics = []string{"rlstore_shard_leader", "rlstore_shard_repairing"}
+
+// servePublicMetrics answers a caller whose access token can't be checked, because the node hasn't caught up with the
+// catalog. The token may be revoked, or too new for this node to know.
+func (h *Handler) servePublicMetrics(w http.ResponseWriter, r *request) error {
+	promhttp.HandlerFor(prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) {
+		families, err := h.Metrics.Gather()
+		private := func(f *dto.MetricFamily) bool { return !slices.Contains(publicMetrics, f.GetName()) }
+		return slices.DeleteFunc(families, private), err
+	}), promhttp.HandlerOpts{}).ServeHTTP(w, r.Request)
+	return nil
+}
+
 // visibleMetrics returns only the metrics of policies that the caller may see.
 func (r *request) visibleMetrics(all prometheus.Gatherer) ([]*dto.MetricFamily, error) {
 	visible := func(l *dto.LabelPair) bool { return l.GetName() == "policy" && r.Sees(l.GetValue()) }

@@ -83,6 +83,13 @@ func TestAReplayingNodeDecidesNothingByAnOldCatalog(t *testing.T) {
 
 			s, resume := restartUpTo(t, cfg, oldIndex)
 			wantAllRefused(t, s, token)
+			_, metrics := send(t, s, "GET", "/metrics", token, "")
+			testutil.Contains(t, "the metrics", metrics, `rlstore_shard_leader{shard="0"}`)
+			for line := range strings.Lines(metrics) {
+				if !strings.Contains(line, "rlstore_shard_leader") && !strings.Contains(line, "rlstore_shard_repairing") {
+					t.Errorf("a caller whose token can't be checked got %s", line)
+				}
+			}
 			resume()
 			<-s.Ready()
 			_, body := send(t, s, "POST", "/v1/take", token, take)
