@@ -76,7 +76,7 @@ func TestTheRecordedLogsHaveEveryKindOfEntryAndRecord(t *testing.T) {
 		}
 	}
 	testutil.Equal(t, "kinds of entries", len(kinds), kindPurge)
-	testutil.Equal(t, "types of snapshot records", len(types), recLedger)
+	testutil.Equal(t, "types of snapshot records", len(types), recErased)
 }
 
 func replayLog(t *testing.T, path string, format uint8) {
