@@ -105,7 +105,7 @@ var (
 	// position is where a decision is in the log.
 	position = regexp.MustCompile(`"commit":\{"shard":[1-9]\d*,"index":[1-9][^}]*\}`)
 	// wording differs between a node's own checks and those of a shard, which is what the Go client gets.
-	wording = regexp.MustCompile(`request \d: |the smallest burst of the policy is |policy \S+ has a burst of |` +
+	wording = regexp.MustCompile(`request \d: |key \S+: |the smallest burst of the policy is |policy \S+ has a burst of |` +
 		`, so the take can never pass`)
 	bigNumber = regexp.MustCompile(`\d{4,}(\.\d+)?`)
 )

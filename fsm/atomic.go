@@ -119,6 +119,9 @@ func (a *atomicBatch) try(m *Machine, t *atomicTake) opError {
 	c.describeUncharged(&t.ifDenied, op)
 	t.res.edition, t.res.overflow = t.ifDenied.edition, t.ifDenied.overflow
 	charged, e := c.take(&wire.Op{Cost: op.Cost, MaxWaitMS: op.MaxWaitMS}, &t.res, c.checkTotal(op.Cost))
+	if e.code == api.CostExceedsBurst && m.format >= 4 {
+		e = c.withKey(e, op.Key)
+	}
 	if !e.failed() {
 		t.startsBlock = c.blockedFor == 0 && startsBlock(op, &t.res)
 		t.res.describeBlock(c.blockedFor, true)

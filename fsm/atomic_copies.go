@@ -119,6 +119,15 @@ func (c *bucketCopy) checkTotal(cost int64) opError {
 	return uniformPrice(c.spent + cost).checkBurst(c.set)
 }
 
+// withKey adds a take's key to its error from checkTotal, because the batch's other takes get that error too.
+// The key is quoted as ASCII, because what counts as printable depends on the version of Go.
+func (c *bucketCopy) withKey(e opError, key string) opError {
+	if c.spent > 0 || c.pool != nil && c.pool.spent > 0 {
+		return opErrorf(e.code, "key %+.100q: with the batch's earlier takes, %s", key, e.detail)
+	}
+	return opErrorf(e.code, "key %+.100q: %s", key, e.detail)
+}
+
 // addSpent records that c was charged.
 func (c *bucketCopy) addSpent(cost int64) {
 	c.spent += cost
