@@ -123,20 +123,15 @@ func compareBucket(t *testing.T, original, restored *Machine, s *policy.Set, key
 	if !where.Found || b.unpack(original.table.Get(where), &original.sets, original.stamp) != Intact {
 		return false // the key is unused, or uses an overflow bucket
 	}
-	leases, _ := original.holds.Leases(decoded.nameOf(key))
-	leased := len(leases) > 0
 	encoded, _ := wire.AppendWithRevision(nil, string(b.set.encoded), b.revision)
 	edited := !bytes.Equal(encoded, s.Encoded)
-	if edited && leased {
-		return false // after a restore, limits added since the lease don't count its tokens
-	}
 	got, want := stalePeek(restored, s, key), stalePeek(original, s, key)
 	if len(got.Limits) != len(want.Limits) || got.Status != want.Status {
 		t.Fatalf("policy %s, key %s: got %+v, want %+v", s.Policy, key, got, want)
 	}
 	for i, w := range want.Limits {
 		g := got.Limits[i]
-		if leased || edited { // these refill at a different time
+		if edited { // these refill at a different time
 			g.RetryAfterUS, g.ResetAfterUS = w.RetryAfterUS, w.ResetAfterUS
 		}
 		if g != w {
