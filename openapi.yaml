@@ -1768,6 +1768,11 @@ components:
         other_buckets: {type: integer, minimum: 0, description: "buckets without a policy: it was deleted, or the limits were in a request"}
         tokens: {type: array, items: {type: string}, description: "names of its access tokens, if it was saved with them"}
         skipped_tokens: {type: array, items: {type: string}, description: "those that the cluster doesn't accept after a restore"}
+        skip_reasons:
+          description: "the reason for each of skipped_tokens, by name"
+          type: object
+          additionalProperties: {type: string, enum: [revoked, expired, name_in_use]}
+        revoked_tokens: {type: array, items: {type: string}, description: "access tokens that the restore has removed: an earlier restore had added them, and the snapshot lists them as revoked"}
     SnapshotPolicy:
       description: "A policy in a snapshot"
       type: object

@@ -18,7 +18,22 @@ type Snapshot struct {
 	Tokens []string `json:"tokens,omitempty"`
 	// SkippedTokens lists those of Tokens that the cluster doesn't accept after a restore.
 	SkippedTokens []string `json:"skipped_tokens,omitempty"`
+	// SkipReasons has the reason for each of SkippedTokens. Nodes of version 0.3.0 give none.
+	SkipReasons map[string]SkipReason `json:"skip_reasons,omitempty"`
+	// RevokedTokens has the sorted names of the access tokens that a restore has removed from the cluster. An earlier
+	// restore had added them, and the snapshot lists them as revoked.
+	RevokedTokens []string `json:"revoked_tokens,omitempty"`
 }
+
+// SkipReason says why a restore didn't add an access token.
+type SkipReason string
+
+// The reasons why a restore skips an access token.
+const (
+	SkipRevoked   SkipReason = "revoked"
+	SkipExpired   SkipReason = "expired"
+	SkipNameInUse SkipReason = "name_in_use" // the cluster has another token with that name
+)
 
 // SnapshotPolicy is a policy in a snapshot.
 type SnapshotPolicy struct {

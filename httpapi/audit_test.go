@@ -54,7 +54,7 @@ func TestTheAuditLogHasEveryChange(t *testing.T) {
 		{"POST", "/v1/tokens", `{"name":"ci","role":"take"}`, `"action":"token-create","token":"ci","result":"done"`},
 		{"DELETE", "/v1/tokens/ci", "", `"action":"token-revoke","token":"ci","result":"done"`},
 		{"PUT", "/v1/snapshot?reason=drill", "",
-			`"action":"snapshot-restore","reason":"drill","snapshot":"restored","result":"done"`},
+			`"action":"snapshot-restore","reason":"drill","snapshot":"restored","revoked_tokens":["old"],"result":"done"`},
 		{"GET", "/v1/snapshot?tokens=true", "",
 			`"action":"snapshot-save","snapshot":"saved with tokens","result":"done"`},
 		{"PUT", "/v1/auth", `{"enabled":true}`, `"action":"auth-put","auth":"enabled","result":"done"`},

@@ -71,6 +71,9 @@ func (h *Handler) restoreBackup(w http.ResponseWriter, r *request) error {
 	rc.SetWriteDeadline(time.Time{})
 	by, finish := &r.Credential, catalogfsm.FinishRestore{Replace: force, Note: note}
 	restored, err := h.Backups.Restore(r.Context(), stallReader{r.Body, rc}, by, finish)
+	if err == nil || api.AsProblem(err).Outcome == api.Unknown {
+		r.change.RevokedTokens = restored.RevokedTokens
+	}
 	if err != nil {
 		return err
 	}

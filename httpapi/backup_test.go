@@ -29,7 +29,7 @@ func (fakeBackups) Restore(
 	_ context.Context, r io.Reader, _ *catalogfsm.Credential, _ catalogfsm.FinishRestore,
 ) (api.Snapshot, error) {
 	_, err := io.Copy(io.Discard, r)
-	return api.Snapshot{}, err
+	return api.Snapshot{RevokedTokens: []string{"old"}}, err
 }
 
 func TestTruncatedBackupIsAnError(t *testing.T) {

@@ -58,7 +58,7 @@ func (cmd *AddRestoreChunk) apply(v *View, _ uint64) *Result {
 
 // FinishRestore replaces all policies, with their overrides and history. Each policy gets a revision higher
 // than any in this cluster or in the backup. The cluster keeps its tokens, auth, enforcement, settings and
-// members, except for tokens that the backup lists as revoked. With Tokens, it also gets the backup's tokens.
+// members, except for [View.TokensRevokedBy] the backup. With Tokens, it also gets the backup's tokens.
 type FinishRestore struct {
 	ID      uint64 `json:"id"`
 	Replace bool   `json:"replace,omitempty"` // proceed even if the cluster has policies

@@ -29,10 +29,31 @@ func (v *View) noteRevoked(hashes ...[32]byte) {
 	}
 }
 
-// adoptRevocations revokes the tokens that a backup knows to be revoked. An earlier restore may have added them.
-func (v *View) adoptRevocations(saved *View) {
+// newRevocations returns the revocations in a backup that v lacks. It leaves out tokens that v's cluster has created:
+// the backup may be from a copy of the cluster, which has no say about them.
+func (v *View) newRevocations(saved *View) [][32]byte {
 	known := v.revokedSet()
-	news := slices.DeleteFunc(slices.Clone(saved.revoked), func(hash [32]byte) bool { return known[hash] })
+	return slices.DeleteFunc(slices.Clone(saved.revoked), func(hash [32]byte) bool {
+		t := v.tokens[hash]
+		return known[hash] || t != nil && !t.Restored
+	})
+}
+
+// TokensRevokedBy returns the sorted names of the tokens that v loses if a backup is restored.
+func (v *View) TokensRevokedBy(saved *View) (names []string) {
+	for _, hash := range v.newRevocations(saved) {
+		if t := v.tokens[hash]; t != nil {
+			names = append(names, t.Name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// adoptRevocations revokes the tokens that a backup knows to be revoked, if an earlier restore has added them. It also
+// keeps later restores from adding them.
+func (v *View) adoptRevocations(saved *View) {
+	news := v.newRevocations(saved)
 	v.tokens = maps.Clone(v.tokens)
 	for _, hash := range news {
 		delete(v.tokens, hash)
@@ -66,10 +87,7 @@ func (cmd *RestoreTokens) add(v, saved *View, savedAt, now uint64) *api.Problem 
 		return nil
 	}
 	v.tokens = maps.Clone(v.tokens)
-	inUse, revoked := map[string]bool{}, v.revokedSet()
-	for _, t := range v.tokens { // order-free: a set
-		inUse[t.Name] = true
-	}
+	inUse, revoked := v.tokenNames(), v.revokedSet()
 	for _, old := range saved.tokenList() {
 		t, hash := *old, [32]byte(old.Hash)
 		if inUse[t.Name] || v.tokens[hash] != nil || revoked[hash] {
@@ -82,6 +100,7 @@ func (cmd *RestoreTokens) add(v, saved *View, savedAt, now uint64) *api.Problem 
 			}
 			t.Expires = expiresAt(now, api.Duration(min(left-cmd.Age, math.MaxInt64)))
 		}
+		t.Restored = v.Format >= 4
 		v.tokens[hash], inUse[t.Name] = &t, true
 	}
 	if len(v.tokens) > maxTokens {
@@ -91,12 +110,33 @@ func (cmd *RestoreTokens) add(v, saved *View, savedAt, now uint64) *api.Problem 
 	return nil
 }
 
-// TokensMissingIn returns the sorted names of v's tokens whose secrets another catalog doesn't know.
-func (v *View) TokensMissingIn(other *View) (names []string) {
-	for _, t := range v.tokenList() {
-		if other.tokens[[32]byte(t.Hash)] == nil {
-			names = append(names, t.Name)
+// SkippedTokens returns the sorted names of a backup's tokens that v lacks after the restore, and the reason for each.
+// saved is the backup's catalog, and aged is the same after [Machine.PassTime].
+func (v *View) SkippedTokens(saved, aged *View) (names []string, reasons map[string]api.SkipReason) {
+	revoked, inUse := v.revokedSet(), v.tokenNames()
+	reasons = map[string]api.SkipReason{}
+	for _, t := range saved.tokenList() {
+		switch hash := [32]byte(t.Hash); {
+		case v.tokens[hash] != nil:
+			continue
+		case revoked[hash]:
+			reasons[t.Name] = api.SkipRevoked
+		case aged.tokens[hash] == nil:
+			reasons[t.Name] = api.SkipExpired
+		case inUse[t.Name] && saved.ClusterID != v.ClusterID:
+			reasons[t.Name] = api.SkipNameInUse
+		default: // the cluster doesn't remember revocations from before format 4
+			reasons[t.Name] = api.SkipRevoked
 		}
+		names = append(names, t.Name)
 	}
-	return names
+	return names, reasons
+}
+
+func (v *View) tokenNames() map[string]bool {
+	set := make(map[string]bool, len(v.tokens))
+	for _, t := range v.tokens { // order-free: a set
+		set[t.Name] = true
+	}
+	return set
 }

@@ -49,9 +49,18 @@ func TestARestoreAddsTokensButRevivesAndReplacesNone(t *testing.T) {
 	put(m, "same-name", "6", 0)
 	put(m, "mine", "5", 0)
 	testutil.Equal(t, "the new cluster's tokens", restore(m), "forever:0 long:7 mine:0 same-name:0 ")
-	testutil.Equal(t, "skipped", fmt.Sprint(old.View().TokensMissingIn(m.View())), "[same-name short]")
+	wantSkipped := func(m *Machine, want string) {
+		backup := loadSnapshot(t, file.Bytes())
+		saved := backup.View()
+		backup.PassTime(0, int64(hour))
+		testutil.Equal(t, "skipped", fmt.Sprint(m.View().SkippedTokens(saved, backup.View())), want)
+	}
+	wantSkipped(m, "[same-name short] map[same-name:name_in_use short:expired]")
+	testutil.Equal(t, "format 3 marks restored tokens", m.View().tokenNamed("forever").Restored, false)
 
 	applyNext(t, old, 0, Command{RevokeToken: &RevokeToken{Name: "forever"}})
+	applyNext(t, old, 4*hour, Command{Expire: &Expire{}})
+	wantSkipped(old, "[forever short] map[forever:revoked short:expired]")
 	applyNext(t, old, 50*hour, Command{Expire: &Expire{}})
 	testutil.Equal(t, "the old cluster's tokens", restore(old), "same-name:0 same-secret:0 ")
 }
@@ -104,9 +113,18 @@ func TestARevokedTokenNeverComesBack(t *testing.T) {
 	testutil.Equal(t, "at first", restore(standby, monday), "12")
 	revoke(standby, "b")
 	testutil.Equal(t, "after the same backup again", restore(standby, monday), "1")
+	revokedBy := func(r *restartingCatalog, file []byte) string {
+		return fmt.Sprint(r.m.View().TokensRevokedBy(loadSnapshot(t, file).View()))
+	}
+	testutil.Equal(t, "what the rotation revokes", revokedBy(standby, tuesday), "[a]")
 	testutil.Equal(t, "after a backup with a rotated token", restore(standby, tuesday), "3")
 	revoke(standby, "a")
 	testutil.Equal(t, "after the older backup", restore(standby, monday), "")
+
+	// The standby has revoked all of them, but only the cluster that created a token decides about it there.
+	testutil.Equal(t, "what a copy's backup revokes", revokedBy(origin, save(standby)), "[]")
+	testutil.Equal(t, "after a copy's backup", restore(origin, save(standby)), "23")
+	testutil.Equal(t, "in a third cluster", restore(newCatalog("third"), save(origin)), "23")
 
 	revoke(origin, "a")
 	_, err := origin.m.Recover(Recovery{ClusterID: "recovered"})

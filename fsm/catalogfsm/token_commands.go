@@ -21,6 +21,8 @@ type Token struct {
 	api.Token        // without ExpiresInMS
 	Hash      []byte `json:"hash"`                 // SHA-256 of the secret
 	Expires   uint64 `json:"expires_ns,omitempty"` // cluster time; 0 is never
+	// Restored says that a restore added the token, so another one may revoke it. It is set from format 4 on.
+	Restored bool `json:"restored,omitempty"`
 }
 
 func (t *Token) check() error {
@@ -84,6 +86,9 @@ type PutToken struct {
 func (cmd *PutToken) check() error {
 	if cmd.Token.Expires != 0 {
 		return errors.New("a new token must have ttl instead of expires_ns")
+	}
+	if cmd.Token.Restored {
+		return errors.New("a new token can't be a restored one")
 	}
 	if cmd.TTL < 0 {
 		return api.NewProblem(api.InvalidRequest, "ttl is %s; it must be above 0", cmd.TTL)

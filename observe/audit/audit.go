@@ -37,6 +37,8 @@ type Change struct {
 	BucketMemory string `json:"bucket_memory,omitempty"`
 	Snapshot     string `json:"snapshot,omitempty"` // restored or saved, maybe "with tokens"
 	Upgrade      string `json:"upgrade,omitempty"`  // finalized
+
+	RevokedTokens []string `json:"revoked_tokens,omitempty"` // names of those that a restore has removed
 }
 
 // Log writes one JSON line per administrative change.

@@ -35,7 +35,8 @@ const stepTimeout = time.Minute
 
 // Restore replaces all policies and buckets with those in a backup, or changes nothing. by is the
 // requester, or nil. Without finish.Replace, it fails if the cluster has policies or buckets. Its errors
-// are *api.Problem. If the backup has access tokens, it adds them; see [catalogfsm.RestoreTokens].
+// are *api.Problem. If the backup has access tokens, it adds them; see [catalogfsm.RestoreTokens]. If the outcome
+// is unknown, the result still names the tokens that may have been revoked.
 func (s *Service) Restore(ctx context.Context, r io.Reader, by *catalogfsm.Credential,
 	finish catalogfsm.FinishRestore) (none api.Snapshot, err error) {
 	catalog, err := s.Groups.Catalog()
@@ -77,8 +78,9 @@ func (s *Service) Restore(ctx context.Context, r io.Reader, by *catalogfsm.Crede
 	}
 	finish.ID = id
 	s.handOver(ctx)
+	restored.RevokedTokens = s.CatalogMachine.View().TokensRevokedBy(asSaved)
 	if err := s.retryChange(ctx, catalogfsm.Command{By: by, FinishRestore: &finish}); err != nil {
-		return none, err
+		return restored, err
 	}
 	s.Logger.Info("a snapshot is replacing all policies and buckets", "saved", time.Unix(0, saved.savedAt).UTC())
 	isBehind := func(shard *group.Shard) bool { return shard.Machine.Stats().LastRestoreID < id }
@@ -87,11 +89,11 @@ func (s *Service) Restore(ctx context.Context, r io.Reader, by *catalogfsm.Crede
 	}
 	defer s.handOver(ctx)
 	if !poll.Within(ctx, stepTimeout, 10*time.Millisecond, allDone) {
-		return none, api.NewProblem(api.OutcomeUnknown,
+		return restored, api.NewProblem(api.OutcomeUnknown,
 			"the policies are restored, but not all shards have replaced their buckets yet; "+
 				"they will do so as soon as they have a leader")
 	}
-	restored.SkippedTokens = asSaved.TokensMissingIn(s.CatalogMachine.View())
+	restored.SkippedTokens, restored.SkipReasons = s.CatalogMachine.View().SkippedTokens(asSaved, saved.catalog.View())
 	return restored, nil
 }
 

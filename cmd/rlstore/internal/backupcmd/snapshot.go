@@ -2,10 +2,12 @@
 package backupcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -190,10 +192,11 @@ func newRestore(a *cli.App) *cobra.Command {
 The time since the snapshot counts: buckets have refilled, and overrides, blocks and reservations may have ended.
 
 If another cluster saved the snapshot with --tokens, its access tokens are added, unless they have expired, this
-cluster has revoked them, or their names are in use.
+cluster has revoked them, or their names are in use. A token that an earlier restore added is revoked if the snapshot
+lists it as revoked. Tokens that were created in this cluster always stay.
 
-With --force, this replaces all policies and buckets in a cluster already in use. It keeps its access tokens, nodes and
-settings. If the command fails, nothing has changed, unless it says that the outcome is unknown.`,
+With --force, this replaces all policies and buckets in a cluster already in use. It keeps its nodes and settings.
+If the command fails, nothing has changed, unless it says that the outcome is unknown.`,
 		Example: `  rlstore snapshot restore backup.snap
   rlstore snapshot restore backup.snap --force`,
 		Annotations: cli.NeedsRole(api.RoleAdmin),
@@ -233,18 +236,37 @@ func runRestore(cmd *cobra.Command, a *cli.App, o *restoreOptions, file string) 
 	if s, err = c.RestoreSnapshot(cmd.Context(), f, size, o.force); err != nil {
 		return err
 	}
-	skipped := func(name string) bool { return slices.Contains(s.SkippedTokens, name) }
-	if valid := slices.DeleteFunc(slices.Clone(s.Tokens), skipped); len(valid) > 0 {
-		fmt.Fprintf(a.Stderr, "These access tokens are valid now; if you have revoked one since the snapshot "+
-			"was saved, revoke it again: %s\n", strings.Join(valid, ", "))
-	}
-	switch {
-	case len(s.SkippedTokens) > 0:
-		fmt.Fprintf(a.Stderr, "These access tokens were not restored, because they have expired or were revoked, "+
-			"their names are in use, or this cluster saved the snapshot: %s\n", strings.Join(s.SkippedTokens, ", "))
-	case len(s.Tokens) == 0 && a.HasToken() && !o.force:
+	reportTokens(a.Stderr, &s)
+	if len(s.Tokens) == 0 && a.HasToken() && !o.force {
 		fmt.Fprintln(a.Stderr, "This snapshot has no access tokens. Create new ones with 'rlstore token create', "+
 			"and save future snapshots with --tokens.")
 	}
 	return a.Print(s, func(w io.Writer) { fmt.Fprintf(w, "restored %s\n", snapshotSummary(&s)) })
+}
+
+var skipReasonTexts = map[api.SkipReason]string{
+	api.SkipRevoked:   "they were revoked",
+	api.SkipExpired:   "they have expired",
+	api.SkipNameInUse: "other tokens have their names",
+}
+
+// reportTokens says what a restore has done with access tokens.
+func reportTokens(w io.Writer, s *api.Snapshot) {
+	list := func(what string, names []string) {
+		if len(names) > 0 {
+			fmt.Fprintf(w, "These access tokens %s: %s\n", what, strings.Join(names, ", "))
+		}
+	}
+	skipped := func(name string) bool { return slices.Contains(s.SkippedTokens, name) }
+	list("are valid now; if you have revoked one since the snapshot was saved, revoke it again",
+		slices.DeleteFunc(slices.Clone(s.Tokens), skipped))
+	byReason := map[string][]string{}
+	for _, name := range s.SkippedTokens {
+		reason := cmp.Or(skipReasonTexts[s.SkipReasons[name]], "they have expired or were revoked, or their names are in use")
+		byReason[reason] = append(byReason[reason], name)
+	}
+	for _, reason := range slices.Sorted(maps.Keys(byReason)) {
+		list("were not restored, because "+reason, byReason[reason])
+	}
+	list("from an earlier restore no longer work, because the snapshot lists them as revoked", s.RevokedTokens)
 }
