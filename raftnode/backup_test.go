@@ -17,6 +17,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/snapshot"
 )
 
 func takeFrom(key int, cost int64) wire.Op {
@@ -278,5 +279,32 @@ func TestAnOverrideThatHasExpiredSinceTheBackupStaysExpired(t *testing.T) {
 	left, _ := c.nodes[0].CatalogView().Policy("p").OverridePage("", 10, c.nodes[0].CatalogTime())
 	if len(left) != 1 || left[0].Key != "lasts" || left[0].ExpiresInMS > (time.Hour+time.Second).Milliseconds() {
 		t.Errorf("got the overrides %+v, want only the one that has an hour left", left)
+	}
+}
+
+// The time since the catalog's last entry is in no file, so a node that has restarted must get it from the leader.
+func TestARestartedFollowerDatesABackupByTheLeadersTime(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 3, func(cfg *Config) { cfg.Shards = 1 })
+	c.awaitPreferredLeader(0)
+	at, leader := c.leader(0)
+	stamp, _ := leader.catalogMachine.Last()
+	testutil.Eventually(t, "the catalog is idle", func() bool { return leader.CatalogTime() > stamp+1e9 })
+	follower := (at + 1) % 3
+	c.close(follower)
+	before := leader.CatalogTime()
+	c.open(follower)
+
+	saved := catalogfsm.New()
+	_, err := snapshot.ReadBackup(bytes.NewReader(c.save(follower)), func(id uint32, file io.Reader) error {
+		if id == 0 {
+			return saved.LoadSnapshot(file)
+		}
+		_, err := io.Copy(io.Discard, file)
+		return err
+	})
+	testutil.Must(t, err)
+	if got, _ := saved.Last(); got < before {
+		t.Errorf("the backup has the time %d, but the leader had reached %d before the restart", got, before)
 	}
 }

@@ -58,6 +58,9 @@ func (s *Service) Save(ctx context.Context, w io.Writer, withTokens bool) error 
 			return errRestoring
 		}
 	}
+	if err := catalog.AwaitCurrent(ctx); err != nil { // a lagging time would extend what expires
+		return err
+	}
 	savedAt, catalogTime := catalog.TimeOfDay(s.WallClock()), catalog.Time()
 	a := snapshot.NewBackupWriter(w, savedAt)
 	for _, shard := range s.Groups.Shards() {

@@ -20,6 +20,10 @@ type Timekeeper struct {
 	mu        sync.Mutex // guards the rest
 	arrivedAt int64      // when the newest stamp arrived, or a later reading of steady
 
+	// The stamp dated was made no later than when steady showed datedAt; see RecordAge. Both are 0 at first.
+	dated   uint64
+	datedAt int64
+
 	// When steady showed baseAt, cluster time was base. BecomeLeader sets both.
 	base   uint64
 	baseAt int64
@@ -40,6 +44,24 @@ func (t *Timekeeper) RecordArrival() {
 	t.arrivedAt = t.steady.Now()
 }
 
+// RecordAge notes what a leader has said: its cluster time was age ahead of a stamp. heardAt is the steady clock's
+// reading when that message arrived. It corrects the arrival of a stamp that this node got late, or before a restart.
+func (t *Timekeeper) RecordAge(stamp, age uint64, heardAt int64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if at := heardAt - int64(age); stamp > t.dated || stamp == t.dated && at < t.datedAt {
+		t.dated, t.datedAt = stamp, at
+	}
+}
+
+// arrivalOf returns the earliest reading of steady at which the last stamp is known to have existed.
+func (t *Timekeeper) arrivalOf(lastStamp uint64) int64 {
+	if lastStamp != 0 && lastStamp == t.dated {
+		return min(t.arrivedAt, t.datedAt)
+	}
+	return t.arrivedAt
+}
+
 // BecomeLeader starts cluster time on a new leader, after its Barrier. lastStamp is the last stamp
 // that the state machine has applied.
 //
@@ -48,7 +70,7 @@ func (t *Timekeeper) RecordArrival() {
 func (t *Timekeeper) BecomeLeader(lastStamp uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.base, t.baseAt = lastStamp, t.arrivedAt
+	t.base, t.baseAt = lastStamp, t.arrivalOf(lastStamp)
 }
 
 // Now returns the cluster time in nanoseconds. Only a leader may call it, after
@@ -61,9 +83,9 @@ func (t *Timekeeper) Now() uint64 {
 
 // Estimate returns the approximate cluster time, on any node. lastStamp is the last stamp that the
 // state machine has applied. The result is briefly too low when a newer stamp has
-// arrived but is not applied yet.
+// arrived but is not applied yet. After a restart, it is too low until the next stamp or [Timekeeper.RecordAge].
 func (t *Timekeeper) Estimate(lastStamp uint64) uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return lastStamp + uint64(t.steady.Now()-t.arrivedAt)
+	return lastStamp + uint64(t.steady.Now()-t.arrivalOf(lastStamp))
 }

@@ -33,6 +33,16 @@ func TestANewLeaderContinuesTheTime(t *testing.T) {
 	sleep()
 	k.RecordArrival() // an entry of its own
 	want(k.Now(), 103)
+
+	k = NewTimekeeper(NewSteadyClock(clock.read)) // a restart
+	k.RecordAge(last, uint64(40*time.Second), k.steady.Now())
+	k.RecordAge(last-1, uint64(50*time.Second), k.steady.Now()) // from a deposed leader
+	sleep()
+	want(k.Estimate(last), 141)
+	k.BecomeLeader(last)
+	want(k.Now(), 141)
+	k.RecordArrival()
+	want(k.Estimate(2*last), 200)
 }
 
 // simNode is a node whose clock jumps, and whose process is sometimes paused.
@@ -91,6 +101,9 @@ func TestClusterTimeIsNeverFasterThanRealTimeAndNeverGoesBack(t *testing.T) {
 			n.time.RecordArrival()
 		case rng.IntN(10) == 0:
 			n.restart()
+		case rng.IntN(10) == 0 && !leader.paused:
+			last := uint64(log[len(log)-1].stamp)
+			n.time.RecordAge(last, leader.time.Now()-last, n.time.steady.Now())
 		case n.stamps < len(log) && rng.IntN(2) == 0:
 			n.stamps += 1 + rng.IntN(len(log)-n.stamps)
 			n.time.RecordArrival()

@@ -73,10 +73,19 @@ func (c *Catalog) Pause(ctx context.Context) (resume func(), err error) {
 	return func() { c.changes.Release(maxChanges) }, nil
 }
 
-// Time returns an estimate of the catalog's cluster time. It is never ahead.
+// Time returns an estimate of the catalog's cluster time. It is never ahead. While the copy isn't [Catalog.Current], it
+// may lag by up to [catalogfsm.TickEvery].
 func (c *Catalog) Time() uint64 {
 	stamp, _ := c.cfg.CatalogMachine.Last()
 	return c.clusterTime.Estimate(stamp)
+}
+
+// AwaitCurrent waits until this node has compared its copy and its [Catalog.Time] with the leader's.
+func (c *Catalog) AwaitCurrent(ctx context.Context) error {
+	if !poll.Within(ctx, catchUpTimeout, 10*time.Millisecond, c.Current) {
+		return api.NewProblem(api.NoLeader, "this node has not heard from the catalog's leader lately; use another node")
+	}
+	return nil
 }
 
 // expire removes expired overrides, tokens and restores. It runs on the catalog's leader.
@@ -207,9 +216,11 @@ func (c *Catalog) RefreshAge() {
 		c.verifiedAt.Store(new(time.Now()))
 	} else {
 		leader, _ := c.peers.Status(c.Replica.Leader())
+		r, _ := leader.Replica(CatalogID)
 		if _, applied := c.cfg.CatalogMachine.Last(); provesCurrent(&leader, applied) {
+			c.clusterTime.RecordAge(r.Stamp, r.StampAge, leader.HeardAt)
 			c.verifiedAt.Store(new(leader.AskedAt))
-		} else if r, _ := leader.Replica(CatalogID); r.Serving {
+		} else if r.Serving {
 			behind = !c.cfg.NodeFile.Get().Removed // a removed node must still be able to say that it was removed
 		}
 	}

@@ -12,15 +12,19 @@ import (
 // ReplicaStatus returns the state of this node's replica.
 func (g *Group) ReplicaStatus() peers.ReplicaStatus {
 	serving := g.Serving() // read this first, so that command includes the entries of earlier leaders
-	_, command := g.Replica.LastCommand()
+	stamp, command := g.Replica.LastCommand()
 	commit := g.Replica.Committed()
-	return peers.ReplicaStatus{
+	r := peers.ReplicaStatus{
 		Group: g.ID, Term: g.Replica.Term(), Leader: g.Replica.Leader(),
 		Commit: commit, Dispatched: min(g.Replica.Dispatched(), commit),
 		LastCommand: command, Serving: serving,
 		AwaitsDemotion: g.repairState().AwaitsDemotion(), Repairing: g.repairing.Load(),
 		Unsure: g.Replica.Unsure(),
 	}
+	if serving && g.ID == CatalogID { // a shard gets a new stamp every few seconds
+		r.Stamp, r.StampAge = stamp, max(stamp, g.clusterTime.Now())-stamp
+	}
+	return r
 }
 
 // ShardStatus returns the last known state of the group and of all its replicas.

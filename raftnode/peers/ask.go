@@ -59,8 +59,8 @@ func (t *Tracker) Ask(ctx context.Context, to member.Member) (s Status, err erro
 	if err != nil {
 		return s, err
 	}
-	s.AskedAt = asked
-	s.WallOffset = s.WallClock - (before+t.cfg.SteadyClock.Now())/2
+	s.AskedAt, s.HeardAt = asked, t.cfg.SteadyClock.Now()
+	s.WallOffset = s.WallClock - (before+s.HeardAt)/2
 	for _, r := range own.Replicas {
 		if theirs, ok := s.Replica(r.Group); ok && theirs.CanVote() && theirs.Dispatched+MaxLag >= r.Commit {
 			s.caughtUp = append(s.caughtUp, r.Group)

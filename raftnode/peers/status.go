@@ -52,6 +52,7 @@ type Observation struct {
 	AskedAt time.Time
 	// WallOffset is the peer's wall clock minus this node's steady clock, at the same moment.
 	WallOffset int64
+	HeardAt    int64    // this node's steady clock when the answer arrived
 	caughtUp   []uint32 // the groups in which the peer was at most MaxLag entries behind this node
 }
 
@@ -68,6 +69,9 @@ type ReplicaStatus struct {
 	// LastCommand is the index of the last command that the state machine has applied.
 	LastCommand uint64 `json:"command"`
 	Serving     bool   `json:"serving,omitempty"` // it is the leader and is serving
+	// Stamp is that of LastCommand, and StampAge is the cluster time since then. Only the catalog's serving leader sets them.
+	Stamp    uint64 `json:"stamp,omitempty"`
+	StampAge uint64 `json:"stamp_age,omitempty"`
 	// AwaitsDemotion says that the replica has lost its data, and that the leader has yet to take its vote away.
 	AwaitsDemotion bool `json:"lost,omitempty"`
 	// Repairing says that the replica has lost its data and has yet to get its vote back.
