@@ -1,6 +1,7 @@
 package catalogfsm
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
@@ -20,6 +21,9 @@ type Recovery struct {
 
 	PolicyRevisions map[string]uint64 // the newest of each policy in any shard
 	At              string            // as in [Note]
+	// Found is the catalog as the files had it, if [Machine.PassTime] has run since. An override that expired on the way
+	// took a revision that a lost edit may have had, too.
+	Found *View
 
 	// These only apply if the whole catalog was lost.
 	SlotMap  api.SlotMap
@@ -33,7 +37,7 @@ type Recovery struct {
 func (m *Machine) Recover(c Recovery) (reverted []string, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	v := *m.view.Load()
+	v, found := *m.view.Load(), cmp.Or(c.Found, m.view.Load())
 	if v.SlotMap.Version == 0 {
 		routes, err := c.SlotMap.Table()
 		if err != nil {
@@ -47,13 +51,14 @@ func (m *Machine) Recover(c Recovery) (reverted []string, err error) {
 	v.Format = max(v.Format, c.Format)
 	v.pendingRestore = pendingRestore{} // nobody will finish it
 	for name, p := range v.Policies() {
-		if c.PolicyRevisions[name] <= p.Doc.Revision {
+		survived := found.Policy(name).Doc.Revision
+		if c.PolicyRevisions[name] <= survived {
 			continue
 		}
 		doc := p.Doc
 		doc.Revision = v.Revision
 		v.storePolicy(doc, p.overrides, p.history.with(&api.PolicyRevision{
-			Revision: v.Revision, Change: api.PolicyReverted, RevertedTo: p.Doc.Revision, TimeNS: m.stamp, Document: &doc,
+			Revision: v.Revision, Change: api.PolicyReverted, RevertedTo: survived, TimeNS: m.stamp, Document: &doc,
 			At: c.At, Author: "rlstore recover", Reason: "later changes were lost",
 		}))
 		reverted = append(reverted, name)

@@ -122,6 +122,22 @@ func TestTakesFollowTheCatalogThatSurvives(t *testing.T) {
 	}
 }
 
+// The expiry gives the policy the same revision as the lost edit did.
+func TestAnOverrideThatExpiresHidesNoLostEdit(t *testing.T) {
+	for _, format := range []uint8{3, header.Newest} {
+		c := newLostCluster(t, format)
+		c.override("other", api.ActionAllow, time.Minute)
+		c.take("k", 3)
+		c.override("k", api.ActionDeny, 0)
+		c.take("k", 1)
+		c.logs[0] = c.logs[0][:len(c.logs[0])-1]
+
+		report, take := c.recover(time.Hour)
+		testutil.Equal(t, "the policies with lost changes", fmt.Sprint(report.Reverted), "[p]")
+		testutil.Equal(t, "the status", take("k", 1).Status, wire.StatusAllowed)
+	}
+}
+
 func TestTheTimeUntilTheRecoveryCounts(t *testing.T) {
 	for _, format := range []uint8{3, header.Newest} {
 		c := newLostCluster(t, format)

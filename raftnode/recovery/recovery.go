@@ -159,11 +159,12 @@ func (r *Report) read(sources []*source, now time.Time, use func(*state) error) 
 		return err
 	}
 	r.Groups = []Group{catalog.Group}
+	found := catalog.catalog.View()
 	changes := catalog.catalog.PassTime(cmp.Or(catalog.stampedAt, now).UnixNano(), now.UnixNano())
 	recovery := catalogfsm.Recovery{
 		ClusterID: r.NewClusterID, MemberID: string(old.MemberID), AuthEnabled: old.AuthEnabled,
 		SlotMap: api.EvenSlotMap(uint32(old.Shards)), Format: old.ClusterFormat,
-		PolicyRevisions: map[string]uint64{}, At: now.UTC().Format(time.RFC3339),
+		PolicyRevisions: map[string]uint64{}, At: now.UTC().Format(time.RFC3339), Found: found,
 	}
 	for id := range uint32(old.Shards) {
 		s, err := r.newestState(sources, id+1)
