@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
@@ -153,6 +154,16 @@ type SnapshotFile struct {
 
 // StatePath returns the path of the file with the group's state.
 func (f SnapshotFile) StatePath() string { return filepath.Join(f.dir, "state.bin") }
+
+// TakenAt returns the time in the snapshot's name, or zero if there is none. Unlike the times of its files, it survives
+// a copy.
+func (f SnapshotFile) TakenAt() time.Time {
+	var term, index, ms int64
+	if _, err := fmt.Sscanf(f.id, "%d-%d-%d", &term, &index, &ms); err != nil {
+		return time.Time{}
+	}
+	return time.UnixMilli(ms)
+}
 
 // listSnapshots lists the snapshots in a directory by their names, newest first.
 func listSnapshots(path string) (files []SnapshotFile, err error) {

@@ -3,6 +3,7 @@ package recovery
 import (
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"testing"
 	"time"
@@ -151,6 +152,26 @@ func TestTheTimeUntilTheRecoveryCounts(t *testing.T) {
 		testutil.Equal(t, "the tokens left after the block", take("blocked", 1).Limits[0].Remaining, 1)
 		testutil.Equal(t, "the status after an override", take("ended", 1).Status, wire.StatusAllowed)
 		testutil.Equal(t, "the status during an override", take("lasts", 1).Status, wire.StatusDenied)
+	}
+}
+
+func TestACopyOfASnapshotKeepsItsTime(t *testing.T) {
+	before := time.Now().Truncate(time.Millisecond)
+	path := writeNode(t, "n1", oldCluster, shardLog{snapshots: []uint64{5}, first: 1, last: 5, term: 1})
+	after := time.Now()
+	d, err := disk.Open(path)
+	testutil.Must(t, err)
+	defer d.Close()
+	files, err := d.SnapshotFiles(1)
+	testutil.Must(t, err)
+	copiedAt := after.Add(time.Hour)
+	testutil.Must(t, os.Chtimes(files[0].StatePath(), copiedAt, copiedAt))
+
+	s := newState(1)
+	damage, err := s.load(&source{Dir: d})
+	testutil.Must(t, errors.Join(append(damage, err)...))
+	if s.stampedAt.Before(before) || s.stampedAt.After(after) {
+		t.Errorf("the snapshot is dated %v, but was taken between %v and %v", s.stampedAt, before, after)
 	}
 }
 

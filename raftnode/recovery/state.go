@@ -50,7 +50,7 @@ func (s *state) load(src *source) (damage []error, err error) {
 			damage = append(damage, fmt.Errorf("%s: %w", f.StatePath(), err))
 			continue
 		}
-		s.Index, s.Term = f.Index, f.Term
+		s.Index, s.Term, s.stampedAt = f.Index, f.Term, f.TakenAt()
 		break
 	}
 	logs, err := src.Entries(s.ID, s.Index)
@@ -83,14 +83,7 @@ func (s *state) loadSnapshot(path string) error {
 		return err
 	}
 	defer f.Close()
-	info, err := f.Stat()
-	if err == nil {
-		err = s.machine.LoadSnapshot(f)
-	}
-	if err == nil {
-		s.stampedAt = info.ModTime()
-	}
-	return err
+	return s.machine.LoadSnapshot(f)
 }
 
 // completeReport counts the policies or buckets. A lost group starts over as a new one.
