@@ -14,6 +14,9 @@ type Snapshot struct {
 	// OtherBuckets is the number of buckets without a policy: it was deleted, or the limits were in a
 	// request.
 	OtherBuckets int `json:"other_buckets"`
+	// UnconfirmedLeases is the number of leases whose usage had not been reported. A restore leaves their tokens as
+	// [Usage.Unconfirmed].
+	UnconfirmedLeases int `json:"unconfirmed_leases,omitempty"`
 	// Tokens has the sorted names of the snapshot's access tokens, if it was saved with them.
 	Tokens []string `json:"tokens,omitempty"`
 	// SkippedTokens lists those of Tokens that the cluster doesn't accept after a restore.

@@ -19,6 +19,7 @@ type contents struct {
 	catalog *catalogfsm.Machine
 	keys    map[string]int // number of buckets by policy
 	shards  int
+	leases  int // see [api.Snapshot.UnconfirmedLeases]
 	format  uint8 // the newest of any group; they differ if an upgrade was finalized during the backup
 }
 
@@ -40,6 +41,7 @@ func read(r io.Reader, each func(*fsm.Machine) error) (saved contents, err error
 			return err
 		}
 		saved.format = max(saved.format, shard.Stats().Format)
+		saved.leases += shard.UnconfirmedLeases()
 		for policy, n := range shard.CountKeys() {
 			saved.keys[policy] += n
 		}
@@ -69,7 +71,7 @@ func (c *contents) describe() api.Snapshot {
 	view := c.catalog.View()
 	s := api.Snapshot{
 		ClusterID: view.ClusterID, SavedAt: time.Unix(0, c.savedAt).UTC().Truncate(time.Second),
-		Shards: c.shards, Policies: []api.SnapshotPolicy{},
+		Shards: c.shards, Policies: []api.SnapshotPolicy{}, UnconfirmedLeases: c.leases,
 	}
 	for _, p := range view.Documents() {
 		s.Policies = append(s.Policies, api.SnapshotPolicy{Name: p.Name, Buckets: c.keys[p.Name]})
