@@ -153,3 +153,12 @@ func TestNodesThatEachExpectOneNodeStartOnlyOneCluster(t *testing.T) {
 		return id != "" && id == second.Cluster().ClusterID
 	})
 }
+
+func TestANodeWhoseIDIsInUseInAClusterSaysWhatToDo(t *testing.T) {
+	t.Parallel()
+	old, c := startCluster(t, 1), newCluster(t, founding(3))
+	fatal := make(chan error, 1)
+	c.open(0, joining(old.addrs[0]), fatalTo(fatal))
+	testutil.Eventually(t, "the new node stops", func() bool { return len(fatal) > 0 })
+	testutil.Contains(t, "the error", (<-fatal).Error(), "run 'rlstore cluster replace n1'")
+}

@@ -143,6 +143,12 @@ func (b *Bootstrap) joinOrStart(ctx context.Context) error {
 	for _, s := range answers {
 		name := s.ID.Name()
 		if name == self.ID.Name() && s.Raft != self.Raft {
+			if s.ClusterID != "" {
+				return &fatalError{fmt.Errorf("the node at %s has the same id as this one, %s, and is in a cluster. "+
+					"To add this node to that cluster, start it with another --node-id and an empty data directory. "+
+					"To replace that node, stop it, start this one again, and run 'rlstore cluster replace %[2]s'. "+
+					"To start a separate cluster, remove that cluster's addresses from --join", s.Raft, name)}
+			}
 			return &fatalError{fmt.Errorf("the node at %s has the same id as this one, %s; %s",
 				s.Raft, name, ownIDHint)}
 		}
