@@ -11,6 +11,7 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cluster-test/testnode"
 	"github.com/rlstore/rlstore/internal/test/testutil"
+	"github.com/rlstore/rlstore/raftnode/backup"
 )
 
 // putMonthly stores a new policy that keeps its usage. In soft mode, it doesn't sync by itself during a test.
@@ -110,6 +111,11 @@ func TestAnEdgeIsBilledForNoMoreThanItServed(t *testing.T) {
 		if used > 300 || used+unconfirmed < 300 || unconfirmed == 0 {
 			t.Errorf("300 takes were served; %d are used, and %d unconfirmed", used, unconfirmed)
 		}
+		var file bytes.Buffer
+		testutil.Must(t, (&cluster{nodes: []*node{home}}).client(t).SaveSnapshot(t.Context(), &file))
+		saved, err := backup.Inspect(&file)
+		testutil.Must(t, err)
+		testutil.Equal(t, "a backup has unconfirmed leases", saved.UnconfirmedLeases > 0, true)
 	})
 	t.Run("if it is stopped, it reports everything", func(t *testing.T) {
 		policies, e := []string{home.putMonthly(t, api.ModeLeased), home.putMonthly(t, api.ModeSoft)}, startEdge(t)

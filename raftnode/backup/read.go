@@ -19,7 +19,7 @@ type contents struct {
 	catalog *catalogfsm.Machine
 	keys    map[string]int // number of buckets by policy
 	shards  int
-	leases  int // see [api.Snapshot.UnconfirmedLeases]
+	leases  int   // see [api.Snapshot.UnconfirmedLeases]
 	format  uint8 // the newest of any group; they differ if an upgrade was finalized during the backup
 }
 
