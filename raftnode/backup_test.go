@@ -286,7 +286,15 @@ func TestAnOverrideThatHasExpiredSinceTheBackupStaysExpired(t *testing.T) {
 func TestARestartedFollowerDatesABackupByTheLeadersTime(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, func(cfg *Config) { cfg.Shards = 1 })
-	at, leader := c.leader(0)
+	at := -1
+	testutil.Eventually(t, "the catalog has a leader", func() bool {
+		at = slices.IndexFunc(c.nodes, func(n *Node) bool {
+			catalog, err := n.groups.Catalog()
+			return err == nil && catalog.Serving()
+		})
+		return at >= 0
+	})
+	leader := c.nodes[at]
 	stamp, _ := leader.catalogMachine.Last()
 	testutil.Eventually(t, "the catalog is idle", func() bool { return leader.CatalogTime() > stamp+2e9 })
 	follower := (at + 1) % 3
