@@ -1766,7 +1766,7 @@ components:
           type: array
           items: {$ref: "#/components/schemas/SnapshotPolicy"}
         other_buckets: {type: integer, minimum: 0, description: "buckets without a policy: it was deleted, or the limits were in a request"}
-        unconfirmed_leases: {type: integer, minimum: 0, description: "leases whose usage had not been reported; a restore leaves their tokens unconfirmed"}
+        unconfirmed_leases: {type: integer, minimum: 0, description: "leases whose usage had not been reported; their tokens stay unconfirmed until they are reported to the restored cluster"}
         tokens: {type: array, items: {type: string}, description: "names of its access tokens, if it was saved with them"}
         skipped_tokens: {type: array, items: {type: string}, description: "those that the cluster doesn't accept after a restore"}
         skip_reasons:

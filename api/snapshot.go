@@ -15,7 +15,7 @@ type Snapshot struct {
 	// request.
 	OtherBuckets int `json:"other_buckets"`
 	// UnconfirmedLeases is the number of leases whose usage had not been reported. A restore leaves their tokens as
-	// [Usage.Unconfirmed].
+	// [Usage.Unconfirmed], until their holders report to the restored cluster.
 	UnconfirmedLeases int `json:"unconfirmed_leases,omitempty"`
 	// Tokens has the sorted names of the snapshot's access tokens, if it was saved with them.
 	Tokens []string `json:"tokens,omitempty"`

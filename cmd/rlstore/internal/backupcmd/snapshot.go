@@ -66,7 +66,8 @@ the snapshot goes to stdout and isn't checked.`,
 			}
 			if s.UnconfirmedLeases > 0 {
 				fmt.Fprintf(a.Stderr, "warning: the snapshot lacks the usage of %s, whose tokens stay unconfirmed after a "+
-					"restore. If you are moving to another cluster, stop all edges and Go clients, and save again.\n",
+					"restore unless their holders report them again. If you are moving to another cluster, "+
+					"stop all edges and Go clients, and save again.\n",
 					describe.Count(s.UnconfirmedLeases, "open lease", "open leases"))
 			}
 			return a.Print(s, func(w io.Writer) { fmt.Fprintf(w, "saved %s to %s\n", snapshotSummary(&s), args[0]) })
