@@ -34,7 +34,7 @@ TEST = $(GO) test -vet=off $(TEST_FLAGS) $(TEST_OUTPUT)
 export PATH := $(PATH):/usr/sbin
 # No test depends on a real disk, and many wait for fsync. So they use memory, if there are 4 GiB that can hold programs.
 MEMORY = $(shell awk '$$2 == "/dev/shm" && $$4 !~ /noexec/' /proc/mounts 2>/dev/null | grep -q . && \
-	df -Pk /dev/shm | awk '$$4 > 4 * 2^20 {print $$6}')
+	df -Pk /dev/shm | awk 'NR == 2 && $$4 > 4 * 2^20 {print $$6}')
 test soak: export TMPDIR := $(or $(TMPDIR),$(MEMORY),/tmp)
 # How many packages are tested at once. It exceeds the processors, because many tests wait.
 PACKAGES = $$(($$(getconf _NPROCESSORS_ONLN) + 1))
