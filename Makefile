@@ -1,5 +1,5 @@
 GO          ?= go
-STATICCHECK  = GOGC=400 $(GO) run honnef.co/go/tools/cmd/staticcheck@v0.8.2
+STATICCHECK  = GOGC=400 nice -n 19 $(GO) run honnef.co/go/tools/cmd/staticcheck@v0.8.2
 FUZZTIME    ?= 10s
 FAULTS_SEED   ?=
 FAULTS_LENGTH ?= 2m
@@ -87,7 +87,8 @@ sdk/node/node_modules/.package-lock.json: sdk/node/package-lock.json
 
 .PHONY: test
 test: build ## run all checks and tests that a change must pass
-	@MAKE="$(MAKE)" $(GO) run ./internal/test/suite "cluster deployment" "race sdk" "unit lint"
+	@# Only lint runs alongside the tests, on idle processors. With more at once, elections time out on two cores.
+	@MAKE="$(MAKE)" $(GO) run ./internal/test/suite "unit race cluster sdk deployment" lint
 
 .PHONY: soak
 soak: overlay ## search for faults with new seeds for an hour; SOAK_LENGTH=10m changes that
@@ -96,7 +97,7 @@ soak: overlay ## search for faults with new seeds for an hour; SOAK_LENGTH=10m c
 .PHONY: lint
 lint: ## check the formatting, and run go vet and staticcheck
 	@test -z "$$(gofmt -l $(GO_FILES))" || { echo "run make fmt to format these files:"; gofmt -l $(GO_FILES); exit 1; }
-	$(GO) vet ./...
+	nice -n 19 $(GO) vet ./...
 	$(STATICCHECK) ./...
 
 .PHONY: unit
