@@ -201,6 +201,7 @@ func TestCancelledWaitForALeaseDoesNotOpenTheBreaker(t *testing.T) {
 		time.AfterFunc(shardTimeout*3/4, cancel)
 		for ctx.Err() == nil {
 			c.n1.askWith(ctx, batchOf(take("leased", k1)), Options{})
+			time.Sleep(time.Millisecond) // virtual time stands still while memory answers
 		}
 		c.n1.run(take("open", k1)).want("allowed 2")
 	})
