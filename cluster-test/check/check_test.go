@@ -34,6 +34,22 @@ func TestAPoolIsNotHeldToOldLimits(t *testing.T) {
 	testutil.Must(t, check.Check(r.Input).Err())
 }
 
+// A node puts the slot of a policy's pool into the id of a hold. The caller's id has the slot of its key.
+func TestAnUnansweredLeaseIsFoundUnderAnotherSlot(t *testing.T) {
+	r := record(t)
+	logged := wire.NewHoldID("k", [14]byte{9})
+	id := logged.WithSlot(logged.Slot() ^ 1)
+	lease := &check.Op{Kind: wire.Lease, Policy: "bucket", Key: "k", Cost: 1, Need: 1, Hold: logged[:], TTLMS: 1000}
+	r.send("lease", lease)
+	lose(lease, check.Unknown)
+	r.Replicas = []*check.Replica{{Node: "n1", Entries: r.log}}
+	lease.Hold = id[:]
+	testutil.Must(t, check.Check(r.Input).Err())
+
+	id[2]++ // another lease
+	wantFound(t, check.Unrequested, check.Check(r.Input))
+}
+
 // A key's own bucket starts full, no matter what the key leased from an overflow bucket earlier.
 func TestALeaseFromAnOverflowBucketDoesNotCountAgainstTheKey(t *testing.T) {
 	r := record(t)

@@ -37,8 +37,8 @@ func sign(op *oracle.Op, policy string, price oracle.Price, atomic bool) string 
 		details = []any{op.Hold, op.TTL}
 	case op.Kind.ActsOnHold():
 		details = []any{op.Hold}
-	case op.Kind == wire.Lease:
-		details = []any{policy, op.Key, op.Hold}
+	case op.Kind == wire.Lease: // nodes replace the slot in the id
+		details = []any{policy, op.Key, op.Hold[2:]}
 	case op.Kind.MakesHold(): // the caller may not know its id
 		details = []any{policy, op.Key, op.TTL, op.CancelOnExpiry}
 	default:
