@@ -111,11 +111,14 @@ func (p *place) returned() []oracle.Returned {
 }
 
 // refunded returns the most tokens that a refund gave to any limit.
-func (p *place) refunded(set *oracle.LimitSet) int64 {
+func (p *place) refunded(set *oracle.LimitSet) (most int64) {
 	if len(set.Limits) == 1 {
 		return p.Answer.Refunded
 	}
-	return p.Op.Cost // the answer doesn't say how much each limit got
+	for i := range set.Limits { // the answer doesn't say how much each limit got
+		most = max(most, p.Op.Price().Of(&set.Limits[i]))
+	}
+	return most
 }
 
 func newStretch(revision uint64, limits []oracle.Limit) *stretch {

@@ -50,6 +50,23 @@ func TestAnUnansweredLeaseIsFoundUnderAnotherSlot(t *testing.T) {
 	wantFound(t, check.Unrequested, check.Check(r.Input))
 }
 
+func TestARefundGivesEachLimitItsOwnCost(t *testing.T) {
+	r := record(t)
+	limit := func(name string, burst int64) api.Limit {
+		return api.Limit{Name: name, Algorithm: "token_bucket", Rate: 1, Per: api.Duration(time.Hour), Burst: burst}
+	}
+	r.putPolicy(api.Policy{
+		Name: "two", Mode: "strict", OnUnavailable: "closed", Enforcement: "enforce",
+		Limits: []api.Limit{limit("requests", 100), limit("tokens", 7)},
+	})
+	for _, kind := range []wire.Kind{wire.Take, wire.Refund, wire.Take} {
+		r.send("last", &check.Op{Kind: kind, Policy: "two", Key: "k", Cost: 1, Costs: map[string]int64{"tokens": 7}})
+	}
+	testutil.Equal(t, "the second take is allowed", r.ops["last"].Answer.Allowed, true)
+	r.Replicas = []*check.Replica{{Node: "n1", Entries: r.log}}
+	testutil.Must(t, check.Check(r.Input).Err())
+}
+
 // A key's own bucket starts full, no matter what the key leased from an overflow bucket earlier.
 func TestALeaseFromAnOverflowBucketDoesNotCountAgainstTheKey(t *testing.T) {
 	r := record(t)

@@ -69,7 +69,7 @@ func millis(n int64) time.Duration { return time.Duration(n) * time.Millisecond 
 func Batch(ops ...*check.Op) *wire.Batch {
 	b := &wire.Batch{Atomic: ops[0].Atomic != 0}
 	for _, op := range ops {
-		o := wire.Op{Kind: op.Kind, Cost: op.Cost, RequestID: op.RequestID}
+		o := wire.Op{Kind: op.Kind, Cost: op.Cost, Costs: wire.NewCosts(op.Costs), RequestID: op.RequestID}
 		if !op.Kind.ActsOnHold() {
 			o.PolicyIndex, o.Key = b.AddPolicy(op.Policy), op.Key
 		}
