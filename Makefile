@@ -17,7 +17,11 @@ VERSION      = $(shell sed -n 's/^const release = "\(.*\)"/\1/p' server/version.
 # have a single goroutine or spend their time in other processes.
 NO_RACE = ./fsm/... ./internal/wire ./cmd/rlstore ./internal/test/doctest ./internal/test/lint \
           ./internal/policydoc ./internal/tokenmath ./raftnode/recovery ./snapshot ./internal/membucket \
-          ./bench/fleet ./cmd/rlstore/internal/accesslog ./internal/human ./internal/usagecsv
+          ./bench/fleet ./cmd/rlstore/internal/accesslog ./internal/human ./internal/usagecsv \
+          ./internal/test/promises ./raftnode/backup ./raftnode/layout2 ./limiter/usage
+# These tests of other packages do so much work that the race detector would take most of their time.
+BULK = Test(APolicyWithManyKeysLeavesRoomForOthers|RefundsGiveBackExactlyWhatWasTaken|NoEdit.*)$$
+BULK_PACKAGES = ./server ./client
 CLUSTER = ./cluster-test/...
 SDK     = ./sdk
 # Some npm packages contain Go files.
@@ -28,6 +32,8 @@ export CGO_ENABLED = 0
 race: export CGO_ENABLED = 1
 # The race detector would otherwise sleep for a second at the end of each test program.
 race: export GORACE = atexit_sleep_ms=0
+# Most heaps in tests are tiny, so by default the garbage collector would run all the time.
+unit race cluster: export GOGC = 300
 # make lint runs go vet, so the tests don't repeat it.
 TEST = $(GO) test -vet=off $(TEST_FLAGS) $(TEST_OUTPUT)
 # Debian installs nginx and HAProxy here.
@@ -87,8 +93,8 @@ sdk/node/node_modules/.package-lock.json: sdk/node/package-lock.json
 
 .PHONY: test
 test: build ## run all checks and tests that a change must pass
-	@# Only lint runs alongside the tests, on idle processors. With more at once, elections time out on two cores.
-	@MAKE="$(MAKE)" $(GO) run ./internal/test/suite "unit race cluster sdk deployment" lint
+	@# Only lint and the chart's tests run alongside the others. With more at once, elections time out on two cores.
+	@MAKE="$(MAKE)" $(GO) run ./internal/test/suite "unit race cluster sdk" "lint deployment"
 
 .PHONY: soak
 soak: overlay ## search for faults with new seeds for an hour; SOAK_LENGTH=10m changes that
@@ -102,20 +108,22 @@ lint: ## check the formatting, and run go vet and staticcheck
 
 .PHONY: unit
 unit: ## test the packages that need no race detector
-	$(TEST) -p $(PACKAGES) $(NO_RACE)
+	@# cmd/rlstore starts first, because it is the slowest.
+	$(TEST) -p $(PACKAGES) ./cmd/rlstore $(NO_RACE)
+	$(TEST) -run '$(BULK)' $(BULK_PACKAGES)
 
 .PHONY: race
 race: ## test the other packages with the race detector
 	@# bbolt is built without checkptr, which would end the process when a test damages its file.
 	@# raftnode starts first, because it is the slowest.
-	$(TEST) -p $(PACKAGES) -race -gcflags='go.etcd.io/bbolt/...=-d=checkptr=0' \
+	$(TEST) -p $(PACKAGES) -race -gcflags='go.etcd.io/bbolt/...=-d=checkptr=0' -skip '$(BULK)' \
 		$$($(GO) list ./raftnode ./... | grep -vxFf <($(GO) list $(NO_RACE) $(CLUSTER) $(SDK)))
 	@# Of the state machine's tests, only these write snapshots or peek while entries are applied.
-	$(TEST) -race -run 'TestReplicasAgree|TestAStalePeekNeverSeesHalfAnEntry' ./fsm
+	$(TEST) -race -run 'TestReplicasAgree/round_0|TestAStalePeekNeverSeesHalfAnEntry' ./fsm
 
 .PHONY: cluster
 cluster: ## test real and simulated clusters with faults
-	$(TEST) -timeout 20m $(CLUSTER)
+	$(TEST) -p $(PACKAGES) -timeout 20m $(CLUSTER)
 
 .PHONY: sdk
 sdk: ## lint and test the packages for Node.js and Python

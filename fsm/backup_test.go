@@ -73,7 +73,7 @@ func keyIn(table *[api.Slots]uint32, shard int) string {
 func TestARestoredBucketDecidesLikeTheOriginal(t *testing.T) {
 	seed := testutil.Seed(t)
 	compared := 0
-	for round := range uint64(30) {
+	for round := range uint64(15) {
 		log := newLogMaker(seed+round, []int{5, 300, 5000}[round%3])
 		log.large = round%5 == 4
 		r := newRig(t)

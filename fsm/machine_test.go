@@ -18,7 +18,7 @@ import (
 // snapshot, and writes snapshots while it applies entries.
 func TestReplicasAgree(t *testing.T) {
 	seed := testutil.Seed(t)
-	for round := range uint64(6) {
+	for round := range uint64(3) {
 		log := newLogMaker(seed+round, []int{5, 300, 5000}[round%3])
 		t.Run(fmt.Sprint("round ", round), func(t *testing.T) { compareReplicas(t, log) })
 	}

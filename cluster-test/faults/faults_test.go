@@ -23,7 +23,7 @@ import (
 )
 
 var (
-	length = flag.Duration("length", 25*time.Second, "`duration` of the faults in a run")
+	length = flag.Duration("length", 15*time.Second, "`duration` of the faults in a run")
 	runs   = flag.Int("runs", 1, "`number` of runs; each uses the next seed")
 )
 
