@@ -76,7 +76,8 @@ func (c *checker) checkOffLog(shards [][]*place) {
 	}
 	for b, ops := range takes {
 		if set := c.setOf(ops[0]); set != nil && hasOffLogTake[b.BucketName] && !refundedOrReset[b.BucketName] {
-			for _, l := range set.Limits {
+			// Other keys can refund to a pool. It is always in the log, so checkBounds covers it.
+			for _, l := range set.Limits[:len(set.Limits)-set.Pool] {
 				if !l.Shadow {
 					c.checkIntervals(set.Mode, &l, ops)
 				}
