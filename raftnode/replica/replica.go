@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"sync"
@@ -11,6 +12,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/member"
@@ -119,11 +121,15 @@ func (r *Replica) Close() error {
 		return nil
 	}
 	shutdown := sync.OnceValue(r.raft.Shutdown)
-	if r.log.Err() != nil { // Raft's main goroutine may be gone, and each proposal of the hooks would wait for it
-		shutdown()
-	}
 	if r.stop != nil {
+		// If the log fails, even now, Raft's main goroutine may be gone, and each proposal of the hooks would wait for it.
+		stopWatching := spawn(context.Background(), func(ctx context.Context) {
+			if poll.Until(ctx, 10*time.Millisecond, func() bool { return r.log.Err() != nil }) == nil {
+				shutdown()
+			}
+		})
 		r.stop()
+		stopWatching()
 	}
 	stopped := shutdown()
 	err := r.transport.Close() // aborts any calls to peers that Raft is waiting on
