@@ -37,7 +37,9 @@ type Answer struct {
 	// Commit is nil for a reset, and can be nil for a renew, an extend or a release.
 	Commit *api.Commit
 
-	binding int // index in Limits; only in the model's answers
+	// Only the model's answers have these.
+	binding       int  // index in Limits
+	waitsForBatch bool // an atomic batch was denied, and the binding limit has its wait
 }
 
 // Overflowed reports whether an overflow bucket has decided.
@@ -91,7 +93,8 @@ func AnswerOf(res *wire.Result, reply *wire.Reply) *Answer {
 	return a
 }
 
-// exempt returns a as callers see it if an action has decided: a key that its override allows never has to wait.
+// exempt returns a as callers see it if an action has decided: a key that its override allows never has to wait,
+// except for its atomic batch.
 func (a *Answer) exempt() *Answer {
 	if slices.ContainsFunc(a.Limits, func(l api.LimitState) bool { return l.Name == api.DenyLimit }) {
 		return a
@@ -100,6 +103,9 @@ func (a *Answer) exempt() *Answer {
 	seen.RetryAfterMS, seen.Limits = 0, slices.Clone(a.Limits)
 	for i := range seen.Limits {
 		seen.Limits[i].RetryAfterMS = 0
+	}
+	if a.waitsForBatch {
+		seen.RetryAfterMS, seen.Limits[a.binding].RetryAfterMS = a.RetryAfterMS, a.RetryAfterMS
 	}
 	return &seen
 }
