@@ -39,6 +39,12 @@ func sign(op *oracle.Op, policy string, price oracle.Price, atomic bool) string 
 		details = []any{op.Hold}
 	case op.Kind == wire.Lease: // nodes replace the slot in the id
 		details = []any{policy, op.Key, op.Hold[2:]}
+	case op.Kind == wire.SetUsed: // nodes replace the name of an override's limit with that of the policy's
+		details = []any{policy, op.Key}
+		for _, used := range wire.Costs(price.Costs).All() {
+			details = append(details, used)
+		}
+		price.Costs = ""
 	case op.Kind.MakesHold(): // the caller may not know its id
 		details = []any{policy, op.Key, op.TTL, op.CancelOnExpiry}
 	default:
