@@ -37,9 +37,9 @@ type Answer struct {
 	// Commit is nil for a reset, and can be nil for a renew, an extend or a release.
 	Commit *api.Commit
 
-	// Only the model's answers have these.
-	binding       int  // index in Limits
-	waitsForBatch bool // an atomic batch was denied, and the binding limit has its wait
+	// Callers' answers don't have these.
+	binding int  // index in Limits
+	denied  bool // unlike a peek, which isn't allowed either
 }
 
 // Overflowed reports whether an overflow bucket has decided.
@@ -57,7 +57,7 @@ func AnswerOf(res *wire.Result, reply *wire.Reply) *Answer {
 	a := &Answer{
 		Allowed:  res.Status == wire.StatusAllowed || res.Status == wire.StatusLeased || res.Status == wire.StatusHeld,
 		Refunded: res.Refunded, Duplicate: res.Duplicate, Shadowed: res.Shadowed, WaitMS: int64(res.WaitUS+999) / 1000,
-		Receipt: res.Receipt.Text(),
+		Receipt: res.Receipt.Text(), denied: res.Status == wire.StatusDenied,
 	}
 	if res.Status == wire.StatusReset {
 		return a
@@ -104,7 +104,7 @@ func (a *Answer) exempt() *Answer {
 	for i := range seen.Limits {
 		seen.Limits[i].RetryAfterMS = 0
 	}
-	if a.waitsForBatch {
+	if a.denied {
 		seen.RetryAfterMS, seen.Limits[a.binding].RetryAfterMS = a.RetryAfterMS, a.RetryAfterMS
 	}
 	return &seen

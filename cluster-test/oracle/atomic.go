@@ -42,7 +42,6 @@ func (m *model) applyAtomic(ops []Op) []outcome {
 		for i, d := range t.denials {
 			d.answer.Limits[d.answer.binding].RetryAfterMS = t.longestWaitMS
 			d.answer.bind(d.answer.binding)
-			d.answer.waitsForBatch = true
 			outcomes[i] = d
 		}
 	default:
