@@ -20,8 +20,8 @@ NO_RACE = ./fsm/... ./internal/wire ./cmd/rlstore ./internal/test/doctest ./inte
           ./bench/fleet ./cmd/rlstore/internal/accesslog ./internal/human ./internal/usagecsv \
           ./internal/test/promises ./raftnode/backup ./raftnode/layout2 ./limiter/usage
 # These tests of other packages do so much work that the race detector would take most of their time.
-BULK = Test(APolicyWithManyKeysLeavesRoomForOthers|RefundsGiveBackExactlyWhatWasTaken|NoEdit.*)$$
-BULK_PACKAGES = ./server ./client
+BULK = ^Test(APolicyWithManyKeys|RefundsGiveBackExactly|NoEdit|HostileBodies|LargeBatchIsSplit)
+BULK_PACKAGES = ./server ./client ./httpapi ./limiter
 CLUSTER = ./cluster-test/...
 SDK     = ./sdk
 # Some npm packages contain Go files.
@@ -110,7 +110,7 @@ lint: ## check the formatting, and run go vet and staticcheck
 unit: ## test the packages that need no race detector
 	@# cmd/rlstore starts first, because it is the slowest.
 	$(TEST) -p $(PACKAGES) ./cmd/rlstore $(NO_RACE)
-	$(TEST) -run '$(BULK)' $(BULK_PACKAGES)
+	$(TEST) -p $(PACKAGES) -run '$(BULK)' $(BULK_PACKAGES)
 
 .PHONY: race
 race: ## test the other packages with the race detector
