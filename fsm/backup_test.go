@@ -73,7 +73,7 @@ func keyIn(table *[api.Slots]uint32, shard int) string {
 func TestARestoredBucketDecidesLikeTheOriginal(t *testing.T) {
 	seed := testutil.Seed(t)
 	compared := 0
-	for round := range uint64(15) {
+	for round := uint64(0); round < 15 || compared < 1000 && round < 200; round++ { // some seeds leave few buckets
 		log := newLogMaker(seed+round, []int{5, 300, 5000}[round%3])
 		log.large = round%5 == 4
 		r := newRig(t)
