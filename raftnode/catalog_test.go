@@ -82,6 +82,7 @@ func TestANodeStopsUsingACatalogThatItKnowsToBeOld(t *testing.T) {
 		}
 	})
 	c.mustTransfer(0, "n1")
+	c.nodes[2].groups.All()[0].Replica.StopElections() // as the leader, it could not learn that it is behind
 	stuck.Lock()
 	resume := sync.OnceFunc(stuck.Unlock)
 	defer resume()
