@@ -134,7 +134,7 @@ func (s *LimitSet) String() string {
 	return text
 }
 
-// resolve returns the numbers of a policy document. It leaves out enforcement, because the cluster can override it.
+// resolve returns the numbers of a policy document. It leaves out off, because the cluster can override it.
 func resolve(p *api.Policy, action string) *LimitSet {
 	s := &LimitSet{Policy: p.Name, Revision: p.Revision, Pool: len(p.Pool)}
 	switch p.Mode {
@@ -152,6 +152,7 @@ func resolve(p *api.Policy, action string) *LimitSet {
 	}
 	limits := slices.Concat(p.Limits, p.Pool)
 	someDecide := slices.ContainsFunc(limits, func(l api.Limit) bool { return l.Enforcement != "shadow" })
+	s.shadow = p.Enforcement == "shadow" || !someDecide // a block from shadow mode counts only there
 	for _, l := range limits {
 		n := Limit{Name: l.Name, Rate: l.Rate, Per: int64(l.Per), Burst: l.Burst, unit: l.Unit}
 		n.Shadow = l.Enforcement == "shadow" && someDecide // otherwise, the whole policy is in shadow mode
