@@ -30,9 +30,12 @@ type cluster struct {
 
 func startCluster(t *testing.T) *cluster {
 	dir, root := t.TempDir(), rand.Text()+rand.Text()
-	bin := filepath.Join(dir, "rlstore")
-	if out, err := exec.Command("go", "build", "-o", bin, "../../cmd/rlstore").CombinedOutput(); err != nil {
-		t.Fatalf("building rlstore: %v\n%s", err, out)
+	bin := os.Getenv("RLSTORE_BIN")
+	if bin == "" {
+		bin = filepath.Join(dir, "rlstore")
+		if out, err := exec.Command("go", "build", "-o", bin, "../../cmd/rlstore").CombinedOutput(); err != nil {
+			t.Fatalf("building rlstore: %v\n%s", err, out)
+		}
 	}
 	testutil.Must(t, os.WriteFile(dir+"/root.token", []byte(root), 0o600))
 	testutil.Must(t, certs.CreateCA(dir+"/certs"))

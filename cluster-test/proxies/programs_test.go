@@ -1,7 +1,6 @@
 package proxies
 
 import (
-	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -20,6 +19,7 @@ type program struct {
 	name  string
 	files []string // on the page
 	args  []string
+	edits []string // pairs of old and new text, for the files
 
 	headersIfAllowed bool
 	badToken         int // the end user's status
@@ -79,7 +79,7 @@ func startProxy(t *testing.T, c *cluster, prog program, namespaces ...string) *p
 	p.id = p.name + "-" + port
 	c.putPolicy(t, p.policy())
 	token := c.createToken(t, p.id, namespaces)
-	app := httptest.NewServer(http.HandlerFunc(echo))
+	app := httptest.NewServer(newApp())
 	t.Cleanup(app.Close)
 
 	local := strings.NewReplacer(
@@ -95,9 +95,14 @@ func startProxy(t *testing.T, c *cluster, prog program, namespaces ...string) *p
 		"\nhttp {", "\nhttp {"+nginxPaths,
 	)
 	files := map[string]string{"ca.crt": c.ca, "token.conf": "proxy_set_header X-Rlstore-Token " + token + ";"}
+	files["index.html"] = "a static file"
+	var all string
 	for _, name := range p.files {
-		files[name] = local.Replace(pageFile(t, name))
+		text := pageFile(t, name)
+		files[name] = local.Replace(strings.NewReplacer(p.edits...).Replace(text))
+		all += text
 	}
+	replace(t, all, p.edits...) // fails if an edit applies to no file
 	for name, text := range files {
 		testutil.Must(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 	}
@@ -121,13 +126,4 @@ func startProxy(t *testing.T, c *cluster, prog program, namespaces ...string) *p
 		t.Fatalf("%s has ended: %v", p.name, running.Err())
 	}
 	return p
-}
-
-// echo is the application. It responds with the body, the keys and the access tokens that it has received.
-func echo(w http.ResponseWriter, r *http.Request) {
-	body, _ := io.ReadAll(r.Body)
-	w.Header().Set("App-Body", string(body))
-	w.Header().Set("App-Method", r.Method)
-	w.Header()["App-Key"] = r.Header["X-Api-Key"]
-	w.Header()["App-Token"] = r.Header["X-Rlstore-Token"]
 }

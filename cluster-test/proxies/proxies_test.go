@@ -35,6 +35,8 @@ func TestThePagesConfigurationsEnforceTheLimit(t *testing.T) {
 	}
 	step("headers", testHeadersReachTheUser)
 	step("tricks", testTricksChangeNothing)
+	step("uploads", testAnUploadCostsOneToken)
+	step("streams", testStreamsAndWebSocketsPass)
 	step("keys", testOddKeysGainNothing)
 	step("sources", testThePolicyChoosesTheKey)
 	step("unknown policy", testAnUnknownPolicyAdmitsNothing)
@@ -42,14 +44,23 @@ func TestThePagesConfigurationsEnforceTheLimit(t *testing.T) {
 	step("token for another namespace", testAnInsufficientTokenAdmitsNothing)
 	open := map[string]*proxy{}
 	for _, prog := range programs {
+		prog.edits = sites[prog.name].edits
 		open[prog.name] = startProxy(t, c, prog)
-		setLimit(t, c, open[prog.name], 1, "check:", "on_unavailable: open\ncheck:")
+	}
+	step("redirects", func(t *testing.T, c *cluster, p *proxy) { testDetoursCostOneToken(t, c, open[p.name]) })
+	for _, p := range open {
+		setLimit(t, c, p, 1, "check:", "on_unavailable: open\ncheck:")
 	}
 	t.Run("killed leader", func(t *testing.T) { testAKilledLeaderAdmitsNoMore(t, c, proxies) })
 	c.leader(t).Proc.Kill()
 	step("no majority", func(t *testing.T, _ *cluster, p *proxy) { testThePolicyDecidesInAnOutage(t, p, open[p.name]) })
 	c.nodes.Kill()
-	step("no node", testNoNodeAdmitsNothing)
+	step("no node", func(t *testing.T, c *cluster, p *proxy) {
+		testNoNodeAdmitsNothing(t, c, p)
+		if p.name == "nginx" { // its site has an error page for 502, which must not answer the check
+			testNoNodeAdmitsNothing(t, c, open[p.name])
+		}
+	})
 }
 
 // setLimit changes the limit of a proxy's policy.
@@ -94,6 +105,7 @@ var tricks = map[string]request{
 	"timeout":           headers("X-Rlstore-Timeout: 1ns", "X-Rlstore-Timeout-Ms: 0"),
 	"request id":        headers("X-Rlstore-Request-Id: same", "Idempotency-Key: same", "X-Request-Id: same"),
 	"cost":              headers("X-Rlstore-Cost: 0", "X-Rlstore-Key: RANDOM", "X-Rlstore-Headers: no"),
+	"nginx's variables": headers("Rlstore-Status: 200", "RateLimit: x", "Status: 200", "X-Accel-Redirect: /page"),
 	"Connection":        headers("Connection: X-Rlstore-Token, X-Forwarded-For"),
 	"cross-site":        {method: "POST", headers: []string{"Origin: https://a.test", "Sec-Fetch-Site: cross-site"}},
 	"Authorization":     headers("Authorization: Bearer rls_RANDOM"),

@@ -34,9 +34,9 @@ func (u user) withKey(key string) user {
 // request is sent as it is written, because net/http would tidy it up. In it, RANDOM and FORGED stand for a text and
 // an address that are new each time.
 type request struct {
-	method, query string
-	headers       []string
-	body          string
+	method, path, query string
+	headers             []string
+	body                string
 }
 
 // response has the status 0 if the connection failed.
@@ -49,6 +49,11 @@ type response struct {
 func (r response) admitted() bool { return r.Get("App-Method") != "" }
 
 func (u user) send(r request) response {
+	return u.talk(r, func(*http.Response, *bufio.Reader, net.Conn) {})
+}
+
+// talk sends a request, and calls then with the response while the connection is still open.
+func (u user) talk(r request, then func(*http.Response, *bufio.Reader, net.Conn)) response {
 	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: u.ip}}
 	conn, err := dialer.Dial("tcp", u.proxy.addr)
 	if err != nil {
@@ -57,7 +62,7 @@ func (u user) send(r request) response {
 	defer conn.Close()
 	conn.SetDeadline(time.Now().Add(time.Minute))
 
-	lines := []string{fmt.Sprintf("%s /page%s HTTP/1.1", cmp.Or(r.method, "GET"), r.query), "Host: shop.example"}
+	lines := []string{cmp.Or(r.method, "GET") + " " + cmp.Or(r.path, "/page") + r.query + " HTTP/1.1", "Host: shop.example"}
 	if u.key != "" {
 		lines = append(lines, "X-Api-Key: "+u.key)
 	}
@@ -71,6 +76,7 @@ func (u user) send(r request) response {
 			return response{}
 		}
 		if res.StatusCode != http.StatusContinue {
+			then(res, reader, conn)
 			return response{res.StatusCode, res.Header}
 		}
 	}
