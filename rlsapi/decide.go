@@ -100,13 +100,13 @@ func (s *service) planChecks(descriptors []descriptor) (checks []*check) {
 			continue
 		}
 		if d.Policy != "" {
-			add(d, nil, d.Policy, d.BucketKey)
+			add(d, nil, d.Policy, d.BucketKey) // no prefix: overrides, usage and other callers know the key as it is
 		}
 		for _, l := range d.Limits {
 			if l.Unlimited {
 				d.unlimited = true
 			} else if !slices.Contains(replaced, l.Name) {
-				add(d, l, l.Encoded, d.BucketKey+l.KeySuffix)
+				add(d, l, l.Encoded, s.keyPrefix+d.BucketKey+l.KeySuffix)
 			}
 		}
 	}

@@ -80,6 +80,19 @@ func TestAPolicySharesItsKeysAndOverridesWithOtherCallers(t *testing.T) {
 	f.wantResponse("user=vip user=ann", "OVER_LIMIT 8/9 !0/2")
 }
 
+func TestAPrefixKeepsCountsApartButNotPolicies(t *testing.T) {
+	descriptors := "{key: a, " + hourly(2) + "}, {key: user, policy: bill}"
+	plain := start(t, descriptors, vars{"REDIS_URL": "unused"})
+	plain.await(plain.log, "REDIS_URL is ignored", "CACHE_KEY_PREFIX")
+	with := func(prefix string) *fixture {
+		return startOn(t, plain.Store, descriptors, vars{"CACHE_KEY_PREFIX": prefix})
+	}
+	plain.wantResponse("a=1 user=ann", "OK 1/2 9/10")
+	with("blue_").wantResponse("a=1 user=ann", "OK 1/2 8/10")
+	with("green_").wantResponse("a=1 user=ann", "OK 1/2 7/10")
+	with("blue_").wantResponse("a=1", "OK 0/2")
+}
+
 func TestWindowsAreCountedFrom1970(t *testing.T) {
 	for unit, length := range map[string]int64{
 		"second": 1, "minute": 60, "day": 86400, "week": 7 * 86400, "month": 30 * 86400, "year": 365 * 86400,

@@ -66,7 +66,12 @@ const billedLimits = `[{name: burst, rate: 10, per: 1h},
 
 // start runs a service with these descriptors in the domain shop.
 func start(t *testing.T, descriptors string, env vars) *fixture {
-	f := &fixture{T: t, dir: t.TempDir(), Store: rltest.New(t, policies, rltest.At(time.Unix(1_800_000_010, 5e8)))}
+	return startOn(t, rltest.New(t, policies, rltest.At(time.Unix(1_800_000_010, 5e8))), descriptors, env)
+}
+
+// startOn is like start, with a store that other services may use, too.
+func startOn(t *testing.T, store *rltest.Store, descriptors string, env vars) *fixture {
+	f := &fixture{T: t, dir: t.TempDir(), Store: store}
 	f.http, f.grpc, f.debug, f.metrics = process.FreeAddr(), process.FreeAddr(), process.FreeAddr(), process.FreeAddr()
 	all := vars{
 		"PROMETHEUS_ADDR": f.metrics,

@@ -77,6 +77,10 @@ func Run(ctx context.Context, settings *Settings, store adapter.Store) error {
 		configChanged: make(chan struct{}, 1), logThrottle: rate.Sometimes{Interval: 10 * time.Second},
 	}
 	s.updateHealth()
+	if s.ignoredBackend != "" {
+		s.Log.Warn(s.ignoredBackend + " is ignored, so services with the same domain share their counts if they use " +
+			"the same cluster. To keep them apart, give each its own CACHE_KEY_PREFIX")
+	}
 	// Create these counters now, or an alert would miss their first increase.
 	s.stats.Add(serviceStats, "config_load_error", 0)
 	s.stats.Add(callStats, "service_error", 0)

@@ -8,6 +8,7 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
+	"net/url"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -39,6 +40,10 @@ type Settings struct {
 	options            rules.Options
 	startWithoutConfig bool
 	healthNeedsDomain  bool // the service is unhealthy until a domain is configured
+
+	// Counts.
+	keyPrefix      string // starts the keys of rules without a policy
+	ignoredBackend string // a variable that kept the counts apart from other services' in the original, or ""
 
 	// Decisions and responses.
 	shadowMode                      bool // count hits, but allow every request
@@ -114,6 +119,7 @@ func ReadSettings(getenv func(string) string, stderr io.Writer) (*Settings, erro
 	default:
 		e.failf("CONFIG_TYPE: %q is not FILE or GRPC_XDS_SOTW", kind)
 	}
+	s.readKeyPrefix(e)
 	s.readSink(e, stderr)
 	return s, errors.Join(e.errs...)
 }
@@ -122,6 +128,21 @@ func ReadSettings(getenv func(string) string, stderr io.Writer) (*Settings, erro
 func (s *Settings) RuleFiles() (files *rules.Files, options rules.Options) {
 	files, _ = s.source.(*rules.Files)
 	return files, s.options
+}
+
+// readKeyPrefix reads what keeps this service's counts apart from those of others with the same domain.
+func (s *Settings) readKeyPrefix(e *env) {
+	if prefix := e.get("CACHE_KEY_PREFIX"); prefix != "" {
+		// Other keys start with a domain, in which "=" is escaped. So no request can reach another prefix.
+		s.keyPrefix = "prefix=" + url.QueryEscape(prefix) + " "
+		return
+	}
+	// These can't serve as a prefix: replicas that share their counts may reach one server by different addresses.
+	for _, name := range []string{"REDIS_PERSECOND_URL", "REDIS_URL", "MEMCACHE_SRV", "MEMCACHE_HOST_PORT"} {
+		if e.get(name) != "" {
+			s.ignoredBackend = name
+		}
+	}
 }
 
 func readLimitHeaders(e *env, enabled, limit, remaining, reset string) limitHeaders {
