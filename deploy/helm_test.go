@@ -2,6 +2,7 @@ package deploy
 
 import (
 	"crypto/x509"
+	"fmt"
 	"maps"
 	"os/exec"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	core "k8s.io/api/core/v1"
 	networking "k8s.io/api/networking/v1"
 	policy "k8s.io/api/policy/v1"
+	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/serializer"
 )
@@ -80,6 +82,38 @@ func TestTheCertificateHasAllNamesOfANode(t *testing.T) {
 	}
 }
 
+func TestPrometheusScrapesEachPodOnce(t *testing.T) {
+	const nodes, edges = "rlstore-nodes:8101", "rlstore-edge:8201"
+	const edgeAccess = " rlstore-edge-callers rlstore-edge-tls rlstore-edge.limits.svc"
+	for values, want := range map[string][]string{
+		"insecure=true":                      {edges, nodes},
+		"tls.secret=ours":                    {edges + edgeAccess, nodes + " rlstore-metrics ours rlstore.limits.svc"},
+		"edge.endpoints={https://a.example}": {edges + edgeAccess},
+	} {
+		objects := render(t, "edge.enabled=true,serviceMonitor.enabled=true,"+values)
+		var got []string
+		for _, object := range objects["ServiceMonitor"] {
+			monitor := object.(*monitoring.ServiceMonitor).Spec
+			e, access := monitor.Endpoints[0], ""
+			if c := e.TLSConfig; c != nil {
+				access = " " + e.Authorization.Credentials.Name + " " + c.CA.Secret.Name + " " + *c.ServerName
+			}
+			selector := labels.SelectorFromSet(monitor.Selector.MatchLabels)
+			for _, object := range objects["Service"] {
+				s := object.(*core.Service)
+				for _, port := range s.Spec.Ports {
+					if port.Name == e.Port && selector.Matches(labels.Set(s.Labels)) {
+						got = append(got, fmt.Sprint(s.Name, ":", port.Port, access))
+					}
+				}
+			}
+		}
+		if slices.Sort(got); !slices.Equal(got, want) {
+			t.Errorf("with %s, Prometheus scrapes %q, not %q", values, got, want)
+		}
+	}
+}
+
 func TestTheChartAsksForCertificates(t *testing.T) {
 	need(t, "helm")
 	out, err := exec.Command("helm", "template", "helm/rlstore").CombinedOutput()
@@ -97,7 +131,7 @@ func TestEdgesRunNextToTheNodesOrAlone(t *testing.T) {
 		{"tls.secret=nodes,edge.redis=true", "https://rlstore.limits.svc:8101", "nodes", true},
 		{"insecure=true", "http://rlstore.limits.svc:8101", "", true},
 		{remote + ",edge.caSecret=home", "https://a.example:8101,https://b.example:8101", "home", false},
-		{remote + ",tls.certManager=true,serviceMonitor.enabled=true", "https://a.example:8101", "", false},
+		{remote + ",tls.certManager=true", "https://a.example:8101", "", false},
 	} {
 		objects := render(t, "edge.enabled=true,"+c.values)
 		if hasNodes := objects["StatefulSet"] != nil; hasNodes != c.hasNodes || !hasNodes && len(objects) != 4 {

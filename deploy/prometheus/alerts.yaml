@@ -13,12 +13,21 @@ groups:
 
       - alert: RlstoreNodeDown
         expr: >-
-          up{job=~".*rlstore.*"} == 0
+          up{job=~".*rlstore.*", job!~".*-edge"} == 0
         for: 2m
         labels: {severity: critical}
         annotations:
           summary: "Prometheus can't reach {{ $labels.instance }}."
           runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorenodedown
+
+      - alert: RlstoreEdgeDown
+        expr: >-
+          up{job=~".*rlstore.*", job=~".*-edge"} == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Prometheus can't reach the edge {{ $labels.instance }}."
+          runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoreedgedown
 
       - alert: RlstoreNodeCutOff
         expr: >-

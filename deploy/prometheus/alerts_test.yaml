@@ -18,7 +18,16 @@ tests:
   - interval: 1m
     input_series:
       - {series: 'up{job="rlstore",instance="n1"}', values: 1x30 0x60}
+      - {series: 'up{job="rlstore-edge",instance="e1"}', values: 1x30 0x60}
     alert_rule_test:
+      - {alertname: RlstoreEdgeDown, eval_time: 30m}
+      - alertname: RlstoreEdgeDown
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: rlstore-edge, instance: e1}
+            exp_annotations:
+              summary: Prometheus can't reach the edge e1.
+              runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoreedgedown
       - {alertname: RlstoreNodeDown, eval_time: 30m}
       - alertname: RlstoreNodeDown
         eval_time: 50m

@@ -58,6 +58,7 @@ serviceMonitor:
   enabled: false
   labels: {}
   tokenSecret: rlstore-metrics # a secret with the key "token": a token with the metrics role
+  edgeServerName: "" # a name in the edges' certificate. Default: that of their Service, such as rlstore-edge.limits.svc
 
 # Processes without state that answer busy keys from leases. They share image, insecure, nodeSelector, tolerations,
 # priorityClassName, podAnnotations and networkPolicy with the nodes.

@@ -20,3 +20,26 @@ spec:
           secret: {name: {{ include "rlstore.tlsSecret" . }}, key: ca.crt}
       {{- end }}
 {{- end }}
+{{- if and .Values.serviceMonitor.enabled (.Values.edge).enabled }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: ServiceMonitor
+metadata:
+  name: {{ include "rlstore.name" . }}-edge
+  namespace: {{ .Release.Namespace }}
+  labels: {{ toJson .Values.serviceMonitor.labels }}
+spec:
+  selector:
+    matchLabels: {{ include "rlstore.edgeLabels" . }}
+  endpoints:
+    - port: api
+      {{- if not .Values.insecure }}
+      scheme: https
+      authorization: # an edge accepts no other token
+        credentials: {name: {{ .Values.edge.callerTokenSecret }}, key: token}
+      tlsConfig:
+        serverName: {{ .Values.serviceMonitor.edgeServerName | default (printf "%s-edge.%s.svc" (include "rlstore.name" .) .Release.Namespace) | quote }}
+        ca: # the certificate itself, because the secret need not have its CA
+          secret: {name: {{ .Values.edge.tlsSecret }}, key: tls.crt}
+      {{- end }}
+{{- end }}
