@@ -30,7 +30,7 @@ func driverPrograms(t *testing.T) (programs []program) {
 	t.Run("needs Node.js", func(t *testing.T) { needNodeModules(t) })
 	t.Run("needs Python", func(t *testing.T) { needPython(t, "httpx") })
 	if installNodeModules() == nil {
-		mustRun(t, "node", nil, "npm", "run", "build")
+		testutil.Must(t, buildNodePackage())
 		programs = append(programs, program{"node", []string{"node", "node/test/driver.mjs"}})
 	}
 	if python, err := findPython("httpx"); err == nil {

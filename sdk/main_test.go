@@ -21,7 +21,7 @@ func TestMain(m *testing.M) {
 }
 
 // takeTurns runs t next to the linters and installers, but not next to another test that calls takeTurns. Those
-// tests have timeouts, or they use or rewrite node/dist.
+// tests have timeouts.
 func takeTurns(t *testing.T) {
 	t.Parallel()
 	turn.Lock()

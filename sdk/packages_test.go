@@ -13,32 +13,11 @@ import (
 func TestThePackagesPassTheirOwnTests(t *testing.T) {
 	takeTurns(t)
 	env := []string{"RLSTORE_BIN=" + needBinary(t), "PYTHONPATH=src"}
-	t.Run("node", func(t *testing.T) {
-		t.Parallel()
-		needNodeModules(t)
-		mustRun(t, "node", env, "npm", "test")
-	})
 	t.Run("python", func(t *testing.T) {
 		t.Parallel()
 		python := needPython(t, "pytest", "httpx", "limits", "flask_limiter", "starlette", "uvicorn")
 		mustRun(t, "python", env, python, "-m", "pytest")
 	})
-}
-
-func TestTheNodePackagePassesItsLint(t *testing.T) {
-	t.Parallel()
-	needNodeModules(t)
-	mustRunNicely(t, "node", "npm", "run", "lint")
-}
-
-func TestTheNodePackageInstallsFromItsTarball(t *testing.T) {
-	takeTurns(t)
-	needNodeModules(t)
-	dir := t.TempDir()
-	mustRun(t, "..", nil, "make", "tarball", "SDK_DIST="+dir)
-	testutil.Must(t, os.WriteFile(filepath.Join(dir, "package.json"), []byte("{}"), 0o600))
-	mustRun(t, dir, nil, "npm", "install", "--offline", "--no-audit", "./rlstore-"+release(t)+".tgz")
-	runFirstExample(t, "node/README.md", "node", filepath.Join(dir, "example.mjs"))
 }
 
 func TestThePythonPackagePassesItsLint(t *testing.T) {

@@ -15,8 +15,16 @@ interface Take {
   wantsHeaders: boolean;
   since: number;
   deadline: number;
+  sendBy: number;
   resolve: (decision: Decision) => void;
   reject: (error: unknown) => void;
+}
+
+interface BatchOptions {
+  atomic: boolean;
+  wantsHeaders: boolean;
+  timeoutMs: number;
+  sendBy: number;
 }
 
 /** Combines the takes of one turn of the event loop into batches. It never waits for more. */
@@ -30,23 +38,24 @@ export class Batcher {
   }
 
   /** Makes one attempt at a take. */
-  take(json: string, wantsHeaders: boolean, deadline: number): Promise<Decision> {
+  take(json: string, wantsHeaders: boolean, deadline: number, sendBy: number): Promise<Decision> {
     return new Promise((resolve, reject) => {
       if (this.#waiting.length === 0) setImmediate(() => this.#flush());
-      this.#waiting.push({ json, wantsHeaders, since: performance.now(), deadline, resolve, reject });
+      this.#waiting.push({ json, wantsHeaders, since: this.#cluster.clock.now(), deadline, sendBy, resolve, reject });
     });
   }
 
   /** Makes one attempt at an atomic batch. An error in one take fails all. */
-  async takeAtomically(requests: string[], deadline: number): Promise<Decision[]> {
-    const results = await this.#post(requests, { atomic: true, wantsHeaders: false, timeoutMs: attemptMs(deadline) });
+  async takeAtomically(requests: string[], headers: boolean, deadline: number, sendBy: number): Promise<Decision[]> {
+    const timeoutMs = attemptMs(deadline, this.#cluster.clock.now());
+    const results = await this.#post(requests, { atomic: true, wantsHeaders: headers, timeoutMs, sendBy });
     const error = results.find((result) => result instanceof RlstoreError);
     if (error) throw error;
     return results as Decision[];
   }
 
   #flush(): void {
-    const now = performance.now();
+    const now = this.#cluster.clock.now();
     while (this.#waiting[0] && this.#inFlight < MAX_IN_FLIGHT) {
       const timeoutMs = attemptMs(this.#waiting[0].deadline, now);
       const fits = (take?: Take) => take && Math.abs(attemptMs(take.deadline, now) - timeoutMs) <= TIMEOUT_SLACK_MS;
@@ -67,7 +76,9 @@ export class Batcher {
     this.#inFlight++;
     try {
       const wantsHeaders = takes.some((take) => take.wantsHeaders);
-      const results = await this.#post(takes.map((take) => take.json), { atomic: false, wantsHeaders, timeoutMs });
+      const sendBy = takes.reduce((earliest, take) => Math.min(earliest, take.sendBy), Infinity);
+      const requests = takes.map((take) => take.json);
+      const results = await this.#post(requests, { atomic: false, wantsHeaders, timeoutMs, sendBy });
       results.forEach((result, i) => {
         if (result instanceof RlstoreError) takes[i]!.reject(result);
         else takes[i]!.resolve(result);
@@ -81,13 +92,14 @@ export class Batcher {
 
   async #post(
     requests: string[],
-    { atomic, wantsHeaders, timeoutMs }: { atomic: boolean; wantsHeaders: boolean; timeoutMs: number },
+    { atomic, wantsHeaders, timeoutMs, sendBy }: BatchOptions,
   ): Promise<(Decision | RlstoreError)[]> {
     const { results } = await this.#cluster.post<{ results?: (WireDecision | { error: Problem })[] }>({
       path: "/v1/take/batch",
       body: `{"atomic":${atomic},"requests":[${requests.join(",")}]}`,
       headers: wantsHeaders ? { "X-Rlstore-Headers": "true" } : undefined,
       timeoutMs,
+      sendBy,
     });
     if (results?.length !== requests.length) {
       throw new OutcomeUnknownError("bad-response", "the answer doesn't have a result per take; check the endpoints");

@@ -1,18 +1,37 @@
 import { Batcher } from "./batcher.js";
-import { Cluster, type Repeat } from "./cluster.js";
+import { Cluster, MAX_TIMEOUT_MS, type Repeat } from "./cluster.js";
 import { OPEN_RECEIPT, openDecision, openRefund, toDecision, toState } from "./decision.js";
 import type { Decision, Refund, State, WireDecision, WireState } from "./decision.js";
 import type { ConnectionOptions } from "./endpoint.js";
 import { DeniedError, isOutage, NotAppliedError, RlstoreError, throttledWarning } from "./errors.js";
+import { type ClusterEvent, type EventsOptions, EventStream } from "./events.js";
 import { Hold, type Permit, type Reservation } from "./hold.js";
-import type { ChargeOptions, CostOptions, KeyOptions } from "./request.js";
+import { optionChecker } from "./options.js";
+import { encodeOverride, overridesPath, toOverride } from "./overrides.js";
+import type { Override, OverrideId, OverrideOptions, WireOverride } from "./overrides.js";
+import type { ChargeOptions, CostOptions, KeyOptions, OverdrawOptions } from "./request.js";
 import { check, encode, encodeCommit, encodeTake, isDisposable, withField } from "./request.js";
 import { toUsageList, USAGE_ATTEMPT_MS, usagePath } from "./usage.js";
 import type { UsageList, UsageOptions, WireUsageList } from "./usage.js";
 
-// A shard forgets a request id after five minutes, and maybe a disposable one after 30 seconds. Retries must end first.
-const MAX_TIMEOUT_MS = 240_000;
-const DISPOSABLE_TIMEOUT_MS = 20_000;
+const CHARGE = ["cost", "costs", "anonymous", "requestId"];
+const HOLD = ["cost", "costs", "anonymous", "ttlMs"];
+const warnUnknown = {
+  client: optionChecker("Client", ["endpoints", "token", "ca", "plainToken", "timeoutMs", "onUnavailable", "onError"]),
+  take: optionChecker("take", [...CHARGE, "overdraw", "headers"]),
+  takeInBatch: optionChecker("a take in takeBatch", ["policy", "key", ...CHARGE, "overdraw", "headers"]),
+  takeBatch: optionChecker("takeBatch", ["atomic"]),
+  peek: optionChecker("peek", ["anonymous"]),
+  usage: optionChecker("usage", ["limitName", "prefix", "key", "search", "above", "window", "limit"]),
+  refund: optionChecker("refund", [...CHARGE, "receipt", "withinMs"]),
+  reset: optionChecker("reset", ["anonymous", "keepUsage"]),
+  unblock: optionChecker("unblock", ["anonymous"]),
+  setOverride: optionChecker("setOverride", ["key", "network", "limits", "action", "ttlMs", "reason"]),
+  removeOverride: optionChecker("removeOverride", ["key", "network"]),
+  events: optionChecker("events", ["past", "signal"]),
+  withReservation: optionChecker("withReservation", HOLD),
+  withPermit: optionChecker("withPermit", HOLD),
+};
 
 export interface ClientOptions extends ConnectionOptions {
   /** The URLs of the nodes. The client uses no others, so list several. */
@@ -25,12 +44,12 @@ export interface ClientOptions extends ConnectionOptions {
   onError?: (error: RlstoreError) => void;
 }
 
-export interface TakeOptions extends ChargeOptions {
+export interface TakeOptions extends OverdrawOptions {
   /** Ask for the `RateLimit` headers in {@link Decision.headers}. */
   headers?: boolean;
 }
 
-export interface TakeRequest extends ChargeOptions {
+export interface TakeRequest extends TakeOptions {
   policy: string;
   key: string;
 }
@@ -60,11 +79,13 @@ export class Client {
   readonly #cluster: Cluster;
   readonly #batcher: Batcher;
   readonly #failOpen: boolean;
+  readonly #streams = new Set<AbortController>();
   #inFlight = 0;
   #closing?: Promise<void>;
   #onIdle?: () => void;
 
   constructor(options: ClientOptions) {
+    warnUnknown.client(options);
     const { endpoints, timeoutMs = 5000, onUnavailable = "closed", onError = throttledWarning() } = options;
     if (!Array.isArray(endpoints) || !endpoints.length) throw new TypeError("endpoints must be a list of URLs");
     const inRange = Number.isFinite(timeoutMs) && timeoutMs >= 1 && timeoutMs <= MAX_TIMEOUT_MS;
@@ -78,11 +99,16 @@ export class Client {
 
   /** Charges a key, if it has enough tokens. A denial is not an error: check `allowed`. */
   take(policy: string, key: string, options: TakeOptions = {}): Promise<Decision> {
+    warnUnknown.take(options);
+    return this.#take(policy, key, options);
+  }
+
+  #take(policy: string, key: string, options: TakeOptions): Promise<Decision> {
     return this.#track(() => {
       const json = encodeTake(policy, key, options);
-      const attempt = (deadline: number) => this.#batcher.take(json, options.headers ?? false, deadline);
-      const withinMs = isDisposable(options) ? DISPOSABLE_TIMEOUT_MS : Infinity;
-      const decision = this.#cluster.retry(repeatOf(options), attempt, withinMs);
+      const attempt = (deadline: number, sendBy: number) =>
+        this.#batcher.take(json, options.headers ?? false, deadline, sendBy);
+      const decision = this.#cluster.retry(isDisposable(options) ? "disposable" : repeatOf(options), attempt);
       return this.#failOpen ? decision.catch((error) => this.#allowInOutage(error)) : decision;
     });
   }
@@ -91,23 +117,31 @@ export class Client {
    * Returns a decision or an error for each take. With `atomic`, either all takes are charged or none; their keys then
    * need the same `{tag}`.
    */
-  async takeBatch(takes: readonly TakeRequest[], { atomic = false } = {}): Promise<(Decision | RlstoreError)[]> {
-    if (!atomic || takes.length === 0) {
-      return Promise.all(takes.map((take) => this.take(take.policy, take.key, take).catch(asResult)));
+  async takeBatch(
+    takes: readonly TakeRequest[],
+    options: { atomic?: boolean } = {},
+  ): Promise<(Decision | RlstoreError)[]> {
+    warnUnknown.takeBatch(options);
+    for (const take of takes) warnUnknown.takeInBatch(take);
+    if (!options.atomic || takes.length === 0) {
+      return Promise.all(takes.map((take) => this.#take(take.policy, take.key, take).catch(asResult)));
     }
     const decisions = this.#track(() => {
+      check(!takes.some((take) => take.overdraw), "an atomic batch can't overdraw; send that take by itself");
       const requests = takes.map((take) => encode(take.policy, take.key, take));
+      const headers = takes.some((take) => take.headers);
       return this.#cluster
-        .retry(repeatOf(...takes), (deadline) => this.#batcher.takeAtomically(requests, deadline))
+        .retry(repeatOf(...takes), (...times) => this.#batcher.takeAtomically(requests, headers, ...times))
         .catch((error) => takes.map(() => this.#allowInOutage(error)));
     });
     return decisions.catch((error) => takes.map(() => asResult(error)));
   }
 
   /** Returns a key's state without charging it. */
-  peek(policy: string, key: string, { anonymous }: KeyOptions = {}): Promise<State> {
+  peek(policy: string, key: string, options: KeyOptions = {}): Promise<State> {
+    warnUnknown.peek(options);
     return this.#track(async () => {
-      const json = encode(policy, key, { anonymous, requestId: false });
+      const json = encode(policy, key, { anonymous: options.anonymous, requestId: false });
       return toState(await this.#cluster.call("/v1/peek", json, "read-only"));
     });
   }
@@ -117,6 +151,7 @@ export class Client {
    * A large list takes seconds, so `timeoutMs` limits only the retries.
    */
   usage(policy: string, options: UsageOptions = {}): Promise<UsageList> {
+    warnUnknown.usage(options);
     return this.#track(async () => {
       const attempt = { method: "GET", path: usagePath(policy, options), body: "", timeoutMs: USAGE_ATTEMPT_MS };
       return toUsageList(await this.#cluster.retry("read-only", () => this.#cluster.post<WireUsageList>(attempt)));
@@ -124,24 +159,79 @@ export class Client {
   }
 
   /** Gives tokens back. Pass the take's `receipt`, so that its usage is taken back exactly. */
-  refund(policy: string, key: string, { withinMs, receipt, ...options }: RefundOptions = {}): Promise<Refund> {
+  refund(policy: string, key: string, options: RefundOptions = {}): Promise<Refund> {
+    warnUnknown.refund(options);
+    const { withinMs, receipt } = options;
     type Answer = WireState & { refunded: number };
     return this.#track(async () => {
       check(withinMs === undefined || withinMs >= 1, "withinMs must be a number, at least 1");
       check(receipt === undefined || (typeof receipt === "string" && receipt !== ""), "receipt must be that of a take");
       const json = withField(encode(policy, key, options), "receipt", receipt);
       if (receipt === OPEN_RECEIPT) return openRefund();
-      const wire = await this.#cluster.call<Answer>("/v1/refund", json, repeatOf(options), withinMs);
+      const wire = await this.#cluster.call<Answer>("/v1/refund", json, repeatOf(options), { withinMs });
       return { ...toState(wire), refunded: wire.refunded };
     });
   }
 
   /** Fills a key's bucket, and sets the usage of its current window to 0. The token needs the role `write`. */
-  reset(policy: string, key: string, { anonymous, keepUsage }: ResetOptions = {}): Promise<void> {
+  reset(policy: string, key: string, options: ResetOptions = {}): Promise<void> {
+    warnUnknown.reset(options);
+    const { anonymous, keepUsage } = options;
     return this.#track(async () => {
       const json = withField(encode(policy, key, { anonymous, requestId: false }), "keep_usage", keepUsage);
       await this.#cluster.call("/v1/reset", json, "unsafe");
     });
+  }
+
+  /** Ends a key's block, if it has one. The token needs the role `write`. */
+  unblock(policy: string, key: string, options: KeyOptions = {}): Promise<void> {
+    warnUnknown.unblock(options);
+    return this.#track(async () => {
+      const json = encode(policy, key, { anonymous: options.anonymous, requestId: false });
+      await this.#cluster.call("/v1/unblock", json, "unsafe"); // a second attempt could end a new block
+    });
+  }
+
+  /** Gives a key or network its own limits, or allows or denies all its takes. The token needs the role `write`. */
+  setOverride(policy: string, options: OverrideOptions): Promise<Override> {
+    warnUnknown.setOverride(options);
+    return this.#track(async () => {
+      const [path, json] = [overridesPath(policy, options), encodeOverride(options)];
+      // A second attempt could undo a change that someone else has made in between.
+      return toOverride(await this.#cluster.call<WireOverride>(path, json, "unsafe", { method: "PUT" }));
+    });
+  }
+
+  /** Removes an override, or fails with the code `not-found`. The token needs the role `write`. */
+  removeOverride(policy: string, id: OverrideId): Promise<void> {
+    warnUnknown.removeOverride(id);
+    return this.#track(async () => {
+      const path = overridesPath(policy, id);
+      const query = new URLSearchParams(id.key === undefined ? { network: id.network! } : { key: id.key });
+      await this.#cluster.call(`${path}?${query.toString()}`, "", "unsafe", { method: "DELETE" });
+    });
+  }
+
+  /**
+   * Yields the cluster's events as they happen, until `signal` aborts or the client is closed. If a stream breaks, it
+   * continues after the last event. If it has to use another node, it yields a `gap` first. In an outage it keeps
+   * trying and calls `onError`. It throws errors that a retry can't fix. The token needs the role `read`.
+   */
+  async *events(options: EventsOptions = {}): AsyncGenerator<ClusterEvent, void> {
+    warnUnknown.events(options);
+    if (this.#closing) throw new NotAppliedError("closed", "the client is closed");
+    const { past = false, signal } = options;
+    if (signal?.aborted) return;
+    const stream = new AbortController();
+    const stop = () => stream.abort();
+    signal?.addEventListener("abort", stop);
+    this.#streams.add(stream);
+    try {
+      yield* new EventStream(this.#cluster, stream.signal, this.onError).follow(past);
+    } finally {
+      signal?.removeEventListener("abort", stop);
+      this.#streams.delete(stream);
+    }
   }
 
   /**
@@ -156,9 +246,10 @@ export class Client {
     options: HoldOptions,
     work: (reservation: Reservation) => T | Promise<T>,
   ): Promise<T> {
+    warnUnknown.withReservation(options);
     return this.#track(async () => {
       const { hold, decision } = await this.#hold("/v1/reservations", policy, key, options);
-      const commits: Promise<void>[] = [];
+      const commits: Promise<unknown>[] = [];
       const send: Reservation["commit"] = async (cost) => hold.commit(encodeCommit(cost));
       const commit: Reservation["commit"] = (cost) => {
         const call = send(cost);
@@ -192,6 +283,7 @@ export class Client {
     options: HoldOptions,
     work: (permit: Permit) => T | Promise<T>,
   ): Promise<T> {
+    warnUnknown.withPermit(options);
     return this.#track(async () => {
       const { hold, decision } = await this.#hold("/v1/permits", policy, key, options);
       try {
@@ -202,8 +294,9 @@ export class Client {
     });
   }
 
-  /** Waits for the calls in flight, including reservations and permits, and disconnects. Later calls fail. */
+  /** Ends `events`, waits for the calls in flight, including reservations and permits, and disconnects. */
   close(): Promise<void> {
+    for (const stream of this.#streams) stream.abort();
     this.#closing ??= new Promise<void>((resolve) => {
       if (this.#inFlight === 0) resolve();
       else this.#onIdle = resolve;
@@ -233,7 +326,7 @@ export class Client {
     const json = encode(policy, key, { cost, costs, anonymous }, ttlMs);
     const wire = await this.#cluster.call<Answer>(path, json, "idempotent");
     const decision = toDecision(wire);
-    if (!decision.allowed) throw new DeniedError(decision);
+    if (!decision.allowed) throw new DeniedError(decision, policy);
     const id = wire.reservation_id ?? wire.permit_id;
     const hold = new Hold(this.#cluster, id && `${path}/${id}`, ttlMs);
     await hold.start(since);
@@ -242,7 +335,8 @@ export class Client {
 }
 
 function repeatOf(...calls: ChargeOptions[]): Repeat {
-  return calls.some((call) => call.requestId === false) ? "unsafe" : "idempotent";
+  if (calls.some((call) => call.requestId === false)) return "unsafe";
+  return calls.some((call) => call.requestId !== undefined && isDisposable(call)) ? "disposable" : "idempotent";
 }
 
 function asResult(error: unknown): RlstoreError {

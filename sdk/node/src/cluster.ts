@@ -1,35 +1,60 @@
 import { setTimeout as sleep } from "node:timers/promises";
+import { Clock } from "./clock.js";
 import { type Attempt, type ConnectionOptions, Endpoint } from "./endpoint.js";
 import { isOutage, NotAppliedError, OutcomeUnknownError, RlstoreError } from "./errors.js";
 
-const ATTEMPT_MS = 1000; // then the node may be frozen, and another one gets a chance
+export const ATTEMPT_MS = 1000; // then the node may be frozen, and another one gets a chance
 export const MIN_ATTEMPT_MS = 100; // a shorter retry would likely turn "not applied" into "unknown"
 const MAX_PAUSE_MS = 250; // between attempts; short, so that calls go on soon after an election
 const AVOID_MS = 10_000;
 
-/** Returns how long the next attempt of a call may take. Deadlines are times of `performance.now()`. */
-export function attemptMs(deadline: number, now = performance.now()): number {
+// A shard forgets a request id after five minutes, and maybe a disposable one after 30 seconds. Retries must end first.
+export const MAX_TIMEOUT_MS = 240_000;
+const DISPOSABLE_TIMEOUT_MS = 20_000;
+
+/** Returns how long the next attempt of a call may take. Both arguments are times of the cluster's {@link Clock}. */
+export function attemptMs(deadline: number, now: number): number {
   return Math.min(Math.max(Math.ceil(deadline - now), 1), ATTEMPT_MS);
 }
 
-/** What it means to send a call twice: it has no effect at all, has its effect once, or may have it twice. */
-export type Repeat = "read-only" | "idempotent" | "unsafe";
+/**
+ * What it means to send a call twice: it has no effect at all, has its effect once, has it once unless the shard has
+ * forgotten its disposable id, or may have it twice.
+ */
+export type Repeat = "read-only" | "idempotent" | "disposable" | "unsafe";
+
+/** Makes one attempt. `deadline` is a time of the cluster's {@link Clock}, and `sendBy` is {@link Attempt.sendBy}. */
+type Try<T> = (deadline: number, sendBy: number) => Promise<T>;
+
+interface CallOptions {
+  method?: string;
+  withinMs?: number;
+}
 
 /** Chooses endpoints, and retries. It starts with a random endpoint, to spread clients, and stays while that works. */
 export class Cluster {
+  readonly clock: Clock;
+  readonly timeoutMs: number;
   readonly #endpoints: Endpoint[];
-  readonly #timeoutMs: number;
   #current: Endpoint;
 
   constructor(urls: readonly string[], timeoutMs: number, options: ConnectionOptions) {
-    this.#endpoints = urls.map((url) => new Endpoint(url, options));
+    this.clock = new Clock(Math.min(timeoutMs, ATTEMPT_MS));
+    this.#endpoints = urls.map((url) => new Endpoint(url, options, this.clock));
     this.#current = this.#endpoints[Math.floor(Math.random() * urls.length)]!;
-    this.#timeoutMs = timeoutMs;
+    this.timeoutMs = timeoutMs;
   }
 
   /** Sends a request, with retries. */
-  call<T>(path: string, body: string, repeat: Repeat, withinMs?: number): Promise<T> {
-    return this.retry(repeat, (deadline) => this.post<T>({ path, body, timeoutMs: attemptMs(deadline) }), withinMs);
+  call<T>(path: string, body: string, repeat: Repeat, options: CallOptions = {}): Promise<T> {
+    const attempt: Try<T> = (deadline, sendBy) =>
+      this.post({ method: options.method, path, body, timeoutMs: attemptMs(deadline, this.clock.now()), sendBy });
+    return this.retry(repeat, attempt, options.withinMs);
+  }
+
+  /** Returns all endpoints, with `first` or else the current one in front. */
+  startingWith(first: Endpoint = this.#current): Endpoint[] {
+    return [first, ...this.#endpoints.filter((endpoint) => endpoint !== first)];
   }
 
   /** Sends a request once. If that fails because of the node, the next request goes to another one. */
@@ -54,26 +79,38 @@ export class Cluster {
     this.#current = inTurn.reduce((best, each) => (best.avoidUntil > Math.max(now, each.avoidUntil) ? each : best));
   }
 
-  /** Repeats `attempt` until it succeeds, fails for good, or the time is up. `withinMs` can shorten that time. */
-  async retry<T>(repeat: Repeat, attempt: (deadline: number) => Promise<T>, withinMs = Infinity): Promise<T> {
-    const deadline = performance.now() + Math.min(this.#timeoutMs, withinMs);
+  /**
+   * Repeats `attempt` until it succeeds, fails for good, or the time is up. `withinMs` can shorten that time. Like the
+   * life of a request id, it also passes while the event loop is blocked.
+   */
+  async retry<T>(repeat: Repeat, attempt: Try<T>, withinMs: number = Infinity): Promise<T> {
+    this.clock.acquire();
+    const start = performance.now();
+    const idLifeMs = repeat === "disposable" ? DISPOSABLE_TIMEOUT_MS : MAX_TIMEOUT_MS;
+    const deadline = this.clock.now(start) + Math.min(this.timeoutMs, withinMs, idLifeMs);
+    let sendBy = start + withinMs;
     let unknown = false; // once an attempt may have been applied, no later refusal can rule that out
     let overQuota: RlstoreError | undefined; // a later timeout must not hide it, or the take could fail open
-    for (let failures = 1; ; failures++) {
-      try {
-        return await attempt(deadline);
-      } catch (error) {
-        if (!(error instanceof RlstoreError)) throw error;
-        unknown ||= error.outcome === "unknown" && repeat !== "read-only";
-        if (error.code === "too-many-requests") overQuota = error;
-        const pauseMs = Math.min(5 * 2 ** failures, MAX_PAUSE_MS);
-        const late = deadline - performance.now() - pauseMs < MIN_ATTEMPT_MS;
-        const wrongCa = error.code === "tls" && failures >= this.#endpoints.length;
-        if (!error.retryable || wrongCa || late || (unknown && repeat === "unsafe")) {
-          throw withOutcome(overQuota && isOutage(error) ? overQuota : error, unknown);
+    try {
+      for (let failures = 1; ; failures++) {
+        try {
+          return await attempt(deadline, sendBy);
+        } catch (error) {
+          if (!(error instanceof RlstoreError)) throw error;
+          unknown ||= error.outcome === "unknown" && repeat !== "read-only";
+          if (unknown) sendBy = Math.min(sendBy, start + idLifeMs);
+          if (error.code === "too-many-requests") overQuota = error;
+          const pauseMs = Math.min(5 * 2 ** failures, MAX_PAUSE_MS);
+          const late = Math.min(deadline - this.clock.now(), sendBy - performance.now()) - pauseMs < MIN_ATTEMPT_MS;
+          const wrongCa = error.code === "tls" && failures >= this.#endpoints.length;
+          if (!error.retryable || wrongCa || late || (unknown && repeat === "unsafe")) {
+            throw withOutcome(overQuota && isOutage(error) ? overQuota : error, unknown);
+          }
+          await sleep(pauseMs);
         }
-        await sleep(pauseMs);
       }
+    } finally {
+      this.clock.release();
     }
   }
 

@@ -1,7 +1,9 @@
 import http from "node:http";
+import type { IncomingMessage, OutgoingHttpHeaders } from "node:http";
 import https from "node:https";
 import { urlToHttpOptions } from "node:url";
-import { fromProblem, NotAppliedError, OutcomeUnknownError, type Problem } from "./errors.js";
+import type { Clock } from "./clock.js";
+import { fromProblem, NotAppliedError, OutcomeUnknownError, type Problem, type RlstoreError } from "./errors.js";
 
 export interface ConnectionOptions {
   /** An access token. */
@@ -19,7 +21,16 @@ export interface Attempt {
   path: string;
   body: string;
   timeoutMs: number;
-  headers?: http.OutgoingHttpHeaders;
+  /** The request is not sent after this time of `performance.now()`, for example because its id may be forgotten. */
+  sendBy?: number;
+  headers?: OutgoingHttpHeaders;
+  signal?: AbortSignal;
+}
+
+interface Answer {
+  response: IncomingMessage;
+  /** Missing if the response is a stream. */
+  text?: string;
 }
 
 // The share of an attempt that the node may use. The rest lets its answer arrive, which may say "not applied".
@@ -31,13 +42,15 @@ export class Endpoint {
   avoidUntil = 0;
 
   readonly #url: URL;
+  readonly #clock: Clock;
   readonly #secure: boolean;
   readonly #agent: http.Agent;
-  readonly #headers: http.OutgoingHttpHeaders = { "Content-Type": "application/json" };
+  readonly #headers: OutgoingHttpHeaders = { "Content-Type": "application/json" };
 
-  constructor(endpoint: string, { token, ca, plainToken }: ConnectionOptions) {
+  constructor(endpoint: string, { token, ca, plainToken }: ConnectionOptions, clock: Clock) {
     if (!/^https?:\/\//.test(endpoint)) throw new TypeError("an endpoint must be a URL such as http://127.0.0.1:8101");
     this.#url = new URL(endpoint);
+    this.#clock = clock;
     this.#secure = this.#url.protocol === "https:";
     const pool = { keepAlive: true, timeout: 30_000 }; // drop idle connections before a node or a NAT does
     this.#agent = this.#secure ? new https.Agent({ ...pool, ca }) : new http.Agent(pool);
@@ -51,53 +64,79 @@ export class Endpoint {
 
   /** Sends a request once, and returns the JSON of its answer. */
   async post<T>(attempt: Attempt): Promise<T> {
-    const { status, text } = await this.#exchange(attempt);
+    const { response, text = "" } = await this.#exchange(attempt, false);
+    const status = response.statusCode ?? 0;
     const json = parseObject(text);
-    if (json && status === 200) return json as T;
-    if (json && "code" in json && "outcome" in json) throw fromProblem(json as Problem);
-    const message = `${this.#url.origin} answered with status ${status}, but not like rlstore; check the endpoint`;
-    if (status >= 500) throw new OutcomeUnknownError("unavailable", message, { retryable: true }); // from a proxy
-    throw new (status >= 300 ? NotAppliedError : OutcomeUnknownError)("bad-response", message);
+    if (json && (status === 200 || (status === 201 && attempt.method === "PUT"))) return json as T;
+    if (status === 204 && attempt.method === "DELETE") return undefined as T;
+    throw this.#errorOf(status, json);
+  }
+
+  /** Opens a stream of server-sent events. The timeout ends when it begins. */
+  async stream(attempt: Attempt): Promise<IncomingMessage> {
+    const { response, text } = await this.#exchange(attempt, true);
+    if (text === undefined) return response;
+    throw this.#errorOf(response.statusCode ?? 0, parseObject(text));
   }
 
   close(): void {
     this.#agent.destroy();
   }
 
-  #exchange(attempt: Attempt): Promise<{ status: number; text: string }> {
-    const { method = "POST", path, body, timeoutMs, headers } = attempt;
+  #errorOf(status: number, json: object | null): RlstoreError {
+    if (json && "code" in json && "outcome" in json) return fromProblem(json as Problem);
+    const message = `${this.#url.origin} answered with status ${status}, but not like rlstore; check the endpoint`;
+    if (status >= 500) return new OutcomeUnknownError("unavailable", message, { retryable: true }); // from a proxy
+    return new (status >= 300 ? NotAppliedError : OutcomeUnknownError)("bad-response", message);
+  }
+
+  #exchange(attempt: Attempt, wantsStream: boolean): Promise<Answer> {
+    const { method = "POST", path, body, timeoutMs, sendBy = Infinity, headers, signal } = attempt;
+    const nodeTimeout = wantsStream ? undefined : { "X-Rlstore-Timeout": `${Math.ceil(timeoutMs * NODE_SHARE)}ms` };
     return new Promise((resolve, reject) => {
       const request = (this.#secure ? https : http).request({
         ...urlToHttpOptions(this.#url),
         path: this.#url.pathname.replace(/\/$/, "") + path,
         method,
         agent: this.#agent,
-        headers: { ...this.#headers, ...headers, "X-Rlstore-Timeout": `${Math.ceil(timeoutMs * NODE_SHARE)}ms` },
+        headers: { ...this.#headers, ...headers, ...nodeTimeout },
+        signal,
       });
-      const timer = setTimeout(() => request.destroy(new Error(`no answer within ${timeoutMs} ms`)), timeoutMs);
+      const expire = () => request.destroy(new Error(`no answer within ${timeoutMs} ms`));
+      const stopTimer = this.#clock.after(timeoutMs, expire);
       let phase: "connecting" | "handshake" | "sent" = "connecting";
       const fail = (cause: NodeJS.ErrnoException) => {
-        clearTimeout(timer);
+        stopTimer();
         const badTls = phase === "handshake" && cause.code !== undefined && !/^(ECONNRESET|EPIPE)$/.test(cause.code);
         const Kind = phase === "sent" ? OutcomeUnknownError : NotAppliedError;
         const message = `${this.#url.origin}: ${cause.message || cause.code}`;
         reject(new Kind(badTls ? "tls" : "unavailable", message, { retryable: true, cause }));
       };
       request.on("error", fail);
+      const send = () => {
+        const late = performance.now() > sendBy;
+        phase = late ? "connecting" : "sent";
+        if (late) request.destroy(new Error("the time to send the request has passed"));
+        else request.end(body);
+      };
       request.on("socket", (socket) => {
-        if (!socket.connecting) phase = "sent";
-        else socket.once("connect", () => (phase = this.#secure ? "handshake" : "sent"));
-        if (socket.connecting && this.#secure) socket.once("secureConnect", () => (phase = "sent"));
+        if (!socket.connecting) send();
+        else if (!this.#secure) socket.once("connect", send);
+        else socket.once("connect", () => (phase = "handshake")).once("secureConnect", send);
       });
       request.on("response", (response) => {
+        response.on("error", fail);
+        if (wantsStream && response.statusCode === 200 && response.headers["content-type"]?.includes("event-stream")) {
+          stopTimer();
+          return resolve({ response });
+        }
         let text = "";
         response.setEncoding("utf8").on("data", (chunk: string) => (text += chunk));
-        response.on("error", fail).on("end", () => {
-          clearTimeout(timer);
-          resolve({ status: response.statusCode ?? 0, text });
+        response.on("end", () => {
+          stopTimer();
+          resolve({ response, text });
         });
       });
-      request.end(body);
     });
   }
 }

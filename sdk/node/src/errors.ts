@@ -3,6 +3,20 @@ import type { Decision } from "./decision.js";
 /** Whether a failed call had an effect: `not_applied` means no, and `unknown` means maybe. */
 export type Outcome = "not_applied" | "unknown";
 
+// A process may load the package twice, with `import` and with `require`. These marks make `instanceof` work anyway.
+const marks = new Map<unknown, symbol>();
+
+function mark(kind: { prototype: object }, name: string): void {
+  const symbol = Symbol.for(`rlstore.${name}`);
+  marks.set(kind, symbol);
+  Object.defineProperty(kind.prototype, symbol, { value: true });
+}
+
+function hasInstance(this: unknown, value: unknown): boolean {
+  const symbol = marks.get(this); // a user's subclass has none
+  return symbol ? symbol in Object(value) : Function.prototype[Symbol.hasInstance].call(this, value);
+}
+
 /** Every error of a call. */
 export abstract class RlstoreError extends Error {
   abstract readonly outcome: Outcome;
@@ -34,12 +48,20 @@ export class OutcomeUnknownError extends RlstoreError {
 export class DeniedError extends RlstoreError {
   override readonly name = "DeniedError";
   readonly outcome = "not_applied";
+  readonly policy: string;
   readonly decision: Decision;
 
-  constructor(decision: Decision) {
-    super("denied", `the limit is reached; retry in ${decision.retryAfterMs} ms`, { retryable: true });
+  constructor(decision: Decision, policy: string = "") {
+    const limit = policy ? `the limit of policy ${JSON.stringify(policy)}` : "the limit";
+    super("denied", `${limit} is reached; retry in ${decision.retryAfterMs} ms`, { retryable: true });
+    this.policy = policy;
     this.decision = decision;
   }
+}
+
+Object.defineProperty(RlstoreError, Symbol.hasInstance, { value: hasInstance });
+for (const [name, kind] of Object.entries({ RlstoreError, NotAppliedError, OutcomeUnknownError, DeniedError })) {
+  mark(kind, name);
 }
 
 /** A problem document, as nodes send it. */

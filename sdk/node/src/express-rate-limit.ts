@@ -1,8 +1,10 @@
+import { isIPv6 } from "node:net";
 import { finished } from "node:stream";
 import type { Request, Response } from "express";
 import type { ClientRateLimitInfo, Options, Store } from "express-rate-limit";
 import type { Client, ResetOptions } from "./client.js";
 import type { Decision, LimitState, State } from "./decision.js";
+import { addressKey, toKey } from "./keys.js";
 import { setHeaders } from "./middleware.js";
 import type { KeyOptions } from "./request.js";
 
@@ -13,7 +15,11 @@ import type { KeyOptions } from "./request.js";
  * A store alone is not enough. The headers would show `limit` and `windowMs`, and `skipFailedRequests` would refund
  * denied requests, which were never charged. So the store does both of these jobs itself.
  */
-export function withPolicy(client: Client, policy: string, options: Partial<Options> & ResetOptions = {}) {
+export function withPolicy(
+  client: Client,
+  policy: string,
+  options: Partial<Options> & ResetOptions = {},
+): Partial<Options> {
   const { anonymous, keepUsage, ...wanted } = options;
   const store = new PolicyStore(client, policy, { anonymous, keepUsage }, wanted);
   const overrides: Partial<Options> = {
@@ -24,8 +30,12 @@ export function withPolicy(client: Client, policy: string, options: Partial<Opti
     skipFailedRequests: false,
     skipSuccessfulRequests: false,
   };
+  // The store finds the network itself, because early releases of express-rate-limit 8 put all of ::ffff:0:0/96 in one.
+  if (usesOurNetworks(wanted)) overrides.ipv6Subnet = false;
   return { ...wanted, ...overrides };
 }
+
+const usesOurNetworks = (options: Partial<Options>) => !options.keyGenerator && options.ipv6Subnet === undefined;
 
 // A refund needs time to reach its shard, so none is sent this close to the end of a window.
 const REFUND_MARGIN_MS = 100;
@@ -53,7 +63,8 @@ class PolicyStore implements Store {
     this.#wanted = wanted;
   }
 
-  async increment(key: string): Promise<ClientRateLimitInfo> {
+  async increment(given: unknown): Promise<ClientRateLimitInfo> {
+    const key = this.#keyOf(given);
     const since = performance.now();
     const decision = await this.#client.take(this.prefix, key, { ...this.#options, headers: true });
     // express-rate-limit denies a request if it has more hits than the limit.
@@ -81,20 +92,25 @@ class PolicyStore implements Store {
     return limitOf(decision);
   }
 
-  async get(key: string): Promise<ClientRateLimitInfo> {
-    const state = await this.#client.peek(this.prefix, key, this.#options);
+  async get(key: unknown): Promise<ClientRateLimitInfo> {
+    const state = await this.#client.peek(this.prefix, this.#keyOf(key), this.#options);
     const isBlocked = state.limit === 0 && state.retryAfterMs > 0; // then it has no hits left
     const totalHits = isBlocked ? limitOf(state.limits[0] ?? state) : usedOf(state);
     return { totalHits, resetTime: new Date(Date.now() + state.resetAfterMs) };
   }
 
-  async decrement(key: string): Promise<void> {
-    await this.#client.refund(this.prefix, key, this.#options);
+  async decrement(key: unknown): Promise<void> {
+    await this.#client.refund(this.prefix, this.#keyOf(key), this.#options);
   }
 
   /** Needs a token with the role `write`. */
-  resetKey(key: string): Promise<void> {
-    return this.#client.reset(this.prefix, key, { ...this.#options, keepUsage: this.#keepUsage });
+  resetKey(key: unknown): Promise<void> {
+    return this.#client.reset(this.prefix, this.#keyOf(key), { ...this.#options, keepUsage: this.#keepUsage });
+  }
+
+  /** The store of express-rate-limit accepts any value as a key, so this one does too. */
+  #keyOf(key: unknown): string {
+    return toKey(usesOurNetworks(this.#wanted) && typeof key === "string" && isIPv6(key) ? addressKey(key) : key);
   }
 
   async #refundIfSkipped(take: Take, request: Request, response: Response): Promise<void> {

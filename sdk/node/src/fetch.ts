@@ -13,7 +13,8 @@ export function rateLimit<Rest extends unknown[] = []>(
   handler: (request: Request, ...rest: Rest) => Response | Promise<Response>,
 ): (request: Request, ...rest: Rest) => Promise<Response> {
   if (!options.key && !options.address) throw new TypeError("the middleware needs the option key or address");
-  const decide = limiter<[Request, ...Rest]>(client, options, (...args) => options.address?.(...args));
+  const { address, ...common } = options;
+  const decide = limiter<[Request, ...Rest]>(client, common, (...args) => address?.(...args));
   return async (...args) => {
     const { headers, refusal } = await decide(...args);
     if (refusal) return new Response(refusal.body, { status: refusal.status, headers });

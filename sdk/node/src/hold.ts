@@ -10,10 +10,22 @@ export interface Permit {
   readonly signal: AbortSignal;
 }
 
+/** The result of a commit. All numbers are 0 if the cluster holds nothing, for example with enforcement off. */
+export interface Settlement {
+  /** The final cost. With a cost per limit, the numbers describe the limit with the highest estimate. */
+  committed: number;
+  /** Tokens that came back, because the estimate was too high. */
+  refunded: number;
+  /** Tokens that were charged in addition to the estimate. */
+  charged: number;
+  /** An earlier commit or attempt had already settled the reservation at this cost. */
+  duplicate: boolean;
+}
+
 /** Tokens that were charged as an estimate. */
 export interface Reservation extends Permit {
   /** Replaces the estimate with the real cost, which may be 0 or more than the estimate, and ends the reservation. */
-  commit(cost: number | Costs): Promise<void>;
+  commit(cost: number | Costs): Promise<Settlement>;
 }
 
 /** A reservation or permit in the cluster, which is renewed until it ends. */
@@ -49,16 +61,18 @@ export class Hold {
   }
 
   /** If a commit is not applied, the work may go on, so the renewals do too. */
-  async commit(body: string): Promise<void> {
+  async commit(body: string): Promise<Settlement> {
     const renewing = !this.#ended && this.#path !== undefined;
     this.stop();
-    await this.#call("commit", body).catch((error: RlstoreError) => {
+    const answer = await this.#call<Settlement>("commit", body).catch((error: RlstoreError) => {
       if (renewing && error.outcome === "not_applied") {
         this.#ended = false;
         this.#schedule(this.#renewedAt);
       }
       throw error;
     });
+    const { committed = 0, refunded = 0, charged = 0, duplicate = false } = answer ?? {};
+    return { committed, refunded, charged, duplicate };
   }
 
   async end(action: "cancel" | "release"): Promise<void> {
@@ -83,7 +97,11 @@ export class Hold {
     this.#renewedAt = since;
     if (this.#ended) return;
     const leftMs = since + this.#ttlMs - performance.now();
-    const expire = () => this.#lose(new OutcomeUnknownError("unavailable", "no renewal succeeded within the TTL"));
+    // The TTL also passes while the event loop is blocked. But a renewal's answer may have arrived, so read it first.
+    const expire = () => setImmediate(() => {
+      if (this.#renewedAt !== since) return;
+      this.#lose(new OutcomeUnknownError("unavailable", "no renewal succeeded within the TTL"));
+    });
     clearTimeout(this.#expiry);
     this.#expiry = setTimeout(expire, Math.max(leftMs, 0));
     this.#renewIn(Math.max(leftMs / 3, 0));
@@ -104,7 +122,7 @@ export class Hold {
     this.#lost.abort(reason);
   }
 
-  async #call(action: string, body: string): Promise<void> {
-    if (this.#path !== undefined) await this.#cluster.call(`${this.#path}/${action}`, body, "idempotent");
+  async #call<T>(action: string, body: string): Promise<T | undefined> {
+    if (this.#path !== undefined) return this.#cluster.call<T>(`${this.#path}/${action}`, body, "idempotent");
   }
 }

@@ -1,5 +1,6 @@
 import { createHash } from "node:crypto";
 import { isIPv4, isIPv6 } from "node:net";
+import { inspect } from "node:util";
 
 /**
  * Keeps a secret, such as an API key, out of the store. It returns the first 32 hex digits of its SHA-256 hash, like
@@ -25,6 +26,25 @@ export function addressKey(address: string | null | undefined): string | undefin
     return groups.slice(6).map((hex) => parseInt(hex, 16)).flatMap((n) => [n >> 8, n & 255]).join(".");
   }
   return `${shortest(`${groups.slice(0, 4).join(":")}::`)}/64`;
+}
+
+/** Turns any value into a valid key. A valid key stays as it is, and text that a node would refuse is hashed. */
+export function toKey(value: unknown): string {
+  const text = describe(value);
+  // Cc is the control characters, and Cs is halves of surrogate pairs, which only UTF-16 keeps apart.
+  if (text !== "" && Buffer.byteLength(text) <= 512 && !/[\p{Cc}\p{Cs}]/u.test(text)) return text;
+  return `sha256:${createHash("sha256").update(text, "utf16le").digest("hex")}`;
+}
+
+/** Returns a value as text. An object becomes its content, because `String` would give all plain objects one key. */
+function describe(value: unknown): string {
+  // eslint-disable-next-line @typescript-eslint/no-base-to-string -- it is no object
+  if (typeof value !== "object") return String(value);
+  try {
+    return JSON.stringify(value) ?? "";
+  } catch {
+    return inspect(value, { depth: null, maxArrayLength: null, maxStringLength: null }); // it has a cycle or a bigint
+  }
 }
 
 /** Returns the canonical form of an IPv6 address, which has only hex groups. */

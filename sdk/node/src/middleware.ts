@@ -1,6 +1,7 @@
 import type { Client } from "./client.js";
 import { RlstoreError } from "./errors.js";
 import { addressKey } from "./keys.js";
+import { optionChecker } from "./options.js";
 
 type Getter<Args extends unknown[], T> = (...args: Args) => T | Promise<T>;
 
@@ -25,15 +26,19 @@ export interface Verdict {
   refusal?: { status: number; body: string };
 }
 
+const warnUnknown = optionChecker("rateLimit", ["policy", "key", "cost", "skip"]);
+
 const INVALID = "The request has an invalid rate limit key or cost";
 const QUOTA_EXCEEDED = "https://iana.org/assignments/http-problem-types#quota-exceeded";
 
 /** Returns the function that decides each request, which is the same in every framework. */
 export function limiter<Args extends unknown[]>(
   client: Client,
-  { policy, key, cost = 1, skip }: MiddlewareOptions<Args>,
+  settings: MiddlewareOptions<Args>,
   address: Getter<Args, string | null | undefined>,
 ): (...args: Args) => Promise<Verdict> {
+  warnUnknown(settings);
+  const { policy, key, cost = 1, skip } = settings;
   if (!policy) throw new TypeError("the middleware needs a policy");
   return async (...args) => {
     if (await skip?.(...args)) return { headers: {} };

@@ -24,6 +24,11 @@ export interface ChargeOptions extends CostOptions {
   requestId?: string | false;
 }
 
+export interface OverdrawOptions extends ChargeOptions {
+  /** Charge the take even if it is denied, for work that is already done. Not in an atomic batch. */
+  overdraw?: boolean;
+}
+
 /** No valid request is longer. */
 export const MAX_REQUEST_BYTES = 4096;
 
@@ -38,9 +43,10 @@ export function isDisposable({ requestId = DISPOSABLE }: ChargeOptions): boolean
 }
 
 /** Like {@link encode}, for a take. The prefix of its default id lets a lease or a soft bucket decide it. */
-export function encodeTake(policy: string, key: string, options: ChargeOptions): string {
-  const { cost, costs, anonymous, requestId = DISPOSABLE + newId() } = options;
-  return encode(policy, key, { cost, costs, anonymous, requestId });
+export function encodeTake(policy: string, key: string, options: OverdrawOptions): string {
+  const { cost, costs, anonymous, overdraw, requestId = DISPOSABLE + newId() } = options;
+  check(overdraw === undefined || typeof overdraw === "boolean", "overdraw must be true or false");
+  return withField(encode(policy, key, { cost, costs, anonymous, requestId }), "overdraw", overdraw);
 }
 
 /**
@@ -78,11 +84,11 @@ export function check(ok: boolean, message: string): void {
   if (!ok) throw new NotAppliedError("invalid-request", message);
 }
 
-function isText(value: unknown): boolean {
+export function isText(value: unknown): boolean {
   return typeof value === "string" && value.length >= 1 && value.length <= 512 && value.isWellFormed();
 }
 
-function isCount(value: unknown, min: number): boolean {
+export function isCount(value: unknown, min: number): boolean {
   return Number.isSafeInteger(value) && (value as number) >= min;
 }
 

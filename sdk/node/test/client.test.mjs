@@ -2,12 +2,13 @@ import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { createServer } from "node:http";
+import { createRequire } from "node:module";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { after, describe, test } from "node:test";
 import { promisify } from "node:util";
-import { addressKey, Client, DeniedError, hashed, NotAppliedError } from "../dist/index.js";
+import { addressKey, Client, DeniedError, hashed, NotAppliedError, RlstoreError } from "../dist/index.js";
 import { binary, eventually, freeAddress, listen, startNode } from "./node.mjs";
 
 const node = await startNode();
@@ -22,6 +23,8 @@ await node.send("PUT", "/v1/policies/llm", {
 for (const enforcement of ["shadow", "off"]) {
   await node.send("PUT", `/v1/policies/${enforcement}`, { limits: [daily(1)], enforcement });
 }
+
+after(() => node.stop());
 
 const remaining = async (key) => (await client.peek("ten", key)).remaining;
 
@@ -80,8 +83,6 @@ test("a burst waits in the client instead of flooding the node", async (t) => {
 });
 
 describe("client", { concurrency: 3 }, () => {
-  after(() => node.stop());
-
   test("lists usage", async () => {
     const limits = [{ name: "month", algorithm: "fixed_window", rate: 10, per: "month" }];
     await node.send("PUT", "/v1/policies/plans", { limits });
@@ -128,10 +129,111 @@ describe("client", { concurrency: 3 }, () => {
     assert.ok(requests < 10, `${requests} requests`);
   });
 
-  test("a take whose time runs out in the client is not sent", async () => {
-    const take = new Client({ endpoints: [node.url], timeoutMs: 10 }).take("ten", "unsent");
-    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 20); // block the event loop
-    await assert.rejects(take, { outcome: "not_applied", message: /before it was sent/ });
+  test("overdraw charges a denied take", async () => {
+    assert.equal((await client.take("ten", "over", { cost: 8, overdraw: true })).allowed, true);
+    const takes = [{ policy: "ten", key: "over", cost: 5, overdraw: true }];
+    assert.equal((await client.takeBatch(takes, { atomic: true }))[0].code, "invalid-request");
+    assert.equal((await client.takeBatch(takes))[0].allowed, false);
+    assert.equal(await remaining("over"), 0);
+  });
+
+  test("an option that doesn't exist gets one warning", async (t) => {
+    const names = [];
+    const collect = ({ code, message }) => code === "unknown-option" && names.push(/"(.*)"/.exec(message)[1]);
+    process.on("warning", collect);
+    t.after(() => process.off("warning", collect));
+    const closed = new Client({ endpoints: [node.url], timeout: 1 });
+    await closed.close();
+    const methods = ["take", "peek", "refund", "reset", "unblock", "withReservation", "withPermit"];
+    const ofPolicy = ["usage", "setOverride", "removeOverride"];
+    await Promise.allSettled([
+      ...[...methods, "take"].map((name) => closed[name]("ten", "k", { [name]: 1, anonymous: true })),
+      ...ofPolicy.map((name) => closed[name]("ten", { [name]: 1, key: "k" })),
+      closed.takeBatch([{ policy: "ten", key: "k", price: 1 }], { atomc: true }),
+      closed.events({ follow: true }).next(),
+    ]);
+    await eventually(() => assert.deepEqual(names, ["timeout", ...methods, ...ofPolicy, "atomc", "price", "follow"]));
+  });
+
+  test("a commit has a result, and a denial names its policy", async () => {
+    const settle = (policy, cost) => client.withReservation(policy, "sum", { cost: 4 }, ({ commit }) => commit(cost));
+    const numbers = ({ committed, refunded, charged }) => [committed, refunded, charged];
+    assert.deepEqual(numbers(await settle("ten", 1)), [1, 3, 0]);
+    assert.deepEqual(numbers(await settle("ten", 6)), [6, 0, 2]);
+    await assert.rejects(settle("ten", 1), { name: "DeniedError", policy: "ten", message: /"ten"/ });
+    const nothing = await client.withReservation("off", "sum", {}, ({ commit }) => commit(1));
+    assert.deepEqual(nothing, { committed: 0, refunded: 0, charged: 0, duplicate: false });
+  });
+
+  test("sets and removes overrides, and ends blocks", () => untilKnown("a+b &", async (key) => {
+    await node.send("PUT", "/v1/policies/team/plan", { limits: [daily(1)], block_for: "48h" });
+    const stored = await client.setOverride("team/plan", { key, limits: [daily(7)], ttlMs: 600_000, reason: "trial" });
+    assert.deepEqual([stored.key, stored.limits[0].rate, stored.reason], [key, 7, "trial"]);
+    assert.ok(stored.expiresInMs > 0 && stored.at instanceof Date);
+    assert.equal((await client.peek("team/plan", key)).limit, 7);
+    await client.removeOverride("team/plan", { key });
+    const again = await client.removeOverride("team/plan", { key }).catch((error) => error);
+    if (again.outcome === "unknown") throw again;
+    assert.equal(again.code, "not-found");
+    await client.setOverride("team/plan", { network: "192.0.2.0/24", action: "deny" });
+    assert.equal((await client.take("team/plan", "192.0.2.7")).allowed, false);
+    await client.removeOverride("team/plan", { network: "192.0.2.0/24" });
+    await assert.rejects(client.setOverride("team/plan", { action: "deny" }), { code: "invalid-request" });
+
+    await client.takeBatch(Array(2).fill({ policy: "team/plan", key }));
+    assert.equal((await client.peek("team/plan", key)).limit, 0);
+    await client.unblock("team/plan", key);
+    assert.equal((await client.peek("team/plan", key)).limit, 1);
+  }));
+
+  test("an edit whose answer is lost is not sent again", async (t) => {
+    let attempts = 0;
+    const client = await relayed(t, (_, response) => (attempts++, void response.destroy()));
+    await assert.rejects(client.setOverride("ten", { key: "k", action: "deny" }), { outcome: "unknown" });
+    await assert.rejects(client.removeOverride("ten", { key: "k" }), { outcome: "unknown" });
+    await assert.rejects(client.unblock("ten", "k"), { outcome: "unknown" });
+    assert.ok(attempts <= 3, `${attempts} attempts`);
+  });
+
+  test("events end with the signal or the client", async () => {
+    const own = new Client({ endpoints: [node.url] });
+    const controller = new AbortController();
+    for (const [signal, end] of [[controller.signal, () => controller.abort()], [undefined, () => own.close()]]) {
+      const seen = [];
+      for await (const event of own.events({ past: true, signal })) {
+        seen.push(event);
+        if (event.policy === "off") setImmediate(end);
+      }
+      assert.ok(seen.some(({ type, policy, at }) => type === "policy" && policy === "ten" && at instanceof Date));
+    }
+  });
+
+  test("events resume on the same node, and have a gap on another", async (t) => {
+    const lastIds = [];
+    const serve = (request, response) => {
+      const count = lastIds.push(request.headers["last-event-id"] ?? request.url);
+      if (count === 3) return response.destroy();
+      if (count > 4) return response.writeHead(401).end('{"code":"unauthorized","outcome":"not_applied"}');
+      response.writeHead(200, { "Content-Type": "text/event-stream" });
+      response.end(`id: e${count}\ndata: {"type":"warning","limit_name":"l${count}"}\n\nid: cut\ndata: {"ty`);
+    };
+    const servers = [createServer(serve), createServer(serve)];
+    const endpoints = await Promise.all(servers.map(async (server) => `http://${await listen(server)}`));
+    t.after(() => servers.forEach((server) => server.close().closeAllConnections()));
+    const seen = [];
+    await assert.rejects(async () => {
+      const events = new Client({ endpoints }).events({ past: true });
+      for await (const event of events) seen.push(event.limitName ?? event.type);
+    }, { code: "unauthorized" });
+    assert.deepEqual(seen, ["l1", "l2", "gap", "l4"]);
+    assert.deepEqual(lastIds, ["/v1/events?past=true", "e1", "e2", "/v1/events", "e4"]);
+  });
+
+  test("instanceof works across import and require", async () => {
+    const required = createRequire(import.meta.url)("rlstore");
+    const error = await new required.Client({ endpoints: [node.url] }).take("ten", "").catch((error) => error);
+    const kinds = [RlstoreError, NotAppliedError, DeniedError, class extends NotAppliedError {}];
+    assert.deepEqual(kinds.map((kind) => error instanceof kind), [true, true, false, false]);
   });
 
   test("a bad take doesn't fail its neighbours", async () => {
@@ -355,6 +457,42 @@ describe("client", { concurrency: 3 }, () => {
   });
 });
 
+// These block the event loop, so they run alone.
+describe("a busy event loop", () => {
+  const block = (ms) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+  /** Blocks each turn of the loop until the call ends. */
+  async function whileBusy(ms, call) {
+    let turn = setImmediate(function again() {
+      block(ms);
+      turn = setImmediate(again);
+    });
+    return call.finally(() => clearImmediate(turn));
+  }
+
+  test("is no outage while the client connects, sends, pauses and reads", async (t) => {
+    await client.take("ten", "busy", { cost: 10 });
+    const denial = await node.send("POST", "/v1/take/batch", { requests: [{ policy: "ten", key: "busy" }] });
+    // The relay answers in this process, so a slow machine can't make the take time out.
+    let attempts = 0;
+    const relay = (_, response) => (attempts++ ? denial : refuse(response, 503, "no-leader"));
+    const open = await relayed(t, relay, { timeoutMs: 300, onUnavailable: "open" });
+    const take = open.take("ten", "busy");
+    block(350);
+    assert.equal((await whileBusy(100, take)).allowed, false);
+  });
+
+  test("doesn't hide a frozen node", async (t) => {
+    const frozen = await relayed(t, () => {}, { timeoutMs: 100, onUnavailable: "open", onError() {} });
+    assert.equal((await whileBusy(20, frozen.take("ten", "busy"))).source, "open");
+  });
+
+  test("doesn't send a refund after withinMs", async () => {
+    const refund = client.refund("ten", "busy", { withinMs: 10 });
+    block(20);
+    await assert.rejects(refund, { outcome: "not_applied" });
+  });
+});
+
 // This changes the clock, so it runs alone.
 test("a take is not retried once its id may be forgotten", async (t) => {
   const now = performance.now.bind(performance);
@@ -366,5 +504,5 @@ test("a take is not retried once its id may be forgotten", async (t) => {
   await assert.rejects(client.take("ten", "late"), { outcome: "unknown" });
   assert.equal(attempts, 1);
   await assert.rejects(client.take("ten", "late", { requestId: "mine" }), { outcome: "unknown" });
-  assert.equal(attempts, 3);
+  assert.equal(attempts, 1 + 240 / 30);
 });

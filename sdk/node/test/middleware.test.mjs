@@ -126,6 +126,36 @@ describe("middleware", { concurrency: true }, () => {
     assert.equal((await get({ user: "vip" })).status, 200);
   });
 
+  test("express-rate-limit takes any key", async (t) => {
+    await node.send("PUT", "/v1/policies/any-key", { limits: daily(1) });
+    const long = "é".repeat(300);
+    const keys = [42, 1.5, "", undefined, null, long, `${long}x`];
+    keys.push("a\nb", "\x85", "\ud800", "\ud801", { a: 1 }, { a: 2n });
+    const limiter = expressRateLimit(withPolicy(client, "any-key", { keyGenerator: (request) => keys[user(request)] }));
+    const get = await serveExpress(t, limiter);
+    await Promise.all(keys.map(async (key, user) => {
+      assert.deepEqual(await statuses(get, { user }, { user }), [200, 429], `key ${user}`);
+      assert.equal((await limiter.getKey(key)).totalHits, 1);
+    }));
+    assert.equal((await client.peek("any-key", "42")).remaining, 0);
+    await eventually(() => limiter.resetKey(""));
+    assert.equal((await limiter.getKey("")).totalHits, 0);
+  });
+
+  test("express-rate-limit charges an IPv6 address to its /64, unless told otherwise", async (t) => {
+    await node.send("PUT", "/v1/policies/nets", { limits: daily(9) });
+    for (const network of ["2001:db8:0:1::/64", "192.0.2.7"]) {
+      await node.send("PUT", "/v1/policies/nets/overrides", { network, action: "deny" });
+    }
+    const addresses = ["2001:db8:0:1::5", "2001:db8:0:2::5", "::ffff:192.0.2.7", "::ffff:192.0.2.8"];
+    for (const [options, first] of [[{}, 429], [{ ipv6Subnet: 56 }, 200]]) {
+      const app = express().set("trust proxy", "loopback").use(expressRateLimit(withPolicy(client, "nets", options)));
+      const get = await serve(t, app.use((_, response) => response.end()));
+      const all = await statuses(get, ...addresses.map((address) => ({ "X-Forwarded-For": address })));
+      assert.deepEqual(all, [first, 200, 429, 200]);
+    }
+  });
+
   test("express-rate-limit refunds failed requests, but not denied ones", async (t) => {
     await node.send("PUT", "/v1/policies/skip", { limits: daily(1) });
     const client = quiet([node.url]);

@@ -1,0 +1,65 @@
+// A call gets at least this many turns of the event loop, however long they take. Connecting with TLS needs about six.
+const MIN_TURNS = 20;
+
+/**
+ * Measures the time that counts against the cluster. While this process blocks its event loop, it can neither send a
+ * request nor read an answer, so the clock stands still. It notices that from a timer that fires late.
+ *
+ * Each turn of the loop still counts a little, so that calls also time out in a process that is always busy.
+ */
+export class Clock {
+  readonly #maxStepMs: number; // the most that the clock advances between two ticks
+  #ticker?: NodeJS.Timeout;
+  #users = 0;
+  #tickedAt = 0; // a time of `performance.now()`
+  #time = 0; // this clock's time at that tick
+
+  /** `shortestMs` is the shortest timeout that the clock must measure. */
+  constructor(shortestMs: number) {
+    this.#maxStepMs = Math.max(shortestMs / MIN_TURNS, 2);
+  }
+
+  /** Keeps the clock running until the matching {@link release}. An idle client has no timer. */
+  acquire(): void {
+    this.#users++;
+    if (this.#ticker) return;
+    this.#tickedAt = performance.now();
+    this.#ticker = setInterval(() => this.#tick(), Math.floor(this.#maxStepMs / 2)).unref();
+  }
+
+  release(): void {
+    this.#users--;
+  }
+
+  /** Returns the clock's time in milliseconds. `real` is the current `performance.now()`. */
+  now(real: number = performance.now()): number {
+    return this.#time + Math.min(real - this.#tickedAt, this.#maxStepMs);
+  }
+
+  /** Calls `expire` after `ms` on this clock. It returns a function that you must call at the end, which cancels it. */
+  after(ms: number, expire: () => void): () => void {
+    this.acquire();
+    const end = this.now() + ms;
+    let canceled = false;
+    const check = () => {
+      const leftMs = end - this.now();
+      if (leftMs > 0) timer = setTimeout(check, Math.ceil(leftMs));
+      else setImmediate(() => canceled || expire()); // timers run before the loop reads what has arrived
+    };
+    let timer = setTimeout(check, ms);
+    return () => {
+      if (!canceled) this.release();
+      canceled = true;
+      clearTimeout(timer);
+    };
+  }
+
+  #tick(): void {
+    const real = performance.now();
+    this.#time = this.now(real);
+    this.#tickedAt = real;
+    if (this.#users > 0) return;
+    clearInterval(this.#ticker);
+    this.#ticker = undefined;
+  }
+}

@@ -1,0 +1,88 @@
+package sdk
+
+import (
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/rlstore/rlstore/internal/test/testutil"
+)
+
+var buildNodePackage = sync.OnceValue(func() error {
+	_, err := command("node", nil, "node", "build.mjs")
+	return err
+})
+
+// needNodePackage compiles node/dist, once for all tests.
+func needNodePackage(t *testing.T) {
+	needNodeModules(t)
+	testutil.Must(t, buildNodePackage())
+}
+
+func TestTheNodePackagePassesItsOwnTests(t *testing.T) {
+	takeTurns(t)
+	needNodePackage(t)
+	mustRun(t, "node", []string{"RLSTORE_BIN=" + needBinary(t)}, "npm", "test", "--ignore-scripts")
+}
+
+func TestTheNodePackagePassesItsLint(t *testing.T) {
+	t.Parallel()
+	needNodeModules(t)
+	mustRunNicely(t, "node", "npm", "run", "lint")
+}
+
+func TestTheNodePackageInstalls(t *testing.T) {
+	t.Parallel()
+	needNodeModules(t)
+	install := func(t *testing.T, source string) (dir string) {
+		dir = t.TempDir()
+		testutil.Must(t, os.WriteFile(filepath.Join(dir, "package.json"), []byte("{}"), 0o600))
+		mustRunNicely(t, dir, "npm", "install", "--prefer-offline", "--no-audit", "--no-update-notifier", source)
+		runFirstExample(t, "node/README.md", "node", filepath.Join(dir, "example.mjs"))
+		return dir
+	}
+	t.Run("from its tarball", func(t *testing.T) {
+		dist := t.TempDir()
+		mustRunNicely(t, "..", "make", "tarball", "SDK_DIST="+dist)
+		checkCommonJS(t, install(t, filepath.Join(dist, "rlstore-"+release(t)+".tgz")), "commonjs", "node10")
+	})
+	t.Run("from a git URL", func(t *testing.T) {
+		// A new repository has the changes that are not committed yet, too.
+		repo := t.TempDir()
+		mustRun(t, repo, nil, "git", "init")
+		mustRun(t, "..", nil, "git", "--git-dir="+repo+"/.git", "--work-tree=.", "add",
+			".gitignore", "package.json", "sdk/node")
+		mustRun(t, repo, nil, "git", "-c", "user.name=test", "-c", "user.email=test@example.com",
+			"commit", "--no-gpg-sign", "--message=test")
+		checkCommonJS(t, install(t, "git+file://"+repo), "node16", "node16")
+	})
+}
+
+// checkCommonJS compiles a TypeScript program to CommonJS in dir, where the package is installed, and runs it.
+func checkCommonJS(t *testing.T, dir, module, resolution string) {
+	tsc, err := filepath.Abs("node/node_modules/typescript/bin/tsc")
+	testutil.Must(t, err)
+	source := testutil.ReadFile(t, "node/test/consumer.ts")
+	testutil.Must(t, os.WriteFile(filepath.Join(dir, "consumer.ts"), []byte(source), 0o600))
+	mustRunNicely(t, dir, "node", tsc, "--strict", "--skipLibCheck", "--target", "es2020",
+		"--module", module, "--moduleResolution", resolution, "consumer.ts")
+	// Before 20.19, Node.js can't require an ES module.
+	const run = `require("./consumer.js"); if (require("util").types.isModuleNamespaceObject(require("rlstore"))) throw 1`
+	testutil.Contains(t, "the program's output", mustRun(t, dir, nil, "node", "-e", run), "invalid-request")
+}
+
+// npm looks for a git URL's manifest only at the root of the repository.
+func TestBothNodeManifestsDescribeTheSamePackage(t *testing.T) {
+	var root, own map[string]json.RawMessage
+	atRoot := strings.ReplaceAll(testutil.ReadFile(t, "../package.json"), "sdk/node/", "")
+	testutil.Must(t, json.Unmarshal([]byte(atRoot), &root))
+	testutil.Must(t, json.Unmarshal([]byte(testutil.ReadFile(t, "node/package.json")), &own))
+	for _, field := range strings.Fields("name version engines main types typesVersions exports files dependencies") {
+		if string(root[field]) != string(own[field]) {
+			t.Errorf("%s is %s in package.json, but %s in sdk/node/package.json", field, root[field], own[field])
+		}
+	}
+}
