@@ -132,6 +132,11 @@ func (c *checker) readList(n *yaml.Node, path, example string, read func(n *yaml
 
 // readKey returns the key in n.
 func (c *checker) readKey(n *yaml.Node, path string) string {
+	if n.Style&quotedStyle == 0 && human.IsRounded(n.Value) {
+		c.errorf(n, path, "%s looks like a number that a spreadsheet has rounded; load the original file with this "+
+			"column as text, or put quotes around the key if it is right", quote(n.Value))
+		return ""
+	}
 	key, ok := c.readText(n, path)
 	if ok {
 		c.addProblem(n, path, api.CheckKey(key))

@@ -12,6 +12,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/human"
 )
 
 // File is the content of a file to import. Import it only if it has no Errors.
@@ -102,7 +103,8 @@ func (f *File) add(h *header, cells []string, line int, now time.Time) error {
 	if err := checkWindow(h.cell(cells, "window_start"), h.cell(cells, "window_end"), now); err != nil {
 		return err
 	}
-	f.Rows = append(f.Rows, Row{api.UsageRow{Key: key, LimitName: h.cell(cells, "limit_name"), Used: used}, line})
+	name := unescape(h.cell(cells, "limit_name"))
+	f.Rows = append(f.Rows, Row{api.UsageRow{Key: key, LimitName: name, Used: used}, line})
 	return nil
 }
 
@@ -115,13 +117,11 @@ func parseKey(cell string) (string, error) {
 	switch {
 	case !utf8.ValidString(cell):
 		return "", fmt.Errorf(`the key %.60q is not valid UTF-8; save the file as "CSV UTF-8"`, cell)
-	case isRounded(cell):
+	case human.IsRounded(cell):
 		return "", fmt.Errorf("the key %.60q looks like a number that a spreadsheet has rounded; load the original "+
 			"file with this column as text, or put an apostrophe before the key if it is right", cell)
 	}
-	if bare := strings.TrimLeft(cell, "'"); isFormula(bare) || isRounded(bare) {
-		cell = strings.TrimPrefix(cell, "'")
-	}
+	cell = unescape(cell)
 	if p, ok := errors.AsType[*api.Problem](api.CheckKey(cell)); ok {
 		return "", errors.New(p.Detail)
 	}

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -75,6 +76,8 @@ func TestErrorsNameTheLineAndTheCause(t *testing.T) {
 		"key,used\na\n":                         "{2 used is empty",
 		"key,used\ncaf\xe9,1\n":                 `{2 the key "caf\xe9" is not valid UTF-8`,
 		"key,used\n1.23457E+15,1\n":             `{2 the key "1.23457E+15" looks like a number`,
+		"key,used\n1.23456789012346E+018,1":     "looks like a number",
+		"key;used\n1,23457e+18;1":               "looks like a number",
 		"key,used\na,1\nb,1\na,1\n":             `{4 the key "a" is also on line 2`,
 		"key,used,limit_name\na,1,x\na,1,":      `{3 the key "a" is also on line 2`,
 		"key,used,window_start\na,1,2026-10-01": "{2 this row has no window_end",
@@ -92,14 +95,14 @@ func TestNumbersAreNeverGuessed(t *testing.T) {
 	for cell, want := range map[string]int64{
 		"0": 0, "007": 7, "12.0": 12, "12,00": 12, "1234.000": 1234, "1 234": 1234, "1\u202f234,00": 1234,
 		"1'234": 1234, "1,234.00": 1234, "1.234,00": 1234, "1,234,567": 1234567, "1.000.000": 1000000,
-		"9007199254740991": api.MaxCost,
+		"1e3": 1000, "10k": 10000, "9007199254740991": api.MaxCost,
 	} {
 		if got, err := parseUsed(cell, ';'); got != want || err != nil {
 			t.Errorf("%q: got %d, %v; want %d", cell, got, err, want)
 		}
 	}
 	for _, cell := range []string{
-		"1.234", "1,234", "1.000", "1,000", "1.5", "0,500", "12,34", "1,234.567", "1 23", "-1", "1.2E+15", "1e3", "$5",
+		"1.234", "1,234", "1.000", "1,000", "1.5", "0,500", "12,34", "1,234.567", "1 23", "-1", "1.2E+15", "$5",
 		"80%", "####", "9007199254740992", "99999999999999999999", "99,999,999,999,999,999,999",
 	} {
 		if got, err := parseUsed(cell, ';'); err == nil {
@@ -129,6 +132,9 @@ func TestImportingAnExportGivesTheSameKeys(t *testing.T) {
 		}
 	}
 	testutil.Must(t, w.Flush())
+	if formula := regexp.MustCompile(`(?m)(^|[,;\t])[" ]*[-=+@].*`).Find(file.Bytes()); formula != nil {
+		t.Errorf("a spreadsheet could run %s", formula)
+	}
 	f, err := Read(file.Bytes(), readTime)
 	testutil.Must(t, err)
 	if len(f.Rows) != len(keys) {

@@ -5,7 +5,6 @@ import (
 	"encoding/csv"
 	"io"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -27,7 +26,7 @@ func NewWriter(w io.Writer) *Writer {
 // Write buffers a row.
 func (w *Writer) Write(u *api.Usage) error {
 	return w.csv.Write([]string{
-		escape(u.Key), u.LimitName, strconv.FormatInt(u.Used, 10), strconv.FormatInt(u.Limit, 10),
+		escape(u.Key), escape(u.LimitName), strconv.FormatInt(u.Used, 10), strconv.FormatInt(u.Limit, 10),
 		w.start.format(u.WindowStart), w.end.format(u.WindowEnd),
 	})
 }
@@ -52,18 +51,4 @@ func (c *timeCell) format(t *time.Time) string {
 		c.time, c.text = *t, t.Format(time.RFC3339Nano)
 	}
 	return c.text
-}
-
-// escape puts an apostrophe before a key that a spreadsheet would run as a formula, or that [Read] would take for a
-// rounded number. A key that only looks like the result gets one, too, so that reading can always remove exactly one.
-func escape(key string) string {
-	if bare := strings.TrimLeft(key, "'"); isFormula(bare) || isRounded(bare) {
-		return "'" + key
-	}
-	return key
-}
-
-func isFormula(text string) bool {
-	text = strings.TrimSpace(text)
-	return text != "" && strings.Contains("=+-@", text[:1])
 }

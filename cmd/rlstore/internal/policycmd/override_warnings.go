@@ -8,6 +8,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/human"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/util/clientip"
 )
@@ -23,6 +24,9 @@ func warnAboutOverrides(w io.Writer, p *api.Policy, changes []overrideChange) {
 			continue
 		}
 		warnAboutAddresses(&all, *c.new)
+		if human.IsRounded(c.new.Key) {
+			fmt.Fprintf(&all, "warning: the key %s looks like a number that a spreadsheet has rounded\n", c.new.Key)
+		}
 		if p != nil && c.new.Action == "" {
 			warnAboutMissingLimits(&all, p, c)
 			warnAboutStartDay(&all, p, c)
