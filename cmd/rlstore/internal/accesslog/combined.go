@@ -7,7 +7,7 @@ import (
 	"github.com/rlstore/rlstore/internal/util/clientip"
 )
 
-// combinedFormat is the default of nginx and Apache. What follows the status is ignored, so the common format and
+// combinedFormat is the default of nginx and Apache. What follows the status is optional, so the common format and
 // formats with more fields work too. The address may follow a prefix: a virtual host, or what syslog, Kubernetes,
 // Docker Compose and grep add.
 //
@@ -15,6 +15,8 @@ import (
 type combinedFormat struct{}
 
 var nameAddress, nameUser, namePath, nameTime = []byte("address"), []byte("user"), []byte("path"), []byte("time")
+
+var nameForwarded, namePeer = []byte("forwarded_for"), []byte("ClientAddr")
 
 var (
 	space = []byte(" ")
@@ -35,7 +37,7 @@ func (combinedFormat) split(line []byte, visit func(name, value []byte)) bool {
 	who := head[:open]
 	first, _, _ := bytes.Cut(who, space)
 	if bytes.Count(who, space) < 2 || bytes.ContainsRune(first, '"') ||
-		bytes.ContainsRune(who, '[') && timeStart.Match(who) {
+		bytes.ContainsRune(who, '[') && (timeStart.Match(who) || bytes.Contains(who, []byte(", client: "))) { // an error log
 		return false
 	}
 	address, user := findCaller(who)
@@ -49,6 +51,15 @@ func (combinedFormat) split(line []byte, visit func(name, value []byte)) bool {
 	visit(nameUser, user)
 	visit(namePath, path)
 	visit(nameTime, head[open+2:])
+	if tail := rest[end+1:]; bytes.Count(tail, []byte(`"`)) >= 6 {
+		var buffer [8][]byte
+		switch w := splitWords(tail, buffer[:]); {
+		case len(w) > 4 && isQuoted(w[4]) && endsInAddress(w[4][1:]): // nginx's main format
+			visit(nameForwarded, w[4][1:])
+		case len(w) == 8 && isQuoted(w[5]) && isQuoted(w[6]) && bytes.HasSuffix(w[7], []byte("ms")): // Traefik
+			visit(namePeer, unloggedPeer)
+		}
+	}
 	return true
 }
 
@@ -68,6 +79,13 @@ func findCaller(who []byte) (address, user []byte) {
 			continue
 		}
 		if address := addressIn(words[i]); address != nil {
+			first := i
+			for first > 0 && bytes.HasSuffix(words[first-1], []byte(",")) { // X-Forwarded-For
+				first--
+			}
+			if first < i || bytes.ContainsRune(words[i], ',') {
+				address = bytes.Join(words[first:i+1], space)
+			}
 			return address, userAfter(i)
 		}
 		// Syslog also writes a dash for each field that it lacks.
@@ -83,6 +101,7 @@ func findCaller(who []byte) (address, user []byte) {
 // addressIn returns the IP address at the end of a word, or nil. grep puts a file name and a colon before it.
 func addressIn(word []byte) []byte {
 	const maxPrefixes = 3 // a drive, a file and a line number
+	word = word[bytes.LastIndexByte(word, ',')+1:]
 	for range maxPrefixes + 1 {
 		if clientip.Parse(string(word)).IsValid() {
 			return word

@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"encoding/csv"
 	"errors"
+	"slices"
 	"strings"
 )
 
@@ -42,6 +43,21 @@ func newCSVFormat(line []byte, isHeader func(columns []string) bool) *csvFormat 
 		}
 	}
 	return nil
+}
+
+// timeColumn returns the name of a column with a time, if the two lines are a header and a row. Otherwise it returns "".
+func timeColumn(header, row []byte) (column string) {
+	table := newCSVFormat(header, func(columns []string) bool {
+		return !slices.ContainsFunc(columns, func(name string) bool { return strings.ContainsAny(name, `:"`) })
+	})
+	if table != nil {
+		table.split(row, func(name, value []byte) {
+			if column == "" && isTime(value) && !isTime(name) {
+				column = string(name)
+			}
+		})
+	}
+	return column
 }
 
 func (*csvFormat) String() string { return "CSV with the columns of the header" }

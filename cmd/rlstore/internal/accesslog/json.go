@@ -24,6 +24,9 @@ type jsonFormat struct {
 func (*jsonFormat) String() string { return "a JSON object" }
 
 func (j *jsonFormat) split(line []byte, visit func(name, value []byte)) bool {
+	if i := bytes.IndexAny(line, `{"`); i > 0 && bytes.HasSuffix(bytes.TrimRight(line[:i], " "), []byte(":")) {
+		line = line[i:] // after a prefix from syslog or grep
+	}
 	j.line = *bytes.NewBuffer(line)
 	j.decoder.Reset(&j.line, lenient...)
 	j.path = j.path[:0]

@@ -20,6 +20,7 @@ import (
 type Fields struct {
 	Key        []string // the first one that a line has is its key
 	Time, Cost string
+	Proxies    int // which entry from the right of a list of addresses is the caller; 0 means 1
 }
 
 // Request is one line of a log.
@@ -43,6 +44,12 @@ type KeyField struct {
 	Name     string
 	Requests int64 // that have their key from it
 	Seen     bool  // some line has it, even if it is empty
+}
+
+// Server counts the requests of one container, or of one format if the lines name no container.
+type Server struct {
+	Name     string
+	Requests int64
 }
 
 // Place is a line of a file.
@@ -71,9 +78,14 @@ type Log struct {
 	KeyFields      []KeyField // those of Fields.Key, or else the usual ones
 	ContinuedLines int64      // lines that belong to a quoted CSV cell of an earlier line
 
-	keyIndex map[string]uint32
-	calendar calendar
-	sorter   sorter
+	Hops    Hops
+	Servers []Server
+	Notes   []string // about whole files; the caller adds them
+
+	linesByStart map[uint64]int64 // by the hash of a file's first 256 KiB, to find copies
+	keyIndex     map[string]uint32
+	calendar     calendar
+	sorter       sorter
 }
 
 // All returns the requests by time. Those with the same time stay in the order in which they were read.
@@ -94,6 +106,7 @@ func (l *Log) initKeyFields() {
 	if l.KeyFields != nil {
 		return
 	}
+	l.linesByStart = map[uint64]int64{}
 	names := l.Fields.Key
 	if len(names) == 0 {
 		names = usualKeys
@@ -109,6 +122,19 @@ func (l *Log) skip(reason string, at Place) {
 		i, l.Skips = len(l.Skips), append(l.Skips, Skip{Reason: reason, Place: at})
 	}
 	l.Skips[i].Lines++
+}
+
+func (l *Log) countServer(container []byte, format format) {
+	const maxServers = 10 // enough for a note
+	for i, s := range l.Servers {
+		if s.Name == string(container) || len(container) == 0 && s.Name == format.String() {
+			l.Servers[i].Requests++
+			return
+		}
+	}
+	if len(l.Servers) < maxServers {
+		l.Servers = append(l.Servers, Server{cmp.Or(string(container), format.String()), 1})
+	}
 }
 
 func (l *Log) add(ns int64, key []byte, cost int64, at Place) error {

@@ -38,6 +38,7 @@ func mustRead(t *testing.T, fields Fields, files ...string) *Log {
 
 func TestLogsAreReadAsTheyAreWritten(t *testing.T) {
 	line := combined("192.0.2.7", "-", "13:00:01 +0100", "/a?b=c")
+	const object = `{"ts":1769860800,"key":"a"}` + "\n"
 	for name, c := range map[string]struct {
 		fields  Fields
 		text    string
@@ -97,6 +98,42 @@ func TestLogsAreReadAsTheyAreWritten(t *testing.T) {
 				`{"r":{"h":{"X-Key":["a\/b","c"]},"n":3},"time":"2026-01-31T12:00:00Z"}` + "\n" +
 				`{"r.h.x-key":7,"r.n":"2","time":"2026-01-31 07:00:01-05"}` + "\n" + `{"r":{`,
 			want: "0s a/b 3|1s 7 2", skipped: "1@1 1@4",
+		},
+		"containers": {
+			text: "\x1b[36mweb-1  | \x1b[0m" + object + "[pod/web-5d/app] 2026-01-01T10:00:00.000000001Z " + object +
+				"2026-01-01T10:00:00Z stdout P " + object[:9] + "\n2026-01-01T10:00:00Z stderr F oops\n" +
+				"2026-01-01T10:00:00Z stdout F " + object[9:] + "Jan  1 10:00:00 web1 app[7]: " + object +
+				fmt.Sprintf(`{"log":%q,"stream":"stdout","time":"2026-01-01T10:00:00Z"}`, object),
+			want: strings.Repeat("0s a 1|", 4) + "0s a 1", skipped: "1@4",
+		},
+		"Envoy": {
+			fields: Fields{Proxies: 2},
+			text: `[2026-01-31T12:00:00.310Z] "POST /a HTTP/2" 204 - 154 0 226 100 "192.0.2.7,10.0.0.1" "a b" "id" ` +
+				`"host" "tcp://10.0.2.1:80"` + "\n" + `[2026-01-31T12:00:01.000Z] "GET / HTTP/1.1" 418 - via_upstream ` +
+				`- "-" 0 135 4 4 "-" "curl" "id" "host" "10.44.1.27:80" outbound|8000||a 10.44.1.23:37652 ` +
+				`10.0.45.184:8000 192.0.2.8:46520 - default`,
+			want: "310ms 192.0.2.7 1|1s 192.0.2.8 1",
+		},
+		"AWS's load balancers": {
+			text: `h2 2026-01-31T12:00:09.000000Z app/lb/50 2001:db8::1:2817 10.0.0.1:80 0.000 -1 -1 502 - 34 366 ` +
+				`"GET https://a:443/ HTTP/2.0" "a b" - - arn "Root=1" "-" "-" 0 2026-01-31T12:00:00.000000Z "forward"` +
+				"\n" + `2026-01-31T12:00:01.000000Z lb 192.0.2.7:2817 10.0.0.1:80 0.01 0.01 0.01 200 200 0 29 ` +
+				`"GET http://a:80/ HTTP/1.1" "curl" - -` + "\n" +
+				"tls 2.0 2026-01-31T12:00:02 net/lb/c6 g3 192.0.2.8:51341 10.0.0.1:443 5 2 98 246 - arn - AES tlsv12",
+			want: "0s 2001:db8::/64 1|1s 192.0.2.7 1|2s 192.0.2.8 1",
+		},
+		"CloudFront": {
+			text: "#Version: 1.0\n#Fields: date time x-edge-location sc-bytes c-ip x-forwarded-for\n" +
+				"2026-01-31\t12:00:01\tLAX1\t392\t192.0.2.7\t-\n",
+			want: "1s 192.0.2.7 1",
+		},
+		"a list for an address": {
+			fields: Fields{Proxies: 2}, text: "6.6.6.6, 203.0.113.5, " + line + "2001:db8::1," + line + "x, " + line,
+			want: "1s 203.0.113.5 1|1s 2001:db8::/64 1", skipped: "1@3",
+		},
+		"rounded by a spreadsheet": {
+			text: "ts,key\n1769860800,1.23456789012346E+018\n1.76986E+12,a\n1769860800,a", want: "0s a 1",
+			skipped: "1@2 1@3",
 		},
 		"invalid key": {text: `{"ts":1769860800,"key":"\u001b[2J"}`, want: "0s " + keyhash.Of("\x1b[2J") + " 1"},
 		"spreadsheet": {

@@ -3,30 +3,25 @@ package accesslog
 import (
 	"bufio"
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
-	"strings"
+
+	"github.com/cespare/xxhash/v2"
 
 	"github.com/rlstore/rlstore/internal/describe"
-)
-
-// The usual names of fields, in the order of preference. They cover nginx, Caddy, Traefik, Envoy and Elastic.
-var (
-	usualKeys = []string{
-		"key", "address", "remote_addr", "client_ip", "remote_ip", "ip", "request.client_ip", "request.remote_ip",
-		"ClientHost", "downstream_remote_address", "client.ip", "source.ip",
-	}
-	usualTimes = []string{
-		"StartUTC", "time", "timestamp", "@timestamp", "ts", "msec", "time_iso8601", "time_local", "start_time",
-		"datetime", "date",
-	}
 )
 
 const (
 	reasonDamaged = "the gzip data is cut off or damaged here; the rest of the file is missing"
 	reasonJoined  = "a line break is missing, so a request follows another one in the same line"
+	reasonCopy    = "the file is a copy of one that was read before"
+	reasonUnended = "the file ends before the container's line does"
 )
+
+// NoRequestsError says why a whole file has no requests. It may be an error log, so other files are worth reading.
+type NoRequestsError struct{ error }
 
 // format splits the lines of one file.
 type format interface {
@@ -35,42 +30,43 @@ type format interface {
 	String() string
 }
 
-// field is a field to read, with its value in the current line.
-type field struct {
-	flag  string
-	name  []byte   // empty until a line has one of the usual names
-	usual []string // nil if the user has named it
-	value []byte
-	seen  bool // some line of the file has it
+// entry is the request in a line.
+type entry struct {
+	time, cost int64
+	key        []byte
+	source     int // index into [Log.KeyFields]
 }
 
 // file reads one file into a Log.
 type file struct {
+	fields
+	unwrapper
+
 	log    *Log
 	text   *bufio.Reader
 	at     Place
-	format format // nil until a line shows it
+	copied int64 // how many lines an earlier file with the same start had
 
-	fields     []*field // all of the following
-	keys       []*field
-	time, cost *field // cost may be nil
-	visit      func(name, value []byte)
-	names      []string // of the first lines' fields, for messages
-	times      timeParser
+	formats     []format // those without a header
+	format      format   // nil until a line shows it
+	settled     bool     // a header or a request has fixed the format; messages may be in any other
+	hasStatuses bool     // some request has a status
+	advice      string   // for a log that can't be read
+
+	visit func(name, value []byte)
+	names []string // of the first lines' fields, for messages
+	times timeParser
+	hops  []byte
 }
 
-// Read adds the requests of one file. It skips bad lines, but fails if the format or a field is unknown.
+// Read adds the requests of one file. It skips bad lines, but fails with a [NoRequestsError] if the format or a field
+// is unknown.
 func (l *Log) Read(name string, r io.Reader) error {
 	f := &file{log: l, at: Place{File: name}}
+	f.formats = []format{&jsonFormat{}, envoyFormat{}, elbFormat{}, haproxyFormat{}, combinedFormat{}}
 	f.visit = f.keepValue
 	l.initKeyFields()
-	for _, key := range l.KeyFields {
-		f.keys = append(f.keys, f.newField("--key", key.Name, nil))
-	}
-	f.time = f.newField("--time", l.Fields.Time, usualTimes)
-	if l.Fields.Cost != "" {
-		f.cost = f.newField("--cost", l.Fields.Cost, nil)
-	}
+	f.init(l)
 	requests, skipped := l.Requests, l.Skipped()
 	err := f.readAll(r)
 	l.LacksZone = l.LacksZone || f.times.lacksZone
@@ -83,18 +79,11 @@ func (l *Log) Read(name string, r io.Reader) error {
 	case err != nil:
 		return err
 	case l.Requests == requests && l.Skipped() > skipped:
-		return f.checkFields()
+		if err := f.checkFields(); err != nil {
+			return NoRequestsError{err}
+		}
 	}
 	return nil
-}
-
-func (f *file) newField(flag, name string, usual []string) *field {
-	fd := &field{flag: flag, name: []byte(strings.TrimSpace(name))}
-	if len(fd.name) == 0 {
-		fd.usual = usual
-	}
-	f.fields = append(f.fields, fd)
-	return fd
 }
 
 func (f *file) readAll(r io.Reader) (err error) {
@@ -102,11 +91,18 @@ func (f *file) readAll(r io.Reader) (err error) {
 		return err
 	}
 	f.text = withLineFeeds(f.text)
+	start, _ := f.text.Peek(maxLine) // a later read gets the error again
+	fingerprint := xxhash.Sum64(start)
+	f.copied = f.log.linesByStart[fingerprint]
+	defer func() { f.log.linesByStart[fingerprint] = max(f.copied, f.at.Line-1) }()
 	for err == nil {
 		f.at.Line++
 		var line []byte
 		switch line, err = readLine(f.text); {
 		case err == io.EOF:
+			if len(f.partial[0])+len(f.partial[1]) > 0 {
+				f.log.skip(reasonUnended, Place{f.at.File, f.at.Line - 1})
+			}
 			return nil
 		case err == errLongLine:
 			f.log.skip(err.Error(), f.at)
@@ -120,144 +116,147 @@ func (f *file) readAll(r io.Reader) (err error) {
 
 func (f *file) addLine(line []byte) error {
 	at := f.at
-	if f.format == nil {
-		if f.format = f.detect(line); f.format == nil {
-			if !bytes.HasPrefix(line, []byte("sep=")) { // Excel's hint
-				f.log.skip("the line is in no known format", at)
-			}
-			return nil
-		}
-	}
-	if table, ok := f.format.(*csvFormat); ok {
-		if bytes.Equal(line, table.header) { // also repeated, after cat
-			return nil
-		}
-		var more int64
-		line, more = table.complete(line, f.text, f.hasTime)
-		f.at.Line += more
-		f.log.ContinuedLines += more
+	line, ok := f.prepare(line)
+	if !ok {
+		return nil
 	}
 	if _, ok := f.format.(combinedFormat); ok {
 		for range joinedRequests(line) {
 			f.log.skip(reasonJoined, at)
 		}
 	}
-	ns, key, cost, reason := f.parse(line)
+	r, reason := f.parse(line)
+	if reason == "" {
+		f.settled, f.hasStatuses = true, f.hasStatuses || f.status.isSet()
+		if at.Line <= f.copied {
+			reason = reasonCopy
+		}
+	}
 	if reason != "" {
 		f.log.skip(reason, at)
 		return nil
 	}
-	f.log.KeyFields[key].Requests++
-	return f.log.add(ns, f.keys[key].value, cost, at)
+	f.log.KeyFields[r.source].Requests++
+	f.log.countServer(f.container, f.format)
+	return f.log.add(r.time, r.key, r.cost, at)
+}
+
+// prepare returns the text for f.format to split, or false if it has dealt with the line.
+func (f *file) prepare(raw []byte) (line []byte, ok bool) {
+	if table, ok := f.format.(*csvFormat); ok {
+		if bytes.Equal(raw, table.header) { // repeated, after cat
+			return nil, false
+		}
+		line, more := table.complete(raw, f.text, f.hasTime)
+		f.at.Line += more
+		f.log.ContinuedLines += more
+		return line, true
+	}
+	if line, ok = f.unwrap(raw); !ok || len(line) == 0 || bytes.HasPrefix(line, []byte("#Version:")) {
+		return nil, false
+	}
+	if len(line) > maxLine {
+		f.log.skip(errLongLine.Error(), f.at)
+		return nil, false
+	}
+	if table := newW3CFormat(line); table != nil {
+		f.format, f.settled = table, true
+		return nil, false
+	}
+	if f.settled {
+		return line, true
+	}
+	if format := f.formatOf(line); format != nil {
+		f.format = format
+		return line, true
+	}
+	isHeader := func(columns []string) bool { return slices.ContainsFunc(columns, f.time.hasName) }
+	if f.format == nil {
+		if table := newCSVFormat(raw, isHeader); table != nil {
+			f.format, f.settled, f.container = table, true, nil // "time | key" has no prefix
+			return nil, false
+		}
+	}
+	if !bytes.HasPrefix(line, []byte("sep=")) { // Excel's hint
+		f.log.skip("the line is in no known format", f.at)
+		f.advise(raw)
+	}
+	return nil, false
+}
+
+// formatOf returns nil if a line is in none of the formats without a header.
+func (f *file) formatOf(line []byte) format {
+	for _, format := range f.formats {
+		if format.split(line, func(_, _ []byte) {}) {
+			return format
+		}
+	}
+	return nil
+}
+
+// advise looks for what would make a file in an unknown format readable.
+func (f *file) advise(line []byte) {
+	const maxHeaderLine = 10
+	switch {
+	case bytes.Contains(line, []byte("Connect from ")):
+		f.advice = "HAProxy logs the full time only with 'option httplog'; add that to its configuration"
+	case f.advice == "" && f.at.Line <= maxHeaderLine:
+		ahead, _ := f.text.Peek(f.text.Buffered()) // reading more would overwrite line
+		next, _, _ := bytes.Cut(ahead, []byte("\n"))
+		if column := timeColumn(line, bytes.TrimSpace(next)); column != "" {
+			f.advice = fmt.Sprintf("the header has no column %q; if the times are in %.60q, name it with --time",
+				f.time.label(), column)
+		}
+	}
 }
 
 // hasTime reports whether a line is intact and has a valid time.
 func (f *file) hasTime(line []byte) (found bool) {
 	intact := f.format.split(line, func(name, value []byte) {
-		if f.time.findIn([]string{string(name)}) != "" {
-			_, reason := new(timeParser).parse(bytes.TrimSpace(value))
-			found = found || reason == ""
-		}
+		found = found || f.time.hasName(string(name)) && isTime(value)
 	})
 	return intact && found
 }
 
-// detect returns the format that a line is in, or is the header of. It returns nil if there is none.
-func (f *file) detect(line []byte) format {
-	for _, format := range []format{&jsonFormat{}, combinedFormat{}} {
-		if format.split(line, func(_, _ []byte) {}) {
-			return format
-		}
-	}
-	if table := newCSVFormat(line, func(columns []string) bool { return f.time.findIn(columns) != "" }); table != nil {
-		return table
-	}
-	return nil
-}
-
-// findIn returns the field's name if names has it, and otherwise "".
-func (fd *field) findIn(names []string) string {
-	candidates := fd.usual
-	if len(fd.name) > 0 {
-		candidates = []string{string(fd.name)}
-	}
-	for _, c := range candidates {
-		if slices.ContainsFunc(names, func(name string) bool { return strings.EqualFold(name, c) }) {
-			return c
-		}
-	}
-	return ""
-}
-
-// learnNames looks for the usual names in a line.
-func (f *file) learnNames(line []byte) {
-	var names []string
-	if !f.format.split(line, func(name, _ []byte) { names = append(names, string(name)) }) {
-		return
-	}
-	for _, fd := range f.fields {
-		if len(fd.name) == 0 {
-			fd.name = []byte(fd.findIn(names))
-		}
-	}
-	const enough = 30
-	for _, name := range names {
-		if len(f.names) < enough && !slices.Contains(f.names, name) {
-			f.names = append(f.names, name)
-		}
-	}
-}
-
-func (f *file) keepValue(name, value []byte) {
-	for _, fd := range f.fields {
-		if len(name) > 0 && len(name) == len(fd.name) && len(fd.value) == 0 && bytes.EqualFold(name, fd.name) {
-			fd.value, fd.seen = append(fd.value, bytes.TrimSpace(value)...), true
-		}
-	}
-}
-
-// parse returns the request in a line, or the reason for skipping it. key is an index into f.keys.
-func (f *file) parse(line []byte) (ns int64, key int, cost int64, reason string) {
-	if f.names == nil || len(f.time.name) == 0 {
-		f.learnNames(line)
-	}
-	for _, fd := range f.fields {
+// parse returns the request in a line, or the reason for skipping it.
+func (f *file) parse(line []byte) (r entry, reason string) {
+	for _, fd := range f.all {
 		fd.value = fd.value[:0]
 	}
 	if !f.format.split(line, f.visit) {
-		return 0, 0, 0, "the line is not " + f.format.String()
+		if _, isTable := f.format.(*csvFormat); !isTable {
+			if other := f.formatOf(line); other != nil {
+				return r, "the line is " + other.String() + ", unlike the file's first request; " +
+					"if it is from the server that you mean, pass only that server's lines"
+			}
+		}
+		return r, "the line is not " + f.format.String()
 	}
-	if ns, reason = f.times.parse(f.time.value); reason != "" {
-		return 0, 0, 0, reason
+	const enough = 30
+	if r, reason = f.request(); reason != "" && len(f.names) < enough && f.at.Line < 1000 {
+		f.format.split(line, func(name, _ []byte) {
+			if len(f.names) < enough && !slices.Contains(f.names, string(name)) {
+				f.names = append(f.names, string(name))
+			}
+		})
 	}
-	i := slices.IndexFunc(f.keys, func(fd *field) bool { return len(fd.value) > 0 && string(fd.value) != "-" })
-	if i < 0 {
-		return 0, 0, 0, "the line has no key"
-	}
-	if cost = 1; f.cost != nil {
-		cost, reason = parseCost(f.cost.value)
-	}
-	return ns, i, cost, reason
+	return r, reason
 }
 
 // checkFields returns an error if the file's format, or a name, is why it has no requests.
 func (f *file) checkFields() error {
-	if f.format == nil {
-		return fmt.Errorf("the file is not in the combined format, JSON Lines, or CSV with a header that has the "+
-			"column %q; if the times are in another column, name it with --time", f.time.label())
+	switch {
+	case f.format == nil && f.advice != "":
+		return errors.New(f.advice)
+	case f.format == nil:
+		return errors.New("the file is not in the combined format, nor in that of HAProxy, Envoy, AWS's load " +
+			"balancers or CloudFront; convert it to JSON Lines, or to CSV with a header such as time,key")
 	}
 	hasKey := slices.ContainsFunc(f.keys, func(fd *field) bool { return fd.seen })
-	for _, fd := range f.fields {
-		if !fd.seen && f.names != nil && !(hasKey && slices.Contains(f.keys, fd)) {
+	for _, fd := range f.all {
+		if fd.flag != "" && !fd.seen && f.names != nil && !(hasKey && slices.Contains(f.keys, fd)) {
 			return fmt.Errorf("no line has the field %q; set %s to %s", fd.label(), fd.flag, describe.Or(f.names))
 		}
 	}
 	return nil
-}
-
-func (fd *field) label() string {
-	if len(fd.name) == 0 {
-		return strings.TrimPrefix(fd.flag, "--")
-	}
-	return string(fd.name)
 }

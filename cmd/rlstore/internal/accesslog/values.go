@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/human"
 )
 
 // The range of times, in seconds since 1970. It keeps the units of numbers apart, rules out numbers such as 20260131
@@ -17,6 +18,7 @@ const (
 	reasonNoTime  = "the line has no time"
 	reasonBadTime = "the time is not like 2026-01-31T12:00:00Z, 31/Jan/2026:12:00:00 +0000 or 1769860800"
 	reasonFarTime = "the time is before 1980 or after 2099"
+	reasonRounded = "a spreadsheet has rounded the time or the cost; format that column as a number"
 	reasonBadCost = "the cost is not a whole number from 1 to 2^53-1"
 )
 
@@ -52,6 +54,9 @@ func (p *timeParser) parse(value []byte) (ns int64, reason string) {
 		return p.lastNS, ""
 	}
 	text := string(value)
+	if i := strings.Index(text, "E+"); i >= 0 && i < len("1.769860800") && human.IsRounded(text) { // seconds are lost
+		return 0, reasonRounded
+	}
 	t, ok := parseEpoch(text)
 	if !ok {
 		t, ok = p.parseText(strings.Trim(text, "[]"))
@@ -111,18 +116,23 @@ func parseEpoch(text string) (time.Time, bool) {
 	return time.Unix(n/perSecond, ns), true
 }
 
-// parseCost returns a cost, or the reason why it can't. It accepts 3.0 and 1e+06, but not 3.000, which may mean 3000.
-func parseCost(value []byte) (cost int64, reason string) {
-	if bytes.ContainsAny(value, "eE") {
-		f, _ := strconv.ParseFloat(string(value), 64) // on an error, it is 0 or infinite
-		value = strconv.AppendFloat(nil, f, 'f', -1, 64)
-	}
-	if i := bytes.IndexAny(value, ".,"); i >= 0 && len(value)-i != 4 && len(bytes.Trim(value[i+1:], "0")) == 0 {
-		value = value[:i]
-	}
-	cost, err := strconv.ParseInt(string(value), 10, 64)
-	if err != nil || cost < 1 || cost > api.MaxCost {
+func isTime(value []byte) bool {
+	_, reason := new(timeParser).parse(bytes.TrimSpace(value))
+	return reason == ""
+}
+
+// minShortened is the smallest number that spreadsheets shorten by themselves.
+const minShortened = 1e11
+
+// parseCost returns a cost, or the reason why it can't.
+func parseCost(value []byte, amongCommas bool) (cost int64, reason string) {
+	text := string(value)
+	cost, err := human.Cell(text, amongCommas)
+	switch {
+	case err != nil || cost < 1 || cost > api.MaxCost:
 		return 0, reasonBadCost
+	case cost >= minShortened && strings.Contains(text, "E") && human.IsRounded(text):
+		return 0, reasonRounded
 	}
 	return cost, ""
 }

@@ -3,6 +3,7 @@ package simulate
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -115,7 +116,15 @@ func Run(log *accesslog.Log, candidates []Candidate, progress func(done int64)) 
 
 // logNotes returns what the reader must know about how the log was read.
 func logNotes(log *accesslog.Log, period accesslog.Period) []string {
-	notes := keyNotes(log)
+	notes := slices.Concat(log.Notes, keyNotes(log), hopNotes(log))
+	if len(log.Servers) > 1 {
+		var servers []string
+		for _, s := range log.Servers {
+			servers = append(servers, fmt.Sprintf("%s (%s)", s.Name, countRequests(s.Requests)))
+		}
+		notes = append(notes, "The lines have several origins: "+describe.And(servers)+
+			". If one server passes requests on to another, they count twice; pass only the first one's log.")
+	}
 	if n := int(log.ContinuedLines); n > 0 {
 		notes = append(notes, fmt.Sprintf("Quoted cells with line breaks take up %s.",
 			describe.Count(n, "more line", "more lines")))
@@ -148,6 +157,21 @@ func keyNotes(log *accesslog.Log) (notes []string) {
 	}
 	return append(notes, fmt.Sprintf("Keys come from the %s %s.",
 		describe.Plural(len(used), "field", "fields"), describe.And(used)))
+}
+
+// hopNotes says which address of a list was taken for the caller.
+func hopNotes(log *accesslog.Log) (notes []string) {
+	hops, proxies := log.Hops, max(1, log.Fields.Proxies)
+	if hops.Lists > 0 {
+		notes = append(notes, fmt.Sprintf("The caller is address %d from the right in %s, such as %s in %.200q. "+
+			"If that is a load balancer, raise check.proxies in the policy, or use --proxies %d.",
+			proxies, describe.Count(int(hops.Lists), "list", "lists"), hops.Chosen, hops.List, proxies+1))
+	}
+	if hops.Singles > 0 {
+		notes = append(notes, fmt.Sprintf("Despite %d proxies, the only logged address is the caller of %s.",
+			proxies, countRequests(hops.Singles)))
+	}
+	return notes
 }
 
 func countRequests(n int64) string { return describe.Count(int(n), "request", "requests") }

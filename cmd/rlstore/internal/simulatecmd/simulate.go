@@ -33,9 +33,11 @@ func New(a *cli.App) *cobra.Command {
 		Long: `Replays access logs with their own times, and shows for each policy in the files how many requests
 and keys it would have denied. It needs no cluster.
 
-A log is in the combined format of nginx and Apache, JSON Lines, or CSV with a header. It may be
-gzipped, and - is standard input. Files and lines may be in any order. The combined format has the
-fields address, user and path. Name a nested JSON field like request.client_ip.`,
+A log is in the combined format of nginx and Apache, in the format of HAProxy, Envoy, AWS's load
+balancers or CloudFront, JSON Lines, or CSV with a header. It may come from Docker or Kubernetes,
+be gzipped, or be a directory, and - is standard input. Files and lines may be in any order. The
+combined format has the fields address, user and path. Name a nested JSON field like
+request.client_ip.`,
 		SuggestFor: []string{"replay"},
 		Example: `  rlstore simulate -f api.yaml /var/log/nginx/access.log*
   rlstore simulate -f today.yaml -f stricter.yaml --key user,address access.log
@@ -50,13 +52,17 @@ fields address, user and path. Name a nested JSON field like request.client_ip.`
 		"`field` with the key; of several, the first that a line has (default: key, or the address)")
 	f.StringVar(&o.fields.Time, "time", "", "`field` with the time (default: time, timestamp or a similar name)")
 	f.StringVar(&o.fields.Cost, "cost", "", "`field` with the cost (default: each request costs 1)")
+	f.IntVar(&o.fields.Proxies, "proxies", 0,
+		"`number` of proxies that append to X-Forwarded-For (default: the policies' check.proxies, or 1)")
 	return cmd
 }
 
-func (o *options) check(_ *cobra.Command, logs []string) error {
+func (o *options) check(cmd *cobra.Command, logs []string) error {
 	switch {
 	case len(o.files.Paths) == 0:
 		return cli.Usagef("missing -f FILE with the policies to try")
+	case cmd.Flags().Changed("proxies") && o.fields.Proxies < 1:
+		return cli.Usagef("--proxies must be at least 1")
 	case len(logs) == 0:
 		return cli.Usagef("missing LOG; use - to read standard input")
 	case slices.Contains(o.files.Paths, "-") && slices.Contains(logs, "-"):
@@ -87,28 +93,89 @@ func run(a *cli.App, o *options, logs []string) error {
 func replay(a *cli.App, fields accesslog.Fields, logs []string, c []simulate.Candidate) (*simulate.Report, error) {
 	progress := newProgress(a)
 	defer progress.clear()
-	for _, path := range logs { // a typo shouldn't show only after the other files were read
-		if path != "-" {
-			info, err := os.Stat(path)
-			if err != nil {
-				return nil, fileError(path, err)
-			}
-			progress.size += info.Size()
-		}
+	paths, size, err := findFiles(logs) // a typo shouldn't show only after the other files were read
+	if err != nil {
+		return nil, err
+	}
+	progress.size = size
+	agree := true
+	if fields.Proxies == 0 {
+		fields.Proxies, agree = proxiesOf(c)
 	}
 	log := &accesslog.Log{Fields: fields}
 	defer log.Close()
-	for _, path := range logs {
+	var unread []error
+	for _, path := range paths {
 		read := func(r io.Reader) error { return log.Read(policyfiles.Name(path), progress.reading(r, log)) }
-		if err := withFile(a, path, read); err != nil {
+		err := withFile(a, path, read)
+		if _, ok := errors.AsType[accesslog.NoRequestsError](err); ok {
+			unread, log.Notes = append(unread, err), append(log.Notes, fmt.Sprintf("No requests in %v.", err))
+		} else if err != nil {
 			return nil, err
 		}
+	}
+	if log.Requests == 0 && len(unread) > 0 {
+		return nil, unread[0]
+	}
+	if !agree && log.Hops.Lists > 0 {
+		return nil, cli.Usagef("the policies differ in check.proxies, so their callers differ; " +
+			"choose one number with --proxies, or simulate them one at a time")
 	}
 	if log.Requests == 0 && len(log.Skips) > 0 {
 		s := slices.MaxFunc(log.Skips, func(a, b accesslog.Skip) int { return cmp.Compare(a.Lines, b.Lines) })
 		return nil, fmt.Errorf("no line can be replayed; %s:%d: %s", s.File, s.Line, s.Reason)
 	}
 	return simulate.Run(log, c, func(done int64) { progress.replaying(done, log.Requests) })
+}
+
+// proxiesOf returns the policies' check.proxies, and reports whether those with a check agree on it.
+func proxiesOf(candidates []simulate.Candidate) (proxies int, agree bool) {
+	for _, c := range candidates {
+		if check := c.Policy.Check; check != nil {
+			if proxies != 0 && proxies != max(1, check.Proxies) {
+				return 1, false
+			}
+			proxies = max(1, check.Proxies)
+		}
+	}
+	return proxies, true
+}
+
+// findFiles replaces each directory with the files in and below it. size is the sum for all files, in bytes.
+func findFiles(logs []string) (paths []string, size int64, _ error) {
+	for _, root := range logs {
+		if root == "-" {
+			paths = append(paths, root)
+			continue
+		}
+		info, err := os.Stat(root)
+		if err != nil {
+			return nil, 0, fileError(root, err)
+		}
+		if !info.IsDir() {
+			paths, size = append(paths, root), size+info.Size()
+			continue
+		}
+		before := len(paths)
+		// With the separator, it also follows a root that is a link.
+		err = filepath.WalkDir(root+string(filepath.Separator), func(path string, _ os.DirEntry, err error) error {
+			if err != nil {
+				return err
+			}
+			info, err := os.Stat(path)
+			if err == nil && info.Mode().IsRegular() { // a link to /dev/stdout would never end
+				paths, size = append(paths, path), size+info.Size()
+			}
+			return err
+		})
+		if err != nil {
+			return nil, 0, err
+		}
+		if len(paths) == before {
+			return nil, 0, fmt.Errorf("the directory %s has no files", root)
+		}
+	}
+	return paths, size, nil
 }
 
 // readCandidates returns the policies in the files. It prints their errors.
@@ -143,9 +210,6 @@ func withFile(a *cli.App, path string, read func(io.Reader) error) error {
 		return fileError(path, err)
 	}
 	defer f.Close()
-	if info, err := f.Stat(); err == nil && info.IsDir() {
-		return cli.Usagef("%s is a directory; name the files in it", path)
-	}
 	return fileError(path, read(f))
 }
 
