@@ -46,7 +46,8 @@ func TestTheNodePackageInstalls(t *testing.T) {
 	}
 	t.Run("from its tarball", func(t *testing.T) {
 		dist := t.TempDir()
-		mustRunNicely(t, "..", "make", "tarball", "SDK_DIST="+dist)
+		needNodePackage(t) // so npm need not compile it again
+		mustRunNicely(t, "..", "env", "npm_config_ignore_scripts=true", "make", "tarball", "SDK_DIST="+dist)
 		checkCommonJS(t, install(t, filepath.Join(dist, "rlstore-"+release(t)+".tgz")), "commonjs", "node10")
 	})
 	t.Run("from a git URL", func(t *testing.T) {
