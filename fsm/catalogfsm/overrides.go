@@ -66,7 +66,7 @@ func (t *overrideTable) matchNetwork(key string) (o *override) {
 	if t.networks == nil {
 		return nil
 	}
-	if addresses, ok := policy.NetworkOfKey(key); ok {
+	if addresses, ok := policy.NetworkOfKey(policy.CallerOf(key)); ok {
 		o, _ = t.networks.LookupPrefix(addresses)
 	}
 	return o

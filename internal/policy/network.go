@@ -32,6 +32,20 @@ func NetworkOfKey(key string) (netip.Prefix, bool) {
 	return p.Masked(), ok
 }
 
+// CallerOf returns the part of a key that networks are matched against. That is the whole key, except for
+// Flask-Limiter's "LIMITER/[prefix/]caller/route/5/1/hour". Its route never counts, because it can be the Host header.
+func CallerOf(key string) string {
+	parts, ok := strings.CutPrefix(key, "LIMITER/")
+	if !ok {
+		return key
+	}
+	first, rest, _ := strings.Cut(parts, "/")
+	if hasRoomForPrefix := strings.Count(rest, "/") >= 4; hasRoomForPrefix && !mayBeAddress(first) {
+		first, _, _ = strings.Cut(rest, "/")
+	}
+	return first
+}
+
 // mayBeAddress rules out most other keys within a few bytes. Package netip would allocate an error for each.
 func mayBeAddress(key string) bool {
 	dots, colons := 0, 0

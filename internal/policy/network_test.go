@@ -28,10 +28,23 @@ func TestParseNetwork(t *testing.T) {
 	}
 }
 
+func TestAKeyOfFlaskLimiterStandsForItsCaller(t *testing.T) {
+	for key, want := range map[string]string{
+		"LIMITER/192.0.2.7/5/1/hour": "192.0.2.7/32", "LIMITER/192.0.2.7/10.0.0.1/x/5/1/hour": "192.0.2.7/32",
+		"LIMITER/shop/2001:db8::1/index/5/1/hour": "2001:db8::1/128",
+	} {
+		got, _ := NetworkOfKey(CallerOf(key))
+		testutil.Equal(t, key, got.String(), want)
+	}
+}
+
 func TestOtherKeysAreRuledOutWithoutAllocating(t *testing.T) {
-	for _, key := range []string{"", "42", "user:42", "ab:12", "1.5", "ann@example.com", "550e8400-e29b-41d4-a716"} {
+	for _, key := range []string{
+		"", "42", "user:42", "ab:12", "1.5", "ann@example.com", "550e8400-e29b-41d4-a716",
+		"LIMITER/", "LIMITER/ann/10.0.0.1/5/1/hour", "ann/10.0.0.1/index/5/1/hour",
+	} {
 		allocations := testing.AllocsPerRun(10, func() {
-			if network, ok := NetworkOfKey(key); ok {
+			if network, ok := NetworkOfKey(CallerOf(key)); ok {
 				t.Errorf("%q counts as %s", key, network)
 			}
 		})
