@@ -28,12 +28,12 @@ type program struct {
 func driverPrograms(t *testing.T) (programs []program) {
 	// A subtest reports what is missing, but doesn't run if -run selects a scenario.
 	t.Run("needs Node.js", func(t *testing.T) { needNodeModules(t) })
-	t.Run("needs Python", func(t *testing.T) { needPython(t, "httpx") })
+	t.Run("needs Python", func(t *testing.T) { needPython(t, "h11") })
 	if installNodeModules() == nil {
 		testutil.Must(t, buildNodePackage())
 		programs = append(programs, program{"node", []string{"node", "node/test/driver.mjs"}})
 	}
-	if python, err := findPython("httpx"); err == nil {
+	if python, err := findPython("h11"); err == nil {
 		for _, kind := range []string{"sync", "async"} {
 			programs = append(programs, program{"python-" + kind, []string{python, "python/tests/driver.py", kind}})
 		}

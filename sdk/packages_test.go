@@ -2,6 +2,7 @@ package sdk
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"testing"
@@ -10,19 +11,19 @@ import (
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
-func TestThePackagesPassTheirOwnTests(t *testing.T) {
+func TestThePythonPackagePassesItsOwnTests(t *testing.T) {
 	takeTurns(t)
-	env := []string{"RLSTORE_BIN=" + needBinary(t), "PYTHONPATH=src"}
-	t.Run("python", func(t *testing.T) {
-		t.Parallel()
-		python := needPython(t, "pytest", "httpx", "limits", "flask_limiter", "starlette", "uvicorn")
-		mustRun(t, "python", env, python, "-m", "pytest")
-	})
+	python := needPython(t, "pytest", "h11", "httpx", "limits", "flask_limiter", "starlette", "uvicorn",
+		"django", "gevent", "gunicorn")
+	path, err := exec.LookPath(python)
+	testutil.Must(t, err)
+	testutil.NeedProgram(t, filepath.Join(filepath.Dir(path), "uwsgi")) // it is built for one Python
+	mustRun(t, "python", []string{"RLSTORE_BIN=" + needBinary(t), "PYTHONPATH=src"}, python, "-m", "pytest")
 }
 
 func TestThePythonPackagePassesItsLint(t *testing.T) {
 	t.Parallel()
-	python := needPython(t, "ruff", "mypy", "httpx", "limits")
+	python := needPython(t, "ruff", "mypy", "h11", "limits")
 	mustRunNicely(t, "python", python, "-m", "ruff", "check", ".")
 	mustRunNicely(t, "python", python, "-m", "ruff", "format", "--check", ".")
 	mustRunNicely(t, "python", python, "-m", "mypy", "--strict", "src")
@@ -30,7 +31,7 @@ func TestThePythonPackagePassesItsLint(t *testing.T) {
 
 func TestThePythonPackageInstalls(t *testing.T) {
 	t.Parallel()
-	python := needPython(t, "pip", "venv", "build", "setuptools", "httpx")
+	python := needPython(t, "pip", "venv", "build", "setuptools", "h11")
 	// The new environment sees the modules of python, so pip needs no registry.
 	installAndRun := func(t *testing.T, source string) {
 		dir := t.TempDir()

@@ -1,8 +1,10 @@
 import asyncio
+import contextlib
 import os
 import pickle
 import signal
 import socket
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -10,6 +12,7 @@ from conftest import free_ports
 
 import rlstore
 from rlstore import Take
+from rlstore._http import Exchange
 
 
 def test_take_peek_refund(client, policy):
@@ -111,6 +114,44 @@ def test_canceled_tasks_do_not_disturb_their_batch(endpoints, policy):
     asyncio.run(main())
 
 
+@pytest.mark.parametrize("turns", [0, 1, 2, 3, 5, 8])
+def test_a_busy_loop_is_no_outage(endpoints, client, policy, turns):
+    """The loop is blocked before the take is sent, while it connects, or once its answer is on the way."""
+    p = policy(1)
+    client.take(p, "k")
+
+    async def main():
+        async with rlstore.AsyncClient(endpoints, timeout=1, on_unavailable="open") as hasty:
+            take = asyncio.create_task(hasty.take(p, "k"))
+            for _ in range(1 + turns):
+                await asyncio.sleep(0)
+            time.sleep(1.1)  # noqa: ASYNC251 (it is meant to block)
+            return await take
+
+    decision = asyncio.run(main())
+    assert (decision.allowed, decision.source) == (False, "store")
+
+
+def test_an_interrupted_thread_leaves_its_batch_to_the_others(client, policy, monkeypatch):
+    p, interrupted = policy(100), []
+
+    def interrupt_once(self, answer=Exchange.answer):
+        if len(self.body.get("requests", ())) > 1 and not interrupted:
+            interrupted.append(self)
+            raise KeyboardInterrupt
+        return answer(self)
+
+    def take(_):
+        with contextlib.suppress(KeyboardInterrupt):
+            return client.take(p, "k").allowed
+
+    monkeypatch.setattr(Exchange, "answer", interrupt_once)
+    with ThreadPoolExecutor(32) as pool:
+        results = list(pool.map(take, range(100)))
+    assert (results.count(True), results.count(None)) == (99, 1)
+    assert client.peek(p, "k").remaining == 0  # the interrupted take was sent, and no retry was charged
+
+
 def test_async_client_outlives_a_loop(endpoints, policy):
     p, client = policy(5), rlstore.AsyncClient(endpoints)
     assert asyncio.run(client.take(p, "k")).remaining == 4
@@ -162,7 +203,7 @@ def test_bad_settings(options):
 def test_errors_survive_pickle():
     for error in (
         rlstore.OutcomeUnknownError("a", "b"),
-        rlstore.DeniedError(rlstore.Decision(1, 0, 2, 2, "store", False)),
+        rlstore.DeniedError(rlstore.Decision(1, 0, 2, 2, "store", False), "api"),
     ):
         assert vars(pickle.loads(pickle.dumps(error))) == vars(error)
 

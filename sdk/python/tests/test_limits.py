@@ -4,6 +4,7 @@ import limits
 import pytest
 from conftest import eventually
 from flask_limiter import Limiter
+from flask_limiter.util import get_remote_address
 from limits.storage import storage_from_string
 
 import rlstore.limits
@@ -39,6 +40,23 @@ def test_flask_limiter_follows_the_policy(endpoints, policy):
     assert [r.headers["X-RateLimit-Remaining"] for r in responses] == ["2", "1", "0", "0"]
     assert 86000 < int(responses[3].headers["Retry-After"]) <= 86402
     assert [user.get("/login").status_code for _ in range(2)] == [200, 429]
+
+
+@pytest.mark.parametrize("prefix", ["", "shop"])
+def test_networks_apply_to_flask_limiters_keys(client, endpoints, policy, prefix):
+    app, p = flask.Flask(__name__), policy(5)
+    client.set_override(p, network="198.51.100.0/24", action="deny")
+    client.set_override(p, network="2001:db8::/64", limits=[{"rate": 1, "per": "24h"}])
+    limiter = Limiter(get_remote_address, app=app, key_prefix=prefix, storage_uri=uri(endpoints, p))
+    app.get("/")(limiter.limit("5/hour")(lambda: "hello"))
+    addresses = ["198.51.100.9", "198.51.101.9", "2001:db8::1", "2001:db8::1"]
+    got = [app.test_client().get("/", environ_base={"REMOTE_ADDR": address}).status_code for address in addresses]
+    assert got == [429, 200, 200, 429]
+
+
+def test_the_call_of_limits_4(endpoints, policy):
+    storage = storage_from_string(uri(endpoints, policy(3)))
+    assert storage.incr("LIMITER/alice/3/1/day", 86400, elastic_expiry=False, amount=2) == 2
 
 
 @pytest.mark.parametrize(("keep_usage", "want"), [(True, [(2, 0)]), (False, [])])

@@ -11,6 +11,7 @@ from conftest import free_ports
 from starlette.applications import Starlette
 from starlette.responses import PlainTextResponse
 from starlette.routing import Route
+from starlette.testclient import TestClient
 
 import rlstore
 from rlstore import asgi, wsgi
@@ -85,6 +86,15 @@ def test_limits_by_address_and_key(serve, endpoints, client, policy):
         assert user.get("/1", headers={"X-Api-Key": "secret"}).status_code == 200
     assert client.peek(p, rlstore.hashed("secret")).remaining == 1
     assert client.peek(p, "127.0.0.1", anonymous=True).remaining == 0
+
+
+def test_requests_without_an_address_share_a_bucket(endpoints, policy, caplog):
+    app = Starlette(routes=[Route("/", lambda _: PlainTextResponse("hello"))])
+    app.add_middleware(asgi.RateLimitMiddleware, client=rlstore.AsyncClient(endpoints), policy=policy(2))
+    with TestClient(app) as user:
+        assert [user.get("/").status_code for _ in range(3)] == [200, 200, 429]
+    [warning] = [record.getMessage() for record in caplog.records if record.name == "rlstore"]
+    assert "'testclient' is no IP address" in warning
 
 
 def test_repeated_header_is_refused(endpoints, client, policy):

@@ -6,7 +6,7 @@ import pytest
 from conftest import eventually
 
 import rlstore
-from rlstore._nodes import Nodes
+from rlstore._http import Exchange
 
 ONE_AT_A_TIME = {"algorithm": "concurrency", "max": 1}
 
@@ -14,11 +14,11 @@ ONE_AT_A_TIME = {"algorithm": "concurrency", "max": 1}
 def test_how_a_reservation_ends(client, policy):
     p = policy(100)
     with client.reserve(p, "real", cost=10) as reservation:
-        reservation.commit(3)
+        assert reservation.commit(3) == rlstore.Settlement(committed=3, refunded=7)
     with client.reserve(p, "estimate", cost=10):
         pass
     with client.reserve(p, "canceled", cost=10) as reservation:
-        reservation.cancel()
+        assert reservation.cancel() == rlstore.Settlement(refunded=10)
     with pytest.raises(KeyError), client.reserve(p, "raised", cost=10):
         raise KeyError
     with pytest.raises(KeyError), client.reserve(p, "raised later", cost=10) as reservation:
@@ -44,7 +44,7 @@ def test_scopes_outlive_their_ttl(client, policy):
         end = time.monotonic() + 1.6
         while time.monotonic() < end:
             for key in "ab":
-                with pytest.raises(rlstore.DeniedError), client.acquire(p, key):
+                with pytest.raises(rlstore.DeniedError, match=f"policy '{p}'"), client.acquire(p, key):
                     pass
             time.sleep(0.1)
         assert not permit.lost and not reservation.lost
@@ -94,12 +94,11 @@ def delay_answers(monkeypatch):
     """Return a function that delays the nodes' answers on the routes that end in one of these words."""
 
     def delay(seconds, *words):
-        async def late_send(self, node, method, path, *rest, send=Nodes.send):
-            answer = await send(self, node, method, path, *rest)
-            await asyncio.sleep(seconds if path.endswith(words) else 0)
-            return answer
+        def late_answer(self, answer=Exchange.answer):
+            time.sleep(seconds if self.path.endswith(words) else 0)
+            return answer(self)
 
-        monkeypatch.setattr(Nodes, "send", late_send)
+        monkeypatch.setattr(Exchange, "answer", late_answer)
 
     return delay
 

@@ -1,32 +1,28 @@
 """What both clients share: their settings, and the call behind each method."""
 
-import asyncio
-import ipaddress
 import os
 import ssl
-import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
-from typing import Any, Literal, TypeVar
+from typing import Any, Generic, Literal, TypeVar
 from urllib.parse import urlencode
 
-import httpx
-
 from . import _wire
-from ._engine import BATCH, Call, Engine
+from ._core import BATCH, Call, Core
 from ._errors import NotAppliedError, RlstoreError
-from ._nodes import Config
-from ._types import Decision, Refund, Take, UsageList
+from ._nodes import Config, Node
+from ._types import Decision, Override, Refund, Take, UsageList
 
 T = TypeVar("T")
+C = TypeVar("C", bound=Core)
 
 MAX_TIMEOUT = 240.0  # seconds; a shard forgets a request id after five minutes, and would charge a retry again
 DISPOSABLE = "disposable:"  # a take with such an id may be decided by a lease or a soft bucket
 DISPOSABLE_TIMEOUT = 20.0  # seconds; a busy shard forgets such an id after 30
 
 
-class BaseClient(ABC):
+class BaseClient(ABC, Generic[C]):
     def __init__(
         self,
         endpoints: str | Sequence[str],
@@ -48,8 +44,8 @@ class BaseClient(ABC):
                 allowed ("open") if the cluster is unavailable.
             plain_token: Also send the token to other machines without TLS.
         """
-        urls = [_endpoint(url) for url in (endpoints.split(",") if isinstance(endpoints, str) else endpoints)]
-        if not urls:
+        nodes = [Node.parse(url) for url in (endpoints.split(",") if isinstance(endpoints, str) else endpoints)]
+        if not nodes:
             raise ValueError('endpoints is empty; pass the URLs of the nodes, such as ["http://127.0.0.1:8101"]')
         if not 0 < timeout <= MAX_TIMEOUT:
             raise ValueError(f"timeout is {timeout}; it must be above 0 and at most {MAX_TIMEOUT:g} seconds")
@@ -59,39 +55,30 @@ class BaseClient(ABC):
         if token := (token or "").strip():
             if not (token.isascii() and token.isprintable()):
                 raise ValueError("token must be one line of ASCII")
-            if not plain_token and not all(map(_private, urls)):
+            if not plain_token and not all(node.private for node in nodes):
                 raise ValueError("the token would be sent unencrypted; use https, or set plain_token")
             headers["Authorization"] = f"Bearer {token}"
-        tls = ca if isinstance(ca, ssl.SSLContext) else ssl.create_default_context(cafile=ca and os.fspath(ca))
-        self._config = Config([str(url).rstrip("/") for url in urls], headers, tls, timeout)
+        self._config = Config(nodes, headers, _tls(ca), timeout)
         self._fails_open = on_unavailable == "open"
-        self._engines: dict[asyncio.AbstractEventLoop, Engine] = {}
+        self._transports: dict[object, C] = {}  # by process or event loop
         self._closed = False
 
     @abstractmethod
-    def _loop(self) -> asyncio.AbstractEventLoop: ...
+    def _transport(self) -> C: ...
 
-    def _engine(self) -> Engine:
-        """Return the engine of the current loop. A forked child has a new loop, and so its own connections and ids."""
-        loop = self._loop()
-        if engine := self._engines.get(loop):
-            return engine
-        for old in list(self._engines):
-            if old.is_closed():
-                self._engines.pop(old, None)
-        return self._engines.setdefault(loop, Engine(self._config, loop))
+    def _check_open(self) -> None:
+        if self._closed:
+            raise NotAppliedError("closed", "the client is closed; create a new one")
 
     def _submit(self, *calls: Call[Any]) -> None:
-        now, timeout = time.monotonic(), self._config.timeout
         for call in calls:
-            if self._closed and not call.follow_up:
-                raise NotAppliedError("closed", "the client is closed; create a new one")
+            if call.lane is None and not call.follow_up:
+                self._check_open()
             disposable = call.body.get("request_id", "").startswith(DISPOSABLE)
-            call.deadline = now + (min(timeout, DISPOSABLE_TIMEOUT) if disposable else timeout)
-        self._engine().submit(calls)
+            call.id_lifetime = DISPOSABLE_TIMEOUT if disposable else MAX_TIMEOUT
 
     def _charge(self, take: Take, id_prefix: str = "") -> _wire.Json:
-        return _wire.charge(take, id_prefix + self._engine().request_id())
+        return _wire.charge(take, id_prefix + self._transport().request_id())
 
     def _if_open(self, result: Callable[[], T]) -> Callable[[], T] | None:
         return result if self._fails_open else None
@@ -115,26 +102,32 @@ class BaseClient(ABC):
 
     def _usage_call(self, **filters: str | int | None) -> Call[UsageList]:
         query = urlencode({name: value for name, value in filters.items() if value is not None})
-        return Call(f"/v1/usage?{query}", {}, _wire.usage_list, listing=True)
+        return Call(f"/v1/usage?{query}", {}, _wire.usage_list, method="GET")
 
     def _refund_call(self, take: Take, cost: int | None, receipt: str | None) -> Call[Refund] | None:
         """Return None if there is nothing to give back."""
         body = self._charge(take if cost is None else replace(take, cost=cost)) | _wire.undo(receipt, cost)
         return None if receipt == _wire.OPEN_RECEIPT else Call("/v1/refund", body, _wire.refund)
 
+    def _unblock_call(self, policy: str, key: str, anonymous: bool) -> Call[None]:
+        return Call("/v1/unblock", _wire.bucket(policy, key, anonymous), _wire.nothing, repeatable=False)
 
-def _endpoint(text: str) -> httpx.URL:
-    try:
-        url = httpx.URL(text.strip())
-        if url.scheme in ("http", "https") and url.host and not (url.userinfo or url.query or url.fragment):
-            return url
-    except httpx.InvalidURL:
-        pass
-    raise ValueError('each endpoint must be a URL without a user or a query, such as "http://127.0.0.1:8101"')
+    def _set_override_call(self, policy: str, body: _wire.Json) -> Call[Override]:
+        # A late repetition could undo someone else's edit.
+        return Call(_wire.overrides_path(policy), body, _wire.override, method="PUT", repeatable=False)
+
+    def _remove_override_call(self, policy: str, key: str | None, network: str | None) -> Call[None]:
+        path = f"{_wire.overrides_path(policy)}?{urlencode(_wire.override_id(key, network))}"
+        return Call(path, {}, _wire.nothing, method="DELETE", repeatable=False)
 
 
-def _private(url: httpx.URL) -> bool:
-    try:
-        return url.scheme == "https" or url.host == "localhost" or ipaddress.ip_address(url.host).is_loopback
-    except ValueError:
-        return False
+def _tls(ca: str | os.PathLike[str] | ssl.SSLContext | None) -> Callable[[], ssl.SSLContext]:
+    """Each process makes its own context, because gevent can't use one from before its patches."""
+    if isinstance(ca, ssl.SSLContext):
+        return lambda: ca
+    if not ca:
+        return lambda: ssl.create_default_context()
+    with open(ca, errors="ignore") as file:
+        pem = file.read().encode("ascii", "ignore").decode()  # comments may have other characters
+    ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=pem)  # fails now, and not in a call
+    return lambda: ssl.create_default_context(cadata=pem)

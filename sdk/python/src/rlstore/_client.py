@@ -1,22 +1,29 @@
-"""The two clients. They differ only in where their engine runs and how they wait for it."""
+"""The two clients. They differ only in their transport, and in how they wait for it."""
 
 import asyncio
-import concurrent.futures
-from collections.abc import Iterable, Mapping, Sequence
-from typing import TypeVar
+import contextlib
+import os
+import threading
+import time
+from collections.abc import AsyncGenerator, Generator, Iterable, Mapping, Sequence
+from typing import Any, Literal, TypeVar
 
-from . import _background, _wire
+from . import _wire
+from ._asyncio import AsyncTransport
 from ._base import BaseClient
-from ._engine import Call
+from ._blocking import BlockingTransport
+from ._core import Call
 from ._errors import RlstoreError
+from ._events import Follower
+from ._http import Problem
 from ._scopes import AsyncPermit, AsyncReservation, Permit, Reservation
-from ._types import Decision, Refund, State, Take, UsageList
+from ._types import Decision, Event, Override, Refund, State, Take, UsageList
 
 T = TypeVar("T")
 Costs = Mapping[str, int] | None
 
 
-class Client(BaseClient):
+class Client(BaseClient[BlockingTransport]):
     """A client for synchronous code. Share one between all threads: it combines their takes into batches."""
 
     def take(
@@ -29,6 +36,7 @@ class Client(BaseClient):
         anonymous: bool = False,
         request_id: str | None = None,
         headers: bool = False,
+        overdraw: bool = False,
     ) -> Decision:
         """Take tokens from the bucket of `key`. A denial is a decision, not an error.
 
@@ -38,9 +46,10 @@ class Client(BaseClient):
             request_id: Makes it safe for you to repeat the call. Without it, a lease or a soft bucket may decide the
                 take, and then the client's own retry is charged again.
             headers: Fill in `Decision.headers`.
+            overdraw: Charge the cost even if the take is denied, for work that is already done.
         """
-        take = Take(policy, key, cost=cost, costs=costs, anonymous=anonymous, request_id=request_id)
-        return self._start(self._take_call(take, headers)).result()
+        take = Take(policy, key, cost=cost, costs=costs, anonymous=anonymous, request_id=request_id, overdraw=overdraw)
+        return self._call(self._take_call(take, headers))
 
     def take_batch(self, takes: Iterable[Take], *, atomic: bool = False) -> Sequence[Decision | RlstoreError]:
         """Return a decision or an error for each take, in order.
@@ -48,14 +57,14 @@ class Client(BaseClient):
         If `atomic`, one denial denies all takes, and errors are raised. All keys must have the same `{tag}`.
         """
         if atomic:
-            return self._start(self._atomic_call(takes)).result()
+            return self._call(self._atomic_call(takes))
         calls = self._take_calls(takes)
-        concurrent.futures.wait(self._start_all([call for call in calls if isinstance(call, Call)]))
+        self._run(*(call for call in calls if isinstance(call, Call)))
         return [_outcome(call) for call in calls]
 
     def peek(self, policy: str, key: str, *, anonymous: bool = False) -> State:
         """Return the state of a bucket without changing it."""
-        return self._start(Call("/v1/peek", _wire.bucket(policy, key, anonymous), _wire.state)).result()
+        return self._call(Call("/v1/peek", _wire.bucket(policy, key, anonymous), _wire.state))
 
     def usage(
         self,
@@ -89,7 +98,7 @@ class Client(BaseClient):
             window=window,
             limit=limit,
         )
-        return self._start(call).result()
+        return self._call(call)
 
     def refund(
         self,
@@ -110,7 +119,7 @@ class Client(BaseClient):
         """
         take = Take(policy, key, costs=costs, anonymous=anonymous, request_id=request_id)
         call = self._refund_call(take, cost, receipt)
-        return self._start(call).result() if call else _wire.open_refund()
+        return self._call(call) if call else _wire.open_refund()
 
     def reserve(
         self, policy: str, key: str, *, cost: int = 1, costs: Costs = None, anonymous: bool = False, ttl: float = 30.0
@@ -122,11 +131,61 @@ class Client(BaseClient):
         """Hold a permit for a `with` block. Entering the block raises `DeniedError` if none is free."""
         return Permit(self, Take(policy, key, cost=cost, anonymous=anonymous), ttl)
 
+    def unblock(self, policy: str, key: str, *, anonymous: bool = False) -> None:
+        """End a key's block and its escalation, and change nothing else. It needs the role write."""
+        self._call(self._unblock_call(policy, key, anonymous))
+
+    def set_override(
+        self,
+        policy: str,
+        key: str | None = None,
+        *,
+        network: str | None = None,
+        limits: _wire.Limits = None,
+        action: Literal["allow", "deny"] | None = None,
+        ttl: float | None = None,
+        reason: str | None = None,
+    ) -> Override:
+        """Give a key, a pattern that ends with `*`, or a network its own limits or an action. It needs the role write.
+
+        Args:
+            limits: As in a policy, such as `[{"rate": 100, "per": "1m"}]`.
+            ttl: The seconds after which the override ends. By default, it stays.
+        """
+        body = _wire.override_id(key, network) | _wire.override_terms(limits, action, ttl, reason)
+        return self._call(self._set_override_call(policy, body))
+
+    def remove_override(self, policy: str, key: str | None = None, *, network: str | None = None) -> None:
+        """Let the policy's own limits apply again. Without such an override, the error's code is "not-found"."""
+        self._call(self._remove_override_call(policy, key, network))
+
+    def events(self, *, past: bool = False) -> Generator[Event, None, None]:
+        """Yield the cluster's events, such as usage warnings, until the client is closed. It needs the role read.
+
+        If a stream breaks, it continues after the last event, or on another node with an event of type "gap".
+
+        Args:
+            past: Start with the events that the node remembers.
+        """
+        self._check_open()
+        follower = Follower(transport := self._transport(), past)
+        while not self._closed:
+            exchange, problem = follower.next_exchange(), None
+            try:
+                with contextlib.closing(transport.exchange(exchange, pooled=False)) as parts:
+                    for _ in parts:
+                        yield from follower.read(exchange)
+                        if self._closed:
+                            return
+                yield from follower.read(exchange)
+            except Problem as failure:
+                problem = failure
+            time.sleep(follower.ended(exchange, problem))
+
     def close(self) -> None:
         """Wait for the calls in flight. Later calls raise `NotAppliedError`, but open `with` blocks end as usual."""
         self._closed = True
-        if self._engines:
-            asyncio.run_coroutine_threadsafe(self._engine().close(), self._loop()).result()
+        self._transport().close()
 
     def __enter__(self) -> "Client":
         return self
@@ -134,21 +193,36 @@ class Client(BaseClient):
     def __exit__(self, *exc_info: object) -> None:
         self.close()
 
-    def _loop(self) -> asyncio.AbstractEventLoop:
-        return _background.loop()
+    def _transport(self) -> BlockingTransport:
+        """A forked child needs its own connections and request ids. uWSGI forks without calling Python's hooks."""
+        pid = os.getpid()
+        if (transport := self._transports.get(pid)) is None:
+            transport = self._transports.setdefault(pid, BlockingTransport(self._config))
+            for parent in list(self._transports):
+                if parent != pid and (inherited := self._transports.pop(parent, None)):
+                    inherited.disconnect()
+        return transport
 
-    def _start(self, call: Call[T]) -> concurrent.futures.Future[T]:
-        return self._start_all([call])[0]
+    def _run(self, *calls: Call[Any]) -> None:
+        transport, thread = self._transport(), threading.get_ident()
+        nested = thread in transport.callers  # in a signal handler or a finalizer
+        try:
+            transport.callers.add(thread)  # first, so that either close waits for it, or it sees that close has begun
+            self._submit(*calls)
+            if calls:
+                transport.run(calls, nested)
+        finally:
+            if not nested:
+                transport.callers.discard(thread)
+            if self._closed:  # a scope may outlive its client
+                transport.disconnect()
 
-    def _start_all(self, calls: list[Call[T]]) -> list[concurrent.futures.Future[T]]:
-        futures: list[concurrent.futures.Future[T]] = [concurrent.futures.Future() for _ in calls]
-        for call, future in zip(calls, futures, strict=True):
-            call.future = future
-        self._submit(*calls)
-        return futures
+    def _call(self, call: Call[T]) -> T:
+        self._run(call)
+        return call.result()
 
 
-class AsyncClient(BaseClient):
+class AsyncClient(BaseClient[AsyncTransport]):
     """A client for asyncio. Share one between all tasks: it combines their takes into batches."""
 
     async def take(
@@ -161,22 +235,24 @@ class AsyncClient(BaseClient):
         anonymous: bool = False,
         request_id: str | None = None,
         headers: bool = False,
+        overdraw: bool = False,
     ) -> Decision:
         """Take tokens, like `Client.take`. If you cancel the call after it was sent, it may still be charged."""
-        take = Take(policy, key, cost=cost, costs=costs, anonymous=anonymous, request_id=request_id)
-        return await self._start(self._take_call(take, headers))
+        take = Take(policy, key, cost=cost, costs=costs, anonymous=anonymous, request_id=request_id, overdraw=overdraw)
+        return await self._call(self._take_call(take, headers))
 
     async def take_batch(self, takes: Iterable[Take], *, atomic: bool = False) -> Sequence[Decision | RlstoreError]:
         """Return a decision or an error for each take, like `Client.take_batch`."""
         if atomic:
-            return await self._start(self._atomic_call(takes))
+            return await self._call(self._atomic_call(takes))
         calls = self._take_calls(takes)
-        await asyncio.gather(*(self._start(call) for call in calls if isinstance(call, Call)), return_exceptions=True)
+        if valid := [call for call in calls if isinstance(call, Call)]:
+            await self._start(*valid)
         return [_outcome(call) for call in calls]
 
     async def peek(self, policy: str, key: str, *, anonymous: bool = False) -> State:
         """Return the state of a bucket without changing it."""
-        return await self._start(Call("/v1/peek", _wire.bucket(policy, key, anonymous), _wire.state))
+        return await self._call(Call("/v1/peek", _wire.bucket(policy, key, anonymous), _wire.state))
 
     async def usage(
         self,
@@ -201,7 +277,7 @@ class AsyncClient(BaseClient):
             window=window,
             limit=limit,
         )
-        return await self._start(call)
+        return await self._call(call)
 
     async def refund(
         self,
@@ -217,7 +293,7 @@ class AsyncClient(BaseClient):
         """Give tokens back, like `Client.refund`."""
         take = Take(policy, key, costs=costs, anonymous=anonymous, request_id=request_id)
         call = self._refund_call(take, cost, receipt)
-        return await self._start(call) if call else _wire.open_refund()
+        return await self._call(call) if call else _wire.open_refund()
 
     def reserve(
         self, policy: str, key: str, *, cost: int = 1, costs: Costs = None, anonymous: bool = False, ttl: float = 30.0
@@ -231,10 +307,52 @@ class AsyncClient(BaseClient):
         """Hold a permit for an `async with` block, like `Client.acquire`."""
         return AsyncPermit(self, Take(policy, key, cost=cost, anonymous=anonymous), ttl)
 
+    async def unblock(self, policy: str, key: str, *, anonymous: bool = False) -> None:
+        """End a key's block and its escalation, and change nothing else. It needs the role write."""
+        await self._call(self._unblock_call(policy, key, anonymous))
+
+    async def set_override(
+        self,
+        policy: str,
+        key: str | None = None,
+        *,
+        network: str | None = None,
+        limits: _wire.Limits = None,
+        action: Literal["allow", "deny"] | None = None,
+        ttl: float | None = None,
+        reason: str | None = None,
+    ) -> Override:
+        """Give a key or a network its own limits or an action, like `Client.set_override`."""
+        body = _wire.override_id(key, network) | _wire.override_terms(limits, action, ttl, reason)
+        return await self._call(self._set_override_call(policy, body))
+
+    async def remove_override(self, policy: str, key: str | None = None, *, network: str | None = None) -> None:
+        """Let the policy's own limits apply again. Without such an override, the error's code is "not-found"."""
+        await self._call(self._remove_override_call(policy, key, network))
+
+    async def events(self, *, past: bool = False) -> AsyncGenerator[Event, None]:
+        """Yield the cluster's events, like `Client.events`."""
+        self._check_open()
+        follower = Follower(transport := self._transport(), past)
+        while not self._closed:
+            exchange, problem = follower.next_exchange(), None
+            try:
+                async with contextlib.aclosing(transport.exchange(exchange, pooled=False)) as parts:
+                    async for _ in parts:
+                        for event in follower.read(exchange):
+                            yield event
+                        if self._closed:
+                            return
+                for event in follower.read(exchange):
+                    yield event
+            except Problem as failure:
+                problem = failure
+            await asyncio.sleep(follower.ended(exchange, problem))
+
     async def close(self) -> None:
         """Wait for the calls in flight, like `Client.close`."""
         self._closed = True
-        await self._engine().close()
+        await self._transport().close()
 
     aclose = close  # for contextlib.aclosing
 
@@ -244,18 +362,23 @@ class AsyncClient(BaseClient):
     async def __aexit__(self, *exc_info: object) -> None:
         await self.close()
 
-    def _loop(self) -> asyncio.AbstractEventLoop:
-        return asyncio.get_running_loop()
+    def _transport(self) -> AsyncTransport:
+        loop = asyncio.get_running_loop()
+        if (transport := self._transports.get(loop)) is None:
+            for old in list(self._transports):
+                if isinstance(old, asyncio.AbstractEventLoop) and old.is_closed():
+                    self._transports.pop(old, None)
+            transport = self._transports[loop] = AsyncTransport(self._config, loop)
+        return transport
 
-    def _start(self, call: Call[T]) -> asyncio.Future[T]:
-        future: asyncio.Future[T] = self._loop().create_future()
-        call.future = future
-        self._submit(call)
-        return future
+    def _start(self, *calls: Call[Any]) -> asyncio.Future[None]:
+        self._submit(*calls)
+        return self._transport().start(calls)
+
+    async def _call(self, call: Call[T]) -> T:
+        await self._start(call)
+        return call.result()
 
 
 def _outcome(call: Call[Decision] | RlstoreError) -> Decision | RlstoreError:
-    try:
-        return call.future.result() if isinstance(call, Call) else call
-    except RlstoreError as error:
-        return error
+    return (call.error or call.value) if isinstance(call, Call) else call

@@ -42,7 +42,8 @@ class OutcomeUnknownError(RlstoreError):
 class DeniedError(NotAppliedError):
     """The limit denied a reservation or a permit."""
 
-    def __init__(self, decision: Decision) -> None:
-        super().__init__("quota-exceeded", f"the limit is reached; retry in {decision.retry_after:g} s")
-        self.args = (decision,)  # for pickle
-        self.decision = decision
+    def __init__(self, decision: Decision, policy: str = "") -> None:
+        limit = f"the limit of policy {policy!r}" if policy else "the limit"
+        super().__init__("quota-exceeded", f"{limit} is reached; retry in {decision.retry_after:g} s")
+        self.args = (decision, policy)  # for pickle
+        self.decision, self.policy = decision, policy

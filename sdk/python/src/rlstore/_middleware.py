@@ -16,6 +16,8 @@ A = TypeVar("A")  # the application
 C = TypeVar("C")  # the client
 R = TypeVar("R")  # a request
 
+UNKNOWN_SENDER = "unknown"  # the key of all requests that have neither a key nor an address
+
 log = logging.getLogger("rlstore")
 
 
@@ -53,6 +55,7 @@ class Middleware(Generic[A, C, R]):
         """
         self._app, self._client, self._policy, self._key, self._cost = app, client, policy, key, cost
         self._quiet_until = 0.0
+        self._warned = False
 
     def _take_for(self, request: R, address: str | None) -> Take | None:
         """Return the take for a request, or None if the request is free."""
@@ -61,9 +64,17 @@ class Middleware(Generic[A, C, R]):
             return None
         if self._key and (key := self._key(request)):
             return Take(self._policy, key, cost=cost)
-        if key := address_key(address):
-            return Take(self._policy, key, cost=cost, anonymous=True)
-        raise Refusal(400, "The request does not identify its sender")
+        key = address_key(address)
+        if not key and not self._warned:
+            self._warned = True
+            log.warning(
+                "a request has no key, and %.80r is no IP address, so all such requests share the key %r of policy %r; "
+                "behind a proxy, let the server or a middleware set the client's address",
+                address,
+                UNKNOWN_SENDER,
+                self._policy,
+            )
+        return Take(self._policy, key or UNKNOWN_SENDER, cost=cost, anonymous=True)
 
     def _admit(self, decision: Decision) -> dict[str, str]:
         """Return the headers for the application's response, or raise a Refusal."""

@@ -1,121 +1,73 @@
-"""Single HTTP requests to the nodes, and the choice of the node."""
+"""The addresses of the nodes, and the choice between them."""
 
-import asyncio
-import json
+import ipaddress
 import random
 import ssl
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-
-import httpx
-
-from ._wire import Json
+from urllib.parse import quote, urlsplit
 
 AVOID = 5.0  # seconds for which a node that didn't answer is the last choice
-CONNECTIONS = 32  # httpx slows down with larger pools
+
+# uWSGI forks without telling Python, so its workers would all draw the same numbers from the default generator.
+chance = random.SystemRandom()
+
+
+@dataclass(frozen=True)
+class Node:
+    url: str
+    secure: bool
+    host: str  # in ASCII
+    port: int
+    authority: str  # for the Host header
+    path: str  # that a proxy needs before each route
+
+    @classmethod
+    def parse(cls, text: str) -> "Node":
+        try:
+            url = urlsplit(text.strip())
+            secure, host = url.scheme == "https", (url.hostname or "").encode("idna").decode()
+            plain = "@" not in url.netloc and " " not in host and not (url.query or url.fragment)
+            if url.scheme in ("http", "https") and host and plain:
+                authority = (f"[{host}]" if ":" in host else host) + (f":{url.port}" if url.port else "")
+                path = quote(url.path.rstrip("/"), safe="/%")
+                port = url.port or (443 if secure else 80)
+                return cls(f"{url.scheme}://{authority}{path}", secure, host, port, authority, path)
+        except ValueError:
+            pass
+        raise ValueError('each endpoint must be a URL without a user or a query, such as "http://127.0.0.1:8101"')
+
+    @property
+    def private(self) -> bool:
+        """Whether nobody on the network can read a token that is sent to it."""
+        try:
+            return self.secure or self.host == "localhost" or ipaddress.ip_address(self.host).is_loopback
+        except ValueError:
+            return False
 
 
 @dataclass(frozen=True)
 class Config:
-    endpoints: Sequence[str]
+    nodes: Sequence[Node]
     headers: Mapping[str, str] = field(repr=False)  # has the token
-    tls: ssl.SSLContext
+    tls: Callable[[], ssl.SSLContext]
     timeout: float
 
 
-class Problem(Exception):
-    """An attempt failed. A later one may still succeed."""
-
-    def __init__(self, code: str, detail: str, *, retryable: bool, unknown: bool) -> None:
-        self.code, self.detail, self.retryable, self.unknown = code, detail, retryable, unknown
-
-    @classmethod
-    def parse(cls, doc: Json) -> "Problem":
-        detail = doc.get("detail") or doc["title"]
-        return cls(doc["code"], detail, retryable=doc["retryable"], unknown=doc["outcome"] != "not_applied")
-
-
 class Nodes:
-    """Sends all requests to one node until it fails, and then moves on to the next."""
+    """Sends all requests to one node until it fails, and then moves on to the next. Threads need no lock."""
 
-    def __init__(self, config: Config) -> None:
-        self._config = config
-        self._order = random.sample(config.endpoints, len(config.endpoints))  # spreads processes over the nodes
-        self._avoid_until = dict.fromkeys(self._order, 0.0)
-        # Unlike httpx.AsyncClient, a bare transport ignores proxy variables and doesn't log each request.
-        limits = httpx.Limits(max_connections=None, max_keepalive_connections=CONNECTIONS)
-        self._transport = httpx.AsyncHTTPTransport(verify=config.tls, limits=limits)
+    def __init__(self, nodes: Sequence[Node]) -> None:
+        self._order = chance.sample(nodes, len(nodes))  # spreads processes over the nodes
+        self._avoid_until = dict.fromkeys(nodes, 0.0)
 
-    def pick(self) -> str:
+    def pick(self) -> Node:
         now = time.monotonic()
         return min(self._order, key=lambda node: max(self._avoid_until[node], now))
 
-    def demote(self, node: str) -> None:
-        self._order.remove(node)
-        self._order.append(node)
+    def demote(self, node: Node) -> None:
+        self._order = sorted(self._order, key=node.__eq__)
 
-    async def send(self, node: str, method: str, path: str, body: Json, seconds: float, limit_headers: bool) -> Json:
-        """Return the node's answer, or raise a Problem."""
-        headers = {**self._config.headers, "X-Rlstore-Timeout": f"{max(1, int(seconds * 1000))}ms"}
-        if limit_headers:
-            headers["X-Rlstore-Headers"] = "true"
-        layers: set[str] = set()  # that have seen the request: "connection", and then "http11"
-
-        async def trace(event: str, _: object) -> None:
-            layers.add(event.partition(".")[0])
-
-        request = httpx.Request(
-            method,
-            node + path,
-            headers=headers,
-            content=json.dumps(body, separators=(",", ":"), ensure_ascii=False).encode() if body else b"",
-            extensions={"trace": trace},
-        )
-        try:
-            response = await asyncio.wait_for(self._exchange(request), seconds)
-        except (httpx.HTTPError, OSError, asyncio.TimeoutError) as error:
-            self._avoid_until[node] = time.monotonic() + AVOID
-            raise _unanswered(node, error, sent=layers != {"connection"}) from error
-        self._avoid_until[node] = 0.0
-        return _parse(node, response)
-
-    async def _exchange(self, request: httpx.Request) -> httpx.Response:
-        response = await self._transport.handle_async_request(request)
-        try:
-            await response.aread()
-        finally:
-            await response.aclose()
-        return response
-
-    async def disconnect(self) -> None:
-        """Close all connections. A later request opens a new one."""
-        await self._transport.aclose()
-
-
-def _unanswered(node: str, error: BaseException, sent: bool) -> Problem:
-    cause: BaseException | None = error
-    while cause is not None:
-        if isinstance(cause, ssl.SSLCertVerificationError):
-            detail = f"cannot verify the certificate of {node}: {cause}; pass the cluster's CA as ca"
-            return Problem("tls", detail, retryable=False, unknown=False)
-        cause = cause.__cause__ or cause.__context__
-    return Problem("unavailable", f"{node} did not answer: {error!r}", retryable=True, unknown=sent)
-
-
-def _parse(node: str, response: httpx.Response) -> Json:
-    status = response.status_code
-    try:
-        doc: Json = json.loads(response.content)
-        if status == 200:
-            return doc
-        problem = Problem.parse(doc)
-    except (ValueError, LookupError, AttributeError):
-        gateway = status in (502, 503, 504)
-        problem = Problem(
-            "unavailable" if gateway else "bad-response",
-            f"the answer from {node} has status {status} and is not from rlstore; check the endpoint and its scheme",
-            retryable=gateway,
-            unknown=not 300 <= status < 500,
-        )
-    raise problem
+    def note(self, node: Node, answered: bool) -> None:
+        self._avoid_until[node] = 0.0 if answered else time.monotonic() + AVOID

@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-import concurrent.futures
-import contextlib
 import logging
+import threading
 import time
-from collections.abc import Mapping
-from typing import TYPE_CHECKING, ClassVar, Generic, TypeVar
+from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING, Any, ClassVar, Generic, TypeVar
 
 from . import _wire
-from ._engine import Call
-from ._errors import DeniedError, NotAppliedError, OutcomeUnknownError, RlstoreError
-from ._types import Decision, Take
+from ._core import Call, Flow
+from ._errors import DeniedError, NotAppliedError, OutcomeUnknownError
+from ._types import Decision, Settlement, Take
 
 if TYPE_CHECKING:
     from ._client import AsyncClient, Client
@@ -30,6 +29,8 @@ log = logging.getLogger("rlstore")
 
 
 class _Scope(Generic[C]):
+    """The rules of a scope, as flows without I/O."""
+
     _route: ClassVar[str]
 
     decision: Decision
@@ -38,12 +39,10 @@ class _Scope(Generic[C]):
     def __init__(self, client: C, take: Take, ttl: float) -> None:
         self._client: C = client
         self._take, self._ttl = take, ttl
-        self._id: str | None = None  # None if the cluster holds nothing, for example after failing open
-        self._entered = False
+        self._begun: Call[Grant] | None = None
         self._worked = False  # the block has called commit, so an exception must not give the estimate back
-        self._end: Call[None] | None = None  # the latest commit, cancel or release
+        self._end: Call[Any] | None = None  # the latest commit, cancel or release
         self._expires = 0.0  # in time.monotonic; never later than in the cluster
-        self._renewer: concurrent.futures.Future[None] | None = None
 
     @property
     def lost(self) -> bool:
@@ -51,141 +50,164 @@ class _Scope(Generic[C]):
         return self._id is not None and not self._ended and time.monotonic() >= self._expires
 
     @property
+    def _id(self) -> str | None:
+        """None if the cluster holds nothing, for example after failing open."""
+        begun = self._begun
+        return begun.value[1] if begun and begun.finished and not begun.error else None
+
+    @property
+    def _may_hold(self) -> bool:
+        return self._id is not None or bool(self._begun and self._begun.lane and not self._begun.finished)
+
+    @property
     def _ended(self) -> bool:
         """Whether a call has ended the scope, or may do so. After a refusal, the scope is still open."""
-        error = self._end.future.exception() if self._end and self._end.future.done() else None
+        error = self._end and self._end.error
         refused = isinstance(error, NotAppliedError) and not error.unavailable and error.code not in GONE
         return self._end is not None and not refused
 
     def _begin_call(self) -> Call[Grant]:
-        if self._entered:
+        if self._begun:
             raise RuntimeError("a reservation or permit is for one block; ask the client for a new one")
-        self._entered = True
         body = self._client._charge(self._take) | _wire.ttl(self._ttl)
         self._expires = time.monotonic() + self._ttl
-        return Call(self._route, body, _wire.grant, self._client._if_open(lambda: (_wire.open_decision(), None)))
+        self._begun = Call(self._route, body, _wire.grant, self._client._if_open(lambda: (_wire.open_decision(), None)))
+        return self._begun
 
-    def _begin(self, grant: Grant) -> concurrent.futures.Future[None] | None:
-        """Start the renewals. If the grant came late, it may have expired: the block must wait for the result."""
-        self.decision, self._id = grant
+    def _begin(self, call: Call[Grant]) -> Flow:
+        yield call
+        self.decision, _ = call.result()
         if not self.decision.allowed:
-            raise DeniedError(self.decision)
-        if self._id is None:
-            return None
-        loop = self._client._loop()
-        self._renewer = asyncio.run_coroutine_threadsafe(self._keep_renewing(), loop)
-        late = self._expires - time.monotonic() < self._ttl / 2
-        return asyncio.run_coroutine_threadsafe(self._confirm(), loop) if late else None
-
-    async def _confirm(self) -> None:
-        try:
-            await self._renew()
-            if self.lost:
-                raise OutcomeUnknownError("unavailable", "the renewal took longer than the ttl")
-        except RlstoreError as error:
-            if not (error.unavailable and self._client._fails_open):
-                detail = f"it was granted late and may stay charged, but can't be renewed: {error.detail}"
-                raise OutcomeUnknownError(error.code, detail) from error
+            raise DeniedError(self.decision, self._take.policy)
+        if self._id is None or self._expires - time.monotonic() >= self._ttl / 2:
+            return
+        # The grant came late, so it may have expired.
+        renewal = self._renewal()
+        yield from self._renew(renewal)
+        error = renewal.error
+        if self.lost:
+            error = error or OutcomeUnknownError("unavailable", "the renewal took longer than the ttl")
+        if error and error.unavailable and self._client._fails_open:
             self.decision = _wire.open_decision()
+        elif error:
+            detail = f"it was granted late and may stay charged, but can't be renewed: {error.detail}"
+            raise OutcomeUnknownError(error.code, detail) from error
 
-    def _abandon(self, begun: asyncio.Future[Grant] | concurrent.futures.Future[Grant]) -> None:
-        """Give back what the cluster granted to a block that won't run."""
-        if begun.exception() is None:
-            self._id = begun.result()[1]
-            self._leave(failed=True)
+    def _follow_up(self, action: str, body: _wire.Json, decode: Callable[[_wire.Json], Any]) -> Call[Any]:
+        return Call(f"{self._route}/{self._id}/{action}", body, decode, follow_up=True)
 
-    def _follow_up(self, action: str, body: _wire.Json) -> Call[None]:
-        return Call(f"{self._route}/{self._id}/{action}", body, lambda _: None, follow_up=True)
+    def _renewal(self) -> Call[None]:
+        return self._follow_up("renew", _wire.ttl(self._ttl), _wire.nothing)
 
-    async def _renew(self) -> None:
+    def _renew(self, call: Call[None]) -> Flow:
         sent = time.monotonic()
-        await asyncio.wrap_future(self._client._start(self._follow_up("renew", _wire.ttl(self._ttl))))
-        self._expires = sent + self._ttl
+        yield call
+        if not call.error:
+            self._expires = sent + self._ttl
 
-    async def _keep_renewing(self) -> None:
+    def _keep_renewing(self) -> Flow:
         while True:
             # Renew when a third of the ttl has passed, which leaves time for a failover.
-            await asyncio.sleep(max(self._expires - time.monotonic() - self._ttl * 2 / 3, min(self._ttl / 10, 1)))
-            try:
-                await self._renew()
-            except RlstoreError as error:
-                if self._ended:
-                    return
-                log.warning("cannot renew a reservation or permit of policy %r: %s", self._take.policy, error)
-                if error.code in GONE:
+            yield max(self._expires - time.monotonic() - self._ttl * 2 / 3, min(self._ttl / 10, 1))
+            yield from self._renew(call := self._renewal())
+            if call.error and self._ended:
+                return
+            if call.error:
+                log.warning("cannot renew a reservation or permit of policy %r: %s", self._take.policy, call.error)
+                if call.error.code in GONE:
                     self._expires = 0.0
                     return
 
-    def _start_end(self, action: str, body: _wire.Json) -> Call[None] | None:
-        if not self._entered:
+    def _end_call(self, action: str, body: _wire.Json) -> Call[Settlement] | None:
+        """Return None if the cluster holds nothing."""
+        if not self._begun:
             raise RuntimeError("the reservation has not begun; use it in a with statement")
         if self._id is not None:
-            call = self._follow_up(action, body)
-            self._client._start(call)
-            self._end = call
+            self._end = self._follow_up(action, body, _wire.nothing if self._route == PERMITS else _wire.settled)
         return self._end
 
-    def _start_commit(self, cost: int | None, costs: Mapping[str, int] | None) -> Call[None] | None:
+    def _commit_call(self, cost: int | None, costs: Mapping[str, int] | None) -> Call[Settlement] | None:
         self._worked = True  # even if the cost is invalid
-        return self._start_end("commit", _wire.settlement(cost, costs))
+        return self._end_call("commit", _wire.settlement(cost, costs))
 
-    def _leave(self, failed: bool) -> Call[None] | None:
-        """Start the call that ends the scope, unless the block has done so."""
-        if self._renewer is not None:
-            self._renewer.cancel()
-        if self._end and not self._end.future.done():  # the block stopped waiting for it, and it may yet be refused
-            self._end.future.add_done_callback(lambda _: self._leave(failed))
-            return None
+    def _leave(self, failed: bool) -> Flow:
+        """End the scope, unless the block has done so."""
+        for interrupted in (self._begun, self._end):  # a grant may yet arrive, or a commit be refused
+            if interrupted and not interrupted.finished:
+                yield interrupted
         if self._ended:
-            return None
+            return
         if self._route == PERMITS:
-            call = self._start_end("release", {})
+            call = self._end_call("release", {})
         elif failed and not self._worked:
-            call = self._start_end("cancel", {})
+            call = self._end_call("cancel", {})
         else:
-            call = self._start_commit(None if self._take.costs else self._take.cost, self._take.costs or None)
+            call = self._commit_call(None if self._take.costs else self._take.cost, self._take.costs or None)
         if call is not None:
-            call.future.add_done_callback(self._log_failure)
-        return call
-
-    def _log_failure(self, ended: asyncio.Future[None] | concurrent.futures.Future[None]) -> None:
-        # Raising would hide the block's own result or exception, and the ttl ends the scope anyway.
-        if error := ended.exception():
-            log.warning("a reservation or permit of policy %r is left to expire: %s", self._take.policy, error)
+            yield call
+            if call.error:  # raising would hide the block's own result or exception, and the ttl ends the scope anyway
+                log.warning("a reservation or permit of policy %r is left to expire: %s", self._take.policy, call.error)
 
 
 class _SyncScope(_Scope["Client"]):
+    _left: threading.Event
+
     def __enter__(self: S) -> S:
-        begun = self._client._start(self._begin_call())
+        call = self._begin_call()
+        self._left = threading.Event()
         try:
-            if confirmed := self._begin(begun.result()):
-                confirmed.result()
-        except BaseException:  # including KeyboardInterrupt
-            begun.add_done_callback(self._abandon)
+            self._run(self._begin(call))
+            if self._id is not None:
+                self._spawn(self._keep_renewing(), daemon=True)
+        except BaseException:  # including KeyboardInterrupt and gevent.Timeout
+            self._left.set()
+            if self._may_hold:
+                self._spawn(self._leave(failed=True), daemon=False)
             raise
         return self
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        if call := self._leave(failed=kind is not None):
-            with contextlib.suppress(RlstoreError):
-                call.future.result()
+        self._left.set()
+        self._run(self._leave(failed=kind is not None))
+
+    def _run(self, flow: Flow) -> None:
+        for step in flow:
+            if isinstance(step, Call):
+                self._client._run(step)
+            elif self._left.wait(step):
+                return
+
+    def _spawn(self, flow: Flow, daemon: bool) -> None:
+        try:
+            threading.Thread(target=self._run, args=(flow,), name="rlstore", daemon=daemon).start()
+        except RuntimeError as error:  # as at the end of the process
+            log.warning("a reservation or permit of policy %r lasts only for its ttl: %s", self._take.policy, error)
 
 
 class _AsyncScope(_Scope["AsyncClient"]):
+    _renewer: asyncio.Task[None] | None = None
+
     async def __aenter__(self: A) -> A:
-        begun = self._client._start(self._begin_call())
+        call = self._begin_call()
         try:
-            if confirmed := self._begin(await asyncio.shield(begun)):
-                await asyncio.wrap_future(confirmed)
+            await self._run(self._begin(call))
         except BaseException:  # including CancelledError
-            begun.add_done_callback(self._abandon)
+            if self._may_hold:
+                self._client._transport().spawn(self._run(self._leave(failed=True)))
             raise
+        if self._id is not None:
+            self._renewer = asyncio.create_task(self._run(self._keep_renewing()))
         return self
 
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        if call := self._leave(failed=kind is not None):
-            with contextlib.suppress(RlstoreError):
-                await asyncio.shield(asyncio.wrap_future(call.future))
+        if self._renewer is not None:
+            self._renewer.cancel()
+        await asyncio.shield(self._client._transport().spawn(self._run(self._leave(failed=kind is not None))))
+
+    async def _run(self, flow: Flow) -> None:
+        """The calls go on even if the task is canceled."""
+        for step in flow:
+            await (asyncio.shield(self._client._start(step)) if isinstance(step, Call) else asyncio.sleep(step))
 
 
 class Permit(_SyncScope):
@@ -205,15 +227,16 @@ class Reservation(_SyncScope):
 
     _route = RESERVATIONS
 
-    def commit(self, cost: int | None = None, *, costs: Mapping[str, int] | None = None) -> None:
+    def commit(self, cost: int | None = None, *, costs: Mapping[str, int] | None = None) -> Settlement:
         """Replace the estimate with the real cost. If this fails, you can safely repeat it."""
-        if call := self._start_commit(cost, costs):
-            call.future.result()
+        return self._settle(self._commit_call(cost, costs))
 
-    def cancel(self) -> None:
+    def cancel(self) -> Settlement:
         """Give the estimate back."""
-        if call := self._start_end("cancel", {}):
-            call.future.result()
+        return self._settle(self._end_call("cancel", {}))
+
+    def _settle(self, call: Call[Settlement] | None) -> Settlement:
+        return self._client._call(call) if call else Settlement()
 
 
 class AsyncReservation(_AsyncScope):
@@ -221,12 +244,16 @@ class AsyncReservation(_AsyncScope):
 
     _route = RESERVATIONS
 
-    async def commit(self, cost: int | None = None, *, costs: Mapping[str, int] | None = None) -> None:
+    async def commit(self, cost: int | None = None, *, costs: Mapping[str, int] | None = None) -> Settlement:
         """Replace the estimate with the real cost. The commit goes on even if the task is canceled."""
-        if call := self._start_commit(cost, costs):
-            await asyncio.shield(asyncio.wrap_future(call.future))
+        return await self._settle(self._commit_call(cost, costs))
 
-    async def cancel(self) -> None:
+    async def cancel(self) -> Settlement:
         """Give the estimate back."""
-        if call := self._start_end("cancel", {}):
-            await asyncio.shield(asyncio.wrap_future(call.future))
+        return await self._settle(self._end_call("cancel", {}))
+
+    async def _settle(self, call: Call[Settlement] | None) -> Settlement:
+        if call is None:
+            return Settlement()
+        await asyncio.shield(self._client._start(call))
+        return call.result()

@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import KW_ONLY, dataclass, field
 from datetime import datetime
+from typing import Any
 
 
 @dataclass(slots=True)
@@ -16,6 +17,7 @@ class Take:
     costs: Mapping[str, int] | None = None
     anonymous: bool = False
     request_id: str | None = None
+    overdraw: bool = False
 
 
 @dataclass(slots=True)
@@ -60,6 +62,57 @@ class Refund(State):
 
     refunded: int
     """The tokens given back. A bucket never exceeds its burst, so this can be less than the cost."""
+
+
+@dataclass(slots=True)
+class Settlement:
+    """How a reservation has ended, in tokens. All are 0 if the cluster held nothing, as after failing open."""
+
+    committed: int = 0
+    """The final cost."""
+    refunded: int = 0
+    """The part of the estimate that was given back."""
+    charged: int = 0
+    """What was charged beyond the estimate."""
+    duplicate: bool = False
+    """The reservation had already ended in the same way."""
+
+
+@dataclass(slots=True)
+class Override:
+    """A stored override. It has a key or a network, and limits or an action."""
+
+    key: str | None
+    network: str | None
+    limits: list[dict[str, Any]]
+    action: str | None
+    expires_in: float | None
+    reason: str | None
+    revision: int
+    """The policy's revision after the change."""
+
+
+@dataclass(slots=True)
+class Event:
+    """Something that happened in the cluster. `type` decides which other fields it has, as in the HTTP API."""
+
+    type: str
+    """Such as "warning" or "policy". After "gap" and "slow", events may be missing or repeated."""
+    _: KW_ONLY
+    at: datetime | None = None
+    policy: str | None = None
+    key: str | None = None
+    limit_name: str | None = None
+    used: int | None = None
+    limit: int | None = None
+    unit: str | None = None
+    change: str | None = None
+    override: str | None = None
+    network: str | None = None
+    revision: int | None = None
+    node: str | None = None
+    shard: int | None = None
+    term: int | None = None
 
 
 @dataclass(slots=True)

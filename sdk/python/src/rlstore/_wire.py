@@ -3,19 +3,23 @@
 A node rejects a whole batch if one value has the wrong type, so requests are checked before they join one.
 """
 
+import json
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Any
+from urllib.parse import quote
 
 from ._errors import NotAppliedError
-from ._types import Decision, Refund, State, Take, Usage, UsageList
+from ._types import Decision, Override, Refund, Settlement, State, Take, Usage, UsageList
 
 Json = dict[str, Any]
+Limits = Sequence[Mapping[str, Any]] | None
 
 MAX_KEY = 512  # bytes
 MAX_COST = 2**53 - 1
 MAX_TTL = 24 * 60 * 60  # seconds
+MAX_OVERRIDE_TTL = 2**63 // 10**9  # seconds; the longest duration that a node can read
 MAX_RECEIPT = 8192  # bytes
 OPEN_RECEIPT = "rct_Aw"  # what nodes, too, give a take that has passed uncounted in an outage
 
@@ -60,6 +64,8 @@ def charge(take: Take, default_id: str) -> Json:
         body["cost"] = take.cost
     if take.costs is not None:
         body["costs"] = _costs(take.costs)
+    if take.overdraw:
+        body["overdraw"] = True
     return body
 
 
@@ -76,10 +82,31 @@ def settlement(cost: int | None, costs: Mapping[str, int] | None) -> Json:
     return {"cost": _tokens(cost, 0)} if costs is None else {"costs": _costs(costs)}
 
 
-def ttl(seconds: object) -> Json:
-    if not isinstance(seconds, int | float) or not 0.001 <= seconds <= MAX_TTL:
-        raise invalid(f"ttl must be from 0.001 to {MAX_TTL} seconds")
+def ttl(seconds: object, most: int = MAX_TTL) -> Json:
+    if not isinstance(seconds, int | float) or not 0.001 <= seconds <= most:
+        raise invalid(f"ttl must be from 0.001 to {most} seconds")
     return {"ttl": f"{round(seconds * 1000)}ms"}
+
+
+def overrides_path(policy: str) -> str:
+    return f"/v1/policies/{quote(_text('policy', policy), safe='')}/overrides"
+
+
+def override_id(key: str | None, network: str | None) -> Json:
+    if (key is None) == (network is None):
+        raise invalid("an override needs either a key or a network")
+    return {"key": _text("key", key)} if network is None else {"network": _text("network", network)}
+
+
+def override_terms(limits: Limits, action: str | None, seconds: float | None, reason: str | None) -> Json:
+    """The node checks the values. Here they only have to be JSON."""
+    try:
+        terms = {"limits": limits and [dict(limit) for limit in limits], "action": action, "reason": reason}
+        json.dumps(terms, allow_nan=False, ensure_ascii=False).encode()
+    except (TypeError, ValueError) as error:
+        raise invalid(f'limits must be a list like [{{"rate": 100, "per": "1m"}}], and reason text: {error}') from None
+    expiry = {} if seconds is None else ttl(seconds, MAX_OVERRIDE_TTL)
+    return {name: value for name, value in terms.items() if value is not None} | expiry
 
 
 def _state(r: Json) -> tuple[int, int, float, float, str]:
@@ -90,7 +117,7 @@ def state(r: Json) -> State:
     return State(*_state(r), used=r.get("used"))
 
 
-def _time(text: str | None) -> datetime | None:
+def parse_time(text: str | None) -> datetime | None:
     if text is None:
         return None
     # Python 3.10 accepts neither Z nor any number of decimals.
@@ -98,7 +125,7 @@ def _time(text: str | None) -> datetime | None:
 
 
 def _usage(r: Json) -> Usage:
-    window = _time(r["window_start"]), _time(r["window_end"])
+    window = parse_time(r["window_start"]), parse_time(r["window_end"])
     optional = r.get("overflow", False), r.get("unconfirmed", 0)
     return Usage(r["key"], r["limit_name"], r["used"], r["limit"], *window, *optional)
 
@@ -109,6 +136,20 @@ def usage_list(r: Json) -> UsageList:
 
 def refund(r: Json) -> Refund:
     return Refund(*_state(r), r["refunded"])
+
+
+def settled(r: Json) -> Settlement:
+    return Settlement(r["committed"], r["refunded"], r["charged"], r["duplicate"])
+
+
+def override(r: Json) -> Override:
+    expires_in = r["expires_in_ms"] / 1000 if "expires_in_ms" in r else None
+    terms = r.get("limits", []), r.get("action"), expires_in, r.get("reason")
+    return Override(r["key"] or None, r.get("network"), *terms, r["revision"])
+
+
+def nothing(_: Json) -> None:
+    return None
 
 
 def decision(r: Json) -> Decision:

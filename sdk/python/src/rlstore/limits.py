@@ -15,7 +15,7 @@ from limits.storage import Storage
 
 from . import _wire
 from ._client import Client
-from ._engine import Call
+from ._core import Call
 from ._errors import RlstoreError
 from ._keys import hashed
 from ._types import State
@@ -77,7 +77,8 @@ class RlstoreStorage(Storage):
     def base_exceptions(self) -> type[Exception]:
         return RlstoreError
 
-    def incr(self, key: str, expiry: int, amount: int = 1) -> int:
+    def incr(self, key: str, expiry: int, amount: int = 1, *, elastic_expiry: bool = False) -> int:
+        """Take tokens. The policy decides when they come back, so `expiry` and `elastic_expiry` (of limits 4) don't."""
         if amount == 0:
             return self.get(key)
         _latest.set((key, amount))
@@ -112,7 +113,7 @@ class RlstoreStorage(Storage):
     def clear(self, key: str) -> None:
         """Fill a bucket, and set the usage of its current window to 0. This needs a token with the role write."""
         body = _wire.bucket(*self._bucket(key), False) | self._reset_fields
-        self.client._start(Call("/v1/reset", body, lambda _: None)).result()
+        self.client._call(Call("/v1/reset", body, _wire.nothing, repeatable=False))
 
     def reset(self) -> int | None:
         raise NotImplementedError("rlstore cannot reset all keys at once; clear them one by one")
@@ -130,7 +131,7 @@ class RlstoreStorage(Storage):
             lambda r: (_wire.state(r), r["enforcement"] == "enforce" and not _is_exempt(r)),
             self.client._if_open(lambda: (_wire.open_decision(), False)),
         )
-        return self.client._start(call).result()
+        return self.client._call(call)
 
 
 def _is_exempt(explanation: _wire.Json) -> bool:

@@ -1,0 +1,194 @@
+"""The transport of `AsyncClient`.
+
+Requests run in the transport's own tasks, so a caller that is canceled never disturbs the others in its batch.
+"""
+
+import asyncio
+import contextlib
+import functools
+import ssl
+import time
+from collections.abc import AsyncGenerator, Coroutine, Sequence
+from dataclasses import dataclass, field
+from typing import Any, TypeVar
+
+import h11
+
+from ._core import BATCHES_IN_FLIGHT, Attempt, Call, Core, Lane
+from ._http import FAILURES, MAX_IDLE, Exchange, Problem, reuse
+from ._nodes import Config, Node
+from ._wire import Json
+
+T = TypeVar("T")
+
+OTHERS_IN_FLIGHT = 30  # requests that are not takes; each needs a connection
+
+
+class _Waiter:
+    __slots__ = ("future", "left")
+
+    def __init__(self, future: asyncio.Future[None], calls: int) -> None:
+        self.future, self.left = future, calls
+
+    def wake(self) -> None:
+        self.left -= 1
+        if not self.left and not self.future.done():
+            self.future.set_result(None)
+
+    def gone(self) -> bool:
+        return self.future.cancelled()
+
+
+@dataclass(slots=True)
+class _Connection:
+    reader: asyncio.StreamReader
+    writer: asyncio.StreamWriter
+    http: h11.Connection = field(default_factory=lambda: h11.Connection(h11.CLIENT))
+    used_at: float = 0.0
+
+    def is_open(self) -> bool:
+        return not self.reader.at_eof() and not self.writer.is_closing() and time.monotonic() - self.used_at < MAX_IDLE
+
+    def close(self) -> None:
+        self.writer.transport.abort()  # a polite end of TLS would wait for a frozen node
+
+
+class AsyncTransport(Core):
+    """Belongs to one event loop."""
+
+    def __init__(self, config: Config, loop: asyncio.AbstractEventLoop) -> None:
+        super().__init__(config)
+        self._loop = loop
+        self._takes, self._others = Lane(self, BATCHES_IN_FLIGHT), Lane(self, OTHERS_IN_FLIGHT)
+        self._idle: dict[Node, list[_Connection]] = {node: [] for node in config.nodes}
+        self._tls: ssl.SSLContext | None = None
+        self._tasks: set[asyncio.Task[Any]] = set()  # the loop only has weak references
+        self._due = False  # _dispatch is scheduled for the loop's next turn
+        self._timer: asyncio.TimerHandle | None = None
+        self._closed = False
+
+    def start(self, calls: Sequence[Call[Any]]) -> asyncio.Future[None]:
+        """Return a future that is done when the calls have finished. Cancel it to drop those that aren't sent yet."""
+        if calls[0].lane is not None and isinstance(calls[0].waiter, _Waiter):
+            return calls[0].waiter.future
+        waiter = _Waiter(self._loop.create_future(), len(calls))
+        for call in calls:
+            (self._others if call.path else self._takes).add(call, waiter)
+        self._dispatch_soon()
+        return waiter.future
+
+    def spawn(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+        """Start a task that `close` waits for."""
+        task = self._loop.create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return task
+
+    def _dispatch_soon(self) -> None:
+        """Let the other tasks of this turn add their calls first."""
+        if not self._due:
+            self._due = True
+            self._loop.call_soon(self._dispatch)
+
+    def _dispatch(self) -> None:
+        self._due = False
+        for lane in (self._takes, self._others):
+            lane.advance()
+            while attempt := lane.next_attempt():
+                task = self.spawn(self._send(attempt.exchange))
+                task.add_done_callback(functools.partial(self._settle, lane, attempt))
+        if self._takes.busy or self._others.busy:
+            self._timer = self._timer or self._loop.call_later(self.clock.tick, self._tick)
+        elif self._closed:  # a scope may outlive its client
+            self._disconnect()
+
+    def _tick(self) -> None:
+        self._timer = None
+        self._dispatch()
+
+    async def _send(self, exchange: Exchange) -> Json | Problem:
+        try:
+            async for _ in self.exchange(exchange):
+                pass
+        except Problem as problem:
+            return problem
+        return exchange.answer()
+
+    def _settle(self, lane: Lane, attempt: Attempt, task: asyncio.Task[Json | Problem]) -> None:
+        if task.cancelled() or task.exception():  # usually, the loop is shutting down; nobody may wait forever
+            why = "it was canceled" if task.cancelled() else repr(task.exception())
+            answer: Json | Problem = Problem(
+                "bad-response", f"the request failed: {why}", retryable=False, unknown=attempt.exchange.sent
+            )
+        else:
+            answer = task.result()
+        lane.settle(attempt, answer)
+        self._dispatch_soon()
+
+    async def exchange(self, exchange: Exchange, pooled: bool = True) -> AsyncGenerator[None, None]:
+        """Send a request, and yield after each part of the answer and each tick. It raises only Problem."""
+        connection, reading = None, None
+        try:
+            connection = (self._idle_connection(exchange.node) if pooled else None) or await self._connect(exchange)
+            connection.writer.write(exchange.encode(connection.http))
+            while not exchange.done:
+                reading = reading or self._loop.create_task(connection.reader.read(1 << 16))
+                await asyncio.wait([reading], timeout=exchange.clock.tick)
+                if reading.done():
+                    read, reading = reading, None
+                    exchange.receive(connection.http, read.result())
+                if not exchange.done:
+                    exchange.check_time()
+                    yield
+            if pooled and reuse(connection.http):
+                connection.used_at = time.monotonic()
+                self._idle[exchange.node].append(connection)
+                connection = None
+        except FAILURES as error:
+            raise exchange.unanswered(error) from error
+        finally:
+            if reading is not None:
+                _discard(reading)
+            if connection is not None:
+                connection.close()
+
+    def _idle_connection(self, node: Node) -> _Connection | None:
+        with contextlib.suppress(IndexError):
+            while not (connection := self._idle[node].pop()).is_open():
+                connection.close()
+            return connection
+        return None
+
+    async def _connect(self, exchange: Exchange) -> _Connection:
+        node = exchange.node
+        if node.secure:
+            self._tls = self._tls or self.config.tls()
+        opening = self._loop.create_task(
+            asyncio.open_connection(node.host, node.port, ssl=self._tls if node.secure else None)
+        )
+        try:
+            while not (await asyncio.wait([opening], timeout=exchange.clock.tick))[0]:
+                exchange.check_time()
+        except BaseException:
+            _discard(opening)
+            raise
+        return _Connection(*opening.result())
+
+    async def close(self) -> None:
+        """Wait for all calls, and close the connections."""
+        self._closed = True
+        await asyncio.sleep(0)  # lets a canceled scope give back what it has just been granted
+        while self._tasks or self._takes.busy or self._others.busy:
+            await (asyncio.wait(self._tasks) if self._tasks else asyncio.sleep(self.clock.tick))
+        self._disconnect()
+        await asyncio.sleep(0)  # asyncio closes sockets in its next turn
+
+    def _disconnect(self) -> None:
+        for idle in self._idle.values():
+            while idle:
+                idle.pop().close()
+
+
+def _discard(task: asyncio.Task[Any]) -> None:
+    if not task.cancel() and not task.cancelled():
+        task.exception()  # or asyncio would log it

@@ -1,0 +1,252 @@
+"""The transport of `Client`: blocking sockets, used by the callers' own threads.
+
+It has no thread and no event loop, so forks, gevent and the end of the process need no care. A thread that finds room
+in its lane sends the calls of all threads that wait there, and hands them their results.
+
+gevent may patch `socket`, `threading` and `time` after this module was imported, so their names are looked up late.
+"""
+
+import contextlib
+import errno
+import os
+import selectors
+import socket
+import ssl
+import threading
+import time
+from collections.abc import Callable, Generator, Sequence
+from typing import Any, TypeVar
+
+import h11
+
+from ._core import BATCHES_IN_FLIGHT, Attempt, Call, Core, Lane
+from ._http import FAILURES, MAX_IDLE, Exchange, Problem, reuse
+from ._nodes import Config, Node
+from ._wire import Json
+
+T = TypeVar("T")
+
+DOZE = 0.25  # seconds after which a thread looks at its lane although nobody has woken it
+FRESH = 0.05  # seconds in which a connection is reused without the system calls that show whether it is still open
+IDLE_CONNECTIONS = 32  # for each node
+
+
+class _Waiter:
+    __slots__ = ("_asleep", "interrupted")
+
+    def __init__(self) -> None:
+        self._asleep = threading.Lock()  # much cheaper than an Event
+        self._asleep.acquire()
+        self.interrupted = False
+
+    def sleep(self, seconds: float) -> None:
+        self._asleep.acquire(True, seconds)
+
+    def wake(self) -> None:
+        if self._asleep.locked():  # the lane's lock keeps out other wakers
+            self._asleep.release()
+
+    def gone(self) -> bool:
+        return self.interrupted
+
+
+class _Lane(Lane):
+    def __init__(self, core: Core, width: int) -> None:
+        super().__init__(core, width)
+        self.lock = threading.Lock()  # never held during I/O
+
+    def wake_next(self, me: _Waiter) -> bool:
+        """Make sure that a thread attends to the lane, and return whether that is this one."""
+        call = self.next_up()
+        if call is not None and call.waiter is not me:
+            call.waiter.wake()
+        return call is not None and call.waiter is me
+
+
+class BlockingTransport(Core):
+    """Belongs to one process. Any thread may use it."""
+
+    def __init__(self, config: Config) -> None:
+        super().__init__(config)
+        self.callers: set[int] = set()  # the threads that are in a call
+        self._takes = _Lane(self, BATCHES_IN_FLIGHT)
+        self._idle: dict[Node, list[_Connection]] = {node: [] for node in config.nodes}
+        self._tls: ssl.SSLContext | None = None
+
+    def run(self, calls: Sequence[Call[Any]], nested: bool) -> None:
+        """Return when the calls have finished. They are takes, or a single other call, which may have begun.
+
+        A nested call has interrupted its own thread, which may hold the shared lane's lock.
+        """
+        lane = calls[0].lane
+        if not isinstance(lane, _Lane):
+            lane = _Lane(self, 1) if calls[0].path or nested else self._takes
+        me = _Waiter()
+        try:
+            with lane.lock:
+                for call in calls:
+                    if call.lane is None:
+                        lane.add(call, me)
+                    call.waiter = me
+            for call in calls:
+                while not call.finished:
+                    self._step(lane, call, me)
+        except BaseException:  # such as KeyboardInterrupt or gevent.Timeout
+            me.interrupted = True
+            if lane is self._takes:
+                with lane.lock:
+                    lane.advance()
+                    lane.wake_next(me)
+            raise
+
+    def _step(self, lane: _Lane, call: Call[Any], me: _Waiter) -> None:
+        with lane.lock:
+            lane.advance()
+            attempt = lane.next_attempt() if call.queued else None
+            attends = lane.wake_next(me)
+        if attempt is not None:
+            self._send(lane, attempt, me)
+        elif not call.finished:
+            me.sleep(self.clock.tick if attends else DOZE)
+
+    def _send(self, lane: _Lane, attempt: Attempt, me: _Waiter) -> None:
+        answer: Json | Problem | None = None
+        try:
+            for _ in self.exchange(attempt.exchange):
+                pass
+            answer = attempt.exchange.answer()
+        except Problem as problem:
+            answer = problem
+        finally:
+            if answer is None:  # the other threads retry
+                answer = attempt.exchange.unanswered(InterruptedError("the sending thread was interrupted"))
+            with lane.lock:
+                lane.settle(attempt, answer)
+                lane.wake_next(me)
+
+    def exchange(self, exchange: Exchange, pooled: bool = True) -> Generator[None, None, None]:
+        """Send a request, and yield after each part of the answer and each tick. It raises only Problem."""
+        connection = None
+        try:
+            connection = (self._idle_connection(exchange.node) if pooled else None) or self._connect(exchange)
+            connection.write(exchange.encode(connection.http), exchange)
+            while not exchange.done:
+                try:
+                    exchange.receive(connection.http, connection.socket.recv(1 << 16))
+                except TimeoutError as error:
+                    _raise_unless_tick(error)
+                if not exchange.done:
+                    exchange.check_time()
+                    yield
+            idle = self._idle[exchange.node]
+            if pooled and len(idle) < IDLE_CONNECTIONS and reuse(connection.http):
+                kept, connection = connection, None
+                kept.used_at = time.monotonic()
+                idle.append(kept)
+        except FAILURES as error:
+            raise exchange.unanswered(error) from error
+        finally:
+            if connection is not None:
+                connection.socket.close()
+
+    def _idle_connection(self, node: Node) -> "_Connection | None":
+        with contextlib.suppress(IndexError):
+            while not (connection := self._idle[node].pop()).is_open():
+                connection.socket.close()
+            return connection
+        return None
+
+    def _connect(self, exchange: Exchange) -> "_Connection":
+        sock = _dial(exchange)
+        try:
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            sock.settimeout(exchange.clock.tick)
+            if exchange.node.secure:
+                self._tls = self._tls or self.config.tls()
+                sock = self._tls.wrap_socket(sock, server_hostname=exchange.node.host, do_handshake_on_connect=False)
+                _patiently(sock.do_handshake, exchange)
+        except BaseException:
+            sock.close()
+            raise
+        return _Connection(sock)
+
+    def close(self) -> None:
+        """Wait for the calls of other threads, and close the connections."""
+        others = self.callers - {threading.get_ident()}
+        while others := others & self.callers:
+            time.sleep(0.005)
+        self.disconnect()
+
+    def disconnect(self) -> None:
+        """Close the idle connections. It sends nothing, so a forked child may call it for those of its parent."""
+        for idle in self._idle.values():
+            with contextlib.suppress(IndexError):
+                while True:
+                    idle.pop().socket.close()
+
+
+class _Connection:
+    def __init__(self, sock: socket.socket) -> None:
+        self.socket, self.http, self.used_at = sock, h11.Connection(h11.CLIENT), 0.0
+
+    def write(self, data: bytes, exchange: Exchange) -> None:
+        rest = memoryview(data)
+        with contextlib.suppress(ConnectionError):  # the node may have said why it has closed the connection
+            while rest:
+                rest = rest[_patiently(self.socket.send, exchange, rest) :]
+
+    def is_open(self) -> bool:
+        """A request on a connection that the node has closed would have an unknown outcome."""
+        idle_for = time.monotonic() - self.used_at
+        if not FRESH < idle_for < MAX_IDLE:
+            return idle_for <= FRESH
+        tick = self.socket.gettimeout()
+        try:
+            self.socket.settimeout(0)
+            self.socket.recv(1)
+        except (BlockingIOError, ssl.SSLWantReadError):
+            self.socket.settimeout(tick)
+            return True
+        except OSError:
+            pass
+        return False
+
+
+def _raise_unless_tick(error: TimeoutError) -> None:
+    if error.errno is not None:  # the kernel has given up on the connection
+        raise error
+
+
+def _patiently(operation: Callable[..., T], exchange: Exchange, *args: object) -> T:
+    """Repeat an operation on a socket, which times out after each tick."""
+    while True:
+        try:
+            return operation(*args)
+        except TimeoutError as error:
+            _raise_unless_tick(error)
+        exchange.check_time()
+
+
+def _dial(exchange: Exchange) -> socket.socket:
+    """Like socket.create_connection, but with the exchange's clock."""
+    node, error = exchange.node, OSError("its name has no address")
+    # With bytes, Python need not import a codec, which fails at the end of the process.
+    for family, kind, protocol, _, address in socket.getaddrinfo(node.host.encode(), node.port, 0, socket.SOCK_STREAM):
+        with contextlib.ExitStack() as cleanup:
+            try:
+                sock = cleanup.enter_context(socket.socket(family, kind, protocol))
+                sock.setblocking(False)
+                if (code := sock.connect_ex(address)) in (errno.EINPROGRESS, errno.EWOULDBLOCK):
+                    with selectors.DefaultSelector() as selector:
+                        selector.register(sock, selectors.EVENT_WRITE)
+                        while not selector.select(exchange.clock.tick):
+                            exchange.check_time()
+                    code = sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
+                if code:
+                    raise OSError(code, os.strerror(code))
+            except OSError as failure:
+                error = failure
+            else:
+                cleanup.pop_all()
+                return sock
+    raise error

@@ -1,0 +1,256 @@
+"""Batches, retries and deadlines, without I/O and without locks. Both clients run it.
+
+A transport adds calls to a `Lane`, sends each `Attempt` that the lane hands out, and settles it. It asks for the next
+attempt at least once per tick of the clock while a call is pausing.
+"""
+
+import heapq
+import itertools
+import math
+import secrets
+import time
+from collections import deque
+from collections.abc import Callable, Generator
+from dataclasses import dataclass, field
+from typing import Any, Generic, Protocol, TypeVar
+
+from ._clock import Clock
+from ._errors import NotAppliedError, OutcomeUnknownError, RlstoreError
+from ._http import Exchange, Problem
+from ._nodes import Config, Nodes, chance
+from ._wire import Json
+
+T = TypeVar("T")
+
+BATCH = "/v1/take/batch"
+ATTEMPT = 1.0  # seconds until a silent node counts as frozen
+LISTING_ATTEMPT = 60.0  # seconds; millions of keys take several
+GRACE = 0.1  # seconds by which a call may overrun its deadline, so that it doesn't rush the others in its batch
+MAX_BATCH = 1000  # takes; with the longest keys, this is still well below a node's 4 MiB
+BATCHES_IN_FLIGHT = 2  # takes that arrive meanwhile form the next batch
+
+# A single take can make a node refuse its whole batch with these codes.
+_CONTAGIOUS = frozenset({"invalid-request", "forbidden", "payload-too-large"})
+
+
+class Waiter(Protocol):
+    def wake(self) -> None: ...
+
+    def gone(self) -> bool:
+        """Whether nobody wants the result any more, so that the call need not be sent."""
+        ...
+
+
+@dataclass(slots=True, eq=False)
+class Call(Generic[T]):
+    """A request, and its progress."""
+
+    path: str | None  # None for a take, which joins a batch
+    body: Json
+    decode: Callable[[Json], T]
+    fail_open: Callable[[], T] | None = None  # gives the result if the cluster is unavailable
+    limit_headers: bool = False
+    method: str = "POST"  # a GET is a slow listing, whose attempts may outlast the deadline
+    repeatable: bool = True  # after an unknown outcome
+    follow_up: bool = False  # renews or ends a scope, so it skips the queue and works after close
+
+    lane: "Lane | None" = None
+    waiter: Waiter = field(init=False)
+    id_lifetime: float = math.inf  # seconds after the first attempt in which a shard surely recognizes a retry
+    id_expiry: float = math.inf  # in time.monotonic, because a shard doesn't wait for a busy process
+    deadline: float = 0.0  # on the core's clock
+    batch_limit: int = MAX_BATCH
+    attempts: int = 0
+    problem: Problem | None = None
+    queued: bool = False
+    unknown: bool = False  # an attempt may have been applied; no later refusal changes that
+    finished: bool = False
+    value: T = field(init=False)
+    error: RlstoreError | None = None
+
+    def result(self) -> T:
+        if self.error is not None:
+            raise self.error
+        return self.value
+
+
+# Steps that both clients can run. It yields a call to wait until that has finished, or seconds to sleep.
+Flow = Generator[Call[Any] | float, None, None]
+
+
+@dataclass(slots=True, eq=False)
+class Attempt:
+    calls: list[Call[Any]]
+    exchange: Exchange
+
+
+class Core:
+    """What the lanes of one process or event loop share."""
+
+    def __init__(self, config: Config) -> None:
+        self.config = config
+        self.nodes = Nodes(config.nodes)
+        # A request on a new connection needs a dozen turns of an event loop, and each may cost a step.
+        self.clock = Clock(min(max(config.timeout / 25, 0.01), 0.05))
+        self.jitter = chance.uniform(0.5, 1)  # keeps processes from retrying in step
+        self._id_prefix, self._ids = secrets.token_urlsafe(15), itertools.count()
+
+    def request_id(self) -> str:
+        return f"{self._id_prefix}{next(self._ids):x}"
+
+
+class Lane:
+    """Calls that share up to `width` requests in flight. Only takes can share a request."""
+
+    def __init__(self, core: Core, width: int) -> None:
+        self._core, self._width = core, width
+        self._queue: deque[Call[Any]] = deque()
+        self._pausing: list[tuple[float, int, Call[Any]]] = []  # a heap, by the time of the retry
+        self._numbers = itertools.count()
+        self._in_flight: list[Attempt] = []
+
+    @property
+    def busy(self) -> bool:
+        return bool(self._queue or self._pausing or self._in_flight)
+
+    def add(self, call: Call[Any], waiter: Waiter) -> None:
+        call.lane, call.waiter, call.queued = self, waiter, True
+        call.deadline = self._core.clock.now() + min(self._core.config.timeout, call.id_lifetime)
+        if call.follow_up:
+            self._queue.appendleft(call)
+        else:
+            self._queue.append(call)
+
+    def advance(self) -> None:
+        """Act on the time that has passed."""
+        now = self._core.clock.now()
+        for attempt in [a for a in self._in_flight if a.exchange.end + ATTEMPT < now]:  # its sender is stuck or dead
+            self.settle(attempt, attempt.exchange.unanswered(TimeoutError("timed out")))
+        due = []
+        while self._pausing and (self._pausing[0][0] <= now or self._pausing[0][2].waiter.gone()):
+            due.append(heapq.heappop(self._pausing)[2])
+        self._put_back(due)
+        while self._queue and _is_over(self._queue[0], now):
+            self._give_up(self._queue.popleft())
+
+    def next_up(self) -> Call[Any] | None:
+        """Return a call that can be sent now, or else the next one to end its pause."""
+        if self._queue and len(self._in_flight) < self._width:
+            return self._queue[0]
+        return self._pausing[0][2] if self._pausing else None
+
+    def next_attempt(self) -> Attempt | None:
+        if len(self._in_flight) >= self._width:
+            return None
+        now, real, calls = self._core.clock.now(), time.monotonic(), list[Call[Any]]()
+        while self._queue and not (calls and (calls[0].path or len(calls) >= calls[0].batch_limit)):
+            call = self._queue.popleft()
+            call.queued = False
+            call.id_expiry = min(call.id_expiry, real + call.id_lifetime)
+            if _is_over(call, now) or call.id_expiry <= real:
+                self._give_up(call)
+            else:
+                calls.append(call)
+        if not calls:
+            return None
+        attempt = Attempt(calls, self._exchange(calls, now))
+        self._in_flight.append(attempt)
+        return attempt
+
+    def _exchange(self, calls: list[Call[Any]], now: float) -> Exchange:
+        core, first, deadlines = self._core, calls[0], [call.deadline for call in calls]
+        end = min(max(deadlines), min(deadlines) + GRACE)
+        if first.method == "GET":
+            end = now + LISTING_ATTEMPT
+        elif first.repeatable:  # otherwise, this attempt is its only chance
+            end = min(end, now + ATTEMPT)
+        headers = {"X-Rlstore-Timeout": f"{max(1, int((end - now) * 1000))}ms"}
+        if any(call.limit_headers for call in calls):
+            headers["X-Rlstore-Headers"] = "true"
+        body = first.body if first.path else {"requests": [call.body for call in calls]}
+        return Exchange(
+            core.config, core.nodes.pick(), first.method, first.path or BATCH, body, headers, core.clock, end
+        )
+
+    def settle(self, attempt: Attempt, answer: Json | Problem) -> None:
+        """Finish or retry the calls of an attempt. Only the first answer to an attempt counts."""
+        if attempt not in self._in_flight:
+            return
+        calls, node = attempt.calls, attempt.exchange.node
+        self._core.nodes.note(node, answered=attempt.exchange.done)
+        if isinstance(answer, Problem) and answer.code in _CONTAGIOUS and len(calls) > 1:
+            for call in calls:  # send each half by itself, until only the takes at fault fail
+                call.batch_limit = (len(calls) + 1) // 2
+            self._put_back(calls)
+        else:
+            now, results = self._core.clock.now(), _results(attempt, answer)
+            if any(isinstance(result, Problem) and result.retryable for result in results):
+                self._core.nodes.demote(node)
+            for call, result in zip(calls, results, strict=True):
+                if isinstance(result, Problem):
+                    self._failed(call, result, now)
+                else:
+                    _finish(call, result)
+        self._in_flight.remove(attempt)
+
+    def _put_back(self, calls: list[Call[Any]]) -> None:
+        for call in reversed(calls):
+            call.queued = True
+            self._queue.appendleft(call)
+
+    def _failed(self, call: Call[Any], problem: Problem, now: float) -> None:
+        call.unknown |= problem.unknown and call.method != "GET"
+        call.attempts += 1
+        # A node's answer says more than another node's silence, and a throttled caller must not fail open.
+        if call.problem is None or problem.code != "unavailable":
+            call.problem = problem
+        # The pause is the same for all calls of a batch, so that they stay together.
+        pause = min(0.005 * 2 ** min(call.attempts, 6), 0.2) * self._core.jitter
+        # An attempt with hardly any time left could only turn "not applied" into "unknown".
+        late = call.deadline - now < pause + min(0.2, self._core.config.timeout / 10)
+        if not problem.retryable or late or (call.unknown and not call.repeatable):
+            self._give_up(call)
+        else:
+            heapq.heappush(self._pausing, (now + pause, next(self._numbers), call))
+
+    def _give_up(self, call: Call[Any]) -> None:
+        kind = OutcomeUnknownError if call.unknown else NotAppliedError
+        if call.problem is None:
+            error = kind("unavailable", f"no node answered within {self._core.config.timeout:g} s")
+        else:
+            error = kind(call.problem.code, call.problem.detail)
+        _finish(call, call.fail_open() if call.fail_open and error.unavailable else error)
+
+
+def _is_over(call: Call[Any], now: float) -> bool:
+    return call.finished or call.deadline <= now or call.waiter.gone()
+
+
+def _finish(call: Call[T], result: T | RlstoreError) -> None:
+    if call.finished:
+        return
+    if isinstance(result, RlstoreError):
+        call.error = result
+    else:
+        call.value = result
+    call.queued, call.finished = False, True
+    call.waiter.wake()
+
+
+def _results(attempt: Attempt, answer: Json | Problem) -> list[Any]:
+    """Return a value or a Problem for each call."""
+    calls = attempt.calls
+    if not isinstance(answer, Problem):
+        try:
+            pairs = zip(calls, [answer] if calls[0].path else answer["results"], strict=True)
+            return [Problem.parse(error) if (error := _error_in(r)) else call.decode(r) for call, r in pairs]
+        except (ValueError, LookupError, AttributeError, TypeError):
+            answer = attempt.exchange.foreign()
+    return [answer] * len(calls)
+
+
+def _error_in(result: Json) -> Json | None:
+    """Return the problem of a take, or the first problem of an atomic batch."""
+    if "results" in result:
+        return next((r["error"] for r in result["results"] if "error" in r), None)
+    return result.get("error")

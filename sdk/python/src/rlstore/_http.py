@@ -1,0 +1,105 @@
+"""One HTTP request and its answer, without I/O."""
+
+import json
+import ssl
+from dataclasses import dataclass, field
+
+import h11
+
+from ._clock import Clock
+from ._nodes import Config, Node
+from ._wire import Json
+
+MAX_BODY = 4 << 20  # bytes; a node refuses more, and may close the connection before it can be heard
+MAX_IDLE = 30.0  # seconds; then a node or a NAT may have dropped the connection
+
+
+class Problem(Exception):
+    """An attempt failed. A later one may still succeed."""
+
+    def __init__(self, code: str, detail: str, *, retryable: bool, unknown: bool) -> None:
+        self.code, self.detail, self.retryable, self.unknown = code, detail, retryable, unknown
+
+    @classmethod
+    def parse(cls, doc: Json) -> "Problem":
+        detail = doc.get("detail") or doc["title"]
+        return cls(doc["code"], detail, retryable=doc["retryable"], unknown=doc["outcome"] != "not_applied")
+
+
+@dataclass(slots=True, eq=False)
+class Exchange:
+    """A transport writes what `encode` returns, and passes what it reads to `receive` until `done`."""
+
+    config: Config
+    node: Node
+    method: str
+    path: str
+    body: Json
+    headers: dict[str, str]
+    clock: Clock
+    end: float  # on that clock
+
+    sent: bool = False  # the node may have got the request
+    status: int = 0
+    done: bool = False
+    content: bytearray = field(default_factory=bytearray)  # of the answer; the reader of a stream empties it
+
+    def encode(self, http: h11.Connection) -> bytes:
+        body = json.dumps(self.body, separators=(",", ":"), ensure_ascii=False).encode() if self.body else b""
+        if len(body) > MAX_BODY:
+            raise Problem("payload-too-large", "the request is larger than 4 MiB", retryable=False, unknown=False)
+        headers = {"Host": self.node.authority, **self.config.headers, **self.headers, "Content-Length": str(len(body))}
+        head = h11.Request(method=self.method, target=self.node.path + self.path, headers=list(headers.items()))
+        self.sent = True
+        return http.send(head) + http.send(h11.Data(body)) + http.send(h11.EndOfMessage())
+
+    def receive(self, http: h11.Connection, data: bytes) -> None:
+        """Take bytes from the connection; none at its end."""
+        if not data and not self.status:
+            raise ConnectionResetError("it closed the connection")
+        http.receive_data(data)
+        while not self.done and (event := http.next_event()) is not h11.NEED_DATA:
+            if isinstance(event, h11.Response):
+                self.status = event.status_code
+            elif isinstance(event, h11.Data):
+                self.content += event.data
+            self.done = isinstance(event, h11.EndOfMessage)
+
+    def check_time(self) -> None:
+        if self.clock.now() >= self.end:
+            raise TimeoutError("timed out")
+
+    def unanswered(self, error: BaseException) -> Problem:
+        if isinstance(error, ssl.SSLCertVerificationError):
+            detail = f"cannot verify the certificate of {self.node.url}: {error}; pass the cluster's CA as ca"
+            return Problem("tls", detail, retryable=False, unknown=False)
+        return Problem("unavailable", f"{self.node.url} did not answer: {error!r}", retryable=True, unknown=self.sent)
+
+    def answer(self) -> Json | Problem:
+        """Return the JSON of a complete answer, or what went wrong."""
+        try:
+            doc = {} if self.status == 204 else json.loads(self.content)
+            return dict(doc) if 200 <= self.status < 300 else Problem.parse(doc)
+        except (ValueError, LookupError, AttributeError, TypeError):
+            return self.foreign()
+
+    def foreign(self) -> Problem:
+        gateway = self.status in (502, 503, 504)
+        return Problem(
+            "unavailable" if gateway else "bad-response",
+            f"the answer from {self.node.url} has status {self.status} and is not from rlstore; "
+            "check the endpoint and its scheme",
+            retryable=gateway,
+            unknown=not 300 <= self.status < 500,
+        )
+
+
+# What a transport may get from its connection or from an Exchange.
+FAILURES = (OSError, h11.ProtocolError)
+
+
+def reuse(http: h11.Connection) -> bool:
+    """Prepare a connection for its next request, if it can have one."""
+    if reusable := http.our_state is h11.DONE and http.their_state is h11.DONE and not http.trailing_data[0]:
+        http.start_next_cycle()
+    return reusable

@@ -1,0 +1,143 @@
+"""What a billing service needs. Each test runs with both clients."""
+
+import asyncio
+import inspect
+import socket
+import threading
+from urllib.parse import urlsplit
+
+import pytest
+
+import rlstore
+
+
+class Synchronous:
+    """Runs the methods of an AsyncClient until they are done."""
+
+    def __init__(self, client):
+        self.client, self.loop = client, asyncio.new_event_loop()
+
+    def __getattr__(self, name):
+        def call(*args, **options):
+            result = getattr(self.client, name)(*args, **options)
+            return self.iterate(result) if inspect.isasyncgen(result) else self.loop.run_until_complete(result)
+
+        return call
+
+    def iterate(self, events):
+        while event := self.loop.run_until_complete(anext(events, None)):
+            yield event
+
+
+@pytest.fixture(params=["sync", "async"])
+def connect(request):
+    clients = []
+
+    def connect(urls, **options):
+        kind = rlstore.Client if request.param == "sync" else lambda *a, **o: Synchronous(rlstore.AsyncClient(*a, **o))
+        clients.append(kind(urls, **options))
+        return clients[-1]
+
+    yield connect
+    for client in clients:
+        client.close()
+
+
+def test_overdraw(connect, endpoints, policy):
+    client, p = connect(endpoints), policy({"algorithm": "fixed_window", "rate": 10, "per": "month", "keep": 1})
+    assert not client.take(p, "k", cost=25, overdraw=True)
+    client.take_batch([rlstore.Take(p, "k", cost=5, overdraw=True)])
+    assert [row.used for row in client.usage(p).usage] == [30]
+
+
+def test_overrides(connect, endpoints, policy):
+    client, p = connect(endpoints), policy(1)
+    stored = client.set_override(p, "a&b", limits=[{"rate": 7, "per": "24h"}], ttl=90 * 86400, reason="pro")
+    assert (stored.key, stored.network, stored.limits[0]["rate"], stored.reason) == ("a&b", None, 7, "pro")
+    assert stored.expires_in == pytest.approx(90 * 86400, abs=60)
+    assert client.set_override(p, network="10.0.0.0/8", action="deny").action == "deny"
+    assert (client.peek(p, "a&b").limit, client.take(p, "10.1.2.3").allowed) == (7, False)
+    client.remove_override(p, "a&b")
+    client.remove_override(p, network="10.0.0.0/8")
+    assert (client.peek(p, "a&b").limit, client.take(p, "10.1.2.3").allowed) == (1, True)
+    with pytest.raises(rlstore.NotAppliedError, match="not-found"):
+        client.remove_override(p, "a&b")
+    for bad in [{}, {"key": "k"}, {"key": "k", "limits": "5/minute"}, {"key": "k", "action": "deny", "ttl": 0}]:
+        with pytest.raises(rlstore.NotAppliedError, match="invalid"):
+            client.set_override(p, **bad)
+
+
+def test_an_edit_is_not_repeated_after_an_unknown_outcome(connect):
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        threading.Thread(target=lambda: listener.accept()[0].close(), daemon=True).start()
+        client = connect(f"http://127.0.0.1:{listener.getsockname()[1]}", timeout=60)
+        with pytest.raises(rlstore.OutcomeUnknownError):
+            client.set_override("api", "k", action="deny")
+        listener.setblocking(False)
+        with pytest.raises(BlockingIOError):
+            listener.accept()
+
+
+def test_unblock(connect, endpoints, policy):
+    client, p = connect(endpoints), policy(3, block_for="48h")
+    assert [client.take(p, "k", cost=cost).allowed for cost in (2, 2, 1)] == [True, False, False]
+    client.unblock(p, "k")
+    assert client.take(p, "k").remaining == 0
+
+
+@pytest.fixture
+def relay(endpoints):
+    """Return a URL that leads to a node, and a function that breaks the connections to it."""
+    node, connections = urlsplit(endpoints[0]), []
+
+    def copy(source, target):
+        try:
+            while data := source.recv(1 << 16):
+                target.sendall(data)
+        except OSError:
+            pass
+
+    def serve():
+        try:
+            while near := listener.accept()[0]:
+                far = socket.create_connection((node.hostname, node.port))
+                connections.extend([near, far])
+                for pair in (near, far), (far, near):
+                    threading.Thread(target=copy, args=pair, daemon=True).start()
+        except OSError:
+            pass
+
+    def cut():
+        while connections:
+            with connections.pop() as connection:
+                connection.shutdown(socket.SHUT_RDWR)
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        threading.Thread(target=serve, daemon=True).start()
+        yield f"http://127.0.0.1:{listener.getsockname()[1]}", cut
+
+
+def test_events_continue_after_a_broken_stream(connect, client, policy, relay):
+    url, cut = relay
+    p = policy({"name": "month", "algorithm": "fixed_window", "rate": 10, "per": "month", "warn_at": "80%"})
+    follower = connect(url)
+    warnings = (e for e in follower.events(past=True) if e.type == "gap" or (e.type, e.policy) == ("warning", p))
+    client.take(p, "first", cost=9)
+    first = next(warnings)
+    assert (first.key, first.limit_name, first.used, first.limit, first.at.year > 2000) == (
+        "first",
+        "month",
+        9,
+        10,
+        True,
+    )
+    cut()
+    client.take(p, "second", cost=8)
+    assert next(warnings).key == "second"
+    follower.close()
+    assert list(warnings) == []
+
+
+def test_events_need_a_node(connect, nowhere):
+    with pytest.raises(rlstore.NotAppliedError, match="unavailable"):
+        next(connect(nowhere, timeout=0.2).events())

@@ -1,0 +1,95 @@
+"""The synchronous client inside real servers, and at the end of a process."""
+
+import os
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import httpx
+import pytest
+from conftest import eventually
+
+import rlstore
+
+TESTS = Path(__file__).parent
+GUNICORN = [sys.executable, "-m", "gunicorn", "--bind=unix:site.sock", "--timeout=0", "shop:application"]
+UWSGI = [Path(sys.executable).with_name("uwsgi"), "--http-socket=site.sock", "--module=shop", "--die-on-term"]
+
+
+def environment(endpoints, policy):
+    path = f"{Path(rlstore.__file__).parents[1]}:{TESTS / 'apps'}"
+    return {**os.environ, "PYTHONPATH": path, "ENDPOINTS": ",".join(endpoints), "POLICY": policy}
+
+
+@pytest.mark.parametrize(
+    ("command", "sender"),  # a Unix socket has no addresses, but uWSGI invents one
+    [
+        pytest.param([*GUNICORN, "--worker-class=gevent"], "unknown", id="gevent"),
+        pytest.param([*UWSGI, "--master", "--processes=2", "--threads=2"], "0.0.0.0", id="uwsgi"),
+    ],
+)
+def test_django_admits_exactly_the_limit(client, endpoints, policy, tmp_path, command, sender):
+    p, log = policy(1000), tmp_path / "log"
+    client.set_override(p, sender, limits=[{"rate": 20, "per": "24h"}])
+    env, transport = environment(endpoints, p), httpx.HTTPTransport(uds=str(tmp_path / "site.sock"), retries=5)
+    with (
+        log.open("w") as output,
+        subprocess.Popen(command, cwd=tmp_path, env=env, stdout=output, stderr=output) as server,
+        httpx.Client(transport=transport, timeout=60, headers={"Connection": "close"}) as user,
+    ):
+        try:
+            eventually(lambda: server.poll() is not None or client.peek(p, "import").remaining < 1000)
+            with ThreadPoolExecutor(10) as pool:
+                statuses = sorted(pool.map(lambda _: user.get("http://site/").status_code, range(30)))
+        finally:
+            server.terminate()
+    assert statuses == [200] * 20 + [429] * 10, log.read_text()
+    assert client.peek(p, "view").remaining == 980
+    assert client.peek(p, "exit").remaining < 1000
+    assert log.read_text().count("is no IP address") == (sender == "unknown")
+
+
+SCRIPTS = {
+    "a finalizer at the end": """
+class Last:
+    def __del__(self, take=client.take, policy=policy):
+        take(policy, "k")
+last = Last()
+""",
+    "a block at exit": """
+import atexit
+@atexit.register
+def block():
+    with client.reserve(policy, "k", cost=3) as reservation:
+        reservation.commit(1)
+""",
+    "a signal handler": """
+import signal
+from rlstore._core import Lane
+def add(*args, add=Lane.add):
+    Lane.add = add
+    signal.raise_signal(signal.SIGALRM)  # while this thread holds the lock
+    add(*args)
+Lane.add = add
+signal.signal(signal.SIGALRM, lambda *_: client.take(policy, "k"))
+client.take(policy, "other")
+""",
+    "a busy greenlet": """
+from gevent import monkey; monkey.patch_all()
+import gevent
+client = rlstore.Client(os.environ["ENDPOINTS"], timeout=1, on_unavailable="open")
+take = gevent.spawn(client.take, policy, "k")
+gevent.sleep(0)
+monkey.get_original("time", "sleep")(1.1)
+assert take.get().source == "store"
+""",
+}
+
+
+@pytest.mark.parametrize("name", SCRIPTS)
+def test_a_take_works_in(client, endpoints, policy, name):
+    p = policy(5)
+    start = 'import os, rlstore\nclient, policy = rlstore.Client(os.environ["ENDPOINTS"]), os.environ["POLICY"]'
+    subprocess.run([sys.executable, "-c", start + SCRIPTS[name]], env=environment(endpoints, p), check=True, timeout=60)
+    assert client.peek(p, "k").remaining == 4
