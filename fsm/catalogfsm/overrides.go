@@ -2,6 +2,7 @@ package catalogfsm
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/gaissmai/bart"
 
@@ -47,18 +48,20 @@ func (t *overrideTable) match(key string) *override {
 	if o := t.keys.get(key); o != nil {
 		return o
 	}
-	if o := t.matchNetwork(key); o != nil {
-		return o
+	network := t.matchNetwork(key)
+	// A pattern is how to name one caller of Flask-Limiter, so it may be more specific than a network.
+	if network != nil && !strings.HasPrefix(key, policy.LimiterPrefix) {
+		return network
 	}
 	for _, l := range t.prefixLengths {
-		if l.bytes > len(key) {
+		if l.bytes > len(key) || network != nil && l.bytes <= len(policy.LimiterPrefix) {
 			continue
 		}
 		if o := t.patterns.get(key[:l.bytes]); o != nil {
 			return o
 		}
 	}
-	return nil
+	return network
 }
 
 // matchNetwork returns the override with the smallest network that contains all of key's addresses, or nil.

@@ -32,10 +32,13 @@ func NetworkOfKey(key string) (netip.Prefix, bool) {
 	return p.Masked(), ok
 }
 
+// LimiterPrefix begins the keys of Flask-Limiter.
+const LimiterPrefix = "LIMITER/"
+
 // CallerOf returns the part of a key that networks are matched against. That is the whole key, except for
 // Flask-Limiter's "LIMITER/[prefix/]caller/route/5/1/hour". Its route never counts, because it can be the Host header.
 func CallerOf(key string) string {
-	parts, ok := strings.CutPrefix(key, "LIMITER/")
+	parts, ok := strings.CutPrefix(key, LimiterPrefix)
 	if !ok {
 		return key
 	}

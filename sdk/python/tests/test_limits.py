@@ -47,11 +47,14 @@ def test_networks_apply_to_flask_limiters_keys(client, endpoints, policy, prefix
     app, p = flask.Flask(__name__), policy(5)
     client.set_override(p, network="198.51.100.0/24", action="deny")
     client.set_override(p, network="2001:db8::/64", limits=[{"rate": 1, "per": "24h"}])
+    client.set_override(p, "*", limits=[{"rate": 9, "per": "24h"}])
+    client.set_override(p, network="10.0.0.0/8", action="allow")
+    client.set_override(p, "/".join(filter(None, ["LIMITER", prefix, "10.5.5.5/*"])), action="deny")
     limiter = Limiter(get_remote_address, app=app, key_prefix=prefix, storage_uri=uri(endpoints, p))
     app.get("/")(limiter.limit("5/hour")(lambda: "hello"))
-    addresses = ["198.51.100.9", "198.51.101.9", "2001:db8::1", "2001:db8::1"]
+    addresses = ["198.51.100.9", "198.51.101.9", "2001:db8::1", "2001:db8::1", "10.5.5.5"]
     got = [app.test_client().get("/", environ_base={"REMOTE_ADDR": address}).status_code for address in addresses]
-    assert got == [429, 200, 200, 429]
+    assert got == [429, 200, 200, 429, 429]
 
 
 def test_the_call_of_limits_4(endpoints, policy):
