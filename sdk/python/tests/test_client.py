@@ -132,6 +132,21 @@ def test_a_busy_loop_is_no_outage(endpoints, client, policy, turns):
     assert (decision.allowed, decision.source) == (False, "store")
 
 
+def test_many_busy_tasks_are_no_outage(endpoints, client, policy):
+    p = policy(1)
+    client.take(p, "k")
+
+    async def handler(hasty):
+        time.sleep(0.03)  # noqa: ASYNC251 (it is meant to block)
+        return (await hasty.take(p, "k")).source
+
+    async def main():
+        async with rlstore.AsyncClient(endpoints, timeout=1, on_unavailable="open") as hasty:
+            return await asyncio.gather(*(handler(hasty) for _ in range(50)))
+
+    assert set(asyncio.run(main())) == {"store"}
+
+
 def test_an_interrupted_thread_leaves_its_batch_to_the_others(client, policy, monkeypatch):
     p, interrupted = policy(100), []
 

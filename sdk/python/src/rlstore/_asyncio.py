@@ -104,6 +104,7 @@ class AsyncTransport(Core):
 
     def _tick(self) -> None:
         self._timer = None
+        self.clock.advance()
         self._dispatch()
 
     async def _send(self, exchange: Exchange) -> Json | Problem:

@@ -39,8 +39,9 @@ class _Waiter:
         self._asleep.acquire()
         self.interrupted = False
 
-    def sleep(self, seconds: float) -> None:
-        self._asleep.acquire(True, seconds)
+    def sleep(self, seconds: float) -> bool:
+        """Return whether someone has woken it."""
+        return self._asleep.acquire(True, seconds)
 
     def wake(self) -> None:
         if self._asleep.locked():  # the lane's lock keeps out other wakers
@@ -107,7 +108,9 @@ class BlockingTransport(Core):
         if attempt is not None:
             self._send(lane, attempt, me)
         elif not call.finished:
-            me.sleep(self.clock.tick if attends else DOZE)
+            woken = me.sleep(self.clock.tick if attends else DOZE)
+            if (attends or not woken) and not call.finished:
+                self.clock.advance()
 
     def _send(self, lane: _Lane, attempt: Attempt, me: _Waiter) -> None:
         answer: Json | Problem | None = None

@@ -1,7 +1,7 @@
 """Batches, retries and deadlines, without I/O and without locks. Both clients run it.
 
-A transport adds calls to a `Lane`, sends each `Attempt` that the lane hands out, and settles it. It asks for the next
-attempt at least once per tick of the clock while a call is pausing.
+A transport adds calls to a `Lane`, sends each `Attempt` that the lane hands out, and settles it. While a call is
+pausing, it advances the clock and asks for the next attempt once per tick.
 """
 
 import heapq
@@ -115,7 +115,7 @@ class Lane:
 
     def add(self, call: Call[Any], waiter: Waiter) -> None:
         call.lane, call.waiter, call.queued = self, waiter, True
-        call.deadline = self._core.clock.now() + min(self._core.config.timeout, call.id_lifetime)
+        call.deadline = self._core.clock.now + min(self._core.config.timeout, call.id_lifetime)
         if call.follow_up:
             self._queue.appendleft(call)
         else:
@@ -123,7 +123,7 @@ class Lane:
 
     def advance(self) -> None:
         """Act on the time that has passed."""
-        now = self._core.clock.now()
+        now = self._core.clock.now
         for attempt in [a for a in self._in_flight if a.exchange.end + ATTEMPT < now]:  # its sender is stuck or dead
             self.settle(attempt, attempt.exchange.unanswered(TimeoutError("timed out")))
         due = []
@@ -142,7 +142,7 @@ class Lane:
     def next_attempt(self) -> Attempt | None:
         if len(self._in_flight) >= self._width:
             return None
-        now, real, calls = self._core.clock.now(), time.monotonic(), list[Call[Any]]()
+        now, real, calls = self._core.clock.now, time.monotonic(), list[Call[Any]]()
         while self._queue and not (calls and (calls[0].path or len(calls) >= calls[0].batch_limit)):
             call = self._queue.popleft()
             call.queued = False
@@ -183,7 +183,7 @@ class Lane:
                 call.batch_limit = (len(calls) + 1) // 2
             self._put_back(calls)
         else:
-            now, results = self._core.clock.now(), _results(attempt, answer)
+            now, results = self._core.clock.now, _results(attempt, answer)
             if any(isinstance(result, Problem) and result.retryable for result in results):
                 self._core.nodes.demote(node)
             for call, result in zip(calls, results, strict=True):

@@ -36,7 +36,7 @@ class Follower:
         node, self._open = self._nodes.pick(), False
         path = "/v1/events?past=true" if self._past and self._node is None else "/v1/events"
         headers = {"Last-Event-ID": self._last_id} if node == self._node and self._last_id else {}
-        return Exchange(self._config, node, "GET", path, {}, headers, self._clock, self._clock.now() + ATTEMPT)
+        return Exchange(self._config, node, "GET", path, {}, headers, self._clock, self._clock.now + ATTEMPT)
 
     def read(self, exchange: Exchange) -> list[Event]:
         """Return the events that have arrived since the last call."""
@@ -48,7 +48,7 @@ class Follower:
             events.append(Event("gap"))
         if not self._open or b"\n\n" in exchange.content:
             self._open, self._node = True, exchange.node
-            exchange.end = self._clock.now() + SILENCE
+            exchange.end = self._clock.now + SILENCE
         *blocks, exchange.content = exchange.content.split(b"\n\n")
         try:
             if len(exchange.content) > MAX_EVENT:

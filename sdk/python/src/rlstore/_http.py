@@ -66,7 +66,8 @@ class Exchange:
             self.done = isinstance(event, h11.EndOfMessage)
 
     def check_time(self) -> None:
-        if self.clock.now() >= self.end:
+        self.clock.advance()
+        if self.clock.now >= self.end:
             raise TimeoutError("timed out")
 
     def unanswered(self, error: BaseException) -> Problem:
