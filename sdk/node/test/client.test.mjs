@@ -196,15 +196,20 @@ describe("client", { concurrency: 3 }, () => {
   });
 
   test("events end with the signal or the client", async () => {
+    let rate = 0;
+    await eventually(async () => { // a node reports edits only once it is ready
+      await node.send("PUT", "/v1/policies/watched", { limits: [daily(++rate)] });
+      assert.match(await (await fetch(`${node.url}/v1/events?follow=false`)).text(), /"watched"/);
+    });
     const own = new Client({ endpoints: [node.url] });
     const controller = new AbortController();
     for (const [signal, end] of [[controller.signal, () => controller.abort()], [undefined, () => own.close()]]) {
       const seen = [];
       for await (const event of own.events({ past: true, signal })) {
         seen.push(event);
-        if (event.policy === "off") setImmediate(end);
+        if (event.policy === "watched") setImmediate(end);
       }
-      assert.ok(seen.some(({ type, policy, at }) => type === "policy" && policy === "ten" && at instanceof Date));
+      assert.ok(seen.some(({ type, policy, at }) => type === "policy" && policy === "watched" && at instanceof Date));
     }
   });
 
