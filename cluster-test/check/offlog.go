@@ -43,6 +43,9 @@ func (c *checker) checkOffLog(shards [][]*place) {
 		name := oracle.BucketName{Policy: op.Policy, Key: op.Key}
 		if op.Outcome != NotApplied && (op.Kind == wire.Refund || op.Kind.Overwrites()) {
 			refundedOrReset[name] = true
+			if op.Kind == wire.Refund { // it also goes to the pool, where other keys can take it
+				refundedOrReset[name.Pool()] = true
+			}
 		}
 		if op.Kind == wire.Refund && (op.Outcome == Unknown || op.offLog()) {
 			refunds[name] += op.cost()
@@ -76,8 +79,11 @@ func (c *checker) checkOffLog(shards [][]*place) {
 	}
 	for b, ops := range takes {
 		if set := c.setOf(ops[0]); set != nil && hasOffLogTake[b.BucketName] && !refundedOrReset[b.BucketName] {
-			// Other keys can refund to a pool. It is always in the log, so checkBounds covers it.
-			for _, l := range set.Limits[:len(set.Limits)-set.Pool] {
+			limits := set.Limits
+			if refundedOrReset[b.Pool()] {
+				limits = limits[:len(limits)-set.Pool]
+			}
+			for _, l := range limits {
 				if !l.Shadow {
 					c.checkIntervals(set.Mode, &l, ops)
 				}
