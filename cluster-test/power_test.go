@@ -88,7 +88,19 @@ func TestWithFsyncIntervalOnlyAMajorityWithoutPowerLosesTakes(t *testing.T) {
 	c.waitBalanced(t)
 
 	t.Log("all machines lose power, and one is late")
+	billed := c.nodes[0].putMonthly(t, api.ModeStrict)
+	charge := func(cost int64) api.RefundRequest {
+		t.Helper()
+		d := c.nodes[0].mustTake(t, api.TakeRequest{Policy: billed, Key: key, Cost: &cost})
+		return api.RefundRequest{Policy: billed, Key: key, Cost: &cost, Receipt: d.Receipt}
+	}
+	charge(500)
+	kept := charge(7)
+	for _, n := range c.nodes {
+		n.waitForOwnCopy(t, billed, key, 1e9-507)
+	}
 	before = takeTwenty()
+	lost := charge(300)
 	c.killAll()
 	for i, n := range c.nodes {
 		n.losePower(t, before[i])
@@ -105,4 +117,11 @@ func TestWithFsyncIntervalOnlyAMajorityWithoutPowerLosesTakes(t *testing.T) {
 	if !warned() {
 		t.Error("no node says that takes may be lost")
 	}
+
+	t.Log("only the refunds of takes that the log has lower the bill")
+	for _, refund := range []api.RefundRequest{kept, lost, charge(40)} {
+		testutil.Must(t, c.nodes[0].call("POST", "/v1/refund", refund, nil))
+	}
+	used, _ := c.nodes[0].billed(t, billed)
+	testutil.Equal(t, "the usage", used, 500)
 }

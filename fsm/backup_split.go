@@ -41,7 +41,7 @@ func (m *Machine) Split(routes *[api.Slots]uint32, send func(shard uint32, chunk
 		}
 	}
 	s.setBytes = make([]int, len(s.chunks))
-	erased := m.erasedUntil(untilRestored)
+	erased := m.erasedBetween(m.moment().Wall, untilRestored)
 	for _, shard := range routes {
 		s.chunks[shard].erased = erased
 	}

@@ -62,6 +62,8 @@ import (
 //
 //	uvarint  length of its name, and the name
 //	uvarint  a revision of the catalog at which it didn't exist
+//
+// Kind 9, gap, from format 4 on: like a clock, but the entries since the previous one may have been lost.
 const (
 	kindOps          = 1
 	kindSlots        = 2
@@ -71,6 +73,7 @@ const (
 	kindRestoreChunk = 6
 	kindRestoreEnd   = 7
 	kindPurge        = 8
+	kindGap          = 9
 )
 
 // MustSync reports whether an entry has to wait for the disk even with --fsync-interval. A shard may lose its last
@@ -163,9 +166,15 @@ const maxWallOffset = 1<<62 - 1 // so that its sum with a stamp fits in 64 bits
 
 // EncodeClock returns an entry that sets the time of day to wall, in nanoseconds since
 // 1970.
-func EncodeClock(stamp uint64, wall int64) []byte {
+func EncodeClock(stamp uint64, wall int64) []byte { return encodeTimeOfDay(kindClock, stamp, wall) }
+
+// EncodeGap is like [EncodeClock], but also says that the log lacks whatever happened between its last entry and wall.
+// Receipts and leases from that time then count as erased.
+func EncodeGap(stamp uint64, wall int64) []byte { return encodeTimeOfDay(kindGap, stamp, wall) }
+
+func encodeTimeOfDay(kind uint8, stamp uint64, wall int64) []byte {
 	offset := algorithm.ClampWall(wall) - int64(min(stamp, calendar.MaxTime))
-	e := header.Begin(nil, kindClock)
+	e := header.Begin(nil, kind)
 	e = binary.LittleEndian.AppendUint64(e, uint64(min(max(offset, -maxWallOffset), maxWallOffset)))
 	return header.Seal(e, stamp)
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// A restore or a recovery erases what came after a shard's last saved entry, but callers still have their receipts and
-// leases from that time. So from format 4 on, a shard remembers the times of day that were erased:
+// A restore, a recovery or a loss of power erases what came after a shard's last saved entry, but callers still have
+// their receipts and leases from that time. So from format 4 on, a shard remembers the times of day that were erased:
 //
 //   - A refund with a receipt from such a time does nothing.
 //   - A sync with the receipt of a lease counts only if it is from such a time. The shard doesn't know that lease, so it
@@ -46,14 +46,14 @@ func (e erasedSpans) with(more ...erasedSpan) erasedSpans {
 	return e[max(0, len(e)-maxErasedSpans):]
 }
 
-// erasedUntil returns the shard's spans, plus the time from its last entry until a time of day.
-func (m *Machine) erasedUntil(until int64) erasedSpans {
+// erasedBetween returns the shard's spans, plus the time between two times of day, which are not part of it.
+func (m *Machine) erasedBetween(after, until int64) erasedSpans {
 	if m.format < 4 {
 		return nil
 	}
 	spans := slices.Clone(m.erased)
 	for _, r := range m.owned.ranges(m.shard) {
-		s := erasedSpan{r.From, r.To, m.moment().Wall + 1, until}
+		s := erasedSpan{r.From, r.To, after + 1, until}
 		adjoins := func(o erasedSpan) bool { return o.first == s.first && o.last == s.last && o.until == s.from }
 		if i := slices.IndexFunc(spans, adjoins); i >= 0 {
 			spans[i].until = max(s.from, until)

@@ -75,7 +75,7 @@ func TestTheRecordedLogsHaveEveryKindOfEntryAndRecord(t *testing.T) {
 			}
 		}
 	}
-	testutil.Equal(t, "kinds of entries", len(kinds), kindPurge)
+	testutil.Equal(t, "kinds of entries", len(kinds), kindGap)
 	testutil.Equal(t, "types of snapshot records", len(types), recErased)
 }
 

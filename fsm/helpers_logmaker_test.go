@@ -80,6 +80,11 @@ func (l *logMaker) entry() []byte {
 		if l.extended() && l.IntN(4) == 0 {
 			return EncodePurge(l.now, l.sets[l.IntN(len(l.sets))].Policy, l.revision-min(l.revision, l.Uint64N(4)))
 		}
+	case 9:
+		if l.extended() && l.IntN(4) == 0 {
+			l.wallOffset += l.Int64N(second)
+			return EncodeGap(l.now, l.wall())
+		}
 	case 8:
 		if l.extended() { // so that limits often come and go
 			l.editPolicy()

@@ -113,6 +113,7 @@ func (m *Machine) apply(index uint64, entry []byte) (*Applied, error) {
 	if err != nil {
 		return nil, err
 	}
+	previous := m.moment().Wall
 	m.index = index
 	m.stamp = max(m.stamp, stamp)
 	if format := header.Format(entry); format > m.format {
@@ -130,6 +131,9 @@ func (m *Machine) apply(index uint64, entry []byte) (*Applied, error) {
 		err = m.applyTick(body)
 	case kindClock:
 		m.wallOffset, err = decodeClock(body)
+	case kindGap:
+		m.wallOffset, err = decodeClock(body)
+		m.erased = m.erasedBetween(previous, m.moment().Wall)
 	case kindMemoryLimit:
 		m.memoryLimit, err = decodeMemoryLimit(body)
 	case kindRestoreChunk:

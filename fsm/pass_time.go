@@ -40,7 +40,7 @@ func (m *Machine) idleUntil(wall int64) {
 	if m.wallOffset == 0 || m.stamp > calendar.MaxTime || wall <= m.moment().Wall {
 		return
 	}
-	m.erased = m.erasedUntil(wall + 1)
+	m.erased = m.erasedBetween(m.moment().Wall, wall+1)
 	end := m.stamp + uint64(wall-m.moment().Wall)
 	for h := m.holds.FirstExpired(end); h != nil; h = m.holds.FirstExpired(end) {
 		m.stamp = max(m.stamp, h.Expires)

@@ -20,6 +20,7 @@ const (
 	entryClock  = 4
 	entryMemory = 5
 	entryPurge  = 8
+	entryGap    = 9
 
 	entryCatalog = 64 // all changes of the catalog
 )
@@ -62,7 +63,7 @@ type Op struct {
 	CancelOnExpiry bool     // of a reservation
 	Overdraw       bool
 	KeepUsage      bool
-	Receipt        wire.Receipt // of a refund
+	Receipt        wire.Receipt // of a refund, or of the lease that a sync reports
 
 	costs        string // per limit; see [Price]
 	maxWait      int64  // milliseconds that a take may wait
@@ -106,7 +107,7 @@ func decode(data []byte, sets map[string]*LimitSet, format byte) (*logEntry, err
 			e.own = append(e.own, slotRange{from, to, shard})
 		}
 	case entryTick:
-	case entryClock:
+	case entryClock, entryGap:
 		e.offset = int64(r.Fixed(8))
 	case entryMemory:
 		e.memory = int64(r.Uvarint())
@@ -164,9 +165,6 @@ func newOp(in *wire.Op, sets []*LimitSet, caller uint64) Op {
 		Kind: in.Kind, Set: noLimits, Key: in.Key, Cost: in.Cost, RequestID: in.RequestID,
 		costs: string(in.Costs), maxWait: in.MaxWaitMS, Overdraw: in.Overdraw, wantsUsed: in.WantsUsed, caller: caller,
 		KeepUsage: in.KeepUsage, Receipt: in.Receipt, wantsReceipt: in.WantsReceipt, rejects: in.Rejects, spentAt: in.SpentAt,
-	}
-	if in.Kind == wire.Sync && in.Receipt != "" { // it only counts after a restore, of which there is no model
-		op.Cost = 0
 	}
 	if !in.Kind.ActsOnHold() {
 		op.Set = sets[in.PolicyIndex]

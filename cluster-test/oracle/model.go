@@ -25,6 +25,7 @@ type model struct {
 	blocks   map[BucketName]block
 	parked   map[BucketName]parkedLevels
 	books    map[BucketName]*receiptBook
+	gaps     []gap
 	holds    holdIndex
 	endings  map[[16]byte]*ending // of holds, by id
 	returned []Returned           // by expired reservations, until a [Place] collects them
@@ -107,6 +108,7 @@ func (m *model) own(ranges []slotRange) {
 
 // begin does what the store does before the operations of an entry.
 func (m *model) begin(e *logEntry) {
+	previous := m.instant().wall
 	m.format, m.now = max(m.format, e.format), max(m.now, e.stamp)
 	switch e.kind {
 	case entryOwn:
@@ -114,6 +116,10 @@ func (m *model) begin(e *logEntry) {
 	case entryClock:
 		m.offset = e.offset
 		clear(m.books) // the windows may be earlier ones
+	case entryGap:
+		m.offset = e.offset
+		clear(m.books)
+		m.gaps = append(m.gaps, gap{previous, m.instant().wall, m.owned})
 	case entryPurge:
 		m.purge(e.policy, e.revision)
 	case entryMemory:
@@ -192,6 +198,9 @@ func (m *model) apply(op *Op) (out outcome) {
 	}
 	if code := m.validate(op); code != "" {
 		return fail(code)
+	}
+	if op.Kind == wire.Sync && op.Receipt != "" && !m.reportsLostLease(op) {
+		op.Cost = 0
 	}
 	if m.isStranded(op) {
 		return outcome{verdict: Recorded}

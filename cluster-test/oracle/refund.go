@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -18,7 +19,7 @@ func (m *model) refund(op *Op, b *bucket) (out outcome, changed bool) {
 	case op.Receipt != "" && !op.Receipt.IsFor(op.Set.Policy, op.Key):
 		return fail(api.InvalidRequest), false
 	case op.Receipt != "":
-		if !m.isErased(op) {
+		if !m.isFromGap(op) && !m.isErased(op) {
 			b.undoTake(op, given)
 		}
 	case b.set.Action == wire.NoAction && (!b.set.Off || m.format < 4):
@@ -120,6 +121,28 @@ func (m *model) eraseReceipts(name BucketName) {
 			book.erased[receipt] = true
 		}
 	}
+}
+
+// gap is a time whose entries are lost. Its ends, which are times of day, are not part of it.
+type gap struct {
+	after, until int64
+	slots        [slotCount]bool
+}
+
+// isFromGap reports whether op has a receipt whose take or lease the log has lost.
+func (m *model) isFromGap(op *Op) bool {
+	c, _ := op.Receipt.Charge()
+	slot := slotOf(op.Key)
+	if c.Pooled {
+		slot = slotOf(strings.TrimSuffix(op.Set.Policy, anonymousSuffix))
+	}
+	return slices.ContainsFunc(m.gaps, func(g gap) bool { return g.slots[slot] && g.after < c.At && c.At < g.until })
+}
+
+// reportsLostLease reports whether a sync with a receipt counts.
+func (m *model) reportsLostLease(op *Op) bool {
+	c, _ := op.Receipt.Charge()
+	return op.Receipt.IsFor(op.Set.Policy, op.Key) && c.Recorded && m.isFromGap(op)
 }
 
 // isErased reports whether a reset has erased the take of a refund. It believes the machine unless it knows better.

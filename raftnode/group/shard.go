@@ -61,6 +61,9 @@ func (s *Shard) FirstEntry(stamp uint64) ([]byte, error) {
 
 // Serve accepts takes, and keeps the shard's settings in step with the catalog.
 func (s *Shard) Serve(ctx context.Context) {
+	if s.Replica.MayHaveLostEntries() && s.recordGap(ctx) != nil {
+		return
+	}
 	s.beginServing()
 	defer s.endServing()
 	s.correctTimeOfDay() // before the first take

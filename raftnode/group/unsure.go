@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/internal/util/poll"
+	"github.com/rlstore/rlstore/raftnode/clustertime"
 	"github.com/rlstore/rlstore/raftnode/replica"
 	"github.com/rlstore/rlstore/raftnode/rpc"
 )
@@ -43,6 +45,27 @@ func (g *Group) RegainVote(ctx context.Context) {
 	if err == nil {
 		g.logger.Info("this node has caught up and can vote again", "took", time.Since(start).Round(time.Millisecond))
 	}
+}
+
+// recordGap tells the operator and the state machine that takes may be lost, so that refunds of them lower no bill. It
+// fails only if ctx ends. It must come before [Group.Serving], because replicas then stop being unsure, and a later
+// leader would no longer know of the loss.
+func (s *Shard) recordGap(ctx context.Context) error {
+	s.logger.Warn("takes may be lost: most machines or volumes stopped before their logs were synced. " +
+		"The shard continues from the best log, which lacks at most the last --fsync-interval")
+	if s.Machine.Stats().Format < 4 { // there are no receipts yet
+		return nil
+	}
+	return poll.Until(ctx, 50*time.Millisecond, func() bool {
+		clocks, members := s.memberClocks()
+		if len(clocks) <= members/2 { // cluster time has missed the outage, so only they know how long it was
+			return false
+		}
+		stamp := s.clusterTime.Now()
+		wall := clustertime.MajorityTime(int64(stamp)+s.Machine.Stats().WallOffset, clocks, members)
+		_, _, err := s.Replica.Apply(ctx, fsm.EncodeGap(stamp, wall))
+		return err == nil
+	})
 }
 
 // barrierAsLeader commits an empty entry, and returns its index or a later one that is committed.

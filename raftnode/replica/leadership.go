@@ -75,7 +75,6 @@ func spawn(ctx context.Context, f func(context.Context)) (stop func()) {
 
 // lead runs while this node is the leader. The node begins to serve when prepare has succeeded.
 func (r *Replica) lead(ctx context.Context) {
-	r.warnIfTakesMayBeLost()
 	start := time.Now()
 	stuck := false
 	err := poll.Until(ctx, 50*time.Millisecond, func() bool {

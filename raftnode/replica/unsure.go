@@ -122,17 +122,14 @@ func (e *election) count(votes *int) {
 // isRemote reports whether another replica answered with want. Only its text crosses the network.
 func isRemote(err, want error) bool { return err != nil && err.Error() == want.Error() }
 
-// warnIfTakesMayBeLost tells the operator if this replica won an election in which a majority was missing entries, or
-// might have been. Entries that only such a majority had are lost.
-func (r *Replica) warnIfTakesMayBeLost() {
-	doubtful := r.Unsure() // a lone voter asks nobody
-	if e := r.transport.election.Load(); e != nil && len(r.Voters()) > 1 {
-		e.mu.Lock()
-		doubtful = e.unsure+e.damaged > e.voters/2
-		e.mu.Unlock()
+// MayHaveLostEntries reports whether this leader won an election in which a majority was missing entries, or might have
+// been. Entries that only such a majority had are lost.
+func (r *Replica) MayHaveLostEntries() bool {
+	e := r.transport.election.Load()
+	if e == nil || len(r.Voters()) == 1 { // a lone voter asks nobody
+		return r.Unsure()
 	}
-	if doubtful {
-		r.cfg.Logger.Warn("takes may be lost: most machines or volumes stopped before their logs were synced. " +
-			"The shard continues from the best log, which lacks at most the last --fsync-interval")
-	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.unsure+e.damaged > e.voters/2
 }
