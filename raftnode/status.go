@@ -36,6 +36,7 @@ func (n *Node) ownStatus() peers.Status {
 		Warnings:             slices.Concat(process.Warnings, n.groups.Warnings(), n.ownWarnings()),
 		Problem:              cmp.Or(space.warning(), process.Problem, n.catalogProblem()),
 		RootTokenFingerprint: n.cfg.RootTokenFingerprint,
+		Format:               n.groups.ActiveFormat(),
 		NewestFormat:         header.Newest,
 		Host: api.Host{
 			DiskFree: space.free, DiskSize: space.size, CertificateExpiry: process.CertificateExpiry,
@@ -115,6 +116,9 @@ func (n *Node) Cluster() api.Cluster {
 	cluster.Format = api.Format{Active: n.groups.ActiveFormat(), Newest: n.groups.NewestFormat(members)}
 	for _, m := range members {
 		cluster.Nodes = append(cluster.Nodes, n.describeMember(m))
+		if s, ok := n.peers.Status(m.ID); ok { // this node's catalog may be behind
+			cluster.Format.Active = max(cluster.Format.Active, s.Format)
+		}
 	}
 	for _, g := range n.groups.All() {
 		cluster.Shards = append(cluster.Shards, g.ShardStatus())

@@ -24,6 +24,8 @@ type Status struct {
 	Replicas        []ReplicaStatus `json:"groups,omitempty"`
 	// RootTokenFingerprint is empty if the node has no root token.
 	RootTokenFingerprint string `json:"root_token,omitempty"`
+	// Format is the cluster's format as far as the node knows. Nodes up to 0.3.0 don't send it.
+	Format uint8 `json:"format,omitempty"`
 	// NewestFormat is the newest format that the node knows.
 	NewestFormat uint8 `json:"newest_format"`
 	// Joiners are other nodes that contacted this one while neither of them had a cluster.
