@@ -185,6 +185,9 @@ func (w *w3cFormat) split(line []byte, visit func(name, value []byte)) bool {
 	for _, name := range w.columns {
 		var value []byte
 		value, line, _ = bytes.Cut(line, separator)
+		if string(name) == "x-forwarded-for" {
+			value = bytes.ReplaceAll(value, []byte("%20"), space)
+		}
 		visit(name, value)
 	}
 	return true

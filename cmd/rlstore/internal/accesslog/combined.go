@@ -54,7 +54,7 @@ func (combinedFormat) split(line []byte, visit func(name, value []byte)) bool {
 	if tail := rest[end+1:]; bytes.Count(tail, []byte(`"`)) >= 6 {
 		var buffer [8][]byte
 		switch w := splitWords(tail, buffer[:]); {
-		case len(w) > 4 && isQuoted(w[4]) && endsInAddress(w[4][1:]): // nginx's main format
+		case len(w) > 4 && isQuoted(w[4]) && (endsInAddress(w[4][1:]) || hasAddress(w[4][1:])): // nginx's main format
 			visit(nameForwarded, w[4][1:])
 		case len(w) == 8 && isQuoted(w[5]) && isQuoted(w[6]) && bytes.HasSuffix(w[7], []byte("ms")): // Traefik
 			visit(namePeer, unloggedPeer)

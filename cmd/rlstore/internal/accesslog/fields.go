@@ -27,16 +27,14 @@ var (
 	usualStatuses = []string{"status", "status_code", "statusCode", "res.statusCode", "DownstreamStatus"}
 )
 
-const (
-	reasonMessage    = "the line is a message of the server, not a request"
-	reasonRoundedKey = "the key looks like a number that a spreadsheet has rounded; load that column as text"
-)
+const reasonRoundedKey = "the key looks like a number that a spreadsheet has rounded; load that column as text"
 
 // field is a field to read, with its value in the current line.
 type field struct {
 	flag      string   // empty if the field is optional
 	names     []string // the first one that a line has counts
 	isAddress bool
+	isHeader  bool // it has X-Forwarded-For as the server got it
 	seen      bool // some line of the file has it
 
 	value []byte
@@ -58,13 +56,14 @@ type fields struct {
 	keys                    []*field
 	time, date, cost        *field // cost may be nil
 	forwarded, peer         *field
+	envoysPeer              *field
 	logger, message, status *field
 }
 
 func (f *fields) init(l *Log) {
 	for _, key := range l.KeyFields {
 		fd := f.add("--key", key.Name)
-		fd.isAddress = slices.ContainsFunc(usualKeys[1:], func(s string) bool { return strings.EqualFold(s, key.Name) })
+		fd.isAddress, fd.isHeader = slices.ContainsFunc(usualKeys[1:], fd.hasName), slices.ContainsFunc(usualForwarded, fd.hasName)
 		f.keys = append(f.keys, fd)
 	}
 	if name := strings.TrimSpace(l.Fields.Time); name != "" {
@@ -76,6 +75,7 @@ func (f *fields) init(l *Log) {
 		f.cost = f.add("--cost", name)
 	}
 	f.date, f.forwarded, f.peer = f.add("", "date"), f.add("", usualForwarded...), f.add("", usualPeers...)
+	f.envoysPeer = f.add("", "downstream_remote_address")
 	f.logger, f.message, f.status = f.add("", "logger"), f.add("", "msg", "message"), f.add("", usualStatuses...)
 }
 
@@ -122,7 +122,7 @@ func (fd *field) label() string {
 // request returns the request in the current line, or the reason for skipping it. source is an index into f.keys.
 func (f *file) request() (r entry, reason string) {
 	r.source = slices.IndexFunc(f.keys, (*field).isSet)
-	if _, isJSON := f.format.(*jsonFormat); isJSON && f.isMessage(r.source) {
+	if r.verdict = f.judge(r.source); r.verdict == isMessage {
 		return r, reasonMessage
 	}
 	if clock := f.time.value; len(clock) > 2 && clock[2] == ':' && f.date.isSet() {
@@ -145,22 +145,4 @@ func (f *file) request() (r entry, reason string) {
 	}
 	r.key, reason = f.caller(f.keys[r.source])
 	return r, reason
-}
-
-// isMessage reports whether a JSON line is about the server, or repeats a request that has a line of its own. key is
-// an index into f.keys, or -1.
-func (f *file) isMessage(key int) bool {
-	switch logger := f.logger.value; {
-	case !f.message.isSet(), bytes.HasPrefix(logger, []byte("http.log.access")):
-		return false
-	case string(logger) == "admin", string(logger) == "admin.api", bytes.HasPrefix(logger, []byte("http.log.error")),
-		bytes.HasPrefix(logger, []byte("http.handlers.")):
-		return true // Caddy's
-	case f.status.isSet():
-		return false
-	case len(f.log.Fields.Key) > 0: // the user knows which field only requests have
-		return key < 0
-	}
-	// In a message, "address" is where the server listens.
-	return key < 0 || f.hasStatuses || f.keys[key].label() == "address"
 }

@@ -12,7 +12,7 @@ const (
 	reasonBadHop  = "the chosen entry in the list of addresses is not an IP address; check --proxies"
 )
 
-// unloggedPeer stands for the last hop in Traefik's common format, which logs X-Forwarded-For instead of it.
+// unloggedPeer stands for the last hop if a line has only X-Forwarded-For, as in Traefik's common format.
 var unloggedPeer = []byte("(not logged)")
 
 // Hops says how callers were chosen from lists of addresses.
@@ -31,11 +31,11 @@ func endsInAddress(list []byte) bool {
 // does. Callers can forge all entries to the left of that one.
 func (f *file) caller(key *field) (value []byte, reason string) {
 	isList := bytes.IndexByte(key.value, ',') >= 0
-	if !key.isAddress && !(isList && key.label() != "key" && isAddressList(key.value)) {
+	if !key.isAddress && !key.isHeader && !(isList && key.label() != "key" && isAddressList(key.value)) {
 		return key.value, ""
 	}
 	hops, proxies := &f.log.Hops, max(1, f.log.Fields.Proxies)
-	if !isList && proxies == 1 && !f.forwarded.isSet() {
+	if !isList && proxies == 1 && (key.isHeader || !f.forwarded.isSet()) {
 		return key.value, "" // most lines
 	}
 	list := f.allHops(key, proxies)
@@ -67,7 +67,12 @@ func (f *file) caller(key *field) (value []byte, reason string) {
 // allHops returns X-Forwarded-For as the server would pass it on: with its own peer at the end.
 func (f *file) allHops(key *field, proxies int) []byte {
 	before, last := f.forwarded.value, key.value
+	hasPeer := func(list []byte) bool { // Envoy logs the header after it has added its peer
+		return sameAddress(list[bytes.LastIndexByte(list, ',')+1:], f.envoysPeer.value)
+	}
 	switch {
+	case key.isHeader && proxies > 1 && !hasPeer(last):
+		before, last = last, unloggedPeer
 	case !key.isAddress || bytes.Equal(before, last) && bytes.ContainsRune(last, ','):
 		return last
 	case proxies > 1 && f.peer.isSet(): // the server has already replaced its peer's address in key
@@ -76,8 +81,8 @@ func (f *file) allHops(key *field, proxies int) []byte {
 		}
 	case bytes.ContainsRune(last, ','):
 		return last
-	case key.label() == "downstream_remote_address" && sameAddress(before[bytes.LastIndexByte(before, ',')+1:], last):
-		return before // Envoy logs the header after it has added its peer
+	case key.label() == "downstream_remote_address" && hasPeer(before):
+		return before
 	}
 	if len(before) == 0 || string(before) == "-" {
 		return last
@@ -89,6 +94,10 @@ func (f *file) allHops(key *field, proxies int) []byte {
 func sameAddress(a, b []byte) bool {
 	address := clientip.Parse(string(bytes.TrimSpace(a)))
 	return address.IsValid() && address == clientip.Parse(string(b))
+}
+
+func hasAddress(list []byte) bool {
+	return slices.ContainsFunc(bytes.Split(list, []byte(",")), endsInAddress)
 }
 
 func isAddressList(list []byte) bool {

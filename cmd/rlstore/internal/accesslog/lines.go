@@ -3,10 +3,7 @@ package accesslog
 import (
 	"bufio"
 	"bytes"
-	"compress/flate"
-	"compress/gzip"
 	"errors"
-	"fmt"
 	"io"
 
 	"golang.org/x/text/encoding/unicode"
@@ -19,32 +16,19 @@ const maxLine = 256 << 10
 
 var errLongLine = errors.New("the line is longer than 256 KiB")
 
-// otherCompressions has the programs that unpack a file, by its first bytes.
-var otherCompressions = map[string]string{
-	"\x28\xb5\x2f\xfd": "zstdcat", "\xfd7zX": "xzcat", "BZh9": "bzcat", "PK\x03\x04": "unzip -p",
-}
-
-// openText returns the text in r as UTF-8. The first bytes tell whether it is gzipped or UTF-16.
+// openText returns the text in r as UTF-8. The first bytes tell whether it is compressed or UTF-16.
 func openText(r io.Reader) (*bufio.Reader, error) {
 	text := bufio.NewReaderSize(r, maxLine)
 	start, err := text.Peek(4)
-	switch {
-	case err != nil && err != io.EOF:
+	if err != nil && err != io.EOF {
 		return nil, err
-	case bytes.HasPrefix(start, []byte("\x1f\x8b")):
-		unzipped, err := gzip.NewReader(text)
-		if err != nil {
-			return nil, err
-		}
-		return bufio.NewReaderSize(unzipped, maxLine), nil
-	case bytes.HasPrefix(start, []byte("\xff\xfe")), bytes.HasPrefix(start, []byte("\xfe\xff")):
+	}
+	if bytes.HasPrefix(start, []byte("\xff\xfe")) || bytes.HasPrefix(start, []byte("\xfe\xff")) {
 		decoder := unicode.UTF16(unicode.LittleEndian, unicode.ExpectBOM).NewDecoder()
 		return bufio.NewReaderSize(decoder.Reader(text), maxLine), nil
-	case otherCompressions[string(start)] != "":
-		return nil, fmt.Errorf("the file is compressed, but not with gzip; use '%s FILE | rlstore simulate ... -'",
-			otherCompressions[string(start)])
 	}
-	return text, nil
+	unpacked, err := unpack(text, string(start))
+	return bufio.NewReaderSize(unpacked, maxLine), err
 }
 
 // withLineFeeds returns text with line feeds, if its lines end in only a carriage return, as in Excel for the Mac.
@@ -59,13 +43,6 @@ func withLineFeeds(text *bufio.Reader) *bufio.Reader {
 		}
 		return r
 	})), maxLine)
-}
-
-// isDamage reports whether an error means that a gzipped file is cut off or corrupt.
-func isDamage(err error) bool {
-	_, corrupt := errors.AsType[flate.CorruptInputError](err)
-	return corrupt || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, gzip.ErrChecksum) ||
-		errors.Is(err, gzip.ErrHeader)
 }
 
 // readLine returns the next line without its ending. It is valid until text is used again.

@@ -65,7 +65,7 @@ type Skip struct {
 	Place         // the first of them
 }
 
-// Log collects the requests of any number of files. Set Fields, call Read for each file, then All, then Close.
+// Log collects the requests of any number of files. Set Fields, call Read for each file, then Flush, All and Close.
 type Log struct {
 	Fields Fields
 
@@ -82,10 +82,11 @@ type Log struct {
 	Servers []Server
 	Notes   []string // about whole files; the caller adds them
 
-	linesByStart map[uint64]int64 // by the hash of a file's first 256 KiB, to find copies
-	keyIndex     map[string]uint32
-	calendar     calendar
-	sorter       sorter
+	files    []*fingerprint
+	doubts   doubts
+	keyIndex map[string]uint32
+	calendar calendar
+	sorter   sorter
 }
 
 // All returns the requests by time. Those with the same time stay in the order in which they were read.
@@ -106,7 +107,6 @@ func (l *Log) initKeyFields() {
 	if l.KeyFields != nil {
 		return
 	}
-	l.linesByStart = map[uint64]int64{}
 	names := l.Fields.Key
 	if len(names) == 0 {
 		names = usualKeys
@@ -137,13 +137,15 @@ func (l *Log) countServer(container []byte, format format) {
 	}
 }
 
-func (l *Log) add(ns int64, key []byte, cost int64, at Place) error {
-	i := l.indexOf(key)
+func (l *Log) add(r *entry) error {
+	l.KeyFields[r.source].Requests++
+	l.countServer(r.container, r.format)
+	i := l.indexOf(r.key)
 	l.Keys[i].Requests++
 	l.Requests++
-	l.HasFractions = l.HasFractions || ns%int64(time.Second) != 0
-	l.calendar.add(ns, at)
-	return l.sorter.add(Request{Time: ns, Cost: cost, Key: i})
+	l.HasFractions = l.HasFractions || r.time%int64(time.Second) != 0
+	l.calendar.add(r.time, r.at)
+	return l.sorter.add(Request{Time: r.time, Cost: r.cost, Key: i})
 }
 
 // indexOf returns the index of the key that /v1/check would make of a value. It adds the key if it is new.

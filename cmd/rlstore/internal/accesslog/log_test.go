@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ulikunitz/xz"
+
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/util/keyhash"
 )
@@ -27,12 +29,21 @@ func gzipped(text string) string {
 	return b.String()
 }
 
+func packedWithXZ(text string) string {
+	var b bytes.Buffer
+	w, _ := xz.NewWriter(&b)
+	w.Write([]byte(text))
+	w.Close()
+	return b.String()
+}
+
 func mustRead(t *testing.T, fields Fields, files ...string) *Log {
 	l := &Log{Fields: fields}
 	t.Cleanup(l.Close)
 	for i, text := range files {
 		testutil.Must(t, l.Read(fmt.Sprint("f", i), strings.NewReader(text)))
 	}
+	testutil.Must(t, l.Flush())
 	return l
 }
 
@@ -47,6 +58,8 @@ func TestLogsAreReadAsTheyAreWritten(t *testing.T) {
 	}{
 		"combined":         {text: line, want: "1s 192.0.2.7 1"},
 		"gzip":             {text: gzipped(line) + gzipped(line), want: "1s 192.0.2.7 1|1s 192.0.2.7 1"},
+		"xz":               {text: packedWithXZ(line), want: "1s 192.0.2.7 1"},
+		"cut xz":           {text: packedWithXZ(line)[:30], skipped: "1@1"},
 		"virtual host":     {text: "example.com:443 " + line, want: "1s 192.0.2.7 1"},
 		"path":             {fields: Fields{Key: []string{"path"}}, text: line, want: "1s /a 1"},
 		"IPv6":             {text: combined("2001:db8::1", "-", "12:00:00 +0000", "/"), want: "0s 2001:db8::/64 1"},
@@ -98,6 +111,30 @@ func TestLogsAreReadAsTheyAreWritten(t *testing.T) {
 				`{"r":{"h":{"X-Key":["a\/b","c"]},"n":3},"time":"2026-01-31T12:00:00Z"}` + "\n" +
 				`{"r.h.x-key":7,"r.n":"2","time":"2026-01-31 07:00:01-05"}` + "\n" + `{"r":{`,
 			want: "0s a/b 3|1s 7 2", skipped: "1@1 1@4",
+		},
+		"a message with an address": {
+			text: `db-1 | {"ts":1769860800,"msg":"listening","ip":"0.0.0.0"}` + "\nweb-1 | " + line,
+			want: "1s 192.0.2.7 1", skipped: "1@1",
+		},
+		"only some requests have a status": {
+			text: `{"ts":1769860800,"msg":"hit","key":"a"}` + "\n" + `{"ts":1769860801,"msg":"hit","key":"b","status":500}` +
+				"\n" + `{"ts":1769860802,"msg":"hit","key":"c"}` + "\n" + `{"ts":1769860803,"msg":"evicted","key":"d"}`,
+			want: "0s a 1|1s b 1|2s c 1", skipped: "1@4",
+		},
+		"no request has a status": {text: `{"ts":1769860800,"msg":"hit","key":"a"}`, want: "0s a 1"},
+		"the header as the key": {
+			fields: Fields{Key: []string{"xff"}, Proxies: 2},
+			text: `{"ts":1769860800,"xff":"6.6.6.6, 192.0.2.7"}` + "\n" + `{"ts":1769860801,"xff":"192.0.2.8"}` + "\n" +
+				`{"ts":1769860802,"xff":"192.0.2.9,10.0.0.1","downstream_remote_address":"10.0.0.1:80"}`,
+			want: "0s 192.0.2.7 1|1s 192.0.2.8 1|2s 192.0.2.9 1",
+		},
+		"a hop that is no address": {
+			fields: Fields{Proxies: 3}, text: strings.TrimSpace(line) + ` "203.0.113.5, unknown"`, want: "1s 203.0.113.5 1",
+		},
+		"CloudFront behind a proxy": {
+			fields: Fields{Proxies: 2},
+			text:   "#Fields: date time c-ip x-forwarded-for\n2026-01-31\t12:00:01\t10.0.0.1\t6.6.6.6,%20192.0.2.7\n",
+			want:   "1s 192.0.2.7 1",
 		},
 		"containers": {
 			text: "\x1b[36mweb-1  | \x1b[0m" + object + "[pod/web-5d/app] 2026-01-01T10:00:00.000000001Z " + object +
@@ -169,6 +206,22 @@ func TestLogsAreReadAsTheyAreWritten(t *testing.T) {
 				t.Errorf("got %q and skipped %v, want %q and %q", got, l.Skips, c.want, c.skipped)
 			}
 		})
+	}
+}
+
+func TestACopyOfAnyAgeAddsNoRequest(t *testing.T) {
+	for _, lines := range []int{3, 10_000} {
+		var text string
+		for i := range lines {
+			text += fmt.Sprintf(`{"ts":%d,"key":"a key"}`+"\n", noon.Unix()+int64(i))
+		}
+		for _, size := range []int{len(text) / 2, len(text) / 3, len(text) - 1, len(text)} {
+			for _, files := range [][]string{{text, text[:size]}, {text[:size], gzipped(text)}} {
+				testutil.Equal(t, fmt.Sprint("requests with a copy of ", size), mustRead(t, Fields{}, files...).Requests, int64(lines))
+			}
+		}
+		other := text[:len(text)/2] + "\n" + `{"ts":1769860800,"key":"b"}` + "\n"
+		testutil.Between(t, "requests with another log", mustRead(t, Fields{}, text, other).Requests, int64(lines)+1, 1e6)
 	}
 }
 

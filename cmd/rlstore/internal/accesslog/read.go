@@ -6,17 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
-
-	"github.com/cespare/xxhash/v2"
 
 	"github.com/rlstore/rlstore/internal/describe"
 )
 
 const (
-	reasonDamaged = "the gzip data is cut off or damaged here; the rest of the file is missing"
+	reasonDamaged = "the compressed data is cut off or damaged here; the rest of the file is missing"
 	reasonJoined  = "a line break is missing, so a request follows another one in the same line"
-	reasonCopy    = "the file is a copy of one that was read before"
 	reasonUnended = "the file ends before the container's line does"
 )
 
@@ -35,6 +33,11 @@ type entry struct {
 	time, cost int64
 	key        []byte
 	source     int // index into [Log.KeyFields]
+	verdict    verdict
+
+	at        Place
+	container []byte
+	format    format
 }
 
 // file reads one file into a Log.
@@ -45,13 +48,13 @@ type file struct {
 	log    *Log
 	text   *bufio.Reader
 	at     Place
-	copied int64 // how many lines an earlier file with the same start had
+	start  *fingerprint
+	copied int64 // how many of its lines an earlier file had
 
-	formats     []format // those without a header
-	format      format   // nil until a line shows it
-	settled     bool     // a header or a request has fixed the format; messages may be in any other
-	hasStatuses bool     // some request has a status
-	advice      string   // for a log that can't be read
+	formats []format // those without a header
+	format  format   // nil until a line shows it
+	settled bool     // a header or a request has fixed the format; messages may be in any other
+	advice  string   // for a log that can't be read
 
 	visit func(name, value []byte)
 	names []string // of the first lines' fields, for messages
@@ -67,18 +70,18 @@ func (l *Log) Read(name string, r io.Reader) error {
 	f.visit = f.keepValue
 	l.initKeyFields()
 	f.init(l)
-	requests, skipped := l.Requests, l.Skipped()
+	skipped := l.Skipped()
 	err := f.readAll(r)
 	l.LacksZone = l.LacksZone || f.times.lacksZone
 	for i, key := range f.keys {
 		l.KeyFields[i].Seen = l.KeyFields[i].Seen || key.seen
 	}
 	switch {
-	case isDamage(err):
+	case errors.Is(err, errDamaged):
 		l.skip(reasonDamaged, Place{name, max(1, f.at.Line)})
 	case err != nil:
 		return err
-	case l.Requests == requests && l.Skipped() > skipped:
+	case f.start.lastRequest == 0 && l.Skipped() > skipped:
 		if err := f.checkFields(); err != nil {
 			return NoRequestsError{err}
 		}
@@ -92,9 +95,8 @@ func (f *file) readAll(r io.Reader) (err error) {
 	}
 	f.text = withLineFeeds(f.text)
 	start, _ := f.text.Peek(maxLine) // a later read gets the error again
-	fingerprint := xxhash.Sum64(start)
-	f.copied = f.log.linesByStart[fingerprint]
-	defer func() { f.log.linesByStart[fingerprint] = max(f.copied, f.at.Line-1) }()
+	f.start = fingerprintOf(start)
+	f.copied, f.log.files = f.log.copiedLines(f.start), append(f.log.files, f.start)
 	for err == nil {
 		f.at.Line++
 		var line []byte
@@ -127,7 +129,7 @@ func (f *file) addLine(line []byte) error {
 	}
 	r, reason := f.parse(line)
 	if reason == "" {
-		f.settled, f.hasStatuses = true, f.hasStatuses || f.status.isSet()
+		f.settled, f.start.lastRequest = f.settled || r.verdict == isRequest, at.Line
 		if at.Line <= f.copied {
 			reason = reasonCopy
 		}
@@ -136,9 +138,11 @@ func (f *file) addLine(line []byte) error {
 		f.log.skip(reason, at)
 		return nil
 	}
-	f.log.KeyFields[r.source].Requests++
-	f.log.countServer(f.container, f.format)
-	return f.log.add(r.time, r.key, r.cost, at)
+	if r.at, r.container, r.format = at, f.container, f.format; r.verdict == isDoubtful {
+		return f.log.addDoubtful(r, f.message.value)
+	}
+	f.log.doubts.noteRequest(f.message.value)
+	return f.log.add(&r)
 }
 
 // prepare returns the text for f.format to split, or false if it has dealt with the line.
@@ -194,12 +198,17 @@ func (f *file) formatOf(line []byte) format {
 	return nil
 }
 
+// errorLogLine matches a line of nginx's or Apache's error log.
+var errorLogLine = regexp.MustCompile(`^(\d{4}/\d\d/\d\d [\d:]{8}|\[\w{3} \w{3} [^]]*\]) \[[\w:]+\] `)
+
 // advise looks for what would make a file in an unknown format readable.
 func (f *file) advise(line []byte) {
 	const maxHeaderLine = 10
 	switch {
 	case bytes.Contains(line, []byte("Connect from ")):
 		f.advice = "HAProxy logs the full time only with 'option httplog'; add that to its configuration"
+	case f.at.Line == 1 && errorLogLine.Match(line):
+		f.advice = "the file is an error log; pass the server's access log"
 	case f.advice == "" && f.at.Line <= maxHeaderLine:
 		ahead, _ := f.text.Peek(f.text.Buffered()) // reading more would overwrite line
 		next, _, _ := bytes.Cut(ahead, []byte("\n"))

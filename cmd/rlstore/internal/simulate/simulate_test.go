@@ -32,6 +32,7 @@ func mustRun(t testing.TB, policies string, fields accesslog.Fields, files ...st
 	for _, text := range files {
 		testutil.Must(t, log.Read("log", strings.NewReader(text)))
 	}
+	testutil.Must(t, log.Flush())
 	report, err := Run(log, candidates, func(int64) {})
 	testutil.Must(t, err)
 	return report

@@ -35,7 +35,7 @@ and keys it would have denied. It needs no cluster.
 
 A log is in the combined format of nginx and Apache, in the format of HAProxy, Envoy, AWS's load
 balancers or CloudFront, JSON Lines, or CSV with a header. It may come from Docker or Kubernetes,
-be gzipped, or be a directory, and - is standard input. Files and lines may be in any order. The
+be compressed or a directory, and - is standard input. Files and lines may be in any order. The
 combined format has the fields address, user and path. Name a nested JSON field like
 request.client_ip.`,
 		SuggestFor: []string{"replay"},
@@ -114,6 +114,9 @@ func replay(a *cli.App, fields accesslog.Fields, logs []string, c []simulate.Can
 			return nil, err
 		}
 	}
+	if err := log.Flush(); err != nil {
+		return nil, err
+	}
 	if log.Requests == 0 && len(unread) > 0 {
 		return nil, unread[0]
 	}
@@ -163,6 +166,9 @@ func findFiles(logs []string) (paths []string, size int64, _ error) {
 				return err
 			}
 			info, err := os.Stat(path)
+			if errors.Is(err, os.ErrNotExist) { // a link to the log of a container that is gone
+				return nil
+			}
 			if err == nil && info.Mode().IsRegular() { // a link to /dev/stdout would never end
 				paths, size = append(paths, path), size+info.Size()
 			}
