@@ -254,6 +254,24 @@ def test_silent_node_leaves_the_outcome_unknown():
         client.take("demo", "k")
 
 
+@pytest.mark.parametrize("kind", [TimeoutError, ConnectionError])
+def test_an_alarm_interrupts_a_call(kind):
+    def give_up(*_):
+        raise kind("the alarm")
+
+    port, before = free_ports(1), signal.signal(signal.SIGALRM, give_up)
+    try:
+        with (
+            socket.create_server(("127.0.0.1", port)),
+            rlstore.Client(f"http://127.0.0.1:{port}", on_unavailable="open") as client,
+            pytest.raises(kind, match="the alarm"),
+        ):
+            signal.setitimer(signal.ITIMER_REAL, 0.2)
+            client.take("demo", "k")
+    finally:
+        signal.signal(signal.SIGALRM, before)
+
+
 def test_a_shadow_limit_is_named(client, policy):
     name = policy(5, {"name": "new", "rate": 1, "per": "24h", "enforcement": "shadow"})
     assert [client.take(name, "k").shadowed_by for _ in range(2)] == [None, "new"]

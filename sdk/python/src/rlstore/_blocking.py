@@ -128,7 +128,7 @@ class BlockingTransport(Core):
                 lane.wake_next(me)
 
     def exchange(self, exchange: Exchange, pooled: bool = True) -> Generator[None, None, None]:
-        """Send a request, and yield after each part of the answer and each tick. It raises only Problem."""
+        """Send a request, and yield after each part of the answer and each tick. Its own errors are Problems."""
         connection = None
         try:
             connection = (self._idle_connection(exchange.node) if pooled else None) or self._connect(exchange)
@@ -147,6 +147,8 @@ class BlockingTransport(Core):
                 kept.used_at = time.monotonic()
                 idle.append(kept)
         except FAILURES as error:
+            if _is_from_signal_handler(error):
+                raise
             raise exchange.unanswered(error) from error
         finally:
             if connection is not None:
@@ -216,8 +218,19 @@ class _Connection:
 
 
 def _raise_unless_tick(error: TimeoutError) -> None:
-    if error.errno is not None:  # the kernel has given up on the connection
+    if error.errno is not None or _is_from_signal_handler(error):  # with errno, the kernel has given up
         raise error
+
+
+def _is_from_signal_handler(error: BaseException) -> bool:
+    """A caller's alarm may raise the same errors as a socket. Only a handler has its caller's frame as an argument."""
+    step = error.__traceback__
+    while step is not None and step.tb_next is not None:
+        for value in step.tb_next.tb_frame.f_locals.values():
+            if any(each is step.tb_frame for each in (value if type(value) is tuple else (value,))):
+                return True
+        step = step.tb_next
+    return False
 
 
 def _patiently(operation: Callable[..., T], exchange: Exchange, *args: object) -> T:
@@ -248,6 +261,8 @@ def _dial(exchange: Exchange) -> socket.socket:
                 if code:
                     raise OSError(code, os.strerror(code))
             except OSError as failure:
+                if _is_from_signal_handler(failure):
+                    raise
                 error = failure
             else:
                 cleanup.pop_all()
