@@ -42,11 +42,11 @@ func CallerOf(key string) string {
 	if !ok {
 		return key
 	}
-	first, rest, _ := strings.Cut(parts, "/")
-	if hasRoomForPrefix := strings.Count(rest, "/") >= 4; hasRoomForPrefix && !mayBeAddress(first) {
-		first, _, _ = strings.Cut(rest, "/")
+	caller, rest, _ := strings.Cut(parts, "/")
+	for room := strings.Count(rest, "/") - 3; room > 0 && !mayBeAddress(caller); room-- { // the prefix may have slashes
+		caller, rest, _ = strings.Cut(rest, "/")
 	}
-	return first
+	return caller
 }
 
 // mayBeAddress rules out most other keys within a few bytes. Package netip would allocate an error for each.

@@ -31,7 +31,7 @@ func TestParseNetwork(t *testing.T) {
 func TestAKeyOfFlaskLimiterStandsForItsCaller(t *testing.T) {
 	for key, want := range map[string]string{
 		"LIMITER/192.0.2.7/5/1/hour": "192.0.2.7/32", "LIMITER/192.0.2.7/10.0.0.1/x/5/1/hour": "192.0.2.7/32",
-		"LIMITER/shop/2001:db8::1/index/5/1/hour": "2001:db8::1/128",
+		"LIMITER/shop/2001:db8::1/index/5/1/hour": "2001:db8::1/128", "LIMITER/shop/v1/192.0.2.7/index/5/1/hour": "192.0.2.7/32",
 	} {
 		got, _ := NetworkOfKey(CallerOf(key))
 		testutil.Equal(t, key, got.String(), want)
