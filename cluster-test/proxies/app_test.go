@@ -43,6 +43,7 @@ func echo(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("App-Body", string(body))
 	w.Header().Set("App-Method", r.Method)
 	w.Header()["App-Key"] = r.Header["X-Api-Key"]
+	w.Header()["App-Forwarded-For"] = r.Header["X-Forwarded-For"]
 	w.Header()["App-Token"] = r.Header["X-Rlstore-Token"]
 }
 

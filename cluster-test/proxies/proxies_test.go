@@ -170,6 +170,12 @@ func testOddKeysGainNothing(t *testing.T, c *cluster, p *proxy) {
 		}
 	}
 
+	if p.name == "nginx" { // the others leave that header as their own defaults say
+		fresh := newUser(p)
+		seen := fresh.send(headers("X-Forwarded-For: FORGED")).Get("App-Forwarded-For")
+		testutil.Equal(t, "the address that the application gets", seen, fresh.ip.String())
+	}
+
 	for _, odd := range []string{strings.Repeat("k", 2000), "a b\t\"c\", %00 {env.HOME} \xff"} {
 		testutil.Equal(t, fmt.Sprintf("the key %.20q", odd), u.withKey(odd).statuses(request{}, 2), "[200 429]")
 	}

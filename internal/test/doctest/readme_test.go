@@ -18,7 +18,8 @@ func TestTheCaddyfileInTheReadmeLimitsEachAddress(t *testing.T) {
 	testutil.NeedProgram(t, "caddy")
 	t.Parallel()
 	node, dir, addr := startNode(t), t.TempDir(), process.FreeAddr()
-	app := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	app := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		testutil.Equal(t, "the upgrade that the application gets", r.Header.Get("Upgrade"), "")
 		w.WriteHeader(http.StatusNoContent)
 	}))
 	defer app.Close()
@@ -42,7 +43,7 @@ func TestTheCaddyfileInTheReadmeLimitsEachAddress(t *testing.T) {
 
 	// Neither a new X-Forwarded-For nor a query parameter of the route changes the answer.
 	get := func(forwardedFor string) *http.Response {
-		header := http.Header{"X-Forwarded-For": {forwardedFor}}
+		header := http.Header{"X-Forwarded-For": {forwardedFor}, "Connection": {"Upgrade"}, "Upgrade": {"h2c"}}
 		x := exchange{method: "GET", target: "/?deny_status=403", header: header}
 		res, _ := x.send(t, "http://"+addr)
 		return res
