@@ -15,7 +15,7 @@ VERSION      = $(shell sed -n 's/^const release = "\(.*\)"/\1/p' server/version.
 
 # Tests run with the race detector, except for cluster-test, sdk and these packages. Their tests are slow, and most
 # have a single goroutine or spend their time in other processes.
-NO_RACE = ./fsm/... ./internal/wire ./cmd/rlstore ./internal/test/doctest ./internal/test/lint \
+NO_RACE = ./api ./fsm/... ./internal/wire ./cmd/rlstore ./internal/test/doctest ./internal/test/lint \
           ./internal/policydoc ./internal/tokenmath ./raftnode/recovery ./snapshot ./internal/membucket \
           ./bench/fleet ./cmd/rlstore/internal/accesslog ./internal/human ./internal/usagecsv \
           ./internal/test/promises ./raftnode/backup ./raftnode/layout2 ./limiter/usage
@@ -34,8 +34,8 @@ race: export CGO_ENABLED = 1
 race: export GORACE = atexit_sleep_ms=0
 # Most heaps in tests are tiny, so by default the garbage collector would run all the time.
 unit race cluster: export GOGC = 300
-# make lint runs go vet, so the tests don't repeat it.
-TEST = $(GO) test -vet=off $(TEST_FLAGS) $(TEST_OUTPUT)
+# make lint runs go vet, so the tests don't repeat it. The test programs are kept, or go would link them for every run.
+TEST = $(GO) test -vet=off -o $(CURDIR)/bin/_tests/$@/ $(TEST_FLAGS) $(TEST_OUTPUT)
 # Debian installs nginx and HAProxy here.
 export PATH := $(PATH):/usr/sbin
 # No test depends on a real disk, and many wait for fsync. So they use memory, if there are 4 GiB that can hold programs.
@@ -93,8 +93,8 @@ sdk/node/node_modules/.package-lock.json: sdk/node/package-lock.json
 
 .PHONY: test
 test: build ## run all checks and tests that a change must pass
-	@# Only lint and the chart's tests run alongside the others. With more at once, elections time out on two cores.
-	@MAKE="$(MAKE)" $(GO) run ./internal/test/suite "unit race cluster sdk" "lint deployment"
+	@# With the race detector, elections time out if much else runs on two cores.
+	@MAKE="$(MAKE)" $(GO) run ./internal/test/suite race "lint deployment" then cluster "sdk unit"
 
 .PHONY: soak
 soak: overlay ## search for faults with new seeds for an hour; SOAK_LENGTH=10m changes that

@@ -8,12 +8,12 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"os/exec"
 	"strings"
 	"sync/atomic"
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/cluster-test/process"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
@@ -86,11 +86,9 @@ func TestAnLLMBudgetHoldsWhileTheLeaderIsKilled(t *testing.T) {
 func startGateway(t *testing.T, config string) *node {
 	dir := t.TempDir()
 	n := newNode(t, dir, "gateway")
-	n.Bin, n.Args = dir+"/llm-gateway", []string{"-config", dir + "/config"}
-	out, err := exec.Command("go", "build", "-o", n.Bin, "../examples/llm-gateway").CombinedOutput()
-	if err := errors.Join(err, os.WriteFile(dir+"/config", []byte(config+"\nlisten: "+n.HTTP), 0o600)); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
+	bin, err := process.Build("examples/llm-gateway")
+	testutil.Must(t, errors.Join(err, os.WriteFile(dir+"/config", []byte(config+"\nlisten: "+n.HTTP), 0o600)))
+	n.Bin, n.Args = bin, []string{"-config", dir + "/config"}
 	n.start(t)
 	testutil.EventuallyOK(t, "the gateway listens", func() error { _, err := http.Head(n.URL()); return err })
 	return n

@@ -4,8 +4,6 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"runtime"
 	"strconv"
 	"testing"
@@ -16,7 +14,7 @@ import (
 	"github.com/rlstore/rlstore/cluster-test/testnode"
 )
 
-// scratchDir is the directory of this run. It holds the binary and the nodes' files.
+// scratchDir is the directory of this run. It holds the nodes' files.
 // RLSTORE_CLUSTERTEST_KEEP=1 keeps it.
 var scratchDir string
 
@@ -39,11 +37,8 @@ func run(m *testing.M) int {
 	} else {
 		fmt.Fprintln(os.Stderr, "keeping", scratchDir)
 	}
-	rlstoreBinary = filepath.Join(scratchDir, "rlstore")
-	build := exec.Command("go", "build", "-o", rlstoreBinary, "github.com/rlstore/rlstore/cmd/rlstore")
-	build.Stdout, build.Stderr = os.Stderr, os.Stderr
-	if err := build.Run(); err != nil {
-		fmt.Fprintln(os.Stderr, "building rlstore:", err)
+	if rlstoreBinary, err = process.Build("cmd/rlstore"); err != nil {
+		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
 	// Parallel tests mostly wait for elections, so run more of them than a small machine has cores.

@@ -23,9 +23,9 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	// The tests mostly wait for timers, so the default of one test per processor is too low. The
-	// command line can still override this.
-	if err := flag.Set("test.parallel", "6"); err != nil {
+	// The tests mostly wait for timers, so the default of one test per processor is too low. But with many more,
+	// a busy machine can't keep up with their heartbeats. The command line can still override this.
+	if err := flag.Set("test.parallel", "4"); err != nil {
 		panic(err)
 	}
 	// Raft may never answer a call that arrives while it is shutting down; see replica.Await.

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/rlstore/rlstore/cluster-test/process"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
@@ -88,14 +89,13 @@ func makeOnce(target string) func() error {
 }
 
 var (
-	buildBinary        = makeOnce("build")
+	buildBinary        = sync.OnceValues(func() (string, error) { return process.Build("cmd/rlstore") })
 	installNodeModules = makeOnce("sdk/node/node_modules/.package-lock.json")
 )
 
 // needBinary returns the absolute path of rlstore.
 func needBinary(t *testing.T) string {
-	testutil.Must(t, buildBinary())
-	path, err := filepath.Abs("../bin/rlstore")
+	path, err := buildBinary()
 	testutil.Must(t, err)
 	return path
 }

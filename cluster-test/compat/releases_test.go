@@ -2,6 +2,8 @@ package compat
 
 import (
 	"bytes"
+	"errors"
+	"flag"
 	"fmt"
 	"io/fs"
 	"os"
@@ -12,6 +14,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/rlstore/rlstore/cluster-test/process"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
@@ -49,6 +52,7 @@ func TestMain(m *testing.M) {
 		os.Exit(1)
 	}
 	defer os.RemoveAll(current.bin)
+	flag.Set("test.parallel", "4") // the tests mostly wait for elections
 	m.Run()
 }
 
@@ -102,6 +106,11 @@ func (v *version) binary(t *testing.T) string {
 	defer v.mu.Unlock()
 	path := filepath.Join(v.bin, "rlstore")
 	createOnce(t, path, func(file string) {
+		if v == current {
+			built, err := process.Build("cmd/rlstore")
+			testutil.Must(t, errors.Join(err, os.Symlink(built, file)))
+			return
+		}
 		mustRun(t, v.src, "go", "build", "-buildvcs=false", "-o", file, "./cmd/rlstore")
 	})
 	return path

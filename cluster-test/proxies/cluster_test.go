@@ -6,8 +6,6 @@ import (
 	"crypto/x509"
 	"errors"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -32,10 +30,9 @@ func startCluster(t *testing.T) *cluster {
 	dir, root := t.TempDir(), rand.Text()+rand.Text()
 	bin := os.Getenv("RLSTORE_BIN")
 	if bin == "" {
-		bin = filepath.Join(dir, "rlstore")
-		if out, err := exec.Command("go", "build", "-o", bin, "../../cmd/rlstore").CombinedOutput(); err != nil {
-			t.Fatalf("building rlstore: %v\n%s", err, out)
-		}
+		var err error
+		bin, err = process.Build("cmd/rlstore")
+		testutil.Must(t, err)
 	}
 	testutil.Must(t, os.WriteFile(dir+"/root.token", []byte(root), 0o600))
 	testutil.Must(t, certs.CreateCA(dir+"/certs"))

@@ -3,8 +3,6 @@ package regions
 import (
 	"errors"
 	"fmt"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -30,14 +28,11 @@ type region struct {
 // startWorld starts all processes. policies has the YAML of each policy by its name.
 func startWorld(t *testing.T, policies map[string]string) *world {
 	dir := t.TempDir()
-	bin := filepath.Join(dir, "rlstore")
-	if out, err := exec.Command("go", "build", "-o", bin, "../../cmd/rlstore").CombinedOutput(); err != nil {
-		t.Fatalf("building rlstore: %v\n%s", err, out)
-	}
+	bin, err := process.Build("cmd/rlstore")
+	testutil.Must(t, err)
 	w := &world{nodes: process.NewCluster(bin, dir, 3, "--shards=1")}
 	start(t, w.nodes)
 
-	var err error
 	w.home, err = client.New(w.nodes.URLs(), client.WithTimeout(time.Minute))
 	testutil.Must(t, err)
 	t.Cleanup(func() { w.home.Close() })

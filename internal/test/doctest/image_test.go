@@ -44,12 +44,11 @@ func TestTheImageRunsAHealthyNode(t *testing.T) {
 
 	testutil.Must(t, os.MkdirAll(stage+"/out/data", 0o755))
 	testutil.Must(t, os.WriteFile(stage+"/out/ca-certificates.crt", nil, 0o644))
-	const source = "../../../cmd/rlstore"
-	_, err := os.ReadDir(source) // so that go test drops its cached result when the command changes
+	_, err := os.ReadDir("../../../cmd/rlstore") // so that go test drops its cached result when the command changes
 	testutil.Must(t, err)
-	compile := exec.Command("go", "build", "-o", stage+"/out/rlstore", source)
-	compile.Env = append(os.Environ(), "CGO_ENABLED=0")
-	must(compile)
+	bin, err := process.Build("cmd/rlstore")
+	testutil.Must(t, err)
+	must(exec.Command("cp", bin, stage+"/out/rlstore"))
 	_, last, ok := strings.Cut(testutil.ReadFile(t, "../../../Dockerfile"), "\nFROM scratch")
 	if !ok {
 		t.Fatal("the Dockerfile's last stage is not FROM scratch")

@@ -1,7 +1,7 @@
 // Command suite runs the steps of make test, and ends with a summary of what passed, failed and was skipped.
 //
 // Each argument is a lane: a list of make targets that run one after the other. Lanes run at the same time, because
-// many tests mostly wait. All steps run, even after one has failed.
+// many tests mostly wait. The argument "then" waits for the lanes before it. All steps run, even after one has failed.
 package main
 
 import (
@@ -19,6 +19,10 @@ func main() {
 	r := newReport(os.Stdout)
 	var lanes sync.WaitGroup
 	for _, lane := range os.Args[1:] {
+		if lane == "then" {
+			lanes.Wait()
+			continue
+		}
 		lanes.Go(func() {
 			for target := range strings.FieldsSeq(lane) {
 				r.addStep(target, runStep(r, target))
