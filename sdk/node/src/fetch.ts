@@ -14,7 +14,7 @@ export function rateLimit<Rest extends unknown[] = []>(
 ): (request: Request, ...rest: Rest) => Promise<Response> {
   if (!options.key && !options.address) throw new TypeError("the middleware needs the option key or address");
   const { address, ...common } = options;
-  const decide = limiter<[Request, ...Rest]>(client, common, (...args) => address?.(...args));
+  const decide = limiter<[Request, ...Rest]>(client, common, address);
   return async (...args) => {
     const { headers, refusal } = await decide(...args);
     if (refusal) return new Response(refusal.body, { status: refusal.status, headers });

@@ -30,16 +30,28 @@ const warnUnknown = optionChecker("rateLimit", ["policy", "key", "cost", "skip"]
 
 const INVALID = "The request has an invalid rate limit key or cost";
 const QUOTA_EXCEEDED = "https://iana.org/assignments/http-problem-types#quota-exceeded";
+const UNKNOWN_SENDER = "unknown"; // the key of all requests that have neither a key nor an address
 
-/** Returns the function that decides each request, which is the same in every framework. */
+/**
+ * Returns the function that decides each request, which is the same in every framework. Without `address`, a request
+ * needs a key.
+ */
 export function limiter<Args extends unknown[]>(
   client: Client,
   settings: MiddlewareOptions<Args>,
-  address: Getter<Args, string | null | undefined>,
+  address?: Getter<Args, string | null | undefined>,
 ): (...args: Args) => Promise<Verdict> {
   warnUnknown(settings);
   const { policy, key, cost = 1, skip } = settings;
   if (!policy) throw new TypeError("the middleware needs a policy");
+  let warned = false;
+  const unknownSender = () => {
+    const message = `a request has no key and no IP address, so all such requests share the key "${UNKNOWN_SENDER}"; ` +
+      "behind a proxy, let the framework trust it";
+    if (!warned) process.emitWarning(message, { type: "RlstoreWarning", code: "unknown-sender" });
+    warned = true;
+    return UNKNOWN_SENDER;
+  };
   return async (...args) => {
     if (await skip?.(...args)) return { headers: {} };
     const tokens = typeof cost === "function" ? await cost(...args) : cost;
@@ -48,7 +60,7 @@ export function limiter<Args extends unknown[]>(
     // Several users may round to one unsafe number, and NaN must not fall back to the address.
     if (typeof id === "number" && !Number.isSafeInteger(id)) return refuse(400, INVALID);
     const identity = typeof id === "number" || typeof id === "bigint" ? String(id) : id;
-    const bucket = identity || addressKey(await address(...args));
+    const bucket = identity || (address && (addressKey(await address(...args)) ?? unknownSender()));
     if (!bucket) return refuse(400, "The request does not identify its sender");
     const name = typeof policy === "function" ? await policy(...args) : policy;
     try {

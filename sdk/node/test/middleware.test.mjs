@@ -1,6 +1,8 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer, get as httpGet } from "node:http";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { after, describe, test } from "node:test";
 import express from "express";
 import { rateLimit as expressRateLimit } from "express-rate-limit";
@@ -104,6 +106,20 @@ describe("middleware", { concurrency: true }, () => {
       }
     });
   }
+
+  test("requests on a Unix socket share one bucket, with one warning", async (t) => {
+    await node.send("PUT", "/v1/policies/socket", { limits: daily(2) });
+    const warnings = [];
+    process.on("warning", ({ code }) => code === "unknown-sender" && warnings.push(code));
+    const socketPath = join(tmpdir(), `rlstore-${process.pid}.sock`);
+    const app = express().use(forExpress(client, { policy: "socket" })).use((_, response) => response.end());
+    const server = app.listen(socketPath);
+    t.after(() => server.close().closeAllConnections());
+    await once(server, "listening");
+    const get = async () => ({ status: (await once(httpGet({ socketPath }), "response"))[0].resume().statusCode });
+    assert.deepEqual(await statuses(get, {}, {}, {}), [200, 200, 429]);
+    assert.equal(warnings.length, 1);
+  });
 
   test("express-rate-limit enforces and shows each key's limit from the policy", async (t) => {
     await node.send("PUT", "/v1/policies/store", { limits: daily(3) });
