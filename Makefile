@@ -94,7 +94,7 @@ sdk/node/node_modules/.package-lock.json: sdk/node/package-lock.json
 .PHONY: test
 test: build ## run all checks and tests that a change must pass
 	@# With the race detector, elections time out if much else runs on two cores.
-	@MAKE="$(MAKE)" $(GO) run ./internal/test/suite race "lint deployment" then cluster "sdk unit"
+	@MAKE="$(MAKE)" $(GO) run ./internal/test/suite race "lint deployment" then cluster sdk unit
 
 .PHONY: soak
 soak: overlay ## search for faults with new seeds for an hour; SOAK_LENGTH=10m changes that
@@ -115,9 +115,9 @@ unit: ## test the packages that need no race detector
 .PHONY: race
 race: ## test the other packages with the race detector
 	@# bbolt is built without checkptr, which would end the process when a test damages its file.
-	@# raftnode starts first, because it is the slowest.
+	@# The packages that mostly wait start first, so that the processors are busy until the end.
 	$(TEST) -p $(PACKAGES) -race -gcflags='go.etcd.io/bbolt/...=-d=checkptr=0' -skip '$(BULK)' \
-		$$($(GO) list ./raftnode ./... | grep -vxFf <($(GO) list $(NO_RACE) $(CLUSTER) $(SDK)))
+		$$($(GO) list ./raftnode ./server ./edge ./respapi ./dashboard ./... | grep -vxFf <($(GO) list $(NO_RACE) $(CLUSTER) $(SDK)))
 	@# Of the state machine's tests, only these write snapshots or peek while entries are applied.
 	$(TEST) -race -run 'TestReplicasAgree/round_0|TestAStalePeekNeverSeesHalfAnEntry' ./fsm
 
