@@ -28,7 +28,7 @@ func TestTheImageRunsAHealthyNode(t *testing.T) {
 	buildah := func(args ...string) *exec.Cmd {
 		global := []string{"--storage-driver=vfs", "--root=" + dir + "/storage", "--runroot=" + dir + "/run"}
 		cmd := exec.Command("buildah", append(global, args...)...)
-		cmd.Env = append(os.Environ(), "BUILDAH_ISOLATION=chroot")
+		cmd.Env = append(os.Environ(), "BUILDAH_ISOLATION=chroot", "TMPDIR="+dir) // a killed one leaves files there
 		return cmd
 	}
 	must := func(cmd *exec.Cmd) []byte {
