@@ -1,5 +1,5 @@
 GO          ?= go
-STATICCHECK  = GOGC=400 nice -n 19 $(GO) run honnef.co/go/tools/cmd/staticcheck@v0.8.2
+STATICCHECK  = GOGC=400 $(NICE) $(GO) run honnef.co/go/tools/cmd/staticcheck@v0.8.2
 FUZZTIME    ?= 10s
 FAULTS_SEED   ?=
 FAULTS_LENGTH ?= 2m
@@ -13,16 +13,16 @@ PYTHON      ?= python3
 SDK_DIST    ?= dist
 VERSION      = $(shell sed -n 's/^const release = "\(.*\)"/\1/p' server/version.go)
 
-# Tests run with the race detector, except for cluster-test, sdk and these packages. Their tests are slow, and most
+# Tests run with the race detector, except for CLUSTER, SDK and these packages. Their tests are slow, and most
 # have a single goroutine or spend their time in other processes.
-NO_RACE = ./api ./fsm/... ./internal/wire ./cmd/rlstore ./internal/test/doctest ./internal/test/lint \
+NO_RACE = ./api ./fsm/... ./internal/wire ./internal/test/doctest ./internal/test/lint \
           ./internal/policydoc ./internal/tokenmath ./raftnode/recovery ./snapshot ./internal/membucket \
           ./bench/fleet ./cmd/rlstore/internal/accesslog ./internal/human ./internal/usagecsv \
           ./internal/test/promises ./raftnode/backup ./raftnode/layout2 ./limiter/usage
 # These tests of other packages do so much work that the race detector would take most of their time.
 BULK = ^Test(APolicyWithManyKeys|RefundsGiveBackExactly|NoEdit|HostileBodies|LargeBatchIsSplit)
 BULK_PACKAGES = ./server ./client ./httpapi ./limiter
-CLUSTER = ./cluster-test/...
+CLUSTER = ./cluster-test ./cmd/rlstore ./cluster-test/...
 SDK     = ./sdk
 # Some npm packages contain Go files.
 GO_FILES = $$(find . -name node_modules -prune -o -name '*.go' -print)
@@ -42,6 +42,9 @@ export PATH := $(PATH):/usr/sbin
 MEMORY = $(shell awk '$$2 == "/dev/shm" && $$4 !~ /noexec/' /proc/mounts 2>/dev/null | grep -q . && \
 	df -Pk /dev/shm | awk 'NR == 2 && $$4 > 4 * 2^20 {print $$6}')
 test soak: export TMPDIR := $(or $(TMPDIR),$(MEMORY),/tmp)
+# Work that never waits lets clusters go first, because they cost processor time for as long as they run. Any nicer,
+# and it would starve on a busy machine.
+NICE = nice -n 5
 # How many packages are tested at once. It exceeds the processors, because many tests wait.
 PACKAGES = $$(($$(getconf _NPROCESSORS_ONLN) + 1))
 
@@ -94,7 +97,7 @@ sdk/node/node_modules/.package-lock.json: sdk/node/package-lock.json
 .PHONY: test
 test: build ## run all checks and tests that a change must pass
 	@# With the race detector, elections time out if much else runs on two cores.
-	@MAKE="$(MAKE)" $(GO) run ./internal/test/suite race "lint deployment" then cluster sdk unit
+	@MAKE="$(MAKE)" $(GO) run ./internal/test/suite race "lint deployment" then "cluster sdk" unit
 
 .PHONY: soak
 soak: overlay ## search for faults with new seeds for an hour; SOAK_LENGTH=10m changes that
@@ -103,14 +106,13 @@ soak: overlay ## search for faults with new seeds for an hour; SOAK_LENGTH=10m c
 .PHONY: lint
 lint: ## check the formatting, and run go vet and staticcheck
 	@test -z "$$(gofmt -l $(GO_FILES))" || { echo "run make fmt to format these files:"; gofmt -l $(GO_FILES); exit 1; }
-	nice -n 19 $(GO) vet ./...
+	$(NICE) $(GO) vet ./...
 	$(STATICCHECK) ./...
 
 .PHONY: unit
 unit: ## test the packages that need no race detector
-	@# cmd/rlstore starts first, because it is the slowest.
-	$(TEST) -p $(PACKAGES) ./cmd/rlstore $(NO_RACE)
-	$(TEST) -p $(PACKAGES) -run '$(BULK)' $(BULK_PACKAGES)
+	$(NICE) $(TEST) -timeout 20m ./internal/test/doctest $(NO_RACE)
+	$(NICE) $(TEST) -run '$(BULK)' $(BULK_PACKAGES)
 
 .PHONY: race
 race: ## test the other packages with the race detector
@@ -122,7 +124,7 @@ race: ## test the other packages with the race detector
 	$(TEST) -race -run 'TestReplicasAgree/round_0|TestAStalePeekNeverSeesHalfAnEntry' ./fsm
 
 .PHONY: cluster
-cluster: ## test real and simulated clusters with faults
+cluster: ## test the commands, and real and simulated clusters with faults
 	$(TEST) -p $(PACKAGES) -timeout 20m $(CLUSTER)
 
 .PHONY: sdk

@@ -63,10 +63,11 @@ func mustRun(t *testing.T, dir string, env []string, args ...string) string {
 	return output
 }
 
-// mustRunNicely is like mustRun, but leaves the processors to the tests that have timeouts.
+// mustRunNicely is like mustRun, but lets the tests that have timeouts go first. Any nicer, and it would starve on a
+// busy machine.
 func mustRunNicely(t *testing.T, dir string, args ...string) {
 	t.Helper()
-	mustRun(t, dir, nil, append([]string{"nice", "-n", "19"}, args...)...)
+	mustRun(t, dir, nil, append([]string{"nice", "-n", "5"}, args...)...)
 }
 
 func TestACommandLeavesNoProcessBehind(t *testing.T) {
