@@ -97,7 +97,7 @@ sdk/node/node_modules/.package-lock.json: sdk/node/package-lock.json
 .PHONY: test
 test: build ## run all checks and tests that a change must pass
 	@# With the race detector, elections time out if much else runs on two cores.
-	@MAKE="$(MAKE)" $(GO) run ./internal/test/suite race "lint deployment" then "cluster sdk" unit
+	@MAKE="$(MAKE)" $(GO) run ./internal/test/suite race "lint deployment" then "sdk cluster" unit
 
 .PHONY: soak
 soak: overlay ## search for faults with new seeds for an hour; SOAK_LENGTH=10m changes that
