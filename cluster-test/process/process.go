@@ -127,7 +127,7 @@ func (p *Process) EndsWithin(d time.Duration) bool {
 func (p *Process) WaitFor(ctx context.Context, timeout time.Duration, ready func(context.Context) error) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	_ = poll.Until(ctx, 10*time.Millisecond, func() bool { err = ready(ctx); return err == nil || !p.Running() })
+	_ = poll.Until(ctx, 50*time.Millisecond, func() bool { err = ready(ctx); return err == nil || !p.Running() })
 	return err
 }
 

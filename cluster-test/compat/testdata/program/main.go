@@ -156,7 +156,7 @@ func load(c *client.Client) {
 	for i := range charged {
 		wg.Go(func() {
 			key := fmt.Sprint("k", i)
-			for running.Err() == nil {
+			for pace := time.Tick(20 * time.Millisecond); running.Err() == nil; <-pace { // or it takes a whole processor
 				want("a take is allowed", must(c.Take(ctx, "load", key, 1)).Allowed, true)
 				r := must(c.Reserve(ctx, "load", key, 5, client.TTL(time.Hour)))
 				want("a reservation is allowed", r.Allowed, true)
