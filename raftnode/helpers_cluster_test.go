@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -25,9 +26,11 @@ import (
 func TestMain(m *testing.M) {
 	// The tests mostly wait for timers, so the default of one test per processor is too low. But with many more,
 	// a busy machine can't keep up with their heartbeats. The command line can still override this.
-	if err := flag.Set("test.parallel", "4"); err != nil {
+	if err := flag.Set("test.parallel", "5"); err != nil {
 		panic(err)
 	}
+	// These threads stand for some twenty processes. With only two, a busy machine stops all nodes at once.
+	runtime.GOMAXPROCS(max(8, runtime.GOMAXPROCS(0)))
 	// Raft may never answer a call that arrives while it is shutting down; see replica.Await.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/rlstore/rlstore/raftnode/replica.Await.func1"))
 }
@@ -98,7 +101,7 @@ func (c *testCluster) tryOpen(i int, options ...option) (err error) {
 	cfg := Config{
 		Name: fmt.Sprintf("n%d", i+1), DataDir: c.dataDir(i),
 		RaftAdvertise: c.addrs[i], HTTPAdvertise: "http://127.0.0.1:1",
-		AutoApprove: true, Shards: 2, ElectionTimeout: 500 * time.Millisecond, Logger: c.logger,
+		AutoApprove: true, Shards: 2, ElectionTimeout: time.Second, Logger: c.logger,
 		OnFatal: func(err error) { c.t.Errorf("node %d: fatal: %v", i+1, err) },
 	}
 	for _, change := range slices.Concat(c.options, options) {

@@ -119,7 +119,7 @@ func TestANodeThatLostItsDiskIsReplacedForGood(t *testing.T) {
 	// Two operators replace it at the same time. The slower one may be told that n3 responds again.
 	replace := func(i int) error { return c.nodes[i].ReplaceMember(t.Context(), "n3") }
 	second := make(chan error, 1)
-	go func() { second <- replace(1) }()
+	go func() { second <- finalError(t, func() error { return replace(1) }) }()
 	firstErr := finalError(t, func() error { return replace(0) })
 	if secondErr := <-second; firstErr != nil && (api.AsProblem(firstErr).Code != api.Conflict || secondErr != nil) {
 		t.Fatalf("got %v and %v, want one replacement to succeed", firstErr, secondErr)

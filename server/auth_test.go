@@ -95,7 +95,10 @@ func TestATenantSeesOnlyItsOwnUnrecordedDenials(t *testing.T) {
 	}
 	unrecorded := func(token string) uint64 {
 		var list api.DenialList
-		call("GET", "/v1/denials", token, "", &list)
+		testutil.Eventually(t, "the node searches its records in time", func() bool {
+			call("GET", "/v1/denials", token, "", &list)
+			return len(list.Missing) == 0
+		})
 		return list.Unrecorded
 	}
 	var noisy, quiet api.CreatedToken
