@@ -59,6 +59,7 @@ func TestLogsAreReadAsTheyAreWritten(t *testing.T) {
 		"combined":         {text: line, want: "1s 192.0.2.7 1"},
 		"gzip":             {text: gzipped(line) + gzipped(line), want: "1s 192.0.2.7 1|1s 192.0.2.7 1"},
 		"xz":               {text: packedWithXZ(line), want: "1s 192.0.2.7 1"},
+		"bzip2":            {text: "\x42\x5a\x68\x39\x31\x41\x59\x26\x53\x59\xb7\x8c\xbe\x59\x00\x00\x09\x59\x80\x00\x10\x00\x04\x61\xe0\x22\x08\x0c\x20\x20\x00\x31\x00\x00\x0a\x69\xa3\x27\xea\x4d\xa8\x8d\xdb\x1d\x8d\x07\x2a\x2a\xd9\x0b\xe2\xee\x48\xa7\x0a\x12\x16\xf1\x97\xcb\x20", want: "0s a 1"},
 		"cut xz":           {text: packedWithXZ(line)[:30], skipped: "1@1"},
 		"virtual host":     {text: "example.com:443 " + line, want: "1s 192.0.2.7 1"},
 		"path":             {fields: Fields{Key: []string{"path"}}, text: line, want: "1s /a 1"},
@@ -222,6 +223,13 @@ func TestACopyOfAnyAgeAddsNoRequest(t *testing.T) {
 		}
 		other := text[:len(text)/2] + "\n" + `{"ts":1769860800,"key":"b"}` + "\n"
 		testutil.Between(t, "requests with another log", mustRead(t, Fields{}, text, other).Requests, int64(lines)+1, 1e6)
+	}
+}
+
+func TestTheSameHeaderMakesNoCopy(t *testing.T) {
+	const a, b = "ts,key\n1769860800,a", "ts,key\n1769860801,b"
+	for _, files := range [][]string{{a, b}, {a + "\n", b}, {a, b + "\n"}, {a, b, a}} {
+		testutil.Equal(t, fmt.Sprintf("the requests in %q", files), mustRead(t, Fields{}, files...).Requests, 2)
 	}
 }
 

@@ -3,6 +3,7 @@ package accesslog
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -129,7 +130,8 @@ func (f *file) addLine(line []byte) error {
 	}
 	r, reason := f.parse(line)
 	if reason == "" {
-		f.settled, f.start.lastRequest = f.settled || r.verdict == isRequest, at.Line
+		f.settled = f.settled || r.verdict == isRequest
+		f.start.firstRequest, f.start.lastRequest = cmp.Or(f.start.firstRequest, at.Line), at.Line
 		if at.Line <= f.copied {
 			reason = reasonCopy
 		}
