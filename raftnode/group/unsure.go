@@ -53,7 +53,8 @@ func (g *Group) RegainVote(ctx context.Context) {
 func (s *Shard) recordGap(ctx context.Context) error {
 	s.logger.Warn("takes may be lost: most machines or volumes stopped before their logs were synced. " +
 		"The shard continues from the best log, which lacks at most the last --fsync-interval")
-	if s.Machine.Stats().Format < 4 { // there are no receipts yet
+	// Only format 4 has receipts. The entries that brought the shard to it may be among the lost ones.
+	if max(s.Machine.Stats().Format, s.cfg.activeFormat()) < 4 {
 		return nil
 	}
 	return poll.Until(ctx, 50*time.Millisecond, func() bool {
