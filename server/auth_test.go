@@ -105,14 +105,12 @@ func TestATenantSeesOnlyItsOwnUnrecordedDenials(t *testing.T) {
 	call("POST", "/v1/tokens", root, `{"name":"noisy","role":"read","namespaces":["noisy"]}`, &noisy)
 	call("POST", "/v1/tokens", root, `{"name":"quiet","role":"read","namespaces":["quiet"]}`, &quiet)
 	call("PUT", "/v1/policies/noisy/api", root, `{"limits":[{"rate":1,"per":"24h"}]}`, new(any))
-	keys := 0
+	call("PUT", "/v1/policies/noisy/api/overrides", root, `{"key":"k*","action":"deny"}`, new(any))
+	var takes []string
+	for key := range 2100 { // more than a policy may record at once, however slow the machine is
+		takes = append(takes, fmt.Sprintf(`{"policy":"noisy/api","key":"k%d"}`, key))
+	}
 	testutil.Eventually(t, "too many keys are denied", func() bool {
-		var takes []string
-		for range 500 {
-			keys++
-			take := fmt.Sprintf(`{"policy":"noisy/api","key":"%d"}`, keys)
-			takes = append(takes, take, take) // the second one is denied
-		}
 		call("POST", "/v1/take/batch", root, `{"requests":[`+strings.Join(takes, ",")+`]}`, new(any))
 		return unrecorded(root) > 0
 	})
