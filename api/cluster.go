@@ -19,6 +19,13 @@ type Cluster struct {
 	Shards  []ShardStatus   `json:"shards"` // starts with the catalog, shard 0
 	SlotMap SlotMap         `json:"slot_map"`
 
+	// Moving is true until all replicas are where they belong, and all splits are done.
+	Moving bool `json:"moving"`
+	// ReplicationFactor is that of [Settings], unless it is [ReplicateToAll].
+	ReplicationFactor string `json:"replication_factor,omitempty"`
+	// PendingSplits is how many more shards the cluster is about to get.
+	PendingSplits int `json:"pending_splits,omitempty"`
+
 	Format Format `json:"format,omitzero"`
 
 	// Enforcement is the cluster-wide enforcement. It is empty while the node has yet to catch up with the catalog.
@@ -60,6 +67,9 @@ type ClusterNode struct {
 	Reachable bool   `json:"reachable"`
 	Draining  bool   `json:"draining"`
 	Version   string `json:"version"`
+	Zone      string `json:"zone,omitempty"`
+	// Leaving is true if the node's shards are moving away, so that it can be removed.
+	Leaving bool `json:"leaving,omitempty"`
 	// Warnings say what an operator must do soon, for example renew a certificate.
 	Warnings []string `json:"warnings,omitempty"`
 	// Problem says what is wrong with the node, and what to do, for example about a certificate or a full disk.
@@ -81,6 +91,10 @@ type ShardStatus struct {
 	Leader  *string        `json:"leader"` // node id, or null if there is no leader
 	Term    uint64         `json:"term"`
 	Members []MemberStatus `json:"members"`
+	// MovingTo and MovingFrom list the nodes that have yet to get a vote in the shard, and to give it up. They need a
+	// replication factor.
+	MovingTo   []string `json:"moving_to,omitempty"`
+	MovingFrom []string `json:"moving_from,omitempty"`
 }
 
 // MemberStatus is the state of one replica of a shard.

@@ -14,7 +14,13 @@ type Settings struct {
 	// BucketMemory limits the memory for buckets on each node. 0 means no limit. You can't set it to 0;
 	// only clusters that predate this setting have that value.
 	BucketMemory Bytes `json:"bucket_memory"`
+	// ReplicationFactor is how many nodes hold each shard: [ReplicateToAll], "3" or "5". A change leaves it alone if
+	// it is "". A change that has it may leave BucketMemory at 0.
+	ReplicationFactor string `json:"replication_factor,omitempty"`
 }
+
+// ReplicateToAll is the default [Settings.ReplicationFactor]: every node holds every shard.
+const ReplicateToAll = "all"
 
 // Bounds of [Settings.BucketMemory].
 const (
@@ -24,6 +30,15 @@ const (
 
 // Check returns an [InvalidRequest] problem if a value is invalid.
 func (s *Settings) Check() error {
+	switch s.ReplicationFactor {
+	case "":
+	case ReplicateToAll, "3", "5":
+		if s.BucketMemory == 0 {
+			return nil
+		}
+	default:
+		return NewProblem(InvalidRequest, "replication_factor is %.40q; use all, 3 or 5", s.ReplicationFactor)
+	}
 	if s.BucketMemory < MinBucketMemory || s.BucketMemory > MaxBucketMemory {
 		return NewProblem(InvalidRequest, "bucket_memory is %s; it must be %s to %s",
 			s.BucketMemory, MinBucketMemory, MaxBucketMemory)

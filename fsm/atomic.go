@@ -92,6 +92,11 @@ func (a *atomicBatch) try(m *Machine, t *atomicTake) opError {
 		return opError{api.InvalidRequest, "an atomic batch holds takes only, not a " + op.Kind.String()}
 	}
 	if e := m.checkOp(op); e.failed() {
+		if e.code == api.NotLeader && op.RequestID != "" && m.format >= 4 { // it may be a retry from before a fork
+			if found, e := m.replay(op, &t.res); found {
+				return e
+			}
+		}
 		return e
 	}
 	if op.RequestID != "" {

@@ -60,7 +60,7 @@ func (m *Machine) hasRoom(s *limitSet, key string) bool {
 		return true
 	}
 	keys := int(s.maxKeys)
-	if !s.pooled { // a pooled policy keeps all its keys in this shard
+	if setApart := m.owned.count == 1 && m.format >= 4; !s.pooled && !setApart { // see overflow.go
 		keys = m.owned.share(s.maxKeys)
 	}
 	if s.maxKeys != 0 && s.memory.keys >= keys {

@@ -48,7 +48,7 @@
 //  8. All memory is bounded by constants, except for the buckets, the ledger and the backup that a restore is loading.
 //     A full bucket without holds is deleted, because it is equivalent to a new one. The work for an entry
 //     depends on its size, not on the size of the state. But a reset or an import visits all holds of its
-//     bucket, and a purge, the end of a restore and the first entry in format 4 read the whole shard.
+//     bucket, and a purge, a fork, the end of a restore and the first entry in format 4 read the whole shard.
 //  9. If the machine finds a corrupt bucket, it replaces it with a new one, and [Stats]
 //     counts the replacements by kind of [Corruption]. The damage is local, so this replica then differs from
 //     the others for that bucket. If the damage hides which policy the bucket had, that policy's key count and
@@ -77,6 +77,7 @@
 //	refund.go          refunds and receipts; reset.go has resets and purges
 //	overflow.go        what happens when the memory for buckets is full; bucket_memory.go counts it
 //	sweep.go           when buckets are deleted
+//	fork.go            how a shard becomes two
 //	backup_split.go    what a backup keeps; backup_restore.go says how it is restored
 //	pass_time.go       how a backup or a stopped node's state catches up with the present
 //	erased.go          receipts and leases from a time that a restore has erased

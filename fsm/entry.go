@@ -64,6 +64,11 @@ import (
 //	uvarint  a revision of the catalog at which it didn't exist
 //
 // Kind 9, gap, from format 4 on: like a clock, but the entries since the previous one may have been lost.
+//
+// Kind 10, fork, from format 4 on: see [Fork].
+//
+//	uvarint  version of the slot map, child, first slot, last slot, the child's memory limit
+//	founders, until the end of the entry; each: uvarint length, and its bytes
 const (
 	kindOps          = 1
 	kindSlots        = 2
@@ -74,6 +79,7 @@ const (
 	kindRestoreEnd   = 7
 	kindPurge        = 8
 	kindGap          = 9
+	kindFork         = 10
 )
 
 // MustSync reports whether an entry has to wait for the disk even with --fsync-interval. A shard may lose its last
@@ -179,13 +185,13 @@ func encodeTimeOfDay(kind uint8, stamp uint64, wall int64) []byte {
 	return header.Seal(e, stamp)
 }
 
-// maxMemoryLimit is the highest allowed limit on bucket memory: 1 TiB.
-const maxMemoryLimit = 1 << 40
+// MaxMemoryLimit is the highest limit on bucket memory. Its product with a number of slots fits in 64 bits.
+const MaxMemoryLimit = 1 << 51
 
 // EncodeMemoryLimit returns an entry that limits the cluster's bucket memory, in bytes.
 // 0 means no limit.
 func EncodeMemoryLimit(stamp uint64, limit int64) []byte {
 	e := header.Begin(nil, kindMemoryLimit)
-	e = binary.AppendUvarint(e, uint64(min(max(limit, 0), maxMemoryLimit)))
+	e = binary.AppendUvarint(e, uint64(min(max(limit, 0), MaxMemoryLimit)))
 	return header.Seal(e, stamp)
 }

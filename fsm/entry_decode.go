@@ -136,7 +136,7 @@ func decodePurge(body []byte) (policy string, revision uint64, err error) {
 func decodeMemoryLimit(body []byte) (limit int64, err error) {
 	r := codec.NewReader(body)
 	limit = int64(r.Uvarint())
-	if limit < 0 || limit > maxMemoryLimit {
+	if limit < 0 || limit > MaxMemoryLimit {
 		return 0, errors.New("the memory limit is out of range")
 	}
 	return limit, r.End()

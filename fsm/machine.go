@@ -22,8 +22,9 @@ type Machine struct {
 	broken   error // the first error from Apply; nothing is applied after it
 	counters Counters
 
-	statsMu sync.Mutex // so that nobody has to wait for mu
-	stats   Stats
+	statsMu   sync.Mutex // so that nobody has to wait for mu
+	stats     Stats
+	published ownedSlots // a copy of owned
 
 	effects effects
 	buffers buffers
@@ -57,6 +58,8 @@ type Applied struct {
 	Replies [][]byte
 	// Events are the same on all replicas.
 	Events []api.Event
+	// Forked is set if the entry has created a shard.
+	Forked *Forked
 }
 
 // Options are for tests. The zero value is right for production.
@@ -86,6 +89,13 @@ func New(shard uint32, o Options) *Machine {
 	m.state = m.newState()
 	m.publishStats()
 	return m
+}
+
+// SetObserver replaces [Options.Observer].
+func (m *Machine) SetObserver(o Observer) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.options.Observer = o
 }
 
 // Apply applies one committed entry. index is its index in the log. After an error, the
@@ -140,6 +150,8 @@ func (m *Machine) apply(index uint64, entry []byte) (*Applied, error) {
 		err = m.restore.addChunk(body)
 	case kindRestoreEnd:
 		err = m.applyRestoreEnd(body)
+	case kindFork:
+		applied.Forked, err = m.applyFork(body)
 	case kindPurge:
 		err = m.applyPurge(body)
 	default:

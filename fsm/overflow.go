@@ -12,7 +12,8 @@ import (
 //
 //   - A policy stops growing once it uses as much memory as remains free, so there is always room for
 //     other policies. Existing buckets stay, even if a limit is lowered.
-//   - If a policy has a pool, all its keys are in one shard, which gets all of MaxKeys.
+//   - If a policy has a pool, all its keys are in one shard, which gets all of MaxKeys. So does the shard of a slot
+//     that was set apart, because its tag may have any number of keys.
 //   - A policy has 1,024 overflow buckets for each distinct list of limits, because an override
 //     must not change the limits of other keys. The hash of a key decides which one it uses.
 //   - Overflow buckets are ordinary buckets with a reserved key. They count toward memory but not toward
@@ -41,12 +42,15 @@ func (m *Machine) loadOverflow(b *bucket, op *operation) {
 // callers can't use control characters.
 const overflowMark = 0
 
+// slotsPerOverflowBucket makes 1,024 buckets. A key with a tag can be in any of them, whatever its slot.
+const slotsPerOverflowBucket = 4
+
 func isOverflowKey(key string) bool { return key != "" && key[0] == overflowMark }
 
 // overflowKey returns the key of the overflow bucket for a key with this hash.
 func (s *limitSet) overflowKey(keyHash uint64) string {
 	b := [11]byte{overflowMark}
-	binary.BigEndian.PutUint16(b[1:], uint16(keyHash%api.Slots/4)) // one of 1,024
+	binary.BigEndian.PutUint16(b[1:], uint16(keyHash%api.Slots/slotsPerOverflowBucket))
 	binary.BigEndian.PutUint64(b[3:], s.limitsHash)
 	return string(b[:])
 }

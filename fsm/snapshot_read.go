@@ -84,6 +84,11 @@ func (sr *snapshotReader) readRecord(typ uint8, payload []byte) error {
 	case recErased:
 		sr.state.erased = sr.state.erased.with(readErasedSpans(r)...)
 		return r.End()
+	case recCopies:
+		c := &sr.state.copies
+		c.madeAt = r.Uvarint()
+		copy(c.numbers[:], r.Bytes(uint64(len(c.numbers))))
+		return r.End()
 	case recChunk:
 		sr.state.restore.chunks = append(sr.state.restore.chunks, bytes.Clone(payload))
 		return nil

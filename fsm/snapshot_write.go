@@ -51,6 +51,7 @@ import (
 //	14 parked levels, many per record: like buckets
 //	15 the ledger, many items per record: see package ledger
 //	16 the erased spans, if there are any; each: uvarint first slot, last slot, from, until
+//	17 after a fork: uvarint its stamp; the bitmap of [overflowCopies]
 const (
 	recMeta         = 1
 	recLegacySet    = 2
@@ -68,6 +69,7 @@ const (
 	recParked       = 14
 	recLedger       = 15
 	recErased       = 16
+	recCopies       = 17
 
 	flushRecordAt = 32 << 10 // size at which a multi-item record is flushed
 )
@@ -180,6 +182,9 @@ func (c *Capture) writeFormat4(numberOfSet []uint32, w *snapshot.Writer) error {
 	})
 	if out.flush(); len(c.erased) > 0 {
 		w.Record(recErased, c.erased.append(nil))
+	}
+	if c.copies != (overflowCopies{}) {
+		w.Record(recCopies, append(binary.AppendUvarint(nil, c.copies.madeAt), c.copies.numbers[:]...))
 	}
 	return err
 }

@@ -44,6 +44,7 @@ type metadata struct {
 	wallOffset   int64 // time of day minus cluster time; see algorithm.Moment
 	memoryLimit  int64 // for the buckets of all shards, in bytes; 0 means no limit
 	restore      restoreState
+	copies       overflowCopies
 }
 
 func (m *Machine) newState() state {

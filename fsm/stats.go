@@ -61,6 +61,7 @@ type Counters struct {
 func (m *Machine) publishStats() {
 	m.statsMu.Lock()
 	defer m.statsMu.Unlock()
+	m.published = m.owned
 	m.stats = Stats{
 		Format:             m.format,
 		Index:              m.index,

@@ -34,7 +34,7 @@ func (m *Machine) describeUsed(op *operation, b *bucket, res *result) {
 
 // Usage is what a key has used of a limit.
 type Usage struct {
-	Key, LimitName string // Key is "" for overflow, of which there can be many rows
+	Key, LimitName string // Key is "" for overflow, whose rows must be added up; some may be negative
 	Used, Limit    int64
 
 	// The window of a fixed_window limit, as times of day. Otherwise they are 0.
@@ -169,7 +169,7 @@ func (r *UsageReader) readBucket(rec table.Record, stored *limitSet, recorded in
 	newest := r.limitsOf(b.key)
 	isOverflow := isOverflowKey(b.key) // other limits have other overflow buckets
 	if strings.HasPrefix(b.key, poolKey) || !isOverflow && newest.set.isAllRecorded(stored) ||
-		b.unpack(rec, &m.sets, m.stamp) != Intact {
+		isOverflow && !stored.pooled && m.copies.has(rec) || b.unpack(rec, &m.sets, m.stamp) != Intact {
 		return
 	}
 	m.advanceTo(b, momentAt(max(r.now, b.at.Stamp), m.wallOffset))
@@ -261,7 +261,7 @@ func (r *UsageReader) add(u Usage) {
 	if isOverflowKey(u.Key) {
 		u.Key, u.Limit = "", 0
 	}
-	if !r.Parts {
+	if !r.Parts && u.Key != "" {
 		u.Used = max(0, u.Used)
 	}
 	if u.Used != 0 || u.Unconfirmed > 0 || r.Parts && u.Origin.WasSet() {

@@ -108,15 +108,17 @@ func (cmd *SetEnforcement) apply(v *View, _ uint64) *Result {
 	return &Result{}
 }
 
-// SetSettings changes the settings of the cluster.
+// SetSettings changes those settings of the cluster that are not zero.
 type SetSettings struct{ api.Settings }
 
 func (cmd *SetSettings) check() error { return cmd.Settings.Check() }
 
 func (cmd *SetSettings) apply(v *View, _ uint64) *Result {
-	if v.Settings == cmd.Settings {
-		return &Result{Unchanged: true}
+	old, s := v.Settings, &v.Settings
+	s.BucketMemory = cmp.Or(cmd.BucketMemory, old.BucketMemory)
+	s.ReplicationFactor = cmp.Or(cmd.ReplicationFactor, old.ReplicationFactor)
+	if s.ReplicationFactor == api.ReplicateToAll {
+		s.ReplicationFactor = "" // as in the formats that have no factor
 	}
-	v.Settings = cmd.Settings
-	return &Result{}
+	return &Result{Unchanged: *s == old}
 }

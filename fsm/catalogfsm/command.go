@@ -38,6 +38,10 @@ type Command struct {
 	BeginRestore    *BeginRestore    `json:"begin_restore,omitempty"`
 	AddRestoreChunk *AddRestoreChunk `json:"load_restore,omitempty"`
 	FinishRestore   *FinishRestore   `json:"finish_restore,omitempty"`
+	SetPlacement    *SetPlacement    `json:"set_placement,omitempty"`
+	Vacate          *Vacate          `json:"vacate,omitempty"`
+	BeginSplit      *BeginSplit      `json:"begin_split,omitempty"`
+	FinishSplit     *FinishSplit     `json:"finish_split,omitempty"`
 }
 
 // entryKind is the kind in the header of every catalog entry.
@@ -75,8 +79,20 @@ func (c *Command) CheckFormat(active uint8) *api.Problem {
 		return policy.CheckOverrideEditFormat(active)
 	case c.FinishRestore != nil && c.FinishRestore.Tokens != nil:
 		return CheckTokenBackups(active)
+	case c.BeginSplit != nil:
+		return checkFormat4("a split", active)
+	case c.SetPlacement != nil, c.Vacate != nil, c.SetSettings != nil && c.SetSettings.ReplicationFactor != "":
+		return checkFormat4("a replication factor", active)
 	}
 	return policy.CheckPolicyFormat(&p, active)
+}
+
+func checkFormat4(what string, active uint8) *api.Problem {
+	if active >= 4 {
+		return nil
+	}
+	return api.NewProblem(api.Conflict, "%s needs format 4, but the cluster uses format %d; "+
+		"upgrade all nodes, then run 'rlstore cluster finalize-upgrade'", what, active)
 }
 
 // unwrap returns the one command that is set in c.

@@ -34,6 +34,9 @@ var ErrNotEmpty = api.NewProblem(api.Conflict,
 type BeginRestore struct{}
 
 func (*BeginRestore) apply(v *View, now uint64) *Result {
+	if len(v.Splits) > 0 {
+		return rejected(api.Conflict, "shards are being split, so nothing was restored; try again when that is done")
+	}
 	v.pendingRestore = pendingRestore{id: v.Revision, expires: now + restoreTimeout}
 	return &Result{}
 }

@@ -50,6 +50,11 @@ type storedHead struct {
 	Restored       uint64 `json:"restored,omitempty"`
 	Restoring      uint64 `json:"restoring,omitempty"`
 	RestoreExpires uint64 `json:"restore_expires_ns,omitempty"`
+
+	// From format 4 on.
+	ReplicationFactor string    `json:"replication_factor,omitempty"`
+	Placement         Placement `json:"placement,omitzero"`
+	Splits            []Split   `json:"splits,omitempty"`
 }
 
 // Capture is the catalog as of one entry. Apply may run at the same time.
@@ -93,6 +98,7 @@ func (c *Capture) WriteTo(out io.Writer) (int64, error) {
 		ClusterID: v.ClusterID, Revision: v.Revision, Index: v.Index, SlotMap: v.SlotMap, Removed: v.RemovedMembers,
 		Auth: v.AuthEnabled, BucketMemory: v.Settings.BucketMemory,
 		Restored: v.LastRestoreID, Restoring: v.pendingRestore.id, RestoreExpires: v.pendingRestore.expires,
+		ReplicationFactor: v.Settings.ReplicationFactor, Placement: v.Placement, Splits: v.Splits,
 	}
 	if v.Enforcement.Revision != 0 {
 		head.Enforcement = &v.Enforcement

@@ -20,7 +20,9 @@ type View struct {
 	Revision       uint64      // increases with every change
 	Index          uint64      // Raft index of the last entry that changed something
 	SlotMap        api.SlotMap // Version is 0 if there is none yet
-	RemovedMembers []string    // member ids of removed nodes, oldest first
+	Splits         []Split     // that have yet to reach SlotMap; the first is in progress
+	Placement      Placement
+	RemovedMembers []string // member ids of removed nodes, oldest first
 
 	Enforcement   api.Enforcement // of the whole cluster
 	AuthEnabled   bool            // requests need a token

@@ -114,14 +114,19 @@ func (l *Ledger) release(r table.Record) {
 	if lab == nil {
 		return
 	}
-	l.count(lab, -RecordBytes(r.Key()))
-	if isSharedName(r.Key()) {
-		l.shared--
-	}
+	l.countRecord(lab, r.Key(), -1)
 	if ls.refs[id]--; ls.refs[id] == 0 {
 		l.count(lab, -labelBytes-len(lab.Policy)-len(lab.name))
 		delete(ls.ids, *lab)
 		ls.byID[id], ls.free = nil, append(ls.free, id)
+	}
+}
+
+// countRecord updates the counters when a record is added (delta 1) or removed (delta -1).
+func (l *Ledger) countRecord(lab *label, key string, delta int) {
+	l.count(lab, delta*RecordBytes(key))
+	if isSharedName(key) {
+		l.shared += delta
 	}
 }
 
@@ -168,10 +173,7 @@ func anyRecord(*label, table.Record) bool { return true }
 func (l *Ledger) insert(s *shelf, k *Key, lab label, v values) {
 	id := l.ref(lab)
 	v.store(s.Insert(k.Hash, k.Name, wordsPerRecord), id)
-	l.count(l.labels.byID[id], RecordBytes(k.Name))
-	if isSharedName(k.Name) {
-		l.shared++
-	}
+	l.countRecord(l.labels.byID[id], k.Name, 1)
 }
 
 // save writes back the values of a record.

@@ -187,6 +187,19 @@ func (ids *IDs) insert(saved Saved) {
 	q.index.Add(indexTag(saved.caller, saved.requestID()), low31(q.Push(saved)))
 }
 
+// CopyTo adds all results to an empty store. It calls setID for each, to get the id that its set has there.
+func (ids *IDs) CopyTo(to *IDs, setID func(uint32) uint32) {
+	to.lasting.index.Reserve(ids.lasting.Len())
+	to.disposable.index.Reserve(ids.disposable.Len())
+	for _, q := range ids.Capture() {
+		for saved := range q.All {
+			clone := *saved
+			clone.SetID = setID(saved.SetID)
+			to.insert(clone)
+		}
+	}
+}
+
 // Len returns the number of results.
 func (ids *IDs) Len() int { return ids.lasting.Len() + ids.disposable.Len() }
 

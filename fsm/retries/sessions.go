@@ -169,6 +169,17 @@ func (ss *Sessions) Capture() []*Session {
 	return all
 }
 
+// CopyTo adds all sessions to an empty store.
+func (ss *Sessions) CopyTo(to *Sessions) {
+	for _, s := range ss.Capture() {
+		clone := &Session{id: s.id, caller: s.caller, lastUsed: s.lastUsed, acked: s.acked}
+		to.add(clone)
+		for seq, reply := range s.Replies() {
+			to.SaveReply(clone, seq, reply)
+		}
+	}
+}
+
 // Append appends a captured session without its replies, as a snapshot has it:
 //
 //	16 bytes id; uvarint stamp of the last use; uvarint acked; u64 caller, unless that is 0

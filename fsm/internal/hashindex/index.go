@@ -126,3 +126,16 @@ func (x *Index) Prefetch(tag uint32) Entry {
 	}
 	return x.cells[x.firstCell(tag)]
 }
+
+// Reserve gives the index the smallest size that has room for n more entries.
+func (x *Index) Reserve(n int) {
+	size := minCells
+	for (x.n+n)*5 > size*4 {
+		size *= 2
+	}
+	if x.n+n == 0 {
+		*x = Index{}
+	} else if size != len(x.cells) {
+		x.resize(size)
+	}
+}

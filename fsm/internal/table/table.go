@@ -97,11 +97,16 @@ func (t *Table) Edit(at Place) Record {
 
 // Insert adds a record, and returns it so that the caller can fill in its header and its words.
 func (t *Table) Insert(hash uint64, key string, words int) Record {
-	s := t.stripeOf(hash)
-	r, addr := t.allocate(s, RecordSize(len(key), words))
+	r := t.add(t.stripeOf(hash), tagOf(hash), RecordSize(len(key), words))
 	r.putLengths(len(key), words)
 	copy(r[offKey:], key)
-	s.index.Add(tagOf(hash), addr)
+	return r
+}
+
+// add returns the memory for a new record.
+func (t *Table) add(s *stripe, tag uint32, size int) Record {
+	r, addr := t.allocate(s, size)
+	s.index.Add(tag, addr)
 	s.bytes += len(r)
 	t.bytes += len(r)
 	t.records++

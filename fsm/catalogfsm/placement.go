@@ -1,0 +1,95 @@
+package catalogfsm
+
+import (
+	"slices"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// Placement says which nodes should hold each group; see docs/decisions/0033. Nodes appear as member ids. It needs
+// format 4.
+type Placement struct {
+	Version uint64 `json:"version"` // increases with every change
+	// Holders has a list for each group, with its preferred leader first. For the catalog, it lists the voters. If
+	// Holders is nil, every node holds and votes on everything.
+	Holders [][]string        `json:"holders,omitempty"`
+	Zones   map[string]string `json:"zones,omitempty"`   // also of the nodes that are down
+	Leaving []string          `json:"leaving,omitempty"` // they are removed once they hold nothing
+}
+
+// Holds reports whether a node should be a voter of a group.
+func (v *View) Holds(memberID string, group uint32) bool {
+	return int(group) <= v.Shards() && (!v.IsPlaced() || slices.Contains(v.Placement.Holders[group], memberID))
+}
+
+// IsPlaced reports whether groups have their own holders, rather than all nodes.
+func (v *View) IsPlaced() bool { return v.Placement.Holders != nil }
+
+// HasGrown reports whether the cluster has ever had a placement or a split. Until then, every node has every shard.
+func (v *View) HasGrown() bool {
+	return v.Placement.Version > 0 || v.SlotMap.Version > 1 || len(v.Splits) > 0
+}
+
+// isolatedSlots is how many slots' worth of memory a shard with a single slot gets. That slot may have all keys of a
+// pool or a tag.
+const isolatedSlots = api.Slots / 8
+
+// MemoryLimit returns the limit of which a shard gets its slots' share, so that no node's shards together exceed
+// bucket-memory. It counts the split in progress as done.
+func (v *View) MemoryLimit(shard uint32) int64 {
+	if !v.HasGrown() {
+		return int64(v.Settings.BucketMemory)
+	}
+	after := *v
+	if len(v.Splits) > 0 {
+		after.finishSplit()
+	}
+	slots := after.SlotCounts()
+	if int(shard) >= len(slots) {
+		return int64(v.Settings.BucketMemory)
+	}
+	weight := func(shard int) int64 {
+		if slots[shard] == 1 {
+			return isolatedSlots
+		}
+		return int64(slots[shard])
+	}
+	load, most := map[string]int64{}, int64(1)
+	for id := 1; id < len(slots); id++ {
+		holders := []string{"every node"}
+		if after.IsPlaced() {
+			holders = after.Placement.Holders[id]
+		}
+		for _, node := range holders {
+			load[node] += weight(id)
+			most = max(most, load[node])
+		}
+	}
+	return int64(v.Settings.BucketMemory) * api.Slots / most * (weight(int(shard)) / int64(slots[shard]))
+}
+
+// SetPlacement replaces the placement, if that still has the same version.
+type SetPlacement struct{ Placement }
+
+func (cmd *SetPlacement) apply(v *View, _ uint64) *Result {
+	if cmd.Version != v.Placement.Version || cmd.Holders != nil && len(cmd.Holders) != v.Shards()+1 {
+		return rejected(api.Conflict, "the placement of the shards has changed meanwhile")
+	}
+	v.Placement = cmd.Placement
+	v.Placement.Version++
+	return &Result{}
+}
+
+// Vacate adds a node to [Placement.Leaving].
+type Vacate struct {
+	ID string `json:"id"` // member id
+}
+
+func (cmd *Vacate) apply(v *View, _ uint64) *Result {
+	if slices.Contains(v.Placement.Leaving, cmd.ID) {
+		return &Result{Unchanged: true}
+	}
+	v.Placement.Leaving = append(slices.Clip(v.Placement.Leaving), cmd.ID)
+	v.Placement.Version++
+	return &Result{}
+}
