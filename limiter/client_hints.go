@@ -20,6 +20,11 @@ func (pl *plan) attachPolicyLimits(reply []byte) []byte {
 			sets = append(sets, encodeSet(&s.LimitSet))
 		}
 	}
+	for _, s := range pl.sets {
+		if pl.straddles != nil && s != nil { // the client may not know that a policy has a pool
+			sets = append(sets, encodeSet(&s.LimitSet))
+		}
+	}
 	if sets == nil {
 		return reply
 	}

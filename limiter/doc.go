@@ -14,6 +14,7 @@
 //	            sendWithRetries                                                   retry.go
 //	                sendInLane   takes turns, and combines small parts            lanes.go
 //	                    sendOnce to this node's own log, or to the leader         send.go
+//	        reroute              divides parts again after a split                reroute.go
 //	        learnReplies         tells the memory what the shards have said       memory.go
 //	        applyFailureRules    for parts whose shard is down                    unavailable.go
 //	        mergeReplies         puts the results in order                        reply.go

@@ -27,10 +27,14 @@ func (l *Limiter) newSenders() *batcher.Senders {
 type loopback struct{ limiter *Limiter }
 
 func (lb loopback) Shard(policy string, op *wire.Op) uint32 {
+	return lb.limiter.catalog.Route(lb.Home(policy, op).Slot)
+}
+
+func (lb loopback) Home(policy string, op *wire.Op) batcher.Home {
 	if op.Kind.ActsOnHold() {
-		return lb.limiter.catalog.Route(op.Hold.ID.Slot())
+		return batcher.Home{Slot: op.Hold.ID.Slot()}
 	}
-	return lb.limiter.shardOf(policy, op.Key)
+	return batcher.Home{Slot: lb.limiter.slotOf(policy, op.Key)}
 }
 
 func (lb loopback) Send(ctx context.Context, shard uint32, r batcher.Request) (*wire.Reply, error) {

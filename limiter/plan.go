@@ -22,6 +22,9 @@ type plan struct {
 
 	overridden []*policy.Set // the sets that an override replaces for at least one operation
 
+	slotMapVersion uint64       // by which the operations were routed
+	straddles      *api.Problem // if set, a single part has keys of several shards; see [plan.straddle]
+
 	parts           []*batchPart // for the shards
 	wholeInOnePart  bool         // parts[0] is the entire batch, in order
 	memoryDecisions []memoryDecision
@@ -41,6 +44,7 @@ type plannedOp struct {
 	set     *policy.Set  // its limits; nil if it acts on a hold
 	problem *api.Problem // if it is invalid
 	destination
+	slot          uint16
 	partIndex     uint16 // index in plan.parts, if a shard decides
 	decisionIndex uint16 // index in plan.memoryDecisions, if fromMemory
 	kind          wire.Kind
@@ -83,7 +87,8 @@ func (l *Limiter) makePlan(ctx context.Context, b *wire.Batch, opts Options) (*p
 	if pl.usesMemory && pl.oneKind {
 		l.decideFromMemory(ctx, pl)
 	}
-	return pl, pl.split(l.catalog.SlotMapVersion())
+	pl.route(l.catalog)
+	return pl, pl.split()
 }
 
 // checkAtomic returns an error if the batch is atomic and has an invalid operation.

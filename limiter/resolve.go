@@ -36,7 +36,7 @@ func newResolver(catalog Catalog, allowInline bool) resolver {
 // resolveOps finds the limits and the shard of each operation, or what is wrong with it.
 func (r *resolver) resolveOps(pl *plan) {
 	b := pl.batch
-	pl.format = r.catalog.ActiveFormat()
+	pl.format, pl.slotMapVersion = r.catalog.ActiveFormat(), r.catalog.SlotMapVersion()
 	pl.sets = make([]*policy.Set, len(b.Policies))
 	problems := make([]*api.Problem, len(b.Policies))
 	for i := range b.Policies {
@@ -66,7 +66,7 @@ func (r *resolver) resolveOps(pl *plan) {
 		planned.wantsReceipt = op.WantsReceipt
 		if planned.problem == nil {
 			slot := slotOf(&op, planned.set)
-			planned.shard = r.catalog.Route(slot)
+			planned.slot, planned.shard = slot, r.catalog.Route(slot)
 			pl.needsRewrite = pl.needsRewrite || op.Kind.MakesHold() && op.Hold.ID.Slot() != slot
 		}
 		pl.oneKind = pl.oneKind && op.Kind == pl.ops[0].kind

@@ -1,6 +1,7 @@
 package limiter
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -25,21 +26,26 @@ const (
 // sendWithRetries sends a part to its shard's leader. If that fails, it tries again until the deadline, as
 // long as a retry is safe.
 func (l *Limiter) sendWithRetries(ctx context.Context, part *batchPart, opts Options) ([]byte, error) {
-	var unknown *api.Problem // the last attempt that may have been applied
 	tried := attempts{began: time.Now()}
 	for wait := minRetryWait; ; wait = min(2*wait, maxRetryWait) {
+		if part.slotMapVersion != l.catalog.SlotMapVersion() {
+			if opts.origin == fromPeer { // the first node divides it again
+				return nil, cmp.Or(part.unknown, l.notLeader(part.shard))
+			}
+			return nil, errRerouted
+		}
 		reply, p := l.sendInLane(ctx, part, opts, &tried)
 		if p != nil && p.Code == api.OutcomeUnknown {
-			unknown = p
+			part.unknown = p
 		}
 		switch {
-		case p == nil && (unknown == nil || !refusesRetry(part.batch, reply)):
+		case p == nil && (part.unknown == nil || !refusesRetry(part.batch, reply)):
 			return reply, nil
 		case p != nil && l.shouldRetry(part, p, opts) && sleepBeforeRetry(ctx, wait):
 			tried.failed = true
 			l.metrics.retried.WithLabelValues(string(p.Code)).Inc()
-		case unknown != nil:
-			return nil, unknown
+		case part.unknown != nil:
+			return nil, part.unknown
 		default:
 			return nil, l.finalProblem(part.shard, p, opts)
 		}

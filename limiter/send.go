@@ -25,7 +25,13 @@ const (
 
 // sendPlan sends the plan's parts to their shards and merges the answers.
 func (l *Limiter) sendPlan(ctx context.Context, pl *plan, opts Options) ([]byte, error) {
-	l.sendParts(ctx, pl.parts, opts)
+	for parts := pl.parts; len(parts) > 0; {
+		l.sendParts(ctx, parts, opts)
+		var err error
+		if parts, err = pl.reroute(l.catalog); err != nil {
+			return nil, err
+		}
+	}
 	if pl.usesMemory {
 		l.learnReplies(pl)
 		l.applyFailureRules(pl)
@@ -33,6 +39,9 @@ func (l *Limiter) sendPlan(ctx context.Context, pl *plan, opts Options) ([]byte,
 	// A single part can answer for the batch, unless its error would hide takes that were charged from memory.
 	if len(pl.parts) == 1 && len(pl.memoryDecisions) == 0 {
 		part := pl.parts[0]
+		if pl.straddles != nil && part.reply != nil && part.err != nil && part.err.Code == api.NotLeader {
+			return nil, pl.straddles // the shard has refused an atomic batch
+		}
 		if part.err == nil && pl.wholeInOnePart {
 			return part.reply, nil
 		}

@@ -47,6 +47,7 @@ type Shards interface {
 type Proposal struct {
 	batch   *wire.Batch
 	sets    []*policy.Set
+	version uint64
 	claimed atomic.Bool // by the log, or by a caller that gives up
 
 	// Done sets these before it signals.
@@ -57,7 +58,7 @@ type Proposal struct {
 }
 
 func newProposal(part *batchPart) *Proposal {
-	return &Proposal{batch: part.batch, sets: part.sets, done: make(chan struct{}, 1)}
+	return &Proposal{batch: part.batch, sets: part.sets, version: part.slotMapVersion, done: make(chan struct{}, 1)}
 }
 
 // Batch returns the operations; their PolicyIndex fields are indexes into Sets.
@@ -65,6 +66,9 @@ func (p *Proposal) Batch() *wire.Batch { return p.batch }
 
 // Sets returns the limits, one set for each of Batch().Policies.
 func (p *Proposal) Sets() []*policy.Set { return p.sets }
+
+// SlotMapVersion returns the version of the slot map by which the shard was chosen.
+func (p *Proposal) SlotMapVersion() uint64 { return p.version }
 
 // Claim reports whether the log may put the batch into an entry. If it returns false, the
 // caller has given up.
@@ -100,14 +104,14 @@ func (p *Proposal) await(ctx context.Context, shard uint32) ([]byte, *api.Proble
 // NotLeaderForKey returns the error for a key whose shard this node doesn't lead. Unlike a result in a reply, it
 // includes the leader's address.
 func (l *Limiter) NotLeaderForKey(policy, key string) *api.Problem {
-	return l.notLeader(l.shardOf(policy, key))
+	return l.notLeader(l.catalog.Route(l.slotOf(policy, key)))
 }
 
-func (l *Limiter) shardOf(policy, key string) uint32 {
+func (l *Limiter) slotOf(policy, key string) uint16 {
 	if s, ok := l.catalog.LimitSet(policy); ok {
-		return l.catalog.Route(s.Slot(key))
+		return s.Slot(key)
 	}
-	return l.catalog.Route(api.Slot(key))
+	return api.Slot(key)
 }
 
 func (l *Limiter) notLeader(shard uint32) *api.Problem {

@@ -12,11 +12,14 @@ import (
 // batchPart is the part of a batch that one shard decides in one log entry.
 type batchPart struct {
 	destination
-	batch *wire.Batch
-	sets  []*policy.Set
+	slotMapVersion uint64 // by which the shard was chosen
+	batch          *wire.Batch
+	sets           []*policy.Set
 
 	setBytes int  // bytes of its sets in a log entry
 	full     bool // further operations go to another entry
+
+	unknown *api.Problem // the last attempt that may have applied any of its operations
 
 	// The outcome, once known.
 	reply    []byte
@@ -52,36 +55,49 @@ func setSize(s *policy.Set) int { return len(s.Encoded) + wire.SetOverhead }
 
 // split creates the parts for the shards. Each contains only the limits that its operations
 // need, and fits in one log entry. Most batches need a single part and stay as they are.
-func (pl *plan) split(slotMapVersion uint64) error {
-	b := pl.batch
+func (pl *plan) split() error {
+	pl.straddle()
 	pl.wholeInOnePart = pl.canSendUnchanged()
 	if pl.wholeInOnePart {
-		pl.parts = []*batchPart{{destination: pl.ops[0].destination, batch: b, sets: pl.sets}}
+		pl.parts = []*batchPart{
+			{destination: pl.ops[0].destination, slotMapVersion: pl.slotMapVersion, batch: pl.batch, sets: pl.sets},
+		}
 		return nil
 	}
-	for i, op := range b.All() {
-		planned := &pl.ops[i]
-		if !planned.needsShard() {
-			continue
+	for i, op := range pl.batch.All() {
+		if planned := &pl.ops[i]; planned.needsShard() {
+			pl.addToPart(planned, &op)
 		}
-		n := pl.partFor(planned)
-		planned.partIndex = uint16(n)
-		part := pl.parts[n]
-		if pl.format < batcher.NewestFormat {
-			_ = batcher.Downgrade(&op, pl.format) // resolveOps has refused what it can't fit
-		}
-		part.add(&op, planned.set, b.Policies)
-		// Don't split takes with a failure rule into small entries: the last ones would time out and pass unchecked.
-		smallEntryFull := pl.smallEntries && !part.hasFailureRule && part.batch.N == smallEntryOps
-		entryFull := !pl.mustStayWhole() && len(part.batch.Ops)+part.setBytes >= maxPartBytes
-		part.full = smallEntryFull || entryFull
 	}
-	if len(pl.parts) > 1 && pl.mustStayWhole() {
-		p := pl.crossShard()
-		p.SlotMapVersion = slotMapVersion
+	if p := pl.checkParts(); p != nil {
 		return p
 	}
-	pl.wholeInOnePart = len(pl.parts) == 1 && pl.parts[0].batch.N == b.N
+	return nil
+}
+
+// addToPart adds an operation to a part for its shard, and returns that part.
+func (pl *plan) addToPart(planned *plannedOp, op *wire.Op) *batchPart {
+	n := pl.partFor(planned)
+	planned.partIndex = uint16(n)
+	part := pl.parts[n]
+	if pl.format < batcher.NewestFormat {
+		_ = batcher.Downgrade(op, pl.format) // resolveOps has refused what it can't fit
+	}
+	part.add(op, planned.set, pl.batch.Policies)
+	// Don't split takes with a failure rule into small entries: the last ones would time out and pass unchecked.
+	smallEntryFull := pl.smallEntries && !part.hasFailureRule && part.batch.N == smallEntryOps
+	entryFull := !pl.mustStayWhole() && len(part.batch.Ops)+part.setBytes >= maxPartBytes
+	part.full = smallEntryFull || entryFull
+	return part
+}
+
+// checkParts sets wholeInOnePart, and returns a problem if the batch has been divided although it must stay whole.
+func (pl *plan) checkParts() *api.Problem {
+	pl.wholeInOnePart = len(pl.parts) == 1 && pl.parts[0].batch.N == pl.batch.N
+	if len(pl.parts) > 1 && pl.mustStayWhole() {
+		a, b := pl.parts[0], pl.parts[1]
+		return pl.crossShard(a.firstOp(), b.firstOp(), a.shard, b.shard)
+	}
 	return nil
 }
 
@@ -93,7 +109,7 @@ func (pl *plan) partFor(planned *plannedOp) int {
 		}
 	}
 	b, n := pl.batch, len(pl.parts)
-	pl.parts = append(pl.parts, &batchPart{destination: planned.destination, batch: &wire.Batch{
+	pl.parts = append(pl.parts, &batchPart{destination: planned.destination, slotMapVersion: pl.slotMapVersion, batch: &wire.Batch{
 		Atomic: b.Atomic, Session: b.Session, CallerID: b.CallerID, Ops: make([]byte, 0, len(b.Ops)/(n+1)+64),
 	}})
 	return n
@@ -142,14 +158,15 @@ func (pl *plan) canSendUnchanged() bool {
 // crossShard returns the error for a batch that must stay whole but has keys in several shards. A
 // session numbers its batches for each shard separately. If a batch went to a second
 // shard, its number might already belong to another batch there.
-func (pl *plan) crossShard() *api.Problem {
+func (pl *plan) crossShard(a, b *wire.Op, shardA, shardB uint32) *api.Problem {
 	what := "an atomic batch"
 	if !pl.batch.Atomic {
 		what = "a batch in a session"
 	}
-	a, b := pl.parts[0], pl.parts[1]
-	return api.NewProblem(api.CrossShard,
+	p := api.NewProblem(api.CrossShard,
 		"%s must stay within one shard, but key %q lives in shard %d and key %q in shard %d; "+
 			"using the same {tag} in both keys puts them in one shard, unless a policy has a pool",
-		what, a.firstOp().Subject(), a.shard, b.firstOp().Subject(), b.shard)
+		what, a.Subject(), shardA, b.Subject(), shardB)
+	p.SlotMapVersion = pl.slotMapVersion
+	return p
 }

@@ -1,6 +1,7 @@
 package limiter
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -22,8 +23,8 @@ func (l *Limiter) sendWithBreaker(ctx context.Context, part *batchPart, opts Opt
 	}
 	if shardBreaker.IsOpen() {
 		part.inOutage = true
-		return nil, tryLater(api.NoLeader, "shard %d has not responded for %v; this node will try it again soon",
-			part.shard, shardBreaker.Outage().Round(time.Millisecond))
+		return nil, cmp.Or(part.unknown, tryLater(api.NoLeader, "shard %d has not responded for %v; this node will try it again soon",
+			part.shard, shardBreaker.Outage().Round(time.Millisecond)))
 	}
 	start := time.Now()
 	sendCtx, cancel := context.WithTimeout(ctx, timeout)
@@ -32,6 +33,7 @@ func (l *Limiter) sendWithBreaker(ctx context.Context, part *batchPart, opts Opt
 	switch {
 	case err == nil:
 		shardBreaker.RecordSuccess()
+	case err == errRerouted:
 	case api.AsProblem(err).Code == api.NotLeader: // with NoForward, the caller asks the leader itself
 	case breaker.IsOutage(err) && !errors.Is(ctx.Err(), context.Canceled):
 		shardBreaker.RecordFailure(start, err)

@@ -65,7 +65,7 @@ func (n *Node) approve(ctx context.Context, catalog *group.Catalog, m member.Mem
 		return err
 	}
 	poll.Within(ctx, newNodeTimeout, 10*time.Millisecond, func() bool {
-		return !slices.ContainsFunc(n.groups.All(), func(g *group.Group) bool { return !g.Replica.IsMember(m.ID) })
+		return !slices.ContainsFunc(n.commonGroups(), func(g *group.Group) bool { return !g.Replica.IsMember(m.ID) })
 	})
 	n.peers.Track([]member.Member{m})
 	return nil

@@ -31,6 +31,7 @@ type Config struct {
 	Shards          int           // how many shards a new cluster gets
 	ShardsIsDefault bool          // nobody has asked for Shards, so the cluster may have another number
 	FsyncInterval   time.Duration // if above 0, takes don't wait for the disk
+	Zone            string        // nodes in the same zone may fail together
 	Version         string
 	// RootTokenFingerprint is set if this node has a root token, which keeps auth on in the whole cluster.
 	RootTokenFingerprint string

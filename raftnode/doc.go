@@ -5,6 +5,7 @@
 //
 //   - backup saves and restores the whole cluster, and recovery creates a new one from a stopped node's files.
 //   - group runs the catalog and the shards: their leaders, members and repairs. It also routes takes.
+//   - placement decides which nodes hold each shard.
 //   - coalescer combines the waiting takes of a shard into log entries.
 //   - replica runs one Raft group with the Raft library.
 //   - bootstrap finds or starts the cluster of a new node.
@@ -14,7 +15,7 @@
 //
 // This package connects them (node.go), and handles what concerns the node as a whole:
 //
-//   - join.go, approve.go, remove.go: how a node joins and leaves all groups.
+//   - join.go, approve.go, remove.go, vacate.go: how a node joins and leaves all groups.
 //   - handover.go, failover.go, disk_space.go: giving up leadership, and replacing a dead leader.
 //   - catalog.go, auth.go, upgrade.go: its copy of the catalog, whether tokens are required, and upgrades.
 //   - status.go, metrics.go, query.go: what operators see.

@@ -10,21 +10,11 @@ import (
 )
 
 // CheckLeader returns nil if this node leads the group. Otherwise, it returns a problem that names the leader.
-func (n *Node) CheckLeader(groupID uint32) error {
-	g, err := n.groups.Group(groupID)
-	if err != nil {
-		return err
-	}
-	return g.CheckLeader()
-}
+func (n *Node) CheckLeader(groupID uint32) error { return n.groups.CheckLeader(groupID) }
 
-// Transfer moves the leadership of a group. See [group.Group.Transfer].
+// Transfer moves the leadership of a group. See [group.Groups.Transfer].
 func (n *Node) Transfer(ctx context.Context, groupID uint32, to string) (leader string, err error) {
-	g, err := n.groups.Group(groupID)
-	if err != nil {
-		return "", err
-	}
-	return g.Transfer(ctx, to)
+	return n.groups.Transfer(ctx, groupID, to)
 }
 
 // HandOver transfers leadership of all groups away from a node that is about to stop. From then on, it accepts
@@ -56,7 +46,7 @@ func (n *Node) Drain(ctx context.Context) error {
 		return err
 	}
 	for _, g := range n.groups.All() {
-		if len(g.Successors()) == 0 {
+		if len(g.Successors()) == 0 && g.Replica.IsMember(n.self.ID) {
 			return api.NewProblem(api.Conflict,
 				"node %s is not drained: no other healthy node can become leader of %s", n.self.ID.Name(), g)
 		}

@@ -51,6 +51,7 @@ type proposal struct {
 
 func (p *proposal) Batch() *wire.Batch       { return &p.batch }
 func (p *proposal) Sets() []*policy.Set      { return []*policy.Set{testSet} }
+func (p *proposal) SlotMapVersion() uint64   { return 1 }
 func (p *proposal) Claim() bool              { return true }
 func (p *proposal) Done(_ []byte, err error) { p.done <- err }
 

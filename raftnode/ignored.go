@@ -16,11 +16,15 @@ func (n *Node) warnAboutIgnoredFlags() {
 // ignoredShards returns a warning if --shards differs from the cluster's number, or "".
 func (n *Node) ignoredShards() string {
 	have := n.nodeFile.Get().Shards
-	if n.cfg.ShardsIsDefault || have == 0 || have == n.cfg.Shards {
+	now := max(have, n.CatalogView().Shards())
+	if n.cfg.ShardsIsDefault || have == 0 || have == n.cfg.Shards || now == n.cfg.Shards {
 		return ""
 	}
-	return fmt.Sprintf("--shards %d has no effect, because the cluster was created with %d; set --shards to %[2]d, "+
-		"or run 'rlstore snapshot save' and restore the file into a new cluster with --shards %[1]d",
+	advice := "run 'rlstore snapshot save' and restore the file into a new cluster with --shards %[1]d"
+	if n.cfg.Shards > now {
+		advice = "run 'rlstore cluster split --to %[1]d'"
+	}
+	return fmt.Sprintf("--shards %d has no effect, because the cluster was created with %d; set --shards to %[2]d, or "+advice,
 		n.cfg.Shards, have)
 }
 

@@ -18,6 +18,8 @@ import (
 //     data until an operator approves it (approve.go).
 //  3. Once it is in the catalog's group, the leaders of the shards add it as a nonvoter, too.
 //  4. When it has caught up with all groups, each leader promotes it to a voter ([group.Groups.PromoteNonvoters]).
+//
+// With a replication factor, the placement takes the place of steps 3 and 4.
 
 // handleClusterInfo describes the cluster to a node that wants to join it.
 func (n *Node) handleClusterInfo(context.Context, member.Member) (any, error) {
@@ -31,15 +33,16 @@ func (n *Node) handleClusterInfo(context.Context, member.Member) (any, error) {
 			"node %s has just joined and does not know the members yet", n.self.ID.Name())
 	}
 	state := n.nodeFile.Get()
-	return bootstrap.ClusterInfo{ClusterID: state.ClusterID, Shards: state.Shards, Members: members}, nil
+	return bootstrap.ClusterInfo{ClusterID: state.ClusterID, Shards: state.Shards, Members: members, Placed: n.CatalogView().IsPlaced()}, nil
 }
 
-// joinGroups asks the other members to add this node to their groups. It is done once the node is a voter in
-// all groups, or was removed.
-func (n *Node) joinGroups(ctx context.Context) (done bool) {
-	lacksVote := func(g *group.Group) bool { return !g.Replica.IsVoter(n.self.ID) }
-	if n.Removed() || !slices.ContainsFunc(n.groups.All(), lacksVote) {
-		return true
+// joinGroups asks the other members to add this node to their groups, unless it is in them or was removed.
+func (n *Node) joinGroups(ctx context.Context) {
+	isOutside := func(g *group.Group) bool {
+		return !g.Replica.IsVoter(n.self.ID) && !(n.CatalogView().IsPlaced() && g.Replica.IsMember(n.self.ID))
+	}
+	if n.Removed() || !slices.ContainsFunc(n.commonGroups(), isOutside) {
+		return
 	}
 	for _, m := range n.peers.Others() {
 		callCtx, cancel := context.WithTimeout(ctx, rpc.Timeout)
@@ -55,7 +58,15 @@ func (n *Node) joinGroups(ctx context.Context) (done bool) {
 			n.logger.Warn(n.approvalMessage())
 		}
 	}
-	return false
+}
+
+// commonGroups returns the groups that every node is a member of.
+func (n *Node) commonGroups() []*group.Group {
+	all := n.groups.All()
+	if n.CatalogView().IsPlaced() {
+		return all[:min(1, len(all))]
+	}
+	return all
 }
 
 // askForMembers gets the member list from m. A node that is new or has lost its data can't read the list from its
@@ -79,7 +90,7 @@ func (n *Node) handleJoin(ctx context.Context, m member.Member) (any, error) {
 	case n.needsApproval(catalog, m):
 		return catalog.Members(), nil
 	}
-	for _, g := range n.groups.All() {
+	for _, g := range n.commonGroups() {
 		if !g.Serving() || g.Replica.IsMember(m.ID) {
 			continue
 		}
@@ -91,10 +102,10 @@ func (n *Node) handleJoin(ctx context.Context, m member.Member) (any, error) {
 	return []member.Member(nil), nil // the caller expects JSON
 }
 
-// raftMembers returns the members of all groups, with the addresses at which they joined. It returns nil
+// raftMembers returns the members of the common groups, with the addresses at which they joined. It returns nil
 // while the members of any group are unknown.
 func (n *Node) raftMembers() (list []member.Member) {
-	for _, g := range n.groups.All() {
+	for _, g := range n.commonGroups() {
 		servers := g.Replica.Servers()
 		if len(servers) == 0 {
 			return nil

@@ -114,11 +114,11 @@ func newNode(cfg Config, boot bootstrap.Config, data disk.Disk, nodeFile *disk.N
 		OnChange: n.updateNodeFile, OnFatal: n.fail,
 	})
 	n.groups = group.New(group.Config{
-		Self: n.self, DataDir: cfg.DataDir, Disk: data, NodeFile: nodeFile, Port: n.port, Peers: n.peers,
+		Self: n.self, Zone: cfg.Zone, DataDir: cfg.DataDir, Disk: data, NodeFile: nodeFile, Port: n.port, Peers: n.peers,
 		CatalogMachine: n.catalogMachine, RemovalBegun: n.removalBegun,
 		SteadyClock: n.clock, WallClock: cfg.WallClock, Logger: n.logger,
 		CallerMemory: cfg.CallerMemory, ElectionTimeout: cfg.ElectionTimeout, SyncEvery: cfg.FsyncInterval,
-		DiskFull: n.diskFull, OnApply: n.onApply, OnFatal: n.fail,
+		DiskLow: n.DiskLow, DiskFull: n.diskFull, OnApply: n.onApply, OnFatal: n.fail,
 	})
 	n.Backups = &backup.Service{
 		Groups: n.groups, CatalogMachine: n.catalogMachine, ChangeCatalog: n.ChangeCatalog, DiskLow: n.DiskLow,
@@ -150,7 +150,7 @@ func (n *Node) Start(h Handlers) {
 	n.starting.Go(func() { n.enterCluster(n.ctx) })
 }
 
-// enterCluster finds or starts a cluster if the node is not in one, and then starts the background tasks.
+// enterCluster finds or starts a cluster if the node is not in one, and then runs the background tasks.
 func (n *Node) enterCluster(ctx context.Context) {
 	if len(n.groups.All()) == 0 {
 		err := n.bootstrap.Run(ctx)
@@ -166,6 +166,7 @@ func (n *Node) enterCluster(ctx context.Context) {
 	}
 	n.warnAboutIgnoredFlags()
 	n.startTasks(ctx)
+	n.groups.Run(ctx)
 }
 
 // balanceEvery is how often a node balances the leaders, and promotes the nodes that have caught up.
@@ -189,15 +190,12 @@ func (n *Node) startTasks(ctx context.Context) {
 	every(time.Second, n.checkSpace)
 	every(leaderlessAfter, n.warnIfLeaderless)
 	every(time.Second, n.enableAuthForRootToken)
+	every(time.Second, n.removeVacant)
 	every(balanceEvery, n.moveLeaders)
 	every(balanceEvery, n.groups.PromoteNonvoters)
 
 	n.tasks.Go(func() { n.bootstrap.WarnAboutJoinAddrs(ctx) })
-	n.tasks.Go(func() { _ = poll.Until(ctx, time.Second, func() bool { return n.joinGroups(ctx) }) })
-	for _, g := range n.groups.All() {
-		n.tasks.Go(func() { g.Repair(ctx) })
-		n.tasks.Go(func() { g.RegainVote(ctx) })
-	}
+	n.tasks.Go(func() { _ = poll.Until(ctx, time.Second, func() bool { n.joinGroups(ctx); return n.Removed() }) })
 }
 
 // takeDueSnapshots handles one group at a time, to limit the load on memory and disk.

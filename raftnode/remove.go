@@ -28,7 +28,29 @@ import (
 // working for the cluster ([Node.Removed]). Until then it still decides takes, so that few fail while it hands over.
 
 // RemoveMember removes a node from every group permanently. Its errors are *api.Problem.
-func (n *Node) RemoveMember(ctx context.Context, name string) error { return n.remove(ctx, name, "") }
+func (n *Node) RemoveMember(ctx context.Context, name string) error {
+	if err := n.vacate(ctx, name); err != nil {
+		return err
+	}
+	return n.remove(ctx, name, "")
+}
+
+// checkRemoval fails unless every group can do without the named node. It returns its member id, or "".
+func (n *Node) checkRemoval(ctx context.Context, name string) (id member.ID, err error) {
+	if len(n.CatalogView().Splits) > 0 && !n.removalBegun(n.self.ID) { // nobody can speak for a new shard yet
+		if _, err := n.groups.AwaitSplits(ctx); err != nil {
+			return "", err
+		}
+	}
+	for group := range n.groups.Count() {
+		found, err := n.groups.CheckRemoval(ctx, group, name)
+		if err != nil {
+			return "", err
+		}
+		id = cmp.Or(found, id)
+	}
+	return id, nil
+}
 
 // remove removes the named node. If expected is set and the name now belongs to another member, it does nothing.
 func (n *Node) remove(ctx context.Context, name string, expected member.ID) error {
@@ -36,13 +58,9 @@ func (n *Node) remove(ctx context.Context, name string, expected member.ID) erro
 	if err != nil {
 		return err
 	}
-	var id member.ID
-	for _, g := range n.groups.All() {
-		found, err := g.CheckRemoval(ctx, name)
-		if err != nil {
-			return err
-		}
-		id = cmp.Or(found, id)
+	id, err := n.checkRemoval(ctx, name)
+	if err != nil {
+		return err
 	}
 	if id == "" {
 		hasName := func(id string) bool { return member.ID(id).Name() == name }
@@ -56,12 +74,12 @@ func (n *Node) remove(ctx context.Context, name string, expected member.ID) erro
 	}
 	if !n.removalBegun(id) {
 		record := catalogfsm.Command{RemoveMember: &catalogfsm.RemoveMember{ID: string(id)}}
-		if _, err := n.ChangeCatalog(ctx, record); err != nil {
+		if _, err := n.ChangeCatalog(ctx, record); err != nil && !n.removalBegun(id) {
 			return err
 		}
 	}
-	for _, g := range append(slices.Clone(n.groups.All()[1:]), catalog.Group) {
-		if err := g.RemoveMember(ctx, id); err != nil {
+	for group, count := uint32(1), n.groups.Count(); group <= count; group++ {
+		if err := n.groups.RemoveMember(ctx, group%count, id); err != nil {
 			return unfinishedProblem(id, "removed", err)
 		}
 	}

@@ -97,7 +97,7 @@ func TestASecondRequestCompletesAnInterruptedRemoval(t *testing.T) {
 	c := startCluster(t, 3)
 	id := c.nodes[2].self.ID
 	c.mustChange(catalogfsm.Command{RemoveMember: &catalogfsm.RemoveMember{ID: string(id)}})
-	mustSucceed(t, func() error { return c.nodes[0].groups.Shard(2).RemoveMember(t.Context(), id) })
+	mustSucceed(t, func() error { return c.nodes[0].groups.RemoveMember(t.Context(), 2, id) })
 	testutil.Equal(t, "members before the removal is complete", len(c.nodes[0].Cluster().Nodes), 3)
 	c.mustRemove(1, "n3")
 	c.awaitForgotten(0, "n3")

@@ -26,6 +26,7 @@ func (n *Node) ownStatus() peers.Status {
 	return peers.Status{
 		ClusterID:            n.nodeFile.Get().ClusterID,
 		Version:              n.cfg.Version,
+		Zone:                 n.cfg.Zone,
 		WallClock:            n.cfg.WallClock(),
 		MustNotLead:          n.mustNotLead(),
 		BootstrapExpect:      n.cfg.BootstrapExpect,
@@ -85,7 +86,7 @@ func (n *Node) Cluster() api.Cluster {
 	cluster := api.Cluster{
 		ClusterID: n.nodeFile.Get().ClusterID, NodeID: n.self.ID.Name(),
 		Nodes: []api.ClusterNode{}, Shards: []api.ShardStatus{}, SlotMap: view.SlotMap,
-		Removed: n.removalBegun(n.self.ID),
+		Removed: n.removalBegun(n.self.ID), ReplicationFactor: view.Settings.ReplicationFactor, PendingSplits: len(view.Splits),
 	}
 	if usable {
 		cluster.Enforcement = view.Enforcement.Enforcement
@@ -103,7 +104,7 @@ func (n *Node) Cluster() api.Cluster {
 	case n.awaitsApproval():
 		members, cluster.Waiting = n.peers.Others(), []api.MemberRequest{n.self.ToAPI()}
 	default:
-		members = catalog.Members()
+		members, cluster.Moving = catalog.Members(), catalog.IsMoving()
 		if n.Removed() { // the entry that removes it from the catalog's group may never reach it
 			members = slices.DeleteFunc(members, func(m member.Member) bool { return m.ID == n.self.ID })
 		}
@@ -120,21 +121,25 @@ func (n *Node) Cluster() api.Cluster {
 			cluster.Format.Active = max(cluster.Format.Active, s.Format)
 		}
 	}
-	for _, g := range n.groups.All() {
-		cluster.Shards = append(cluster.Shards, g.ShardStatus())
+	for id := range n.groups.Count() {
+		cluster.Shards = append(cluster.Shards, n.groups.ShardStatus(id))
 	}
 	return cluster
 }
 
 // describeMember returns the last known state of a node.
 func (n *Node) describeMember(m member.Member) api.ClusterNode {
+	placement := n.CatalogView().Placement
 	s, ok := n.statusOf(m.ID)
 	if ok {
 		s.Warnings = slices.Concat(s.Warnings, n.warningsAbout(&s))
+	} else {
+		s.Zone = placement.Zones[string(m.ID)]
 	}
 	return api.ClusterNode{
 		ID: m.ID.Name(), HTTP: m.HTTP, Raft: m.Raft, Reachable: ok, Draining: s.MustNotLead,
 		Version: s.Version, Warnings: s.Warnings, Problem: s.Problem, Host: s.Host,
+		Zone: s.Zone, Leaving: slices.Contains(placement.Leaving, string(m.ID)),
 	}
 }
 
@@ -171,13 +176,13 @@ func (n *Node) ReadinessChecks() []api.ReadinessCheck {
 		{Name: "draining", OK: n.leadershipBlocks.Load() == 0, Detail: "this node is drained or shutting down"},
 		{Name: "disk", OK: lowSpace == "", Detail: lowSpace},
 	}
-	for _, g := range groups {
+	for id := range n.groups.Count() {
 		name := "catalog"
-		if g.ID != group.CatalogID {
-			name = fmt.Sprintf("shard-%d", g.ID)
+		if id != group.CatalogID {
+			name = fmt.Sprintf("shard-%d", id)
 		}
-		detail := g.WhyNotReady()
-		if detail == "" && g.ID == group.CatalogID && !n.CatalogCurrent() {
+		detail := n.groups.WhyNotReady(id)
+		if detail == "" && id == group.CatalogID && !n.CatalogCurrent() {
 			detail = "this node has not caught up yet"
 		}
 		checks = append(checks, api.ReadinessCheck{Name: name, OK: detail == "", Detail: detail})

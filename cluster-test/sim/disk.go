@@ -189,7 +189,10 @@ func (m *mount) Space() (free, total uint64, err error) { return 1 << 40, 1 << 4
 func (d *drive) flip(group uint32) { d.change(func(d *drive) { d.flipped[group] = true }) }
 
 // SetAside implements disk.Disk.
-func (m *mount) SetAside(group uint32) error {
+func (m *mount) SetAside(group uint32) error { return m.Delete(group) }
+
+// Delete implements disk.Disk.
+func (m *mount) Delete(group uint32) error {
 	return m.writeAtOnce(func() {
 		delete(m.logs, group)
 		delete(m.snaps, group)

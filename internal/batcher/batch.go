@@ -33,8 +33,10 @@ type batch struct {
 	session wire.Session
 	body    []byte
 	traces  []string
+	home    Home               // of its first item
 	cancel  context.CancelFunc // stops the worker's retries
 
+	shard          uint32 // where its next attempt goes; only its worker uses it
 	state          batchState
 	stalled        bool // an attempt has failed or all callers have left, so the next batch doesn't wait
 	slow           bool // the next batch has waited long enough for this one

@@ -51,6 +51,10 @@ func withCluster(t *testing.T, script []response, test func(*testing.T, *fakeClu
 	})
 }
 
+func (f *fakeCluster) Home(policy string, op *wire.Op) Home {
+	return Home{Slot: uint16(f.Shard(policy, op))}
+}
+
 func (f *fakeCluster) Shard(_ string, op *wire.Op) uint32 {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -27,7 +27,7 @@ func (s *Sender) probe() error {
 	defer cancel()
 	b := &batch{cancel: cancel}
 	b.add(p, item.Size())
-	b.encode(wire.Session{})
+	s.encode(b, wire.Session{})
 	if refusal, stopErr := s.send(ctx, b); item.answered || refusal != nil || errors.Is(stopErr, errMoved) {
 		return nil
 	}

@@ -49,11 +49,11 @@ func (s *Sender) send(ctx context.Context, b *batch) (refusal *api.Problem, stop
 		case isPermanentRefusal(err) && !needsNewBatch(b, api.AsProblem(err)): // a new batch would be refused, too
 			return api.AsProblem(err), nil
 		case state == abandoned: // the calls submit their items again at once, so the pause must come first
-			s.prepareRetry(ctx, &s.refusalBackoff, err)
+			s.prepareRetry(ctx, b, &s.refusalBackoff, err)
 			return nil, nil
 		}
-		s.prepareRetry(ctx, &retries, err)
-		if s.hasMoved(b) {
+		s.prepareRetry(ctx, b, &retries, err)
+		if (state != maybeApplied || !s.followSplit(b)) && s.hasMoved(b) {
 			return nil, errMoved
 		}
 		if state == sendable && time.Since(start) > s.senders.RetryFor/2 {
@@ -75,7 +75,7 @@ func (s *Sender) attempt(ctx context.Context, b *batch) (batchState, error) {
 		defer s.mu.Unlock()
 		return !ended && b.beginAttempt()
 	}
-	reply, batchErr := s.senders.Cluster.Send(ctx, s.shard, Request{Body: b.body, Traces: b.traces, Begin: begin})
+	reply, batchErr := s.senders.Cluster.Send(ctx, b.shard, Request{Body: b.body, Traces: b.traces, Begin: begin})
 	fromShard := batchErr == nil && isFromShard(reply)
 	replayed := batchErr == nil && reply.Replayed
 	if fromShard {
@@ -144,7 +144,7 @@ func (s *Sender) handleError(b *batch, err error) {
 
 // prepareRetry waits after an attempt has failed with err. If the node was merely busy, it obeys Retry-After.
 // Otherwise it looks for the leader after a short wait, because there is often a new one within a second.
-func (s *Sender) prepareRetry(ctx context.Context, wait *backoff.Backoff, err error) {
+func (s *Sender) prepareRetry(ctx context.Context, b *batch, wait *backoff.Backoff, err error) {
 	p := api.AsProblem(err)
 	busy := isRefusal(err) && p.Retryable && p.Code != api.NotLeader && p.Code != api.NoLeader && p.Code != api.Draining
 	var atLeast time.Duration
@@ -156,11 +156,37 @@ func (s *Sender) prepareRetry(ctx context.Context, wait *backoff.Backoff, err er
 	s.mu.Unlock()
 	backoff.Sleep(ctx, d)
 	if !busy {
-		s.senders.Cluster.Reroute(ctx, s.shard, err)
+		s.senders.Cluster.Reroute(ctx, b.shard, err)
 	}
 }
 
-// hasMoved reports whether an item of the batch now belongs to another shard. That happens when the client learns
+// encode prepares a batch for its first attempt.
+func (s *Sender) encode(b *batch, session wire.Session) {
+	b.encode(session)
+	first := b.parts[0].items[0]
+	b.shard, b.home = s.shard, s.senders.Cluster.Home(first.Policy, &first.Op)
+}
+
+// followSplit sends the next attempts to the shard that has the batch's first key now. It reports whether that shard
+// would recognize the batch, which it does if only splits have moved the key.
+func (s *Sender) followSplit(b *batch) bool {
+	sent, err := wire.DecodeBatch(b.body) // the first item's caller may have left
+	if err != nil {
+		return false
+	}
+	first, _, _ := wire.CutOp(sent.Ops)
+	policy := ""
+	if !first.Kind.ActsOnHold() {
+		policy = sent.Policies[first.PolicyIndex].Name
+	}
+	if s.senders.Cluster.Home(policy, &first) != b.home {
+		return false
+	}
+	b.shard = s.senders.Cluster.Shard(policy, &first)
+	return true
+}
+
+// hasMoved reports whether an item of the batch now belongs to another shard. That happens after a split, when the client learns
 // that a policy has a pool, or when a restored cluster with other shards has replaced the old one.
 func (s *Sender) hasMoved(b *batch) bool {
 	s.mu.Lock()

@@ -19,12 +19,20 @@ import (
 type Cluster interface {
 	// Shard returns the shard of an operation.
 	Shard(policy string, op *wire.Op) uint32
+	// Home returns where an operation belongs, whichever shard has that place.
+	Home(policy string, op *wire.Op) Home
 	// Send makes one attempt to send a batch. If a node refuses the batch, the error is an [*api.Problem].
 	Send(ctx context.Context, shard uint32, r Request) (*wire.Reply, error)
 	// Reroute looks for the shard's leader, after an attempt has failed with err.
 	Reroute(ctx context.Context, shard uint32, err error)
 	// NewBreaker returns the breaker for a shard.
 	NewBreaker(shard uint32, probe func() error) *breaker.Breaker
+}
+
+// Home is a slot of a cluster. A split gives it to another shard, together with the saved answers.
+type Home struct {
+	ClusterID string
+	Slot      uint16
 }
 
 // Senders holds the sender of each shard. It is safe for concurrent use. Only RoundTrip is optional.
@@ -180,7 +188,7 @@ func (s *Sender) work() {
 		s.queue = slices.Delete(s.queue, 0, 1)
 		var ctx context.Context
 		ctx, b.cancel = context.WithTimeout(s.senders.Tasks.Context(), s.retryFor(b))
-		b.encode(s.nextInSession())
+		s.encode(b, s.nextInSession())
 		s.inFlight = append(s.inFlight, b)
 		if s.roundTrip = s.senders.roundTrip(s.shard); s.roundTrip > 0 {
 			s.lastStart = time.Now()

@@ -160,7 +160,7 @@ func (s *Service) sendChunks(ctx context.Context, id uint64, file io.Reader, sav
 			chunk := &catalogfsm.AddRestoreChunk{ID: id, Number: number, Data: data}
 			return s.retryChange(ctx, catalogfsm.Command{By: by, AddRestoreChunk: chunk})
 		}
-		return retry(ctx, func() error { return s.Groups.Shard(to).AddRestoreChunk(ctx, id, number, data) })
+		return retry(ctx, func() error { return s.Groups.AddRestoreChunk(ctx, to, id, number, data) })
 	}
 	for _, shard := range s.Groups.Shards() { // chunk 0 is empty, and starts the restore
 		if err := send(shard.ID, nil); err != nil {

@@ -17,6 +17,8 @@ type ClusterInfo struct {
 	ClusterID string          `json:"cluster_id"`
 	Shards    int             `json:"shards"`
 	Members   []member.Member `json:"members"`
+	// Placed says that the catalog decides which shards the node gets.
+	Placed bool `json:"placed,omitempty"`
 }
 
 // join makes this node part of the cluster that the given nodes are in, as a founder or as a new member.
@@ -57,6 +59,9 @@ func (b *Bootstrap) join(ctx context.Context, nodes []peers.Status) error {
 		}
 		state.ClusterID, state.Shards, state.Members = cluster.ClusterID, cluster.Shards, b.peers.Members()
 		state.Plan = nil
+		if cluster.Placed {
+			state.Held = []uint32{0}
+		}
 		return nil
 	})
 }
@@ -72,7 +77,7 @@ func (b *Bootstrap) fetchClusterInfo(ctx context.Context, nodes []peers.Status) 
 			continue
 		}
 		if err = member.CheckCluster(r.ClusterID, r.Shards, r.Members); err == nil {
-			cluster = ClusterInfo{r.ClusterID, r.Shards, append(cluster.Members, r.Members...)}
+			cluster = ClusterInfo{r.ClusterID, r.Shards, append(cluster.Members, r.Members...), cluster.Placed || r.Placed}
 		}
 	}
 	if cluster.ClusterID == "" {

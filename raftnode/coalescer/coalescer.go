@@ -24,6 +24,8 @@ type Proposal interface {
 	Batch() *wire.Batch
 	// Sets returns the limits of each of Batch().Policies.
 	Sets() []*policy.Set
+	// SlotMapVersion returns the version of the slot map by which the caller chose the shard.
+	SlotMapVersion() uint64
 	// Claim is called once, right before the proposal goes into an entry or is refused. It returns false if
 	// the caller has given up. Then the proposal is dropped, and Done is not called.
 	Claim() bool
@@ -47,6 +49,10 @@ const (
 // an entry as soon as the log has room for one, so entries get larger if the disk gets slower.
 // Another goroutine returns the results in order.
 type Coalescer struct {
+	// Admit, if set before the first proposal, can refuse each one. No [Coalescer.Pause] succeeds between its call and
+	// the proposal's outcome.
+	Admit func(Proposal) error
+
 	shard       uint32
 	log         Log
 	clusterTime *clustertime.Timekeeper
@@ -267,7 +273,7 @@ func (c *Coalescer) proposeNext(w *fsm.EntryWriter) bool {
 	w.Reset()
 	claimed := taken[:0]
 	for _, p := range taken {
-		if p.Claim() {
+		if p.Claim() && c.admits(p) {
 			w.Add(p.Batch(), p.Sets())
 			claimed = append(claimed, p)
 		}
@@ -283,6 +289,18 @@ func (c *Coalescer) proposeNext(w *fsm.EntryWriter) bool {
 	start := time.Now()
 	c.proposed <- proposedEntry{c.log.Propose(entry), claimed, start}
 	return true
+}
+
+// admits reports whether a claimed proposal may go into the log. If not, it completes it.
+func (c *Coalescer) admits(p Proposal) bool {
+	if c.Admit == nil {
+		return true
+	}
+	err := c.Admit(p)
+	if err != nil {
+		p.Done(nil, err)
+	}
+	return err == nil
 }
 
 // completeLoop is the goroutine that returns results, in the order of entries.

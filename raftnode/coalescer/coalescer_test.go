@@ -61,9 +61,10 @@ type fakeProposal struct {
 	results   []string // of each call of Done: the reply, or the problem's code
 }
 
-func (p *fakeProposal) Batch() *wire.Batch  { return &p.batch }
-func (p *fakeProposal) Sets() []*policy.Set { return p.sets }
-func (p *fakeProposal) Claim() bool         { return !p.withdrawn }
+func (p *fakeProposal) Batch() *wire.Batch     { return &p.batch }
+func (p *fakeProposal) Sets() []*policy.Set    { return p.sets }
+func (p *fakeProposal) SlotMapVersion() uint64 { return 1 }
+func (p *fakeProposal) Claim() bool            { return !p.withdrawn }
 func (p *fakeProposal) Done(reply []byte, err error) {
 	if err != nil {
 		reply = []byte(api.AsProblem(err).Code)

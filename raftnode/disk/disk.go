@@ -29,6 +29,8 @@ type Disk interface {
 	Space() (free, total uint64, err error)
 	// SetAside moves all files of a group to damaged/. The group must not be open.
 	SetAside(group uint32) error
+	// Delete deletes all files of a group, if it has any. The group must not be open.
+	Delete(group uint32) error
 	// HasDamagedFiles reports whether damaged/ exists.
 	HasDamagedFiles() bool
 	Close() error
@@ -178,6 +180,13 @@ func (d *Dir) SetAside(group uint32) error {
 		return err
 	}
 	return rename(from, filepath.Join(to, filepath.Base(from)))
+}
+
+func (d *Dir) Delete(group uint32) error {
+	if ok, err := exists(d.groupDir(group)); !ok || err != nil {
+		return err
+	}
+	return cmp.Or(os.RemoveAll(d.groupDir(group)), SyncDir(filepath.Dir(d.groupDir(group))))
 }
 
 // HasDamagedFiles reports whether the files that SetAside moved are still there. An operator must delete them.

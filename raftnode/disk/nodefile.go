@@ -22,8 +22,8 @@ type NodeState struct {
 	Layout    int             `json:"format"`
 	MemberID  member.ID       `json:"node_id"`
 	ClusterID string          `json:"cluster_id,omitempty"` // hex; empty before the node belongs to a cluster
-	Shards    int             `json:"shards,omitempty"`
-	Members   []member.Member `json:"members,omitempty"` // their addresses, for the next start
+	Shards    int             `json:"shards,omitempty"`     // when the cluster was created
+	Members   []member.Member `json:"members,omitempty"`    // their addresses, for the next start
 	// Plan is the new cluster that this node has agreed to start.
 	Plan *member.Plan `json:"bootstrap,omitempty"`
 	// GroupsCreated says that the first configuration of every group is on disk. From then on, a missing log means
@@ -38,8 +38,24 @@ type NodeState struct {
 	AuthEnabled bool `json:"auth,omitempty"`
 	// ClusterFormat is the format that the cluster has agreed on; 0 means 1.
 	ClusterFormat uint8 `json:"cluster_format,omitempty"`
+	// Held lists the groups that have files here, once they differ from those of a new cluster; see Groups.
+	Held []uint32 `json:"held,omitempty"`
+	// Dropped lists the shards that this node has ever deleted, and with them its votes.
+	Dropped []uint32 `json:"dropped,omitempty"`
+
 	// Sum is the CRC-32C, in hex, of the same document without it.
 	Sum string `json:"crc32c,omitempty"`
+}
+
+// Groups returns the ids of the groups that have files here, in order. The first is the catalog.
+func (state NodeState) Groups() (ids []uint32) {
+	if state.Held != nil {
+		return slices.Clone(state.Held)
+	}
+	for id := range uint32(state.Shards + 1) {
+		ids = append(ids, id)
+	}
+	return ids
 }
 
 // SetFormat sets ClusterFormat. It omits format 1, because versions that predate the field would reject the file.
@@ -65,6 +81,8 @@ type RepairState struct {
 	// Term and Index say when the leader took this node's vote away. Both are 0 until it has.
 	Term  uint64 `json:"term,omitempty"`
 	Index uint64 `json:"index,omitempty"`
+	// Returning says that nothing was damaged: this node dropped the shard, and is getting it again.
+	Returning bool `json:"returning,omitempty"`
 }
 
 // AwaitsDemotion reports whether the leader has yet to take the replica's vote away. r may be nil.
@@ -152,14 +170,38 @@ func (f *NodeFile) RepairState(group uint32) *RepairState {
 
 // SetRepairState records the progress of a group's repair; nil means that it is repaired.
 func (f *NodeFile) SetRepairState(group uint32, state *RepairState) error {
-	return f.Update(func(node *NodeState) error {
-		ofGroup := func(r RepairState) bool { return r.Group == group }
-		node.Repairs = slices.DeleteFunc(slices.Clone(node.Repairs), ofGroup)
-		if state != nil {
-			node.Repairs = append(node.Repairs, *state)
+	return f.Update(func(node *NodeState) error { node.setRepairState(group, state); return nil })
+}
+
+func (state *NodeState) setRepairState(group uint32, repair *RepairState) {
+	state.Repairs = slices.DeleteFunc(slices.Clone(state.Repairs), func(r RepairState) bool { return r.Group == group })
+	if repair != nil {
+		state.Repairs = append(state.Repairs, *repair)
+	}
+}
+
+// AddGroup records that a group has files here. If this node has had it before, the replica needs a repair.
+func (f *NodeFile) AddGroup(id uint32) error {
+	return f.Update(func(state *NodeState) error {
+		state.Held = sortedWith(state.Groups(), id)
+		if slices.Contains(state.Dropped, id) {
+			state.setRepairState(id, &RepairState{Group: id, Returning: true})
 		}
 		return nil
 	})
+}
+
+// DropGroup records that a group's files may be deleted.
+func (f *NodeFile) DropGroup(id uint32) error {
+	return f.Update(func(state *NodeState) error {
+		state.Held = slices.DeleteFunc(state.Groups(), func(held uint32) bool { return held == id })
+		state.Dropped = sortedWith(state.Dropped, id)
+		return nil
+	})
+}
+
+func sortedWith(ids []uint32, id uint32) []uint32 {
+	return slices.Compact(slices.Sorted(slices.Values(append(slices.Clip(ids), id))))
 }
 
 // AuthEnabled reports whether the cluster of a data directory requires tokens, as far as its node

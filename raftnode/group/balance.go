@@ -12,8 +12,8 @@ import (
 // BalanceLeaders spreads the leaders evenly over the nodes. Each call hands over at most one group.
 func (gs *Groups) BalanceLeaders(ctx context.Context) {
 	for _, g := range gs.All() {
-		target := preferredLeader(g.ID, g.Replica.Voters(), g.canLead)
-		if !g.Serving() || g.isPinned() || target == "" || target == g.self || !g.peers.IsCaughtUp(target, g.ID) {
+		target := g.preferredLeader()
+		if !g.Serving() || g.isPinned() || g.isForking() || target == "" || target == g.self || !g.peers.IsCaughtUp(target, g.ID) {
 			continue
 		}
 		err := g.Replica.TransferTo(ctx, target)
@@ -27,6 +27,21 @@ func (gs *Groups) BalanceLeaders(ctx context.Context) {
 		}
 		return
 	}
+}
+
+// preferredLeader returns the node that the placement names, if it can lead. Otherwise, it chooses among the voters
+// that stay.
+func (g *Group) preferredLeader() member.ID {
+	goal, voters := holders(g.catalogView(), g.ID), g.Replica.Voters()
+	if goal != nil && slices.Contains(voters, goal[0]) && g.canLead(goal[0]) {
+		return goal[0]
+	}
+	if goal != nil && !slices.Contains(voters, goal[0]) && g.canLead(g.self) {
+		return g.self // until the move is done
+	}
+	return preferredLeader(g.ID, voters, func(id member.ID) bool {
+		return g.canLead(id) && (goal == nil || slices.Contains(goal, id))
+	})
 }
 
 // preferredLeader returns the node that should lead a group: the first voter that is able to, or "". Each group tries
@@ -56,7 +71,7 @@ func (g *Group) Successors() (ids []member.ID) {
 			ids = append(ids, id)
 		}
 	}
-	slices.SortStableFunc(ids, func(a, b member.ID) int { return g.countLeaderships(a) - g.countLeaderships(b) })
+	slices.SortStableFunc(ids, func(a, b member.ID) int { return g.groups.countLeaderships(a) - g.groups.countLeaderships(b) })
 	return ids
 }
 

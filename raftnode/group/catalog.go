@@ -62,6 +62,10 @@ func (c *Catalog) FirstEntry(stamp uint64) ([]byte, error) {
 func (c *Catalog) Serve(ctx context.Context) {
 	c.beginServing()
 	defer c.endServing()
+	var tasks sync.WaitGroup
+	defer tasks.Wait()
+	tasks.Go(func() { c.planPlacement(ctx) })
+	tasks.Go(func() { c.followPlacement(ctx) })
 	poll.Every(ctx, expireEvery, c.expire)
 }
 

@@ -47,13 +47,13 @@ func TestAChangeWaitsForEveryNodeThatMayTrustItsCopy(t *testing.T) {
 
 // A new leader may not have applied its predecessor's policies yet.
 func TestOnlyALeaderThatServesMakesTheCatalogCurrent(t *testing.T) {
-	for leader, want := range map[peers.ReplicaStatus]bool{
+	for leader, want := range map[*peers.ReplicaStatus]bool{
 		{Serving: true, LastCommand: 7}:           true,
 		{Serving: false, LastCommand: 7}:          false,
 		{Serving: true, LastCommand: 8}:           false,
 		{Serving: true, LastCommand: 7, Group: 1}: false,
 	} {
-		status := &peers.Status{Replicas: []peers.ReplicaStatus{leader}}
+		status := &peers.Status{Replicas: []peers.ReplicaStatus{*leader}}
 		testutil.Equal(t, fmt.Sprintf("%+v", leader), provesCurrent(status, 7), want)
 	}
 }

@@ -23,17 +23,20 @@ type Group struct {
 	ID      uint32
 	Replica *replica.Replica
 
-	cfg              *Config
-	self             member.ID
-	peers            *peers.Tracker
-	logger           *slog.Logger
-	clusterTime      *clustertime.Timekeeper
-	countLeaderships func(member.ID) int // returns how many groups a node leads
+	cfg            *Config
+	self           member.ID
+	peers          *peers.Tracker
+	logger         *slog.Logger
+	clusterTime    *clustertime.Timekeeper
+	groups         *Groups
+	slotMapVersion func() uint64 // that of a shard's state; nil for the catalog
+	stopTasks      func()        // see [Groups.startTasks]
 
 	wasDamaged bool // the group needed a repair when it was opened
 
 	serving     atomic.Bool               // see Serving
 	repairing   atomic.Bool               // the group's files were damaged, and this node has yet to get its vote back
+	arriving    atomic.Bool               // the group was opened while the node ran, and has not been ready since
 	pinnedUntil atomic.Pointer[time.Time] // BalanceLeaders leaves the leadership alone until then
 	// membersLock is a cancelable mutex. The leader holds it while it checks and changes the members.
 	membersLock *semaphore.Weighted

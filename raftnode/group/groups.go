@@ -1,10 +1,12 @@
 package group
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
 	"runtime"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -28,6 +30,7 @@ import (
 // Config is what the groups need from their node.
 type Config struct {
 	Self           member.Member
+	Zone           string
 	DataDir        string // for errors
 	Disk           disk.Disk
 	NodeFile       *disk.NodeFile
@@ -40,6 +43,8 @@ type Config struct {
 	CallerMemory   int // see [fsm.Options]
 	// RemovalBegun reports whether the cluster has removed a node, or has begun to.
 	RemovalBegun func(id member.ID) bool
+	// DiskLow reports whether this node has too little space for more shards.
+	DiskLow func() bool
 
 	// See [replica.Config] for the rest.
 	ElectionTimeout time.Duration
@@ -57,39 +62,55 @@ func (c *Config) activeFormat() uint8 {
 // Groups holds the groups of a node. It is empty until the node is in a cluster and has called [Groups.Open].
 type Groups struct {
 	cfg  *Config
-	open atomic.Pointer[openGroups] // never nil; replaced once, by Open
+	open atomic.Pointer[openGroups] // never nil; replaced by Open, and then by Run
+
+	// These belong to Run.
+	children [api.MaxShards + 1]atomic.Pointer[child] // by id
+	released chan *Shard
+	wake     chan struct{} // capacity 1
+	tasks    sync.WaitGroup
 }
 
+// openGroups never changes.
 type openGroups struct {
 	catalog *Catalog
-	shards  []*Shard // shard 1 is at index 0
-	all     []*Group // indexed by id
+	byID    [api.MaxShards + 1]*Shard
+	shards  []*Shard // sorted by id
+	all     []*Group // the same, after the catalog
+}
+
+// with returns a copy in which s has the given id. s may be nil.
+func (o *openGroups) with(id uint32, s *Shard) *openGroups {
+	next := &openGroups{catalog: o.catalog, byID: o.byID, all: []*Group{o.catalog.Group}}
+	next.byID[id] = s
+	for _, s := range next.byID {
+		if s != nil {
+			next.shards, next.all = append(next.shards, s), append(next.all, s.Group)
+		}
+	}
+	return next
 }
 
 // New returns the groups of a node, which are not open yet.
 func New(cfg Config) *Groups {
-	gs := &Groups{cfg: &cfg}
+	gs := &Groups{cfg: &cfg, released: make(chan *Shard), wake: make(chan struct{}, 1)}
 	gs.open.Store(&openGroups{})
 	return gs
 }
 
-// Open opens and starts the catalog and every shard of the cluster that node.json names.
+// Open opens and starts the catalog and the shards that node.json names.
 func (gs *Groups) Open() error {
 	state := gs.cfg.NodeFile.Get()
 	// Most of the work is reading snapshots and logs, so open as many groups at once as there are
 	// processors.
-	all := make([]*Group, state.Shards+1)
-	shardMachines := make([]*fsm.Machine, state.Shards+1)
+	ids := state.Groups()
+	all := make([]*Group, len(ids))
+	shardMachines := make([]*fsm.Machine, len(ids))
 	var opening errgroup.Group
 	opening.SetLimit(runtime.GOMAXPROCS(0))
-	for i := range uint32(len(all)) {
+	for i, id := range ids {
 		opening.Go(func() (err error) {
-			all[i], shardMachines[i], err = gs.openGroup(i)
-			if errors.Is(err, disk.ErrDamaged) {
-				if err = gs.setAside(i, err); err == nil {
-					all[i], shardMachines[i], err = gs.openGroup(i)
-				}
-			}
+			all[i], shardMachines[i], err = gs.openOrSetAside(id, nil)
 			return err
 		})
 	}
@@ -101,31 +122,46 @@ func (gs *Groups) Open() error {
 		_ = closeAll(all)
 		return err
 	}
-	open := &openGroups{all: all, catalog: startCatalog(all[CatalogID])}
-	for _, g := range all[1:] {
-		open.shards = append(open.shards, startShard(g, shardMachines[g.ID], open.catalog))
+	open := &openGroups{all: all[:1], catalog: startCatalog(all[CatalogID])}
+	for i := 1; i < len(all); i++ {
+		open = open.with(ids[i], startShard(all[i], shardMachines[i], open.catalog))
 	}
 	gs.open.Store(open)
-	gs.cfg.Logger.Info("found the cluster", "cluster", state.ClusterID, "shards", state.Shards)
+	gs.cfg.Logger.Info("found the cluster", "cluster", state.ClusterID, "shards", len(open.shards))
 	return nil
 }
 
-// openGroup opens a group without starting it. It also returns a shard's buckets.
-func (gs *Groups) openGroup(id uint32) (*Group, *fsm.Machine, error) {
+// openOrSetAside is like openGroup, but begins a repair if the files are damaged.
+func (gs *Groups) openOrSetAside(id uint32, c *child) (*Group, *fsm.Machine, error) {
+	g, machine, err := gs.openGroup(id, c)
+	if errors.Is(err, disk.ErrDamaged) {
+		if err = gs.setAside(id, err); err == nil {
+			return gs.openGroup(id, nil)
+		}
+	}
+	return g, machine, err
+}
+
+// openGroup opens a group without starting it. It also returns a shard's buckets. c is nil unless its seed was just
+// written.
+func (gs *Groups) openGroup(id uint32, c *child) (*Group, *fsm.Machine, error) {
 	cfg := gs.cfg
+	g := &Group{
+		ID: id, cfg: cfg, self: cfg.Self.ID, peers: cfg.Peers, logger: cfg.Logger.With("shard", describe.ShardID(id)),
+		clusterTime: clustertime.NewTimekeeper(cfg.SteadyClock), groups: gs, membersLock: semaphore.NewWeighted(1),
+	}
 	var shardMachine *fsm.Machine
 	var syncEvery time.Duration
 	machine := replica.Adapt(cfg.CatalogMachine)
 	if id != CatalogID {
 		shardMachine = fsm.New(id, fsm.Options{CallerMemory: cfg.CallerMemory})
+		if c != nil {
+			shardMachine, g.clusterTime = c.machine, c.clusterTime
+		}
 		machine, syncEvery = replica.Adapt(shardMachine), cfg.SyncEvery
+		g.slotMapVersion = func() uint64 { return shardMachine.Stats().SlotMapVersion }
 	}
-	g := &Group{
-		ID: id, cfg: cfg, self: cfg.Self.ID, peers: cfg.Peers, logger: cfg.Logger.With("shard", describe.ShardID(id)),
-		clusterTime: clustertime.NewTimekeeper(cfg.SteadyClock), countLeaderships: gs.countLeaderships,
-		membersLock: semaphore.NewWeighted(1),
-	}
-	g.wasDamaged = g.repairState() != nil
+	g.wasDamaged = g.repairState() != nil && !g.repairState().Returning
 	g.repairing.Store(g.wasDamaged)
 	node := cfg.NodeFile.Get()
 	firstStart := !node.GroupsCreated && !g.wasDamaged
@@ -137,10 +173,10 @@ func (gs *Groups) openGroup(id uint32) (*Group, *fsm.Machine, error) {
 	g.Replica, err = replica.Open(replica.Config{
 		ID: id, MemberID: g.self, Machine: machine, ClusterTime: g.clusterTime,
 		Disk: cfg.Disk, Port: cfg.Port, Addresses: cfg.Peers,
-		FirstStart: firstStart, FirstMembers: founders,
+		FirstStart: firstStart, FirstMembers: founders, Seeded: c != nil, KeepsLog: g.isForking,
 		Format: cfg.activeFormat, RepairState: g.repairState, DiskFull: cfg.DiskFull,
 		SyncEvery: syncEvery, MustSync: fsm.MustSync,
-		OnApply:         cfg.OnApply,
+		OnApply:         gs.onApply,
 		OnFatal:         func(err error) { cfg.OnFatal(fmt.Errorf("%s: %w", cfg.DataDir, err)) },
 		ElectionTimeout: cfg.ElectionTimeout, Logger: g.logger,
 	})
@@ -153,10 +189,10 @@ func (gs *Groups) openGroup(id uint32) (*Group, *fsm.Machine, error) {
 // ErrNoCluster is the error until the groups are open.
 var ErrNoCluster = api.NewProblem(api.NoLeader, "this node is not in a cluster yet; 'rlstore status' says why")
 
-// All returns all groups, indexed by id.
+// All returns the groups that have a replica on this node, sorted by id.
 func (gs *Groups) All() []*Group { return gs.open.Load().all }
 
-// Shards returns the shards. Shard 1 is at index 0.
+// Shards is like [Groups.All], without the catalog.
 func (gs *Groups) Shards() []*Shard { return gs.open.Load().shards }
 
 // Catalog returns the catalog's group, or [ErrNoCluster].
@@ -169,24 +205,55 @@ func (gs *Groups) Catalog() (*Catalog, error) {
 
 // Shard returns a shard, or nil if this node has no such shard.
 func (gs *Groups) Shard(id uint32) *Shard {
-	shards := gs.Shards()
-	if id == CatalogID || int64(id) > int64(len(shards)) {
+	if id > api.MaxShards {
 		return nil
 	}
-	return shards[id-1]
+	return gs.open.Load().byID[id]
 }
 
-// Group returns a group, or an error for the caller if it doesn't exist.
-func (gs *Groups) Group(id uint32) (*Group, error) {
-	switch all := gs.All(); {
-	case len(all) == 0:
-		return nil, ErrNoCluster
-	case int64(id) >= int64(len(all)):
-		return nil, api.NewProblem(api.NotFound,
-			"there is no shard %d; shards are numbered 1 to %d, and 0 is the catalog", id, len(all)-1)
-	default:
-		return all[id], nil
+// Count returns the number of the cluster's groups, whether or not this node has them. Their ids begin with 0.
+func (gs *Groups) Count() uint32 {
+	if len(gs.All()) == 0 {
+		return 0
 	}
+	return 1 + uint32(max(gs.cfg.NodeFile.Get().Shards, gs.cfg.CatalogMachine.View().Shards()))
+}
+
+// checkID returns an error for the caller if the cluster has no such group.
+func (gs *Groups) checkID(id uint32) error {
+	switch count := gs.Count(); {
+	case count == 0:
+		return ErrNoCluster
+	case id >= count:
+		return api.NewProblem(api.NotFound,
+			"there is no shard %d; shards are numbered 1 to %d, and 0 is the catalog", id, count-1)
+	}
+	return nil
+}
+
+// Group returns this node's replica of a group, or an error for a caller who is looking for its leader.
+func (gs *Groups) Group(id uint32) (*Group, error) {
+	if s := gs.Shard(id); s != nil {
+		return s.Group, nil
+	}
+	if c := gs.open.Load().catalog; c != nil && id == CatalogID {
+		return c.Group, nil
+	}
+	return nil, cmp.Or[error](gs.checkID(id), replica.NotLeader(id))
+}
+
+// findShard is like [Groups.Group] for a shard.
+func (gs *Groups) findShard(id uint32) (*Shard, error) {
+	if s := gs.Shard(id); s != nil {
+		return s, nil
+	}
+	return nil, replica.NotLeader(id)
+}
+
+// catalogCurrent is [Catalog.Current], or false before [Groups.Open].
+func (gs *Groups) catalogCurrent() bool {
+	c := gs.open.Load().catalog
+	return c != nil && c.Current()
 }
 
 // ActiveFormat returns the format that the cluster has agreed on.

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/rlstore/rlstore/raftnode/mesh"
-	"github.com/rlstore/rlstore/raftnode/replica"
 	"github.com/rlstore/rlstore/raftnode/rpc"
 )
 
@@ -17,12 +16,6 @@ type groupCall[T any] struct {
 // Handlers returns the handlers for the calls that other nodes make to the groups.
 func (gs *Groups) Handlers() mesh.Handlers {
 	findCatalog := func(uint32) (*Catalog, error) { return gs.Catalog() }
-	findShard := func(id uint32) (*Shard, error) {
-		if shard := gs.Shard(id); shard != nil {
-			return shard, nil
-		}
-		return nil, replica.NotLeader(id)
-	}
 	return mesh.Handlers{
 		rpc.MethodTransfer:        handler(gs.Group, (*Group).transferAsLeader),
 		rpc.MethodPin:             handler(gs.Group, (*Group).pinAsLeader),
@@ -32,9 +25,10 @@ func (gs *Groups) Handlers() mesh.Handlers {
 		rpc.MethodDemote:          handler(gs.Group, (*Group).demoteAsLeader),
 		rpc.MethodLastCommand:     handler(gs.Group, (*Group).lastCommandAsLeader),
 		rpc.MethodBarrier:         handler(gs.Group, (*Group).barrierAsLeader),
+		rpc.MethodRelease:         handler(gs.Group, (*Group).releaseAsLeader),
 		rpc.MethodChangeCatalog:   handler(findCatalog, (*Catalog).changeAsLeader),
-		rpc.MethodAddRestoreChunk: handler(findShard, (*Shard).addChunkAsLeader),
-		rpc.MethodPurge:           handler(findShard, (*Shard).purgeAsLeader),
+		rpc.MethodAddRestoreChunk: handler(gs.findShard, (*Shard).addChunkAsLeader),
+		rpc.MethodPurge:           handler(gs.findShard, (*Shard).purgeAsLeader),
 		rpc.MethodAwaitCatalog: rpc.Handler(func(ctx context.Context, index uint64) (any, error) {
 			return nil, awaitIndex(ctx, gs.cfg.CatalogMachine.Last, index)
 		}),

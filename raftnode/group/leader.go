@@ -25,7 +25,25 @@ func (g *Group) findLeader() member.ID {
 	if id != g.self && !g.getsHeartbeats() {
 		return cmp.Or(g.peers.LeaderOf(g.ID), id)
 	}
+	if id != g.self && g.isCutOffByMove() {
+		id, _ = g.peers.ServingLeader(g.ID)
+	}
 	return id
+}
+
+// findLeader is like [Group.findLeader], also for a group that this node lacks.
+func (gs *Groups) findLeader(group uint32) member.ID {
+	if g, err := gs.Group(group); err == nil {
+		return g.findLeader()
+	}
+	id, _ := gs.cfg.Peers.ServingLeader(group)
+	return id
+}
+
+// isCutOffByMove reports whether a shard's replica may hear nothing because it is no member yet, or no longer one.
+func (g *Group) isCutOffByMove() bool {
+	return g.ID != CatalogID && g.catalogView().HasGrown() && !g.Replica.IsLeader() &&
+		(!g.isWanted() || time.Since(g.Replica.LastContact()) > g.cfg.ElectionTimeout && !g.Replica.IsVoter(g.self))
 }
 
 // getsHeartbeats reports whether the leader talks to this replica. It doesn't if the replica was removed or has just
@@ -38,19 +56,45 @@ func (g *Group) getsHeartbeats() bool {
 // It retries only if nothing was applied and a retry may help. Errors are *api.Problem.
 func onLeader[Req, Resp any](ctx context.Context, g *Group, method uint8, req Req,
 	f func(context.Context, Req) (Resp, error)) (resp Resp, err error) {
-	timeout := findLeaderTimeout
-	if d, ok := ctx.Deadline(); ok { // leave time to tell the caller that nothing was applied
-		timeout = min(timeout, time.Until(d)*3/4)
+	return callLeader(ctx, g.cfg, g.ID, g.findLeader, method, req, f)
+}
+
+// onLeaderOf is like [onLeader], for a group that this node may lack. find and f are those of its [handler].
+func onLeaderOf[G, Req, Resp any](ctx context.Context, gs *Groups, group uint32, method uint8, req Req,
+	find func(uint32) (G, error), f func(G, context.Context, Req) (Resp, error)) (none Resp, _ error) {
+	if err := gs.checkID(group); err != nil {
+		return none, err
 	}
-	done := poll.Within(ctx, timeout, 20*time.Millisecond, func() bool {
-		leader := g.findLeader()
-		switch m, known := g.peers.Member(leader); {
-		case leader == g.self:
+	findLeader := func() member.ID { return gs.findLeader(group) }
+	return callLeader(ctx, gs.cfg, group, findLeader, method, req, func(ctx context.Context, req Req) (Resp, error) {
+		g, err := find(group)
+		if err != nil {
+			return none, err
+		}
+		return f(g, ctx, req)
+	})
+}
+
+// timeWithin shortens a wait, if that is needed to tell the caller in time that nothing was applied.
+func timeWithin(ctx context.Context, wait time.Duration) time.Duration {
+	if deadline, ok := ctx.Deadline(); ok {
+		return min(wait, time.Until(deadline)*3/4)
+	}
+	return wait
+}
+
+func callLeader[Req, Resp any](ctx context.Context, cfg *Config, group uint32, findLeader func() member.ID,
+	method uint8, req Req, f func(context.Context, Req) (Resp, error)) (resp Resp, err error) {
+	name := describe.ShardName(group)
+	done := poll.Within(ctx, timeWithin(ctx, findLeaderTimeout), 20*time.Millisecond, func() bool {
+		leader := findLeader()
+		switch m, known := cfg.Peers.Member(leader); {
+		case leader == cfg.Self.ID:
 			resp, err = f(ctx, req)
 		case known:
-			err = callProblem(g.ID, leader, rpc.Call(ctx, g.cfg.Port, m, method, groupCall[Req]{g.ID, req}, &resp))
+			err = callProblem(group, leader, rpc.Call(ctx, cfg.Port, m, method, groupCall[Req]{group, req}, &resp))
 		default:
-			err = api.NewProblem(api.NoLeader, "%s has no leader at the moment", g)
+			err = api.NewProblem(api.NoLeader, "%s has no leader at the moment", name)
 		}
 		return err == nil || api.AsProblem(err).Outcome == api.Unknown || !api.AsProblem(err).Retryable
 	})
@@ -60,21 +104,24 @@ func onLeader[Req, Resp any](ctx context.Context, g *Group, method uint8, req Re
 	p := api.AsProblem(err)
 	if !done { // the time ran out
 		if p.Code != api.DiskFull && p.Code != api.Overloaded { // these come from a leader that responds
-			p = api.NewProblem(api.NoLeader, "%s has no responsive leader; last error: %s", g, p.Detail)
+			p = api.NewProblem(api.NoLeader, "%s has no responsive leader; last error: %s", name, p.Detail)
 		}
 		p.RetryAfter = time.Second
 	}
 	return resp, p
 }
 
-// CheckLeader returns an error that names the leader of g, unless this node is the leader and is serving.
-func (g *Group) CheckLeader() error {
-	if g.Serving() {
+// CheckLeader returns an error that names the leader of a group, unless this node is the leader and is serving.
+func (gs *Groups) CheckLeader(group uint32) error {
+	if g, err := gs.Group(group); err == nil && g.Serving() {
 		return nil
 	}
-	p := replica.NotLeader(g.ID)
-	p.SlotMapVersion = g.catalogView().SlotMapVersion()
-	if m, ok := g.peers.Member(g.findLeader()); ok {
+	if err := gs.checkID(group); err != nil {
+		return err
+	}
+	p := replica.NotLeader(group)
+	p.SlotMapVersion = gs.cfg.CatalogMachine.View().SlotMapVersion()
+	if m, ok := gs.cfg.Peers.Member(gs.findLeader(group)); ok {
 		p.Leader = m.HTTP
 	}
 	return p

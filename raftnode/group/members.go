@@ -76,10 +76,10 @@ func (g *Group) addMemberAsLeader(ctx context.Context, m member.Member) (none st
 }
 
 // PromoteNonvoters gives a vote to the nodes that have caught up with every group, in the groups that this
-// node leads.
+// node leads. With a placement, [Group.followPlacement] does that instead.
 func (gs *Groups) PromoteNonvoters(ctx context.Context) {
 	for _, g := range gs.All() {
-		if !g.Serving() || !g.membersLock.TryAcquire(1) {
+		if g.catalogView().IsPlaced() || !g.Serving() || !g.membersLock.TryAcquire(1) {
 			continue
 		}
 		for _, server := range g.Replica.Servers() {
@@ -111,8 +111,8 @@ func (gs *Groups) isCaughtUp(id member.ID) bool {
 
 // CheckRemoval fails unless a majority of the voters would respond without the named node. It returns the
 // node's member id, or "" if the node is not a member.
-func (g *Group) CheckRemoval(ctx context.Context, name string) (member.ID, error) {
-	return onLeader(ctx, g, rpc.MethodCheckRemoval, name, g.checkRemovalAsLeader)
+func (gs *Groups) CheckRemoval(ctx context.Context, group uint32, name string) (member.ID, error) {
+	return onLeaderOf(ctx, gs, group, rpc.MethodCheckRemoval, name, gs.Group, (*Group).checkRemovalAsLeader)
 }
 
 func (g *Group) checkRemovalAsLeader(ctx context.Context, name string) (id member.ID, err error) {
@@ -150,9 +150,9 @@ func (g *Group) checkRemovalAsLeader(ctx context.Context, name string) (id membe
 	return id, nil
 }
 
-// RemoveMember removes a node from the group. If that node is the leader, it hands over first.
-func (g *Group) RemoveMember(ctx context.Context, id member.ID) error {
-	_, err := onLeader(ctx, g, rpc.MethodRemoveMember, id, g.removeMemberAsLeader)
+// RemoveMember removes a node from a group. If that node is the leader, it hands over first.
+func (gs *Groups) RemoveMember(ctx context.Context, group uint32, id member.ID) error {
+	_, err := onLeaderOf(ctx, gs, group, rpc.MethodRemoveMember, id, gs.Group, (*Group).removeMemberAsLeader)
 	return err
 }
 

@@ -24,9 +24,9 @@ func TestARemovalSparesTheNodeThatHasTakenOverTheName(t *testing.T) {
 	t.Parallel()
 	_, g := startAlone(t)
 	testutil.Must(t, g.AddMember(t.Context(), member.Member{ID: "n2#new", Raft: "n2:1"}))
-	testutil.Must(t, g.RemoveMember(t.Context(), "n2#old"))
+	testutil.Must(t, g.groups.RemoveMember(t.Context(), g.ID, "n2#old"))
 	testutil.Equal(t, "the new node is a member", g.Replica.IsMember("n2#new"), true)
-	testutil.Must(t, g.RemoveMember(t.Context(), "n2#new"))
+	testutil.Must(t, g.groups.RemoveMember(t.Context(), g.ID, "n2#new"))
 	testutil.Equal(t, "the members after its own removal", len(g.Members()), 1)
 }
 

@@ -26,19 +26,31 @@ type purgeRequest struct {
 // Purge deletes what a deleted policy has left in all shards. revision is one at which the catalog didn't have the
 // policy. Purge outlasts elections until ctx ends. After an error, some shards may have done it.
 func (gs *Groups) Purge(ctx context.Context, name string, revision uint64) error {
-	var all errgroup.Group
-	for _, s := range gs.Shards() {
-		all.Go(func() error { return s.purge(ctx, purgeRequest{name, revision}) })
+	for {
+		view, err := gs.AwaitSplits(ctx)
+		if err != nil {
+			return err
+		}
+		var all errgroup.Group
+		for i := range uint32(view.Shards()) {
+			all.Go(func() error { return gs.purge(ctx, i+1, purgeRequest{name, revision}) })
+		}
+		if err := all.Wait(); err != nil {
+			return err
+		}
+		if err := gs.CheckNoSplitSince(ctx, view); err != ErrSplitting {
+			return err
+		}
 	}
-	return all.Wait()
 }
 
-func (s *Shard) purge(ctx context.Context, req purgeRequest) (err error) {
+func (gs *Groups) purge(ctx context.Context, shard uint32, req purgeRequest) (err error) {
 	ended := poll.Until(ctx, 20*time.Millisecond, func() bool {
-		_, err = onLeader(ctx, s.Group, rpc.MethodPurge, req, s.purgeAsLeader)
+		_, err = onLeaderOf(ctx, gs, shard, rpc.MethodPurge, req, gs.findShard, (*Shard).purgeAsLeader)
 		return err == nil || api.AsProblem(err).Outcome != api.Unknown && !api.AsProblem(err).Retryable
 	})
-	if err = cmp.Or(err, ended); err == nil {
+	err = cmp.Or(err, ended)
+	if s := gs.Shard(shard); err == nil && s != nil && s.IsHeld() {
 		// So that this node no longer reports the memory. The purge is done even if its replica lags.
 		_ = s.CatchUp(ctx)
 	}

@@ -31,6 +31,8 @@ import (
 //     confirmed. Now it is like the replica of a new node: it gets its vote when it has caught
 //     up ([Groups.PromoteNonvoters]).
 //
+// A node that gets a shard back after dropping it has also lost its votes, and takes steps 2 to 5.
+//
 // After a crash, the node resumes from the step recorded in node.json. If too few healthy replicas remain
 // to form a majority, there is no leader, and the replica waits.
 
@@ -60,7 +62,7 @@ func (g *Group) repairState() *disk.RepairState { return g.cfg.NodeFile.RepairSt
 // repairProgress puts repairState into words. It returns "" if the replica has all its data.
 func (g *Group) repairProgress() string {
 	switch state := g.repairState(); {
-	case state == nil:
+	case state == nil || state.Returning:
 		return ""
 	case !state.AwaitsDemotion():
 		return "its files on this node were damaged; the leader is sending the data again"
@@ -76,13 +78,15 @@ const warnAboutRepairAfter = 10 * time.Second
 // Repair repairs the replica if its files were damaged. It returns when this node has its vote again, or when
 // ctx ends.
 func (g *Group) Repair(ctx context.Context) {
-	if !g.repairing.Load() {
+	if !g.repairing.Load() && g.repairState() == nil {
 		return
 	}
 	start, warned := time.Now(), false
-	_ = poll.Until(ctx, time.Second, func() bool {
+	_ = poll.Until(ctx, placeEvery, func() bool {
 		switch state := g.repairState(); {
-		case state == nil && g.Replica.IsVoter(g.self):
+		case state == nil && !g.wasDamaged:
+			return true
+		case state == nil && (g.Replica.IsVoter(g.self) || !g.isWanted()):
 			g.repairing.Store(false)
 			g.logger.Info("the shard is repaired and this node can vote again",
 				"took", time.Since(start).Round(time.Millisecond))
@@ -121,6 +125,7 @@ func (g *Group) requestDemotion(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	state.Returning = !g.wasDamaged
 	return g.cfg.NodeFile.SetRepairState(g.ID, &state)
 }
 

@@ -29,9 +29,9 @@ type restoreChunk struct {
 }
 
 // AddRestoreChunk appends a chunk of a backup to the log. It has no effect until the catalog has finished the restore.
-func (s *Shard) AddRestoreChunk(ctx context.Context, restoreID uint64, number int, data []byte) error {
+func (gs *Groups) AddRestoreChunk(ctx context.Context, shard uint32, restoreID uint64, number int, data []byte) error {
 	chunk := restoreChunk{restoreID, number, data}
-	_, err := onLeader(ctx, s.Group, rpc.MethodAddRestoreChunk, chunk, s.addChunkAsLeader)
+	_, err := onLeaderOf(ctx, gs, shard, rpc.MethodAddRestoreChunk, chunk, gs.findShard, (*Shard).addChunkAsLeader)
 	return err
 }
 

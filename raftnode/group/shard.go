@@ -22,14 +22,17 @@ type Shard struct {
 	catalogCurrent func() bool   // see [Catalog.Current]
 	catalogUsable  func() bool   // see [Catalog.Usable]
 	catalogChanged chan struct{} // capacity 1; see [Groups.CatalogChanged]
+	splitsChanged  chan struct{} // the same, for followSplits
 }
 
 func startShard(g *Group, machine *fsm.Machine, catalog *Catalog) *Shard {
 	s := &Shard{
 		Group: g, Machine: machine,
 		catalogCurrent: catalog.Current, catalogUsable: catalog.Usable, catalogChanged: make(chan struct{}, 1),
+		splitsChanged: make(chan struct{}, 1),
 	}
 	s.coalescer = coalescer.New(g.ID, g.Replica, g.clusterTime)
+	s.coalescer.Admit = s.admit
 	g.Replica.Start(s)
 	return s
 }
@@ -70,9 +73,14 @@ func (s *Shard) Serve(ctx context.Context) {
 	s.syncMemoryLimit()
 	s.proposeRestoreEnd()
 	s.coalescer.SetLeading(true)
-	var switching sync.WaitGroup
-	switching.Go(func() { s.switchBuckets(ctx) })
-	defer switching.Wait()
+	var tasks sync.WaitGroup
+	defer tasks.Wait()
+	tasks.Go(func() { s.switchBuckets(ctx) })
+	tasks.Go(func() { s.followPlacement(ctx) })
+	tasks.Go(func() { s.followSplits(ctx) })
+	if s.catalogView().HasGrown() { // nodes without a replica learn of the leader from its status
+		tasks.Go(func() { s.peers.AskAll(ctx) })
+	}
 	defer s.coalescer.SetLeading(false)
 	timeOfDay, settings := time.Tick(timeOfDayEvery), time.Tick(settingsEvery)
 	for {
@@ -100,8 +108,8 @@ func (s *Shard) SetDiskLow(low bool) { s.coalescer.SetDiskLow(low) }
 
 // syncMemoryLimit proposes the cluster's bucket memory limit if the shard's limit differs.
 func (s *Shard) syncMemoryLimit() {
-	current, limit := s.catalogCurrent(), int64(s.catalogView().Settings.BucketMemory)
-	if current && limit != s.Machine.Stats().ClusterMemoryLimit {
+	current, limit := s.catalogCurrent(), min(s.catalogView().MemoryLimit(s.ID), fsm.MaxMemoryLimit)
+	if current && !s.isForking() && limit != s.Machine.Stats().ClusterMemoryLimit {
 		s.Replica.Propose(fsm.EncodeMemoryLimit(s.clusterTime.Now(), limit))
 	}
 }

@@ -56,11 +56,11 @@ func TestAShardLoadsOnlyTheChunksOfTheCurrentRestore(t *testing.T) {
 	begin := func() uint64 {
 		begun, err := catalog.Change(t.Context(), catalogfsm.Command{BeginRestore: &catalogfsm.BeginRestore{}})
 		testutil.Must(t, err)
-		testutil.Must(t, s.AddRestoreChunk(t.Context(), begun.Revision, 0, nil))
+		testutil.Must(t, s.groups.AddRestoreChunk(t.Context(), s.ID, begun.Revision, 0, nil))
 		return begun.Revision
 	}
 	first, second := begin(), begin()
-	wantCode(t, "an earlier restore", s.AddRestoreChunk(t.Context(), first, 1, nil), api.Conflict)
+	wantCode(t, "an earlier restore", s.groups.AddRestoreChunk(t.Context(), s.ID, first, 1, nil), api.Conflict)
 	_, err := s.addChunkAsLeader(t.Context(), restoreChunk{ID: second + 1})
 	wantCode(t, "a restore that the catalog doesn't know yet", err, api.NoLeader)
 }

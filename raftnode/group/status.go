@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/peers"
 )
 
@@ -19,7 +20,10 @@ func (g *Group) ReplicaStatus() peers.ReplicaStatus {
 		Commit: commit, Dispatched: min(g.Replica.Dispatched(), commit),
 		LastCommand: command, Serving: serving,
 		AwaitsDemotion: g.repairState().AwaitsDemotion(), Repairing: g.repairing.Load(),
-		Unsure: g.Replica.Unsure(),
+		Unsure: g.Replica.Unsure(), Incomplete: g.repairState() != nil,
+	}
+	if g.ID != CatalogID && g.catalogView().HasGrown() {
+		r.Voters, r.Nonvoters = g.Replica.Voters(), g.Replica.Nonvoters()
 	}
 	if serving && g.ID == CatalogID { // a shard gets a new stamp every few seconds
 		r.Stamp, r.StampAge = stamp, max(stamp, g.clusterTime.Now())-stamp
@@ -27,21 +31,46 @@ func (g *Group) ReplicaStatus() peers.ReplicaStatus {
 	return r
 }
 
-// ShardStatus returns the last known state of the group and of all its replicas.
-func (g *Group) ShardStatus() api.ShardStatus {
-	s := api.ShardStatus{ID: g.ID, Term: g.Replica.Term(), Members: []api.MemberStatus{}}
-	if leader := g.findLeader(); leader != "" {
+// membership returns the Term, Voters and Nonvoters of a group, from this node's replica or else from the others.
+// There are no voters if it is unknown.
+func (gs *Groups) membership(id uint32) peers.ReplicaStatus {
+	var own peers.ReplicaStatus
+	if g, err := gs.Group(id); err == nil {
+		own.Term, own.Commit = g.Replica.Term(), g.Replica.Committed()
+		own.Voters, own.Nonvoters = g.Replica.Voters(), g.Replica.Nonvoters()
+		if id == CatalogID || g.Serving() {
+			return own
+		}
+	}
+	if theirs, ok := gs.cfg.Peers.NewestReplica(id); ok && (theirs.Commit > own.Commit || own.Voters == nil) {
+		return theirs
+	}
+	return own
+}
+
+// ShardStatus returns the last known state of a group and of all its replicas.
+func (gs *Groups) ShardStatus(id uint32) api.ShardStatus {
+	known, goal := gs.membership(id), holders(gs.cfg.CatalogMachine.View(), id)
+	if known.Voters == nil {
+		known.Voters = slices.Sorted(slices.Values(goal))
+	}
+	s := api.ShardStatus{ID: id, Term: known.Term, Members: []api.MemberStatus{}}
+	if leader := gs.findLeader(id); leader != "" {
 		s.Leader = new(leader.Name())
 	}
-	own := g.ReplicaStatus()
+	if goal != nil {
+		s.MovingTo, s.MovingFrom = namesNotIn(goal, known.Voters), namesNotIn(known.Voters, goal)
+	}
 	var commit uint64
-	for _, server := range g.Replica.Servers() {
-		reported, ok := own, true
-		if server.ID != g.self {
-			peer, _ := g.peers.Status(server.ID)
-			reported, ok = peer.Replica(g.ID)
+	for _, node := range slices.Sorted(slices.Values(slices.Concat(known.Voters, known.Nonvoters))) {
+		peer, _ := gs.cfg.Peers.Status(node)
+		reported, ok := peer.Replica(id)
+		if node == gs.cfg.Self.ID {
+			if g, err := gs.Group(id); err == nil {
+				reported, ok = g.ReplicaStatus(), true
+			}
 		}
-		m := api.MemberStatus{ID: server.ID.Name(), Voter: server.Voter}
+		m := api.MemberStatus{ID: node.Name(), Voter: slices.Contains(known.Voters, node)}
 		if ok {
 			m.CommitIndex, m.AppliedIndex, m.Repairing = reported.Commit, reported.Dispatched, reported.Repairing
 			m.MayHaveLostEntries = reported.Unsure
@@ -55,8 +84,34 @@ func (g *Group) ShardStatus() api.ShardStatus {
 	return s
 }
 
-// WhyNotReady returns why this node can't serve the group, or "" if it can.
-func (g *Group) WhyNotReady() string {
+func namesNotIn(ids, others []member.ID) (names []string) {
+	for _, id := range ids {
+		if !slices.Contains(others, id) {
+			names = append(names, id.Name())
+		}
+	}
+	return names
+}
+
+// WhyNotReady returns why this node can't serve a group, or "" if it can. For a shard that it lacks, or that is coming or
+// going, it only needs a leader to forward to.
+func (gs *Groups) WhyNotReady(id uint32) string {
+	if g, err := gs.Group(id); err == nil {
+		detail := g.whyNotReady()
+		if detail == "" {
+			g.arriving.Store(false)
+		}
+		if detail == "" || id == CatalogID || g.isWanted() && !g.arriving.Load() {
+			return detail
+		}
+	}
+	if gs.findLeader(id) == "" {
+		return "no leader is known"
+	}
+	return ""
+}
+
+func (g *Group) whyNotReady() string {
 	if detail := g.repairProgress(); detail != "" {
 		return detail
 	}
@@ -70,6 +125,7 @@ func (g *Group) WhyNotReady() string {
 		return "this node is the new leader and is not serving yet"
 	case dispatched+peers.MaxLag < committed:
 		return fmt.Sprintf("this node is %d entries behind", committed-dispatched)
+	case g.ID == CatalogID && g.catalogView().IsPlaced() && !g.repairing.Load(): // most nodes have no vote there
 	case !g.Replica.IsVoter(g.self): // a rolling restart must wait for the vote
 		return "this node has no vote"
 	}

@@ -2,6 +2,7 @@ package group
 
 import (
 	"context"
+	"math"
 	"time"
 
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
@@ -12,10 +13,8 @@ import (
 // CatalogChanged tells the shards that this node has applied a change of the catalog. It doesn't block.
 func (gs *Groups) CatalogChanged() {
 	for _, s := range gs.Shards() {
-		select {
-		case s.catalogChanged <- struct{}{}:
-		default:
-		}
+		signal(s.catalogChanged)
+		signal(s.splitsChanged)
 	}
 }
 
@@ -96,5 +95,6 @@ type ownProposal struct {
 
 func (p *ownProposal) Batch() *wire.Batch       { return p.batch }
 func (p *ownProposal) Sets() []*policy.Set      { return p.sets }
+func (p *ownProposal) SlotMapVersion() uint64   { return math.MaxUint64 } // the log may refuse its keys
 func (p *ownProposal) Claim() bool              { return true }
 func (p *ownProposal) Done(_ []byte, err error) { p.done <- err }

@@ -45,8 +45,12 @@ type Leader struct {
 // Leader returns the node to which a shard's takes should go.
 func (gs *Groups) Leader(shard uint32) Leader {
 	s := gs.Shard(shard)
-	if s == nil {
-		return Leader{}
+	if s == nil || s.isCutOffByMove() {
+		id, silentFor := gs.cfg.Peers.ServingLeader(shard)
+		if m, known := gs.cfg.Peers.Member(id); known {
+			return Leader{MemberID: string(id), HTTP: m.HTTP, Known: true}
+		}
+		return Leader{LeaderlessFor: silentFor}
 	}
 	id := s.findLeader()
 	local := id == s.self

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/replica"
 	"github.com/rlstore/rlstore/raftnode/rpc"
@@ -21,14 +22,14 @@ const (
 
 // Transfer makes the named node the leader. If to is "", it picks the least loaded voter that can lead. It
 // returns once the new leader is serving. That node keeps the leadership for pinTime, unless it fails.
-func (g *Group) Transfer(ctx context.Context, to string) (leader string, err error) {
-	id, err := onLeader(ctx, g, rpc.MethodTransfer, to, g.transferAsLeader)
+func (gs *Groups) Transfer(ctx context.Context, group uint32, to string) (leader string, err error) {
+	id, err := onLeaderOf(ctx, gs, group, rpc.MethodTransfer, to, gs.Group, (*Group).transferAsLeader)
 	if err != nil {
 		return "", err
 	}
-	if _, err := onLeader(ctx, g, rpc.MethodPin, id, g.pinAsLeader); err != nil {
+	if _, err := onLeaderOf(ctx, gs, group, rpc.MethodPin, id, gs.Group, (*Group).pinAsLeader); err != nil {
 		return id.Name(), api.NewProblem(api.OutcomeUnknown,
-			"node %s was asked to lead %s, but is not serving yet", id.Name(), g)
+			"node %s was asked to lead %s, but is not serving yet", id.Name(), describe.ShardName(group))
 	}
 	return id.Name(), nil
 }
@@ -81,6 +82,9 @@ func (g *Group) transferAsLeader(ctx context.Context, to string) (leader member.
 func (g *Group) checkSuccessor(ctx context.Context, id member.ID) error {
 	s, ok := g.peers.Status(id)
 	switch {
+	case g.catalogView().IsPlaced() && !g.Replica.IsVoter(id):
+		return api.NewProblem(api.Conflict, "node %s has no vote in %s; its voters are %s",
+			id.Name(), g, member.Names(g.Replica.Voters()))
 	case !g.Replica.IsVoter(id):
 		return api.NewProblem(api.Conflict,
 			"node %s has no vote in %s yet; it will get one after it has caught up with every shard", id.Name(), g)

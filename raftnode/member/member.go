@@ -14,8 +14,8 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// MaxShards is how many shards a cluster can have. Each shard is a Raft group on every node, with
-// timers and a log of its own. More shards would cost more than they gain.
+// MaxShards is how many shards a new cluster can have. It has each on every node, with timers and a log of its
+// own, so more would cost more than they gain. Splits go up to [api.MaxShards].
 const MaxShards = 16
 
 const clusterIDBytes = 16
@@ -107,8 +107,8 @@ func CheckCluster(id string, shards int, members []Member) error {
 	if b, err := hex.DecodeString(id); err != nil || len(b) != clusterIDBytes {
 		return fmt.Errorf("%.40q is not a cluster id", id)
 	}
-	if shards < 1 || shards > MaxShards {
-		return fmt.Errorf("%d shards; a cluster must have 1 to %d", shards, MaxShards)
+	if shards < 1 || shards > api.MaxShards {
+		return fmt.Errorf("%d shards; a cluster must have 1 to %d", shards, api.MaxShards)
 	}
 	seen := map[ID]bool{}
 	for _, m := range members {

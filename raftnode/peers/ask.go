@@ -173,6 +173,7 @@ func (t *Tracker) update(known member.Member, s Status) bool {
 		p.Status, p.ignoreBefore = s, s.AskedAt
 	}
 	p.lastHeard = time.Now()
+	t.recordClaims(&s)
 	return true
 }
 

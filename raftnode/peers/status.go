@@ -13,6 +13,7 @@ type Status struct {
 	member.Member
 	api.Host
 	ClusterID       string          `json:"cluster_id,omitempty"` // hex; empty until the node is in a cluster
+	Zone            string          `json:"zone,omitempty"`
 	Version         string          `json:"version"`
 	WallClock       int64           `json:"clock"` // its wall clock, nanoseconds since 1970
 	MustNotLead     bool            `json:"draining,omitempty"`
@@ -80,6 +81,11 @@ type ReplicaStatus struct {
 	Repairing bool `json:"repairing,omitempty"`
 	// Unsure says that the replica may have lost the end of its log, and has yet to catch up.
 	Unsure bool `json:"unsure,omitempty"`
+	// Incomplete says that the replica lacks entries that this node confirmed before it lost or dropped its files.
+	Incomplete bool `json:"incomplete,omitempty"`
+	// Voters and Nonvoters are sorted. They are only sent if some nodes may lack the group.
+	Voters    []member.ID `json:"voters,omitempty"`
+	Nonvoters []member.ID `json:"nonvoters,omitempty"`
 }
 
 // CanVote reports whether the replica's vote would count, if it is a voter.

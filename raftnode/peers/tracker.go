@@ -74,6 +74,7 @@ type Tracker struct {
 	mu      sync.Mutex                  // guards the rest
 	members map[member.ID]*peer         // by id, this node included
 	joiners map[member.Member]time.Time // when each last asked; see Joiners
+	claims  map[uint32]claim            // by group
 }
 
 // peer is what a node knows about one other node.
@@ -92,7 +93,7 @@ func New(cfg Config) *Tracker {
 	t := &Tracker{
 		cfg: cfg, processID: fmt.Sprintf("%016x", rand.Uint64()),
 		duplicateWarning: rate.Sometimes{Interval: time.Minute}, askNow: make(chan struct{}, 1),
-		members: map[member.ID]*peer{}, joiners: map[member.Member]time.Time{},
+		members: map[member.ID]*peer{}, joiners: map[member.Member]time.Time{}, claims: map[uint32]claim{},
 	}
 	t.Track([]member.Member{cfg.Self}) // first, because its addresses on disk may be old
 	t.Track(cfg.Members)

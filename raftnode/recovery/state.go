@@ -5,7 +5,6 @@ import (
 	"os"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
 	"github.com/rlstore/rlstore/fsm"
@@ -100,25 +99,6 @@ func (s *state) completeReport() {
 
 // save writes the state as the snapshot of a group with one member and an empty log.
 func (s *state) save(dir *disk.Dir, self member.Member) error {
-	log, err := dir.OpenLog(s.ID, true)
-	if err != nil {
-		return err
-	}
-	defer log.Close()
-	if err := log.SetUint64(disk.KeyTerm, s.Term); err != nil {
-		return err
-	}
-	snaps, err := dir.OpenSnapshots(s.ID, hclog.NewNullLogger())
-	if err != nil {
-		return err
-	}
-	only := raft.Server{ID: raft.ServerID(self.ID), Address: raft.ServerAddress(self.Raft)}
-	members := raft.Configuration{Servers: []raft.Server{only}}
-	sink, err := snaps.Create(raft.SnapshotVersionMax, s.Index, s.Term, members, 1, &raft.InmemTransport{})
-	if err != nil {
-		return err
-	}
-	state := s.machine.Capture()
-	defer state.Release()
-	return disk.WriteSnapshot(sink, state)
+	seed := replica.Seed{Group: s.ID, Index: s.Index, Term: s.Term, Voters: []member.Member{self}, Machine: s.machine}
+	return seed.Write(dir)
 }

@@ -5,6 +5,7 @@
 // Call [Open], then [Replica.Start] with the group's [LeaderHooks], and [Replica.Close] at the end.
 //
 //   - replica.go, open.go: what the replica needs from its node, its files, and the library's settings.
+//   - seed.go: the files of a group that begins with a state.
 //   - log.go, members.go, outcome.go: entries and members, and what an error says about a change.
 //   - elections.go, leadership.go: standing for election, taking up the leadership, and handing it over.
 //   - unsure.go: elections after a power failure with --fsync-interval.

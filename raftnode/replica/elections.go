@@ -31,6 +31,16 @@ func (r *Replica) ElectSooner(ctx context.Context, dead member.ID) {
 	poll.Within(ctx, electSoonerFor*timeout, timeout/10, func() bool { return r.Leader() != "" && r.Term() != term })
 }
 
+// Campaign stands for election at once, unless there is a leader.
+func (r *Replica) Campaign() {
+	if r.Leader() == "" {
+		r.transport.deliver(raft.RPC{
+			Command:  &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}},
+			RespChan: make(chan raft.RPCResponse, 1),
+		})
+	}
+}
+
 // AllowElections lets a repaired replica stand for election.
 func (r *Replica) AllowElections() { r.swapTimeouts(NoTimeout, r.cfg.ElectionTimeout) }
 

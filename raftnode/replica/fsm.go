@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"time"
@@ -71,9 +72,14 @@ func (m *raftFSM) Apply(l *raft.Log) any {
 	return res
 }
 
+var errKeepsLog = errors.New("the shard is being split")
+
 func (m *raftFSM) Snapshot() (raft.FSMSnapshot, error) {
 	if m.broken != nil {
 		return nil, m.broken
+	}
+	if keeps := m.replica.cfg.KeepsLog; keeps != nil && keeps() {
+		return nil, errKeepsLog
 	}
 	return fsmSnapshot{m.Capture(), m.replica.log}, nil
 }

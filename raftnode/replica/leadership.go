@@ -149,9 +149,7 @@ func (r *Replica) TransferTo(ctx context.Context, target member.ID) error {
 	if err != nil {
 		return fmt.Errorf("node %s %w: it is no longer a member", target.Name(), ErrCantLead)
 	}
-	pauseCtx, cancel := context.WithTimeout(ctx, pauseTimeout)
-	defer cancel()
-	resume, err := r.hooks.Pause(pauseCtx)
+	resume, err := r.pause(ctx)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrBusy, err)
 	}
@@ -161,4 +159,29 @@ func (r *Replica) TransferTo(ctx context.Context, target member.ID) error {
 		r.failedTransfers[target] = time.Now()
 	}
 	return err
+}
+
+func (r *Replica) pause(ctx context.Context) (resume func(), err error) {
+	ctx, cancel := context.WithTimeout(ctx, pauseTimeout)
+	defer cancel()
+	return r.hooks.Pause(ctx)
+}
+
+// ApplyAlone commits and applies an entry while no caller's entry is in progress. It is for an entry that takes long
+// to apply, so the followers learn of the commit before the leader is done.
+func (r *Replica) ApplyAlone(ctx context.Context, entry func() []byte) error {
+	if err := r.transferring.Acquire(ctx, 1); err != nil { // a transfer would end the pause
+		return err
+	}
+	defer r.transferring.Release(1)
+	resume, err := r.pause(ctx)
+	if err != nil {
+		return err
+	}
+	defer resume()
+	last := r.raft.LastIndex()
+	f := r.Propose(entry())
+	poll.Within(ctx, r.cfg.ElectionTimeout, time.Millisecond, func() bool { return r.Committed() > last })
+	r.AnnounceCommit()
+	return r.awaitCommit(ctx, f)
 }

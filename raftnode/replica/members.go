@@ -38,9 +38,14 @@ func (r *Replica) raftServers() []raft.Server {
 }
 
 // Voters lists the group's voters, sorted.
-func (r *Replica) Voters() (ids []member.ID) {
+func (r *Replica) Voters() []member.ID { return r.sortedMembers(true) }
+
+// Nonvoters lists the group's other members, sorted.
+func (r *Replica) Nonvoters() []member.ID { return r.sortedMembers(false) }
+
+func (r *Replica) sortedMembers(voters bool) (ids []member.ID) {
 	for _, s := range r.Servers() {
-		if s.Voter {
+		if s.Voter == voters {
 			ids = append(ids, s.ID)
 		}
 	}

@@ -119,12 +119,7 @@ func (r *Replica) startRaft(hlog hclog.Logger) error {
 		if err := undoPartialBootstrap(r.log, r.snapshots); err != nil {
 			return fmt.Errorf("read the log: %w", err)
 		}
-		var first raft.Configuration
-		for _, m := range r.cfg.FirstMembers {
-			first.Servers = append(first.Servers, raft.Server{
-				Suffrage: raft.Voter, ID: raft.ServerID(m.ID), Address: raft.ServerAddress(m.Raft),
-			})
-		}
+		first := configurationOf(r.cfg.FirstMembers)
 		err := raft.BootstrapCluster(r.raftConfig(hlog), r.log, r.log, r.snapshots, r.transport, first)
 		if err != nil && !errors.Is(err, raft.ErrCantBootstrap) { // ErrCantBootstrap: an earlier run wrote them
 			return fmt.Errorf("write the initial members: %w", err)
@@ -203,6 +198,7 @@ func (r *Replica) raftConfig(hlog hclog.Logger) *raft.Config {
 	c.SnapshotThreshold, c.SnapshotInterval = math.MaxUint64, time.Hour // see SnapshotIfDue
 	c.TrailingLogs = trailingMax
 	c.ShutdownOnRemove = false
+	c.NoSnapshotRestoreOnStart = r.cfg.Seeded
 	c.NoLegacyTelemetry = true
 	if r.cfg.RepairState() != nil {
 		c.HeartbeatTimeout, c.ElectionTimeout = NoTimeout, NoTimeout // it must not stand for election

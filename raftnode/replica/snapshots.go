@@ -32,7 +32,7 @@ func (r *Replica) SnapshotIfDue(ctx context.Context, every, trailing uint64) {
 	appended := r.log.AppendedBytes()
 	damaged := r.DamagedSnapshots()
 	due := appended-r.atLastSnapshot.appended >= every || damaged != r.atLastSnapshot.damaged
-	if !due || r.cfg.DiskFull() || ctx.Err() != nil {
+	if !due || r.cfg.KeepsLog != nil && r.cfg.KeepsLog() || r.cfg.DiskFull() || ctx.Err() != nil {
 		return
 	}
 	start := time.Now()

@@ -35,6 +35,7 @@ const (
 	MethodAddRestoreChunk uint8 = 17 // a chunk of a backup -> nothing
 	MethodBarrier         uint8 = 19 // nothing -> index of an entry that was committed after the call began
 	MethodPurge           uint8 = 20 // a deleted policy -> nothing; needs format 4
+	MethodRelease         uint8 = 21 // member id -> whether it may delete its replica; needs format 4
 )
 
 // Timeout bounds the calls that background tasks make.

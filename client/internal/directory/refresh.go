@@ -102,12 +102,16 @@ func (d *Directory) update(cluster *api.Cluster, from *transport.Node) error {
 	reachable, unreachable := d.updateNodes(cluster, from)
 	nodesInUse := max(1, min(len(d.nodes), len(cluster.Nodes)))
 	r := &routes{
-		clusterID: cluster.ClusterID, format: cluster.Format.Active, shards: table, leaders: map[uint32]leader{},
+		clusterID: cluster.ClusterID, format: cluster.Format.Active, leaders: map[uint32]leader{},
+		shards: table, version: cluster.SlotMap.Version,
 		unreachable: unreachable, warmConns: warmConns(len(cluster.Shards)-1, nodesInUse), // shard 0 is the catalog
 	}
 	if old := d.routes.Load(); old != nil && old.clusterID == r.clusterID {
 		maps.Copy(r.leaders, old.leaders)
 		r.format = max(r.format, old.format)
+		if old.version > r.version {
+			r.shards, r.version = old.shards, old.version
+		}
 	} else {
 		d.Policies.clear() // a restored cluster may have lower terms and revisions
 		d.cfg.Tasks.Go(func() { d.checkSeeds(r.clusterID) })

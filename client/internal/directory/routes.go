@@ -19,6 +19,7 @@ type routes struct {
 	clusterID   string
 	format      uint8              // that the cluster uses
 	shards      *[api.Slots]uint32 // by slot
+	version     uint64             // of that slot map
 	leaders     map[uint32]leader  // by shard
 	unreachable []string           // base URLs of nodes that the reporting node can't reach
 	warmConns   int                // to keep open to each node that is far away
@@ -36,16 +37,24 @@ func (d *Directory) Connected() bool { return d.routes.Load() != nil }
 // Shard returns the shard of an operation. If the client does not know yet that the policy has a pool, the shard
 // may be wrong. Then the node refuses the batch, and sends the policy with its error.
 func (d *Directory) Shard(policy string, op *wire.Op) uint32 {
-	shards := d.routes.Load().shards
+	return d.routes.Load().shards[d.slot(policy, op)]
+}
+
+// Home implements [batcher.Cluster].
+func (d *Directory) Home(policy string, op *wire.Op) batcher.Home {
+	return batcher.Home{ClusterID: d.routes.Load().clusterID, Slot: d.slot(policy, op)}
+}
+
+func (d *Directory) slot(policy string, op *wire.Op) uint16 {
 	if op.Kind.ActsOnHold() {
-		return shards[op.Hold.ID.Slot()]
+		return op.Hold.ID.Slot()
 	}
 	if d.Policies.hasPools.Load() {
 		if set := d.Policies.Get(policy); set != nil {
-			return shards[set.Slot(op.Key)]
+			return set.Slot(op.Key)
 		}
 	}
-	return shards[api.Slot(op.Key)]
+	return api.Slot(op.Key)
 }
 
 // target returns where to send a shard's next batch, and whether that node may forward it.

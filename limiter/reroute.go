@@ -1,0 +1,91 @@
+package limiter
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// A split gives keys to a new shard while batches for them are on their way; see docs/decisions/0034. A part that finds
+// the slot map changed before one of its attempts is deferred. When the other parts are done, its operations are divided
+// again.
+
+// errRerouted is the error of a deferred part.
+var errRerouted = api.NewProblem(api.NoLeader, "a shard was split while the request was on its way; try again")
+
+// route finds the shards of the operations, all by the same version of the slot map.
+func (pl *plan) route(c Catalog) {
+	for pl.slotMapVersion != c.SlotMapVersion() {
+		pl.slotMapVersion = c.SlotMapVersion()
+		for i := range pl.ops {
+			pl.ops[i].shard = c.Route(pl.ops[i].slot)
+		}
+	}
+}
+
+// reroute replaces the deferred parts, and returns the new ones.
+func (pl *plan) reroute(c Catalog) (parts []*batchPart, _ error) {
+	isDeferred := func(part *batchPart) bool { return part.err == errRerouted }
+	if !slices.ContainsFunc(pl.parts, isDeferred) {
+		return nil, nil
+	}
+	pl.route(c)
+	old := pl.parts
+	pl.parts = slices.DeleteFunc(slices.Clone(old), isDeferred)
+	done := len(pl.parts)
+	for _, part := range pl.parts {
+		part.full = true
+	}
+	pl.straddle()
+	for i, op := range pl.batch.All() {
+		planned := &pl.ops[i]
+		if !planned.needsShard() {
+			continue
+		}
+		if was := old[planned.partIndex]; isDeferred(was) {
+			part := pl.addToPart(planned, &op)
+			part.unknown = cmp.Or(part.unknown, was.unknown)
+		} else {
+			planned.partIndex = uint16(slices.Index(pl.parts, was))
+		}
+	}
+	if p := pl.checkParts(); p != nil {
+		return nil, cmp.Or(old[0].unknown, p)
+	}
+	return pl.parts[done:], nil
+}
+
+// straddle sends a batch that must stay whole to the shard of its first key, if a split may have divided its keys since
+// an earlier attempt. That shard has the saved answer. If there is none, it refuses the keys of other shards.
+func (pl *plan) straddle() {
+	pl.straddles = nil
+	if !pl.mustStayWhole() || pl.slotMapVersion <= 1 {
+		return
+	}
+	first := slices.IndexFunc(pl.ops, func(planned plannedOp) bool { return planned.needsShard() })
+	other := slices.IndexFunc(pl.ops, func(planned plannedOp) bool {
+		return planned.needsShard() && planned.shard != pl.ops[first].shard
+	})
+	// Only an error can tell a client that it routes by the pool of a deleted policy.
+	if other < 0 || slices.ContainsFunc(pl.sets, func(s *policy.Set) bool { return s != nil && len(s.Limits) == 0 }) {
+		return
+	}
+	var a, b wire.Op
+	for i, op := range pl.batch.All() {
+		switch {
+		case op.RequestID == "" && pl.batch.Session.Seq == 0: // it is no retry
+			return
+		case i == first:
+			a = op
+		case i == other:
+			b = op
+		}
+	}
+	pl.straddles = pl.crossShard(&a, &b, pl.ops[first].shard, pl.ops[other].shard)
+	for i := range pl.ops {
+		pl.ops[i].shard = pl.ops[first].shard
+	}
+}

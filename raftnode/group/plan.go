@@ -1,0 +1,152 @@
+package group
+
+import (
+	"context"
+	"reflect"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/diskspace"
+	"github.com/rlstore/rlstore/internal/util/poll"
+	"github.com/rlstore/rlstore/raftnode/member"
+	"github.com/rlstore/rlstore/raftnode/placement"
+	"github.com/rlstore/rlstore/raftnode/rpc"
+)
+
+// settleTime is how long the nodes must stay the same before replicas move. Nodes often come several at a time, and a
+// replacement right after the node that it replaces.
+const settleTime = 2 * time.Second
+
+// planPlacement keeps the catalog's placement up to date, until ctx ends. It runs on the catalog's leader.
+func (c *Catalog) planPlacement(ctx context.Context) {
+	members, changedAt := c.Members(), time.Now()
+	poll.Every(ctx, placeEvery, func(ctx context.Context) {
+		if now := c.Members(); !slices.Equal(now, members) {
+			members, changedAt = now, time.Now()
+		}
+		view := c.catalogView()
+		if time.Since(changedAt) < settleTime || len(view.Splits) > 0 {
+			return
+		}
+		next := c.nextPlacement(view)
+		if reflect.DeepEqual(next, view.Placement) {
+			return
+		}
+		ctx, cancel := context.WithTimeout(ctx, rpc.Timeout)
+		defer cancel()
+		cmd := catalogfsm.Command{SetPlacement: &catalogfsm.SetPlacement{Placement: next}}
+		if _, err := c.changeAsLeader(ctx, cmd); err != nil {
+			c.logger.Debug("could not store a new placement; trying again", "error", err)
+		}
+	})
+}
+
+// nextPlacement returns the placement that the catalog should have, as far as this node knows.
+func (c *Catalog) nextPlacement(view *catalogfsm.View) catalogfsm.Placement {
+	old := view.Placement
+	next := catalogfsm.Placement{Version: old.Version}
+	for _, id := range old.Leaving {
+		if c.Replica.IsMember(member.ID(id)) {
+			next.Leaving = append(next.Leaving, id)
+		}
+	}
+	factor, err := strconv.Atoi(view.Settings.ReplicationFactor)
+	if err != nil { // every node holds everything
+		return next
+	}
+	cluster := placement.Cluster{Nodes: c.placementNodes(&old), Factor: factor, Slots: view.SlotCounts()}
+	for _, n := range cluster.Nodes {
+		if n.Zone != "" && next.Zones == nil {
+			next.Zones = map[string]string{}
+		}
+		if n.Zone != "" {
+			next.Zones[n.ID] = n.Zone
+		}
+	}
+	next.Holders = old.Holders
+	actual, stuck := c.actualHolders(view, cluster.Nodes)
+	if actual != nil && (stuck || !view.IsPlaced() || !reflect.DeepEqual(cluster.Balance(old.Holders), old.Holders)) {
+		next.Holders = cluster.Balance(actual)
+	}
+	return next
+}
+
+func (c *Catalog) placementNodes(p *catalogfsm.Placement) (nodes []placement.Node) {
+	for _, m := range c.Members() {
+		id := string(m.ID)
+		n := placement.Node{ID: id, Zone: p.Zones[id], Leaving: slices.Contains(p.Leaving, id)}
+		if m.ID == c.self {
+			n.Zone, n.Up = c.cfg.Zone, !c.cfg.DiskLow()
+		} else if s, ok := c.peers.Status(m.ID); ok {
+			n.Zone, n.Up = s.Zone, !diskspace.Low(s.DiskFree, s.DiskSize)
+		}
+		if !c.cfg.RemovalBegun(m.ID) {
+			nodes = append(nodes, n)
+		}
+	}
+	return nodes
+}
+
+// actualHolders returns the voters of each group in the order of the placement, or nil if some are unknown. stuck says
+// that a move depends on a node that is not up.
+func (c *Catalog) actualHolders(view *catalogfsm.View, nodes []placement.Node) (actual [][]string, stuck bool) {
+	actual = make([][]string, view.Shards()+1)
+	for group := range uint32(len(actual)) {
+		goal, voters := holders(view, group), c.groups.membership(group).Voters
+		if voters == nil { // they are all down
+			voters = goal
+		}
+		if voters == nil {
+			return nil, false
+		}
+		for _, id := range goal {
+			up := slices.ContainsFunc(nodes, func(n placement.Node) bool { return n.ID == string(id) && n.Up })
+			stuck = stuck || !up && (!slices.Contains(voters, id) || len(voters) > len(goal))
+		}
+		for _, id := range slices.Concat(goal, voters) {
+			if slices.Contains(voters, id) && !slices.Contains(actual[group], string(id)) {
+				actual[group] = append(actual[group], string(id))
+			}
+		}
+	}
+	return actual, stuck
+}
+
+// IsMoving reports whether any replica has yet to get where it belongs, as far as this node knows.
+func (c *Catalog) IsMoving() bool {
+	view := c.catalogView()
+	if len(view.Splits) > 0 || len(view.Placement.Leaving) > 0 {
+		return true
+	}
+	for group := range uint32(view.Shards() + 1) {
+		goal, now := holders(view, group), c.groups.membership(group)
+		if !view.IsPlaced() {
+			for _, s := range c.Replica.Servers() {
+				goal = append(goal, s.ID)
+			}
+		}
+		if slices.Sort(goal); now.Voters != nil && !slices.Equal(goal, now.Voters) || group != CatalogID && now.Nonvoters != nil {
+			return true
+		}
+	}
+	justJoined := func(m member.Member) bool { // its status has yet to arrive
+		_, ok := c.peers.Status(m.ID)
+		return !ok && m.ID != c.self && !c.peers.IsSilent(m.ID)
+	}
+	return view.IsPlaced() && slices.ContainsFunc(c.Members(), justJoined) ||
+		!reflect.DeepEqual(c.nextPlacement(view).Holders, view.Placement.Holders)
+}
+
+// HeldBy returns how many groups need a node as a voter, now or according to the placement.
+func (gs *Groups) HeldBy(id member.ID) (n int) {
+	view := gs.cfg.CatalogMachine.View()
+	for group := range uint32(view.Shards() + 1) {
+		voters := gs.membership(group).Voters
+		if view.Holds(string(id), group) || voters == nil || slices.Contains(voters, id) {
+			n++
+		}
+	}
+	return n
+}

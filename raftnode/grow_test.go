@@ -1,0 +1,110 @@
+package raftnode
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync/atomic"
+	"syscall"
+	"testing"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/test/testutil"
+	"github.com/rlstore/rlstore/raftnode/group"
+)
+
+func (c *testCluster) setFactor(factor string) {
+	c.t.Helper()
+	c.mustChange(catalogfsm.Command{SetSettings: &catalogfsm.SetSettings{Settings: api.Settings{ReplicationFactor: factor}}})
+}
+
+// awaitRest waits until nothing moves, and the running nodes have this many replicas of shards, in ascending order.
+func (c *testCluster) awaitRest(replicas ...int) {
+	c.t.Helper()
+	testutil.EventuallyOK(c.t, "the replicas are in place", func() error {
+		var open, onDisk []int
+		for i, n := range c.nodes {
+			if n == nil {
+				continue
+			}
+			if n.Cluster().Moving {
+				return fmt.Errorf("%s sees %+v", n.Name(), n.Cluster().Shards)
+			}
+			dirs, _ := os.ReadDir(filepath.Join(c.dataDir(i), "groups"))
+			open, onDisk = append(open, len(n.groups.Shards())), append(onDisk, len(dirs)-1)
+		}
+		if !slices.Equal(open, onDisk) || !slices.Equal(slices.Sorted(slices.Values(open)), replicas) {
+			return fmt.Errorf("the nodes have opened %v, and have %v on disk", open, onDisk)
+		}
+		return nil
+	})
+	c.awaitReady()
+}
+
+func TestADroppedShardComesBackWithoutAVote(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 3)
+	c.mustTake(1)
+	c.mustTake(2)
+	c.setFactor("3")
+	c.mustChange(catalogfsm.Command{BeginSplit: &catalogfsm.BeginSplit{To: 4}})
+	c.open(3, joining(c.addrs[0]))
+	c.awaitRest(3, 3, 3, 3)
+
+	// The logs still have the forks, which must bring back no dropped shard.
+	c.close(1)
+	var reopened, mayVote atomic.Bool
+	var node atomic.Pointer[Node]
+	node.Store(c.open(1, hookedDisk{beforeOpen: func(id uint32) error {
+		if n := node.Load(); n != nil && slices.Contains(n.nodeFile.Get().Groups(), id) {
+			reopened.Store(true)
+			mayVote.Store(!n.nodeFile.RepairState(id).AwaitsDemotion())
+		}
+		return nil
+	}}.use))
+	c.awaitRest(3, 3, 3, 3)
+	if reopened.Load() {
+		t.Error("the restart has created a replica")
+	}
+
+	c.mustRemove(3, "n4")
+	c.close(3)
+	c.awaitRest(4, 4, 4)
+	if !reopened.Load() || mayVote.Load() {
+		t.Errorf("the replica is back: %v; it may vote at once: %v", reopened.Load(), mayVote.Load())
+	}
+	buckets := 0
+	for _, s := range c.nodes[1].groups.Shards() {
+		buckets += s.Machine.Stats().Buckets
+	}
+	if buckets != 2 {
+		t.Errorf("the node has %d buckets, want 2", buckets)
+	}
+}
+
+func TestAMoveWhoseTargetDiesIsGivenUp(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 3)
+	c.setFactor("3")
+	testutil.Eventually(t, "there is a placement", func() bool {
+		return !slices.ContainsFunc(c.nodes, func(n *Node) bool { return !n.CatalogView().IsPlaced() })
+	})
+	var chosen atomic.Bool
+	c.open(3, joining(c.addrs[0]), hookedDisk{beforeOpen: func(id uint32) error {
+		if id == group.CatalogID {
+			return nil
+		}
+		chosen.Store(true)
+		return syscall.EIO
+	}}.use)
+	testutil.Eventually(t, "a shard is moving to the new node", chosen.Load)
+	c.close(3)
+	c.awaitRest(2, 2, 2)
+	c.awaitVoters(0, "n1, n2, n3")
+
+	c.setFactor(api.ReplicateToAll)
+	c.open(3)
+	c.awaitRest(2, 2, 2, 2)
+}

@@ -1,0 +1,68 @@
+package raftnode
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/util/poll"
+	"github.com/rlstore/rlstore/raftnode/member"
+	"github.com/rlstore/rlstore/raftnode/rpc"
+)
+
+// With a replication factor, a node's shards move away before it is removed. The catalog records that it is leaving, and
+// the catalog's leader removes it once it holds nothing, even if the operator's request has ended by then.
+
+// vacate returns when the named node holds no shard. The error is an *api.Problem.
+func (n *Node) vacate(ctx context.Context, name string) error {
+	catalog, err := n.groups.Catalog()
+	if err != nil {
+		return err
+	}
+	m, isMember := catalog.MemberNamed(name)
+	if !isMember || n.isVacant(m.ID) {
+		return nil
+	}
+	if !slices.Contains(n.CatalogView().Placement.Leaving, string(m.ID)) {
+		if _, err := n.checkRemoval(ctx, name); err != nil {
+			return err
+		}
+		if _, err := n.ChangeCatalog(ctx, catalogfsm.Command{Vacate: &catalogfsm.Vacate{ID: string(m.ID)}}); err != nil {
+			return err
+		}
+	}
+	wait := time.Hour
+	if deadline, ok := ctx.Deadline(); ok { // leave time for the removal
+		wait = time.Until(deadline) * 4 / 5
+	}
+	if !poll.Within(ctx, wait, 100*time.Millisecond, func() bool { return n.isVacant(m.ID) }) {
+		return api.NewProblem(api.OutcomeUnknown, "the shards of node %s are still moving away, so keep it running; "+
+			"the cluster removes it when they have. Repeat the request to wait for that", name)
+	}
+	return nil
+}
+
+// isVacant reports whether nothing has to move before a node is removed.
+func (n *Node) isVacant(id member.ID) bool {
+	view := n.CatalogView()
+	if !view.IsPlaced() && view.Settings.ReplicationFactor == "" || n.removalBegun(id) {
+		return true
+	}
+	return slices.Contains(view.Placement.Leaving, string(id)) && len(view.Splits) == 0 && n.groups.HeldBy(id) == 0
+}
+
+// removeVacant removes the leaving nodes that hold nothing, if this node leads the catalog.
+func (n *Node) removeVacant(ctx context.Context) {
+	catalog, _ := n.groups.Catalog()
+	for _, leaving := range n.CatalogView().Placement.Leaving {
+		if id := member.ID(leaving); catalog.Serving() && catalog.Replica.IsMember(id) && n.isVacant(id) {
+			ctx, cancel := context.WithTimeout(ctx, rpc.Timeout)
+			if err := n.remove(ctx, id.Name(), id); err != nil {
+				n.logger.Debug("could not remove a node whose shards have moved; trying again", "error", err)
+			}
+			cancel()
+		}
+	}
+}
