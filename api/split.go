@@ -5,7 +5,32 @@ const MaxShards = 64
 
 // SplitRequest is the body of POST /v1/cluster/split. It has either To or Key.
 type SplitRequest struct {
-	To     int    `json:"to,omitempty"`     // halve the largest shards until there are this many
-	Key    string `json:"key,omitempty"`    // give this key's slot a shard of its own
-	Policy string `json:"policy,omitempty"` // the key's policy, which decides the slot if it has a pool
+	To     int    `json:"to,omitempty"`      // halve the largest shards until there are this many
+	Key    string `json:"key,omitempty"`     // give this key's slot a shard of its own
+	Policy string `json:"policy,omitempty"`  // the key's policy, which decides the slot if it has a pool
+	DryRun bool   `json:"dry_run,omitempty"` // only say what the split would do
+}
+
+// Check returns an [InvalidRequest] problem if a field is invalid, or the fields don't go together.
+func (r *SplitRequest) Check() error {
+	switch {
+	case (r.To == 0) == (r.Key == ""):
+		return NewProblem(InvalidRequest, "a split needs either 'to', which is 1 to %d shards, or 'key'", MaxShards)
+	case r.Key != "":
+		return CheckKey(r.Key)
+	case r.Policy != "":
+		return NewProblem(InvalidRequest, "'policy' only works together with 'key'")
+	case r.To < 1 || r.To > MaxShards:
+		return NewProblem(InvalidRequest, "'to' is %d; a cluster can have 1 to %d shards", r.To, MaxShards)
+	}
+	return nil
+}
+
+// SplitResponse is the response to a [SplitRequest]. If PendingSplits is above 0, the node has stopped waiting, and
+// the cluster finishes the splits by itself.
+type SplitResponse struct {
+	Cluster
+	NewShards int      `json:"new_shards"`          // how many the request adds; 0 if it is a repetition
+	KeyShard  uint32   `json:"key_shard,omitempty"` // where the key lives after the split
+	Warnings  []string `json:"warnings,omitempty"`  // what the split may break
 }

@@ -82,9 +82,13 @@ func (c *Client) Settings(ctx context.Context) (api.Settings, error) {
 	return getAndDecode[api.Settings](ctx, c, "/v1/cluster/settings")
 }
 
-// SetSettings changes the settings of the cluster. Nodes apply them within seconds.
+// SetSettings changes the settings that are not zero, and returns all of them. Nodes apply them within seconds.
+// After a new replication factor, [api.Cluster.Moving] says whether replicas are still on their way.
 func (c *Client) SetSettings(ctx context.Context, s api.Settings) (api.Settings, error) {
 	req := newJSONRequest(http.MethodPut, "/v1/cluster/settings")
 	req.JSON, req.err = s, toClientError(s.Check())
+	if s.BucketMemory == 0 {
+		req.JSON = map[string]string{"replication_factor": s.ReplicationFactor}
+	}
 	return sendAndDecode[api.Settings](ctx, c, req)
 }

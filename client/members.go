@@ -54,6 +54,9 @@ func (c *Client) AddMember(ctx context.Context, m api.MemberRequest) (api.Cluste
 }
 
 // RemoveMember removes a node from the cluster permanently. It returns the remaining cluster.
+//
+// With a replication factor, the node's shards move away first. If the call times out meanwhile, the cluster carries on,
+// and [api.ClusterNode.Leaving] is true until the node is gone.
 func (c *Client) RemoveMember(ctx context.Context, id string) (api.Cluster, error) {
 	req := newJSONRequest(http.MethodDelete, "/v1/cluster/members/"+escapeDots(id))
 	req.timeout, req.err = slowAttemptTimeout, toClientError(api.CheckNodeID(id))
@@ -74,4 +77,12 @@ func (c *Client) FinalizeUpgrade(ctx context.Context) (api.Cluster, error) {
 	req := newJSONRequest(http.MethodPost, "/v1/cluster/finalize-upgrade")
 	req.timeout = slowAttemptTimeout
 	return sendAndDecode[api.Cluster](ctx, c, req)
+}
+
+// Split adds shards to the cluster while it serves. It is safe to repeat. It waits for the new shards for a few seconds.
+// If the response still has PendingSplits, the cluster carries on, and [Client.Cluster] shows its progress.
+func (c *Client) Split(ctx context.Context, r api.SplitRequest) (api.SplitResponse, error) {
+	req := newJSONRequest(http.MethodPost, "/v1/cluster/split")
+	req.JSON, req.timeout, req.err = r, slowAttemptTimeout, toClientError(r.Check())
+	return sendAndDecode[api.SplitResponse](ctx, c, req)
 }

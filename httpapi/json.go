@@ -90,6 +90,7 @@ var kindNames = map[reflect.Kind]string{
 	reflect.Slice:  "an array",
 	reflect.String: "a string",
 	reflect.Bool:   "true or false",
+	reflect.Int:    "a whole number",
 	reflect.Int64:  "a whole number below 2^63",
 	reflect.Uint64: "a positive whole number",
 }

@@ -3,11 +3,14 @@ package httpapi
 import (
 	"context"
 	"net/http"
+	"slices"
 	"strconv"
+	"time"
 
 	"github.com/gorilla/mux"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/observe/audit"
 )
 
@@ -75,7 +78,24 @@ func (h *Handler) addMember(w http.ResponseWriter, r *request) error {
 }
 
 func (h *Handler) removeMember(w http.ResponseWriter, r *request) error {
-	return h.changeMember(w, r, h.Members.RemoveMember)
+	wait, cancel := r.longWait(w)
+	defer cancel()
+	return h.changeMember(w, r, func(ctx context.Context, id string) error {
+		err := h.Members.RemoveMember(ctx, id)
+		isLeaving := func(n api.ClusterNode) bool { return n.ID == id && n.Leaving }
+		if err == nil || !slices.ContainsFunc(h.Cluster().Nodes, isLeaving) {
+			return err
+		}
+		// From here on, the cluster removes the node by itself.
+		isGone := func() bool {
+			return !slices.ContainsFunc(h.Cluster().Nodes, func(n api.ClusterNode) bool { return n.ID == id })
+		}
+		if poll.Until(wait, 100*time.Millisecond, isGone) != nil {
+			return api.NewProblem(api.OutcomeUnknown, "the shards of node %s are still moving away, so keep it running; "+
+				"the cluster removes it when they have. Repeat the request to wait for that", id)
+		}
+		return nil
+	})
 }
 
 func (h *Handler) replaceMember(w http.ResponseWriter, r *request) error {

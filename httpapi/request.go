@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"net/http"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -64,4 +65,22 @@ func (r *request) logger() *slog.Logger {
 		log = log.With("trace_id", id)
 	}
 	return log
+}
+
+// maxWait is how long a request waits for shards to move or split. They carry on without it.
+const maxWait = 10 * time.Minute
+
+// longWait returns a context that outlasts the node's request timeout. It ends after maxWait, just before the
+// caller's own timeout, or when the node stops.
+func (r *request) longWait(w http.ResponseWriter) (context.Context, context.CancelFunc) {
+	timeout, _ := timeoutOf(r.Request, maxWait) // bounded has checked the header
+	rc := http.NewResponseController(w)
+	rc.SetReadDeadline(time.Time{})
+	rc.SetWriteDeadline(time.Now().Add(timeout + writeTimeout))
+	ctx, cancel := context.WithTimeout(r.Request.Context(), timeout)
+	if stopping, ok := ctx.Value(stoppingKey{}).(context.Context); ok {
+		forget := context.AfterFunc(stopping, cancel)
+		return ctx, func() { forget(); cancel() }
+	}
+	return ctx, cancel
 }

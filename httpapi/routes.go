@@ -83,6 +83,7 @@ var boundedRoutes = []Route{
 	route("enforcement-put", "PUT /v1/cluster/enforcement?reason", admin, clusterWide, (*Handler).putEnforcement),
 	route("settings-get", "GET /v1/cluster/settings", read, clusterWide, (*Handler).getSettings),
 	route("settings-put", "PUT /v1/cluster/settings", admin, clusterWide, (*Handler).putSettings),
+	route("split", "POST /v1/cluster/split", admin, clusterWide, (*Handler).split),
 	route("member-add", "POST /v1/cluster/members", admin, clusterWide, (*Handler).addMember),
 	route("member-remove", "DELETE /v1/cluster/members/{id}", admin, clusterWide, (*Handler).removeMember),
 	route("member-replace", "POST /v1/cluster/members/{id}/replace", admin, clusterWide, (*Handler).replaceMember),

@@ -33,6 +33,9 @@ type Server struct {
 	cancelRequests context.CancelFunc // ends the contexts of all requests, which closes the streams
 }
 
+// stoppingKey finds Server.stopping in the context of a request.
+type stoppingKey struct{}
+
 // NewServer returns a server for handler, with timeouts that close slow and half-open connections within two
 // minutes.
 func NewServer(handler http.Handler, logger *slog.Logger) *Server {
@@ -41,7 +44,7 @@ func NewServer(handler http.Handler, logger *slog.Logger) *Server {
 	s.stopping, s.beginStop = context.WithCancel(base)
 	s.http = &http.Server{
 		Handler:           http.HandlerFunc(s.serveOrUpgrade),
-		BaseContext:       func(net.Listener) context.Context { return base },
+		BaseContext:       func(net.Listener) context.Context { return context.WithValue(base, stoppingKey{}, s.stopping) },
 		ReadHeaderTimeout: 5 * time.Second, // headers fit into one or two packets
 		ReadTimeout:       readTimeout,
 		WriteTimeout:      writeTimeout,

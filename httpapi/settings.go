@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"cmp"
+	"fmt"
 	"net/http"
 
 	"github.com/rlstore/rlstore/api"
@@ -14,25 +15,72 @@ func (h *Handler) getSettings(w http.ResponseWriter, r *request) error {
 	if err != nil {
 		return err
 	}
-	return respondOK(w, view.Settings)
+	return respondSettings(w, view.Settings)
+}
+
+func respondSettings(w http.ResponseWriter, s api.Settings) error {
+	s.ReplicationFactor = cmp.Or(s.ReplicationFactor, api.ReplicateToAll)
+	return respondOK(w, s)
+}
+
+type settingsBody struct {
+	BucketMemory      *api.Bytes `json:"bucket_memory"`
+	ReplicationFactor any        `json:"replication_factor"` // a string or a number
+}
+
+func (b *settingsBody) parse() (s api.Settings, _ error) {
+	if b.BucketMemory == nil && b.ReplicationFactor == nil {
+		return s, api.NewProblem(api.InvalidRequest,
+			"replication_factor or bucket_memory is required; use a size such as 1GiB, or a factor of all, 3 or 5")
+	}
+	if b.BucketMemory != nil {
+		s.BucketMemory = *b.BucketMemory
+		if err := s.Check(); err != nil { // next to a factor, 0 would pass
+			return s, err
+		}
+	}
+	if b.ReplicationFactor == "" {
+		return s, api.NewProblem(api.InvalidRequest, "replication_factor is empty; use all, 3 or 5")
+	} else if b.ReplicationFactor != nil {
+		s.ReplicationFactor = fmt.Sprint(b.ReplicationFactor)
+	}
+	return s, s.Check()
 }
 
 func (h *Handler) putSettings(w http.ResponseWriter, r *request) error {
-	var req struct {
-		BucketMemory *api.Bytes `json:"bucket_memory"`
-	}
+	var req settingsBody
 	if err := readJSON(r, &req); err != nil {
 		return err
 	}
-	if req.BucketMemory == nil {
-		return api.NewProblem(api.InvalidRequest, "bucket_memory is required; use a size such as 1GiB")
-	}
-	settings := api.Settings{BucketMemory: *req.BucketMemory}
-	cmd := catalogfsm.Command{SetSettings: &catalogfsm.SetSettings{Settings: settings}}
-	if _, err := h.changeCatalog(r, audit.Change{BucketMemory: settings.BucketMemory.String()}, cmd); err != nil {
+	change, err := req.parse()
+	if err != nil {
 		return err
 	}
-	return respondOK(w, settings)
+	what := audit.Change{ReplicationFactor: change.ReplicationFactor}
+	if change.BucketMemory != 0 {
+		what.BucketMemory = change.BucketMemory.String()
+	}
+	if change.ReplicationFactor == api.ReplicateToAll {
+		if _, err := h.freshCatalog(r); err != nil {
+			return err
+		}
+		if h.Cluster().Format.Active < 4 { // older formats have no other factor, and no field for it
+			change.ReplicationFactor = ""
+		}
+	}
+	if change == (api.Settings{}) {
+		err = r.beginChange(what)
+	} else {
+		_, err = h.changeCatalog(r, what, catalogfsm.Command{SetSettings: &catalogfsm.SetSettings{Settings: change}})
+	}
+	if err != nil {
+		return err
+	}
+	known := h.Catalog.CatalogView().Settings
+	return respondSettings(w, api.Settings{
+		BucketMemory:      cmp.Or(change.BucketMemory, known.BucketMemory),
+		ReplicationFactor: cmp.Or(change.ReplicationFactor, known.ReplicationFactor),
+	})
 }
 
 func (h *Handler) getEnforcement(w http.ResponseWriter, r *request) error {

@@ -114,7 +114,7 @@ func (b *builder) openFiles() (err error) {
 func (b *builder) openNode() (err error) {
 	cfg := &b.cfg
 	nc := raftnode.Config{
-		Name: cfg.NodeID, DataDir: cfg.DataDir,
+		Name: cfg.NodeID, DataDir: cfg.DataDir, Zone: cfg.Zone,
 		RaftAdvertise: cfg.RaftAdvertise, HTTPAdvertise: cfg.HTTPAdvertise,
 		BootstrapExpect: cfg.BootstrapExpect, Join: cfg.Join, Shards: cfg.Shards, FsyncInterval: cfg.FsyncInterval,
 		ShardsIsDefault: !cfg.IsSet("shards"),

@@ -143,3 +143,13 @@ func SlotMapOf(routes *[api.Slots]uint32, version uint64) api.SlotMap {
 	}
 	return m
 }
+
+// AfterSplits returns the view as it will be once its own splits and the planned ones are done, before any replica
+// moves.
+func (v *View) AfterSplits(planned []Split) *View {
+	after := *v
+	for after.Splits = slices.Concat(v.Splits, planned); len(after.Splits) > 0; {
+		after.finishSplit()
+	}
+	return &after
+}

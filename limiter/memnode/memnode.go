@@ -182,6 +182,9 @@ func (n *Node) CaughtUpShards(context.Context) ([]*fsm.Machine, []uint64, error)
 }
 
 func (n *Node) ChangeCatalog(_ context.Context, cmd catalogfsm.Command) (catalogfsm.Result, error) {
+	if cmd.BeginSplit != nil {
+		return catalogfsm.Result{}, api.NewProblem(api.Conflict, "this node runs in memory, and can't split its shards")
+	}
 	return n.Change(cmd)
 }
 

@@ -19,7 +19,7 @@ import (
 // Change describes what a request changes.
 type Change struct {
 	Policy      string  `json:"policy,omitempty"`
-	Key         string  `json:"key,omitempty"`      // that is reset or unblocked
+	Key         string  `json:"key,omitempty"`      // that is reset, unblocked or split off
 	Rows        int     `json:"rows,omitempty"`     // of an import
 	Override    string  `json:"override,omitempty"` // key or pattern
 	Network     string  `json:"network,omitempty"`  // of an override
@@ -37,6 +37,9 @@ type Change struct {
 	BucketMemory string `json:"bucket_memory,omitempty"`
 	Snapshot     string `json:"snapshot,omitempty"` // restored or saved, maybe "with tokens"
 	Upgrade      string `json:"upgrade,omitempty"`  // finalized
+
+	ReplicationFactor string `json:"replication_factor,omitempty"`
+	Shards            int    `json:"shards,omitempty"` // the goal of a split
 
 	RevokedTokens []string `json:"revoked_tokens,omitempty"` // names of those that a restore has removed
 }

@@ -25,6 +25,8 @@ type Config struct {
 	// DataDir holds all of the node's data. Nodes can't share one.
 	// Default: ./rlstore-data, which needs no special permissions.
 	DataDir string
+	// Zone names the nodes that may fail together with this one. It has the same form as NodeID. Default: none.
+	Zone string
 
 	// HTTPAddr is the host:port where the API listens. Port 0 means any free port.
 	// Default: 127.0.0.1:8101, so that nobody opens the API to a network by accident.

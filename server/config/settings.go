@@ -37,6 +37,7 @@ func (c *Config) settings() []Setting {
 			"`number` of nodes to wait for before creating a cluster; with 0, only join an existing one"},
 		{"join", &c.Join, "comma-separated raft `addresses` of other nodes; can include this node's own"},
 		{"shards", &c.Shards, "`number` of shards in a new cluster, 1 to 16"},
+		{"zone", &c.Zone, "`name` of this node's availability zone; a replication factor spreads replicas over zones"},
 		{"fsync-interval", &c.FsyncInterval, FsyncIntervalHelp},
 		{"certs-dir", &c.CertsDir,
 			"`directory` with ca.crt, tls.crt and tls.key, to use TLS for the API and between nodes"},

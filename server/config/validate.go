@@ -63,6 +63,9 @@ func (v *validator) checkNode() {
 	if err := api.CheckNodeID(v.NodeID); v.NodeID != "" && err != nil {
 		v.reportf("node-id", "%s", api.AsProblem(err).Detail)
 	}
+	if v.Zone != "" && api.CheckNodeID(v.Zone) != nil {
+		v.reportf("zone", "invalid name %.80q; use 1 to %d of A-Z, a-z, 0-9, '.', '_' and '-'", v.Zone, api.MaxNodeID)
+	}
 	if v.DataDir == "" {
 		v.reportf("data-dir", "a node needs a directory for its data")
 	}

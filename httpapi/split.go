@@ -1,0 +1,110 @@
+package httpapi
+
+import (
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/util/poll"
+	"github.com/rlstore/rlstore/observe/audit"
+)
+
+func (h *Handler) split(w http.ResponseWriter, r *request) error {
+	wait, cancel := r.longWait(w)
+	defer cancel()
+	var req api.SplitRequest
+	if err := readJSON(r, &req); err != nil {
+		return err
+	}
+	if err := req.Check(); err != nil {
+		return err
+	}
+	view, err := h.freshCatalog(r)
+	if err != nil {
+		return err
+	}
+	cmd, res, err := planSplit(view, h.Cluster(), &req)
+	if err != nil {
+		return err
+	}
+	if req.DryRun {
+		return respondOK(w, res)
+	}
+	if _, err := h.changeCatalog(r, audit.Change{Shards: req.To, Key: req.Key, Policy: req.Policy}, cmd); err != nil {
+		return err
+	}
+	_ = poll.Until(wait, 20*time.Millisecond, func() bool { return len(h.Catalog.CatalogView().Splits) == 0 })
+	if slot := cmd.BeginSplit.Slot; slot != nil { // another split may have come first
+		res.KeyShard = h.Catalog.CatalogView().AfterSplits(nil).Route(*slot)
+	}
+	res.Cluster = h.Cluster()
+	return respondOK(w, res)
+}
+
+// planSplit returns the command for a valid request, and what it will do.
+func planSplit(view *catalogfsm.View, c api.Cluster, req *api.SplitRequest) (catalogfsm.Command, *api.SplitResponse, error) {
+	begin := &catalogfsm.BeginSplit{To: req.To}
+	cmd := catalogfsm.Command{BeginSplit: begin}
+	if req.Policy != "" {
+		set, ok := view.LimitSet(req.Policy)
+		if !ok {
+			return cmd, nil, api.NewProblem(api.UnknownPolicy, "there is no policy %.140q", req.Policy)
+		}
+		begin.Slot = new(set.Slot(req.Key))
+	} else if req.Key != "" {
+		begin.Slot = new(api.Slot(req.Key))
+	}
+	planned, problem := begin.Plan(view)
+	if problem == nil && req.DryRun { // otherwise, the catalog's leader checks it
+		problem = cmd.CheckFormat(c.Format.Active)
+	}
+	if problem != nil {
+		return cmd, nil, problem
+	}
+	after := view.AfterSplits(planned)
+	res := &api.SplitResponse{Cluster: c, NewShards: len(planned)}
+	if begin.Slot != nil {
+		res.KeyShard = after.Route(*begin.Slot)
+	}
+	if len(view.Splits)+len(planned) > 0 {
+		res.Warnings = poolWarnings(view, after)
+	}
+	return cmd, res, nil
+}
+
+// maxPoolWarnings is how many policies the warnings of a split name.
+const maxPoolWarnings = 10
+
+// poolWarnings names the pools that lose memory. Their keys stay together, while their shard's share shrinks.
+func poolWarnings(before, after *catalogfsm.View) (warnings []string) {
+	had, gets, pools := shardMemory(before), shardMemory(after), 0
+	for name, p := range before.Policies() {
+		if p.Set.PoolLimits == 0 {
+			continue
+		}
+		slot := p.Set.Slot("")
+		if from, to := had[before.Route(slot)], gets[after.Route(slot)]; to < from {
+			if pools++; pools <= maxPoolWarnings {
+				warnings = append(warnings, fmt.Sprintf("policy %s has a pool, so its keys stay in one shard, "+
+					"whose share of bucket-memory falls from %.1f MiB to %.1f MiB; if they need more, raise bucket-memory",
+					name, from, to))
+			}
+		}
+	}
+	if pools > maxPoolWarnings {
+		warnings = append(warnings, fmt.Sprintf("in all, %d policies with a pool get less memory", pools))
+	}
+	return warnings
+}
+
+// shardMemory returns each shard's share of bucket-memory in MiB, by id.
+func shardMemory(v *catalogfsm.View) []float64 {
+	slots := v.SlotCounts()
+	shares := make([]float64, len(slots))
+	for id := 1; id < len(slots); id++ {
+		shares[id] = float64(v.MemoryLimit(uint32(id))/api.Slots*int64(slots[id])) / (1 << 20)
+	}
+	return shares
+}
