@@ -67,7 +67,11 @@ func (m *Machine) Split(routes *[api.Slots]uint32, send func(shard uint32, chunk
 	}
 	settled := m.settled.Capture()
 	for h := range settled.All {
-		shard := routes[h.ID.Slot()%api.Slots] // a backup can be forged
+		slot := h.ID.Slot() % api.Slots // a backup can be forged
+		if m.owned.version > 1 && !m.owned.has(slot) {
+			continue // a fork has given it to both sides
+		}
+		shard := routes[slot]
 		s.chunks[shard].settled.Add(*h)
 		if err := s.flushIfFull(shard); err != nil {
 			return err

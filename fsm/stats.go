@@ -43,6 +43,7 @@ type Stats struct {
 	PendingRestoreID   uint64 // id of the restore in progress, or 0
 	RestoreChunks      int    // chunks of that restore received so far
 	SlotMapVersion     uint64 // version of the slot map, or 0 if the shard owns no slots yet
+	Slots              int    // how many the shard owns
 	WallOffset         int64  // time of day minus Stamp, nanoseconds; 0 if it was never set
 
 	Counters
@@ -85,6 +86,7 @@ func (m *Machine) publishStats() {
 		PendingRestoreID:   m.restore.id,
 		RestoreChunks:      len(m.restore.chunks),
 		SlotMapVersion:     m.owned.version,
+		Slots:              m.owned.count,
 		WallOffset:         m.wallOffset,
 		Counters:           m.counters,
 	}

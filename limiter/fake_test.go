@@ -311,7 +311,7 @@ func repeat(f fault, n int) []fault { return slices.Repeat([]fault{f}, n) }
 
 func (n *fakeNode) QueueLength(uint32) int { return n.waiting }
 
-func (n *fakeNode) StalePeek(shard uint32, op wire.Op, set *policy.Set) ([]byte, time.Duration, error) {
+func (n *fakeNode) StalePeek(_ context.Context, shard uint32, op wire.Op, set *policy.Set) ([]byte, time.Duration, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.machines[shard].StalePeek(op, set), 0, nil

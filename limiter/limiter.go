@@ -152,7 +152,7 @@ func (l *Limiter) planAndSend(ctx context.Context, b *wire.Batch, opts Options) 
 	return pl.attachPolicyLimits(reply), nil
 }
 
-// stalePeek answers a batch of one peek from this node's own replica.
+// stalePeek answers a batch of one peek from any replica.
 func (l *Limiter) stalePeek(ctx context.Context, b *wire.Batch, opts Options) (reply []byte, err error) {
 	op, _, err := wire.CutOp(b.Ops)
 	if err != nil || b.N != 1 || op.Kind != wire.Peek {
@@ -168,6 +168,6 @@ func (l *Limiter) stalePeek(ctx context.Context, b *wire.Batch, opts Options) (r
 	if planned.problem != nil {
 		return nil, planned.problem
 	}
-	reply, *opts.StaleAge, err = l.shards.StalePeek(planned.shard, op, planned.set)
+	reply, *opts.StaleAge, err = l.shards.StalePeek(ctx, planned.shard, op, planned.set)
 	return reply, err
 }

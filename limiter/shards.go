@@ -35,9 +35,9 @@ type Shards interface {
 	// QueueLength returns how many operations are waiting for a shard's next log entry. In auto mode, keys become
 	// hot while that queue is long.
 	QueueLength(shard uint32) int
-	// StalePeek answers one peek from this node's own replica. age is the time since this node last heard from
+	// StalePeek answers one peek from a replica, this node's if possible. age is the time since it last heard from
 	// the shard's leader. The answer may not include takes made since then.
-	StalePeek(shard uint32, op wire.Op, set *policy.Set) (reply []byte, age time.Duration, err error)
+	StalePeek(ctx context.Context, shard uint32, op wire.Op, set *policy.Set) (reply []byte, age time.Duration, err error)
 }
 
 // Proposal is a batch that waits for a log entry of one shard.

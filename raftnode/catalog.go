@@ -72,13 +72,5 @@ func (n *Node) PurgePolicy(ctx context.Context, name string, revision uint64) er
 	return n.groups.Purge(ctx, name, revision)
 }
 
-// PolicyMemory returns how many bytes of bucket-memory each policy uses in this node's replicas.
-func (n *Node) PolicyMemory() map[string]int {
-	total := map[string]int{}
-	for _, s := range n.groups.Shards() {
-		for name, bytes := range s.Machine.PolicyMemory() {
-			total[name] += bytes
-		}
-	}
-	return total
-}
+// PolicyMemory returns how many bytes of bucket-memory each policy uses, counting each shard once.
+func (n *Node) PolicyMemory() map[string]int { return n.groups.PolicyMemory(n.ctx) }

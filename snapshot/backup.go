@@ -1,6 +1,7 @@
 package snapshot
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"io"
@@ -26,13 +27,11 @@ func NewBackupWriter(w io.Writer, now int64) *BackupWriter {
 	return &BackupWriter{NewWriter(w, Header{Kind: KindBackup, Version: backupVersion, TimeNS: uint64(now)})}
 }
 
-// Add writes the snapshot of a group.
+// Add writes the snapshot of a group. It always calls file.WriteTo, which may have something to release.
 func (b *BackupWriter) Add(group uint32, file io.WriterTo) error {
-	if err := b.w.Record(recFile, binary.LittleEndian.AppendUint32(nil, group)); err != nil {
-		return err
-	}
+	beginErr := b.w.Record(recFile, binary.LittleEndian.AppendUint32(nil, group))
 	_, err := file.WriteTo(byteRecords{b.w})
-	return err
+	return cmp.Or(beginErr, err)
 }
 
 // Close completes the backup. Without it, the backup is corrupt.

@@ -164,8 +164,10 @@ func (l *Ledger) AddRow(row Row) {
 	case r.label == nil:
 	case row.Key == "":
 		l.remove(r)
+		// If either part may be negative, so may the sum, because a third part may follow.
+		a, b := v.origin(), r.origin()
+		v[rowOrigin], v[rowLimit] = int64(min(a&^offsets, b&^offsets)|(a|b)&offsets), max(v[rowLimit], r.values[rowLimit])
 		v.add(r.values[rowUsed], r.values[rowUnconfirmed])
-		v[rowOrigin], v[rowLimit] = min(v[rowOrigin], r.values[rowOrigin]), max(v[rowLimit], r.values[rowLimit])
 		w.Until, w.NextEnd = max(w.Until, r.Until), max(w.NextEnd, r.NextEnd)
 	case compareWindows(&w, &r.Window) > 0:
 		l.remove(r)

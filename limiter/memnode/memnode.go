@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"time"
 
@@ -173,12 +172,30 @@ func (n *Node) Forward(context.Context, string, uint32, []byte) ([]byte, error) 
 
 func (n *Node) QueueLength(uint32) int { return 0 }
 
-func (n *Node) StalePeek(shard uint32, op wire.Op, set *policy.Set) ([]byte, time.Duration, error) {
+func (n *Node) StalePeek(_ context.Context, shard uint32, op wire.Op, set *policy.Set) ([]byte, time.Duration, error) {
 	return n.shards[shard-1].StalePeek(op, set), 0, nil
 }
 
-func (n *Node) CaughtUpShards(context.Context) ([]*fsm.Machine, []uint64, error) {
-	return n.shards, slices.Repeat([]uint64{n.CatalogTime()}, len(n.shards)), nil
+// Machines returns the state of the shards.
+func (n *Node) Machines() []*fsm.Machine { return n.shards }
+
+func (n *Node) ScanUsage(_ context.Context, policy string) (scan fsm.UsageScan, _ error) {
+	now := n.CatalogTime()
+	for _, shard := range n.shards {
+		scan.Shards = append(scan.Shards, shard.SummarizeUsage(policy, now))
+	}
+	scan.Read = func(ctx context.Context, q fsm.UsageQuery, visit func([]fsm.Usage) error) error {
+		for _, shard := range n.shards {
+			reader := shard.ReadUsageFrom(q, now, 0)
+			for rows, ok := reader.Next(); ok; rows, ok = reader.Next() {
+				if err := cmp.Or(visit(rows), ctx.Err()); err != nil {
+					return err
+				}
+			}
+		}
+		return nil
+	}
+	return scan, nil
 }
 
 func (n *Node) ChangeCatalog(_ context.Context, cmd catalogfsm.Command) (catalogfsm.Result, error) {

@@ -1,5 +1,4 @@
-// Package usage reports how much each key has used of a policy. It reads a node's own replicas, so it adds no load to
-// the logs.
+// Package usage reports how much each key has used of a policy. It reads replicas, so it adds no load to the logs.
 package usage
 
 import (
@@ -10,32 +9,28 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/sync/semaphore"
-
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/policy"
 )
 
-// Node has replicas of the catalog and of all shards.
+// Node can read the catalog and all shards.
 type Node interface {
 	CatalogView() *catalogfsm.View
-	// CaughtUpShards waits until all replicas have applied what was confirmed before the call. It returns the
-	// shards, each with its cluster time.
-	CaughtUpShards(ctx context.Context) (shards []*fsm.Machine, times []uint64, err error)
+	// ScanUsage includes all that was confirmed before the call.
+	ScanUsage(ctx context.Context, policy string) (fsm.UsageScan, error)
 }
 
 // Reporter lists usage. It is safe for concurrent use.
 type Reporter struct {
 	node         Node
 	collectSpent func(context.Context, *policy.Set)
-	reading      *semaphore.Weighted // so that all listings together use one processor for reading
 }
 
 // NewReporter returns a reporter. collectSpent is limiter.Limiter.CollectSpent.
 func NewReporter(node Node, collectSpent func(context.Context, *policy.Set)) *Reporter {
-	return &Reporter{node, collectSpent, semaphore.NewWeighted(1)}
+	return &Reporter{node, collectSpent}
 }
 
 // Each calls visit for each row that matches q, in any order. It ignores q.Limit. A row is only valid during the call.
@@ -44,36 +39,29 @@ func (r *Reporter) Each(ctx context.Context, q api.UsageQuery, visit func(*api.U
 	if set, ok := r.node.CatalogView().LimitSet(q.Policy); ok {
 		r.collectSpent(ctx, spentUnder(r.node.CatalogView(), set))
 	}
-	shards, times, err := r.node.CaughtUpShards(ctx)
+	scan, err := r.node.ScanUsage(ctx, q.Policy)
 	if err != nil {
 		return err
 	}
 	var now int64
 	var pooledRows, otherRows bool
-	for i, shard := range shards {
-		now = max(now, shard.TimeOfDay(times[i]))
-		pooledRows, otherRows = pooledRows || shard.HasRows(q.Policy, true), otherRows || shard.HasRows(q.Policy, false)
+	for _, shard := range scan.Shards {
+		now, pooledRows, otherRows = max(now, shard.Now), pooledRows || shard.PooledRows, otherRows || shard.OtherRows
 	}
-	catalog := r.node.CatalogView()
-	f, err := newFilter(catalog, q, now, pooledRows || otherRows)
+	f, err := newFilter(r.node.CatalogView(), q, now, pooledRows || otherRows)
 	if err != nil {
 		return err
 	}
-	l := listing{Reporter: r, filter: f, visit: visit, held: map[rowID]fsm.Usage{}}
+	l := listing{filter: f, visit: visit, held: map[rowID]fsm.Usage{}}
 	passes := []func(*fsm.Usage) error{l.visitOrHold}
 	if pooledRows && otherRows {
 		passes = []func(*fsm.Usage) error{l.holdStray, l.visitOrHold}
 	}
 	l.straysAreHeld = len(passes) > 1
 	for _, pass := range passes {
-		for i, shard := range shards {
-			if err := l.readShard(ctx, shard, times[i], pass); err != nil {
-				return err
-			}
+		if err := l.read(ctx, scan, pass); err != nil {
+			return err
 		}
-	}
-	if r.node.CatalogView().LastRestoreID != catalog.LastRestoreID {
-		return api.NewProblem(api.NoLeader, "a restore interrupted the listing; try again")
 	}
 	return cmp.Or(f.checkFound(), l.visitHeld())
 }
@@ -93,7 +81,6 @@ func spentUnder(catalog *catalogfsm.View, set *policy.Set) *policy.Set {
 
 // listing holds the state of one call to [Reporter.Each].
 type listing struct {
-	*Reporter
 	filter *filter
 	visit  func(*api.Usage) error
 
@@ -106,18 +93,9 @@ type listing struct {
 	start, end time.Time
 }
 
-func (l *listing) readShard(ctx context.Context, shard *fsm.Machine, now uint64, each func(*fsm.Usage) error) error {
-	reader := shard.ReadUsage(l.filter.set, l.filter.Key, now)
-	reader.Parts = l.straysAreHeld
-	for {
-		if err := l.reading.Acquire(ctx, 1); err != nil {
-			return api.NewProblem(api.Overloaded, "the listing was stopped: %v", err)
-		}
-		rows, more := reader.Next()
-		l.reading.Release(1)
-		if !more {
-			return nil
-		}
+func (l *listing) read(ctx context.Context, scan fsm.UsageScan, each func(*fsm.Usage) error) error {
+	q := fsm.UsageQuery{Set: l.filter.set, Key: l.filter.Key, Parts: l.straysAreHeld}
+	return scan.Read(ctx, q, func(rows []fsm.Usage) error {
 		for i := range rows {
 			if u := &rows[i]; l.filter.matches(u) {
 				if err := each(u); err != nil {
@@ -125,7 +103,8 @@ func (l *listing) readShard(ctx context.Context, shard *fsm.Machine, now uint64,
 				}
 			}
 		}
-	}
+		return nil
+	})
 }
 
 // rowID identifies a row of a listing.

@@ -275,7 +275,7 @@ func (w *world) start(id string) *cluster {
 		Activity: &activity.Cluster{NodeID: memnode.ID, Recorder: recorder}, Usage: usage.NewReporter(n, l.CollectSpent),
 		Events: events.NewFeed(), Metrics: prometheus.NewRegistry(),
 	})}
-	c.shards, _, _ = n.CaughtUpShards(w.t.Context())
+	c.shards = n.Machines()
 	return c
 }
 

@@ -83,18 +83,30 @@ func (s *Service) Restore(ctx context.Context, r io.Reader, by *catalogfsm.Crede
 		return restored, err
 	}
 	s.Logger.Info("a snapshot is replacing all policies and buckets", "saved", time.Unix(0, saved.savedAt).UTC())
-	isBehind := func(shard *group.Shard) bool { return shard.Machine.Stats().LastRestoreID < id }
-	allDone := func() bool {
-		return s.CatalogMachine.View().LastRestoreID >= id && !slices.ContainsFunc(s.Groups.Shards(), isBehind)
-	}
 	defer s.handOver(ctx)
-	if !poll.Within(ctx, stepTimeout, 10*time.Millisecond, allDone) {
+	if !poll.Within(ctx, stepTimeout, 10*time.Millisecond, func() bool { return s.isRestored(ctx, id) }) {
 		return restored, api.NewProblem(api.OutcomeUnknown,
 			"the policies are restored, but not all shards have replaced their buckets yet; "+
 				"they will do so as soon as they have a leader")
 	}
 	restored.SkippedTokens, restored.SkipReasons = s.CatalogMachine.View().SkippedTokens(asSaved, saved.catalog.View())
 	return restored, nil
+}
+
+// isRestored reports whether all shards have switched to a restore, and so have this node's replicas.
+func (s *Service) isRestored(ctx context.Context, id uint64) bool {
+	view := s.CatalogMachine.View()
+	isBehind := func(shard *group.Shard) bool {
+		return (!view.HasGrown() || shard.IsHeld()) && shard.Machine.Stats().LastRestoreID < id
+	}
+	if view.LastRestoreID < id || slices.ContainsFunc(s.Groups.Shards(), isBehind) {
+		return false
+	}
+	if !view.HasGrown() {
+		return true
+	}
+	scan, err := s.Groups.BeginScan(ctx, "")
+	return err == nil && !slices.ContainsFunc(scan.Shards, func(s group.ShardSummary) bool { return s.LastRestoreID < id })
 }
 
 // handOver makes all nodes report and give up what they hold in memory.
@@ -132,15 +144,13 @@ func wholeFile(file *os.File) io.Reader { return io.NewSectionReader(file, 0, ma
 
 // checkEmpty returns an error if the cluster has policies or buckets.
 func (s *Service) checkEmpty(ctx context.Context) error {
-	for _, g := range s.Groups.All() {
-		if err := g.CatchUp(ctx); err != nil {
-			return err
-		}
-		shard := s.Groups.Shard(g.ID)
-		hasBuckets := shard != nil && shard.Machine.Stats().Buckets > 0
-		if hasBuckets || s.CatalogMachine.View().PolicyCount() > 0 {
-			return catalogfsm.ErrNotEmpty
-		}
+	scan, err := s.Groups.BeginScan(ctx, "")
+	if err != nil {
+		return err
+	}
+	hasBuckets := slices.ContainsFunc(scan.Shards, func(s group.ShardSummary) bool { return s.Buckets > 0 })
+	if hasBuckets || s.CatalogMachine.View().PolicyCount() > 0 {
+		return catalogfsm.ErrNotEmpty
 	}
 	return nil
 }
@@ -148,7 +158,12 @@ func (s *Service) checkEmpty(ctx context.Context) error {
 // sendChunks writes the backup in file to the logs of all groups.
 func (s *Service) sendChunks(ctx context.Context, id uint64, file io.Reader, saved *contents, now func() int64,
 	by *catalogfsm.Credential) error {
-	table, err := s.CatalogMachine.View().SlotMap.Table()
+	// From the beginning of the restore on, the slot map can't change.
+	if !poll.Within(ctx, stepTimeout, 10*time.Millisecond, func() bool { return s.CatalogMachine.View().Revision >= id }) {
+		return api.NewProblem(api.NoLeader, "this node is behind the catalog, so nothing was changed; use another node")
+	}
+	view := s.CatalogMachine.View()
+	table, err := view.SlotMap.Table()
 	if err != nil {
 		return err
 	}
@@ -162,8 +177,8 @@ func (s *Service) sendChunks(ctx context.Context, id uint64, file io.Reader, sav
 		}
 		return retry(ctx, func() error { return s.Groups.AddRestoreChunk(ctx, to, id, number, data) })
 	}
-	for _, shard := range s.Groups.Shards() { // chunk 0 is empty, and starts the restore
-		if err := send(shard.ID, nil); err != nil {
+	for i := range uint32(view.Shards()) { // chunk 0 is empty, and starts the restore
+		if err := send(i+1, nil); err != nil {
 			return err
 		}
 	}

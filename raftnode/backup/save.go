@@ -32,8 +32,8 @@ type Service struct {
 var errRestoring = api.NewProblem(api.NoLeader, "a restore interrupted the save; save again")
 
 // Save writes a backup of the whole cluster to w. The backup contains every change that was
-// confirmed before the call, and what the nodes have spent from memory. It is made from this node's own replicas,
-// so it adds no load to the leaders. Errors either come from w or are *api.Problem.
+// confirmed before the call, and what the nodes have spent from memory. It is made from this node's own replicas
+// where possible. Errors either come from w or are *api.Problem.
 func (s *Service) Save(ctx context.Context, w io.Writer, withTokens bool) error {
 	catalog, err := s.Groups.Catalog()
 	if err != nil {
@@ -50,26 +50,17 @@ func (s *Service) Save(ctx context.Context, w io.Writer, withTokens bool) error 
 		s.CollectSpent(ctx)
 	}
 	restored := s.CatalogMachine.View().LastRestoreID
-	for _, shard := range s.Groups.Shards() {
-		if err := shard.CatchUp(ctx); err != nil {
-			return err
-		}
-		if restored != 0 && shard.Machine.Stats().PendingRestoreID == restored {
-			return errRestoring
-		}
+	scan, err := s.Groups.BeginScan(ctx, "")
+	if err != nil {
+		return err
 	}
 	if err := catalog.AwaitCurrent(ctx); err != nil { // a lagging time would extend what expires
 		return err
 	}
 	savedAt, catalogTime := catalog.TimeOfDay(s.WallClock()), catalog.Time()
 	a := snapshot.NewBackupWriter(w, savedAt)
-	for _, shard := range s.Groups.Shards() {
-		c := shard.Machine.Capture().ForBackup()
-		err := a.Add(shard.ID, c)
-		c.Release()
-		if err != nil {
-			return err
-		}
+	if err := scan.SaveShards(ctx, a.Add); err != nil {
+		return err
 	}
 	// The catalog comes last, so that no bucket refers to a newer revision.
 	if err := catalog.CatchUp(ctx); err != nil {

@@ -3,9 +3,6 @@ package group
 import (
 	"time"
 
-	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/policy"
-	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/raftnode/coalescer"
 	"github.com/rlstore/rlstore/raftnode/replica"
 )
@@ -64,21 +61,4 @@ func (gs *Groups) Leader(shard uint32) Leader {
 		return Leader{LeaderlessFor: s.Replica.LeaderlessFor()}
 	}
 	return Leader{MemberID: string(id), HTTP: m.HTTP, Local: local, Known: true}
-}
-
-// StalePeek reads a bucket from this node's replica. age is how long ago the replica last heard
-// from its leader; it is 0 on the leader.
-func (gs *Groups) StalePeek(shard uint32, op wire.Op, set *policy.Set) (_ []byte, age time.Duration, _ error) {
-	s := gs.Shard(shard)
-	if s == nil {
-		return nil, 0, api.NewProblem(api.NoLeader, "this node has no shard %d yet", shard)
-	}
-	if !s.Serving() {
-		heard := s.Replica.LastContact()
-		if heard.IsZero() {
-			return nil, 0, api.NewProblem(api.NoLeader, "this node does not know of a leader for shard %d yet", shard)
-		}
-		age = time.Since(heard)
-	}
-	return s.Machine.StalePeek(op, set), age, nil
 }

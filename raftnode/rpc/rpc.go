@@ -11,7 +11,8 @@ import (
 	"github.com/rlstore/rlstore/raftnode/mesh"
 )
 
-// The methods for calls between nodes, with their request and reply types. All but MethodForward use JSON.
+// The methods for calls between nodes, with their request and reply types. All but MethodForward and
+// pages use JSON.
 // Don't reuse number 4: older nodes send it when they start a cluster, though they don't need an answer.
 const (
 	MethodStatus       uint8 = 1  // peers.Status -> peers.Status
@@ -36,6 +37,14 @@ const (
 	MethodBarrier         uint8 = 19 // nothing -> index of an entry that was committed after the call began
 	MethodPurge           uint8 = 20 // a deleted policy -> nothing; needs format 4
 	MethodRelease         uint8 = 21 // member id -> whether it may delete its replica; needs format 4
+
+	// Reads of a shard that the caller may lack. They need format 4. Most requests come with the shard's id.
+	MethodSummarize    uint8 = 30 // a policy -> group.ShardSummary; only to the leader
+	MethodStalePeek    uint8 = 31 // a peek and its limits -> the reply and its age
+	MethodPolicyMemory uint8 = 32 // nothing -> bytes by policy
+	MethodReadUsage    uint8 = 33 // a policy and a stripe -> the first page of some rows
+	MethodSaveShard    uint8 = 34 // the expected slots and index -> the first page of a snapshot
+	MethodPage         uint8 = 35 // the id on a page -> the next page
 )
 
 // Timeout bounds the calls that background tasks make.
@@ -44,11 +53,20 @@ const Timeout = 5 * time.Second
 // Call sends req to a node as JSON, and decodes the answer into resp; either may be nil. If to has
 // no ID, any node at the address may answer. The errors are those of [mesh.Port.Call].
 func Call(ctx context.Context, port *mesh.Port, to member.Member, method uint8, req, resp any) error {
+	answer, err := CallBytes(ctx, port, to, method, req)
+	if err != nil || resp == nil {
+		return err
+	}
+	return json.Unmarshal(answer, resp)
+}
+
+// CallBytes is like [Call], but doesn't decode the answer.
+func CallBytes(ctx context.Context, port *mesh.Port, to member.Member, method uint8, req any) ([]byte, error) {
 	var body []byte
 	if req != nil {
 		var err error
 		if body, err = json.Marshal(req); err != nil {
-			return err
+			return nil, err
 		}
 	}
 	addr := to.Raft
@@ -59,24 +77,27 @@ func Call(ctx context.Context, port *mesh.Port, to member.Member, method uint8, 
 	if method == MethodStatus {
 		send = port.CallUrgent // a busy node must not look unreachable
 	}
-	answer, err := send(ctx, addr, method, body)
-	if err != nil || resp == nil {
-		return err
-	}
-	return json.Unmarshal(answer, resp)
+	return send(ctx, addr, method, body)
 }
 
 // Handler is the receiving side of [Call]: it decodes the request for f, and encodes the answer.
 func Handler[Req any](f func(context.Context, Req) (any, error)) mesh.Handler {
-	return func(ctx context.Context, _ mesh.Identity, body []byte) ([]byte, error) {
-		var req Req
-		if err := json.Unmarshal(body, &req); err != nil {
-			return nil, api.NewProblem(api.InvalidRequest, "invalid call between nodes: %v", err)
-		}
+	return BytesHandler(func(ctx context.Context, req Req) ([]byte, error) {
 		resp, err := f(ctx, req)
 		if err != nil || resp == nil {
 			return nil, err
 		}
 		return json.Marshal(resp)
+	})
+}
+
+// BytesHandler is the receiving side of [CallBytes].
+func BytesHandler[Req any](f func(context.Context, Req) ([]byte, error)) mesh.Handler {
+	return func(ctx context.Context, _ mesh.Identity, body []byte) ([]byte, error) {
+		var req Req
+		if err := json.Unmarshal(body, &req); err != nil {
+			return nil, api.NewProblem(api.InvalidRequest, "invalid call between nodes: %v", err)
+		}
+		return f(ctx, req)
 	}
 }

@@ -1,0 +1,171 @@
+package group
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"io"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/raftnode/member"
+	"github.com/rlstore/rlstore/raftnode/mesh"
+	"github.com/rlstore/rlstore/raftnode/rpc"
+)
+
+// A download is a reply of any size. The caller fetches it in pages, and the sender produces no more than was fetched. A
+// page is its bytes, followed by the download's id as a little-endian u64. That is 0 on the last page.
+const (
+	pageBytes = 256 << 10 // forwarded takes share the connection
+	// downloadIdleTime is how long a node keeps a download whose caller fetches nothing.
+	downloadIdleTime = 2 * time.Minute
+	maxDownloads     = 64
+	// pageTimeout is long, because a shard is sorted before it is written. The mesh notices a dead node sooner.
+	pageTimeout = time.Minute
+)
+
+// Content writes some data once, and then frees it.
+type Content func(io.Writer) (int64, error)
+
+// WriteTo calls c.
+func (c Content) WriteTo(w io.Writer) (int64, error) { return c(w) }
+
+// downloads holds what other nodes are fetching from this one.
+type downloads struct {
+	mu     sync.Mutex
+	byID   map[uint64]*download
+	closed bool
+}
+
+type download struct {
+	*io.PipeReader
+	expiry *time.Timer
+}
+
+type pageRequest struct {
+	ID     uint64 `json:"id"`
+	Cancel bool   `json:"cancel,omitempty"`
+}
+
+// begin returns the first page of c.
+func (ds *downloads) begin(ctx context.Context, c Content) ([]byte, error) {
+	r, w := io.Pipe()
+	go func() { _, err := c(w); w.CloseWithError(err) }()
+	id := rand.Uint64() | 1 // random, so that a restart doesn't reuse it
+	if !ds.add(id, r) {
+		r.Close()
+		return nil, api.NewProblem(api.Overloaded, "too many listings and backups are in progress; try again")
+	}
+	return ds.page(ctx, id)
+}
+
+func (ds *downloads) add(id uint64, r *io.PipeReader) bool {
+	ds.mu.Lock()
+	defer ds.mu.Unlock()
+	if ds.closed || len(ds.byID) >= maxDownloads {
+		return false
+	}
+	if ds.byID == nil {
+		ds.byID = map[uint64]*download{}
+	}
+	ds.byID[id] = &download{r, time.AfterFunc(downloadIdleTime, func() { ds.end(id) })}
+	return true
+}
+
+func (ds *downloads) page(ctx context.Context, id uint64) ([]byte, error) {
+	ds.mu.Lock()
+	d := ds.byID[id]
+	ds.mu.Unlock()
+	if d == nil {
+		return nil, api.NewProblem(api.NoLeader, "a shard was read too slowly, or its node has restarted; try again")
+	}
+	d.expiry.Reset(downloadIdleTime)
+	page, err := io.ReadAll(io.LimitReader(d, pageBytes))
+	if err = cmp.Or(err, ctx.Err()); err != nil || len(page) < pageBytes {
+		ds.end(id)
+		id = 0
+	}
+	return binary.LittleEndian.AppendUint64(page, id), err
+}
+
+func (ds *downloads) end(id uint64) {
+	ds.mu.Lock()
+	defer ds.mu.Unlock()
+	if d := ds.byID[id]; d != nil {
+		d.expiry.Stop()
+		d.Close()
+		delete(ds.byID, id)
+	}
+}
+
+func (ds *downloads) close() {
+	ds.mu.Lock()
+	ds.closed = true
+	ids := slices.Collect(maps.Keys(ds.byID))
+	ds.mu.Unlock()
+	for _, id := range ids {
+		ds.end(id)
+	}
+}
+
+func (ds *downloads) handlePage(ctx context.Context, req pageRequest) ([]byte, error) {
+	if req.Cancel {
+		ds.end(req.ID)
+		return nil, nil
+	}
+	return ds.page(ctx, req.ID)
+}
+
+// downloadHandler is the receiving side of [Groups.download].
+func downloadHandler[Req any](gs *Groups, f func(*Shard, context.Context, Req) (Content, error)) mesh.Handler {
+	return rpc.BytesHandler(func(ctx context.Context, call groupCall[Req]) ([]byte, error) {
+		s, err := gs.readable(call.Group)
+		if err != nil {
+			return nil, err
+		}
+		c, err := f(s, ctx, call.Request)
+		if err != nil {
+			return nil, err
+		}
+		return gs.downloads.begin(ctx, c)
+	})
+}
+
+// download fetches the first page of a reply. The result fetches the rest.
+func (gs *Groups) download(ctx context.Context, from member.Member, shard uint32, method uint8, req any) (Content, error) {
+	var page []byte
+	var id uint64
+	fetch := func(method uint8, req any) error {
+		ctx, cancel := context.WithTimeout(ctx, pageTimeout)
+		defer cancel()
+		b, err := rpc.CallBytes(ctx, gs.cfg.Port, from, method, req)
+		if err != nil || len(b) < 8 {
+			return readProblem(shard, from, cmp.Or(err, io.ErrUnexpectedEOF))
+		}
+		page, id = b[:len(b)-8], binary.LittleEndian.Uint64(b[len(b)-8:])
+		return nil
+	}
+	if err := fetch(method, groupCall[any]{shard, req}); err != nil {
+		return nil, err
+	}
+	return func(w io.Writer) (size int64, err error) {
+		for err == nil {
+			var n int
+			n, err = w.Write(page)
+			if size += int64(n); id == 0 {
+				return size, err
+			}
+			if err == nil {
+				err = fetch(rpc.MethodPage, pageRequest{ID: id})
+			}
+		}
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+		defer cancel()
+		_ = rpc.Call(ctx, gs.cfg.Port, from, rpc.MethodPage, pageRequest{id, true}, nil) // or else it expires
+		return size, err
+	}, nil
+}
