@@ -43,7 +43,7 @@ type Cluster struct {
 
 	// Redacted is true if the access token is limited to namespaces or has the take role. Such a token sees only what a
 	// client needs to find the leaders: the ids and HTTP addresses of the nodes, whether they are reachable, the
-	// leaders and the slot map.
+	// leaders, the slot map and Moving.
 	Redacted bool `json:"redacted,omitempty"`
 }
 
@@ -75,6 +75,7 @@ type ClusterNode struct {
 	// Problem says what is wrong with the node, and what to do, for example about a certificate or a full disk.
 	Problem string `json:"problem,omitempty"`
 	Host
+	Load
 }
 
 // Host reports a node's disk space and when its certificate expires. Unknown values are zero.

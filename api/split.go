@@ -34,3 +34,22 @@ type SplitResponse struct {
 	KeyShard  uint32   `json:"key_shard,omitempty"` // where the key lives after the split
 	Warnings  []string `json:"warnings,omitempty"`  // what the split may break
 }
+
+// Load is what a node has seen that speaks for or against a split.
+type Load struct {
+	// Overloads lists the shards that were overloaded in the last seconds while the node led them.
+	Overloads []Overload `json:"overloads,omitempty"`
+	// CrossSlotBatches is true if the node has accepted an atomic batch with keys of several slots in the last 24 hours.
+	// A split may separate such keys. A restart clears it.
+	CrossSlotBatches bool `json:"cross_slot_batches,omitempty"`
+}
+
+// Overload describes a shard for which many operations wait all the time.
+type Overload struct {
+	Shard uint32 `json:"shard"`
+	// The other fields are only set if one slot gets at least half of the operations. Key is its busiest key.
+	Key     string `json:"key,omitempty"`
+	Policy  string `json:"policy,omitempty"`
+	Pool    bool   `json:"pool,omitempty"`    // the policy has a pool, so all its keys are in the slot
+	Percent int    `json:"percent,omitempty"` // the slot's share of the operations, from a sample
+}

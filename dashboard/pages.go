@@ -77,8 +77,9 @@ func clusterPage(req *pageRequest) (any, error) {
 	data := struct {
 		Health *health.Report
 		Nodes  []nodeRow
+		Shards []shardRow
 		Events []api.Event
-	}{Health: health.Assess(&c), Events: latestEvents(stream, 2*maxRows)}
+	}{Health: health.Assess(&c), Shards: shardRows(&c), Events: latestEvents(stream, 2*maxRows)}
 	for _, n := range c.Nodes {
 		data.Nodes = append(data.Nodes, newNodeRow(&c, n))
 	}

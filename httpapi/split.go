@@ -3,6 +3,7 @@ package httpapi
 import (
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -69,9 +70,17 @@ func planSplit(view *catalogfsm.View, c api.Cluster, req *api.SplitRequest) (cat
 		res.KeyShard = after.Route(*begin.Slot)
 	}
 	if len(view.Splits)+len(planned) > 0 {
-		res.Warnings = poolWarnings(view, after)
+		res.Warnings = append(batchWarnings(&c), poolWarnings(view, after)...)
 	}
 	return cmd, res, nil
+}
+
+func batchWarnings(c *api.Cluster) []string {
+	if !slices.ContainsFunc(c.Nodes, func(n api.ClusterNode) bool { return n.CrossSlotBatches }) {
+		return nil
+	}
+	return []string{"the cluster has recently seen atomic batches whose keys share a shard only by luck. " +
+		"After a split, they can fail with cross-shard; to keep keys together, give them the same {tag}"}
 }
 
 // maxPoolWarnings is how many policies the warnings of a split name.

@@ -108,7 +108,7 @@ func (h *Handler) getCluster(w http.ResponseWriter, r *request) error {
 func routingInfo(c *api.Cluster) api.Cluster {
 	part := api.Cluster{
 		ClusterID: c.ClusterID, NodeID: c.NodeID, Nodes: []api.ClusterNode{}, Shards: []api.ShardStatus{},
-		SlotMap: c.SlotMap, NoCluster: c.NoCluster, Removed: c.Removed, Redacted: true,
+		SlotMap: c.SlotMap, NoCluster: c.NoCluster, Removed: c.Removed, Moving: c.Moving, Redacted: true,
 		Format: api.Format{Active: c.Format.Active, Newest: c.Format.Active}, // what the client may send
 	}
 	for _, n := range c.Nodes {

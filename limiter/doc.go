@@ -29,6 +29,7 @@
 //   - client_hints.go adds policies to replies and errors, for the Go client's routes and failure rules.
 //   - handover.go makes all nodes report their takes from memory before a refund or a reset.
 //   - hot.go finds the keys that need leases in auto mode.
+//   - load.go finds overloaded shards, and atomic batches that a split could break.
 //   - metrics.go has the metrics of the limiter's own work. Results go to an [activity.Recorder].
 //
 // Callers can rely on this:

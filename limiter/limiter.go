@@ -44,6 +44,7 @@ type Limiter struct {
 
 	inFlight *quota.Budget // bytes for requests in flight
 	lanes    lanes
+	load     loadMonitor
 
 	// For decisions without a shard.
 	memory  *membucket.Table // leases and buckets for callers without a session; the Go client has its own
@@ -148,6 +149,9 @@ func (l *Limiter) planAndSend(ctx context.Context, b *wire.Batch, opts Options) 
 	reply, err := l.sendPlan(ctx, pl, opts)
 	if err != nil {
 		return nil, err
+	}
+	if b.Atomic {
+		l.noteAtomic(pl)
 	}
 	return pl.attachPolicyLimits(reply), nil
 }

@@ -147,6 +147,10 @@ func (l *Limiter) sendToOwnLog(ctx context.Context, part *batchPart) (reply []by
 	if slices.ContainsFunc(part.sets, isAuto) && l.shards.QueueLength(part.shard)+part.batch.N >= busyQueueLength {
 		l.hot.countTakes(l.clock.Now(), part)
 	}
+	if shouldSample(part) {
+		start := l.clock.Now()
+		defer func() { l.load.sample(part, start, l.clock.Now()) }()
+	}
 	proposal := newProposal(part)
 	l.shards.Submit(part.shard, proposal)
 	if reply, p = proposal.await(ctx, part.shard); p == nil && l.recorder != nil {

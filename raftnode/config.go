@@ -91,6 +91,7 @@ type Health struct {
 	Problem           string    // what is wrong with the node, or ""
 	Warnings          []string  // what needs attention soon
 	CertificateExpiry time.Time // when its first certificate expires; zero without TLS
+	Load              api.Load
 }
 
 func (c *Config) setDefaults() {

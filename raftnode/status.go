@@ -39,6 +39,7 @@ func (n *Node) ownStatus() peers.Status {
 		RootTokenFingerprint: n.cfg.RootTokenFingerprint,
 		Format:               n.groups.ActiveFormat(),
 		NewestFormat:         header.Newest,
+		Load:                 process.Load,
 		Host: api.Host{
 			DiskFree: space.free, DiskSize: space.size, CertificateExpiry: process.CertificateExpiry,
 			FsyncIntervalMS: n.cfg.FsyncInterval.Milliseconds(),
@@ -138,7 +139,7 @@ func (n *Node) describeMember(m member.Member) api.ClusterNode {
 	}
 	return api.ClusterNode{
 		ID: m.ID.Name(), HTTP: m.HTTP, Raft: m.Raft, Reachable: ok, Draining: s.MustNotLead,
-		Version: s.Version, Warnings: s.Warnings, Problem: s.Problem, Host: s.Host,
+		Version: s.Version, Warnings: s.Warnings, Problem: s.Problem, Host: s.Host, Load: s.Load,
 		Zone: s.Zone, Leaving: slices.Contains(placement.Leaving, string(m.ID)),
 	}
 }

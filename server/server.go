@@ -80,7 +80,7 @@ type Server struct {
 func (s *Server) health() raftnode.Health {
 	var h raftnode.Health
 	if s.limiter != nil { // the node is opened first
-		h.Warnings = s.limiter.Warnings()
+		h.Warnings, h.Load = s.limiter.Warnings(), s.limiter.Load()
 	}
 	h.Warnings = append(h.Warnings, s.refusals.Warnings()...)
 	if s.guard != nil {

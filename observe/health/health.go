@@ -17,11 +17,20 @@ type Report struct {
 	Healthy  bool     `json:"healthy"`
 	Problems []string `json:"problems"` // each says what is wrong and what to do
 	Status   string   `json:"status"`   // healthy, degraded or unhealthy
+
+	// These say how many more nodes, or else zones, can fail before a shard stops, whichever they are.
+	SpareNodes int `json:"spare_nodes"`
+	SpareZones int `json:"spare_zones"`
+	// Advice says what helps each overloaded shard. It can contain keys.
+	Advice []string `json:"advice,omitempty"`
 }
 
 // Assess returns a cluster's health.
 func Assess(c *api.Cluster) *Report {
-	r := &Report{Cluster: *c, Status: "healthy", Problems: Problems(c)}
+	r := &Report{Cluster: *c, Status: "healthy", Problems: Problems(c), Advice: adviseOnOverloads(c)}
+	if len(c.Shards) > 0 {
+		r.SpareNodes, r.SpareZones = max(0, spareNodes(c, "")), spareZones(c)
+	}
 	r.Healthy = len(r.Problems) == 0
 	switch {
 	case !servesTakes(c):
@@ -60,9 +69,17 @@ func Problems(c *api.Cluster) []string {
 				"or its volume was detached. It can't vote until it has caught up.")
 		}
 	}
-	if LostMajority(c) {
+	switch stopped := shardsWithSpare(c, -1); {
+	case c.ReplicationFactor != "" && len(stopped) > 0 && stopped[0] != describe.ShardName(0):
+		list = append(list, fmt.Sprintf("Takes in %s will fail, unless their policy's on_unavailable allows them.",
+			describe.And(stopped)))
+	case len(stopped) > 0:
 		list = append(list, "Changes will fail. Takes will also fail, unless their policy's on_unavailable allows them.")
-	} else if len(list) > 0 && servesTakes(c) && !HasSpareNode(c) {
+	case len(list) == 0 || !servesTakes(c) || HasSpareNode(c):
+	case c.ReplicationFactor != "":
+		list = append(list, fmt.Sprintf("The cluster still works, but %s can't lose another node.",
+			describe.And(shardsWithSpare(c, 0))))
+	default:
 		list = append(list, "The cluster still works, but will stop if it loses another node.")
 	}
 	return list
@@ -109,6 +126,9 @@ func nodeProblems(c *api.Cluster) (list []string) {
 func adviseOnLostMajority(c *api.Cluster, down, silent []string) string {
 	allWiped := len(silent) > 0 && !slices.ContainsFunc(silent, func(id string) bool { return !AwaitsApproval(c, id) })
 	switch {
+	case allWiped && c.ReplicationFactor != "":
+		return describe.And(silent) + " restarted without any data. " +
+			"Bring back the old data, or stop all nodes and run 'rlstore recover' with the others' data directories."
 	case allWiped:
 		survivor := c.NodeID
 		if i := slices.IndexFunc(c.Nodes, func(n api.ClusterNode) bool { return n.Reachable }); i >= 0 &&
@@ -170,6 +190,9 @@ func (r *Report) Summary() string {
 	loss := "with no redundancy"
 	if spare := spareNodes(&r.Cluster, ""); spare > 0 {
 		loss = "and the cluster can lose any " + describe.Plural(spare, "one", fmt.Sprint(spare)) + " of them"
+	}
+	if zones := r.zoneTolerance(); zones != "" && r.SpareNodes > 0 {
+		loss += ", " + zones
 	}
 	return describe.Count(len(r.Nodes), "node is up", "nodes are up") + ", " + loss
 }

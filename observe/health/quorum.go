@@ -37,10 +37,12 @@ func AwaitsApproval(c *api.Cluster, id string) bool {
 	return slices.ContainsFunc(c.Waiting, func(m api.MemberRequest) bool { return m.ID == id })
 }
 
-// AwaitsVote reports whether a node has joined a shard, but can't vote there yet.
+// AwaitsVote reports whether a node has joined a shard, but can't vote there yet. With a replication factor, it only
+// counts if the shard is short of voters: a move keeps the old voter, and most nodes never vote on the catalog.
 func AwaitsVote(c *api.Cluster, id string) bool {
 	return slices.ContainsFunc(c.Shards, func(s api.ShardStatus) bool {
-		return slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool {
+		needed := c.ReplicationFactor == "" || slices.Contains(s.MovingTo, id) && len(s.MovingTo) > len(s.MovingFrom)
+		return needed && slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool {
 			return m.ID == id && !m.Voter && !m.Repairing
 		})
 	})
@@ -51,7 +53,10 @@ func AwaitsVote(c *api.Cluster, id string) bool {
 func Stable(c *api.Cluster) bool {
 	for _, s := range c.Shards {
 		for _, m := range s.Members {
-			justJoined := !Reachable(c, m.ID) && AwaitsVote(c, m.ID)
+			if c.ReplicationFactor != "" && s.ID != 0 && !m.Voter { // it is moving, which can take minutes
+				continue
+			}
+			justJoined := !Reachable(c, m.ID) && (AwaitsVote(c, m.ID) || c.Moving && !m.Voter)
 			justStarted := Reachable(c, m.ID) && m.CommitIndex == 0 && m.Lag > 0 // no leader has reached it yet
 			catchingUp := m.MayHaveLostEntries && len(awaitedNodes(c)) == 0
 			if justJoined || justStarted || catchingUp {
@@ -158,7 +163,12 @@ func countVoters(c *api.Cluster, s *api.ShardStatus, without string) (voters, up
 func HasSpareNode(c *api.Cluster) bool { return spareNodes(c, "") > 0 }
 
 // HasSpareNodeWithout reports whether [HasSpareNode] would be true after removing a node.
-func HasSpareNodeWithout(c *api.Cluster, id string) bool { return spareNodes(c, id) > 0 }
+func HasSpareNodeWithout(c *api.Cluster, id string) bool {
+	if c.ReplicationFactor != "" {
+		return HasSpareNode(afterVacating(c, id))
+	}
+	return spareNodes(c, id) > 0
+}
 
 // CanStop reports whether every shard keeps its majority while this node is stopped.
 func CanStop(c *api.Cluster, id string) bool {

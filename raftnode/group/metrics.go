@@ -13,14 +13,23 @@ var descResets = prometheus.NewDesc("rlstore_bucket_resets_total",
 	"Buckets reset because their state was impossible, by reason. Any such reset means a bug or bad memory.",
 	[]string{"shard", "reason"}, nil)
 
+const leaderHelp = "1 if this node leads the shard and is serving, otherwise 0. The sum over all nodes should be 1."
+
 // Describe sends nothing, which allows Collect to send any metric.
 func (gs *Groups) Describe(chan<- *prometheus.Desc) {}
 
 // Collect sends the metrics of the groups. In the "shard" label, 0 is the catalog. The Raft library's own
 // metrics don't say which group they are about.
 func (gs *Groups) Collect(ch chan<- prometheus.Metric) {
+	held := map[uint32]bool{}
 	for _, g := range gs.All() {
+		held[g.ID] = true
 		g.collect(ch)
+	}
+	for id := range gs.Count() {
+		if !held[id] { // otherwise, no alert would fire for a shard whose holders are all down
+			reporter(ch, id)("leader", 0, leaderHelp)
+		}
 	}
 	for _, s := range gs.Shards() {
 		s.collect(ch)
@@ -44,8 +53,7 @@ func (g *Group) collect(ch chan<- prometheus.Metric) {
 		ch <- m
 	}
 	report, r := reporter(ch, g.ID), g.ReplicaStatus()
-	report("leader", oneIf(g.Serving()),
-		"1 if this node leads the shard and is serving, otherwise 0. The sum over all nodes should be 1.")
+	report("leader", oneIf(g.Serving()), leaderHelp)
 	report("term", float64(r.Term), "Raft term.")
 	report("commit_index", float64(r.Commit), "Index of the last entry that this node knows is committed.")
 	report("applied_index", float64(r.Dispatched), "Index of the last entry given to the state machine.")

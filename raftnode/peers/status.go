@@ -12,6 +12,7 @@ import (
 type Status struct {
 	member.Member
 	api.Host
+	api.Load
 	ClusterID       string          `json:"cluster_id,omitempty"` // hex; empty until the node is in a cluster
 	Zone            string          `json:"zone,omitempty"`
 	Version         string          `json:"version"`

@@ -2,6 +2,7 @@ package clustercmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -88,6 +89,9 @@ func newRemove(a *cli.App) *cobra.Command {
 hands over the shards that it leads; stop it afterwards. If the command is interrupted, run
 it again.
 
+With a replication factor, the node's shards first move to other nodes. Keep it running until the
+command returns, which can take minutes. If you interrupt the command, the cluster carries on.
+
 A removed node can't come back with its data. To use the machine again, start a node with an
 empty data directory.
 
@@ -134,7 +138,7 @@ func runRemove(ctx context.Context, a *cli.App, c *client.Client, o *removeOptio
 			return err
 		}
 	}
-	s, err := c.RemoveMember(ctx, id)
+	s, err := removeAndWait(ctx, a, c, &before, id)
 	if err != nil {
 		return err
 	}
@@ -144,6 +148,29 @@ func runRemove(ctx context.Context, a *cli.App, c *client.Client, o *removeOptio
 			fmt.Fprintf(w, "%s is still running; stop it.\n", id)
 		}
 	})
+}
+
+// removeAndWait removes a node, and waits for as long as its shards are moving away.
+func removeAndWait(ctx context.Context, a *cli.App, c *client.Client, before *api.Cluster, id string) (api.Cluster, error) {
+	if before.ReplicationFactor == "" || !hasNode(before.Nodes, id) {
+		return c.RemoveMember(ctx, id)
+	}
+	defer showProgress(ctx, a, c, func(now *api.Cluster) string {
+		if held := health.ShardsHeldBy(now, id); held != nil && health.Leaving(now, id) {
+			return fmt.Sprintf("moving shards away from %s: %d left", id, len(held))
+		}
+		return ""
+	})()
+	after, err := c.RemoveMember(ctx, id)
+	if err == nil {
+		return after, nil
+	}
+	isGone := func(now *api.Cluster) bool { return !hasNode(now.Nodes, id) }
+	if now, errRead := c.Cluster(ctx); errRead != nil || !health.Leaving(&now, id) && !isGone(&now) ||
+		errors.Is(err, &api.Problem{Code: api.Forbidden}) {
+		return after, err
+	}
+	return awaitCluster(ctx, c, "the removal of "+id, isGone)
 }
 
 // unsafeRemovalError explains why the cluster could not survive a failure without this node.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strconv"
 
 	"github.com/spf13/cobra"
 
@@ -80,19 +81,27 @@ func newSet(a *cli.App) *cobra.Command {
 		SuggestFor: []string{"config", "get", "settings"},
 		Long: `Show the cluster settings, or change one:
 
-  bucket-memory  limits the memory for buckets on each node, such as 1GiB. Beyond that, new keys
-                 share overflow buckets. A node needs four times this much memory`,
-		Example:     "  rlstore cluster set bucket-memory 1GiB",
+  bucket-memory       limits the memory for buckets on each node, such as 1GiB. Beyond that, new
+                      keys share overflow buckets. A node needs four times this much memory
+  replication-factor  how many nodes hold each shard: all (default), 3 or 5. With a number, more
+                      nodes carry more takes. With 3, the cluster can lose one node; with 5, two`,
+		Example: `  rlstore cluster set bucket-memory 1GiB
+  rlstore cluster set replication-factor 3`,
 		Annotations: cli.Traits(cli.ShowsOrSets),
 		Args:        cli.ArgsBetween(0, 2),
 		PreRunE: func(_ *cobra.Command, args []string) error {
-			if len(args) == 0 {
+			switch {
+			case len(args) == 0:
+				return nil
+			case len(args) == 2 && args[0] == "bucket-memory":
+				return cli.InvalidUsage(s.BucketMemory.UnmarshalText([]byte(args[1])))
+			case len(args) == 2 && args[0] == "replication-factor":
+				if s.ReplicationFactor = args[1]; s.Check() != nil {
+					return cli.Usagef("invalid replication factor %q; use all, 3 or 5", args[1])
+				}
 				return nil
 			}
-			if args[0] != "bucket-memory" || len(args) == 1 {
-				return cli.Usagef("there is only one setting; write 'rlstore cluster set bucket-memory SIZE'")
-			}
-			return cli.InvalidUsage(s.BucketMemory.UnmarshalText([]byte(args[1])))
+			return cli.Usagef("write 'rlstore cluster set bucket-memory SIZE' or 'rlstore cluster set replication-factor all|3|5'")
 		},
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
 			var err error
@@ -108,15 +117,33 @@ func newSet(a *cli.App) *cobra.Command {
 				for _, warning := range health.Assess(&cluster).Warnings() {
 					fmt.Fprintln(a.Stderr, warning)
 				}
+				if slices.Contains(args, "replication-factor") {
+					explainFactor(a.Stderr, &cluster, s.ReplicationFactor)
+				}
 			}
 			return a.Print(s, func(w io.Writer) {
 				memory := s.BucketMemory.String()
 				if s.BucketMemory == 0 {
 					memory = "no limit"
 				}
-				fmt.Fprintf(w, "bucket-memory  %s\n", memory)
+				if !slices.Contains(args, "replication-factor") {
+					fmt.Fprintf(w, "bucket-memory  %s\n", memory)
+				}
+				if s.ReplicationFactor != "" && !slices.Contains(args, "bucket-memory") { // older nodes have none
+					fmt.Fprintf(w, "replication-factor  %s\n", s.ReplicationFactor)
+				}
 			})
 		}),
+	}
+}
+
+// explainFactor says what follows from a new replication factor.
+func explainFactor(w io.Writer, c *api.Cluster, factor string) {
+	if n, _ := strconv.Atoi(factor); n > len(c.Nodes) {
+		fmt.Fprintf(w, "warning: the cluster has only %s, so shards have fewer than %d replicas until you add more\n",
+			describe.Count(len(c.Nodes), "node", "nodes"), n)
+	} else if c.Moving && len(c.Nodes) > 3 {
+		fmt.Fprintln(w, "replicas move in the background; 'rlstore status' shows the progress")
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -27,7 +28,8 @@ func NewStatus(a *cli.App) *cobra.Command {
 		SuggestFor: []string{
 			"health", "info", "list", "ls", "member", "members", "rlstore node list", "nodes", "peers",
 		},
-		Long: `Show whether the cluster is healthy, what to do if it isn't, and a row for each node.
+		Long: `Show whether the cluster is healthy, what to do if it isn't, and a row for each node. If a
+shard is overloaded, it says whether one key causes that, and what helps.
 
 A cluster is degraded if it works but needs attention, for example because a node is down. It
 is unhealthy if it can't decide takes. If a node hangs or loses power, it takes about three
@@ -79,8 +81,12 @@ func writeStatus(w io.Writer, h *health.Report) {
 	} else {
 		fmt.Fprintf(w, "%s: %s\n", h.Status, strings.Join(h.Problems, "\n"))
 	}
+	if text := h.Tolerance(); text != "" {
+		fmt.Fprintln(w, text)
+	}
 	fmt.Fprintln(w)
-	cli.WriteRow(w, "NODE", "STATE", "SHARDS LED", "HTTP", "RAFT", "VERSION")
+	header := []any{"NODE", "STATE", "SHARDS LED", "HTTP", "RAFT", "VERSION"}
+	cli.WriteRow(w, append(header, placementCells(&h.Cluster, "ZONE", "SHARDS HELD")...)...)
 	for _, n := range h.Nodes {
 		if n.Reachable || !health.AwaitsApproval(&h.Cluster, n.ID) {
 			writeNode(w, &h.Cluster, &n)
@@ -93,7 +99,32 @@ func writeStatus(w io.Writer, h *health.Report) {
 		}
 		cli.WriteRow(w, n.ID, state, "", n.HTTP, n.Raft)
 	}
+	if h.ReplicationFactor != "" {
+		fmt.Fprintf(w, "\nThe replication factor is %s.\n", h.ReplicationFactor)
+	}
+	if moves := h.Moves(); moves != nil {
+		fmt.Fprintf(w, "\nIn progress:\n  %s\n", strings.Join(moves, "\n  "))
+	}
 	writeAdvice(w, h)
+}
+
+// placementCells returns the cells that only some clusters need.
+func placementCells(c *api.Cluster, zone, held string) (cells []any) {
+	if health.HasZones(c) {
+		cells = append(cells, zone)
+	}
+	if c.ReplicationFactor != "" {
+		cells = append(cells, held)
+	}
+	return cells
+}
+
+func shardList(ids []uint32) string {
+	var names []string
+	for _, id := range ids {
+		names = append(names, describe.ShardID(id))
+	}
+	return strings.Join(names, ", ")
 }
 
 func writeNode(w io.Writer, c *api.Cluster, n *api.ClusterNode) {
@@ -106,9 +137,8 @@ func writeNode(w io.Writer, c *api.Cluster, n *api.ClusterNode) {
 	} else if n.Draining {
 		state += ", draining until restarted"
 	}
-	var leads []string
-	for _, shard := range health.ShardsLedBy(c, n.ID) {
-		leads = append(leads, describe.ShardID(shard))
+	if n.Leaving {
+		state += ", leaving"
 	}
 	switch {
 	case health.Repairing(c, n.ID):
@@ -121,7 +151,8 @@ func writeNode(w io.Writer, c *api.Cluster, n *api.ClusterNode) {
 	if n.FsyncIntervalMS > 0 {
 		state += fmt.Sprintf(", fsync every %v", time.Duration(n.FsyncIntervalMS)*time.Millisecond)
 	}
-	cli.WriteRow(w, n.ID, state, strings.Join(leads, ", "), n.HTTP, n.Raft, n.Version)
+	cells := []any{n.ID, state, shardList(health.ShardsLedBy(c, n.ID)), n.HTTP, n.Raft, n.Version}
+	cli.WriteRow(w, append(cells, placementCells(c, n.Zone, shardList(health.ShardsHeldBy(c, n.ID)))...)...)
 }
 
 // writeAdvice prints warnings, and the steps that are waiting for the operator.
@@ -135,7 +166,7 @@ func writeAdvice(w io.Writer, h *health.Report) {
 				"or stop the old one and run 'rlstore cluster replace %[1]s'.\n", n.ID)
 		}
 	}
-	for _, warning := range h.Warnings() {
+	for _, warning := range append(h.Warnings(), h.Advice...) {
 		fmt.Fprintf(w, "\n%s\n", warning)
 	}
 	writeDeletedPolicies(w, h.DeletedPolicies)
@@ -181,6 +212,10 @@ func writeShards(w io.Writer, c *api.Cluster) {
 				replica += " (no vote, repairing)"
 			case m.MayHaveLostEntries:
 				replica += " (no vote, catching up)"
+			case slices.Contains(s.MovingTo, m.ID):
+				replica += " (no vote, arriving)"
+			case slices.Contains(s.MovingFrom, m.ID):
+				replica += " (leaving)"
 			case !m.Voter:
 				replica += " (no vote)"
 			}

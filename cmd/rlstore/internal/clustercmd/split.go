@@ -1,0 +1,122 @@
+package clustercmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/observe/health"
+)
+
+type splitOptions struct {
+	cli.Confirmation
+	request api.SplitRequest
+}
+
+func newSplit(a *cli.App) *cobra.Command {
+	var o splitOptions
+	cmd := &cobra.Command{
+		Use:        "split",
+		Short:      "Add shards, or give a busy key its own",
+		SuggestFor: []string{"grow", "reshard", "scale", "shards"},
+		Long: `Add shards while the cluster serves. --to halves the largest shards until there are that many.
+--key gives one key a shard of its own, together with the few keys that share its slot.
+
+Shards don't merge again. After a split, an atomic batch can fail unless its keys have the same
+{tag}. The command warns if the cluster has recently seen such batches.
+
+It returns when the new shards serve, and is safe to repeat. If you interrupt it, the cluster
+carries on.`,
+		Example: `  rlstore cluster split --to 6
+  rlstore cluster split --key tenant:42`,
+		Annotations: cli.NeedsRole(api.RoleAdmin),
+		Args:        cli.ArgsBetween(0, 0),
+		PreRunE: func(cmd *cobra.Command, _ []string) error {
+			switch has := cmd.Flags().Changed; {
+			case has("to") == has("key"):
+				return cli.Usagef("use either --to or --key")
+			case has("policy") && (has("to") || o.request.Policy == ""):
+				return cli.Usagef("--policy needs a name, and only works with --key")
+			case has("key"):
+				return cli.InvalidUsage(api.CheckKey(o.request.Key))
+			case o.request.Check() != nil:
+				return cli.Usagef("--to is %d; a cluster can have 1 to %d shards", o.request.To, api.MaxShards)
+			}
+			return nil
+		},
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			return runSplit(ctx, a, c, &o)
+		}),
+	}
+	o.Register(cmd)
+	cmd.Flags().IntVar(&o.request.To, "to", 0, "`number` of shards that the cluster should have, at most 64")
+	cmd.Flags().StringVar(&o.request.Key, "key", "", "`key` that gets a shard of its own")
+	cmd.Flags().StringVar(&o.request.Policy, "policy", "", "`name` of the key's policy; needed if that has a pool")
+	return cmd
+}
+
+func runSplit(ctx context.Context, a *cli.App, c *client.Client, o *splitOptions) error {
+	dryRun := o.request
+	dryRun.DryRun = true
+	plan, err := c.Split(ctx, dryRun)
+	if errors.Is(err, &api.Problem{Code: api.NotFound}) {
+		return errors.New("nothing was changed: a node is too old to split shards; " +
+			"upgrade all nodes, then run 'rlstore cluster finalize-upgrade'")
+	} else if err != nil {
+		return err
+	}
+	for _, warning := range plan.Warnings {
+		fmt.Fprintln(a.Stderr, "warning:", warning)
+	}
+	if plan.NewShards > 0 {
+		if health.LostMajority(&plan.Cluster) {
+			return cli.UnavailableError(health.Problems(&plan.Cluster)[0])
+		}
+		what := fmt.Sprintf("This adds %s to the cluster. Shards don't merge again.",
+			describe.Count(plan.NewShards, "shard", "shards"))
+		if err := a.Confirm(&o.Confirmation, what); err != nil {
+			return err
+		}
+	}
+	res, err := splitAndWait(ctx, a, c, o.request)
+	if err != nil {
+		return err
+	}
+	res.NewShards, res.Warnings = plan.NewShards, plan.Warnings // the response may be that of a retry
+	return a.Print(res, func(w io.Writer) {
+		if plan.NewShards+plan.PendingSplits == 0 {
+			fmt.Fprint(w, "nothing changed: ")
+		}
+		if res.KeyShard != 0 {
+			fmt.Fprintf(w, "the slot of %q has shard %d to itself; ", o.request.Key, res.KeyShard)
+		}
+		fmt.Fprintf(w, "the cluster has %s\n", describe.Count(len(res.Shards)-1, "shard", "shards"))
+	})
+}
+
+func splitAndWait(ctx context.Context, a *cli.App, c *client.Client, req api.SplitRequest) (api.SplitResponse, error) {
+	defer showProgress(ctx, a, c, func(now *api.Cluster) string {
+		if now.PendingSplits == 0 {
+			return ""
+		}
+		return "splitting: " + describe.Count(now.PendingSplits, "shard", "shards") + " to go"
+	})()
+	res, err := c.Split(ctx, req)
+	if err != nil {
+		return res, err
+	}
+	res.Cluster, err = awaitCluster(ctx, c, "the split", func(now *api.Cluster) bool {
+		isLeaderless := func(s api.ShardStatus) bool { return health.Leader(now, &s) == "" }
+		return now.PendingSplits == 0 && len(now.Shards) > max(req.To, int(res.KeyShard)) &&
+			!slices.ContainsFunc(now.Shards, isLeaderless)
+	})
+	return res, err
+}

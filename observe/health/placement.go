@@ -1,0 +1,152 @@
+package health
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/diskspace"
+)
+
+// HasZones reports whether any node has a zone.
+func HasZones(c *api.Cluster) bool {
+	return slices.ContainsFunc(c.Nodes, func(n api.ClusterNode) bool { return n.Zone != "" })
+}
+
+// Leaving reports whether the cluster is moving a node's shards away in order to remove it.
+func Leaving(c *api.Cluster, id string) bool {
+	return slices.ContainsFunc(c.Nodes, func(n api.ClusterNode) bool { return n.ID == id && n.Leaving })
+}
+
+// ShardsHeldBy returns the ids of the shards in which a node has a vote.
+func ShardsHeldBy(c *api.Cluster, id string) (shards []uint32) {
+	for _, s := range c.Shards {
+		if isVoter(&s, id) {
+			shards = append(shards, s.ID)
+		}
+	}
+	return shards
+}
+
+func isVoter(s *api.ShardStatus, id string) bool {
+	return slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool { return m.ID == id && m.Voter })
+}
+
+// SlotCount returns how many slots a shard has.
+func SlotCount(c *api.Cluster, shard uint32) (n int) {
+	for _, r := range c.SlotMap.Ranges {
+		if r.Shard == shard {
+			n += int(r.To-r.From) + 1
+		}
+	}
+	return n
+}
+
+// Move describes where a shard is moving, or returns "".
+func Move(s *api.ShardStatus) string {
+	switch {
+	case len(s.MovingFrom) > 0 && len(s.MovingTo) > 0:
+		return "moving from " + describe.And(s.MovingFrom) + " to " + describe.And(s.MovingTo)
+	case len(s.MovingFrom) > 0:
+		return "leaving " + describe.And(s.MovingFrom)
+	case len(s.MovingTo) > 0:
+		return "being added to " + describe.And(s.MovingTo)
+	}
+	return ""
+}
+
+// Moves describes the splits and moves in progress.
+func (r *Report) Moves() (list []string) {
+	if r.PendingSplits > 0 {
+		list = append(list, describe.Count(r.PendingSplits, "split is", "splits are")+" not done yet")
+	}
+	for _, s := range r.Shards {
+		if move := Move(&s); move != "" {
+			list = append(list, describe.ShardName(s.ID)+" is "+move)
+		}
+	}
+	if list == nil && r.Moving && r.ReplicationFactor != "" {
+		list = []string{"the cluster is working out where replicas belong"}
+	}
+	return list
+}
+
+// Tolerance says what else a cluster can lose that already has a problem. It is "" if Problems or Summary says so.
+func (r *Report) Tolerance() string {
+	if r.Status != "degraded" || r.SpareNodes == 0 || r.ReplicationFactor == "" && !HasZones(&r.Cluster) {
+		return ""
+	}
+	text := "The cluster can still lose any " + describe.Count(r.SpareNodes, "node", "nodes")
+	if zones := r.zoneTolerance(); zones != "" {
+		text += ", " + zones
+	}
+	return text + "."
+}
+
+func (r *Report) zoneTolerance() string {
+	switch {
+	case !HasZones(&r.Cluster):
+		return ""
+	case r.SpareZones == 0:
+		return "but losing a zone can stop it"
+	}
+	return "or any " + describe.Plural(r.SpareZones, "one zone", fmt.Sprint(r.SpareZones, " zones"))
+}
+
+// spareZones returns how many zones can fail before a shard loses its majority. A node without a zone may be in any.
+func spareZones(c *api.Cluster) int {
+	zoneOf := map[string]string{}
+	for _, n := range c.Nodes {
+		zoneOf[n.ID] = n.Zone
+	}
+	spare := len(c.Nodes)
+	for _, s := range c.Shards {
+		votes := map[string]int{}
+		for _, m := range s.Members {
+			if m.Voter && Reachable(c, m.ID) && !m.MayHaveLostEntries {
+				votes[zoneOf[m.ID]]++
+			}
+		}
+		voters, up := countVoters(c, &s, "")
+		up -= votes[""]
+		delete(votes, "")
+		survived := 0
+		for _, lost := range slices.Backward(slices.Sorted(maps.Values(votes))) {
+			if up -= lost; up > voters/2 {
+				survived++
+			}
+		}
+		spare = min(spare, survived)
+	}
+	return spare
+}
+
+// shardsWithSpare names the shards that can lose at most this many nodes. With -1, they have no majority.
+func shardsWithSpare(c *api.Cluster, most int) (names []string) {
+	for _, s := range c.Shards {
+		if voters, up := countVoters(c, &s, ""); up-(voters/2+1) <= most {
+			names = append(names, describe.ShardName(s.ID))
+		}
+	}
+	return names
+}
+
+// afterVacating returns the cluster once this node and those that are leaving have passed their votes on, as far as
+// other nodes are up to take them.
+func afterVacating(c *api.Cluster, id string) *api.Cluster {
+	goes := func(node string) bool { return node == id || Leaving(c, node) }
+	after := api.Cluster{Nodes: c.Nodes}
+	for _, s := range c.Shards {
+		voters, _ := countVoters(c, &s, "")
+		s.Members = slices.DeleteFunc(slices.Clone(s.Members), func(m api.MemberStatus) bool { return !m.Voter || goes(m.ID) })
+		for _, n := range c.Nodes {
+			if len(s.Members) < voters && n.Reachable && !diskspace.Low(n.DiskFree, n.DiskSize) && !goes(n.ID) && !isVoter(&s, n.ID) {
+				s.Members = append(s.Members, api.MemberStatus{ID: n.ID, Voter: true})
+			}
+		}
+		after.Shards = append(after.Shards, s)
+	}
+	return &after
+}
