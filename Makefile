@@ -160,7 +160,7 @@ compare: ## compare rlstore with Redis 8.8; COMPARE sets flags, such as "-rounds
 	bench/compare/compare.sh $(COMPARE)
 
 .PHONY: scale
-scale: build ## measure a cluster with ten million buckets; SCALE sets flags
+scale: build ## measure 3, 6 and 9 nodes, and a split; SCALE sets flags, such as "-parts buckets"
 	$(GO) run ./bench/scale $(SCALE)
 
 .PHONY: fleet

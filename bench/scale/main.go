@@ -1,13 +1,19 @@
-// Command scale measures a cluster with millions of buckets: how much memory its nodes use, how long takes wait
-// while they write snapshots, and how long a restart takes.
+// Command scale measures clusters that are large or growing. -parts selects from these:
+//
+//	nodes    each node's share of the keys and its processor time per take, with 3, 6 and 9 nodes
+//	capped   their takes per second, if each node gets the same small share of a processor
+//	split    how long takes wait while a shard with a million keys is split
+//	buckets  memory, snapshots and restarts of three nodes with millions of buckets
+//
+// The default is the first three, or the last one if any of its flags is set:
 //
 //	make scale
+//	make scale SCALE="-parts split -split-keys 3000000"
 //	make scale SCALE="-buckets 2000000 -load 30s"
 //	make scale SCALE="-buckets 3000000 -usage"
 //	make scale SCALE="-buckets 1000000 -overrides 1000000 -load 30s"
 //
-// It starts three nodes with default settings on this machine. They share it with the load generator, so separate
-// machines are faster.
+// All nodes share this machine with the load generator, so separate machines are faster.
 package main
 
 import (
@@ -19,6 +25,7 @@ import (
 	"log"
 	"os"
 	"os/signal"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -33,8 +40,10 @@ import (
 )
 
 var (
-	bin      = flag.String("bin", "bin/rlstore", "the rlstore `program`")
-	parent   = flag.String("dir", os.TempDir(), "`directory` for the nodes' temporary data")
+	bin    = flag.String("bin", "bin/rlstore", "the rlstore `program`")
+	parent = flag.String("dir", os.TempDir(), "`directory` for the nodes' temporary data")
+	parts  = flag.String("parts", "", "comma-separated `list` of what to measure: nodes, capped, split or buckets")
+
 	buckets  = flag.Int("buckets", 10_000_000, "`number` of buckets")
 	shards   = flag.Int("shards", 3, "`number` of shards")
 	duration = flag.Duration("load", 90*time.Second, "`duration` of the load")
@@ -50,6 +59,8 @@ var policy = api.Policy{
 	Limits: []api.Limit{{Rate: 1, Per: api.Duration(24 * time.Hour), Burst: 1_000_000}},
 }
 
+var keptLimits = []api.Limit{{Algorithm: api.AlgorithmFixedWindow, Rate: 1_000_000, Per: api.Month, Keep: 12}}
+
 const callers, batch = 8, 5000
 
 func main() {
@@ -63,12 +74,44 @@ func main() {
 }
 
 func run(ctx context.Context) error {
+	byDefault := "nodes,capped,split"
+	flag.Visit(func(f *flag.Flag) {
+		if slices.Contains([]string{"buckets", "shards", "load", "usage", "overrides", "changes"}, f.Name) {
+			byDefault = "buckets"
+		}
+	})
+	selected := map[string]bool{}
+	for part := range strings.SplitSeq(cmp.Or(*parts, byDefault), ",") {
+		if !slices.Contains([]string{"nodes", "capped", "split", "buckets"}, part) {
+			return fmt.Errorf("-parts has %q; use nodes, capped, split or buckets", part)
+		}
+		selected[part] = true
+	}
+	if min(*spreadKeys, *splitKeys) < 1000 || *window <= 0 {
+		return errors.New("-keys and -split-keys must be at least 1000, and -window must be positive")
+	}
+	var err error
+	measure := func(wanted bool, shards int, f func(context.Context, process.Cluster, *client.Client) error) {
+		if wanted && err == nil {
+			err = withCluster(ctx, shards, f)
+		}
+	}
+	g := &growth{uncapped: selected["nodes"], capped: selected["capped"]}
+	measure(g.uncapped || g.capped, spreadShards, g.measure)
+	measure(selected["split"], 1, split{"without keep", policy.Limits}.measure)
+	measure(selected["split"], 1, split{"with keep", keptLimits}.measure)
+	measure(selected["buckets"], *shards, measureBuckets)
+	return err
+}
+
+// withCluster calls f with three new nodes.
+func withCluster(ctx context.Context, shards int, f func(context.Context, process.Cluster, *client.Client) error) error {
 	dir, err := os.MkdirTemp(*parent, "rlstore-scale-")
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	nodes := process.NewCluster(*bin, dir, 3, fmt.Sprint("--shards=", *shards))
+	nodes := process.NewCluster(*bin, dir, 3, fmt.Sprint("--shards=", shards))
 	if err := nodes.Start(ctx); err != nil {
 		return err
 	}
@@ -78,19 +121,22 @@ func run(ctx context.Context) error {
 		return err
 	}
 	defer c.Close()
+	return f(ctx, nodes, c)
+}
 
+func measureBuckets(ctx context.Context, nodes process.Cluster, c *client.Client) error {
 	type step struct {
 		name string
 		run  func() error
 	}
 	steps := []step{
-		{"fill", func() error { return fill(ctx, c) }},
+		{"fill", func() error { return fill(ctx, c, policy, *buckets) }},
 		{"load", func() error { return measureLoad(ctx, c) }},
 		{"restart one node", func() error { return restart(ctx, nodes[0]) }},
 		{"kill and start all nodes", func() error { nodes.Kill(); return nodes.Start(ctx) }},
 	}
 	if *usage {
-		policy.Limits = []api.Limit{{Algorithm: api.AlgorithmFixedWindow, Rate: 1_000_000, Per: api.Month, Keep: 12}}
+		policy.Limits = keptLimits
 		steps = append(steps[:1], step{"list usage", func() error { return measureUsage(ctx, c, nodes[0]) }})
 	}
 	if *overrides > 0 {
@@ -121,26 +167,30 @@ func run(ctx context.Context) error {
 }
 
 // fill creates the policy and the buckets, by taking one token from each.
-func fill(ctx context.Context, c *client.Client) error {
+func fill(ctx context.Context, c *client.Client, policy api.Policy, buckets int) error {
 	if _, err := c.PutPolicy(ctx, policy); err != nil {
 		return err
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(callers)
-	for from := 0; from < *buckets && ctx.Err() == nil; from += batch {
+	for from := 0; from < buckets && ctx.Err() == nil; from += batch {
 		g.Go(func() error {
-			requests := make([]client.Request, min(batch, *buckets-from))
+			requests := make([]client.Request, min(batch, buckets-from))
 			for i := range requests {
 				requests[i] = client.Request{Policy: policy.Name, Key: loadgen.Key(from + i), Cost: 1}
 			}
-			results, err := c.TakeBatch(ctx, requests)
-			for _, r := range results {
-				err = cmp.Or(err, r.Err)
-			}
-			return err
+			return takeAll(ctx, c, requests)
 		})
 	}
 	return g.Wait()
+}
+
+func takeAll(ctx context.Context, c *client.Client, requests []client.Request) error {
+	results, err := c.TakeBatch(ctx, requests)
+	for _, r := range results {
+		err = cmp.Or(err, r.Err)
+	}
+	return err
 }
 
 // measureLoad takes from random buckets as fast as it can, which makes the nodes write snapshots.
