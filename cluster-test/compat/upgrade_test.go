@@ -1,10 +1,7 @@
 package compat
 
 import (
-	"encoding/json"
 	"fmt"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"testing"
 
@@ -60,61 +57,25 @@ func checkBills(t *testing.T, program string, n *process.Node) {
 
 func TestEachReleaseUpgradesAndRollsBackUnderLoadWithExactCounts(t *testing.T) {
 	forEach(t, releases, func(t *testing.T, old *version) {
-		const burst, keys = 1_000_000_000, 8 // as many keys as the program charges
 		program := old.program(t)
 		current.binary(t)
 		nodes := startCluster(t, old, 3)
 		c := newClient(t, nodes.URLs())
-		policy := fmt.Appendf(nil, "limits: [{rate: 1, per: 8760h, burst: %d}]", burst)
-		_, err := c.PutPolicyYAML(t.Context(), "load", policy)
-		testutil.Must(t, err)
-		charges := func() (charged [keys]int64) {
-			for i := range charged {
-				state, err := c.Peek(t.Context(), "load", fmt.Sprint("k", i))
-				testutil.Must(t, err)
-				charged[i] = burst - state.Remaining
-			}
-			return charged
-		}
-
-		output := process.Log(filepath.Join(t.TempDir(), "load.log"))
-		load, err := process.Start(exec.Command(program, append([]string{"load"}, nodes.URLs()...)...), string(output))
-		testutil.Must(t, err)
-		defer load.Kill()
-		awaitLoad := func() {
-			t.Helper()
-			before := charges()
-			testutil.Eventually(t, "the program charges each key", func() bool {
-				if !load.Running() {
-					t.Fatalf("the program has failed:\n%s", output.Since(0))
-				}
-				for i, charged := range charges() {
-					if charged < before[i]+30 {
-						return false
-					}
-				}
-				return true
-			})
-		}
-
-		awaitLoad()
+		l := startLoad(t, program, c, nodes)
+		l.await(t)
 		for _, v := range []*version{current, old, current} {
 			for _, n := range nodes {
 				t.Logf("restarting %s as %s", n.ID, v.name)
 				restartAs(t, n, v)
-				awaitLoad()
+				l.await(t)
 			}
 		}
 		finalize(t, c)
-		awaitLoad()
+		l.await(t)
 
-		var confirmed [keys]int64
-		if stop(t, load) != nil || json.Unmarshal([]byte(output.Since(0)), &confirmed) != nil {
-			t.Fatalf("the program has failed:\n%s", output.Since(0))
-		}
-		testutil.Equal(t, "the charges", charges(), confirmed)
+		confirmed := l.finish(t)
 		nodes.Kill()
 		testutil.Must(t, nodes.Start(t.Context()))
-		testutil.Equal(t, "the charges after all nodes have replayed their logs", charges(), confirmed)
+		testutil.Equal(t, "the charges after all nodes have replayed their logs", charges(t, c, "load"), confirmed)
 	})
 }

@@ -4,6 +4,7 @@
 //	program features URL...   uses each kind of request, and fails if an answer is wrong
 //	program bills URL...      charges the policies billed-strict, billed-leased and billed-soft
 //	program load URL...       charges keys until SIGTERM, then prints their charges as JSON
+//	program batch PROXY URL   charges the same keys of "batch" once, through a proxy, and prints each outcome
 package main
 
 import (
@@ -12,6 +13,8 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"net/http"
+	"net/url"
 	"os"
 	"os/signal"
 	"sync"
@@ -29,6 +32,10 @@ var ctx = context.Background()
 
 func main() {
 	log.SetFlags(0)
+	if os.Args[1] == "batch" {
+		batchThrough(must(url.Parse(os.Args[2])), os.Args[3:])
+		return
+	}
 	connect := func() *client.Client { return must(client.New(os.Args[2:], client.WithTimeout(timeout))) }
 	c := connect()
 	defer c.Close()
@@ -166,6 +173,24 @@ func load(c *client.Client) {
 	}
 	wg.Wait()
 	check(json.NewEncoder(os.Stdout).Encode(charged))
+}
+
+func batchThrough(proxy *url.URL, urls []string) {
+	viaProxy := &http.Client{Transport: &http.Transport{Proxy: http.ProxyURL(proxy)}}
+	c := must(client.New(urls, client.WithTimeout(timeout), client.WithHTTPClient(viaProxy)))
+	defer c.Close()
+	batch := make([]client.Request, 8)
+	for i := range batch {
+		batch[i] = client.Request{Policy: "batch", Key: fmt.Sprint("k", i)}
+	}
+	results, err := c.TakeBatch(ctx, batch)
+	for i := range batch {
+		r := client.BatchResult{Err: err}
+		if err == nil {
+			r = results[i]
+		}
+		fmt.Printf("allowed=%t unknown=%t %v\n", r.Allowed, errors.Is(r.Err, client.ErrOutcomeUnknown), r.Err)
+	}
 }
 
 func remaining(c *client.Client, policy, key string) int64 {
