@@ -2,6 +2,7 @@ package catalogfsm
 
 import (
 	"cmp"
+	"math"
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
@@ -25,9 +26,41 @@ type Recovery struct {
 	// took a revision that a lost edit may have had, too.
 	Found *View
 
+	SlotMap api.SlotMap // it applies if it is newer than the catalog's
+
 	// These only apply if the whole catalog was lost.
-	SlotMap  api.SlotMap
-	Settings api.Settings
+	ShardLimit int64      // the [View.MemoryLimit] of some shard
+	ShardSlots int        // how many slots that shard had
+	Held       [][]uint32 // the shards of each node that is known
+}
+
+// bucketMemory is the inverse of [View.MemoryLimit]. It is too low if an unknown node had more slots.
+func (c *Recovery) bucketMemory(slots []int) api.Bytes {
+	limit, most := c.ShardLimit, 0
+	if c.ShardSlots == 1 {
+		limit /= isolatedSlots
+	}
+	for _, shards := range c.Held {
+		load := 0
+		for _, id := range shards {
+			if slots[id] == 1 {
+				load += isolatedSlots
+			} else {
+				load += slots[id]
+			}
+		}
+		most = max(most, load)
+	}
+	return api.Bytes(math.Ceil(float64(limit) * float64(most) / api.Slots))
+}
+
+// WithSplitsUpTo returns what v would be once its splits have created a shard, and all before it.
+func (v *View) WithSplitsUpTo(shard uint32) *View {
+	after := *v
+	for len(after.Splits) > 0 && after.Splits[0].Child <= shard {
+		after.finishSplit()
+	}
+	return &after
 }
 
 // Recover reassigns a loaded catalog to a new cluster. Call it before the catalog is used.
@@ -38,13 +71,17 @@ func (m *Machine) Recover(c Recovery) (reverted []string, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	v, found := *m.view.Load(), cmp.Or(c.Found, m.view.Load())
-	if v.SlotMap.Version == 0 {
+	if v.SlotMap.Version < c.SlotMap.Version {
 		routes, err := c.SlotMap.Table()
 		if err != nil {
 			return nil, err
 		}
-		v.SlotMap, v.routes, v.Settings = c.SlotMap, routes, c.Settings
+		v.SlotMap, v.routes = c.SlotMap, routes
 	}
+	if found.SlotMap.Version == 0 {
+		v.Settings.BucketMemory = c.bucketMemory(v.SlotCounts())
+	}
+	v.Splits, v.Placement = nil, Placement{}
 	v.ClusterID = c.ClusterID
 	v.Revision = max(v.Revision, c.Revision) + LostRevisions
 	v.AuthEnabled = v.AuthEnabled || c.AuthEnabled

@@ -17,7 +17,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/raftnode/disk"
@@ -59,6 +58,10 @@ type Group struct {
 	Lost bool `json:"lost,omitempty"`
 	// From is the data directory that has the newest entries of the shard.
 	From string `json:"from,omitempty"`
+	// Parent is set if no directory has the shard's own files. Its keys then come from this shard, as of a split or earlier.
+	Parent uint32 `json:"parent,omitempty"`
+	// Holders names the nodes that should have had the shard. It is empty if all did, or if the catalog doesn't tell.
+	Holders []string `json:"holders,omitempty"`
 	// Index and Term identify the last entry. Time is when its leader appended it, according to
 	// the leader's clock. It is zero if the entry is only in a snapshot.
 	Index uint64    `json:"index"`
@@ -150,27 +153,41 @@ func openSources(dataDir string, from []string) (all []*source, err error) {
 }
 
 // read finds the state of each group, makes it that of the new cluster at the time now, and passes it to use. The catalog
-// comes last, because it needs the shards' revisions. The state of a shard may be large, so at most two are in memory at
-// a time.
+// comes last, because it needs the shards' revisions. The state of a shard may be large, so only the copies of one, and their
+// children, are in memory at a time.
 func (r *Report) read(sources []*source, now time.Time, use func(*state) error) error {
 	old := sources[0].node
-	catalog, err := r.newestState(sources, 0)
+	copies := newFinder(sources)
+	defer func() { r.Damaged = copies.damaged }()
+	catalog, err := copies.newest(0)
 	if err != nil {
 		return err
 	}
-	r.Groups = []Group{catalog.Group}
 	found := catalog.catalog.View()
+	catalog.Policies = found.PolicyCount()
+	r.Groups = []Group{catalog.Group}
+	slots, err := findLayout(sources, found)
+	if err != nil {
+		return err
+	}
 	changes := catalog.catalog.PassTime(cmp.Or(catalog.stampedAt, now).UnixNano(), now.UnixNano())
 	recovery := catalogfsm.Recovery{
 		ClusterID: r.NewClusterID, MemberID: string(old.MemberID), AuthEnabled: old.AuthEnabled,
-		SlotMap: api.EvenSlotMap(uint32(old.Shards)), Format: old.ClusterFormat,
+		SlotMap: catalogfsm.SlotMapOf(&slots.routes, slots.version()), Format: old.ClusterFormat,
 		PolicyRevisions: map[string]uint64{}, At: now.UTC().Format(time.RFC3339), Found: found,
 	}
-	for id := range uint32(old.Shards) {
-		s, err := r.newestState(sources, id+1)
+	for id := uint32(1); id <= slots.shards; id++ {
+		s, err := copies.newest(id)
 		if err != nil {
 			return err
 		}
+		if stats := s.shard.Stats(); stats.ClusterMemoryLimit != 0 && s.Parent == 0 {
+			recovery.ShardLimit, recovery.ShardSlots = stats.ClusterMemoryLimit, stats.Slots
+		}
+		if err := slots.fit(s, found.LastRestoreID, copies); err != nil {
+			return err
+		}
+		s.Buckets, s.Holders = s.shard.Stats().Buckets, holdersOf(found, id)
 		r.Groups = append(r.Groups, s.Group)
 		// The id 1 is that of the migration from file layout 2, which the catalog doesn't record.
 		agree := max(1, s.shard.Stats().LastRestoreID) == max(1, catalog.catalog.View().LastRestoreID)
@@ -188,6 +205,7 @@ func (r *Report) read(sources []*source, now time.Time, use func(*state) error) 
 			"If no node has data, restore a backup, or start with empty directories and apply the policies again",
 			r.DataDir)
 	}
+	recovery.Held = r.shardsOf(sources)
 	if r.Reverted, err = catalog.catalog.Recover(recovery); err != nil {
 		return err
 	}
@@ -201,26 +219,30 @@ func learnFrom(shard *fsm.Machine, c *catalogfsm.Recovery) {
 	}
 	c.Revision = max(c.Revision, shard.NewestCatalogRevision())
 	c.Format = max(c.Format, shard.Stats().Format)
-	c.Settings.BucketMemory = cmp.Or(api.Bytes(shard.Stats().ClusterMemoryLimit), c.Settings.BucketMemory)
 }
 
-// newestState returns the state of a group from the directory whose log reaches furthest.
-func (r *Report) newestState(sources []*source, group uint32) (best *state, err error) {
-	for _, src := range sources {
-		s := newState(group)
-		damage, err := s.load(src)
-		if err != nil {
-			return nil, err
-		}
-		for _, err := range damage {
-			r.Damaged = append(r.Damaged, err.Error())
-		}
-		if best == nil || cmp.Or(cmp.Compare(s.Term, best.Term), cmp.Compare(s.Index, best.Index)) > 0 {
-			best = s
+// holdersOf returns [Group.Holders].
+func holdersOf(catalog *catalogfsm.View, shard uint32) (names []string) {
+	if holders := catalog.WithSplitsUpTo(shard).Placement.Holders; int(shard) < len(holders) {
+		for _, id := range holders[shard] {
+			names = append(names, member.ID(id).Name())
 		}
 	}
-	best.completeReport()
-	return best, nil
+	slices.Sort(names)
+	return names
+}
+
+// shardsOf returns the shards of each directory, including those that are still part of their parents there.
+func (r *Report) shardsOf(sources []*source) [][]uint32 {
+	held := make([][]uint32, len(sources))
+	for i, src := range sources {
+		for _, g := range r.Groups[1:] {
+			if g.From == src.path || slices.Contains(src.node.Groups(), g.ID) {
+				held[i] = append(held[i], g.ID)
+			}
+		}
+	}
+	return held
 }
 
 // write creates the new data directory at path. node.json comes last, so no node starts
@@ -257,6 +279,11 @@ func (r *Report) write(sources []*source, now time.Time, path string) error {
 	node := disk.NodeState{
 		MemberID: self.ID, ClusterID: r.NewClusterID, Shards: old.Shards, Members: []member.Member{self},
 		GroupsCreated: true, AuthEnabled: old.AuthEnabled,
+	}
+	if len(r.Groups) > len(node.Groups()) {
+		for _, g := range r.Groups {
+			node.Held = append(node.Held, g.ID)
+		}
 	}
 	node.SetFormat(format)
 	return node.Save(dir)

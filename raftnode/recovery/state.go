@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"time"
@@ -23,6 +24,7 @@ type state struct {
 	shard   *fsm.Machine        // nil for the catalog
 
 	stampedAt time.Time // the time of day of the machine's stamp, or later; zero if unknown
+	children  []*state  // from the forks in the log
 }
 
 func newState(group uint32) *state {
@@ -37,9 +39,16 @@ func newState(group uint32) *state {
 	return s
 }
 
+// child returns a shard that s has forked at its last entry.
+func (s *state) child(id uint32, m *fsm.Machine) *state {
+	g := Group{ID: id, From: s.From, Parent: cmp.Or(s.Parent, s.ID), Index: s.Index, Term: s.Term, Time: s.Time}
+	return &state{Group: g, machine: replica.Adapt(m), shard: m}
+}
+
 // load loads the newest intact snapshot and applies the entries after it. It returns what it
 // could not read, and an error if this version of rlstore can't recover the state.
 func (s *state) load(src *source) (damage []error, err error) {
+	s.From = src.path
 	files, err := src.SnapshotFiles(s.ID)
 	if err != nil {
 		damage = append(damage, err)
@@ -61,17 +70,20 @@ func (s *state) load(src *source) (damage []error, err error) {
 		if l.Term < s.Term {
 			break // the snapshot replaced these entries
 		}
+		s.Index, s.Term, s.Time = l.Index, l.Term, l.AppendedAt
 		if l.Type == raft.LogCommand {
-			if _, err := s.machine.Apply(l.Index, l.Data); err != nil {
+			result, err := s.machine.Apply(l.Index, l.Data)
+			if err != nil {
 				return damage, fmt.Errorf("entry %d of %s in %s: %w; "+
 					"use the newest version of rlstore that ran in this cluster",
 					l.Index, describe.ShardName(s.ID), src.path, err)
 			}
 			s.stampedAt = l.AppendedAt
+			if a, ok := result.(*fsm.Applied); ok && a.Forked != nil {
+				s.children = append(s.children, s.child(a.Forked.Child, a.Forked.Machine))
+			}
 		}
-		s.Index, s.Term, s.Time = l.Index, l.Term, l.AppendedAt
 	}
-	s.From = src.path
 	s.CutOff = s.CutOff || len(files) > 0 && files[0].Index > s.Index
 	return damage, nil
 }
@@ -83,18 +95,6 @@ func (s *state) loadSnapshot(path string) error {
 	}
 	defer f.Close()
 	return s.machine.LoadSnapshot(f)
-}
-
-// completeReport counts the policies or buckets. A lost group starts over as a new one.
-func (s *state) completeReport() {
-	if s.Index == 0 {
-		s.Group = Group{ID: s.ID, Lost: true, Index: 1, Term: 1}
-	}
-	if s.catalog != nil {
-		s.Policies = s.catalog.View().PolicyCount()
-	} else {
-		s.Buckets = s.shard.Stats().Buckets
-	}
 }
 
 // save writes the state as the snapshot of a group with one member and an empty log.

@@ -17,6 +17,7 @@ import (
 // NewRecover returns the recover command.
 func NewRecover(a *cli.App) *cobra.Command {
 	var o recovery.Options
+	var dataDirs []string
 	cmd := &cobra.Command{
 		Use:   "recover",
 		Short: "Create a new cluster from one node's data, if most nodes are permanently lost",
@@ -27,21 +28,25 @@ The new cluster starts with one member, which has all policies and buckets from 
 directory. You lose any changes that reached only other nodes. To see what would be recovered, run
 the command without --yes.
 
-The old directory is never changed. For the full procedure, see
+With a replication factor, a node has only some of the shards, so add the directories of other nodes
+with --from. The report says which shards are missing, and which nodes held them.
+
+The old directories are never changed. For the full procedure, see
 https://github.com/rlstore/rlstore/blob/main/docs/production.md#lost-majority`,
 		Example: `  rlstore recover --data-dir data
-  rlstore recover --data-dir data --yes`,
+  rlstore recover --data-dir data --from n2-data --from n3-data --yes`,
 		Annotations: cli.Traits(cli.Offline),
 		Args:        cli.ArgsBetween(0, 0),
 		RunE: func(*cobra.Command, []string) error {
-			if o.DataDir == "" {
+			if len(dataDirs) == 0 || dataDirs[0] == "" {
 				return cli.Usagef("missing --data-dir")
 			}
+			o.DataDir, o.From = dataDirs[0], slices.Concat(dataDirs[1:], o.From)
 			return runRecover(a, o)
 		},
 	}
-	cmd.Flags().StringVar(&o.DataDir, "data-dir", "",
-		"data `directory` of the stopped node that starts the new cluster")
+	cmd.Flags().StringArrayVar(&dataDirs, "data-dir", nil,
+		"data `directory` of the stopped node that starts the new cluster; any further ones count as --from")
 	cmd.Flags().StringArrayVar(&o.From, "from", nil,
 		"data `directory` of another stopped node; each shard comes from the directory with the most data; "+
 			"can be repeated")
@@ -64,6 +69,9 @@ func runRecover(a *cli.App, o recovery.Options) error {
 	for _, d := range r.Damaged {
 		fmt.Fprintf(a.Stderr, "damaged: %s\n", d)
 	}
+	for _, g := range r.Groups[1:] {
+		writeMissing(a.Stderr, &g)
+	}
 	if slices.ContainsFunc(r.Groups, func(g recovery.Group) bool { return g.Lost }) {
 		fmt.Fprintln(a.Stderr,
 			"If a shard has lost everything, look for it in the data directories of other nodes (--from), "+
@@ -73,6 +81,7 @@ func runRecover(a *cli.App, o recovery.Options) error {
 	if r.Groups[0].Lost {
 		fmt.Fprintln(a.Stderr, "The catalog is lost: apply all policies and overrides again. "+
 			"The buckets keep their counts.\n"+
+			"Check the settings bucket-memory and replication-factor.\n"+
 			"If auth was on, it stays on: start the nodes with --root-token-file, and create new tokens.")
 	}
 	if len(r.Reverted) > 0 {
@@ -98,6 +107,22 @@ func runRecover(a *cli.App, o recovery.Options) error {
 			strings.Join(r.Members, ", "))
 	}
 	return err
+}
+
+// writeMissing says where to look for a shard that none of the directories has.
+func writeMissing(w io.Writer, g *recovery.Group) {
+	switch {
+	case g.Lost:
+		fmt.Fprintf(w, "Shard %d is missing, so it starts empty.", g.ID)
+	case g.Parent != 0:
+		fmt.Fprintf(w, "Shard %d is missing, so it starts with what shard %d had before the split.", g.ID, g.Parent)
+	default:
+		return
+	}
+	if len(g.Holders) > 0 {
+		fmt.Fprintf(w, " It was on %s; add the data directory of one of them with --from.", strings.Join(g.Holders, ", "))
+	}
+	fmt.Fprintln(w)
 }
 
 func writeRecovered(w io.Writer, g *recovery.Group) {

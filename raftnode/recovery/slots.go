@@ -1,0 +1,107 @@
+package recovery
+
+import (
+	"slices"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm"
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
+)
+
+// layout assigns the slots of the new cluster. The catalog and each shard may be from before or after any split. But a
+// slot only ever moves to a shard with a higher id, so the highest id that claims it is right.
+type layout struct {
+	founded uint32 // the number of shards before any split
+	shards  uint32
+	routes  [api.Slots]uint32
+}
+
+// version is that of the slot map. Each split adds one to it, and one shard.
+func (l *layout) version() uint64 { return uint64(l.shards-l.founded) + 1 }
+
+func (l *layout) hasSplit() bool { return l.shards > l.founded }
+
+// findLayout reads all shards to learn their slots. catalog is empty if it is lost.
+func findLayout(sources []*source, catalog *catalogfsm.View) (*layout, error) {
+	l := &layout{founded: uint32(sources[0].node.Shards)}
+	l.shards = l.founded + uint32(max(1, catalog.SlotMapVersion())) - 1
+	for _, src := range sources {
+		l.shards = max(l.shards, slices.Max(src.node.Groups()))
+	}
+	owned, copies := map[uint32][]api.SlotRange{}, newFinder(sources)
+	for id := uint32(1); id <= l.shards; id++ {
+		s, err := copies.newest(id)
+		if err != nil {
+			return nil, err
+		}
+		owned[id] = s.shard.Slots()
+		l.shards = max(l.shards, l.founded+uint32(s.shard.Stats().SlotMapVersion)-1)
+	}
+	l.claim(api.EvenSlotMap(l.founded).Ranges)
+	if !l.hasSplit() {
+		return l, nil
+	}
+	l.claim(catalog.WithSplitsUpTo(l.shards).SlotMap.Ranges)
+	for _, ranges := range owned {
+		l.claim(ranges)
+	}
+	l.fillUnknownShards(owned)
+	return l, nil
+}
+
+func (l *layout) claim(ranges []api.SlotRange) {
+	for _, r := range ranges {
+		for slot := r.From; slot <= r.To; slot++ {
+			l.routes[slot] = max(l.routes[slot], r.Shard)
+		}
+	}
+}
+
+// fillUnknownShards finds slots for the shards that no file describes, because each shard needs some. The first gets those
+// that their last known owners have given away. Any other gets half of the largest shard.
+func (l *layout) fillUnknownShards(owned map[uint32][]api.SlotRange) {
+	for id := l.founded + 1; id <= l.shards; id++ {
+		if slices.Contains(l.routes[:], id) {
+			continue
+		}
+		var free []int
+		byShard := make([][]int, id)
+		for slot, shard := range l.routes {
+			if shard > id {
+				continue
+			}
+			byShard[shard] = append(byShard[shard], slot)
+			hasSlot := func(r api.SlotRange) bool { return int(r.From) <= slot && slot <= int(r.To) }
+			if owned[shard] != nil && !slices.ContainsFunc(owned[shard], hasSlot) {
+				free = append(free, slot)
+			}
+		}
+		if free == nil {
+			largest := slices.MaxFunc(byShard, func(a, b []int) int { return len(a) - len(b) })
+			free = largest[len(largest)/2:]
+		}
+		for _, slot := range free {
+			l.routes[slot] = id
+		}
+	}
+}
+
+// fit gives a shard its slots. The keys that leave may be all that is left of another shard, so it offers them to copies.
+func (l *layout) fit(s *state, lastRestoreID uint64, copies *finder) error {
+	if !l.hasSplit() || s.Lost {
+		return nil
+	}
+	if stats := s.shard.Stats(); lastRestoreID != 0 && stats.PendingRestoreID == lastRestoreID {
+		s.Index++ // end the restore first, because its chunks can't be divided
+		if _, err := s.shard.Apply(s.Index, fsm.EncodeRestoreEnd(stats.Stamp, lastRestoreID, true)); err != nil {
+			return err
+		}
+	}
+	children, err := s.shard.Reassign(&l.routes, l.version())
+	for id, machine := range children {
+		child := s.child(id, machine)
+		child.CutOff, s.CutOff = true, true
+		copies.offer(child)
+	}
+	return err
+}
