@@ -44,7 +44,7 @@ type Config struct {
 	OpenDisk func() (disk.Disk, error)
 	// OnCatalogChange, if set, runs after each catalog command. It blocks the state machine.
 	OnCatalogChange func()
-	// OnEvents, if set, gets the events of a shard's entry, and when the leader appended it. It must not block.
+	// OnEvents, if set, gets the events of each shard's entries once, and when the leader appended it. It must not block.
 	OnEvents func(events []api.Event, appendedAt time.Time)
 	// Clock is the source of cluster time. The default is clustertime.MonotonicClock.
 	Clock clustertime.Clock
@@ -95,6 +95,9 @@ type Health struct {
 }
 
 func (c *Config) setDefaults() {
+	if c.OnEvents == nil {
+		c.OnEvents = func([]api.Event, time.Time) {}
+	}
 	if c.Clock == nil {
 		c.Clock = clustertime.MonotonicClock
 	}

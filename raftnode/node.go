@@ -23,6 +23,7 @@ import (
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/mesh"
 	"github.com/rlstore/rlstore/raftnode/peers"
+	"github.com/rlstore/rlstore/raftnode/relay"
 	"github.com/rlstore/rlstore/raftnode/rpc"
 )
 
@@ -40,6 +41,7 @@ type Node struct {
 	port           *mesh.Port
 	peers          *peers.Tracker
 	groups         *group.Groups
+	events         *relay.Relay
 	bootstrap      *bootstrap.Bootstrap
 
 	toldToAwaitApproval atomic.Bool               // the members have said that an operator must approve this node
@@ -103,6 +105,7 @@ func newNode(cfg Config, boot bootstrap.Config, data disk.Disk, nodeFile *disk.N
 		clock: clustertime.NewSteadyClock(cfg.Clock), catalogMachine: catalogfsm.New(),
 	}
 	n.ctx, n.stop = context.WithCancel(context.Background())
+	n.events = relay.New(cfg.OnEvents)
 	n.space.Store(&diskSpace{})
 	n.port = mesh.New(mesh.Config{
 		Listener: cfg.Listener, Advertise: cfg.RaftAdvertise, Dial: cfg.Dial, Logger: n.logger,
@@ -143,6 +146,7 @@ func (n *Node) Start(h Handlers) {
 	n.port.Start(n.peers.Handlers(), n.bootstrap.Handlers(), n.groups.Handlers(), mesh.Handlers{
 		rpc.MethodClusterInfo: rpc.Handler(n.handleClusterInfo),
 		rpc.MethodJoin:        rpc.Handler(n.handleJoin),
+		rpc.MethodEvents:      rpc.Handler(n.handleEvents),
 		rpc.MethodForward:     group.ForwardHandler(h.Forward),
 		rpc.MethodQuery:       n.queryHandler(h.Query),
 		rpc.MethodHandOver:    n.queryHandler(h.HandOver),
@@ -191,6 +195,7 @@ func (n *Node) startTasks(ctx context.Context) {
 	every(leaderlessAfter, n.warnIfLeaderless)
 	every(time.Second, n.enableAuthForRootToken)
 	every(time.Second, n.removeVacant)
+	every(fetchEventsEvery, n.fetchEvents)
 	every(balanceEvery, n.moveLeaders)
 	every(balanceEvery, n.groups.PromoteNonvoters)
 
@@ -215,8 +220,8 @@ func (n *Node) onApply(id uint32, l *raft.Log, result any) {
 	if n.cfg.OnApply != nil {
 		n.cfg.OnApply(id, l)
 	}
-	if a, ok := result.(*fsm.Applied); ok && len(a.Events) > 0 && n.cfg.OnEvents != nil {
-		n.cfg.OnEvents(a.Events, l.AppendedAt)
+	if a, ok := result.(*fsm.Applied); ok && len(a.Events) > 0 {
+		n.relayEvents(id, l, a.Events)
 	}
 }
 

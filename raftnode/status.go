@@ -24,6 +24,7 @@ func (n *Node) ownStatus() peers.Status {
 		replicas = append(replicas, g.ReplicaStatus())
 	}
 	return peers.Status{
+		EventEntries:         n.events.Count(),
 		ClusterID:            n.nodeFile.Get().ClusterID,
 		Version:              n.cfg.Version,
 		Zone:                 n.cfg.Zone,

@@ -34,6 +34,8 @@ type Status struct {
 	Joiners []member.Member `json:"new_nodes,omitempty"`
 	// Doubt says why a node without a cluster must not help to start one, or is empty.
 	Doubt string `json:"doubt,omitempty"`
+	// EventEntries counts the entries with events that this process has applied; see package relay.
+	EventEntries uint64 `json:"events,omitempty"`
 	// ProcessID is random at each start. It distinguishes two processes with the same member id.
 	ProcessID string `json:"process"`
 

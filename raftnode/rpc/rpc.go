@@ -45,6 +45,7 @@ const (
 	MethodReadUsage    uint8 = 33 // a policy and a stripe -> the first page of some rows
 	MethodSaveShard    uint8 = 34 // the expected slots and index -> the first page of a snapshot
 	MethodPage         uint8 = 35 // the id on a page -> the next page
+	MethodEvents       uint8 = 36 // the number of entries to skip -> relay.Page
 )
 
 // Timeout bounds the calls that background tasks make.
