@@ -27,6 +27,8 @@ type checker struct {
 	Violations
 
 	catalog *oracle.Catalog
+	shards  map[uint32]*shard
+	places  []*place           // of all shards, each in order and after its parent
 	byPlace map[position][]*Op // by the place in their answer
 	staleAt map[position][]*Op // stale peeks by the entry before them, with offset 0
 	placeOf map[*Op]*place     // nil if no log has the place in its answer
@@ -56,29 +58,30 @@ func Check(in Input) Violations {
 	if !c.index() {
 		return c.Violations
 	}
-	c.checkOrder()
 	c.checkReplicas()
-	shards, ok := c.replayAll()
+	ok := c.replayAll()
+	c.checkOrder()
 	if !ok { // everything after the entry that failed would look lost
 		return c.Violations
 	}
 	c.checkEdits()
 	c.checkOneShardPerKey()
 	c.checkLostAnswers()
-	c.checkOwners(shards)
-	c.checkOffLog(shards)
-	c.checkUsage(shards)
-	for _, places := range shards {
-		c.checkSets(places)
-		c.checkBounds(places)
-		c.checkPermits(places)
+	c.checkChargedOnce()
+	c.checkOwners(c.places)
+	c.checkOffLog()
+	c.checkUsage()
+	c.checkSets(c.places)
+	for _, s := range c.shards {
+		c.checkBounds(s.history)
+		c.checkPermits(s.history)
 	}
 	return c.Violations
 }
 
 func newChecker(in Input) *checker {
 	return &checker{
-		Input: in, catalog: oracle.NewCatalog(),
+		Input: in, catalog: oracle.NewCatalog(), shards: map[uint32]*shard{},
 		byPlace: map[position][]*Op{}, staleAt: map[position][]*Op{}, placeOf: map[*Op]*place{},
 	}
 }

@@ -12,6 +12,7 @@
 //  6. No limit admitted more than it promises. This doesn't use the oracle's arithmetic (bound.go).
 //  7. Takes that were decided without the log stayed within the promise of their mode (offlog.go).
 //  8. Each listing of usage equals the [Till], which adds up what callers were told (till*.go).
+//  9. After a split, each key's history continues in one shard, and no retry is charged again (splits.go).
 //
 // The input must meet these conditions:
 //

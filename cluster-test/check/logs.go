@@ -12,6 +12,8 @@ type Entry struct {
 	Index uint64
 	Term  uint64
 	Data  []byte // documented in package fsm
+	// Afresh says that the process has deleted its replica of the group since its previous entry.
+	Afresh bool
 }
 
 // Replica is what one process of a node applied, in this order.
@@ -45,7 +47,7 @@ func (c *checker) checkReplicas() {
 	for _, r := range c.Replicas {
 		last := map[uint32]uint64{} // index by group
 		for _, e := range r.Entries {
-			if e.Index <= last[e.Group] {
+			if e.Index <= last[e.Group] && !e.Afresh {
 				c.add(IndexesGoBack, "node %s applied index %d of group %d after index %d",
 					r.Node, e.Index, e.Group, last[e.Group])
 			}

@@ -29,12 +29,12 @@ func (c *checker) isInternal(p *place) bool {
 
 // checkOffLog checks that the policy allows the source, that no lease was overspent, and that no interval admitted
 // more than the mode promises.
-func (c *checker) checkOffLog(shards [][]*place) {
+func (c *checker) checkOffLog() {
 	type bucket struct {
 		oracle.BucketName
 		revision uint64 // see stableSince
 	}
-	leases := leasesIn(shards)
+	leases := c.leases()
 	takes := map[bucket][]*Op{}
 	refundedOrReset := map[oracle.BucketName]bool{} // these may allow more than their limit
 	hasOffLogTake := map[oracle.BucketName]bool{}
@@ -140,14 +140,15 @@ type lease struct {
 	spent    int64  // by the takes so far
 }
 
-// leasesIn finds the leases in the logs.
-func leasesIn(shards [][]*place) map[position]*lease {
+// leases finds the leases in the logs.
+func (c *checker) leases() map[position]*lease {
 	leases := map[position]*lease{}
-	for _, places := range shards {
+	for _, s := range c.shards {
 		byID := map[[16]byte][]*lease{} // a retried lease has several places
 		expires := map[[16]byte]uint64{}
-		for _, p := range places {
+		for _, p := range s.history {
 			switch id := p.Op.Hold; {
+			case !s.model.Owns(wire.HoldID(id).Slot()): // it continues in another shard
 			case p.Op.Kind == wire.Lease && (p.Verdict == oracle.Allowed || p.Verdict == oracle.HoldRetried):
 				if p.Verdict == oracle.Allowed {
 					ttl := min(p.Op.TTL, cmp.Or(p.Op.Set.LeaseTTL, p.Op.TTL))
@@ -156,7 +157,7 @@ func leasesIn(shards [][]*place) map[position]*lease {
 						expires[id] = min(expires[id], p.Commit.TimeNS+uint64(p.WindowsEnd()-p.TimeOfDay()))
 					}
 				}
-				l := &lease{place: p, granted: p, over: reachedBy(places, expires[id])}
+				l := &lease{place: p, granted: p, over: reachedBy(s.history, expires[id])}
 				if len(byID[id]) > 0 {
 					l.granted = byID[id][0].place
 				}

@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// inLogOrder returns the operations of each shard whose answer names a place, sorted by that place.
+// inLogOrder returns the operations of each shard whose answer names a place, sorted by that place. They include
+// those that it has inherited.
 func (c *checker) inLogOrder() map[uint32][]*Op {
 	byShard := map[uint32][]*Op{}
 	for _, op := range c.History.Ops {
@@ -13,7 +14,13 @@ func (c *checker) inLogOrder() map[uint32][]*Op {
 			byShard[op.Answer.Commit.Shard] = append(byShard[op.Answer.Commit.Shard], op)
 		}
 	}
-	for _, ops := range byShard {
+	for id, ops := range byShard {
+		for _, op := range c.History.Ops {
+			if op.placed() && !op.Stale && op.position().shard != id && c.inherits(id, op.position()) {
+				ops = append(ops, op)
+			}
+		}
+		byShard[id] = ops
 		slices.SortFunc(ops, func(a, b *Op) int {
 			x, y := a.position(), b.position()
 			return cmp.Or(cmp.Compare(x.index, y.index), cmp.Compare(x.offset, y.offset), cmp.Compare(a.Call, b.Call))
@@ -22,32 +29,12 @@ func (c *checker) inLogOrder() map[uint32][]*Op {
 	return byShard
 }
 
-// checkOrder checks the places in the answers, without the logs.
+// checkOrder checks the places in the answers. It needs only the forks from the logs.
 func (c *checker) checkOrder() {
 	for _, ops := range c.inLogOrder() {
 		c.checkDistinct(ops)
 		c.checkRealTime(ops)
 		c.checkClusterTime(ops)
-	}
-}
-
-// checkOneShardPerKey finds keys that two shards have decided. Each shard's log could be correct on its own.
-// With and without a pool, a key has different buckets.
-func (c *checker) checkOneShardPerKey() {
-	type bucketName struct {
-		policy, key string
-		pooled      bool
-	}
-	first := map[bucketName]*Op{}
-	for _, op := range c.History.Ops {
-		if !op.placed() || op.Key == "" || c.setOf(op) == nil {
-			continue
-		}
-		bucket := bucketName{op.Policy, op.Key, c.setOf(op).Pool > 0}
-		first[bucket] = cmp.Or(first[bucket], op)
-		if other := first[bucket]; other.position().shard != op.position().shard {
-			c.add(SplitKey, "%s was decided at %s, but %s at %s", other, other.position(), op, op.position())
-		}
 	}
 }
 

@@ -15,8 +15,8 @@ import (
 //
 // Nodes may repeat operations on reservations and permits, because their ids make that safe. So one request explains
 // every place with its id.
-func (c *checker) checkOwners(shards [][]*place) {
-	places, requests := slices.Concat(shards...), c.requests()
+func (c *checker) checkOwners(places []*place) {
+	requests := c.requests()
 	c.checkAtomics(requests)
 	c.checkHoldOpsLogged(places)
 

@@ -24,6 +24,7 @@ type recording struct {
 	catalog *catalogfsm.Machine
 	view    *catalogfsm.View // the policies that the node knows
 	shard   *fsm.Machine
+	shardID uint32
 	log     []check.Entry
 	ops     map[string]*check.Op // by the names that the tests use
 }
@@ -31,7 +32,7 @@ type recording struct {
 // record returns a short history with every kind of operation and outcome that a check is about.
 func record(t *testing.T) *recording {
 	r := &recording{t: t, catalog: catalogfsm.New(), shard: fsm.New(1, fsm.Options{}), ops: map[string]*check.Op{}}
-	r.History, r.Instances = &check.History{}, 2
+	r.History, r.Instances, r.shardID = &check.History{}, 2, 1
 	slots := api.EvenSlotMap(1)
 	r.command(catalogfsm.Command{Init: &catalogfsm.Init{ClusterID: "c", SlotMap: slots}})
 	r.apply(fsm.EncodeSlots(r.tick(), slots.Version, slots.Ranges))
@@ -140,7 +141,7 @@ func (r *recording) putPolicy(p api.Policy) {
 }
 
 func (r *recording) apply(entry []byte) (replies [][]byte) {
-	applied, err := r.shard.Apply(r.append(1, entry), entry)
+	applied, err := r.shard.Apply(r.append(r.shardID, entry), entry)
 	testutil.Must(r.t, err)
 	return applied.Replies
 }

@@ -1,10 +1,11 @@
 package check
 
 import (
+	"errors"
 	"fmt"
-	"maps"
 	"slices"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cluster-test/oracle"
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -17,46 +18,51 @@ type place struct {
 	batch       []*place // its atomic batch, or nil
 	internal    bool     // see checker.isInternal
 	early, late int64    // it was appended between these times, by the recorder's clock
+	earlyBefore int64    // early of the place before it
 }
 
-// replayAll replays all logs, and returns the places of each shard in order. ok is false if the oracle
-// disagrees with an entry.
-func (c *checker) replayAll() (shards [][]*place, ok bool) {
+// replayAll replays all logs, and fills shards and places. ok is false if the oracle disagrees with an entry.
+func (c *checker) replayAll() (ok bool) {
 	logs := Logs(c.Replicas)
 	for _, e := range logs[0] {
 		if err := c.catalog.Apply(e.Data); err != nil {
 			c.add(OracleDisagrees, "index %d of the catalog: %v", e.Index, err)
-			return nil, false
+			return false
 		}
 	}
-	delete(logs, 0)
-	for _, shard := range slices.Sorted(maps.Keys(logs)) {
-		places, err := c.replay(shard, logs[shard])
-		if err != nil {
-			c.add(OracleDisagrees, "%v", err)
-			return nil, false
+	for id := uint32(1); id <= api.MaxShards; id++ { // a child has a higher id than its parent
+		if c.shards[id] == nil && logs[id] != nil {
+			c.shards[id] = &shard{model: oracle.NewShard(id), machine: fsm.New(id, fsm.Options{CallerMemory: c.CallerMemory})}
 		}
-		shards = append(shards, places)
+		if s := c.shards[id]; s != nil {
+			if err := c.replay(id, s, logs[id]); err != nil {
+				c.add(OracleDisagrees, "%v", err)
+				return false
+			}
+		}
 	}
-	return shards, true
+	return true
 }
 
-// replay applies a log to a new state machine, so that there are replies for all operations, even if they never
+// replay applies a log to a state machine, so that there are replies for all operations, even if they never
 // reached a caller. The oracle checks these replies, and the callers' answers must be equal to them.
-func (c *checker) replay(shard uint32, log []Entry) (places []*place, err error) {
-	model := oracle.NewShard(shard)
-	model.TrustQuota = true
-	machine := fsm.New(shard, fsm.Options{CallerMemory: c.CallerMemory, Observer: model})
+func (c *checker) replay(id uint32, s *shard, log []Entry) error {
+	s.model.TrustQuota = true
+	s.machine.SetObserver(s.model)
+	checkStalePeeks := func(index uint64) {
+		for _, op := range c.staleAt[position{shard: id, index: index}] {
+			c.checkStalePeek(op, s.model)
+		}
+	}
+	if s.fork.index > 0 {
+		checkStalePeeks(s.fork.index)
+	}
 	for _, e := range log {
-		var decided []*oracle.Place
-		applied, err := machine.Apply(e.Index, e.Data)
-		if err == nil {
-			decided, err = model.Apply(e.Index, e.Data, applied.Replies)
-		}
+		decided, err := c.apply(s, e)
 		if err != nil {
-			return nil, fmt.Errorf("index %d of shard %d: %w", e.Index, shard, err)
+			return fmt.Errorf("index %d of shard %d: %w", e.Index, id, err)
 		}
-		c.latestTimeOfDay = max(c.latestTimeOfDay, model.TimeOfDay())
+		c.latestTimeOfDay = max(c.latestTimeOfDay, s.model.TimeOfDay())
 		ofEntry := newPlaces(decided)
 		for _, p := range ofEntry {
 			p.internal = c.isInternal(p)
@@ -64,13 +70,30 @@ func (c *checker) replay(shard uint32, log []Entry) (places []*place, err error)
 				c.checkAnswer(op, p)
 			}
 		}
-		places = append(places, ofEntry...)
-		for _, op := range c.staleAt[position{shard: shard, index: e.Index}] {
-			c.checkStalePeek(op, model)
-		}
+		s.history, c.places = append(s.history, ofEntry...), append(c.places, ofEntry...)
+		checkStalePeeks(e.Index)
 	}
-	dateAppends(places)
-	return places, nil
+	dateAppends(s.history)
+	return nil
+}
+
+// apply applies an entry to a shard's machine and model. After a fork, it adds the child to shards.
+func (c *checker) apply(s *shard, e Entry) ([]*oracle.Place, error) {
+	applied, err := s.machine.Apply(e.Index, e.Data)
+	if err != nil {
+		return nil, err
+	}
+	decided, err := s.model.Apply(e.Index, e.Data, applied.Replies)
+	switch f, child := applied.Forked, s.model.Child(); {
+	case err != nil || f == nil && child == nil:
+	case f == nil || child == nil:
+		err = errors.New("only one of the machine and the oracle has forked")
+	case f.Child <= e.Group || c.shards[f.Child] != nil:
+		err = fmt.Errorf("it creates shard %d, which exists", f.Child)
+	default:
+		c.shards[f.Child] = &shard{child, f.Machine, position{shard: e.Group, index: e.Index}, slices.Clip(s.history)}
+	}
+	return decided, err
 }
 
 // newPlaces returns the places of an entry, without owners.
@@ -145,6 +168,7 @@ func (c *checker) checkStalePeek(op *Op, model *oracle.Shard) {
 func dateAppends(places []*place) {
 	early := int64(0)
 	for _, p := range places {
+		p.earlyBefore = early
 		if p.owner != nil && !p.owner.Answer.Duplicate {
 			early = max(early, p.owner.Call)
 		}

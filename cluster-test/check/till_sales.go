@@ -16,22 +16,22 @@ import (
 // request with an unknown outcome, or to a take that was then decided elsewhere.
 
 // checkUsage compares each listing with the till of its policy.
-func (c *checker) checkUsage(shards [][]*place) {
+func (c *checker) checkUsage() {
 	tills := map[string]*Till{}
 	for _, l := range c.History.Listings {
 		if tills[l.Policy] == nil {
-			tills[l.Policy] = c.newTill(shards, l.Policy)
+			tills[l.Policy] = c.newTill(l.Policy)
 		}
 		c.Violations = append(c.Violations, tills[l.Policy].Check(l, c.latestTimeOfDay)...)
 	}
 }
 
-func (c *checker) newTill(shards [][]*place, policy string) *Till {
+func (c *checker) newTill(policy string) *Till {
 	till, waiting := &Till{}, map[string][]*Sale{}
-	for _, s := range c.salesFromMemory(shards, policy) {
+	for _, s := range c.salesFromMemory(policy) {
 		waiting[s.Key] = append(waiting[s.Key], s)
 	}
-	for _, s := range c.salesOfStore(shards, policy) {
+	for _, s := range c.salesOfStore(policy) {
 		for w := waiting[s.Key]; len(w) > 0 && w[0].Early < s.Late; w = waiting[s.Key] {
 			till.Add(w[0])
 			waiting[s.Key] = w[1:]
@@ -47,18 +47,16 @@ func (c *checker) newTill(shards [][]*place, policy string) *Till {
 }
 
 // salesOfStore returns what the store has decided for a policy, in the order of each shard.
-func (c *checker) salesOfStore(shards [][]*place, policy string) (sales []*Sale) {
+func (c *checker) salesOfStore(policy string) (sales []*Sale) {
 	reserved := map[[16]byte]string{} // keys, by the id of their reservation
-	var before *place
-	for _, p := range slices.Concat(shards...) {
+	for _, p := range c.places {
 		wall := p.TimeOfDay()
 		for _, id := range p.Canceled {
 			if key, ok := reserved[id]; ok {
 				op := &Op{Kind: wire.CancelReservation, Key: key, Hold: id[:], Answer: &oracle.Answer{}}
-				sales = append(sales, &Sale{Op: op, From: wall, To: wall, Early: before.early, Late: p.late})
+				sales = append(sales, &Sale{Op: op, From: wall, To: wall, Early: p.earlyBefore, Late: p.late})
 			}
 		}
-		before = p
 		key, settles := reserved[p.Op.Hold]
 		if !p.Verdict.Decided() || p.Op.Set.Policy != policy && (!settles || p.Verdict != oracle.Settled) {
 			continue
@@ -102,18 +100,18 @@ func (p *place) told(set *oracle.LimitSet) *Op {
 }
 
 // salesFromMemory returns the takes and refunds that were decided from memory, or may have been, by their calls.
-func (c *checker) salesFromMemory(shards [][]*place, policy string) (sales []*Sale) {
+func (c *checker) salesFromMemory(policy string) (sales []*Sale) {
 	if !c.catalog.HadMemoryMode(policy) {
 		return nil
 	}
 	earliest, overflowed := int64(math.MaxInt64), map[string]bool{}
-	for _, p := range slices.Concat(shards...) {
+	for _, p := range c.places {
 		earliest = min(earliest, p.TimeOfDay())
 		if p.Op.Set.Policy == policy && p.Answer != nil && p.Answer.Overflowed() {
 			overflowed[p.Op.Key] = true
 		}
 	}
-	leases := leasesIn(shards)
+	leases := c.leases()
 	for _, op := range c.History.Ops {
 		// A process only estimates the store's time of day.
 		s := &Sale{Op: op, From: earliest, To: c.latestTimeOfDay, Early: op.Call, Late: Forever}

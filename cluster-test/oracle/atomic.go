@@ -99,6 +99,12 @@ func (t *trial) try(op *Op) outcome {
 	switch code := t.m.validate(op); {
 	case op.Kind != wire.Take:
 		return fail(api.InvalidRequest)
+	case code == api.NotLeader && t.m.format >= 4: // it may be a retry from before a fork
+		first, reused := t.m.ids.recall(op, t.m.now)
+		if first == nil {
+			return fail(cmp.Or(reused, code))
+		}
+		return outcome{verdict: Repeated, first: first}
 	case code != "":
 		return fail(code)
 	case op.RequestID != "" && t.ids[op.RequestID]:

@@ -30,6 +30,7 @@ type Catalog struct {
 	revision  uint64
 	mapped    bool // there is a slot map
 	format    int
+	layout    layout
 	current   map[string]*api.Policy
 	overrides map[string]map[string]*override // by policy and key
 	removed   map[string]bool                 // members, by id
@@ -111,11 +112,12 @@ func (r *resolved) of(key string) *LimitSet {
 
 // catalogBody has the fields of all commands.
 type catalogBody struct {
+	layoutBody
 	Policy   api.Policy   `json:"policy"`
 	Name     string       `json:"name"` // of a policy
 	Override api.Override `json:"override"`
 	Key      string       `json:"key"` // of an override
-	ID       string       `json:"id"`  // of a removed member
+	ID       string       `json:"id"`  // of a member
 	Format   int          `json:"format"`
 
 	IfMatch      *uint64 `json:"if_match"`
@@ -123,12 +125,10 @@ type catalogBody struct {
 	IgnoreOthers bool    `json:"ignore_others"`
 
 	// The model ignores these.
-	ClusterID string      `json:"cluster_id"`
-	SlotMap   api.SlotMap `json:"slot_map"`
-	Memory    string      `json:"bucket_memory"`
-	Author    string      `json:"author"`
-	Reason    string      `json:"reason"`
-	At        string      `json:"at"`
+	ClusterID string `json:"cluster_id"`
+	Author    string `json:"author"`
+	Reason    string `json:"reason"`
+	At        string `json:"at"`
 }
 
 // meets reports whether old, which can be nil, meets the conditions of a command.
@@ -176,7 +176,7 @@ func (c *Catalog) Apply(entry []byte) error {
 	switch command {
 	case "init":
 		if !c.mapped {
-			c.mapped, c.format = true, body.Format
+			c.mapped, c.format, c.layout = true, body.Format, newLayout(&body)
 			c.revision++
 		}
 	case "put_policy":
@@ -199,6 +199,10 @@ func (c *Catalog) Apply(entry []byte) error {
 			c.revision++
 			c.store(*policy)
 			c.histories[body.Name].add(change{revision: c.revision, removed: body.Key})
+		}
+	case "set_settings", "set_placement", "vacate", "begin_split", "finish_split":
+		if c.layout.apply(command, &body) {
+			c.revision++
 		}
 	case "expire":
 		c.expire()

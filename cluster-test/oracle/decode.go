@@ -21,6 +21,7 @@ const (
 	entryMemory = 5
 	entryPurge  = 8
 	entryGap    = 9
+	entryFork   = 10
 
 	entryCatalog = 64 // all changes of the catalog
 )
@@ -33,9 +34,10 @@ type logEntry struct {
 	kind     byte
 	stamp    uint64
 	batches  []logBatch
-	own      []slotRange
-	offset   int64 // of the leader's wall clock
-	memory   int64 // the limit for buckets
+	own      []slotRange // for a fork, those of the child
+	version  uint64      // of the slot map
+	offset   int64       // of the leader's wall clock
+	memory   int64       // the limit for buckets
 	body     []byte
 	policy   string // to purge
 	revision uint64 // at which it was deleted
@@ -72,6 +74,7 @@ type Op struct {
 	rejects      bool
 	spentAt      int64
 	wantsUsed    bool
+	number       opNumber
 	caller       uint64 // request ids are scoped by caller
 	overflowed   bool   // the machine found no room for a new bucket; see [Shard.Overflowed]
 	erased       bool   // the machine found that a reset has erased its take; see [Shard.Erased]
@@ -101,11 +104,16 @@ func decode(data []byte, sets map[string]*LimitSet, format byte) (*logEntry, err
 	case entryOps:
 		e.batches = readBatches(r, sets, max(format, e.format))
 	case entryOwn:
-		r.Uvarint() // the version of the slot map
+		e.version = r.Uvarint()
 		for range r.Number(0, slotCount) {
 			from, to, shard := uint16(r.Fixed(2)), uint16(r.Fixed(2)), uint32(r.Fixed(4))
 			e.own = append(e.own, slotRange{from, to, shard})
 		}
+	case entryFork:
+		e.version = r.Uvarint()
+		child, from, to := uint32(r.Uvarint()), uint16(r.Uvarint()), uint16(r.Uvarint())
+		e.own, e.memory = []slotRange{{from, to, child}}, int64(r.Uvarint())
+		r.Bytes(uint64(r.Len())) // the founders
 	case entryTick:
 	case entryClock, entryGap:
 		e.offset = int64(r.Fixed(8))
@@ -149,8 +157,9 @@ func readBatches(r *codec.Reader, cache map[string]*LimitSet, format byte) (batc
 			return nil
 		}
 		in := logBatch{atomic: b.Atomic, session: b.Session.ID, seq: b.Session.Seq, acked: b.Session.Acked}
-		for _, op := range b.All() {
+		for i, op := range b.All() {
 			in.ops = append(in.ops, newOp(&op, sets, b.CallerID))
+			in.ops[i].number = opNumber{in.session, in.seq, i}
 		}
 		batches = append(batches, in)
 	}

@@ -19,6 +19,7 @@ type model struct {
 	now      uint64 // cluster time: the highest stamp so far
 	offset   int64  // wall time minus cluster time; only fixed windows use it
 	owned    [slotCount]bool
+	version  uint64                 // of the slot map
 	memory   int64                  // the limit for buckets, or 0
 	buckets  map[BucketName]*bucket // as they were last stored
 	keys     map[string]int         // buckets by policy, without shared ones
@@ -113,6 +114,7 @@ func (m *model) begin(e *logEntry) {
 	switch e.kind {
 	case entryOwn:
 		m.own(e.own)
+		m.version = e.version
 	case entryClock:
 		m.offset = e.offset
 		clear(m.books) // the windows may be earlier ones

@@ -15,6 +15,31 @@ const (
 	maxAnswers    = 1024 // of one session
 )
 
+// RetryName is the same for all attempts of an operation.
+type RetryName struct {
+	bucket BucketName
+	id     callerID
+	number opNumber
+}
+
+// opNumber is the place of an operation in a session. Without one, seq is 0.
+type opNumber struct {
+	session [16]byte
+	seq     uint64
+	offset  int
+}
+
+// RetryNames returns a name for the operation's request id, and one for its numbered batch, if it has these.
+func (op *Op) RetryNames() (names []RetryName) {
+	if op.RequestID != "" {
+		names = append(names, RetryName{bucket: op.name(), id: callerID{op.caller, op.RequestID}})
+	}
+	if op.number.seq != 0 {
+		names = append(names, RetryName{bucket: op.name(), number: op.number})
+	}
+	return names
+}
+
 // idMemory remembers the last operation with each request id, for idWindow.
 type idMemory map[callerID]*Place
 

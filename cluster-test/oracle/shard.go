@@ -54,6 +54,7 @@ type Shard struct {
 	m       *model
 	sets    map[string]*LimitSet // by their encoding
 	replies map[*Place][]byte    // to batches of sessions, by their first operation
+	child   *Shard
 
 	// What the machine has reported since the last call of Apply.
 	swept      []sweptBucket
@@ -98,6 +99,9 @@ func (s *Shard) Apply(index uint64, entry []byte, replies [][]byte) (all []*Plac
 		return nil, fmt.Errorf("%d replies to %d batches", len(replies), len(e.batches))
 	}
 	s.m.begin(e)
+	if s.child = nil; e.kind == entryFork {
+		s.child = s.fork(e)
+	}
 	for i := range e.batches {
 		in := &e.batches[i]
 		places := make([]*Place, len(in.ops))

@@ -71,7 +71,7 @@ func (m *model) bucketFor(op *Op, inBatch map[BucketName]*bucket) BucketName {
 		return own
 	}
 	keys, maxKeys := m.keys[own.Policy], m.share(op.Set.maxKeys)
-	if op.Set.Pool > 0 { // all keys are in this shard
+	if op.Set.Pool > 0 || maxKeys > 0 && m.format >= 4 && m.share(slotCount) == 1 { // all keys may be in this shard
 		maxKeys = int(op.Set.maxKeys)
 	}
 	for name := range inBatch {

@@ -1,0 +1,81 @@
+package oracle
+
+import (
+	"maps"
+	"slices"
+	"strings"
+)
+
+// This file models how a shard becomes two. The rules are in docs/decisions/0034.
+
+// Child returns the shard that the last entry has created, or nil.
+func (s *Shard) Child() *Shard { return s.child }
+
+// Owns reports whether the shard has a slot now.
+func (s *Shard) Owns(slot uint16) bool { return slot < slotCount && s.m.owned[slot] }
+
+// fork applies a fork entry. It returns nil if the shard has that version of the slot map already.
+func (s *Shard) fork(e *logEntry) *Shard {
+	if e.version <= s.m.version {
+		return nil
+	}
+	goes := e.own[0]
+	child := &Shard{TrustQuota: s.TrustQuota, m: s.m.clone(goes.shard), sets: s.sets, replies: s.replies}
+	for slot, had := range s.m.owned {
+		moves := int(goes.from) <= slot && slot <= int(goes.to)
+		s.m.owned[slot], child.m.owned[slot] = had && !moves, had && moves
+	}
+	s.m.version, child.m.version, child.m.memory = e.version, e.version, e.memory
+	s.m.forget(func(slot int) bool { return child.m.owned[slot] })
+	child.m.forget(func(slot int) bool { return !child.m.owned[slot] })
+	return child
+}
+
+// clone copies the whole state for another shard. Both share the holds and the books, so one must forget each.
+func (m *model) clone(shard uint32) *model {
+	c := newModel(shard)
+	c.format, c.now, c.offset = m.format, m.now, m.offset
+	c.keys, c.blocks, c.books = maps.Clone(m.keys), maps.Clone(m.blocks), maps.Clone(m.books)
+	c.endings, c.ids = maps.Clone(m.endings), maps.Clone(m.ids)
+	c.gaps, c.returned, c.canceled = slices.Clone(m.gaps), slices.Clone(m.returned), slices.Clone(m.canceled)
+	for name, b := range m.buckets {
+		c.buckets[name] = b.clone()
+	}
+	for name, levels := range m.parked {
+		c.parked[name] = parkedLevels{}
+		for id, b := range levels {
+			c.parked[name][id] = b.clone()
+		}
+	}
+	for _, h := range m.holds.byExpiry {
+		c.holds.add(h)
+	}
+	for id, s := range m.sessions {
+		c.sessions[id] = &sessionState{s.last, s.acked, maps.Clone(s.first)}
+	}
+	return c
+}
+
+// forget deletes what belongs to some slots. An overflow bucket belongs to none, unless it is part of a pool.
+func (m *model) forget(isGone func(slot int) bool) {
+	gone := func(name BucketName) bool {
+		if policy, pooled := strings.CutSuffix(name.Policy, poolSuffix); pooled {
+			return isGone(slotOf(strings.TrimSuffix(policy, anonymousSuffix)))
+		}
+		return !name.isOverflow() && isGone(slotOf(name.Key))
+	}
+	for name := range m.buckets {
+		if gone(name) {
+			m.delete(name)
+		}
+	}
+	for id, h := range m.holds.byID {
+		if isGone(slotInID(id)) {
+			m.holds.remove(h)
+		}
+	}
+	maps.DeleteFunc(m.parked, func(name BucketName, _ parkedLevels) bool { return gone(name) })
+	maps.DeleteFunc(m.blocks, func(name BucketName, _ block) bool { return gone(name) })
+	maps.DeleteFunc(m.books, func(name BucketName, _ *receiptBook) bool { return gone(name) })
+	m.canceled = slices.DeleteFunc(m.canceled, func(id [16]byte) bool { return isGone(slotInID(id)) })
+}

@@ -1,0 +1,66 @@
+package oracle
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// layout models the catalog's settings, placement and splits, only to know which commands raise its revision.
+type layout struct {
+	memory, factor string
+
+	version uint64 // of the placement
+	placed  bool
+	leaving []string
+
+	shards, planned int      // without and with the splits that are not done
+	setApart        []uint16 // slots
+}
+
+// layoutBody has the fields of the commands that change a layout.
+type layoutBody struct {
+	SlotMap api.SlotMap       `json:"slot_map"`
+	Memory  string            `json:"bucket_memory"`
+	Factor  string            `json:"replication_factor"`
+	Version uint64            `json:"version"`
+	Holders [][]string        `json:"holders"`
+	Zones   map[string]string `json:"zones"`
+	Leaving []string          `json:"leaving"`
+	To      int               `json:"to"`
+	Slot    *uint16           `json:"slot"`
+	Child   int               `json:"child"`
+}
+
+func newLayout(b *catalogBody) layout {
+	shards := len(b.SlotMap.Ranges)
+	return layout{memory: b.Memory, factor: api.ReplicateToAll, shards: shards, planned: shards}
+}
+
+// apply reports whether a command has changed anything.
+func (l *layout) apply(command string, b *catalogBody) bool {
+	switch {
+	case command == "set_settings":
+		old := *l
+		if l.factor = cmp.Or(b.Factor, l.factor); b.Memory != "" && b.Memory != api.Bytes(0).String() {
+			l.memory = b.Memory
+		}
+		return l.factor != old.factor || l.memory != old.memory
+	case command == "set_placement" && b.Version == l.version && (b.Holders == nil || len(b.Holders) == l.shards+1):
+		l.version, l.placed, l.leaving = l.version+1, b.Holders != nil, b.Leaving
+	case command == "vacate" && !slices.Contains(l.leaving, b.ID):
+		l.version, l.leaving = l.version+1, append(l.leaving, b.ID)
+	case command == "begin_split" && b.To > l.planned:
+		l.planned = b.To
+	case command == "begin_split" && b.Slot != nil && !slices.Contains(l.setApart, *b.Slot) && l.planned < api.MaxShards:
+		l.planned, l.setApart = l.planned+1, append(l.setApart, *b.Slot)
+	case command == "finish_split" && b.Child == l.shards+1 && b.Child <= l.planned:
+		if l.shards++; l.placed {
+			l.version++
+		}
+	default:
+		return false
+	}
+	return true
+}
