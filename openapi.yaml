@@ -1089,7 +1089,7 @@ components:
     ReservationID: {name: id, in: path, required: true, description: The reservation's ID, schema: {$ref: "#/components/schemas/ReservationID"}}
     PermitID: {name: id, in: path, required: true, description: The permit's ID, schema: {$ref: "#/components/schemas/PermitID"}}
     DenyStatus: {name: deny_status, in: query, description: Status for denied takes; 200 by default, schema: {enum: ["429", "403"]}}
-    Consistency: {name: consistency, in: query, description: "with stale, the node may answer from its own replica; age_ms says how long ago it last heard from the leader", schema: {enum: [linearizable, stale]}}
+    Consistency: {name: consistency, in: query, description: "with stale, the node may answer from any replica; age_ms says how long ago that last heard from the leader", schema: {enum: [linearizable, stale]}}
     Limit: {name: limit, in: query, description: Maximum number of overrides in the response, schema: {type: integer, minimum: 1, maximum: 1000, default: 1000}}
     After: {name: after, in: query, description: The value of after in the previous page, schema: {type: string}}
     OverrideKey: {name: key, in: query, description: The override's key or pattern, schema: {type: string}}
@@ -1454,7 +1454,7 @@ components:
         policy_revision: {type: integer, minimum: 0}
         limits: {type: array, items: {$ref: "#/components/schemas/LimitState"}, description: "all limits, if there are several"}
         commit: {$ref: "#/components/schemas/Commit"}
-        age_ms: {type: integer, minimum: 0, description: "with consistency=stale: time since this node last heard from the leader"}
+        age_ms: {type: integer, minimum: 0, description: "with consistency=stale: time since the replica last heard from the leader"}
     RefundResponse:
       description: "The state after a refund"
       type: object

@@ -2,6 +2,7 @@ package raftnode
 
 import (
 	"bytes"
+	"fmt"
 	"io"
 	"slices"
 	"sync"
@@ -11,6 +12,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/raftnode/backup"
@@ -132,4 +134,52 @@ func TestAStalePeekAsksAHolderEvenWithoutALeader(t *testing.T) {
 		own := peek(survivor)
 		return own > time.Second && peek(n) >= own
 	})
+}
+
+// warningTake is a proposal whose limit warns at the first take.
+type warningTake struct{ *proposal }
+
+func (warningTake) Sets() []*policy.Set {
+	set := testSet.LimitSet
+	set.Limits = slices.Clone(set.Limits)
+	set.Limits[0].WarnAt = 10
+	return []*policy.Set{policy.NewSet(set)}
+}
+
+func TestEachNodeGetsEachWarningOnce(t *testing.T) {
+	t.Parallel()
+	var mu sync.Mutex
+	counts := map[[2]string]int{} // by node and key
+	c, _ := startWithOutsider(t, func(cfg *Config) {
+		cfg.OnEvents = func(events []api.Event, _ time.Time) {
+			mu.Lock()
+			defer mu.Unlock()
+			for _, e := range events {
+				counts[[2]string{cfg.Name, e.Key}]++
+			}
+		}
+	})
+	warn := func(key, wantTotal int) {
+		testutil.EventuallyOK(t, "the take succeeds", func() error {
+			p := &proposal{done: make(chan error, 1)}
+			p.batch.AddPolicy("p")
+			p.batch.Add(takeFrom(key, 7))
+			_, leader := c.leader(1)
+			leader.groups.Submit(1, warningTake{p})
+			return <-p.done
+		})
+		testutil.Eventually(t, "all nodes have the warning", func() bool {
+			mu.Lock()
+			defer mu.Unlock()
+			return len(counts) == wantTotal
+		})
+	}
+	warn(1, 4)
+	c.setFactor(api.ReplicateToAll) // the new replica replays the log
+	c.awaitRest(1, 1, 1, 1)
+	warn(2, 8)
+	c.closeAll()
+	for id, n := range counts {
+		testutil.Equal(t, fmt.Sprint("the warnings of ", id), n, 1)
+	}
 }

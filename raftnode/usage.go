@@ -3,6 +3,7 @@ package raftnode
 import (
 	"context"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
 )
 
@@ -11,6 +12,9 @@ func (n *Node) ScanUsage(ctx context.Context, policy string) (fsm.UsageScan, err
 	scan, err := n.groups.BeginScan(ctx, policy)
 	if err != nil {
 		return fsm.UsageScan{}, err
+	}
+	if scan.AwaitsRestore(n.CatalogView().LastRestoreID) {
+		return fsm.UsageScan{}, api.NewProblem(api.NoLeader, "a restore is about to finish; try again")
 	}
 	usage := fsm.UsageScan{Read: scan.ReadUsage}
 	for _, s := range scan.Shards {

@@ -54,6 +54,9 @@ func (s *Service) Save(ctx context.Context, w io.Writer, withTokens bool) error 
 	if err != nil {
 		return err
 	}
+	if scan.AwaitsRestore(restored) {
+		return errRestoring
+	}
 	if err := catalog.AwaitCurrent(ctx); err != nil { // a lagging time would extend what expires
 		return err
 	}

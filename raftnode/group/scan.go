@@ -3,6 +3,7 @@ package group
 import (
 	"context"
 	"io"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -29,21 +30,17 @@ type Scan struct {
 // ShardSummary describes a replica that has caught up with its leader.
 type ShardSummary struct {
 	expectation
-	Time          uint64           `json:"time"` // cluster time
-	Buckets       int              `json:"buckets"`
-	LastRestoreID uint64           `json:"restore"`
-	Usage         fsm.UsageSummary `json:"usage"`
+	Time             uint64           `json:"time"` // cluster time
+	Buckets          int              `json:"buckets"`
+	LastRestoreID    uint64           `json:"restore"`
+	PendingRestoreID uint64           `json:"restoring"`
+	Usage            fsm.UsageSummary `json:"usage"`
 }
 
 // expectation is what a replica must have to take part in a scan.
 type expectation struct {
 	Slots int    `json:"slots"` // a shard never gains slots, so their number identifies them
 	Index uint64 `json:"index"` // at least; a child continues its parent's log
-}
-
-type summaryRequest struct {
-	Policy        string `json:"policy"`
-	LastRestoreID uint64 `json:"restore"` // the catalog's
 }
 
 // scanWait is how long one step of a scan waits for a move or a fork.
@@ -67,7 +64,7 @@ func (gs *Groups) BeginScan(ctx context.Context, policy string) (*Scan, error) {
 		var asking errgroup.Group
 		for i, slots := range view.SlotCounts()[1:] {
 			asking.Go(func() (err error) {
-				scan.Shards[i], err = gs.summarize(ctx, uint32(i+1), summaryRequest{policy, view.LastRestoreID})
+				scan.Shards[i], err = gs.summarize(ctx, uint32(i+1), policy)
 				if err == nil && scan.Shards[i].Slots != slots {
 					return ErrSplitting
 				}
@@ -78,37 +75,42 @@ func (gs *Groups) BeginScan(ctx context.Context, policy string) (*Scan, error) {
 	})
 }
 
-func (gs *Groups) summarize(ctx context.Context, id uint32, req summaryRequest) (none ShardSummary, _ error) {
+func (gs *Groups) summarize(ctx context.Context, id uint32, policy string) (none ShardSummary, _ error) {
 	if s := gs.Shard(id); s != nil && !s.catalogView().HasGrown() {
 		if err := s.CatchUp(ctx); err != nil {
 			return none, err
 		}
-		return s.summarize(req)
+		return s.summarize(policy), nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, rpc.Timeout)
 	defer cancel()
-	summary, err := onLeaderOf(ctx, gs, id, rpc.MethodSummarize, req, gs.findShard, (*Shard).summarizeAsLeader)
+	summary, err := onLeaderOf(ctx, gs, id, rpc.MethodSummarize, policy, gs.findShard, (*Shard).summarizeAsLeader)
 	if err != nil && api.AsProblem(err).Outcome == api.Unknown {
 		err = api.NewProblem(api.NoLeader, "the leader of shard %d is not responding; try again", id)
 	}
 	return summary, err
 }
 
-func (s *Shard) summarizeAsLeader(ctx context.Context, req summaryRequest) (ShardSummary, error) {
+func (s *Shard) summarizeAsLeader(ctx context.Context, policy string) (ShardSummary, error) {
 	if _, err := s.lastCommandAsLeader(ctx, struct{}{}); err != nil {
 		return ShardSummary{}, err
 	}
-	return s.summarize(req)
+	return s.summarize(policy), nil
 }
 
-func (s *Shard) summarize(req summaryRequest) (ShardSummary, error) {
+func (s *Shard) summarize(policy string) ShardSummary {
 	stats, now := s.Machine.Stats(), s.Time()
-	if req.LastRestoreID != 0 && stats.PendingRestoreID == req.LastRestoreID {
-		return ShardSummary{}, api.NewProblem(api.NoLeader, "a restore is about to finish; try again")
+	summary := ShardSummary{
+		Time: now, Buckets: stats.Buckets, LastRestoreID: stats.LastRestoreID, PendingRestoreID: stats.PendingRestoreID,
+		Usage: s.Machine.SummarizeUsage(policy, now),
 	}
-	usage := s.Machine.SummarizeUsage(req.Policy, now)
-	slots := s.Machine.Stats().Slots // last, so that the caller notices a fork in between
-	return ShardSummary{expectation{slots, stats.Index}, now, stats.Buckets, stats.LastRestoreID, usage}, nil
+	summary.Index, summary.Slots = stats.Index, s.Machine.Stats().Slots // again, so that a fork in between is noticed
+	return summary
+}
+
+// AwaitsRestore reports whether a shard had yet to switch to a restore that the catalog has finished. id may be 0.
+func (sc *Scan) AwaitsRestore(id uint64) bool {
+	return id != 0 && slices.ContainsFunc(sc.Shards, func(s ShardSummary) bool { return s.PendingRestoreID == id })
 }
 
 func (s *Shard) errNotCurrent() error {

@@ -57,6 +57,9 @@ func (gs *Groups) ShardStatus(id uint32) api.ShardStatus {
 	s := api.ShardStatus{ID: id, Term: known.Term, Members: []api.MemberStatus{}}
 	if leader := gs.findLeader(id); leader != "" {
 		s.Leader = new(leader.Name())
+		if serving, _ := gs.cfg.Peers.ServingLeader(id); serving == leader { // that news comes before its membership
+			s.Term = max(s.Term, gs.cfg.Peers.ServingTerm(id))
+		}
 	}
 	if goal != nil {
 		s.MovingTo, s.MovingFrom = namesNotIn(goal, known.Voters), namesNotIn(known.Voters, goal)

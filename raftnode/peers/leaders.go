@@ -34,6 +34,13 @@ func (t *Tracker) ServingLeader(group uint32) (id member.ID, silentFor time.Dura
 	return c.leader, 0
 }
 
+// ServingTerm returns the newest term in which another member has said that it serves a group, or 0.
+func (t *Tracker) ServingTerm(group uint32) uint64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.claims[group].term
+}
+
 // NewestReplica returns the status of the other members' most advanced replica of a group that lists the voters.
 func (t *Tracker) NewestReplica(group uint32) (newest ReplicaStatus, found bool) {
 	for _, m := range t.Members() {

@@ -19,7 +19,7 @@ var layers = []string{
 	"cmd client/rltest cluster-test/process",
 	"server edge",
 	"httpapi raftnode rlsapi respapi dashboard limiter/memnode cmd/rlstore/loadgen client/rlgrpc client/rlotel",
-	"raftnode/backup raftnode/recovery raftnode/bootstrap",
+	"raftnode/backup raftnode/recovery raftnode/relay raftnode/bootstrap",
 	"raftnode/group",
 	"raftnode/coalescer",
 	"raftnode/replica raftnode/peers limiter/guard limiter/usage observe/events",
