@@ -41,6 +41,7 @@ var recordedLogs = map[string]struct {
 	"format3_restore.bin": {3, recordRestores},
 	"format3_upgrade.bin": {2, recordUpgrade},
 	"format4.bin":         {4, recordRandomEntries},
+	"format4_fork.bin":    {4, recordFork},
 	"format4_restore.bin": {4, recordRestores},
 	"format4_upgrade.bin": {3, recordUpgrade},
 }
@@ -75,8 +76,8 @@ func TestTheRecordedLogsHaveEveryKindOfEntryAndRecord(t *testing.T) {
 			}
 		}
 	}
-	testutil.Equal(t, "kinds of entries", len(kinds), kindGap)
-	testutil.Equal(t, "types of snapshot records", len(types), recErased)
+	testutil.Equal(t, "kinds of entries", len(kinds), kindFork)
+	testutil.Equal(t, "types of snapshot records", len(types), recCopies)
 }
 
 func replayLog(t *testing.T, path string, format uint8) {
@@ -279,4 +280,25 @@ func recordRestores(r *recorder) {
 		r.add(batch())
 	}
 	r.addSnapshot()
+}
+
+func recordFork(r *recorder) {
+	l := newLogMaker(4, 8)
+	l.format3 = true
+	for range 10 {
+		l.editPolicy()
+	}
+	for range 100 {
+		r.add(l.entry())
+	}
+	r.add(ownAllSlots(4))
+	fork := Fork{Version: 2, Child: 9, From: 1024, To: 3071, MemoryLimit: 1 << 30, Founders: []string{"n1#0a n1:9101"}}
+	for range 2 { // the second has no effect
+		r.add(EncodeFork(l.now, fork))
+		r.addSnapshot()
+		for range 20 {
+			b, sets := l.batch()
+			r.add(entryOf(l.now, b, sets...))
+		}
+	}
 }

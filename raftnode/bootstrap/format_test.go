@@ -14,5 +14,5 @@ func TestMessagesBetweenNodesNeverChange(t *testing.T) {
 	testutil.KeepsJSON[member.Member](t, node)
 	testutil.KeepsJSON[member.Plan](t,
 		`{"cluster_id": "9c1d", "shards": 3, "members": [`+node+`], "bucket_memory": "1GiB", "format": 2}`)
-	testutil.KeepsJSON[ClusterInfo](t, `{"cluster_id": "9c1d", "shards": 3, "members": [`+node+`]}`)
+	testutil.KeepsJSON[ClusterInfo](t, `{"cluster_id": "9c1d", "shards": 3, "members": [`+node+`], "placed": true}`)
 }

@@ -23,10 +23,12 @@ func encode(t testing.TB, v NodeState) []byte {
 // After an upgrade or a rollback, a node reads the file of another version. Even the order of the fields matters,
 // because of the checksum.
 func TestNodeJSONNeverChanges(t *testing.T) {
-	recorded := testutil.ReadFile(t, "testdata/node.json")
-	testutil.KeepsJSON[NodeState](t, recorded)
-	_, err := OpenNodeFile(&Dir{path: "testdata"}, "testdata")
-	testutil.Must(t, err)
+	testutil.KeepsJSON[*NodeState](t, testutil.ReadFile(t, "testdata/node.json")) // it lacks the fields of format 4
+	testutil.KeepsJSON[NodeState](t, testutil.ReadFile(t, "testdata/format4/node.json"))
+	for _, dir := range []string{"testdata", "testdata/format4"} {
+		_, err := OpenNodeFile(&Dir{path: dir}, dir)
+		testutil.Must(t, err)
+	}
 }
 
 func TestAFlippedBitInNodeJSONIsFoundAtTheStart(t *testing.T) {

@@ -9,12 +9,13 @@ import (
 // During an upgrade, nodes of two versions exchange these messages.
 func TestMessagesBetweenNodesNeverChange(t *testing.T) {
 	const replica = `{"id": 1, "term": 2, "leader": "n2#5123421f", "commit": 9, "applied": 8, "command": 7,
-		"serving": true, "stamp": 6, "stamp_age": 5, "lost": true, "repairing": true, "unsure": true}`
+		"serving": true, "stamp": 6, "stamp_age": 5, "lost": true, "repairing": true, "unsure": true,
+		"incomplete": true, "voters": ["n2#5123421f"], "nonvoters": ["n1#c3122380"]}`
 	testutil.KeepsJSON[ReplicaStatus](t, replica)
 	testutil.KeepsJSON[Status](t, `{"id": "n1#c3122380", "raft": "n1:9101", "http": "http://n1:8101",
 		"disk_free_bytes": 1000, "disk_size_bytes": 2000, "certificate_expires_at": "2027-01-01T00:00:00Z",
 		"fsync_interval_ms": 100,
-		"cluster_id": "9c1d", "version": "0.2.0", "clock": 1798270583000000001, "draining": true,
+		"cluster_id": "9c1d", "zone": "a", "version": "0.2.0", "clock": 1798270583000000001, "draining": true,
 		"warnings": ["w"], "problem": "p", "expect": 3, "shards": 4, "memory": 4096, "groups": [`+replica+`],
 		"root_token": "ab12", "format": 4, "newest_format": 1,
 		"new_nodes": [{"id": "n3#045b0226", "raft": "n3:9101", "http": "http://n3:8101"}],
