@@ -2,13 +2,17 @@ package clustertest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
@@ -68,13 +72,18 @@ func TestAClusterGrowsAndShrinksUnderLoad(t *testing.T) {
 		l.replacing.Add(1)
 	})
 
+	l.step(t, "remove a node from each zone")
+	var removals errgroup.Group
 	for _, id := range []string{"n2", "n3", "n4"} {
-		l.step(t, "remove "+id)
-		_, err := n1.remove(id)
-		testutil.Must(t, err)
-		c.node(id).terminate(t)
-		c.nodes = c.others(c.node(id))
+		gone := c.node(id)
+		t.Cleanup(gone.kill)
+		c.nodes = c.others(gone)
+		removals.Go(func() error {
+			_, err := n1.remove(id)
+			return errors.Join(err, gone.Proc.Signal(syscall.SIGTERM), gone.Proc.Err())
+		})
 	}
+	testutil.Must(t, removals.Wait())
 	c.waitAtRest(t, 8)
 
 	l.step(t, "compare the bills")

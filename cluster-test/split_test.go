@@ -7,7 +7,9 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
@@ -30,6 +32,7 @@ func TestARetryThatCrossesASplitIsChargedOnce(t *testing.T) {
 				{name: "the first key stays", keys: spread},
 				{name: "the first key leaves", keys: reversed},
 				{name: "all keys leave", keys: tagged},
+				{name: "known pool", keys: spread, pool: true, knowsPolicy: true},
 				{name: "unknown pool", keys: reversed, pool: true},
 				{name: "unknown pool, one key", keys: spread[:1], pool: true},
 				{name: "atomic, with a tag", keys: tagged, atomic: true},
@@ -52,16 +55,20 @@ func TestARetryThatCrossesASplitIsChargedOnce(t *testing.T) {
 	}
 	n.beginSplit(t, 4)
 	c.waitAtRest(t, 4)
+	c.waitBalanced(t) // so that some retries have to go to another node
 	for _, b := range batches {
 		b.proxy.Heal()
 	}
 	for _, b := range batches {
 		t.Run(b.name, func(t *testing.T) {
 			err, left := <-b.done, int64(99)
-			if b.refused {
+			switch {
+			case b.refused:
 				testutil.Contains(t, "the error", fmt.Sprint(err), "must stay within one shard")
 				left = 100
-			} else if err != nil {
+			case b.pool && !b.knowsPolicy && !b.asJSON && errors.Is(err, client.ErrOutcomeUnknown):
+				// A redirect has told the client of the pool. If an edit had just added it, a retry could be charged again.
+			case err != nil:
 				t.Error(err)
 			}
 			testutil.Eventually(t, "a late copy of the first attempt is answered", func() bool {
@@ -102,6 +109,7 @@ type stuckBatch struct {
 	name, policy string
 	keys         []string
 	atomic, pool bool
+	knowsPolicy  bool // the Go client has used it before
 	asJSON       bool // with request ids, instead of the Go client's numbers
 	refused      bool // it is atomic, and arrives only after its keys have parted
 	loss         process.Loss
@@ -113,8 +121,12 @@ type stuckBatch struct {
 func (b *stuckBatch) start(t *testing.T, n *node) {
 	b.proxy, b.done = process.StartLossyProxy(b.loss), make(chan error, 1)
 	t.Cleanup(func() { b.proxy.Heal(); b.proxy.Close() })
+	proxyURL, err := url.Parse(b.proxy.URL)
+	testutil.Must(t, err)
+	var via atomic.Pointer[url.URL] // if nil, requests go straight to the node
+	via.Store(proxyURL)
 	viaProxy := &http.Client{Transport: &http.Transport{
-		Proxy: func(*http.Request) (*url.URL, error) { return url.Parse(b.proxy.URL) }, DisableKeepAlives: true,
+		Proxy: func(*http.Request) (*url.URL, error) { return via.Load(), nil }, DisableKeepAlives: true,
 	}}
 	if b.asJSON {
 		batch, first := jsonBatch(b.policy, b.keys), n.api()
@@ -130,6 +142,12 @@ func (b *stuckBatch) start(t *testing.T, n *node) {
 	cl, err := client.New([]string{n.URL()}, client.WithHTTPClient(viaProxy), client.WithTimeout(waitTimeout))
 	testutil.Must(t, err)
 	t.Cleanup(func() { cl.Close() })
+	if b.knowsPolicy {
+		via.Store(nil)
+		_, err := cl.Peek(t.Context(), b.policy, b.keys[0])
+		testutil.Must(t, err)
+		via.Store(proxyURL)
+	}
 	var opts []client.BatchOption
 	if b.atomic {
 		opts = append(opts, client.Atomic())
@@ -199,6 +217,7 @@ func (c *cluster) waitAtRest(t *testing.T, shards int) {
 	for _, n := range c.nodes {
 		n.waitForStatus(t, "the cluster is at rest", func(s api.Cluster) bool {
 			if s.Moving || len(s.Nodes) != len(c.nodes) || len(s.Shards) != shards+1 {
+				time.Sleep(100 * time.Millisecond) // moves take seconds, and each status costs processor time
 				return false
 			}
 			held := 0
