@@ -2,7 +2,6 @@ package catalogfsm
 
 import (
 	"cmp"
-	"math"
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
@@ -51,7 +50,8 @@ func (c *Recovery) bucketMemory(slots []int) api.Bytes {
 		}
 		most = max(most, load)
 	}
-	return api.Bytes(math.Ceil(float64(limit) * float64(most) / api.Slots))
+	whole, rest := limit/api.Slots*int64(most), limit%api.Slots*int64(most)
+	return api.Bytes(whole + (rest+api.Slots-1)/api.Slots) // rounded up, because the limit was rounded down
 }
 
 // WithSplitsUpTo returns what v would be once its splits have created a shard, and all before it.

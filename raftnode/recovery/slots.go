@@ -99,9 +99,8 @@ func (l *layout) fit(s *state, lastRestoreID uint64, copies *finder) error {
 	}
 	children, err := s.shard.Reassign(&l.routes, l.version())
 	for id, machine := range children {
-		child := s.child(id, machine)
-		child.CutOff, s.CutOff = true, true
-		copies.offer(child)
+		s.CutOff = true // it lacks the fork
+		copies.offer(s.child(id, machine))
 	}
 	return err
 }

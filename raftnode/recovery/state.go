@@ -42,6 +42,7 @@ func newState(group uint32) *state {
 // child returns a shard that s has forked at its last entry.
 func (s *state) child(id uint32, m *fsm.Machine) *state {
 	g := Group{ID: id, From: s.From, Parent: cmp.Or(s.Parent, s.ID), Index: s.Index, Term: s.Term, Time: s.Time}
+	g.CutOff = true // its own log may go on
 	return &state{Group: g, machine: replica.Adapt(m), shard: m}
 }
 
