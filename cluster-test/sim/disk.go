@@ -28,6 +28,7 @@ type drive struct {
 
 	mu       sync.Mutex
 	nodeFile []byte
+	state    disk.NodeState // in nodeFile
 	logs     map[uint32]*logFiles
 	boots    int                        // how often the machine has lost power
 	slowest  time.Duration              // of the writes since the machine started
@@ -87,13 +88,16 @@ func (d *drive) broken() bool {
 type mount struct {
 	*drive
 	node    *node
+	proc    *process
 	dead    bool             // under mu: the process can't write any more
 	pending map[int]func()   // under mu: writes in progress, by number
 	last    int              // number of the last write
 	open    []*powerfs.Mount // under mu
 }
 
-func (d *drive) mount(n *node) *mount { return &mount{drive: d, node: n, pending: map[int]func(){}} }
+func (d *drive) mount(n *node, p *process) *mount {
+	return &mount{drive: d, node: n, proc: p, pending: map[int]func(){}}
+}
 
 // crash ends the process's access to the disk.
 func (m *mount) crash() {
@@ -179,11 +183,28 @@ func (m *mount) writeAtOnce(apply func()) error {
 
 // WriteNodeFile implements disk.Disk.
 func (m *mount) WriteNodeFile(b []byte) error {
-	return m.writeAtOnce(func() { m.nodeFile = bytes.Clone(b) })
+	var reached step
+	err := m.writeAtOnce(func() { reached = m.storeNodeFile(b) })
+	m.proc.reach(reached)
+	return err
 }
 
 // Space implements disk.Disk. A disk is either full or has plenty of space.
 func (m *mount) Space() (free, total uint64, err error) { return 1 << 40, 1 << 40, nil }
+
+// groups returns the groups that have files, in order.
+func (d *drive) groups() []uint32 {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return slices.Sorted(maps.Keys(d.logs))
+}
+
+// isDamaged reports whether any group has yet to get back the data that it has lost.
+func (d *drive) isDamaged() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return len(d.flipped) > 0 || slices.ContainsFunc(d.state.Repairs, func(r disk.RepairState) bool { return !r.Returning })
+}
 
 // flip damages the files of a group.
 func (d *drive) flip(group uint32) { d.change(func(d *drive) { d.flipped[group] = true }) }
@@ -193,6 +214,10 @@ func (m *mount) SetAside(group uint32) error { return m.Delete(group) }
 
 // Delete implements disk.Disk.
 func (m *mount) Delete(group uint32) error {
+	if !m.lists(group) && slices.Contains(m.groups(), group) {
+		defer m.proc.reach(replicaDeleted)
+	}
+	m.proc.forget(group)
 	return m.writeAtOnce(func() {
 		delete(m.logs, group)
 		delete(m.snaps, group)
@@ -275,7 +300,18 @@ func (k *sink) Close() error {
 	k.meta.Size = int64(k.buf.Len())
 	f := &snapshotFile{k.meta, bytes.Clone(k.buf.Bytes())}
 	d := k.s.m.drive
+	isSeed := !d.lists(k.s.group)
+	var reached step
+	defer func() { k.s.m.proc.reach(reached) }()
 	return k.s.m.write(func() {
+		switch log := d.logs[k.s.group]; {
+		case log == nil:
+		case isSeed:
+			reached, log.seedIndex = childWritten, k.meta.Index
+			k.s.m.node.w.checkConfiguration(entryID{logTerm{k.s.group, k.meta.Term}, k.meta.Index}, k.meta.Configuration)
+		case !log.hasEntries && k.s.group != 0:
+			reached = replicaCopied
+		}
 		files := append(d.snaps[k.s.group], f)
 		// Sort them by term and index, as raftnode does.
 		slices.SortStableFunc(files, func(a, b *snapshotFile) int {

@@ -10,5 +10,6 @@
 //
 // nemesis.go lists the faults, and package workload the callers. At the end, package check compares what
 // callers saw with what the nodes applied, and snapshots.go compares each snapshot with a replay of the log.
-// power.go decides which entries a power failure may have lost.
+// power.go decides which entries a power failure may have lost. steps.go crashes nodes in the middle of splits and
+// moves, and voters.go checks each change of members.
 package sim

@@ -26,6 +26,9 @@ func withoutVotingRule() bool { return os.Getenv(noVotingRuleEnv) != "" }
 type logFiles struct {
 	entries powerfs.Dir
 	votes   *raft.InmemStore
+
+	seedIndex  uint64 // of the fork that created it, or 0
+	hasEntries bool
 }
 
 // OpenLog implements disk.Disk.
@@ -53,7 +56,7 @@ func (m *mount) OpenLog(group uint32, create bool) (disk.Log, error) {
 		m.node.w.t.Errorf("%s can't open the log of group %d, though nothing damaged it: %v", m.node.id, group, err)
 		return nil, err
 	}
-	return &openLog{WAL: w, StableStore: m.logs[group].votes, m: m, group: group}, nil
+	return &openLog{WAL: w, StableStore: m.logs[group].votes, m: m, group: group, files: m.logs[group]}, nil
 }
 
 // Close implements disk.Disk.
@@ -67,6 +70,7 @@ type openLog struct {
 	m        *mount
 	group    uint32
 	deferred bool
+	files    *logFiles
 }
 
 // change runs f, which changes the log. Only if f syncs does it take time.
@@ -81,14 +85,47 @@ func (l *openLog) change(syncs bool, f func() error) (err error) {
 
 // StoreLogs implements raft.LogStore.
 func (l *openLog) StoreLogs(logs []*raft.Log) error {
-	return l.change(!l.deferred, func() error {
-		for i, e := range logs {
-			if e.Type == raft.LogNoop {
-				l.m.node.w.power.termStarted(l.group, e, l.termBefore(logs, i))
-			}
+	var reached []step
+	err := l.change(!l.deferred, func() error {
+		for i := range logs {
+			reached = append(reached, l.note(logs, i))
 		}
+		l.files.hasEntries = true
 		return l.WAL.StoreLogs(logs)
 	})
+	for _, s := range reached {
+		l.m.proc.reach(s)
+	}
+	return err
+}
+
+// note tells the world about logs[i], and returns the step that storing it is.
+func (l *openLog) note(logs []*raft.Log, i int) (s step) {
+	switch w, e := l.m.node.w, logs[i]; e.Type {
+	case raft.LogNoop:
+		if w.power.termStarted(l.group, e, l.termBefore(logs, i)); e.Index == l.files.seedIndex+1 {
+			s = childElected
+		}
+	case raft.LogConfiguration:
+		s = w.checkConfiguration(entryID{logTerm{l.group, e.Term}, e.Index}, raft.DecodeConfiguration(e.Data))
+	case raft.LogCommand:
+		s, _ = stepsOfCommand(l.group, e)
+	}
+	return s
+}
+
+// Close implements disk.Log. A node creates and closes a new log before it lists the group.
+func (l *openLog) Close() error {
+	last, _ := l.LastIndex()
+	err := l.WAL.Close()
+	switch term, _ := l.GetUint64(disk.KeyTerm); {
+	case last > 0 || l.m.lists(l.group):
+	case term > 0:
+		l.m.proc.reach(childBegun)
+	default:
+		l.m.proc.reach(replicaCreated)
+	}
+	return err
 }
 
 // termBefore returns the term of the entry that precedes logs[i].

@@ -16,6 +16,10 @@ type nemesis struct {
 	op   *caller         // for the operator's requests
 
 	flipped *node // the last one whose disk was damaged
+
+	promisedShards int  // see shardCount
+	hasFactor      bool // the cluster certainly has a replication factor
+	mayLoseFactor  bool // a request for "all" got no answer, so it may be applied at any time
 }
 
 // pendingRepair ends a fault.
@@ -67,23 +71,34 @@ var kinds = []fault{
 
 // run causes faults for this long.
 func (n *nemesis) run(d time.Duration) {
+	if n.w.grows() {
+		n.beginGrowth()
+	}
 	end := time.Now().Add(d)
 	for time.Now().Before(end) {
 		time.Sleep(upTo(n.rng, 1500*time.Millisecond))
 		n.mendDue(time.Now())
 		n.revive()
-		if len(n.mend) >= 3 {
+		if n.w.grows() && n.rng.IntN(4) > 0 && !(n.w.defersSyncs() && n.repairing()) { // see allVote
+			n.cause(pick(n.rng, growth))
+			time.Sleep(upTo(n.rng, 400*time.Millisecond))
+		}
+		if len(n.mend) >= n.w.maxFaults {
 			continue
 		}
 		f := pick(n.rng, kinds)
 		for withoutVotingRule() && !strings.HasPrefix(f.name, "power-loss") {
 			f = pick(n.rng, kinds)
 		}
-		mend := f.do(n)
-		n.w.counts[f.name]++
-		if mend != nil {
-			n.mend = append(n.mend, pendingRepair{time.Now().Add(100*time.Millisecond + n.length()), mend})
-		}
+		n.cause(f)
+	}
+}
+
+func (n *nemesis) cause(f fault) {
+	mend := f.do(n)
+	n.w.counts[f.name]++
+	if mend != nil {
+		n.mend = append(n.mend, pendingRepair{time.Now().Add(100*time.Millisecond + n.length()), mend})
 	}
 }
 
@@ -112,7 +127,7 @@ func (n *nemesis) mendDue(now time.Time) {
 	n.mend = later
 }
 
-// healAll ends all faults and starts all nodes.
+// healAll ends all faults and starts all nodes. The traps stay, because many moves begin only now.
 func (n *nemesis) healAll() {
 	n.w.logf("all faults end")
 	n.mendDue(time.Now().Add(time.Hour))
@@ -126,7 +141,7 @@ func (n *nemesis) healAll() {
 	n.finishRemovals()
 }
 
-// revive restarts nodes that ended because their disk failed, as a supervisor would.
+// revive restarts nodes that ended in a trap or because their disk failed, as a supervisor would.
 func (n *nemesis) revive() {
 	for _, node := range n.w.members() {
 		if node.running() || node.held || node.disk.broken() {

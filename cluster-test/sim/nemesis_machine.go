@@ -104,15 +104,13 @@ func (n *nemesis) bitFlip() func() {
 	}
 	n.flipped = node
 	n.w.power.damaged(node)
-	groups := []uint32{uint32(n.rng.IntN(n.w.shards + 1))}
+	n.w.voters.excuse(node)
+	mend := n.down(node, n.rng.IntN(2) == 0)
+	groups := node.disk.groups()
 	if n.rng.IntN(2) == 0 {
-		groups = groups[:0]
-		for g := range n.w.shards + 1 {
-			groups = append(groups, uint32(g))
-		}
+		groups = []uint32{pick(n.rng, groups)}
 	}
 	n.w.logf("bits flip on the disk of %s, in the files of groups %d", node.id, groups)
-	mend := n.down(node, n.rng.IntN(2) == 0)
 	for _, g := range groups {
 		node.disk.flip(g)
 	}
@@ -123,23 +121,23 @@ func (n *nemesis) repairing() bool {
 	return n.flipped != nil && !n.flipped.removed && !n.flipped.isHealthy(0)
 }
 
-// allVote reports whether no node is joining or leaving. If one is, and a majority loses power while another node is
+// allVote reports whether no replica is joining or leaving. If one is, and a majority loses power while another node is
 // damaged, the cluster waits for an operator.
 func (n *nemesis) allVote() bool {
 	return !slices.ContainsFunc(n.w.nodes, func(node *node) bool {
-		return !node.removed && (node.gone || !node.isHealthy(0))
+		return !node.removed && (node.gone || !node.isHealthy(0) || node.proc.srv.Cluster().Moving)
 	})
 }
 
-// isHealthy reports whether a node says that it is a voter of every group, that no repair is in
+// isHealthy reports whether a node says that it is a voter of every group that it should hold, that no repair is in
 // progress, and that each group has at least this many voters that will stay.
 func (n *node) isHealthy(voters int) bool {
-	if !n.running() {
+	if !n.running() || n.disk.isDamaged() {
 		return false
 	}
-	shards := n.proc.srv.Cluster().Shards
-	for _, s := range shards {
-		votes, own := 0, false
+	c := n.proc.srv.Cluster()
+	for _, s := range c.Shards {
+		votes, own := 0, c.ReplicationFactor != "" && !slices.Contains(s.MovingTo, n.id)
 		for _, m := range s.Members {
 			for _, node := range n.w.members() {
 				if m.ID == node.id && m.Voter {
@@ -152,7 +150,7 @@ func (n *node) isHealthy(voters int) bool {
 			return false
 		}
 	}
-	return len(shards) > 0
+	return len(c.Shards) > 0
 }
 
 // maxDrift is how fast or slow a clock can run, in parts per million.

@@ -27,16 +27,23 @@ func (n *nemesis) newNode() func() {
 	return nil
 }
 
-// removeNode removes a node if there are enough others. Its process continues for a while.
+// removeNode removes a node if there are enough others, or repeats a removal. Its process continues for a while.
 func (n *nemesis) removeNode() func() {
-	members := n.w.members()
-	if len(members) < 4 || slices.ContainsFunc(n.w.nodes, func(node *node) bool { return node.gone && !node.removed }) {
-		return nil
+	node := n.leaving()
+	if node == nil {
+		if node = n.anyNode(); !n.canSpare(node) {
+			return nil
+		}
+		if node.gone = true; !n.hasFactor {
+			n.w.voters.excuse(node)
+			n.w.power.shrink()
+		}
 	}
-	node := n.anyNode()
-	node.gone = true
-	n.w.power.shrink()
-	n.remove(node)
+	timeout := 20 * time.Second
+	if n.w.grows() { // faults should hit the moves
+		timeout = 500 * time.Millisecond
+	}
+	n.remove(node, timeout)
 	return func() {
 		if node.removed {
 			node.held = true
@@ -45,11 +52,27 @@ func (n *nemesis) removeNode() func() {
 	}
 }
 
+// leaving returns the node whose removal is not complete, or nil.
+func (n *nemesis) leaving() *node {
+	if i := slices.IndexFunc(n.w.nodes, func(node *node) bool { return node.gone && !node.removed }); i >= 0 {
+		return n.w.nodes[i]
+	}
+	return nil
+}
+
+// canSpare reports whether enough nodes remain without one. For a replication factor, they must have joined.
+func (n *nemesis) canSpare(spared *node) bool {
+	others := slices.DeleteFunc(n.w.members(), func(o *node) bool {
+		return o == spared || n.w.grows() && o.applied[0].Load() == 0
+	})
+	return len(others) >= max(3, n.w.voters.factor)
+}
+
 // remove requests a removal once.
-func (n *nemesis) remove(node *node) {
+func (n *nemesis) remove(node *node, timeout time.Duration) {
 	through := n.anyNode()
 	path := "/v1/cluster/members/" + node.id
-	err := n.op.node(through.http(), 20*time.Second).Call(context.Background(), "DELETE", path, nil, nil)
+	err := n.op.node(through.http(), timeout).Call(context.Background(), "DELETE", path, nil, nil)
 	n.w.logf("remove %s through %s: %v", node.id, through.id, err)
 	node.removed = err == nil || api.AsProblem(err).Code == api.NotFound
 }
@@ -65,7 +88,7 @@ func (n *nemesis) finishRemovals() {
 			n.begin(node)
 			time.Sleep(time.Second)
 			n.revive()
-			n.remove(node)
+			n.remove(node, 5*time.Second)
 		}
 		if node.gone && !node.removed {
 			n.w.t.Errorf("%s was not removed in time", node.id)
@@ -76,7 +99,7 @@ func (n *nemesis) finishRemovals() {
 // transfers moves leaders as fast as possible.
 func (n *nemesis) transfers() func() {
 	for range 3 + n.rng.IntN(6) {
-		to, through, shard := n.anyNode(), n.anyNode(), n.rng.IntN(n.w.shards+1)
+		to, through, shard := n.anyNode(), n.anyNode(), n.rng.IntN(n.shardCount()+1)
 		path, request := fmt.Sprintf("/v1/cluster/shards/%d/transfer", shard), api.TransferRequest{To: to.id}
 		err := n.op.node(through.http(), 2*time.Second).Call(context.Background(), "POST", path, request, nil)
 		n.w.logf("transfer shard %d to %s through %s: %v", shard, to.id, through.id, err)

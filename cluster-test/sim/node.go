@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cluster-test/check"
 	"github.com/rlstore/rlstore/raftnode"
 	"github.com/rlstore/rlstore/raftnode/disk"
@@ -24,6 +25,7 @@ import (
 // node is a machine. Its disk and clocks survive its processes.
 type node struct {
 	id     string
+	zone   string
 	w      *world
 	disk   *drive
 	clock  *clock
@@ -32,6 +34,9 @@ type node struct {
 	expect int      // --bootstrap-expect
 
 	fsyncInterval time.Duration // of the next process
+
+	// applied has the highest index of each group that any of its processes has applied.
+	applied [api.MaxShards + 1]atomic.Uint64
 
 	proc    *process // nil before the first start
 	held    bool     // a fault keeps it down
@@ -51,7 +56,11 @@ type process struct {
 	ended chan struct{} // closed when Run returns
 	err   error         // of Run; read it after ended is closed
 
-	mu      sync.Mutex // guards applied
+	started   atomic.Bool // srv is set
+	lostPower atomic.Bool // in a trap; the disk shows it at the next start
+
+	mu      sync.Mutex      // guards applied and deleted
+	deleted map[uint32]bool // groups, since their last entry
 	applied check.Replica
 
 	fsyncInterval time.Duration
@@ -73,7 +82,11 @@ func (n *node) running() bool {
 
 // start starts a new process.
 func (n *node) start() error {
-	p := &process{mount: n.disk.mount(n), ended: make(chan struct{}), applied: check.Replica{Node: n.id}}
+	if n.proc != nil && n.proc.lostPower.Swap(false) {
+		n.w.power.cut(n)
+	}
+	p := &process{ended: make(chan struct{}), applied: check.Replica{Node: n.id}, deleted: map[uint32]bool{}}
+	p.mount = n.disk.mount(n, p)
 	n.w.replicas = append(n.w.replicas, &p.applied)
 	p.fsyncInterval = n.fsyncInterval
 	n.w.power.restarted(n)
@@ -91,6 +104,7 @@ func (n *node) start() error {
 	p.srv, err = server.New(config.Config{
 		NodeID: n.id, DataDir: cmp.Or(n.w.tempDir, "/"+n.id), HTTPAddr: n.http(), RaftAddr: n.raft(), DenialsSize: "off",
 		BootstrapExpect: n.expect, Join: n.join, Shards: n.w.shards, FsyncInterval: p.fsyncInterval,
+		Zone:     n.zone,
 		Insecure: true, // the network is simulated
 		Logger:   slog.New(slog.NewTextHandler(n.w.log, nil)).With("on", n.id),
 	}, server.WithListeners(api, nodes), server.WithNode(func(c *raftnode.Config) {
@@ -101,7 +115,7 @@ func (n *node) start() error {
 		c.OpenDisk = func() (disk.Disk, error) { return p.mount, nil }
 		c.SnapshotBytes, c.TrailingBytes = n.w.snapshotBytes, n.w.snapshotBytes/4
 		c.CallerMemory = callerMemory
-		c.OnApply = func(group uint32, l *raft.Log) { p.record(n.w, group, l) }
+		c.OnApply = func(group uint32, l *raft.Log) { p.record(n, group, l) }
 	}))
 	if err != nil {
 		p.alive.Store(false)
@@ -111,6 +125,7 @@ func (n *node) start() error {
 	ctx, stop := context.WithCancel(context.Background())
 	p.stop = stop
 	n.proc = p
+	p.started.Store(true)
 	go func() {
 		defer close(p.ended)
 		p.err = p.srv.Run(ctx)
@@ -126,15 +141,35 @@ func (n *node) start() error {
 
 // record records an applied entry. What a killed process applies doesn't count, because nobody can
 // see it.
-func (p *process) record(w *world, group uint32, l *raft.Log) {
+func (p *process) record(n *node, group uint32, l *raft.Log) {
 	if !p.alive.Load() {
 		return
 	}
 	p.mu.Lock()
-	defer p.mu.Unlock()
-	entry := check.Entry{Group: group, Index: l.Index, Term: l.Term, Data: bytes.Clone(l.Data)}
+	entry := check.Entry{Group: group, Index: l.Index, Term: l.Term, Data: bytes.Clone(l.Data), Afresh: p.deleted[group]}
+	delete(p.deleted, group)
 	p.applied.Entries = append(p.applied.Entries, entry)
-	w.power.applied(entry)
+	p.mu.Unlock()
+	n.w.power.applied(entry)
+	if l.Index > n.applied[group].Load() { // a replay after a restart is no step
+		n.applied[group].Store(l.Index)
+		_, s := stepsOfCommand(group, l)
+		p.reach(s)
+	}
+}
+
+// forget notes that the process has no replica of a group any more.
+func (p *process) forget(group uint32) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.deleted[group] = true
+}
+
+// cutOff makes sure that nothing that the process does has an effect.
+func (p *process) cutOff(silent bool) {
+	p.alive.Store(false)
+	p.mount.crash()
+	p.mount.node.w.net.crash(p.mount.node.id, silent)
 }
 
 var errKilled = errors.New("killed")
@@ -145,9 +180,7 @@ func (n *node) kill(silent bool) {
 	if !n.running() {
 		return
 	}
-	p.alive.Store(false)
-	p.mount.crash()
-	n.w.net.crash(n.id, silent)
+	p.cutOff(silent)
 	p.srv.Abort(errKilled)
 	<-p.ended
 }

@@ -44,6 +44,7 @@ func idOf(e check.Entry) entryID { return entryID{logTerm{e.Group, e.Term}, e.In
 // outage says that a machine may have lost the entries that were applied between two times.
 type outage struct {
 	node     *node
+	groups   []uint32  // that it had
 	from, to time.Time // to is zero until the node has started again
 }
 
@@ -57,16 +58,16 @@ func newPowerRecord(nodes int) *powerRecord {
 
 // cut takes the power from a machine whose process has ended.
 func (p *powerRecord) cut(n *node) {
+	groups := n.disk.groups()
 	n.disk.change(func(d *drive) {
-		for group := range uint32(n.w.shards + 1) {
-			if files := d.logs[group]; files != nil {
-				files.entries.CutPower(d.rng)
-			}
+		for _, group := range groups {
+			d.logs[group].entries.CutPower(d.rng)
 		}
 		d.boots++
 		if last := n.proc; last != nil && last.fsyncInterval > 0 {
 			// An entry can just miss one sync, and then has to wait for the next.
-			p.outages = append(p.outages, &outage{node: n, from: last.stopped.Add(-last.fsyncInterval - 2*d.slowest)})
+			from := last.stopped.Add(-last.fsyncInterval - 2*d.slowest)
+			p.outages = append(p.outages, &outage{node: n, groups: groups, from: from})
 		}
 		d.slowest = 0
 	})
@@ -74,7 +75,7 @@ func (p *powerRecord) cut(n *node) {
 
 // damaged notes that a node has lost its whole log, and its vote until it is repaired.
 func (p *powerRecord) damaged(n *node) {
-	p.outages = append(p.outages, &outage{node: n})
+	p.outages = append(p.outages, &outage{node: n, groups: n.disk.groups()})
 	p.shrink()
 }
 
@@ -110,23 +111,30 @@ func (p *powerRecord) lostEntries() map[entryID]time.Time {
 	}
 	lost := map[entryID]time.Time{}
 	for id, at := range p.appliedAt {
-		term, end := newest[id.group], id.index+1
-		for term > id.term {
-			start := p.terms[logTerm{id.group, term}]
-			term, end = start.termBefore, start.index
-		}
-		if term != id.term || id.index >= end {
+		if !p.hasEntry(newest[id.group], id) {
 			lost[id] = at
 		}
 	}
 	return lost
 }
 
-// mayLose reports whether a majority lost power too soon after an entry was applied.
-func (p *powerRecord) mayLose(appliedAt time.Time) bool {
+// hasEntry reports whether the leader of a term has an entry in its log.
+func (p *powerRecord) hasEntry(term uint64, id entryID) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	end := id.index + 1
+	for term > id.term {
+		start := p.terms[logTerm{id.group, term}]
+		term, end = start.termBefore, start.index
+	}
+	return term == id.term && id.index < end
+}
+
+// mayLose reports whether a majority of a group lost power too soon after an entry was applied.
+func (p *powerRecord) mayLose(group uint32, appliedAt time.Time) bool {
 	nodes := map[*node]bool{}
 	for _, o := range p.outages {
-		if !appliedAt.Before(o.from) && (o.to.IsZero() || appliedAt.Before(o.to)) {
+		if slices.Contains(o.groups, group) && !appliedAt.Before(o.from) && (o.to.IsZero() || appliedAt.Before(o.to)) {
 			nodes[o.node] = true
 		}
 	}
@@ -137,10 +145,16 @@ func (p *powerRecord) mayLose(appliedAt time.Time) bool {
 // answers that came from them into unknown outcomes. It returns how many answers these are.
 func (w *world) forgetLostEntries() (answers int) {
 	lost := w.power.lostEntries()
+	if factor := w.voters.factor; factor > 0 {
+		w.power.fewestVoters = min(w.power.fewestVoters, factor)
+	}
 	stamps := map[logPlace][]uint64{}
 	for _, r := range w.replicas {
 		tainted := map[uint32]entryID{} // by group: a lost entry in this process's state
 		r.Entries = slices.DeleteFunc(r.Entries, func(e check.Entry) bool {
+			if e.Afresh {
+				delete(tainted, e.Group)
+			}
 			if _, isLost := lost[idOf(e)]; isLost {
 				tainted[e.Group] = idOf(e)
 				_, stamp, _, _ := header.Open(e.Data)
@@ -156,7 +170,7 @@ func (w *world) forgetLostEntries() (answers int) {
 	}
 	var times []int64 // on the journal's clock
 	for id, at := range lost {
-		if id.group == 0 || !w.power.mayLose(at) {
+		if id.group == 0 || !w.power.mayLose(id.group, at) {
 			w.t.Errorf("%+v was applied at %s and is lost, but no majority lost power then",
 				id, at.Format("15:04:05.000"))
 			return 0

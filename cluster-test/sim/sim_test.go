@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -81,9 +82,14 @@ func TestSeeds(t *testing.T) {
 	if last-first+1 < 30 {
 		return // too few seeds to cover every fault
 	}
-	for _, f := range kinds {
+	for _, f := range slices.Concat(kinds, growth) {
 		if total.Faults[f.name] == 0 {
 			t.Errorf("the fault %s never happened", f.name)
+		}
+	}
+	for _, s := range steps {
+		if last-first+1 >= 500 && total.Faults[s.faultName()] == 0 {
+			t.Errorf("no node crashed at the step %s", s)
 		}
 	}
 }

@@ -2,8 +2,13 @@ package sim
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
+	"maps"
+	"math"
+	"slices"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cluster-test/check"
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
@@ -13,24 +18,34 @@ import (
 
 // checkSnapshots replays the log up to each snapshot on each disk. The bytes must be equal.
 func (w *world) checkSnapshots() {
-	for group, log := range check.Logs(w.replicas) {
+	logs, children := check.Logs(w.replicas), map[uint32]replica.StateMachine{}
+	for group := range uint32(api.MaxShards + 1) { // a child has a higher id than its parent
+		owners := map[*snapshotFile]string{}
 		for _, n := range w.nodes {
 			for _, f := range n.disk.snapshots()[group] {
-				m := newMachine(group)
-				for _, e := range log {
-					if e.Index > f.meta.Index {
-						break
-					}
-					if _, err := m.Apply(e.Index, e.Data); err != nil {
-						return // package check reports that
-					}
-				}
-				if !bytes.Equal(encodeSnapshot(m.Capture()), f.data) {
-					w.t.Errorf("group %d: the snapshot of %s at index %d differs from a replay of the log",
-						group, n.id, f.meta.Index)
+				owners[f] = n.id
+			}
+		}
+		m, log := newMachine(group), logs[group]
+		if child, ok := children[group]; ok {
+			m = child
+		}
+		replayTo := func(index uint64) {
+			for ; len(log) > 0 && log[0].Index <= index; log = log[1:] {
+				result, _ := m.Apply(log[0].Index, log[0].Data) // package check reports an error
+				if a, _ := result.(*fsm.Applied); a != nil && a.Forked != nil {
+					children[a.Forked.Child] = replica.Adapt(a.Forked.Machine)
 				}
 			}
 		}
+		byIndex := func(a, b *snapshotFile) int { return cmp.Compare(a.meta.Index, b.meta.Index) }
+		for _, f := range slices.SortedFunc(maps.Keys(owners), byIndex) {
+			if replayTo(f.meta.Index); !bytes.Equal(encodeSnapshot(m.Capture()), f.data) {
+				w.t.Errorf("group %d: the snapshot of %s at index %d differs from a replay of the log",
+					group, owners[f], f.meta.Index)
+			}
+		}
+		replayTo(math.MaxUint64)
 	}
 }
 

@@ -79,7 +79,8 @@ type shopPolicy struct {
 	movedAt    int64 // when an edit last changed the windows of a key, on the journal's clock
 }
 
-// runShop runs that many clusters. Each begins with a backup of the one before, and the third runs out of memory.
+// runShop runs that many clusters. Each begins with a backup of the one before, and the third runs out of memory
+// and splits its shards.
 func runShop(t *testing.T, seed uint64, clusters int) check.Violations {
 	s := &shop{
 		t: t, rng: rand.New(rand.NewPCG(seed, 0)),
@@ -121,8 +122,10 @@ func (s *shop) runCluster(seed uint64, backup []byte, shards int, fill bool) []b
 	if fill {
 		s.fillMemory()
 	}
-	for range 250 {
-		s.step()
+	for i := range 250 {
+		if s.step(); fill && i == 100 {
+			s.split(shards + 2)
+		}
 	}
 	s.expire()
 	for id, cancel := range s.expiring { // the till would not learn when it expires during the restore
@@ -157,6 +160,13 @@ func (s *shop) startCluster(seed uint64, shards int) (stop func()) {
 	testutil.Must(s.t, w.waitReady(&nemesis{w: w, op: c}))
 	time.Sleep(3 * time.Second) // until the leaders have spread
 	return func() { c.close(); w.stop() }
+}
+
+// split returns when the cluster has this many shards.
+func (s *shop) split(shards int) {
+	node := send.HTTP{Client: &s.http, Addr: s.w.known()[0], Timeout: time.Minute}
+	testutil.Must(s.t, node.Call(context.Background(), "POST", "/v1/cluster/split", api.SplitRequest{To: shards}, nil))
+	time.Sleep(10 * time.Second) // until the leaders have spread
 }
 
 func (s *shop) step() {

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cluster-test/check"
 	"github.com/rlstore/rlstore/cluster-test/send"
@@ -19,13 +20,15 @@ import (
 
 // world is one simulation.
 type world struct {
-	t     *testing.T
-	seed  uint64
-	rng   *rand.Rand // only for the main goroutine
-	start time.Time
-	net   *network
-	log   *logBuffer
-	power *powerRecord
+	t      *testing.T
+	seed   uint64
+	rng    *rand.Rand // only for the main goroutine
+	start  time.Time
+	net    *network
+	log    *logBuffer
+	power  *powerRecord
+	voters voterRecord
+	traps  traps
 
 	load *workload.Workload
 
@@ -37,7 +40,10 @@ type world struct {
 	addresses []string // of the nodes' APIs; only grows
 
 	// These depend on the seed.
-	shards        int
+	shards        int    // at the start
+	firstFactor   string // the replication factor at the start; "" if the cluster never has one or splits
+	zones         int    // 0 if nodes have none
+	maxFaults     int    // at the same time
 	snapshotBytes uint64
 	callers       int
 	greedy        int             // callers that take as much as they can
@@ -63,6 +69,7 @@ const (
 	ofNetwork
 	ofPolicies
 	ofIntervals
+	ofGrowth
 	ofDisks   = 100
 	ofCallers = 1000
 )
@@ -77,6 +84,21 @@ var fsyncIntervals = [][]time.Duration{
 
 // defersSyncs reports whether nodes may run with --fsync-interval.
 func (w *world) defersSyncs() bool { return slices.Max(w.intervals) > 0 }
+
+// grows reports whether the operator sets replication factors and splits shards.
+func (w *world) grows() bool { return w.firstFactor != "" }
+
+// planGrowth chooses how a growing cluster begins, and returns its number of nodes.
+func (w *world) planGrowth(rng *rand.Rand) (nodes int) {
+	w.maxFaults, w.zones = 1+rng.IntN(3), pick(rng, []int{0, 2, 3, 3})
+	w.firstFactor = pick(rng, []string{"3", "3", "3", "3", "3", "3", "5", api.ReplicateToAll})
+	// It has more nodes and shards, and needs time to come to rest, so it saves processor time elsewhere.
+	w.load.Pace, w.greedy, w.faults = 2*w.load.Pace, w.greedy/2, w.faults*2/3
+	if w.firstFactor == "5" {
+		return 5
+	}
+	return pick(rng, []int{3, 3, 3, 5})
+}
 
 func newWorld(t *testing.T, seed uint64) *world {
 	w := &world{t: t, seed: seed, start: time.Now(), log: &logBuffer{}, counts: map[string]int{}}
@@ -99,6 +121,9 @@ func newWorld(t *testing.T, seed uint64) *world {
 	if withoutVotingRule() {
 		w.intervals = fsyncIntervals[1]
 	}
+	if w.maxFaults = 3; seed%4 != 0 && !withoutVotingRule() {
+		n = w.planGrowth(w.source(ofGrowth))
+	}
 	w.power = newPowerRecord(n)
 	var join []string
 	for i := range n {
@@ -117,6 +142,9 @@ func (w *world) addNode(expect int, join []string) *node {
 		id: fmt.Sprintf("n%d", i+1), w: w, expect: expect, join: join,
 		disk: newDisk(w.source(ofDisks + uint64(i))), clock: newClock(upTo(w.rng, 1000*time.Hour)),
 		wall: newClock(time.Duration(time.Now().UnixNano())), fsyncInterval: pick(w.rng, w.intervals),
+	}
+	if w.zones > 0 {
+		n.zone = fmt.Sprint("z", pick(w.rng, []int{i, i, i, 0})%w.zones)
 	}
 	w.nodes = append(w.nodes, n)
 	w.addressMu.Lock()
@@ -186,6 +214,12 @@ func (w *world) run() {
 	nemesis.run(w.faults)
 	nemesis.healAll()
 	err := w.waitReady(nemesis)
+	for _, s := range w.traps.replace(nil) {
+		w.counts[s.faultName()]++
+	}
+	if err == nil { // a trap may have sprung at the last moment
+		err = w.waitReady(nemesis)
+	}
 	cancel()
 	wg.Wait()
 	if err != nil {
@@ -209,23 +243,26 @@ func (w *world) run() {
 		}
 	}
 	operator.ListUsage(addrs)
+	if w.grows() {
+		addrs = []string{pick(w.rng, addrs)}
+	}
 	operator.PeekEverything(addrs)
 }
 
-// waitReady waits until every node is ready. It restarts nodes that end because their disk failed.
+// waitReady waits until every node is ready and at rest. It restarts nodes that end.
 func (w *world) waitReady(n *nemesis) error {
 	deadline := time.Now().Add(time.Minute)
 	for {
-		err := w.ready(n.op)
+		err := w.ready(n)
 		if err == nil || time.Now().After(deadline) {
 			return err
 		}
 		n.revive()
-		time.Sleep(50 * time.Millisecond)
+		time.Sleep(200 * time.Millisecond)
 	}
 }
 
-func (w *world) ready(c *caller) error {
+func (w *world) ready(nemesis *nemesis) error {
 	for _, n := range w.members() {
 		if !n.running() {
 			if n.proc != nil && n.proc.err != nil {
@@ -233,7 +270,10 @@ func (w *world) ready(c *caller) error {
 			}
 			return fmt.Errorf("node %s has ended", n.id)
 		}
-		err := c.node(n.http(), time.Second).Call(context.Background(), "GET", "/readyz?verbose", nil, nil)
+		err := nemesis.op.node(n.http(), time.Second).Call(context.Background(), "GET", "/readyz?verbose", nil, nil)
+		if err == nil {
+			err = nemesis.atRest(n)
+		}
 		if err != nil {
 			return fmt.Errorf("node %s: %w", n.id, err)
 		}

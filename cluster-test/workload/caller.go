@@ -28,6 +28,7 @@ type Caller struct {
 
 	leases []held // not ended yet
 	holds  []held
+	posted []check.Op // the last requests with an id, as they were before they were sent
 
 	// Of the policies that keep their usage.
 	reservations []held
@@ -70,6 +71,8 @@ func (c *Caller) Run(ctx context.Context) {
 			c.spendBatch()
 		case k < 86:
 			c.hold()
+		case k < 89 && len(c.posted) > 0: // a late retry, which may find its key in another shard
+			c.viaJSON(new(pick(c.rng, c.posted)), 1)
 		case k < 96:
 			c.post(true)
 		default:
@@ -84,6 +87,11 @@ func (c *Caller) pause(ctx context.Context) bool { return pause(ctx, c.w.Pace/2+
 const tags = 6
 
 func taggedKey(tag, n int) string { return fmt.Sprintf("{t%d}-%d", tag, n) }
+
+// BusyKey returns a random key that callers use, and its policy.
+func (c *Caller) BusyKey() (policy, key string) {
+	return pick(c.rng, []string{c.anyPolicy(), billed}), taggedKey(c.rng.IntN(tags/2), 0)
+}
 
 func (c *Caller) newRequestID() string { return fmt.Sprint("r-", c.w.Journal.unique()) }
 
@@ -221,7 +229,7 @@ func (c *Caller) take() {
 	c.viaClient(op)
 }
 
-// batch takes from several buckets with one call. If atomic, they are in the same shard.
+// batch takes from several buckets with one call. If atomic, they usually have the same tag.
 func (c *Caller) batch(atomic bool) {
 	ops := make([]*check.Op, 1+c.rng.IntN(4))
 	tag, number := c.rng.IntN(tags), c.w.Journal.unique()
@@ -232,6 +240,9 @@ func (c *Caller) batch(atomic bool) {
 		}
 		if strings.HasPrefix(ops[i].Policy, "pooled") != strings.HasPrefix(ops[0].Policy, "pooled") {
 			ops[i].Policy = ops[0].Policy // its keys are in another shard
+		}
+		if c.rng.IntN(8) == 0 { // they may share a shard by luck, until it is split
+			tag = c.rng.IntN(tags)
 		}
 		ops[i].Key, ops[i].Atomic = taggedKey(tag, c.rng.IntN(2)), number
 	}
@@ -255,6 +266,7 @@ func (c *Caller) post(withID bool) {
 		return
 	}
 	op.RequestID = c.newRequestID()
+	c.posted = append(c.posted[max(0, len(c.posted)-10):], *op)
 	if c.rng.IntN(8) == 0 {
 		c.record(op, func() (*oracle.Answer, error) { return c.postToTwoNodes(op) })
 	} else {

@@ -1,0 +1,142 @@
+package sim
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// growth is what the operator of a growing cluster does between the faults.
+var growth = []fault{
+	{"split-to", (*nemesis).splitTo},
+	{"split-key", (*nemesis).splitKey},
+	{"set-factor", (*nemesis).changeFactor},
+	{"new-node", (*nemesis).newNode},
+	{"remove-node", (*nemesis).removeNode},
+}
+
+// maxShards limits the splits, because each shard makes a simulation slower.
+const maxShards = 4
+
+// beginGrowth sets the first replication factor, and traps at a few steps.
+func (n *nemesis) beginGrowth() {
+	n.setFactor(n.w.firstFactor)
+	set := map[step]*trap{}
+	for range n.rng.IntN(7) {
+		set[pick(n.rng, steps)] = &trap{
+			spared: pick(n.rng, []int{0, 0, 1, 2}), victims: pick(n.rng, []int{1, 1, 2, 3}), cutsPower: n.rng.IntN(2) == 0,
+		}
+	}
+	n.w.traps.replace(set)
+}
+
+// request sends a request of the operator to any node. It doesn't wait long, so that faults hit the work that follows.
+func (n *nemesis) request(method, path string, body any) error {
+	through := n.anyNode()
+	err := n.op.node(through.http(), 200*time.Millisecond).Call(context.Background(), method, path, body, nil)
+	n.w.logf("%s %s %+v through %s: %v", method, path, body, through.id, err)
+	return err
+}
+
+func (n *nemesis) splitTo() func() {
+	return n.splitShards(api.SplitRequest{To: min(maxShards, n.shardCount()+1+n.rng.IntN(2))})
+}
+
+func (n *nemesis) splitKey() func() {
+	policy, key := n.op.BusyKey()
+	return n.splitShards(api.SplitRequest{Key: key, Policy: policy})
+}
+
+// splitShards requests a split. Often, the callers lose their last answers from before it, and have to retry after it.
+func (n *nemesis) splitShards(request api.SplitRequest) (mend func()) {
+	if n.shardCount() >= maxShards {
+		return nil
+	}
+	if nodes, callers := ids(n.w.nodes), n.w.callerHosts(); n.rng.IntN(3) == 0 {
+		heal := n.cut(nodes, callers)
+		defer func() {
+			time.Sleep(upTo(n.rng, 300*time.Millisecond))
+			eachLink(nodes, callers, n.w.net.breakAll)
+			heal()
+		}()
+	}
+	_ = n.request("POST", "/v1/cluster/split", request)
+	return nil
+}
+
+// shardCount returns the most shards that any node has reported so far, including those that are planned.
+func (n *nemesis) shardCount() int {
+	for _, node := range n.w.members() {
+		if node.running() {
+			c := node.proc.srv.Cluster()
+			for _, r := range c.SlotMap.Ranges {
+				n.promisedShards = max(n.promisedShards, int(r.Shard)+c.PendingSplits)
+			}
+		}
+	}
+	return max(n.w.shards, n.promisedShards)
+}
+
+func (n *nemesis) changeFactor() func() {
+	n.setFactor(pick(n.rng, []string{"3", "3", "3", "5", api.ReplicateToAll}))
+	return nil
+}
+
+func (n *nemesis) setFactor(factor string) {
+	v := &n.w.voters
+	if number, err := strconv.Atoi(factor); err == nil {
+		if factor != n.w.firstFactor { // the cluster may have too few nodes for more
+			number = 3
+		}
+		v.change(func() { v.factor = min(cmp.Or(v.factor, number), number) })
+	} else if leaving := n.leaving(); leaving != nil {
+		v.excuse(leaving)
+		n.w.power.shrink()
+	}
+	err := n.request("PUT", "/v1/cluster/settings", map[string]string{"replication_factor": factor})
+	n.mayLoseFactor = n.mayLoseFactor || factor == api.ReplicateToAll && err != nil
+	n.hasFactor = factor != api.ReplicateToAll && !n.mayLoseFactor && (n.hasFactor || err == nil)
+}
+
+// atRest returns an error unless a node says that all moves and splits are done, and has only the files that it needs.
+func (n *nemesis) atRest(node *node) error {
+	c := node.proc.srv.Cluster()
+	if c.Moving || c.PendingSplits > 0 || len(c.Shards) <= n.promisedShards {
+		return fmt.Errorf("moving is %v, with %d pending splits and the shards %+v", c.Moving, c.PendingSplits, c.Shards)
+	}
+	want := len(n.w.members())
+	if factor, err := strconv.Atoi(c.ReplicationFactor); err == nil {
+		want = min(want, factor)
+	}
+	var errs []error
+	for _, s := range c.Shards[1:] {
+		holders := n.w.holders(s.ID)
+		isMember := slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool { return m.ID == node.id && m.Voter })
+		if len(s.Members) != want || isMember != slices.Contains(holders, node) {
+			errs = append(errs, fmt.Errorf("shard %d has the members %+v and files on %v, want %d", s.ID, s.Members, ids(holders), want))
+		}
+		if zones := countZones(holders); zones < min(want, countZones(n.w.members())) {
+			errs = append(errs, fmt.Errorf("shard %d is on %v, which have only %d zones", s.ID, ids(holders), zones))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// holders returns the members that have files of a group.
+func (w *world) holders(group uint32) []*node {
+	return slices.DeleteFunc(w.members(), func(n *node) bool { return !slices.Contains(n.disk.groups(), group) })
+}
+
+func countZones(nodes []*node) int {
+	zones := map[string]bool{}
+	for _, n := range nodes {
+		zones[cmp.Or(n.zone, n.id)] = true
+	}
+	return len(zones)
+}
