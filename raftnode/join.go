@@ -39,7 +39,9 @@ func (n *Node) handleClusterInfo(context.Context, member.Member) (any, error) {
 // joinGroups asks the other members to add this node to their groups, unless it is in them or was removed.
 func (n *Node) joinGroups(ctx context.Context) {
 	isOutside := func(g *group.Group) bool {
-		return !g.Replica.IsVoter(n.self.ID) && !(n.CatalogView().IsPlaced() && g.Replica.IsMember(n.self.ID))
+		// If no leader talks to it, the entry that added it may have been lost before it was committed.
+		needsNoVote := n.CatalogView().IsPlaced() && g.Replica.IsMember(n.self.ID) && g.Replica.Leader() != ""
+		return !g.Replica.IsVoter(n.self.ID) && !needsNoVote
 	}
 	if n.Removed() || !slices.ContainsFunc(n.commonGroups(), isOutside) {
 		return
