@@ -17,6 +17,7 @@ type nemesis struct {
 
 	flipped *node // the last one whose disk was damaged
 
+	retriers       int  // callers that splitShards has started
 	promisedShards int  // see shardCount
 	hasFactor      bool // the cluster certainly has a replication factor
 	mayLoseFactor  bool // a request for "all" got no answer, so it may be applied at any time

@@ -53,19 +53,25 @@ func (n *nemesis) splitKey() func() {
 	return n.splitShards(api.SplitRequest{Key: key, Policy: policy})
 }
 
-// splitShards requests a split. Often, the callers lose their last answers from before it, and have to retry after it.
+// splitShards requests a split. Just before it, a caller sends takes whose answers are lost, and it retries them after it.
 func (n *nemesis) splitShards(request api.SplitRequest) (mend func()) {
 	if n.shardCount() >= maxShards {
 		return nil
 	}
-	if nodes, callers := ids(n.w.nodes), n.w.callerHosts(); n.rng.IntN(3) == 0 {
-		heal := n.cut(nodes, callers)
-		defer func() {
-			time.Sleep(upTo(n.rng, 300*time.Millisecond))
-			eachLink(nodes, callers, n.w.net.breakAll)
+	id := n.w.callers + 2 + n.w.greedy + n.retriers
+	n.retriers++
+	c, nodes, host, cutFor := n.w.caller(id), ids(n.w.nodes), []string{callerHost(id)}, upTo(n.rng, time.Second)
+	n.w.retrying.Go(func() {
+		defer c.close()
+		c.TakeFromAllTags() // so that it has connections
+		heal := n.cut(nodes, host)
+		n.w.retrying.Go(func() {
+			time.Sleep(200*time.Millisecond + cutFor)
+			eachLink(nodes, host, n.w.net.breakAll)
 			heal()
-		}()
-	}
+		})
+		c.TakeFromAllTags()
+	})
 	_ = n.request("POST", "/v1/cluster/split", request)
 	return nil
 }

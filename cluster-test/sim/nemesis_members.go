@@ -63,7 +63,7 @@ func (n *nemesis) leaving() *node {
 // canSpare reports whether enough nodes remain without one. For a replication factor, they must have joined.
 func (n *nemesis) canSpare(spared *node) bool {
 	others := slices.DeleteFunc(n.w.members(), func(o *node) bool {
-		return o == spared || n.w.grows() && o.applied[0].Load() == 0
+		return o == spared || n.w.grows() && !n.w.hasJoined(o)
 	})
 	return len(others) >= max(3, n.w.voters.factor)
 }

@@ -3,6 +3,7 @@ package sim
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -20,6 +21,8 @@ import (
 type powerRecord struct {
 	fewestVoters int       // only for the main goroutine
 	outages      []*outage // likewise
+
+	lastOfCatalog atomic.Pointer[entryID] // the newest entry that any replica has applied
 
 	mu        sync.Mutex // guards the rest
 	terms     map[logTerm]termStart
@@ -99,7 +102,9 @@ func (p *powerRecord) applied(e check.Entry) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if _, ok := p.appliedAt[idOf(e)]; !ok {
-		p.appliedAt[idOf(e)] = time.Now()
+		if p.appliedAt[idOf(e)] = time.Now(); e.Group == 0 {
+			p.lastOfCatalog.Store(new(idOf(e)))
+		}
 	}
 }
 

@@ -166,7 +166,7 @@ func (s *shop) startCluster(seed uint64, shards int) (stop func()) {
 func (s *shop) split(shards int) {
 	node := send.HTTP{Client: &s.http, Addr: s.w.known()[0], Timeout: time.Minute}
 	testutil.Must(s.t, node.Call(context.Background(), "POST", "/v1/cluster/split", api.SplitRequest{To: shards}, nil))
-	time.Sleep(10 * time.Second) // until the leaders have spread
+	time.Sleep(5 * time.Second) // until the leaders have spread
 }
 
 func (s *shop) step() {

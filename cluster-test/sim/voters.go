@@ -68,3 +68,17 @@ func (w *world) checkConfiguration(id entryID, now raft.Configuration) step {
 	}
 	return ""
 }
+
+// hasJoined reports whether the entry that adds a node to the catalog's group is certainly committed.
+func (w *world) hasJoined(n *node) bool {
+	w.voters.mu.Lock()
+	defer w.voters.mu.Unlock()
+	last := w.power.lastOfCatalog.Load()
+	for id, c := range w.voters.configs {
+		if id.group == 0 && id.index < last.index && w.power.hasEntry(last.term, id) &&
+			slices.ContainsFunc(c.Servers, func(s raft.Server) bool { return member.ID(s.ID).Name() == n.id }) {
+			return true
+		}
+	}
+	return false
+}

@@ -30,7 +30,8 @@ type world struct {
 	voters voterRecord
 	traps  traps
 
-	load *workload.Workload
+	load     *workload.Workload
+	retrying sync.WaitGroup // see splitShards
 
 	tempDir string // a real directory, in which nodes store a backup while they restore it; or ""
 
@@ -222,6 +223,7 @@ func (w *world) run() {
 	}
 	cancel()
 	wg.Wait()
+	w.retrying.Wait()
 	if err != nil {
 		w.t.Errorf("the cluster was not ready a minute after the last fault ended: %v", err)
 		return

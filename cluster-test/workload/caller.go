@@ -253,6 +253,19 @@ func (c *Caller) batch(atomic bool) {
 	}
 }
 
+// TakeFromAllTags sends a batch with the Go client that most splits would divide. Some of its takes have request ids.
+func (c *Caller) TakeFromAllTags() {
+	var takes []*check.Op
+	for _, tag := range c.rng.Perm(tags) {
+		op := c.newOp(wire.Take)
+		op.Key, op.MaxWaitMS = taggedKey(tag, 0), 0
+		takes = append(takes, op)
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), 2*requestTimeout)
+	defer cancel()
+	c.w.Journal.record(c.id, takes, func() { c.cl.SendBatch(ctx, takes) })
+}
+
 // post takes or refunds over HTTP. With a request id, it tries again if there is no answer, sometimes
 // with two nodes at the same time. Without one, the outcome stays unknown.
 func (c *Caller) post(withID bool) {
