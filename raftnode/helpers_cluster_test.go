@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"context"
 	"flag"
 	"fmt"
 	"log/slog"
@@ -253,5 +254,7 @@ func (c *testCluster) mustTransfer(shard uint32, to string) {
 // mustRemove removes a node through node i.
 func (c *testCluster) mustRemove(i int, name string) {
 	c.t.Helper()
-	mustSucceed(c.t, func() error { return c.nodes[i].RemoveMember(c.t.Context(), name) })
+	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute) // it waits for moves
+	defer cancel()
+	mustSucceed(c.t, func() error { return c.nodes[i].RemoveMember(ctx, name) })
 }
