@@ -52,6 +52,7 @@ type Node struct {
 	ctx      context.Context // ends with Close
 	stop     context.CancelFunc
 	starting sync.WaitGroup // runs enterCluster
+	placing  sync.WaitGroup // runs [group.Groups.Run]
 	tasks    sync.WaitGroup // all other goroutines that Close waits for
 }
 
@@ -154,7 +155,7 @@ func (n *Node) Start(h Handlers) {
 	n.starting.Go(func() { n.enterCluster(n.ctx) })
 }
 
-// enterCluster finds or starts a cluster if the node is not in one, and then runs the background tasks.
+// enterCluster finds or starts a cluster if the node is not in one, and then starts the background tasks.
 func (n *Node) enterCluster(ctx context.Context) {
 	if len(n.groups.All()) == 0 {
 		err := n.bootstrap.Run(ctx)
@@ -170,7 +171,7 @@ func (n *Node) enterCluster(ctx context.Context) {
 	}
 	n.warnAboutIgnoredFlags()
 	n.startTasks(ctx)
-	n.groups.Run(ctx)
+	n.placing.Go(func() { n.groups.Run(ctx) })
 }
 
 // balanceEvery is how often a node balances the leaders, and promotes the nodes that have caught up.
@@ -270,6 +271,7 @@ func (n *Node) Close() error {
 	n.leadershipBlocks.Add(1)
 	n.stop()
 	n.starting.Wait() // it may be opening the groups
+	n.placing.Wait()
 	errs := []error{n.groups.Close()}
 	if err := n.port.Close(); err != nil && !errors.Is(err, net.ErrClosed) {
 		errs = append(errs, err)
