@@ -7,7 +7,11 @@ import "github.com/rlstore/rlstore/fsm/internal/table"
 // A row that many keys share stays, unless its pool moves. But those keys may still get refunds or settle reservations,
 // so the other ledger gets an empty row that can become negative. A listing adds them up.
 func (l *Ledger) Divide(to *Ledger, moves func(a Account, key string) bool) {
-	ids := make([]uint32, len(l.labels.byID)) // in the other ledger, plus 1
+	type tally struct {
+		id             uint32 // in the other ledger
+		records, bytes int
+	}
+	moved := make([]tally, len(l.labels.byID)) // by label
 	for _, s := range [...]struct{ from, to *shelf }{{&l.latest, &to.latest}, {&l.archive, &to.archive}} {
 		var addEmptyRows []func()
 		s.to.cursor = s.from.cursor
@@ -26,18 +30,26 @@ func (l *Ledger) Divide(to *Ledger, moves func(a Account, key string) bool) {
 			if !moves(lab.Account, key) {
 				return 0, table.Stays
 			}
-			id := &ids[r.SetID()]
-			if *id == 0 {
-				*id = to.ref(*lab) + 1
-			} else {
-				to.labels.refs[*id-1]++
+			t := &moved[r.SetID()]
+			if t.records == 0 {
+				t.id = to.ref(*lab)
 			}
-			to.countRecord(lab, key, 1)
-			l.release(r)
-			return *id - 1, table.Moves
+			t.records, t.bytes = t.records+1, t.bytes+RecordBytes(key)
+			if isSharedName(key) {
+				l.shared, to.shared = l.shared-1, to.shared+1
+			}
+			return t.id, table.Moves
 		})
 		for _, add := range addEmptyRows {
 			add()
+		}
+	}
+	for id, t := range moved {
+		if lab := l.labels.byID[id]; t.records > 0 {
+			to.labels.refs[t.id] += t.records - 1
+			to.count(lab, t.bytes)
+			l.count(lab, -t.bytes)
+			l.unref(uint32(id), t.records)
 		}
 	}
 }

@@ -109,13 +109,16 @@ func (l *Ledger) ref(lab label) uint32 {
 
 // release updates the counters for a record that is about to be deleted. It may be corrupt.
 func (l *Ledger) release(r table.Record) {
-	ls, id := &l.labels, r.SetID()
-	lab := ls.get(id)
-	if lab == nil {
-		return
+	if lab := l.labels.get(r.SetID()); lab != nil {
+		l.countRecord(lab, r.Key(), -1)
+		l.unref(r.SetID(), 1)
 	}
-	l.countRecord(lab, r.Key(), -1)
-	if ls.refs[id]--; ls.refs[id] == 0 {
+}
+
+// unref counts fewer records that use a label.
+func (l *Ledger) unref(id uint32, records int) {
+	ls, lab := &l.labels, l.labels.byID[id]
+	if ls.refs[id] -= records; ls.refs[id] == 0 {
 		l.count(lab, -labelBytes-len(lab.Policy)-len(lab.name))
 		delete(ls.ids, *lab)
 		ls.byID[id], ls.free = nil, append(ls.free, id)

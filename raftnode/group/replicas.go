@@ -107,6 +107,7 @@ func (gs *Groups) countArriving() (n int) {
 
 // add creates and starts this node's replica of a shard. It is empty if c is nil.
 func (gs *Groups) add(ctx context.Context, id uint32, c *child) (*Shard, error) {
+	start := time.Now()
 	if slices.Contains(gs.cfg.NodeFile.Get().Groups(), id) {
 		c = nil // an earlier attempt has created its files
 	} else if err := gs.createFiles(id, c); err != nil {
@@ -121,7 +122,7 @@ func (gs *Groups) add(ctx context.Context, id uint32, c *child) (*Shard, error) 
 	s := startShard(g, machine, open.catalog)
 	gs.open.Store(open.with(id, s))
 	gs.startTasks(ctx, g)
-	g.logger.Info("this node has a new replica")
+	g.logger.Info("this node has a new replica", "took", time.Since(start).Round(time.Millisecond))
 	return s, nil
 }
 

@@ -87,7 +87,11 @@ func (s *Shard) fork(ctx context.Context, view *catalogfsm.View) error {
 	if ready <= len(voters)/2 || !s.catalogCurrent() {
 		return errors.New("too few nodes are up and have disk space")
 	}
-	return s.Replica.ApplyAlone(ctx, func() []byte { return fsm.EncodeFork(s.clusterTime.Now(), f) })
+	start := time.Now()
+	if err = s.Replica.ApplyAlone(ctx, func() []byte { return fsm.EncodeFork(s.clusterTime.Now(), f) }); err == nil {
+		s.logger.Info("the shard has split", "new_shard", f.Child, "took", time.Since(start).Round(time.Millisecond))
+	}
+	return err
 }
 
 // admit refuses a proposal with a key that a fork has taken away since its caller chose the shard. The log would refuse

@@ -112,8 +112,10 @@ func (r *Replica) openTransport(hlog hclog.Logger) *transport {
 
 // startRaft writes the initial members of a new group, and starts the group's Raft.
 func (r *Replica) startRaft(hlog hclog.Logger) error {
-	if err := alignLogWithSnapshot(r.log, r.snapshots); err != nil {
-		return err
+	if !r.cfg.Seeded {
+		if err := alignLogWithSnapshot(r.log, r.snapshots); err != nil {
+			return err
+		}
 	}
 	if r.cfg.FirstMembers != nil {
 		if err := undoPartialBootstrap(r.log, r.snapshots); err != nil {

@@ -127,15 +127,25 @@ func (x *Index) Prefetch(tag uint32) Entry {
 	return x.cells[x.firstCell(tag)]
 }
 
-// Reserve gives the index the smallest size that has room for n more entries.
+// Reserve makes room for n more entries. If they came in the order of their tags, they would otherwise crowd together.
 func (x *Index) Reserve(n int) {
-	size := minCells
+	size := len(x.cells)
 	for (x.n+n)*5 > size*4 {
-		size *= 2
+		size = max(minCells, 2*size)
 	}
-	if x.n+n == 0 {
-		*x = Index{}
-	} else if size != len(x.cells) {
+	if size > len(x.cells) {
 		x.resize(size)
 	}
+}
+
+// Drain removes all entries, and appends them to dst, roughly in the order of their tags. The index keeps its size.
+func (x *Index) Drain(dst []Entry) []Entry {
+	for _, e := range x.cells {
+		if e != 0 {
+			dst = append(dst, e)
+		}
+	}
+	clear(x.cells)
+	x.n = 0
+	return dst
 }

@@ -1,5 +1,7 @@
 package table
 
+import "github.com/rlstore/rlstore/fsm/internal/hashindex"
+
 // Fate says what [Table.Divide] does with a record.
 type Fate uint8
 
@@ -12,31 +14,56 @@ const (
 
 // Divide moves or copies records to an empty table, where they have the set ids that decide returns. The order of the
 // calls differs between replicas.
+//
+// Takes wait for it, so it leaves the records that stay where they are. The next sweeps close the gaps.
 func (t *Table) Divide(to *Table, decide func(Record) (setID uint32, _ Fate)) {
+	type leaver struct {
+		hashindex.Entry
+		setID uint32
+		fate  Fate
+	}
+	var leavers []leaver
 	for i := range t.stripes {
-		old := t.stripes[i]
-		t.swept = old.index.AppendRange(t.swept[:0], 0, 1<<32-1)
-		t.stripes[i], t.records, t.bytes = stripe{}, t.records-len(t.swept), t.bytes-old.bytes
-		// The tags come in order, so in an index that grows with them, they would all crowd at its start.
-		t.stripes[i].index.Reserve(len(t.swept))
-		to.stripes[i].index.Reserve(len(t.swept))
+		from, into := &t.stripes[i], &to.stripes[i]
+		from.prefetch()
+		t.swept, leavers = from.index.Drain(t.swept[:0]), leavers[:0]
 		for _, e := range t.swept {
-			r := old.record(e.Value())
-			setID, fate := decide(r)
+			setID, fate := decide(from.record(e.Value()))
 			if fate != Moves {
-				t.addCopy(&t.stripes[i], e.Tag(), r)
+				from.index.Add(e.Tag(), e.Value())
 			}
 			if fate != Stays {
-				to.addCopy(&to.stripes[i], e.Tag(), r).PutHeader(setID, r.Stamp())
+				leavers = append(leavers, leaver{e, setID, fate})
 			}
 		}
-		t.stripes[i].index.Reserve(0)
-		to.stripes[i].index.Reserve(0)
+		// They are almost in order. With the rest done by insertion, a snapshot has nothing to sort.
+		for n := range leavers {
+			for ; n > 0 && leavers[n].Entry < leavers[n-1].Entry; n-- {
+				leavers[n], leavers[n-1] = leavers[n-1], leavers[n]
+			}
+		}
+		into.index.Reserve(len(leavers))
+		for _, l := range leavers {
+			r := from.record(l.Value())
+			added := to.add(into, l.Tag(), min(r.size(), len(r))) // its size may be corrupt
+			copy(added, r)
+			added.PutHeader(l.setID, r.Stamp())
+			if l.fate == Moves {
+				t.markDead(from, l.Value())
+			}
+		}
 	}
+	t.untidy = stripes
 }
 
-func (t *Table) addCopy(s *stripe, tag uint32, r Record) Record {
-	added := t.add(s, tag, min(r.size(), len(r))) // its size may be corrupt
-	copy(added, r)
-	return added
+// prefetch reads a stripe's pages in order, which is much faster than the first random accesses. See [Table.Prefetch].
+//
+//go:noinline
+func (s *stripe) prefetch() (sum byte) {
+	for _, p := range s.pages {
+		for i := 0; i < pageSize; i += 64 {
+			sum += p.buf[i]
+		}
+	}
+	return sum
 }

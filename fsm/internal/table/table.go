@@ -38,7 +38,8 @@ type Table struct {
 	epoch        uint64 // captures so far
 	openCaptures int    // while there are any, pages of earlier epochs must not change
 
-	swept []hashindex.Entry // buffer for sweepStripe
+	untidy int               // the stripes below this number have not been compacted since Divide
+	swept  []hashindex.Entry // buffer for sweepStripe
 }
 
 type stripe struct {
@@ -116,13 +117,13 @@ func (t *Table) add(s *stripe, tag uint32, size int) Record {
 // Delete removes a record that was found.
 func (t *Table) Delete(at Place) {
 	s := t.stripeOf(at.Hash)
-	t.markDead(s, tagOf(at.Hash), at.addr)
+	s.index.Remove(tagOf(at.Hash), at.addr)
+	t.markDead(s, at.addr)
 	t.compact(s)
 }
 
-// markDead removes a record without moving any other.
-func (t *Table) markDead(s *stripe, tag, addr uint32) {
-	s.index.Remove(tag, addr)
+// markDead removes a record that has left the index, without moving any other.
+func (t *Table) markDead(s *stripe, addr uint32) {
 	t.unshare(s, int(addr>>pageShift))
 	r := s.record(addr)
 	r[offDead] |= deadFlag
@@ -190,11 +191,18 @@ func (t *Table) Prefetch(hashes []uint64) (sum uint64) {
 	return sum
 }
 
+// tidyBudget is how much of a sweep's budget lets it compact one more stripe after [Table.Divide].
+const tidyBudget = 256
+
 // Sweep visits about budget records, from the hash cursor on, and deletes those for which drop returns true.
 // It returns the cursor for the next call. With n records, it covers at most budget/n of all hashes.
 //
 // Which records it visits depends only on their hashes, not on the layout in memory. Their order may vary.
 func (t *Table) Sweep(cursor uint64, budget int, drop func(Record) bool) uint64 {
+	for n := 0; t.untidy > 0 && n <= budget/tidyBudget; n++ {
+		t.untidy--
+		t.compact(&t.stripes[t.untidy])
+	}
 	if t.records == 0 {
 		return cursor
 	}
@@ -228,7 +236,8 @@ func (t *Table) sweepStripe(cursor, window uint64, budget int, drop func(Record)
 		}
 		visited++
 		if drop(s.record(e.Value())) {
-			t.markDead(s, e.Tag(), e.Value())
+			s.index.Remove(e.Tag(), e.Value())
+			t.markDead(s, e.Value())
 		}
 	}
 	t.compact(s)

@@ -15,7 +15,8 @@ const module = "github.com/rlstore/rlstore"
 // layers lists the directories from top to bottom. A package may import only from its own directory and from
 // lower lines. A directory includes its subdirectories, unless they are listed too.
 var layers = []string{
-	"bench cluster-test deploy examples sdk",
+	"bench",
+	"cluster-test deploy examples sdk",
 	"cmd client/rltest cluster-test/process",
 	"server edge",
 	"httpapi raftnode rlsapi respapi dashboard limiter/memnode cmd/rlstore/loadgen client/rlgrpc client/rlotel",
