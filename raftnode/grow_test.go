@@ -9,10 +9,16 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
+
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/test/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/group"
+	"github.com/rlstore/rlstore/raftnode/recovery"
 )
 
 func (c *testCluster) setFactor(factor string) {
@@ -107,4 +113,47 @@ func TestAMoveWhoseTargetDiesIsGivenUp(t *testing.T) {
 	c.setFactor(api.ReplicateToAll)
 	c.open(3)
 	c.awaitRest(2, 2, 2, 2)
+}
+
+// noNewSnapshots is a disk on which shard 3 can't write a snapshot.
+type noNewSnapshots struct {
+	disk.Disk
+	disk.Snapshots
+}
+
+func (d noNewSnapshots) OpenSnapshots(id uint32, log hclog.Logger) (_ disk.Snapshots, err error) {
+	if d.Snapshots, err = d.Disk.OpenSnapshots(id, log); id != 3 {
+		return d.Snapshots, err
+	}
+	return d, err
+}
+
+func (noNewSnapshots) Create(raft.SnapshotVersion, uint64, uint64, raft.Configuration, uint64,
+	raft.Transport) (raft.SnapshotSink, error) {
+	return nil, syscall.EIO
+}
+
+func TestANewShardSurvivesAStopBeforeItsFirstSnapshot(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	n := c.open(0, founding(1), func(cfg *Config) {
+		cfg.OpenDisk = func() (disk.Disk, error) { d, err := disk.Open(cfg.DataDir); return noNewSnapshots{Disk: d}, err }
+	})
+	c.awaitReady()
+	tag := keyOf(n, 1)
+	c.mustTake(1)
+	c.mustChange(catalogfsm.Command{BeginSplit: &catalogfsm.BeginSplit{Slot: new(api.Slot(tag))}})
+	c.awaitRest(3)
+	mustSucceed(t, func() error { return <-submit(n, wire.Op{Kind: wire.Take, Cost: 1, Key: "{" + tag + "}later"}) })
+	if n.groups.Shard(1).Replica.Snapshot(t.Context(), 0) == nil {
+		t.Error("the parent has replaced the fork with a snapshot")
+	}
+	c.close(0)
+
+	report, err := recovery.Recover(recovery.Options{DataDir: c.dataDir(0)})
+	testutil.Must(t, err)
+	testutil.Equal(t, "buckets that a recovery finds", report.Groups[3].Buckets, 2)
+	n = c.open(0)
+	c.awaitReady()
+	testutil.Equal(t, "buckets after a restart", n.groups.Shard(3).Machine.Stats().Buckets, 2)
 }

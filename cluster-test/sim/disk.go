@@ -300,14 +300,13 @@ func (k *sink) Close() error {
 	k.meta.Size = int64(k.buf.Len())
 	f := &snapshotFile{k.meta, bytes.Clone(k.buf.Bytes())}
 	d := k.s.m.drive
-	isSeed := !d.lists(k.s.group)
 	var reached step
 	defer func() { k.s.m.proc.reach(reached) }()
 	return k.s.m.write(func() {
 		switch log := d.logs[k.s.group]; {
 		case log == nil:
-		case isSeed:
-			reached, log.seedIndex = childWritten, k.meta.Index
+		case k.meta.Index == log.seedIndex:
+			reached = childWritten
 			k.s.m.node.w.checkConfiguration(entryID{logTerm{k.s.group, k.meta.Term}, k.meta.Index}, k.meta.Configuration)
 		case !log.hasEntries && k.s.group != 0:
 			reached = replicaCopied

@@ -27,8 +27,8 @@ type logFiles struct {
 	entries powerfs.Dir
 	votes   *raft.InmemStore
 
-	seedIndex  uint64 // of the fork that created it, or 0
-	hasEntries bool
+	seedIndex, seedTerm uint64 // of the fork that created it, or 0
+	hasEntries          bool
 }
 
 // OpenLog implements disk.Disk.
@@ -137,6 +137,9 @@ func (l *openLog) termBefore(logs []*raft.Log, i int) uint64 {
 		return before.Term
 	}
 	snapshots := l.m.snaps[l.group]
+	if len(snapshots) == 0 {
+		return l.files.seedTerm
+	}
 	return snapshots[len(snapshots)-1].meta.Term
 }
 

@@ -23,9 +23,9 @@ const (
 	splitQueued    step = "split-queued"
 	forkStored     step = "fork-stored"
 	forkApplied    step = "fork-applied"
-	childBegun     step = "child-begun"   // it has a log, but no snapshot
-	childWritten   step = "child-written" // but node.json doesn't list it
-	childListed    step = "child-listed"
+	childBegun     step = "child-begun"   // it has a log, but node.json doesn't list it
+	childListed    step = "child-listed"  // but it has no snapshot
+	childWritten   step = "child-written" // but node.json still has the fork
 	childElected   step = "child-elected" // its first entry is stored
 	slotMapStored  step = "slot-map-stored"
 	slotMapApplied step = "slot-map-applied"
@@ -43,7 +43,7 @@ const (
 )
 
 var steps = []step{
-	splitQueued, forkStored, forkApplied, childBegun, childWritten, childListed, childElected, slotMapStored, slotMapApplied,
+	splitQueued, forkStored, forkApplied, childBegun, childListed, childWritten, childElected, slotMapStored, slotMapApplied,
 	leavingApplied, placementApplied, replicaCreated, replicaListed, nonvoterAdded, replicaCopied, voterAdded, voterRemoved,
 	replicaUnlisted, replicaDeleted,
 }
@@ -132,7 +132,11 @@ func (d *drive) storeNodeFile(b []byte) step {
 	added := slices.IndexFunc(now, func(group uint32) bool { return !slices.Contains(before.Groups(), group) })
 	switch {
 	case !before.GroupsCreated:
-	case added >= 0 && d.snaps[now[added]] != nil:
+	case len(d.state.Forks) > len(before.Forks):
+		f := d.state.Forks[len(before.Forks)]
+		log := d.logs[f.Child]
+		log.seedIndex = f.Index
+		log.seedTerm, _ = log.votes.GetUint64(disk.KeyTerm)
 		return childListed
 	case added >= 0:
 		return replicaListed

@@ -42,9 +42,18 @@ type NodeState struct {
 	Held []uint32 `json:"held,omitempty"`
 	// Dropped lists the shards that this node has ever deleted, and with them its votes.
 	Dropped []uint32 `json:"dropped,omitempty"`
+	// Forks lists the new shards that may have no snapshot yet, oldest first.
+	Forks []Fork `json:"forks,omitempty"`
 
 	// Sum is the CRC-32C, in hex, of the same document without it.
 	Sum string `json:"crc32c,omitempty"`
+}
+
+// Fork says which entry of a parent's log creates the state with which a child's log begins.
+type Fork struct {
+	Parent uint32 `json:"parent"`
+	Index  uint64 `json:"index"`
+	Child  uint32 `json:"child"`
 }
 
 // Groups returns the ids of the groups that have files here, in order. The first is the catalog.
@@ -180,13 +189,25 @@ func (state *NodeState) setRepairState(group uint32, repair *RepairState) {
 	}
 }
 
-// AddGroup records that a group has files here. If this node has had it before, the replica needs a repair.
-func (f *NodeFile) AddGroup(id uint32) error {
+// AddGroup records that a group has files here. If this node has had it before, the replica needs a repair. from
+// is nil if the group begins empty.
+func (f *NodeFile) AddGroup(id uint32, from *Fork) error {
 	return f.Update(func(state *NodeState) error {
 		state.Held = sortedWith(state.Groups(), id)
+		if from != nil {
+			state.Forks = append(slices.Clip(state.Forks), *from)
+		}
 		if slices.Contains(state.Dropped, id) {
 			state.setRepairState(id, &RepairState{Group: id, Returning: true})
 		}
+		return nil
+	})
+}
+
+// ForgetFork records that a child no longer needs its parent's log.
+func (f *NodeFile) ForgetFork(child uint32) error {
+	return f.Update(func(state *NodeState) error {
+		state.Forks = slices.DeleteFunc(slices.Clone(state.Forks), func(f Fork) bool { return f.Child == child })
 		return nil
 	})
 }

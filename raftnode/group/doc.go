@@ -8,7 +8,7 @@
 // Takes reach a shard through [Groups.Submit] (takes.go), or through [Groups.Forward] if another node leads it.
 //
 // A node may lack a shard. The catalog's leader decides where each belongs (plan.go), nodes open and drop their replicas
-// (replicas.go), and each leader changes its members (moves.go). split.go turns a shard into two.
+// (replicas.go), and each leader changes its members (moves.go). split.go and children.go turn a shard into two.
 //
 // You can request a change on any node. For example, [Group.AddMember] finds the leader and runs addMemberAsLeader
 // there (leader.go). Errors are *api.Problem.

@@ -104,6 +104,9 @@ func New(cfg Config) *Groups {
 
 // Open opens and starts the catalog and the shards that node.json names.
 func (gs *Groups) Open() error {
+	if err := gs.repeatForks(); err != nil {
+		return err
+	}
 	state := gs.cfg.NodeFile.Get()
 	// Most of the work is reading snapshots and logs, so open as many groups at once as there are
 	// processors.
@@ -114,7 +117,7 @@ func (gs *Groups) Open() error {
 	opening.SetLimit(runtime.GOMAXPROCS(0))
 	for i, id := range ids {
 		opening.Go(func() (err error) {
-			all[i], shardMachines[i], err = gs.openOrSetAside(id, nil)
+			all[i], shardMachines[i], err = gs.openOrSetAside(id)
 			return err
 		})
 	}
@@ -136,8 +139,8 @@ func (gs *Groups) Open() error {
 }
 
 // openOrSetAside is like openGroup, but begins a repair if the files are damaged.
-func (gs *Groups) openOrSetAside(id uint32, c *child) (*Group, *fsm.Machine, error) {
-	g, machine, err := gs.openGroup(id, c)
+func (gs *Groups) openOrSetAside(id uint32) (*Group, *fsm.Machine, error) {
+	g, machine, err := gs.openGroup(id, nil)
 	if errors.Is(err, disk.ErrDamaged) {
 		if err = gs.setAside(id, err); err == nil {
 			return gs.openGroup(id, nil)
@@ -146,8 +149,8 @@ func (gs *Groups) openOrSetAside(id uint32, c *child) (*Group, *fsm.Machine, err
 	return g, machine, err
 }
 
-// openGroup opens a group without starting it. It also returns a shard's buckets. c is nil unless its seed was just
-// written.
+// openGroup opens a group without starting it. It also returns a shard's buckets. c is nil unless a fork has just
+// created the shard.
 func (gs *Groups) openGroup(id uint32, c *child) (*Group, *fsm.Machine, error) {
 	cfg := gs.cfg
 	g := &Group{
@@ -155,12 +158,13 @@ func (gs *Groups) openGroup(id uint32, c *child) (*Group, *fsm.Machine, error) {
 		clusterTime: clustertime.NewTimekeeper(cfg.SteadyClock), groups: gs, membersLock: semaphore.NewWeighted(1),
 	}
 	var shardMachine *fsm.Machine
+	var seed *replica.Seed
 	var syncEvery time.Duration
 	machine := replica.Adapt(cfg.CatalogMachine)
 	if id != CatalogID {
 		shardMachine = fsm.New(id, fsm.Options{CallerMemory: cfg.CallerMemory})
 		if c != nil {
-			shardMachine, g.clusterTime = c.machine, c.clusterTime
+			shardMachine, g.clusterTime, seed = c.machine, c.clusterTime, &c.seed
 		}
 		machine, syncEvery = replica.Adapt(shardMachine), cfg.SyncEvery
 		g.slotMapVersion = func() uint64 { return shardMachine.Stats().SlotMapVersion }
@@ -177,7 +181,7 @@ func (gs *Groups) openGroup(id uint32, c *child) (*Group, *fsm.Machine, error) {
 	g.Replica, err = replica.Open(replica.Config{
 		ID: id, MemberID: g.self, Machine: machine, ClusterTime: g.clusterTime,
 		Disk: cfg.Disk, Port: cfg.Port, Addresses: cfg.Peers,
-		FirstStart: firstStart, FirstMembers: founders, Seeded: c != nil, KeepsLog: g.isForking,
+		FirstStart: firstStart, FirstMembers: founders, Seed: seed, KeepsLog: g.keepsLog,
 		Format: cfg.activeFormat, RepairState: g.repairState, DiskFull: cfg.DiskFull,
 		SyncEvery: syncEvery, MustSync: fsm.MustSync,
 		OnApply:         gs.onApply,

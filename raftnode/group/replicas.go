@@ -3,6 +3,7 @@ package group
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -84,7 +85,7 @@ func (gs *Groups) openWanted(ctx context.Context) {
 	}
 	view, self, node := gs.cfg.CatalogMachine.View(), gs.cfg.Self.ID, gs.cfg.NodeFile.Get()
 	for id := uint32(1); int(id) <= view.Shards() && ctx.Err() == nil; id++ {
-		if gs.Shard(id) != nil {
+		if gs.Shard(id) != nil || gs.children[id].Load() != nil {
 			continue
 		}
 		missedFork := !slices.Contains(node.Dropped, id) && slices.Contains(gs.membership(id).Voters, self)
@@ -107,14 +108,13 @@ func (gs *Groups) countArriving() (n int) {
 
 // add creates and starts this node's replica of a shard. It is empty if c is nil.
 func (gs *Groups) add(ctx context.Context, id uint32, c *child) (*Shard, error) {
-	start := time.Now()
-	if slices.Contains(gs.cfg.NodeFile.Get().Groups(), id) {
-		c = nil // an earlier attempt has created its files
-	} else if err := gs.createFiles(id, c); err != nil {
+	if err := gs.createFiles(id, c); err != nil {
 		return nil, err
 	}
-	g, machine, err := gs.openOrSetAside(id, c)
-	if err != nil {
+	g, machine, err := gs.openGroup(id, c)
+	if err != nil { // node.json has the shard, so the next start opens or repairs it
+		gs.cfg.OnFatal(fmt.Errorf("%s: %w", gs.cfg.DataDir, err))
+		<-ctx.Done()
 		return nil, err
 	}
 	g.arriving.Store(true)
@@ -122,7 +122,7 @@ func (gs *Groups) add(ctx context.Context, id uint32, c *child) (*Shard, error) 
 	s := startShard(g, machine, open.catalog)
 	gs.open.Store(open.with(id, s))
 	gs.startTasks(ctx, g)
-	g.logger.Info("this node has a new replica", "took", time.Since(start).Round(time.Millisecond))
+	g.logger.Info("this node has a new replica")
 	return s, nil
 }
 
@@ -131,20 +131,22 @@ func (gs *Groups) createFiles(id uint32, c *child) error {
 		return err
 	}
 	if c != nil {
-		if err := c.seed.Write(gs.cfg.Disk); err != nil {
+		if err := c.seed.CreateLog(gs.cfg.Disk); err != nil {
 			return err
 		}
-	} else if log, err := gs.cfg.Disk.OpenLog(id, true); err != nil {
+		return gs.cfg.NodeFile.AddGroup(id, &c.Fork)
+	}
+	if log, err := gs.cfg.Disk.OpenLog(id, true); err != nil {
 		return err
 	} else if err := log.Close(); err != nil {
 		return err
 	}
-	return gs.cfg.NodeFile.AddGroup(id)
+	return gs.cfg.NodeFile.AddGroup(id, nil)
 }
 
 // askForRelease passes a shard to [Groups.Run] if neither the catalog nor its leader needs this node's replica.
 func (gs *Groups) askForRelease(ctx context.Context, s *Shard) {
-	if !gs.catalogCurrent() || s.isWanted() || s.isForking() {
+	if !gs.catalogCurrent() || s.isWanted() || s.keepsLog() {
 		return
 	}
 	callCtx, cancel := context.WithTimeout(ctx, rpc.Timeout)
@@ -173,7 +175,7 @@ func (g *Group) releaseAsLeader(ctx context.Context, id member.ID) (released boo
 
 // drop closes and deletes a replica that its leader has released.
 func (gs *Groups) drop(s *Shard) {
-	if s.isWanted() {
+	if s.isWanted() || s.keepsLog() {
 		return
 	}
 	if err := gs.cfg.NodeFile.DropGroup(s.ID); err != nil {

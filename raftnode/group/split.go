@@ -4,12 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
-	"sync"
-	"sync/atomic"
 	"time"
-
-	"github.com/hashicorp/raft"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
@@ -17,9 +12,7 @@ import (
 	"github.com/rlstore/rlstore/internal/diskspace"
 	"github.com/rlstore/rlstore/internal/util/backoff"
 	"github.com/rlstore/rlstore/internal/util/poll"
-	"github.com/rlstore/rlstore/raftnode/clustertime"
 	"github.com/rlstore/rlstore/raftnode/coalescer"
-	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/replica"
 	"github.com/rlstore/rlstore/raftnode/rpc"
 )
@@ -70,6 +63,9 @@ func (s *Shard) fork(ctx context.Context, view *catalogfsm.View) error {
 	if s.Machine.Stats().PendingRestoreID != 0 {
 		return errors.New("a restore has yet to end")
 	}
+	if len(s.cfg.NodeFile.Get().Forks) > 0 {
+		return errors.New("the last new shard has no snapshot yet")
+	}
 	split, ready := view.Splits[0], 0
 	voters := slices.DeleteFunc(s.Replica.Servers(), func(v replica.Server) bool { return !v.Voter })
 	f := fsm.Fork{
@@ -112,80 +108,6 @@ func (s *Shard) admit(p coalescer.Proposal) error {
 		}
 	}
 	return nil
-}
-
-// child is a shard that a fork has created, until it has files.
-type child struct {
-	seed        replica.Seed
-	machine     *fsm.Machine
-	clusterTime *clustertime.Timekeeper
-	parent      uint32
-}
-
-// onApply runs after a group has applied a command. It passes a child to [Groups.Run], so that the parent can go on.
-func (gs *Groups) onApply(id uint32, l *raft.Log, result any) {
-	gs.cfg.OnApply(id, l, result)
-	applied, _ := result.(*fsm.Applied)
-	if applied == nil || applied.Forked == nil {
-		return
-	}
-	f := applied.Forked
-	seed := replica.Seed{Group: f.Child, Index: l.Index, Term: l.Term, Machine: replica.Adapt(f.Machine)}
-	for _, founder := range f.Founders {
-		id, addr, _ := strings.Cut(founder, " ")
-		seed.Voters = append(seed.Voters, member.Member{ID: member.ID(id), Raft: addr})
-	}
-	if slices.ContainsFunc(seed.Voters, func(m member.Member) bool { return m.ID == gs.cfg.Self.ID }) {
-		gs.children[f.Child].Store(&child{seed, f.Machine, clustertime.NewTimekeeper(gs.cfg.SteadyClock), id})
-		signal(gs.wake)
-	}
-}
-
-// openChildren starts the shards that forks have created, unless the log has only repeated an old one.
-func (gs *Groups) openChildren(ctx context.Context) {
-	for id := range uint32(len(gs.children)) {
-		c := gs.children[id].Load()
-		if c == nil || ctx.Err() != nil {
-			continue
-		}
-		if gs.Shard(id) == nil && !slices.Contains(gs.cfg.NodeFile.Get().Dropped, id) {
-			s, err := gs.add(ctx, id, c)
-			if err != nil {
-				gs.cfg.Logger.Warn("could not store a new shard; trying again", "shard", id, "error", err)
-				continue
-			}
-			if parent := gs.Shard(c.parent); parent != nil && parent.Replica.IsLeader() {
-				gs.tasks.Go(func() { s.campaign(ctx) })
-			}
-		}
-		gs.children[id].Store(nil)
-	}
-}
-
-// campaign stands for election as soon as a majority has opened a new shard, instead of waiting for a timeout.
-func (s *Shard) campaign(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, rpc.Timeout)
-	defer cancel()
-	var opened atomic.Int32
-	var asking sync.WaitGroup
-	members := s.Members()
-	for _, m := range members {
-		asking.Go(func() {
-			err := poll.Until(ctx, 10*time.Millisecond, func() bool {
-				if m.ID == s.self {
-					return true
-				}
-				status, _ := s.peers.Ask(ctx, m)
-				_, ok := status.Replica(s.ID)
-				return ok
-			})
-			if err == nil && int(opened.Add(1)) == len(members)/2+1 {
-				s.Replica.Campaign()
-				cancel()
-			}
-		})
-	}
-	asking.Wait()
 }
 
 // publish adds this shard to the catalog's slot map.

@@ -14,10 +14,10 @@ func TestMessagesBetweenNodesNeverChange(t *testing.T) {
 	testutil.KeepsJSON[ReplicaStatus](t, replica)
 	testutil.KeepsJSON[Status](t, `{"id": "n1#c3122380", "raft": "n1:9101", "http": "http://n1:8101",
 		"disk_free_bytes": 1000, "disk_size_bytes": 2000, "certificate_expires_at": "2027-01-01T00:00:00Z",
-		"fsync_interval_ms": 100,
+		"fsync_interval_ms": 100, "overloads": [{"shard": 1}], "cross_slot_batches": true,
 		"cluster_id": "9c1d", "zone": "a", "version": "0.2.0", "clock": 1798270583000000001, "draining": true,
 		"warnings": ["w"], "problem": "p", "expect": 3, "shards": 4, "memory": 4096, "groups": [`+replica+`],
 		"root_token": "ab12", "format": 4, "newest_format": 1,
 		"new_nodes": [{"id": "n3#045b0226", "raft": "n3:9101", "http": "http://n3:8101"}],
-		"doubt": "d", "process": "cd34", "you_are_removed": true, "other_at": "n4:9101"}`)
+		"doubt": "d", "events": 2, "process": "cd34", "you_are_removed": true, "other_at": "n4:9101"}`)
 }

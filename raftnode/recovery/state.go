@@ -62,6 +62,9 @@ func (s *state) load(src *source) (damage []error, err error) {
 		s.Index, s.Term, s.stampedAt = f.Index, f.Term, f.TakenAt()
 		break
 	}
+	if s.Index == 0 {
+		s.loadFork(src)
+	}
 	logs, err := src.Entries(s.ID, s.Index)
 	if err != nil {
 		damage = append(damage, err)
@@ -89,6 +92,22 @@ func (s *state) load(src *source) (damage []error, err error) {
 	return damage, nil
 }
 
+// loadFork gets the state with which the log begins from the parent's log, if the shard was too new for a snapshot.
+func (s *state) loadFork(src *source) {
+	for _, f := range src.node.Forks {
+		if f.Child != s.ID {
+			continue
+		}
+		parent := newState(f.Parent)
+		_, _ = parent.load(src) // its problems are reported when it is loaded for its own sake
+		for _, c := range parent.children {
+			if c.ID == s.ID {
+				s.Index, s.Term, s.Time, s.machine, s.shard = c.Index, c.Term, c.Time, c.machine, c.shard
+			}
+		}
+	}
+}
+
 func (s *state) loadSnapshot(path string) error {
 	f, err := os.Open(path)
 	if err != nil {
@@ -100,6 +119,7 @@ func (s *state) loadSnapshot(path string) error {
 
 // save writes the state as the snapshot of a group with one member and an empty log.
 func (s *state) save(dir *disk.Dir, self member.Member) error {
-	seed := replica.Seed{Group: s.ID, Index: s.Index, Term: s.Term, Voters: []member.Member{self}, Machine: s.machine}
+	seed := replica.Seed{Group: s.ID, Index: s.Index, Term: s.Term, Voters: []member.Member{self}, State: s.machine.Capture()}
+	defer seed.State.Release()
 	return seed.Write(dir)
 }

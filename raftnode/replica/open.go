@@ -112,10 +112,11 @@ func (r *Replica) openTransport(hlog hclog.Logger) *transport {
 
 // startRaft writes the initial members of a new group, and starts the group's Raft.
 func (r *Replica) startRaft(hlog hclog.Logger) error {
-	if !r.cfg.Seeded {
-		if err := alignLogWithSnapshot(r.log, r.snapshots); err != nil {
-			return err
-		}
+	snapshots := r.snapshots
+	if r.cfg.Seed != nil {
+		snapshots = seededSnapshots{snapshots, r.cfg.Seed}
+	} else if err := alignLogWithSnapshot(r.log, snapshots); err != nil {
+		return err
 	}
 	if r.cfg.FirstMembers != nil {
 		if err := undoPartialBootstrap(r.log, r.snapshots); err != nil {
@@ -128,7 +129,7 @@ func (r *Replica) startRaft(hlog hclog.Logger) error {
 		}
 	}
 	var err error
-	r.raft, err = raft.NewRaft(r.raftConfig(hlog), newRaftFSM(r), r.log, r.log, r.snapshots, r.transport)
+	r.raft, err = raft.NewRaft(r.raftConfig(hlog), newRaftFSM(r), r.log, r.log, snapshots, r.transport)
 	if err != nil {
 		return err
 	}
@@ -200,7 +201,7 @@ func (r *Replica) raftConfig(hlog hclog.Logger) *raft.Config {
 	c.SnapshotThreshold, c.SnapshotInterval = math.MaxUint64, time.Hour // see SnapshotIfDue
 	c.TrailingLogs = trailingMax
 	c.ShutdownOnRemove = false
-	c.NoSnapshotRestoreOnStart = r.cfg.Seeded
+	c.NoSnapshotRestoreOnStart = r.cfg.Seed != nil
 	c.NoLegacyTelemetry = true
 	if r.cfg.RepairState() != nil {
 		c.HeartbeatTimeout, c.ElectionTimeout = NoTimeout, NoTimeout // it must not stand for election

@@ -32,9 +32,9 @@ type Config struct {
 	FirstStart bool
 	// FirstMembers lists the members of a new group. It is nil if the group already exists.
 	FirstMembers []member.Member
-	// Seeded says that Machine is that of a [Seed] that was just written, so it needn't load the snapshot.
-	Seeded bool
-	// KeepsLog, if set, reports whether other replicas must not skip an applied entry through a snapshot yet.
+	// Seed, if set, is the state that Machine has. Its log exists, and its snapshot waits for [Replica.WriteSeed].
+	Seed *Seed
+	// KeepsLog, if set, reports whether an applied entry may still be needed, so that no snapshot may replace it.
 	KeepsLog func() bool
 
 	// Format returns the format that the cluster has agreed on.

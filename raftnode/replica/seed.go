@@ -2,12 +2,16 @@ package replica
 
 import (
 	"errors"
+	"fmt"
+	"io"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/member"
+	"github.com/rlstore/rlstore/snapshot"
 )
 
 // Seed is the state with which a group begins, if that doesn't come from its own log.
@@ -15,29 +19,107 @@ type Seed struct {
 	Group       uint32
 	Index, Term uint64
 	Voters      []member.Member
-	Machine     StateMachine
+	State       snapshot.Capture
 }
 
-// Write creates the files of the group: a snapshot, and an empty log.
-func (s Seed) Write(d disk.Disk) error {
-	log, err := d.OpenLog(s.Group, true)
-	if err != nil {
-		return err
-	}
-	if err := errors.Join(log.SetUint64(disk.KeyTerm, s.Term), log.Close()); err != nil {
+// Write creates the files of the group: an empty log, and a snapshot.
+func (s *Seed) Write(d disk.Disk) error {
+	if err := s.CreateLog(d); err != nil {
 		return err
 	}
 	snaps, err := d.OpenSnapshots(s.Group, hclog.NewNullLogger())
 	if err != nil {
 		return err
 	}
+	return s.WriteSnapshot(snaps)
+}
+
+// CreateLog is the first half of [Seed.Write].
+func (s *Seed) CreateLog(d disk.Disk) error {
+	log, err := d.OpenLog(s.Group, true)
+	if err != nil {
+		return err
+	}
+	return errors.Join(log.SetUint64(disk.KeyTerm, s.Term), log.Close())
+}
+
+// WriteSnapshot is the second half of [Seed.Write].
+func (s *Seed) WriteSnapshot(snaps disk.Snapshots) error {
 	sink, err := snaps.Create(raft.SnapshotVersionMax, s.Index, s.Term, configurationOf(s.Voters), 1, &raft.InmemTransport{})
 	if err != nil {
 		return err
 	}
-	state := s.Machine.Capture()
-	defer state.Release()
-	return disk.WriteSnapshot(sink, state)
+	return disk.WriteSnapshot(sink, s.State)
+}
+
+// WriteSeed writes the snapshot of [Config.Seed] while the replica runs, unless it has one by now.
+func (r *Replica) WriteSeed() error {
+	if list, err := r.snapshots.List(); err != nil || len(list) > 0 {
+		return err
+	}
+	return r.cfg.Seed.WriteSnapshot(r.snapshots)
+}
+
+// seededSnapshots shows the Raft library a seed's snapshot before it is written. Nobody can read it until then, so a
+// follower that needs it has to wait.
+type seededSnapshots struct {
+	disk.Snapshots
+	seed *Seed
+}
+
+func (s seededSnapshots) List() ([]*raft.SnapshotMeta, error) {
+	if list, err := s.Snapshots.List(); err != nil || len(list) > 0 {
+		return list, err
+	}
+	return []*raft.SnapshotMeta{{
+		Version: raft.SnapshotVersionMax, Index: s.seed.Index, Term: s.seed.Term,
+		Configuration: configurationOf(s.seed.Voters), ConfigurationIndex: 1,
+	}}, nil
+}
+
+func (s seededSnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
+	if id == "" {
+		return nil, nil, errors.New("the first snapshot is still being written")
+	}
+	return s.Snapshots.Open(id)
+}
+
+// Replay brings a new state machine to an entry that a closed replica has applied. It returns the entry and its result.
+func Replay(d disk.Disk, group uint32, m StateMachine, index uint64) (entry raft.Log, result any, err error) {
+	covered, err := loadNewestSnapshot(d, group, m)
+	if err != nil {
+		return entry, nil, err
+	}
+	log, err := d.OpenLog(group, false)
+	if err != nil {
+		return entry, nil, err
+	}
+	for i := covered + 1; i <= index && err == nil; i++ {
+		if err = log.GetLog(i, &entry); err == nil && entry.Type == raft.LogCommand {
+			result, err = m.Apply(i, entry.Data)
+		}
+	}
+	if covered >= index || errors.Is(err, raft.ErrLogNotFound) {
+		err = fmt.Errorf("%w: the log of %s no longer leads to entry %d", disk.ErrDamaged, describe.ShardName(group), index)
+	}
+	return entry, result, errors.Join(err, log.Close())
+}
+
+func loadNewestSnapshot(d disk.Disk, group uint32, m StateMachine) (index uint64, err error) {
+	snaps, err := d.OpenSnapshots(group, hclog.NewNullLogger())
+	if err != nil {
+		return 0, err
+	}
+	list, err := snaps.List()
+	if err != nil || len(list) == 0 {
+		return 0, err
+	}
+	_, state, err := snaps.Open(list[0].ID)
+	if err != nil {
+		return 0, err
+	}
+	defer state.Close()
+	return list[0].Index, m.LoadSnapshot(state)
 }
 
 func configurationOf(voters []member.Member) (c raft.Configuration) {
