@@ -97,6 +97,7 @@ func TestAnUpgradeThatCouldStopTheClusterIsRefused(t *testing.T) {
 		{ready: "True False True", refusal: "not ready: rlstore-1. "}, // --reuse-values doesn't force it again
 		{ready: "True True False"},                                    // as after an upgrade to a wrong image
 		{ready: "False False False"},
+		{ready: "True True True", set: "replicas=1,replicationFactor=3", refusal: "cluster remove rlstore-1"},
 	} {
 		for pod, ready := range strings.Fields(c.ready) {
 			run(t, "kubectl", "patch", "pod", fmt.Sprint("rlstore-", pod), "--subresource=status",

@@ -12,6 +12,7 @@ import (
 	certmanager "github.com/cert-manager/cert-manager/pkg/apis/certmanager/v1"
 	monitoring "github.com/prometheus-operator/prometheus-operator/pkg/apis/monitoring/v1"
 	apps "k8s.io/api/apps/v1"
+	batch "k8s.io/api/batch/v1"
 	core "k8s.io/api/core/v1"
 	networking "k8s.io/api/networking/v1"
 	policy "k8s.io/api/policy/v1"
@@ -25,7 +26,7 @@ func render(t *testing.T, values string) map[string][]runtime.Object {
 	need(t, "helm")
 	scheme := runtime.NewScheme()
 	types := runtime.NewSchemeBuilder(apps.AddToScheme, core.AddToScheme, networking.AddToScheme, policy.AddToScheme,
-		certmanager.AddToScheme, monitoring.AddToScheme)
+		batch.AddToScheme, certmanager.AddToScheme, monitoring.AddToScheme)
 	if err := types.AddToScheme(scheme); err != nil {
 		t.Fatal(err)
 	}
@@ -60,6 +61,30 @@ func TestKubernetesAndRlstoreAcceptTheChart(t *testing.T) {
 			t.Errorf("with %s, there are %d kinds of objects, not %d", values, len(objects), kinds)
 		}
 		run(t, rlstore, slices.Concat([]string{"config", "print"}, flags(objects))...)
+	}
+}
+
+func TestTheChartSetsTheFactorAndTheZones(t *testing.T) {
+	for _, values := range []string{"insecure=true", "tls.secret=ours"} {
+		objects := render(t, values+",replicas=6,replicationFactor=3")
+		job, nodes := objects["Job"][0].(*batch.Job).Spec.Template, objects["StatefulSet"][0].(*apps.StatefulSet).Spec
+		args := job.Spec.Containers[0].Args
+		if !strings.HasPrefix(strings.Join(args, " "), "cluster set replication-factor 3 ") {
+			t.Errorf("the job runs %q", args)
+		}
+		run(t, rlstore, append(args, "--help")...) // fails for an unknown flag
+		admitsJob := func(r networking.NetworkPolicyIngressRule) bool {
+			return len(r.From) > 0 && maps.Equal(r.From[0].PodSelector.MatchLabels, job.Labels)
+		}
+		if maps.Equal(nodes.Selector.MatchLabels, job.Labels) ||
+			!slices.ContainsFunc(objects["NetworkPolicy"][0].(*networking.NetworkPolicy).Spec.Ingress, admitsJob) {
+			t.Error("the job counts as a node, or can't reach the nodes")
+		}
+		if !slices.ContainsFunc(nodes.Template.Spec.Containers[0].Env, func(e core.EnvVar) bool {
+			return e.Name == "RLSTORE_ZONE" && strings.Contains(e.ValueFrom.FieldRef.FieldPath, core.LabelTopologyZone)
+		}) {
+			t.Error("the pods get no zone")
+		}
 	}
 }
 

@@ -3,8 +3,17 @@ image:
   tag: ""             # default: the chart's appVersion
   pullSecrets: []
 
-replicas: 3 # three nodes can survive losing one; five can survive losing two
-shards: 3   # only for a new cluster
+# Three nodes can survive losing one; five can survive losing two, unless replicationFactor is 3. New pods join by
+# themselves. Before you lower this, run 'rlstore cluster remove' for each pod that goes.
+replicas: 3
+shards: 3 # only for a new cluster; later, run 'rlstore cluster split'
+
+# How many nodes hold each shard: all, 3 or 5. With a number, more replicas carry more takes. If it is empty, the chart
+# leaves the cluster's setting alone, which is all at first.
+replicationFactor: ""
+
+# The field of a pod that has its zone. Kubernetes 1.35 and later copy this label from the pod's machine.
+zoneField: metadata.labels['topology.kubernetes.io/zone']
 
 # With a value such as 100ms, takes don't wait for the disk. If most machines lose power at once, the
 # takes of that interval are lost.

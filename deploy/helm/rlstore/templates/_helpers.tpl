@@ -37,3 +37,7 @@ name: {{ include "rlstore.name" . }}-edge
   namespace: {{ .Release.Namespace }}
   labels: {{ include "rlstore.edgeLabels" . }}
 {{- end }}
+
+{{- define "rlstore.settingsLabels" -}}
+{app.kubernetes.io/name: rlstore-settings, app.kubernetes.io/instance: {{ quote .Release.Name }}}
+{{- end }}

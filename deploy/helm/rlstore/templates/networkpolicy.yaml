@@ -13,6 +13,12 @@ spec:
       from:
         - podSelector:
             matchLabels: {{ include "rlstore.labels" . }}
+    {{- if .Values.replicationFactor }}
+    - ports: [{port: 8101}]
+      from:
+        - podSelector:
+            matchLabels: {{ include "rlstore.settingsLabels" . }}
+    {{- end }}
     {{- if (.Values.edge).enabled }}
     - ports: [{port: 8101}]
       from:

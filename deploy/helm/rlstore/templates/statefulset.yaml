@@ -78,6 +78,10 @@ spec:
             {{- end }}
           env:
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - name: RLSTORE_ZONE # not a flag, because older images would refuse that
+              valueFrom:
+                fieldRef:
+                  fieldPath: {{ .Values.zoneField | default "metadata.labels['topology.kubernetes.io/zone']" | quote }}
             {{- if not .Values.insecure }}
             # These are for kubectl exec.
             - {name: RLSTORE_ENDPOINTS, value: "https://$(POD).{{ $domain }}:8101"}

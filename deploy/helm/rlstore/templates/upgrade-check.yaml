@@ -12,6 +12,17 @@ The last pod may be down, because it is replaced first. And if no pod is ready, 
 {{- end }}
 {{- if and $current (ne (int .Values.forceRevision) .Release.Revision) }}
   {{- $kept := int (min $current.spec.replicas .Values.replicas) }}
+  {{- /* A removed node is never ready. Any other may hold the only copies of a shard. */}}
+  {{- if has (toString .Values.replicationFactor) (list "3" "5") }}
+    {{- range $i := untilStep $kept (int $current.spec.replicas) 1 }}
+      {{- $podName := printf "%s-%d" $name $i }}
+      {{- range dig "status" "conditions" list (lookup "v1" "Pod" $.Release.Namespace $podName) }}
+        {{- if and (eq .type "Ready") (eq .status "True") }}
+          {{- fail (printf "nothing was changed, because %s may still hold shards. Run 'rlstore cluster remove %[1]s' and wait until the pod is no longer ready, or accept that with --set forceRevision=%[2]d" $podName $.Release.Revision) }}
+        {{- end }}
+      {{- end }}
+    {{- end }}
+  {{- end }}
   {{- $down := list }}
   {{- $anyReady := false }}
   {{- range $i := until $kept }}
