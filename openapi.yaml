@@ -873,6 +873,24 @@ paths:
           content:
             application/json: {schema: {$ref: "#/components/schemas/Settings"}}
         default: {$ref: "#/components/responses/Problem"}
+  /v1/cluster/split:
+    post:
+      operationId: split
+      tags: [cluster]
+      summary: "Add shards, or give a key's slot its own"
+      parameters:
+        - {$ref: "#/components/parameters/Forward"}
+        - {$ref: "#/components/parameters/Timeout"}
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/SplitRequest"}}
+      responses:
+        "200":
+          description: "The cluster. If it has pending_splits, it finishes them by itself"
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/SplitResponse"}}
+        default: {$ref: "#/components/responses/Problem"}
   /v1/cluster/members:
     post:
       operationId: member-add
@@ -1888,14 +1906,15 @@ components:
         at: {type: string}
         revision: {type: integer, minimum: 0, description: "revision of the catalog"}
     Settings:
-      description: "The cluster's settings"
+      description: "The cluster's settings. A response has all of them; a request changes only those that it has"
       type: object
       additionalProperties: false
-      required: [bucket_memory]
+      minProperties: 1
       properties:
+        replication_factor: {type: string, enum: [all, "3", "5"], description: "how many nodes hold each shard"}
         bucket_memory: {type: string, pattern: "^[0-9]+([KMGT]i)?B$", description: "limits bucket memory on each node, such as 1GiB; 0B means no limit and can't be set"}
     Cluster:
-      description: "The cluster, as this node sees it. For an access token that is limited to namespaces or has the take role, everything is empty except the nodes' IDs and HTTP addresses, whether they are reachable, the leaders and the slot map"
+      description: "The cluster, as this node sees it. For an access token that is limited to namespaces or has the take role, everything is empty except the nodes' IDs and HTTP addresses, whether they are reachable, the leaders, the slot map and moving"
       type: object
       additionalProperties: false
       required: [cluster_id, node_id, nodes, shards, slot_map]
@@ -1909,6 +1928,9 @@ components:
         enforcement: {$ref: "#/components/schemas/Enforcements"}
         format: {$ref: "#/components/schemas/Format"}
         deleted_policies: {type: array, items: {$ref: "#/components/schemas/DeletedPolicy"}, description: "deleted policies that still hold memory, the largest first"}
+        moving: {type: boolean, description: "true until all replicas are where they belong, and all splits are done"}
+        replication_factor: {type: string, description: "absent if every node holds every shard"}
+        pending_splits: {type: integer, description: "how many more shards the cluster is about to get"}
         no_cluster: {type: string, description: "why this node is not in a cluster yet"}
         removed: {type: boolean, description: "the cluster has removed this node; ask another one"}
         redacted: {type: boolean, description: "the access token may only see what a client needs to find the leaders"}
@@ -2031,6 +2053,169 @@ components:
       properties:
         active: {type: integer, minimum: 1, description: "the one that nodes write"}
         newest: {type: integer, minimum: 1, description: "the newest that all nodes support; the active one while a node is unreachable"}
+    SplitRequest:
+      description: "A split. It has either to or key"
+      type: object
+      additionalProperties: false
+      properties:
+        to: {type: integer, minimum: 1, maximum: 64, description: "halve the largest shards until there are this many"}
+        key: {type: string, description: "give this key's slot a shard of its own"}
+        policy: {type: string, description: "the key's policy; needed if that has a pool"}
+        dry_run: {type: boolean, description: "only say what the split would do"}
+    SplitResponse:
+      description: "The fields of Cluster, and what the split does"
+      type: object
+      additionalProperties: false
+      required: [cluster_id, node_id, nodes, shards, slot_map, new_shards]
+      properties:
+        cluster_id: {type: string}
+        node_id: {type: string}
+        nodes: {type: array, items: {$ref: "#/components/schemas/Node"}}
+        waiting: {type: array, items: {$ref: "#/components/schemas/MemberRequest"}}
+        shards: {type: array, items: {$ref: "#/components/schemas/Shard"}}
+        slot_map: {$ref: "#/components/schemas/SlotMap"}
+        enforcement: {$ref: "#/components/schemas/Enforcements"}
+        format: {$ref: "#/components/schemas/Format"}
+        deleted_policies: {type: array, items: {$ref: "#/components/schemas/DeletedPolicy"}}
+        moving: {type: boolean}
+        replication_factor: {type: string}
+        pending_splits: {type: integer}
+        no_cluster: {type: string}
+        removed: {type: boolean}
+        redacted: {type: boolean}
+    DeletedPolicy:
+      description: "A deleted policy whose buckets or usage are still there. A purge frees their memory"
+      type: object
+      additionalProperties: false
+      required: [name, memory_bytes]
+      properties:
+        name: {type: string}
+        memory_bytes: {type: integer}
+    UsageList:
+      description: "Usage of keys"
+      type: object
+      additionalProperties: false
+      required: [usage, total]
+      properties:
+        usage: {type: array, items: {$ref: "#/components/schemas/Usage"}}
+        total: {type: integer, minimum: 0}
+    Usage:
+      description: "What one key has used of one limit in one window"
+      type: object
+      additionalProperties: false
+      required: [key, limit_name, used, limit, window_start, window_end]
+      properties:
+        key: {type: string}
+        limit_name: {type: string}
+        used: {type: integer, minimum: 0}
+        limit: {type: integer, minimum: 0}
+        unconfirmed: {type: integer, minimum: 0}
+        window_start: {type: [string, "null"], format: date-time}
+        window_end: {type: [string, "null"], format: date-time}
+        overflow: {type: boolean}
+    UsageImport:
+      description: "Usage to set"
+      type: object
+      additionalProperties: false
+      required: [policy, usage]
+      properties:
+        policy: {type: string}
+        usage: {type: array, items: {$ref: "#/components/schemas/UsageRow"}, minItems: 1, maxItems: 10000}
+        dry_run: {type: boolean}
+    UsageRow:
+      description: "One row of an import"
+      type: object
+      additionalProperties: false
+      required: [key, used]
+      properties:
+        key: {$ref: "#/components/schemas/Key"}
+        limit_name: {type: string}
+        used: {type: integer, minimum: 0, maximum: 9007199254740991}
+    UsageImportResult:
+      description: "The result of an import. If a row is invalid, none is imported"
+      type: object
+      additionalProperties: false
+      required: [imported, errors]
+      properties:
+        imported: {type: integer, minimum: 0}
+        errors: {type: array, items: {$ref: "#/components/schemas/UsageRowError"}}
+    UsageRowError:
+      description: "Why a row has failed"
+      type: object
+      additionalProperties: false
+      required: [index, error]
+      properties:
+        index: {type: integer, minimum: 0}
+        error: {$ref: "#/components/schemas/Problem"}
+    DenialList:
+      description: "Denial records"
+      type: object
+      additionalProperties: false
+      required: [denials, unrecorded, missing]
+      properties:
+        denials: {type: array, items: {$ref: "#/components/schemas/DenialRecord"}}
+        unrecorded: {type: integer}
+        deleted_before: {type: string, format: date-time}
+        missing: {type: array, items: {type: string}}
+        incomplete: {type: array, items: {type: string}}
+    DenialRecord:
+      description: "Repeated denials of a key; cost, limit, remaining and commit describe the first"
+      type: object
+      additionalProperties: false
+      required: [first, last, count, policy, key, limit_name, cost, limit, remaining, commit]
+      properties:
+        first: {type: string, format: date-time}
+        last: {type: string, format: date-time}
+        count: {type: integer}
+        policy: {type: string}
+        key: {type: string}
+        limit_name: {type: string}
+        shadowed: {type: boolean}
+        cost: {type: integer}
+        limit: {type: integer}
+        remaining: {type: integer}
+        commit: {$ref: "#/components/schemas/Commit"}
+    Traffic:
+      description: "Takes over the last hour"
+      type: object
+      additionalProperties: false
+      required: [end, points, policies, missing]
+      properties:
+        end: {type: string, format: date-time}
+        points: {type: array, items: {$ref: "#/components/schemas/Counts"}}
+        policies: {type: object}
+        missing: {type: array, items: {type: string}}
+    Counts:
+      description: "Takes, and how many of them were denied or shadowed"
+      type: object
+      additionalProperties: false
+      required: [takes, denied]
+      properties:
+        takes: {type: integer}
+        denied: {type: integer}
+        shadowed: {type: integer}
+    Format:
+      description: "The version of log entries, snapshots and messages between nodes"
+      type: object
+      additionalProperties: false
+      required: [active, newest]
+      properties:
+        active: {type: integer, minimum: 1}
+        newest: {type: integer, minimum: 1}
+        new_shards: {type: integer, description: "how many shards the request adds; 0 if it is a repetition"}
+        key_shard: {type: integer, description: "where the key lives after the split"}
+        warnings: {type: array, items: {type: string}, description: "what the split may break"}
+    Overload:
+      description: "An overloaded shard. It has a key only if one slot gets at least half of the operations"
+      type: object
+      additionalProperties: false
+      required: [shard]
+      properties:
+        shard: {type: integer}
+        key: {type: string, description: "the slot's busiest key"}
+        policy: {type: string}
+        pool: {type: boolean, description: "the policy has a pool, so all its keys are in the slot"}
+        percent: {type: integer, description: "the slot's share of the operations, from a sample"}
     Node:
       description: "A node"
       type: object
@@ -2042,6 +2227,10 @@ components:
         raft: {type: string}
         reachable: {type: boolean}
         draining: {type: boolean}
+        zone: {type: string, description: "its --zone"}
+        leaving: {type: boolean, description: "its shards are moving away, and then the cluster removes it"}
+        overloads: {type: array, items: {$ref: "#/components/schemas/Overload"}, description: "the shards that were overloaded in the last seconds while it led them"}
+        cross_slot_batches: {type: boolean, description: "it has recently accepted an atomic batch that a split could break"}
         disk_free_bytes: {type: integer}
         fsync_interval_ms: {type: integer, description: "its --fsync-interval; absent if takes wait for the disk"}
         disk_size_bytes: {type: integer}
@@ -2064,6 +2253,8 @@ components:
         leader: {type: [string, "null"]}
         term: {type: integer, minimum: 0}
         members: {type: array, items: {$ref: "#/components/schemas/Replica"}}
+        moving_to: {type: array, items: {type: string}, description: "the nodes that have yet to get a vote"}
+        moving_from: {type: array, items: {type: string}, description: "the nodes that have yet to give up their vote"}
     Replica:
       description: "A replica of a shard"
       type: object
