@@ -66,6 +66,9 @@ func TestTheAuditLogHasEveryChange(t *testing.T) {
 			`"action":"finalize-upgrade","upgrade":"finalized","result":"done"`},
 		{"POST", "/v1/cluster/shards/0/transfer", `{"to":"n2"}`,
 			`"action":"leader-transfer","member":"n2","shard":0,"result":"done"`},
+		{"PUT", "/v1/cluster/settings", `{"replication_factor":3}`,
+			`"action":"settings-put","replication_factor":"3","result":"done"`},
+		{"POST", "/v1/cluster/split", `{"to":8}`, `"action":"split","shards":8,"result":"not_applied"`},
 		{"POST", "/v1/node/drain", "", `"action":"node-drain","member":"n1","result":"done"`},
 	} {
 		start := log.Len()

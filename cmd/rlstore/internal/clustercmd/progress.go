@@ -50,6 +50,13 @@ func awaitCluster(ctx context.Context, c *client.Client, change string, isDone f
 			worked = time.Now()
 		}
 	}
-	return api.Cluster{}, api.NewProblem(api.OutcomeUnknown,
-		"%s has begun, and continues whenever the cluster is available; see 'rlstore status'", change)
+	return api.Cluster{}, unfinishedError(change)
 }
+
+// unfinishedError names a change whose end the command has not seen.
+type unfinishedError string
+
+func (e unfinishedError) Error() string {
+	return string(e) + " has begun, and continues whenever the cluster is available; see 'rlstore status'"
+}
+func (e unfinishedError) Unwrap() error { return client.ErrOutcomeUnknown }

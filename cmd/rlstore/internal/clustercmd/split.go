@@ -67,10 +67,13 @@ func runSplit(ctx context.Context, a *cli.App, c *client.Client, o *splitOptions
 	dryRun := o.request
 	dryRun.DryRun = true
 	plan, err := c.Split(ctx, dryRun)
-	if errors.Is(err, &api.Problem{Code: api.NotFound}) {
+	switch {
+	case errors.Is(err, &api.Problem{Code: api.NotFound}):
 		return errors.New("nothing was changed: a node is too old to split shards; " +
 			"upgrade all nodes, then run 'rlstore cluster finalize-upgrade'")
-	} else if err != nil {
+	case errors.Is(err, client.ErrOutcomeUnknown): // a dry run applies nothing
+		return cli.UnavailableError("the cluster did not respond in time")
+	case err != nil:
 		return err
 	}
 	for _, warning := range plan.Warnings {
