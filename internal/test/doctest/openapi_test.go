@@ -101,7 +101,7 @@ func TestOpenAPIHasEveryField(t *testing.T) {
 		api.PolicyRevision{}, api.RevisionList{}, api.RevertRequest{}, api.Enforcement{}, api.Cluster{}, api.SlotMap{},
 		api.SlotRange{}, api.MemberRequest{}, api.TransferRequest{}, api.NewToken{}, api.Token{}, api.CreatedToken{},
 		api.TokenList{}, api.Auth{}, api.RejectedCaller{}, api.TransferResponse{}, api.Event{}, api.Version{},
-		api.FieldError{}, api.Problem{},
+		api.FieldError{}, api.Problem{}, api.Settings{}, api.SplitRequest{}, api.SplitResponse{}, api.Overload{},
 	} {
 		types[reflect.TypeOf(v).Name()] = v
 	}
