@@ -10,6 +10,7 @@ import (
 )
 
 func TestOneSettingLeavesTheOtherAlone(t *testing.T) {
+	const media = "Content-Type: " + api.MediaJSON
 	node := newTestNode(t)
 	for _, step := range [][2]string{
 		{`{"bucket_memory":"2GiB"}`, `{"bucket_memory":"2GiB","replication_factor":"all"}`},
@@ -17,11 +18,12 @@ func TestOneSettingLeavesTheOtherAlone(t *testing.T) {
 		{`{"replication_factor":5}`, `{"bucket_memory":"2GiB","replication_factor":"5"}`},
 		{`{"bucket_memory":"3GiB"}`, `{"bucket_memory":"3GiB","replication_factor":"5"}`},
 	} {
-		wantResponse(t, node.do("PUT", "/v1/cluster/settings", step[0]), 200, step[1])
+		wantResponse(t, node.do("PUT", "/v1/cluster/settings", step[0], media), 200, step[1])
 		wantResponse(t, node.get("/v1/cluster/settings"), 200, step[1])
 	}
 	for _, bad := range []string{`""`, `4`, `3.5`, `[3]`, `true`, `null`, `3,"bucket_memory":"0B"`} {
-		wantProblem(t, node.do("PUT", "/v1/cluster/settings", `{"replication_factor":`+bad+`}`), api.InvalidRequest, "")
+		got := node.do("PUT", "/v1/cluster/settings", `{"replication_factor":`+bad+`}`, media)
+		wantProblem(t, got, api.InvalidRequest, "")
 	}
 }
 

@@ -91,6 +91,9 @@ func (n *Node) Tick() {
 
 // Change applies a command to the catalog.
 func (n *Node) Change(cmd catalogfsm.Command) (catalogfsm.Result, error) {
+	if cmd.BeginSplit != nil {
+		return catalogfsm.Result{}, api.NewProblem(api.Conflict, "this node runs in memory, and can't split its shards")
+	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	entry, err := catalogfsm.Encode(n.CatalogTime(), cmd)
@@ -199,9 +202,6 @@ func (n *Node) ScanUsage(_ context.Context, policy string) (scan fsm.UsageScan, 
 }
 
 func (n *Node) ChangeCatalog(_ context.Context, cmd catalogfsm.Command) (catalogfsm.Result, error) {
-	if cmd.BeginSplit != nil {
-		return catalogfsm.Result{}, api.NewProblem(api.Conflict, "this node runs in memory, and can't split its shards")
-	}
 	return n.Change(cmd)
 }
 
