@@ -39,6 +39,8 @@ func (t *transport) receive(rpc raft.RPC) {
 		return
 	}
 	switch args := rpc.Command.(type) {
+	case *raft.AppendEntriesRequest:
+		acceptAfterSnapshot(t.store, args)
 	case *raft.InstallSnapshotRequest:
 		if t.waitIdle() && !isStaleTerm(t.store, args.Term) &&
 			hasEntriesThrough(t.store, args.LastLogIndex, args.LastLogTerm) {
@@ -62,6 +64,17 @@ func (t *transport) deliver(rpc raft.RPC) bool {
 		return true
 	case <-t.ctx.Done():
 		return false
+	}
+}
+
+// acceptAfterSnapshot turns off the check of the previous entry, if that comes right before the log's first. It is in
+// a snapshot, so it is committed, and the leader has the same one.
+//
+// Workaround "first entries": the library would look for that entry in the log, and refuse the call. A leader that has
+// no earlier entries, as in a new shard, would send its snapshot and the same call forever.
+func acceptAfterSnapshot(log storedLog, args *raft.AppendEntriesRequest) {
+	if first, err := log.FirstIndex(); err == nil && first == args.PrevLogEntry+1 {
+		args.PrevLogEntry, args.PrevLogTerm = 0, 0
 	}
 }
 
