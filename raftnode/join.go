@@ -39,9 +39,11 @@ func (n *Node) handleClusterInfo(context.Context, member.Member) (any, error) {
 // joinGroups asks the other members to add this node to their groups, unless it is in them or was removed.
 func (n *Node) joinGroups(ctx context.Context) {
 	isOutside := func(g *group.Group) bool {
-		// If no leader talks to it, the entry that added it may have been lost before it was committed.
-		needsNoVote := n.CatalogView().IsPlaced() && g.Replica.IsMember(n.self.ID) && g.Replica.Leader() != ""
-		return !g.Replica.IsVoter(n.self.ID) && !needsNoVote
+		// If no leader talks to it, its own log may be wrong: the entry that added it was never committed, or the one
+		// with which a move removed it has never arrived.
+		view := n.CatalogView()
+		return view.HasGrown() && g.Replica.Leader() == "" ||
+			!g.Replica.IsVoter(n.self.ID) && !(view.IsPlaced() && g.Replica.IsMember(n.self.ID))
 	}
 	if n.Removed() || !slices.ContainsFunc(n.commonGroups(), isOutside) {
 		return
