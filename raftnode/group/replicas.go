@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/rpc"
@@ -29,9 +30,9 @@ func (gs *Groups) Run(ctx context.Context) {
 	for _, g := range gs.All() {
 		gs.startTasks(ctx, g)
 	}
-	for _, id := range gs.cfg.NodeFile.Get().Dropped {
+	for id := uint32(1); id <= api.MaxShards; id++ {
 		if gs.Shard(id) == nil {
-			gs.deleteFiles(id) // in case of a crash while it was dropped
+			gs.deleteFiles(id) // in case of a crash while it was created or dropped
 		}
 	}
 	for tick := time.Tick(placeEvery); ctx.Err() == nil; {
