@@ -80,7 +80,7 @@ func (m *Machine) applyRestoreEnd(body []byte) error {
 		}
 	}
 	sr.state.metadata = m.metadata
-	sr.state.sweepCursor, sr.state.parkedCursor, sr.state.copies = 0, 0, overflowCopies{}
+	sr.state.sweepCursor, sr.state.parkedCursor = 0, 0
 	if m.format >= 4 {
 		sr.state.erased = sr.state.erased.restoredAt(m.moment().Wall)
 	}

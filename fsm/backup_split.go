@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"bytes"
+	"slices"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/algorithm"
@@ -28,7 +29,8 @@ const chunkBytes = 256 << 10
 //   - A reservation keeps its age. If that puts it in an earlier window, it refunds nothing.
 //   - A lease stays, so that its holder can report it. Before format 4, and for an overflow bucket, its tokens count as
 //     spent.
-//   - Keys without a bucket of their own may now be in any shard, so every shard gets all overflow buckets.
+//   - An overflow bucket goes to every shard whose keys may have used it. Of those
+//     with the same number, the emptiest counts.
 //   - Rows of usage stay as they are. Those for overflow are added up in one shard.
 //   - Every shard learns which time the restore erases; see erased.go.
 func (m *Machine) Split(routes *[api.Slots]uint32, send func(shard uint32, chunk []byte) error) error {
@@ -97,6 +99,7 @@ type splitter struct {
 func (s *splitter) newChunk() *Machine {
 	chunk := New(0, Options{})
 	chunk.format, chunk.stamp, chunk.wallOffset = s.from.format, s.from.stamp, s.from.wallOffset
+	chunk.tagsOverflowed = s.from.tagsOverflowed
 	return chunk
 }
 
@@ -105,6 +108,9 @@ func (s *splitter) addBucket(routes *[api.Slots]uint32, rec table.Record, parked
 	m, b := s.from, bucket{key: rec.Key(), parked: parked}
 	if b.unpack(rec, &m.sets, m.stamp) != Intact {
 		return nil // corrupt, so the key gets a fresh bucket
+	}
+	if isBaseline(b.key) {
+		return nil
 	}
 	keyHash, slot := b.set.keyHashAndSlot(b.key)
 	if account, hidden := m.hiddenAccount(b.set); hidden {
@@ -128,8 +134,15 @@ func (s *splitter) addBucket(routes *[api.Slots]uint32, rec table.Record, parked
 	if !isOverflowKey(b.key) || b.set.pooled {
 		return s.put(routes[slot], b)
 	}
-	for shard := range s.chunks[1:] {
-		if err := s.put(uint32(shard+1), b); err != nil {
+	first, last := m.overflowSlots(b.key)
+	shards := slices.Compact(slices.Clone(routes[first : last+1]))
+	slices.Sort(shards)
+	for _, shard := range slices.Compact(shards) {
+		err := s.put(shard, b)
+		if err == nil && shard != routes[first] && m.format >= 4 {
+			err = s.put(shard, b.baseline())
+		}
+		if err != nil {
 			return err
 		}
 	}

@@ -15,7 +15,8 @@ import (
 // Fork divides a shard's state between it and a new shard, its child; see docs/decisions/0034.
 //
 //   - Buckets, parked levels, holds and the ledger's records follow their slots. A pool has a single slot.
-//   - Both sides keep the time, the log's index, the saved answers, the settled holds and the overflow buckets.
+//   - Both sides keep the time, the log's index, the saved answers and the settled holds.
+//   - An overflow bucket goes to each side whose keys may have used it; see [bucket.baseline].
 //
 // A fork has no effect if the shard has that version of the slot map already.
 type Fork struct {
@@ -66,7 +67,7 @@ func (m *Machine) applyFork(body []byte) (*Forked, error) {
 	}
 	child := New(f.Child, m.options)
 	child.options.Observer = nil
-	child.metadata, child.erased = m.metadata, m.erased
+	child.metadata, child.erased, child.tagsOverflowed = m.metadata, m.erased, m.tagsOverflowed
 	child.memoryLimit, child.restore.chunks = f.MemoryLimit, slices.Clone(m.restore.chunks)
 	m.divideSlots(child, &f)
 
@@ -103,38 +104,48 @@ func (m *Machine) applyFork(body []byte) (*Forked, error) {
 func (m *Machine) divideSlots(child *Machine, f *Fork) {
 	before := m.owned
 	m.owned, child.owned = ownedSlots{version: f.Version}, ownedSlots{version: f.Version}
-	m.copies.madeAt, child.copies.madeAt = m.stamp, m.stamp
 	for slot := range uint16(api.Slots) {
-		heir, other := m, child
-		if before.has(slot) && f.From <= slot && slot <= f.To {
-			heir, other = child, m
+		heir := m
+		if f.From <= slot && slot <= f.To {
+			heir = child
 		}
 		_ = heir.owned.add(uint64(slot), uint64(slot), before.has(slot))
-		if slot%slotsPerOverflowBucket == 0 {
-			other.copies.add(slot / slotsPerOverflowBucket)
-		}
 	}
 }
 
 func (m *Machine) divideBuckets(child *Machine, sets []*limitSet, parked bool) {
+	var baselines []bucket
 	m.tableOf(parked).Divide(child.tableOf(parked), func(rec table.Record) (setID uint32, fate table.Fate) {
 		s, key := m.sets.get(rec.SetID()), rec.Key()
-		if s == nil {
-			return 0, table.Stays // it is corrupt
+		if s == nil || isBaseline(key) { // without a set, it is corrupt
+			return 0, table.Stays
 		}
-		if _, slot := s.keyHashAndSlot(key); isOverflowKey(key) && !s.pooled {
+		_, slot := s.keyHashAndSlot(key)
+		first, last := slot, slot
+		if isOverflowKey(key) && !s.pooled {
+			first, last = m.overflowSlots(key)
+		}
+		switch {
+		case !child.owned.hasAny(first, last):
+			return 0, table.Stays
+		case m.owned.hasAny(first, last):
 			fate = table.IsCopied
-		} else if child.owned.has(slot) {
+			if b := (bucket{key: key}); b.unpack(rec, &m.sets, m.stamp) == Intact {
+				b.set = sets[s.id]
+				baselines = append(baselines, b.baseline())
+			}
+		default:
 			fate = table.Moves
 			m.releaseRecord(rec, parked)
-		} else {
-			return 0, table.Stays
 		}
 		s = sets[s.id]
 		s.refs++
 		child.countBucket(s, key, parked, 1)
 		return s.id, fate
 	})
+	for i := range baselines {
+		child.putRecord(&baselines[i])
+	}
 }
 
 // moveHold gives a hold to the child, whose copy of its set is s.
@@ -150,24 +161,6 @@ func (m *Machine) moveHold(child *Machine, h *hold, s *limitSet) {
 			child.ledger.Settle(s.ledgerKey(""), mt, u.at, u.marks[i], 0, tokens)
 		}
 	}
-}
-
-// overflowCopies says which overflow buckets another shard lists, because a fork has given them to both.
-type overflowCopies struct {
-	madeAt  uint64                                       // the stamp of the last fork, or 0
-	numbers [api.Slots / slotsPerOverflowBucket / 8]byte // a bitmap
-}
-
-func (c *overflowCopies) add(number uint16) { c.numbers[number/8] |= 1 << (number % 8) }
-
-// has reports whether the record of an overflow bucket is a copy that no key has used since.
-func (c *overflowCopies) has(rec table.Record) bool {
-	key := rec.Key()
-	if rec.Stamp() > c.madeAt || len(key) < 3 {
-		return false
-	}
-	number := int(key[1])<<8 | int(key[2])
-	return c.numbers[number/8%len(c.numbers)]>>(number%8)&1 != 0
 }
 
 // Slots returns the slots that the shard owns.

@@ -205,11 +205,11 @@ func TestOverflowUsageIsRightAfterForks(t *testing.T) {
 			if pool != nil { // it has no leases
 				third, open = wire.Reserve, [2]int64{open[0] + open[1], 0}
 			}
-			var later []wire.Op
+			var later, refunds []wire.Op
 			for i := range keys {
 				key := fmt.Sprint([]string{"k", "{tag}"}[i%2], i) // a tag's slot is unrelated to its overflow buckets
 				refund := wire.Op{Kind: wire.Refund, Key: key, Cost: 4, Receipt: do(take(key, 10)).Receipt}
-				later = append(later, refund)
+				refunds = append(refunds, refund)
 				for n, kind := range []wire.Kind{wire.Reserve, wire.Reserve, third} {
 					do(holdOp(kind, key, 3*i+n, 20))
 					later = append(later, holdOp(wire.CommitHold, key, 3*i+n, []int64{5, 30, 7}[n]))
@@ -233,7 +233,11 @@ func TestOverflowUsageIsRightAfterForks(t *testing.T) {
 			}
 			forked.wantUsageOf(whole.rig, set, whole.now)
 			testutil.Equal(t, "overflow after the forks", bill(forked), open)
-			for _, op := range later {
+			for i, op := range append(later, refunds...) {
+				if i == len(later) { // a refund skips the shared level if its key has room now
+					forked.fork(whole.now, 1000, 2047)
+					forked.wantUsageOf(whole.rig, set, whole.now)
+				}
 				do(op)
 				testutil.Equal(t, fmt.Sprint("overflow after a ", op.Kind, " of ", op.Key), bill(forked), bill(family{whole.rig}))
 			}
@@ -247,4 +251,21 @@ func TestAForkIsAppliedOnce(t *testing.T) {
 	_, entry := f.fork(0, 0, 99)
 	f[0].apply(entry)
 	testutil.Equal(t, "a second child", f[0].last.Forked != nil, false)
+}
+
+func TestForksDontMultiplyTheOverflowBucketsOfKeysWithoutTags(t *testing.T) {
+	whole := newShop(t, header.Newest, monthly("level", 1000, 0))
+	whole.doc.MaxKeys = 1
+	forked, set := family{newShop(t, header.Newest).rig}, whole.set()
+	entry := entryOf(whole.now, takesOf(10_000, 1, func(i int) string { return fmt.Sprint("k", i) }), set)
+	whole.apply(entry)
+	forked.apply(entry)
+	forked.fork(whole.now, 2048, 4095)
+	forked.fork(whole.now, 3001, 4095) // it divides the slots of one bucket
+	forked.wantUsageOf(whole.rig, set, whole.now)
+	more := -whole.m.Stats().OverflowBuckets
+	for _, r := range forked {
+		more += r.m.Stats().OverflowBuckets
+	}
+	testutil.Equal(t, "copies and baselines", more, 2)
 }

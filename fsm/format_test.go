@@ -77,7 +77,7 @@ func TestTheRecordedLogsHaveEveryKindOfEntryAndRecord(t *testing.T) {
 		}
 	}
 	testutil.Equal(t, "kinds of entries", len(kinds), kindFork)
-	testutil.Equal(t, "types of snapshot records", len(types), recCopies)
+	testutil.Equal(t, "types of snapshot records", len(types), recTagsOverflowed)
 }
 
 func replayLog(t *testing.T, path string, format uint8) {
@@ -291,7 +291,10 @@ func recordFork(r *recorder) {
 	for range 100 {
 		r.add(l.entry())
 	}
-	r.add(ownAllSlots(4))
+	few := policy.NewSet(wire.LimitSet{Policy: "few", Revision: 1, MaxKeys: 1, Limits: []wire.Limit{
+		{Name: "l", Rate: 10, PerNS: day, Burst: 10},
+	}})
+	r.add(ownAllSlots(4), entryOf(l.now, takesOf(9, 1, func(i int) string { return fmt.Sprint("{tag}", i) }), few))
 	fork := Fork{Version: 2, Child: 9, From: 1024, To: 3071, MemoryLimit: 1 << 30, Founders: []string{"n1#0a n1:9101"}}
 	for range 2 { // the second has no effect
 		r.add(EncodeFork(l.now, fork))

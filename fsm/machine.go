@@ -168,6 +168,8 @@ func (m *Machine) apply(index uint64, entry []byte) (*Applied, error) {
 // upgrade brings the state to the rules of its format. Buckets and holds follow when they are next used.
 func (st *state) upgrade() {
 	if st.format >= 4 {
+		isOlder := func(s *limitSet) bool { return s != nil && s.format < 4 } // those formats don't record it
+		st.tagsOverflowed = st.tagsOverflowed || st.overflowBuckets > 0 && slices.ContainsFunc(st.sets.byID, isOlder)
 		st.moveToLedger()
 	}
 	st.sets.upgrade(st.format)

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/internal/table"
 )
 
 // Two settings bound the memory for buckets: each policy's MaxKeys, and the cluster's bucket memory (see
@@ -30,6 +31,9 @@ import (
 func (m *Machine) loadOverflow(b *bucket, op *operation) {
 	key := op.set.overflowKey(op.keyHash)
 	m.loadBucket(b, op.edition, key, op.set.bucketHashOf(key))
+	if m.format >= 4 && !op.set.pooled && uint64(op.slot) != op.keyHash%api.Slots {
+		m.tagsOverflowed = true
+	}
 	m.counters.Overflowed++
 	m.counters.OverflowPolicy = op.set.policyName
 	m.effects.newBuckets++ // so that the sweep makes room
@@ -42,18 +46,40 @@ func (m *Machine) loadOverflow(b *bucket, op *operation) {
 // callers can't use control characters.
 const overflowMark = 0
 
-// slotsPerOverflowBucket makes 1,024 buckets. A key with a tag can be in any of them, whatever its slot.
-const slotsPerOverflowBucket = 4
-
 func isOverflowKey(key string) bool { return key != "" && key[0] == overflowMark }
+
+const overflowKeyLen = 11
 
 // overflowKey returns the key of the overflow bucket for a key with this hash.
 func (s *limitSet) overflowKey(keyHash uint64) string {
-	b := [11]byte{overflowMark}
-	binary.BigEndian.PutUint16(b[1:], uint16(keyHash%api.Slots/slotsPerOverflowBucket))
+	b := [overflowKeyLen]byte{overflowMark}
+	binary.BigEndian.PutUint16(b[1:], uint16(keyHash%api.Slots/4)) // one of 1,024
 	binary.BigEndian.PutUint64(b[3:], s.limitsHash)
 	return string(b[:])
 }
+
+// overflowSlots returns the slots whose keys may have used an overflow bucket, unless it belongs to a pool. A key's hash
+// chooses both its slot and that bucket, so there are only four, until a key with a tag has overflowed.
+func (st *state) overflowSlots(key string) (first, last uint16) {
+	if st.tagsOverflowed || st.format < 4 || len(key) != overflowKeyLen {
+		return 0, api.Slots - 1
+	}
+	first = binary.BigEndian.Uint16([]byte(key[1:3])) * 4 % api.Slots
+	return first, first + 3
+}
+
+// baseline returns the baseline for a copy of an overflow bucket.
+//
+// A fork or a restore gives an overflow bucket to every shard whose keys may have used it. From
+// format 4 on, all but one also get a baseline: a second copy that no key uses. A listing subtracts it, so that each token
+// counts once. The sweep deletes it like any bucket.
+func (b bucket) baseline() bucket {
+	b.key += "-"
+	b.place = table.Place{Hash: b.set.bucketHashOf(b.key)}
+	return b
+}
+
+func isBaseline(key string) bool { return isOverflowKey(key) && len(key) == overflowKeyLen+1 }
 
 // needsOverflowBucket reports whether a loaded bucket is new, and there is no room to store it.
 func (m *Machine) needsOverflowBucket(b *bucket) bool {

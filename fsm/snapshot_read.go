@@ -84,10 +84,8 @@ func (sr *snapshotReader) readRecord(typ uint8, payload []byte) error {
 	case recErased:
 		sr.state.erased = sr.state.erased.with(readErasedSpans(r)...)
 		return r.End()
-	case recCopies:
-		c := &sr.state.copies
-		c.madeAt = r.Uvarint()
-		copy(c.numbers[:], r.Bytes(uint64(len(c.numbers))))
+	case recTagsOverflowed:
+		sr.state.tagsOverflowed = true
 		return r.End()
 	case recChunk:
 		sr.state.restore.chunks = append(sr.state.restore.chunks, bytes.Clone(payload))

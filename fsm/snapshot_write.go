@@ -51,25 +51,25 @@ import (
 //	14 parked levels, many per record: like buckets
 //	15 the ledger, many items per record: see package ledger
 //	16 the erased spans, if there are any; each: uvarint first slot, last slot, from, until
-//	17 after a fork: uvarint its stamp; the bitmap of [overflowCopies]
+//	17 empty, if a key with a tag may have used an overflow bucket
 const (
-	recMeta         = 1
-	recLegacySet    = 2
-	recBuckets      = 3
-	recRequestIDs   = 4
-	recSession      = 5
-	recReply        = 6
-	recHolds        = 7
-	recSettled      = 8
-	recRestore      = 9
-	recChunk        = 10
-	recFormat3Set   = 11
-	recSet          = 12
-	recParkedCursor = 13
-	recParked       = 14
-	recLedger       = 15
-	recErased       = 16
-	recCopies       = 17
+	recMeta           = 1
+	recLegacySet      = 2
+	recBuckets        = 3
+	recRequestIDs     = 4
+	recSession        = 5
+	recReply          = 6
+	recHolds          = 7
+	recSettled        = 8
+	recRestore        = 9
+	recChunk          = 10
+	recFormat3Set     = 11
+	recSet            = 12
+	recParkedCursor   = 13
+	recParked         = 14
+	recLedger         = 15
+	recErased         = 16
+	recTagsOverflowed = 17
 
 	flushRecordAt = 32 << 10 // size at which a multi-item record is flushed
 )
@@ -90,6 +90,8 @@ type Capture struct {
 	holds      []*hold
 	settled    queue.Queue[holds.Settled]
 	erased     erasedSpans
+
+	tagsOverflowed bool
 }
 
 // Capture returns the current state, for [Capture.WriteTo]. It may be called from any goroutine.
@@ -110,6 +112,8 @@ func (m *Machine) Capture() *Capture {
 		holds:      m.holds.All(),
 		settled:    m.settled.Capture(),
 		erased:     m.erased,
+
+		tagsOverflowed: m.tagsOverflowed,
 	}
 }
 
@@ -183,8 +187,8 @@ func (c *Capture) writeFormat4(numberOfSet []uint32, w *snapshot.Writer) error {
 	if out.flush(); len(c.erased) > 0 {
 		w.Record(recErased, c.erased.append(nil))
 	}
-	if c.copies != (overflowCopies{}) {
-		w.Record(recCopies, append(binary.AppendUvarint(nil, c.copies.madeAt), c.copies.numbers[:]...))
+	if c.tagsOverflowed {
+		w.Record(recTagsOverflowed, nil)
 	}
 	return err
 }

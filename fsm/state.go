@@ -18,16 +18,17 @@ import (
 // entries, except for the layout of its tables in memory.
 type state struct {
 	metadata
-	sets         internedSets
-	table        *table.Table // the buckets
-	parked       *table.Table // see parked.go
-	ledger       *ledger.Ledger
-	requestIDs   *retries.IDs
-	sessions     *retries.Sessions
-	holds        holdStore
-	settled      *holds.SettledLog
-	erased       erasedSpans
-	callerMemory *fair.Share // memory used by request ids, sessions and holds; see package retries
+	sets           internedSets
+	table          *table.Table // the buckets
+	parked         *table.Table // see parked.go
+	ledger         *ledger.Ledger
+	requestIDs     *retries.IDs
+	sessions       *retries.Sessions
+	holds          holdStore
+	settled        *holds.SettledLog
+	erased         erasedSpans
+	tagsOverflowed bool        // see [state.overflowSlots]
+	callerMemory   *fair.Share // memory used by request ids, sessions and holds; see package retries
 
 	bucketMemory    int // the sum of bucketBytes over all buckets and parked levels
 	overflowBuckets int
@@ -44,7 +45,6 @@ type metadata struct {
 	wallOffset   int64 // time of day minus cluster time; see algorithm.Moment
 	memoryLimit  int64 // for the buckets of all shards, in bytes; 0 means no limit
 	restore      restoreState
-	copies       overflowCopies
 }
 
 func (m *Machine) newState() state {
@@ -78,6 +78,16 @@ type ownedSlots struct {
 }
 
 func (o *ownedSlots) has(slot uint16) bool { return o.slots[slot/64]>>(slot%64)&1 != 0 }
+
+func (o *ownedSlots) hasAny(first, last uint16) bool {
+	if first == 0 && last == api.Slots-1 {
+		return o.count > 0
+	}
+	for first < last && !o.has(first) {
+		first++
+	}
+	return o.has(first)
+}
 
 // ranges returns the owned slots as the fewest ranges, in order.
 func (o *ownedSlots) ranges(shard uint32) (r []api.SlotRange) {

@@ -55,7 +55,7 @@ func (m *Machine) sweep(budget int) {
 			}
 		case b.isFresh(m.moment()) && !m.holds.Has(b.set.nameOf(r.Key())):
 			m.counters.Swept++
-			if o := m.options.Observer; o != nil {
+			if o := m.options.Observer; o != nil && !isBaseline(r.Key()) {
 				o.Swept(b.set.encoded, r.Key())
 			}
 		default:

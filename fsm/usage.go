@@ -169,7 +169,7 @@ func (r *UsageReader) readBucket(rec table.Record, stored *limitSet, recorded in
 	newest := r.limitsOf(b.key)
 	isOverflow := isOverflowKey(b.key) // other limits have other overflow buckets
 	if strings.HasPrefix(b.key, poolKey) || !isOverflow && newest.set.isAllRecorded(stored) ||
-		isOverflow && !stored.pooled && m.copies.has(rec) || b.unpack(rec, &m.sets, m.stamp) != Intact {
+		b.unpack(rec, &m.sets, m.stamp) != Intact {
 		return
 	}
 	m.advanceTo(b, momentAt(max(r.now, b.at.Stamp), m.wallOffset))
@@ -258,6 +258,9 @@ func (r *UsageReader) limitsOf(key string) edition {
 }
 
 func (r *UsageReader) add(u Usage) {
+	if isBaseline(u.Key) {
+		u.Used = -u.Used
+	}
 	if isOverflowKey(u.Key) {
 		u.Key, u.Limit = "", 0
 	}

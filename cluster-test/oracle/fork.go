@@ -1,9 +1,12 @@
 package oracle
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/cespare/xxhash/v2"
 )
 
 // This file models how a shard becomes two. The rules are in docs/decisions/0034.
@@ -21,6 +24,7 @@ func (s *Shard) fork(e *logEntry) *Shard {
 	}
 	goes := e.own[0]
 	child := &Shard{TrustQuota: s.TrustQuota, m: s.m.clone(goes.shard), sets: s.sets, replies: s.replies}
+	child.tagsOverflowed = s.tagsOverflowed
 	for slot, had := range s.m.owned {
 		moves := int(goes.from) <= slot && slot <= int(goes.to)
 		s.m.owned[slot], child.m.owned[slot] = had && !moves, had && moves
@@ -28,7 +32,25 @@ func (s *Shard) fork(e *logEntry) *Shard {
 	s.m.version, child.m.version, child.m.memory = e.version, e.version, e.memory
 	s.m.forget(func(slot int) bool { return child.m.owned[slot] })
 	child.m.forget(func(slot int) bool { return !child.m.owned[slot] })
+	for name := range s.m.buckets {
+		var number int
+		_, err := fmt.Sscanf(name.Key, overflowPrefix+"%d", &number)
+		switch {
+		case err != nil || s.tagsOverflowed || strings.HasSuffix(name.Policy, poolSuffix):
+		case !slices.Contains(child.m.owned[4*number:][:4], true):
+			child.m.delete(name)
+		case !slices.Contains(s.m.owned[4*number:][:4], true):
+			s.m.delete(name)
+		}
+	}
 	return child
+}
+
+// noteTag records if an overflow bucket serves a key outside its own four slots. Both sides of a fork then keep them all.
+func (s *Shard) noteTag(op *Op) {
+	if op.overflowed && op.Set.Pool == 0 && uint64(slotOf(op.Key)) != xxhash.Sum64String(op.Key)%slotCount {
+		s.tagsOverflowed = true
+	}
 }
 
 // clone copies the whole state for another shard. Both share the holds and the books, so one must forget each.

@@ -59,7 +59,9 @@ type Shard struct {
 	// What the machine has reported since the last call of Apply.
 	swept      []sweptBucket
 	overflowed []uint32
-	erased     []uint32
+
+	tagsOverflowed bool // a key with a tag has found no room
+	erased         []uint32
 }
 
 type sweptBucket struct {
@@ -108,6 +110,7 @@ func (s *Shard) Apply(index uint64, entry []byte, replies [][]byte) (all []*Plac
 		for k := range in.ops {
 			commit := api.Commit{Shard: s.m.shard, Index: index, Offset: uint32(len(all) + k), TimeNS: s.m.now}
 			in.ops[k].overflowed = slices.Contains(s.overflowed, commit.Offset)
+			s.noteTag(&in.ops[k])
 			in.ops[k].erased = slices.Contains(s.erased, commit.Offset)
 			places[k] = &Place{Commit: commit, Op: &in.ops[k], Bucket: in.ops[k].name(), at: s.m.instant()}
 		}
