@@ -70,7 +70,7 @@ func planSplit(view *catalogfsm.View, c api.Cluster, req *api.SplitRequest) (cat
 		res.KeyShard = after.Route(*begin.Slot)
 	}
 	if len(view.Splits)+len(planned) > 0 {
-		res.Warnings = append(batchWarnings(&c), poolWarnings(view, after)...)
+		res.Warnings = slices.Concat(batchWarnings(&c), poolWarnings(view, after), maxKeysWarnings(view, req))
 	}
 	return cmd, res, nil
 }
@@ -106,6 +106,18 @@ func poolWarnings(before, after *catalogfsm.View) (warnings []string) {
 		warnings = append(warnings, fmt.Sprintf("in all, %d policies with a pool get less memory", pools))
 	}
 	return warnings
+}
+
+// maxKeysWarnings says if a tag gets room for fewer keys. A slot that is set apart gets all of max_keys.
+func maxKeysWarnings(view *catalogfsm.View, req *api.SplitRequest) []string {
+	for name, p := range view.Policies() {
+		if req.To != 0 && p.Set.MaxKeys != 0 && p.Set.PoolLimits == 0 {
+			return []string{fmt.Sprintf("each shard gets its share of a policy's max_keys, such as about %d of %d for %s, "+
+				"and all keys with the same {tag} must fit into one share; if they need more, raise max_keys first",
+				max(1, p.Set.MaxKeys/int64(req.To)), p.Set.MaxKeys, name)}
+		}
+	}
+	return nil
 }
 
 // shardMemory returns each shard's share of bucket-memory in MiB, by id.

@@ -31,7 +31,7 @@ func (v *View) HasGrown() bool {
 }
 
 // isolatedSlots is how many slots' worth of memory a shard with a single slot gets. That slot may have all keys of a
-// pool or a tag.
+// tag. With a pool, it gets at least as much as the largest shard.
 const isolatedSlots = api.Slots / 8
 
 // MemoryLimit returns the limit of which a shard gets its slots' share, so that no node's shards together exceed
@@ -48,12 +48,7 @@ func (v *View) MemoryLimit(shard uint32) int64 {
 	if int(shard) >= len(slots) {
 		return int64(v.Settings.BucketMemory)
 	}
-	weight := func(shard int) int64 {
-		if slots[shard] == 1 {
-			return isolatedSlots
-		}
-		return int64(slots[shard])
-	}
+	weights := after.memoryWeights(slots)
 	load, most := map[string]int64{}, int64(1)
 	for id := 1; id < len(slots); id++ {
 		holders := []string{"every node"}
@@ -61,11 +56,30 @@ func (v *View) MemoryLimit(shard uint32) int64 {
 			holders = after.Placement.Holders[id]
 		}
 		for _, node := range holders {
-			load[node] += weight(id)
+			load[node] += int64(weights[id])
 			most = max(most, load[node])
 		}
 	}
-	return int64(v.Settings.BucketMemory) * api.Slots / most * (weight(int(shard)) / int64(slots[shard]))
+	return int64(v.Settings.BucketMemory) * api.Slots / most * int64(weights[shard]/slots[shard])
+}
+
+// memoryWeights turns [View.SlotCounts] into shares of memory.
+func (v *View) memoryWeights(slots []int) []int {
+	if !slices.Contains(slots, 1) {
+		return slots
+	}
+	weights := slices.Clone(slots)
+	for id := range slots {
+		if slots[id] == 1 {
+			weights[id] = isolatedSlots
+		}
+	}
+	for _, p := range v.Policies() {
+		if id := v.Route(p.Set.Slot("")); p.Set.PoolLimits > 0 && slots[id] == 1 {
+			weights[id] = slices.Max(weights)
+		}
+	}
+	return weights
 }
 
 // SetPlacement replaces the placement, if that still has the same version.

@@ -51,7 +51,12 @@ func TestBucketMemoryIsALimitPerNode(t *testing.T) {
 		}
 	}
 	wantMiB(splitView(t, BeginSplit{Slot: new(uint16(7))}), 910, 113)
-	v := splitView(t, BeginSplit{To: 3})
+	pool := testPolicy(t, "p", 1)
+	pool.Pool = pool.Limits
+	v := splitView(t, BeginSplit{Slot: new(api.Slot("p"))})
+	v.storePolicy(pool, noOverrides, history{})
+	wantMiB(v, 511, 511)
+	v = splitView(t, BeginSplit{To: 3})
 	wantMiB(v, 256, 512, 256)
 	v.Placement.Holders = [][]string{{"a"}, {"a"}, {"b"}, {"a"}}
 	wantMiB(v, 512, 1024, 512)
