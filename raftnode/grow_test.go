@@ -157,3 +157,16 @@ func TestANewShardSurvivesAStopBeforeItsFirstSnapshot(t *testing.T) {
 	c.awaitReady()
 	testutil.Equal(t, "buckets after a restart", n.groups.Shard(3).Machine.Stats().Buckets, 2)
 }
+
+func TestNodesStayReadyWhileOnlyAShardIsDown(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 3)
+	c.setFactor("3")
+	c.awaitRest(2, 2, 2)
+	for _, n := range c.nodes[1:] {
+		testutil.Must(t, n.groups.Shard(1).Replica.Close())
+	}
+	testutil.Eventually(t, "the shard has no leader, and its last holder is ready", func() bool {
+		return c.nodes[0].groups.Shard(1).Replica.Leader() == "" && len(failedChecks(c.nodes[0])) == 0
+	})
+}

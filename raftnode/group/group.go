@@ -33,10 +33,11 @@ type Group struct {
 	stopTasks      func()        // see [Groups.startTasks]
 
 	wasDamaged bool // the group needed a repair when it was opened
+	added      bool // it was opened while the node ran
 
 	serving     atomic.Bool               // see Serving
 	repairing   atomic.Bool               // the group's files were damaged, and this node has yet to get its vote back
-	arriving    atomic.Bool               // the group was opened while the node ran, and has not been ready since
+	wasReady    atomic.Bool               // see [Groups.WhyNotReady]
 	pinnedUntil atomic.Pointer[time.Time] // BalanceLeaders leaves the leadership alone until then
 	// membersLock is a cancelable mutex. The leader holds it while it checks and changes the members.
 	membersLock *semaphore.Weighted

@@ -118,7 +118,7 @@ func (gs *Groups) add(ctx context.Context, id uint32, c *child) (*Shard, error) 
 		<-ctx.Done()
 		return nil, err
 	}
-	g.arriving.Store(true)
+	g.added = true
 	open := gs.open.Load()
 	s := startShard(g, machine, open.catalog)
 	gs.open.Store(open.with(id, s))

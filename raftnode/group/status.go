@@ -93,25 +93,30 @@ func namesNotIn(ids, others []member.ID) (names []string) {
 			names = append(names, id.Name())
 		}
 	}
+	slices.Sort(names)
 	return names
 }
 
-// WhyNotReady returns why this node can't serve a group, or "" if it can. For a shard that it lacks, or that is coming or
-// going, it only needs a leader to forward to.
+// WhyNotReady returns why this node can't do its part in a group, or "" if it can. It has none in a shard that it lacks,
+// or that is coming or going.
+//
+// With a placement, one shard can be down while the others serve. If that made nodes unready, a load balancer would drop
+// them all. So a missing leader then only counts after a start.
 func (gs *Groups) WhyNotReady(id uint32) string {
-	if g, err := gs.Group(id); err == nil {
-		detail := g.whyNotReady()
-		if detail == "" {
-			g.arriving.Store(false)
-		}
-		if detail == "" || id == CatalogID || g.isWanted() && !g.arriving.Load() {
-			return detail
-		}
+	g, err := gs.Group(id)
+	if err != nil {
+		return ""
 	}
-	if gs.findLeader(id) == "" {
-		return "no leader is known"
+	detail := g.whyNotReady()
+	if detail == "" {
+		g.wasReady.Store(true)
 	}
-	return ""
+	inTransit := !g.isWanted() || g.added && !g.wasReady.Load()
+	wentDown := g.catalogView().IsPlaced() && g.wasReady.Load() && g.Replica.Leader() == ""
+	if id != CatalogID && (inTransit || wentDown) {
+		return ""
+	}
+	return detail
 }
 
 func (g *Group) whyNotReady() string {
