@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"bytes"
+	"cmp"
 	"io"
 	"net/http"
 	"slices"
@@ -21,9 +22,10 @@ import (
 // fake is a cluster for tests of routing and retries. It puts three nodes, a leader and faults in front of an
 // rltest store with apiPolicy. It is an [http.RoundTripper].
 type fake struct {
-	t     *testing.T
-	store *rltest.Store
-	urls  [3]string // of the nodes
+	clusterID string // "" is that of the store
+	t         *testing.T
+	store     *rltest.Store
+	urls      [3]string // of the nodes
 
 	mu         sync.Mutex
 	advertised [3]string   // the addresses that the cluster reports
@@ -151,7 +153,7 @@ func (f *fake) cluster(node int) api.Cluster {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.refreshes++
-	c := api.Cluster{ClusterID: "rltest", NodeID: strconv.Itoa(node), SlotMap: f.slots}
+	c := api.Cluster{ClusterID: cmp.Or(f.clusterID, "rltest"), NodeID: strconv.Itoa(node), SlotMap: f.slots}
 	for n, address := range f.advertised {
 		c.Nodes = append(c.Nodes, api.ClusterNode{ID: strconv.Itoa(n), HTTP: address, Reachable: true})
 	}

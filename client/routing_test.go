@@ -104,16 +104,18 @@ func TestTakesFollowSlotMapChanges(t *testing.T) {
 
 func TestMovedBatchIsSentAgainUnlessItsOutcomeIsUnknown(t *testing.T) {
 	for name, tc := range map[string]struct {
-		first fault
-		want  []error
+		first      fault
+		newCluster string
+		want       []error
 	}{
-		"refused":    {refusal(api.NotLeader, 0), nil},
-		"lost reply": {fault{loseReply: true}, []error{client.ErrOutcomeUnknown}},
+		"refused":    {refusal(api.NotLeader, 0), "restored", nil},
+		"lost reply": {fault{loseReply: true}, "restored", []error{client.ErrOutcomeUnknown}},
+		"lost reply, but the new shard comes from a split": {fault{loseReply: true}, "", nil},
 	} {
 		runWithFake(t, name, func(t *testing.T, f *fake) {
 			f.slots = oldSlots
 			f.inject(func(int, *wire.Batch) fault {
-				f.slots, f.fault = storeSlots, nil
+				f.slots, f.clusterID, f.fault = storeSlots, tc.newCluster, nil
 				return tc.first
 			})
 			wantError(t, "take", takeWithin(time.Minute, f.client(), "k"), tc.want...)

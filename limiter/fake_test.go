@@ -152,7 +152,7 @@ func (n *fakeNode) LimitSet(name string) (*policy.Set, bool) {
 
 func (n *fakeNode) Route(slot uint16) uint32 { return shardOf[slot] }
 func (n *fakeNode) ActiveFormat() uint8      { return header.Newest }
-func (n *fakeNode) SlotMapVersion() uint64   { return 42 }
+func (n *fakeNode) SlotMapVersion() uint64   { return 1 }
 func (n *fakeNode) CatalogUsable() bool      { return !n.replaying.Load() }
 func (n *fakeNode) CatalogCurrent() bool     { return !n.outdated.Load() && n.CatalogUsable() }
 

@@ -171,7 +171,7 @@ func TestNoForwardReturnsTheLeader(t *testing.T) {
 		}
 		wantLeader := func(p *api.Problem, shard uint32, leader string) {
 			t.Helper()
-			if p.Code != api.NotLeader || p.Leader != leader || *p.Shard != shard || p.SlotMapVersion != 42 {
+			if p.Code != api.NotLeader || p.Leader != leader || *p.Shard != shard || p.SlotMapVersion != 1 {
 				t.Errorf("got %+v, want it to name the leader %q of shard %d, and the slot map", p, leader, shard)
 			}
 		}

@@ -23,7 +23,7 @@ func TestAnImpossibleClusterIsRefused(t *testing.T) {
 		"an id that isn't hex":        {ClusterID: strings.Repeat("xy", 16), Shards: 1, Members: some},
 		"no shards":                   {ClusterID: id, Members: some},
 		"negative shards":             {ClusterID: id, Shards: -1, Members: some},
-		"too many shards":             {ClusterID: id, Shards: MaxShards + 1, Members: some},
+		"too many shards":             {ClusterID: id, Shards: api.MaxShards + 1, Members: some},
 		"a member without id":         {ClusterID: id, Shards: 1, Members: []Member{{Raft: "h:1"}}},
 		"a member without an address": {ClusterID: id, Shards: 1, Members: []Member{{ID: "n1"}}},
 		"a member with a long id": {ClusterID: id, Shards: 1,
