@@ -89,6 +89,8 @@ func (r *Report) zoneTolerance() string {
 	switch {
 	case !HasZones(&r.Cluster):
 		return ""
+	case r.SpareZones == 0 && slices.ContainsFunc(r.Nodes, func(n api.ClusterNode) bool { return n.Zone == "" }):
+		return "but losing a zone can stop it; restart the nodes that lack a zone with --zone"
 	case r.SpareZones == 0:
 		return "but losing a zone can stop it"
 	}

@@ -26,7 +26,10 @@ func placedCluster(zones string) *api.Cluster {
 
 func TestTheSummarySaysHowManyZonesCanFail(t *testing.T) {
 	const none = ", but losing a zone can stop it"
-	for zones, want := range map[string]string{"abcabc": ", or any one zone", "abcaac": none, "abcab ": none, "      ": ""} {
+	for zones, want := range map[string]string{
+		"abcabc": ", or any one zone", "abcaac": none, "      ": "",
+		"abcab ": none + "; restart the nodes that lack a zone with --zone",
+	} {
 		testutil.Equal(t, zones, Assess(placedCluster(zones)).Summary(),
 			"6 nodes are up, and the cluster can lose any one of them"+want)
 	}
