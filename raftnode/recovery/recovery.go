@@ -69,6 +69,8 @@ type Group struct {
 	Time  time.Time `json:"time,omitzero"`
 	// CutOff says that more entries may follow, but the next one can't be read.
 	CutOff bool `json:"cut_off,omitempty"`
+	// Outdated says that no directory is from one of the shard's holders, so the copy may have missed any number of entries.
+	Outdated bool `json:"outdated,omitempty"`
 
 	Buckets  int `json:"buckets,omitempty"`
 	Policies int `json:"policies,omitempty"`
@@ -188,6 +190,9 @@ func (r *Report) read(sources []*source, now time.Time, use func(*state) error) 
 			return err
 		}
 		s.Buckets, s.Holders = s.shard.Stats().Buckets, holdersOf(found, id)
+		s.Outdated = !s.Lost && found.IsPlaced() && int(id) <= found.Shards() && !slices.ContainsFunc(sources, func(src *source) bool {
+			return found.Holds(string(src.node.MemberID), id)
+		})
 		r.Groups = append(r.Groups, s.Group)
 		// The id 1 is that of the migration from file layout 2, which the catalog doesn't record.
 		agree := max(1, s.shard.Stats().LastRestoreID) == max(1, catalog.catalog.View().LastRestoreID)

@@ -141,6 +141,8 @@ func TestEachSlotIsRecoveredOnceAtEveryStepOfASplit(t *testing.T) {
 				}
 			}
 			testutil.Equal(t, "the shards", fmt.Sprint(origins), test.want)
+			first := report.Groups[1] // no directory is from one of the holders
+			testutil.Equal(t, "shard 1 may be outdated", first.Outdated, first.Holders != nil)
 			wantConsistent(t, report)
 		})
 	}

@@ -71,6 +71,10 @@ func runRecover(a *cli.App, o recovery.Options) error {
 	}
 	for _, g := range r.Groups[1:] {
 		writeMissing(a.Stderr, &g)
+		if g.Outdated {
+			fmt.Fprintf(a.Stderr, "Shard %d may be outdated: the node of %s was removed, or was no longer to hold it. "+
+				"Add the directory of a current holder with --from.\n", g.ID, g.From)
+		}
 	}
 	if slices.ContainsFunc(r.Groups, func(g recovery.Group) bool { return g.Lost }) {
 		fmt.Fprintln(a.Stderr,
@@ -94,7 +98,11 @@ func runRecover(a *cli.App, o recovery.Options) error {
 	}
 	fmt.Fprintln(a.Stderr, "Recent changes may be missing if they reached only the other nodes.")
 	if o.Write {
-		fmt.Fprintf(a.Stderr, `Created cluster %s in %s, with %s as its only member. Next:
+		created := "Created "
+		if slices.ContainsFunc(r.Groups, func(g recovery.Group) bool { return (g.Lost || g.Outdated) && g.Holders != nil }) {
+			created += "an incomplete "
+		}
+		fmt.Fprintf(a.Stderr, created+`cluster %s in %s, with %s as its only member. Next:
   1. Keep the other old nodes stopped, and move their data directories away.
   2. Start %[3]s with its old flags, but with --data-dir %[2]s.
   3. Start the other nodes with empty data directories, and point --join at the raft address of %[3]s.
@@ -139,7 +147,7 @@ func writeRecovered(w io.Writer, g *recovery.Group) {
 	if !g.Time.IsZero() {
 		lastChange = g.Time.Format(time.RFC3339)
 	}
-	if g.CutOff {
+	if g.CutOff || g.Outdated {
 		lost = fmt.Sprintf("entries after %d", g.Index)
 	}
 	cli.WriteRow(w, name, fmt.Sprintf("index %d, term %d", g.Index, g.Term), lastChange, g.From, holds, lost)
