@@ -1,9 +1,12 @@
 package httpapi
 
 import (
+	"cmp"
+	"encoding/hex"
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -70,7 +73,8 @@ func planSplit(view *catalogfsm.View, c api.Cluster, req *api.SplitRequest) (cat
 		res.KeyShard = after.Route(*begin.Slot)
 	}
 	if len(view.Splits)+len(planned) > 0 {
-		res.Warnings = slices.Concat(batchWarnings(&c), poolWarnings(view, after), maxKeysWarnings(view, req))
+		res.Warnings = slices.Concat(batchWarnings(&c), poolWarnings(view, after), maxKeysWarnings(view, req),
+			secretWarnings(view, req))
 	}
 	return cmd, res, nil
 }
@@ -115,6 +119,22 @@ func maxKeysWarnings(view *catalogfsm.View, req *api.SplitRequest) []string {
 			return []string{fmt.Sprintf("each shard gets its share of a policy's max_keys, such as about %d of %d for %s, "+
 				"and all keys with the same {tag} must fit into one share; if they need more, raise max_keys first",
 				max(1, p.Set.MaxKeys/int64(req.To)), p.Set.MaxKeys, name)}
+		}
+	}
+	return nil
+}
+
+// secretWarnings says if the key to set apart may be the value of a header, of which the store only sees the hash.
+func secretWarnings(view *catalogfsm.View, req *api.SplitRequest) []string {
+	if hash, err := hex.DecodeString(req.Key); req.Key == "" || err == nil && len(hash) == 16 {
+		return nil
+	}
+	isSecret := func(source string) bool { return strings.HasPrefix(source, api.KeySecret) }
+	for name, p := range view.Policies() {
+		if c := p.Doc.Check; cmp.Or(req.Policy, name) == name && p.Set.PoolLimits == 0 && c != nil &&
+			slices.ContainsFunc(c.Key, isSecret) {
+			return []string{fmt.Sprintf("policy %s hashes its keys, but this key is no hash; "+
+				"if it is one of that policy's, name it as 'rlstore top' shows it", name)}
 		}
 	}
 	return nil

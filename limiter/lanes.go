@@ -224,7 +224,9 @@ func (l *Limiter) drain(ln *lane, riders []rider) {
 // combine fills a part with the first riders. It skips those that have given up.
 func combine(id laneID, riders []rider) (part *batchPart, claimed, rest []rider) {
 	ops := make([]byte, 0, min(combinedBytes, len(riders)*(len(riders[0].batch.Ops)+8)))
-	part = &batchPart{destination: id.destination, slotMapVersion: math.MaxUint64, batch: &wire.Batch{CallerID: id.caller, Ops: ops}}
+	part = &batchPart{
+		destination: id.destination, slotMapVersion: math.MaxUint64, batch: &wire.Batch{CallerID: id.caller, Ops: ops},
+	}
 	for ; len(riders) > 0 && len(part.batch.Ops)+part.setBytes < combinedBytes; riders = riders[1:] {
 		if r := riders[0]; r.Claim() {
 			claimed, part.slotMapVersion = append(claimed, r), min(part.slotMapVersion, r.version)

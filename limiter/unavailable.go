@@ -23,7 +23,8 @@ func (l *Limiter) sendWithBreaker(ctx context.Context, part *batchPart, opts Opt
 	}
 	if shardBreaker.IsOpen() {
 		part.inOutage = true
-		return nil, cmp.Or(part.unknown, tryLater(api.NoLeader, "shard %d has not responded for %v; this node will try it again soon",
+		return nil, cmp.Or(part.unknown, tryLater(api.NoLeader,
+			"shard %d has not responded for %v; this node will try it again soon",
 			part.shard, shardBreaker.Outage().Round(time.Millisecond)))
 	}
 	start := time.Now()

@@ -33,7 +33,9 @@ func (n *Node) handleClusterInfo(context.Context, member.Member) (any, error) {
 			"node %s has just joined and does not know the members yet", n.self.ID.Name())
 	}
 	state := n.nodeFile.Get()
-	return bootstrap.ClusterInfo{ClusterID: state.ClusterID, Shards: state.Shards, Members: members, Placed: n.CatalogView().IsPlaced()}, nil
+	return bootstrap.ClusterInfo{
+		ClusterID: state.ClusterID, Shards: state.Shards, Members: members, Placed: n.CatalogView().IsPlaced(),
+	}, nil
 }
 
 // joinGroups asks the other members to add this node to their groups, unless it is in them or was removed.

@@ -48,6 +48,7 @@ func Problems(c *api.Cluster) []string {
 		return []string{fmt.Sprintf("%s is not in a cluster yet: %s.", c.NodeID, why)}
 	}
 	list := append([]string{}, nodeProblems(c)...) // never null in JSON
+	list = append(list, zoneProblems(c)...)
 	for _, n := range c.Nodes {
 		switch {
 		case n.Problem == "":

@@ -152,3 +152,17 @@ func afterVacating(c *api.Cluster, id string) *api.Cluster {
 	}
 	return &after
 }
+
+// zoneProblems names the zones with several nodes of which none responds.
+func zoneProblems(c *api.Cluster) (list []string) {
+	down := map[string]int{}
+	for _, n := range c.Nodes {
+		isUpThere := func(o api.ClusterNode) bool { return o.Zone == n.Zone && o.Reachable }
+		if n.Zone != "" && !slices.ContainsFunc(c.Nodes, isUpThere) {
+			if down[n.Zone]++; down[n.Zone] == 2 {
+				list = append(list, fmt.Sprintf("No node in zone %s is responding.", n.Zone))
+			}
+		}
+	}
+	return list
+}

@@ -45,6 +45,8 @@ func TestMovesAreNoProblemButLostHoldersAre(t *testing.T) {
 	testutil.Contains(t, "the problems", fmt.Sprint(Problems(c)), "n6 is not responding", "but shard 2 can't lose")
 	c.Nodes[4].Reachable = false
 	testutil.Contains(t, "the problems", fmt.Sprint(Problems(c)), "Takes in shard 2 will fail")
+	c.Nodes[2].Reachable = false
+	testutil.Equal(t, "zones", fmt.Sprint(zoneProblems(c)), "[No node in zone c is responding.]")
 }
 
 func TestARemovalIsSafeIfAnotherNodeTakesTheShards(t *testing.T) {

@@ -141,9 +141,9 @@ func (sc *Scan) walk(ctx context.Context, end int, read func(shard uint32, st st
 	for slot := range uint16(api.Slots) {
 		for progress[slot] < end {
 			var shard uint32
-			start := sc.Shards[shardOf(sc.view, slot)-1]
+			start := sc.Shards[sc.view.Route(slot)-1]
 			err := sc.gs.retryRead(ctx, scanWait, func(view *catalogfsm.View) error {
-				shard = shardOf(view, slot)
+				shard = view.Route(slot)
 				next, err := read(shard, step{expectation{view.SlotCounts()[shard], start.Index}, progress[slot], start.Time})
 				for _, r := range view.SlotMap.Ranges {
 					for i := r.From; err == nil && r.Shard == shard && i <= r.To; i++ {

@@ -2,7 +2,6 @@ package group
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -49,16 +48,11 @@ func (gs *Groups) StalePeek(ctx context.Context, shard uint32, op wire.Op,
 	}
 	err = gs.retryRead(ctx, 2*stalePeekTimeout, func(view *catalogfsm.View) error {
 		if view.SlotMapVersion() > 1 {
-			shard = shardOf(view, slot)
+			shard = view.Route(slot)
 		}
 		return gs.tryHolders(shard, leaderFirst, local, remote)
 	})
 	return resp.Reply, resp.Age, err
-}
-
-func shardOf(view *catalogfsm.View, slot uint16) uint32 {
-	ranges := view.SlotMap.Ranges
-	return ranges[slices.IndexFunc(ranges, func(r api.SlotRange) bool { return r.From <= slot && slot <= r.To })].Shard
 }
 
 func (s *Shard) stalePeekAsHolder(_ context.Context, req peekRequest) (peekReply, error) {

@@ -63,7 +63,8 @@ func (c Cluster) Balance(current [][]string) [][]string {
 // zones numbers the zone of each node.
 func (c Cluster) zones() (zones []int) {
 	for _, n := range c.Nodes {
-		zones = append(zones, slices.IndexFunc(c.Nodes, func(o Node) bool { return o.ID == n.ID || n.Zone != "" && o.Zone == n.Zone }))
+		sameZone := func(o Node) bool { return o.ID == n.ID || n.Zone != "" && o.Zone == n.Zone }
+		zones = append(zones, slices.IndexFunc(c.Nodes, sameZone))
 	}
 	return zones
 }
