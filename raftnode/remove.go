@@ -22,7 +22,7 @@ import (
 //  3. It asks each group's leader to remove the node from the group, the catalog last. If the
 //     node itself is the leader, it hands over first.
 //
-// Each step can be repeated, so a new request completes an interrupted removal.
+// Each step can be repeated, so a new request completes an interrupted removal. The shards don't wait for one.
 //
 // [Node.removalBegun] is true from step 2 on. Within a second, the removed node notes that in node.json and stops
 // working for the cluster ([Node.Removed]). Until then it still decides takes, so that few fail while it hands over.

@@ -98,6 +98,9 @@ func TestASecondRequestCompletesAnInterruptedRemoval(t *testing.T) {
 	id := c.nodes[2].self.ID
 	c.mustChange(catalogfsm.Command{RemoveMember: &catalogfsm.RemoveMember{ID: string(id)}})
 	mustSucceed(t, func() error { return c.nodes[0].groups.RemoveMember(t.Context(), 2, id) })
+	testutil.Eventually(t, "the other shard removes it by itself", func() bool {
+		return !c.nodes[0].groups.Shard(1).Replica.IsMember(id)
+	})
 	testutil.Equal(t, "members before the removal is complete", len(c.nodes[0].Cluster().Nodes), 3)
 	c.mustRemove(1, "n3")
 	c.awaitForgotten(0, "n3")

@@ -15,12 +15,12 @@ import (
 // followPlacement changes the group's members towards the catalog's placement, until ctx ends. It runs on the leader.
 func (g *Group) followPlacement(ctx context.Context) {
 	poll.Every(ctx, placeEvery, func(ctx context.Context) {
-		if !g.catalogView().HasGrown() || !g.groups.catalogCurrent() {
+		if view := g.catalogView(); !view.IsPlaced() && len(view.RemovedMembers) == 0 || !g.groups.catalogCurrent() {
 			return
 		}
 		ctx, cancel := context.WithTimeout(ctx, 2*rpc.Timeout)
 		defer cancel()
-		if err := g.move(ctx); err != nil {
+		if err := errors.Join(g.removeDeparted(ctx), g.move(ctx)); err != nil {
 			g.logger.Debug("could not move a replica; trying again", "error", err)
 		}
 	})
@@ -38,9 +38,6 @@ func holders(view *catalogfsm.View, group uint32) (ids []member.ID) {
 
 // move takes the steps that are possible now. A voter goes only if there are more than the placement has.
 func (g *Group) move(ctx context.Context) error {
-	if err := g.removeDeparted(ctx); err != nil {
-		return err
-	}
 	goal := holders(g.catalogView(), g.ID)
 	if goal == nil {
 		return nil
@@ -69,11 +66,11 @@ func (g *Group) move(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// removeDeparted removes the nodes that have left the cluster. A shard can inherit one from its parent.
-func (g *Group) removeDeparted(ctx context.Context) error {
-	catalog, err := g.groups.Catalog()
+// removeDeparted finishes a shard's part in the removal of nodes, in case the operator's request has ended. Such a node
+// never starts again, but an election after a power failure would wait for its vote.
+func (g *Group) removeDeparted(ctx context.Context) (err error) {
 	for _, s := range g.Replica.Servers() {
-		if err == nil && g.cfg.RemovalBegun(s.ID) && !catalog.Replica.IsMember(s.ID) {
+		if err == nil && g.ID != CatalogID && g.cfg.RemovalBegun(s.ID) && !g.isForking() {
 			_, err = g.removeMemberAsLeader(ctx, s.ID)
 		}
 	}

@@ -73,6 +73,9 @@ func (s *Shard) fork(ctx context.Context, view *catalogfsm.View) error {
 		MemoryLimit: view.MemoryLimit(split.Child),
 	}
 	for _, v := range voters {
+		if s.cfg.RemovalBegun(v.ID) {
+			return errors.New("a removed node is still a voter")
+		}
 		f.Founders = append(f.Founders, string(v.ID)+" "+v.Raft)
 		status, ok := s.peers.Status(v.ID)
 		if v.ID == s.self && !s.cfg.DiskLow() || ok && !diskspace.Low(status.DiskFree, status.DiskSize) {
