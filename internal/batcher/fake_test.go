@@ -39,6 +39,7 @@ type response struct {
 	items    api.Code      // each operation gets this error
 	byNode   bool          // that reply doesn't come from the shard
 	replayed bool          // that reply is the stored one
+	shard    uint32        // that it comes from, if not 1
 }
 
 // withCluster runs test in virtual time.
@@ -115,7 +116,7 @@ func (f *fakeCluster) record(b *wire.Batch) {
 
 // reply returns a reply to b. Each result that is not an error has the cost of its operation as its Remaining.
 func (r response) reply(b *wire.Batch) []byte {
-	commit := api.Commit{Shard: 1, Index: 1}
+	commit := api.Commit{Shard: max(1, r.shard), Index: 1}
 	limits := []wire.Limit{{Name: "l", Rate: 1, PerNS: 1e9, Burst: 9}}
 	sets := [][]byte{wire.AppendLimitSet(nil, &wire.LimitSet{Policy: "p", Limits: limits})}
 	if r.byNode {

@@ -77,7 +77,9 @@ func (s *Sender) attempt(ctx context.Context, b *batch) (batchState, error) {
 	}
 	reply, batchErr := s.senders.Cluster.Send(ctx, b.shard, Request{Body: b.body, Traces: b.traces, Begin: begin})
 	fromShard := batchErr == nil && isFromShard(reply)
-	replayed := batchErr == nil && reply.Replayed
+	// If a policy has gained or lost a pool, a node may pass a retry to a shard that knows nothing of earlier attempts.
+	knowsBatch := batchErr == nil && slices.Contains([]uint32{0, s.shard, b.shard}, reply.Commit.Shard)
+	replayed := knowsBatch && reply.Replayed
 	if fromShard {
 		s.Breaker.RecordSuccess()
 	}
@@ -87,7 +89,7 @@ func (s *Sender) attempt(ctx context.Context, b *batch) (batchState, error) {
 	var itemErr error
 	if batchErr == nil {
 		var delivered int
-		if delivered, itemErr = b.deliver(reply, fromShard || !earlierUnknown); delivered > 0 {
+		if delivered, itemErr = b.deliver(reply, fromShard && knowsBatch || !earlierUnknown); delivered > 0 {
 			s.refusalBackoff = backoff.Backoff{}
 		}
 	}

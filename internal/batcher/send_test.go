@@ -43,6 +43,7 @@ func TestWhatFollowsAnAttempt(t *testing.T) {
 		"a node rejects a retry":      {script{lost, {batch: api.Forbidden}}, "1:k 1:k", "unknown"},
 		"a node rejects its item":     {script{lost, {items: api.Forbidden, byNode: true}}, "1:k 1:k", "unknown"},
 		"the shard rejects its item":  {script{lost, {items: api.UnknownPolicy}}, "1:k 1:k", "unknown-policy"},
+		"another shard rejects it":    {script{lost, {items: api.UnknownPolicy, shard: 2}}, "1:k 1:k", "unknown"},
 		"a retry has a stale session": {script{lost, {items: api.SessionStale}}, "1:k 1:k", "unknown"},
 		"a retry is refused as stale": {script{lost, {batch: api.SessionStale}}, "1:k 1:k", "unknown"},
 		"no response in time":         {script{{lost: true, wait: time.Minute + time.Second}}, "1:k", "unknown"},
