@@ -23,6 +23,7 @@ func TestAPurgeOutlastsALeaderButSparesANewPolicy(t *testing.T) {
 	testutil.Eventually(t, "the bucket is still there", func() bool { return n.PolicyMemory()["p"] > 0 })
 
 	c.mustChange(remove)
+	c.mustTransfer(0, "n2")
 	c.mustTransfer(1, "n2")
 	c.close(1)
 	testutil.Must(t, n.PurgePolicy(t.Context(), "p", n.CatalogView().Revision))

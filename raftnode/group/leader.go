@@ -93,6 +93,9 @@ func callLeader[Req, Resp any](ctx context.Context, cfg *Config, group uint32, f
 			resp, err = f(ctx, req)
 		case known:
 			err = callProblem(group, leader, rpc.Call(ctx, cfg.Port, m, method, groupCall[Req]{group, req}, &resp))
+			if err != nil && onlyReads(method) && api.AsProblem(err).Outcome == api.Unknown {
+				err = api.NewProblem(api.NoLeader, "node %s, the leader of %s, did not respond", leader.Name(), name)
+			}
 		default:
 			err = api.NewProblem(api.NoLeader, "%s has no leader at the moment", name)
 		}
@@ -109,6 +112,11 @@ func callLeader[Req, Resp any](ctx context.Context, cfg *Config, group uint32, f
 		p.RetryAfter = time.Second
 	}
 	return resp, p
+}
+
+// onlyReads reports whether a call to a leader changes nothing, so that it can be repeated if its answer is lost.
+func onlyReads(method uint8) bool {
+	return method == rpc.MethodLastCommand || method == rpc.MethodSummarize || method == rpc.MethodCheckRemoval
 }
 
 // CheckLeader returns an error that names the leader of a group, unless this node is the leader and is serving.

@@ -27,7 +27,11 @@ type purgeRequest struct {
 // policy. Purge outlasts elections until ctx ends. After an error, some shards may have done it.
 func (gs *Groups) Purge(ctx context.Context, name string, revision uint64) error {
 	for {
-		view, err := gs.AwaitSplits(ctx)
+		var view *catalogfsm.View
+		err := outlastElections(ctx, func() (err error) {
+			view, err = gs.AwaitSplits(ctx)
+			return err
+		})
 		if err != nil {
 			return err
 		}
@@ -38,18 +42,26 @@ func (gs *Groups) Purge(ctx context.Context, name string, revision uint64) error
 		if err := all.Wait(); err != nil {
 			return err
 		}
-		if err := gs.CheckNoSplitSince(ctx, view); err != ErrSplitting {
+		if err := outlastElections(ctx, func() error { return gs.CheckNoSplitSince(ctx, view) }); err != ErrSplitting {
 			return err
 		}
 	}
 }
 
-func (gs *Groups) purge(ctx context.Context, shard uint32, req purgeRequest) (err error) {
+// outlastElections repeats a step that is safe to repeat, until it succeeds, fails for good, meets a split, or ctx ends.
+func outlastElections(ctx context.Context, step func() error) (err error) {
 	ended := poll.Until(ctx, 20*time.Millisecond, func() bool {
-		_, err = onLeaderOf(ctx, gs, shard, rpc.MethodPurge, req, gs.findShard, (*Shard).purgeAsLeader)
-		return err == nil || api.AsProblem(err).Outcome != api.Unknown && !api.AsProblem(err).Retryable
+		err = step()
+		return err == nil || err == ErrSplitting || api.AsProblem(err).Outcome != api.Unknown && !api.AsProblem(err).Retryable
 	})
-	err = cmp.Or(err, ended)
+	return cmp.Or(err, ended)
+}
+
+func (gs *Groups) purge(ctx context.Context, shard uint32, req purgeRequest) error {
+	err := outlastElections(ctx, func() error {
+		_, err := onLeaderOf(ctx, gs, shard, rpc.MethodPurge, req, gs.findShard, (*Shard).purgeAsLeader)
+		return err
+	})
 	if s := gs.Shard(shard); err == nil && s != nil && s.IsHeld() {
 		// So that this node no longer reports the memory. The purge is done even if its replica lags.
 		_ = s.CatchUp(ctx)

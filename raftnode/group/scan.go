@@ -84,11 +84,7 @@ func (gs *Groups) summarize(ctx context.Context, id uint32, policy string) (none
 	}
 	ctx, cancel := context.WithTimeout(ctx, rpc.Timeout)
 	defer cancel()
-	summary, err := onLeaderOf(ctx, gs, id, rpc.MethodSummarize, policy, gs.findShard, (*Shard).summarizeAsLeader)
-	if err != nil && api.AsProblem(err).Outcome == api.Unknown {
-		err = api.NewProblem(api.NoLeader, "the leader of shard %d is not responding; try again", id)
-	}
-	return summary, err
+	return onLeaderOf(ctx, gs, id, rpc.MethodSummarize, policy, gs.findShard, (*Shard).summarizeAsLeader)
 }
 
 func (s *Shard) summarizeAsLeader(ctx context.Context, policy string) (ShardSummary, error) {
