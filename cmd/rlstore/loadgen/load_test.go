@@ -253,3 +253,12 @@ func TestATakeAllocatesNothing(t *testing.T) {
 		testutil.Equal(t, kind+": allocations", testing.AllocsPerRun(100, take), 0)
 	}
 }
+
+// This needs real time, in which the run is over before a caller has started.
+func TestEvenTheShortestRunMakesATake(t *testing.T) {
+	for _, c := range []Config{{Duration: time.Nanosecond}, {Duration: time.Nanosecond, Rate: 10}} {
+		r, err := Run(t.Context(), &fakeStore{}, withDefaults(c), nil)
+		testutil.Must(t, err)
+		testutil.Between(t, "takes", r.Takes, 1, 4)
+	}
+}

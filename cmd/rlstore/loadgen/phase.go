@@ -77,8 +77,8 @@ func (c *caller) run(ctx context.Context) error {
 	callCtx := context.WithoutCancel(ctx)
 	wake := time.NewTimer(0)
 	defer wake.Stop()
-	for {
-		intended, ok := c.waitUntilDue(ctx, wake)
+	for first := true; ; first = false {
+		intended, ok := c.waitUntilDue(ctx, wake, first)
 		if !ok {
 			return nil
 		}
@@ -89,10 +89,11 @@ func (c *caller) run(ctx context.Context) error {
 }
 
 // waitUntilDue waits until the next call is due, and returns its scheduled time. ok is false at the end of the phase.
-func (c *caller) waitUntilDue(ctx context.Context, wake *time.Timer) (intended time.Time, ok bool) {
+// The calls that were due at the start are always made, because a busy machine may run no caller during a short phase.
+func (c *caller) waitUntilDue(ctx context.Context, wake *time.Timer, first bool) (intended time.Time, ok bool) {
 	if c.Rate == 0 {
 		now := time.Now()
-		return now, now.Sub(c.start) < c.length && ctx.Err() == nil
+		return now, (first || now.Sub(c.start) < c.length) && ctx.Err() == nil
 	}
 	at := time.Duration(float64(c.next.Add(1)-1) * c.interval())
 	if at >= c.length {
@@ -106,7 +107,7 @@ func (c *caller) waitUntilDue(ctx context.Context, wake *time.Timer) (intended t
 		case <-ctx.Done():
 		}
 	}
-	if ctx.Err() != nil || time.Since(c.start) >= c.length {
+	if ctx.Err() != nil || at > 0 && time.Since(c.start) >= c.length {
 		return time.Time{}, false
 	}
 	c.sent.Add(1)
