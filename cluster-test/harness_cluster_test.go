@@ -26,6 +26,7 @@ const waitTimeout = 2 * time.Minute
 type cluster struct {
 	root  string
 	nodes []*node // n1, n2, …
+	users int     // tests that have it from sharedCluster; guarded by sharedMu
 }
 
 // newCluster returns a cluster of n1, n2 and n3 that is not started. If configure is not nil, it can change
@@ -74,7 +75,8 @@ var (
 )
 
 // sharedCluster returns the cluster that most tests use, with all nodes ready. Each test must use its own policies,
-// and a test that disturbs the nodes must not be parallel. After a failure, the next test gets a new cluster.
+// and a test that disturbs the nodes must not be parallel. A backup disturbs them: they hand over all keys that they
+// decide from memory. After a failure, the next test gets a new cluster.
 func sharedCluster(t testing.TB) *cluster {
 	t.Helper()
 	sharedMu.Lock()
@@ -83,9 +85,15 @@ func sharedCluster(t testing.TB) *cluster {
 		currentShared = newCluster(t, nil)
 	}
 	c := currentShared
+	c.users++
 	t.Cleanup(func() {
-		if t.Failed() {
-			killShared()
+		sharedMu.Lock()
+		defer sharedMu.Unlock()
+		if t.Failed() && c == currentShared {
+			currentShared = nil
+		}
+		if c.users--; c.users == 0 && c != currentShared {
+			c.killAll()
 		}
 	})
 	c.dumpLogsOnFailure(t)
@@ -231,7 +239,8 @@ func (c *cluster) leaderOf(t testing.TB, key string) *node {
 	return c.leader(t, shardOf(key))
 }
 
-// waitBalanced waits until each node leads its share of the shards.
+// waitBalanced waits until the catalog and each shard have their preferred leader, so that the leaders stay put. Counting
+// them is not enough: they can be spread evenly between two transfers. The cluster must have no replication factor.
 func (c *cluster) waitBalanced(t testing.TB) {
 	t.Helper()
 	testutil.EventuallyOK(t, "leaders are spread evenly", func() error {
@@ -240,15 +249,13 @@ func (c *cluster) waitBalanced(t testing.TB) {
 			if err != nil {
 				return err
 			}
-			led := map[string]int{}
-			for _, shard := range s.Shards[1:] {
+			for _, shard := range s.Shards {
 				if shard.Leader == nil {
 					return fmt.Errorf("shard %d has no leader", shard.ID)
 				}
-				led[*shard.Leader]++
-			}
-			if slices.ContainsFunc(c.nodes, func(o *node) bool { return led[o.ID] < shards/len(c.nodes) }) {
-				return fmt.Errorf("%s counts these shards per leader: %v", n.ID, led)
+				if want := c.nodes[int(shard.ID)%len(c.nodes)]; *shard.Leader != want.ID {
+					return fmt.Errorf("%s says that %s leads shard %d, want %s", n.ID, *shard.Leader, shard.ID, want.ID)
+				}
 			}
 		}
 		return nil

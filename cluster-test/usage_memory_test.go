@@ -64,8 +64,8 @@ func (n *node) wantBilled(t *testing.T, policy string, want int64) {
 }
 
 func TestABackupHasTheTakesThatNodesDecidedFromMemory(t *testing.T) {
-	t.Parallel()
 	c := sharedCluster(t)
+	c.waitBalanced(t)
 	policies := []string{c.nodes[0].putMonthly(t, api.ModeLeased), c.nodes[0].putMonthly(t, api.ModeSoft)}
 	cl := c.client(t)
 	for _, policy := range policies {
@@ -95,8 +95,9 @@ func TestABackupHasTheTakesThatNodesDecidedFromMemory(t *testing.T) {
 }
 
 func TestAnEdgeIsBilledForNoMoreThanItServed(t *testing.T) {
-	t.Parallel()
-	home := sharedCluster(t).nodes[0]
+	c := sharedCluster(t)
+	c.waitBalanced(t)
+	home := c.nodes[0]
 	startEdge := func(t *testing.T) *node {
 		e := newNode(t, newDir(t), "edge")
 		e.Args = []string{"edge", "--http-addr=" + e.HTTP, "--timeout=1m", "--endpoints=" + home.URL()}
