@@ -46,8 +46,10 @@ func TestTheTillFailsOnFormat3(t *testing.T) {
 }
 
 const (
-	// clockError is how far the store's time of day may be from the test's.
+	// clockError is how far the store's time of day may be from the test's, apart from the lag that was measured.
 	clockError = 20 * time.Millisecond
+	// maxLag is the lag at which a leader corrects its shard's time of day.
+	maxLag = time.Second
 	// memoryTime is how long a process may keep tokens in memory, or decide by an old revision.
 	memoryTime = 2500 * time.Millisecond
 )
@@ -68,6 +70,7 @@ type shop struct {
 	unreported []*check.Sale          // from memory
 	expiring   map[string]*check.Sale // what the expiry of each reservation will cancel, by its id
 	full       bool                   // bucket-memory is used up
+	lag        time.Duration          // of the shard whose time of day is furthest behind
 	found      check.Violations
 }
 
@@ -111,6 +114,7 @@ func (s *shop) runCluster(seed uint64, backup []byte, shards int, fill bool) []b
 		testutil.Must(s.t, err)
 		s.list()
 	}
+	s.measureLag(shards)
 	for _, p := range s.load.Policies.Billed() {
 		if backup == nil {
 			_, err := s.client.PutPolicy(ctx, p)
@@ -167,6 +171,36 @@ func (s *shop) split(shards int) {
 	node := send.HTTP{Client: &s.http, Addr: s.w.known()[0], Timeout: time.Minute}
 	testutil.Must(s.t, node.Call(context.Background(), "POST", "/v1/cluster/split", api.SplitRequest{To: shards}, nil))
 	time.Sleep(5 * time.Second) // until the leaders have spread
+	s.measureLag(shards)
+}
+
+// measureLag reads each shard's time of day from a receipt. A new leader loses the time that the last entry took to
+// reach it, and that can be long while replicas are starting.
+func (s *shop) measureLag(shards int) {
+	if header.Newest < 4 { // there are no receipts
+		return
+	}
+	ctx := context.Background()
+	_, err := s.client.PutPolicy(ctx, api.Policy{
+		Name: "clock", Mode: api.ModeStrict,
+		Limits: []api.Limit{{Algorithm: "fixed_window", Rate: 1e9, Per: api.Month, Keep: 1}},
+	})
+	testutil.Must(s.t, err)
+	time.Sleep(200 * time.Millisecond) // until all nodes and shards know it
+	s.lag = 0
+	for key, seen := 0, map[uint32]bool{}; len(seen) < shards; key++ {
+		called := time.Now()
+		d, err := s.client.Take(ctx, "clock", fmt.Sprint(key), 1)
+		testutil.Must(s.t, err)
+		receipt, err := wire.ParseReceipt(d.Receipt)
+		testutil.Must(s.t, err)
+		charge, err := receipt.Charge()
+		testutil.Must(s.t, err)
+		s.lag, seen[d.Commit.Shard] = max(s.lag, called.Sub(time.Unix(0, charge.At))), true
+		if s.lag > maxLag || key > 1000 {
+			s.t.Fatalf("%d of %d shards have answered, and their time of day is up to %v behind", len(seen), shards, s.lag)
+		}
+	}
 }
 
 func (s *shop) step() {
@@ -239,7 +273,7 @@ func (s *shop) newSale(op *check.Op) *check.Sale {
 	return &check.Sale{
 		Op: op, Meters: s.policies[op.Policy].meters(op.Key), Early: op.Call, Late: op.Return,
 		Off:  s.policies[op.Policy].isOff(op),
-		From: start + op.Call - int64(clockError), To: start + op.Return + int64(clockError),
+		From: start + op.Call - int64(s.lag+clockError), To: start + op.Return + int64(clockError),
 	}
 }
 
