@@ -44,6 +44,7 @@ type Event struct {
 	// For a warning. Key is empty if the limit belongs to a pool.
 	Key       string `json:"key,omitempty"`
 	LimitName string `json:"limit_name,omitempty"`
+	Threshold string `json:"threshold,omitempty"` // such as "80%"
 	Used      int64  `json:"used,omitempty"`
 	Limit     int64  `json:"limit,omitempty"`
 	Unit      string `json:"unit,omitempty"`

@@ -24,6 +24,9 @@ type Override struct {
 	Reason  string   `json:"reason,omitempty"`
 	TTL     Duration `json:"ttl,omitempty"` // in requests: when to remove the override; 0 means never
 
+	Plan     string `json:"plan,omitempty"`      // instead of Limits: one of [Policy.Plans]
+	StartsOn int64  `json:"starts_on,omitempty"` // with Plan: see [Limit.StartsOn]
+
 	// Set by the server.
 	ExpiresInMS int64  `json:"expires_in_ms,omitempty"` // 0 means never
 	Author      string `json:"author,omitempty"`

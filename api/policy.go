@@ -39,6 +39,10 @@ type Policy struct {
 	// a day of a block's end uses the next one.
 	BlockFor []Duration `json:"block_for,omitempty"`
 
+	// Plans are named variants of Limits, for [Override.Plan]. Each limit has only its name and what differs: Rate,
+	// Burst or Max.
+	Plans map[string][]Limit `json:"plans,omitempty"`
+
 	// Pool lists the limits that all keys share.
 	Pool []Limit `json:"pool,omitempty"`
 
@@ -102,7 +106,8 @@ type Limit struct {
 	Burst     int64    `json:"burst,omitempty"`     // only for token_bucket; 0 means Rate
 	Max       int64    `json:"max,omitempty"`       // only for concurrency: permits held at the same time
 	Unit      string   `json:"unit,omitempty"`      // what a token stands for, such as "microdollars"
-	WarnAt    string   `json:"warn_at,omitempty"`   // such as "80%"; see [EventWarning]
+	WarnAt    string   `json:"warn_at,omitempty"`   // such as "80%" or "80%,100%"; see [EventWarning]
+	Headroom  string   `json:"headroom,omitempty"`  // such as "20%": the share that only requests with priority get
 
 	// Enforcement "shadow" tries this limit: it never denies, and the other limits are charged as usual.
 	Enforcement string `json:"enforcement,omitempty"`
@@ -110,6 +115,7 @@ type Limit struct {
 	// Only for fixed_window.
 	Keep     int64 `json:"keep,omitempty"`      // for how many finished windows each key's usage is kept
 	StartsOn int64 `json:"starts_on,omitempty"` // with Per Month: the day on which a window starts; 0 means 1
+	Credits  bool  `json:"credits,omitempty"`   // a key spends its credits once Rate is used up; Rate may be 0
 }
 
 // Values of [Limit.Algorithm].

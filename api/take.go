@@ -11,7 +11,18 @@ type TakeRequest struct {
 	RequestID string           `json:"request_id,omitempty"`
 	MaxWaitMS int64            `json:"max_wait_ms,omitempty"`
 	Overdraw  bool             `json:"overdraw,omitempty"` // charge the take even if it is denied
+	Also      []Budget         `json:"also,omitempty"`     // further budgets; all are charged, or none
+	Priority  bool             `json:"priority,omitempty"` // it may use [Limit.Headroom]
 }
+
+// Budget names a further policy and key that a request must fit. All keys of a request need the same [Tag].
+type Budget struct {
+	Policy string `json:"policy"`
+	Key    string `json:"key"`
+}
+
+// MaxAlso is how many further budgets a request may have.
+const MaxAlso = 7
 
 // DisposableID begins a request id that must not keep a take from being decided by a lease or a soft bucket. If one
 // decides it, a retry is charged again. A shard that is short of memory remembers such an id for only 30 seconds.
@@ -57,18 +68,23 @@ type ResetRequest struct {
 type State struct {
 	Policy       string `json:"policy"`
 	Key          string `json:"key"`
-	Limit        int64  `json:"limit"`          // the burst
-	Remaining    int64  `json:"remaining"`      // whole tokens left, rounded down; never negative
-	RetryAfterMS int64  `json:"retry_after_ms"` // when to retry a denied take, rounded up; 0 if it would be allowed now
-	ResetAfterMS int64  `json:"reset_after_ms"` // time until the bucket is full, rounded up
-	Unit         string `json:"unit,omitempty"` // what a token stands for, if the policy says so
-	Used         *int64 `json:"used,omitempty"` // only in a peek or an explanation; may exceed Limit
+	Limit        int64  `json:"limit"`             // the burst
+	Remaining    int64  `json:"remaining"`         // whole tokens left, rounded down; never negative
+	RetryAfterMS int64  `json:"retry_after_ms"`    // when to retry a denied take, rounded up; 0 if it would be allowed now
+	ResetAfterMS int64  `json:"reset_after_ms"`    // time until the bucket is full, rounded up
+	Unit         string `json:"unit,omitempty"`    // what a token stands for, if the policy says so
+	Used         *int64 `json:"used,omitempty"`    // only in a peek or an explanation; may exceed Limit
+	Credits      *int64 `json:"credits,omitempty"` // the balance, if a limit has credits; its Remaining includes them
 
 	Mode           string       `json:"mode"`   // strict, leased or soft
 	Source         string       `json:"source"` // what made the decision, such as [SourceStore]
 	PolicyRevision uint64       `json:"policy_revision"`
 	Limits         []LimitState `json:"limits,omitempty"` // all limits, if there are several; always in a peek
 	Commit         Commit       `json:"commit"`
+
+	// Budgets has the state of each budget if the request has several, with its own first. The other fields then
+	// describe the one with the longest wait, or else the tightest one.
+	Budgets []State `json:"budgets,omitempty"`
 }
 
 // Values of [State.Source]: what made the decision.

@@ -45,6 +45,8 @@ type Usage struct {
 	// Unconfirmed is how many leased tokens nobody has reported, such as those of a killed process. They are not in Used.
 	Unconfirmed int64 `json:"unconfirmed,omitempty"`
 
+	FromCredits int64 `json:"from_credits,omitempty"` // the part of Used that credits have paid for
+
 	// Only a fixed_window limit has a window. It excludes its end.
 	WindowStart *time.Time `json:"window_start"`
 	WindowEnd   *time.Time `json:"window_end"`

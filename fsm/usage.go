@@ -48,6 +48,8 @@ type Usage struct {
 	// Stray says that the row is from before a pool was added or removed. Another row may have the same key and window.
 	Stray  bool
 	Origin ledger.Origin // only for a row of the ledger
+
+	FromCredits int64 // see [api.Usage]
 }
 
 // TimeOfDay returns the shard's time of day at a cluster time, in nanoseconds since 1970.
@@ -110,7 +112,7 @@ func (r *UsageReader) readStripe(stripe int) []Usage {
 	r.m.ledger.Rows(r.policy.Policy, stripe, wall, func(row *ledger.Row) {
 		r.add(Usage{
 			row.Key, row.Meter, row.Used, r.limitOf(row, wall), row.Start, row.End, row.NextEnd,
-			row.Unconfirmed, row.Pooled != pooled, row.Origin,
+			row.Unconfirmed, row.Pooled != pooled, row.Origin, 0,
 		})
 	})
 	recorded := len(r.rows)
@@ -119,7 +121,7 @@ func (r *UsageReader) readStripe(stripe int) []Usage {
 		case s == nil:
 		case s.tally != nil:
 			if t := s.tally; t.policy == r.policy.Policy && wall < t.until {
-				r.add(Usage{rec.Key(), t.limitName, tokensOfTally(rec), t.limit, t.start, t.end, t.nextEnd, 0, false, 0})
+				r.add(Usage{rec.Key(), t.limitName, tokensOfTally(rec), t.limit, t.start, t.end, t.nextEnd, 0, false, 0, 0})
 			}
 		case s.policyName == r.policy.Policy && s.pooled == pooled && len(r.policy.Limits) > 0:
 			r.readBucket(rec, s.current(), recorded)

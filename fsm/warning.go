@@ -37,7 +37,7 @@ func (m *Machine) warnIfReached(w *warning, b *bucket) {
 	if used < w.threshold || isOverflowKey(key) || !m.claimWarning(b.set, w.limit, key) {
 		return
 	}
-	m.effects.events = append(m.effects.events, api.Event{
+	m.emit(b.set, api.Event{
 		Type: api.EventWarning, Policy: b.set.policyName, Key: strings.Clone(shown),
 		LimitName: b.set.limitNames[w.limit], Used: used, Limit: l.Burst, Unit: w.unit,
 	})

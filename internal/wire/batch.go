@@ -61,7 +61,7 @@ type Batch struct {
 	// CallerID identifies who sent the batch to the cluster: see [CallerID]. It is 0 for the nodes themselves.
 	CallerID uint64
 
-	kinds uint16 // a bit for each kind of operation
+	kinds uint32 // a bit for each kind of operation
 }
 
 // CallerID returns the number that identifies a caller in quotas and in the log.
@@ -80,7 +80,7 @@ func (b *Batch) Has(kind Kind) bool { return b.kinds&(1<<kind) != 0 }
 // Kinds iterates over the kinds for which [Batch.Has] is true.
 func (b *Batch) Kinds() iter.Seq[Kind] {
 	return func(yield func(Kind) bool) {
-		for rest := b.kinds; rest != 0 && yield(Kind(bits.TrailingZeros16(rest))); {
+		for rest := b.kinds; rest != 0 && yield(Kind(bits.TrailingZeros32(rest))); {
 			rest &= rest - 1
 		}
 	}
@@ -205,6 +205,8 @@ func decodeBatch(body []byte) (*Batch, error) {
 		return nil, r.Err()
 	}
 	rest := b.Ops
+	var previous Budget
+	var previousKind Kind
 	for i := range b.N {
 		var op Op
 		var err error
@@ -214,6 +216,10 @@ func decodeBatch(body []byte) (*Batch, error) {
 		if op.PolicyIndex >= len(b.Policies) && !op.Kind.ActsOnHold() {
 			return nil, fmt.Errorf("operation %d: no policy %d; the batch has %d", i, op.PolicyIndex, len(b.Policies))
 		}
+		if !op.Budget.Follows(previous) || previous.HasNext() && op.Kind != previousKind || op.Budget.HasNext() && i == b.N-1 {
+			return nil, fmt.Errorf("operation %d: %w", i, errBrokenBudgets)
+		}
+		previous, previousKind = op.Budget, op.Kind
 		b.kinds |= 1 << op.Kind
 	}
 	if len(rest) != 0 {

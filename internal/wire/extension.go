@@ -15,7 +15,7 @@ import (
 //	         the fields that the flags announce, in the order of the flags
 //
 // Earlier versions reject it. So a sender extends operations only once the cluster uses format 4 (see [Op.Format]), and
-// a result is extended only if its operation has WantsReceipt.
+// a result is extended only if its operation has WantsReceipt, or changes credits.
 const extensionMark = 15
 
 // The flags of an operation's extension.
@@ -25,6 +25,9 @@ const (
 	extKeepUsage
 	extRejects
 	extSpentAt // uvarint
+	extPriority
+	extBudget   // u8: bits 0-3 index, bits 4-7 count
+	extHighKind // add 16 to the kind
 )
 
 // The flags of a result's extension.
@@ -32,6 +35,7 @@ const (
 	extResultReceipt = 1 << iota // uvarint length, receipt
 	extResultWindows             // uvarint now, end minus now, step
 	extResultRestore             // uvarint
+	extResultCredits             // uvarint
 )
 
 // ReceiptPrefix comes before an operation whose only extension is WantsReceipt.
@@ -40,7 +44,8 @@ const ReceiptPrefix = string(rune(extensionMark)) + string(rune(extWantsReceipt)
 func (op *Op) extensionFlags() byte {
 	return codec.FlagIf(op.WantsReceipt, extWantsReceipt) | codec.FlagIf(op.Receipt != "", extReceipt) |
 		codec.FlagIf(op.KeepUsage, extKeepUsage) | codec.FlagIf(op.Rejects, extRejects) |
-		codec.FlagIf(op.SpentAt != 0, extSpentAt)
+		codec.FlagIf(op.SpentAt != 0, extSpentAt) | codec.FlagIf(op.Priority, extPriority) |
+		codec.FlagIf(op.Budget.Count != 0, extBudget) | codec.FlagIf(op.Kind > extensionMark, extHighKind)
 }
 
 // Format returns the oldest format whose nodes understand op.
@@ -59,19 +64,22 @@ func appendOpExtension(dst []byte, op *Op) []byte {
 	if flags == 0 {
 		return dst
 	}
-	dst = append(dst, extensionMark, flags)
+	dst = binary.AppendUvarint(append(dst, extensionMark), uint64(flags))
 	if op.Receipt != "" {
 		dst = codec.AppendString(dst, string(op.Receipt))
 	}
 	if op.SpentAt != 0 {
 		dst = binary.AppendUvarint(dst, uint64(op.SpentAt))
 	}
+	if op.Budget.Count != 0 {
+		dst = append(dst, op.Budget.encode())
+	}
 	return dst
 }
 
 // readOpExtension decodes what follows the mark.
 func readOpExtension(r *codec.Reader, op *Op) {
-	flags := r.Number(1, 2*extSpentAt-1)
+	flags := r.Number(1, 2*extHighKind-1)
 	op.WantsReceipt, op.KeepUsage, op.Rejects = flags&extWantsReceipt != 0, flags&extKeepUsage != 0, flags&extRejects != 0
 	if flags&extReceipt != 0 {
 		if op.Receipt = Receipt(r.Text()); op.Receipt == "" {
@@ -81,6 +89,13 @@ func readOpExtension(r *codec.Reader, op *Op) {
 	if flags&extSpentAt != 0 {
 		op.SpentAt = r.Number(1, maxNumber)
 	}
+	op.Priority, op.Kind = flags&extPriority != 0, Kind(codec.FlagIf(flags&extHighKind != 0, 16))
+	if flags&extBudget != 0 {
+		var ok bool
+		if op.Budget, ok = decodeBudget(r.Byte()); !ok {
+			r.Fail(codec.ErrMalformed)
+		}
+	}
 }
 
 // checkExtension returns a problem if op's kind has no use for its extension.
@@ -88,6 +103,8 @@ func (op *Op) checkExtension() error {
 	switch {
 	case op.KeepUsage && op.Kind != Reset:
 		return invalidf("keep_usage is only for a reset")
+	case (op.Priority || op.Budget.Count != 0) && !op.Kind.AllowsBudgets():
+		return invalidf("a %s can't have also or priority", op.Kind)
 	case op.Rejects && op.Kind != Take, op.SpentAt != 0 && op.Kind != Sync, op.Receipt != "" && op.Kind != Refund && op.Kind != Sync:
 		return invalidf("a %s can't have this extension", op.Kind)
 	case op.Receipt != "":
@@ -101,7 +118,7 @@ func appendResultExtension(dst []byte, r *Result) []byte {
 	w := &r.Windows
 	dst = append(dst, extensionMark,
 		codec.FlagIf(r.Receipt != "", extResultReceipt)|codec.FlagIf(w.Step != 0, extResultWindows)|
-			codec.FlagIf(w.Restore != 0, extResultRestore))
+			codec.FlagIf(w.Restore != 0, extResultRestore)|codec.FlagIf(r.Credits != 0, extResultCredits))
 	if r.Receipt != "" {
 		dst = codec.AppendString(dst, string(r.Receipt))
 	}
@@ -112,13 +129,16 @@ func appendResultExtension(dst []byte, r *Result) []byte {
 	if w.Restore != 0 {
 		dst = binary.AppendUvarint(dst, w.Restore)
 	}
+	if r.Credits != 0 {
+		dst = binary.AppendUvarint(dst, uint64(r.Credits))
+	}
 	return dst
 }
 
 // readResultExtension decodes what follows the mark.
-func readResultExtension(r *codec.Reader) (receipt Receipt, w Windows) {
+func readResultExtension(r *codec.Reader) (receipt Receipt, w Windows, credits int64) {
 	flags := r.Uvarint()
-	if flags == 0 || flags >= 2*extResultRestore {
+	if flags == 0 || flags >= 2*extResultCredits {
 		r.Fail(fmt.Errorf("unknown extension %#x", flags))
 	}
 	if flags&extResultReceipt != 0 {
@@ -131,5 +151,8 @@ func readResultExtension(r *codec.Reader) (receipt Receipt, w Windows) {
 	if flags&extResultRestore != 0 {
 		w.Restore = r.Uvarint()
 	}
-	return receipt, w
+	if flags&extResultCredits != 0 {
+		credits = r.Number(1, maxNumber)
+	}
+	return receipt, w, credits
 }

@@ -92,7 +92,18 @@ type Limit struct {
 	// Only for a fixed window, and not in replies.
 	StartsOn uint8 // the day on which a monthly window starts; 0 means 1
 	Keep     int64 // for how many finished windows each key's usage is kept
+
+	// These need format 4. Only Credits is in replies.
+	Credits    bool                 // only for one fixed window of a key; its Rate and Burst may be 0
+	Headroom   uint8                // percent
+	MoreWarnAt [MaxWarnAt - 1]uint8 // the thresholds above WarnAt, in ascending order, and then zeros
 }
+
+// MaxWarnAt is how many thresholds a limit may have.
+const MaxWarnAt = 5
+
+// Share returns some percent of the limit's capacity, rounded up.
+func (l *Limit) Share(percent uint8) int64 { return (l.Burst*int64(percent) + 99) / 100 }
 
 // Window returns how long a window lasts, or how long an empty token bucket takes to fill. A
 // calendar month counts as 31 days. A concurrency limit has no window: the result is 0.
@@ -141,7 +152,7 @@ func (s *LimitSet) Format() (format uint8) {
 	if s.hasBilling() || s.hasBlocks() || slices.ContainsFunc(s.Limits, func(l Limit) bool { return l.Shadow }) {
 		format = max(format, 3)
 	}
-	if s.Meters != nil {
+	if s.Meters != nil || s.hasShares() || s.CreditLimit() >= 0 {
 		format = max(format, 4)
 	}
 	return format
@@ -149,6 +160,23 @@ func (s *LimitSet) Format() (format uint8) {
 
 func (s *LimitSet) hasBilling() bool {
 	return slices.ContainsFunc(s.Limits, func(l Limit) bool { return l.Keep != 0 || l.StartsOn != 0 })
+}
+
+// hasShares reports whether the encoding of s needs the section for shares.
+func (s *LimitSet) hasShares() bool {
+	return slices.ContainsFunc(s.Limits, func(l Limit) bool {
+		return l.Headroom != 0 || l.MoreWarnAt[0] != 0 || l.Credits && l.WarnAt != 0
+	})
+}
+
+// CreditLimit returns the index of the limit with credits, or -1.
+func (s *LimitSet) CreditLimit() int {
+	for i := range s.Limits {
+		if s.Limits[i].Credits {
+			return i
+		}
+	}
+	return -1
 }
 
 func (s *LimitSet) hasBlocks() bool { return len(s.BlockForMS) > 0 || s.Action != NoAction }
@@ -160,10 +188,14 @@ func (s *LimitSet) ForReply() *LimitSet {
 	if s.Action == Allow {
 		c.Source = fromAllow
 	}
-	if s.hasBilling() {
+	if s.hasBilling() || s.hasShares() {
 		c.Limits = slices.Clone(s.Limits)
 		for i := range c.Limits {
-			c.Limits[i].Keep, c.Limits[i].StartsOn = 0, 0
+			l := &c.Limits[i]
+			l.Keep, l.StartsOn, l.Headroom = 0, 0, 0
+			if clear(l.MoreWarnAt[:]); l.Credits {
+				l.WarnAt = 0
+			}
 		}
 	}
 	return &c
@@ -217,13 +249,14 @@ func (s *LimitSet) Clone() *LimitSet {
 }
 
 // SmallestBurstIndex returns the index of the limit with the smallest burst. Takes with a higher cost can
-// never be allowed. It ignores shadow limits, concurrency limits and blocks, and returns -1 if there
+// never be allowed. It ignores shadow limits, concurrency limits, credits and blocks, and returns -1 if there
 // are no others.
 func (s *LimitSet) SmallestBurstIndex() (limit int) {
 	limit = -1
 	for i := range s.Limits {
 		l := &s.Limits[i]
-		if !l.Algorithm.Traits().Permits && !l.Shadow && l.Burst > 0 && (limit < 0 || l.Burst < s.Limits[limit].Burst) {
+		if !l.Algorithm.Traits().Permits && !l.Shadow && !l.Credits && l.Burst > 0 &&
+			(limit < 0 || l.Burst < s.Limits[limit].Burst) {
 			limit = i
 		}
 	}

@@ -15,7 +15,7 @@ import (
 //	uvarint number of limits, at most 64, plus 128 times the flags:
 //	        1 shadow, 2 off, 4 has a zone, 8 has modes, 16 has a source,
 //	        32 has a maximum number of keys, 64 has a pool, 128 has units,
-//	        256 has billing, 512 has blocks, 1024 has meters
+//	        256 has billing, 512 has blocks, 1024 has meters, 2048 has shares
 //	limits: each uvarint length, name; u8 algorithm: 0 token bucket, 1 fixed
 //	        window, 2 sliding window, 3 concurrency; uvarint rate;
 //	        uvarint per in nanoseconds, 0 for a month; uvarint burst
@@ -31,15 +31,16 @@ import (
 //	        3 on_unavailable open, 4 on_unavailable local, 5 an overflow bucket
 //	keys:   uvarint maximum number of live buckets, from 1
 //	pool:   u8 how many of the last limits belong to the pool, from 1, but not all
-//	units:  for each limit: uvarint length, unit; u8 warn_at in percent, plus 128 for a
-//	        shadow limit
+//	units:  for each limit: uvarint length, unit; u8 warn_at in percent or 127 for a limit with
+//	        credits, plus 128 for a shadow limit
 //	billing: for each limit: uvarint keep; u8 starts_on
 //	blocks: u8 action: 0 none, 1 allow, 2 deny; u8 number of durations, at most 16; each
 //	        uvarint milliseconds, 1 to 2^40
 //	meters: u8 number of meters, 1 to 32; each uvarint length, name; uvarint per; u8 starts_on;
 //	        uvarint keep; uvarint limit; uvarint length, the limit that it follows
+//	shares: for each limit, in percent: u8 headroom; 5 u8 warn_at
 //
-// Only log entries have a zone, a maximum number of keys, billing, blocks or meters, and only replies have a source.
+// Only log entries have a zone, a maximum number of keys, billing, blocks, meters or shares, and only replies have a source.
 const (
 	setIsShadow = 1 << iota
 	setIsOff
@@ -52,10 +53,14 @@ const (
 	setHasBilling
 	setHasBlocks
 	setHasMeters
+	setHasShares
 )
 
-// limitIsShadow shares a byte with warn_at, which clients ignore. So older ones can decode it.
-const limitIsShadow = 128
+// These share a byte with warn_at, which clients ignore. So older ones can decode them.
+const (
+	limitIsShadow   = 128
+	limitHasCredits = 127
+)
 
 // MaxBlocks is how many durations block_for may have.
 const MaxBlocks = 16
@@ -66,7 +71,7 @@ const (
 	maxSetMillis   = 1 << 40
 
 	setSections = setHasZone | setHasModes | setHasSource | setHasMaxKeys | setHasPool | setHasUnits | setHasBilling |
-		setHasBlocks | setHasMeters
+		setHasBlocks | setHasMeters | setHasShares
 )
 
 // AppendLimitSet appends the encoding of s.
@@ -74,7 +79,7 @@ func AppendLimitSet(dst []byte, s *LimitSet) []byte {
 	dst = codec.AppendString(dst, s.Policy)
 	dst = binary.AppendUvarint(dst, s.Revision)
 	hasModes := s.Mode != ModeStrict || s.OnUnavailable != FailClosed
-	hasUnits := slices.ContainsFunc(s.Limits, func(l Limit) bool { return l.Unit != "" || l.WarnAt != 0 || l.Shadow })
+	hasUnits := slices.ContainsFunc(s.Limits, func(l Limit) bool { return l.Unit != "" || l.WarnAt != 0 || l.Shadow || l.Credits })
 	flags := uint64(codec.FlagIf(s.Enforcement == EnforceShadow, setIsShadow) |
 		codec.FlagIf(s.Enforcement == EnforceOff, setIsOff) |
 		codec.FlagIf(len(s.Zone) > 0, setHasZone) | codec.FlagIf(hasModes, setHasModes) |
@@ -88,6 +93,9 @@ func AppendLimitSet(dst []byte, s *LimitSet) []byte {
 	}
 	if len(s.Meters) > 0 {
 		flags |= setHasMeters
+	}
+	if s.hasShares() {
+		flags |= setHasShares
 	}
 	dst = binary.AppendUvarint(dst, flags<<limitCountBits|uint64(len(s.Limits)))
 	for i := range s.Limits {
@@ -115,7 +123,8 @@ func AppendLimitSet(dst []byte, s *LimitSet) []byte {
 	}
 	if flags&setHasUnits != 0 {
 		for _, l := range s.Limits {
-			dst = append(codec.AppendString(dst, l.Unit), l.WarnAt|codec.FlagIf(l.Shadow, limitIsShadow))
+			marks := codec.FlagIf(l.Shadow, limitIsShadow) | codec.FlagIf(l.Credits, limitHasCredits)
+			dst = append(codec.AppendString(dst, l.Unit), l.WarnAt|marks)
 		}
 	}
 	if flags&setHasBilling != 0 {
@@ -131,6 +140,11 @@ func AppendLimitSet(dst []byte, s *LimitSet) []byte {
 	}
 	if flags&setHasMeters != 0 {
 		dst = appendMeters(dst, s.Meters)
+	}
+	if flags&setHasShares != 0 {
+		for _, l := range s.Limits {
+			dst = append(append(dst, l.Headroom, l.WarnAt), l.MoreWarnAt[:]...)
+		}
 	}
 	return dst
 }
@@ -219,6 +233,9 @@ func readLimitSet(r *codec.Reader) (s LimitSet) {
 			l := &s.Limits[i]
 			l.Unit, l.WarnAt = r.Text(), r.Byte()
 			l.Shadow, l.WarnAt = l.WarnAt&limitIsShadow != 0, l.WarnAt&^limitIsShadow
+			if l.WarnAt == limitHasCredits {
+				l.Credits, l.WarnAt = true, 0
+			}
 		}
 	}
 	if flags&setHasBilling != 0 {
@@ -234,6 +251,13 @@ func readLimitSet(r *codec.Reader) (s LimitSet) {
 	}
 	if flags&setHasMeters != 0 {
 		s.Meters = readMeters(r)
+	}
+	if flags&setHasShares != 0 {
+		for i := range s.Limits {
+			l := &s.Limits[i]
+			l.Headroom, l.WarnAt = uint8(r.Number(0, 100)), uint8(r.Number(0, 100))
+			copy(l.MoreWarnAt[:], r.Bytes(MaxWarnAt-1))
+		}
 	}
 	return s
 }

@@ -43,11 +43,15 @@ const (
 	SetUsed Kind = 13
 	// Unblock ends a key's block and its escalation. Its result has [StatusReset]. It needs format 4.
 	Unblock Kind = 14
+
+	// These add and void Op.Grant. Its id makes them safe to repeat. They need format 4.
+	AddCredits  Kind = 16
+	VoidCredits Kind = 17
 )
 
 var kindNames = [...]string{
 	"take", "peek", "refund", "reset", "reserve", "commit", "cancel",
-	"acquire", "renew", "release", "lease", "sync", "extend", "import", "unblock",
+	"acquire", "renew", "release", "lease", "sync", "extend", "import", "unblock", "kind 15", "credit", "void",
 }
 
 // String returns the kind's name in metrics and messages. Replies store such messages, so the names are part of the
@@ -89,6 +93,9 @@ func (k Kind) allowsCosts() bool {
 // Overwrites reports whether operations of this kind replace what a key has used. They need the role write.
 func (k Kind) Overwrites() bool { return k == Reset || k == SetUsed }
 
+// ChangesCredits reports whether operations of this kind have a [Grant]. They need the role write.
+func (k Kind) ChangesCredits() bool { return k == AddCredits || k == VoidCredits }
+
 // Op is one operation of a batch.
 type Op struct {
 	Kind        Kind
@@ -109,7 +116,8 @@ type Op struct {
 	SpentAt int64   // for a Sync: the store's time of day when the tokens were spent, in nanoseconds; 0 means now
 	// If the key can no longer spend from memory, a Sync with SpentAt may only be recorded, and then has [StatusReset].
 
-	// WantsReceipt says that the sender understands extended results. It only matters for keys with meters. Then:
+	// WantsReceipt says that the sender understands extended results. If the key has credits, any result gets
+	// Result.Credits, and a take gets a receipt. If it has meters:
 	//
 	//   - A take gets Result.Receipt. An overdraw counts as usage in full, rather than as far as it is charged.
 	//   - A peek gets a receipt for nothing, which tells the sender that the key has meters.
@@ -120,6 +128,9 @@ type Op struct {
 	// Rejects says that the sender won't serve a take that is denied. A key with meters then ignores Overdraw.
 	Rejects   bool
 	KeepUsage bool // for a Reset: only fill the limits
+	Priority  bool // it may use the headroom
+	Budget    Budget
+	Grant     *Grant // if ChangesCredits
 }
 
 // Flags in the first byte of an operation.
@@ -149,6 +160,8 @@ const (
 //	12 extend   hold ttl
 //	13 import   costs policy key
 //	14 unblock  policy key
+//	16 credit   policy key grant
+//	17 void     policy key grant
 //
 // They are encoded like this:
 //
@@ -160,10 +173,11 @@ const (
 //	hold                    16 bytes id
 //	flags                   u8: 1 cancel on expiry, 2 counts as a permit
 //	instance                u64, little-endian
+//	grant                   see [AppendGrant]
 func AppendOp(dst []byte, op Op) []byte {
 	actsOnHold := op.Kind.ActsOnHold()
 	peekCost := op.Kind == Peek && op.Cost != 0
-	head := byte(op.Kind) | codec.FlagIf(op.RequestID != "" && !actsOnHold, opHasRequestID) |
+	head := byte(op.Kind)&0x0f | codec.FlagIf(op.RequestID != "" && !actsOnHold, opHasRequestID) |
 		codec.FlagIf(op.MaxWaitMS != 0, opHasMaxWait) | codec.FlagIf(peekCost || op.Costs != "", opHasCost) |
 		codec.FlagIf(op.Overdraw || op.WantsUsed, opOverdraw)
 	dst = append(appendOpExtension(dst, &op), head)
@@ -185,6 +199,9 @@ func AppendOp(dst []byte, op Op) []byte {
 	if head&opHasRequestID != 0 {
 		dst = codec.AppendString(dst, op.RequestID)
 	}
+	if op.Kind.ChangesCredits() {
+		return AppendGrant(dst, op.Grant)
+	}
 	if op.Kind == Sync {
 		return binary.LittleEndian.AppendUint64(dst, op.Instance)
 	}
@@ -203,7 +220,7 @@ func CutOp(b []byte) (op Op, rest []byte, err error) {
 		readOpExtension(r, &op)
 		head = r.Byte()
 	}
-	op.Kind = Kind(head & 0x0f)
+	op.Kind |= Kind(head & 0x0f)
 	if op.Kind == Peek {
 		op.WantsUsed, head = head&opOverdraw != 0, head&^opOverdraw
 	}
@@ -217,7 +234,7 @@ func CutOp(b []byte) (op Op, rest []byte, err error) {
 	}
 	onlyForTake := head&(opHasMaxWait|opOverdraw) != 0
 	onlyForPeek := head&opHasCost != 0
-	if op.Kind > Unblock || onlyForTake && op.Kind != Take || onlyForPeek && op.Kind != Peek {
+	if op.Kind > Unblock && !op.Kind.ChangesCredits() || onlyForTake && op.Kind != Take || onlyForPeek && op.Kind != Peek {
 		return op, nil, fmt.Errorf("unknown operation %#02x", head)
 	}
 	actsOnHold := op.Kind.ActsOnHold()
@@ -249,6 +266,8 @@ func CutOp(b []byte) (op Op, rest []byte, err error) {
 		op.Hold = readHold(r, op.Kind)
 	} else if op.Kind == Sync {
 		op.Instance = r.Fixed(8)
+	} else if op.Kind.ChangesCredits() {
+		op.Grant = ReadGrant(r)
 	}
 	return op, r.Rest(), r.Err()
 }
@@ -259,12 +278,20 @@ type PlainTake struct {
 	Cost         int64
 	Key          string // not empty
 	WantsReceipt bool
+	Budget       Budget
 }
 
 // Cut is a faster [CutOp]. It returns the size of the operation at the start of b, or 0 if it can't decode it.
 func (t *PlainTake) Cut(b []byte) (size int) {
 	if t.WantsReceipt = len(b) >= len(ReceiptPrefix) && string(b[:len(ReceiptPrefix)]) == ReceiptPrefix; t.WantsReceipt {
 		size = len(ReceiptPrefix)
+	}
+	if t.Budget = (Budget{}); len(b) > 2 && b[0] == extensionMark && b[1]&^extWantsReceipt == extBudget {
+		var ok bool
+		if t.Budget, ok = decodeBudget(b[2]); !ok {
+			return 0
+		}
+		t.WantsReceipt, size = b[1]&extWantsReceipt != 0, 3
 	}
 	if len(b) < size+5 || b[size] != byte(Take) || b[size+1] >= 0x80 {
 		return 0
@@ -293,7 +320,7 @@ func (op *Op) Check() error {
 			return err
 		}
 	}
-	if op.KeepUsage || op.Rejects || op.SpentAt != 0 || op.Receipt != "" {
+	if op.KeepUsage || op.Rejects || op.SpentAt != 0 || op.Receipt != "" || op.Priority || op.Budget.Count != 0 {
 		if err := op.checkExtension(); err != nil {
 			return err
 		}
@@ -305,6 +332,8 @@ func (op *Op) Check() error {
 		return err
 	}
 	switch {
+	case op.Kind.ChangesCredits():
+		return op.checkGrant()
 	case op.Kind == Sync:
 		if op.Cost < 0 || op.Cost > api.MaxCost {
 			return invalidf("cost is %d; the cost of a sync must be 0 to %d", op.Cost, api.MaxCost)

@@ -18,6 +18,7 @@ import (
 //	uvarint  time of day; uvarint cost
 //	u8       number of marks; each u16 meter, uvarint row
 //	details: uvarint wait; uvarint length, costs; uvarint length, unpaid
+//	         if the allowance didn't cover it: uvarint the part that it did; see [AppendDraws] for the rest
 //	u32      a hash of the policy, the key and the bytes before it
 type Receipt string
 
@@ -35,6 +36,10 @@ type Charge struct {
 	Costs  Costs
 	Unpaid Costs  // the tokens that some limits were not charged
 	Marks  []Mark // where it was recorded; if there are none, in the rows that contain At
+
+	// How a limit with credits was paid, unless the allowance covered all of it.
+	Allowance int64
+	Draws     []Draw
 }
 
 // Mark identifies a row of usage. A reset renumbers the row, so that earlier marks no longer match.
@@ -56,7 +61,7 @@ const (
 
 	receiptPrefix = "rct_"
 	// maxReceipt is the longest receipt in bytes. Only costs for many limits with long names come near it.
-	maxReceipt = 5 << 10
+	maxReceipt = 7 << 10
 )
 
 // Append appends c's receipt for a key. policy is [LimitSet.Policy].
@@ -76,6 +81,9 @@ func (c *Charge) Append(dst []byte, policy, key string) []byte {
 	if hasDetails {
 		dst = binary.AppendUvarint(dst, uint64(c.WaitNS))
 		dst = codec.AppendString(codec.AppendString(dst, string(c.Costs)), string(c.Unpaid))
+	}
+	if len(c.Draws) > 0 {
+		dst = AppendDraws(binary.AppendUvarint(dst, uint64(c.Allowance)), c.Draws)
 	}
 	return binary.LittleEndian.AppendUint32(dst, receiptSum(policy, key, codec.String(dst[start:])))
 }
@@ -102,6 +110,9 @@ func (r Receipt) Charge() (c Charge, err error) {
 		}
 		if flags&receiptHasDetails != 0 {
 			c.WaitNS, c.Costs, c.Unpaid = in.Number(0, maxNumber/2), Costs(in.Text()), Costs(in.Text())
+		}
+		if in.Len() > 4 {
+			c.Allowance, c.Draws = in.Number(0, api.MaxCost), ReadDraws(in)
 		}
 		in.Fixed(4)
 	}

@@ -30,13 +30,14 @@ import (
 //	40  results, one per operation, in order; each may begin with an extension (see extension.go), and has
 //	      u8       bits 0-3 status: 0 denied, 1 allowed, 2 state, 3 refunded,
 //	               4 reset, 5 error, 6 held, 7 settled, 8 released,
-//	               9 renewed, 10 leased, 11 state with the used tokens;
+//	               9 renewed, 10 leased, 11 state with the used tokens, 12 grant;
 //	               bit 4 duplicate; bit 5 own commit;
 //	               bit 6 the take must wait; bit 7 shadowed: allowed, held or
 //	               leased only because enforcement is "shadow"
 //	               if own commit: uvarint shard, index, offset, time_ns
 //	      error:   u8 problem code number, uvarint length, detail
 //	      reset, released, renewed: nothing
+//	      grant:   see [AppendGrant]
 //	      settled: uvarint tokens committed, refunded, charged
 //	      others:  uvarint index of the set, uvarint index of the limit that
 //	               binds, then for each limit: uvarint remaining,
@@ -80,6 +81,8 @@ const (
 	StatusReleased // a permit was released
 	StatusRenewed  // a permit was renewed, or a reservation extended
 	StatusLeased   // a lease of HoldResult.Granted tokens was granted
+
+	StatusGrant Status = 12 // credits were added or voided
 )
 
 // HasLimits reports whether results with this status describe the limits of a bucket.
@@ -122,12 +125,16 @@ type Result struct {
 	Refunded     int64
 	WaitUS       uint64      // how long an allowed take must wait, rounded up
 	Hold         *HoldResult // only for StatusHeld, StatusLeased and StatusSettled
+	Grant        *Grant      // only for StatusGrant
 	Code         api.Code    // only for StatusError
 	Detail       string      // only for StatusError
 
 	// Only for an operation with WantsReceipt, whose key has meters.
 	Receipt Receipt // like Detail, it shares the reply's memory
 	Windows Windows // Step is 0 if there are none
+
+	// Credits is the balance of the key, for StatusGrant or an operation with WantsReceipt; see [LimitSet.CreditLimit].
+	Credits int64
 }
 
 // ShadowedBy returns the index of a shadow limit that would have denied an operation that was charged, or -1.
@@ -206,7 +213,7 @@ func AppendResult(dst []byte, r *Result) []byte {
 	if r.HasUsed {
 		head = head&^statusMask | statusStateWithUsed
 	}
-	if r.Receipt != "" || r.Windows.Step != 0 {
+	if r.Receipt != "" || r.Windows.Step != 0 || r.Credits != 0 {
 		dst = appendResultExtension(dst, r)
 	}
 	dst = append(dst, head)
@@ -222,6 +229,8 @@ func AppendResult(dst []byte, r *Result) []byte {
 		return codec.AppendString(dst, r.Detail)
 	case StatusReset, StatusReleased, StatusRenewed:
 		return dst
+	case StatusGrant:
+		return AppendGrant(dst, r.Grant)
 	case StatusSettled:
 		return appendHoldResult(dst, r)
 	}
@@ -407,8 +416,9 @@ func (r *Reply) decodeResult(res *Result) error {
 	head := in.Byte()
 	var receipt Receipt
 	var windows Windows
+	var credits int64
 	if head == extensionMark {
-		receipt, windows = readResultExtension(in)
+		receipt, windows, credits = readResultExtension(in)
 		head = in.Byte()
 	}
 	status := Status(head & statusMask)
@@ -417,13 +427,14 @@ func (r *Reply) decodeResult(res *Result) error {
 		status = StatusState
 	}
 	granted := status == StatusAllowed || status == StatusHeld || status == StatusLeased
-	if status > StatusLeased || head&resultWait != 0 && status != StatusAllowed || head&resultShadow != 0 && !granted {
+	if status > StatusGrant || head&resultWait != 0 && status != StatusAllowed || head&resultShadow != 0 && !granted {
 		in.Fail(fmt.Errorf("unknown status %#02x", head))
 		return in.Err()
 	}
 	*res = Result{
 		Status: status, Commit: r.Commit, Limits: res.Limits[:0], HasUsed: hasUsed, Receipt: receipt, Windows: windows,
 		Duplicate: head&resultDuplicate != 0, Shadowed: head&resultShadow != 0, OwnCommit: head&resultCommit != 0,
+		Credits: credits,
 	}
 	res.Commit.Offset += uint32(r.next)
 	if res.OwnCommit {
@@ -451,6 +462,8 @@ func (r *Reply) decodeResult(res *Result) error {
 	switch status {
 	case StatusError:
 		res.Code, res.Detail = api.CodeNumber(in.Byte()), in.Text()
+	case StatusGrant:
+		res.Grant = ReadGrant(in)
 	case StatusRefunded:
 		res.Refunded = in.Number(0, maxNumber)
 	case StatusHeld, StatusLeased, StatusSettled:
