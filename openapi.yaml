@@ -130,7 +130,7 @@ paths:
       requestBody:
         required: true
         content:
-          application/json: {schema: {$ref: "#/components/schemas/KeyRequest"}}
+          application/json: {schema: {$ref: "#/components/schemas/PeekRequest"}}
       responses:
         "200":
           description: "The bucket's state"
@@ -1137,7 +1137,11 @@ components:
       content:
         application/problem+json: {schema: {$ref: "#/components/schemas/Problem"}}
   schemas:
-    Receipt: {type: string, pattern: "^rct_[A-Za-z0-9_-]+$", description: "what a take has charged and recorded, if its policy has keep; a refund with it undoes only that take"}
+    Also: {type: array, items: {$ref: "#/components/schemas/Budget"}, maxItems: 7, description: "further budgets; all are charged, or none. All keys need the same {tag}, and no policy may have a pool"}
+    Priority: {type: boolean, description: "the request may use the headroom of its limits"}
+    Budgets: {type: array, items: {$ref: "#/components/schemas/State"}, description: "with also: each budget, the request's own first. The other fields describe the one with the longest wait, or else the tightest one"}
+    CreditBalance: {type: integer, minimum: 0, description: "the key's balance, if a limit has credits and the store has answered. That limit's remaining includes it"}
+    Receipt: {type: string, pattern: "^rct_[A-Za-z0-9_.-]+$", description: "what a take has charged and recorded, if a policy has keep or credits; a refund with it undoes only that take"}
     PolicyName: {type: string, pattern: "^[a-z0-9][a-z0-9._-]{0,63}(/[a-z0-9][a-z0-9._-]{0,63})?$"}
     Key: {type: string, description: "who or what to charge: 1 to 512 bytes of UTF-8 without control characters", minLength: 1, maxLength: 512}
     IsAnonymous: {type: boolean, description: "the key has no identity, for example an address; use the policy's anonymous limits"}
@@ -1165,6 +1169,8 @@ components:
         request_id: {$ref: "#/components/schemas/RequestID"}
         max_wait_ms: {type: integer, minimum: 0, maximum: 86400000, description: "also allow the take if its tokens will be available within this time"}
         overdraw: {type: boolean, description: "charge the take even if it is denied"}
+        also: {$ref: "#/components/schemas/Also"}
+        priority: {$ref: "#/components/schemas/Priority"}
     BatchRequest:
       description: "Takes"
       type: object
@@ -1183,6 +1189,26 @@ components:
         limits: {type: array, items: {$ref: "#/components/schemas/Limit"}, minItems: 1, maxItems: 16}
         key: {$ref: "#/components/schemas/Key"}
         anonymous: {$ref: "#/components/schemas/IsAnonymous"}
+    PeekRequest:
+      description: "The buckets to read"
+      type: object
+      additionalProperties: false
+      required: [key]
+      properties:
+        policy: {$ref: "#/components/schemas/PolicyName"}
+        limits: {type: array, items: {$ref: "#/components/schemas/Limit"}, minItems: 1, maxItems: 16}
+        key: {$ref: "#/components/schemas/Key"}
+        anonymous: {$ref: "#/components/schemas/IsAnonymous"}
+        also: {$ref: "#/components/schemas/Also"}
+        priority: {$ref: "#/components/schemas/Priority"}
+    Budget:
+      description: "A further policy and key that a request must fit"
+      type: object
+      additionalProperties: false
+      required: [policy, key]
+      properties:
+        policy: {$ref: "#/components/schemas/PolicyName"}
+        key: {$ref: "#/components/schemas/Key"}
     ResetRequest:
       description: "A bucket to reset"
       type: object
@@ -1208,6 +1234,8 @@ components:
         costs: {$ref: "#/components/schemas/Costs"}
         request_id: {$ref: "#/components/schemas/RequestID"}
         receipt: {$ref: "#/components/schemas/Receipt"}
+        also: {$ref: "#/components/schemas/Also"}
+        priority: {$ref: "#/components/schemas/Priority"}
     Decision:
       description: "The response to a take"
       type: object
@@ -1227,6 +1255,8 @@ components:
         source: {enum: [store, overflow, lease, soft, open, local, "off", override], description: "what made the decision"}
         policy_revision: {type: integer, minimum: 0}
         limits: {type: array, items: {$ref: "#/components/schemas/LimitState"}, description: "all limits, if there are several"}
+        credits: {$ref: "#/components/schemas/CreditBalance"}
+        budgets: {$ref: "#/components/schemas/Budgets"}
         commit: {$ref: "#/components/schemas/Commit"}
         wait_ms: {type: integer, minimum: 0, description: "wait this long before you proceed"}
         shadowed: {type: boolean, description: "allowed only because enforcement is shadow"}
@@ -1249,6 +1279,8 @@ components:
         ttl: {$ref: "#/components/schemas/TTL"}
         on_expiry: {enum: [commit, cancel], description: "what happens after the ttl: the tokens stay charged (commit, the default) or are refunded (cancel)"}
         request_id: {$ref: "#/components/schemas/RequestID"}
+        also: {$ref: "#/components/schemas/Also"}
+        priority: {$ref: "#/components/schemas/Priority"}
     PermitRequest:
       description: "A permit request"
       type: object
@@ -1263,6 +1295,8 @@ components:
         costs: {$ref: "#/components/schemas/Costs"}
         ttl: {$ref: "#/components/schemas/TTL"}
         request_id: {$ref: "#/components/schemas/RequestID"}
+        also: {$ref: "#/components/schemas/Also"}
+        priority: {$ref: "#/components/schemas/Priority"}
     ReservationResponse:
       description: "The response to a reservation"
       type: object
@@ -1282,6 +1316,8 @@ components:
         source: {enum: [store, overflow, lease, soft, open, local, "off", override], description: "what made the decision"}
         policy_revision: {type: integer, minimum: 0}
         limits: {type: array, items: {$ref: "#/components/schemas/LimitState"}, description: "all limits, if there are several"}
+        credits: {$ref: "#/components/schemas/CreditBalance"}
+        budgets: {$ref: "#/components/schemas/Budgets"}
         commit: {$ref: "#/components/schemas/Commit"}
         wait_ms: {type: integer, minimum: 0, description: "wait this long before you proceed"}
         shadowed: {type: boolean, description: "allowed only because enforcement is shadow"}
@@ -1309,6 +1345,8 @@ components:
         source: {enum: [store, overflow, lease, soft, open, local, "off", override], description: "what made the decision"}
         policy_revision: {type: integer, minimum: 0}
         limits: {type: array, items: {$ref: "#/components/schemas/LimitState"}, description: "all limits, if there are several"}
+        credits: {$ref: "#/components/schemas/CreditBalance"}
+        budgets: {$ref: "#/components/schemas/Budgets"}
         commit: {$ref: "#/components/schemas/Commit"}
         wait_ms: {type: integer, minimum: 0, description: "wait this long before you proceed"}
         shadowed: {type: boolean, description: "allowed only because enforcement is shadow"}
@@ -1394,6 +1432,8 @@ components:
         source: {enum: [store, overflow, lease, soft, open, local, "off", override], description: "what made the decision"}
         policy_revision: {type: integer, minimum: 0}
         limits: {type: array, items: {$ref: "#/components/schemas/LimitState"}, description: "all limits, if there are several"}
+        credits: {$ref: "#/components/schemas/CreditBalance"}
+        budgets: {$ref: "#/components/schemas/Budgets"}
         commit: {$ref: "#/components/schemas/Commit"}
         wait_ms: {type: integer, minimum: 0, description: "wait this long before you proceed"}
         shadowed: {type: boolean, description: "allowed only because enforcement is shadow"}
@@ -1471,8 +1511,31 @@ components:
         source: {enum: [store, overflow, lease, soft, open, local, "off", override], description: "what made the decision"}
         policy_revision: {type: integer, minimum: 0}
         limits: {type: array, items: {$ref: "#/components/schemas/LimitState"}, description: "all limits, if there are several"}
+        credits: {$ref: "#/components/schemas/CreditBalance"}
+        budgets: {$ref: "#/components/schemas/Budgets"}
         commit: {$ref: "#/components/schemas/Commit"}
         age_ms: {type: integer, minimum: 0, description: "with consistency=stale: time since the replica last heard from the leader"}
+    State:
+      description: "The state of one budget"
+      type: object
+      additionalProperties: false
+      required: [policy, key, limit, remaining, retry_after_ms, reset_after_ms, mode, source, policy_revision, commit]
+      properties:
+        policy: {type: string}
+        key: {$ref: "#/components/schemas/Key"}
+        limit: {type: integer, minimum: 0, description: "size of the limit that denies the take or is closest to doing so"}
+        remaining: {type: integer, minimum: 0, description: "tokens left, rounded down"}
+        retry_after_ms: {type: integer, minimum: 0, description: "time until the same take would be allowed, if nobody else takes tokens"}
+        reset_after_ms: {type: integer, minimum: 0, description: "time until the bucket is full"}
+        unit: {type: string, description: "what a token of that limit stands for, if the policy says so"}
+        used: {type: integer, minimum: 0, description: "only in a peek or an explanation: the tokens used, which may exceed the limit"}
+        mode: {enum: [strict, leased, soft]}
+        source: {enum: [store, overflow, lease, soft, open, local, "off", override], description: "what made the decision"}
+        policy_revision: {type: integer, minimum: 0}
+        limits: {type: array, items: {$ref: "#/components/schemas/LimitState"}, description: "all limits, if there are several"}
+        credits: {$ref: "#/components/schemas/CreditBalance"}
+        budgets: {$ref: "#/components/schemas/Budgets"}
+        commit: {$ref: "#/components/schemas/Commit"}
     RefundResponse:
       description: "The state after a refund"
       type: object
@@ -1491,6 +1554,8 @@ components:
         source: {enum: [store, overflow, lease, soft, open, local, "off", override], description: "what made the decision"}
         policy_revision: {type: integer, minimum: 0}
         limits: {type: array, items: {$ref: "#/components/schemas/LimitState"}, description: "all limits, if there are several"}
+        credits: {$ref: "#/components/schemas/CreditBalance"}
+        budgets: {$ref: "#/components/schemas/Budgets"}
         commit: {$ref: "#/components/schemas/Commit"}
         refunded: {type: integer, minimum: 0, description: "tokens returned"}
         duplicate: {type: boolean}
@@ -1518,6 +1583,7 @@ components:
         key: {$ref: "#/components/schemas/Key"}
         anonymous: {$ref: "#/components/schemas/IsAnonymous"}
         cost: {$ref: "#/components/schemas/Cost"}
+        priority: {$ref: "#/components/schemas/Priority"}
     Explanation:
       description: "Whether a take would be allowed, and why"
       type: object
@@ -1538,6 +1604,8 @@ components:
         source: {enum: [store, overflow, lease, soft, open, local, "off", override], description: "what made the decision"}
         policy_revision: {type: integer, minimum: 0}
         limits: {type: array, items: {$ref: "#/components/schemas/LimitState"}, description: "all limits, if there are several"}
+        credits: {$ref: "#/components/schemas/CreditBalance"}
+        budgets: {$ref: "#/components/schemas/Budgets"}
         commit: {$ref: "#/components/schemas/Commit"}
         blocked_for_ms: {type: integer, minimum: 1, description: "only for a blocked key: the time until the block ends"}
         binding: {type: string, description: "name of the limit that denies the take or is closest to doing so"}

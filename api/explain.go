@@ -6,6 +6,7 @@ type ExplainRequest struct {
 	Key       string `json:"key"`
 	Cost      *int64 `json:"cost,omitempty"` // nil means 1
 	Anonymous bool   `json:"anonymous,omitempty"`
+	Priority  bool   `json:"priority,omitempty"`
 }
 
 // Explanation is the response to an [ExplainRequest]. It says whether the take would be allowed now, and why.

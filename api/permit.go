@@ -10,6 +10,8 @@ type PermitRequest struct {
 	Costs     map[string]int64 `json:"costs,omitempty"`     // instead of Cost, for the limits with these names
 	TTL       Duration         `json:"ttl,omitempty"`       // 1ms to 24h; 0 means 30s
 	RequestID string           `json:"request_id,omitempty"`
+	Also      []Budget         `json:"also,omitempty"` // see [TakeRequest]
+	Priority  bool             `json:"priority,omitempty"`
 }
 
 // PermitResponse is the response to a [PermitRequest].

@@ -11,6 +11,8 @@ type ReservationRequest struct {
 	TTL       Duration         `json:"ttl,omitempty"`       // 1ms to 24h; 0 means 30s
 	OnExpiry  string           `json:"on_expiry,omitempty"` // commit or cancel; "" means commit
 	RequestID string           `json:"request_id,omitempty"`
+	Also      []Budget         `json:"also,omitempty"` // see [TakeRequest]
+	Priority  bool             `json:"priority,omitempty"`
 }
 
 // Values of on_expiry: what happens to a reservation that is not settled in time.

@@ -34,12 +34,19 @@ type BatchRequest struct {
 	Requests []TakeRequest `json:"requests"`
 }
 
-// KeyRequest is the body of POST /v1/peek and POST /v1/unblock.
+// KeyRequest is the body of POST /v1/unblock, and of a peek at one key.
 type KeyRequest struct {
 	Policy    string  `json:"policy,omitempty"`
 	Limits    []Limit `json:"limits,omitempty"`
 	Key       string  `json:"key"`
 	Anonymous bool    `json:"anonymous,omitempty"` // the caller is unidentified; the key may be its IP address
+}
+
+// PeekRequest is the body of POST /v1/peek.
+type PeekRequest struct {
+	KeyRequest
+	Also     []Budget `json:"also,omitempty"` // see [TakeRequest]
+	Priority bool     `json:"priority,omitempty"`
 }
 
 // RefundRequest is the body of POST /v1/refund.
@@ -51,6 +58,8 @@ type RefundRequest struct {
 	Cost      *int64           `json:"cost,omitempty"`      // nil means 1
 	Costs     map[string]int64 `json:"costs,omitempty"`     // instead of Cost, for the limits with these names
 	RequestID string           `json:"request_id,omitempty"`
+	Also      []Budget         `json:"also,omitempty"` // see [TakeRequest]
+	Priority  bool             `json:"priority,omitempty"`
 
 	// Receipt is [Decision.Receipt]. The refund then undoes only that take, and all of it unless it has Cost or Costs.
 	Receipt string `json:"receipt,omitempty"`
@@ -141,7 +150,8 @@ type Decision struct {
 	// other shadowed takes, this one was charged.
 	ShadowedBy string `json:"shadowed_by,omitempty"`
 
-	// Receipt says what the take has charged and recorded, for [RefundRequest]. Only a policy with keep has receipts.
+	// Receipt says what the take has charged and recorded, for [RefundRequest]. Only policies with keep or credits have
+	// receipts.
 	Receipt string `json:"receipt,omitempty"`
 
 	// Headers are what middleware should send to its own caller. Only a batch with [HeaderHeaders] has them.

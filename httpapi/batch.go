@@ -23,12 +23,17 @@ func (h *Handler) takeBatch(w http.ResponseWriter, r *request) error {
 	if binary != nil {
 		return h.serveBinary(w, r, binary)
 	}
-	b, results, err := body.parse()
-	if err == nil && b.N > 0 {
-		err = h.fillResults(r, b, results)
-	}
+	results := make([]api.BatchResult, len(body.Requests))
+	sections, err := body.parse(results)
 	if err != nil {
 		return err
+	}
+	for i, s := range sections {
+		if err := h.fillResults(r, &s.Batch, s.results); err != nil && i == 0 {
+			return err
+		} else if err != nil { // the caller must not repeat the earlier sections
+			s.fail(err)
+		}
 	}
 	for _, res := range results {
 		if res.Error != nil {
@@ -38,35 +43,63 @@ func (h *Handler) takeBatch(w http.ResponseWriter, r *request) error {
 	return respondOK(w, api.BatchResponse{Results: results})
 }
 
-// parse returns a batch of the valid takes, and a result for each request. The results for invalid takes
-// already contain their errors.
-func (body *batchBody) parse() (*wire.Batch, []api.BatchResult, error) {
+// section is a run of requests that fits in one binary batch. Only requests with several budgets need more than one.
+type section struct {
+	wire.Batch
+	results []api.BatchResult // those of invalid takes already contain their errors
+}
+
+// parse returns the valid takes. results has an element for each request.
+func (body *batchBody) parse(results []api.BatchResult) ([]*section, error) {
 	if len(body.Requests) == 0 { // decodeJSON rejects too many
-		return nil, nil, api.NewProblem(api.InvalidRequest,
-			"the batch has 0 requests; it must have 1 to %d", api.MaxBatch)
+		return nil, api.NewProblem(api.InvalidRequest, "the batch has 0 requests; it must have 1 to %d", api.MaxBatch)
 	}
-	b, results := &wire.Batch{Atomic: body.Atomic}, make([]api.BatchResult, len(body.Requests))
+	var sections []*section
+	var s *section
+	var start int // of s in results
 	type policyID struct{ name, limits string }
-	indexes := map[policyID]int{} // into b.Policies
+	indexes := map[policyID]int{} // into s.Policies
+	indexOf := func(ref wire.PolicyRef) int {
+		id := policyID{ref.Name, string(ref.Inline)}
+		i, known := indexes[id]
+		if !known {
+			i = len(s.Policies)
+			indexes[id], s.Policies = i, append(s.Policies, ref)
+		}
+		return i
+	}
 	for i := range body.Requests {
 		op := operation{Op: wire.Op{Kind: wire.Take}}
 		if err := op.parse(&body.Requests[i]); err != nil {
 			p := api.AsProblem(err)
 			if body.Atomic {
-				return nil, nil, api.NewProblem(p.Code, "request %d: %s", i, p.Detail)
+				return nil, api.NewProblem(p.Code, "request %d: %s", i, p.Detail)
 			}
 			results[i].Error = p
 			continue
 		}
-		id := policyID{op.policy.Name, string(op.policy.Inline)}
-		if _, known := indexes[id]; !known {
-			indexes[id] = len(b.Policies)
-			b.Policies = append(b.Policies, op.policy)
+		if s == nil || s.N+op.Budget.Len() > api.MaxBatch {
+			s, start = &section{Batch: wire.Batch{Atomic: body.Atomic}}, i
+			sections = append(sections, s)
+			clear(indexes)
 		}
-		op.PolicyIndex = indexes[id]
-		b.Add(op.Op)
+		op.PolicyIndex, s.results = indexOf(op.policy), results[start:i+1]
+		op.addTo(&s.Batch, func(name string) int { return indexOf(wire.PolicyRef{Name: name}) })
 	}
-	return b, results, nil
+	if body.Atomic && len(sections) > 1 {
+		return nil, api.NewProblem(api.InvalidRequest,
+			"an atomic batch can have at most %d requests, and each budget in also counts as one", api.MaxBatch)
+	}
+	return sections, nil
+}
+
+// fail gives err to the requests that have no result.
+func (s *section) fail(err error) {
+	for i, res := range s.results {
+		if res.Error == nil && res.Decision == nil {
+			s.results[i].Error = new(*api.AsProblem(err))
+		}
+	}
 }
 
 // fillResults runs a batch from [batchBody.parse], and fills in the results that have no error yet.
@@ -80,12 +113,21 @@ func (h *Handler) fillResults(r *request, b *wire.Batch, results []api.BatchResu
 		return err
 	}
 	i, withHeaders := 0, r.Header.Get(api.HeaderHeaders) == "true"
+	var res result
+	var also []furtherBudget
 	for _, op := range b.All() {
+		if ref := b.Policies[op.PolicyIndex]; op.Budget.Index == 0 {
+			res, also = result{op: operation{Op: op, policy: ref}}, also[:0]
+		} else {
+			also = append(also, furtherBudget{Budget: api.Budget{Policy: ref.Name, Key: op.Key}})
+		}
+		if res.op.also = also; op.Budget.HasNext() {
+			continue
+		}
 		for results[i].Error != nil {
 			i++
 		}
-		res := result{op: operation{op, b.Policies[op.PolicyIndex]}}
-		switch err := res.decodeNext(reply); {
+		switch err := res.decodeRequest(reply); {
 		case err == nil:
 			results[i].Decision = new(res.decision())
 			if withHeaders {

@@ -55,8 +55,8 @@ func (h *Handler) check(w http.ResponseWriter, r *request) error {
 		respondLine(w, http.StatusForbidden, "The request has no key for the rate limit.")
 		return nil
 	}
-	body := &costBody{keyBody: keyBody{Policy: &name, Key: &key, Anonymous: anonymous}}
-	res, err := h.runOne(r, wire.Op{Kind: wire.Take}, body, false)
+	body := &keyBody{Policy: &name, Key: &key, Anonymous: anonymous}
+	res, err := h.runOne(r, wire.Op{Kind: wire.Take, Cost: 1}, body, false)
 	if err != nil {
 		return err
 	}

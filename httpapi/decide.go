@@ -90,7 +90,7 @@ func (h *Handler) runOne(r *request, op wire.Op, body opBody, stale bool) (*resu
 	if !op.Kind.ActsOnHold() {
 		b.Policies = []wire.PolicyRef{res.op.policy}
 	}
-	b.Add(res.op.Op)
+	res.op.addTo(&b, b.AddPolicy)
 
 	var opts limiter.Options
 	if stale {
@@ -107,5 +107,5 @@ func (h *Handler) runOne(r *request, op wire.Op, body opBody, stale bool) (*resu
 	if err != nil {
 		return nil, err
 	}
-	return res, res.decodeNext(reply)
+	return res, res.decodeRequest(reply)
 }

@@ -13,6 +13,7 @@ type explainBody struct {
 	Key       *string `json:"key"`
 	Cost      *int64  `json:"cost"`
 	Anonymous bool    `json:"anonymous"`
+	Priority  bool    `json:"priority"`
 }
 
 // explain says why a take would be allowed or denied. It peeks at the bucket, and adds what the
@@ -27,7 +28,7 @@ func (h *Handler) explain(w http.ResponseWriter, r *request) error {
 		return err
 	}
 	key := &keyBody{Policy: req.Policy, Key: req.Key, Anonymous: req.Anonymous}
-	res, err := h.runOne(r, wire.Op{Kind: wire.Peek, Cost: cost}, key, false)
+	res, err := h.runOne(r, wire.Op{Kind: wire.Peek, Cost: cost, Priority: req.Priority, WantsReceipt: true}, key, false)
 	if err != nil {
 		return err
 	}

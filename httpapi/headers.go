@@ -17,13 +17,14 @@ import (
 // setRateLimitHeaders sets the standard headers, and the older ones if the policy asks for them.
 func (h *Handler) setRateLimitHeaders(header http.Header, r *request, res *result) {
 	res.setRateLimit(header)
-	name, _ := api.CutAnonymous(res.set.Policy)
-	if p, _ := h.policyHTTP(r.Context(), name, res.set.Revision); slices.Contains(p.Headers, policy.XRateLimit) {
+	own := res.own().set
+	name, _ := api.CutAnonymous(own.Policy)
+	if p, _ := h.policyHTTP(r.Context(), name, own.Revision); slices.Contains(p.Headers, policy.XRateLimit) {
 		limitheader.SetXRateLimit(header, res.headerLimit(res.BindingIndex))
 	}
 }
 
-// setRateLimit sets the standard headers, which list every limit.
+// setRateLimit sets the standard headers, which list every limit of the tightest budget.
 func (res *result) setRateLimit(header http.Header) {
 	var fields limitheader.Fields
 	for i := range res.Limits {
@@ -64,8 +65,12 @@ func (res *result) waitSeconds(limit int) int64 {
 
 func (res *result) headerLimit(i int) limitheader.Limit {
 	l := &res.set.Limits[i]
+	size := l.Burst
+	if l.Credits {
+		size = limitheader.Quota(size, res.Limits[i].Remaining)
+	}
 	return limitheader.Limit{
-		Name: l.Name, Burst: l.Burst, Rate: l.Rate, Per: time.Duration(l.PerNS), Window: l.Window(),
+		Name: l.Name, Burst: size, Rate: l.Rate, Per: time.Duration(l.PerNS), Window: l.Window(),
 		Remaining: res.Limits[i].Remaining, WaitSeconds: res.waitSeconds(i),
 	}
 }

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"encoding/json"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 type operation struct {
 	wire.Op
 	policy wire.PolicyRef // empty for operations on a hold
+	also   []furtherBudget
 }
 
 // parse completes op from body and checks it.
@@ -34,7 +36,9 @@ func newOpBody(kind wire.Kind) opBody {
 	switch kind {
 	case wire.Take:
 		return new(takeBody)
-	case wire.Peek, wire.Unblock:
+	case wire.Peek:
+		return new(budgetsBody)
+	case wire.Unblock:
 		return new(keyBody)
 	case wire.Reset:
 		return new(resetBody)
@@ -93,7 +97,7 @@ func (b *resetBody) fill(op *operation) error {
 }
 
 type costBody struct {
-	keyBody
+	budgetsBody
 	Cost      *int64           `json:"cost"`
 	Costs     map[string]int64 `json:"costs"`
 	RequestID *string          `json:"request_id"`
@@ -104,7 +108,7 @@ func (b *costBody) fill(op *operation) error {
 		return api.NewProblem(api.InvalidRequest, "request_id is empty; set it or remove the field")
 	}
 	op.Cost, op.Costs, op.RequestID = valueOr(b.Cost, 1), wire.NewCosts(b.Costs), valueOr(b.RequestID, "")
-	return b.keyBody.fill(op)
+	return b.budgetsBody.fill(op)
 }
 
 type takeBody struct {
@@ -114,7 +118,7 @@ type takeBody struct {
 }
 
 func (b *takeBody) fill(op *operation) error {
-	op.MaxWaitMS, op.Overdraw, op.WantsReceipt = b.MaxWaitMS, b.Overdraw, true
+	op.MaxWaitMS, op.Overdraw = b.MaxWaitMS, b.Overdraw
 	return b.costBody.fill(op)
 }
 
@@ -123,19 +127,25 @@ type refundBody struct {
 	Receipt *string `json:"receipt"`
 }
 
-func (b *refundBody) fill(op *operation) (err error) {
+func (b *refundBody) fill(op *operation) error {
 	if err := b.costBody.fill(op); err != nil || b.Receipt == nil {
 		return err
 	}
 	if *b.Receipt == "" {
 		return api.NewProblem(api.InvalidRequest, "receipt is empty; set it or remove the field")
 	}
-	if op.Receipt, err = wire.ParseReceipt(*b.Receipt); err != nil || b.Cost != nil || b.Costs != nil {
+	receipts, err := wire.ParseReceipts(*b.Receipt)
+	if err := cmp.Or(err, receipts.CheckAlso(len(op.also))); err != nil {
 		return err
 	}
-	charge, err := op.Receipt.Charge()
-	op.Cost, op.Costs = max(charge.Cost, 1), charge.Costs // a receipt for nothing has no cost
-	return err
+	op.Receipt = receipts[0]
+	for i := range op.also {
+		op.also[i].receipt = receipts[1+i]
+	}
+	if b.Cost == nil && b.Costs == nil {
+		op.Cost, op.Costs, _ = receipts.Price()
+	}
+	return nil
 }
 
 type permitBody struct {

@@ -17,6 +17,8 @@ type result struct {
 	op    operation
 	set   *wire.LimitSet // nil if the result has no bucket state, for example after a reset
 	ageMS *int64         // only for a stale peek
+
+	budgets []result // if the request has several; the fields above are then those of the tightest one
 }
 
 // decodeNext reads the result from a reply. If the operation has failed, it returns that problem.
@@ -85,6 +87,15 @@ func (res *result) state(listLimits bool) api.State {
 		Mode: res.set.ModeName(), Source: res.set.StoreSourceName(), PolicyRevision: res.set.Revision,
 		Commit: res.Commit,
 	}
+	if res.HasCredits(res.set) {
+		s.Credits = new(res.Credits)
+	}
+	if res.budgets != nil {
+		s.Budgets = make([]api.State, len(res.budgets))
+		for i := range res.budgets {
+			s.Budgets[i] = res.budgets[i].state(listLimits)
+		}
+	}
 	if listLimits || len(res.set.Limits) > 1 {
 		for i, l := range res.Limits {
 			limit := &res.set.Limits[i]
@@ -104,6 +115,9 @@ func (res *result) stateWithUsed() api.State {
 		s.Limits[i].Used = new(res.Used(res.set, i))
 	}
 	s.Used = s.Limits[res.BindingIndex].Used
+	for i := range res.budgets {
+		s.Budgets[i] = res.budgets[i].stateWithUsed()
+	}
 	return s
 }
 
@@ -115,6 +129,9 @@ func (res *result) decision() api.Decision {
 	d.Source = res.set.SourceName()
 	if i := res.ShadowedBy(res.set); i >= 0 {
 		d.ShadowedBy = res.set.Limits[i].Name
+	}
+	if res.budgets != nil {
+		res.addBudgets(&d)
 	}
 	return d
 }
@@ -141,6 +158,10 @@ func (res *result) respondDenied(w http.ResponseWriter, r *request, status strin
 			"retry when one is released or expires, in %d ms or less"
 	}
 	p := api.NewProblem(api.QuotaExceeded, format, binding.Name, d.Policy, d.Remaining, d.Limit, d.RetryAfterMS)
+	if binding.Credits {
+		p.Detail = fmt.Sprintf("limit %q of policy %q has %d tokens left, including credits; add credits, or retry in %d ms",
+			binding.Name, d.Policy, d.Remaining, d.RetryAfterMS)
+	}
 	switch binding.Name {
 	case api.BlockLimit:
 		p.Detail = fmt.Sprintf("policy %q has blocked the key after a denial; retry in %d ms", d.Policy, d.RetryAfterMS)

@@ -156,10 +156,10 @@ func (l *Limiter) planAndSend(ctx context.Context, b *wire.Batch, opts Options) 
 	return pl.attachPolicyLimits(reply), nil
 }
 
-// stalePeek answers a batch of one peek from any replica.
+// stalePeek answers a batch of one peek from any replica. It reads several budgets one after the other.
 func (l *Limiter) stalePeek(ctx context.Context, b *wire.Batch, opts Options) (reply []byte, err error) {
 	op, _, err := wire.CutOp(b.Ops)
-	if err != nil || b.N != 1 || op.Kind != wire.Peek {
+	if err != nil || b.N != op.Budget.Len() || op.Kind != wire.Peek {
 		return nil, api.NewProblem(api.InvalidRequest, "only a single peek can be stale")
 	}
 	opts.NoForward = true // so awaitPolicies doesn't wait
@@ -168,10 +168,17 @@ func (l *Limiter) stalePeek(ctx context.Context, b *wire.Batch, opts Options) (r
 	}
 	pl := newPlan(b, opts)
 	l.resolver.resolveOps(pl)
-	planned := &pl.ops[0]
-	if planned.problem != nil {
-		return nil, planned.problem
+	for i, op := range b.All() {
+		planned := &pl.ops[i]
+		if planned.problem != nil {
+			return nil, planned.problem
+		}
+		op.Budget, op.WantsReceipt = wire.Budget{}, planned.wantsReceipt
+		reply, age, err := l.shards.StalePeek(ctx, planned.shard, op, planned.set)
+		if *opts.StaleAge = max(*opts.StaleAge, age); err != nil || b.N == 1 {
+			return reply, err
+		}
+		planned.partIndex, pl.parts = uint16(i), append(pl.parts, &batchPart{reply: reply})
 	}
-	reply, *opts.StaleAge, err = l.shards.StalePeek(ctx, planned.shard, op, planned.set)
-	return reply, err
+	return mergeReplies(pl), nil
 }

@@ -48,6 +48,7 @@ type plannedOp struct {
 	partIndex     uint16 // index in plan.parts, if a shard decides
 	decisionIndex uint16 // index in plan.memoryDecisions, if fromMemory
 	kind          wire.Kind
+	budget        wire.Budget
 	wantsReceipt  bool // and the cluster's format has receipts
 	overridden    bool // set is an override's
 	unenforced    bool // it passes, because its policy's enforcement is off
@@ -96,12 +97,14 @@ func (pl *plan) checkAtomic() error {
 	if !pl.batch.Atomic {
 		return nil
 	}
-	for i := range pl.ops {
-		if bad := pl.ops[i].problem; bad != nil {
+	i := 0
+	for request := range pl.requests() {
+		if bad := request[0].problem; bad != nil {
 			p := *bad
 			p.Detail = fmt.Sprintf("request %d: %s", i, cmp.Or(p.Detail, p.Title))
 			return &p
 		}
+		i++
 	}
 	return nil
 }
@@ -118,6 +121,9 @@ func (pl *plan) allowUnenforced() {
 	for i := range pl.ops {
 		pl.ops[i].unenforced = off(pl.ops[i])
 	}
+	if pl.batch.HasBudgets() {
+		pl.enforceBudgetsTogether()
+	}
 }
 
 // markFailureRules marks the operations that a failure rule or a soft bucket may decide in an outage. It treats all
@@ -133,6 +139,9 @@ func (pl *plan) markFailureRules() {
 		if set := pl.ops[i].set; set != nil {
 			pl.ops[i].hasFailureRule = set.OnUnavailable != wire.FailClosed || set.Mode == wire.ModeSoft && softMayDecide
 		}
+	}
+	if pl.batch.HasBudgets() {
+		pl.markBudgetRules()
 	}
 }
 

@@ -64,8 +64,8 @@ type replyBuilder struct {
 func (rb *replyBuilder) appendUnenforced(dst []byte, planned *plannedOp) []byte {
 	s := planned.set
 	rb.res = wire.Result{Status: wire.StatusAllowed, OwnCommit: true, Limits: rb.res.Limits[:0]}
-	if planned.wantsReceipt && s.AllMeters() != nil {
-		rb.res.Receipt = new(wire.Charge).Receipt("", "")
+	if planned.wantsReceipt && (s.AllMeters() != nil || s.CreditLimit() >= 0) {
+		rb.res.Receipt = wire.ReceiptForNothing
 	}
 	for _, l := range s.Limits {
 		rb.res.Limits = append(rb.res.Limits, wire.LimitValues{Remaining: l.Burst})

@@ -1,6 +1,7 @@
 package limiter
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -45,9 +46,10 @@ func (r *resolver) resolveOps(pl *plan) {
 			pl.sets[i], problems[i] = r.resolve(&b.Policies[i])
 		}
 	}
+	var keys [wire.MaxBudgets]string // of the current request
 	for i, op := range b.All() {
 		planned := &pl.ops[i]
-		planned.kind = op.Kind
+		planned.kind, planned.budget = op.Kind, op.Budget
 		var set *policy.Set
 		var policyErr *api.Problem
 		if !op.Kind.ActsOnHold() {
@@ -70,6 +72,11 @@ func (r *resolver) resolveOps(pl *plan) {
 			pl.needsRewrite = pl.needsRewrite || op.Kind.MakesHold() && op.Hold.ID.Slot() != slot
 		}
 		pl.oneKind = pl.oneKind && op.Kind == pl.ops[0].kind
+		if op.Budget.Count != 0 {
+			if keys[op.Budget.Index] = op.Key; !op.Budget.HasNext() {
+				checkBudgets(pl.ops[i-int(op.Budget.Index):i+1], &keys)
+			}
+		}
 	}
 }
 
@@ -162,6 +169,14 @@ func (pl *plan) checkOp(op *wire.Op, set *policy.Set, policyErr *api.Problem) *a
 		if policySet := pl.sets[op.PolicyIndex]; set != policySet {
 			source = "the key's override"
 		}
+		if op.Budget.Count != 0 {
+			source += fmt.Sprintf(" (%s, key %q)", set.Policy, op.Key)
+		}
+		if op.Cost <= set.MinBurst {
+			return api.NewProblem(api.CostExceedsBurst,
+				"the cost is %d, but the headroom of %s leaves at most %d, so the take can never pass without priority",
+				op.Cost, source, set.MinBurst-set.Headroom)
+		}
 		return api.NewProblem(api.CostExceedsBurst,
 			"the cost is %d, but the smallest burst of %s is %d, so the take can never pass",
 			op.Cost, source, set.MinBurst)
@@ -169,8 +184,9 @@ func (pl *plan) checkOp(op *wire.Op, set *policy.Set, policyErr *api.Problem) *a
 	return nil
 }
 
-// exceedsBurst reports whether a take or a peek costs more than its bucket can ever hold.
+// exceedsBurst reports whether a take or a peek costs more than its bucket can ever give it.
 func exceedsBurst(op *wire.Op, set *policy.Set) bool {
-	return (op.Kind == wire.Take || op.Kind == wire.Peek) && op.Cost > set.MinBurst &&
+	return (op.Kind == wire.Take || op.Kind == wire.Peek) && op.Cost > set.MinBurst-set.Headroom &&
+		(!op.Priority || op.Cost > set.MinBurst) &&
 		set.Enforcement == wire.EnforceFully && !op.Overdraw && op.Costs == ""
 }

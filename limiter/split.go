@@ -85,9 +85,9 @@ func (pl *plan) addToPart(planned *plannedOp, op *wire.Op) *batchPart {
 	}
 	part.add(op, planned.set, pl.batch.Policies)
 	// Don't split takes with a failure rule into small entries: the last ones would time out and pass unchecked.
-	smallEntryFull := pl.smallEntries && !part.hasFailureRule && part.batch.N == smallEntryOps
+	smallEntryFull := pl.smallEntries && !part.hasFailureRule && part.batch.N >= smallEntryOps
 	entryFull := !pl.mustStayWhole() && len(part.batch.Ops)+part.setBytes >= maxPartBytes
-	part.full = smallEntryFull || entryFull
+	part.full = (smallEntryFull || entryFull) && !op.Budget.HasNext()
 	return part
 }
 

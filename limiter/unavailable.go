@@ -58,9 +58,14 @@ func (l *Limiter) applyFailureRules(pl *plan) {
 	if !slices.ContainsFunc(pl.parts, func(part *batchPart) bool { return part.inOutage }) {
 		return
 	}
+	var votes outageVotes
 	for i, op := range pl.batch.All() {
 		if planned := &pl.ops[i]; planned.needsShard() && pl.parts[planned.partIndex].inOutage {
 			outage := l.senders.ForShard(planned.shard).Breaker.Outage()
+			if op.Budget.Count != 0 {
+				votes.add(pl, i, &op, l.memory.AfterOutage(planned.set.Policy, &op, &pl.ruleOf(planned, &op).LimitSet, outage))
+				continue
+			}
 			d := l.memory.AfterOutage(planned.set.Policy, &op, &planned.set.LimitSet, outage)
 			pl.setDecision(planned, &op, d)
 		}

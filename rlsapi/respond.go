@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/rlstore/rlstore/internal/util/limitheader"
 	"github.com/rlstore/rlstore/rlsapi/rules"
 )
 
@@ -77,7 +78,8 @@ func (d *descriptor) status() *rls.RateLimitResponse_DescriptorStatus {
 		status.CurrentLimit = c.limit.Reported
 	default:
 		status.CurrentLimit = &rls.RateLimitResponse_RateLimit{
-			Name: d.Policy, RequestsPerUnit: uint32(min(c.Limit, math.MaxUint32)), Unit: rules.UnitOf(c.Window),
+			Name: d.Policy, RequestsPerUnit: uint32(min(limitheader.Quota(c.Limit, c.Remaining), math.MaxUint32)),
+			Unit: rules.UnitOf(c.Window),
 		}
 	}
 	if c.Allowed {

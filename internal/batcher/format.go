@@ -27,6 +27,10 @@ func Downgrade(op *wire.Op, active uint8) *api.Problem {
 		what = "unblocking a key"
 	case op.KeepUsage:
 		what = "a reset that keeps usage"
+	case op.Budget.Count != 0:
+		what = "a request with also"
+	case op.Priority:
+		what = "a request with priority"
 	case op.Receipt != "":
 		what = "a refund with a receipt"
 	}

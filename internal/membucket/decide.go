@@ -47,11 +47,11 @@ type Decision struct {
 func (d *Decision) Decided() bool { return d.Verdict == Allowed || d.Verdict == Denied }
 
 // CanDecide reports whether a lease or a soft bucket can decide op. They handle takes, peeks and refunds, but not
-// Costs, nor request ids unless a take's is disposable. They leave invalid operations to the store, too.
+// Costs or several budgets, nor request ids unless a take's is disposable. They leave invalid operations to the store, too.
 func CanDecide(op *wire.Op) bool {
 	withoutID := op.RequestID == "" || op.Kind == wire.Take && strings.HasPrefix(op.RequestID, api.DisposableID)
 	return (op.Kind == wire.Peek || (op.Kind == wire.Take || op.Kind == wire.Refund) && op.Cost > 0) &&
-		op.Cost <= api.MaxCost && withoutID && op.Costs == "" && op.Hold == nil && !op.KeepUsage &&
+		op.Cost <= api.MaxCost && withoutID && op.Costs == "" && op.Hold == nil && !op.KeepUsage && op.Budget.Count == 0 &&
 		(op.Receipt == "" || op.Kind == wire.Refund) &&
 		(!op.Overdraw || op.Kind == wire.Take && op.MaxWaitMS == 0)
 }
@@ -160,7 +160,8 @@ func (t *Table) After(policy string, op *wire.Op, set *wire.LimitSet, res *wire.
 		t.storeClock.observe(0, t.now(), res.Windows.Now)
 		t.noticeRestore(res.Windows.Restore)
 	}
-	if op.WantsReceipt && op.Kind == wire.Take && set != nil && t.cfg.Policy != nil {
+	// One of several budgets can have a receipt without having meters.
+	if op.WantsReceipt && op.Kind == wire.Take && op.Budget.Count == 0 && set != nil && t.cfg.Policy != nil {
 		t.meters.learn(policy, set, res)
 	}
 	if set == nil { // the answer to a reset describes no bucket
@@ -181,6 +182,8 @@ func (t *Table) After(policy string, op *wire.Op, set *wire.LimitSet, res *wire.
 // AfterOutage is the step after the store, if it has not answered op. outage is how long it has been unresponsive.
 // A soft bucket decides if it can, and otherwise the policy's on_unavailable. If the verdict is Undecided, the
 // operation must fail.
+//
+// For one of several budgets, only the rule "open" decides, and nothing changes. The caller must ask for all of them.
 func (t *Table) AfterOutage(policy string, op *wire.Op, set *wire.LimitSet, outage time.Duration) Decision {
 	if op.Kind != wire.Take && op.Kind != wire.Peek {
 		return Decision{Verdict: Undecided}
@@ -195,7 +198,7 @@ func (t *Table) AfterOutage(policy string, op *wire.Op, set *wire.LimitSet, outa
 	}
 	expired := set.UnavailableForMS > 0 && outage >= fromMillis(set.UnavailableForMS)
 	switch {
-	case set.OnUnavailable == wire.FailClosed, expired:
+	case set.OnUnavailable == wire.FailClosed, expired, op.Budget.Count != 0 && set.OnUnavailable != wire.FailOpen:
 		return Decision{Verdict: Undecided}
 	case set.OnUnavailable == wire.FailOpen || set.Enforcement != wire.EnforceFully:
 		return t.AllowUncharged(policy, set)
@@ -215,9 +218,8 @@ func (t *Table) AfterOutage(policy string, op *wire.Op, set *wire.LimitSet, outa
 
 // AllowUncharged returns the decision for a take that passes in an outage without a bucket.
 func (t *Table) AllowUncharged(policy string, set *wire.LimitSet) Decision {
-	return Decision{
-		Verdict: Allowed, Source: wire.FromOpen, receipts: forNothingIf(t.guessStep(policy, set) != 0, wire.FromOpen),
-	}
+	hasReceipts := set.CreditLimit() >= 0 || t.guessStep(policy, set) != 0
+	return Decision{Verdict: Allowed, Source: wire.FromOpen, receipts: forNothingIf(hasReceipts, wire.FromOpen)}
 }
 
 // RefundLocal returns tokens that the "local" failure rule has granted. The store never charges those.

@@ -20,6 +20,8 @@ type Set struct {
 	Encoded []byte
 	// MinBurst is the smallest burst of all limits. A higher cost can never be allowed.
 	MinBurst int64
+	// Headroom is how much lower than MinBurst the highest cost is for a request without priority.
+	Headroom int64
 	// Overrides is nil if the policy has no overrides. It is not encoded.
 	Overrides Overrides
 
@@ -53,6 +55,11 @@ func NewSet(set wire.LimitSet) *Set {
 	}
 	if i := set.SmallestBurstIndex(); i >= 0 && set.Action != wire.Deny {
 		s.MinBurst = min(s.MinBurst, set.Limits[i].Burst)
+		for _, l := range set.Limits {
+			if l.Headroom != 0 && !l.Credits && !l.Shadow && l.Burst > 0 && !l.Algorithm.Traits().Permits {
+				s.Headroom = max(s.Headroom, s.MinBurst-(l.Burst-l.Share(l.Headroom)))
+			}
+		}
 	}
 	return s
 }

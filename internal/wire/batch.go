@@ -61,7 +61,8 @@ type Batch struct {
 	// CallerID identifies who sent the batch to the cluster: see [CallerID]. It is 0 for the nodes themselves.
 	CallerID uint64
 
-	kinds uint32 // a bit for each kind of operation
+	kinds   uint32 // a bit for each kind of operation
+	budgets bool   // an operation has a [Budget]
 }
 
 // CallerID returns the number that identifies a caller in quotas and in the log.
@@ -71,11 +72,15 @@ func CallerID(c api.Caller) uint64 { return api.Hash(c.Token + c.Address) }
 func (b *Batch) Add(op Op) {
 	b.Ops = AppendOp(b.Ops, op)
 	b.N++
+	b.budgets = b.budgets || op.Budget.Count != 0
 	b.kinds |= 1 << op.Kind
 }
 
 // Has reports whether [Batch.Add] or [DecodeBatch] has put an operation of this kind into the batch.
 func (b *Batch) Has(kind Kind) bool { return b.kinds&(1<<kind) != 0 }
+
+// HasBudgets is like [Batch.Has] for requests with several budgets.
+func (b *Batch) HasBudgets() bool { return b.budgets }
 
 // Kinds iterates over the kinds for which [Batch.Has] is true.
 func (b *Batch) Kinds() iter.Seq[Kind] {
@@ -220,6 +225,7 @@ func decodeBatch(body []byte) (*Batch, error) {
 			return nil, fmt.Errorf("operation %d: %w", i, errBrokenBudgets)
 		}
 		previous, previousKind = op.Budget, op.Kind
+		b.budgets = b.budgets || op.Budget.Count != 0
 		b.kinds |= 1 << op.Kind
 	}
 	if len(rest) != 0 {
@@ -229,8 +235,8 @@ func decodeBatch(body []byte) (*Batch, error) {
 }
 
 // MaxEntry is the maximum size of a log entry in bytes, including the limits that its operations need. Larger
-// entries gain nothing and delay the next one. Only atomic batches and session batches may exceed it, because
-// they can't be split.
+// entries gain nothing and delay the next one. Only what can't be split may exceed it: atomic batches, session batches,
+// and the budgets of one request.
 const MaxEntry = 256 << 10
 
 // Upper bounds in bytes, for keeping an entry within [MaxEntry] before it is encoded. They must cover the

@@ -8,17 +8,17 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// blame says which takes have caused the denial of an atomic batch. It has one entry for each take, and is nil for any
-// other batch.
+// blame says which takes have caused the denial of an atomic batch, or of a request with several budgets. It has one entry
+// for each take, and is nil for any other batch.
 //
-// The reply doesn't say so: it denies all takes, and gives each the batch's wait. But it has the tokens from before the
-// batch, and if a take has to wait, its binding limit is the one with the longest wait.
+// The reply to an atomic batch doesn't say so: it denies all takes, and gives each the batch's wait. But it has the
+// tokens from before the batch, and if a take has to wait, its binding limit is the one with the longest wait.
 type blame []suspect
 
 type suspect struct {
 	evidence evidence
 	earlier  int64 // the cost of the batch's earlier takes from the same binding limit
-	aborted  bool  // the take has only failed with its batch
+	aborted  bool  // the take has only failed with its batch or its request
 }
 
 // evidence says how likely it is that a take has caused the denial. Those with the strongest get the blame.
@@ -31,8 +31,11 @@ const (
 	lacksTokens
 )
 
-// blameIn judges the takes of b, if it is an atomic batch that was denied.
+// blameIn judges the takes of b, if some were denied together.
 func blameIn(b *wire.Batch, reply []byte) (takes blame) {
+	if !b.Atomic && b.HasBudgets() {
+		return blameBudgets(b, reply)
+	}
 	if !b.Atomic {
 		return nil
 	}
@@ -41,7 +44,7 @@ func blameIn(b *wire.Batch, reply []byte) (takes blame) {
 	strongest := notEnforced
 	for res := range b.Results(reply) {
 		if res.Status != wire.StatusDenied {
-			return nil
+			return blame{} // not nil, so that nobody judges it again
 		}
 		own, pool := bucket{res.LimitSet.Policy, res.Op.Key}, bucket{policy: res.LimitSet.Policy}
 		s := suspect{earlier: spent[own]}
@@ -59,6 +62,45 @@ func blameIn(b *wire.Batch, reply []byte) (takes blame) {
 		takes[i].aborted = takes[i].evidence < strongest
 	}
 	return takes
+}
+
+// blameBudgets judges the budgets of each denied request. Only those that lack tokens have a wait.
+func blameBudgets(b *wire.Batch, reply []byte) blame {
+	takes, i := make(blame, b.N), -1
+	var strongest evidence
+	for res := range b.Results(reply) {
+		budget := res.Op.Budget
+		if i++; budget.Count == 0 || res.Status != wire.StatusDenied {
+			continue
+		}
+		switch v := res.Limits[res.BindingIndex]; {
+		case res.LimitSet.Enforcement != wire.EnforceFully:
+		case v.RetryAfterUS > 0:
+			takes[i].evidence = lacksTokens
+		case v.Remaining == 0: // no wait helps an overdraw that exceeds the burst
+			takes[i].evidence = mayLackTokens
+		default:
+			takes[i].evidence = hadTokens
+		}
+		if strongest = max(strongest, takes[i].evidence); !budget.HasNext() {
+			for j := i - int(budget.Index); j <= i; j++ {
+				takes[j].aborted = takes[j].evidence < strongest
+			}
+			strongest = notEnforced
+		}
+	}
+	return takes
+}
+
+// aborts reports whether result i was only denied with others. It judges the batch at its first denial.
+func (takes *blame) aborts(b *wire.Batch, reply []byte, i int, res *wire.Result) bool {
+	if res.Status != wire.StatusDenied {
+		return false
+	}
+	if *takes == nil {
+		*takes = blameIn(b, reply)
+	}
+	return takes.of(i).aborted
 }
 
 // evidenceAgainst judges a take that needs this many tokens of its binding limit.
@@ -105,7 +147,8 @@ func denyingLimit(res *wire.OpResult) int {
 	}
 	// In shadow mode, a cost may exceed a burst. No wait would help, so that limit needn't be the binding one.
 	tooSmall := func(l wire.Limit) bool {
-		return !l.Shadow && l.Burst > 0 && !l.Algorithm.Traits().Permits && res.Op.Costs.Of(l.Name, res.Op.Cost) > l.Burst
+		return !l.Shadow && !l.Credits && l.Burst > 0 && !l.Algorithm.Traits().Permits &&
+			res.Op.Costs.Of(l.Name, res.Op.Cost) > l.Burst
 	}
 	if i := slices.IndexFunc(set.Limits, tooSmall); i >= 0 && res.Shadowed && !set.HasBlockLimit() {
 		return i

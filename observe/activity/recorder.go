@@ -95,7 +95,7 @@ func (r *Recorder) Answered(caller api.Caller, b *wire.Batch, encoded []byte) {
 	var total counts
 	bySet := make([]resultCounts, len(reply.Sets))
 	var res wire.Result
-	blamed := blameIn(b, encoded)
+	var blamed blame
 	for i := range reply.N {
 		if ok, _ := reply.Next(&res); !ok {
 			break
@@ -107,7 +107,7 @@ func (r *Recorder) Answered(caller api.Caller, b *wire.Batch, encoded []byte) {
 				total[rejected] = 1
 			}
 		case !isNewDecision(&res):
-		case blamed.of(i).aborted:
+		case blamed.aborts(b, encoded, i, &res):
 			bySet[res.SetIndex][resultAborted]++
 		case res.Status == wire.StatusDenied:
 			bySet[res.SetIndex][resultDenied]++
@@ -199,9 +199,9 @@ func (r *Recorder) ForgetPolicy(policy string) {
 // decisionsIn iterates over the takes, reservations and permits of b.
 func decisionsIn(b *wire.Batch, reply []byte) iter.Seq[api.TopKey] {
 	return func(yield func(api.TopKey) bool) {
-		blamed, i := blameIn(b, reply), -1
+		blamed, i := blame(nil), -1
 		for res := range b.Results(reply) {
-			if i++; !isNewDecision(&res.Result) || blamed.of(i).aborted {
+			if i++; !isNewDecision(&res.Result) || blamed.aborts(b, reply, i, &res.Result) {
 				continue
 			}
 			d := api.TopKey{Policy: displayName(res.LimitSet.Policy), Key: res.Op.Key}

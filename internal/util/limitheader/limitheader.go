@@ -48,6 +48,10 @@ func (f *Fields) Add(l Limit) {
 	f.policies, f.states = string(policies), string(states)
 }
 
+// Quota returns the size of a limit for a header. With credits, more can remain than the limit has, but readers of
+// headers subtract one from the other, and take a quota of 0 for a ban.
+func Quota(limit, remaining int64) int64 { return max(limit, remaining) }
+
 // appendName appends a list, and begins its next item. Names need no escaping.
 func appendName(dst []byte, list, name string) []byte {
 	if list != "" {
