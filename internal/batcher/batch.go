@@ -158,9 +158,9 @@ var errWrongReply = errors.New("the reply does not match the batch")
 // deliver passes the final results of a reply to their calls, and returns how many there were. err is the worst
 // error of the other items, or nil if there are none.
 //
-// If errorsAreFinal is false, deliver doesn't pass on errors. That is the case when a node answers a retry without
-// asking the shard: the node doesn't know whether an earlier attempt was applied.
-func (b *batch) deliver(r *wire.Reply, errorsAreFinal bool) (delivered int, err error) {
+// If an earlier attempt has an unknown outcome, deliver passes on errors only from the batch's own shard. Nobody else
+// knows whether that attempt was applied.
+func (b *batch) deliver(r *wire.Reply, earlierUnknown, fromOwnShard bool) (delivered int, err error) {
 	if r.N != b.itemCount {
 		return 0, errWrongReply
 	}
@@ -178,8 +178,13 @@ func (b *batch) deliver(r *wire.Reply, errorsAreFinal bool) (delivered int, err 
 				set = &r.Sets[res.SetIndex]
 			} else if res.Status == wire.StatusError {
 				problem := res.Problem()
-				if !errorsAreFinal || !isPermanentRefusal(problem) || problem.Code == api.SessionStale {
+				if earlierUnknown && !fromOwnShard || !isPermanentRefusal(problem) || problem.Code == api.SessionStale {
 					err = worseError(err, problem)
+					continue
+				}
+				if earlierUnknown && problem.Code == api.UnknownPolicy {
+					// The policy may have had a pool until now. Then a node has passed that attempt to the pool's shard.
+					item.answered, item.Failure = true, &Failure{MaybeApplied: true, Refusal: problem, LastErr: problem}
 					continue
 				}
 			}

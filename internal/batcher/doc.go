@@ -35,6 +35,8 @@
 //   - If a node has permanently refused them, or the caller has left, they fail and are not applied.
 //   - Otherwise, the call submits them again.
 //
+// An item also fails with an unknown outcome if a reply is lost, and the retry finds that its policy does not exist.
+//
 // # Far shards
 //
 // Near a shard, the next batch waits for the one in flight, unless that is stuck. If the shard is [Far] away, that would

@@ -89,7 +89,7 @@ func (s *Sender) attempt(ctx context.Context, b *batch) (batchState, error) {
 	var itemErr error
 	if batchErr == nil {
 		var delivered int
-		if delivered, itemErr = b.deliver(reply, fromShard && knowsBatch || !earlierUnknown); delivered > 0 {
+		if delivered, itemErr = b.deliver(reply, earlierUnknown, fromShard && knowsBatch); delivered > 0 {
 			s.refusalBackoff = backoff.Backoff{}
 		}
 	}
