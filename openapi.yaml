@@ -1091,6 +1091,21 @@ paths:
           content:
             application/yaml: {schema: {type: string}}
         default: {$ref: "#/components/responses/Problem"}
+webhooks:
+  limit.warning:
+    post:
+      summary: "A warning, signed as in Standard Webhooks"
+      security: []
+      parameters:
+        - {name: webhook-id, in: header, required: true, description: "the same in each attempt", schema: {type: string}}
+        - {name: webhook-timestamp, in: header, required: true, description: "Unix time of this attempt", schema: {type: integer}}
+        - {name: webhook-signature, in: header, required: true, schema: {type: string}}
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/Webhook"}}
+      responses:
+        "2XX": {description: "Delivered. After any other status, rlstore tries again"}
 components:
   securitySchemes:
     token: {type: http, scheme: bearer, description: "An access token. Without it, requests only work while auth is disabled."}
@@ -1981,6 +1996,7 @@ components:
       properties:
         replication_factor: {type: string, enum: [all, "3", "5"], description: "how many nodes hold each shard"}
         bucket_memory: {type: string, pattern: "^[0-9]+([KMGT]i)?B$", description: "limits bucket memory on each node, such as 1GiB; 0B means no limit and can't be set"}
+        webhook_url: {type: string, maxLength: 2048, description: "gets each warning; off removes it, and responses then lack it. Only an admin sees its user, password and query"}
     Cluster:
       description: "The cluster, as this node sees it. For an access token that is limited to namespaces or has the take role, everything is empty except the nodes' IDs and HTTP addresses, whether they are reachable, the leaders, the slot map and moving"
       type: object
@@ -1999,9 +2015,43 @@ components:
         moving: {type: boolean, description: "true until all replicas are where they belong, and all splits are done"}
         replication_factor: {type: string, description: "absent if every node holds every shard"}
         pending_splits: {type: integer, description: "how many more shards the cluster is about to get"}
+        webhook: {$ref: "#/components/schemas/WebhookStatus"}
         no_cluster: {type: string, description: "why this node is not in a cluster yet"}
         removed: {type: boolean, description: "the cluster has removed this node; ask another one"}
         redacted: {type: boolean, description: "the access token may only see what a client needs to find the leaders"}
+    WebhookStatus:
+      description: "The delivery of warnings, in the shards that have a leader"
+      type: object
+      additionalProperties: false
+      required: [pending, oldest_ms, dropped]
+      properties:
+        url: {type: string, description: "without credentials"}
+        pending: {type: integer, description: "warnings that the receiver has yet to accept"}
+        oldest_ms: {type: integer, description: "the age of the first of them"}
+        dropped: {type: integer, description: "warnings that will never arrive; 0 again a day after the last one"}
+        last_error: {type: string}
+    Webhook:
+      description: "The body of a request to webhook_url"
+      type: object
+      additionalProperties: false
+      required: [type, timestamp, data]
+      properties:
+        type: {type: string, enum: [limit.warning]}
+        timestamp: {type: string, format: date-time, description: "when the key reached the threshold"}
+        data: {$ref: "#/components/schemas/Warning"}
+    Warning:
+      description: "A key has reached a share in warn_at"
+      type: object
+      additionalProperties: false
+      required: [policy, key, limit_name, threshold, used, limit]
+      properties:
+        policy: {type: string}
+        key: {type: string, description: "empty if the limit belongs to a pool"}
+        limit_name: {type: string}
+        threshold: {type: string, description: "such as 80%"}
+        used: {type: integer}
+        limit: {type: integer}
+        unit: {type: string}
     DeletedPolicy:
       description: "A deleted policy whose buckets or usage are still there. A purge frees their memory"
       type: object
@@ -2148,6 +2198,7 @@ components:
         moving: {type: boolean}
         replication_factor: {type: string}
         pending_splits: {type: integer}
+        webhook: {$ref: "#/components/schemas/WebhookStatus"}
         no_cluster: {type: string}
         removed: {type: boolean}
         redacted: {type: boolean}
@@ -2252,6 +2303,7 @@ components:
         revision: {type: integer, minimum: 0, description: "for policy and enforcement"}
         key: {type: string, description: "for warning"}
         limit_name: {type: string, description: "for warning"}
+        threshold: {type: string, description: "for warning, such as 80%"}
         used: {type: integer, description: "for warning"}
         limit: {type: integer, description: "for warning"}
         unit: {type: string, description: "for warning"}

@@ -34,6 +34,9 @@ type Cluster struct {
 	// DeletedPolicies lists the deleted policies that still hold memory, the largest first.
 	DeletedPolicies []DeletedPolicy `json:"deleted_policies,omitempty"`
 
+	// Webhook is zero if the cluster has no webhook URL, and no warnings from a backup that wait for one.
+	Webhook WebhookStatus `json:"webhook,omitzero"`
+
 	// NoCluster says why the responding node is not in a cluster yet.
 	NoCluster string `json:"no_cluster,omitempty"`
 

@@ -17,6 +17,9 @@ type Settings struct {
 	// ReplicationFactor is how many nodes hold each shard: [ReplicateToAll], "3" or "5". A change leaves it alone if
 	// it is "". A change that has it may leave BucketMemory at 0.
 	ReplicationFactor string `json:"replication_factor,omitempty"`
+	// WebhookURL gets each warning as a [Webhook]. It is "" if there is none. A change leaves it alone if it is "", and
+	// removes it with [WebhookOff]. Only an admin sees its credentials.
+	WebhookURL string `json:"webhook_url,omitempty"`
 }
 
 // ReplicateToAll is the default [Settings.ReplicationFactor]: every node holds every shard.
@@ -30,14 +33,18 @@ const (
 
 // Check returns an [InvalidRequest] problem if a value is invalid.
 func (s *Settings) Check() error {
-	switch s.ReplicationFactor {
-	case "":
-	case ReplicateToAll, "3", "5":
-		if s.BucketMemory == 0 {
-			return nil
+	if s.WebhookURL != "" {
+		if err := CheckWebhookURL(s.WebhookURL); err != nil {
+			return err
 		}
+	}
+	switch s.ReplicationFactor {
+	case "", ReplicateToAll, "3", "5":
 	default:
 		return NewProblem(InvalidRequest, "replication_factor is %.40q; use all, 3 or 5", s.ReplicationFactor)
+	}
+	if s.BucketMemory == 0 && *s != (Settings{}) {
+		return nil
 	}
 	if s.BucketMemory < MinBucketMemory || s.BucketMemory > MaxBucketMemory {
 		return NewProblem(InvalidRequest, "bucket_memory is %s; it must be %s to %s",

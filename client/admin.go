@@ -88,7 +88,10 @@ func (c *Client) SetSettings(ctx context.Context, s api.Settings) (api.Settings,
 	req := newJSONRequest(http.MethodPut, "/v1/cluster/settings")
 	req.JSON, req.err = s, toClientError(s.Check())
 	if s.BucketMemory == 0 {
-		req.JSON = map[string]string{"replication_factor": s.ReplicationFactor}
+		req.JSON = struct {
+			Factor string `json:"replication_factor,omitempty"`
+			URL    string `json:"webhook_url,omitempty"`
+		}{s.ReplicationFactor, s.WebhookURL}
 	}
 	return sendAndDecode[api.Settings](ctx, c, req)
 }

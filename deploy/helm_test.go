@@ -88,6 +88,19 @@ func TestTheChartSetsTheFactorAndTheZones(t *testing.T) {
 	}
 }
 
+func TestTheChartMountsTheWebhookSecret(t *testing.T) {
+	for _, values := range []string{"insecure=true", "tls.secret=ours"} {
+		objects := render(t, values+",webhookSecret=hooks")
+		pod := objects["StatefulSet"][0].(*apps.StatefulSet).Spec.Template.Spec
+		volume := pod.Volumes[len(pod.Volumes)-1]
+		mount := core.VolumeMount{Name: volume.Name, MountPath: "/webhook", ReadOnly: true}
+		if volume.Secret.SecretName != "hooks" || !slices.Contains(pod.Containers[0].VolumeMounts, mount) ||
+			!slices.Contains(flags(objects), "--webhook-secret-file=/webhook/secret") {
+			t.Errorf("with %s, the nodes don't get the secret: %+v", values, pod)
+		}
+	}
+}
+
 func TestTheCertificateHasAllNamesOfANode(t *testing.T) {
 	objects := render(t, "tls.certManager=true,tls.issuerRef.name=ours,serviceMonitor.enabled=true")
 	flag := map[string]string{}

@@ -80,6 +80,7 @@ func (m *Machine) applyRestoreEnd(body []byte) error {
 		}
 	}
 	sr.state.metadata = m.metadata
+	sr.keepOutbox(m.outbox)
 	sr.state.sweepCursor, sr.state.parkedCursor = 0, 0
 	if m.format >= 4 {
 		sr.state.erased = sr.state.erased.restoredAt(m.moment().Wall)

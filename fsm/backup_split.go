@@ -59,6 +59,9 @@ func (m *Machine) Split(routes *[api.Slots]uint32, send func(shard uint32, chunk
 	if err := s.addLedger(routes); err != nil {
 		return err
 	}
+	if err := s.addOutbox(routes); err != nil {
+		return err
+	}
 	for _, h := range sortedByID(m.holds.All()) {
 		if h.kind == wire.Lease && m.format < 4 {
 			continue
@@ -209,7 +212,9 @@ func (s *splitter) intern(shard uint32, set *limitSet) (*limitSet, error) {
 }
 
 func (s *splitter) flushIfFull(shard uint32) error {
-	if chunk := s.chunks[shard]; chunk.tableBytes()+chunk.ledger.Bytes()+chunk.callerMemory.Used()+s.setBytes[shard] < chunkBytes {
+	chunk := s.chunks[shard]
+	size := chunk.tableBytes() + chunk.ledger.Bytes() + chunk.callerMemory.Used() + chunk.outbox.Backlog().Bytes
+	if size+s.setBytes[shard] < chunkBytes {
 		return nil
 	}
 	return s.flush(shard)
@@ -218,7 +223,8 @@ func (s *splitter) flushIfFull(shard uint32) error {
 // flush sends what has been collected for a shard.
 func (s *splitter) flush(shard uint32) error {
 	chunk := s.chunks[shard]
-	if chunk.table.Len()+chunk.parked.Len()+chunk.ledger.Len()+chunk.holds.Len()+chunk.settled.Len()+len(chunk.erased) == 0 {
+	records := chunk.table.Len() + chunk.parked.Len() + chunk.ledger.Len() + chunk.outbox.Backlog().Len
+	if records+chunk.holds.Len()+chunk.settled.Len()+len(chunk.erased) == 0 {
 		return nil
 	}
 	s.chunks[shard], s.setBytes[shard] = s.newChunk(), 0

@@ -76,6 +76,7 @@
 //	billing.go         keep: what counts as usage; usage.go lists it, and import.go sets it
 //	refund.go          refunds and receipts; reset.go has resets and purges
 //	overflow.go        what happens when the memory for buckets is full; bucket_memory.go counts it
+//	outbox.go          the warnings that wait for delivery as webhooks
 //	sweep.go           when buckets are deleted
 //	fork.go            how a shard becomes two
 //	backup_split.go    what a backup keeps; backup_restore.go says how it is restored

@@ -69,6 +69,14 @@ import (
 //
 //	uvarint  version of the slot map, child, first slot, last slot, the child's memory limit
 //	founders, until the end of the entry; each: uvarint length, and its bytes
+//
+// Kind 11, webhook, from format 4 on: see [EncodeWebhook].
+//
+//	uvarint  revision of the catalog, seed
+//
+// Kind 12, acks, from format 4 on: removes warnings from the outbox.
+//
+//	until the end of the entry; each: 16 bytes id; u8 1 if it was dropped, 0 if it was delivered
 const (
 	kindOps          = 1
 	kindSlots        = 2
@@ -80,13 +88,15 @@ const (
 	kindPurge        = 8
 	kindGap          = 9
 	kindFork         = 10
+	kindWebhook      = 11
+	kindAcks         = 12
 )
 
 // MustSync reports whether an entry has to wait for the disk even with --fsync-interval. A shard may lose its last
 // takes and the time that has passed, but not a restore that the catalog counts as done.
 func MustSync(entry []byte) bool {
 	kind := header.Kind(entry)
-	return kind != kindOps && kind != kindTick && kind != kindClock
+	return kind != kindOps && kind != kindTick && kind != kindClock && kind != kindAcks
 }
 
 // EntryWriter builds an entry of operations. Call Reset before you build another one. It is not

@@ -14,7 +14,7 @@ import (
 
 // Fork divides a shard's state between it and a new shard, its child; see docs/decisions/0034.
 //
-//   - Buckets, parked levels, holds and the ledger's records follow their slots. A pool has a single slot.
+//   - Buckets, parked levels, holds, warnings and the ledger's records follow their slots. A pool has a single slot.
 //   - Both sides keep the time, the log's index, the saved answers and the settled holds.
 //   - An overflow bucket goes to each side whose keys may have used it; see [bucket.baseline].
 //
@@ -79,6 +79,7 @@ func (m *Machine) applyFork(body []byte) (*Forked, error) {
 	}
 	m.divideBuckets(child, sets, false)
 	m.divideBuckets(child, sets, true)
+	m.divideOutbox(child)
 	m.ledger.Divide(child.ledger, func(a ledger.Account, key string) bool { return child.owned.has(slotIn(a, key)) })
 	for _, h := range sortedByID(m.holds.All()) {
 		if child.owned.has(h.ID.Slot()) {

@@ -154,6 +154,10 @@ func (m *Machine) apply(index uint64, entry []byte) (*Applied, error) {
 		applied.Forked, err = m.applyFork(body)
 	case kindPurge:
 		err = m.applyPurge(body)
+	case kindWebhook:
+		err = m.applyWebhook(body)
+	case kindAcks:
+		err = m.applyAcks(body)
 	default:
 		return nil, fmt.Errorf("fsm: unknown entry kind %d: a newer rlstore wrote the entry", kind)
 	}
@@ -253,11 +257,11 @@ func (m *Machine) Last() (stamp, index uint64) {
 	return s.Stamp, s.Index
 }
 
-// NewestCatalogRevision returns the newest catalog revision that the shard still refers to, through a policy or a
-// restore.
+// NewestCatalogRevision returns the newest catalog revision that the shard still refers to, through a policy, a
+// restore or the webhook setting.
 func (m *Machine) NewestCatalogRevision() uint64 {
 	stats := m.Stats()
-	newest := max(stats.LastRestoreID, stats.PendingRestoreID)
+	newest := max(stats.LastRestoreID, stats.PendingRestoreID, stats.Webhook.Revision)
 	for _, revision := range m.PolicyRevisions() { // order-free: a maximum
 		newest = max(newest, revision)
 	}

@@ -1,8 +1,184 @@
 package fsm
 
-import "github.com/rlstore/rlstore/api"
+import (
+	"encoding/binary"
+	"errors"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/header"
+	"github.com/rlstore/rlstore/fsm/outbox"
+	"github.com/rlstore/rlstore/internal/codec"
+	"github.com/rlstore/rlstore/snapshot"
+)
+
+// WebhookState says whether a shard keeps its warnings for delivery, and how many it has dropped.
+type WebhookState struct {
+	Revision uint64 // of the catalog, when the leader last copied the setting
+	// Seed is 0 if the cluster has no URL. Otherwise, each leader picks a random one for the ids. A place in the log isn't
+	// unique: other clusters have it too, and it can repeat after a recovery or a loss of power.
+	Seed uint64
+
+	dropped   int64
+	droppedAt uint64 // the stamp of the last drop
+}
+
+// forgetDropsAfter is a day, in nanoseconds.
+const forgetDropsAfter = 24 * 3600 * 1_000_000_000
+
+// IsOn reports whether the shard keeps new warnings.
+func (w WebhookState) IsOn() bool { return w.Seed != 0 }
+
+// Dropped returns how many warnings the shard has dropped since it last went a day without. now is cluster time.
+func (w WebhookState) Dropped(now uint64) int64 {
+	if now > w.droppedAt+forgetDropsAfter {
+		return 0
+	}
+	return w.dropped
+}
+
+// Outbox returns the warnings that wait for delivery. Don't change them. The queue stays the same until the machine
+// loads a snapshot.
+func (m *Machine) Outbox() *outbox.Queue {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return m.outbox
+}
 
 // emit publishes a warning of a key with these limits. The event shares no memory with the entry.
-func (m *Machine) emit(_ *limitSet, warning api.Event) {
+func (m *Machine) emit(s *limitSet, warning api.Event) {
 	m.effects.events = append(m.effects.events, warning)
+	if m.webhook.IsOn() {
+		_, slot := s.keyHashAndSlot(warning.Key)
+		m.enqueue(outbox.NewMessage(warning.Warning(), slot, m.moment().Wall,
+			m.webhook.Seed, m.index, uint64(len(m.effects.events))))
+	}
+}
+
+func (st *state) enqueue(message outbox.Message) {
+	if !st.outbox.Add(message) {
+		st.countDrop()
+	}
+}
+
+func (st *state) countDrop() {
+	if w := &st.webhook; w.IsOn() {
+		w.dropped, w.droppedAt = w.Dropped(st.stamp)+1, st.stamp
+	}
+}
+
+var errWebhookFormat = errors.New("webhooks need format 4")
+
+// EncodeWebhook returns an entry that sets the fields of [WebhookState], unless the shard has a newer revision. The seed
+// 0 also empties the outbox.
+func EncodeWebhook(stamp, revision, seed uint64) []byte {
+	e := binary.AppendUvarint(header.Begin(nil, kindWebhook), revision)
+	return header.Seal(binary.AppendUvarint(e, seed), stamp)
+}
+
+func (m *Machine) applyWebhook(body []byte) error {
+	r := codec.NewReader(body)
+	switch revision, seed := r.Uvarint(), r.Uvarint(); {
+	case m.format < 4:
+		return errWebhookFormat
+	case revision < m.webhook.Revision:
+	case seed == 0:
+		m.webhook = WebhookState{Revision: revision}
+		m.outbox.Clear()
+	default:
+		m.webhook.Revision, m.webhook.Seed = revision, seed
+	}
+	return r.End()
+}
+
+// Ack removes a warning from the outbox.
+type Ack struct {
+	ID      outbox.ID
+	Dropped bool // the leader has given up on it
+}
+
+// EncodeAcks returns the entry for some acks. It is safe to repeat.
+func EncodeAcks(stamp uint64, acks []Ack) []byte {
+	e := header.Begin(nil, kindAcks)
+	for _, a := range acks {
+		e = append(append(e, a.ID[:]...), codec.FlagIf(a.Dropped, 1))
+	}
+	return header.Seal(e, stamp)
+}
+
+func (m *Machine) applyAcks(body []byte) error {
+	if m.format < 4 {
+		return errWebhookFormat
+	}
+	r := codec.NewReader(body)
+	for r.Len() > outbox.IDSize {
+		if id, dropped := outbox.ID(r.Bytes(outbox.IDSize)), r.Byte() != 0; m.outbox.Remove(id) && dropped {
+			m.countDrop()
+		}
+	}
+	return r.End()
+}
+
+// divideOutbox gives the child of a fork the warnings of its slots.
+func (m *Machine) divideOutbox(child *Machine) {
+	child.webhook.dropped, child.webhook.droppedAt = 0, 0 // the parent reports them
+	for _, it := range m.outbox.All() {
+		if child.owned.has(it.Slot()) {
+			m.outbox.Remove(it.ID())
+			child.enqueue(it.Message)
+		}
+	}
+}
+
+// keepOutbox makes a restored state continue with the shard's queue, because those warnings are still owed. The
+// backup's follow them.
+func (sr *snapshotReader) keepOutbox(current *outbox.Queue) {
+	restored := sr.state.outbox.All()
+	sr.state.outbox = current
+	for _, it := range restored {
+		sr.state.enqueue(it.Message)
+	}
+	for range sr.droppedMessages {
+		sr.state.countDrop()
+	}
+}
+
+// addOutbox copies the warnings of a backup to the chunks for their new shards.
+func (s *splitter) addOutbox(routes *[api.Slots]uint32) error {
+	for _, it := range s.from.outbox.All() {
+		s.chunks[routes[it.Slot()]].enqueue(it.Message)
+		if err := s.flushIfFull(routes[it.Slot()]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *Capture) writeOutbox(w *snapshot.Writer) {
+	if s := c.webhook; s != (WebhookState{}) {
+		var record []byte
+		for _, n := range [...]uint64{s.Revision, s.Seed, uint64(s.dropped), s.droppedAt} {
+			record = binary.AppendUvarint(record, n)
+		}
+		w.Record(recWebhook, record)
+	}
+	out := &itemWriter{typ: recOutbox, w: w}
+	for _, it := range c.outbox {
+		out.buf = codec.AppendString(out.buf, string(it.Message))
+		out.endItem()
+	}
+	out.flush()
+}
+
+func (sr *snapshotReader) readWebhook(r *codec.Reader) error {
+	sr.state.webhook = WebhookState{r.Uvarint(), r.Uvarint(), int64(r.Uvarint()), r.Uvarint()}
+	return r.End()
+}
+
+func (sr *snapshotReader) readMessage(r *codec.Reader) {
+	message, err := outbox.ParseMessage(r.Bytes(r.Uvarint()))
+	if err != nil {
+		r.Fail(err)
+	} else if !sr.state.outbox.Add(message) {
+		sr.droppedMessages++
+	}
 }

@@ -53,6 +53,8 @@ type snapshotReader struct {
 	session   *retries.Session // owner of the reply records that follow
 	ledger    ledger.Reader
 	backupAge uint64 // nanoseconds between saving a backup and restoring it
+
+	droppedMessages int // the outboxes of a backup may not fit into one
 }
 
 func (sr *snapshotReader) readRecord(typ uint8, payload []byte) error {
@@ -87,6 +89,8 @@ func (sr *snapshotReader) readRecord(typ uint8, payload []byte) error {
 	case recTagsOverflowed:
 		sr.state.tagsOverflowed = true
 		return r.End()
+	case recWebhook:
+		return sr.readWebhook(r)
 	case recChunk:
 		sr.state.restore.chunks = append(sr.state.restore.chunks, bytes.Clone(payload))
 		return nil
@@ -98,6 +102,8 @@ func (sr *snapshotReader) readRecord(typ uint8, payload []byte) error {
 		item = sr.ledger.ReadItem
 	case recRequestIDs:
 		item = sr.readRequestID
+	case recOutbox:
+		item = sr.readMessage
 	case recHolds:
 		item = sr.readHold
 	case recSettled:

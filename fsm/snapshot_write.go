@@ -12,6 +12,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/internal/queue"
 	"github.com/rlstore/rlstore/fsm/internal/table"
 	"github.com/rlstore/rlstore/fsm/ledger"
+	"github.com/rlstore/rlstore/fsm/outbox"
 	"github.com/rlstore/rlstore/fsm/retries"
 	"github.com/rlstore/rlstore/internal/codec"
 	"github.com/rlstore/rlstore/snapshot"
@@ -52,6 +53,8 @@ import (
 //	15 the ledger, many items per record: see package ledger
 //	16 the erased spans, if there are any; each: uvarint first slot, last slot, from, until
 //	17 empty, if a key with a tag may have used an overflow bucket
+//	18 the [WebhookState], unless it is zero: uvarint revision, seed, dropped warnings, stamp of the last drop
+//	19 the outbox, many per record, in its order; each: uvarint length, [outbox.Message]
 const (
 	recMeta           = 1
 	recLegacySet      = 2
@@ -70,6 +73,8 @@ const (
 	recLedger         = 15
 	recErased         = 16
 	recTagsOverflowed = 17
+	recWebhook        = 18
+	recOutbox         = 19
 
 	flushRecordAt = 32 << 10 // size at which a multi-item record is flushed
 )
@@ -85,6 +90,7 @@ type Capture struct {
 	buckets    *table.Capture
 	parked     *table.Capture
 	ledger     *ledger.Capture
+	outbox     []outbox.Item
 	requestIDs []queue.Queue[retries.Saved]
 	sessions   []*retries.Session
 	holds      []*hold
@@ -95,7 +101,7 @@ type Capture struct {
 }
 
 // Capture returns the current state, for [Capture.WriteTo]. It may be called from any goroutine.
-// It copies a pointer for each 4 KiB of buckets, each session and each hold.
+// It copies a pointer for each 4 KiB of buckets, each session, each hold and each warning.
 func (m *Machine) Capture() *Capture {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -107,6 +113,7 @@ func (m *Machine) Capture() *Capture {
 		buckets:    m.table.Capture(),
 		parked:     m.parked.Capture(),
 		ledger:     m.ledger.Capture(),
+		outbox:     m.outbox.All(),
 		requestIDs: m.requestIDs.Capture(),
 		sessions:   m.sessions.Capture(),
 		holds:      m.holds.All(),
@@ -190,6 +197,7 @@ func (c *Capture) writeFormat4(numberOfSet []uint32, w *snapshot.Writer) error {
 	if c.tagsOverflowed {
 		w.Record(recTagsOverflowed, nil)
 	}
+	c.writeOutbox(w)
 	return err
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/holds"
 	"github.com/rlstore/rlstore/fsm/internal/table"
 	"github.com/rlstore/rlstore/fsm/ledger"
+	"github.com/rlstore/rlstore/fsm/outbox"
 	"github.com/rlstore/rlstore/fsm/retries"
 	"github.com/rlstore/rlstore/internal/fair"
 )
@@ -22,6 +23,7 @@ type state struct {
 	table          *table.Table // the buckets
 	parked         *table.Table // see parked.go
 	ledger         *ledger.Ledger
+	outbox         *outbox.Queue
 	requestIDs     *retries.IDs
 	sessions       *retries.Sessions
 	holds          holdStore
@@ -45,6 +47,7 @@ type metadata struct {
 	wallOffset   int64 // time of day minus cluster time; see algorithm.Moment
 	memoryLimit  int64 // for the buckets of all shards, in bytes; 0 means no limit
 	restore      restoreState
+	webhook      WebhookState
 }
 
 func (m *Machine) newState() state {
@@ -55,6 +58,7 @@ func (m *Machine) newState() state {
 		table:        new(table.Table),
 		parked:       new(table.Table),
 		ledger:       new(ledger.Ledger),
+		outbox:       new(outbox.Queue),
 		requestIDs:   retries.NewIDs(callerMemory),
 		sessions:     retries.NewSessions(callerMemory),
 		holds:        holdStore{estimates: map[estimateKey]int64{}},

@@ -1,5 +1,7 @@
 package fsm
 
+import "github.com/rlstore/rlstore/fsm/outbox"
+
 // Corruption says how a stored bucket was corrupt. The machine replaces such a bucket with a new one.
 type Corruption uint8
 
@@ -46,6 +48,9 @@ type Stats struct {
 	Slots              int    // how many the shard owns
 	WallOffset         int64  // time of day minus Stamp, nanoseconds; 0 if it was never set
 
+	Webhook WebhookState
+	Outbox  outbox.Backlog
+
 	Counters
 }
 
@@ -88,6 +93,8 @@ func (m *Machine) publishStats() {
 		SlotMapVersion:     m.owned.version,
 		Slots:              m.owned.count,
 		WallOffset:         m.wallOffset,
+		Webhook:            m.webhook,
+		Outbox:             m.outbox.Backlog(),
 		Counters:           m.counters,
 	}
 }

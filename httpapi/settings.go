@@ -15,23 +15,32 @@ func (h *Handler) getSettings(w http.ResponseWriter, r *request) error {
 	if err != nil {
 		return err
 	}
-	return respondSettings(w, view.Settings)
+	s := view.Settings
+	if !r.HasRole(api.RoleAdmin) {
+		s.WebhookURL = api.RedactWebhookURL(s.WebhookURL)
+	}
+	return respondSettings(w, s)
 }
 
 func respondSettings(w http.ResponseWriter, s api.Settings) error {
 	s.ReplicationFactor = cmp.Or(s.ReplicationFactor, api.ReplicateToAll)
+	if s.WebhookURL == api.WebhookOff {
+		s.WebhookURL = ""
+	}
 	return respondOK(w, s)
 }
 
 type settingsBody struct {
 	BucketMemory      *api.Bytes `json:"bucket_memory"`
 	ReplicationFactor any        `json:"replication_factor"` // a string or a number
+	WebhookURL        *string    `json:"webhook_url"`
 }
 
 func (b *settingsBody) parse() (s api.Settings, _ error) {
-	if b.BucketMemory == nil && b.ReplicationFactor == nil {
+	if b.BucketMemory == nil && b.ReplicationFactor == nil && b.WebhookURL == nil {
 		return s, api.NewProblem(api.InvalidRequest,
-			"replication_factor or bucket_memory is required; use a size such as 1GiB, or a factor of all, 3 or 5")
+			"webhook_url, replication_factor or bucket_memory is required; "+
+				"use a size such as 1GiB, a factor of all, 3 or 5, or a URL")
 	}
 	if b.BucketMemory != nil {
 		s.BucketMemory = *b.BucketMemory
@@ -43,6 +52,11 @@ func (b *settingsBody) parse() (s api.Settings, _ error) {
 		return s, api.NewProblem(api.InvalidRequest, "replication_factor is empty; use all, 3 or 5")
 	} else if b.ReplicationFactor != nil {
 		s.ReplicationFactor = fmt.Sprint(b.ReplicationFactor)
+	}
+	if b.WebhookURL != nil {
+		if s.WebhookURL = *b.WebhookURL; s.WebhookURL == "" {
+			return s, api.CheckWebhookURL("")
+		}
 	}
 	return s, s.Check()
 }
@@ -56,16 +70,16 @@ func (h *Handler) putSettings(w http.ResponseWriter, r *request) error {
 	if err != nil {
 		return err
 	}
-	what := audit.Change{ReplicationFactor: change.ReplicationFactor}
+	what := audit.Change{ReplicationFactor: change.ReplicationFactor, WebhookURL: api.RedactWebhookURL(change.WebhookURL)}
 	if change.BucketMemory != 0 {
 		what.BucketMemory = change.BucketMemory.String()
 	}
-	if change.ReplicationFactor == api.ReplicateToAll {
+	if change.ReplicationFactor == api.ReplicateToAll || change.WebhookURL == api.WebhookOff {
 		if _, err := h.freshCatalog(r); err != nil {
 			return err
 		}
-		if h.Cluster().Format.Active < 4 { // older formats have no other factor, and no field for it
-			change.ReplicationFactor = ""
+		if h.Cluster().Format.Active < 4 {
+			change = withoutDefaults(change)
 		}
 	}
 	if change == (api.Settings{}) {
@@ -80,7 +94,19 @@ func (h *Handler) putSettings(w http.ResponseWriter, r *request) error {
 	return respondSettings(w, api.Settings{
 		BucketMemory:      cmp.Or(change.BucketMemory, known.BucketMemory),
 		ReplicationFactor: cmp.Or(change.ReplicationFactor, known.ReplicationFactor),
+		WebhookURL:        cmp.Or(change.WebhookURL, known.WebhookURL),
 	})
+}
+
+// withoutDefaults removes the values that formats 1 to 3 always have, and have no fields for.
+func withoutDefaults(s api.Settings) api.Settings {
+	if s.ReplicationFactor == api.ReplicateToAll {
+		s.ReplicationFactor = ""
+	}
+	if s.WebhookURL == api.WebhookOff {
+		s.WebhookURL = ""
+	}
+	return s
 }
 
 func (h *Handler) getEnforcement(w http.ResponseWriter, r *request) error {

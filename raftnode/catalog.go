@@ -64,7 +64,11 @@ func (n *Node) ChangeCatalog(ctx context.Context, c catalogfsm.Command) (catalog
 			return catalogfsm.Result{}, err
 		}
 	}
-	return catalog.Change(ctx, c)
+	res, err := catalog.Change(ctx, c)
+	if err == nil && c.SetSettings != nil && c.SetSettings.WebhookURL != "" {
+		err = n.confirmWebhook(ctx, res.Revision)
+	}
+	return res, err
 }
 
 // PurgePolicy deletes what a deleted policy has left in the shards; see [group.Groups.Purge].

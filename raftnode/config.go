@@ -6,12 +6,14 @@ import (
 	"encoding/json"
 	"log/slog"
 	"net"
+	"net/http"
 	"os"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/observe/webhook"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/group"
@@ -35,11 +37,14 @@ type Config struct {
 	Version         string
 	// RootTokenFingerprint is set if this node has a root token, which keeps auth on in the whole cluster.
 	RootTokenFingerprint string
+	WebhookSecrets       webhook.Secrets // may be nil
 
 	// Listener receives all traffic between nodes. The node closes it.
 	Listener net.Listener
 	// Dial connects to the Listener of another node. The default is TCP.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
+	// WebhookTransport, if set, replaces the network for webhooks.
+	WebhookTransport http.RoundTripper
 	// OpenDisk opens the node's data. The default is [disk.Open] of DataDir, which is migrated if necessary.
 	OpenDisk func() (disk.Disk, error)
 	// OnCatalogChange, if set, runs after each catalog command. It blocks the state machine.

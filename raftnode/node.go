@@ -15,6 +15,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/util/poll"
+	"github.com/rlstore/rlstore/observe/webhook"
 	"github.com/rlstore/rlstore/raftnode/backup"
 	"github.com/rlstore/rlstore/raftnode/bootstrap"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
@@ -42,6 +43,7 @@ type Node struct {
 	peers          *peers.Tracker
 	groups         *group.Groups
 	events         *relay.Relay
+	webhooks       *webhook.Client
 	bootstrap      *bootstrap.Bootstrap
 
 	toldToAwaitApproval atomic.Bool               // the members have said that an operator must approve this node
@@ -117,12 +119,14 @@ func newNode(cfg Config, boot bootstrap.Config, data disk.Disk, nodeFile *disk.N
 		Status: n.ownStatus, RaftMembers: n.raftMembers, RemovalBegun: n.removalBegun,
 		OnChange: n.updateNodeFile, OnFatal: n.fail,
 	})
+	n.webhooks = webhook.NewClient(cfg.WebhookTransport, n.signWebhook)
 	n.groups = group.New(group.Config{
 		Self: n.self, Zone: cfg.Zone, DataDir: cfg.DataDir, Disk: data, NodeFile: nodeFile, Port: n.port, Peers: n.peers,
 		CatalogMachine: n.catalogMachine, RemovalBegun: n.removalBegun,
 		SteadyClock: n.clock, WallClock: cfg.WallClock, Logger: n.logger,
 		CallerMemory: cfg.CallerMemory, ElectionTimeout: cfg.ElectionTimeout, SyncEvery: cfg.FsyncInterval,
 		DiskLow: n.DiskLow, DiskFull: n.diskFull, OnApply: n.onApply, OnFatal: n.fail,
+		Webhooks: n.webhooks,
 	})
 	n.Backups = &backup.Service{
 		Groups: n.groups, CatalogMachine: n.catalogMachine, ChangeCatalog: n.ChangeCatalog, DiskLow: n.DiskLow,
@@ -151,6 +155,7 @@ func (n *Node) Start(h Handlers) {
 		rpc.MethodForward:     group.ForwardHandler(h.Forward),
 		rpc.MethodQuery:       n.queryHandler(h.Query),
 		rpc.MethodHandOver:    n.queryHandler(h.HandOver),
+		rpc.MethodSignWebhook: n.queryHandler(n.handleSignWebhook),
 	})
 	n.starting.Go(func() { n.enterCluster(n.ctx) })
 }
@@ -273,6 +278,7 @@ func (n *Node) Close() error {
 	n.starting.Wait() // it may be opening the groups
 	n.placing.Wait()
 	errs := []error{n.groups.Close()}
+	n.webhooks.Close()
 	if err := n.port.Close(); err != nil && !errors.Is(err, net.ErrClosed) {
 		errs = append(errs, err)
 	}

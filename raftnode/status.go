@@ -38,6 +38,8 @@ func (n *Node) ownStatus() peers.Status {
 		Warnings:             slices.Concat(process.Warnings, n.groups.Warnings(), n.ownWarnings()),
 		Problem:              cmp.Or(space.warning(), process.Problem, n.catalogProblem()),
 		RootTokenFingerprint: n.cfg.RootTokenFingerprint,
+		WebhookFingerprint:   n.cfg.WebhookSecrets.Fingerprint(),
+		Webhook:              n.groups.WebhookStatus(),
 		Format:               n.groups.ActiveFormat(),
 		NewestFormat:         header.Newest,
 		Load:                 process.Load,
@@ -117,6 +119,7 @@ func (n *Node) Cluster() api.Cluster {
 		}
 	}
 	cluster.Format = api.Format{Active: n.groups.ActiveFormat(), Newest: n.groups.NewestFormat(members)}
+	cluster.Webhook = n.webhookStatus(members)
 	for _, m := range members {
 		cluster.Nodes = append(cluster.Nodes, n.describeMember(m))
 		if s, ok := n.peers.Status(m.ID); ok { // this node's catalog may be behind
@@ -134,7 +137,7 @@ func (n *Node) describeMember(m member.Member) api.ClusterNode {
 	placement := n.CatalogView().Placement
 	s, ok := n.statusOf(m.ID)
 	if ok {
-		s.Warnings = slices.Concat(s.Warnings, n.warningsAbout(&s))
+		s.Warnings = slices.Concat(s.Warnings, n.warningsAbout(&s), n.webhookWarnings(&s))
 	} else {
 		s.Zone = placement.Zones[string(m.ID)]
 	}

@@ -27,6 +27,7 @@ import (
 	"github.com/rlstore/rlstore/observe/audit"
 	"github.com/rlstore/rlstore/observe/events"
 	"github.com/rlstore/rlstore/observe/tracing/otlp"
+	"github.com/rlstore/rlstore/observe/webhook"
 	"github.com/rlstore/rlstore/raftnode"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/mesh"
@@ -44,6 +45,7 @@ type builder struct {
 
 	nodeChanges []func(*raftnode.Config)
 	rootToken   *[sha256.Size]byte
+	secrets     webhook.Secrets
 	registry    *prometheus.Registry
 	activity    *activity.Cluster
 }
@@ -103,6 +105,9 @@ func (b *builder) openFiles() (err error) {
 	if b.rootToken, err = access.ReadTokenFile("--root-token-file", cfg.RootTokenFile); err != nil {
 		return err
 	}
+	if b.secrets, err = webhook.ReadSecrets(cfg.WebhookSecretFile); err != nil {
+		return err
+	}
 	auditFile, err := audit.OpenFile(cfg.AuditLog)
 	if err != nil {
 		return err
@@ -117,8 +122,8 @@ func (b *builder) openNode() (err error) {
 		Name: cfg.NodeID, DataDir: cfg.DataDir, Zone: cfg.Zone,
 		RaftAdvertise: cfg.RaftAdvertise, HTTPAdvertise: cfg.HTTPAdvertise,
 		BootstrapExpect: cfg.BootstrapExpect, Join: cfg.Join, Shards: cfg.Shards, FsyncInterval: cfg.FsyncInterval,
-		ShardsIsDefault: !cfg.IsSet("shards"),
-		Version:         Version().Version, Listener: b.raftListener, Dial: mesh.DialTCP, Logger: b.log,
+		ShardsIsDefault: !cfg.IsSet("shards"), WebhookSecrets: b.secrets,
+		Version: Version().Version, Listener: b.raftListener, Dial: mesh.DialTCP, Logger: b.log,
 
 		OnCatalogChange: b.watcher.CheckCatalog,
 		OnEvents:        b.watcher.ReportEntry,

@@ -10,7 +10,8 @@
 //
 // Requests go through the code of the real client, HTTP API and state machines, so tests get the
 // same responses, errors and headers as in production. There is one node with three shards, but no
-// network, log or disk. There are no events: [client.Client.Events] fails.
+// network, log or disk. There are no events: [client.Client.Events] fails. For warnings, see
+// [Store.Warnings] and [Store.DeliverWebhooks].
 //
 // Time stands still until the test calls [Store.Advance], unless the store was opened with
 // [Running]. The store opens no port and starts no goroutines.
@@ -51,6 +52,8 @@ type Store struct {
 	limiter *limiter.Limiter
 	handler http.Handler
 
+	warnings warningLog
+
 	mu      sync.Mutex
 	outage  Outage
 	clients []*client.Client
@@ -86,7 +89,7 @@ func Open(policies string, opts ...Option) (*Store, error) {
 	for _, o := range opts {
 		o(s.clock)
 	}
-	n, err := memnode.New(memnode.Config{ClusterID: "rltest", Shards: 3, Now: s.Now})
+	n, err := memnode.New(memnode.Config{ClusterID: "rltest", Shards: 3, Now: s.Now, OnWarning: s.recordWarning})
 	if err != nil {
 		return nil, err
 	}

@@ -23,6 +23,10 @@ const (
 	entryGap    = 9
 	entryFork   = 10
 
+	// These concern the delivery of warnings, which no reply shows.
+	entryWebhook = 11
+	entryAcks    = 12
+
 	entryCatalog = 64 // all changes of the catalog
 )
 
@@ -121,7 +125,7 @@ func decode(data []byte, sets map[string]*LimitSet, format byte) (*logEntry, err
 		e.memory = int64(r.Uvarint())
 	case entryPurge:
 		e.policy, e.revision = r.Text(), r.Uvarint()
-	case entryCatalog:
+	case entryCatalog, entryWebhook, entryAcks:
 		e.body = r.Bytes(uint64(r.Len()))
 	default:
 		return nil, fmt.Errorf("its kind is %d", e.kind)

@@ -11,6 +11,7 @@ data-dir: /var/lib/rlstore
 # The user rlstore must be able to read these.
 #certs-dir: /etc/rlstore/certs
 #root-token-file: /etc/rlstore/root-token
+#webhook-secret-file: /etc/rlstore/webhook-secret
 
 # Takes don't wait for the disk. If most machines lose power at once, the last 100 ms are lost.
 #fsync-interval: 100ms

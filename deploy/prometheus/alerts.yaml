@@ -90,6 +90,23 @@ groups:
           summary: "New keys of policy {{ $labels.policy }} share overflow buckets."
           runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoretoomanykeys
 
+      - alert: RlstoreWebhookBacklog
+        expr: >-
+          max by (job, namespace) (max_over_time(rlstore_shard_webhook_backlog_seconds[2m])) > 300
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Warnings have waited for the webhook receiver for more than 5 minutes."
+          runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorewebhookbacklog
+
+      - alert: RlstoreWebhooksDropped
+        expr: >-
+          max by (job, namespace) (max_over_time(rlstore_shard_webhook_dropped[2m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Some warnings were dropped, and will never reach the webhook receiver."
+          runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorewebhooksdropped
+
       - alert: RlstoreCallerRejected
         expr: >-
           sum by (job, namespace) (rate(rlstore_operations_failed_total{code="too-many-requests"}[5m])

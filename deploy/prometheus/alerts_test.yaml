@@ -201,3 +201,31 @@ tests:
             exp_annotations:
               summary: n1 can't write its audit log.
               runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoreauditlogincomplete
+
+  - interval: 1m
+    input_series:
+      - {series: 'rlstore_shard_webhook_backlog_seconds{job="rlstore",instance="n1",shard="1"}', values: 50x30 60+60x60}
+      - {series: 'rlstore_shard_webhook_backlog_seconds{job="rlstore",instance="n2",shard="1"}', values: 0x90}
+    alert_rule_test:
+      - {alertname: RlstoreWebhookBacklog, eval_time: 30m}
+      - alertname: RlstoreWebhookBacklog
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: rlstore}
+            exp_annotations:
+              summary: Warnings have waited for the webhook receiver for more than 5 minutes.
+              runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorewebhookbacklog
+
+  - interval: 1m
+    input_series:
+      - {series: 'rlstore_shard_webhook_dropped{job="rlstore",instance="n1",shard="1"}', values: 0x30 7x60}
+      - {series: 'rlstore_shard_webhook_dropped{job="rlstore",instance="n2",shard="1"}', values: 0x90}
+    alert_rule_test:
+      - {alertname: RlstoreWebhooksDropped, eval_time: 30m}
+      - alertname: RlstoreWebhooksDropped
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: rlstore}
+            exp_annotations:
+              summary: Some warnings were dropped, and will never reach the webhook receiver.
+              runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorewebhooksdropped

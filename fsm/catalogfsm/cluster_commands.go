@@ -111,7 +111,13 @@ func (cmd *SetEnforcement) apply(v *View, _ uint64) *Result {
 // SetSettings changes those settings of the cluster that are not zero.
 type SetSettings struct{ api.Settings }
 
-func (cmd *SetSettings) check() error { return cmd.Settings.Check() }
+func (cmd *SetSettings) check() error {
+	s := cmd.Settings
+	if s.WebhookURL != "" {
+		s.WebhookURL = api.WebhookOff // the API checks it: what net/url accepts depends on the version of Go
+	}
+	return s.Check()
+}
 
 func (cmd *SetSettings) apply(v *View, _ uint64) *Result {
 	old, s := v.Settings, &v.Settings
@@ -119,6 +125,9 @@ func (cmd *SetSettings) apply(v *View, _ uint64) *Result {
 	s.ReplicationFactor = cmp.Or(cmd.ReplicationFactor, old.ReplicationFactor)
 	if s.ReplicationFactor == api.ReplicateToAll {
 		s.ReplicationFactor = "" // as in the formats that have no factor
+	}
+	if s.WebhookURL = cmp.Or(cmd.WebhookURL, old.WebhookURL); s.WebhookURL == api.WebhookOff {
+		s.WebhookURL = ""
 	}
 	return &Result{Unchanged: *s == old}
 }

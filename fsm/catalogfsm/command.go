@@ -79,6 +79,8 @@ func (c *Command) CheckFormat(active uint8) *api.Problem {
 		return policy.CheckOverrideEditFormat(active)
 	case c.FinishRestore != nil && c.FinishRestore.Tokens != nil:
 		return CheckTokenBackups(active)
+	case c.SetSettings != nil && c.SetSettings.WebhookURL != "":
+		return checkFormat4("a webhook URL", active)
 	case c.BeginSplit != nil:
 		return checkFormat4("a split", active)
 	case c.SetPlacement != nil, c.Vacate != nil, c.SetSettings != nil && c.SetSettings.ReplicationFactor != "":

@@ -55,6 +55,7 @@ type storedHead struct {
 	ReplicationFactor string    `json:"replication_factor,omitempty"`
 	Placement         Placement `json:"placement,omitzero"`
 	Splits            []Split   `json:"splits,omitempty"`
+	WebhookURL        string    `json:"webhook_url,omitempty"`
 }
 
 // Capture is the catalog as of one entry. Apply may run at the same time.
@@ -83,6 +84,7 @@ func (c *Capture) ForBackup(now uint64) *Capture {
 func (c *Capture) ForBackupWithTokens(now uint64) *Capture {
 	v := *c.view
 	v.pendingRestore = pendingRestore{}
+	v.Settings.WebhookURL = "" // it may have a password, and a restore ignores the settings
 	c.view, c.stamp = &v, now
 	return c
 }
@@ -99,6 +101,7 @@ func (c *Capture) WriteTo(out io.Writer) (int64, error) {
 		Auth: v.AuthEnabled, BucketMemory: v.Settings.BucketMemory,
 		Restored: v.LastRestoreID, Restoring: v.pendingRestore.id, RestoreExpires: v.pendingRestore.expires,
 		ReplicationFactor: v.Settings.ReplicationFactor, Placement: v.Placement, Splits: v.Splits,
+		WebhookURL: v.Settings.WebhookURL,
 	}
 	if v.Enforcement.Revision != 0 {
 		head.Enforcement = &v.Enforcement

@@ -121,6 +121,9 @@ func Event(e api.Event) (what string) {
 	case api.EventWarning:
 		what = fmt.Sprintf("%s has used %s (policy %s, limit %s)",
 			cmp.Or(e.Key, "the pool"), Amounts(e.Unit, e.Used, e.Limit), e.Policy, e.LimitName)
+		if e.Threshold != "" {
+			what += " and has reached " + e.Threshold
+		}
 	case api.EventGap:
 		what = "events may be missing here"
 	case api.EventSlow:

@@ -28,12 +28,14 @@ type Config struct {
 	Shards       uint32
 	BucketMemory int64            // in bytes; 0 means no limit
 	Now          func() time.Time // must never go back
+	OnWarning    func(api.Event)  // may be nil; it must not call the node
 }
 
 // Node implements [limiter.Catalog], [limiter.Shards], usage.Node and httpapi.Catalog, which document its methods.
 type Node struct {
 	now     func() time.Time
 	start   time.Time
+	warn    func(api.Event)
 	catalog *catalogfsm.Machine
 	shards  []*fsm.Machine // shard 1 is at index 0
 
@@ -44,7 +46,7 @@ type Node struct {
 
 // New returns a node without policies.
 func New(cfg Config) (*Node, error) {
-	n := &Node{now: cfg.Now, start: cfg.Now(), catalog: catalogfsm.New()}
+	n := &Node{now: cfg.Now, start: cfg.Now(), warn: cfg.OnWarning, catalog: catalogfsm.New()}
 	slots := api.EvenSlotMap(cfg.Shards)
 	first := &catalogfsm.Init{ClusterID: cmp.Or(cfg.ClusterID, "memory"), SlotMap: slots, Format: header.Newest}
 	if _, err := n.Change(catalogfsm.Command{Init: first}); err != nil {
@@ -68,6 +70,11 @@ func (n *Node) apply(shard *fsm.Machine, entry []byte) *fsm.Applied {
 	header.SetFormat(entry, header.Newest)
 	applied, err := shard.Apply(n.index, entry)
 	n.applyErr = cmp.Or(n.applyErr, err)
+	if err == nil && n.warn != nil {
+		for _, e := range applied.Events {
+			n.warn(e)
+		}
+	}
 	return applied
 }
 

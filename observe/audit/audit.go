@@ -39,7 +39,8 @@ type Change struct {
 	Upgrade      string `json:"upgrade,omitempty"`  // finalized
 
 	ReplicationFactor string `json:"replication_factor,omitempty"`
-	Shards            int    `json:"shards,omitempty"` // the goal of a split
+	Shards            int    `json:"shards,omitempty"`      // the goal of a split
+	WebhookURL        string `json:"webhook_url,omitempty"` // without credentials
 
 	RevokedTokens []string `json:"revoked_tokens,omitempty"` // names of those that a restore has removed
 }

@@ -197,3 +197,15 @@ func (r *Report) Summary() string {
 	}
 	return describe.Count(len(r.Nodes), "node is up", "nodes are up") + ", " + loss
 }
+
+// WebhookSummary says where warnings go, and how many are waiting. It is empty if the cluster doesn't use webhooks.
+func (r *Report) WebhookSummary() string {
+	waiting := describe.Count(r.Webhook.Pending, "warning is", "warnings are")
+	switch {
+	case r.Webhook.URL != "":
+		return fmt.Sprintf("Webhooks go to %s; %s waiting.", r.Webhook.URL, waiting)
+	case r.Webhook.Pending > 0:
+		return waiting + " waiting for a webhook URL. Set one with 'rlstore cluster set webhook-url', or use off to discard them."
+	}
+	return ""
+}

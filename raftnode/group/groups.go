@@ -19,6 +19,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/observe/webhook"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/member"
@@ -40,6 +41,7 @@ type Config struct {
 	SteadyClock    *clustertime.SteadyClock
 	WallClock      clustertime.Clock
 	Logger         *slog.Logger
+	Webhooks       *webhook.Client
 	CallerMemory   int // see [fsm.Options]
 	// RemovalBegun reports whether the cluster has removed a node, or has begun to.
 	RemovalBegun func(id member.ID) bool

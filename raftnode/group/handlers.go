@@ -29,6 +29,7 @@ func (gs *Groups) Handlers() mesh.Handlers {
 		rpc.MethodChangeCatalog:   handler(findCatalog, (*Catalog).changeAsLeader),
 		rpc.MethodAddRestoreChunk: handler(gs.findShard, (*Shard).addChunkAsLeader),
 		rpc.MethodPurge:           handler(gs.findShard, (*Shard).purgeAsLeader),
+		rpc.MethodConfirmWebhook:  handler(gs.findShard, (*Shard).confirmWebhook),
 		rpc.MethodSummarize:       handler(gs.findShard, (*Shard).summarizeAsLeader),
 		rpc.MethodStalePeek:       handler(gs.readable, (*Shard).stalePeekAsHolder),
 		rpc.MethodPolicyMemory:    handler(gs.readable, (*Shard).policyMemory),

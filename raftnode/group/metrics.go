@@ -98,6 +98,13 @@ func (s *Shard) collect(ch chan<- prometheus.Metric) {
 	report("leased_tokens_expired_total", float64(st.ExpiredLeaseTokens),
 		"Tokens lost in leases that expired. An increase means that clients are crashing or losing their connections.")
 	report("buckets_dropped_total", float64(st.Swept), "Buckets deleted because they were full again.")
+	hooks := s.webhookStatus()
+	report("webhook_pending", float64(hooks.Pending), "Warnings that wait for delivery. Only the leader reports them.")
+	report("webhook_backlog_seconds", float64(hooks.OldestMS)/1000, "Age of the first warning that waits for delivery.")
+	report("webhook_dropped", float64(hooks.Dropped),
+		"Warnings dropped from a full queue or after three days. It returns to 0 a day after the last one.")
+	report("webhook_deliveries_total", float64(s.deliveries.Delivered.Load()), "Webhooks that the receiver has accepted.")
+	report("webhook_failures_total", float64(s.deliveries.Failed.Load()), "Failed attempts to deliver a webhook.")
 	for reason := fsm.Intact + 1; reason < fsm.CorruptionKinds; reason++ {
 		ch <- prometheus.MustNewConstMetric(descResets, prometheus.CounterValue, float64(st.Corrupt[reason]), shard,
 			reason.String())

@@ -9,6 +9,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
+	"github.com/rlstore/rlstore/observe/webhook"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
 	"github.com/rlstore/rlstore/raftnode/coalescer"
 )
@@ -23,6 +24,7 @@ type Shard struct {
 	catalogUsable  func() bool   // see [Catalog.Usable]
 	catalogChanged chan struct{} // capacity 1; see [Groups.CatalogChanged]
 	splitsChanged  chan struct{} // the same, for followSplits
+	deliveries     webhook.Stats
 }
 
 func startShard(g *Group, machine *fsm.Machine, catalog *Catalog) *Shard {
@@ -71,6 +73,7 @@ func (s *Shard) Serve(ctx context.Context) {
 	defer s.endServing()
 	s.correctTimeOfDay() // before the first take
 	s.syncMemoryLimit()
+	s.syncWebhook(true)
 	s.proposeRestoreEnd()
 	s.coalescer.SetLeading(true)
 	var tasks sync.WaitGroup
@@ -78,6 +81,7 @@ func (s *Shard) Serve(ctx context.Context) {
 	tasks.Go(func() { s.switchBuckets(ctx) })
 	tasks.Go(func() { s.followPlacement(ctx) })
 	tasks.Go(func() { s.followSplits(ctx) })
+	tasks.Go(func() { s.deliverWarnings(ctx) })
 	if s.catalogView().HasGrown() { // nodes without a replica learn of the leader from its status
 		tasks.Go(func() { s.peers.AskAll(ctx) })
 	}
@@ -91,6 +95,7 @@ func (s *Shard) Serve(ctx context.Context) {
 			s.correctTimeOfDay()
 		case <-settings:
 			s.syncMemoryLimit()
+			s.syncWebhook(false)
 			s.proposeRestoreEnd()
 			s.tick()
 		}

@@ -26,6 +26,10 @@ type Status struct {
 	Replicas        []ReplicaStatus `json:"groups,omitempty"`
 	// RootTokenFingerprint is empty if the node has no root token.
 	RootTokenFingerprint string `json:"root_token,omitempty"`
+	// WebhookFingerprint is empty if the node has no webhook secret.
+	WebhookFingerprint string `json:"webhook_fingerprint,omitempty"`
+	// Webhook covers the shards that the node leads.
+	Webhook api.WebhookStatus `json:"webhook,omitzero"`
 	// Format is the cluster's format as far as the node knows. Nodes up to 0.3.0 don't send it.
 	Format uint8 `json:"format,omitempty"`
 	// NewestFormat is the newest format that the node knows.

@@ -76,6 +76,8 @@ type Config struct {
 	// RootTokenFile is a file with a token that may do everything. It works even if the catalog has no
 	// tokens. With it, the whole cluster requires tokens.
 	RootTokenFile string
+	// WebhookSecretFile is a file with the secret that signs webhooks.
+	WebhookSecretFile string
 	// AuditLog is the file that gets a JSON line for each administrative change made through
 	// this node. "-" is stdout. Default: no audit log.
 	AuditLog string

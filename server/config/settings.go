@@ -16,6 +16,9 @@ type Setting struct {
 // FsyncIntervalHelp is the help text of --fsync-interval, which 'rlstore dev' has, too.
 const FsyncIntervalHelp = "`duration` between disk syncs, 10ms to 10s; with 0, every take waits for the disk"
 
+// WebhookSecretFileHelp is the same for --webhook-secret-file.
+const WebhookSecretFileHelp = "`file` with the secret that signs webhooks: whsec_ followed by base64"
+
 // Settings lists all settings, in the order of the help text.
 var Settings = new(defaults()).settings()
 
@@ -50,6 +53,7 @@ func (c *Config) settings() []Setting {
 		{"insecure", &c.Insecure, "allow addresses that other machines can reach, even without certificates or tokens"},
 		{"root-token-file", &c.RootTokenFile,
 			"`file` with an admin token that always works; the whole cluster then requires tokens"},
+		{"webhook-secret-file", &c.WebhookSecretFile, WebhookSecretFileHelp},
 		{"audit-log", &c.AuditLog, "`file` that receives a JSON line for each administrative change; - is stdout"},
 		{"allow-inline-limits", &c.AllowInlineLimits,
 			"allow takes that include their own limits instead of a policy's name"},

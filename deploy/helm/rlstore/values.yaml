@@ -25,6 +25,9 @@ forceRevision: 0
 # A secret with the key "token": a random admin token of at least 32 characters.
 rootTokenSecret: rlstore-root
 
+# A secret with the key "secret", which signs webhooks: whsec_ followed by base64. Pods read it when they start.
+webhookSecret: ""
+
 # Set one of these.
 tls:
   certManager: false # cert-manager creates a CA for this cluster, unless you set issuerRef

@@ -93,6 +93,7 @@ func TestOpenAPIHasEveryField(t *testing.T) {
 	for _, v := range []any{ // these have the same name as their schema
 		api.ResetRequest{}, api.UnblockResponse{},
 		api.TakeRequest{}, api.BatchRequest{}, api.KeyRequest{}, api.RefundRequest{}, api.Decision{}, api.LimitState{},
+		api.Webhook{}, api.Warning{}, api.WebhookStatus{},
 		api.Commit{}, api.PeekResponse{}, api.RefundResponse{}, api.ResetResponse{}, api.BatchResponse{},
 		api.ReservationRequest{}, api.ReservationResponse{}, api.SettleRequest{}, api.SettleResponse{},
 		api.PermitRequest{}, api.PermitResponse{}, api.RenewRequest{}, api.RenewResponse{}, api.ReleaseResponse{},

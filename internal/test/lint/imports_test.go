@@ -22,7 +22,7 @@ var layers = []string{
 	"httpapi raftnode rlsapi respapi dashboard limiter/memnode cmd/rlstore/loadgen client/rlgrpc client/rlotel",
 	"raftnode/backup raftnode/recovery raftnode/relay raftnode/bootstrap",
 	"raftnode/group",
-	"raftnode/coalescer",
+	"raftnode/coalescer observe/webhook",
 	"raftnode/replica raftnode/peers limiter/guard limiter/usage observe/events",
 	"raftnode/rpc raftnode/layout2",
 	"raftnode/disk raftnode/mesh raftnode/clustertime fsm limiter client",

@@ -1,6 +1,7 @@
 package clustercmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -84,9 +85,12 @@ func newSet(a *cli.App) *cobra.Command {
   bucket-memory       limits the memory for buckets on each node, such as 1GiB. Beyond that, new
                       keys share overflow buckets. A node needs four times this much memory
   replication-factor  how many nodes hold each shard: all (default), 3 or 5. With a number, more
-                      nodes carry more takes. With 3, the cluster can lose one node; with 5, two`,
+                      nodes carry more takes. With 3, the cluster can lose one node; with 5, two
+  webhook-url         the URL that gets each warning of warn_at, or off (default), which also
+                      discards those that are waiting. Nodes need --webhook-secret-file`,
 		Example: `  rlstore cluster set bucket-memory 1GiB
-  rlstore cluster set replication-factor 3`,
+  rlstore cluster set replication-factor 3
+  rlstore cluster set webhook-url https://billing.example.com/hooks/rlstore`,
 		Annotations: cli.Traits(cli.ShowsOrSets),
 		Args:        cli.ArgsBetween(0, 2),
 		PreRunE: func(_ *cobra.Command, args []string) error {
@@ -95,13 +99,20 @@ func newSet(a *cli.App) *cobra.Command {
 				return nil
 			case len(args) == 2 && args[0] == "bucket-memory":
 				return cli.InvalidUsage(s.BucketMemory.UnmarshalText([]byte(args[1])))
+			case len(args) == 2 && args[0] == "webhook-url":
+				s.WebhookURL = args[1]
+				if err := api.CheckWebhookURL(args[1]); err != nil {
+					return cli.Usagef("%s", api.AsProblem(err).Detail)
+				}
+				return nil
 			case len(args) == 2 && args[0] == "replication-factor":
 				if s.ReplicationFactor = args[1]; s.Check() != nil {
 					return cli.Usagef("invalid replication factor %q; use all, 3 or 5", args[1])
 				}
 				return nil
 			}
-			return cli.Usagef("write 'rlstore cluster set bucket-memory SIZE' or 'rlstore cluster set replication-factor all|3|5'")
+			return cli.Usagef("write 'rlstore cluster set bucket-memory SIZE', " +
+				"'rlstore cluster set replication-factor all|3|5' or 'rlstore cluster set webhook-url URL|off'")
 		},
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
 			var err error
@@ -126,11 +137,15 @@ func newSet(a *cli.App) *cobra.Command {
 				if s.BucketMemory == 0 {
 					memory = "no limit"
 				}
-				if !slices.Contains(args, "replication-factor") {
+				shows := func(name string) bool { return len(args) == 0 || args[0] == name }
+				if shows("bucket-memory") {
 					fmt.Fprintf(w, "bucket-memory  %s\n", memory)
 				}
-				if s.ReplicationFactor != "" && !slices.Contains(args, "bucket-memory") { // older nodes have none
+				if s.ReplicationFactor != "" && shows("replication-factor") { // older nodes have none
 					fmt.Fprintf(w, "replication-factor  %s\n", s.ReplicationFactor)
+				}
+				if shows("webhook-url") {
+					fmt.Fprintf(w, "webhook-url  %s\n", cmp.Or(api.RedactWebhookURL(s.WebhookURL), api.WebhookOff))
 				}
 			})
 		}),

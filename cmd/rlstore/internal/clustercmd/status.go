@@ -166,6 +166,9 @@ func writeAdvice(w io.Writer, h *health.Report) {
 				"or stop the old one and run 'rlstore cluster replace %[1]s'.\n", n.ID)
 		}
 	}
+	if summary := h.WebhookSummary(); summary != "" {
+		fmt.Fprintf(w, "\n%s\n", summary)
+	}
 	for _, warning := range append(h.Warnings(), h.Advice...) {
 		fmt.Fprintf(w, "\n%s\n", warning)
 	}

@@ -36,6 +36,7 @@ type devOptions struct {
 	httpPort, raftPort int
 	logLevel           string
 	fsyncInterval      time.Duration
+	webhookSecretFile  string
 }
 
 // NewDev returns the dev command.
@@ -68,6 +69,7 @@ exit.`,
 	flags.IntVar(&o.httpPort, "http-port", 8101, "API `port` for n1; n2 and n3 use the next two")
 	flags.IntVar(&o.raftPort, "raft-port", 9101, "Raft `port` for n1; n2 and n3 use the next two")
 	flags.DurationVar(&o.fsyncInterval, "fsync-interval", 0, config.FsyncIntervalHelp)
+	flags.StringVar(&o.webhookSecretFile, "webhook-secret-file", "", config.WebhookSecretFileHelp)
 	flags.StringVar(&o.logLevel, "log-level", "warn", "log `level`: debug, info, warn or error")
 	return cmd
 }
@@ -142,6 +144,7 @@ func devConfigs(o *devOptions) []config.Config {
 			HTTPAddr: addr(o.httpPort, i), RaftAddr: addr(o.raftPort, i),
 			BootstrapExpect: devNodes, Join: join,
 			AllowInlineLimits: true, LogLevel: o.logLevel, FsyncInterval: o.fsyncInterval,
+			WebhookSecretFile: o.webhookSecretFile,
 		})
 	}
 	return configs

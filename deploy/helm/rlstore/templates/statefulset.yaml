@@ -77,6 +77,9 @@ spec:
             - --certs-dir=/certs
             - --root-token-file=/root-token/token
             {{- end }}
+            {{- with .Values.webhookSecret }}
+            - --webhook-secret-file=/webhook/secret
+            {{- end }}
           env:
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - name: RLSTORE_ZONE # not a flag, because older images would refuse that
@@ -117,12 +120,20 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /data}
+      {{- with .Values.webhookSecret }}
+            - {name: webhook, mountPath: /webhook, readOnly: true}
+      {{- end }}
       {{- if not .Values.insecure }}
             - {name: certs, mountPath: /certs, readOnly: true}
             - {name: root-token, mountPath: /root-token, readOnly: true}
       volumes:
         - {name: certs, secret: {secretName: {{ include "rlstore.tlsSecret" . }}}}
         - {name: root-token, secret: {secretName: {{ .Values.rootTokenSecret }}}}
+      {{- else if .Values.webhookSecret }}
+      volumes:
+      {{- end }}
+      {{- with .Values.webhookSecret }}
+        - {name: webhook, secret: {secretName: {{ quote . }}}}
       {{- end }}
   volumeClaimTemplates:
     - metadata: {name: data}

@@ -1,0 +1,193 @@
+package webhook
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+	"golang.org/x/time/rate"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm"
+	"github.com/rlstore/rlstore/fsm/outbox"
+	"github.com/rlstore/rlstore/internal/util/poll"
+)
+
+const (
+	giveUpAfter = 72 * time.Hour
+	minDelay    = time.Second      // before the first retry; it doubles with each one
+	maxDelay    = 30 * time.Second // with requestTimeout, less than a minute
+
+	// A sender is just fast enough to try its whole backlog within roundTime. That leaves the processor to the takes.
+	roundTime = 50 * time.Second
+	minRate   = 500 // attempts per second
+	burst     = 8   // attempts that start together
+
+	pollEvery = 200 * time.Millisecond // for new warnings, and for acks
+	maxAcks   = 2048                   // in one entry, so that it is applied within a millisecond
+	logEvery  = time.Minute
+)
+
+// Sender delivers the warnings of one shard, for one term of its leader.
+type Sender struct {
+	Client *Client
+	Queue  *outbox.Queue
+	// URL returns where warnings go. An error counts as a failed attempt.
+	URL func() (string, error)
+	// Now returns the shard's time of day.
+	Now func() time.Time
+	// Ack removes warnings from Queue, through the log.
+	Ack    func(context.Context, []fsm.Ack) error
+	Stats  *Stats
+	Logger *slog.Logger
+
+	pace  *rate.Limiter
+	tasks sync.WaitGroup
+
+	mu       sync.Mutex
+	failed   []attempt // in the order of their failures
+	acks     []fsm.Ack
+	loggedAt time.Time
+}
+
+// Stats outlast a sender.
+type Stats struct {
+	Delivered, Failed atomic.Uint64 // attempts
+	lastError         atomic.Value  // a string
+}
+
+// LastError says why an attempt failed. It is empty if none has since the queue was last empty.
+func (s *Stats) LastError() string {
+	text, _ := s.lastError.Load().(string)
+	return text
+}
+
+type attempt struct {
+	outbox.Item
+	delay time.Duration // since the previous one
+	due   time.Time
+}
+
+// Run delivers until ctx ends. Call it once.
+func (s *Sender) Run(ctx context.Context) {
+	defer s.Stats.lastError.Store("")
+	s.pace = rate.NewLimiter(minRate, 4*burst) // with room to make up for a late timer
+	var seen uint64
+	unseen := func() (list []attempt) {
+		for _, it := range s.Queue.After(seen) {
+			list, seen = append(list, attempt{Item: it}), it.Number
+		}
+		return list
+	}
+	s.failed = unseen() // earlier leaders may have tried these, so they must not hold up new ones
+	s.tasks.Go(func() {
+		poll.Every(ctx, pollEvery, func(ctx context.Context) { s.start(ctx, unseen(), s.Client.firstAttempts) })
+	})
+	s.tasks.Go(func() { poll.Every(ctx, minDelay, s.retry) })
+	poll.Every(ctx, pollEvery, s.acknowledge)
+	s.tasks.Wait()
+}
+
+// retry starts the retries that are due.
+func (s *Sender) retry(ctx context.Context) {
+	var due []attempt
+	now := time.Now()
+	s.mu.Lock()
+	s.failed = slices.DeleteFunc(s.failed, func(a attempt) bool {
+		if a.due.After(now) {
+			return false
+		}
+		due = append(due, a)
+		return true
+	})
+	if len(s.failed) == 0 {
+		s.failed = nil // frees the memory of a backlog
+	}
+	s.mu.Unlock()
+	s.start(ctx, due, s.Client.retries)
+}
+
+// start starts attempts at the sender's pace. It doesn't wait for their results.
+func (s *Sender) start(ctx context.Context, list []attempt, inFlight *semaphore.Weighted) {
+	for some := range slices.Chunk(list, burst) {
+		some = slices.DeleteFunc(some, func(a attempt) bool { return !s.Queue.Has(a.Item) }) // after a split, or "off"
+		s.adjustPace()
+		if s.pace.WaitN(ctx, len(some)) != nil {
+			return
+		}
+		for _, a := range some {
+			if inFlight.Acquire(ctx, 1) != nil {
+				return
+			}
+			s.tasks.Go(func() {
+				defer inFlight.Release(1)
+				s.try(ctx, a)
+			})
+		}
+	}
+}
+
+// adjustPace follows a backlog that grows. It slows down only near the end, or the last warnings would be late.
+func (s *Sender) adjustPace() {
+	backlog := s.Queue.Backlog().Len
+	if needed := rate.Limit(float64(backlog) / roundTime.Seconds()); needed > s.pace.Limit() || backlog < minRate {
+		s.pace.SetLimit(max(minRate, needed))
+	}
+}
+
+func (s *Sender) try(ctx context.Context, a attempt) {
+	now := s.Now()
+	url, err := s.URL()
+	if err == nil {
+		err = s.Client.post(ctx, url, a.Message, now)
+	}
+	if ctx.Err() != nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err == nil {
+		s.Stats.Delivered.Add(1)
+	} else if url != "" {
+		s.noteFailure(url, err)
+	}
+	if err == nil || now.Sub(time.Unix(0, a.Wall())) >= giveUpAfter {
+		s.acks = append(s.acks, fsm.Ack{ID: a.ID(), Dropped: err != nil})
+		return
+	}
+	a.delay = min(max(2*a.delay, minDelay), maxDelay)
+	a.due = time.Now().Add(a.delay)
+	s.failed = append(s.failed, a)
+}
+
+// noteFailure needs s.mu.
+func (s *Sender) noteFailure(url string, err error) {
+	s.Stats.Failed.Add(1)
+	s.Stats.lastError.Store(err.Error())
+	if time.Since(s.loggedAt) >= logEvery {
+		s.loggedAt = time.Now()
+		s.Logger.Warn("could not deliver a webhook; each is retried for three days",
+			"url", api.RedactWebhookURL(url), "error", err, "pending", s.Queue.Backlog().Len)
+	}
+}
+
+func (s *Sender) acknowledge(ctx context.Context) {
+	s.mu.Lock()
+	acks := s.acks
+	s.acks = nil
+	s.mu.Unlock()
+	for some := range slices.Chunk(acks, maxAcks) {
+		if s.Ack(ctx, some) != nil { // for example during a transfer of leadership, which may fail
+			s.mu.Lock()
+			s.acks = append(s.acks, some...)
+			s.mu.Unlock()
+		}
+	}
+	if s.Queue.Backlog().Len == 0 {
+		s.Stats.lastError.Store("")
+	}
+}
