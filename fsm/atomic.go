@@ -2,187 +2,222 @@ package fsm
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/fsm/retries"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// atomicBatch decides an atomic batch. It applies each take to a copy of its bucket, with the same [bucket.take]
-// as any other batch, and stores the copies only if all takes pass.
+// transaction applies several operations, or none: those of an atomic batch, or the budgets of one request. It tries each
+// on a copy of its bucket, and changes the state only if all pass.
 //
-//   - A batch may contain only takes. Their Costs and Overdraw are ignored; package limiter rejects them.
-//   - If several takes use the same bucket or pool, each sees the charges of the earlier ones.
-//     Together, they must not cost more than the burst.
-//   - If one take is denied, all are. The results show the limits' values from before the batch. The binding
-//     limit's RetryAfter is the batch's longest wait. After that wait, the batch passes if nobody else takes tokens.
-//   - If one operation fails, all do. An operation without an error of its own gets the batch's first
-//     error. If the shard doesn't own one of the slots, all get that error, so that the caller sends the
-//     whole batch elsewhere.
+//   - If several operations use the same bucket or pool, each sees the charges of the earlier ones.
+//   - If one is denied, all are. The results show the limits' values from before the transaction.
+//   - If one fails, all do. An operation without an error of its own gets the first error. If the shard doesn't own one
+//     of the slots, all get that error, so that the caller sends them all elsewhere.
 //   - Request ids are remembered with the results. If all operations are retries, they get their original
-//     results. If only some are, or an id occurs twice, the batch fails.
-type atomicBatch struct {
-	takes  []atomicTake
-	copies bucketCopies
+//     results. If only some are, or an id occurs twice, all fail.
+//
+// An atomic batch has these rules, too:
+//
+//   - It may contain only takes. Their Costs and Overdraw are ignored; package limiter rejects them.
+//   - Together, the takes on one bucket or pool must not cost more than its burst.
+//   - After a denial, each binding limit's RetryAfter is the batch's longest wait. After that wait, the batch passes if
+//     nobody else takes tokens.
+type transaction struct {
+	steps   []step
+	copies  bucketCopies
+	isBatch bool
 
-	requestIDs map[string]bool
-	idBytes    int // of the new ids, which must fit in the caller's quota together
+	requestIDs map[string]bool // only for a batch
+	quota      int             // bytes of the new ids and holds, which must fit in the caller's quota together
 
 	denied       bool
-	retryAfterUS uint64 // the longest among the denied takes
+	retryAfterUS uint64 // the longest among the denied operations
 }
 
-// atomicTake is an operation of an atomic batch, with its possible answers.
-type atomicTake struct {
-	op       operation
+// step is an operation of a transaction, with its possible answers.
+type step struct {
+	op       *operation
 	err      opError
-	res      result // the take's own result, allowed or denied; for a retry, the original one
-	ifDenied result // replaces res if any take of the batch is denied
+	res      result      // its own result, allowed or denied; for a saved request id, the original one
+	ifDenied result      // replaces res if an atomic batch is denied
+	copy     *bucketCopy // nil if res is a saved result
+	due      int64       // its part of purse.due
 
+	isRetry     bool
 	startsBlock bool // its own denial blocks its key
 }
 
 // applyAtomic applies all operations of a batch, or none.
 func (m *Machine) applyAtomic(in *batch, reply *replyWriter) error {
-	a := atomicBatch{takes: make([]atomicTake, in.N), copies: newBucketCopies(), requestIDs: map[string]bool{}}
-	defer a.copies.releaseRoom(m)
-	var firstErr, notOwned opError
-	retries := 0
-	for i := range a.takes {
-		t := &a.takes[i]
-		if err := in.decodeNext(&t.op); err != nil {
+	ops := make([]operation, in.N)
+	for i := range ops {
+		if err := in.decodeNext(&ops[i]); err != nil {
 			return err
 		}
-		switch t.err = a.try(m, t); {
-		case t.err.code == api.NotLeader:
-			notOwned = cmp.Or(notOwned, t.err)
-		case t.err.failed():
-			firstErr = cmp.Or(firstErr, t.err)
-		case t.res.Duplicate:
+	}
+	tx := transaction{isBatch: true, requestIDs: map[string]bool{}}
+	tx.run(m, ops, reply)
+	return nil
+}
+
+// run applies ops, and adds their results. It keeps the memory of tx for the next call.
+func (tx *transaction) run(m *Machine, ops []operation, reply *replyWriter) {
+	if e := checkBudgets(ops); e.failed() {
+		reply.addErrors(e, len(ops))
+		return
+	}
+	tx.steps, tx.quota, tx.denied, tx.retryAfterUS = slices.Grow(tx.steps[:0], len(ops))[:len(ops)], 0, false, 0
+	defer tx.copies.release(m)
+
+	var firstErr, notOwned opError
+	retries := 0
+	for i := range tx.steps {
+		s := &tx.steps[i]
+		s.op, s.copy, s.due, s.isRetry, s.startsBlock = &ops[i], nil, 0, false, false
+		s.res.reset()
+		switch s.err = tx.try(m, s); {
+		case s.err.code == api.NotLeader:
+			notOwned = cmp.Or(notOwned, s.err)
+		case s.err.failed():
+			firstErr = cmp.Or(firstErr, s.err)
+		case s.isRetry:
 			retries++
 		}
 	}
+	if !tx.isBatch && retries == 0 && !firstErr.failed() {
+		firstErr = checkLimitsOfBudgets(ops)
+	}
+
 	switch {
 	case notOwned.failed():
-		reply.addErrors(notOwned, in.N)
+		reply.addErrors(notOwned, len(ops))
 	case firstErr.failed():
-		for i := range a.takes {
-			reply.addErrors(cmp.Or(a.takes[i].err, firstErr), 1)
+		for i := range tx.steps {
+			reply.addErrors(cmp.Or(tx.steps[i].err, firstErr), 1)
 		}
-	case 0 < retries && retries < in.N:
-		reply.addErrors(errPartialRetry, in.N)
+	case 0 < retries && retries < len(ops):
+		reply.addErrors(errPartialRetry, len(ops))
+	case tx.denied || tx.isDecidedByTrial(&ops[0]):
+		tx.keepTrial(m)
+		tx.answer(m, reply)
 	default:
-		a.startBlocks(m)
-		a.copies.storeEdits(m)
-		if !a.denied {
-			a.copies.store(m)
-		}
-		a.answer(m, reply)
+		tx.decideEach(m)
+		tx.answer(m, reply)
 	}
-	return nil
 }
 
 var errPartialRetry = opError{api.RequestIDReused,
 	"some operations of the atomic batch repeat a request_id and others do not"}
 
-// try checks an operation, and applies it to a copy of its bucket unless it is a retry.
-func (a *atomicBatch) try(m *Machine, t *atomicTake) opError {
-	op := &t.op
-	if op.Kind != wire.Take {
-		return opError{api.InvalidRequest, "an atomic batch holds takes only, not a " + op.Kind.String()}
-	}
-	if e := m.checkOp(op); e.failed() {
-		if e.code == api.NotLeader && op.RequestID != "" && m.format >= 4 { // it may be a retry from before a fork
-			if found, e := m.replay(op, &t.res); found {
-				return e
-			}
-		}
-		return e
-	}
-	if op.RequestID != "" {
-		if a.requestIDs[op.RequestID] {
-			return opError{api.RequestIDReused, "the atomic batch has the request_id " + op.RequestID + " twice"}
-		}
-		a.requestIDs[op.RequestID] = true
-		if found, e := m.replay(op, &t.res); found {
-			return e
-		}
-		a.idBytes += retries.IDBytes(op.RequestID)
-		if !m.callerMemory.Fits(op.caller, a.idBytes) {
-			return errOverQuota
-		}
-	}
-	if op.set.err.failed() {
-		return op.set.err
-	}
-	c := a.copies.load(m, op)
-	if m.adHocIsFull(&c.bucket) {
-		return errAdHocFull
-	}
-	a.copies.updateFromPool(c)
-	c.blockedFor = m.blockedFor(op, c.set)
-	c.describeUncharged(&t.ifDenied, op)
-	t.res.edition, t.res.overflow = t.ifDenied.edition, t.ifDenied.overflow
-	charged, e := c.take(&wire.Op{Cost: op.Cost, MaxWaitMS: op.MaxWaitMS}, &t.res, c.checkTotal(op.Cost))
-	if e.code == api.CostExceedsBurst && m.format >= 4 {
-		e = c.withKey(e, op.Key)
-	}
-	if !e.failed() {
-		t.startsBlock = c.blockedFor == 0 && startsBlock(op, &t.res)
-		t.res.describeBlock(c.blockedFor, true)
-		t.ifDenied.describeBlock(c.blockedFor, true)
-	}
-	if t.res.Status == wire.StatusDenied {
-		a.denied = true
-		a.retryAfterUS = max(a.retryAfterUS, t.res.Limits[t.res.BindingIndex].RetryAfterUS)
-	}
-	if t.res.Status == wire.StatusDenied && !c.set.denies {
-		// Charge it anyway, so that the waits of later takes include it. The copy won't be stored.
-		c.charge(uniformPrice(op.Cost), c.wait(uniformPrice(op.Cost)))
-		charged = true
-	}
-	if charged {
-		c.addSpent(op.Cost)
-	}
-	return e
+// isDecidedByTrial reports whether trying op does all its work. Other operations are only checked at first.
+func (tx *transaction) isDecidedByTrial(op *operation) bool {
+	return tx.isBatch || op.Kind == wire.Take && !op.Overdraw
 }
 
-// startBlocks blocks the keys whose own takes were denied.
-func (a *atomicBatch) startBlocks(m *Machine) {
-	for i := range a.takes {
-		if t := &a.takes[i]; t.startsBlock {
-			wait := m.startBlock(t.res.set, t.op.Key)
-			t.res.describeBlock(wait, false)
-			t.ifDenied.describeBlock(wait, false)
-			if t.res.Status == wire.StatusDenied {
-				a.retryAfterUS = max(a.retryAfterUS, wire.CeilMicros(wait))
-			}
-		}
+// asTried returns op without what an atomic batch ignores.
+func (tx *transaction) asTried(op *operation) *operation {
+	if tx.isBatch && (op.Costs != "" || op.Overdraw) {
+		op = new(*op)
+		op.Costs, op.Overdraw = "", false
 	}
+	return op
 }
 
-// answer writes the results of a batch without errors, records their usage, and remembers their request ids.
-func (a *atomicBatch) answer(m *Machine, reply *replyWriter) {
-	for i := range a.takes {
-		t := &a.takes[i]
-		res := &t.res
-		if a.denied {
-			res = &t.ifDenied
-			res.Limits[res.BindingIndex].RetryAfterUS = a.retryAfterUS
+// keepTrial stores the charged copies, unless the transaction is denied, and completes the results.
+func (tx *transaction) keepTrial(m *Machine) {
+	tx.startBlocks(m)
+	tx.copies.storeEdits(m)
+	if !tx.denied {
+		for i := range tx.steps {
+			if s := &tx.steps[i]; s.due > 0 {
+				s.copy.credits.due = s.due
+				paid := m.pay(&s.copy.bucket, priceOf(&tx.asTried(s.op).Op))
+				s.res.payment = payment{paid.allowance, slices.Clone(paid.draws)}
+			}
 		}
-		if res.overflow && !res.Duplicate {
+		tx.copies.store(m)
+	}
+
+	for i := range tx.steps {
+		s := &tx.steps[i]
+		if s.copy == nil {
+			continue
+		}
+		if m.warnIfDenied(s.op, s.uncharged(), &s.res); tx.denied {
+			tx.describeDenial(m, s)
+		}
+		if s.res.overflow {
 			// loadOverflow has counted this already. Counting it twice was an accident, but it decides which
 			// buckets the sweep deletes, so existing logs replay differently without it.
 			m.effects.newBuckets++
 		}
-		if !t.res.Duplicate && res.set.meters != nil {
-			plain := t.op
-			plain.Costs, plain.Overdraw = "", false
-			m.recordServed(&plain, res, nil)
+		if s.op.Kind == wire.Take && s.op.getsReceipt(s.res.set) {
+			m.recordServed(tx.asTried(s.op), &s.res, nil)
 		}
-		if t.op.RequestID != "" && !res.Duplicate {
-			m.saveResult(&t.op, res)
+	}
+}
+
+// uncharged returns the bucket of s without the transaction's charges.
+func (s *step) uncharged() *bucket {
+	b := &s.copy.before
+	b.blockedFor, b.priority = s.copy.blockedFor, s.op.Priority
+	return b
+}
+
+// describeDenial gives s its result in a denied transaction.
+func (tx *transaction) describeDenial(m *Machine, s *step) {
+	switch res := &s.res; {
+	case tx.isBatch:
+		*res = s.ifDenied
+		res.Limits[res.BindingIndex].RetryAfterUS = tx.retryAfterUS
+	case res.Status != wire.StatusDenied:
+		b := s.uncharged()
+		m.holds.attachPermits(b) // storing an edit clears them
+		res.reset()
+		res.Status, res.edition, res.overflow = wire.StatusDenied, b.edition, isOverflowKey(b.key)
+		b.describeWithoutRetry(res)
+	}
+}
+
+// startBlocks blocks the keys whose own operations were denied.
+func (tx *transaction) startBlocks(m *Machine) {
+	for i := range tx.steps {
+		if s := &tx.steps[i]; s.startsBlock {
+			wait := m.startBlock(s.res.set, s.op.Key)
+			if s.res.describeBlock(wait, false); tx.isBatch {
+				s.ifDenied.describeBlock(wait, false)
+			}
+			if s.res.Status == wire.StatusDenied {
+				tx.retryAfterUS = max(tx.retryAfterUS, wire.CeilMicros(wait))
+			}
 		}
-		reply.add(res)
+	}
+}
+
+// decideEach applies the operations one by one, now that none of them can fail. Only an overdraw can still be denied.
+func (tx *transaction) decideEach(m *Machine) {
+	for i := range tx.steps {
+		if s := &tx.steps[i]; s.copy != nil {
+			b := s.uncharged()
+			b.place = m.findRecord(b.set, b.key, b.place.Hash) // storing the others may have moved it
+			_ = m.decide(s.op, b, &s.res)
+			tx.denied = tx.denied || s.res.Status == wire.StatusDenied
+		}
+	}
+	for i := 0; tx.denied && i < len(tx.steps); i++ {
+		tx.steps[i].res.Status, tx.steps[i].res.Shadowed = wire.StatusDenied, false
+	}
+}
+
+// answer writes the results of a transaction without errors, and remembers their request ids.
+func (tx *transaction) answer(m *Machine, reply *replyWriter) {
+	for i := range tx.steps {
+		s := &tx.steps[i]
+		if s.res.fitTo(s.op); s.op.RequestID != "" && s.copy != nil {
+			m.saveResult(s.op, &s.res)
+		}
+		reply.add(&s.res)
 	}
 }

@@ -1,19 +1,16 @@
 package fsm
 
 import (
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/holds"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// bucketCopies holds an atomic batch's working copies of buckets and pools.
+// bucketCopies holds a transaction's working copies of buckets and pools. The zero value is empty.
 type bucketCopies struct {
-	list   []*bucketCopy // in the order of their first use
-	byName map[holds.Bucket]*bucketCopy
-	pools  map[string]*poolCopy // by limitSet.keyspace
-}
-
-func newBucketCopies() bucketCopies {
-	return bucketCopies{byName: map[holds.Bucket]*bucketCopy{}, pools: map[string]*poolCopy{}}
+	list   []*bucketCopy                // in the order of their first use; earlier transactions leave theirs in its capacity
+	byName map[holds.Bucket]*bucketCopy // only those after the first wire.MaxBudgets, which are faster to search
+	pools  map[string]*poolCopy         // by limitSet.keyspace
 }
 
 // bucketCopy is a bucket with the charges of the batch so far.
@@ -39,7 +36,7 @@ func (cs *bucketCopies) load(m *Machine, op *operation) *bucketCopy {
 	if c := cs.find(m, op.edition, op.Key); c != nil {
 		return c
 	}
-	c := new(bucketCopy)
+	c := cs.next()
 	m.loadBucket(&c.bucket, op.edition, op.Key, op.bucketHash)
 	if m.needsOverflowBucket(&c.bucket) && m.blockedFor(op, c.set) == 0 {
 		m.loadOverflow(&c.bucket, op)
@@ -52,14 +49,31 @@ func (cs *bucketCopies) load(m *Machine, op *operation) *bucketCopy {
 		m.countBucket(op.set, c.key, false, 1)
 	}
 	c.before = c.bucket
-	cs.byName[op.set.nameOf(c.key)] = c
-	cs.list = append(cs.list, c)
+	if cs.list = append(cs.list, c); len(cs.list) > wire.MaxBudgets {
+		if cs.byName == nil {
+			cs.byName = map[holds.Bucket]*bucketCopy{}
+		}
+		cs.byName[op.set.nameOf(c.key)] = c
+	}
 	return c
+}
+
+// next returns the memory for another copy.
+func (cs *bucketCopies) next() *bucketCopy {
+	if spare := cs.list[len(cs.list):cap(cs.list)]; len(spare) > 0 && spare[0] != nil {
+		return spare[0]
+	}
+	return new(bucketCopy)
 }
 
 // find returns the copy of a bucket, or nil if there is none yet. The copy adopts e if that is newer.
 func (cs *bucketCopies) find(m *Machine, e edition, key string) *bucketCopy {
 	c := cs.byName[e.set.nameOf(key)]
+	for _, early := range cs.list[:min(len(cs.list), wire.MaxBudgets)] {
+		if early.key == key && early.set.keyspace == e.set.keyspace {
+			c = early
+		}
+	}
 	if c != nil {
 		m.adopt(&c.bucket, e)
 		m.adopt(&c.before, e)
@@ -71,6 +85,9 @@ func (cs *bucketCopies) find(m *Machine, e edition, key string) *bucketCopy {
 func (cs *bucketCopies) updateFromPool(c *bucketCopy) {
 	if !c.set.pooled {
 		return
+	}
+	if cs.pools == nil {
+		cs.pools = map[string]*poolCopy{}
 	}
 	if cs.pools[c.set.keyspace] == nil {
 		cs.pools[c.set.keyspace] = &poolCopy{bucket: c.bucket}
@@ -102,13 +119,15 @@ func (cs *bucketCopies) store(m *Machine) {
 	}
 }
 
-// releaseRoom releases the room that load reserved for new buckets. Storing a bucket counts it separately.
-func (cs *bucketCopies) releaseRoom(m *Machine) {
+// release empties cs, and frees the room that load reserved for new buckets. Storing a bucket counts it separately.
+func (cs *bucketCopies) release(m *Machine) {
 	for _, c := range cs.list {
 		if c.countedUnder != nil {
 			m.countBucket(c.countedUnder, c.key, false, -1)
 		}
+		c.key, c.before.key, c.spent, c.pool, c.countedUnder = "", "", 0, nil, nil
 	}
+	*cs = bucketCopies{list: cs.list[:0]}
 }
 
 // checkTotal returns an error if cost and the batch's earlier charges together exceed a burst.
@@ -116,7 +135,7 @@ func (c *bucketCopy) checkTotal(cost int64) opError {
 	if c.pool != nil && c.pool.spent+cost > c.set.poolBurst {
 		return errExceedsBurst(c.pool.spent+cost, c.set.poolBurst, c.set)
 	}
-	return uniformPrice(c.spent + cost).checkBurst(c.set)
+	return uniformPrice(c.spent+cost).checkBurst(c.set, c.priority)
 }
 
 // withKey adds a take's key to its error from checkTotal, because the batch's other takes get that error too.
@@ -138,17 +157,17 @@ func (c *bucketCopy) addSpent(cost int64) {
 }
 
 // describeUncharged writes op's result for a denied batch: the waits include the batch's earlier takes, but the
-// other values are from before the batch.
-func (c *bucketCopy) describeUncharged(res *result, op *operation) {
+// other values are those of b, from before the batch.
+func (c *bucketCopy) describeUncharged(res *result, op *operation, b *bucket) {
 	res.Status, res.edition, res.overflow = wire.StatusDenied, c.edition, isOverflowKey(c.key)
 	maxWaitMS := op.MaxWaitMS
 	if c.blockedFor > 0 { // as in bucket.take
 		maxWaitMS = 0
 	}
 	c.describeDenialOfAnyCost(res, uniformPrice(op.Cost), maxWaitMS)
-	b := &c.before
+	res.Credits = b.credits.balance
 	for i := range b.set.limits {
-		res.Limits[i].Remaining = max(0, b.set.limits[i].Left(b.levels[i], b.at.Stamp))
+		res.Limits[i].Remaining = min(max(0, b.left(i)), api.MaxCost)
 		res.Limits[i].ResetAfterUS = wire.CeilMicros(b.untilFresh(i))
 	}
 	if b.set.needsPermit {

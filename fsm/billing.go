@@ -102,7 +102,7 @@ func (m *Machine) currentAccountOf(op *operation, b *bucket, overflow bool) ledg
 // recordTake records a take that has been decided on b. For an overdraw, before is what b had used.
 func (m *Machine) recordTake(op *operation, b *bucket, res *result, before *perLimit) {
 	m.followMeters(b)
-	res.edition = b.edition
+	res.edition, res.payment = b.edition, m.pay(b, priceOf(&op.Op))
 	if res.paid || before == nil || b.set.off {
 		m.recordServed(op, res, nil)
 		return
@@ -122,7 +122,7 @@ func (m *Machine) recordServed(op *operation, res *result, charged *perLimit) {
 		Recorded: s.records() && (allowed || op.Overdraw && !op.Rejects),
 		Charged:  res.paid || charged != nil && *charged != perLimit{},
 		At:       m.moment().Wall, WaitNS: int64(res.WaitUS) * 1000, Cost: op.Cost, Costs: op.Costs,
-		Pooled: s.pooled, Marks: m.buffers.marks[:0],
+		Pooled: s.pooled, Marks: m.buffers.marks[:0], Allowance: res.payment.allowance, Draws: res.payment.draws,
 	}
 	if c.Recorded {
 		k := m.accountOf(op, res.overflow)
@@ -149,7 +149,7 @@ func (m *Machine) recordServed(op *operation, res *result, charged *perLimit) {
 	}
 	res.receipt = c.Append(res.receipt[:0], s.policyName, op.Key)
 	res.Receipt = wire.Receipt(codec.String(res.receipt))
-	if s.fromMemory {
+	if s.fromMemory && s.meters != nil {
 		res.Windows = m.windowsOf(s, c.At)
 	}
 }
@@ -275,5 +275,5 @@ func (m *Machine) openingBalance(b *bucket, mt *meter) int64 {
 		return 0
 	}
 	recorded := m.ledger.UsedSince(b.set.ledgerKey(b.key), mt.Name, l.Calendar().Start(b.at.Wall))
-	return max(0, l.Used(stored.levels[mt.limit], stored.at.Stamp)-recorded)
+	return max(0, stored.usedOf(mt.limit)-recorded)
 }

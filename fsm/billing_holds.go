@@ -90,7 +90,7 @@ func (m *Machine) recordSettled(h *hold, final price, ended *holds.Settled) {
 			m.ledger.Settle(k, &mt.Meter, u.at, u.marks[i], used, unconfirmed)
 		}
 	}
-	if recordedLater := m.settleUnmarked(h, final); recordedLater || h.usage != nil {
+	if recordedLater := m.settleUnmarked(h, final); recordedLater || h.usage != nil || h.set.creditLimit >= 0 && !h.uncharged {
 		ended.Committed = h.statedCost(final)
 	}
 }

@@ -58,7 +58,8 @@ func startsBlock(op *operation, res *result) bool {
 		return false
 	}
 	for i := range res.set.numKeyLimits {
-		if res.Limits[i].RetryAfterUS > 0 && !res.set.isShadow(i) {
+		onlyHeadroom := res.set.reserved(i, op.Priority) > 0 && !res.exhausted.has(i)
+		if res.Limits[i].RetryAfterUS > 0 && !res.set.isShadow(i) && !onlyHeadroom {
 			return true
 		}
 	}

@@ -26,6 +26,9 @@ type bucket struct {
 	// Nanoseconds for which the key of the current operation is denied in any case; see block.go. Loading leaves it
 	// alone, because the key may have no bucket.
 	blockedFor uint64
+	priority   bool // of the current operation; loading leaves it alone, too
+
+	credits purse
 
 	// The live permits, sorted by expiry, if the set has a concurrency limit. Aliases Machine.holds.
 	permits []*hold
@@ -122,10 +125,30 @@ func (b *bucket) convertedLevel(s *limitSet, i int) algorithm.Level {
 	return s.limits[i].Fresh(b.at)
 }
 
+// leftInAll returns the tokens of limit i, including its credits. A negative result is a debt.
+func (b *bucket) leftInAll(i int) int64 {
+	left := b.set.limits[i].Left(b.levels[i], b.at.Stamp)
+	if b.drawsOnCredits(i) {
+		return max(0, left) + b.credits.balance - b.credits.debt
+	}
+	return left
+}
+
+// left returns the part of leftInAll that the current operation may use.
+func (b *bucket) left(i int) int64 { return b.leftInAll(i) - b.set.reserved(i, b.priority) }
+
+// total returns the size of limit i, plus the credits that the key has or has spent in this window.
+func (b *bucket) total(i int) int64 {
+	if b.drawsOnCredits(i) {
+		return b.set.limits[i].Burst + b.credits.balance + b.credits.spent
+	}
+	return b.set.limits[i].Burst
+}
+
 // allows reports whether every enforced limit can pay p, and the key isn't blocked.
 func (b *bucket) allows(p price) bool {
 	for i := range b.set.limits {
-		if n := p.required(b.set, i); n > 0 && b.set.limits[i].Left(b.levels[i], b.at.Stamp) < n && !b.set.isShadow(i) {
+		if n := p.required(b.set, i); n > 0 && b.left(i) < n && !b.set.isShadow(i) {
 			return false
 		}
 	}
@@ -140,9 +163,11 @@ func (b *bucket) charge(p price, wait uint64) bool {
 		l, v := &b.set.limits[i], &b.levels[i]
 		switch n := p.forLimit(b.set, i); {
 		case n == 0:
+		case b.drawsOnCredits(i):
+			b.spend(n)
 		case !b.set.isShadow(i):
 			ok = l.Charge(v, b.at, n, wait) && ok
-		case l.Left(*v, b.at.Stamp) >= n:
+		case b.left(i) >= n:
 			l.Charge(v, b.at, n, 0)
 		}
 	}
@@ -157,9 +182,9 @@ func (b *bucket) borrow(p price, maxWaitMS int64) (wait uint64, ok bool) {
 	if wait > uint64(maxWaitMS)*millisecond || wait > 0 && !b.canLend(p) {
 		return wait, false
 	}
-	before := b.levels
-	if ok = b.charge(p, wait); !ok {
-		b.levels = before
+	levels, credits := b.levels, b.credits
+	if ok = b.charge(p, wait) && b.hasHeadroom(p); !ok {
+		b.levels, b.credits = levels, credits
 	}
 	return wait, ok
 }
@@ -227,15 +252,25 @@ type perLimit [maxLimits]int64
 // used returns how many tokens each level counts as used.
 func (b *bucket) used() (tokens perLimit) {
 	for i := range b.set.limits {
-		tokens[i] = b.set.limits[i].Used(b.levels[i], b.at.Stamp)
+		tokens[i] = b.usedOf(i)
 	}
 	return tokens
 }
 
+func (b *bucket) usedOf(i int) int64 {
+	used := b.set.limits[i].Used(b.levels[i], b.at.Stamp)
+	if b.drawsOnCredits(i) {
+		used += b.credits.spent + b.credits.debt
+	}
+	return used
+}
+
 // chargeCapped charges limit i up to a debt of one burst, and returns how many tokens it charged. A
-// concurrency limit has no tokens, so it accepts any number.
+// concurrency limit has no tokens, so it accepts any number. So does a limit with credits.
 func (b *bucket) chargeCapped(i int, tokens int64) (charged int64) {
-	if l := &b.set.limits[i]; !l.CountsPermits() {
+	if l := &b.set.limits[i]; b.drawsOnCredits(i) {
+		b.spend(tokens)
+	} else if !l.CountsPermits() {
 		tokens = min(tokens, l.MaxCharge(b.levels[i], b.at.Stamp))
 		l.Charge(&b.levels[i], b.at, tokens, 0)
 	}
@@ -247,7 +282,7 @@ func (b *bucket) chargeCapped(i int, tokens int64) (charged int64) {
 func (b *bucket) maxCharge() int64 {
 	least := int64(api.MaxCost)
 	for i := range b.set.limits {
-		if l := &b.set.limits[i]; !l.CountsPermits() && !b.set.isShadow(i) {
+		if l := &b.set.limits[i]; !l.CountsPermits() && !b.set.isShadow(i) && !b.drawsOnCredits(i) {
 			least = min(least, l.MaxCharge(b.levels[i], b.at.Stamp))
 		}
 	}

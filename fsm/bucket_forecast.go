@@ -29,6 +29,17 @@ func (f *forecast) expire(lease *hold) {
 // limitWait returns how long a take of cost has to wait for limit i; see algorithm.Limit.Wait. It assumes
 // that all leases run until they expire.
 func (b *bucket) limitWait(i int, cost int64) uint64 {
+	switch reserved := b.set.reserved(i, b.priority); {
+	case cost == 0, i == b.set.creditLimit && b.left(i) >= cost:
+		return 0
+	case i == b.set.creditLimit:
+		return b.creditWait(cost + reserved)
+	case reserved > 0 && b.set.limits[i].CountsPermits():
+		return b.permitWait(b.set.limits[i].Burst - reserved)
+	default:
+		cost = min(cost+reserved, max(cost, b.set.limits[i].Burst))
+	}
+
 	f := b.forecast(i)
 	for _, lease := range b.leases {
 		if w := f.limit.Wait(f.level, f.at, cost, f.leasedTokens); w < lease.Expires-f.at.Stamp {
@@ -39,9 +50,20 @@ func (b *bucket) limitWait(i int, cost int64) uint64 {
 	return f.waitFrom(b.at, f.limit.Wait(f.level, f.at, cost, 0))
 }
 
+// cappedWait is like limitWait, but a cost that can never pass counts as the burst.
+func (b *bucket) cappedWait(i int, cost int64) uint64 {
+	if i != b.set.creditLimit {
+		cost = min(cost, b.set.limits[i].Burst)
+	}
+	return b.limitWait(i, cost)
+}
+
 // untilFresh returns the nanoseconds until limit i is fresh, if nobody takes tokens and all leases run until they
 // expire. For a concurrency limit, see [bucket.describePermits].
 func (b *bucket) untilFresh(i int) uint64 {
+	if l := &b.set.limits[i]; b.credits.debt > 0 && i == b.set.creditLimit && l.Burst > 0 {
+		return b.creditWait(l.Burst)
+	}
 	if len(b.leases) == 0 { // every take gets here, so skip the forecast
 		return b.set.limits[i].UntilFresh(b.levels[i], b.at)
 	}

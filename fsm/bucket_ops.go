@@ -3,6 +3,7 @@ package fsm
 import (
 	"math"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/internal/tokenmath"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -22,17 +23,23 @@ func (b *bucket) take(op *wire.Op, res *result, burstErr opError) (changed bool,
 	case b.blockedFor > 0 && (op.Overdraw || !burstErr.failed()):
 		b.deny(res, p, 0)
 		return false, opError{}
-	case op.Overdraw && op.Rejects && b.set.meters != nil && !b.allows(p):
+	case op.Overdraw && op.Rejects && b.set.hasReceipts() && !b.allows(p):
 		b.deny(res, p, 0)
 		return false, opError{}
 	case op.Overdraw && !b.allows(p):
+		exhausted := b.exhausted(p)
 		for i := range b.set.limits {
-			b.set.limits[i].Overdraw(&b.levels[i], b.at, p.forLimit(b.set, i))
+			if n := p.forLimit(b.set, i); b.drawsOnCredits(i) {
+				b.spend(n)
+			} else {
+				b.set.limits[i].Overdraw(&b.levels[i], b.at, n)
+			}
 		}
 		if b.set.format < 3 {
 			p.defaultCost = min(op.Cost, b.set.minBurst)
 		}
 		b.deny(res, p, 0)
+		res.exhausted = exhausted
 		return true, opError{}
 	case burstErr.failed() && !b.set.shadow:
 		return false, burstErr
@@ -69,10 +76,10 @@ func (b *bucket) deny(res *result, p price, maxWaitMS int64) {
 // peek describes the bucket in res, for a take of op.Cost.
 func (b *bucket) peek(op *operation, res *result) opError {
 	res.Status = wire.StatusState
-	switch {
-	case op.Cost > b.set.minBurst && b.set.enforced():
-		return errExceedsBurst(op.Cost, b.set.minBurst, b.set)
-	case op.Cost > b.set.minBurst: // the take would pass
+	switch e := op.checkBurst(b.set); {
+	case e.failed() && b.set.enforced():
+		return e
+	case e.failed(): // the take would pass
 		b.describeWithoutRetry(res)
 	case op.Cost > 0 && !b.allows(uniformPrice(op.Cost)):
 		b.describeDenial(res, uniformPrice(op.Cost), 0)
@@ -100,24 +107,23 @@ func (b *bucket) sync(op *operation, res *result) (changed bool, e opError) {
 // fewest tokens relative to its burst; the first wins a tie. RetryAfter is the wait for a take of nextCost
 // tokens, or 0 if nextCost is 0.
 func (b *bucket) describeForCost(res *result, nextCost int64) {
-	res.Limits = res.Limits[:0]
+	res.Limits, res.Credits = res.Limits[:0], b.credits.balance
 	least := int64(math.MinInt64) // tokens left in the binding limit, once there is one
 	for i := range b.set.limits {
-		l := &b.set.limits[i]
-		left := l.Left(b.levels[i], b.at.Stamp)
+		left := b.left(i)
 		var retry uint64
 		if nextCost != 0 {
-			retry = b.limitWait(i, min(nextCost, l.Burst)) // a shadow limit may be smaller
+			retry = b.cappedWait(i, nextCost) // a shadow limit may be smaller
 		}
 		res.Limits = append(res.Limits, wire.LimitValues{
-			Remaining:    max(0, left),
+			Remaining:    min(max(0, left), api.MaxCost),
 			RetryAfterUS: wire.CeilMicros(retry),
 			ResetAfterUS: wire.CeilMicros(b.untilFresh(i)),
 		})
 		if b.set.isShadow(i) {
 			continue
 		}
-		if least == math.MinInt64 || tokenmath.Tighter(left, l.Burst, least, b.set.limits[res.BindingIndex].Burst) {
+		if least == math.MinInt64 || tokenmath.Tighter(left, max(1, b.total(i)), least, max(1, b.total(res.BindingIndex))) {
 			res.BindingIndex, least = i, left
 		}
 	}
@@ -132,23 +138,34 @@ func (b *bucket) describeWithoutRetry(res *result) { b.describeForCost(res, 0) }
 // describeDenialOfAnyCost is like describeDenial, but p may exceed a burst, which can happen if the limits are
 // not enforced. No wait would help then, so it reports none.
 func (b *bucket) describeDenialOfAnyCost(res *result, p price, maxWaitMS int64) {
-	if p.checkBurst(b.set).failed() {
+	if p.checkBurst(b.set, b.priority).failed() {
 		b.describeWithoutRetry(res)
 	} else {
 		b.describeDenial(res, p, maxWaitMS)
 	}
 }
 
+// exhausted returns the enforced limits that couldn't pay p even with priority.
+func (b *bucket) exhausted(p price) (limits limitMask) {
+	for i := range b.set.limits {
+		if !b.set.isShadow(i) && max(0, b.leftInAll(i)) < p.required(b.set, i) {
+			limits |= 1 << i
+		}
+	}
+	return limits
+}
+
 // describeDenial describes the bucket for a denied take with the given price and maximum wait.
 // The binding limit is the one with the longest wait.
 func (b *bucket) describeDenial(res *result, p price, maxWaitMS int64) {
 	b.describeWithoutRetry(res)
+	res.exhausted = b.exhausted(p)
 	var longest uint64
 	for i := range b.set.limits {
 		if b.set.isShadow(i) {
 			continue
 		}
-		w := b.limitWait(i, min(p.required(b.set, i), b.set.limits[i].Burst))
+		w := b.cappedWait(i, p.required(b.set, i))
 		if w > longest {
 			longest, res.BindingIndex = w, i
 		}

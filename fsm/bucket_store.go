@@ -28,6 +28,7 @@ func (m *Machine) viewBucket(b *bucket, e edition, key string, hash uint64) (rea
 		b.joinPool(&pool)
 		b.edit = max(b.edit, pool.edit)
 	}
+	m.attachCredits(b)
 	return reason
 }
 
@@ -67,6 +68,9 @@ func (m *Machine) storeIfEdited(b *bucket) {
 // storeKeyAndWarn stores the key's own levels, and emits any warnings that are due.
 func (m *Machine) storeKeyAndWarn(b *bucket) {
 	m.followMeters(b)
+	if b.credits.open {
+		m.payCredits(b, b.at.Wall)
+	}
 	if b.edit != unedited || !b.place.Found {
 		m.park(b)
 	}
@@ -86,7 +90,7 @@ func (m *Machine) storeKeyAndWarn(b *bucket) {
 		m.putRecord(b)
 		b.levels = all
 	}
-	for i := range b.set.warnings {
-		m.warnIfReached(&b.set.warnings[i], b)
+	if b.set.warnings != nil {
+		m.warnIfReached(b, 0)
 	}
 }

@@ -37,7 +37,7 @@
 //  3. A take is charged to all limits of its bucket, or to none. A denied take charges nothing,
 //     unless it sets Overdraw. A peek charges nothing, but may switch its bucket to edited limits. A failed operation
 //     changes nothing, except that it settles its hold if that has expired.
-//  4. An atomic batch is charged as a whole, or not at all.
+//  4. An atomic batch, or a request with several budgets, is charged as a whole, or not at all.
 //  5. An operation fails if the shard doesn't own its slot.
 //  6. An operation with a request id is applied only once per caller within 5 minutes. A batch in a
 //     session is applied only once within 10 minutes of the session's last use. A retry gets the
@@ -58,7 +58,7 @@
 //
 // # Reading the code
 //
-// To follow a take, read machine.go, operation.go, bucket_ops.go, bucket.go, bucket_forecast.go and package algorithm,
+// To follow a take, read machine.go, batch.go, operation.go, bucket_ops.go, bucket.go and package algorithm,
 // in that order. The transcripts in testdata/scenarios show each feature at work. These files explain the rules of a
 // feature:
 //
@@ -66,7 +66,9 @@
 //	switches.go        how an edit reaches idle buckets
 //	parked.go          levels of limits that a key has lost
 //	shortcut.go        a faster way for the most common take
-//	atomic.go          atomic batches
+//	atomic.go          all or none: atomic batches, and the requests of budgets.go
+//	credits.go         prepaid credits and debts
+//	headroom.go        tokens that are kept for requests with priority
 //	hold.go            reservations and permits
 //	lease.go           leases, and why they stay within the limits
 //	pool.go            limits that all keys of a policy share
@@ -83,7 +85,7 @@
 //	pass_time.go       how a backup or a stopped node's state catches up with the present
 //	erased.go          receipts and leases from a time that a restore has erased
 //
-// Three parts own their data, and have packages of their own: ledger (usage, blocks and warnings), retries (saved
+// Three parts own their data, and have packages of their own: ledger (usage, credits, blocks and warnings), retries (saved
 // answers) and holds (their index). Files named format3_* have rules that only formats 1 to 3 use.
 //
 // We "load" a snapshot, which is Raft's copy of one shard. We "restore" a backup, which is an operator's copy of the

@@ -63,9 +63,11 @@ func (st *state) convert(account ledger.Account, b *bucket) {
 	default:
 		_, limit, _ := strings.Cut(b.set.policyName, warningMark)
 		w := ledger.Warning{Per: int64(b.set.limits[0].Per)}
-		_, _ = fmt.Sscanf(limit, "%s %d", &w.Limit, &w.Burst) // if it fails, the warning matches no limit
-		if b.advance(now); !b.allows(uniformPrice(1)) {
-			st.ledger.SetWarned(account.Key(b.key), w, now.Stamp, quietAfter(&b.set.limits[0], now, b.untilFresh(0)))
+		var burst int64
+		_, _ = fmt.Sscanf(limit, "%s %d", &w.Limit, &burst) // if it fails, the warning matches no limit
+		// A limit that was edited has a warning for each size. The largest counts, in whatever order they come.
+		if b.advance(now); !b.allows(uniformPrice(1)) && burst > st.ledger.WarnedTotal(account.Key(b.key), w) {
+			st.ledger.SetWarned(account.Key(b.key), w, burst, now.Stamp, quietAfter(&b.set.limits[0], now, b.untilFresh(0)))
 		}
 	}
 }

@@ -25,13 +25,15 @@ import (
 //
 // Captures share holds with the machine, so a hold is replaced rather than changed.
 type hold struct {
-	holds.Entry            // its Cost is charged to each limit, except concurrency limits
-	edition                // the limits that it was charged to
-	keyHash     uint64     // api.Hash of the key that the caller asked for, which may have no bucket
-	costs       wire.Costs // per-limit costs, which override Cost
-	createdAt   uint64     // stamp
-	caller      uint64     // who made it
-	usage       *holdUsage // nil unless the ledger has recorded it
+	holds.Entry             // its Cost is charged to each limit, except concurrency limits
+	edition                 // the limits that it was charged to
+	keyHash     uint64      // api.Hash of the key that the caller asked for, which may have no bucket
+	costs       wire.Costs  // per-limit costs, which override Cost
+	createdAt   uint64      // stamp
+	caller      uint64      // who made it
+	usage       *holdUsage  // nil unless the ledger has recorded it
+	paid        payment     // only for a reservation
+	budget      wire.Budget // see budgets.go
 
 	unpaid         limitMask // limits of its set that it can give nothing back to
 	kind           wire.Kind // of the operation that made it: Reserve, Acquire, or Lease
@@ -48,7 +50,7 @@ func (h *hold) price() price { return price{h.Cost, h.costs} }
 
 // fingerprint returns the fingerprint of the operation that created h.
 func (h *hold) fingerprint() uint64 {
-	return fingerprint(h.kind, h.set, h.keyHash, h.price())
+	return fingerprint(h.kind, h.set, h.keyHash, h.price(), h.budget)
 }
 
 // bucketHash returns the hash of the bucket; see limitSet.bucketHash.
@@ -103,7 +105,7 @@ func (st *state) replaceHold(h *hold, change func(*hold)) {
 
 // countHold updates the sums when h is added (delta 1) or removed (delta -1).
 func (st *state) countHold(h *hold, delta int) {
-	st.callerMemory.Add(h.caller, delta*(holdBytes+len(h.Key)+len(h.costs)+h.usage.bytes()))
+	st.callerMemory.Add(h.caller, delta*(holdBytes+len(h.Key)+len(h.costs)+h.usage.bytes()+16*len(h.paid.draws)))
 	st.holds.countEstimates(h, int64(delta))
 	if h.kind == wire.Lease && !h.lapsed {
 		st.holds.leaseCount += delta

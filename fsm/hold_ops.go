@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"math"
 	"strings"
 
@@ -15,7 +16,7 @@ import (
 // has ended. It is answered as a duplicate, with the current state of the bucket.
 func (m *Machine) grantHold(op *operation, b *bucket, res *result) opError {
 	p := priceOf(&op.Op)
-	burstErr := p.checkBurst(b.set)
+	burstErr := op.checkBurst(b.set)
 	isRetry, e := m.isRetry(op)
 	var unpaid limitMask
 	switch {
@@ -25,28 +26,28 @@ func (m *Machine) grantHold(op *operation, b *bucket, res *result) opError {
 		res.Duplicate = true
 	case op.Kind == wire.Reserve && op.Hold.NoPermit && b.set.needsPermit && !b.set.off && !b.set.denies:
 		return errPermitRequired(b.set)
-	case op.Kind == wire.Acquire && !b.set.needsPermit && !b.set.denies:
-		return opErrorf(api.InvalidRequest, "policy %q has no concurrency limit, so it has no permits",
-			b.set.policyName)
+	case op.Kind == wire.Acquire && !b.set.needsPermit && !b.set.denies && !op.isBudget():
+		return errNoPermits(b.set)
 	case b.set.enforced() && burstErr.failed():
 		return burstErr
 	case b.set.enforced() && !b.allows(p):
 		res.Status = wire.StatusDenied
 		b.describeDenial(res, p, 0)
 		return opError{}
-	case !m.callerMemory.Fits(op.caller, holdBytes+len(b.key)+len(op.Costs)):
+	case !op.isBudget() && !m.callerMemory.Fits(op.caller, op.holdBytes(b)): // budgets have been checked together
 		return errOverQuota
 	default:
 		h := m.newHold(op, b)
 		h.uncharged = b.set.off || !b.allows(p)
+		m.recordHold(op, b, h, res)
 		if !h.uncharged {
 			unpaid = b.unpaid(p)
+			b.charge(p, 0)
+			m.payHold(b, h)
 		}
 		h.unpaid = unpaid
-		m.recordHold(op, b, h, res)
 		m.addHold(h)
 		if !h.uncharged {
-			b.charge(p, 0)
 			m.storeBucket(b)
 			m.tallyPrice(b, p)
 			m.holds.attachPermits(b)
@@ -65,13 +66,16 @@ func (m *Machine) grantHold(op *operation, b *bucket, res *result) opError {
 	return opError{}
 }
 
+// holdBytes returns how much of its caller's quota the hold of op needs.
+func (op *operation) holdBytes(b *bucket) int { return holdBytes + len(b.key) + len(op.Costs) }
+
 // newHold returns the hold that op asks for.
 func (m *Machine) newHold(op *operation, b *bucket) *hold {
 	return &hold{
 		Entry: holds.Entry{
-			ID: op.Hold.ID, Bucket: b.set.nameOf(strings.Clone(b.key)), Cost: op.Cost, Expires: m.expiryAfter(op.Hold.TTLMS),
+			ID: op.holdID(), Bucket: b.set.nameOf(strings.Clone(b.key)), Cost: op.Cost, Expires: m.expiryAfter(op.Hold.TTLMS),
 		},
-		kind: op.Kind, cancelOnExpiry: op.Hold.CancelOnExpiry,
+		kind: op.Kind, cancelOnExpiry: op.Hold.CancelOnExpiry, budget: op.Budget,
 		edition: b.edition, keyHash: op.keyHash,
 		costs:     wire.Costs(strings.Clone(string(op.Costs))),
 		createdAt: m.stamp, caller: op.caller,
@@ -83,14 +87,21 @@ func (m *Machine) expiryAfter(ttlMS int64) uint64 {
 	return m.stamp + min(uint64(ttlMS)*millisecond, math.MaxUint64-m.stamp)
 }
 
+func errNoPermits(s *limitSet) opError {
+	return opErrorf(api.InvalidRequest, "policy %q has no concurrency limit, so it has no permits", s.policyName)
+}
+
 func errPermitRequired(s *limitSet) opError {
 	return opErrorf(api.PermitRequired, "policy %q limits concurrency, so it needs a permit", s.policyName)
 }
 
-// errNotFromMemory returns the error for a lease or sync on a policy with a pool or a concurrency limit.
+// errNotFromMemory returns the error for a lease or sync with limits that need the store.
 func errNotFromMemory(s *limitSet) opError {
 	if s.needsPermit {
 		return errPermitRequired(s)
+	}
+	if !s.pooled {
+		return opErrorf(api.InvalidRequest, "policy %q has credits or headroom, so its tokens can't be leased", s.policyName)
 	}
 	return opErrorf(api.InvalidRequest, "policy %q has a pool, so its tokens can't be spent from memory", s.policyName)
 }
@@ -99,9 +110,9 @@ func errNotFromMemory(s *limitSet) opError {
 // operation created that hold.
 func (m *Machine) isRetry(op *operation) (bool, opError) {
 	var same bool // compare kinds too, because an attacker can craft equal fingerprints
-	if live := m.holds.Get(op.Hold.ID); live != nil {
+	if live := m.holds.Get(op.holdID()); live != nil {
 		same = live.kind == op.Kind && live.fingerprint() == op.fingerprint()
-	} else if ended := m.settled.Find(op.Hold.ID, m.stamp); ended != nil {
+	} else if ended := m.settled.Find(op.holdID(), m.stamp); ended != nil {
 		same = op.Kind != wire.Lease && ended.Fingerprint == op.fingerprint() // settled leases are never remembered
 	} else {
 		return false, opError{}
@@ -121,8 +132,8 @@ func (m *Machine) applyToHold(op *operation, res *result) opError {
 	if slot := op.Hold.ID.Slot(); !m.owned.has(slot) {
 		return m.errNotOwned(slot)
 	}
-	live := m.holds.Get(op.Hold.ID)
-	for ; live != nil && live.Expires <= m.stamp; live = m.holds.Get(op.Hold.ID) { // a lease may lapse first
+	live := m.firstHold(op.Hold.ID)
+	for ; live != nil && live.Expires <= m.stamp; live = m.firstHold(op.Hold.ID) { // a lease may lapse first
 		m.expireHold(live)
 	}
 	if live == nil {
@@ -134,14 +145,20 @@ func (m *Machine) applyToHold(op *operation, res *result) opError {
 	case wrongKind, live.kind == wire.Lease && needsReservation:
 		return errUnknownHold(op)
 	case op.Kind == wire.RenewPermit, op.Kind == wire.RenewReservation:
-		m.replaceHold(live, func(h *hold) { h.Expires = m.expiryAfter(op.Hold.TTLMS) })
+		for _, h := range m.holdsWith(live) {
+			m.replaceHold(h, func(h *hold) { h.Expires = m.expiryAfter(op.Hold.TTLMS) })
+		}
 		res.Status = wire.StatusRenewed
 	case live.kind == wire.Lease:
 		res.reportSettled(m.settleLease(live, op.Cost))
 	case live.costs != "" && op.Cost != 0:
 		return opError{api.InvalidRequest, "the reservation has a cost per limit, so commit it with costs"}
 	default:
-		if e := live.set.checkNames(op.Costs, live.costs); e.failed() {
+		var sets []*limitSet
+		for _, h := range m.holdsWith(live) {
+			sets = append(sets, h.set)
+		}
+		if e := checkNames(op.Costs, live.costs, sets...); e.failed() {
 			return e
 		}
 		res.reportSettled(m.settle(live, op.Kind, priceOf(&op.Op)))
@@ -181,20 +198,31 @@ func (res *result) reportSettled(ended *holds.Settled) {
 	res.holdResult = wire.HoldResult{Committed: ended.Committed, Refunded: ended.Refunded, Charged: ended.Charged}
 }
 
-// settle ends a hold and returns how it ended. p is the final price if by is wire.CommitHold.
-func (m *Machine) settle(live *hold, by wire.Kind, p price) *holds.Settled {
-	ended := holds.Settled{
-		ID: live.ID, EndedBy: by, Fingerprint: live.fingerprint(), FinalPrice: p.id(),
-		EndedAt: m.stamp, Caller: live.caller,
-	}
-	m.removeHold(live)
-	if live.kind == wire.Reserve {
-		if !live.uncharged {
-			m.settleReservation(live, p, &ended)
+// settle ends a hold with those of its other budgets, and returns how it ended, with the numbers of the budget that
+// cost most. p is the final price if by is wire.CommitHold.
+func (m *Machine) settle(live *hold, by wire.Kind, p price) (first *holds.Settled) {
+	for _, h := range m.holdsWith(live) {
+		ended := holds.Settled{
+			ID: h.ID, EndedBy: by, Fingerprint: h.fingerprint(), FinalPrice: p.id(), EndedAt: m.stamp, Caller: h.caller,
 		}
-		m.recordSettled(live, p, &ended)
+		if first == nil {
+			ended.ID = h.callersID()
+		}
+		m.removeHold(h)
+		if h.kind == wire.Reserve {
+			if !h.uncharged {
+				m.settleReservation(h, p, &ended)
+			} else if h.wasReset && h.set.creditLimit >= 0 {
+				m.settleAfterReset(h, p)
+			}
+			m.recordSettled(h, p, &ended)
+		}
+		first = cmp.Or(first, m.settled.Add(ended))
+		if ended.Committed+ended.Refunded > first.Committed+first.Refunded {
+			first.Committed, first.Refunded, first.Charged = ended.Committed, ended.Refunded, ended.Charged
+		}
 	}
-	return m.settled.Add(ended)
+	return first
 }
 
 // settleReservation changes the charge of h to final, and records the actual charge in ended. It may put each limit
@@ -218,6 +246,8 @@ func (m *Machine) settleReservation(h *hold, final price, ended *holds.Settled) 
 	}
 	b := new(bucket)
 	m.loadBucket(b, h.edition, h.Key, h.bucketHash())
+	stated := final // credits have no cap
+	returned, forAllowance := m.undoHoldPayment(b, h, final)
 	if uniform {
 		final.defaultCost = min(final.defaultCost, h.Cost+b.maxCharge())
 	}
@@ -229,8 +259,13 @@ func (m *Machine) settleReservation(h *hold, final price, ended *holds.Settled) 
 		}
 		estimate := h.price().forLimit(b.set, i)
 		cost := final.instead(name, estimate)
+		if b.drawsOnCredits(i) {
+			cost = stated.instead(name, estimate)
+		}
 		var refunded, charged int64
-		if cost < estimate {
+		if cost < estimate && h.paid.draws != nil && h.set.indexOf(name) == h.set.creditLimit {
+			refunded = returned + b.undoHold(i, forAllowance, h)
+		} else if cost < estimate {
 			unused[i] = estimate - cost
 			refunded = b.undoHold(i, unused[i], h)
 		} else {
@@ -251,7 +286,8 @@ func (m *Machine) settleReservation(h *hold, final price, ended *holds.Settled) 
 			ended.Committed = estimate + charged - refunded
 		}
 	}
-	if changed || mayWarn {
+	if changed || mayWarn || h.paid.draws != nil {
+		m.payCredits(b, m.madeAt(h))
 		m.storeBucket(b)
 	}
 	for i := range b.set.numKeyLimits {

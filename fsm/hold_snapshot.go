@@ -30,7 +30,10 @@ import (
 //	uvarint  a bit for each shadow limit that it wasn't charged to, if its set has shadow limits
 //	         The fields of format 4:
 //	uvarint  revision; uvarint a bit for each limit that it can give nothing back to
-//	u8       1 it has lapsed, 2 the ledger has recorded it, 4 as unconfirmed, 8 it was reset
+//	u8       1 it has lapsed, 2 the ledger has recorded it, 4 as unconfirmed, 8 it was reset,
+//	         16 it has drawn on credits, 32 it is one of several budgets
+//	         if it has drawn: uvarint tokens from the allowance; the draws of wire.AppendDraws
+//	         if it is a budget: u8 index, u8 count
 //	         if recorded: uvarint length, key; uvarint time of day; for each meter of its set, uvarint number
 //	         of the row, uvarint its imports
 const (
@@ -47,6 +50,8 @@ const (
 	flagRecorded    = 2
 	flagUnconfirmed = 4
 	flagWasReset    = 8
+	flagHasDraws    = 16
+	flagIsBudget    = 32
 )
 
 // sortedByID sorts holds in place.
@@ -87,11 +92,18 @@ func (c *Capture) writeHolds(numberOfSet []uint32, out *itemWriter) {
 
 func (h *hold) appendFormat4(dst []byte) []byte {
 	dst, u := binary.AppendUvarint(binary.AppendUvarint(dst, h.revision), uint64(h.unpaid)), h.usage
-	flags := codec.FlagIf(h.wasReset, flagWasReset)
-	if u == nil {
-		return append(dst, flags)
+	dst = append(dst, codec.FlagIf(h.wasReset, flagWasReset)|codec.FlagIf(u != nil, flagRecorded)|
+		codec.FlagIf(h.lapsed, flagLapsed)|codec.FlagIf(u != nil && u.unconfirmed, flagUnconfirmed)|
+		codec.FlagIf(h.paid.draws != nil, flagHasDraws)|codec.FlagIf(h.budget.Count != 0, flagIsBudget))
+	if h.paid.draws != nil {
+		dst = wire.AppendDraws(binary.AppendUvarint(dst, uint64(h.paid.allowance)), h.paid.draws)
 	}
-	dst = append(dst, flags|flagRecorded|codec.FlagIf(h.lapsed, flagLapsed)|codec.FlagIf(u.unconfirmed, flagUnconfirmed))
+	if h.budget.Count != 0 {
+		dst = append(dst, h.budget.Index, h.budget.Count)
+	}
+	if u == nil {
+		return dst
+	}
 	dst = binary.AppendUvarint(codec.AppendString(dst, u.key), uint64(u.at))
 	for _, mark := range u.marks {
 		dst = binary.AppendUvarint(binary.AppendUvarint(dst, uint64(mark.Number)), uint64(mark.Imports))
@@ -102,6 +114,15 @@ func (h *hold) appendFormat4(dst []byte) []byte {
 func (h *hold) readFormat4(r *codec.Reader) {
 	h.revision, h.unpaid = r.Uvarint(), limitMask(r.Number(0, 1<<maxLimits-1))
 	flags := r.Byte()
+	if flags&flagHasDraws != 0 {
+		h.paid = payment{r.Number(0, api.MaxCost), wire.ReadDraws(r)}
+	}
+	if flags&flagIsBudget != 0 {
+		h.budget = wire.Budget{Index: r.Byte(), Count: uint8(r.Number(2, wire.MaxBudgets))}
+		if h.budget.Index >= h.budget.Count || h.kind == wire.Lease {
+			r.Fail(codec.ErrMalformed)
+		}
+	}
 	if h.wasReset = flags&flagWasReset != 0; flags&flagRecorded == 0 {
 		return
 	}

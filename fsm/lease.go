@@ -66,7 +66,7 @@ func (m *Machine) grantLease(op *operation, b *bucket, res *result) opError {
 		res.Duplicate = true
 		res.holdResult.Granted = m.holds.Get(op.Hold.ID).Cost
 		m.describeLease(op, m.holds.Get(op.Hold.ID), res)
-	case !b.set.off && !b.set.denies && (b.set.needsPermit || b.set.pooled):
+	case !b.set.off && !b.set.denies && b.set.needsStore():
 		return errNotFromMemory(b.set)
 	case !b.set.off && need > b.set.minBurst: // even in shadow mode; callers send such a cost as a take
 		return errExceedsBurst(need, b.set.minBurst, b.set)
@@ -173,6 +173,9 @@ func (b *bucket) clamp() {
 
 // canLend reports whether a take at price p may wait for its tokens.
 func (b *bucket) canLend(p price) bool {
+	if i := b.set.creditLimit; i >= 0 && max(0, b.left(i)) < p.forLimit(b.set, i) {
+		return false
+	}
 	if b.leasedTokens == 0 {
 		return true
 	}

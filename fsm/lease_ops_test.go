@@ -14,7 +14,7 @@ func TestALeaseIsNotARetryOfAReservation(t *testing.T) {
 	r.applyOp(0, s, holdOp(wire.Reserve, "k", 1, 1))
 	r.applyOp(0, s, holdOp(wire.CommitHold, "k", 1, 1))
 	for _, set := range r.m.sets.byBytes {
-		r.m.settled.Find(holdID("k", 1), 0).Fingerprint = fingerprint(wire.Lease, set, api.Hash("k"), price{})
+		r.m.settled.Find(holdID("k", 1), 0).Fingerprint = fingerprint(wire.Lease, set, api.Hash("k"), price{}, wire.Budget{})
 	}
 	if res := r.applyOp(0, s, holdOp(wire.Lease, "k", 1, 1)); res.Code != api.RequestIDReused {
 		t.Errorf("lease: got %+v, want request-id-reused", res)

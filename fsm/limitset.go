@@ -40,6 +40,8 @@ type limitSet struct {
 	limitsHash   uint64    // sets with equal limits share their overflow buckets
 	minBurst     int64     // the largest cost that can pass
 	needsPermit  bool      // it has a concurrency limit, so it must be used through permits
+	creditLimit  int       // the index of the limit with credits, or -1
+	headroom     []int64   // see headroom.go
 	plain        bool      // see shortcut.go
 	hasTokens    bool      // it has a limit of another kind that is not a shadow limit
 
@@ -125,7 +127,7 @@ func decodeLimitSet(encoded string, format uint8) (*limitSet, error) {
 		leaseTTLMS: set.LeaseTTLMS, maxKeys: set.MaxKeys, denies: set.Action == wire.Deny,
 		acts: set.Action != wire.NoAction, blockForMS: set.BlockForMS,
 	}
-	s.warnings = warningsOf(&set)
+	s.warnings, s.creditLimit, s.headroom = warningsOf(&set), set.CreditLimit(), headroomOf(&set)
 	z := calendar.NewZone(set.Zone)
 	s.limitsHash = api.Hash(string(wire.AppendLimitSet(nil, &wire.LimitSet{Limits: set.Limits})))
 	s.nameHash = table.HashOfPolicy(set.Policy)
@@ -145,7 +147,7 @@ func decodeLimitSet(encoded string, format uint8) (*limitSet, error) {
 		if l.Shadow {
 			s.shadowLimits |= 1 << i
 		}
-		if l.Shadow || s.denies { // no cost is too high
+		if l.Shadow || l.Credits || s.denies { // no cost is too high
 			continue
 		}
 		if !lim.CountsPermits() {
@@ -197,6 +199,14 @@ func checkSet(set *wire.LimitSet) opError {
 
 // enforced reports whether the limits can deny a take.
 func (s *limitSet) enforced() bool { return !s.off && !s.shadow }
+
+// needsStore reports whether no lease can stand in for the limits.
+func (s *limitSet) needsStore() bool {
+	return s.needsPermit || s.pooled || s.creditLimit >= 0 || s.headroom != nil
+}
+
+// hasReceipts reports whether takes get receipts.
+func (s *limitSet) hasReceipts() bool { return s.meters != nil || s.creditLimit >= 0 }
 
 // indexOf returns the index of the limit with this name, or -1.
 func (s *limitSet) indexOf(name string) int { return slices.Index(s.limitNames, name) }

@@ -40,16 +40,18 @@ type effects struct {
 // buffers is memory that Apply reuses, to save allocations. Each field's comment names the only function that
 // accesses it directly; others get it as an argument.
 type buffers struct {
-	entry  opsEntry                     // applyOps
-	reply  replyWriter                  // applyBatch
-	ops    [table.MaxPrefetch]operation // applyEach
-	takes  [table.MaxPrefetch]plainTake // applyEach
-	hashes [table.MaxPrefetch]uint64    // applyEach
-	bucket bucket                       // applyEach
-	swept  bucket                       // sweep
-	result result                       // applyEach
-	tally  bucket                       // putTally
-	marks  []wire.Mark                  // recordServed
+	entry   opsEntry                     // applyOps
+	reply   replyWriter                  // applyBatch
+	ops     [table.MaxPrefetch]operation // applyEach, decodeAhead
+	takes   [table.MaxPrefetch]plainTake // applyEach, decodeAhead
+	hashes  [table.MaxPrefetch]uint64    // applyEach, decodeAhead
+	budgets transaction                  // applyRequest
+	bucket  bucket                       // applyRequest
+	swept   bucket                       // sweep
+	result  result                       // applyRequest
+	tally   bucket                       // putTally
+	draws   []wire.Draw                  // payCredits
+	marks   []wire.Mark                  // recordServed
 }
 
 // Applied is the result of an entry.

@@ -1,10 +1,7 @@
 package fsm
 
 import (
-	"slices"
-
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/fsm/internal/table"
 	"github.com/rlstore/rlstore/fsm/retries"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -14,6 +11,8 @@ type operation struct {
 	wire.Op        // aliases the entry
 	caller  uint64 // see wire.Batch
 	offset  uint32 // its number in the entry
+
+	sharesReceipt bool // another budget of its request has receipts
 
 	// These locate its bucket. An operation on a hold has none of them, because the hold knows its bucket.
 	edition
@@ -25,54 +24,18 @@ type operation struct {
 // locate finds the slot and the bucket of op's key under some limits.
 func (op *operation) locate(e edition) {
 	op.keyHash, op.slot = e.set.keyHashAndSlot(op.Key)
-	op.edition, op.bucketHash = e, e.set.bucketHash(op.keyHash)
+	op.edition, op.bucketHash, op.sharesReceipt = e, e.set.bucketHash(op.keyHash), false
 }
 
-// applyEach applies the operations of a batch in order. It decodes several at a time, to prefetch their records.
-func (m *Machine) applyEach(in *batch, reply *replyWriter) error {
-	buf, usedOps := &m.buffers, 0
-	metered := slices.ContainsFunc(in.sets, func(e edition) bool { return e.set.meters != nil })
-	for in.decoded < in.N {
-		first, n := in.decoded, min(table.MaxPrefetch, in.N-in.decoded)
-		for i := range n {
-			var plain bool
-			if !m.options.noShortcut {
-				buf.hashes[i], plain = in.cutPlainTake(&buf.takes[i])
-			}
-			if !plain {
-				if err := in.decodeNext(&buf.ops[i]); err != nil {
-					return err
-				}
-				buf.hashes[i] = buf.ops[i].bucketHash
-			}
-		}
-		if n > 1 {
-			if m.table.Prefetch(buf.hashes[:n]); metered {
-				m.ledger.Prefetch(buf.hashes[:n])
-			}
-		}
-		for i := range n {
-			op := &buf.ops[i]
-			if t := &buf.takes[i]; t.edition != nil {
-				if t.set.plain && m.takePlain(t, buf.hashes[i], reply) {
-					continue
-				}
-				t.expand(op, buf.hashes[i])
-				op.caller, op.offset = in.CallerID, in.offset+uint32(first+i)
-			}
-			buf.result.reset()
-			if e := m.applyOp(op, &buf.bucket, &buf.result); e.failed() {
-				reply.addErrors(e, 1)
-			} else {
-				reply.add(&buf.result)
-			}
-			usedOps = max(usedOps, i+1)
-		}
+// getsReceipt reports whether a take is recorded and described if its bucket has these limits.
+func (op *operation) getsReceipt(s *limitSet) bool { return s.hasReceipts() || op.sharesReceipt }
+
+// checkBurst returns an error if op can never pass these limits.
+func (op *operation) checkBurst(s *limitSet) opError {
+	if op.Kind == wire.Peek && op.Cost == 0 {
+		return opError{}
 	}
-	buf.bucket.key = "" // so that the entry can be freed
-	clear(buf.takes[:min(in.N, len(buf.takes))])
-	clear(buf.ops[:usedOps])
-	return nil
+	return priceOf(&op.Op).checkBurst(s, op.Priority)
 }
 
 // applyOp applies an operation that is not in an atomic batch. It loads the operation's bucket into b.
@@ -101,7 +64,7 @@ func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
 		return op.set.err
 	}
 	if op.Costs != "" && !op.set.off && (op.Kind != wire.SetUsed || op.set.meters == nil) { // an import may name a meter
-		if e := op.set.checkNames(op.Costs, ""); e.failed() {
+		if e := checkNames(op.Costs, "", op.set); e.failed() {
 			return e
 		}
 	}
@@ -111,12 +74,15 @@ func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
 		return opError{}
 	}
 	m.loadBucket(b, op.edition, op.Key, op.bucketHash)
+	if op.Kind.ChangesCredits() {
+		return m.changeCredits(op, b, res)
+	}
 	if op.Kind == wire.Reset {
 		m.reset(op, b)
 		res.Status = wire.StatusReset
 		return opError{}
 	}
-	b.blockedFor = m.blockedFor(op, b.set)
+	b.blockedFor, b.priority = m.blockedFor(op, b.set), op.Priority
 	if m.needsOverflowBucket(b) && op.Kind != wire.SetUsed && b.blockedFor == 0 {
 		m.loadOverflow(b, op)
 		res.overflow = true
@@ -124,6 +90,17 @@ func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
 	if op.Kind.MovesTokensOfKey() && m.adHocIsFull(b) {
 		return errAdHocFull
 	}
+	if e := m.decide(op, b, res); e.failed() {
+		return e
+	}
+	if op.RequestID != "" {
+		m.saveResult(op, res)
+	}
+	return opError{}
+}
+
+// decide applies an operation to the bucket that was chosen for it, and completes its result.
+func (m *Machine) decide(op *operation, b *bucket, res *result) opError {
 	if e := m.applyToBucket(op, b, res); e.failed() {
 		return e
 	}
@@ -137,22 +114,21 @@ func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
 	}
 	res.edition = b.edition
 	m.applyBlock(op, b, res)
-	if op.RequestID != "" {
-		m.saveResult(op, res)
-	}
+	m.warnIfDenied(op, b, res)
+	res.fitTo(op)
 	return opError{}
 }
 
 // applyToBucket applies an operation to its loaded bucket, stores the bucket if it has changed, and records the usage.
 func (m *Machine) applyToBucket(op *operation, b *bucket, res *result) (e opError) {
 	var before *perLimit // only where the charge can differ from the price, and that matters
-	if b.set.keeps != nil || op.Overdraw && b.set.meters != nil {
+	if b.set.keeps != nil || op.Overdraw && op.getsReceipt(b.set) {
 		before = new(b.used())
 	}
 	changed := false
 	switch op.Kind {
 	case wire.Take:
-		if changed, e = b.take(&op.Op, res, priceOf(&op.Op).checkBurst(b.set)); !e.failed() && b.set.meters != nil {
+		if changed, e = b.take(&op.Op, res, op.checkBurst(b.set)); !e.failed() && op.getsReceipt(b.set) {
 			m.recordTake(op, b, res, before)
 		}
 	case wire.Refund:
@@ -162,7 +138,7 @@ func (m *Machine) applyToBucket(op *operation, b *bucket, res *result) (e opErro
 			m.recordSync(op, b, res)
 		}
 	case wire.Peek:
-		if op.WantsReceipt && b.set.meters != nil {
+		if op.WantsReceipt && b.set.hasReceipts() {
 			res.Receipt = new(wire.Charge).Receipt("", "")
 		}
 		return b.peek(op, res)

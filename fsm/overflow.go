@@ -83,5 +83,5 @@ func isBaseline(key string) bool { return isOverflowKey(key) && len(key) == over
 
 // needsOverflowBucket reports whether a loaded bucket is new, and there is no room to store it.
 func (m *Machine) needsOverflowBucket(b *bucket) bool {
-	return !b.place.Found && !b.revived && !m.hasRoom(b.set, b.key)
+	return !b.place.Found && !b.revived && b.credits.wallet == nil && !m.hasRoom(b.set, b.key)
 }

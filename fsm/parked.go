@@ -103,6 +103,7 @@ func (s *limitSet) encodeWithOnly(i int) string {
 	set, _, _ := wire.CutLimitSet(s.encoded) // it was decoded before
 	limits := append([]wire.Limit{set.Limits[i]}, set.Limits[s.numKeyLimits:]...)
 	limits[0].Shadow, limits[0].WarnAt, limits[0].Keep = false, 0, 0
+	clear(limits[0].MoreWarnAt[:])
 	only := wire.LimitSet{Policy: set.Policy, Limits: limits, Zone: set.Zone, PoolLimits: set.PoolLimits}
 	return string(wire.AppendLimitSet(nil, &only))
 }

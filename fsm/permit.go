@@ -29,6 +29,23 @@ func (hs *holdStore) attachPermits(b *bucket) {
 	}
 }
 
+// countPermit makes a copy of a bucket count one more permit, which expires at a stamp.
+func (b *bucket) countPermit(expires uint64) {
+	for i := range b.set.limits {
+		if v := &b.levels[i]; b.set.limits[i].CountsPermits() {
+			v.Tokens, v.NextPermit = v.Tokens-1, expires
+		}
+	}
+}
+
+// permitWait returns the nanoseconds until fewer than some permits are held, or none.
+func (b *bucket) permitWait(permits int64) uint64 {
+	if over := int64(len(b.permits)) - max(1, permits); over >= 0 {
+		return b.permits[over].Expires - b.at.Stamp
+	}
+	return 0
+}
+
 // clearPermits resets the concurrency levels to fresh, which is how they are stored.
 func (b *bucket) clearPermits() {
 	for i := range b.set.limits {

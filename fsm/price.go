@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
@@ -39,6 +40,14 @@ func (p price) forLimit(s *limitSet, i int) int64 {
 	return p.named.Of(s.limitNames[i], p.defaultCost)
 }
 
+// forCredits returns the cost for the limit with credits, or the default if s has none.
+func (p price) forCredits(s *limitSet) int64 {
+	if s.creditLimit < 0 {
+		return p.defaultCost
+	}
+	return p.forLimit(s, s.creditLimit)
+}
+
 // required is like forLimit, but a concurrency limit always needs one permit.
 func (p price) required(s *limitSet, i int) int64 {
 	if s.limits[i].CountsPermits() {
@@ -57,34 +66,42 @@ func (p price) id() int64 {
 }
 
 // checkBurst returns an error if the price would be denied no matter how long the caller waits.
-func (p price) checkBurst(s *limitSet) opError {
-	if p.named == "" {
+func (p price) checkBurst(s *limitSet, priority bool) opError {
+	if p.named == "" && s.headroom == nil {
 		if p.defaultCost > s.minBurst {
 			return errExceedsBurst(p.defaultCost, s.minBurst, s)
 		}
 		return opError{}
 	}
-	for i, l := range s.limits {
-		if cost := p.required(s, i); cost > l.Burst && !s.isShadow(i) && !s.denies {
+	for i := range s.limits {
+		switch cost, burst := p.required(s, i), s.limits[i].Burst; {
+		case s.isShadow(i) || s.denies || i == s.creditLimit:
+		case cost > burst:
 			return opErrorf(api.CostExceedsBurst,
-				"the cost for %q is %d, but that limit allows at most %d at once", s.limitNames[i], cost, l.Burst)
+				"the cost for %q is %d, but that limit allows at most %d at once", s.limitNames[i], cost, burst)
+		case cost > burst-s.reserved(i, priority):
+			return opErrorf(api.CostExceedsBurst, "the cost for %q is %d, but that limit keeps %d of its %d for requests with priority",
+				s.limitNames[i], cost, s.headroom[i], burst)
 		}
 	}
 	return opError{}
 }
 
-// checkNames looks for typos in costs. An override may have fewer limits than its policy, so an unknown name counts
-// as a typo only if some limit is also missing a cost. Names in checked are known to be valid.
-func (s *limitSet) checkNames(costs, checked wire.Costs) opError {
+// checkNames looks for typos in the costs of a request, which has a set for each budget. An override may have fewer limits
+// than its policy, so an unknown name counts as a typo only if some limit is also missing a cost. Names in checked are
+// known to be valid.
+func checkNames(costs, checked wire.Costs, sets ...*limitSet) opError {
 	for name := range costs.All() {
-		if s.indexOf(name) >= 0 || checked.Of(name, -1) >= 0 {
+		if checked.Of(name, -1) >= 0 || slices.ContainsFunc(sets, func(s *limitSet) bool { return s.indexOf(name) >= 0 }) {
 			continue
 		}
-		for i, l := range s.limits {
-			if !l.CountsPermits() && !s.isShadow(i) && costs.Of(s.limitNames[i], -1) < 0 {
-				return opErrorf(api.InvalidRequest,
-					"policy %q has no limit %q for this key; its limits are %s",
-					s.policyName, name, strings.Join(s.limitNames, ", "))
+		for _, s := range sets {
+			for i, l := range s.limits {
+				if !l.CountsPermits() && !s.isShadow(i) && costs.Of(s.limitNames[i], -1) < 0 {
+					return opErrorf(api.InvalidRequest,
+						"policy %q has no limit %q for this key; its limits are %s",
+						s.policyName, name, strings.Join(s.limitNames, ", "))
+				}
 			}
 		}
 	}

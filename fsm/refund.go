@@ -14,7 +14,8 @@ import (
 // A refund with a receipt undoes one take, whatever the limits say by now:
 //
 //   - It returns its own cost, but no more than the take's.
-//   - It lowers the rows in which the take was recorded. If a reset or a restore has erased the take, it does nothing at all.
+//   - It lowers the rows in which the take was recorded. If a reset or a restore has erased the take, it does nothing at all,
+//     except that credits return after a reset.
 //   - The limits get tokens back as from a cancelled reservation, so a window that has begun since gets none. What an
 //     overdraw or a shadow limit hasn't paid comes off first.
 //   - If the take was charged to an overflow bucket and the refund isn't, or the other way round, the limits get nothing.
@@ -23,18 +24,29 @@ import (
 // refund applies a refund and describes the bucket in res. It reports whether b has changed.
 func (m *Machine) refund(op *operation, b *bucket, res *result) (changed bool, e opError) {
 	var given perLimit
-	switch {
-	case op.Receipt != "" && !op.Receipt.IsFor(b.set.policyName, op.Key):
-		return false, opError{api.InvalidRequest, "the receipt is for another policy or key, or it is damaged"}
+	hasWallet := b.credits.wallet != nil && !b.set.acts
+	switch e := op.checkReceipt(); {
+	case e.failed():
+		return false, e
 	case op.Receipt != "":
 		m.undoTake(op, b, res, &given)
 	case !b.set.off || m.format < 4:
 		m.refundCurrent(op, b, res, &given)
 	}
+	if hasWallet {
+		m.closeWallet(b, m.openWallet(b)) // what the allowance has got back pays a debt first
+	}
 	res.Status = wire.StatusRefunded
 	b.describeForCost(res, 1)
 	res.Refunded = given[res.BindingIndex]
-	return slices.Max(given[:]) > 0, opError{}
+	return slices.Max(given[:]) > 0 || hasWallet, opError{}
+}
+
+func (op *operation) checkReceipt() opError {
+	if op.Receipt != "" && !op.Receipt.IsFor(op.set.policyName, op.Key) {
+		return opError{api.InvalidRequest, "the receipt is for another policy or key, or it is damaged"}
+	}
+	return opError{}
 }
 
 func (m *Machine) refundCurrent(op *operation, b *bucket, res *result, given *perLimit) {
@@ -51,7 +63,11 @@ func (m *Machine) refundCurrent(op *operation, b *bucket, res *result, given *pe
 	}
 	for i := range b.set.limits {
 		l, v := &b.set.limits[i], &b.levels[i]
-		given[i] = l.Refund(v, p.forLimit(b.set, i))
+		tokens := p.forLimit(b.set, i)
+		if b.drawsOnCredits(i) && b.credits.wallet != nil {
+			given[i], tokens = m.refundCredits(b, tokens)
+		}
+		given[i] += l.Refund(v, tokens)
 		if b.leasedTokens != 0 {
 			given[i] -= l.Clamp(v, b.at.Stamp, b.leasedTokens)
 		}
@@ -64,14 +80,24 @@ func (m *Machine) undoTake(op *operation, b *bucket, res *result, given *perLimi
 		return
 	}
 	asked, taken := priceOf(&op.Op), price{c.Cost, c.Costs}
-	if c.Recorded && m.undoUsage(op, b, &c, res.overflow) || !c.Charged || (c.Source == wire.FromOverflow) != isOverflowKey(b.key) {
+	erased := c.Recorded && m.undoUsage(op, b, &c, res.overflow)
+	forAllowance := int64(api.MaxCost)
+	if c.Draws != nil && !isOverflowKey(b.key) {
+		tokens := min(asked.forCredits(b.set), taken.forCredits(b.set))
+		given[max(0, b.set.creditLimit)], forAllowance = m.undoPayment(b, payment{c.Allowance, c.Draws}, tokens, c.At, !erased)
+	}
+	if erased || !c.Charged || (c.Source == wire.FromOverflow) != isOverflowKey(b.key) {
 		return
 	}
 	// The time of day survives a restore, unlike cluster time. A take that has waited was charged to a later window.
 	chargedAt := b.at.Stamp - uint64(max(0, b.at.Wall-c.At-c.WaitNS))
 	for i, name := range b.set.limitNames {
-		if tokens := min(asked.of(name), taken.of(name)) - c.Unpaid.Of(name, 0); tokens > 0 {
-			given[i] = b.undoCharge(i, tokens, &b.set.limits[i], chargedAt)
+		tokens := min(asked.of(name), taken.of(name)) - c.Unpaid.Of(name, 0)
+		if i == b.set.creditLimit {
+			tokens = min(tokens, forAllowance)
+		}
+		if tokens > 0 {
+			given[i] += b.undoCharge(i, tokens, &b.set.limits[i], chargedAt)
 		}
 	}
 }

@@ -38,6 +38,8 @@ type result struct {
 	overflow    bool      // an overflow bucket made the decision
 	paid        bool      // the take has passed, and was charged
 	unpaid      limitMask // shadow limits that a paid take was not charged to
+	exhausted   limitMask // see bucket.exhausted; only for a denial
+	payment     payment   // of a take
 	holdResult  wire.HoldResult
 	receipt     []byte // the memory of Receipt
 }
@@ -47,6 +49,13 @@ func (res *result) reset() {
 	limits, receipt := res.Limits[:0], res.receipt
 	*res = result{}
 	res.Limits, res.receipt = limits, receipt
+}
+
+// fitTo removes what the sender of op may not understand.
+func (res *result) fitTo(op *operation) {
+	if !op.WantsReceipt {
+		res.Receipt, res.Credits = "", 0
+	}
 }
 
 // estimateReplyBytes returns a capacity that the replies to these batches rarely exceed.

@@ -13,12 +13,19 @@ import (
 )
 
 // reset fills a key's limits, including the parked ones, ends its block, and removes its holds. It also sets its
-// current rows to 0.
+// current rows to 0. The credits of its reservations return. Spent credits and debts stay.
 //
 // With KeepUsage, it only fills the limits. The block and the rows stay, and so do reservations, because their commits
 // are still usage. They no longer count against any limit. In both cases, a lease may lapse; see [Machine.endLease].
 func (m *Machine) reset(op *operation, b *bucket) {
 	m.followMeters(b)
+	m.payCredits(b, b.at.Wall)
+	holds := m.holds.Of(op.set.nameOf(op.Key))
+	if !op.KeepUsage {
+		for _, h := range sortedByID(holds) {
+			m.undoHoldPayment(b, h, price{})
+		}
+	}
 	m.deleteRecord(b)
 	m.forgetParked(b, func(*limitSet) bool { return true })
 	if !op.KeepUsage {
@@ -26,7 +33,7 @@ func (m *Machine) reset(op *operation, b *bucket) {
 		m.clearTallies(b)
 		m.resetRows(op, b)
 	}
-	for _, h := range m.holds.Of(op.set.nameOf(op.Key)) {
+	for _, h := range holds {
 		switch {
 		case h.lapsed:
 		case h.kind == wire.Lease && (!op.KeepUsage || h.usage == nil || h.usage.unconfirmed):
@@ -36,6 +43,10 @@ func (m *Machine) reset(op *operation, b *bucket) {
 		default:
 			m.removeHold(h)
 		}
+	}
+	if b.credits.debt > 0 { // the new allowance pays it now, because the key may not return in this window
+		m.loadBucket(b, b.edition, b.key, b.place.Hash)
+		m.storeBucket(b)
 	}
 }
 

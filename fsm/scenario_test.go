@@ -3,6 +3,7 @@ package fsm
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -21,13 +22,17 @@ import (
 // a snapshot after every command. -rewrite updates the results. Commands:
 //
 //	policy NAME REVISION [shadow|off] [max_keys=N] [lease_ttl=DURATION] [zone=NAME] [block_for=DURATION,...] [allow|deny]
-//	    Lines: LIMIT RATE PER BURST [fixed|sliding|concurrency] [warn=PERCENT] [shadow].
+//	    Lines: LIMIT RATE PER BURST [fixed|sliding|concurrency] [warn=PERCENT,...] [shadow]
+//	    [credits] [keep] [headroom=PERCENT].
 //	    The last limit may be named pool.
 //	    PER is 0s for a month. A policy without lines is unknown.
 //	KIND POLICY KEY [COST] [LIMIT:COST]... [id=ID] [wait=DURATION] [overdraw]
-//	    [hold=N] [ttl=DURATION] [need=N] [cancel-on-expiry]
+//	    [hold=N] [ttl=DURATION] [need=N] [cancel-on-expiry] [priority] [also=POLICY/KEY]...
+//	    [receipt=NAME] [grant=ID] [expires=DURATION] [keep-usage]
+//	    A take saves its receipts under a name, and a refund sends them. A grant expires that long after 1970.
 //	    An operation, such as take or commit; see [wire.Kind.String]. The default ttl is a minute.
 //	batch [atomic] [caller=N] [session=ID:SEQ:ACKED]   lines: operations
+//	credits POLICY           lists the grants and the usage
 //	stale OPERATION          without the log
 //	advance DURATION         cluster time; may be negative
 //	clock DATE TIME          sets the time of day, in UTC
@@ -42,7 +47,7 @@ import (
 func TestScenarios(t *testing.T) {
 	datadriven.Walk(t, "testdata/scenarios", func(t *testing.T, path string) {
 		for _, restart := range []bool{false, true} {
-			s := &scenario{rig: newRig(t), sets: map[string]*policy.Set{}}
+			s := &scenario{rig: newRig(t), sets: map[string]*policy.Set{}, receipts: map[string]wire.Receipt{}}
 			datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 				s.t = t
 				if restart {
@@ -56,8 +61,9 @@ func TestScenarios(t *testing.T) {
 
 type scenario struct {
 	*rig
-	now  time.Duration
-	sets map[string]*policy.Set
+	now      time.Duration
+	sets     map[string]*policy.Set
+	receipts map[string]wire.Receipt // by name and policy
 }
 
 func (s *scenario) run(words []string, input string) string {
@@ -75,6 +81,8 @@ func (s *scenario) run(words []string, input string) string {
 		s.sets[args[0]] = parseSet(args, input)
 	case "batch":
 		return s.batch(args, input)
+	case "credits":
+		return s.formatCredits(s.sets[args[0]])
 	case "stale":
 		return formatReply(decodeReply(s.m.StalePeek(s.parseOp(args))))
 	case "advance":
@@ -141,11 +149,22 @@ func parseSet(args []string, limits string) *policy.Set {
 		f := strings.Fields(line)
 		l := wire.Limit{Name: f[0], Rate: number(f[1]), PerNS: int64(duration(f[2])), Burst: number(f[3])}
 		for _, option := range f[4:] {
-			if percent, ok := strings.CutPrefix(option, "warn="); ok {
-				l.WarnAt = uint8(number(percent))
-			} else if option == "shadow" {
+			switch name, value, _ := strings.Cut(option, "="); name {
+			case "warn":
+				percents := strings.Split(value, ",")
+				l.WarnAt = uint8(number(percents[0]))
+				for i, p := range percents[1:] {
+					l.MoreWarnAt[i] = uint8(number(p))
+				}
+			case "headroom":
+				l.Headroom = uint8(number(value))
+			case "shadow":
 				l.Shadow = true
-			} else {
+			case "credits":
+				l.Credits = true
+			case "keep":
+				l.Keep = 12
+			default:
 				l.Algorithm = lookUp(algorithms, option)
 			}
 		}
@@ -160,13 +179,14 @@ func parseSet(args []string, limits string) *policy.Set {
 func (s *scenario) parseOp(words []string) (wire.Op, *policy.Set) {
 	op, set := wire.Op{Key: words[2]}, s.sets[words[1]]
 	for ; op.Kind.String() != words[0]; op.Kind++ {
-		if op.Kind > wire.RenewReservation {
+		if op.Kind > wire.VoidCredits {
 			s.t.Fatalf("unknown command %s", words[0])
 		}
 	}
 	if op.Kind.MovesTokensOfKey() {
 		op.Cost = 1
 	}
+	op.Grant, op.WantsReceipt = new(wire.Grant), set.CreditLimit() >= 0
 	hold, holdNumber, costs := &wire.HoldArgs{TTLMS: 60_000, Need: 1}, 0, map[string]int64{}
 	for _, option := range words[3:] {
 		switch name, value, _ := strings.Cut(option, "="); name {
@@ -174,6 +194,20 @@ func (s *scenario) parseOp(words []string) (wire.Op, *policy.Set) {
 			op.RequestID = value
 		case "wait":
 			op.MaxWaitMS = duration(value).Milliseconds()
+		case "also": // see batch
+			op.WantsReceipt = true
+		case "priority":
+			op.Priority = true
+		case "keep-usage":
+			op.KeepUsage = true
+		case "grant":
+			op.Grant.ID = value
+		case "expires":
+			op.Grant.ExpiresAt = int64(duration(value).Seconds())
+		case "receipt":
+			if op.Kind == wire.Refund {
+				op.Receipt = lookUp(s.receipts, value+set.Policy)
+			}
 		case "overdraw":
 			op.Overdraw = true
 		case "hold":
@@ -194,7 +228,7 @@ func (s *scenario) parseOp(words []string) (wire.Op, *policy.Set) {
 	}
 	// The encoding leaves out the fields that the kind doesn't have.
 	hold.ID = holdID(op.Key, holdNumber).WithSlot(set.Slot(op.Key))
-	op.Hold, op.Costs = hold, wire.NewCosts(costs)
+	op.Hold, op.Costs, op.Grant.Amount = hold, wire.NewCosts(costs), op.Cost
 	return op, set
 }
 
@@ -214,16 +248,68 @@ func (s *scenario) batch(options []string, lines string) string {
 		}
 	}
 	var sets []*policy.Set
+	var receiptNames []string
 	for line := range strings.Lines(lines) {
-		op, set := s.parseOp(strings.Fields(line))
-		op.PolicyIndex, sets = len(sets), append(sets, set)
-		b.Add(op)
+		words := strings.Fields(line)
+		budgets := append([]string{words[1] + "/" + words[2]}, valuesOf(words, "also=")...)
+		for i, budget := range budgets {
+			words[1], words[2], _ = strings.Cut(budget, "/")
+			op, set := s.parseOp(words)
+			if len(budgets) > 1 {
+				op.Budget = wire.Budget{Index: uint8(i), Count: uint8(len(budgets))}
+			}
+			op.PolicyIndex, sets = len(sets), append(sets, set)
+			receiptNames = append(receiptNames, strings.Join(valuesOf(words, "receipt="), "")+set.Policy)
+			b.Add(op)
+		}
 	}
-	out := formatReply(s.applyBatch(uint64(s.now), b, sets...))
+	results, reply := s.applyBatch(uint64(s.now), b, sets...)
+	for i, r := range results {
+		if r.Receipt != "" {
+			s.receipts[receiptNames[i]] = r.Receipt
+		}
+	}
+	out := formatReply(results, reply)
 	for _, e := range s.last.Events {
-		out += fmt.Sprintf("warning: key %q, limit %s, used %d of %d\n", e.Key, e.LimitName, e.Used, e.Limit)
+		out += fmt.Sprintf("warning: key %q, limit %s, used %d of %d", e.Key, e.LimitName, e.Used, e.Limit)
+		out += textIf(e.Threshold == "100%", ", which counts as 100%") + "\n"
 	}
 	return out
+}
+
+func valuesOf(words []string, prefix string) (values []string) {
+	for _, word := range words {
+		if value, ok := strings.CutPrefix(word, prefix); ok {
+			values = append(values, value)
+		}
+	}
+	return values
+}
+
+func (s *scenario) formatCredits(set *policy.Set) string {
+	var lines []string
+	for stripe := range UsageStripes {
+		list := s.m.ReadCredits(set, "", uint64(s.now), stripe)
+		for _, g := range list.Grants {
+			lines = append(lines, formatGrant(g))
+		}
+		if list.Debt > 0 {
+			lines = append(lines, fmt.Sprint("debt ", list.Debt))
+		}
+	}
+	reader := s.m.ReadUsage(set, "", uint64(s.now))
+	for rows, ok := reader.Next(); ok; rows, ok = reader.Next() {
+		for _, u := range rows {
+			lines = append(lines, fmt.Sprintf("usage of %s %s from %v: %d, from credits %d",
+				u.Key, u.LimitName, time.Duration(u.Start), u.Used, u.FromCredits))
+		}
+	}
+	slices.Sort(lines)
+	return strings.Join(lines, "\n")
+}
+
+func formatGrant(g api.Grant) string {
+	return fmt.Sprintf("grant %s: %d left, %d spent, %d expired, %d voided", g.ID, g.Remaining, g.Spent, g.Expired, g.Voided)
 }
 
 func formatReply(results []wire.Result, reply *wire.Reply) (out string) {
@@ -234,6 +320,7 @@ func formatReply(results []wire.Result, reply *wire.Reply) (out string) {
 			out += formatLimits(&r, &reply.Sets[r.SetIndex])
 		}
 		out += textIf(r.WaitUS > 0, "  after "+formatMicros(r.WaitUS)) + textIf(r.Shadowed, "  shadowed")
+		out += textIf(r.Credits > 0, fmt.Sprint("  credits ", r.Credits))
 		out += textIf(r.Duplicate, "  duplicate")
 		if c := r.Commit; r.OwnCommit {
 			out += fmt.Sprintf(" of %d.%d at %v", c.Index, c.Offset, time.Duration(c.TimeNS))
@@ -249,6 +336,8 @@ func formatStatus(r *wire.Result) string {
 		return fmt.Sprintf("%s: %s", r.Code, r.Detail)
 	case wire.StatusSettled:
 		return fmt.Sprintf("committed %d, refunded %d, charged %d", r.Hold.Committed, r.Hold.Refunded, r.Hold.Charged)
+	case wire.StatusGrant:
+		return formatGrant(r.Grant.API(""))
 	case wire.StatusLeased:
 		return fmt.Sprint("leased ", r.Hold.Granted)
 	case wire.StatusRefunded:

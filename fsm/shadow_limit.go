@@ -21,7 +21,7 @@ func (b *bucket) unpaid(p price) (limits limitMask) {
 	}
 	for i := range b.set.limits {
 		n := p.forLimit(b.set, i)
-		if b.set.isShadow(i) && n > 0 && b.set.limits[i].Left(b.levels[i], b.at.Stamp) < n {
+		if b.set.isShadow(i) && n > 0 && b.left(i) < n {
 			limits |= 1 << i
 		}
 	}
@@ -36,7 +36,7 @@ func (b *bucket) describeUnpaid(res *result, p price, limits limitMask) {
 	res.Shadowed = true
 	for i := range b.set.limits {
 		if limits.has(i) {
-			wait := b.limitWait(i, min(p.forLimit(b.set, i), b.set.limits[i].Burst))
+			wait := b.cappedWait(i, p.forLimit(b.set, i))
 			res.Limits[i].RetryAfterUS = max(1, wire.CeilMicros(wait)) // even if the cost exceeds the burst
 		}
 	}

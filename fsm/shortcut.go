@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"github.com/rlstore/rlstore/fsm/internal/table"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -14,8 +15,10 @@ import (
 // isPlain reports whether s is just one enforced token bucket.
 func (s *limitSet) isPlain() bool {
 	return s.storesRevision() && !s.err.failed() && len(s.limits) == 1 && s.limits[0].Algorithm.Traits().Refills &&
-		s.enforced() && !s.acts && s.meters == nil && s.warnings == nil && s.blockForMS == nil
+		s.enforced() && !s.acts && s.meters == nil && s.warnings == nil && s.blockForMS == nil && s.headroom == nil
 }
+
+const levelSize = 2 * wordSize // of a token bucket
 
 // plainTake is a take without options, as [batch.cutPlainTake] decodes it.
 type plainTake struct {
@@ -23,6 +26,12 @@ type plainTake struct {
 	wire.PlainTake
 	keyHash uint64
 	slot    uint16
+
+	// What [Machine.tryPlain] has found.
+	place        table.Place
+	level        [levelSize]byte
+	left         int64
+	retry, reset uint64
 }
 
 // cutPlainTake decodes the batch's next operation, and returns the hash of its bucket, if it is a take without options.
@@ -42,12 +51,13 @@ func (in *batch) cutPlainTake(t *plainTake) (hash uint64, ok bool) {
 
 // expand writes t to op for the general path, except for what its batch says.
 func (t *plainTake) expand(op *operation, bucketHash uint64) {
-	op.Op = wire.Op{Kind: wire.Take, Cost: t.Cost, Key: t.Key, WantsReceipt: t.WantsReceipt}
+	op.Op = wire.Op{Kind: wire.Take, Cost: t.Cost, Key: t.Key, WantsReceipt: t.WantsReceipt, Budget: t.Budget}
+	op.sharesReceipt = false
 	op.edition, op.slot, op.keyHash, op.bucketHash = *t.edition, t.slot, t.keyHash, bucketHash
 }
 
-// takePlain decides a take and adds its result. If it returns false, it has changed nothing.
-func (m *Machine) takePlain(t *plainTake, hash uint64, reply *replyWriter) bool {
+// tryPlain reports whether it could decide a take. It changes nothing in m.
+func (m *Machine) tryPlain(t *plainTake, hash uint64) bool {
 	// A key with a bucket has passed api.CheckKey before, unless it begins with a control character, as the reserved
 	// ones do.
 	s, l := t.set, &t.set.limits[0]
@@ -63,26 +73,44 @@ func (m *Machine) takePlain(t *plainTake, hash uint64, reply *replyWriter) bool 
 			return false
 		}
 	}
-	const levelSize = 2 * wordSize
 	rec := m.table.Get(place)
 	words, stamp := rec.Words(), rec.Stamp()
 	if len(words) != levelSize+wordSize || stamp > m.stamp {
 		return false
 	}
-	revision, level := binary.LittleEndian.Uint64(words[levelSize:]), [levelSize]byte(words)
-	left, retry, reset, ok := l.TakePacked(&level, m.stamp-stamp, t.Cost)
-	if !ok || revision > t.revision || retry != 0 && revision != t.revision {
-		return false
-	}
+	revision, ok := binary.LittleEndian.Uint64(words[levelSize:]), false
+	t.place, t.level = place, [levelSize]byte(words)
+	t.left, t.retry, t.reset, ok = l.TakePacked(&t.level, m.stamp-stamp, t.Cost)
+	return ok && revision <= t.revision && (t.retry == 0 || revision == t.revision)
+}
+
+// finishPlain stores what tryPlain has decided, and adds the result.
+func (m *Machine) finishPlain(t *plainTake, reply *replyWriter) {
 	status := wire.StatusDenied
-	if retry == 0 {
-		status, rec = wire.StatusAllowed, m.table.Edit(place)
-		rec.PutHeader(s.id, m.stamp)
-		words = rec.Words()
-		*(*[levelSize]byte)(words) = level
+	if t.retry == 0 {
+		rec := m.table.Edit(t.place)
+		rec.PutHeader(t.set.id, m.stamp)
+		words := rec.Words()
+		status, *(*[levelSize]byte)(words) = wire.StatusAllowed, t.level
 		binary.LittleEndian.PutUint64(words[levelSize:], t.revision)
 	}
 	reply.buf = wire.AppendPlainResult(reply.buf, status, reply.indexOfSet(*t.edition, 0),
-		left, wire.CeilMicros(retry), wire.CeilMicros(reset))
+		t.left, wire.CeilMicros(t.retry), wire.CeilMicros(t.reset))
+}
+
+// takePlainBudgets decides a request whose budgets are all plain, and all pass. Otherwise, it changes nothing and returns
+// false.
+func (m *Machine) takePlainBudgets(takes []plainTake, hashes []uint64, reply *replyWriter) bool {
+	for i := range takes {
+		t := &takes[i]
+		if t.edition == nil || !t.set.plain || t.Budget != (wire.Budget{Index: uint8(i), Count: uint8(len(takes))}) ||
+			t.slot != takes[0].slot || t.Cost != takes[0].Cost || slices.Contains(hashes[:i], hashes[i]) ||
+			!m.tryPlain(t, hashes[i]) || t.retry != 0 {
+			return false
+		}
+	}
+	for i := range takes {
+		m.finishPlain(&takes[i], reply)
+	}
 	return true
 }

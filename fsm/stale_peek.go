@@ -43,7 +43,7 @@ func (m *Machine) stalePeek(op *operation, ps *policy.Set, res *result) opError 
 	if e := cmp.Or(m.checkOp(op), s.err); e.failed() {
 		return e
 	}
-	var b bucket
+	b := bucket{priority: op.Priority}
 	m.viewBucket(&b, e, op.Key, op.bucketHash)
 	blockedFor := m.blockedFor(op, b.set)
 	if m.needsOverflowBucket(&b) && blockedFor == 0 {
@@ -57,5 +57,6 @@ func (m *Machine) stalePeek(op *operation, ps *policy.Set, res *result) opError 
 		m.describeUsed(op, &b, res)
 	}
 	res.describeBlock(blockedFor, true)
+	res.fitTo(op)
 	return opError{}
 }

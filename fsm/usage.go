@@ -112,7 +112,7 @@ func (r *UsageReader) readStripe(stripe int) []Usage {
 	r.m.ledger.Rows(r.policy.Policy, stripe, wall, func(row *ledger.Row) {
 		r.add(Usage{
 			row.Key, row.Meter, row.Used, r.limitOf(row, wall), row.Start, row.End, row.NextEnd,
-			row.Unconfirmed, row.Pooled != pooled, row.Origin, 0,
+			row.Unconfirmed, row.Pooled != pooled, row.Origin, row.FromCredits,
 		})
 	})
 	recorded := len(r.rows)
@@ -144,6 +144,7 @@ func (r *UsageReader) readParked(key string, parked *limitSet, recorded int) {
 	}
 	b.init(newest, momentAt(max(r.now, m.stamp), m.wallOffset))
 	m.unpark(b, nil)
+	m.attachCredits(b)
 	r.addLevel(b.set.indexOf(parked.limitNames[0]), b.set, recorded)
 }
 
@@ -180,6 +181,7 @@ func (r *UsageReader) readBucket(rec table.Record, stored *limitSet, recorded in
 		m.adopt(b, newest)
 	}
 	m.holds.attachPermits(b)
+	m.attachCredits(b)
 	for i := range b.set.numKeyLimits {
 		r.addLevel(i, stored, recorded)
 	}
@@ -195,7 +197,10 @@ func (r *UsageReader) addLevel(i int, stored *limitSet, recorded int) {
 		name = mt.Name
 	}
 	l := &b.set.limits[i]
-	u := Usage{Key: b.key, LimitName: name, Used: l.Used(b.levels[i], b.at.Stamp), Limit: l.Burst}
+	u := Usage{Key: b.key, LimitName: name, Used: b.usedOf(i), Limit: l.Burst}
+	if b.drawsOnCredits(i) {
+		u.FromCredits = b.credits.spent
+	}
 	if l.Algorithm.Traits().Calendar && u.Used > 0 {
 		u.Start = l.Calendar().Start(b.at.Wall)
 		u.End, _ = l.Calendar().NthStart(b.at.Wall, 1)

@@ -1,6 +1,8 @@
 package fsm
 
 import (
+	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
@@ -9,53 +11,88 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// warning is the warn_at of a limit. The ledger remembers each warning for the limit's window or period. So a key gets
-// one per window, even if its level goes up and down, or if the leader changes.
+// warning is the warn_at of a limit. A share is what the key has used, without its open reservations, over its total: the
+// limit, plus the credits that it has or has spent in this window.
+//
+// The ledger remembers each threshold that was reached, for the limit's window or period. So it warns once, even if the
+// level goes up and down or the leader changes, until the total grows. These records need no room, because only a key
+// with a bucket gets them.
 type warning struct {
-	limit     int   // index in limitSet.limits
-	threshold int64 // tokens used
-	unit      string
+	limit    int     // index in limitSet.limits
+	percents []uint8 // ascending
+	unit     string
 }
 
 func warningsOf(set *wire.LimitSet) (list []warning) {
 	for i, l := range set.Limits {
 		if l.WarnAt != 0 && !l.Algorithm.Traits().Permits {
-			list = append(list, warning{i, (l.Burst*int64(l.WarnAt) + 99) / 100, l.Unit}) // rounded up
+			percents := slices.DeleteFunc(append([]uint8{l.WarnAt}, l.MoreWarnAt[:]...), func(p uint8) bool { return p == 0 })
+			list = append(list, warning{i, percents, l.Unit})
 		}
 	}
 	return list
 }
 
-// warnIfReached adds an event to the entry's result if b has reached the threshold of w.
-func (m *Machine) warnIfReached(w *warning, b *bucket) {
-	key, l, v := b.key, &b.set.limits[w.limit], b.levels[w.limit]
-	used := l.Burst - l.Left(v, b.at.Stamp) + v.Excess - m.holds.estimates[b.set.estimateKey(key, w.limit)]
-	shown := key
-	if w.limit >= b.set.numKeyLimits {
-		key, shown = poolWarningKey(b.set.policyName), ""
+// warnIfReached emits the warnings that are due for b. The exhausted limits have just denied something, which counts as
+// 100% unless the key has used nothing.
+func (m *Machine) warnIfReached(b *bucket, exhausted limitMask) {
+	for n := range b.set.warnings {
+		w := &b.set.warnings[n]
+		key, shown, total := b.key, b.key, b.total(w.limit)
+		if w.limit >= b.set.numKeyLimits {
+			key, shown = poolWarningKey(b.set.policyName), ""
+		}
+		used := total - b.leftInAll(w.limit) + b.levels[w.limit].Excess - m.holds.estimates[b.set.estimateKey(b.key, w.limit)]
+		if used <= 0 || isOverflowKey(key) {
+			continue
+		}
+		for _, percent := range w.percents {
+			reached := used >= (total*int64(percent)+99)/100 || percent == 100 && exhausted.has(w.limit)
+			if reached && m.claimWarning(b.set, w, percent, key, total) {
+				m.emit(b.set, api.Event{
+					Type: api.EventWarning, Policy: b.set.policyName, Key: strings.Clone(shown), LimitName: b.set.limitNames[w.limit],
+					Threshold: strconv.Itoa(int(percent)) + "%", Used: used, Limit: total, Unit: w.unit,
+				})
+			}
+		}
 	}
-	if used < w.threshold || isOverflowKey(key) || !m.claimWarning(b.set, w.limit, key) {
-		return
-	}
-	m.emit(b.set, api.Event{
-		Type: api.EventWarning, Policy: b.set.policyName, Key: strings.Clone(shown),
-		LimitName: b.set.limitNames[w.limit], Used: used, Limit: l.Burst, Unit: w.unit,
-	})
 }
 
-// claimWarning records a key's warning for limit i. It returns false if the key has had it, or if there is no room.
-func (m *Machine) claimWarning(s *limitSet, i int, key string) bool {
-	if m.format < 4 {
-		return m.claimHiddenWarning(s, i, key)
+// warnIfDenied emits the warnings for an operation that b has decided.
+func (m *Machine) warnIfDenied(op *operation, b *bucket, res *result) {
+	if res.exhausted != 0 && op.Kind != wire.Peek && b.blockedFor == 0 && m.format >= 4 {
+		m.warnIfReached(b, res.exhausted)
 	}
-	l, k := &s.limits[i], s.ledgerKey(key)
-	w := ledger.Warning{Limit: s.limitNames[i], Burst: l.Burst, Per: int64(l.Per)}
-	warned, hasRecord := m.ledger.HasWarned(k, w, m.moment())
-	if warned || !hasRecord && !m.hasMemory(s, ledger.RecordBytes(key)) {
+}
+
+func (w *warning) id(s *limitSet, percent uint8) ledger.Warning {
+	return ledger.Warning{Limit: s.limitNames[w.limit], Percent: int64(percent), Per: int64(s.limits[w.limit].Per)}
+}
+
+// claimWarning records that a key has reached a threshold. It returns false if the key has had that warning.
+func (m *Machine) claimWarning(s *limitSet, w *warning, percent uint8, key string, total int64) bool {
+	if m.format < 4 {
+		return m.claimHiddenWarning(s, w.limit, key)
+	}
+	l, k, now := &s.limits[w.limit], s.ledgerKey(key), m.moment()
+	if m.ledger.HasWarned(k, w.id(s, percent), total, now) ||
+		percent == w.percents[0] && m.ledger.HasWarned(k, w.id(s, 0), total, now) {
 		return false
 	}
-	m.ledger.SetWarned(k, w, m.stamp, quietAfter(l, m.moment(), l.Per))
+	m.ledger.SetWarned(k, w.id(s, percent), total, m.stamp, quietAfter(l, now, l.Per))
 	return true
+}
+
+// lowerWarnedTotals tells the ledger of credits that have expired or were voided, so that a smaller top-up still counts
+// as growth.
+func (m *Machine) lowerWarnedTotals(b *bucket) {
+	for _, w := range b.set.warnings {
+		for _, percent := range w.percents {
+			if b.drawsOnCredits(w.limit) && !b.set.acts {
+				m.ledger.HasWarned(b.ledgerKey(), w.id(b.set, percent), b.total(w.limit), b.at)
+			}
+		}
+	}
 }
 
 // quietAfter returns how long a limit doesn't repeat a warning: until its window ends, or else for the given nanoseconds.

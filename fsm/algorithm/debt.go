@@ -68,9 +68,9 @@ func (l *Limit) resize(v *Level, old *Limit) {
 		return
 	case v.Waiting && l.Algorithm == wire.FixedWindow:
 		// The takes go ahead in the windows that they were promised, and no other take may overtake them.
-		whole := (-v.Tokens - 1) / old.Burst
+		whole := (-v.Tokens - 1) / max(1, old.Burst)
 		inLast := min(-v.Tokens-whole*old.Burst, l.Burst)
-		v.Tokens = max(-min(whole, MaxBurst/l.Burst)*l.Burst-inLast, l.Burst-MaxBurst)
+		v.Tokens = max(-min(whole, MaxBurst/max(1, l.Burst))*l.Burst-inLast, l.Burst-MaxBurst)
 		return
 	case v.Waiting:
 		longest = max(longest, l.inflow(tokenmath.InflowTime(old.Rate, old.Period(), uint64(-v.Tokens), 0)))

@@ -50,7 +50,8 @@ func (l *Limit) advanceFixed(v *Level, from uint64, at Moment, leasedTokens int6
 // isFreshFixed reports whether v is certain to be full after idle nanoseconds of cluster time, regardless of
 // clock corrections. It allows one extra window, because the next window may already have refilled v.
 func (l *Limit) isFreshFixed(v Level, idle uint64) bool {
-	windows := (l.Burst-v.Tokens+l.Burst-1)/l.Burst + 1
+	refill := max(1, l.Burst) // a limit with credits may have no allowance
+	windows := (l.Burst-v.Tokens+refill-1)/refill + 1
 	return int64(idle/l.Period()) >= windows
 }
 
@@ -60,7 +61,7 @@ func (l *Limit) waitFixed(v Level, wall, cost, leasedTokens int64) uint64 {
 		return 0
 	}
 	refill := l.Burst - leasedTokens
-	if cost > refill {
+	if cost > refill || refill <= 0 {
 		return Never
 	}
 	windows := (cost - v.Tokens + refill - 1) / refill
@@ -81,7 +82,7 @@ func (l *Limit) chargeFixed(v *Level, wall, cost int64, wait uint64) bool {
 	}
 	windows := l.Calendar().Count(l.lastWindow(*v, wall), wall+int64(wait))
 	if windows > 0 { // the tokens of the skipped windows are forfeited
-		if windows-1 > MaxBurst/l.Burst {
+		if windows-1 > MaxBurst/max(1, l.Burst) {
 			return false
 		}
 		v.Tokens = min(v.Tokens, 0, -(windows-1)*l.Burst)

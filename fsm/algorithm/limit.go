@@ -273,6 +273,9 @@ func (l *Limit) MaxCharge(v Level, now uint64) int64 {
 
 // InBounds reports whether the arithmetic of this package can handle l.
 func InBounds(l wire.Limit) bool {
+	if l.Credits && l.Rate == 0 && l.Burst == 0 {
+		l.Rate, l.Burst = 1, 1
+	}
 	burstOK := 1 <= l.Burst && l.Burst <= MaxBurst
 	traits := l.Algorithm.Traits()
 	if traits.Permits && l.Rate == 0 && l.PerNS == 0 {
@@ -281,7 +284,7 @@ func InBounds(l wire.Limit) bool {
 	monthly := traits.Calendar && l.PerNS == 0
 	perOK := monthly || minPer <= l.PerNS && l.PerNS <= maxPer
 	rateOK := 1 <= l.Rate && l.Rate <= maxRate && (traits.Refills || l.Rate == l.Burst)
-	return burstOK && perOK && rateOK
+	return burstOK && perOK && rateOK && (traits.Calendar || !l.Credits)
 }
 
 // Moment pairs a cluster time with the time of day, both in nanoseconds. Only fixed windows use

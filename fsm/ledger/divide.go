@@ -7,6 +7,8 @@ import "github.com/rlstore/rlstore/fsm/internal/table"
 // A row that many keys share stays, unless its pool moves. But those keys may still get refunds or settle reservations,
 // so the other ledger gets an empty row that can become negative. A listing adds them up.
 func (l *Ledger) Divide(to *Ledger, moves func(a Account, key string) bool) {
+	l.divideWallets(to, moves)
+
 	type tally struct {
 		id             uint32 // in the other ledger
 		records, bytes int
@@ -47,8 +49,8 @@ func (l *Ledger) Divide(to *Ledger, moves func(a Account, key string) bool) {
 	for id, t := range moved {
 		if lab := l.labels.byID[id]; t.records > 0 {
 			to.labels.refs[t.id] += t.records - 1
-			to.count(lab, t.bytes)
-			l.count(lab, -t.bytes)
+			to.count(lab.Account, t.bytes)
+			l.count(lab.Account, -t.bytes)
 			l.unref(uint32(id), t.records)
 		}
 	}

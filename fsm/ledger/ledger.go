@@ -1,5 +1,5 @@
-// Package ledger holds what a shard must not forget about a key: its usage, its block, and the warnings that it has
-// had. Limits decide whether a take may pass, and may forget; the ledger knows nothing of their levels.
+// Package ledger holds what a shard must not forget about a key: its usage, its credits, its block, and the warnings
+// that it has had. Limits decide whether a take may pass, and may forget; the ledger knows nothing of their levels.
 //
 // It follows the rules of package fsm: it is deterministic, and its constants are part of the format. It guarantees:
 //
@@ -9,8 +9,8 @@
 //  3. [Ledger.Bytes] is close to the real size of the records, and the same on all replicas. The caller decides
 //     whether a new key has room.
 //
-// usage.go has the rules for usage, block.go for blocks, and warning.go for warnings. record.go and snapshot.go store
-// them. A [Ledger] is not safe for concurrent use, but several goroutines may read it while nobody writes.
+// usage.go has the rules for usage, wallet.go for credits, block.go for blocks, and warning.go for warnings. The other files
+// store them. A [Ledger] is not safe for concurrent use, but several goroutines may read it while nobody writes.
 package ledger
 
 import (
@@ -28,6 +28,7 @@ type Ledger struct {
 	// search through them.
 	latest, archive shelf
 
+	wallets wallets
 	labels  labels
 	bytes   int
 	shared  int            // rows for the keys that found no room
@@ -59,8 +60,8 @@ func (a Account) Key(name string) Key {
 	return Key{a, name, table.Hash(table.HashOfPolicy(a.Policy), api.Hash(name))}
 }
 
-// Len returns the number of records.
-func (l *Ledger) Len() int { return l.latest.Len() + l.archive.Len() }
+// Len returns the number of records and wallets.
+func (l *Ledger) Len() int { return l.latest.Len() + l.archive.Len() + len(l.wallets.places) }
 
 // Bytes returns the memory that the records count for.
 func (l *Ledger) Bytes() int { return l.bytes }
@@ -83,6 +84,7 @@ func (l *Ledger) Prefetch(hashes []uint64) { l.latest.Prefetch(hashes) }
 func (l *Ledger) Sweep(now algorithm.Moment, budget int) {
 	if l.Len() > 0 {
 		l.deleteIf(budget, func(lab *label, r table.Record) bool { return lab.isOver(r, now) })
+		l.sweepWallets(now.Wall, budget)
 	}
 }
 
@@ -90,6 +92,7 @@ func (l *Ledger) Sweep(now algorithm.Moment, budget int) {
 func (l *Ledger) Purge(policy string) {
 	if l.bytesBy[policy] > 0 {
 		l.deleteIf(l.Len()+1, func(lab *label, _ table.Record) bool { return lab.Policy == policy })
+		l.removeWallets(func(w *Wallet) bool { return w.key.Policy == policy })
 	}
 }
 

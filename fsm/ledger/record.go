@@ -27,7 +27,7 @@ type label struct {
 	// A record with a window is kept until Window.Until. Otherwise, its first value is the cluster time at which it ends.
 	Window
 
-	burst, per int64 // of the limit that warns
+	percent, per int64 // see Warning
 }
 
 func (lab *label) usesClusterTime() bool { return lab.Until == 0 }
@@ -43,7 +43,7 @@ func (lab *label) isOver(r table.Record, now algorithm.Moment) bool {
 // values are a record's own numbers. The first takes the place of a bucket's stamp.
 type values [1 + wordsPerRecord]int64
 
-const wordsPerRecord = 4
+const wordsPerRecord = 5
 
 func valuesOf(r table.Record) (v values) {
 	v[0] = int64(r.Stamp())
@@ -92,7 +92,7 @@ func (l *Ledger) ref(lab label) uint32 {
 	id, ok := ls.ids[lab]
 	if !ok {
 		if ls.ids == nil {
-			ls.ids, l.bytesBy = map[label]uint32{}, map[string]int{}
+			ls.ids = map[label]uint32{}
 		}
 		if n := len(ls.free); n > 0 {
 			id, ls.free = ls.free[n-1], ls.free[:n-1]
@@ -101,7 +101,7 @@ func (l *Ledger) ref(lab label) uint32 {
 		}
 		lab.Policy, lab.name = strings.Clone(lab.Policy), strings.Clone(lab.name)
 		ls.byID[id], ls.ids[lab] = new(lab), id
-		l.count(&lab, labelBytes+len(lab.Policy)+len(lab.name))
+		l.count(lab.Account, labelBytes+len(lab.Policy)+len(lab.name))
 	}
 	ls.refs[id]++
 	return id
@@ -119,7 +119,7 @@ func (l *Ledger) release(r table.Record) {
 func (l *Ledger) unref(id uint32, records int) {
 	ls, lab := &l.labels, l.labels.byID[id]
 	if ls.refs[id] -= records; ls.refs[id] == 0 {
-		l.count(lab, -labelBytes-len(lab.Policy)-len(lab.name))
+		l.count(lab.Account, -labelBytes-len(lab.Policy)-len(lab.name))
 		delete(ls.ids, *lab)
 		ls.byID[id], ls.free = nil, append(ls.free, id)
 	}
@@ -127,14 +127,17 @@ func (l *Ledger) unref(id uint32, records int) {
 
 // countRecord updates the counters when a record is added (delta 1) or removed (delta -1).
 func (l *Ledger) countRecord(lab *label, key string, delta int) {
-	l.count(lab, delta*RecordBytes(key))
+	l.count(lab.Account, delta*RecordBytes(key))
 	if isSharedName(key) {
 		l.shared += delta
 	}
 }
 
-func (l *Ledger) count(lab *label, bytes int) {
-	owner := lab.owner()
+func (l *Ledger) count(a Account, bytes int) {
+	if l.bytesBy == nil {
+		l.bytesBy = map[string]int{}
+	}
+	owner := a.owner()
 	l.bytes += bytes
 	if l.bytesBy[owner] += bytes; l.bytesBy[owner] == 0 {
 		delete(l.bytesBy, owner)

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
@@ -17,10 +18,12 @@ import (
 //
 //	0 cursors   uvarint position of the sweep in the latest records; uvarint in the archive
 //	1 label     u8 kind; uvarint length, policy; u8 1 if pooled; uvarint length, name;
-//	            varint start, end, next end, until, burst, per
-//	2 latest    uvarint number of its label; uvarint length, key; 5 varints, its values.
+//	            varint start, end, next end, until, percent, per
+//	2 latest    uvarint number of its label; uvarint length, key; 6 varints, its values.
 //	            A cluster time is stored as the difference from the snapshot's stamp
 //	3 archived  the same
+//	4 cursor    u8 stripe, uvarint place of the sweep in the wallets
+//	5 wallet    see wallet_snapshot.go
 //
 // Labels are sorted by their bytes, and numbered from 0. Records are sorted by hash, key, label and values.
 const (
@@ -28,6 +31,8 @@ const (
 	itemLabel
 	itemLatest
 	itemArchived
+	itemWalletCursor
+	itemWallet
 )
 
 // Capture is a frozen view of a ledger. Another goroutine may read it while the ledger changes.
@@ -35,6 +40,7 @@ type Capture struct {
 	labels  labels // only byID
 	shelves [2]*table.Capture
 	cursors [2]uint64
+	wallets walletCapture
 }
 
 // Capture freezes the ledger until [Capture.Release], which needs the same lock.
@@ -42,6 +48,7 @@ func (l *Ledger) Capture() *Capture {
 	return &Capture{
 		labels{byID: slices.Clone(l.labels.byID)},
 		[2]*table.Capture{l.latest.Capture(), l.archive.Capture()}, [2]uint64{l.latest.cursor, l.archive.cursor},
+		l.wallets.capture(),
 	}
 }
 
@@ -55,6 +62,7 @@ func (c *Capture) Release() {
 func (c *Capture) Write(now uint64, write func(item []byte)) error {
 	item := binary.AppendUvarint(binary.AppendUvarint([]byte{itemCursors}, c.cursors[0]), c.cursors[1])
 	write(item)
+	c.wallets.write(write)
 	numbers := c.writeLabels(write)
 	type entry struct {
 		hash   uint64
@@ -103,7 +111,7 @@ func (c *Capture) writeLabels(write func([]byte)) (numbers []int) {
 		if lab != nil {
 			item := append(codec.AppendString([]byte{itemLabel, byte(lab.kind)}, lab.Policy), codec.FlagIf(lab.Pooled, 1))
 			item = codec.AppendString(item, lab.name)
-			items[id] = appendVarints(item, lab.Start, lab.End, lab.NextEnd, lab.Until, lab.burst, lab.per)
+			items[id] = appendVarints(item, lab.Start, lab.End, lab.NextEnd, lab.Until, lab.percent, lab.per)
 			ids = append(ids, id)
 		}
 	}
@@ -141,18 +149,24 @@ func (lr *Reader) ReadItem(r *codec.Reader) {
 		if !lr.Merge {
 			l.latest.cursor, l.archive.cursor = uint64(latest), uint64(archive)
 		}
+	case itemWalletCursor:
+		if stripe, place := r.Byte(), r.Number(0, math.MaxInt32); !lr.Merge {
+			l.wallets.sweptStripe, l.wallets.sweptPlace = int(stripe), int(place)
+		}
+	case itemWallet:
+		l.readWallet(r)
 	case itemLabel:
 		lab := label{kind: kind(r.Number(0, uint64(kindWarning)))}
 		lab.Policy, lab.Pooled, lab.name = string(r.Bytes(r.Uvarint())), r.Byte() != 0, string(r.Bytes(r.Uvarint()))
 		lab.Window = Window{r.Varint(), r.Varint(), r.Varint(), r.Varint()}
-		lab.burst, lab.per = r.Varint(), r.Varint()
+		lab.percent, lab.per = r.Varint(), r.Varint()
 		if lab.kind == kindRow && (lab.Start > lab.End || lab.End > calendar.MaxTime+1 || lab.Until <= 0) {
 			r.Fail(codec.ErrMalformed)
 		}
 		lr.labels = append(lr.labels, lab)
 	case itemLatest, itemArchived:
 		number, key := r.Uvarint(), r.Text()
-		v := values{r.Varint(), r.Varint(), r.Varint(), r.Varint(), r.Varint()}
+		v := values{r.Varint(), r.Varint(), r.Varint(), r.Varint(), r.Varint(), r.Varint()}
 		if r.Err() != nil || number >= uint64(len(lr.labels)) || key == "" || len(key) > api.MaxKey {
 			r.Fail(codec.ErrMalformed)
 			return
@@ -198,5 +212,5 @@ func (l *Ledger) CopyTo(choose func(a Account, key string) *Ledger, copied func(
 			}
 		}
 	}
-	return nil
+	return l.copyWalletsTo(choose, copied)
 }

@@ -30,6 +30,8 @@ type Row struct {
 	Limit       int64 // as of the end of the window, or the last edit
 	Mark
 	Origin Origin
+
+	FromCredits int64 // the part of Used that credits have paid for
 }
 
 // Origin says since when a row has been counting, as a time of day. Its lowest bits say how that began.
@@ -64,6 +66,7 @@ const (
 	rowLimit
 	rowMark
 	rowOrigin
+	rowFromCredits
 )
 
 func (m Mark) value() int64   { return int64(m.Number) | int64(m.Imports)<<32 }
@@ -131,6 +134,15 @@ func (l *Ledger) RecordLate(k Key, m *Meter, at, used int64) {
 	r := l.open(&k, m, at, false)
 	r.count(at, used, 0)
 	r.save()
+}
+
+// RecordFromCredits changes how many of the tokens that were served at some time count as paid by credits.
+func (l *Ledger) RecordFromCredits(k Key, m *Meter, at, tokens int64) {
+	r := l.open(&k, m, at, false)
+	if o := r.origin(); o&byReset == 0 || o.Since() <= at {
+		r.values[rowFromCredits] = min(max(0, r.values[rowFromCredits]+tokens), api.MaxCost)
+		r.save()
+	}
 }
 
 // Settle corrects what [Ledger.Record] has counted at some time, now that the real cost is known. used and unconfirmed
@@ -212,7 +224,7 @@ func (l *Ledger) Reset(k Key, now int64) {
 			mark.Number++
 			done = append(done, r.label)
 			r.values[rowUsed], r.values[rowUnconfirmed], r.values[rowMark] = 0, 0, mark.value()
-			r.values[rowOrigin] = int64(originAt(now, byReset))
+			r.values[rowOrigin], r.values[rowFromCredits] = int64(originAt(now, byReset)), 0
 			r.save()
 		}
 	}
@@ -292,5 +304,8 @@ func rowOf(lab *label, key string, v values) Row {
 	if isSharedName(key) {
 		key = ""
 	}
-	return Row{lab.Account, key, lab.name, lab.Window, v[rowUsed], v[rowUnconfirmed], v[rowLimit], v.mark(), v.origin()}
+	return Row{
+		lab.Account, key, lab.name, lab.Window, v[rowUsed], v[rowUnconfirmed], v[rowLimit], v.mark(), v.origin(),
+		max(0, min(v[rowFromCredits], v[rowUsed])),
+	}
 }

@@ -5,12 +5,14 @@ import (
 	"github.com/rlstore/rlstore/fsm/internal/table"
 )
 
-// Warning identifies the warning of a limit. It includes the limit's numbers, so that a limit can warn again after it
-// is raised.
+// Warning identifies a threshold of a limit. One from format 3 has the percent 0, and stands for the limit's lowest.
 type Warning struct {
-	Limit      string
-	Burst, Per int64
+	Limit        string
+	Percent, Per int64
 }
+
+// warnedTotal is the position of the value that says how much the key could use in all.
+const warnedTotal = 1
 
 // Quiet says for how long a warning isn't repeated: until the end of a window of the calendar, or else for a duration.
 type Quiet struct {
@@ -20,25 +22,33 @@ type Quiet struct {
 
 func (l *Ledger) findWarning(k *Key, w Warning) record {
 	return l.find(&l.latest, k, kindWarning, func(lab *label, _ table.Record) bool {
-		return Warning{lab.name, lab.burst, lab.per} == w
+		return Warning{lab.name, lab.percent, lab.per} == w
 	})
 }
 
-// HasWarned reports whether a key's warning must not be repeated yet. hasRecord says that a new one needs no more room.
-func (l *Ledger) HasWarned(k Key, w Warning, now algorithm.Moment) (warned, hasRecord bool) {
+// HasWarned reports whether a key's warning must not be repeated yet. It may be, once the total that the key can use
+// has grown. So HasWarned remembers a total that has shrunk.
+func (l *Ledger) HasWarned(k Key, w Warning, total int64, now algorithm.Moment) bool {
 	r := l.findWarning(&k, w)
-	if r.label == nil {
-		return false, false
+	if r.label == nil || total > r.values[warnedTotal] {
+		return false
+	}
+	if total < r.values[warnedTotal] {
+		r.values[warnedTotal] = total
+		r.save()
 	}
 	clockWasSetBack := !r.usesClusterTime() && now.Wall < r.Start-(r.End-r.Start)
-	return !r.isOver(r.shelf.Get(r.place), now) && !clockWasSetBack, true
+	return !r.isOver(r.shelf.Get(r.place), now) && !clockWasSetBack
 }
 
+// WarnedTotal returns the total of a key's last warning, or 0.
+func (l *Ledger) WarnedTotal(k Key, w Warning) int64 { return l.findWarning(&k, w).values[warnedTotal] }
+
 // SetWarned records that a key has had a warning. now is the cluster time.
-func (l *Ledger) SetWarned(k Key, w Warning, now uint64, q Quiet) {
+func (l *Ledger) SetWarned(k Key, w Warning, total int64, now uint64, q Quiet) {
 	l.remove(l.findWarning(&k, w))
-	lab := label{kind: kindWarning, Account: k.Account, name: w.Limit, burst: w.Burst, per: w.Per}
-	var v values
+	lab := label{kind: kindWarning, Account: k.Account, name: w.Limit, percent: w.Percent, per: w.Per}
+	v := values{warnedTotal: total}
 	if lab.Window = (Window{Start: q.Start, End: q.End, Until: q.End}); lab.usesClusterTime() {
 		v[0] = int64(now + q.Nanos)
 	}

@@ -29,7 +29,7 @@ const (
 //	u64      fingerprint
 //	u8       length of the request id, and its bytes
 //	u8       status; bit 4: it is disposable; bit 5: of an overflow bucket; bit 6: it has a wait; bit 7: shadowed
-//	u8       binding limit
+//	u8       binding limit; bit 7: there are credits
 //	u8       number of limits; bit 6: there is a receipt; bit 7: there is a caller
 //	u64      caller, if there is one
 //	u32 shard, u64 index, u32 offset, u64 time_ns    of the commit
@@ -38,6 +38,7 @@ const (
 //	         for each limit: uvarint remaining, retry-after, reset-after
 //	16 bytes id of the hold, if the operation made one
 //	uvarint  length of the receipt, and its bytes, if there is one
+//	uvarint  credits, if there are any
 type IDs struct {
 	lasting, disposable savedResults
 	memory              *fair.Share
@@ -107,6 +108,9 @@ const (
 	savedShadowed   = 1 << 7
 )
 
+// savedHasCredits is a flag in the byte that holds the binding limit.
+const savedHasCredits = 1 << 7
+
 // Flags in the byte that holds the number of limits.
 const (
 	savedHasReceipt = 1 << 6
@@ -144,7 +148,7 @@ func (ids *IDs) Add(req Request, limits Limits, res *wire.Result, overflow bool,
 	flags := codec.FlagIf(overflow, savedOverflow) | codec.FlagIf(res.WaitUS != 0, savedHasWait) |
 		codec.FlagIf(res.Shadowed, savedShadowed) |
 		codec.FlagIf(format >= 3 && strings.HasPrefix(req.ID, api.DisposableID), savedDisposable)
-	rec = append(rec, byte(res.Status)|flags, byte(res.BindingIndex))
+	rec = append(rec, byte(res.Status)|flags, byte(res.BindingIndex)|codec.FlagIf(res.Credits != 0, savedHasCredits))
 	rec = append(rec, byte(len(res.Limits))|codec.FlagIf(req.Caller != 0, savedHasCaller)|
 		codec.FlagIf(res.Receipt != "", savedHasReceipt))
 	rec = codec.AppendUnlessZero(rec, req.Caller)
@@ -166,6 +170,9 @@ func (ids *IDs) Add(req Request, limits Limits, res *wire.Result, overflow bool,
 	}
 	if res.Receipt != "" {
 		rec = codec.AppendString(rec, string(res.Receipt))
+	}
+	if res.Credits != 0 {
+		rec = binary.AppendUvarint(rec, uint64(res.Credits))
 	}
 	ids.insert(Saved{limits, string(rec), req.Caller, res.Commit.TimeNS})
 }
@@ -253,7 +260,7 @@ func decode(r *codec.Reader, res *wire.Result) (fingerprint, caller uint64, over
 		caller = r.Fixed(8)
 	}
 	res.Status = wire.Status(status &^ (savedDisposable | savedOverflow | savedHasWait | savedShadowed))
-	res.BindingIndex = int(binding)
+	res.BindingIndex = int(binding &^ savedHasCredits)
 	res.Shadowed = status&savedShadowed != 0
 	res.Duplicate, res.OwnCommit = true, true
 	res.Commit = api.Commit{
@@ -272,6 +279,9 @@ func decode(r *codec.Reader, res *wire.Result) (fingerprint, caller uint64, over
 	}
 	if limits&savedHasReceipt != 0 {
 		res.Receipt = wire.Receipt(r.Text())
+	}
+	if binding&savedHasCredits != 0 {
+		res.Credits = int64(r.Uvarint())
 	}
 	return fingerprint, caller, status&savedOverflow != 0
 }

@@ -1,0 +1,276 @@
+package ledger
+
+import (
+	"cmp"
+	"math"
+	"slices"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/calendar"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// Wallet holds a key's credits, and its debt. Times are times of day.
+//
+//   - The grant that expires first is spent first, and then the oldest. What no grant covers becomes a debt.
+//   - A grant ends when nothing remains of it. It is remembered for another 90 days, and a refund can revive it.
+//   - Tokens that return to an expired or voided grant are gone.
+//
+// Only a wallet from [Ledger.OpenWallet] may be changed.
+type Wallet struct {
+	key   Key
+	epoch uint64 // see wallets.epoch
+	bytes int    // as last counted
+
+	live    []grant // in the order in which they are spent
+	ended   []grant // in the order in which they ended
+	debts   []debt  // oldest first
+	balance int64   // what remains of the live grants
+	texts   int     // the length of all ids and reasons
+	counter int64   // the highest grant.number or grant.lastUse
+
+	period Period
+	spent  int64 // the sum of grant.spentInPeriod
+}
+
+// Period is a window of the limit that draws on a wallet.
+type Period struct{ Start, End, Allowance int64 }
+
+type grant struct {
+	wire.Grant
+	number  int64 // identifies it in a [wire.Draw]; newer grants have higher ones
+	lastUse int64 // orders the grants by when they last paid
+	endedAt int64
+	isVoid  bool
+
+	spentInPeriod, spentOnDebts int64 // parts of Spent, which may overlap
+}
+
+// debt is what a key still owes for one window.
+type debt struct{ at, tokens int64 }
+
+const (
+	// grantMemory is how long an ended grant is remembered.
+	grantMemory = 90 * calendar.Day
+	// maxDebts bounds a wallet's debts. Those of further windows are added to the last.
+	maxDebts = 16
+)
+
+func (g *grant) hasExpired(now int64) bool  { return g.ExpiresAt != 0 && g.ExpiresAt <= now/1e9 }
+func (g *grant) isForgotten(now int64) bool { return now-g.endedAt >= grantMemory }
+
+func spendingOrder(a, b grant) int {
+	return cmp.Or(cmp.Compare(cmp.Or(a.ExpiresAt, math.MaxInt64), cmp.Or(b.ExpiresAt, math.MaxInt64)),
+		cmp.Compare(a.number, b.number))
+}
+
+// Balance returns what is left at some time, if nothing is spent until then.
+func (w *Wallet) Balance(at int64) int64 {
+	balance := w.balance
+	for i := 0; i < len(w.live) && w.live[i].hasExpired(at); i++ {
+		balance -= w.live[i].Remaining()
+	}
+	return balance
+}
+
+// Debt returns how many tokens the key owes.
+func (w *Wallet) Debt() (tokens int64) {
+	for _, d := range w.debts {
+		tokens += d.tokens
+	}
+	return tokens
+}
+
+// Period returns the last argument of [Wallet.Enter], and how many credits were spent in that window.
+func (w *Wallet) Period() (p Period, spent int64) { return w.period, w.spent }
+
+// Enter makes p the current window.
+func (w *Wallet) Enter(p Period) {
+	if p.Start >= w.period.End && w.spent != 0 {
+		for g := range w.all {
+			g.spentInPeriod = 0
+		}
+		w.spent = 0
+	}
+	w.period = p
+}
+
+// all iterates over the live grants, and then over the ended ones, the latest first.
+func (w *Wallet) all(yield func(*grant) bool) {
+	for i := range w.live {
+		if !yield(&w.live[i]) {
+			return
+		}
+	}
+	for i := len(w.ended) - 1; i >= 0 && yield(&w.ended[i]); {
+		i--
+	}
+}
+
+func (w *Wallet) find(matches func(*grant) bool) *grant {
+	for g := range w.all {
+		if matches(g) {
+			return g
+		}
+	}
+	return nil
+}
+
+// Grant returns a copy of the grant with an id, or nil.
+func (w *Wallet) Grant(id string) *wire.Grant {
+	if g := w.find(func(g *grant) bool { return g.ID == id }); g != nil {
+		return new(g.Grant)
+	}
+	return nil
+}
+
+// LiveGrants returns the number of grants that have not ended.
+func (w *Wallet) LiveGrants() int { return len(w.live) }
+
+// Room returns the largest amount that a new grant may have. Refunds count, so that no sum exceeds [api.MaxCost].
+func (w *Wallet) Room() (tokens int64) {
+	tokens = api.MaxCost
+	for g := range w.all {
+		tokens -= g.Remaining() + g.Spent
+	}
+	return tokens
+}
+
+// AppendGrants appends the grants as of now, oldest first.
+func (w *Wallet) AppendGrants(dst []api.Grant, now int64) []api.Grant {
+	w = w.clone()
+	w.advance(now)
+	all := slices.Concat(w.live, w.ended)
+	slices.SortFunc(all, func(a, b grant) int { return cmp.Compare(a.number, b.number) })
+	for i := range all {
+		dst = append(dst, all[i].API(w.key.Name))
+	}
+	return dst
+}
+
+func (w *Wallet) clone() *Wallet {
+	c := *w
+	c.live, c.ended, c.debts = slices.Clone(w.live), slices.Clone(w.ended), slices.Clone(w.debts)
+	return &c
+}
+
+func (w *Wallet) isEmpty() bool { return len(w.live)+len(w.ended)+len(w.debts) == 0 }
+
+// isBehind reports whether advance would change anything.
+func (w *Wallet) isBehind(now int64) bool {
+	return len(w.live) > 0 && w.live[0].hasExpired(now) || len(w.ended) > 0 && w.ended[0].isForgotten(now)
+}
+
+// advance ends the grants that have expired, and forgets those that ended long ago.
+func (w *Wallet) advance(now int64) {
+	for len(w.live) > 0 && w.live[0].hasExpired(now) {
+		g := &w.live[0]
+		w.balance -= g.Remaining()
+		g.Expired += g.Remaining()
+		w.end(0, g.ExpiresAt*1e9)
+	}
+	for len(w.ended) > 0 && w.ended[0].isForgotten(now) {
+		g := &w.ended[0]
+		w.texts, w.spent = w.texts-len(g.ID)-len(g.Reason), w.spent-g.spentInPeriod
+		w.ended = w.ended[1:]
+	}
+}
+
+// end moves live grant i, of which nothing remains, to the ended ones.
+func (w *Wallet) end(i int, at int64) {
+	w.live[i].endedAt = at
+	w.ended = append(w.ended, w.live[i])
+	w.live = slices.Delete(w.live, i, i+1)
+}
+
+// insert adds a grant, and counts it.
+func (w *Wallet) insert(g grant) {
+	w.balance, w.spent, w.texts = w.balance+g.Remaining(), w.spent+g.spentInPeriod, w.texts+len(g.ID)+len(g.Reason)
+	if g.Remaining() == 0 {
+		w.ended = append(w.ended, g)
+	} else {
+		w.insertLive(g)
+	}
+}
+
+func (w *Wallet) insertLive(g grant) {
+	i, _ := slices.BinarySearchFunc(w.live, g, spendingOrder)
+	w.live = slices.Insert(w.live, i, g)
+}
+
+// Add adds a grant whose id is new. Call [Wallet.PayDebts] afterwards.
+func (w *Wallet) Add(g *wire.Grant, now int64) {
+	// Numbers follow the time, so that a receipt from a purged wallet fits no grant of its successor.
+	w.counter = max(w.counter+1, now/1e6)
+	w.insert(grant{Grant: wire.Grant{ID: g.ID, Reason: g.Reason, Amount: g.Amount, ExpiresAt: g.ExpiresAt}, number: w.counter})
+}
+
+// Void removes what remains of a grant, which must exist. It reports whether the grant was void already.
+func (w *Wallet) Void(id string, now int64) (wasVoid bool) {
+	g := w.find(func(g *grant) bool { return g.ID == id })
+	wasVoid, g.isVoid = g.isVoid, true
+	if left := g.Remaining(); left > 0 {
+		w.balance, g.Voided = w.balance-left, g.Voided+left
+		w.end(slices.IndexFunc(w.live, func(g grant) bool { return g.ID == id }), now)
+	}
+	return wasVoid
+}
+
+// Spend pays for tokens that were served at some time. It appends the draws, and returns the part that grants paid.
+func (w *Wallet) Spend(draws []wire.Draw, tokens, servedAt, now int64) (_ []wire.Draw, paid int64) {
+	for paid < tokens && len(w.live) > 0 {
+		d := w.drawFirst(tokens-paid, now)
+		draws, paid = append(draws, d), paid+d.Tokens
+	}
+	if owed := min(tokens-paid, api.MaxCost-w.Debt()); owed > 0 {
+		if n := len(w.debts); n == maxDebts || n > 0 && min(w.debts[n-1].at, servedAt) >= w.period.Start {
+			w.debts[n-1].tokens += owed
+		} else {
+			w.debts = append(w.debts, debt{servedAt, owed})
+		}
+		draws = append(draws, wire.Draw{Tokens: owed})
+	}
+	return draws[max(0, len(draws)-wire.MaxDraws):], paid
+}
+
+// drawFirst spends up to some tokens of the first live grant.
+func (w *Wallet) drawFirst(tokens, now int64) wire.Draw {
+	g := &w.live[0]
+	d := wire.Draw{Grant: g.number, Tokens: min(tokens, g.Remaining())}
+	g.Spent, g.spentInPeriod = g.Spent+d.Tokens, g.spentInPeriod+d.Tokens
+	w.balance, w.spent = w.balance-d.Tokens, w.spent+d.Tokens
+	if g.lastUse != w.counter {
+		w.counter++
+		g.lastUse = w.counter
+	}
+	if g.Remaining() == 0 {
+		w.end(0, now)
+	}
+	return d
+}
+
+// PayDebts pays the oldest debts with credits. It reports each payment, with the time when its tokens were served.
+func (w *Wallet) PayDebts(now int64, paid func(servedAt, tokens int64)) {
+	for len(w.debts) > 0 && len(w.live) > 0 {
+		tokens := min(w.debts[0].tokens, w.live[0].Remaining())
+		w.live[0].spentOnDebts += tokens
+		w.drawFirst(tokens, now)
+		paid(w.debts[0].at, tokens)
+		w.lowerDebt(0, tokens)
+	}
+}
+
+// LowerDebtTo removes the oldest debts, because an allowance has paid them.
+func (w *Wallet) LowerDebtTo(tokens int64) {
+	for over := w.Debt() - tokens; over > 0; {
+		over -= w.lowerDebt(0, over)
+	}
+}
+
+func (w *Wallet) lowerDebt(i int, most int64) (tokens int64) {
+	tokens = min(most, w.debts[i].tokens)
+	if w.debts[i].tokens -= tokens; w.debts[i].tokens == 0 {
+		w.debts = slices.Delete(w.debts, i, i+1)
+	}
+	return tokens
+}
