@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/adapter"
 	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -29,6 +30,7 @@ func (s adapterStore) Decide(ctx context.Context, _ adapter.Identity, requests [
 			Allowed: r.Allowed, Shadowed: r.Shadowed, Charged: r.wasCharged(), Limit: r.Limit, Remaining: r.Remaining,
 			RetryAfter: wire.SpanOf(r.RetryAfter), ResetAfter: wire.SpanOf(r.ResetAfter),
 			Window: r.Window, Wait: r.Wait, Err: r.Err, Receipt: receipt,
+			Credits: r.HasCredits && r.LimitName != api.BlockLimit && r.LimitName != api.DenyLimit,
 		}
 	}
 	return answers

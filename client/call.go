@@ -1,9 +1,12 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -19,8 +22,10 @@ type storeCall struct {
 	start     time.Time         // the client's timeout counts from here
 	results   []BatchResult     // by Item.Index
 	encodable []encodableResult // like results; only for a door
+	merges    []budgetMerge     // like results; only if items share one
+	operation string            // what decideEach tells the tracer; "" means a batch
 
-	// Only for a call with one item.
+	// Only for a call with one result.
 	refunded int64
 	hold     wire.HoldResult
 
@@ -44,7 +49,7 @@ func (c *Client) newCall(n int) *storeCall {
 
 // freeCall lets another caller reuse the memory of a call.
 func (c *Client) freeCall(call *storeCall) {
-	call.Atomic, call.encodable = false, nil
+	call.Atomic, call.encodable, call.operation = false, nil, ""
 	call.results, call.singleResult = nil, [1]BatchResult{}
 	call.refunded, call.hold = 0, wire.HoldResult{}
 	c.callPool.Put(call)
@@ -67,6 +72,9 @@ func (c *Client) submitOp(ctx context.Context, policy string, op wire.Op, opts .
 func (c *Client) submitItem(ctx context.Context, start time.Time, item *batcher.Item) (opResult, error) {
 	if err := checkItem(item); err != nil {
 		return opResult{}, err
+	}
+	if item.Also != nil {
+		return c.submitBudgets(ctx, item)
 	}
 	call := c.newCall(1)
 	defer c.freeCall(call)
@@ -139,8 +147,8 @@ func (call *storeCall) wait(ctx context.Context) {
 }
 
 func (call *storeCall) hasFailureRule() bool {
-	for i := range call.Items {
-		if !call.Atomic && call.client.hasFailureRule(&call.Items[i]) {
+	for rest := call.Items; len(rest) > 0 && !call.Atomic; rest = rest[rest[0].Budget.Len():] {
+		if call.client.hasFailureRule(&rest[0]) && call.client.allFailOpen(rest[:rest[0].Budget.Count]) {
 			return true
 		}
 	}
@@ -160,13 +168,23 @@ func (call *storeCall) firstError() error {
 // receive records an item's result. Senders call it concurrently, but for different items.
 func (call *storeCall) receive(item *batcher.Item, set *wire.LimitSet, r *wire.Result) {
 	if r.Status == wire.StatusError {
-		call.results[item.Index].Err = errorFromProblem(r.Problem())
-		if r.Code == api.UnknownPolicy { // so that its failure rule no longer applies
+		call.results[item.Index].Err = cmp.Or(call.results[item.Index].Err, errorFromProblem(r.Problem()))
+		// Forget a deleted policy, so that its failure rule no longer applies. Other budgets only share its error.
+		name, _ := api.CutAnonymous(item.Policy)
+		if r.Code == api.UnknownPolicy && (item.Budget.Count == 0 || strings.Contains(r.Detail, strconv.Quote(name))) {
 			call.client.dir.Policies.Learn([]wire.LimitSet{{Policy: item.Policy}})
 		}
 		return
 	}
 	call.keepEncodable(item, set, r)
+	call.client.memory.After(item.Policy, &item.Op, set, r)
+	if set != nil {
+		call.client.actions.learn(item, set)
+		if item.Budget.Count != 0 && call.encodable == nil {
+			call.receiveBudget(item, set, r)
+			return
+		}
+	}
 	d := &call.results[item.Index].Decision
 	d.Policy, d.Key, d.Cost = item.Policy, item.Key, item.Cost
 	d.inline, d.costs = item.Inline, item.Costs
@@ -174,17 +192,10 @@ func (call *storeCall) receive(item *batcher.Item, set *wire.LimitSet, r *wire.R
 	if call.encodable == nil {
 		d.Receipt = r.Receipt.Text()
 	}
-	if len(call.results) == 1 {
-		call.refunded = r.Refunded
-		if r.Hold != nil {
-			call.hold = *r.Hold
-		}
-	}
-	call.client.memory.After(item.Policy, &item.Op, set, r)
+	call.keepSingle(r)
 	if set == nil {
 		return
 	}
-	call.client.actions.learn(item, set)
 	d.Allowed = r.Allowed(set) && (r.Status != wire.StatusState || item.Kind == wire.Peek)
 	d.Wait, d.Shadowed = wire.FromMicros(r.WaitUS), r.Shadowed
 	if i := r.ShadowedBy(set); i >= 0 {
@@ -192,7 +203,14 @@ func (call *storeCall) receive(item *batcher.Item, set *wire.LimitSet, r *wire.R
 	}
 	r.ClearRetriesIfExempt(set)
 	d.State.fill(set, r, item.Kind)
-	if item.Kind == wire.Take || item.Kind.MakesHold() {
-		d.Source = set.SourceName()
+}
+
+// keepSingle records the parts of a result that only a single operation returns.
+func (call *storeCall) keepSingle(r *wire.Result) {
+	if len(call.results) == 1 {
+		call.refunded = r.Refunded
+		if r.Hold != nil {
+			call.hold = *r.Hold
+		}
 	}
 }

@@ -42,11 +42,11 @@ func Costs(costs map[string]int64) TakeOption {
 
 // Receipt limits [Client.RefundN] to the take with this [Decision.Receipt]. An empty text has no effect.
 func Receipt(text string) TakeOption {
-	receipt, err := wire.ParseReceipt(text)
+	receipts, err := wire.ParseReceipts(text)
 	if err != nil {
-		receipt = damagedReceipt
+		receipts = wire.Receipts{damagedReceipt}
 	}
-	return func(item *batcher.Item) { item.Receipt = receipt }
+	return func(item *batcher.Item) { setReceipts(item, receipts) }
 }
 
 // damagedReceipt makes checkItem fail, because an option can't return an error.

@@ -32,6 +32,8 @@ func checkItem(item *batcher.Item) error {
 		return invalidRequest("the policy name is empty")
 	case len(item.Policy) > maxPolicyName:
 		return errorFromProblem(api.NewProblem(api.UnknownPolicy, "there is no policy %.140q", item.Policy))
+	case item.Also != nil:
+		return checkAlso(item)
 	}
 	return nil
 }

@@ -41,6 +41,15 @@ type State struct {
 	// Commit identifies the log entry of the decision. For a lease, this is the entry that granted it, and for
 	// a soft bucket, the last sync. It is zero for "open" and "local".
 	Commit api.Commit
+
+	// Credits is the key's balance, if HasCredits. The Remaining of the limit with credits includes it, so that can
+	// exceed its Limit, which may be 0.
+	Credits    int64
+	HasCredits bool // a limit has credits, and the store has answered
+
+	// Budgets has the state of each budget of a call with [Also], with its own first. All other fields, even Policy and
+	// Key, then describe the one with the longest wait, or else the tightest one.
+	Budgets []State
 }
 
 // LimitState describes one of several limits in a [State].
@@ -72,7 +81,7 @@ type Decision struct {
 	ShadowedBy string
 
 	// Receipt says what the take has charged and recorded, so that a refund undoes only that, even in a later window.
-	// Only a policy with keep has receipts. See [Client.Refund] and [Client.RefundReceipt].
+	// Only a policy with keep or credits has receipts. See [Client.Refund] and [Client.RefundReceipt].
 	Receipt string
 
 	// For Refund.
@@ -102,7 +111,10 @@ func (s *State) fill(set *wire.LimitSet, r *wire.Result, kind wire.Kind) {
 	s.RetryAfter, s.ResetAfter, s.Window = binding.RetryAfter, binding.ResetAfter, binding.Window
 	s.Rate, s.Per = binding.Rate, binding.Per
 	s.Mode, s.Source = set.ModeName(), set.StoreSourceName()
-	s.PolicyRevision = set.Revision
+	if kind == wire.Take || kind.MakesHold() {
+		s.Source = set.SourceName()
+	}
+	s.PolicyRevision, s.Credits, s.HasCredits = set.Revision, r.Credits, r.HasCredits(set)
 	if len(r.Limits) > 1 || kind == wire.Peek {
 		s.Limits = limitStates(set, r.Limits)
 	}
@@ -132,8 +144,12 @@ func limitState(l *wire.Limit, v wire.LimitValues) LimitState {
 
 // wasCharged reports whether a take without [Overdraw] has used up tokens.
 func (d *Decision) wasCharged() bool {
-	counted := d.Source != api.SourceOff && d.Source != api.SourceOpen && d.Source != api.SourceOverride
-	return counted && d.Allowed && (!d.Shadowed || d.ShadowedBy != "")
+	return isCounted(d.Source) && d.Allowed && (!d.Shadowed || d.ShadowedBy != "")
+}
+
+// isCounted reports whether an allowed take from this source is charged.
+func isCounted(source string) bool {
+	return source != api.SourceOff && source != api.SourceOpen && source != api.SourceOverride
 }
 
 // chargedCosts returns the costs of a charged take. A shadow limit that would have denied it has paid nothing.

@@ -14,7 +14,7 @@ import (
 
 // mayUseMemory reports whether to pass an item to [membucket.Table.Before]. A wait is only valid for takes.
 func mayUseMemory(item *batcher.Item) bool {
-	return item.Inline == "" && (item.MaxWaitMS == 0 || item.Kind == wire.Take)
+	return item.Inline == "" && item.Also == nil && (item.MaxWaitMS == 0 || item.Kind == wire.Take)
 }
 
 // awaitMemory finishes a decision if it is pending. start is when the caller began to wait.
@@ -58,7 +58,7 @@ func (c *Client) decide(ctx context.Context, item *batcher.Item, mem membucket.D
 	if err == nil {
 		res, err = c.submitItem(ctx, start, item)
 	}
-	if err != nil {
+	if err != nil && item.Also == nil { // submitBudgets has applied its own rule
 		var policy *wire.LimitSet
 		if mem, policy, err = c.decideInOutage(ctx, start, item, err); err == nil {
 			res.setFromMemory(item, &mem, policy)

@@ -33,14 +33,15 @@ type Permit struct {
 
 // Acquire takes a permit from each concurrency limit of the policy, and charges one token to its other
 // limits. If all permits are in use, Allowed is false; that is not an error.
-// The options are [Costs], [TTL], [RequestID], [Anonymous] and [Inline].
+// The options are [Costs], [TTL], [RequestID], [Also], [Priority], [Anonymous] and [Inline].
 //
 // With the [RequestID] of an earlier call, Acquire renews the permit of that call. It fails with
 // [ErrAlreadySettled] if the permit has ended.
 func (c *Client) Acquire(ctx context.Context, policy, key string, opts ...TakeOption) (*Permit, error) {
 	hold := newHold(key) // the TTL option changes it
 	began := time.Now()
-	res, err := c.submitOp(ctx, policy, wire.Op{Kind: wire.Acquire, Key: key, Cost: 1, Hold: hold}, opts...)
+	op := wire.Op{Kind: wire.Acquire, Key: key, Cost: 1, Hold: hold, WantsReceipt: true}
+	res, err := c.submitOp(ctx, policy, op, opts...)
 	if err != nil {
 		return nil, err
 	}

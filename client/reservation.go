@@ -30,10 +30,10 @@ type Settlement struct {
 // Reserve charges cost tokens to key as an estimate. Settle it with [Reservation.Commit] or
 // [Reservation.Cancel]. If there are too few tokens, Allowed is false; that is not an error. Until it is settled, a
 // reservation also holds a permit for each concurrency limit. The options are [Costs], [TTL], [CancelOnExpiry],
-// [RequestID], [Anonymous] and [Inline].
+// [RequestID], [Also], [Priority], [Anonymous] and [Inline].
 func (c *Client) Reserve(ctx context.Context, policy, key string, cost int64,
 	opts ...TakeOption) (*Reservation, error) {
-	op := wire.Op{Kind: wire.Reserve, Key: key, Cost: cost, Hold: newHold(key)}
+	op := wire.Op{Kind: wire.Reserve, Key: key, Cost: cost, Hold: newHold(key), WantsReceipt: true}
 	res, err := c.submitOp(ctx, policy, op, opts...)
 	if err != nil {
 		return nil, err

@@ -56,26 +56,27 @@ func (c *Client) TakeOnNode(ctx context.Context, take api.TakeRequest) (api.Deci
 // Peek returns the state of a bucket without changing it. It includes every take that was
 // decided before the call.
 func (c *Client) Peek(ctx context.Context, policy, key string, opts ...TakeOption) (State, error) {
-	res, err := c.submitOp(ctx, policy, wire.Op{Kind: wire.Peek, Key: key}, opts...)
+	res, err := c.submitOp(ctx, policy, wire.Op{Kind: wire.Peek, Key: key, WantsReceipt: true}, opts...)
 	return res.State, err
 }
 
-// Explain reports whether a take would be allowed now, and why. It changes nothing. The only valid option is
-// [Anonymous].
+// Explain reports whether a take would be allowed now, and why. It changes nothing. The only valid options are
+// [Anonymous] and [Priority].
 func (c *Client) Explain(ctx context.Context, policy, key string, cost int64,
 	opts ...TakeOption) (api.Explanation, error) {
 	req := newJSONRequest(http.MethodPost, "/v1/explain")
 	item := newItem(policy, wire.Op{}, opts)
-	if item != (batcher.Item{Policy: item.Policy}) {
-		return api.Explanation{}, invalidRequest("Explain accepts no option except Anonymous")
+	if item != (batcher.Item{Policy: item.Policy, Op: wire.Op{Priority: item.Priority}}) {
+		return api.Explanation{}, invalidRequest("Explain accepts no option except Anonymous and Priority")
 	}
 	name, anonymous := api.CutAnonymous(item.Policy)
-	req.JSON, req.ReadOnly = api.ExplainRequest{Policy: name, Key: key, Cost: &cost, Anonymous: anonymous}, true
+	req.JSON = api.ExplainRequest{Policy: name, Key: key, Cost: &cost, Anonymous: anonymous, Priority: item.Priority}
+	req.ReadOnly = true
 	req.err = toClientError(cmp.Or(api.CheckKey(key), api.CheckCost(cost)))
 	return sendAndDecode[api.Explanation](ctx, c, req)
 }
 
-// Refund undoes a take. A bucket never holds more than its burst.
+// Refund undoes a take, in all its budgets. A bucket never holds more than its burst.
 //
 // If the take has a [Decision.Receipt], Refund undoes what it has charged and recorded, in the take's own window.
 // Otherwise, Refund does nothing if the take was denied, exempt, or shadowed without [Decision.ShadowedBy]; if
@@ -87,6 +88,9 @@ func (c *Client) Explain(ctx context.Context, policy, key string, cost int64,
 func (c *Client) Refund(ctx context.Context, d Decision) error {
 	if d.reserved {
 		return invalidRequest("a reservation can't be refunded; use its Cancel method")
+	}
+	if len(d.Budgets) > 1 {
+		return c.refundBudgets(ctx, &d)
 	}
 	refund := batcher.Item{Policy: d.Policy, Inline: d.inline, Op: wire.Op{
 		Kind: wire.Refund, Key: d.Key, Cost: d.Cost, Costs: d.chargedCosts(),
@@ -106,34 +110,42 @@ func (c *Client) Refund(ctx context.Context, d Decision) error {
 		c.memory.RefundLocal(d.Policy, d.Key, d.Cost)
 	case d.Source == api.SourceLease, d.Source == api.SourceSoft:
 		_, err = c.giveBack(ctx, refund)
-	default: // the commit identifies the decision
-		refund.RequestID = fmt.Sprintf("refund:%d/%d/%d", d.Commit.Shard, d.Commit.Index, d.Commit.Offset)
+	default:
+		refund.RequestID = refundID(d.Commit)
 		_, err = c.submitItem(ctx, time.Now(), &refund)
 	}
 	return err
 }
 
+// refundID returns the request id for the refund of the decision with this commit.
+func refundID(c api.Commit) string { return fmt.Sprintf("refund:%d/%d/%d", c.Shard, c.Index, c.Offset) }
+
 // RefundReceipt undoes the take with this [Decision.Receipt], which may come from any process or way in. Two calls
 // refund twice, unless they share a [RequestID]. To undo only a part, use [Client.RefundN] with [Receipt].
+// Repeat the take's [Also] options, in the same order.
 func (c *Client) RefundReceipt(ctx context.Context, policy, key, receipt string,
 	opts ...TakeOption) (RefundResult, error) {
-	parsed, err := wire.ParseReceipt(receipt)
+	parsed, err := wire.ParseReceipts(receipt)
 	switch {
 	case err != nil:
 		return RefundResult{}, toClientError(err)
-	case parsed == "":
+	case parsed == nil:
 		return RefundResult{}, invalidRequest("the receipt is empty; if the policy has no keep, use RefundN")
 	}
-	charge, _ := parsed.Charge() // it has been checked
-	undo := func(item *batcher.Item) { item.Receipt, item.Costs = parsed, charge.Costs }
-	return c.RefundN(ctx, policy, key, max(1, charge.Cost), append([]TakeOption{undo}, opts...)...)
+	cost, costs, _ := parsed.Price()
+	undo := func(item *batcher.Item) {
+		item.Costs = costs
+		setReceipts(item, parsed)
+	}
+	return c.RefundN(ctx, policy, key, cost, append([]TakeOption{undo}, opts...)...)
 }
 
 // RefundN returns cost tokens to key, in the current window unless it has a [Receipt]. Two calls refund twice, unless
 // they share a [RequestID].
 func (c *Client) RefundN(ctx context.Context, policy, key string, cost int64,
 	opts ...TakeOption) (RefundResult, error) {
-	res, err := c.giveBack(ctx, newItem(policy, wire.Op{Kind: wire.Refund, Key: key, Cost: cost}, opts))
+	op := wire.Op{Kind: wire.Refund, Key: key, Cost: cost, WantsReceipt: true}
+	res, err := c.giveBack(ctx, newItem(policy, op, opts))
 	return RefundResult{State: res.State, Refunded: res.refunded, Duplicate: res.Duplicate}, err
 }
 

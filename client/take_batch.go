@@ -25,12 +25,15 @@ type Request struct {
 	Anonymous bool             // see [Anonymous]
 	Overdraw  bool             // see [Overdraw]
 	Costs     map[string]int64 // see [Costs]
+	Also      []Budget         // see [Also]
+	Priority  bool             // see [Priority]
 }
 
 func (r *Request) item() batcher.Item {
 	item := batcher.Item{Policy: r.Policy, Op: wire.Op{
 		Kind: wire.Take, Key: r.Key, Cost: cmp.Or(r.Cost, 1), Costs: wire.NewCosts(r.Costs),
 		RequestID: r.RequestID, MaxWaitMS: wholeMillis(r.MaxWait), Overdraw: r.Overdraw, WantsReceipt: true,
+		Priority: r.Priority,
 	}}
 	if r.Anonymous {
 		item.Policy = api.Anonymous(r.Policy)
@@ -48,15 +51,25 @@ func (r *Request) item() batcher.Item {
 //
 // If a batch exceeds 10,000 requests or about 200 kB, the client splits it and sends the parts one after the
 // other, each with its own timeout. An [Atomic] batch is never split; it fails if it exceeds 10,000 requests or 2 MiB.
+// Each budget in [Request.Also] counts as a request.
 func (c *Client) TakeBatch(ctx context.Context, requests []Request, opts ...BatchOption) ([]BatchResult, error) {
 	var cfg batchConfig
 	for _, o := range opts {
 		o(&cfg)
 	}
-	call := c.newCall(len(requests))
-	defer c.freeCall(call)
+	n := 0
 	for i := range requests {
-		call.Items[i] = requests[i].item()
+		n += itemCount(requests[i].Also)
+	}
+	call := c.newCall(n)
+	defer c.freeCall(call)
+	rest := call.Items
+	for i := range requests {
+		r := &requests[i]
+		if rest[0] = r.item(); len(r.Also) > 0 {
+			addBudgets(rest, r.Also)
+		}
+		rest = rest[itemCount(r.Also):]
 	}
 	if cfg.atomic && len(requests) > 0 {
 		return c.takeAtomically(ctx, call)
@@ -64,7 +77,7 @@ func (c *Client) TakeBatch(ctx context.Context, requests []Request, opts ...Batc
 	return c.decideEach(ctx, call)
 }
 
-// decideEach decides the items of a call independently of each other.
+// decideEach decides the requests of a call independently of each other.
 func (c *Client) decideEach(ctx context.Context, call *storeCall) ([]BatchResult, error) {
 	if len(call.Items) == 0 {
 		return nil, nil
@@ -72,16 +85,19 @@ func (c *Client) decideEach(ctx context.Context, call *storeCall) ([]BatchResult
 	if err := c.checkOpen(ctx); err != nil {
 		return nil, err
 	}
-	start, results := time.Now(), make([]BatchResult, len(call.Items))
-	call.start, call.results = start, results
+	call.makeResults()
+	start, results := time.Now(), call.results
+	call.start = start
 	items := call.decideWithoutSending(ctx)
 	for rest := items; len(rest) > 0; call.start = time.Now() { // see timeout.go
 		n := itemsThatFit(rest)
 		call.Items, rest = rest[:n], rest[n:]
-		call.run(ctx, "batch")
+		call.run(ctx, cmp.Or(call.operation, "batch"))
 	}
-	for i := range items {
-		if err := results[items[i].Index].Err; err != nil {
+	for i := 0; i < len(items); i += items[i].Budget.Len() {
+		if err := results[items[i].Index].Err; err != nil && items[i].Budget.Count != 0 {
+			call.decideBudgetsInOutage(ctx, start, items[i:i+items[i].Budget.Len()], err)
+		} else if err != nil {
 			call.decideInOutage(ctx, start, &items[i], err)
 		}
 	}
@@ -99,36 +115,47 @@ func (c *Client) decideEach(ctx context.Context, call *storeCall) ([]BatchResult
 func (call *storeCall) decideWithoutSending(ctx context.Context) []batcher.Item {
 	c, items := call.client, call.Items
 	oneKind := !slices.ContainsFunc(items, func(item batcher.Item) bool { return item.Kind != items[0].Kind })
-	pending := map[int]membucket.Decision{} // by index
+	pending := map[int]membucket.Decision{} // by index in rest
+	var invalid error                       // of the current request
 	rest := items[:0]
 	for i := range items {
-		item, r := &items[i], &call.results[i]
-		item.Index = i
+		item, r := &items[i], &call.results[items[i].Index]
 		var mem membucket.Decision
 		if oneKind && mayUseMemory(item) {
 			mem = c.memory.Before(item.Policy, &item.Op, nil)
 		}
 		if mem.Decided() {
 			call.setFromMemory(item, &mem, nil)
-		} else if r.Err = checkItem(item); r.Err == nil {
+			continue
+		}
+		if item.Budget.Count == 0 {
+			invalid = checkItem(item)
+		} else if item.Budget.Index == 0 {
+			invalid = checkRequest(items[i : i+item.Budget.Len()])
+		}
+		if r.Err = invalid; invalid == nil {
 			rest = append(rest, *item)
 			if mem.Verdict == membucket.Pending {
-				pending[i] = mem
+				pending[len(rest)-1] = mem
 			}
 		}
 	}
 	if len(pending) == 0 {
 		return rest
 	}
-	return slices.DeleteFunc(rest, func(item batcher.Item) bool {
-		mem, err := c.awaitMemory(ctx, call.start, &item, pending[item.Index])
-		if mem.Decided() {
-			call.setFromMemory(&item, &mem, nil)
-		} else if err != nil {
-			call.decideInOutage(ctx, call.start, &item, err)
+	items, rest = rest, rest[:0]
+	for i := range items {
+		item := &items[i]
+		switch mem, err := c.awaitMemory(ctx, call.start, item, pending[i]); {
+		case mem.Decided():
+			call.setFromMemory(item, &mem, nil)
+		case err != nil && item.Budget.Count == 0: // a budget stays with its request
+			call.decideInOutage(ctx, call.start, item, err)
+		default:
+			rest = append(rest, *item)
 		}
-		return mem.Decided() || err != nil
-	})
+	}
+	return rest
 }
 
 // setFromMemory records an item's decision from memory. policy is as in [Decision.setFromMemory].
@@ -165,8 +192,8 @@ func itemsThatFit(items []batcher.Item) int {
 	size := 0
 	for i := range items {
 		size += items[i].Size()
-		if i == api.MaxBatch || i > 0 && size > batcher.MaxBatchBytes {
-			return i
+		if first := i - int(items[i].Budget.Index); i == api.MaxBatch || first > 0 && size > batcher.MaxBatchBytes {
+			return first
 		}
 	}
 	return len(items)
@@ -184,20 +211,20 @@ func (c *Client) takeAtomically(ctx context.Context, call *storeCall) ([]BatchRe
 	if len(items) > api.MaxBatch {
 		return nil, invalidRequest("an atomic batch can have at most %d requests", api.MaxBatch)
 	}
+	call.makeResults()
 	size := 0
 	for i := range items {
 		if err := checkItem(&items[i]); err != nil {
-			return nil, fmt.Errorf("request %d: %w", i, err)
+			return nil, fmt.Errorf("request %d: %w", items[i].Index, err)
 		}
-		items[i].Index = i
 		size += items[i].Size()
 	}
 	if size > maxAtomicBytes {
 		return nil, errorFromProblem(api.NewProblem(api.PayloadTooLarge,
 			"the atomic batch is too large: %d bytes; the limit is %d", size, maxAtomicBytes))
 	}
-	results := make([]BatchResult, len(items))
-	call.start, call.results, call.Atomic = time.Now(), results, true
+	results := call.results
+	call.start, call.Atomic = time.Now(), true
 	call.run(ctx, "batch")
 	if err := results[0].Err; !c.dir.Connected() || errors.Is(err, ErrCrossShard) { // it concerns the whole batch
 		return nil, err

@@ -19,7 +19,8 @@ import (
 // Denied is the error for a request that exceeds a limit.
 type Denied struct {
 	client.LimitState                     // the limit with the longest wait
-	Limits            []client.LimitState // all of them
+	Limits            []client.LimitState // all limits of its budget
+	Budget            client.Budget       // which one that is; only with [Charge.Also]
 }
 
 // Error implements error.
@@ -33,11 +34,18 @@ func (d *Denied) Error() string {
 			return "all requests of this caller are denied"
 		}
 	}
-	return fmt.Sprintf("this request would exceed the limit %q; send a smaller one, or try again in %v", d.Name, wait)
+	limit := fmt.Sprintf("%q", d.Name)
+	if d.Budget.Policy != "" {
+		limit += fmt.Sprintf(" of %q", d.Budget.Policy)
+	}
+	return fmt.Sprintf("this request would exceed the limit %s; send a smaller one, or try again in %v", limit, wait)
 }
 
 func newDenied(s client.State) *Denied {
 	d := &Denied{Limits: middleware.Limits(&s)}
+	if s.Budgets != nil {
+		d.Budget = client.Budget{Policy: s.Policy, Key: s.Key}
+	}
 	for _, l := range d.Limits {
 		if l.Window == 0 { // a permit is usually free long before its reservation would expire
 			l.RetryAfter = min(l.RetryAfter, time.Second)

@@ -41,6 +41,9 @@ type Charge struct {
 	// Relay copies the body of a successful response to w, and returns the real costs, or nil if they are unknown.
 	// It may change what it copies. Writes to w never fail. A panic counts as an error with unknown costs.
 	Relay func(w io.Writer, resp *http.Response) (Costs, error)
+
+	Also     []client.Budget // further budgets that pay, too; see [client.Also]
+	Priority bool            // see [client.Priority]
 }
 
 // Transport is an [http.RoundTripper] that charges each request. If a budget is used up, it returns a [*Denied].
@@ -89,7 +92,14 @@ func (t *Transport) reserve(r *http.Request) (c Charge, reservation *client.Rese
 	}
 	// If the caller could interrupt this, we might never learn of a reservation.
 	ctx := context.WithoutCancel(r.Context())
-	reservation, err = t.Client.Reserve(ctx, c.Policy, c.Key, 1, client.Costs(c.Estimate), client.TTL(ttl))
+	opts := []client.TakeOption{client.Costs(c.Estimate), client.TTL(ttl)}
+	for _, b := range c.Also {
+		opts = append(opts, client.Also(b.Policy, b.Key))
+	}
+	if c.Priority {
+		opts = append(opts, client.Priority())
+	}
+	reservation, err = t.Client.Reserve(ctx, c.Policy, c.Key, 1, opts...)
 	if err == nil && !reservation.Allowed {
 		err = newDenied(reservation.State)
 	}

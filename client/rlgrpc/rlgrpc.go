@@ -27,6 +27,7 @@ import (
 
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/internal/middleware"
+	"github.com/rlstore/rlstore/internal/util/limitheader"
 )
 
 // Taker is implemented by [client.Client].
@@ -42,6 +43,7 @@ type Interceptor struct {
 	key       KeyFunc
 	anonymous KeyFunc
 	cost      func(ctx context.Context, method string) int64
+	options   func(ctx context.Context, method string) []client.TakeOption // can be nil
 	failOpen  bool
 	onError   func(ctx context.Context, method string, err error)
 }
@@ -62,6 +64,11 @@ func WithAnonymous(f KeyFunc) Option { return func(i *Interceptor) { i.anonymous
 // example health checks, pass without a take.
 func WithCost(f func(ctx context.Context, method string) int64) Option {
 	return func(i *Interceptor) { i.cost = f }
+}
+
+// WithOptions adds options to the take of each call, such as [client.Also] and [client.Priority].
+func WithOptions(f func(ctx context.Context, method string) []client.TakeOption) Option {
+	return func(i *Interceptor) { i.options = f }
 }
 
 // FailOpen serves calls without a limit while the store is unavailable or the policy does not exist.
@@ -123,6 +130,9 @@ func (i *Interceptor) take(ctx context.Context, method string, setHeader func(me
 	if key == "" {
 		return status.Error(codes.InvalidArgument, "the call does not identify its sender")
 	}
+	if i.options != nil {
+		opts = append(opts, i.options(ctx, method)...)
+	}
 	d, err := middleware.Take(ctx, i.taker, i.policy, key, cost, opts, func(err error) { i.onError(ctx, method, err) })
 	if err == middleware.ErrRequestEnded {
 		return status.FromContextError(ctx.Err()).Err()
@@ -148,7 +158,7 @@ func limitHeader(d *client.Decision) metadata.MD {
 		wait = d.RetryAfter
 	}
 	return metadata.Pairs(
-		"ratelimit-limit", strconv.FormatInt(d.Limit, 10),
+		"ratelimit-limit", strconv.FormatInt(limitheader.Quota(d.Limit, d.Remaining), 10),
 		"ratelimit-remaining", strconv.FormatInt(d.Remaining, 10),
 		"ratelimit-reset", middleware.Seconds(wait))
 }

@@ -43,6 +43,9 @@ func (c *headerCache) wantsXRateLimit(ctx context.Context, t Taker, policy strin
 	if !ok {
 		return false
 	}
+	if len(d.Budgets) > 0 { // the top may describe another policy
+		d = &client.Decision{State: d.Budgets[0]}
+	}
 	entry, ok := c.byPolicy.Load(policy)
 	if !ok {
 		entry, _ = c.byPolicy.LoadOrStore(policy, new(policyHeaders))

@@ -77,7 +77,7 @@ func setHeaders(h http.Header, d *client.Decision, xRateLimit bool) {
 			wait = l.RetryAfter
 		}
 		limit := limitheader.Limit{
-			Name: l.Name, Burst: l.Limit, Rate: l.Rate, Per: l.Per, Window: l.Window,
+			Name: l.Name, Burst: limitheader.Quota(l.Limit, l.Remaining), Rate: l.Rate, Per: l.Per, Window: l.Window,
 			Remaining: l.Remaining, WaitSeconds: limitheader.Seconds(wait),
 		}
 		fields.Add(limit)

@@ -35,6 +35,7 @@ type config struct {
 	anonymous KeyFunc
 	cost      func(*http.Request) int64
 	skip      func(*http.Request) bool
+	options   func(*http.Request) []client.TakeOption // can be nil
 	failOpen  bool
 	onError   func(*http.Request, error)
 	onDenied  func(http.ResponseWriter, *http.Request, client.Decision)
@@ -60,6 +61,12 @@ func WithCost(f func(*http.Request) int64) Option { return func(c *config) { c.c
 
 // WithPolicy chooses a policy for each request. It replaces the policy given to [New].
 func WithPolicy(f func(*http.Request) string) Option { return func(c *config) { c.policy = f } }
+
+// WithOptions adds options to the take of each request, such as [client.Also] and [client.Priority]. With several
+// budgets, the headers describe the tightest one.
+func WithOptions(f func(*http.Request) []client.TakeOption) Option {
+	return func(c *config) { c.options = f }
+}
 
 // WithSkip lets some requests pass without a take, for example health checks.
 func WithSkip(f func(*http.Request) bool) Option { return func(c *config) { c.skip = f } }
@@ -133,6 +140,9 @@ func (c *config) allow(t Taker, w http.ResponseWriter, r *http.Request) bool {
 	if key == "" {
 		respondProblem(w, r, http.StatusBadRequest, "", "The request does not identify its sender", nil)
 		return false
+	}
+	if c.options != nil {
+		opts = append(opts, c.options(r)...)
 	}
 	policy := c.policy(r)
 	d, err := middleware.Take(r.Context(), t, policy, key, cost, opts, func(err error) { c.onError(r, err) })

@@ -9,12 +9,14 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/internal/middleware"
+	"github.com/rlstore/rlstore/internal/batcher"
 )
 
 // Limiter limits one key by one policy. Some things differ from golang.org/x/time/rate:
@@ -34,12 +36,27 @@ import (
 type Limiter struct {
 	c           *client.Client
 	policy, key string
+	options     *[]client.TakeOption // a pointer keeps the type comparable
 }
 
 var errorLog middleware.ErrorLog
 
 // New returns a limiter for a key. It does not use the network.
-func New(c *client.Client, policy, key string) *Limiter { return &Limiter{c, policy, key} }
+func New(c *client.Client, policy, key string) *Limiter {
+	return &Limiter{c: c, policy: policy, key: key}
+}
+
+// With returns a limiter that adds options to its takes and peeks, such as [client.Also] and [client.Priority].
+func (l *Limiter) With(opts ...client.TakeOption) *Limiter {
+	return &Limiter{l.c, l.policy, l.key, new(slices.Clone(l.optionsAnd(opts...)))}
+}
+
+func (l *Limiter) optionsAnd(more ...client.TakeOption) []client.TakeOption {
+	if l.options == nil {
+		return more
+	}
+	return slices.Concat(*l.options, more)
+}
 
 // Allow takes one token and reports whether there was one.
 func (l *Limiter) Allow() bool { return l.AllowN(time.Time{}, 1) }
@@ -49,7 +66,7 @@ func (l *Limiter) AllowN(_ time.Time, n int) bool {
 	if n <= 0 {
 		return true
 	}
-	d, err := l.c.Take(context.Background(), l.policy, l.key, int64(n))
+	d, err := l.c.Take(context.Background(), l.policy, l.key, int64(n), l.optionsAnd()...)
 	errorLog.Print(err)
 	return err == nil && d.Allowed
 }
@@ -65,11 +82,12 @@ func (l *Limiter) Wait(ctx context.Context) error { return l.WaitN(ctx, 1) }
 // any other error, nothing is charged, unless it is [client.ErrOutcomeUnknown].
 //
 // If the key is blocked, WaitN also waits for the end of the block. If an override denies the key, it fails at once.
+// If a limit has headroom or credits, waiting callers try again, so they are not served in turn.
 func (l *Limiter) WaitN(ctx context.Context, n int) error {
 	if n <= 0 {
 		return ctx.Err()
 	}
-	d, err := l.takeAfterBlock(ctx, n)
+	d, err := l.takeInTime(ctx, n)
 	if err != nil {
 		return err
 	}
@@ -78,11 +96,11 @@ func (l *Limiter) WaitN(ctx context.Context, n int) error {
 		return fmt.Errorf("rlstore: %w: %w", ctx.Err(), client.ErrOutcomeUnknown)
 	}
 	if !d.Allowed && d.Source == api.SourceOverride {
-		return fmt.Errorf("rlstore: an override of policy %s denies all takes of %s", l.policy, l.key)
+		return fmt.Errorf("rlstore: an override of policy %s denies all takes of %s", d.Policy, d.Key)
 	}
 	if !d.Allowed {
 		return fmt.Errorf("rlstore: policy %s allows %s to take %d tokens only after %v: %w",
-			l.policy, l.key, n, d.RetryAfter, context.DeadlineExceeded)
+			d.Policy, d.Key, n, d.RetryAfter, context.DeadlineExceeded)
 	}
 	if d.Wait == 0 {
 		return nil
@@ -109,7 +127,7 @@ func (l *Limiter) ReserveN(_ time.Time, n int) *Reservation {
 	if n <= 0 {
 		return &Reservation{ok: true, cancel: func() {}}
 	}
-	d, err := l.c.Take(context.Background(), l.policy, l.key, int64(n), client.MaxWait(longestWait))
+	d, err := l.c.Take(context.Background(), l.policy, l.key, int64(n), l.optionsAnd(client.MaxWait(longestWait))...)
 	errorLog.Print(err)
 	return &Reservation{
 		ok: err == nil && d.Allowed, readyAt: time.Now().Add(d.Wait),
@@ -139,29 +157,48 @@ func (l *Limiter) Tokens() float64 { return float64(l.peek().Remaining) }
 // TokensAt is [Limiter.Tokens]. It ignores the time.
 func (l *Limiter) TokensAt(time.Time) float64 { return l.Tokens() }
 
-// takeAfterBlock takes n tokens, with as long a wait as ctx allows. The store lends nothing to a blocked key, so it
-// first waits for the end of a block, if there is time.
-func (l *Limiter) takeAfterBlock(ctx context.Context, n int) (client.Decision, error) {
+// takeInTime takes n tokens, with as long a wait as ctx allows. The store lends nothing to a blocked key, nor from
+// a limit with headroom or credits. Then takeInTime waits first, if there is time.
+func (l *Limiter) takeInTime(ctx context.Context, n int) (client.Decision, error) {
 	for {
 		maxWait := longestWait
 		if end, ok := ctx.Deadline(); ok {
 			maxWait = min(maxWait, time.Until(end))
 		}
-		d, err := l.c.Take(ctx, l.policy, l.key, int64(n), client.MaxWait(maxWait))
-		if err != nil || d.Allowed || d.LimitName != api.BlockLimit || d.RetryAfter > maxWait {
+		d, err := l.c.Take(ctx, l.policy, l.key, int64(n), l.optionsAnd(client.MaxWait(maxWait))...)
+		if err != nil || d.Allowed || d.RetryAfter > maxWait {
 			return d, err
 		}
+		pause := d.ResetAfter
+		if d.LimitName != api.BlockLimit {
+			if pause = l.wholeWait(ctx, &d); pause > maxWait {
+				return d, nil
+			}
+		}
 		select {
-		case <-time.After(d.ResetAfter):
+		case <-time.After(pause):
 		case <-ctx.Done():
 			return d, ctx.Err()
 		}
 	}
 }
 
+// wholeWait returns when a denied take would pass without borrowing, or InfDuration if that is unknown. Its RetryAfter
+// doesn't say so, because a limit that lends tokens subtracts the take's maximum wait.
+func (l *Limiter) wholeWait(ctx context.Context, d *client.Decision) time.Duration {
+	if d.Source != api.SourceStore && d.Source != api.SourceOverflow {
+		return InfDuration
+	}
+	s, err := l.c.Peek(ctx, l.policy, l.key, l.optionsAnd(func(peek *batcher.Item) { peek.Cost = d.Cost })...)
+	if err != nil {
+		return InfDuration
+	}
+	return max(s.RetryAfter, d.RetryAfter, time.Millisecond)
+}
+
 // peek returns the state of the bucket, or a zero State if the store does not respond.
 func (l *Limiter) peek() client.State {
-	s, err := l.c.Peek(context.Background(), l.policy, l.key)
+	s, err := l.c.Peek(context.Background(), l.policy, l.key, l.optionsAnd()...)
 	if err != nil {
 		return client.State{}
 	}

@@ -43,6 +43,7 @@ type Result struct {
 	Shadowed         bool // allowed only because the limit is not enforced
 	Charged          bool // for a take without Overdraw: it has used up tokens
 	Limit, Remaining int64
+	Credits          bool // the key has credits and is not blocked, although Limit may be 0
 
 	RetryAfter, ResetAfter wire.Span
 	Window, Wait           time.Duration
@@ -52,13 +53,14 @@ type Result struct {
 	Err error
 }
 
-// Recorded reports whether a take counts as usage, which only a refund with its receipt takes back exactly.
+// Recorded reports whether a take counts as usage or may have spent credits. Only a refund with its receipt takes
+// that back exactly.
 func (r *Result) Recorded() bool {
 	if r.Receipt == "" {
 		return false
 	}
 	charge, _ := r.Receipt.Charge() // it comes from the store
-	return charge.Recorded
+	return charge.Recorded || charge.Charged && r.Credits
 }
 
 // FitKey turns any text into a valid key. It hashes the text only if it has to.

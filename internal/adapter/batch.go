@@ -61,5 +61,6 @@ func resultOf(res *wire.Result, set *wire.LimitSet) Result {
 		Charged:    counted && res.Status == wire.StatusAllowed && (!res.Shadowed || res.ShadowedBy(set) >= 0),
 		RetryAfter: wire.SpanOfMicros(v.RetryAfterUS), ResetAfter: wire.SpanOfMicros(v.ResetAfterUS),
 		Window: limit.Window(), Wait: wire.FromMicros(res.WaitUS), Receipt: res.Receipt,
+		Credits: res.HasCredits(set) && !set.HasBlockLimit(),
 	}
 }

@@ -112,11 +112,12 @@ func (b *batch) encode(session wire.Session) {
 			op := item.Op
 			if !op.Kind.ActsOnHold() {
 				if next := (policy{item.Policy, item.Inline}); next != last {
-					if _, known := indexes[next]; !known {
-						indexes[next] = len(out.Policies)
+					var known bool
+					if index, known = indexes[next]; !known {
+						index, indexes[next] = len(out.Policies), len(out.Policies)
 						out.Policies = append(out.Policies, item.policyRef())
 					}
-					last, index = next, indexes[next]
+					last = next
 				}
 				op.PolicyIndex = index
 			}
@@ -165,6 +166,7 @@ func (b *batch) deliver(r *wire.Reply, earlierUnknown, fromOwnShard bool) (deliv
 		return 0, errWrongReply
 	}
 	var res wire.Result
+	final := true // a request's first budget decides for all, because a part of it can't be sent again
 	for _, p := range b.parts {
 		for _, item := range p.items {
 			if _, err := r.Next(&res); err != nil {
@@ -178,7 +180,11 @@ func (b *batch) deliver(r *wire.Reply, earlierUnknown, fromOwnShard bool) (deliv
 				set = &r.Sets[res.SetIndex]
 			} else if res.Status == wire.StatusError {
 				problem := res.Problem()
-				if earlierUnknown && !fromOwnShard || !isPermanentRefusal(problem) || problem.Code == api.SessionStale {
+				if item.Budget.Index == 0 {
+					final = (!earlierUnknown || fromOwnShard) && isPermanentRefusal(problem) &&
+						problem.Code != api.SessionStale
+				}
+				if !final {
 					err = worseError(err, problem)
 					continue
 				}

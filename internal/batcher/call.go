@@ -17,9 +17,16 @@ type Item struct {
 	Policy string // a name; the sender sets PolicyIndex from it
 	Inline string // a JSON array of limits, instead of Policy
 	Index  int    // for the caller's use
+	Also   *Also  // for the caller's use, until it has an item for each budget
 
 	Failure  *Failure // set if the call has ended without a result for the item
 	answered bool
+}
+
+// Also holds what the items for a request's further budgets will need.
+type Also struct {
+	Budgets  []api.Budget
+	Receipts wire.Receipts // for a refund; they include the request's own
 }
 
 // Size estimates the item's size in a batch, without the name of its policy.
@@ -105,14 +112,17 @@ func (senders *Senders) Start(c *Call, began time.Time) {
 // addParts adds one part for each shard of the items to c.pending, and returns the new parts.
 func (c *Call) addParts(items []*Item) []*part {
 	old := len(c.pending)
-	if c.Atomic || len(c.Items) == 1 {
+	if c.Atomic || len(c.Items) == items[0].Budget.Len() {
 		shard := c.senders.Cluster.Shard(items[0].Policy, &items[0].Op)
 		c.singlePart = part{call: c, sender: c.senders.ForShard(shard), items: items}
 		c.pending = append(c.pending, &c.singlePart)
 		return c.pending
 	}
+	var shard uint32
 	for _, item := range items {
-		shard := c.senders.Cluster.Shard(item.Policy, &item.Op)
+		if item.Budget.Index == 0 { // further budgets follow it, even if a node must refuse them
+			shard = c.senders.Cluster.Shard(item.Policy, &item.Op)
+		}
 		if n := slices.IndexFunc(c.pending[old:], func(p *part) bool { return p.sender.shard == shard }); n >= 0 {
 			p := c.pending[old+n]
 			p.items = append(p.items, item)

@@ -33,15 +33,14 @@ func NewPeek(a *cli.App) *cobra.Command {
 			o.mentionAnonymousBucket(ctx, a, c)
 			answer := api.PeekResponse{State: apiState(s)}
 			o.completeLongWaits(ctx, c, &answer.State)
-			answer.Used = &s.Used
-			for i := range s.Limits {
-				answer.Limits[i].Used = &s.Limits[i].Used
-			}
+			addUsed(&answer.State, &s)
 			return a.Print(answer, func(w io.Writer) { writeState(w, o.key, answer.State, o.verbose) })
 		}),
 	}
 	o.registerVerbose(cmd)
 	o.registerAnonymous(cmd)
+	o.registerAlso(cmd)
+	o.registerPriority(cmd)
 	return cmd
 }
 
@@ -54,8 +53,8 @@ func NewRefund(a *cli.App) *cobra.Command {
 		Short: "Give tokens back",
 		Long: `Give COST tokens (default 1) back to the current window.
 
-If the policy has keep, each take prints a receipt. With --receipt, the refund undoes only that take,
-in the take's own window, and all of it unless you give a COST.`,
+If the policy has keep or credits, each take prints a receipt. With --receipt, the refund undoes only
+that take, in the take's own window, and all of it unless you give a COST. Repeat the take's --also.`,
 		Example: `  rlstore refund demo user:42
   rlstore refund demo user:42 5 --request-id order-1234
   rlstore refund api acme --receipt "$receipt"`,
@@ -65,7 +64,7 @@ in the take's own window, and all of it unless you give a COST.`,
 			if cmd.Flags().Changed("receipt") && receipt == "" { // in a script, that usually means an unset variable
 				return cli.Usagef("--receipt is empty; use the one that the take printed, or leave the flag out")
 			}
-			if _, err := wire.ParseReceipt(receipt); err != nil {
+			if _, err := wire.ParseReceipts(receipt); err != nil {
 				return cli.InvalidUsage(err)
 			}
 			return o.parseArgs(cmd, args)
@@ -94,6 +93,7 @@ in the take's own window, and all of it unless you give a COST.`,
 	o.registerVerbose(cmd)
 	o.registerAnonymous(cmd)
 	o.registerRequestID(cmd)
+	o.registerAlso(cmd)
 	cmd.Flags().StringVar(&receipt, "receipt", "", "undo only the take with this `receipt`")
 	return cmd
 }

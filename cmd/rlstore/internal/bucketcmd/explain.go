@@ -37,6 +37,7 @@ func NewExplain(a *cli.App) *cobra.Command {
 		}),
 	}
 	o.registerAnonymous(cmd)
+	o.registerPriority(cmd)
 	return cmd
 }
 

@@ -1,7 +1,9 @@
 package bucketcmd
 
 import (
+	"cmp"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -10,6 +12,7 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/internal/human"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // bucketOptions holds the arguments and flags of the commands that act on one bucket.
@@ -21,11 +24,21 @@ type bucketOptions struct {
 	sleep       bool // --wait: sleep until the tokens are available
 	verbose     bool
 	anonymous   bool
+	also        budgets
+	priority    bool
 }
 
 func (o *bucketOptions) registerAnonymous(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&o.anonymous, "anonymous", false,
 		"use the policy's anonymous limits, for keys such as IP addresses")
+}
+
+func (o *bucketOptions) registerAlso(cmd *cobra.Command) {
+	cmd.Flags().Var(&o.also, "also", "a further budget, as `POLICY=KEY`, whose key has the same {tag}; can be repeated")
+}
+
+func (o *bucketOptions) registerPriority(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&o.priority, "priority", false, "include the headroom that limits keep for urgent requests")
 }
 
 func (o *bucketOptions) registerVerbose(cmd *cobra.Command) {
@@ -61,8 +74,30 @@ func (o *bucketOptions) options() []client.TakeOption {
 	if o.requestID != "" {
 		opts = append(opts, client.RequestID(string(o.requestID)))
 	}
+	if o.priority {
+		opts = append(opts, client.Priority())
+	}
+	for _, b := range o.also {
+		opts = append(opts, client.Also(b.Policy, b.Key))
+	}
 	return opts
 }
+
+// budgets is the value of --also.
+type budgets []api.Budget
+
+func (b *budgets) Set(s string) error {
+	policy, key, _ := strings.Cut(s, "=") // only the key can have another one
+	if policy == "" || key == "" {
+		return errors.New("use POLICY=KEY, such as 'team={acme}red'")
+	}
+	*b = append(*b, api.Budget{Policy: policy, Key: key})
+	return cmp.Or(api.CheckKey(key), wire.CheckAlso(len(*b)))
+}
+
+func (b *budgets) String() string { return "" }
+
+func (b *budgets) Type() string { return "stringArray" } // so that shells complete the flag again
 
 // requestID is the value of --request-id. It must not be empty: in a script, that usually
 // means an unset variable, and retries would not be safe.

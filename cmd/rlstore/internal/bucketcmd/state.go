@@ -6,11 +6,13 @@ import (
 	"io"
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/util/safetext"
 )
 
 // apiState converts a state so that it prints the same JSON as the API.
@@ -26,22 +28,42 @@ func apiState(s client.State) api.State {
 			RetryAfterMS: api.Millis(l.RetryAfter), ResetAfterMS: api.Millis(l.ResetAfter),
 		})
 	}
+	if s.HasCredits {
+		out.Credits = &s.Credits
+	}
+	for _, b := range s.Budgets {
+		out.Budgets = append(out.Budgets, apiState(b))
+	}
 	return out
+}
+
+// addUsed completes the result of apiState for a peek.
+func addUsed(out *api.State, s *client.State) {
+	out.Used = &s.Used
+	for i := range s.Limits {
+		out.Limits[i].Used = &s.Limits[i].Used
+	}
+	for i := range s.Budgets {
+		addUsed(&out.Budgets[i], &s.Budgets[i])
+	}
 }
 
 // completeLongWaits corrects the times of s that are too long for the Go client's durations. An explanation is JSON,
 // which can hold them. If there is none, they stay at 292 years.
 func (o *bucketOptions) completeLongWaits(ctx context.Context, c *client.Client, s *api.State) {
+	for i := range s.Budgets {
+		o.completeLongWaits(ctx, c, &s.Budgets[i])
+	}
 	longest := api.Millis(math.MaxInt64)
 	isCut := func(l api.LimitState) bool { return l.ResetAfterMS == longest }
 	if s.ResetAfterMS != longest && !slices.ContainsFunc(s.Limits, isCut) {
 		return
 	}
 	var opts []client.TakeOption
-	if o.anonymous {
-		opts = append(opts, client.Anonymous())
+	if o.priority {
+		opts = append(opts, client.Priority())
 	}
-	x, err := c.Explain(ctx, o.policy, o.key, 1, opts...)
+	x, err := c.Explain(ctx, s.Policy, s.Key, 1, opts...) // the name says whether it is anonymous
 	if err != nil {
 		return
 	}
@@ -59,9 +81,13 @@ func (o *bucketOptions) completeLongWaits(ctx context.Context, c *client.Client,
 }
 
 // writeState describes a bucket in one line, such as "allowed  199 of 200 left, full in 10ms".
-// If there are several limits, each gets another line. With verbose, it adds the policy's revision
+// If there are several budgets or limits, each gets another line. With verbose, it adds the policy's revision
 // and the log entry.
 func writeState(w io.Writer, verdict string, s api.State, verbose bool) {
+	if s.Budgets != nil {
+		writeBudgets(w, verdict, s, verbose)
+		return
+	}
 	fmt.Fprint(w, verdict)
 	limits, block := cutBlock(s.Limits)
 	switch {
@@ -83,6 +109,9 @@ func writeState(w io.Writer, verdict string, s api.State, verbose bool) {
 			Unit: s.Unit, Limit: s.Limit, Remaining: s.Remaining, Used: s.Used,
 			RetryAfterMS: s.RetryAfterMS, ResetAfterMS: s.ResetAfterMS,
 		}))
+		if s.Credits != nil {
+			fmt.Fprintf(w, "; credits: %d", *s.Credits)
+		}
 	}
 	if verbose {
 		fmt.Fprintf(w, " (policy %s, revision %d", s.Policy, s.PolicyRevision)
@@ -100,6 +129,23 @@ func writeState(w io.Writer, verdict string, s api.State, verbose bool) {
 	}
 }
 
+// writeBudgets describes the tightest budget, and then each one.
+func writeBudgets(w io.Writer, verdict string, s api.State, verbose bool) {
+	lines := func(s api.State, verbose bool) string {
+		var text strings.Builder
+		s.Budgets = nil
+		writeState(&text, safetext.Line(s.Policy+"="+s.Key), s, verbose)
+		return text.String()
+	}
+	top, _, _ := strings.Cut(lines(s, false), "\n")
+	fmt.Fprintf(w, "%s  %s\n", verdict, top)
+	for _, b := range s.Budgets {
+		for line := range strings.Lines(lines(b, verbose)) {
+			fmt.Fprint(w, "  ", line)
+		}
+	}
+}
+
 // cutBlock separates a key's real limits from [api.BlockLimit] or [api.DenyLimit]. block is zero if there is neither.
 func cutBlock(all []api.LimitState) (limits []api.LimitState, block api.LimitState) {
 	if last := len(all) - 1; last >= 0 && (all[last].Name == api.BlockLimit || all[last].Name == api.DenyLimit) {
@@ -111,11 +157,17 @@ func cutBlock(all []api.LimitState) (limits []api.LimitState, block api.LimitSta
 // levelText says how full a bucket is, such as "0 of 5 left, retry in 1s, full in 5s".
 func levelText(l api.LimitState) string {
 	text := describe.Amounts(l.Unit, l.Remaining, l.Limit) + " left"
+	hasCredits := l.Remaining > l.Limit || l.Limit == 0 // then the limit is no measure of how full it is
+	if hasCredits {
+		text = describe.Amounts(l.Unit, l.Remaining) + " left"
+	}
 	if l.RetryAfterMS > 0 && !l.Shadow {
 		text += ", retry in " + describe.DurationMS(l.RetryAfterMS)
 	}
-	text += ", full"
-	if l.ResetAfterMS > 0 {
+	if !hasCredits {
+		text += ", full"
+	}
+	if l.ResetAfterMS > 0 && !hasCredits {
 		text += " in " + describe.DurationMS(l.ResetAfterMS)
 	}
 	if l.Used != nil {

@@ -29,6 +29,7 @@ If the cluster can't decide, the policy's on_unavailable applies. By default, th
 Exit code 11 means that nothing was taken, and 12 that tokens may have been taken.`,
 		Example: `  rlstore take demo user:42
   rlstore take demo user:42 5
+  rlstore take user '{acme}ann' 40 --also 'org={acme}'
   rlstore take demo user:42 && ./send-mail.sh
   rlstore take demo user:42 --wait 1m && ./send-mail.sh   # waits for its turn`,
 		SuggestFor:  []string{"acquire", "allow", "check", "hit", "limit"},
@@ -55,6 +56,8 @@ Exit code 11 means that nothing was taken, and 12 that tokens may have been take
 	o.registerVerbose(cmd)
 	o.registerAnonymous(cmd)
 	o.registerRequestID(cmd)
+	o.registerAlso(cmd)
+	o.registerPriority(cmd)
 	cmd.Flags().Var((*cli.LongDuration)(&o.maxWait), "max-wait",
 		"like --wait, but return immediately and print how long to wait")
 	cmd.Flags().Var((*cli.LongDuration)(&o.maxWait), "wait", "wait up to this `duration` for tokens")
@@ -63,7 +66,7 @@ Exit code 11 means that nothing was taken, and 12 that tokens may have been take
 
 func runTake(ctx context.Context, a *cli.App, c *client.Client, o *bucketOptions) error {
 	d, err := c.TakeOnNode(ctx, api.TakeRequest{
-		Policy: o.policy, Key: o.key, Cost: &o.cost,
+		Policy: o.policy, Key: o.key, Cost: &o.cost, Also: o.also, Priority: o.priority,
 		Anonymous: o.anonymous, RequestID: string(o.requestID), MaxWaitMS: api.Millis(o.maxWait),
 	})
 	if err != nil {
