@@ -76,7 +76,11 @@ func (c *Command) CheckFormat(active uint8) *api.Problem {
 	case c.DeleteOverride != nil:
 		return policy.CheckOverrideFormat(&api.Override{Network: c.DeleteOverride.Network}, active)
 	case c.EditOverrides != nil:
-		return policy.CheckOverrideEditFormat(active)
+		problem := policy.CheckOverrideEditFormat(active)
+		for i := 0; problem == nil && active < header.Newest && i < len(c.EditOverrides.Put); i++ {
+			problem = policy.CheckOverrideFormat(&c.EditOverrides.Put[i], active)
+		}
+		return problem
 	case c.FinishRestore != nil && c.FinishRestore.Tokens != nil:
 		return CheckTokenBackups(active)
 	case c.SetSettings != nil && c.SetSettings.WebhookURL != "":

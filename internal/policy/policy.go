@@ -77,6 +77,16 @@ func HasShadowLimit(p *api.Policy) bool {
 	return anyLimit(p, func(l api.Limit) bool { return l.Enforcement == api.EnforcementShadow })
 }
 
+// HasCredits reports whether a limit of p has credits.
+func HasCredits(p *api.Policy) bool { return slices.ContainsFunc(p.Limits, hasCredits) }
+
+func hasCredits(l api.Limit) bool { return l.Credits }
+
+// HasHeadroom reports whether a limit of p has headroom, even in its pool or its anonymous part.
+func HasHeadroom(p *api.Policy) bool {
+	return anyLimit(p, func(l api.Limit) bool { return l.Headroom != "" })
+}
+
 func anyLimit(p *api.Policy, is func(api.Limit) bool) bool {
 	part := AnonymousPart(p)
 	return slices.ContainsFunc(slices.Concat(p.Limits, p.Pool), is) || part != nil && anyLimit(part, is)
@@ -89,6 +99,19 @@ func ParsePercent(text string) uint8 {
 		return uint8(n)
 	}
 	return 0
+}
+
+// parseWarnAt parses a text such as "80%,100%". It returns nil unless the shares are valid and ascend.
+func parseWarnAt(text string) (shares []uint8) {
+	var last uint8
+	for part := range strings.SplitSeq(text, ",") {
+		share := ParsePercent(part)
+		if share <= last {
+			return nil
+		}
+		shares, last = append(shares, share), share
+	}
+	return shares
 }
 
 // AnonymousPart returns the policy for p's anonymous takes, or nil if they have no limits of their own.

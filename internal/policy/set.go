@@ -94,12 +94,13 @@ func resolve(p *api.Policy, inherited []wire.Meter) *Set {
 
 // ResolveOverride returns the set for the keys of an override of p, in a cluster that uses a format.
 func ResolveOverride(p api.Policy, o *api.Override, format uint8) *Set {
-	if o.Action == "" {
+	limits := overrideLimits(&p, o.Limits, format)
+	if o.Action == "" && !slices.ContainsFunc(limits, allowsNothing) {
 		var inherited []wire.Meter
 		if format >= 4 {
 			inherited = new(limitSetOf(&p)).OwnMeters()
 		}
-		p.Limits = overrideLimits(&p, o.Limits)
+		p.Limits = limits
 		return resolve(&p, inherited)
 	}
 	if p.Enforcement == api.EnforcementOff {
@@ -123,8 +124,12 @@ func limitSetOf(p *api.Policy) wire.LimitSet {
 	for _, l := range slices.Concat(p.Limits, p.Pool) {
 		n := wire.Limit{
 			Name: l.Name, Algorithm: wire.AlgorithmNamed(l.Algorithm),
-			Rate: l.Rate, PerNS: int64(l.Per), Burst: l.Burst, Unit: l.Unit, WarnAt: ParsePercent(l.WarnAt),
-			Shadow: l.Enforcement == api.EnforcementShadow,
+			Rate: l.Rate, PerNS: int64(l.Per), Burst: l.Burst, Unit: l.Unit, Headroom: ParsePercent(l.Headroom),
+			Shadow: l.Enforcement == api.EnforcementShadow, Credits: l.Credits,
+		}
+		if shares := parseWarnAt(l.WarnAt); len(shares) > 0 {
+			n.WarnAt = shares[0]
+			copy(n.MoreWarnAt[:], shares[1:])
 		}
 		switch t := n.Algorithm.Traits(); {
 		case t.Calendar:
@@ -152,32 +157,19 @@ func limitSetOf(p *api.Policy) wire.LimitSet {
 	return set
 }
 
-// overrideLimits returns the limits of an override of p, with what they inherit from p's limits of the same name.
-func overrideLimits(p *api.Policy, limits []api.Limit) []api.Limit {
-	limits = slices.Clone(limits)
-	for i := range limits {
-		l := &limits[i]
-		j := slices.IndexFunc(p.Limits, func(own api.Limit) bool { return own.Name == l.Name })
-		if j >= 0 && l.Keep == 0 && wire.TraitsOf(*l).Calendar {
-			l.Keep = p.Limits[j].Keep
-		}
-	}
-	return limits
-}
-
 // resolveModes fills in the fields of mode and on_unavailable. They stay zero with a
 // concurrency limit, which an override can add to any policy: then only the store decides. Memory
-// can't try a shadow limit either, but may fail open.
+// knows nothing of shadow limits, credits and headroom either, but may fail open.
 func resolveModes(p *api.Policy, set *wire.LimitSet) {
 	if slices.ContainsFunc(set.Limits, func(l wire.Limit) bool { return l.Algorithm.Traits().Permits }) {
 		return
 	}
-	hasShadow := slices.ContainsFunc(set.Limits, func(l wire.Limit) bool { return l.Shadow })
+	needsStore := slices.ContainsFunc(set.Limits, func(l wire.Limit) bool { return l.Shadow || l.Credits || l.Headroom != 0 })
 	millis := func(d api.Duration) int64 { return time.Duration(d).Milliseconds() }
 	switch {
-	case hasShadow && p.OnUnavailable == api.FailLocal:
+	case needsStore && p.OnUnavailable == api.FailLocal:
 		return
-	case hasShadow:
+	case needsStore:
 	case p.Mode == api.ModeLeased:
 		set.Mode, set.LeaseTTLMS = wire.ModeLeased, millis(p.LeaseTTL)
 	case p.Mode == api.ModeSoft:

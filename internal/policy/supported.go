@@ -2,6 +2,7 @@ package policy
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -26,6 +27,7 @@ func CheckSupported(p *api.Policy) error {
 		FailureRules.check("on_unavailable", p.OnUnavailable),
 		Enforcements.check("enforcement", p.Enforcement),
 		supportedModes(p),
+		supportedCredits(p),
 		wire.CheckZone(p.ZoneRules),
 	)
 	for _, h := range p.Headers {
@@ -83,7 +85,7 @@ func supportedLimit(l api.Limit) error {
 	case t.Refills:
 		ok = ok && l.Burst > 0
 	case t.Calendar:
-		ok = ok || l.Rate > 0 && l.Per == api.Month
+		ok = (l.Rate > 0 || l.Rate == 0 && l.Credits) && (l.Per > 0 || l.Per == api.Month)
 	case t.Permits:
 		ok = l.Max > 0
 	}
@@ -93,9 +95,24 @@ func supportedLimit(l api.Limit) error {
 	if l.Enforcement != "" && (l.Enforcement != api.EnforcementShadow || wire.TraitsOf(l).Permits) {
 		return fmt.Errorf("invalid enforcement %q for a %s limit", l.Enforcement, l.Algorithm)
 	}
+	if share := ParsePercent(l.Headroom); l.Headroom != "" && (share == 0 || share == 100) {
+		return fmt.Errorf("invalid headroom %q", l.Headroom)
+	}
 	if l.Name == "" || !ok {
 		return fmt.Errorf("invalid %s limit: rate %d, per %s, burst %d, max %d",
 			l.Algorithm, l.Rate, l.Per, l.Burst, l.Max)
+	}
+	return nil
+}
+
+// supportedCredits is the part of [CheckSupported] about credits.
+func supportedCredits(p *api.Policy) error {
+	others := slices.Concat(p.Limits, p.Pool)
+	if i := CreditHeir(p, p.Limits); i >= 0 {
+		others = slices.Delete(others, i, i+1)
+	}
+	if slices.ContainsFunc(others, hasCredits) || p.Anonymous != nil && HasCredits(AnonymousPart(p)) {
+		return errors.New("only one enforced fixed_window limit of each key can have credits")
 	}
 	return nil
 }
@@ -148,7 +165,7 @@ func CheckPolicyFormat(p *api.Policy, active uint8) *api.Problem {
 
 // CheckOverrideFormat is like [CheckFormat], but for an override.
 func CheckOverrideFormat(o *api.Override, active uint8) *api.Problem {
-	if o.Network != "" {
+	if o.Network != "" && active < 3 {
 		return checkFormat("an override for a network needs", 3, active)
 	}
 	if o.Action != "" {

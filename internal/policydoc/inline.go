@@ -33,6 +33,9 @@ func ParseInline(jsonLimits []byte) (*policy.Set, error) {
 			c.errorf(nil, fmt.Sprintf("limits[%d]", i),
 				"keep, starts_on and enforcement only work in a policy or an override")
 		}
+		if l.Credits || l.Headroom != "" {
+			c.errorf(nil, fmt.Sprintf("limits[%d]", i), "credits and headroom only work in a policy")
+		}
 	}
 	if errs := c.errors(); len(errs) > 0 {
 		for i := range errs {

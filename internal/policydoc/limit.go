@@ -77,6 +77,9 @@ func (c *checker) readLimits(n *yaml.Node, path string, pool bool) []api.Limit {
 		if pool && l.Keep != 0 {
 			c.errorf(v, at+".keep", "usage is kept for each key, so a pool can't have keep; move it to limits")
 		}
+		if l.Credits {
+			c.checkCredits(findField(v, "credits"), at+".credits", *l, limits[:i])
+		}
 		if j, ok := first[l.Name]; ok {
 			c.errorf(v, at+".name", "duplicate name %s, also used by %s[%d]", quote(l.Name), path, j)
 		} else {
@@ -109,10 +112,13 @@ func (c *checker) readLimit(n *yaml.Node, path string) api.Limit {
 		}
 	}
 	if v := fields["warn_at"]; v != nil {
-		l.WarnAt = strings.Replace(v.Value, " %", "%", 1)
-		if policy.ParsePercent(l.WarnAt) == 0 {
-			c.errorf(v, path+".warn_at", "must be a whole percentage from 1%% to 100%%, such as 80%%")
-		}
+		l.WarnAt = c.readWarnAt(v, path+".warn_at")
+	}
+	if v := fields["headroom"]; v != nil {
+		l.Headroom = c.readHeadroom(v, path+".headroom")
+	}
+	if v := fields["credits"]; v != nil {
+		l.Credits = c.readBool(v, path+".credits")
 	}
 	if wire.TraitsOf(l).Permits {
 		c.readMax(n, path, fields, &l)
@@ -131,6 +137,21 @@ func (c *checker) readLimit(n *yaml.Node, path string) api.Limit {
 		}
 	}
 	return l
+}
+
+// checkCredits reports why l, which follows the limits before, can't have credits.
+func (c *checker) checkCredits(n *yaml.Node, path string, l api.Limit, before []api.Limit) {
+	switch {
+	case !strings.HasPrefix(path, "limits["):
+		c.errorf(n, path, "credits belong to a customer's key, so a pool or an anonymous limit can't have them; "+
+			"move them to limits")
+	case !wire.TraitsOf(l).Calendar:
+		c.errorf(n, path, "credits need an allowance for each window; add algorithm: fixed_window, or remove the field")
+	case l.Enforcement != "":
+		c.errorf(n, path, "a limit that is only tried can't spend credits; remove credits or enforcement")
+	case policy.HasCredits(&api.Policy{Limits: before}):
+		c.errorf(n, path, "a key has one balance, so only one limit can have credits; remove one")
+	}
 }
 
 // readBilling reads keep and starts_on.
@@ -174,7 +195,9 @@ func (c *checker) readRate(n *yaml.Node, path string, fields fieldMap, l *api.Li
 	}
 	traits := wire.TraitsOf(*l)
 	rateOK, perOK := false, false
-	if v := c.require(n, path, fields, "rate", "missing; add the tokens per period, such as 100"); v != nil {
+	if v := fields["rate"]; l.Credits && (v == nil || isZero(v)) { // JSON omits a rate of 0
+		rateOK = true
+	} else if v := c.require(n, path, fields, "rate", "missing; add the tokens per period, such as 100"); v != nil {
 		switch _, err := human.Int(v.Value); {
 		case err == human.ErrFraction && strings.ContainsAny(v.Value, "kK"):
 			c.errorf(v, path+".rate", "must be a whole number, not %s; k means 1000, "+

@@ -107,6 +107,11 @@ func (c *checker) checkLocalDecisions(n *yaml.Node, path string, p *api.Policy) 
 	case n.Value != api.FailOpen && policy.HasShadowLimit(p):
 		c.errorf(n, path, "%s does not work with a limit whose enforcement is shadow, which only the store can try; "+
 			"remove the field", quote(n.Value))
+	case n.Value != api.FailOpen && policy.HasCredits(p):
+		c.errorf(n, path, "%s does not work with credits, which only the store can spend; remove the field", quote(n.Value))
+	case n.Value != api.FailOpen && policy.HasHeadroom(p):
+		c.errorf(n, path, "%s does not work with headroom, which only the store can keep free; remove the field",
+			quote(n.Value))
 	case len(p.Pool) > 0 || p.Anonymous != nil && len(p.Anonymous.Pool) > 0:
 		c.errorf(n, path, "%s does not work with a pool, which only the store can charge; remove the field",
 			quote(n.Value))

@@ -60,6 +60,18 @@ func (c *checker) readWholeNumber(n *yaml.Node, path string, limit int64) (int64
 	return 0, false
 }
 
+// readBool returns the truth value in n. It also accepts the words of YAML 1.1.
+func (c *checker) readBool(n *yaml.Node, path string) bool {
+	switch strings.ToLower(n.Value) {
+	case "true", "yes", "on":
+		return true
+	case "false", "no", "off":
+	default:
+		c.errorf(n, path, "must be true or false, not %s", kindOf(n))
+	}
+	return false
+}
+
 // isZero reports whether n is the number 0, in any form.
 func isZero(n *yaml.Node) bool {
 	v, err := human.Int(n.Value)
