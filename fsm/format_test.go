@@ -41,6 +41,7 @@ var recordedLogs = map[string]struct {
 	"format3_restore.bin": {3, recordRestores},
 	"format3_upgrade.bin": {2, recordUpgrade},
 	"format4.bin":         {4, recordRandomEntries},
+	"format4_credits.bin": {4, recordCredits},
 	"format4_fork.bin":    {4, recordFork},
 	"format4_restore.bin": {4, recordRestores},
 	"format4_upgrade.bin": {3, recordUpgrade},
@@ -302,6 +303,16 @@ func recordFork(r *recorder) {
 		for range 20 {
 			b, sets := l.batch()
 			r.add(entryOf(l.now, b, sets...))
+		}
+	}
+}
+
+func recordCredits(r *recorder) {
+	s := newCustomers(1)
+	for i := range 400 {
+		s.step(func(entry []byte) []byte { r.add(entry); return r.last.Replies[0] })
+		if i%100 == 99 {
+			r.addSnapshot()
 		}
 	}
 }

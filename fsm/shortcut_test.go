@@ -31,9 +31,15 @@ func TestTheShortcutChangesNothing(t *testing.T) {
 			var takes wire.Batch
 			for range 1 + log.IntN(70) {
 				key := []string{fmt.Sprint("key", log.IntN(log.keys)), "{key1}a", "\x01", "", "a\x00"}[max(0, log.IntN(40)-35)]
-				takes.Add(wire.Op{Kind: wire.Take, Key: key, Cost: log.Int64N(1 << log.IntN(9)), WantsReceipt: log.IntN(2) == 0})
+				ops := []wire.Op{{Kind: wire.Take, Key: key, Cost: log.Int64N(1 << log.IntN(9)), WantsReceipt: log.IntN(2) == 0}}
+				if log.IntN(5) == 0 { // a few have other slots, repeat a key, or are incomplete
+					ops = withBudgets(ops[0], key, "{key1}b", fmt.Sprintf("{%s}%c", key, 'a'+log.IntN(5)))[:min(3, 1+log.IntN(30))]
+				}
+				for _, op := range ops {
+					takes.Add(op)
+				}
 			}
-			for _, entry := range [][]byte{log.entry(), entryOf(log.now, &takes, plain)} {
+			for _, entry := range [][]byte{log.entry(), entryOf(log.now, &takes, plain, plain, plain)} {
 				short.apply(entry)
 				if general.apply(entry); !reflect.DeepEqual(short.last, general.last) {
 					t.Fatalf("round %d, entry %d: got %+v, want %+v", round, short.index, short.last, general.last)

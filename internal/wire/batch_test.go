@@ -27,6 +27,12 @@ func randomBatch(r *rand.Rand) (*Batch, []Op) {
 	var ops []Op
 	for range 1 + r.IntN(20) {
 		op := Op{Kind: Kind(r.IntN(len(kindNames)))}
+		if op.Kind == extensionMark {
+			op.Kind = Take
+		}
+		if op.Kind.ChangesCredits() {
+			op.Grant = &Grant{ID: "pay", Reason: "why", Amount: r.Int64N(api.MaxCost), ExpiresAt: r.Int64N(MaxExpiry)}
+		}
 		if op.Kind.hasCost() {
 			op.Cost = 1 + r.Int64N(api.MaxCost)
 		}
@@ -58,8 +64,13 @@ func randomBatch(r *rand.Rand) (*Batch, []Op) {
 		if op.Kind.allowsCosts() && r.IntN(3) == 0 {
 			op.Costs = NewCosts(map[string]int64{"in": r.Int64N(api.MaxCost), "out": 0})
 		}
-		ops = append(ops, op)
-		b.Add(op)
+		if op.Kind.AllowsBudgets() && r.IntN(8) == 0 {
+			op.Priority, op.Budget.Count = r.IntN(2) == 0, uint8(2+r.IntN(2))
+		}
+		for op.Budget.Index = range max(1, op.Budget.Count) {
+			ops = append(ops, op)
+			b.Add(op)
+		}
 	}
 	return b, ops
 }
