@@ -186,6 +186,12 @@ func TestAGrantNeedsRoomButItsDuplicateDoesNot(t *testing.T) {
 	testutil.Equal(t, "memory, much later", r.m.PolicyMemory()["p"], 0)
 }
 
+func TestAGrantWaitsForTheDiskEvenIfTakesDoNot(t *testing.T) {
+	set := prepaid("p", 1, 0)
+	testutil.Equal(t, "a take", MustSync(entryOf(0, batchOf(take("k", 1)), set)), false)
+	testutil.Equal(t, "a grant", MustSync(entryOf(0, batchOf(take("k", 1), grantOp("k", "a", 1)), set)), true)
+}
+
 // BenchmarkApplyBudgets compares credits and three budgets with single takes. The cases take turns, so that the machine's
 // noise affects all alike.
 func BenchmarkApplyBudgets(b *testing.B) {

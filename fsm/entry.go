@@ -77,6 +77,8 @@ import (
 // Kind 12, acks, from format 4 on: removes warnings from the outbox.
 //
 //	until the end of the entry; each: 16 bytes id; u8 1 if it was dropped, 0 if it was delivered
+//
+// Kind 13, synced ops, from format 4 on: like kind 1, if an operation adds or voids credits; see [MustSync].
 const (
 	kindOps          = 1
 	kindSlots        = 2
@@ -90,10 +92,11 @@ const (
 	kindFork         = 10
 	kindWebhook      = 11
 	kindAcks         = 12
+	kindSyncedOps    = 13
 )
 
 // MustSync reports whether an entry has to wait for the disk even with --fsync-interval. A shard may lose its last
-// takes and the time that has passed, but not a restore that the catalog counts as done.
+// takes and the time that has passed, but not credits that were paid for, or a restore that the catalog counts as done.
 func MustSync(entry []byte) bool {
 	kind := header.Kind(entry)
 	return kind != kindOps && kind != kindTick && kind != kindClock && kind != kindAcks
@@ -102,16 +105,17 @@ func MustSync(entry []byte) bool {
 // EntryWriter builds an entry of operations. Call Reset before you build another one. It is not
 // safe for concurrent use.
 type EntryWriter struct {
-	sets    []byte // the table of sets, without its leading count
-	batches []byte
-	ops     int
+	sets     []byte // the table of sets, without its leading count
+	batches  []byte
+	ops      int
+	mustSync bool
 
 	index map[string]int // each set's index in the table, by its encoding
 }
 
 // Reset removes everything that was added.
 func (w *EntryWriter) Reset() {
-	w.sets, w.batches, w.ops = w.sets[:0], w.batches[:0], 0
+	w.sets, w.batches, w.ops, w.mustSync = w.sets[:0], w.batches[:0], 0, false
 	clear(w.index)
 }
 
@@ -127,6 +131,7 @@ func (w *EntryWriter) Add(b *wire.Batch, sets []*policy.Set) {
 	w.batches = binary.AppendUvarint(w.batches, uint64(b.N))
 	w.batches = codec.AppendBytes(w.batches, b.Ops)
 	w.ops += b.N
+	w.mustSync = w.mustSync || b.Has(wire.AddCredits) || b.Has(wire.VoidCredits)
 }
 
 // indexOfSet returns the index of s in the table, adding s if necessary.
@@ -152,7 +157,11 @@ func (w *EntryWriter) Ops() int { return w.ops }
 // Seal returns the entry with its stamp. The caller owns it. At least one batch must have been
 // added.
 func (w *EntryWriter) Seal(stamp uint64) []byte {
-	e := header.Begin(make([]byte, 0, w.Size()), kindOps)
+	kind := uint8(kindOps)
+	if w.mustSync {
+		kind = kindSyncedOps
+	}
+	e := header.Begin(make([]byte, 0, w.Size()), kind)
 	e = binary.AppendUvarint(e, uint64(len(w.index)))
 	e = append(e, w.sets...)
 	e = append(e, w.batches...)

@@ -135,7 +135,7 @@ func (m *Machine) apply(index uint64, entry []byte) (*Applied, error) {
 	m.effects = effects{ledgerLen: m.ledger.Len()}
 	applied := &Applied{}
 	switch kind {
-	case kindOps:
+	case kindOps, kindSyncedOps:
 		applied.Replies, err = m.applyOps(body)
 	case kindSlots:
 		m.owned, err = decodeSlots(body, m.shard)

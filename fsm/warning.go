@@ -36,6 +36,9 @@ func warningsOf(set *wire.LimitSet) (list []warning) {
 // warnIfReached emits the warnings that are due for b. The exhausted limits have just denied something, which counts as
 // 100% unless the key has used nothing.
 func (m *Machine) warnIfReached(b *bucket, exhausted limitMask) {
+	if b.set.acts && m.format >= 4 { // its limits are the policy's, whatever plan the key had
+		return
+	}
 	for n := range b.set.warnings {
 		w := &b.set.warnings[n]
 		key, shown, total := b.key, b.key, b.total(w.limit)

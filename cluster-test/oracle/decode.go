@@ -27,6 +27,8 @@ const (
 	entryWebhook = 11
 	entryAcks    = 12
 
+	entrySyncedOps = 13 // applied like entryOps
+
 	entryCatalog = 64 // all changes of the catalog
 )
 
@@ -102,6 +104,9 @@ type slotRange struct {
 func decode(data []byte, sets map[string]*LimitSet, format byte) (*logEntry, error) {
 	r := codec.NewReader(bytes.Clone(data)) // the result shares its memory
 	e := &logEntry{format: r.Byte(), kind: r.Byte()}
+	if e.kind == entrySyncedOps {
+		e.kind = entryOps
+	}
 	r.Bytes(6) // reserved bytes and the checksum
 	e.stamp = r.Fixed(8)
 	switch e.kind {
