@@ -27,6 +27,7 @@ func TestSupportPages(t *testing.T) {
 		"unseen":      checkAnUnseenKeyHasNoTokensToShow,
 		"bars":        checkBarsShowWhatIsUsed,
 		"numbers":     checkNumbersHaveOneFormat,
+		"webhooks":    checkWaitingWebhooksShow,
 		"debts":       checkDebtsAreExplained,
 		"unconfirmed": checkUnconfirmedTokensShow,
 	} {
@@ -177,6 +178,23 @@ func checkNumbersHaveOneFormat(t *testing.T, f *fixture) {
 	testutil.Eventually(t, "the warning appears", func() bool {
 		return strings.Contains(f.page("/ui/cluster"), " of 2,500.00 dollars")
 	})
+}
+
+// The node has no secret, so it sends nothing.
+func checkWaitingWebhooksShow(t *testing.T, f *fixture) {
+	setURL := func(url string) {
+		_, err := f.SetSettings(t.Context(), api.Settings{WebhookURL: url})
+		testutil.Must(t, err)
+	}
+	setURL("http://ann:hush@hooks.invalid")
+	f.put("hooked", "limits: [{rate: 10, per: 24h, warn_at: 80%}]")
+	f.take("hooked", "warned", 8)
+	testutil.Eventually(t, "the last error appears", func() bool {
+		return strings.Contains(f.page("/ui/cluster"), "no reachable node has --webhook-secret-file")
+	})
+	wantWithout(t, f.page("/ui/cluster", "Waiting<dd>1", "http://xxxxx@hooks.invalid", "has no webhook secret"), "hush")
+	setURL(api.WebhookOff)
+	wantWithout(t, f.page("/ui/cluster"), "Webhooks")
 }
 
 func checkDebtsAreExplained(t *testing.T, f *fixture) {

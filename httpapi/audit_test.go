@@ -49,6 +49,8 @@ func TestTheAuditLogHasEveryChange(t *testing.T) {
 		{"DELETE", "/v1/policies/p?purge=true", "", `"action":"policy-delete","policy":"p","purge":true,"result":"done"`},
 		{"PUT", "/v1/cluster/settings", `{"bucket_memory":"2GiB"}`,
 			`"action":"settings-put","bucket_memory":"2GiB","result":"done"`},
+		{"PUT", "/v1/cluster/settings", `{"webhook_url":"http://ann:hush@hooks.invalid/in?t=hush"}`,
+			`"action":"settings-put","webhook_url":"http://xxxxx@hooks.invalid/in?xxxxx","result":"done"`},
 		{"PUT", "/v1/cluster/enforcement", `{"enforcement":"shadow"}`,
 			`"action":"enforcement-put","enforcement":"shadow","result":"done"`},
 		{"POST", "/v1/tokens", `{"name":"ci","role":"take"}`, `"action":"token-create","token":"ci","result":"done"`},

@@ -75,10 +75,11 @@ func (h *Handler) putSettings(w http.ResponseWriter, r *request) error {
 		what.BucketMemory = change.BucketMemory.String()
 	}
 	if change.ReplicationFactor == api.ReplicateToAll || change.WebhookURL == api.WebhookOff {
-		if _, err := h.freshCatalog(r); err != nil {
+		view, err := h.freshCatalog(r)
+		if err != nil {
 			return err
 		}
-		if h.Cluster().Format.Active < 4 {
+		if view.Format < 4 {
 			change = withoutDefaults(change)
 		}
 	}

@@ -116,6 +116,9 @@ func (n *node) start() error {
 		c.SnapshotBytes, c.TrailingBytes = n.w.snapshotBytes, n.w.snapshotBytes/4
 		c.CallerMemory = callerMemory
 		c.OnApply = func(group uint32, l *raft.Log) { p.record(n, group, l) }
+		if n.w.configure != nil {
+			n.w.configure(c)
+		}
 	}))
 	if err != nil {
 		p.alive.Store(false)

@@ -16,6 +16,7 @@ import (
 	"github.com/rlstore/rlstore/cluster-test/check"
 	"github.com/rlstore/rlstore/cluster-test/send"
 	"github.com/rlstore/rlstore/cluster-test/workload"
+	"github.com/rlstore/rlstore/raftnode"
 )
 
 // world is one simulation.
@@ -34,6 +35,8 @@ type world struct {
 	retrying sync.WaitGroup // see splitShards
 
 	tempDir string // a real directory, in which nodes store a backup while they restore it; or ""
+
+	configure func(*raftnode.Config) // for each process; may be nil
 
 	nodes []*node // only for the main goroutine
 
