@@ -20,6 +20,11 @@ type Explanation struct {
 
 	Override *Override `json:"override"` // the override that applies to the key, or null
 
+	Plan string `json:"plan,omitempty"` // that of Override
+
+	// Headroom has, by the name of a limit, the tokens that only requests with priority get.
+	Headroom map[string]int64 `json:"headroom,omitempty"`
+
 	Headers []string `json:"headers,omitempty"` // see [Policy.Headers]
 	Check   *Check   `json:"check,omitempty"`   // see [Policy.Check]
 

@@ -26,5 +26,9 @@ const (
 // MaxTraces is how many traces one request can be part of.
 const MaxTraces = 128
 
-// ScopeOverrides is the value of [HeaderScope].
+// ScopeOverrides is a value of [HeaderScope].
 const ScopeOverrides = "overrides"
+
+// ScopeTarget in [HeaderScope] makes If-Match concern only what a request replaces: the policy's document, or the
+// overrides that the request names and that exist.
+const ScopeTarget = "target"

@@ -25,6 +25,7 @@ type PolicyRevision struct {
 	RevertedTo uint64  `json:"reverted_to,omitempty"` // revision that was restored
 	Override   string  `json:"override,omitempty"`    // key or pattern of the changed override
 	Network    string  `json:"network,omitempty"`     // instead of Override: its network
+	Plan       string  `json:"plan,omitempty"`        // that the override assigns
 	Set        int     `json:"set,omitempty"`         // number of overrides that an edit of several created or replaced
 	Removed    int     `json:"removed,omitempty"`     // number of overrides that it removed
 	Expired    int     `json:"expired,omitempty"`     // number of overrides that expired

@@ -26,12 +26,16 @@ type Override struct {
 
 	Plan     string `json:"plan,omitempty"`      // instead of Limits: one of [Policy.Plans]
 	StartsOn int64  `json:"starts_on,omitempty"` // with Plan: see [Limit.StartsOn]
+	FromFile bool   `json:"from_file,omitempty"` // with Plan: 'rlstore policy apply' has assigned it, and may remove it
 
 	// Set by the server.
 	ExpiresInMS int64  `json:"expires_in_ms,omitempty"` // 0 means never
 	Author      string `json:"author,omitempty"`
 	At          string `json:"at,omitempty"`       // RFC 3339, by the clock of the node that received the request
 	Revision    uint64 `json:"revision,omitempty"` // revision of the policy after the last change of this override
+
+	// Then is the plan that the key returns to when this temporary override expires or is deleted.
+	Then *Override `json:"then,omitempty"`
 }
 
 // ID returns what identifies o within its policy.

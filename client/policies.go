@@ -84,7 +84,8 @@ func (c *Client) Revert(ctx context.Context, name string, revision uint64, opts 
 // It also starts over if a reply was lost. So if someone else edits the policy between two attempts, the change may be
 // applied both before and after that edit. To prevent that, use [IfMatch].
 func (c *Client) retryOnConflict(ctx context.Context, req *jsonRequest) error {
-	if strings.HasPrefix(req.Path, req.policyPath+"/overrides") { // edits of other keys are no reason to start over
+	editsOverrides := strings.HasPrefix(req.Path, req.policyPath+"/overrides")
+	if editsOverrides { // edits of other keys are no reason to start over
 		req.Header.Set(api.HeaderScope, api.ScopeOverrides)
 	}
 	purges := req.Query.Has("purge")
@@ -98,7 +99,12 @@ func (c *Client) retryOnConflict(ctx context.Context, req *jsonRequest) error {
 		switch {
 		case err == nil && purges && mayBeDeleted: // this may be a new policy with the same name
 			return conflict
+		case err == nil && len(current.Plans) > 0 && req.maybeApplied && editsOverrides && req.deletes():
+			return conflict // if it has ended a temporary override, a second deletion would take the key's plan
 		case err == nil:
+			if len(current.Plans) > 0 && !editsOverrides { // customers may change plans all the time
+				req.Header.Set(api.HeaderScope, api.ScopeTarget)
+			}
 			if current.Revision != 0 {
 				req.Header.Set("If-Match", etag(current.Revision))
 			}
@@ -120,6 +126,11 @@ func (c *Client) retryOnConflict(ctx context.Context, req *jsonRequest) error {
 			return newError(ErrUnavailable, api.AsProblem(conflict), c.stopErr(ctx))
 		}
 	}
+}
+
+func (req *jsonRequest) deletes() bool {
+	edit, _ := req.JSON.(api.OverrideEdit)
+	return req.Method == http.MethodDelete || len(edit.Delete) > 0
 }
 
 func etag(revision uint64) string { return fmt.Sprintf(`"%d"`, revision) }
@@ -171,12 +182,26 @@ func (c *Client) PutOverride(ctx context.Context, policy string, o api.Override,
 	return sendAndDecode[api.Override](ctx, c, req)
 }
 
+// SetPlan gives a key one of the policy's plans, in place of any override that it has. Spent tokens stay spent.
+// startsOn is the day on which the key's months start, or 0 for the policy's day. For a trial that ends by itself, or
+// for a pattern, use [Client.PutOverride].
+func (c *Client) SetPlan(ctx context.Context, policy, key, plan string, startsOn int, opts ...PolicyOption) error {
+	if _, pattern := api.CutPattern(key); pattern {
+		return newError(ErrInvalidRequest, fmt.Errorf("%.140q would match other keys, too; use PutOverride", key), nil)
+	}
+	if plan == "" {
+		return newError(ErrInvalidRequest, errors.New("the plan is empty; to remove a plan, use DeleteOverride"), nil)
+	}
+	_, err := c.PutOverride(ctx, policy, api.Override{Key: key, Plan: plan, StartsOn: int64(startsOn)}, opts...)
+	return err
+}
+
 // withRemainingTTL turns an override from a response into one for a request.
 func withRemainingTTL(o api.Override) api.Override {
 	if o.TTL == 0 && o.ExpiresInMS > 0 {
 		o.TTL = api.Duration(max(wire.SpanOfMillis(o.ExpiresInMS).Duration(), time.Second)) // the shortest TTL
 	}
-	o.ExpiresInMS = 0
+	o.ExpiresInMS, o.Then = 0, nil
 	return o
 }
 
@@ -198,7 +223,7 @@ func (c *Client) EditOverrides(ctx context.Context, policy string, edit api.Over
 }
 
 // DeleteOverride deletes the override with exactly this key or pattern. If there is none, it
-// fails with [ErrNotFound].
+// fails with [ErrNotFound]. After a temporary override, the key returns to its plan: see [api.Override.Then].
 func (c *Client) DeleteOverride(ctx context.Context, policy, key string, opts ...PolicyOption) error {
 	req := policyRequest(http.MethodDelete, policy, "/overrides", opts...)
 	req.Query.Set("key", key)
@@ -219,6 +244,15 @@ type PolicyOption func(*jsonRequest)
 // No policy is at revision 0.
 func IfMatch(revision uint64) PolicyOption {
 	return func(req *jsonRequest) { req.Header.Set("If-Match", etag(revision)) }
+}
+
+// IfUnchangedSince is like [IfMatch], but concerns only what the change replaces; see [api.ScopeTarget]. So it holds
+// while other keys get plans. Below format 4, it is the same as IfMatch.
+func IfUnchangedSince(revision uint64) PolicyOption {
+	return func(req *jsonRequest) {
+		req.Header.Set("If-Match", etag(revision))
+		req.Header.Set(api.HeaderScope, api.ScopeTarget)
+	}
 }
 
 // IfDeleted makes [Client.PurgePolicy] fail with [ErrRevisionConflict] if the policy exists.

@@ -59,7 +59,10 @@ func (h *Handler) explain(w http.ResponseWriter, r *request) error {
 		out.Enforcement = policy.MoreLenient(out.Enforcement, api.EnforcementShadow)
 	}
 	if override, ok := p.OverrideFor(*req.Key, h.Catalog.CatalogTime()); ok {
-		out.Override = &override
+		out.Override, out.Plan = &override, override.Plan
+	}
+	if set, ok := h.Catalog.CatalogView().LimitSet(res.set.Policy); ok { // replies lack the headroom
+		out.Headroom = headroomOf(set.ForKey(*req.Key))
 	}
 	for _, shard := range h.Cluster().Shards {
 		if shard.ID == out.Shard {
@@ -67,4 +70,14 @@ func (h *Handler) explain(w http.ResponseWriter, r *request) error {
 		}
 	}
 	return respondOK(w, out)
+}
+
+func headroomOf(set *policy.Set) map[string]int64 {
+	tokens := map[string]int64{}
+	for _, l := range set.Limits {
+		if share := l.Share(l.Headroom); share > 0 && set.Action == wire.NoAction {
+			tokens[l.Name] = share
+		}
+	}
+	return tokens
 }

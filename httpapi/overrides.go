@@ -40,17 +40,43 @@ func (h *Handler) overrideCondition(r *request, e editRequest) catalogfsm.Condit
 	return c
 }
 
+// policyLookup reads a policy once, if the parser of its overrides asks for it.
+type policyLookup struct {
+	h    *Handler
+	r    *request
+	name string
+
+	view *catalogfsm.View
+	err  error
+}
+
+func (l *policyLookup) get() *api.Policy {
+	if l.view == nil && l.err == nil {
+		l.view, l.err = l.h.freshCatalog(l.r)
+	}
+	if l.err != nil || l.view.Policy(l.name) == nil {
+		return nil
+	}
+	return &l.view.Policy(l.name).Doc
+}
+
 func (h *Handler) putOverride(w http.ResponseWriter, r *request, e editRequest) error {
 	body, err := readDocument(r)
 	if err != nil {
 		return err
 	}
-	o, errs := policydoc.ParseOverride(body)
+	lookup := policyLookup{h: h, r: r, name: e.policy}
+	o, errs := policydoc.OverridesOf(lookup.get).Parse(body)
+	if lookup.err != nil {
+		return lookup.err
+	}
 	if len(errs) > 0 {
 		return policydoc.Problem(errs)
 	}
 	put := catalogfsm.PutOverride{Policy: e.policy, Override: o, Condition: h.overrideCondition(r, e), Note: e.note}
-	what := audit.Change{Policy: e.policy, Override: o.Key, Network: o.Network, Reason: o.Reason}
+	what := audit.Change{
+		Policy: e.policy, Override: o.Key, Network: o.Network, Plan: o.Plan, StartsOn: o.StartsOn, Reason: o.Reason,
+	}
 	return h.applyEdit(w, r, what, catalogfsm.Command{PutOverride: &put})
 }
 
@@ -82,7 +108,7 @@ func canonicalID(id api.OverrideID) (api.OverrideID, error) {
 }
 
 func (h *Handler) editOverrides(w http.ResponseWriter, r *request, e editRequest) error {
-	edit, err := readOverrideEdit(r)
+	edit, err := readOverrideEdit(r, &policyLookup{h: h, r: r, name: e.policy})
 	if err != nil {
 		return err
 	}
@@ -100,7 +126,7 @@ func (h *Handler) editOverrides(w http.ResponseWriter, r *request, e editRequest
 }
 
 // readOverrideEdit returns the normalized edit in a request's body.
-func readOverrideEdit(r *request) (edit api.OverrideEdit, err error) {
+func readOverrideEdit(r *request, lookup *policyLookup) (edit api.OverrideEdit, err error) {
 	var body struct {
 		Put    []json.RawMessage `json:"put"`
 		Delete []api.OverrideID  `json:"delete"`
@@ -118,7 +144,10 @@ func readOverrideEdit(r *request) (edit api.OverrideEdit, err error) {
 			return edit, api.NewProblem(api.InvalidRequest, "delete[%d]: %s", i, api.AsProblem(err).Detail)
 		}
 	}
-	put, errs := policydoc.ParseOverrideList("put", body.Put)
+	put, errs := policydoc.OverridesOf(lookup.get).ParseList("put", body.Put)
+	if lookup.err != nil {
+		return edit, lookup.err
+	}
 	if len(errs) > 0 {
 		return edit, policydoc.Problem(errs)
 	}

@@ -25,6 +25,7 @@ func (h *Handler) readEdit(r *request) (e editRequest, err error) {
 	if e.condition, err = readCondition(r); err != nil {
 		return e, err
 	}
+	e.condition.OnlyTarget = r.Header.Get(api.HeaderScope) == api.ScopeTarget && h.Catalog.CatalogView().Format >= 4
 	e.note, err = h.readNote(r)
 	return e, err
 }

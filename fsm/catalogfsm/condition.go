@@ -15,6 +15,9 @@ type Condition struct {
 	// IgnoreOthers lets IfRevision hold although other overrides than the command's have changed since. So callers who
 	// edit different keys don't get in each other's way. It is only for override commands, and needs format 4.
 	IgnoreOthers bool `json:"ignore_others,omitempty"`
+
+	// OnlyTarget narrows IfRevision further, as [api.ScopeTarget] says. It needs format 4.
+	OnlyTarget bool `json:"only_target,omitempty"`
 }
 
 // problem returns nil if the condition holds for p. p is nil if there is no policy with this name.
@@ -47,7 +50,7 @@ func (v *View) existingPolicy(name string, c Condition) (*Policy, *api.Problem) 
 
 // narrowedTo returns the condition for a command that changes these overrides of p, which may be nil.
 func (c Condition) narrowedTo(p *Policy, ids []api.OverrideID) Condition {
-	if !c.IgnoreOthers || c.IfRevision == nil || p == nil || *c.IfRevision > p.Doc.Revision {
+	if !c.IgnoreOthers && !c.OnlyTarget || c.IfRevision == nil || p == nil || *c.IfRevision > p.Doc.Revision {
 		return c
 	}
 	since := *c.IfRevision
@@ -55,11 +58,23 @@ func (c Condition) narrowedTo(p *Policy, ids []api.OverrideID) Condition {
 		if o := p.overrides.get(id); o != nil {
 			return o.revision > since
 		}
-		return p.history.mayHaveRemoved(id, since)
+		return !c.OnlyTarget && p.history.mayHaveRemoved(id, since)
 	}
-	isEdit := func(r *api.PolicyRevision) bool { return r.Revision > since }
-	if slices.ContainsFunc(p.history.documents, isEdit) || slices.ContainsFunc(ids, mayHaveChanged) {
+	if !c.OnlyTarget && p.editedAfter(since) || slices.ContainsFunc(ids, mayHaveChanged) {
 		return c
 	}
 	return Condition{}
+}
+
+// narrowedToDocument returns the condition for a command that replaces the document of p, which may be nil.
+func (c Condition) narrowedToDocument(p *Policy) Condition {
+	if c.OnlyTarget && c.IfRevision != nil && p != nil && *c.IfRevision <= p.Doc.Revision && !p.editedAfter(*c.IfRevision) {
+		c.IfRevision = nil
+	}
+	return c
+}
+
+// editedAfter reports whether p's document has changed after a revision.
+func (p *Policy) editedAfter(revision uint64) bool {
+	return slices.ContainsFunc(p.history.documents, func(r *api.PolicyRevision) bool { return r.Revision > revision })
 }

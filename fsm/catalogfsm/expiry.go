@@ -79,7 +79,7 @@ func (*Expire) apply(v *View, now uint64) *Result {
 		if len(expired) == 0 {
 			break
 		}
-		v.storePolicy(old.Doc, old.overrides.without(expired...), old.history.with(&api.PolicyRevision{
+		v.storePolicy(old.Doc, old.overrides.ending(v.Revision, expired), old.history.with(&api.PolicyRevision{
 			Revision: v.Revision, Change: api.OverridesExpired, TimeNS: now, Expired: len(expired),
 		}))
 		v.noteOverrideEdits(old.Doc.Name, expired)

@@ -13,6 +13,8 @@ const (
 	// maxPastLimits caps the total number of limits in a policy's old documents, so a policy with many
 	// limits keeps fewer revisions.
 	maxPastLimits = 64
+	// plansPerLimit is how many plans count as one limit there.
+	plansPerLimit = 8
 )
 
 // Note records who made a change, when and why. It is purely informational.
@@ -39,7 +41,7 @@ func (h history) with(r *api.PolicyRevision) history {
 	past := 0
 	first := len(docs) - 1
 	for first > 0 && len(docs)-first < maxRevisions {
-		past += len(docs[first-1].Document.Limits)
+		past += len(docs[first-1].Document.Limits) + len(docs[first-1].Document.Plans)/plansPerLimit
 		if past > maxPastLimits {
 			break
 		}

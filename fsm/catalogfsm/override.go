@@ -18,12 +18,13 @@ type override struct {
 	ttl      api.Duration // as written
 	expires  uint64       // cluster time, nanoseconds; 0 is never
 	revision uint64       // of the policy, after the last change of this override
+	then     *override    // the permanent plan that a temporary override covers, or nil
 }
 
 // newOverride returns an override for a document that has passed [policy.CheckOverrideSupported].
 func newOverride(doc api.Override, expires uint64) *override {
 	return &override{
-		sortKey: sortKeyOf(doc.ID()), terms: newTerms(doc.Action, doc.Limits),
+		sortKey: sortKeyOf(doc.ID()), terms: newTerms(&doc),
 		note: unique.Make(Note{Author: doc.Author, Reason: doc.Reason, At: doc.At}),
 		ttl:  doc.TTL, expires: expires, revision: doc.Revision,
 	}
@@ -98,28 +99,32 @@ func (o *override) document() api.Override {
 func (o *override) toAPI(now uint64) api.Override {
 	doc := o.document()
 	doc.TTL, doc.ExpiresInMS = 0, expiresIn(o.expires, now)
+	if o.then != nil {
+		doc.Then = new(o.then.document())
+	}
 	return doc
 }
 
 // isUnchangedBy reports whether a put of doc would leave o as it is.
 func (o *override) isUnchangedBy(doc *api.Override) bool {
 	return doc.TTL == 0 && o.expires == 0 && doc.Reason == o.note.Value().Reason &&
-		o.terms == newTerms(doc.Action, doc.Limits)
+		o.terms == newTerms(doc)
 }
 
-// terms is an override's action, or its limits. Equal terms are the same value, and share their memory.
+// terms is an override's action, plan or limits. Equal terms are the same value, and share their memory.
 type terms struct{ first unique.Handle[term] }
 
-// term is an element of a list, because package unique can't compare slices. The last one has only the action.
+// term is an element of a list, because package unique can't compare slices. The last one has only the action or the plan.
 type term struct {
 	limit  api.Limit
 	action string
-	rest   terms // the zero value in the last one
+	assignment
+	rest terms // the zero value in the last one
 }
 
-func newTerms(action string, limits []api.Limit) terms {
-	t := terms{unique.Make(term{action: action})}
-	for _, l := range slices.Backward(limits) {
+func newTerms(doc *api.Override) terms {
+	t := terms{unique.Make(term{action: doc.Action, assignment: assignment{doc.Plan, doc.StartsOn, doc.FromFile}})}
+	for _, l := range slices.Backward(doc.Limits) {
 		t = terms{unique.Make(term{limit: l, rest: t})}
 	}
 	return t
@@ -131,6 +136,6 @@ func (t terms) document() (doc api.Override) {
 	for ; next.rest != (terms{}); next = next.rest.first.Value() {
 		doc.Limits = append(doc.Limits, next.limit)
 	}
-	doc.Action = next.action
+	doc.Action, doc.Plan, doc.StartsOn, doc.FromFile = next.action, next.Plan, next.StartsOn, next.FromFile
 	return doc
 }

@@ -106,7 +106,11 @@ func (cmd *EditOverrides) apply(v *View, now uint64) *Result {
 		}
 	}
 	for _, doc := range cmd.Put {
-		switch existing := old.overrides.get(doc.ID()); {
+		if problem := policy.CheckOverrideFits(&old.Doc, &doc); problem != nil {
+			return &Result{Err: problem}
+		}
+		existing := old.overrides.get(doc.ID())
+		switch {
 		case existing == nil:
 			counts.Created++
 		case existing.isUnchangedBy(&doc):
@@ -115,18 +119,21 @@ func (cmd *EditOverrides) apply(v *View, now uint64) *Result {
 			counts.Updated++
 		}
 		doc.Author, doc.At, doc.Revision = cmd.Author, cmd.At, v.Revision
-		set = append(set, newOverride(doc, expiresAt(now, doc.TTL)))
+		o := newOverride(doc, expiresAt(now, doc.TTL))
+		if o.expires != 0 {
+			o.then = existing.permanentPlan()
+		}
+		set = append(set, o)
 	}
 	counts.Deleted, counts.Unchanged = len(removed), len(cmd.Put)+len(cmd.Delete)-len(set)-len(removed)
 	if len(set)+len(removed) == 0 {
 		return &Result{Edit: counts, Unchanged: true}
 	}
-	limit := maxOverrides(v.Format)
-	if added := counts.Created - counts.Deleted; added > 0 && v.overrideCount+added > limit {
+	next, limit := old.overrides.ending(v.Revision, removed).with(set...), maxOverrides(v.Format)
+	if added := next.count() - old.overrides.count(); added > 0 && v.overrideCount+added > limit {
 		return rejected(api.InvalidRequest, "the catalog would have more than the maximum of %d overrides; "+
 			"remove %d first", limit, v.overrideCount+added-limit)
 	}
-	next := old.overrides.without(removed...).with(set...)
 	if len(next.prefixLengths) > max(maxPrefixes, len(old.overrides.prefixLengths)) {
 		return rejected(api.InvalidRequest,
 			"policy %s already has the maximum of %d different prefix lengths; "+
@@ -147,7 +154,7 @@ func (cmd *EditOverrides) historyEntry(revision, now uint64, set, removed []*ove
 		r.Change, r.Set, r.Removed = api.OverridesEdited, len(set), len(removed)
 	case len(set) == 1:
 		r.Change, r.Override, r.Network = api.OverrideSet, set[0].id().Key, set[0].id().Network
-		r.Reason = cmp.Or(r.Reason, set[0].note.Value().Reason)
+		r.Reason, r.Plan = cmp.Or(r.Reason, set[0].note.Value().Reason), set[0].assignment().Plan
 	default:
 		r.Change, r.Override, r.Network = api.OverrideRemoved, removed[0].id().Key, removed[0].id().Network
 	}

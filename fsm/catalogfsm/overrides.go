@@ -1,6 +1,7 @@
 package catalogfsm
 
 import (
+	"maps"
 	"slices"
 	"strings"
 
@@ -28,6 +29,7 @@ const maxPrefixes = 64
 type overrideTable struct {
 	all      sortedMap[override] // by sort key
 	expiring sortedMap[override] // those that expire, by expiryKey
+	planKeys map[string]int      // how many overrides have each plan; never 0
 
 	// Takes use these.
 	keys          hashMap[override]
@@ -85,6 +87,8 @@ func (t *overrideTable) with(list ...*override) *overrideTable {
 	networks := new(bart.Table[*override]) // one union copies far less than many persistent inserts
 	for _, o := range list {
 		old := t.all.get(o.sortKey)
+		next.countPlans(old, -1)
+		next.countPlans(o, 1)
 		if old != nil && old.expires != 0 {
 			next.expiring = next.expiring.without(old.expiryKey())
 		}
@@ -120,6 +124,7 @@ func (t *overrideTable) without(list ...*override) *overrideTable {
 	next := t.clone()
 	for _, o := range list {
 		next.all = next.all.without(o.sortKey)
+		next.countPlans(o, -1)
 		if o.expires != 0 {
 			next.expiring = next.expiring.without(o.expiryKey())
 		}
@@ -141,7 +146,7 @@ func (t *overrideTable) without(list ...*override) *overrideTable {
 
 func (t *overrideTable) clone() *overrideTable {
 	next := *t
-	next.prefixLengths = slices.Clone(t.prefixLengths)
+	next.prefixLengths, next.planKeys = slices.Clone(t.prefixLengths), maps.Clone(t.planKeys)
 	return &next
 }
 

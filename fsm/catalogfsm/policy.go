@@ -15,12 +15,19 @@ type Policy struct {
 
 	overrides   *overrideTable // never nil
 	history     history
-	enforcement string  // the enforcement in effect, as in Set
-	format      uint8   // of the cluster
-	anonymous   *Policy // its anonymous part, without a history, or nil
+	enforcement string      // the enforcement in effect, as in Set
+	format      uint8       // of the cluster
+	anonymous   *Policy     // its anonymous part, without a history, or nil
+	whole       *api.Policy // only for an anonymous part: its policy, which has the plans
 
 	// Each edit of the policy changes the limit sets of all its overrides, so they are resolved on first use.
-	setByTerms sync.Map // terms to *policy.Set
+	setByTerms sync.Map // setKey to *policy.Set
+}
+
+// setKey is all that the limit set of an override depends on.
+type setKey struct {
+	terms    terms
+	startsOn int64 // of the plan that the override covers
 }
 
 // noPolicy stands in for the previous version of a new policy.
@@ -32,13 +39,21 @@ func (p *Policy) LimitsFor(key string) *policy.Set {
 	if o == nil {
 		return nil
 	}
-	set, ok := p.setByTerms.Load(o.terms)
+	k := setKey{o.terms, o.then.assignment().StartsOn}
+	set, ok := p.setByTerms.Load(k)
 	if !ok {
-		doc := p.Doc
-		doc.Enforcement = p.enforcement
-		set, _ = p.setByTerms.LoadOrStore(o.terms, policy.ResolveOverride(doc, new(o.terms.document()), p.format))
+		set, _ = p.setByTerms.LoadOrStore(k, p.resolveOverride(o.toAPI(0)))
 	}
 	return set.(*policy.Set)
+}
+
+func (p *Policy) resolveOverride(o api.Override) *policy.Set {
+	doc := p.Doc
+	doc.Enforcement = p.enforcement
+	if p.whole != nil {
+		o.Limits, o.Plan = policy.LimitsOf(p.whole, &o), ""
+	}
+	return policy.ResolveOverride(doc, &o, p.format)
 }
 
 // OverrideFor returns the override that applies to key. now is the catalog's cluster time.

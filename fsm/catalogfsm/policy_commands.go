@@ -3,6 +3,7 @@ package catalogfsm
 import (
 	"cmp"
 	"reflect"
+	"slices"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
@@ -22,7 +23,7 @@ func (cmd *PutPolicy) check() error { return policy.CheckSupported(&cmd.Policy) 
 func (cmd *PutPolicy) apply(v *View, now uint64) *Result {
 	doc := cmd.Policy
 	old := v.Policy(doc.Name)
-	if p := cmd.Condition.problem(doc.Name, old); p != nil {
+	if p := cmd.Condition.narrowedToDocument(old).problem(doc.Name, old); p != nil {
 		return &Result{Err: p}
 	}
 	change := api.PolicyCreated
@@ -30,6 +31,9 @@ func (cmd *PutPolicy) apply(v *View, now uint64) *Result {
 		doc.Revision = old.Doc.Revision
 		if reflect.DeepEqual(&doc, &old.Doc) {
 			return &Result{Policy: &old.Doc, Unchanged: true}
+		}
+		if p := cmp.Or(old.overrides.checkPlans(&doc), old.checkKeepsCredits(&doc)); p != nil {
+			return &Result{Err: p}
 		}
 		change = api.PolicyEdited
 	} else if v.PolicyCount() >= maxPolicies {
@@ -47,6 +51,19 @@ func (cmd *PutPolicy) apply(v *View, now uint64) *Result {
 	}))
 	v.noteEdit(doc.Name)
 	return &Result{Policy: &doc, Created: old == nil}
+}
+
+// checkKeepsCredits returns a problem if doc would separate p's keys from their credits: a pool moves all keys to one
+// slot. It also looks at earlier documents, because credits outlast the field.
+func (p *Policy) checkKeepsCredits(doc *api.Policy) *api.Problem {
+	conflicts := func(r *api.PolicyRevision) bool {
+		return policy.HasCredits(r.Document) && (len(r.Document.Pool) > 0) != (len(doc.Pool) > 0)
+	}
+	if !slices.ContainsFunc(p.history.documents, conflicts) {
+		return nil
+	}
+	return api.NewProblem(api.Conflict, "a pool can't be added to or removed from policy %s, because its keys would "+
+		"move away from their credits; use a new policy, or raise the pool's limits instead of removing it", doc.Name)
 }
 
 // ErrCreatedAgain is the error for a purge that finds a new policy with the name of the deleted one.

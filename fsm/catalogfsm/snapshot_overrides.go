@@ -21,11 +21,14 @@ import (
 //	uvarint  number of its terms
 //	uvarint  ttl, expiry time, revision
 //	string   author, reason, at
+//
+// If it covers a plan, that follows in the same form.
 
 // storedTerms is [terms] in a snapshot.
 type storedTerms struct {
 	Limits []api.Limit `json:"limits,omitempty"`
 	Action string      `json:"action,omitempty"`
+	assignment
 }
 
 // storedOverride is an override in formats 1 to 3, with the cluster time at which it expires.
@@ -39,12 +42,19 @@ func (w *snapshotWriter) writeOverride(o *override) {
 		w.writeJSON(recOverride, storedOverride{o.document(), o.expires})
 		return
 	}
+	w.writePacked(recPackedOverride, o)
+	if o.then != nil {
+		w.writePacked(recCoveredPlan, o.then)
+	}
+}
+
+func (w *snapshotWriter) writePacked(typ uint8, o *override) {
 	number, known := w.termsNumbers[o.terms]
 	if !known {
 		number = uint64(len(w.termsNumbers))
 		w.termsNumbers[o.terms] = number
 		doc := o.terms.document()
-		w.writeJSON(recTerms, storedTerms{doc.Limits, doc.Action})
+		w.writeJSON(recTerms, storedTerms{doc.Limits, doc.Action, o.assignment()})
 	}
 	id, note := o.id(), o.note.Value()
 	b := codec.AppendString(codec.AppendString(w.buf[:0], id.Key), id.Network)
@@ -52,14 +62,17 @@ func (w *snapshotWriter) writeOverride(o *override) {
 		b = binary.AppendUvarint(b, n)
 	}
 	w.buf = codec.AppendString(codec.AppendString(codec.AppendString(b, note.Author), note.Reason), note.At)
-	_ = w.Record(recPackedOverride, w.buf) // Close returns its error
+	_ = w.Record(typ, w.buf) // Close returns its error
 }
 
 func (sr *snapshotReader) readTerms(payload []byte) error {
 	var t storedTerms
 	err := decodeStrict(payload, &t)
-	sr.terms = append(sr.terms, newTerms(t.Action, t.Limits))
-	return cmp.Or(err, policy.CheckOverrideSupported(&api.Override{Key: "*", Limits: t.Limits, Action: t.Action}))
+	doc := &api.Override{
+		Key: "*", Limits: t.Limits, Action: t.Action, Plan: t.Plan, StartsOn: t.StartsOn, FromFile: t.FromFile,
+	}
+	sr.terms = append(sr.terms, newTerms(doc))
+	return cmp.Or(err, policy.CheckOverrideSupported(doc))
 }
 
 func (sr *snapshotReader) readPackedOverride(payload []byte) (*override, error) {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
+	"fmt"
 	"io"
 
 	"github.com/rlstore/rlstore/api"
@@ -46,7 +47,11 @@ func readSnapshot(r io.Reader) (snapshot.Header, *View, error) {
 	}
 	v.Format = uint8(h.Version)
 	for _, p := range sr.policies {
-		v.setPolicy(v.resolve(p.doc, noOverrides.with(p.overrides...), p.history))
+		overrides := noOverrides.with(p.overrides...)
+		if overrides.checkPlans(&p.doc) != nil {
+			return h, nil, fmt.Errorf("an override of policy %s has an unknown plan", p.doc.Name)
+		}
+		v.setPolicy(v.resolve(p.doc, overrides, p.history))
 	}
 	v.forgetEdits()
 	return h, v, nil
@@ -133,6 +138,8 @@ func (sr *snapshotReader) readPartOf(p *loadedPolicy, typ uint8, payload []byte)
 		return p.addOverride(readStoredOverride(payload))
 	case recPackedOverride:
 		return p.addOverride(sr.readPackedOverride(payload))
+	case recCoveredPlan:
+		return p.addCoveredPlan(sr.readPackedOverride(payload))
 	}
 	return errors.New("the type is unknown")
 }
@@ -145,5 +152,17 @@ func (p *loadedPolicy) addOverride(o *override, err error) error {
 		return errors.New("the overrides are repeated or out of order")
 	}
 	p.overrides = append(p.overrides, o)
+	return nil
+}
+
+func (p *loadedPolicy) addCoveredPlan(o *override, err error) error {
+	if err != nil {
+		return err
+	}
+	n := len(p.overrides)
+	if n == 0 || p.overrides[n-1].sortKey != o.sortKey || p.overrides[n-1].expires == 0 || o.permanentPlan() != o {
+		return errors.New("the plan doesn't follow a temporary override of its key")
+	}
+	p.overrides[n-1].then = o
 	return nil
 }

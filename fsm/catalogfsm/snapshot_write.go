@@ -11,7 +11,7 @@ import (
 )
 
 // A snapshot of the catalog uses the snapshot package's file format. Equal catalogs
-// have equal snapshots. These are the record types; all but 6, 8 and 9 are JSON:
+// have equal snapshots. These are the record types; all but 6, 8, 9 and 10 are JSON:
 //
 //	1 storedHead, once
 //	5 Token, for each token, sorted by name
@@ -21,7 +21,7 @@ import (
 //	3 api.PolicyRevision, for its history: first the documents, then the changes
 //	  of overrides, oldest first
 //	4 in formats 1 to 3: storedOverride, for each override, sorted by sortKeyOf
-//	7 and 8 take the place of 4 from format 4 on; see snapshot_overrides.go
+//	7, 8 and 10 take the place of 4 from format 4 on; see snapshot_overrides.go
 const (
 	recHead     = 1
 	recPolicy   = 2
@@ -33,6 +33,7 @@ const (
 	recTerms          = 7
 	recPackedOverride = 8
 	recRevoked        = 9
+	recCoveredPlan    = 10
 )
 
 type storedHead struct {

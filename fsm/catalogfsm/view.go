@@ -133,6 +133,7 @@ func (v *View) resolve(doc api.Policy, o *overrideTable, h history) *Policy {
 	p := &Policy{Doc: doc, overrides: noOverrides, history: h, format: v.Format}
 	if part := policy.AnonymousPart(&doc); part != nil {
 		p.anonymous = v.resolve(*part, o, history{})
+		p.anonymous.whole = &p.Doc
 	}
 	p.enforcement = policy.MoreLenient(doc.Enforcement, v.Enforcement.Enforcement)
 	doc.Enforcement = p.enforcement

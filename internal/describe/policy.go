@@ -1,6 +1,7 @@
 package describe
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -27,12 +28,30 @@ func Limits(limits []api.Limit) string {
 				text += fmt.Sprintf(", keep %d", l.Keep)
 			}
 		}
+		if l.Credits {
+			text += ", plus credits"
+		}
+		if l.Headroom != "" {
+			text += ", headroom " + l.Headroom
+		}
 		if l.Enforcement != "" {
 			text += ", " + l.Enforcement
 		}
 		list = append(list, text)
 	}
 	return strings.Join(list, "; ")
+}
+
+// Override describes what an override does in one line.
+func Override(o *api.Override) string {
+	text := cmp.Or(o.Action, Limits(o.Limits), "plan "+o.Plan)
+	if o.StartsOn != 0 {
+		text += fmt.Sprintf(", starts on day %d", o.StartsOn)
+	}
+	if o.Then != nil {
+		text += "; then " + Override(o.Then)
+	}
+	return text
 }
 
 // Blocks describes the durations of block_for, such as "1m, then 15m".

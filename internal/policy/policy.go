@@ -120,7 +120,7 @@ func AnonymousPart(p *api.Policy) *api.Policy {
 		return nil
 	}
 	anon := *p
-	anon.Name, anon.Anonymous = api.Anonymous(p.Name), nil
+	anon.Name, anon.Anonymous, anon.Plans = api.Anonymous(p.Name), nil, nil
 	anon.Limits, anon.Pool, anon.MaxKeys = p.Anonymous.Limits, p.Anonymous.Pool, p.Anonymous.MaxKeys
 	return &anon
 }

@@ -94,7 +94,15 @@ func resolve(p *api.Policy, inherited []wire.Meter) *Set {
 
 // ResolveOverride returns the set for the keys of an override of p, in a cluster that uses a format.
 func ResolveOverride(p api.Policy, o *api.Override, format uint8) *Set {
-	limits := overrideLimits(&p, o.Limits, format)
+	if o.Then != nil { // a temporary override keeps the billing day of the key's plan
+		p.Limits = startingOn(o.Then.StartsOn, p.Limits)
+	}
+	limits := overrideLimits(&p, LimitsOf(&p, o), format)
+	for i, l := range limits {
+		if o.Then != nil && isMonthly(l) && l.StartsOn == 0 {
+			limits[i].StartsOn = o.Then.StartsOn
+		}
+	}
 	if o.Action == "" && !slices.ContainsFunc(limits, allowsNothing) {
 		var inherited []wire.Meter
 		if format >= 4 {

@@ -28,6 +28,7 @@ func CheckSupported(p *api.Policy) error {
 		Enforcements.check("enforcement", p.Enforcement),
 		supportedModes(p),
 		supportedCredits(p),
+		supportedPlans(p),
 		wire.CheckZone(p.ZoneRules),
 	)
 	for _, h := range p.Headers {
@@ -60,6 +61,12 @@ func CheckOverrideSupported(o *api.Override) error {
 		if network, err := ParseNetwork(o.Network); err != nil || network.String() != o.Network || o.Key != "" {
 			return fmt.Errorf("the override for %q has a key too, or its network is not in canonical form", o.ID())
 		}
+	}
+	if o.Plan != "" || o.StartsOn != 0 || o.FromFile {
+		if o.Plan == "" || o.Action != "" || len(o.Limits) > 0 || o.StartsOn < 0 || o.StartsOn > 31 {
+			return fmt.Errorf("the override for %q must have only a plan and a valid starts_on", o.ID())
+		}
+		return nil
 	}
 	if o.Action != "" && len(o.Limits) == 0 {
 		return Actions.check("action", o.Action)
@@ -149,6 +156,9 @@ func CheckFormat(s *Set, active uint8) *api.Problem {
 
 // CheckPolicyFormat is like [CheckFormat], but for a whole policy.
 func CheckPolicyFormat(p *api.Policy, active uint8) *api.Problem {
+	if len(p.Plans) > 0 && active < 4 {
+		return checkFormat("plans need", 4, active)
+	}
 	for part := p; part != nil; part = AnonymousPart(part) {
 		if problem := CheckFormat(Resolve(part), active); problem != nil {
 			return problem
@@ -165,6 +175,9 @@ func CheckPolicyFormat(p *api.Policy, active uint8) *api.Problem {
 
 // CheckOverrideFormat is like [CheckFormat], but for an override.
 func CheckOverrideFormat(o *api.Override, active uint8) *api.Problem {
+	if o.Plan != "" {
+		return checkFormat("plans need", 4, active)
+	}
 	if o.Network != "" && active < 3 {
 		return checkFormat("an override for a network needs", 3, active)
 	}

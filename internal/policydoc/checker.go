@@ -22,6 +22,9 @@ type checker struct {
 	longList     *yamltext.LongList // nil unless the text is a file
 	acceptsLists bool               // a list in a file counts as one document for each item
 
+	policy     OverridesOf // the policy whose overrides are being read; nil if it is unknown
+	creditHeir *yaml.Node  // see [checker.findCreditHeir]
+
 	errs  []api.FieldError
 	trial bool // the document is a corrected copy; see [yamltext.Check]
 }

@@ -1,6 +1,7 @@
 package policydoc
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strconv"
@@ -78,7 +79,7 @@ func (c *checker) readLimits(n *yaml.Node, path string, pool bool) []api.Limit {
 			c.errorf(v, at+".keep", "usage is kept for each key, so a pool can't have keep; move it to limits")
 		}
 		if l.Credits {
-			c.checkCredits(findField(v, "credits"), at+".credits", *l, limits[:i])
+			c.checkCredits(cmp.Or(findField(v, "credits"), v), at+".credits", *l, limits[:i])
 		}
 		if j, ok := first[l.Name]; ok {
 			c.errorf(v, at+".name", "duplicate name %s, also used by %s[%d]", quote(l.Name), path, j)
@@ -91,7 +92,7 @@ func (c *checker) readLimits(n *yaml.Node, path string, pool bool) []api.Limit {
 
 // readLimit reads one limit. Its name is "" if the document has none.
 func (c *checker) readLimit(n *yaml.Node, path string) api.Limit {
-	l := api.Limit{Algorithm: api.AlgorithmTokenBucket}
+	l := api.Limit{Algorithm: api.AlgorithmTokenBucket, Credits: n == c.creditHeir}
 	fields, ok := c.readMapping(n, path, "{rate: 100, per: 1s}", limitFields)
 	if !ok {
 		return l
@@ -146,7 +147,7 @@ func (c *checker) checkCredits(n *yaml.Node, path string, l api.Limit, before []
 		c.errorf(n, path, "credits belong to a customer's key, so a pool or an anonymous limit can't have them; "+
 			"move them to limits")
 	case !wire.TraitsOf(l).Calendar:
-		c.errorf(n, path, "credits need an allowance for each window; add algorithm: fixed_window, or remove the field")
+		c.errorf(n, path, "credits need an allowance for each window; use algorithm: fixed_window")
 	case l.Enforcement != "":
 		c.errorf(n, path, "a limit that is only tried can't spend credits; remove credits or enforcement")
 	case policy.HasCredits(&api.Policy{Limits: before}):
@@ -212,9 +213,8 @@ func (c *checker) readRate(n *yaml.Node, path string, fields fieldMap, l *api.Li
 	if v := c.require(n, path, fields, "per", "missing; add the length of the period, such as 1s or 24h"); v != nil {
 		l.Per, perOK = c.readPer(v, path+".per", traits.Calendar)
 	}
-	// Cluster time has a resolution of one nanosecond.
-	if rateOK && perOK && l.Rate > int64(l.Per) {
-		c.errorf(fields["rate"], path+".rate", "%d per %s is too fast; the maximum is 10^9 per second", l.Rate, l.Per)
+	if rateOK && perOK {
+		c.checkSpeed(fields["rate"], path+".rate", l.Rate, l.Per)
 	}
 	v := fields["burst"]
 	if !traits.Refills {
@@ -226,6 +226,13 @@ func (c *checker) readRate(n *yaml.Node, path string, fields fieldMap, l *api.Li
 	l.Burst = l.Rate
 	if v != nil {
 		l.Burst, _ = c.readWholeNumber(v, path+".burst", api.MaxCost)
+	}
+}
+
+// checkSpeed rejects more than one token per nanosecond, which is the resolution of cluster time.
+func (c *checker) checkSpeed(n *yaml.Node, path string, rate int64, per api.Duration) {
+	if rate > int64(per) {
+		c.errorf(n, path, "%d per %s is too fast; the maximum is 10^9 per second", rate, per)
 	}
 }
 

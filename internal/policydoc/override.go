@@ -21,16 +21,31 @@ const (
 	maxOverrideTTL = year
 )
 
-// overrideFields are the fields that a document may have. The server sets the last four. It ignores three
+// overrideFields are the fields that a document may have. The server sets the last five. It ignores four
 // of them, but rejects expires_in_ms: ignoring that would make a temporary override permanent.
 var overrideFields = []string{
-	"key", "network", "limits", "action", "reason", "ttl", "expires_in_ms", "author", "at", "revision",
+	"key", "network", "limits", "plan", "starts_on", "from_file", "action", "reason", "ttl",
+	"expires_in_ms", "author", "at", "revision", "then",
 }
 
-// ParseOverride reads one override in YAML or JSON. It returns the normalized override,
+// OverridesOf parses the overrides of the policy that it returns, which may be nil. It is called only for a limit with
+// rate 0: that means deny, unless the limit inherits credits.
+type OverridesOf func() *api.Policy
+
+func (of OverridesOf) get() *api.Policy {
+	if of == nil {
+		return nil
+	}
+	return of()
+}
+
+// ParseOverride is [OverridesOf.Parse] for a policy without credits.
+func ParseOverride(doc []byte) (api.Override, []api.FieldError) { return OverridesOf(nil).Parse(doc) }
+
+// Parse reads one override in YAML or JSON. It returns the normalized override,
 // without the fields that the server sets, or all errors.
-func ParseOverride(doc []byte) (api.Override, []api.FieldError) {
-	var c checker
+func (of OverridesOf) Parse(doc []byte) (api.Override, []api.FieldError) {
+	c := checker{policy: of}
 	var o api.Override
 	c.readSingle(doc, "override", func(n *yaml.Node) { o = c.readOverride(n) })
 	if len(c.errs) > 0 {
@@ -39,10 +54,10 @@ func ParseOverride(doc []byte) (api.Override, []api.FieldError) {
 	return o, nil
 }
 
-// ParseOverrides reads a file of overrides of one policy, in a list or separated by "---". It returns all
+// ParseFile reads a file of overrides of one policy, in a list or separated by "---". It returns all
 // overrides or all errors.
-func ParseOverrides(file []byte) ([]api.Override, []api.FieldError) {
-	c := checker{acceptsLists: true}
+func (of OverridesOf) ParseFile(file []byte) ([]api.Override, []api.FieldError) {
+	c := checker{acceptsLists: true, policy: of}
 	var list []api.Override
 	c.readFile(file, "key", func(n *yaml.Node) string {
 		o := c.readOverride(n)
@@ -55,21 +70,21 @@ func ParseOverrides(file []byte) ([]api.Override, []api.FieldError) {
 	return list, nil
 }
 
-// ParseOverrideList reads the elements of a JSON list of overrides. path is the list's name in errors. It returns
+// ParseList reads the elements of a JSON list of overrides. path is the list's name in errors. It returns
 // all overrides or all errors.
-func ParseOverrideList(path string, docs []json.RawMessage) ([]api.Override, []api.FieldError) {
+func (of OverridesOf) ParseList(path string, docs []json.RawMessage) ([]api.Override, []api.FieldError) {
 	var c checker
 	list := make([]api.Override, len(docs))
 	for i, doc := range docs {
-		var one checker
+		one := checker{policy: of}
 		if n := yamltext.ParseJSON(doc); n != nil && len(doc) <= maxDocumentBytes {
 			if list[i] = one.readOverride(n); len(one.errs) == 0 {
 				continue
 			}
 		}
 		var errs []api.FieldError
-		list[i], errs = ParseOverride(doc) // it is slower, but finds the causes of errors
-		for _, e := range errs {           // their lines count from the start of the element, so they would mislead
+		list[i], errs = of.Parse(doc) // it is slower, but finds the causes of errors
+		for _, e := range errs {      // their lines count from the start of the element, so they would mislead
 			c.errorf(nil, strings.TrimSuffix(fmt.Sprintf("%s[%d].%s", path, i, e.Path), "."), "%s", e.Message)
 		}
 	}
@@ -85,7 +100,14 @@ func (c *checker) readOverride(n *yaml.Node) (o api.Override) {
 		return o
 	}
 	o.Key, o.Network = c.readOverrideID(n, fields)
-	o.Limits, o.Action = c.readOverrideEffect(n, fields)
+	if _, ok := fields["plan"]; ok {
+		c.readAssignment(fields, &o)
+	} else {
+		o.Limits, o.Action = c.readOverrideEffect(n, fields)
+		if v := fields["starts_on"]; v != nil {
+			c.errorf(v, "starts_on", "this field only works with plan; without one, put it into a limit with per: month")
+		}
+	}
 	if v := fields["reason"]; v != nil {
 		if o.Reason, ok = c.readText(v, "reason"); ok {
 			c.addProblem(v, "reason", api.CheckNote("reason", o.Reason))
@@ -144,7 +166,12 @@ func (c *checker) readOverrideEffect(n *yaml.Node, fields fieldMap) (limits []ap
 		}
 		return nil, action
 	}
-	if list == nil || list.Kind != yaml.SequenceNode || !slices.ContainsFunc(list.Content, deniesAll) {
+	if list == nil || list.Kind != yaml.SequenceNode {
+		return c.readRequiredLimits(n, "", fields), ""
+	}
+	c.creditHeir = c.findCreditHeir(list)
+	deniesAll := func(limit *yaml.Node) bool { return limit != c.creditHeir && hasZeroRate(limit) }
+	if !slices.ContainsFunc(list.Content, deniesAll) {
 		return c.readRequiredLimits(n, "", fields), ""
 	}
 	for i, v := range list.Content { // none of them is stored, but a mistake may mean that the 0 is one, too
@@ -157,10 +184,36 @@ func (c *checker) readOverrideEffect(n *yaml.Node, fields fieldMap) (limits []ap
 	return nil, api.ActionDeny
 }
 
+// findCreditHeir returns the limit of an override that has no allowance because it relies on credits, or nil.
+func (c *checker) findCreditHeir(list *yaml.Node) *yaml.Node {
+	lacksRate := func(n *yaml.Node) bool { // JSON omits a rate of 0
+		return hasZeroRate(n) || findField(n, "rate") == nil && findField(n, "max") == nil
+	}
+	if !slices.ContainsFunc(list.Content, lacksRate) {
+		return nil
+	}
+	limits := new(checker).readLimits(list, "limits", false) // the caller reports the errors
+	for i, l := range limits {
+		if l.Credits {
+			return list.Content[i]
+		}
+	}
+	p := c.policy.get()
+	for i := 0; p != nil && i < len(limits); i++ {
+		n := list.Content[i]
+		// With the name alone, the author has forgotten the algorithm. That must be an error, not a denial.
+		isNamed := func(l api.Limit) bool { return l.Credits && l.Name == limits[i].Name && findField(n, "name") != nil }
+		if lacksRate(n) && (i == policy.CreditHeir(p, limits) || slices.ContainsFunc(p.Limits, isNamed)) {
+			return n
+		}
+	}
+	return nil
+}
+
 var zeroRate = regexp.MustCompile(`^0+(\.0+)?$`)
 
-// deniesAll reports whether a limit has rate 0, and is not just being tried.
-func deniesAll(limit *yaml.Node) bool {
+// hasZeroRate reports whether a limit has rate 0, and is not just being tried.
+func hasZeroRate(limit *yaml.Node) bool {
 	zero := false
 	for i := 0; limit.Kind == yaml.MappingNode && i+1 < len(limit.Content); i += 2 {
 		switch name, value := limit.Content[i].Value, limit.Content[i+1].Value; {

@@ -23,14 +23,14 @@ const (
 	year = 366 * day
 )
 
-// MaxFileBytes is the size of the largest file that [ParseAll] and [ParseOverrides] accept.
+// MaxFileBytes is the size of the largest file that [ParseAll] and [OverridesOf.ParseFile] accept.
 const MaxFileBytes = maxFileBytes
 
 var (
 	policyFields = []string{
 		"name", "limits", "mode", "lease_ttl", "sync_interval", "hot_keys", "on_unavailable", "on_unavailable_for",
 		"enforcement", "time_zone", "headers", "check", "block_for", "pool", "max_keys", "anonymous", "revision",
-		"time_zone_rules",
+		"time_zone_rules", "plans",
 	}
 	fileFields      = slices.Concat(policyFields, []string{"overrides"})
 	anonymousFields = []string{"limits", "pool", "max_keys"}
@@ -136,6 +136,9 @@ func (c *checker) readPolicy(n *yaml.Node, name string, known []string) Doc {
 	}
 	c.readName(n, fields, &p)
 	p.Limits, p.Pool, p.MaxKeys = c.readAllLimits(n, "", fields)
+	if v := fields["plans"]; v != nil && len(p.Limits) > 0 {
+		p.Plans = c.readPlans(v, p.Limits)
+	}
 	if v := fields["anonymous"]; v != nil {
 		p.Anonymous = &api.AnonymousPolicy{}
 		if fields, ok := c.readMapping(v, "anonymous", "{limits: [{rate: 5, per: 1s}]}", anonymousFields); ok {
@@ -172,6 +175,7 @@ func (c *checker) readPolicy(n *yaml.Node, name string, known []string) Doc {
 			c.errorf(v, "revision", "must be a whole number; the server sets it, so you can remove the field")
 		}
 	}
+	c.policy = func() *api.Policy { return &p }
 	d := Doc{Policy: p, Line: n.Line, Revision: revision}
 	if v := fields["overrides"]; v != nil {
 		d.Overrides, d.HasOverrides = c.readPermanentOverrides(v), true

@@ -9,6 +9,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/yamltext"
 )
 
@@ -60,7 +61,14 @@ func (c *checker) appendPermanent(list []api.Override, n *yaml.Node, offset int,
 			list = append(list, c.readOverride(item))
 		}
 		if len(c.errs) == before {
-			id := list[len(list)-1].ID()
+			o := &list[len(list)-1]
+			if p := c.policy.get(); p != nil {
+				if problem := policy.CheckOverrideFits(p, o); problem != nil {
+					c.addProblem(item, "", problem)
+				}
+			}
+			o.FromFile = o.Plan != ""
+			id := o.ID()
 			if first, ok := lines[id]; ok {
 				c.errorf(item, "", "duplicate override for %s, also defined on line %d", quote(id.String()), first)
 			} else {

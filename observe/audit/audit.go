@@ -19,17 +19,19 @@ import (
 // Change describes what a request changes.
 type Change struct {
 	Policy      string  `json:"policy,omitempty"`
-	Key         string  `json:"key,omitempty"`      // that is reset, unblocked or split off
-	Rows        int     `json:"rows,omitempty"`     // of an import
-	Override    string  `json:"override,omitempty"` // key or pattern
-	Network     string  `json:"network,omitempty"`  // of an override
-	Put         int     `json:"put,omitempty"`      // number of overrides in a bulk edit
-	Delete      int     `json:"delete,omitempty"`   // likewise
-	Purge       bool    `json:"purge,omitempty"`    // a deletion includes the buckets and usage
-	Reason      string  `json:"reason,omitempty"`   // as given by the caller
-	Token       string  `json:"token,omitempty"`    // name
-	Member      string  `json:"member,omitempty"`   // node id
-	Shard       *uint64 `json:"shard,omitempty"`    // whose leadership is transferred
+	Key         string  `json:"key,omitempty"`       // that is reset, unblocked or split off
+	Rows        int     `json:"rows,omitempty"`      // of an import
+	Override    string  `json:"override,omitempty"`  // key or pattern
+	Network     string  `json:"network,omitempty"`   // of an override
+	Plan        string  `json:"plan,omitempty"`      // that an override assigns
+	StartsOn    int64   `json:"starts_on,omitempty"` // likewise
+	Put         int     `json:"put,omitempty"`       // number of overrides in a bulk edit
+	Delete      int     `json:"delete,omitempty"`    // likewise
+	Purge       bool    `json:"purge,omitempty"`     // a deletion includes the buckets and usage
+	Reason      string  `json:"reason,omitempty"`    // as given by the caller
+	Token       string  `json:"token,omitempty"`     // name
+	Member      string  `json:"member,omitempty"`    // node id
+	Shard       *uint64 `json:"shard,omitempty"`     // whose leadership is transferred
 	Enforcement string  `json:"enforcement,omitempty"`
 	Auth        string  `json:"auth,omitempty"` // enabled or disabled
 

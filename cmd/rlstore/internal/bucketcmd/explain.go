@@ -67,6 +67,9 @@ func writeExplanation(w io.Writer, x *api.Explanation) {
 	default:
 		fmt.Fprintf(w, "denied: %s\n", why)
 		next = fmt.Sprintf("in %s, unless others take tokens first", describe.DurationMS(x.RetryAfterMS))
+		if x.Credits != nil && x.Cost > x.Limit+*x.Credits { // no window's allowance would be enough
+			next = "after 'rlstore credit add', or with a larger plan"
+		}
 	}
 	cli.WriteRow(w, "next success", next)
 	if x.Source == api.SourceOverflow {
@@ -74,7 +77,7 @@ func writeExplanation(w io.Writer, x *api.Explanation) {
 	}
 	cli.WriteRow(w, "policy", fmt.Sprintf("%s, revision %d", x.Policy, x.PolicyRevision))
 	if o := x.Override; o != nil {
-		cli.WriteRow(w, "override", cmp.Or(o.Network, o.Key)+": "+cmp.Or(o.Action, describe.Limits(o.Limits)))
+		cli.WriteRow(w, "override", cmp.Or(o.Network, o.Key)+": "+describe.Override(o))
 	} else {
 		cli.WriteRow(w, "override", "none")
 	}
@@ -89,10 +92,15 @@ func writeExplanation(w io.Writer, x *api.Explanation) {
 	cli.WriteRow(w, "enforcement", enforcement)
 	for _, l := range limits {
 		cli.WriteRow(w, "limit "+l.Name, levelText(l))
-		if l.Used != nil && *l.Used < l.Limit-l.Remaining { // only with keep, where Used is the record of usage
+		if tokens := x.Headroom[l.Name]; tokens > 0 {
+			cli.WriteRow(w, "", "headroom: only requests with priority get the last "+describe.Amounts(l.Unit, tokens))
+		} else if l.Used != nil && *l.Used < l.Limit-l.Remaining { // only with keep, where Used is the record of usage
 			cli.WriteRow(w, "", fmt.Sprintf("the limit also counts %s: used before the key's billing window began, or leased",
 				describe.Amounts(l.Unit, l.Limit-l.Remaining-*l.Used)))
 		}
+	}
+	if x.Credits != nil {
+		cli.WriteRow(w, "credits", fmt.Sprintf("%d, included in what is left; see 'rlstore credit list'", *x.Credits))
 	}
 	leader := "no leader"
 	if x.Leader != nil {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
@@ -27,6 +28,19 @@ type target struct {
 	name            string
 	revision        uint64 // the one that the next step expects; 0 if the policy must not exist
 	leavesOverrides bool   // no step touches the overrides, so other people's changes to them don't matter
+
+	// planned is the revision that the plan saw, if the policy had plans, and otherwise 0. A billing service may assign
+	// them all the time, so each step then only requires that what it replaces is unchanged.
+	planned uint64
+	stored  uint64 // the revision after the last put of the document, or 0
+}
+
+// condition returns the condition for a step whose subject was last seen at a revision.
+func (t *target) condition(seen uint64) client.PolicyOption {
+	if t.planned == 0 {
+		return client.IfMatch(t.revision)
+	}
+	return client.IfUnchangedSince(seen)
 }
 
 // step is one request, which the cluster applies entirely or not at all.
@@ -54,11 +68,16 @@ func (a *applier) apply(ctx context.Context, p *plan) error {
 func (a *applier) steps(p *plan) (steps []step) {
 	for i, d := range p.docs {
 		t := &target{name: d.Policy.Name, revision: p.before[i].Revision, leavesOverrides: !d.HasOverrides}
+		if len(p.before[i].Plans) > 0 {
+			t.planned = t.revision
+		}
+		first := withVacatedPlans(d.Policy, &p.before[i], p.overrides[i])
+		differs := len(changedFields(p.before[i], d.Policy)) > 0
 		// An unchanged policy is sent too: that renews its time zone rules, and shows whether it is still unchanged.
-		put := step{target: t, send: func(ctx context.Context) error { return a.putPolicy(ctx, t, d.Policy) }}
+		put := step{target: t, send: func(ctx context.Context) error { return a.putPolicy(ctx, t, first, differs) }}
 		if t.revision == 0 {
 			put.change = "create policy " + t.name
-		} else if len(changedFields(p.before[i], d.Policy)) > 0 {
+		} else if differs {
 			put.change = "change policy " + t.name
 		}
 		steps = append(steps, put)
@@ -67,6 +86,10 @@ func (a *applier) steps(p *plan) (steps []step) {
 			steps = append(steps, step{t, fmt.Sprintf("change %s of policy %s", count, t.name),
 				func(ctx context.Context) error { return a.editOverrides(ctx, t, edit) }})
 		}
+		if len(first.Plans) > len(d.Policy.Plans) {
+			steps = append(steps, step{t, "remove plans of policy " + t.name,
+				func(ctx context.Context) error { return a.putPolicy(ctx, t, d.Policy, true) }})
+		}
 	}
 	for _, old := range p.doomed {
 		t := &target{name: old.Name, revision: old.Revision}
@@ -74,6 +97,23 @@ func (a *applier) steps(p *plan) (steps []step) {
 			func(ctx context.Context) error { return a.deletePolicy(ctx, t) }})
 	}
 	return steps
+}
+
+// withVacatedPlans adds the old plans that can only be removed after the changes have moved their keys.
+func withVacatedPlans(p api.Policy, old *api.Policy, changes []overrideChange) api.Policy {
+	plans := map[string][]api.Limit{}
+	dropped := missingLimits(old.Limits, p.Limits)
+	isDropped := func(l api.Limit) bool { return slices.Contains(dropped, l.Name) }
+	for _, c := range changes {
+		for o := c.old; o != nil; o = o.Then {
+			if limits, ok := old.Plans[o.Plan]; ok {
+				plans[o.Plan] = slices.DeleteFunc(slices.Clone(limits), isDropped)
+			}
+		}
+	}
+	maps.Copy(plans, p.Plans)
+	p.Plans = plans
+	return p
 }
 
 func overrideEdits(changes []overrideChange) []api.OverrideEdit {
@@ -89,28 +129,31 @@ func overrideEdits(changes []overrideChange) []api.OverrideEdit {
 	return policydoc.SplitEdit(put, remove)
 }
 
-func (a *applier) putPolicy(ctx context.Context, t *target, p api.Policy) (err error) {
+func (a *applier) putPolicy(ctx context.Context, t *target, p api.Policy, differs bool) (err error) {
 	verb := "created"
 	if t.revision == 0 {
 		p, err = a.client.CreatePolicy(ctx, p, a.edit.Options()...)
 	} else {
 		verb = "changed"
-		p, err = a.client.PutPolicy(ctx, p, append(a.edit.Options(), client.IfMatch(t.revision))...)
+		p, err = a.client.PutPolicy(ctx, p, append(a.edit.Options(), t.condition(cmp.Or(t.stored, t.planned)))...)
 	}
 	if err != nil {
 		return err
 	}
-	if p.Revision == t.revision {
+	if p.Revision == t.revision || t.planned != 0 && !differs {
 		verb = "unchanged"
 	}
-	t.revision = p.Revision
+	if last := len(a.result.Policies) - 1; t.stored != 0 { // the second put replaces the result of the first
+		a.result.Policies, a.result.verbs = a.result.Policies[:last], a.result.verbs[:last]
+	}
+	t.revision, t.stored = p.Revision, p.Revision
 	a.result.Policies, a.result.verbs = append(a.result.Policies, p), append(a.result.verbs, verb)
 	return nil
 }
 
 func (a *applier) editOverrides(ctx context.Context, t *target, edit api.OverrideEdit) error {
 	edit.Reason = a.edit.Reason
-	r, err := a.client.EditOverrides(ctx, t.name, edit, client.Author(a.edit.Author), client.IfMatch(t.revision))
+	r, err := a.client.EditOverrides(ctx, t.name, edit, client.Author(a.edit.Author), t.condition(t.planned))
 	if err != nil {
 		return err
 	}
@@ -138,7 +181,7 @@ func (a *applier) run(ctx context.Context, s step) error {
 		if !errors.Is(err, client.ErrRevisionConflict) || errors.Is(err, client.ErrOutcomeUnknown) {
 			return err
 		}
-		if !a.skipHarmlessRevisions(ctx, s.target) {
+		if s.planned != 0 || !a.skipHarmlessRevisions(ctx, s.target) {
 			return fmt.Errorf("someone changed it while this command was running, and their change stays (%s); "+
 				"see 'rlstore policy history %s' and 'rlstore policy diff', then apply again", cli.ErrorText(err), s.name)
 		}

@@ -32,8 +32,8 @@ If any of them has errors, nothing changes. Otherwise, they are applied in order
 If someone changes a policy while this command runs, it stops and leaves their change alone.
 
 If a policy has the field overrides, this command also sets the overrides that it lists, and removes
-all others that have no ttl. With --prune, it deletes the policies that the files don't have, after
-asking for confirmation.
+all others that have no ttl. Plans that were assigned in another way stay. With --prune, it deletes
+the policies that the files don't have, after asking for confirmation.
 
 For a dry run, use 'rlstore policy diff'. Both commands warn you if:
 

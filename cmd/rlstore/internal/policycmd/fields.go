@@ -30,26 +30,19 @@ func changedOverrideFields(c overrideChange) []fieldChange {
 	path := fmt.Sprintf("overrides[%s]", c.id)
 	switch {
 	case c.old == nil:
-		return []fieldChange{{Path: path, New: overrideSummary(c.new)}}
+		return []fieldChange{{Path: path, New: describe.Override(c.new)}}
 	case c.new == nil:
-		return []fieldChange{{Path: path, Old: overrideSummary(c.old)}}
+		return []fieldChange{{Path: path, Old: describe.Override(c.old)}}
 	}
 	flat := func(o *api.Override) map[string]any {
 		fields := map[string]any{}
-		flatten(fields, path+".", toMap(api.Override{Limits: o.Limits, Action: o.Action, Reason: o.Reason}))
+		flatten(fields, path+".", toMap(asInFile(o)))
 		if isTemporary(o) {
 			fields[path+".ttl"] = describe.DurationMS(o.ExpiresInMS)
 		}
 		return fields
 	}
 	return compareFields(flat(c.old), flat(c.new))
-}
-
-func overrideSummary(o *api.Override) string {
-	if o.Action != "" {
-		return o.Action
-	}
-	return describe.Limits(o.Limits)
 }
 
 // limitOrder is the names of a list of limits. Responses list the limits in that order.
@@ -91,6 +84,20 @@ func flattenPolicy(p api.Policy) map[string]any {
 	delete(doc, "name")
 	delete(doc, "time_zone_rules") // the server adds them
 	flatten(flat, "", doc)
+	for _, l := range p.Limits {
+		if !l.Credits {
+			continue
+		}
+		showRate := func(path string, limits []api.Limit) { // JSON omits a rate of 0
+			if i := slices.IndexFunc(limits, func(m api.Limit) bool { return m.Name == l.Name }); i >= 0 {
+				flat[fmt.Sprintf("%s[%s].rate", path, l.Name)] = json.Number(fmt.Sprint(limits[i].Rate))
+			}
+		}
+		showRate("limits", p.Limits)
+		for name, limits := range p.Plans {
+			showRate("plans."+name, limits)
+		}
+	}
 	return flat
 }
 
@@ -116,6 +123,10 @@ func flatten(flat map[string]any, prefix string, doc map[string]any) {
 		case map[string]any:
 			flatten(flat, field+".", v)
 		case []any:
+			if len(v) == 0 { // a plan with the policy's own limits
+				flat[field] = "[]"
+				continue
+			}
 			if _, ok := v[0].(map[string]any); !ok {
 				flat[field] = fmt.Sprintf("%q", v)
 				continue

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -16,7 +17,8 @@ import (
 )
 
 func newOverrideList(a *cli.App) *cobra.Command {
-	return &cobra.Command{
+	var plan string
+	cmd := &cobra.Command{
 		Use:         "list POLICY",
 		Short:       "List a policy's overrides",
 		Aliases:     []string{"ls"},
@@ -29,10 +31,15 @@ func newOverrideList(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			list = slices.DeleteFunc(list, func(o api.Override) bool {
+				return plan != "" && o.Plan != plan && (o.Then == nil || o.Then.Plan != plan)
+			})
 			answer := map[string]any{"policy": name, "overrides": list}
 			return a.Print(answer, func(w io.Writer) { writeOverrides(w, list) })
 		}),
 	}
+	cmd.Flags().StringVar(&plan, "plan", "", "list only the keys of this `plan`")
+	return cmd
 }
 
 func writeOverrides(w io.Writer, list []api.Override) {
@@ -42,7 +49,7 @@ func writeOverrides(w io.Writer, list []api.Override) {
 		if o.ExpiresInMS > 0 {
 			expires = describe.DurationMS(o.ExpiresInMS)
 		}
-		cli.WriteRow(w, o.ID(), cmp.Or(o.Action, describe.Limits(o.Limits)), expires, o.Author, o.Reason)
+		cli.WriteRow(w, o.ID(), describe.Override(&o), expires, o.Author, o.Reason)
 	}
 }
 
@@ -75,6 +82,9 @@ func newOverrideRemove(a *cli.App) *cobra.Command {
 			}
 			return a.Print(map[string]any{"policy": name, "removed": target}, func(w io.Writer) {
 				fmt.Fprintf(w, "removed the override for %s in policy %s\n", id, name)
+				if x, err := c.Explain(ctx, name, target, 1); err == nil && x.Plan != "" && x.Override.ID() == id {
+					fmt.Fprintf(w, "It is back on plan %s. To remove that too, run this command again.\n", x.Plan)
+				}
 			})
 		}),
 	}

@@ -5,10 +5,12 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"regexp"
 	"runtime/debug"
 	"strconv"
 	"strings"
+	"sync"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
@@ -17,6 +19,7 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/policyfiles"
+	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/policydoc"
 )
 
@@ -27,26 +30,32 @@ type overrideSetOptions struct {
 	limits  []string
 	action  string
 	ttl     string
+
+	plan, startsOn string
 }
 
 func newOverrideSet(a *cli.App) *cobra.Command {
 	var o overrideSetOptions
 	cmd := &cobra.Command{
 		Use:   "set POLICY [KEY]",
-		Short: "Give keys or a network their own limits, or allow or deny them",
+		Short: "Give keys or a network a plan or their own limits, or allow or deny them",
 		Long: `Give a key its own limits, which replace all of the policy's limits. A limit looks like this:
 --limit name=burst,rate=100,per=1s,burst=200
 
+--plan gives it one of the policy's plans instead. After an override with --ttl, a key returns
+to its plan.
+
 --action allow lets every take pass without a charge. --action deny and --limit rate=0 deny
-every take.
+every take. On a limit with credits, rate=0 only means that there is no allowance.
 
 KEY can be a pattern such as 'vip:*', with one '*' at the end. --network matches the keys that
 are addresses or networks inside it. An exact key wins, then the smallest network, then the
 longest pattern.
 
-With -f, the overrides come from a YAML file with the fields key or network, limits or action,
-reason and ttl. Separate several overrides with "---".`,
+With -f, the overrides come from a YAML file with the fields key or network, limits or action
+or plan, starts_on, reason and ttl. Separate several overrides with "---".`,
 		Example: `  rlstore policy override set api 'vip:*' --limit rate=1000,per=1s --ttl 24h
+  rlstore policy override set api acme --plan pro --starts-on 17
   rlstore policy override set api --network 10.0.0.0/8 --action allow`,
 		SuggestFor:  []string{"add", "apply", "create", "put"},
 		Annotations: cli.NeedsRole(api.RoleWrite),
@@ -56,6 +65,8 @@ reason and ttl. Separate several overrides with "---".`,
 	o.Register(cmd)
 	cmd.Flags().StringArrayVar(&o.limits, "limit", nil, "a `limit`, such as rate=100,per=1s; can be repeated")
 	cmd.Flags().StringVar(&o.action, "action", "", "`action` for every take, instead of --limit: allow or deny")
+	cmd.Flags().StringVar(&o.plan, "plan", "", "a `plan` of the policy, instead of --limit")
+	cmd.Flags().StringVar(&o.startsOn, "starts-on", "", "with --plan: the `day` on which the key's months start, 1 to 31")
 	cmd.Flags().StringVar(&o.network, "network", "", "a `network` such as 10.0.0.0/8, instead of KEY")
 	cmd.Flags().StringVar(&o.ttl, "ttl", "", "remove the override after this `duration` (default: never)")
 	cmd.Flags().StringVarP(&o.file, "file", "f", "", "`file` with overrides; - is standard input")
@@ -63,9 +74,12 @@ reason and ttl. Separate several overrides with "---".`,
 }
 
 // overrides reads the overrides from the file or from the command line.
-func (o *overrideSetOptions) overrides(a *cli.App, args []string) ([]api.Override, error) {
+func (o *overrideSetOptions) overrides(a *cli.App, args []string, parser policydoc.OverridesOf) ([]api.Override, error) {
 	if o.file == "" {
-		return o.fromFlags(args)
+		return o.fromFlags(args, parser)
+	}
+	if o.plan != "" || o.startsOn != "" {
+		return nil, cli.Usagef("-f can't be combined with --plan or --starts-on; put them in the file")
 	}
 	if len(args) > 1 || len(o.limits) > 0 || o.ttl != "" || o.network != "" || o.action != "" {
 		return nil, cli.Usagef("-f can't be combined with KEY, --network, --limit, --action or --ttl; " +
@@ -76,7 +90,7 @@ func (o *overrideSetOptions) overrides(a *cli.App, args []string) ([]api.Overrid
 		return nil, err
 	}
 	defer debug.SetGCPercent(debug.SetGCPercent(400)) // parsing makes much garbage, and keeps little
-	list, errs := policydoc.ParseOverrides(text)
+	list, errs := parser.ParseFile(text)
 	if len(errs) > 0 {
 		policyfiles.PrintErrors(a, o.file, errs)
 		return nil, errors.New("nothing was changed, because the file has errors")
@@ -85,14 +99,16 @@ func (o *overrideSetOptions) overrides(a *cli.App, args []string) ([]api.Overrid
 }
 
 // fromFlags builds a single override from KEY and the flags.
-func (o *overrideSetOptions) fromFlags(args []string) ([]api.Override, error) {
+func (o *overrideSetOptions) fromFlags(args []string, parser policydoc.OverridesOf) ([]api.Override, error) {
 	switch {
 	case len(args) < 2 && o.network == "":
 		return nil, cli.Usagef("missing KEY and --limit, or -f FILE")
 	case len(args) > 1 && !utf8.ValidString(args[1]): // JSON would turn it into another key
 		return nil, cli.Usagef("KEY is not valid UTF-8")
-	case len(o.limits) == 0 && o.action == "":
-		return nil, cli.Usagef("missing --limit, such as --limit rate=100,per=1s, or --action")
+	case o.startsOn != "" && o.plan == "":
+		return nil, cli.Usagef("--starts-on needs --plan; with --limit, use the field starts_on")
+	case len(o.limits) == 0 && o.action == "" && o.plan == "":
+		return nil, cli.Usagef("missing --limit, such as --limit rate=100,per=1s, or --action or --plan")
 	}
 	// Turn the flags into a document, so that the same rules and errors apply.
 	var limits []map[string]any
@@ -107,20 +123,18 @@ func (o *overrideSetOptions) fromFlags(args []string) ([]api.Override, error) {
 	if len(args) > 1 {
 		doc["key"] = args[1]
 	}
-	if o.network != "" {
-		doc["network"] = o.network
-	}
 	if len(limits) > 0 {
 		doc["limits"] = limits
 	}
-	if o.action != "" {
-		doc["action"] = o.action
-	}
-	if o.ttl != "" {
-		doc["ttl"] = o.ttl
+	for field, value := range map[string]string{
+		"network": o.network, "action": o.action, "ttl": o.ttl, "plan": o.plan, "starts_on": o.startsOn,
+	} {
+		if value != "" {
+			doc[field] = value
+		}
 	}
 	encoded, _ := json.Marshal(doc) // only strings and numbers
-	override, errs := policydoc.ParseOverride(encoded)
+	override, errs := parser.Parse(encoded)
 	if len(errs) > 0 {
 		var text []string
 		for _, e := range errs {
@@ -156,11 +170,31 @@ func parseLimitFlag(text string) (map[string]any, error) {
 }
 
 func runOverrideSet(cmd *cobra.Command, a *cli.App, o *overrideSetOptions, args []string) error {
-	list, err := o.overrides(a, args)
+	connect := sync.OnceValues(func() (*client.Client, error) { return a.Connect(cmd.Context()) })
+	var lookupErr error
+	lookUpPolicy := sync.OnceValue(func() *api.Policy { // most mistakes are reported without a cluster
+		var p api.Policy
+		c, err := connect()
+		if lookupErr = err; err == nil {
+			p, lookupErr = c.Policy(cmd.Context(), args[0])
+		}
+		return &p
+	})
+	list, err := o.overrides(a, args, lookUpPolicy)
 	if err != nil {
 		return err
 	}
-	c, err := a.Connect(cmd.Context())
+	for i := 0; i < len(list) && err == nil; i++ { // don't store half of a file that can't work
+		if list[i].Plan != "" && len(list) > 1 {
+			if problem := policy.CheckOverrideFits(lookUpPolicy(), &list[i]); problem != nil {
+				err = fmt.Errorf("nothing was changed: override %s: %s", list[i].ID(), problem.Detail)
+			}
+		}
+	}
+	if err = cmp.Or(lookupErr, err); err != nil {
+		return err
+	}
+	c, err := connect()
 	if err != nil {
 		return err
 	}
@@ -183,7 +217,7 @@ func lookUpChanges(ctx context.Context, c *client.Client, policy string, list []
 	for i := range list {
 		o := &list[i]
 		changes[i] = overrideChange{id: o.ID(), new: o}
-		if lookUp && o.Action == "" {
+		if lookUp {
 			x, err := c.Explain(ctx, policy, cmp.Or(o.Key, o.Network), 1)
 			if lookUp = err == nil; lookUp && x.Override != nil && x.Override.ID() == o.ID() {
 				changes[i].old = x.Override

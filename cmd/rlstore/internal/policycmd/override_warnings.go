@@ -1,6 +1,7 @@
 package policycmd
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -27,9 +28,14 @@ func warnAboutOverrides(w io.Writer, p *api.Policy, changes []overrideChange) {
 		if human.IsRounded(c.new.Key) {
 			fmt.Fprintf(&all, "warning: the key %s looks like a number that a spreadsheet has rounded\n", c.new.Key)
 		}
-		if p != nil && c.new.Action == "" {
+		warnAboutLostPlan(&all, c)
+		if p != nil && len(c.new.Limits) > 0 {
 			warnAboutMissingLimits(&all, p, c)
 			warnAboutStartDay(&all, p, c)
+			if policy.HasCredits(p) && policy.CreditHeir(p, c.new.Limits) < 0 {
+				fmt.Fprintf(&all, "warning: %s no longer spends credits, because the override lacks the fixed_window "+
+					"limit that has them\n", c.id)
+			}
 		}
 	}
 	count := 0
@@ -60,10 +66,27 @@ func warnAboutMissingLimits(w io.Writer, p *api.Policy, c overrideChange) {
 			c.id, describe.And(missing), describe.Plural(len(missing), "limit", "limits"))
 	}
 	switch subject := "override " + c.id.String(); {
-	case c.old != nil && c.old.Action == "": // the counts are under the names of the old override
+	case c.old != nil && len(c.old.Limits) > 0: // the counts are under the names of the old override
 		warnAboutRenamedLimits(w, subject, c.old.Limits, c.new.Limits)
 	case !drops:
 		warnAboutRenamedLimits(w, subject, p.Limits, c.new.Limits)
+	}
+}
+
+// warnAboutLostPlan warns if a permanent override takes away a key's plan or its billing day.
+func warnAboutLostPlan(w io.Writer, c overrideChange) {
+	if c.old == nil || c.new.TTL != 0 {
+		return
+	}
+	switch old := cmp.Or(c.old.Then, c.old); {
+	case old.Plan == "":
+	case c.new.Plan == "":
+		fmt.Fprintf(w, "warning: %s loses its %s; only an override with a ttl keeps it\n", c.id, describe.Override(old))
+	case old.StartsOn != 0 && c.new.StartsOn == 0:
+		fmt.Fprintf(w, "warning: the months of %s no longer start on day %d; to keep that day, "+
+			"add --starts-on %[2]d, or the field starts_on\n", c.id, old.StartsOn)
+	case c.new.FromFile && !old.FromFile:
+		fmt.Fprintf(w, "warning: the file replaces the plan %s that someone else gave %s\n", old.Plan, c.id)
 	}
 }
 

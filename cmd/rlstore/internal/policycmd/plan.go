@@ -64,7 +64,7 @@ func newPlan(ctx context.Context, c *client.Client, docs []policydoc.Doc, prune 
 // compareOverrides returns the changes that make wanted the only permanent overrides.
 //
 // A temporary override stays, unless wanted has its key. A key has only one override, so if that one stayed, the key
-// would have none after it expired, although diff had found no changes.
+// would have none after it expired, although diff had found no changes. So does a plan that no file has assigned.
 func compareOverrides(stored, wanted []api.Override) (changes []overrideChange) {
 	unlisted := make(map[api.OverrideID]*api.Override, len(stored))
 	for i := range stored {
@@ -74,13 +74,13 @@ func compareOverrides(stored, wanted []api.Override) (changes []overrideChange) 
 		o, id := &wanted[i], wanted[i].ID()
 		old := unlisted[id]
 		delete(unlisted, id)
-		if old == nil || isTemporary(old) ||
+		if old == nil || isTemporary(old) || old.Plan != o.Plan || old.StartsOn != o.StartsOn ||
 			old.Action != o.Action || old.Reason != o.Reason || !slices.Equal(old.Limits, o.Limits) {
 			changes = append(changes, overrideChange{id, old, o})
 		}
 	}
 	for i := range stored {
-		if old := unlisted[stored[i].ID()]; old != nil && !isTemporary(old) {
+		if old := unlisted[stored[i].ID()]; old != nil && belongsInFile(old) {
 			changes = append(changes, overrideChange{old.ID(), old, nil})
 		}
 	}
@@ -88,6 +88,9 @@ func compareOverrides(stored, wanted []api.Override) (changes []overrideChange) 
 }
 
 func isTemporary(o *api.Override) bool { return o.ExpiresInMS > 0 }
+
+// belongsInFile reports whether apply removes an override that the file's list lacks.
+func belongsInFile(o *api.Override) bool { return !isTemporary(o) && (o.Plan == "" || o.FromFile) }
 
 // warn prints warnings about the plan. It returns the text that the user must confirm, or "", and reports whether the
 // plan may undo somebody's edit.

@@ -14,6 +14,7 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/util/safetext"
 )
 
@@ -89,7 +90,8 @@ func newGet(a *cli.App) *cobra.Command {
 			return err
 		}),
 	}
-	cmd.Flags().BoolVar(&withOverrides, "overrides", false, "also list the overrides that have no ttl")
+	cmd.Flags().BoolVar(&withOverrides, "overrides", false,
+		"also list the overrides that have no ttl, except plans that no file has assigned")
 	return cmd
 }
 
@@ -102,17 +104,23 @@ type policyFile struct {
 // fileOverride is an override without the fields that the server sets.
 type fileOverride struct {
 	api.OverrideID
-	Limits []api.Limit `json:"limits,omitempty"`
-	Action string      `json:"action,omitempty"`
-	Reason string      `json:"reason,omitempty"`
+	Limits   []api.Limit `json:"limits,omitempty"`
+	Plan     string      `json:"plan,omitempty"`
+	StartsOn int64       `json:"starts_on,omitempty"`
+	Action   string      `json:"action,omitempty"`
+	Reason   string      `json:"reason,omitempty"`
+}
+
+func asInFile(o *api.Override) fileOverride {
+	return fileOverride{o.ID(), o.Limits, o.Plan, o.StartsOn, o.Action, o.Reason}
 }
 
 func permanentOverrides(ctx context.Context, c *client.Client, policy string) ([]fileOverride, error) {
 	stored, err := c.Overrides(ctx, policy)
 	list := []fileOverride{}
 	for _, o := range stored {
-		if !isTemporary(&o) {
-			list = append(list, fileOverride{o.ID(), o.Limits, o.Action, o.Reason})
+		if belongsInFile(&o) {
+			list = append(list, asInFile(&o))
 		}
 	}
 	return list, err
@@ -143,9 +151,22 @@ func setYAMLStyle(n *yaml.Node, depth int) {
 	}
 	if n.Kind == yaml.MappingNode && depth > 1 {
 		n.Style = yaml.FlowStyle
+		showZeroRate(n)
 	}
 	for _, c := range n.Content {
 		setYAMLStyle(c, depth+1)
+	}
+}
+
+// showZeroRate adds the rate that JSON omits to a mapping that is a limit without an allowance.
+func showZeroRate(n *yaml.Node) {
+	has := map[string]bool{}
+	for field := range slices.Chunk(n.Content, 2) {
+		has[field[0].Value] = true
+	}
+	if has["name"] && !has["rate"] && !has["burst"] && !has["max"] {
+		n.Content = slices.Insert(n.Content, min(4, len(n.Content)), // after the name and the algorithm
+			&yaml.Node{Kind: yaml.ScalarNode, Value: "rate"}, &yaml.Node{Kind: yaml.ScalarNode, Value: "0"})
 	}
 }
 
@@ -177,6 +198,8 @@ func changeText(r *api.PolicyRevision) string {
 		return fmt.Sprintf("%s to %d: %s", r.Change, r.RevertedTo, policySummary(r.Document))
 	case r.Document != nil:
 		return fmt.Sprintf("%s: %s", r.Change, policySummary(r.Document))
+	case r.Plan != "":
+		return fmt.Sprintf("%s: %s, plan %s", r.Change, api.OverrideID{Key: r.Override, Network: r.Network}, r.Plan)
 	case r.Expired > 0:
 		return fmt.Sprintf("%s: %d", r.Change, r.Expired)
 	case r.Change == api.OverridesEdited:
@@ -188,6 +211,9 @@ func changeText(r *api.PolicyRevision) string {
 // policyText describes all limits of a policy in one line.
 func policyText(p *api.Policy) string {
 	text := describe.Limits(slices.Concat(p.Limits, p.Pool))
+	if len(p.Plans) > 0 {
+		text += "; plans " + someNames(policy.PlanNames(p))
+	}
 	if len(p.BlockFor) > 0 {
 		text += "; block_for " + describe.Blocks(p.BlockFor)
 	}

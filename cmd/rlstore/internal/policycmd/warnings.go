@@ -46,7 +46,7 @@ func warnAboutUndoneOverrides(w io.Writer, current *api.Policy, d *policydoc.Doc
 	var lost []byte
 	for _, c := range changes {
 		if o := c.old; o != nil && !isTemporary(o) {
-			line, _ := json.Marshal(fileOverride{c.id, o.Limits, o.Action, o.Reason}) // only strings and numbers
+			line, _ := json.Marshal(asInFile(o)) // only strings and numbers
 			lost = fmt.Appendf(lost, "  %s\n", line)
 		}
 	}
@@ -73,6 +73,10 @@ func warnAboutEdits(w io.Writer, before []api.Policy, after []policydoc.Doc) (re
 			fmt.Fprintf(w, "warning: policy %s: the file is from revision %d, but the cluster has revision %d, "+
 				"so this may undo newer edits; to get %s back, run 'rlstore policy revert %[1]s %[3]d'\n",
 				old.Name, d.Revision, old.Revision, what)
+		}
+		if policy.HasCredits(old) && (old.Pool == nil) != (d.Policy.Pool == nil) {
+			fmt.Fprintf(w, "warning: policy %s has credits, so the cluster will refuse to add or remove its pool\n", old.Name)
+			continue
 		}
 		reset := false
 		// Compare the policies, and then their anonymous parts.

@@ -52,7 +52,7 @@ func (c *Candidate) catalog(start, end time.Time) (*catalogfsm.View, error) {
 	overrides := slices.Clone(c.Overrides)
 	for i := range overrides {
 		o := &overrides[i]
-		if o.Limits = withoutPermits(o.Limits); len(o.Limits) == 0 && o.Action == "" {
+		if o.Limits = withoutPermits(o.Limits); len(o.Limits) == 0 && o.Action == "" && o.Plan == "" {
 			o.Limits, o.Action = nil, api.ActionAllow
 		}
 	}
@@ -70,6 +70,16 @@ func (c *Candidate) notes() (notes []string) {
 	hasPermits := func(o api.Override) bool { return len(withoutPermits(o.Limits)) < len(o.Limits) }
 	if policy.HasPermits(&c.Policy) || slices.ContainsFunc(c.Overrides, hasPermits) {
 		notes = append(notes, "Concurrency limits are left out, because a log doesn't say how long requests ran.")
+	}
+	if policy.HasCredits(&c.Policy) {
+		notes = append(notes, "No key has credits, because a log doesn't say what was bought. Only the allowance counts.")
+	}
+	if policy.HasHeadroom(&c.Policy) {
+		notes = append(notes, "No request has priority, so none uses the headroom.")
+	}
+	if len(c.Policy.Plans) > 0 && !slices.ContainsFunc(c.Overrides, func(o api.Override) bool { return o.Plan != "" }) {
+		notes = append(notes, "No key has a plan. To try one, add it to the file, as in overrides: [{key: '*', plan: "+
+			policy.PlanNames(&c.Policy)[0]+"}].")
 	}
 	switch mode := c.Policy.Mode; mode {
 	case api.ModeSoft:

@@ -1,0 +1,78 @@
+package catalogfsm
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/describe"
+)
+
+// An override stores only the name of its plan, so editing a plan touches no override.
+
+// assignment has the fields of an [api.Override] with a plan.
+type assignment struct {
+	Plan     string `json:"plan,omitempty"`
+	StartsOn int64  `json:"starts_on,omitempty"`
+	FromFile bool   `json:"from_file,omitempty"`
+}
+
+// assignment returns the zero value if o is nil or has no plan.
+func (o *override) assignment() assignment {
+	if o == nil {
+		return assignment{}
+	}
+	return o.terms.first.Value().assignment
+}
+
+// permanentPlan returns the override that a temporary one must keep if it replaces o, or nil. o may be nil.
+func (o *override) permanentPlan() *override {
+	switch {
+	case o != nil && o.expires != 0:
+		return o.then
+	case o.assignment().Plan != "":
+		return o
+	}
+	return nil
+}
+
+// countPlans adds delta to the keys of o's plan, and of the plan that it covers. o may be nil.
+func (t *overrideTable) countPlans(o *override, delta int) {
+	for ; o != nil; o = o.then {
+		plan := o.assignment().Plan
+		if plan == "" {
+			continue
+		}
+		if t.planKeys == nil {
+			t.planKeys = map[string]int{}
+		}
+		if t.planKeys[plan] += delta; t.planKeys[plan] == 0 {
+			delete(t.planKeys, plan)
+		}
+	}
+}
+
+// ending is like [overrideTable.without], but brings back the plans that the overrides have covered.
+func (t *overrideTable) ending(revision uint64, list []*override) *overrideTable {
+	var uncovered []*override
+	for _, o := range list {
+		if o.then != nil {
+			plan := *o.then
+			plan.revision = revision
+			uncovered = append(uncovered, &plan)
+		}
+	}
+	return t.without(list...).with(uncovered...)
+}
+
+// checkPlans returns a problem if doc lacks a plan that has keys.
+func (t *overrideTable) checkPlans(doc *api.Policy) *api.Problem {
+	for _, plan := range slices.Sorted(maps.Keys(t.planKeys)) {
+		if _, ok := doc.Plans[plan]; !ok {
+			return api.NewProblem(api.Conflict, "plan %s can't be removed, because it has %s; move its keys to another "+
+				"plan first; 'rlstore policy override list %s --plan %[1]s' shows them",
+				plan, describe.Count(t.planKeys[plan], "key", "keys"), doc.Name)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,84 @@
+package policy
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/describe"
+)
+
+// PlanNames returns the names of p's plans, sorted.
+func PlanNames(p *api.Policy) []string { return slices.Sorted(maps.Keys(p.Plans)) }
+
+// PlanLimits returns all limits of p, with the numbers of one of its plans.
+func PlanLimits(p *api.Policy, plan string) []api.Limit {
+	limits := slices.Clone(p.Limits)
+	for _, own := range p.Plans[plan] {
+		i := indexOf(limits, own.Name)
+		if i < 0 {
+			continue
+		}
+		l := &limits[i]
+		if l.Burst != 0 && l.Burst == l.Rate { // the default burst follows the rate
+			l.Burst = cmp.Or(own.Rate, l.Rate)
+		}
+		if own.Rate != 0 || l.Credits { // a window has no other number, so this 0 is meant
+			l.Rate = own.Rate
+		}
+		l.Burst, l.Max = cmp.Or(own.Burst, l.Burst), cmp.Or(own.Max, l.Max)
+	}
+	return limits
+}
+
+// LimitsOf returns the limits that an override of p gives its keys, or nil if it has an action.
+func LimitsOf(p *api.Policy, o *api.Override) []api.Limit {
+	if o.Plan == "" {
+		return o.Limits
+	}
+	return startingOn(o.StartsOn, PlanLimits(p, o.Plan))
+}
+
+// startingOn returns limits whose months start on a day. Day 0 changes nothing.
+func startingOn(day int64, limits []api.Limit) []api.Limit {
+	limits = slices.Clone(limits)
+	for i, l := range limits {
+		if day != 0 && isMonthly(l) {
+			limits[i].StartsOn = day
+		}
+	}
+	return limits
+}
+
+func isMonthly(l api.Limit) bool { return l.Per == api.Month }
+
+// CheckOverrideFits returns a problem if an override relies on something that p lacks.
+func CheckOverrideFits(p *api.Policy, o *api.Override) *api.Problem {
+	_, hasPlan := p.Plans[o.Plan]
+	switch credits := slices.IndexFunc(o.Limits, hasCredits); {
+	case o.Plan != "" && len(p.Plans) == 0:
+		return api.NewProblem(api.InvalidPolicy, "policy %s has no plan %q; add it to the field plans first", p.Name, o.Plan)
+	case o.Plan != "" && !hasPlan:
+		return api.NewProblem(api.InvalidPolicy, "policy %s has no plan %q; use %s", p.Name, o.Plan, describe.Or(PlanNames(p)))
+	case o.StartsOn != 0 && !slices.ContainsFunc(p.Limits, isMonthly):
+		return api.NewProblem(api.InvalidPolicy, "policy %s has no limit with per: month; remove starts_on", p.Name)
+	case credits >= 0 && credits != CreditHeir(p, o.Limits):
+		return api.NewProblem(api.InvalidPolicy, "an override can only inherit credits, and policy %s has no limit %q "+
+			"with credits; add them to the policy first", p.Name, o.Limits[credits].Name)
+	}
+	return nil
+}
+
+// supportedPlans is the part of [CheckSupported] about plans.
+func supportedPlans(p *api.Policy) error {
+	for _, name := range PlanNames(p) {
+		for _, l := range PlanLimits(p, name) {
+			if err := supportedLimit(l); err != nil {
+				return fmt.Errorf("plan %q: %w", name, err)
+			}
+		}
+	}
+	return nil
+}
