@@ -1,5 +1,7 @@
 import { Batcher } from "./batcher.js";
 import { Cluster, MAX_TIMEOUT_MS, type Repeat } from "./cluster.js";
+import { creditsPath, encodeCredit, grantName, toCreditChange, toCreditList } from "./credits.js";
+import type { CreditChange, CreditList, CreditOptions } from "./credits.js";
 import { OPEN_RECEIPT, openDecision, openRefund, toDecision, toState } from "./decision.js";
 import type { Decision, Refund, State, WireDecision, WireState } from "./decision.js";
 import type { ConnectionOptions } from "./endpoint.js";
@@ -9,24 +11,27 @@ import { Hold, type Permit, type Reservation } from "./hold.js";
 import { optionChecker } from "./options.js";
 import { encodeOverride, overridesPath, toOverride } from "./overrides.js";
 import type { Override, OverrideId, OverrideOptions, WireOverride } from "./overrides.js";
-import type { ChargeOptions, CostOptions, KeyOptions, OverdrawOptions } from "./request.js";
-import { check, encode, encodeCommit, encodeTake, isDisposable, withField } from "./request.js";
+import type { BudgetOptions, ChargeOptions, CostOptions, KeyOptions, OverdrawOptions } from "./request.js";
+import { check, checkKey, encode, encodeCommit, encodeTake, isDisposable, withField } from "./request.js";
 import { toUsageList, USAGE_ATTEMPT_MS, usagePath } from "./usage.js";
-import type { UsageList, UsageOptions, WireUsageList } from "./usage.js";
+import type { UsageList, UsageOptions } from "./usage.js";
 
-const CHARGE = ["cost", "costs", "anonymous", "requestId"];
-const HOLD = ["cost", "costs", "anonymous", "ttlMs"];
+const BUDGET = ["anonymous", "also", "priority"];
+const CHARGE = ["cost", "costs", ...BUDGET, "requestId"];
+const HOLD = ["cost", "costs", ...BUDGET, "ttlMs"];
+const TERMS = ["limits", "plan", "startsOn", "action", "ttlMs", "reason"];
 const warnUnknown = {
   client: optionChecker("Client", ["endpoints", "token", "ca", "plainToken", "timeoutMs", "onUnavailable", "onError"]),
   take: optionChecker("take", [...CHARGE, "overdraw", "headers"]),
   takeInBatch: optionChecker("a take in takeBatch", ["policy", "key", ...CHARGE, "overdraw", "headers"]),
   takeBatch: optionChecker("takeBatch", ["atomic"]),
-  peek: optionChecker("peek", ["anonymous"]),
+  peek: optionChecker("peek", BUDGET),
   usage: optionChecker("usage", ["limitName", "prefix", "key", "search", "above", "window", "limit"]),
   refund: optionChecker("refund", [...CHARGE, "receipt", "withinMs"]),
   reset: optionChecker("reset", ["anonymous", "keepUsage"]),
   unblock: optionChecker("unblock", ["anonymous"]),
-  setOverride: optionChecker("setOverride", ["key", "network", "limits", "action", "ttlMs", "reason"]),
+  setOverride: optionChecker("setOverride", ["key", "network", ...TERMS]),
+  addCredits: optionChecker("addCredits", ["id", "amount", "expiresAt", "reason"]),
   removeOverride: optionChecker("removeOverride", ["key", "network"]),
   events: optionChecker("events", ["past", "signal"]),
   withReservation: optionChecker("withReservation", HOLD),
@@ -38,7 +43,10 @@ export interface ClientOptions extends ConnectionOptions {
   endpoints: readonly string[];
   /** How long a call may take, with its retries; 5000 by default, and at most 240000. */
   timeoutMs?: number;
-  /** What a take does if the cluster is unavailable: `closed` (default) throws, and `open` allows it. */
+  /**
+   * What a take does if the cluster is unavailable: `closed` (default) throws, and `open` allows it. A take with
+   * `also` passes only if all its policies are `open`, which only a node or an edge can tell.
+   */
   onUnavailable?: "closed" | "open";
   /** Gets the errors that no caller sees, such as those of takes that fail open. By default, they become warnings. */
   onError?: (error: RlstoreError) => void;
@@ -78,6 +86,8 @@ export class Client {
 
   readonly #cluster: Cluster;
   readonly #batcher: Batcher;
+  // An older node refuses a whole batch that has `also` or `priority`, so such takes have batches of their own.
+  readonly #budgetBatcher: Batcher;
   readonly #failOpen: boolean;
   readonly #streams = new Set<AbortController>();
   #inFlight = 0;
@@ -93,6 +103,7 @@ export class Client {
     if (!["closed", "open"].includes(onUnavailable)) throw new TypeError('onUnavailable must be "closed" or "open"');
     this.#cluster = new Cluster(endpoints, timeoutMs, options);
     this.#batcher = new Batcher(this.#cluster);
+    this.#budgetBatcher = new Batcher(this.#cluster);
     this.#failOpen = onUnavailable === "open";
     this.onError = onError;
   }
@@ -106,10 +117,11 @@ export class Client {
   #take(policy: string, key: string, options: TakeOptions): Promise<Decision> {
     return this.#track(() => {
       const json = encodeTake(policy, key, options);
+      const batcher = options.also?.length || options.priority ? this.#budgetBatcher : this.#batcher;
       const attempt = (deadline: number, sendBy: number) =>
-        this.#batcher.take(json, options.headers ?? false, deadline, sendBy);
+        batcher.take(json, options.headers ?? false, deadline, sendBy);
       const decision = this.#cluster.retry(isDisposable(options) ? "disposable" : repeatOf(options), attempt);
-      return this.#failOpen ? decision.catch((error) => this.#allowInOutage(error)) : decision;
+      return this.#failOpen ? decision.catch((error) => this.#allowInOutage(error, options)) : decision;
     });
   }
 
@@ -132,16 +144,17 @@ export class Client {
       const headers = takes.some((take) => take.headers);
       return this.#cluster
         .retry(repeatOf(...takes), (...times) => this.#batcher.takeAtomically(requests, headers, ...times))
-        .catch((error) => takes.map(() => this.#allowInOutage(error)));
+        .catch((error) => takes.map((take) => this.#allowInOutage(error, take)));
     });
     return decisions.catch((error) => takes.map(() => asResult(error)));
   }
 
   /** Returns a key's state without charging it. */
-  peek(policy: string, key: string, options: KeyOptions = {}): Promise<State> {
+  peek(policy: string, key: string, options: BudgetOptions = {}): Promise<State> {
     warnUnknown.peek(options);
+    const { anonymous, also, priority } = options;
     return this.#track(async () => {
-      const json = encode(policy, key, { anonymous: options.anonymous, requestId: false });
+      const json = encode(policy, key, { anonymous, also, priority, requestId: false });
       return toState(await this.#cluster.call("/v1/peek", json, "read-only"));
     });
   }
@@ -152,13 +165,10 @@ export class Client {
    */
   usage(policy: string, options: UsageOptions = {}): Promise<UsageList> {
     warnUnknown.usage(options);
-    return this.#track(async () => {
-      const attempt = { method: "GET", path: usagePath(policy, options), body: "", timeoutMs: USAGE_ATTEMPT_MS };
-      return toUsageList(await this.#cluster.retry("read-only", () => this.#cluster.post<WireUsageList>(attempt)));
-    });
+    return this.#track(async () => toUsageList(await this.#list(usagePath(policy, options))));
   }
 
-  /** Gives tokens back. Pass the take's `receipt`, so that its usage is taken back exactly. */
+  /** Gives tokens back. To undo a take exactly, pass its own policy, key and `also`, and its `receipt`. */
   refund(policy: string, key: string, options: RefundOptions = {}): Promise<Refund> {
     warnUnknown.refund(options);
     const { withinMs, receipt } = options;
@@ -192,13 +202,23 @@ export class Client {
     });
   }
 
-  /** Gives a key or network its own limits, or allows or denies all its takes. The token needs the role `write`. */
+  /** Gives a key or network a plan, its own limits or an action. The token needs the role `write`. */
   setOverride(policy: string, options: OverrideOptions): Promise<Override> {
     warnUnknown.setOverride(options);
     return this.#track(async () => {
       const [path, json] = [overridesPath(policy, options), encodeOverride(options)];
       // A second attempt could undo a change that someone else has made in between.
       return toOverride(await this.#cluster.call<WireOverride>(path, json, "unsafe", { method: "PUT" }));
+    });
+  }
+
+  /** Returns the override that applies to a key, such as the one with its `plan`. It may be that of a pattern. */
+  getOverride(policy: string, key: string): Promise<Override | undefined> {
+    type Answer = { override: WireOverride | null };
+    return this.#track(async () => {
+      const json = encode(policy, key, { requestId: false });
+      const { override } = await this.#cluster.call<Answer>("/v1/explain", json, "read-only");
+      return override ? toOverride(override) : undefined;
     });
   }
 
@@ -210,6 +230,35 @@ export class Client {
       const query = new URLSearchParams(id.key === undefined ? { network: id.network! } : { key: id.key });
       await this.#cluster.call(`${path}?${query.toString()}`, "", "unsafe", { method: "DELETE" });
     });
+  }
+
+  /** Gives a key prepaid credits, once for each `id`. The token needs the role `write`. */
+  addCredits(policy: string, key: string, options: CreditOptions): Promise<CreditChange> {
+    warnUnknown.addCredits(options);
+    return this.#track(async () => {
+      return toCreditChange(await this.#cluster.call("/v1/credits", encodeCredit(policy, key, options), "idempotent"));
+    });
+  }
+
+  /** Removes what is left of a grant, or fails with the code `not-found`. The token needs the role `write`. */
+  voidCredits(policy: string, key: string, id: string): Promise<CreditChange> {
+    return this.#track(async () => {
+      const json = JSON.stringify(grantName(policy, key, id));
+      return toCreditChange(await this.#cluster.call("/v1/credits/void", json, "idempotent"));
+    });
+  }
+
+  /** Returns a key's balance and grants. */
+  credits(policy: string, key: string): Promise<CreditList> {
+    return this.#track(async () => {
+      checkKey(key); // or a customer could get to see the grants of all
+      return toCreditList(await this.#cluster.call(creditsPath(policy, key), "", "read-only", { method: "GET" }));
+    });
+  }
+
+  /** Lists the grants of all keys. Like `usage`, it needs the role `read`, and may take seconds. */
+  allCredits(policy: string): Promise<CreditList> {
+    return this.#track(async () => toCreditList(await this.#list(creditsPath(policy))));
   }
 
   /**
@@ -314,19 +363,25 @@ export class Client {
     }
   }
 
-  #allowInOutage(error: unknown): Decision {
-    if (!(this.#failOpen && error instanceof RlstoreError && isOutage(error))) throw error;
+  #list<T>(path: string): Promise<T> {
+    const attempt = { method: "GET", path, body: "", timeoutMs: USAGE_ATTEMPT_MS };
+    return this.#cluster.retry("read-only", () => this.#cluster.post<T>(attempt));
+  }
+
+  #allowInOutage(error: unknown, { also }: BudgetOptions): Decision {
+    if (also?.length || !(this.#failOpen && error instanceof RlstoreError && isOutage(error))) throw error;
     this.onError(error);
     return openDecision();
   }
 
-  async #hold(path: string, policy: string, key: string, { cost, costs, anonymous, ttlMs = 30_000 }: HoldOptions) {
+  async #hold(path: string, policy: string, key: string, options: HoldOptions) {
+    const { cost, costs, anonymous, also, priority, ttlMs = 30_000 } = options;
     type Answer = WireDecision & { reservation_id?: string; permit_id?: string };
     const since = performance.now();
-    const json = encode(policy, key, { cost, costs, anonymous }, ttlMs);
+    const json = encode(policy, key, { cost, costs, anonymous, also, priority }, ttlMs);
     const wire = await this.#cluster.call<Answer>(path, json, "idempotent");
     const decision = toDecision(wire);
-    if (!decision.allowed) throw new DeniedError(decision, policy);
+    if (!decision.allowed) throw new DeniedError(decision, decision.policy ?? policy);
     const id = wire.reservation_id ?? wire.permit_id;
     const hold = new Hold(this.#cluster, id && `${path}/${id}`, ttlMs);
     await hold.start(since);

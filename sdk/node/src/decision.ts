@@ -17,6 +17,23 @@ export interface State extends LimitState {
   source: "store" | "overflow" | "lease" | "soft" | "local" | "open" | "off" | "override";
   /** Each limit, if the policy has several. */
   limits: (LimitState & { name: string })[];
+  /** The key's balance, if a limit has credits. That limit's `remaining` includes them. */
+  credits?: number;
+  /**
+   * Only with `also`: each budget, with the request's own first. The other fields then describe the one with the
+   * longest wait, or else the tightest one.
+   */
+  budgets?: BudgetState[];
+  /** Only with `also`: that budget's policy. It may differ from the request's, which is what a refund needs. */
+  policy?: string;
+  /** Only with `also`: that budget's key. */
+  key?: string;
+}
+
+/** The state of one of a request's budgets. */
+export interface BudgetState extends Omit<State, "budgets"> {
+  policy: string;
+  key: string;
 }
 
 /** The answer to a take. */
@@ -28,7 +45,7 @@ export interface Decision extends State {
   shadowedBy?: string;
   /** The cluster had seen the request id before, so this is the original decision. */
   duplicate: boolean;
-  /** Lets a refund undo exactly this take. A take has one if its policy has `keep`, or if the client failed open. */
+  /** Lets a refund undo exactly this take. A take has one with `keep` or credits, or if the client failed open. */
   receipt?: string;
   /** Headers for your own response: `Retry-After` if denied, and the `RateLimit` headers if you asked for them. */
   headers: Record<string, string>;
@@ -51,6 +68,10 @@ interface WireLimit {
 export interface WireState extends WireLimit {
   source: State["source"];
   limits?: (WireLimit & { name: string })[];
+  credits?: number;
+  budgets?: (WireState & { policy: string; key: string })[];
+  policy?: string;
+  key?: string;
 }
 
 export interface WireDecision extends WireState {
@@ -71,7 +92,11 @@ function toLimit(wire: WireLimit): LimitState {
 
 export function toState(wire: WireState): State {
   const limits = wire.limits?.map((each) => ({ name: each.name, ...toLimit(each) })) ?? [];
-  return Object.assign(toLimit(wire), { source: wire.source, limits });
+  const state: State = Object.assign(toLimit(wire), { source: wire.source, limits });
+  if (wire.credits !== undefined) state.credits = wire.credits;
+  if (!wire.budgets) return state;
+  const budgets = wire.budgets.map((each) => ({ ...toState(each), policy: each.policy, key: each.key }));
+  return { ...state, policy: wire.policy, key: wire.key, budgets };
 }
 
 export function toDecision(wire: WireDecision): Decision {

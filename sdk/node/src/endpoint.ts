@@ -141,7 +141,7 @@ export class Endpoint {
   }
 }
 
-function parseObject(text: string): object | null {
+export function parseObject(text: string): object | null {
   try {
     const json: unknown = JSON.parse(text);
     return typeof json === "object" ? json : null;

@@ -48,6 +48,7 @@ export class OutcomeUnknownError extends RlstoreError {
 export class DeniedError extends RlstoreError {
   override readonly name = "DeniedError";
   readonly outcome = "not_applied";
+  /** With `also`, the policy of the budget with the longest wait. */
   readonly policy: string;
   readonly decision: Decision;
 
@@ -59,10 +60,18 @@ export class DeniedError extends RlstoreError {
   }
 }
 
-Object.defineProperty(RlstoreError, Symbol.hasInstance, { value: hasInstance });
-for (const [name, kind] of Object.entries({ RlstoreError, NotAppliedError, OutcomeUnknownError, DeniedError })) {
-  mark(kind, name);
+/** A request is not a valid webhook from rlstore. */
+export class WebhookError extends Error {
+  override readonly name = "WebhookError";
+  /** Express and Fastify answer with this status. */
+  readonly status = 400;
 }
+
+for (const base of [RlstoreError, WebhookError]) {
+  Object.defineProperty(base, Symbol.hasInstance, { value: hasInstance });
+}
+const kinds = { RlstoreError, NotAppliedError, OutcomeUnknownError, DeniedError, WebhookError };
+for (const [name, kind] of Object.entries(kinds)) mark(kind, name);
 
 /** A problem document, as nodes send it. */
 export interface Problem {

@@ -26,6 +26,7 @@ export interface ClusterEvent {
   revision?: number;
   key?: string;
   limitName?: string;
+  threshold?: string;
   used?: number;
   limit?: number;
   unit?: string;

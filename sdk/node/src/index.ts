@@ -1,10 +1,13 @@
 export { Client } from "./client.js";
 export type { ClientOptions, HoldOptions, RefundOptions, ResetOptions, TakeOptions, TakeRequest } from "./client.js";
-export type { Decision, LimitState, Refund, State } from "./decision.js";
+export type { CreditChange, CreditList, CreditOptions, Grant } from "./credits.js";
+export type { BudgetState, Decision, LimitState, Refund, State } from "./decision.js";
 export { DeniedError, NotAppliedError, type Outcome, OutcomeUnknownError, RlstoreError } from "./errors.js";
+export { WebhookError } from "./errors.js";
 export type { ClusterEvent, EventsOptions } from "./events.js";
 export type { Permit, Reservation, Settlement } from "./hold.js";
 export { addressKey, hashed } from "./keys.js";
 export type { Limit, Override, OverrideId, OverrideOptions } from "./overrides.js";
-export type { ChargeOptions, Costs, KeyOptions } from "./request.js";
+export type { Budget, BudgetOptions, ChargeOptions, Costs, KeyOptions } from "./request.js";
 export type { Usage, UsageList, UsageOptions } from "./usage.js";
+export { type LimitWarning, verifyWebhook, type WebhookHeaders } from "./webhook.js";

@@ -2,6 +2,7 @@ import type { Client } from "./client.js";
 import { RlstoreError } from "./errors.js";
 import { addressKey } from "./keys.js";
 import { optionChecker } from "./options.js";
+import type { Budget } from "./request.js";
 
 type Getter<Args extends unknown[], T> = (...args: Args) => T | Promise<T>;
 
@@ -16,6 +17,10 @@ export interface MiddlewareOptions<Args extends unknown[]> {
   key?: Getter<Args, string | number | bigint | null | undefined>;
   /** Tokens per request; 1 by default. Requests that cost 0 pass without a take. */
   cost?: number | Getter<Args, number>;
+  /** Further budgets that a request must fit, such as its team's. All keys need the same `{tag}`. */
+  also?: readonly Budget[] | Getter<Args, readonly Budget[] | undefined>;
+  /** Whether a request may use the headroom of its limits. */
+  priority?: boolean | Getter<Args, boolean | undefined>;
   /** Lets some requests pass without a take, such as health checks. */
   skip?: Getter<Args, boolean>;
 }
@@ -26,7 +31,7 @@ export interface Verdict {
   refusal?: { status: number; body: string };
 }
 
-const warnUnknown = optionChecker("rateLimit", ["policy", "key", "cost", "skip"]);
+const warnUnknown = optionChecker("rateLimit", ["policy", "key", "cost", "also", "priority", "skip"]);
 
 const INVALID = "The request has an invalid rate limit key or cost";
 const QUOTA_EXCEEDED = "https://iana.org/assignments/http-problem-types#quota-exceeded";
@@ -42,7 +47,7 @@ export function limiter<Args extends unknown[]>(
   address?: Getter<Args, string | null | undefined>,
 ): (...args: Args) => Promise<Verdict> {
   warnUnknown(settings);
-  const { policy, key, cost = 1, skip } = settings;
+  const { policy, key, cost = 1, also, priority, skip } = settings;
   if (!policy) throw new TypeError("the middleware needs a policy");
   let warned = false;
   const unknownSender = () => {
@@ -63,8 +68,14 @@ export function limiter<Args extends unknown[]>(
     const bucket = identity || (address && (addressKey(await address(...args)) ?? unknownSender()));
     if (!bucket) return refuse(400, "The request does not identify its sender");
     const name = typeof policy === "function" ? await policy(...args) : policy;
+    const options = {
+      cost: tokens,
+      also: typeof also === "function" ? await also(...args) : also,
+      priority: typeof priority === "function" ? await priority(...args) : priority,
+      anonymous: !identity,
+      headers: true,
+    };
     try {
-      const options = { cost: tokens, anonymous: !identity, headers: true };
       const { allowed, headers } = await client.take(name, bucket, options);
       return allowed ? { headers } : refuse(429, "Quota exceeded", headers, QUOTA_EXCEEDED);
     } catch (error) {

@@ -1,4 +1,4 @@
-import { check, isCount, isText } from "./request.js";
+import { check, checkPolicy, isCount, isText } from "./request.js";
 
 /** A limit as a policy document has it, such as `{ rate: 100, per: "1m" }`. */
 export interface Limit {
@@ -9,7 +9,10 @@ export interface Limit {
   burst?: number;
   max?: number;
   unit?: string;
+  /** Such as `"80%"` or `"80%,100%"`. */
   warn_at?: string;
+  headroom?: string;
+  credits?: boolean;
   enforcement?: string;
   keep?: number;
   starts_on?: number;
@@ -26,6 +29,10 @@ export interface OverrideId {
 export interface OverrideOptions extends OverrideId {
   /** They replace all limits of the policy. */
   limits?: readonly Limit[];
+  /** Instead of `limits`: one of the policy's plans. */
+  plan?: string;
+  /** With `plan`: the day on which the key's month starts. Pass it again with each change of plan. */
+  startsOn?: number;
   /** Instead of `limits`: allow or deny all takes. */
   action?: "allow" | "deny";
   /** Remove the override after this time; never by default. */
@@ -43,32 +50,37 @@ export interface Override extends Omit<OverrideOptions, "ttlMs"> {
   revision: number;
 }
 
-export interface WireOverride extends Omit<Override, "expiresInMs" | "at"> {
+export interface WireOverride extends Omit<Override, "startsOn" | "expiresInMs" | "at"> {
+  starts_on?: number;
   expires_in_ms?: number;
   at?: string;
 }
 
 /** Returns the path of a policy's overrides, after it has checked the id of one. */
 export function overridesPath(policy: string, { key, network }: OverrideId): string {
-  check(isText(policy), "the policy's name must be a non-empty string of valid Unicode, up to 512 bytes");
+  checkPolicy(policy);
   check((key === undefined) !== (network === undefined), "an override needs either a key or a network");
   check(isText(key ?? network), "the key or network must be a non-empty string of valid Unicode, up to 512 bytes");
   return `/v1/policies/${encodeURIComponent(policy)}/overrides`;
 }
 
-export function encodeOverride({ key, network, limits, action, ttlMs, reason }: OverrideOptions): string {
+export function encodeOverride(options: OverrideOptions): string {
+  const { key, network, limits, plan, startsOn, action, ttlMs, reason } = options;
   check(ttlMs === undefined || isCount(ttlMs, 1000), "ttlMs must be a whole number, at least 1000");
+  const body = { key, network, limits, plan, starts_on: startsOn, action, reason, ttl: ttlMs && `${ttlMs}ms` };
   // JSON would turn NaN into null, and a limit would get its default instead.
-  return JSON.stringify({ key, network, limits, action, reason, ttl: ttlMs && `${ttlMs}ms` }, (name, value) => {
+  return JSON.stringify(body, (name, value) => {
     const valid = typeof value !== "bigint" && (typeof value !== "number" || Number.isSafeInteger(value));
     check(valid, `${name} must be a whole number up to 2^53-1`);
     return value as unknown;
   });
 }
 
-export function toOverride({ key, expires_in_ms: expiresInMs, at, ...rest }: WireOverride): Override {
+export function toOverride(wire: WireOverride): Override {
+  const { key, starts_on: startsOn, expires_in_ms: expiresInMs, at, ...rest } = wire;
   const override: Override = rest;
   if (key) override.key = key;
+  if (startsOn) override.startsOn = startsOn;
   if (expiresInMs) override.expiresInMs = expiresInMs;
   if (at) override.at = new Date(at);
   return override;

@@ -9,7 +9,20 @@ export interface KeyOptions {
   anonymous?: boolean;
 }
 
-export interface CostOptions extends KeyOptions {
+/** A further policy and key that a request must fit. */
+export interface Budget {
+  policy: string;
+  key: string;
+}
+
+export interface BudgetOptions extends KeyOptions {
+  /** Up to seven further budgets: all are charged, or none. All keys need the same `{tag}`. */
+  also?: readonly Budget[];
+  /** The request may use the headroom of its limits. */
+  priority?: boolean;
+}
+
+export interface CostOptions extends BudgetOptions {
   /** Tokens; 1 by default. */
   cost?: number;
   costs?: Costs;
@@ -30,7 +43,8 @@ export interface OverdrawOptions extends ChargeOptions {
 }
 
 /** No valid request is longer. */
-export const MAX_REQUEST_BYTES = 4096;
+export const MAX_REQUEST_BYTES = 16_384;
+const MAX_ALSO = 7;
 
 const idPrefix = randomBytes(12).toString("base64url");
 let idCount = 0;
@@ -44,9 +58,9 @@ export function isDisposable({ requestId = DISPOSABLE }: ChargeOptions): boolean
 
 /** Like {@link encode}, for a take. The prefix of its default id lets a lease or a soft bucket decide it. */
 export function encodeTake(policy: string, key: string, options: OverdrawOptions): string {
-  const { cost, costs, anonymous, overdraw, requestId = DISPOSABLE + newId() } = options;
+  const { cost, costs, anonymous, also, priority, overdraw, requestId = DISPOSABLE + newId() } = options;
   check(overdraw === undefined || typeof overdraw === "boolean", "overdraw must be true or false");
-  return withField(encode(policy, key, { cost, costs, anonymous, requestId }), "overdraw", overdraw);
+  return withField(encode(policy, key, { cost, costs, anonymous, also, priority, requestId }), "overdraw", overdraw);
 }
 
 /**
@@ -54,18 +68,31 @@ export function encodeTake(policy: string, key: string, options: OverdrawOptions
  * it is refused here.
  */
 export function encode(policy: string, key: string, options: ChargeOptions, ttlMs?: number): string {
-  const { cost, costs, anonymous, requestId = newId() } = options;
-  check(isText(policy), "the policy's name must be a non-empty string of valid Unicode, up to 512 bytes");
-  check(isText(key), "the key must be a non-empty string of valid Unicode, up to 512 bytes");
+  const { cost, costs, anonymous, also, priority, requestId = newId() } = options;
+  checkPolicy(policy);
+  checkKey(key);
   check(requestId === false || isText(requestId), "requestId must be a string of 1 to 64 bytes, or false");
   check(cost === undefined || isCount(cost, 1), "cost must be a whole number from 1 to 2^53-1");
   check(costs === undefined || isCosts(costs), "costs must map the names of limits to whole numbers");
   check(anonymous === undefined || typeof anonymous === "boolean", "anonymous must be true or false");
+  check(priority === undefined || typeof priority === "boolean", "priority must be true or false");
   check(ttlMs === undefined || isCount(ttlMs, 1), "ttlMs must be a whole number from 1 to 86400000");
   const ttl = ttlMs && `${ttlMs}ms`;
-  const json = JSON.stringify({ policy, key, cost, costs, anonymous, request_id: requestId || undefined, ttl });
+  const body = { policy, key, cost, costs, anonymous, also: budgetsOf(also), request_id: requestId || undefined, ttl };
+  const json = withField(JSON.stringify(body), "priority", priority);
   check(Buffer.byteLength(json) <= MAX_REQUEST_BYTES, "the request is too long; check its key and costs");
   return json;
+}
+
+/** Keeps only the policies and keys, so that `also` may come from the `budgets` of a result. */
+function budgetsOf(also?: readonly Budget[]): Budget[] | undefined {
+  if (also === undefined) return undefined;
+  check(Array.isArray(also) && also.length <= MAX_ALSO, `also must be a list of up to ${MAX_ALSO} budgets`);
+  const budgets = Array.from(also, (each, i) => {
+    check(isText(each?.policy) && isText(each.key), `also[${i}] needs a policy and a key, each of 1 to 512 bytes`);
+    return { policy: each.policy, key: each.key };
+  });
+  return budgets.length > 0 ? budgets : undefined;
 }
 
 /** Adds a field to the result of {@link encode}, unless it has no value: older nodes reject fields that they lack. */
@@ -82,6 +109,14 @@ export function encodeCommit(cost: number | Costs): string {
 /** Refuses a call before it is sent, unless `ok`. */
 export function check(ok: boolean, message: string): void {
   if (!ok) throw new NotAppliedError("invalid-request", message);
+}
+
+export function checkPolicy(policy: string): void {
+  check(isText(policy), "the policy's name must be a non-empty string of valid Unicode, up to 512 bytes");
+}
+
+export function checkKey(key: string): void {
+  check(isText(key), "the key must be a non-empty string of valid Unicode, up to 512 bytes");
 }
 
 export function isText(value: unknown): boolean {

@@ -23,6 +23,8 @@ export interface Usage {
   used: number;
   /** Leased tokens that nobody has reported, such as those of a killed process. They are not in `used`. */
   unconfirmed: number;
+  /** The part of `used` that credits have paid for, if there is one. */
+  fromCredits?: number;
   limit: number;
   /** Only a `fixed_window` limit has a window. */
   windowStart: Date | null;
@@ -43,6 +45,7 @@ export interface WireUsageList {
     limit_name: string;
     used: number;
     unconfirmed?: number;
+    from_credits?: number;
     limit: number;
     window_start: string | null;
     window_end: string | null;
@@ -68,6 +71,7 @@ export function toUsageList(wire: WireUsageList): UsageList {
     limitName: row.limit_name,
     used: row.used,
     unconfirmed: row.unconfirmed ?? 0,
+    ...(row.from_credits ? { fromCredits: row.from_credits } : {}),
     limit: row.limit,
     windowStart: row.window_start ? new Date(row.window_start) : null,
     windowEnd: row.window_end ? new Date(row.window_end) : null,

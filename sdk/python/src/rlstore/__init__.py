@@ -1,19 +1,26 @@
 """A client for rlstore, a replicated rate-limit store."""
 
 from ._client import AsyncClient, Client
+from ._credits import CreditChange, CreditList, Grant
 from ._errors import DeniedError, NotAppliedError, OutcomeUnknownError, RlstoreError
 from ._keys import address_key, hashed
 from ._scopes import AsyncPermit, AsyncReservation, Permit, Reservation
-from ._types import Decision, Event, Override, Refund, Settlement, State, Take, Usage, UsageList
+from ._types import Budget, Decision, Event, Override, Refund, Settlement, State, Take, Usage, UsageList
+from ._webhook import LimitWarning, WebhookError, verify_webhook
 
 __all__ = [
     "AsyncClient",
     "AsyncPermit",
     "AsyncReservation",
+    "Budget",
     "Client",
+    "CreditChange",
+    "CreditList",
     "Decision",
     "DeniedError",
     "Event",
+    "Grant",
+    "LimitWarning",
     "NotAppliedError",
     "OutcomeUnknownError",
     "Override",
@@ -26,6 +33,8 @@ __all__ = [
     "Take",
     "Usage",
     "UsageList",
+    "WebhookError",
     "address_key",
     "hashed",
+    "verify_webhook",
 ]

@@ -41,7 +41,8 @@ class BaseClient(ABC, Generic[C]):
             ca: The path of the cluster's CA certificate, or a TLS context. By default, the system's CAs are trusted.
             timeout: The seconds that a call may take, with all its retries.
             on_unavailable: Whether takes, reservations and permits raise an error ("closed") or are
-                allowed ("open") if the cluster is unavailable.
+                allowed ("open") if the cluster is unavailable. With `also`, a call passes only if all its policies
+                are open, which only a node or an edge can tell.
             plain_token: Also send the token to other machines without TLS.
         """
         nodes = [Node.parse(url) for url in (endpoints.split(",") if isinstance(endpoints, str) else endpoints)]
@@ -80,11 +81,12 @@ class BaseClient(ABC, Generic[C]):
     def _charge(self, take: Take, id_prefix: str = "") -> _wire.Json:
         return _wire.charge(take, id_prefix + self._transport().request_id())
 
-    def _if_open(self, result: Callable[[], T]) -> Callable[[], T] | None:
-        return result if self._fails_open else None
+    def _if_open(self, result: Callable[[], T], *requests: _wire.Json) -> Callable[[], T] | None:
+        return result if self._fails_open and not any("also" in request for request in requests) else None
 
     def _take_call(self, take: Take, headers: bool = False) -> Call[Decision]:
-        return Call(None, self._charge(take, DISPOSABLE), _wire.decision, self._if_open(_wire.open_decision), headers)
+        body = self._charge(take, DISPOSABLE)
+        return Call(None, body, _wire.decision, self._if_open(_wire.open_decision, body), headers)
 
     def _take_calls(self, takes: Iterable[Take]) -> list[Call[Decision] | RlstoreError]:
         calls: list[Call[Decision] | RlstoreError] = []
@@ -97,12 +99,12 @@ class BaseClient(ABC, Generic[C]):
 
     def _atomic_call(self, takes: Iterable[Take]) -> Call[list[Decision]]:
         requests = [self._charge(take) for take in takes]
-        fail_open = self._if_open(lambda: [_wire.open_decision() for _ in requests])
+        fail_open = self._if_open(lambda: [_wire.open_decision() for _ in requests], *requests)
         return Call(BATCH, {"atomic": True, "requests": requests}, _wire.decisions, fail_open)
 
     def _usage_call(self, **filters: str | int | None) -> Call[UsageList]:
         query = urlencode({name: value for name, value in filters.items() if value is not None})
-        return Call(f"/v1/usage?{query}", {}, _wire.usage_list, method="GET")
+        return Call(f"/v1/usage?{query}", {}, _wire.usage_list, method="GET", slow=True)
 
     def _refund_call(self, take: Take, cost: int | None, receipt: str | None) -> Call[Refund] | None:
         """Return None if there is nothing to give back."""

@@ -6,18 +6,20 @@ import os
 import threading
 import time
 from collections.abc import AsyncGenerator, Generator, Iterable, Mapping, Sequence
+from datetime import datetime
 from typing import Any, Literal, TypeVar
 
-from . import _wire
+from . import _credits, _wire
 from ._asyncio import AsyncTransport
 from ._base import BaseClient
 from ._blocking import BlockingTransport
 from ._core import Call
+from ._credits import CreditChange, CreditList
 from ._errors import RlstoreError
 from ._events import Follower
 from ._http import Problem
 from ._scopes import AsyncPermit, AsyncReservation, Permit, Reservation
-from ._types import Decision, Event, Override, Refund, State, Take, UsageList
+from ._types import Also, Decision, Event, Override, Refund, State, Take, UsageList
 
 T = TypeVar("T")
 Costs = Mapping[str, int] | None
@@ -37,6 +39,8 @@ class Client(BaseClient[BlockingTransport]):
         request_id: str | None = None,
         headers: bool = False,
         overdraw: bool = False,
+        also: Also = None,
+        priority: bool = False,
     ) -> Decision:
         """Take tokens from the bucket of `key`. A denial is a decision, not an error.
 
@@ -47,8 +51,21 @@ class Client(BaseClient[BlockingTransport]):
                 take, and then the client's own retry is charged again.
             headers: Fill in `Decision.headers`.
             overdraw: Charge the cost even if the take is denied, for work that is already done.
+            also: Up to seven further budgets, as pairs of a policy and a key. All are charged, or none. All keys need
+                the same `{tag}`.
+            priority: The take may use the headroom of its limits.
         """
-        take = Take(policy, key, cost=cost, costs=costs, anonymous=anonymous, request_id=request_id, overdraw=overdraw)
+        take = Take(
+            policy,
+            key,
+            cost=cost,
+            costs=costs,
+            anonymous=anonymous,
+            also=also,
+            priority=priority,
+            request_id=request_id,
+            overdraw=overdraw,
+        )
         return self._call(self._take_call(take, headers))
 
     def take_batch(self, takes: Iterable[Take], *, atomic: bool = False) -> Sequence[Decision | RlstoreError]:
@@ -62,9 +79,11 @@ class Client(BaseClient[BlockingTransport]):
         self._run(*(call for call in calls if isinstance(call, Call)))
         return [_outcome(call) for call in calls]
 
-    def peek(self, policy: str, key: str, *, anonymous: bool = False) -> State:
+    def peek(
+        self, policy: str, key: str, *, anonymous: bool = False, also: Also = None, priority: bool = False
+    ) -> State:
         """Return the state of a bucket without changing it."""
-        return self._call(Call("/v1/peek", _wire.bucket(policy, key, anonymous), _wire.state))
+        return self._call(Call("/v1/peek", _wire.bucket(policy, key, anonymous, also, priority), _wire.state))
 
     def usage(
         self,
@@ -110,26 +129,50 @@ class Client(BaseClient[BlockingTransport]):
         anonymous: bool = False,
         request_id: str | None = None,
         receipt: str | None = None,
+        also: Also = None,
+        priority: bool = False,
     ) -> Refund:
         """Give tokens back.
 
         Args:
             cost: By default 1, or with a receipt, the whole cost of its take.
             receipt: `Decision.receipt`. The refund then undoes only what that take has charged and recorded.
+            also: Like `policy` and `key`, the same as in the take.
         """
-        take = Take(policy, key, costs=costs, anonymous=anonymous, request_id=request_id)
+        take = Take(policy, key, costs=costs, anonymous=anonymous, also=also, priority=priority, request_id=request_id)
         call = self._refund_call(take, cost, receipt)
         return self._call(call) if call else _wire.open_refund()
 
     def reserve(
-        self, policy: str, key: str, *, cost: int = 1, costs: Costs = None, anonymous: bool = False, ttl: float = 30.0
+        self,
+        policy: str,
+        key: str,
+        *,
+        cost: int = 1,
+        costs: Costs = None,
+        anonymous: bool = False,
+        ttl: float = 30.0,
+        also: Also = None,
+        priority: bool = False,
     ) -> Reservation:
         """Charge an estimate for a `with` block. Entering the block raises `DeniedError` if the limit is reached."""
-        return Reservation(self, Take(policy, key, cost=cost, costs=costs, anonymous=anonymous), ttl)
+        return Reservation(
+            self, Take(policy, key, cost=cost, costs=costs, anonymous=anonymous, also=also, priority=priority), ttl
+        )
 
-    def acquire(self, policy: str, key: str, *, cost: int = 1, anonymous: bool = False, ttl: float = 30.0) -> Permit:
+    def acquire(
+        self,
+        policy: str,
+        key: str,
+        *,
+        cost: int = 1,
+        anonymous: bool = False,
+        ttl: float = 30.0,
+        also: Also = None,
+        priority: bool = False,
+    ) -> Permit:
         """Hold a permit for a `with` block. Entering the block raises `DeniedError` if none is free."""
-        return Permit(self, Take(policy, key, cost=cost, anonymous=anonymous), ttl)
+        return Permit(self, Take(policy, key, cost=cost, anonymous=anonymous, also=also, priority=priority), ttl)
 
     def unblock(self, policy: str, key: str, *, anonymous: bool = False) -> None:
         """End a key's block and its escalation, and change nothing else. It needs the role write."""
@@ -142,22 +185,55 @@ class Client(BaseClient[BlockingTransport]):
         *,
         network: str | None = None,
         limits: _wire.Limits = None,
+        plan: str | None = None,
+        starts_on: int | None = None,
         action: Literal["allow", "deny"] | None = None,
         ttl: float | None = None,
         reason: str | None = None,
     ) -> Override:
-        """Give a key, a pattern that ends with `*`, or a network its own limits or an action. It needs the role write.
+        """Give a key, a pattern that ends with `*`, or a network a plan, limits or an action. It needs the role write.
 
         Args:
             limits: As in a policy, such as `[{"rate": 100, "per": "1m"}]`.
+            plan: One of the policy's plans.
+            starts_on: With a plan, the day on which the key's month starts. Pass it again with each change of plan.
             ttl: The seconds after which the override ends. By default, it stays.
         """
-        body = _wire.override_id(key, network) | _wire.override_terms(limits, action, ttl, reason)
-        return self._call(self._set_override_call(policy, body))
+        terms = _wire.override_terms(limits, ttl, plan=plan, starts_on=starts_on, action=action, reason=reason)
+        return self._call(self._set_override_call(policy, _wire.override_id(key, network) | terms))
 
     def remove_override(self, policy: str, key: str | None = None, *, network: str | None = None) -> None:
         """Let the policy's own limits apply again. Without such an override, the error's code is "not-found"."""
         self._call(self._remove_override_call(policy, key, network))
+
+    def get_override(self, policy: str, key: str) -> Override | None:
+        """Return the override that applies to a key, such as the one with its `plan`. It may be that of a pattern."""
+        return self._call(Call("/v1/explain", _wire.bucket(policy, key), _wire.explained_override))
+
+    def add_credits(
+        self,
+        policy: str,
+        key: str,
+        amount: int,
+        *,
+        id: str,
+        expires_at: datetime | None = None,
+        reason: str | None = None,
+    ) -> CreditChange:
+        """Give a key prepaid credits, once for each `id`, such as that of a payment. It needs the role write."""
+        return self._call(_credits.add_call(policy, key, amount, id, expires_at, reason))
+
+    def void_credits(self, policy: str, key: str, id: str) -> CreditChange:
+        """Remove what is left of a grant, or fail with the code "not-found". It needs the role write."""
+        return self._call(_credits.void_call(policy, key, id))
+
+    def credits(self, policy: str, key: str) -> CreditList:
+        """Return a key's balance and grants."""
+        return self._call(_credits.list_call(policy, key))
+
+    def all_credits(self, policy: str) -> CreditList:
+        """List the grants of all keys. Like `usage`, it needs the role read, and may take seconds."""
+        return self._call(_credits.list_all_call(policy))
 
     def events(self, *, past: bool = False) -> Generator[Event, None, None]:
         """Yield the cluster's events, such as usage warnings, until the client is closed. It needs the role read.
@@ -236,9 +312,21 @@ class AsyncClient(BaseClient[AsyncTransport]):
         request_id: str | None = None,
         headers: bool = False,
         overdraw: bool = False,
+        also: Also = None,
+        priority: bool = False,
     ) -> Decision:
         """Take tokens, like `Client.take`. If you cancel the call after it was sent, it may still be charged."""
-        take = Take(policy, key, cost=cost, costs=costs, anonymous=anonymous, request_id=request_id, overdraw=overdraw)
+        take = Take(
+            policy,
+            key,
+            cost=cost,
+            costs=costs,
+            anonymous=anonymous,
+            also=also,
+            priority=priority,
+            request_id=request_id,
+            overdraw=overdraw,
+        )
         return await self._call(self._take_call(take, headers))
 
     async def take_batch(self, takes: Iterable[Take], *, atomic: bool = False) -> Sequence[Decision | RlstoreError]:
@@ -250,9 +338,11 @@ class AsyncClient(BaseClient[AsyncTransport]):
             await self._start(*valid)
         return [_outcome(call) for call in calls]
 
-    async def peek(self, policy: str, key: str, *, anonymous: bool = False) -> State:
+    async def peek(
+        self, policy: str, key: str, *, anonymous: bool = False, also: Also = None, priority: bool = False
+    ) -> State:
         """Return the state of a bucket without changing it."""
-        return await self._call(Call("/v1/peek", _wire.bucket(policy, key, anonymous), _wire.state))
+        return await self._call(Call("/v1/peek", _wire.bucket(policy, key, anonymous, also, priority), _wire.state))
 
     async def usage(
         self,
@@ -289,23 +379,44 @@ class AsyncClient(BaseClient[AsyncTransport]):
         anonymous: bool = False,
         request_id: str | None = None,
         receipt: str | None = None,
+        also: Also = None,
+        priority: bool = False,
     ) -> Refund:
         """Give tokens back, like `Client.refund`."""
-        take = Take(policy, key, costs=costs, anonymous=anonymous, request_id=request_id)
+        take = Take(policy, key, costs=costs, anonymous=anonymous, also=also, priority=priority, request_id=request_id)
         call = self._refund_call(take, cost, receipt)
         return await self._call(call) if call else _wire.open_refund()
 
     def reserve(
-        self, policy: str, key: str, *, cost: int = 1, costs: Costs = None, anonymous: bool = False, ttl: float = 30.0
+        self,
+        policy: str,
+        key: str,
+        *,
+        cost: int = 1,
+        costs: Costs = None,
+        anonymous: bool = False,
+        ttl: float = 30.0,
+        also: Also = None,
+        priority: bool = False,
     ) -> AsyncReservation:
         """Charge an estimate for an `async with` block, like `Client.reserve`."""
-        return AsyncReservation(self, Take(policy, key, cost=cost, costs=costs, anonymous=anonymous), ttl)
+        return AsyncReservation(
+            self, Take(policy, key, cost=cost, costs=costs, anonymous=anonymous, also=also, priority=priority), ttl
+        )
 
     def acquire(
-        self, policy: str, key: str, *, cost: int = 1, anonymous: bool = False, ttl: float = 30.0
+        self,
+        policy: str,
+        key: str,
+        *,
+        cost: int = 1,
+        anonymous: bool = False,
+        ttl: float = 30.0,
+        also: Also = None,
+        priority: bool = False,
     ) -> AsyncPermit:
         """Hold a permit for an `async with` block, like `Client.acquire`."""
-        return AsyncPermit(self, Take(policy, key, cost=cost, anonymous=anonymous), ttl)
+        return AsyncPermit(self, Take(policy, key, cost=cost, anonymous=anonymous, also=also, priority=priority), ttl)
 
     async def unblock(self, policy: str, key: str, *, anonymous: bool = False) -> None:
         """End a key's block and its escalation, and change nothing else. It needs the role write."""
@@ -318,17 +429,48 @@ class AsyncClient(BaseClient[AsyncTransport]):
         *,
         network: str | None = None,
         limits: _wire.Limits = None,
+        plan: str | None = None,
+        starts_on: int | None = None,
         action: Literal["allow", "deny"] | None = None,
         ttl: float | None = None,
         reason: str | None = None,
     ) -> Override:
-        """Give a key or a network its own limits or an action, like `Client.set_override`."""
-        body = _wire.override_id(key, network) | _wire.override_terms(limits, action, ttl, reason)
-        return await self._call(self._set_override_call(policy, body))
+        """Give a key or a network a plan, limits or an action, like `Client.set_override`."""
+        terms = _wire.override_terms(limits, ttl, plan=plan, starts_on=starts_on, action=action, reason=reason)
+        return await self._call(self._set_override_call(policy, _wire.override_id(key, network) | terms))
 
     async def remove_override(self, policy: str, key: str | None = None, *, network: str | None = None) -> None:
         """Let the policy's own limits apply again. Without such an override, the error's code is "not-found"."""
         await self._call(self._remove_override_call(policy, key, network))
+
+    async def get_override(self, policy: str, key: str) -> Override | None:
+        """Return the override that applies to a key, such as the one with its `plan`. It may be that of a pattern."""
+        return await self._call(Call("/v1/explain", _wire.bucket(policy, key), _wire.explained_override))
+
+    async def add_credits(
+        self,
+        policy: str,
+        key: str,
+        amount: int,
+        *,
+        id: str,
+        expires_at: datetime | None = None,
+        reason: str | None = None,
+    ) -> CreditChange:
+        """Give a key prepaid credits, once for each `id`, such as that of a payment. It needs the role write."""
+        return await self._call(_credits.add_call(policy, key, amount, id, expires_at, reason))
+
+    async def void_credits(self, policy: str, key: str, id: str) -> CreditChange:
+        """Remove what is left of a grant, or fail with the code "not-found". It needs the role write."""
+        return await self._call(_credits.void_call(policy, key, id))
+
+    async def credits(self, policy: str, key: str) -> CreditList:
+        """Return a key's balance and grants."""
+        return await self._call(_credits.list_call(policy, key))
+
+    async def all_credits(self, policy: str) -> CreditList:
+        """List the grants of all keys. Like `usage`, it needs the role read, and may take seconds."""
+        return await self._call(_credits.list_all_call(policy))
 
     async def events(self, *, past: bool = False) -> AsyncGenerator[Event, None]:
         """Yield the cluster's events, like `Client.events`."""

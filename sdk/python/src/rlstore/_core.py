@@ -26,7 +26,7 @@ BATCH = "/v1/take/batch"
 ATTEMPT = 1.0  # seconds until a silent node counts as frozen
 LISTING_ATTEMPT = 60.0  # seconds; millions of keys take several
 GRACE = 0.1  # seconds by which a call may overrun its deadline, so that it doesn't rush the others in its batch
-MAX_BATCH = 1000  # takes; with the longest keys, this is still well below a node's 4 MiB
+MAX_BATCH = 1000  # takes; only long keys in `also` can exceed a node's 4 MiB, and then the batch is split
 BATCHES_IN_FLIGHT = 2  # takes that arrive meanwhile form the next batch
 
 # A single take can make a node refuse its whole batch with these codes.
@@ -50,7 +50,8 @@ class Call(Generic[T]):
     decode: Callable[[Json], T]
     fail_open: Callable[[], T] | None = None  # gives the result if the cluster is unavailable
     limit_headers: bool = False
-    method: str = "POST"  # a GET is a slow listing, whose attempts may outlast the deadline
+    method: str = "POST"
+    slow: bool = False  # a listing, whose attempts may outlast the deadline
     repeatable: bool = True  # after an unknown outcome
     follow_up: bool = False  # renews or ends a scope, so it skips the queue and works after close
 
@@ -160,7 +161,7 @@ class Lane:
     def _exchange(self, calls: list[Call[Any]], now: float) -> Exchange:
         core, first, deadlines = self._core, calls[0], [call.deadline for call in calls]
         end = min(max(deadlines), min(deadlines) + GRACE)
-        if first.method == "GET":
+        if first.slow:
             end = now + LISTING_ATTEMPT
         elif first.repeatable:  # otherwise, this attempt is its only chance
             end = min(end, now + ATTEMPT)

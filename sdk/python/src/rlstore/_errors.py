@@ -40,7 +40,7 @@ class OutcomeUnknownError(RlstoreError):
 
 
 class DeniedError(NotAppliedError):
-    """The limit denied a reservation or a permit."""
+    """The limit denied a reservation or a permit. With `also`, `policy` is the one with the longest wait."""
 
     def __init__(self, decision: Decision, policy: str = "") -> None:
         limit = f"the limit of policy {policy!r}" if policy else "the limit"

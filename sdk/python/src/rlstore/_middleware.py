@@ -10,7 +10,7 @@ from typing import Generic, TypeVar
 
 from ._errors import RlstoreError
 from ._keys import address_key
-from ._types import Decision, Take
+from ._types import Also, Decision, Take
 
 A = TypeVar("A")  # the application
 C = TypeVar("C")  # the client
@@ -46,14 +46,19 @@ class Middleware(Generic[A, C, R]):
         *,
         key: Callable[[R], str | None] | None = None,
         cost: Callable[[R], int] | None = None,
+        also: Callable[[R], Also] | None = None,
+        priority: Callable[[R], bool] | None = None,
     ) -> None:
         """Wrap an application.
 
         Args:
             key: Returns a request's key. Without a key, the client's address is charged, as an anonymous take.
             cost: Returns a request's cost; 0 exempts it. The default is 1.
+            also: Returns further budgets that a request must fit, as pairs of a policy and a key.
+            priority: Returns whether a request may use the headroom of its limits.
         """
         self._app, self._client, self._policy, self._key, self._cost = app, client, policy, key, cost
+        self._also, self._priority = also, priority
         self._quiet_until = 0.0
         self._warned = False
 
@@ -62,8 +67,10 @@ class Middleware(Generic[A, C, R]):
         cost = self._cost(request) if self._cost else 1
         if cost == 0:
             return None
+        also = self._also(request) if self._also else None
+        priority = self._priority(request) if self._priority else False
         if self._key and (key := self._key(request)):
-            return Take(self._policy, key, cost=cost)
+            return Take(self._policy, key, cost=cost, also=also, priority=priority)
         key = address_key(address)
         if not key and not self._warned:
             self._warned = True
@@ -74,7 +81,7 @@ class Middleware(Generic[A, C, R]):
                 UNKNOWN_SENDER,
                 self._policy,
             )
-        return Take(self._policy, key or UNKNOWN_SENDER, cost=cost, anonymous=True)
+        return Take(self._policy, key or UNKNOWN_SENDER, cost=cost, also=also, priority=priority, anonymous=True)
 
     def _admit(self, decision: Decision) -> dict[str, str]:
         """Return the headers for the application's response, or raise a Refusal."""

@@ -71,14 +71,15 @@ class _Scope(Generic[C]):
             raise RuntimeError("a reservation or permit is for one block; ask the client for a new one")
         body = self._client._charge(self._take) | _wire.ttl(self._ttl)
         self._expires = time.monotonic() + self._ttl
-        self._begun = Call(self._route, body, _wire.grant, self._client._if_open(lambda: (_wire.open_decision(), None)))
+        fail_open = self._client._if_open(lambda: (_wire.open_decision(), None), body)
+        self._begun = Call(self._route, body, _wire.grant, fail_open)
         return self._begun
 
     def _begin(self, call: Call[Grant]) -> Flow:
         yield call
         self.decision, _ = call.result()
         if not self.decision.allowed:
-            raise DeniedError(self.decision, self._take.policy)
+            raise DeniedError(self.decision, self.decision.policy or self._take.policy)
         if self._id is None or self._expires - time.monotonic() >= self._ttl / 2:
             return
         # The grant came late, so it may have expired.
@@ -87,7 +88,7 @@ class _Scope(Generic[C]):
         error = renewal.error
         if self.lost:
             error = error or OutcomeUnknownError("unavailable", "the renewal took longer than the ttl")
-        if error and error.unavailable and self._client._fails_open:
+        if error and error.unavailable and call.fail_open:
             self.decision = _wire.open_decision()
         elif error:
             detail = f"it was granted late and may stay charged, but can't be renewed: {error.detail}"

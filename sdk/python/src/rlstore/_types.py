@@ -1,9 +1,19 @@
 """Requests and results. All times are in seconds."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from datetime import datetime
-from typing import Any
+from typing import Any, NamedTuple
+
+
+class Budget(NamedTuple):
+    """A further policy and key that a request must fit. A plain pair works too."""
+
+    policy: str
+    key: str
+
+
+Also = Sequence[tuple[str, str]] | None
 
 
 @dataclass(slots=True)
@@ -18,6 +28,8 @@ class Take:
     anonymous: bool = False
     request_id: str | None = None
     overdraw: bool = False
+    also: Also = None
+    priority: bool = False
 
 
 @dataclass(slots=True)
@@ -34,6 +46,17 @@ class State:
     """What decided, such as "store". With "open", the cluster was unavailable and the numbers are 0."""
     used: int | None = field(default=None, kw_only=True)
     """Only in a peek: the tokens used, which may exceed the limit."""
+    credits: int | None = field(default=None, kw_only=True)
+    """The key's balance, if a limit has credits. That limit's `remaining` includes them."""
+    budgets: Sequence["State"] = field(default=(), kw_only=True)
+    """Only with `also`: each budget, with the request's own first.
+
+    The other fields then describe the one with the longest wait, or else the tightest one.
+    """
+    policy: str = field(default="", kw_only=True)
+    """Only with `also`: this budget's policy. It may differ from the request's, which is what a refund needs."""
+    key: str = field(default="", kw_only=True)
+    """Only with `also`: this budget's key."""
 
 
 @dataclass(slots=True)
@@ -50,7 +73,7 @@ class Decision(State):
     shadowed_by: str | None = None
     """The limit that would have denied the take, if only its enforcement is shadow. Such a take is charged."""
     receipt: str | None = None
-    """Lets a refund undo exactly this take. A take has one if its policy has keep, or if the client failed open."""
+    """Lets a refund undo exactly this take. A take has one with keep or credits, or if the client failed open."""
 
     def __bool__(self) -> bool:
         return self.allowed
@@ -80,7 +103,7 @@ class Settlement:
 
 @dataclass(slots=True)
 class Override:
-    """A stored override. It has a key or a network, and limits or an action."""
+    """A stored override. It has a key or a network, and a plan, limits or an action."""
 
     key: str | None
     network: str | None
@@ -90,6 +113,8 @@ class Override:
     reason: str | None
     revision: int
     """The policy's revision after the change."""
+    plan: str | None = None
+    starts_on: int | None = None
 
 
 @dataclass(slots=True)
@@ -103,6 +128,7 @@ class Event:
     policy: str | None = None
     key: str | None = None
     limit_name: str | None = None
+    threshold: str | None = None
     used: int | None = None
     limit: int | None = None
     unit: str | None = None
@@ -129,6 +155,8 @@ class Usage:
     """The row has the tokens of keys that had no bucket of their own."""
     unconfirmed: int = 0
     """Leased tokens that nobody has reported, such as those of a killed process. They are not in `used`."""
+    from_credits: int = 0
+    """The part of `used` that credits have paid for."""
 
 
 @dataclass(slots=True)

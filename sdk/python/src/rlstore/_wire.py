@@ -6,13 +6,15 @@ A node rejects a whole batch if one value has the wrong type, so requests are ch
 import json
 import re
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from datetime import datetime
-from typing import Any
+from typing import Any, TypeVar
 from urllib.parse import quote
 
 from ._errors import NotAppliedError
-from ._types import Decision, Override, Refund, Settlement, State, Take, Usage, UsageList
+from ._types import Also, Decision, Override, Refund, Settlement, State, Take, Usage, UsageList
 
+S = TypeVar("S", bound=State)
 Json = dict[str, Any]
 Limits = Sequence[Mapping[str, Any]] | None
 
@@ -20,7 +22,8 @@ MAX_KEY = 512  # bytes
 MAX_COST = 2**53 - 1
 MAX_TTL = 24 * 60 * 60  # seconds
 MAX_OVERRIDE_TTL = 2**63 // 10**9  # seconds; the longest duration that a node can read
-MAX_RECEIPT = 8192  # bytes
+MAX_ALSO = 7
+MAX_RECEIPT = (1 + MAX_ALSO) * 10_000  # bytes
 OPEN_RECEIPT = "rct_Aw"  # what nodes, too, give a take that has passed uncounted in an outage
 
 
@@ -28,7 +31,7 @@ def invalid(detail: str) -> NotAppliedError:
     return NotAppliedError("invalid-request", detail)
 
 
-def _text(name: str, value: object, max_bytes: int = MAX_KEY) -> str:
+def string(name: str, value: object, max_bytes: int = MAX_KEY) -> str:
     try:
         if isinstance(value, str) and 0 < len(value.encode()) <= max_bytes:
             return value
@@ -37,30 +40,49 @@ def _text(name: str, value: object, max_bytes: int = MAX_KEY) -> str:
     raise invalid(f"{name} must be a string with 1 to {max_bytes} bytes of UTF-8")
 
 
-def _tokens(value: object, least: int) -> int:
+def tokens(value: object, least: int, name: str = "a cost") -> int:
     if isinstance(value, int) and not isinstance(value, bool) and least <= value <= MAX_COST:
         return value
-    raise invalid(f"a cost must be an integer from {least} to {MAX_COST}")
+    raise invalid(f"{name} must be an integer from {least} to {MAX_COST}")
 
 
 def _costs(costs: object) -> dict[str, int]:
     if not isinstance(costs, Mapping):
         raise invalid("costs must map the names of limits to integers")
-    return {_text("the name of a limit", name): _tokens(cost, 0) for name, cost in costs.items()}
+    return {string("the name of a limit", name): tokens(cost, 0) for name, cost in costs.items()}
 
 
-def bucket(policy: str, key: str, anonymous: bool) -> Json:
-    body: Json = {"policy": _text("policy", policy), "key": _text("key", key)}
+def _budget(name: str, budget: object) -> Json:
+    match budget:
+        case (policy, key) | {"policy": policy, "key": key}:
+            return {"policy": string(f"the policy of {name}", policy), "key": string(f"the key of {name}", key)}
+    raise invalid(f'{name} must be a pair of a policy and a key, as in also=[("team", "{{acme}}red")]')
+
+
+def _budgets(also: object) -> list[Json]:
+    if not isinstance(also, Sequence) or len(also) > MAX_ALSO:
+        raise invalid(f"also must be a list of up to {MAX_ALSO} pairs of a policy and a key")
+    return [_budget(f"also[{i}]", budget) for i, budget in enumerate(also)]
+
+
+def bucket(policy: str, key: str, anonymous: bool = False, also: Also = None, priority: bool = False) -> Json:
+    body: Json = {"policy": string("policy", policy), "key": string("key", key)}
     if anonymous:
         body["anonymous"] = True
+    if also:
+        body["also"] = _budgets(also)
+    if priority:
+        if priority is not True:  # such as the text "false"
+            raise invalid("priority must be True or False")
+        body["priority"] = True
     return body
 
 
 def charge(take: Take, default_id: str) -> Json:
     """Return the body of a take, refund, reservation or permit."""
-    body = bucket(take.policy, take.key, take.anonymous)
-    body["request_id"] = default_id if take.request_id is None else _text("request_id", take.request_id, 64)
-    if _tokens(take.cost, 1) != 1:
+    body = bucket(take.policy, take.key, take.anonymous, take.also, take.priority)
+    body["request_id"] = default_id if take.request_id is None else string("request_id", take.request_id, 64)
+    if tokens(take.cost, 1) != 1:
         body["cost"] = take.cost
     if take.costs is not None:
         body["costs"] = _costs(take.costs)
@@ -73,13 +95,13 @@ def undo(receipt: str | None, cost: int | None) -> Json:
     """Return what a receipt adds to the body of a refund. Without a cost, the refund undoes the whole take."""
     if receipt is None:
         return {}
-    return {"receipt": _text("receipt", receipt, MAX_RECEIPT)} | ({} if cost is None else {"cost": cost})
+    return {"receipt": string("receipt", receipt, MAX_RECEIPT)} | ({} if cost is None else {"cost": cost})
 
 
 def settlement(cost: int | None, costs: Mapping[str, int] | None) -> Json:
     if (cost is None) == (costs is None):
         raise invalid("commit needs either a cost or costs")
-    return {"cost": _tokens(cost, 0)} if costs is None else {"costs": _costs(costs)}
+    return {"cost": tokens(cost, 0)} if costs is None else {"costs": _costs(costs)}
 
 
 def ttl(seconds: object, most: int = MAX_TTL) -> Json:
@@ -89,19 +111,19 @@ def ttl(seconds: object, most: int = MAX_TTL) -> Json:
 
 
 def overrides_path(policy: str) -> str:
-    return f"/v1/policies/{quote(_text('policy', policy), safe='')}/overrides"
+    return f"/v1/policies/{quote(string('policy', policy), safe='')}/overrides"
 
 
 def override_id(key: str | None, network: str | None) -> Json:
     if (key is None) == (network is None):
         raise invalid("an override needs either a key or a network")
-    return {"key": _text("key", key)} if network is None else {"network": _text("network", network)}
+    return {"key": string("key", key)} if network is None else {"network": string("network", network)}
 
 
-def override_terms(limits: Limits, action: str | None, seconds: float | None, reason: str | None) -> Json:
+def override_terms(limits: Limits, seconds: float | None, **others: str | int | None) -> Json:
     """The node checks the values. Here they only have to be JSON."""
     try:
-        terms = {"limits": limits and [dict(limit) for limit in limits], "action": action, "reason": reason}
+        terms = {"limits": limits and [dict(limit) for limit in limits], **others}
         json.dumps(terms, allow_nan=False, ensure_ascii=False).encode()
     except (TypeError, ValueError) as error:
         raise invalid(f'limits must be a list like [{{"rate": 100, "per": "1m"}}], and reason text: {error}') from None
@@ -113,8 +135,17 @@ def _state(r: Json) -> tuple[int, int, float, float, str]:
     return r["limit"], r["remaining"], r["retry_after_ms"] / 1000, r["reset_after_ms"] / 1000, r["source"]
 
 
+def _complete(result: S, r: Json) -> S:
+    """Add the fields that most results lack."""
+    result.credits = r.get("credits")
+    if "budgets" in r:
+        result.policy, result.key = r["policy"], r["key"]
+        result.budgets = [replace(state(each), policy=each["policy"], key=each["key"]) for each in r["budgets"]]
+    return result
+
+
 def state(r: Json) -> State:
-    return State(*_state(r), used=r.get("used"))
+    return _complete(State(*_state(r), used=r.get("used")), r)
 
 
 def parse_time(text: str | None) -> datetime | None:
@@ -126,7 +157,7 @@ def parse_time(text: str | None) -> datetime | None:
 
 def _usage(r: Json) -> Usage:
     window = parse_time(r["window_start"]), parse_time(r["window_end"])
-    optional = r.get("overflow", False), r.get("unconfirmed", 0)
+    optional = r.get("overflow", False), r.get("unconfirmed", 0), r.get("from_credits", 0)
     return Usage(r["key"], r["limit_name"], r["used"], r["limit"], *window, *optional)
 
 
@@ -135,7 +166,7 @@ def usage_list(r: Json) -> UsageList:
 
 
 def refund(r: Json) -> Refund:
-    return Refund(*_state(r), r["refunded"])
+    return _complete(Refund(*_state(r), r["refunded"]), r)
 
 
 def settled(r: Json) -> Settlement:
@@ -145,7 +176,11 @@ def settled(r: Json) -> Settlement:
 def override(r: Json) -> Override:
     expires_in = r["expires_in_ms"] / 1000 if "expires_in_ms" in r else None
     terms = r.get("limits", []), r.get("action"), expires_in, r.get("reason")
-    return Override(r["key"] or None, r.get("network"), *terms, r["revision"])
+    return Override(r["key"] or None, r.get("network"), *terms, r["revision"], r.get("plan"), r.get("starts_on"))
+
+
+def explained_override(r: Json) -> Override | None:
+    return override(r["override"]) if r["override"] else None
 
 
 def nothing(_: Json) -> None:
@@ -154,7 +189,7 @@ def nothing(_: Json) -> None:
 
 def decision(r: Json) -> Decision:
     optional = r.get("headers", {}), r.get("shadowed_by"), r.get("receipt")
-    return Decision(*_state(r), r["allowed"], r["shadowed"], r["duplicate"], *optional)
+    return _complete(Decision(*_state(r), r["allowed"], r["shadowed"], r["duplicate"], *optional), r)
 
 
 def decisions(r: Json) -> list[Decision]:

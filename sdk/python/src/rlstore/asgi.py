@@ -49,7 +49,13 @@ class RateLimitMiddleware(Middleware[App, AsyncClient, Scope]):
             return {}
         try:
             decision = await self._client.take(
-                take.policy, take.key, cost=take.cost, anonymous=take.anonymous, headers=True
+                take.policy,
+                take.key,
+                cost=take.cost,
+                anonymous=take.anonymous,
+                also=take.also,
+                priority=take.priority,
+                headers=True,
             )
         except RlstoreError as error:
             raise self._refusal_for(error) from error

@@ -40,7 +40,15 @@ class RateLimitMiddleware(Middleware[App, Client, Environ]):
         if take is None:
             return {}
         try:
-            decision = self._client.take(take.policy, take.key, cost=take.cost, anonymous=take.anonymous, headers=True)
+            decision = self._client.take(
+                take.policy,
+                take.key,
+                cost=take.cost,
+                anonymous=take.anonymous,
+                also=take.also,
+                priority=take.priority,
+                headers=True,
+            )
         except RlstoreError as error:
             raise self._refusal_for(error) from error
         return self._admit(decision)

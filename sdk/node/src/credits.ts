@@ -1,0 +1,79 @@
+import { check, checkKey, checkPolicy, isCount, isText } from "./request.js";
+
+export interface CreditOptions {
+  /** Such as the id of the payment. A key gets each id only once, so the call is safe to repeat. */
+  id: string;
+  amount: number;
+  /** Never by default. */
+  expiresAt?: Date | null;
+  reason?: string;
+}
+
+/** One addition to a key's credits. `amount` is the sum of `remaining`, `spent`, `expired` and `voided`. */
+export interface Grant {
+  key: string;
+  id: string;
+  amount: number;
+  remaining: number;
+  /** Includes open reservations. */
+  spent: number;
+  expired: number;
+  voided: number;
+  expiresAt: Date | null;
+  reason: string;
+}
+
+/** A grant after it was added or voided. */
+export interface CreditChange extends Grant {
+  /** Of all grants of the key. */
+  balance: number;
+  /** An earlier call had already made this change, or an earlier attempt of this call. */
+  duplicate: boolean;
+}
+
+/** The credits of one key, or their sums over all keys. */
+export interface CreditList {
+  balance: number;
+  /** Tokens that were served beyond the allowance and the credits. */
+  debt: number;
+  /** By key, then oldest first. */
+  grants: Grant[];
+}
+
+type WireGrant = Omit<Grant, "expiresAt"> & { expires_at: string | null };
+export type WireCreditChange = WireGrant & { balance: number; duplicate: boolean };
+export type WireCreditList = { balance: number; debt?: number; grants: WireGrant[] };
+
+/** Returns the fields that name a grant. */
+export function grantName(policy: string, key: string, id: string): object {
+  checkPolicy(policy);
+  checkKey(key);
+  check(isText(id), "id must be a string of 1 to 255 bytes, such as the id of the payment");
+  return { policy, key, id };
+}
+
+export function encodeCredit(policy: string, key: string, { id, amount, expiresAt, reason }: CreditOptions): string {
+  check(isCount(amount, 1), "amount must be a whole number from 1 to 2^53-1");
+  // JSON would turn an invalid date into null, and the grant would never expire.
+  const expiry = expiresAt ?? undefined;
+  check(expiry === undefined || Number.isFinite(expiry.getTime?.()), "expiresAt must be a valid Date");
+  check(reason === undefined || typeof reason === "string", "reason must be a string");
+  return JSON.stringify({ ...grantName(policy, key, id), amount, expires_at: expiry, reason });
+}
+
+export function creditsPath(policy: string, key?: string): string {
+  checkPolicy(policy);
+  return `/v1/credits?${new URLSearchParams(key === undefined ? { policy } : { policy, key }).toString()}`;
+}
+
+function toGrant({ expires_at: expiry, ...rest }: WireGrant): Grant {
+  return { ...rest, expiresAt: expiry ? new Date(expiry) : null };
+}
+
+export function toCreditChange({ balance, duplicate, ...grant }: WireCreditChange): CreditChange {
+  return { ...toGrant(grant), balance, duplicate };
+}
+
+export function toCreditList({ balance, debt = 0, grants }: WireCreditList): CreditList {
+  return { balance, debt, grants: grants.map(toGrant) };
+}
