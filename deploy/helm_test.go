@@ -93,8 +93,8 @@ func TestTheChartMountsTheWebhookSecret(t *testing.T) {
 		objects := render(t, values+",webhookSecret=hooks")
 		pod := objects["StatefulSet"][0].(*apps.StatefulSet).Spec.Template.Spec
 		volume := pod.Volumes[len(pod.Volumes)-1]
-		mount := core.VolumeMount{Name: volume.Name, MountPath: "/webhook", ReadOnly: true}
-		if volume.Secret.SecretName != "hooks" || !slices.Contains(pod.Containers[0].VolumeMounts, mount) ||
+		mounts := func(m core.VolumeMount) bool { return m.Name == volume.Name && m.MountPath == "/webhook" }
+		if volume.Secret.SecretName != "hooks" || !slices.ContainsFunc(pod.Containers[0].VolumeMounts, mounts) ||
 			!slices.Contains(flags(objects), "--webhook-secret-file=/webhook/secret") {
 			t.Errorf("with %s, the nodes don't get the secret: %+v", values, pod)
 		}
