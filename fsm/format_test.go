@@ -77,8 +77,8 @@ func TestTheRecordedLogsHaveEveryKindOfEntryAndRecord(t *testing.T) {
 			}
 		}
 	}
-	testutil.Equal(t, "kinds of entries", len(kinds), kindFork)
-	testutil.Equal(t, "types of snapshot records", len(types), recTagsOverflowed)
+	testutil.Equal(t, "kinds of entries", len(kinds), kindSyncedOps)
+	testutil.Equal(t, "types of snapshot records", len(types), recOutbox)
 }
 
 func replayLog(t *testing.T, path string, format uint8) {
@@ -309,9 +309,11 @@ func recordFork(r *recorder) {
 
 func recordCredits(r *recorder) {
 	s := newCustomers(1)
+	r.add(EncodeWebhook(0, 1, 7))
 	for i := range 400 {
 		s.step(func(entry []byte) []byte { r.add(entry); return r.last.Replies[0] })
 		if i%100 == 99 {
+			r.add(EncodeAcks(s.now, []Ack{{waitingIn(r.m)[0].ID(), i > 200}}))
 			r.addSnapshot()
 		}
 	}

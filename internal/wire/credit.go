@@ -31,7 +31,7 @@ func (g *Grant) API(key string) api.Grant {
 		Remaining: g.Remaining(), Spent: g.Spent, Expired: g.Expired, Voided: g.Voided,
 	}
 	if g.ExpiresAt != 0 {
-		a.ExpiresAt = new(time.Unix(g.ExpiresAt, 0).UTC())
+		a.ExpiresAt = new(time.Date(1970, 1, 1, int(g.ExpiresAt/3600), 0, int(g.ExpiresAt%3600), 0, time.UTC))
 	}
 	return a
 }

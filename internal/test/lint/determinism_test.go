@@ -268,7 +268,7 @@ func isPure(o types.Object) bool {
 	case *types.TypeName, *types.Const:
 		return o.Pkg().Path() == "time"
 	}
-	return o.Name() == "ParseDuration"
+	return o.Name() == "ParseDuration" || o.Name() == "Date" || o.Name() == "UTC"
 }
 
 func isFloat(t types.Type) bool {
