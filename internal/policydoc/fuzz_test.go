@@ -49,12 +49,13 @@ func FuzzParseAll(f *testing.F) {
 func FuzzParseOverride(f *testing.F) {
 	f.Add([]byte("key: vip:*\nlimits: [{rate: 5, per: 1m}]\nreason: they pay\nttl: 720h\n"))
 	f.Add([]byte(`{"key":"a","limits":[{"algorithm":"concurrency","max":5}],"revision":4}`))
+	f.Add([]byte("{key: a, plan: pro, starts_on: 17}"))
 	f.Add([]byte("key: &a [*a]\n---\nkey: '*a*'\n"))
 	f.Fuzz(func(t *testing.T, doc []byte) {
 		o, errs := ParseOverride(doc)
 		checkErrors(t, errs, doc)
 		if len(errs) == 0 &&
-			(api.CheckKey(o.Key) != nil || len(o.Limits) == 0 || policy.CheckOverrideSupported(&o) != nil) {
+			(api.CheckKey(o.Key) != nil || len(o.Limits) == 0 && o.Plan+o.Action == "" || policy.CheckOverrideSupported(&o) != nil) {
 			t.Errorf("accepted as %+v", o)
 		}
 	})
