@@ -578,6 +578,7 @@ paths:
       summary: "Create or replace the policy named in the document"
       parameters:
         - {$ref: "#/components/parameters/IfMatch"}
+        - {$ref: "#/components/parameters/MatchScope"}
         - {$ref: "#/components/parameters/IfNoneMatch"}
         - {$ref: "#/components/parameters/Author"}
         - {$ref: "#/components/parameters/Reason"}
@@ -630,6 +631,7 @@ paths:
       parameters:
         - {$ref: "#/components/parameters/Name"}
         - {$ref: "#/components/parameters/IfMatch"}
+        - {$ref: "#/components/parameters/MatchScope"}
         - {$ref: "#/components/parameters/IfNoneMatch"}
         - {$ref: "#/components/parameters/Author"}
         - {$ref: "#/components/parameters/Reason"}
@@ -788,6 +790,7 @@ paths:
       parameters:
         - {$ref: "#/components/parameters/Name"}
         - {$ref: "#/components/parameters/IfMatch"}
+        - {$ref: "#/components/parameters/MatchScope"}
         - {$ref: "#/components/parameters/Author"}
         - {$ref: "#/components/parameters/Reason"}
         - {$ref: "#/components/parameters/Forward"}
@@ -1132,7 +1135,7 @@ components:
     Author: {name: X-Rlstore-Author, in: header, description: "Who is making the change, for the history and the audit log", schema: {type: string, maxLength: 256}}
     Forward: {name: X-Rlstore-Forward, in: header, description: "with never, the node responds with not-leader instead of forwarding the request", schema: {enum: [never]}}
     Timeout: {name: X-Rlstore-Timeout, in: header, description: "How long the caller will wait, such as 1500ms. The node responds within this time.", schema: {type: string}}
-    MatchScope: {name: X-Rlstore-Match-Scope, in: header, description: "Makes If-Match ignore changes to other overrides than those in the request", schema: {type: string, enum: [overrides]}}
+    MatchScope: {name: X-Rlstore-Match-Scope, in: header, description: "Makes If-Match ignore changes to other overrides than those in the request. With target, only what the request replaces counts", schema: {type: string, enum: [overrides, target]}}
     IfMatch: {name: If-Match, in: header, description: "Only change the policy if it has this revision; * means any", schema: {type: string}}
     IfNoneMatch: {name: If-None-Match, in: header, description: "For changes: with *, only create the policy if it does not exist. For reads: return 304 if it still has this revision.", schema: {type: string}}
   headers:
@@ -1633,6 +1636,8 @@ components:
         slot: {type: integer, minimum: 0}
         shard: {type: integer, minimum: 0}
         leader: {type: [string, "null"]}
+        plan: {type: string, description: "that of the override"}
+        headroom: {type: object, additionalProperties: {type: integer}, description: "by limit: the tokens that only requests with priority get"}
     Top:
       description: "The busiest keys and callers over the last few minutes"
       type: object
@@ -1676,18 +1681,24 @@ components:
       properties:
         name: {type: string, description: "if missing: default for a single limit, otherwise limit-1, limit-2, …"}
         algorithm: {enum: [token_bucket, fixed_window, sliding_window, concurrency]}
-        rate: {type: integer, minimum: 1, maximum: 9007199254740991}
+        rate: {type: integer, minimum: 0, maximum: 9007199254740991, description: "0 only with credits; responses then omit it"}
         per: {$ref: "#/components/schemas/Duration"}
         burst: {type: integer, minimum: 1, maximum: 9007199254740991, description: only for token_bucket; same as rate by default}
         max: {type: integer, minimum: 1, maximum: 9007199254740991, description: "only for concurrency: permits held at the same time"}
         unit: {type: string, description: "what a token stands for"}
-        warn_at: {type: string, description: "such as 80%: send a warning event when a key has used this much"}
+        warn_at: {type: string, description: "up to five shares at which a key causes a warning, such as 80%,100%. Requests may also have a list"}
         keep: {type: integer, minimum: 0, maximum: 1000, description: "only for fixed_window: for how many finished windows each key's usage is kept"}
         starts_on: {type: integer, minimum: 1, maximum: 31, description: "only with per: month: the day on which a window starts"}
         enforcement: {enum: [enforce, shadow], description: "shadow tries the limit: it never denies, and the other limits are charged as usual"}
+        credits: {type: boolean, description: "for one fixed_window limit: a key spends its credits once rate is used up"}
+        headroom: {type: string, description: "1% to 99%: the share that only requests with priority get"}
     Pool: {type: array, items: {$ref: "#/components/schemas/Limit"}, minItems: 1, maxItems: 4, description: "limits for all keys together"}
     Blocks: {type: array, items: {$ref: "#/components/schemas/Duration"}, maxItems: 16, description: "the lengths of a key's first and further blocks"}
     MaxKeys: {type: integer, minimum: 1, maximum: 2147483647, description: "how many keys can have buckets of their own; others share overflow buckets. No limit by default"}
+    Plans:
+      description: "Named variants of the policy's limits. Each limit has only its name and what differs: rate, burst or max"
+      type: object
+      additionalProperties: {type: array, items: {$ref: "#/components/schemas/Limit"}, maxItems: 16}
     AnonymousPolicy:
       description: "Limits for anonymous takes"
       type: object
@@ -1723,6 +1734,7 @@ components:
         anonymous: {$ref: "#/components/schemas/AnonymousPolicy"}
         revision: {type: integer, minimum: 0, description: "set by the server"}
         time_zone_rules: {type: array, items: {type: array, items: {type: integer}, minItems: 2, maxItems: 2}, description: "set by the server: clock changes as Unix time and new offset from UTC, in seconds"}
+        plans: {$ref: "#/components/schemas/Plans"}
     Check:
       description: "How /v1/check/{policy} finds a request's key"
       type: object
@@ -1754,6 +1766,7 @@ components:
         anonymous: {$ref: "#/components/schemas/AnonymousPolicy"}
         revision: {type: integer, minimum: 0, description: "set by the server"}
         time_zone_rules: {type: array, items: {type: array, items: {type: integer}, minItems: 2, maxItems: 2}, description: "set by the server: clock changes as Unix time and new offset from UTC, in seconds"}
+        plans: {$ref: "#/components/schemas/Plans"}
     PolicyList:
       description: "All policies, sorted by name"
       type: object
@@ -1765,14 +1778,14 @@ components:
         total: {type: integer, description: "with limit: how many policies match, on all pages; left out if none does"}
         after: {type: string, description: "with limit: the parameter after for the next page; left out on the last page"}
     OverrideDocument:
-      description: "An override to store. It has key or network, and limits or action"
+      description: "An override to store. It has key or network, and limits, plan or action"
       type: object
       additionalProperties: false
       properties:
         key: {type: string, description: "a key, or a pattern that ends with *", maxLength: 512}
         network: {type: string, description: "an address, or a network such as 10.0.0.0/8"}
         limits:
-          description: "a limit with rate 0 is the same as action deny"
+          description: "a limit with rate 0 is the same as action deny, unless it inherits credits"
           type: array
           items: {anyOf: [{$ref: "#/components/schemas/Limit"}, {type: object, required: [rate], properties: {rate: {const: 0}}}]}
           minItems: 1
@@ -1783,6 +1796,9 @@ components:
         author: {type: string, description: "ignored"}
         at: {type: string, description: "ignored"}
         revision: {type: integer, minimum: 0, description: "ignored"}
+        plan: {type: string, description: "instead of limits: one of the policy's plans"}
+        starts_on: {type: integer, minimum: 1, maximum: 31, description: "with plan: the day on which the key's months start"}
+        from_file: {type: boolean, description: "with plan: rlstore policy apply has assigned it, and may remove it"}
     Override:
       description: "A stored override, which replaces the policy's limits for some keys"
       type: object
@@ -1798,6 +1814,10 @@ components:
         author: {type: string}
         at: {type: string, description: "time of the change"}
         revision: {type: integer, minimum: 0, description: "revision of the policy after the change"}
+        plan: {type: string, description: "instead of limits: one of the policy's plans"}
+        starts_on: {type: integer, minimum: 1, maximum: 31, description: "with plan: the day on which the key's months start"}
+        from_file: {type: boolean, description: "with plan: rlstore policy apply has assigned it, and may remove it"}
+        then: {$ref: "#/components/schemas/Override", description: "the plan that the key returns to after this temporary override"}
     OverrideID:
       description: "Identifies an override by its key or its network"
       type: object
@@ -1854,6 +1874,7 @@ components:
         set: {type: integer, minimum: 0, description: "for overrides-edited"}
         removed: {type: integer, minimum: 0, description: "for overrides-edited"}
         expired: {type: integer, minimum: 0}
+        plan: {type: string, description: "that the override assigns"}
     Snapshot:
       description: "A snapshot of a cluster"
       type: object

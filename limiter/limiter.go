@@ -96,7 +96,7 @@ func (l *Limiter) Warnings() (list []string) {
 			name += fmt.Sprintf(" (and %d more)", len(full)-1)
 		}
 		list = append(list, name+" has used up its share of the keys that a node keeps in memory, so further keys "+
-			`are strict and fail in an outage, even with on_unavailable: local; see "Modes" in docs/policies.md`)
+			`are strict and fail in an outage, even with on_unavailable: local; see docs/modes.md`)
 	}
 	return list
 }

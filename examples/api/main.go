@@ -1,7 +1,7 @@
-// Command api is an HTTP API with a free and a pro plan. Each plan is a policy of rlstore, and
+// Command api is an HTTP API with a free and a pro plan. rlstore knows who has which plan, and
 // each customer has a bucket, which all servers of the API share.
 //
-// Start rlstore, create the policies, and start the API:
+// Start rlstore, create the policy, and start the API:
 //
 //	go run ./cmd/rlstore dev
 //	go run ./cmd/rlstore policy apply -f examples/api/policies.yaml
@@ -37,25 +37,18 @@ func main() {
 	log.Fatal(http.ListenAndServe("127.0.0.1:8080", newAPI(c)))
 }
 
-type customer struct {
-	name string
-	plan string // the name of a policy
-}
-
 // customers are listed by API key. A real API would use its database.
-var customers = map[string]customer{
-	"ann-secret": {"ann", "free"},
-	"bob-secret": {"bob", "pro"},
+var customers = map[string]string{
+	"ann-secret": "ann",
+	"bob-secret": "bob",
 }
 
 func newAPI(c *client.Client) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /hello", func(w http.ResponseWriter, r *http.Request) {
-		fmt.Fprintf(w, "Hello, %s!\n", caller(r).name)
+		fmt.Fprintf(w, "Hello, %s!\n", caller(r))
 	})
-	limit := rlhttp.New(c, "",
-		rlhttp.WithKey(func(r *http.Request) string { return caller(r).name }),
-		rlhttp.WithPolicy(func(r *http.Request) string { return caller(r).plan }))
+	limit := rlhttp.New(c, "api", rlhttp.WithKey(caller))
 	return authenticate(limit(mux))
 }
 
@@ -73,4 +66,4 @@ func authenticate(next http.Handler) http.Handler {
 	})
 }
 
-func caller(r *http.Request) customer { return r.Context().Value(callerKey{}).(customer) }
+func caller(r *http.Request) string { return r.Context().Value(callerKey{}).(string) }

@@ -1,5 +1,6 @@
-name: free
-limits: [{name: minute, rate: 5, per: 1m}]
----
-name: pro
-limits: [{name: minute, rate: 600, per: 1m}]
+name: api
+limits: [{name: minute, rate: 5, per: 1m}] # free
+plans:
+  pro: [{name: minute, rate: 600}]
+overrides: # a real API would call SetPlan when a customer subscribes
+  - {key: bob, plan: pro}

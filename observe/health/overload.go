@@ -44,7 +44,7 @@ func shardCount(c *api.Cluster) int { return len(c.Shards) - 1 + c.PendingSplits
 
 func adviseOnHotKey(c *api.Cluster, o api.Overload) string {
 	cause, flags := "key "+strconv.Quote(o.Key), "--key "+shellQuote(o.Key)
-	otherwise := fmt.Sprintf(`If policy %s allows it, set 'mode: leased'; see "Modes" in docs/policies.md.`, o.Policy)
+	otherwise := fmt.Sprintf(`If policy %s allows it, set 'mode: leased'; see docs/modes.md.`, o.Policy)
 	if o.Pool {
 		cause, flags = "the pool of policy "+o.Policy, flags+" --policy "+shellQuote(o.Policy)
 		otherwise = "Divide its keys among several policies, or send them in batches."

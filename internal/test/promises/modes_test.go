@@ -52,7 +52,7 @@ func takeWith(opts ...client.TakeOption) func(*world) (string, error) {
 }
 
 func TestTheTableOfModesSaysWhoDecides(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/policies.md")
+	page, err := os.ReadFile("../../../docs/modes.md")
 	testutil.Must(t, err)
 	_, table, _ := strings.Cut(string(page), "| decided by |\n")
 	table, _, _ = strings.Cut(table, "\n\n")
