@@ -277,7 +277,8 @@ func roundTrip(handler http.Handler, r *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	w := httptest.NewRecorder()
-	in := r.Clone(r.Context()) // a transport must not change its request
+	// A transport must not change its request. If the caller is a handler, its server's address is not the store's.
+	in := r.Clone(context.WithValue(r.Context(), http.LocalAddrContextKey, nil))
 	if in.Body == nil {
 		in.Body = http.NoBody
 	}
