@@ -41,13 +41,13 @@ func Example() {
 	// 429 ["burst";r=0;t=60;a=0;w=60] retry after "60"s
 }
 
-// Each customer's plan has a policy of its own.
+// Writes have a stricter policy than reads.
 func ExampleWithPolicy() {
 	store, err := rltest.Open(`
-name: plan/free
+name: api/write
 limits: [{rate: 1, per: 1m}]
 ---
-name: plan/pro
+name: api/read
 limits: [{rate: 100, per: 1m}]
 `)
 	if err != nil {
@@ -55,17 +55,21 @@ limits: [{rate: 100, per: 1m}]
 	}
 	defer store.Close()
 	c := store.Client() // in production: client.New(endpoints)
-	planOf := func(apiKey string) string { return map[string]string{"k1": "free", "k2": "pro"}[apiKey] }
 
 	limit := rlhttp.New(c, "",
 		rlhttp.WithKey(rlhttp.Hashed(rlhttp.ByHeader("X-Api-Key"))),
-		rlhttp.WithPolicy(func(r *http.Request) string { return "plan/" + planOf(r.Header.Get("X-Api-Key")) }),
+		rlhttp.WithPolicy(func(r *http.Request) string {
+			if r.Method == http.MethodGet {
+				return "api/read"
+			}
+			return "api/write"
+		}),
 		rlhttp.OnError(func(r *http.Request, err error) { log.Print(err) })) // such as a missing policy
 
 	handler := limit(http.NotFoundHandler())
-	for _, apiKey := range []string{"k1", "k2", ""} {
-		r := httptest.NewRequest("GET", "/", nil)
-		r.Header.Set("X-Api-Key", apiKey)
+	for _, call := range []struct{ method, apiKey string }{{"POST", "k1"}, {"GET", "k1"}, {"GET", ""}} {
+		r := httptest.NewRequest(call.method, "/", nil)
+		r.Header.Set("X-Api-Key", call.apiKey)
 		w := httptest.NewRecorder()
 		handler.ServeHTTP(w, r)
 		fmt.Println(w.Code, rawHeader(w.Header(), "RateLimit"))
