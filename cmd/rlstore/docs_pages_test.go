@@ -48,12 +48,15 @@ func TestPagesShowWhatHappens(t *testing.T) {
 var (
 	fence    = regexp.MustCompile("(?ms)^```(\\w*)\n(.*?)^```$")
 	fileName = regexp.MustCompile(`^(?:#|//) ([\w-]+\.\w+)\n`)
+	// Commands that don't wait for a leader, but say that there is none.
+	needsLeaders = regexp.MustCompile(`(?m)^rlstore (node health|explain)\b`)
 	// Programs that a machine may lack.
 	interpreter = regexp.MustCompile(`(?m)^redis-cli\b`)
 )
 
 func testPage(t *testing.T, file string) {
 	testutil.NeedProgram(t, "bash")
+	page := testutil.ReadFile(t, file)
 	// The pages use ports 8101 and up, 9101 and up, 8080 and 8090.
 	http, raft := fmt.Sprint(freePorts(t)/10), fmt.Sprint(freePorts(t)/10)
 	script := fmt.Sprintf(`
@@ -65,10 +68,12 @@ start_dev() {
 	until grep -q http dev.log; do sleep 0.1; done
 	sleep 0.1
 	cat dev.log
+	if %[3]t; then
+		RLSTORE_ENDPOINTS=127.0.0.1:%[1]s1,127.0.0.1:%[1]s2,127.0.0.1:%[1]s3 await-leaders || exit
+	fi
 }
-`, http, raft)
+`, http, raft, needsLeaders.MatchString(page))
 
-	page := testutil.ReadFile(t, file)
 	body, commands := pageScript(t, page)
 	ports := strings.NewReplacer(":810", ":"+http, ":910", ":"+raft, ":8080", ":"+http+"9", ":8090", ":"+http+"8")
 	script = ports.Replace(script + body)

@@ -21,7 +21,7 @@ import (
 func TestMain(m *testing.M) {
 	// Scripts mostly wait for elections and timeouts, so run more of them than a small machine has cores.
 	flag.Set("test.parallel", strconv.Itoa(max(4, runtime.GOMAXPROCS(0))))
-	testscript.Main(leakFree{m}, map[string]func(){"rlstore": main})
+	testscript.Main(leakFree{m}, map[string]func(){"rlstore": main, "await-leaders": awaitLeaders})
 }
 
 // leakFree makes the tests fail if they leave a goroutine behind.

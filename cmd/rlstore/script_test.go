@@ -3,12 +3,14 @@ package main
 import (
 	"bufio"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -17,6 +19,7 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/util/poll"
 )
 
@@ -27,6 +30,7 @@ import (
 //	listening                  waits until a node listens on $HTTP
 //	dev [ARGS…]                starts rlstore dev on free ports and waits until it is ready;
 //	                           sets $RLSTORE_ENDPOINTS, and $HTTP3 to the port of n3
+//	exec await-leaders         waits until its leaders stay put
 //	stopdev                    stops it with SIGTERM, and expects exit code 0
 func TestTranscripts(t *testing.T) {
 	t.Parallel()
@@ -109,6 +113,24 @@ func startDev(ts *testscript.TestScript, _ bool, args []string) {
 	ts.Setenv("RLSTORE_ENDPOINTS",
 		fmt.Sprintf("http://127.0.0.1:%d,http://127.0.0.1:%d,http://127.0.0.1:%d", port, port+1, port+2))
 	ts.Setenv("HTTP3", strconv.Itoa(port+2))
+}
+
+// awaitLeaders is a program that waits until the three nodes at $RLSTORE_ENDPOINTS have spread their leaders. While a
+// shard is handed over, it has no leader, and no node is ready.
+func awaitLeaders() {
+	urls := strings.Split(os.Getenv("RLSTORE_ENDPOINTS"), ",")
+	mayMove := func(s api.ShardStatus) bool { return s.Leader == nil || *s.Leader != fmt.Sprint("n", s.ID%3+1) }
+	isUnsettled := func(url string) bool {
+		var c api.Cluster
+		out, err := exec.Command("rlstore", "status", "-o", "json", "--endpoints", url).Output()
+		return err != nil || json.Unmarshal(out, &c) != nil || len(c.Shards) == 0 || slices.ContainsFunc(c.Shards, mayMove) ||
+			exec.Command("rlstore", "node", "health", "--endpoints", url).Run() != nil
+	}
+	settled := func() bool { return !slices.ContainsFunc(urls, isUnsettled) }
+	if !poll.Within(context.Background(), startTimeout, 500*time.Millisecond, settled) {
+		fmt.Fprintln(os.Stderr, "the leaders have not spread within", startTimeout)
+		os.Exit(1)
+	}
 }
 
 func stopDev(ts *testscript.TestScript, _ bool, _ []string) {
