@@ -26,9 +26,10 @@ type purse struct {
 	spent         int64 // credits, in this window
 
 	// The wallet has yet to learn of these.
-	due      int64 // tokens that the allowance didn't cover
-	repaid   bool  // the allowance has lowered the debt
-	repaidTo int64
+	due       int64 // tokens that the allowance didn't cover
+	repaid    bool  // the allowance has lowered the debt
+	repaidTo  int64
+	repaidNow int64 // the part that this window has paid
 }
 
 // payment says how a limit with credits was paid. It is empty if the allowance covered everything.
@@ -68,7 +69,8 @@ func (m *Machine) attachCredits(b *bucket) {
 		idle := min(windows.Count(last.End, start), owed/last.Allowance+1) // so that the product can't overflow
 		c.debt = max(0, owed-idle*last.Allowance)
 	}
-	c.debt -= b.spendAllowance(c.debt)
+	c.repaidNow = b.spendAllowance(c.debt)
+	c.debt -= c.repaidNow
 	c.repaid, c.repaidTo = c.debt < owed, c.debt
 }
 
@@ -106,7 +108,7 @@ func (m *Machine) openWallet(b *bucket) *ledger.Wallet {
 	c := &b.credits
 	w := m.ledger.OpenWallet(b.ledgerKey(), c.wallet, b.at.Wall)
 	if c.repaid {
-		w.LowerDebtTo(c.repaidTo)
+		w.LowerDebtTo(c.repaidTo, c.repaidNow)
 	}
 	if i := b.set.creditLimit; i >= 0 && !b.set.acts { // the set of an action lacks the key's plan
 		l := &b.set.limits[i]

@@ -288,6 +288,7 @@ func (m *Machine) settleReservation(h *hold, final price, ended *holds.Settled) 
 	}
 	if changed || mayWarn || h.paid.draws != nil {
 		m.payCredits(b, m.madeAt(h))
+		m.attachCredits(b) // what the allowance has got back pays a debt first
 		m.storeBucket(b)
 	}
 	for i := range b.set.numKeyLimits {

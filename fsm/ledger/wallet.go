@@ -22,12 +22,13 @@ type Wallet struct {
 	epoch uint64 // see wallets.epoch
 	bytes int    // as last counted
 
-	live    []grant // in the order in which they are spent
-	ended   []grant // in the order in which they ended
-	debts   []debt  // oldest first
-	balance int64   // what remains of the live grants
-	texts   int     // the length of all ids and reasons
-	counter int64   // the highest grant.number or grant.lastUse
+	live    []grant     // in the order in which they are spent
+	ended   []grant     // in the order in which they ended
+	debts   []debt      // oldest first
+	repaid  []repayment // likewise
+	balance int64       // what remains of the live grants
+	texts   int         // the length of all ids and reasons
+	counter int64       // the highest grant.number or grant.lastUse
 
 	period Period
 	spent  int64 // the sum of grant.spentInPeriod
@@ -43,18 +44,11 @@ type grant struct {
 	endedAt int64
 	isVoid  bool
 
-	spentInPeriod, spentOnDebts int64 // parts of Spent, which may overlap
+	spentInPeriod int64 // a part of Spent
 }
 
-// debt is what a key still owes for one window.
-type debt struct{ at, tokens int64 }
-
-const (
-	// grantMemory is how long an ended grant is remembered.
-	grantMemory = 90 * calendar.Day
-	// maxDebts bounds a wallet's debts. Those of further windows are added to the last.
-	maxDebts = 16
-)
+// grantMemory is how long an ended grant is remembered.
+const grantMemory = 90 * calendar.Day
 
 func (g *grant) hasExpired(now int64) bool  { return g.ExpiresAt != 0 && g.ExpiresAt <= now/1e9 }
 func (g *grant) isForgotten(now int64) bool { return now-g.endedAt >= grantMemory }
@@ -71,14 +65,6 @@ func (w *Wallet) Balance(at int64) int64 {
 		balance -= w.live[i].Remaining()
 	}
 	return balance
-}
-
-// Debt returns how many tokens the key owes.
-func (w *Wallet) Debt() (tokens int64) {
-	for _, d := range w.debts {
-		tokens += d.tokens
-	}
-	return tokens
 }
 
 // Period returns the last argument of [Wallet.Enter], and how many credits were spent in that window.
@@ -151,14 +137,16 @@ func (w *Wallet) AppendGrants(dst []api.Grant, now int64) []api.Grant {
 func (w *Wallet) clone() *Wallet {
 	c := *w
 	c.live, c.ended, c.debts = slices.Clone(w.live), slices.Clone(w.ended), slices.Clone(w.debts)
+	c.repaid = slices.Clone(w.repaid)
 	return &c
 }
 
-func (w *Wallet) isEmpty() bool { return len(w.live)+len(w.ended)+len(w.debts) == 0 }
+func (w *Wallet) isEmpty() bool { return len(w.live)+len(w.ended)+len(w.debts)+len(w.repaid) == 0 }
 
 // isBehind reports whether advance would change anything.
 func (w *Wallet) isBehind(now int64) bool {
-	return len(w.live) > 0 && w.live[0].hasExpired(now) || len(w.ended) > 0 && w.ended[0].isForgotten(now)
+	return len(w.live) > 0 && w.live[0].hasExpired(now) || len(w.ended) > 0 && w.ended[0].isForgotten(now) ||
+		now >= w.period.End && slices.ContainsFunc(w.repaid, paidBy(0))
 }
 
 // advance ends the grants that have expired, and forgets those that ended long ago.
@@ -172,7 +160,10 @@ func (w *Wallet) advance(now int64) {
 	for len(w.ended) > 0 && w.ended[0].isForgotten(now) {
 		g := &w.ended[0]
 		w.texts, w.spent = w.texts-len(g.ID)-len(g.Reason), w.spent-g.spentInPeriod
-		w.ended = w.ended[1:]
+		w.ended, w.repaid = w.ended[1:], slices.DeleteFunc(w.repaid, paidBy(g.number))
+	}
+	if now >= w.period.End {
+		w.repaid = slices.DeleteFunc(w.repaid, paidBy(0))
 	}
 }
 
@@ -223,11 +214,7 @@ func (w *Wallet) Spend(draws []wire.Draw, tokens, servedAt, now int64) (_ []wire
 		draws, paid = append(draws, d), paid+d.Tokens
 	}
 	if owed := min(tokens-paid, api.MaxCost-w.Debt()); owed > 0 {
-		if n := len(w.debts); n == maxDebts || n > 0 && min(w.debts[n-1].at, servedAt) >= w.period.Start {
-			w.debts[n-1].tokens += owed
-		} else {
-			w.debts = append(w.debts, debt{servedAt, owed})
-		}
+		w.addDebt(owed, servedAt)
 		draws = append(draws, wire.Draw{Tokens: owed})
 	}
 	return draws[max(0, len(draws)-wire.MaxDraws):], paid
@@ -247,30 +234,4 @@ func (w *Wallet) drawFirst(tokens, now int64) wire.Draw {
 		w.end(0, now)
 	}
 	return d
-}
-
-// PayDebts pays the oldest debts with credits. It reports each payment, with the time when its tokens were served.
-func (w *Wallet) PayDebts(now int64, paid func(servedAt, tokens int64)) {
-	for len(w.debts) > 0 && len(w.live) > 0 {
-		tokens := min(w.debts[0].tokens, w.live[0].Remaining())
-		w.live[0].spentOnDebts += tokens
-		w.drawFirst(tokens, now)
-		paid(w.debts[0].at, tokens)
-		w.lowerDebt(0, tokens)
-	}
-}
-
-// LowerDebtTo removes the oldest debts, because an allowance has paid them.
-func (w *Wallet) LowerDebtTo(tokens int64) {
-	for over := w.Debt() - tokens; over > 0; {
-		over -= w.lowerDebt(0, over)
-	}
-}
-
-func (w *Wallet) lowerDebt(i int, most int64) (tokens int64) {
-	tokens = min(most, w.debts[i].tokens)
-	if w.debts[i].tokens -= tokens; w.debts[i].tokens == 0 {
-		w.debts = slices.Delete(w.debts, i, i+1)
-	}
-	return tokens
 }

@@ -17,9 +17,10 @@ import (
 //
 //	uvarint length, policy; u8 1 if pooled; uvarint length, key
 //	varint   counter; start, end and allowance of its period
-//	uvarint  number of debts; each uvarint time, tokens
+//	uvarint  number of debts; each uvarint time, tokens; varint from, to
+//	uvarint  number of repayments; each like a debt, then varint grant
 //	uvarint  number of grants; each as in wire.AppendGrant, then u8 1 if it is void;
-//	         varint number, last use, end, spent in the period, spent on debts
+//	         varint number, last use, end, spent in the period
 const grantsPerItem = 64
 
 // items iterates over the items of w, which share one buffer.
@@ -28,7 +29,11 @@ func (w *Wallet) items(yield func([]byte) bool) {
 	item = appendVarints(codec.AppendString(item, w.key.Name), w.counter, w.period.Start, w.period.End, w.period.Allowance)
 	item = append(item, byte(len(w.debts)))
 	for _, d := range w.debts {
-		item = binary.AppendUvarint(binary.AppendUvarint(item, uint64(d.at)), uint64(d.tokens))
+		item = appendDebt(item, d)
+	}
+	item = binary.AppendUvarint(item, uint64(len(w.repaid)))
+	for _, r := range w.repaid {
+		item = appendVarints(appendDebt(item, r.debt), r.grant)
 	}
 
 	for head, rest := len(item), slices.Concat(w.live, w.ended); ; {
@@ -36,12 +41,20 @@ func (w *Wallet) items(yield func([]byte) bool) {
 		item = append(item[:head], byte(n))
 		for _, g := range rest[:n] {
 			item = append(wire.AppendGrant(item, &g.Grant), codec.FlagIf(g.isVoid, 1))
-			item = appendVarints(item, g.number, g.lastUse, g.endedAt, g.spentInPeriod, g.spentOnDebts)
+			item = appendVarints(item, g.number, g.lastUse, g.endedAt, g.spentInPeriod)
 		}
 		if rest = rest[n:]; !yield(item) || len(rest) == 0 {
 			return
 		}
 	}
+}
+
+func appendDebt(dst []byte, d debt) []byte {
+	return appendVarints(binary.AppendUvarint(binary.AppendUvarint(dst, uint64(d.at)), uint64(d.tokens)), d.from, d.to)
+}
+
+func readDebt(r *codec.Reader) debt {
+	return debt{r.Number(0, calendar.MaxTime), r.Number(1, api.MaxCost), r.Varint(), r.Varint()}
 }
 
 // readWallet reads an item after its type.
@@ -54,15 +67,18 @@ func (l *Ledger) readWallet(r *codec.Reader) {
 	w := l.OpenWallet(k, nil, 0)
 	defer l.CloseWallet(w)
 
-	w.counter, w.period, w.debts = r.Varint(), Period{r.Varint(), r.Varint(), r.Varint()}, nil
+	w.counter, w.period, w.debts, w.repaid = r.Varint(), Period{r.Varint(), r.Varint(), r.Varint()}, nil, nil
 	for range r.Number(0, maxDebts) {
-		w.debts = append(w.debts, debt{r.Number(0, calendar.MaxTime), r.Number(1, api.MaxCost)})
+		w.debts = append(w.debts, readDebt(r))
+	}
+	for range r.Number(0, maxRepayments) {
+		w.repaid = append(w.repaid, repayment{readDebt(r), r.Varint()})
 	}
 	for range r.Number(0, grantsPerItem) {
 		g := grant{Grant: *wire.ReadGrant(r), isVoid: r.Byte() != 0, number: r.Varint(), lastUse: r.Varint(), endedAt: r.Varint()}
-		g.spentInPeriod, g.spentOnDebts = r.Varint(), r.Varint()
-		if g.Amount > api.MaxCost || g.ExpiresAt > wire.MaxExpiry || min(g.Remaining(), g.spentInPeriod, g.spentOnDebts) < 0 ||
-			max(g.spentInPeriod, g.spentOnDebts) > g.Spent {
+		g.spentInPeriod = r.Varint()
+		if g.Amount > api.MaxCost || g.ExpiresAt > wire.MaxExpiry || min(g.Remaining(), g.spentInPeriod) < 0 ||
+			g.spentInPeriod > g.Spent {
 			r.Fail(codec.ErrMalformed)
 			return
 		}

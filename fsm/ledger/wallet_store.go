@@ -20,10 +20,11 @@ type wallets struct {
 	epoch uint64
 }
 
-// The memory that a wallet and a grant count for, without their strings.
+// The memory that a wallet and its parts count for, without their strings.
 const (
-	walletBytes = 400
-	grantBytes  = 144
+	walletBytes    = 400
+	grantBytes     = 144
+	repaymentBytes = 40
 )
 
 // GrantBytes returns the most memory that a new grant counts for.
@@ -72,9 +73,10 @@ func (l *Ledger) OpenWallet(k Key, found *Wallet, now int64) *Wallet {
 
 // CloseWallet counts the memory of a changed wallet, or deletes it if it is empty.
 func (l *Ledger) CloseWallet(w *Wallet) {
+	bytes := walletBytes + len(w.key.Name) + grantBytes*(len(w.live)+len(w.ended)) + repaymentBytes*len(w.repaid) + w.texts
 	if w.isEmpty() {
 		l.removeWallet(w)
-	} else if bytes := walletBytes + len(w.key.Name) + grantBytes*(len(w.live)+len(w.ended)) + w.texts; bytes != w.bytes {
+	} else if bytes != w.bytes {
 		l.count(w.key.Account, bytes-w.bytes)
 		w.bytes = bytes
 	}
