@@ -48,3 +48,19 @@ func TestSpentTokensStaySpentAcrossPlansInEveryMode(t *testing.T) {
 		})
 	}
 }
+
+func TestAnOverrideWithoutAllowanceInheritsCredits(t *testing.T) {
+	c := rltest.New(t, "{name: p, limits: [{algorithm: fixed_window, rate: 9, per: month, credits: true}]}").Client()
+	limits := []api.Limit{{Algorithm: api.AlgorithmFixedWindow, Per: api.Month}}
+	_, err := c.PutOverride(t.Context(), "p", api.Override{Key: "one", Limits: limits})
+	testutil.Must(t, err)
+	_, err = c.EditOverrides(t.Context(), "p", api.OverrideEdit{Put: []api.Override{{Key: "many", Limits: limits}}})
+	testutil.Must(t, err)
+	for _, key := range []string{"one", "many"} {
+		x, err := c.Explain(t.Context(), "p", key, 1)
+		testutil.Must(t, err)
+		if x.Source != api.SourceStore || x.Limit != 0 || x.Credits == nil {
+			t.Errorf("%s: got %+v, want a limit of 0 with credits", key, x.State)
+		}
+	}
+}

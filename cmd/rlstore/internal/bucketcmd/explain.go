@@ -124,8 +124,11 @@ func reasonText(x *api.Explanation) string {
 	case x.BlockedForMS > 0:
 		return "the key is blocked for another " + describe.DurationMS(x.BlockedForMS) + " after a denial"
 	}
-	text := fmt.Sprintf("limit %s has %s left, and the take costs %s",
-		x.Binding, describe.Amounts(x.Unit, x.Remaining, x.Limit), describe.Amounts(x.Unit, x.Cost))
+	left := describe.Amounts(x.Unit, x.Remaining, x.Limit)
+	if x.Limit == 0 || x.Remaining > x.Limit { // with credits
+		left = describe.Amounts(x.Unit, x.Remaining)
+	}
+	text := fmt.Sprintf("limit %s has %s left, and the take costs %s", x.Binding, left, describe.Amounts(x.Unit, x.Cost))
 	for _, l := range x.Limits {
 		if x.Passes && l.Shadow && l.Remaining < x.Cost {
 			text += "; limit " + l.Name + " would deny it, but is on trial"
