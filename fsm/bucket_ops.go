@@ -23,7 +23,7 @@ func (b *bucket) take(op *wire.Op, res *result, burstErr opError) (changed bool,
 	case b.blockedFor > 0 && (op.Overdraw || !burstErr.failed()):
 		b.deny(res, p, 0)
 		return false, opError{}
-	case op.Overdraw && op.Rejects && b.set.hasReceipts() && !b.allows(p):
+	case op.Overdraw && op.Rejects && (b.set.hasReceipts() || b.set.headroom != nil) && !b.allows(p):
 		b.deny(res, p, 0)
 		return false, opError{}
 	case op.Overdraw && !b.allows(p):

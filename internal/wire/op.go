@@ -125,7 +125,8 @@ type Op struct {
 	//     rather than used. The report counts even if it arrives up to [LateReports] after the lease has expired.
 	//   - A lease, a sync, and a take in another mode than strict get Result.Windows.
 	WantsReceipt bool
-	// Rejects says that the sender won't serve a take that is denied. A key with meters then ignores Overdraw.
+	// Rejects says that the sender won't serve a take that is denied. A key with meters, credits or headroom then
+	// ignores Overdraw.
 	Rejects   bool
 	KeepUsage bool // for a Reset: only fill the limits
 	Priority  bool // it may use the headroom
