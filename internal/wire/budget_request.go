@@ -63,13 +63,16 @@ func CheckTogether(budgets []BudgetKey) *api.Problem {
 type Tightness struct {
 	enforcement     Enforcement
 	retryUS, waitUS uint64
-	remaining, size int64
+	remaining, size int64 // size is 0 for credits, which have none
 }
 
 // Tightness returns the tightness of a result with limits.
 func (r *Result) Tightness(set *LimitSet) Tightness {
 	v := &r.Limits[r.BindingIndex]
-	size := max(1, set.Limits[r.BindingIndex].Burst, v.Remaining) // credits can exceed the limit, which may be 0
+	size := set.Limits[r.BindingIndex].Burst
+	if set.Limits[r.BindingIndex].Credits && r.Credits > 0 {
+		size = 0
+	}
 	return Tightness{set.Enforcement, v.RetryAfterUS, r.WaitUS, v.Remaining, size}
 }
 
@@ -83,6 +86,8 @@ func (t Tightness) Exceeds(u Tightness) bool {
 		return t.retryUS > u.retryUS
 	case t.waitUS != u.waitUS:
 		return t.waitUS > u.waitUS
+	case t.size == 0 || u.size == 0:
+		return t.remaining < u.remaining
 	case t.remaining < u.remaining:
 		return !tokenmath.Tighter(u.remaining, u.size, t.remaining, t.size)
 	}
