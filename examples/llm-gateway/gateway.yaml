@@ -9,6 +9,16 @@ anthropic: https://api.anthropic.com
 customers:
   sk-change-me: {name: acme, policy: llm-pro}
 
+  # Members of a team also spend its budget, and that of their organization. All keys need the same {tag}.
+  sk-change-me-ann:
+    name: "{globex}ann"
+    policy: llm-pro
+    priority: true   # may use the headroom that batch jobs must leave
+    also: &research
+      - {policy: llm-team, key: "{globex}research"}
+      - {policy: llm-org, key: "{globex}"}
+  sk-change-me-jobs: {name: "{globex}jobs", policy: llm-pro, also: *research}
+
 # Dollars per million tokens. These are examples; look up the current prices.
 # cache_read and cache_write default to the input price, and cache_write_1h to twice that.
 # max_tokens applies to requests that don't set their own.

@@ -20,6 +20,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rlcost"
 )
@@ -28,8 +29,15 @@ import (
 type config struct {
 	Listen, OpenAI, Anthropic string
 	Endpoints                 []string
-	Customers                 map[string]struct{ Name, Policy string }
+	Customers                 map[string]customer
 	Models                    map[string]model
+}
+
+// customer is whoever has one API key.
+type customer struct {
+	Name, Policy string
+	Also         []client.Budget // such as those of its team and its organization
+	Priority     bool
 }
 
 const openAIPath, responsesPath, anthropicPath = "/v1/chat/completions", "/v1/responses", "/v1/messages"
@@ -98,6 +106,13 @@ func readConfig(file string) (*config, error) {
 	for name, m := range cfg.Models {
 		if min(m.Input, m.Output) <= 0 || min(m.CacheRead, m.CacheWrite, m.CacheWrite1h) < 0 {
 			return nil, fmt.Errorf("%s: %s needs input and output prices above 0, and no negative ones", file, name)
+		}
+	}
+	for _, c := range cfg.Customers {
+		for _, b := range c.Also {
+			if api.Tag(b.Key) != api.Tag(c.Name) {
+				return nil, fmt.Errorf("%s: the customer %s and its budget %s need the same {tag}", file, c.Name, b.Key)
+			}
 		}
 	}
 	return &cfg, nil

@@ -69,7 +69,10 @@ func (c *config) price(r *http.Request) (charge rlcost.Charge, err error) {
 	body, err := json.Marshal(req.fields)
 	r.Body, r.ContentLength, r.TransferEncoding = io.NopCloser(bytes.NewReader(body)), int64(len(body)), nil
 	estimate := costs(reply.estimate.tokens(), prices.highest(reply.estimate))
-	return rlcost.Charge{Policy: customer.Policy, Key: customer.Name, Estimate: estimate, Relay: reply.copy}, err
+	return rlcost.Charge{
+		Policy: customer.Policy, Key: customer.Name, Also: customer.Also, Priority: customer.Priority,
+		Estimate: estimate, Relay: reply.copy,
+	}, err
 }
 
 // request is the body of a customer's request, with the fields that affect its cost.
