@@ -33,6 +33,7 @@ func BenchmarkQuietKeys(b *testing.B) {
 		_, err := c.PutPolicy(b.Context(), api.Policy{Name: mode, Mode: mode, Limits: []api.Limit{limit}})
 		testutil.Must(b, err)
 	}
+	const aftermath = 4 * time.Second // an idle lease is returned within 3.75 s
 	keys := make([]string, 100_000)
 	for i := range keys {
 		keys[i] = fmt.Sprint("user:", i)
@@ -68,7 +69,7 @@ func BenchmarkQuietKeys(b *testing.B) {
 				speed, cpu := map[string]float64{}, map[string]float64{}
 				for i := range modes {
 					mode := modes[(round+i)%len(modes)]
-					speed[mode], cpu[mode] = measureCalls(b, load.callers, func() error { return load.call(mode) })
+					speed[mode], cpu[mode] = measureCalls(b, load.callers, aftermath, func() error { return load.call(mode) })
 				}
 				results["strict-takes/s"] = append(results["strict-takes/s"], speed["strict"]*float64(load.takes))
 				for _, mode := range modes[1:] {
@@ -76,19 +77,23 @@ func BenchmarkQuietKeys(b *testing.B) {
 					results[mode+"-cpu"] = append(results[mode+"-cpu"], cpu[mode]/cpu["strict"])
 				}
 			}
-			b.ReportMetric(0, "ns/op")
-			for unit, values := range results {
-				slices.Sort(values)
-				b.ReportMetric(values[len(values)/2], unit)
-			}
+			reportMedians(b, results)
 		})
+	}
+}
+
+func reportMedians(b *testing.B, byUnit map[string][]float64) {
+	b.ReportMetric(0, "ns/op")
+	for unit, values := range byUnit {
+		slices.Sort(values)
+		b.ReportMetric(values[len(values)/2], unit)
 	}
 }
 
 // measureCalls returns the calls per second, and per second of processor time. The latter includes the syncs and
 // returned leases that follow the calls.
-func measureCalls(b *testing.B, callers int, call func() error) (perSecond, perCPUSecond float64) {
-	const length, aftermath = 3 * time.Second, 4 * time.Second // an idle lease is returned within 3.75 s
+func measureCalls(b *testing.B, callers int, aftermath time.Duration, call func() error) (perSecond, perCPUSecond float64) {
+	const length = 3 * time.Second
 	var calls atomic.Int64
 	var wg sync.WaitGroup
 	start, cpuAtStart := time.Now(), cpuTime(b)

@@ -89,6 +89,9 @@ func TestAnEdgeKeepsTheThreeOutcomesApartWithoutHome(t *testing.T) {
 	e.want(t, take("open"), http.StatusOK, `"allowed":true`, `"source":"open"`)
 	e.want(t, take("local"), http.StatusOK, `"source":"local"`)
 	e.want(t, "GET /v1/check/open", http.StatusOK)
+	const also = `POST /v1/take {"policy":"open","key":"k","also":[{"key":"{k}","policy":`
+	e.want(t, also+`"open"}]}`, http.StatusOK, `"allowed":true`, `"source":"open"`, `"budgets"`)
+	e.want(t, also+`"local"}]}`, http.StatusServiceUnavailable, `"outcome":"not_applied"`)
 	e.want(t, "GET /readyz", http.StatusOK)
 
 	l.down.Store(false)

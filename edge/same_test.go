@@ -51,6 +51,14 @@ const requests = `
 404 POST /v1/take/batch {"atomic":true,"requests":[{"policy":"one","key":"{WHO}"},{"policy":"none","key":"{WHO}"}]}
 422 POST /v1/take/batch {"atomic":true,"requests":[{"policy":"one","key":"a"},{"policy":"one","key":"c"}]}
 422 POST /v1/take/batch {"atomic":true,"requests":[{"policy":"one","key":"{a}"},{"policy":"one","key":"{a}b","cost":9}]}
+200 POST /v1/take {"policy":"one","key":"{WHO}x","also":[{"policy":"one","key":"{WHO}y"}],"cost":3,"priority":true}
+429 POST /v1/take?deny_status=429 {"policy":"one","key":"{WHO}x","also":[{"policy":"one","key":"{WHO}y"}],"cost":3}
+200 POST /v1/refund {"policy":"one","key":"{WHO}x","also":[{"policy":"one","key":"{WHO}y"}],"cost":3}
+200 POST /v1/reservations {"policy":"one","key":"{WHO}x","also":[{"policy":"one","key":"{WHO}y"}]}
+200 POST /v1/reservations/HOLD/commit {"cost":2}
+200 POST /v1/peek {"policy":"one","key":"{WHO}x","also":[{"policy":"one","key":"{WHO}y"}]}
+200 POST /v1/take/batch {"requests":[{"policy":"one","key":"{WHO}x","also":[{"policy":"one","key":"{WHO}y"}]},{"key":"k"}]}
+400 POST /v1/take {"policy":"one","key":"a","also":[{"policy":"two","key":"c"}]}
 200 POST /v1/reservations {"policy":"one","key":"WHO-r","cost":3}
 200 POST /v1/reservations/HOLD/renew {"ttl":"1h"}
 200 POST /v1/reservations/HOLD/commit {"cost":1}

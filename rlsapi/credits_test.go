@@ -1,0 +1,32 @@
+package rlsapi
+
+import (
+	"testing"
+
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/client/rltest"
+	"github.com/rlstore/rlstore/internal/adapter"
+	"github.com/rlstore/rlstore/internal/test/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+func TestDeniedRequestsSpendNeitherCreditsNorHeadroom(t *testing.T) {
+	for _, setting := range []string{"false", "true"} {
+		store := rltest.New(t, `{name: prepaid, limits: [{algorithm: fixed_window, rate: 0, per: month, credits: true}]}
+---
+{name: roomy, limits: [{rate: 10, per: 24h, headroom: 20%}]}`)
+		add := wire.Op{Kind: wire.AddCredits, Key: "k", Grant: &wire.Grant{ID: "payment", Amount: 50}}
+		testutil.Must(t, store.Client().Adapter().Decide(t.Context(), nil, []adapter.Request{{Policy: "prepaid", Op: add}})[0].Err)
+		f := startOn(t, store, "{key: a, policy: prepaid}, {key: b, policy: roomy}", vars{chargeOnlyIfAllowed: setting})
+		resp, err := f.ask("a=k,+8 b=k,+8")
+		testutil.Must(t, err)
+		testutil.Equal(t, "the reported limit", resp.Statuses[0].CurrentLimit.RequestsPerUnit, 42)
+		for _, request := range []string{"a=k b=k", "a=k,+43"} {
+			testutil.Contains(t, request, formatResponse(f.ask(request)), "OVER")
+		}
+		s, err := store.Client().Peek(t.Context(), "prepaid", "k", client.Also("roomy", "k"), client.Priority())
+		testutil.Must(t, err)
+		testutil.Equal(t, "credits", s.Budgets[0].Credits, 42)
+		testutil.Equal(t, "headroom", s.Budgets[1].Remaining, 2)
+	}
+}
