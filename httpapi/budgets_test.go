@@ -147,3 +147,10 @@ func TestEveryResponseHasTheCredits(t *testing.T) {
 	wantFields(t, send("take", `,"also":[{"policy":"org","key":"k"}]`), 200, `{"policy":"prepaid","credits":48}`)
 	wantWithout(t, node.post("/v1/take", squad("red", "")), "credits")
 }
+
+func TestABinaryBatchNeedsTheRoleWriteForCredits(t *testing.T) {
+	node := newAuthNode(t)
+	add := binaryBatch(wire.Op{Kind: wire.AddCredits, Key: "k", Grant: &wire.Grant{ID: "payment", Amount: 50}})
+	r := node.post("/v1/take/batch", add, "Content-Type: "+api.MediaBatch, node.createToken("app", api.RoleTake))
+	testutil.Equal(t, "the problem", binaryResults(t, r)[0].Code, api.Forbidden)
+}

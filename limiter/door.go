@@ -110,7 +110,7 @@ func forbiddenIn(b *wire.Batch, who adapter.Identity) (f forbidden, _ error) {
 		switch {
 		case kind == wire.Peek:
 			role = api.RoleTakeOrRead
-		case kind.Overwrites(), kind == wire.Unblock:
+		case kind.Overwrites(), kind == wire.Unblock, kind.ChangesCredits():
 			role = api.RoleWrite
 		}
 		if p := who.AdmitRole(role); p != nil && p.Code != api.Forbidden {
