@@ -3,6 +3,8 @@ package group
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/raftnode/member"
@@ -22,4 +24,16 @@ func TestTheGroupsOfAFailedNodeSpreadOverTheOthers(t *testing.T) {
 		}
 		testutil.Equal(t, "the leaders of groups 0 to 5 without node "+string(down), leaders.String(), want)
 	}
+}
+
+func TestAChosenLeaderStaysChosenIfItIsElectedAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var g Group
+		g.pin(pinTime)
+		g.beginServing()
+		time.Sleep(pinTime - time.Second)
+		testutil.Equal(t, "it is pinned", g.isPinned(), true)
+		time.Sleep(time.Second)
+		testutil.Equal(t, "it is pinned after its time", g.isPinned(), false)
+	})
 }

@@ -61,6 +61,7 @@ func (g *Group) transferAsLeader(ctx context.Context, to string) (leader member.
 		err = g.Replica.TransferTo(ctx, id)
 		switch {
 		case err == nil:
+			g.pinnedUntil.Store(nil) // this node is no longer the choice
 			g.logger.Info("handed over leadership as requested", "to", id)
 			return id, nil
 		case errors.Is(err, replica.ErrCantLead):
@@ -117,9 +118,16 @@ func (g *Group) pinAsLeader(_ context.Context, leader member.ID) (struct{}, erro
 	return struct{}{}, nil
 }
 
-// pin keeps BalanceLeaders from moving the leadership of g.
+// pin keeps BalanceLeaders from moving the leadership of g for at least d. So an operator's choice survives if its
+// node is elected again.
 func (g *Group) pin(d time.Duration) {
-	g.pinnedUntil.Store(new(time.Now().Add(d)))
+	until := time.Now().Add(d)
+	for {
+		old := g.pinnedUntil.Load()
+		if old != nil && old.After(until) || g.pinnedUntil.CompareAndSwap(old, &until) {
+			return
+		}
+	}
 }
 
 func (g *Group) isPinned() bool {
