@@ -11,9 +11,14 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/raftnode"
 	"github.com/rlstore/rlstore/server"
 	"github.com/rlstore/rlstore/server/config"
 )
+
+// electionTimeout is long, because no node fails here, and a busy machine stalls all of them at once. It also delays
+// the first election.
+const electionTimeout = 4 * time.Second
 
 // Start runs a cluster of n nodes until the test ends. It returns them when they are ready. cfg holds their
 // settings, except for ids, directories and the addresses of the API and Raft.
@@ -21,13 +26,17 @@ func Start(t testing.TB, n int, cfg config.Config) (nodes []*server.Server) {
 	t.Helper()
 	cfg.HTTPAddr, cfg.RaftAddr, cfg.BootstrapExpect = "127.0.0.1:0", "127.0.0.1:0", n
 	cfg.Logger = slog.New(slog.DiscardHandler)
+	var options []server.Option
+	if _, measures := t.(*testing.B); n > 1 && !measures {
+		options = append(options, server.WithNode(func(c *raftnode.Config) { c.ElectionTimeout = electionTimeout }))
+	}
 	dir := t.TempDir()
 	var running sync.WaitGroup
 	t.Cleanup(running.Wait)
 	for i := range n {
 		cfg.NodeID = fmt.Sprint("n", i+1)
 		cfg.DataDir = filepath.Join(dir, cfg.NodeID)
-		s, err := server.New(cfg)
+		s, err := server.New(cfg, options...)
 		if err != nil {
 			t.Fatal(err)
 		}
