@@ -317,6 +317,59 @@ paths:
           content:
             application/json: {schema: {$ref: "#/components/schemas/UsageImportResult"}}
         default: {$ref: "#/components/responses/Problem"}
+  /v1/credits:
+    get:
+      operationId: credit-list
+      tags: [takes]
+      summary: "List grants and the balance"
+      description: "Without a key, this needs the role read."
+      parameters:
+        - {name: policy, in: query, required: true, description: "the policy", schema: {type: string}}
+        - {name: key, in: query, description: "only this key", schema: {type: string}}
+        - {name: tag, in: query, description: "instead of key: only the keys with this tag", schema: {type: string}}
+      responses:
+        "200":
+          description: "The grants that are live, or ended within 90 days"
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/CreditList"}}
+        default: {$ref: "#/components/responses/Problem"}
+    post:
+      operationId: credit-add
+      tags: [takes]
+      summary: "Give a key prepaid tokens"
+      description: "The same id again changes nothing. With another amount, it is request-id-reused."
+      parameters:
+        - {$ref: "#/components/parameters/Forward"}
+        - {$ref: "#/components/parameters/Timeout"}
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/CreditRequest"}}
+      responses:
+        "200":
+          description: "The grant as it is now, and the key's balance"
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/CreditResponse"}}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/credits/void:
+    post:
+      operationId: credit-void
+      tags: [takes]
+      summary: "Remove what remains of a grant"
+      description: "It is safe to repeat."
+      parameters:
+        - {$ref: "#/components/parameters/Forward"}
+        - {$ref: "#/components/parameters/Timeout"}
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/VoidRequest"}}
+      responses:
+        "200":
+          description: "The grant as it is now, and the key's balance"
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/CreditResponse"}}
+        default: {$ref: "#/components/responses/Problem"}
   /v1/denials:
     get:
       operationId: denials
@@ -2100,9 +2153,72 @@ components:
         used: {type: integer, minimum: 0, description: "may exceed the limit"}
         limit: {type: integer, minimum: 0}
         unconfirmed: {type: integer, minimum: 0, description: "leased tokens that nobody has reported, such as those of a killed process; they are not in used"}
+        from_credits: {type: integer, minimum: 0, description: "the part of used that credits have paid for"}
         window_start: {type: [string, "null"], format: date-time, description: "null unless the algorithm is fixed_window"}
         window_end: {type: [string, "null"], format: date-time}
         overflow: {type: boolean, description: "the row has the tokens of all keys that had no room for their own count"}
+    CreditRequest:
+      description: "A grant to add"
+      type: object
+      additionalProperties: false
+      required: [policy, key, id, amount]
+      properties:
+        policy: {type: string}
+        key: {type: string}
+        id: {type: string, minLength: 1, maxLength: 255, description: "such as the id of a payment"}
+        amount: {type: integer, minimum: 1, maximum: 9007199254740991}
+        expires_at: {type: [string, "null"], format: date-time, description: "null means never"}
+        reason: {type: string, maxLength: 256}
+    VoidRequest:
+      description: "A grant to void"
+      type: object
+      additionalProperties: false
+      required: [policy, key, id]
+      properties:
+        policy: {type: string}
+        key: {type: string}
+        id: {type: string, minLength: 1, maxLength: 255, description: "such as the id of a payment"}
+    Grant:
+      description: "One addition to the credits of a key. Its amount is the sum of remaining, spent, expired and voided."
+      type: object
+      additionalProperties: false
+      required: [key, id, amount, remaining, spent, expired, voided, expires_at, reason]
+      properties:
+        key: {type: string}
+        id: {type: string, minLength: 1, maxLength: 255, description: "such as the id of a payment"}
+        amount: {type: integer, minimum: 1, maximum: 9007199254740991}
+        remaining: {type: integer, minimum: 0}
+        spent: {type: integer, minimum: 0}
+        expired: {type: integer, minimum: 0}
+        voided: {type: integer, minimum: 0}
+        expires_at: {type: [string, "null"], format: date-time, description: "null means never"}
+        reason: {type: string, maxLength: 256}
+    CreditResponse:
+      description: "A grant after it was added or voided"
+      type: object
+      additionalProperties: false
+      required: [key, id, amount, remaining, spent, expired, voided, expires_at, reason, balance, duplicate]
+      properties:
+        key: {type: string}
+        id: {type: string, minLength: 1, maxLength: 255, description: "such as the id of a payment"}
+        amount: {type: integer, minimum: 1, maximum: 9007199254740991}
+        remaining: {type: integer, minimum: 0}
+        spent: {type: integer, minimum: 0}
+        expired: {type: integer, minimum: 0}
+        voided: {type: integer, minimum: 0}
+        expires_at: {type: [string, "null"], format: date-time, description: "null means never"}
+        reason: {type: string, maxLength: 256}
+        balance: {type: integer, minimum: 0}
+        duplicate: {type: boolean, description: "an earlier request has done this"}
+    CreditList:
+      description: "Grants with their sums"
+      type: object
+      additionalProperties: false
+      required: [balance, grants]
+      properties:
+        balance: {type: integer, minimum: 0}
+        debt: {type: integer, minimum: 0, description: "tokens that were served beyond the allowance and the credits"}
+        grants: {type: array, items: {$ref: "#/components/schemas/Grant"}}
     UsageImport:
       description: "Usage to set"
       type: object

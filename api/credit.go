@@ -49,7 +49,7 @@ type CreditResponse struct {
 type CreditList struct {
 	Balance int64   `json:"balance"`
 	Debt    int64   `json:"debt,omitempty"` // tokens that were served beyond the allowance and the credits
-	Grants  []Grant `json:"grants"`         // by key, then oldest first
+	Grants  []Grant `json:"grants"`         // those of a key follow each other, oldest first
 }
 
 // CheckGrantID returns an [InvalidRequest] problem if the id of a grant is invalid.

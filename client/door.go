@@ -22,6 +22,14 @@ type door struct{ accessChecker }
 
 func (d door) Connect(ctx context.Context) error { return toClientError(d.c.dir.Connect(ctx)) }
 
+func (d door) Credits(ctx context.Context, policy, key string) (api.CreditList, error) {
+	list, err := d.c.Credits(ctx, policy, key)
+	if err != nil {
+		return list, asProblem(err)
+	}
+	return list, nil
+}
+
 func (d door) RefreshRules(ctx context.Context) {
 	names := d.c.dir.Policies.Lenient()
 	call := d.c.newCall(len(names))

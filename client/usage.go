@@ -27,8 +27,14 @@ const usageIdleTimeout = time.Minute
 // A large policy takes seconds to list, so the client's timeout only limits how long Usage retries while the cluster
 // is unavailable. To limit the whole call, give ctx a deadline.
 func (c *Client) Usage(ctx context.Context, q api.UsageQuery) (list api.UsageList, err error) {
+	c.handOver(ctx, q.Policy)
+	return downloadJSON[api.UsageList](ctx, c, "/v1/usage", usageParameters(q))
+}
+
+// downloadJSON is like [Client.downloadList], and decodes the answer.
+func downloadJSON[T any](ctx context.Context, c *Client, path string, query url.Values) (list T, err error) {
 	var body bytes.Buffer
-	err = c.downloadUsage(ctx, q, api.MediaJSON, func(r io.Reader) (bool, error) {
+	err = c.downloadList(ctx, path, query, api.MediaJSON, func(r io.Reader) (bool, error) {
 		body.Reset()
 		_, err := body.ReadFrom(r)
 		return false, err
@@ -37,7 +43,7 @@ func (c *Client) Usage(ctx context.Context, q api.UsageQuery) (list api.UsageLis
 		return list, err
 	}
 	if err := json.Unmarshal(body.Bytes(), &list); err != nil {
-		return api.UsageList{}, newError(ErrUnavailable, fmt.Errorf("the list of usage is not valid: %w", err), nil)
+		return *new(T), newError(ErrUnavailable, fmt.Errorf("the list is not valid: %w", err), nil)
 	}
 	return list, nil
 }
@@ -46,18 +52,18 @@ func (c *Client) Usage(ctx context.Context, q api.UsageQuery) (list api.UsageLis
 //
 // If it fails, w may hold some of the rows. They look like a whole file, so discard them.
 func (c *Client) UsageCSV(ctx context.Context, q api.UsageQuery, w io.Writer) error {
-	return c.downloadUsage(ctx, q, api.MediaCSV, func(r io.Reader) (bool, error) {
+	c.handOver(ctx, q.Policy)
+	return c.downloadList(ctx, "/v1/usage", usageParameters(q), api.MediaCSV, func(r io.Reader) (bool, error) {
 		_, err := io.Copy(w, r)
 		return true, err
 	})
 }
 
-// downloadUsage passes a node's answer to read. It retries during an outage, until read reports that it has begun to
+// downloadList passes a node's answer to read. It retries during an outage, until read reports that it has begun to
 // write output.
-func (c *Client) downloadUsage(ctx context.Context, q api.UsageQuery, media string,
+func (c *Client) downloadList(ctx context.Context, path string, query url.Values, media string,
 	read func(io.Reader) (begun bool, err error)) error {
-	req := &transport.Request{Method: http.MethodGet, Path: "/v1/usage", Query: usageParameters(q)}
-	c.handOver(ctx, q.Policy)
+	req := &transport.Request{Method: http.MethodGet, Path: path, Query: query}
 	var begun bool
 	try := func(ctx context.Context, node *transport.Node) (bool, error) {
 		body, err := node.Download(ctx, req, media, usageIdleTimeout, usageIdleTimeout)

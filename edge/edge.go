@@ -168,7 +168,7 @@ func (e *edge) serve(ctx context.Context) error {
 	}
 	server := httpapi.NewServer(httpapi.NewEdge(
 		httpapi.Config{Guard: g, Ready: e.ready, Metrics: e.registry, Registerer: e.registry, Logger: e.Logger},
-		httpapi.EdgeConfig{Door: d, PolicyHTTP: d.policies.get},
+		httpapi.EdgeConfig{Door: d, PolicyHTTP: d.policies.get, Credits: d.home.Credits},
 	), e.Logger)
 	e.Logger.Info("serving", attrs...)
 	group.Go(func() error {

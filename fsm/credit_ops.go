@@ -4,9 +4,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/fsm/internal/table"
 	"github.com/rlstore/rlstore/fsm/ledger"
-	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -123,44 +121,4 @@ func (m *Machine) settleAfterReset(h *hold, final price) {
 		m.payCredits(b, m.madeAt(h))
 	}
 	m.storeBucket(b)
-}
-
-// ReadCredits lists the credits in one of the [UsageStripes] as of the cluster time now, or later. p is the policy in the
-// catalog, which has no limits if it was deleted. If key isn't "", it skips other keys. It may run in any goroutine.
-func (m *Machine) ReadCredits(p *policy.Set, key string, now uint64, stripe int) (list api.CreditList) {
-	m.mu.RLock()
-	defer m.mu.RUnlock()
-
-	at := momentAt(max(now, m.stamp), m.wallOffset)
-	for _, pooled := range [...]bool{false, true} {
-		account, keys := ledger.Account{Policy: p.Policy, Pooled: pooled}, []string{key}
-		switch {
-		case len(p.Limits) > 0 && pooled != (p.PoolLimits > 0):
-			continue
-		case key == "":
-			keys = m.ledger.WalletKeys(account, stripe)
-		}
-		for _, name := range keys {
-			k := account.Key(name)
-			if w := m.ledger.Wallet(k); w != nil && table.StripeOf(k.Hash) == stripe {
-				list.Grants = w.AppendGrants(list.Grants, at.Wall)
-				list.Balance = min(list.Balance+w.Balance(at.Wall), api.MaxCost)
-				list.Debt = min(list.Debt+m.debtOf(k, w, p), api.MaxCost)
-			}
-		}
-	}
-	return list
-}
-
-// debtOf returns what a key still owes once its allowance has paid.
-func (m *Machine) debtOf(k ledger.Key, w *ledger.Wallet, p *policy.Set) int64 {
-	if w.Debt() > 0 {
-		if e, _ := decodeEdition(p.ForKey(k.Name).Encoded, m.format); e.set != nil && !e.set.err.failed() {
-			var b bucket
-			if m.viewBucket(&b, e, k.Name, k.Hash); b.credits.open {
-				return b.credits.debt
-			}
-		}
-	}
-	return w.Debt()
 }

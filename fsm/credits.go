@@ -14,7 +14,7 @@ import (
 //   - It never lends the allowance of a later window to a take that waits.
 //   - A key with a wallet always gets a bucket of its own. An overflow bucket has only its allowance.
 //
-// credit_ops.go adds, voids, returns and lists credits.
+// credit_ops.go adds, voids and returns credits, and credit_list.go lists them.
 
 // purse is a bucket's view of its key's wallet. An operation decides on these numbers, and the wallet changes only in
 // [Machine.payCredits].

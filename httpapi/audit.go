@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"slices"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -30,10 +31,13 @@ func (h *Handler) writeAudit(r *request, err error) {
 	h.Audit.Write(line)
 }
 
-// auditResets writes a line for each reset and unblock in a batch. The Go client sends them in batches, so the route
+// keyEdits are the operations that get a line each.
+var keyEdits = []wire.Kind{wire.Reset, wire.Unblock, wire.AddCredits, wire.VoidCredits}
+
+// auditKeyEdits writes the lines for the keyEdits in a batch. The Go client sends some in batches, so the route
 // doesn't tell. encoded and err are the limiter's answer.
-func (h *Handler) auditResets(r *request, b *wire.Batch, encoded []byte, err error) {
-	if h.Audit == nil || !b.Has(wire.Reset) && !b.Has(wire.Unblock) || !r.HasRole(api.RoleWrite) {
+func (h *Handler) auditKeyEdits(r *request, b *wire.Batch, encoded []byte, err error) {
+	if h.Audit == nil || !slices.ContainsFunc(keyEdits, b.Has) || !r.HasRole(api.RoleWrite) {
 		return
 	}
 	var reply *wire.Reply
@@ -46,14 +50,18 @@ func (h *Handler) auditResets(r *request, b *wire.Batch, encoded []byte, err err
 		if err == nil {
 			_, err = reply.Next(&res)
 		}
-		if op.Kind != wire.Reset && op.Kind != wire.Unblock {
+		if !slices.Contains(keyEdits, op.Kind) {
 			continue
 		}
 		result := err
 		if err == nil && res.Status == wire.StatusError {
 			result = res.Problem()
 		}
-		h.Audit.Reset(line, b.Policies[op.PolicyIndex].Name, &op, result)
+		if policy := b.Policies[op.PolicyIndex].Name; op.Kind.ChangesCredits() {
+			h.Audit.Credit(line, policy, &op, &res, result)
+		} else {
+			h.Audit.Reset(line, policy, &op, result)
+		}
 	}
 }
 

@@ -16,10 +16,11 @@ type Door interface {
 	Release(caller api.Caller, bytes int)
 }
 
-// edgeRoutes names the routes that need nothing but a [Door] and [EdgeConfig.PolicyHTTP].
+// edgeRoutes names the routes that need nothing but an [EdgeConfig]. Its door explains why it refuses edits.
 var edgeRoutes = []string{
 	"take", "check", "take-batch", "peek", "refund", "reserve", "reservation-commit", "reservation-cancel",
 	"reservation-renew", "acquire", "permit-renew", "permit-release", "livez", "readyz", "metrics",
+	"credit-list", "credit-add", "credit-void",
 }
 
 // PolicyHTTP is what a policy says about HTTP requests and responses.
@@ -33,6 +34,7 @@ type EdgeConfig struct {
 	Door Door
 	// PolicyHTTP looks up a policy. revision is the newest one that the caller has seen in a decision, or 0.
 	PolicyHTTP func(ctx context.Context, name string, revision uint64) (PolicyHTTP, error)
+	Credits    func(ctx context.Context, policy, key string) (api.CreditList, error)
 }
 
 // NewEdge returns a handler with the routes that decide takes. Of c, it needs only Guard, Ready and Metrics.

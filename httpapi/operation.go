@@ -38,6 +38,10 @@ func newOpBody(kind wire.Kind) opBody {
 		return new(takeBody)
 	case wire.Peek:
 		return new(budgetsBody)
+	case wire.AddCredits:
+		return new(creditBody)
+	case wire.VoidCredits:
+		return new(voidBody)
 	case wire.Unblock:
 		return new(keyBody)
 	case wire.Reset:

@@ -48,7 +48,7 @@ func (r *request) release() { r.handler.door().Release(r.Caller(), r.reserved) }
 func (r *request) do(b *wire.Batch, o limiter.Options) ([]byte, error) {
 	o.NoForward, o.Reserved = r.noForward, true
 	reply, err := r.handler.door().Do(r.Context(), &r.Identity, b, o)
-	r.handler.auditResets(r, b, reply, err)
+	r.handler.auditKeyEdits(r, b, reply, err)
 	r.handler.auditImports(r, b, reply, err)
 	return reply, err
 }

@@ -54,6 +54,8 @@ func (res *result) response() any {
 		return r
 	case wire.Reset:
 		return api.ResetResponse{Reset: true}
+	case wire.AddCredits, wire.VoidCredits:
+		return api.CreditResponse{Grant: res.Grant.API(res.op.Key), Balance: res.Credits, Duplicate: res.Duplicate}
 	case wire.Unblock:
 		return api.UnblockResponse{Unblocked: true}
 	case wire.Reserve:

@@ -97,6 +97,8 @@ var boundedRoutes = []Route{
 	route("auth-get", "GET /v1/auth", read, clusterWide, (*Handler).getAuth),
 	route("auth-put", "PUT /v1/auth", admin, clusterWide, (*Handler).putAuth),
 
+	route("credit-add", "POST /v1/credits", write, namespaced, serveOp(wire.AddCredits)),
+	route("credit-void", "POST /v1/credits/void", write, namespaced, serveOp(wire.VoidCredits)),
 	route("usage-import", "POST /v1/usage", write, namespaced, (*Handler).importUsage),
 	route("top", "GET /v1/top?by&n&node&policy", read, namespaced, (*Handler).getTop),
 	route("traffic", "GET /v1/traffic?policy", read, namespaced, (*Handler).getTraffic),
@@ -110,6 +112,7 @@ var unboundedRoutes = []Route{
 	route("snapshot-restore", "PUT /v1/snapshot?force&reason", admin, clusterWide, (*Handler).restoreBackup),
 	route("usage-list", "GET /v1/usage?policy&limit_name&prefix&key&search&above&window&limit", read, namespaced,
 		(*Handler).listUsage),
+	route("credit-list", "GET /v1/credits?policy&key&tag", takeOrRead, namespaced, (*Handler).listCredits),
 	route("events", "GET /v1/events?follow&past", read, namespaced, (*Handler).streamEvents),
 	route("livez", "GET /livez?verbose", public, clusterWide, (*Handler).livez),
 	route("readyz", "GET /readyz?verbose", public, clusterWide, (*Handler).readyz),

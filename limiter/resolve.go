@@ -164,6 +164,9 @@ func (pl *plan) checkOp(op *wire.Op, set *policy.Set, policyErr *api.Problem) *a
 		return nil
 	case policyErr != nil && (!maybeRetry || set == nil):
 		return policyErr
+	case op.Kind == wire.AddCredits && policyErr == nil && max(set.CreditLimit(), pl.sets[op.PolicyIndex].CreditLimit()) < 0:
+		return api.NewProblem(api.InvalidRequest,
+			"policy %q can't spend credits; add credits: true to one of its fixed_window limits", set.Policy)
 	case !maybeRetry && exceedsBurst(op, set):
 		source := "the policy"
 		if policySet := pl.sets[op.PolicyIndex]; set != policySet {

@@ -79,7 +79,7 @@ func isRepeatable(b *wire.Batch) bool {
 	}
 	for _, op := range b.All() {
 		knownByHoldID := op.Kind.ActsOnHold() || op.Kind.MakesHold() && op.Kind != wire.Lease
-		if op.Kind != wire.Peek && op.RequestID == "" && !knownByHoldID {
+		if op.Kind != wire.Peek && op.RequestID == "" && !knownByHoldID && !op.Kind.ChangesCredits() {
 			return false
 		}
 	}
@@ -87,7 +87,7 @@ func isRepeatable(b *wire.Batch) bool {
 }
 
 // refusesRetry reports whether the reply refuses an operation that an earlier attempt may
-// have applied. This happens to operations on holds: between the attempts, the policy may
+// have applied. This happens to operations on holds and grants: between the attempts, the policy may
 // have been deleted, or the hold may have ended. With a request id or a session, the shard
 // returns the first answer before it checks anything else.
 func refusesRetry(b *wire.Batch, reply []byte) bool {
@@ -95,7 +95,7 @@ func refusesRetry(b *wire.Batch, reply []byte) bool {
 		return false
 	}
 	for res := range b.Results(reply) {
-		if res.Status == wire.StatusError && res.Op.RequestID == "" && res.Op.Hold != nil {
+		if res.Status == wire.StatusError && res.Op.RequestID == "" && (res.Op.Hold != nil || res.Op.Grant != nil) {
 			return true
 		}
 	}

@@ -22,3 +22,8 @@ func (n *Node) ScanUsage(ctx context.Context, policy string) (fsm.UsageScan, err
 	}
 	return usage, nil
 }
+
+// ReadCredits passes the credits that match q to visit in parts, with everything that was confirmed before the call.
+func (n *Node) ReadCredits(ctx context.Context, q fsm.CreditQuery, visit func(api.CreditList) error) error {
+	return n.groups.ReadCredits(ctx, q, visit)
+}

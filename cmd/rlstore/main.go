@@ -18,6 +18,7 @@ import (
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/bucketcmd"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/clustercmd"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/creditcmd"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/monitorcmd"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/policycmd"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/servecmd"
@@ -69,7 +70,7 @@ global flags can also be set in the environment, such as RLSTORE_ENDPOINTS for -
 	section("Use limits:",
 		bucketcmd.NewTake(a), bucketcmd.NewPeek(a), bucketcmd.NewExplain(a),
 		bucketcmd.NewRefund(a), bucketcmd.NewReset(a), bucketcmd.NewUnblock(a),
-		policycmd.New(a), usagecmd.New(a), simulatecmd.New(a))
+		policycmd.New(a), usagecmd.New(a), creditcmd.New(a), simulatecmd.New(a))
 	section("See what is happening:",
 		clustercmd.NewStatus(a), monitorcmd.NewTop(a), monitorcmd.NewDenials(a),
 		monitorcmd.NewWatch(a), monitorcmd.NewBench(a))

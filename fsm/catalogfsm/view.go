@@ -143,3 +143,11 @@ func (v *View) resolve(doc api.Policy, o *overrideTable, h history) *Policy {
 	}
 	return p
 }
+
+// OwnLimitSet is like [View.LimitSet], but returns [policy.Unknown] unless a policy has exactly this name.
+func (v *View) OwnLimitSet(name string) *policy.Set {
+	if set, ok := v.LimitSet(name); ok && set.Policy == name {
+		return set
+	}
+	return policy.Unknown(name)
+}

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/internal/table"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -40,10 +41,11 @@ func (l *Ledger) Wallet(k Key) *Wallet {
 	return nil
 }
 
-// WalletKeys returns the keys of an account's wallets in one of the stripes of package table, sorted.
-func (l *Ledger) WalletKeys(a Account, stripe int) (keys []string) {
+// WalletKeys returns the keys of an account's wallets in one of the stripes of package table, sorted. If tag isn't
+// "", they must have it.
+func (l *Ledger) WalletKeys(a Account, tag string, stripe int) (keys []string) {
 	for _, w := range l.wallets.stripes[stripe] {
-		if w.key.Account == a {
+		if w.key.Account == a && (tag == "" || api.Tag(w.key.Name) == tag) {
 			keys = append(keys, w.key.Name)
 		}
 	}

@@ -16,6 +16,9 @@ type Remote interface {
 	// RefreshRules asks for the policies that could allow takes in an outage. Otherwise, the client notices an edit only
 	// with a policy's next take.
 	RefreshRules(ctx context.Context)
+
+	// Credits lists the credits of a key.
+	Credits(ctx context.Context, policy, key string) (api.CreditList, error)
 	// Do returns the encoded reply to b, or a problem if nothing was applied. It ignores b's session and caller.
 	Do(ctx context.Context, b *wire.Batch) ([]byte, error)
 }

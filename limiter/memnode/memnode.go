@@ -208,6 +208,17 @@ func (n *Node) ScanUsage(_ context.Context, policy string) (scan fsm.UsageScan, 
 	return scan, nil
 }
 
+func (n *Node) ReadCredits(_ context.Context, q fsm.CreditQuery, visit func(api.CreditList) error) (err error) {
+	for _, shard := range n.shards {
+		for stripe := 0; stripe < fsm.UsageStripes && err == nil; {
+			var part api.CreditList
+			part, stripe = shard.ReadCreditsFrom(n.CatalogView().OwnLimitSet(q.Policy), q, n.CatalogTime(), stripe)
+			err = visit(part)
+		}
+	}
+	return err
+}
+
 func (n *Node) ChangeCatalog(_ context.Context, cmd catalogfsm.Command) (catalogfsm.Result, error) {
 	return n.Change(cmd)
 }

@@ -1,4 +1,5 @@
-// Package usage reports how much each key has used of a policy. It reads replicas, so it adds no load to the logs.
+// Package usage reports how much each key has used of a policy, and its credits. It reads replicas, so it adds no load
+// to the logs.
 package usage
 
 import (
@@ -18,8 +19,9 @@ import (
 // Node can read the catalog and all shards.
 type Node interface {
 	CatalogView() *catalogfsm.View
-	// ScanUsage includes all that was confirmed before the call.
+	// These include all that was confirmed before the call.
 	ScanUsage(ctx context.Context, policy string) (fsm.UsageScan, error)
+	ReadCredits(ctx context.Context, q fsm.CreditQuery, visit func(api.CreditList) error) error
 }
 
 // Reporter lists usage. It is safe for concurrent use.
@@ -142,6 +144,7 @@ func (l *listing) hold(u fsm.Usage) {
 		u = other
 	default:
 		u.Used, u.Unconfirmed = min(u.Used+other.Used, api.MaxCost), min(u.Unconfirmed+other.Unconfirmed, api.MaxCost)
+		u.FromCredits += other.FromCredits
 	}
 	l.held[idOf(&u)] = u
 }
@@ -163,7 +166,7 @@ func (l *listing) visitRow(u *fsm.Usage) error {
 	}
 	l.row = api.Usage{
 		Key: cmp.Or(u.Key, api.OverflowKey), LimitName: u.LimitName, Used: u.Used, Limit: u.Limit,
-		Unconfirmed: u.Unconfirmed, Overflow: u.Key == "",
+		Unconfirmed: u.Unconfirmed, FromCredits: min(u.FromCredits, u.Used), Overflow: u.Key == "",
 	}
 	if u.End != 0 {
 		l.start, l.end = time.Unix(0, u.Start).In(l.filter.zone), time.Unix(0, u.End).In(l.filter.zone)

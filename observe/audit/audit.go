@@ -8,6 +8,7 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
@@ -19,7 +20,7 @@ import (
 // Change describes what a request changes.
 type Change struct {
 	Policy      string  `json:"policy,omitempty"`
-	Key         string  `json:"key,omitempty"`       // that is reset, unblocked or split off
+	Key         string  `json:"key,omitempty"`       // that is reset, unblocked, credited or split off
 	Rows        int     `json:"rows,omitempty"`      // of an import
 	Override    string  `json:"override,omitempty"`  // key or pattern
 	Network     string  `json:"network,omitempty"`   // of an override
@@ -43,6 +44,11 @@ type Change struct {
 	ReplicationFactor string `json:"replication_factor,omitempty"`
 	Shards            int    `json:"shards,omitempty"`      // the goal of a split
 	WebhookURL        string `json:"webhook_url,omitempty"` // without credentials
+
+	Grant     string     `json:"grant,omitempty"`  // its id
+	Amount    int64      `json:"amount,omitempty"` // that is added or voided
+	ExpiresAt *time.Time `json:"expires_at,omitempty"`
+	Duplicate bool       `json:"duplicate,omitempty"` // it was added or voided before
 
 	RevokedTokens []string `json:"revoked_tokens,omitempty"` // names of those that a restore has removed
 }

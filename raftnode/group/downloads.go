@@ -1,6 +1,7 @@
 package group
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/binary"
@@ -168,4 +169,14 @@ func (gs *Groups) download(ctx context.Context, from member.Member, shard uint32
 		_ = rpc.Call(ctx, gs.cfg.Port, from, rpc.MethodPage, pageRequest{id, true}, nil) // or else it expires
 		return size, err
 	}, nil
+}
+
+// downloadAll is like download, for content that fits into memory.
+func (gs *Groups) downloadAll(ctx context.Context, m member.Member, id uint32, method uint8, req any) (*bytes.Buffer, error) {
+	var b bytes.Buffer
+	c, err := gs.download(ctx, m, id, method, req)
+	if err == nil {
+		_, err = c(&b)
+	}
+	return &b, err
 }

@@ -34,6 +34,7 @@ func (gs *Groups) Handlers() mesh.Handlers {
 		rpc.MethodStalePeek:       handler(gs.readable, (*Shard).stalePeekAsHolder),
 		rpc.MethodPolicyMemory:    handler(gs.readable, (*Shard).policyMemory),
 		rpc.MethodReadUsage:       downloadHandler(gs, (*Shard).readUsageAsHolder),
+		rpc.MethodReadCredits:     downloadHandler(gs, (*Shard).readCreditsAsHolder),
 		rpc.MethodSaveShard:       downloadHandler(gs, (*Shard).save),
 		rpc.MethodPage:            rpc.BytesHandler(gs.downloads.handlePage),
 		rpc.MethodAwaitCatalog: rpc.Handler(func(ctx context.Context, index uint64) (any, error) {

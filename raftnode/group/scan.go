@@ -23,8 +23,9 @@ type Scan struct {
 	// Shards describes the shards at the start, beginning with shard 1.
 	Shards []ShardSummary
 
-	gs   *Groups
-	view *catalogfsm.View // at the start
+	gs          *Groups
+	view        *catalogfsm.View // at the start
+	first, last uint16           // the slots that it reads: one, or all
 }
 
 // ShardSummary describes a replica that has caught up with its leader.
@@ -48,6 +49,10 @@ const scanWait = 10 * time.Second
 
 // BeginScan catches up with the catalog and all shards. The summaries describe the usage of policy, which may be "".
 func (gs *Groups) BeginScan(ctx context.Context, policy string) (*Scan, error) {
+	return gs.beginScan(ctx, policy, func(*catalogfsm.View) (first, last uint16) { return 0, api.Slots - 1 })
+}
+
+func (gs *Groups) beginScan(ctx context.Context, policy string, slotsIn func(*catalogfsm.View) (first, last uint16)) (*Scan, error) {
 	catalog, err := gs.Catalog()
 	if err != nil {
 		return nil, err
@@ -61,8 +66,12 @@ func (gs *Groups) BeginScan(ctx context.Context, policy string) (*Scan, error) {
 	}
 	return scan, gs.retryRead(ctx, wait, func(view *catalogfsm.View) error {
 		scan.view, scan.Shards = view, make([]ShardSummary, view.Shards())
+		scan.first, scan.last = slotsIn(view)
 		var asking errgroup.Group
 		for i, slots := range view.SlotCounts()[1:] {
+			if scan.first == scan.last && view.Route(scan.first) != uint32(i+1) {
+				continue
+			}
 			asking.Go(func() (err error) {
 				scan.Shards[i], err = gs.summarize(ctx, uint32(i+1), policy)
 				if err == nil && scan.Shards[i].Slots != slots {
@@ -109,6 +118,17 @@ func (sc *Scan) AwaitsRestore(id uint64) bool {
 	return id != 0 && slices.ContainsFunc(sc.Shards, func(s ShardSummary) bool { return s.PendingRestoreID == id })
 }
 
+// checkNotRestored returns an error if a restore has finished since the scan began.
+func (sc *Scan) checkNotRestored(ctx context.Context) (err error) {
+	if catalog, _ := sc.gs.Catalog(); sc.view.HasGrown() { // other nodes may be ahead of this one
+		err = catalog.CatchUp(ctx)
+	}
+	if err == nil && sc.gs.cfg.CatalogMachine.View().LastRestoreID != sc.view.LastRestoreID {
+		return api.NewProblem(api.NoLeader, "a restore interrupted the listing; try again")
+	}
+	return err
+}
+
 func (s *Shard) errNotCurrent() error {
 	return api.NewProblem(api.NoLeader, "%s is being split, or node %s has yet to catch up with it; try again",
 		s, s.self.Name())
@@ -134,7 +154,7 @@ type step struct {
 func (sc *Scan) walk(ctx context.Context, end int, read func(shard uint32, st step) (int, error),
 	use func(shard uint32) error) error {
 	progress := make([]int, api.Slots)
-	for slot := range uint16(api.Slots) {
+	for slot := sc.first; slot <= sc.last; slot++ {
 		for progress[slot] < end {
 			var shard uint32
 			start := sc.Shards[sc.view.Route(slot)-1]

@@ -54,26 +54,19 @@ func (sc *Scan) ReadUsage(ctx context.Context, q fsm.UsageQuery, visit func([]fs
 			}
 			return s.readUsage(ctx, reader, st.expectation, &got)
 		}, func(m member.Member) error {
-			c, err := gs.download(ctx, m, id, rpc.MethodReadUsage, req)
+			b, err := gs.downloadAll(ctx, m, id, rpc.MethodReadUsage, req)
 			if err != nil {
 				return err
 			}
-			var b bytes.Buffer
-			if _, err := c(&b); err != nil {
-				return err
-			}
 			got = usageRows{}
-			return gob.NewDecoder(&b).Decode(&got)
+			return gob.NewDecoder(b).Decode(&got)
 		})
 		return got.Next, err
 	}, func(uint32) error { return visit(got.Rows) })
-	if catalog, _ := gs.Catalog(); err == nil && sc.view.HasGrown() { // other nodes may be ahead of this one
-		err = catalog.CatchUp(ctx)
+	if err != nil {
+		return err
 	}
-	if err == nil && gs.cfg.CatalogMachine.View().LastRestoreID != sc.view.LastRestoreID {
-		return api.NewProblem(api.NoLeader, "a restore interrupted the listing; try again")
-	}
-	return err
+	return sc.checkNotRestored(ctx)
 }
 
 // readUsage replaces got with the next rows of r.

@@ -46,6 +46,7 @@ const (
 	MethodSaveShard    uint8 = 34 // the expected slots and index -> the first page of a snapshot
 	MethodPage         uint8 = 35 // the id on a page -> the next page
 	MethodEvents       uint8 = 36 // the number of entries to skip -> relay.Page
+	MethodReadCredits  uint8 = 37 // a query and a stripe -> the first page of some grants
 
 	// Webhooks need format 4.
 	MethodConfirmWebhook uint8 = 50 // a revision of the catalog -> the version of its slots; to the leader of a shard

@@ -1,0 +1,158 @@
+// Package creditcmd has the commands that add, void and list prepaid credits.
+package creditcmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/internal/human"
+	"github.com/rlstore/rlstore/internal/usagecsv"
+)
+
+// New returns the credit commands.
+func New(a *cli.App) *cobra.Command {
+	return cli.NewGroup("credit", "Add, void and list prepaid credits", newAdd(a), newVoid(a), newList(a))
+}
+
+func newAdd(a *cli.App) *cobra.Command {
+	var grant api.CreditRequest
+	var expires string
+	cmd := &cobra.Command{
+		Use:   "add POLICY KEY AMOUNT --id ID",
+		Short: "Give a key prepaid tokens",
+		Long: `Give a key prepaid tokens. It spends them once the allowance of its limit with credits: true is used up.
+A key gets each id only once, so the command is safe to repeat.`,
+		Example:     `  rlstore credit add api acme 5000 --id pay_1042 --expires 365d --reason "top-up"`,
+		Annotations: cli.NeedsRole(api.RoleWrite),
+		Args:        cli.ArgsBetween(3, 3),
+		PreRunE: func(cmd *cobra.Command, args []string) (err error) {
+			grant.Policy, grant.Key = args[0], args[1]
+			if grant.Amount, err = human.Int(args[2]); err != nil || grant.Amount < 1 || grant.Amount > api.MaxCost {
+				return cli.Usagef("invalid amount %.40q; %s", args[2],
+					human.Advice(err, fmt.Sprintf("use a whole number from 1 to %d", api.MaxCost)))
+			}
+			if cmd.Flags().Changed("expires") {
+				grant.ExpiresAt, err = parseExpiry(expires)
+			}
+			return cmp.Or(err, checkID(grant.ID))
+		},
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			res, err := c.AddCredits(ctx, grant)
+			if err != nil {
+				return err
+			}
+			return printChange(a, res, fmt.Sprint("added ", res.Amount), "was added before")
+		}),
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&grant.ID, "id", "", "the `id` of the grant, such as that of the payment (required)")
+	flags.StringVar(&expires, "expires", "", "`when` the rest expires: a duration such as 365d, a date in UTC, or a time (default never)")
+	flags.StringVar(&grant.Reason, "reason", "", "a `note` that is listed with the grant")
+	return cmd
+}
+
+func parseExpiry(text string) (*time.Time, error) {
+	for _, layout := range []string{time.RFC3339, time.DateOnly} {
+		if at, err := time.Parse(layout, text); err == nil {
+			return &at, nil
+		}
+	}
+	d, err := human.Duration(text)
+	if err != nil || d <= 0 {
+		return nil, cli.Usagef("invalid --expires %.40q; %s", text,
+			human.Advice(err, "use a duration such as 365d, or a time such as 2027-12-31T00:00:00Z"))
+	}
+	return new(time.Now().Add(d)), nil
+}
+
+func checkID(id string) error {
+	if id == "" {
+		return cli.Usagef("--id is required; it names the grant, and is usually the id of the payment")
+	}
+	return nil
+}
+
+func printChange(a *cli.App, res api.CreditResponse, done, ifDuplicate string) error {
+	return a.Print(res, func(w io.Writer) {
+		if res.Duplicate {
+			done = fmt.Sprintf("duplicate: grant %q %s", res.ID, ifDuplicate)
+		}
+		fmt.Fprintf(w, "%s; the balance of %q is %d\n", done, res.Key, res.Balance)
+	})
+}
+
+func newVoid(a *cli.App) *cobra.Command {
+	var id string
+	cmd := &cobra.Command{
+		Use:         "void POLICY KEY --id ID",
+		Short:       "Remove what remains of a grant",
+		Long:        "Remove what remains of a grant. Spent tokens stay spent. The command is safe to repeat.",
+		Example:     "  rlstore credit void api acme --id pay_1042",
+		Annotations: cli.NeedsRole(api.RoleWrite),
+		Args:        cli.ArgsBetween(2, 2),
+		PreRunE:     func(*cobra.Command, []string) error { return checkID(id) },
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
+			res, err := c.VoidCredits(ctx, args[0], args[1], id)
+			if err != nil {
+				return err
+			}
+			return printChange(a, res, fmt.Sprintf("voided %d, and %d stay spent", res.Voided, res.Spent), "was voided before")
+		}),
+	}
+	cmd.Flags().StringVar(&id, "id", "", "the `id` of the grant (required)")
+	return cmd
+}
+
+func newList(a *cli.App) *cobra.Command {
+	return &cobra.Command{
+		Use:   "list POLICY [KEY]",
+		Short: "Show grants and what is left of them",
+		Long:  "Show the grants of one key, or of all. A grant is listed until 90 days after it has ended.",
+		Example: `  rlstore credit list api acme
+  rlstore credit list api -o csv > credits.csv`,
+		Annotations: cli.NeedsRole(api.RoleRead, cli.PrintsCSV),
+		Args:        cli.ArgsBetween(1, 2),
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) (err error) {
+			var list api.CreditList
+			if len(args) == 2 {
+				list, err = c.Credits(ctx, args[0], args[1])
+			} else {
+				list, err = c.AllCredits(ctx, args[0])
+			}
+			switch {
+			case err != nil:
+				return err
+			case a.WantsCSV():
+				return usagecsv.WriteGrants(a.Stdout, list.Grants)
+			}
+			return a.Print(list, func(w io.Writer) { writeList(w, list) })
+		}),
+	}
+}
+
+func writeList(w io.Writer, list api.CreditList) {
+	if len(list.Grants) == 0 {
+		fmt.Fprintln(w, "There are no grants.")
+	} else {
+		cli.WriteRow(w, "KEY", "ID", "AMOUNT", "REMAINING", "SPENT", "EXPIRED", "VOIDED", "EXPIRES", "REASON")
+		for _, g := range list.Grants {
+			expires := "never"
+			if g.ExpiresAt != nil {
+				expires = g.ExpiresAt.Format(time.RFC3339)
+			}
+			cli.WriteRow(w, g.Key, g.ID, g.Amount, g.Remaining, g.Spent, g.Expired, g.Voided, expires, cmp.Or(g.Reason, "-"))
+		}
+		fmt.Fprintf(w, "\nThe balance is %d.\n", list.Balance)
+	}
+	if list.Debt > 0 {
+		fmt.Fprintf(w, "The debt is %d. A key's next tokens pay its debt first.\n", list.Debt)
+	}
+}

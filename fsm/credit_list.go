@@ -1,0 +1,83 @@
+package fsm
+
+import (
+	"cmp"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/internal/table"
+	"github.com/rlstore/rlstore/fsm/ledger"
+	"github.com/rlstore/rlstore/internal/policy"
+)
+
+// CreditQuery selects the keys of a listing of credits. Nodes send it to each other.
+type CreditQuery struct {
+	Policy string `json:"policy"`
+	Key    string `json:"key"` // only this key, unless it is ""
+	Tag    string `json:"tag"` // likewise; see [api.Tag]
+}
+
+// Slots returns the slots that q must read. p is its policy, which has no limits if it was deleted.
+func (q CreditQuery) Slots(p *policy.Set) (first, last uint16) {
+	if key := cmp.Or(q.Key, q.Tag); key != "" && len(p.Limits) > 0 {
+		return p.Slot(key), p.Slot(key)
+	}
+	return 0, api.Slots - 1
+}
+
+// grantsPerRead is the number of grants after which [Machine.ReadCreditsFrom] reads no further stripe.
+const grantsPerRead = 2000
+
+// ReadCreditsFrom is like [Machine.ReadCredits] for several stripes. It also returns the next one, or [UsageStripes].
+func (m *Machine) ReadCreditsFrom(p *policy.Set, q CreditQuery, now uint64, stripe int) (list api.CreditList, next int) {
+	if q.Key != "" {
+		return m.ReadCredits(p, q.Key, now, table.StripeOf(ledger.Account{Policy: p.Policy}.Key(q.Key).Hash)), UsageStripes
+	}
+	for ; stripe < UsageStripes && len(list.Grants) < grantsPerRead; stripe++ {
+		m.appendCredits(&list, p, q, now, stripe)
+	}
+	return list, stripe
+}
+
+// ReadCredits lists the credits in one of the [UsageStripes] as of the cluster time now, or later. p is the policy in the
+// catalog, which has no limits if it was deleted. If key isn't "", it skips other keys. It may run in any goroutine.
+func (m *Machine) ReadCredits(p *policy.Set, key string, now uint64, stripe int) (list api.CreditList) {
+	m.appendCredits(&list, p, CreditQuery{Key: key}, now, stripe)
+	return list
+}
+
+func (m *Machine) appendCredits(list *api.CreditList, p *policy.Set, q CreditQuery, now uint64, stripe int) {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+
+	at := momentAt(max(now, m.stamp), m.wallOffset)
+	for _, pooled := range [...]bool{false, true} {
+		account, keys := ledger.Account{Policy: p.Policy, Pooled: pooled}, []string{q.Key}
+		switch {
+		case len(p.Limits) > 0 && pooled != (p.PoolLimits > 0):
+			continue
+		case q.Key == "":
+			keys = m.ledger.WalletKeys(account, q.Tag, stripe)
+		}
+		for _, name := range keys {
+			k := account.Key(name)
+			if w := m.ledger.Wallet(k); w != nil && table.StripeOf(k.Hash) == stripe {
+				list.Grants = w.AppendGrants(list.Grants, at.Wall)
+				list.Balance = min(list.Balance+w.Balance(at.Wall), api.MaxCost)
+				list.Debt = min(list.Debt+m.debtOf(k, w, p), api.MaxCost)
+			}
+		}
+	}
+}
+
+// debtOf returns what a key still owes once its allowance has paid.
+func (m *Machine) debtOf(k ledger.Key, w *ledger.Wallet, p *policy.Set) int64 {
+	if w.Debt() > 0 {
+		if e, _ := decodeEdition(p.ForKey(k.Name).Encoded, m.format); e.set != nil && !e.set.err.failed() {
+			var b bucket
+			if m.viewBucket(&b, e, k.Name, k.Hash); b.credits.open {
+				return b.credits.debt
+			}
+		}
+	}
+	return w.Debt()
+}

@@ -1,0 +1,119 @@
+package httpapi
+
+import (
+	"bufio"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm"
+	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/limiter/quota"
+)
+
+type voidBody struct {
+	Policy *string `json:"policy"`
+	Key    *string `json:"key"`
+	ID     string  `json:"id"`
+}
+
+func (b *voidBody) fill(op *operation) error {
+	op.Grant = &wire.Grant{ID: b.ID}
+	return (&keyBody{Policy: b.Policy, Key: b.Key}).fill(op)
+}
+
+type creditBody struct {
+	voidBody
+	Amount    int64           `json:"amount"`
+	ExpiresAt json.RawMessage `json:"expires_at"` // may be null, as in a listing
+	Reason    string          `json:"reason"`
+}
+
+func (b *creditBody) fill(op *operation) error {
+	if err := b.voidBody.fill(op); err != nil {
+		return err
+	}
+	var at *time.Time
+	if b.ExpiresAt != nil && json.Unmarshal(b.ExpiresAt, &at) != nil {
+		return api.NewProblem(api.InvalidRequest, `expires_at is %.60s; use a time such as "2027-12-31T00:00:00Z"`, b.ExpiresAt)
+	}
+	if op.Grant.Amount, op.Grant.Reason = b.Amount, b.Reason; at != nil {
+		// Rounded up, so that no credit expires early. 0 would mean never.
+		op.Grant.ExpiresAt = min(max(1, at.Add(time.Second-1).Unix()), wire.MaxExpiry)
+	}
+	return nil
+}
+
+func (h *Handler) listCredits(w http.ResponseWriter, r *request) error {
+	q, err := creditQueryOf(r)
+	if err != nil {
+		return err
+	}
+	if h.edge != nil {
+		list, err := h.edge.Credits(r.Context(), q.Policy, q.Key)
+		if err != nil {
+			return err
+		}
+		return respondOK(w, list)
+	}
+
+	size := listingBytes
+	if q.Key != "" {
+		size = quota.RequestBytes
+	}
+	defer r.release()
+	if err := cmp.Or(r.reserve(size), h.awaitCatalog(r)); err != nil {
+		return err
+	}
+	rc := http.NewResponseController(w)
+	rc.SetReadDeadline(time.Time{}) // the server's deadline would end the response
+	setMedia(w, api.MediaJSON)
+	return h.writeCredits(bufio.NewWriterSize(stallWriter{w, rc}, 16<<10), r, q)
+}
+
+// creditQueryOf returns what r asks for, if its caller may see that.
+func creditQueryOf(r *request) (fsm.CreditQuery, error) {
+	params := &r.query
+	q := fsm.CreditQuery{Policy: params.policy(r), Key: params.Get("key"), Tag: params.Get("tag")}
+	switch {
+	case q.Policy == "":
+		params.failf("query parameter policy is required")
+	case params.Has("key") && params.Has("tag"):
+		params.failf("set either key or tag, not both")
+	case params.Has("key"): // an empty one must not show a customer the grants of all others
+		return q, cmp.Or(params.err, api.CheckKey(q.Key))
+	case r.handler.edge != nil:
+		params.failf("an edge lists only the credits of one key; set key, or ask the cluster")
+	case params.Has("tag") && api.CheckKey(q.Tag) != nil:
+		params.failf("query parameter tag must be a part of a key, such as acme")
+	}
+	if p := r.AdmitRole(api.RoleRead); p != nil && params.err == nil {
+		return q, p
+	}
+	return q, params.err
+}
+
+// writeCredits streams an [api.CreditList]. After an error, the response is either a problem or lacks its last chunk.
+func (h *Handler) writeCredits(w *bufio.Writer, r *request, q fsm.CreditQuery) error {
+	w.WriteString(`{"grants":[`)
+	comma := ""
+	sums, err := h.Usage.EachGrant(r.Context(), q, func(g *api.Grant) error {
+		text, err := json.Marshal(g)
+		if err == nil {
+			_, err = fmt.Fprintf(w, "%s%s", comma, text)
+		}
+		comma = ","
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if fmt.Fprintf(w, `],"balance":%d`, sums.Balance); sums.Debt > 0 {
+		fmt.Fprintf(w, `,"debt":%d`, sums.Debt)
+	}
+	w.WriteString("}\n")
+	return w.Flush()
+}
