@@ -717,7 +717,7 @@ paths:
         - {$ref: "#/components/parameters/Name"}
         - {$ref: "#/components/parameters/IfMatch"}
         - {$ref: "#/components/parameters/IfNoneMatch"}
-        - {name: purge, in: query, description: "Also delete the policy's buckets and usage, even if it is already deleted. Only a purge accepts If-None-Match", schema: {type: boolean, default: false}}
+        - {name: purge, in: query, description: "Also delete the policy's buckets, usage and credits, even if it is already deleted. Only a purge accepts If-None-Match", schema: {type: boolean, default: false}}
         - {$ref: "#/components/parameters/Reason"}
         - {$ref: "#/components/parameters/Forward"}
         - {$ref: "#/components/parameters/Timeout"}
@@ -2167,7 +2167,7 @@ components:
         key: {type: string}
         id: {type: string, minLength: 1, maxLength: 255, description: "such as the id of a payment"}
         amount: {type: integer, minimum: 1, maximum: 9007199254740991}
-        expires_at: {type: [string, "null"], format: date-time, description: "null means never"}
+        expires_at: {type: string, format: date-time, description: "by default, never"}
         reason: {type: string, maxLength: 256}
     VoidRequest:
       description: "A grant to void"

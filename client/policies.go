@@ -50,7 +50,7 @@ func (c *Client) DeletePolicy(ctx context.Context, name string, opts ...PolicyOp
 	return c.sendWithRetries(ctx, policyRequest(http.MethodDelete, name, "", opts...))
 }
 
-// PurgePolicy deletes a policy together with its buckets and usage. If the policy is already deleted, it deletes what
+// PurgePolicy deletes a policy together with its buckets, usage and credits. If the policy is already deleted, it deletes what
 // is left. It returns once all shards have done so. After [ErrOutcomeUnknown], call it again.
 //
 // Its retries never delete a policy that somebody has created again. A cluster that uses a format below 4 answers with

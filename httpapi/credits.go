@@ -27,23 +27,24 @@ func (b *voidBody) fill(op *operation) error {
 
 type creditBody struct {
 	voidBody
-	Amount    int64           `json:"amount"`
-	ExpiresAt json.RawMessage `json:"expires_at"` // may be null, as in a listing
-	Reason    string          `json:"reason"`
+	Amount    int64   `json:"amount"`
+	ExpiresAt *string `json:"expires_at"`
+	Reason    string  `json:"reason"`
 }
 
 func (b *creditBody) fill(op *operation) error {
 	if err := b.voidBody.fill(op); err != nil {
 		return err
 	}
-	var at *time.Time
-	if b.ExpiresAt != nil && json.Unmarshal(b.ExpiresAt, &at) != nil {
-		return api.NewProblem(api.InvalidRequest, `expires_at is %.60s; use a time such as "2027-12-31T00:00:00Z"`, b.ExpiresAt)
+	if op.Grant.Amount, op.Grant.Reason = b.Amount, b.Reason; b.ExpiresAt == nil {
+		return nil
 	}
-	if op.Grant.Amount, op.Grant.Reason = b.Amount, b.Reason; at != nil {
-		// Rounded up, so that no credit expires early. 0 would mean never.
-		op.Grant.ExpiresAt = min(max(1, at.Add(time.Second-1).Unix()), wire.MaxExpiry)
+	at, err := time.Parse(time.RFC3339, *b.ExpiresAt)
+	if err != nil {
+		return api.NewProblem(api.InvalidRequest, `expires_at is %.60q; use a time such as "2027-12-31T00:00:00Z"`, *b.ExpiresAt)
 	}
+	// Rounded up, so that no credit expires early. 0 would mean never.
+	op.Grant.ExpiresAt = min(max(1, at.Add(time.Second-1).Unix()), wire.MaxExpiry)
 	return nil
 }
 

@@ -131,6 +131,7 @@ func TestBodiesHaveTheFieldsOfTheRequestsInPackageAPI(t *testing.T) {
 	}
 	for _, pair := range [][2]any{
 		{takeBody{}, api.TakeRequest{}}, {batchBody{}, api.BatchRequest{}}, {keyBody{}, api.KeyRequest{}},
+		{creditBody{}, api.CreditRequest{}}, {voidBody{}, api.VoidRequest{}},
 		{refundBody{}, api.RefundRequest{}}, {resetBody{}, api.ResetRequest{}}, {permitBody{}, api.PermitRequest{}},
 		{reservationBody{}, api.ReservationRequest{}}, {budgetsBody{}, api.PeekRequest{}}, {alsoBody{}, api.Budget{}},
 		{commitBody{}, api.SettleRequest{}}, {renewBody{}, api.RenewRequest{}}, {explainBody{}, api.ExplainRequest{}},

@@ -53,7 +53,7 @@ func (h *Handler) purgePolicy(w http.ResponseWriter, r *request) error {
 	h.Limiter.HandOverPolicy(r.Context(), e.policy)
 	if err := h.Catalog.PurgePolicy(r.Context(), e.policy, res.Revision); err != nil {
 		return api.NewProblem(api.OutcomeUnknown,
-			"policy %s is deleted, but some of its buckets and usage may be left: "+
+			"policy %s is deleted, but some of its buckets, usage and credits may be left: "+
 				"%s. Repeat the purge, unless the policy has been created again",
 			e.policy, api.AsProblem(err).Detail)
 	}

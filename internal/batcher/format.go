@@ -25,6 +25,8 @@ func Downgrade(op *wire.Op, active uint8) *api.Problem {
 	switch {
 	case op.Kind == wire.Unblock:
 		what = "unblocking a key"
+	case op.Kind.ChangesCredits():
+		what = "changing credits"
 	case op.KeepUsage:
 		what = "a reset that keeps usage"
 	case op.Budget.Count != 0:

@@ -28,7 +28,7 @@ type Change struct {
 	StartsOn    int64   `json:"starts_on,omitempty"` // likewise
 	Put         int     `json:"put,omitempty"`       // number of overrides in a bulk edit
 	Delete      int     `json:"delete,omitempty"`    // likewise
-	Purge       bool    `json:"purge,omitempty"`     // a deletion includes the buckets and usage
+	Purge       bool    `json:"purge,omitempty"`     // a deletion includes the buckets, usage and credits
 	Reason      string  `json:"reason,omitempty"`    // as given by the caller
 	Token       string  `json:"token,omitempty"`     // name
 	Member      string  `json:"member,omitempty"`    // node id

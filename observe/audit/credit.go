@@ -14,6 +14,5 @@ func (l *Log) Credit(line Line, policy string, op *wire.Op, res *wire.Result, er
 			line.Amount = res.Grant.Voided
 		}
 	}
-	line.SetResult(err)
-	l.Write(line)
+	l.writeOp(line, err)
 }

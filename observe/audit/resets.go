@@ -11,16 +11,20 @@ import (
 )
 
 // Reset writes a line about a reset or an unblock. line says who asked for it and when, and err is its result.
-// Like other changes, one that is rejected for its token gets no line. Nor does one that is sent on to the
-// leader, whose log will have it.
 func (l *Log) Reset(line Line, policy string, op *wire.Op, err error) {
+	line.Action, line.Change = op.Kind.String(), Change{Policy: policy, Key: op.Key, KeepUsage: op.KeepUsage}
+	l.writeOp(line, err)
+}
+
+// writeOp writes the line of an operation. Like other changes, one that is rejected for its token gets no line. Nor does
+// one that is sent on to the leader, whose log will have it.
+func (l *Log) writeOp(line Line, err error) {
 	if err != nil {
 		switch api.AsProblem(err).Code {
 		case api.Unauthorized, api.Forbidden, api.NotLeader:
 			return
 		}
 	}
-	line.Action, line.Change = op.Kind.String(), Change{Policy: policy, Key: op.Key, KeepUsage: op.KeepUsage}
 	line.SetResult(err)
 	l.Write(line)
 }

@@ -92,6 +92,7 @@ func TestOpenAPIHasEveryField(t *testing.T) {
 	}
 	for _, v := range []any{ // these have the same name as their schema
 		api.ResetRequest{}, api.UnblockResponse{},
+		api.CreditRequest{}, api.VoidRequest{}, api.Grant{}, api.CreditResponse{}, api.CreditList{},
 		api.TakeRequest{}, api.BatchRequest{}, api.KeyRequest{}, api.RefundRequest{}, api.Decision{}, api.LimitState{},
 		api.Webhook{}, api.Warning{}, api.WebhookStatus{},
 		api.Commit{}, api.PeekResponse{}, api.RefundResponse{}, api.ResetResponse{}, api.BatchResponse{},

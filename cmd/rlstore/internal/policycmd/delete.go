@@ -32,7 +32,7 @@ func newDelete(a *cli.App) *cobra.Command {
 		}),
 	}
 	o.Register(cmd)
-	cmd.Flags().BoolVar(&purge, "purge", false, "also delete its buckets and usage, even if it is already deleted")
+	cmd.Flags().BoolVar(&purge, "purge", false, "also delete its buckets, usage and credits, even if it is already deleted")
 	return cmd
 }
 
@@ -58,8 +58,8 @@ func runDelete(ctx context.Context, a *cli.App, c *client.Client, o *cli.Confirm
 }
 
 func runPurge(ctx context.Context, a *cli.App, c *client.Client, o *cli.Confirmation, name string) error {
-	what := "This deletes all buckets and usage that the deleted policy " + name + " has left."
-	done := "there is no policy " + name + "; any buckets and usage that it had left are deleted"
+	what := "This deletes all buckets, usage and credits that the deleted policy " + name + " has left."
+	done := "there is no policy " + name + "; any buckets, usage and credits that it had left are deleted"
 	var options []client.PolicyOption
 	switch _, err := c.Policy(ctx, name); {
 	case errors.Is(err, client.ErrUnknownPolicy):
@@ -67,11 +67,11 @@ func runPurge(ctx context.Context, a *cli.App, c *client.Client, o *cli.Confirma
 	case err != nil:
 		return err
 	default:
-		what = fmt.Sprintf("This deletes policy %s with all its buckets and usage. %s "+
+		what = fmt.Sprintf("This deletes policy %s with all its buckets, usage and credits. %s "+
 			"Later takes that use it will fail.", name, recentUseText(ctx, c, name))
-		done = "deleted policy " + name + " with its buckets and usage; later takes that use it will fail"
+		done = "deleted policy " + name + " with its buckets, usage and credits; later takes that use it will fail"
 	}
-	if err := a.Confirm(o, what+" Only a backup can bring the usage back."); err != nil {
+	if err := a.Confirm(o, what+" Only a backup can bring them back."); err != nil {
 		return err
 	}
 	if err := c.PurgePolicy(ctx, name, options...); err != nil {
