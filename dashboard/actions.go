@@ -31,7 +31,9 @@ func changeKey(req *pageRequest) (any, error) {
 			Cost: new(req.formInt("cost")), RequestID: req.FormValue("request_id"),
 		}
 		_, err = req.send(http.MethodPost, "/v1/refund", refund)
-	case "override":
+	case "credit":
+		action, err = addCredits(req, name, key)
+	case "override", "plan":
 		err = saveOverride(req, name, key)
 	default:
 		err = api.NewProblem(api.InvalidRequest, "the form has no action; reload the page")
@@ -61,7 +63,7 @@ func confirmReset(req *pageRequest, target api.KeyRequest) (any, error) {
 	return b, nil
 }
 
-// saveOverride gives a key the action or the limits in its form.
+// saveOverride gives a key the plan, the action or the limits in its form.
 func saveOverride(req *pageRequest, policy, key string) error {
 	if strings.Contains(policy, "?") { // send would treat the rest as a query
 		return api.NewProblem(api.UnknownPolicy, "there is no policy %.140q", policy)
@@ -79,7 +81,9 @@ func saveOverride(req *pageRequest, policy, key string) error {
 		}
 	}
 	var err error
-	if o.Action == "" {
+	if req.FormValue("action") == "plan" {
+		o.Plan, o.StartsOn = req.FormValue("plan"), req.formInt("starts_on")
+	} else if o.Action == "" {
 		o.Limits, err = formLimits(req)
 	}
 	if err == nil {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/util/safetext"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -35,11 +36,13 @@ func templateFuncs(keyLength int) template.FuncMap {
 		"amounts": formatAmounts, "millis": describe.DurationMS, "list": describe.And[string],
 		"blocks": describe.Blocks, "signed": func(n uint64) int64 { return int64(min(n, math.MaxInt64)) },
 
-		"gib":     func(bytes uint64) string { return groupDigits(fmt.Sprintf("%.1f GiB", float64(bytes)/(1<<30))) },
-		"percent": func(p float64) string { return fmt.Sprintf("%.3f%%", p) },
-		"today":   func() string { return time.Now().UTC().Format(time.DateOnly) },
-		"time":    func(t time.Time) string { return t.UTC().Format("Jan 2, 15:04:05") },
-		"parse":   func(s string) (time.Time, error) { return time.Parse(time.RFC3339, s) },
+		"planLimits": func(p api.Policy, plan string) []api.Limit { return policy.PlanLimits(&p, plan) },
+		"spaced":     strings.NewReplacer(",", ", ").Replace,
+		"gib":        func(bytes uint64) string { return groupDigits(fmt.Sprintf("%.1f GiB", float64(bytes)/(1<<30))) },
+		"percent":    func(p float64) string { return fmt.Sprintf("%.3f%%", p) },
+		"today":      func() string { return time.Now().UTC().Format(time.DateOnly) },
+		"time":       func(t time.Time) string { return t.UTC().Format("Jan 2, 15:04:05") },
+		"parse":      func(s string) (time.Time, error) { return time.Parse(time.RFC3339, s) },
 		"json": func(v any) (string, error) {
 			b, err := json.Marshal(v)
 			return string(b), err
@@ -136,6 +139,14 @@ func describeLimit(l api.Limit) string {
 	if l.Enforcement == api.EnforcementShadow {
 		l.Enforcement = ""
 		return describeLimit(l) + " (on trial)"
+	}
+	if l.Credits {
+		l.Credits = false
+		return describeLimit(l) + ", then credits"
+	}
+	if share := l.Headroom; share != "" {
+		l.Headroom = ""
+		return describeLimit(l) + ", with " + share + " headroom"
 	}
 	rate := formatAmounts(l.Unit, l.Rate)
 	switch t := wire.TraitsOf(l); {

@@ -30,6 +30,10 @@ type bucket struct {
 	Problem   *api.Problem
 	RequestID string // so that submitting a form twice refunds only once
 
+	Wallet        api.CreditList
+	CreditProblem *api.Problem
+	GrantID       string // so that submitting a form twice adds only once
+
 	Histories      []history
 	HistoryProblem *api.Problem
 	HasOverflow    bool // the histories may lack tokens that were charged to overflow buckets
@@ -61,7 +65,11 @@ func (b *bucket) explain(req *pageRequest, key string) {
 	if err := req.sendJSON(http.MethodPost, "/v1/explain", body, &b.Explanation); err != nil {
 		b.Problem = api.AsProblem(err)
 	} else if b.Override != nil && b.Override.Action == "" {
-		b.OwnLimits = b.Override.Limits
+		part := b.policy
+		if b.Anonymous {
+			part = policy.AnonymousPart(part)
+		}
+		b.OwnLimits = policy.InheritedLimitsOf(part, b.Override)
 	}
 	b.Limits = slices.DeleteFunc(b.Limits, func(l api.LimitState) bool { // the page says it in words
 		return l.Name == api.BlockLimit || l.Name == api.DenyLimit
@@ -72,14 +80,15 @@ func (b *bucket) explain(req *pageRequest, key string) {
 	}
 }
 
-// OverrideLimits returns the limits that the override form starts from. A new override has no keep of its own, so
-// that it follows the policy's.
+// OverrideLimits returns the limits that the override form starts from. They leave out what they can inherit, so that they
+// follow the policy.
 func (b *bucket) OverrideLimits() []api.Limit {
+	if b.Override != nil && b.Override.Limits != nil {
+		return b.Override.Limits
+	}
 	limits := slices.Clone(b.OwnLimits)
-	if b.Override == nil || b.Override.Action != "" {
-		for i := range limits {
-			limits[i].Keep = 0
-		}
+	for i := range limits {
+		limits[i].Keep, limits[i].Headroom = 0, ""
 	}
 	return limits
 }
@@ -101,7 +110,7 @@ func (b *bucket) HasShadowLimit() bool {
 // expires, or a week from today if there is no override.
 func (b *bucket) LastDay() string {
 	left := 7 * 24 * time.Hour
-	if b.Override != nil {
+	if o := b.Override; o != nil && (o.Plan == "" || o.ExpiresInMS > 0) { // a permanent override would replace the plan
 		left = wire.SpanOfMillis(b.Override.ExpiresInMS).Duration()
 	}
 	if left == 0 {
@@ -120,14 +129,15 @@ func (b *bucket) KeepsUsage() bool {
 // key was.
 func (b *bucket) hasTraces() bool {
 	spent := b.Source != api.SourceOverflow && slices.ContainsFunc(b.Levels(), func(l level) bool {
-		return l.Own != nil && (l.Used > 0 || l.Remaining < l.Limit)
+		return l.Own != nil && (l.Used > 0 || l.Remaining+l.Headroom < l.Limit)
 	})
-	return spent || b.BlockedForMS > 0 || b.Histories != nil
+	return spent || b.BlockedForMS > 0 || b.Histories != nil || len(b.Wallet.Grants) > 0
 }
 
 // needsCard reports whether the page has more to say about the bucket than that nothing is known.
 func (b *bucket) needsCard() bool {
-	return b.Seen || b.Problem != nil || b.HistoryProblem != nil || !b.Passes || b.Source == api.SourceOverflow ||
+	return b.Seen || b.Problem != nil || b.HistoryProblem != nil || b.CreditProblem != nil ||
+		!b.Passes && !b.NeedsTopUp() || b.Source == api.SourceOverflow ||
 		b.Override != nil && !b.Anonymous
 }
 
@@ -138,7 +148,16 @@ type keyData struct {
 	Unseen    []string  // the other policies
 	Unchecked int       // how many policies were not searched; see maxPolicies
 	Denials   denialTable
-	Similar   *search // set if nothing is known about the key, which may be only a part of one
+	Similar   *search   // set if nothing is known about the key, which may be only a part of one
+	Customer  *customer // set if the key may be the tag of others
+}
+
+// Tag returns the key's tag, or "" if it has none.
+func (d keyData) Tag() string {
+	if tag := api.Tag(d.Key); tag != d.Key {
+		return tag
+	}
+	return ""
 }
 
 // keyPage looks a key up in the first maxPolicies policies, and in the one that the visitor has chosen.
@@ -167,6 +186,7 @@ func keyPage(req *pageRequest) (any, error) {
 	for _, b := range buckets {
 		calls.Go(func() error {
 			b.explain(req, data.Key)
+			b.loadCredits(req, data.Key)
 			return nil
 		})
 	}
@@ -204,6 +224,11 @@ func keyPage(req *pageRequest) (any, error) {
 			data.Buckets = append(data.Buckets, b)
 		case !b.Anonymous:
 			data.Unseen = append(data.Unseen, b.Name)
+		}
+	}
+	if tag := strings.Trim(data.Key, "{} "); chosen == "" && tag != "" && !strings.ContainsAny(tag, "{}") {
+		if data.Customer, err = findCustomer(req, tag, list, glanceTime); err != nil {
+			return nil, err
 		}
 	}
 	if text := strings.TrimSpace(data.Key); !known && chosen == "" && text != "" {

@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -15,6 +16,8 @@ type level struct {
 	Used        int64      // as on the usage page
 	Unconfirmed int64      // in the current window
 	Own         *api.Limit // nil for a limit of the pool
+	Headroom    int64      // it is not part of Remaining
+	Credits     *int64     // the part of Remaining that is credits; nil for a limit without them
 	kept        bool       // Used comes from the record of usage, and covers the same window as the limit
 	leased      bool       // leases may hold some of the missing tokens
 	outlasts    bool       // the limit won't be full when the current window ends
@@ -23,7 +26,7 @@ type level struct {
 // Levels returns the key's limits, followed by those of the pool.
 func (b *bucket) Levels() (levels []level) {
 	for i, state := range b.Limits {
-		l := level{LimitState: state, Used: state.Limit - state.Remaining}
+		l := level{LimitState: state, Used: state.Limit - state.Remaining, Headroom: b.Headroom[state.Name]}
 		l.leased = b.policy.Mode == api.ModeLeased || b.policy.Mode == api.ModeAuto
 		l.outlasts = state.RetryAfterMS > 0 && state.ResetAfterMS > state.RetryAfterMS
 		if state.Used != nil { // a node of an older release doesn't say
@@ -31,7 +34,10 @@ func (b *bucket) Levels() (levels []level) {
 		}
 		if i < len(b.OwnLimits) {
 			l.Own = &b.OwnLimits[i]
-			l.kept = l.Own.Keep > 0 || slices.ContainsFunc(b.policyLimits, func(p api.Limit) bool {
+			if l.Own.Credits {
+				l.Credits = new(min(l.Remaining, *cmp.Or(b.Credits, new(int64))))
+			}
+			l.kept = b.hasOwnKeep(i) || slices.ContainsFunc(b.policyLimits, func(p api.Limit) bool {
 				return p.Name == l.Name && p.Keep > 0 && p.Per == l.Own.Per
 			})
 		}
@@ -46,6 +52,19 @@ func (b *bucket) Levels() (levels []level) {
 		levels = append(levels, l)
 	}
 	return levels
+}
+
+// hasOwnKeep reports whether limit i has keep without inheriting it.
+func (b *bucket) hasOwnKeep(i int) bool {
+	return b.Override != nil && i < len(b.Override.Limits) && b.Override.Limits[i].Keep > 0
+}
+
+// Bar returns l with all that the key can use as its Limit.
+func (l level) Bar() level {
+	if l.Credits != nil {
+		l.Limit = l.Used + l.Remaining + l.Headroom
+	}
+	return l
 }
 
 // UsedUpLimit returns the name of an enforced limit that has nothing left, or "".
@@ -66,7 +85,10 @@ func (b *bucket) Unit() string {
 
 // Remark explains why what is used and what is left don't add up to the limit. It returns "" if they do.
 func (l level) Remark() string {
-	if l.Own == nil {
+	if l.Headroom > 0 {
+		return fmt.Sprintf("The last %s are kept for requests with priority, and don't count as left.", formatAmounts(l.Unit, l.Headroom))
+	}
+	if l.Own == nil || l.Credits != nil {
 		return ""
 	}
 	amount := func(n int64) string { return formatAmounts(l.Unit, n) }

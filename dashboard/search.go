@@ -33,6 +33,7 @@ type search struct {
 	Unfinished []string // the policies that an error or searchTime has cut short
 	Unchecked  int      // how many policies were left out; see maxPolicies
 
+	tag   string                 // if set, a key must have it
 	found map[[2]string][]string // by key and policy
 }
 
@@ -59,30 +60,44 @@ func searchPage(req *pageRequest) (any, error) {
 
 // findKeys searches the policies in list. If only isn't "", it also ignores the takes and denials of other policies.
 func findKeys(req *pageRequest, text, only string, list api.PolicyList) (*search, error) {
-	s := &search{Text: text, Unchecked: list.Total - len(list.Policies), found: map[[2]string][]string{}}
-	if err := s.readActivity(req, only); err != nil {
-		return nil, err
-	}
-	req, cancel := req.within(searchTime)
-	defer cancel()
-	for _, p := range list.Policies {
-		if req.Context().Err() != nil || cmp.Or(s.readUsage(req, &p), s.readOverrides(req, p.Name)) != nil {
-			s.Unfinished = append(s.Unfinished, p.Name)
-		}
-	}
-	ids := slices.SortedFunc(maps.Keys(s.found), func(a, b [2]string) int {
-		return cmp.Or(cmp.Compare(len(a[0]), len(b[0])), slices.Compare(a[:], b[:]))
-	})
+	s := &search{Text: text}
+	ids, err := s.run(req, only, list, searchTime)
 	s.HasMore = s.HasMore || len(ids) > maxMatches
 	for _, id := range ids[:min(maxMatches, len(ids))] {
 		s.Matches = append(s.Matches, match{id[0], id[1], s.found[id]})
 	}
-	return s, nil
+	return s, err
+}
+
+// run fills s.found, and returns its keys, the shortest first.
+func (s *search) run(req *pageRequest, only string, list api.PolicyList, timeout time.Duration) ([][2]string, error) {
+	s.Unchecked, s.found = list.Total-len(list.Policies), map[[2]string][]string{}
+	if err := s.readActivity(req, only); err != nil {
+		return nil, err
+	}
+	req, cancel := req.within(timeout)
+	defer cancel()
+	for _, p := range list.Policies {
+		if req.Context().Err() != nil || cmp.Or(s.readCredits(req, &p), s.readUsage(req, &p)) != nil {
+			s.Unfinished = append(s.Unfinished, p.Name)
+		}
+	}
+	for _, p := range list.Policies { // these come last, because a million plans take long to read
+		if s.readOverrides(req, p.Name) != nil && !slices.Contains(s.Unfinished, p.Name) {
+			s.Unfinished = append(s.Unfinished, p.Name)
+		}
+	}
+	return slices.SortedFunc(maps.Keys(s.found), func(a, b [2]string) int {
+		return cmp.Or(cmp.Compare(len(a[0]), len(b[0])), slices.Compare(a[:], b[:]))
+	}), nil
 }
 
 // add notes a key, if it matches.
 func (s *search) add(key, policy, source string) {
 	id := [2]string{key, policyOf(policy)}
+	if s.tag != "" && api.Tag(key) != s.tag {
+		return
+	}
 	if strings.Contains(strings.ToLower(key), strings.ToLower(s.Text)) && !slices.Contains(s.found[id], source) {
 		s.found[id] = append(s.found[id], source)
 	}
@@ -111,6 +126,9 @@ func (s *search) readUsage(req *pageRequest, p *api.Policy) error {
 	for _, name := range names {
 		var list api.UsageList
 		query := url.Values{"policy": {name}, "search": {s.Text}, "window": {api.WindowAll}}
+		if s.tag != "" {
+			query.Set("limit", fmt.Sprint(api.MaxUsageRows))
+		}
 		if err := req.get("/v1/usage?"+query.Encode(), &list); err != nil {
 			return err
 		}

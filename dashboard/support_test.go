@@ -28,6 +28,8 @@ func TestSupportPages(t *testing.T) {
 		"bars":        checkBarsShowWhatIsUsed,
 		"numbers":     checkNumbersHaveOneFormat,
 		"webhooks":    checkWaitingWebhooksShow,
+		"billing":     checkSupportChangesPlansAndAddsCredits,
+		"customer":    checkATagShowsTheWholeCustomer,
 		"debts":       checkDebtsAreExplained,
 		"unconfirmed": checkUnconfirmedTokensShow,
 	} {

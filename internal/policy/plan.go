@@ -82,3 +82,8 @@ func supportedPlans(p *api.Policy) error {
 	}
 	return nil
 }
+
+// InheritedLimitsOf is like [LimitsOf], with all that the limits inherit from p.
+func InheritedLimitsOf(p *api.Policy, o *api.Override) []api.Limit {
+	return overrideLimits(p, LimitsOf(p, o), 4)
+}
