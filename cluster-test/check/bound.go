@@ -150,7 +150,7 @@ func (n *count) admit(p *place) (excess int64) {
 	if p.Op.Kind == wire.Lease {
 		tokens = a.Granted
 	}
-	if tokens == 0 || n.Shadow { // the limit is skipped, or denies nothing
+	if tokens == 0 || n.Shadow || n.Credits { // the limit is skipped, denies nothing, or is left to the till
 		return 0
 	}
 	if n.Algorithm != wire.TokenBucket {

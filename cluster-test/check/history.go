@@ -37,6 +37,11 @@ type Op struct {
 	Overdraw  bool
 	KeepUsage bool   // of a reset
 	Receipt   string // of a refund, as text
+	Priority  bool
+	Grant     *wire.Grant // to add or void
+	// Also has the further budgets of the request. Each is also in the history, with its own part of a receipt and of the
+	// answer.
+	Also []*Op
 	// Costs overrides Cost for the named limits. Check supports it only for takes, refunds and imports.
 	Costs map[string]int64
 	// Hold is the 16-byte id of the hold. It is nil if the store chose it; then the answer has it.
@@ -60,6 +65,9 @@ type Op struct {
 	Answer  *oracle.Answer
 }
 
+// Budgets returns op and its further budgets.
+func (op *Op) Budgets() []*Op { return append([]*Op{op}, op.Also...) }
+
 // Forever is the Return of a request without an answer.
 const Forever = math.MaxInt64
 
@@ -75,9 +83,10 @@ type Edit struct {
 
 // History is everything that callers saw in a run.
 type History struct {
-	Ops      []*Op
-	Edits    []*Edit
-	Listings []*Listing
+	Ops        []*Op
+	Edits      []*Edit
+	Listings   []*Listing
+	Statements []*Statement
 
 	// Reported is a time by which all living processes had reported what they had decided from memory, or 0.
 	Reported int64
@@ -88,9 +97,15 @@ type History struct {
 // Counts returns how many operations have each outcome, how many answers have each source, and how many
 // listings there are.
 func (h *History) Counts() map[string]int {
-	counts := map[string]int{"listings": len(h.Listings)}
+	counts := map[string]int{"listings": len(h.Listings), "statements": len(h.Statements)}
 	for _, op := range h.Ops {
 		counts[string(op.Outcome)]++
+		if op.Outcome == Done && op.Grant != nil {
+			counts[op.Kind.String()]++
+		}
+		if op.Outcome == Done && op.Also != nil && op.Answer.Allowed {
+			counts["allowed with also"]++
+		}
 		if op.Code == api.TooManyRequests {
 			counts["over quota"]++
 		}
@@ -142,7 +157,7 @@ func (op *Op) placed() bool {
 
 // namesNoPlace reports whether no answer to this kind of operation names a place.
 func (op *Op) namesNoPlace() bool {
-	return op.Kind == wire.Reset || op.Kind == wire.Unblock || op.Kind == wire.SetUsed
+	return op.Kind == wire.Reset || op.Kind == wire.Unblock || op.Kind == wire.SetUsed || op.Kind.ChangesCredits()
 }
 
 // offLog reports whether the operation was decided without the log.

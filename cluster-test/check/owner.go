@@ -1,6 +1,7 @@
 package check
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 
@@ -72,9 +73,12 @@ func (p *place) unowned() []*place {
 	return ps
 }
 
-// holdKey identifies all attempts of an operation on a reservation or a permit. It is "" for other operations. Nodes
-// may change the first two bytes of the id.
+// holdKey identifies all attempts of an operation on a reservation, a permit or a grant. It is "" for other operations.
+// Nodes may change the first two bytes of a hold's id.
 func (p *place) holdKey() string {
+	if op := p.Op; op.Grant != nil {
+		return fmt.Sprintln(op.Kind, op.Set.Policy, op.Key, *op.Grant)
+	}
 	if kind := p.Op.Kind; kind.ActsOnHold() || kind == wire.Reserve || kind == wire.Acquire {
 		return kind.String() + string(p.Op.Hold[2:])
 	}
@@ -83,6 +87,9 @@ func (p *place) holdKey() string {
 
 // holdKey is also "" if the caller doesn't know the id.
 func (op *Op) holdKey() string {
+	if op.Grant != nil {
+		return fmt.Sprintln(op.Kind, op.Policy, op.Key, *op.Grant)
+	}
 	if op.Hold == nil || op.Kind == wire.Lease {
 		return ""
 	}
@@ -111,19 +118,21 @@ func (p *place) mayBeAttemptOf(op *Op) bool {
 	return op.Call <= p.late && op.cost() == p.Op.Cost && (!hasTTL || op.ttl() == p.Op.TTL)
 }
 
-// checkHoldOpsLogged finds answered renewals and releases that are in no log.
+// checkHoldOpsLogged finds answered renewals, releases and changes of credits that are in no log.
 func (c *checker) checkHoldOpsLogged(places []*place) {
 	byHold := map[string][]*place{}
 	for _, p := range places {
-		if p.Op.Kind.ActsOnHold() && p.Verdict != oracle.Failed && p.Verdict != oracle.Replayed {
+		if p.holdKey() != "" && p.Verdict != oracle.Failed && p.Verdict != oracle.Replayed {
 			byHold[p.holdKey()] = append(byHold[p.holdKey()], p)
 		}
 	}
 	for _, op := range c.History.Ops {
-		if !op.Kind.ActsOnHold() || op.Outcome != Done || op.placed() {
+		if !op.Kind.ActsOnHold() && op.Grant == nil || op.Outcome != Done || op.placed() {
 			continue
 		}
-		isAttempt := func(p *place) bool { return p.mayBeAttemptOf(op) && op.Return >= p.early }
+		isAttempt := func(p *place) bool {
+			return p.mayBeAttemptOf(op) && op.Return >= p.early && (op.Grant == nil || op.Answer.SameGrant(p.Answer))
+		}
 		if !slices.ContainsFunc(byHold[op.holdKey()], isAttempt) {
 			c.add(LostCharge, "%s was answered, but no log has it between its call and its return", op)
 		}

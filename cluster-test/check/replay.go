@@ -8,6 +8,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cluster-test/oracle"
 	"github.com/rlstore/rlstore/fsm"
+	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -47,7 +48,7 @@ func (c *checker) replayAll() (ok bool) {
 // replay applies a log to a state machine, so that there are replies for all operations, even if they never
 // reached a caller. The oracle checks these replies, and the callers' answers must be equal to them.
 func (c *checker) replay(id uint32, s *shard, log []Entry) error {
-	s.model.TrustQuota = true
+	s.model.TrustQuota, s.model.ListGrants = true, s.listGrants
 	s.machine.SetObserver(s.model)
 	checkStalePeeks := func(index uint64) {
 		for _, op := range c.staleAt[position{shard: id, index: index}] {
@@ -75,6 +76,15 @@ func (c *checker) replay(id uint32, s *shard, log []Entry) error {
 	}
 	dateAppends(s.history)
 	return nil
+}
+
+func (s *shard) listGrants(of oracle.BucketName) (grants []api.Grant) {
+	set := &policy.Set{LimitSet: wire.LimitSet{Policy: of.Policy}}
+	set.Encoded = wire.AppendLimitSet(nil, &set.LimitSet)
+	for stripe := range fsm.UsageStripes {
+		grants = append(grants, s.machine.ReadCredits(set, of.Key, 0, stripe).Grants...)
+	}
+	return grants
 }
 
 // apply applies an entry to a shard's machine and model. After a fork, it adds the child to shards.
@@ -129,7 +139,7 @@ func (c *checker) checkAnswer(op *Op, p *place) {
 	default:
 		if diff := op.Answer.Diff(p.Answer, p.Commit.TimeNS, op.Kind == wire.Peek); diff != "" {
 			c.add(WrongAnswer, "%s at %s: %s", op, op.position(), diff)
-		} else if op.Answer.Receipt != p.Answer.Receipt {
+		} else if op.Answer.Receipt != p.Answer.Receipt && op.Kind != wire.Peek {
 			c.add(WrongAnswer, "%s at %s: the receipt is %q, want %q", op, op.position(), op.Answer.Receipt, p.Answer.Receipt)
 		}
 	}
@@ -149,7 +159,7 @@ func (op *Op) is(l *oracle.Op) bool {
 			return false
 		}
 	}
-	return op.Kind == l.Kind && op.Policy == l.Set.Policy && op.Key == l.Key &&
+	return op.Kind == l.Kind && op.Policy == l.Set.Policy && op.Key == l.Key && op.Priority == l.Priority &&
 		op.price() == l.Price() && op.RequestID == l.RequestID && op.Receipt == l.Receipt.Text()
 }
 

@@ -29,6 +29,7 @@ type Till struct {
 type Sale struct {
 	*Op                   // without an Answer, it may have been decided from memory
 	Meters []oracle.Meter // of its key
+	Limit  *oracle.Limit  // the first of its key; only for [Till.CheckAdmissions]
 	// It was decided between these times of day, by the store's clock.
 	From, To int64
 	// The store has learned of it between these times, by the recorder's clock. Late is Forever if it may never have.
@@ -141,6 +142,7 @@ func (t *Till) story(key string, l *Listing) (text string) {
 			text    any
 		}{
 			{len(s.Costs) > 0, s.Costs}, {s.Overdraw, "overdraw"}, {s.KeepUsage, "keep_usage"}, {s.Off, "off"},
+			{s.Priority, "priority"}, {s.Grant != nil, s.Grant}, {a.Credits != 0, fmt.Sprint("credits ", a.Credits)},
 			{s.Kind == wire.Reserve && !a.Allowed, "denied"},
 			{s.Node != "", s.Node}, {a.Revision != 0, fmt.Sprint("revision ", a.Revision)},
 			{a.Receipt+s.Receipt != "", a.Receipt + s.Receipt}, {s.holdID() != nil, fmt.Sprintf("hold %x", s.holdID())},

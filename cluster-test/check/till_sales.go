@@ -5,6 +5,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cluster-test/oracle"
@@ -15,7 +16,7 @@ import (
 // day of the store's decisions, and the answers that were lost. checkOwners makes sure that each of those belongs to a
 // request with an unknown outcome, or to a take that was then decided elsewhere.
 
-// checkUsage compares each listing with the till of its policy.
+// checkUsage compares each listing with the till of its policy, and checks credits and headroom.
 func (c *checker) checkUsage() {
 	tills := map[string]*Till{}
 	for _, l := range c.History.Listings {
@@ -24,7 +25,23 @@ func (c *checker) checkUsage() {
 		}
 		c.Violations = append(c.Violations, tills[l.Policy].Check(l, c.latestTimeOfDay)...)
 	}
+	earliest, guarded := c.latestTimeOfDay, map[string]bool{}
+	for _, p := range c.places {
+		earliest = min(earliest, p.TimeOfDay())
+		if set := p.Op.Set; set.Meters != nil && (set.Limits[0].Credits || set.Limits[0].Headroom(false) > 0) {
+			guarded[set.Policy] = true
+		}
+	}
+	for policy := range guarded {
+		c.Violations = append(c.Violations, c.newTill(policy).CheckAdmissions()...)
+	}
+	for _, s := range c.History.Statements {
+		c.Violations = append(c.Violations, s.Check(c.History.Ops, earliest, c.latestTimeOfDay+int64(idleTime))...)
+	}
 }
+
+// idleTime is how far the time of day of a listing may be ahead of the last entry.
+const idleTime = 5 * time.Second
 
 func (c *checker) newTill(policy string) *Till {
 	till, waiting := &Till{}, map[string][]*Sale{}
@@ -63,7 +80,7 @@ func (c *checker) salesOfStore(policy string) (sales []*Sale) {
 		}
 		set := cmp.Or(c.decidedBy(p), p.Op.Set)
 		op := p.told(set)
-		if op.Key = cmp.Or(op.Key, key); op.Kind == wire.Reserve && op.Answer.Allowed {
+		if op.Key = cmp.Or(p.Op.Key, key); op.Kind == wire.Reserve && op.Answer.Allowed {
 			reserved[p.Op.Hold] = op.Key
 		}
 		inCatalog := cmp.Or(c.catalog.Set(set.Policy, op.Key, set.Revision), set) // it has meters in any format
@@ -73,6 +90,9 @@ func (c *checker) salesOfStore(policy string) (sales []*Sale) {
 			Off:         set.Off || acts || p.Answer != nil && p.Answer.Source == api.SourceOff,
 			MayOverflow: op.Answer.Overflowed(),
 		})
+		if len(inCatalog.Limits) > 0 {
+			sales[len(sales)-1].Limit = &inCatalog.Limits[0]
+		}
 	}
 	return sales
 }
@@ -89,6 +109,7 @@ func (p *place) told(set *oracle.LimitSet) *Op {
 	op := &Op{
 		Kind: p.Op.Kind, Key: p.Op.Key, Cost: p.Op.Cost, Costs: maps.Collect(wire.Costs(p.Op.Price().Costs).All()),
 		Overdraw: p.Op.Overdraw, KeepUsage: p.Op.KeepUsage, Receipt: p.Op.Receipt.Text(), Answer: &a,
+		Policy: set.Policy, Priority: p.Op.Priority, Grant: p.Op.Grant,
 	}
 	if op.Kind.ActsOnHold() {
 		op.Hold = p.Op.Hold[:]

@@ -33,6 +33,7 @@ const (
 	Starved          Kind = "starved"           // a caller was rejected because of what others use
 	WrongSource      Kind = "wrong-source"      // the policy doesn't allow how a take was decided
 	WrongUsage       Kind = "wrong-usage"       // a listing differs from what callers were served
+	WrongCredits     Kind = "wrong-credits"     // grants, balances and usage don't add up
 	EditsInverted    Kind = "edits-inverted"    // a later edit has an earlier revision
 	MalformedHistory Kind = "malformed-history" // the record of an operation makes no sense
 )

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"math"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -21,10 +22,13 @@ type Answer struct {
 	Limits       []api.LimitState
 	WaitMS       int64
 	Shadowed     bool
-	Refunded     int64  // of a refund
-	Granted      int64  // of a lease
-	Hold         []byte // id of a new reservation or permit
-	Receipt      string // of a take, as text
+	Refunded     int64      // of a refund, or NotTold
+	Granted      int64      // of a lease
+	Hold         []byte     // id of a new reservation or permit
+	Receipt      string     // of a take, as text
+	Credits      int64      // the balance
+	Grant        *api.Grant // that was added or voided, without its key
+	Budgets      []*Answer  // of a request with several; the history has an answer for each instead
 	Duplicate    bool
 	Revision     uint64
 	// Source says how a take was decided; "" means store. If it was spent from a lease, Commit is the place of
@@ -42,6 +46,14 @@ type Answer struct {
 	denied  bool // unlike a peek, which isn't allowed either
 }
 
+// NotTold stands for what a budget was refunded if the answer describes another one.
+const NotTold = -1
+
+// SameGrant reports whether two answers to a change of credits are equal.
+func (a *Answer) SameGrant(o *Answer) bool {
+	return fmt.Sprint(a.Grant) == fmt.Sprint(o.Grant) && a.Credits == o.Credits && a.Duplicate == o.Duplicate
+}
+
 // Overflowed reports whether an overflow bucket has decided.
 func (a *Answer) Overflowed() bool { return a.Source == api.SourceOverflow }
 
@@ -57,7 +69,7 @@ func AnswerOf(res *wire.Result, reply *wire.Reply) *Answer {
 	a := &Answer{
 		Allowed:  res.Status == wire.StatusAllowed || res.Status == wire.StatusLeased || res.Status == wire.StatusHeld,
 		Refunded: res.Refunded, Duplicate: res.Duplicate, Shadowed: res.Shadowed, WaitMS: int64(res.WaitUS+999) / 1000,
-		Receipt: res.Receipt.Text(), denied: res.Status == wire.StatusDenied,
+		Receipt: res.Receipt.Text(), denied: res.Status == wire.StatusDenied, Credits: res.Credits,
 	}
 	if res.Status == wire.StatusReset {
 		return a
@@ -69,6 +81,9 @@ func AnswerOf(res *wire.Result, reply *wire.Reply) *Answer {
 		a.Committed, a.Given, a.Charged = res.Hold.Committed, res.Hold.Refunded, res.Hold.Charged
 		return a
 	case wire.StatusReleased, wire.StatusRenewed:
+		return a
+	case wire.StatusGrant:
+		a.Grant = new(res.Grant.API(""))
 		return a
 	case wire.StatusHeld:
 		a.Hold = bytes.Clone(res.Hold.ID[:])
@@ -128,6 +143,7 @@ func (a *Answer) Diff(want *Answer, time uint64, list bool) string {
 		{"retry_after_ms", a.RetryAfterMS, expectedMillis(a.RetryAfterMS, want.RetryAfterMS)},
 		{"reset_after_ms", a.ResetAfterMS, expectedMillis(a.ResetAfterMS, want.ResetAfterMS)},
 		{"refunded", a.Refunded, want.Refunded},
+		{"credits", a.Credits, want.Credits},
 		{"granted", a.Granted, want.Granted},
 		{"committed", a.Committed, want.Committed},
 		{"given back", a.Given, want.Given},
@@ -136,9 +152,12 @@ func (a *Answer) Diff(want *Answer, time uint64, list bool) string {
 		{"shadowed", a.Shadowed, want.Shadowed},
 		{"time_ns", a.Commit.TimeNS, time},
 	} {
-		if f.got != f.want {
+		if f.got != f.want && (f.name != "refunded" || a.Refunded != NotTold) {
 			return fmt.Sprintf("%s is %v, want %v", f.name, f.got, f.want)
 		}
+	}
+	if !reflect.DeepEqual(a.Grant, want.Grant) {
+		return fmt.Sprintf("the grant is %+v, want %+v", a.Grant, want.Grant)
 	}
 	if !bytes.Equal(a.Hold, want.Hold) {
 		return fmt.Sprintf("the id of the hold is %x, want %x", a.Hold, want.Hold)

@@ -156,7 +156,7 @@ func (t *trial) take(op *Op, b *bucket) outcome {
 		return fail(api.PermitRequired)
 	case tooHigh && !b.set.shadow:
 		return fail(api.CostExceedsBurst)
-	case tooHigh && !cost.exceedsBurst(b.set):
+	case tooHigh && !b.neverAdmits(cost):
 		return b.refuse(cost, op.maxWait)
 	}
 	out, charged := b.take(op)

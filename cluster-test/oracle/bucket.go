@@ -22,6 +22,8 @@ type bucket struct {
 	holds []*hold // including expired ones that are not settled yet
 
 	blockedFor uint64 // nanoseconds, for the key of the current operation
+	priority   bool   // of that operation
+	wallet     wallet // a copy of the key's; only [model.load] sets it
 
 	edited     bool // it or its pool has adopted new limits since it was stored
 	renumbered bool // and these are a newer revision with other numbers for one of its limits, or other meters
@@ -124,7 +126,7 @@ func (b *bucket) left(i int) int64 {
 // admits reports whether the key isn't blocked, and each limit that decides has enough permits or tokens.
 func (b *bucket) admits(cost Price) bool {
 	for i := range b.set.Limits {
-		if want := cost.Of(&b.set.Limits[i]); want > 0 && b.left(i) < want && b.set.Limits[i].decides() {
+		if want := cost.Of(&b.set.Limits[i]); want > 0 && b.usable(i) < want && b.set.Limits[i].decides() {
 			return false
 		}
 	}
@@ -137,6 +139,8 @@ func (b *bucket) charge(cost Price, wait uint64) bool {
 	for i, v := range b.levels {
 		switch l := &b.set.Limits[i]; {
 		case cost.Of(l) == 0:
+		case l.Credits:
+			b.spendWithCredits(cost.Of(l), b.at.wall)
 		case l.decides():
 			ok = l.spend(v, b.at, cost.Of(l), wait) && ok
 		case b.left(i) >= cost.Of(l):
@@ -148,8 +152,7 @@ func (b *bucket) charge(cost Price, wait uint64) bool {
 
 // untilAffords returns the nanoseconds until limit i allows cost, or until it is full if cost exceeds its burst.
 func (b *bucket) untilAffords(i int, cost Price) uint64 {
-	l := &b.set.Limits[i]
-	return b.until(i, min(cost.Of(l), l.Burst))
+	return b.untilUsable(i, cost.Of(&b.set.Limits[i]))
 }
 
 // longestWait returns how long a take must wait, and the limit that causes it.
@@ -165,7 +168,7 @@ func (b *bucket) longestWait(cost Price) (wait uint64, limit int) {
 
 // scarcest returns the limit with the fewest tokens left, relative to its burst.
 func (b *bucket) scarcest() (limit int) {
-	share := func(i int) *big.Rat { return big.NewRat(b.left(i), b.set.Limits[i].Burst) }
+	share := func(i int) *big.Rat { return big.NewRat(b.usable(i), b.size(i)) }
 	limit = slices.IndexFunc(b.set.Limits, Limit.decides)
 	for i := range b.levels {
 		if b.set.Limits[i].decides() && share(i).Cmp(share(limit)) < 0 {
@@ -181,10 +184,13 @@ func (b *bucket) describe(binding int, next int64) *Answer {
 	a := &Answer{Revision: b.set.Revision}
 	for i := range b.levels {
 		l := &b.set.Limits[i]
+		if l.Credits {
+			a.Credits = b.wallet.balance(b.at.wall)
+		}
 		a.Limits = append(a.Limits, api.LimitState{
 			Name: l.Name, Unit: l.unit, Limit: l.Burst, Shadow: l.Shadow,
-			Remaining:    max(0, b.left(i)),
-			RetryAfterMS: millis(b.until(i, next)),
+			Remaining:    max(0, b.usable(i)),
+			RetryAfterMS: millis(b.untilUsable(i, next)),
 			ResetAfterMS: millis(b.untilFresh(i)),
 		})
 	}

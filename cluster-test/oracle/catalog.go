@@ -123,6 +123,7 @@ type catalogBody struct {
 	IfMatch      *uint64 `json:"if_match"`
 	NoneMatch    bool    `json:"none_match"`
 	IgnoreOthers bool    `json:"ignore_others"`
+	OnlyTarget   bool    `json:"only_target"`
 
 	// The model ignores these.
 	ClusterID string `json:"cluster_id"`
@@ -264,11 +265,27 @@ func resolveOverride(doc *api.Policy, o *api.Override, format int) *LimitSet {
 	}
 	under := *doc
 	under.Limits = inheritKeep(o.Limits, doc.Limits)
+	if o.Plan != "" {
+		under.Limits = limitsOfPlan(doc, o.Plan)
+	}
 	s := resolve(&under, "")
 	if format >= 4 {
 		s.inherit(resolve(doc, "").Meters)
 	}
 	return s
+}
+
+// limitsOfPlan returns the limits of a policy with the rates of a plan.
+func limitsOfPlan(doc *api.Policy, plan string) []api.Limit {
+	limits := slices.Clone(doc.Limits)
+	for _, own := range doc.Plans[plan] {
+		l := &limits[slices.IndexFunc(limits, func(l api.Limit) bool { return l.Name == own.Name })]
+		if l.Burst == l.Rate { // the default
+			l.Burst = own.Rate
+		}
+		l.Rate = own.Rate
+	}
+	return limits
 }
 
 // inheritKeep gives the fixed windows of an override the keep of its policy's limits, unless they have their own.
@@ -287,7 +304,7 @@ func inheritKeep(override, policy []api.Limit) []api.Limit {
 func (c *Catalog) putOverride(doc *api.Policy, to api.Override) {
 	had := c.overrides[doc.Name][to.Key]
 	if had != nil && had.expires == 0 && to.TTL == 0 && had.Reason == to.Reason && had.Action == to.Action &&
-		reflect.DeepEqual(had.Limits, to.Limits) {
+		had.Plan == to.Plan && reflect.DeepEqual(had.Limits, to.Limits) {
 		return // nothing would change
 	}
 	o := &override{Override: to}

@@ -12,8 +12,8 @@ import (
 // take applies a take, and reports whether the levels changed.
 func (b *bucket) take(op *Op) (out outcome, changed bool) {
 	paid := make([]int64, len(b.levels))
-	defer func() { out.paid = paid }()
-	switch tooHigh := op.Price().exceedsBurst(b.set); {
+	defer func() { out.paid, out.drawn = paid, b.wallet.drawn }()
+	switch tooHigh := b.neverAdmits(op.Price()); {
 	case b.set.Off:
 		return b.allow(), false
 	case b.set.permits && b.set.Action != wire.Deny:
@@ -78,7 +78,10 @@ func (b *bucket) overdraw(cost Price, paid []int64) (over bool) {
 		if l.Algorithm == wire.FixedWindow {
 			floor = 0
 		}
-		if room := b.left(i) - floor; room > 0 && cost.Of(l) > 0 {
+		if l.Credits {
+			paid[i] = cost.Of(l)
+			b.spendWithCredits(paid[i], b.at.wall)
+		} else if room := b.left(i) - floor; room > 0 && cost.Of(l) > 0 {
 			paid[i] = min(cost.Of(l), room)
 			l.spend(b.levels[i], b.at, paid[i], 0)
 		}

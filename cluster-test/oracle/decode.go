@@ -71,6 +71,9 @@ type Op struct {
 	CancelOnExpiry bool     // of a reservation
 	Overdraw       bool
 	KeepUsage      bool
+	Priority       bool
+	Budget         wire.Budget
+	Grant          *wire.Grant
 	Receipt        wire.Receipt // of a refund, or of the lease that a sync reports
 
 	costs        string // per limit; see [Price]
@@ -183,6 +186,7 @@ func newOp(in *wire.Op, sets []*LimitSet, caller uint64) Op {
 		Kind: in.Kind, Set: noLimits, Key: in.Key, Cost: in.Cost, RequestID: in.RequestID,
 		costs: string(in.Costs), maxWait: in.MaxWaitMS, Overdraw: in.Overdraw, wantsUsed: in.WantsUsed, caller: caller,
 		KeepUsage: in.KeepUsage, Receipt: in.Receipt, wantsReceipt: in.WantsReceipt, rejects: in.Rejects, spentAt: in.SpentAt,
+		Priority: in.Priority, Budget: in.Budget, Grant: in.Grant,
 	}
 	if !in.Kind.ActsOnHold() {
 		op.Set = sets[in.PolicyIndex]
@@ -209,6 +213,7 @@ func newSet(info *wire.LimitSet, format byte) *LimitSet {
 		l := Limit{
 			Name: in.Name, Algorithm: in.Algorithm, Rate: in.Rate, Per: in.PerNS, Burst: in.Burst,
 			unit: in.Unit, warnAt: in.WarnAt, old: format < 3, ledger: format >= 4, Shadow: in.Shadow,
+			Credits: in.Credits, headroom: in.Headroom,
 		}
 		if l.Algorithm == wire.FixedWindow {
 			l.zone, l.keep = info.Zone, in.Keep

@@ -10,6 +10,9 @@
 // new bucket. The oracle checks that both were allowed. It has no rows of usage either, because package check tests
 // those. So it believes the machine that a reset has erased a take, unless the take is in the current window.
 //
+// It knows credits, headroom and several budgets only as package workload uses them: with enforced limits, and without
+// waits, permits, leases, pools, blocks, overflow or atomic batches.
+//
 // It knows formats 1 to 4, and the upgrades between them.
 //
 // Each part of the model begins by saying where its rules are written. If the oracle and the machine disagree, that

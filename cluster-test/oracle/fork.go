@@ -58,6 +58,7 @@ func (m *model) clone(shard uint32) *model {
 	c := newModel(shard)
 	c.format, c.now, c.offset = m.format, m.now, m.offset
 	c.keys, c.blocks, c.books = maps.Clone(m.keys), maps.Clone(m.blocks), maps.Clone(m.books)
+	c.wallets, c.drawn, c.latest = maps.Clone(m.wallets), maps.Clone(m.drawn), m.latest
 	c.endings, c.ids = maps.Clone(m.endings), maps.Clone(m.ids)
 	c.gaps, c.returned, c.canceled = slices.Clone(m.gaps), slices.Clone(m.returned), slices.Clone(m.canceled)
 	for name, b := range m.buckets {
@@ -97,6 +98,7 @@ func (m *model) forget(isGone func(slot int) bool) {
 		}
 	}
 	maps.DeleteFunc(m.parked, func(name BucketName, _ parkedLevels) bool { return gone(name) })
+	maps.DeleteFunc(m.wallets, func(name BucketName, _ wallet) bool { return gone(name) })
 	maps.DeleteFunc(m.blocks, func(name BucketName, _ block) bool { return gone(name) })
 	maps.DeleteFunc(m.books, func(name BucketName, _ *receiptBook) bool { return gone(name) })
 	m.canceled = slices.DeleteFunc(m.canceled, func(id [16]byte) bool { return isGone(slotInID(id)) })

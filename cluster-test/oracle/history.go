@@ -29,17 +29,20 @@ func (h *history) add(c change) {
 
 // onlyOthersChanged reports whether a command may go ahead although its policy has a newer revision than it expects.
 func (c *Catalog) onlyOthersChanged(doc *api.Policy, b *catalogBody) bool {
-	if !b.IgnoreOthers || doc == nil || *b.IfMatch > doc.Revision {
+	if !b.IgnoreOthers && !b.OnlyTarget || doc == nil || *b.IfMatch > doc.Revision {
 		return false
 	}
 	h, key, since := c.histories[doc.Name], cmp.Or(b.Key, b.Override.Key), *b.IfMatch
-	if h.edited > since {
+	if b.OnlyTarget && key == "" {
+		return b.Policy.Name != "" && h.edited <= since
+	}
+	if h.edited > since && !b.OnlyTarget {
 		return false
 	}
 	if o := c.overrides[doc.Name][key]; o != nil {
 		return o.Revision <= since
 	}
 	newer := slices.DeleteFunc(slices.Clone(h.changes), func(c change) bool { return c.revision <= since })
-	return len(newer) < keptChanges &&
+	return b.OnlyTarget || len(newer) < keptChanges &&
 		!slices.ContainsFunc(newer, func(c change) bool { return c.expiry || c.removed == key })
 }

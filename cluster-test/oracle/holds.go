@@ -23,6 +23,8 @@ type hold struct {
 	wasReset  bool   // it was charged until a reset that kept the usage
 	lapsed    bool   // it is a lease that has ended, and waits for its report
 	made      uint64 // stamp
+	madeAt    int64  // time of day
+	drawn     []token
 	bucket    BucketName
 	set       *LimitSet // that it was charged to
 	op        *Op       // that made it
@@ -31,8 +33,8 @@ type hold struct {
 // newHold returns the hold that an operation asks for.
 func newHold(op *Op, b *bucket) *hold {
 	return &hold{
-		id: op.Hold, kind: op.Kind, cost: op.Cost, expires: b.at.now + uint64(op.TTL)*1e6,
-		made: b.at.now, bucket: b.name, set: b.set, op: op,
+		id: op.holdID(), kind: op.Kind, cost: op.Cost, expires: b.at.now + uint64(op.TTL)*1e6,
+		made: b.at.now, madeAt: b.at.wall, bucket: b.name, set: b.set, op: op,
 	}
 }
 
@@ -142,7 +144,7 @@ func (m *model) knownHold(id [16]byte) *hold {
 // makeHold applies a reserve or an acquire, and reports whether the levels changed.
 func (m *model) makeHold(op *Op, b *bucket) (out outcome, changed bool) {
 	cost, enforced := op.Price(), !b.set.Off && !b.set.shadow
-	switch known := m.knownHold(op.Hold); {
+	switch known := m.knownHold(op.holdID()); {
 	case known != nil && !known.madeBy(op):
 		return fail(api.RequestIDReused), false
 	case known != nil:
@@ -152,7 +154,7 @@ func (m *model) makeHold(op *Op, b *bucket) (out outcome, changed bool) {
 		return fail(api.PermitRequired), false
 	case op.Kind == wire.Acquire && !b.set.permits && b.set.Action != wire.Deny:
 		return fail(api.InvalidRequest), false
-	case enforced && cost.exceedsBurst(b.set):
+	case enforced && b.neverAdmits(cost):
 		return fail(api.CostExceedsBurst), false
 	case enforced && !b.admits(cost):
 		return b.refuse(cost, 0), false
@@ -161,7 +163,7 @@ func (m *model) makeHold(op *Op, b *bucket) (out outcome, changed bool) {
 		h.uncharged = true
 		m.holds.add(h)
 		out = b.allow()
-		if b.set.shadow && !cost.exceedsBurst(b.set) {
+		if b.set.shadow && !b.neverAdmits(cost) {
 			out = b.refuse(cost, 0)
 		}
 		out.answer.Shadowed = b.set.shadow
@@ -169,7 +171,7 @@ func (m *model) makeHold(op *Op, b *bucket) (out outcome, changed bool) {
 		h := newHold(op, b)
 		h.unpaid = b.unpaid(cost)
 		b.charge(cost, 0)
-		b.holds = m.holds.add(h)
+		b.holds, h.drawn = m.holds.add(h), b.wallet.drawn
 		out, changed = b.allowDespite(h.unpaid, cost), true
 	}
 	out.answer.Hold = op.Hold[:]
@@ -188,7 +190,7 @@ func (m *model) actOnHold(op *Op) (out outcome) {
 	if h := m.holds.byID[op.Hold]; h != nil && h.awaitsReport() && !h.aliveAt(m.now) {
 		m.expireLease(h)
 	}
-	h := m.holds.byID[op.Hold]
+	h := cmp.Or(m.holdsOf(op.Hold)...)
 	switch {
 	case h == nil:
 		return repeat(op, m.endingOf(op.Hold))
@@ -200,9 +202,11 @@ func (m *model) actOnHold(op *Op) (out outcome) {
 		h.kind == wire.Lease && (op.Kind == wire.RenewReservation || op.costs != ""):
 		out = fail(api.NotFound)
 	case op.renews():
-		m.holds.remove(h)
-		h.expires = m.now + uint64(op.TTL)*1e6
-		m.holds.add(h)
+		for _, h := range m.holdsOf(op.Hold) {
+			m.holds.remove(h)
+			h.expires = m.now + uint64(op.TTL)*1e6
+			m.holds.add(h)
+		}
 		out = outcome{verdict: Renewed, answer: &Answer{}}
 	case h.kind == wire.Lease:
 		out = m.settleLease(h, op.Cost)
@@ -257,7 +261,7 @@ func (m *model) expireHold(h *hold) (back int64) {
 	case h.kind == wire.Acquire:
 		m.settle(h, wire.ReleasePermit, Price{})
 	case h.op.CancelOnExpiry:
-		m.canceled = append(m.canceled, h.id)
+		m.canceled = append(m.canceled, h.op.Hold)
 		return m.settle(h, wire.CancelReservation, Price{}).given
 	default:
 		m.settle(h, wire.CommitHold, h.price())
@@ -265,8 +269,8 @@ func (m *model) expireHold(h *hold) (back int64) {
 	return 0
 }
 
-// settle ends a reservation or a permit.
-func (m *model) settle(h *hold, by wire.Kind, cost Price) *ending {
+// settleBudget ends a reservation or a permit for one budget.
+func (m *model) settleBudget(h *hold, by wire.Kind, cost Price) *ending {
 	e := &ending{of: h, by: by, cost: cost, at: m.now}
 	m.endings[h.id] = e
 	m.holds.remove(h)
@@ -278,13 +282,14 @@ func (m *model) settle(h *hold, by wire.Kind, cost Price) *ending {
 		return e
 	}
 	b, changed := m.load(h.bucket, h.set), false
+	b.wallet.changed = b.wallet.changed || h.drawn != nil
 	if h.op.costs != "" || cost.Costs != "" {
 		changed = b.settlePerLimit(e)
 	} else {
 		changed = b.settleFlat(e)
 	}
 	// With warn_at, the bucket is stored even if no level changed. That matters after an edit or a clock correction.
-	if changed || h.set.warns {
+	if b.payDebts(); changed || h.set.warns || h.drawn != nil && cost != h.price() {
 		m.store(b)
 	}
 	return e
@@ -325,17 +330,25 @@ func (m *model) committed(h *hold, final Price, charged int64) (stated int64) {
 func (b *bucket) settleFlat(e *ending) (changed bool) {
 	if unused := e.of.cost - e.cost.Cost; unused > 0 {
 		for i := range b.levels {
-			given := b.undoLimit(e.of, i, unused)
+			given, rest := int64(0), unused
+			if i == e.of.set.CreditLimit() {
+				given, rest = b.undoDrawn(e.of.drawn, unused, e.of.cost)
+			}
+			given += b.undoLimit(e.of, i, rest)
 			if changed = changed || given > 0; b.set.Limits[i].decides() {
 				e.given = max(e.given, given)
 			}
 		}
 	} else if e.charged = min(-unused, b.credit()); e.charged > 0 {
 		for i, v := range b.levels {
-			if tokens := min(e.charged, b.creditOf(i)); tokens > 0 { // a shadow limit may have less credit
+			if tokens := min(e.charged, b.creditOf(i)); tokens > 0 && i != b.set.CreditLimit() { // a shadow limit may have less credit
 				b.set.Limits[i].spend(v, b.at, tokens, 0)
 			}
 		}
+	}
+	if more := e.cost.Cost - e.of.cost; more > 0 && b.set.CreditLimit() >= 0 { // its debt has no cap
+		b.spendWithCredits(more, e.of.madeAt)
+		e.charged = more
 	}
 	e.committed = e.of.cost - e.given + e.charged
 	return changed || e.charged > 0
@@ -380,7 +393,7 @@ func (l Limit) decidesByTokens() bool { return l.decides() && l.hasTokens() }
 func (b *bucket) credit() int64 {
 	least := int64(api.MaxCost)
 	for i := range b.set.Limits {
-		if b.set.Limits[i].decidesByTokens() {
+		if l := &b.set.Limits[i]; l.decidesByTokens() && !l.Credits {
 			least = min(least, b.creditOf(i))
 		}
 	}

@@ -156,6 +156,9 @@ func (b *bucket) untilFresh(i int) uint64 {
 	if b.set.Limits[i].Algorithm == wire.Concurrency {
 		return b.untilNoPermits()
 	}
+	if l := &b.set.Limits[i]; l.Credits && l.Rate > 0 && b.wallet.debt() > 0 {
+		return b.untilCovered(i, l.Rate)
+	}
 	c := b.clone()
 	for c.leased() > 0 {
 		c.advance(c.at.to(c.nextExpiry()))

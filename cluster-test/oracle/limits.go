@@ -43,9 +43,11 @@ func (s *LimitSet) keyLimits() int { return len(s.Limits) - s.Pool }
 type Limit struct {
 	Name      string
 	Algorithm wire.Algorithm
-	Rate, Per int64           // rate tokens every per nanoseconds; per is 0 for a monthly window
-	Burst     int64           // capacity; a window's rate, or a concurrency limit's permits
-	Shadow    bool            // it is on trial
+	Rate, Per int64 // rate tokens every per nanoseconds; per is 0 for a monthly window
+	Burst     int64 // capacity; a window's rate, or a concurrency limit's permits
+	Shadow    bool  // it is on trial
+	Credits   bool
+	headroom  uint8           // percent
 	zone      []api.ZoneShift // of a fixed window
 	startsOn  int             // the day on which a monthly window begins; 0 means 1
 	keep      int64           // finished windows whose usage is kept
@@ -95,10 +97,13 @@ func (s *LimitSet) complete() {
 func (l Limit) decides() bool { return !l.Shadow }
 
 // caps reports whether a cost above the burst of l is an error.
-func (s *LimitSet) caps(l *Limit) bool { return l.decides() && s.Action != wire.Deny }
+func (s *LimitSet) caps(l *Limit) bool { return l.decides() && !l.Credits && s.Action != wire.Deny }
 
 // valid reports whether the numbers are within bounds.
 func (l *Limit) valid() bool {
+	if l.Credits && l.Rate == 0 {
+		return l.Burst == 0
+	}
 	within := l.Burst >= 1 && l.Burst <= maxNumber
 	if l.Algorithm == wire.Concurrency {
 		return within && l.Rate == 0 && l.Per == 0
@@ -117,7 +122,9 @@ func (s *LimitSet) Same(o *LimitSet) bool {
 
 // SameLimits reports whether both have the same limits.
 func (s *LimitSet) SameLimits(o *LimitSet) bool {
-	same := func(a, b Limit) bool { return a.same(&b) && a.Shadow == b.Shadow }
+	same := func(a, b Limit) bool {
+		return a.same(&b) && a.Shadow == b.Shadow && a.Credits == b.Credits && a.headroom == b.headroom
+	}
 	return s.Pool == o.Pool && s.Action == o.Action && slices.EqualFunc(s.Limits, o.Limits, same)
 }
 
@@ -154,9 +161,10 @@ func resolve(p *api.Policy, action string) *LimitSet {
 	someDecide := slices.ContainsFunc(limits, func(l api.Limit) bool { return l.Enforcement != "shadow" })
 	s.shadow = p.Enforcement == "shadow" || !someDecide // a block from shadow mode counts only there
 	for _, l := range limits {
-		n := Limit{Name: l.Name, Rate: l.Rate, Per: int64(l.Per), Burst: l.Burst, unit: l.Unit}
+		n := Limit{Name: l.Name, Rate: l.Rate, Per: int64(l.Per), Burst: l.Burst, unit: l.Unit, Credits: l.Credits}
 		n.Shadow = l.Enforcement == "shadow" && someDecide // otherwise, the whole policy is in shadow mode
 		_, _ = fmt.Sscanf(l.WarnAt, "%d%%", &n.warnAt)     // it stays 0 if there is none
+		_, _ = fmt.Sscanf(l.Headroom, "%d%%", &n.headroom)
 		switch l.Algorithm {
 		case "fixed_window":
 			n.Algorithm, n.Burst, n.zone = wire.FixedWindow, l.Rate, p.ZoneRules

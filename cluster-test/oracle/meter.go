@@ -65,12 +65,12 @@ func (s *LimitSet) inherit(policy []Meter) {
 // records reports whether takes with these limits count as usage.
 func (s *LimitSet) records() bool { return len(s.Meters) > 0 && !s.Off && s.Action == wire.NoAction }
 
-// MetersOf returns the meters of a key from format 4 on. o is its override, or nil.
-func MetersOf(doc *api.Policy, o *api.Override) []Meter {
+// SetOf returns the limits of a key from format 4 on. o is its override, or nil.
+func SetOf(doc *api.Policy, o *api.Override) *LimitSet {
 	if o == nil {
-		return resolve(doc, "").Meters
+		return resolve(doc, "")
 	}
-	return resolveOverride(doc, o, 4).Meters
+	return resolveOverride(doc, o, 4)
 }
 
 // Window returns the bounds of the window that contains a time of day.

@@ -1,6 +1,7 @@
 package oracle
 
 import (
+	"bytes"
 	"slices"
 	"strings"
 
@@ -18,6 +19,7 @@ type model struct {
 	format   byte   // the highest so far
 	now      uint64 // cluster time: the highest stamp so far
 	offset   int64  // wall time minus cluster time; only fixed windows use it
+	latest   int64  // the highest time of day so far
 	owned    [slotCount]bool
 	version  uint64                 // of the slot map
 	memory   int64                  // the limit for buckets, or 0
@@ -26,6 +28,8 @@ type model struct {
 	blocks   map[BucketName]block
 	parked   map[BucketName]parkedLevels
 	books    map[BucketName]*receiptBook
+	wallets  map[BucketName]wallet
+	drawn    map[string][]token // by the receipt of their take
 	gaps     []gap
 	holds    holdIndex
 	endings  map[[16]byte]*ending // of holds, by id
@@ -39,6 +43,7 @@ func newModel(shard uint32) *model {
 	return &model{
 		shard: shard, buckets: map[BucketName]*bucket{}, keys: map[string]int{}, blocks: map[BucketName]block{},
 		parked: map[BucketName]parkedLevels{}, books: map[BucketName]*receiptBook{},
+		wallets: map[BucketName]wallet{}, drawn: map[string][]token{},
 		holds:   holdIndex{byID: map[[16]byte]*hold{}, byBucket: map[BucketName][]*hold{}},
 		endings: map[[16]byte]*ending{}, ids: idMemory{}, sessions: sessionMemory{},
 	}
@@ -65,15 +70,16 @@ const (
 	Imported                   // an import
 	Settled                    // a hold
 	Renewed                    // a permit or a reservation
+	Credited                   // a grant was added or voided
 	Repeated                   // the request id is known: nothing changed
 	Replayed                   // the session's number is known: nothing changed
-	HoldRetried                // a retry of a hold operation: nothing changed
+	HoldRetried                // a retry of an operation on a hold or a grant: nothing changed
 )
 
 func (v Verdict) String() string {
 	return [...]string{
 		"Failed", "Denied", "Allowed", "Peeked", "Refunded", "WasReset", "Unblocked", "Synced", "Recorded", "Imported",
-		"Settled", "Renewed", "Repeated", "Replayed", "HoldRetried",
+		"Settled", "Renewed", "Credited", "Repeated", "Replayed", "HoldRetried",
 	}[v]
 }
 
@@ -91,6 +97,7 @@ type outcome struct {
 	bucket BucketName // that it uses, if it gets that far
 	set    *LimitSet  // of that bucket
 	paid   []int64    // what a take was charged by each limit
+	drawn  []token    // by a take
 	lease  *LimitSet  // the limits in the request for the lease that it ends
 	back   int64      // tokens returned by the hold that it ends
 }
@@ -135,6 +142,7 @@ func (m *model) begin(e *logEntry) {
 		}
 		m.expire(most)
 	}
+	m.latest = max(m.latest, m.instant().wall)
 }
 
 // slotOf returns the slot of a key; see [api.Slot].
@@ -210,7 +218,8 @@ func (m *model) apply(op *Op) (out outcome) {
 	if out, ok := m.recall(op); ok {
 		return out
 	}
-	if !op.Set.Off && (op.Kind != wire.SetUsed || op.Set.Meters == nil) && op.Price().misnames(op.Set, Price{}) {
+	if op.Budget.Count == 0 && !op.Set.Off && (op.Kind != wire.SetUsed || op.Set.Meters == nil) &&
+		op.Price().misnames(op.Set, Price{}) {
 		return fail(api.InvalidRequest)
 	}
 	switch op.Kind {
@@ -220,6 +229,8 @@ func (m *model) apply(op *Op) (out outcome) {
 	case wire.Reset:
 		m.reset(op)
 		return outcome{verdict: WasReset}
+	case wire.AddCredits, wire.VoidCredits:
+		return m.changeCredits(op)
 	case wire.SetUsed:
 		return m.setUsed(op)
 	case wire.Lease:
@@ -227,7 +238,7 @@ func (m *model) apply(op *Op) (out outcome) {
 	}
 	b := m.load(m.bucketFor(op, nil), op.Set)
 	m.bookOf(op.name(), b.set)
-	if !b.name.isOverflow() {
+	if b.priority = op.Priority; !b.name.isOverflow() {
 		b.blockedFor = m.blockedFor(op, b.set)
 	}
 	changed := false
@@ -264,7 +275,11 @@ func (m *model) apply(op *Op) (out outcome) {
 // is still open stay, but no longer count against the limits.
 func (m *model) reset(op *Op) {
 	name := op.name()
-	if m.bookOf(name, m.load(name, op.Set).set); !op.KeepUsage {
+	b := m.load(name, op.Set)
+	if m.bookOf(name, b.set); !op.KeepUsage {
+		for _, h := range slices.SortedFunc(slices.Values(b.holds), func(x, y *hold) int { return bytes.Compare(x.id[:], y.id[:]) }) {
+			b.undoDrawn(h.drawn, h.cost, h.cost)
+		}
 		m.eraseReceipts(name)
 		delete(m.blocks, name)
 	}
@@ -280,5 +295,8 @@ func (m *model) reset(op *Op) {
 		default:
 			m.holds.remove(h)
 		}
+	}
+	if m.storeWallet(b); b.set.CreditLimit() >= 0 && b.wallet.debt() > 0 { // the new allowance pays it
+		m.store(m.load(name, b.set))
 	}
 }

@@ -48,9 +48,11 @@ func (p Price) Of(l *Limit) int64 {
 	return cost
 }
 
-// exceedsBurst reports whether a limit of s can never allow p.
-func (p Price) exceedsBurst(s *LimitSet) bool {
-	return slices.ContainsFunc(s.Limits, func(l Limit) bool { return s.caps(&l) && p.Of(&l) > l.Burst })
+// neverAdmits reports whether a limit can never allow p.
+func (b *bucket) neverAdmits(p Price) bool {
+	return slices.ContainsFunc(b.set.Limits, func(l Limit) bool {
+		return b.set.caps(&l) && p.Of(&l) > l.Burst-l.Headroom(b.priority)
+	})
 }
 
 // misnames reports whether p is invalid for s. An unknown name is an error unless each of the key's limits

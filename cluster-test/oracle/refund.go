@@ -15,27 +15,41 @@ import (
 // refund applies a refund. The answer says what the binding limit got.
 func (m *model) refund(op *Op, b *bucket) (out outcome, changed bool) {
 	given := make([]int64, len(b.levels))
+	hasWallet := b.set.CreditLimit() >= 0 && (b.wallet.exists() || b.wallet.changed)
+	b.wallet.changed = hasWallet
 	switch {
 	case op.Receipt != "" && !op.Receipt.IsFor(op.Set.Policy, op.Key):
 		return fail(api.InvalidRequest), false
 	case op.Receipt != "":
+		rest := int64(api.MaxCost)
+		if drawn := m.drawn[op.Receipt.Text()]; drawn != nil && !m.isFromGap(op) { // even after a reset
+			take, _ := op.Receipt.Charge()
+			given[max(0, b.set.CreditLimit())], rest = b.undoDrawn(drawn, op.Cost, take.Cost)
+		}
 		if !m.isFromGap(op) && !m.isErased(op) {
-			b.undoTake(op, given)
+			b.undoTake(op, given, rest)
 		}
 	case b.set.Action == wire.NoAction && (!b.set.Off || m.format < 4):
 		for i, v := range b.levels {
 			l := &b.set.Limits[i]
-			given[i] = l.giveBack(v, b.at, op.Price().Of(l)) - l.clamp(v, b.at, b.leased())
+			tokens := op.Price().Of(l)
+			if l.Credits {
+				given[i], tokens = b.refundCredits(tokens)
+			}
+			given[i] += l.giveBack(v, b.at, tokens) - l.clamp(v, b.at, b.leased())
 		}
 	}
+	b.payDebts()
+	m.storeWallet(b)
 	binding := b.scarcest()
 	a := b.describe(binding, 1)
 	a.Refunded = given[binding]
-	return outcome{verdict: Refunded, answer: a}, slices.Max(given) > 0
+	return outcome{verdict: Refunded, answer: a}, slices.Max(given) > 0 || hasWallet
 }
 
-// undoTake gives back what a receipt says was paid, as if it were a reservation that is canceled.
-func (b *bucket) undoTake(op *Op, given []int64) {
+// undoTake gives back what a receipt says was paid, as if it were a reservation that is canceled. A limit with credits
+// gets at most forAllowance.
+func (b *bucket) undoTake(op *Op, given []int64, forAllowance int64) {
 	c, _ := op.Receipt.Charge() // the machine has accepted it
 	if !c.Charged || (c.Source == wire.FromOverflow) != b.name.isOverflow() {
 		return
@@ -45,7 +59,10 @@ func (b *bucket) undoTake(op *Op, given []int64) {
 		l := &b.set.Limits[i]
 		unpaid, _ := Price{Costs: string(c.Unpaid)}.lookup(l.Name)
 		if tokens := min(op.Price().Of(l), Price{c.Cost, string(c.Costs)}.Of(l)) - unpaid; tokens > 0 {
-			given[i] = b.undoLimit(take, i, tokens)
+			if l.Credits {
+				tokens = min(tokens, forAllowance)
+			}
+			given[i] += b.undoLimit(take, i, tokens)
 		}
 	}
 }
@@ -54,7 +71,7 @@ func (b *bucket) undoTake(op *Op, given []int64) {
 // know the rows of usage; package check tests those.
 func diffReceipt(p *Place, out *outcome, text string) string {
 	if wanted := p.Op.Kind == wire.Take && p.Op.wantsReceipt && out.set != nil && len(out.set.Meters) > 0; !wanted {
-		if text != "" && p.Op.Kind != wire.Lease {
+		if text != "" && p.Op.Kind != wire.Lease && p.Op.Kind != wire.Peek {
 			return "it has a receipt"
 		}
 		return ""

@@ -32,7 +32,7 @@ type opNumber struct {
 // RetryNames returns a name for the operation's request id, and one for its numbered batch, if it has these.
 func (op *Op) RetryNames() (names []RetryName) {
 	if op.RequestID != "" {
-		names = append(names, RetryName{bucket: op.name(), id: callerID{op.caller, op.RequestID}})
+		names = append(names, RetryName{bucket: op.name(), id: op.callerID()})
 	}
 	if op.number.seq != 0 {
 		names = append(names, RetryName{bucket: op.name(), number: op.number})
@@ -46,11 +46,14 @@ type idMemory map[callerID]*Place
 type callerID struct {
 	caller uint64
 	id     string
+	budget uint8
 }
+
+func (op *Op) callerID() callerID { return callerID{op.caller, op.RequestID, op.Budget.Index} }
 
 // recall returns the place of the first operation with this id, or an error code if op is a different operation.
 func (m idMemory) recall(op *Op, now uint64) (*Place, api.Code) {
-	p := m[callerID{op.caller, op.RequestID}]
+	p := m[op.callerID()]
 	if op.RequestID == "" || p == nil || now-p.Commit.TimeNS >= idWindow {
 		return nil, ""
 	}
@@ -61,7 +64,7 @@ func (m idMemory) recall(op *Op, now uint64) (*Place, api.Code) {
 	return p, ""
 }
 
-func (m idMemory) add(p *Place) { m[callerID{p.Op.caller, p.Op.RequestID}] = p }
+func (m idMemory) add(p *Place) { m[p.Op.callerID()] = p }
 
 // sessionMemory remembers the answers of sessions; see section 6.3 of Ongaro's dissertation about Raft.
 type sessionMemory map[[16]byte]*sessionState

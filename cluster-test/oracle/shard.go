@@ -50,6 +50,8 @@ type Shard struct {
 	// TrustQuota accepts too-many-requests for any operation. The model doesn't know how much memory the
 	// records of a caller need.
 	TrustQuota bool
+	// ListGrants returns the grants that the machine lists for a key. Only logs with credits need it.
+	ListGrants func(BucketName) []api.Grant
 
 	m       *model
 	sets    map[string]*LimitSet // by their encoding
@@ -101,6 +103,11 @@ func (s *Shard) Apply(index uint64, entry []byte, replies [][]byte) (all []*Plac
 		return nil, fmt.Errorf("%d replies to %d batches", len(replies), len(e.batches))
 	}
 	s.m.begin(e)
+	if e.kind == entryClock || e.kind == entryGap {
+		if err := s.followClock(); err != nil {
+			return nil, err
+		}
+	}
 	if s.child = nil; e.kind == entryFork {
 		s.child = s.fork(e)
 	}
@@ -114,7 +121,6 @@ func (s *Shard) Apply(index uint64, entry []byte, replies [][]byte) (all []*Plac
 			in.ops[k].erased = slices.Contains(s.erased, commit.Offset)
 			places[k] = &Place{Commit: commit, Op: &in.ops[k], Bucket: in.ops[k].name(), at: s.m.instant()}
 		}
-		places[0].Expired, s.m.returned = s.m.returned, nil
 		if err := s.applyBatch(in, places, replies[i]); err != nil {
 			return nil, fmt.Errorf("batch %d: %w", i, err)
 		}
@@ -214,15 +220,21 @@ func (s *Shard) applyBatch(in *logBatch, places []*Place, reply []byte) error {
 		}
 		return s.agreeAll(places, results, s.m.applyAtomic(in.ops))
 	}
-	for i, p := range places {
-		out := fail(api.TooManyRequests)
+	for i, end := 0, 0; i < len(places); i = end {
+		p := places[i]
+		end = i + p.Op.Budget.Len()
 		if p.Op.Kind == wire.SetUsed { // it fails instead of using an overflow bucket
 			p.Op.overflowed = results[i].code == api.Conflict
 		}
-		if inQuota(results[i]) {
-			out = s.m.apply(p.Op)
+		outcomes := failAll(end-i, api.TooManyRequests)
+		switch {
+		case !inQuota(results[i]):
+		case len(outcomes) > 1:
+			outcomes = s.m.applyBudgets(in.ops[i:end])
+		default:
+			outcomes[0] = s.m.apply(p.Op)
 		}
-		if err := s.agree(p, results[i], out); err != nil {
+		if err := s.agreeAll(places[i:end], results[i:end], outcomes); err != nil {
 			return err
 		}
 	}
@@ -252,6 +264,9 @@ func (s *Shard) agreeAll(places []*Place, results []result, outcomes []outcome) 
 
 // agree returns an error unless an operation's result is the expected one. It completes the place.
 func (s *Shard) agree(p *Place, r result, out outcome) error {
+	if out.answer != nil && !p.Op.wantsReceipt && p.Op.Grant == nil {
+		out.answer.Credits = 0
+	}
 	diff := r.diff(&out, p.Commit.TimeNS)
 	if diff == "" && out.verdict.Decided() {
 		diff = diffReceipt(p, &out, r.answer.Receipt)
@@ -264,12 +279,16 @@ func (s *Shard) agree(p *Place, r result, out outcome) error {
 	}
 	p.Verdict, p.Code, p.First = out.verdict, out.code, out.first
 	p.Bucket, p.Lease, p.Back = cmp.Or(out.bucket, p.Bucket), out.lease, out.back
+	p.Expired, s.m.returned = s.m.returned, nil
 	p.Canceled, s.m.canceled = s.m.canceled, nil
 	if out.answer != nil {
 		p.Answer = r.answer
 	}
 	if p.Op.Kind == wire.Take && out.verdict.Decided() {
 		s.m.noteReceipt(p.Op.name(), out.set, r.answer.Receipt)
+	}
+	if out.drawn != nil {
+		s.m.drawn[r.answer.Receipt] = out.drawn
 	}
 	if (p.Verdict.Decided() || p.Verdict == HoldRetried) && p.Op.RequestID != "" {
 		s.m.ids.add(p)
@@ -283,7 +302,7 @@ var statuses = map[Verdict][]wire.Status{
 	Peeked: {wire.StatusState}, Refunded: {wire.StatusRefunded}, WasReset: {wire.StatusReset},
 	Synced: {wire.StatusState}, Settled: {wire.StatusSettled, wire.StatusReleased},
 	Renewed: {wire.StatusRenewed}, Imported: {wire.StatusState}, Unblocked: {wire.StatusReset},
-	Recorded: {wire.StatusReset},
+	Recorded: {wire.StatusReset}, Credited: {wire.StatusGrant},
 }
 
 // diff returns how a result differs from an outcome at this cluster time, or "".

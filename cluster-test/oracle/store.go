@@ -134,6 +134,7 @@ func (m *model) current(name BucketName, s *LimitSet) *bucket {
 func (m *model) load(name BucketName, s *LimitSet) *bucket {
 	b := m.current(name, s)
 	m.adopt(b, s.inFormat(m.format))
+	b.openWallet(m.wallets[name])
 	if b.set.Pool > 0 {
 		pool := m.current(name.Pool(), b.set)
 		pool.adopt(b.set)
@@ -174,6 +175,7 @@ func (m *model) storeEdit(b *bucket) {
 func (m *model) storeWithoutPool(b *bucket) {
 	m.bookOf(b.name, b.set)
 	m.park(b)
+	m.storeWallet(b)
 	if m.buckets[b.name] == nil && !b.name.isShared() {
 		m.keys[b.name.Policy]++
 	}

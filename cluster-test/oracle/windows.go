@@ -142,7 +142,7 @@ func (l *Limit) turn(v *level, from uint64, at instant, leased int64) {
 	}
 	if n := l.windowsUntil(last, start); leased > 0 {
 		l.turnLeased(v, n, leased)
-	} else if n > v.spent[0]/l.Rate {
+	} else if l.Rate == 0 || n > v.spent[0]/l.Rate {
 		v.spent[0] = 0
 	} else {
 		v.spent[0] = max(0, v.spent[0]-n*l.Rate)

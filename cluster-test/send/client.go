@@ -45,13 +45,19 @@ func (c *Client) Send(ctx context.Context, op *check.Op) (*oracle.Answer, error)
 		a.Refunded, a.Duplicate = r.Refunded, r.Duplicate
 		return a, err
 	case wire.Peek:
-		s, err := c.Peek(ctx, op.Policy, op.Key)
+		s, err := c.Peek(ctx, op.Policy, op.Key, options(op)...)
 		return fromState(&s), err
 	case wire.Reset:
 		if op.KeepUsage {
 			return &oracle.Answer{}, c.Reset(ctx, op.Policy, op.Key, client.KeepUsage())
 		}
 		return &oracle.Answer{}, c.Reset(ctx, op.Policy, op.Key)
+	case wire.AddCredits:
+		r, err := c.AddCredits(ctx, creditRequest(op))
+		return fromCredits(r), err
+	case wire.VoidCredits:
+		r, err := c.VoidCredits(ctx, op.Policy, op.Key, op.Grant.ID)
+		return fromCredits(r), err
 	case wire.Unblock:
 		return &oracle.Answer{}, c.Unblock(ctx, op.Policy, op.Key)
 	case wire.Reserve:
@@ -133,7 +139,13 @@ func options(op *check.Op) []client.TakeOption {
 		opts = append(opts, client.Overdraw())
 	}
 	if op.Receipt != "" {
-		opts = append(opts, client.Receipt(op.Receipt))
+		opts = append(opts, client.Receipt(receipt(op)))
+	}
+	if op.Priority {
+		opts = append(opts, client.Priority())
+	}
+	for _, b := range op.Also {
+		opts = append(opts, client.Also(b.Policy, b.Key))
 	}
 	if op.TTLMS > 0 {
 		opts = append(opts, client.TTL(millis(op.TTLMS)))
@@ -157,7 +169,10 @@ func fromState(s *client.State) *oracle.Answer {
 	a := &oracle.Answer{
 		Limit: s.Limit, Remaining: s.Remaining,
 		RetryAfterMS: api.Millis(s.RetryAfter), ResetAfterMS: api.Millis(s.ResetAfter),
-		Revision: s.PolicyRevision, Commit: new(s.Commit), Source: s.Source,
+		Revision: s.PolicyRevision, Commit: new(s.Commit), Source: s.Source, Credits: s.Credits,
+	}
+	for _, b := range s.Budgets {
+		a.Budgets = append(a.Budgets, fromState(&b))
 	}
 	for _, l := range s.Limits {
 		a.Limits = append(a.Limits, api.LimitState{

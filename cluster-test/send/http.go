@@ -99,6 +99,10 @@ func (h HTTP) Send(op *check.Op) (*oracle.Answer, error) {
 	switch op.Kind {
 	case wire.Reset, wire.Unblock:
 		return &oracle.Answer{}, h.Call(context.Background(), "POST", path, body, nil)
+	case wire.AddCredits, wire.VoidCredits:
+		var r api.CreditResponse
+		err := h.Call(context.Background(), "POST", path, body, &r)
+		return fromCredits(r), err
 	case wire.SetUsed:
 		var r api.UsageImportResult
 		err := h.Call(context.Background(), "POST", path, body, &r)
@@ -159,8 +163,13 @@ func request(op *check.Op) (path string, body any) {
 		return "/v1/take", takeRequest(op)
 	case wire.Refund:
 		return "/v1/refund", api.RefundRequest{
-			Policy: op.Policy, Key: op.Key, Cost: &op.Cost, Costs: op.Costs, RequestID: op.RequestID, Receipt: op.Receipt,
+			Policy: op.Policy, Key: op.Key, Cost: &op.Cost, Costs: op.Costs, RequestID: op.RequestID,
+			Receipt: receipt(op), Also: also(op),
 		}
+	case wire.AddCredits:
+		return "/v1/credits", creditRequest(op)
+	case wire.VoidCredits:
+		return "/v1/credits/void", api.VoidRequest{Policy: op.Policy, Key: op.Key, ID: op.Grant.ID}
 	case wire.Reset:
 		key := api.KeyRequest{Policy: op.Policy, Key: op.Key}
 		return "/v1/reset", api.ResetRequest{KeyRequest: key, KeepUsage: op.KeepUsage}
@@ -175,10 +184,11 @@ func request(op *check.Op) (path string, body any) {
 		if op.Stale {
 			path += "?consistency=stale"
 		}
-		return path, api.KeyRequest{Policy: op.Policy, Key: op.Key}
+		key := api.KeyRequest{Policy: op.Policy, Key: op.Key}
+		return path, api.PeekRequest{KeyRequest: key, Also: also(op), Priority: op.Priority}
 	case wire.Reserve:
 		r := api.ReservationRequest{Policy: op.Policy, Key: op.Key, Cost: &op.Cost, TTL: ttl, RequestID: op.RequestID}
-		if op.CancelOnExpiry {
+		if r.Also, r.Priority = also(op), op.Priority; op.CancelOnExpiry {
 			r.OnExpiry = api.ExpiryCancels
 		}
 		return "/v1/reservations", r
@@ -202,8 +212,18 @@ func request(op *check.Op) (path string, body any) {
 func takeRequest(op *check.Op) api.TakeRequest {
 	return api.TakeRequest{
 		Policy: op.Policy, Key: op.Key, Cost: &op.Cost, Costs: op.Costs,
-		RequestID: op.RequestID, MaxWaitMS: op.MaxWaitMS, Overdraw: op.Overdraw,
+		RequestID: op.RequestID, MaxWaitMS: op.MaxWaitMS, Overdraw: op.Overdraw, Also: also(op), Priority: op.Priority,
 	}
+}
+
+func creditRequest(op *check.Op) api.CreditRequest {
+	g := op.Grant.API(op.Key)
+	return api.CreditRequest{Policy: op.Policy, Key: g.Key, ID: g.ID, Amount: g.Amount, ExpiresAt: g.ExpiresAt}
+}
+
+func fromCredits(r api.CreditResponse) *oracle.Answer {
+	r.Key = ""
+	return &oracle.Answer{Grant: &r.Grant, Credits: r.Balance, Duplicate: r.Duplicate}
 }
 
 // response has the fields of all JSON responses.
@@ -222,10 +242,17 @@ func (r *response) answer(op *check.Op) *oracle.Answer {
 			Committed: r.Committed, Given: r.Refunded, Charged: r.Charged, Duplicate: r.Duplicate, Commit: &r.Commit,
 		}
 	}
-	return &oracle.Answer{
+	a := &oracle.Answer{
 		Allowed: r.Allowed, Limit: r.Limit, Remaining: r.Remaining, Limits: r.Limits,
 		RetryAfterMS: r.RetryAfterMS, ResetAfterMS: r.ResetAfterMS, WaitMS: r.WaitMS,
 		Shadowed: r.Shadowed, Duplicate: r.Duplicate, Refunded: r.Refunded, Hold: holdID(r.ReservationID + r.PermitID),
 		Source: r.Source, Revision: r.PolicyRevision, Commit: &r.Commit, Receipt: r.Receipt,
 	}
+	if r.Credits != nil {
+		a.Credits = *r.Credits
+	}
+	for _, b := range r.Budgets {
+		a.Budgets = append(a.Budgets, (&response{Decision: api.Decision{State: b}}).answer(op))
+	}
+	return a
 }

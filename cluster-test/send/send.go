@@ -14,13 +14,17 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Conclude adds the result of a request to op.
+// Conclude adds the result of a request to op and its further budgets.
 func Conclude(op *check.Op, a *oracle.Answer, err error) {
-	op.Outcome = Outcome(err)
-	if err == nil {
-		op.Answer = a
-	} else if p, ok := errors.AsType[*api.Problem](err); ok {
-		op.Code = p.Code
+	for i, budget := range op.Budgets() {
+		budget.Outcome = Outcome(err)
+		if err == nil && op.Also != nil {
+			budget.Answer = answerOfBudget(a, i)
+		} else if err == nil {
+			budget.Answer = a
+		} else if p, ok := errors.AsType[*api.Problem](err); ok {
+			budget.Code = p.Code
+		}
 	}
 }
 

@@ -202,6 +202,9 @@ type logPlace struct {
 // isFromLostEntry reports whether an answer may come from one of the lost entries, which have these stamps and were
 // applied at these times.
 func isFromLostEntry(op *check.Op, stamps map[logPlace][]uint64, times []int64) bool {
+	if op.Kind.ChangesCredits() { // it has waited for the disks
+		return false
+	}
 	c := op.Answer.Commit
 	if c == nil || op.Kind == wire.Reset { // the answer names no place
 		return slices.ContainsFunc(times, func(at int64) bool { return op.Call <= at && at <= op.Return })

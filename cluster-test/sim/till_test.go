@@ -69,6 +69,8 @@ type shop struct {
 	seen       int                    // operations of the history that the tills have
 	unreported []*check.Sale          // from memory
 	expiring   map[string]*check.Sale // what the expiry of each reservation will cancel, by its id
+	reserved   map[string]*check.Op   // likewise
+	customers  []api.Policy           // none before format 4
 	full       bool                   // bucket-memory is used up
 	lag        time.Duration          // of the shard whose time of day is furthest behind
 	found      check.Violations
@@ -87,7 +89,7 @@ type shopPolicy struct {
 func runShop(t *testing.T, seed uint64, clusters int) check.Violations {
 	s := &shop{
 		t: t, rng: rand.New(rand.NewPCG(seed, 0)),
-		policies: map[string]*shopPolicy{}, expiring: map[string]*check.Sale{},
+		policies: map[string]*shopPolicy{}, expiring: map[string]*check.Sale{}, reserved: map[string]*check.Op{},
 	}
 	defer ignoreRaftLeaks()
 	synctest.Test(t, func(t *testing.T) {
@@ -97,6 +99,9 @@ func runShop(t *testing.T, seed uint64, clusters int) check.Violations {
 			Nodes: func() []string { return s.w.known() },
 		}
 		s.caller = s.load.NewCaller(1, s.rng, &s.client, &s.http)
+		if header.Newest >= 4 {
+			s.customers = s.load.Policies.Customers()
+		}
 		var backup []byte
 		for i := 0; i < clusters && s.found == nil; i++ {
 			backup = s.runCluster(seed, backup, 1+(int(seed%4)+3*i)%4, i == 2)
@@ -112,10 +117,10 @@ func (s *shop) runCluster(seed uint64, backup []byte, shards int, fill bool) []b
 	if backup != nil {
 		_, err := s.client.RestoreSnapshot(ctx, bytes.NewReader(backup), int64(len(backup)), false)
 		testutil.Must(s.t, err)
-		s.list()
+		s.audit()
 	}
 	s.measureLag(shards)
-	for _, p := range s.load.Policies.Billed() {
+	for _, p := range slices.Concat(s.load.Policies.Billed(), s.customers) {
 		if backup == nil {
 			_, err := s.client.PutPolicy(ctx, p)
 			testutil.Must(s.t, err)
@@ -146,7 +151,7 @@ func (s *shop) runCluster(seed uint64, backup []byte, shards int, fill bool) []b
 	operator := s.w.caller(1)
 	defer operator.close()
 	testutil.Must(s.t, operator.cl.SaveSnapshot(ctx, &saved))
-	s.list()
+	s.audit()
 	return saved.Bytes()
 }
 
@@ -205,7 +210,12 @@ func (s *shop) measureLag(shards int) {
 
 func (s *shop) step() {
 	s.expire()
-	switch n := s.rng.IntN(100); {
+	switch n := s.rng.IntN(100 + 10*len(s.customers)); {
+	case n >= 103:
+		s.caller.Shop()
+		s.addSales()
+	case n >= 100:
+		s.readPolicy(s.caller.EditCustomers())
 	case n < 84:
 		s.caller.Bill()
 		s.addSales()
@@ -219,7 +229,7 @@ func (s *shop) step() {
 		time.Sleep(memoryTime)
 		s.reported(func(*check.Sale) bool { return true }, s.load.Journal.Now())
 	default:
-		s.list()
+		s.list(s.load.Policies.Billed())
 	}
 }
 
@@ -229,7 +239,7 @@ func (p *shopPolicy) spendsFromMemory() bool {
 
 // override returns the override of a key, or nil.
 func (p *shopPolicy) override(key string) *api.Override {
-	for _, pattern := range []string{key, "*"} {
+	for _, pattern := range []string{key, "{" + api.Tag(key) + "}*", "*"} {
 		if i := slices.IndexFunc(p.overrides, func(o api.Override) bool { return o.Key == pattern }); i >= 0 {
 			return &p.overrides[i]
 		}
@@ -237,8 +247,8 @@ func (p *shopPolicy) override(key string) *api.Override {
 	return nil
 }
 
-func (p *shopPolicy) meters(key string) []oracle.Meter {
-	return oracle.MetersOf(&p.Policy, p.override(key))
+func (p *shopPolicy) limits(key string) *oracle.LimitSet {
+	return oracle.SetOf(&p.Policy, p.override(key))
 }
 
 func (p *shopPolicy) isOff(op *check.Op) bool {
@@ -259,7 +269,7 @@ func (s *shop) readPolicy(name string) {
 	testutil.Must(s.t, err)
 	p.hadMaxKeys = p.hadMaxKeys || p.MaxKeys > 0
 	for _, key := range p.till.Keys() {
-		if !p.meters(key)[0].SameWindows(&before.meters(key)[0]) {
+		if !p.limits(key).Meters[0].SameWindows(&before.limits(key).Meters[0]) {
 			p.movedAt = edited
 			p.till.Add(s.newSale(&check.Op{
 				Kind: wire.Peek, Policy: name, Key: key, Call: edited + 50e6, Return: edited + 50e6, Answer: &oracle.Answer{},
@@ -269,9 +279,9 @@ func (s *shop) readPolicy(name string) {
 }
 
 func (s *shop) newSale(op *check.Op) *check.Sale {
-	start := s.start.UnixNano()
+	start, set := s.start.UnixNano(), s.policies[op.Policy].limits(op.Key)
 	return &check.Sale{
-		Op: op, Meters: s.policies[op.Policy].meters(op.Key), Early: op.Call, Late: op.Return,
+		Op: op, Meters: set.Meters, Limit: &set.Limits[0], Early: op.Call, Late: op.Return,
 		Off:  s.policies[op.Policy].isOff(op),
 		From: start + op.Call - int64(s.lag+clockError), To: start + op.Return + int64(clockError),
 	}
@@ -321,7 +331,23 @@ func (s *shop) addSale(op *check.Op) {
 			Call: op.Call + ttl, Return: op.Return + ttl,
 		})
 	}
-	p.till.Add(sale)
+	s.addToTills(sale)
+}
+
+// addToTills adds a sale to the till of its policy. The end of a reservation concerns all its budgets.
+func (s *shop) addToTills(sale *check.Sale) {
+	s.policies[sale.Policy].till.Add(sale)
+	if sale.Also != nil && sale.Answer.Hold != nil {
+		s.reserved[string(sale.Answer.Hold)] = sale.Op
+	}
+	if made := s.reserved[string(sale.Hold)]; made != nil {
+		for _, b := range made.Budgets() {
+			if op := *sale.Op; b.Policy != op.Policy {
+				op.Policy, op.Key = b.Policy, b.Key
+				s.policies[b.Policy].till.Add(s.newSale(&op))
+			}
+		}
+	}
 }
 
 // expire waits for the reservations that are about to be canceled, so that no operation races with that.
@@ -331,7 +357,7 @@ func (s *shop) expire() {
 			time.Sleep(time.Duration(cancel.Late-s.load.Journal.Now()) + clockError)
 			_, err := s.client.Peek(context.Background(), cancel.Policy, cancel.Key) // an idle shard would wait for its tick
 			testutil.Must(s.t, err)
-			s.policies[cancel.Policy].till.Add(cancel)
+			s.addToTills(cancel)
 			delete(s.expiring, id)
 			s.expire()
 			return
@@ -349,11 +375,27 @@ func (s *shop) reported(which func(*check.Sale) bool, at int64) {
 	})
 }
 
-// list compares the usage of each policy with its till.
-func (s *shop) list() {
+// audit checks everything that the store lists.
+func (s *shop) audit() {
+	if s.list(slices.Concat(s.load.Policies.Billed(), s.customers)); s.customers == nil {
+		return
+	}
+	history := s.load.Journal.History()
+	history.Statements = nil
+	testutil.Must(s.t, s.caller.ListStatements(pick(s.rng, s.w.known())))
+	for _, statement := range history.Statements {
+		s.found = append(s.found, statement.Check(history.Ops, s.start.UnixNano(), time.Now().UnixNano())...)
+	}
+	for _, p := range s.customers {
+		s.found = append(s.found, s.policies[p.Name].till.CheckAdmissions()...)
+	}
+}
+
+// list compares the usage of some policies with their tills.
+func (s *shop) list(policies []api.Policy) {
 	collected := func(sale *check.Sale) bool { return sale.Node != "" && s.policies[sale.Policy].spendsFromMemory() }
 	s.reported(collected, s.load.Journal.Now())
-	for _, p := range s.load.Policies.Billed() {
+	for _, p := range policies {
 		s.expire()
 		testutil.Must(s.t, s.caller.ListUsageOf(pick(s.rng, s.w.known()), p.Name))
 		listings := s.load.Journal.History().Listings

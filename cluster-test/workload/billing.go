@@ -2,6 +2,7 @@ package workload
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -172,12 +173,14 @@ func (c *Caller) remember(op *check.Op) {
 
 // ListUsageOf records the usage of a policy, as seen by a node.
 func (c *Caller) ListUsageOf(addr, policy string) error {
-	return c.w.Journal.list(policy, func() ([]api.Usage, error) {
-		var list api.UsageList
-		path := fmt.Sprintf("/v1/usage?policy=%s&window=all&limit=%d", policy, api.MaxUsageRows)
-		err := c.node(addr, requestTimeout).Call(context.Background(), "GET", path, nil, &list)
-		return list.Usage, err
-	})
+	return c.w.Journal.list(policy, func() ([]api.Usage, error) { return c.usageOf(addr, policy) })
+}
+
+func (c *Caller) usageOf(addr, policy string) ([]api.Usage, error) {
+	var list api.UsageList
+	path := fmt.Sprintf("/v1/usage?policy=%s&window=all&limit=%d", policy, api.MaxUsageRows)
+	err := c.node(addr, requestTimeout).Call(context.Background(), "GET", path, nil, &list)
+	return list.Usage, err
 }
 
 // ReportTime is how long processes may need after a fault to repeat the reports that have failed.
@@ -203,5 +206,17 @@ func (c *Caller) ListUsage(nodes []string) {
 				return
 			}
 		}
+	}
+	var err error
+	listed := func() bool {
+		addr := pick(c.rng, nodes)
+		err = c.ListStatements(addr)
+		for _, p := range c.w.Policies.customers {
+			err = errors.Join(err, c.ListUsageOf(addr, p.Name))
+		}
+		return err == nil
+	}
+	if poll.Until(ctx, 50*time.Millisecond, listed) != nil {
+		c.w.Errorf("there are no faults, but listing the customers fails: %v", err)
 	}
 }

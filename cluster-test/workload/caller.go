@@ -33,12 +33,20 @@ type Caller struct {
 	// Of the policies that keep their usage.
 	reservations []held
 	receipts     []*check.Op // takes that were not refunded yet
+
+	// Of customers.
+	purchases []*check.Op // takes and reservations
+	grants    []check.Op  // as they were before they were sent
 }
 
 // Run sends requests until ctx ends, and waits for the last answer.
 func (c *Caller) Run(ctx context.Context) {
 	for c.pause(ctx) {
-		switch k := c.rng.IntN(100); {
+		switch k := c.rng.IntN(135); {
+		case k > 100:
+			c.Shop()
+		case k == 100:
+			_ = c.listCredits(pick(c.rng, c.w.Nodes()), pick(c.rng, []string{prepaid, user}), false)
 		case k < 7:
 			c.take()
 		case k < 17:
@@ -154,7 +162,7 @@ func (c *Caller) peekStale() {
 
 // record calls request, which sends op, and adds op with its result to the history.
 func (c *Caller) record(op *check.Op, request func() (*oracle.Answer, error)) {
-	c.w.Journal.record(c.id, []*check.Op{op}, func() {
+	c.w.Journal.record(c.id, op.Budgets(), func() {
 		a, err := request()
 		send.Conclude(op, a, err)
 	})
@@ -333,7 +341,7 @@ func (c *Caller) node(addr string, timeout time.Duration) send.HTTP {
 func (c *Caller) PeekEverything(nodes []string) {
 	deadline := time.Now().Add(30 * time.Second)
 	for _, addr := range nodes {
-		for _, p := range append(c.w.Policies.all(), api.Policy{Name: anonymous}) {
+		for _, p := range append(c.w.Policies.withTaggedKeys(), api.Policy{Name: anonymous}) {
 			for tag := range tags {
 				op := &check.Op{Kind: wire.Peek, Policy: p.Name, Key: taggedKey(tag, 0)}
 				if err := c.sendUntil(deadline, addr, op); err != nil && op.Code != api.UnknownPolicy {

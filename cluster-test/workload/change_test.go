@@ -27,6 +27,9 @@ func TestTheEditorChangesEveryFieldInBothDirections(t *testing.T) {
 		}
 	}
 	edited := NewPolicies(rng).edited()
+	for _, p := range drawCustomers(rng)[1:] {
+		edited = append(edited, editedPolicy{Policy: p, changes: customerChanges})
+	}
 	for range 5000 {
 		e := &edited[rng.IntN(len(edited))]
 		before, after := e.Policy, changed(rng, e.Policy, e.changes)

@@ -27,6 +27,9 @@ func (c *Caller) CreatePolicies() (err error) {
 func (c *Caller) RunEditor(ctx context.Context, pace time.Duration) {
 	latest := c.w.Policies.edited()
 	for pause(ctx, pace/2+upTo(c.rng, pace)) {
+		if c.rng.IntN(2) == 0 {
+			c.EditCustomers()
+		}
 		edits := 1
 		if c.rng.IntN(8) == 0 {
 			edits = 12

@@ -85,6 +85,13 @@ func (j *Journal) list(policy string, request func() ([]api.Usage, error)) error
 	return nil
 }
 
+// state records a statement whose last listing has just arrived.
+func (j *Journal) state(s *check.Statement) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	s.Return, j.history.Statements = j.Now(), append(j.history.Statements, s)
+}
+
 func returnTime(outcome check.Outcome, now int64) int64 {
 	if outcome == check.Unknown {
 		return check.Forever

@@ -16,6 +16,8 @@ type Policies struct {
 	offLog  []api.Policy // their takes can be decided from leases or soft buckets, or by failure rules
 	billed  []api.Policy // they keep their usage
 
+	customers []api.Policy
+
 	editedOffLog []api.Policy // the others keep their revision, so that their bounds are checked over the whole run
 }
 
@@ -58,6 +60,7 @@ func NewPolicies(rng *rand.Rand) Policies {
 			ps.editedOffLog = append(ps.editedOffLog, p)
 		}
 	}
+	ps.customers = drawCustomers(rng)
 	return ps
 }
 
@@ -102,7 +105,10 @@ func (ps Policies) edited() (list []editedPolicy) {
 	return list
 }
 
-func (ps Policies) all() []api.Policy {
+func (ps Policies) all() []api.Policy { return append(ps.withTaggedKeys(), ps.customers...) }
+
+// withTaggedKeys returns the policies whose keys come from [taggedKey].
+func (ps Policies) withTaggedKeys() []api.Policy {
 	return append(slices.Concat(ps.general, ps.plain, ps.offLog, ps.billed), ps.permits)
 }
 

@@ -1,0 +1,141 @@
+package check
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// Statement has complete listings of a policy with credits.
+type Statement struct {
+	Call, Return int64 // like those of an [Op]
+	Policy       string
+	Credits      api.CreditList
+
+	// AtRest means that the listings of usage are from the same state as Credits. The policy must have had no resets,
+	// imports or refunds without a receipt.
+	AtRest      bool
+	Usage       []api.Usage // the rows of its limit with credits
+	NoAllowance bool        // no key has ever had one
+	// If HasParent, each request also had a budget whose key is the {tag} of its own. ParentUsage has those rows.
+	HasParent   bool
+	ParentUsage []api.Usage
+}
+
+// RowsKept is how long the policies of a [Statement] must keep their usage.
+const RowsKept = 30 * time.Minute
+
+// Check returns what is wrong with the statement. ops is what callers were told. The store's time of day has stayed
+// between earliest and latest; a wrong clock may have made it forget rows and grants.
+func (s *Statement) Check(ops []*Op, earliest, latest int64) (found Violations) {
+	report := func(format string, args ...any) {
+		found.add(WrongCredits, "in the statement of %s at %v, "+format, append([]any{s.Policy, time.Duration(s.Call)}, args...)...)
+	}
+	s.checkSums(report, latest)
+	if time.Duration(latest-earliest) < 90*24*time.Hour {
+		s.checkGrants(report, ops)
+	}
+	if s.AtRest && time.Duration(latest-earliest) < RowsKept {
+		s.checkPayments(report)
+		found = append(found, s.checkParent()...)
+	}
+	return found
+}
+
+type reporter func(format string, args ...any)
+
+func (s *Statement) checkSums(report reporter, latest int64) {
+	var balance int64
+	for _, g := range s.Credits.Grants {
+		balance += g.Remaining
+		if g.Amount != g.Remaining+g.Spent+g.Expired+g.Voided || min(g.Remaining, g.Spent, g.Expired, g.Voided) < 0 {
+			report("the grant %+v doesn't add up", g)
+		}
+		if g.Expired > 0 && (g.ExpiresAt == nil || g.ExpiresAt.UnixNano() > latest) {
+			report("the grant %+v has expired too early", g)
+		}
+	}
+	if balance != s.Credits.Balance {
+		report("the balance is %d, but %d remain of the grants", s.Credits.Balance, balance)
+	}
+}
+
+// checkGrants compares the grants with the requests that add and void them.
+func (s *Statement) checkGrants(report reporter, ops []*Op) {
+	type name struct{ key, id string }
+	listed, asked, confirmed := map[name]api.Grant{}, map[name][]*Op{}, map[name]bool{}
+	for _, g := range s.Credits.Grants {
+		if _, twice := listed[name{g.Key, g.ID}]; twice {
+			report("the grant %+v is listed twice", g)
+		}
+		listed[name{g.Key, g.ID}] = g
+	}
+	for _, op := range ops {
+		if op.Grant == nil || op.Policy != s.Policy || op.Outcome == NotApplied || op.Call > s.Return {
+			continue
+		}
+		n := name{op.Key, op.Grant.ID}
+		asked[n] = append(asked[n], op)
+		switch g, adds := listed[n], op.Kind == wire.AddCredits; {
+		case op.Outcome != Done || op.Return > s.Call:
+		case adds && g.Amount != op.Grant.Amount, !adds && (g.Amount == 0 || g.Remaining > 0):
+			report("%s was confirmed for %+v, but the listing has %+v", op, *op.Grant, g)
+		case adds && !op.Answer.Duplicate:
+			if confirmed[n] {
+				report("the grant %+v was added twice", g)
+			}
+			confirmed[n] = true
+		}
+	}
+	for n, g := range listed {
+		adds := func(op *Op) bool { return op.Kind == wire.AddCredits && op.Grant.Amount == g.Amount }
+		voids := func(op *Op) bool { return op.Kind == wire.VoidCredits }
+		if !slices.ContainsFunc(asked[n], adds) || g.Voided > 0 && !slices.ContainsFunc(asked[n], voids) {
+			report("no request explains the grant %+v", g)
+		}
+	}
+}
+
+// checkPayments compares the usage with what the grants have paid.
+func (s *Statement) checkPayments(report reporter) {
+	spent, fromCredits, unpaid := map[string]int64{}, map[string]int64{}, int64(0)
+	for _, g := range s.Credits.Grants {
+		addUnlessZero(spent, g.Key, g.Spent)
+	}
+	for _, row := range s.Usage {
+		addUnlessZero(fromCredits, row.Key, row.FromCredits)
+		if unpaid += row.Used - row.FromCredits; row.FromCredits > row.Used {
+			report("%q has used %d, but %d from credits", row.Key, row.Used, row.FromCredits)
+		}
+	}
+	if !maps.Equal(spent, fromCredits) {
+		report("from_credits is %v, but the grants have spent %v", fromCredits, spent)
+	}
+	if debt := s.Credits.Debt; debt > unpaid || debt < unpaid && s.NoAllowance {
+		report("%d tokens were served without credits, but the debt is %d", unpaid, debt)
+	}
+}
+
+// checkParent checks that in each window, an organization has used as much as its users.
+func (s *Statement) checkParent() (found Violations) {
+	byTag := func(rows []api.Usage) map[string]int64 {
+		used := map[string]int64{}
+		for _, row := range rows {
+			addUnlessZero(used, api.Tag(row.Key)+" "+clock(row.WindowStart.UnixNano()), row.Used)
+		}
+		return used
+	}
+	if users, parents := byTag(s.Usage), byTag(s.ParentUsage); s.HasParent && !maps.Equal(users, parents) {
+		found.add(WrongUsage, "the keys of %s have used %v, but their organizations %v", s.Policy, users, parents)
+	}
+	return found
+}
+
+func addUnlessZero(sums map[string]int64, key string, tokens int64) {
+	if tokens != 0 {
+		sums[key] += tokens
+	}
+}

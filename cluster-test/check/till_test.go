@@ -1,0 +1,93 @@
+package check_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/cluster-test/check"
+	"github.com/rlstore/rlstore/cluster-test/oracle"
+	"github.com/rlstore/rlstore/internal/test/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// books is what a customer was told. Their allowance is 10, with 2 as headroom.
+type books struct {
+	check.Statement
+	grant, duplicate, first, ordinary, urgent, tooMuch *check.Op
+}
+
+func newBooks() *books {
+	told := func(op check.Op, a oracle.Answer) *check.Op {
+		op.Policy, op.Key, op.Outcome, op.Answer = "p", "{acme}ann", check.Done, &a
+		return &op
+	}
+	row := func(key string, used, fromCredits int64) []api.Usage {
+		return []api.Usage{{Key: key, Used: used, FromCredits: fromCredits, WindowStart: new(time.Unix(0, 0))}}
+	}
+	add := check.Op{Kind: wire.AddCredits, Grant: &wire.Grant{ID: "a", Amount: 20}}
+	return &books{
+		grant:     told(add, oracle.Answer{Credits: 20}),
+		duplicate: told(add, oracle.Answer{Credits: 20, Duplicate: true}),
+		first:     told(check.Op{Kind: wire.Take, Cost: 15}, oracle.Answer{Allowed: true, Credits: 15}),
+		ordinary:  told(check.Op{Kind: wire.Take, Cost: 13}, oracle.Answer{Allowed: true, Credits: 2}),
+		urgent:    told(check.Op{Kind: wire.Take, Cost: 1, Priority: true}, oracle.Answer{Allowed: true, Credits: 1}),
+		tooMuch:   told(check.Op{Kind: wire.Take, Cost: 2, Priority: true}, oracle.Answer{Credits: 1}),
+		Statement: check.Statement{
+			Call: 1, Return: 1, Policy: "p", AtRest: true, HasParent: true,
+			Credits: api.CreditList{Balance: 1, Grants: []api.Grant{{Key: "{acme}ann", ID: "a", Amount: 20, Remaining: 1, Spent: 19}}},
+			Usage:   append(row("{acme}ann", 29, 19), row("{acme}bob", 3, 0)...), ParentUsage: row("{acme}", 32, 0),
+		},
+	}
+}
+
+func (b *books) check() error {
+	set := oracle.SetOf(&api.Policy{Limits: []api.Limit{
+		{Algorithm: "fixed_window", Rate: 10, Per: api.Month, Keep: 1, Credits: true, Headroom: "20%"},
+	}}, nil)
+	var till check.Till
+	ops := []*check.Op{b.grant, b.first, b.ordinary, b.urgent, b.tooMuch}
+	for _, op := range ops {
+		till.Add(&check.Sale{Op: op, Meters: set.Meters, Limit: &set.Limits[0]})
+	}
+	return append(till.CheckAdmissions(), b.Check(append(ops, b.duplicate), 0, 0)...).Err()
+}
+
+func TestTheTillFindsWrongCreditsAndBudgets(t *testing.T) {
+	testutil.Must(t, newBooks().check())
+	for _, c := range []struct {
+		name, want string
+		change     func(b *books, g *api.Grant)
+	}{
+		{"a grant loses a token", "doesn't add up", func(_ *books, g *api.Grant) { g.Remaining-- }},
+		{"a grant is overspent", "doesn't add up", func(_ *books, g *api.Grant) { g.Remaining, g.Spent = -1, 21 }},
+		{"the balance differs", "the balance is 2", func(b *books, _ *api.Grant) { b.Credits.Balance++ }},
+		{"a lasting grant expires", "too early", func(_ *books, g *api.Grant) { g.Remaining, g.Expired = 0, 1 }},
+		{"nobody has voided it", "no request explains", func(_ *books, g *api.Grant) { g.Remaining, g.Voided = 0, 1 }},
+		{"nobody has added it", "no request explains", func(_ *books, g *api.Grant) { g.ID = "b" }},
+		{"a grant is lost", "was confirmed", func(b *books, _ *api.Grant) { b.Credits = api.CreditList{} }},
+		{"a void is lost", "was confirmed", func(b *books, _ *api.Grant) { b.duplicate.Kind = wire.VoidCredits }},
+		{"two shards list it", "listed twice", func(b *books, g *api.Grant) { b.Credits.Grants = []api.Grant{*g, *g} }},
+		{"an id counts twice", "added twice", func(b *books, _ *api.Grant) { b.duplicate.Answer.Duplicate = false }},
+		{"a spent token stays", "want at most 15", func(b *books, _ *api.Grant) { b.first.Answer.Credits++ }},
+		{"a spent token returns", "want at most 1", func(b *books, _ *api.Grant) { b.tooMuch.Answer.Credits++ }},
+		{"too much passes", "at most 1 tokens", func(b *books, _ *api.Grant) { b.tooMuch.Answer.Allowed = true }},
+		{"the headroom is eaten", "2 are headroom", func(b *books, _ *api.Grant) { b.urgent.Priority = false }},
+		{"from_credits is too low", "from_credits is", func(b *books, _ *api.Grant) { b.Usage[0].FromCredits-- }},
+		{"from_credits exceeds used", "but 19 from", func(b *books, _ *api.Grant) { b.Usage[0].Used = 18 }},
+		{"a debt is forgotten", "the debt is 0", func(b *books, _ *api.Grant) { b.NoAllowance = true }},
+		{"a debt is made up", "the debt is 14", func(b *books, _ *api.Grant) { b.Credits.Debt = 14 }},
+		{"only the user is charged", "their organizations", func(b *books, _ *api.Grant) { b.Usage[1].Used++ }},
+		{"the organization pays later", "their organizations", func(b *books, _ *api.Grant) {
+			b.ParentUsage[0].WindowStart = new(time.Unix(2, 0))
+		}},
+	} {
+		b := newBooks()
+		c.change(b, &b.Credits.Grants[0])
+		if err := b.check(); !strings.Contains(fmt.Sprint(err), c.want) {
+			t.Errorf("%s: the till says %v, want %q", c.name, err, c.want)
+		}
+	}
+}

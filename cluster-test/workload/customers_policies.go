@@ -1,0 +1,113 @@
+package workload
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/cluster-test/check"
+)
+
+// The policies of customers. They are always strict and enforced, and have the same windows.
+const (
+	prepaid = "prepaid" // has credits, and no allowance
+	user    = "user"    // has credits and plans; each request also has the budget of its organization
+	org     = "org"     // has headroom, and no requests of its own
+	team    = "team"    // gets what a [check.Statement] can't follow, and its credits are turned off and on
+)
+
+var userNames = []string{"ann", "bob"}
+
+func drawCustomers(rng *rand.Rand) []api.Policy {
+	limit := func(rate int64, credits bool, headroom string) api.Limit {
+		l := keptLimit(rate, api.Duration(2*time.Second))
+		l.Credits, l.Headroom, l.WarnAt = credits, headroom, pick(rng, []string{"", "80%,100%"})
+		return l
+	}
+	burst := bucket("burst", 20, time.Second, 20)
+	if burst.Headroom = "25%"; rng.IntN(2) == 0 {
+		burst.Algorithm, burst.Burst = "sliding_window", 0
+	}
+	return []api.Policy{
+		{Name: prepaid, Limits: []api.Limit{limit(0, true, "")}},
+		{Name: user, Limits: []api.Limit{limit(10, true, ""), burst}, Plans: drawPlans(rng)},
+		{Name: org, Limits: []api.Limit{limit(30+rng.Int64N(40), false, "30%")}},
+		{Name: team, Limits: []api.Limit{limit(25, true, "")}},
+	}
+}
+
+func drawPlans(rng *rand.Rand) map[string][]api.Limit {
+	return map[string][]api.Limit{
+		"free": {{Name: keptName, Rate: rng.Int64N(2)}},
+		"pro":  {{Name: keptName, Rate: 15 + rng.Int64N(15)}, {Name: "burst", Rate: 20 + rng.Int64N(20)}},
+	}
+}
+
+// Customers returns the first revisions of the policies of [Caller.Shop].
+func (ps Policies) Customers() []api.Policy { return ps.customers }
+
+// customerChanges are for all of these policies but prepaid.
+var customerChanges = []change{
+	func(rng *rand.Rand, p *api.Policy) { p.Limits[0].Rate = max(5, p.Limits[0].Rate-5+rng.Int64N(11)) },
+	func(rng *rand.Rand, p *api.Policy) { p.Limits[0].Headroom = pick(rng, []string{"", "10%", "35%"}) },
+	func(rng *rand.Rand, p *api.Policy) {
+		switch p.Name {
+		case user:
+			p.Plans = drawPlans(rng)
+		case team:
+			p.Limits[0].Credits = rng.IntN(2) == 0
+		}
+	},
+}
+
+// EditCustomers changes one of these policies or the plan of a user, and returns the policy's name.
+func (c *Caller) EditCustomers() string {
+	key := c.anyTag() + pick(c.rng, append(slices.Clip(userNames), "*"))
+	switch k := c.rng.IntN(8); {
+	case k < 3:
+		p := changed(c.rng, pick(c.rng, c.w.Policies.customers[1:]), customerChanges)
+		_ = c.put(p)
+		return p.Name
+	case k < 4:
+		_ = c.cl.DeleteOverride(context.Background(), user, key)
+	default:
+		_, _ = c.cl.PutOverride(context.Background(), user, api.Override{Key: key, Plan: pick(c.rng, []string{"free", "pro"})})
+	}
+	return user
+}
+
+// listCredits records the grants of a policy, as seen by a node. If no caller is running, it can add the usage.
+func (c *Caller) listCredits(addr, policy string, atRest bool) (err error) {
+	s := &check.Statement{
+		Call: c.w.Journal.Now(), Policy: policy, AtRest: atRest, NoAllowance: policy == prepaid, HasParent: policy == user,
+	}
+	kept := func(policy string) (rows []api.Usage) {
+		if atRest && err == nil {
+			rows, err = c.usageOf(addr, policy)
+		}
+		return slices.DeleteFunc(rows, func(row api.Usage) bool { return row.LimitName != keptName })
+	}
+	for s.Usage = kept(policy); err == nil; {
+		s.Credits = api.CreditList{}
+		err = c.node(addr, requestTimeout).Call(context.Background(), "GET", "/v1/credits?policy="+policy, nil, &s.Credits)
+		if s.HasParent {
+			s.ParentUsage = kept(org)
+		}
+		before := s.Usage
+		if s.Usage = kept(policy); err == nil && slices.EqualFunc(before, s.Usage, sameUsage) { // no reservation has expired
+			c.w.Journal.state(s)
+			break
+		}
+	}
+	return err
+}
+
+func sameUsage(a, b api.Usage) bool { return a.Used == b.Used }
+
+// ListStatements records the credits and the usage of the customers, as seen by a node. No other caller may be running.
+func (c *Caller) ListStatements(addr string) error {
+	return errors.Join(c.listCredits(addr, prepaid, true), c.listCredits(addr, user, true))
+}
