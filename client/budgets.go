@@ -145,8 +145,8 @@ func (call *storeCall) receiveBudget(item *batcher.Item, set *wire.LimitSet, r *
 	s.fill(set, r, item.Kind)
 	if t := r.Tightness(set); i == 0 || t.Exceeds(m.tightness) {
 		m.top, m.tightness = i, t
-		call.keepSingle(r)
 	}
+	call.keepSingle(r)
 	limit, charged := r.Shadow(set)
 	m.receipts[i], m.shadowedBy, m.charged = r.Receipt, cmp.Or(m.shadowedBy, limit), m.charged || charged
 	if d.Wait = max(d.Wait, wire.FromMicros(r.WaitUS)); item.Budget.HasNext() {

@@ -208,7 +208,7 @@ func (call *storeCall) receive(item *batcher.Item, set *wire.LimitSet, r *wire.R
 // keepSingle records the parts of a result that only a single operation returns.
 func (call *storeCall) keepSingle(r *wire.Result) {
 	if len(call.results) == 1 {
-		call.refunded = r.Refunded
+		call.refunded = max(call.refunded, r.Refunded) // of all budgets
 		if r.Hold != nil {
 			call.hold = *r.Hold
 		}

@@ -12,7 +12,7 @@ func TestAnEdgeSpendsAndListsCreditsButAddsNone(t *testing.T) {
 	h.mustPut(t, "p", "limits: [{algorithm: fixed_window, rate: 0, per: month, credits: true}]")
 	e := startEdge(t, h.url, edge.Config{})
 	const add = `POST /v1/credits {"policy":"p","key":"k","id":"a","amount":5}`
-	e.want(t, add, 403, "send that to the cluster")
+	e.want(t, add, 404, "use the cluster")
 	h.want(t, add, 200, `"balance":5`, `"duplicate":false`)
 	e.want(t, take("p"), 200, `"allowed":true`, `"credits":4`)
 	e.want(t, "GET /v1/credits?policy=p&key=k", 200, `"balance":4`, `"spent":1`)

@@ -20,7 +20,7 @@ type door struct {
 	recorder *activity.Recorder
 }
 
-var errEdit = api.NewProblem(api.Forbidden, "an edge can't reset or unblock keys, or change credits; send that to the cluster")
+var errEdit = api.NewProblem(api.Forbidden, "an edge can't reset or unblock keys; send that to the cluster")
 
 func (d *door) Do(ctx context.Context, who adapter.Identity, b *wire.Batch, _ limiter.Options) ([]byte, error) {
 	if !b.Has(wire.Peek) && !b.Has(wire.Refund) { // responses to the others have headers
@@ -33,7 +33,7 @@ func (d *door) Do(ctx context.Context, who adapter.Identity, b *wire.Batch, _ li
 
 // decide is an [adapter.DoFunc].
 func (d *door) decide(ctx context.Context, who adapter.Identity, b *wire.Batch) (reply []byte, err error) {
-	if b.Has(wire.Reset) || b.Has(wire.Unblock) || b.Has(wire.AddCredits) || b.Has(wire.VoidCredits) {
+	if b.Has(wire.Reset) || b.Has(wire.Unblock) {
 		err = errEdit
 	} else {
 		reply, err = d.home.Do(ctx, b)

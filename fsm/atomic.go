@@ -46,6 +46,7 @@ type step struct {
 	due      int64       // its part of purse.due
 
 	isRetry     bool
+	lacks       bool // it is denied by its own limits
 	startsBlock bool // its own denial blocks its key
 }
 
@@ -87,7 +88,9 @@ func (tx *transaction) run(m *Machine, ops []operation, reply *replyWriter) {
 		}
 	}
 	if !tx.isBatch && retries == 0 && !firstErr.failed() {
-		firstErr = checkLimitsOfBudgets(ops)
+		if firstErr = checkLimitsOfBudgets(ops); ops[0].MaxWaitMS != 0 && !tx.denied && !notOwned.failed() {
+			tx.checkWaits()
+		}
 	}
 
 	switch {
@@ -116,9 +119,9 @@ func (tx *transaction) isDecidedByTrial(op *operation) bool {
 	return tx.isBatch || op.Kind == wire.Take && !op.Overdraw
 }
 
-// asTried returns op without what an atomic batch ignores.
+// asTried returns op without what an atomic batch ignores. After a denial, nothing is overdrawn either.
 func (tx *transaction) asTried(op *operation) *operation {
-	if tx.isBatch && (op.Costs != "" || op.Overdraw) {
+	if tx.isBatch && op.Costs != "" || op.Overdraw {
 		op = new(*op)
 		op.Costs, op.Overdraw = "", false
 	}
@@ -146,7 +149,7 @@ func (tx *transaction) keepTrial(m *Machine) {
 			continue
 		}
 		if m.warnIfDenied(s.op, s.uncharged(), &s.res); tx.denied {
-			tx.describeDenial(m, s)
+			tx.describeDenial(m, i)
 		}
 		if s.res.overflow {
 			// loadOverflow has counted this already. Counting it twice was an accident, but it decides which
@@ -166,12 +169,16 @@ func (s *step) uncharged() *bucket {
 	return b
 }
 
-// describeDenial gives s its result in a denied transaction.
-func (tx *transaction) describeDenial(m *Machine, s *step) {
+// describeDenial gives step i its result in a denied transaction.
+func (tx *transaction) describeDenial(m *Machine, i int) {
+	s := &tx.steps[i]
 	switch res := &s.res; {
 	case tx.isBatch:
 		*res = s.ifDenied
-		res.Limits[res.BindingIndex].RetryAfterUS = tx.retryAfterUS
+		request := tx.steps[i-int(s.op.Budget.Index):][:s.op.Budget.Len()]
+		if s.lacks || !slices.ContainsFunc(request, func(other step) bool { return other.lacks }) {
+			res.Limits[res.BindingIndex].RetryAfterUS = tx.retryAfterUS
+		}
 	case res.Status != wire.StatusDenied:
 		b := s.uncharged()
 		m.holds.attachPermits(b) // storing an edit clears them

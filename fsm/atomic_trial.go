@@ -29,6 +29,8 @@ func (tx *transaction) try(m *Machine, s *step) (e opError) {
 		e = op.checkReceipt()
 	case op.Kind == wire.Peek && c.set.enforced():
 		e = op.checkBurst(c.set)
+	case op.Kind == wire.Take && c.set.denies && c.set.enforced(): // it can't overdraw, so no budget does
+		c.deny(res, priceOf(&op.Op), 0)
 	case op.Kind == wire.Take && c.set.needsPermit && !c.set.off && !c.set.denies:
 		e = errPermitRequired(c.set)
 	}
@@ -40,7 +42,7 @@ func (tx *transaction) try(m *Machine, s *step) (e opError) {
 		s.startsBlock = c.blockedFor == 0 && startsBlock(op, res)
 		res.describeBlock(c.blockedFor, true)
 	}
-	if res.Status == wire.StatusDenied {
+	if s.lacks = res.Status == wire.StatusDenied; s.lacks {
 		tx.denied = true
 		tx.retryAfterUS = max(tx.retryAfterUS, res.Limits[res.BindingIndex].RetryAfterUS)
 	}
@@ -98,6 +100,38 @@ func (tx *transaction) tryTake(s *step) opError {
 		c.addSpent(op.Cost)
 	}
 	return e
+}
+
+// checkWaits denies a request that would wait for one budget beyond the window in which another was charged. Charging
+// that one to a later window instead would forfeit its tokens for all who share it.
+func (tx *transaction) checkWaits() {
+	slowest := &tx.steps[0]
+	for i := range tx.steps {
+		if tx.steps[i].res.WaitUS > slowest.res.WaitUS {
+			slowest = &tx.steps[i]
+		}
+	}
+	for i := range tx.steps {
+		if s, res := &tx.steps[i], &slowest.res; s.res.paid && s.res.WaitUS < res.WaitUS && !s.copy.countsAlike(s.res.WaitUS, res.WaitUS) {
+			b := slowest.uncharged()
+			res.reset()
+			res.Status, res.edition, res.overflow, tx.denied = wire.StatusDenied, b.edition, isOverflowKey(b.key), true
+			b.describeDenial(res, priceOf(&slowest.op.Op), 0)
+			return
+		}
+	}
+}
+
+// countsAlike reports whether b's limits count a take in the same windows after two different waits.
+func (b *bucket) countsAlike(shorterUS, longerUS uint64) bool {
+	for i := range b.set.limits {
+		l := &b.set.limits[i]
+		if t := l.Algorithm.Traits(); t.Window && !b.set.isShadow(i) &&
+			(!t.Calendar || l.Calendar().Count(b.at.Wall+int64(shorterUS)*1000, b.at.Wall+int64(longerUS)*1000) > 0) {
+			return false
+		}
+	}
+	return true
 }
 
 // tryHold finds out whether [Machine.grantHold] would grant a hold.

@@ -90,9 +90,14 @@ func (m *Machine) recordSettled(h *hold, final price, ended *holds.Settled) {
 			m.ledger.Settle(k, &mt.Meter, u.at, u.marks[i], used, unconfirmed)
 		}
 	}
-	if recordedLater := m.settleUnmarked(h, final); recordedLater || h.usage != nil || h.set.creditLimit >= 0 && !h.uncharged {
+	if recordedLater := m.settleUnmarked(h, final); recordedLater || h.isBilled() {
 		ended.Committed = h.statedCost(final)
 	}
+}
+
+// isBilled reports whether the whole final cost of h is usage, or may spend credits.
+func (h *hold) isBilled() bool {
+	return h.usage != nil || h.set.creditLimit >= 0 && (!h.uncharged || h.wasReset)
 }
 
 func (mt *meter) finalCost(final price, estimate int64) int64 {

@@ -84,9 +84,18 @@ func (b *bucket) peek(op *operation, res *result) opError {
 	case op.Cost > 0 && !b.allows(uniformPrice(op.Cost)):
 		b.describeDenial(res, uniformPrice(op.Cost), 0)
 	default:
-		b.describeForCost(res, max(1, op.Cost))
+		b.describePeek(op, res, max(1, op.Cost))
 	}
 	return opError{}
+}
+
+// describePeek is like describeForCost. But budgets are compared by their binding limits, so there the longest wait binds.
+func (b *bucket) describePeek(op *operation, res *result, cost int64) {
+	if op.isBudget() && !b.allows(uniformPrice(cost)) {
+		b.describeDenial(res, uniformPrice(cost), 0)
+	} else {
+		b.describeForCost(res, cost)
+	}
 }
 
 // sync charges tokens that a caller has already spent from memory, and describes the bucket in res.
@@ -145,10 +154,12 @@ func (b *bucket) describeDenialOfAnyCost(res *result, p price, maxWaitMS int64) 
 	}
 }
 
-// exhausted returns the enforced limits that couldn't pay p even with priority.
+// exhausted returns the enforced limits that couldn't pay p even with priority. For an operation without it, a limit
+// with headroom counts only once that is gone, too.
 func (b *bucket) exhausted(p price) (limits limitMask) {
 	for i := range b.set.limits {
-		if !b.set.isShadow(i) && max(0, b.leftInAll(i)) < p.required(b.set, i) {
+		left := max(0, b.leftInAll(i))
+		if !b.set.isShadow(i) && left < p.required(b.set, i) && (left == 0 || b.set.reserved(i, b.priority) == 0) {
 			limits |= 1 << i
 		}
 	}

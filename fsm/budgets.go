@@ -5,14 +5,16 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/holds"
 	"github.com/rlstore/rlstore/fsm/internal/table"
+	"github.com/rlstore/rlstore/internal/codec"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // A request with several budgets has an operation for each; see [wire.Budget]. A [transaction] decides them.
 //
 // Each budget has its own saved result and its own hold, under ids that are derived from the caller's. So all other rules
-// apply as for a single budget. A reset of one key removes only that key's hold.
+// apply as for a single budget. But a reset keeps the key's part of a reservation, because its commit will still succeed.
 
 func (op *operation) isBudget() bool { return op.Budget.Count != 0 }
 
@@ -63,6 +65,14 @@ func (m *Machine) holdsWith(h *hold) []*hold {
 	return all
 }
 
+// rank says how well the end of a budget's hold describes the whole reservation. A budget that bills reports the stated
+// cost, and one without tokens reports nothing of use.
+func (h *hold) rank(ended *holds.Settled) [4]int64 {
+	return [...]int64{
+		int64(codec.FlagIf(h.isBilled(), 1)), int64(codec.FlagIf(h.set.hasTokens, 1)), ended.Committed + ended.Refunded, ended.Refunded,
+	}
+}
+
 var errBrokenBudgets = opError{api.InvalidRequest, "the budgets of the request are incomplete, or don't belong together"}
 
 // checkBudgets checks the requests with several budgets among some operations.
@@ -102,7 +112,7 @@ func checkRequest(ops []operation) opError {
 				return opErrorf(api.InvalidRequest, "the request has the key %+.100q of policy %q twice", op.Key, op.set.policyName)
 			}
 		}
-		hasReceipts = hasReceipts || op.set.hasReceipts()
+		hasReceipts = hasReceipts || op.set.hasReceipts() || op.set.shadow // it may pay nothing while the others do
 	}
 	for i := range ops {
 		ops[i].sharesReceipt = hasReceipts
@@ -131,6 +141,13 @@ func checkLimitsOfBudgets(ops []operation) opError {
 	}
 	if !slices.ContainsFunc(sets, func(s *limitSet) bool { return !s.off }) {
 		return opError{}
+	}
+	for _, s := range sets { // an override that renames a billed limit would pay the default cost
+		for i := range s.meters {
+			if mt := &s.meters[i]; s.records() && mt.limit >= 0 && op.Costs.Of(mt.Name, -1) >= 0 && op.Costs.Of(mt.Follows, -1) < 0 {
+				return s.errNoLimit(mt.Name)
+			}
+		}
 	}
 	return checkNames(op.Costs, "", sets...)
 }

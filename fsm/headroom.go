@@ -6,7 +6,7 @@ import "github.com/rlstore/rlstore/internal/wire"
 // [bucket.left]. No level stores it.
 //
 //   - Such an operation never borrows the headroom, even if it may wait.
-//   - If only the headroom denies it, the limit is not exhausted. So that starts no block, and sends no warning.
+//   - While any headroom is left, its denial starts no block and sends no warning.
 //   - Overdraws, commits and syncs are charged as usual.
 
 // headroomOf returns the headroom of each limit, or nil if none has any.

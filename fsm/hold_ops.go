@@ -3,6 +3,7 @@ package fsm
 import (
 	"cmp"
 	"math"
+	"slices"
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
@@ -158,7 +159,8 @@ func (m *Machine) applyToHold(op *operation, res *result) opError {
 		for _, h := range m.holdsWith(live) {
 			sets = append(sets, h.set)
 		}
-		if e := checkNames(op.Costs, live.costs, sets...); e.failed() {
+		isWhole := len(sets) >= int(live.budget.Count) // a purge may have removed a budget
+		if e := checkNames(op.Costs, live.costs, sets...); e.failed() && isWhole {
 			return e
 		}
 		res.reportSettled(m.settle(live, op.Kind, priceOf(&op.Op)))
@@ -199,8 +201,9 @@ func (res *result) reportSettled(ended *holds.Settled) {
 }
 
 // settle ends a hold with those of its other budgets, and returns how it ended, with the numbers of the budget that
-// cost most. p is the final price if by is wire.CommitHold.
+// ranks highest. p is the final price if by is wire.CommitHold.
 func (m *Machine) settle(live *hold, by wire.Kind, p price) (first *holds.Settled) {
+	var best [4]int64
 	for _, h := range m.holdsWith(live) {
 		ended := holds.Settled{
 			ID: h.ID, EndedBy: by, Fingerprint: h.fingerprint(), FinalPrice: p.id(), EndedAt: m.stamp, Caller: h.caller,
@@ -218,7 +221,8 @@ func (m *Machine) settle(live *hold, by wire.Kind, p price) (first *holds.Settle
 			m.recordSettled(h, p, &ended)
 		}
 		first = cmp.Or(first, m.settled.Add(ended))
-		if ended.Committed+ended.Refunded > first.Committed+first.Refunded {
+		if rank := h.rank(&ended); slices.Compare(rank[:], best[:]) > 0 {
+			best = rank
 			first.Committed, first.Refunded, first.Charged = ended.Committed, ended.Refunded, ended.Charged
 		}
 	}

@@ -88,22 +88,31 @@ func (p price) checkBurst(s *limitSet, priority bool) opError {
 }
 
 // checkNames looks for typos in the costs of a request, which has a set for each budget. An override may have fewer limits
-// than its policy, so an unknown name counts as a typo only if some limit is also missing a cost. Names in checked are
-// known to be valid.
+// than its policy, so an unknown name counts as a typo only if each set also has a limit that is missing a cost. Names in
+// checked are known to be valid.
 func checkNames(costs, checked wire.Costs, sets ...*limitSet) opError {
 	for name := range costs.All() {
-		if checked.Of(name, -1) >= 0 || slices.ContainsFunc(sets, func(s *limitSet) bool { return s.indexOf(name) >= 0 }) {
-			continue
+		excuses := func(s *limitSet) bool {
+			return s.indexOf(name) >= 0 || s.isCoveredBy(costs) && (s.hasTokens || len(sets) == 1)
 		}
-		for _, s := range sets {
-			for i, l := range s.limits {
-				if !l.CountsPermits() && !s.isShadow(i) && costs.Of(s.limitNames[i], -1) < 0 {
-					return opErrorf(api.InvalidRequest,
-						"policy %q has no limit %q for this key; its limits are %s",
-						s.policyName, name, strings.Join(s.limitNames, ", "))
-				}
-			}
+		if checked.Of(name, -1) < 0 && !slices.ContainsFunc(sets, excuses) {
+			return sets[0].errNoLimit(name)
 		}
 	}
 	return opError{}
+}
+
+// isCoveredBy reports whether costs names each enforced limit that has tokens.
+func (s *limitSet) isCoveredBy(costs wire.Costs) bool {
+	for i := range s.limits {
+		if !s.limits[i].CountsPermits() && !s.isShadow(i) && costs.Of(s.limitNames[i], -1) < 0 {
+			return false
+		}
+	}
+	return true
+}
+
+func (s *limitSet) errNoLimit(name string) opError {
+	return opErrorf(api.InvalidRequest, "policy %q has no limit %q for this key; its limits are %s",
+		s.policyName, name, strings.Join(s.limitNames, ", "))
 }

@@ -23,7 +23,9 @@ func (m *Machine) reset(op *operation, b *bucket) {
 	holds := m.holds.Of(op.set.nameOf(op.Key))
 	if !op.KeepUsage {
 		for _, h := range sortedByID(holds) {
-			m.undoHoldPayment(b, h, price{})
+			if h.budget.Count == 0 {
+				m.undoHoldPayment(b, h, price{})
+			}
 		}
 	}
 	m.deleteRecord(b)
@@ -38,7 +40,7 @@ func (m *Machine) reset(op *operation, b *bucket) {
 		case h.lapsed:
 		case h.kind == wire.Lease && (!op.KeepUsage || h.usage == nil || h.usage.unconfirmed):
 			m.endLease(h)
-		case h.kind != wire.Acquire && op.KeepUsage:
+		case h.kind != wire.Acquire && (op.KeepUsage || h.budget.Count != 0):
 			m.replaceHold(h, func(h *hold) { h.wasReset, h.uncharged = h.wasReset || !h.uncharged, true })
 		default:
 			m.removeHold(h)

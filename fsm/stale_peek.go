@@ -52,7 +52,7 @@ func (m *Machine) stalePeek(op *operation, ps *policy.Set, res *result) opError 
 		res.overflow = true
 	}
 	res.Status, res.edition = wire.StatusState, b.edition
-	b.describeForCost(res, 1)
+	b.describePeek(op, res, 1)
 	if op.WantsUsed {
 		m.describeUsed(op, &b, res)
 	}

@@ -77,6 +77,9 @@ func (res *result) decodeRequest(reply *wire.Reply) (err error) {
 	}
 	*res = *top
 	res.budgets = budgets
+	for i := range budgets {
+		res.Refunded = max(res.Refunded, budgets[i].Refunded)
+	}
 	return err
 }
 

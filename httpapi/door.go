@@ -16,11 +16,11 @@ type Door interface {
 	Release(caller api.Caller, bytes int)
 }
 
-// edgeRoutes names the routes that need nothing but an [EdgeConfig]. Its door explains why it refuses edits.
+// edgeRoutes names the routes that need nothing but an [EdgeConfig].
 var edgeRoutes = []string{
 	"take", "check", "take-batch", "peek", "refund", "reserve", "reservation-commit", "reservation-cancel",
 	"reservation-renew", "acquire", "permit-renew", "permit-release", "livez", "readyz", "metrics",
-	"credit-list", "credit-add", "credit-void",
+	"credit-list",
 }
 
 // PolicyHTTP is what a policy says about HTTP requests and responses.

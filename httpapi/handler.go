@@ -46,6 +46,7 @@ func newHandler(c Config, edge *EdgeConfig) *Handler {
 
 func (h *Handler) addRoute(r *Route, f routeFunc) {
 	if h.edge != nil && !slices.Contains(edgeRoutes, r.Name) {
+		h.exact[[2]string{r.Method, r.Path}] = h.wrap(noRoute, (*Handler).notFound) // its path may have another method
 		return
 	}
 	methods := []string{r.Method}

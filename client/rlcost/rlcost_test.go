@@ -46,7 +46,9 @@ limits: [{name: tokens, algorithm: fixed_window, rate: 1000, per: month}, {algor
 		_, err := fmt.Fscan(io.TeeReader(resp.Body, w), &n)
 		return Costs{"tokens": n}, err
 	}
-	price := func(*http.Request) (Charge, error) { return Charge{Policy: "p", Key: "k", Estimate: Costs{"tokens": 600}, Relay: relay}, nil }
+	price := func(*http.Request) (Charge, error) {
+		return Charge{Policy: "p", Key: "k", Estimate: Costs{"tokens": 600}, Relay: relay}, nil
+	}
 	transport := &Transport{Client: c, Base: base, Price: price}
 	return transport, func() budget {
 		transport.Wait()
@@ -167,7 +169,9 @@ func TestTheHandlerSendsAnErrorAfterADeadline(t *testing.T) {
 func TestAPanicInRelayChargesTheEstimate(t *testing.T) {
 	transport, left := newTransport(t, upstream{status: 200})
 	relay := func(io.Writer, *http.Response) (Costs, error) { panic("a bug") }
-	transport.Price = func(*http.Request) (Charge, error) { return Charge{Policy: "p", Key: "k", Estimate: Costs{"tokens": 600}, Relay: relay}, nil }
+	transport.Price = func(*http.Request) (Charge, error) {
+		return Charge{Policy: "p", Key: "k", Estimate: Costs{"tokens": 600}, Relay: relay}, nil
+	}
 	resp, err := transport.RoundTrip(httptest.NewRequest("GET", "/", nil))
 	testutil.Must(t, err)
 	defer resp.Body.Close()

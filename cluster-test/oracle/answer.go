@@ -46,7 +46,7 @@ type Answer struct {
 	denied  bool // unlike a peek, which isn't allowed either
 }
 
-// NotTold stands for what a budget was refunded if the answer describes another one.
+// NotTold stands for what a budget was refunded if the answer only has the most that any got.
 const NotTold = -1
 
 // SameGrant reports whether two answers to a change of credits are equal.

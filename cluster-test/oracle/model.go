@@ -278,7 +278,9 @@ func (m *model) reset(op *Op) {
 	b := m.load(name, op.Set)
 	if m.bookOf(name, b.set); !op.KeepUsage {
 		for _, h := range slices.SortedFunc(slices.Values(b.holds), func(x, y *hold) int { return bytes.Compare(x.id[:], y.id[:]) }) {
-			b.undoDrawn(h.drawn, h.cost, h.cost)
+			if h.op.Budget.Count == 0 {
+				b.undoDrawn(h.drawn, h.cost, h.cost)
+			}
 		}
 		m.eraseReceipts(name)
 		delete(m.blocks, name)
@@ -290,7 +292,8 @@ func (m *model) reset(op *Op) {
 		case h.lapsed:
 		case h.awaitsReport():
 			m.endLease(h)
-		case op.KeepUsage && (h.kind == wire.Reserve || h.kind == wire.Lease && h.set.records()):
+		case op.KeepUsage && (h.kind == wire.Reserve || h.kind == wire.Lease && h.set.records()),
+			h.kind == wire.Reserve && h.op.Budget.Count != 0:
 			h.uncharged, h.wasReset = true, h.wasReset || !h.uncharged
 		default:
 			m.holds.remove(h)

@@ -29,8 +29,11 @@ func receipt(op *check.Op) string {
 // describes, it uses the top, so that this is checked, too.
 func answerOfBudget(top *oracle.Answer, i int) *oracle.Answer {
 	a := *top.Budgets[i]
-	if a.Refunded = oracle.NotTold; *a.Commit == *top.Commit {
+	if *a.Commit == *top.Commit {
 		a = *top
+	}
+	if top.Refunded != 0 {
+		a.Refunded = oracle.NotTold
 	}
 	a.Allowed, a.Duplicate, a.Hold, a.Budgets = top.Allowed, top.Duplicate, top.Hold, nil
 	if top.Receipt != "" {
