@@ -50,7 +50,10 @@ func (m *Machine) warnIfReached(b *bucket, exhausted limitMask) {
 			continue
 		}
 		for _, percent := range w.percents {
-			reached := used >= (total*int64(percent)+99)/100 || percent == 100 && exhausted.has(w.limit)
+			reached := used >= (total*int64(percent)+99)/100
+			if percent == 100 { // after a downgrade, a key can be above its total and still have credits
+				reached = reached && (!b.drawsOnCredits(w.limit) || b.credits.balance == 0) || exhausted.has(w.limit)
+			}
 			if reached && m.claimWarning(b.set, w, percent, key, total) {
 				m.emit(b.set, api.Event{
 					Type: api.EventWarning, Policy: b.set.policyName, Key: strings.Clone(shown), LimitName: b.set.limitNames[w.limit],
