@@ -27,11 +27,11 @@ type cluster struct {
 	caFile string // empty without TLS
 }
 
-func startCluster(t *testing.T, size int, withTLS bool) *cluster {
+func startCluster(t *testing.T, size int, withTLS bool, flags ...string) *cluster {
 	dir := t.TempDir()
 	tokenFile := filepath.Join(dir, "root-token")
 	testutil.Must(t, os.WriteFile(tokenFile, []byte(rootToken), 0o600))
-	c := &cluster{nodes: process.NewCluster(needBinary(t), dir, size, "--root-token-file="+tokenFile)}
+	c := &cluster{nodes: process.NewCluster(needBinary(t), dir, size, append(flags, "--root-token-file="+tokenFile)...)}
 	if withTLS {
 		certsDir := filepath.Join(dir, "certs")
 		testutil.Must(t, certs.CreateCA(certsDir))
@@ -115,7 +115,7 @@ func (c *cluster) awaitTokenStatus(t *testing.T, token string, want int) {
 }
 
 // leader returns the leader of the key's shard.
-func (c *cluster) leader(t *testing.T) (leader *process.Node) {
+func (c *cluster) leader(t *testing.T, key string) (leader *process.Node) {
 	testutil.Eventually(t, "the key's shard has a leader", func() bool {
 		var status api.Cluster
 		c.must(t, "GET", "/v1/cluster", nil, &status)

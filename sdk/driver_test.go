@@ -59,6 +59,14 @@ type answer struct {
 	ID, Remaining        int
 	Result, Source, Code string
 	Receipt              string
+	details
+}
+
+// details are the fields that only some answers have.
+type details struct {
+	Credits   int
+	Plan, Key string
+	Budgets   [2]int // what each has left
 }
 
 // A driver is a running program that makes calls with one of the packages.
@@ -137,7 +145,7 @@ func (d *driver) send(t *testing.T, c call, s step) (ids []int) {
 		line["id"] = fmt.Append(nil, d.lastID)
 		testutil.Must(t, json.NewEncoder(&lines).Encode(line))
 	}
-	if _, err := io.WriteString(d.input, lines.String()); err != nil {
+	if _, err := io.WriteString(d.input, strings.ReplaceAll(lines.String(), "$org", d.policy+"-org")); err != nil {
 		t.Fatalf("%s doesn't read its input: %v", d.name, err)
 	}
 	return ids

@@ -25,6 +25,9 @@ const key = "user:42"
 type scenario struct {
 	Name          string
 	Limit         json.RawMessage
+	OrgLimit      json.RawMessage `json:"org_limit"`
+	Plans         json.RawMessage
+	Role          string
 	Enforcement   string
 	Endpoints     string
 	TimeoutMS     int    `json:"timeout_ms"`
@@ -44,6 +47,7 @@ type step struct {
 	Want         map[string]int
 	Code, Source string
 	Remaining    *int
+	Details      *details
 	Left, Used   *int
 }
 
@@ -100,13 +104,19 @@ func (r *run) prepare(t *testing.T, s scenario, programs []program) {
 	}
 	for _, p := range programs {
 		policy := map[string]any{"limits": []any{s.Limit}, "enforcement": cmp.Or(s.Enforcement, "enforce")}
+		if s.Plans != nil {
+			policy["plans"] = s.Plans
+		}
 		c.must(t, "PUT", "/v1/policies/"+r.name+p.name, policy, nil)
+		if s.OrgLimit != nil {
+			c.must(t, "PUT", "/v1/policies/"+r.name+p.name+"-org", map[string]any{"limits": []any{s.OrgLimit}}, nil)
+		}
 	}
 	var created struct{ Token string }
-	c.must(t, "POST", "/v1/tokens", map[string]string{"name": r.name, "role": "take"}, &created)
+	c.must(t, "POST", "/v1/tokens", map[string]string{"name": r.name, "role": cmp.Or(s.Role, "take")}, &created)
 	r.token = created.Token
 	c.awaitTokenStatus(t, r.token, http.StatusOK) // a node that knows the token also knows the older policies
-	urls := c.urlsFrom(c.leader(t))
+	urls := c.urlsFrom(c.leader(t, key))
 
 	for _, p := range programs {
 		// The default timeout is long, so that no scenario fails because the machine is slow.
@@ -182,8 +192,8 @@ func (s step) wantAnswers(t *testing.T, what string, answers []answer) {
 	}
 	for a := range distinct {
 		if s.Code != "" && a.Code != s.Code || s.Source != "" && a.Source != s.Source ||
-			s.Remaining != nil && a.Remaining != *s.Remaining {
-			t.Errorf("%s: unexpected code, source or remaining in %+v", what, a)
+			s.Remaining != nil && a.Remaining != *s.Remaining || s.Details != nil && a.details != *s.Details {
+			t.Errorf("%s: unexpected code, source, remaining or details in %+v", what, a)
 			return
 		}
 	}
@@ -192,14 +202,14 @@ func (s step) wantAnswers(t *testing.T, what string, answers []answer) {
 func (r *run) do(t *testing.T, action string) {
 	switch action {
 	case "freeze the leader":
-		r.frozen = r.cluster.leader(t)
+		r.frozen = r.cluster.leader(t, key)
 		testutil.Must(t, r.frozen.Proc.Freeze())
 	case "thaw the leader":
 		testutil.Must(t, r.frozen.Proc.Signal(syscall.SIGCONT))
 	case "kill the leader":
 		leader := r.frozen
 		if leader == nil {
-			leader = r.cluster.leader(t)
+			leader = r.cluster.leader(t, key)
 		}
 		leader.Proc.Kill()
 		for _, d := range r.drivers {

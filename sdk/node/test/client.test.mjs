@@ -32,7 +32,7 @@ const remaining = async (key) => (await client.peek("ten", key)).remaining;
 async function relayed(t, relay, options) {
   const server = createServer(async (request, response) => {
     const body = JSON.parse((await text(request)) || "{}");
-    const answer = await relay(() => node.send("POST", request.url, body), response, request);
+    const answer = await relay(() => node.send("POST", request.url, body), response, request, body);
     if (answer) response.end(JSON.stringify(answer));
   });
   const client = new Client({ endpoints: [`http://${await listen(server)}`], timeoutMs: 30_000, ...options });
@@ -510,4 +510,34 @@ test("a take is not retried once its id may be forgotten", async (t) => {
   assert.equal(attempts, 1);
   await assert.rejects(client.take("ten", "late", { requestId: "mine" }), { outcome: "unknown" });
   assert.equal(attempts, 1 + 240 / 30);
+});
+
+test("grants and plans keep their dates", async () => {
+  await node.send("PUT", "/v1/policies/paid", {
+    limits: [{ name: "month", algorithm: "fixed_window", rate: 0, per: "month", keep: 1, credits: true }],
+    plans: { pro: [{ name: "month", rate: 5 }] },
+  });
+  const grant = { id: "x", amount: 10, expiresAt: new Date(`${new Date().getFullYear() + 2}-01-01`), reason: "paid" };
+  await client.addCredits("paid", "a&b", grant);
+  assert.equal((await client.addCredits("paid", "a&b", grant)).duplicate, true);
+  await client.addCredits("paid", "other", { id: "x", amount: 1 });
+  await client.take("paid", "a&b", { cost: 4 });
+  const grants = [{ ...grant, key: "a&b", remaining: 6, spent: 4, expired: 0, voided: 0 }];
+  assert.deepEqual(await client.credits("paid", "a&b"), { balance: 6, debt: 0, grants });
+  assert.equal((await client.allCredits("paid")).balance, 7);
+  assert.equal((await client.usage("paid", { window: "all" })).usage[0].fromCredits, 4);
+  await assert.rejects(client.addCredits("paid", "k", { ...grant, expiresAt: new Date("soon") }), /valid Date/);
+  await eventually(() => client.setOverride("paid", { key: "new", plan: "pro", startsOn: 17 }));
+  assert.equal((await client.getOverride("paid", "new")).startsOn, 17);
+});
+
+test("a node that lacks priority fails only the takes that have it", async (t) => {
+  const old = await relayed(t, (forward, response, request, body) => {
+    if (!body.requests.some((take) => "priority" in take || "also" in take)) return forward();
+    response.statusCode = 400;
+    return { code: "invalid-request", outcome: "not_applied" };
+  });
+  const takes = [true, false].map((priority) => ({ policy: "ten", key: "old node", also: [], priority }));
+  const [urgent, plain] = await old.takeBatch(takes);
+  assert.deepEqual([urgent.code, plain.allowed], ["invalid-request", true]);
 });

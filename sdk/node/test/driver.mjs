@@ -6,7 +6,12 @@ import { Client, DeniedError, RlstoreError } from "../dist/index.js";
 
 class WorkFailed extends Error {}
 
-const answer = (result, { remaining, source, receipt }) => ({ result, remaining, source, receipt });
+const answer = (result, { remaining, source, receipt, credits, balance, plan, key, budgets } = {}) => ({
+  result, remaining, source, receipt, plan,
+  credits: credits ?? balance,
+  key: budgets && key,
+  budgets: budgets?.map((budget) => budget.remaining),
+});
 
 async function work(call, { decision, commit }) {
   await sleep(call.hold_ms ?? 0);
@@ -16,20 +21,30 @@ async function work(call, { decision, commit }) {
 }
 
 async function run(client, call) {
-  const { op, policy, key, cost, receipt, ttl_ms: ttlMs } = call;
+  const { op, policy, key, cost, receipt, also, priority, ttl_ms: ttlMs } = call;
   switch (op) {
     case "take": {
-      const decision = await client.take(policy, key, { cost });
+      const decision = await client.take(policy, key, { cost, also, priority });
       return answer(decision.allowed ? "allowed" : "denied", decision);
     }
     case "peek":
-      return answer("ok", await client.peek(policy, key));
+      return answer("ok", await client.peek(policy, key, { also, priority }));
     case "refund":
-      return answer("ok", await client.refund(policy, key, { cost, receipt }));
+      return answer("ok", await client.refund(policy, key, { cost, receipt, also, priority }));
     case "reserve":
-      return client.withReservation(policy, key, { cost, ttlMs }, (reservation) => work(call, reservation));
+      return client.withReservation(policy, key, { cost, ttlMs, also, priority }, (held) => work(call, held));
     case "permit":
-      return client.withPermit(policy, key, { ttlMs }, (permit) => work(call, permit));
+      return client.withPermit(policy, key, { ttlMs, also, priority }, (permit) => work(call, permit));
+    case "set_plan":
+      return answer("ok", await client.setOverride(policy, { key, plan: call.plan }));
+    case "get_plan":
+      return answer("ok", await client.getOverride(policy, key));
+    case "add_credits":
+      return answer("ok", await client.addCredits(policy, key, { id: call.grant, amount: call.amount }));
+    case "void_credits":
+      return answer("ok", await client.voidCredits(policy, key, call.grant));
+    case "credits":
+      return answer("ok", await client.credits(policy, key));
     case "close":
       await client.close();
       return { result: "ok" };

@@ -75,6 +75,19 @@ describe("middleware", { concurrency: true }, () => {
       assert.deepEqual(await statuses(get, ...Array(3).fill({ user: "health" })), [200, 200, 200]);
     });
 
+    test(`${policy} charges further budgets, and keeps their headroom for priority`, async (t) => {
+      const name = `${policy}-teams`;
+      await node.send("PUT", `/v1/policies/${name}`, { limits: [{ rate: 2, per: "24h", headroom: "50%" }] });
+      const get = await start(t, client, {
+        policy: name,
+        key: (request) => `{acme}${user(request)}`,
+        also: async () => [{ policy: name, key: "{acme}" }],
+        priority: (request) => user(request) === "boss",
+      });
+      const all = await statuses(get, ...["ann", "bob", "boss", "boss"].map((user) => ({ user })));
+      assert.deepEqual(all, [200, 429, 200, 429]);
+    });
+
     test(`${policy} accepts whole numbers as keys`, async (t) => {
       const name = `${policy}-ids`;
       await node.send("PUT", `/v1/policies/${name}`, { limits: daily(3) });

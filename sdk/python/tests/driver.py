@@ -9,6 +9,8 @@ import time
 
 import rlstore
 
+METHODS = {"permit": "acquire", "set_plan": "set_override", "get_plan": "get_override"}
+
 output = threading.Lock()
 
 
@@ -30,19 +32,26 @@ def configure(kind):
 def invoke(client, call):
     if call["op"] == "close":
         return client.close()
-    options = {name: call[name] for name in ("cost", "receipt") if name in call and call["op"] != "peek"}
+    options = {name: call[name] for name in ("cost", "receipt", "also", "priority", "plan", "amount") if name in call}
+    if "grant" in call:
+        options["id"] = call["grant"]
     if "ttl_ms" in call:
         options["ttl"] = call["ttl_ms"] / 1000
-    method = getattr(client, "acquire" if call["op"] == "permit" else call["op"])
+    method = getattr(client, METHODS.get(call["op"], call["op"]))
     return method(call["policy"], call["key"], **options)
 
 
 def describe(result):
     if result is None:
         return {"result": "ok"}
+    if isinstance(result, rlstore.Override):
+        return {"result": "ok", "plan": result.plan}
+    if isinstance(result, rlstore.CreditChange | rlstore.CreditList):
+        return {"result": "ok", "credits": result.balance}
+    details = {"credits": result.credits, "key": result.key, "budgets": [each.remaining for each in result.budgets]}
     word = ("allowed" if result.allowed else "denied") if isinstance(result, rlstore.Decision) else "ok"
     receipt = getattr(result, "receipt", None)
-    return {"result": word, "remaining": result.remaining, "source": result.source, "receipt": receipt}
+    return {"result": word, "remaining": result.remaining, "source": result.source, "receipt": receipt} | details
 
 
 @contextlib.contextmanager

@@ -4,6 +4,7 @@ import asyncio
 import inspect
 import socket
 import threading
+from datetime import datetime, timedelta, timezone
 from urllib.parse import urlsplit
 
 import pytest
@@ -48,6 +49,23 @@ def test_overdraw(connect, endpoints, policy):
     assert not client.take(p, "k", cost=25, overdraw=True)
     client.take_batch([rlstore.Take(p, "k", cost=5, overdraw=True)])
     assert [row.used for row in client.usage(p).usage] == [30]
+
+
+def test_grants_and_billing_days(connect, endpoints, policy):
+    month = {"name": "month", "algorithm": "fixed_window", "rate": 0, "per": "month", "keep": 1, "credits": True}
+    client, p = connect(endpoints, timeout=30), policy(month, plans={"pro": [{"name": "month", "rate": 5}]})
+    expiry = datetime.now(timezone(timedelta(hours=2))).replace(microsecond=0) + timedelta(days=9)
+    client.add_credits(p, "a&b", 10, id="x", expires_at=expiry, reason="paid")
+    assert client.add_credits(p, "a&b", 10, id="x").duplicate
+    client.add_credits(p, "other", 1, id="x")
+    assert client.take(p, "a&b", cost=4).credits == 6
+    assert client.credits(p, "a&b").grants == [rlstore.Grant("a&b", "x", 10, 6, 4, 0, 0, expiry, "paid")]
+    assert client.all_credits(p).balance == 7
+    assert [row.from_credits for row in client.usage(p, window="all").usage] == [4]
+    with pytest.raises(rlstore.NotAppliedError, match="time zone"):
+        client.add_credits(p, "a&b", 10, id="y", expires_at=expiry.replace(tzinfo=None))
+    client.set_override(p, "new", plan="pro", starts_on=17)
+    assert client.get_override(p, "new").starts_on == 17
 
 
 def test_overrides(connect, endpoints, policy):

@@ -18,7 +18,7 @@ from rlstore import asgi, wsgi
 
 
 @contextlib.contextmanager
-def serve_starlette(endpoints, policy, **options):
+def serve_starlette(endpoints, policy, also=None, priority=None, **options):
     client = rlstore.AsyncClient(endpoints, **options)
 
     @contextlib.asynccontextmanager
@@ -33,6 +33,8 @@ def serve_starlette(endpoints, policy, **options):
         policy=policy,
         key=lambda scope: rlstore.hashed(asgi.header(scope, "X-Api-Key")),
         cost=lambda scope: int(scope["path"][1:]),
+        also=also,
+        priority=priority,
     )
     server = uvicorn.Server(uvicorn.Config(app, proxy_headers=False, lifespan="on", ws="none", log_config=None))
     with socket.create_server(("127.0.0.1", free_ports(1))) as listener:
@@ -47,7 +49,7 @@ def serve_starlette(endpoints, policy, **options):
 
 
 @contextlib.contextmanager
-def serve_flask(endpoints, policy, **options):
+def serve_flask(endpoints, policy, also=None, priority=None, **options):
     app = flask.Flask(__name__)
     app.get("/<path>")(lambda path: "hello")
     with rlstore.Client(endpoints, **options) as client:
@@ -57,6 +59,8 @@ def serve_flask(endpoints, policy, **options):
             policy,
             key=lambda environ: rlstore.hashed(wsgi.header(environ, "X-Api-Key")),
             cost=lambda environ: int(environ["PATH_INFO"][1:]),
+            also=also,
+            priority=priority,
         )
         yield app.test_client()
 
@@ -65,6 +69,16 @@ def serve_flask(endpoints, policy, **options):
 def serve(request):
     """Return a function that serves an application in which the path is the cost."""
     return request.param
+
+
+def test_further_budgets_and_priority(serve, endpoints, client, policy):
+    p, org = policy(10), policy({"rate": 1, "per": "24h", "burst": 2, "headroom": "50%"})
+    budget, urgent = rlstore.Budget(org, rlstore.hashed("ann")), iter([False, False, True, True])
+    with serve(endpoints, p, also=lambda _: [budget], priority=lambda _: next(urgent)) as user:
+        assert [user.get("/1", headers={"X-Api-Key": "ann"}).status_code for _ in range(4)] == [200, 429, 200, 429]
+    with pytest.raises(rlstore.DeniedError) as denied, client.reserve(p, budget.key, also=[budget]):
+        pass
+    assert (denied.value.policy, denied.value.decision.budgets[0].remaining) == (org, 8)
 
 
 def test_limits_by_address_and_key(serve, endpoints, client, policy):

@@ -1,0 +1,99 @@
+// An API that sells the answers of a language model. All plans, credits and counts are in rlstore, so you can run any
+// number of these servers. README.md says how to try it.
+import express from "express";
+import { Client, DeniedError, hashed, RlstoreError, verifyWebhook } from "rlstore";
+
+const {
+  RLSTORE_ENDPOINTS = "http://127.0.0.1:8101,http://127.0.0.1:8102,http://127.0.0.1:8103",
+  RLSTORE_TOKEN, WEBHOOK_SECRET, BILLING_SECRET, PORT = 8080,
+} = process.env;
+if (!WEBHOOK_SECRET || !BILLING_SECRET) throw new Error("set WEBHOOK_SECRET and BILLING_SECRET; see README.md");
+
+const MAX_ANSWER = 100; // tokens
+
+// Replace these three with your sign-in, your model and your mail service. Here, each character is a token.
+const usersByApiKey = new Map([
+  ["ann-secret", { org: "acme", team: "red", name: "ann" }],
+  ["bob-secret", { org: "acme", team: "red", name: "bob" }],
+  ["eve-secret", { org: "acme", team: "blue", name: "eve" }],
+]);
+const askModel = async (prompt) => prompt.toUpperCase().slice(0, MAX_ANSWER);
+const sendEmail = async ({ to, text, idempotencyKey }) => console.log(`email ${idempotencyKey} to ${to}: ${text}`);
+
+const client = new Client({ endpoints: RLSTORE_ENDPOINTS.split(","), token: RLSTORE_TOKEN, timeoutMs: 20_000 });
+const app = express();
+
+// All keys of an organization have the same {tag}, so that one request can charge them together.
+const keyOf = (org, name = "") => `{${org}}${name}`;
+
+function signIn(request, response, next) {
+  const user = usersByApiKey.get(request.get("X-Api-Key"));
+  if (!user) return response.status(401).json({ error: "unknown API key" });
+  const also = [{ policy: "team", key: keyOf(user.org, user.team) }, { policy: "org", key: keyOf(user.org) }];
+  request.user = { ...user, key: keyOf(user.org, user.name), also };
+  next();
+}
+
+// Reserve the highest possible cost in all three budgets, and then pay the real one. If the model fails, nobody pays.
+app.post("/ask", signIn, express.json(), async ({ user, body }, response) => {
+  if (typeof body?.prompt !== "string") return response.status(400).json({ error: "the JSON needs a prompt" });
+  const options = { cost: body.prompt.length + MAX_ANSWER, also: user.also, priority: !body.batch };
+  await client.withReservation("user", user.key, options, async (reservation) => {
+    const answer = await askModel(body.prompt);
+    const tokens = body.prompt.length + answer.length;
+    await reservation.commit(tokens);
+    response.json({ answer, tokens });
+  });
+});
+
+app.get("/account", signIn, async ({ user }, response) => {
+  const override = await client.getOverride("org", keyOf(user.org));
+  const { budgets: [own, team, org] } = await client.peek("user", user.key, { also: user.also });
+  const left = (budget) => budget.limits.find((limit) => limit.name === "month").remaining;
+  response.type("text").send(`Plan: ${override?.plan ?? "trial"}
+Tokens left this month
+  ${user.name}: ${left(own)}
+  team ${user.team}: ${left(team)}
+  ${user.org}: ${left(org)}, including ${org.credits ?? 0} credits
+`);
+});
+
+// Your payment provider calls the next two routes. Use its own way to verify that.
+app.use("/billing", express.json(), (request, response, next) => {
+  if (hashed(request.get("X-Billing-Secret")) === hashed(BILLING_SECRET)) return next();
+  response.status(401).json({ error: "wrong billing secret" });
+});
+
+// The new plan applies at once. What the organization has spent this month stays spent.
+app.put("/billing/:org/plan", async ({ params, body }, response) => {
+  const { plan } = await client.setOverride("org", { key: keyOf(params.org), plan: body?.plan });
+  response.json({ plan });
+});
+
+// A payment may arrive twice, but its id adds credits only once.
+app.post("/billing/:org/payments", async ({ params, body }, response) => {
+  const { balance } = await client.addCredits("org", keyOf(params.org), { id: body?.id, amount: body?.tokens });
+  response.json({ balance });
+});
+
+// rlstore repeats a warning until this succeeds, always with the same id.
+app.post("/warnings", express.raw({ type: "*/*" }), async ({ headers, body }, response) => {
+  const { id, key, threshold, limit } = verifyWebhook(WEBHOOK_SECRET, headers, body);
+  await sendEmail({ to: key, text: `You have reached ${threshold} of your ${limit} tokens.`, idempotencyKey: id });
+  response.sendStatus(204);
+});
+
+app.use((error, request, response, next) => {
+  if (error instanceof DeniedError) {
+    response.status(429).set(error.decision.headers).json({ error: `your ${error.policy} limit is reached` });
+  } else if (error instanceof RlstoreError) {
+    console.error(error.message);
+    const badInput = ["invalid-request", "invalid-policy", "cost-exceeds-burst", "request-id-reused"];
+    response.status(badInput.includes(error.code) ? 400 : 503).json({ error: error.code, outcome: error.outcome });
+  } else next(error);
+});
+
+app.listen(PORT, "127.0.0.1", (error) => {
+  if (error) throw error;
+  console.log(`serving http://127.0.0.1:${PORT}`);
+});
