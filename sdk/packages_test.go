@@ -91,5 +91,5 @@ func runFirstExample(t *testing.T, readme, interpreter, file string) {
 	if !regexp.MustCompile(`(?m)^rlstore_decisions_total\{policy="demo",result="allowed".* [1-9]`).Match(metrics) {
 		t.Errorf("the node allowed no take of this example:\n%s", code)
 	}
-	runPageExamples(t, nodes[0].URL(), interpreter, file)
+	runPageExample(t, nodes[0].URL(), interpreter, file)
 }

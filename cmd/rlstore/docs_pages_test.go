@@ -33,7 +33,7 @@ func TestPagesShowWhatHappens(t *testing.T) {
 	t.Parallel()
 	for _, page := range []string{
 		"README.md", "docs/get-started.md", "docs/choose-a-policy.md", "docs/policies.md",
-		"docs/overrides.md", "docs/edits.md", "docs/modes.md",
+		"docs/overrides.md", "docs/edits.md", "docs/modes.md", "docs/sell-an-api.md",
 		"docs/other-languages.md", "docs/production.md", "docs/security.md", "docs/runbooks.md", "docs/dashboard.md",
 		"docs/budgets.md",
 		"docs/envoy.md", "docs/redis.md", "docs/llm-budgets.md", "docs/practice.md", "docs/upgrade.md",
@@ -47,8 +47,9 @@ func TestPagesShowWhatHappens(t *testing.T) {
 }
 
 var (
-	fence    = regexp.MustCompile("(?ms)^```(\\w*)\n(.*?)^```$")
-	fileName = regexp.MustCompile(`^(?:#|//) ([\w-]+\.\w+)\n`)
+	fence      = regexp.MustCompile("(?ms)^```(\\w*)\n(.*?)^```$")
+	fileName   = regexp.MustCompile(`^(?:#|//) ([\w-]+\.\w+)\n`)
+	devCommand = regexp.MustCompile(`(?m)^rlstore dev\b`)
 	// Commands that don't wait for a leader, but say that there is none.
 	needsLeaders = regexp.MustCompile(`(?m)^rlstore (node health|explain)\b`)
 	// Programs that a machine may lack.
@@ -64,7 +65,7 @@ func testPage(t *testing.T, file string) {
 export PORT=%[1]s9 GRPC_PORT=0 DEBUG_PORT=0
 start_dev() {
 	: >dev.log # or grep could run before the file exists
-	rlstore dev --http-port %[1]s1 --raft-port %[2]s1 >dev.log 2>&1 &
+	rlstore dev --http-port %[1]s1 --raft-port %[2]s1 "$@" >dev.log 2>&1 &
 	dev=$!
 	until grep -q http dev.log; do sleep 0.1; done
 	sleep 0.1
@@ -150,7 +151,7 @@ func pageScript(t *testing.T, page string) (script string, commands []pageComman
 		if strings.Contains(text, "rlstore serve") {
 			script += "[ -z \"$dev\" ] || { kill $dev; wait $dev; dev=; }\n"
 		}
-		script += strings.Replace(text, "rlstore dev\n", "start_dev\n", 1)
+		script += devCommand.ReplaceAllString(text, "start_dev")
 		script += "printf '" + exitCodeMark + "%s" + exitCodeMark + "' $?\n"
 	}
 	ownNodes := strings.Contains(script, "start_dev") || strings.Contains(script, "rlstore serve")
