@@ -47,10 +47,10 @@ app.post("/ask", signIn, express.json(), async ({ user, body }, response) => {
 });
 
 app.get("/account", signIn, async ({ user }, response) => {
-  const override = await client.getOverride("org", keyOf(user.org));
+  const subscription = await client.getPlan("org", keyOf(user.org));
   const { budgets: [own, team, org] } = await client.peek("user", user.key, { also: user.also });
   const left = (budget) => budget.limits.find((limit) => limit.name === "month").remaining;
-  response.type("text").send(`Plan: ${override?.plan ?? "trial"}
+  response.type("text").send(`Plan: ${subscription?.plan ?? "trial"}
 Tokens left this month
   ${user.name}: ${left(own)}
   team ${user.team}: ${left(team)}
@@ -66,7 +66,7 @@ app.use("/billing", express.json(), (request, response, next) => {
 
 // The new plan applies at once. What the organization has spent this month stays spent.
 app.put("/billing/:org/plan", async ({ params, body }, response) => {
-  const { plan } = await client.setOverride("org", { key: keyOf(params.org), plan: body?.plan });
+  const { plan } = await client.setPlan("org", keyOf(params.org), body?.plan);
   response.json({ plan });
 });
 

@@ -10,9 +10,9 @@ import { type ClusterEvent, type EventsOptions, EventStream } from "./events.js"
 import { Hold, type Permit, type Reservation } from "./hold.js";
 import { optionChecker } from "./options.js";
 import { encodeOverride, overridesPath, toOverride } from "./overrides.js";
-import type { Override, OverrideId, OverrideOptions, WireOverride } from "./overrides.js";
+import type { Override, OverrideId, OverrideOptions, PlanOptions, WireOverride } from "./overrides.js";
 import type { BudgetOptions, ChargeOptions, CostOptions, KeyOptions, OverdrawOptions } from "./request.js";
-import { check, checkKey, encode, encodeCommit, encodeTake, isDisposable, withField } from "./request.js";
+import { check, checkKey, encode, encodeCommit, encodeTake, isDisposable, isText, withField } from "./request.js";
 import { toUsageList, USAGE_ATTEMPT_MS, usagePath } from "./usage.js";
 import type { UsageList, UsageOptions } from "./usage.js";
 
@@ -31,6 +31,7 @@ const warnUnknown = {
   reset: optionChecker("reset", ["anonymous", "keepUsage"]),
   unblock: optionChecker("unblock", ["anonymous"]),
   setOverride: optionChecker("setOverride", ["key", "network", ...TERMS]),
+  setPlan: optionChecker("setPlan", ["startsOn", "reason"]),
   addCredits: optionChecker("addCredits", ["id", "amount", "expiresAt", "reason"]),
   removeOverride: optionChecker("removeOverride", ["key", "network"]),
   events: optionChecker("events", ["past", "signal"]),
@@ -212,13 +213,23 @@ export class Client {
     });
   }
 
-  /** Returns the override that applies to a key, such as the one with its `plan`. It may be that of a pattern. */
-  getOverride(policy: string, key: string): Promise<Override | undefined> {
+  /** Gives one key a plan, in place of any override. Spent tokens stay spent. The token needs the role `write`. */
+  async setPlan(policy: string, key: string, plan: string, options: PlanOptions = {}): Promise<Override> {
+    warnUnknown.setPlan(options);
+    checkKey(key);
+    check(!key.endsWith("*"), "a key that ends with * would match other keys, too; use setOverride");
+    check(isText(plan), "plan must be the name of a plan; to remove one, use removeOverride");
+    return this.setOverride(policy, { key, plan, startsOn: options.startsOn, reason: options.reason });
+  }
+
+  /** Returns the override that has the key's `plan`, if any, also beneath a temporary ban or temporary limits. */
+  getPlan(policy: string, key: string): Promise<Override | undefined> {
     type Answer = { override: WireOverride | null };
     return this.#track(async () => {
       const json = encode(policy, key, { requestId: false });
       const { override } = await this.#cluster.call<Answer>("/v1/explain", json, "read-only");
-      return override ? toOverride(override) : undefined;
+      const withPlan = override?.plan ? override : override?.then;
+      return withPlan && toOverride(withPlan);
     });
   }
 

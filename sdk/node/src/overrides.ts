@@ -40,6 +40,8 @@ export interface OverrideOptions extends OverrideId {
   reason?: string;
 }
 
+export type PlanOptions = Pick<OverrideOptions, "startsOn" | "reason">;
+
 /** An override as the cluster has stored it. */
 export interface Override extends Omit<OverrideOptions, "ttlMs"> {
   /** Missing if it never expires. */
@@ -48,9 +50,15 @@ export interface Override extends Omit<OverrideOptions, "ttlMs"> {
   at?: Date;
   /** The policy's revision after the last change of this override. */
   revision: number;
+  /** The plan that the key returns to after this temporary override. */
+  next?: Override;
+  /** `rlstore policy apply` has assigned the plan. */
+  fromFile?: boolean;
 }
 
-export interface WireOverride extends Omit<Override, "startsOn" | "expiresInMs" | "at"> {
+export interface WireOverride extends Omit<Override, "startsOn" | "expiresInMs" | "at" | "next" | "fromFile"> {
+  then?: WireOverride;
+  from_file?: boolean;
   starts_on?: number;
   expires_in_ms?: number;
   at?: string;
@@ -77,11 +85,13 @@ export function encodeOverride(options: OverrideOptions): string {
 }
 
 export function toOverride(wire: WireOverride): Override {
-  const { key, starts_on: startsOn, expires_in_ms: expiresInMs, at, ...rest } = wire;
+  const { key, starts_on: startsOn, expires_in_ms: expiresInMs, at, then, from_file: fromFile, ...rest } = wire;
   const override: Override = rest;
   if (key) override.key = key;
   if (startsOn) override.startsOn = startsOn;
   if (expiresInMs) override.expiresInMs = expiresInMs;
   if (at) override.at = new Date(at);
+  if (then) override.next = toOverride(then); // a field named `then` would look like a promise
+  if (fromFile) override.fromFile = true;
   return override;
 }

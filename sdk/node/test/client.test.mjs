@@ -527,8 +527,9 @@ test("grants and plans keep their dates", async () => {
   assert.equal((await client.allCredits("paid")).balance, 7);
   assert.equal((await client.usage("paid", { window: "all" })).usage[0].fromCredits, 4);
   await assert.rejects(client.addCredits("paid", "k", { ...grant, expiresAt: new Date("soon") }), /valid Date/);
-  await eventually(() => client.setOverride("paid", { key: "new", plan: "pro", startsOn: 17 }));
-  assert.equal((await client.getOverride("paid", "new")).startsOn, 17);
+  await eventually(() => client.setPlan("paid", "new", "pro", { startsOn: 17 }));
+  await eventually(() => client.setOverride("paid", { key: "new", action: "deny", ttlMs: 3_600_000 }));
+  assert.equal((await client.getPlan("paid", "new")).startsOn, 17);
 });
 
 test("a node that lacks priority fails only the takes that have it", async (t) => {

@@ -35,10 +35,13 @@ async function run(client, call) {
       return client.withReservation(policy, key, { cost, ttlMs, also, priority }, (held) => work(call, held));
     case "permit":
       return client.withPermit(policy, key, { ttlMs, also, priority }, (permit) => work(call, permit));
-    case "set_plan":
-      return answer("ok", await client.setOverride(policy, { key, plan: call.plan }));
+    case "set_plan": // the client doesn't repeat an attempt that has timed out on a busy machine
+      return client.setPlan(policy, key, call.plan).then(
+        (override) => answer("ok", override),
+        (error) => (error.outcome === "unknown" ? run(client, call) : failure(error)),
+      );
     case "get_plan":
-      return answer("ok", await client.getOverride(policy, key));
+      return answer("ok", await client.getPlan(policy, key));
     case "add_credits":
       return answer("ok", await client.addCredits(policy, key, { id: call.grant, amount: call.amount }));
     case "void_credits":

@@ -9,8 +9,6 @@ import time
 
 import rlstore
 
-METHODS = {"permit": "acquire", "set_plan": "set_override", "get_plan": "get_override"}
-
 output = threading.Lock()
 
 
@@ -37,7 +35,7 @@ def invoke(client, call):
         options["id"] = call["grant"]
     if "ttl_ms" in call:
         options["ttl"] = call["ttl_ms"] / 1000
-    method = getattr(client, METHODS.get(call["op"], call["op"]))
+    method = getattr(client, "acquire" if call["op"] == "permit" else call["op"])
     return method(call["policy"], call["key"], **options)
 
 

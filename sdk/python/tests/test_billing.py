@@ -64,8 +64,9 @@ def test_grants_and_billing_days(connect, endpoints, policy):
     assert [row.from_credits for row in client.usage(p, window="all").usage] == [4]
     with pytest.raises(rlstore.NotAppliedError, match="time zone"):
         client.add_credits(p, "a&b", 10, id="y", expires_at=expiry.replace(tzinfo=None))
-    client.set_override(p, "new", plan="pro", starts_on=17)
-    assert client.get_override(p, "new").starts_on == 17
+    client.set_plan(p, "new", "pro", starts_on=17)
+    client.set_override(p, "new", action="deny", ttl=3600)
+    assert client.get_plan(p, "new").starts_on == 17
 
 
 def test_overrides(connect, endpoints, policy):

@@ -206,9 +206,16 @@ class Client(BaseClient[BlockingTransport]):
         """Let the policy's own limits apply again. Without such an override, the error's code is "not-found"."""
         self._call(self._remove_override_call(policy, key, network))
 
-    def get_override(self, policy: str, key: str) -> Override | None:
-        """Return the override that applies to a key, such as the one with its `plan`. It may be that of a pattern."""
-        return self._call(Call("/v1/explain", _wire.bucket(policy, key), _wire.explained_override))
+    def set_plan(
+        self, policy: str, key: str, plan: str, *, starts_on: int | None = None, reason: str | None = None
+    ) -> Override:
+        """Give one key a plan, in place of any override. Spent tokens stay spent. It needs the role write."""
+        _wire.check_plan(key, plan)
+        return self.set_override(policy, key, plan=plan, starts_on=starts_on, reason=reason)
+
+    def get_plan(self, policy: str, key: str) -> Override | None:
+        """Return the override that has the key's `plan`, if any, also beneath a temporary ban or temporary limits."""
+        return self._call(Call("/v1/explain", _wire.bucket(policy, key), _wire.explained_plan))
 
     def add_credits(
         self,
@@ -443,9 +450,16 @@ class AsyncClient(BaseClient[AsyncTransport]):
         """Let the policy's own limits apply again. Without such an override, the error's code is "not-found"."""
         await self._call(self._remove_override_call(policy, key, network))
 
-    async def get_override(self, policy: str, key: str) -> Override | None:
-        """Return the override that applies to a key, such as the one with its `plan`. It may be that of a pattern."""
-        return await self._call(Call("/v1/explain", _wire.bucket(policy, key), _wire.explained_override))
+    async def set_plan(
+        self, policy: str, key: str, plan: str, *, starts_on: int | None = None, reason: str | None = None
+    ) -> Override:
+        """Give one key a plan, in place of any override. Spent tokens stay spent. It needs the role write."""
+        _wire.check_plan(key, plan)
+        return await self.set_override(policy, key, plan=plan, starts_on=starts_on, reason=reason)
+
+    async def get_plan(self, policy: str, key: str) -> Override | None:
+        """Return the override that has the key's `plan`, if any, also beneath a temporary ban or temporary limits."""
+        return await self._call(Call("/v1/explain", _wire.bucket(policy, key), _wire.explained_plan))
 
     async def add_credits(
         self,

@@ -120,6 +120,12 @@ def override_id(key: str | None, network: str | None) -> Json:
     return {"key": string("key", key)} if network is None else {"network": string("network", network)}
 
 
+def check_plan(key: str, plan: str) -> None:
+    string("plan", plan)
+    if string("key", key).endswith("*"):
+        raise invalid("a key that ends with * would match other keys, too; use set_override")
+
+
 def override_terms(limits: Limits, seconds: float | None, **others: str | int | None) -> Json:
     """The node checks the values. Here they only have to be JSON."""
     try:
@@ -179,8 +185,10 @@ def override(r: Json) -> Override:
     return Override(r["key"] or None, r.get("network"), *terms, r["revision"], r.get("plan"), r.get("starts_on"))
 
 
-def explained_override(r: Json) -> Override | None:
-    return override(r["override"]) if r["override"] else None
+def explained_plan(r: Json) -> Override | None:
+    top = r["override"] or {}
+    with_plan = top if "plan" in top else top.get("then")
+    return override(with_plan) if with_plan else None
 
 
 def nothing(_: Json) -> None:
