@@ -70,6 +70,7 @@ func TestTheExampleSellsAnAPIWhileANodeIsKilled(t *testing.T) {
 	s.ask("ann", 300, false, 200, `"tokens":400`)
 	s.want("billing", "POST /billing/acme/payments", payment, 200, `"balance":600`)
 	s.ask("ann", 500, false, 200, `"tokens":600`)
+	s.ask("ann", 1, false, 429, "your org limit")
 	s.awaitEmail("100% of your 11000 tokens")
 
 	s.changePlan("scale")

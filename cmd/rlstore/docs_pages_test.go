@@ -190,8 +190,8 @@ func runScript(t *testing.T, script, env string) string {
 // killedNotice matches bash's report of a process that a page has killed.
 var killedNotice = regexp.MustCompile(`bash: line \d+: +\d+ Killed .*\n`)
 
-// number matches ids, numbers and durations. "4m 59s" is a single match, because another run may print "5m".
-var number = regexp.MustCompile(`[0-9a-f]{16,}|\b\d+[dhm] \d+[hms]\b|\b\d[\w.:µ-]*|\d`)
+// number matches receipts, ids, numbers and durations. "4m 59s" is a single match, because another run may print "5m".
+var number = regexp.MustCompile(`rct_\S+|[0-9a-f]{16,}|\b\d+[dhm] \d+[hms]\b|\b\d[\w.:µ-]*|\d`)
 
 // steadyNumber matches the numbers that are the same in every run: an HTTP status on a line of its own, and what
 // is left in a bucket that takes days to refill.
