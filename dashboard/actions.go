@@ -31,6 +31,8 @@ func changeKey(req *pageRequest) (any, error) {
 			Cost: new(req.formInt("cost")), RequestID: req.FormValue("request_id"),
 		}
 		_, err = req.send(http.MethodPost, "/v1/refund", refund)
+	case "void":
+		_, err = req.send(http.MethodPost, "/v1/credits/void", api.VoidRequest{Policy: name, Key: key, ID: req.FormValue("id")})
 	case "credit":
 		action, err = addCredits(req, name, key)
 	case "override", "plan":

@@ -19,10 +19,12 @@ func checkSupportChangesPlansAndAddsCredits(t *testing.T, f *fixture) {
 		f.submit(page, "action=credit&id=<pay>&amount=1200&reason=sorry", http.StatusSeeOther)
 	}
 	f.take("sale", "initech", 200)
-	f.page(page, "&lt;pay&gt;", "sorry", "1,000 left, of which 1,000 are credits")
+	f.page(page, "&lt;pay&gt;", "sorry", "1,000 left, with 1,000 in credits")
 
 	f.submit(page, "action=plan&plan=pro&starts_on=17", http.StatusSeeOther)
 	f.page(page, "Its plan is <b>pro</b>", "<option selected>pro", `name="starts_on" value="17"`, "6,000 left")
+	f.submit(page, "action=void&id=<pay>", http.StatusSeeOther)
+	f.page(page, "5,000 left, with 0 in credits")
 	f.page("/ui/policies/sale", "Plan pro", "5,000 per calendar month, then credits", "plan pro", "80%, 100%")
 }
 

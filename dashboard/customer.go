@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"cmp"
 	"net/url"
 	"slices"
 	"time"
@@ -53,6 +54,7 @@ func findCustomer(req *pageRequest, tag string, list api.PolicyList, timeout tim
 		}
 	}
 
+	slices.SortFunc(all, func(a, b *bucket) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Key, b.Key)) })
 	page := int(min(max(0, req.formInt("page")), int64(len(all)/keysPerPage)))
 	if c.Total, c.Buckets = len(all), all[page*keysPerPage:]; len(c.Buckets) > keysPerPage {
 		c.Buckets, c.NextPage = c.Buckets[:keysPerPage], page+1

@@ -150,6 +150,8 @@ type keyData struct {
 	Denials   denialTable
 	Similar   *search   // set if nothing is known about the key, which may be only a part of one
 	Customer  *customer // set if the key may be the tag of others
+
+	IsOnlyATag bool // then links to it would lead support to change the wrong key
 }
 
 // Tag returns the key's tag, or "" if it has none.
@@ -231,6 +233,7 @@ func keyPage(req *pageRequest) (any, error) {
 			return nil, err
 		}
 	}
+	data.IsOnlyATag = !known && data.Customer != nil && data.Customer.Total > 0
 	if text := strings.TrimSpace(data.Key); !known && chosen == "" && text != "" {
 		data.Similar, err = findKeys(req, text, "", list)
 	}

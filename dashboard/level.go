@@ -17,7 +17,7 @@ type level struct {
 	Unconfirmed int64      // in the current window
 	Own         *api.Limit // nil for a limit of the pool
 	Headroom    int64      // it is not part of Remaining
-	Credits     *int64     // the part of Remaining that is credits; nil for a limit without them
+	Credits     *int64     // the balance; nil for a limit without credits
 	kept        bool       // Used comes from the record of usage, and covers the same window as the limit
 	leased      bool       // leases may hold some of the missing tokens
 	outlasts    bool       // the limit won't be full when the current window ends
@@ -35,7 +35,7 @@ func (b *bucket) Levels() (levels []level) {
 		if i < len(b.OwnLimits) {
 			l.Own = &b.OwnLimits[i]
 			if l.Own.Credits {
-				l.Credits = new(min(l.Remaining, *cmp.Or(b.Credits, new(int64))))
+				l.Credits = cmp.Or(b.Credits, new(int64))
 			}
 			l.kept = b.hasOwnKeep(i) || slices.ContainsFunc(b.policyLimits, func(p api.Limit) bool {
 				return p.Name == l.Name && p.Keep > 0 && p.Per == l.Own.Per
