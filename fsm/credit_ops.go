@@ -55,7 +55,10 @@ func (m *Machine) checkNewGrant(op *operation, w *ledger.Wallet) opError {
 
 // closeWallet lets the tokens that a wallet has gained pay its debts, and updates b's purse.
 func (m *Machine) closeWallet(b *bucket, w *ledger.Wallet) {
-	w.PayDebts(b.at.Wall, func(servedAt, tokens int64) { m.recordFromCredits(b, servedAt, tokens) })
+	w.PayDebts(b.at.Wall, func(servedAt, tokens int64) {
+		m.recordFromCredits(b, servedAt, tokens)
+		w.AllowanceUsed = b.allowanceUsed()
+	})
 	m.ledger.CloseWallet(w)
 	m.attachCredits(b)
 }
@@ -80,7 +83,8 @@ func (m *Machine) undoPayment(b *bucket, paid payment, tokens, at int64, isListe
 // refundCredits is like undoPayment for a refund without a receipt.
 func (m *Machine) refundCredits(b *bucket, tokens int64) (given, rest int64) {
 	w := m.openWallet(b)
-	r := w.Refund(tokens, b.at.Wall)
+	later := min(max(0, tokens-w.Debt()), max(0, b.allowanceUsed()-w.AllowanceUsed))
+	r := w.Refund(tokens-later, b.at.Wall)
 	m.recordFromCredits(b, b.at.Wall, -r.ToGrants)
 	m.closeWallet(b, w)
 	return r.Total() - r.Gone, tokens - r.Total()

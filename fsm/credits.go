@@ -82,6 +82,13 @@ func (b *bucket) spendAllowance(tokens int64) int64 {
 	return tokens
 }
 
+func (b *bucket) allowanceUsed() int64 {
+	if i := b.set.creditLimit; i >= 0 {
+		return b.set.limits[i].Used(b.levels[i], b.at.Stamp)
+	}
+	return 0
+}
+
 // spend charges tokens to the allowance, then to the credits, and then as a debt.
 func (b *bucket) spend(tokens int64) {
 	c, due := &b.credits, tokens-b.spendAllowance(tokens)
@@ -128,6 +135,9 @@ func (m *Machine) payCredits(b *bucket, servedAt int64) []wire.Draw {
 	}
 	w := m.openWallet(b)
 	draws, paid := w.Spend(m.buffers.draws[:0], c.due, servedAt, b.at.Wall)
+	if paid > 0 {
+		w.AllowanceUsed = b.allowanceUsed()
+	}
 	m.ledger.CloseWallet(w)
 	m.recordFromCredits(b, servedAt, paid)
 	m.buffers.draws, c.due = draws, 0

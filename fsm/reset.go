@@ -28,6 +28,11 @@ func (m *Machine) reset(op *operation, b *bucket) {
 			}
 		}
 	}
+	if b.credits.spent > 0 {
+		w := m.openWallet(b)
+		w.AllowanceUsed = 0
+		m.ledger.CloseWallet(w)
+	}
 	m.deleteRecord(b)
 	m.forgetParked(b, func(*limitSet) bool { return true })
 	if !op.KeepUsage {

@@ -48,10 +48,26 @@ func (b *bucket) spendAllowance() bool {
 	return i >= 0 && b.left(i) > 0 && b.set.Limits[i].spend(b.levels[i], b.at, 1, 0)
 }
 
+// spendCredit spends a token of a grant, and returns its index or noGrant.
+func (b *bucket) spendCredit() int {
+	grant := b.wallet.spendOne(b.at.wall)
+	if grant != noGrant {
+		b.wallet.allowanceUsed = b.allowanceUsed()
+	}
+	return grant
+}
+
+func (b *bucket) allowanceUsed() int64 {
+	if i := b.set.CreditLimit(); i >= 0 {
+		return b.usedBy(i)
+	}
+	return 0
+}
+
 // payDebts pays the oldest debts with the tokens that the key has gained.
 func (b *bucket) payDebts() {
 	for w := &b.wallet; w.debt() > 0; w.debts = w.debts[1:] {
-		paid := token{w.spendOne(b.at.wall), w.debts[0].window}
+		paid := token{b.spendCredit(), w.debts[0].window}
 		if paid.grant == noGrant && !b.spendAllowance() {
 			return
 		}
@@ -67,7 +83,7 @@ func (b *bucket) spendWithCredits(tokens, servedAt int64) {
 		if b.spendAllowance() {
 			continue
 		}
-		t := token{grant: w.spendOne(b.at.wall)}
+		t := token{grant: b.spendCredit()}
 		if servedAt >= w.start {
 			t.window = w.start
 		}
@@ -112,7 +128,8 @@ func (b *bucket) refundCredits(tokens int64) (given, rest int64) {
 	w := &b.wallet
 	given = min(tokens, w.debt())
 	w.debts = w.debts[:w.debt()-given]
-	for rest = tokens - given; rest > 0 && w.spentInWindow() > 0; rest-- {
+	later := max(0, b.allowanceUsed()-w.allowanceUsed) // these tokens came after the credits
+	for rest = tokens - given; rest > later && w.spentInWindow() > 0; rest-- {
 		last := &grant{}
 		for i, g := range w.grants {
 			if g.spentInWindow > 0 && g.lastUse > last.lastUse {

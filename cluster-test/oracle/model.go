@@ -285,6 +285,9 @@ func (m *model) reset(op *Op) {
 		m.eraseReceipts(name)
 		delete(m.blocks, name)
 	}
+	if b.set.CreditLimit() >= 0 && b.wallet.spentInWindow() > 0 {
+		b.wallet.allowanceUsed, b.wallet.changed = 0, true
+	}
 	m.delete(name)
 	delete(m.parked, name)
 	for _, h := range m.holds.byBucket[name] {

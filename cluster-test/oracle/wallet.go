@@ -22,6 +22,7 @@ type wallet struct {
 
 	start, end, allowance int64 // of the window in which it was last changed
 	uses                  int
+	allowanceUsed         int64 // when a grant last paid, or 0 after a reset
 
 	changed bool    // since it was loaded
 	drawn   []token // likewise

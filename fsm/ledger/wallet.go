@@ -32,6 +32,10 @@ type Wallet struct {
 
 	period Period
 	spent  int64 // the sum of grant.spentInPeriod
+
+	// AllowanceUsed is how much of the allowance was used when the wallet last paid. Any more came later, after a reset
+	// or with a larger plan.
+	AllowanceUsed int64
 }
 
 // Period is a window of the limit that draws on a wallet.

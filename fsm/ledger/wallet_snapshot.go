@@ -16,7 +16,7 @@ import (
 // repeats the other fields:
 //
 //	uvarint length, policy; u8 1 if pooled; uvarint length, key
-//	varint   counter; start, end and allowance of its period
+//	varint   counter; start, end and allowance of its period; allowance used
 //	uvarint  number of debts; each uvarint time, tokens; varint from, to
 //	uvarint  number of repayments; each like a debt, then varint grant
 //	uvarint  number of grants; each as in wire.AppendGrant, then u8 1 if it is void;
@@ -26,7 +26,8 @@ const grantsPerItem = 64
 // items iterates over the items of w, which share one buffer.
 func (w *Wallet) items(yield func([]byte) bool) {
 	item := append(codec.AppendString(append(make([]byte, 0, 256), itemWallet), w.key.Policy), codec.FlagIf(w.key.Pooled, 1))
-	item = appendVarints(codec.AppendString(item, w.key.Name), w.counter, w.period.Start, w.period.End, w.period.Allowance)
+	item = appendVarints(codec.AppendString(item, w.key.Name), w.counter, w.period.Start, w.period.End, w.period.Allowance,
+		w.AllowanceUsed)
 	item = append(item, byte(len(w.debts)))
 	for _, d := range w.debts {
 		item = appendDebt(item, d)
@@ -68,6 +69,7 @@ func (l *Ledger) readWallet(r *codec.Reader) {
 	defer l.CloseWallet(w)
 
 	w.counter, w.period, w.debts, w.repaid = r.Varint(), Period{r.Varint(), r.Varint(), r.Varint()}, nil, nil
+	w.AllowanceUsed = r.Varint()
 	for range r.Number(0, maxDebts) {
 		w.debts = append(w.debts, readDebt(r))
 	}
