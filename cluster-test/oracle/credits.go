@@ -19,9 +19,9 @@ func (s *LimitSet) CreditLimit() int {
 func (b *bucket) openWallet(stored wallet) {
 	b.wallet = stored.clone()
 	w, i := &b.wallet, b.set.CreditLimit()
-	if b.at.wall >= w.end {
-		w.repaid = slices.DeleteFunc(w.repaid, func(t token) bool { return t.grant == noGrant })
-	}
+	w.repaid = slices.DeleteFunc(w.repaid, func(t token) bool { // its payer is gone
+		return t.grant == noGrant && b.at.wall >= w.end || t.grant != noGrant && w.grants[t.grant].forgotten
+	})
 	if i < 0 {
 		return
 	}

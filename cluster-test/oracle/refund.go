@@ -15,7 +15,8 @@ import (
 // refund applies a refund. The answer says what the binding limit got.
 func (m *model) refund(op *Op, b *bucket) (out outcome, changed bool) {
 	given := make([]int64, len(b.levels))
-	hasWallet := b.set.CreditLimit() >= 0 && (b.wallet.exists() || b.wallet.changed)
+	_, hasWallet := m.wallets[b.name]
+	hasWallet = hasWallet && b.set.CreditLimit() >= 0
 	b.wallet.changed = hasWallet
 	switch {
 	case op.Receipt != "" && !op.Receipt.IsFor(op.Set.Policy, op.Key):

@@ -51,10 +51,6 @@ func (w wallet) clone() wallet {
 	return w
 }
 
-func (w *wallet) exists() bool {
-	return len(w.debts)+len(w.repaid) > 0 || slices.ContainsFunc(w.grants, func(g grant) bool { return !g.forgotten })
-}
-
 func (g *grant) expiry() int64 { return cmp.Or(g.ExpiresAt*1e9, math.MaxInt64) }
 
 // at returns the grant as callers see it at some time.
@@ -112,7 +108,7 @@ func (w *wallet) spendOne(now int64) int {
 // hasGotBack reports whether a refund without a receipt must have returned a token.
 func (w *wallet) hasGotBack(t token) bool {
 	if t.grant != noGrant {
-		return w.grants[t.grant].Spent == 0
+		return w.grants[t.grant].Spent == 0 && !w.grants[t.grant].forgotten
 	}
 	isLike := func(debt token) bool { return debt.window == t.window }
 	return t.window >= w.start && !slices.ContainsFunc(slices.Concat(w.debts, w.repaid), isLike)
