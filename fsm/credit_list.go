@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/fsm/internal/table"
 	"github.com/rlstore/rlstore/fsm/ledger"
 	"github.com/rlstore/rlstore/internal/policy"
@@ -63,18 +64,22 @@ func (m *Machine) appendCredits(list *api.CreditList, p *policy.Set, q CreditQue
 			if w := m.ledger.Wallet(k); w != nil && table.StripeOf(k.Hash) == stripe {
 				list.Grants = w.AppendGrants(list.Grants, at.Wall)
 				list.Balance = min(list.Balance+w.Balance(at.Wall), api.MaxCost)
-				list.Debt = min(list.Debt+m.debtOf(k, w, p), api.MaxCost)
+				list.Debt = min(list.Debt+m.debtOf(k, w, p, at), api.MaxCost)
 			}
 		}
 	}
 }
 
 // debtOf returns what a key still owes once its allowance has paid.
-func (m *Machine) debtOf(k ledger.Key, w *ledger.Wallet, p *policy.Set) int64 {
+func (m *Machine) debtOf(k ledger.Key, w *ledger.Wallet, p *policy.Set, at algorithm.Moment) int64 {
 	if w.Debt() > 0 {
 		if e, _ := decodeEdition(p.ForKey(k.Name).Encoded, m.format); e.set != nil && !e.set.err.failed() {
 			var b bucket
 			if m.viewBucket(&b, e, k.Name, k.Hash); b.credits.open {
+				if b.set.limits[b.set.creditLimit].Calendar().Count(b.at.Wall, at.Wall) > 0 { // the shard was idle
+					b.advance(at)
+					m.attachCredits(&b)
+				}
 				return b.credits.debt
 			}
 		}

@@ -107,6 +107,14 @@ func (m *Machine) undoHoldPayment(b *bucket, h *hold, final price) (given, rest 
 	return m.undoPayment(b, h.paid, unused, m.madeAt(h), true)
 }
 
+// loadBucketOf loads the bucket that settles a reservation. The set of an action lacks the key's plan, and its smaller
+// allowance would waste credits. So then the reservation's own limits apply, until the key's next operation.
+func (m *Machine) loadBucketOf(b *bucket, h *hold) {
+	if m.loadBucket(b, h.edition, h.Key, h.bucketHash()); b.set.acts && h.set.creditLimit >= 0 {
+		m.loadBucket(b, edition{h.set, b.revision}, h.Key, h.bucketHash())
+	}
+}
+
 // madeAt returns the time of day at which a hold was made.
 func (m *Machine) madeAt(h *hold) int64 {
 	if h.usage != nil {
@@ -118,7 +126,7 @@ func (m *Machine) madeAt(h *hold) int64 {
 // settleAfterReset settles a reservation that no longer counts against any limit. Its credits are still money.
 func (m *Machine) settleAfterReset(h *hold, final price) {
 	b := new(bucket)
-	m.loadBucket(b, h.edition, h.Key, h.bucketHash())
+	m.loadBucketOf(b, h)
 	if m.undoHoldPayment(b, h, final); b.credits.open {
 		estimate := h.price().forCredits(b.set)
 		b.spend(max(0, final.instead(b.set.limitNames[b.set.creditLimit], estimate)-estimate))

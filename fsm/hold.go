@@ -30,6 +30,7 @@ type hold struct {
 	keyHash     uint64      // api.Hash of the key that the caller asked for, which may have no bucket
 	costs       wire.Costs  // per-limit costs, which override Cost
 	createdAt   uint64      // stamp
+	wall        int64       // the same as a time of day; only if countsByWindow
 	caller      uint64      // who made it
 	usage       *holdUsage  // nil unless the ledger has recorded it
 	paid        payment     // only for a reservation

@@ -79,7 +79,7 @@ func (m *Machine) newHold(op *operation, b *bucket) *hold {
 		kind: op.Kind, cancelOnExpiry: op.Hold.CancelOnExpiry, budget: op.Budget,
 		edition: b.edition, keyHash: op.keyHash,
 		costs:     wire.Costs(strings.Clone(string(op.Costs))),
-		createdAt: m.stamp, caller: op.caller,
+		createdAt: m.stamp, wall: b.at.Wall, caller: op.caller,
 	}
 }
 
@@ -249,7 +249,7 @@ func (m *Machine) settleReservation(h *hold, final price, ended *holds.Settled) 
 		return
 	}
 	b := new(bucket)
-	m.loadBucket(b, h.edition, h.Key, h.bucketHash())
+	m.loadBucketOf(b, h)
 	stated := final // credits have no cap
 	returned, forAllowance := m.undoHoldPayment(b, h, final)
 	if uniform {

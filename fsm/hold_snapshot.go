@@ -34,6 +34,7 @@ import (
 //	         16 it has drawn on credits, 32 it is one of several budgets
 //	         if it has drawn: uvarint tokens from the allowance; the draws of wire.AppendDraws
 //	         if it is a budget: u8 index, u8 count
+//	         if its set has type 12 and warnings: uvarint time of day
 //	         if recorded: uvarint length, key; uvarint time of day; for each meter of its set, uvarint number
 //	         of the row, uvarint its imports
 const (
@@ -101,6 +102,9 @@ func (h *hold) appendFormat4(dst []byte) []byte {
 	if h.budget.Count != 0 {
 		dst = append(dst, h.budget.Index, h.budget.Count)
 	}
+	if h.countsByWindow() {
+		dst = binary.AppendUvarint(dst, uint64(h.wall))
+	}
 	if u == nil {
 		return dst
 	}
@@ -122,6 +126,9 @@ func (h *hold) readFormat4(r *codec.Reader) {
 		if h.budget.Index >= h.budget.Count || h.kind == wire.Lease {
 			r.Fail(codec.ErrMalformed)
 		}
+	}
+	if h.countsByWindow() {
+		h.wall = r.Number(0, calendar.MaxTime)
 	}
 	if h.wasReset = flags&flagWasReset != 0; flags&flagRecorded == 0 {
 		return

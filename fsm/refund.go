@@ -93,7 +93,7 @@ func (m *Machine) undoTake(op *operation, b *bucket, res *result, given *perLimi
 	chargedAt := b.at.Stamp - uint64(max(0, b.at.Wall-c.At-c.WaitNS))
 	for i, name := range b.set.limitNames {
 		tokens := min(asked.of(name), taken.of(name)) - c.Unpaid.Of(name, 0)
-		if i == b.set.creditLimit {
+		if i == b.set.creditLimit || b.set.creditLimit < 0 && b.set.limits[i].Algorithm.Traits().Calendar { // it may have had them
 			tokens = min(tokens, forAllowance)
 		}
 		if tokens > 0 {

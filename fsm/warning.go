@@ -45,7 +45,7 @@ func (m *Machine) warnIfReached(b *bucket, exhausted limitMask) {
 		if w.limit >= b.set.numKeyLimits {
 			key, shown = poolWarningKey(b.set.policyName), ""
 		}
-		used := total - b.leftInAll(w.limit) + b.levels[w.limit].Excess - m.holds.estimates[b.set.estimateKey(b.key, w.limit)]
+		used := total - b.leftInAll(w.limit) + b.levels[w.limit].Excess - m.holds.estimated(b, w.limit)
 		if used <= 0 || isOverflowKey(key) {
 			continue
 		}
@@ -117,13 +117,30 @@ func poolWarningKey(policy string) string {
 }
 
 // estimateKey names a limit of a bucket or of a pool.
-type estimateKey struct{ keyspace, key, limit string }
+type estimateKey struct {
+	keyspace, key, limit string
+	window               int64 // 1 more than the start of the window that was charged, or 0 for any
+}
 
 func (s *limitSet) estimateKey(key string, limit int) estimateKey {
 	if limit >= s.numKeyLimits {
 		key = poolKey
 	}
-	return estimateKey{s.keyspace, key, s.limitNames[limit]}
+	return estimateKey{s.keyspace, key, s.limitNames[limit], 0}
+}
+
+// countsByWindow reports whether h's estimate concerns only the warnings of its own fixed windows.
+func (h *hold) countsByWindow() bool { return h.set.warnings != nil && h.set.format >= 4 }
+
+// estimated returns how much of what limit i of b has used belongs to open reservations.
+func (hs *holdStore) estimated(b *bucket, i int) int64 {
+	key := b.set.estimateKey(b.key, i)
+	tokens := hs.estimates[key]
+	if l := &b.set.limits[i]; l.Algorithm.Traits().Calendar && len(hs.estimates) > 0 {
+		key.window = l.Calendar().Start(b.at.Wall) + 1
+		tokens += hs.estimates[key]
+	}
+	return tokens
 }
 
 // countEstimates adds a reservation to hs.estimates (sign 1) or subtracts it (sign -1). Warnings ignore
@@ -134,6 +151,9 @@ func (hs *holdStore) countEstimates(h *hold, sign int64) {
 	}
 	for _, w := range h.set.warnings {
 		key := h.set.estimateKey(h.Key, w.limit)
+		if l := &h.set.limits[w.limit]; l.Algorithm.Traits().Calendar && h.countsByWindow() {
+			key.window = l.Calendar().Start(h.wall) + 1
+		}
 		hs.estimates[key] += sign * h.price().forLimit(h.set, w.limit)
 		if hs.estimates[key] == 0 {
 			delete(hs.estimates, key)

@@ -60,7 +60,7 @@ func (b *bucket) undoTake(op *Op, given []int64, forAllowance int64) {
 		l := &b.set.Limits[i]
 		unpaid, _ := Price{Costs: string(c.Unpaid)}.lookup(l.Name)
 		if tokens := min(op.Price().Of(l), Price{c.Cost, string(c.Costs)}.Of(l)) - unpaid; tokens > 0 {
-			if l.Credits {
+			if l.Credits || b.set.CreditLimit() < 0 && l.Algorithm == wire.FixedWindow {
 				tokens = min(tokens, forAllowance)
 			}
 			given[i] += b.undoLimit(take, i, tokens)
