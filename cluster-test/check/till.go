@@ -40,6 +40,7 @@ type Sale struct {
 	Off bool
 	// MayOverflow means that the store may have had no room for its key.
 	MayOverflow bool
+	HasAlso     bool // it is one of several budgets
 }
 
 // Listing is a complete answer to GET /v1/usage with window=all.

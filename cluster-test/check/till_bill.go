@@ -103,7 +103,8 @@ func (b *bill) add(s *Sale) {
 	case s.Kind == wire.Reset && !s.KeepUsage:
 		b.each(s, func(a *account, _ int64) { a.clear(s) })
 		maps.DeleteFunc(b.sold, func(_ string, sold *Sale) bool {
-			return sold.Kind == wire.Reserve && !sold.Answer.Overflowed() // a reset leaves shared buckets alone
+			// A reset leaves shared buckets alone, and reservations that have other budgets, too.
+			return sold.Kind == wire.Reserve && !sold.Answer.Overflowed() && !sold.HasAlso
 		})
 	case s.Kind == wire.SetUsed:
 		for _, m := range s.Meters {

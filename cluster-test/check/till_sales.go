@@ -88,7 +88,7 @@ func (c *checker) salesOfStore(policy string) (sales []*Sale) {
 		sales = append(sales, &Sale{
 			Op: op, Meters: inCatalog.Meters, From: wall, To: wall, Early: p.early, Late: p.late,
 			Off:         set.Off || acts || p.Answer != nil && p.Answer.Source == api.SourceOff,
-			MayOverflow: op.Answer.Overflowed(),
+			MayOverflow: op.Answer.Overflowed(), HasAlso: p.Op.Budget.Count != 0,
 		})
 		if len(inCatalog.Limits) > 0 {
 			sales[len(sales)-1].Limit = &inCatalog.Limits[0]

@@ -93,6 +93,14 @@ func (b *bucket) spendWithCredits(tokens, servedAt int64) {
 	}
 }
 
+// settleCredits settles a reservation that a reset has taken off the limits.
+func (m *model) settleCredits(h *hold, cost int64) {
+	b := m.load(h.bucket, h.set)
+	b.undoDrawn(h.drawn, max(0, h.cost-cost), h.cost)
+	b.spendWithCredits(cost-h.cost, h.madeAt)
+	m.store(b)
+}
+
 // undoDrawn returns the last tokens of a cost. given of them can be used again, and rest are for its allowance.
 func (b *bucket) undoDrawn(drawn []token, tokens, cost int64) (given, rest int64) {
 	for _, t := range slices.Backward(drawn) {

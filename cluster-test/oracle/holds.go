@@ -278,6 +278,9 @@ func (m *model) settleBudget(h *hold, by wire.Kind, cost Price) *ending {
 		return e
 	}
 	defer func() { e.committed = m.committed(h, cost, e.committed) }()
+	if h.wasReset && h.set.CreditLimit() >= 0 {
+		m.settleCredits(h, cost.Cost)
+	}
 	if h.uncharged {
 		return e
 	}

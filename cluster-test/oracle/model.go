@@ -249,6 +249,9 @@ func (m *model) apply(op *Op) (out outcome) {
 		if out = b.peek(); op.wantsUsed {
 			out.used = b.used()
 		}
+		if one := (Price{Cost: 1}); op.Budget.Count != 0 && !b.admits(one) { // the longest wait binds
+			out.answer = b.describe(b.deny(one, 0).binding, 1)
+		}
 	case wire.Refund:
 		out, changed = m.refund(op, b)
 	case wire.Sync:

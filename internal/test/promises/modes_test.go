@@ -21,7 +21,8 @@ var requests = map[string]func(*world) (source string, err error){
 	"take with `request_id`":  takeWith(client.RequestID("r")),
 	"take with a [`disposable:` id](http-api.md#exactly-once), as Node.js and Python send": takeWith(
 		client.RequestID(api.DisposableID + "r")),
-	"take with `costs`": takeWith(client.Costs(map[string]int64{"a": 2})),
+	"take with `costs`":              takeWith(client.Costs(map[string]int64{"a": 2})),
+	"take with [`also`](budgets.md)": takeWith(client.Also("p", "{k}team")),
 	"atomic batch": func(w *world) (string, error) {
 		results, err := w.c.TakeBatch(w.t.Context(), []client.Request{{Policy: "p", Key: "k"}}, client.Atomic())
 		testutil.Must(w.t, err)
