@@ -39,6 +39,12 @@ func (node *testNode) callRoute(r Route, policy string, headers ...string) respo
 		body = fmt.Sprintf(`{"policy":%q,"usage":[{"key":"k","used":1}]}`, policy)
 	case "traffic", "denials", "usage-list":
 		path += "?policy=" + policy
+	case "credit-list":
+		path += "?key=k&policy=" + policy
+	case "credit-add":
+		body = fmt.Sprintf(`{"policy":%q,"key":"k","id":"g","amount":1}`, policy)
+	case "credit-void":
+		body = fmt.Sprintf(`{"policy":%q,"key":"k","id":"g"}`, policy)
 	case "take-batch":
 		body = `{"requests":[` + body + `]}`
 	case "policy-post":
