@@ -91,8 +91,9 @@ func (t *Tracker) recordConfigProblem(id member.ID, err error) {
 
 // ownStatus returns the status of this node.
 func (t *Tracker) ownStatus() Status {
+	serial := t.serial.Add(1) // first, so that a higher one stands for a state that was read after this call began
 	s := t.cfg.Status()
-	s.Member, s.ProcessID = t.cfg.Self, t.processID
+	s.Member, s.ProcessID, s.Serial = t.cfg.Self, t.processID, serial
 	if s.ClusterID == "" {
 		s.Joiners = t.Joiners()
 	}
@@ -156,11 +157,18 @@ func (t *Tracker) update(known member.Member, s Status) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p := t.members[s.ID]
-	switch {
-	case p == nil || p.Member != known:
+	if p == nil || p.Member != known {
 		return false
+	}
+	if s.ProcessID == p.ProcessID && s.Serial < p.Serial { // a message from before a drain must not undo it
+		s.MustNotLead, s.Serial = p.MustNotLead, p.Serial
+	}
+	switch {
 	case !s.isAnswer(): // it may be arbitrarily old
 		p.Member, p.MustNotLead = s.Member, s.MustNotLead
+		if s.ProcessID == p.ProcessID {
+			p.Serial = s.Serial
+		}
 		if !isRecent(p.AskedAt) {
 			select {
 			case t.askNow <- struct{}{}:

@@ -21,5 +21,5 @@ func TestMessagesBetweenNodesNeverChange(t *testing.T) {
 		"webhook": {"url": "http://h/w", "pending": 3, "oldest_ms": 2, "dropped": 1, "last_error": "e"},
 		"format": 4, "newest_format": 1,
 		"new_nodes": [{"id": "n3#045b0226", "raft": "n3:9101", "http": "http://n3:8101"}],
-		"doubt": "d", "events": 2, "process": "cd34", "you_are_removed": true, "other_at": "n4:9101"}`)
+		"doubt": "d", "events": 2, "process": "cd34", "serial": 7, "you_are_removed": true, "other_at": "n4:9101"}`)
 }

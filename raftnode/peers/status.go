@@ -42,6 +42,8 @@ type Status struct {
 	EventEntries uint64 `json:"events,omitempty"`
 	// ProcessID is random at each start. It distinguishes two processes with the same member id.
 	ProcessID string `json:"process"`
+	// Serial counts the statuses that the process has sent, as they can overtake each other. It is 0 up to version 0.3.0.
+	Serial uint64 `json:"serial,omitempty"`
 
 	Notices
 	Observation `json:"-"`

@@ -24,6 +24,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -67,7 +68,8 @@ type Config struct {
 // Tracker holds what a node knows about the others. See the package comment.
 type Tracker struct {
 	cfg              Config
-	processID        string // random at each start
+	processID        string        // random at each start
+	serial           atomic.Uint64 // see [Status.Serial]
 	duplicateWarning rate.Sometimes
 	askNow           chan struct{} // makes Run ask at once, so that a restarted node isn't reported as down
 

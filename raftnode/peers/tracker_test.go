@@ -151,6 +151,27 @@ func TestAStatusIsDatedByItsRequest(t *testing.T) {
 	}
 }
 
+func TestAnOvertakenStatusDoesNotUndoADrain(t *testing.T) {
+	b := member.Member{ID: "b"}
+	a := New(Config{Members: []member.Member{b}})
+	answer := Observation{AskedAt: time.Now()}
+	for _, step := range []struct {
+		what   string
+		status Status
+		want   bool
+	}{
+		{"the first answer", Status{ProcessID: "p", Serial: 1, Observation: answer}, false},
+		{"the drain", Status{ProcessID: "p", Serial: 4, MustNotLead: true}, true},
+		{"a late answer", Status{ProcessID: "p", Serial: 2, Observation: answer}, true},
+		{"a late request", Status{ProcessID: "p", Serial: 3}, true},
+		{"a restart", Status{ProcessID: "q", Serial: 1, Observation: answer}, false},
+	} {
+		step.status.Member = b
+		a.update(b, step.status)
+		testutil.Equal(t, "draining after "+step.what, a.members[b.ID].MustNotLead, step.want)
+	}
+}
+
 func TestMembersComeAndGoWithTheirGroups(t *testing.T) {
 	b := startTracker(t, "b", "c1", listen(t), Config{})
 	var joined []member.Member
