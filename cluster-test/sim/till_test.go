@@ -336,10 +336,11 @@ func (s *shop) addSale(op *check.Op) {
 
 // addToTills adds a sale to the till of its policy. The end of a reservation concerns all its budgets.
 func (s *shop) addToTills(sale *check.Sale) {
-	s.policies[sale.Policy].till.Add(sale)
 	if sale.Also != nil && sale.Answer.Hold != nil {
 		s.reserved[string(sale.Answer.Hold)] = sale.Op
 	}
+	sale.HasAlso = s.reserved[string(sale.Answer.Hold)] != nil
+	s.policies[sale.Policy].till.Add(sale)
 	if made := s.reserved[string(sale.Hold)]; made != nil {
 		for _, b := range made.Budgets() {
 			if op := *sale.Op; b.Policy != op.Policy {
