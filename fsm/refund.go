@@ -113,8 +113,10 @@ func (m *Machine) undoUsage(op *operation, b *bucket, c *wire.Charge, overflow b
 		tokens := min(mt.costOf(priceOf(&op.Op)), mt.costOf(price{c.Cost, c.Costs}))
 		if row == 0 || c.Pooled != b.set.pooled && k.Name != "" { // a soft bucket doesn't know the row
 			erased = m.ledger.Offset(k, &mt.Meter, c.At, tokens) || erased
-		} else {
-			erased = m.ledger.Undo(k, &mt.Meter, c.At, row, tokens) || erased
+		} else if m.ledger.Undo(k, &mt.Meter, c.At, row, tokens) {
+			if erased = true; c.Source == wire.FromLease {
+				m.ledger.UndoCarried(k, mt.Name, c.At, tokens)
+			}
 		}
 	}
 	for i := 0; c.Marks == nil && i < len(b.set.meters); i++ {

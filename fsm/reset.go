@@ -39,6 +39,7 @@ func (m *Machine) reset(op *operation, b *bucket) {
 		m.endBlock(op.set, op.Key)
 		m.clearTallies(b)
 		m.resetRows(op, b)
+		m.carryLeases(sortedByID(holds))
 	}
 	for _, h := range holds {
 		switch {
@@ -67,6 +68,17 @@ func (m *Machine) resetRows(op *operation, b *bucket) {
 		}
 	}
 	m.ledger.Reset(k, b.at.Wall)
+}
+
+// carryLeases keeps the takes of unreported leases refundable, because they will count despite a reset.
+func (m *Machine) carryLeases(holds []*hold) {
+	for _, h := range holds {
+		if u := h.usage; u != nil && u.unconfirmed {
+			for i, mark := range u.marks {
+				m.ledger.Carry(h.set.ledgerKey(u.key), h.set.meters[i].Name, u.at, mark)
+			}
+		}
+	}
 }
 
 // EncodePurge returns an entry that deletes the buckets, the holds and the ledger of a deleted policy, including its

@@ -205,6 +205,7 @@ func (s *scenario) parseOp(words []string) (wire.Op, *policy.Set) {
 		case "expires":
 			op.Grant.ExpiresAt = int64(duration(value).Seconds())
 		case "receipt":
+			op.WantsReceipt = true
 			if op.Kind == wire.Refund {
 				op.Receipt = lookUp(s.receipts, value+set.Policy)
 			}

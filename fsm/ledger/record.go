@@ -16,6 +16,7 @@ const (
 	kindRow kind = iota
 	kindBlock
 	kindWarning
+	kindCarried
 )
 
 // label is the part of a record that many keys share. A [table.Record] has its id in place of a set's.
