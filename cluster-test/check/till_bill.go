@@ -51,6 +51,8 @@ type posting struct {
 
 	// What a reset or an import has done to it since. If its row or its time is not certain, neither is that.
 	reset, imported, unsure bool
+	// Refunds may have brought its row to 0 since. The store needn't keep such a row, nor refund the posting a second time.
+	emptied bool
 
 	leased int64 // tokens that a listing must show as unconfirmed, unless they are used
 }
@@ -253,7 +255,11 @@ func (a *account) lower(s *Sale, cost int64, like *posting) {
 		}
 		return p.own(s)
 	})
-	if like.unsure {
+	forgotten := like.emptied && max(a.latest, s.To) >= inner.hi
+	for _, p := range a.postings {
+		p.emptied = p.emptied || has.lo <= cost && p.within(outer) && p.knownAt(s)
+	}
+	if like.unsure || forgotten {
 		has.lo = 0
 	}
 	if like.shared { // other keys' tokens are in that row, too

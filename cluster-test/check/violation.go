@@ -51,7 +51,7 @@ func (vs *Violations) add(k Kind, format string, args ...any) {
 	*vs = append(*vs, Violation{k, fmt.Sprintf(format, args...)})
 }
 
-// Err returns nil if there are no violations. Otherwise, the error has the first few.
+// Err returns nil if there are no violations. Otherwise, the error has the first few, and one of each kind.
 func (vs Violations) Err() error {
 	if len(vs) == 0 {
 		return nil
@@ -61,7 +61,7 @@ func (vs Violations) Err() error {
 	counts := map[Kind]int{}
 	for i, v := range vs {
 		counts[v.Kind]++
-		if i < shown {
+		if i < shown || counts[v.Kind] == 1 {
 			fmt.Fprintf(&first, "\n  %s: %s", v.Kind, v.Text)
 		}
 	}

@@ -72,9 +72,10 @@ func (n *nemesis) canSpare(spared *node) bool {
 func (n *nemesis) remove(node *node, timeout time.Duration) {
 	through := n.anyNode()
 	path := "/v1/cluster/members/" + node.id
+	mayJoinLater := n.w.grows() && !n.w.hasJoined(node) // as a dead member, it would hold up other removals
 	err := n.op.node(through.http(), timeout).Call(context.Background(), "DELETE", path, nil, nil)
 	n.w.logf("remove %s through %s: %v", node.id, through.id, err)
-	node.removed = err == nil || api.AsProblem(err).Code == api.NotFound
+	node.removed = err == nil || api.AsProblem(err).Code == api.NotFound && !mayJoinLater
 }
 
 // finishRemovals repeats removals that other faults have interrupted. Until then, the cluster may
