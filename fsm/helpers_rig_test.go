@@ -17,6 +17,7 @@ type rig struct {
 	m     *Machine
 	index uint64
 	last  *Applied // result of the last entry
+	entry []byte   // that entry
 }
 
 const testShard = 1
@@ -32,7 +33,7 @@ func newRigWithOptions(t testing.TB, o Options) *rig {
 
 func (r *rig) apply(entry []byte) [][]byte {
 	r.index++
-	r.last = must(r.m.Apply(r.index, entry))
+	r.entry, r.last = entry, must(r.m.Apply(r.index, entry))
 	return r.last.Replies
 }
 

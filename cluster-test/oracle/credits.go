@@ -97,7 +97,9 @@ func (b *bucket) spendWithCredits(tokens, servedAt int64) {
 func (m *model) settleCredits(h *hold, cost int64) {
 	b := m.load(h.bucket, h.set)
 	b.undoDrawn(h.drawn, max(0, h.cost-cost), h.cost)
-	b.spendWithCredits(cost-h.cost, h.madeAt)
+	if b.set.CreditLimit() >= 0 { // an edit may have turned credits off
+		b.spendWithCredits(cost-h.cost, h.madeAt)
+	}
 	m.store(b)
 }
 
