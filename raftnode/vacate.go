@@ -22,7 +22,7 @@ func (n *Node) vacate(ctx context.Context, name string) error {
 		return err
 	}
 	m, isMember := catalog.MemberNamed(name)
-	if !isMember || n.isVacant(m.ID) {
+	if !isMember || n.isVacant(ctx, m.ID) {
 		return nil
 	}
 	if !slices.Contains(n.CatalogView().Placement.Leaving, string(m.ID)) {
@@ -37,7 +37,7 @@ func (n *Node) vacate(ctx context.Context, name string) error {
 	if deadline, ok := ctx.Deadline(); ok { // leave time for the removal
 		wait = time.Until(deadline) * 4 / 5
 	}
-	if !poll.Within(ctx, wait, 100*time.Millisecond, func() bool { return n.isVacant(m.ID) }) {
+	if !poll.Within(ctx, wait, 100*time.Millisecond, func() bool { return n.isVacant(ctx, m.ID) }) {
 		return api.NewProblem(api.OutcomeUnknown, "the shards of node %s are still moving away, so keep it running; "+
 			"the cluster removes it when they have. Repeat the request to wait for that", name)
 	}
@@ -45,19 +45,30 @@ func (n *Node) vacate(ctx context.Context, name string) error {
 }
 
 // isVacant reports whether nothing has to move before a node is removed.
-func (n *Node) isVacant(id member.ID) bool {
+func (n *Node) isVacant(ctx context.Context, id member.ID) bool {
 	view := n.CatalogView()
 	if !view.IsPlaced() && view.Settings.ReplicationFactor == "" || n.removalBegun(id) {
 		return true
 	}
-	return slices.Contains(view.Placement.Leaving, string(id)) && len(view.Splits) == 0 && n.groups.HeldBy(id) == 0
+	if !slices.Contains(view.Placement.Leaving, string(id)) || len(view.Splits) > 0 || n.groups.HeldBy(id) > 0 {
+		return false
+	}
+	// What this node knows of other nodes' shards may be 3 s old, and a shard can move to the node in less time.
+	ctx, cancel := context.WithTimeout(ctx, rpc.Timeout)
+	defer cancel()
+	for shard := uint32(1); shard < n.groups.Count(); shard++ {
+		if found, err := n.groups.CheckRemoval(ctx, shard, id.Name()); err != nil || found == id {
+			return false
+		}
+	}
+	return true
 }
 
 // removeVacant removes the leaving nodes that hold nothing, if this node leads the catalog.
 func (n *Node) removeVacant(ctx context.Context) {
 	catalog, _ := n.groups.Catalog()
 	for _, leaving := range n.CatalogView().Placement.Leaving {
-		if id := member.ID(leaving); catalog.Serving() && catalog.Replica.IsMember(id) && n.isVacant(id) {
+		if id := member.ID(leaving); catalog.Serving() && catalog.Replica.IsMember(id) && n.isVacant(ctx, id) {
 			ctx, cancel := context.WithTimeout(ctx, rpc.Timeout)
 			if err := n.remove(ctx, id.Name(), id); err != nil {
 				n.logger.Debug("could not remove a node whose shards have moved; trying again", "error", err)
