@@ -209,3 +209,35 @@ func TestLeasesAndReceiptsFromBeforeARestoreAreBilledRight(t *testing.T) {
 	n.wantBilled(t, saved, served[saved])
 	n.wantBilled(t, erased, served[erased]-reported)
 }
+
+func TestATakeThatIsReportedAfterARestoreCanBeRefunded(t *testing.T) {
+	t.Parallel()
+	n := newNode(t, newDir(t), "n1", "--bootstrap-expect=1")
+	n.startAndWait(t)
+	c := &cluster{nodes: []*node{n}}
+	admin := c.client(t)
+	for _, mode := range []string{api.ModeLeased, api.ModeSoft} {
+		policy := n.putMonthly(t, mode)
+		var backup bytes.Buffer
+		testutil.Must(t, admin.SaveSnapshot(t.Context(), &backup))
+		var receipt string
+		var billed int64
+		testutil.Eventually(t, "the report, whose time is random, comes after the restore", func() bool {
+			holder := c.client(t)
+			testutil.Eventually(t, "the client decides from memory", func() bool {
+				d, err := holder.Take(t.Context(), policy, "k", 1)
+				testutil.Must(t, err)
+				receipt = d.Receipt
+				return d.Source == api.SourceLease || d.Source == api.SourceSoft
+			})
+			_, err := admin.RestoreSnapshot(t.Context(), bytes.NewReader(backup.Bytes()), int64(backup.Len()), true)
+			testutil.Must(t, err)
+			holder.Close()
+			billed, _ = n.billed(t, policy)
+			return billed > 0
+		})
+		_, err := admin.RefundReceipt(t.Context(), policy, "k", receipt)
+		testutil.Must(t, err)
+		n.wantBilled(t, policy, billed-1)
+	}
+}

@@ -197,6 +197,7 @@ func (m *Machine) recordSync(op *operation, b *bucket, res *result) {
 			m.ledger.RecordLate(k, mt, now, op.Cost)
 		}
 	}
+	m.noteSalvaged(op, k, s.meters)
 }
 
 // recordStranded records a sync that no limit can be charged for any more, because its policy was deleted, or has got a
@@ -217,6 +218,7 @@ func (m *Machine) recordStranded(op *operation, res *result) bool {
 	for i := range s.meters {
 		m.ledger.RecordLate(k, &s.meters[i].Meter, min(op.SpentAt, m.moment().Wall), op.Cost)
 	}
+	m.noteSalvaged(op, k, s.meters)
 	res.Status = wire.StatusReset
 	return true
 }

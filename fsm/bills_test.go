@@ -381,6 +381,57 @@ var bills = map[string]func(s *shop){
 		s.wantBill("k Jan 1: 30")
 		s.wantLeft(970)
 	},
+	"refunds of leases that a restore has erased": func(s *shop) {
+		s.take("k", 500)
+		backup := cloneMachine(s.t, s.m)
+		s.now += second
+		s.do(wire.Op{Kind: wire.Reset, Key: "k"}) // so that the receipts name a row that the backup lacks
+		lease := func(n int) (wire.Result, wire.Op) {
+			s.now += second
+			res := s.do(holdOp(wire.Lease, "k", n, 90))
+			return res, wire.Op{Kind: wire.Sync, Key: "k", Cost: 40, Receipt: res.Receipt, SpentAt: s.m.moment().Wall}
+		}
+		first, reportFirst := lease(1)
+		unreported, _ := lease(2)
+		last, reportLast := lease(3)
+		s.now += second
+		s.restore(backup, 2)
+		s.do(reportFirst)
+		s.do(reportLast)
+		s.refund(30, unreported)
+		s.wantBill("k Jan 1: 580")
+		s.refund(10, first)
+		s.restore(cloneMachine(s.t, s.m), 3)
+		s.refund(5, last)
+		s.wantBill("k Jan 1: 565")
+		s.wantLeft(435)
+	},
+	"refunds of soft takes from a time that a restore has erased": func(s *shop) {
+		s.take("k", 500)
+		backup := cloneMachine(s.t, s.m)
+		start := s.m.moment().Wall
+		softAt := func(after int64) wire.Result {
+			c := wire.Charge{Source: wire.FromSoft, Charged: true, Recorded: true, At: start + after, Cost: 2}
+			return wire.Result{Receipt: c.Receipt("p", "k")}
+		}
+		s.now += second
+		strict := s.take("k", 300)
+		s.now += 200 * second
+		s.restore(backup, 2)
+		const holders = 100 // more than the ledger keeps apart
+		for i := range int64(holders) {
+			s.do(wire.Op{Kind: wire.Sync, Key: "k", Cost: 3, SpentAt: start + (i+1)*second + 9, SpentOverNS: 9})
+		}
+		s.refund(300, strict)
+		s.refund(2, softAt(second-1))
+		s.refund(2, softAt(second+10))
+		s.wantBill("k Jan 1: 800")
+		for i := range int64(holders) {
+			s.refund(2, softAt((i+1)*second+i%10))
+		}
+		s.wantBill("k Jan 1: 600")
+		s.wantLeft(400)
+	},
 	"a new billing day": func(s *shop) {
 		res := s.take("k", 300)
 		own := monthly("bill", 1000, 0)

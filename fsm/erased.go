@@ -15,7 +15,8 @@ import (
 // A restore, a recovery or a loss of power erases what came after a shard's last saved entry, but callers still have
 // their receipts and leases from that time. So from format 4 on, a shard remembers the times of day that were erased:
 //
-//   - A refund with a receipt from such a time does nothing.
+//   - A refund with a receipt from such a time does nothing, unless its take was from memory and a later sync has
+//     reported it.
 //   - A sync with the receipt of a lease counts only if it is from such a time. The shard doesn't know that lease, so it
 //     hasn't been charged, and no commit can have reported it.
 //
@@ -90,6 +91,34 @@ func (m *Machine) wasErased(op *operation, c *wire.Charge) bool {
 func (m *Machine) reportsErasedLease(op *operation) bool {
 	c, _ := op.Receipt.Charge() // Op.Check has decoded it
 	return op.Receipt.IsFor(op.set.policyName, op.Key) && c.Recorded && m.wasErased(op, &c)
+}
+
+// noteSalvaged remembers a sync that was recorded under k, if any of its takes are from an erased time.
+func (m *Machine) noteSalvaged(op *operation, k ledger.Key, meters []meter) {
+	first, last := op.SpentAt-op.SpentOverNS, min(op.SpentAt, m.moment().Wall)
+	if op.SpentAt == 0 || k.Name == "" || len(meters) == 0 || !m.erased.overlaps(first, last) {
+		return
+	}
+	var until int64
+	for i := range meters {
+		until = max(until, meters[i].WindowAt(last).Until)
+	}
+	m.ledger.Salvage(k, first, last, until)
+}
+
+// wasSalvaged reports whether a sync has reported the erased take with charge c.
+func (m *Machine) wasSalvaged(op *operation, c *wire.Charge) bool {
+	return c.IsFromMemory() && m.ledger.WasSalvaged(op.set.ledgerKey(op.Key), c.At, c.At)
+}
+
+// overlaps reports whether any slot has lost a moment between two times of day, which are included.
+func (e erasedSpans) overlaps(first, last int64) bool {
+	for i := len(e) - 1; i >= 0 && first < e[i].until; i-- {
+		if e[i].from <= last {
+			return true
+		}
+	}
+	return false
 }
 
 func (e erasedSpans) append(dst []byte) []byte {

@@ -376,6 +376,7 @@ func (l *logMaker) extend(op *wire.Op) {
 		op.WantsReceipt = true
 	case wire.Sync:
 		op.WantsReceipt, op.SpentAt = true, earlier+l.Int64N(2)*l.Int64N(second)
+		op.SpentOverNS = op.SpentAt - earlier
 	case wire.Reset:
 		if op.KeepUsage = l.IntN(2) == 0; !op.KeepUsage {
 			op.Kind = wire.Unblock

@@ -79,7 +79,7 @@ type Observer interface {
 	Swept(set []byte, key string)
 	// SweptParked is the same for a parked level. Its limit is the first one in set.
 	SweptParked(set []byte, key string)
-	// Erased reports that the refund with this number in the entry is for a take that a reset has erased.
+	// Erased reports that the refund with this number in the entry is for a take that a reset or a restore has erased.
 	Erased(offset uint32)
 	// Overflowed reports that the operation with this number in the entry found no room for a new bucket.
 	Overflowed(offset uint32)

@@ -77,7 +77,11 @@ func (m *Machine) refundCurrent(op *operation, b *bucket, res *result, given *pe
 func (m *Machine) undoTake(op *operation, b *bucket, res *result, given *perLimit) {
 	c, _ := op.Receipt.Charge() // Op.Check has decoded it
 	if m.wasErased(op, &c) {
-		return
+		if !m.wasSalvaged(op, &c) {
+			m.observeErased(op)
+			return
+		}
+		c.Marks, c.AsOverflow = nil, false // those rows are gone, and the sync has chosen others
 	}
 	asked, taken := priceOf(&op.Op), price{c.Cost, c.Costs}
 	erased := c.Recorded && m.undoUsage(op, b, &c, res.overflow)
@@ -131,9 +135,14 @@ func (m *Machine) undoUsage(op *operation, b *bucket, c *wire.Charge, overflow b
 			undo(&former, mark.Row)
 		}
 	}
-	erased = erased || c.Pooled != b.set.pooled
-	if o := m.options.Observer; o != nil && erased {
-		o.Erased(op.offset)
+	if erased = erased || c.Pooled != b.set.pooled; erased {
+		m.observeErased(op)
 	}
 	return erased
+}
+
+func (m *Machine) observeErased(op *operation) {
+	if o := m.options.Observer; o != nil {
+		o.Erased(op.offset)
+	}
 }

@@ -67,8 +67,7 @@ func concernsMemory(op *wire.Op, s *policy.Set) bool {
 		return s.Mode != wire.ModeStrict
 	}
 	c, _ := op.Receipt.Charge() // it has been checked
-	fromMemory := c.Source == wire.FromLease || c.Source == wire.FromSoft
-	return (c.Charged || c.Recorded) && (s.Mode != wire.ModeStrict || fromMemory)
+	return (c.Charged || c.Recorded) && (s.Mode != wire.ModeStrict || c.IsFromMemory())
 }
 
 // CollectAllSpent is like CollectSpent for all policies. It uses at most half of the time that ctx leaves.

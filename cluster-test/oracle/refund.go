@@ -27,7 +27,7 @@ func (m *model) refund(op *Op, b *bucket) (out outcome, changed bool) {
 			take, _ := op.Receipt.Charge()
 			given[max(0, b.set.CreditLimit())], rest = b.undoDrawn(drawn, op.Cost, take.Cost)
 		}
-		if !m.isFromGap(op) && !m.isErased(op) {
+		if (!m.isFromGap(op) || mayBeSalvaged(op)) && !m.isErased(op) {
 			b.undoTake(op, given, rest)
 		}
 	case b.set.Action == wire.NoAction && (!b.set.Off || m.format < 4):
@@ -155,6 +155,12 @@ func (m *model) isFromGap(op *Op) bool {
 		slot = slotOf(strings.TrimSuffix(op.Set.Policy, anonymousSuffix))
 	}
 	return slices.ContainsFunc(m.gaps, func(g gap) bool { return g.slots[slot] && g.after < c.At && c.At < g.until })
+}
+
+// mayBeSalvaged reports whether a sync can have reported the take of op's receipt after a gap. The machine says if one has.
+func mayBeSalvaged(op *Op) bool {
+	c, _ := op.Receipt.Charge()
+	return c.IsFromMemory()
 }
 
 // reportsLostLease reports whether a sync with a receipt counts.

@@ -86,7 +86,7 @@ func (s *Shard) SweptParked(encodedSet []byte, key string) {
 	s.swept = append(s.swept, sweptBucket{string(encodedSet), strings.Clone(key), true})
 }
 
-// Erased notes a refund whose take a reset has erased, for the next call of Apply.
+// Erased notes a refund whose take a reset or a gap has erased, for the next call of Apply.
 func (s *Shard) Erased(offset uint32) { s.erased = append(s.erased, offset) }
 
 // Overflowed notes an operation that found no room, for the next call of Apply.

@@ -9,9 +9,9 @@
 //  3. [Ledger.Bytes] is close to the real size of the records, and the same on all replicas. The caller decides
 //     whether a new key has room.
 //
-// usage.go and carried.go have the rules for usage, wallet.go for credits, block.go for blocks, and warning.go for
-// warnings. The other files store them. A [Ledger] is not safe for concurrent use, but several goroutines may read it
-// while nobody writes.
+// usage.go, carried.go and salvaged.go have the rules for usage, wallet.go for credits, block.go for blocks, and
+// warning.go for warnings. The other files store them. A [Ledger] is not safe for concurrent use, but several goroutines
+// may read it while nobody writes.
 package ledger
 
 import (

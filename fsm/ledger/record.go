@@ -17,6 +17,7 @@ const (
 	kindBlock
 	kindWarning
 	kindCarried
+	kindSalvaged
 )
 
 // label is the part of a record that many keys share. A [table.Record] has its id in place of a set's.

@@ -156,7 +156,7 @@ func (lr *Reader) ReadItem(r *codec.Reader) {
 	case itemWallet:
 		l.readWallet(r)
 	case itemLabel:
-		lab := label{kind: kind(r.Number(0, uint64(kindCarried)))}
+		lab := label{kind: kind(r.Number(0, uint64(kindSalvaged)))}
 		lab.Policy, lab.Pooled, lab.name = string(r.Bytes(r.Uvarint())), r.Byte() != 0, string(r.Bytes(r.Uvarint()))
 		lab.Window = Window{r.Varint(), r.Varint(), r.Varint(), r.Varint()}
 		lab.percent, lab.per = r.Varint(), r.Varint()

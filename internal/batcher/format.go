@@ -15,7 +15,7 @@ func Downgrade(op *wire.Op, active uint8) *api.Problem {
 		op.WantsUsed = false
 	}
 	if active < 4 {
-		op.WantsReceipt, op.Rejects, op.SpentAt = false, false, 0
+		op.WantsReceipt, op.Rejects, op.SpentAt, op.SpentOverNS = false, false, 0, 0
 	}
 	needed := op.Format()
 	if needed <= max(1, active) {

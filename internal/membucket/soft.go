@@ -153,6 +153,7 @@ func (s *soft) sync(now instant, spent unsynced) {
 	for _, part := range spent {
 		if op.WantsReceipt {
 			op.SpentAt = part.last // a shorter window than the meters' must not miss its own tokens
+			op.SpentOverNS = part.last - part.first
 		}
 		for left := part.tokens; left > 0; left -= op.Cost {
 			op.Cost = min(left, api.MaxCost)

@@ -26,8 +26,9 @@ const (
 	extRejects
 	extSpentAt // uvarint
 	extPriority
-	extBudget   // u8: bits 0-3 index, bits 4-7 count
-	extHighKind // add 16 to the kind
+	extBudget    // u8: bits 0-3 index, bits 4-7 count
+	extHighKind  // add 16 to the kind
+	extSpentOver // uvarint
 )
 
 // The flags of a result's extension.
@@ -41,11 +42,15 @@ const (
 // ReceiptPrefix comes before an operation whose only extension is WantsReceipt.
 const ReceiptPrefix = string(rune(extensionMark)) + string(rune(extWantsReceipt))
 
-func (op *Op) extensionFlags() byte {
-	return codec.FlagIf(op.WantsReceipt, extWantsReceipt) | codec.FlagIf(op.Receipt != "", extReceipt) |
+func (op *Op) extensionFlags() uint64 {
+	low := codec.FlagIf(op.WantsReceipt, extWantsReceipt) | codec.FlagIf(op.Receipt != "", extReceipt) |
 		codec.FlagIf(op.KeepUsage, extKeepUsage) | codec.FlagIf(op.Rejects, extRejects) |
 		codec.FlagIf(op.SpentAt != 0, extSpentAt) | codec.FlagIf(op.Priority, extPriority) |
 		codec.FlagIf(op.Budget.Count != 0, extBudget) | codec.FlagIf(op.Kind > extensionMark, extHighKind)
+	if op.SpentOverNS != 0 {
+		return uint64(low) | extSpentOver
+	}
+	return uint64(low)
 }
 
 // Format returns the oldest format whose nodes understand op.
@@ -64,7 +69,7 @@ func appendOpExtension(dst []byte, op *Op) []byte {
 	if flags == 0 {
 		return dst
 	}
-	dst = binary.AppendUvarint(append(dst, extensionMark), uint64(flags))
+	dst = binary.AppendUvarint(append(dst, extensionMark), flags)
 	if op.Receipt != "" {
 		dst = codec.AppendString(dst, string(op.Receipt))
 	}
@@ -74,12 +79,15 @@ func appendOpExtension(dst []byte, op *Op) []byte {
 	if op.Budget.Count != 0 {
 		dst = append(dst, op.Budget.encode())
 	}
+	if op.SpentOverNS != 0 {
+		dst = binary.AppendUvarint(dst, uint64(op.SpentOverNS))
+	}
 	return dst
 }
 
 // readOpExtension decodes what follows the mark.
 func readOpExtension(r *codec.Reader, op *Op) {
-	flags := r.Number(1, 2*extHighKind-1)
+	flags := r.Number(1, 2*extSpentOver-1)
 	op.WantsReceipt, op.KeepUsage, op.Rejects = flags&extWantsReceipt != 0, flags&extKeepUsage != 0, flags&extRejects != 0
 	if flags&extReceipt != 0 {
 		if op.Receipt = Receipt(r.Text()); op.Receipt == "" {
@@ -96,6 +104,9 @@ func readOpExtension(r *codec.Reader, op *Op) {
 			r.Fail(codec.ErrMalformed)
 		}
 	}
+	if flags&extSpentOver != 0 {
+		op.SpentOverNS = r.Number(1, maxNumber)
+	}
 }
 
 // checkExtension returns a problem if op's kind has no use for its extension.
@@ -107,6 +118,8 @@ func (op *Op) checkExtension() error {
 		return invalidf("a %s can't have also or priority", op.Kind)
 	case op.Rejects && op.Kind != Take, op.SpentAt != 0 && op.Kind != Sync, op.Receipt != "" && op.Kind != Refund && op.Kind != Sync:
 		return invalidf("a %s can't have this extension", op.Kind)
+	case op.SpentOverNS < 0 || op.SpentOverNS > op.SpentAt:
+		return invalidf("the first token of a sync must be spent between 1970 and its last")
 	case op.Receipt != "":
 		_, err := op.Receipt.Charge()
 		return err

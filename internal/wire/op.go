@@ -116,6 +116,8 @@ type Op struct {
 	SpentAt int64   // for a Sync: the store's time of day when the tokens were spent, in nanoseconds; 0 means now
 	// If the key can no longer spend from memory, a Sync with SpentAt may only be recorded, and then has [StatusReset].
 
+	SpentOverNS int64 // for a Sync: how long before SpentAt its first token was spent
+
 	// WantsReceipt says that the sender understands extended results. If the key has credits, any result gets
 	// Result.Credits, and a take gets a receipt. If it has meters:
 	//
@@ -321,7 +323,7 @@ func (op *Op) Check() error {
 			return err
 		}
 	}
-	if op.KeepUsage || op.Rejects || op.SpentAt != 0 || op.Receipt != "" || op.Priority || op.Budget.Count != 0 {
+	if op.KeepUsage || op.Rejects || op.SpentAt|op.SpentOverNS != 0 || op.Receipt != "" || op.Priority || op.Budget.Count != 0 {
 		if err := op.checkExtension(); err != nil {
 			return err
 		}

@@ -42,6 +42,9 @@ type Charge struct {
 	Draws     []Draw
 }
 
+// IsFromMemory reports whether the take was decided by a lease or a soft bucket, so that the store learns of it later.
+func (c *Charge) IsFromMemory() bool { return c.Source == FromLease || c.Source == FromSoft }
+
 // Mark identifies a row of usage. A reset renumbers the row, so that earlier marks no longer match.
 type Mark struct {
 	Meter uint16 // see [MeterID]
