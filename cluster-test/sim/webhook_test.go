@@ -3,14 +3,12 @@ package sim
 import (
 	"flag"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/cluster-test/workload"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/observe/webhook"
 	"github.com/rlstore/rlstore/observe/webhook/webhooktest"
@@ -80,20 +78,10 @@ func TestAReceiverThatWasDownWhileLeadersChangedGetsEveryWarning(t *testing.T) {
 func startWithReceiver(t *testing.T, seed uint64, receiver *webhooktest.Receiver) *world {
 	secrets, err := webhook.ParseSecrets(webhooktest.Secret)
 	testutil.Must(t, err)
-	rng := rand.New(rand.NewPCG(seed, 0))
-	w := &world{
-		t: t, seed: seed, rng: rng, log: &logBuffer{},
-		load:   &workload.Workload{Policies: workload.NewPolicies(rng), Journal: workload.NewJournal(), Errorf: t.Errorf},
-		shards: 1, snapshotBytes: 8 << 10, intervals: []time.Duration{0}, power: newPowerRecord(2),
-		configure: func(c *raftnode.Config) {
-			c.WebhookSecrets, c.WebhookTransport = secrets, receiver
-			c.ElectionTimeout = 10 * time.Second // so that there are fewer heartbeats
-		},
-	}
-	w.net, w.load.Nodes = newNetwork(w.source(ofNetwork)), w.known
-	for range 3 {
-		testutil.Must(t, w.addNode(3, []string{"n1:9101", "n2:9101", "n3:9101"}).start())
-	}
+	w := startThreeNodes(t, seed, func(c *raftnode.Config) {
+		c.WebhookSecrets, c.WebhookTransport = secrets, receiver
+		c.ElectionTimeout = 10 * time.Second // so that there are fewer heartbeats
+	})
 	time.Sleep(3 * time.Minute) // until the leaders are elected, and have spread
 	return w
 }

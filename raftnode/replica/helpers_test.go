@@ -89,6 +89,7 @@ func openTransport(t *testing.T, id string, log storedLog) *testTransport {
 	})
 	cfg := transportConfig{
 		store: log, checkCall: func(any) error { return nil }, servers: func() []raft.Server { return voters },
+		leadsIn: func(uint64) bool { return false },
 	}
 	tr.transport = newTransport(cfg, raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: spiedStream{port.AddGroup(1), tr}, MaxPool: 1, Timeout: time.Minute, Logger: hclog.NewNullLogger(),

@@ -91,6 +91,10 @@ func (r *Replica) mustSync(l *raft.Log) bool {
 func (r *Replica) openTransport(hlog hclog.Logger) *transport {
 	cfg := transportConfig{
 		store: r.log, checkCall: r.checkCall, servers: r.raftServers,
+		leadsIn: func(term uint64) bool {
+			started := r.started.Load()
+			return started != nil && started.State() == raft.Leader && started.CurrentTerm() == term
+		},
 	}
 	if r.cfg.ID != 0 { // the catalog has no spare followers, because its changes wait for all nodes
 		cfg.committed = func() uint64 {

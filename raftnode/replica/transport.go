@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/raftnode/mesh"
 )
 
@@ -22,6 +23,7 @@ type transport struct {
 	transportConfig
 	copyingUntil atomic.Pointer[time.Time] // see copying
 	election     atomic.Pointer[election]  // the last one in which this replica was a candidate
+	silent       sync.Map                  // has a raft.ServerID until it answers; see awaitFollower
 
 	rpcs     chan raft.RPC // incoming calls for the group's Raft
 	ctx      context.Context
@@ -35,6 +37,7 @@ type transportConfig struct {
 	checkCall func(command any) error // returns why the replica must not answer a call, or nil
 	servers   func() []raft.Server    // the group's members
 	committed func() uint64           // the commit index, for [pauseIfSpare]; if nil, no follower pauses
+	leadsIn   func(term uint64) bool
 }
 
 var (
@@ -47,6 +50,8 @@ const (
 	transportTimeout = 3 * time.Second
 	// pooledConns is how many idle connections to a peer a group keeps.
 	pooledConns = 2
+	// silencePoll is how soon replication goes on after a follower has answered again.
+	silencePoll = 50 * time.Millisecond
 )
 
 // newTransport returns the transport of a group. Call serve to receive calls.
@@ -95,7 +100,25 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress,
 	if n := len(args.Entries); err == nil && resp.Success && n > 0 && t.committed != nil {
 		pauseIfSpare(args.Entries[n-1].Index, t.committed)
 	}
+	switch isHeartbeat := lastSent == 0; {
+	case isHeartbeat && err == nil:
+		t.silent.Delete(id)
+	case !isHeartbeat && err != nil:
+		t.awaitFollower(id, args.Term)
+	}
 	return err
+}
+
+// awaitFollower waits until a follower answers a heartbeat, or the leader of a term has nothing more to send to it.
+//
+// Workaround "long pauses": the library doubles its pause after each failed call, up to ten seconds, and sleeps on when
+// the follower is back. With this wait, a whole outage counts as one failure.
+func (t *transport) awaitFollower(id raft.ServerID, term uint64) {
+	t.silent.Store(id, true)
+	_ = poll.Until(t.ctx, silencePoll, func() bool {
+		_, isSilent := t.silent.Load(id)
+		return !isSilent || !t.leadsIn(term) || !slices.ContainsFunc(t.servers(), func(s raft.Server) bool { return s.ID == id })
+	})
 }
 
 func (t *transport) isNonvoter(id raft.ServerID) bool {
