@@ -97,7 +97,7 @@ func (n *Node) handleJoin(ctx context.Context, m member.Member) (any, error) {
 		return catalog.Members(), nil
 	}
 	for _, g := range n.commonGroups() {
-		if !g.Serving() || g.Replica.IsMember(m.ID) {
+		if !g.Serving() || g.Replica.IsMember(m.ID) || g.ID != group.CatalogID && !catalog.Replica.IsMember(m.ID) {
 			continue
 		}
 		n.peers.Track([]member.Member{m})

@@ -53,3 +53,16 @@ func TestANodeJoinsAShardWhoseLeaderItHasNeverMet(t *testing.T) {
 	c.open(2)
 	c.awaitVoters(2, "n1, n2, n3")
 }
+
+// If it stopped in between, a shard would have a member that isn't among the cluster's nodes.
+func TestNoShardAddsANodeBeforeTheCatalogHas(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 2, slowElections)
+	c.mustTransfer(group.CatalogID, "n1")
+	c.mustTransfer(1, "n2")
+	asked, joiner := c.nodes[1], member.Member{ID: member.NewID("n3"), Raft: c.addrs[2], HTTP: c.addrs[3]}
+	mustSucceed(t, func() error { _, err := asked.handleJoin(t.Context(), joiner); return err })
+	if asked.groups.Shard(1).Replica.IsMember(joiner.ID) && !asked.groups.All()[group.CatalogID].Replica.IsMember(joiner.ID) {
+		t.Error("the node is in shard 1, but not in the catalog's group")
+	}
+}

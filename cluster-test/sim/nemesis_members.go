@@ -72,7 +72,7 @@ func (n *nemesis) canSpare(spared *node) bool {
 func (n *nemesis) remove(node *node, timeout time.Duration) {
 	through := n.anyNode()
 	path := "/v1/cluster/members/" + node.id
-	mayJoinLater := n.w.grows() && !n.w.hasJoined(node) // as a dead member, it would hold up other removals
+	mayJoinLater := !n.w.hasJoined(node) // as a dead member, it would keep the cluster from coming to rest
 	err := n.op.node(through.http(), timeout).Call(context.Background(), "DELETE", path, nil, nil)
 	n.w.logf("remove %s through %s: %v", node.id, through.id, err)
 	node.removed = err == nil || api.AsProblem(err).Code == api.NotFound && !mayJoinLater
