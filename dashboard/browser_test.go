@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rlstore/rlstore/cluster-test/process"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/util/poll"
 )
@@ -30,21 +31,25 @@ const tab, enter = "\uE004", "\uE007"
 
 func newBrowser(t *testing.T) *browser {
 	testutil.NeedProgram(t, "chromedriver")
-	driver := exec.Command("chromedriver", "--port=0")
+	// With port 0, it takes one that is free for IPv6, and exits if that is taken for IPv4.
+	addr := process.FreeAddr()
+	_, port, _ := strings.Cut(addr, ":")
+	driver := exec.Command("chromedriver", "--port="+port)
 	out, err := driver.StdoutPipe()
 	testutil.Must(t, err)
 	testutil.Must(t, driver.Start())
 	t.Cleanup(func() { driver.Process.Kill(); driver.Wait() })
-	port := 0
-	for lines := bufio.NewScanner(out); port == 0 && lines.Scan(); {
-		fmt.Sscanf(lines.Text(), "ChromeDriver was started successfully on port %d", &port)
+	for lines, last := bufio.NewScanner(out), ""; !strings.Contains(last, "started successfully"); last = lines.Text() {
+		if !lines.Scan() {
+			t.Fatalf("chromedriver ended with: %s", last)
+		}
 	}
 	args := strings.Fields("--headless --disable-gpu --disable-quic --no-first-run " +
 		"--disable-background-networking --disable-component-update --disable-sync --hide-scrollbars")
 	if os.Geteuid() == 0 {
 		args = append(args, "--no-sandbox")
 	}
-	b := &browser{t, fmt.Sprintf("http://127.0.0.1:%d/session", port)}
+	b := &browser{t, "http://" + addr + "/session"}
 	chrome := object{"goog:chromeOptions": object{"args": args}}
 	session := b.do("", object{"capabilities": object{"alwaysMatch": chrome}})
 	b.session += "/" + session.(object)["sessionId"].(string)

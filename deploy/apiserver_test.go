@@ -15,13 +15,23 @@ import (
 	"time"
 )
 
+// freePort returns a port that the kernel gives to no outgoing connection. It keeps the UDP port of the same number until
+// the test ends, so that other tests skip it.
 func freePort(t *testing.T) int {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
+	for port := 12_000; port < 32_000; port++ {
+		addr := fmt.Sprint("127.0.0.1:", port)
+		reservation, err := net.ListenPacket("udp", addr)
+		if err != nil {
+			continue
+		}
+		t.Cleanup(func() { reservation.Close() })
+		if l, err := net.Listen("tcp", addr); err == nil {
+			l.Close()
+			return port
+		}
 	}
-	defer l.Close()
-	return l.Addr().(*net.TCPAddr).Port
+	t.Fatal("there is no free port")
+	return 0
 }
 
 func writeFile(t *testing.T, content string) (path string) {

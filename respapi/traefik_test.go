@@ -2,12 +2,12 @@ package respapi_test
 
 import (
 	"fmt"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
 	"testing"
 
+	"github.com/rlstore/rlstore/cluster-test/process"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
@@ -27,16 +27,13 @@ func TestTraefikLimitsRequestsAndRaisesNoWarning(t *testing.T) {
 	p := startWatchedPort(t)
 	routes := t.TempDir() + "/routes.yaml"
 	testutil.Must(t, os.WriteFile(routes, fmt.Appendf(nil, traefikRoutes, p.addr), 0o600))
-	free, err := net.Listen("tcp", "127.0.0.1:0")
-	testutil.Must(t, err)
-	addr := free.Addr().String()
-	free.Close()
-	process := exec.CommandContext(t.Context(), "traefik", "--entrypoints.web.address="+addr,
+	addr := process.FreeAddr()
+	traefik := exec.CommandContext(t.Context(), "traefik", "--entrypoints.web.address="+addr,
 		"--providers.file.filename="+routes, "--ping.manualrouting", "--ping.entrypoint=web",
 		"--global.checknewversion=false", "--global.sendanonymoususage=false")
-	process.Stdout, process.Stderr = t.Output(), t.Output()
-	testutil.Must(t, process.Start())
-	t.Cleanup(func() { process.Wait() })
+	traefik.Stdout, traefik.Stderr = t.Output(), t.Output()
+	testutil.Must(t, traefik.Start())
+	t.Cleanup(func() { traefik.Wait() })
 	status := func(path string) int {
 		res, err := http.Get("http://" + addr + path)
 		if err != nil {
