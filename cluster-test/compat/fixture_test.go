@@ -173,9 +173,18 @@ func call(t *testing.T, n *process.Node, token any, route, body string) (status 
 	return res.StatusCode, answer
 }
 
+// mustCall repeats a request that was not applied for lack of a leader, as happens when the machine stalls.
 func mustCall(t *testing.T, n *process.Node, route, body string) map[string]any {
 	t.Helper()
-	status, answer := call(t, n, rootToken, route, body)
+	var status int
+	var answer map[string]any
+	testutil.EventuallyOK(t, route+" reaches a leader", func() error {
+		status, answer = call(t, n, rootToken, route, body)
+		if status == http.StatusServiceUnavailable && answer["outcome"] == "not_applied" {
+			return fmt.Errorf("%v", answer)
+		}
+		return nil
+	})
 	if status/100 != 2 {
 		t.Fatalf("%s %s: status %d: %v", route, body, status, answer)
 	}
