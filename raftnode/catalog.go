@@ -5,6 +5,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/raftnode/peers"
 )
 
 // CatalogView returns an immutable view of this node's copy of the catalog.
@@ -47,6 +48,12 @@ func (n *Node) CatalogTime() uint64 {
 	}
 	stamp, _ := n.catalogMachine.Last()
 	return stamp
+}
+
+func (n *Node) learnCatalogTime(peer *peers.Status) {
+	if catalog, err := n.groups.Catalog(); err == nil {
+		catalog.LearnTime(peer)
+	}
 }
 
 // ChangeCatalog sends a command to the catalog's leader, and returns when every reachable node has applied

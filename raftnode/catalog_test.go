@@ -169,3 +169,29 @@ func TestANodeWithARootTokenEnablesAuthEverywhere(t *testing.T) {
 		return strings.Contains(fmt.Sprint(c.nodes[0].Cluster().Nodes[1].Warnings), "--root-token-file")
 	})
 }
+
+// Otherwise its election would extend everything that expires.
+func TestARestartedNodeLearnsTheCatalogsTimeWithoutALeader(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 5, func(cfg *Config) { cfg.Shards = 1 })
+	survivor := c.nodes[0]
+	catalog, err := c.nodes[1].groups.Catalog()
+	testutil.Must(t, err)
+	testutil.Must(t, catalog.Replica.Snapshot(t.Context(), 0)) // without a leader, it won't apply its log
+	for i := 1; i < 5; i++ {
+		c.close(i)
+	}
+	catalog, err = survivor.groups.Catalog()
+	testutil.Must(t, err)
+	testutil.Eventually(t, "the catalog is idle, and has no leader", func() bool {
+		stamp, _ := survivor.catalogMachine.Last()
+		return !catalog.Serving() && survivor.CatalogTime() > stamp+2e9
+	})
+	restarted := c.open(1)
+	testutil.EventuallyOK(t, "both nodes have about the same time", func() error {
+		if lag := time.Duration(survivor.CatalogTime() - restarted.CatalogTime()); lag.Abs() > time.Second {
+			return fmt.Errorf("the restarted node lags by %v", lag)
+		}
+		return nil
+	})
+}

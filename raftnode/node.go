@@ -117,7 +117,7 @@ func newNode(cfg Config, boot bootstrap.Config, data disk.Disk, nodeFile *disk.N
 	n.peers = peers.New(peers.Config{
 		Self: n.self, Members: nodeFile.Get().Members, Port: n.port, SteadyClock: n.clock, Logger: n.logger,
 		Status: n.ownStatus, RaftMembers: n.raftMembers, RemovalBegun: n.removalBegun,
-		OnChange: n.updateNodeFile, OnFatal: n.fail,
+		OnChange: n.updateNodeFile, OnStatus: n.learnCatalogTime, OnFatal: n.fail,
 	})
 	n.webhooks = webhook.NewClient(cfg.WebhookTransport, n.signWebhook)
 	n.groups = group.New(group.Config{

@@ -8,7 +8,7 @@ import (
 )
 
 // TickEvery is how often, in nanoseconds, the leader writes cluster time to the log while anything in the catalog has an
-// expiry time. A restart of the leader, or of all nodes, may lose that much time.
+// expiry time. A restart of a majority of the nodes may lose that much time.
 const TickEvery = 60 * 1_000_000_000
 
 // maxChanges is about how many changes [Machine.PassTime] returns at most, because each can make a shard search all its

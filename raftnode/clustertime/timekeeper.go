@@ -44,7 +44,7 @@ func (t *Timekeeper) RecordArrival() {
 	t.arrivedAt = t.steady.Now()
 }
 
-// RecordAge notes what a leader has said: its cluster time was age ahead of a stamp. heardAt is the steady clock's
+// RecordAge notes what a member has said: its cluster time was age ahead of a stamp. heardAt is the steady clock's
 // reading when that message arrived. It corrects the arrival of a stamp that this node got late, or before a restart.
 func (t *Timekeeper) RecordAge(stamp, age uint64, heardAt int64) {
 	t.mu.Lock()

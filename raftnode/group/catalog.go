@@ -84,6 +84,14 @@ func (c *Catalog) Time() uint64 {
 	return c.clusterTime.Estimate(stamp)
 }
 
+// LearnTime takes the time since the last stamp from any member, unless the leader has lately told it. A node that has
+// restarted may become the leader before it has asked one, and would then set the time back for all nodes.
+func (c *Catalog) LearnTime(peer *peers.Status) {
+	if r, ok := peer.Replica(CatalogID); ok && c.Age() >= peerApplyTimeout {
+		c.clusterTime.RecordAge(r.Stamp, r.StampAge, c.cfg.SteadyClock.Now())
+	}
+}
+
 // AwaitCurrent waits until this node has compared its copy and its [Catalog.Time] with the leader's.
 func (c *Catalog) AwaitCurrent(ctx context.Context) error {
 	if !poll.Within(ctx, catchUpTimeout, 10*time.Millisecond, c.Current) {

@@ -25,8 +25,12 @@ func (g *Group) ReplicaStatus() peers.ReplicaStatus {
 	if g.ID != CatalogID && g.catalogView().HasGrown() {
 		r.Voters, r.Nonvoters = g.Replica.Voters(), g.Replica.Nonvoters()
 	}
-	if serving && g.ID == CatalogID { // a shard gets a new stamp every few seconds
-		r.Stamp, r.StampAge = stamp, max(stamp, g.clusterTime.Now())-stamp
+	if g.ID == CatalogID { // a shard gets a new stamp every few seconds
+		now := g.clusterTime.Estimate(stamp)
+		if serving {
+			now = max(stamp, g.clusterTime.Now())
+		}
+		r.Stamp, r.StampAge = stamp, now-stamp
 	}
 	return r
 }

@@ -135,6 +135,9 @@ func (t *Tracker) record(ctx context.Context, s Status, cluster string) (firstAt
 	case ctx.Err() != nil: // isDuplicate had no time to check
 		return ""
 	}
+	if t.cfg.OnStatus != nil {
+		t.cfg.OnStatus(&s)
+	}
 	if t.update(known, s) && s.Member != known {
 		t.cfg.Logger.Info("a peer has new addresses", "peer", s.ID, "raft", s.Raft, "http", s.HTTP)
 		t.cfg.OnChange()

@@ -81,7 +81,7 @@ type ReplicaStatus struct {
 	// LastCommand is the index of the last command that the state machine has applied.
 	LastCommand uint64 `json:"command"`
 	Serving     bool   `json:"serving,omitempty"` // it is the leader and is serving
-	// Stamp is that of LastCommand, and StampAge is the cluster time since then. Only the catalog's serving leader sets them.
+	// Stamp is that of LastCommand, and StampAge is the cluster time since then. Only the catalog's replicas set them.
 	Stamp    uint64 `json:"stamp,omitempty"`
 	StampAge uint64 `json:"stamp_age,omitempty"`
 	// AwaitsDemotion says that the replica has lost its data, and that the leader has yet to take its vote away.

@@ -60,6 +60,8 @@ type Config struct {
 	// OnChange runs whenever the members or their addresses may have changed. [Tracker.Run] calls it
 	// every second.
 	OnChange func()
+	// OnStatus, if set, gets each status that a member sends, in a request or in an answer.
+	OnStatus func(*Status)
 	// OnFatal gets an error if this process must end, because an older one runs as the same node.
 	OnFatal func(error)
 	Logger  *slog.Logger
