@@ -41,7 +41,7 @@ func TestPagesShowWhatHappens(t *testing.T) {
 	} {
 		t.Run(filepath.Base(page), func(t *testing.T) {
 			t.Parallel()
-			testPage(t, "../../"+page)
+			testPage(t, "../../"+page, 2)
 		})
 	}
 }
@@ -54,9 +54,12 @@ var (
 	needsLeaders = regexp.MustCompile(`(?m)^rlstore (node health|explain)\b`)
 	// Programs that a machine may lack.
 	interpreter = regexp.MustCompile(`(?m)^redis-cli\b`)
+	// A denial that ends within seconds. On a busy machine, the bucket may refill before the command has started.
+	briefDenial = regexp.MustCompile(`(?m)^denied .*retry in (\d+ms|\d(\.\d+)?s)`)
 )
 
-func testPage(t *testing.T, file string) {
+// testPage starts over, at most retries times, if a command misses a briefDenial.
+func testPage(t *testing.T, file string, retries int) {
 	testutil.NeedProgram(t, "bash")
 	page := testutil.ReadFile(t, file)
 	// The pages use ports 8101 and up, 9101 and up, 8080 and 8090.
@@ -93,6 +96,10 @@ start_dev() {
 				t.Errorf("exit code %s of\n%s\n%s", status, c.text, got)
 			}
 		case sameOutput(page[c.start:c.end], got):
+		case retries > 0 && briefDenial.MatchString(page[c.start:c.end]) && !briefDenial.MatchString(got):
+			t.Logf("starting over, because\n%s\nprints\n%s", c.text, got)
+			testPage(t, file, retries-1)
+			return
 		case *doctest.Rewrite:
 			var lines []string
 			for line := range strings.Lines(strings.Trim(got, "\n")) {
