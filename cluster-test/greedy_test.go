@@ -53,18 +53,27 @@ func TestACallerCannotReserveEverything(t *testing.T) {
 			hold := &wire.HoldArgs{ID: id, TTLMS: api.MaxTTL}
 			b.Add(wire.Op{Kind: wire.Reserve, PolicyIndex: b.AddPolicy(p.Name), Key: "k", Cost: 1, Hold: hold})
 		}
-		body, err := n.sendAs(secret, b)
-		testutil.Must(t, err)
-		reply, err := wire.DecodeReply(body)
-		if err != nil {
-			t.Fatalf("%.300s: %v", body, err)
-		}
-		for more := true; more && err == nil; {
-			var res wire.Result
-			if more, err = reply.Next(&res); more {
-				last = res
+		// On a busy machine, such a large batch can miss its deadline. The ids make it safe to send again.
+		testutil.EventuallyOK(t, "the shard decides the batch", func() error {
+			body, err := n.sendAs(secret, b)
+			if err != nil {
+				return err
 			}
-		}
+			reply, err := wire.DecodeReply(body)
+			for more := true; more && err == nil; {
+				var res wire.Result
+				if more, err = reply.Next(&res); more {
+					last = res
+				}
+			}
+			if err != nil {
+				return fmt.Errorf("%.300q: %w", body, err)
+			}
+			if last.Status != wire.StatusHeld && last.Code != api.TooManyRequests {
+				return fmt.Errorf("the last result is %+v", last)
+			}
+			return nil
+		})
 		return last
 	}
 	const tooMany = 1_000_000

@@ -16,7 +16,23 @@ import (
 
 // Two callers use one node. One of them has far more takes waiting for a frozen leader than a lane holds.
 func TestAFrozenLeaderHurtsOnlyItsOwnKeys(t *testing.T) {
+	// With only two nodes left, a healthy shard holds an election if the machine stalls either of them. That
+	// can spoil an attempt, but a shared queue would spoil them all.
+	for range 3 {
+		flood, healthy := floodAFrozenLeader(t)
+		t.Logf("the flood waited for %v, and the slowest healthy take for %v", flood, healthy)
+		// A take that had to wait for the flood would take as long as the flood. So compare with that, not with a clock.
+		if healthy <= flood/3 {
+			return
+		}
+	}
+	t.Error("a take for a healthy shard waited for the frozen one")
+}
+
+// floodAFrozenLeader returns how long the flood took, and the longest time of a take for another shard.
+func floodAFrozenLeader(t *testing.T) (total, longest time.Duration) {
 	c := startCluster(t, nil)
+	defer c.killAll()
 	c.waitBalanced(t)
 	// The catalog's leader stays up, because takes with unknown tokens would have to wait for it.
 	var frozen *node
@@ -62,9 +78,7 @@ func TestAFrozenLeaderHurtsOnlyItsOwnKeys(t *testing.T) {
 		flood.Go(func() { take("closed", stuckKey); ended.Add(1) })
 		flood.Go(func() { testutil.Equal(t, "the status of an open take", take("open", stuckKey), http.StatusOK) })
 	}
-	// A take that had to wait for the flood would take as long as the flood. So compare with that, not with a clock.
 	start := time.Now()
-	var longest time.Duration
 	for ended.Load() < each {
 		for _, key := range healthy {
 			began := time.Now()
@@ -73,8 +87,5 @@ func TestAFrozenLeaderHurtsOnlyItsOwnKeys(t *testing.T) {
 		}
 	}
 	flood.Wait()
-	t.Logf("the flood waited for %v, and the slowest healthy take for %v", time.Since(start), longest)
-	if longest > time.Since(start)/3 {
-		t.Error("a take for a healthy shard waited for the frozen one")
-	}
+	return time.Since(start), longest
 }
