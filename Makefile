@@ -45,7 +45,7 @@ test soak: export TMPDIR := $(or $(TMPDIR),$(MEMORY),/tmp)
 # Work that never waits lets clusters go first, because they cost processor time for as long as they run. Any nicer,
 # and it would starve on a busy machine.
 NICE = nice -n 5
-# How many packages are tested at once. It exceeds the processors, because many tests wait.
+# How many packages make race tests at once. It exceeds the processors, because many tests wait.
 PACKAGES = $$(($$(getconf _NPROCESSORS_ONLN) + 1))
 
 .DEFAULT_GOAL := help
@@ -125,7 +125,8 @@ race: ## test the other packages with the race detector
 
 .PHONY: cluster
 cluster: ## test the commands, and real and simulated clusters with faults
-	$(TEST) -p $(PACKAGES) -timeout 20m $(CLUSTER)
+	@# One package per processor, as by default. Each runs several clusters, and more would starve each other.
+	$(TEST) -timeout 20m $(CLUSTER)
 
 .PHONY: sdk
 sdk: ## lint and test the packages for Node.js and Python
