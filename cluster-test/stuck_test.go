@@ -16,21 +16,25 @@ import (
 
 // Two callers use one node. One of them has far more takes waiting for a frozen leader than a lane holds.
 func TestAFrozenLeaderHurtsOnlyItsOwnKeys(t *testing.T) {
-	// With only two nodes left, a healthy shard holds an election if the machine stalls either of them. That
-	// can spoil an attempt, but a shared queue would spoil them all.
+	// With only two nodes left, a healthy shard holds an election if the machine stalls either of them.
+	// Nothing else excuses a slow take.
 	for range 3 {
-		flood, healthy := floodAFrozenLeader(t)
+		flood, healthy, elected := floodAFrozenLeader(t)
 		t.Logf("the flood waited for %v, and the slowest healthy take for %v", flood, healthy)
 		// A take that had to wait for the flood would take as long as the flood. So compare with that, not with a clock.
 		if healthy <= flood/3 {
 			return
 		}
+		if !elected {
+			break
+		}
 	}
 	t.Error("a take for a healthy shard waited for the frozen one")
 }
 
-// floodAFrozenLeader returns how long the flood took, and the longest time of a take for another shard.
-func floodAFrozenLeader(t *testing.T) (total, longest time.Duration) {
+// floodAFrozenLeader returns how long the flood took, the longest time of a take for another shard, and whether
+// such a shard held an election.
+func floodAFrozenLeader(t *testing.T) (total, longest time.Duration, elected bool) {
 	c := startCluster(t, nil)
 	defer c.killAll()
 	c.waitBalanced(t)
@@ -70,6 +74,16 @@ func floodAFrozenLeader(t *testing.T) (total, longest time.Duration) {
 	take, other := caller("127.0.0.1"), caller("127.0.0.2")
 	testutil.Equal(t, "the other caller's take", other("closed", stuckKey), http.StatusOK)
 
+	healthyTerms := func() (sum uint64) {
+		s, err := n.status()
+		testutil.Must(t, err)
+		for _, key := range healthy {
+			sum += s.Shards[shardOf(key)].Term
+		}
+		return sum
+	}
+	before := healthyTerms()
+
 	frozen.freeze(t)
 	var flood sync.WaitGroup
 	var ended atomic.Int64
@@ -87,5 +101,5 @@ func floodAFrozenLeader(t *testing.T) (total, longest time.Duration) {
 		}
 	}
 	flood.Wait()
-	return time.Since(start), longest
+	return time.Since(start), longest, healthyTerms() > before
 }

@@ -58,7 +58,7 @@ var (
 	briefDenial = regexp.MustCompile(`(?m)^denied .*retry in (\d+ms|\d(\.\d+)?s)`)
 )
 
-// testPage starts over, at most retries times, if a command misses a briefDenial.
+// testPage starts over, at most retries times, if a command was too slow for its briefDenial.
 func testPage(t *testing.T, file string, retries int) {
 	testutil.NeedProgram(t, "bash")
 	page := testutil.ReadFile(t, file)
@@ -79,6 +79,14 @@ start_dev() {
 }
 `, http, raft, needsLeaders.MatchString(page))
 
+	times := t.TempDir()
+	script += fmt.Sprintf("note_time() { : >%q/$1; }\n", times)
+	timeOf := func(event string, command int) time.Time {
+		info, err := os.Stat(filepath.Join(times, fmt.Sprint(event, command)))
+		testutil.Must(t, err)
+		return info.ModTime()
+	}
+
 	body, commands := pageScript(t, page)
 	ports := strings.NewReplacer(":810", ":"+http, ":910", ":"+raft, ":8080", ":"+http+"9", ":8090", ":"+http+"8")
 	script = ports.Replace(script + body)
@@ -96,7 +104,8 @@ start_dev() {
 				t.Errorf("exit code %s of\n%s\n%s", status, c.text, got)
 			}
 		case sameOutput(page[c.start:c.end], got):
-		case retries > 0 && briefDenial.MatchString(page[c.start:c.end]) && !briefDenial.MatchString(got):
+		case retries > 0 && briefDenial.MatchString(page[c.start:c.end]) && status == "0" &&
+			timeOf("end", i).Sub(timeOf("start", i)) >= time.Second:
 			t.Logf("starting over, because\n%s\nprints\n%s", c.text, got)
 			testPage(t, file, retries-1)
 			return
@@ -158,8 +167,10 @@ func pageScript(t *testing.T, page string) (script string, commands []pageComman
 		if strings.Contains(text, "rlstore serve") {
 			script += "[ -z \"$dev\" ] || { kill $dev; wait $dev; dev=; }\n"
 		}
+		script += fmt.Sprintf("note_time start%d\n", len(commands)-1)
 		script += devCommand.ReplaceAllString(text, "start_dev")
 		script += "printf '" + exitCodeMark + "%s" + exitCodeMark + "' $?\n"
+		script += fmt.Sprintf("note_time end%d\n", len(commands)-1)
 	}
 	ownNodes := strings.Contains(script, "start_dev") || strings.Contains(script, "rlstore serve")
 	if !ownNodes || strings.Contains(page, "\nmake dev ") {
