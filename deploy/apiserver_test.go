@@ -25,10 +25,11 @@ func freePort(t *testing.T) int {
 			continue
 		}
 		t.Cleanup(func() { reservation.Close() })
-		if l, err := net.Listen("tcp", addr); err == nil {
-			l.Close()
+		conn, err := net.Dial("tcp", addr) // a listener could live on in a child process that is starting
+		if err != nil {
 			return port
 		}
+		conn.Close()
 	}
 	t.Fatal("there is no free port")
 	return 0

@@ -1,10 +1,12 @@
 package process
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net"
 	"sync"
+	"syscall"
 )
 
 // The kernel doesn't give ports in this range to outgoing connections, which could otherwise take
@@ -23,16 +25,24 @@ func FreeAddr() string {
 		if err != nil {
 			continue
 		}
-		l, err := net.Listen("tcp", addr)
-		if err != nil {
+		if !IsFree(addr) {
 			reservation.Close()
 			continue
 		}
-		l.Close()
 		reservations.Store(addr, reservation)
 		return addr
 	}
 	panic("there is no free port")
+}
+
+// IsFree reports whether nothing listens on a loopback address. It doesn't try to listen there: a child process that
+// starts at that moment would inherit the socket, and keep the port in use until it executes its program.
+func IsFree(addr string) bool {
+	conn, err := net.Dial("tcp", addr)
+	if err == nil {
+		conn.Close()
+	}
+	return errors.Is(err, syscall.ECONNREFUSED)
 }
 
 // reservations keeps the UDP sockets reachable, so that the garbage collector doesn't close them.

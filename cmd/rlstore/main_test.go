@@ -15,6 +15,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 	"go.uber.org/goleak"
 
+	"github.com/rlstore/rlstore/cluster-test/process"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 )
 
@@ -73,11 +74,9 @@ func freePorts(t interface{ Fatalf(string, ...any) }) int {
 // portsAreFree reports whether the nine ports starting at first are free.
 func portsAreFree(first int) bool {
 	for i := range 9 {
-		l, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(first+i)))
-		if err != nil {
+		if !process.IsFree(fmt.Sprint("127.0.0.1:", first+i)) {
 			return false
 		}
-		l.Close()
 	}
 	return true
 }
