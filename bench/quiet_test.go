@@ -6,7 +6,6 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
@@ -96,7 +95,7 @@ func measureCalls(b *testing.B, callers int, aftermath time.Duration, call func(
 	const length = 3 * time.Second
 	var calls atomic.Int64
 	var wg sync.WaitGroup
-	start, cpuAtStart := time.Now(), cpuTime(b)
+	start, cpuAtStart := time.Now(), testutil.CPUTime(b)
 	for range callers {
 		wg.Go(func() {
 			for time.Since(start) < length {
@@ -111,11 +110,5 @@ func measureCalls(b *testing.B, callers int, aftermath time.Duration, call func(
 	wg.Wait()
 	perSecond = float64(calls.Load()) / time.Since(start).Seconds()
 	time.Sleep(aftermath)
-	return perSecond, float64(calls.Load()) / (cpuTime(b) - cpuAtStart).Seconds()
-}
-
-func cpuTime(b *testing.B) time.Duration {
-	var usage syscall.Rusage
-	testutil.Must(b, syscall.Getrusage(syscall.RUSAGE_SELF, &usage))
-	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
+	return perSecond, float64(calls.Load()) / (testutil.CPUTime(b) - cpuAtStart).Seconds()
 }

@@ -39,7 +39,7 @@ func TestMaliciousDocumentsAreRejectedQuickly(t *testing.T) {
 	}
 	for name, doc := range cases {
 		t.Run(name, func(t *testing.T) {
-			start := time.Now()
+			start := testutil.CPUTime(t)
 			_, asPolicy := Parse([]byte(doc), "")
 			_, asOverride := ParseOverride([]byte(doc))
 			if p, o := len(asPolicy), len(asOverride); min(p, o) == 0 || max(p, o) > maxErrors+1 {
@@ -50,8 +50,8 @@ func TestMaliciousDocumentsAreRejectedQuickly(t *testing.T) {
 					t.Errorf("an error is %d bytes long, want at most 1000", len(e.Path)+len(e.Message))
 				}
 			}
-			if d := time.Since(start); d > 10*time.Second {
-				t.Errorf("parsing took %s, want at most 10s", d)
+			if d := testutil.CPUTime(t) - start; d > 5*time.Second {
+				t.Errorf("parsing took %s of processor time, want at most 5s", d)
 			}
 		})
 	}
