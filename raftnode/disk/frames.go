@@ -124,4 +124,5 @@ func hasZeroSector(b []byte, offset int) bool {
 	return false
 }
 
-func isZero(b []byte) bool { return len(bytes.Trim(b, "\x00")) == 0 }
+// isZero sees the unused megabytes of each log when a node starts. Count reads many bytes at a time.
+func isZero(b []byte) bool { return bytes.Count(b, []byte{0}) == len(b) }

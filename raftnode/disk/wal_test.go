@@ -199,7 +199,7 @@ func TestAFlippedBitIsFoundWhenALogIsOpened(t *testing.T) {
 	for _, file := range files {
 		content, err := os.ReadFile(file)
 		testutil.Must(t, err)
-		if len(bytes.Trim(content, "\x00")) == 0 {
+		if isZero(content) {
 			continue // the next segment, still empty
 		}
 		found := 0
