@@ -20,9 +20,14 @@ NO_RACE = ./api ./fsm/... ./internal/wire ./internal/test/doctest ./internal/tes
           ./bench/fleet ./cmd/rlstore/internal/accesslog ./internal/human ./internal/usagecsv \
           ./internal/test/promises ./raftnode/backup ./raftnode/layout2 ./limiter/usage
 # These tests of other packages do so much work that the race detector would take most of their time.
-BULK = ^Test(APolicyWithManyKeys|RefundsGiveBackExactly|NoEdit|HostileBodies|LargeBatchIsSplit)
-BULK_PACKAGES = ./server ./client ./httpapi ./limiter
-CLUSTER = ./cluster-test ./cmd/rlstore ./cluster-test/...
+# make race BULK=^None includes them.
+BULK := ^Test(APolicyWithManyKeys|RefundsGiveBackExactly|NoEdit|HostileBodies|LargeBatchIsSplit|AFullBatchCanHave
+BULK := $(BULK)|TopKeepsItsBounds|NoPolicyOrTeamEmpties|ALargeBacklog|KeysFollowTheirDistribution|RltestMakesTheSame)
+BULK_PACKAGES = ./server ./client ./httpapi ./limiter ./observe/activity ./observe/webhook ./cmd/rlstore/loadgen \
+                ./cmd/rlstore/internal/simulate
+# The packages that mostly wait come first, while make unit keeps the processors busy.
+CLUSTER = ./cluster-test ./cluster-test/proxies ./cluster-test/regions ./cluster-test/faults ./cmd/rlstore \
+          ./cluster-test/...
 SDK     = ./sdk
 # Some npm packages contain Go files.
 GO_FILES = $$(find . -name node_modules -prune -o -name '*.go' -print)
