@@ -162,7 +162,7 @@ bench: ## run benchmarks; BENCH=REGEXP selects some
 	$(GO) test -run '^$$' -bench '$(BENCH)' -benchmem ./...
 
 .PHONY: compare
-compare: ## compare rlstore with Redis 8.8; COMPARE sets flags, such as "-rounds 3", and REDIS_SERVER the program
+compare: ## compare loads and failures with Redis 8.8, etcd and the last release; COMPARE sets flags, such as "-rounds 3"
 	bench/compare/compare.sh $(COMPARE)
 
 .PHONY: scale

@@ -27,7 +27,10 @@ func (r *run) batches(ctx context.Context) error {
 			return err
 		}
 	}
+	return r.ourBatches(ctx)
+}
 
+func (r *run) ourBatches(ctx context.Context) error {
 	urls, err := r.cluster(ctx)
 	if err != nil {
 		return err

@@ -17,15 +17,8 @@ import (
 
 // envoy measures rlstore ratelimit in front of three nodes, and then the original if it is installed.
 func (r *run) envoy(ctx context.Context) error {
-	for name, shards := range map[string]string{"rlstore envoy": "3", "one shard envoy": "1"} {
-		urls, err := r.cluster(ctx, "--shards", shards)
-		if err != nil {
-			return err
-		}
-		if err := r.driveEnvoy(ctx, name, "RLSTORE_ENDPOINTS="+urls[0], r.rlstore, "ratelimit"); err != nil {
-			return err
-		}
-		r.stop()
+	if err := r.ourEnvoy(ctx); err != nil {
+		return err
 	}
 	if r.ratelimit == "" {
 		return nil
@@ -36,6 +29,20 @@ func (r *run) envoy(ctx context.Context) error {
 	}
 	defer redis.Close()
 	return r.driveEnvoy(ctx, "original envoy", "REDIS_SOCKET_TYPE=tcp", "REDIS_URL="+redis.addr, r.ratelimit)
+}
+
+func (r *run) ourEnvoy(ctx context.Context) error {
+	for name, shards := range map[string]string{"rlstore envoy": "3", "one shard envoy": "1"} {
+		urls, err := r.cluster(ctx, "--shards", shards)
+		if err != nil {
+			return err
+		}
+		if err := r.driveEnvoy(ctx, name, "RLSTORE_ENDPOINTS="+urls[0], r.rlstore, "ratelimit"); err != nil {
+			return err
+		}
+		r.stop()
+	}
+	return nil
 }
 
 func (r *run) driveEnvoy(ctx context.Context, name string, command ...string) error {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"runtime"
 	"slices"
@@ -20,24 +21,30 @@ import (
 
 // conditions describes the machine and the versions.
 func (r *run) conditions(ctx context.Context) string {
-	version := func(name string, args ...string) string {
-		out, _ := exec.CommandContext(ctx, name, args...).CombinedOutput() // wrk -v ends with 1
-		first, _, _ := strings.Cut(string(out), "\n")
-		return strings.TrimSpace(first)
-	}
 	disk := "the disk was not measured"
 	if r.figures["9 syncs"] != nil {
 		disk = fmt.Sprintf("fdatasync of 4 KiB: p50 %.2f ms; with 9 files in parallel, %s a second",
 			r.figures.median("1 syncs p50"), amount(r.figures.median("9 syncs")))
 	}
 	return strings.Join([]string{
-		fmt.Sprintf("%s, %d processors (%s), Linux %s, steal time %.0f %%",
-			time.Now().UTC().Format(time.DateOnly), runtime.NumCPU(), processor(), version("uname", "-r"), 100*r.steal),
+		r.machine(ctx),
 		disk,
 		fmt.Sprintf("%d keys, %s per measurement", r.keys, r.duration),
-		runtime.Version(), version(r.rlstore, "version"),
-		version(redisServer(), "--version"), version("wrk", "-v"),
+		runtime.Version(), version(ctx, r.rlstore, "version"),
+		version(ctx, redisServer(), "--version"), version(ctx, "wrk", "-v"),
 	}, "\n")
+}
+
+func (r *run) machine(ctx context.Context) string {
+	return fmt.Sprintf("%s, %d processors (%s), Linux %s, steal time %.0f %%",
+		time.Now().UTC().Format(time.DateOnly), runtime.NumCPU(), processor(), version(ctx, "uname", "-r"), 100*r.steal)
+}
+
+// version returns the first line that a program prints.
+func version(ctx context.Context, name string, args ...string) string {
+	out, _ := exec.CommandContext(ctx, name, args...).CombinedOutput() // wrk -v ends with 1
+	first, _, _ := strings.Cut(string(out), "\n")
+	return strings.TrimSpace(first)
 }
 
 func ms(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
@@ -117,8 +124,12 @@ func (r *run) measureSyncs(n int) error {
 
 var engineP50 = regexp.MustCompile(`(?m)^BenchmarkEngine\S*\s.*?([0-9.]+) p50-µs`)
 
-// engine runs BenchmarkEngine from the test binary of package bench.
-func (r *run) engine(ctx context.Context, program string) error {
+// engine runs BenchmarkEngine of package bench.
+func (r *run) engine(ctx context.Context) error {
+	program := filepath.Join(r.lab.dir, "engine.test") // go links it only in the first round
+	if _, err := output(ctx, "go", "test", "-c", "-o", program, "./bench"); err != nil {
+		return err
+	}
 	dir, err := r.newDir("engine")
 	if err != nil {
 		return err

@@ -8,20 +8,35 @@
 // figures of different runs can't be compared. With -greedy all, it measures how much one caller can
 // slow down another. Nodes inherit settings from the environment, such as RLSTORE_SHARDS=1.
 //
+// -measure selects from these:
+//
+//	loads     throughput and latency, beside Redis
+//	failures  what callers notice when a node fails, beside the last release, etcd, and Redis with Sentinel
+//	release   rlstore's loads, beside the last release
+//
+// The default is the first two, or the one whose flags are set:
+//
+//	make compare COMPARE="-only batches"
+//	make compare COMPARE="-faults kill,pause,disk -stores rlstore,release -rounds 3"
+//	make compare COMPARE="-measure release -rounds 4 -duration 2s"
+//
 // Servers listen on free ports of the loopback interface. Their files are in a temporary
 // directory, which is removed at the end.
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"log"
 	"os"
 	"os/signal"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"syscall"
 	"time"
 
@@ -35,13 +50,19 @@ func main() {
 	flag.StringVar(&r.rlstore, "rlstore", "bin/rlstore", "the program to measure")
 	flag.StringVar(&r.ratelimit, "ratelimit", "",
 		"the `program` of envoyproxy/ratelimit; without it, that is not measured")
-	flag.StringVar(&r.only, "only", "", "measure only the parts whose name matches this `regexp`")
+	flag.StringVar(&r.only, "only", "", "measure only the loads whose name matches this `regexp`")
 	flag.StringVar(&r.profiles, "profiles", "",
 		"write a processor profile of one node for each of rlstore's loads to this `directory`")
 	flag.IntVar(&r.keys, "keys", 100_000, "`number` of keys")
 	flag.DurationVar(&r.duration, "duration", 5*time.Second,
 		"`duration` of each measurement; there is also a warm-up of a fifth of it")
-	rounds := flag.Int("rounds", 1, "`number` of rounds; the tables have the medians")
+	flag.StringVar(&r.measure, "measure", "", "comma-separated `list` of what to measure: loads, failures or release")
+	flag.StringVar(&r.release, "release", "", "the `program` of the last release (default: built from the git history)")
+	flag.StringVar(&r.faults, "faults", "", "failures: comma-separated `list` of rows, out of "+names(faults))
+	flag.StringVar(&r.stores, "stores", "", "failures: comma-separated `list` of columns, out of "+names(contenders))
+	flag.IntVar(&r.storedKeys, "stored-keys", 2_000_000, "failures: `number` of keys for the snapshot and the split")
+	flag.DurationVar(&r.after, "after", 3*time.Second, "failures: `duration` for which the calls go on after a fault")
+	flag.IntVar(&r.rounds, "rounds", 1, "`number` of rounds; the tables have the medians")
 	dir := flag.String("dir", os.TempDir(), "`directory` for the servers' files; its disk affects the results")
 	bare := flag.String("serve-bare", "", "run only the bare HTTP handler at this `address`")
 	flag.StringVar(&r.greedy, "greedy", "",
@@ -58,7 +79,7 @@ func main() {
 			}
 		}
 	} else {
-		err = r.all(*dir, *rounds)
+		err = r.all(*dir)
 	}
 	if err != nil {
 		log.Fatal(err)
@@ -86,13 +107,20 @@ var fsyncAlways = []string{"--appendonly", "yes", "--appendfsync", "always"}
 
 // run is one run of everything.
 type run struct {
-	rlstore   string
-	keys      int
-	duration  time.Duration
-	greedy    string
-	ratelimit string
-	only      string
-	profiles  string
+	rlstore    string
+	keys       int
+	duration   time.Duration
+	greedy     string
+	ratelimit  string
+	only       string
+	profiles   string
+	measure    string
+	rounds     int
+	release    string
+	faults     string
+	stores     string
+	storedKeys int
+	after      time.Duration
 
 	lab
 	redisAddr string // of the first node of the last cluster
@@ -101,8 +129,8 @@ type run struct {
 	steal     float64 // share of the processors that the host took
 }
 
-func (r *run) all(dir string, rounds int) (err error) {
-	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
+func (r *run) all(dir string) (err error) {
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP)
 	defer stop()
 	if r.lab.dir, err = os.MkdirTemp(dir, "rlstore-compare-"); err != nil {
 		return err
@@ -115,7 +143,94 @@ func (r *run) all(dir string, rounds int) (err error) {
 	if r.greedy != "" {
 		return r.measureGreedy(ctx, os.Stdout)
 	}
+	if r.rounds < 1 {
+		return errors.New("-rounds must be at least 1")
+	}
+	selected, err := choose("-measure", cmp.Or(r.measure, r.measureByDefault()), measurements)
+	if err != nil {
+		return err
+	}
+	for i, m := range selected {
+		if i > 0 {
+			fmt.Println()
+		}
+		if err := m.run(r, ctx, os.Stdout); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// measurement is a value of -measure.
+type measurement struct {
+	name
+	run func(*run, context.Context, io.Writer) error
+}
+
+var measurements = []measurement{
+	{"loads", (*run).measureLoads}, {"failures", (*run).measureFailures}, {"release", (*run).measureBesideRelease},
+}
+
+func (r *run) measureByDefault() string {
+	loads := r.only != "" || r.profiles != ""
+	failures := r.faults != "" || r.stores != ""
+	switch {
+	case loads == failures:
+		return "loads,failures"
+	case loads:
+		return "loads"
+	}
+	return "failures"
+}
+
+// part is some loads that share their servers.
+type part struct {
+	name string
+	all  func(context.Context) error
+	ours func(context.Context) error // leaves out the other stores; nil if the part has only those
+}
+
+// parts returns the parts that -only selects.
+func (r *run) parts() ([]part, error) {
 	only, err := regexp.Compile(r.only)
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc([]part{
+		{"batches", r.batches, r.ourBatches},
+		{"redis", r.redis("redis", 0), nil},
+		{"redis with INCREX", r.increx, nil},
+		{"redis with fsync always", r.redis("redis-fsync", 0, fsyncAlways...), nil},
+		{"redis with replicas", r.redis("redis-replicas", 2), nil},
+		{"redis with replicas and fsync always", r.redis("redis-durable", 2, fsyncAlways...), nil},
+		{"the bare engine", r.engine, nil},
+		{"the bare handler", r.bare, nil},
+		{"the disk", r.disk, nil},
+		{"rlstore", r.ours, r.ours},
+		{"rlstore with --fsync-interval", r.deferred, r.deferred},
+		{"rlstore's modes", r.modes, r.modes},
+		{"an edge", r.edge, r.edge},
+		{"rlstore with certificates and tokens", r.secure, r.secure},
+		{"envoy's service", r.envoy, r.ourEnvoy},
+		{"redis_rate", r.redisRate, r.ourRedisRate},
+		{"the gateway for language models", r.gateway, r.gateway},
+	}, func(p part) bool { return !only.MatchString(p.name) }), nil
+}
+
+// runPart runs the loads of a part, and stops their servers.
+func (r *run) runPart(ctx context.Context, round int, name string, loads func(context.Context) error) error {
+	log.Printf("round %d of %d: %s", round+1, r.rounds, name)
+	err := loads(ctx)
+	r.stop()
+	if err := errors.Join(err, ctx.Err()); err != nil {
+		return fmt.Errorf("%s: %w", name, err)
+	}
+	return nil
+}
+
+// measureLoads prints the throughput and latency of rlstore and the other stores.
+func (r *run) measureLoads(ctx context.Context, out io.Writer) error {
+	parts, err := r.parts()
 	if err != nil {
 		return err
 	}
@@ -123,49 +238,16 @@ func (r *run) all(dir string, rounds int) (err error) {
 		return err
 	}
 	r.figures = figures{}
-	engine := filepath.Join(r.lab.dir, "engine.test")
-	if only.MatchString("the bare engine") {
-		if _, err := output(ctx, "go", "test", "-c", "-o", engine, "./bench"); err != nil {
-			return err
-		}
-	}
 	steal := startSteal()
-	for i := range rounds {
-		for _, part := range []struct {
-			name string
-			f    func(context.Context) error
-		}{
-			{"batches", r.batches},
-			{"redis", r.redis("redis", 0)},
-			{"redis with INCREX", r.increx},
-			{"redis with fsync always", r.redis("redis-fsync", 0, fsyncAlways...)},
-			{"redis with replicas", r.redis("redis-replicas", 2)},
-			{"redis with replicas and fsync always", r.redis("redis-durable", 2, fsyncAlways...)},
-			{"the bare engine", func(ctx context.Context) error { return r.engine(ctx, engine) }},
-			{"the bare handler", r.bare},
-			{"the disk", r.disk},
-			{"rlstore", r.ours},
-			{"rlstore with --fsync-interval", r.deferred},
-			{"rlstore's modes", r.modes},
-			{"an edge", r.edge},
-			{"rlstore with certificates and tokens", r.secure},
-			{"envoy's service", r.envoy},
-			{"redis_rate", r.redisRate},
-			{"the gateway for language models", r.gateway},
-		} {
-			if !only.MatchString(part.name) {
-				continue
-			}
-			log.Printf("round %d of %d: %s", i+1, rounds, part.name)
-			err := part.f(ctx)
-			r.stop()
-			if err := errors.Join(err, ctx.Err()); err != nil {
-				return fmt.Errorf("%s: %w", part.name, err)
+	for round := range r.rounds {
+		for _, p := range parts {
+			if err := r.runPart(ctx, round, p.name, p.all); err != nil {
+				return err
 			}
 		}
 	}
 	r.steal = steal()
-	return r.print(ctx, os.Stdout)
+	return r.print(ctx, out)
 }
 
 // load returns the load for all stores.

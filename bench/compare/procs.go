@@ -64,9 +64,11 @@ func output(ctx context.Context, name string, args ...string) (string, error) {
 	return string(out), err
 }
 
+const readyTimeout = time.Minute
+
 // eventually waits until ready returns true.
 func eventually(ctx context.Context, what string, ready func() bool) error {
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
 	if err := poll.Until(ctx, 50*time.Millisecond, ready); err != nil {
 		return fmt.Errorf("%s was not ready: %w", what, err)

@@ -75,14 +75,21 @@ func (r *run) startRedis(ctx context.Context, args ...string) (s *redisStore, er
 	if err != nil {
 		return nil, err
 	}
-	_, port, _ := net.SplitHostPort(addr)
-	args = append(args, "--port", port, "--bind", "127.0.0.1", "--dir", dir, "--save", "",
-		"--repl-diskless-sync-delay", "0")
-	if err := r.start(redisServer(), args...); err != nil {
+	if err := r.start(redisServer(), append(args, redisArgs(portOf(addr), dir)...)...); err != nil {
 		return nil, err
 	}
 	err = eventually(ctx, "redis", func() bool { s, err = dialRedis(addr); return err == nil })
 	return s, err
+}
+
+// redisArgs returns the arguments of a server that keeps its data in memory.
+func redisArgs(port, dir string) []string {
+	return []string{"--port", port, "--bind", "127.0.0.1", "--dir", dir, "--save", "", "--repl-diskless-sync-delay", "0"}
+}
+
+func portOf(addr string) string {
+	_, port, _ := net.SplitHostPort(addr)
+	return port
 }
 
 // bucketScript is a typical token bucket for Redis. ARGV is tokens per millisecond, burst, and cost.

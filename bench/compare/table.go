@@ -18,8 +18,11 @@ func (f figures) add(name string, v float64) { f[name] = append(f[name], v) }
 func (f figures) last(name string) float64 { return f[name][len(f[name])-1] }
 
 // median returns the median of all rounds.
-func (f figures) median(name string) float64 {
-	all := slices.Sorted(slices.Values(f[name]))
+func (f figures) median(name string) float64 { return median(f[name]) }
+
+// median returns 0 if there are no values.
+func median(values []float64) float64 {
+	all := slices.Sorted(slices.Values(values))
 	if len(all) == 0 {
 		return 0
 	}
@@ -89,10 +92,23 @@ var peers = []struct{ what, name, caveat string }{
 	{"Redis with replicas and fsync, pipelines of 1,000", "redis-durable pipelined", "the same"},
 }
 
+// table writes Markdown, with aligned columns.
+type table struct{ *tabwriter.Writer }
+
+func newTable(out io.Writer) table {
+	return table{tabwriter.NewWriter(out, 0, 0, 1, ' ', tabwriter.Debug)}
+}
+
+func (t table) line(cells ...string) { fmt.Fprintf(t, "\t %s \t\n", strings.Join(cells, " \t ")) }
+
+func (t table) header(cells ...string) {
+	t.line(cells...)
+	t.line(slices.Repeat([]string{"---"}, len(cells))...)
+}
+
 // print writes both tables in Markdown.
 func (r *run) print(ctx context.Context, out io.Writer) error {
-	w := tabwriter.NewWriter(out, 0, 0, 1, ' ', tabwriter.Debug)
-	line := func(cells ...string) { fmt.Fprintf(w, "\t %s \t\n", strings.Join(cells, " \t ")) }
+	w := newTable(out)
 	median := func(name string) string {
 		if r.figures[name] == nil {
 			return "not measured"
@@ -100,8 +116,7 @@ func (r *run) print(ctx context.Context, out io.Writer) error {
 		return amount(r.figures.median(name))
 	}
 
-	line("what", "rlstore", "compared with", "its figure", "ratio")
-	line("---", "---", "---", "---", "---")
+	w.header("what", "rlstore", "compared with", "its figure", "ratio")
 	leftOut := func(name string) bool { return r.only != "" && r.figures[name] == nil }
 	for _, c := range comparisons {
 		if leftOut(c.ours) {
@@ -111,17 +126,16 @@ func (r *run) print(ctx context.Context, out io.Writer) error {
 		if ours, theirs := r.figures.median(c.ours), r.figures.median(c.theirs); ours > 0 && theirs > 0 {
 			ratio = fmt.Sprintf("%.2f", ours/theirs)
 		}
-		line(c.what, median(c.ours), c.other, median(c.theirs), ratio)
+		w.line(c.what, median(c.ours), c.other, median(c.theirs), ratio)
 	}
 	for _, p := range []string{"p99", "p99.9"} {
-		line("batches of 1,000 at half the peak rate, "+p+" in ms", median("rlstore half "+p), "", "", "")
+		w.line("batches of 1,000 at half the peak rate, "+p+" in ms", median("rlstore half "+p), "", "", "")
 	}
 	fmt.Fprintln(w)
-	line("other stores", "takes/s", "p50 in ms", "p99 in ms", "what is different")
-	line("---", "---", "---", "---", "---")
+	w.header("other stores", "takes/s", "p50 in ms", "p99 in ms", "what is different")
 	for _, p := range peers {
 		if !leftOut(p.name) {
-			line(p.what, median(p.name), median(p.name+" p50"), median(p.name+" p99"), p.caveat)
+			w.line(p.what, median(p.name), median(p.name+" p50"), median(p.name+" p99"), p.caveat)
 		}
 	}
 	if err := w.Flush(); err != nil {

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"regexp"
 	"strings"
 	"testing"
 
@@ -14,14 +13,8 @@ func TestTablesShowMediansAndRatios(t *testing.T) {
 	}}
 	var out strings.Builder
 	testutil.Must(t, r.print(t.Context(), &out))
-	table := regexp.MustCompile(` *\| *`).ReplaceAllString(out.String(), "|")
-	for _, row := range []string{
+	wantRows(t, out.String(),
 		"|takes/s, 64 callers|3,000,000|Redis, 64 connections|2,000,000|1.50|",
 		"|takes/s, 64 callers|3,000,000|Redis with replicas and fsync|not measured||",
-		"|Redis, 64 connections|2,000,000|0.123|not measured|",
-	} {
-		if !strings.Contains(table, row) {
-			t.Errorf("there is no row %s in\n%s", row, &out)
-		}
-	}
+		"|Redis, 64 connections|2,000,000|0.123|not measured|")
 }

@@ -1,0 +1,138 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/rlstore/rlstore/internal/util/backoff"
+)
+
+const faultLength = 5 * time.Second
+
+// fault is a row of the table of failures.
+type fault struct {
+	name
+	what      string // KEYS stands for -stored-keys
+	loopDisks bool   // each node needs a file system that can hang
+	// applies reports whether a store can have this fault. If nil, all can.
+	applies func(trio) bool
+	// prepare runs before the calls begin. It may be nil.
+	prepare func(*scene, context.Context) error
+	// cause returns when the fault is over.
+	cause func(*scene, context.Context) error
+}
+
+var faults = []fault{
+	{name: "none", what: "nothing", cause: func(*scene, context.Context) error { return nil }},
+	{name: "kill", what: "the leader is killed", cause: (*scene).kill},
+	{name: "pause", what: "the leader is paused", cause: (*scene).pause},
+	{name: "disk", what: "the leader's disk hangs", loopDisks: true, cause: (*scene).hangDisk},
+	{
+		name: "own-disk", what: "the same, and callers use that node", loopDisks: true,
+		applies: callersChooseNode, prepare: (*scene).callVictim, cause: (*scene).hangDisk,
+	},
+	{name: "follower", what: "a follower is paused", prepare: (*scene).chooseFollower, cause: (*scene).pause},
+	{name: "restart", what: "a rolling restart", cause: (*scene).restartAll},
+	{
+		name: "snapshot", what: "a snapshot of KEYS keys", applies: is[snapshotter],
+		prepare: func(s *scene, ctx context.Context) error { return s.trio.(snapshotter).prepareSnapshot(ctx, s.keys) },
+		cause:   func(s *scene, ctx context.Context) error { return s.trio.(snapshotter).snapshot(ctx) },
+	},
+	{
+		name: "split", what: "a split, with KEYS keys", applies: is[splitter],
+		prepare: func(s *scene, ctx context.Context) error { return s.trio.(splitter).fill(ctx, s.keys) },
+		cause:   func(s *scene, ctx context.Context) error { return s.trio.(splitter).split(ctx) },
+	},
+}
+
+func is[T any](t trio) bool {
+	_, ok := t.(T)
+	return ok
+}
+
+// callersChooseNode is false for Redis, whose callers always use the primary.
+func callersChooseNode(t trio) bool { return !is[*redisTrio](t) }
+
+// scene is a running store, and the roles of its nodes in one fault.
+type scene struct {
+	trio
+	disks []*loopDisk // of each node, if the fault needs them
+	keys  int         // to store before a snapshot or a split
+
+	leaderOf func(key string) int // before the fault
+	victim   int
+	caller   atomic.Int32 // the node that gets the calls
+	wanted   func(key string) bool
+}
+
+// cast makes a leader the victim, and sends calls for all keys to another node. Both change with the round, because it
+// may matter whether the victim also leads the catalog, and whether the callers' node wins the election.
+func (s *scene) cast(ctx context.Context, round int) (err error) {
+	if s.leaderOf, err = s.leaders(ctx); err != nil {
+		return err
+	}
+	s.victim = s.leaderOf(probeKey(round))
+	s.caller.Store(int32(s.victim+1+round%2) % 3)
+	s.wanted = func(string) bool { return true }
+	return nil
+}
+
+func (s *scene) callVictim(context.Context) error {
+	s.caller.Store(int32(s.victim))
+	return nil
+}
+
+// chooseFollower makes the third node the victim. It may lead other shards, so the calls avoid those.
+func (s *scene) chooseFollower(context.Context) error {
+	const sumOfNodes = 0 + 1 + 2
+	s.victim = sumOfNodes - s.victim - int(s.caller.Load())
+	s.wanted = func(key string) bool { return s.leaderOf(key) != s.victim }
+	return nil
+}
+
+func (s *scene) kill(ctx context.Context) error {
+	s.nodes()[s.victim].Proc.Kill()
+	if err := backoff.Sleep(ctx, faultLength); err != nil {
+		return err
+	}
+	return s.revive(ctx, s.victim)
+}
+
+func (s *scene) pause(ctx context.Context) error {
+	p := s.nodes()[s.victim].Proc
+	if err := p.Freeze(); err != nil {
+		return err
+	}
+	return errors.Join(backoff.Sleep(ctx, faultLength), p.Signal(syscall.SIGCONT))
+}
+
+func (s *scene) hangDisk(ctx context.Context) error {
+	d := s.disks[s.victim]
+	if err := d.freeze(); err != nil {
+		return err
+	}
+	return errors.Join(backoff.Sleep(ctx, faultLength), d.thaw())
+}
+
+// restartAll restarts one node after the other, and the leader last. As with a load balancer, the calls leave a node
+// before it stops.
+func (s *scene) restartAll(ctx context.Context) error {
+	const drain = 500 * time.Millisecond
+	for i := range 3 {
+		node := (s.victim + 1 + i) % 3
+		s.caller.Store(int32(node+1) % 3)
+		if err := backoff.Sleep(ctx, drain); err != nil {
+			return err
+		}
+		if err := s.shutDown(ctx, node); err != nil {
+			return err
+		}
+		if err := s.revive(ctx, node); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,252 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cluster-test/process"
+	"github.com/rlstore/rlstore/cluster-test/send"
+	"github.com/rlstore/rlstore/cmd/rlstore/loadgen"
+)
+
+// counted is a policy whose buckets don't refill during a run, so they show how often a key was charged.
+var counted = api.Policy{
+	Name:   "counted",
+	Limits: []api.Limit{{Rate: 1, Per: api.Duration(24 * time.Hour), Burst: 1_000_000}},
+}
+
+// rlstoreTrio is three nodes with default settings.
+type rlstoreTrio struct {
+	cluster process.Cluster
+	admin   *client.Client // for everything but the takes that we measure
+}
+
+func newRlstoreTrio(program, root string) trio {
+	return &rlstoreTrio{cluster: process.NewCluster(program, root, 3)}
+}
+
+func (s *rlstoreTrio) nodes() process.Cluster { return s.cluster }
+
+func (s *rlstoreTrio) start(ctx context.Context) (err error) {
+	if err := s.cluster.Start(ctx); err != nil {
+		return err
+	}
+	if s.admin, err = client.New(s.cluster.URLs(), client.WithTimeout(time.Minute)); err != nil {
+		return err
+	}
+	if _, err := s.admin.PutPolicy(ctx, counted); err != nil {
+		return err
+	}
+	return s.waitForRest(ctx)
+}
+
+// waitForRest waits until the cluster has stopped moving its leaders.
+func (s *rlstoreTrio) waitForRest(ctx context.Context) error {
+	const rest = 2200 * time.Millisecond // nodes balance the leaders every two seconds
+	var last []uint64
+	var since time.Time
+	return eventually(ctx, "the balance of leaders", func() bool {
+		c, err := s.admin.Cluster(ctx)
+		var terms []uint64
+		settled := err == nil
+		for _, shard := range c.Shards {
+			terms = append(terms, shard.Term)
+			settled = settled && shard.Leader != nil
+		}
+		if !settled || !slices.Equal(terms, last) {
+			last, since = terms, time.Now()
+		}
+		return time.Since(since) > rest
+	})
+}
+
+func (s *rlstoreTrio) close() {
+	if s.admin != nil {
+		s.admin.Close()
+	}
+	s.cluster.Kill()
+}
+
+func (s *rlstoreTrio) leaders(ctx context.Context) (func(string) int, error) {
+	c, err := s.admin.Cluster(ctx)
+	if err != nil {
+		return nil, err
+	}
+	nodeOf := map[uint32]int{}
+	for _, shard := range c.Shards {
+		if shard.Leader == nil {
+			return nil, fmt.Errorf("shard %d has no leader", shard.ID)
+		}
+		nodeOf[shard.ID] = slices.IndexFunc(s.cluster, func(n *process.Node) bool { return n.ID == *shard.Leader })
+	}
+	shardOf, err := c.SlotMap.Table()
+	return func(key string) int { return nodeOf[shardOf[api.Slot(key)]] }, err
+}
+
+func (s *rlstoreTrio) shutDown(ctx context.Context, node int) error {
+	return terminate(ctx, s.cluster[node])
+}
+
+func (s *rlstoreTrio) revive(ctx context.Context, node int) error {
+	if err := s.cluster[node].Start(); err != nil {
+		return err
+	}
+	return s.cluster[node].WaitReady(ctx)
+}
+
+// post sends JSON to a node, without retries.
+func post(ctx context.Context, n *process.Node, path string, in, out any) error {
+	return send.HTTP{Client: process.HTTPClient, Addr: n.HTTP, Timeout: callTimeout}.Call(ctx, "POST", path, in, out)
+}
+
+func (s *rlstoreTrio) take(ctx context.Context, node int, key string) error {
+	var d api.Decision
+	if err := post(ctx, s.cluster[node], "/v1/take", api.TakeRequest{Policy: counted.Name, Key: key}, &d); err != nil {
+		return err
+	}
+	if !d.Allowed || d.Source != "store" {
+		return fmt.Errorf("the store has not charged the take: allowed is %t, and the source is %q", d.Allowed, d.Source)
+	}
+	return nil
+}
+
+func (s *rlstoreTrio) count(ctx context.Context, _ int, key string) (int64, error) {
+	state, err := s.admin.Peek(ctx, counted.Name, key)
+	if err == nil && state.Source != "store" {
+		err = fmt.Errorf("the source of a peek is %q", state.Source)
+	}
+	return state.Limit - state.Remaining, err
+}
+
+func (s *rlstoreTrio) fill(ctx context.Context, keys int) error {
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(hotCallers)
+	for from := 0; from < keys && ctx.Err() == nil; from += batch {
+		g.Go(func() error {
+			return s.takeBatch(ctx, min(batch, keys-from), func(i int) string { return loadgen.Key(from + i) })
+		})
+	}
+	return g.Wait()
+}
+
+func (s *rlstoreTrio) takeBatch(ctx context.Context, size int, key func(i int) string) error {
+	requests := make([]client.Request, size)
+	for i := range requests {
+		requests[i] = client.Request{Policy: counted.Name, Key: key(i), Cost: 1}
+	}
+	results, err := s.admin.TakeBatch(ctx, requests)
+	for _, r := range results {
+		err = cmp.Or(err, r.Err)
+	}
+	return err
+}
+
+func (s *rlstoreTrio) split(ctx context.Context) error {
+	c, err := s.admin.Cluster(ctx)
+	if err != nil {
+		return err
+	}
+	oneMore := len(c.Shards) // because those include the catalog
+	for {
+		r, err := s.admin.Split(ctx, api.SplitRequest{To: oneMore})
+		if err != nil || r.PendingSplits == 0 {
+			return err
+		}
+	}
+}
+
+// No command starts a snapshot. A node writes one when a shard's log has grown by snapshotBytes. So we fill each log
+// almost that far in advance, and only the last snapshotMargin adds to the load that we measure.
+const (
+	snapshotBytes  = 64 << 20
+	snapshotMargin = 128 << 10
+)
+
+func (s *rlstoreTrio) prepareSnapshot(ctx context.Context, keys int) error {
+	if err := s.fill(ctx, keys); err != nil {
+		return err
+	}
+	if _, err := s.growLogs(ctx, snapshotBytes-snapshotMargin); err != nil {
+		return err
+	}
+	if slices.Max(s.snapshotsTaken()) > 0 {
+		return errors.New("a node has written a snapshot too early; use fewer -stored-keys")
+	}
+	return nil
+}
+
+func (s *rlstoreTrio) snapshot(ctx context.Context) error {
+	shards, err := s.growLogs(ctx, snapshotBytes+snapshotMargin/8) // the nodes' logs differ a little
+	if err != nil {
+		return err
+	}
+	return eventually(ctx, "a snapshot of each shard", func() bool { return slices.Min(s.snapshotsTaken()) >= shards })
+}
+
+// snapshotsTaken returns how many snapshots each node has written.
+func (s *rlstoreTrio) snapshotsTaken() (counts []int) {
+	for _, n := range s.cluster {
+		counts = append(counts, strings.Count(n.Log.Since(0), `msg="snapshot taken"`))
+	}
+	return counts
+}
+
+// growLogs takes from one long key in each shard, until the shard's log has the given size in bytes.
+func (s *rlstoreTrio) growLogs(ctx context.Context, size int) (shards int, _ error) {
+	c, err := s.admin.Cluster(ctx)
+	if err != nil {
+		return 0, err
+	}
+	shardOf, err := c.SlotMap.Table()
+	if err != nil {
+		return 0, err
+	}
+	for _, shard := range c.Shards[1:] {
+		var key string
+		for i := 0; key == "" || shardOf[api.Slot(key)] != shard.ID; i++ {
+			key = fmt.Sprintf("%0*d", api.MaxKey, i)
+		}
+		if err := s.growLog(ctx, shard.ID, key, size); err != nil {
+			return 0, err
+		}
+	}
+	return len(c.Shards) - 1, nil
+}
+
+func (s *rlstoreTrio) growLog(ctx context.Context, shard uint32, key string, size int) error {
+	leaderOf, err := s.leaders(ctx)
+	if err != nil {
+		return err
+	}
+	metric := regexp.MustCompile(fmt.Sprintf(`rlstore_shard_log_appended_bytes_total\{shard="%d"\} (\S+)`, shard))
+	for {
+		page, err := s.cluster[leaderOf(key)].Get(ctx, "/metrics") // a follower's log may lag
+		if err != nil {
+			return err
+		}
+		m := metric.FindSubmatch(page)
+		if m == nil {
+			return fmt.Errorf("no metric matches %s", metric)
+		}
+		appended, err := strconv.ParseFloat(string(m[1]), 64)
+		missing := size - int(appended)
+		if err != nil || missing <= 0 {
+			return err
+		}
+		takes := min(missing/len(key)*9/10+1, api.MaxBatch) // a take has a few more bytes than its key
+		if err := s.takeBatch(ctx, takes, func(int) string { return key }); err != nil {
+			return err
+		}
+	}
+}
