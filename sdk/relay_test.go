@@ -19,6 +19,8 @@ import (
 type relay struct {
 	servers []*http.Server // one per node
 	hold    atomic.Pointer[hold]
+	inUse   atomic.Pointer[url.URL] // the node that got the latest call
+	silent  atomic.Pointer[url.URL] // this node gets requests, but none of its answers pass
 }
 
 // A hold is a period in which no answer passes.
@@ -37,8 +39,13 @@ func startRelay(t *testing.T, targets []string) (r *relay, urls []string) {
 		listener, err := net.Listen("tcp", process.FreeAddr())
 		testutil.Must(t, err)
 		server := &http.Server{Handler: &httputil.ReverseProxy{
-			Rewrite:        func(req *httputil.ProxyRequest) { req.SetURL(u) },
-			ModifyResponse: r.pass,
+			Rewrite: func(req *httputil.ProxyRequest) {
+				req.SetURL(u)
+				if req.In.Method == http.MethodPost {
+					r.inUse.Store(u)
+				}
+			},
+			ModifyResponse: func(resp *http.Response) error { return r.pass(u, resp) },
 			ErrorHandler:   func(http.ResponseWriter, *http.Request, error) { panic(http.ErrAbortHandler) },
 			ErrorLog:       log.New(io.Discard, "", 0),
 		}}
@@ -51,7 +58,11 @@ func startRelay(t *testing.T, targets []string) (r *relay, urls []string) {
 }
 
 // pass waits until an answer may pass. If it returns an error, the driver's connection is closed instead.
-func (r *relay) pass(resp *http.Response) error {
+func (r *relay) pass(node *url.URL, resp *http.Response) error {
+	if node == r.silent.Load() {
+		<-resp.Request.Context().Done()
+		return net.ErrClosed
+	}
 	h := r.hold.Load()
 	if h == nil {
 		return nil
@@ -82,6 +93,8 @@ func (r *relay) do(t *testing.T, action string) {
 		h := r.hold.Swap(nil)
 		h.drop = action == "drop answers"
 		close(h.ended)
+	case "silence the node in use":
+		r.silent.Store(r.inUse.Load())
 	case "refuse connections":
 		for _, server := range r.servers {
 			server.Close()

@@ -30,11 +30,14 @@ interface BatchOptions {
 /** Combines the takes of one turn of the event loop into batches. It never waits for more. */
 export class Batcher {
   readonly #cluster: Cluster;
+  readonly #unsafe: boolean;
   readonly #waiting: Take[] = [];
   #inFlight = 0;
 
-  constructor(cluster: Cluster) {
+  /** `unsafe` says that its takes have no request ids. */
+  constructor(cluster: Cluster, unsafe: boolean) {
     this.#cluster = cluster;
+    this.#unsafe = unsafe;
   }
 
   /** Makes one attempt at a take. */
@@ -100,6 +103,7 @@ export class Batcher {
       headers: wantsHeaders ? { "X-Rlstore-Headers": "true" } : undefined,
       timeoutMs,
       sendBy,
+      unsafe: this.#unsafe,
     });
     if (results?.length !== requests.length) {
       throw new OutcomeUnknownError("bad-response", "the answer doesn't have a result per take; check the endpoints");

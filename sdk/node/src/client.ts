@@ -86,9 +86,7 @@ export class Client {
   readonly onError: (error: RlstoreError) => void;
 
   readonly #cluster: Cluster;
-  readonly #batcher: Batcher;
-  // An older node refuses a whole batch that has `also` or `priority`, so such takes have batches of their own.
-  readonly #budgetBatcher: Batcher;
+  readonly #batchers: Batcher[] = [];
   readonly #failOpen: boolean;
   readonly #streams = new Set<AbortController>();
   #inFlight = 0;
@@ -103,8 +101,6 @@ export class Client {
     if (!inRange) throw new TypeError(`timeoutMs must be a number from 1 to ${MAX_TIMEOUT_MS}`);
     if (!["closed", "open"].includes(onUnavailable)) throw new TypeError('onUnavailable must be "closed" or "open"');
     this.#cluster = new Cluster(endpoints, timeoutMs, options);
-    this.#batcher = new Batcher(this.#cluster);
-    this.#budgetBatcher = new Batcher(this.#cluster);
     this.#failOpen = onUnavailable === "open";
     this.onError = onError;
   }
@@ -118,10 +114,11 @@ export class Client {
   #take(policy: string, key: string, options: TakeOptions): Promise<Decision> {
     return this.#track(() => {
       const json = encodeTake(policy, key, options);
-      const batcher = options.also?.length || options.priority ? this.#budgetBatcher : this.#batcher;
+      const repeat = isDisposable(options) ? "disposable" : repeatOf(options);
+      const batcher = this.#batcherFor(repeat, Boolean(options.also?.length || options.priority));
       const attempt = (deadline: number, sendBy: number) =>
         batcher.take(json, options.headers ?? false, deadline, sendBy);
-      const decision = this.#cluster.retry(isDisposable(options) ? "disposable" : repeatOf(options), attempt);
+      const decision = this.#cluster.retry(repeat, attempt);
       return this.#failOpen ? decision.catch((error) => this.#allowInOutage(error, options)) : decision;
     });
   }
@@ -143,8 +140,9 @@ export class Client {
       check(!takes.some((take) => take.overdraw), "an atomic batch can't overdraw; send that take by itself");
       const requests = takes.map((take) => encode(take.policy, take.key, take));
       const headers = takes.some((take) => take.headers);
+      const repeat = repeatOf(...takes);
       return this.#cluster
-        .retry(repeatOf(...takes), (...times) => this.#batcher.takeAtomically(requests, headers, ...times))
+        .retry(repeat, (...times) => this.#batcherFor(repeat, false).takeAtomically(requests, headers, ...times))
         .catch((error) => takes.map((take) => this.#allowInOutage(error, take)));
     });
     return decisions.catch((error) => takes.map(() => asResult(error)));
@@ -372,6 +370,15 @@ export class Client {
     } finally {
       if (--this.#inFlight === 0) this.#onIdle?.();
     }
+  }
+
+  /**
+   * Two kinds of takes have batches of their own. Those without a request id would make the others wait for a silent
+   * node. Those with `also` or `priority` would make an older node refuse the others.
+   */
+  #batcherFor(repeat: Repeat, hasBudgets: boolean): Batcher {
+    const unsafe = repeat === "unsafe";
+    return (this.#batchers[(unsafe ? 2 : 0) + (hasBudgets ? 1 : 0)] ??= new Batcher(this.#cluster, unsafe));
   }
 
   #list<T>(path: string): Promise<T> {

@@ -2,11 +2,11 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Clock } from "./clock.js";
 import { type Attempt, type ConnectionOptions, Endpoint } from "./endpoint.js";
 import { isOutage, NotAppliedError, OutcomeUnknownError, RlstoreError } from "./errors.js";
+import { Watch } from "./watch.js";
 
-export const ATTEMPT_MS = 1000; // then the node may be frozen, and another one gets a chance
+export const ATTEMPT_MS = 1000; // then another node gets a chance, even if this one says that it is ready
 export const MIN_ATTEMPT_MS = 100; // a shorter retry would likely turn "not applied" into "unknown"
 const MAX_PAUSE_MS = 250; // between attempts; short, so that calls go on soon after an election
-const AVOID_MS = 10_000;
 
 // A shard forgets a request id after five minutes, and maybe a disposable one after 30 seconds. Retries must end first.
 export const MAX_TIMEOUT_MS = 240_000;
@@ -31,52 +31,58 @@ interface CallOptions {
   withinMs?: number;
 }
 
-/** Chooses endpoints, and retries. It starts with a random endpoint, to spread clients, and stays while that works. */
+/** Sends requests to the endpoint that its {@link Watch} chooses, and retries. */
 export class Cluster {
   readonly clock: Clock;
   readonly timeoutMs: number;
   readonly #endpoints: Endpoint[];
-  #current: Endpoint;
+  readonly #watch: Watch;
 
   constructor(urls: readonly string[], timeoutMs: number, options: ConnectionOptions) {
     this.clock = new Clock(Math.min(timeoutMs, ATTEMPT_MS));
     this.#endpoints = urls.map((url) => new Endpoint(url, options, this.clock));
-    this.#current = this.#endpoints[Math.floor(Math.random() * urls.length)]!;
+    this.#watch = new Watch(this.#endpoints, this.clock);
     this.timeoutMs = timeoutMs;
   }
 
   /** Sends a request, with retries. */
   call<T>(path: string, body: string, repeat: Repeat, options: CallOptions = {}): Promise<T> {
+    const request = { method: options.method, path, body, unsafe: repeat === "unsafe" };
     const attempt: Try<T> = (deadline, sendBy) =>
-      this.post({ method: options.method, path, body, timeoutMs: attemptMs(deadline, this.clock.now()), sendBy });
+      this.post({ ...request, timeoutMs: attemptMs(deadline, this.clock.now()), sendBy });
     return this.retry(repeat, attempt, options.withinMs);
   }
 
   /** Returns all endpoints, with `first` or else the current one in front. */
-  startingWith(first: Endpoint = this.#current): Endpoint[] {
+  startingWith(first: Endpoint = this.#watch.current): Endpoint[] {
     return [first, ...this.#endpoints.filter((endpoint) => endpoint !== first)];
   }
 
   /** Sends a request once. If that fails because of the node, the next request goes to another one. */
   async post<T>(attempt: Attempt): Promise<T> {
-    const endpoint = this.#current;
+    const watch = this.#watch;
+    const endpoint = watch.current;
+    const start = this.clock.now();
+    const shouldLeave = this.#endpoints.length > 1 ? () => watch.shouldLeave(endpoint, start) : undefined;
     try {
-      return await endpoint.post<T>(attempt);
+      const answer = await endpoint.post<T>(attempt, shouldLeave);
+      watch.answered(endpoint, start);
+      return answer;
     } catch (error) {
-      if (error instanceof RlstoreError && error.retryable) {
-        if (error.code === "unavailable" || error.code === "tls") endpoint.avoidUntil = performance.now() + AVOID_MS;
-        if (endpoint === this.#current) this.moveOn();
+      if (!(error instanceof RlstoreError)) throw error;
+      if (isUnanswered(error)) {
+        watch.failed(endpoint);
+      } else {
+        watch.answered(endpoint, start);
+        if (error.retryable && endpoint === watch.current) watch.moveOn();
       }
       throw error;
     }
   }
 
-  /** Switches to the next endpoint that isn't avoided, or else to the one that failed longest ago. */
+  /** Makes the next request go to another endpoint. */
   moveOn(): void {
-    const next = this.#endpoints.indexOf(this.#current) + 1;
-    const inTurn = [...this.#endpoints.slice(next), ...this.#endpoints.slice(0, next)];
-    const now = performance.now();
-    this.#current = inTurn.reduce((best, each) => (best.avoidUntil > Math.max(now, each.avoidUntil) ? each : best));
+    this.#watch.moveOn();
   }
 
   /**
@@ -100,13 +106,14 @@ export class Cluster {
           unknown ||= error.outcome === "unknown" && repeat !== "read-only";
           if (unknown) sendBy = Math.min(sendBy, start + idLifeMs);
           if (error.code === "too-many-requests") overQuota = error;
-          const pauseMs = Math.min(5 * 2 ** failures, MAX_PAUSE_MS);
+          const hasOtherNode = isUnanswered(error) && failures < this.#endpoints.length;
+          const pauseMs = hasOtherNode ? 0 : Math.min(5 * 2 ** failures, MAX_PAUSE_MS);
           const late = Math.min(deadline - this.clock.now(), sendBy - performance.now()) - pauseMs < MIN_ATTEMPT_MS;
           const wrongCa = error.code === "tls" && failures >= this.#endpoints.length;
           if (!error.retryable || wrongCa || late || (unknown && repeat === "unsafe")) {
             throw withOutcome(overQuota && isOutage(error) ? overQuota : error, unknown);
           }
-          await sleep(pauseMs);
+          if (pauseMs > 0) await sleep(pauseMs);
         }
       }
     } finally {
@@ -117,6 +124,10 @@ export class Cluster {
   close(): void {
     for (const endpoint of this.#endpoints) endpoint.close();
   }
+}
+
+function isUnanswered(error: RlstoreError): boolean {
+  return error.code === "unavailable" || error.code === "tls";
 }
 
 function withOutcome(error: RlstoreError, unknown: boolean): RlstoreError {

@@ -4,6 +4,7 @@ import https from "node:https";
 import { urlToHttpOptions } from "node:url";
 import type { Clock } from "./clock.js";
 import { fromProblem, NotAppliedError, OutcomeUnknownError, type Problem, type RlstoreError } from "./errors.js";
+import { Lookup } from "./lookup.js";
 
 export interface ConnectionOptions {
   /** An access token. */
@@ -23,6 +24,8 @@ export interface Attempt {
   timeoutMs: number;
   /** The request is not sent after this time of `performance.now()`, for example because its id may be forgotten. */
   sendBy?: number;
+  /** The request must not be repeated, so once it is sent, it waits even for a silent node. */
+  unsafe?: boolean;
   headers?: OutgoingHttpHeaders;
   signal?: AbortSignal;
 }
@@ -35,16 +38,15 @@ interface Answer {
 
 // The share of an attempt that the node may use. The rest lets its answer arrive, which may say "not applied".
 const NODE_SHARE = 0.8;
+const WATCH_INTERVAL_MS = 15;
 
 /** The connections to one node. Idle ones don't keep the process alive. */
 export class Endpoint {
-  /** Other endpoints are preferred until this time of `performance.now()`. */
-  avoidUntil = 0;
-
   readonly #url: URL;
   readonly #clock: Clock;
   readonly #secure: boolean;
   readonly #agent: http.Agent;
+  readonly #lookup = new Lookup();
   readonly #headers: OutgoingHttpHeaders = { "Content-Type": "application/json" };
 
   constructor(endpoint: string, { token, ca, plainToken }: ConnectionOptions, clock: Clock) {
@@ -62,14 +64,20 @@ export class Endpoint {
     this.#headers.Authorization = `Bearer ${token.trim()}`;
   }
 
-  /** Sends a request once, and returns the JSON of its answer. */
-  async post<T>(attempt: Attempt): Promise<T> {
-    const { response, text = "" } = await this.#exchange(attempt, false);
+  /** Sends a request once, and returns the JSON of its answer. While it waits, it keeps asking `shouldLeave`. */
+  async post<T>(attempt: Attempt, shouldLeave?: () => boolean): Promise<T> {
+    const { response, text = "" } = await this.#exchange(attempt, false, shouldLeave);
     const status = response.statusCode ?? 0;
     const json = parseObject(text);
     if (json && (status === 200 || (status === 201 && attempt.method === "PUT"))) return json as T;
     if (status === 204 && attempt.method === "DELETE") return undefined as T;
     throw this.#errorOf(status, json);
+  }
+
+  /** Asks the node whether it can serve. It throws if there is no answer. */
+  async isReady(timeoutMs: number): Promise<boolean> {
+    const { response } = await this.#exchange({ method: "GET", path: "/readyz", body: "", timeoutMs }, false);
+    return response.statusCode === 200;
   }
 
   /** Opens a stream of server-sent events. The timeout ends when it begins. */
@@ -90,23 +98,33 @@ export class Endpoint {
     return new (status >= 300 ? NotAppliedError : OutcomeUnknownError)("bad-response", message);
   }
 
-  #exchange(attempt: Attempt, wantsStream: boolean): Promise<Answer> {
-    const { method = "POST", path, body, timeoutMs, sendBy = Infinity, headers, signal } = attempt;
+  #exchange(attempt: Attempt, wantsStream: boolean, shouldLeave?: () => boolean): Promise<Answer> {
+    const { method = "POST", path, body, timeoutMs, sendBy = Infinity, unsafe, headers, signal } = attempt;
     const nodeTimeout = wantsStream ? undefined : { "X-Rlstore-Timeout": `${Math.ceil(timeoutMs * NODE_SHARE)}ms` };
     return new Promise((resolve, reject) => {
-      const request = (this.#secure ? https : http).request({
+      const request: http.ClientRequest = (this.#secure ? https : http).request({
         ...urlToHttpOptions(this.#url),
         path: this.#url.pathname.replace(/\/$/, "") + path,
         method,
         agent: this.#agent,
+        lookup: this.#lookup.forAttempt(() => request.destroyed),
         headers: { ...this.#headers, ...headers, ...nodeTimeout },
         signal,
       });
       const expire = () => request.destroy(new Error(`no answer within ${timeoutMs} ms`));
-      const stopTimer = this.#clock.after(timeoutMs, expire);
+      const stopExpiry = this.#clock.after(timeoutMs, expire);
       let phase: "connecting" | "handshake" | "sent" = "connecting";
+      const watch = () => {
+        const mustStay = unsafe && phase === "sent";
+        if (shouldLeave?.() && !mustStay) request.destroy(new Error("another node answers sooner"));
+      };
+      const watching = shouldLeave && setInterval(watch, WATCH_INTERVAL_MS);
+      const stopTimers = () => {
+        stopExpiry();
+        clearInterval(watching);
+      };
       const fail = (cause: NodeJS.ErrnoException) => {
-        stopTimer();
+        stopTimers();
         const badTls = phase === "handshake" && cause.code !== undefined && !/^(ECONNRESET|EPIPE)$/.test(cause.code);
         const Kind = phase === "sent" ? OutcomeUnknownError : NotAppliedError;
         const message = `${this.#url.origin}: ${cause.message || cause.code}`;
@@ -127,13 +145,13 @@ export class Endpoint {
       request.on("response", (response) => {
         response.on("error", fail);
         if (wantsStream && response.statusCode === 200 && response.headers["content-type"]?.includes("event-stream")) {
-          stopTimer();
+          stopTimers();
           return resolve({ response });
         }
         let text = "";
         response.setEncoding("utf8").on("data", (chunk: string) => (text += chunk));
         response.on("end", () => {
-          stopTimer();
+          stopTimers();
           resolve({ response, text });
         });
       });

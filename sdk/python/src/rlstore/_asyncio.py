@@ -16,6 +16,7 @@ import h11
 
 from ._core import BATCHES_IN_FLIGHT, Attempt, Call, Core, Lane
 from ._http import FAILURES, MAX_IDLE, Exchange, Problem, reuse
+from ._lookup import POLL, Address
 from ._nodes import Config, Node
 from ._wire import Json
 
@@ -63,6 +64,7 @@ class AsyncTransport(Core):
         self._idle: dict[Node, list[_Connection]] = {node: [] for node in config.nodes}
         self._tls: ssl.SSLContext | None = None
         self._tasks: set[asyncio.Task[Any]] = set()  # the loop only has weak references
+        self._probes: set[asyncio.Task[None]] = set()  # `close` cancels them
         self._due = False  # _dispatch is scheduled for the loop's next turn
         self._timer: asyncio.TimerHandle | None = None
         self._closed = False
@@ -115,6 +117,15 @@ class AsyncTransport(Core):
             return problem
         return exchange.answer()
 
+    def send_probe(self, probe: Exchange) -> None:
+        task = self._loop.create_task(self._probe(probe))
+        self._probes.add(task)
+        task.add_done_callback(self._probes.discard)
+
+    async def _probe(self, probe: Exchange) -> None:
+        await self._send(probe)
+        self.watch.probed(probe)
+
     def _settle(self, lane: Lane, attempt: Attempt, task: asyncio.Task[Json | Problem]) -> None:
         if task.cancelled() or task.exception():  # usually, the loop is shutting down; nobody may wait forever
             why = "it was canceled" if task.cancelled() else repr(task.exception())
@@ -161,19 +172,35 @@ class AsyncTransport(Core):
         return None
 
     async def _connect(self, exchange: Exchange) -> _Connection:
-        node = exchange.node
+        poll = self.lookups.start(exchange)
+        while (addresses := poll()) is None:  # noqa: ASYNC110 (a thread can't set an Event)
+            await asyncio.sleep(POLL)
+        for address in addresses:
+            opening = self._loop.create_task(self._open(exchange.node, address))
+            try:
+                while not (await asyncio.wait([opening], timeout=exchange.clock.tick))[0]:
+                    exchange.check_time()
+            except BaseException:
+                self.lookups.timed_out(address)
+                _discard(opening)
+                raise
+            error = opening.exception()
+            if not isinstance(error, OSError) or isinstance(error, ssl.SSLError):
+                break
+        return opening.result()
+
+    async def _open(self, node: Node, address: Address) -> _Connection:
+        tls = None
         if node.secure:
-            self._tls = self._tls or self.config.tls()
-        opening = self._loop.create_task(
-            asyncio.open_connection(node.host, node.port, ssl=self._tls if node.secure else None)
-        )
+            tls = self._tls = self._tls or self.config.tls()
+        sock = address.new_socket()
         try:
-            while not (await asyncio.wait([opening], timeout=exchange.clock.tick))[0]:
-                exchange.check_time()
+            await self._loop.sock_connect(sock, address.target)
         except BaseException:
-            _discard(opening)
+            sock.close()
             raise
-        return _Connection(*opening.result())
+        name = node.host if tls else None
+        return _Connection(*await asyncio.open_connection(sock=sock, ssl=tls, server_hostname=name))
 
     async def close(self) -> None:
         """Wait for all calls, and close the connections."""
@@ -182,9 +209,12 @@ class AsyncTransport(Core):
         while self._tasks or self._takes.busy or self._others.busy:
             await (asyncio.wait(self._tasks) if self._tasks else asyncio.sleep(self.clock.tick))
         self._disconnect()
+        await asyncio.gather(*self._probes, return_exceptions=True)
         await asyncio.sleep(0)  # asyncio closes sockets in its next turn
 
     def _disconnect(self) -> None:
+        for probe in self._probes:
+            probe.cancel()
         for idle in self._idle.values():
             while idle:
                 idle.pop().close()

@@ -1,7 +1,8 @@
 """The transport of `Client`: blocking sockets, used by the callers' own threads.
 
-It has no thread and no event loop, so forks, gevent and the end of the process need no care. A thread that finds room
-in its lane sends the calls of all threads that wait there, and hands them their results.
+It has no event loop and no lasting thread, so forks, gevent and the end of the process need little care. A thread that
+finds room in its lane sends the calls of all threads that wait there, and hands them their results. Only name lookups
+and probes get threads, which nobody has to wait for.
 
 gevent may patch `socket`, `threading` and `time` after this module was imported, so their names are looked up late.
 """
@@ -21,6 +22,7 @@ import h11
 
 from ._core import BATCHES_IN_FLIGHT, Attempt, Call, Core, Lane
 from ._http import FAILURES, MAX_IDLE, Exchange, Problem, reuse
+from ._lookup import POLL, Address, Lookups, start_thread
 from ._nodes import Config, Node
 from ._wire import Json
 
@@ -73,6 +75,7 @@ class BlockingTransport(Core):
         self._takes = _Lane(self, BATCHES_IN_FLIGHT)
         self._idle: dict[Node, list[_Connection]] = {node: [] for node in config.nodes}
         self._tls: ssl.SSLContext | None = None
+        self._closed = False
 
     def run(self, calls: Sequence[Call[Any]], nested: bool) -> None:
         """Return when the calls have finished. They are takes, or a single other call, which may have begun.
@@ -127,6 +130,18 @@ class BlockingTransport(Core):
                 lane.settle(attempt, answer)
                 lane.wake_next(me)
 
+    def send_probe(self, probe: Exchange) -> None:
+        start_thread(lambda: self._probe(probe))
+
+    def _probe(self, probe: Exchange) -> None:
+        with contextlib.suppress(Problem):
+            for _ in self.exchange(probe):
+                if self._closed:
+                    break
+        self.watch.probed(probe)
+        if self._closed:
+            self.disconnect()
+
     def exchange(self, exchange: Exchange, pooled: bool = True) -> Generator[None, None, None]:
         """Send a request, and yield after each part of the answer and each tick. Its own errors are Problems."""
         connection = None
@@ -162,7 +177,7 @@ class BlockingTransport(Core):
         return None
 
     def _connect(self, exchange: Exchange) -> "_Connection":
-        sock = _dial(exchange)
+        sock = _dial(exchange, self.lookups)
         try:
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             sock.settimeout(exchange.clock.tick)
@@ -180,6 +195,7 @@ class BlockingTransport(Core):
         others = self.callers - {threading.get_ident()}
         while others := others & self.callers:
             time.sleep(0.005)
+        self._closed = True
         self.disconnect()
 
     def disconnect(self) -> None:
@@ -199,6 +215,8 @@ class _Connection:
         with contextlib.suppress(ConnectionError):  # the node may have said why it has closed the connection
             while rest:
                 rest = rest[_patiently(self.socket.send, exchange, rest) :]
+                if rest:
+                    exchange.check_time()
 
     def is_open(self) -> bool:
         """A request on a connection that the node has closed would have an unknown outcome."""
@@ -243,28 +261,34 @@ def _patiently(operation: Callable[..., T], exchange: Exchange, *args: object) -
         exchange.check_time()
 
 
-def _dial(exchange: Exchange) -> socket.socket:
+def _dial(exchange: Exchange, lookups: Lookups) -> socket.socket:
     """Like socket.create_connection, but with the exchange's clock."""
-    node, error = exchange.node, OSError("its name has no address")
-    # With bytes, Python need not import a codec, which fails at the end of the process.
-    for family, kind, protocol, _, address in socket.getaddrinfo(node.host.encode(), node.port, 0, socket.SOCK_STREAM):
-        with contextlib.ExitStack() as cleanup:
-            try:
-                sock = cleanup.enter_context(socket.socket(family, kind, protocol))
-                sock.setblocking(False)
-                if (code := sock.connect_ex(address)) in (errno.EINPROGRESS, errno.EWOULDBLOCK):
-                    with selectors.DefaultSelector() as selector:
-                        selector.register(sock, selectors.EVENT_WRITE)
-                        while not selector.select(exchange.clock.tick):
-                            exchange.check_time()
-                    code = sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
-                if code:
-                    raise OSError(code, os.strerror(code))
-            except OSError as failure:
-                if _is_from_signal_handler(failure):
-                    raise
-                error = failure
-            else:
-                cleanup.pop_all()
-                return sock
+    poll = lookups.start(exchange)
+    while (addresses := poll()) is None:
+        time.sleep(POLL)
+    for address in addresses:
+        try:
+            return _dial_address(address, exchange)
+        except TimeoutError:
+            lookups.timed_out(address)
+            raise
+        except OSError as failure:
+            if _is_from_signal_handler(failure):
+                raise
+            error = failure
     raise error
+
+
+def _dial_address(address: Address, exchange: Exchange) -> socket.socket:
+    with contextlib.ExitStack() as cleanup:
+        sock = cleanup.enter_context(address.new_socket())
+        if (code := sock.connect_ex(address.target)) in (errno.EINPROGRESS, errno.EWOULDBLOCK):
+            with selectors.DefaultSelector() as selector:
+                selector.register(sock, selectors.EVENT_WRITE)
+                while not selector.select(exchange.clock.tick):
+                    exchange.check_time()
+            code = sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
+        if code:
+            raise OSError(code, os.strerror(code))
+        cleanup.pop_all()
+        return sock

@@ -9,6 +9,7 @@ import itertools
 import math
 import secrets
 import time
+from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable, Generator
 from dataclasses import dataclass, field
@@ -17,13 +18,15 @@ from typing import Any, Generic, Protocol, TypeVar
 from ._clock import Clock
 from ._errors import NotAppliedError, OutcomeUnknownError, RlstoreError
 from ._http import Exchange, Problem
+from ._lookup import Lookups
 from ._nodes import Config, Nodes, chance
+from ._watch import Watch
 from ._wire import Json
 
 T = TypeVar("T")
 
 BATCH = "/v1/take/batch"
-ATTEMPT = 1.0  # seconds until a silent node counts as frozen
+ATTEMPT = 1.0  # seconds, even if the node says that it is ready
 LISTING_ATTEMPT = 60.0  # seconds; millions of keys take several
 GRACE = 0.1  # seconds by which a call may overrun its deadline, so that it doesn't rush the others in its batch
 MAX_BATCH = 1000  # takes; only long keys in `also` can exceed a node's 4 MiB, and then the batch is split
@@ -85,7 +88,7 @@ class Attempt:
     exchange: Exchange
 
 
-class Core:
+class Core(ABC):
     """What the lanes of one process or event loop share."""
 
     def __init__(self, config: Config) -> None:
@@ -93,8 +96,14 @@ class Core:
         self.nodes = Nodes(config.nodes)
         # A request on a new connection needs a dozen turns of an event loop, and each may cost a step.
         self.clock = Clock(min(max(config.timeout / 25, 0.01), 0.05))
+        self.watch = Watch(config, self.nodes, self.clock, self.send_probe)
+        self.lookups = Lookups()
         self.jitter = chance.uniform(0.5, 1)  # keeps processes from retrying in step
         self._id_prefix, self._ids = secrets.token_urlsafe(15), itertools.count()
+
+    @abstractmethod
+    def send_probe(self, probe: Exchange) -> None:
+        """Send a request in the background, and tell the watch when it has ended."""
 
     def request_id(self) -> str:
         return f"{self._id_prefix}{next(self._ids):x}"
@@ -169,16 +178,15 @@ class Lane:
         if any(call.limit_headers for call in calls):
             headers["X-Rlstore-Headers"] = "true"
         body = first.body if first.path else {"requests": [call.body for call in calls]}
-        return Exchange(
-            core.config, core.nodes.pick(), first.method, first.path or BATCH, body, headers, core.clock, end
-        )
+        node, path, leave = core.nodes.pick(), first.path or BATCH, core.watch.should_leave
+        return Exchange(core.config, node, first.method, path, body, headers, core.clock, end, leave, first.repeatable)
 
     def settle(self, attempt: Attempt, answer: Json | Problem) -> None:
         """Finish or retry the calls of an attempt. Only the first answer to an attempt counts."""
         if attempt not in self._in_flight:
             return
         calls, node = attempt.calls, attempt.exchange.node
-        self._core.nodes.note(node, answered=attempt.exchange.done)
+        self._core.watch.ended(attempt.exchange)
         if isinstance(answer, Problem) and answer.code in _CONTAGIOUS and len(calls) > 1:
             for call in calls:  # send each half by itself, until only the takes at fault fail
                 call.batch_limit = (len(calls) + 1) // 2
@@ -187,6 +195,8 @@ class Lane:
             now, results = self._core.clock.now, _results(attempt, answer)
             if any(isinstance(result, Problem) and result.retryable for result in results):
                 self._core.nodes.demote(node)
+                if attempt.exchange.done:
+                    self._core.watch.probe_avoided()
             for call, result in zip(calls, results, strict=True):
                 if isinstance(result, Problem):
                     self._failed(call, result, now)
@@ -207,6 +217,8 @@ class Lane:
             call.problem = problem
         # The pause is the same for all calls of a batch, so that they stay together.
         pause = min(0.005 * 2 ** min(call.attempts, 6), 0.2) * self._core.jitter
+        if problem.code == "unavailable" and call.attempts < len(self._core.config.nodes):
+            pause = 0.0  # the next attempt goes to another node
         # An attempt with hardly any time left could only turn "not applied" into "unknown".
         late = call.deadline - now < pause + min(0.2, self._core.config.timeout / 10)
         if not problem.retryable or late or (call.unknown and not call.repeatable):

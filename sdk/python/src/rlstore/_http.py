@@ -2,6 +2,7 @@
 
 import json
 import ssl
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
 import h11
@@ -38,11 +39,17 @@ class Exchange:
     headers: dict[str, str]
     clock: Clock
     end: float  # on that clock
+    should_leave: Callable[["Exchange"], bool] | None = None  # whether another node would do better
+    repeatable: bool = True  # otherwise, it waits for its node once it is sent
 
+    start: float = field(init=False)  # on the clock
     sent: bool = False  # the node may have got the request
     status: int = 0
     done: bool = False
     content: bytearray = field(default_factory=bytearray)  # of the answer; the reader of a stream empties it
+
+    def __post_init__(self) -> None:
+        self.start = self.clock.now
 
     def encode(self, http: h11.Connection) -> bytes:
         body = json.dumps(self.body, separators=(",", ":"), ensure_ascii=False).encode() if self.body else b""
@@ -69,6 +76,8 @@ class Exchange:
         self.clock.advance()
         if self.clock.now >= self.end:
             raise TimeoutError("timed out")
+        if self.should_leave and self.should_leave(self) and (self.repeatable or not self.sent):
+            raise TimeoutError("another node answers sooner")
 
     def unanswered(self, error: BaseException) -> Problem:
         if isinstance(error, ssl.SSLCertVerificationError):

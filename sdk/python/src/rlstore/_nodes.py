@@ -1,14 +1,13 @@
 """The addresses of the nodes, and the choice between them."""
 
 import ipaddress
+import math
 import random
 import ssl
 import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from urllib.parse import quote, urlsplit
-
-AVOID = 5.0  # seconds for which a node that didn't answer is the last choice
 
 # uWSGI forks without telling Python, so its workers would all draw the same numbers from the default generator.
 chance = random.SystemRandom()
@@ -60,14 +59,20 @@ class Nodes:
 
     def __init__(self, nodes: Sequence[Node]) -> None:
         self._order = chance.sample(nodes, len(nodes))  # spreads processes over the nodes
-        self._avoid_until = dict.fromkeys(nodes, 0.0)
+        self._failed_at = dict.fromkeys(nodes, -math.inf)  # a node that didn't answer is avoided until it does
 
     def pick(self) -> Node:
-        now = time.monotonic()
-        return min(self._order, key=lambda node: max(self._avoid_until[node], now))
+        """Return the first node that isn't avoided, or else the one that failed longest ago."""
+        return min(self._order, key=self._failed_at.__getitem__)
+
+    def avoided(self) -> list[Node]:
+        return [node for node in self._order if self._failed_at[node] > -math.inf]
+
+    def promote(self, node: Node) -> None:
+        self._order = sorted(self._order, key=node.__ne__)
 
     def demote(self, node: Node) -> None:
         self._order = sorted(self._order, key=node.__eq__)
 
     def note(self, node: Node, answered: bool) -> None:
-        self._avoid_until[node] = 0.0 if answered else time.monotonic() + AVOID
+        self._failed_at[node] = -math.inf if answered else time.monotonic()

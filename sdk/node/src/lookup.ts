@@ -1,0 +1,31 @@
+import dns from "node:dns";
+import type { LookupFunction } from "node:net";
+
+type Result = Parameters<Parameters<LookupFunction>[2]>;
+
+const MAX_AGE_MS = 30_000; // of a result that no attempt has used
+
+/**
+ * Looks up one endpoint's name, once at a time. A lookup can't be canceled, and occupies one of the few threads of
+ * Node.js. If each attempt had its own, slow ones would pile up, and delay the application's lookups and its exit.
+ */
+export class Lookup {
+  #unused?: Promise<Result>;
+  #endedAt = Infinity; // a time of `performance.now()`
+
+  /** Returns the option `lookup` for one attempt. If that has ended before the result comes, the next one gets it. */
+  forAttempt(hasEnded: () => boolean): LookupFunction {
+    return (hostname, options, callback) => {
+      if (!this.#unused || performance.now() - this.#endedAt > MAX_AGE_MS) {
+        this.#endedAt = Infinity;
+        this.#unused = new Promise((resolve) => dns.lookup(hostname, options, (...result) => resolve(result)));
+        void this.#unused.then(() => (this.#endedAt = performance.now()));
+      }
+      void this.#unused.then((result) => {
+        if (hasEnded()) return;
+        this.#unused = undefined;
+        callback(...result);
+      });
+    };
+  }
+}

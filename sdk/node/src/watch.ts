@@ -1,0 +1,117 @@
+import type { Clock } from "./clock.js";
+import type { Endpoint } from "./endpoint.js";
+
+const PATIENCE_MS = 150; // at least; twice this is about the time after which a cluster replaces a silent leader
+const PROBE_TIMEOUT_MS = 1000;
+
+/** What the client knows about a node. The times are those of the {@link Clock}. */
+class NodeRecord {
+  latencyMs = 0; // a moving average
+  answeredAt = -Infinity; // a call or a probe
+  servedAt = -Infinity; // it answered a call, or said that it is ready
+  leftAt = -Infinity;
+  nextProbeAt = -Infinity;
+  failedAt = -Infinity; // a time of `performance.now()`; a node that didn't answer is avoided until it does
+}
+
+/**
+ * Chooses the endpoint, and tells a silent node from a slow one. It starts with a random endpoint, to spread clients,
+ * and stays while that works.
+ *
+ * If a request waits and its node has said nothing for a while, the client asks that node whether it is ready. After
+ * the same time again, it asks the other nodes. It leaves only if one of them does better, despite that head start. So
+ * it stays if the cluster is electing a leader, if all nodes are far away, or if this process or its network is the
+ * problem.
+ */
+export class Watch {
+  readonly #clock: Clock;
+  readonly #records: Map<Endpoint, NodeRecord>;
+  #current: Endpoint;
+
+  constructor(endpoints: readonly Endpoint[], clock: Clock) {
+    this.#clock = clock;
+    this.#records = new Map(endpoints.map((endpoint) => [endpoint, new NodeRecord()]));
+    this.#current = endpoints[Math.floor(Math.random() * endpoints.length)]!;
+  }
+
+  get current(): Endpoint {
+    return this.#current;
+  }
+
+  /** Reports whether a request from the time `start` should stop waiting. Ask often, because that sends the probes. */
+  shouldLeave(endpoint: Endpoint, start: number): boolean {
+    const record = this.#recordOf(endpoint);
+    const better = start > record.leftAt && this.#findBetter(endpoint, start);
+    if (better) {
+      record.leftAt = this.#clock.now();
+      record.failedAt = performance.now();
+      if (endpoint === this.#current) this.#current = better;
+    }
+    return start <= record.leftAt;
+  }
+
+  /** Takes note of the answer to a request from the time `start`. */
+  answered(endpoint: Endpoint, start: number): void {
+    const record = this.#recordOf(endpoint);
+    const now = this.#clock.now();
+    record.answeredAt = record.servedAt = now;
+    record.failedAt = -Infinity;
+    record.latencyMs += (Math.min(now - start, PROBE_TIMEOUT_MS) - record.latencyMs) / 8;
+  }
+
+  /** Avoids an endpoint that didn't answer. */
+  failed(endpoint: Endpoint): void {
+    this.#recordOf(endpoint).failedAt = performance.now();
+    if (endpoint === this.#current) this.#switch();
+  }
+
+  /** Leaves a node that answers but can't help. Probes show whether the avoided ones are back, so no call has to. */
+  moveOn(): void {
+    this.#switch();
+    for (const [endpoint, { failedAt }] of this.#records) {
+      if (failedAt > -Infinity && endpoint !== this.#current) void this.#probe(endpoint);
+    }
+  }
+
+  /** Switches to the next endpoint that isn't avoided, or else to the one that failed longest ago. */
+  #switch(): void {
+    const endpoints = [...this.#records.keys()];
+    const next = endpoints.indexOf(this.#current) + 1;
+    const inTurn = [...endpoints.slice(next), ...endpoints.slice(0, next)];
+    const failedAt = (endpoint: Endpoint) => this.#recordOf(endpoint).failedAt;
+    this.#current = inTurn.reduce((best, each) => (failedAt(each) < failedAt(best) ? each : best));
+  }
+
+  #findBetter(endpoint: Endpoint, waitingSince: number): Endpoint | undefined {
+    const own = this.#recordOf(endpoint);
+    const now = this.#clock.now();
+    const patienceMs = Math.max(PATIENCE_MS, 2 * own.latencyMs);
+    const quietSince = Math.max(waitingSince, own.servedAt);
+    if (now >= quietSince + patienceMs) void this.#probe(endpoint);
+    const overdueAt = quietSince + 2 * patienceMs;
+    if (now < overdueAt) return undefined;
+    const silent = own.answeredAt <= quietSince; // otherwise it isn't ready, and may be cut off from its cluster
+    for (const [other, record] of this.#records) {
+      if ((silent ? record.answeredAt : record.servedAt) >= overdueAt) return other;
+    }
+    for (const other of this.#records.keys()) void this.#probe(other);
+    return undefined;
+  }
+
+  async #probe(endpoint: Endpoint): Promise<void> {
+    const record = this.#recordOf(endpoint);
+    const start = this.#clock.now();
+    if (start < record.nextProbeAt) return;
+    record.nextProbeAt = Infinity;
+    const ready = await endpoint.isReady(PROBE_TIMEOUT_MS).catch(() => undefined);
+    record.nextProbeAt = start + PATIENCE_MS;
+    if (ready === undefined) return;
+    record.answeredAt = this.#clock.now();
+    record.failedAt = -Infinity;
+    if (ready) record.servedAt = record.answeredAt;
+  }
+
+  #recordOf(endpoint: Endpoint): NodeRecord {
+    return this.#records.get(endpoint)!;
+  }
+}

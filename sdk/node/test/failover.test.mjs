@@ -1,0 +1,139 @@
+// Which node a client uses, and what it waits for. The nodes and the name lookups are fakes in this process, so a slow
+// machine stops the client's clock, too.
+import assert from "node:assert/strict";
+import dns from "node:dns";
+import { createServer } from "node:http";
+import { text } from "node:stream/consumers";
+import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { Client } from "../dist/index.js";
+import { eventually, freeAddress, listen } from "./node.mjs";
+
+const DECISION = { allowed: true, limit: 9, remaining: 8, retry_after_ms: 0, reset_after_ms: 0, source: "store" };
+const REFUSAL = { code: "no-leader", title: "no leader", outcome: "not_applied", retryable: true };
+const FROZEN = { answersCalls: false, answersProbes: false };
+const THAWED = { answersCalls: true, answersProbes: true };
+
+async function fakeNode(t, behavior) {
+  const node = { calls: [], probes: 0, refusals: 0, delayMs: 0, ready: true, ...THAWED, ...behavior };
+  const server = createServer(async (request, response) => {
+    const isProbe = request.url === "/readyz";
+    const body = JSON.parse((await text(request)) || "{}");
+    if (isProbe) node.probes++;
+    else node.calls.push(body);
+    if (node.delayMs) await sleep(node.delayMs);
+    while (!(isProbe ? node.answersProbes : node.answersCalls) && !response.closed) await sleep(5);
+    if (isProbe) response.writeHead(node.ready ? 200 : 503).end();
+    else if (node.refusals-- > 0) response.writeHead(503).end(JSON.stringify(REFUSAL));
+    else response.end(JSON.stringify(body.requests ? { results: body.requests.map(() => DECISION) } : DECISION));
+  });
+  node.url = `http://${await listen(server)}`;
+  t.after(() => server.close().closeAllConnections());
+  return node;
+}
+
+/** Returns a client that starts with the first node. A call has no time for a retry after an attempt has timed out. */
+function connect(t, nodes, options) {
+  t.mock.method(Math, "random", () => 0, { times: 1 });
+  const client = new Client({ endpoints: nodes.map((node) => node.url), timeoutMs: 1000, onError() {}, ...options });
+  t.after(() => client.close());
+  return client;
+}
+
+const fakeNodes = (t, ...behaviors) => Promise.all(behaviors.map((behavior) => fakeNode(t, behavior)));
+const takesOf = (...nodes) => nodes.flatMap((node) => node.calls).flatMap((call) => call.requests ?? []);
+const callCounts = (nodes) => nodes.map((node) => node.calls.length);
+
+for (const ready of [true, false]) {
+  test(`all calls leave a silent node for one that is ${ready ? "ready" : "not ready"}`, async (t) => {
+    const nodes = await fakeNodes(t, FROZEN, { ready }, { ready });
+    const client = connect(t, nodes);
+    const calls = [client.peek("p", "k"), client.refund("p", "k"), client.withPermit("p", "k", {}, () => {})];
+    for (let i = 0; i < 20; i++) { // more batches than may be in flight
+      calls.push(client.take("p", "k"));
+      await sleep(1);
+    }
+    await Promise.all(calls);
+    assert.equal(new Set(takesOf(...nodes).map((take) => take.request_id)).size, 20);
+    assert.equal(takesOf(...nodes.slice(1)).length, 20);
+  });
+}
+
+test("a call leaves a node that is cut off", async (t) => {
+  const nodes = await fakeNodes(t, { answersCalls: false, ready: false }, {});
+  assert.ok((await connect(t, nodes).take("p", "k")).allowed);
+});
+
+test("no call returns to a node until it answers a probe", async (t) => {
+  const [silent, other] = await fakeNodes(t, FROZEN, {});
+  const client = connect(t, [silent, other], { timeoutMs: 20_000 });
+  await client.take("p", "k");
+  const now = performance.now.bind(performance);
+  t.mock.method(performance, "now", () => now() + 3_600_000);
+  other.refusals = 4;
+  await client.take("p", "k");
+  assert.equal(silent.calls.length, 1);
+  Object.assign(silent, THAWED);
+  other.refusals = Infinity;
+  assert.ok((await client.take("p", "k")).allowed);
+});
+
+for (const [trouble, all] of Object.entries({
+  "an election": {},
+  "an election in which no node is ready": { ready: false },
+  "slow answers from all nodes": { delayMs: 400 },
+})) {
+  test(`a call stays with its node despite ${trouble}`, async (t) => {
+    const nodes = await fakeNodes(t, { ...all, answersCalls: false }, all, all);
+    const take = connect(t, nodes).take("p", "k");
+    await eventually(() => assert.ok(nodes[0].probes >= (all.delayMs ? 1 : 3)));
+    nodes[0].answersCalls = true;
+    await take;
+    assert.deepEqual(callCounts(nodes), [1, 0, 0]);
+  });
+}
+
+test("a blocked event loop is no silent node", async (t) => {
+  const nodes = await fakeNodes(t, { answersCalls: false }, {});
+  const take = connect(t, nodes).take("p", "k");
+  await eventually(() => assert.equal(nodes[0].calls.length, 1));
+  nodes[0].answersCalls = true;
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 500);
+  await take;
+  assert.deepEqual([callCounts(nodes), nodes[1].probes], [[1, 0], 0]);
+});
+
+test("calls that are unsafe to repeat wait for their node, and others don't wait with them", async (t) => {
+  const [silent, other] = await fakeNodes(t, FROZEN, {});
+  const client = connect(t, [silent, other]);
+  const unsafe = [client.take("p", "unsafe", { requestId: false }), client.reset("p", "unsafe")];
+  await client.take("p", "safe");
+  Object.assign(silent, THAWED);
+  await Promise.all(unsafe);
+  assert.doesNotMatch(JSON.stringify(other.calls), /"unsafe"/);
+});
+
+test("a single endpoint gets no probes", async (t) => {
+  const node = await fakeNode(t, FROZEN);
+  await assert.rejects(connect(t, [node], { timeoutMs: 500 }).take("p", "k"), { outcome: "unknown" });
+  assert.equal(node.probes, 0);
+});
+
+test("the next node is tried without a pause", async (t) => {
+  const dead = { url: `http://${await freeAddress()}` };
+  const client = connect(t, [...Array(8).fill(dead), await fakeNode(t)]); // eight pauses would take over a second
+  assert.ok((await client.take("p", "k")).allowed);
+});
+
+test("a slow lookup delays no call, is not repeated, and serves a later call", async (t) => {
+  const node = await fakeNode(t);
+  const { mock } = t.mock.method(dns, "lookup", () => {});
+  const named = { url: node.url.replace("127.0.0.1", "node.invalid") };
+  const client = connect(t, [named], { timeoutMs: 200, onUnavailable: "open" });
+  for (let i = 0; i < 2; i++) assert.equal((await client.take("p", "k")).source, "open");
+  assert.equal(mock.callCount(), 1);
+  const [, { all }, finish] = mock.calls[0].arguments;
+  finish(null, all ? [{ address: "127.0.0.1", family: 4 }] : "127.0.0.1", 4);
+  await sleep(1);
+  assert.equal((await client.take("p", "k")).source, "store");
+});

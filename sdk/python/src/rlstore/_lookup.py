@@ -1,0 +1,105 @@
+"""Name lookups that no call has to wait for beyond its deadline.
+
+The system's lookup can't be interrupted, so it gets a thread of its own. An executor would not do: `asyncio.run` and
+the end of the process wait for its threads.
+"""
+
+import _thread
+import contextlib
+import ipaddress
+import math
+import socket
+import sys
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+from ._http import MAX_IDLE, Exchange
+from ._nodes import Node
+
+POLL = 0.002  # seconds between two looks at a lookup; polling works alike for threads, greenlets and tasks
+
+
+class Address(NamedTuple):
+    family: int
+    target: tuple[Any, ...]
+
+    def new_socket(self) -> socket.socket:
+        sock = socket.socket(self.family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
+        sock.setblocking(False)
+        return sock
+
+
+@dataclass(slots=True)
+class _Lookup:
+    node: Node
+    addresses: Sequence[Address] = ()
+    failure: str = "it has no address"
+    ended_at: float = math.inf  # in time.monotonic
+
+    def run(self) -> None:
+        try:
+            # With bytes, Python need not import a codec, which fails at the end of the process.
+            found = socket.getaddrinfo(self.node.host.encode(), self.node.port, 0, socket.SOCK_STREAM)
+            self.addresses = [Address(family, target) for family, _, _, _, target in found]
+        except OSError as error:
+            self.failure = str(error)
+        finally:
+            self.ended_at = time.monotonic()
+
+
+class Lookups:
+    """Runs one lookup per node at a time. If it outlasts its attempt, the next attempt gets the result."""
+
+    def __init__(self) -> None:
+        self._unused: dict[Node, _Lookup] = {}
+        self._timed_out_at: dict[Address, float] = {}
+
+    def start(self, exchange: Exchange) -> Callable[[], list[Address] | None]:
+        """Return a function to poll. It returns the addresses, best first, or None while the lookup runs."""
+        node = exchange.node
+        if literal := _literal(node):
+            return lambda: [literal]
+        lookup = self._unused.get(node)
+        if lookup is None or time.monotonic() - lookup.ended_at > MAX_IDLE:
+            lookup = _Lookup(node)
+            if not start_thread(lookup.run):
+                began = time.monotonic()
+                lookup.run()
+                exchange.clock.now += time.monotonic() - began  # or the call would wait for many such lookups
+            self._unused[node] = lookup
+        return lambda: self._poll(lookup, exchange)
+
+    def _poll(self, lookup: _Lookup, exchange: Exchange) -> list[Address] | None:
+        exchange.check_time()
+        if lookup.ended_at == math.inf:
+            return None
+        if self._unused.get(lookup.node) is lookup:
+            self._unused.pop(lookup.node, None)
+        if not lookup.addresses:
+            raise OSError(f"cannot look up {lookup.node.host}: {lookup.failure}")
+        return sorted(lookup.addresses, key=lambda address: self._timed_out_at.get(address, -math.inf))
+
+    def timed_out(self, address: Address) -> None:
+        """Let the next attempt start with another address."""
+        self._timed_out_at[address] = time.monotonic()
+
+
+def _literal(node: Node) -> Address | None:
+    with contextlib.suppress(ValueError):
+        family = socket.AF_INET if ipaddress.ip_address(node.host).version == 4 else socket.AF_INET6
+        if "%" not in node.host:  # only a lookup knows the number of a zone
+            return Address(family, (node.host, node.port))
+    return None
+
+
+def start_thread(work: Callable[[], None]) -> bool:
+    """Start a thread that the process doesn't wait for, or under gevent a greenlet. Return whether that worked."""
+    if sys.is_finalizing():
+        return False
+    try:
+        _thread.start_new_thread(work, ())  # unlike Thread.start, it neither waits nor takes a lock
+    except RuntimeError:
+        return False
+    return True

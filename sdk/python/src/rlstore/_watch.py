@@ -1,0 +1,91 @@
+"""Tells a silent node from a slow one, without I/O. Threads need no lock: a race costs one probe at most.
+
+If a request waits and its node has said nothing for a while, the client asks that node whether it is ready. After the
+same time again, it asks the other nodes. It leaves only if one of them does better, despite that head start. So it
+stays if the cluster is electing a leader, if all nodes are far away, or if this process or its network is the problem.
+"""
+
+import math
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from ._clock import Clock
+from ._http import Exchange
+from ._nodes import Config, Node, Nodes
+
+PATIENCE = 0.15  # seconds, at least; twice this is about the time after which a cluster replaces a silent leader
+PROBE_TIMEOUT = 1.0  # seconds
+
+
+@dataclass(slots=True)
+class _Record:
+    """What the client knows about a node. The times are those of the clock."""
+
+    latency: float = 0.0  # a moving average
+    answered_at: float = -math.inf  # a call or a probe
+    served_at: float = -math.inf  # it answered a call, or said that it is ready
+    left_at: float = -math.inf
+    next_probe_at: float = -math.inf
+
+
+class Watch:
+    def __init__(self, config: Config, nodes: Nodes, clock: Clock, send: Callable[[Exchange], None]) -> None:
+        """`send` sends a probe in the background, and then calls `probed`."""
+        self._config, self._nodes, self._clock, self._send = config, nodes, clock, send
+        self._records = {node: _Record() for node in config.nodes}
+
+    def should_leave(self, exchange: Exchange) -> bool:
+        """Return whether to stop waiting for the node. An exchange asks once per tick, which sends the probes."""
+        if len(self._records) == 1:
+            return False
+        record = self._records[exchange.node]
+        if exchange.start > record.left_at and (better := self._find_better(exchange.node, exchange.start)):
+            record.left_at = self._clock.now
+            self._nodes.note(exchange.node, answered=False)
+            self._nodes.promote(better)
+        return exchange.start <= record.left_at
+
+    def _find_better(self, node: Node, waiting_since: float) -> Node | None:
+        own, now = self._records[node], self._clock.now
+        patience = max(PATIENCE, 2 * own.latency)
+        quiet_since = max(waiting_since, own.served_at)
+        if now >= quiet_since + patience:
+            self._probe(node)
+        overdue_at = quiet_since + 2 * patience
+        if now < overdue_at:
+            return None
+        silent = own.answered_at <= quiet_since  # otherwise it isn't ready, and may be cut off from its cluster
+        for other, record in self._records.items():
+            if (record.answered_at if silent else record.served_at) >= overdue_at:
+                return other
+        for other in self._records:
+            self._probe(other)
+        return None
+
+    def ended(self, exchange: Exchange) -> None:
+        """Take note of the end of an attempt."""
+        self._nodes.note(exchange.node, answered=exchange.done)
+        if exchange.done:
+            record, now = self._records[exchange.node], self._clock.now
+            record.answered_at = record.served_at = now
+            record.latency += (min(now - exchange.start, PROBE_TIMEOUT) - record.latency) / 8
+
+    def probe_avoided(self) -> None:
+        """Find out whether the avoided nodes are back, without making a call wait for them."""
+        for node in self._nodes.avoided():
+            self._probe(node)
+
+    def _probe(self, node: Node) -> None:
+        record, now = self._records[node], self._clock.now
+        if now >= record.next_probe_at:
+            record.next_probe_at = end = now + PROBE_TIMEOUT
+            self._send(Exchange(self._config, node, "GET", "/readyz", {}, {}, self._clock, end))
+
+    def probed(self, probe: Exchange) -> None:
+        record = self._records[probe.node]
+        record.next_probe_at = probe.start + PATIENCE
+        if probe.status == 200:
+            record.served_at = self._clock.now
+        if probe.done:
+            record.answered_at = self._clock.now
+            self._nodes.note(probe.node, answered=True)

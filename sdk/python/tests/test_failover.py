@@ -1,0 +1,246 @@
+"""Which node a client uses, and what it waits for. The nodes and the name lookups are fakes in this process."""
+
+import asyncio
+import contextlib
+import json
+import os
+import socket
+import subprocess
+import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+import pytest
+from conftest import eventually
+
+import rlstore
+from rlstore._nodes import chance
+
+STATE = {"limit": 9, "remaining": 8, "retry_after_ms": 0, "reset_after_ms": 0, "source": "store"}
+DECISION = {**STATE, "allowed": True, "shadowed": False, "duplicate": False}
+REFUSAL = {"code": "no-leader", "title": "no leader", "outcome": "not_applied", "retryable": True}
+
+
+class FakeNode(ThreadingHTTPServer):
+    request_queue_size = 128
+
+    def __init__(self):
+        super().__init__(("127.0.0.1", 0), Handler)
+        self.url = f"http://127.0.0.1:{self.server_port}"
+        self.calls, self.probes, self.refusals = [], 0, 0
+        self.answers_calls, self.answers_probes, self.ready = True, True, True
+
+    def freeze(self):
+        self.answers_calls = self.answers_probes = False
+
+    def thaw(self):
+        self.answers_calls = self.answers_probes = True
+
+    def handle_error(self, *_):
+        pass  # the client has left
+
+
+class Handler(BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+
+    def do_GET(self):
+        self.server.probes += 1
+        eventually(lambda: self.server.answers_probes)
+        self.answer(200 if self.server.ready else 503, "")
+
+    def do_POST(self):
+        node, body = self.server, json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        node.calls.append(body)
+        eventually(lambda: node.answers_calls)
+        if node.refusals:
+            node.refusals -= 1
+            self.answer(503, REFUSAL)
+        else:
+            self.answer(200, {"results": [DECISION] * len(body["requests"])} if "requests" in body else DECISION)
+
+    def answer(self, status, doc):
+        text = json.dumps(doc)
+        self.wfile.write(f"HTTP/1.1 {status} -\r\nContent-Length: {len(text)}\r\n\r\n{text}".encode())
+
+
+@pytest.fixture
+def nodes(monkeypatch):
+    """Return three nodes. A client starts with the first, and its attempts don't time out."""
+    monkeypatch.setattr(chance, "sample", lambda nodes, _: list(nodes))
+    monkeypatch.setattr("rlstore._core.ATTEMPT", 1000)
+    nodes = [FakeNode() for _ in range(3)]
+    for node in nodes:
+        threading.Thread(target=node.serve_forever, args=(0.01,)).start()
+    yield nodes
+    for node in nodes:
+        node.thaw()
+        node.shutdown()
+        node.server_close()
+
+
+@pytest.fixture(params=["sync", "async"])
+def connect(request):
+    """Return a function that creates a client, and returns a function that starts one of its calls."""
+    with contextlib.ExitStack() as stack:
+
+        def sync(urls, **options):
+            client = stack.enter_context(rlstore.Client(urls, **{"timeout": 20, **options}))
+            pool = stack.enter_context(ThreadPoolExecutor(20))
+            return lambda method: pool.submit(getattr(client, method), "p", "k")
+
+        def in_loop(urls, **options):
+            client, loop = rlstore.AsyncClient(urls, **{"timeout": 20, **options}), asyncio.new_event_loop()
+            thread = threading.Thread(target=loop.run_forever)
+            thread.start()
+            stack.callback(loop.close)
+            stack.callback(thread.join)
+            stack.callback(loop.call_soon_threadsafe, loop.stop)
+            stack.callback(lambda: asyncio.run_coroutine_threadsafe(client.close(), loop).result())
+            return lambda method: asyncio.run_coroutine_threadsafe(getattr(client, method)("p", "k"), loop)
+
+        yield sync if request.param == "sync" else in_loop
+
+
+def urls(nodes):
+    return [node.url for node in nodes]
+
+
+def request_ids(*nodes):
+    return {take["request_id"] for node in nodes for call in node.calls for take in call.get("requests", ())}
+
+
+@pytest.mark.parametrize("others_are_ready", [True, False])
+def test_all_calls_leave_a_silent_node(nodes, connect, others_are_ready):
+    start = connect(urls(nodes))
+    nodes[0].freeze()
+    nodes[1].ready = nodes[2].ready = others_are_ready
+    calls = [start(method) for method in ["take", "peek"] * 10]
+    assert {call.result().remaining for call in calls} == {8}
+    assert request_ids(nodes[0]) <= request_ids(*nodes[1:])
+    assert len(request_ids(*nodes)) == 10
+
+
+def test_a_call_leaves_a_node_that_is_cut_off(nodes, connect):
+    nodes[0].answers_calls = nodes[0].ready = False
+    assert connect(urls(nodes))("take").result().allowed
+
+
+def test_no_call_returns_to_a_node_until_it_answers_a_probe(nodes, connect):
+    silent, other, _ = nodes
+    start = connect([silent.url, other.url])
+    silent.freeze()
+    start("take").result()
+    other.refusals = 4
+    start("take").result()
+    assert len(silent.calls) <= 1
+    silent.thaw()
+    other.refusals = 1000
+    assert start("take").result().allowed
+
+
+@pytest.mark.parametrize("trouble", ["an election", "no node is ready", "all nodes are silent"])
+def test_a_call_stays_if_no_node_does_better(nodes, connect, monkeypatch, trouble):
+    first, *others = nodes
+    first.answers_calls = False
+    for node in nodes:
+        node.ready, node.answers_probes = trouble != "no node is ready", trouble != "all nodes are silent"
+    for node in others:  # or a starved machine could let them win
+        node.answers_probes &= trouble != "an election"
+    if trouble == "no node is ready":
+        monkeypatch.setattr("rlstore._watch.PATIENCE", 0.5)
+    take = connect(urls(nodes))("take")
+    eventually(lambda: first.probes >= 3)
+    first.answers_calls = True
+    assert take.result().allowed
+    assert [len(node.calls) for node in nodes] == [1, 0, 0]
+
+
+def test_a_call_that_is_unsafe_to_repeat_waits_for_its_node(nodes, connect):
+    start = connect(urls(nodes))
+    nodes[0].freeze()
+    unblock = start("unblock")
+    eventually(lambda: nodes[0].calls)
+    start("take").result()
+    nodes[0].thaw()
+    unblock.result()
+    assert [call for node in nodes[1:] for call in node.calls if "requests" not in call] == []
+
+
+def test_a_single_endpoint_gets_no_probes(nodes, connect):
+    nodes[0].freeze()
+    with pytest.raises(rlstore.OutcomeUnknownError):
+        connect(nodes[0].url, timeout=0.5)("take").result()
+    assert nodes[0].probes == 0
+
+
+def test_the_next_node_is_tried_without_a_pause(nodes, connect, nowhere, monkeypatch):
+    monkeypatch.setattr(chance, "uniform", lambda *_: 1e6)  # any pause would outlast the call
+    assert connect([nowhere, nodes[0].url])("take").result().allowed
+
+
+def resolve_to(monkeypatch, *addresses, before=lambda: None):
+    def getaddrinfo(*_):
+        before()
+        return [(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP, "", address) for address in addresses]
+
+    monkeypatch.setattr(socket, "getaddrinfo", getaddrinfo)
+
+
+def test_a_slow_lookup_delays_no_call_and_serves_a_later_one(nodes, connect, monkeypatch):
+    lookups, finish = [], threading.Semaphore(0)
+    resolve_to(monkeypatch, nodes[0].server_address, before=lambda: (lookups.append(1), finish.acquire()))
+    start = connect("http://node.invalid", timeout=0.3, on_unavailable="open")
+    assert [start("take").result().source for _ in range(2)] == ["open", "open"]
+    eventually(lambda: lookups)
+    assert len(lookups) == 1
+    finish.release()
+    eventually(lambda: start("take").result() and nodes[0].calls)
+
+
+def test_a_silent_address_does_not_hide_the_next(nodes, connect, nowhere, monkeypatch):
+    with socket.create_server(("127.0.0.1", 0), backlog=0) as full, socket.create_connection(full.getsockname()):
+        refusing = ("127.0.0.1", int(nowhere.rpartition(":")[2]))
+        resolve_to(monkeypatch, refusing, full.getsockname(), nodes[0].server_address)
+        monkeypatch.setattr("rlstore._core.ATTEMPT", 0.3)
+        assert connect("http://node.invalid")("take").result().allowed
+
+
+def test_a_silent_handshake_ends_with_the_call(connect):
+    with socket.create_server(("127.0.0.1", 0)) as silent, pytest.raises(rlstore.NotAppliedError, match="unavailable"):
+        connect(f"https://127.0.0.1:{silent.getsockname()[1]}", timeout=0.3)("take").result()
+
+
+HANGING_LOOKUPS = """
+import asyncio, socket, time, rlstore
+socket.getaddrinfo = lambda *_: time.sleep(1000)
+options = dict(endpoints="http://a.invalid,http://b.invalid", timeout=0.5, on_unavailable="open")
+def take():
+    print(rlstore.Client(**options).take("p", "k").source)
+async def take_async():
+    async with rlstore.AsyncClient(**options) as client:
+        print((await client.take("p", "k")).source)
+"""
+SCRIPTS = {
+    "threads": HANGING_LOOKUPS + "take()",
+    "asyncio": HANGING_LOOKUPS + "asyncio.run(take_async())",
+    "gevent": "from gevent import monkey; monkey.patch_all()" + HANGING_LOOKUPS + "take()",
+    "a finalizer, which can start no thread": HANGING_LOOKUPS
+    + """
+class Last:
+    def __del__(self, take=rlstore.Client(**options).take):
+        print(take("p", "k").source, flush=True)
+last = Last()
+# A second lookup would hang. The function has its own globals, or it would keep `last` alive.
+names = {"sleep": time.sleep, "seconds": iter([0.6, 1000])}
+socket.getaddrinfo = eval("lambda *_: sleep(next(seconds)) or []", names)
+""",
+}
+
+
+@pytest.mark.parametrize("name", SCRIPTS)
+def test_lookups_hold_up_neither_a_call_nor_the_exit(name):
+    env = {**os.environ, "PYTHONPATH": str(Path(rlstore.__file__).parents[1])}
+    script = subprocess.run([sys.executable, "-c", SCRIPTS[name]], env=env, timeout=60, stdout=subprocess.PIPE)
+    assert (script.returncode, script.stdout) == (0, b"open\n")
