@@ -62,6 +62,9 @@ var (
 func testPage(t *testing.T, file string, retries int) {
 	testutil.NeedProgram(t, "bash")
 	page := testutil.ReadFile(t, file)
+	if strings.Contains(page, "curl -s ") { // later commands depend on these requests, so they can't be left out
+		testutil.NeedProgram(t, "curl")
+	}
 	// The pages use ports 8101 and up, 9101 and up, 8080 and 8090.
 	http, raft := fmt.Sprint(freePorts(t)/10), fmt.Sprint(freePorts(t)/10)
 	script := fmt.Sprintf(`

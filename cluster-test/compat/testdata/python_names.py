@@ -24,8 +24,8 @@ def show(path: str, value: object) -> None:
                 print(path, parameter.name, "with a default")
 
 
-# The library "limits" may be missing, and only provides base classes.
-for module_name in ("limits", "limits.errors", "limits.storage", "limits.storage.base"):
+# Mocks replace the libraries that any version imports, so a bare Python will do. No public name comes from them.
+for module_name in ("h11", "httpx", "limits", "limits.errors", "limits.storage", "limits.storage.base"):
     sys.modules[module_name] = MagicMock(Storage=type("Storage", (), {}))
 sys.path.insert(0, sys.argv[1])
 package = importlib.import_module("rlstore")
