@@ -17,7 +17,10 @@ import (
 	"github.com/rlstore/rlstore/snapshot"
 )
 
-var recordFormat = flag.Bool("record-format", false, "record the logs that are missing from testdata")
+var recordFormat = flag.Bool("record-format", false, "record the missing logs of a format that is not released")
+
+// releasedFormat is the newest format of the latest release.
+const releasedFormat = 4
 
 // The records of a recorded log.
 const (
@@ -26,8 +29,9 @@ const (
 	recordedSnapshot = 3 // after the previous entry
 )
 
-// recordedLogs lists the files in testdata. Never re-record a file of a released format. fill is used only to create a missing file; it has
-// changed over time, so it would not reproduce the older ones.
+// recordedLogs lists the files in testdata. A name has the format that the log ends in, and format is the one it
+// starts in. fill is used only to create a missing file; it has changed over time, so it would not reproduce the
+// older ones.
 var recordedLogs = map[string]struct {
 	format uint8
 	fill   func(*recorder)
@@ -182,6 +186,12 @@ func (r *recorder) add(entries ...[]byte) {
 func (r *recorder) addSnapshot() { r.out.Record(recordedSnapshot, takeSnapshot(r.t, r.m)) }
 
 func recordLog(t *testing.T, path string, format uint8, fill func(*recorder)) {
+	var last uint8
+	must(fmt.Sscanf(path, "testdata/format%d", &last))
+	if last <= releasedFormat {
+		t.Fatalf("cannot record %s: format %d is released, so it must not change. "+
+			"Restore the file from git, and add a new format.", path, last)
+	}
 	var file bytes.Buffer
 	r := &recorder{&rig{t: t, m: New(testShard, Options{})}, snapshot.NewWriter(&file, snapshot.Header{})}
 	r.apply(ownAllSlots(format))
