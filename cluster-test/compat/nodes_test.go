@@ -71,9 +71,13 @@ func (v *version) program(t *testing.T) string {
 	defer v.mu.Unlock()
 	path := filepath.Join(current.bin, "program-"+v.commit)
 	createOnce(t, path, func(file string) {
-		source, err := filepath.Abs("testdata/program/main.go")
+		dir, err := filepath.Abs("testdata/program")
 		testutil.Must(t, err)
-		mustRun(t, v.src, "go", "build", "-o", file, source) // the directory decides which module it imports from
+		args := []string{"build", "-o", file, filepath.Join(dir, "main.go")}
+		if v.atLeast("0.4.0") {
+			args = append(args, filepath.Join(dir, "credits.go"))
+		}
+		mustRun(t, v.src, "go", args...) // the directory decides which module it imports from
 	})
 	return path
 }

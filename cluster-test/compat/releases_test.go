@@ -22,11 +22,17 @@ import (
 var releases = []*version{
 	{name: "0.2.0", commit: "df9c0af42894400ec9eae39b3a5295a84fd231f9"},
 	{name: "0.3.0", commit: "b77a1fec83ae6407fca0a962ecee6fa57ca8523f"},
+	{name: "0.4.0", commit: "7747fb1d135ba83a182af95dd254f767ec55ebfc"},
 }
 
 // releasesFrom returns the named release and the later ones, for tests of what the earlier ones lack.
 func releasesFrom(name string) []*version {
 	return releases[slices.IndexFunc(releases, func(v *version) bool { return v.name == name }):]
+}
+
+// atLeast reports whether v is the named release, a later one, or the working tree.
+func (v *version) atLeast(name string) bool {
+	return v == current || slices.Contains(releasesFrom(name), v)
 }
 
 // current is the working tree. TestMain sets its directories.

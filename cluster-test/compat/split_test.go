@@ -3,7 +3,6 @@ package compat
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -23,7 +22,7 @@ func TestTheClientsOfEachReleaseAreChargedOnceAcrossSplits(t *testing.T) {
 		nodes := startCluster(t, current, 3, "--shards=1")
 		c := newClient(t, nodes.URLs())
 		l := startLoad(t, program, c, nodes)
-		if slices.Contains(releasesFrom("0.3.0"), old) {
+		if old.atLeast("0.3.0") {
 			defer startEdgeLoad(t, old, c, nodes)()
 		}
 		l.await(t)
@@ -35,20 +34,29 @@ func TestTheClientsOfEachReleaseAreChargedOnceAcrossSplits(t *testing.T) {
 		batch, outcomes := startProgram(t, program, "batch", proxy.URL, nodes[0].URL())
 		testutil.Eventually(t, "a reply is lost", proxy.HasLost)
 
-		testutil.Eventually(t, "there are four shards", func() bool {
-			s, err := c.Split(t.Context(), api.SplitRequest{To: 4})
-			testutil.Must(t, err)
-			return s.PendingSplits == 0
-		})
+		split(t, c, 4)
 		proxy.Heal()
 		l.await(t)
 		l.finish(t)
 
-		// These clients don't repeat a batch once they see that its keys have moved.
 		testutil.Must(t, batch.Err())
-		testutil.Equal(t, "takes whose lost reply is reported as allowed or unknown",
-			strings.Count(outcomes.Since(0), "=true"), loadKeys)
+		outcome := "allowed=true"
+		if !old.atLeast("0.4.0") {
+			outcome = "=true" // or unknown: these clients don't repeat a batch once they see that its keys have moved
+		}
+		testutil.Equal(t, "takes with a lost reply that report "+outcome,
+			strings.Count(outcomes.Since(0), outcome), loadKeys)
 		testutil.Equal(t, "their charges", charges(t, c, "batch"), [loadKeys]int64{1, 1, 1, 1, 1, 1, 1, 1})
+	})
+}
+
+// split returns when the cluster has that many shards.
+func split(t *testing.T, c *client.Client, shards int) {
+	t.Helper()
+	testutil.Eventually(t, "the split has ended", func() bool {
+		s, err := c.Split(t.Context(), api.SplitRequest{To: shards})
+		testutil.Must(t, err)
+		return s.PendingSplits == 0
 	})
 }
 

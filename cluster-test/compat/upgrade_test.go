@@ -2,7 +2,6 @@ package compat
 
 import (
 	"fmt"
-	"slices"
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
@@ -15,7 +14,10 @@ func TestAProgramBuiltWithTheClientOfEachReleaseWorks(t *testing.T) {
 		program := old.program(t)
 		nodes := startCluster(t, current, 3)
 		mustRun(t, "", program, "features", nodes[0].URL())
-		checkBills(t, program, nodes[0])
+		checkBills(t, old, program, nodes[0])
+		if old.atLeast("0.4.0") {
+			mustRun(t, "", program, "credits", nodes[0].URL())
+		}
 	})
 }
 
@@ -24,18 +26,24 @@ func TestAProgramBuiltWithThisClientWorksWithEachRelease(t *testing.T) {
 		program := current.program(t)
 		n := startCluster(t, old, 1)[0]
 		mustRun(t, "", program, "features", n.URL())
-		if slices.Contains(releasesFrom("0.3.0"), old) {
-			checkBills(t, program, n)
+		if old.atLeast("0.3.0") {
+			checkBills(t, old, program, n)
+		}
+		if old.atLeast("0.4.0") {
+			mustRun(t, "", program, "credits", n.URL())
 		}
 	})
 }
 
 // checkBills checks the usage that the program causes with leases, refunds and overdraws. Its client or the
-// node is from a release, so an overdraw counts only as far as it is charged.
-func checkBills(t *testing.T, program string, n *process.Node) {
+// node is from the release old.
+func checkBills(t *testing.T, old *version, program string, n *process.Node) {
 	c := newClient(t, []string{n.URL()})
 	bills := map[string]string{
-		"strict": "map[overdrawn:1000 refunded:70 reserved:20]", "leased": "map[busy:300]", "soft": "map[busy:300]",
+		"strict": "map[overdrawn:1300 refunded:70 reserved:20]", "leased": "map[busy:300]", "soft": "map[busy:300]",
+	}
+	if !old.atLeast("0.4.0") { // an overdraw counts only as far as it is charged
+		bills["strict"] = "map[overdrawn:1000 refunded:70 reserved:20]"
 	}
 	for mode := range bills {
 		doc := "limits: [{algorithm: fixed_window, rate: 1000, per: 8736h, keep: 1}]\nmode: " + mode
@@ -68,6 +76,9 @@ func TestEachReleaseUpgradesAndRollsBackUnderLoadWithExactCounts(t *testing.T) {
 				t.Logf("restarting %s as %s", n.ID, v.name)
 				restartAs(t, n, v)
 				l.await(t)
+				if old.atLeast("0.4.0") {
+					mustRun(t, "", program, "credits", n.URL())
+				}
 			}
 		}
 		finalize(t, c)

@@ -47,8 +47,10 @@ func TestTheBillsOfEachReleaseCarryOverWhole(t *testing.T) {
 		t.Run("upgrade", func(t *testing.T) {
 			restartAs(t, n, current)
 			wantSame(t, n, "after the upgrade")
-			checkSupportWaitsForFinalizing(t, n)
-			wantSame(t, n, "after the refusals")
+			if !old.atLeast("0.4.0") {
+				checkSupportWaitsForFinalizing(t, n)
+				wantSame(t, n, "after the refusals")
+			}
 			finalize(t, newClient(t, []string{n.URL()}, client.WithToken(rootToken)))
 			wantSame(t, n, "after finalizing")
 			restartAs(t, n, current)

@@ -1,10 +1,11 @@
 // This program stands for those that users have built with the Go client. The tests build it against this version and
-// each release, so it can only use what the oldest one offers.
+// each release, so this file can only use what the oldest one offers.
 //
 //	program features URL...   uses each kind of request, and fails if an answer is wrong
 //	program bills URL...      charges the policies billed-strict, billed-leased and billed-soft
 //	program load URL...       charges keys until SIGTERM, then prints their charges as JSON
 //	program batch PROXY URL   charges the same keys of "batch" once, through a proxy, and prints each outcome
+//	program credits URL...    is like features, for what 0.4.0 adds; see credits.go
 package main
 
 import (
@@ -30,6 +31,9 @@ const timeout = time.Minute
 
 var ctx = context.Background()
 
+// commands gets more entries from the files that only later releases can compile.
+var commands = map[string]func(*client.Client){"load": load, "bills": bills}
+
 func main() {
 	log.SetFlags(0)
 	if os.Args[1] == "batch" {
@@ -39,12 +43,8 @@ func main() {
 	connect := func() *client.Client { return must(client.New(os.Args[2:], client.WithTimeout(timeout))) }
 	c := connect()
 	defer c.Close()
-	switch os.Args[1] {
-	case "load":
-		load(c)
-		return
-	case "bills":
-		bills(c)
+	if os.Args[1] != "features" {
+		commands[os.Args[1]](c)
 		return
 	}
 	// No token comes back while the program runs.
