@@ -62,9 +62,6 @@ var (
 func testPage(t *testing.T, file string, retries int) {
 	testutil.NeedProgram(t, "bash")
 	page := testutil.ReadFile(t, file)
-	if strings.Contains(page, "curl -s ") { // later commands depend on these requests, so they can't be left out
-		testutil.NeedProgram(t, "curl")
-	}
 	// The pages use ports 8101 and up, 9101 and up, 8080 and 8090.
 	http, raft := fmt.Sprint(freePorts(t)/10), fmt.Sprint(freePorts(t)/10)
 	script := fmt.Sprintf(`
@@ -91,6 +88,9 @@ start_dev() {
 	}
 
 	body, commands := pageScript(t, page)
+	if strings.Contains(body, "curl ") { // later commands depend on these requests, so they can't be left out
+		testutil.NeedProgram(t, "curl")
+	}
 	ports := strings.NewReplacer(":810", ":"+http, ":910", ":"+raft, ":8080", ":"+http+"9", ":8090", ":"+http+"8")
 	script = ports.Replace(script + body)
 
