@@ -19,6 +19,8 @@ type Leader struct {
 
 	// LeaderlessFor is how long the shard has had no leader, as far as this node knows.
 	LeaderlessFor time.Duration
+	// Next ends when this node learns that a new leader is serving. If it is nil, there never will be one.
+	Next context.Context
 }
 
 // Shards sends operations to the shards. It is safe for concurrent use. Its errors are problems.
@@ -85,20 +87,31 @@ func (p *Proposal) await(ctx context.Context, shard uint32) ([]byte, *api.Proble
 	select {
 	case <-p.done:
 	case <-ctx.Done():
-		if p.Claim() {
-			return nil, tryLater(api.Overloaded, "the deadline passed while the batch was waiting for shard %d", shard)
-		}
-		select {
-		case <-p.done: // the answer came at the last moment
-		default:
-			return nil, api.NewProblem(api.OutcomeUnknown,
-				"the deadline passed while shard %d was committing the batch", shard)
+		if problem := p.giveUp(shard, context.Cause(ctx) == errNewLeader); problem != nil {
+			return nil, problem
 		}
 	}
 	if p.err != nil {
 		return nil, problemFromShard(p.err)
 	}
 	return p.reply, nil
+}
+
+// giveUp returns the problem of a proposal whose caller stops waiting, or nil if the answer came at the last moment.
+func (p *Proposal) giveUp(shard uint32, hasNewLeader bool) *api.Problem {
+	wasQueued := p.Claim()
+	switch {
+	case wasQueued && hasNewLeader:
+		return api.NewProblem(api.NotLeader, "shard %d has a new leader", shard)
+	case wasQueued:
+		return tryLater(api.Overloaded, "the deadline passed while the batch was waiting for shard %d", shard)
+	case len(p.done) > 0:
+		<-p.done
+		return nil
+	case hasNewLeader:
+		return api.NewProblem(api.OutcomeUnknown, "shard %d got a new leader while it was committing the batch", shard)
+	}
+	return api.NewProblem(api.OutcomeUnknown, "the deadline passed while shard %d was committing the batch", shard)
 }
 
 // NotLeaderForKey returns the error for a key whose shard this node doesn't lead. Unlike a result in a reply, it

@@ -1,12 +1,7 @@
 package raftnode
 
 import (
-	"fmt"
-	"log/slog"
 	"net"
-	"os"
-	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
@@ -17,32 +12,6 @@ import (
 	"github.com/rlstore/rlstore/raftnode/mesh"
 	"github.com/rlstore/rlstore/raftnode/peers"
 )
-
-func TestFollowersElectSoonerIfTheLeadersProcessHasEnded(t *testing.T) {
-	t.Parallel()
-	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
-	testutil.Must(t, err)
-	defer log.Close()
-	c := startCluster(t, 3, slowElections, func(cfg *Config) { cfg.Logger = slog.New(slog.NewTextHandler(log, nil)) })
-	gone := c.awaitPreferredLeader(1).self.ID
-	testutil.Must(t, c.nodes[1].port.Close()) // like a kill, this closes the port and all connections at once
-	followers := []int{0, 2}
-	for _, i := range followers {
-		testutil.Eventually(t, "a follower halves its timeouts", func() bool {
-			return hasTimeouts(c.nodes[i].groups.All()[1], slowTimeout/2)
-		})
-		c.nodes[i].onDisconnect(t.Context(), string(gone)) // another connection
-	}
-	c.close(1)
-	c.mustTake(1)
-	for _, i := range followers {
-		c.awaitGroups(i, "the normal timeouts are back", func(g *group.Group) bool {
-			return g.Replica.Leader() != "" && g.Replica.Leader() != gone && hasTimeouts(g, slowTimeout)
-		})
-		line := fmt.Sprintf(`process has exited" node=n%d shard=1`, i+1)
-		testutil.Equal(t, "how often the log says "+line, strings.Count(testutil.ReadFile(t, log.Name()), line), 1)
-	}
-}
 
 func TestAPeerCountsAsDeadOnlyIfItsPortIsClosed(t *testing.T) {
 	t.Parallel()

@@ -1,7 +1,6 @@
 package raftnode
 
 import (
-	"context"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -42,11 +41,8 @@ func TestALeaderThatRemovesItselfStandsAside(t *testing.T) {
 		return n.groups.Leader(1).MemberID == string(next.self.ID)
 	})
 	c.awaitGroups(at, "it asks for no votes", func(g *group.Group) bool { return hasTimeouts(g, replica.NoTimeout) })
-	ended, end := context.WithCancel(t.Context())
-	end()
-	g := n.groups.All()[1]
-	if g.Replica.ElectSooner(ended, g.Replica.Leader()); !hasTimeouts(g, replica.NoTimeout) {
-		t.Error("after a failover, the removed node has election timeouts again")
+	if n.groups.All()[1].Replica.Campaign(t.Context(), replica.LeaderSilent) {
+		t.Error("the removed node stands for election")
 	}
 }
 

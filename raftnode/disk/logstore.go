@@ -32,8 +32,9 @@ type LogStore struct {
 	Log                 // a [cachedLog]
 	watchdog   watchdog // runs all writes to the log
 	opts       LogStoreOptions
-	appended   atomic.Uint64 // see AppendedBytes
-	stopSyncs  func()        // ends the periodic syncs, and waits for one in progress
+	appended   atomic.Uint64             // see AppendedBytes
+	appending  atomic.Pointer[time.Time] // see AppendingSince
+	stopSyncs  func()                    // ends the periodic syncs, and waits for one in progress
 }
 
 // LogStoreOptions configure a [LogStore]. Only OnFatal is required. No callback may call the store.
@@ -174,6 +175,8 @@ func (s *LogStore) StoreLogs(logs []*raft.Log) error {
 // append writes entries to the disk, for the queue.
 func (s *LogStore) append(logs []*raft.Log) error {
 	start := time.Now()
+	s.appending.Store(&start)
+	defer s.appending.Store(nil)
 	if err := s.watchdog.write("append to", func() error { return s.Log.StoreLogs(logs) }); err != nil {
 		return err
 	}
@@ -190,6 +193,14 @@ func (s *LogStore) append(logs []*raft.Log) error {
 		s.opts.OnStore(logs, took)
 	}
 	return nil
+}
+
+// AppendingSince returns when the write of entries began that is in progress, or zero if there is none.
+func (s *LogStore) AppendingSince() time.Time {
+	if since := s.appending.Load(); since != nil {
+		return *since
+	}
+	return time.Time{}
 }
 
 // DeleteRange first flushes the pending entries, because they may be in the range. Raft deletes from the start

@@ -13,7 +13,8 @@ import (
 func (gs *Groups) BalanceLeaders(ctx context.Context) {
 	for _, g := range gs.All() {
 		target := g.preferredLeader()
-		if !g.Serving() || g.isPinned() || g.isForking() || target == "" || target == g.self || !g.peers.IsCaughtUp(target, g.ID) {
+		mayMove := g.Serving() && !g.isPinned() && !g.isForking()
+		if !mayMove || !g.keepsUp(target) {
 			continue
 		}
 		err := g.Replica.TransferTo(ctx, target)
@@ -27,6 +28,13 @@ func (gs *Groups) BalanceLeaders(ctx context.Context) {
 		}
 		return
 	}
+}
+
+// keepsUp reports whether another node has caught up with g, and its disk has not been stuck lately.
+func (g *Group) keepsUp(id member.ID) bool {
+	status, _ := g.peers.Status(id)
+	r, _ := status.Replica(g.ID)
+	return g.peers.IsCaughtUp(id, g.ID) && !r.SlowDisk
 }
 
 // preferredLeader returns the node that the placement names, if it can lead. Otherwise, it chooses among the voters

@@ -1,6 +1,7 @@
 package group
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -60,10 +61,12 @@ func (c *Catalog) FirstEntry(stamp uint64) ([]byte, error) {
 
 // Serve accepts changes, and removes what has expired.
 func (c *Catalog) Serve(ctx context.Context) {
+	term := c.Replica.Term()
 	c.beginServing()
 	defer c.endServing()
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
+	tasks.Go(func() { c.peers.AnnounceLeadership(ctx, c.ID, term) })
 	tasks.Go(func() { c.planPlacement(ctx) })
 	tasks.Go(func() { c.followPlacement(ctx) })
 	poll.Every(ctx, expireEvery, c.expire)
@@ -207,9 +210,8 @@ func (c *Catalog) awaitPeer(ctx context.Context, m member.Member, index uint64) 
 // that has been heard from recently. So by the time the change returns, a node either has it, or knows that its copy
 // may be stale.
 //
-// There are two exceptions. If a change's deadline comes sooner, the change returns by that deadline, so a node that
-// lags may use the old catalog for the rest of peerApplyTimeout. And a leader that is cut off or frozen keeps verifying
-// its own copy until it notices, so it trusts that copy for longer. This is why the log authorizes each change again.
+// There is one exception. If a change's deadline comes sooner, the change returns by that deadline, so a node that
+// lags may use the old catalog for the rest of peerApplyTimeout. This is why the log authorizes each change again.
 func (c *Catalog) Current() bool {
 	c.RefreshAge()
 	return c.Age() < peerApplyTimeout
@@ -229,14 +231,14 @@ func (c *Catalog) FellBehind() bool { return !c.verifiedAt.Load().IsZero() && !c
 // if it was up to date. Call it after each round of status requests, because the next round replaces that status.
 func (c *Catalog) RefreshAge() {
 	behind := false
-	if c.Serving() {
-		c.verifiedAt.Store(new(time.Now()))
+	if c.Serving() && c.newerLeader() == "" {
+		c.verifiedAt.Store(new(c.Replica.ConfirmedAt()))
 	} else {
-		leader, _ := c.peers.Status(c.Replica.Leader())
+		leader, _ := c.peers.Status(cmp.Or(c.newerLeader(), c.Replica.Leader()))
 		r, _ := leader.Replica(CatalogID)
 		if _, applied := c.cfg.CatalogMachine.Last(); provesCurrent(&leader, applied) {
 			c.clusterTime.RecordAge(r.Stamp, r.StampAge, leader.HeardAt)
-			c.verifiedAt.Store(new(leader.AskedAt))
+			c.verifiedAt.Store(new(leader.AskedAt.Add(-r.Unconfirmed)))
 		} else if r.Serving {
 			behind = !c.cfg.NodeFile.Get().Removed // a removed node must still be able to say that it was removed
 		}

@@ -169,7 +169,9 @@ func (s *Shard) campaign(ctx context.Context) {
 				return ok
 			})
 			if err == nil && int(opened.Add(1)) == len(members)/2+1 {
-				s.Replica.Campaign()
+				if s.Replica.Leader() == "" {
+					s.Replica.Campaign(ctx, replica.NewShard)
+				}
 				cancel()
 			}
 		})

@@ -21,6 +21,9 @@ const findLeaderTimeout = 3 * time.Second
 
 // findLeader returns the member id of the group's leader as far as this node or its peers know, or "".
 func (g *Group) findLeader() member.ID {
+	if id := g.newerLeader(); id != "" {
+		return id
+	}
 	id := g.Replica.Leader()
 	if id != g.self && !g.getsHeartbeats() {
 		return cmp.Or(g.peers.LeaderOf(g.ID), id)
@@ -29,6 +32,16 @@ func (g *Group) findLeader() member.ID {
 		id, _ = g.peers.ServingLeader(g.ID)
 	}
 	return id
+}
+
+// newerLeader returns a leader that has announced itself, if this node's replica can't know better. Otherwise, it
+// returns "". A replica that waits for its disk hears from no leader, and may even believe that it still is one.
+func (g *Group) newerLeader() member.ID {
+	term := g.Replica.Term()
+	if !g.Replica.DiskStuck() {
+		term++
+	}
+	return g.peers.LeaderSince(g.ID, term)
 }
 
 // findLeader is like [Group.findLeader], also for a group that this node lacks.
@@ -121,7 +134,7 @@ func onlyReads(method uint8) bool {
 
 // CheckLeader returns an error that names the leader of a group, unless this node is the leader and is serving.
 func (gs *Groups) CheckLeader(group uint32) error {
-	if g, err := gs.Group(group); err == nil && g.Serving() {
+	if g, err := gs.Group(group); err == nil && g.Serving() && g.newerLeader() == "" {
 		return nil
 	}
 	if err := gs.checkID(group); err != nil {

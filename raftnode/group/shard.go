@@ -69,6 +69,7 @@ func (s *Shard) Serve(ctx context.Context) {
 	if s.Replica.MayHaveLostEntries() && s.recordGap(ctx) != nil {
 		return
 	}
+	term := s.Replica.Term()
 	s.beginServing()
 	defer s.endServing()
 	s.correctTimeOfDay() // before the first take
@@ -78,13 +79,11 @@ func (s *Shard) Serve(ctx context.Context) {
 	s.coalescer.SetLeading(true)
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
+	tasks.Go(func() { s.peers.AnnounceLeadership(ctx, s.ID, term) })
 	tasks.Go(func() { s.switchBuckets(ctx) })
 	tasks.Go(func() { s.followPlacement(ctx) })
 	tasks.Go(func() { s.followSplits(ctx) })
 	tasks.Go(func() { s.deliverWarnings(ctx) })
-	if s.catalogView().HasGrown() { // nodes without a replica learn of the leader from its status
-		tasks.Go(func() { s.peers.AskAll(ctx) })
-	}
 	defer s.coalescer.SetLeading(false)
 	timeOfDay, settings := time.Tick(timeOfDayEvery), time.Tick(settingsEvery)
 	for {

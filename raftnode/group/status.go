@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/raftnode/member"
@@ -20,7 +21,7 @@ func (g *Group) ReplicaStatus() peers.ReplicaStatus {
 		Commit: commit, Dispatched: min(g.Replica.Dispatched(), commit),
 		LastCommand: command, Serving: serving,
 		AwaitsDemotion: g.repairState().AwaitsDemotion(), Repairing: g.repairing.Load(),
-		Unsure: g.Replica.Unsure(), Incomplete: g.repairState() != nil,
+		Unsure: g.Replica.Unsure(), Incomplete: g.repairState() != nil, SlowDisk: g.Replica.HasSlowDisk(),
 	}
 	if g.ID != CatalogID && g.catalogView().HasGrown() {
 		r.Voters, r.Nonvoters = g.Replica.Voters(), g.Replica.Nonvoters()
@@ -29,6 +30,7 @@ func (g *Group) ReplicaStatus() peers.ReplicaStatus {
 		now := g.clusterTime.Estimate(stamp)
 		if serving {
 			now = max(stamp, g.clusterTime.Now())
+			r.Unconfirmed = min(time.Since(g.Replica.ConfirmedAt()), peerApplyTimeout)
 		}
 		r.Stamp, r.StampAge = stamp, now-stamp
 	}

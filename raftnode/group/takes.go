@@ -1,6 +1,7 @@
 package group
 
 import (
+	"context"
 	"time"
 
 	"github.com/rlstore/rlstore/raftnode/coalescer"
@@ -37,10 +38,19 @@ type Leader struct {
 
 	// LeaderlessFor is how long the shard has had no leader at all.
 	LeaderlessFor time.Duration
+	// Next ends when this node learns that a new leader is serving.
+	Next context.Context
 }
 
 // Leader returns the node to which a shard's takes should go.
 func (gs *Groups) Leader(shard uint32) Leader {
+	next := gs.cfg.Peers.NextLeader(shard) // first, so that no news can fall between the two
+	leader := gs.readyLeader(shard)
+	leader.Next = next
+	return leader
+}
+
+func (gs *Groups) readyLeader(shard uint32) Leader {
 	s := gs.Shard(shard)
 	if s == nil || s.isCutOffByMove() {
 		id, silentFor := gs.cfg.Peers.ServingLeader(shard)
@@ -54,7 +64,8 @@ func (gs *Groups) Leader(shard uint32) Leader {
 	ready := s.Serving()
 	if !local {
 		// Raft can take three times as long to give up on a silent leader. Takes sent there would time out.
-		ready = time.Since(s.Replica.LastContact()) <= s.cfg.ElectionTimeout || !s.getsHeartbeats()
+		isHeard := time.Since(s.Replica.LastContact()) <= s.cfg.ElectionTimeout
+		ready = isHeard || !s.getsHeartbeats() || id == s.newerLeader()
 	}
 	m, known := s.peers.Member(id)
 	if !known || !ready {

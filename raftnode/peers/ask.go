@@ -40,6 +40,10 @@ func (t *Tracker) Run(ctx context.Context, afterRound func() (pollFaster bool)) 
 func (t *Tracker) AskAll(ctx context.Context) {
 	t.syncMembers()
 	t.cfg.OnChange()
+	t.askOthers(ctx)
+}
+
+func (t *Tracker) askOthers(ctx context.Context) {
 	var wg sync.WaitGroup
 	for _, m := range t.Others() {
 		wg.Go(func() { _, _ = t.Ask(ctx, m) })

@@ -92,6 +92,10 @@ type ReplicaStatus struct {
 	Unsure bool `json:"unsure,omitempty"`
 	// Incomplete says that the replica lacks entries that this node confirmed before it lost or dropped its files.
 	Incomplete bool `json:"incomplete,omitempty"`
+	// SlowDisk says that a write of entries is stuck, or was lately.
+	SlowDisk bool `json:"slow_disk,omitempty"`
+	// Unconfirmed is how long the catalog's leader has not heard from a majority. Another may have replaced it since.
+	Unconfirmed time.Duration `json:"unconfirmed_ns,omitempty"`
 	// Voters and Nonvoters are sorted. They are only sent if some nodes may lack the group.
 	Voters    []member.ID `json:"voters,omitempty"`
 	Nonvoters []member.ID `json:"nonvoters,omitempty"`

@@ -79,6 +79,7 @@ type Tracker struct {
 	members map[member.ID]*peer         // by id, this node included
 	joiners map[member.Member]time.Time // when each last asked; see Joiners
 	claims  map[uint32]claim            // by group
+	tenures map[uint32]tenure           // by group
 }
 
 // peer is what a node knows about one other node.
@@ -98,6 +99,7 @@ func New(cfg Config) *Tracker {
 		cfg: cfg, processID: fmt.Sprintf("%016x", rand.Uint64()),
 		duplicateWarning: rate.Sometimes{Interval: time.Minute}, askNow: make(chan struct{}, 1),
 		members: map[member.ID]*peer{}, joiners: map[member.Member]time.Time{}, claims: map[uint32]claim{},
+		tenures: map[uint32]tenure{},
 	}
 	t.Track([]member.Member{cfg.Self}) // first, because its addresses on disk may be old
 	t.Track(cfg.Members)

@@ -8,6 +8,8 @@
 //   - seed.go: the files of a group that begins with a state.
 //   - log.go, members.go, outcome.go: entries and members, and what an error says about a change.
 //   - elections.go, leadership.go: standing for election, taking up the leadership, and handing it over.
+//   - detector.go, failover.go, stuck_disk.go: replacing a leader that has failed, sooner than the library would.
+//   - followers.go: what a leader knows about its followers.
 //   - unsure.go: elections after a power failure with --fsync-interval.
 //   - snapshots.go: when it takes a snapshot.
 //   - pacing.go: slows down traffic to followers that no commit waits for.

@@ -2,75 +2,88 @@ package replica
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/rlstore/rlstore/internal/util/poll"
-	"github.com/rlstore/rlstore/raftnode/member"
 )
 
 // NoTimeout is an election timeout that is too long to ever expire.
 const NoTimeout = 10_000 * time.Hour
 
-// electSoonerFor is the number of election timeouts after which a group returns to its
-// normal timeouts, even if it still has no leader.
-const electSoonerFor = 10
+// Cause says why there was an election. It is a label of a metric.
+type Cause string
 
-// ElectSooner reacts to a node whose process has exited. If that node is the leader, ElectSooner halves the election
-// timeouts until the group has a leader in another term. It blocks until then.
-func (r *Replica) ElectSooner(ctx context.Context, dead member.ID) {
-	term := r.Term() // read this first, or it could be the term of the next leader
-	if r.Leader() != dead || r.deadLeaderTerm.Swap(term) == term {
-		return
-	}
-	r.cfg.Logger.Info("the leader's process has exited", "leader", dead)
-	timeout := r.cfg.ElectionTimeout
-	r.swapTimeouts(timeout, timeout/2)
-	defer r.swapTimeouts(timeout/2, timeout)
-	poll.Within(ctx, electSoonerFor*timeout, timeout/10, func() bool { return r.Leader() != "" && r.Term() != term })
+// The causes of elections.
+const (
+	LeaderExited Cause = "leader_exited"
+	LeaderSilent Cause = "leader_silent"
+	DiskStuck    Cause = "disk_stuck" // the leader's
+	Handover     Cause = "handover"
+	NewShard     Cause = "new_shard"
+	Timeout      Cause = "timeout" // the library has started it, because there was no leader
+)
+
+// Campaign stands for election at once, even if there is a leader, unless the replica must not. It reports whether it
+// does.
+func (r *Replica) Campaign(ctx context.Context, cause Cause) bool {
+	return r.campaignIf(ctx, cause, func() bool { return true })
 }
 
-// Campaign stands for election at once, unless there is a leader.
-func (r *Replica) Campaign() {
-	if r.Leader() == "" {
-		r.transport.deliver(raft.RPC{
-			Command:  &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}},
-			RespChan: make(chan raft.RPCResponse, 1),
-		})
+// campaignIf is like [Replica.Campaign] if isNeeded returns true. No call of another node comes between the two.
+func (r *Replica) campaignIf(ctx context.Context, cause Cause, isNeeded func() bool) bool {
+	return r.transport.between(ctx, func() bool {
+		if r.checkStanding() != nil || r.raft.State() != raft.Follower || !isNeeded() {
+			return false
+		}
+		r.metrics.countElection(cause)
+		r.cfg.Logger.Info("this node stands for election", "cause", cause)
+		return r.transport.deliver(raft.RPC{Command: timeoutNow(), RespChan: make(chan raft.RPCResponse, 1)})
+	})
+}
+
+// timeoutNow returns the request that makes the library stand for election, without a pre-vote.
+func timeoutNow() *raft.TimeoutNowRequest {
+	return &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
+}
+
+var errNoVote = errors.New("this replica has no vote, or its node was removed")
+
+// checkStanding returns why the replica must not obey [timeoutNow], or nil. The library checks nothing.
+func (r *Replica) checkStanding() error {
+	timeout, _ := r.Timeouts()
+	switch {
+	case r.cfg.RepairState() != nil:
+		return errUnderRepair
+	case r.Unsure(): // it could win only with every vote
+		return errUnsure
+	case timeout == NoTimeout || !r.IsVoter(r.cfg.MemberID):
+		return errNoVote
 	}
+	return nil
 }
 
 // AllowElections lets a repaired replica stand for election.
-func (r *Replica) AllowElections() { r.swapTimeouts(NoTimeout, r.cfg.ElectionTimeout) }
+func (r *Replica) AllowElections() { r.setTimeouts(r.cfg.ElectionTimeout) }
 
 // StopElections keeps the replica from asking for votes.
 func (r *Replica) StopElections() {
 	if r.IsLeader() {
 		return // it needs the timeout for its heartbeats, and hands over soon
 	}
-	err := r.reload(func(rc *raft.ReloadableConfig) { rc.HeartbeatTimeout, rc.ElectionTimeout = NoTimeout, NoTimeout })
-	if err != nil {
-		r.cfg.Logger.Warn("this removed node is still requesting votes", "error", err)
-	}
+	r.setTimeouts(NoTimeout)
 }
 
 // Timeouts returns how long the replica now waits for its leader, and for the result of an election.
-// Only tests need it.
 func (r *Replica) Timeouts() (heartbeat, election time.Duration) {
 	rc := r.raft.ReloadableConfig()
 	return rc.HeartbeatTimeout, rc.ElectionTimeout
 }
 
-// swapTimeouts is a compare-and-swap of the election timeouts.
-func (r *Replica) swapTimeouts(from, to time.Duration) {
-	err := r.reload(func(rc *raft.ReloadableConfig) {
-		if rc.HeartbeatTimeout == from {
-			rc.HeartbeatTimeout, rc.ElectionTimeout = to, to
-		}
-	})
+func (r *Replica) setTimeouts(d time.Duration) {
+	err := r.reload(func(rc *raft.ReloadableConfig) { rc.HeartbeatTimeout, rc.ElectionTimeout = d, d })
 	if err != nil {
-		r.cfg.Logger.Warn("could not change the election timeouts", "timeout", to, "error", err)
+		r.cfg.Logger.Warn("could not change the election timeouts", "timeout", d, "error", err)
 	}
 }
 

@@ -89,7 +89,8 @@ func openTransport(t *testing.T, id string, log storedLog) *testTransport {
 	})
 	cfg := transportConfig{
 		store: log, checkCall: func(any) error { return nil }, servers: func() []raft.Server { return voters },
-		leadsIn: func(uint64) bool { return false },
+		leadsIn: func(uint64) bool { return false }, snapshots: raft.NewInmemSnapshotStore(),
+		onHeartbeat: func(uint64) {}, onTimeout: func() {}, reviewCandidate: func(any) error { return nil },
 	}
 	tr.transport = newTransport(cfg, raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: spiedStream{port.AddGroup(1), tr}, MaxPool: 1, Timeout: time.Minute, Logger: hclog.NewNullLogger(),
@@ -118,7 +119,9 @@ func (t *testTransport) answer() <-chan any {
 		for {
 			select {
 			case rpc := <-t.Consumer():
-				requests <- rpc.Command
+				if rpc.Command.(raft.WithRPCHeader).GetRPCHeader().ProtocolVersion <= raft.ProtocolVersionMax { // see waitIdle
+					requests <- rpc.Command
+				}
 				rpc.Respond(struct{}{}, nil)
 			case <-t.ctx.Done():
 				return

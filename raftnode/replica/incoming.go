@@ -1,6 +1,8 @@
 package replica
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"io"
 	"slices"
@@ -19,11 +21,29 @@ func (t *transport) serve() {
 			select {
 			case rpc := <-t.NetworkTransport.Consumer():
 				t.receive(rpc)
+			case f := <-t.betweenCalls:
+				f()
 			case <-t.ctx.Done():
 				return
 			}
 		}
 	})
+}
+
+// between runs f while the log is on disk, the library is idle, and no call of another node is passed on. It returns
+// f's result, or false if ctx ends first.
+func (t *transport) between(ctx context.Context, f func() bool) bool {
+	result := make(chan bool, 1)
+	select {
+	case t.betweenCalls <- func() { result <- t.store.Flush(t.ctx) == nil && t.waitIdle() && ctx.Err() == nil && f() }:
+	case <-ctx.Done():
+	}
+	select {
+	case ok := <-result:
+		return ok
+	case <-ctx.Done():
+		return false
+	}
 }
 
 func (t *transport) Consumer() <-chan raft.RPC { return t.rpcs }
@@ -40,6 +60,9 @@ func (t *transport) receive(rpc raft.RPC) {
 	}
 	switch args := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
+		if isHeartbeat(args) {
+			t.onHeartbeat(args.Term)
+		}
 		acceptAfterSnapshot(t.store, args)
 	case *raft.InstallSnapshotRequest:
 		if t.waitIdle() && !isStaleTerm(t.store, args.Term) &&
@@ -48,12 +71,26 @@ func (t *transport) receive(rpc raft.RPC) {
 			return
 		}
 	case *raft.RequestVoteRequest:
-		t.substituteKnownVoter(&args.RPCHeader, args.LastLogIndex, args.LastLogTerm, t.servers())
-		t.qualifyVote(&rpc)
+		t.receiveCandidate(rpc, &args.RPCHeader, position{args.LastLogTerm, args.LastLogIndex})
+		return
 	case *raft.RequestPreVoteRequest:
-		t.substituteKnownVoter(&args.RPCHeader, args.LastLogIndex, args.LastLogTerm, t.servers())
-		t.qualifyVote(&rpc)
+		t.receiveCandidate(rpc, &args.RPCHeader, position{args.LastLogTerm, args.LastLogIndex})
+		return
 	}
+	t.deliver(rpc)
+}
+
+// receiveCandidate passes on a request for a vote or a pre-vote. last is the end of the candidate's log.
+func (t *transport) receiveCandidate(rpc raft.RPC, h *raft.RPCHeader, last position) {
+	if !t.waitIdle() {
+		return
+	}
+	if err := t.reviewCandidate(rpc.Command); err != nil {
+		respondError(rpc, err)
+		return
+	}
+	t.substituteKnownVoter(h, last)
+	t.qualifyVote(&rpc)
 	t.deliver(rpc)
 }
 
@@ -131,24 +168,40 @@ func hasEntriesThrough(log storedLog, index, term uint64) bool {
 // for any candidate to win a majority. The library checks only the id in the header, so this
 // function substitutes the id of a known voter. The vote is saved under the header's address,
 // which is the candidate's id (see EncodePeer).
-func (t *transport) substituteKnownVoter(h *raft.RPCHeader, lastIndex, lastTerm uint64, servers []raft.Server) {
-	voters := slices.DeleteFunc(slices.Clone(servers), func(s raft.Server) bool { return s.Suffrage != raft.Voter })
+func (t *transport) substituteKnownVoter(h *raft.RPCHeader, last position) {
+	voters := votersAmong(t.servers())
 	isCandidate := func(s raft.Server) bool { return s.ID == raft.ServerID(h.ID) }
 	if len(voters) == 0 || slices.ContainsFunc(voters, isCandidate) {
 		return
 	}
-	last, err := t.store.LastIndex()
-	if err != nil || last == 0 {
-		return
-	}
-	var e raft.Log
-	if err := t.store.GetLog(last, &e); err != nil {
-		return
-	}
-	candidateIsNewer := lastTerm > e.Term || lastTerm == e.Term && lastIndex > last
-	if candidateIsNewer {
+	if own, err := t.lastEntry(); err == nil && last.compare(own) > 0 {
 		h.ID = []byte(voters[0].ID)
 	}
+}
+
+// position is the place of an entry in a log. Of two logs, the one that ends at the higher position is newer.
+type position struct{ term, index uint64 }
+
+func (p position) compare(other position) int {
+	return cmp.Or(cmp.Compare(p.term, other.term), cmp.Compare(p.index, other.index))
+}
+
+// lastEntry returns the end of the replica's log. That is in a snapshot if the log is empty, as in a new shard.
+func (t *transport) lastEntry() (position, error) {
+	last, err := t.store.LastIndex()
+	if err != nil {
+		return position{}, err
+	}
+	if last > 0 {
+		var e raft.Log
+		err := t.store.GetLog(last, &e)
+		return position{e.Term, last}, err
+	}
+	list, err := t.snapshots.List()
+	if err != nil || len(list) == 0 {
+		return position{}, err
+	}
+	return position{list[0].Term, list[0].Index}, nil
 }
 
 var (
@@ -164,8 +217,8 @@ func (r *Replica) checkCall(command any) error {
 	switch {
 	case mustIgnore(r.cfg.RepairState(), command): // workarounds "votes without a log" and "old members"
 		return errUnderRepair
-	case isTransfer && r.Unsure(): // it could win only with every vote
-		return errUnsure
+	case isTransfer:
+		return r.checkStanding()
 	case r.cfg.DiskFull() && needsSpace(command):
 		return errDiskFull
 	}

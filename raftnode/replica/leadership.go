@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -33,10 +34,16 @@ const (
 	pauseTimeout = 5 * time.Second
 )
 
-// Start runs hooks whenever this node is the leader.
+// Start runs hooks whenever this node is the leader, and replaces a leader that fails.
 func (r *Replica) Start(hooks LeaderHooks) {
 	r.hooks = hooks
-	r.stop = spawn(context.Background(), r.watchLeadership)
+	r.stop = spawn(context.Background(), func(ctx context.Context) {
+		var tasks sync.WaitGroup
+		defer tasks.Wait()
+		tasks.Go(func() { r.watchForSilence(ctx) })
+		tasks.Go(func() { r.watchForExits(ctx) })
+		r.watchLeadership(ctx)
+	})
 }
 
 // watchLeadership runs lead while this node is the leader. If LeaderCh delivers true twice in a row, the node
@@ -75,6 +82,7 @@ func spawn(ctx context.Context, f func(context.Context)) (stop func()) {
 
 // lead runs while this node is the leader. The node begins to serve when prepare has succeeded.
 func (r *Replica) lead(ctx context.Context) {
+	defer spawn(ctx, r.watchDisk)()
 	start := time.Now()
 	stuck := false
 	err := poll.Until(ctx, 50*time.Millisecond, func() bool {
@@ -101,9 +109,11 @@ func (r *Replica) lead(ctx context.Context) {
 // prepare applies all entries of earlier leaders, continues cluster time, and writes the first
 // entry of a new group.
 func (r *Replica) prepare(ctx context.Context) error {
+	term := r.Term()
 	if err := Await(ctx, r.raft.Barrier(enqueueTimeout)); err != nil {
 		return err
 	}
+	r.servedTerm.Store(term)
 	commit := func(entry []byte) (err error) {
 		if err = ctx.Err(); err == nil {
 			_, _, err = r.Apply(ctx, entry)
@@ -149,6 +159,9 @@ func (r *Replica) TransferTo(ctx context.Context, target member.ID) error {
 	if err != nil {
 		return fmt.Errorf("node %s %w: it is no longer a member", target.Name(), ErrCantLead)
 	}
+	if !r.storesEntries(ctx, target) {
+		return fmt.Errorf("node %s %w: it does not confirm new entries", target.Name(), ErrCantLead)
+	}
 	resume, err := r.pause(ctx)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrBusy, err)
@@ -158,7 +171,20 @@ func (r *Replica) TransferTo(ctx context.Context, target member.ID) error {
 	if err != nil && ProblemFor(r.cfg.ID, err).Outcome == api.Unknown {
 		r.failedTransfers[target] = time.Now()
 	}
+	if err == nil {
+		r.metrics.countElection(Handover)
+	}
 	return err
+}
+
+// storesEntries reports whether a follower confirms a new entry in time. A node that has only just failed still looks
+// healthy, and a transfer to it would hold up all callers for an election timeout.
+func (r *Replica) storesEntries(ctx context.Context, id member.ID) bool {
+	term, last := r.Term(), r.raft.LastIndex()
+	r.AnnounceCommit()
+	return poll.Within(ctx, r.cfg.ElectionTimeout, time.Millisecond, func() bool {
+		return r.transport.followers.in(term, raft.ServerID(id)).stored > last || !r.IsLeader() // the library then refuses
+	})
 }
 
 func (r *Replica) pause(ctx context.Context) (resume func(), err error) {

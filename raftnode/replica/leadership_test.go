@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -48,7 +49,7 @@ func TestOnlyOneTransferRunsAtATime(t *testing.T) {
 func TestANewLeaderWithAStuckTransferEndsTheProcess(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := leaderWithStuckTransfers(t)
-		r.log, r.transport = emptyLog(t), &transport{}
+		r.log = emptyLog(t)
 		var fatal error
 		r.cfg.OnFatal = func(err error) { fatal = err }
 		r.cfg.ElectionTimeout = time.Millisecond // so that the replica gives up before the library does
@@ -86,11 +87,13 @@ func leaderWithStuckTransfers(t *testing.T) *Replica {
 	start("b", b, time.Hour)
 	<-leader.LeaderCh()
 	testutil.Must(t, leader.Barrier(0).Error())
-	return &Replica{
-		cfg:  Config{Addresses: idsAsAddresses{}, Logger: slog.New(slog.DiscardHandler)},
-		raft: leader, hooks: nothingToPause{},
+	r := &Replica{
+		cfg:  Config{Addresses: idsAsAddresses{}, Logger: slog.New(slog.DiscardHandler), ElectionTimeout: time.Second},
+		raft: leader, hooks: nothingToPause{}, transport: &transport{},
 		transferring: semaphore.NewWeighted(1), failedTransfers: map[member.ID]time.Time{},
 	}
+	r.transport.followers.update(r.Term(), "b", func(p *progress) { p.stored = math.MaxUint64 })
+	return r
 }
 
 type ignoredTransfers struct{ raft.Transport }

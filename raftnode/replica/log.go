@@ -7,6 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rlstore/rlstore/fsm/header"
+	"github.com/rlstore/rlstore/internal/util/backoff"
 )
 
 // Only the leader can add to the log. Methods that wait for their entry return an *api.Problem, which says
@@ -39,9 +40,25 @@ func (r *Replica) Barrier(ctx context.Context) error {
 // that with the next entry, or after up to 400 ms.
 func (r *Replica) AnnounceCommit() { r.raft.Barrier(enqueueTimeout) }
 
-// ConfirmLeadership reports whether a majority still follows this node.
+// ConfirmLeadership reports whether a majority has followed this node at some time after the call began.
+//
+// Workaround "old confirmations": the library also counts nonvoters, and answers to heartbeats that were sent before
+// the call. There may have been an election since.
 func (r *Replica) ConfirmLeadership(ctx context.Context) bool {
-	return Await(ctx, r.raft.VerifyLeader()) == nil
+	start, term := time.Now(), r.servedTerm.Load()
+	for Await(ctx, r.raft.VerifyLeader()) == nil && r.Term() == term { // this sends heartbeats at once
+		if !r.ConfirmedAt().Before(start) {
+			return r.Term() == term
+		}
+		_ = backoff.Sleep(ctx, time.Millisecond)
+	}
+	return false
+}
+
+// ConfirmedAt returns the last time at which no other node can have replaced this one as the leader.
+func (r *Replica) ConfirmedAt() time.Time {
+	self := raft.ServerID(r.cfg.MemberID)
+	return r.transport.followers.confirmedAt(r.servedTerm.Load(), self, votersAmong(r.raftServers()))
 }
 
 // LastIndex returns the index of the log's last entry. Only tests need it.

@@ -10,6 +10,7 @@ import (
 type metrics struct {
 	logWrite, logSync, apply prometheus.Histogram
 	leadershipChanges        prometheus.Counter
+	elections                map[Cause]prometheus.Counter
 }
 
 func newMetrics(group uint32) *metrics {
@@ -20,7 +21,15 @@ func newMetrics(group uint32) *metrics {
 			Buckets: prometheus.ExponentialBuckets(0.0001, 2, 16), // 0.1 ms to 3.3 s
 		})
 	}
+	elections := map[Cause]prometheus.Counter{}
+	for _, cause := range []Cause{LeaderExited, LeaderSilent, DiskStuck, Handover, NewShard, Timeout} {
+		elections[cause] = prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "rlstore_elections_total", ConstLabels: prometheus.Labels{"shard": shard["shard"], "cause": string(cause)},
+			Help: "Elections that this node has started. In a healthy cluster, only the causes handover and new_shard rise.",
+		})
+	}
 	return &metrics{
+		elections: elections,
 		logWrite: latency("rlstore_log_write_seconds",
 			"Time for one write to the shard's log, including fsync unless --fsync-interval is set. "+
 				"If the 99th percentile is above 0.05, the disk is too slow."),
@@ -35,8 +44,14 @@ func newMetrics(group uint32) *metrics {
 	}
 }
 
+func (m *metrics) countElection(cause Cause) { m.elections[cause].Inc() }
+
 // Metrics returns the replica's metrics.
 func (r *Replica) Metrics() []prometheus.Metric {
 	m := r.metrics
-	return []prometheus.Metric{m.logWrite, m.logSync, m.apply, m.leadershipChanges}
+	list := []prometheus.Metric{m.logWrite, m.logSync, m.apply, m.leadershipChanges}
+	for _, counter := range m.elections {
+		list = append(list, counter)
+	}
+	return list
 }

@@ -24,6 +24,7 @@ func Open(cfg Config) (_ *Replica, err error) {
 	r := &Replica{
 		cfg: cfg, metrics: newMetrics(cfg.ID), transferring: semaphore.NewWeighted(1),
 		failedTransfers: map[member.ID]time.Time{},
+		detector:        newDetector(cfg.ElectionTimeout), leaderExited: make(chan struct{}, 1),
 	}
 	hlog := libraryLogger(r.cfg.Logger)
 	if err := r.openFiles(hlog); err != nil {
@@ -65,6 +66,9 @@ func (r *Replica) openFiles(hlog hclog.Logger) error {
 			if slices.ContainsFunc(logs, func(l *raft.Log) bool { return l.Type == raft.LogCommand }) {
 				r.cfg.ClusterTime.RecordArrival()
 			}
+			if took >= r.stuckAfter() {
+				r.lastStuckWrite.Store(new(time.Now()))
+			}
 			r.metrics.logWrite.Observe(took.Seconds())
 		},
 	})
@@ -90,7 +94,9 @@ func (r *Replica) mustSync(l *raft.Log) bool {
 // openTransport connects the group to the node's port. Raft may use the transport before r.raft is set.
 func (r *Replica) openTransport(hlog hclog.Logger) *transport {
 	cfg := transportConfig{
-		store: r.log, checkCall: r.checkCall, servers: r.raftServers,
+		store: r.log, snapshots: r.visibleSnapshots(), checkCall: r.checkCall, servers: r.raftServers,
+		onHeartbeat: r.detector.recordHeartbeat, reviewCandidate: r.reviewCandidate,
+		onTimeout: func() { r.metrics.countElection(Timeout) },
 		leadsIn: func(term uint64) bool {
 			started := r.started.Load()
 			return started != nil && started.State() == raft.Leader && started.CurrentTerm() == term
@@ -116,11 +122,10 @@ func (r *Replica) openTransport(hlog hclog.Logger) *transport {
 
 // startRaft writes the initial members of a new group, and starts the group's Raft.
 func (r *Replica) startRaft(hlog hclog.Logger) error {
-	snapshots := r.snapshots
-	if r.cfg.Seed != nil {
-		snapshots = seededSnapshots{snapshots, r.cfg.Seed}
-	} else if err := alignLogWithSnapshot(r.log, snapshots); err != nil {
-		return err
+	if r.cfg.Seed == nil {
+		if err := alignLogWithSnapshot(r.log, r.snapshots); err != nil {
+			return err
+		}
 	}
 	if r.cfg.FirstMembers != nil {
 		if err := undoPartialBootstrap(r.log, r.snapshots); err != nil {
@@ -133,7 +138,7 @@ func (r *Replica) startRaft(hlog hclog.Logger) error {
 		}
 	}
 	var err error
-	r.raft, err = raft.NewRaft(r.raftConfig(hlog), newRaftFSM(r), r.log, r.log, snapshots, r.transport)
+	r.raft, err = raft.NewRaft(r.raftConfig(hlog), newRaftFSM(r), r.log, r.log, r.visibleSnapshots(), r.transport)
 	if err != nil {
 		return err
 	}

@@ -67,12 +67,17 @@ type Replica struct {
 	metrics         *metrics
 	transport       *transport
 	started         atomic.Pointer[raft.Raft] // raft, for goroutines that start before it is set
-	stop            func()                    // ends watchLeadership; set by Start
+	stop            func()                    // ends the tasks of Start
 	leaderlessSince atomic.Pointer[time.Time] // when the leader was lost; nil while there is one
-	deadLeaderTerm  atomic.Uint64             // the last term in which the leader's process exited
+	servedTerm      atomic.Uint64             // the last one in which this node has applied all entries of earlier leaders
 	reloadMu        sync.Mutex                // see reload
 	closed          atomic.Bool
 	atLastSnapshot  snapshotCounters
+
+	detector       *detector
+	favorite       favorite
+	leaderExited   chan struct{}             // capacity 1
+	lastStuckWrite atomic.Pointer[time.Time] // when it ended
 
 	transferring    *semaphore.Weighted     // a cancelable mutex, held during a leadership transfer
 	failedTransfers map[member.ID]time.Time // by target; guarded by transferring

@@ -60,6 +60,14 @@ func (r *Replica) WriteSeed() error {
 	return r.cfg.Seed.WriteSnapshot(r.snapshots)
 }
 
+// visibleSnapshots returns the snapshots as the Raft library sees them.
+func (r *Replica) visibleSnapshots() disk.Snapshots {
+	if r.cfg.Seed != nil {
+		return seededSnapshots{r.snapshots, r.cfg.Seed}
+	}
+	return r.snapshots
+}
+
 // seededSnapshots shows the Raft library a seed's snapshot before it is written. Nobody can read it until then, so a
 // follower that needs it has to wait.
 type seededSnapshots struct {

@@ -23,21 +23,27 @@ type transport struct {
 	transportConfig
 	copyingUntil atomic.Pointer[time.Time] // see copying
 	election     atomic.Pointer[election]  // the last one in which this replica was a candidate
-	silent       sync.Map                  // has a raft.ServerID until it answers; see awaitFollower
+	followers    followers
 
-	rpcs     chan raft.RPC // incoming calls for the group's Raft
-	ctx      context.Context
-	cancel   context.CancelFunc
-	incoming sync.WaitGroup
+	rpcs         chan raft.RPC // incoming calls for the group's Raft
+	betweenCalls chan func()   // see between
+	ctx          context.Context
+	cancel       context.CancelFunc
+	incoming     sync.WaitGroup
 }
 
 // transportConfig is what a transport needs from its replica.
 type transportConfig struct {
 	store     storedLog
+	snapshots raft.SnapshotStore
 	checkCall func(command any) error // returns why the replica must not answer a call, or nil
 	servers   func() []raft.Server    // the group's members
 	committed func() uint64           // the commit index, for [pauseIfSpare]; if nil, no follower pauses
 	leadsIn   func(term uint64) bool
+
+	onHeartbeat     func(term uint64)
+	onTimeout       func()                  // the library has started an election by itself
+	reviewCandidate func(command any) error // may change a request for a vote, or refuse it
 }
 
 var (
@@ -56,7 +62,9 @@ const (
 
 // newTransport returns the transport of a group. Call serve to receive calls.
 func newTransport(cfg transportConfig, network *raft.NetworkTransport) *transport {
-	t := &transport{NetworkTransport: network, transportConfig: cfg, rpcs: make(chan raft.RPC)}
+	t := &transport{
+		NetworkTransport: network, transportConfig: cfg, rpcs: make(chan raft.RPC), betweenCalls: make(chan func()),
+	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	return t
 }
@@ -94,16 +102,14 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress,
 			return err
 		}
 	}
-	lastSent := args.PrevLogEntry + uint64(len(args.Entries))
-	args.LeaderCommitIndex = min(t.store.CapAtDurable(args.LeaderCommitIndex), lastSent)
-	err := t.NetworkTransport.AppendEntries(id, addressWithID(id, target), args, resp)
+	args.LeaderCommitIndex = min(t.store.CapAtDurable(args.LeaderCommitIndex), lastIndexOf(args))
+	err := t.followers.record(id, args, resp, func() error {
+		return t.NetworkTransport.AppendEntries(id, addressWithID(id, target), args, resp)
+	})
 	if n := len(args.Entries); err == nil && resp.Success && n > 0 && t.committed != nil {
 		pauseIfSpare(args.Entries[n-1].Index, t.committed)
 	}
-	switch isHeartbeat := lastSent == 0; {
-	case isHeartbeat && err == nil:
-		t.silent.Delete(id)
-	case !isHeartbeat && err != nil:
+	if err != nil && !isHeartbeat(args) {
 		t.awaitFollower(id, args.Term)
 	}
 	return err
@@ -114,10 +120,9 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress,
 // Workaround "long pauses": the library doubles its pause after each failed call, up to ten seconds, and sleeps on when
 // the follower is back. With this wait, a whole outage counts as one failure.
 func (t *transport) awaitFollower(id raft.ServerID, term uint64) {
-	t.silent.Store(id, true)
 	_ = poll.Until(t.ctx, silencePoll, func() bool {
-		_, isSilent := t.silent.Load(id)
-		return !isSilent || !t.leadsIn(term) || !slices.ContainsFunc(t.servers(), func(s raft.Server) bool { return s.ID == id })
+		isMember := slices.ContainsFunc(t.servers(), func(s raft.Server) bool { return s.ID == id })
+		return !t.followers.in(term, id).failing || !t.leadsIn(term) || !isMember
 	})
 }
 
@@ -147,6 +152,19 @@ func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress,
 	return t.electionOf(args).ask(t.ctx, &resp.Granted, func() error {
 		return t.NetworkTransport.RequestPreVote(id, target, args, resp)
 	})
+}
+
+// askPreVote reports whether a voter would vote for a candidate in a term. An unsure voter counts as a no.
+func (t *transport) askPreVote(voter raft.Server, term uint64, c candidate) bool {
+	args := &raft.RequestPreVoteRequest{
+		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(c.id), Addr: t.EncodePeer(c.id, "")},
+		Term:      term, LastLogIndex: c.last.index, LastLogTerm: c.last.term,
+	}
+	var resp raft.RequestPreVoteResponse
+	err := retryIfClosed(func() error {
+		return t.NetworkTransport.RequestPreVote(voter.ID, addressWithID(voter.ID, voter.Address), args, &resp)
+	})
+	return err == nil && resp.Granted
 }
 
 func (t *transport) TimeoutNow(id raft.ServerID, target raft.ServerAddress,

@@ -82,6 +82,9 @@ func (t *transport) electionOf(request any) *election {
 	if !t.election.CompareAndSwap(last, e) {
 		return t.electionOf(request)
 	}
+	if vote, ok := request.(*raft.RequestVoteRequest); ok && !vote.LeadershipTransfer {
+		t.onTimeout()
+	}
 	return e
 }
 

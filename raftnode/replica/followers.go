@@ -1,0 +1,128 @@
+package replica
+
+import (
+	"cmp"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// followers is what a leader has learned from the answers to its calls. The library keeps that to itself.
+type followers struct {
+	mu   sync.Mutex
+	term uint64
+	byID map[raft.ServerID]progress
+}
+
+// progress describes one follower in one term.
+type progress struct {
+	id      raft.ServerID
+	stored  uint64    // the last index that it has confirmed
+	askedAt time.Time // when the newest call was sent that it has answered as a follower
+	failing bool      // a call has failed, and it has answered no heartbeat since
+
+	writingSince time.Time     // when entries were sent that it has yet to confirm; zero if there are none
+	lastWrite    time.Duration // how long it took to confirm the last entries
+}
+
+// in returns the progress of a follower in a term.
+func (f *followers) in(term uint64, id raft.ServerID) progress {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if term != f.term {
+		return progress{}
+	}
+	return f.byID[id]
+}
+
+// update changes the progress of a follower, unless a later term has begun.
+func (f *followers) update(term uint64, id raft.ServerID, change func(*progress)) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if term < f.term {
+		return
+	}
+	if term > f.term || f.byID == nil {
+		f.term, f.byID = term, map[raft.ServerID]progress{}
+	}
+	p := f.byID[id]
+	p.id = id
+	change(&p)
+	f.byID[id] = p
+}
+
+// record runs call, which sends args to a follower and sets resp.
+func (f *followers) record(id raft.ServerID, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+	call func() error) error {
+	start, writes := time.Now(), len(args.Entries) > 0
+	if writes {
+		f.update(args.Term, id, func(p *progress) { p.writingSince = start })
+	}
+	err := call()
+	f.update(args.Term, id, func(p *progress) {
+		if err != nil {
+			p.failing = p.failing || !isHeartbeat(args)
+			return
+		}
+		if resp.Term > args.Term { // it follows another leader
+			*p = progress{id: id}
+			return
+		}
+		if start.After(p.askedAt) {
+			p.askedAt = start
+		}
+		if isHeartbeat(args) {
+			p.failing = false
+		} else if resp.Success {
+			p.stored = lastIndexOf(args)
+		}
+		if writes {
+			p.writingSince, p.lastWrite = time.Time{}, time.Since(start)
+		}
+	})
+	return err
+}
+
+func lastIndexOf(args *raft.AppendEntriesRequest) uint64 {
+	return args.PrevLogEntry + uint64(len(args.Entries))
+}
+
+func isHeartbeat(args *raft.AppendEntriesRequest) bool { return lastIndexOf(args) == 0 }
+
+// confirmedAt returns the last time at which a majority of the voters is known to have followed self in a term.
+func (f *followers) confirmedAt(term uint64, self raft.ServerID, voters []raft.Server) time.Time {
+	if len(voters) == 0 {
+		return time.Time{}
+	}
+	times := make([]time.Time, len(voters))
+	for i, v := range voters {
+		times[i] = f.in(term, v.ID).askedAt
+		if v.ID == self {
+			times[i] = time.Now()
+		}
+	}
+	slices.SortFunc(times, time.Time.Compare)
+	return times[len(voters)-majorityOf(voters)]
+}
+
+// quick returns the voters that have answered within answerTime and write within writeTime, the longest log first.
+func (f *followers) quick(term uint64, voters []raft.Server, answerTime, writeTime time.Duration) (list []progress) {
+	for _, v := range voters {
+		p := f.in(term, v.ID)
+		answers := !p.failing && time.Since(p.askedAt) < answerTime
+		hangs := !p.writingSince.IsZero() && time.Since(p.writingSince) >= writeTime
+		if answers && !hangs && p.lastWrite < writeTime {
+			list = append(list, p)
+		}
+	}
+	slices.SortStableFunc(list, func(a, b progress) int { return cmp.Compare(b.stored, a.stored) })
+	return list
+}
+
+func votersAmong(servers []raft.Server) []raft.Server {
+	return slices.DeleteFunc(slices.Clone(servers), func(s raft.Server) bool { return s.Suffrage != raft.Voter })
+}
+
+func majorityOf(voters []raft.Server) int { return len(voters)/2 + 1 }

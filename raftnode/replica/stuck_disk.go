@@ -1,0 +1,69 @@
+package replica
+
+import (
+	"context"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/rlstore/rlstore/internal/util/backoff"
+	"github.com/rlstore/rlstore/raftnode/member"
+)
+
+// A leader whose disk hangs still sends heartbeats, so its followers notice nothing. It has to give up by itself.
+
+// slowDiskMemory is how long [Replica.HasSlowDisk] remembers a write that was stuck.
+const slowDiskMemory = 10 * time.Second
+
+// stuckAfter returns how long a write of entries may take: 300 ms with the default timeout.
+func (r *Replica) stuckAfter() time.Duration { return r.cfg.ElectionTimeout * 3 / 10 }
+
+// DiskStuck reports whether a write of entries is taking too long. The replica can't follow its leader meanwhile.
+func (r *Replica) DiskStuck() bool {
+	since := r.log.AppendingSince()
+	return !since.IsZero() && time.Since(since) >= r.stuckAfter()
+}
+
+// HasSlowDisk reports whether the disk is stuck, or was lately.
+func (r *Replica) HasSlowDisk() bool {
+	at := r.lastStuckWrite.Load()
+	return r.DiskStuck() || at != nil && time.Since(*at) < slowDiskMemory
+}
+
+// watchDisk hands the leadership to a follower if a write is stuck, until ctx ends.
+func (r *Replica) watchDisk(ctx context.Context) {
+	for wait := time.Duration(0); backoff.Sleep(ctx, wait) == nil; {
+		since := r.log.AppendingSince()
+		isStuck := func() bool { return r.log.AppendingSince().Equal(since) }
+		switch {
+		case since.IsZero():
+			wait = r.stuckAfter() * 3 / 4
+		case lasts(ctx, since, r.stuckAfter(), isStuck) && r.abdicate():
+			wait = r.cfg.ElectionTimeout
+		default:
+			wait = 0
+		}
+	}
+}
+
+// abdicate tells the follower with the longest log to stand for election, and reports whether it does. Unlike
+// [Replica.TransferTo], it needs nothing from the library, which may be waiting for the disk.
+//
+// It does nothing unless a majority can do without this node, and has faster disks. If all disks are slow, an election
+// would only add to their work.
+func (r *Replica) abdicate() bool {
+	voters := votersAmong(r.raftServers())
+	quick := r.transport.followers.quick(r.Term(), voters, r.cfg.ElectionTimeout/2, r.stuckAfter()*2/3)
+	if len(quick) < majorityOf(voters) || !r.IsLeader() {
+		return false
+	}
+	for _, f := range quick {
+		addr, err := r.cfg.Addresses.ServerAddr(f.id)
+		if err == nil && r.transport.TimeoutNow(f.id, addr, timeoutNow(), &raft.TimeoutNowResponse{}) == nil {
+			r.metrics.countElection(DiskStuck)
+			r.cfg.Logger.Warn("a write to the log is stuck, so another node takes over; check the disk", "to", member.ID(f.id))
+			return true
+		}
+	}
+	return false
+}
