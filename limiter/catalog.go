@@ -54,7 +54,7 @@ func (l *Limiter) awaitCurrent(ctx context.Context, noForward bool) error {
 		return err
 	}
 	for !l.catalog.CatalogCurrent() {
-		if noForward || !sleepBeforeRetry(ctx, minRetryWait) {
+		if noForward || !sleepBeforeRetry(ctx, minRetryWait, nil) {
 			return tryLater(api.NoLeader, "this node does not have all the policies, "+
 				"because it is starting or has lost contact with the catalog's leader")
 		}

@@ -13,6 +13,7 @@
 //	            sendWithBreaker  only if the part has failure rules               unavailable.go
 //	            sendWithRetries                                                   retry.go
 //	                sendInLane   takes turns, and combines small parts            lanes.go
+//	                  sendNumbered  finds out what a failed leader has done       numbered.go
 //	                    sendOnce to this node's own log, or to the leader         send.go
 //	        reroute              divides parts again after a split                reroute.go
 //	        learnReplies         tells the memory what the shards have said       memory.go
@@ -40,8 +41,8 @@
 //     been applied. If one attempt had an unknown outcome, a later attempt never turns
 //     it into "not applied".
 //   - Operations that were not applied are tried again until the deadline, for example
-//     while a shard elects a leader. If the outcome is unknown, they are tried again only
-//     if that can't charge anything twice.
+//     while a shard elects a leader. If the outcome is unknown, the node asks the next leader,
+//     or tries again if that can't charge anything twice.
 //   - A forwarded batch is never forwarded again.
 //
 // The package knows nothing about Raft or HTTP. It declares the interfaces that it needs

@@ -35,6 +35,8 @@ type fakeCluster struct {
 	mu       sync.Mutex
 	leader   map[uint32]string
 	changed  map[uint32]time.Time // when setLeader was last called
+	next     [4]context.Context   // by shard; see Leader.Next
+	announce [4]func()
 	machines map[uint32]*machine
 	faults   map[uint32][]fault // for the next proposals of each shard
 	submits  int                // number of calls of Submit
@@ -67,6 +69,8 @@ const (
 	unknownApplied   fault = "applied, but reported as unknown"
 	neverClaimed     fault = "stays in the queue"
 	claimedForever   fault = "leaves the queue, but gets no reply"
+	appliedInSilence fault = "applied, but gets no reply"
+	overQuota        fault = "the caller has no memory left"
 
 	// These fail with a problem, and apply nothing.
 	refusedNotLeader  = fault(api.NotLeader)
@@ -114,6 +118,7 @@ func newFakeCluster(t testing.TB) *fakeCluster {
 			},
 		})
 		t.Cleanup(n.Close)
+		c.next[shard], c.announce[shard] = context.WithCancel(context.Background())
 		c.nodes[n.id], c.leader[shard], c.machines[shard] = n, n.id, newMachine(shard)
 	}
 	c.n1, c.n2, c.n3 = c.nodes["n1"], c.nodes["n2"], c.nodes["n3"]
@@ -160,6 +165,10 @@ func (c *fakeCluster) setLeader(shard uint32, id string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.leader[shard], c.changed[shard] = id, time.Now()
+	if id != "" {
+		c.announce[shard]()
+		c.next[shard], c.announce[shard] = context.WithCancel(context.Background())
+	}
 }
 
 func (n *fakeNode) Leader(shard uint32) Leader {
@@ -170,9 +179,9 @@ func (n *fakeNode) Leader(shard uint32) Leader {
 		id = n.leader[shard]
 	}
 	if id == "" {
-		return Leader{LeaderlessFor: time.Since(n.changed[shard])}
+		return Leader{LeaderlessFor: time.Since(n.changed[shard]), Next: n.next[shard]}
 	}
-	return Leader{MemberID: id, HTTP: "http://" + id, Local: id == n.id, Known: true}
+	return Leader{MemberID: id, HTTP: "http://" + id, Local: id == n.id, Known: true, Next: n.next[shard]}
 }
 
 func (n *fakeNode) Forward(ctx context.Context, node string, shard uint32, batch []byte) ([]byte, error) {
@@ -210,6 +219,10 @@ func (n *fakeNode) Submit(shard uint32, p *Proposal) {
 		p.Done(nil, api.NewProblem(api.OutcomeUnknown, "fake"))
 	case refusedByMachine:
 		p.Done(m.refuse(p, api.RequestIDReused), nil)
+	case overQuota:
+		p.Done(m.refuse(p, api.TooManyRequests), nil)
+	case appliedInSilence:
+		m.apply(p)
 	case slowCommit:
 		reply := m.apply(p)
 		time.AfterFunc(2*time.Millisecond, func() { p.Done(reply, nil) })

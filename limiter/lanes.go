@@ -129,6 +129,8 @@ type attempts struct {
 	began  time.Time
 	failed bool          // the next one is a retry
 	queued time.Duration // spent without a turn, while the shard was answering the caller's other parts
+
+	nextLeader context.Context // [Leader.Next] before the last one
 }
 
 // noTurn returns the problem of a part that has waited in ln since start, and got no turn. The caller is to blame only
@@ -143,15 +145,19 @@ func (a *attempts) noTurn(ln *lane, start time.Time) *api.Problem {
 	return tryLater(api.NoLeader, "shard %d has had no working leader for most of this request's time", ln.id.shard)
 }
 
-// sendInLane is [Limiter.sendOnce] for the parts of this node's callers. A retry travels alone, because one of its
+// sendInLane makes one attempt to send a part. A retry travels alone, because one of its
 // neighbors may have been the reason for the failure.
 func (l *Limiter) sendInLane(ctx context.Context, part *batchPart, opts Options, tried *attempts) (
 	reply []byte, p *api.Problem) {
-	leader := l.shards.Leader(part.shard).MemberID
-	if !opts.origin.isCaller() || leader == "" {
+	leader := l.shards.Leader(part.shard)
+	tried.nextLeader = leader.Next
+	if !opts.origin.isCaller() {
 		return l.sendOnce(ctx, part, opts)
 	}
-	ln := l.lanes.enter(laneID{part.batch.CallerID, part.destination, leader})
+	if !leader.Known {
+		return l.sendNumbered(ctx, part, opts)
+	}
+	ln := l.lanes.enter(laneID{part.batch.CallerID, part.destination, leader.MemberID})
 	defer l.lanes.leave(ln)
 	start := time.Now()
 	turns, ok := l.lanes.awaitTurns(ctx, ln, len(part.batch.Ops))
@@ -160,7 +166,7 @@ func (l *Limiter) sendInLane(ctx context.Context, part *batchPart, opts Options,
 	}
 	defer ln.turns.Release(turns)
 	if tried.failed || opts.NoForward || !part.canCombine() {
-		reply, p = l.sendOnce(ctx, part, opts)
+		reply, p = l.sendNumbered(ctx, part, opts)
 	} else {
 		reply, p = l.ride(ctx, ln, part)
 	}
@@ -194,7 +200,7 @@ func (l *Limiter) ride(ctx context.Context, ln *lane, part *batchPart) ([]byte, 
 			go l.drain(ln, riders)
 		}
 	}()
-	return l.sendOnce(ctx, part, Options{})
+	return l.sendNumbered(ctx, part, Options{})
 }
 
 // nextRiders returns those that wait. If there are none, the lane becomes idle.
@@ -263,7 +269,7 @@ func (l *Limiter) sendCombined(part *batchPart, riders []rider) {
 	}
 	ctx, cancel := context.WithDeadline(tracing.With(context.Background(), spans), deadline)
 	defer cancel()
-	encoded, p := l.sendOnce(ctx, part, Options{})
+	encoded, p := l.sendNumbered(ctx, part, Options{})
 	if p != nil {
 		return
 	}

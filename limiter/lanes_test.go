@@ -57,13 +57,13 @@ func TestAPolicyThatTheLeaderLacksDoesNotFailItsNeighbors(t *testing.T) {
 	})
 }
 
-func TestALostReplyIsOnlyRetriedForThoseWhoCanRepeatIt(t *testing.T) {
+func TestCombinedTakesGetTheirOwnResultsAfterALostReply(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *fakeCluster) {
 		c.injectFaults(1, slowCommit, unknownApplied)
 		c.n2.start(time.Second, take("small", k1))
 		plain, withID := c.n2.start(time.Second, take("api", k1)), c.n2.start(time.Second, take("api", k1).id("id"))
-		plain().want("failed: outcome-unknown")
-		withID().want("allowed 98 again")
+		plain().want("allowed 99")
+		withID().want("allowed 98")
 		testutil.Equal(t, "charges", c.applied(1), 3)
 	})
 }
@@ -160,6 +160,7 @@ func TestACallerIsBlamedOnlyIfItsOwnRequestsTookMostOfTheTime(t *testing.T) {
 			open := c.n2.start(time.Second, take("open", k1))
 			if test.leaderless > 0 {
 				time.Sleep(test.leaderless - maxRetryWait/2)
+				c.announce[1] = func() {} // so that the flood gets there first
 				c.setLeader(1, "n3")
 				flood()
 			}

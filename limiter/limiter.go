@@ -44,6 +44,7 @@ type Limiter struct {
 
 	inFlight *quota.Budget // bytes for requests in flight
 	lanes    lanes
+	sessions sessions
 	load     loadMonitor
 
 	// For decisions without a shard.

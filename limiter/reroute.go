@@ -76,7 +76,7 @@ func (pl *plan) straddle() {
 	var a, b wire.Op
 	for i, op := range pl.batch.All() {
 		switch {
-		case op.RequestID == "" && pl.batch.Session.Seq == 0: // it is no retry
+		case op.RequestID == "" && !pl.batch.Session.MayRepeat(): // it is no retry
 			return
 		case i == first:
 			a = op

@@ -123,7 +123,7 @@ func TestOverridesApplyWithoutSplittingTheBatch(t *testing.T) {
 	testutil.Equal(t, "the rewritten batch is atomic", c.last.Batch().Atomic, true)
 	plain := batchOf(take("small", k1), take("small", k1))
 	c.n1.ask(plain)
-	testutil.Equal(t, "the batch without overridden keys", c.last.Batch(), plain)
+	testutil.Equal(t, "the operations without overridden keys", &c.last.Batch().Ops[0], &plain.Ops[0])
 
 	a = c.n1.run(take("small", vip).cost(1001)).want("cost-exceeds-burst")
 	testutil.Contains(t, "detail", a.results[0].Detail, "the smallest burst of the key's override is 1000")

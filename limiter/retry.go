@@ -41,7 +41,7 @@ func (l *Limiter) sendWithRetries(ctx context.Context, part *batchPart, opts Opt
 		switch {
 		case p == nil && (part.unknown == nil || !refusesRetry(part.batch, reply)):
 			return reply, nil
-		case p != nil && l.shouldRetry(part, p, opts) && sleepBeforeRetry(ctx, wait):
+		case p != nil && l.shouldRetry(part, p, opts) && sleepBeforeRetry(ctx, wait, tried.nextLeader):
 			tried.failed = true
 			l.metrics.retried.WithLabelValues(string(p.Code)).Inc()
 		case part.unknown != nil:
@@ -102,12 +102,16 @@ func refusesRetry(b *wire.Batch, reply []byte) bool {
 	return false
 }
 
-// sleepBeforeRetry waits for d. It returns false if ctx leaves no time for another attempt.
-func sleepBeforeRetry(ctx context.Context, d time.Duration) bool {
+// sleepBeforeRetry waits for d, or until wake ends, which may be nil. It returns false if ctx leaves no time for another
+// attempt.
+func sleepBeforeRetry(ctx context.Context, d time.Duration, wake context.Context) bool {
 	if end, ok := ctx.Deadline(); ok && time.Until(end) < d+answerMargin {
 		return false
 	}
-	return backoff.Sleep(ctx, d) == nil
+	sleep, stop := endWith(ctx, wake)
+	defer stop()
+	_ = backoff.Sleep(sleep, d)
+	return ctx.Err() == nil
 }
 
 // finalProblem returns what to tell the caller after the last attempt has failed with p.

@@ -112,9 +112,25 @@ func atomicError(reply []byte) error {
 	return nil
 }
 
-// sendOnce sends a part once, to the node that seems to lead its shard.
+// errNewLeader is why an attempt was given up.
+var errNewLeader = errors.New("the shard has a new leader")
+
+// endWith returns a context that also ends with nextLeader, which may be nil. Its cause is then errNewLeader.
+func endWith(ctx, nextLeader context.Context) (_ context.Context, stop func()) {
+	if nextLeader == nil {
+		return ctx, func() {}
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	unbind := context.AfterFunc(nextLeader, func() { cancel(errNewLeader) })
+	return ctx, func() { unbind(); cancel(nil) }
+}
+
+// sendOnce sends a part once, to the node that seems to lead its shard. It gives up if there is a new leader, because the
+// old one may never answer.
 func (l *Limiter) sendOnce(ctx context.Context, part *batchPart, opts Options) (reply []byte, p *api.Problem) {
 	leader := l.shards.Leader(part.shard)
+	ctx, stop := endWith(ctx, leader.Next)
+	defer stop()
 	switch {
 	case leader.LeaderlessFor >= maxLeaderless:
 		return nil, api.NewProblem(api.NoLeader,

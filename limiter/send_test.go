@@ -34,48 +34,85 @@ func TestWrongLeaderIsRetriedWithoutASecondHop(t *testing.T) {
 	})
 }
 
-func TestUnknownOutcomeIsRetriedOnlyIfSafe(t *testing.T) {
+func TestABatchWhoseOutcomeIsLostIsAppliedOnce(t *testing.T) {
 	for _, tc := range []struct {
-		name    string
-		batch   *wire.Batch
-		retried bool
+		name  string
+		batch *wire.Batch
 	}{
-		{"take", batchOf(take("api", k1)), false},
-		{"take with a request id", batchOf(take("api", k1).id("a")), true},
-		{"refund", batchOf(take("api", k1).as(wire.Refund)), false},
-		{"refund with a request id", batchOf(take("api", k1).as(wire.Refund).id("b")), true},
-		{"peek", batchOf(peek("api", k1)), true},
-		{"reset", batchOf(take("api", k1).as(wire.Reset).cost(0)), false},
-		{"lease", batchOf(take("api", k1).lease()), false},
-		{"lease in a session", inSession(batchOf(take("api", k1).lease()), 1), true},
-		{"one of two with an id", batchOf(take("api", k1).id("c"), take("api", k1)), false},
-		{"take with an id and a peek", batchOf(take("api", k1).id("d"), peek("api", k1)), true},
-		{"take beside a bad one", batchOf(take("api", k1), take("nope", k1)), false},
-		{"take with a request id beside a bad one", batchOf(take("api", k1).id("g"), take("nope", k1)), true},
-		{"session with a bad one", inSession(batchOf(take("api", k1), take("nope", k1)), 2), true},
-		{"takes in a session", inSession(batchOf(take("api", k1), take("api", k1)), 1), true},
-		{"atomic", atomically(batchOf(take("api", k1), take("api", k1))), false},
-		{"atomic with ids", atomically(batchOf(take("api", k1).id("e"), take("api", k1).id("f"))), true},
+		{"take", batchOf(take("api", k1))},
+		{"take with a request id", batchOf(take("api", k1).id("a"))},
+		{"refund", batchOf(take("api", k1).as(wire.Refund))},
+		{"refund with a request id", batchOf(take("api", k1).as(wire.Refund).id("b"))},
+		{"peek", batchOf(peek("api", k1))},
+		{"reset", batchOf(take("api", k1).as(wire.Reset).cost(0))},
+		{"lease", batchOf(take("api", k1).lease())},
+		{"lease in a session", inSession(batchOf(take("api", k1).lease()), 1)},
+		{"one of two with an id", batchOf(take("api", k1).id("c"), take("api", k1))},
+		{"take with an id and a peek", batchOf(take("api", k1).id("d"), peek("api", k1))},
+		{"take beside a bad one", batchOf(take("api", k1), take("nope", k1))},
+		{"take with a request id beside a bad one", batchOf(take("api", k1).id("g"), take("nope", k1))},
+		{"session with a bad one", inSession(batchOf(take("api", k1), take("nope", k1)), 2)},
+		{"takes in a session", inSession(batchOf(take("api", k1), take("api", k1)), 1)},
+		{"atomic", atomically(batchOf(take("api", k1), take("api", k1)))},
+		{"atomic with ids", atomically(batchOf(take("api", k1).id("e"), take("api", k1).id("f")))},
 	} {
 		for _, lost := range []fault{unknownApplied, unknownLost} {
 			for _, node := range []string{"n1", "n3"} {
 				runInBubble(t, fmt.Sprintf("%s, %s, at %s", tc.name, lost, node), func(t *testing.T, c *fakeCluster) {
 					c.injectFaults(1, lost)
 					a := c.nodes[node].ask(tc.batch)
-					if !tc.retried {
-						a.want("failed: outcome-unknown")
-						testutil.Equal(t, "attempts", c.submits, 1)
-						return
-					}
 					once := newFakeCluster(t) // without a fault, for comparison
 					once.nodes[node].ask(tc.batch)
 					testutil.Equal(t, "error", a.err, nil)
-					testutil.Equal(t, "attempts", c.submits, 2)
 					testutil.Equal(t, "charges", c.applied(1), once.applied(1))
 				})
 			}
 		}
 	}
+}
+
+func TestATakeWithoutAnIDDoesNotWaitForAnOldLeader(t *testing.T) {
+	for _, f := range []fault{neverClaimed, claimedForever, appliedInSilence} {
+		for _, node := range []string{"n1", "n3"} {
+			runInBubble(t, fmt.Sprintf("%s, at %s", f, node), func(t *testing.T, c *fakeCluster) {
+				c.injectFaults(1, f)
+				answer := c.nodes[node].start(time.Second, take("api", k1))
+				late := c.last
+				c.setLeader(1, "n2")
+				answer().want("allowed 99")
+				if f == claimedForever {
+					c.machines[1].apply(late) // the old leader may yet be elected again
+				}
+				testutil.Equal(t, "charges", c.applied(1), 1)
+			})
+		}
+	}
+}
+
+func TestATakeWithoutAnIDStaysUnknownIfTheShardCannotBeAsked(t *testing.T) {
+	for name, faults := range map[string][]fault{
+		"no leader":                {unknownApplied, refusedOverloaded},
+		"no memory for the number": {unknownLost, overQuota},
+	} {
+		runInBubble(t, name, func(t *testing.T, c *fakeCluster) {
+			c.injectFaults(1, faults...)
+			c.n1.run(take("api", k1)).want("failed: outcome-unknown")
+		})
+	}
+}
+
+func TestALostProbeIsNotMistakenForTheTake(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *fakeCluster) {
+		c.injectFaults(1, unknownLost, unknownApplied)
+		c.n1.run(take("api", k1)).want("allowed 99")
+	})
+}
+
+func TestATakeWithoutAnIDNeedsNoMemoryOfItsCaller(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *fakeCluster) {
+		c.injectFaults(1, overQuota)
+		c.n2.run(take("api", k1)).want("allowed 99")
+	})
 }
 
 func TestUnknownOutcomeStaysUnknown(t *testing.T) {

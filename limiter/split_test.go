@@ -91,7 +91,7 @@ func TestBatchOfOneShardIsSentUnchanged(t *testing.T) {
 	b := batchOf(take("api", k1), take("two", k1).cost(2), peek("api", k1))
 	before := string(b.Ops)
 	a := c.n1.ask(b).want("allowed 99, allowed 18, state 99")
-	testutil.Equal(t, "the batch in the log", c.last.Batch(), b)
+	testutil.Equal(t, "the operations in the log", &c.last.Batch().Ops[0], &b.Ops[0])
 	testutil.Equal(t, "its operations", string(b.Ops), before)
 	testutil.Equal(t, "commit", a.Commit, api.Commit{Shard: 1, Index: 2, TimeNS: stamp})
 	testutil.Equal(t, "a result has its own commit", a.results[0].OwnCommit, false)

@@ -9,19 +9,23 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// probe returns an error if the shard doesn't answer. It renews a permit that doesn't exist: that changes nothing
-// and needs no policy, but only the shard can answer it.
-//
-// It bypasses the queue, because the batches there may be stuck for reasons of their own.
-func (s *Sender) probe() error {
+// ProbeOp returns an operation that renews a permit that doesn't exist. That changes nothing and needs no policy, but
+// only the shard can answer it.
+func ProbeOp(c Cluster, shard uint32) wire.Op {
 	op := wire.Op{Kind: wire.RenewPermit, Hold: &wire.HoldArgs{ID: wire.RandomHoldID(""), TTLMS: 1}}
 	for slot := range uint16(api.Slots) {
 		op.Hold.ID = op.Hold.ID.WithSlot(slot)
-		if s.senders.Cluster.Shard("", &op) == s.shard {
+		if c.Shard("", &op) == shard {
 			break
 		}
 	}
-	item := &Item{Op: op}
+	return op
+}
+
+// probe returns an error if the shard doesn't answer. It bypasses the queue, because the batches there may be stuck for
+// reasons of their own.
+func (s *Sender) probe() error {
+	item := &Item{Op: ProbeOp(s.senders.Cluster, s.shard)}
 	p := &part{call: &Call{Receive: func(*Item, *wire.LimitSet, *wire.Result) {}}, items: []*Item{item}}
 	ctx, cancel := context.WithTimeout(s.senders.Tasks.Context(), backgroundTimeout)
 	defer cancel()

@@ -135,9 +135,10 @@ func (s *Sender) handleError(b *batch, err error) {
 		s.lastErr = nil
 	}
 	if isRefusal(err) && api.AsProblem(err).Code == api.SessionStale {
-		s.dropSession(b.session.ID)
+		s.numbers.drop(b.session.ID)
 	}
 	if b.partsLeft == 0 { // nobody wants a retry
+		s.numbers.Close(b.session)
 		b.cancel()
 	}
 	b.stalled = true
@@ -209,6 +210,7 @@ func (s *Sender) returnParts(b *batch, refusal *api.Problem, stopErr error) {
 	s.mu.Lock()
 	parts := slices.DeleteFunc(b.parts, isPlaceholder)
 	b.parts = nil
+	s.numbers.Close(b.session)
 	if b.state != maybeApplied {
 		stopErr = nil // nothing was applied, so the calls can submit their items again
 	}

@@ -84,7 +84,7 @@ type Sender struct {
 	queue           []*batch        // oldest first; calls may still add to the last one
 	inFlight        []*batch        // workers are sending these
 	startingWorkers int             // workers that have not taken their first batch yet
-	sessions        []wire.Session  // see nextInSession
+	numbers         Numbers         // a batch is open while it has callers
 	refusalBackoff  backoff.Backoff // the pause before refused items are submitted again; any result resets it
 	lastErr         error
 	watching        bool // the timer of watchForSlowBatches is running
@@ -188,7 +188,7 @@ func (s *Sender) work() {
 		s.queue = slices.Delete(s.queue, 0, 1)
 		var ctx context.Context
 		ctx, b.cancel = context.WithTimeout(s.senders.Tasks.Context(), s.retryFor(b))
-		s.encode(b, s.nextInSession())
+		s.encode(b, s.numbers.Next())
 		s.inFlight = append(s.inFlight, b)
 		if s.roundTrip = s.senders.roundTrip(s.shard); s.roundTrip > 0 {
 			s.lastStart = time.Now()
@@ -258,6 +258,7 @@ func (s *Sender) recordFailure(began time.Time, cause error) {
 
 // cancelBatch ends a batch whose last part was withdrawn. s.mu is held.
 func (s *Sender) cancelBatch(b *batch) {
+	s.numbers.Close(b.session)
 	switch {
 	case b.queued():
 		s.queue = slices.DeleteFunc(s.queue, func(q *batch) bool { return q == b })

@@ -44,6 +44,14 @@ type Session struct {
 	Acked uint64 // the sender has the replies up to this number; Acked < Seq
 }
 
+// NodeSession begins the id of a session in which a node numbers the batches of its callers.
+const NodeSession = "node"
+
+// MayRepeat reports whether the batch may have gone to another shard before. A node numbers it again for each shard.
+func (s *Session) MayRepeat() bool {
+	return s.Seq != 0 && string(s.ID[:len(NodeSession)]) != NodeSession
+}
+
 // PolicyRef names a policy or contains the limits themselves.
 type PolicyRef struct {
 	Name   string

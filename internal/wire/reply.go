@@ -320,6 +320,21 @@ func ReplyLen(reply []byte) int {
 // MarkReplayed marks an encoded reply as replayed: it was stored earlier and now answers a retry.
 func MarkReplayed(reply []byte) { reply[1] |= flagReplayed }
 
+// UnmarkReplayed undoes [MarkReplayed].
+func UnmarkReplayed(reply []byte) {
+	if IsReplayed(reply) {
+		reply[1] &^= flagReplayed
+	}
+}
+
+// IsReplayed reports whether an encoded reply has the mark of [MarkReplayed].
+func IsReplayed(reply []byte) bool { return len(reply) > 1 && reply[1]&flagReplayed != 0 }
+
+// BeginsWithError reports whether the first result of an encoded reply is an error.
+func BeginsWithError(reply []byte) bool {
+	return len(reply) > replyHeaderSize && Status(reply[replyHeaderSize]&statusMask) == StatusError
+}
+
 // DecodeReply decodes everything but the results. The reply shares b's memory.
 func DecodeReply(b []byte) (*Reply, error) {
 	r, err := decodeReply(b)
