@@ -50,11 +50,11 @@ func learn(d *Directory, policy string) bool {
 
 func TestOnlyARestoredClusterMayGoBackInTime(t *testing.T) {
 	d := newDirectory(t, "n1")
-	testutil.Must(t, d.update(cluster("a", "n1", 5), d.seeds[0]))
+	testutil.Must(t, d.update(cluster("a", "n1", 5), d.seeds[0], 0))
 	learn(d, "api")
-	testutil.Must(t, d.update(cluster("a", "n2", 1), d.seeds[0]))
+	testutil.Must(t, d.update(cluster("a", "n2", 1), d.seeds[0], 0))
 	testutil.Equal(t, "leader after a report from a lagging node", leaderOf(d, 1), "http://n1")
-	testutil.Must(t, d.update(cluster("b", "n2", 1), d.seeds[0]))
+	testutil.Must(t, d.update(cluster("b", "n2", 1), d.seeds[0], 0))
 	testutil.Equal(t, "leader of the restored cluster", leaderOf(d, 1), "http://n2")
 	testutil.Equal(t, "policy of the old cluster", d.Policies.Get("api"), nil)
 }
@@ -69,7 +69,7 @@ func TestAnOlderRevisionMakesTheClientAskWhichClusterItHas(t *testing.T) {
 	defer server.Close()
 	d, old := newDirectory(t, server.URL), cluster("a", "n1", 1)
 	old.Nodes, restored.Nodes, old.Format.Active = nil, nil, batcher.NewestFormat
-	testutil.Must(t, d.update(old, d.seeds[0]))
+	testutil.Must(t, d.update(old, d.seeds[0], 0))
 	d.Policies.Learn([]wire.LimitSet{{Policy: "api", Revision: 9, Limits: make([]wire.Limit, 1)}})
 	d.lastRefresh.Store(new(time.Time))
 	testutil.Eventually(t, "the client has the lower revision", func() bool {
@@ -81,7 +81,7 @@ func TestAnOlderRevisionMakesTheClientAskWhichClusterItHas(t *testing.T) {
 // While a cluster moves to TLS, its nodes still advertise http.
 func TestHTTPSEndpointsMakeAllAddressesHTTPS(t *testing.T) {
 	d := newDirectory(t, "https://n1")
-	testutil.Must(t, d.update(cluster("a", "n2", 1), d.seeds[0]))
+	testutil.Must(t, d.update(cluster("a", "n2", 1), d.seeds[0], 0))
 	testutil.Equal(t, "leader", leaderOf(d, 1), "https://n2")
 }
 
@@ -114,7 +114,7 @@ func FuzzCluster(f *testing.F) {
 			return
 		}
 		d := newDirectory(t, "n1")
-		if err := d.update(&cluster, d.seeds[0]); err != nil {
+		if err := d.update(&cluster, d.seeds[0], 0); err != nil {
 			testutil.Equal(t, "connected after a failed update", d.Connected(), false)
 			return
 		}
@@ -124,7 +124,7 @@ func FuzzCluster(f *testing.F) {
 			}
 		}
 		testutil.Equal(t, "it has its seed", slices.Contains(d.Nodes(), d.seeds[0]), true)
-		testutil.Must(t, d.update(&cluster, d.seeds[0]))
+		testutil.Must(t, d.update(&cluster, d.seeds[0], 0))
 	})
 }
 
@@ -142,7 +142,7 @@ func TestSeedsOfAnotherClusterAreLogged(t *testing.T) {
 		testutil.Must(t, err)
 		d.seeds = append(d.seeds, seed)
 	}
-	testutil.Must(t, d.update(cluster("ours", "n1", 1), d.seeds[0]))
+	testutil.Must(t, d.update(cluster("ours", "n1", 1), d.seeds[0], 0))
 	first, err := bufio.NewReader(logged).ReadString('\n')
 	testutil.Must(t, err)
 	testutil.Contains(t, "the first log line", first, "level=ERROR", "different clusters", "its_cluster=staging")

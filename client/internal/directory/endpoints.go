@@ -46,9 +46,10 @@ func (d *Directory) surveyIfDue() {
 	for _, seed := range d.seeds {
 		d.cfg.Tasks.Go(func() {
 			// An endpoint of another cluster must not make the client switch back and forth.
+			start := time.Now()
 			cluster, err := fetchCluster(d.cfg.Tasks.Context(), seed)
 			if err == nil && cluster.ClusterID == d.routes.Load().clusterID {
-				d.update(cluster, seed)
+				d.update(cluster, seed, time.Since(start))
 			}
 		})
 	}

@@ -1,6 +1,7 @@
 package directory
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -14,7 +15,7 @@ import (
 	"github.com/rlstore/rlstore/internal/util/backoff"
 )
 
-// refreshTimeout is how long a refresh waits for one node before it asks the next.
+// refreshTimeout is how long a refresh waits for one node.
 const refreshTimeout = time.Second
 
 // refresh is a request for the state of the cluster. Everyone who needs it waits for the same one.
@@ -56,23 +57,49 @@ func (d *Directory) startRefresh() *refresh {
 	return r
 }
 
-// askNodes asks the nodes in turn for the state of the cluster, until one answers.
+// askNodes asks the nodes in turn for the state of the cluster, until one answers. If a node may be silent, it asks the
+// next one meanwhile.
 func (d *Directory) askNodes(ctx context.Context) error {
-	var failures transport.Failures
-	for _, node := range d.Nodes() {
-		cluster, err := fetchCluster(ctx, node)
-		if err == nil {
-			err = d.update(cluster, node)
-		}
-		if err == nil || batcher.IsAuthError(err) {
-			return err
-		}
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-		failures.Add(node, err)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	type answer struct {
+		node *transport.Node
+		err  error
 	}
-	return failures.Err()
+	var failures transport.Failures
+	nodes := d.Nodes()
+	answers := make(chan answer, len(nodes))
+	for waiting := 0; len(nodes) > 0 || waiting > 0; {
+		var late <-chan time.Time
+		if len(nodes) > 0 {
+			node := nodes[0]
+			d.cfg.Tasks.Go(func() { answers <- answer{node, d.ask(ctx, node)} })
+			nodes, waiting = nodes[1:], waiting+1
+			late = time.After(transport.LateAfter + transport.ColdTrips*node.RoundTrip())
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-late:
+		case a := <-answers:
+			if a.err == nil || batcher.IsAuthError(a.err) {
+				return a.err
+			}
+			failures.Add(a.node, a.err)
+			waiting--
+		}
+	}
+	return cmp.Or(ctx.Err(), failures.Err())
+}
+
+// ask gets the state of the cluster from one node.
+func (d *Directory) ask(ctx context.Context, node *transport.Node) error {
+	start := time.Now()
+	cluster, err := fetchCluster(ctx, node)
+	if err != nil {
+		return err
+	}
+	return d.update(cluster, node, time.Since(start))
 }
 
 // fetchCluster asks one node for the state of the cluster.
@@ -86,7 +113,7 @@ func fetchCluster(ctx context.Context, node *transport.Node) (*api.Cluster, erro
 
 // update applies the state of the cluster as one node sees it. It ignores older terms, because that node may
 // lag behind.
-func (d *Directory) update(cluster *api.Cluster, from *transport.Node) error {
+func (d *Directory) update(cluster *api.Cluster, from *transport.Node, took time.Duration) error {
 	if cluster.NodeID == "" {
 		return &transport.NotANodeError{Endpoint: from.String(), Err: errors.New("the response has no node id")}
 	}
@@ -103,7 +130,7 @@ func (d *Directory) update(cluster *api.Cluster, from *transport.Node) error {
 	nodesInUse := max(1, min(len(d.nodes), len(cluster.Nodes)))
 	r := &routes{
 		clusterID: cluster.ClusterID, format: cluster.Format.Active, leaders: map[uint32]leader{},
-		shards: table, version: cluster.SlotMap.Version,
+		shards: table, version: cluster.SlotMap.Version, refreshTook: took,
 		unreachable: unreachable, warmConns: warmConns(len(cluster.Shards)-1, nodesInUse), // shard 0 is the catalog
 	}
 	if old := d.routes.Load(); old != nil && old.clusterID == r.clusterID {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -23,6 +24,7 @@ type routes struct {
 	leaders     map[uint32]leader  // by shard
 	unreachable []string           // base URLs of nodes that the reporting node can't reach
 	warmConns   int                // to keep open to each node that is far away
+	refreshTook time.Duration      // for the node that has sent all this
 }
 
 type leader struct {
@@ -83,7 +85,9 @@ func (d *Directory) Send(ctx context.Context, shard uint32, r batcher.Request) (
 	d.watchCluster()
 	node, forward := d.target(shard)
 	start := time.Now()
-	reply, err := node.Send(ctx, r, forward)
+	attempt, stop := node.UntilSilent(ctx, d.routes.Load().refreshTook, d.hasHealthyNode)
+	defer stop()
+	reply, err := node.Send(attempt, r, forward)
 	if err == nil {
 		node.RecordBatch(time.Since(start), d.routes.Load().warmConns)
 	}
@@ -94,12 +98,21 @@ func (d *Directory) Send(ctx context.Context, shard uint32, r batcher.Request) (
 	if err == nil || errors.As(err, new(*api.Problem)) || errors.Is(err, batcher.ErrStopped) || ctx.Err() != nil {
 		return reply, err
 	}
-	node.MarkUnhealthy(err)
-	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
-		// Callers must not mistake this for the end of their own context.
+	// Callers must not mistake these for the end of their own context.
+	if cause := context.Cause(attempt); cause == transport.ErrSilent {
+		err = &connerr.NoResponseError{Nodes: []string{node.String()}, Err: cause}
+	} else if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
 		err = &connerr.NoResponseError{Nodes: []string{node.String()}, Err: errAttemptTimeout}
 	}
+	node.MarkUnhealthy(err)
 	return nil, err
+}
+
+// hasHealthyNode reports whether any node seems to answer.
+func (d *Directory) hasHealthyNode() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return slices.ContainsFunc(d.nodes, (*transport.Node).Healthy)
 }
 
 // maxWarmConns limits the connections that are opened to a node before they are needed.

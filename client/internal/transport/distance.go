@@ -49,6 +49,8 @@ func (n *Node) setRoundTrip(d time.Duration) {
 // RecordBatch records how long the node took to answer a batch. If the node turns out to be far away, conns
 // connections to it are kept open, because opening one costs up to two more round trips.
 func (n *Node) RecordBatch(took time.Duration, conns int) {
+	n.pulse.recordAnswer()
+	n.pulse.isKnown.Store(true)
 	if took < n.RoundTrip() {
 		n.setRoundTrip(took)
 	}

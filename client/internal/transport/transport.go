@@ -143,6 +143,7 @@ type Node struct {
 	base      *url.URL // without a trailing slash
 	streams   streamPool
 	distance  distance
+	pulse     pulse
 	failedAt  atomic.Pointer[time.Time] // when it last failed to respond, or nil
 }
 
@@ -181,18 +182,18 @@ func (n *Node) SameAs(other *Node) bool { return n.base.String() == other.base.S
 // UsesTLS reports whether the scheme is https.
 func (n *Node) UsesTLS() bool { return n.base.Scheme == "https" }
 
-// Healthy reports whether the node may get requests, and has not failed recently.
+// Healthy reports whether the node may get requests, is not silent, and has not failed recently.
 func (n *Node) Healthy() bool {
 	failedAt := n.failedAt.Load()
-	return n.TokenErr == nil && (failedAt == nil || time.Since(*failedAt) >= unhealthyTime)
+	hasFailed := failedAt != nil && time.Since(*failedAt) < unhealthyTime
+	return n.TokenErr == nil && !hasFailed && !n.isSilent()
 }
 
 // MarkUnhealthy makes the client prefer other nodes for a while.
 func (n *Node) MarkUnhealthy(why error) {
-	if n.Healthy() {
+	if last := n.failedAt.Swap(new(time.Now())); last == nil || time.Since(*last) >= unhealthyTime {
 		n.transport.cfg.Logger.Warn("rlstore: a node is not responding", "node", n.String(), "error", why)
 	}
-	n.failedAt.Store(new(time.Now()))
 }
 
 // MarkHealthy undoes [Node.MarkUnhealthy].
