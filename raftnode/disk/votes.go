@@ -115,8 +115,20 @@ func (v *voteStore) Get(key []byte) ([]byte, error) {
 	return nil, raftboltdb.ErrKeyNotFound
 }
 
+// keyVoteTerm is the first half of a vote. Raft sets the candidate next, before it tells anyone.
+const keyVoteTerm = "LastVoteTerm"
+
+// SetUint64 is like Set, but leaves the term of a vote to the write of its candidate. Callers wait for an election, and
+// most of its time goes into these writes.
 func (v *voteStore) SetUint64(key []byte, val uint64) error {
-	return v.Set(key, binary.BigEndian.AppendUint64(nil, val))
+	encoded := binary.BigEndian.AppendUint64(nil, val)
+	if string(key) != keyVoteTerm {
+		return v.Set(key, encoded)
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.values[keyVoteTerm] = encoded
+	return nil
 }
 
 func (v *voteStore) GetUint64(key []byte) (uint64, error) {
