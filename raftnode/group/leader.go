@@ -100,11 +100,16 @@ func callLeader[Req, Resp any](ctx context.Context, cfg *Config, group uint32, f
 	method uint8, req Req, f func(context.Context, Req) (Resp, error)) (resp Resp, err error) {
 	name := describe.ShardName(group)
 	done := poll.Within(ctx, timeWithin(ctx, findLeaderTimeout), 20*time.Millisecond, func() bool {
-		leader := findLeader()
+		next, leader := cfg.Peers.NextLeader(group), findLeader()
 		switch m, known := cfg.Peers.Member(leader); {
 		case leader == cfg.Self.ID:
 			resp, err = f(ctx, req)
 		case known:
+			ctx, cancel := context.WithCancel(ctx)
+			defer cancel()
+			if onlyReads(method) { // the old leader may never answer
+				defer context.AfterFunc(next, cancel)()
+			}
 			err = callProblem(group, leader, rpc.Call(ctx, cfg.Port, m, method, groupCall[Req]{group, req}, &resp))
 			if err != nil && onlyReads(method) && api.AsProblem(err).Outcome == api.Unknown {
 				err = api.NewProblem(api.NoLeader, "node %s, the leader of %s, did not respond", leader.Name(), name)

@@ -27,7 +27,7 @@ type peekReply struct {
 }
 
 // StalePeek reads a bucket from this node's replica, or else from another node's. age is how long ago that replica last
-// heard from its leader, at most; it is 0 on the leader.
+// heard from its leader, at most; it is 0 on a leader that hears from its followers.
 func (gs *Groups) StalePeek(ctx context.Context, shard uint32, op wire.Op,
 	set *policy.Set) (_ []byte, age time.Duration, err error) {
 	var resp peekReply
@@ -71,6 +71,8 @@ func (s *Shard) stalePeek(op wire.Op, set *policy.Set, slot uint16) (resp peekRe
 			return resp, api.NewProblem(api.NoLeader, "node %s does not know of a leader for %s yet", s.self.Name(), s)
 		}
 		resp.Age = time.Since(heard)
+	} else if silence := time.Since(s.Replica.ConfirmedAt()); silence > s.cfg.ElectionTimeout/3 {
+		resp.Age = silence // it may have been replaced
 	}
 	if s.Machine.Owns(slot) {
 		if resp.Reply = s.Machine.StalePeek(op, set); s.Machine.Owns(slot) { // or else it has forked meanwhile
