@@ -120,6 +120,9 @@ func (s *Server) Cluster() api.Cluster { return s.node.Cluster() }
 // Name returns the node id, which is configured or generated.
 func (s *Server) Name() string { return s.node.Name() }
 
+// Node returns the Raft node. Only simulations need it.
+func (s *Server) Node() *raftnode.Node { return s.node }
+
 // Run serves until ctx ends. Then it hands over the leaderships, answers the open requests and
 // stops. After a fatal error it stops at once and returns the error.
 func (s *Server) Run(ctx context.Context) error {

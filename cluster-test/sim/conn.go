@@ -80,6 +80,12 @@ func (h *half) arrive() {
 	if h.err != nil || h.n.link(h.from, h.to).cut {
 		return
 	}
+	for _, host := range []string{h.from, h.to} {
+		if h.n.isPaused(host) {
+			h.n.whenAwake(host, func() { h.resume(0) })
+			return
+		}
+	}
 	now := time.Now()
 	i := 0
 	for ; i < len(h.segments) && !h.segments[i].at.After(now); i++ {
@@ -243,7 +249,7 @@ func (c *conn) Close() error {
 	time.AfterFunc(c.n.randomLatency(c.local, c.remote), func() {
 		c.n.mu.Lock()
 		defer c.n.mu.Unlock()
-		in.fail(errReset)
+		c.n.whenAwake(c.local, func() { in.fail(errReset) })
 	})
 	if c.other.shut {
 		delete(c.n.conns, c)

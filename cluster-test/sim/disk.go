@@ -72,6 +72,11 @@ func (d *drive) change(f func(*drive)) {
 	f(d)
 }
 
+// hang lets no write end for this long.
+func (d *drive) hang(length time.Duration) {
+	d.change(func(d *drive) { d.stuck = time.Now().Add(length) })
+}
+
 // mend ends the disk's faults.
 func (d *drive) mend() {
 	d.change(func(d *drive) { d.full, d.failing, d.slow, d.stuck = false, 0, 0, time.Time{} })
@@ -89,14 +94,15 @@ type mount struct {
 	*drive
 	node    *node
 	proc    *process
-	dead    bool             // under mu: the process can't write any more
-	pending map[int]func()   // under mu: writes in progress, by number
-	last    int              // number of the last write
-	open    []*powerfs.Mount // under mu
+	dead    bool                 // under mu: the process can't write any more
+	pending map[int]func()       // under mu: writes in progress, by number
+	last    int                  // number of the last write
+	open    []*powerfs.Mount     // under mu
+	wals    map[uint32]*disk.WAL // under mu: the last that it has opened of each group
 }
 
 func (d *drive) mount(n *node, p *process) *mount {
-	return &mount{drive: d, node: n, proc: p, pending: map[int]func(){}}
+	return &mount{drive: d, node: n, proc: p, pending: map[int]func(){}, wals: map[uint32]*disk.WAL{}}
 }
 
 // crash ends the process's access to the disk.

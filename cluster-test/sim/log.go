@@ -56,6 +56,7 @@ func (m *mount) OpenLog(group uint32, create bool) (disk.Log, error) {
 		m.node.w.t.Errorf("%s can't open the log of group %d, though nothing damaged it: %v", m.node.id, group, err)
 		return nil, err
 	}
+	m.wals[group] = w
 	return &openLog{WAL: w, StableStore: m.logs[group].votes, m: m, group: group, files: m.logs[group]}, nil
 }
 

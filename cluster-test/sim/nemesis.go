@@ -44,6 +44,8 @@ var kinds = []fault{
 	{"power-loss-all", func(n *nemesis) func() { return n.cutPower(n.w.members()...) }},
 	{"kill-all", (*nemesis).killAll},
 	{"restart", (*nemesis).restart},
+	{"pause", func(n *nemesis) func() { return n.pause(n.anyNode()) }},
+	{"pause-leader", func(n *nemesis) func() { return n.pause(n.leader()) }},
 	{"split", (*nemesis).split},
 	{"isolate-leader", func(n *nemesis) func() { return n.separate([]string{n.leader().id}, ids(n.w.nodes)) }},
 	{"isolate-caller", func(n *nemesis) func() {
@@ -59,6 +61,8 @@ var kinds = []fault{
 	{"slow-link", (*nemesis).slowLink},
 	{"slow-disk", (*nemesis).slowDisk},
 	{"stuck-disk", (*nemesis).stuckDisk},
+	{"hanging-disk", func(n *nemesis) func() { return n.hangDisk(n.anyNode()) }},
+	{"hanging-disk-leader", func(n *nemesis) func() { return n.hangDisk(n.leader()) }},
 	{"failing-disk", (*nemesis).failingDisk},
 	{"full-disk", (*nemesis).fullDisk},
 	{"bit-flip", (*nemesis).bitFlip},
@@ -68,6 +72,7 @@ var kinds = []fault{
 	{"new-node", (*nemesis).newNode},
 	{"remove-node", (*nemesis).removeNode},
 	{"transfers", (*nemesis).transfers},
+	{"elections", func(n *nemesis) func() { n.w.elector.burst(); return nil }},
 }
 
 // run causes faults for this long.
@@ -75,12 +80,18 @@ func (n *nemesis) run(d time.Duration) {
 	if n.w.grows() {
 		n.beginGrowth()
 	}
-	end := time.Now().Add(d)
-	for time.Now().Before(end) {
+	n.w.elector.begin()
+	end, missedRound := time.Now().Add(d), n.rng.IntN(8)
+	for round := 0; time.Now().Before(end); round++ {
+		if n.mayGrow() && round == missedRound && n.shardCount() < maxShards {
+			start := time.Now()
+			n.cause(missedGrowth)
+			end = end.Add(time.Since(start))
+		}
 		time.Sleep(upTo(n.rng, 1500*time.Millisecond))
 		n.mendDue(time.Now())
 		n.revive()
-		if n.w.grows() && n.rng.IntN(4) > 0 && !(n.w.defersSyncs() && n.repairing()) { // see allVote
+		if n.mayGrow() && n.rng.IntN(4) > 0 {
 			n.cause(pick(n.rng, growth))
 			time.Sleep(upTo(n.rng, 400*time.Millisecond))
 		}
@@ -94,6 +105,9 @@ func (n *nemesis) run(d time.Duration) {
 		n.cause(f)
 	}
 }
+
+// mayGrow reports whether the operator may split shards or move replicas now. See allVote.
+func (n *nemesis) mayGrow() bool { return n.w.grows() && !(n.w.defersSyncs() && n.repairing()) }
 
 func (n *nemesis) cause(f fault) {
 	mend := f.do(n)
@@ -130,6 +144,11 @@ func (n *nemesis) mendDue(now time.Time) {
 
 // healAll ends all faults and starts all nodes. The traps stay, because many moves begin only now.
 func (n *nemesis) healAll() {
+	n.endFaults()
+	n.finishRemovals()
+}
+
+func (n *nemesis) endFaults() {
 	n.w.logf("all faults end")
 	n.mendDue(time.Now().Add(time.Hour))
 	for _, node := range n.w.nodes {
@@ -139,7 +158,6 @@ func (n *nemesis) healAll() {
 	for _, node := range n.w.members() {
 		n.begin(node)
 	}
-	n.finishRemovals()
 }
 
 // revive restarts nodes that ended in a trap or because their disk failed, as a supervisor would.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/util/poll"
 )
 
 // growth is what the operator of a growing cluster does between the faults.
@@ -74,6 +75,37 @@ func (n *nemesis) splitShards(request api.SplitRequest) (mend func()) {
 	})
 	_ = n.request("POST", "/v1/cluster/split", request)
 	return nil
+}
+
+// missedGrowth keeps a node down while shards split and move. It comes back just as another one goes down.
+var missedGrowth = fault{"missed-growth", func(n *nemesis) func() {
+	n.endFaults()
+	absent := n.anyNode()
+	others := slices.DeleteFunc(n.w.members(), func(o *node) bool { return o == absent })
+	bringBack := n.down(absent, n.rng.IntN(2) == 0)
+	n.awaitGrowth(time.Second, func(api.Cluster) bool { return false })
+	n.splitShards(api.SplitRequest{To: maxShards})
+	n.awaitGrowth(4*time.Second, func(c api.Cluster) bool { return len(c.Shards) > maxShards && c.PendingSplits == 0 })
+	n.newNode()
+	hasMoved := false
+	n.awaitGrowth(8*time.Second, func(c api.Cluster) bool {
+		hasMoved = hasMoved || c.Moving
+		return hasMoved && !c.Moving
+	})
+	mend := n.down(pick(n.rng, others), n.rng.IntN(2) == 0)
+	bringBack()
+	n.checkLiveness()
+	return mend
+}}
+
+// awaitGrowth waits until a node reports that something is done, but no longer than d.
+func (n *nemesis) awaitGrowth(d time.Duration, isDone func(api.Cluster) bool) {
+	poll.Within(context.Background(), d, 200*time.Millisecond, func() bool {
+		n.revive()
+		members := n.w.members()
+		i := slices.IndexFunc(members, (*node).running)
+		return i >= 0 && isDone(members[i].proc.srv.Cluster())
+	})
 }
 
 // shardCount returns the most shards that any node has reported so far, including those that are planned.

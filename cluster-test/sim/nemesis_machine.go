@@ -64,6 +64,16 @@ func (n *nemesis) restart() func() {
 	return nil
 }
 
+// pause makes a node silent. It keeps its state and its connections.
+func (n *nemesis) pause(node *node) func() {
+	n.w.logf("pause %s", node.id)
+	n.w.net.pauseHost(node.id)
+	return func() {
+		n.w.logf("wake %s", node.id)
+		n.w.net.wakeHost(node.id)
+	}
+}
+
 func (n *nemesis) slowDisk() func() {
 	node := n.anyNode()
 	d := time.Duration(1+n.rng.IntN(400)) * time.Millisecond
@@ -77,7 +87,15 @@ func (n *nemesis) stuckDisk() func() {
 	node := n.anyNode()
 	d := upTo(n.rng, 14*time.Second)
 	n.w.logf("the disk of %s is stuck for %v", node.id, d)
-	node.disk.change(func(f *drive) { f.stuck = time.Now().Add(d) })
+	node.disk.hang(d)
+	return nil
+}
+
+// hangDisk blocks a node's writes for so short a time that the node survives.
+func (n *nemesis) hangDisk(node *node) func() {
+	d := 200*time.Millisecond + upTo(n.rng, pick(n.rng, []time.Duration{time.Second, 8800 * time.Millisecond}))
+	n.w.logf("the disk of %s hangs for %v", node.id, d)
+	node.disk.hang(d)
 	return nil
 }
 
@@ -114,7 +132,10 @@ func (n *nemesis) bitFlip() func() {
 	for _, g := range groups {
 		node.disk.flip(g)
 	}
-	return mend
+	return func() {
+		mend()
+		n.w.elector.maybeBurst()
+	}
 }
 
 func (n *nemesis) repairing() bool {

@@ -99,6 +99,7 @@ func (n *nemesis) finishRemovals() {
 
 // transfers moves leaders as fast as possible.
 func (n *nemesis) transfers() func() {
+	n.w.elector.maybeBurst()
 	for range 3 + n.rng.IntN(6) {
 		to, through, shard := n.anyNode(), n.anyNode(), n.rng.IntN(n.shardCount()+1)
 		path, request := fmt.Sprintf("/v1/cluster/shards/%d/transfer", shard), api.TransferRequest{To: to.id}

@@ -19,6 +19,7 @@ import (
 //   - delay them;
 //   - cut a link in one direction. When it is restored, the bytes arrive late, unless the connection
 //     has broken;
+//   - hold back all that a host sends and receives, as if its process were paused;
 //   - break connections, and lose the end of what was sent.
 //
 // mu guards everything. Nobody waits while holding it.
@@ -29,6 +30,7 @@ type network struct {
 	listeners map[string]*listener // by address
 	conns     map[*conn]struct{}   // one end of each open connection
 	links     map[[2]string]*link  // with faults, by sender and receiver
+	paused    map[string][]func()  // by host: what happens when it wakes up
 	lastConn  int                  // number of the last connection
 }
 
@@ -60,7 +62,7 @@ var (
 func newNetwork(rng *rand.Rand) *network {
 	return &network{
 		rng: rng, listeners: map[string]*listener{}, conns: map[*conn]struct{}{},
-		links: map[[2]string]*link{},
+		links: map[[2]string]*link{}, paused: map[string][]func(){},
 	}
 }
 
@@ -144,6 +146,39 @@ func (n *network) heal(from, to string) {
 	}
 }
 
+// pauseHost holds back what a host sends and receives. Unlike a cut, it breaks no connections, and others can open new
+// ones, because the kernel of a paused process still answers.
+func (n *network) pauseHost(host string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if !n.isPaused(host) {
+		n.paused[host] = nil
+	}
+}
+
+// isPaused needs n.mu.
+func (n *network) isPaused(host string) bool { _, ok := n.paused[host]; return ok }
+
+// whenAwake runs f now, or when the host wakes up. The caller holds n.mu, and so does f.
+func (n *network) whenAwake(host string, f func()) {
+	if n.isPaused(host) {
+		n.paused[host] = append(n.paused[host], f)
+	} else {
+		f()
+	}
+}
+
+// wakeHost ends a pause. What it held back arrives at once.
+func (n *network) wakeHost(host string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	held := n.paused[host]
+	delete(n.paused, host)
+	for _, f := range held {
+		f()
+	}
+}
+
 // slow adds a delay to a direction.
 func (n *network) slow(from, to string, d time.Duration) {
 	n.mu.Lock()
@@ -221,7 +256,7 @@ func (n *network) dialer(from string, alive func() bool) func(context.Context, s
 	}
 }
 
-// dial connects two hosts. It waits while the link is cut in one direction.
+// dial connects two hosts. It waits while the link is cut in one direction, or the dialer is paused.
 func (n *network) dial(ctx context.Context, from, addr string, alive func() bool) (net.Conn, error) {
 	to := hostOf(addr)
 	for try := 0; ; try++ {
@@ -231,7 +266,7 @@ func (n *network) dial(ctx context.Context, from, addr string, alive func() bool
 		}
 		n.mu.Lock()
 		there, back := n.link(from, to), n.link(to, from)
-		if there.cut || back.cut {
+		if there.cut || back.cut || n.isPaused(from) {
 			n.mu.Unlock()
 			if err := pause(ctx, 100*time.Millisecond<<min(try, 4)); err != nil { // the next SYN
 				return nil, err

@@ -129,6 +129,7 @@ func (n *node) start() error {
 	p.stop = stop
 	n.proc = p
 	p.started.Store(true)
+	n.w.elector.add(p)
 	go func() {
 		defer close(p.ended)
 		p.err = p.srv.Run(ctx)

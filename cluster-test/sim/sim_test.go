@@ -82,7 +82,7 @@ func TestSeeds(t *testing.T) {
 	if last-first+1 < 30 {
 		return // too few seeds to cover every fault
 	}
-	for _, f := range slices.Concat(kinds, growth) {
+	for _, f := range slices.Concat(kinds, growth, []fault{missedGrowth, {name: forcedElection}}) {
 		if total.Faults[f.name] == 0 {
 			t.Errorf("the fault %s never happened", f.name)
 		}

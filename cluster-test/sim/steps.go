@@ -87,12 +87,13 @@ func (ts *traps) spring(s step) *trap {
 	return t
 }
 
-// reach may crash the process. s can be "". The caller must not hold the lock of the drive.
+// reach may crash the process, or force elections. s can be "". The caller must not hold the lock of the drive.
 func (p *process) reach(s step) {
 	if s == "" || !p.started.Load() || !p.alive.Load() {
 		return
 	}
 	n := p.mount.node
+	n.w.elector.atStep()
 	if t := n.w.traps.spring(s); t != nil {
 		n.w.logf("%s crashes at %s, loses power %v", n.id, s, t.cutsPower)
 		p.lostPower.Store(t.cutsPower)

@@ -21,15 +21,16 @@ import (
 
 // world is one simulation.
 type world struct {
-	t      *testing.T
-	seed   uint64
-	rng    *rand.Rand // only for the main goroutine
-	start  time.Time
-	net    *network
-	log    *logBuffer
-	power  *powerRecord
-	voters voterRecord
-	traps  traps
+	t       *testing.T
+	seed    uint64
+	rng     *rand.Rand // only for the main goroutine
+	start   time.Time
+	net     *network
+	log     *logBuffer
+	power   *powerRecord
+	voters  voterRecord
+	traps   traps
+	elector elector
 
 	load     *workload.Workload
 	retrying sync.WaitGroup // see splitShards
@@ -74,6 +75,7 @@ const (
 	ofPolicies
 	ofIntervals
 	ofGrowth
+	ofElections
 	ofDisks   = 100
 	ofCallers = 1000
 )
@@ -129,6 +131,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 		n = w.planGrowth(w.source(ofGrowth))
 	}
 	w.power = newPowerRecord(n)
+	w.elector.plan(w.source(ofElections))
 	var join []string
 	for i := range n {
 		join = append(join, fmt.Sprintf("n%d:9101", i+1))
@@ -216,7 +219,9 @@ func (w *world) run() {
 		wg.Go(func() { c.RunGreedy(ctx) })
 	}
 	nemesis.run(w.faults)
+	nemesis.cause(lastOutage)
 	nemesis.healAll()
+	w.counts[forcedElection] = w.elector.end()
 	err := w.waitReady(nemesis)
 	for _, s := range w.traps.replace(nil) {
 		w.counts[s.faultName()]++
