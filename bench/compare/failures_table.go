@@ -84,8 +84,10 @@ func (t *failureTable) share(f fault) string {
 	return fmt.Sprintf("%.3f", ours/theirs)
 }
 
-const failureLegend = `Each cell has the longest wait: the median of the rounds, and their range. Calls that failed, were lost or were charged
-twice are sums of all rounds, and are left out if there were none. A dash means that the store has no such event.`
+const failureLegend = `Each cell has the longest wait of a call, even one that failed: the median of the rounds,
+and their range. Calls that failed, were lost or were charged twice are sums of all rounds,
+and are left out if there were none. There are 200 calls a second. A dash means that the row
+doesn't apply to the store.`
 
 // print writes the table in Markdown.
 func (t *failureTable) print(out io.Writer) error {

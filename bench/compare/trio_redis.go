@@ -152,26 +152,37 @@ func (s *redisTrio) leaders(ctx context.Context) (func(string) int, error) {
 	return func(string) int { return node }, err
 }
 
-// shutDown asks Sentinel for a failover before it stops the primary.
 func (s *redisTrio) shutDown(ctx context.Context, node int) error {
 	primary, err := s.primary(ctx)
 	if err != nil {
 		return err
 	}
 	if node == primary {
-		err := eventually(ctx, "a replica", func() bool { return s.watchers[0].Failover(ctx, primaryName).Err() == nil })
-		if err != nil {
-			return err
-		}
-		err = eventually(ctx, "the failover", func() bool {
-			primary, err := s.primary(ctx)
-			return err == nil && primary != node
-		})
-		if err != nil {
+		if err := s.failOver(ctx, node); err != nil {
 			return err
 		}
 	}
 	return terminate(ctx, s.servers[node])
+}
+
+// failOver asks Sentinel for another primary. The old one accepts writes until its callers hear of that, and those
+// writes are lost. So the durable setup pauses them, and its callers wait instead.
+func (s *redisTrio) failOver(ctx context.Context, old int) error {
+	if err := eventually(ctx, "Sentinel", func() bool { return s.watched(ctx) }); err != nil {
+		return err
+	}
+	if s.durable {
+		if err := s.direct[old].Do(ctx, "CLIENT", "PAUSE", readyTimeout.Milliseconds(), "WRITE").Err(); err != nil {
+			return err
+		}
+	}
+	if err := s.watchers[0].Failover(ctx, primaryName).Err(); err != nil {
+		return err
+	}
+	return eventually(ctx, "the failover", func() bool {
+		primary, err := s.primary(ctx)
+		return err == nil && primary != old
+	})
 }
 
 func (s *redisTrio) revive(ctx context.Context, node int) error {
