@@ -30,5 +30,6 @@ func choose[T fmt.Stringer](flag, list string, all []T) ([]T, error) {
 			return nil, fmt.Errorf("%s has %q; choose from %s", flag, w, names(all))
 		}
 	}
-	return slices.DeleteFunc(slices.Clone(all), func(item T) bool { return !slices.Contains(wanted, item.String()) }), nil
+	unwanted := func(item T) bool { return !slices.Contains(wanted, item.String()) }
+	return slices.DeleteFunc(slices.Clone(all), unwanted), nil
 }

@@ -34,7 +34,7 @@ var contenders = []contender{
 	{name: "release", title: "the last release", find: (*run).findRelease, newTrio: newRlstoreTrio},
 	{name: "etcd", title: "etcd", find: findEtcd, newTrio: newEtcdTrio},
 	{name: "redis", title: "Redis with Sentinel", find: findRedis, newTrio: newRedisTrio(false)},
-	{name: "redis-durable", title: "the same with fsync and WAIT", find: findRedis, newTrio: newRedisTrio(true)},
+	{name: "redis-durable", title: "Redis with fsync and WAIT", find: findRedis, newTrio: newRedisTrio(true)},
 }
 
 func (r *run) findTree(context.Context) (string, error) { return exec.LookPath(r.rlstore) }
@@ -60,7 +60,7 @@ func (r *run) measureFailures(ctx context.Context, out io.Writer) error {
 				}
 				if err != nil {
 					log.Printf("  %v", err)
-					broken = append(broken, fmt.Errorf("%s with %s was not measured in round %d: %w", f, c, round+1, err))
+					broken = append(broken, fmt.Errorf("round %d, %s, %s: %w", round+1, f, c, err))
 				}
 				t.add(f, c, o, err)
 			}

@@ -31,7 +31,7 @@ var faults = []fault{
 	{name: "pause", what: "the leader is paused", cause: (*scene).pause},
 	{name: "disk", what: "the leader's disk hangs", loopDisks: true, cause: (*scene).hangDisk},
 	{
-		name: "own-disk", what: "the same, and callers use that node", loopDisks: true,
+		name: "own-disk", what: "the disk of the callers' own node hangs", loopDisks: true,
 		applies: callersChooseNode, prepare: (*scene).callVictim, cause: (*scene).hangDisk,
 	},
 	{name: "follower", what: "a follower is paused", prepare: (*scene).chooseFollower, cause: (*scene).pause},

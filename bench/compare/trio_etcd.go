@@ -13,6 +13,8 @@ import (
 //
 // etcd has no counters, so a take is one put, and the key's version is its count. That favors etcd: a real limiter
 // needs a read and a transaction.
+//
+// It is no snapshotter, because its Raft snapshots don't write the keys, which are in a database file anyway.
 type etcdTrio struct{ cluster process.Cluster }
 
 func newEtcdTrio(program, root string) trio {

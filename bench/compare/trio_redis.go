@@ -32,7 +32,8 @@ sentinel failover-timeout ` + primaryName + ` 2000
 
 // redisTrio is a primary, two replicas and three Sentinels. Faults never hit a Sentinel.
 //
-// A take is an INCR from go-redis, which finds the primary through the Sentinels, and has its default timeouts and retries.
+// A take is an INCR from go-redis, which finds the primary through the Sentinels. It has its default timeouts
+// and retries.
 type redisTrio struct {
 	durable bool // with appendfsync always and WAIT 1; otherwise in memory, and replicated in the background
 
@@ -47,7 +48,9 @@ func newRedisTrio(durable bool) func(program, root string) trio {
 	return func(program, root string) trio {
 		logging.Disable() // go-redis logs each failed dial
 		s := &redisTrio{
-			durable: durable, servers: newNodes(program, root), sentinels: newNodes(program, filepath.Join(root, "sentinels")),
+			durable:   durable,
+			servers:   newNodes(program, root),
+			sentinels: newNodes(program, filepath.Join(root, "sentinels")),
 		}
 		for range s.servers {
 			s.direct = append(s.direct, redis.NewClient(&redis.Options{Addr: process.FreeAddr()}))
@@ -240,7 +243,8 @@ func (s *redisTrio) snapshot(ctx context.Context) error {
 		}
 	}
 	for node := range s.direct {
-		if err := eventually(ctx, "BGSAVE", func() bool { return s.says(ctx, node, "rdb_bgsave_in_progress:0") }); err != nil {
+		done := func() bool { return s.says(ctx, node, "rdb_bgsave_in_progress:0") }
+		if err := eventually(ctx, "BGSAVE", done); err != nil {
 			return err
 		}
 		if !s.says(ctx, node, "rdb_last_bgsave_status:ok") {
