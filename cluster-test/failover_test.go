@@ -91,6 +91,7 @@ func (c *cluster) waysOverHTTP(t *testing.T, n *node, shard uint32) (ways []wayI
 	edge := newNode(t, newDir(t), "edge")
 	edge.Args = []string{"edge", "--http-addr=" + edge.HTTP, "--timeout=1m", "--endpoints=" + c.endpoints()}
 	edge.startAndWait(t)
+	(&cluster{nodes: []*node{edge}}).dumpLogsOnFailure(t)
 	takeAt := func(n *node) func(string) error {
 		return func(key string) error { _, err := n.take(api.TakeRequest{Policy: p.Name, Key: key}); return err }
 	}
