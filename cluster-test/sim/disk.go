@@ -138,14 +138,8 @@ func (m *mount) write(apply func()) error {
 	m.slowest = max(m.slowest, d+50*time.Millisecond)
 	m.mu.Unlock()
 	time.Sleep(d)
+	m.waitWhileStuck(d)
 	m.mu.Lock()
-	for !m.dead && time.Now().Before(m.stuck) {
-		m.mu.Unlock()
-		time.Sleep(50 * time.Millisecond)
-		m.mu.Lock()
-		d += 50 * time.Millisecond
-		m.slowest = max(m.slowest, d+50*time.Millisecond)
-	}
 	defer m.mu.Unlock()
 	if m.dead {
 		return errCrashed
@@ -163,6 +157,19 @@ func (m *mount) write(apply func()) error {
 	}
 	apply()
 	return nil
+}
+
+// waitWhileStuck holds up a write that has taken d so far.
+func (m *mount) waitWhileStuck(d time.Duration) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for !m.dead && time.Now().Before(m.stuck) {
+		m.mu.Unlock()
+		time.Sleep(50 * time.Millisecond)
+		m.mu.Lock()
+		d += 50 * time.Millisecond
+		m.slowest = max(m.slowest, d+50*time.Millisecond)
+	}
 }
 
 // ReadNodeFile implements disk.Disk.

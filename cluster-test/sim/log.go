@@ -74,11 +74,13 @@ type openLog struct {
 	files    *logFiles
 }
 
-// change runs f, which changes the log. Only if f syncs does it take time.
+// change runs f, which changes the log. It takes time only if f syncs, or the disk is stuck, as a frozen file system is.
 func (l *openLog) change(syncs bool, f func() error) (err error) {
 	write := l.m.writeAtOnce
 	if syncs {
 		write = l.m.write
+	} else {
+		l.m.waitWhileStuck(0)
 	}
 	failed := write(func() { err = f() })
 	return cmp.Or(failed, err)

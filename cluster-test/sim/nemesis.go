@@ -81,7 +81,8 @@ func (n *nemesis) run(d time.Duration) {
 		n.beginGrowth()
 	}
 	n.w.elector.begin()
-	end, missedRound := time.Now().Add(d), n.rng.IntN(8)
+	end := time.Now().Add(d)
+	missedRound := pick(n.rng, []int{0, 0, 3, -1, -1}) // it needs room to grow, and takes long
 	for round := 0; time.Now().Before(end); round++ {
 		if n.mayGrow() && round == missedRound && n.shardCount() < maxShards {
 			start := time.Now()

@@ -81,22 +81,40 @@ func (n *nemesis) splitShards(request api.SplitRequest) (mend func()) {
 var missedGrowth = fault{"missed-growth", func(n *nemesis) func() {
 	n.endFaults()
 	absent := n.anyNode()
-	others := slices.DeleteFunc(n.w.members(), func(o *node) bool { return o == absent })
-	bringBack := n.down(absent, n.rng.IntN(2) == 0)
-	n.awaitGrowth(time.Second, func(api.Cluster) bool { return false })
-	n.splitShards(api.SplitRequest{To: maxShards})
-	n.awaitGrowth(4*time.Second, func(c api.Cluster) bool { return len(c.Shards) > maxShards && c.PendingSplits == 0 })
+	if n.rng.IntN(3) == 0 {
+		n.down(absent, n.rng.IntN(2) == 0)
+	} else { // it will have a new shard with an empty log; otherwise, a snapshot usually takes it past the fork
+		absent.held = true
+		n.w.traps.add(childListed, &trap{victims: 1, only: absent})
+	}
+	firstNew := n.shardCount() + 1
+	n.awaitGrowth(4*time.Second, func(c api.Cluster) bool {
+		if n.shardCount() < maxShards {
+			_ = n.request("POST", "/v1/cluster/split", api.SplitRequest{To: maxShards})
+		}
+		return len(c.Shards) > maxShards && c.PendingSplits == 0
+	})
+	bringBack := n.down(absent, false)
 	n.newNode()
 	hasMoved := false
 	n.awaitGrowth(8*time.Second, func(c api.Cluster) bool {
 		hasMoved = hasMoved || c.Moving
 		return hasMoved && !c.Moving
 	})
+	// It is hardest for the first new shard if only the newest node is left to vote with the absent one.
+	others := without(n.w.holders(uint32(firstNew)), absent, n.w.nodes[len(n.w.nodes)-1])
+	if len(others) == 0 {
+		others = without(n.w.members(), absent)
+	}
 	mend := n.down(pick(n.rng, others), n.rng.IntN(2) == 0)
 	bringBack()
 	n.checkLiveness()
 	return mend
 }}
+
+func without(nodes []*node, excluded ...*node) []*node {
+	return slices.DeleteFunc(slices.Clone(nodes), func(n *node) bool { return slices.Contains(excluded, n) })
+}
 
 // awaitGrowth waits until a node reports that something is done, but no longer than d.
 func (n *nemesis) awaitGrowth(d time.Duration, isDone func(api.Cluster) bool) {

@@ -54,6 +54,7 @@ func (s step) faultName() string { return "crash-at-" + string(s) }
 type trap struct {
 	spared, victims int // it lets the first ones pass, because the very first is usually the leader
 	cutsPower       bool
+	only            *node // if set, it ignores all others
 }
 
 // traps has the traps of a world.
@@ -71,12 +72,22 @@ func (ts *traps) replace(set map[step]*trap) []step {
 	return ts.sprung
 }
 
+// add sets a trap, in place of any other at that step.
+func (ts *traps) add(s step, t *trap) {
+	ts.mu.Lock()
+	defer ts.mu.Unlock()
+	if ts.set == nil {
+		ts.set = map[step]*trap{}
+	}
+	ts.set[s] = t
+}
+
 // spring returns the trap that catches a process at a step, or nil.
-func (ts *traps) spring(s step) *trap {
+func (ts *traps) spring(s step, n *node) *trap {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	t := ts.set[s]
-	if t == nil || t.victims == 0 {
+	if t == nil || t.victims == 0 || t.only != nil && t.only != n {
 		return nil
 	}
 	if t.spared--; t.spared >= 0 {
@@ -94,7 +105,7 @@ func (p *process) reach(s step) {
 	}
 	n := p.mount.node
 	n.w.elector.atStep()
-	if t := n.w.traps.spring(s); t != nil {
+	if t := n.w.traps.spring(s, n); t != nil {
 		n.w.logf("%s crashes at %s, loses power %v", n.id, s, t.cutsPower)
 		p.lostPower.Store(t.cutsPower)
 		p.cutOff(t.cutsPower)
