@@ -2,7 +2,6 @@ package sim
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"net/http"
 	"slices"
 	"testing"
@@ -10,7 +9,6 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/cluster-test/workload"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/raftnode"
 )
@@ -45,20 +43,4 @@ func TestANodeServesSoonAfterALongOutage(t *testing.T) {
 			testutil.Equal(t, fmt.Sprintf("/readyz after an outage of %d s", seconds), resp.StatusCode, http.StatusOK)
 		}
 	})
-}
-
-// startThreeNodes starts a cluster with one shard, and without faults.
-func startThreeNodes(t *testing.T, seed uint64, configure func(*raftnode.Config)) *world {
-	rng := rand.New(rand.NewPCG(seed, 0))
-	w := &world{
-		t: t, seed: seed, rng: rng, log: &logBuffer{},
-		load:   &workload.Workload{Policies: workload.NewPolicies(rng), Journal: workload.NewJournal(), Errorf: t.Errorf},
-		shards: 1, snapshotBytes: 8 << 10, intervals: []time.Duration{0}, power: newPowerRecord(2),
-		configure: configure,
-	}
-	w.net, w.load.Nodes = newNetwork(w.source(ofNetwork)), w.known
-	for range 3 {
-		testutil.Must(t, w.addNode(3, []string{"n1:9101", "n2:9101", "n3:9101"}).start())
-	}
-	return w
 }
