@@ -96,6 +96,25 @@ func TestFailureRulesDecideWhileTwoOfThreeNodesAreDown(t *testing.T) {
 		}
 	})
 
+	t.Run("the rules also decide after a restart", func(t *testing.T) {
+		survivor.kill()
+		survivor.start(t)
+		testutil.EventuallyOK(t, "open allows", func() error {
+			_, err := survivor.take(api.TakeRequest{Policy: "open", Key: "k"})
+			return err
+		})
+		testutil.Equal(t, "the source", take(t, "open", "k").Source, "open")
+		testutil.Equal(t, "the source", take(t, "local", localKey).Source, "local")
+		fresh, err := client.New([]string{survivor.URL()}, client.WithTimeout(500*time.Millisecond))
+		testutil.Must(t, err)
+		defer fresh.Close()
+		testutil.Eventually(t, "a new client learns the rule", func() bool {
+			d, err := fresh.Take(t.Context(), "open", "k", 1)
+			return err == nil && d.Source == "open"
+		})
+		survivor.waitNotReady(t, "no leader is known")
+	})
+
 	c.nodes[1].start(t)
 	t.Run("the store decides again when a second node is back", func(t *testing.T) {
 		testutil.EventuallyOK(t, "the store decides again", func() error {

@@ -15,8 +15,8 @@ type Catalog interface {
 	ActiveFormat() uint8
 	// CatalogCurrent reports whether the copy is up to date. If not, it may lack policies.
 	CatalogCurrent() bool
-	// CatalogUsable reports whether the node may decide by the copy: it has been current since the node started, and
-	// is not known to lack a change. Call it before reading the copy.
+	// CatalogUsable reports whether the node may decide by the copy: it is up to date, or no leader can say
+	// otherwise. Call it before reading the copy.
 	CatalogUsable() bool
 	// CheckMembership returns a problem if the node was removed from its cluster. In that case, the copy is out
 	// of date, and the node must not decide anything.
@@ -37,7 +37,7 @@ func (l *Limiter) AwaitCatalog(ctx context.Context, noForward bool) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, defaultTimeout)
 	defer cancel()
-	return l.awaitCurrent(ctx, noForward)
+	return l.awaitCopy(ctx, noForward, l.catalog.CatalogUsable)
 }
 
 // awaitPolicies is like [Limiter.AwaitCatalog], but also waits if b names an unknown policy. A node that was cut off
@@ -46,14 +46,14 @@ func (l *Limiter) awaitPolicies(ctx context.Context, b *wire.Batch, opts Options
 	if l.catalog.CheckMembership() == nil && l.catalog.CatalogUsable() && l.canResolve(b, opts.forbidden) {
 		return nil
 	}
-	return l.awaitCurrent(ctx, opts.NoForward)
+	return l.awaitCopy(ctx, opts.NoForward, l.catalog.CatalogCurrent)
 }
 
-func (l *Limiter) awaitCurrent(ctx context.Context, noForward bool) error {
+func (l *Limiter) awaitCopy(ctx context.Context, noForward bool, goodEnough func() bool) error {
 	if err := l.catalog.CheckMembership(); err != nil {
 		return err
 	}
-	for !l.catalog.CatalogCurrent() {
+	for !goodEnough() {
 		if noForward || !sleepBeforeRetry(ctx, minRetryWait, nil) {
 			return tryLater(api.NoLeader, "this node does not have all the policies, "+
 				"because it is starting or has lost contact with the catalog's leader")

@@ -11,16 +11,16 @@ import (
 // AuthEnabled reports whether requests need a token.
 func (n *Node) AuthEnabled() bool {
 	return n.cfg.RootTokenFingerprint != "" || n.CatalogView().AuthEnabled ||
-		authEnabledInCluster(n.nodeFile.Get().AuthEnabled, n.CatalogCurrent, n.CatalogView)
+		authEnabledInCluster(n.nodeFile.Get().AuthEnabled, n.CatalogUsable, n.CatalogView)
 }
 
-// authEnabledInCluster returns the catalog's setting. While this node's copy may be stale, for example right
+// authEnabledInCluster returns the catalog's setting. While this node's copy isn't usable, for example right
 // after a start, the setting saved in node.json counts too.
 //
-// It must call isCurrent first. Otherwise, it could read a stale "off", then learn that the copy has just caught up,
+// It must call isUsable first. Otherwise, it could read a stale "off", then learn that the copy has just caught up,
 // and so ignore the saved "on". The parameters are functions so that a test can check this order.
-func authEnabledInCluster(saved bool, isCurrent func() bool, catalog func() *catalogfsm.View) bool {
-	return saved && !isCurrent() || catalog().AuthEnabled
+func authEnabledInCluster(saved bool, isUsable func() bool, catalog func() *catalogfsm.View) bool {
+	return saved && !isUsable() || catalog().AuthEnabled
 }
 
 // enableAuthForRootToken enables auth if this node has a root token. Otherwise, anyone could create an admin token on

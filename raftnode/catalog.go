@@ -41,7 +41,7 @@ func (n *Node) FreshCatalog() (*catalogfsm.View, error) {
 	return n.CatalogView(), nil
 }
 
-// CatalogTime returns an estimate of the catalog's cluster time. It is never ahead.
+// CatalogTime returns an estimate of the catalog's cluster time; see [group.Catalog.Time].
 func (n *Node) CatalogTime() uint64 {
 	if catalog, err := n.groups.Catalog(); err == nil {
 		return catalog.Time()

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -71,6 +73,7 @@ func TestOnlyAnAnswerOfTheLeaderMakesTheCatalogCurrent(t *testing.T) {
 	if n.CatalogCurrent() || n.CatalogUsable() {
 		t.Error("the node trusts a message that it did not ask for")
 	}
+	c.wantNeverUsable(2)
 }
 
 func TestANodeStopsUsingACatalogThatItKnowsToBeOld(t *testing.T) {
@@ -125,7 +128,7 @@ func TestTheCatalogsTimeAdvancesWithoutEntries(t *testing.T) {
 	}
 }
 
-// The other node is down, so the restarted one can't learn the current catalog.
+// The other node is down, and the restarted one has lost its catalog.
 func TestARestartedNodeStillRequiresTokens(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 2)
@@ -136,10 +139,13 @@ func TestARestartedNodeStillRequiresTokens(t *testing.T) {
 	testutil.Eventually(t, "the setting is saved in node.json",
 		func() bool { return c.nodes[0].nodeFile.Get().AuthEnabled })
 	c.closeAll()
-	if n := c.open(0); n.CatalogView().AuthEnabled || !n.AuthEnabled() {
+	testutil.Must(t, os.Remove(filepath.Join(c.dataDir(0), "groups", "000", "votes.db")))
+	n := c.open(0)
+	if n.CatalogView().AuthEnabled || !n.AuthEnabled() {
 		t.Errorf("auth is %v in the catalog and %v on the node, want false and true",
 			n.CatalogView().AuthEnabled, n.AuthEnabled())
 	}
+	c.wantNeverUsable(0)
 }
 
 func TestAuthStaysEnabledWhileTheCatalogCatchesUp(t *testing.T) {
@@ -177,7 +183,7 @@ func TestARestartedNodeLearnsTheCatalogsTimeWithoutALeader(t *testing.T) {
 	survivor := c.nodes[0]
 	catalog, err := c.nodes[1].groups.Catalog()
 	testutil.Must(t, err)
-	testutil.Must(t, catalog.Replica.Snapshot(t.Context(), 0)) // without a leader, it won't apply its log
+	testutil.Must(t, catalog.Replica.Snapshot(t.Context(), 0)) // it may not have saved its progress yet
 	for i := 1; i < 5; i++ {
 		c.close(i)
 	}

@@ -191,6 +191,7 @@ func (n *Node) startTasks(ctx context.Context) {
 		return catalog.Age() > time.Second
 	}
 	n.tasks.Go(func() { n.peers.Run(ctx, afterRound) })
+	n.tasks.Go(func() { catalog.Resume(ctx) })
 
 	every := func(interval time.Duration, f func(context.Context)) {
 		n.tasks.Go(func() { poll.Every(ctx, interval, f) })

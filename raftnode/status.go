@@ -182,17 +182,30 @@ func (n *Node) ReadinessChecks() []api.ReadinessCheck {
 		{Name: "disk", OK: lowSpace == "", Detail: lowSpace},
 	}
 	for id := range n.groups.Count() {
-		name := "catalog"
-		if id != group.CatalogID {
-			name = fmt.Sprintf("shard-%d", id)
-		}
-		detail := n.groups.WhyNotReady(id)
-		if detail == "" && id == group.CatalogID && !n.CatalogCurrent() {
-			detail = "this node has not caught up yet"
+		name, detail := fmt.Sprintf("shard-%d", id), n.groups.WhyNotReady(id)
+		if id == group.CatalogID {
+			name, detail = "catalog", n.whyCatalogNotReady()
 		}
 		checks = append(checks, api.ReadinessCheck{Name: name, OK: detail == "", Detail: detail})
 	}
 	return checks
+}
+
+// whyCatalogNotReady returns why this node's copy of the catalog makes it unready, or "". A catalog without a leader
+// doesn't, as long as the node can serve a shard: otherwise, a load balancer would drop all nodes.
+func (n *Node) whyCatalogNotReady() string {
+	catalog, err := n.groups.Catalog()
+	if err != nil {
+		return group.ErrNoCluster.Detail
+	}
+	if n.CatalogView().IsPlaced() && catalog.Leaderless() && n.groups.AnyShardServes() {
+		return ""
+	}
+	detail := n.groups.WhyNotReady(group.CatalogID)
+	if detail == "" && !catalog.Current() {
+		return "this node has not caught up yet"
+	}
+	return detail
 }
 
 // leaderlessAfter is how long a group may lack a leader before the node warns. It allows for a few elections.

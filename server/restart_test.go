@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -21,17 +22,25 @@ import (
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/raftnode"
+	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/server/config"
 )
 
-// restartUpTo restarts a node, which stops replaying its catalog after the entry with this index, until resume.
+// restartUpTo restarts a node, which stops replaying its catalog after the entry with this index, until resume. As after
+// an upgrade, it doesn't know how far it had come before.
 func restartUpTo(t *testing.T, cfg config.Config, index uint64) (s *Server, resume func()) {
 	t.Helper()
+	dir, err := disk.Open(cfg.DataDir)
+	testutil.Must(t, err)
+	log, err := dir.OpenLog(0, false)
+	testutil.Must(t, err)
+	testutil.Must(t, errors.Join(log.SetUint64(disk.KeyCommitted, 0), log.Close(), dir.Close()))
+
 	reached, resumed := make(chan struct{}), make(chan struct{})
 	resume = sync.OnceFunc(func() { close(resumed) })
 	cfg.HTTPAddr, cfg.RaftAddr, cfg.RedisAddr = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
 	cfg.Logger = slog.New(slog.DiscardHandler)
-	s, err := New(cfg, WithNode(func(c *raftnode.Config) {
+	s, err = New(cfg, WithNode(func(c *raftnode.Config) {
 		c.ElectionTimeout = 500 * time.Millisecond
 		c.OnApply = func(group uint32, l *raft.Log) {
 			if group == 0 && l.Index == index {

@@ -44,6 +44,9 @@ const (
 	// closeTimeout is for stopping Raft. This takes milliseconds, unless the disk is stuck.
 	closeTimeout = 10 * time.Second
 
+	// shardsTimeout is how long a service waits for the shards of a node that has its catalog. It allows for an election.
+	shardsTimeout = 3 * time.Second
+
 	// readyPollInterval is how often a starting node checks whether it is ready.
 	readyPollInterval = 20 * time.Millisecond
 )
@@ -177,19 +180,23 @@ func (s *Server) Run(ctx context.Context) error {
 }
 
 // RunWith is like Run, but also runs a service that needs the node. The service starts once the node is ready,
-// and stops first.
+// or can decide takes in an outage. It stops first.
 func (s *Server) RunWith(ctx context.Context, service func(context.Context) error) error {
 	nodeCtx, stopNode := context.WithCancel(context.Background())
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return s.Run(nodeCtx) })
 	group.Go(func() error {
 		defer stopNode()
+		if poll.Until(ctx, readyPollInterval, s.node.CatalogUsable) != nil {
+			return nil
+		}
 		select {
 		case <-s.ready:
-			return service(ctx)
+		case <-time.After(shardsTimeout):
 		case <-ctx.Done():
 			return nil
 		}
+		return service(ctx)
 	})
 	return group.Wait()
 }

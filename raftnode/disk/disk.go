@@ -59,6 +59,10 @@ type Entries interface {
 // KeyTerm is the key under which Raft stores the current term.
 var KeyTerm = []byte("CurrentTerm")
 
+// KeyCommitted is the key of an index up to which the log is committed, and beyond which the replica has applied no entry
+// of it. The key is missing if that is unknown.
+var KeyCommitted = []byte("Committed")
+
 // Snapshots stores the snapshots of one group. If the newest one is damaged, List or Open returns [ErrDamaged].
 type Snapshots interface {
 	raft.SnapshotStore

@@ -3,7 +3,7 @@
 //
 //	LOCK                       held by the process that uses the directory
 //	node.json                  member id, cluster id, addresses of the members
-//	groups/000/votes.db        term and vote of the catalog (raft-boltdb)
+//	groups/000/votes.db        term, vote and commit index of the catalog (raft-boltdb)
 //	groups/000/wal/            log entries of the catalog (raft-wal)
 //	groups/000/snapshots/      snapshots of the catalog
 //	groups/001/ …              the same for each shard

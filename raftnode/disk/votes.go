@@ -33,6 +33,11 @@ type voteStore struct {
 
 var votesKey = []byte("votes")
 
+// keepsCommitted ends the record if its writer keeps [KeyCommitted] up to date. Versions up to 0.4.0 don't, but they would
+// carry the old value along after a rollback. They accept this white space, and drop it before they apply anything,
+// because Raft writes the term at each start.
+const keepsCommitted = '\n'
+
 // createVotes creates the file at path. Until it is complete it has another name, so a
 // crash never leaves half a file.
 func createVotes(path string) error {
@@ -82,7 +87,11 @@ func (v *voteStore) read() error {
 	if len(b) < 4 || binary.BigEndian.Uint32(b) != crc32.Checksum(b[4:], castagnoli) {
 		return errChecksum
 	}
-	return json.Unmarshal(b[4:], &v.values)
+	err = json.Unmarshal(b[4:], &v.values)
+	if b[len(b)-1] != keepsCommitted {
+		delete(v.values, string(KeyCommitted))
+	}
+	return err
 }
 
 func (v *voteStore) write() error {
@@ -90,6 +99,7 @@ func (v *voteStore) write() error {
 	if err != nil {
 		return err
 	}
+	b = append(b, keepsCommitted)
 	record := append(binary.BigEndian.AppendUint32(nil, crc32.Checksum(b, castagnoli)), b...)
 	if err := v.db.Set(votesKey, record); err != nil {
 		return err

@@ -37,10 +37,11 @@ type Catalog struct {
 	changes    *semaphore.Weighted       // each change in progress holds one unit; Pause takes them all
 	verifiedAt atomic.Pointer[time.Time] // see RefreshAge; never nil
 	usable     atomic.Bool               // see Usable
+	openedAt   time.Time
 }
 
 func startCatalog(g *Group) *Catalog {
-	c := &Catalog{Group: g, changes: semaphore.NewWeighted(maxChanges)}
+	c := &Catalog{Group: g, changes: semaphore.NewWeighted(maxChanges), openedAt: time.Now()}
 	c.verifiedAt.Store(&time.Time{})
 	g.Replica.Start(c)
 	return c
@@ -80,10 +81,14 @@ func (c *Catalog) Pause(ctx context.Context) (resume func(), err error) {
 	return func() { c.changes.Release(maxChanges) }, nil
 }
 
-// Time returns an estimate of the catalog's cluster time. It is never ahead. While the copy isn't [Catalog.Current], it
-// may lag by up to [catalogfsm.TickEvery].
+// Time returns an estimate of the catalog's cluster time. While the copy isn't [Catalog.Current], it may lag by up to
+// [catalogfsm.TickEvery]. It is never ahead, except after a start: until the copy is first current, it includes the time
+// for which the node was down.
 func (c *Catalog) Time() uint64 {
 	stamp, _ := c.cfg.CatalogMachine.Last()
+	if !c.wasCurrent() {
+		return max(c.clusterTime.Estimate(stamp), c.timeAfterDowntime())
+	}
 	return c.clusterTime.Estimate(stamp)
 }
 
@@ -219,13 +224,13 @@ func (c *Catalog) Current() bool {
 
 // Usable reports whether this node may decide by its copy of the catalog. Call it before reading the copy.
 //
-// After a start, the copy is an old snapshot or a part of the log, and the cluster may have changed it since. So it
-// becomes usable only when it is first current. It then stays usable without a leader, because failure rules need it
-// in an outage, until a leader shows that it has missed a change.
+// The cluster may have changed the catalog while the node was down. So after a start, the copy becomes usable only when
+// it is first current, or when there is no leader to compare it with; see [Catalog.Resume]. It then stays usable without
+// a leader, because healthy shards and failure rules need it, until a leader shows that it has missed a change.
 func (c *Catalog) Usable() bool { return c.usable.Load() || c.Current() }
 
 // FellBehind reports whether the copy was usable, but is no longer.
-func (c *Catalog) FellBehind() bool { return !c.verifiedAt.Load().IsZero() && !c.Usable() }
+func (c *Catalog) FellBehind() bool { return c.wasCurrent() && !c.Usable() }
 
 // RefreshAge compares this node's copy of the catalog with the leader's last status, and resets the copy's age
 // if it was up to date. Call it after each round of status requests, because the next round replaces that status.

@@ -162,13 +162,13 @@ func (gs *Groups) openGroup(id uint32, c *child) (*Group, *fsm.Machine, error) {
 	var shardMachine *fsm.Machine
 	var seed *replica.Seed
 	var syncEvery time.Duration
-	machine := replica.Adapt(cfg.CatalogMachine)
+	machine, isCurrent := replica.Adapt(cfg.CatalogMachine), gs.catalogCurrent
 	if id != CatalogID {
 		shardMachine = fsm.New(id, fsm.Options{CallerMemory: cfg.CallerMemory})
 		if c != nil {
 			shardMachine, g.clusterTime, seed = c.machine, c.clusterTime, &c.seed
 		}
-		machine, syncEvery = replica.Adapt(shardMachine), cfg.SyncEvery
+		machine, isCurrent, syncEvery = replica.Adapt(shardMachine), nil, cfg.SyncEvery
 		g.slotMapVersion = func() uint64 { return shardMachine.Stats().SlotMapVersion }
 	}
 	g.wasDamaged = g.repairState() != nil && !g.repairState().Returning
@@ -183,7 +183,7 @@ func (gs *Groups) openGroup(id uint32, c *child) (*Group, *fsm.Machine, error) {
 	g.Replica, err = replica.Open(replica.Config{
 		ID: id, MemberID: g.self, Machine: machine, ClusterTime: g.clusterTime,
 		Disk: cfg.Disk, Port: cfg.Port, Addresses: cfg.Peers,
-		FirstStart: firstStart, FirstMembers: founders, Seed: seed, KeepsLog: g.keepsLog,
+		FirstStart: firstStart, FirstMembers: founders, Seed: seed, KeepsLog: g.keepsLog, IsCurrent: isCurrent,
 		Format: cfg.activeFormat, RepairState: g.repairState, DiskFull: cfg.DiskFull,
 		SyncEvery: syncEvery, MustSync: fsm.MustSync,
 		OnApply:         gs.onApply,

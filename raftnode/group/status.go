@@ -107,7 +107,7 @@ func namesNotIn(ids, others []member.ID) (names []string) {
 // or that is coming or going.
 //
 // With a placement, one shard can be down while the others serve. If that made nodes unready, a load balancer would drop
-// them all. So a missing leader then only counts after a start.
+// them all. So a missing leader then only counts for the first seconds after a start.
 func (gs *Groups) WhyNotReady(id uint32) string {
 	g, err := gs.Group(id)
 	if err != nil {
@@ -118,7 +118,7 @@ func (gs *Groups) WhyNotReady(id uint32) string {
 		g.wasReady.Store(true)
 	}
 	inTransit := !g.isWanted() || g.added && !g.wasReady.Load()
-	wentDown := g.catalogView().IsPlaced() && g.wasReady.Load() && g.Replica.Leader() == ""
+	wentDown := g.catalogView().IsPlaced() && (g.wasReady.Load() && g.Replica.Leader() == "" || g.isDown())
 	if id != CatalogID && (inTransit || wentDown) {
 		return ""
 	}

@@ -6,6 +6,7 @@
 //
 //   - replica.go, open.go: what the replica needs from its node, its files, and the library's settings.
 //   - seed.go: the files of a group that begins with a state.
+//   - resume.go: how the catalog gets its state back after a restart, without a leader.
 //   - log.go, members.go, outcome.go: entries and members, and what an error says about a change.
 //   - elections.go, leadership.go: standing for election, taking up the leadership, and handing it over.
 //   - detector.go, failover.go, stuck_disk.go: replacing a leader that has failed, sooner than the library would.

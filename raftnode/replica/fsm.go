@@ -44,6 +44,8 @@ type raftFSM struct {
 	// broken is why an entry was not applied. Once it is set, all later entries and snapshots fail until
 	// the process exits. Only Raft's state machine goroutine uses it.
 	broken error
+	// aheadUntil is the last command that [Replica.resume] has applied, until Raft has come that far. Then it is 0.
+	aheadUntil uint64
 }
 
 func newRaftFSM(r *Replica) *raftFSM {
@@ -58,6 +60,14 @@ func (m *raftFSM) Apply(l *raft.Log) any {
 	if m.broken != nil {
 		return m.broken
 	}
+	if l.Index <= m.aheadUntil {
+		if l.Index == m.aheadUntil {
+			m.aheadUntil = 0
+		}
+		m.replica.cfg.OnApply(m.replica.cfg.ID, l, nil)
+		return nil
+	}
+	m.replica.saveProgress(l.Index)
 	start := time.Now()
 	res, err := m.StateMachine.Apply(l.Index, l.Data)
 	m.replica.metrics.apply.Observe(time.Since(start).Seconds())
@@ -78,6 +88,9 @@ func (m *raftFSM) Snapshot() (raft.FSMSnapshot, error) {
 	if m.broken != nil {
 		return nil, m.broken
 	}
+	if m.aheadUntil > 0 { // Raft would give the snapshot too low an index
+		return nil, raft.ErrNothingNewToSnapshot
+	}
 	if keeps := m.replica.cfg.KeepsLog; keeps != nil && keeps() {
 		return nil, errKeepsLog
 	}
@@ -86,6 +99,7 @@ func (m *raftFSM) Snapshot() (raft.FSMSnapshot, error) {
 
 func (m *raftFSM) Restore(r io.ReadCloser) error {
 	defer r.Close()
+	m.aheadUntil = 0
 	m.replica.cfg.ClusterTime.RecordArrival()
 	if err := m.StateMachine.LoadSnapshot(r); err != nil {
 		return fmt.Errorf("load a snapshot of %s: %w", m.replica, err)

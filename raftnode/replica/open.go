@@ -26,6 +26,7 @@ func Open(cfg Config) (_ *Replica, err error) {
 		failedTransfers: map[member.ID]time.Time{},
 		detector:        newDetector(cfg.ElectionTimeout), leaderExited: make(chan struct{}, 1),
 	}
+	r.progress.lock = semaphore.NewWeighted(1)
 	hlog := libraryLogger(r.cfg.Logger)
 	if err := r.openFiles(hlog); err != nil {
 		return nil, err
@@ -137,8 +138,13 @@ func (r *Replica) startRaft(hlog hclog.Logger) error {
 			return fmt.Errorf("write the initial members: %w", err)
 		}
 	}
-	var err error
-	r.raft, err = raft.NewRaft(r.raftConfig(hlog), newRaftFSM(r), r.log, r.log, r.visibleSnapshots(), r.transport)
+	machine, config := newRaftFSM(r), r.raftConfig(hlog)
+	loaded, err := r.resume(machine)
+	if err != nil {
+		return err
+	}
+	config.NoSnapshotRestoreOnStart = loaded || r.cfg.Seed != nil
+	r.raft, err = raft.NewRaft(config, machine, r.log, r.log, r.visibleSnapshots(), r.transport)
 	if err != nil {
 		return err
 	}
@@ -210,7 +216,6 @@ func (r *Replica) raftConfig(hlog hclog.Logger) *raft.Config {
 	c.SnapshotThreshold, c.SnapshotInterval = math.MaxUint64, time.Hour // see SnapshotIfDue
 	c.TrailingLogs = trailingMax
 	c.ShutdownOnRemove = false
-	c.NoSnapshotRestoreOnStart = r.cfg.Seed != nil
 	c.NoLegacyTelemetry = true
 	if r.cfg.RepairState() != nil {
 		c.HeartbeatTimeout, c.ElectionTimeout = NoTimeout, NoTimeout // it must not stand for election

@@ -36,6 +36,8 @@ type Config struct {
 	Seed *Seed
 	// KeepsLog, if set, reports whether an applied entry may still be needed, so that no snapshot may replace it.
 	KeepsLog func() bool
+	// IsCurrent, if set, reports whether the state is up to date. From then on, it survives restarts; see resume.go.
+	IsCurrent func() bool
 
 	// Format returns the format that the cluster has agreed on.
 	Format func() uint8
@@ -43,7 +45,8 @@ type Config struct {
 	RepairState func() *disk.RepairState
 	// DiskFull reports whether the replica must not write more entries.
 	DiskFull func() bool
-	// OnApply gets every command, with its result, after the replica has applied it.
+	// OnApply gets every command, with its result, after the replica has applied it. The result is nil if that was
+	// before Raft started.
 	OnApply func(group uint32, l *raft.Log, result any)
 	// OnFatal gets an error after which the process must end.
 	OnFatal func(error)
@@ -62,6 +65,7 @@ type Replica struct {
 	raft      *raft.Raft
 	log       *disk.LogStore
 	snapshots disk.Snapshots
+	progress  savedProgress
 
 	hooks           LeaderHooks // set by Start
 	metrics         *metrics

@@ -94,7 +94,11 @@ func (s seededSnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, err
 
 // Replay brings a new state machine to an entry that a closed replica has applied. It returns the entry and its result.
 func Replay(d disk.Disk, group uint32, m StateMachine, index uint64) (entry raft.Log, result any, err error) {
-	covered, err := loadNewestSnapshot(d, group, m)
+	snaps, err := d.OpenSnapshots(group, hclog.NewNullLogger())
+	if err != nil {
+		return entry, nil, err
+	}
+	covered, err := loadNewestSnapshot(snaps, m)
 	if err != nil {
 		return entry, nil, err
 	}
@@ -113,11 +117,7 @@ func Replay(d disk.Disk, group uint32, m StateMachine, index uint64) (entry raft
 	return entry, result, errors.Join(err, log.Close())
 }
 
-func loadNewestSnapshot(d disk.Disk, group uint32, m StateMachine) (index uint64, err error) {
-	snaps, err := d.OpenSnapshots(group, hclog.NewNullLogger())
-	if err != nil {
-		return 0, err
-	}
+func loadNewestSnapshot(snaps disk.Snapshots, m StateMachine) (index uint64, err error) {
 	list, err := snaps.List()
 	if err != nil || len(list) == 0 {
 		return 0, err
