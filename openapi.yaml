@@ -290,6 +290,7 @@ paths:
         - {name: limit_name, in: query, description: "only this limit", schema: {type: string}}
         - {name: prefix, in: query, description: "only keys that begin with this", schema: {type: string}}
         - {name: key, in: query, description: "only this key", schema: {type: string}}
+        - {name: tag, in: query, description: "only keys with this tag", schema: {type: string}}
         - {name: search, in: query, description: "only keys that contain this text, in upper or lower case", schema: {type: string}}
         - {name: above, in: query, description: "only rows that have used more than this share, such as 80%", schema: {type: string}}
         - {name: window, in: query, description: "current, previous, all, or a date or time inside the window", schema: {type: string, default: current}}
@@ -612,6 +613,7 @@ paths:
         - {name: contains, in: query, description: "only policies whose name contains this text", schema: {type: string}}
         - {name: after, in: query, description: "start after this name", schema: {type: string}}
         - {name: limit, in: query, description: "size of a page; without it, all policies are listed", schema: {type: integer, minimum: 1, maximum: 1000}}
+        - {name: consistency, in: query, description: "with stale, the node also answers while the catalog has no leader, and the list may be out of date", schema: {enum: [linearizable, stale]}}
         - {$ref: "#/components/parameters/IfNoneMatch"}
       responses:
         "200":

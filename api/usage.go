@@ -29,6 +29,7 @@ type UsageQuery struct {
 	LimitName string // "" means all limits
 	Prefix    string // of the keys
 	Key       string // only this key
+	Tag       string // only keys with this tag; see [Tag]
 	Search    string // only keys that contain this text, in any case
 	Above     string // only rows that have used more than this share of their limit, such as "80%"
 	Window    string // "" means WindowCurrent; or a date or time inside the window, such as "2026-11-05"

@@ -92,7 +92,7 @@ func usageParameters(q api.UsageQuery) url.Values {
 	values := url.Values{"policy": {q.Policy}}
 	for name, value := range map[string]string{
 		"limit_name": q.LimitName, "prefix": q.Prefix, "key": q.Key, "above": q.Above, "window": q.Window,
-		"search": q.Search,
+		"search": q.Search, "tag": q.Tag,
 	} {
 		if value != "" {
 			values.Set(name, value)

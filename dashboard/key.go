@@ -258,7 +258,7 @@ func activePolicies(key string, top api.Top, denials api.DenialList) map[string]
 // policiesToCheck returns the first maxPolicies policies and the chosen one. If that doesn't exist, the page says so
 // and shows the others.
 func policiesToCheck(req *pageRequest, chosen string) (list api.PolicyList, err error) {
-	err = req.get(fmt.Sprint("/v1/policies?limit=", maxPolicies), &list)
+	err = req.listPolicies(fmt.Sprint("limit=", maxPolicies), &list)
 	listed := slices.ContainsFunc(list.Policies, func(p api.Policy) bool { return p.Name == chosen })
 	if err != nil || list.After == "" || chosen == "" || chosen == policy.AdHocLabel || listed {
 		return list, err

@@ -32,7 +32,7 @@ func overviewPage(req *pageRequest) (any, error) {
 	if req.SeesCluster() {
 		data.Health = health.Assess(&c)
 	}
-	// Listing policies needs a majority. Show the page without them if the cluster is unhealthy, because
+	// A node that is starting can't list policies. Show the page without them if the cluster is unhealthy, because
 	// that is when it matters most.
 	if err := data.Table.loadBusiest(req); err != nil && (data.Health == nil || data.Health.Healthy) {
 		return nil, err

@@ -24,7 +24,7 @@ type policyTable struct {
 
 // loadBusiest lists the policies with the most takes in the last minute, and fills up with others by name.
 func (t *policyTable) loadBusiest(req *pageRequest) error {
-	if err := req.get(fmt.Sprint("/v1/policies?limit=", overviewPolicies), &t.PolicyList); err != nil {
+	if err := req.listPolicies(fmt.Sprint("limit=", overviewPolicies), &t.PolicyList); err != nil {
 		return err
 	}
 	if t.After != "" {
@@ -77,6 +77,6 @@ func policiesPage(req *pageRequest) (any, error) {
 		"limit":    {fmt.Sprint(policiesPerPage)},
 	}
 	var t policyTable
-	err := cmp.Or(req.get("/v1/policies?"+query.Encode(), &t.PolicyList), req.get("/v1/traffic", &t.Traffic))
+	err := cmp.Or(req.listPolicies(query.Encode(), &t.PolicyList), req.get("/v1/traffic", &t.Traffic))
 	return t, err
 }

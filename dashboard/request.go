@@ -24,6 +24,8 @@ type pageRequest struct {
 	Data    any
 	Problem *api.Problem
 
+	PoliciesMayBeOld bool // the page lists policies that the catalog's leader hasn't confirmed
+
 	api      http.Handler
 	secret   string
 	response http.ResponseWriter
@@ -115,6 +117,16 @@ func (req *pageRequest) policy(name string) (p api.Policy, err error) {
 	}
 	err = req.get("/v1/policies/"+name, &p)
 	return p, err
+}
+
+// listPolicies gets a page of policies, if need be without the catalog's leader.
+func (req *pageRequest) listPolicies(query string, list *api.PolicyList) error {
+	err := req.get("/v1/policies?"+query, list)
+	if err != nil && api.AsProblem(err).Code == api.NoLeader {
+		err = req.get("/v1/policies?consistency=stale&"+query, list)
+		req.PoliciesMayBeOld = err == nil
+	}
+	return err
 }
 
 // within returns a copy of req whose calls to the API end after a timeout.

@@ -127,6 +127,7 @@ func (s *search) readUsage(req *pageRequest, p *api.Policy) error {
 		var list api.UsageList
 		query := url.Values{"policy": {name}, "search": {s.Text}, "window": {api.WindowAll}}
 		if s.tag != "" {
+			query.Set("tag", s.tag)
 			query.Set("limit", fmt.Sprint(api.MaxUsageRows))
 		}
 		if err := req.get("/v1/usage?"+query.Encode(), &list); err != nil {

@@ -17,12 +17,9 @@ type CreditQuery struct {
 	Tag    string `json:"tag"` // likewise; see [api.Tag]
 }
 
-// Slots returns the slots that q must read. p is its policy, which has no limits if it was deleted.
-func (q CreditQuery) Slots(p *policy.Set) (first, last uint16) {
-	if key := cmp.Or(q.Key, q.Tag); key != "" && len(p.Limits) > 0 {
-		return p.Slot(key), p.Slot(key)
-	}
-	return 0, api.Slots - 1
+// Slots returns the slots that q must read, or nil for all. p is its policy, which has no limits if it was deleted.
+func (q CreditQuery) Slots(p *policy.Set) []uint16 {
+	return SlotsOfKey(p, cmp.Or(q.Key, q.Tag), len(p.Limits) == 0)
 }
 
 // grantsPerRead is the number of grants after which [Machine.ReadCreditsFrom] reads no further stripe.

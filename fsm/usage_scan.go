@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/internal/table"
 	"github.com/rlstore/rlstore/internal/policy"
 )
@@ -11,7 +12,19 @@ import (
 // UsageStripes is the number of parts in which usage is read. A key is in the same stripe on all replicas, and after a fork.
 const UsageStripes = table.Stripes
 
-// UsageScan gives access to a policy's usage in all shards.
+// SlotsOfKey returns the slots that may have ledger records of a key or a tag, or nil for all if key is "". mayHaveMoved
+// says that the policy may have gained or lost a pool, which leaves the records where they were.
+func SlotsOfKey(p *policy.Set, key string, mayHaveMoved bool) []uint16 {
+	switch name, _ := api.CutAnonymous(p.Policy); {
+	case key == "":
+		return nil
+	case mayHaveMoved:
+		return []uint16{api.Slot(key), api.Slot(name)}
+	}
+	return []uint16{p.Slot(key)}
+}
+
+// UsageScan gives access to a policy's usage.
 type UsageScan struct {
 	Shards []UsageSummary
 	// Read passes all rows to visit. They are only valid during that call.

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"context"
+	"errors"
 
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/limiter/guard"
@@ -28,6 +29,18 @@ func (h *Handler) freshCatalog(r *request) (*catalogfsm.View, error) {
 	view, err := h.Catalog.FreshCatalog()
 	if err != nil {
 		return nil, err
+	}
+	return view, r.Recheck()
+}
+
+// usableCatalog is like freshCatalog, but also accepts a copy by which the node decides takes.
+func (h *Handler) usableCatalog(r *request) (*catalogfsm.View, error) {
+	view, err := h.Catalog.FreshCatalog()
+	if err != nil {
+		if errors.Is(err, catalogfsm.ErrRemoved) || !h.Catalog.CatalogUsable() {
+			return nil, err
+		}
+		view = h.Catalog.CatalogView()
 	}
 	return view, r.Recheck()
 }

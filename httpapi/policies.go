@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"errors"
 	"net/http"
 	"strings"
 
@@ -14,13 +13,15 @@ import (
 
 // policy looks up a policy. A usable catalog is good enough to find one, but not to say that it doesn't exist.
 func (h *Handler) policy(r *request, name string) (*catalogfsm.Policy, error) {
-	_, err := h.freshCatalog(r) // check these first: the copy may catch up during the lookup
-	usable := err == nil || h.Catalog.CatalogUsable() && !errors.Is(err, catalogfsm.ErrRemoved)
-	if p := h.Catalog.CatalogView().Policy(name); p != nil && usable {
-		return p, r.Recheck()
+	view, err := h.usableCatalog(r)
+	if err == nil && view.Policy(name) == nil {
+		view, err = h.freshCatalog(r)
 	}
 	if err != nil {
 		return nil, err
+	}
+	if p := view.Policy(name); p != nil {
+		return p, nil
 	}
 	return nil, api.NewProblem(api.UnknownPolicy, "there is no policy %.140q", name)
 }
@@ -36,10 +37,14 @@ func (h *Handler) policyInURL(r *request) (*catalogfsm.Policy, error) {
 
 func (h *Handler) listPolicies(w http.ResponseWriter, r *request) error {
 	contains, after, limit := r.query.Get("contains"), r.query.Get("after"), r.query.count("limit", 0, maxPage)
+	catalog := h.freshCatalog
+	if r.query.choice("consistency", "linearizable", "stale") == "stale" {
+		catalog = h.usableCatalog
+	}
 	if r.query.err != nil {
 		return r.query.err
 	}
-	view, err := h.freshCatalog(r)
+	view, err := catalog(r)
 	if err != nil {
 		return err
 	}

@@ -62,7 +62,7 @@ var boundedRoutes = []Route{
 	route("permit-renew", "POST /v1/permits/{id}/renew", take, namespaced, serveOp(wire.RenewPermit)),
 	route("permit-release", "POST /v1/permits/{id}/release", take, namespaced, serveOp(wire.ReleasePermit)),
 
-	route("policy-list", "GET /v1/policies?contains&after&limit", read, namespaced, (*Handler).listPolicies),
+	route("policy-list", "GET /v1/policies?contains&after&limit&consistency", read, namespaced, (*Handler).listPolicies),
 	route("policy-post", "POST /v1/policies?reason", write, namespaced, (*Handler).putPolicy),
 	// These come before the policy routes below, whose pattern would also match these paths.
 	route("override-list", "GET /v1/policies/{name}/overrides?after&limit", read, namespaced, (*Handler).listOverrides),
@@ -110,7 +110,7 @@ var boundedRoutes = []Route{
 var unboundedRoutes = []Route{
 	route("snapshot-save", "GET /v1/snapshot?tokens", admin, clusterWide, (*Handler).saveBackup),
 	route("snapshot-restore", "PUT /v1/snapshot?force&reason", admin, clusterWide, (*Handler).restoreBackup),
-	route("usage-list", "GET /v1/usage?policy&limit_name&prefix&key&search&above&window&limit", read, namespaced,
+	route("usage-list", "GET /v1/usage?policy&limit_name&prefix&key&tag&search&above&window&limit", read, namespaced,
 		(*Handler).listUsage),
 	route("credit-list", "GET /v1/credits?policy&key&tag", takeOrRead, namespaced, (*Handler).listCredits),
 	route("events", "GET /v1/events?follow&past", read, namespaced, (*Handler).streamEvents),

@@ -81,12 +81,13 @@ func (l *Limiter) CollectAllSpent(ctx context.Context) {
 	l.handOverEverywhere(ctx, []Key{{}})
 }
 
-// CollectSpent makes all nodes report what they have spent of a policy's tokens from memory.
-func (l *Limiter) CollectSpent(ctx context.Context, s *policy.Set) {
+// CollectSpent makes all nodes report what they have spent of a policy's tokens from memory. If key isn't "", they
+// report only that key, so that they don't wait for other shards.
+func (l *Limiter) CollectSpent(ctx context.Context, s *policy.Set, key string) {
 	if s.Mode != wire.ModeStrict || isAuto(s) {
 		ctx, cancel := context.WithTimeout(ctx, defaultTimeout)
 		defer cancel()
-		l.handOverEverywhere(ctx, []Key{{Policy: s.Policy}})
+		l.handOverEverywhere(ctx, []Key{{s.Policy, key}})
 	}
 }
 

@@ -41,7 +41,7 @@ func wantListed(t *testing.T, n *Node, keys int, midway func()) {
 	t.Helper()
 	var rows []string
 	mustSucceed(t, func() error {
-		scan, err := n.ScanUsage(t.Context(), "p")
+		scan, err := n.ScanUsage(t.Context(), "p", "")
 		if rows = nil; err != nil {
 			return err
 		}

@@ -7,9 +7,10 @@ import (
 	"github.com/rlstore/rlstore/fsm"
 )
 
-// ScanUsage gives access to a policy's usage in all shards, with everything that was confirmed before the call.
-func (n *Node) ScanUsage(ctx context.Context, policy string) (fsm.UsageScan, error) {
-	scan, err := n.groups.BeginScan(ctx, policy)
+// ScanUsage gives access to a policy's usage, with everything that was confirmed before the call. With a key or a tag, it
+// may lack the rows of other keys.
+func (n *Node) ScanUsage(ctx context.Context, policy, key string) (fsm.UsageScan, error) {
+	scan, err := n.groups.BeginUsageScan(ctx, policy, key)
 	if err != nil {
 		return fsm.UsageScan{}, err
 	}

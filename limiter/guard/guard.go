@@ -18,13 +18,13 @@ import (
 type Catalog interface {
 	// CatalogView returns the copy, which may be out of date.
 	CatalogView() *catalogfsm.View
-	// CatalogUsable reports whether the node may decide by the copy: it has been up to date since the node started,
-	// and is not known to lack a change. Call it before reading the copy.
+	// CatalogUsable reports whether the node may decide by the copy: it is up to date, or no leader can say
+	// otherwise. Call it before reading the copy.
 	CatalogUsable() bool
 	// FreshCatalog returns the copy if it is up to date, and otherwise a problem. The problem is
 	// [catalogfsm.ErrRemoved] if the node was removed from the cluster.
 	FreshCatalog() (*catalogfsm.View, error)
-	// CatalogTime returns the catalog's cluster time. It can lag slightly, but is never ahead.
+	// CatalogTime returns the catalog's cluster time, by which tokens expire. It can lag slightly.
 	CatalogTime() uint64
 	// AuthEnabled reports whether requests need a token.
 	AuthEnabled() bool
@@ -116,6 +116,10 @@ var errNoCallerToken = api.NewProblem(api.Unauthorized,
 
 var errCatchingUp = api.NewProblem(api.NoLeader,
 	"this node could not check the request's access, because it was catching up with the catalog; try again")
+
+var errUnconfirmed = api.NewProblem(api.NoLeader,
+	"this node can't confirm that you may do this, because it is starting or has lost contact with the catalog's leader; "+
+		"try again, or use the root token")
 
 var errInvalidToken = api.NewProblem(api.Unauthorized,
 	"the access token is not valid; it may have expired or been revoked, or belong to another cluster")

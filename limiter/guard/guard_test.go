@@ -51,10 +51,11 @@ func TestAStaleCatalogIsOnlyGoodForTakesWithKnownTokens(t *testing.T) {
 	}{
 		{"takes keep working", "rls_admin", api.RoleTake, ""},
 		{"the token may have been revoked", "rls_admin", api.RoleWrite, api.NoLeader},
+		{"the root token can't be revoked", "rls_root", api.RoleWrite, ""},
 		{"the token may be new", "rls_new", api.RoleTake, api.NoLeader},
 		{"there is no token", "", api.RoleTake, api.Unauthorized},
 	} {
-		id, err := New(node, nil).AdmitToken(tc.secret, "192.0.2.1:1")
+		id, err := New(node, new(access.Hash("rls_root"))).AdmitToken(tc.secret, "192.0.2.1:1")
 		if err == nil && id.AdmitRole(tc.role) != nil {
 			err = id.AdmitRole(tc.role)
 		}

@@ -1,6 +1,7 @@
 package guard
 
 import (
+	"errors"
 	"net"
 
 	"github.com/rlstore/rlstore/api"
@@ -91,10 +92,15 @@ func (id *Identity) Recheck() error {
 
 // Confirm checks the caller's token again, with an up-to-date catalog. The token may have been revoked since, or
 // unknown to this node. Call it before a backup, and before any change outside the catalog, which checks its own.
+// The root token is not in the catalog, so it also works while that has no leader.
 func (id *Identity) Confirm(role api.Role) error {
 	g := id.guard
-	if _, err := g.catalog.FreshCatalog(); err != nil {
-		return err
+	_, stale := g.catalog.FreshCatalog()
+	if errors.Is(stale, catalogfsm.ErrRemoved) {
+		return stale
+	}
+	if stale != nil && !id.Credential.Root {
+		return errUnconfirmed
 	}
 	again := g.newIdentity(id.Address, role, id.scope)
 	err := g.checkToken(&again, id.secret)

@@ -189,7 +189,7 @@ func (n *Node) StalePeek(_ context.Context, shard uint32, op wire.Op, set *polic
 // Machines returns the state of the shards.
 func (n *Node) Machines() []*fsm.Machine { return n.shards }
 
-func (n *Node) ScanUsage(_ context.Context, policy string) (scan fsm.UsageScan, _ error) {
+func (n *Node) ScanUsage(_ context.Context, policy, _ string) (scan fsm.UsageScan, _ error) {
 	now := n.CatalogTime()
 	for _, shard := range n.shards {
 		scan.Shards = append(scan.Shards, shard.SummarizeUsage(policy, now))

@@ -116,8 +116,17 @@ func (f *filter) matches(u *fsm.Usage) bool {
 		return false
 	}
 	f.found = true
-	return u.Key == "" || (f.Key == "" || u.Key == f.Key) && strings.HasPrefix(u.Key, f.Prefix) &&
-		(f.Search == "" || strings.Contains(strings.ToLower(u.Key), f.Search))
+	return u.Key == "" || f.selectsKey(u.Key)
+}
+
+func (f *filter) selectsKey(key string) bool {
+	switch {
+	case f.Key != "" && key != f.Key, f.Tag != "" && api.Tag(key) != f.Tag:
+		return false
+	case f.Search != "" && !strings.Contains(strings.ToLower(key), f.Search):
+		return false
+	}
+	return strings.HasPrefix(key, f.Prefix)
 }
 
 // isAbove reports whether a key has used enough for the query. Unconfirmed tokens may have been served, so they count.

@@ -19,19 +19,19 @@ import (
 // Node can read the catalog and all shards.
 type Node interface {
 	CatalogView() *catalogfsm.View
-	// These include all that was confirmed before the call.
-	ScanUsage(ctx context.Context, policy string) (fsm.UsageScan, error)
+	// These include all that was confirmed before the call. If key isn't "", the scan needs only the shards of that key or tag.
+	ScanUsage(ctx context.Context, policy, key string) (fsm.UsageScan, error)
 	ReadCredits(ctx context.Context, q fsm.CreditQuery, visit func(api.CreditList) error) error
 }
 
 // Reporter lists usage. It is safe for concurrent use.
 type Reporter struct {
 	node         Node
-	collectSpent func(context.Context, *policy.Set)
+	collectSpent func(ctx context.Context, s *policy.Set, key string)
 }
 
 // NewReporter returns a reporter. collectSpent is limiter.Limiter.CollectSpent.
-func NewReporter(node Node, collectSpent func(context.Context, *policy.Set)) *Reporter {
+func NewReporter(node Node, collectSpent func(ctx context.Context, s *policy.Set, key string)) *Reporter {
 	return &Reporter{node, collectSpent}
 }
 
@@ -39,9 +39,9 @@ func NewReporter(node Node, collectSpent func(context.Context, *policy.Set)) *Re
 // If Each fails, the rows so far are incomplete.
 func (r *Reporter) Each(ctx context.Context, q api.UsageQuery, visit func(*api.Usage) error) error {
 	if set, ok := r.node.CatalogView().LimitSet(q.Policy); ok {
-		r.collectSpent(ctx, spentUnder(r.node.CatalogView(), set))
+		r.collectSpent(ctx, spentUnder(r.node.CatalogView(), set), q.Key)
 	}
-	scan, err := r.node.ScanUsage(ctx, q.Policy)
+	scan, err := r.node.ScanUsage(ctx, q.Policy, cmp.Or(q.Key, q.Tag, tagIn(q.Prefix)))
 	if err != nil {
 		return err
 	}
@@ -66,6 +66,14 @@ func (r *Reporter) Each(ctx context.Context, q api.UsageQuery, visit func(*api.U
 		}
 	}
 	return cmp.Or(f.checkFound(), l.visitHeld())
+}
+
+// tagIn returns the tag that all keys with a prefix have, or "".
+func tagIn(prefix string) string {
+	if tag := api.Tag(prefix); tag != prefix {
+		return tag
+	}
+	return ""
 }
 
 // spentUnder returns the limits under which nodes may have spent a policy's tokens from memory. If the last edit has made

@@ -105,7 +105,7 @@ func (s *Service) isRestored(ctx context.Context, id uint64) bool {
 	if !view.HasGrown() {
 		return true
 	}
-	scan, err := s.Groups.BeginScan(ctx, "")
+	scan, err := s.Groups.BeginScan(ctx)
 	return err == nil && !slices.ContainsFunc(scan.Shards, func(s group.ShardSummary) bool { return s.LastRestoreID < id })
 }
 
@@ -144,7 +144,7 @@ func wholeFile(file *os.File) io.Reader { return io.NewSectionReader(file, 0, ma
 
 // checkEmpty returns an error if the cluster has policies or buckets.
 func (s *Service) checkEmpty(ctx context.Context) error {
-	scan, err := s.Groups.BeginScan(ctx, "")
+	scan, err := s.Groups.BeginScan(ctx)
 	if err != nil {
 		return err
 	}

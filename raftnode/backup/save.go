@@ -50,7 +50,7 @@ func (s *Service) Save(ctx context.Context, w io.Writer, withTokens bool) error 
 		s.CollectSpent(ctx)
 	}
 	restored := s.CatalogMachine.View().LastRestoreID
-	scan, err := s.Groups.BeginScan(ctx, "")
+	scan, err := s.Groups.BeginScan(ctx)
 	if err != nil {
 		return err
 	}

@@ -15,17 +15,17 @@ import (
 	"github.com/rlstore/rlstore/raftnode/rpc"
 )
 
-// Scan reads all shards, wherever they are. It sees each key once, with all that was confirmed before the scan began.
+// Scan reads shards, wherever they are. It sees each key once, with all that was confirmed before the scan began.
 //
 // Shards may move and fork meanwhile. So a scan tracks its progress by slot, and a child continues where its parent was.
 // A replica only answers while it has the slots that the scan expects.
 type Scan struct {
-	// Shards describes the shards at the start, beginning with shard 1.
+	// Shards describes the shards at the start, beginning with shard 1. Those that the scan leaves out are zero.
 	Shards []ShardSummary
 
-	gs          *Groups
-	view        *catalogfsm.View // at the start
-	first, last uint16           // the slots that it reads: one, or all
+	gs     *Groups
+	view   *catalogfsm.View // at the start
+	policy string           // "" for a backup or a restore
 }
 
 // ShardSummary describes a replica that has caught up with its leader.
@@ -47,41 +47,89 @@ type expectation struct {
 // scanWait is how long one step of a scan waits for a move or a fork.
 const scanWait = 10 * time.Second
 
-// BeginScan catches up with the catalog and all shards. The summaries describe the usage of policy, which may be "".
-func (gs *Groups) BeginScan(ctx context.Context, policy string) (*Scan, error) {
-	return gs.beginScan(ctx, policy, func(*catalogfsm.View) (first, last uint16) { return 0, api.Slots - 1 })
+// scope says which shards a scan reads. The zero value stands for all.
+type scope struct {
+	policy string
+	// slots returns the slots whose shards the scan needs, or nil if it needs all. It may be nil.
+	slots func(*catalogfsm.View) []uint16
+	// othersIfUp makes the scan read the other shards too, unless they are down.
+	othersIfUp bool
 }
 
-func (gs *Groups) beginScan(ctx context.Context, policy string, slotsIn func(*catalogfsm.View) (first, last uint16)) (*Scan, error) {
-	catalog, err := gs.Catalog()
+// needs reports whether the scan must fail without a shard.
+func (s scope) needs(view *catalogfsm.View, shard uint32) bool {
+	var slots []uint16
+	if s.slots != nil {
+		slots = s.slots(view)
+	}
+	return slots == nil || slices.ContainsFunc(slots, func(slot uint16) bool { return view.Route(slot) == shard })
+}
+
+// BeginScan catches up with the catalog and all shards.
+func (gs *Groups) BeginScan(ctx context.Context) (*Scan, error) { return gs.beginScan(ctx, scope{}) }
+
+func (gs *Groups) beginScan(ctx context.Context, s scope) (*Scan, error) {
+	confirmed, err := gs.catchUpFor(ctx, s.policy)
 	if err != nil {
 		return nil, err
 	}
-	if err := catalog.CatchUp(ctx); err != nil {
-		return nil, err
-	}
-	scan, wait := &Scan{gs: gs}, findLeaderTimeout
+	scan, wait := &Scan{gs: gs, policy: s.policy}, findLeaderTimeout
 	if len(gs.cfg.CatalogMachine.View().Splits) > 0 {
 		wait = scanWait
 	}
-	return scan, gs.retryRead(ctx, wait, func(view *catalogfsm.View) error {
+	err = gs.retryRead(ctx, wait, func(view *catalogfsm.View) error {
 		scan.view, scan.Shards = view, make([]ShardSummary, view.Shards())
-		scan.first, scan.last = slotsIn(view)
 		var asking errgroup.Group
 		for i, slots := range view.SlotCounts()[1:] {
-			if scan.first == scan.last && view.Route(scan.first) != uint32(i+1) {
+			id := uint32(i + 1)
+			needed := s.needs(view, id)
+			if !needed && (!s.othersIfUp || gs.isDown(id)) {
 				continue
 			}
-			asking.Go(func() (err error) {
-				scan.Shards[i], err = gs.summarize(ctx, uint32(i+1), policy)
-				if err == nil && scan.Shards[i].Slots != slots {
-					return ErrSplitting
+			asking.Go(func() error {
+				summary, err := gs.summarize(ctx, id, s.policy)
+				if err == nil && summary.Slots != slots {
+					err = ErrSplitting
 				}
-				return err
+				if err == nil {
+					scan.Shards[i] = summary
+				} else if needed {
+					return err
+				}
+				return nil
 			})
 		}
 		return asking.Wait()
 	})
+	if err == nil && !confirmed && slices.ContainsFunc(scan.Shards, scan.mayHaveMissedRestore) {
+		err = api.NewProblem(api.NoLeader,
+			"the catalog has no leader, and this node doesn't know how a restore has ended; see 'rlstore status'")
+	}
+	return scan, err
+}
+
+// catchUpFor catches up with the catalog. While that has no leader, this node's copy will do if it has the policy, as it
+// does for takes. confirmed is then false.
+func (gs *Groups) catchUpFor(ctx context.Context, policy string) (confirmed bool, _ error) {
+	catalog, err := gs.Catalog()
+	if err != nil {
+		return false, err
+	}
+	copyWillDo := func() bool {
+		_, known := catalog.catalogView().LimitSet(policy)
+		return known && !catalog.Current() && catalog.Leaderless()
+	}
+	if copyWillDo() {
+		return false, nil
+	}
+	if err = catalog.CatchUp(ctx); err != nil && copyWillDo() {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+func (sc *Scan) mayHaveMissedRestore(s ShardSummary) bool {
+	return s.PendingRestoreID != 0 || s.LastRestoreID > sc.view.LastRestoreID
 }
 
 func (gs *Groups) summarize(ctx context.Context, id uint32, policy string) (none ShardSummary, _ error) {
@@ -120,8 +168,8 @@ func (sc *Scan) AwaitsRestore(id uint64) bool {
 
 // checkNotRestored returns an error if a restore has finished since the scan began.
 func (sc *Scan) checkNotRestored(ctx context.Context) (err error) {
-	if catalog, _ := sc.gs.Catalog(); sc.view.HasGrown() { // other nodes may be ahead of this one
-		err = catalog.CatchUp(ctx)
+	if sc.view.HasGrown() { // other nodes may be ahead of this one
+		_, err = sc.gs.catchUpFor(ctx, sc.policy)
 	}
 	if err == nil && sc.gs.cfg.CatalogMachine.View().LastRestoreID != sc.view.LastRestoreID {
 		return api.NewProblem(api.NoLeader, "a restore interrupted the listing; try again")
@@ -154,10 +202,10 @@ type step struct {
 func (sc *Scan) walk(ctx context.Context, end int, read func(shard uint32, st step) (int, error),
 	use func(shard uint32) error) error {
 	progress := make([]int, api.Slots)
-	for slot := sc.first; slot <= sc.last; slot++ {
-		for progress[slot] < end {
+	for slot := range uint16(api.Slots) {
+		start := &sc.Shards[sc.view.Route(slot)-1]
+		for start.Slots > 0 && progress[slot] < end {
 			var shard uint32
-			start := sc.Shards[sc.view.Route(slot)-1]
 			err := sc.gs.retryRead(ctx, scanWait, func(view *catalogfsm.View) error {
 				shard = view.Route(slot)
 				next, err := read(shard, step{expectation{view.SlotCounts()[shard], start.Index}, progress[slot], start.Time})

@@ -29,9 +29,9 @@ type creditPage struct {
 // ReadCredits passes the credits to visit in parts, with all that was confirmed before the call. If q names a key or a
 // tag, it needs only that shard.
 func (gs *Groups) ReadCredits(ctx context.Context, q fsm.CreditQuery, visit func(api.CreditList) error) error {
-	sc, err := gs.beginScan(ctx, "", func(view *catalogfsm.View) (first, last uint16) {
+	sc, err := gs.beginScan(ctx, scope{policy: q.Policy, slots: func(view *catalogfsm.View) []uint16 {
 		return q.Slots(view.OwnLimitSet(q.Policy))
-	})
+	}})
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/rpc"
@@ -31,6 +32,16 @@ type usageRequest struct {
 type usageRows struct {
 	Rows []fsm.Usage
 	Next int // stripe
+}
+
+// BeginUsageScan is like [Groups.BeginScan] for the usage of a policy. With a key or a tag, it needs only the shards that
+// can have its rows. It still reads the others that are up, for their overflow.
+func (gs *Groups) BeginUsageScan(ctx context.Context, policy, key string) (*Scan, error) {
+	return gs.beginScan(ctx, scope{policy: policy, othersIfUp: true, slots: func(view *catalogfsm.View) []uint16 {
+		name, _ := api.CutAnonymous(policy)
+		set := view.OwnLimitSet(policy)
+		return fsm.SlotsOfKey(set, key, len(set.Limits) == 0 || view.Policy(name).PoolMayHaveChanged())
+	}})
 }
 
 // ReadUsage is [fsm.UsageScan.Read].

@@ -57,6 +57,8 @@ arrived. --timeout limits how long the command retries, not how long a large lis
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&q.LimitName, "limit-name", "", "only the limit with this `name`")
+	flags.StringVar(&q.Key, "key", "", "only this `key`")
+	flags.StringVar(&q.Tag, "tag", "", "only keys with this `tag`, such as acme for {acme}:search")
 	flags.StringVar(&q.Prefix, "prefix", "", "only keys that begin with this `text`")
 	flags.StringVar(&q.Search, "search", "", "only keys that contain this `text`, in upper or lower case")
 	flags.StringVar(&q.Above, "above", "", "only keys that have used more than this `share` of a limit, such as 80%")
