@@ -55,6 +55,10 @@ func (r *run) measureFailures(ctx context.Context, out io.Writer) error {
 			for _, c := range alternate(round, t.columns) {
 				log.Printf("round %d of %d: %s, %s", round+1, r.rounds, f, c)
 				o, err := r.measureFault(ctx, round, f, c)
+				for retries := 2; retries > 0 && errors.Is(err, errLeaderMoved); retries-- {
+					log.Printf("  %v; trying again", err)
+					o, err = r.measureFault(ctx, round, f, c)
+				}
 				if ctx.Err() != nil {
 					return ctx.Err()
 				}

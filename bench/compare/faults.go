@@ -80,6 +80,22 @@ func (s *scene) cast(ctx context.Context, round int) (err error) {
 	return nil
 }
 
+var errLeaderMoved = errors.New("a leader has changed before the fault")
+
+// checkRoles returns errLeaderMoved if the fault would hit a node in another role than planned.
+func (s *scene) checkRoles(ctx context.Context) error {
+	leaderOf, err := s.leaders(ctx)
+	if err != nil {
+		return err
+	}
+	for i := range 100 { // enough keys for each shard to have some
+		if key := probeKey(i); leaderOf(key) != s.leaderOf(key) {
+			return errLeaderMoved
+		}
+	}
+	return nil
+}
+
 func (s *scene) callVictim(context.Context) error {
 	s.caller.Store(int32(s.victim))
 	return nil
@@ -94,6 +110,9 @@ func (s *scene) chooseFollower(context.Context) error {
 }
 
 func (s *scene) kill(ctx context.Context) error {
+	if err := s.checkRoles(ctx); err != nil {
+		return err
+	}
 	s.nodes()[s.victim].Proc.Kill()
 	if err := backoff.Sleep(ctx, faultLength); err != nil {
 		return err
@@ -102,6 +121,9 @@ func (s *scene) kill(ctx context.Context) error {
 }
 
 func (s *scene) pause(ctx context.Context) error {
+	if err := s.checkRoles(ctx); err != nil {
+		return err
+	}
 	p := s.nodes()[s.victim].Proc
 	if err := p.Freeze(); err != nil {
 		return err
@@ -110,6 +132,9 @@ func (s *scene) pause(ctx context.Context) error {
 }
 
 func (s *scene) hangDisk(ctx context.Context) error {
+	if err := s.checkRoles(ctx); err != nil {
+		return err
+	}
 	d := s.disks[s.victim]
 	if err := d.freeze(); err != nil {
 		return err

@@ -53,22 +53,24 @@ func (s *rlstoreTrio) start(ctx context.Context) (err error) {
 
 // waitForRest waits until the cluster has stopped moving its leaders.
 func (s *rlstoreTrio) waitForRest(ctx context.Context) error {
-	const rest = 2200 * time.Millisecond // nodes balance the leaders every two seconds
+	const rest = 3 * time.Second // nodes balance the leaders every two seconds, and a handover takes a moment
 	var last []uint64
 	var since time.Time
 	return eventually(ctx, "the balance of leaders", func() bool {
 		c, err := s.admin.Cluster(ctx)
 		var terms []uint64
-		settled := err == nil
 		for _, shard := range c.Shards {
 			terms = append(terms, shard.Term)
-			settled = settled && shard.Leader != nil
 		}
-		if !settled || !slices.Equal(terms, last) {
+		if err != nil || !allLed(c) || !slices.Equal(terms, last) {
 			last, since = terms, time.Now()
 		}
 		return time.Since(since) > rest
 	})
+}
+
+func allLed(c api.Cluster) bool {
+	return !slices.ContainsFunc(c.Shards, func(s api.ShardStatus) bool { return s.Leader == nil })
 }
 
 func (s *rlstoreTrio) close() {
@@ -79,15 +81,17 @@ func (s *rlstoreTrio) close() {
 }
 
 func (s *rlstoreTrio) leaders(ctx context.Context) (func(string) int, error) {
-	c, err := s.admin.Cluster(ctx)
+	var c api.Cluster
+	err := eventually(ctx, "a leader of each shard", func() bool {
+		var err error
+		c, err = s.admin.Cluster(ctx)
+		return err == nil && allLed(c)
+	})
 	if err != nil {
 		return nil, err
 	}
 	nodeOf := map[uint32]int{}
 	for _, shard := range c.Shards {
-		if shard.Leader == nil {
-			return nil, fmt.Errorf("shard %d has no leader", shard.ID)
-		}
 		nodeOf[shard.ID] = slices.IndexFunc(s.cluster, func(n *process.Node) bool { return n.ID == *shard.Leader })
 	}
 	shardOf, err := c.SlotMap.Table()
@@ -130,14 +134,17 @@ func (s *rlstoreTrio) count(ctx context.Context, _ int, key string) (int64, erro
 }
 
 func (s *rlstoreTrio) fill(ctx context.Context, keys int) error {
-	g, ctx := errgroup.WithContext(ctx)
+	g, filling := errgroup.WithContext(ctx)
 	g.SetLimit(hotCallers)
-	for from := 0; from < keys && ctx.Err() == nil; from += batch {
+	for from := 0; from < keys && filling.Err() == nil; from += batch {
 		g.Go(func() error {
-			return s.takeBatch(ctx, min(batch, keys-from), func(i int) string { return loadgen.Key(from + i) })
+			return s.takeBatch(filling, min(batch, keys-from), func(i int) string { return loadgen.Key(from + i) })
 		})
 	}
-	return g.Wait()
+	if err := g.Wait(); err != nil {
+		return err
+	}
+	return s.waitForRest(ctx)
 }
 
 func (s *rlstoreTrio) takeBatch(ctx context.Context, size int, key func(i int) string) error {
@@ -183,7 +190,7 @@ func (s *rlstoreTrio) prepareSnapshot(ctx context.Context, keys int) error {
 	if slices.Max(s.snapshotsTaken()) > 0 {
 		return errors.New("a node has written a snapshot too early; use fewer -stored-keys")
 	}
-	return nil
+	return s.waitForRest(ctx)
 }
 
 func (s *rlstoreTrio) snapshot(ctx context.Context) error {
