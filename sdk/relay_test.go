@@ -67,7 +67,7 @@ func (r *relay) pass(node *url.URL, resp *http.Response) error {
 	if h == nil {
 		return nil
 	}
-	if resp.StatusCode == http.StatusOK {
+	if resp.StatusCode == http.StatusOK && resp.Request.Method == http.MethodPost { // not a probe
 		h.caught.Store(true)
 	}
 	select {
