@@ -265,6 +265,9 @@ func resolveOverride(doc *api.Policy, o *api.Override, format int) *LimitSet {
 	}
 	under := *doc
 	under.Limits = inheritKeep(o.Limits, doc.Limits)
+	if format >= 4 {
+		inheritWarnAt(under.Limits, doc.Limits)
+	}
 	if o.Plan != "" {
 		under.Limits = limitsOfPlan(doc, o.Plan)
 	}
@@ -299,6 +302,26 @@ func inheritKeep(override, policy []api.Limit) []api.Limit {
 		}
 	}
 	return limits
+}
+
+// inheritWarnAt gives the limits of an override the warn_at of those that they replace, unless they have their own. A limit
+// replaces the one with its name, or else the first that is left with the same algorithm and period.
+func inheritWarnAt(override, policy []api.Limit) {
+	named := func(name string) func(api.Limit) bool { return func(l api.Limit) bool { return l.Name == name } }
+	left := slices.DeleteFunc(slices.Clone(policy), func(l api.Limit) bool { return slices.ContainsFunc(override, named(l.Name)) })
+	for i, l := range override {
+		var replaced api.Limit
+		isAlike := func(o api.Limit) bool { return o.Algorithm == l.Algorithm && o.Per == l.Per }
+		if j := slices.IndexFunc(policy, named(l.Name)); j >= 0 {
+			replaced = policy[j]
+		} else if j := slices.IndexFunc(left, isAlike); j >= 0 {
+			replaced = left[j]
+			left = slices.Delete(left, j, j+1)
+		}
+		if l.Algorithm != "concurrency" {
+			override[i].WarnAt = cmp.Or(l.WarnAt, replaced.WarnAt)
+		}
+	}
 }
 
 func (c *Catalog) putOverride(doc *api.Policy, to api.Override) {
