@@ -210,7 +210,7 @@ func (r *Replica) raftConfig(hlog hclog.Logger) *raft.Config {
 	c.Logger = hlog
 	c.HeartbeatTimeout = timeout
 	c.ElectionTimeout = timeout
-	c.LeaderLeaseTimeout = timeout / 2
+	c.LeaderLeaseTimeout = timeout // a follower answers no heartbeat while it writes, so slow disks need time
 	c.CommitTimeout = 200 * time.Millisecond
 	c.MaxAppendEntries = disk.MaxEntriesPerWrite
 	c.SnapshotThreshold, c.SnapshotInterval = math.MaxUint64, time.Hour // see SnapshotIfDue
