@@ -237,19 +237,26 @@ func (c *Catalog) FellBehind() bool { return c.wasCurrent() && !c.Usable() }
 func (c *Catalog) RefreshAge() {
 	behind := false
 	if c.Serving() && c.newerLeader() == "" {
-		c.verifiedAt.Store(new(c.Replica.ConfirmedAt()))
+		c.markVerified(c.Replica.ConfirmedAt())
 	} else {
 		leader, _ := c.peers.Status(cmp.Or(c.newerLeader(), c.Replica.Leader()))
 		r, _ := leader.Replica(CatalogID)
 		if _, applied := c.cfg.CatalogMachine.Last(); provesCurrent(&leader, applied) {
 			c.clusterTime.RecordAge(r.Stamp, r.StampAge, leader.HeardAt)
-			c.verifiedAt.Store(new(leader.AskedAt.Add(-r.Unconfirmed)))
+			c.markVerified(leader.AskedAt.Add(-r.Unconfirmed))
 		} else if r.Serving {
 			behind = !c.cfg.NodeFile.Get().Removed // a removed node must still be able to say that it was removed
 		}
 	}
 	if current := c.Age() < peerApplyTimeout; current || behind {
 		c.usable.Store(current)
+	}
+}
+
+// markVerified records a time at which the copy was up to date. That of a leader is zero once it has been replaced.
+func (c *Catalog) markVerified(at time.Time) {
+	if at.After(*c.verifiedAt.Load()) {
+		c.verifiedAt.Store(&at)
 	}
 }
 
